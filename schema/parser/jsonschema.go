@@ -8,6 +8,7 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"sync"
 
 	"github.com/santhosh-tekuri/jsonschema/v5"
 
@@ -25,6 +26,10 @@ type validator struct {
 	raw     map[string]any
 	formats map[string]format
 }
+
+// sharedValidator returns the validator of all parsers. It does not change, and
+// compiling it takes longer than parsing a small tree.
+var sharedValidator = sync.OnceValue(newValidator)
 
 // newValidator compiles the embedded schema. Like regexp.MustCompile, it panics if that
 // is invalid, which any test notices.

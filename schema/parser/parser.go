@@ -29,7 +29,7 @@ type Parser struct {
 }
 
 // New returns a parser without a last tree.
-func New() *Parser { return &Parser{validator: newValidator()} }
+func New() *Parser { return &Parser{validator: sharedValidator()} }
 
 // Counts returns the number of files and documents in the last tree, also if
 // it was refused.
