@@ -23,7 +23,9 @@ type Missing struct {
 // addresses, to be written into the documents, and with subnets a pinned Subnet
 // for each Node that has none. Services keep their addresses and ports. If the
 // documents have errors, Allocate returns only these.
-func (p *Parser) Allocate(files []schema.File, subnets bool) ([]Missing, schema.Diagnostics, error) {
+func (p *Parser) Allocate(files []schema.File, subnets bool) (_ []Missing, diagnostics schema.Diagnostics, err error) {
+	defer p.rejectOnPanic(&diagnostics)
+
 	c := p.check(files)
 	if c.diagnostics.Errors() > 0 {
 		return nil, c.listed(), nil
@@ -34,7 +36,6 @@ func (p *Parser) Allocate(files []schema.File, subnets bool) ([]Missing, schema.
 			a.addService(doc)
 		}
 	}
-	var err error
 	if subnets {
 		err = a.allocateSubnets()
 	}

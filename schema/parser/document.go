@@ -50,6 +50,7 @@ type finding struct {
 	at      pointer
 	onKey   bool // about the field's name, not its value
 	missing bool // about a field that is not there
+	unknown bool // about a field that the schema does not have
 	message string
 }
 

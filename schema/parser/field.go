@@ -40,9 +40,9 @@ func (w *fieldWalk) walk(n *node, schema map[string]any, at pointer, name string
 			w.walk(item, elements, at.item(i), name+"[]")
 		}
 	case n.kind == kindMapping:
-		for i, key := range n.keys {
-			if p, ok := properties[key.text].(map[string]any); ok {
-				w.walk(n.items[i], p, at.field(key.text), strings.TrimPrefix(name+"."+key.text, "."))
+		for key, value := range n.entries {
+			if p, ok := properties[key].(map[string]any); ok {
+				w.walk(value, p, at.field(key), strings.TrimPrefix(name+"."+key, "."))
 			}
 		}
 	}
@@ -52,12 +52,13 @@ func (w *fieldWalk) walk(n *node, schema map[string]any, at pointer, name string
 // harmless.
 func (w *fieldWalk) annotations(n *node, properties map[string]any, at pointer, name string) {
 	foreign := false
-	for _, key := range n.keys {
+	for key := range n.entries {
 		switch {
-		case properties[key.text] != nil:
-		case strings.HasPrefix(key.text, annotationPrefix):
+		case properties[key] != nil:
+		case strings.HasPrefix(key, annotationPrefix):
 			known := slices.Collect(maps.Keys(properties))
-			w.findings = append(w.findings, finding{at: at.field(key.text), onKey: true, message: fmt.Sprintf("unknown annotation %q", key.text) + DidYouMean(key.text, known)})
+			message := fmt.Sprintf("unknown annotation %q", key) + DidYouMean(key, known)
+			w.findings = append(w.findings, finding{at: at.field(key), onKey: true, message: withUpgradeHint(message)})
 		default:
 			foreign = true
 		}
@@ -69,3 +70,22 @@ func (w *fieldWalk) annotations(n *node, properties map[string]any, at pointer, 
 
 // annotationPrefix is the prefix of the annotations that poplin uses.
 const annotationPrefix = "poplin/"
+
+// fillNullLabels gives the empty value to labels that are null, as the Kubernetes
+// API server does. If they were absent like other fields, a selector would match
+// more pods than it names.
+func fillNullLabels(document *node) {
+	spec := document.get("spec")
+	for _, labels := range []*node{document.get("metadata").get("labels"), spec.get("selector"), spec.get("nodeSelector")} {
+		if labels == nil {
+			continue
+		}
+
+		for _, value := range labels.items {
+			if value.kind == kindNull {
+				value.kind = kindString
+				value.text = ""
+			}
+		}
+	}
+}

@@ -2,6 +2,7 @@ package parser
 
 import (
 	"cmp"
+	"fmt"
 	"path"
 	"slices"
 	"strings"
@@ -110,6 +111,13 @@ type fileParser struct {
 // be parsed at a time.
 func (p *Parser) parseFile(file *parsedFile) {
 	f := fileParser{p, file}
+	defer func() {
+		if value := recover(); value != nil {
+			file.documents = nil
+			f.add(schema.Error, located{position: position{1, 1, 1}}, fmt.Sprintf(internalError, value))
+		}
+	}()
+
 	if kind, ok := foreignFiles[path.Base(file.path)]; ok {
 		f.ignoreKind(kind, position{1, 1, 1})
 		return
@@ -137,6 +145,7 @@ func (f *fileParser) parse(n *node, index int, at pointer) {
 	if !ok {
 		return
 	}
+	fillNullLabels(n)
 	doc := &document{kind: k, meta: metaOf(n, k, f.file.path), file: f.file, index: index, at: at}
 	if k.name != "List" {
 		f.file.documents = append(f.file.documents, doc)
@@ -144,6 +153,11 @@ func (f *fileParser) parse(n *node, index int, at pointer) {
 	var walk fieldWalk
 	walk.walk(n, f.validator.lookup("/$defs/"+k.name), "", "")
 	errors := append(f.validator.validate(k.name, n), walk.findings...)
+	for i, x := range errors {
+		if x.unknown && groupOf(k.apiVersion) == ownGroup {
+			errors[i].message = withUpgradeHint(x.message)
+		}
+	}
 	if n.damaged {
 		errors = slices.DeleteFunc(errors, func(x finding) bool { return x.missing })
 	}
@@ -180,6 +194,9 @@ func (f *fileParser) kind(n *node) (documentKind, bool) {
 	}
 	at := cmp.Or(n.key("kind"), n).position()
 	if mistake := explainKind(apiVersion, kind); mistake != "" {
+		if groupOf(apiVersion) == ownGroup {
+			mistake = withUpgradeHint(mistake)
+		}
 		object := strings.TrimSpace(kind + " " + n.get("metadata").string("name"))
 		f.add(schema.Error, located{position: at, object: object}, mistake)
 	} else {
@@ -228,7 +245,12 @@ func (f *fileParser) addHarmless(doc *document, n *node, uses []harmlessUse) {
 
 // ignoreKind records a document of a foreign kind.
 func (f *fileParser) ignoreKind(name string, at position) {
-	f.ignore(ignoredKey{abbreviate(name), foreignReasons[name], true}, func() located { return located{position: at} })
+	reason := foreignReasons[name]
+	if _, group, _ := strings.Cut(name, "."); group == ownGroup {
+		reason = withUpgradeHint("this release does not know it")
+	}
+
+	f.ignore(ignoredKey{abbreviate(name), reason, true}, func() located { return located{position: at} })
 }
 
 // ignore records something without effect. Only the first place is needed.

@@ -5,6 +5,7 @@ import (
 	"flag"
 	"fmt"
 	"path/filepath"
+	"runtime/debug"
 	"strings"
 	"testing"
 
@@ -15,6 +16,12 @@ import (
 )
 
 var update = flag.Bool("update", false, "rewrite the expected output in testdata")
+
+func TestMain(m *testing.M) {
+	// With their small heap, the property tests would spend much of their time collecting garbage.
+	debug.SetGCPercent(800)
+	m.Run()
+}
 
 // base is the tree that a case starts from. A cluster.yaml in the case replaces
 // it.

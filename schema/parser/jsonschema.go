@@ -175,11 +175,12 @@ func unknownFields(at pointer, value *node, schema map[string]any) []finding {
 	properties, _ := schema["properties"].(map[string]any)
 	known := slices.Collect(maps.Keys(properties))
 	var findings []finding
-	for i, key := range value.keys {
-		if _, ok := properties[key.text]; ok || value.items[i].kind == kindNull {
+	for key := range value.entries {
+		if _, ok := properties[key]; ok {
 			continue
 		}
-		findings = append(findings, finding{at: at.field(key.text), onKey: true, message: fmt.Sprintf("unknown field %q", key.text) + DidYouMean(key.text, known)})
+		message := fmt.Sprintf("unknown field %q", key) + DidYouMean(key, known)
+		findings = append(findings, finding{at: at.field(key), onKey: true, unknown: true, message: message})
 	}
 	return findings
 }

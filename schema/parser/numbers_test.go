@@ -17,6 +17,9 @@ import (
 // No tree is refused, no number is used twice, specified numbers stay, and the
 // result does not depend on the trees that the parser has seen before.
 func TestAutomaticNumbers(t *testing.T) {
+	if testing.Short() {
+		t.Skip("-short: takes seconds")
+	}
 	trees := uint64(100)
 	if os.Getenv("POPLIN_TEST_LONG") == "1" {
 		trees = 1000

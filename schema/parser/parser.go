@@ -5,6 +5,7 @@ package parser
 
 import (
 	"bytes"
+	"fmt"
 	"runtime"
 	"slices"
 	"strings"
@@ -38,14 +39,38 @@ func (p *Parser) Counts() schema.Counts { return p.counts }
 // Parse parses a tree. The Config is nil if one of the diagnostics is an
 // error. The caller must not change the Config, which shares documents with the
 // next one, nor the contents of the files.
-func (p *Parser) Parse(files []schema.File) (*schema.Config, schema.Diagnostics) {
+func (p *Parser) Parse(files []schema.File) (_ *schema.Config, diagnostics schema.Diagnostics) {
+	defer p.rejectOnPanic(&diagnostics)
+
 	c := p.check(files)
-	diagnostics := c.listed()
+	diagnostics = c.listed()
 	c.texts = nil
 	if diagnostics.Errors() > 0 {
 		return nil, diagnostics
 	}
 	return c.config, diagnostics
+}
+
+// internalError is the format of the message about a panic. All nodes read the same
+// documents, so a panic must reject them instead of stopping every daemon.
+const internalError = "internal error of Poplin, please report it: %v"
+
+// rejectOnPanic must be deferred. It turns a panic into an error of the tree, and
+// forgets the last tree, which may be updated in part.
+func (p *Parser) rejectOnPanic(diagnostics *schema.Diagnostics) {
+	value := recover()
+	if value == nil {
+		return
+	}
+
+	*diagnostics = schema.Diagnostics{{Severity: schema.Error, Message: abbreviate(fmt.Sprintf(internalError, value))}}
+
+	// Without the counts, callers would take the tree for an empty one.
+	counts := schema.Counts{Files: len(p.parsed)}
+	for _, f := range p.parsed {
+		counts.Documents += len(f.documents)
+	}
+	*p = Parser{validator: p.validator, counts: counts}
 }
 
 func (p *Parser) check(files []schema.File) *checker {

@@ -168,6 +168,9 @@ func TestPointers(t *testing.T) {
 
 // TestHistory checks that the result of Parse does not depend on earlier calls.
 func TestHistory(t *testing.T) {
+	if testing.Short() {
+		t.Skip("-short: takes seconds")
+	}
 	texts := pool()
 	names := slices.Sorted(maps.Keys(texts))
 	for seed := range uint64(20) {

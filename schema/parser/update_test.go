@@ -16,6 +16,9 @@ import (
 // the results with those of a new parser. An unchanged list must be the same
 // slice.
 func TestUpdate(t *testing.T) {
+	if testing.Short() {
+		t.Skip("-short: takes seconds")
+	}
 	p, fresh := newParser(t), newParser(t)
 	cluster := strings.Replace(base, "serviceCIDRs", "externalIPCIDRs: [198.51.100.0/24], loadBalancerCIDRs: [203.0.113.0/24], serviceCIDRs", 1)
 	updates := 0

@@ -50,6 +50,17 @@ func (n *node) get(name string) *node {
 	return nil
 }
 
+// entries yields the fields of a map. As in Kubernetes, a field that is null is
+// absent. Validation and conversion read maps only through entries and get, so
+// that they see the same data.
+func (n *node) entries(yield func(name string, value *node) bool) {
+	for i, key := range n.keys {
+		if n.items[i].kind != kindNull && !yield(key.text, n.items[i]) {
+			return
+		}
+	}
+}
+
 // key returns the node of a field's name, or nil.
 func (n *node) key(name string) *node {
 	if i := n.field(name); i >= 0 {
@@ -107,8 +118,8 @@ func (n *node) strings(name string) map[string]string {
 		return nil
 	}
 	out := make(map[string]string, len(v.keys))
-	for i, key := range v.keys {
-		out[key.text] = v.items[i].text
+	for key, value := range v.entries {
+		out[key] = value.text
 	}
 	return out
 }
@@ -194,8 +205,7 @@ func (n *node) find(p pointer) position {
 	return where
 }
 
-// json converts the node to the types of encoding/json. Like Kubernetes it
-// omits fields that are null.
+// json converts the node to the types of encoding/json.
 func (n *node) json() any {
 	switch n.kind {
 	case kindBool:
@@ -217,10 +227,8 @@ func (n *node) json() any {
 		return list
 	case kindMapping:
 		object := make(map[string]any, len(n.keys))
-		for i, key := range n.keys {
-			if n.items[i].kind != kindNull {
-				object[key.text] = n.items[i].json()
-			}
+		for key, value := range n.entries {
+			object[key] = value.json()
 		}
 		return object
 	}
