@@ -24,7 +24,9 @@ func (c *core) onMessage(data []byte) {
 	case record.Delta:
 		c.onDelta(m, data, now)
 	case ledger.Tombstone:
-		c.onTombstones([]ledger.Tombstone{m}, now)
+		if c.acceptsTombstone(m, now) && c.storeTombstone(m) {
+			c.broadcast(data) // as it arrived, with the fields of newer releases
+		}
 	case record.Request:
 		if c.isMember(m.From, now) {
 			c.onRequest(m)
@@ -154,16 +156,23 @@ func (c *core) recordChanged(r record.Record) {
 
 func (c *core) onTombstones(all []ledger.Tombstone, now time.Time) {
 	for _, t := range all {
-		_, count := c.claims.ledger.Len()
-		switch {
-		case count >= record.MaxTombstones:
-			c.drop("overflow", errors.New(t.What))
-		case t.Clock.TooFarAhead(now):
-			c.drop("clock", errors.New(t.What))
-		default:
+		if c.acceptsTombstone(t, now) {
 			c.bury(t)
 		}
 	}
+}
+
+// acceptsTombstone reports whether a tombstone of another node may be stored.
+func (c *core) acceptsTombstone(t ledger.Tombstone, now time.Time) bool {
+	if _, count := c.claims.ledger.Len(); count >= record.MaxTombstones {
+		c.drop("overflow", errors.New(t.What))
+		return false
+	}
+	if t.Clock.TooFarAhead(now) {
+		c.drop("clock", errors.New(t.What))
+		return false
+	}
+	return true
 }
 
 // maxRecords is the size of the records in one message, in bytes.
@@ -195,7 +204,11 @@ func (c *core) onRequest(r record.Request) {
 
 func (c *core) onRecords(m record.Records, now time.Time) {
 	for _, r := range m.Records {
-		if c.accepts(r.Entry, now) && c.records.Lacks(r.State) {
+		r.Partial = r.Partial && r.Node != m.From // a node knows all fields of its own record
+		known, _ := c.records.Get(r.Key())
+		completes := known.Partial && !r.Partial && known.State == r.State
+
+		if c.accepts(r.Entry, now) && (c.records.Lacks(r.State) || completes) {
 			c.recordChanged(c.records.Put(r))
 		}
 	}
@@ -263,7 +276,7 @@ func (c *core) onSummary(s record.Summary, now time.Time) {
 			c.drop("clock", errors.New(state.Node))
 		} else if state.Key() == c.self.key() {
 			c.checkGeneration(state, "", now)
-		} else if c.records.Lacks(state) && !slices.Contains(lacking, state.Node) {
+		} else if (c.records.Lacks(state) || c.onlyPeersCanComplete(state)) && !slices.Contains(lacking, state.Node) {
 			lacking = append(lacking, state.Node)
 		}
 	}
@@ -275,13 +288,20 @@ func (c *core) onSummary(s record.Summary, now time.Time) {
 	c.send(s.From, record.Request{From: c.self.Node, Nodes: lacking[:min(len(lacking), record.MaxRequested)]})
 }
 
+// onlyPeersCanComplete reports whether this node has a partial record in this state,
+// and cannot ask its node for the whole one.
+func (c *core) onlyPeersCanComplete(state ledger.State) bool {
+	known, _ := c.records.Get(state.Key())
+	return known.Partial && known.State == state && !c.members.isRunning(state.Key())
+}
+
 const (
 	// maxRequests is how many peers are asked for all records at a time.
 	maxRequests  = 3
 	requestEvery = time.Second // to the same peer
 )
 
-// requestRecords requests records of which deltas are missing. If this node has
+// requestRecords requests records that are partial or lack deltas. If this node has
 // not joined yet it instead requests all records of a few peers, because a
 // push/pull can fail halfway: then both nodes see each other alive and none
 // dials again.

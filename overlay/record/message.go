@@ -9,7 +9,7 @@ import (
 )
 
 // wireVersion is the first byte of every message. The second is its kind, the
-// rest is JSON. A release ignores fields that it does not know.
+// rest is JSON. A release accepts fields that it does not know.
 const wireVersion = 1
 
 const (

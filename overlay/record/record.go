@@ -11,6 +11,14 @@
 //
 // Most names of JSON fields are short because a head and its envelope must fit
 // into one UDP packet. Info is also part of the API.
+//
+// # New fields
+//
+// A later release may add fields anywhere in a head or a pod. Nodes store and relay
+// the fields that they do not know. Release 0.1.0 does that only for deltas, so a
+// record that has passed through it is Partial, and is requested from its node again.
+// The tombstones, entries and states in other messages must not get fields that need
+// a relay: they are sent from the ledger, which keeps only what it knows.
 package record
 
 import (
@@ -23,6 +31,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/poplin-net/poplin/overlay/internal/unknown"
 	"github.com/poplin-net/poplin/overlay/ledger"
 )
 
@@ -30,6 +39,8 @@ import (
 type Record struct {
 	Head
 	Pods []Pod `json:"pods,omitempty"` // sorted by namespace and name
+	// Partial says that a relay may have dropped the fields that are newer than release 0.1.0.
+	Partial bool `json:"-"`
 }
 
 // Head is a record without its pods. It takes about 400 bytes when encoded.
@@ -42,6 +53,8 @@ type Head struct {
 	// Stopping is set by a daemon that is being stopped and whose data plane
 	// works without it.
 	Stopping ledger.Stamp `json:"z,omitempty"`
+	// Unknown has the fields of a newer release.
+	Unknown unknown.Fields `json:"-"`
 }
 
 // Info is what the daemon says about its node.
@@ -99,6 +112,8 @@ type Pod struct {
 	// are those that Services need.
 	Engine string            `json:"e,omitempty"`
 	Labels map[string]string `json:"l,omitempty"`
+	// Unknown has the fields of a newer release.
+	Unknown unknown.Fields `json:"-"`
 }
 
 func (p Pod) key() string { return p.Namespace + "/" + p.Name }
@@ -106,7 +121,7 @@ func (p Pod) key() string { return p.Namespace + "/" + p.Name }
 // Equal reports whether two pods are the same in all fields.
 func (p Pod) Equal(o Pod) bool {
 	return p.Namespace == o.Namespace && p.Name == o.Name && p.Ready == o.Ready && slices.Equal(p.Addresses, o.Addresses) &&
-		p.Engine == o.Engine && maps.Equal(p.Labels, o.Labels)
+		p.Engine == o.Engine && maps.Equal(p.Labels, o.Labels) && p.Unknown == o.Unknown
 }
 
 // ComparePods orders pods by namespace and name.
@@ -159,7 +174,13 @@ func truncate(s string, n int) string {
 }
 
 // EstimatedSize returns the approximate size of the encoded record in bytes.
-func (r Record) EstimatedSize() int { return MaxGossip + 120*len(r.Pods) }
+func (r Record) EstimatedSize() int {
+	size := MaxGossip + len(r.Unknown)
+	for i := range r.Pods {
+		size += 120 + len(r.Pods[i].Unknown)
+	}
+	return size
+}
 
 // Limits of what is accepted from other nodes. A record that exceeds them is
 // refused as a whole.
@@ -194,6 +215,9 @@ func (r Record) Check() error {
 func (h Head) check() error {
 	if err := h.Entry.Check(); err != nil {
 		return err
+	}
+	if len(h.Unknown) > maxUnknownHead {
+		return fmt.Errorf("unknown fields too long: %d bytes", len(h.Unknown))
 	}
 	if len(h.Keys) > maxList {
 		return fmt.Errorf("too many key digests: %d", len(h.Keys))
@@ -234,6 +258,9 @@ func (p Pod) Check() error {
 	}
 	if len(p.Addresses) > 2 || !validAddrs(p.Addresses) {
 		return fmt.Errorf("pod %s: invalid addresses", p.key())
+	}
+	if len(p.Unknown) > maxUnknownPod {
+		return fmt.Errorf("pod %s: unknown fields too long: %d bytes", p.key(), len(p.Unknown))
 	}
 	size := len(p.Engine)
 	for key, value := range p.Labels {

@@ -16,7 +16,7 @@ type Set struct {
 	// pending holds deltas, by version, that arrived before their predecessors:
 	// memberlist sends large messages first, and UDP reorders.
 	pending map[ledger.Key]map[uint64]Delta
-	// incomplete holds when to request a record of which deltas are missing.
+	// incomplete holds when to request a record that is partial, or of which deltas are missing.
 	incomplete map[ledger.Key]time.Time
 }
 
@@ -176,6 +176,12 @@ func (s *Set) request(key ledger.Key, at time.Time) {
 // DueRequests lists the nodes whose records are to be requested now. Those of
 // installations that are not alive are given up; other peers may have them.
 func (s *Set) DueRequests(now time.Time, alive func(ledger.Key) bool) []string {
+	for r := range s.All() {
+		if r.Partial && alive(r.Key()) {
+			s.request(r.Key(), now)
+		}
+	}
+
 	var out []string
 	for key, at := range s.incomplete {
 		if !alive(key) {
@@ -189,5 +195,5 @@ func (s *Set) DueRequests(now time.Time, alive func(ledger.Key) bool) []string {
 	return out
 }
 
-// Complete reports whether no delta is missing.
+// Complete reports whether no record has to be requested.
 func (s *Set) Complete() bool { return len(s.incomplete) == 0 }
