@@ -74,6 +74,24 @@ func (c *core) addConflict(e conflict) {
 	}
 }
 
+// conflictWitnesses returns the peers to dial while it is not certain whether another
+// installation with this node's name still runs. If both announce one address, one of
+// them receives no gossip. They then contradict each other only at a push/pull, which
+// memberlist starts every 30 s or less often, and peers can miss each contradiction.
+func (c *core) conflictWitnesses(now time.Time) []netip.AddrPort {
+	e, found := c.conflicts[c.self.Node]
+	if !found || e.sameID || c.conflicts.has(c.self.Node, now) || now.Sub(e.last) > moveTimeout {
+		return nil
+	}
+
+	var out []netip.AddrPort
+	alive, _ := c.members.alive(c.roster)
+	for _, name := range alive[:min(len(alive), maxRequests)] {
+		out = append(out, c.members.byName[name].address)
+	}
+	return out
+}
+
 // isTwin reports whether an alive message of a member comes from a second machine
 // with its name and address. The two contradict each other's messages, so the
 // random number of a former start comes back, which a restart never causes.

@@ -261,7 +261,7 @@ func (c *core) local() *gossip.Local {
 			}
 			return roster.admit(name, address, allowed)
 		},
-		Absent: c.absent(),
+		Absent: append(c.absent(), c.conflictWitnesses(c.now())...),
 	}
 }
 
