@@ -7,6 +7,8 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+
+	"github.com/poplin-net/poplin/overlay/internal/firstlayout"
 )
 
 // Name is the name of a file in a node's state directory.
@@ -41,8 +43,8 @@ func Names() []Name {
 // In returns the path of the file in a state directory.
 func (n Name) In(dir string) string { return filepath.Join(dir, string(n)) }
 
-// version is the version of the format of all files. Load rejects other versions.
-// Changes only add fields.
+// version is the version of the layout of all files. A changed layout needs the next
+// version, a migration in read, and a fixture: see CONTRIBUTING.md.
 const version = 1
 
 // file is the JSON document in a file.
@@ -63,30 +65,58 @@ func (e *DamagedError) Error() string {
 
 func (e *DamagedError) Unwrap() error { return e.Err }
 
-// Load reads a value that Save wrote. value is a pointer. If the file does not
-// exist, Load leaves the value unchanged. If the file is not valid, the error
-// is a *DamagedError.
+// ErrNewer is wrapped by errors about a file of a later version. Such a file is not
+// damaged, and is never replaced.
+var ErrNewer = errors.New("written by a newer release")
+
+// Load reads a value that Save wrote, in this release or an earlier one. value is a
+// pointer. If the file does not exist, Load leaves the value unchanged. If the file
+// is not valid, the error is a *DamagedError.
 func Load(dir string, name Name, value any) error {
-	path := name.In(dir)
-	text, err := os.ReadFile(path)
+	data, _, err := read(dir, name)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
 	if err != nil {
 		return err
 	}
+
+	if err := json.Unmarshal(data, value); err != nil {
+		return &DamagedError{name.In(dir), err}
+	}
+	return nil
+}
+
+// read returns the data of a file in the current layout, and whether the file on
+// disk has an earlier one.
+func read(dir string, name Name) (data json.RawMessage, migrated bool, err error) {
+	path := name.In(dir)
+	text, err := os.ReadFile(path)
+	if name == Documents && errors.Is(err, fs.ErrNotExist) {
+		return readFirstDocuments(dir)
+	}
+	if err != nil {
+		return nil, false, err
+	}
+
 	var f file
 	err = json.Unmarshal(text, &f)
 	switch {
-	case err == nil && f.Version != version:
+	case err != nil:
+	case f.Version > version:
+		return nil, false, fmt.Errorf("%s was %w of Poplin (state version %d, this release reads up to %d); install that release again",
+			path, ErrNewer, f.Version, version)
+	case f.Version < 1:
 		err = fmt.Errorf("version %d, not %d", f.Version, version)
-	case err == nil:
-		err = json.Unmarshal(f.Data, value)
+	case f.Data == nil:
+		migrated = true
+		f.Data, err = firstlayout.Convert(path, text)
 	}
+
 	if err != nil {
-		return &DamagedError{path, err}
+		return nil, false, &DamagedError{path, err}
 	}
-	return nil
+	return f.Data, migrated, nil
 }
 
 // Save writes a value to a file. Like Replace, it returns when the value
@@ -102,6 +132,10 @@ func SaveWithoutSync(dir string, name Name, value any) error {
 }
 
 func save(dir string, name Name, value any, replace func(string, []byte) error) error {
+	if err := checkNotNewer(dir, name); err != nil {
+		return err
+	}
+
 	data, err := json.Marshal(value)
 	if err != nil {
 		return err

@@ -39,7 +39,7 @@ func TestSaveAndLoad(t *testing.T) {
 // says what to do, never an empty value.
 func TestLoadDamaged(t *testing.T) {
 	for _, text := range []string{
-		"", "{", "null", `{"version": 1}`, `{"version": 2, "data": {}}`, `{"data": {}}`, `{"version": 1, "data": {"pods": 5}}`,
+		"", "{", "null", `{"version": 1}`, `{"version": -1, "data": {}}`, `{"data": {}}`, `{"version": 1, "data": {"pods": 5}}`,
 	} {
 		dir := t.TempDir()
 		path := durable.Addresses.In(dir)
