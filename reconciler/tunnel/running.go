@@ -41,6 +41,8 @@ type formerConn struct {
 // newRunningTunnel opens the device and the socket of a tunnel. The tunnel
 // forwards no packets before start.
 func newRunningTunnel(want object.Tunnel, o Options) (*runningTunnel, error) {
+	o.dropMultiQueue(want.Device)
+
 	device, inherited, err := o.openDevice(want)
 	if err != nil {
 		return nil, err
