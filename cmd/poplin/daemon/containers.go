@@ -114,16 +114,22 @@ func (s *containers) isNeeded(c *schema.Config, key string) bool {
 }
 
 // podName returns the name of a container's pod. Containers of different nodes can have
-// the same name, so that of the node is added.
+// the same name, so that of the node is added. Peers accept the pod only with this suffix.
+// The result fits into a DNS label, unless the node's name alone fills one.
 func podName(container, node string) string {
-	const longest = 63
+	const maxLabel = 63
+	length := maxLabel - len("-"+node)
+	if length < 1 {
+		length = maxLabel
+	}
+
 	name := strings.Map(func(r rune) rune {
 		if r >= 'a' && r <= 'z' || r >= '0' && r <= '9' {
 			return r
 		}
 		return '-'
 	}, strings.ToLower(container))
-	return strings.Trim(name[:min(len(name), longest-1-len(node))], "-") + "-" + node
+	return strings.Trim(name[:min(len(name), length)], "-") + "-" + node
 }
 
 // enter runs fn in the network namespace of a pod or of a container.
