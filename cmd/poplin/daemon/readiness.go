@@ -91,6 +91,9 @@ func readyResults(ready map[schema.Name]uint64) map[schema.Name]health.Result {
 // results returns the current readiness of pods. namespaces has the inodes of
 // the pods' namespaces that exist.
 func (r *readiness) results(c *schema.Config, node string, namespaces map[string]uint64) map[schema.Name]health.Result {
+	if r.restored == nil {
+		r.restored = podsWithoutChecks(c.PodsOn(node), namespaces)
+	}
 	if len(r.restored) > 0 {
 		restored := map[schema.Name]uint64{}
 		for _, p := range c.PodsOn(node) {
@@ -104,6 +107,18 @@ func (r *readiness) results(c *schema.Config, node string, namespaces map[string
 	}
 	out := readyResults(r.restored)
 	maps.Copy(out, r.prober.Results())
+	return out
+}
+
+// podsWithoutChecks returns the pods that are ready because they exist, with the inodes of
+// their namespaces. They stay endpoints in the first round although no readiness was saved.
+func podsWithoutChecks(pods []*schema.Pod, namespaces map[string]uint64) map[schema.Name]uint64 {
+	out := map[schema.Name]uint64{}
+	for _, p := range pods {
+		if inode, exists := netnsInode(p, namespaces); exists && p.Engine == "" && len(p.Probes)+len(tcpPorts(p)) == 0 {
+			out[p.Meta.Name] = inode
+		}
+	}
 	return out
 }
 

@@ -170,3 +170,19 @@ func TestDamagedAddresses(t *testing.T) {
 		t.Errorf("New: %v", err)
 	}
 }
+
+// TestReadinessWithoutState checks that a pod with nothing to probe stays an endpoint after
+// the state directory was lost.
+func TestReadinessWithoutState(t *testing.T) {
+	c := readyTree(t)
+	for _, p := range c.Pods {
+		if p.Meta.Name == webPod {
+			p.Ports = nil
+		}
+	}
+
+	r := openReadiness(t.TempDir(), health.New(health.Options{}), slog.New(slog.DiscardHandler))
+	if ready := r.runRound(c, map[string]uint64{"default_web": 7}); !ready[webPod] || ready[hostPod] {
+		t.Errorf("ready in the first round: %v", ready)
+	}
+}
