@@ -1,6 +1,10 @@
 package main
 
-import "errors"
+import (
+	"errors"
+
+	"github.com/poplin-net/poplin/cmd/poplin/internal/panics"
+)
 
 // Exit codes of all commands. exec and lab exec also have those of env(1).
 const (
@@ -48,6 +52,9 @@ func exitStatus(err error) (int, string) {
 	}
 	if coded, ok := errors.AsType[*exitError](err); ok {
 		return coded.code, coded.Error()
+	}
+	if errors.Is(err, panics.ErrInternal) {
+		return exitRuntime, err.Error()
 	}
 	return exitUsage, err.Error()
 }

@@ -8,6 +8,7 @@ import (
 	"os/signal"
 	"syscall"
 
+	"github.com/poplin-net/poplin/cmd/poplin/internal/panics"
 	"github.com/poplin-net/poplin/cmd/poplin/plugin"
 )
 
@@ -16,7 +17,7 @@ func main() {
 		return
 	}
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
-	err := newRootCommand().ExecuteContext(ctx)
+	err := panics.Catch(func() error { return newRootCommand().ExecuteContext(ctx) })
 	stop()
 	code, text := exitStatus(err)
 	if text != "" {

@@ -63,15 +63,16 @@ func (z *Zone) Update(in Input) bool {
 	c := in.Cluster
 	settings := fmt.Sprint(c.DNS.Domain, c.DNS.Addresses, c.ServiceCIDRs, in.View.PodRanges(c.PodCIDRs))
 	same := settings == z.settings && in.sameRecords(z.input)
+	if !same {
+		z.serial++
+		if z.table.Swap(newTable(in, z.serial)) == nil {
+			close(z.loaded)
+		}
+	}
+
+	// Last, so that the next call tries again if this one has panicked.
 	z.settings, z.input = settings, in
-	if same {
-		return false
-	}
-	z.serial++
-	if z.table.Swap(newTable(in, z.serial)) == nil {
-		close(z.loaded)
-	}
-	return true
+	return !same
 }
 
 // sameRecords reports whether the services and pods of two inputs certainly have

@@ -15,6 +15,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/poplin-net/poplin/cmd/poplin/internal/panics"
 	"github.com/poplin-net/poplin/cmd/poplin/revision"
 	"github.com/poplin-net/poplin/schema"
 )
@@ -152,7 +153,11 @@ func handler(b Backend) http.Handler {
 	mux := http.NewServeMux()
 	handle := func(pattern string, answer func(r *http.Request) (any, error)) {
 		mux.HandleFunc(pattern, func(w http.ResponseWriter, r *http.Request) {
-			value, err := answer(r)
+			var value any
+			err := panics.Catch(func() (err error) {
+				value, err = answer(r)
+				return err
+			})
 			if value == nil {
 				value = struct{}{}
 			}

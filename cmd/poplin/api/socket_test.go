@@ -338,3 +338,11 @@ func FuzzRequest(f *testing.F) {
 		}
 	})
 }
+
+func TestPanicIsAnError(t *testing.T) {
+	var broken *fakeDaemon
+	_, err := serve(t, broken).Status(t.Context())
+	if err == nil || !strings.Contains(err.Error(), "internal error") || !strings.Contains(err.Error(), "(*fakeDaemon).Status:") {
+		t.Errorf("got %v, want an internal error with its place", err)
+	}
+}

@@ -21,6 +21,10 @@ import (
 // restores IP forwarding; otherwise the former values stay recorded for a later
 // Cleanup.
 func Cleanup(ctx context.Context, o Options, sysctls bool) error {
+	if err := migrateState(o); err != nil {
+		return err
+	}
+
 	cluster, err := clusterName(o)
 	if err != nil {
 		return err

@@ -19,6 +19,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/panics"
 	"github.com/poplin-net/poplin/cmd/poplin/metrics"
 	"github.com/poplin-net/poplin/cmd/poplin/planner"
 	"github.com/poplin-net/poplin/cmd/poplin/revision"
@@ -158,6 +159,10 @@ func (d *Daemon) Run(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	// Only now is it certain that no other daemon uses the state directory.
+	if err := migrateState(d.o); err != nil {
+		return errors.Join(err, listener.Close())
+	}
 	d.documents.Restore()
 	d.signalAccepted()
 	if os.Getenv("GOMAXPROCS") == "" { // the operator's setting takes precedence
@@ -179,12 +184,25 @@ func (d *Daemon) Run(ctx context.Context) error {
 	return err
 }
 
+// migrateState migrates the state directory. It fails only for the state of a newer
+// release: older files can be read as they are, for example on a full disk.
+func migrateState(o Options) error {
+	err := durable.Migrate(o.StateDir)
+	if err != nil && !errors.Is(err, durable.ErrNewer) {
+		o.Log.Warn("the state directory keeps its old layout for now", "error", err)
+		return nil
+	}
+	return err
+}
+
 // checkAlive returns unless a round hangs, or a part of the daemon whose status it reads.
 func (d *Daemon) checkAlive() {
 	if loop := d.loop.Load(); loop != nil {
 		loop.BetweenRounds(func(*reconciler.Engine) {})
 	}
-	d.Status()
+	if err := panics.Catch(func() error { d.Status(); return nil }); err != nil {
+		d.log.Error("cannot read the status", "error", err)
+	}
 }
 
 // task runs until the context ends.
@@ -285,7 +303,7 @@ func (d *Daemon) reconcile(ctx context.Context) error {
 	d.loop.Store(loop)
 	prober := d.readiness.prober
 	return runAll(ctx, map[string]task{
-		"loop": loop.Run, "linux": d.targets.linux.Run, "nftables": d.targets.nft.Run, "paths": d.pathProber.Run,
+		"loop": d.runRounds, "linux": d.targets.linux.Run, "nftables": d.targets.nft.Run, "paths": d.pathProber.Run,
 		"readiness": prober.Run, "changes of readiness": d.kickOnChange(prober.Changes()),
 		"announcements": d.external.announcer.Run, "listeners": d.external.listeners.Run, "DNS": d.resolver.run,
 		"connection tracking": d.watchConntrack, "Docker": d.containers.docker.Run, "Docker's policy": d.watchDockerPolicy,

@@ -110,6 +110,10 @@ type localState struct {
 // the inputs have the last good copy of the documents.
 func readLocalState(ctx context.Context, o Options, next *revision.Revision) (localState, error) {
 	var l localState
+	if err := durable.CheckVersions(o.StateDir); err != nil {
+		return l, err
+	}
+
 	docs := revision.NewFollower(slog.New(slog.DiscardHandler), o.StateDir)
 	docs.Restore()
 	l.lastGood = docs.Current()

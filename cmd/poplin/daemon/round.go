@@ -27,7 +27,7 @@ const saveRetryDelay = 5 * time.Second
 // goroutine.
 func (d *Daemon) computeDesired(ctx context.Context, observed reconciler.Observation) (reconciler.Desired, error) {
 	d.documents.CatchUp(planner.LiveDigests(d.membership.snapshot()))
-	current := d.documents.Current()
+	current := d.documents.BeginRound()
 	c := current.Config
 	host, err := readHost(ctx, d.targets, d.o, current)
 	if err != nil {
@@ -173,6 +173,7 @@ func (d *Daemon) finishRound(r reconciler.Round) {
 	default:
 		d.notifier.Ready("in sync with " + d.status.snapshot().Inputs.Revision.ID)
 	}
+	d.documents.EndRound(nil)
 }
 
 // recordPodsUp records which pods are up after a round: all with an address if
@@ -225,6 +226,9 @@ func (d *Daemon) logRound(r reconciler.Round) {
 func (d *Daemon) Once(ctx context.Context) error {
 	next, err := readRevision(d.o.ConfigDir)
 	if err != nil {
+		return err
+	}
+	if err := migrateState(d.o); err != nil {
 		return err
 	}
 	d.documents.SetCurrent(next)

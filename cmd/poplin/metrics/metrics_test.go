@@ -91,3 +91,12 @@ func TestNames(t *testing.T) {
 		}
 	}
 }
+
+// TestPanicFailsTheScrape matters because collectors run on goroutines of their own.
+func TestPanicFailsTheScrape(t *testing.T) {
+	response := httptest.NewRecorder()
+	New(func() Node { panic("defect") }).ServeHTTP(response, httptest.NewRequest("GET", "/metrics", nil))
+	if response.Code != 500 || !strings.Contains(response.Body.String(), "defect") {
+		t.Errorf("status %d: %s", response.Code, response.Body)
+	}
+}

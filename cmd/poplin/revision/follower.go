@@ -7,9 +7,11 @@ import (
 	"fmt"
 	"log/slog"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
+	"github.com/poplin-net/poplin/cmd/poplin/internal/panics"
 	"github.com/poplin-net/poplin/overlay/durable"
 	"github.com/poplin-net/poplin/schema"
 	"github.com/poplin-net/poplin/schema/parser"
@@ -31,6 +33,7 @@ type Follower struct {
 	source         source.Snapshot
 	copyProblem    string // problem with the last good copy, or ""
 	unsaved        *source.Tree
+	fallback       fallback
 	upToDate       bool // a tree of the source was accepted since the start
 
 	writeMu sync.Mutex  // held while the copy is written; locked before mu
@@ -75,6 +78,7 @@ func (f *Follower) Restore() {
 		return
 	}
 	f.current = &Revision{Config: config, ID: tree.Label(), Digest: tree.Digest, Files: tree.Files, Accepted: time.Now()}
+	f.fallback = fallback{tree: tree, last: version{f.current, tree}}
 	f.log.Info("revision restored", "revision", f.current.ID)
 }
 
@@ -96,19 +100,25 @@ func (f *Follower) Offer(s source.Snapshot) bool {
 		f.source.Problem = fmt.Sprintf("%v: there are no documents in %s", source.ErrEmpty, tree.Resolved)
 		return false
 	}
+	var reason string
 	if config != nil && f.current != nil {
-		diagnostics = append(diagnostics, CheckCluster(f.current.Config, config)...)
+		err := panics.Catch(func() error {
+			diagnostics = append(diagnostics, CheckCluster(f.current.Config, config)...)
+			reason = Check(f.current.Config, config)
+			return nil
+		})
+		if err != nil {
+			diagnostics = diagnosticsOf(err)
+		}
 	}
 	if diagnostics.Errors() > 0 {
 		return f.reject(tree, diagnostics)
 	}
 	next := &Revision{Config: config, ID: tree.Label(), Digest: tree.Digest, Files: tree.Files, Accepted: time.Now(), Offered: started}
-	if f.current != nil {
-		if reason := Check(f.current.Config, config); reason != "" {
-			f.held, f.rejected = &heldRevision{next, tree, reason}, nil
-			f.log.Warn("revision held back", "revision", next.ID, "reason", reason)
-			return true
-		}
+	if reason != "" {
+		f.held, f.rejected = &heldRevision{next, tree, reason}, nil
+		f.log.Warn("revision held back", "revision", next.ID, "reason", reason)
+		return true
 	}
 	f.accept(next, tree)
 	return true
@@ -143,6 +153,7 @@ func (f *Follower) relabel(tree source.Tree) bool {
 		f.current = &next
 	}
 	f.copyProblem, f.unsaved, f.upToDate = "", &tree, true
+	f.fallback.tree = tree
 	return changed
 }
 
@@ -156,7 +167,14 @@ func (f *Follower) reject(tree source.Tree, diagnostics schema.Diagnostics) bool
 func (f *Follower) accept(next *Revision, tree source.Tree) {
 	f.current, f.rejected, f.held = next, nil, nil
 	f.copyProblem, f.unsaved, f.upToDate = "", &tree, true
+	f.fallback.tree = tree
 	f.log.Info("revision accepted", "revision", next.ID, "digest", next.Digest, "files", next.Config.Files, "documents", next.Config.Documents)
+
+	for kind := range next.Config.Ignored {
+		if strings.HasSuffix(kind, ".poplin") {
+			f.log.Warn("documents of an unknown kind are ignored; if a newer release added it, upgrade Poplin", "kind", kind)
+		}
+	}
 }
 
 // Save writes the current revision as the last good copy, if it has changed.
