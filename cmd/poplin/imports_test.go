@@ -28,9 +28,11 @@ var importRules = []importRule{
 	{"schema/allocator", []string{"schema"}, "pure: every node must compute the same numbers"},
 	{"schema/parser", []string{"schema", "schema/allocator"}, "pure: `poplin validate` runs on any machine, without a host or cluster"},
 	{"schema/source", []string{"schema"}, "reads files; what they mean is the parser's job"},
-	{"overlay/durable", nil, "one format and one way of writing for all state files"},
+	{"overlay/internal/firstlayout", nil, "a migration must not change with the types of later layouts"},
+	{"overlay/internal/unknown", nil, "pure: knows only JSON"},
+	{"overlay/durable", []string{"overlay/internal/firstlayout"}, "one format and one way of writing for all state files"},
 	{"overlay/ledger", nil, "pure: all nodes must compute the same owners; tested against a model"},
-	{"overlay/record", []string{"overlay/ledger"}, "pure: the data that nodes exchange"},
+	{"overlay/record", []string{"overlay/ledger", "overlay/internal/unknown"}, "pure: the data that nodes exchange"},
 	{"overlay/gossip", []string{"reconciler/view"}, "transports messages without knowing their contents"},
 	{"overlay/membership", []string{"overlay/...", "reconciler/view"}, "can be tested without a kernel"},
 	{"overlay/udp", nil, "the data path knows only peers and packets"},
@@ -58,9 +60,11 @@ var importRules = []importRule{
 	{"reconciler/tunnel", []string{"reconciler", "reconciler/object", "reconciler/listen", "overlay/udp"}, "a target; the only one with a data path of its own"},
 	{"reconciler/wireguard", []string{"overlay/durable", "reconciler", "reconciler/object"}, "a target applies operations; it does not compute the desired state"},
 	{"systemd", nil, "unit files and their test"},
-	{"cmd/poplin/revision", []string{"overlay/durable", "schema", "schema/parser", "schema/source"}, "selects the revision to follow, without knowing its effects"},
+	{"cmd/poplin/internal/panics", nil, "turns a panic into an error"},
+	{"cmd/poplin/internal/compat", nil, "tests against the fixtures of releases"},
+	{"cmd/poplin/revision", []string{"overlay/durable", "schema", "schema/parser", "schema/source", "cmd/poplin/internal/panics"}, "selects the revision to follow, without knowing its effects"},
 	{"cmd/poplin/planner", []string{"schema", "overlay/ledger", "overlay/membership", "overlay/record", "reconciler", "reconciler/object", "reconciler/view", "reconciler/services", "reconciler/compile", "reconciler/health", "cmd/poplin/revision"}, "pure: the daemon and `plan` share one function"},
-	{"cmd/poplin/api", []string{"schema", "overlay/record", "reconciler", "reconciler/object", "reconciler/view", "reconciler/discovery/dns", "cmd/poplin/revision", "cmd/poplin/planner"}, "types, client and server of the API socket"},
+	{"cmd/poplin/api", []string{"schema", "overlay/record", "reconciler", "reconciler/object", "reconciler/view", "reconciler/discovery/dns", "cmd/poplin/revision", "cmd/poplin/planner", "cmd/poplin/internal/panics"}, "types, client and server of the API socket"},
 	{"cmd/poplin/plugin", []string{"schema", "cmd/poplin/api"}, "translates requests of container engines; the daemon does the rest"},
 	{"cmd/poplin/report", []string{"schema/...", "overlay/...", "reconciler/...", "cmd/poplin/api", "cmd/poplin/planner", "cmd/poplin/revision"}, "pure: reports can be tested without a daemon"},
 	{"cmd/poplin/metrics", []string{"reconciler/...", "cmd/poplin/api", "cmd/poplin/report"}, "exports the state that it is given"},
@@ -104,7 +108,7 @@ var libraryRules = []libraryRule{
 }
 
 // pure are the packages without side effects.
-var pure = []string{"schema", "schema/allocator", "schema/parser", "overlay/ledger", "overlay/record", "reconciler", "reconciler/object", "reconciler/view", "reconciler/services", "reconciler/compile", "reconciler/discovery"}
+var pure = []string{"schema", "schema/allocator", "schema/parser", "overlay/ledger", "overlay/internal/unknown", "overlay/record", "reconciler", "reconciler/object", "reconciler/view", "reconciler/services", "reconciler/compile", "reconciler/discovery"}
 
 // notIn returns all packages that are not in some.
 func notIn(some []string) []string {
