@@ -4,6 +4,7 @@ package main
 
 import (
 	"flag"
+	"fmt"
 	"os"
 	"os/exec"
 	"regexp"
@@ -20,6 +21,9 @@ func TestMain(m *testing.M) { hosttest.Main(m, map[string]func(){"poplin-bench":
 
 // TestBenchmarks checks that the benchmarks fill every cell of their tables.
 func TestBenchmarks(t *testing.T) {
+	if os.Getenv("POPLIN_TEST_LONG") != "1" {
+		t.Skip("keeps all processors busy: set POPLIN_TEST_LONG=1")
+	}
 	hosttest.NeedNamespaces(t)
 	t.Run("services", func(t *testing.T) {
 		hosttest.Need(t, "nft", "curl")
@@ -31,7 +35,11 @@ func TestBenchmarks(t *testing.T) {
 	})
 	t.Run("dns", func(t *testing.T) {
 		hosttest.Need(t, "dnsperf")
-		runBenchmark(t, "dns", 2, 2)
+		columns := 2
+		if _, err := exec.LookPath("unbound"); err == nil {
+			columns *= 2
+		}
+		runBenchmark(t, "dns", 2, columns)
 	})
 }
 
@@ -44,7 +52,8 @@ func runBenchmark(t *testing.T, name string, rows, columns int) {
 		t.Fatalf("%v\n%s", err, err.(*exec.ExitError).Stderr)
 	}
 	t.Logf("\n%s", table)
-	if lines := regexp.MustCompile(`(?m)^\S.*\)(  +[0-9.]+)+$`).FindAll(table, -1); len(lines) != rows {
+	complete := regexp.MustCompile(fmt.Sprintf(`(?m)^\S.*\)(  +[0-9.]+){%d}$`, columns))
+	if lines := complete.FindAll(table, -1); len(lines) != rows {
 		t.Errorf("%d complete rows, want %d", len(lines), rows)
 	}
 	if left, _ := os.ReadDir(runtime + "/poplin-lab"); len(left) > 0 {

@@ -11,6 +11,7 @@ import (
 	"net/http/httputil"
 	"os"
 	"regexp"
+	"runtime"
 	"strconv"
 	"strings"
 	"time"
@@ -26,6 +27,8 @@ const (
 
 // curl is a program for scripts, with the options of curl(1) that they use.
 func curl() {
+	runtime.GOMAXPROCS(1) // requests are sequential, and waking other threads costs more than they do
+
 	flags := flag.NewFlagSet("curl", flag.ExitOnError)
 	flags.Bool("s", true, "silent; always on")
 	showErrors := flags.Bool("S", false, "print errors")
@@ -36,9 +39,12 @@ func curl() {
 	write := flags.String("w", "", "print this `format` at the end")
 	header := flags.String("H", "", "a header `line` to send")
 	source := flags.String("interface", "", "source `address`")
-	_ = flags.Parse(shortFlags(os.Args[1:], "mowH")) // exits on errors
+	socket := flags.String("unix-socket", "", "connect to this `path`")
+	method := flags.String("X", http.MethodGet, "`method` of the request")
+	data := flags.String("d", "", "`body` of the request")
+	_ = flags.Parse(shortFlags(os.Args[1:], "mowHXd")) // exits on errors
 
-	c := &curlClient{include: *include, fail: *fail, write: *write, header: *header, body: os.Stdout}
+	c := &curlClient{include: *include, fail: *fail, write: *write, header: *header, method: *method, data: *data, body: os.Stdout}
 	c.http.Timeout = time.Duration(*timeout * float64(time.Second))
 	if *output != "" {
 		file, err := os.Create(*output)
@@ -54,6 +60,9 @@ func curl() {
 	}
 	c.http.Transport = &http.Transport{DialContext: func(ctx context.Context, network, address string) (net.Conn, error) {
 		c.connects++
+		if *socket != "" {
+			network, address = "unix", *socket
+		}
 		return dialer.DialContext(ctx, network, address)
 	}}
 	for _, url := range curlURLs(flags.Args()) {
@@ -114,6 +123,7 @@ type curlClient struct {
 	http          http.Client
 	include, fail bool
 	write, header string
+	method, data  string
 	body          io.Writer
 	connects      int // for the current request
 }
@@ -122,7 +132,7 @@ var curlVariable = regexp.MustCompile(`%(?:header)?\{([^}]+)\}`)
 
 // get prints the response for a URL, or returns curl's exit code and an error.
 func (c *curlClient) get(url string) (int, error) {
-	request, err := http.NewRequest(http.MethodGet, url, nil)
+	request, err := http.NewRequest(c.method, url, strings.NewReader(c.data))
 	if err != nil {
 		return 3, err
 	}

@@ -52,10 +52,11 @@ func tables() {
 }
 
 func listTables(rulesToo bool) ([]string, error) {
-	c, err := nftables.New()
+	c, err := nftables.New(nftables.AsLasting()) // not a socket for each set
 	if err != nil {
 		return nil, err
 	}
+	defer c.CloseLasting()
 	list, err := c.ListTables()
 	if err != nil {
 		return nil, err

@@ -5,6 +5,7 @@ package main
 import (
 	"bytes"
 	"errors"
+	"flag"
 	"fmt"
 	"os"
 	"os/exec"
@@ -23,27 +24,38 @@ import (
 const (
 	// timeoutFactor is the factor between a stated figure and the timeout of tests.
 	timeoutFactor = 5
-	// retryPause is the time between two attempts of eventually.
+	// minTimeout is the shortest timeout. A busy machine can stall a lab for seconds.
+	minTimeout = 30 * time.Second
+	// retryPause is the time between the first attempts of eventually. Each one starts a process.
 	retryPause = 200 * time.Millisecond
 )
+
+// timeoutOf returns how long a test waits for something that should take figure.
+func timeoutOf(figure time.Duration) time.Duration { return max(timeoutFactor*figure, minTimeout) }
 
 // TestLab runs the scripts in testdata/lab. Each has its own lab, with the real
 // program in real namespaces. In addition to testscript's commands they have
 //
-//	lab ARG...                     poplin lab ARG...
+//	lab ARG...                     poplin lab ARG...; lab exec saves the start of that
+//	                               process, unless it is negated or the script sets
+//	                               REAL_LAB_EXEC
 //	code N PROGRAM ARG...          the program ends with exit code N
 //	eventually FIGURE [-stdout RE] [-without RE] -- PROGRAM ARG...
 //	                               the program succeeds, and its output matches
 //	                               (does not match), within five times FIGURE,
-//	                               a duration; prints the time that it took
+//	                               a duration, or 30 s if that is more; prints
+//	                               the time that it took
 //	everywhere FIGURE [-stdout RE] [-without RE] -- PROGRAM ARG...
 //	                               the same on every node of the lab
 //	within FIGURE PROGRAM ARG...   the same, at the first try
+//	slow                           skips the script unless -run selects scripts by name,
+//	                               as .ci/run does, or POPLIN_TEST_LONG is 1
 //	needs PROGRAM|/DEVICE...       skips the script where one is missing
 //	requires REASON PROGRAM ARG... skips the script where the program fails
 //
 // and the commands of lab_traffic_test.go and lab_connection_test.go. The
-// variables EXAMPLES and TREES are the paths of examples and testdata/trees. The
+// variables EXAMPLES, TREES and RELEASES are the paths of examples, testdata/trees
+// and the fixtures of releases. The
 // condition [long] is true with POPLIN_TEST_LONG=1, and [newest-nft] if
 // POPLIN_TEST_NFT has the path of an nft other than the system's.
 // [kernel-wireguard] is true once the kernel has loaded WireGuard.
@@ -73,6 +85,7 @@ func TestLab(t *testing.T) {
 			"connect":    connectCommand,
 			"ask":        askCommand,
 			"everywhere": everywhereCommand,
+			"slow":       slowCommand,
 			"needs":      needsCommand,
 			"requires":   requiresCommand,
 			"within":     withinCommand,
@@ -87,10 +100,20 @@ func TestLab(t *testing.T) {
 	})
 }
 
+func slowCommand(ts *testscript.TestScript, _ bool, _ []string) {
+	byName := strings.Contains(flag.Lookup("test.run").Value.String(), "/")
+	if t := ts.Value(testingKey{}).(testing.TB); !byName && os.Getenv("POPLIN_TEST_LONG") != "1" {
+		t.Skipf("slow: run it with -run %s", t.Name())
+	}
+}
+
 // needNamespaces skips the test if labs cannot run here. With
 // POPLIN_TEST_REQUIRE=1 the test fails.
 func needNamespaces(t *testing.T) {
 	t.Helper()
+	if testing.Short() {
+		t.Skip("-short: needs network namespaces")
+	}
 	t.Setenv("XDG_RUNTIME_DIR", shortTempDir(t))
 	const name = "probe"
 	cmd := exec.Command("poplin", "lab", "up", "--name", name, "--no-daemon", "--detach", "--nodes", "1")
@@ -121,10 +144,12 @@ func setUpLab(env *testscript.Env) error {
 	env.Setenv("XDG_RUNTIME_DIR", dir)
 	// The script must not use settings of the machine or of other tests.
 	env.Setenv("POPLIN_NAME", lab.DefaultName)
+	// With -race, the daemons have the race detector too. Nothing checks their exit codes.
+	env.Setenv("GORACE", "atexit_sleep_ms=0 log_path="+filepath.Join(dir, "race"))
 	setUpConnections(env)
 	env.Values[testingKey{}] = t
 	env.Setenv("POPLIN_TEST_NFT", os.Getenv("POPLIN_TEST_NFT"))
-	for name, path := range map[string]string{"EXAMPLES": "../../examples", "TREES": "testdata/trees"} {
+	for name, path := range map[string]string{"EXAMPLES": "../../examples", "TREES": "testdata/trees", "RELEASES": "internal/compat/testdata"} {
 		path, err := filepath.Abs(path)
 		if err != nil {
 			return err
@@ -143,6 +168,12 @@ func setUpLab(env *testscript.Env) error {
 			if out, err := cmd.CombinedOutput(); err != nil {
 				t.Errorf("lab down: %v\n%s", err, out)
 			}
+		}
+
+		races, _ := filepath.Glob(filepath.Join(dir, "race.*"))
+		for _, path := range races {
+			report, _ := os.ReadFile(path)
+			t.Errorf("a process of the script has a data race:\n%s", report)
 		}
 	})
 	return nil
@@ -172,7 +203,17 @@ func printLogs(t testing.TB, dir string) {
 }
 
 func labCommand(ts *testscript.TestScript, neg bool, args []string) {
-	err := ts.Exec("poplin", append([]string{"lab"}, args...)...)
+	var err error
+	words := append([]string{"lab"}, args...)
+	if place, command, ok := parseLabExec(words); ok && !neg && ts.Getenv("REAL_LAB_EXEC") == "" {
+		var out, errText string
+		out, errText, err = run(ts, place, command...)
+		fmt.Fprint(ts.Stdout(), out)
+		fmt.Fprint(ts.Stderr(), errText)
+	} else {
+		err = ts.Exec("poplin", words...)
+	}
+
 	skipWithoutTUN(ts, args, err)
 	if err == nil && neg {
 		ts.Fatalf("unexpected success")
@@ -286,7 +327,7 @@ func eventuallyCommand(ts *testscript.TestScript, neg bool, args []string) {
 	fmt.Fprint(ts.Stdout(), x.await(ts, time.Now()))
 }
 
-// await fails the script if the expectation is not met within five times its
+// await fails the script if the expectation is not met within the timeout of its
 // figure, counted from start. It returns the program's output.
 func (x expectation) await(ts *testscript.TestScript, start time.Time) string {
 	for {
@@ -296,9 +337,9 @@ func (x expectation) await(ts *testscript.TestScript, start time.Time) string {
 			ts.Logf("took %s (figure %s): %v", took, x.figure, x.program)
 			return out
 		}
-		if took > timeoutFactor*x.figure {
-			ts.Fatalf("not within %s, five times the figure: %v", timeoutFactor*x.figure, err)
+		if took > timeoutOf(x.figure) {
+			ts.Fatalf("not within %s: %v", timeoutOf(x.figure), err)
 		}
-		time.Sleep(retryPause)
+		time.Sleep(min(retryPause+took/10, time.Second))
 	}
 }

@@ -103,7 +103,7 @@ func pingSeen(ts *testscript.TestScript, from, to, address, source string) {
 	}
 	defer run(ts, to, "kill", strings.TrimSpace(process))
 	request := regexp.MustCompile(`(?m)^\S+ in \d{1,3} icmp ` + regexp.QuoteMeta(source+" "+address) + ` (8|128)$`)
-	for end := time.Now().Add(timeoutFactor * time.Second); !request.MatchString(ts.ReadFile(file)); time.Sleep(10 * time.Millisecond) {
+	for end := time.Now().Add(minTimeout); !request.MatchString(ts.ReadFile(file)); time.Sleep(10 * time.Millisecond) {
 		if time.Now().After(end) {
 			ts.Fatalf("ping from %s to %s, not from %s:\n%s", from, address, source, ts.ReadFile(file))
 		}

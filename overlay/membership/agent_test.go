@@ -59,6 +59,9 @@ func sameClaims(a, b map[string][]ledger.ClaimStatus) bool {
 // TestSixNodesAtOnce starts six nodes with the default intervals. Confirmed
 // claims must not be lost.
 func TestSixNodesAtOnce(t *testing.T) {
+	if testing.Short() {
+		t.Skip("-short: takes seconds")
+	}
 	t.Parallel()
 	runs := 1
 	if os.Getenv("POPLIN_TEST_LONG") != "" {
@@ -98,6 +101,9 @@ func TestSixNodesAtOnce(t *testing.T) {
 // connection returns. All nodes keep their subnets, and the owners stay known
 // throughout.
 func TestPartitionAndRestart(t *testing.T) {
+	if testing.Short() {
+		t.Skip("-short: takes seconds")
+	}
 	t.Parallel()
 	c := newCluster(t, 4)
 	c.startAll(4)
@@ -126,6 +132,9 @@ func TestPartitionAndRestart(t *testing.T) {
 // long as its data path works: not with the udp backend, and not when its host
 // does not answer.
 func TestStopping(t *testing.T) {
+	if testing.Short() {
+		t.Skip("-short: takes seconds")
+	}
 	t.Parallel()
 	c := newCluster(t, 3)
 	c.startAll(3)
@@ -261,6 +270,9 @@ func TestRelease(t *testing.T) {
 // TestReleaseWhileAway checks that a node whose subnet was released while it
 // was stopped or cut off claims the same subnet again if its pods use it.
 func TestReleaseWhileAway(t *testing.T) {
+	if testing.Short() {
+		t.Skip("-short: takes seconds")
+	}
 	t.Parallel()
 	c := newCluster(t, 3)
 	c.startAll(3)

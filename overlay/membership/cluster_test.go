@@ -221,6 +221,9 @@ func TestTwoNodes(t *testing.T) {
 // TestSuspected checks that a node that was cut off learns that others
 // suspected it to have failed.
 func TestSuspected(t *testing.T) {
+	if testing.Short() {
+		t.Skip("-short: takes seconds")
+	}
 	t.Parallel()
 	c := newCluster(t, 3)
 	c.startAll(3)

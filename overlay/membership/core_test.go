@@ -396,6 +396,9 @@ func TestClaimsOfSeparatedNodes(t *testing.T) {
 // TestInventedNodes checks that messages about nodes that do not exist take a limited
 // amount of memory, do not displace alive nodes, and are forgotten.
 func TestInventedNodes(t *testing.T) {
+	if testing.Short() {
+		t.Skip("-short: takes seconds")
+	}
 	var pods []record.Pod
 	for i := range 4000 {
 		pods = append(pods, record.Pod{Namespace: "a", Name: fmt.Sprintf("%04d", i)})

@@ -47,6 +47,13 @@ func newHost(t *testing.T) *host {
 		hosttest.Skip(t, fmt.Errorf("unshare: %w", err))
 	}
 	t.Cleanup(func() { close(h.work) })
+
+	// Duplicate address detection would delay the first IPv6 packet by up to two seconds.
+	h.do(func() {
+		if err := os.WriteFile("/proc/sys/net/ipv6/conf/default/accept_dad", []byte("0"), 0); err != nil {
+			t.Error(err)
+		}
+	})
 	return h
 }
 

@@ -345,6 +345,9 @@ func TestFollow(t *testing.T) {
 // TestStoppedDocker checks that Docker is not started again. Systemd listens on
 // its socket, also while it stops its containers.
 func TestStoppedDocker(t *testing.T) {
+	if testing.Short() {
+		t.Skip("-short: takes seconds")
+	}
 	d := newFake(t, "testdata/docker-26.1.json")
 	d.start()
 	d.run(&poplin)

@@ -214,15 +214,22 @@ func TestExec(t *testing.T) {
 	}
 	// After a timeout the descendants of a command are killed too.
 	pids := filepath.Join(t.TempDir(), "pids")
-	ctx, cancel := context.WithTimeout(t.Context(), 300*time.Millisecond)
+	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
 	defer cancel()
+	go func() { // ends the probe once the child runs
+		for ; ctx.Err() == nil; time.Sleep(10 * time.Millisecond) {
+			if content, _ := os.ReadFile(pids); len(content) > 0 {
+				cancel()
+			}
+		}
+	}()
 	err := h.probe(ctx, n.pod(), schema.Probe{Exec: []string{"sh", "-c", "sleep 60 & echo $! > " + pids + "; wait"}})
 	if err == nil {
 		t.Error("the probe succeeded although its command was killed")
 	}
 	content, err := os.ReadFile(pids)
 	if err != nil {
-		t.Skip("the shell was too slow")
+		t.Fatal(err)
 	}
 	stat := "/proc/" + strings.TrimSpace(string(content)) + "/stat"
 	for deadline := time.Now().Add(10 * time.Second); ; time.Sleep(10 * time.Millisecond) {

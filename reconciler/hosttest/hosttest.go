@@ -1,7 +1,7 @@
 // Package hosttest runs tests in their own namespaces, so that they never affect the
 // machine's network. The test binary runs the test again in new namespaces, as root or as
 // root of a user namespace. Where that is not allowed the test is skipped. With
-// POPLIN_TEST_REQUIRE=1 it fails instead.
+// POPLIN_TEST_REQUIRE=1 it fails instead. With -short, all of these tests are skipped.
 package hosttest
 
 import (
@@ -55,6 +55,7 @@ func FreshNetwork(t *testing.T) bool {
 // test as root of a user namespace and adopts its result.
 func Root(t *testing.T) bool {
 	t.Helper()
+	skipIfShort(t)
 	if os.Getuid() == 0 {
 		return true
 	}
@@ -62,9 +63,17 @@ func Root(t *testing.T) bool {
 	return false
 }
 
+func skipIfShort(t testing.TB) {
+	t.Helper()
+	if testing.Short() {
+		t.Skip("-short: needs network namespaces")
+	}
+}
+
 // again runs the test in new namespaces and adopts its result.
 func again(t *testing.T, flags uintptr) {
 	t.Helper()
+	skipIfShort(t)
 	cmd := exec.Command("/proc/self/exe", "-test.run=^"+t.Name()+"$", "-test.v", "-test.timeout=120s")
 	cmd.Env = append(os.Environ(), inside+"="+t.Name())
 	cmd.SysProcAttr = Namespaces(flags)
@@ -97,6 +106,7 @@ func Namespaces(flags uintptr) *syscall.SysProcAttr {
 // NeedNamespaces skips the test if it cannot create network namespaces.
 func NeedNamespaces(t testing.TB) {
 	t.Helper()
+	skipIfShort(t)
 	cmd := exec.Command("true")
 	cmd.SysProcAttr = Namespaces(unix.CLONE_NEWNET | unix.CLONE_NEWNS)
 	if err := cmd.Run(); err != nil {

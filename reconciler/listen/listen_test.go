@@ -176,6 +176,9 @@ func TestLimit(t *testing.T) {
 }
 
 func TestPortInUse(t *testing.T) {
+	if testing.Short() {
+		t.Skip("-short: takes seconds")
+	}
 	l, at := startListeners(t), hosttest.FreePort(t, "127.0.0.1")
 	other, err := net.Listen("tcp4", at.String())
 	if err != nil {

@@ -65,6 +65,7 @@ func (n *netns) requireSameEndpoint(t *testing.T, proto, address string, port ui
 }
 
 func TestSessionAffinity(t *testing.T) {
+	t.Parallel()
 	hosttest.Need(t, "nft")
 	w := newNetwork(t)
 	for name, pod := range map[string]struct {

@@ -41,6 +41,7 @@ type origin struct {
 // every pair of client and frontend, with every policy and placement of
 // endpoints. Servers reply with their name and the client's address.
 func TestTracerAgreesWithKernel(t *testing.T) {
+	t.Parallel()
 	w := newNetwork(t)
 	frontends := w.agreementServices(t)
 	rules := [2]*ruleset.Table{}

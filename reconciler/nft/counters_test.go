@@ -61,6 +61,7 @@ func exchangeDatagram(t *testing.T, n *netns, address string, port uint16) (sent
 // TestCounters checks that each packet counts once on every path, in both
 // directions.
 func TestCounters(t *testing.T) {
+	t.Parallel()
 	w := newNetwork(t)
 	w.server(w.podA, "a", podsA)
 	w.server(w.podB, "b", podsB)

@@ -74,6 +74,7 @@ func web() reconciler.State {
 const handle = `handle() { nft -a list chain ip poplin "$1" | grep -F "$2" | sed -n '1s/.*# handle //p'; }; `
 
 func TestRepairForeignChanges(t *testing.T) {
+	t.Parallel()
 	hosttest.Need(t, "nft")
 	for name, c := range map[string]struct {
 		harm string

@@ -84,6 +84,7 @@ func (n *netns) addSilentGateway(t *testing.T, pod netip.AddrPort) {
 // another program enables conntrack, its entry would keep retransmissions
 // untranslated.
 func TestConnectionsBeforeTable(t *testing.T) {
+	t.Parallel()
 	hosttest.Need(t, "nft")
 	n := newNetns(t)
 	pod := netip.MustParseAddrPort("10.244.1.2:80")

@@ -47,6 +47,7 @@ func TestEngineNeedsOneRound(t *testing.T) {
 // TestServicesBeforeDesiredIsComplete simulates a restart, after which the
 // daemon does not know remote endpoints for a while.
 func TestServicesBeforeDesiredIsComplete(t *testing.T) {
+	t.Parallel()
 	w := newNetwork(t)
 	w.server(w.podC, "c", podsC)
 	engine := reconciler.NewEngine(w.target)

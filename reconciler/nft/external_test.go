@@ -20,6 +20,7 @@ var externals = [2]string{"198.51.100.10", "2001:db8:1::10"}
 // 1 to 3 have externalTrafficPolicy Cluster, 11 to 13 Local. Ports 21 and 22
 // and node port 30021 allow only clients of the LAN. Port 23 allows no client.
 func TestExternalAddresses(t *testing.T) {
+	t.Parallel()
 	w := newNetwork(t)
 	w.server(w.podA, "a", podsA)
 	w.server(w.podC, "c", podsC)

@@ -100,6 +100,7 @@ func TestLostReplies(t *testing.T) {
 // round's error says which. The earlier ones stay, and the next round applies
 // the rest.
 func TestFailedTransaction(t *testing.T) {
+	t.Parallel()
 	hosttest.Need(t, "nft")
 	n := newNetns(t)
 	x := target(t, n)

@@ -18,6 +18,7 @@ import (
 // TestFiltersAgreeWithTheKernel loads firewalls, unchanged and with rules that
 // accept pods, and compares Filters.Drops with the kernel.
 func TestFiltersAgreeWithTheKernel(t *testing.T) {
+	t.Parallel()
 	pods := []string{"ip saddr 10.244.0.0/16 counter accept", "ip daddr 10.244.0.0/16 counter accept"}
 	ports := []string{"udp dport 8285 accept", "ip saddr 10.244.0.0/16 udp dport 53 accept"}
 	for _, c := range []struct {
@@ -215,6 +216,7 @@ func TestUncertainFilters(t *testing.T) {
 }
 
 func TestExemptFromDockerPolicy(t *testing.T) {
+	t.Parallel()
 	const all = "pod-pod pod-away away-pod"
 	pods := []netip.Prefix{netip.MustParsePrefix("10.244.0.0/15"), netip.MustParsePrefix("fd00::/48")}
 	for _, c := range []struct {

@@ -19,6 +19,7 @@ import (
 // TestCompilerGoldens applies the nftables objects of the compiler's goldens
 // one after another.
 func TestCompilerGoldens(t *testing.T) {
+	t.Parallel()
 	paths, err := filepath.Glob("../compile/testdata/*.txtar")
 	if err != nil || len(paths) == 0 {
 		t.Fatal("no goldens", err)

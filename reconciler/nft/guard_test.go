@@ -89,6 +89,7 @@ func (w *network) tunnel() *netns {
 // TestGuard sends valid and spoofed packets, and checks which of them the rules
 // and the tracer drop.
 func TestGuard(t *testing.T) {
+	t.Parallel()
 	hosttest.Need(t, "nft")
 	w := newNetwork(t)
 	tunnel := w.tunnel()

@@ -16,6 +16,7 @@ import (
 // endpoint, both on the cluster IP and on the node port. If an endpoint is
 // removed, only its own clients move.
 func TestConsistentHash(t *testing.T) {
+	t.Parallel()
 	w := newNetwork(t)
 	w.server(w.podA, "a", podsA)
 	w.server(w.podB, "b", podsB)

@@ -2,6 +2,7 @@ package nft
 
 import (
 	"bytes"
+	"flag"
 	"fmt"
 	"os"
 	"os/exec"
@@ -19,6 +20,9 @@ import (
 // TestMain runs the tests of an unprivileged user in a new user namespace,
 // where they may create network namespaces.
 func TestMain(m *testing.M) {
+	// The tests mostly wait. A flag on the command line overrides this.
+	_ = flag.Set("test.parallel", "4")
+
 	const inside = "POPLIN_TEST_INSIDE"
 	if os.Geteuid() == 0 || os.Getenv(inside) != "" {
 		hosttest.Main(m, nil)
@@ -51,6 +55,9 @@ type netns struct {
 // newNetns creates a namespace that is deleted after the test.
 func newNetns(t testing.TB) *netns {
 	t.Helper()
+	if testing.Short() {
+		t.Skip("-short: needs network namespaces")
+	}
 	type made struct {
 		fd  int
 		err error
@@ -71,7 +78,8 @@ func newNetns(t testing.TB) *netns {
 	}
 	t.Cleanup(func() { _ = unix.Close(m.fd) })
 	n := &netns{t: t, fd: m.fd}
-	n.run("ip link set lo up")
+	// Duplicate address detection would delay the first IPv6 packet by up to two seconds.
+	n.run("ip link set lo up; echo 0 >/proc/sys/net/ipv6/conf/default/accept_dad")
 	return n
 }
 

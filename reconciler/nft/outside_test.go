@@ -146,6 +146,7 @@ func TestNodeOnlyPorts(t *testing.T) {
 // TestOutside sends from a host outside the cluster, which has a route to this
 // node, while the Cluster allows it and after that.
 func TestOutside(t *testing.T) {
+	t.Parallel()
 	w := newNetwork(t)
 	behind := [2]string{"203.0.113.1", "2001:db8:1::1"}
 	for i, bits := range []string{"/32", "/128"} {
@@ -182,6 +183,7 @@ func TestOutside(t *testing.T) {
 
 // TestOutsideServices connects to a service from a host outside the cluster.
 func TestOutsideServices(t *testing.T) {
+	t.Parallel()
 	w := newNetwork(t)
 	w.server(w.podA, "a", podsA)
 	w.protect(w.desired(map[uint16][2][]string{80: {{podsA[0]}, {podsA[1]}}}, nil))
@@ -218,6 +220,7 @@ func TestMetadata(t *testing.T) {
 // TestOutsideUntracked sends packets that belong to no connection. Chains for address
 // translation do not see them.
 func TestOutsideUntracked(t *testing.T) {
+	t.Parallel()
 	hosttest.Need(t, "nft")
 	w := newNetwork(t)
 	w.protect(state(w.ranges()))

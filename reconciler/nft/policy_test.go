@@ -19,6 +19,7 @@ import (
 // Local. It applies to the node ports of ports 1 to 4 and to the cluster IPs of
 // ports 5 and 6.
 func TestTrafficPolicies(t *testing.T) {
+	t.Parallel()
 	w := newNetwork(t)
 	w.server(w.podA, "a", podsA)
 	w.server(w.podC, "c", podsC)

@@ -86,6 +86,7 @@ func TestLargePlan(t *testing.T) {
 // TestSourceRangeAfterRestart changes a source range after a restart, when the
 // target does not know the group of the removed one.
 func TestSourceRangeAfterRestart(t *testing.T) {
+	t.Parallel()
 	n := newNetns(t)
 	for i, prefix := range []string{"10.0.0.0/16", "10.0.0.0/8", "10.0.0.0/24"} {
 		restricted := service{name: "-", address: netip.MustParseAddr("203.0.113.1"), protocol: schema.TCP, port: 80, sources: []string{prefix}}

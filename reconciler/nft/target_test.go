@@ -17,6 +17,7 @@ import (
 )
 
 func TestApplyRandomStates(t *testing.T) {
+	t.Parallel()
 	n := newNetns(t)
 	x := target(t, n)
 	r := rand.New(rand.NewPCG(1, 2))

@@ -17,6 +17,7 @@ import (
 )
 
 func TestTraffic(t *testing.T) {
+	t.Parallel()
 	w := newNetwork(t)
 	w.server(w.podA, "a", podsA)
 	w.server(w.podB, "b", podsB)
@@ -219,6 +220,7 @@ func TestConnectionsSurviveCommits(t *testing.T) {
 }
 
 func TestStaleUDPConnectionsAreDeleted(t *testing.T) {
+	t.Parallel()
 	hosttest.Need(t, "conntrack", "nft")
 	for i, f := range schema.Families() {
 		t.Run(f.NFT(), func(t *testing.T) {

@@ -48,6 +48,9 @@ type switching func(t *testing.T, dir, root string) func(name string)
 // TestOnlyWholeVersions switches between two versions with each tool while a
 // reader reads all the time. The last version of each batch must arrive.
 func TestOnlyWholeVersions(t *testing.T) {
+	if testing.Short() {
+		t.Skip("-short: takes seconds")
+	}
 	hosttest.Need(t, "rsync")
 	type following struct {
 		accepted <-chan Tree
@@ -164,6 +167,9 @@ func switchLink(t *testing.T, dir, root string) func(string) {
 // TestReadWhileSwapped reads without a quiet period while a symbolic link is
 // replaced all the time: the root, or one inside it. Trees must be complete.
 func TestReadWhileSwapped(t *testing.T) {
+	if testing.Short() {
+		t.Skip("-short: takes seconds")
+	}
 	t.Run("root", func(t *testing.T) {
 		dir := t.TempDir()
 		readWhileSwapped(t, filepath.Join(dir, "config"), filepath.Join(dir, "config"))

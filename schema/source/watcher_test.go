@@ -1,6 +1,7 @@
 package source
 
 import (
+	"flag"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -13,7 +14,11 @@ import (
 	"go.uber.org/goleak"
 )
 
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+func TestMain(m *testing.M) {
+	// The tests mostly wait. A flag on the command line overrides this.
+	_ = flag.Set("test.parallel", "10")
+	goleak.VerifyTestMain(m)
+}
 
 // waitForState waits for a state and checks that the accepted tree was kept.
 func waitForState(t *testing.T, w *Watcher, state State, problem string, kept files) {

@@ -18,6 +18,9 @@ import (
 // TestFlood lets a client send queries, or packets that are none, as fast as it can.
 // Another client must get answers all the same.
 func TestFlood(t *testing.T) {
+	if testing.Short() {
+		t.Skip("-short: takes seconds")
+	}
 	if !hosttest.FreshNetwork(t) {
 		return
 	}

@@ -137,6 +137,9 @@ func TestConcurrentQuestions(t *testing.T) {
 }
 
 func TestDeadUpstreams(t *testing.T) {
+	if testing.Short() {
+		t.Skip("-short: takes seconds")
+	}
 	t.Parallel()
 	dead, alive := newUpstream(t, noReply), newUpstream(t, address(60))
 	refusing := hosttest.FreePort(t, "127.0.0.1") // without a listener
@@ -178,6 +181,9 @@ func TestDeadUpstreams(t *testing.T) {
 // TestNoUpstreamAnswers checks that clients get SERVFAIL, which should take
 // less than 5 s, and that each upstream receives only a few queries.
 func TestNoUpstreamAnswers(t *testing.T) {
+	if testing.Short() {
+		t.Skip("-short: takes seconds")
+	}
 	for name, list := range map[string][]*upstream{
 		"one":   {newUpstream(t, noReply)},
 		"three": {newUpstream(t, noReply), newUpstream(t, noReply), newUpstream(t, noReply)},
@@ -245,6 +251,9 @@ func TestLargeAnswer(t *testing.T) {
 // TestUpstreamWithForgedReplies has an upstream that sends wrong replies first, and
 // in one case the correct one afterwards.
 func TestUpstreamWithForgedReplies(t *testing.T) {
+	if testing.Short() {
+		t.Skip("-short: takes seconds")
+	}
 	t.Parallel()
 	for _, validReply := range []bool{true, false} {
 		at := hosttest.FreePort(t, "127.0.0.1")
@@ -306,6 +315,9 @@ func forgedReplies(m *wire.Msg, validReply bool) [][]byte {
 // TestUpstreamThatLoops has an upstream that forwards to this server. The
 // server must detect the loop, and earlier queries must not multiply.
 func TestUpstreamThatLoops(t *testing.T) {
+	if testing.Short() {
+		t.Skip("-short: takes seconds")
+	}
 	t.Parallel()
 	at := hosttest.FreePort(t, "127.0.0.1")
 	up := newLoopingUpstream(t, at)
@@ -358,6 +370,9 @@ func newLoopingUpstream(t *testing.T, at netip.AddrPort) *upstream {
 // TestStaleAnswers checks that expired answers are used while no upstream
 // replies.
 func TestStaleAnswers(t *testing.T) {
+	if testing.Short() {
+		t.Skip("-short: takes seconds")
+	}
 	t.Parallel()
 	up := newUpstream(t, address(1))
 	server, at := startServer(t, zoneOf(), settingsWith(up))
@@ -494,6 +509,9 @@ func TestLongAlias(t *testing.T) {
 
 // TestResolvConf reads the upstreams from files that change.
 func TestResolvConf(t *testing.T) {
+	if testing.Short() {
+		t.Skip("-short: takes seconds")
+	}
 	t.Parallel()
 	file, resolved := t.TempDir()+"/resolv.conf", t.TempDir()+"/resolved.conf"
 	write := func(path, text string) {

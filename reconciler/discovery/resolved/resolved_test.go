@@ -38,7 +38,7 @@ func (f *fakeBus) Close() error                { return nil }
 func loopback(t *testing.T) int {
 	link, err := net.InterfaceByName("lo")
 	if err != nil {
-		t.Skip(err)
+		t.Fatal(err)
 	}
 	return link.Index
 }
