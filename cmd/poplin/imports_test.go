@@ -30,17 +30,18 @@ var importRules = []importRule{
 	{"schema/source", []string{"schema"}, "reads files; what they mean is the parser's job"},
 	{"overlay/internal/firstlayout", nil, "a migration must not change with the types of later layouts"},
 	{"overlay/internal/unknown", nil, "pure: knows only JSON"},
+	{"overlay/internal/wake", nil, "two channel operations"},
 	{"overlay/durable", []string{"overlay/internal/firstlayout"}, "one format and one way of writing for all state files"},
 	{"overlay/ledger", nil, "pure: all nodes must compute the same owners; tested against a model"},
 	{"overlay/record", []string{"overlay/ledger", "overlay/internal/unknown"}, "pure: the data that nodes exchange"},
-	{"overlay/gossip", []string{"reconciler/view"}, "transports messages without knowing their contents"},
-	{"overlay/membership", []string{"overlay/...", "reconciler/view"}, "can be tested without a kernel"},
+	{"overlay/gossip", []string{"overlay/record", "overlay/internal/wake"}, "transports messages without knowing their contents"},
+	{"overlay/membership", []string{"overlay/..."}, "can be tested without a kernel"},
 	{"overlay/udp", nil, "the data path knows only peers and packets"},
 	{"overlay/udp/udptest", []string{"overlay/udp"}, "in-memory devices and networks for tests"},
-	{"overlay/probe", nil, "probes the addresses that it is given"},
+	{"overlay/probe", []string{"overlay/internal/wake"}, "probes the addresses that it is given"},
 	{"reconciler", nil, "the engine knows only objects: no netlink, YAML or gossip"},
 	{"reconciler/object", []string{"schema", "reconciler"}, "plain values: the kinds of objects on a node"},
-	{"reconciler/wake", nil, "two channel operations, which every package may import"},
+	{"reconciler/wake", nil, "two channel operations, for all packages of `reconciler` and `cmd`"},
 	{"reconciler/hosttest", nil, "network namespaces for the tests of all packages"},
 	{"reconciler/goldentest", []string{"schema", "schema/parser", "overlay/record", "reconciler/view"}, "reads the inputs of golden tests"},
 	{"reconciler/view", []string{"overlay/record"}, "plain values that pure packages can import"},
@@ -185,6 +186,10 @@ func (r importRule) check(imported string) error {
 	matches := func(pattern string) bool {
 		folder, all := strings.CutSuffix(pattern, "/...")
 		return pkg == folder || all && strings.HasPrefix(pkg, folder+"/")
+	}
+	isLower := strings.HasPrefix(r.pkg, "overlay") || strings.HasPrefix(r.pkg, "schema")
+	if found && isLower && (strings.HasPrefix(pkg, "reconciler") || strings.HasPrefix(pkg, "cmd")) {
+		return fmt.Errorf("%s imports %s: imports run downwards only", r.pkg, pkg)
 	}
 	if !found || pkg == "reconciler/wake" || slices.ContainsFunc(r.allowed, matches) {
 		return nil

@@ -11,7 +11,7 @@ import (
 	"strings"
 	"syscall"
 
-	"github.com/poplin-net/poplin/reconciler/view"
+	"github.com/poplin-net/poplin/overlay/record"
 )
 
 // keyLength is the length of a gossip key in bytes (AES-256).
@@ -54,18 +54,18 @@ func readKeys(path string) ([][]byte, error) {
 
 // keyProblem describes why a key file cannot be used, or that others than root
 // may read it. It returns nil if there is no problem.
-func keyProblem(path string, err error) *view.Problem {
+func keyProblem(path string, err error) *record.Problem {
 	private := fmt.Sprintf("chown root: %s; chmod 600 %s", path, path)
 	switch {
 	case errors.Is(err, errPublic):
-		return &view.Problem{What: "the gossip key is not read: " + err.Error(), Remedy: private}
+		return &record.Problem{What: "the gossip key is not read: " + err.Error(), Remedy: private}
 	case errors.Is(err, fs.ErrNotExist):
-		return &view.Problem{What: "the gossip key is missing: " + err.Error(), Remedy: "copy it from another node; on the first node of a new cluster, run: poplin key new " + path}
+		return &record.Problem{What: "the gossip key is missing: " + err.Error(), Remedy: "copy it from another node; on the first node of a new cluster, run: poplin key new " + path}
 	case err != nil:
-		return &view.Problem{What: "the gossip key cannot be used: " + err.Error(), Remedy: "copy it from another node"}
+		return &record.Problem{What: "the gossip key cannot be used: " + err.Error(), Remedy: "copy it from another node"}
 	}
 	if info, err := os.Stat(path); err == nil && !isPrivate(info) {
-		return &view.Problem{What: fmt.Sprintf("users other than root can read %s, and join the cluster with this key", path), Remedy: private}
+		return &record.Problem{What: fmt.Sprintf("users other than root can read %s, and join the cluster with this key", path), Remedy: private}
 	}
 	return nil
 }

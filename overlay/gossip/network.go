@@ -18,8 +18,8 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/poplin-net/poplin/reconciler/view"
-	"github.com/poplin-net/poplin/reconciler/wake"
+	"github.com/poplin-net/poplin/overlay/internal/wake"
+	"github.com/poplin-net/poplin/overlay/record"
 
 	"github.com/hashicorp/memberlist"
 	"golang.org/x/sync/errgroup"
@@ -79,7 +79,7 @@ type Local struct {
 // Status says whether the network is up.
 type Status struct {
 	Waiting string // for what; "" while the network is up
-	Problem *view.Problem
+	Problem *record.Problem
 	Address netip.AddrPort // where other nodes reach this one
 	Source  netip.Addr     // of what this node sends; differs from Address with 1:1 NAT
 	Keys    []string       // digests of the keys in use; the first key encrypts
@@ -239,17 +239,17 @@ func bindFailure(at netip.AddrPort, err error) Status {
 	switch text := err.Error(); {
 	case strings.Contains(text, syscall.EADDRINUSE.Error()):
 		port := fmt.Sprintf("the gossip port %d", at.Port())
-		return Status{Waiting: port, Problem: &view.Problem{
+		return Status{Waiting: port, Problem: &record.Problem{
 			What:   "another program uses " + port,
 			Remedy: fmt.Sprintf("stop it (ss -lntup 'sport = :%d' names it), or set another spec.gossip.port in the Cluster", at.Port()),
 		}}
 	case strings.Contains(text, syscall.EADDRNOTAVAIL.Error()):
 		address := "the underlay address " + at.Addr().String()
-		return Status{Waiting: address, Problem: &view.Problem{
+		return Status{Waiting: address, Problem: &record.Problem{
 			What:   "no interface of this host has " + address,
 			Remedy: "correct spec.addresses of the Node, or --underlay; `ip address` lists the addresses",
 		}}
 	default:
-		return Status{Waiting: "gossip to start", Problem: &view.Problem{What: "gossip does not start: " + text, Remedy: "the daemon tries again every " + retryEvery.String()}}
+		return Status{Waiting: "gossip to start", Problem: &record.Problem{What: "gossip does not start: " + text, Remedy: "the daemon tries again every " + retryEvery.String()}}
 	}
 }

@@ -13,9 +13,9 @@ import (
 	"time"
 
 	"github.com/poplin-net/poplin/overlay/gossip"
+	"github.com/poplin-net/poplin/overlay/internal/wake"
 	"github.com/poplin-net/poplin/overlay/ledger"
 	"github.com/poplin-net/poplin/overlay/record"
-	"github.com/poplin-net/poplin/reconciler/wake"
 )
 
 // Options configure an Agent.

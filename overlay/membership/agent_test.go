@@ -18,7 +18,6 @@ import (
 	"github.com/poplin-net/poplin/overlay/gossip"
 	"github.com/poplin-net/poplin/overlay/ledger"
 	"github.com/poplin-net/poplin/overlay/record"
-	"github.com/poplin-net/poplin/reconciler/view"
 )
 
 func TestMain(m *testing.M) {
@@ -40,7 +39,7 @@ func (c *cluster) claims() map[string][]ledger.ClaimStatus {
 	return out
 }
 
-func (c *cluster) state(of, peer string) view.Liveness {
+func (c *cluster) state(of, peer string) record.Liveness {
 	if p := c.nodes[of].Snapshot().Peer(peer); p != nil {
 		return p.State
 	}
@@ -111,7 +110,7 @@ func TestPartitionAndRestart(t *testing.T) {
 	before, owners := c.claims(), c.distinct()
 
 	c.fabric.split(map[netip.Addr]int{nodeAddr(4): 1})
-	c.wait("node-4 is failed", func() bool { return c.state("node-1", "node-4") == view.Failed })
+	c.wait("node-4 is failed", func() bool { return c.state("node-1", "node-4") == record.Failed })
 	if got := c.nodes["node-1"].Snapshot().Owners; !slices.Equal(got, owners) {
 		t.Errorf("owners while node-4 is cut off: %v, want %v", got, owners)
 	}
@@ -119,7 +118,7 @@ func TestPartitionAndRestart(t *testing.T) {
 		c.stop(nodeName(i))
 	}
 	c.startAll(4)
-	c.wait("three nodes see each other", func() bool { return c.state("node-1", "node-3") == view.Alive && c.nodes["node-1"].Snapshot().Joined })
+	c.wait("three nodes see each other", func() bool { return c.state("node-1", "node-3") == record.Alive && c.nodes["node-1"].Snapshot().Joined })
 	c.fabric.split(nil)
 	c.wait("four nodes settle again", c.settled(1))
 	if after := c.claims(); !sameClaims(before, after) {
@@ -142,19 +141,19 @@ func TestStopping(t *testing.T) {
 	c.nodes["node-3"].Announce(Announcement{Info: record.Info{Underlay: []netip.Addr{nodeAddr(3)}, Backend: record.Backend{Kind: "udp", Port: 8285}}, NeedsDaemon: true})
 	c.wait("node-3 announces udp", func() bool { return c.nodes["node-1"].Snapshot().Peer("node-3").Backend.Kind == "udp" })
 	c.stop("node-3")
-	c.wait("node-3 is failed", func() bool { return c.state("node-1", "node-3") == view.Failed })
+	c.wait("node-3 is failed", func() bool { return c.state("node-1", "node-3") == record.Failed })
 
 	c.stop("node-2")
 	c.wait("node-2 is stopping", func() bool { return c.nodes["node-1"].Snapshot().Peer("node-2").Stopping })
 	stopped := time.Now()
 	c.wait("memberlist has noticed", func() bool {
-		if c.state("node-1", "node-2") != view.Alive {
+		if c.state("node-1", "node-2") != record.Alive {
 			t.Fatal("node-2 is failed though its host refuses connections")
 		}
 		return time.Since(stopped) > 4*time.Second
 	})
 	c.fabric.split(map[netip.Addr]int{nodeAddr(2): 1})
-	c.wait("node-2 is failed once its host does not answer", func() bool { return c.state("node-1", "node-2") == view.Failed })
+	c.wait("node-2 is failed once its host does not answer", func() bool { return c.state("node-1", "node-2") == record.Failed })
 }
 
 // TestRestartedTogether checks that a node that has not been dialled yet is not
@@ -170,18 +169,18 @@ func TestRestartedTogether(t *testing.T) {
 		}
 	}
 	stopAll()
-	met := func() bool { return c.nodes["node-1"].Snapshot().Joined && c.state("node-1", "node-2") == view.Alive }
+	met := func() bool { return c.nodes["node-1"].Snapshot().Joined && c.state("node-1", "node-2") == record.Alive }
 	c.change = func(o *Options) { o.Timing.Rejoin = time.Minute }
 	c.startAll(2)
 	c.wait("node-1 meets node-2", met)
-	if got := c.state("node-1", "node-3"); got != view.Alive {
+	if got := c.state("node-1", "node-3"); got != record.Alive {
 		t.Errorf("node-3 is %s before it can have answered", got)
 	}
 	stopAll()
 	c.change = nil
 	c.startAll(2)
 	c.wait("node-1 meets node-2 again", met)
-	c.wait("node-3 is failed", func() bool { return c.state("node-1", "node-3") == view.Failed })
+	c.wait("node-3 is failed", func() bool { return c.state("node-1", "node-3") == record.Failed })
 }
 
 func TestReinstalledNode(t *testing.T) {
@@ -300,7 +299,7 @@ func TestReleaseWhileAway(t *testing.T) {
 	before = c.nodes["node-3"].Snapshot().Claims[0]
 	c.fabric.split(map[netip.Addr]int{nodeAddr(3): 1})
 	c.wait("node-3 sees no other node", func() bool {
-		return c.state("node-3", "node-1") == view.Failed && c.state("node-3", "node-2") == view.Failed
+		return c.state("node-3", "node-1") == record.Failed && c.state("node-3", "node-2") == record.Failed
 	})
 	release()
 	c.fabric.split(nil)
@@ -424,7 +423,7 @@ func TestReadState(t *testing.T) {
 	if s.Joined || !slices.Equal(s.Claims, live.Claims) || !slices.Equal(s.Owners, live.Owners) || s.NodeID != live.NodeID {
 		t.Errorf("read %+v, was %+v", s, live)
 	}
-	if p := s.Peer("node-2"); p == nil || p.State != view.Alive || p.MTU != 1500 {
+	if p := s.Peer("node-2"); p == nil || p.State != record.Alive || p.MTU != 1500 {
 		t.Errorf("node-2 is %+v", p)
 	}
 	for _, name := range []durable.Name{durable.Identity, durable.Claims, durable.Ledger} {

@@ -15,7 +15,6 @@ import (
 	"github.com/poplin-net/poplin/overlay/gossip"
 	"github.com/poplin-net/poplin/overlay/ledger"
 	"github.com/poplin-net/poplin/overlay/record"
-	"github.com/poplin-net/poplin/reconciler/view"
 )
 
 // cluster is a number of agents on one fabric. The state directory of a node
@@ -173,7 +172,7 @@ func (c *cluster) settled(claims int) func() bool {
 			}
 			alive := 0
 			for _, p := range s.Peers {
-				if p.State == view.Alive && p.ID != "" {
+				if p.State == record.Alive && p.ID != "" {
 					alive++
 				}
 			}
@@ -229,8 +228,8 @@ func TestSuspected(t *testing.T) {
 	c.startAll(3)
 	c.wait("three nodes settle", c.settled(1))
 	c.fabric.split(map[netip.Addr]int{nodeAddr(3): 1})
-	c.wait("node-3 is failed", func() bool { return c.state("node-1", "node-3") == view.Failed })
+	c.wait("node-3 is failed", func() bool { return c.state("node-1", "node-3") == record.Failed })
 	c.fabric.split(nil)
-	c.wait("node-3 is back", func() bool { return c.state("node-1", "node-3") == view.Alive })
+	c.wait("node-3 is back", func() bool { return c.state("node-1", "node-3") == record.Alive })
 	c.wait("node-3 knows", func() bool { return c.nodes["node-3"].Snapshot().Suspected > 0 })
 }

@@ -15,7 +15,6 @@ import (
 	"github.com/poplin-net/poplin/overlay/gossip"
 	"github.com/poplin-net/poplin/overlay/ledger"
 	"github.com/poplin-net/poplin/overlay/record"
-	"github.com/poplin-net/poplin/reconciler/view"
 )
 
 // testCore is a core without a network whose clock the test sets.
@@ -124,7 +123,7 @@ func TestNoRetentionWithRoster(t *testing.T) {
 	c.handle(gossip.Member{Name: "node-2"})
 	c.at = c.at.Add(1000 * time.Hour)
 	c.settle()
-	if c.owner("10.244.2.0/24") != "node-2" || c.snapshot().Peer("node-2").State != view.Failed {
+	if c.owner("10.244.2.0/24") != "node-2" || c.snapshot().Peer("node-2").State != record.Failed {
 		t.Error("node-2 lost its subnet")
 	}
 }
@@ -150,7 +149,7 @@ func TestExternalNodesAreAlive(t *testing.T) {
 	addr := netip.MustParseAddr("192.0.2.7")
 	c := newTestCore(t, Settings{Roster: []RosterNode{{Name: "node-1"}, {Name: "router", External: true, Addresses: []netip.Addr{addr}}}})
 	p := c.snapshot().Peer("router")
-	if p == nil || p.State != view.Alive || !p.External || p.Underlay[0] != addr {
+	if p == nil || p.State != record.Alive || !p.External || p.Underlay[0] != addr {
 		t.Errorf("router is %+v", p)
 	}
 	c.settle()

@@ -10,7 +10,6 @@ import (
 	"github.com/poplin-net/poplin/overlay/gossip"
 	"github.com/poplin-net/poplin/overlay/ledger"
 	"github.com/poplin-net/poplin/overlay/record"
-	"github.com/poplin-net/poplin/reconciler/view"
 )
 
 // member is a node that memberlist has found.
@@ -185,19 +184,19 @@ func (m *members) alive(r roster) (names []string, since time.Time) {
 // state returns whether a node is alive, by its latest record, whose ID is "" if
 // there is none. If starting, the node may not have been dialled since this daemon
 // started, so a node that was alive before still counts as alive.
-func (m *members) state(name string, r record.Record, starting bool, now time.Time) (state view.Liveness, stopping bool) {
+func (m *members) state(name string, r record.Record, starting bool, now time.Time) (state record.Liveness, stopping bool) {
 	known := m.byName[name]
 	switch {
 	case known == nil:
 		if r.ID != "" && starting && !m.failedBefore[name] {
-			return view.Alive, false
+			return record.Alive, false
 		}
 	case known.alive:
-		return view.Alive, r.Stopping != 0
+		return record.Alive, r.Stopping != 0
 	case r.Stopping != 0 && !known.unreachable && now.Sub(known.since) < m.timing.StopGrace:
-		return view.Alive, true
+		return record.Alive, true
 	}
-	return view.Failed, false
+	return record.Failed, false
 }
 
 // joining tracks how far this node has joined its cluster.

@@ -10,7 +10,6 @@ import (
 	"github.com/poplin-net/poplin/overlay/gossip"
 	"github.com/poplin-net/poplin/overlay/ledger"
 	"github.com/poplin-net/poplin/overlay/record"
-	"github.com/poplin-net/poplin/reconciler/view"
 )
 
 func TestMemberState(t *testing.T) {
@@ -32,18 +31,18 @@ func TestMemberState(t *testing.T) {
 		happened func(*members)
 		record   record.Record
 		starting bool
-		want     view.Liveness
+		want     record.Liveness
 		stopping bool
 	}{
-		"alive":                       {found(true), published, false, view.Alive, false},
-		"failed":                      {found(false), published, false, view.Failed, false},
-		"stopping":                    {found(false), stopping, false, view.Alive, true},
-		"stopping, port refused":      {dialed(syscall.ECONNREFUSED), stopping, false, view.Alive, true},
-		"stopping, host off":          {dialed(syscall.ETIMEDOUT), stopping, false, view.Failed, false},
-		"not dialled yet":             {func(*members) {}, published, true, view.Alive, false},
-		"not found":                   {func(*members) {}, published, false, view.Failed, false},
-		"never published":             {func(*members) {}, record.Record{}, true, view.Failed, false},
-		"failed before this node did": {func(m *members) { m.failedBefore["node-2"] = true }, published, true, view.Failed, false},
+		"alive":                       {found(true), published, false, record.Alive, false},
+		"failed":                      {found(false), published, false, record.Failed, false},
+		"stopping":                    {found(false), stopping, false, record.Alive, true},
+		"stopping, port refused":      {dialed(syscall.ECONNREFUSED), stopping, false, record.Alive, true},
+		"stopping, host off":          {dialed(syscall.ETIMEDOUT), stopping, false, record.Failed, false},
+		"not dialled yet":             {func(*members) {}, published, true, record.Alive, false},
+		"not found":                   {func(*members) {}, published, false, record.Failed, false},
+		"never published":             {func(*members) {}, record.Record{}, true, record.Failed, false},
+		"failed before this node did": {func(m *members) { m.failedBefore["node-2"] = true }, published, true, record.Failed, false},
 	} {
 		m := newMembers(Timing{}.withDefaults(""), nil)
 		test.happened(&m)

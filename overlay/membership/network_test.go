@@ -17,7 +17,6 @@ import (
 	"github.com/poplin-net/poplin/overlay/ledger"
 	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler/hosttest"
-	"github.com/poplin-net/poplin/reconciler/view"
 )
 
 func writeKeys(t *testing.T, path string, keys ...byte) {
@@ -49,8 +48,8 @@ func TestKeys(t *testing.T) {
 	writeKeys(t, path("node-2"), 1)
 	writeKeys(t, path("node-3"), 9)
 	c.wait("the wrong key is refused", func() bool { return c.nodes["node-1"].Snapshot().Counters["undecryptable"] > 0 })
-	c.wait("the nodes with the same key meet", func() bool { return c.state("node-1", "node-2") == view.Alive })
-	if c.state("node-1", "node-3") != view.Failed || len(c.nodes["node-3"].Snapshot().Claims) != 0 {
+	c.wait("the nodes with the same key meet", func() bool { return c.state("node-1", "node-2") == record.Alive })
+	if c.state("node-1", "node-3") != record.Failed || len(c.nodes["node-3"].Snapshot().Claims) != 0 {
 		t.Error("a node with the wrong key was admitted")
 	}
 	writeKeys(t, path("node-3"), 1)
@@ -71,7 +70,7 @@ func TestKeys(t *testing.T) {
 		t.Fatal(err)
 	}
 	c.wait("a world-readable file is refused", func() bool { return strings.Contains(fmt.Sprint(c.nodes["node-1"].Snapshot().Problems), "chmod") })
-	if c.state("node-1", "node-2") != view.Alive {
+	if c.state("node-1", "node-2") != record.Alive {
 		t.Error("gossip stopped")
 	}
 }
@@ -199,7 +198,7 @@ func TestForgedAddress(t *testing.T) {
 		t.Fatal(err)
 	}
 	c.wait("the address is refused", func() bool {
-		if c.state("node-1", "node-3") == view.Alive {
+		if c.state("node-1", "node-3") == record.Alive {
 			t.Fatal("node-3 has moved")
 		}
 		return c.nodes["node-1"].Snapshot().Counters["member: another address than in its Node document"] > 0
@@ -328,7 +327,7 @@ func TestRealNetworkAndRebind(t *testing.T) {
 	})
 	moved.Announce(Announcement{Info: record.Info{Underlay: []netip.Addr{nodeAddr(2)}, MTU: 1234}})
 	c.wait("node-2 has moved", func() bool {
-		if c.state("node-2", "node-1") != view.Alive {
+		if c.state("node-2", "node-1") != record.Alive {
 			t.Fatal("node-1 failed in between")
 		}
 		return c.nodes["node-1"].Snapshot().Peer("node-2").MTU == 1234

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/poplin-net/poplin/overlay/ledger"
-	"github.com/poplin-net/poplin/reconciler/view"
+	"github.com/poplin-net/poplin/overlay/record"
 )
 
 // Snapshot is what a node knows about its cluster at one moment. It must not be
@@ -30,13 +30,13 @@ type Snapshot struct {
 	Suspected    uint64            `json:"suspected,omitempty"`
 	LedgerDigest string            `json:"ledgerDigest"` // 16 hexadecimal digits; equal at nodes that know the same claims
 	KeyDigests   []string          `json:"keyDigests,omitempty"`
-	Problems     []view.Problem    `json:"problems,omitempty"`
+	Problems     []record.Problem  `json:"problems,omitempty"`
 	Counters     map[string]uint64 `json:"counters,omitempty"` // dropped messages by reason
 }
 
 // Peer is another node.
 type Peer struct {
-	view.Peer // without subnets, see Snapshot.Owners
+	record.Peer // without subnets, see Snapshot.Owners
 	// Stopping says that its daemon was stopped while its data plane works. It
 	// counts as alive for Timing.StopGrace, as long as its host answers.
 	Stopping     bool      `json:"stopping,omitempty"`

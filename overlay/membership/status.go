@@ -11,7 +11,6 @@ import (
 	"github.com/poplin-net/poplin/overlay/durable"
 	"github.com/poplin-net/poplin/overlay/ledger"
 	"github.com/poplin-net/poplin/overlay/record"
-	"github.com/poplin-net/poplin/reconciler/view"
 )
 
 // snapshot returns what this node knows now.
@@ -32,13 +31,13 @@ func (c *core) snapshot() Snapshot {
 	c.addClaimProblems(&p)
 	c.addPeerProblems(&p, s.Peers)
 	s.Problems = p
-	slices.SortFunc(s.Problems, func(a, b view.Problem) int { return strings.Compare(a.What, b.What) })
+	slices.SortFunc(s.Problems, func(a, b record.Problem) int { return strings.Compare(a.What, b.What) })
 	return s
 }
 
-func (c *core) peerState(name string, now time.Time) (state view.Liveness, stopping bool) {
+func (c *core) peerState(name string, now time.Time) (state record.Liveness, stopping bool) {
 	if c.roster.nodes[name].External {
-		return view.Alive, false
+		return record.Alive, false
 	}
 	return c.members.state(name, c.recordOf(name), !c.joining.done || c.joining.isEarly(now), now)
 }
@@ -49,14 +48,14 @@ func (c *core) peer(name string, now time.Time) Peer {
 		r = record.Record{} // it runs no daemon, so another node published it
 	}
 	p := Peer{
-		Peer:     view.Peer{Name: name, Info: r.Info, Pods: r.Pods},
+		Peer:     record.Peer{Name: name, Info: r.Info, Pods: r.Pods},
 		External: node.External, ID: r.ID, KeyDigests: r.Keys, LedgerDigest: r.Ledger,
 	}
 	p.State, p.Stopping = c.peerState(name, now)
 	if len(node.Addresses) > 0 {
 		p.Underlay = node.Addresses
 	}
-	p.OtherKey = p.State == view.Failed &&
+	p.OtherKey = p.State == record.Failed &&
 		slices.ContainsFunc(p.Underlay, func(a netip.Addr) bool { return c.members.undecryptable.has(a, now) })
 	if m := c.members.byName[name]; m != nil {
 		p.LastSeen, p.TCPOnly = m.lastSeen, m.tcpOnly
@@ -80,7 +79,7 @@ func (c *core) waiting(now time.Time) string {
 			return "another node to acknowledge its claim"
 		}
 		if slow := slices.DeleteFunc(alive, c.claims.hasAcked); len(slow) > 0 {
-			return "an acknowledgement of its claim by " + view.JoinNames(slow)
+			return "an acknowledgement of its claim by " + record.JoinNames(slow)
 		}
 		return "its claim to be confirmed"
 	case missing && c.claims.mayPropose:
@@ -94,10 +93,10 @@ func (c *core) waiting(now time.Time) string {
 }
 
 // problems is a list of problems.
-type problems []view.Problem
+type problems []record.Problem
 
 func (p *problems) add(what, remedy string) {
-	*p = append(*p, view.Problem{What: what, Remedy: remedy})
+	*p = append(*p, record.Problem{What: what, Remedy: remedy})
 }
 
 // addOwnProblems adds the problems of this node and of its network.
@@ -190,16 +189,16 @@ func (c *core) addPeerProblems(p *problems, peers []Peer) {
 	// On the internet, packets of unknown hosts are normal. If all nodes are alive,
 	// none of them is a node.
 	refused := c.members.refused.list(now)
-	if len(refused) > 0 && slices.ContainsFunc(peers, func(p Peer) bool { return p.State == view.Failed }) {
-		p.add("gossip from "+view.JoinNames(refused)+" is refused: neither a Node document nor spec.gossip.allowedCIDRs has the address",
+	if len(refused) > 0 && slices.ContainsFunc(peers, func(p Peer) bool { return p.State == record.Failed }) {
+		p.add("gossip from "+record.JoinNames(refused)+" is refused: neither a Node document nor spec.gossip.allowedCIDRs has the address",
 			"if that is a node, correct spec.addresses of its Node document, or add the address to spec.gossip.allowedCIDRs of the Cluster")
 	}
 	if len(otherKey) > 0 {
-		p.add(view.JoinNames(otherKey)+" and this node have different gossip keys",
+		p.add(record.JoinNames(otherKey)+" and this node have different gossip keys",
 			fmt.Sprintf("copy %s from a node that sees most others to those that do not", c.opts.KeyFile))
 	}
 	if len(otherClock) > 0 {
-		p.add(fmt.Sprintf("the clocks of %s and of this node differ by more than a day, so one ignores the other's subnet and pods", view.JoinNames(otherClock)),
+		p.add(fmt.Sprintf("the clocks of %s and of this node differ by more than a day, so one ignores the other's subnet and pods", record.JoinNames(otherClock)),
 			"correct the clock that is wrong, then systemctl restart poplin there")
 	}
 	reported := map[string]bool{}

@@ -16,7 +16,6 @@ import (
 	"github.com/poplin-net/poplin/overlay/durable"
 	"github.com/poplin-net/poplin/overlay/ledger"
 	"github.com/poplin-net/poplin/overlay/record"
-	"github.com/poplin-net/poplin/reconciler/view"
 )
 
 // identity says who this node is. Each start of the daemon is a new generation.
@@ -146,7 +145,7 @@ func (c *core) saveLedger() error {
 		Roster:    c.roster.names, Removed: slices.Sorted(maps.Keys(c.roster.removed)), Peers: c.joining.hadPeers,
 	}
 	for name := range c.peerNames() {
-		if state, _ := c.peerState(name, c.now()); state == view.Failed {
+		if state, _ := c.peerState(name, c.now()); state == record.Failed {
 			f.Failed = append(f.Failed, name)
 		}
 	}

@@ -6,7 +6,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/poplin-net/poplin/reconciler/wake"
+	"github.com/poplin-net/poplin/overlay/internal/wake"
 )
 
 const (

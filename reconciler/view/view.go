@@ -5,21 +5,19 @@ package view
 
 import (
 	"cmp"
-	"fmt"
 	"net/netip"
 	"slices"
-	"strings"
 
 	"github.com/poplin-net/poplin/overlay/record"
 )
 
 // Liveness is whether a peer responds.
-type Liveness string
+type Liveness = record.Liveness
 
 // The states of a peer. Peers that left the cluster are not in a View.
 const (
-	Alive  Liveness = "alive"  // answers gossip or pings, or is external
-	Failed Liveness = "failed" // in the documents but silent: its routes stay, its endpoints are removed
+	Alive  = record.Alive
+	Failed = record.Failed
 )
 
 // View is the cluster as this node sees it. It is immutable.
@@ -44,15 +42,8 @@ type Self struct {
 	FormerDNS []netip.Addr
 }
 
-// Peer is another node, with what it publishes about itself. Before it has
-// published anything, the documents describe it.
-type Peer struct {
-	Name  string   `json:"name"`
-	State Liveness `json:"state"`
-	record.Info
-	Subnets []netip.Prefix `json:"subnets,omitempty"` // sorted
-	Pods    []record.Pod   `json:"pods,omitempty"`    // sorted by namespace and name
-}
+// Peer is another node, with what it publishes about itself.
+type Peer = record.Peer
 
 // Owns reports whether one of a node's subnets contains an address.
 func Owns(subnets []netip.Prefix, a netip.Addr) bool {
@@ -84,34 +75,14 @@ func Within(ranges []netip.Prefix, subnet netip.Prefix) bool {
 	return slices.ContainsFunc(ranges, func(r netip.Prefix) bool { return r.Bits() <= subnet.Bits() && r.Contains(subnet.Addr()) })
 }
 
-// SameNode reports whether two peers are equal in everything that routes to them
-// depend on.
-func (p Peer) SameNode(o Peer) bool {
-	return p.Name == o.Name && p.State == o.State && p.Backend == o.Backend && p.PublicKey == o.PublicKey && p.MTU == o.MTU &&
-		slices.Equal(p.Underlay, o.Underlay) && slices.Equal(p.Subnets, o.Subnets)
-}
-
 // Backend is how other nodes send packets to a node's pods.
 type Backend = record.Backend
 
-// Problem is something that an operator has to solve. Remedy is the command or
-// the edit that solves it.
-type Problem struct {
-	What   string `json:"what"`
-	Remedy string `json:"remedy"`
-	// Critical says that the node does not follow the newest documents, or that
-	// packets that it needs are dropped.
-	Critical bool `json:"critical,omitempty"`
-}
+// Problem is something that an operator has to solve.
+type Problem = record.Problem
 
 // JoinNames returns the first five names as text, and the number of the others.
-func JoinNames(names []string) string {
-	const shown = 5
-	if len(names) <= shown {
-		return strings.Join(names, ", ")
-	}
-	return fmt.Sprintf("%s and %d more", strings.Join(names[:shown], ", "), len(names)-shown)
-}
+func JoinNames(names []string) string { return record.JoinNames(names) }
 
 // Peer returns the peer with the given name, or nil.
 func (v View) Peer(name string) *Peer {

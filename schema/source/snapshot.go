@@ -3,8 +3,6 @@ package source
 import (
 	"errors"
 	"time"
-
-	"github.com/poplin-net/poplin/reconciler/wake"
 )
 
 // State is the state of the directory.
@@ -75,7 +73,7 @@ func (w *Watcher) publish(s Snapshot) {
 	s.At = time.Now()
 	w.latest = s
 	w.mu.Unlock()
-	wake.Signal(w.changes)
+	signal(w.changes)
 	w.log(s, old)
 }
 
@@ -90,5 +88,13 @@ func (w *Watcher) log(s, old Snapshot) {
 		w.o.Log.Warn("cannot use the directory", "root", w.o.Root, "state", s.State, "problem", s.Problem)
 	case s.State == StateOK && old.Problem != "" && old.State != StateWaiting:
 		w.o.Log.Info("can use the directory again", "root", w.o.Root, "revision", s.Tree.Label())
+	}
+}
+
+// signal sends to a channel of capacity one, unless a value is already waiting.
+func signal(c chan<- struct{}) {
+	select {
+	case c <- struct{}{}:
+	default:
 	}
 }

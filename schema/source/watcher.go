@@ -10,8 +10,6 @@ import (
 	"time"
 
 	"github.com/fsnotify/fsnotify"
-
-	"github.com/poplin-net/poplin/reconciler/wake"
 )
 
 // Options configure a Watcher. Zero values mean defaults.
@@ -80,7 +78,7 @@ func (w *Watcher) Changes() <-chan struct{} { return w.changes }
 // Reload makes Run read every file again immediately. It never blocks. The quiet
 // period still applies, because the tree may be incomplete.
 func (w *Watcher) Reload() {
-	wake.Signal(w.reload)
+	signal(w.reload)
 }
 
 // Run watches the directory until ctx is done, and then returns nil. It must be

@@ -80,12 +80,37 @@ func TestCompatibleGoAPI(t *testing.T) {
 		released, err := gcexportdata.ReadBundle(bundle, token.NewFileSet(), map[string]*types.Package{})
 		must(t, err)
 
+		followAliases(released, now.Packages)
 		for _, change := range apidiff.ModuleChanges(&apidiff.Module{Path: module, Packages: released}, now).Changes {
 			if !change.Compatible {
 				t.Error(change.Message)
 			}
 		}
 	})
+}
+
+// followAliases moves a released type to the package that has it now, if an alias keeps its
+// old name. apidiff takes such a move for a new type. It now compares the fields and methods.
+func followAliases(released, now []*types.Package) {
+	byPath := map[string]*types.Package{}
+	for _, p := range released {
+		byPath[p.Path()] = p
+	}
+
+	for _, p := range now {
+		for _, name := range p.Scope().Names() {
+			moved, isNamed := types.Unalias(p.Scope().Lookup(name).Type()).(*types.Named)
+			if !isNamed || moved.Obj().Name() != name || moved.Obj().Pkg() == p || byPath[p.Path()] == nil {
+				continue
+			}
+
+			old, isType := byPath[p.Path()].Scope().Lookup(name).(*types.TypeName)
+			if home := byPath[moved.Obj().Pkg().Path()]; isType && !old.IsAlias() && home != nil {
+				*old = *types.NewTypeName(token.NoPos, home, name, old.Type())
+				home.Scope().Insert(old)
+			}
+		}
+	}
 }
 
 // jsonTypes are the types of the commands' output, of the socket and of gossip, by their names in the fixture.

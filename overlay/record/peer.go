@@ -1,0 +1,43 @@
+package record
+
+import (
+	"fmt"
+	"net/netip"
+	"slices"
+	"strings"
+)
+
+// Liveness is whether a peer responds.
+type Liveness string
+
+// The states of a peer. Peers that left the cluster have none.
+const (
+	Alive  Liveness = "alive"  // answers gossip or pings, or is external
+	Failed Liveness = "failed" // in the documents but silent: its routes stay, its endpoints are removed
+)
+
+// Peer is another node, with what it publishes about itself. Before it has
+// published anything, the documents describe it.
+type Peer struct {
+	Name  string   `json:"name"`
+	State Liveness `json:"state"`
+	Info
+	Subnets []netip.Prefix `json:"subnets,omitempty"` // sorted
+	Pods    []Pod          `json:"pods,omitempty"`    // sorted by namespace and name
+}
+
+// SameNode reports whether two peers are equal in everything that routes to them
+// depend on.
+func (p Peer) SameNode(o Peer) bool {
+	return p.Name == o.Name && p.State == o.State && p.Backend == o.Backend && p.PublicKey == o.PublicKey && p.MTU == o.MTU &&
+		slices.Equal(p.Underlay, o.Underlay) && slices.Equal(p.Subnets, o.Subnets)
+}
+
+// JoinNames returns the first five names as text, and the number of the others.
+func JoinNames(names []string) string {
+	const shown = 5
+	if len(names) <= shown {
+		return strings.Join(names, ", ")
+	}
+	return fmt.Sprintf("%s and %d more", strings.Join(names[:shown], ", "), len(names)-shown)
+}
