@@ -100,7 +100,7 @@ func index(groups []*Group) map[Key]Object {
 }
 
 func compareDependency(a, b Object) int {
-	return cmp.Or(cmp.Compare(a.Kind(), b.Kind()), cmp.Compare(rank(a), rank(b)))
+	return cmp.Or(cmp.Compare(a.Kind().position(), b.Kind().position()), cmp.Compare(rank(a), rank(b)))
 }
 
 func rank(o Object) int {

@@ -2,7 +2,6 @@ package reconciler
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -31,15 +30,20 @@ type Round struct {
 	// Applied is when the first pass finished; zero if it had nothing to do.
 	// Later passes verify and repair.
 	Applied time.Time
+
+	// Verified says that the round ended with an observation, also if operations failed. Only
+	// then are the fields below set.
+	Verified bool
+	// Done has the operations of Plan that took effect.
+	Done Plan
+	// Pending has the operations that are left because of Failures and Conflicts.
+	Pending Plan
+	// Failures has one entry for each object that could not be applied.
+	Failures []Failure
 }
 
 // Settled reports whether the host matches the desired state completely.
 func (r Round) Settled() bool { return r.Err == nil && r.Withheld == 0 && len(r.Conflicts) == 0 }
-
-// maxPasses limits how often a round observes and applies. A second pass is
-// normal: the kernel removes a link's addresses and routes when the link is
-// recreated.
-const maxPasses = 4
 
 // Engine brings targets to a desired state. It remembers the last desired state
 // that was reached, only to explain why an operation is needed. An Engine must
@@ -49,9 +53,10 @@ type Engine struct {
 	shares  []*Share // one for each target, in the same order
 	last    State
 	ran     bool
-	// pending has the objects that the last round withheld or that were in conflict.
+	// pending has the objects that the last round withheld or could not apply.
 	// A later operation on them is not drift.
-	pending map[Key]bool
+	pending  map[Key]bool
+	failures []Failure // of the last round
 }
 
 // NewEngine returns an engine for targets, which must be in the order of their
@@ -91,63 +96,15 @@ func (e *Engine) Plan(observed Observation, desired Desired) Plan {
 	plan := Diff(observed.State, desired.State)
 	plan = Attribute(plan, e.last, desired.State, desired.Cause, !e.ran)
 	for i := range plan {
-		if op := &plan[i]; op.Cause == CauseDrift && e.pending[op.Object().Key()] {
+		switch op := &plan[i]; {
+		case op.Cause != CauseDrift:
+		case e.pending[op.Object().Key()]:
 			op.Cause = desired.Cause
+		case op.Object().Kind() == KindHairpin: // each new container needs it
+			op.Cause = CauseHost
 		}
 	}
 	return plan
-}
-
-// Converge runs one round: it observes, plans and applies until no operation is left,
-// one fails, or maxPasses is reached. It calls computeDesired once, with the first
-// observation.
-func (e *Engine) Converge(ctx context.Context, computeDesired func(Observation) (Desired, error)) (round Round) {
-	round.Started = time.Now()
-	defer func() { round.Took = time.Since(round.Started) }()
-	observed, err := e.Observe(ctx)
-	if err == nil {
-		round.Desired, err = computeDesired(observed)
-	}
-	if err != nil {
-		round.Err = err
-		return round
-	}
-	var remaining Plan
-	for pass := 1; ; pass++ {
-		plan := e.Plan(observed, round.Desired)
-		allowed, withheld := Withhold(plan, round.Desired.Complete)
-		allowed, round.Conflicts = dropConflicts(allowed, observed.Conflicts)
-		if pass > 1 {
-			// Repairing what the first pass removed together with a link is not drift.
-			for i := range allowed {
-				allowed[i].Cause = round.Plan[0].Cause
-			}
-		}
-		round.Plan = append(round.Plan, allowed...)
-		round.Withheld = withheld
-		if len(allowed) == 0 {
-			remaining = plan
-			break
-		}
-		if pass > maxPasses {
-			round.Err = errors.Join(round.Err, fmt.Errorf("after %d passes the host still differs: %s", maxPasses, allowed[0]))
-			break
-		}
-		if round.Failed, round.Err = e.apply(ctx, allowed, round.Desired.State); round.Err != nil {
-			break
-		}
-		if round.Applied.IsZero() {
-			round.Applied = time.Now()
-		}
-		if observed, err = e.Observe(ctx); err != nil {
-			round.Err = err
-			break
-		}
-	}
-	if round.Err == nil {
-		e.last, e.ran, e.pending = round.Desired.State, true, keys(remaining)
-	}
-	return round
 }
 
 // keys returns the keys of the objects in a plan.
@@ -157,32 +114,6 @@ func keys(plan Plan) map[Key]bool {
 		out[op.Object().Key()] = true
 	}
 	return out
-}
-
-// apply passes consecutive operations of the same target to it in one call. It continues
-// after a failure. If a target's first error is a failed Add, it skips operations that need the object.
-func (e *Engine) apply(ctx context.Context, plan Plan, desired State) (failed map[Target]bool, _ error) {
-	failed = map[Target]bool{}
-	var errs []error
-	for len(plan) > 0 {
-		i := e.targetIndex(plan[0])
-		if i < 0 {
-			errs = append(errs, &OpError{plan[0], errors.New("no target for this kind")})
-			plan = plan[1:]
-			continue
-		}
-		n := 1
-		for n < len(plan) && e.shares[i].includes(plan[n].Object()) {
-			n++
-		}
-		err := e.targets[i].Apply(ctx, plan[:n], e.shares[i].Select(desired))
-		errs, plan = append(errs, err), plan[n:]
-		failed[e.targets[i]] = failed[e.targets[i]] || err != nil
-		if first, ok := errors.AsType[*OpError](err); ok && first.Op.Verb == Add {
-			plan, _ = dropConflicts(plan, []Conflict{{Key: first.Op.After.Key()}})
-		}
-	}
-	return failed, errors.Join(errs...)
 }
 
 // targetIndex returns the index of the target of an operation, or -1.

@@ -15,7 +15,7 @@ const (
 	// minRetryPause and maxRetryPause are the shortest and the longest pause after a
 	// failed round. The pause doubles with each failure.
 	minRetryPause = 200 * time.Millisecond
-	maxRetryPause = 30 * time.Second
+	maxRetryPause = 10 * time.Second
 )
 
 // Loop runs the rounds of an engine on one goroutine. Others request a round
@@ -54,10 +54,11 @@ func (l *Loop) Run(ctx context.Context) error {
 		}
 		l.report(round)
 		pause := maxRoundInterval
+		if round.Err == nil || len(round.Done) > 0 { // an old failure must not delay the retry of a new one
+			retry = minRetryPause
+		}
 		if round.Err != nil {
 			pause, retry = retry, min(2*retry, maxRetryPause)
-		} else {
-			retry = minRetryPause
 		}
 		select {
 		case <-ctx.Done():

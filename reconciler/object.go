@@ -34,7 +34,19 @@ const (
 	KindTable
 	KindChain
 	KindElement
+	// The kinds from here on are applied after KindFile; see position.
+	KindHairpin
+	KindForwardRule
 )
+
+// position returns the place of a kind in the dependency order. The numbers of kinds never
+// change, but no other operation may come between the additions and deletions of nftables.
+func (k Kind) position() int {
+	if k >= KindTable && k <= KindElement {
+		return int(k) + len(kindNames)
+	}
+	return int(k)
+}
 
 var kindNames = [...]string{
 	KindNamespace:      "namespace",
@@ -53,6 +65,8 @@ var kindNames = [...]string{
 	KindTable:          "table",
 	KindChain:          "chain",
 	KindElement:        "element",
+	KindHairpin:        "hairpin",
+	KindForwardRule:    "forward-rule",
 }
 
 // String returns the name of the kind in plans and in their JSON form.

@@ -76,6 +76,8 @@ func (t *Target) applyOp(op reconciler.Op) error {
 		return t.applyProxyNeighbour(o, remove)
 	case object.File:
 		return t.applyFile(o, remove)
+	case object.Hairpin:
+		return t.applyHairpin(o, remove)
 	}
 	return fmt.Errorf("objects of type %T are not of this target", op.Object())
 }

@@ -242,7 +242,7 @@ func (t *Target) readHost() ([]reconciler.Object, []reconciler.Conflict, error) 
 		}
 	}
 	names := indexNames(links)
-	var objects []reconciler.Object
+	objects := t.readHairpin(links)
 	for _, l := range links {
 		if !t.isManagedLink(l) {
 			continue

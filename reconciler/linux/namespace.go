@@ -204,6 +204,9 @@ func (t *Target) readPod(p *pod) error {
 			objects = append(objects, l.object(p.name, p.links))
 		}
 	}
+	if c, ok := t.containers.namespaces[p.name]; ok && c.Inode != p.inode {
+		self.Damage = "it belongs to an earlier container"
+	}
 	rest, err := t.readLayer3(p.conn, p.name, links)
 	if err != nil {
 		return err
@@ -256,8 +259,13 @@ func (t *Target) Unreadable() map[string]error {
 	return out
 }
 
-// addNamespace creates a pod's namespace, or sets up loopback in an old one.
+// addNamespace creates a pod's namespace, binds that of a container, or sets up loopback in an old one.
 func (t *Target) addNamespace(name string) error {
+	if c, ok := t.containers.namespaces[name]; ok {
+		if _, err := t.adopt(name, c.Path); err != nil {
+			return err
+		}
+	}
 	if p := t.pods[name]; p != nil {
 		return p.conn.LinkSetUp(&netlink.Device{LinkAttrs: netlink.LinkAttrs{Index: loopback}})
 	}

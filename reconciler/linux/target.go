@@ -45,6 +45,8 @@ type Options struct {
 	// MountNS is the path of the mount namespace that has NetnsDir and the
 	// managed files, such as /proc/1/ns/mnt; "" is the process's own.
 	MountNS string
+	// HairpinBridge is the bridge whose object.Hairpin an earlier process has applied, or "".
+	HairpinBridge string
 	// ReadOnly makes a target that changes neither the kernel nor the state
 	// directory. Apply and Cleanup fail.
 	ReadOnly bool
@@ -88,6 +90,7 @@ type Target struct {
 	kernelWG          bool
 	wireGuardReadAt   time.Time         // when kernelWG was read
 	orphans           map[uint64]string // inode → name of removed namespaces
+	containers        containerState
 }
 
 // New returns a target. It reads the records and connects to rtnetlink. It
@@ -111,6 +114,7 @@ func New(o Options) (*Target, error) {
 		pods:   map[string]*pod{}, foreignNamespaces: map[string]uint64{},
 		underlays: map[string]Underlay{}, orphans: map[uint64]string{},
 	}
+	t.containers.hairpinBridge = o.HairpinBridge
 	t.vxlans.Store(&map[int]string{})
 	var err error
 	if t.records, err = readRecords(o.StateDir); err != nil {
@@ -141,7 +145,7 @@ func (t *Target) Kinds() []reconciler.Kind {
 	return []reconciler.Kind{
 		reconciler.KindNamespace, reconciler.KindLink, reconciler.KindSysctl,
 		reconciler.KindAddress, reconciler.KindNeighbour, reconciler.KindFDBEntry, reconciler.KindRoute, reconciler.KindProxyNeighbour,
-		reconciler.KindFile,
+		reconciler.KindFile, reconciler.KindHairpin,
 	}
 }
 

@@ -3,20 +3,14 @@ package nft
 import (
 	"errors"
 	"fmt"
-	"maps"
-	"net"
-	"net/netip"
 	"slices"
-	"strings"
 
 	"github.com/google/nftables"
 	"github.com/google/nftables/expr"
-	"github.com/google/nftables/xt"
 	"golang.org/x/sys/unix"
 
 	"github.com/poplin-net/poplin/reconciler/nft/ruleset"
 	"github.com/poplin-net/poplin/reconciler/object"
-	"github.com/poplin-net/poplin/schema"
 )
 
 // Filters are the base chains of other programs, such as firewalls and
@@ -112,70 +106,4 @@ func (f *Filters) Find(set *nftables.Set, key []byte, verdicts bool) (found bool
 		verdict = &expr.Verdict{Kind: expr.VerdictKind(int32(code.uint32())), Chain: chain.text()}
 	}
 	return true, verdict, nil
-}
-
-// ExemptFromDockerPolicy exempts exactly these pod ranges from the policy DROP that
-// Docker gives the chain FORWARD. The rules are appended to that chain: in
-// DOCKER-USER they would also let pods into Docker's isolated networks.
-func (t *Target) ExemptFromDockerPolicy(podRanges []netip.Prefix) error {
-	f, err := t.Filters()
-	if err != nil {
-		return err
-	}
-	defer func() { _ = f.Close() }()
-	for _, base := range f.bases {
-		if base.Table.Name != "filter" || base.Name != "FORWARD" {
-			continue
-		}
-		has := func(chain string) bool { _, err := f.conn.ListChain(base.Table, chain); return err == nil }
-		var missing map[xt.Comment]ruleset.Rule
-		if *base.Policy == nftables.ChainPolicyDrop && has("DOCKER-USER") && !has("ufw-user-forward") && !has("ufw6-user-forward") {
-			missing = acceptRules(base.Table.Family, podRanges)
-		}
-		rules, err := f.Rules(base.Table, base.Name)
-		for _, r := range rules {
-			if comment := commentOf(r); missing[comment] != nil {
-				delete(missing, comment)
-			} else if strings.HasPrefix(string(comment), "poplin: ") {
-				err = errors.Join(err, f.conn.DelRule(r))
-			}
-		}
-		if err != nil {
-			return fmt.Errorf("nftables: chain FORWARD: %w", err)
-		}
-		for _, comment := range slices.Sorted(maps.Keys(missing)) {
-			f.conn.AddRule(&nftables.Rule{Table: base.Table, Chain: base, Exprs: missing[comment]})
-		}
-	}
-	return f.conn.Flush()
-}
-
-// acceptRules returns rules that accept packets from and to the ranges, by comment.
-// They are encoded as iptables does it, or Docker could no longer read the chain.
-func acceptRules(family nftables.TableFamily, ranges []netip.Prefix) map[xt.Comment]ruleset.Rule {
-	out := map[xt.Comment]ruleset.Rule{}
-	for _, r := range ranges {
-		f, mask := schema.FamilyOf(r.Addr()), net.CIDRMask(r.Bits(), r.Addr().BitLen())
-		if ruleset.KernelFamily(f) != family {
-			continue
-		}
-		for direction, address := range map[string]ruleset.Value{"from": ruleset.Source(f), "to": ruleset.Destination(f)} {
-			comment := xt.Comment(fmt.Sprintf("poplin: %s %s", direction, r))
-			out[comment] = append(ruleset.Load(address),
-				&expr.Bitwise{SourceRegister: 1, DestRegister: 1, Len: uint32(len(mask)), Mask: mask, Xor: make([]byte, len(mask))},
-				&expr.Cmp{Register: 1, Data: r.Addr().AsSlice()},
-				&expr.Match{Name: "comment", Info: &comment}, &expr.Counter{}, &expr.Verdict{Kind: expr.VerdictAccept})
-		}
-	}
-	return out
-}
-
-// commentOf returns the comment of an iptables rule.
-func commentOf(r *nftables.Rule) xt.Comment {
-	for _, x := range r.Exprs {
-		if match, ok := x.(*expr.Match); ok && match.Name == "comment" {
-			return *match.Info.(*xt.Comment)
-		}
-	}
-	return ""
 }

@@ -13,6 +13,7 @@ import (
 
 	"github.com/poplin-net/poplin/reconciler/nft/ruleset"
 	"github.com/poplin-net/poplin/reconciler/object"
+	"github.com/poplin-net/poplin/reconciler/wake"
 	"github.com/poplin-net/poplin/schema"
 )
 
@@ -35,6 +36,7 @@ type monitor struct {
 	ownPort      uint32                 // netlink port of Poplin's own commits; 0: none
 	stale        map[schema.Family]bool // families whose table was changed
 	otherChanges uint64                 // number of changes to other tables
+	otherChanged chan struct{}          // receives when otherChanges grows
 }
 
 // newMonitor returns a monitor for a network namespace (0: the current one).
@@ -50,7 +52,9 @@ func newMonitor(netns int) (*monitor, error) {
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("nftables events: %w", err), conn.Close())
 	}
-	return &monitor{conn: conn, raw: raw, buffer: make([]byte, 1<<16), stale: map[schema.Family]bool{}}, nil
+	return &monitor{
+		conn: conn, raw: raw, buffer: make([]byte, 1<<16), stale: map[schema.Family]bool{}, otherChanged: make(chan struct{}, 1),
+	}, nil
 }
 
 // ignore filters out events of commits from a netlink port. Otherwise Poplin's
@@ -123,6 +127,7 @@ func (m *monitor) receive(fd int) (newlyChanged, received bool, err error) {
 			// Events were lost, so any table may have changed.
 			received = true
 			m.otherChanges++
+			wake.Signal(m.otherChanged)
 			for _, f := range ruleset.Families() {
 				newlyChanged = m.markChanged(f) || newlyChanged
 			}
@@ -150,6 +155,7 @@ func (m *monitor) processDatagram(b []byte) (newlyChanged bool) {
 			table, _ := find(body[nfgenmsgSize:], unix.NFTA_TABLE_NAME)
 			if table.text() != object.TableName {
 				m.otherChanges++
+				wake.Signal(m.otherChanged)
 			} else {
 				for _, f := range ruleset.Families() {
 					if byte(ruleset.KernelFamily(f)) == body[0] {

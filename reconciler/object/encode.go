@@ -77,6 +77,8 @@ var decoders = map[string]func(json.RawMessage) (reconciler.Object, error){
 	reconciler.KindTable.String():          decode[Table],
 	reconciler.KindChain.String():          decode[Chain],
 	reconciler.KindElement.String():        decode[Element],
+	reconciler.KindHairpin.String():        decode[Hairpin],
+	reconciler.KindForwardRule.String():    decode[ForwardRule],
 }
 
 func decodeObject(e encodedObject) (reconciler.Object, error) {

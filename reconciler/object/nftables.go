@@ -206,6 +206,12 @@ func (e Element) Key() reconciler.Key {
 // an element refers to before the element; see reconciler/nft.
 func (e Element) Needs() []reconciler.Key { return []reconciler.Key{Table{Family: e.Family}} }
 
+// RefersTo reports whether key is that of the chain to which the element sends packets.
+func (e Element) RefersTo(key reconciler.Key) bool {
+	c, ok := key.(Chain)
+	return ok && e.Chain != "" && c.Family == e.Family && c.Name() == e.Chain
+}
+
 // Overrides returns the key of the same frontend in special-services, because
 // packets that match in services never get there.
 func (e Element) Overrides() reconciler.Key {

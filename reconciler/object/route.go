@@ -41,6 +41,17 @@ func (r Route) Needs() []reconciler.Key {
 	return []reconciler.Key{Link{Netns: r.Netns, Name: r.Link}}
 }
 
+// RefersTo reports whether key is that of the route's source address, or of the route to its gateway.
+func (r Route) RefersTo(key reconciler.Key) bool {
+	switch key := key.(type) {
+	case Address:
+		return key.Netns == r.Netns && key.Prefix.Addr() == r.Source
+	case Route:
+		return key.Netns == r.Netns && !r.Onlink && !key.Unreachable && key.Destination.Contains(r.Gateway)
+	}
+	return false
+}
+
 func (r Route) String() string {
 	return "route " + inNetns(r.Netns) + r.Destination.String() + flag("unreachable", r.Unreachable) + option("via", r.Gateway) + option("dev", r.Link) +
 		option("src", r.Source) + option("mtu", r.MTU) + flag("onlink", r.Onlink)

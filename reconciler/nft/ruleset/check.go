@@ -9,7 +9,7 @@ import (
 	"github.com/poplin-net/poplin/schema"
 )
 
-// Check returns an error for the first operation that the tables cannot hold.
+// Check returns an error for each operation that the tables cannot hold.
 // It runs before anything is sent, because the kernel's errors name the type of
 // message but not the object.
 func Check(plan reconciler.Plan) error {
@@ -17,12 +17,13 @@ func Check(plan reconciler.Plan) error {
 	for _, f := range Families() {
 		known[f] = Layouts(f)
 	}
+	var errs []error
 	for _, op := range plan {
 		if err := checkObject(known[object.TableFamily(op.Object())], op.Object(), op.Verb); err != nil {
-			return &reconciler.OpError{Op: op, Err: err}
+			errs = append(errs, &reconciler.OpError{Op: op, Err: err})
 		}
 	}
-	return nil
+	return errors.Join(errs...)
 }
 
 func checkObject(known map[object.SetName]Layout, o reconciler.Object, verb reconciler.Verb) error {
