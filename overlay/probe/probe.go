@@ -5,8 +5,9 @@
 // that gossip has lost are asked every second: their endpoints stay as long as
 // they answer.
 //
-// Every minute, a request as large as the route allows finds path MTU black
-// holes: paths that drop such packets without an ICMP error, although smaller
+// Requests as large as the route allows, about one per second and at least one per
+// peer and minute, find path MTU black holes:
+// paths that drop such packets without an ICMP error, although smaller
 // packets arrive. TCP connections over such a path hang as soon as they send full
 // segments.
 package probe
@@ -59,8 +60,8 @@ type Options struct {
 	// ReplyTimeout is how long to wait for a reply to a large request; 0 means one
 	// second.
 	ReplyTimeout time.Duration
-	// Changed is called when a suspect became reachable or unreachable. It must not
-	// block.
+	// Changed is called when a suspect became reachable or unreachable, or the result of
+	// Silent or Broken changed. It must not block.
 	Changed func()
 	Log     *slog.Logger
 }
@@ -207,6 +208,7 @@ func (p *Prober) probeTarget(ctx context.Context, t Target) {
 	hole := BlackHole{Target: t}
 	if isBlackHole {
 		hole.PathMTU = p.findPathMTU(ctx, t, smallSize)
+		isBlackHole = !arrives(t.Size) && arrives(hole.PathMTU) // otherwise the path was down meanwhile
 	}
 	if ctx.Err() != nil {
 		return

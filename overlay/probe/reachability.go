@@ -29,6 +29,13 @@ const (
 	// silentAfter is how long a peer must not answer to be reported. A restart of
 	// its daemon takes less.
 	silentAfter = 5 * time.Second
+	// silentLosses is how many pings in a row must be lost as well. In a large cluster, the
+	// last answer is always old.
+	silentLosses = 3
+	// largeInterval is the shortest time between two full-size pings of a peer, and largePause
+	// the mean time between those of any two peers.
+	largeInterval = 4 * time.Second
+	largePause    = time.Second
 )
 
 // reachability is the result of the pings to one peer.
@@ -37,6 +44,26 @@ type reachability struct {
 	answered  time.Time // last answer, or when the peer became a target
 	lost      time.Time // last ping that was lost
 	reachable bool
+
+	hasAnswered bool // since the daemon started
+	losses      int  // pings in a row that were lost while gossip found the peer alive
+	silent      bool
+	broken      bool // see Prober.Broken
+
+	pingedLarge time.Time
+	measuring   bool // a full-size ping is under way
+}
+
+// judge decides after record whether the path has failed, and not the peer.
+func (r *reachability) judge(answered, suspect bool, now time.Time) {
+	r.hasAnswered = r.hasAnswered || answered
+	r.losses++
+	if answered || suspect {
+		r.losses = 0
+	}
+
+	r.silent = r.losses >= silentLosses && now.Sub(r.answered) >= silentAfter
+	r.broken = !suspect && (r.silent && r.hasAnswered || r.broken && !r.reachable)
 }
 
 func (r *reachability) record(answered bool, now time.Time) {
@@ -93,12 +120,23 @@ func (p *Prober) Reachable(node string) bool {
 // Silent returns the nodes that gossip finds alive and that have not answered
 // pings for a while, in order of the targets.
 func (p *Prober) Silent() []string {
+	return p.nodesWhere(func(r *reachability) bool { return r.silent })
+}
+
+// Broken returns the silent nodes that have answered before, so that a filter for pings is not
+// the likely cause. A node stays in the list until it has lost no ping for ten seconds.
+func (p *Prober) Broken() []string {
+	return p.nodesWhere(func(r *reachability) bool { return r.broken })
+}
+
+// nodesWhere returns the matching nodes that gossip finds alive, in order of the targets.
+func (p *Prober) nodesWhere(matches func(*reachability) bool) []string {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	var out []string
 	for _, t := range p.targets {
-		r := p.peers[t.Node]
-		if r.lost.After(r.answered) && time.Since(r.answered) >= silentAfter && !p.isSuspect(t.Node) {
+		if matches(p.peers[t.Node]) && !p.isSuspect(t.Node) {
 			out = append(out, t.Node)
 		}
 	}
@@ -124,14 +162,15 @@ func (p *Prober) pingAll(ctx context.Context) error {
 }
 
 // nextPing returns the target to ping now, if there is one, and the pause after
-// it. Suspects come first, then those that were not pinged for the longest time.
+// it. Suspects and peers with a first loss come first, then those that were not pinged
+// for the longest time.
 func (p *Prober) nextPing(now time.Time) (next Target, pause time.Duration) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	oldest := now.Add(-pingInterval)
 	for _, t := range p.targets {
 		r := p.peers[t.Node]
-		if now.Sub(r.pinged) >= suspectInterval && p.isSuspect(t.Node) {
+		if now.Sub(r.pinged) >= suspectInterval && (p.isSuspect(t.Node) || r.losses > 0 && !r.silent || r.broken) {
 			r.pinged = now
 			return t, targetInterval
 		}
@@ -145,22 +184,63 @@ func (p *Prober) nextPing(now time.Time) (next Target, pause time.Duration) {
 	return next, pingPause
 }
 
-// ping pings a target and records the result.
+// ping pings a target and records the result. Now and then a full-size ping follows.
 func (p *Prober) ping(ctx context.Context, t Target) {
 	answered := p.arrives(ctx, t.Address, smallSize, pingTimeout)
+	if ctx.Err() != nil {
+		return
+	}
+
+	p.recordPing(t, answered)
+	if answered {
+		p.pingLarge(ctx, t)
+	}
+}
+
+func (p *Prober) recordPing(t Target, answered bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	r := p.peers[t.Node]
-	if r == nil || ctx.Err() != nil {
+	if r == nil {
 		return
 	}
 	if p.socketFor(t.Address) == nil {
 		r.reachable = false // not known, so gossip alone decides
 		return
 	}
-	before := r.reachable
-	r.record(answered, time.Now())
-	if r.reachable != before && p.isSuspect(t.Node) {
+
+	before, suspect, now := *r, p.isSuspect(t.Node), time.Now()
+	r.record(answered, now)
+	r.judge(answered, suspect, now)
+
+	changed := r.reachable != before.reachable && suspect || r.silent != before.silent || r.broken != before.broken
+	if changed && p.options.Changed != nil {
 		p.options.Changed()
 	}
+}
+
+// pingLarge looks for a black hole on the path to a target, if that is due.
+func (p *Prober) pingLarge(ctx context.Context, t Target) {
+	p.mu.Lock()
+	r, now := p.peers[t.Node], time.Now()
+	interval := max(largeInterval, time.Duration(len(p.targets))*largePause)
+	due := r != nil && !r.measuring && now.Sub(r.pingedLarge) >= interval
+	if due {
+		r.pingedLarge = now
+		r.measuring = true
+	}
+	_, known := p.blackHoles[t]
+	p.mu.Unlock()
+
+	if !due {
+		return
+	}
+	if !known || p.arrives(ctx, t.Address, t.Size, p.options.ReplyTimeout) {
+		p.probeTarget(ctx, t)
+	}
+
+	p.mu.Lock()
+	r.measuring = false
+	p.mu.Unlock()
 }

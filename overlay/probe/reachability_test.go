@@ -30,3 +30,27 @@ func TestReachability(t *testing.T) {
 		t.Error("not reachable after the first answer")
 	}
 }
+
+// TestBrokenPath has one ping per second: + is answered, - is lost, and ? is lost while gossip
+// has lost the peer, too. The result is s for silent, B for silent and broken, b for broken.
+func TestBrokenPath(t *testing.T) {
+	for pings, want := range map[string]string{
+		"-------+":           ".....ss.",
+		"+------+++++++++++": ".....BBbbbbbbbbb..",
+		"+--+--+--+":         "..........",
+		"+--?????-++":        "...........",
+		"+--?????---":        "..........B",
+	} {
+		start := time.Now()
+		r, got := reachability{answered: start, reachable: true}, ""
+		for i, ping := range pings {
+			now := start.Add(time.Duration(i) * time.Second)
+			r.record(ping == '+', now)
+			r.judge(ping == '+', ping == '?', now)
+			got += map[[2]bool]string{{}: ".", {true}: "s", {true, true}: "B", {false, true}: "b"}[[2]bool{r.silent, r.broken}]
+		}
+		if got != want {
+			t.Errorf("%s: got %s, want %s", pings, got, want)
+		}
+	}
+}
