@@ -69,6 +69,19 @@ type Info struct {
 	// HasHostPods says that the pods include those in the host's network. If one
 	// of them is missing, it is not ready.
 	HasHostPods bool `json:"hostPods,omitempty"`
+	// Unapplied says why the changes of the revision are not all applied, or is "". Release
+	// 0.1.0 does not publish it, so its digest counts as applied.
+	Unapplied string `json:"unapplied,omitempty"`
+	// Silent are the live nodes that do not answer this one through the overlay; see Reaches.
+	Silent []string `json:"silent,omitempty"`
+}
+
+// allNodes stands in Info.Silent for more nodes than fit into a message.
+const allNodes = "*"
+
+// Reaches reports whether the node's overlay leads to another live node, as far as it knows.
+func (i Info) Reaches(node string) bool {
+	return !slices.Contains(i.Silent, node) && !slices.Contains(i.Silent, allNodes)
 }
 
 // Backend is how other nodes send packets to a node's pods.
@@ -134,6 +147,7 @@ const (
 	maxRevision = 80
 	maxRejected = 200
 	maxUnderlay = 4
+	maxSilent   = 8
 	maxPods     = 4096
 )
 
@@ -141,6 +155,10 @@ const (
 func (i Info) Normalize() Info {
 	i.Underlay = slices.Clone(i.Underlay[:min(len(i.Underlay), maxUnderlay)])
 	i.Revision, i.Digest = truncate(i.Revision, maxRevision), truncate(i.Digest, maxRevision)
+	i.Unapplied = truncate(i.Unapplied, maxRejected)
+	if i.Silent = slices.Clone(i.Silent); len(i.Silent) > maxSilent {
+		i.Silent = []string{allNodes}
+	}
 	if i.Rejected != nil {
 		i.Rejected = &Rejection{truncate(i.Rejected.Revision, maxRevision), truncate(i.Rejected.Error, maxRejected)}
 	}
@@ -222,7 +240,7 @@ func (h Head) check() error {
 	if len(h.Keys) > maxList {
 		return fmt.Errorf("too many key digests: %d", len(h.Keys))
 	}
-	for _, text := range append([]string{h.Revision, h.Digest, h.Ledger}, h.Keys...) {
+	for _, text := range slices.Concat([]string{h.Revision, h.Digest, h.Ledger, h.Unapplied}, h.Keys, h.Silent) {
 		if len(text) > maxText {
 			return fmt.Errorf("text too long: %d bytes", len(text))
 		}
@@ -234,6 +252,8 @@ func (i Info) check() error {
 	switch {
 	case len(i.Underlay) > maxList:
 		return fmt.Errorf("too many underlay addresses: %d", len(i.Underlay))
+	case len(i.Silent) > maxList:
+		return fmt.Errorf("too many silent nodes: %d", len(i.Silent))
 	case !validAddrs(i.Underlay):
 		return fmt.Errorf("invalid underlay address in %v", i.Underlay)
 	case i.MTU < 0 || i.MTU > maxMTU:

@@ -6,6 +6,7 @@ import (
 	"net/netip"
 	"slices"
 
+	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler/view"
 	"github.com/poplin-net/poplin/schema"
 )
@@ -15,7 +16,7 @@ import (
 // the address, and so receives its packets.
 type LoadBalancerAddress struct {
 	Address netip.Addr
-	// Node is "" if no node can announce the address: all are drained or failed.
+	// Node is "" if no node can announce the address: all are drained, failed, or cut off from its endpoints.
 	Node string
 	// Services use the address. They are in the order of the documents.
 	Services []*schema.Service
@@ -34,15 +35,16 @@ func (b LoadBalancerAddress) Equal(o LoadBalancerAddress) bool {
 // of the addresses. The result depends only on documents and view, so all nodes with
 // the same information select the same node.
 //
-// Candidates are the nodes that are alive, have a subnet and are not drained. If a
-// service has externalTrafficPolicy Local, they must also have an endpoint of it. If
-// several such services share an address, nodes with endpoints of all of them are
-// preferred to nodes with endpoints of one. With policy Cluster any node will do, so
+// Candidates are the nodes that are alive, have a subnet, are not drained, and are not cut
+// off from all endpoints. If a service has externalTrafficPolicy Local, they must also have
+// an endpoint of it. If several such services share an address, nodes with endpoints of all
+// of them are preferred to nodes with endpoints of one. With policy Cluster any node will do, so
 // the address stays when endpoints change: moving it would break its connections.
 //
 // Rendezvous hashing selects among the candidates. When a node fails, only its own
 // addresses move, and they return when it does.
-func (r *Resolver) loadBalancerAddresses(nodes []string) []LoadBalancerAddress {
+func (r *Resolver) loadBalancerAddresses(v view.View, host Host) []LoadBalancerAddress {
+	nodes, faults := r.announcers(v, host), findFaults(v, host)
 	byAddress := map[netip.Addr]*LoadBalancerAddress{}
 	for _, s := range r.config.Services {
 		for _, a := range s.PoolIPs {
@@ -55,7 +57,7 @@ func (r *Resolver) loadBalancerAddresses(nodes []string) []LoadBalancerAddress {
 	out := make([]LoadBalancerAddress, 0, len(byAddress))
 	for _, b := range byAddress {
 		localServices := r.localServices(b)
-		b.Node = selectNode(b.Address, preferredNodes(localServices, nodes))
+		b.Node = selectNode(b.Address, preferredNodes(localServices, r.servingNodes(b, nodes, faults)))
 		for _, l := range localServices {
 			if b.Node != "" && len(l.nodes) > 0 && !slices.Contains(l.nodes, b.Node) {
 				b.Unreachable = append(b.Unreachable, l.service)
@@ -86,6 +88,60 @@ func (r *Resolver) announcers(v view.View, host Host) []string {
 		}
 	}
 	return out
+}
+
+// faults describes which nodes cannot reach each other.
+type faults struct {
+	anyFailed bool
+	silent    map[string]record.Info // what the nodes with silent peers publish
+}
+
+func findFaults(v view.View, host Host) faults {
+	f := faults{silent: map[string]record.Info{}}
+	if len(v.Self.Silent) > 0 {
+		f.silent[host.Node] = record.Info{Silent: v.Self.Silent}.Normalize() // as the others see it
+	}
+
+	for _, p := range v.Peers {
+		f.anyFailed = f.anyFailed || p.State == view.Failed
+		if len(p.Silent) > 0 {
+			f.silent[p.Name] = p.Info
+		}
+	}
+	return f
+}
+
+// servingNodes returns the nodes that reach an endpoint of an address. If all endpoints are on
+// failed nodes, there are none: those nodes may only be cut off from this one, and still serve
+// the clients. No majority is needed, so that the last of two nodes takes over.
+func (r *Resolver) servingNodes(b *LoadBalancerAddress, nodes []string, f faults) []string {
+	if !f.anyFailed && len(f.silent) == 0 {
+		return nodes
+	}
+
+	var active []candidate
+	lost := false
+	for _, s := range b.Services {
+		all := r.portlessCandidates(s, schema.FamilyOf(b.Address))
+		alive := filter(all, func(c candidate) bool { return !r.live.get(c.node).failed })
+		active = append(active, activeCandidates(s, alive)...)
+		lost = lost || len(alive) < len(all) || r.selectsPodOnFailedNode(s)
+	}
+	if len(active) == 0 && !lost {
+		return nodes // any node can refuse the connections
+	}
+
+	return slices.DeleteFunc(slices.Clone(nodes), func(node string) bool {
+		return !slices.ContainsFunc(active, func(c candidate) bool {
+			return c.node == node || f.silent[node].Reaches(c.node) || !r.live.get(c.node).isBehindOverlay(c)
+		})
+	})
+}
+
+// selectsPodOnFailedNode also finds pods whose addresses this node has never received.
+func (r *Resolver) selectsPodOnFailedNode(s *schema.Service) bool {
+	return len(s.Selector) > 0 &&
+		slices.ContainsFunc(r.pods.match(s.Namespace, s.Selector), func(p *schema.Pod) bool { return r.live.get(p.NodeName).failed })
 }
 
 // localService is a service with externalTrafficPolicy Local and the nodes that have

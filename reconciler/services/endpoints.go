@@ -5,6 +5,7 @@ import (
 	"net/netip"
 	"slices"
 
+	"github.com/poplin-net/poplin/reconciler/view"
 	"github.com/poplin-net/poplin/schema"
 )
 
@@ -16,6 +17,7 @@ type candidate struct {
 	local                       bool // on this node
 	sameZone                    bool // in the same zone as this node
 	ready, serving, terminating bool
+	avoided                     bool // the overlay to it is broken
 
 	// The document: a pod, or an endpoint of a slice.
 	pod      *schema.Pod
@@ -26,14 +28,15 @@ type candidate struct {
 // backends are the endpoints of one port in one family that take connections.
 type backends struct {
 	all, local []Endpoint
-	ready      int // endpoints that take connections, including those that preferNearby removes
+	ready      int // endpoints that take connections, including those that are not preferred
 	total      int // all endpoints
 	hashSlots  int // see Frontend
 }
 
 func newBackends(s *schema.Service, candidates []candidate) backends {
 	active := activeCandidates(s, candidates)
-	b := backends{all: endpointsOf(preferNearby(s, active)), ready: len(endpointsOf(active)), total: len(endpointsOf(candidates))}
+	preferred := preferNearby(s, preferReachable(active))
+	b := backends{all: endpointsOf(preferred), ready: len(endpointsOf(active)), total: len(endpointsOf(candidates))}
 	if s.InternalLocal || s.ExternalLocal {
 		localCandidates := filter(candidates, func(c candidate) bool { return c.local })
 		b.local = endpointsOf(activeCandidates(s, localCandidates))
@@ -43,6 +46,18 @@ func newBackends(s *schema.Service, candidates []candidate) backends {
 
 func filter(list []candidate, keep func(candidate) bool) []candidate {
 	return slices.DeleteFunc(slices.Clone(list), func(c candidate) bool { return !keep(c) })
+}
+
+// preferReachable returns the endpoints that are not behind a broken overlay, else all: only
+// the pings may be lost.
+func preferReachable(list []candidate) []candidate {
+	if !slices.ContainsFunc(list, func(c candidate) bool { return c.avoided }) {
+		return list
+	}
+	if out := filter(list, func(c candidate) bool { return !c.avoided }); len(out) > 0 {
+		return out
+	}
+	return list
 }
 
 // preferNearby returns the endpoints that the service's trafficDistribution prefers:
@@ -173,7 +188,7 @@ func (r *Resolver) sliceCandidates(s *schema.EndpointSlice, port schema.SlicePor
 			target: netip.AddrPortFrom(e.Address, port.Port), weight: s.Weight, node: e.NodeName, local: e.NodeName != "" && e.NodeName == r.live.self,
 			sameZone: zone != "" && zone == r.live.get(r.live.self).zone,
 			ready:    e.Ready && !n.failed, serving: e.Serving && !n.failed, terminating: e.Terminating,
-			slice: s, hostname: e.Hostname,
+			slice: s, hostname: e.Hostname, avoided: n.broken && view.Owns(n.subnets, e.Address),
 		})
 	}
 	return out
@@ -192,7 +207,7 @@ func (r *Resolver) podCandidate(pod *schema.Pod, port schema.ServicePort, family
 	return candidate{
 		target: netip.AddrPortFrom(address, number), weight: pod.Weight, node: pod.NodeName, local: pod.NodeName == r.live.self,
 		sameZone: n.zone != "" && n.zone == r.live.get(r.live.self).zone,
-		ready:    ready, serving: ready, terminating: n.drain, pod: pod,
+		ready:    ready, serving: ready, terminating: n.drain, pod: pod, avoided: n.broken && !pod.HostNetwork,
 	}, true
 }
 

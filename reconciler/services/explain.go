@@ -238,6 +238,8 @@ func (x *explainer) reason(c candidate, out Candidate, terminating string, notRe
 		return notReady()
 	case x.onlyLocal && !c.local:
 		return "ready, but on another node (internalTrafficPolicy Local)"
+	case c.avoided:
+		return "ready, but " + c.node + " does not answer through the overlay"
 	case x.service.TrafficDistribution != "" && !c.local:
 		return fmt.Sprintf("ready, but there are closer endpoints (trafficDistribution %s)", x.service.TrafficDistribution)
 	case x.tooManyEndpoints:

@@ -47,10 +47,14 @@ func (r *Resolver) headless(s *schema.Service) []HeadlessEndpoint {
 	}
 	var out []HeadlessEndpoint
 	for _, family := range s.Families {
-		for _, c := range r.portlessCandidates(s, family) {
-			if c.ready && !c.terminating || s.PublishNotReadyAddresses {
-				out = append(out, c.headless(s))
-			}
+		ready := filter(r.portlessCandidates(s, family), func(c candidate) bool {
+			return c.ready && !c.terminating || s.PublishNotReadyAddresses
+		})
+		if !s.PublishNotReadyAddresses {
+			ready = preferReachable(ready)
+		}
+		for _, c := range ready {
+			out = append(out, c.headless(s))
 		}
 	}
 	slices.SortFunc(out, HeadlessEndpoint.Compare)

@@ -23,6 +23,7 @@ type node struct {
 
 	announcedAddresses []netip.Addr // underlay
 	subnets            []netip.Prefix
+	broken             bool // see view.Self
 	failed             bool
 	announcesHostPods  bool         // it announces pods in the host's network, too
 	pods               []record.Pod // sorted by namespace and name
@@ -56,6 +57,9 @@ func (n *node) setAnnounced(p view.Peer) bool {
 	n.announcedAddresses, n.subnets, n.failed, n.announcesHostPods = p.Underlay, p.Subnets, failed, p.HasHostPods
 	return true
 }
+
+// isBehindOverlay reports whether other nodes need the overlay to reach an endpoint on the node.
+func (n *node) isBehindOverlay(c candidate) bool { return view.Owns(n.subnets, c.target.Addr()) }
 
 // setPods records the pods of a node. It calls changed for each pod that was added or
 // removed, or has another readiness or other addresses.

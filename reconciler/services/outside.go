@@ -45,7 +45,7 @@ func (r *Resolver) Outside(v view.View, host Host) Outside {
 		return out
 	}
 	r.updateView(v, host)
-	out.LoadBalancerAddresses = r.loadBalancerAddresses(r.announcers(v, host))
+	out.LoadBalancerAddresses = r.loadBalancerAddresses(v, host)
 	for _, s := range r.config.Services {
 		if s.HealthCheckNodePort != 0 {
 			out.HealthChecks = append(out.HealthChecks, HealthCheck{s, s.HealthCheckNodePort, r.countLocalReady(s)})

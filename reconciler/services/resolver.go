@@ -204,7 +204,8 @@ func (r *Resolver) updateView(v view.View, host Host) {
 	update := func(name string, p view.Peer) {
 		inView[name] = true
 		n := r.live.getOrCreate(name)
-		if n.setAnnounced(p) {
+		if broken := slices.Contains(v.Self.Broken, name); n.setAnnounced(p) || broken != n.broken {
+			n.broken = broken
 			r.markNodeDirty(name)
 		}
 		n.setPods(p.Pods, func(pod schema.Name) { r.markPodOnNodeDirty(name, pod) })
