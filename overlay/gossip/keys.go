@@ -56,16 +56,24 @@ func readKeys(path string) ([][]byte, error) {
 // may read it. It returns nil if there is no problem.
 func keyProblem(path string, err error) *record.Problem {
 	private := fmt.Sprintf("chown root: %s; chmod 600 %s", path, path)
+	unusable := func(what, remedy string) *record.Problem {
+		return &record.Problem{Code: "gossip-key-unusable", Subject: "gossip", Critical: true, What: what + ": " + err.Error(), Remedy: remedy}
+	}
+
 	switch {
 	case errors.Is(err, errPublic):
-		return &record.Problem{What: "the gossip key is not read: " + err.Error(), Remedy: private}
+		return unusable("the gossip key is not read", private)
 	case errors.Is(err, fs.ErrNotExist):
-		return &record.Problem{What: "the gossip key is missing: " + err.Error(), Remedy: "copy it from another node; on the first node of a new cluster, run: poplin key new " + path}
+		return unusable("the gossip key is missing", "copy it from another node; on the first node of a new cluster, run: poplin key new "+path)
 	case err != nil:
-		return &record.Problem{What: "the gossip key cannot be used: " + err.Error(), Remedy: "copy it from another node"}
+		return unusable("the gossip key cannot be used", "copy it from another node")
 	}
+
 	if info, err := os.Stat(path); err == nil && !isPrivate(info) {
-		return &record.Problem{What: fmt.Sprintf("users other than root can read %s, and join the cluster with this key", path), Remedy: private}
+		return &record.Problem{
+			Code: "gossip-key-readable", Subject: "gossip",
+			What: fmt.Sprintf("users other than root can read %s, and join the cluster with this key", path), Remedy: private,
+		}
 	}
 	return nil
 }
