@@ -63,11 +63,13 @@ var importRules = []importRule{
 	{"systemd", nil, "unit files and their test"},
 	{"cmd/poplin/internal/panics", nil, "turns a panic into an error"},
 	{"cmd/poplin/internal/compat", nil, "tests against the fixtures of releases"},
+	{"cmd/poplin/internal/hostfit", []string{"schema", "reconciler/view"}, "pure: `init`, `plan`, `status` and the daemon share one check"},
+	{"cmd/poplin/internal/hostfacts", []string{"schema", "reconciler/object", "cmd/poplin/internal/hostfit"}, "only reads the host"},
 	{"cmd/poplin/revision", []string{"overlay/durable", "schema", "schema/parser", "schema/source", "cmd/poplin/internal/panics"}, "selects the revision to follow, without knowing its effects"},
-	{"cmd/poplin/planner", []string{"schema", "overlay/ledger", "overlay/membership", "overlay/record", "reconciler", "reconciler/object", "reconciler/view", "reconciler/services", "reconciler/compile", "reconciler/health", "cmd/poplin/revision"}, "pure: the daemon and `plan` share one function"},
+	{"cmd/poplin/planner", []string{"schema", "overlay/ledger", "overlay/membership", "overlay/record", "reconciler", "reconciler/object", "reconciler/view", "reconciler/services", "reconciler/compile", "reconciler/health", "cmd/poplin/revision", "cmd/poplin/internal/hostfit"}, "pure: the daemon and `plan` share one function"},
 	{"cmd/poplin/api", []string{"schema", "overlay/record", "reconciler", "reconciler/object", "reconciler/view", "reconciler/discovery/dns", "cmd/poplin/revision", "cmd/poplin/planner", "cmd/poplin/internal/panics"}, "types, client and server of the API socket"},
 	{"cmd/poplin/plugin", []string{"schema", "cmd/poplin/api"}, "translates requests of container engines; the daemon does the rest"},
-	{"cmd/poplin/report", []string{"schema/...", "overlay/...", "reconciler/...", "cmd/poplin/api", "cmd/poplin/planner", "cmd/poplin/revision"}, "pure: reports can be tested without a daemon"},
+	{"cmd/poplin/report", []string{"schema/...", "overlay/...", "reconciler/...", "cmd/poplin/api", "cmd/poplin/planner", "cmd/poplin/revision", "cmd/poplin/internal/hostfit"}, "pure: reports can be tested without a daemon"},
 	{"cmd/poplin/metrics", []string{"reconciler/...", "cmd/poplin/api", "cmd/poplin/report"}, "exports the state that it is given"},
 	{"cmd/poplin/supervisor", nil, "the only package that knows systemd"},
 	{"cmd/poplin/lab", []string{"schema", "schema/parser", "schema/source", "reconciler/linux", "cmd/poplin/api"}, "the lab runs the real binary instead of importing the daemon"},
@@ -87,7 +89,7 @@ type libraryRule struct {
 // libraryRules restricts imports. Libraries without a rule are allowed
 // everywhere.
 var libraryRules = []libraryRule{
-	{"github.com/vishvananda/netlink", []string{"reconciler/linux", "cmd/poplin/lab"}, "one package changes links and routes; the lab creates its own underlay"},
+	{"github.com/vishvananda/netlink", []string{"reconciler/linux", "cmd/poplin/lab", "cmd/poplin/internal/hostfacts"}, "one package changes links and routes; the lab creates its own underlay"},
 	{"github.com/vishvananda/netns", []string{"reconciler/linux", "cmd/poplin/lab"}, "changing the namespace of a thread is error-prone"},
 	{"github.com/google/nftables", []string{"reconciler/nft", "reconciler/nft/ruleset"}, "its encodings have pitfalls that only these packages handle"},
 	{"github.com/mdlayher/netlink", []string{"reconciler/nft", "reconciler/health"}, "for nftables, conntrack and listening sockets only"},

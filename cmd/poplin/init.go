@@ -14,6 +14,8 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/poplin-net/poplin/cmd/poplin/internal/hostfacts"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/hostfit"
 	"github.com/poplin-net/poplin/schema"
 	"github.com/poplin-net/poplin/schema/parser"
 	"github.com/poplin-net/poplin/schema/source"
@@ -53,9 +55,14 @@ spec:
 `
 )
 
+// initFlags are the flags of init.
+type initFlags struct {
+	nodes                   []string
+	cluster, pods, services string
+}
+
 func newInitCommand() *cobra.Command {
-	var nodes []string
-	var cluster, pods, services string
+	var f initFlags
 	c := &cobra.Command{
 		Use:   "init --node NAME=ADDRESS... [DIR]",
 		Short: "Write the first documents of a new cluster",
@@ -64,51 +71,98 @@ service hello to try the network. No file is overwritten.
 
 Without DIR, run it as root on one of the nodes. It writes the documents to
 /etc/poplin/config, creates a gossip key, and prints the next steps. With DIR,
-it writes only the documents, for example into a git repository.`,
+it writes only the documents, for example into a git repository.
+
+If this host uses a part of a default range, another range is chosen.`,
 		Example: "  poplin init --node alpha=192.168.1.10 --node beta=192.168.1.11",
 		Args:    cobra.MaximumNArgs(1),
-		RunE: func(c *cobra.Command, args []string) error {
-			text := fmt.Appendf(nil, initCluster, cluster, pods, services)
-			var names []string
-			var addresses []netip.Addr
-			for _, n := range nodes {
-				name, rest, _ := strings.Cut(n, "=")
-				address, err := netip.ParseAddr(rest)
-				if err != nil {
-					return fmt.Errorf("--node %s: must be NAME=ADDRESS, such as alpha=192.168.1.10", n)
-				}
-				names, addresses, text = append(names, name), append(addresses, address), fmt.Appendf(text, initNode, name, address)
-			}
-			self := slices.Index(names, defaultNode())
-			switch {
-			case len(names) == 0 || len(args) == 1 && strings.Contains(args[0], "="):
-				return errors.New("each node needs its own --node NAME=ADDRESS")
-			case self < 0 && len(args) == 0:
-				return fmt.Errorf("this host is not among the nodes: one of them must have the name %q", defaultNode())
-			}
-			files := []schema.File{{Path: "cluster.yaml", Content: text}, {Path: "hello.yaml", Content: fmt.Appendf(nil, initHello, names[max(self, 0)])}}
-			if config, diagnostics := parser.New().Parse(files); config == nil {
-				diagnostics.WriteText(c.ErrOrStderr(), isColourTerminal(c.ErrOrStderr()))
-				return errors.New("nothing was written, because the flags give invalid documents")
-			}
-			if len(args) == 1 {
-				return withCode(exitRuntime, writeDocuments(c.OutOrStdout(), args[0], files))
-			}
-			if err := writeDocuments(c.OutOrStdout(), defaultConfig, files); err != nil {
-				return withCode(exitRuntime, err)
-			}
-			if err := createFile(defaultKeyFile, newKey(), 0o600); err != nil && !errors.Is(err, fs.ErrExist) {
-				return withCode(exitRuntime, err)
-			}
-			writeNextSteps(c.OutOrStdout(), addresses, self)
-			return nil
-		},
+		RunE:    f.run,
 	}
-	c.Flags().StringSliceVar(&nodes, "node", nil, "a node as NAME=ADDRESS, where NAME is its hostname in lower case, without the domain; repeat it for each node")
-	c.Flags().StringVar(&cluster, "cluster", "poplin", "name of the cluster, which cannot change later")
-	c.Flags().StringVar(&pods, "pod-cidr", "10.244.0.0/16", "range of the addresses of pods")
-	c.Flags().StringVar(&services, "service-cidr", "10.96.0.0/16", "range of cluster IPs")
+	c.Flags().StringSliceVar(&f.nodes, "node", nil, "a node as NAME=ADDRESS, where NAME is its hostname in lower case, without the domain; repeat it for each node")
+	c.Flags().StringVar(&f.cluster, "cluster", "poplin", "name of the cluster, which cannot change later")
+	c.Flags().StringVar(&f.pods, "pod-cidr", "10.244.0.0/16", "range of the addresses of pods")
+	c.Flags().StringVar(&f.services, "service-cidr", "10.96.0.0/16", "range of cluster IPs")
 	return c
+}
+
+func (f *initFlags) run(c *cobra.Command, args []string) error {
+	var roster []byte
+	var names []string
+	var addresses []netip.Addr
+	for _, n := range f.nodes {
+		name, rest, _ := strings.Cut(n, "=")
+		address, err := netip.ParseAddr(rest)
+		if err != nil {
+			return fmt.Errorf("--node %s: must be NAME=ADDRESS, such as alpha=192.168.1.10", n)
+		}
+		names = append(names, name)
+		addresses = append(addresses, address)
+		roster = fmt.Appendf(roster, initNode, name, address)
+	}
+
+	self := slices.Index(names, defaultNode())
+	switch {
+	case len(names) == 0 || len(args) == 1 && strings.Contains(args[0], "="):
+		return errors.New("each node needs its own --node NAME=ADDRESS")
+	case self < 0 && len(args) == 0:
+		return fmt.Errorf("this host is not among the nodes: one of them must have the name %q", defaultNode())
+	}
+
+	facts, err := hostfacts.Read()
+	if err != nil {
+		printf(c.ErrOrStderr(), "Warning: cannot read all networks of this host: %v\n", err)
+	}
+	f.chooseRanges(c, facts, addresses)
+
+	files := []schema.File{
+		{Path: "cluster.yaml", Content: append(fmt.Appendf(nil, initCluster, f.cluster, f.pods, f.services), roster...)},
+		{Path: "hello.yaml", Content: fmt.Appendf(nil, initHello, names[max(self, 0)])},
+	}
+	config, diagnostics := parser.New().Parse(files)
+	if config == nil {
+		diagnostics.WriteText(c.ErrOrStderr(), isColourTerminal(c.ErrOrStderr()))
+		return errors.New("nothing was written, because the flags give invalid documents")
+	}
+	if self >= 0 {
+		for _, finding := range hostfit.Check(config, names[self], facts) {
+			printf(c.ErrOrStderr(), "Warning: %s\n  Remedy: %s\n", finding.What, finding.Remedy)
+		}
+	}
+
+	if len(args) == 1 {
+		return withCode(exitRuntime, writeDocuments(c.OutOrStdout(), args[0], files))
+	}
+	if err := writeDocuments(c.OutOrStdout(), defaultConfig, files); err != nil {
+		return withCode(exitRuntime, err)
+	}
+	if err := createFile(defaultKeyFile, newKey(), 0o600); err != nil && !errors.Is(err, fs.ErrExist) {
+		return withCode(exitRuntime, err)
+	}
+	writeNextSteps(c.OutOrStdout(), addresses, self)
+	return nil
+}
+
+// chooseRanges replaces the default ranges that this host or a node uses.
+func (f *initFlags) chooseRanges(c *cobra.Command, facts hostfit.Facts, nodes []netip.Addr) {
+	choose := func(flag string, value *string, otherRange string) {
+		if given := c.Flags().Lookup(flag); given.Changed || *value != given.DefValue {
+			return
+		}
+
+		other, _ := netip.ParsePrefix(otherRange) // the parser reports an invalid one
+		avoid := []netip.Prefix{other}
+		for _, a := range nodes {
+			avoid = append(avoid, netip.PrefixFrom(a, a.BitLen()))
+		}
+
+		if free := hostfit.FreeRange(netip.MustParsePrefix(*value), facts, avoid).String(); free != *value {
+			printf(c.OutOrStdout(), "Chose --%s %s, because a part of %s is in use\n", flag, free, *value)
+			*value = free
+		}
+	}
+
+	choose("pod-cidr", &f.pods, f.services)
+	choose("service-cidr", &f.services, f.pods)
 }
 
 // writeDocuments writes files into a directory that has no documents yet.

@@ -31,7 +31,7 @@ func TestInitWritesNothingInvalid(t *testing.T) {
 		"--node alpha":                          "NAME=ADDRESS",
 		"--node Alpha=192.0.2.1":                "Alpha",
 		"--node a=192.0.2.1 --node b=192.0.2.1": "192.0.2.1",
-		"--node a=10.244.0.1":                   "10.244.0.0/16",
+		"--node a=10.244.0.1 --pod-cidr 10.244.0.0/16": "10.244.0.0/16",
 	} {
 		dir := filepath.Join(t.TempDir(), "new")
 		code, _, errs := command(t, append([]string{"init", dir}, strings.Fields(args)...)...)

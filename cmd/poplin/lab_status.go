@@ -50,7 +50,10 @@ func labStatusJSON(cmd *cobra.Command, client *lab.Client, hosts []lab.HostInfo)
 		status, err := client.Status(cmd.Context(), h)
 		if err != nil {
 			status = api.Status{APIVersion: api.APIVersion, Kind: "Status", Node: h.Name, Problems: []view.Problem{
-				{What: fmt.Sprintf("daemon %s: %v", h.DaemonState, err), Remedy: "poplin lab start " + h.Name},
+				{
+					Code: "daemon-unreachable", Subject: "host", Critical: true,
+					What: fmt.Sprintf("daemon %s: %v", h.DaemonState, err), Remedy: "poplin lab start " + h.Name,
+				},
 			}}
 		}
 		list = append(list, status)

@@ -48,6 +48,7 @@ func timeoutOf(figure time.Duration) time.Duration { return max(timeoutFactor*fi
 //	everywhere FIGURE [-stdout RE] [-without RE] -- PROGRAM ARG...
 //	                               the same on every node of the lab
 //	within FIGURE PROGRAM ARG...   the same, at the first try
+//	unhealthy NODE CODE            status --check soon fails there, with this critical problem
 //	slow                           skips the script unless -run selects scripts by name,
 //	                               as .ci/run does, or POPLIN_TEST_LONG is 1
 //	needs PROGRAM|/DEVICE...       skips the script where one is missing
@@ -85,6 +86,7 @@ func TestLab(t *testing.T) {
 			"connect":    connectCommand,
 			"ask":        askCommand,
 			"everywhere": everywhereCommand,
+			"unhealthy":  unhealthyCommand,
 			"slow":       slowCommand,
 			"needs":      needsCommand,
 			"requires":   requiresCommand,
@@ -325,6 +327,16 @@ func eventuallyCommand(ts *testscript.TestScript, neg bool, args []string) {
 		ts.Fatalf("%v", errors.Join(err, errors.New("eventually cannot be negated")))
 	}
 	fmt.Fprint(ts.Stdout(), x.await(ts, time.Now()))
+}
+
+func unhealthyCommand(ts *testscript.TestScript, neg bool, args []string) {
+	if len(args) != 2 {
+		ts.Fatalf("usage: unhealthy NODE CODE")
+	}
+	eventuallyCommand(ts, neg, []string{
+		"15s", "-stdout", `"critical": true,\s+"code": "` + args[1] + `"`,
+		"--", "lab", "exec", args[0], "--", "sh", "-c", "poplin status --check -o json; test $? = 1",
+	})
 }
 
 // await fails the script if the expectation is not met within the timeout of its

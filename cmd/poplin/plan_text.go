@@ -26,6 +26,9 @@ func writePlan(w io.Writer, p api.Plan, verbose bool) error {
 	for _, c := range p.Conflicts {
 		printf(w, "Conflict: %s\n  Remedy: %s\n", c.What, c.Remedy)
 	}
+	for _, problem := range p.Problems {
+		printf(w, "Problem: %s\n  Remedy: %s\n", problem.What, problem.Remedy)
+	}
 	if p.InSync() {
 		_, err := printf(w, "No changes. This host matches revision %s.\n", p.Revision)
 		return err

@@ -2,13 +2,15 @@ package main
 
 import (
 	"context"
-	"fmt"
+	"encoding/json"
 	"io"
+	"slices"
 	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
+	"github.com/poplin-net/poplin/reconciler/view"
 	"github.com/poplin-net/poplin/reconciler/wake"
 )
 
@@ -30,7 +32,7 @@ The counters of a service count what has passed through this node since the
 address and port were configured. CONNECTIONS counts only connections that were
 sent to an endpoint. PACKETS and BYTES count both directions. With -o json, the
 numbers are exact: see serviceList[].frontends[].counters.`,
-		Example:   "  poplin status\n  poplin status services\n  poplin status --check   # the exit code is 0 if the node is in sync",
+		Example:   "  poplin status\n  poplin status services\n  poplin status --check   # the exit code is 0 if the node works",
 		Args:      cobra.MatchAll(cobra.MaximumNArgs(1), cobra.OnlyValidArgs),
 		ValidArgs: []string{"peers", "pods", "services", "overlay", "dns"},
 		RunE: func(c *cobra.Command, args []string) error {
@@ -59,6 +61,10 @@ numbers are exact: see serviceList[].frontends[].counters.`,
 				}))
 			}
 			s, err := ask(c.Context())
+			for end := time.Now().Add(roundGrace); check && err == nil && isInRound(s) && time.Now().Before(end); {
+				time.Sleep(watchInterval)
+				s, err = ask(c.Context())
+			}
 			if err == nil {
 				err = show(s)
 			}
@@ -71,8 +77,26 @@ numbers are exact: see serviceList[].frontends[].counters.`,
 	outputFlag(c, &output)
 	c.Flags().StringVar(&runDir, "run-dir", defaultRunDir, runDirUsage)
 	c.Flags().BoolVar(&watch, "watch", false, "print the status again whenever it changes")
-	c.Flags().BoolVar(&check, "check", false, "exit with code 1 if the node is not in sync, 3 if a revision is rejected, 7 if one is held back")
+	c.Flags().BoolVar(&check, "check", false,
+		"exit with code 1 if the node is not in sync or has a critical problem, 3 if a revision is rejected, 7 if one is held back")
 	return c
+}
+
+// roundGrace is how long --check waits for a round, so that a healthy node passes during a push.
+const roundGrace = 5 * time.Second
+
+// isInRound reports whether nothing but an unfinished round keeps the node from being in sync.
+func isInRound(s api.Status) bool {
+	return !s.InSync && s.Waiting == "" && countCritical(s.Problems) == 0
+}
+
+func countCritical(problems []view.Problem) (n int) {
+	for _, p := range problems {
+		if p.Critical {
+			n++
+		}
+	}
+	return n
 }
 
 func checkStatus(s api.Status) error {
@@ -81,7 +105,7 @@ func checkStatus(s api.Status) error {
 		return exitSilently(exitInvalid)
 	case s.HeldBack != nil:
 		return exitSilently(exitHeldBack)
-	case !s.InSync:
+	case !s.InSync || countCritical(s.Problems) > 0:
 		return exitSilently(exitDifferences)
 	}
 	return nil
@@ -116,10 +140,14 @@ func watchStatus(ctx context.Context, client *api.Client, w io.Writer, show func
 
 // statusSummary returns the status as text, without what always changes.
 func statusSummary(s api.Status) string {
+	s.Peers = slices.Clone(s.Peers)
 	for i := range s.Peers {
 		s.Peers[i].Seen = nil
 	}
 	s.Rounds, s.Updating = 0, false
 	s.Overlay.Peers, s.DNS = nil, nil
-	return fmt.Sprintf("%+v", s)
+	s.LastApply, s.Dropped = nil, nil // each retry and each stray packet changes them
+
+	text, _ := json.Marshal(s) // it was decoded from JSON
+	return string(text)
 }

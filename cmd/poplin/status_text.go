@@ -113,6 +113,8 @@ func nodeState(s api.Status) string {
 		return "revision " + s.HeldBack.Revision + " is held back"
 	case !s.InSync:
 		return "not in sync"
+	case countCritical(s.Problems) > 0:
+		return "degraded, with " + schema.Plural(countCritical(s.Problems), "critical problem")
 	case len(s.Problems) > 0:
 		return "in sync, with " + schema.Plural(len(s.Problems), "problem")
 	}
@@ -218,6 +220,10 @@ func peerMessage(s api.Status, p api.Peer) string {
 		return "does not run poplin"
 	case p.Revision != "" && p.Digest != s.Digest:
 		return "follows another revision"
+	case p.Unapplied != "":
+		return "has not applied its revision: " + p.Unapplied
+	case p.Silent:
+		return "does not answer through the overlay"
 	}
 	return ""
 }
@@ -252,6 +258,9 @@ func writeProblems(w io.Writer, problems []view.Problem) {
 	}
 	fmt.Fprintln(w, "\nProblems:")
 	for i, p := range problems {
+		if i > 0 && problems[i-1].Critical && !p.Critical {
+			fmt.Fprintln(w, "Warnings:")
+		}
 		printf(w, "  %d. %s\n", i+1, p.What)
 		if p.Remedy != "" {
 			printf(w, "     Remedy: %s\n", p.Remedy)

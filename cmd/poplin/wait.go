@@ -23,7 +23,7 @@ func newWaitCommand() *cobra.Command {
 		Long: `Wait until this node has reached a state:
 
   wait ready               the node is in sync with its documents
-  wait revision REVISION   the node is in sync with REVISION, such as 4f2c9e1
+  wait revision REVISION   the node has applied REVISION, such as 4f2c9e1
   wait pod NAMESPACE/NAME  the pod has its network, so that processes can start
 
 The exit code is 4 if that takes longer than --timeout.`,
@@ -98,8 +98,8 @@ func inSync(s api.Status) (bool, string) {
 	return s.InSync, "the node is not in sync"
 }
 
-// follows reports whether the node follows a revision, given in full or as a
-// prefix of its commit. With all, every alive node must follow it.
+// follows reports whether the node has applied a revision, given in full or as a
+// prefix of its commit. With all, every alive node must have applied it.
 func follows(s api.Status, revision string, all bool) (bool, string) {
 	match := func(r string) bool {
 		_, commit, found := strings.Cut(r, "@")
@@ -111,12 +111,20 @@ func follows(s api.Status, revision string, all bool) (bool, string) {
 	if !match(s.Revision) && s.Digest != revision {
 		return false, "the node follows revision " + s.Revision
 	}
-	if ok, missing := inSync(s); !ok {
+	if s.Unapplied != "" {
+		return false, "the node has not applied it: " + s.Unapplied
+	}
+	if ok, missing := inSync(s); !ok && (s.AppliedDigest == "" || s.AppliedDigest != s.Digest || s.Waiting != "") {
 		return false, missing
 	}
+
 	for _, p := range s.Peers {
-		if all && p.State == "alive" && !p.External && p.Digest != s.Digest {
+		switch {
+		case !all || p.State != "alive" || p.External:
+		case p.Digest != s.Digest:
 			return false, p.Name + " follows revision " + p.Revision
+		case p.Unapplied != "":
+			return false, p.Name + " has not applied it: " + p.Unapplied
 		}
 	}
 	return true, ""

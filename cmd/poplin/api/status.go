@@ -31,6 +31,12 @@ type Status struct {
 	// InSync says that the host matches the accepted revision, and that no firewall
 	// drops its pods' connections.
 	InSync bool `json:"inSync"`
+	// Healthy says that the node is in sync and has no critical problem.
+	Healthy bool `json:"healthy"`
+	// AppliedDigest equals Digest once all that the revision changed is applied. Until then
+	// Unapplied may say what is missing.
+	AppliedDigest string `json:"appliedDigest,omitempty"`
+	Unapplied     string `json:"unapplied,omitempty"`
 	// Updating says that the kernel may not have all that this status shows yet.
 	Updating bool `json:"updating,omitempty"`
 	// Waiting says what the daemon waits for, or "".
@@ -150,6 +156,8 @@ type Peer struct {
 	External  bool              `json:"external,omitempty"`
 	Silent    bool              `json:"silent,omitempty"`  // alive, but no answer through the overlay
 	PathMTU   int               `json:"pathMTU,omitempty"` // largest packet that reaches its pods
+	// Unapplied says why the peer has not applied all that its revision changed, or is "".
+	Unapplied string `json:"unapplied,omitempty"`
 }
 
 // Pod is a pod of this node.

@@ -5,8 +5,8 @@ import (
 	"time"
 
 	"github.com/poplin-net/poplin/cmd/poplin/planner"
+	"github.com/poplin-net/poplin/cmd/poplin/report"
 	"github.com/poplin-net/poplin/overlay/durable"
-	"github.com/poplin-net/poplin/overlay/membership"
 	"github.com/poplin-net/poplin/reconciler"
 	"github.com/poplin-net/poplin/reconciler/object"
 	"github.com/poplin-net/poplin/reconciler/view"
@@ -109,68 +109,84 @@ func (b *backendHistory) all() []view.Backend {
 
 func (b *backendHistory) save() error { return durable.Save(b.dir, durable.Backends, b) }
 
-// publicKey returns the node's WireGuard public key. It creates the key once
-// this node or a peer uses the WireGuard backend.
-func (d *Daemon) publicKey(in planner.Inputs) (string, error) {
-	wanted := in.Revision.Config.Cluster.Overlay.Backend == schema.BackendWireGuard ||
-		slices.ContainsFunc(in.Members.Peers, func(p membership.Peer) bool { return p.Backend.Kind == string(schema.BackendWireGuard) })
-	if wanted {
-		if err := d.keys.Ensure(); err != nil {
-			return "", err
+// overlayBackend is the component that decides which backend and key peers are to use: those
+// that are set up, whatever else has failed.
+type overlayBackend struct {
+	passive
+	o         Options
+	history   *backendHistory
+	publicKey string      // that the WireGuard device uses
+	expiry    *time.Timer // fires when the next former backend expires
+	kick      func()
+}
+
+// Problems implements component. The round reports a backend that cannot be set up.
+func (*overlayBackend) Problems(report.Snapshot) []view.Problem { return nil }
+
+// announced returns the last backend that was set up, or that of the documents if there is none.
+func (b *overlayBackend) announced(c *schema.Cluster) view.Backend {
+	if b.history.Announced != nil {
+		return *b.history.Announced
+	}
+	return planner.ConfiguredBackend(c, b.o.Node)
+}
+
+// Finish implements finisher.
+func (b *overlayBackend) Finish(snap report.Snapshot) {
+	r, in := snap.LastRound, snap.Inputs
+	cluster, accepted := in.Revision.Config.Cluster, b.history.all()
+
+	if i := slices.IndexFunc(r.Pending, ofKind(reconciler.KindWireGuard)); i >= 0 {
+		if device, exists := r.Pending[i].Before.(object.WireGuard); exists {
+			b.publicKey = device.PublicKey // the key may have changed although the port has not
+		}
+	} else if r.Verified {
+		b.publicKey = in.PublicKey
+	}
+
+	if own := planner.ConfiguredBackend(cluster, b.o.Node); applied(r, setsUp(own)) {
+		if before := b.announced(cluster); before != own {
+			b.o.Log.Info("overlay backend changed", "from", before.Kind, "to", own.Kind)
+		}
+		if _, err := b.history.setAnnounced(own, time.Now()); err != nil {
+			b.o.Log.Warn("cannot save the overlay backend", "error", err)
 		}
 	}
-	return d.keys.Public(), nil
-}
 
-// announcedBackend returns the backend that this node publishes: the last one
-// that was set up, or that of the documents if there is none.
-func (d *Daemon) announcedBackend(c *schema.Cluster) view.Backend {
-	if b := d.backends.Announced; b != nil {
-		return *b
+	b.expire(in)
+	if !slices.Equal(accepted, b.history.all()) {
+		b.kick()
 	}
-	return planner.ConfiguredBackend(c, d.o.Node)
 }
 
-// expireBackends removes expired backends, and schedules a round for the next
-// expiry.
-func (d *Daemon) expireBackends(in planner.Inputs) {
-	next, err := d.backends.removeExpired(planner.AllNodesFollow(in.Members, in.Revision.Digest), time.Now())
+// expire removes expired backends, and schedules a round for the next expiry.
+func (b *overlayBackend) expire(in planner.Inputs) {
+	next, err := b.history.removeExpired(planner.AllNodesFollow(in.Members, in.Revision.Digest), time.Now())
 	if err != nil {
-		d.log.Warn("cannot save the former overlay backends", "error", err)
+		b.o.Log.Warn("cannot save the former overlay backends", "error", err)
 	}
-	if d.expiryTimer != nil {
-		d.expiryTimer.Stop()
+
+	if b.expiry != nil {
+		b.expiry.Stop()
 	}
 	if !next.IsZero() {
-		d.expiryTimer = time.AfterFunc(time.Until(next), d.kick)
+		b.expiry = time.AfterFunc(time.Until(next), b.kick)
 	}
 }
 
-// recordBackendReady records after a round that the documents' backend is set up.
-func (d *Daemon) recordBackendReady(r reconciler.Round) {
-	in := d.status.snapshot().Inputs
-	foreignLink := slices.ContainsFunc(r.Conflicts, func(c reconciler.Conflict) bool {
-		key, ok := c.Key.(object.Link)
-		return ok && key.Netns == ""
-	})
-	if r.Err != nil || foreignLink || d.o.Once || in.Revision == nil {
-		return
+// setsUp matches the operations without which a backend receives no packets.
+func setsUp(b view.Backend) func(reconciler.Op) bool {
+	kind := schema.Backend(b.Kind)
+
+	return func(op reconciler.Op) bool {
+		switch o := op.After.(type) {
+		case object.Tunnel:
+			return kind == schema.BackendUDP
+		case object.WireGuard:
+			return kind == schema.BackendWireGuard
+		case object.Link:
+			return kind == schema.BackendVXLAN && o.Type == object.LinkVXLAN && o.VNI == b.VNI && o.Port == b.Port
+		}
+		return false
 	}
-	own := planner.ConfiguredBackend(in.Revision.Config.Cluster, d.o.Node)
-	before := d.announcedBackend(in.Revision.Config.Cluster)
-	if d.devicePublicKey != in.PublicKey {
-		d.devicePublicKey = in.PublicKey
-		d.kick() // the next round publishes it
-	}
-	changed, err := d.backends.setAnnounced(own, time.Now())
-	if err != nil {
-		d.log.Warn("cannot save the overlay backend", "error", err)
-	}
-	if !changed {
-		return
-	}
-	if before != own {
-		d.log.Info("overlay backend changed", "from", before.Kind, "to", own.Kind)
-	}
-	d.kick() // the next round publishes it
 }

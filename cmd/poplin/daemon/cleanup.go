@@ -29,7 +29,7 @@ func Cleanup(ctx context.Context, o Options, sysctls bool) error {
 	if err != nil {
 		return err
 	}
-	t, err := openTargets(o, cluster, nil, false)
+	t, err := openTargets(o, targetOptions{cluster: cluster})
 	if err != nil {
 		return err
 	}

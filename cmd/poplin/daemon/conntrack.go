@@ -2,14 +2,15 @@ package daemon
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"log/slog"
 	"net/netip"
 	"slices"
 	"time"
 
 	"github.com/poplin-net/poplin/cmd/poplin/report"
 	"github.com/poplin-net/poplin/reconciler/compile"
-	"github.com/poplin-net/poplin/reconciler/discovery/dns"
 	"github.com/poplin-net/poplin/reconciler/linux"
 	"github.com/poplin-net/poplin/reconciler/nft"
 	"github.com/poplin-net/poplin/reconciler/view"
@@ -24,22 +25,29 @@ const (
 	conntrackPause = 10 * time.Second
 )
 
-// watchConntrack limits the pods that fill the connection tracking table, which all
+// connectionTables is the component that watches the kernel's tables of connections and clients.
+type connectionTables struct {
+	nft    *nft.Target
+	status *statusRecorder
+	log    *slog.Logger
+}
+
+// Run implements component. It limits the pods that fill the connection tracking table, which all
 // pods and the host share.
-func (d *Daemon) watchConntrack(ctx context.Context) error {
+func (c *connectionTables) Run(ctx context.Context) error {
 	for pause := conntrackInterval; wake.Wait(ctx, time.After(pause)); {
 		pause = conntrackInterval
 		usage, err := linux.ReadConntrackUsage()
 		if err != nil || !usage.Full() {
 			continue
 		}
-		pods := podNames(d.status.snapshot())
-		limited, err := d.targets.nft.LimitClients(ctx, usage.Count, usage.Max, func(a netip.Addr) bool { return pods[a] != "" })
+		pods := podNames(c.status.snapshot())
+		limited, err := c.nft.LimitClients(ctx, usage.Count, usage.Max, func(a netip.Addr) bool { return pods[a] != "" })
 		if err != nil && ctx.Err() == nil {
-			d.log.Warn("cannot limit the pods that fill the connection tracking table", "error", err)
+			c.log.Warn("cannot limit the pods that fill the connection tracking table", "error", err)
 		}
 		for a, n := range limited {
-			d.log.Warn("pod fills the connection tracking table: its new connections are dropped for a while",
+			c.log.Warn("pod fills the connection tracking table: its new connections are dropped for a while",
 				"pod", pods[a], "address", a, "connections", n, "duration", nft.LimitDuration)
 		}
 		if len(limited) == 0 {
@@ -68,35 +76,54 @@ func podNames(s report.Snapshot) map[netip.Addr]string {
 	return out
 }
 
-// limitedPodProblems reports the pods that watchConntrack has limited, and those that
-// the DNS server ignores.
-func (d *Daemon) limitedPodProblems(s report.Snapshot) []view.Problem {
-	if d.loop.Load() == nil {
-		return nil
+// describeClient returns the address of a client, with the name of its pod if it has one.
+func describeClient(snap report.Snapshot, a netip.Addr) string {
+	if pod := podNames(snap)[a]; pod != "" {
+		return fmt.Sprintf("pod %s (%s)", pod, a)
 	}
-	clients, err := d.targets.nft.LimitedClients()
-	if err != nil {
-		d.log.Debug("cannot read the limited clients", "error", err)
+	return a.String()
+}
+
+// Problems implements component. It reports full tables, and the pods that Run has limited.
+func (c *connectionTables) Problems(snap report.Snapshot) []view.Problem {
+	tracked, trackedErr := linux.ReadConntrackUsage()
+	affinitySets, affinityErr := c.nft.ReadAffinityUsage()
+	limited, limitedErr := c.nft.LimitedClients()
+	if err := errors.Join(trackedErr, affinityErr, limitedErr); err != nil {
+		c.log.Debug("cannot read the usage of the tables of connections", "error", err)
 	}
-	var out []view.Problem
-	pods := podNames(s)
-	nameOf := func(a netip.Addr) string {
-		if pods[a] == "" {
-			return a.String()
-		}
-		return fmt.Sprintf("pod %s (%s)", pods[a], a)
-	}
-	for _, a := range clients {
+
+	out := describeFullTables(tracked, affinitySets)
+	for _, a := range limited {
 		out = append(out, view.Problem{
-			What:   fmt.Sprintf("new connections of %s are dropped for up to %s: it filled the connection tracking table", nameOf(a), nft.LimitDuration),
+			Code: "client-limited", Subject: "address " + a.String(),
+			What: fmt.Sprintf("new connections of %s are dropped for up to %s: it filled the connection tracking table",
+				describeClient(snap, a), nft.LimitDuration),
 			Remedy: fmt.Sprintf("`conntrack -L -s %s` lists its connections; if it needs them, raise net.netfilter.nf_conntrack_max", a),
 		})
 	}
-	for _, a := range d.resolver.server.Stats().Ignored {
+	return out
+}
+
+func describeFullTables(tracked linux.ConntrackUsage, affinitySets []nft.AffinityUsage) []view.Problem {
+	var out []view.Problem
+	if tracked.Full() {
 		out = append(out, view.Problem{
-			What:   fmt.Sprintf("DNS queries of %s are ignored for up to %s: they arrived faster than the server could read them", nameOf(a), dns.FloodPause),
-			Remedy: "poplin run --dns-rate limits the queries of each client",
+			Code: "conntrack-full", Subject: "host", Critical: true,
+			What: fmt.Sprintf("the connection tracking table has %d of %d entries; new connections are dropped when it is full",
+				tracked.Count, tracked.Max),
+			Remedy: fmt.Sprintf("sysctl -w net.netfilter.nf_conntrack_max=%d; `conntrack -L` lists the connections", 2*tracked.Max),
 		})
+	}
+	for _, c := range affinitySets {
+		if c.Full() {
+			out = append(out, view.Problem{
+				Code: "affinity-full", Subject: "host",
+				What: fmt.Sprintf("set affinity of table %s poplin is full (%d clients): session affinity does not work for further clients",
+					c.Family.NFT(), c.Size),
+				Remedy: "reduce sessionAffinityConfig.clientIP.timeoutSeconds, or use the annotation poplin/load-balancing: consistent-hash",
+			})
+		}
 	}
 	return out
 }

@@ -15,8 +15,7 @@ import (
 
 // Reload implements api.Backend.
 func (d *Daemon) Reload(context.Context) error {
-	d.watcher.Reload()
-	d.kick()
+	d.documents.reload()
 	return nil
 }
 
@@ -25,29 +24,35 @@ func (d *Daemon) Ack(revision string) error {
 	if err := d.documents.Acknowledge(revision); err != nil {
 		return err
 	}
-	d.kick()
+	d.documents.signalChange()
 	return nil
 }
 
 // Release implements api.Backend.
-func (d *Daemon) Release(what string) error { return d.membership.release(what) }
+func (d *Daemon) Release(what string) error {
+	n := d.node.Load()
+	if n == nil {
+		return errNoGossip
+	}
+	return n.gossip.release(what)
+}
 
 // Rekey implements api.Backend.
 func (d *Daemon) Rekey() error {
 	revision := d.documents.Current()
 	switch {
 	case revision == nil:
-		return errors.New("the node has no valid revision yet")
-	case d.keys.Public() == "":
+		return errNoRevision
+	case d.saved.keys.Public() == "":
 		return errors.New("this node has no WireGuard key: neither it nor a peer uses the backend wireguard")
 	}
 	if n := planner.FindNode(revision.Config, d.o.Node); n != nil && n.PublicKey != "" {
 		return fmt.Errorf("%s sets the publicKey of this node: peers would reject another one", n.Place)
 	}
-	if err := d.keys.Renew(); err != nil {
+	if err := d.saved.keys.Renew(); err != nil {
 		return err
 	}
-	d.log.Info("WireGuard key replaced", "public", d.keys.Public())
+	d.o.Log.Info("WireGuard key replaced", "public", d.saved.keys.Public())
 	d.kick()
 	return nil
 }
@@ -56,7 +61,7 @@ func (d *Daemon) Rekey() error {
 func (d *Daemon) Environment(namespace string) (api.Environment, error) {
 	current := d.documents.Current()
 	if current == nil {
-		return api.Environment{}, errors.New("the node has no valid revision yet")
+		return api.Environment{}, errNoRevision
 	}
 	return ServiceEnvironment(current.Config, namespace), nil
 }

@@ -50,15 +50,12 @@ func sortedAddresses(lists ...[]netip.Addr) []netip.Addr {
 	return slices.Compact(all)
 }
 
-// recordDNSAddresses updates the history and returns the addresses that pods may
-// use.
-func (d *Daemon) recordDNSAddresses(namespaces map[string]uint64, current []netip.Addr) []netip.Addr {
-	next := d.dnsHistory.update(namespaces, current)
-	if !maps.EqualFunc(next.Pods, d.dnsHistory.Pods, slices.Equal[[]netip.Addr]) {
-		if err := durable.SaveWithoutSync(d.o.StateDir, durable.DNSAddresses, next); err != nil {
-			d.log.Warn("addresses of the DNS server are not kept for the next start", "error", err)
+// saveDNSHistory replaces the history.
+func (n *node) saveDNSHistory(next dnsHistory) {
+	if !maps.EqualFunc(next.Pods, n.saved.dns.Pods, slices.Equal[[]netip.Addr]) {
+		if err := durable.SaveWithoutSync(n.o.StateDir, durable.DNSAddresses, next); err != nil {
+			n.o.Log.Warn("addresses of the DNS server are not kept for the next start", "error", err)
 		}
 	}
-	d.dnsHistory = next
-	return next.addresses()
+	n.saved.dns = next
 }

@@ -17,29 +17,39 @@ import (
 	"github.com/poplin-net/poplin/schema"
 )
 
-// observe calls read between two rounds, and also returns the last round's snapshot.
-func (d *Daemon) observe(read func(*reconciler.Engine) (reconciler.Observation, error)) (snap report.Snapshot, observed reconciler.Observation, err error) {
-	loop := d.loop.Load()
-	if loop == nil {
-		return snap, observed, errors.New("the node has no valid revision yet")
+// configured returns the node once a round has computed its desired state.
+func (d *Daemon) configured() (*node, error) {
+	n := d.node.Load()
+	switch {
+	case n == nil:
+		return nil, errNoRevision
+	case d.status.snapshot().Inputs.Revision == nil:
+		return nil, errNotConfigured
 	}
-	loop.BetweenRounds(func(e *reconciler.Engine) {
-		snap = d.status.snapshot()
-		observed, err = read(e)
+	return n, nil
+}
+
+// observe reads targets between two rounds, and also returns the last round's snapshot.
+func (n *node) observe(ctx context.Context, from ...reconciler.Target) (snap report.Snapshot, observed reconciler.Observation, err error) {
+	n.loop.BetweenRounds(func(*reconciler.Engine) {
+		snap = n.status.snapshot()
+		observed, err = reconciler.Observe(ctx, from...)
 	})
-	if err == nil && snap.Inputs.Revision == nil {
-		err = errNotConfigured
-	}
 	return snap, observed, err
 }
 
 // ExplainService implements api.Backend.
 func (d *Daemon) ExplainService(ctx context.Context, namespace, name string) (api.ServiceExplanation, error) {
-	snap, observed, err := d.observe(func(e *reconciler.Engine) (reconciler.Observation, error) { return e.Observe(ctx) })
+	n, err := d.configured()
 	if err != nil {
 		return api.ServiceExplanation{}, err
 	}
-	snap.Inputs.Health = d.readiness.prober.Results()
+
+	snap, observed, err := n.observe(ctx, n.targets.all()...)
+	if err != nil {
+		return api.ServiceExplanation{}, err
+	}
+	n.live.refresh(&snap)
 	counts, err := d.readCounters(ctx)
 	if err != nil {
 		return api.ServiceExplanation{}, err
@@ -51,20 +61,25 @@ func (d *Daemon) ExplainService(ctx context.Context, namespace, name string) (ap
 // current rules and routes. It delays rounds only while it reads the tables,
 // which is slow only after another program has changed them.
 func (d *Daemon) ExplainPacket(ctx context.Context, q api.PacketQuery) (api.PacketExplanation, error) {
-	snap, observed, err := d.observe(func(*reconciler.Engine) (reconciler.Observation, error) { return d.targets.nft.Observe(ctx) })
+	n, err := d.configured()
 	if err != nil {
 		return api.PacketExplanation{}, err
 	}
-	filters, err := d.targets.nft.Filters()
+
+	snap, observed, err := n.observe(ctx, n.targets.nft)
+	if err != nil {
+		return api.PacketExplanation{}, err
+	}
+	filters, err := n.targets.nft.Filters()
 	if err != nil {
 		return api.PacketExplanation{}, err
 	}
 	defer func() { _ = filters.Close() }()
 	p := report.PacketExplainer{Query: q, Snapshot: snap, Tables: observed.State, Filter: filters.Drops}
-	p.Clients = func(a netip.Addr) (ruleset.AffinityKeys, error) { return d.targets.nft.ReadAffinityKeys(ctx, a) }
+	p.Clients = func(a netip.Addr) (ruleset.AffinityKeys, error) { return n.targets.nft.ReadAffinityKeys(ctx, a) }
 	var hopErr error
 	p.Hop = func(to netip.Addr) linux.NextHop {
-		hop, err := d.targets.linux.NextHop(ctx, to)
+		hop, err := n.targets.linux.NextHop(ctx, to)
 		hopErr = errors.Join(hopErr, err)
 		return hop
 	}
@@ -96,8 +111,9 @@ func (d *Daemon) AddCounters(ctx context.Context, s *api.Status) error {
 
 // readCounters returns the nftables counters, or nil before the reconciler runs.
 func (d *Daemon) readCounters(ctx context.Context) (map[object.Element]nft.Count, error) {
-	if d.loop.Load() == nil {
+	n := d.node.Load()
+	if n == nil {
 		return nil, nil
 	}
-	return d.targets.nft.Counters(ctx)
+	return n.targets.nft.Counters(ctx)
 }

@@ -2,92 +2,128 @@ package daemon
 
 import (
 	"context"
-	"net/netip"
+	"log/slog"
 	"slices"
 	"sync"
 	"time"
 
+	"github.com/poplin-net/poplin/cmd/poplin/api"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/hostfit"
 	"github.com/poplin-net/poplin/cmd/poplin/report"
+	"github.com/poplin-net/poplin/cmd/poplin/revision"
 	"github.com/poplin-net/poplin/reconciler/nft/ruleset"
-	"github.com/poplin-net/poplin/reconciler/wake"
+	"github.com/poplin-net/poplin/reconciler/view"
+	"github.com/poplin-net/poplin/schema"
 )
 
 // maxFirewallShare limits the time that is spent on reading the rules of other
 // programs to 5 %. Reading 10,000 rules takes 0.3 s.
 const maxFirewallShare = 1.0 / 20
 
-// firewallCache caches which packets that this node needs are dropped by the
-// rules of other programs.
-type firewallCache struct {
+// firewall is the component that finds rules of other programs that drop packets of this node.
+type firewall struct {
+	passive
+	targets targets
+	log     *slog.Logger
+
 	mu       sync.Mutex
-	drops    []report.DroppingChain
+	cached   []report.DroppingChain
 	changes  uint64     // change counter of other programs' tables at the last read
 	applied  *time.Time // when the last plan before that read was applied
 	nextRead time.Time  // earliest time of the next read
 }
 
-// firewallDrops returns the chains that drop packets that this node needs. It
-// reads them only if they or this node's own objects have changed.
-func (d *Daemon) firewallDrops(snap report.Snapshot) []report.DroppingChain {
-	if d.loop.Load() == nil || snap.Inputs.Revision == nil {
-		return nil
+// Problems implements component.
+func (f *firewall) Problems(snap report.Snapshot) []view.Problem {
+	var out []view.Problem
+	for _, drop := range f.drops(snap) {
+		out = append(out, drop.Problem(snap.Inputs.Revision.Config.Cluster.PodCIDRs))
 	}
-	f := &d.firewall
+	return out
+}
+
+// Describe implements describer.
+func (f *firewall) Describe(s *api.Status, snap report.Snapshot) {
+	s.InSync = s.InSync && !slices.ContainsFunc(f.drops(snap), report.DroppingChain.DropsPodTraffic)
+}
+
+// drops returns the chains that drop packets that this node needs. It reads them only if they or
+// this node's own objects have changed.
+func (f *firewall) drops(snap report.Snapshot) []report.DroppingChain {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	changes, err := d.targets.nft.OtherChanges()
+
+	changes, err := f.targets.nft.OtherChanges()
 	start := time.Now()
 	if err != nil || start.Before(f.nextRead) || changes == f.changes && snap.Applied == f.applied {
-		return f.drops
+		return f.cached
 	}
-	filters, err := d.targets.nft.Filters()
+
+	drops, err := findDrops(f.targets, report.RequiredPackets(snap))
 	if err != nil {
-		d.log.Debug("cannot read the rules of other programs", "error", err)
-		return f.drops
+		f.log.Debug("cannot read the rules of other programs", "error", err)
+		return f.cached
+	}
+
+	f.cached = drops
+	f.changes = changes
+	f.applied = snap.Applied
+	f.nextRead = time.Now().Add(time.Duration(float64(time.Since(start)) / maxFirewallShare))
+	return drops
+}
+
+// findDrops returns the chains of other programs that are certain to drop some of the packets.
+func findDrops(t targets, packets []report.RequiredPacket) ([]report.DroppingChain, error) {
+	filters, err := t.nft.Filters()
+	if err != nil {
+		return nil, err
 	}
 	defer func() { _ = filters.Close() }()
-	f.changes, f.applied, f.drops = changes, snap.Applied, nil
-	for _, n := range report.RequiredPackets(snap) {
-		from, fromErr := d.targets.linux.NextHop(context.Background(), n.Source)
-		to, toErr := d.targets.linux.NextHop(context.Background(), n.Destination.Addr())
-		if n.Link = from.Link; fromErr != nil || toErr != nil || n.Link == "" || to.Refused != "" {
+
+	var out []report.DroppingChain
+	for _, p := range packets {
+		from, fromErr := t.linux.NextHop(context.Background(), p.Source)
+		to, toErr := t.linux.NextHop(context.Background(), p.Destination.Addr())
+		if p.Link = from.Link; fromErr != nil || toErr != nil || p.Link == "" || to.Refused != "" {
 			continue // there is no route yet
 		}
-		path := ruleset.Path{Destination: n.Destination, Hop: ruleset.Hop{Local: to.Local, Link: to.Link}}
-		for _, c := range filters.Drops(n.Packet, path) {
+
+		path := ruleset.Path{Destination: p.Destination, Hop: ruleset.Hop{Local: to.Local, Link: to.Link}}
+		for _, c := range filters.Drops(p.Packet, path) {
 			if c.Certain {
-				f.addDrop(c, n)
+				out = addDrop(out, c, p)
 			}
 		}
 	}
-	f.nextRead = time.Now().Add(time.Duration(float64(time.Since(start)) / maxFirewallShare))
-	return f.drops
+	return out, nil
 }
 
-func (f *firewallCache) addDrop(c ruleset.Filtered, n report.RequiredPacket) {
-	i := slices.IndexFunc(f.drops, func(d report.DroppingChain) bool { return report.ChainName(d.Filtered) == report.ChainName(c) })
+func addDrop(drops []report.DroppingChain, c ruleset.Filtered, p report.RequiredPacket) []report.DroppingChain {
+	i := slices.IndexFunc(drops, func(d report.DroppingChain) bool { return report.ChainName(d.Filtered) == report.ChainName(c) })
 	if i < 0 {
-		i, f.drops = len(f.drops), append(f.drops, report.DroppingChain{Filtered: c})
+		return append(drops, report.DroppingChain{Filtered: c, Packets: []report.RequiredPacket{p}})
 	}
-	f.drops[i].Packets = append(f.drops[i].Packets, n)
+
+	drops[i].Packets = append(drops[i].Packets, p)
+	return drops
 }
 
-// watchDockerPolicy keeps pods exempt from Docker's policy for forwarded packets.
-func (d *Daemon) watchDockerPolicy(ctx context.Context) error {
-	var seen uint64
-	var exempt []netip.Prefix
-	for {
-		start, ranges := time.Now(), d.documents.Current().Config.Cluster.PodCIDRs
-		changes, err := d.targets.nft.OtherChanges()
-		if err == nil && (changes != seen || !slices.Equal(ranges, exempt)) {
-			err = d.targets.nft.ExemptFromDockerPolicy(ranges)
+// blockedPorts returns the ports for other nodes that are new in a revision, and that a firewall drops.
+func blockedPorts(t targets, snap report.Snapshot, next *schema.Config) []hostfit.BlockedPort {
+	current := snap.Inputs.Revision.Config.Cluster
+	snap.Inputs.Revision = &revision.Revision{Config: next}
+
+	var out []hostfit.BlockedPort
+	for _, port := range []uint16{next.Cluster.Overlay.Port, next.Cluster.Gossip.Port} {
+		if port == 0 || port == current.Overlay.Port || port == current.Gossip.Port {
+			continue
 		}
-		if seen, exempt = changes, ranges; err != nil {
-			exempt = nil // try again; meanwhile status reports the chain
-			d.log.Debug("cannot exempt pods from Docker's policy", "error", err)
-		}
-		if !wake.Wait(ctx, time.After(max(time.Second, time.Duration(float64(time.Since(start))/maxFirewallShare)))) {
-			return nil
+
+		packets := slices.DeleteFunc(report.RequiredPackets(snap), func(p report.RequiredPacket) bool { return p.Destination.Port() != port })
+		drops, _ := findDrops(t, packets) // rules that cannot be read hold nothing back
+		for _, drop := range drops {
+			out = append(out, hostfit.BlockedPort{Port: port, Problem: drop.Problem(next.Cluster.PodCIDRs)})
 		}
 	}
+	return out
 }

@@ -4,14 +4,18 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"log/slog"
 	"maps"
 	"slices"
 	"time"
 
+	"github.com/poplin-net/poplin/cmd/poplin/api"
+	"github.com/poplin-net/poplin/cmd/poplin/report"
 	"github.com/poplin-net/poplin/overlay/udp"
 	"github.com/poplin-net/poplin/reconciler/compile"
 	"github.com/poplin-net/poplin/reconciler/nft"
 	"github.com/poplin-net/poplin/reconciler/object"
+	"github.com/poplin-net/poplin/reconciler/view"
 	"github.com/poplin-net/poplin/reconciler/wake"
 )
 
@@ -28,15 +32,34 @@ type dropPoint struct {
 // String is the key in status: "port 8472 unknown-peer".
 func (g dropPoint) String() string { return fmt.Sprintf("%s %s %s", g.kind, g.name, g.reason) }
 
+// forgedPackets is the component that reports the forged packets that nftables has dropped.
+type forgedPackets struct {
+	nft    *nft.Target
+	status *statusRecorder
+	log    *slog.Logger
+}
+
+// Problems implements component. A dropped packet needs no remedy.
+func (*forgedPackets) Problems(report.Snapshot) []view.Problem { return nil }
+
+// Describe implements describer.
+func (f *forgedPackets) Describe(s *api.Status, _ report.Snapshot) {
+	counts, _ := f.countForged(context.Background()) // the next round reports an unreadable table
+	for g, n := range counts {
+		s.Dropped[g.String()] += int(n)
+	}
+}
+
 // countForged returns how many forged packets nftables has dropped, of both
 // families.
-func (d *Daemon) countForged(ctx context.Context) (map[dropPoint]uint64, error) {
-	if d.loop.Load() == nil {
+func (f *forgedPackets) countForged(ctx context.Context) (map[dropPoint]uint64, error) {
+	snap := f.status.snapshot()
+	if snap.Inputs.Revision == nil {
 		return nil, nil
 	}
-	counts, err := d.targets.nft.Counters(ctx, object.SetUnknownPeers, object.SetForeignSources, object.SetSpoofed)
+	counts, err := f.nft.Counters(ctx, object.SetUnknownPeers, object.SetForeignSources, object.SetSpoofed)
 	pods := map[string]string{}
-	for _, p := range d.documents.Current().Config.PodsOn(d.o.Node) {
+	for _, p := range snap.Inputs.Revision.Config.PodsOn(snap.Inputs.Node) {
 		pods[compile.HostLink(p.Meta.Name)] = p.Meta.Name.String()
 	}
 	return sumForged(counts, pods), err
@@ -61,15 +84,15 @@ func sumForged(counts map[object.Element]nft.Count, pods map[string]string) map[
 	return out
 }
 
-// watchForged logs a warning every minute in which forged packets arrived.
-func (d *Daemon) watchForged(ctx context.Context) error {
+// Run implements component. It logs a warning every minute in which forged packets arrived.
+func (f *forgedPackets) Run(ctx context.Context) error {
 	ticks := time.Tick(forgedInterval)
 	// The packets since the tables were created are not news after a restart.
 	var before map[dropPoint]uint64
 	for wake.Wait(ctx, ticks) {
-		now, err := d.countForged(ctx)
+		now, err := f.countForged(ctx)
 		if err != nil {
-			d.log.Warn("cannot read the counters of forged packets", "error", err)
+			f.log.Warn("cannot read the counters of forged packets", "error", err)
 			continue
 		}
 		if before == nil {
@@ -78,7 +101,7 @@ func (d *Daemon) watchForged(ctx context.Context) error {
 		}
 		increases := counterIncreases(before, now)
 		for _, g := range slices.SortedFunc(maps.Keys(increases), func(a, b dropPoint) int { return cmp.Compare(a.String(), b.String()) }) {
-			d.log.Warn("dropped forged packets", g.kind, g.name, "reason", g.reason.String(), "packets", increases[g])
+			f.log.Warn("dropped forged packets", g.kind, g.name, "reason", g.reason.String(), "packets", increases[g])
 		}
 		before = now
 	}

@@ -20,7 +20,7 @@ func (d *Daemon) serveMetrics(ctx context.Context) error {
 		return nil
 	}
 	if err := d.metrics.Serve(ctx, d.o.MetricsAddress); ctx.Err() == nil {
-		d.log.Error("cannot serve metrics; correct --metrics-address and restart the daemon", "error", err)
+		d.o.Log.Error("cannot serve metrics; correct --metrics-address and restart the daemon", "error", err)
 	}
 	return nil
 }
@@ -29,7 +29,8 @@ func (d *Daemon) serveMetrics(ctx context.Context) error {
 func (d *Daemon) readMetrics() metrics.Node {
 	snap := d.status.snapshot()
 	n := metrics.Node{Status: d.Status(), Selected: metrics.SelectServices(snap.Result.Services, d.o.MetricsServices)}
-	if d.loop.Load() == nil {
+	running := d.node.Load()
+	if running == nil {
 		return n
 	}
 	var keys []object.Element
@@ -39,11 +40,11 @@ func (d *Daemon) readMetrics() metrics.Node {
 		}
 	}
 	var err error
-	if n.Counters, err = d.targets.nft.CountersOf(keys); err != nil {
-		d.log.Warn("cannot read the counters of services", "error", err)
+	if n.Counters, err = running.targets.nft.CountersOf(keys); err != nil {
+		d.o.Log.Warn("cannot read the counters of services", "error", err)
 	}
-	for _, o := range snap.Inputs.Links.Objects() {
-		if l := o.(object.Link); l.Type == object.LinkVXLAN || l.Name == compile.WireGuardDevice {
+	for g := range snap.Result.State.Groups() { // the group of a tunnel starts with its link
+		if l, _ := g.Objects[0].(object.Link); l.Type == object.LinkVXLAN || l.Name == compile.WireGuardDevice {
 			n.Tunnels = append(n.Tunnels, l.Name)
 		}
 	}

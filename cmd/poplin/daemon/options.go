@@ -1,9 +1,14 @@
 // Package daemon implements `poplin run`. It connects the synced directory,
 // gossip, the kernel and the API socket to the reconciler's loop.
 //
-// round.go gathers the inputs of each round for package planner and records what
-// the reconciler changed. explain.go, plan.go and status.go answer API requests
-// with the help of package report.
+// A Daemon has what exists without documents. With the first revision it opens a node,
+// which has three parts:
+//
+//   - a gatherer (inputs.go), whose one function reads the inputs of rounds and plans;
+//   - the round (round.go), which computes the desired state for the reconciler;
+//   - a list of components (node.go), which run beside the rounds and report problems.
+//
+// explain.go, plan.go and status.go answer API requests with the help of package report.
 package daemon
 
 import (

@@ -1,34 +1,75 @@
 package daemon
 
 import (
+	"context"
 	"fmt"
+	"log/slog"
 	"maps"
 	"net/netip"
 	"slices"
+	"time"
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
 	"github.com/poplin-net/poplin/cmd/poplin/planner"
+	"github.com/poplin-net/poplin/cmd/poplin/report"
 	"github.com/poplin-net/poplin/overlay/membership"
 	"github.com/poplin-net/poplin/overlay/probe"
+	"github.com/poplin-net/poplin/reconciler"
 	"github.com/poplin-net/poplin/reconciler/object"
 	"github.com/poplin-net/poplin/reconciler/view"
 	"github.com/poplin-net/poplin/schema"
 )
 
+// largeReplyTimeout is how long each of the three tries of a full-size ping takes. The search
+// for the MTU of a black hole loses about eight pings.
+const largeReplyTimeout = 250 * time.Millisecond
+
+// paths is the component that tests whether the overlay works.
+type paths struct {
+	prober *probe.Prober
+	gossip *gossipAgent
+}
+
+func newPaths(gossip *gossipAgent, log *slog.Logger, changed func()) *paths {
+	return &paths{probe.New(probe.Options{ReplyTimeout: largeReplyTimeout, Changed: changed, Log: log}), gossip}
+}
+
+// Run implements component.
+func (ps *paths) Run(ctx context.Context) error { return ps.prober.Run(ctx) }
+
+// Problems implements component.
+func (ps *paths) Problems(snap report.Snapshot) []view.Problem {
+	return append(ps.silentProblems(snap), ps.blackHoleProblems()...)
+}
+
+// Prepare implements preparer.
+func (ps *paths) Prepare(in inputs, result planner.Result) {
+	ps.prober.SetTargets(probeTargets(in.Inputs, result))
+}
+
+func (ps *paths) addPeers(in *planner.Inputs) {
+	in.Members = ps.members(in.Revision.Config)
+	in.Broken = ps.prober.Broken()
+
+	silent := append(ps.prober.Silent(), in.Broken...)
+	slices.Sort(silent)
+	in.Silent = slices.Compact(silent)
+}
+
 // members returns what this node knows about the others. One that gossip has lost
 // is alive as long as it answers through the overlay, because then its pods are
 // reachable, too.
-func (d *Daemon) members(c *schema.Config) membership.Snapshot {
-	s := d.membership.snapshot()
+func (ps *paths) members(c *schema.Config) membership.Snapshot {
+	s := ps.gossip.snapshot()
 	var failed, reachable []string
 	for _, p := range s.Peers {
 		if p.State == view.Failed {
 			failed = append(failed, p.Name)
 		}
 	}
-	d.pathProber.SetSuspects(failed)
+	ps.prober.SetSuspects(failed)
 	for i := range s.Peers {
-		if p := &s.Peers[i]; p.State == view.Failed && d.pathProber.Reachable(p.Name) {
+		if p := &s.Peers[i]; p.State == view.Failed && ps.prober.Reachable(p.Name) {
 			p.State = view.Alive
 			if !p.OtherKey { // which is a problem of its own
 				reachable = append(reachable, p.Name)
@@ -37,6 +78,7 @@ func (d *Daemon) members(c *schema.Config) membership.Snapshot {
 	}
 	if len(reachable) > 0 {
 		s.Problems = append(slices.Clip(s.Problems), view.Problem{
+			Code: "gossip-lost", Subject: "peers",
 			What:   fmt.Sprintf("gossip with %s is lost, but pods there are reachable", view.JoinNames(reachable)),
 			Remedy: fmt.Sprintf("start the daemon there, or let port %d (TCP and UDP) through the firewalls on and between the nodes", c.Cluster.Gossip.Port),
 		})
@@ -44,23 +86,24 @@ func (d *Daemon) members(c *schema.Config) membership.Snapshot {
 	return s
 }
 
-// fillPaths adds the results of probes to the peers.
-func (d *Daemon) fillPaths(s *api.Status) {
-	silent, sizes := d.pathProber.Silent(), d.pathProber.PathMTUs()
+// Describe implements describer. It adds the results of probes to the peers.
+func (ps *paths) Describe(s *api.Status, _ report.Snapshot) {
+	silent, sizes := ps.prober.Silent(), ps.prober.PathMTUs()
 	for i, p := range s.Peers {
 		s.Peers[i].Silent, s.Peers[i].PathMTU = slices.Contains(silent, p.Name), sizes[p.Name]
 	}
+	s.InSync = s.InSync && len(silent) == 0
 }
 
 // silentProblems reports nodes that gossip finds alive and that do not answer
 // through the overlay, by backend.
-func (d *Daemon) silentProblems(v view.View) []view.Problem {
+func (ps *paths) silentProblems(snap report.Snapshot) []view.Problem {
 	nodes := map[string][]string{}
 	remedies := map[string]string{}
-	for _, name := range d.pathProber.Silent() {
-		p := v.Peer(name)
-		if p == nil {
-			continue
+	for _, name := range ps.prober.Silent() {
+		p := snap.Result.View.Peer(name)
+		if p == nil || slices.ContainsFunc(snap.LastRound.Pending, func(op reconciler.Op) bool { return op.Group == "peer "+name }) {
+			continue // the round reports the cause
 		}
 		what := "the " + p.Backend.Kind + " routes"
 		remedies[what] = "let packets from and to the pod ranges, also pings, through the firewalls on and between the nodes"
@@ -73,6 +116,7 @@ func (d *Daemon) silentProblems(v view.View) []view.Problem {
 	var out []view.Problem
 	for _, what := range slices.Sorted(maps.Keys(nodes)) {
 		out = append(out, view.Problem{
+			Code: codeOverlaySilent, Subject: "peers", Critical: true,
 			What:   fmt.Sprintf("packets to %s through %s get no answer", view.JoinNames(nodes[what]), what),
 			Remedy: remedies[what],
 		})
@@ -113,10 +157,11 @@ func probeTargets(in planner.Inputs, result planner.Result) []probe.Target {
 }
 
 // blackHoleProblems reports path MTU black holes.
-func (d *Daemon) blackHoleProblems() []view.Problem {
+func (ps *paths) blackHoleProblems() []view.Problem {
 	var out []view.Problem
-	for _, l := range d.pathProber.BlackHoles() {
+	for _, l := range ps.prober.BlackHoles() {
 		out = append(out, view.Problem{
+			Code: "mtu-black-hole", Subject: "peer " + l.Node, Critical: true,
 			What:   fmt.Sprintf("packets of %d bytes to %s are lost without an ICMP error; %d bytes arrive", l.Size, l.Node, l.PathMTU),
 			Remedy: fmt.Sprintf("correct the MTU between the nodes, or set spec.overlay.mtu: %d in the Cluster", l.PathMTU),
 		})

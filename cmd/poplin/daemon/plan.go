@@ -6,11 +6,11 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"net/netip"
 	"os"
 	"time"
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/hostfit"
 	"github.com/poplin-net/poplin/cmd/poplin/planner"
 	"github.com/poplin-net/poplin/cmd/poplin/report"
 	"github.com/poplin-net/poplin/cmd/poplin/revision"
@@ -19,8 +19,6 @@ import (
 	"github.com/poplin-net/poplin/reconciler"
 	"github.com/poplin-net/poplin/reconciler/compile"
 	"github.com/poplin-net/poplin/reconciler/view"
-	"github.com/poplin-net/poplin/reconciler/wireguard"
-	"github.com/poplin-net/poplin/schema"
 	"github.com/poplin-net/poplin/schema/parser"
 	"github.com/poplin-net/poplin/schema/source"
 )
@@ -28,41 +26,47 @@ import (
 // Plan implements api.Backend. It plans for the documents of tree or, if that is
 // nil, for those in the daemon's directory.
 func (d *Daemon) Plan(ctx context.Context, tree *api.Tree) (api.Plan, error) {
-	loop := d.loop.Load()
-	if loop == nil {
-		return api.Plan{}, errors.New("the node has no valid revision yet")
-	}
 	next, err := d.revisionToPlan(tree)
 	if err != nil {
 		return api.Plan{}, err
 	}
+
+	n, err := d.configured()
+	if errors.Is(err, errNoRevision) { // the plan shows why a first revision is held back
+		return planLocal(ctx, d.o, next)
+	}
+	if err != nil {
+		return api.Plan{}, err
+	}
+
 	var plan api.Plan
-	loop.BetweenRounds(func(e *reconciler.Engine) {
-		snap := d.status.snapshot()
-		if snap.Inputs.Revision == nil {
-			err = errNotConfigured
-			return
-		}
-		var observed reconciler.Observation
-		if observed, err = e.Observe(ctx); err != nil {
-			return
-		}
-		in := snap.Inputs
-		in.Observed, in.Revision, in.Members = observed.State, next, d.members(next.Config)
-		if in.Host, err = readHost(ctx, d.targets, d.o, next); err != nil {
-			err = fmt.Errorf("this node cannot follow the revision: %w", err)
-			return
-		}
-		in.PodAddresses, in.PublicKey = snap.Inputs.PodAddresses, snap.Inputs.PublicKey
-		in.Revision = new(planner.RuntimePods).AddTo(next, in)
-		plan, err = report.Plan(report.PlanInput{
-			Current: snap.Inputs.Revision, Result: snap.Result, Next: in, Compiler: d.compiler.Fork(), Conflicts: observed.Conflicts,
-			Diff: func(result planner.Result) reconciler.Plan {
-				return e.Plan(observed, reconciler.Desired{State: result.State, Cause: planner.Cause(snap.Inputs, in, snap.Result, result)})
-			},
-		})
-	})
+	facts := d.factsFor(next.Config)
+	n.loop.BetweenRounds(func(e *reconciler.Engine) { plan, err = n.plan(ctx, e, next, facts) })
 	return plan, err
+}
+
+// plan is a round that stops before anything is applied.
+func (n *node) plan(ctx context.Context, e *reconciler.Engine, next *revision.Revision, facts hostfit.Facts) (api.Plan, error) {
+	snap := n.status.snapshot()
+	observed, err := e.Observe(ctx)
+	if err != nil {
+		return api.Plan{}, err
+	}
+
+	g := n.gatherer
+	g.caches = inputCaches{} // those of the rounds stay
+	in, err := g.gather(ctx, snap.Inputs.Revision, next, observed.State)
+	if err != nil {
+		return api.Plan{}, fmt.Errorf("this node cannot follow the revision: %w", err)
+	}
+	in.Facts = &facts
+
+	return report.Plan(report.PlanInput{
+		Current: snap.Inputs.Revision, Result: snap.Result, Next: in.Inputs, Compiler: n.compiler.Fork(), Conflicts: observed.Conflicts,
+		Diff: func(result planner.Result) reconciler.Plan {
+			return e.Plan(observed, reconciler.Desired{State: result.State, Cause: planner.Cause(snap.Inputs, in.Inputs, snap.Result, result)})
+		},
+	})
 }
 
 // revisionToPlan returns the revision to plan for.
@@ -75,7 +79,7 @@ func (d *Daemon) revisionToPlan(tree *api.Tree) (*revision.Revision, error) {
 		}
 		tree = &api.Tree{Revision: read.Label(), Digest: read.Digest, Files: read.Files}
 	}
-	if tree.Digest == current.Digest {
+	if current != nil && tree.Digest == current.Digest {
 		return current, nil
 	}
 	return parseTree(*tree)
@@ -91,10 +95,16 @@ func parseTree(tree api.Tree) (*revision.Revision, error) {
 
 // State implements api.Backend.
 func (d *Daemon) State(ctx context.Context) (api.State, error) {
-	snap, observed, err := d.observe(func(e *reconciler.Engine) (reconciler.Observation, error) { return e.Observe(ctx) })
+	n, err := d.configured()
 	if err != nil {
 		return api.State{}, err
 	}
+
+	snap, observed, err := n.observe(ctx, n.targets.all()...)
+	if err != nil {
+		return api.State{}, err
+	}
+	snap.Inputs.Facts = new(d.host.facts())
 	return report.State(snap.Inputs, observed.State), nil
 }
 
@@ -121,20 +131,16 @@ func readLocalState(ctx context.Context, o Options, next *revision.Revision) (lo
 	if next == nil {
 		return l, fmt.Errorf("no documents: there is neither a directory nor a saved copy in %s", o.StateDir)
 	}
-	t, err := openTargets(o, current.Config.Cluster.Meta.Name.Name, nil, true)
+
+	with := targetOptionsFor(current.Config.Cluster)
+	with.readOnly = true
+	t, err := openTargets(o, with)
 	if err != nil {
 		return l, err
 	}
 	defer t.close()
-	var addresses map[schema.Name][]netip.Addr
-	if err := durable.Load(o.StateDir, durable.Addresses, &addresses); err != nil {
-		return l, err
-	}
-	backends, err := openBackendHistory(o.StateDir)
-	if err != nil {
-		return l, err
-	}
-	keys, err := wireguard.OpenKeys(o.StateDir)
+
+	saved, err := loadState(o)
 	if err != nil {
 		return l, err
 	}
@@ -142,39 +148,26 @@ func readLocalState(ctx context.Context, o Options, next *revision.Revision) (lo
 	if err != nil {
 		return l, err
 	}
+
 	// Without gossip, the saved ledger counts as complete. A node that never had
 	// documents has none, and deletes nothing until it has joined.
 	members.Joined = l.lastGood != nil
-	if l.observed, err = reconciler.Observe[reconciler.Observer](ctx, t.linux, t.nft); err != nil {
-		return l, err
-	}
-	host, err := readHost(ctx, t, o, next)
-	if err != nil {
-		return l, err
-	}
-	host.PodAddresses, host.PublicKey = addresses, keys.Public()
 	for i := range members.Peers {
 		members.Peers[i].State = view.Alive
 	}
-	dnsHistory, _ := loadDNSHistory(o.StateDir) // empty if damaged
-	o.Once = true
-	attached, err := openAttached(o.StateDir)
-	if err != nil {
+
+	if l.observed, err = reconciler.Observe(ctx, t.inKernel()...); err != nil {
 		return l, err
 	}
-	l.inputs = planner.Inputs{
-		Host: host, Revision: next, Members: members, Backends: backends.all(), Observed: l.observed.State,
-		DNSAddresses: dnsHistory.addresses(), Containers: attached.pods(new(containers), current.Config, o, t.linux),
-		Gossip: true, NoDaemon: true,
+
+	g := gatherer{
+		o: o, targets: t, saved: saved, noDaemon: true,
+		cluster: savedCluster{o, members, current}, docker: listDockerContainers(ctx, o, current.Config.Cluster),
 	}
-	var known []*revision.Revision
-	for _, r := range []*revision.Revision{l.lastGood, next} {
-		if r != nil {
-			known = append(known, new(planner.RuntimePods).AddTo(r, l.inputs))
-		}
-	}
-	l.inputs.Health = lastHealth(o, t.linux.Namespaces(), known...)
-	return l, nil
+	in, err := g.gather(ctx, current, next, l.observed.State)
+	l.inputs = in.Inputs
+	l.inputs.Facts = new((&hostCheck{o: o}).facts())
+	return l, err
 }
 
 // PlanLocal plans the documents of tree for this host, without a running daemon.
@@ -183,6 +176,10 @@ func PlanLocal(ctx context.Context, o Options, tree api.Tree) (api.Plan, error) 
 	if err != nil {
 		return api.Plan{}, err
 	}
+	return planLocal(ctx, o, next)
+}
+
+func planLocal(ctx context.Context, o Options, next *revision.Revision) (api.Plan, error) {
 	l, err := readLocalState(ctx, o, next)
 	if err != nil {
 		return api.Plan{}, err

@@ -1,6 +1,7 @@
 package daemon
 
 import (
+	"context"
 	"fmt"
 	"log/slog"
 	"maps"
@@ -8,18 +9,20 @@ import (
 	"slices"
 
 	"github.com/poplin-net/poplin/cmd/poplin/planner"
+	"github.com/poplin-net/poplin/cmd/poplin/report"
 	"github.com/poplin-net/poplin/cmd/poplin/revision"
 	"github.com/poplin-net/poplin/overlay/durable"
 	"github.com/poplin-net/poplin/reconciler/health"
 	"github.com/poplin-net/poplin/reconciler/linux"
 	"github.com/poplin-net/poplin/reconciler/object"
 	"github.com/poplin-net/poplin/reconciler/view"
+	"github.com/poplin-net/poplin/reconciler/wake"
 	"github.com/poplin-net/poplin/schema"
 )
 
 // readiness tracks which pods of this node are ready. After a restart of the
 // daemon, pods keep the readiness that was last announced until they are probed.
-// Only the loop's goroutine calls its methods.
+// Only rounds and plans call its methods.
 type readiness struct {
 	prober *health.Prober
 	log    *slog.Logger
@@ -110,6 +113,10 @@ func (r *readiness) results(c *schema.Config, node string, namespaces map[string
 	return out
 }
 
+func (r *readiness) addHealth(in *inputs) {
+	in.Health = r.results(in.Revision.Config, in.Node, in.namespaces)
+}
+
 // podsWithoutChecks returns the pods that are ready because they exist, with the inodes of
 // their namespaces. They stay endpoints in the first round although no readiness was saved.
 func podsWithoutChecks(pods []*schema.Pod, namespaces map[string]uint64) map[schema.Name]uint64 {
@@ -189,6 +196,34 @@ func (r *readiness) saveReady(result planner.Result, namespaces map[string]uint6
 	r.saved = ready
 }
 
+// probes is the component that runs the readiness probes.
+type probes struct {
+	*readiness
+	o    Options
+	kick func()
+}
+
+// Run implements component.
+func (p *probes) Run(ctx context.Context) error {
+	return runAll(ctx, p.prober.Run, func(ctx context.Context) error {
+		for wake.Wait(ctx, p.prober.Changes()) {
+			p.kick()
+		}
+		return nil
+	})
+}
+
+// Problems implements component.
+func (p *probes) Problems(snap report.Snapshot) []view.Problem {
+	return disabledProbeProblems(p.o, snap.Inputs.Revision.Config)
+}
+
+// Prepare implements preparer.
+func (p *probes) Prepare(in inputs, result planner.Result) {
+	p.saveReady(result, in.namespaces)
+	p.configureProber(in.Inputs, result, in.namespaces)
+}
+
 // disabledProbeProblems reports pods that never become ready because exec
 // probes are disabled on this node.
 func disabledProbeProblems(o Options, c *schema.Config) []view.Problem {
@@ -196,6 +231,7 @@ func disabledProbeProblems(o Options, c *schema.Config) []view.Problem {
 	for _, p := range c.Pods {
 		if !o.ExecProbes && p.NodeName == o.Node && slices.ContainsFunc(p.Probes, func(probe schema.Probe) bool { return probe.Exec != nil }) {
 			out = append(out, view.Problem{
+				Code: "exec-probes-off", Subject: "pod " + p.Meta.Name.String(),
 				What:   fmt.Sprintf("pod %s is not ready: this node does not run exec probes", p.Meta.Name),
 				Remedy: "use another kind of probe, or start the daemon with --exec-probes (POPLIN_EXEC_PROBES=true); whoever writes the documents can then run commands on this node",
 			})

@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/poplin-net/poplin/cmd/poplin/internal/panics"
-	"github.com/poplin-net/poplin/cmd/poplin/planner"
 	"github.com/poplin-net/poplin/reconciler"
 	"github.com/poplin-net/poplin/reconciler/compile"
 	"github.com/poplin-net/poplin/reconciler/wake"
@@ -17,27 +16,26 @@ const panicPause = 5 * time.Second
 
 // runRounds runs the loop until ctx ends. A panic fails the round, and rejects its
 // revision if that is new. The tunnel and the DNS server keep running.
-func (d *Daemon) runRounds(ctx context.Context) error {
-	loop := d.loop.Load()
+func (n *node) runRounds(ctx context.Context) error {
 	for {
 		running, stop := context.WithCancel(ctx)
-		err := panics.Catch(func() error { return loop.Run(running) })
+		err := panics.Catch(func() error { return n.loop.Run(running) })
 		stop()
 		if !errors.Is(err, panics.ErrInternal) {
 			return err
 		}
 
-		loop.BetweenRounds(func(*reconciler.Engine) { // the caches may be updated in part
-			d.compiler = compile.New()
-			d.runtimePods = planner.RuntimePods{}
+		n.loop.BetweenRounds(func(*reconciler.Engine) { // the caches may be updated in part
+			n.compiler = compile.New()
+			n.gatherer.caches = inputCaches{}
 		})
 
 		failed := reconciler.Round{Err: err, Started: time.Now()}
-		d.status.recordRound(failed)
-		d.logRound(failed)
-		d.notifier.Ready("not in sync; see `poplin status`")
+		n.status.recordRound(failed)
+		n.logRound(failed, nil)
+		n.notifier.Ready("not in sync; see `poplin status`")
 
-		if rejected := d.documents.EndRound(err); !rejected && !wake.Wait(ctx, time.After(panicPause)) {
+		if rejected := n.documents.EndRound(err); !rejected && !wake.Wait(ctx, time.After(panicPause)) {
 			return nil
 		}
 	}

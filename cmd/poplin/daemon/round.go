@@ -2,8 +2,8 @@ package daemon
 
 import (
 	"context"
-	"fmt"
 	"maps"
+	"slices"
 	"time"
 
 	"github.com/poplin-net/poplin/cmd/poplin/planner"
@@ -11,199 +11,171 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/revision"
 	"github.com/poplin-net/poplin/overlay/durable"
 	"github.com/poplin-net/poplin/overlay/membership"
-	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler"
-	"github.com/poplin-net/poplin/reconciler/object"
 	"github.com/poplin-net/poplin/reconciler/view"
 	"github.com/poplin-net/poplin/reconciler/wake"
+	"github.com/poplin-net/poplin/schema"
 )
 
-// saveRetryDelay is the delay after which saving pod addresses is tried again.
+// saveRetryDelay is the delay after which saving pod addresses or a key is tried again.
 const saveRetryDelay = 5 * time.Second
 
-// computeDesired computes the desired state of a round. It runs on the loop's
-// goroutine.
-func (d *Daemon) computeDesired(ctx context.Context, observed reconciler.Observation) (reconciler.Desired, error) {
-	d.documents.CatchUp(planner.LiveDigests(d.membership.snapshot()))
-	current := d.documents.BeginRound()
-	c := current.Config
-	host, err := readHost(ctx, d.targets, d.o, current)
+// computeDesired is the first half of a round. The reconciler applies its result.
+func (n *node) computeDesired(ctx context.Context, observed reconciler.Observation) (reconciler.Desired, error) {
+	current, err := n.beginRound(ctx)
 	if err != nil {
-		d.status.setWaiting("an underlay address: " + err.Error())
 		return reconciler.Desired{}, err
 	}
-	in := planner.Inputs{
-		Host: host, Revision: current, Observed: observed.State, Links: d.links.Select(observed.State),
-		Gossip: !d.o.Once, NoDaemon: d.o.Once, PodsUp: d.podsUp,
-	}
-	in.PodAddresses = d.addresses
-	in.Containers = d.attached.pods(d.containers, c, d.o, d.targets.linux)
-	namespaces := d.targets.linux.Namespaces()
-	in.DNSAddresses = d.recordDNSAddresses(namespaces, c.Cluster.DNS.Addresses)
-	if in.Gossip {
-		if err := d.membership.configure(ctx, c, in.Underlay.Addresses); err != nil {
-			return reconciler.Desired{}, err
-		}
-		in.Members = d.members(c)
-		in.Containers = append(in.Containers, d.containers.pods(c, d.o.Node, namespaces)...)
-		d.expireBackends(in)
-		in.Backends = d.backends.all()
-	}
-	current = d.runtimePods.AddTo(current, in)
-	in.Revision, c = current, current.Config
-	if in.Gossip {
-		in.Health = d.readiness.results(c, d.o.Node, namespaces)
-	}
-	if in.PublicKey, err = d.publicKey(in); err != nil {
+
+	in, err := n.gatherer.gather(ctx, current, current, observed.State)
+	if err != nil {
 		return reconciler.Desired{}, err
 	}
-	result := planner.Compute(in, d.compiler)
-	if len(result.Subnets) > 0 && !planner.SameAddresses(result.PodAddresses, d.addresses) {
-		// Save addresses before use, so that pods keep them after a restart.
-		if err := durable.Save(d.o.StateDir, durable.Addresses, result.PodAddresses); err == nil {
-			d.addresses = result.PodAddresses
-		} else {
-			in.NoNewAddresses = true
-			time.AfterFunc(saveRetryDelay, d.kick)
-			result = planner.Compute(in, d.compiler)
-			result.Problems = append(result.Problems, view.Problem{What: "cannot save pod addresses, so new pods get none: " + err.Error(), Remedy: "free space in " + d.o.StateDir})
-		}
+
+	n.setContainerNamespaces(in.attached)
+	n.saveDNSHistory(in.dns)
+	keyProblems := n.ensureKey(&in.Inputs)
+	result := n.computeAndSaveAddresses(&in.Inputs)
+	result.Problems = append(result.Problems, keyProblems...)
+
+	for _, c := range implementing[preparer](n.components) {
+		c.Prepare(in, result)
 	}
-	d.announce(current, result)
-	d.resolver.configure(c.Cluster, result)
-	d.containers.configure(c.Cluster, result)
-	if in.Gossip {
-		d.pathProber.SetTargets(probeTargets(in, result))
-		d.readiness.saveReady(result, namespaces)
-		d.readiness.configureProber(in, result, namespaces)
-	}
-	last := d.status.snapshot()
-	cause := planner.Cause(last.Inputs, in, last.Result, result)
-	d.status.recordResult(in, result)
+
+	last := n.status.snapshot()
+	cause := planner.Cause(last.Inputs, in.Inputs, last.Result, result)
+	n.status.recordResult(in.Inputs, result)
 	return reconciler.Desired{State: result.State, Cause: cause, Complete: result.Complete}, nil
 }
 
-// announce publishes the state of this node to the others.
-func (d *Daemon) announce(r *revision.Revision, result planner.Result) {
-	a := membership.Announcement{
-		Info: record.Info{
-			Underlay: planner.PublishedAddresses(r.Config, d.o.Node, result.Host.Underlay.Addresses),
-			Backend:  d.announcedBackend(r.Config.Cluster), PublicKey: d.devicePublicKey, MTU: result.MTU, Revision: r.ID, Digest: r.Digest, HasHostPods: true,
-		},
-		NeedsDaemon: planner.NeedsDaemon(d.announcedBackend(r.Config.Cluster), result.Host),
-		Pods:        result.View.Self.Pods,
+// beginRound selects the revision of a round, and passes its settings to the sources of inputs.
+func (n *node) beginRound(ctx context.Context) (*revision.Revision, error) {
+	if n.gossip == nil {
+		return n.documents.BeginRound(), nil
 	}
-	if rejected := d.documents.State().Rejected; rejected != nil {
-		a.Rejected = &record.Rejection{Revision: rejected.Revision, Error: revision.FirstError(rejected.Diagnostics)}
+
+	n.documents.CatchUp(planner.LiveDigests(n.gossip.snapshot()))
+	current := n.documents.BeginRound()
+
+	underlay, err := findUnderlay(ctx, n.targets.linux, n.o, current)
+	if err != nil {
+		n.status.setWaiting("an underlay address: " + err.Error())
+		return nil, err
 	}
-	d.membership.announce(a)
+
+	err = n.gossip.configure(ctx, current.Config, underlay.Addresses)
+	n.gatherer.docker.awaitFirstList(current.Config.Cluster)
+	return current, err
 }
 
-// finishRound records the outcome of a round. It runs on the loop's goroutine.
-func (d *Daemon) finishRound(r reconciler.Round) {
-	waiting := d.status.recordRound(r)
-	d.metrics.RecordRound(r, d.targets.names())
-	d.recordBackendReady(r)
-	if r.Err == nil && r.Desired.Complete {
-		d.descriptors.Discard() // the tunnel and the DNS server have taken theirs
+// ensureKey creates the node's WireGuard key once this node or a peer uses that backend.
+func (n *node) ensureKey(in *planner.Inputs) []view.Problem {
+	usesWireGuard := func(p membership.Peer) bool { return p.Backend.Kind == string(schema.BackendWireGuard) }
+	if in.Revision.Config.Cluster.Overlay.Backend != schema.BackendWireGuard && !slices.ContainsFunc(in.Members.Peers, usesWireGuard) {
+		return nil
 	}
-	if len(r.Plan) > 0 || d.documents.Unsaved() {
-		wake.Signal(d.deferredWork)
+
+	if err := n.saved.keys.Ensure(); err != nil {
+		return []view.Problem{n.retrySaving("cannot save a WireGuard key", err)}
 	}
-	d.logRound(r)
-	if snap := d.status.snapshot(); snap.Inputs.Revision != nil {
-		d.external.apply(r, snap.Inputs, snap.Result)
-		d.resolver.update(snap.Inputs, snap.Result)
-	}
-	// The next round announces pods whose interface appeared or disappeared.
-	if before := d.podsUp; !maps.Equal(before, d.recordPodsUp(r)) {
-		d.kick()
-	}
-	switch {
-	case waiting != "":
-		d.notifier.Ready("waiting for " + waiting)
-	case !r.Settled():
-		d.notifier.Ready("not in sync; see `poplin status`")
-	default:
-		d.notifier.Ready("in sync with " + d.status.snapshot().Inputs.Revision.ID)
-	}
-	d.documents.EndRound(nil)
+	in.PublicKey = n.saved.keys.Public()
+	return nil
 }
 
-// recordPodsUp records which pods are up after a round: all with an address if
-// the round succeeded without conflicts, otherwise none.
-func (d *Daemon) recordPodsUp(r reconciler.Round) map[string]bool {
-	d.podsUp = map[string]bool{}
-	if r.Err == nil && len(r.Conflicts) == 0 {
-		for _, p := range d.status.snapshot().Result.View.Self.Pods {
-			if len(p.Addresses) == 0 {
-				continue // uses the host network
-			}
-			d.podsUp[object.NamespaceName(p.Namespace, p.Name)] = true
+// computeAndSaveAddresses computes the desired state. It saves addresses before they are used,
+// so that pods keep them after a restart.
+func (n *node) computeAndSaveAddresses(in *planner.Inputs) planner.Result {
+	result := planner.Compute(*in, n.compiler)
+	if len(result.Subnets) == 0 || planner.SameAddresses(result.PodAddresses, n.saved.addresses) {
+		return result
+	}
+
+	err := durable.Save(n.o.StateDir, durable.Addresses, result.PodAddresses)
+	if err == nil {
+		n.saved.addresses = result.PodAddresses
+		return result
+	}
+
+	in.NoNewAddresses = true
+	result = planner.Compute(*in, n.compiler)
+	result.Problems = append(result.Problems, n.retrySaving("cannot save pod addresses, so new pods get none", err))
+	return result
+}
+
+// retrySaving schedules another round, and returns the problem to report meanwhile.
+func (n *node) retrySaving(what string, err error) view.Problem {
+	time.AfterFunc(saveRetryDelay, n.kick)
+
+	return view.Problem{
+		Code: "state-unsaved", Subject: "host", Critical: true, What: what + ": " + err.Error(), Remedy: "free space in " + n.o.StateDir,
+	}
+}
+
+// finishRound is the second half of a round. It passes the outcome to all that depend on it.
+func (n *node) finishRound(r reconciler.Round) {
+	lastErr := n.status.snapshot().LastRound.Err
+	snap := n.status.recordRound(r)
+	n.metrics.RecordRound(r, n.targets.names())
+	n.logRound(r, lastErr)
+
+	if snap.Inputs.Revision != nil {
+		for _, c := range implementing[finisher](n.components) {
+			c.Finish(snap)
 		}
 	}
-	return d.podsUp
+
+	if r.Desired.Complete && applied(r, ofKind(reconciler.KindTunnel)) {
+		n.descriptors.Discard() // the tunnel and the DNS server have taken theirs
+	}
+	if len(r.Done) > 0 || n.documents.Unsaved() {
+		wake.Signal(n.documents.deferredWork)
+	}
+
+	// The next round announces pods whose interface appeared or disappeared.
+	if before, now := n.gatherer.pods, judgePods(snap); !maps.Equal(now.up, before.up) || !maps.Equal(now.failed, before.failed) {
+		n.gatherer.pods = now
+		n.kick()
+	}
+
+	switch {
+	case snap.Waiting != "":
+		n.notifier.Ready("waiting for " + snap.Waiting)
+	case !r.Settled():
+		n.notifier.Ready("not in sync; see `poplin status`")
+	default:
+		n.notifier.Ready("in sync with " + snap.Inputs.Revision.ID)
+	}
+	n.documents.EndRound(nil)
 }
 
-// logRound logs the changes and the error of a round.
-func (d *Daemon) logRound(r reconciler.Round) {
-	if r.Err != nil {
-		d.log.Error("update failed", "error", report.FirstLines(r.Err))
+// logRound logs the changes that took effect, and the error unless the last round had the same.
+func (n *node) logRound(r reconciler.Round, lastErr error) {
+	if r.Err != nil && (lastErr == nil || report.FirstLines(lastErr) != report.FirstLines(r.Err)) {
+		n.o.Log.Error("update failed", "error", report.FirstLines(r.Err))
 	}
-	if len(r.Plan) == 0 {
+	if len(r.Done) == 0 {
 		return
 	}
-	s := r.Plan.Summary(r.Desired.State)
-	attributes := []any{"revision", d.documents.Current().ID, "add", s.Add, "change", s.Change, "delete", s.Delete,
-		"cause", r.Plan[0].Cause, "took", r.Took.Round(10 * time.Microsecond)}
-	if apply := d.status.snapshot().LastApply; apply != nil && apply.Reaction != "" {
+
+	s := r.Done.Summary(r.Desired.State)
+	attributes := []any{"revision", n.documents.Current().ID, "add", s.Add, "change", s.Change, "delete", s.Delete,
+		"cause", r.Done[0].Cause, "took", r.Took.Round(10 * time.Microsecond)}
+	if apply := n.status.snapshot().LastApply; apply != nil && apply.Reaction != "" {
 		attributes = append(attributes, "reaction", apply.Reaction)
 	}
-	d.log.Info("plan applied", attributes...)
+	n.o.Log.Info("plan applied", attributes...)
+
 	drifted := 0
 	first := ""
-	for _, op := range r.Plan {
+	for _, op := range r.Done {
 		if op.Cause == reconciler.CauseDrift {
 			if drifted++; drifted == 1 {
 				first = op.String()
 			}
 		}
-		d.log.Debug("operation", "cause", op.Cause, "operation", op)
+		n.o.Log.Debug("operation", "cause", op.Cause, "operation", op)
 	}
 	if drifted > 0 {
-		d.log.Info("drift repaired", "count", drifted, "first", first)
+		n.o.Log.Info("drift repaired", "count", drifted, "first", first)
 	}
-}
-
-// Once applies the documents without gossip and returns. It needs pinned subnets
-// and a roster.
-func (d *Daemon) Once(ctx context.Context) error {
-	next, err := readRevision(d.o.ConfigDir)
-	if err != nil {
-		return err
-	}
-	if err := migrateState(d.o); err != nil {
-		return err
-	}
-	d.documents.SetCurrent(next)
-	if err := d.open(); err != nil {
-		return err
-	}
-	defer d.close()
-	// The tunnel ends with the process, so Once does not start it.
-	engine := reconciler.NewEngine(d.targets.linux, d.targets.nft)
-	for range 2 { // the second round adds the endpoints of pods that the first one created
-		round := engine.Converge(ctx, func(o reconciler.Observation) (reconciler.Desired, error) { return d.computeDesired(ctx, o) })
-		d.finishRound(round)
-		if round.Err != nil {
-			return round.Err
-		}
-		if len(round.Conflicts) > 0 {
-			return fmt.Errorf("conflict: %s: %s", round.Conflicts[0].What, round.Conflicts[0].Remedy)
-		}
-	}
-	if waiting := d.status.snapshot().Waiting; waiting != "" {
-		return fmt.Errorf("waiting for %s", waiting)
-	}
-	return nil
 }

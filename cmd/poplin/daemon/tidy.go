@@ -22,7 +22,7 @@ const (
 // 10,000 services the collector keeps two processors busy for 45 ms and the copy
 // takes 25 ms, and a change that met one of them took five times as long. The next
 // change rarely comes so soon, because the directory has to be quiet first.
-func (d *Daemon) tidy(ctx context.Context) error {
+func (d *documents) tidy(ctx context.Context) error {
 	retry := time.NewTimer(copyRetryDelay)
 	defer retry.Stop()
 	var nextCopy time.Time // earliest time of the next copy
@@ -39,7 +39,7 @@ func (d *Daemon) tidy(ctx context.Context) error {
 			continue
 		}
 		started := time.Now()
-		d.documents.Save()
+		d.Save()
 		took := time.Since(started)
 		nextCopy = started.Add(time.Duration(float64(took) / maxCopyShare))
 	}

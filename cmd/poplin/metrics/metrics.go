@@ -43,6 +43,9 @@ func New(read func() Node) *Metrics {
 
 // RecordRound counts a round. names has the names of all targets.
 func (m *Metrics) RecordRound(r reconciler.Round, names map[reconciler.Target]string) {
+	if r.Err != nil {
+		r.Plan = r.Done
+	}
 	if len(r.Plan) > 0 {
 		m.duration.Observe(r.Took.Seconds())
 	}
@@ -54,7 +57,7 @@ func (m *Metrics) RecordRound(r reconciler.Round, names map[reconciler.Target]st
 		}
 	}
 	for _, op := range r.Plan {
-		if op.Cause == reconciler.CauseDrift && r.Err == nil {
+		if op.Cause == reconciler.CauseDrift {
 			m.drift.WithLabelValues(op.Object().Kind().String()).Inc()
 		}
 	}

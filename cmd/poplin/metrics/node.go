@@ -71,10 +71,10 @@ func (s scrape) daemon(n Node) {
 	s.metric("poplin_revision_rejected", "Whether the newest revision is invalid.")(oneIf(n.Rejected != nil))
 	s.metric("poplin_revision_held_back", "Whether the newest revision waits for poplin ack.")(oneIf(n.HeldBack != nil))
 	s.metric("poplin_in_sync", "Whether the host matches its revision.")(oneIf(n.InSync))
+	s.metric("poplin_healthy", "Whether the node is in sync and has no critical problem.")(oneIf(n.Healthy))
 	problems := map[string]float64{"critical": 0, "warning": 0}
 	for _, p := range n.Problems {
-		problems["critical"] += oneIf(p.Critical)
-		problems["warning"] += oneIf(!p.Critical)
+		problems[string(p.Severity())]++
 	}
 	s.tally("poplin_problems", "Problems that poplin status lists.", "severity", problems)
 }

@@ -5,6 +5,7 @@ import (
 	"reflect"
 	"slices"
 
+	"github.com/poplin-net/poplin/cmd/poplin/internal/hostfit"
 	"github.com/poplin-net/poplin/cmd/poplin/revision"
 	"github.com/poplin-net/poplin/overlay/membership"
 	"github.com/poplin-net/poplin/overlay/record"
@@ -33,6 +34,12 @@ type Inputs struct {
 	// Health is the readiness of this node's pods. If it is nil, pods are ready
 	// as soon as they are up.
 	Health map[schema.Name]health.Result
+	// Silent and Broken are the results of pings through the overlay; see view.Self.
+	Silent, Broken []string
+	// DockerDrops has the families in which Docker has set the policy of the chain FORWARD to DROP.
+	DockerDrops []schema.Family
+	// Facts describe what else is on the host. Only plans have them.
+	Facts *hostfit.Facts `json:",omitempty"`
 	// Gossip says that Members has the liveness of nodes. Without gossip
 	// (--once) only the documents describe the cluster.
 	Gossip bool
@@ -50,6 +57,9 @@ type Inputs struct {
 	// PodsUp has the network namespaces of pods that were up after the last
 	// round. It keeps a pod ready while this round repairs it.
 	PodsUp map[string]bool `json:"-"`
+	// PodsFailed has the network namespaces of pods whose link or address the last round could
+	// not create.
+	PodsFailed map[string]bool `json:"-"`
 }
 
 // hasPodIn reports whether a pod of this node has an address of the subnet.
@@ -135,7 +145,8 @@ func Cause(oldInputs, newInputs Inputs, oldResult, newResult Result) reconciler.
 		return reconciler.CauseStart
 	case oldInputs.Revision.Digest != newInputs.Revision.Digest:
 		return reconciler.CauseConfig
-	case !oldInputs.Underlay.Equal(newInputs.Underlay), !reflect.DeepEqual(oldInputs.Resolver, newInputs.Resolver):
+	case !oldInputs.Underlay.Equal(newInputs.Underlay), !reflect.DeepEqual(oldInputs.Resolver, newInputs.Resolver),
+		!slices.Equal(oldInputs.DockerDrops, newInputs.DockerDrops):
 		return reconciler.CauseHost
 	case !slices.Equal(oldInputs.Backends, newInputs.Backends), !slices.Equal(oldInputs.DNSAddresses, newInputs.DNSAddresses),
 		oldInputs.Members.Joined != newInputs.Members.Joined, !slices.Equal(oldInputs.Members.Claims, newInputs.Members.Claims),

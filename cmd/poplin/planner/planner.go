@@ -52,7 +52,7 @@ func Compute(in Inputs, compiler *compile.Compiler) Result {
 	result.View = view.View{
 		Self: view.Self{
 			Name: in.Node, Subnets: owned, Lost: lost, Pods: ownPods(in, result),
-			Former: formerBackends(in), FormerDNS: formerDNSAddresses(in),
+			Former: formerBackends(in), FormerDNS: formerDNSAddresses(in), Silent: in.Silent, Broken: in.Broken,
 		},
 		Peers: MergePeers(c, in.Node, in.Members),
 	}
@@ -65,6 +65,9 @@ func Compute(in Inputs, compiler *compile.Compiler) Result {
 		Config: c, View: result.View, Host: result.Host, Revision: in.Revision.ID, Observed: in.Observed,
 		NoGossipYet: in.Gossip && !in.Members.Joined,
 	})
+	if g := dockerGroup(in); len(g.Objects) > 0 {
+		result.State = result.State.Replace(nil, []*reconciler.Group{g})
+	}
 	if in.NoDaemon {
 		whole := result.State
 		result.State = whole.Only(func(o reconciler.Object) bool { return !onlyDaemonApplies(o) })
@@ -97,6 +100,22 @@ func ComputeNext(in Inputs, first Result, compiler *compile.Compiler) Result {
 		}
 	}
 	return Compute(in, compiler)
+}
+
+// dockerGroup returns what Poplin adds to Docker's bridge and chain.
+func dockerGroup(in Inputs) *reconciler.Group {
+	c := in.Revision.Config.Cluster
+	g := &reconciler.Group{Name: "docker", Origin: reconciler.Origin{File: c.Place.File, Line: c.Place.Line, Revision: in.Revision.ID}}
+
+	if c.DockerHas(c.DockerBridge) {
+		g.Objects = append(g.Objects, object.Hairpin{Bridge: c.DockerBridge})
+	}
+	for _, p := range c.PodCIDRs {
+		if slices.Contains(in.DockerDrops, schema.FamilyOf(p.Addr())) {
+			g.Objects = append(g.Objects, object.ForwardRule{Range: p}, object.ForwardRule{Range: p, To: true})
+		}
+	}
+	return g
 }
 
 // formerBackends returns the backends that peers may still use besides the
@@ -164,6 +183,7 @@ func podsUp(in Inputs) map[string]bool {
 			}
 		}
 	}
+	maps.DeleteFunc(out, func(netns string, _ bool) bool { return in.PodsFailed[netns] })
 	return out
 }
 

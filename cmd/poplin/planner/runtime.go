@@ -201,6 +201,7 @@ func LabelProblems(container string, labels map[string]string) []view.Problem {
 	var out []view.Problem
 	for _, label := range readLabels(&schema.Pod{Meta: schema.Meta{Labels: labels}}) {
 		out = append(out, view.Problem{
+			Code: "container-label", Subject: "container " + container,
 			What:   fmt.Sprintf("the label %s of container %s is ignored", label, container),
 			Remedy: fmt.Sprintf("use %s, %s (1 to 100) or %sNAME (a port, such as 80 or 53/udp)", LabelNamespace, labelWeight, labelPortPrefix),
 		})

@@ -102,6 +102,7 @@ func (d DroppingChain) Problem(podRanges []netip.Prefix) view.Problem {
 		}
 	}
 	return view.Problem{
+		Code: "firewall-drops", Subject: ChainName(d.Filtered), Critical: true,
 		What:   fmt.Sprintf("%s drops %s (%s)", ChainName(d.Filtered), strings.Join(what, ", "), d.Cause),
 		Remedy: remedy(d.Filtered, packets, podRanges),
 	}

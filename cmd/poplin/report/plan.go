@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/hostfit"
 	"github.com/poplin-net/poplin/cmd/poplin/planner"
 	"github.com/poplin-net/poplin/cmd/poplin/revision"
 	"github.com/poplin-net/poplin/reconciler"
@@ -34,6 +35,7 @@ type PlanInput struct {
 // plan without a daemon and offline plans all use it.
 func Plan(in PlanInput) (api.Plan, error) {
 	next := in.Next.Revision
+	misfits, hostReason := checkHost(in)
 	if in.Current == nil {
 		in.Current = &revision.Revision{Config: &schema.Config{Cluster: next.Config.Cluster}}
 	}
@@ -53,15 +55,30 @@ func Plan(in PlanInput) (api.Plan, error) {
 		APIVersion: api.APIVersion, Kind: "Plan", Node: inputs.Node, Revision: next.ID, From: in.Current.ID,
 		Consequences: planner.Consequences(in.Current.Config, next.Config, in.Result, result),
 		Operations:   api.Operations(ops), Summary: ops.Summary(result.State),
-		HeldBack: revision.Check(in.Current.Config, next.Config), Withheld: withheld, Problems: result.Problems, Notes: planNotes(in.Current, inputs, result),
+		HeldBack: strings.Trim(hostReason+"; "+revision.Check(in.Current.Config, next.Config), "; "),
+		Withheld: withheld, Problems: append(misfits, result.Problems...), Notes: planNotes(in.Current, inputs, result),
 	}
 	for _, c := range conflicts {
-		p.Conflicts = append(p.Conflicts, view.Problem{What: c.What, Remedy: c.Remedy})
+		p.Conflicts = append(p.Conflicts, conflictProblem(c, ops))
 	}
 	if !result.Complete {
 		p.Waiting = cmp.Or(result.Waiting, "other nodes")
 	}
 	return p, nil
+}
+
+// checkHost returns how the planned revision does not fit the host, and why that holds it back.
+func checkHost(in PlanInput) (problems []view.Problem, heldBack string) {
+	facts, next := in.Next.Facts, in.Next.Revision.Config
+	if facts == nil {
+		return nil, "" // a state of release 0.1.0
+	}
+
+	var current *schema.Config
+	if in.Current != nil {
+		current = in.Current.Config
+	}
+	return hostfit.Problems(hostfit.Check(next, in.Next.Node, *facts)), hostfit.HoldBack(current, next, in.Next.Node, *facts)
 }
 
 // planNotes says what a plan does not include.

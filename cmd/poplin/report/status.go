@@ -4,7 +4,6 @@ package report
 
 import (
 	"cmp"
-	"errors"
 	"fmt"
 	"net/netip"
 	"slices"
@@ -128,7 +127,8 @@ func fillMembers(s *api.Status, snap Snapshot) {
 	for _, p := range planner.MergePeers(snap.Inputs.Revision.Config, s.Node, members) {
 		out := api.Peer{
 			Name: p.Name, State: string(p.State), Subnets: p.Subnets, Backend: p.Backend.Kind, VTEP: vtepText(compile.BackendOf(snap.Inputs.Revision.Config.Cluster, p)), MTU: p.MTU,
-			Revision: p.Revision, Digest: p.Digest, Rejected: p.Rejected, External: planner.IsExternal(snap.Inputs.Revision.Config, p.Name),
+			Revision: p.Revision, Digest: p.Digest, Rejected: p.Rejected, Unapplied: p.Unapplied,
+			External: planner.IsExternal(snap.Inputs.Revision.Config, p.Name),
 		}
 		if len(p.Underlay) > 0 {
 			out.Address = p.Underlay[0].String()
@@ -195,138 +195,6 @@ func fillAnnounced(s *api.Status, balancers []services.LoadBalancerAddress) {
 	}
 }
 
-// collectProblems returns the current problems, the most urgent first.
-func collectProblems(docs revision.State, snap Snapshot) []view.Problem {
-	var out []view.Problem
-	add := func(what, remedy string) { out = append(out, view.Problem{What: what, Remedy: remedy, Critical: true}) }
-	if docs.Rejected != nil {
-		add(fmt.Sprintf("revision %s is rejected: %s", docs.Rejected.Revision, revision.FirstError(docs.Rejected.Diagnostics)), "correct the documents; `poplin validate DIR` shows all errors")
-	}
-	if docs.Held != nil {
-		add(fmt.Sprintf("revision %s is held back: %s", docs.Held.Revision, docs.Held.Reason), "poplin ack "+docs.Held.Revision)
-	}
-	if docs.Source.Problem != "" && docs.Current == nil {
-		add("documents: "+docs.Source.Problem, "copy the documents to this host, or create a cluster with `poplin init`")
-	} else if docs.Source.Problem != "" {
-		add("documents: "+docs.Source.Problem, "check the program that writes the directory; meanwhile, the node keeps its last valid revision")
-	}
-	if docs.Problem != "" {
-		add(docs.Problem, "free space in the state directory")
-	}
-	if err := snap.LastRound.Err; err != nil {
-		remedy := "the daemon retries; `poplin plan` shows the pending changes"
-		if conflict := new(reconciler.ConflictError); errors.As(err, &conflict) {
-			remedy = conflict.Conflict.Remedy
-		}
-		add("the last update failed: "+FirstLines(err), remedy)
-	}
-	for _, c := range snap.LastRound.Conflicts {
-		add("conflict: "+c.What, c.Remedy)
-	}
-	r := snap.Result
-	return slices.Concat(out, snap.Inputs.Members.Problems, r.Problems, failedPeers(r.View.Peers), podsOutsideSubnets(r.View.Peers),
-		unreadyServices(r.Services), oversizedServices(r.Services), unannouncedAddresses(r.Outside.LoadBalancerAddresses))
-}
-
-// failedPeers reports nodes that have failed.
-func failedPeers(peers []view.Peer) []view.Problem {
-	var failed []string
-	for _, p := range peers {
-		if p.State == view.Failed {
-			failed = append(failed, p.Name)
-		}
-	}
-	if len(failed) == 0 {
-		return nil
-	}
-	return []view.Problem{{
-		What:   "no answer from " + view.JoinNames(failed) + ": services do not use endpoints there",
-		Remedy: "check the host and its network, and run `systemctl status poplin` there",
-	}}
-}
-
-// unreadyServices reports services that have endpoints, but none that takes
-// connections on any node.
-func unreadyServices(all []*services.Service) []view.Problem {
-	var names []string
-	for _, s := range all {
-		ready, total := 0, 0
-		for _, f := range s.Frontends {
-			ready += f.Ready
-			total = max(total, f.Total)
-		}
-		if total > 0 && ready == 0 {
-			names = append(names, s.Document.Meta.Name.String())
-		}
-	}
-	what := "services " + view.JoinNames(names) + " have"
-	switch len(names) {
-	case 0:
-		return nil
-	case 1:
-		what = "service " + names[0] + " has"
-	}
-	return []view.Problem{{What: what + " no ready endpoint: connections are refused", Remedy: "poplin explain service " + names[0]}}
-}
-
-// addressOutsideSubnets returns an address of a pod that is in none of its node's
-// subnets, if there is one.
-func addressOutsideSubnets(p record.Pod, subnets []netip.Prefix) netip.Addr {
-	for _, a := range p.Addresses {
-		if !view.Owns(subnets, a) {
-			return a
-		}
-	}
-	return netip.Addr{}
-}
-
-// podsOutsideSubnets reports pods of other nodes that are not endpoints because
-// their address is in no subnet of their node.
-func podsOutsideSubnets(peers []view.Peer) []view.Problem {
-	var out []view.Problem
-	for _, p := range peers {
-		i := slices.IndexFunc(p.Pods, func(pod record.Pod) bool { return addressOutsideSubnets(pod, p.Subnets).IsValid() })
-		if i >= 0 && p.State == view.Alive {
-			out = append(out, view.Problem{
-				What:   fmt.Sprintf("pods of %s are not endpoints: %s is in no subnet of that node", p.Name, addressOutsideSubnets(p.Pods[i], p.Subnets)),
-				Remedy: "run `poplin status` on " + p.Name,
-			})
-		}
-	}
-	return out
-}
-
-// oversizedServices reports services with more endpoints than can get
-// connections.
-func oversizedServices(all []*services.Service) []view.Problem {
-	var out []view.Problem
-	for _, s := range all {
-		largest := 0
-		for _, f := range s.Frontends {
-			largest = max(largest, len(f.Endpoints), len(f.Local))
-		}
-		if largest > services.MaxSlots {
-			out = append(out, view.Problem{
-				What:   fmt.Sprintf("service %s has %d endpoints, of which only %d get connections", s.Document.Meta.Name, largest, services.MaxSlots),
-				Remedy: "split the service",
-			})
-		}
-	}
-	return out
-}
-
-// unannouncedAddresses reports load-balancer addresses that no node can announce.
-func unannouncedAddresses(balancers []services.LoadBalancerAddress) []view.Problem {
-	first := slices.IndexFunc(balancers, func(b services.LoadBalancerAddress) bool { return b.Node == "" })
-	if first < 0 {
-		return nil
-	}
-	return []view.Problem{{
-		What:   fmt.Sprintf("load-balancer addresses are not announced (the first is %s), because no node can announce them: it must be alive, own a subnet and not be drained", balancers[first].Address),
-		Remedy: "remove spec.drain from a Node, or check the nodes with `poplin status peers`",
-	}}
-}
-
 // Snapshot is the state of the daemon between two rounds.
 type Snapshot struct {
 	Inputs        planner.Inputs
@@ -341,6 +209,8 @@ type Snapshot struct {
 	LastRound     reconciler.Round
 	SyncedDigest  string // digest of the revision that the host matches
 	AppliedDigest string // digest of the last revision for which a plan was applied
+	// LostEndpoints are the services that have had endpoints since the daemon started, but have none now.
+	LostEndpoints []schema.Name
 }
 
 func (snap Snapshot) origin(p schema.Place) api.Origin {
@@ -352,6 +222,9 @@ func (snap Snapshot) origin(p schema.Place) api.Origin {
 
 // SummarizeApply summarizes what a round changed.
 func SummarizeApply(r reconciler.Round, in planner.Inputs) *api.Apply {
+	if r.Verified {
+		r.Plan = r.Done
+	}
 	s := r.Plan.Summary(r.Desired.State)
 	out := &api.Apply{At: r.Started, Add: s.Add, Change: s.Change, Delete: s.Delete, Cause: string(r.Desired.Cause), Took: r.Took.String()}
 	if in.Revision != nil {

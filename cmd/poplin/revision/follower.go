@@ -19,11 +19,12 @@ import (
 )
 
 // Follower selects the revision that the node follows: the last valid one of its
-// cluster that the removal limit does not hold back.
+// cluster that neither the guards nor the check of the host hold back.
 type Follower struct {
-	log      *slog.Logger
-	parser   *parser.Parser
-	stateDir string
+	log       *slog.Logger
+	parser    *parser.Parser
+	stateDir  string
+	checkHost HostCheck
 
 	mu             sync.Mutex
 	current        *Revision
@@ -42,9 +43,10 @@ type Follower struct {
 
 // heldRevision is a revision that waits for an acknowledgement.
 type heldRevision struct {
-	next   *Revision
-	tree   source.Tree
-	reason string
+	next       *Revision
+	tree       source.Tree
+	reason     string // of the guards
+	hostReason string
 }
 
 // NewFollower returns a follower that keeps the last good copy in stateDir.
@@ -93,6 +95,7 @@ func (f *Follower) Offer(s source.Snapshot) bool {
 	}
 	// Parsing a large tree takes seconds. Do not block status meanwhile.
 	config, diagnostics := f.parser.Parse(tree.Files)
+	hostReason := f.hostReason(config)
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if s.State == source.StateOK && f.parser.Counts().Documents == 0 && !anyInFile(diagnostics) {
@@ -115,9 +118,9 @@ func (f *Follower) Offer(s source.Snapshot) bool {
 		return f.reject(tree, diagnostics)
 	}
 	next := &Revision{Config: config, ID: tree.Label(), Digest: tree.Digest, Files: tree.Files, Accepted: time.Now(), Offered: started}
-	if reason != "" {
-		f.held, f.rejected = &heldRevision{next, tree, reason}, nil
-		f.log.Warn("revision held back", "revision", next.ID, "reason", reason)
+	if reason != "" || hostReason != "" {
+		f.held, f.rejected = &heldRevision{next, tree, reason, hostReason}, nil
+		f.log.Warn("revision held back", "revision", next.ID, "reason", f.held.reasons())
 		return true
 	}
 	f.accept(next, tree)
@@ -246,7 +249,7 @@ func (f *Follower) acceptHeld(id string) error {
 func (f *Follower) CatchUp(digests []string) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if f.held == nil || f.upToDate {
+	if f.held == nil || f.upToDate || f.held.hostReason != "" {
 		return
 	}
 	same := 0
@@ -289,6 +292,9 @@ func (s State) Waiting() string {
 	if s.Rejected != nil {
 		return "valid documents: " + FirstError(s.Rejected.Diagnostics)
 	}
+	if s.Held != nil {
+		return "documents that fit this host: revision " + s.Held.Revision + " is held back"
+	}
 	return "documents: " + cmp.Or(s.Source.Problem, string(s.Source.State))
 }
 
@@ -298,7 +304,7 @@ func (f *Follower) State() State {
 	defer f.mu.Unlock()
 	s := State{Current: f.current, Rejected: f.rejected, Source: f.source, Problem: f.copyProblem}
 	if f.held != nil {
-		s.Held = &HeldBack{Revision: f.held.next.ID, Reason: f.held.reason}
+		s.Held = &HeldBack{Revision: f.held.next.ID, Reason: f.held.reasons()}
 	}
 	return s
 }

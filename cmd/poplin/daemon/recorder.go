@@ -7,6 +7,7 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/api"
 	"github.com/poplin-net/poplin/cmd/poplin/planner"
 	"github.com/poplin-net/poplin/cmd/poplin/report"
+	"github.com/poplin-net/poplin/cmd/poplin/revision"
 	"github.com/poplin-net/poplin/reconciler"
 )
 
@@ -14,6 +15,8 @@ import (
 type statusRecorder struct {
 	mu sync.Mutex
 	report.Snapshot
+	outcome   revisionOutcome
+	endpoints endpointHistory
 }
 
 // snapshot returns a copy.
@@ -21,6 +24,13 @@ func (s *statusRecorder) snapshot() report.Snapshot {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.Snapshot
+}
+
+// appliedRevision returns the revision of the last round or nil, and why it is not applied or "".
+func (s *statusRecorder) appliedRevision() (_ *revision.Revision, unapplied string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.outcome.revision, s.outcome.unapplied
 }
 
 // setWaiting records what the daemon needs before it can compute a desired state.
@@ -37,9 +47,8 @@ func (s *statusRecorder) recordResult(in planner.Inputs, result planner.Result) 
 	s.mu.Unlock()
 }
 
-// recordRound records the outcome of a round, and returns what the daemon waits
-// for.
-func (s *statusRecorder) recordRound(r reconciler.Round) string {
+// recordRound records the outcome of a round, and returns the new snapshot.
+func (s *statusRecorder) recordRound(r reconciler.Round) report.Snapshot {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.Rounds++
@@ -48,8 +57,8 @@ func (s *statusRecorder) recordRound(r reconciler.Round) string {
 	if r.Settled() && s.Waiting == "" {
 		s.SyncedDigest = s.Inputs.Revision.Digest
 	}
-	for _, op := range r.Plan {
-		if op.Cause == reconciler.CauseDrift && r.Err == nil {
+	for _, op := range r.Done {
+		if op.Cause == reconciler.CauseDrift {
 			s.Drift++
 			s.LastDrift = &api.Drift{What: op.Object().String(), At: r.Started}
 		}
@@ -60,13 +69,18 @@ func (s *statusRecorder) recordRound(r reconciler.Round) string {
 			s.LastApply.Reaction = took.String()
 		}
 	}
-	if r.Err == nil {
+	if r.Err == nil || len(r.Done) > 0 {
 		now := r.Started.Add(r.Took)
 		if s.Applied == nil || len(r.Plan) > 0 {
 			s.Applied = &now
 		}
 	}
-	return s.Waiting
+
+	s.outcome.record(s.Snapshot)
+	if s.Inputs.Revision != nil {
+		s.LostEndpoints = s.endpoints.record(s.Inputs.Revision.Config.Services, s.Result.Services)
+	}
+	return s.Snapshot
 }
 
 // reactionTime returns the time from the snapshot of a revision until its first

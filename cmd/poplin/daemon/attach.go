@@ -1,0 +1,246 @@
+package daemon
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"net"
+	"net/netip"
+	"path"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/poplin-net/poplin/cmd/poplin/api"
+	"github.com/poplin-net/poplin/cmd/poplin/planner"
+	"github.com/poplin-net/poplin/cmd/poplin/report"
+	"github.com/poplin-net/poplin/overlay/record"
+	"github.com/poplin-net/poplin/reconciler"
+	"github.com/poplin-net/poplin/reconciler/compile"
+	"github.com/poplin-net/poplin/reconciler/object"
+	"github.com/poplin-net/poplin/reconciler/wake"
+	"github.com/poplin-net/poplin/schema"
+)
+
+// attachTimeout is how long a plugin waits for a container's network.
+const attachTimeout = 20 * time.Second
+
+// AttachContainer implements api.Backend. A container can start while the host boots,
+// before the node has its documents or a subnet.
+func (d *Daemon) AttachContainer(ctx context.Context, c api.Container) (api.ContainerNetwork, error) {
+	ctx, cancel := context.WithTimeout(ctx, attachTimeout)
+	defer cancel()
+	c.Namespace = cmp.Or(c.Labels[planner.LabelNamespace], "default")
+	var adopted time.Time
+	for {
+		err := d.allowsEngine(c.Engine)
+		if err == nil && adopted.IsZero() {
+			if err = d.node.Load().adopt(c); err == nil {
+				adopted = time.Now()
+				d.kick()
+			}
+		}
+		if err == nil {
+			var network api.ContainerNetwork
+			if network, err = d.containerNetwork(c.ID, adopted); err == nil {
+				return network, d.saved.attached.keepAddresses(c.ID, network)
+			}
+			if errors.As(err, new(*reconciler.ConflictError)) {
+				return api.ContainerNetwork{}, errors.Join(err, d.DetachContainer(c.ID))
+			}
+		} else if !errors.Is(err, errNotConfigured) && !errors.Is(err, errNoSubnet) {
+			return api.ContainerNetwork{}, err
+		}
+		if !wake.Wait(ctx, time.After(10*time.Millisecond)) {
+			return api.ContainerNetwork{}, errors.Join(err, d.DetachContainer(c.ID))
+		}
+	}
+}
+
+// adopt makes a container a pod. The next round binds its network namespace.
+func (n *node) adopt(c api.Container) (err error) {
+	n.loop.BetweenRounds(func(*reconciler.Engine) {
+		snap, name := n.status.snapshot(), podOf(c, n.o.Node)
+		if err = (record.Pod{Namespace: name.Namespace, Name: name.Name}).Check(); err != nil {
+			return
+		}
+		if err = n.checkName(c, name); err != nil {
+			return
+		}
+		for _, ip := range c.IPs {
+			if err = checkIP(snap.Result, name, ip); err != nil {
+				return
+			}
+		}
+		if c.Inode, err = n.targets.linux.CheckNamespace(c.Netns); err == nil {
+			err = n.saved.attached.update(func(all map[string]api.Container) { all[c.ID] = c })
+			n.setContainerNamespaces(n.saved.attached.inspect(n.o, n.targets.linux))
+		}
+	})
+	return err
+}
+
+// checkName returns an error if there is another pod with the name of a container's.
+func (n *node) checkName(c api.Container, name schema.Name) error {
+	if slices.ContainsFunc(n.documents.Current().Config.Pods, func(p *schema.Pod) bool { return p.Meta.Name == name }) {
+		return fmt.Errorf("there is a Pod document with the name %s", name)
+	}
+	for _, other := range n.saved.attached.list() {
+		if other.ID != c.ID && podOf(other, n.o.Node) == name {
+			if inodes, _ := n.targets.linux.Inodes(other.Netns); inodes[other.Netns] == other.Inode {
+				return fmt.Errorf("another container is pod %s already", name)
+			}
+		}
+	}
+	for _, other := range n.gatherer.docker.client.Containers() {
+		if containerPod(other.Name, other.Labels, n.o.Node) == name {
+			return fmt.Errorf("a container of Docker is pod %s already", name)
+		}
+	}
+	return nil
+}
+
+// checkIP returns an error if a container cannot have an address.
+func checkIP(r planner.Result, name schema.Name, ip netip.Addr) error {
+	if len(r.Subnets) == 0 {
+		return errNoSubnet
+	}
+	if !slices.ContainsFunc(r.Subnets, func(s compile.Subnet) bool { return !s.Docker && s.Assignable(ip) }) {
+		return fmt.Errorf("%s is not an address for pods of this node", ip)
+	}
+	for other, addresses := range r.PodAddresses {
+		if other != name && slices.Contains(addresses, ip) {
+			return fmt.Errorf("pod %s has the address %s", other, ip)
+		}
+	}
+	return nil
+}
+
+// DetachContainer implements api.Backend.
+func (d *Daemon) DetachContainer(id string) error {
+	err := d.saved.attached.remove(id)
+	d.kick()
+	return err
+}
+
+// LabelContainer implements api.Backend. The namespace stays: it is in the pod's name.
+func (d *Daemon) LabelContainer(id string, labels map[string]string) error {
+	err := d.saved.attached.update(func(containers map[string]api.Container) {
+		if c, known := containers[id]; known {
+			all := map[string]string{}
+			maps.Copy(all, labels)
+			maps.Copy(all, c.Labels)
+			c.Labels, c.LabelsFollow = all, false
+			containers[id] = c
+		}
+	})
+	d.kick()
+	return err
+}
+
+// Containers implements api.Backend.
+func (d *Daemon) Containers(engine string) ([]api.Container, error) {
+	if err := d.allowsEngine(engine); err != nil {
+		return nil, err
+	}
+	if len(d.status.snapshot().Result.Subnets) == 0 {
+		return nil, errNoSubnet
+	}
+	return slices.DeleteFunc(d.saved.attached.list(), func(c api.Container) bool { return c.Engine != engine }), nil
+}
+
+// allowsEngine returns an error if containers of an engine cannot join.
+func (d *Daemon) allowsEngine(engine string) error {
+	current := d.documents.Current()
+	if current == nil || d.node.Load() == nil {
+		return errNotConfigured
+	}
+	if !slices.Contains(current.Config.Cluster.RuntimePods, engine) {
+		return fmt.Errorf("the Cluster does not allow containers to join: add %s to its spec.runtimePods", engine)
+	}
+	return nil
+}
+
+// ContainerNetwork implements api.Backend.
+func (d *Daemon) ContainerNetwork(id string) (api.ContainerNetwork, error) {
+	return d.containerNetwork(id, time.Time{})
+}
+
+// containerNetwork returns the network of a container if a round that started after since
+// has connected it.
+func (d *Daemon) containerNetwork(id string, since time.Time) (api.ContainerNetwork, error) {
+	list := d.saved.attached.list()
+	i := slices.IndexFunc(list, func(c api.Container) bool { return c.ID == id })
+	if i < 0 {
+		return api.ContainerNetwork{}, &api.UnknownError{Message: "the daemon does not know the container " + id}
+	}
+	snap, name := d.status.snapshot(), podOf(list[i], d.o.Node)
+	group := snap.LastRound.Desired.State.Group("pod " + name.String())
+	if group == nil || snap.LastRound.Started.Before(since) {
+		return api.ContainerNetwork{}, attachProblem(snap, name)
+	}
+	for _, c := range snap.LastRound.Conflicts {
+		if c.Key == (object.Namespace{Name: netnsOf(name)}) {
+			return api.ContainerNetwork{}, &reconciler.ConflictError{Conflict: c}
+		}
+	}
+
+	network := networkIn(group, path.Join("pods", netnsOf(name), "resolv.conf"))
+	// Errors of the round can be about other objects, so look at the link itself.
+	return network, d.node.Load().targets.linux.Enter(netnsOf(name), func() error { return hasAddresses(network.Addresses) })
+}
+
+// hasAddresses returns an error unless the container, in whose network namespace it runs,
+// has the addresses.
+func hasAddresses(want []netip.Prefix) error {
+	link, err := net.InterfaceByName(compile.PodLink)
+	if err != nil {
+		return err
+	}
+	have, err := link.Addrs()
+	for _, p := range want {
+		if !slices.ContainsFunc(have, func(a net.Addr) bool { return a.String() == p.String() }) {
+			return errors.Join(err, fmt.Errorf("%s does not have the address %s yet", link.Name, p))
+		}
+	}
+	return err
+}
+
+// attachProblem says why a pod has no network.
+func attachProblem(snap report.Snapshot, name schema.Name) error {
+	if len(snap.Result.Subnets) == 0 {
+		return errNoSubnet
+	}
+	for _, p := range snap.Result.Problems {
+		if p.Subject == "pod "+name.String() {
+			return errors.New(p.What + ": " + p.Remedy)
+		}
+	}
+	return fmt.Errorf("pod %s has no network yet; see `poplin status`", name)
+}
+
+// networkIn reads the network of a pod from its desired objects.
+func networkIn(pod *reconciler.Group, resolvConf string) api.ContainerNetwork {
+	var out api.ContainerNetwork
+	for _, o := range pod.Objects {
+		switch o := o.(type) {
+		case object.Link:
+			if o.Netns != "" {
+				out.MAC, out.MTU = o.MAC.String(), o.MTU
+			}
+		case object.Address:
+			out.Addresses = append(out.Addresses, o.Prefix)
+		case object.Route:
+			if o.Gateway.IsValid() {
+				out.Gateways = append(out.Gateways, o.Gateway)
+			}
+		case object.File:
+			if strings.HasSuffix(o.Path, resolvConf) {
+				out.ResolvConf = o.Content
+			}
+		}
+	}
+	return out
+}

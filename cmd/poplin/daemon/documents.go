@@ -1,0 +1,84 @@
+package daemon
+
+import (
+	"context"
+	"os"
+	"os/signal"
+	"syscall"
+	"time"
+
+	"github.com/poplin-net/poplin/cmd/poplin/revision"
+	"github.com/poplin-net/poplin/reconciler/wake"
+	"github.com/poplin-net/poplin/schema/source"
+)
+
+// recheckInterval is how often the host is checked again for a revision that is held back. The
+// kernel has no events for listening sockets and for most settings.
+const recheckInterval = 2 * time.Second
+
+// documents follows the synced directory.
+type documents struct {
+	*revision.Follower
+	watcher      *source.Watcher
+	changes      chan struct{} // receives when the follower's state has changed
+	deferredWork chan struct{} // receives when a round left work for tidy
+	kick         func()
+	setStatus    func(string) // of the systemd unit
+}
+
+func newDocuments(o Options, kick func(), setStatus func(string)) *documents {
+	return &documents{
+		Follower: revision.NewFollower(o.Log, o.StateDir),
+		watcher:  source.New(source.Options{Root: o.ConfigDir, Quiet: o.SourceQuiet, Mode: o.SourceMode, Log: o.Log}),
+		changes:  make(chan struct{}, 1), deferredWork: make(chan struct{}, 1), kick: kick, setStatus: setStatus,
+	}
+}
+
+// Run follows the directory until ctx ends.
+func (d *documents) Run(ctx context.Context) error {
+	return runAll(ctx, d.watcher.Run, d.follow, d.tidy)
+}
+
+// follow offers each snapshot of the directory to the follower. It reloads on SIGHUP.
+func (d *documents) follow(ctx context.Context) error {
+	hangup := make(chan os.Signal, 1)
+	signal.Notify(hangup, syscall.SIGHUP)
+	defer signal.Stop(hangup)
+
+	for {
+		var recheck <-chan time.Time
+		if d.State().Held != nil {
+			recheck = time.After(recheckInterval)
+		}
+
+		changed := false
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-hangup:
+			d.reload()
+		case <-recheck:
+			changed = d.Recheck()
+		case <-d.watcher.Changes():
+			changed = d.Offer(d.watcher.Latest())
+		}
+
+		if changed {
+			d.signalChange()
+		}
+		if state := d.State(); state.Current == nil {
+			d.setStatus("waiting for " + state.Waiting())
+		}
+	}
+}
+
+func (d *documents) reload() {
+	d.watcher.Reload()
+	d.kick()
+}
+
+// signalChange starts the node or a round.
+func (d *documents) signalChange() {
+	wake.Signal(d.changes)
+	d.kick()
+}

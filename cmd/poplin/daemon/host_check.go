@@ -1,0 +1,57 @@
+package daemon
+
+import (
+	"github.com/poplin-net/poplin/cmd/poplin/internal/hostfacts"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/hostfit"
+	"github.com/poplin-net/poplin/cmd/poplin/report"
+	"github.com/poplin-net/poplin/reconciler/view"
+	"github.com/poplin-net/poplin/schema"
+)
+
+// hostCheck is the component that compares the documents with the host.
+type hostCheck struct {
+	passive
+	o      Options
+	reader hostfacts.Reader
+}
+
+// facts returns as many facts as can be read.
+func (h *hostCheck) facts() hostfit.Facts {
+	facts, err := h.reader.Read()
+	if err != nil {
+		h.o.Log.Warn("the check of this host is incomplete", "error", err)
+	}
+	return facts
+}
+
+// Problems implements component.
+func (h *hostCheck) Problems(snap report.Snapshot) []view.Problem {
+	return h.check(snap.Inputs.Revision.Config)
+}
+
+func (h *hostCheck) check(c *schema.Config) []view.Problem {
+	facts, err := h.reader.Read()
+	out := hostfit.Problems(hostfit.Check(c, h.o.Node, facts))
+	if err != nil {
+		out = append(out, view.Problem{
+			Code: "host-unreadable", Subject: "host",
+			What:   "the check of this host is incomplete: " + report.FirstLines(err),
+			Remedy: "let the daemon use netlink sockets of the families route and sock_diag",
+		})
+	}
+	return out
+}
+
+// holdBack is the follower's revision.HostCheck.
+func (d *Daemon) holdBack(current, next *schema.Config) string {
+	return hostfit.HoldBack(current, next, d.o.Node, d.factsFor(next))
+}
+
+// factsFor returns the facts of the host, with what its firewall does to the new ports of a revision.
+func (d *Daemon) factsFor(next *schema.Config) hostfit.Facts {
+	facts := d.host.facts()
+	if n, snap := d.node.Load(), d.status.snapshot(); n != nil && snap.Inputs.Revision != nil {
+		facts.Blocked = blockedPorts(n.targets, snap, next)
+	}
+	return facts
+}

@@ -1,0 +1,123 @@
+package daemon
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/poplin-net/poplin/reconciler"
+	"github.com/poplin-net/poplin/reconciler/announce"
+	"github.com/poplin-net/poplin/reconciler/compile"
+	"github.com/poplin-net/poplin/reconciler/health"
+	"github.com/poplin-net/poplin/reconciler/listen"
+	"github.com/poplin-net/poplin/reconciler/wireguard"
+)
+
+// node has the parts that exist once there is a revision.
+type node struct {
+	*process
+	targets    targets
+	loop       *reconciler.Loop // nil for --once, like the next three
+	gossip     *gossipAgent
+	live       liveCluster
+	components []component
+
+	// The fields below belong to rounds. Others use them in loop.BetweenRounds.
+	gatherer gatherer
+	compiler *compile.Compiler
+}
+
+// openNode opens the targets for the current revision.
+func openNode(p *process) (*node, error) {
+	with := targetOptionsFor(p.documents.Current().Config.Cluster)
+	with.store = p.descriptors
+	t, err := openTargets(p.o, with)
+	if err != nil {
+		return nil, err
+	}
+	t.wireguard = wireguard.New(wireguard.Options{Device: compile.WireGuardDevice, Keys: p.saved.keys, Log: p.o.Log})
+
+	n := &node{process: p, targets: t, compiler: compile.New(), gatherer: gatherer{o: p.o, targets: t, saved: p.saved, noDaemon: true}}
+	n.setContainerNamespaces(p.saved.attached.inspect(p.o, t.linux))
+	return n, nil
+}
+
+// connect adds the loop and the components of a running daemon.
+func (n *node) connect(engine *reconciler.Engine) {
+	n.loop = reconciler.NewLoop(engine, n.computeDesired, func(r reconciler.Round) {
+		n.loop.BetweenRounds(func(*reconciler.Engine) { n.finishRound(r) })
+	})
+
+	o, t := n.o, n.targets
+	backend := &overlayBackend{o: o, history: n.saved.backends, publicKey: n.saved.keys.Public(), kick: n.kick}
+	n.gossip = &gossipAgent{o: o, kick: n.kick}
+	paths := newPaths(n.gossip, o.Log, n.kick)
+	docker := newDockerContainers(o, n.kick)
+
+	prober := health.New(health.Options{Enter: docker.enterOr(t.linux.Enter), Commands: o.ExecProbes, Log: o.Log})
+	ready := openReadiness(o.StateDir, prober, o.Log)
+
+	n.live = liveCluster{paths, ready}
+	n.gatherer = gatherer{o: o, targets: t, saved: n.saved, cluster: n.live, docker: docker}
+
+	// Status lists problems of one severity in this order, so causes come first.
+	n.components = []component{
+		n.host,
+		&firewall{targets: t, log: o.Log},
+		t,
+		backend,
+		&publisher{process: n.process, gossip: n.gossip, backend: backend},
+		paths,
+		&connectionTables{nft: t.nft, status: &n.status, log: o.Log},
+		&forgedPackets{nft: t.nft, status: &n.status, log: o.Log},
+		&externalAccess{announcer: announce.New(announce.Options{Log: o.Log}), listeners: listen.New(o.Log)},
+		newResolver(o, n.descriptors),
+		&probes{readiness: ready, o: o, kick: n.kick},
+		docker,
+		&pluginContainers{attached: n.saved.attached, linux: t.linux, log: o.Log},
+	}
+}
+
+// run runs the rounds and the components until ctx ends.
+func (n *node) run(ctx context.Context) error {
+	defer n.gossip.Close()
+
+	tasks := []task{n.runRounds}
+	for _, c := range n.components {
+		tasks = append(tasks, c.Run)
+	}
+	return runAll(ctx, tasks...)
+}
+
+// applyOnce runs two rounds. The second adds the endpoints of pods that the first one created.
+func (n *node) applyOnce(ctx context.Context) error {
+	engine := reconciler.NewEngine(n.targets.inKernel()...)
+
+	var round reconciler.Round
+	for range 2 {
+		round = engine.Converge(ctx, func(o reconciler.Observation) (reconciler.Desired, error) { return n.computeDesired(ctx, o) })
+		n.finishRound(round)
+	}
+
+	switch waiting := n.status.snapshot().Waiting; {
+	case round.Err != nil:
+		return round.Err
+	case len(round.Conflicts) > 0:
+		return fmt.Errorf("conflict: %s: %s", round.Conflicts[0].What, round.Conflicts[0].Remedy)
+	case waiting != "":
+		return fmt.Errorf("waiting for %s", waiting)
+	}
+	return nil
+}
+
+// kick requests a round.
+func (n *node) kick() {
+	if n.loop != nil {
+		n.loop.Kick()
+	}
+}
+
+func (n *node) close() {
+	if err := n.targets.close(); err != nil {
+		n.o.Log.Error("cannot close the connections to the kernel", "error", err)
+	}
+}

@@ -1,0 +1,141 @@
+package daemon
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/poplin-net/poplin/cmd/poplin/planner"
+	"github.com/poplin-net/poplin/cmd/poplin/report"
+	"github.com/poplin-net/poplin/cmd/poplin/revision"
+	"github.com/poplin-net/poplin/reconciler"
+	"github.com/poplin-net/poplin/reconciler/object"
+	"github.com/poplin-net/poplin/reconciler/services"
+	"github.com/poplin-net/poplin/reconciler/view"
+	"github.com/poplin-net/poplin/schema"
+)
+
+// applied reports whether a round has left none of the matching operations undone.
+func applied(r reconciler.Round, matches func(reconciler.Op) bool) bool {
+	return r.Verified && !slices.ContainsFunc(r.Pending, matches)
+}
+
+func ofKind(kind reconciler.Kind) func(reconciler.Op) bool {
+	return func(op reconciler.Op) bool { return op.Object().Kind() == kind }
+}
+
+// podOutcome says which pods have their interface after a round, by their network namespaces.
+type podOutcome struct{ up, failed map[string]bool }
+
+// judgePods returns the outcome for the pods. A pod whose route or setting failed stays up: it
+// may have replaced them on purpose.
+func judgePods(snap report.Snapshot) podOutcome {
+	out := podOutcome{map[string]bool{}, map[string]bool{}}
+	if !snap.LastRound.Verified {
+		return out
+	}
+
+	for _, op := range snap.LastRound.Pending {
+		if a, ok := op.After.(object.Address); ok && a.Netns != "" { // it is also pending if its link is missing
+			out.failed[a.Netns] = true
+		}
+	}
+
+	for _, p := range snap.Result.View.Self.Pods {
+		if netns := object.NamespaceName(p.Namespace, p.Name); len(p.Addresses) > 0 && !out.failed[netns] {
+			out.up[netns] = true
+		}
+	}
+	return out
+}
+
+// revisionOutcome says whether all that a revision changed is applied. A fault that is older
+// than the revision, or that comes after it was applied, does not count. After a start of the
+// daemon, the revision counts as changing everything.
+type revisionOutcome struct {
+	revision  *revision.Revision // of the last round, or nil
+	unapplied string             // why it is not applied, or ""
+	// before and last are the results of the last round of the previous revision and of this one.
+	before, last planner.Result
+}
+
+// record updates the outcome after a round.
+func (o *revisionOutcome) record(snap report.Snapshot) {
+	r := snap.Inputs.Revision
+	if r == nil {
+		return
+	}
+
+	isNew := o.revision == nil || o.revision.Digest != r.Digest
+	if isNew {
+		o.before = o.last
+	}
+	o.revision = r
+	o.last = snap.Result
+
+	if isNew || o.unapplied != "" {
+		o.unapplied = findUnapplied(o.before, snap)
+	}
+	if o.unapplied == "" {
+		o.before = planner.Result{} // frees its memory
+	}
+}
+
+// findUnapplied returns why a change since before is not applied, or "".
+func findUnapplied(before planner.Result, snap report.Snapshot) string {
+	r := snap.LastRound
+	switch {
+	case snap.Waiting != "":
+		return "waiting for " + snap.Waiting
+	case !r.Verified:
+		return report.FirstLines(r.Err)
+	case r.Withheld > 0:
+		return "waiting for other nodes"
+	}
+
+	if len(r.Pending) > 0 {
+		changed := map[reconciler.Key]bool{}
+		for _, op := range reconciler.Diff(before.State, snap.Result.State) {
+			changed[op.Object().Key()] = true
+		}
+		for _, op := range r.Pending {
+			if key := op.Object().Key(); changed[key] {
+				return fmt.Sprintf("cannot %s %s", op.Verb, key)
+			}
+		}
+	}
+
+	for _, p := range snap.Result.Problems { // about objects that could not even be computed
+		isSame := func(old view.Problem) bool { return old.Code == p.Code && old.Subject == p.Subject }
+		if p.Critical && !slices.ContainsFunc(before.Problems, isSame) {
+			return p.What
+		}
+	}
+	return ""
+}
+
+// endpointHistory tells services that have lost their endpoints from those that never had any.
+type endpointHistory struct {
+	documents []*schema.Service // of the last round, sorted
+	neverHad  map[schema.Name]bool
+}
+
+// record returns the services of a round that have lost all endpoints, sorted.
+func (h *endpointHistory) record(documents []*schema.Service, resolved []*services.Service) (lost []schema.Name) {
+	neverHad := map[schema.Name]bool{}
+	for _, s := range resolved {
+		if s.HeadlessTotal > 0 || slices.ContainsFunc(s.Frontends, func(f services.Frontend) bool { return f.Total > 0 }) {
+			continue
+		}
+
+		name := s.Document.Meta.Name
+		_, existed := slices.BinarySearchFunc(h.documents, name, func(s *schema.Service, n schema.Name) int { return s.Meta.Name.Compare(n) })
+		if existed && !h.neverHad[name] && s.Document.Type != schema.ExternalName {
+			lost = append(lost, name)
+		} else {
+			neverHad[name] = true
+		}
+	}
+
+	*h = endpointHistory{documents, neverHad}
+	return lost
+}

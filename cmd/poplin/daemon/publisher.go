@@ -1,0 +1,53 @@
+package daemon
+
+import (
+	"github.com/poplin-net/poplin/cmd/poplin/planner"
+	"github.com/poplin-net/poplin/cmd/poplin/report"
+	"github.com/poplin-net/poplin/cmd/poplin/revision"
+	"github.com/poplin-net/poplin/overlay/membership"
+	"github.com/poplin-net/poplin/overlay/record"
+	"github.com/poplin-net/poplin/reconciler/view"
+)
+
+// publisher is the component that tells the other nodes about this one.
+type publisher struct {
+	passive
+	*process
+	gossip  *gossipAgent
+	backend *overlayBackend
+}
+
+// Problems implements component.
+func (p *publisher) Problems(snap report.Snapshot) []view.Problem {
+	return encryptionProblems(p.o, snap.Inputs.Revision.Config.Cluster)
+}
+
+// Prepare implements preparer. Peers learn of a pod's end before it loses its network.
+func (p *publisher) Prepare(in inputs, result planner.Result) { p.publish(in.Inputs, result) }
+
+// Finish implements finisher. Peers learn of a revision, a backend and a key after they are applied.
+func (p *publisher) Finish(snap report.Snapshot) { p.publish(snap.Inputs, snap.Result) }
+
+func (p *publisher) publish(in planner.Inputs, result planner.Result) {
+	tried, unapplied := p.status.appliedRevision()
+	if tried == nil {
+		tried, unapplied = in.Revision, "its daemon is starting"
+	}
+
+	c := in.Revision.Config
+	backend := p.backend.announced(c.Cluster)
+	a := membership.Announcement{
+		Info: record.Info{
+			Underlay: planner.PublishedAddresses(c, in.Node, in.Underlay.Addresses),
+			Backend:  backend, PublicKey: p.backend.publicKey, MTU: result.MTU, Silent: in.Silent,
+			Revision: tried.ID, Digest: tried.Digest, Unapplied: unapplied, HasHostPods: true,
+		},
+		NeedsDaemon: planner.NeedsDaemon(backend, result.Host),
+		Pods:        result.View.Self.Pods,
+	}
+
+	if rejected := p.documents.State().Rejected; rejected != nil {
+		a.Rejected = &record.Rejection{Revision: rejected.Revision, Error: revision.FirstError(rejected.Diagnostics)}
+	}
+	p.gossip.announce(a)
+}

@@ -1,0 +1,233 @@
+// Package hostfacts reads what is on a host besides Poplin's objects, for package hostfit. It
+// changes nothing and needs no privileges.
+package hostfacts
+
+import (
+	"errors"
+	"fmt"
+	"net"
+	"net/netip"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/vishvananda/netlink"
+	"golang.org/x/sys/unix"
+
+	"github.com/poplin-net/poplin/cmd/poplin/internal/hostfit"
+	"github.com/poplin-net/poplin/reconciler/object"
+	"github.com/poplin-net/poplin/schema"
+)
+
+const (
+	// maxRoutes limits the routes that are read in each family. A router may have a million.
+	maxRoutes = 20000
+	// largeHost is the number of routes and sockets from which a Reader reuses its result.
+	largeHost = 2000
+)
+
+// Reader reads the facts for a daemon. It is safe for concurrent use.
+type Reader struct {
+	mu      sync.Mutex
+	facts   hostfit.Facts
+	expires time.Time
+}
+
+// Read returns the facts. On a large host they may be old, so that reading takes at most 5 % of the time.
+func (r *Reader) Read() (hostfit.Facts, error) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+
+	start := time.Now()
+	if start.Before(r.expires) {
+		return r.facts, nil
+	}
+
+	facts, err := Read()
+	if err == nil && len(facts.Routes)+len(facts.Listeners) >= largeHost {
+		r.facts = facts
+		r.expires = start.Add(20 * time.Since(start))
+	}
+	return facts, err
+}
+
+// Read returns the facts of this host. After an error it returns those that it could read.
+func Read() (hostfit.Facts, error) {
+	f := hostfit.Facts{IgnoresPings: readSetting("ipv4/icmp_echo_ignore_all") == "1"}
+	_, _ = fmt.Sscan(readSetting("ipv4/ip_local_port_range"), &f.EphemeralPorts.First, &f.EphemeralPorts.Last)
+
+	names, managed, err := readLinks(&f)
+	errs := []error{err}
+	f.Resolvers = slices.DeleteFunc(readResolvers(), func(a netip.Addr) bool { return slices.Contains(managed, a) })
+
+	ssh := readSSHPorts()
+	for _, family := range []int{unix.AF_INET, unix.AF_INET6} {
+		errs = append(errs, readRoutes(&f, family, names), readRules(&f, family), readNeighbourTable(&f, family),
+			readListeners(&f, family, schema.TCP, ssh), readListeners(&f, family, schema.UDP, nil))
+	}
+	return f, errors.Join(slices.DeleteFunc(errs, isHarmless)...)
+}
+
+// isHarmless reports whether an error says that the kernel lacks a feature, or that something
+// changed during a dump.
+func isHarmless(err error) bool {
+	return err == nil || errors.Is(err, netlink.ErrDumpInterrupted) ||
+		errors.Is(err, unix.EAFNOSUPPORT) || errors.Is(err, unix.EOPNOTSUPP) || errors.Is(err, unix.ENOENT)
+}
+
+// readLinks adds the links. It returns the names of those that are not Poplin's by index, and the
+// addresses of the others.
+func readLinks(f *hostfit.Facts) (names map[int]string, managed []netip.Addr, err error) {
+	links, err := netlink.LinkList()
+	if !isHarmless(err) {
+		return nil, nil, fmt.Errorf("links: %w", err)
+	}
+	list, err := netlink.AddrList(nil, netlink.FAMILY_ALL)
+	if !isHarmless(err) {
+		return nil, nil, fmt.Errorf("addresses: %w", err)
+	}
+
+	addresses := map[int][]netip.Prefix{}
+	for _, a := range list {
+		if p := toPrefix(a.IPNet, 0); p.Addr().IsGlobalUnicast() {
+			addresses[a.LinkIndex] = append(addresses[a.LinkIndex], p)
+		}
+	}
+
+	names = map[int]string{}
+	forwards := readSetting("ipv4/ip_forward") == "1"
+	for _, link := range links {
+		l := link.Attrs()
+		if strings.HasPrefix(l.Alias, "poplin ") || strings.HasPrefix(l.Name, "poplin") { // a new link has no alias yet
+			for _, p := range addresses[l.Index] {
+				managed = append(managed, p.Addr())
+			}
+			continue
+		}
+
+		names[l.Index] = l.Name
+		if len(addresses[l.Index]) > 0 {
+			f.Links = append(f.Links, hostfit.Link{
+				Name: l.Name, Addresses: addresses[l.Index], Down: l.RawFlags&unix.IFF_UP == 0, NoCarrier: l.RawFlags&unix.IFF_LOWER_UP == 0,
+				NoForwarding: forwards && readSetting("ipv4/conf/"+l.Name+"/forwarding") == "0",
+			})
+		}
+	}
+	return names, managed, nil
+}
+
+func readRoutes(f *hostfit.Facts, family int, names map[int]string) error {
+	limit := len(f.Routes) + maxRoutes
+
+	return netlink.RouteListFilteredIter(family, &netlink.Route{}, netlink.RT_FILTER_TABLE, func(r netlink.Route) bool {
+		f.Running = f.Running || r.Protocol == object.RouteProtocol
+		out := hostfit.Route{Table: r.Table, Destination: toPrefix(r.Dst, family), Throw: r.Type == unix.RTN_THROW}
+
+		switch {
+		case r.Protocol == object.RouteProtocol, r.Table == unix.RT_TABLE_LOCAL, out.Destination.Addr().IsLinkLocalUnicast():
+		case r.Type != unix.RTN_UNICAST:
+			f.Routes = append(f.Routes, out)
+		default:
+			for _, hop := range append(r.MultiPath, &netlink.NexthopInfo{LinkIndex: r.LinkIndex, Gw: r.Gw}) {
+				out.Gateway = toAddr(hop.Gw)
+				if out.Link = names[hop.LinkIndex]; out.Link != "" {
+					f.Routes = append(f.Routes, out)
+				}
+			}
+		}
+		return len(f.Routes) < limit
+	})
+}
+
+// readRules adds the rules that depend on addresses only, for packets without a mark.
+func readRules(f *hostfit.Facts, family int) error {
+	rules, err := netlink.RuleList(family)
+
+	for _, r := range rules {
+		special := r.Mark != 0 || r.Tos != 0 || r.TunID != 0 || r.IifName != "" || r.OifName != "" ||
+			r.IPProto != 0 || r.Sport != nil || r.Dport != nil || r.UIDRange != nil
+		if r.Invert && r.Mark != 0 { // "not fwmark", as VPNs write it
+			r.Src, r.Dst = nil, nil
+		} else if r.Invert || special {
+			continue
+		}
+
+		f.Rules = append(f.Rules, hostfit.Rule{
+			Priority: r.Priority, From: toPrefix(r.Src, family), To: toPrefix(r.Dst, family), Table: r.Table, MinLength: r.SuppressPrefixlen + 1,
+		})
+	}
+	return err
+}
+
+func toAddr(ip net.IP) netip.Addr {
+	a, _ := netip.AddrFromSlice(ip)
+	return a.Unmap()
+}
+
+// toPrefix converts a network. nil stands for all addresses of the family.
+func toPrefix(n *net.IPNet, family int) netip.Prefix {
+	if n == nil {
+		return netip.PrefixFrom(toFamily(family).Wildcard(), 0)
+	}
+	bits, _ := n.Mask.Size()
+	return netip.PrefixFrom(toAddr(n.IP), bits)
+}
+
+func toFamily(family int) schema.Family {
+	if family == unix.AF_INET6 {
+		return schema.IPv6
+	}
+	return schema.IPv4
+}
+
+// readSetting returns a setting below /proc/sys/net, or "" if the kernel does not have it.
+func readSetting(name string) string {
+	text, _ := os.ReadFile("/proc/sys/net/" + name)
+	return strings.TrimSpace(string(text))
+}
+
+// readResolvers returns the nameservers of the host and of systemd-resolved.
+func readResolvers() []netip.Addr {
+	var out []netip.Addr
+	for _, value := range readOption("nameserver", "/etc/resolv.conf", "/run/systemd/resolve/resolv.conf") {
+		if a, err := netip.ParseAddr(value); err == nil && a.IsGlobalUnicast() {
+			out = append(out, a.WithZone("").Unmap())
+		}
+	}
+	return out
+}
+
+// readSSHPorts returns port 22 and those in the configuration of OpenSSH.
+func readSSHPorts() []uint16 {
+	files, _ := filepath.Glob("/etc/ssh/sshd_config.d/*.conf") // fails for bad patterns only
+	files = append(files, "/etc/ssh/sshd_config")
+
+	ports := []uint16{22}
+	for _, value := range append(readOption("Port", files...), readOption("ListenAddress", files...)...) {
+		if _, port, err := net.SplitHostPort(value); err == nil {
+			value = port
+		}
+		if port, err := strconv.ParseUint(value, 10, 16); err == nil {
+			ports = append(ports, uint16(port))
+		}
+	}
+	return ports
+}
+
+// readOption returns the values of the lines "NAME VALUE" in files. A missing file has none.
+func readOption(name string, files ...string) []string {
+	var out []string
+	for _, file := range files {
+		text, _ := os.ReadFile(file)
+		for line := range strings.Lines(string(text)) {
+			if words := strings.Fields(strings.Replace(line, "=", " ", 1)); len(words) > 1 && strings.EqualFold(words[0], name) {
+				out = append(out, words[1])
+			}
+		}
+	}
+	return out
+}

@@ -1,0 +1,218 @@
+package hostfit
+
+import (
+	"fmt"
+	"net/netip"
+	"slices"
+	"strings"
+
+	"github.com/poplin-net/poplin/reconciler/view"
+	"github.com/poplin-net/poplin/schema"
+)
+
+// Finding is a way in which a revision does not fit the host.
+type Finding struct {
+	view.Problem
+	// takes is what the revision takes away from the host, if anything.
+	takes resource
+}
+
+// resource is a network, an address or a port that the host uses.
+type resource struct {
+	addresses netip.Prefix
+	port      uint16
+}
+
+// checker collects the findings for one revision on one node.
+type checker struct {
+	Facts
+	config  *schema.Config
+	cluster *schema.Cluster
+	// underlay has the addresses of this node or, without a Node document, all of the host.
+	underlay []netip.Addr
+	inRoster bool
+	nodes    map[netip.Addr]string // the names of all nodes, by address
+	findings []Finding
+}
+
+// Check returns the ways in which a revision does not fit the host of a node.
+func Check(config *schema.Config, node string, facts Facts) []Finding {
+	c := &checker{Facts: facts, config: config, cluster: config.Cluster, underlay: facts.addresses(), nodes: map[netip.Addr]string{}}
+	for _, n := range config.Nodes {
+		for _, a := range n.Addresses {
+			c.nodes[a] = n.Meta.Name.Name
+		}
+		if n.Meta.Name.Name == node {
+			c.underlay = n.Addresses
+			c.inRoster = true
+		}
+	}
+
+	c.checkUnderlay()
+	c.checkRanges()
+	c.checkFrontends()
+	c.checkPorts()
+	c.checkRules()
+	c.checkLimits()
+	return c.findings
+}
+
+// Problems returns the problems of findings.
+func Problems(findings []Finding) []view.Problem {
+	var out []view.Problem
+	for _, f := range findings {
+		out = append(out, f.Problem)
+	}
+	return out
+}
+
+// HoldBack returns why a node must not go from one revision to the next, or "": the next one
+// takes something from the host that the current one does not. current is nil at the first start.
+// Then only certain damage counts, and none on a host that has Poplin's network already.
+func HoldBack(current, next *schema.Config, node string, facts Facts) string {
+	taking := slices.DeleteFunc(Check(next, node, facts), func(f Finding) bool {
+		return f.takes == resource{} || current == nil && (facts.Running || !f.Critical)
+	})
+
+	if len(taking) > 0 && current != nil {
+		for _, old := range Check(current, node, facts) {
+			taking = slices.DeleteFunc(taking, func(f Finding) bool {
+				return f.takes == old.takes || f.takes.port == old.takes.port && covers(old.takes.addresses, f.takes.addresses)
+			})
+		}
+	}
+
+	if len(taking) == 0 {
+		return ""
+	}
+	reason := taking[0].What + " (" + taking[0].Remedy + ")"
+	if len(taking) > 1 {
+		reason += "; `poplin plan` lists " + schema.Plural(len(taking)-1, "more conflict")
+	}
+	return reason
+}
+
+func (c *checker) report(p view.Problem) { c.reportTaking(resource{}, p) }
+
+func (c *checker) reportTaking(r resource, p view.Problem) {
+	if !slices.ContainsFunc(c.findings, func(f Finding) bool { return f.Problem == p }) {
+		c.findings = append(c.findings, Finding{p, r})
+	}
+}
+
+// checkUnderlay checks the links that have the addresses of the Node document.
+func (c *checker) checkUnderlay() {
+	hasIPv4 := slices.ContainsFunc(c.cluster.PodCIDRs, func(p netip.Prefix) bool { return p.Addr().Is4() })
+
+	for _, l := range c.Links {
+		if !c.inRoster || !slices.ContainsFunc(l.Addresses, func(p netip.Prefix) bool { return slices.Contains(c.underlay, p.Addr()) }) {
+			continue
+		}
+
+		if l.Down || l.NoCarrier && len(c.config.Nodes) > 1 {
+			c.report(view.Problem{
+				Code: "underlay-down", Subject: "link " + l.Name, Critical: true,
+				What:   fmt.Sprintf("link %s, which has the address of this node, is down", l.Name),
+				Remedy: fmt.Sprintf("ip link set %s up; check its cable or VPN", l.Name),
+			})
+		}
+		if l.NoForwarding && hasIPv4 {
+			c.report(view.Problem{
+				Code: "forwarding-off", Subject: "link " + l.Name, Critical: true,
+				What:   fmt.Sprintf("link %s does not forward packets to pods", l.Name),
+				Remedy: fmt.Sprintf("sysctl -w net/ipv4/conf/%s/forwarding=1; correct the program that switched it off", l.Name),
+			})
+		}
+	}
+}
+
+// checkLimits checks settings of the kernel that Poplin does not or cannot change.
+func (c *checker) checkLimits() {
+	if c.IgnoresPings && len(c.config.Nodes) != 1 {
+		c.report(view.Problem{
+			Code: "pings-ignored", Subject: "host",
+			What:   "this host ignores pings, so other nodes take its overlay for broken",
+			Remedy: "sysctl -w net.ipv4.icmp_echo_ignore_all=0; let a firewall drop pings from outside the pod ranges instead",
+		})
+	}
+
+	for _, t := range c.NeighbourTables {
+		if t.Max > 0 && t.Entries >= t.Max-t.Max/20 {
+			c.report(view.Problem{
+				Code: "neighbour-table-full", Subject: "host", Critical: true,
+				What: fmt.Sprintf("the %s neighbour table is full (%d entries): packets to further neighbours are dropped", t.Family, t.Max),
+				Remedy: fmt.Sprintf("sysctl -w net.%s.neigh.default.gc_thresh3=%d, outside of any container",
+					strings.ToLower(t.Family.String()), 8*t.Max),
+			})
+		}
+	}
+}
+
+// checkRules finds routing rules that keep packets to pods from the main table.
+func (c *checker) checkRules() {
+	if c.cluster.Overlay.Backend == schema.BackendNone {
+		return // another program routes the pod ranges, with any table
+	}
+
+	for _, pods := range c.cluster.PodCIDRs {
+		sources := []netip.Prefix{pods}
+		for _, a := range c.underlay {
+			sources = append(sources, single(a))
+		}
+
+		for _, from := range sources {
+			rule, diverted := c.findDivertingRule(from, pods)
+			if !diverted {
+				continue
+			}
+
+			command := "ip"
+			if pods.Addr().Is6() {
+				command = "ip -6"
+			}
+			c.report(view.Problem{
+				Code: "routing-rule", Subject: "range " + pods.String(), Critical: true,
+				What: fmt.Sprintf("routing rule %d sends packets from %s to the pod range %s to table %d, past Poplin's routes",
+					rule.Priority, from, pods, rule.Table),
+				Remedy: fmt.Sprintf("%s rule add to %s lookup main priority %d; add it to the host's network configuration",
+					command, pods, max(rule.Priority-1, 0)),
+			})
+			break
+		}
+	}
+}
+
+// findDivertingRule returns the rule by which packets get a route of another table than main.
+func (c *checker) findDivertingRule(from, to netip.Prefix) (Rule, bool) {
+	for _, rule := range c.Rules {
+		switch {
+		case !rule.From.Overlaps(from) || !rule.To.Overlaps(to):
+		case rule.Table == MainTable:
+			if covers(rule.From, from) && covers(rule.To, to) && rule.MinLength <= to.Bits() {
+				return Rule{}, false
+			}
+		default:
+			if r := c.lookUp(rule.Table, to); !r.Throw && r.Destination.Bits() >= rule.MinLength {
+				return rule, true
+			}
+		}
+	}
+	return Rule{}, false
+}
+
+// lookUp returns the most specific route of a table for a whole range. Without one, the length
+// of the destination is -1.
+func (c *checker) lookUp(table int, to netip.Prefix) (best Route) {
+	for _, r := range c.Routes {
+		if r.Table == table && covers(r.Destination, to) && r.Destination.Bits() > best.Destination.Bits() {
+			best = r
+		}
+	}
+	return best
+}
+
+func covers(outer, inner netip.Prefix) bool {
+	return outer.Bits() <= inner.Bits() && outer.Contains(inner.Addr())
+}
+
+func single(a netip.Addr) netip.Prefix { return netip.PrefixFrom(a, a.BitLen()) }

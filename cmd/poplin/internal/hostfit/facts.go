@@ -1,0 +1,94 @@
+// Package hostfit compares what a revision takes on a host with what the host uses. It is pure;
+// package hostfacts reads the host.
+//
+// It judges the parsed documents, which have every automatic number, and not the compiled state.
+// A node has to decide before it claims a subnet in a new range, and `poplin init` has no node.
+// A test shows that the two agree.
+package hostfit
+
+import (
+	"net/netip"
+
+	"github.com/poplin-net/poplin/reconciler/view"
+	"github.com/poplin-net/poplin/schema"
+)
+
+// Facts describe a host without Poplin's own links and routes.
+type Facts struct {
+	Links     []Link       `json:"links,omitempty"`
+	Routes    []Route      `json:"routes,omitempty"` // of all tables but local
+	Rules     []Rule       `json:"rules,omitempty"`  // by priority within a family
+	Resolvers []netip.Addr `json:"resolvers,omitempty"`
+	Listeners []Listener   `json:"listeners,omitempty"`
+	// Blocked has new ports of Poplin that the host's firewall drops.
+	Blocked []BlockedPort `json:"blocked,omitempty"`
+
+	EphemeralPorts  schema.PortRange `json:"ephemeralPorts"`
+	IgnoresPings    bool             `json:"ignoresPings,omitempty"`
+	NeighbourTables []NeighbourTable `json:"neighbourTables,omitempty"`
+	// Running says that the host has Poplin's routes.
+	Running bool `json:"running,omitempty"`
+}
+
+// Link is a network interface with addresses.
+type Link struct {
+	Name      string         `json:"name"`
+	Addresses []netip.Prefix `json:"addresses"` // with the lengths of their networks
+	Down      bool           `json:"down,omitempty"`
+	NoCarrier bool           `json:"noCarrier,omitempty"`
+	// NoForwarding says that IPv4 forwarding is off for this link, although it is on for the host.
+	NoForwarding bool `json:"noForwarding,omitempty"`
+}
+
+// MainTable is the number of the routing table that has Poplin's routes.
+const MainTable = 254
+
+// Route is a route, or one path of a route with several.
+type Route struct {
+	Table       int          `json:"table"`
+	Destination netip.Prefix `json:"destination"`
+	Gateway     netip.Addr   `json:"gateway,omitzero"`
+	Link        string       `json:"link,omitempty"`  // "" if the route discards packets
+	Throw       bool         `json:"throw,omitempty"` // the lookup continues with the next rule
+}
+
+// Rule is a routing rule that applies to unmarked packets of any protocol (ip-rule(8)).
+type Rule struct {
+	Priority int          `json:"priority"`
+	From     netip.Prefix `json:"from"`
+	To       netip.Prefix `json:"to"`
+	Table    int          `json:"table"`
+	// MinLength is the shortest prefix of a route that counts: suppress_prefixlength plus one.
+	MinLength int `json:"minLength,omitempty"`
+}
+
+// Listener is a socket that waits for connections or datagrams.
+type Listener struct {
+	Protocol schema.Protocol `json:"protocol"`
+	Address  netip.AddrPort  `json:"address"`
+	SSH      bool            `json:"ssh,omitempty"`
+}
+
+// BlockedPort is a port on which the host does not receive packets of other nodes.
+type BlockedPort struct {
+	Port    uint16       `json:"port"`
+	Problem view.Problem `json:"problem"`
+}
+
+// NeighbourTable is the usage of the table that all network namespaces of a host share.
+type NeighbourTable struct {
+	Family  schema.Family `json:"family"`
+	Entries int           `json:"entries"` // without permanent ones
+	Max     int           `json:"max"`
+}
+
+// addresses returns the addresses of all links.
+func (f Facts) addresses() []netip.Addr {
+	var out []netip.Addr
+	for _, l := range f.Links {
+		for _, p := range l.Addresses {
+			out = append(out, p.Addr())
+		}
+	}
+	return out
+}

@@ -1,0 +1,151 @@
+package hostfit
+
+import (
+	"fmt"
+	"net/netip"
+	"slices"
+
+	"github.com/poplin-net/poplin/reconciler/view"
+	"github.com/poplin-net/poplin/schema"
+)
+
+const (
+	dnsPort = 53
+	// minEphemeralPorts is how many source ports the node ports must leave to the host.
+	minEphemeralPorts = 1024
+)
+
+// checkFrontends finds Services that take an address or a port of the host.
+func (c *checker) checkFrontends() {
+	needed := map[netip.Addr][]network{}
+	for _, n := range c.networks() {
+		if a := n.prefix.Addr(); n.role != connected && n.role != routed && !slices.Contains(needed[a], n) {
+			needed[a] = append(needed[a], n)
+		}
+	}
+	nodePortAddresses := c.nodePortAddresses()
+
+	for _, s := range c.config.Services {
+		for _, addresses := range [][]netip.Addr{s.ClusterIPs, s.LoadBalancerIPs, s.ExternalIPs} {
+			for _, a := range addresses {
+				for _, n := range needed[a] {
+					c.checkAddress(s, n)
+				}
+			}
+		}
+
+		for _, port := range s.Ports {
+			for _, a := range nodePortAddresses {
+				if port.NodePort != 0 && slices.Contains(s.Families, schema.FamilyOf(a)) {
+					c.checkListeners(s, port, netip.AddrPortFrom(a, port.NodePort))
+				}
+			}
+		}
+	}
+}
+
+// checkAddress judges a Service on an address that the host needs. Cluster IPs and addresses of a
+// pool reject packets to other ports, but external IPs take only the ports of the Service.
+func (c *checker) checkAddress(s *schema.Service, n network) {
+	a := n.prefix.Addr()
+	whole := slices.Contains(s.PoolIPs, a) || slices.Contains(s.ClusterIPs, a)
+	servesDNS := slices.ContainsFunc(s.Ports, func(p schema.ServicePort) bool { return p.Port == dnsPort })
+
+	taken := resource{addresses: n.prefix}
+	switch {
+	case n.role == resolver && servesDNS:
+		taken.port = dnsPort // it may be meant to be the host's nameserver
+	case n.role != resolver && slices.Contains(s.ClusterIPs, a):
+		return // checkRanges reports it
+	case whole:
+	case n.role == own:
+		for _, port := range s.Ports {
+			c.checkListeners(s, port, netip.AddrPortFrom(a, port.Port))
+		}
+		return
+	case n.role == gateway && c.nodes[a] == "" && len(s.Ports) > 0:
+		taken.port = s.Ports[0].Port
+	default:
+		return
+	}
+
+	c.reportTaking(taken, view.Problem{
+		Code: "address-taken", Subject: "service " + s.Meta.Name.String(), Critical: taken.port == 0,
+		What:   fmt.Sprintf("service %s takes the packets for %s", s.Meta.Name, n),
+		Remedy: "give it another address in " + s.Place.String(),
+	})
+}
+
+// checkListeners finds programs of the host that a frontend hides.
+func (c *checker) checkListeners(s *schema.Service, port schema.ServicePort, frontend netip.AddrPort) {
+	for _, l := range c.Listeners {
+		if l.Protocol != port.Protocol || !l.accepts(frontend) {
+			continue
+		}
+
+		problem := view.Problem{
+			Code: "port-taken", Subject: "service " + s.Meta.Name.String(), Critical: l.SSH,
+			Remedy: "give it another port in " + s.Place.String(),
+		}
+		switch {
+		case l.SSH:
+			problem.What = fmt.Sprintf("service %s takes %s from the host's SSH server", s.Meta.Name, frontend)
+			c.reportTaking(resource{single(frontend.Addr()), frontend.Port()}, problem)
+		case !c.mayBeEndpoint(s, port, frontend):
+			problem.What = fmt.Sprintf("service %s takes port %d/%s from a program of the host", s.Meta.Name, frontend.Port(), l.Protocol)
+			problem.Remedy += fmt.Sprintf(", or move the program (ss -lntup sport = :%d)", frontend.Port())
+			c.report(problem)
+		}
+	}
+}
+
+// mayBeEndpoint reports whether the program behind a frontend may be what the Service leads to.
+func (c *checker) mayBeEndpoint(s *schema.Service, port schema.ServicePort, frontend netip.AddrPort) bool {
+	if port.Target.Number != 0 && port.Target.Number != frontend.Port() {
+		return false
+	}
+	return len(s.Selector) == 0 || slices.ContainsFunc(c.config.Pods, func(p *schema.Pod) bool {
+		return p.HostNetwork && p.Namespace == s.Namespace && p.HasLabels(s.Selector)
+	})
+}
+
+// accepts reports whether the listener gets packets for an address. One on :: may get both families.
+func (l Listener) accepts(to netip.AddrPort) bool {
+	a := l.Address.Addr()
+	return l.Address.Port() == to.Port() && (a == to.Addr() || a.IsUnspecified() && (a.Is6() || to.Addr().Is4()))
+}
+
+// nodePortAddresses returns the addresses of the host that accept node ports.
+func (c *checker) nodePortAddresses() []netip.Addr {
+	choice := c.cluster.NodePortAddresses
+	return slices.DeleteFunc(c.addresses(), func(a netip.Addr) bool {
+		return !choice.All && !view.Owns(choice.CIDRs, a) && !(choice.Primary && slices.Contains(c.underlay, a))
+	})
+}
+
+// checkPorts checks the ports that the Cluster names.
+func (c *checker) checkPorts() {
+	reserved, ephemeral := c.cluster.NodePortRange, c.EphemeralPorts
+	taken := int(min(reserved.Last, ephemeral.Last)) - int(max(reserved.First, ephemeral.First)) + 1
+	if left := int(ephemeral.Last) - int(ephemeral.First) + 1 - taken; taken > 0 && left < minEphemeralPorts {
+		c.reportTaking(resource{port: ephemeral.First}, view.Problem{
+			Code: "ephemeral-ports", Subject: "host", Critical: true,
+			What:   fmt.Sprintf("the node ports %d-%d leave the host %d source ports for its own connections", reserved.First, reserved.Last, left),
+			Remedy: "narrow spec.nodePortRange of the Cluster, or widen net.ipv4.ip_local_port_range",
+		})
+	}
+
+	for _, b := range c.Blocked {
+		if b.Port == c.cluster.Overlay.Port || b.Port == c.cluster.Gossip.Port {
+			c.reportTaking(resource{port: b.Port}, b.Problem)
+		}
+	}
+
+	if choice := c.cluster.NodePortAddresses; !choice.Primary && len(choice.CIDRs) > 0 && len(c.nodePortAddresses()) == 0 {
+		c.report(view.Problem{
+			Code: "no-node-port-address", Subject: "host",
+			What:   "node ports answer on no address of this host: none is in spec.nodePortAddresses of the Cluster",
+			Remedy: "add primary or a network of this host to the list",
+		})
+	}
+}

@@ -1,0 +1,154 @@
+package hostfit
+
+import (
+	"fmt"
+	"net/netip"
+	"slices"
+	"strings"
+
+	"github.com/poplin-net/poplin/reconciler/view"
+	"github.com/poplin-net/poplin/schema"
+)
+
+// network is a network or an address that the host needs to reach.
+type network struct {
+	prefix  netip.Prefix
+	role    role
+	link    string
+	gateway netip.Addr // of a routed network
+}
+
+// role says what a network is for the host.
+type role string
+
+const (
+	connected role = "network"
+	routed    role = "route to"
+	own       role = "address"
+	gateway   role = "gateway"
+	resolver  role = "nameserver"
+)
+
+func (n network) String() string {
+	text := fmt.Sprintf("the host's %s %s", n.role, n.prefix)
+	if n.prefix.IsSingleIP() {
+		text = fmt.Sprintf("the host's %s %s", n.role, n.prefix.Addr())
+	}
+	if n.link != "" {
+		text += " on " + n.link
+	}
+	return text
+}
+
+// networks lists what the host needs to reach. Connected networks come first.
+func (f Facts) networks() []network {
+	var wide, narrow []network
+	for _, l := range f.Links {
+		for _, p := range l.Addresses {
+			if !l.Down {
+				wide = append(wide, network{prefix: p.Masked(), role: connected, link: l.Name})
+				narrow = append(narrow, network{prefix: single(p.Addr()), role: own, link: l.Name})
+			}
+		}
+	}
+
+	for _, r := range f.Routes {
+		if r.Link != "" {
+			wide = append(wide, network{prefix: r.Destination, role: routed, link: r.Link, gateway: r.Gateway})
+		}
+		if r.Gateway.IsValid() {
+			narrow = append(narrow, network{prefix: single(r.Gateway), role: gateway, link: r.Link})
+		}
+	}
+
+	for _, a := range f.Resolvers {
+		narrow = append(narrow, network{prefix: single(a), role: resolver})
+	}
+	return append(wide, narrow...)
+}
+
+// checkRanges finds networks of the host in the pod and service ranges.
+func (c *checker) checkRanges() {
+	networks := c.networks()
+	for _, p := range c.cluster.PodCIDRs {
+		c.checkRange("pod", p, networks)
+	}
+	for _, p := range c.cluster.ServiceCIDRs {
+		c.checkRange("service", p, networks)
+	}
+}
+
+func (c *checker) checkRange(kind string, taken netip.Prefix, networks []network) {
+	var reported []netip.Prefix
+
+	for _, n := range networks {
+		inside := covers(taken, n.prefix)
+		switch {
+		case !taken.Overlaps(n.prefix), view.Within(reported, n.prefix), c.belongsToCluster(n):
+			continue
+		case !inside && n.role == routed:
+			continue // like the default route, it does not say that the addresses are in use
+		}
+
+		overlap := taken
+		what := fmt.Sprintf("the %s range %s is a part of %s, and hides the hosts in that part", kind, taken, n)
+		if inside {
+			overlap = n.prefix
+			what = fmt.Sprintf("the %s range %s overlaps %s", kind, taken, n)
+			reported = append(reported, n.prefix)
+		}
+		c.reportTaking(resource{addresses: overlap}, view.Problem{
+			Code: "range-overlap", Subject: "range " + taken.String(), Critical: inside, What: what,
+			Remedy: fmt.Sprintf("choose other spec.%sCIDRs in the Cluster, or renumber that network", kind),
+		})
+	}
+}
+
+// belongsToCluster reports whether a network is in the cluster's ranges on purpose.
+func (c *checker) belongsToCluster(n network) bool {
+	isSubnet := slices.ContainsFunc(c.config.Subnets, func(s *schema.Subnet) bool { return slices.Contains(s.CIDRs, n.prefix) })
+	inSubnet := slices.ContainsFunc(c.config.Subnets, func(s *schema.Subnet) bool { return view.Within(s.CIDRs, n.prefix) })
+	address := n.prefix.Addr()
+
+	switch {
+	case n.link == schema.DockerNetworkBridge, c.cluster.DockerHas(n.link):
+		return true
+	case strings.HasPrefix(n.link, "flannel"), inSubnet && (n.link == schema.DockerDefaultBridge || n.link == "cni0"):
+		return true // a migration from flannel
+	case n.role == routed:
+		byOthers := c.cluster.Overlay.Backend == schema.BackendNone && view.Within(c.cluster.PodCIDRs, n.prefix)
+		return isSubnet || byOthers || c.nodes[n.gateway] != ""
+	case n.role == resolver: // checkFrontends judges those that are Services
+		return slices.Contains(c.cluster.DNS.Addresses, address) ||
+			slices.ContainsFunc(c.config.Services, func(s *schema.Service) bool { return slices.Contains(s.ClusterIPs, address) })
+	}
+	return false
+}
+
+// FreeRange returns preferred, or else another private IPv4 range of length 16, that overlaps
+// neither a network of the host nor one of avoid. If there is none, it returns preferred.
+func FreeRange(preferred netip.Prefix, facts Facts, avoid []netip.Prefix) netip.Prefix {
+	used := slices.Clone(avoid)
+	for _, n := range facts.networks() {
+		if n.prefix.Bits() >= 8 { // VPNs replace the default route by a few shorter ones
+			used = append(used, n.prefix)
+		}
+	}
+
+	candidates := []netip.Prefix{preferred}
+	add := func(first, second byte) {
+		candidates = append(candidates, netip.PrefixFrom(netip.AddrFrom4([4]byte{first, second}), 16))
+	}
+	for i := range byte(255) {
+		add(10, preferred.Addr().As4()[1]+i+1)
+	}
+	for i := range byte(16) {
+		add(172, 31-i) // Docker takes them from the other end
+	}
+	for i := range byte(64) {
+		add(100, 127-i) // RFC 6598
+	}
+
+	i := slices.IndexFunc(candidates, func(p netip.Prefix) bool { return !slices.ContainsFunc(used, p.Overlaps) })
+	return candidates[max(i, 0)]
+}

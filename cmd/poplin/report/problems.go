@@ -1,0 +1,244 @@
+package report
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"net/netip"
+	"slices"
+
+	"github.com/poplin-net/poplin/cmd/poplin/revision"
+	"github.com/poplin-net/poplin/overlay/record"
+	"github.com/poplin-net/poplin/reconciler"
+	"github.com/poplin-net/poplin/reconciler/services"
+	"github.com/poplin-net/poplin/reconciler/view"
+	"github.com/poplin-net/poplin/schema"
+	"github.com/poplin-net/poplin/schema/source"
+)
+
+// collectProblems returns the problems of the documents and of the last round. Causes come
+// before their effects.
+func collectProblems(docs revision.State, snap Snapshot) []view.Problem {
+	r := snap.Result
+	return slices.Concat(documentProblems(docs), roundProblems(snap.LastRound), snap.Inputs.Members.Problems, r.Problems,
+		failedPeers(r.View.Peers), podsOutsideSubnets(r.View.Peers),
+		unreadyServices(r.Services, snap.LostEndpoints...), oversizedServices(r.Services),
+		unannouncedAddresses(r.Outside.LoadBalancerAddresses))
+}
+
+// documentProblems reports why the node does not follow or keep the newest documents.
+func documentProblems(docs revision.State) []view.Problem {
+	var out []view.Problem
+
+	if r := docs.Rejected; r != nil {
+		out = append(out, view.Problem{
+			Code: "revision-rejected", Subject: "revision " + r.Revision, Critical: true,
+			What:   fmt.Sprintf("revision %s is rejected: %s", r.Revision, revision.FirstError(r.Diagnostics)),
+			Remedy: "correct the documents; `poplin validate DIR` shows all errors",
+		})
+	}
+	if h := docs.Held; h != nil {
+		out = append(out, view.Problem{
+			Code: "revision-held-back", Subject: "revision " + h.Revision, Critical: true,
+			What:   fmt.Sprintf("revision %s is held back: %s", h.Revision, h.Reason),
+			Remedy: "poplin ack " + h.Revision,
+		})
+	}
+
+	if docs.Source.Problem != "" {
+		remedy := "check the program that writes the directory; meanwhile, the node keeps its last valid revision"
+		if docs.Current == nil {
+			remedy = "copy the documents to this host, or create a cluster with `poplin init`"
+		}
+		out = append(out, view.Problem{
+			Code: "documents-unreadable", Subject: "documents", Critical: docs.Current == nil || docs.Source.State != source.StateWaiting,
+			What: "documents: " + docs.Source.Problem, Remedy: remedy,
+		})
+	}
+	if docs.Problem != "" {
+		out = append(out, view.Problem{
+			Code: "state-unsaved", Subject: "documents", Critical: true, What: docs.Problem, Remedy: "free space in the state directory",
+		})
+	}
+	return out
+}
+
+const retryRemedy = "the daemon retries; `poplin plan` shows the pending changes"
+
+// roundProblems reports the objects that a round could not apply. What follows from a failure
+// is counted, not listed.
+func roundProblems(r reconciler.Round) []view.Problem {
+	var out []view.Problem
+	if r.Err != nil && len(r.Failures) == 0 {
+		out = append(out, view.Problem{
+			Code: "update-failed", Subject: "host", Critical: true, What: "the last update failed: " + FirstLines(r.Err), Remedy: retryRemedy,
+		})
+	}
+
+	for _, c := range r.Conflicts {
+		p := conflictProblem(c, r.Pending)
+		p.What = "conflict: " + p.What
+		out = append(out, p)
+	}
+
+	for _, f := range mergeFailures(r.Failures) {
+		p := view.Problem{Code: "apply-failed", Subject: cmp.Or(f.Op.Group, "host"), Critical: true, Remedy: retryRemedy}
+		if conflict, ok := errors.AsType[*reconciler.ConflictError](f.Err); ok {
+			p = conflictProblem(conflict.Conflict, r.Pending)
+		}
+
+		change := fmt.Sprintf("%s %s", f.Op.Verb, f.Op.Object().Key())
+		if len(f.Skipped) > 0 {
+			change += fmt.Sprintf(" (and %s)", schema.Plural(len(f.Skipped), "more change"))
+		}
+		p.What = fmt.Sprintf("%s: cannot %s: %s", p.Subject, change, FirstLines(f.Err))
+		out = append(out, p)
+	}
+	return out
+}
+
+func conflictProblem(c reconciler.Conflict, plan reconciler.Plan) view.Problem {
+	p := view.Problem{Code: "conflict", Subject: "host", Critical: true, What: c.What, Remedy: c.Remedy}
+	if i := slices.IndexFunc(plan, func(op reconciler.Op) bool { return op.Object().Key() == c.Key }); i >= 0 {
+		p.Subject = cmp.Or(plan[i].Group, p.Subject)
+	}
+	return p
+}
+
+// mergeFailures joins the failures that have the same kind of object and the same error, such as
+// all routes through a link that is down. Conflicts stay apart, because each has its own remedy.
+func mergeFailures(all []reconciler.Failure) []reconciler.Failure {
+	var out []reconciler.Failure
+	for _, f := range all {
+		i := slices.IndexFunc(out, func(o reconciler.Failure) bool {
+			return o.Op.Object().Kind() == f.Op.Object().Kind() && o.Err.Error() == f.Err.Error()
+		})
+		if i < 0 || errors.As(f.Err, new(*reconciler.ConflictError)) {
+			f.Skipped = slices.Clone(f.Skipped)
+			out = append(out, f)
+		} else {
+			out[i].Skipped = append(append(out[i].Skipped, f.Op), f.Skipped...)
+		}
+	}
+	return out
+}
+
+// failedPeers reports nodes that have failed. A node cannot tell their failure from that of its
+// own network. It takes the blame unless it is with the majority of the nodes that own a subnet,
+// so that one side of every partition has a critical problem.
+func failedPeers(peers []view.Peer) []view.Problem {
+	var failed []string
+	lead := 1 // of the nodes on this side
+	for _, p := range peers {
+		weight := min(len(p.Subnets), 1)
+		if p.State == view.Failed {
+			failed = append(failed, p.Name)
+			weight = -weight
+		}
+		lead += weight
+	}
+
+	what := "no answer from " + view.JoinNames(failed) + ": services do not use endpoints there"
+	switch {
+	case len(failed) == 0:
+		return nil
+	case lead <= 0:
+		return []view.Problem{{
+			Code: "cut-off", Subject: "peers", Critical: true, What: what + ", and this node may be cut off",
+			Remedy: "check the host and its network, here and there, and run `systemctl status poplin` there",
+		}}
+	}
+	return []view.Problem{{
+		Code: "peer-failed", Subject: "peers", What: what, Remedy: "check the host and its network, and run `systemctl status poplin` there",
+	}}
+}
+
+// unreadyServices reports services without an endpoint that takes connections on any node, if they
+// have other endpoints or are in the sorted list lost. `poplin validate` warns of those that never had any.
+func unreadyServices(all []*services.Service, lost ...schema.Name) []view.Problem {
+	var names []string
+	for _, s := range all {
+		ready := len(s.Headless) > 0 || slices.ContainsFunc(s.Frontends, func(f services.Frontend) bool { return f.Ready > 0 })
+		has := s.HeadlessTotal > 0 || slices.ContainsFunc(s.Frontends, func(f services.Frontend) bool { return f.Total > 0 })
+		if _, had := slices.BinarySearchFunc(lost, s.Document.Meta.Name, schema.Name.Compare); !ready && (has || had) {
+			names = append(names, s.Document.Meta.Name.String())
+		}
+	}
+	if len(names) == 0 {
+		return nil
+	}
+
+	subject, what := "services", "services "+view.JoinNames(names)+" have"
+	if len(names) == 1 {
+		subject = "service " + names[0]
+		what = subject + " has"
+	}
+	return []view.Problem{{
+		Code: "no-endpoints", Subject: subject,
+		What: what + " no ready endpoint: connections are refused", Remedy: "poplin explain service " + names[0],
+	}}
+}
+
+// addressOutsideSubnets returns an address of a pod that is in none of its node's
+// subnets, if there is one.
+func addressOutsideSubnets(p record.Pod, subnets []netip.Prefix) netip.Addr {
+	for _, a := range p.Addresses {
+		if !view.Owns(subnets, a) {
+			return a
+		}
+	}
+	return netip.Addr{}
+}
+
+// podsOutsideSubnets reports pods of other nodes that are not endpoints because
+// their address is in no subnet of their node.
+func podsOutsideSubnets(peers []view.Peer) []view.Problem {
+	var out []view.Problem
+	for _, p := range peers {
+		i := slices.IndexFunc(p.Pods, func(pod record.Pod) bool { return addressOutsideSubnets(pod, p.Subnets).IsValid() })
+		if i >= 0 && p.State == view.Alive {
+			out = append(out, view.Problem{
+				Code: "peer-pods-outside-subnets", Subject: "peer " + p.Name,
+				What: fmt.Sprintf("pods of %s are not endpoints: %s is in no subnet of that node",
+					p.Name, addressOutsideSubnets(p.Pods[i], p.Subnets)),
+				Remedy: "run `poplin status` on " + p.Name,
+			})
+		}
+	}
+	return out
+}
+
+// oversizedServices reports services with more endpoints than can get
+// connections.
+func oversizedServices(all []*services.Service) []view.Problem {
+	var out []view.Problem
+	for _, s := range all {
+		largest := 0
+		for _, f := range s.Frontends {
+			largest = max(largest, len(f.Endpoints), len(f.Local))
+		}
+		if largest > services.MaxSlots {
+			out = append(out, view.Problem{
+				Code: "service-too-large", Subject: "service " + s.Document.Meta.Name.String(),
+				What: fmt.Sprintf("service %s has %d endpoints, of which only %d get connections",
+					s.Document.Meta.Name, largest, services.MaxSlots),
+				Remedy: "split the service",
+			})
+		}
+	}
+	return out
+}
+
+// unannouncedAddresses reports load-balancer addresses that no node can announce.
+func unannouncedAddresses(balancers []services.LoadBalancerAddress) []view.Problem {
+	first := slices.IndexFunc(balancers, func(b services.LoadBalancerAddress) bool { return b.Node == "" })
+	if first < 0 {
+		return nil
+	}
+	return []view.Problem{{
+		Code: "address-unannounced", Subject: "address " + balancers[first].Address.String(),
+		What: fmt.Sprintf("load-balancer addresses are not announced (the first is %s), because no node can announce them: "+
+			"it must be alive, own a subnet, reach an endpoint and not be drained", balancers[first].Address),
+		Remedy: "remove spec.drain from a Node, or check the nodes with `poplin status peers`",
+	}}
+}
