@@ -1,7 +1,6 @@
 package health
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -62,9 +61,11 @@ func environment(own []string) []string {
 }
 
 // output keeps the first maxOutput bytes written to it.
-type output struct{ bytes.Buffer }
+type output struct{ kept []byte }
 
 func (o *output) Write(b []byte) (int, error) {
-	_, _ = o.Buffer.Write(b[:min(len(b), maxOutput-o.Len())]) // never fails
+	o.kept = append(o.kept, b[:min(len(b), maxOutput-len(o.kept))]...)
 	return len(b), nil
 }
+
+func (o *output) String() string { return string(o.kept) }

@@ -25,6 +25,9 @@ const (
 
 // get runs an HTTP probe.
 func (h *host) get(ctx context.Context, pod Pod, p schema.HTTPProbe) error {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+
 	at, err := address(pod, p.Host, p.Port)
 	if err != nil {
 		return err
@@ -40,7 +43,7 @@ func (h *host) get(ctx context.Context, pod Pod, p schema.HTTPProbe) error {
 	request.Header.Set("User-Agent", "poplin-probe")
 	request.Header.Set("Accept", "*/*")
 	setHeaders(request, p.Headers)
-	response, err := h.client(pod).Do(request)
+	response, err := h.client(ctx, pod).Do(request)
 	if err != nil {
 		return plainError(err)
 	}
@@ -70,17 +73,26 @@ func setHeaders(request *http.Request, headers []schema.Header) {
 
 // client connects from a pod's namespace, once per request. It does not follow a
 // redirect to another host, but returns it as the response.
-func (h *host) client(pod Pod) *http.Client {
+//
+// Its connections end with ctx. The transport would let a dial and its TLS handshake
+// outlive the request.
+func (h *host) client(ctx context.Context, pod Pod) *http.Client {
 	return &http.Client{
 		Transport: &http.Transport{
-			DialContext: func(ctx context.Context, _, to string) (net.Conn, error) {
+			DialContext: func(_ context.Context, _, to string) (net.Conn, error) {
 				at, err := netip.ParseAddrPort(to)
 				if err != nil {
 					return nil, err
 				}
-				return h.connect(ctx, pod, at)
+
+				conn, err := h.connect(ctx, pod, at)
+				if err == nil {
+					context.AfterFunc(ctx, func() { conn.Close() })
+				}
+
+				return conn, err
 			},
-			DisableKeepAlives: true, DisableCompression: true,
+			DisableKeepAlives: true, DisableCompression: true, MaxResponseHeaderBytes: http.DefaultMaxHeaderBytes,
 			// As in Kubernetes, probes do not verify certificates.
 			TLSClientConfig: &tls.Config{InsecureSkipVerify: true},
 		},
