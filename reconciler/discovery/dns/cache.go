@@ -10,6 +10,7 @@ const (
 	maxTTL         = time.Hour
 	maxNegativeTTL = 5 * time.Minute
 	failureTTL     = 2 * time.Second  // of SERVFAIL (RFC 9520)
+	provisionalTTL = 30 * time.Second // maximum for an answer that another server may soon replace
 	maxStale       = time.Hour        // maximum time for which an expired answer is used (RFC 8767)
 	staleRetry     = 10 * time.Second // time until the upstreams are asked again for an expired answer
 	staleTTL       = 30               // seconds, in replies
@@ -113,27 +114,38 @@ func (c *cache) remove(q question) {
 
 func (e *entry) size() int { return entryOverhead + len(e.message) }
 
-// timeToLive returns how long an answer may be cached: the lowest TTL of its
-// records. If it has no records of type qtype, the SOA record decides (RFC 2308).
-func timeToLive(m *dns.Msg, qtype uint16) time.Duration {
-	positive := false
-	lowest := ^uint32(0)
-	for _, rr := range m.Answer {
-		h := rr.Header()
-		positive = positive || h.Rrtype == qtype
-		lowest = min(lowest, h.Ttl)
+// expire ends the lifetime of all entries. They remain as stale answers.
+func (c *cache) expire(now time.Time) {
+	for q, e := range c.entries {
+		expired := *e
+		expired.retry = now
+		if now.Before(e.expires) {
+			expired.expires = now
+		}
+
+		c.entries[q] = &expired
 	}
-	limit := maxTTL
-	if !positive {
-		lowest, limit = 0, maxNegativeTTL
+}
+
+// timeToLive returns how long an answer may be cached: the lowest TTL of its records.
+// If it has no records of type qtype, it needs a SOA record, which counts too (RFC 2308).
+func timeToLive(m *dns.Msg, qtype uint16) time.Duration {
+	lowest := maxTTL
+	if !hasAnswer(m, qtype) {
+		lowest = 0
 		for _, rr := range m.Ns {
 			if soa, ok := rr.(*dns.SOA); ok {
-				lowest = min(soa.Hdr.Ttl, soa.Minttl)
+				lowest = min(seconds(soa.Hdr.Ttl), seconds(soa.Minttl), maxNegativeTTL)
 			}
 		}
 	}
-	if lowest>>31 != 0 { // RFC 2181 8
-		return 0
+
+	for _, rr := range m.Answer {
+		lowest = min(lowest, seconds(rr.Header().Ttl))
 	}
-	return min(time.Duration(lowest)*time.Second, limit)
+
+	return lowest
 }
+
+// seconds converts a TTL. One with the highest bit set means 0 (RFC 2181 8).
+func seconds(ttl uint32) time.Duration { return time.Duration(max(int32(ttl), 0)) * time.Second }

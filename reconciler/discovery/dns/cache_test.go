@@ -50,6 +50,8 @@ func TestTimeToLive(t *testing.T) {
 		{5 * time.Minute, []string{soa + "86400"}},
 		{10 * time.Second, []string{"x. 10 IN SOA a. b. 1 2 3 4 60"}},
 		{30 * time.Second, []string{"x. 60 IN CNAME y.", soa + "30"}},
+		{time.Second, []string{"x. 1 IN CNAME y.", soa + "30"}},
+		{0, []string{"x. 60 IN A 192.0.2.1", "x. 2147483648 IN A 192.0.2.2"}},
 		{0, nil},
 		{0, []string{"x. 60 IN CNAME y."}},
 	} {

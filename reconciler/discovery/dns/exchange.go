@@ -13,8 +13,6 @@ import (
 // truncated. Against spoofed answers, each query has a random ID and its own
 // socket, for which the kernel chooses a random port (RFC 5452).
 func exchange(ctx context.Context, to netip.AddrPort, query *dns.Msg) (*dns.Msg, error) {
-	ctx, cancel := context.WithTimeout(ctx, attemptTimeout)
-	defer cancel()
 	answer, err := exchangeOver(ctx, "udp", to, query)
 	if err == nil && answer.Truncated {
 		answer, err = exchangeOver(ctx, "tcp", to, query)
@@ -57,4 +55,9 @@ func answers(m, query *dns.Msg) bool {
 	}
 	a, q := m.Question[0], query.Question[0]
 	return len(m.Question) == 1 && a.Qtype == q.Qtype && a.Qclass == q.Qclass && strings.EqualFold(a.Name, q.Name)
+}
+
+// isAnswer reports whether a reply, which may be nil, is a result rather than an error.
+func isAnswer(m *dns.Msg) bool {
+	return m != nil && (m.Rcode == dns.RcodeSuccess || m.Rcode == dns.RcodeNameError)
 }

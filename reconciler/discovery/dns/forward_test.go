@@ -512,7 +512,9 @@ func TestResolvConf(t *testing.T) {
 	if testing.Short() {
 		t.Skip("-short: takes seconds")
 	}
-	t.Parallel()
+	if !hosttest.Fresh(t) { // the server probes the addresses
+		return
+	}
 	file, resolved := t.TempDir()+"/resolv.conf", t.TempDir()+"/resolved.conf"
 	write := func(path, text string) {
 		t.Helper()

@@ -146,7 +146,12 @@ type upstream struct {
 
 func newUpstream(t testing.TB, answer func(network string, m *wire.Msg) *wire.Msg) *upstream {
 	t.Helper()
-	u := &upstream{address: hosttest.FreePort(t, "127.0.0.1")}
+	return newUpstreamAt(t, hosttest.FreePort(t, "127.0.0.1"), answer)
+}
+
+func newUpstreamAt(t testing.TB, at netip.AddrPort, answer func(network string, m *wire.Msg) *wire.Msg) *upstream {
+	t.Helper()
+	u := &upstream{address: at}
 	u.answer.Store(&answer)
 	for _, network := range []string{"udp", "tcp"} {
 		ready := make(chan struct{})

@@ -67,9 +67,14 @@ func (s *Server) listen() {
 				PacketConn: l.udp, UDPSize: maxUDPSize, ReadTimeout: time.Hour,
 				DecorateReader: func(r dns.Reader) dns.Reader { return countingReader{r, s, l} },
 			})
-			s.serve(l, l.tcp, &dns.Server{Listener: s.connections.Listener(allowedListener{l.tcp, s}), ReadTimeout: idleTimeout, IdleTimeout: func() time.Duration { return idleTimeout }, MaxTCPQueries: -1})
+			s.serve(l, l.tcp, &dns.Server{
+				Listener: s.connections.Listener(allowedListener{l.tcp, s}), DecorateReader: s.newPipeline,
+				ReadTimeout: idleTimeout, IdleTimeout: func() time.Duration { return idleTimeout }, MaxTCPQueries: -1,
+			})
 		} else if i := slices.IndexFunc(before, same); i < 0 || before[i].Error == "" {
 			s.log.Warn("cannot listen for DNS", "address", a, "error", l.Error)
+		} else {
+			l.Retries = before[i].Retries + 1
 		}
 	}
 }

@@ -11,6 +11,7 @@
 //	listen.go    sockets, and the DNS servers of github.com/miekg/dns on them
 //	limits.go    limits for query rates, waiting queries and TCP connections
 //	flood.go     ignores clients that send more than the server can read
+//	pipeline.go  concurrent queries on one TCP connection
 //	handle.go    access control, validation, and the reply
 //	zone.go      records of the zone, and aliases (ExternalName)
 //	forward.go   the cache, and deduplication of concurrent queries to upstreams
@@ -54,8 +55,8 @@ type Settings struct {
 	Namespaces map[netip.Addr]string
 	// Upstreams are asked in this order; only the first three are used. If there
 	// are none, the server uses the nameservers in ResolvConf (default:
-	// /etc/resolv.conf). If that file names systemd-resolved, it uses those in
-	// ResolvedConf (default: /run/systemd/resolve/resolv.conf).
+	// /etc/resolv.conf). If that file names systemd-resolved and ResolvedConf is
+	// set, it uses the nameservers in ResolvedConf instead.
 	Upstreams    []netip.AddrPort
 	ResolvConf   string
 	ResolvedConf string

@@ -69,8 +69,10 @@ type UpstreamStats struct {
 	Address  netip.AddrPort `json:"address"`
 	State    string         `json:"state"` // up, down or loops
 	Queries  uint64         `json:"queries"`
-	Failures uint64         `json:"failures"` // queries without an answer
+	Failures uint64         `json:"failures"` // queries without a reply, or with an error code
 	Latency  time.Duration  `json:"latencyNanoseconds"`
+	// Rcode is the error with which an upstream that is down replies, or "" if it is silent.
+	Rcode string `json:"rcode,omitempty"`
 }
 
 // Problem returns a message for the operator, or "".
@@ -79,6 +81,9 @@ func (u UpstreamStats) Problem() string {
 	case stateLoops:
 		return "upstream " + u.Address.String() + " forwards queries back to this node: it is not used"
 	case stateDown:
+		if u.Rcode != "" {
+			return "upstream " + u.Address.String() + " replies with " + u.Rcode + " instead of answers"
+		}
 		return "upstream " + u.Address.String() + " does not answer"
 	}
 	return ""
@@ -88,6 +93,8 @@ func (u UpstreamStats) Problem() string {
 type ListenerStats struct {
 	Address netip.AddrPort `json:"address"`
 	Error   string         `json:"error,omitempty"`
+	// Retries counts the failed attempts since the first one.
+	Retries int `json:"-"`
 }
 
 // Problem returns a message for the operator, or "".

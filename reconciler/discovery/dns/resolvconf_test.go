@@ -1,0 +1,104 @@
+package dns_test
+
+import (
+	"net"
+	"net/netip"
+	"os"
+	"strings"
+	"testing"
+
+	wire "github.com/miekg/dns"
+
+	"github.com/poplin-net/poplin/reconciler/discovery/dns"
+	"github.com/poplin-net/poplin/reconciler/hosttest"
+)
+
+func port53(address string) netip.AddrPort {
+	return netip.AddrPortFrom(netip.MustParseAddr(address), 53)
+}
+
+func writeFile(t *testing.T, path, text string) {
+	t.Helper()
+	if err := os.WriteFile(path, []byte(text), 0o644); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// startOnHost runs a server at 127.0.0.10 of a fresh host, with the text in /run/resolv.conf.
+func startOnHost(t *testing.T, text string) (*dns.Server, string) {
+	t.Helper()
+	writeFile(t, "/run/resolv.conf", text)
+
+	return startServer(t, zoneOf(), dns.Settings{Addresses: []netip.AddrPort{port53("127.0.0.10")}, ResolvConf: "/run/resolv.conf"})
+}
+
+func waitForUpstreams(t *testing.T, server *dns.Server, want string) {
+	t.Helper()
+	eventually(t, "upstreams are "+want, func() bool {
+		var got []string
+		for _, u := range server.Stats().Upstreams {
+			got = append(got, u.Address.Addr().String()+" "+u.State)
+		}
+		return strings.Join(got, ", ") == want
+	})
+}
+
+func TestUnusualNameservers(t *testing.T) {
+	if !hosttest.Fresh(t) {
+		return
+	}
+
+	must(t, "ip address add fe80::1/64 dev lo nodad")
+	newUpstreamAt(t, port53("fe80::1%lo"), code(wire.RcodeNameError))
+	newUpstreamAt(t, port53("127.0.0.3"), address(60))
+
+	list := "::ffff:127.0.0.10 ff02::1 fe80::2 fe80::1%lo ::ffff:127.0.0.2 127.0.0.2 0.0.0.0;comment"
+	server, at := startOnHost(t, "nameserver "+strings.ReplaceAll(list, " ", "\nnameserver "))
+	waitForUpstreams(t, server, "fe80::1%lo up, 127.0.0.2 up, 127.0.0.1 up")
+	if r := ask(t, "udp", at, "example.com.", wire.TypeA); r.Rcode != wire.RcodeNameError {
+		t.Error(r)
+	}
+
+	writeFile(t, "/run/resolv.conf", "nameserver 127.0.0.3\n")
+	waitForUpstreams(t, server, "127.0.0.3 up")
+	if r := ask(t, "udp", at, "example.com.", wire.TypeA); len(r.Answer) != 1 {
+		t.Errorf("the answer of a former upstream: %v", r)
+	}
+
+	writeFile(t, "/run/resolv.conf", "nameserver 127.0.0.10\n")
+	waitForUpstreams(t, server, "127.0.0.10 loops")
+}
+
+// TestSystemdResolved has a stub that knows more names than the server in its resolv.conf.
+func TestSystemdResolved(t *testing.T) {
+	if !hosttest.Fresh(t) {
+		return
+	}
+
+	must(t, "mkdir -p /run/systemd/resolve")
+	writeFile(t, "/run/systemd/resolve/resolv.conf", "nameserver 127.0.0.2\n")
+	newUpstreamAt(t, port53("127.0.0.2"), code(wire.RcodeNameError))
+	newUpstreamAt(t, port53("127.0.0.54"), address(60))
+	newUpstreamAt(t, port53("127.0.0.53"), func(network string, m *wire.Msg) *wire.Msg {
+		r := address(60)(network, m)
+		switch m.Question[0].Name {
+		case "short.":
+			return code(wire.RcodeRefused)(network, m)
+		case "host.example.":
+			r.Answer[0].(*wire.A).A = net.IPv4(127, 0, 1, 1)
+		}
+		return r
+	})
+
+	server, at := startOnHost(t, "nameserver 127.0.0.53\n")
+	waitForUpstreams(t, server, "127.0.0.53 up")
+	for name, want := range map[string]string{"private.example.": "192.0.2.80", "host.example.": "192.0.2.80", "short.": "NXDOMAIN"} {
+		if r := ask(t, "udp", at, name, wire.TypeA); !strings.Contains(r.String(), want) {
+			t.Errorf("want %s: %v", want, r)
+		}
+	}
+
+	// The stub would send queries back.
+	writeFile(t, "/run/systemd/resolve/resolv.conf", "nameserver 127.0.0.10\nnameserver 127.0.0.2\n")
+	waitForUpstreams(t, server, "127.0.0.2 up")
+}
