@@ -114,7 +114,7 @@ func run(t testing.TB, server *dns.Server, settings dns.Settings) {
 				return false
 			}
 		}
-		return len(list) == len(settings.Addresses)
+		return len(list) == len(settings.Addresses) && (len(settings.Upstreams) == 0 || len(server.Stats().Upstreams) > 0)
 	})
 }
 

@@ -3,9 +3,11 @@ package dns
 import (
 	"cmp"
 	"context"
+	"errors"
 	"net/netip"
 	"slices"
 	"strings"
+	"syscall"
 	"time"
 
 	"github.com/miekg/dns"
@@ -14,14 +16,18 @@ import (
 )
 
 // The addresses of systemd-resolved. Both send a query to the servers of the right link.
-// Only the stub also answers from /etc/hosts. Old versions have no proxy.
+// Only the stub also uses LLMNR and mDNS. Old versions have no proxy.
 var (
 	resolvedStub  = netip.MustParseAddrPort("127.0.0.53:53")
 	resolvedProxy = netip.MustParseAddrPort("127.0.0.54:53")
 )
 
-// proxyTimeout limits the wait for an answer that replaces a loopback address.
-const proxyTimeout = time.Second
+const (
+	// resolvedConf lists the default servers of systemd-resolved.
+	resolvedConf = "/run/systemd/resolve/resolv.conf"
+	// directTimeout limits the wait for an answer that replaces a loopback address.
+	directTimeout = time.Second
+)
 
 // upstreams returns the configured upstreams, or those of the host.
 func (s *Settings) upstreams() ([]netip.AddrPort, error) {
@@ -35,7 +41,7 @@ func (s *Settings) upstreams() ([]netip.AddrPort, error) {
 	}
 
 	// If this server is among the default servers of systemd-resolved, queries would loop.
-	defaults, err := nameservers(cmp.Or(s.ResolvedConf, "/run/systemd/resolve/resolv.conf"))
+	defaults, err := nameservers(cmp.Or(s.ResolvedConf, resolvedConf))
 	if s.ResolvedConf != "" || slices.ContainsFunc(defaults, s.listensOn) {
 		return defaults, err
 	}
@@ -73,27 +79,58 @@ func nameservers(path string) ([]netip.AddrPort, error) {
 	return out, nil
 }
 
-// adaptResolved corrects the answers of systemd-resolved that would mislead a pod.
-func adaptResolved(ctx context.Context, query, answer *dns.Msg) *dns.Msg {
+// exchangeWithResolved is exchange for systemd-resolved, without the behaviour that suits only the host.
+func exchangeWithResolved(ctx context.Context, to netip.AddrPort, query *dns.Msg) (*dns.Msg, error) {
 	q := query.Question[0]
+	singleLabel := dns.CountLabel(q.Name) == 1 && (q.Qtype == dns.TypeA || q.Qtype == dns.TypeAAAA)
 
-	// It does not forward the lookup of a single label, and replies with an error. Clients
-	// would take each unknown short name for a temporary failure.
-	if !isAnswer(answer) && dns.CountLabel(q.Name) == 1 && (q.Qtype == dns.TypeA || q.Qtype == dns.TypeAAAA) {
-		return failure(dns.RcodeNameError)
+	// With LLMNR, the stub takes seconds to find that such a name does not exist.
+	first := to
+	if singleLabel || q.Qtype == dns.TypePTR {
+		first = resolvedProxy
 	}
 
-	// /etc/hosts often has the host's own name as 127.0.1.1, where a pod would reach itself.
-	if slices.ContainsFunc(answer.Answer, isLoopback) {
-		ctx, cancel := context.WithTimeout(ctx, proxyTimeout)
+	answer, err := exchange(ctx, first, query)
+	if err != nil && first != to {
+		answer, err = exchange(ctx, to, query)
+	}
+
+	switch {
+	case errors.Is(err, syscall.ECONNREFUSED):
+		// It turns its stub off if the port is taken, and still serves the host through NSS.
+		return askDefaultServers(ctx, query)
+	case err != nil:
+		return nil, err
+	case singleLabel && !isAnswer(answer), dns.IsSubDomain("local.", q.Name) && answer.Rcode == dns.RcodeRefused:
+		// It does not forward these names. Clients would take the error for a temporary one.
+		return failure(dns.RcodeNameError), nil
+	case answer.Authoritative && slices.ContainsFunc(answer.Answer, isLoopback) && !dns.IsSubDomain("localhost.", q.Name):
+		// /etc/hosts often has the host's own name as 127.0.1.1, where a container would reach itself.
+		ctx, cancel := context.WithTimeout(ctx, directTimeout)
 		defer cancel()
 
-		if other, err := exchange(ctx, resolvedProxy, query); err == nil && hasAnswer(other, q.Qtype) {
-			return other
+		if direct, err := askDefaultServers(ctx, query); err == nil && hasAnswer(direct, q.Qtype) {
+			return direct, nil
 		}
 	}
 
-	return answer
+	return answer, nil
+}
+
+// askDefaultServers returns the first answer of the default servers of systemd-resolved.
+func askDefaultServers(ctx context.Context, query *dns.Msg) (*dns.Msg, error) {
+	servers, _ := nameservers(resolvedConf) // a missing file has none
+	for _, server := range servers {
+		ctx, cancel := context.WithTimeout(ctx, attemptInterval)
+		answer, _ := exchange(ctx, server, query)
+		cancel()
+
+		if isAnswer(answer) {
+			return answer, nil
+		}
+	}
+
+	return nil, errors.New("no default server of systemd-resolved answers")
 }
 
 func isLoopback(rr dns.RR) bool {

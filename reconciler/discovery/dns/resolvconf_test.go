@@ -69,7 +69,7 @@ func TestUnusualNameservers(t *testing.T) {
 	waitForUpstreams(t, server, "127.0.0.10 loops")
 }
 
-// TestSystemdResolved has a stub that knows more names than the server in its resolv.conf.
+// TestSystemdResolved checks which queries go to its stub, to its proxy and to its default server.
 func TestSystemdResolved(t *testing.T) {
 	if !hosttest.Fresh(t) {
 		return
@@ -77,14 +77,14 @@ func TestSystemdResolved(t *testing.T) {
 
 	must(t, "mkdir -p /run/systemd/resolve")
 	writeFile(t, "/run/systemd/resolve/resolv.conf", "nameserver 127.0.0.2\n")
-	newUpstreamAt(t, port53("127.0.0.2"), code(wire.RcodeNameError))
-	newUpstreamAt(t, port53("127.0.0.54"), address(60))
+	direct := newUpstreamAt(t, port53("127.0.0.2"), address(60))
 	newUpstreamAt(t, port53("127.0.0.53"), func(network string, m *wire.Msg) *wire.Msg {
 		r := address(60)(network, m)
 		switch m.Question[0].Name {
-		case "short.":
+		case "short.", "printer.local.":
 			return code(wire.RcodeRefused)(network, m)
 		case "host.example.":
+			r.Authoritative = true
 			r.Answer[0].(*wire.A).A = net.IPv4(127, 0, 1, 1)
 		}
 		return r
@@ -92,13 +92,38 @@ func TestSystemdResolved(t *testing.T) {
 
 	server, at := startOnHost(t, "nameserver 127.0.0.53\n")
 	waitForUpstreams(t, server, "127.0.0.53 up")
-	for name, want := range map[string]string{"private.example.": "192.0.2.80", "host.example.": "192.0.2.80", "short.": "NXDOMAIN"} {
+	for name, want := range map[string]string{
+		"private.example.": "192.0.2.80", "host.example.": "192.0.2.80", "short.": "NXDOMAIN", "printer.local.": "NXDOMAIN",
+	} {
 		if r := ask(t, "udp", at, name, wire.TypeA); !strings.Contains(r.String(), want) {
 			t.Errorf("want %s: %v", want, r)
 		}
 	}
 
+	proxy := newUpstreamAt(t, port53("127.0.0.54"), address(60))
+	ask(t, "udp", at, "other.", wire.TypeA)
+	ask(t, "udp", at, "1.2.0.192.in-addr.arpa.", wire.TypePTR)
+	if direct.queries.Load() != 1 || proxy.queries.Load() != 2 {
+		t.Errorf("%d queries bypassed systemd-resolved, %d avoided LLMNR", direct.queries.Load(), proxy.queries.Load())
+	}
+
 	// The stub would send queries back.
 	writeFile(t, "/run/systemd/resolve/resolv.conf", "nameserver 127.0.0.10\nnameserver 127.0.0.2\n")
 	waitForUpstreams(t, server, "127.0.0.2 up")
+}
+
+func TestSystemdResolvedWithoutStub(t *testing.T) {
+	if !hosttest.Fresh(t) {
+		return
+	}
+
+	must(t, "mkdir -p /run/systemd/resolve")
+	writeFile(t, "/run/systemd/resolve/resolv.conf", "nameserver 127.0.0.2\nnameserver 127.0.0.3\n")
+	newUpstreamAt(t, port53("127.0.0.3"), address(60))
+
+	server, at := startOnHost(t, "nameserver 127.0.0.53\n")
+	waitForUpstreams(t, server, "127.0.0.53 up")
+	if r := ask(t, "udp", at, "example.com.", wire.TypeA); len(r.Answer) != 1 {
+		t.Error(r)
+	}
 }

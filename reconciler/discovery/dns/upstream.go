@@ -95,17 +95,19 @@ func (s *Server) ask(ctx context.Context, u *upstream, q question) *dns.Msg {
 	query.CheckingDisabled = q.checkingDisabled
 	query.SetEdns0(ednsPayloadSize, q.dnssec)
 
+	send := exchange
+	if isResolved(u.Address) {
+		send = exchangeWithResolved
+	}
+
 	start := time.Now()
-	answer, err := exchange(ctx, u.Address, query)
+	answer, err := send(ctx, u.Address, query)
 	if err == nil && (answer.Rcode == dns.RcodeFormatError || answer.Rcode == dns.RcodeNotImplemented) {
 		query.Extra = nil // it may not support EDNS
-		answer, err = exchange(ctx, u.Address, query)
+		answer, err = send(ctx, u.Address, query)
 	}
 	elapsed := time.Since(start)
 
-	if err == nil && isResolved(u.Address) {
-		answer = adaptResolved(ctx, query, answer)
-	}
 	if err == nil && !isAnswer(answer) {
 		err = fmt.Errorf("replied with %s", rcodeName(answer))
 	}
