@@ -11,38 +11,39 @@ import (
 	"github.com/hashicorp/memberlist"
 )
 
-// transport is memberlist's transport over UDP and TCP, with protection against
+// transport is a memberlist.Transport over UDP and TCP, with protection against
 // hosts that do not have the gossip key. memberlist reads up to 20 MB of a stream
 // before it decrypts anything. So the transport drops what is not sent from the
 // address of a node, and limits the streams that it accepts.
 type transport struct {
-	*memberlist.NetTransport
-	source  netip.Addr // of outgoing streams
+	sockets
 	accepts func(netip.Addr) bool
 	inbox   *Inbox
 	packets chan *memberlist.Packet
 	conns   chan net.Conn
 	streams streams
 
-	stop, stopped chan struct{}
-	reported      time.Time // when a refused address was last put into the inbox
+	readers sync.WaitGroup
+
+	mu       sync.Mutex
+	reported time.Time // when a refused address was last put into the inbox
 }
 
 // listen returns a transport that listens at an address.
 func (n *Network) listen(bind netip.AddrPort) (memberlist.Transport, error) {
-	inner, err := memberlist.NewNetTransport(&memberlist.NetTransportConfig{
-		BindAddrs: []string{bind.Addr().String()}, BindPort: int(bind.Port()), Logger: newLogger(n.config.Log, n.inbox),
-	})
+	opened, err := openSockets(bind)
 	if err != nil {
 		return nil, err
 	}
+
 	t := &transport{
-		NetTransport: inner, source: bind.Addr(), inbox: n.inbox,
+		sockets: opened, inbox: n.inbox,
 		accepts: func(a netip.Addr) bool { return n.local.Load().Accepts(a) },
 		packets: make(chan *memberlist.Packet), conns: make(chan net.Conn), streams: streams{open: map[netip.Addr][]*stream{}},
-		stop: make(chan struct{}), stopped: make(chan struct{}),
 	}
-	go t.forward()
+	t.readers.Go(func() { t.receive(t.forwardPacket) })
+	t.readers.Go(func() { t.accept(t.forwardStream) })
+
 	return t, nil
 }
 
@@ -52,44 +53,32 @@ func (t *transport) PacketCh() <-chan *memberlist.Packet { return t.packets }
 // StreamCh implements memberlist.Transport.
 func (t *transport) StreamCh() <-chan net.Conn { return t.conns }
 
-// DialAddressTimeout implements memberlist.NodeAwareTransport. Other nodes accept
-// only the address that they know, and this host may have several.
-func (t *transport) DialAddressTimeout(to memberlist.Address, timeout time.Duration) (net.Conn, error) {
-	d := net.Dialer{Timeout: timeout, LocalAddr: &net.TCPAddr{IP: t.source.AsSlice()}}
-	return d.Dial("tcp", to.Addr)
-}
-
 // Shutdown implements memberlist.Transport. memberlist reads from the channels
 // until Shutdown returns.
 func (t *transport) Shutdown() error {
-	err := t.NetTransport.Shutdown()
-	close(t.stop)
-	<-t.stopped
+	err := errors.Join(t.tcp.Close(), t.udp.Close())
+	t.readers.Wait()
+
 	return err
 }
 
-// forward passes packets and streams to memberlist until Shutdown.
-func (t *transport) forward() {
-	defer close(t.stopped)
-	for {
-		select {
-		case p := <-t.NetTransport.PacketCh():
-			if t.admit(p.From.(*net.UDPAddr).AddrPort().Addr().Unmap()) {
-				t.packets <- p
-			}
-		case conn := <-t.NetTransport.StreamCh():
-			from := conn.RemoteAddr().(*net.TCPAddr).AddrPort().Addr().Unmap()
-			if !t.admit(from) {
-				conn.Close()
-			} else if s := t.streams.add(conn, from); s != nil {
-				t.conns <- s
-			} else {
-				t.inbox.Count("too many streams")
-				conn.Close()
-			}
-		case <-t.stop:
-			return
-		}
+// forwardPacket passes a node's packet to memberlist.
+func (t *transport) forwardPacket(p *memberlist.Packet) {
+	if t.admit(p.From.(*net.UDPAddr).AddrPort().Addr().Unmap()) {
+		t.packets <- p
+	}
+}
+
+// forwardStream passes a node's stream to memberlist.
+func (t *transport) forwardStream(conn net.Conn) {
+	from := conn.RemoteAddr().(*net.TCPAddr).AddrPort().Addr().Unmap()
+	if !t.admit(from) {
+		conn.Close()
+	} else if s := t.streams.add(conn, from); s != nil {
+		t.conns <- s
+	} else {
+		t.inbox.Count("too many streams")
+		conn.Close()
 	}
 }
 
@@ -103,6 +92,9 @@ func (t *transport) admit(from netip.Addr) bool {
 		return true
 	}
 	t.inbox.Count("unknown-peer")
+
+	t.mu.Lock()
+	defer t.mu.Unlock()
 	if time.Since(t.reported) >= reportEvery {
 		t.reported = time.Now()
 		t.inbox.Put(Refused(from))
