@@ -46,13 +46,6 @@ func (t *Target) Run(ctx context.Context) error {
 		return err
 	}
 	defer neighbours.Close()
-	watcher, err := t.mounts.watch()
-	if err != nil {
-		return err
-	}
-	defer watcher.Close()
-	t.setWatcher(watcher)
-	defer t.setWatcher(nil)
 
 	t.receivingEvents.Store(events.all)
 	defer t.receivingEvents.Store(false)
@@ -64,11 +57,11 @@ func (t *Target) Run(ctx context.Context) error {
 	g, ctx := errgroup.WithContext(ctx)
 	g.Go(func() error {
 		<-ctx.Done()
-		return errors.Join(events.Close(), neighbours.Close(), watcher.Close())
+		return errors.Join(events.Close(), neighbours.Close())
 	})
 	g.Go(func() error { return t.receiveEvents(ctx, events) })
 	g.Go(func() error { return t.receiveEvents(ctx, neighbours) })
-	g.Go(func() error { t.watchDirs(ctx, watcher); return nil })
+	g.Go(func() error { t.watchDirs(ctx); return nil })
 	g.Go(func() error { t.runChecks(ctx); return nil })
 	return g.Wait()
 }
@@ -101,7 +94,19 @@ func (t *Target) receiveEvents(ctx context.Context, events *eventSocket) error {
 
 // watchDirs marks the host's namespace as stale when the directory of
 // namespaces or one with managed files changes.
-func (t *Target) watchDirs(ctx context.Context, w *fsnotify.Watcher) {
+// All of root's processes share the limits of inotify. Without it, the audits find the changes.
+func (t *Target) watchDirs(ctx context.Context) {
+	w, err := t.mounts.watch()
+	if err != nil {
+		t.log.Warn("without inotify, changes of files and namespaces are found by polling", "every", auditInterval, "error", err)
+		return
+	}
+	defer w.Close()
+
+	t.setWatcher(w)
+	defer t.setWatcher(nil)
+	t.markStale(hostNSID) // the next read adds the directories of files
+
 	for {
 		select {
 		case <-ctx.Done():
@@ -127,6 +132,7 @@ func (t *Target) runChecks(ctx context.Context) {
 	tick := time.NewTicker(auditInterval)
 	defer tick.Stop()
 	ticks := 0
+	resolvers := readResolverFiles()
 	for {
 		select {
 		case <-ctx.Done():
@@ -135,6 +141,10 @@ func (t *Target) runChecks(ctx context.Context) {
 			t.markStale(hostNSID)
 			if ticks++; ticks%podAudit == 0 {
 				t.markStale(allNSIDs)
+			}
+			if now := readResolverFiles(); now != resolvers {
+				resolvers = now
+				wake.Signal(t.changes)
 			}
 			continue
 		case <-t.woken:
@@ -150,6 +160,14 @@ func (t *Target) runChecks(ctx context.Context) {
 		case <-time.After(min(9*time.Since(start), maxPause)):
 		}
 	}
+}
+
+// readResolverFiles returns the host's DNS configuration, on which the desired state depends.
+func readResolverFiles() [2]string {
+	host, _ := os.ReadFile("/etc/resolv.conf") // either may be missing
+	resolved, _ := os.ReadFile("/run/systemd/resolve/resolv.conf")
+
+	return [2]string{string(host), string(resolved)}
 }
 
 // differs reads what is stale. It reports whether an input changed, or whether
