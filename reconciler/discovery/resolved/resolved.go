@@ -4,6 +4,7 @@ package resolved
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"net"
@@ -23,6 +24,8 @@ type Link struct {
 	Link    string
 	Servers []netip.Addr
 	Domain  string
+	// Former is a link whose configuration, left by an earlier release, is removed.
+	Former string
 }
 
 func (l Link) equal(o Link) bool {
@@ -35,6 +38,8 @@ type bus interface {
 	// SetLinkDNS sets the link's DNS servers and their routing-only domain. Only
 	// names in the domain are sent to the servers. It is not a search domain.
 	SetLinkDNS(ctx context.Context, index int, servers []netip.Addr, domain string) error
+	// CheckLink returns an error unless names in the domain are sent to the link's servers.
+	CheckLink(ctx context.Context, index int, servers []netip.Addr, domain string) error
 	RevertLink(ctx context.Context, index int) error
 	// Starts receives a signal when systemd-resolved starts, without any link
 	// configuration, or stops. It is closed with the connection.
@@ -42,9 +47,14 @@ type bus interface {
 	Close() error
 }
 
-// retryInterval is the time until the next attempt after systemd-resolved was not
-// running or returned an error.
-const retryInterval = time.Minute
+const (
+	// retryInterval is the time between checks of the configuration, and between failed attempts.
+	retryInterval = 5 * time.Second
+	// applyTimeout limits the calls of one attempt.
+	applyTimeout = 10 * time.Second
+)
+
+var errNotRunning = errors.New("systemd-resolved is not running")
 
 // Client configures systemd-resolved to use the node's DNS server. If
 // systemd-resolved is not running, Client does nothing. It never changes the
@@ -54,14 +64,15 @@ type Client struct {
 	log     *slog.Logger
 	changed chan struct{}
 
-	mu      sync.Mutex
-	desired Link
+	mu       sync.Mutex
+	desired  Link
+	err      error
+	failures int // consecutive
 
 	// Used only by the goroutine of Run.
-	conn       bus
-	applied    Link
-	index      int // of the link that has a configuration; 0 if there is none
-	lastLogged string
+	conn    bus
+	applied Link
+	index   int // of the link that has a configuration; 0 if there is none
 }
 
 // New returns a client. It connects in Run.
@@ -99,6 +110,7 @@ func (r *Client) Run(ctx context.Context) error {
 			return nil
 		case <-ticks:
 			tryNow = true
+			r.audit(ctx)
 		case _, open := <-starts:
 			if !open {
 				_ = r.conn.Close() // the connection to the bus was lost
@@ -110,18 +122,57 @@ func (r *Client) Run(ctx context.Context) error {
 		if !tryNow {
 			continue
 		}
-		if err := r.apply(ctx); err != nil {
-			tryNow = false
-			if text := err.Error(); text != r.lastLogged && ctx.Err() == nil {
-				r.lastLogged = text
-				r.log.Debug("cannot configure systemd-resolved", "error", err)
-			}
-		}
+
+		err := r.apply(ctx)
+		r.record(err)
+		tryNow = err == nil
+	}
+}
+
+// Err returns why systemd-resolved does not use the configuration. It is nil if systemd-resolved
+// is not running, and after a single failure: it may not have seen a new link yet.
+func (r *Client) Err() error {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+
+	if r.failures < 2 {
+		return nil
+	}
+
+	return r.err
+}
+
+// record saves the result of an attempt.
+func (r *Client) record(err error) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+
+	if err == nil || errors.Is(err, errNotRunning) {
+		r.failures = 0
+		return
+	}
+
+	r.err = err
+	if r.failures++; r.failures == 2 {
+		r.log.Warn("cannot configure systemd-resolved", "error", err)
+	}
+}
+
+// audit makes apply repeat a configuration that is no longer in effect.
+func (r *Client) audit(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, applyTimeout)
+	defer cancel()
+
+	if r.applied.Link != "" && r.conn.CheckLink(ctx, r.index, r.applied.Servers, r.applied.Domain) != nil {
+		r.applied = Link{}
 	}
 }
 
 // apply applies the desired configuration if it differs from the current one.
 func (r *Client) apply(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, applyTimeout)
+	defer cancel()
+
 	r.mu.Lock()
 	desired := r.desired
 	r.mu.Unlock()
@@ -151,7 +202,16 @@ func (r *Client) apply(ctx context.Context) error {
 	if err := r.conn.SetLinkDNS(ctx, index, desired.Servers, desired.Domain); err != nil {
 		return fmt.Errorf("link %s: %w", desired.Link, err)
 	}
-	r.applied, r.index = desired, index
+	r.index = index
+	if err := r.conn.CheckLink(ctx, index, desired.Servers, desired.Domain); err != nil {
+		return fmt.Errorf("link %s: %w", desired.Link, err)
+	}
+
+	if former, err := net.InterfaceByName(desired.Former); err == nil && former.Index != index {
+		_ = r.conn.RevertLink(ctx, former.Index) // the new link works without that
+	}
+
+	r.applied = desired
 	r.log.Info("configured systemd-resolved for the cluster's domain", "domain", desired.Domain, "link", desired.Link)
 	return nil
 }

@@ -1,9 +1,12 @@
 package resolved
 
 import (
+	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"net/netip"
+	"slices"
 
 	"github.com/godbus/dbus/v5"
 	"golang.org/x/sys/unix"
@@ -44,7 +47,21 @@ func (b *resolvedBus) Starts() <-chan *dbus.Signal { return b.starts }
 func (b *resolvedBus) Close() error { return b.conn.Close() }
 
 func (b *resolvedBus) call(ctx context.Context, method string, args ...any) error {
-	return b.manager.CallWithContext(ctx, resolvedManager+method, dbus.FlagNoAutoStart, args...).Err
+	return callError(b.manager.CallWithContext(ctx, resolvedManager+method, dbus.FlagNoAutoStart, args...).Err)
+}
+
+// callError returns errNotRunning if that is the cause of a call's error.
+func callError(err error) error {
+	if isBusError(err, "NameHasNoOwner") || isBusError(err, "ServiceUnknown") {
+		return errNotRunning
+	}
+
+	return err
+}
+
+func isBusError(err error, name string) bool {
+	e, ok := errors.AsType[dbus.Error](err)
+	return ok && e.Name == "org.freedesktop.DBus.Error."+name
 }
 
 // busServer and busDomain are the array elements of the arguments of SetLinkDNS,
@@ -67,13 +84,57 @@ func (b *resolvedBus) SetLinkDNS(ctx context.Context, index int, servers []netip
 			list[i].Family = unix.AF_INET
 		}
 	}
-	if err := b.call(ctx, "SetLinkDNS", int32(index), list); err != nil {
-		return err
+
+	// A link inherits the global modes, but the node's server has neither TLS nor signatures.
+	// The servers come last, so that they never get queries for other domains.
+	for _, setting := range []struct {
+		method string
+		value  any
+	}{
+		{"SetLinkDNSOverTLS", "no"},
+		{"SetLinkDNSSEC", "no"},
+		{"SetLinkLLMNR", "no"},
+		{"SetLinkMulticastDNS", "no"},
+		{"SetLinkDomains", []busDomain{{domain, true}}},
+		{"SetLinkDefaultRoute", false},
+		{"SetLinkDNS", list},
+	} {
+		// Old versions lack some of the methods, together with their features.
+		if err := b.call(ctx, setting.method, int32(index), setting.value); err != nil && !isBusError(err, "UnknownMethod") {
+			return fmt.Errorf("%s: %w", setting.method, err)
+		}
 	}
-	if err := b.call(ctx, "SetLinkDomains", int32(index), []busDomain{{domain, true}}); err != nil {
-		return err
+
+	return nil
+}
+
+func (b *resolvedBus) CheckLink(ctx context.Context, index int, servers []netip.Addr, domain string) error {
+	var path dbus.ObjectPath
+	if err := b.manager.CallWithContext(ctx, resolvedManager+"GetLink", dbus.FlagNoAutoStart, int32(index)).Store(&path); err != nil {
+		return callError(err)
 	}
-	return b.call(ctx, "SetLinkDefaultRoute", int32(index), false)
+
+	var scopes uint64
+	var domains []busDomain
+	var list []busServer
+	link := b.conn.Object(resolvedName, path)
+	for name, value := range map[string]any{"ScopesMask": &scopes, "Domains": &domains, "DNS": &list} {
+		call := link.CallWithContext(ctx, "org.freedesktop.DBus.Properties.Get", dbus.FlagNoAutoStart, resolvedName+".Link", name)
+		if err := call.Store(value); err != nil {
+			return fmt.Errorf("property %s: %w", name, callError(err))
+		}
+	}
+
+	const unicastDNS = 1 // SD_RESOLVED_DNS
+	sameServer := func(s busServer, a netip.Addr) bool { return bytes.Equal(s.Address, a.AsSlice()) }
+	switch {
+	case !slices.Contains(domains, busDomain{domain, true}) || !slices.EqualFunc(list, servers, sameServer):
+		return errors.New("the settings were replaced")
+	case scopes&unicastDNS == 0:
+		return errors.New("the settings were accepted, but the link is not used for DNS")
+	}
+
+	return nil
 }
 
 func (b *resolvedBus) RevertLink(ctx context.Context, index int) error {

@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"net"
 	"net/netip"
+	"slices"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -20,6 +21,15 @@ type fakeBus struct {
 	calls  chan string
 	starts chan *dbus.Signal
 	err    error
+	unused atomic.Bool // the link's servers get no queries
+}
+
+func (f *fakeBus) CheckLink(context.Context, int, []netip.Addr, string) error {
+	if f.unused.Load() {
+		return errors.New("not used")
+	}
+
+	return nil
 }
 
 func (f *fakeBus) SetLinkDNS(_ context.Context, index int, servers []netip.Addr, domain string) error {
@@ -60,7 +70,7 @@ func TestConfigureOnce(t *testing.T) {
 				t.Errorf("said %q, want %q", got, want)
 			}
 		}
-		cluster := Link{"lo", []netip.Addr{netip.MustParseAddr("10.96.0.10")}, "cluster.local"}
+		cluster := Link{Link: "lo", Servers: []netip.Addr{netip.MustParseAddr("10.96.0.10")}, Domain: "cluster.local"}
 		set := fmt.Sprintf("set %d [10.96.0.10] cluster.local", index)
 		expect("")
 		r.SetLink(cluster)
@@ -116,5 +126,56 @@ func TestResolvedSignatures(t *testing.T) {
 	}
 	if s := dbus.SignatureOf([]busDomain{}).String(); s != "a(sb)" {
 		t.Error(s)
+	}
+}
+
+// TestErr checks that settings without effect are repeated, and reported from the second failure on.
+func TestErr(t *testing.T) {
+	for _, running := range []bool{true, false} {
+		synctest.Test(t, func(t *testing.T) {
+			f := &fakeBus{calls: make(chan string, 10)}
+			if !running {
+				f.err = callError(dbus.Error{Name: "org.freedesktop.DBus.Error.NameHasNoOwner"})
+			}
+
+			r := newClient(func() (bus, error) { return f, nil }, slog.New(slog.DiscardHandler))
+			go func() { _ = r.Run(t.Context()) }()
+			r.SetLink(Link{Link: "lo", Domain: "cluster.local"})
+
+			for i, step := range []struct{ unused, reported bool }{{false, false}, {true, false}, {true, running}, {false, false}} {
+				f.unused.Store(step.unused)
+				<-time.After(retryInterval)
+				synctest.Wait()
+
+				if err := r.Err(); (err != nil) != step.reported {
+					t.Errorf("running %t, step %d: %v", running, i, err)
+				}
+			}
+		})
+	}
+}
+
+// fakeManager records the methods that are called, with their last argument.
+type fakeManager struct {
+	dbus.BusObject
+	calls []string
+}
+
+func (m *fakeManager) CallWithContext(_ context.Context, method string, _ dbus.Flags, args ...any) *dbus.Call {
+	m.calls = append(m.calls, fmt.Sprint(method, " ", args[len(args)-1]))
+	return new(dbus.Call)
+}
+
+// TestGlobalModes checks that the link does not inherit modes that the node's server lacks.
+func TestGlobalModes(t *testing.T) {
+	manager := new(fakeManager)
+	if err := (&resolvedBus{manager: manager}).SetLinkDNS(t.Context(), 1, nil, "cluster.local"); err != nil {
+		t.Fatal(err)
+	}
+
+	for _, want := range []string{"SetLinkDNSOverTLS no", "SetLinkDNSSEC no"} {
+		if !slices.Contains(manager.calls, resolvedManager+want) {
+			t.Errorf("no %s in %q", want, manager.calls)
+		}
 	}
 }
