@@ -48,7 +48,7 @@ func (x sharedInputs) equal(y sharedInputs) bool {
 }
 
 func (h Host) equal(o Host) bool {
-	return h.Node == o.Node && h.RunDir == o.RunDir && h.KernelWireGuard == o.KernelWireGuard &&
+	return h.Node == o.Node && h.RunDir == o.RunDir && h.Resolved == o.Resolved && h.KernelWireGuard == o.KernelWireGuard &&
 		h.PublicKey == o.PublicKey && h.BridgeNetfilter == o.BridgeNetfilter &&
 		h.NoBridgeRules == o.NoBridgeRules && h.ForwardsIPv4 == o.ForwardsIPv4 && h.ForwardsIPv6 == o.ForwardsIPv6 && h.Underlay.Equal(o.Underlay) &&
 		maps.EqualFunc(h.PodAddresses, o.PodAddresses, slices.Equal[[]netip.Addr]) && sameResolver(h.Resolver, o.Resolver)

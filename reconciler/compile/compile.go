@@ -59,6 +59,8 @@ type Host struct {
 	RunDir string
 	// Resolver is the host's DNS configuration, for pods that use it.
 	Resolver schema.DNSConfig
+	// Resolved says that the host uses systemd-resolved.
+	Resolved bool
 }
 
 // Underlay is this node's connection to the network between the nodes.

@@ -8,7 +8,9 @@ import (
 	"strings"
 
 	"github.com/poplin-net/poplin/reconciler"
+	"github.com/poplin-net/poplin/reconciler/discovery"
 	"github.com/poplin-net/poplin/reconciler/object"
+	"github.com/poplin-net/poplin/reconciler/view"
 	"github.com/poplin-net/poplin/schema"
 )
 
@@ -27,6 +29,7 @@ func (b *builder) dnsAddresses() *reconciler.Group {
 	for _, a := range slices.Concat(b.cluster.DNS.Addresses, b.View.Self.FormerDNS) {
 		g.Objects = append(g.Objects, object.Address{Link: b.subnets[0].Bridge, Prefix: netip.PrefixFrom(a, a.BitLen())})
 	}
+	g.Objects = append(g.Objects, b.resolvedLink()...)
 	return g
 }
 
@@ -75,6 +78,7 @@ func (b *builder) resolver(p *schema.Pod, addresses []netip.Addr) schema.DNSConf
 	switch {
 	case needsHostResolver(b.cluster, p):
 		base = b.Host.Resolver
+		base.Nameservers = b.inheritedNameservers(p, addresses)
 	case p.DNSPolicy != schema.DNSNone:
 		domain := b.cluster.DNS.Domain
 		base = schema.DNSConfig{
@@ -82,12 +86,59 @@ func (b *builder) resolver(p *schema.Pod, addresses []netip.Addr) schema.DNSConf
 			Searches:    []string{p.Namespace + ".svc." + domain, "svc." + domain, domain},
 			Options:     []schema.DNSOption{{Name: "ndots", Value: strconv.Itoa(b.cluster.DNS.NDots)}},
 		}
+		base.Searches = b.appendHostSearches(base.Searches, p.DNSConfig.Searches)
 	}
 	return schema.DNSConfig{
 		Nameservers: distinct(base.Nameservers, p.DNSConfig.Nameservers),
 		Searches:    distinct(base.Searches, p.DNSConfig.Searches),
 		Options:     mergeOptions(base.Options, p.DNSConfig.Options),
 	}
+}
+
+// inheritedNameservers returns the host's nameservers that a pod can reach. The node's server
+// stands in if there is none, or if it forwards to a first one that the pod cannot reach.
+func (b *builder) inheritedNameservers(p *schema.Pod, addresses []netip.Addr) []netip.Addr {
+	all := discovery.Nameservers(b.Host.Resolver.Nameservers)
+	if p.HostNetwork || len(all) == 0 {
+		return all
+	}
+
+	unreachable := func(a netip.Addr) bool { return isHostOnly(a) || !slices.ContainsFunc(addresses, sameFamilyAs(a)) }
+	reachable := slices.DeleteFunc(slices.Clone(all), unreachable)
+	if !unreachable(all[0]) || len(p.DNSConfig.Nameservers) > 0 {
+		return reachable
+	}
+
+	if b.cluster.DNS.Enabled && (len(reachable) == 0 || len(b.cluster.DNS.Upstreams) == 0) {
+		return slices.Concat(b.dnsServers(p, addresses), reachable)
+	}
+
+	problem := view.Problem{
+		Code: "dns-no-nameserver", Subject: "host",
+		What:   "pods have no nameserver: the cluster's DNS is off, and they cannot reach the host's, " + all[0].String(),
+		Remedy: "set spec.dns.enabled of the Cluster to true, or set dnsConfig.nameservers of the pods",
+	}
+	if len(reachable) == 0 && !slices.Contains(b.problems, problem) {
+		b.problems = append(b.problems, problem)
+	}
+
+	return reachable
+}
+
+// maxSearchLine is the length of the longest line of resolv.conf that musl does not ignore.
+const maxSearchLine = 254
+
+// appendHostSearches appends the host's search domains that fit into the line beside the pod's own.
+func (b *builder) appendHostSearches(searches, own []string) []string {
+	for _, domain := range b.Host.Resolver.Searches {
+		domain = strings.ToLower(strings.TrimSuffix(domain, "."))
+		line := "search " + strings.Join(distinct(searches, []string{domain}, own), " ")
+		if domain != "" && len(line) <= maxSearchLine {
+			searches = append(searches, domain)
+		}
+	}
+
+	return searches
 }
 
 // dnsServers returns the cluster's DNS addresses of the pod's families. If there are none, it

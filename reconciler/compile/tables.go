@@ -65,36 +65,6 @@ func (b *builder) tableElements(pools []netip.Addr) *reconciler.Group {
 	return g
 }
 
-// dockerNameservers are the ones that Docker gives to containers if the host has none
-// that they can reach.
-var dockerNameservers = []netip.Addr{
-	netip.MustParseAddr("8.8.8.8"), netip.MustParseAddr("8.8.4.4"),
-	netip.MustParseAddr("2001:4860:4860::8888"), netip.MustParseAddr("2001:4860:4860::8844"),
-}
-
-// addResolvers makes the cluster's DNS server answer the queries that containers send to the
-// host's nameservers. Docker gives them no other ones.
-func (b *builder) addResolvers(g *reconciler.Group) {
-	const port = 53
-	nameservers := b.Host.Resolver.Nameservers
-	if len(nameservers) == 0 {
-		nameservers = dockerNameservers
-	}
-	for _, s := range b.subnets {
-		for _, a := range nameservers {
-			f := schema.FamilyOf(a)
-			i := slices.IndexFunc(b.cluster.DNS.Addresses, func(o netip.Addr) bool { return schema.FamilyOf(o) == f })
-			if !s.Docker || !b.cluster.DNS.Enabled || i < 0 || !b.hasFamily(f) {
-				continue
-			}
-			e := object.Element{Family: f, Set: object.SetResolvers, Link: s.Bridge, Address: a, Port: port, Target: netip.AddrPortFrom(b.cluster.DNS.Addresses[i], port)}
-			for _, e.Protocol = range []schema.Protocol{schema.TCP, schema.UDP} {
-				g.Objects = append(g.Objects, e)
-			}
-		}
-	}
-}
-
 // bridgeRules returns the table that holds each pod to its own addresses.
 func (b *builder) bridgeRules() []reconciler.Object {
 	if b.Host.NoBridgeRules {

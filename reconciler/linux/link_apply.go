@@ -98,6 +98,8 @@ func (t *Target) createLink(c *conn, want object.Link) error {
 		// for 30 days instead of 5 minutes: all pods would get its packets.
 		ageing := uint32(30 * 24 * 3600 * 100) // in 1/100 s
 		link = &netlink.Bridge{LinkAttrs: attrs, MulticastSnooping: new(bool), AgeingTime: &ageing}
+	case want.Type == object.LinkVeth && want.PeerNetns == "":
+		return c.createHostPair(want.Name)
 	case want.Type == object.LinkVeth:
 		p := t.pods[want.PeerNetns]
 		if p == nil {

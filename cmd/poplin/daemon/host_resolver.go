@@ -19,16 +19,28 @@ const (
 // hostDNSConfig returns the host's DNS configuration, for pods that inherit it.
 func hostDNSConfig() schema.DNSConfig { return readDNSConfig(hostResolvConf, resolvedResolvConf) }
 
-// readDNSConfig reads the resolv.conf at path, or the one at fallback if path
-// names a nameserver on loopback. Pods cannot reach the host's loopback.
+// hostUsesResolved reports whether systemd-resolved has run since the host booted.
+func hostUsesResolved() bool {
+	_, err := os.Stat(resolvedResolvConf)
+	return err == nil
+}
+
+// readDNSConfig reads the resolv.conf at path. If that names a nameserver on loopback, which
+// pods cannot reach, the nameservers at fallback follow, and its options apply.
 func readDNSConfig(path, fallback string) schema.DNSConfig {
 	out := parseResolvConf(path)
-	if slices.ContainsFunc(out.Nameservers, netip.Addr.IsLoopback) {
-		if other := parseResolvConf(fallback); len(other.Nameservers) > 0 {
-			out = other
-		}
+	if !slices.ContainsFunc(out.Nameservers, netip.Addr.IsLoopback) {
+		return out
 	}
-	out.Nameservers = slices.DeleteFunc(out.Nameservers, netip.Addr.IsLoopback)
+
+	other := parseResolvConf(fallback)
+	out.Searches = append(out.Searches, other.Searches...)
+	if len(other.Nameservers) > 0 {
+		out.Nameservers = append(out.Nameservers, other.Nameservers...)
+		out.Searches = slices.DeleteFunc(out.Searches, func(domain string) bool { return domain == "." })
+		out.Options = other.Options
+	}
+
 	return out
 }
 
@@ -36,6 +48,10 @@ func parseResolvConf(path string) schema.DNSConfig {
 	var out schema.DNSConfig
 	text, _ := os.ReadFile(path) // as for the C library, a missing file is an empty one
 	for line := range strings.Lines(string(text)) {
+		if comment := strings.IndexAny(line, "#;"); comment >= 0 {
+			line = line[:comment]
+		}
+
 		words := strings.Fields(line)
 		if len(words) < 2 {
 			continue

@@ -33,9 +33,15 @@ func TestReadResolver(t *testing.T) {
 			Nameservers: []netip.Addr{addr("192.0.2.53"), addr("2001:db8::53")}, Searches: []string{"a.example", "b.example"},
 			Options: []schema.DNSOption{{Name: "ndots", Value: "2"}, {Name: "edns0"}},
 		}},
-		"behind systemd-resolved": {stub, behind, schema.DNSConfig{Nameservers: []netip.Addr{addr("192.0.2.54")}}},
+		"behind systemd-resolved": {stub, behind, schema.DNSConfig{
+			Nameservers: []netip.Addr{addr("127.0.0.53"), addr("192.0.2.54")}, Searches: []string{},
+		}},
+		"comments": {write("comments", "nameserver 192.0.2.53;old\nsearch lan # by DHCP\n"), behind, schema.DNSConfig{
+			Nameservers: []netip.Addr{addr("192.0.2.53")}, Searches: []string{"lan"},
+		}},
 		"loopback only": {stub, filepath.Join(dir, "none"), schema.DNSConfig{
-			Nameservers: []netip.Addr{}, Searches: []string{"."}, Options: []schema.DNSOption{{Name: "edns0"}, {Name: "trust-ad"}},
+			Nameservers: []netip.Addr{addr("127.0.0.53")}, Searches: []string{"."},
+			Options: []schema.DNSOption{{Name: "edns0"}, {Name: "trust-ad"}},
 		}},
 		"none": {filepath.Join(dir, "none"), behind, schema.DNSConfig{}},
 	} {

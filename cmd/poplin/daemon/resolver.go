@@ -5,11 +5,14 @@ import (
 	"fmt"
 	"net/netip"
 	"slices"
+	"strings"
+	"syscall"
 
 	"golang.org/x/sync/errgroup"
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
 	"github.com/poplin-net/poplin/cmd/poplin/planner"
+	"github.com/poplin-net/poplin/reconciler/compile"
 	"github.com/poplin-net/poplin/reconciler/discovery"
 	"github.com/poplin-net/poplin/reconciler/discovery/dns"
 	"github.com/poplin-net/poplin/reconciler/discovery/resolved"
@@ -66,9 +69,12 @@ func (r *resolver) update(in planner.Inputs, result planner.Result) {
 	if !in.Gossip || in.Members.Joined || r.zone.Table() != nil {
 		r.zone.Update(discovery.Input{Cluster: c, Services: result.Services, View: result.View, Underlay: result.Host.Underlay.Addresses})
 	}
-	if len(result.Subnets) > 0 {
-		r.resolved.SetLink(resolved.Link{Link: result.Subnets[0].Bridge, Servers: c.DNS.Addresses, Domain: c.DNS.Domain})
+
+	var link resolved.Link
+	if len(result.Subnets) > 0 && len(c.DNS.Addresses) > 0 {
+		link = resolved.Link{Link: compile.ResolvedLink, Former: result.Subnets[0].Bridge, Servers: c.DNS.Addresses, Domain: c.DNS.Domain}
 	}
+	r.resolved.SetLink(link)
 }
 
 // dnsSettings returns the settings of the server. It listens on the addresses
@@ -103,23 +109,65 @@ func (r *resolver) status(c *schema.Cluster) (api.DNS, []view.Problem) {
 	if !c.DNS.Enabled {
 		return api.DNS{}, nil
 	}
+
 	stats := r.server.Stats()
-	return api.DNS{Enabled: true, Domain: c.DNS.Domain, Stats: stats}, dnsProblems(stats)
+	problems := dnsProblems(c, stats)
+	if err := r.resolved.Err(); err != nil {
+		problems = append(problems, view.Problem{
+			Code: "dns-resolved-failed", Subject: "host",
+			What:   fmt.Sprintf("programs on the host cannot resolve names in %s through systemd-resolved: %v", c.DNS.Domain, err),
+			Remedy: "check that D-Bus runs, and that no other program manages the link (resolvectl status " + compile.ResolvedLink + ")",
+		})
+	}
+
+	return api.DNS{Enabled: true, Domain: c.DNS.Domain, Stats: stats}, problems
 }
 
 // dnsProblems returns the problems of listeners and upstreams. A host without
 // any upstream is not a problem.
-func dnsProblems(s dns.Stats) []view.Problem {
+func dnsProblems(c *schema.Cluster, s dns.Stats) []view.Problem {
 	var out []view.Problem
 	for _, l := range s.Listeners {
 		if what := l.Problem(); what != "" {
-			out = append(out, view.Problem{What: what, Remedy: fmt.Sprintf("stop the process that uses the port (ss -lnptu sport = :%d)", l.Address.Port())})
+			out = append(out, view.Problem{
+				Code: "dns-not-listening", Subject: "address " + l.Address.String(), What: what, Remedy: dnsListenerRemedy(l),
+				Critical: l.Retries >= dnsListenRetries && isPodNameserver(c, l.Address.Addr()),
+			})
 		}
 	}
+
 	for _, u := range s.Upstreams {
 		if what := u.Problem(); what != "" {
-			out = append(out, view.Problem{What: what, Remedy: "correct spec.dns.upstreams of the Cluster, or the resolv.conf of the node"})
+			remedy := "correct spec.dns.upstreams of the Cluster, or the resolv.conf of the node"
+			if u.Address.Addr().IsLoopback() {
+				remedy += "; check the resolver that runs on the node (for systemd-resolved: resolvectl status)"
+			}
+
+			out = append(out, view.Problem{
+				Code: "dns-upstream-failed", Subject: "upstream " + u.Address.String(), What: what, Remedy: remedy,
+			})
 		}
 	}
+
 	return out
+}
+
+// dnsListenRetries is how often listening fails again before that is critical. The sockets
+// of a previous daemon may take a moment to close.
+const dnsListenRetries = 2
+
+// isPodNameserver reports whether pods send their queries to an address of the server. They
+// use a gateway only if the cluster has no DNS address of its family.
+func isPodNameserver(c *schema.Cluster, a netip.Addr) bool {
+	isGateway := slices.ContainsFunc(c.PodCIDRs, func(p netip.Prefix) bool { return p.Contains(a) })
+	return !isGateway || !slices.ContainsFunc(c.DNS.Addresses, func(o netip.Addr) bool { return o.Is4() == a.Is4() })
+}
+
+func dnsListenerRemedy(l dns.ListenerStats) string {
+	if !strings.Contains(l.Error, syscall.EADDRINUSE.Error()) {
+		return "check that the daemon has CAP_NET_BIND_SERVICE, and that the kernel supports the address family"
+	}
+
+	return fmt.Sprintf("stop the process that uses the port (ss -lnptu sport = :%d), or keep it off Poplin's links; "+
+		"for dnsmasq, add the lines bind-dynamic and except-interface=poplin* to its configuration", l.Address.Port())
 }

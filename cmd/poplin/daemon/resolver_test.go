@@ -88,11 +88,27 @@ func TestDNSProblems(t *testing.T) {
 	at := netip.MustParseAddrPort("10.96.0.10:53")
 	s := dns.Stats{Listeners: []dns.ListenerStats{{Address: at, Error: "address already in use"}, {Address: at}}}
 	s.Problems = []string{s.Listeners[0].Problem(), "DNS has no upstream"}
-	if got := dnsProblems(s); len(got) != 1 || got[0].Remedy != "stop the process that uses the port (ss -lnptu sport = :53)" {
+	const remedy = "stop the process that uses the port (ss -lnptu sport = :53), or keep it off Poplin's links; " +
+		"for dnsmasq, add the lines bind-dynamic and except-interface=poplin* to its configuration"
+	if got := dnsProblems(dnsCluster(), s); len(got) != 1 || got[0].Remedy != remedy {
 		t.Errorf("%+v", got)
 	}
 	s.Upstreams = []dns.UpstreamStats{{Address: netip.MustParseAddrPort("192.0.2.53:53"), State: "down"}, {State: "up"}}
-	if got := dnsProblems(s); len(got) != 2 || got[1].What != "upstream 192.0.2.53:53 does not answer" {
+	if got := dnsProblems(dnsCluster(), s); len(got) != 2 || got[1].Critical || got[1].What != "upstream 192.0.2.53:53 does not answer" {
 		t.Errorf("%+v", got)
+	}
+}
+
+// TestDNSSeverity checks that only a lasting failure at an address that pods use is critical.
+func TestDNSSeverity(t *testing.T) {
+	for _, c := range []struct {
+		address  string
+		retries  int
+		critical bool
+	}{{"10.96.0.10:53", 0, false}, {"10.96.0.10:53", 9, true}, {"10.244.1.1:53", 9, false}} {
+		l := dns.ListenerStats{Address: netip.MustParseAddrPort(c.address), Error: "address already in use", Retries: c.retries}
+		if got := dnsProblems(dnsCluster(), dns.Stats{Listeners: []dns.ListenerStats{l}}); got[0].Critical != c.critical {
+			t.Errorf("%+v: %+v", c, got)
+		}
 	}
 }
