@@ -15,6 +15,8 @@ const (
 	// maxSplits and maxSearchTime limit the search for the operations that fail a transaction.
 	maxSplits     = 64
 	maxSearchTime = 10 * time.Second
+	// slowRetry is the duration from which failed operations are not tried in every round.
+	slowRetry = 500 * time.Millisecond
 )
 
 // Converge runs one round: it observes, plans and applies until only operations are left that
@@ -37,9 +39,10 @@ func (e *Engine) Converge(ctx context.Context, computeDesired func(Observation) 
 
 	a := &attempt{engine: e, round: &round, observed: observed, failures: newFailures(e.failures)}
 	err = a.run(ctx)
-	if err == nil && len(a.failures.list) > 0 {
+	if err == nil && len(a.failures.list) > 0 && e.retry.isDue(a.remaining) {
 		a = &attempt{engine: e, round: &round, observed: a.observed, failures: newFailures(nil)}
 		err = a.run(ctx)
+		e.retry = retry{plan: a.remaining, started: a.started, took: time.Since(a.started)}
 	}
 
 	round.Err = errors.Join(err, a.err, a.failures.join())
@@ -56,6 +59,20 @@ func (e *Engine) Converge(ctx context.Context, computeDesired func(Observation) 
 	return round
 }
 
+// retry is the last attempt at operations that had failed.
+type retry struct {
+	plan    Plan // what it has left
+	started time.Time
+	took    time.Duration
+}
+
+// isDue reports whether to try operations again. With 10,000 services, reading nftables after a
+// failure takes seconds. Such retries get at most 5 % of the time, unless the operations have changed.
+func (r retry) isDue(plan Plan) bool {
+	return r.took < slowRetry || time.Since(r.started) > 20*r.took ||
+		!slices.EqualFunc(plan, r.plan, func(a, b Op) bool { return a.Before == b.Before && a.After == b.After })
+}
+
 // attempt tries each operation until it has taken effect or failed.
 type attempt struct {
 	engine    *Engine
@@ -65,11 +82,13 @@ type attempt struct {
 	remaining Plan  // the difference between observed and the desired state
 	err       error // errors of targets that belong to no operation
 	splits    int
+	started   time.Time
 }
 
 // run runs passes until nothing is left to try. It fails only if the host cannot be observed.
 func (a *attempt) run(ctx context.Context) (err error) {
 	round := a.round
+	a.started = time.Now()
 
 	for pass := 1; ; pass++ {
 		a.remaining = a.engine.Plan(a.observed, round.Desired)
@@ -139,16 +158,19 @@ func (a *attempt) applyBatch(ctx context.Context, target int, batch Plan) {
 	}
 
 	batch = a.stillNeeded(ctx, target, batch)
+	first, second := halve(batch)
 	switch {
 	case len(batch) == 0:
 		a.err = errors.Join(a.err, err)
-	case len(batch) == 1 || a.splits >= maxSplits || time.Since(a.round.Started) > maxSearchTime || ctx.Err() != nil:
+	case len(first) == 0 || a.splits >= maxSplits || time.Since(a.started) > maxSearchTime || ctx.Err() != nil:
 		a.failures.addAsOne(batch, err)
+	case a.splits == 0: // after a transient error it stays one transaction
+		a.splits++
+		a.applyBatch(ctx, target, batch)
 	default:
 		a.splits++
-		half := len(batch) / 2
-		a.applyBatch(ctx, target, batch[:half])
-		a.applyBatch(ctx, target, a.stillNeeded(ctx, target, batch[half:]))
+		a.applyBatch(ctx, target, first)
+		a.applyBatch(ctx, target, a.stillNeeded(ctx, target, second))
 	}
 }
 

@@ -57,6 +57,7 @@ type Engine struct {
 	// A later operation on them is not drift.
 	pending  map[Key]bool
 	failures []Failure // of the last round
+	retry    retry
 }
 
 // NewEngine returns an engine for targets, which must be in the order of their

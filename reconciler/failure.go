@@ -16,17 +16,49 @@ type Failure struct {
 // as a route on its source address.
 type referrer interface{ RefersTo(Key) bool }
 
+// member is implemented by objects that work only together with others, such as the elements of a
+// frontend. The operations on a unit are applied or left out as a whole.
+type member interface{ Unit() Key }
+
+func unitOf(op Op) Key {
+	if m, ok := op.Object().(member); ok {
+		return m.Unit()
+	}
+	return op.Object().Key()
+}
+
+// halve divides a plan between units. The first half is empty if there is only one.
+func halve(plan Plan) (first, second Plan) {
+	position := map[Key]int{}
+	for _, op := range plan {
+		if _, seen := position[unitOf(op)]; !seen {
+			position[unitOf(op)] = len(position)
+		}
+	}
+
+	for _, op := range plan {
+		if position[unitOf(op)] < len(position)/2 {
+			first = append(first, op)
+		} else {
+			second = append(second, op)
+		}
+	}
+	return first, second
+}
+
 // failures collects failed operations, and assigns those that depend on them to their cause.
 type failures struct {
 	list []Failure
 	// blocked has the objects that failed or were skipped, with the index of the cause in list.
 	// missing has those of them that do not exist: an object with an old value blocks no other.
-	blocked, missing map[Key]int
-	referable        []Key // the missing objects that a referrer may need
+	// units has the units of all that are blocked.
+	blocked, missing, units map[Key]int
+	referable               []Key    // the missing objects that a referrer may need
+	kept                    []Object // the old values of blocked referrers
 }
 
 func newFailures(known []Failure) *failures {
-	f := &failures{blocked: map[Key]int{}, missing: map[Key]int{}}
+	f := &failures{blocked: map[Key]int{}, missing: map[Key]int{}, units: map[Key]int{}}
 	for _, failure := range known {
 		f.add(failure.Op, failure.Err)
 	}
@@ -70,6 +102,10 @@ func (f *failures) addNamed(err error) (rest error) {
 func (f *failures) block(op Op, cause int) {
 	key := op.Object().Key()
 	f.blocked[key] = cause
+	f.units[unitOf(op)] = cause
+	if _, refers := op.Before.(referrer); refers {
+		f.kept = append(f.kept, op.Before)
+	}
 	if op.Verb != Add {
 		return
 	}
@@ -80,40 +116,69 @@ func (f *failures) block(op Op, cause int) {
 			f.missing[made] = cause
 		}
 	}
-	if kind := key.Kind(); kind == KindAddress || kind == KindRoute || kind == KindChain {
+	if isReferable(op) {
 		f.referable = append(f.referable, key)
 	}
 }
 
+// isReferable reports whether a referrer may need the object of an operation. Members of larger
+// units never are, and there are many.
+func isReferable(op Op) bool {
+	kind := op.Object().Kind()
+	return kind == KindAddress || kind == KindRoute || kind == KindChain || kind == KindElement && unitOf(op) == op.Object().Key()
+}
+
 // skip reports whether an operation has failed or depends on one that has, and records that.
 func (f *failures) skip(op Op) bool {
-	if _, known := f.blocked[op.Object().Key()]; known || op.Verb == Delete {
-		return known
+	if _, known := f.blocked[op.Object().Key()]; known {
+		return true
 	}
 
-	needs := append(op.After.Needs(), op.After.Key())
+	cause, found := f.findCause(op)
+	if found {
+		f.list[cause].Skipped = append(f.list[cause].Skipped, op)
+		f.block(op, cause)
+	}
+	return found
+}
+
+// findCause returns the index of the failure that prevents an operation.
+func (f *failures) findCause(op Op) (cause int, found bool) {
+	if cause, found = f.units[unitOf(op)]; found {
+		return cause, true
+	}
+
+	key := op.Object().Key()
+	if op.Verb == Delete { // an object that keeps its old value also keeps what that refers to
+		if !isReferable(op) {
+			return 0, false
+		}
+		if i := slices.IndexFunc(f.kept, func(o Object) bool { return o.(referrer).RefersTo(key) }); i >= 0 {
+			return f.blocked[f.kept[i].Key()], true
+		}
+		return 0, false
+	}
+
+	for _, need := range append(op.After.Needs(), key) {
+		if cause, found = f.missing[need]; found {
+			return cause, true
+		}
+	}
 	if r, ok := op.After.(referrer); ok {
 		if i := slices.IndexFunc(f.referable, r.RefersTo); i >= 0 {
-			needs = append(needs, f.referable[i])
+			return f.missing[f.referable[i]], true
 		}
 	}
-
-	for _, key := range needs {
-		if cause, found := f.missing[key]; found {
-			f.list[cause].Skipped = append(f.list[cause].Skipped, op)
-			f.block(op, cause)
-			return true
-		}
-	}
-	return false
+	return 0, false
 }
 
 // skipDependants returns the operations of a plan that can still succeed.
 func (f *failures) skipDependants(plan Plan) Plan {
-	if len(f.list) == 0 {
-		return plan
+	for known := 0; known < len(f.blocked); { // an operation may block earlier ones of its unit
+		known = len(f.blocked)
+		plan = slices.DeleteFunc(slices.Clone(plan), f.skip)
 	}
-	return slices.DeleteFunc(slices.Clone(plan), f.skip)
+	return plan
 }
 
 // join returns an *OpError for each failed or skipped operation, joined.

@@ -3,6 +3,7 @@ package reconciler_test
 import (
 	"context"
 	"errors"
+	"net/netip"
 	"slices"
 	"testing"
 
@@ -85,5 +86,42 @@ func TestLaterKindsPrecedeTables(t *testing.T) {
 		stateOf(object.Element{Port: 2}, object.Hairpin{Bridge: "b"}))
 	if plan[1].Object().Kind() != reconciler.KindElement || plan[2].Object().Kind() != reconciler.KindElement {
 		t.Error(plan)
+	}
+}
+
+// frontend returns the objects of a frontend with some endpoints.
+func frontend(port uint16, endpoints uint32) []reconciler.Object {
+	chain := object.Chain{Family: schema.IPv4, Slots: int(endpoints)}
+	e := object.Element{Family: schema.IPv4, Set: object.SetServices, Address: netip.IPv4Unspecified(), Port: port, Chain: chain.Name()}
+	out := []reconciler.Object{chain, object.Element{Family: schema.IPv4, Set: object.SetPicks, Slot: endpoints, Chain: chain.Name()}, e}
+
+	e.Set, e.Chain = object.SetEndpoints, ""
+	for e.Slot = range endpoints {
+		out = append(out, e)
+	}
+	return out
+}
+
+// A frontend that cannot be changed keeps all that it has, and another one changes completely.
+func TestFrontendChangesAsAWhole(t *testing.T) {
+	for _, endpoints := range []uint32{2, 6} {
+		before, after := frontend(80, 3), frontend(80, endpoints)
+
+		for _, op := range reconciler.Diff(stateOf(before...), stateOf(after...)) {
+			host := &transactional{Memory: reconciler.NewMemory(reconciler.KindChain, reconciler.KindElement)}
+			engine := reconciler.NewEngine(host)
+			engine.Converge(t.Context(), desiredFunc(stateOf(slices.Concat(before, frontend(81, 1))...), true))
+
+			host.bad = map[reconciler.Key]bool{op.Object().Key(): true}
+			r := engine.Converge(t.Context(), desiredFunc(stateOf(slices.Concat(after, frontend(81, 4))...), true))
+
+			seen, _ := engine.Observe(t.Context())
+			has := func(objects []reconciler.Object) bool {
+				return !slices.ContainsFunc(reconciler.Diff(seen.State, stateOf(objects...)), func(op reconciler.Op) bool { return op.After != nil })
+			}
+			if len(r.Failures) != 1 || !has(frontend(81, 4)) || !has(before) && !has(after) {
+				t.Errorf("%s fails: done %v: %v", op, r.Done, r.Err)
+			}
+		}
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 
 	"github.com/mdlayher/netlink"
@@ -54,16 +55,53 @@ func (t *Target) Apply(ctx context.Context, plan reconciler.Plan, desired reconc
 // applyPlan commits a plan and updates seen.
 func (t *Target) applyPlan(plan reconciler.Plan, desired reconciler.State) error {
 	expected := t.withoutConflicts(desired)
-	complete := len(reconciler.Diff(t.seen, expected)) == len(plan)
+	difference := reconciler.Diff(t.seen, expected)
 	if err := t.commit(plan); err != nil {
 		return err
 	}
-	if !complete { // the plan is only a part of the difference
-		t.monitor.markAllChanged()
-		return nil
+	if len(difference) != len(plan) {
+		var known bool
+		if expected, known = afterPart(expected, difference, plan); !known {
+			t.monitor.markAllChanged()
+			return nil
+		}
 	}
 	t.seen = expected
 	return t.recordTables(plan)
+}
+
+// afterPart returns the content of the tables after a plan that is only a part of the difference
+// to desired. That saves reading them in every round while one element fails. The content is
+// not known if tables or ranges are involved, which replace more than the plan lists.
+func afterPart(desired reconciler.State, difference, plan reconciler.Plan) (_ reconciler.State, known bool) {
+	planned := map[reconciler.Op]bool{}
+	for _, op := range plan {
+		if e, ok := op.After.(object.Element); ok && ruleset.IsRange(e) || op.Object().Kind() == reconciler.KindTable {
+			return desired, false
+		}
+		planned[reconciler.Op{Before: op.Before, After: op.After}] = true
+	}
+
+	old := &reconciler.Group{Name: groupName}
+	missing, incomplete := map[reconciler.Object]bool{}, map[*reconciler.Group]bool{}
+	for _, op := range difference {
+		if change := (reconciler.Op{Before: op.Before, After: op.After}); planned[change] {
+			delete(planned, change)
+			continue
+		}
+		if op.Before != nil {
+			old.Objects = append(old.Objects, op.Before)
+		}
+		if op.After != nil {
+			missing[op.After] = true
+			incomplete[desired.Group(op.Group)] = true
+		}
+	}
+
+	for g := range incomplete {
+		old.Objects = append(old.Objects, slices.DeleteFunc(slices.Clone(g.Objects), func(o reconciler.Object) bool { return missing[o] })...)
+	}
+	return desired.Replace(slices.Collect(maps.Keys(incomplete)), []*reconciler.Group{old}), len(planned) == 0
 }
 
 // withoutConflicts returns desired without the tables that another program

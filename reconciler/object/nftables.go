@@ -206,10 +206,24 @@ func (e Element) Key() reconciler.Key {
 // an element refers to before the element; see reconciler/nft.
 func (e Element) Needs() []reconciler.Key { return []reconciler.Key{Table{Family: e.Family}} }
 
-// RefersTo reports whether key is that of the chain to which the element sends packets.
+// RefersTo reports whether key is that of the chain to which the element sends packets, or of
+// the element of picks on the way there.
 func (e Element) RefersTo(key reconciler.Key) bool {
-	c, ok := key.(Chain)
-	return ok && e.Chain != "" && c.Family == e.Family && c.Name() == e.Chain
+	switch key := key.(type) {
+	case Chain:
+		return e.Chain != "" && key.Family == e.Family && key.Name() == e.Chain
+	case Element:
+		return e.Set == SetServices && key.Set == SetPicks && key.Family == e.Family && ChainOf(key.Slot) == e.Chain
+	}
+	return false
+}
+
+// Unit returns a key that is the same for all elements of a frontend, and else the element's own.
+func (e Element) Unit() reconciler.Key {
+	if !e.Address.IsValid() || e.Port == 0 {
+		return e.Key()
+	}
+	return Element{Family: e.Family, Link: e.Link, Address: e.Address, Protocol: e.Protocol, Port: e.Port}
 }
 
 // Overrides returns the key of the same frontend in special-services, because
