@@ -75,13 +75,17 @@ var situations = map[string]struct {
 	"IPv6 network":             {host: link("eth1", "fd00:244:0:7::1/64"), want: "range-overlap critical held"},
 	"range in network":         {host: link("eth1", "10.128.0.1/9"), want: "range-overlap warning held"},
 	"routed network":           {host: route(MainTable, "10.244.77.0/24", "192.0.2.99"), want: "range-overlap critical held"},
-	"route of another table":   {host: route(52, "10.96.77.0/24", "192.0.2.99"), want: "range-overlap critical held"},
-	"wide route":               {host: route(MainTable, "10.0.0.0/8", "192.0.2.99")},
-	"route through a node":     {host: route(MainTable, "10.244.2.0/24", "192.0.2.2")},
-	"routing daemon":           {host: route(MainTable, "10.244.2.0/24", "192.0.2.99"), cluster: "overlay: {backend: none}"},
-	"flannel":                  {host: link("flannel.1", "10.244.1.0/32")},
-	"nameserver in range":      {host: func(f *Facts) { f.Resolvers[0] = addr("10.96.0.2") }, want: "range-overlap critical held"},
-	"cluster's nameserver":     {host: func(f *Facts) { f.Resolvers[0] = addr("10.96.0.10") }},
+	"route of another table": {
+		host: func(f *Facts) { vpn("198.51.100.1/32")(f); route(52, "10.96.77.0/24", "192.0.2.99")(f) }, want: "range-overlap critical held",
+	},
+	"unused table":         {host: route(52, "10.96.77.0/24", "192.0.2.99")},
+	"route to the cluster": {host: route(MainTable, "10.96.0.0/16", "192.0.2.254"), want: "range-overlap warning held"},
+	"wide route":           {host: route(MainTable, "10.0.0.0/8", "192.0.2.99")},
+	"route through a node": {host: route(MainTable, "10.244.2.0/24", "192.0.2.2")},
+	"routing daemon":       {host: route(MainTable, "10.244.2.0/24", "192.0.2.99"), cluster: "overlay: {backend: none}"},
+	"flannel":              {host: link("flannel.1", "10.244.1.0/32")},
+	"nameserver in range":  {host: func(f *Facts) { f.Resolvers[0] = addr("10.96.0.2") }, want: "range-overlap critical held"},
+	"cluster's nameserver": {host: func(f *Facts) { f.Resolvers[0] = addr("10.96.0.10") }},
 
 	"pool has gateway":  {service: "type: LoadBalancer, loadBalancerIP: 192.0.2.254, ports: [{port: 80}]", want: "address-taken critical held"},
 	"pool has resolver": {service: "type: LoadBalancer, loadBalancerIP: 192.0.2.253, ports: [{port: 80}]", want: "address-taken critical held"},
@@ -187,7 +191,7 @@ func TestEveryCompiledAddressIsChecked(t *testing.T) {
 			}
 
 			checked++
-			facts := Facts{Routes: []Route{{Destination: prefix("0.0.0.0/0"), Gateway: a, Link: "eth0"}}}
+			facts := Facts{Routes: []Route{{Table: MainTable, Destination: prefix("0.0.0.0/0"), Gateway: a, Link: "eth0"}}}
 			if !slices.ContainsFunc(Check(c, host.Node, facts), func(f Finding) bool { return f.takes.addresses.Contains(a) }) {
 				t.Errorf("%s: %s is not checked", path, o)
 			}

@@ -53,6 +53,9 @@ func (f Facts) networks() []network {
 	}
 
 	for _, r := range f.Routes {
+		if r.Table != MainTable && !slices.ContainsFunc(f.Rules, func(rule Rule) bool { return rule.Table == r.Table }) {
+			continue
+		}
 		if r.Link != "" {
 			wide = append(wide, network{prefix: r.Destination, role: routed, link: r.Link, gateway: r.Gateway})
 		}
@@ -98,10 +101,17 @@ func (c *checker) checkRange(kind string, taken netip.Prefix, networks []network
 			reported = append(reported, n.prefix)
 		}
 		c.reportTaking(resource{addresses: overlap}, view.Problem{
-			Code: "range-overlap", Subject: "range " + taken.String(), Critical: inside, What: what,
+			Code: "range-overlap", Subject: "range " + taken.String(), Critical: inside && !c.mayLeadToCluster(n, taken), What: what,
 			Remedy: fmt.Sprintf("choose other spec.%sCIDRs in the Cluster, or renumber that network", kind),
 		})
 	}
+}
+
+// mayLeadToCluster reports whether a route is one that a router may hand to all its clients, so
+// that they reach a range of the cluster.
+func (c *checker) mayLeadToCluster(n network, taken netip.Prefix) bool {
+	return n.prefix == taken && n.gateway.IsValid() &&
+		slices.ContainsFunc(c.Routes, func(r Route) bool { return r.Destination.Bits() == 0 && r.Gateway == n.gateway })
 }
 
 // belongsToCluster reports whether a network is in the cluster's ranges on purpose.
@@ -120,6 +130,7 @@ func (c *checker) belongsToCluster(n network) bool {
 		return isSubnet || byOthers || c.nodes[n.gateway] != ""
 	case n.role == resolver: // checkFrontends judges those that are Services
 		return slices.Contains(c.cluster.DNS.Addresses, address) ||
+			slices.ContainsFunc(c.config.Pods, func(p *schema.Pod) bool { return slices.Contains(p.StaticIPs, address) }) ||
 			slices.ContainsFunc(c.config.Services, func(s *schema.Service) bool { return slices.Contains(s.ClusterIPs, address) })
 	}
 	return false
