@@ -72,16 +72,24 @@ type Info struct {
 	// Unapplied says why the changes of the revision are not all applied, or is "". Release
 	// 0.1.0 does not publish it, so its digest counts as applied.
 	Unapplied string `json:"unapplied,omitempty"`
-	// Silent are the live nodes that do not answer this one through the overlay; see Reaches.
-	Silent []string `json:"silent,omitempty"`
+	// Broken are the live nodes to which this one has lost the overlay; see ListBroken.
+	Broken []string `json:"broken,omitempty"`
 }
 
-// allNodes stands in Info.Silent for more nodes than fit into a message.
+// allNodes stands in Info.Broken for most nodes of a large cluster.
 const allNodes = "*"
+
+// ListBroken returns Info.Broken for a node that has lost the overlay to some of its peers.
+func ListBroken(broken []string, peers int) []string {
+	if len(broken) > maxList && 2*len(broken) > peers {
+		return []string{allNodes}
+	}
+	return broken[:min(len(broken), maxList)]
+}
 
 // Reaches reports whether the node's overlay leads to another live node, as far as it knows.
 func (i Info) Reaches(node string) bool {
-	return !slices.Contains(i.Silent, node) && !slices.Contains(i.Silent, allNodes)
+	return !slices.Contains(i.Broken, node) && !slices.Contains(i.Broken, allNodes)
 }
 
 // Backend is how other nodes send packets to a node's pods.
@@ -147,7 +155,6 @@ const (
 	maxRevision = 80
 	maxRejected = 200
 	maxUnderlay = 4
-	maxSilent   = 8
 	maxPods     = 4096
 )
 
@@ -156,9 +163,7 @@ func (i Info) Normalize() Info {
 	i.Underlay = slices.Clone(i.Underlay[:min(len(i.Underlay), maxUnderlay)])
 	i.Revision, i.Digest = truncate(i.Revision, maxRevision), truncate(i.Digest, maxRevision)
 	i.Unapplied = truncate(i.Unapplied, maxRejected)
-	if i.Silent = slices.Clone(i.Silent); len(i.Silent) > maxSilent {
-		i.Silent = []string{allNodes}
-	}
+	i.Broken = slices.Clone(i.Broken[:min(len(i.Broken), maxList)])
 	if i.Rejected != nil {
 		i.Rejected = &Rejection{truncate(i.Rejected.Revision, maxRevision), truncate(i.Rejected.Error, maxRejected)}
 	}
@@ -240,7 +245,7 @@ func (h Head) check() error {
 	if len(h.Keys) > maxList {
 		return fmt.Errorf("too many key digests: %d", len(h.Keys))
 	}
-	for _, text := range slices.Concat([]string{h.Revision, h.Digest, h.Ledger, h.Unapplied}, h.Keys, h.Silent) {
+	for _, text := range slices.Concat([]string{h.Revision, h.Digest, h.Ledger, h.Unapplied}, h.Keys, h.Broken) {
 		if len(text) > maxText {
 			return fmt.Errorf("text too long: %d bytes", len(text))
 		}
@@ -252,8 +257,8 @@ func (i Info) check() error {
 	switch {
 	case len(i.Underlay) > maxList:
 		return fmt.Errorf("too many underlay addresses: %d", len(i.Underlay))
-	case len(i.Silent) > maxList:
-		return fmt.Errorf("too many silent nodes: %d", len(i.Silent))
+	case len(i.Broken) > maxList:
+		return fmt.Errorf("too many broken paths: %d", len(i.Broken))
 	case !validAddrs(i.Underlay):
 		return fmt.Errorf("invalid underlay address in %v", i.Underlay)
 	case i.MTU < 0 || i.MTU > maxMTU:

@@ -93,19 +93,19 @@ func (r *Resolver) announcers(v view.View, host Host) []string {
 // faults describes which nodes cannot reach each other.
 type faults struct {
 	anyFailed bool
-	silent    map[string]record.Info // what the nodes with silent peers publish
+	broken    map[string]record.Info // what the nodes with broken paths publish
 }
 
 func findFaults(v view.View, host Host) faults {
-	f := faults{silent: map[string]record.Info{}}
-	if len(v.Self.Silent) > 0 {
-		f.silent[host.Node] = record.Info{Silent: v.Self.Silent}.Normalize() // as the others see it
+	f := faults{broken: map[string]record.Info{}}
+	if len(v.Self.Broken) > 0 {
+		f.broken[host.Node] = record.Info{Broken: record.ListBroken(v.Self.Broken, len(v.Peers))} // as the others see it
 	}
 
 	for _, p := range v.Peers {
 		f.anyFailed = f.anyFailed || p.State == view.Failed
-		if len(p.Silent) > 0 {
-			f.silent[p.Name] = p.Info
+		if len(p.Broken) > 0 {
+			f.broken[p.Name] = p.Info
 		}
 	}
 	return f
@@ -115,7 +115,7 @@ func findFaults(v view.View, host Host) faults {
 // failed nodes, there are none: those nodes may only be cut off from this one, and still serve
 // the clients. No majority is needed, so that the last of two nodes takes over.
 func (r *Resolver) servingNodes(b *LoadBalancerAddress, nodes []string, f faults) []string {
-	if !f.anyFailed && len(f.silent) == 0 {
+	if !f.anyFailed && len(f.broken) == 0 {
 		return nodes
 	}
 
@@ -131,11 +131,15 @@ func (r *Resolver) servingNodes(b *LoadBalancerAddress, nodes []string, f faults
 		return nodes // any node can refuse the connections
 	}
 
-	return slices.DeleteFunc(slices.Clone(nodes), func(node string) bool {
+	serving := slices.DeleteFunc(slices.Clone(nodes), func(node string) bool {
 		return !slices.ContainsFunc(active, func(c candidate) bool {
-			return c.node == node || f.silent[node].Reaches(c.node) || !r.live.get(c.node).isBehindOverlay(c)
+			return c.node == node || f.broken[node].Reaches(c.node) || !r.live.get(c.node).isBehindOverlay(c)
 		})
 	})
+	if len(serving) == 0 && len(active) > 0 {
+		return nodes // only the pings may be lost
+	}
+	return serving
 }
 
 // selectsPodOnFailedNode also finds pods whose addresses this node has never received.

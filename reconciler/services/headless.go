@@ -50,7 +50,8 @@ func (r *Resolver) headless(s *schema.Service) []HeadlessEndpoint {
 		ready := filter(r.portlessCandidates(s, family), func(c candidate) bool {
 			return c.ready && !c.terminating || s.PublishNotReadyAddresses
 		})
-		if !s.PublishNotReadyAddresses {
+		isNamed := func(c candidate) bool { return c.avoided && c.headless(s).Hostname != "" } // no other can stand in for it
+		if !s.PublishNotReadyAddresses && !slices.ContainsFunc(ready, isNamed) {
 			ready = preferReachable(ready)
 		}
 		for _, c := range ready {

@@ -40,9 +40,9 @@ type Self struct {
 	// FormerDNS are previous addresses of the DNS server, which pods of this node
 	// may still use.
 	FormerDNS []netip.Addr
-	// Silent are the live peers that do not answer through the overlay. Broken are those of them
-	// that have answered before: services avoid their pods.
-	Silent, Broken []string
+	// Broken are the live peers that have stopped answering through the overlay. Services avoid
+	// their pods.
+	Broken []string
 }
 
 // Peer is another node, with what it publishes about itself.

@@ -156,8 +156,11 @@ func (n faultyNode) await(what string, condition func(api.Status) bool) {
 func (n faultyNode) awaitOneLine() {
 	n.t.Helper()
 	n.await("one line", func(s api.Status) bool {
-		lines := s.Problems
-		return s.InSync && len(lines) == 0 || !s.Healthy && len(lines) == 1 && strings.Contains(lines[0].What, "injected fault")
+		lines, desired := s.Problems, false
+		for _, o := range n.status.snapshot().Result.State.Objects() {
+			desired = desired || o.Key() == n.fault.victim
+		}
+		return !desired && len(lines) == 0 || !s.Healthy && len(lines) == 1 && strings.Contains(lines[0].What, "injected fault")
 	})
 }
 

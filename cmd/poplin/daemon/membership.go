@@ -10,6 +10,7 @@ import (
 	"github.com/poplin-net/poplin/overlay/gossip"
 	"github.com/poplin-net/poplin/overlay/ledger"
 	"github.com/poplin-net/poplin/overlay/membership"
+	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler/view"
 	"github.com/poplin-net/poplin/schema"
 )
@@ -19,6 +20,8 @@ import (
 type gossipAgent struct {
 	o    Options
 	kick func()
+	// restored gets what the node published before the daemon started.
+	restored func(record.Info)
 
 	mu    sync.Mutex
 	agent *membership.Agent
@@ -37,6 +40,7 @@ func (m *gossipAgent) configure(ctx context.Context, c *schema.Config, underlay 
 		if m.agent, err = m.open(c, bind); err != nil {
 			return err
 		}
+		m.restored(m.agent.Restored())
 	}
 	m.agent.Rebind(bind)
 	m.agent.Configure(membershipSettings(c, m.o.Node))

@@ -49,7 +49,7 @@ func (n *node) connect(engine *reconciler.Engine) {
 
 	o, t := n.o, n.targets
 	backend := &overlayBackend{o: o, history: n.saved.backends, publicKey: n.saved.keys.Public(), kick: n.kick}
-	n.gossip = &gossipAgent{o: o, kick: n.kick}
+	n.gossip = &gossipAgent{o: o, kick: n.kick, restored: n.status.restoreOutcome}
 	paths := newPaths(n.gossip, o.Log, n.kick)
 	docker := newDockerContainers(o, n.kick)
 

@@ -49,13 +49,15 @@ func judgePods(snap report.Snapshot) podOutcome {
 }
 
 // revisionOutcome says whether all that a revision changed is applied. A fault that is older
-// than the revision, or that comes after it was applied, does not count. After a start of the
-// daemon, the revision counts as changing everything.
+// than the revision, or that comes after it was applied, does not count. A revision that is new
+// at the start of the daemon counts as changing everything.
 type revisionOutcome struct {
 	revision  *revision.Revision // of the last round, or nil
 	unapplied string             // why it is not applied, or ""
 	// before and last are the results of the last round of the previous revision and of this one.
 	before, last planner.Result
+	// appliedEarlier is the digest of the first revision, if the previous daemon had applied that.
+	appliedEarlier string
 }
 
 // record updates the outcome after a round.
@@ -68,6 +70,11 @@ func (o *revisionOutcome) record(snap report.Snapshot) {
 	isNew := o.revision == nil || o.revision.Digest != r.Digest
 	if isNew {
 		o.before = o.last
+	}
+	if r.Digest == o.appliedEarlier {
+		o.before = snap.Result
+	} else {
+		o.appliedEarlier = ""
 	}
 	o.revision = r
 	o.last = snap.Result

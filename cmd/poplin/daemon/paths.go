@@ -50,10 +50,6 @@ func (ps *paths) Prepare(in inputs, result planner.Result) {
 func (ps *paths) addPeers(in *planner.Inputs) {
 	in.Members = ps.members(in.Revision.Config)
 	in.Broken = ps.prober.Broken()
-
-	silent := append(ps.prober.Silent(), in.Broken...)
-	slices.Sort(silent)
-	in.Silent = slices.Compact(silent)
 }
 
 // members returns what this node knows about the others. One that gossip has lost

@@ -39,7 +39,7 @@ func (p *publisher) publish(in planner.Inputs, result planner.Result) {
 	a := membership.Announcement{
 		Info: record.Info{
 			Underlay: planner.PublishedAddresses(c, in.Node, in.Underlay.Addresses),
-			Backend:  backend, PublicKey: p.backend.publicKey, MTU: result.MTU, Silent: in.Silent,
+			Backend:  backend, PublicKey: p.backend.publicKey, MTU: result.MTU, Broken: record.ListBroken(in.Broken, len(result.View.Peers)),
 			Revision: tried.ID, Digest: tried.Digest, Unapplied: unapplied, HasHostPods: true,
 		},
 		NeedsDaemon: planner.NeedsDaemon(backend, result.Host),

@@ -8,6 +8,7 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/planner"
 	"github.com/poplin-net/poplin/cmd/poplin/report"
 	"github.com/poplin-net/poplin/cmd/poplin/revision"
+	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler"
 )
 
@@ -31,6 +32,16 @@ func (s *statusRecorder) appliedRevision() (_ *revision.Revision, unapplied stri
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.outcome.revision, s.outcome.unapplied
+}
+
+// restoreOutcome takes over what the previous daemon has published about its revision.
+func (s *statusRecorder) restoreOutcome(published record.Info) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+
+	if s.outcome.revision == nil && published.Unapplied == "" {
+		s.outcome.appliedEarlier = published.Digest
+	}
 }
 
 // setWaiting records what the daemon needs before it can compute a desired state.

@@ -34,8 +34,8 @@ type Inputs struct {
 	// Health is the readiness of this node's pods. If it is nil, pods are ready
 	// as soon as they are up.
 	Health map[schema.Name]health.Result
-	// Silent and Broken are the results of pings through the overlay; see view.Self.
-	Silent, Broken []string
+	// Broken are the live peers that have stopped answering through the overlay.
+	Broken []string
 	// DockerDrops has the families in which Docker has set the policy of the chain FORWARD to DROP.
 	DockerDrops []schema.Family
 	// Facts describe what else is on the host. Only plans have them.

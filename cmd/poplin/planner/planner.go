@@ -52,7 +52,7 @@ func Compute(in Inputs, compiler *compile.Compiler) Result {
 	result.View = view.View{
 		Self: view.Self{
 			Name: in.Node, Subnets: owned, Lost: lost, Pods: ownPods(in, result),
-			Former: formerBackends(in), FormerDNS: formerDNSAddresses(in), Silent: in.Silent, Broken: in.Broken,
+			Former: formerBackends(in), FormerDNS: formerDNSAddresses(in), Broken: in.Broken,
 		},
 		Peers: MergePeers(c, in.Node, in.Members),
 	}

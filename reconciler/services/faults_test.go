@@ -1,0 +1,63 @@
+package services
+
+import (
+	"fmt"
+	"net/netip"
+	"strings"
+	"testing"
+
+	"github.com/poplin-net/poplin/overlay/record"
+	"github.com/poplin-net/poplin/reconciler/goldentest"
+	"github.com/poplin-net/poplin/reconciler/view"
+)
+
+// TestBrokenPaths resolves a load balancer on node-1. Its pods are on the nodes that a case names.
+func TestBrokenPaths(t *testing.T) {
+	for name, c := range map[string]struct {
+		pods               []int
+		state              view.Liveness
+		broken, peerBroken []string
+		drainPeer          bool
+		endpoints          int
+		announcer          string
+	}{
+		"another endpoint is ready": {pods: []int{1, 2}, state: view.Alive, broken: []string{"node-2"}, endpoints: 1, announcer: "any"},
+		"the only endpoint":         {pods: []int{2}, state: view.Alive, broken: []string{"node-2"}, endpoints: 1, announcer: "node-2"},
+		"the peer says so":          {pods: []int{1}, state: view.Alive, peerBroken: []string{"node-1"}, endpoints: 1, announcer: "node-1"},
+		"no other announcer":        {pods: []int{2}, state: view.Alive, broken: []string{"node-2"}, drainPeer: true, endpoints: 1, announcer: "node-1"},
+		"cut off":                   {pods: []int{2}, state: view.Failed},
+		"the last of two":           {pods: []int{1, 2}, state: view.Failed, endpoints: 1, announcer: "node-1"},
+	} {
+		text := strings.Replace(goldentest.ClusterText, "spec: {", "spec: {loadBalancerCIDRs: [192.0.2.240/28], ", 1) + fmt.Sprintf(`
+--- {apiVersion: poplin/v1alpha1, kind: Node, metadata: {name: node-1}, spec: {addresses: [192.0.2.1]}}
+--- {apiVersion: poplin/v1alpha1, kind: Node, metadata: {name: node-2}, spec: {addresses: [192.0.2.2], drain: %t}}`, c.drainPeer)
+		for i := range 8 { // so that each node would win an address
+			text += fmt.Sprintf(`
+--- {apiVersion: v1, kind: Service, metadata: {name: s%d}, spec: {type: LoadBalancer, selector: {app: a}, ports: [{port: 80}]}}`, i)
+		}
+
+		var pods [3][]record.Pod
+		for _, n := range c.pods {
+			text += fmt.Sprintf("\n--- {apiVersion: v1, kind: Pod, metadata: {name: p%d, labels: {app: a}}, spec: {nodeName: node-%[1]d}}", n)
+			addresses := goldentest.Addresses(fmt.Sprintf("10.244.%d.2", n))
+			pods[n] = []record.Pod{{Namespace: "default", Name: fmt.Sprint("p", n), Addresses: addresses, Ready: true}}
+		}
+		v := view.View{
+			Self: view.Self{Name: "node-1", Subnets: []netip.Prefix{netip.MustParsePrefix("10.244.1.0/24")}, Pods: pods[1], Broken: c.broken},
+			Peers: []view.Peer{{
+				Name: "node-2", State: c.state, Subnets: []netip.Prefix{netip.MustParsePrefix("10.244.2.0/24")}, Pods: pods[2],
+				Info: record.Info{Broken: c.peerBroken},
+			}},
+		}
+
+		r, host := NewResolver(goldentest.Config(t, text)), Host{Node: "node-1"}
+		if got := r.Resolve(v, host)[0].Frontends[0].Endpoints; len(got) != c.endpoints {
+			t.Errorf("%s: endpoints %v", name, got)
+		}
+		for _, a := range r.Outside(v, host).LoadBalancerAddresses {
+			if a.Node != c.announcer && (c.announcer != "any" || a.Node == "") {
+				t.Errorf("%s: %q announces %s", name, a.Node, a.Address)
+			}
+		}
+	}
+}
