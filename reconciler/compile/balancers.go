@@ -7,6 +7,7 @@ import (
 	"github.com/poplin-net/poplin/reconciler"
 	"github.com/poplin-net/poplin/reconciler/object"
 	"github.com/poplin-net/poplin/reconciler/services"
+	"github.com/poplin-net/poplin/reconciler/view"
 	"github.com/poplin-net/poplin/schema"
 )
 
@@ -87,9 +88,13 @@ func (b *builder) reportUnreachable(a services.LoadBalancerAddress) {
 		if len(a.Services) > 1 {
 			remedy = "give the service an address of its own, or use externalTrafficPolicy: Cluster"
 		}
-		b.problem(
-			fmt.Sprintf("service %s drops clients outside of the cluster at %s: this node announces the address, but has no endpoint, and externalTrafficPolicy is Local", s.Meta.Name, a.Address),
-			fmt.Sprintf("run an endpoint on %s, %s", b.Host.Node, remedy))
+		b.report(view.Problem{
+			Code: "load-balancer-no-local-endpoint", Subject: "service " + s.Meta.Name.String(),
+			What: fmt.Sprintf("service %s drops clients outside of the cluster at %s: this node announces the address, "+
+				"but has no endpoint, and externalTrafficPolicy is Local",
+				s.Meta.Name, a.Address),
+			Remedy: fmt.Sprintf("run an endpoint on %s, %s", b.Host.Node, remedy),
+		})
 	}
 }
 

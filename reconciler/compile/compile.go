@@ -215,9 +215,9 @@ type builder struct {
 	nodes         map[string]*schema.Node    // by name
 }
 
-// problem reports a problem, unless it was reported before.
-func (b *builder) problem(what, remedy string) {
-	if p := (view.Problem{What: what, Remedy: remedy}); !slices.Contains(b.problems, p) {
+// report adds a problem, unless it was reported before.
+func (b *builder) report(p view.Problem) {
+	if !slices.Contains(b.problems, p) {
 		b.problems = append(b.problems, p)
 	}
 }

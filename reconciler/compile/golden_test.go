@@ -168,7 +168,7 @@ func (s scenario) run(t *testing.T) map[string]string {
 	}
 	out := map[string]string{"desired": formatState(now.State)}
 	for _, p := range now.Problems {
-		out["problems"] += p.What + "\n  " + p.Remedy + "\n"
+		out["problems"] += fmt.Sprintf("%s %s (%s)\n  %s\n  %s\n", p.Severity(), p.Code, p.Subject, p.What, p.Remedy)
 	}
 	if _, asked := s.files["files"]; asked {
 		out["files"] = formatFiles(now.State)

@@ -111,15 +111,29 @@ func missingAddress(p *schema.Pod, have []netip.Addr, candidates []Subnet) view.
 			missing = "IPv6 address"
 		}
 	}
-	reason, remedy := "the subnets of its node are full", "pin another Subnet to the node, or move the pod to another node"
+
+	subject := "pod " + p.Meta.Name.String()
+	what := fmt.Sprintf("%s has no %s: ", subject, missing)
+
 	switch {
 	case len(candidates) > 0:
+		return view.Problem{
+			Code: "pod-subnets-full", Subject: subject, Critical: true,
+			What:   what + "the subnets of its node are full",
+			Remedy: "pin another Subnet to the node, or move the pod to another node",
+		}
 	case p.Subnet != "":
-		reason, remedy = "its node does not have the Subnet "+p.Subnet, "pin that Subnet to the node, or set another one in the pod's annotation poplin/subnet"
-	default:
-		reason, remedy = "its node has no subnet in the current pod ranges yet", "wait until `poplin status` shows one"
+		return view.Problem{
+			Code: "pod-subnet-missing", Subject: subject,
+			What:   what + "its node does not have the Subnet " + p.Subnet,
+			Remedy: "pin that Subnet to the node, or set another one in the pod's annotation poplin/subnet",
+		}
 	}
-	return view.Problem{What: fmt.Sprintf("pod %s has no %s: %s", p.Meta.Name, missing, reason), Remedy: remedy}
+	return view.Problem{
+		Code: "pod-subnet-pending", Subject: subject,
+		What:   what + "its node has no subnet in the current pod ranges yet",
+		Remedy: "wait until `poplin status` shows one",
+	}
 }
 
 func (a *assigner) assign(p *schema.Pod, addresses []netip.Addr) {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/poplin-net/poplin/reconciler"
 	"github.com/poplin-net/poplin/reconciler/object"
+	"github.com/poplin-net/poplin/reconciler/view"
 	"github.com/poplin-net/poplin/schema"
 )
 
@@ -33,7 +34,11 @@ func (b *builder) pods() []*reconciler.Group {
 		}
 		i := slices.IndexFunc(b.subnets, func(s Subnet) bool { return s.contains(addresses[0]) })
 		if i < 0 {
-			b.problem(fmt.Sprintf("pod %s: %s is in no subnet of this node", p.Meta.Name, addresses[0]), "correct the annotation poplin/ip, or pin the Subnet to the node")
+			b.report(view.Problem{
+				Code: "pod-address-outside-subnets", Subject: "pod " + p.Meta.Name.String(),
+				What:   fmt.Sprintf("pod %s: %s is in no subnet of this node", p.Meta.Name, addresses[0]),
+				Remedy: "correct the annotation poplin/ip, or pin the Subnet to the node",
+			})
 			continue
 		}
 		groups = append(groups, b.pod(p, b.subnets[i], addresses))

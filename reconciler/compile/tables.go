@@ -6,6 +6,7 @@ import (
 
 	"github.com/poplin-net/poplin/reconciler"
 	"github.com/poplin-net/poplin/reconciler/object"
+	"github.com/poplin-net/poplin/reconciler/view"
 	"github.com/poplin-net/poplin/schema"
 )
 
@@ -98,8 +99,11 @@ func (b *builder) addResolvers(g *reconciler.Group) {
 // bridgeRules returns the table that holds each pod to its own addresses.
 func (b *builder) bridgeRules() []reconciler.Object {
 	if b.Host.NoBridgeRules {
-		b.problem("pods can send from the addresses of others, because the kernel has no nftables rules for bridges",
-			"use a kernel with CONFIG_NF_TABLES_BRIDGE")
+		b.report(view.Problem{
+			Code: "no-bridge-rules", Subject: "host",
+			What:   "pods can send from the addresses of others, because the kernel has no nftables rules for bridges",
+			Remedy: "use a kernel with CONFIG_NF_TABLES_BRIDGE",
+		})
 		return nil
 	}
 	out := []reconciler.Object{object.NewTable(schema.Bridge)}

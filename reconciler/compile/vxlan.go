@@ -82,7 +82,12 @@ func (b *builder) vtepEntries(p view.Peer) []reconciler.Object {
 	link, mac := segmentOf(p.Backend).link(), object.MAC(BackendOf(b.cluster, p).MAC)
 	key := object.FDBEntry{MAC: mac, Link: link}
 	if other, taken := b.vteps[key]; taken || mac == VTEP(b.cluster, b.Host.Node) {
-		b.problem(fmt.Sprintf("%s announces the MAC address %s for its VXLAN device, which %s has", p.Name, mac, cmp.Or(other, "this node")), "start one of them with another --node")
+		b.report(view.Problem{
+			Code: "peer-mac-duplicate", Subject: "peer " + p.Name, Critical: true,
+			What: fmt.Sprintf("%s announces the MAC address %s for its VXLAN device, which %s has",
+				p.Name, mac, cmp.Or(other, "this node")),
+			Remedy: "start one of them with another --node",
+		})
 		return nil
 	}
 	b.vteps[key] = p.Name

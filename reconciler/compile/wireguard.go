@@ -47,7 +47,11 @@ func (b *builder) publicKey(p view.Peer) string {
 	key := p.PublicKey
 	if n := b.node(p.Name); n != nil && n.PublicKey != "" {
 		if key != "" && key != n.PublicKey {
-			b.problem(fmt.Sprintf("%s announces the public key %s, but its Node document has %s", p.Name, key, n.PublicKey), "find out who uses the key; if it is that node, correct spec.publicKey or remove it")
+			b.report(view.Problem{
+				Code: "peer-key-mismatch", Subject: "peer " + p.Name, Critical: true,
+				What:   fmt.Sprintf("%s announces the public key %s, but its Node document has %s", p.Name, key, n.PublicKey),
+				Remedy: "find out who uses the key; if it is that node, correct spec.publicKey or remove it",
+			})
 		}
 		key = n.PublicKey
 	}
@@ -55,7 +59,11 @@ func (b *builder) publicKey(p view.Peer) string {
 		return ""
 	}
 	if owner := b.keys[key]; owner != "" && owner != p.Name {
-		b.problem(fmt.Sprintf("%s announces the public key of %s", p.Name, owner), "on the host that is a copy: systemctl stop poplin; rm /var/lib/poplin/wireguard.key")
+		b.report(view.Problem{
+			Code: "peer-key-duplicate", Subject: "peer " + p.Name, Critical: true,
+			What:   fmt.Sprintf("%s announces the public key of %s", p.Name, owner),
+			Remedy: "on the host that is a copy: systemctl stop poplin; rm /var/lib/poplin/wireguard.key",
+		})
 		return ""
 	}
 	b.keys[key] = p.Name
