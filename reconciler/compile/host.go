@@ -35,6 +35,7 @@ func (b *builder) settings() *reconciler.Group {
 		g.Objects = append(g.Objects, object.Sysctl{Name: "net/ipv4/ip_forward", Value: "1"})
 	}
 	if b.hasFamily(schema.IPv6) {
+		g.Objects = append(g.Objects, b.keepRouterAdvertisements()...)
 		g.Objects = append(g.Objects, object.Sysctl{Name: "net/ipv6/conf/all/forwarding", Value: "1"})
 	}
 	// Keep the host's own connections from using node ports as their source port.
@@ -53,6 +54,19 @@ func (b *builder) settings() *reconciler.Group {
 		}
 	}
 	return g
+}
+
+// keepRouterAdvertisements lets the host's links accept router advertisements although they
+// forward. The settings must come before the forwarding switch, which removes the advertised
+// routes of all other links (rt6_purge_dflt_routers in net/ipv6/route.c).
+func (b *builder) keepRouterAdvertisements() []reconciler.Object {
+	var out []reconciler.Object
+	for _, l := range b.Host.Links {
+		if l.AcceptsRA {
+			out = append(out, object.Sysctl{Name: "net/ipv6/conf/" + l.Name + "/accept_ra", Value: "2"})
+		}
+	}
+	return out
 }
 
 // subnet returns the addresses and routes of a subnet, and its bridge if first is set.

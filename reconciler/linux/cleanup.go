@@ -35,9 +35,13 @@ func (t *Target) Cleanup(ctx context.Context, o CleanupOptions) error {
 	var errs []error
 	// Restore settings while the links that some belong to exist. Settings
 	// inside pods disappear with the namespaces.
-	for _, r := range slices.Clone(t.records.sysctls) {
-		if r.Netns == "" {
-			errs = append(errs, t.restoreSysctl(r.key(), o.RestoreSysctls))
+	// Forwarding comes first: restoring it on a link removes the routes from router
+	// advertisements unless accept_ra is still 2.
+	for _, switches := range []bool{true, false} {
+		for _, r := range slices.Clone(t.records.sysctls) {
+			if r.Netns == "" && isForwardingSwitch(r.Name) == switches {
+				errs = append(errs, t.restoreSysctl(r.key(), o.RestoreSysctls))
+			}
 		}
 	}
 	if t.options.Cluster != "" { // without a name only settings can be recognized as managed

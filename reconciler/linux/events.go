@@ -110,7 +110,7 @@ func messageNSID(oob []byte) int {
 }
 
 // isRelevant reports whether an event of the host's namespace may concern a
-// managed object or an underlay. It drops the events that can be frequent:
+// managed object or an input. It drops the events that can be frequent:
 // those of a routing daemon's routes and of dynamic neighbours.
 func (t *Target) isRelevant(m syscall.NetlinkMessage) bool {
 	switch m.Header.Type {
@@ -119,7 +119,11 @@ func (t *Target) isRelevant(m syscall.NetlinkMessage) bool {
 			return false
 		}
 		r := nl.DeserializeRtMsg(m.Data)
-		return r.Protocol == object.RouteProtocol || r.Dst_len == 0
+		if describesLink(int(r.Dst_len), int(r.Protocol)) {
+			t.hostLinks.routesChanged.Store(true)
+			return true
+		}
+		return r.Protocol == object.RouteProtocol
 	case unix.RTM_NEWNEIGH, unix.RTM_DELNEIGH:
 		if len(m.Data) < ndmsgSize {
 			return false

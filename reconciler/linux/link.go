@@ -51,6 +51,7 @@ const attrTypeMask = 0x3fff
 // of bridges and of bridge ports.
 type kernelLink struct {
 	netlink.Link
+	isPort                       bool // of a bridge, a bond or the like, which receives its packets
 	hairpin, isolated            bool
 	unfiltered                   bool // see object.Link
 	owned                        bool // see ownedMark
@@ -111,7 +112,9 @@ func parseLink(m []byte) (kernelLink, error) {
 		l.callIPTables = isSet(info, nl.IFLA_INFO_DATA, nl.IFLA_BR_NF_CALL_IPTABLES)
 		l.callIP6Tables = isSet(info, nl.IFLA_INFO_DATA, nl.IFLA_BR_NF_CALL_IP6TABLES)
 	}
-	if unix.ByteSliceToString(nested(info, nl.IFLA_INFO_SLAVE_KIND)) == "bridge" {
+	masterKind := unix.ByteSliceToString(nested(info, nl.IFLA_INFO_SLAVE_KIND))
+	l.isPort = l.masterIndex != 0 && masterKind != "vrf"
+	if masterKind == "bridge" {
 		l.hairpin = isSet(info, nl.IFLA_INFO_SLAVE_DATA, nl.IFLA_BRPORT_MODE)
 		l.isolated = isSet(info, nl.IFLA_INFO_SLAVE_DATA, nl.IFLA_BRPORT_ISOLATED)
 		mask := nested(info, nl.IFLA_INFO_SLAVE_DATA, nl.IFLA_BRPORT_GROUP_FWD_MASK)

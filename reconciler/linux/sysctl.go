@@ -113,6 +113,42 @@ func (t *Target) isForeignSwitch(name string) bool {
 	return value == "1"
 }
 
+// ipv6Forwarding is the global forwarding switch of IPv6.
+const ipv6Forwarding = "net/ipv6/conf/all/forwarding"
+
+// acceptsRA reports whether the kernel would accept router advertisements on a link if
+// poplin did not enable forwarding. It is false if accept_ra is 2 without poplin.
+func (t *Target) acceptsRA(link string) bool {
+	dir := "net/ipv6/conf/" + link + "/"
+
+	value, _ := readSysctl(dir + "accept_ra")
+	if t.records.sysctl(object.Sysctl{Name: dir + "accept_ra"}) != nil {
+		return value == "1" || value == "2"
+	}
+	if value != "1" {
+		return false
+	}
+
+	if forwarding, _ := readSysctl(dir + "forwarding"); forwarding == "0" {
+		return true
+	}
+	r := t.records.sysctl(object.Sysctl{Name: ipv6Forwarding})
+	wasRouter := func(s sideEffect) bool { return s.Name == dir+"forwarding" && s.Before != "0" }
+	return r != nil && r.BootID == t.records.namespaces.BootID && !slices.ContainsFunc(r.SideEffects, wasRouter)
+}
+
+// staysWithForwarding reports whether a setting must keep its value while forwarding is on:
+// it is a forwarding switch, or lets a link accept router advertisements in spite of one.
+func staysWithForwarding(r sysctlRecord) bool {
+	if filepath.Base(r.Name) != "accept_ra" {
+		return isForwardingSwitch(r.Name)
+	}
+
+	value, _ := readSysctl(r.Name)
+	forwarding, _ := readSysctl(ipv6Forwarding)
+	return value == r.Value && forwarding == "1"
+}
+
 // forwardingLine matches a line of sysctl.d(5) that enables IPv4 forwarding.
 var forwardingLine = regexp.MustCompile(`(?m)^\s*-?net[./]ipv4[./](ip_forward|conf[./]all[./]forwarding)\s*=\s*1`)
 
@@ -137,7 +173,7 @@ func forwardsOnlyForPoplin(root fs.FS) bool {
 // accept_redirects (inet_forward_change in net/ipv4/devinet.c).
 func isForwardingSwitch(name string) bool {
 	switch name {
-	case "net/ipv4/ip_forward", "net/ipv4/conf/all/forwarding", "net/ipv6/conf/all/forwarding":
+	case "net/ipv4/ip_forward", "net/ipv4/conf/all/forwarding", ipv6Forwarding:
 		return true
 	}
 	return false
@@ -191,7 +227,7 @@ func (t *Target) restoreSysctl(key object.Sysctl, restoreForwarding bool) error 
 		return nil
 	}
 	r := *found
-	if isForwardingSwitch(r.Name) && !r.Already && !restoreForwarding && r.Netns == "" {
+	if r.Netns == "" && !r.Already && !restoreForwarding && staysWithForwarding(r) {
 		r.Released = true
 		return t.records.putSysctl(r)
 	}
@@ -246,7 +282,7 @@ func (t *Target) pruneSysctls(desired reconciler.State) error {
 		}
 	}
 	return t.records.removeSysctls(func(r sysctlRecord) bool {
-		if r.Link == "" || r.Netns != "" || wanted[r.key()] {
+		if r.Netns != "" || wanted[r.key()] {
 			return false
 		}
 		_, err := readSysctl(r.Name)

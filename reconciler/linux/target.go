@@ -83,8 +83,9 @@ type Target struct {
 	returned          reconciler.Observation // by the last Observe
 	desired           reconciler.State       // of the last Apply
 	underlays         map[string]Underlay
+	hostLinks         hostLinks
 	bridgeNF          bool
-	inputsChanged     bool // underlays or bridgeNF differ from what was returned
+	inputsChanged     bool // underlays, hostLinks or bridgeNF differ from what was returned
 	kernelWG          bool
 	wireGuardReadAt   time.Time         // when kernelWG was read
 	orphans           map[uint64]string // inode → name of removed namespaces

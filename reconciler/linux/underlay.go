@@ -88,7 +88,7 @@ func (t *Target) ReadHostFeatures(ctx context.Context) (HostFeatures, error) {
 	return HostFeatures{
 		BridgeNetfilter: t.bridgeNF, WireGuard: t.kernelWG,
 		ForwardsIPv4: !t.ownForwarding && t.isForeignSwitch("net/ipv4/ip_forward"),
-		ForwardsIPv6: t.isForeignSwitch("net/ipv6/conf/all/forwarding"),
+		ForwardsIPv6: t.isForeignSwitch(ipv6Forwarding),
 	}, nil
 }
 
@@ -108,7 +108,7 @@ func kernelWireGuard() bool {
 	return err == nil && family != nil
 }
 
-// updateInputs reads the known underlays and BridgeNetfilter again, and records
+// updateInputs reads the known underlays, links and BridgeNetfilter again, and records
 // whether one changed. The caller holds t.mu.
 func (t *Target) updateInputs(links []kernelLink) {
 	for choice, before := range t.underlays {
@@ -116,6 +116,12 @@ func (t *Target) updateInputs(links []kernelLink) {
 		t.inputsChanged = t.inputsChanged || !now.equal(before)
 		t.underlays[choice] = now
 	}
+
+	if t.hostLinks.watched && t.updateHostLinks(links) != nil {
+		t.hostLinks.watched = false // the next HostLinks reports the error
+		t.inputsChanged = true
+	}
+
 	now := bridgeNetfilter()
 	t.inputsChanged = t.inputsChanged || now != t.bridgeNF
 	t.bridgeNF = now

@@ -21,10 +21,16 @@ func readHost(ctx context.Context, t targets, o Options, r *revision.Revision) (
 	if err != nil {
 		return compile.Host{}, err
 	}
+	links, err := t.linux.HostLinks(ctx)
+	if err != nil {
+		return compile.Host{}, err
+	}
+
 	return compile.Host{
 		Node: o.Node, RunDir: o.RunDir, Resolver: hostDNSConfig(), Underlay: underlay,
 		BridgeNetfilter: features.BridgeNetfilter, KernelWireGuard: features.WireGuard, NoBridgeRules: !t.nft.SupportsBridges(),
 		ForwardsIPv4: features.ForwardsIPv4, ForwardsIPv6: features.ForwardsIPv6,
+		Links: links,
 	}, nil
 }
 

@@ -1,0 +1,253 @@
+package linux
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"net/netip"
+	"regexp"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/vishvananda/netlink"
+	"github.com/vishvananda/netlink/nl"
+	"golang.org/x/sys/unix"
+
+	"github.com/poplin-net/poplin/reconciler/object"
+	"github.com/poplin-net/poplin/schema"
+)
+
+// routeCacheTime limits how long the routes of the host are cached. The kernel sends no
+// events for the IPv4 routes that it removes together with an address.
+const routeCacheTime = time.Minute
+
+// hostLinks is what the target last read about the links of the host.
+type hostLinks struct {
+	watched bool // HostLinks was called
+	links   []object.HostLink
+
+	// routes are cached, because a router can have a million. Only routesChanged may be
+	// used without Target.mu.
+	routes        map[int]linkRoutes // by the index of the link
+	routesReadAt  time.Time
+	routesChanged atomic.Bool
+}
+
+// linkRoutes summarizes the routes through one link, in all tables.
+type linkRoutes struct {
+	hasDefault bool
+	onLink     []netip.Prefix
+}
+
+// HostLinks returns the links of the host, sorted by name. It omits loopback, managed
+// links, ports of bridges and bonds, and the veths of containers. Afterwards Changes also
+// receives when the result changes.
+func (t *Target) HostLinks(ctx context.Context) ([]object.HostLink, error) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+
+	t.dropStale()
+	if t.hostLinks.watched && t.hostObjects != nil {
+		return t.hostLinks.links, ctx.Err() // no event reported a change
+	}
+
+	links, err := t.host.links()
+	if err == nil {
+		err = t.updateHostLinks(links)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("links of the host: %w", err)
+	}
+	t.hostLinks.watched = true
+
+	return t.hostLinks.links, ctx.Err()
+}
+
+// updateHostLinks reads the properties of the host's links, and records whether they
+// changed. The caller holds t.mu.
+func (t *Target) updateHostLinks(links []kernelLink) error {
+	routes, err := t.readLinkRoutes()
+	if err != nil {
+		return err
+	}
+	networks, err := t.host.linkNetworks()
+	if err != nil {
+		return err
+	}
+
+	var now []object.HostLink
+	for _, l := range links {
+		own := routes[l.index]
+		if t.isManagedLink(l) || l.index == loopback || l.isPort || l.isContainerVeth() && !own.hasDefault {
+			continue
+		}
+
+		h := object.HostLink{Name: l.name, IsBridge: l.Type() == "bridge", Uplink: own.hasDefault || l.isBasedOnCard(links)}
+		copy(h.MAC[:], l.Attrs().HardwareAddr)
+
+		if l.Attrs().RawFlags&unix.IFF_UP != 0 {
+			h.Networks = slices.Concat(networks[l.index], own.onLink)
+			slices.SortFunc(h.Networks, netip.Prefix.Compare)
+			h.Networks = slices.Compact(h.Networks)
+		}
+
+		switch {
+		case !h.IsBridge:
+			h.AcceptsRA = t.acceptsRA(l.name)
+		case h.Uplink || t.isUnderlay(l.index):
+			h.AcceptsRA = t.acceptsRA(l.name)
+			h.Netfilter = t.host.netfilterFamilies(l, links)
+		default:
+			// Guests must not become routers of the host. The address of their bridge
+			// follows its ports, which must not start rounds.
+			h.MAC = object.MAC{}
+		}
+		now = append(now, h)
+	}
+	slices.SortFunc(now, func(a, b object.HostLink) int { return cmp.Compare(a.Name, b.Name) })
+
+	if t.hostLinks.watched && !slices.EqualFunc(now, t.hostLinks.links, object.HostLink.Equal) {
+		t.inputsChanged = true
+	}
+	t.hostLinks.links = now
+
+	return nil
+}
+
+// isUnderlay reports whether Underlay has returned a link.
+func (t *Target) isUnderlay(index int) bool {
+	for _, u := range t.underlays {
+		if u.LinkIndex == index {
+			return true
+		}
+	}
+	return false
+}
+
+// Only its name tells whether a veth leads to a container, or is the network card of a host
+// that is a container itself.
+var (
+	containerVethName = regexp.MustCompile(`^(veth|ve-|vb-|cali|lxc|poplin)`)
+	cardVethName      = regexp.MustCompile(`^(eth|en|host)`)
+)
+
+func (l kernelLink) isContainerVeth() bool {
+	return l.Type() == "veth" && containerVethName.MatchString(l.name)
+}
+
+// isBasedOnCard reports whether a link is a network card, or sends its frames through one.
+func (l kernelLink) isBasedOnCard(links []kernelLink) bool {
+	switch l.Type() {
+	case "device", "bond", "team", "vlan", "macvlan", "ipvlan", "ipoib", "dsa":
+		return true
+	case "veth":
+		return !l.isPort || cardVethName.MatchString(l.name)
+	case "bridge":
+		return slices.ContainsFunc(links, func(port kernelLink) bool { return port.masterIndex == l.index && port.isBasedOnCard(nil) })
+	}
+	return false
+}
+
+// linkNetworks returns the networks of the host's addresses, by the index of their link.
+func (c *conn) linkNetworks() (map[int][]netip.Prefix, error) {
+	addrs, err := dump(func() ([]netlink.Addr, error) { return c.AddrList(nil, netlink.FAMILY_ALL) })
+
+	out := map[int][]netip.Prefix{}
+	for _, a := range addrs {
+		if p, ok := toPrefix(a.IPNet); ok && p.Addr().IsGlobalUnicast() {
+			out[a.LinkIndex] = append(out[a.LinkIndex], p.Masked())
+		}
+	}
+	return out, err
+}
+
+// describesLink reports whether a route may say where its link leads: it is a default route,
+// or comes from the link's configuration and not from a routing daemon.
+func describesLink(prefixLength, protocol int) bool {
+	return prefixLength == 0 || slices.Contains([]int{unix.RTPROT_BOOT, unix.RTPROT_STATIC, unix.RTPROT_RA, unix.RTPROT_DHCP}, protocol)
+}
+
+// readLinkRoutes returns the routes of each link. The caller holds t.mu.
+func (t *Target) readLinkRoutes() (map[int]linkRoutes, error) {
+	cache, cacheable := &t.hostLinks, t.receivingEvents.Load()
+	if !cache.routesChanged.Swap(false) && cacheable && time.Since(cache.routesReadAt) < routeCacheTime {
+		return cache.routes, nil
+	}
+
+	cache.routes = map[int]linkRoutes{}
+	cache.routesReadAt = time.Time{}
+	for _, family := range []int{netlink.FAMILY_V4, netlink.FAMILY_V6} {
+		list, err := t.host.listRoutes(family, &netlink.Route{Table: unix.RT_TABLE_UNSPEC}, netlink.RT_FILTER_TABLE)
+		if err != nil {
+			return nil, err
+		}
+		for _, r := range list {
+			cache.addRoute(r)
+		}
+	}
+
+	if cacheable {
+		cache.routesReadAt = time.Now()
+	}
+	return cache.routes, nil
+}
+
+// addRoute adds a route to the summaries of its links.
+func (h *hostLinks) addRoute(r netlink.Route) {
+	dst, ok := toPrefix(r.Dst)
+	if !ok || r.Type != unix.RTN_UNICAST || !describesLink(dst.Bits(), int(r.Protocol)) {
+		return
+	}
+
+	for _, hop := range append(r.MultiPath, &netlink.NexthopInfo{LinkIndex: r.LinkIndex, Gw: r.Gw, Via: r.Via}) {
+		summary := h.routes[hop.LinkIndex]
+		if dst.Bits() == 0 {
+			summary.hasDefault = true
+		} else if hop.Gw == nil && hop.Via == nil && dst.Addr().IsGlobalUnicast() {
+			summary.onLink = append(summary.onLink, dst)
+		}
+		h.routes[hop.LinkIndex] = summary
+	}
+}
+
+// netfilterFamilies returns the families in which br_netfilter sees the packets that a bridge
+// receives for the host.
+func (c *conn) netfilterFamilies(bridge kernelLink, links []kernelLink) []schema.Family {
+	enabled := func(name string) bool {
+		value, _ := readSysctl("net/bridge/bridge-nf-" + name)
+		return value == "1"
+	}
+	if !bridgeNetfilter() || c.receivesTagged(bridge, links) {
+		return nil
+	}
+
+	var out []schema.Family
+	if bridge.callIPTables || enabled("call-iptables") {
+		out = append(out, schema.IPv4)
+	}
+	if bridge.callIP6Tables || enabled("call-ip6tables") {
+		out = append(out, schema.IPv6)
+	}
+	return out
+}
+
+// receivesTagged reports whether the VLAN of a bridge itself is tagged on one of its ports.
+// By default br_netfilter ignores frames with a tag.
+func (c *conn) receivesTagged(bridge kernelLink, links []kernelLink) bool {
+	if b, ok := bridge.Link.(*netlink.Bridge); !ok || b.VlanFiltering == nil || !*b.VlanFiltering {
+		return false
+	}
+
+	vlans, err := dump(c.BridgeVlanList)
+	own := vlans[int32(bridge.index)]
+	i := slices.IndexFunc(own, (*nl.BridgeVlanInfo).PortVID)
+	if err != nil || i < 0 {
+		return true
+	}
+
+	tagged := func(v *nl.BridgeVlanInfo) bool { return v.Vid == own[i].Vid && !v.EngressUntag() }
+	return slices.ContainsFunc(links, func(port kernelLink) bool {
+		return port.masterIndex == bridge.index && slices.ContainsFunc(vlans[int32(port.index)], tagged)
+	})
+}
