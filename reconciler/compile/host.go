@@ -4,9 +4,11 @@ import (
 	"crypto/sha256"
 	"fmt"
 	"net/netip"
+	"slices"
 
 	"github.com/poplin-net/poplin/reconciler"
 	"github.com/poplin-net/poplin/reconciler/object"
+	"github.com/poplin-net/poplin/reconciler/view"
 	"github.com/poplin-net/poplin/schema"
 )
 
@@ -16,6 +18,8 @@ func (b *builder) host() []*reconciler.Group {
 	if len(b.subnets) == 0 {
 		return nil
 	}
+	b.reportUnusedAddress()
+
 	groups := []*reconciler.Group{b.settings()}
 	seen := map[string]bool{}
 	for _, s := range b.subnets {
@@ -25,6 +29,26 @@ func (b *builder) host() []*reconciler.Group {
 		}
 	}
 	return append(groups, b.tunnels()...)
+}
+
+// reportUnusedAddress reports that the host has only one of the addresses in its Node document.
+// A host with none of them is behind NAT.
+func (b *builder) reportUnusedAddress() {
+	n := b.node(b.Host.Node)
+	used := func(a netip.Addr) bool { return slices.Contains(b.Host.Underlay.Addresses, a) }
+	if n == nil || !slices.ContainsFunc(n.Addresses, used) {
+		return
+	}
+
+	for _, a := range n.Addresses {
+		if !used(a) {
+			b.report(view.Problem{
+				Code: "node-address-unused", Subject: "host",
+				What:   fmt.Sprintf("Node %s lists the address %s, which is not an underlay address of this host", b.Host.Node, a),
+				Remedy: fmt.Sprintf("add the address to the link %s, or correct spec.addresses of the Node", b.Host.Underlay.Link),
+			})
+		}
+	}
 }
 
 // settings returns the host-wide sysctls, and the routes to the service and pod ranges. The

@@ -53,7 +53,7 @@ func (t *Target) Underlay(ctx context.Context, choice string) (Underlay, error) 
 	}
 	links, err := t.host.links()
 	if err == nil {
-		t.underlays[choice], err = t.host.underlay(choice, links)
+		t.underlays[choice], err = t.host.underlay(choice, links, t.underlays[choice].Addresses)
 	}
 	if err != nil {
 		return Underlay{}, fmt.Errorf("underlay %q: %w", choice, err)
@@ -112,7 +112,7 @@ func kernelWireGuard() bool {
 // whether one changed. The caller holds t.mu.
 func (t *Target) updateInputs(links []kernelLink) {
 	for choice, before := range t.underlays {
-		now, _ := t.host.underlay(choice, links) // the next Underlay reports an error
+		now, _ := t.host.underlay(choice, links, before.Addresses) // the next Underlay reports an error
 		t.inputsChanged = t.inputsChanged || !now.equal(before)
 		t.underlays[choice] = now
 	}
@@ -127,7 +127,9 @@ func (t *Target) updateInputs(links []kernelLink) {
 	t.bridgeNF = now
 }
 
-func (c *conn) underlay(choice string, links []kernelLink) (Underlay, error) {
+// underlay reads the underlay of a choice. Where the choice leaves an address open, it
+// prefers those in use, because the kernel lists the newest IPv6 address first.
+func (c *conn) underlay(choice string, links []kernelLink, inUse []netip.Addr) (Underlay, error) {
 	addrs, err := dump(func() ([]netlink.Addr, error) { return c.AddrList(nil, netlink.FAMILY_ALL) })
 	if err != nil {
 		return Underlay{}, err
@@ -142,7 +144,7 @@ func (c *conn) underlay(choice string, links []kernelLink) (Underlay, error) {
 	}
 	attrs := links[i].Attrs()
 	u := Underlay{Link: attrs.Name, LinkIndex: index, MTU: attrs.MTU, Up: attrs.RawFlags&unix.IFF_UP != 0, IsBridge: links[i].Type() == "bridge"}
-	u.addAddresses(first, index, addrs)
+	u.addAddresses(first, inUse, addrs)
 	if len(u.Addresses) == 0 {
 		return Underlay{}, fmt.Errorf("link %s has no address", u.Link)
 	}
@@ -150,21 +152,26 @@ func (c *conn) underlay(choice string, links []kernelLink) (Underlay, error) {
 }
 
 // addAddresses fills in the addresses and networks of a link.
-func (u *Underlay) addAddresses(first netip.Addr, index int, addrs []netlink.Addr) {
+func (u *Underlay) addAddresses(first netip.Addr, inUse []netip.Addr, addrs []netlink.Addr) {
 	if first.IsValid() {
 		u.Addresses = append(u.Addresses, first)
 	}
 	for _, a := range addrs {
 		p, ok := toPrefix(a.IPNet)
-		if !ok || a.LinkIndex != index || p.Addr().IsLinkLocalUnicast() {
+		if !ok || a.LinkIndex != u.LinkIndex || p.Addr().IsLinkLocalUnicast() {
 			continue
 		}
 		if p.Bits() < p.Addr().BitLen() && !slices.Contains(u.Prefixes, p.Masked()) {
 			u.Prefixes = append(u.Prefixes, p.Masked())
 		}
-		known := slices.ContainsFunc(u.Addresses, func(o netip.Addr) bool { return o.Is4() == p.Addr().Is4() })
-		if !known && usable(a) {
+
+		i := slices.IndexFunc(u.Addresses, func(o netip.Addr) bool { return o.Is4() == p.Addr().Is4() })
+		switch {
+		case !usable(a):
+		case i < 0:
 			u.Addresses = append(u.Addresses, p.Addr())
+		case u.Addresses[i] != first && slices.Contains(inUse, p.Addr()):
+			u.Addresses[i] = p.Addr()
 		}
 	}
 	slices.SortFunc(u.Prefixes, func(a, b netip.Prefix) int { return a.Compare(b) })

@@ -1,13 +1,17 @@
 package daemon
 
 import (
+	"cmp"
 	"context"
 	"fmt"
+	"net/netip"
+	"slices"
 
 	"github.com/poplin-net/poplin/cmd/poplin/planner"
 	"github.com/poplin-net/poplin/cmd/poplin/revision"
 	"github.com/poplin-net/poplin/reconciler/compile"
 	"github.com/poplin-net/poplin/reconciler/linux"
+	"github.com/poplin-net/poplin/schema"
 )
 
 // readHost returns the properties of this host, except those in the state
@@ -35,16 +39,14 @@ func readHost(ctx context.Context, t targets, o Options, r *revision.Revision) (
 }
 
 // findUnderlay returns this node's underlay link and addresses. --underlay takes
-// precedence, then the Node document's address, then the default route.
+// precedence, then the Node document's addresses, then the default route.
 func findUnderlay(ctx context.Context, t *linux.Target, o Options, r *revision.Revision) (compile.Underlay, error) {
+	node := cmp.Or(planner.FindNode(r.Config, o.Node), &schema.Node{})
 	choice := o.Underlay
-	var limit int
-	if n := planner.FindNode(r.Config, o.Node); n != nil {
-		limit = n.MTU
-		if choice == "" {
-			choice = n.Addresses[0].String()
-		}
+	if choice == "" && len(node.Addresses) > 0 {
+		choice = node.Addresses[0].String()
 	}
+
 	u, err := t.Underlay(ctx, choice)
 	if err != nil && choice != o.Underlay {
 		err = fmt.Errorf("%w; correct the address of Node %s, or --node if this host is another one", err, o.Node)
@@ -52,10 +54,34 @@ func findUnderlay(ctx context.Context, t *linux.Target, o Options, r *revision.R
 	if err != nil {
 		return compile.Underlay{}, err
 	}
-	out := compile.Underlay{Link: u.Link, Addresses: u.Addresses, MTU: u.MTU, OnLink: u.Prefixes, IsBridge: u.IsBridge}
-	if limit > 0 {
-		out.MTU = min(out.MTU, limit)
+
+	out := compile.Underlay{Link: u.Link, Addresses: slices.Clone(u.Addresses), MTU: u.MTU, OnLink: u.Prefixes, IsBridge: u.IsBridge}
+	family := r.Config.Cluster.Overlay.UnderlayFamily
+	for _, a := range node.Addresses {
+		i := slices.IndexFunc(out.Addresses, func(have netip.Addr) bool { return have.Is4() == a.Is4() })
+		if i == 0 && choice != u.Link {
+			continue // the choice implies the address of this family
+		}
+
+		listed, err := t.Underlay(ctx, a.String())
+		switch {
+		case err != nil, o.Underlay != "" && listed.Link != u.Link:
+			continue // the host may be behind NAT
+		case i < 0:
+			out.Addresses = append(out.Addresses, a)
+		default:
+			out.Addresses[i] = a
+		}
+
+		if planner.PreferFamily(out.Addresses, family)[0] == a { // tunnels use its link
+			out.Link, out.MTU, out.OnLink, out.IsBridge = listed.Link, listed.MTU, listed.Prefixes, listed.IsBridge
+		}
 	}
-	out.Addresses = planner.PreferFamily(out.Addresses, r.Config.Cluster.Overlay.UnderlayFamily)
+
+	if node.MTU > 0 {
+		out.MTU = min(out.MTU, node.MTU)
+	}
+	out.Addresses = planner.PreferFamily(out.Addresses, family)
+
 	return out, nil
 }
