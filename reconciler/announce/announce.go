@@ -14,6 +14,7 @@
 package announce
 
 import (
+	"cmp"
 	"context"
 	"log/slog"
 	"maps"
@@ -29,12 +30,17 @@ import (
 type AddressSet struct {
 	Link      string // of the underlay
 	Addresses []netip.Addr
+	// Links has the link of each address. Addresses without an entry are announced on Link.
+	Links map[netip.Addr]string
 	// Trigger identifies the reason to announce. When it changes, all
 	// addresses are announced again.
 	Trigger string
 	// Contested says that an unresponsive node may still answer for them.
 	Contested bool
 }
+
+// linkOf returns the link on which an address is announced.
+func (s AddressSet) linkOf(a netip.Addr) string { return cmp.Or(s.Links[a], s.Link) }
 
 // Options are the parameters of an Announcer.
 type Options struct {
@@ -81,7 +87,7 @@ func (a *Announcer) Run(ctx context.Context) error {
 		a.mu.Unlock()
 		s.update(addresses, time.Now())
 		for _, address := range s.due(time.Now()) {
-			a.announce(&s, addresses.Link, address)
+			a.announce(&s, addresses.linkOf(address), address)
 		}
 		timer := time.NewTimer(s.pause(time.Now()))
 		select {
@@ -134,11 +140,11 @@ type entry struct {
 
 // update replaces the addresses to announce.
 func (s *schedule) update(set AddressSet, now time.Time) {
-	again := set.Trigger != s.addresses.Trigger || set.Link != s.addresses.Link
+	again := set.Trigger != s.addresses.Trigger
 	entries := make(map[netip.Addr]*entry, len(set.Addresses))
 	for _, a := range set.Addresses {
 		e := s.entries[a]
-		if e == nil || again {
+		if e == nil || again || set.linkOf(a) != s.addresses.linkOf(a) {
 			e = &entry{next: now, announcedBefore: e != nil && (e.announcedBefore || e.sent > 0)}
 		}
 		entries[a] = e

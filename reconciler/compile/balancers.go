@@ -3,6 +3,7 @@ package compile
 import (
 	"fmt"
 	"net/netip"
+	"slices"
 
 	"github.com/poplin-net/poplin/reconciler"
 	"github.com/poplin-net/poplin/reconciler/object"
@@ -46,7 +47,7 @@ func addressesOf(list []services.LoadBalancerAddress) []netip.Addr {
 // addresses. The kernel answers, not the daemon, so that nothing changes while the
 // daemon restarts or is stopped.
 //
-// An address is a proxy neighbour on the underlay link, not an address of a link. As
+// An address is a proxy neighbour on the link of its network, not an address of a link. As
 // an address of the host it could become the source of connections, and node ports and
 // other programs that listen on all addresses would be reachable there.
 //
@@ -56,11 +57,15 @@ func addressesOf(list []services.LoadBalancerAddress) []netip.Addr {
 func (b *builder) loadBalancers() []*reconciler.Group {
 	var groups []*reconciler.Group
 	var settings []reconciler.Object
-	seen := map[schema.Family]bool{}
-	link := b.Host.Underlay.Link
 	for _, a := range b.announced {
 		family := schema.FamilyOf(a.Address)
 		b.reportUnreachable(a)
+
+		link, onLink := b.Host.LinkTo(a.Address)
+		if !onLink {
+			b.reportOffLink(a)
+		}
+
 		groups = append(groups, &reconciler.Group{
 			Name: "load balancer " + a.Address.String(), Origin: b.origin(a.Services[0].Place),
 			Objects: []reconciler.Object{
@@ -68,12 +73,41 @@ func (b *builder) loadBalancers() []*reconciler.Group {
 				object.ProxyNeighbour{Address: a.Address, Link: link},
 			},
 		})
-		if !seen[family] {
-			seen[family] = true
-			settings = append(settings, proxySettings(link, family)...)
+		for _, s := range proxySettings(link, family) {
+			if !slices.Contains(settings, s) {
+				settings = append(settings, s)
+			}
 		}
 	}
 	return append(groups, &reconciler.Group{Name: "load balancers", Origin: b.origin(b.cluster.Place), Objects: settings})
+}
+
+// LinkTo returns the link with the smallest network that contains an address. The underlay
+// link wins a tie. It is also the result if no link has such a network; then onLink is false.
+func (h Host) LinkTo(a netip.Addr) (link string, onLink bool) {
+	link, bits := h.Underlay.Link, -1
+
+	for _, l := range append([]object.HostLink{{Name: link, Networks: h.Underlay.OnLink}}, h.Links...) {
+		for _, p := range l.Networks {
+			if p.Contains(a) && (p.Bits() > bits || p.Bits() == bits && l.Name == h.Underlay.Link) {
+				link, bits = l.Name, p.Bits()
+			}
+		}
+	}
+	return link, bits >= 0
+}
+
+// reportOffLink reports an announced address that is in no network of the host. It is only
+// a warning, because a router may send the pool to the underlay link.
+func (b *builder) reportOffLink(a services.LoadBalancerAddress) {
+	subject, link := "service "+a.Services[0].Meta.Name.String(), b.Host.Underlay.Link
+
+	b.report(view.Problem{
+		Code: "load-balancer-off-link", Subject: subject,
+		What: fmt.Sprintf("%s may be unreachable at %s: no link of this host has that network, so it is announced on %s",
+			subject, a.Address, link),
+		Remedy: "correct spec.loadBalancerCIDRs of the Cluster; if the pool is routed to a link, run: ip route add POOL dev LINK metric 2000",
+	})
 }
 
 // reportUnreachable reports services that clients cannot reach at an address that this
@@ -98,7 +132,7 @@ func (b *builder) reportUnreachable(a services.LoadBalancerAddress) {
 	}
 }
 
-// proxySettings returns the sysctls of the underlay link that proxy neighbours need.
+// proxySettings returns the sysctls of a link that proxy neighbours need.
 // Without proxy_delay=0 the kernel delays its answers by up to 0.8 s, in case the owner
 // of the address answers, too (RFC 4861 section 7.2.8). Here there is no other owner.
 func proxySettings(link string, family schema.Family) []reconciler.Object {

@@ -45,7 +45,11 @@ func addressesToAnnounce(in planner.Inputs, result planner.Result, neighbourChan
 	if len(result.Announced) == 0 || in.Gossip && !in.Members.Joined {
 		return announce.AddressSet{}
 	}
-	out := announce.AddressSet{Link: result.Host.Underlay.Link, Addresses: result.Announced}
+	out := announce.AddressSet{Link: result.Host.Underlay.Link, Addresses: result.Announced, Links: map[netip.Addr]string{}}
+	for _, a := range result.Announced {
+		out.Links[a], _ = result.Host.LinkTo(a)
+	}
+
 	var failed []string
 	for _, p := range result.View.Peers {
 		if p.State == view.Failed {
