@@ -61,6 +61,15 @@ const (
 	DockerDefaultBridge = "docker0"
 )
 
+// GuardedLinks selects the links of a node that are guarded against hosts outside the cluster.
+type GuardedLinks string
+
+// The values of GuardedLinks.
+const (
+	GuardUnderlay GuardedLinks = "underlay"
+	GuardUplinks  GuardedLinks = "uplinks" // also network cards, and links with a default route
+)
+
 // Cluster has the settings of the cluster. A tree has exactly one.
 type Cluster struct {
 	Meta
@@ -96,6 +105,8 @@ type Cluster struct {
 	// ClientCIDRs are the hosts outside the cluster that may connect to pods and
 	// cluster IPs.
 	ClientCIDRs []netip.Prefix
+	// GuardedLinks is "" if the document does not set it. That has the effect of GuardUnderlay.
+	GuardedLinks GuardedLinks
 	// RuntimePods are the container engines whose containers can be pods.
 	RuntimePods []string
 	// DockerBridge is the bridge for which Docker gets a part of each node's subnet.

@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/poplin-net/poplin/overlay/record"
+	"github.com/poplin-net/poplin/reconciler/object"
 	"github.com/poplin-net/poplin/reconciler/view"
 	"github.com/poplin-net/poplin/schema"
 )
@@ -18,6 +19,8 @@ import (
 //
 //	node node-1
 //	underlay eth0 mtu 1500 address 192.0.2.1 on-link 192.0.2.0/24
+//	uplink eth1 198.51.100.0/24                  # or uplink-bridge, or link
+//	forwards-ipv4                                # without Poplin
 //	br_netfilter
 //	run-dir /run/poplin
 //	resolver 192.0.2.53 search example.com
@@ -47,6 +50,13 @@ func parseHost(t testing.TB, text string) Host {
 					h.Underlay.OnLink = append(h.Underlay.OnLink, netip.MustParsePrefix(value))
 				}
 			}
+		case "uplink", "uplink-bridge", "link":
+			h.Links = append(h.Links, object.HostLink{
+				Name: words[1], Networks: []netip.Prefix{netip.MustParsePrefix(words[2])},
+				Uplink: words[0] != "link", IsBridge: words[0] == "uplink-bridge",
+			})
+		case "forwards-ipv4":
+			h.ForwardsIPv4 = true
 		case "public-key":
 			h.PublicKey = words[1]
 		case "wireguard":

@@ -1,6 +1,7 @@
 package compile
 
 import (
+	"fmt"
 	"net/netip"
 	"slices"
 
@@ -23,9 +24,43 @@ func (b *builder) guard() *reconciler.Group {
 	}
 	g := &reconciler.Group{Name: "nftables guard", Origin: b.origin(b.cluster.Place)}
 	b.guardPorts(g)
-	b.guardLinks(g)
-	b.guardOutside(g)
+
+	outside := b.outsideLinks()
+	b.guardLinks(g, outside)
+	b.guardOutside(g, outside)
+
 	return g
+}
+
+// outsideLinks returns the links that are guarded against other hosts. It reports the other
+// uplinks, unless the Cluster has chosen to leave them open.
+func (b *builder) outsideLinks() []object.HostLink {
+	var out []object.HostLink
+	if u := b.Host.Underlay; u.Link != "" {
+		out = append(out, object.HostLink{Name: u.Link, IsBridge: u.IsBridge})
+	}
+
+	for _, l := range b.Host.Links {
+		switch {
+		case !l.Uplink || l.Name == b.Host.Underlay.Link:
+		case b.cluster.GuardedLinks == schema.GuardUplinks:
+			out = append(out, l)
+		case b.cluster.GuardedLinks == "" && b.cluster.Masquerade.Enabled && len(l.Networks) > 0:
+			b.report(view.Problem{
+				Code: "link-unguarded", Subject: "link " + l.Name,
+				What:   fmt.Sprintf("hosts on the link %s can reach pods, cluster IPs and other networks through this node", l.Name),
+				Remedy: "set spec.guardedLinks in the Cluster: uplinks guards the link, underlay leaves it open",
+			})
+		}
+	}
+	return out
+}
+
+// leadsToPeers reports whether peers may send to this node over a link. That includes a second
+// link in the underlay's network, because the kernel answers ARP for any address on any link.
+func (b *builder) leadsToPeers(l object.HostLink) bool {
+	return l.Name == b.Host.Underlay.Link ||
+		slices.ContainsFunc(b.Host.Underlay.Addresses, func(a netip.Addr) bool { return view.Owns(l.Networks, a) })
 }
 
 // tableFamilies returns the families that need a table: those of the cluster's ranges, and
@@ -97,18 +132,22 @@ var metadataAddresses = []netip.Prefix{
 // access of pods to metadata services. Networks in which pods use their own addresses may
 // connect to pods, since replies of a UDP server there look like new connections if they
 // arrive at another node than the request left.
-func (b *builder) guardOutside(g *reconciler.Group) {
-	link, clients := b.Host.Underlay.Link, slices.Concat(b.cluster.ClientCIDRs, b.cluster.Masquerade.Exclude)
+func (b *builder) guardOutside(g *reconciler.Group, outside []object.HostLink) {
+	if !b.cluster.Masquerade.Enabled {
+		outside = nil
+	}
+
+	clients := slices.Concat(b.cluster.ClientCIDRs, b.cluster.Masquerade.Exclude)
 	unencrypted := slices.ContainsFunc(b.acceptedBackends(), func(o view.Backend) bool { return o.Kind != string(schema.BackendWireGuard) })
 	for _, f := range b.families {
-		if link != "" && b.cluster.Masquerade.Enabled {
-			g.Objects = append(g.Objects, object.Element{Family: f, Set: object.SetOutsideLinks, Link: link})
-			if unencrypted {
-				g.Objects = append(g.Objects, object.Element{Family: f, Set: object.SetPeerLinks, Link: link})
+		for _, l := range outside {
+			g.Objects = append(g.Objects, object.Element{Family: f, Set: object.SetOutsideLinks, Link: l.Name})
+			if unencrypted && b.leadsToPeers(l) {
+				g.Objects = append(g.Objects, object.Element{Family: f, Set: object.SetPeerLinks, Link: l.Name})
 			}
 			// With br_netfilter, the rules would also see the packets that a bridge forwards.
-			if !b.Host.forwards(f) && !b.Host.Underlay.IsBridge {
-				g.Objects = append(g.Objects, object.Element{Family: f, Set: object.SetClosedLinks, Link: link})
+			if !b.Host.forwards(f) && !l.IsBridge {
+				g.Objects = append(g.Objects, object.Element{Family: f, Set: object.SetClosedLinks, Link: l.Name})
 			}
 		}
 	}
@@ -119,13 +158,15 @@ func (b *builder) guardOutside(g *reconciler.Group) {
 }
 
 // guardLinks restricts the source addresses on each link.
-func (b *builder) guardLinks(g *reconciler.Group) {
+func (b *builder) guardLinks(g *reconciler.Group, outside []object.HostLink) {
 	var links []object.Element
 	for _, s := range b.segments() {
 		links = append(links, object.Element{Link: s.link(), Chain: object.ChainGuardTunnel})
 	}
-	if chain := b.underlayGuard(); chain != "" && b.Host.Underlay.Link != "" {
-		links = append(links, object.Element{Link: b.Host.Underlay.Link, Chain: chain})
+	for _, l := range outside {
+		if chain := b.sourceGuard(l); chain != "" {
+			links = append(links, object.Element{Link: l.Name, Chain: chain})
+		}
 	}
 	if len(links) == 0 {
 		return
@@ -141,11 +182,11 @@ func (b *builder) guardLinks(g *reconciler.Group) {
 	b.addRanges(g, object.SetPeerSubnets, b.peerSubnets())
 }
 
-// underlayGuard returns the chain for packets from the underlay link, or "" if they are not
+// sourceGuard returns the chain for packets from a link of the host, or "" if they are not
 // checked. With the backend none, routers outside poplin's control forward the packets of
 // pods, including pods that no node of the cluster owns, over any link. Only they know which
 // packets are valid.
-func (b *builder) underlayGuard() string {
+func (b *builder) sourceGuard(l object.HostLink) string {
 	is := func(kind schema.Backend) func(view.Backend) bool {
 		return func(o view.Backend) bool { return o.Kind == string(kind) }
 	}
@@ -153,8 +194,8 @@ func (b *builder) underlayGuard() string {
 	switch {
 	case slices.ContainsFunc(accepted, is(schema.BackendNone)):
 		return ""
-	case slices.ContainsFunc(accepted, is(schema.BackendHostGW)),
-		slices.ContainsFunc(accepted, func(o view.Backend) bool { return o.Direct }),
+	case b.leadsToPeers(l) && slices.ContainsFunc(accepted, is(schema.BackendHostGW)),
+		b.leadsToPeers(l) && slices.ContainsFunc(accepted, func(o view.Backend) bool { return o.Direct }),
 		b.podAddressesVisible():
 		return object.ChainGuardDirect
 	}

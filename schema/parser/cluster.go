@@ -33,6 +33,7 @@ func (c *conversion) cluster(spec *node) (*schema.Cluster, []addressUse) {
 		LocalhostNodePorts: spec.bool("localhostNodePorts", false),
 		ExternalIPCIDRs:    prefixes(spec.texts("externalIPCIDRs")),
 		ClientCIDRs:        prefixes(spec.texts("clientCIDRs")),
+		GuardedLinks:       schema.GuardedLinks(spec.string("guardedLinks")),
 		MetadataAccess:     spec.bool("metadataAccess", false),
 		RuntimePods:        spec.texts("runtimePods"),
 		DockerBridge:       cmp.Or(spec.string("dockerBridge"), schema.DockerNetworkBridge),
