@@ -28,7 +28,8 @@ func (b *builder) announcedHere(all []services.LoadBalancerAddress) []services.L
 	var out []services.LoadBalancerAddress
 	for _, a := range all {
 		mine := a.Node == b.Host.Node && !b.NoGossipYet || kept[a.Address]
-		if mine && b.hasFamily(schema.FamilyOf(a.Address)) {
+		fits := a.Address.Is4() || !tooSmallForIPv6(b.mtu)
+		if mine && fits && b.hasFamily(schema.FamilyOf(a.Address)) {
 			out = append(out, a)
 		}
 	}
