@@ -82,3 +82,34 @@ func compareChains(a, b object.Chain) int {
 	return cmp.Or(cmp.Compare(a.Family, b.Family), CompareTrueFirst(b.NodePort, a.NodePort), CompareTrueFirst(b.Local, a.Local),
 		cmp.Compare(a.Method, b.Method), cmp.Compare(a.Timeout, b.Timeout), cmp.Compare(a.Slots, b.Slots), cmp.Compare(a.ID, b.ID))
 }
+
+// linkChains returns the base chains of single links; package ruleset explains them.
+func (b *builder) linkChains() *reconciler.Group {
+	if len(b.subnets) == 0 {
+		return nil
+	}
+
+	g := &reconciler.Group{Name: "nftables links", Origin: b.origin(b.cluster.Place)}
+	tunnels, direct := b.tunnelLinks(), b.cluster.Overlay.DirectRouting || b.needsBackend(schema.BackendHostGW)
+	for _, f := range b.families {
+		for _, link := range tunnels {
+			g.Objects = append(g.Objects, object.Chain{Family: f, Method: object.MethodHostSource, Link: link})
+		}
+
+		// Without masquerading, peers accept all sources on direct routes.
+		for _, a := range b.Host.Underlay.Addresses {
+			if direct && b.cluster.Masquerade.Enabled && schema.FamilyOf(a) == f && b.Host.Underlay.Link != "" {
+				g.Objects = append(g.Objects, object.Chain{Family: f, Method: object.MethodHostSource, Link: b.Host.Underlay.Link, Address: a})
+			}
+		}
+
+		for _, l := range b.Host.Links {
+			if slices.Contains(l.Netfilter, f) {
+				g.Objects = append(g.Objects,
+					object.Chain{Family: f, Method: object.MethodRestoreDNAT, Link: l.Name},
+					object.Chain{Family: f, Method: object.MethodHideDNAT, Link: l.Name, MAC: l.MAC})
+			}
+		}
+	}
+	return g
+}

@@ -164,6 +164,7 @@ func (c *Compiler) sharedGroups(b *builder) []*reconciler.Group {
 	groups = append(groups, b.peers()...)
 	groups = append(groups, b.loadBalancers()...)
 	groups = append(groups, b.dnsAddresses(), b.tableElements(inputs.poolAddresses), b.guard(), b.subnetFile(), b.chains(c.services.uses))
+	groups = append(groups, b.linkChains())
 	b.removeUnfitIPv6(groups)
 
 	inputs.problems = b.problems

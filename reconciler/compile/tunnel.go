@@ -20,6 +20,21 @@ func (b *builder) tunnels() []*reconciler.Group {
 	return append(b.vxlans(), b.tunnel(), b.wireguard())
 }
 
+// tunnelLinks returns the names of the devices that tunnels returns.
+func (b *builder) tunnelLinks() []string {
+	var out []string
+	for _, s := range b.segments() {
+		out = append(out, s.link())
+	}
+	if b.needsBackend(schema.BackendUDP) {
+		out = append(out, object.TunnelDevice)
+	}
+	if b.needsBackend(schema.BackendWireGuard) {
+		out = append(out, WireGuardDevice)
+	}
+	return out
+}
+
 // tunnel returns the TUN device of the udp backend and its process.
 func (b *builder) tunnel() *reconciler.Group {
 	if !b.needsBackend(schema.BackendUDP) {

@@ -65,7 +65,7 @@ func (x *transaction) send(c *nftables.Conn) error {
 	slices.SortStableFunc(x.chains, func(a, b object.Chain) int { return cmp.Compare(ruleset.Jumps(a), ruleset.Jumps(b)) })
 	slices.SortStableFunc(x.remove, func(a, b object.Chain) int { return cmp.Compare(ruleset.Jumps(b), ruleset.Jumps(a)) })
 	for _, chain := range x.chains {
-		sendPickChain(c, chain)
+		sendChain(c, chain)
 	}
 	for _, f := range ruleset.Families() {
 		for _, l := range ruleset.AllLayouts(f) {
@@ -95,11 +95,7 @@ func sendSkeleton(c *nftables.Conn, f schema.Family) error {
 		}
 	}
 	for _, chain := range ruleset.Skeleton(f) {
-		k := &nftables.Chain{Table: t, Name: chain.Name}
-		if chain.Hook != nil {
-			k.Type, k.Hooknum, k.Priority = chain.Hook.Kind, chain.Hook.Number, chain.Hook.Priority
-		}
-		c.AddChain(k)
+		k := c.AddChain(kernelChain(t, chain.Name, chain.Hook))
 		for _, r := range chain.Rules {
 			c.AddRule(&nftables.Rule{Table: t, Chain: k, Exprs: r})
 		}
@@ -107,10 +103,19 @@ func sendSkeleton(c *nftables.Conn, f schema.Family) error {
 	return nil
 }
 
-// sendPickChain creates a chain or replaces the rules of an existing one.
-func sendPickChain(c *nftables.Conn, chain object.Chain) {
+// kernelChain returns the definition of a chain. hook is nil unless it is a base chain.
+func kernelChain(t *nftables.Table, name string, hook *ruleset.Hook) *nftables.Chain {
+	k := &nftables.Chain{Table: t, Name: name}
+	if hook != nil {
+		k.Type, k.Hooknum, k.Priority = hook.Kind, hook.Number, hook.Priority
+	}
+	return k
+}
+
+// sendChain creates a chain or replaces the rules of an existing one.
+func sendChain(c *nftables.Conn, chain object.Chain) {
 	t := ruleset.KernelTable(chain.Family)
-	k := c.AddChain(&nftables.Chain{Table: t, Name: chain.Name()})
+	k := c.AddChain(kernelChain(t, chain.Name(), ruleset.ChainHook(chain)))
 	c.FlushChain(k)
 	for _, r := range ruleset.ChainRules(chain) {
 		c.AddRule(&nftables.Rule{Table: t, Chain: k, Exprs: r})

@@ -40,7 +40,7 @@ func (r *reader) readChains() (map[string][]ruleset.Rule, error) {
 				r.reportDamage("chain %s is attached elsewhere", name)
 			}
 			rules[name] = c.Rules
-		} else if c, ok := ruleset.ParseChain(r.family, name); ok && isAttached(m, nil) {
+		} else if c, ok := ruleset.ParseChain(r.family, name); ok && isAttached(m, ruleset.ChainHook(c)) {
 			rules[name] = ruleset.ChainRules(c)
 			r.content.chains = append(r.content.chains, c)
 		} else {

@@ -2,6 +2,7 @@ package object
 
 import (
 	"fmt"
+	"net/netip"
 	"strconv"
 	"strings"
 
@@ -30,6 +31,18 @@ const (
 	MethodStick Method = "stick"
 )
 
+// The methods of chains that do not select endpoints. These are base chains that only
+// some links need; package ruleset explains them.
+const (
+	// MethodHostSource gives connections of this host to pods behind Link a source that
+	// peers accept. Address is an address of the host that they accept there, if any.
+	MethodHostSource Method = "host-source"
+	// MethodHideDNAT hides address translation from the bridge Link, in frames to its MAC.
+	MethodHideDNAT Method = "hide-dnat"
+	// MethodRestoreDNAT undoes MethodHideDNAT when the packet has left the bridge Link.
+	MethodRestoreDNAT Method = "restore-dnat"
+)
+
 // LocalSlots is the first slot for endpoints of this node. Frontends with
 // externalTrafficPolicy Local have such slots, for clients outside the cluster.
 const LocalSlots = 1 << 16
@@ -42,7 +55,8 @@ const (
 	FirstLocalID = FirstID + 1<<30
 )
 
-// Chain is an nftables chain that selects the endpoint of a new connection.
+// Chain is an nftables chain that selects the endpoint of a new connection, or that
+// handles the packets of one link.
 type Chain struct {
 	Family schema.Family
 	Method Method
@@ -55,11 +69,25 @@ type Chain struct {
 	// recall, sticky and stick chains.
 	Timeout int
 	ID      int // of recall, sticky and stick chains; see the methods
+
+	// Link, MAC and Address are for the chains of links; see the methods.
+	Link    string     `json:",omitzero"`
+	MAC     MAC        `json:",omitzero"`
+	Address netip.Addr `json:",omitzero"`
 }
 
 // Name returns the chain's name in its table: pick-3, node-port-local-pick-3,
-// hash-1021, recall-10800-8, sticky-10800-8-3, stick-10800-0.
+// hash-1021, recall-10800-8, sticky-10800-8-3, stick-10800-0, host-source/poplin.1.
 func (c Chain) Name() string {
+	switch {
+	case c.MAC != MAC{}:
+		return fmt.Sprintf("%s/%s/%x", c.Method, c.Link, c.MAC[:])
+	case c.Address.IsValid():
+		return fmt.Sprintf("%s/%s/%x", c.Method, c.Link, c.Address.AsSlice()) // nft accepts no colons in names
+	case c.Link != "":
+		return fmt.Sprintf("%s/%s", c.Method, c.Link)
+	}
+
 	name := fmt.Sprintf("pick-%d", c.Slots)
 	switch c.Method {
 	case MethodHash:

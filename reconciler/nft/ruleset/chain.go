@@ -53,6 +53,12 @@ func ChainRules(c object.Chain) []Rule {
 		return stickyRules(c)
 	case object.MethodStick:
 		return stickRules(c)
+	case object.MethodHostSource:
+		return hostSourceRules(c)
+	case object.MethodHideDNAT:
+		return hideDNATRules(c)
+	case object.MethodRestoreDNAT:
+		return restoreDNATRules(c)
 	}
 	return pickRules(c)
 }
@@ -148,9 +154,13 @@ func Jumps(c object.Chain) int {
 	return 0
 }
 
-// ParseChain parses the name of a chain that selects endpoints. It returns
-// false for any other name.
+// ParseChain parses the name of a chain that selects endpoints or belongs to a link.
+// It returns false for any other name.
 func ParseChain(f schema.Family, name string) (c object.Chain, ok bool) {
+	if strings.Contains(name, "/") {
+		return parseLinkChain(f, name)
+	}
+
 	c.Family = f
 	rest := name
 	if cut, found := strings.CutPrefix(rest, "node-port-"); found {

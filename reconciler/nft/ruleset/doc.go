@@ -86,6 +86,26 @@
 // If this host sends a datagram that is rejected, the call fails with EPERM, as
 // always when the output hook drops. The next call returns the ICMP error.
 //
+// # Chains of links
+//
+// Some links have base chains of their own. They are objects and not part of the
+// skeleton, so that hosts without such links do not pay for them.
+//
+// Peers accept only sources from this node's subnets in a tunnel, and also its underlay
+// address on a direct route. If a program binds to another address of the host, the
+// chain host-source translates that to the address in pod-source.
+//
+// With br_netfilter, a bridge runs the prerouting hook itself. If the destination has
+// changed and its route uses the same bridge, the frame is bridged instead of routed
+// (br_nf_pre_routing_finish), and a bridge drops frames to the port that they came
+// from. Hairpin mode would also reflect broadcasts to the switch, and disabling
+// br_netfilter would disable the firewalls of guests. Instead the chain hide-dnat, last
+// in the hook, writes the old destination back, so the bridge passes the packet to the
+// host. The host runs the hook again, until br_netfilter ends it at the lowest priority
+// (ip_sabotage_in). The chain restore-dnat has the same priority and runs first, because
+// it is created after the module was loaded (nf_hook_entries_grow). It writes the
+// translated destination again, and the packet is routed like any other.
+//
 // # Spoofed packets
 //
 // Two chains drop spoofed packets before conntrack stores their connections, so

@@ -51,6 +51,8 @@ func (e *evaluation) load(x expr.Any) error {
 			e.storeNumber(x.Register, assumedLinkIndex)
 		case x.Key == expr.MetaKeyIIFNAME:
 			e.store(x.Register, LinkBytes(e.incomingLink()))
+		case x.Key == expr.MetaKeyOIFNAME:
+			e.store(x.Register, LinkBytes(e.path.Hop.Link))
 		default:
 			return fmt.Errorf("meta key %d is not known", x.Key)
 		}

@@ -162,6 +162,8 @@ func (p *ruleWriter) compare(what string, x *expr.Cmp) {
 		text = "host"
 	case what == "meta skuid": // the skeleton compares it with root only
 		text = "0"
+	case what == "oifname":
+		text = fmt.Sprintf("%q", unix.ByteSliceToString(x.Data))
 	case what == "th sport":
 		text = fmt.Sprint(binary.BigEndian.Uint16(x.Data))
 	case len(x.Data) == 1:
@@ -184,7 +186,7 @@ func (p *ruleWriter) load(x expr.Any) {
 		}
 		p.registers[offset(x.Register)/4] = map[expr.MetaKey]string{expr.MetaKeyPRIORITY: "meta priority",
 			expr.MetaKeyL4PROTO: "meta l4proto", expr.MetaKeySKUID: "meta skuid", expr.MetaKeyIIF: "iif", expr.MetaKeyIIFNAME: "iifname",
-			expr.MetaKeyPKTTYPE: "meta pkttype"}[x.Key]
+			expr.MetaKeyPKTTYPE: "meta pkttype", expr.MetaKeyOIFNAME: "oifname"}[x.Key]
 	case *expr.Ct:
 		p.registers[offset(x.Register)/4] = map[expr.CtKey]string{expr.CtKeySTATUS: "ct status dnat", expr.CtKeySTATE: "ct state invalid,untracked", expr.CtKeyDSTIP: "ct original ip daddr",
 			expr.CtKeyDSTIP6: "ct original ip6 daddr", expr.CtKeyPROTODST: "ct original proto-dst", expr.CtKeyPROTOCOL: "ct original protocol"}[x.Key]

@@ -44,6 +44,9 @@ func New(s reconciler.State, f schema.Family) *Table {
 			r.addTable(o)
 		case object.Chain:
 			r.chains[o.Name()] = ChainRules(o)
+			if o.Method == object.MethodHostSource { // the other chains of links cancel each other out
+				r.hooks = append(r.hooks, Chain{Name: o.Name(), Hook: ChainHook(o)})
+			}
 		case object.Element:
 			if set, ok := r.sets[o.Set]; ok {
 				set.add(Found{o, g})
