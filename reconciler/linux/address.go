@@ -51,7 +51,7 @@ func (c *conn) addAddress(index int, prefix netip.Prefix) error {
 // deleteAddress deletes an address; one that is missing is success.
 func (c *conn) deleteAddress(index int, prefix netip.Prefix) error {
 	err := c.AddrDel(nil, kernelAddress(index, prefix))
-	if errors.Is(err, unix.EADDRNOTAVAIL) || errors.Is(err, unix.ENODEV) {
+	if errors.Is(err, unix.EADDRNOTAVAIL) || errors.Is(err, unix.ENODEV) || errors.Is(err, unix.ENXIO) { // ENXIO: the link has no IPv6
 		return nil
 	}
 	return err
