@@ -88,7 +88,7 @@ func (b *builder) loadBalancers() []*reconciler.Group {
 func (h Host) LinkTo(a netip.Addr) (link string, onLink bool) {
 	link, bits := h.Underlay.Link, -1
 
-	for _, l := range append([]object.HostLink{{Name: link, Networks: h.Underlay.OnLink}}, h.Links...) {
+	for _, l := range append([]object.HostLink{{Name: link, Networks: h.Underlay.OnLink}}, h.HostLinks...) {
 		for _, p := range l.Networks {
 			if p.Contains(a) && (p.Bits() > bits || p.Bits() == bits && l.Name == h.Underlay.Link) {
 				link, bits = l.Name, p.Bits()

@@ -103,7 +103,7 @@ func (b *builder) linkChains() *reconciler.Group {
 			}
 		}
 
-		for _, l := range b.Host.Links {
+		for _, l := range b.Host.HostLinks {
 			if slices.Contains(l.Netfilter, f) {
 				g.Objects = append(g.Objects,
 					object.Chain{Family: f, Method: object.MethodRestoreDNAT, Link: l.Name},

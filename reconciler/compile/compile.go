@@ -40,8 +40,8 @@ type Input struct {
 type Host struct {
 	Node     string
 	Underlay Underlay
-	// Links are the host's own links, including that of the underlay.
-	Links []object.HostLink
+	// HostLinks are the host's own links, including that of the underlay.
+	HostLinks []object.HostLink
 	// BridgeNetfilter says that the br_netfilter module is loaded, so that bridges can
 	// pass their packets to netfilter.
 	BridgeNetfilter bool

@@ -51,7 +51,7 @@ func parseHost(t testing.TB, text string) Host {
 				}
 			}
 		case "uplink", "uplink-bridge", "link":
-			h.Links = append(h.Links, object.HostLink{
+			h.HostLinks = append(h.HostLinks, object.HostLink{
 				Name: words[1], Networks: []netip.Prefix{netip.MustParsePrefix(words[2])},
 				Uplink: words[0] != "link", IsBridge: words[0] == "uplink-bridge",
 			})

@@ -40,7 +40,7 @@ func (b *builder) outsideLinks() []object.HostLink {
 		out = append(out, object.HostLink{Name: u.Link, IsBridge: u.IsBridge})
 	}
 
-	for _, l := range b.Host.Links {
+	for _, l := range b.Host.HostLinks {
 		switch {
 		case !l.Uplink || l.Name == b.Host.Underlay.Link:
 		case b.cluster.GuardedLinks == schema.GuardUplinks:

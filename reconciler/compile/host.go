@@ -85,7 +85,7 @@ func (b *builder) settings() *reconciler.Group {
 // routes of all other links (rt6_purge_dflt_routers in net/ipv6/route.c).
 func (b *builder) keepRouterAdvertisements() []reconciler.Object {
 	var out []reconciler.Object
-	for _, l := range b.Host.Links {
+	for _, l := range b.Host.HostLinks {
 		if l.AcceptsRA {
 			out = append(out, object.Sysctl{Name: "net/ipv6/conf/" + l.Name + "/accept_ra", Value: "2"})
 		}
