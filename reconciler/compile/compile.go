@@ -48,6 +48,8 @@ type Host struct {
 	// ForwardsIPv4 and ForwardsIPv6 say that this host forwarded packets before Poplin
 	// did, for purposes that Poplin does not know.
 	ForwardsIPv4, ForwardsIPv6 bool
+	// NeighbourTables are the families whose limits of neighbour entries can be changed.
+	NeighbourTables []schema.Family
 	// NoBridgeRules says that the kernel has no nftables rules for bridges.
 	NoBridgeRules bool
 	// KernelWireGuard says that the kernel supports WireGuard. PublicKey is the key of

@@ -21,6 +21,7 @@ import (
 //	underlay eth0 mtu 1500 address 192.0.2.1 on-link 192.0.2.0/24
 //	uplink eth1 198.51.100.0/24                  # or uplink-bridge, or link
 //	forwards-ipv4                                # without Poplin
+//	neighbour-tables                             # their limits can be changed
 //	br_netfilter
 //	run-dir /run/poplin
 //	resolver 192.0.2.53 search example.com
@@ -57,6 +58,8 @@ func parseHost(t testing.TB, text string) Host {
 			})
 		case "forwards-ipv4":
 			h.ForwardsIPv4 = true
+		case "neighbour-tables":
+			h.NeighbourTables = schema.Families()
 		case "public-key":
 			h.PublicKey = words[1]
 		case "wireguard":

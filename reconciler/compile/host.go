@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net/netip"
 	"slices"
+	"strings"
 
 	"github.com/poplin-net/poplin/reconciler"
 	"github.com/poplin-net/poplin/reconciler/object"
@@ -62,6 +63,8 @@ func (b *builder) settings() *reconciler.Group {
 		g.Objects = append(g.Objects, b.keepRouterAdvertisements()...)
 		g.Objects = append(g.Objects, object.Sysctl{Name: "net/ipv6/conf/all/forwarding", Value: "1"})
 	}
+	g.Objects = append(g.Objects, b.neighbourLimits()...)
+
 	// Keep the host's own connections from using node ports as their source port.
 	ports := b.cluster.NodePortRange
 	g.Objects = append(g.Objects, object.Sysctl{Name: "net/ipv4/ip_local_reserved_ports", Value: fmt.Sprintf("%d-%d", ports.First, ports.Last)})
@@ -78,6 +81,20 @@ func (b *builder) settings() *reconciler.Group {
 		}
 	}
 	return g
+}
+
+// neighbourLimits returns the minimum sizes of the neighbour tables, which all network
+// namespaces share. 250 containers on a bridge need 62,750 entries if each one connects to all
+// others. The kernel evicts entries above gc_thresh2, and refuses new ones at gc_thresh3.
+func (b *builder) neighbourLimits() []reconciler.Object {
+	var out []reconciler.Object
+	for _, f := range b.tableFamilies() {
+		if slices.Contains(b.Host.NeighbourTables, f) {
+			dir := "net/" + strings.ToLower(f.String()) + "/neigh/default/"
+			out = append(out, object.Sysctl{Name: dir + "gc_thresh3", Value: "131072"}, object.Sysctl{Name: dir + "gc_thresh2", Value: "65536"})
+		}
+	}
+	return out
 }
 
 // keepRouterAdvertisements lets the host's links accept router advertisements although they
@@ -113,7 +130,8 @@ func (b *builder) subnet(s Subnet, first bool) *reconciler.Group {
 
 // bridge returns a subnet's bridge. If br_netfilter is loaded, the bridge passes its packets
 // to netfilter, so that services work between pods on the same bridge. Otherwise its ports
-// are isolated and it answers ARP for them, so that packets between pods are routed.
+// are isolated, and packets between pods are routed. For pods that add an on-link route of
+// their own, it answers ARP for the others, without the kernel's default delay of up to 0.8 s.
 func (b *builder) bridge(s Subnet) []reconciler.Object {
 	objects := []reconciler.Object{object.Link{
 		Name: s.Bridge, Type: object.LinkBridge, Alias: b.alias(s.Bridge),
@@ -123,7 +141,8 @@ func (b *builder) bridge(s Subnet) []reconciler.Object {
 	if b.hasFamily(schema.IPv4) {
 		objects = append(objects, linkSysctl(s.Bridge, "ipv4", "rp_filter", "2"))
 		if !b.Host.BridgeNetfilter {
-			objects = append(objects, linkSysctl(s.Bridge, "ipv4", "proxy_arp_pvlan", "1"))
+			objects = append(objects, linkSysctl(s.Bridge, "ipv4", "proxy_arp_pvlan", "1"),
+				object.Sysctl{Link: s.Bridge, Name: "net/ipv4/neigh/" + s.Bridge + "/proxy_delay", Value: "0"})
 		}
 	}
 	if b.hasFamily(schema.IPv6) {

@@ -74,10 +74,15 @@ func (b *builder) pod(p *schema.Pod, s Subnet, addresses []netip.Addr) *reconcil
 		if !ok {
 			continue
 		}
+
+		onLink := b.onLinkPrefix(prefix, gateway)
 		g.Objects = append(g.Objects,
 			object.Address{Netns: netns, Link: PodLink, Prefix: netip.PrefixFrom(ip, prefix.Bits())},
-			object.Route{Netns: netns, Destination: b.onLinkPrefix(prefix, gateway), Link: PodLink},
+			object.Route{Netns: netns, Destination: onLink, Link: PodLink},
 			object.Route{Netns: netns, Destination: defaultRoute(ip), Gateway: gateway, Link: PodLink})
+		if onLink != prefix { // the subnet stays reachable if the pod prefers another default route
+			g.Objects = append(g.Objects, object.Route{Netns: netns, Destination: prefix, Gateway: gateway, Link: PodLink})
+		}
 	}
 	return g
 }
@@ -125,12 +130,10 @@ func (b *builder) ignoreRedirects(netns string) []reconciler.Object {
 }
 
 // onLinkPrefix returns the prefix that a pod reaches without a gateway: its subnet. With
-// isolated ports and IPv6 it is only the gateway, because nothing answers neighbour
-// solicitations for other pods: proxy_arp_pvlan is for ARP only. Redirects do no harm then,
-// because the kernel accepts them only from a gateway with a link-local address (RFC 4861
-// section 8.1).
+// isolated ports it is only the gateway, which forwards all packets anyway. A pod then needs one
+// neighbour entry, not one for each other pod.
 func (b *builder) onLinkPrefix(subnet netip.Prefix, gateway netip.Addr) netip.Prefix {
-	if b.Host.BridgeNetfilter || gateway.Is4() {
+	if b.Host.BridgeNetfilter {
 		return subnet
 	}
 	return netip.PrefixFrom(gateway, gateway.BitLen())

@@ -28,3 +28,15 @@ func TestForwardsOnlyForPoplin(t *testing.T) {
 		}
 	}
 }
+
+func TestLimitsAreOnlyRaised(t *testing.T) {
+	for _, c := range []struct{ name, current, want string }{
+		{"net/ipv4/neigh/default/gc_thresh3", "1024", "1024"},
+		{"net/ipv6/neigh/default/gc_thresh2", "100000", "4096"},
+		{"net/core/somaxconn", "100000", "100000"},
+	} {
+		if got := effectiveValue(c.name, c.current, "4096"); got != c.want {
+			t.Errorf("%s=%s counts as %s, want %s", c.name, c.current, got, c.want)
+		}
+	}
+}

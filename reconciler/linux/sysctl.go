@@ -11,8 +11,11 @@ import (
 	"strconv"
 	"strings"
 
+	"golang.org/x/sys/unix"
+
 	"github.com/poplin-net/poplin/reconciler"
 	"github.com/poplin-net/poplin/reconciler/object"
+	"github.com/poplin-net/poplin/schema"
 )
 
 // procSys is the directory of sysctls. Its subdirectory net shows the network
@@ -26,6 +29,30 @@ func readSysctl(name string) (string, error) {
 
 func writeSysctl(name, value string) error {
 	return os.WriteFile(filepath.Join(procSys, name), []byte(value), 0o644)
+}
+
+// NeighbourTables returns the families whose limits of neighbour entries this process can
+// change. Only the initial network namespace has these settings.
+func NeighbourTables() []schema.Family {
+	return slices.DeleteFunc(schema.Families(), func(f schema.Family) bool {
+		return unix.Access(filepath.Join(procSys, "net", strings.ToLower(f.String()), "neigh/default/gc_thresh3"), unix.W_OK) != nil
+	})
+}
+
+func isNeighbourLimit(name string) bool { return strings.Contains(name, "/neigh/default/gc_thresh") }
+
+// effectiveValue returns desired if a setting is a limit that is high enough, and otherwise
+// current. So limits are only ever raised.
+func effectiveValue(name, current, desired string) string {
+	if !isNeighbourLimit(name) {
+		return current
+	}
+
+	have, _ := strconv.Atoi(current)
+	if want, err := strconv.Atoi(desired); err == nil && have > want {
+		return desired
+	}
+	return current
 }
 
 // inNetns runs fn in a pod's network namespace, or in the host's for "".
@@ -59,7 +86,7 @@ func (t *Target) readSysctls(netns string) []reconciler.Object {
 				if r.Name == reservedPorts {
 					value = ownPorts(value, r.Value)
 				}
-				out = append(out, object.Sysctl{Netns: netns, Link: r.Link, Name: r.Name, Value: value})
+				out = append(out, object.Sysctl{Netns: netns, Link: r.Link, Name: r.Name, Value: effectiveValue(r.Name, value, r.Value)})
 			}
 		}
 		return nil
@@ -77,6 +104,8 @@ func (t *Target) setSysctl(s object.Sysctl) error {
 		if s.Name == reservedPorts {
 			return t.setPorts(s, current)
 		}
+
+		current = effectiveValue(s.Name, current, s.Value)
 		record := sysctlRecord{Name: s.Name, Netns: s.Netns, Before: current, Already: current == s.Value}
 		old := t.records.sysctl(record.key())
 		if old != nil {
@@ -219,15 +248,15 @@ func (t *Target) recordSideEffects(r sysctlRecord) error {
 	return t.records.putSysctl(r)
 }
 
-// restoreSysctl restores a setting and deletes its record. Forwarding switches
-// stay on unless restoreForwarding is set: a container engine may rely on them.
+// restoreSysctl restores a setting and deletes its record. Forwarding switches and raised
+// limits stay unless restoreForwarding is set: a container engine may rely on them.
 func (t *Target) restoreSysctl(key object.Sysctl, restoreForwarding bool) error {
 	found := t.records.sysctl(key)
 	if found == nil {
 		return nil
 	}
 	r := *found
-	if r.Netns == "" && !r.Already && !restoreForwarding && staysWithForwarding(r) {
+	if r.Netns == "" && !r.Already && !restoreForwarding && (staysWithForwarding(r) || isNeighbourLimit(r.Name)) {
 		r.Released = true
 		return t.records.putSysctl(r)
 	}

@@ -32,7 +32,8 @@ func (n Namespace) String() string {
 	return "netns " + n.Name
 }
 
-// Sysctl is a kernel parameter below /proc/sys and the value that poplin needs.
+// Sysctl is a kernel parameter below /proc/sys and the value that poplin needs. For the
+// limits of neighbour tables (gc_thresh), the value is a minimum.
 type Sysctl struct {
 	Netns string // "" for the host
 	Link  string // the link that the parameter belongs to, if any

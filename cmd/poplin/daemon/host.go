@@ -34,7 +34,7 @@ func readHost(ctx context.Context, t targets, o Options, r *revision.Revision) (
 		Node: o.Node, RunDir: o.RunDir, Resolver: hostDNSConfig(), Underlay: underlay,
 		BridgeNetfilter: features.BridgeNetfilter, KernelWireGuard: features.WireGuard, NoBridgeRules: !t.nft.SupportsBridges(),
 		ForwardsIPv4: features.ForwardsIPv4, ForwardsIPv6: features.ForwardsIPv6,
-		HostLinks: links,
+		HostLinks: links, NeighbourTables: linux.NeighbourTables(),
 	}, nil
 }
 
