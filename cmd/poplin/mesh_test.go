@@ -47,8 +47,9 @@ func mesh() {
 		}
 
 		slices.Sort(times)
-		fmt.Printf("%s: %d pods, %d pairs, first packet and reply: median %v, slowest %v\n",
-			network, len(pods), len(times), times[len(times)/2].Round(time.Microsecond), slices.Max(times).Round(time.Microsecond))
+		percentile := func(p int) time.Duration { return times[(len(times)-1)*p/100].Round(time.Microsecond) }
+		fmt.Printf("%s: %d pods, %d pairs, first packet and reply: median %v, 99%% %v, slowest %v\n",
+			network, len(pods), len(times), percentile(50), percentile(99), percentile(100))
 	}
 }
 
