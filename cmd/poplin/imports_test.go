@@ -54,7 +54,7 @@ var importRules = []importRule{
 	{"reconciler/health", []string{"schema"}, "runs the probes that it is given"},
 	{"reconciler/announce", nil, "announces the addresses that it is given"},
 	{"reconciler/listen", nil, "listens on the sockets that it is given"},
-	{"reconciler/linux", []string{"overlay/durable", "reconciler", "reconciler/object"}, "a target applies operations; it does not compute the desired state"},
+	{"reconciler/linux", []string{"schema", "overlay/durable", "reconciler", "reconciler/object"}, "a target applies operations; it does not compute the desired state"},
 	{"reconciler/nft/ruleset", []string{"schema", "reconciler", "reconciler/object"}, "pure: rules can be tested and traced without a kernel"},
 	{"reconciler/nft", []string{"schema", "reconciler", "reconciler/object", "reconciler/nft/ruleset"}, "a target applies operations; it does not compute the desired state"},
 	{"reconciler/nft/churntest", nil, "generates load for tests"},
