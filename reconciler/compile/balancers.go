@@ -107,7 +107,8 @@ func (b *builder) reportOffLink(a services.LoadBalancerAddress) {
 		Code: "load-balancer-off-link", Subject: subject,
 		What: fmt.Sprintf("%s may be unreachable at %s: no link of this host has that network, so it is announced on %s",
 			subject, a.Address, link),
-		Remedy: "correct spec.loadBalancerCIDRs of the Cluster; if the pool is routed to a link, run: ip route add POOL dev LINK metric 2000",
+		Remedy: "correct spec.loadBalancerCIDRs of the Cluster; " +
+			"if the pool is routed to a link, run: ip route add POOL dev LINK metric 2000",
 	})
 }
 

@@ -99,7 +99,8 @@ func (b *builder) linkChains() *reconciler.Group {
 		// Without masquerading, peers accept all sources on direct routes.
 		for _, a := range b.Host.Underlay.Addresses {
 			if direct && b.cluster.Masquerade.Enabled && schema.FamilyOf(a) == f && b.Host.Underlay.Link != "" {
-				g.Objects = append(g.Objects, object.Chain{Family: f, Method: object.MethodHostSource, Link: b.Host.Underlay.Link, Address: a})
+				g.Objects = append(g.Objects,
+					object.Chain{Family: f, Method: object.MethodHostSource, Link: b.Host.Underlay.Link, Address: a})
 			}
 		}
 

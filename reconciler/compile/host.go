@@ -91,7 +91,9 @@ func (b *builder) neighbourLimits() []reconciler.Object {
 	for _, f := range b.tableFamilies() {
 		if slices.Contains(b.Host.NeighbourTables, f) {
 			dir := "net/" + strings.ToLower(f.String()) + "/neigh/default/"
-			out = append(out, object.Sysctl{Name: dir + "gc_thresh3", Value: "131072"}, object.Sysctl{Name: dir + "gc_thresh2", Value: "65536"})
+			out = append(out,
+				object.Sysctl{Name: dir + "gc_thresh3", Value: "131072"},
+				object.Sysctl{Name: dir + "gc_thresh2", Value: "65536"})
 		}
 	}
 	return out

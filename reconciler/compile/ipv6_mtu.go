@@ -68,8 +68,8 @@ func (b *builder) reportUnfitIPv6(mtu int) {
 			Code: "ipv6-mtu", Subject: "link " + u.Link, Critical: true,
 			What: fmt.Sprintf("IPv6 does not work for pods: the MTU %d of the link %s leaves them %d bytes, and IPv6 needs %d",
 				u.MTU, u.Link, mtu, minMTUIPv6),
-			Remedy: fmt.Sprintf("raise the MTU of %s, and spec.mtu of the Node if it is set, to %d; or remove the IPv6 ranges from the Cluster",
-				u.Link, u.MTU+minMTUIPv6-mtu),
+			Remedy: fmt.Sprintf("raise the MTU of %s, and spec.mtu of the Node if it is set, to %d; "+
+				"or remove the IPv6 ranges from the Cluster", u.Link, u.MTU+minMTUIPv6-mtu),
 		})
 		return
 	}
