@@ -40,12 +40,16 @@ type Input struct {
 type Host struct {
 	Node     string
 	Underlay Underlay
+	// HostLinks are the host's own links, including that of the underlay.
+	HostLinks []object.HostLink
 	// BridgeNetfilter says that the br_netfilter module is loaded, so that bridges can
 	// pass their packets to netfilter.
 	BridgeNetfilter bool
 	// ForwardsIPv4 and ForwardsIPv6 say that this host forwarded packets before Poplin
 	// did, for purposes that Poplin does not know.
 	ForwardsIPv4, ForwardsIPv6 bool
+	// NeighbourTables are the families whose limits of neighbour entries can be changed.
+	NeighbourTables []schema.Family
 	// NoBridgeRules says that the kernel has no nftables rules for bridges.
 	NoBridgeRules bool
 	// KernelWireGuard says that the kernel supports WireGuard. PublicKey is the key of
@@ -164,6 +168,9 @@ func (c *Compiler) sharedGroups(b *builder) []*reconciler.Group {
 	groups = append(groups, b.peers()...)
 	groups = append(groups, b.loadBalancers()...)
 	groups = append(groups, b.dnsAddresses(), b.tableElements(inputs.poolAddresses), b.guard(), b.subnetFile(), b.chains(c.services.uses))
+	groups = append(groups, b.linkChains())
+	b.removeUnfitIPv6(groups)
+
 	inputs.problems = b.problems
 	c.sharedInputs = inputs
 	return groups
@@ -217,9 +224,9 @@ type builder struct {
 	nodes         map[string]*schema.Node    // by name
 }
 
-// problem reports a problem, unless it was reported before.
-func (b *builder) problem(what, remedy string) {
-	if p := (view.Problem{What: what, Remedy: remedy}); !slices.Contains(b.problems, p) {
+// report adds a problem, unless it was reported before.
+func (b *builder) report(p view.Problem) {
+	if !slices.Contains(b.problems, p) {
 		b.problems = append(b.problems, p)
 	}
 }

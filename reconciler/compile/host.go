@@ -4,9 +4,12 @@ import (
 	"crypto/sha256"
 	"fmt"
 	"net/netip"
+	"slices"
+	"strings"
 
 	"github.com/poplin-net/poplin/reconciler"
 	"github.com/poplin-net/poplin/reconciler/object"
+	"github.com/poplin-net/poplin/reconciler/view"
 	"github.com/poplin-net/poplin/schema"
 )
 
@@ -16,6 +19,8 @@ func (b *builder) host() []*reconciler.Group {
 	if len(b.subnets) == 0 {
 		return nil
 	}
+	b.reportUnusedAddress()
+
 	groups := []*reconciler.Group{b.settings()}
 	seen := map[string]bool{}
 	for _, s := range b.subnets {
@@ -27,6 +32,26 @@ func (b *builder) host() []*reconciler.Group {
 	return append(groups, b.tunnels()...)
 }
 
+// reportUnusedAddress reports that the host has only one of the addresses in its Node document.
+// A host with none of them is behind NAT.
+func (b *builder) reportUnusedAddress() {
+	n := b.node(b.Host.Node)
+	used := func(a netip.Addr) bool { return slices.Contains(b.Host.Underlay.Addresses, a) }
+	if n == nil || !slices.ContainsFunc(n.Addresses, used) {
+		return
+	}
+
+	for _, a := range n.Addresses {
+		if !used(a) {
+			b.report(view.Problem{
+				Code: "node-address-unused", Subject: "host",
+				What:   fmt.Sprintf("Node %s lists the address %s, which is not an underlay address of this host", b.Host.Node, a),
+				Remedy: fmt.Sprintf("add the address to the link %s, or correct spec.addresses of the Node", b.Host.Underlay.Link),
+			})
+		}
+	}
+}
+
 // settings returns the host-wide sysctls, and the routes to the service and pod ranges. The
 // routes to services determine the source address of the host's own connections to them.
 func (b *builder) settings() *reconciler.Group {
@@ -35,8 +60,11 @@ func (b *builder) settings() *reconciler.Group {
 		g.Objects = append(g.Objects, object.Sysctl{Name: "net/ipv4/ip_forward", Value: "1"})
 	}
 	if b.hasFamily(schema.IPv6) {
+		g.Objects = append(g.Objects, b.keepRouterAdvertisements()...)
 		g.Objects = append(g.Objects, object.Sysctl{Name: "net/ipv6/conf/all/forwarding", Value: "1"})
 	}
+	g.Objects = append(g.Objects, b.neighbourLimits()...)
+
 	// Keep the host's own connections from using node ports as their source port.
 	ports := b.cluster.NodePortRange
 	g.Objects = append(g.Objects, object.Sysctl{Name: "net/ipv4/ip_local_reserved_ports", Value: fmt.Sprintf("%d-%d", ports.First, ports.Last)})
@@ -53,6 +81,35 @@ func (b *builder) settings() *reconciler.Group {
 		}
 	}
 	return g
+}
+
+// neighbourLimits returns the minimum sizes of the neighbour tables, which all network
+// namespaces share. 250 containers on a bridge need 62,750 entries if each one connects to all
+// others. The kernel evicts entries above gc_thresh2, and refuses new ones at gc_thresh3.
+func (b *builder) neighbourLimits() []reconciler.Object {
+	var out []reconciler.Object
+	for _, f := range b.tableFamilies() {
+		if slices.Contains(b.Host.NeighbourTables, f) {
+			dir := "net/" + strings.ToLower(f.String()) + "/neigh/default/"
+			out = append(out,
+				object.Sysctl{Name: dir + "gc_thresh3", Value: "131072"},
+				object.Sysctl{Name: dir + "gc_thresh2", Value: "65536"})
+		}
+	}
+	return out
+}
+
+// keepRouterAdvertisements lets the host's links accept router advertisements although they
+// forward. The settings must come before the forwarding switch, which removes the advertised
+// routes of all other links (rt6_purge_dflt_routers in net/ipv6/route.c).
+func (b *builder) keepRouterAdvertisements() []reconciler.Object {
+	var out []reconciler.Object
+	for _, l := range b.Host.HostLinks {
+		if l.AcceptsRA {
+			out = append(out, object.Sysctl{Name: "net/ipv6/conf/" + l.Name + "/accept_ra", Value: "2"})
+		}
+	}
+	return out
 }
 
 // subnet returns the addresses and routes of a subnet, and its bridge if first is set.
@@ -75,7 +132,8 @@ func (b *builder) subnet(s Subnet, first bool) *reconciler.Group {
 
 // bridge returns a subnet's bridge. If br_netfilter is loaded, the bridge passes its packets
 // to netfilter, so that services work between pods on the same bridge. Otherwise its ports
-// are isolated and it answers ARP for them, so that packets between pods are routed.
+// are isolated, and packets between pods are routed. For pods that add an on-link route of
+// their own, it answers ARP for the others, without the kernel's default delay of up to 0.8 s.
 func (b *builder) bridge(s Subnet) []reconciler.Object {
 	objects := []reconciler.Object{object.Link{
 		Name: s.Bridge, Type: object.LinkBridge, Alias: b.alias(s.Bridge),
@@ -85,7 +143,8 @@ func (b *builder) bridge(s Subnet) []reconciler.Object {
 	if b.hasFamily(schema.IPv4) {
 		objects = append(objects, linkSysctl(s.Bridge, "ipv4", "rp_filter", "2"))
 		if !b.Host.BridgeNetfilter {
-			objects = append(objects, linkSysctl(s.Bridge, "ipv4", "proxy_arp_pvlan", "1"))
+			objects = append(objects, linkSysctl(s.Bridge, "ipv4", "proxy_arp_pvlan", "1"),
+				object.Sysctl{Link: s.Bridge, Name: "net/ipv4/neigh/" + s.Bridge + "/proxy_delay", Value: "0"})
 		}
 	}
 	if b.hasFamily(schema.IPv6) {

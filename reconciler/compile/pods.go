@@ -10,6 +10,7 @@ import (
 
 	"github.com/poplin-net/poplin/reconciler"
 	"github.com/poplin-net/poplin/reconciler/object"
+	"github.com/poplin-net/poplin/reconciler/view"
 	"github.com/poplin-net/poplin/schema"
 )
 
@@ -33,7 +34,11 @@ func (b *builder) pods() []*reconciler.Group {
 		}
 		i := slices.IndexFunc(b.subnets, func(s Subnet) bool { return s.contains(addresses[0]) })
 		if i < 0 {
-			b.problem(fmt.Sprintf("pod %s: %s is in no subnet of this node", p.Meta.Name, addresses[0]), "correct the annotation poplin/ip, or pin the Subnet to the node")
+			b.report(view.Problem{
+				Code: "pod-address-outside-subnets", Subject: "pod " + p.Meta.Name.String(),
+				What:   fmt.Sprintf("pod %s: %s is in no subnet of this node", p.Meta.Name, addresses[0]),
+				Remedy: "correct the annotation poplin/ip, or pin the Subnet to the node",
+			})
 			continue
 		}
 		groups = append(groups, b.pod(p, b.subnets[i], addresses))
@@ -59,7 +64,7 @@ func (b *builder) pod(p *schema.Pod, s Subnet, addresses []netip.Addr) *reconcil
 			Netns: netns, Name: PodLink, Type: object.LinkVeth, Alias: alias,
 			MAC: podMAC(cluster, addresses[0]), MTU: mtu, MaxSegments: b.maxSegments(mtu),
 		})
-	g.Objects = append(g.Objects, b.resolvConf(p, addresses)...)
+	g.Objects = append(g.Objects, b.resolvConf(p, b.Host.UsableAddresses(b.cluster.Overlay, addresses))...)
 	g.Objects = append(g.Objects, b.ignoreRedirects(netns)...)
 	for _, name := range slices.Sorted(maps.Keys(p.Sysctls)) {
 		g.Objects = append(g.Objects, object.Sysctl{Netns: netns, Name: name, Value: p.Sysctls[name]})
@@ -69,10 +74,15 @@ func (b *builder) pod(p *schema.Pod, s Subnet, addresses []netip.Addr) *reconcil
 		if !ok {
 			continue
 		}
+
+		onLink := b.onLinkPrefix(prefix, gateway)
 		g.Objects = append(g.Objects,
 			object.Address{Netns: netns, Link: PodLink, Prefix: netip.PrefixFrom(ip, prefix.Bits())},
-			object.Route{Netns: netns, Destination: b.onLinkPrefix(prefix, gateway), Link: PodLink},
+			object.Route{Netns: netns, Destination: onLink, Link: PodLink},
 			object.Route{Netns: netns, Destination: defaultRoute(ip), Gateway: gateway, Link: PodLink})
+		if onLink != prefix { // the subnet stays reachable if the pod prefers another default route
+			g.Objects = append(g.Objects, object.Route{Netns: netns, Destination: prefix, Gateway: gateway, Link: PodLink})
+		}
 	}
 	return g
 }
@@ -120,12 +130,10 @@ func (b *builder) ignoreRedirects(netns string) []reconciler.Object {
 }
 
 // onLinkPrefix returns the prefix that a pod reaches without a gateway: its subnet. With
-// isolated ports and IPv6 it is only the gateway, because nothing answers neighbour
-// solicitations for other pods: proxy_arp_pvlan is for ARP only. Redirects do no harm then,
-// because the kernel accepts them only from a gateway with a link-local address (RFC 4861
-// section 8.1).
+// isolated ports it is only the gateway, which forwards all packets anyway. A pod then needs one
+// neighbour entry, not one for each other pod.
 func (b *builder) onLinkPrefix(subnet netip.Prefix, gateway netip.Addr) netip.Prefix {
-	if b.Host.BridgeNetfilter || gateway.Is4() {
+	if b.Host.BridgeNetfilter {
 		return subnet
 	}
 	return netip.PrefixFrom(gateway, gateway.BitLen())

@@ -11,8 +11,11 @@ import (
 	"strconv"
 	"strings"
 
+	"golang.org/x/sys/unix"
+
 	"github.com/poplin-net/poplin/reconciler"
 	"github.com/poplin-net/poplin/reconciler/object"
+	"github.com/poplin-net/poplin/schema"
 )
 
 // procSys is the directory of sysctls. Its subdirectory net shows the network
@@ -26,6 +29,30 @@ func readSysctl(name string) (string, error) {
 
 func writeSysctl(name, value string) error {
 	return os.WriteFile(filepath.Join(procSys, name), []byte(value), 0o644)
+}
+
+// NeighbourTables returns the families whose limits of neighbour entries this process can
+// change. Only the initial network namespace has these settings.
+func NeighbourTables() []schema.Family {
+	return slices.DeleteFunc(schema.Families(), func(f schema.Family) bool {
+		return unix.Access(filepath.Join(procSys, "net", strings.ToLower(f.String()), "neigh/default/gc_thresh3"), unix.W_OK) != nil
+	})
+}
+
+func isNeighbourLimit(name string) bool { return strings.Contains(name, "/neigh/default/gc_thresh") }
+
+// effectiveValue returns desired if a setting is a limit that is high enough, and otherwise
+// current. So limits are only ever raised.
+func effectiveValue(name, current, desired string) string {
+	if !isNeighbourLimit(name) {
+		return current
+	}
+
+	have, _ := strconv.Atoi(current)
+	if want, err := strconv.Atoi(desired); err == nil && have > want {
+		return desired
+	}
+	return current
 }
 
 // inNetns runs fn in a pod's network namespace, or in the host's for "".
@@ -59,7 +86,7 @@ func (t *Target) readSysctls(netns string) []reconciler.Object {
 				if r.Name == reservedPorts {
 					value = ownPorts(value, r.Value)
 				}
-				out = append(out, object.Sysctl{Netns: netns, Link: r.Link, Name: r.Name, Value: value})
+				out = append(out, object.Sysctl{Netns: netns, Link: r.Link, Name: r.Name, Value: effectiveValue(r.Name, value, r.Value)})
 			}
 		}
 		return nil
@@ -77,6 +104,8 @@ func (t *Target) setSysctl(s object.Sysctl) error {
 		if s.Name == reservedPorts {
 			return t.setPorts(s, current)
 		}
+
+		current = effectiveValue(s.Name, current, s.Value)
 		record := sysctlRecord{Name: s.Name, Netns: s.Netns, Before: current, Already: current == s.Value}
 		old := t.records.sysctl(record.key())
 		if old != nil {
@@ -113,6 +142,42 @@ func (t *Target) isForeignSwitch(name string) bool {
 	return value == "1"
 }
 
+// ipv6Forwarding is the global forwarding switch of IPv6.
+const ipv6Forwarding = "net/ipv6/conf/all/forwarding"
+
+// acceptsRA reports whether the kernel would accept router advertisements on a link if
+// poplin did not enable forwarding. It is false if accept_ra is 2 without poplin.
+func (t *Target) acceptsRA(link string) bool {
+	dir := "net/ipv6/conf/" + link + "/"
+
+	value, _ := readSysctl(dir + "accept_ra")
+	if t.records.sysctl(object.Sysctl{Name: dir + "accept_ra"}) != nil {
+		return value == "1" || value == "2"
+	}
+	if value != "1" {
+		return false
+	}
+
+	if forwarding, _ := readSysctl(dir + "forwarding"); forwarding == "0" {
+		return true
+	}
+	r := t.records.sysctl(object.Sysctl{Name: ipv6Forwarding})
+	wasRouter := func(s sideEffect) bool { return s.Name == dir+"forwarding" && s.Before != "0" }
+	return r != nil && r.BootID == t.records.namespaces.BootID && !slices.ContainsFunc(r.SideEffects, wasRouter)
+}
+
+// staysWithForwarding reports whether a setting must keep its value while forwarding is on:
+// it is a forwarding switch, or lets a link accept router advertisements in spite of one.
+func staysWithForwarding(r sysctlRecord) bool {
+	if filepath.Base(r.Name) != "accept_ra" {
+		return isForwardingSwitch(r.Name)
+	}
+
+	value, _ := readSysctl(r.Name)
+	forwarding, _ := readSysctl(ipv6Forwarding)
+	return value == r.Value && forwarding == "1"
+}
+
 // forwardingLine matches a line of sysctl.d(5) that enables IPv4 forwarding.
 var forwardingLine = regexp.MustCompile(`(?m)^\s*-?net[./]ipv4[./](ip_forward|conf[./]all[./]forwarding)\s*=\s*1`)
 
@@ -137,7 +202,7 @@ func forwardsOnlyForPoplin(root fs.FS) bool {
 // accept_redirects (inet_forward_change in net/ipv4/devinet.c).
 func isForwardingSwitch(name string) bool {
 	switch name {
-	case "net/ipv4/ip_forward", "net/ipv4/conf/all/forwarding", "net/ipv6/conf/all/forwarding":
+	case "net/ipv4/ip_forward", "net/ipv4/conf/all/forwarding", ipv6Forwarding:
 		return true
 	}
 	return false
@@ -183,15 +248,15 @@ func (t *Target) recordSideEffects(r sysctlRecord) error {
 	return t.records.putSysctl(r)
 }
 
-// restoreSysctl restores a setting and deletes its record. Forwarding switches
-// stay on unless restoreForwarding is set: a container engine may rely on them.
+// restoreSysctl restores a setting and deletes its record. Forwarding switches and raised
+// limits stay unless restoreForwarding is set: a container engine may rely on them.
 func (t *Target) restoreSysctl(key object.Sysctl, restoreForwarding bool) error {
 	found := t.records.sysctl(key)
 	if found == nil {
 		return nil
 	}
 	r := *found
-	if isForwardingSwitch(r.Name) && !r.Already && !restoreForwarding && r.Netns == "" {
+	if r.Netns == "" && !r.Already && !restoreForwarding && (staysWithForwarding(r) || isNeighbourLimit(r.Name)) {
 		r.Released = true
 		return t.records.putSysctl(r)
 	}
@@ -246,7 +311,7 @@ func (t *Target) pruneSysctls(desired reconciler.State) error {
 		}
 	}
 	return t.records.removeSysctls(func(r sysctlRecord) bool {
-		if r.Link == "" || r.Netns != "" || wanted[r.key()] {
+		if r.Netns != "" || wanted[r.key()] {
 			return false
 		}
 		_, err := readSysctl(r.Name)
