@@ -30,6 +30,7 @@ metadata: {name: %q}
 spec:
   podCIDRs: [%q]
   serviceCIDRs: [%q]
+  guardedLinks: uplinks
 `
 	initNode = `---
 apiVersion: poplin/v1alpha1

@@ -74,7 +74,13 @@ type Info struct {
 	Unapplied string `json:"unapplied,omitempty"`
 	// Broken are the live nodes to which this one has lost the overlay; see ListBroken.
 	Broken []string `json:"broken,omitempty"`
+	// Pools says whether the node has a link to each pool of load-balancer addresses, by the pool's
+	// first address. Nothing is known about a missing pool.
+	Pools map[netip.Addr]bool `json:"pools,omitempty"`
 }
+
+// MaxPools limits the entries of Info.Pools.
+const MaxPools = maxList
 
 // allNodes stands in Info.Broken for most nodes of a large cluster.
 const allNodes = "*"
@@ -162,6 +168,7 @@ const (
 func (i Info) Normalize() Info {
 	i.Underlay = slices.Clone(i.Underlay[:min(len(i.Underlay), maxUnderlay)])
 	i.Revision, i.Digest = truncate(i.Revision, maxRevision), truncate(i.Digest, maxRevision)
+	i.Pools = maps.Clone(i.Pools)
 	i.Unapplied = truncate(i.Unapplied, maxRejected)
 	i.Broken = slices.Clone(i.Broken[:min(len(i.Broken), maxList)])
 	if i.Rejected != nil {
@@ -257,6 +264,8 @@ func (i Info) check() error {
 	switch {
 	case len(i.Underlay) > maxList:
 		return fmt.Errorf("too many underlay addresses: %d", len(i.Underlay))
+	case len(i.Pools) > MaxPools:
+		return fmt.Errorf("too many pools: %d", len(i.Pools))
 	case len(i.Broken) > maxList:
 		return fmt.Errorf("too many broken paths: %d", len(i.Broken))
 	case !validAddrs(i.Underlay):

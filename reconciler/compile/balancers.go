@@ -90,7 +90,7 @@ func (h Host) LinkTo(a netip.Addr) (link string, onLink bool) {
 
 	for _, l := range append([]object.HostLink{{Name: link, Networks: h.Underlay.OnLink}}, h.HostLinks...) {
 		for _, p := range l.Networks {
-			if p.Contains(a) && (p.Bits() > bits || p.Bits() == bits && l.Name == h.Underlay.Link) {
+			if !l.NoARP && p.Contains(a) && (p.Bits() > bits || p.Bits() == bits && l.Name == h.Underlay.Link) {
 				link, bits = l.Name, p.Bits()
 			}
 		}

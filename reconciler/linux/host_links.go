@@ -84,6 +84,7 @@ func (t *Target) updateHostLinks(links []kernelLink) error {
 		}
 
 		h := object.HostLink{Name: l.name, IsBridge: l.Type() == "bridge", Uplink: own.hasDefault || l.isBasedOnCard(links)}
+		h.NoARP = l.Attrs().RawFlags&unix.IFF_NOARP != 0
 		copy(h.MAC[:], l.Attrs().HardwareAddr)
 
 		if l.Attrs().RawFlags&unix.IFF_UP != 0 {

@@ -20,6 +20,7 @@ type HostLink struct {
 	// and tunnels, are not uplinks unless they have a default route.
 	Uplink   bool
 	IsBridge bool
+	NoARP    bool // as for most tunnels
 	// Netfilter lists the families whose packets a bridge passes to br_netfilter.
 	Netfilter []schema.Family
 	// AcceptsRA says that the kernel would accept IPv6 router advertisements on the link
@@ -30,5 +31,5 @@ type HostLink struct {
 // Equal reports whether l and o are equal.
 func (l HostLink) Equal(o HostLink) bool {
 	return l.Name == o.Name && l.MAC == o.MAC && l.Uplink == o.Uplink && l.IsBridge == o.IsBridge && l.AcceptsRA == o.AcceptsRA &&
-		slices.Equal(l.Networks, o.Networks) && slices.Equal(l.Netfilter, o.Netfilter)
+		l.NoARP == o.NoARP && slices.Equal(l.Networks, o.Networks) && slices.Equal(l.Netfilter, o.Netfilter)
 }

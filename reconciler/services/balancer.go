@@ -57,7 +57,8 @@ func (r *Resolver) loadBalancerAddresses(v view.View, host Host) []LoadBalancerA
 	out := make([]LoadBalancerAddress, 0, len(byAddress))
 	for _, b := range byAddress {
 		localServices := r.localServices(b)
-		b.Node = selectNode(b.Address, preferredNodes(localServices, r.servingNodes(b, nodes, faults)))
+		candidates := r.servingNodes(b, r.nodesOnLink(b.Address, nodes, v), faults)
+		b.Node = selectNode(b.Address, preferredNodes(localServices, candidates))
 		for _, l := range localServices {
 			if b.Node != "" && len(l.nodes) > 0 && !slices.Contains(l.nodes, b.Node) {
 				b.Unreachable = append(b.Unreachable, l.service)
@@ -86,6 +87,31 @@ func (r *Resolver) announcers(v view.View, host Host) []string {
 		if p.State == view.Alive {
 			add(p.Name, p.Subnets)
 		}
+	}
+	return out
+}
+
+// nodesOnLink returns the nodes except those without a link to the pool of an address. If no node
+// is known to have one, the pool may be routed to all of them.
+func (r *Resolver) nodesOnLink(a netip.Addr, nodes []string, v view.View) []string {
+	pools := r.config.Cluster.LoadBalancerCIDRs
+	i := slices.IndexFunc(pools, func(pool schema.AddrRange) bool { return pool.Contains(a) })
+	if i < 0 {
+		return nodes
+	}
+
+	anyOnLink := false
+	out := slices.DeleteFunc(slices.Clone(nodes), func(node string) bool {
+		published := v.Self.Pools
+		if p := v.Peer(node); p != nil {
+			published = p.Pools
+		}
+		onLink, known := published[pools[i].First]
+		anyOnLink = anyOnLink || onLink
+		return known && !onLink
+	})
+	if !anyOnLink {
+		return nodes
 	}
 	return out
 }

@@ -13,20 +13,28 @@ import (
 
 // TestBrokenPaths resolves a load balancer on node-1. Its pods are on the nodes that a case names.
 func TestBrokenPaths(t *testing.T) {
+	pool := netip.MustParseAddr("192.0.2.240")
+	on, off := map[netip.Addr]bool{pool: true}, map[netip.Addr]bool{pool: false}
+
 	for name, c := range map[string]struct {
 		pods               []int
 		state              view.Liveness
 		broken, peerBroken []string
 		drainPeer          bool
+		pools, peerPools   map[netip.Addr]bool
 		endpoints          int
 		announcer          string
 	}{
 		"another endpoint is ready": {pods: []int{1, 2}, state: view.Alive, broken: []string{"node-2"}, endpoints: 1, announcer: "any"},
 		"the only endpoint":         {pods: []int{2}, state: view.Alive, broken: []string{"node-2"}, endpoints: 1, announcer: "node-2"},
 		"the peer says so":          {pods: []int{1}, state: view.Alive, peerBroken: []string{"node-1"}, endpoints: 1, announcer: "node-1"},
-		"no other announcer":        {pods: []int{2}, state: view.Alive, broken: []string{"node-2"}, drainPeer: true, endpoints: 1, announcer: "node-1"},
-		"cut off":                   {pods: []int{2}, state: view.Failed},
-		"the last of two":           {pods: []int{1, 2}, state: view.Failed, endpoints: 1, announcer: "node-1"},
+		"no other announcer": {
+			pods: []int{2}, state: view.Alive, broken: []string{"node-2"}, drainPeer: true, endpoints: 1, announcer: "node-1",
+		},
+		"one has the link": {state: view.Alive, pools: off, peerPools: on, announcer: "node-2"},
+		"routed pool":      {state: view.Alive, pools: off, peerPools: off, announcer: "any"},
+		"cut off":          {pods: []int{2}, state: view.Failed},
+		"the last of two":  {pods: []int{1, 2}, state: view.Failed, endpoints: 1, announcer: "node-1"},
 	} {
 		text := strings.Replace(goldentest.ClusterText, "spec: {", "spec: {loadBalancerCIDRs: [192.0.2.240/28], ", 1) + fmt.Sprintf(`
 --- {apiVersion: poplin/v1alpha1, kind: Node, metadata: {name: node-1}, spec: {addresses: [192.0.2.1]}}
@@ -43,10 +51,12 @@ func TestBrokenPaths(t *testing.T) {
 			pods[n] = []record.Pod{{Namespace: "default", Name: fmt.Sprint("p", n), Addresses: addresses, Ready: true}}
 		}
 		v := view.View{
-			Self: view.Self{Name: "node-1", Subnets: []netip.Prefix{netip.MustParsePrefix("10.244.1.0/24")}, Pods: pods[1], Broken: c.broken},
+			Self: view.Self{
+				Name: "node-1", Subnets: []netip.Prefix{netip.MustParsePrefix("10.244.1.0/24")}, Pods: pods[1], Broken: c.broken, Pools: c.pools,
+			},
 			Peers: []view.Peer{{
 				Name: "node-2", State: c.state, Subnets: []netip.Prefix{netip.MustParsePrefix("10.244.2.0/24")}, Pods: pods[2],
-				Info: record.Info{Broken: c.peerBroken},
+				Info: record.Info{Broken: c.peerBroken, Pools: c.peerPools},
 			}},
 		}
 

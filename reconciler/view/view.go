@@ -43,6 +43,7 @@ type Self struct {
 	// Broken are the live peers that have stopped answering through the overlay. Services avoid
 	// their pods.
 	Broken []string
+	Pools  map[netip.Addr]bool // as in record.Info
 }
 
 // Peer is another node, with what it publishes about itself.

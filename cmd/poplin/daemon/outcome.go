@@ -113,7 +113,8 @@ func findUnapplied(before planner.Result, snap report.Snapshot) string {
 
 	for _, p := range snap.Result.Problems { // about objects that could not even be computed
 		isSame := func(old view.Problem) bool { return old.Code == p.Code && old.Subject == p.Subject }
-		if p.Critical && !slices.ContainsFunc(before.Problems, isSame) {
+		lacksPod := p.Code == codePodSubnetMissing || p.Code == codePodAddressOutside
+		if (p.Critical || lacksPod) && !slices.ContainsFunc(before.Problems, isSame) {
 			return p.What
 		}
 	}

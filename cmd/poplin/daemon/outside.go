@@ -1,12 +1,14 @@
 package daemon
 
 import (
+	"context"
 	"fmt"
 	"net/netip"
 	"slices"
 	"strings"
 
 	"github.com/poplin-net/poplin/cmd/poplin/planner"
+	"github.com/poplin-net/poplin/cmd/poplin/report"
 	"github.com/poplin-net/poplin/reconciler"
 	"github.com/poplin-net/poplin/reconciler/announce"
 	"github.com/poplin-net/poplin/reconciler/listen"
@@ -17,23 +19,34 @@ import (
 
 // externalAccess does what the kernel cannot do for clients that are not pods. It
 // announces this node's load-balancer addresses to neighbours, and manages the
-// sockets on which the daemon itself listens. The loop's goroutine calls apply.
+// sockets on which the daemon itself listens.
 type externalAccess struct {
 	announcer        *announce.Announcer
 	listeners        *listen.Listeners
 	neighbourChanges int // number of rounds that added or changed proxy neighbour entries
 }
 
-// apply announces and listens as the result of a round says.
-func (e *externalAccess) apply(r reconciler.Round, in planner.Inputs, result planner.Result) {
-	for _, op := range r.Plan {
+// Run implements component.
+func (e *externalAccess) Run(ctx context.Context) error {
+	return runAll(ctx, e.announcer.Run, e.listeners.Run)
+}
+
+// Problems implements component.
+func (e *externalAccess) Problems(report.Snapshot) []view.Problem {
+	return closedSocketProblems(e.listeners.Problems())
+}
+
+// Finish implements finisher. It announces and listens as the result of a round says.
+func (e *externalAccess) Finish(snap report.Snapshot) {
+	r, in, result := snap.LastRound, snap.Inputs, snap.Result
+	for _, op := range r.Done {
 		if op.Object().Kind() == reconciler.KindProxyNeighbour && op.Verb != reconciler.Delete {
 			e.neighbourChanges++
 			break
 		}
 	}
 	e.announcer.SetAddresses(addressesToAnnounce(in, result, e.neighbourChanges))
-	e.listeners.SetSockets(daemonSockets(in, result, r.Err == nil))
+	e.listeners.SetSockets(daemonSockets(in, result, r))
 }
 
 // addressesToAnnounce returns the load-balancer addresses to announce. There
@@ -62,10 +75,11 @@ func addressesToAnnounce(in planner.Inputs, result planner.Result, neighbourChan
 }
 
 // daemonSockets returns the sockets on which the daemon itself listens for
-// services. healthy says that the last round succeeded.
-func daemonSockets(in planner.Inputs, result planner.Result, healthy bool) []listen.Socket {
+// services. A health check reports whether the round has applied its own service.
+func daemonSockets(in planner.Inputs, result planner.Result, r reconciler.Round) []listen.Socket {
 	var out []listen.Socket
 	for _, h := range result.Outside.HealthChecks {
+		healthy := applied(r, func(op reconciler.Op) bool { return op.Group == "service "+h.Service.Meta.Name.String() })
 		out = append(out, healthSockets(in, h, healthy)...)
 	}
 	for _, p := range result.Outside.LocalPorts {
@@ -117,6 +131,7 @@ func closedSocketProblems(problems []listen.Problem) []view.Problem {
 			what = "health check"
 		}
 		out = append(out, view.Problem{
+			Code: "socket-taken", Subject: "service " + p.Socket.Service, Critical: true,
 			What:   fmt.Sprintf("the %s of service %s does not answer on %s: %v", what, p.Socket.Service, p.Socket.At, p.Err),
 			Remedy: fmt.Sprintf("stop the process that uses the port (ss -ltnp sport = :%d)", p.Socket.At.Port()),
 		})

@@ -17,6 +17,9 @@ const (
 	codeFirewallDrops record.ProblemCode = "firewall-drops"
 	codeRoutingRule   record.ProblemCode = "routing-rule"
 	codeUnderlayDown  record.ProblemCode = "underlay-down"
+
+	codePodSubnetMissing  record.ProblemCode = "pod-subnet-missing"
+	codePodAddressOutside record.ProblemCode = "pod-address-outside-subnets"
 )
 
 // Status implements api.Backend.

@@ -146,7 +146,8 @@ func Cause(oldInputs, newInputs Inputs, oldResult, newResult Result) reconciler.
 	case oldInputs.Revision.Digest != newInputs.Revision.Digest:
 		return reconciler.CauseConfig
 	case !oldInputs.Underlay.Equal(newInputs.Underlay), !reflect.DeepEqual(oldInputs.Resolver, newInputs.Resolver),
-		!slices.Equal(oldInputs.DockerDrops, newInputs.DockerDrops):
+		!slices.Equal(oldInputs.DockerDrops, newInputs.DockerDrops), oldInputs.BridgeNetfilter != newInputs.BridgeNetfilter,
+		!slices.EqualFunc(oldInputs.HostLinks, newInputs.HostLinks, object.HostLink.Equal):
 		return reconciler.CauseHost
 	case !slices.Equal(oldInputs.Backends, newInputs.Backends), !slices.Equal(oldInputs.DNSAddresses, newInputs.DNSAddresses),
 		oldInputs.Members.Joined != newInputs.Members.Joined, !slices.Equal(oldInputs.Members.Claims, newInputs.Members.Claims),

@@ -52,7 +52,7 @@ func Compute(in Inputs, compiler *compile.Compiler) Result {
 	result.View = view.View{
 		Self: view.Self{
 			Name: in.Node, Subnets: owned, Lost: lost, Pods: ownPods(in, result),
-			Former: formerBackends(in), FormerDNS: formerDNSAddresses(in), Broken: in.Broken,
+			Former: formerBackends(in), FormerDNS: formerDNSAddresses(in), Broken: in.Broken, Pools: ownPools(in),
 		},
 		Peers: MergePeers(c, in.Node, in.Members),
 	}
@@ -116,6 +116,21 @@ func dockerGroup(in Inputs) *reconciler.Group {
 		}
 	}
 	return g
+}
+
+// ownPools says for which load-balancer pools this host can answer; see record.Info.
+func ownPools(in Inputs) map[netip.Addr]bool {
+	c := in.Revision.Config.Cluster
+
+	var out map[netip.Addr]bool
+	for _, pool := range c.LoadBalancerCIDRs[:min(len(c.LoadBalancerCIDRs), record.MaxPools)] {
+		if out == nil {
+			out = map[netip.Addr]bool{}
+		}
+		_, onLink := in.LinkTo(pool.First)
+		out[pool.First] = onLink && len(in.UsableAddresses(c.Overlay, []netip.Addr{pool.First})) > 0
+	}
+	return out
 }
 
 // formerBackends returns the backends that peers may still use besides the
@@ -198,7 +213,7 @@ func ownPods(in Inputs, result Result) []record.Pod {
 			pod.Ready = pod.Ready && in.EngineHealth(p.Meta.Name) == ""
 		}
 		if !p.HostNetwork {
-			pod.Addresses = result.PodAddresses[p.Meta.Name]
+			pod.Addresses = in.UsableAddresses(in.Revision.Config.Cluster.Overlay, result.PodAddresses[p.Meta.Name])
 			pod.Ready = pod.Ready && result.PodsUp[NetnsName(p)]
 			if len(pod.Addresses) == 0 {
 				continue

@@ -87,15 +87,19 @@ var situations = map[string]struct {
 	"nameserver in range":  {host: func(f *Facts) { f.Resolvers[0] = addr("10.96.0.2") }, want: "range-overlap critical held"},
 	"cluster's nameserver": {host: func(f *Facts) { f.Resolvers[0] = addr("10.96.0.10") }},
 
-	"pool has gateway":  {service: "type: LoadBalancer, loadBalancerIP: 192.0.2.254, ports: [{port: 80}]", want: "address-taken critical held"},
-	"pool has resolver": {service: "type: LoadBalancer, loadBalancerIP: 192.0.2.253, ports: [{port: 80}]", want: "address-taken critical held"},
-	"DNS frontend":      {service: "externalIPs: [192.0.2.253], ports: [{port: 53, protocol: UDP}]", want: "address-taken warning held"},
-	"beside DNS":        {service: "externalIPs: [192.0.2.253], ports: [{port: 80}]"},
-	"SSH frontend":      {service: "externalIPs: [192.0.2.1], ports: [{port: 22}]", want: "port-taken critical held"},
-	"other listener":    {service: "type: NodePort, ports: [{port: 80, nodePort: 30080}]", want: "port-taken warning"},
-	"other protocol":    {service: "type: NodePort, ports: [{port: 80, nodePort: 30080, protocol: UDP}]"},
-	"source ports":      {cluster: "nodePortRange: 30000-65535", want: "ephemeral-ports critical held"},
-	"no node port":      {cluster: "nodePortAddresses: [198.51.100.0/24]", want: "no-node-port-address warning"},
+	"pool has gateway": {
+		service: "type: LoadBalancer, loadBalancerIP: 192.0.2.254, ports: [{port: 80}]", want: "address-taken critical held",
+	},
+	"pool has resolver": {
+		service: "type: LoadBalancer, loadBalancerIP: 192.0.2.253, ports: [{port: 80}]", want: "address-taken critical held",
+	},
+	"DNS frontend":   {service: "externalIPs: [192.0.2.253], ports: [{port: 53, protocol: UDP}]", want: "address-taken warning held"},
+	"beside DNS":     {service: "externalIPs: [192.0.2.253], ports: [{port: 80}]"},
+	"SSH frontend":   {service: "externalIPs: [192.0.2.1], ports: [{port: 22}]", want: "port-taken critical held"},
+	"other listener": {service: "type: NodePort, ports: [{port: 80, nodePort: 30080}]", want: "port-taken warning"},
+	"other protocol": {service: "type: NodePort, ports: [{port: 80, nodePort: 30080, protocol: UDP}]"},
+	"source ports":   {cluster: "nodePortRange: 30000-65535", want: "ephemeral-ports critical held"},
+	"no node port":   {cluster: "nodePortAddresses: [198.51.100.0/24]", want: "no-node-port-address warning"},
 
 	"exit node":         {host: vpn("0.0.0.0/0"), want: "routing-rule critical"},
 	"rule for the node": {host: vpn("192.0.2.1/32"), want: "routing-rule critical"},
