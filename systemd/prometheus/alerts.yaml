@@ -13,6 +13,11 @@ groups:
     for: 5m
     labels: {severity: critical}
     annotations: {summary: "{{ $labels.instance }} does not match its documents. Run poplin status there."}
+  - alert: PoplinDegraded
+    expr: poplin_healthy == 0 unless (poplin_in_sync == 0 or poplin_revision_rejected == 1)
+    for: 5m
+    labels: {severity: critical}
+    annotations: {summary: "{{ $labels.instance }} has a critical problem. Run poplin status there."}
   - alert: PoplinPeerDown
     expr: count by (job, node) (poplin_peer_up == 0)
     for: 2m

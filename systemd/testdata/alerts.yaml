@@ -23,7 +23,9 @@ tests:
   - {series: 'poplin_drift_repaired_total{job="poplin-bad"}', values: 0+1x70}
   - {series: 'poplin_dns_requests_total{job="poplin-bad",rcode="SERVFAIL"}', values: 0+1x70}
   - {series: 'poplin_problems{job="poplin-bad"}', values: 1x70}
+  - {series: 'poplin_healthy{job="poplin-bad"}', values: 0x70}
+  - {series: 'poplin_healthy{job="poplin-bad",instance="in-sync"}', values: 0x70}
   promql_expr_test:
   - expr: count by (job) (ALERTS{alertstate="firing"})
     eval_time: 70m
-    exp_samples: [{labels: '{job="poplin-bad"}', value: 9}]
+    exp_samples: [{labels: '{job="poplin-bad"}', value: 10}]
