@@ -71,7 +71,7 @@ type Agent struct {
 	inbox    *gossip.Inbox
 	running  atomic.Bool
 	snapshot atomic.Pointer[Snapshot]
-	restored record.Info
+	restored *record.Info // a pointer keeps Agent comparable
 }
 
 // Open reads the state directory and starts a new generation there. The agent
@@ -95,7 +95,7 @@ func Open(o Options) (*Agent, error) {
 	if err != nil {
 		return nil, fmt.Errorf("gossip state: %w", err)
 	}
-	a := &Agent{core: c, inbox: gossip.NewInbox(), restored: c.self.announcement.Info}
+	a := &Agent{core: c, inbox: gossip.NewInbox(), restored: new(c.self.announcement.Info)}
 	a.network = gossip.NewNetwork(o.Config, record.Metadata{ID: c.self.ID, Birth: c.self.Birth, Boot: c.self.boot}.Encode(), o.Timing.Rejoin, a.inbox)
 	c.out, c.count = a.network, a.inbox.Count
 	a.update()
@@ -103,7 +103,7 @@ func Open(o Options) (*Agent, error) {
 }
 
 // Restored returns what this node had published before Open, as far as it was saved.
-func (a *Agent) Restored() record.Info { return a.restored }
+func (a *Agent) Restored() record.Info { return *a.restored }
 
 // openCore reads the state directory. If that belongs to another machine or
 // node, or is empty, this node gets a new ID.
