@@ -23,7 +23,8 @@ const (
 // fail, or that depend on one that fails. It calls computeDesired once, with the first observation.
 //
 // The first attempt leaves out what failed in the last round, so that a known fault does not
-// disturb the transactions of other objects. A second attempt tries all that has failed.
+// disturb the transactions of other objects. A second attempt tries all that has failed, except
+// for conflicts that this round has found: they are its error.
 func (e *Engine) Converge(ctx context.Context, computeDesired func(Observation) (Desired, error)) (round Round) {
 	round.Started = time.Now()
 	defer func() { round.Took = time.Since(round.Started) }()
@@ -40,7 +41,7 @@ func (e *Engine) Converge(ctx context.Context, computeDesired func(Observation) 
 	a := &attempt{engine: e, round: &round, observed: observed, failures: newFailures(e.failures)}
 	err = a.run(ctx)
 	if err == nil && len(a.failures.list) > 0 && e.retry.isDue(a.remaining) {
-		a = &attempt{engine: e, round: &round, observed: a.observed, failures: newFailures(nil)}
+		a = &attempt{engine: e, round: &round, observed: a.observed, failures: newFailures(a.failures.newConflicts(e.failures))}
 		err = a.run(ctx)
 		e.retry = retry{plan: a.remaining, started: a.started, took: time.Since(a.started)}
 	}

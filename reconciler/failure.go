@@ -181,6 +181,14 @@ func (f *failures) skipDependants(plan Plan) Plan {
 	return plan
 }
 
+// newConflicts returns the failures that are conflicts, and whose objects have none in known.
+func (f *failures) newConflicts(known []Failure) []Failure {
+	return slices.DeleteFunc(slices.Clone(f.list), func(failure Failure) bool {
+		sameObject := func(old Failure) bool { return old.Op.Object().Key() == failure.Op.Object().Key() }
+		return !errors.As(failure.Err, new(*ConflictError)) || slices.ContainsFunc(known, sameObject)
+	})
+}
+
 // join returns an *OpError for each failed or skipped operation, joined.
 func (f *failures) join() error {
 	var errs []error

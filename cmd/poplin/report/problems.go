@@ -82,6 +82,10 @@ func roundProblems(r reconciler.Round) []view.Problem {
 	}
 
 	for _, f := range mergeFailures(r.Failures) {
+		if slices.ContainsFunc(r.Conflicts, func(c reconciler.Conflict) bool { return c.Key == f.Op.Object().Key() }) {
+			continue // the round that finds a conflict has it in both lists
+		}
+
 		p := view.Problem{Code: "apply-failed", Subject: cmp.Or(f.Op.Group, "host"), Critical: true, Remedy: retryRemedy}
 		if conflict, ok := errors.AsType[*reconciler.ConflictError](f.Err); ok {
 			p = conflictProblem(conflict.Conflict, r.Pending)
