@@ -14,6 +14,11 @@ import (
 // (ip_local_port_range).
 func FreePort(t testing.TB, address string) netip.AddrPort {
 	t.Helper()
+
+	// A child that a parallel test starts would hold copies of the sockets until its exec.
+	syscall.ForkLock.RLock()
+	defer syscall.ForkLock.RUnlock()
+
 	for {
 		a := netip.AddrPortFrom(netip.MustParseAddr(address), uint16(10000+rand.IntN(20000)))
 		l, err := net.Listen("tcp", a.String())

@@ -154,8 +154,8 @@ func newUpstreamAt(t testing.TB, at netip.AddrPort, answer func(network string, 
 	u := &upstream{address: at}
 	u.answer.Store(&answer)
 	for _, network := range []string{"udp", "tcp"} {
-		ready := make(chan struct{})
-		server := &wire.Server{Addr: u.address.String(), Net: network, NotifyStartedFunc: func() { close(ready) }}
+		started := make(chan error, 2)
+		server := &wire.Server{Addr: u.address.String(), Net: network, NotifyStartedFunc: func() { started <- nil }}
 		server.Handler = wire.HandlerFunc(func(w wire.ResponseWriter, m *wire.Msg) {
 			if m.Question[0].Qtype != wire.TypeHINFO && m.Question[0].Name != "." { // not a probe
 				u.queries.Add(1)
@@ -164,8 +164,10 @@ func newUpstreamAt(t testing.TB, at netip.AddrPort, answer func(network string, 
 				_ = w.WriteMsg(r)
 			}
 		})
-		go func() { _ = server.ListenAndServe() }()
-		<-ready
+		go func() { started <- server.ListenAndServe() }()
+		if err := <-started; err != nil {
+			t.Fatal(err)
+		}
 		t.Cleanup(func() { _ = server.Shutdown() })
 	}
 	return u
