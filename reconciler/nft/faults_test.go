@@ -97,8 +97,8 @@ func TestLostReplies(t *testing.T) {
 }
 
 // TestFailedTransaction checks that if one of several transactions fails, the
-// round's error says which. The earlier ones stay, and the next round applies
-// the rest.
+// target's error says which. The earlier ones stay, and the next round applies
+// the rest. A round that meets the failure itself applies the rest at once.
 func TestFailedTransaction(t *testing.T) {
 	t.Parallel()
 	hosttest.Need(t, "nft")
@@ -114,11 +114,17 @@ func TestFailedTransaction(t *testing.T) {
 	few.targets = lots.targets[:2]
 	want := state(host(nil), few, lots)
 	withSocket(t, x, n, func(c *netlink.Conn) error { return c.SetWriteBuffer(1 << 18) })
-	err := rounds(t, e, want)
+	err := x.Apply(context.Background(), reconciler.Diff(observe(t, x).State, want), want)
 	if !errors.Is(err, unix.EMSGSIZE) && !errors.Is(err, unix.ENOBUFS) {
-		t.Fatalf("the first round: %v", err)
+		t.Fatalf("the first plan: %v", err)
 	}
 	t.Log(err)
+
+	withSocket(t, x, n, func(c *netlink.Conn) error { return c.SetWriteBuffer(1 << 18) })
+	small := x.conn
+	if err := rounds(t, e, want); err != nil || x.conn == small {
+		t.Errorf("the round did not meet the failure, or did not get over it: %v", err)
+	}
 	expect(t, n, x, want)
 
 	// Between the two rounds either all services have changed or none has.
