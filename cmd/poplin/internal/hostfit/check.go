@@ -15,6 +15,8 @@ type Finding struct {
 	view.Problem
 	// takes is what the revision takes away from the host, if anything.
 	takes resource
+	// onlyIfNew says that it holds a revision back, but is no problem once it has been accepted.
+	onlyIfNew bool
 }
 
 // resource is a network, an address or a port that the host uses.
@@ -61,7 +63,9 @@ func Check(config *schema.Config, node string, facts Facts) []Finding {
 func Problems(findings []Finding) []view.Problem {
 	var out []view.Problem
 	for _, f := range findings {
-		out = append(out, f.Problem)
+		if !f.onlyIfNew {
+			out = append(out, f.Problem)
+		}
 	}
 	return out
 }
@@ -94,9 +98,11 @@ func HoldBack(current, next *schema.Config, node string, facts Facts) string {
 
 func (c *checker) report(p view.Problem) { c.reportTaking(resource{}, p) }
 
-func (c *checker) reportTaking(r resource, p view.Problem) {
-	if !slices.ContainsFunc(c.findings, func(f Finding) bool { return f.Problem == p }) {
-		c.findings = append(c.findings, Finding{p, r})
+func (c *checker) reportTaking(r resource, p view.Problem) { c.add(Finding{Problem: p, takes: r}) }
+
+func (c *checker) add(finding Finding) {
+	if !slices.ContainsFunc(c.findings, func(f Finding) bool { return f.Problem == finding.Problem }) {
+		c.findings = append(c.findings, finding)
 	}
 }
 
@@ -105,7 +111,7 @@ func (c *checker) checkUnderlay() {
 	hasIPv4 := slices.ContainsFunc(c.cluster.PodCIDRs, func(p netip.Prefix) bool { return p.Addr().Is4() })
 
 	for _, l := range c.Links {
-		if !c.inRoster || !slices.ContainsFunc(l.Addresses, func(p netip.Prefix) bool { return slices.Contains(c.underlay, p.Addr()) }) {
+		if !c.inRoster || !c.isUnderlay(l.Name) {
 			continue
 		}
 

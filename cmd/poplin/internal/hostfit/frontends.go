@@ -49,12 +49,15 @@ func (c *checker) checkFrontends() {
 func (c *checker) checkAddress(s *schema.Service, n network) {
 	a := n.prefix.Addr()
 	whole := slices.Contains(s.PoolIPs, a) || slices.Contains(s.ClusterIPs, a)
-	servesDNS := slices.ContainsFunc(s.Ports, func(p schema.ServicePort) bool { return p.Port == dnsPort })
 
 	taken := resource{addresses: n.prefix}
+	isIntended := false
 	switch {
-	case n.role == resolver && servesDNS:
-		taken.port = dnsPort // it may be meant to be the host's nameserver
+	case n.role == resolver && servesDNS(s):
+		taken.port = dnsPort
+		isIntended = whole // the cluster runs the host's nameserver
+	case n.role == resolver && c.poolServesDNS(a):
+		return // it shares the address of that nameserver
 	case n.role != resolver && slices.Contains(s.ClusterIPs, a):
 		return // checkRanges reports it
 	case whole:
@@ -69,11 +72,20 @@ func (c *checker) checkAddress(s *schema.Service, n network) {
 		return
 	}
 
-	c.reportTaking(taken, view.Problem{
+	c.add(Finding{takes: taken, onlyIfNew: isIntended, Problem: view.Problem{
 		Code: "address-taken", Subject: "service " + s.Meta.Name.String(), Critical: taken.port == 0,
 		What:   fmt.Sprintf("service %s takes the packets for %s", s.Meta.Name, n),
 		Remedy: "give it another address in " + s.Place.String(),
-	})
+	}})
+}
+
+func servesDNS(s *schema.Service) bool {
+	return slices.ContainsFunc(s.Ports, func(p schema.ServicePort) bool { return p.Port == dnsPort })
+}
+
+// poolServesDNS reports whether one of the Services with an address of a pool has the port of DNS.
+func (c *checker) poolServesDNS(a netip.Addr) bool {
+	return slices.ContainsFunc(c.config.Services, func(s *schema.Service) bool { return slices.Contains(s.PoolIPs, a) && servesDNS(s) })
 }
 
 // checkListeners finds programs of the host that a frontend hides.

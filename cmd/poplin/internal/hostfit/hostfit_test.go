@@ -1,6 +1,7 @@
 package hostfit
 
 import (
+	"fmt"
 	"net/netip"
 	"path/filepath"
 	"slices"
@@ -32,12 +33,16 @@ func plainHost() Facts {
 	}
 }
 
-func config(t *testing.T, ranges, cluster, service string) *schema.Config {
-	text := `
+func documents(ranges, cluster string) string {
+	return `
 --- {apiVersion: poplin/v1alpha1, kind: Node, metadata: {name: a}, spec: {addresses: [192.0.2.1]}}
 --- {apiVersion: poplin/v1alpha1, kind: Node, metadata: {name: b}, spec: {addresses: [192.0.2.2]}}
 --- {apiVersion: poplin/v1alpha1, kind: Cluster, metadata: {name: c}, spec: {` + ranges + `,
   externalIPCIDRs: [192.0.2.0/24], loadBalancerCIDRs: [192.0.2.250-192.0.2.254], ` + cluster + `}}`
+}
+
+func config(t *testing.T, ranges, cluster, service string) *schema.Config {
+	text := documents(ranges, cluster)
 	if service != "" {
 		text += "\n--- {apiVersion: v1, kind: Service, metadata: {name: s}, spec: {selector: {app: s}, " + service + "}}"
 	}
@@ -53,6 +58,12 @@ func link(name, address string) func(*Facts) {
 func route(table int, to, via string) func(*Facts) {
 	return func(f *Facts) {
 		f.Routes = append(f.Routes, Route{Table: table, Destination: prefix(to), Gateway: addr(via), Link: "eth0"})
+	}
+}
+
+func onLink(to, link string) func(*Facts) {
+	return func(f *Facts) {
+		f.Routes = append(f.Routes, Route{Table: MainTable, Destination: prefix(to), Link: link})
 	}
 }
 
@@ -78,14 +89,16 @@ var situations = map[string]struct {
 	"route of another table": {
 		host: func(f *Facts) { vpn("198.51.100.1/32")(f); route(52, "10.96.77.0/24", "192.0.2.99")(f) }, want: "range-overlap critical held",
 	},
-	"unused table":         {host: route(52, "10.96.77.0/24", "192.0.2.99")},
-	"route to the cluster": {host: route(MainTable, "10.96.0.0/16", "192.0.2.254"), want: "range-overlap warning held"},
-	"wide route":           {host: route(MainTable, "10.0.0.0/8", "192.0.2.99")},
-	"route through a node": {host: route(MainTable, "10.244.2.0/24", "192.0.2.2")},
-	"routing daemon":       {host: route(MainTable, "10.244.2.0/24", "192.0.2.99"), cluster: "overlay: {backend: none}"},
-	"flannel":              {host: link("flannel.1", "10.244.1.0/32")},
-	"nameserver in range":  {host: func(f *Facts) { f.Resolvers[0] = addr("10.96.0.2") }, want: "range-overlap critical held"},
-	"cluster's nameserver": {host: func(f *Facts) { f.Resolvers[0] = addr("10.96.0.10") }},
+	"unused table":          {host: route(52, "10.96.77.0/24", "192.0.2.99")},
+	"route to the cluster":  {host: route(MainTable, "10.96.0.0/16", "192.0.2.254"), want: "range-overlap warning held"},
+	"route to the underlay": {host: onLink("10.96.0.0/16", "eth0"), want: "range-overlap warning held"},
+	"route to a VPN":        {host: onLink("10.96.0.0/16", "wg0"), want: "range-overlap critical held"},
+	"wide route":            {host: route(MainTable, "10.0.0.0/8", "192.0.2.99")},
+	"route through a node":  {host: route(MainTable, "10.244.2.0/24", "192.0.2.2")},
+	"routing daemon":        {host: route(MainTable, "10.244.2.0/24", "192.0.2.99"), cluster: "overlay: {backend: none}"},
+	"flannel":               {host: link("flannel.1", "10.244.1.0/32")},
+	"nameserver in range":   {host: func(f *Facts) { f.Resolvers[0] = addr("10.96.0.2") }, want: "range-overlap critical held"},
+	"cluster's nameserver":  {host: func(f *Facts) { f.Resolvers[0] = addr("10.96.0.10") }},
 
 	"pool has gateway": {
 		service: "type: LoadBalancer, loadBalancerIP: 192.0.2.254, ports: [{port: 80}]", want: "address-taken critical held",
@@ -142,6 +155,29 @@ func TestSituations(t *testing.T) {
 				t.Errorf("what runs already, or its removal, is held back: %s", reason)
 			}
 		})
+	}
+}
+
+// The cluster runs the host's nameserver, and its web page on the same address.
+func TestNameserverInPool(t *testing.T) {
+	const ranges = "podCIDRs: [10.244.0.0/16], serviceCIDRs: [10.96.0.0/16]"
+	service := func(name string, port int) string {
+		return fmt.Sprintf(`
+--- {apiVersion: v1, kind: Service, metadata: {name: %s, annotations: {metallb.universe.tf/allow-shared-ip: dns}},
+  spec: {type: LoadBalancer, loadBalancerIP: 192.0.2.253, selector: {app: dns}, ports: [{port: %d}]}}`, name, port)
+	}
+	none := goldentest.Config(t, documents(ranges, ""))
+	dns := goldentest.Config(t, documents(ranges, "")+service("dns", 53))
+	both := goldentest.Config(t, documents(ranges, "")+service("dns", 53)+service("web", 80))
+
+	if HoldBack(none, dns, "a", plainHost()) == "" {
+		t.Error("the address of the nameserver is taken without an acknowledgement")
+	}
+	if reason := HoldBack(dns, both, "a", plainHost()); reason != "" {
+		t.Errorf("the second Service is held back: %s", reason)
+	}
+	if problems := Problems(Check(both, "a", plainHost())); len(problems) > 0 {
+		t.Errorf("problems: %v", problems)
 	}
 }
 

@@ -108,10 +108,16 @@ func (c *checker) checkRange(kind string, taken netip.Prefix, networks []network
 }
 
 // mayLeadToCluster reports whether a route is one that a router may hand to all its clients, so
-// that they reach a range of the cluster.
+// that they reach a range of the cluster. Hosts without a default route may have one without a gateway.
 func (c *checker) mayLeadToCluster(n network, taken netip.Prefix) bool {
-	return n.prefix == taken && n.gateway.IsValid() &&
-		slices.ContainsFunc(c.Routes, func(r Route) bool { return r.Destination.Bits() == 0 && r.Gateway == n.gateway })
+	isDefault := func(r Route) bool { return r.Destination.Bits() == 0 && r.Gateway == n.gateway }
+	return n.role == routed && n.prefix == taken && (!n.gateway.IsValid() && c.isUnderlay(n.link) || slices.ContainsFunc(c.Routes, isDefault))
+}
+
+// isUnderlay reports whether a link has an address of this node.
+func (c *checker) isUnderlay(link string) bool {
+	hasAddress := func(p netip.Prefix) bool { return slices.Contains(c.underlay, p.Addr()) }
+	return slices.ContainsFunc(c.Links, func(l Link) bool { return l.Name == link && slices.ContainsFunc(l.Addresses, hasAddress) })
 }
 
 // belongsToCluster reports whether a network is in the cluster's ranges on purpose.
