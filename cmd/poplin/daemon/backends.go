@@ -7,6 +7,7 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/planner"
 	"github.com/poplin-net/poplin/cmd/poplin/report"
 	"github.com/poplin-net/poplin/overlay/durable"
+	"github.com/poplin-net/poplin/overlay/membership"
 	"github.com/poplin-net/poplin/reconciler"
 	"github.com/poplin-net/poplin/reconciler/object"
 	"github.com/poplin-net/poplin/reconciler/view"
@@ -161,7 +162,7 @@ func (b *overlayBackend) Finish(snap report.Snapshot) {
 
 // expire removes expired backends, and schedules a round for the next expiry.
 func (b *overlayBackend) expire(in planner.Inputs) {
-	next, err := b.history.removeExpired(planner.AllNodesFollow(in.Members, in.Revision.Digest), time.Now())
+	next, err := b.history.removeExpired(allPeersSwitched(in), time.Now())
 	if err != nil {
 		b.o.Log.Warn("cannot save the former overlay backends", "error", err)
 	}
@@ -172,6 +173,14 @@ func (b *overlayBackend) expire(in planner.Inputs) {
 	if !next.IsZero() {
 		b.expiry = time.AfterFunc(time.Until(next), b.kick)
 	}
+}
+
+// allPeersSwitched reports whether all live nodes follow this node's revision, and have set up its
+// backend. Their other faults do not keep a former backend open.
+func allPeersSwitched(in planner.Inputs) bool {
+	return planner.AllNodesFollow(in.Members, in.Revision.Digest) && !slices.ContainsFunc(in.Members.Peers, func(p membership.Peer) bool {
+		return p.State == view.Alive && p.Unapplied != "" && p.Backend != planner.ConfiguredBackend(in.Revision.Config.Cluster, p.Name)
+	})
 }
 
 // setsUp matches the operations without which a backend receives no packets.

@@ -7,9 +7,11 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/poplin-net/poplin/cmd/poplin/planner"
+	"github.com/poplin-net/poplin/cmd/poplin/revision"
 	"github.com/poplin-net/poplin/overlay/membership"
 	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler/view"
+	"github.com/poplin-net/poplin/schema"
 )
 
 func TestFormerBackends(t *testing.T) {
@@ -96,6 +98,29 @@ func TestAllNodesFollow(t *testing.T) {
 		"an alive one is behind": {peers(router, membership.Peer{Peer: view.Peer{State: view.Alive, Info: record.Info{Digest: "new"}}}, late), false},
 	} {
 		if got := planner.AllNodesFollow(c.members, "new"); got != c.want {
+			t.Errorf("%s: %t", name, got)
+		}
+	}
+}
+
+func TestAllPeersSwitched(t *testing.T) {
+	cluster := &schema.Cluster{Overlay: schema.Overlay{Backend: schema.BackendWireGuard, Port: 51820}}
+	next, former := planner.ConfiguredBackend(cluster, "node-2"), view.Backend{Kind: "vxlan", Port: 8472}
+
+	for name, c := range map[string]struct {
+		info record.Info
+		want bool
+	}{
+		"applied":            {record.Info{Digest: "new", Backend: next}, true},
+		"a pod has failed":   {record.Info{Digest: "new", Backend: next, Unapplied: "cannot add netns default_db"}, true},
+		"the backend failed": {record.Info{Digest: "new", Backend: former, Unapplied: "cannot add wireguard"}, false},
+		"behind":             {record.Info{Digest: "old", Backend: former}, false},
+	} {
+		in := planner.Inputs{
+			Revision: &revision.Revision{Digest: "new", Config: &schema.Config{Cluster: cluster}},
+			Members:  membership.Snapshot{Joined: true, Peers: []membership.Peer{{Peer: view.Peer{Name: "node-2", State: view.Alive, Info: c.info}}}},
+		}
+		if got := allPeersSwitched(in); got != c.want {
 			t.Errorf("%s: %t", name, got)
 		}
 	}

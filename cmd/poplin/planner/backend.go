@@ -31,10 +31,10 @@ func NeedsDaemon(b view.Backend, host compile.Host) bool {
 	return false
 }
 
-// AllNodesFollow reports whether all other live nodes have applied a revision.
+// AllNodesFollow reports whether all other live nodes follow a revision.
 func AllNodesFollow(members membership.Snapshot, digest string) bool {
 	return members.Joined && !slices.ContainsFunc(members.Peers, func(p membership.Peer) bool {
-		return !p.External && p.State == view.Alive && (p.Digest != digest || p.Unapplied != "")
+		return !p.External && p.State == view.Alive && p.Digest != digest
 	})
 }
 
