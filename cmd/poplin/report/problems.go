@@ -21,7 +21,7 @@ import (
 func collectProblems(docs revision.State, snap Snapshot) []view.Problem {
 	r := snap.Result
 	return slices.Concat(documentProblems(docs), roundProblems(snap.LastRound), snap.Inputs.Members.Problems, r.Problems,
-		failedPeers(r.View.Peers), podsOutsideSubnets(r.View.Peers),
+		failedPeers(snap), podsOutsideSubnets(r.View.Peers),
 		unreadyServices(r.Services, snap.LostEndpoints...), oversizedServices(r.Services),
 		unannouncedAddresses(r.Outside.LoadBalancerAddresses))
 }
@@ -129,11 +129,21 @@ func mergeFailures(all []reconciler.Failure) []reconciler.Failure {
 
 // failedPeers reports nodes that have failed. A node cannot tell their failure from that of its
 // own network. It takes the blame unless it is with the majority of the nodes that own a subnet,
-// so that one side of every partition has a critical problem.
-func failedPeers(peers []view.Peer) []view.Problem {
+// so that one side of every partition has a critical problem. External nodes are on no side,
+// because they never count as failed.
+func failedPeers(snap Snapshot) []view.Problem {
+	external := map[string]bool{}
+	for _, p := range snap.Inputs.Members.Peers {
+		external[p.Name] = p.External
+	}
+
 	var failed []string
 	lead := 1 // of the nodes on this side
-	for _, p := range peers {
+	for _, p := range snap.Result.View.Peers {
+		if external[p.Name] {
+			continue
+		}
+
 		weight := min(len(p.Subnets), 1)
 		if p.State == view.Failed {
 			failed = append(failed, p.Name)
