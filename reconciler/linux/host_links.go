@@ -18,26 +18,16 @@ import (
 	"github.com/poplin-net/poplin/schema"
 )
 
-// routeCacheTime limits how long the routes of the host are cached. The kernel sends no
-// events for the IPv4 routes that it removes together with an address.
-const routeCacheTime = time.Minute
-
 // hostLinks is what the target last read about the links of the host.
 type hostLinks struct {
 	watched bool // HostLinks was called
 	links   []object.HostLink
 
-	// routes are cached, because a router can have a million. Only routesChanged may be
+	// routes are cached, because the kernel walks all routes for each dump. Only routesChanged may be
 	// used without Target.mu.
 	routes        map[int]linkRoutes // by the index of the link
 	routesReadAt  time.Time
 	routesChanged atomic.Bool
-}
-
-// linkRoutes summarizes the routes through one link, in all tables.
-type linkRoutes struct {
-	hasDefault bool
-	onLink     []netip.Prefix
 }
 
 // HostLinks returns the links of the host, sorted by name. It omits loopback, managed
@@ -91,6 +81,9 @@ func (t *Target) updateHostLinks(links []kernelLink) error {
 			h.Networks = slices.Concat(networks[l.index], own.onLink)
 			slices.SortFunc(h.Networks, netip.Prefix.Compare)
 			h.Networks = slices.Compact(h.Networks)
+
+			h.NoCarrier = h.Uplink && l.Attrs().RawFlags&unix.IFF_LOWER_UP == 0 // that of other bridges follows their containers
+			h.NoForwarding = len(h.Networks) > 0 && isExemptFromForwarding(l.name)
 		}
 
 		switch {
@@ -114,6 +107,15 @@ func (t *Target) updateHostLinks(links []kernelLink) error {
 	t.hostLinks.links = now
 
 	return nil
+}
+
+// isExemptFromForwarding reports whether IPv4 forwarding is on for the host, but off for a link.
+func isExemptFromForwarding(link string) bool {
+	if own, _ := readSysctl("net/ipv4/conf/" + link + "/forwarding"); own != "0" {
+		return false
+	}
+	host, _ := readSysctl("net/ipv4/ip_forward")
+	return host == "1"
 }
 
 // isUnderlay reports whether Underlay has returned a link.
@@ -161,55 +163,6 @@ func (c *conn) linkNetworks() (map[int][]netip.Prefix, error) {
 		}
 	}
 	return out, err
-}
-
-// describesLink reports whether a route may say where its link leads: it is a default route,
-// or comes from the link's configuration and not from a routing daemon.
-func describesLink(prefixLength, protocol int) bool {
-	return prefixLength == 0 || slices.Contains([]int{unix.RTPROT_BOOT, unix.RTPROT_STATIC, unix.RTPROT_RA, unix.RTPROT_DHCP}, protocol)
-}
-
-// readLinkRoutes returns the routes of each link. The caller holds t.mu.
-func (t *Target) readLinkRoutes() (map[int]linkRoutes, error) {
-	cache, cacheable := &t.hostLinks, t.receivingEvents.Load()
-	if !cache.routesChanged.Swap(false) && cacheable && time.Since(cache.routesReadAt) < routeCacheTime {
-		return cache.routes, nil
-	}
-
-	cache.routes = map[int]linkRoutes{}
-	cache.routesReadAt = time.Time{}
-	for _, family := range []int{netlink.FAMILY_V4, netlink.FAMILY_V6} {
-		list, err := t.host.listRoutes(family, &netlink.Route{Table: unix.RT_TABLE_UNSPEC}, netlink.RT_FILTER_TABLE)
-		if err != nil {
-			return nil, err
-		}
-		for _, r := range list {
-			cache.addRoute(r)
-		}
-	}
-
-	if cacheable {
-		cache.routesReadAt = time.Now()
-	}
-	return cache.routes, nil
-}
-
-// addRoute adds a route to the summaries of its links.
-func (h *hostLinks) addRoute(r netlink.Route) {
-	dst, ok := toPrefix(r.Dst)
-	if !ok || r.Type != unix.RTN_UNICAST || !describesLink(dst.Bits(), int(r.Protocol)) {
-		return
-	}
-
-	for _, hop := range append(r.MultiPath, &netlink.NexthopInfo{LinkIndex: r.LinkIndex, Gw: r.Gw, Via: r.Via}) {
-		summary := h.routes[hop.LinkIndex]
-		if dst.Bits() == 0 {
-			summary.hasDefault = true
-		} else if hop.Gw == nil && hop.Via == nil && dst.Addr().IsGlobalUnicast() {
-			summary.onLink = append(summary.onLink, dst)
-		}
-		h.routes[hop.LinkIndex] = summary
-	}
 }
 
 // netfilterFamilies returns the families in which br_netfilter sees the packets that a bridge

@@ -2,6 +2,8 @@ package linux_test
 
 import (
 	"fmt"
+	"os"
+	"runtime"
 	"strings"
 	"testing"
 
@@ -23,7 +25,12 @@ func TestHostLinks(t *testing.T) {
 		route add 198.51.100.0/24 via 192.0.2.9
 		link add guests up type bridge
 		link add wan up type bridge
-		route add default dev wan table 100`) {
+		route add default dev wan table 100
+		link add bgp4 up type bridge
+		route add default dev bgp4 proto bgp
+		route add 198.18.0.0/24 dev bgp4 proto bgp
+		link add bgp6 up type bridge
+		route add ::/0 dev bgp6 proto bgp`) {
 		ip(t, line)
 	}
 
@@ -37,7 +44,7 @@ func TestHostLinks(t *testing.T) {
 			got[l.Name] = fmt.Sprint(l.Networks)
 		}
 	}
-	want := map[string]string{"br0": "[]", "eth1": "[192.0.2.0/24 203.0.113.0/28]", "wan": "[]"}
+	want := map[string]string{"br0": "[]", "eth1": "[192.0.2.0/24 203.0.113.0/28]", "wan": "[]", "bgp4": "[]", "bgp6": "[]"}
 	if diff := cmp.Diff(want, got); diff != "" {
 		t.Errorf("uplinks (-want +got):\n%s", diff)
 	}
@@ -50,6 +57,32 @@ func TestHostLinks(t *testing.T) {
 		if diff := cmp.Diff(links, after, cmp.Comparer(object.HostLink.Equal)); diff != "" {
 			t.Errorf("a container changed the links with %q:\n%s", step, diff)
 		}
+	}
+}
+
+// A routing daemon's table is not read. Each parsed route would take several allocations.
+func TestHostLinksOfRouter(t *testing.T) {
+	if !hosttest.Fresh(t) {
+		return
+	}
+	const routes = 5000
+
+	batch := "link add eth0 up type veth peer name veth0\n"
+	for i := range routes {
+		batch += fmt.Sprintf("route add 10.%d.%d.0/24 dev eth0 proto bgp\n", i>>8, i&255)
+	}
+	must(t, os.WriteFile("/run/batch", []byte(batch), 0o600))
+	ip(t, "-batch /run/batch")
+	n := newNode(t)
+
+	var before, after runtime.MemStats
+	runtime.ReadMemStats(&before)
+	_, err := n.HostLinks(t.Context())
+	must(t, err)
+	runtime.ReadMemStats(&after)
+
+	if allocations := after.Mallocs - before.Mallocs; allocations > routes {
+		t.Errorf("%d allocations with %d routes", allocations, routes)
 	}
 }
 

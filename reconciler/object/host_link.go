@@ -21,6 +21,10 @@ type HostLink struct {
 	Uplink   bool
 	IsBridge bool
 	NoARP    bool // as for most tunnels
+	// NoCarrier says that an uplink is up, but its cable or peer is not.
+	NoCarrier bool
+	// NoForwarding says that IPv4 forwarding is off for the link, although it is on for the host.
+	NoForwarding bool
 	// Netfilter lists the families whose packets a bridge passes to br_netfilter.
 	Netfilter []schema.Family
 	// AcceptsRA says that the kernel would accept IPv6 router advertisements on the link
@@ -31,5 +35,6 @@ type HostLink struct {
 // Equal reports whether l and o are equal.
 func (l HostLink) Equal(o HostLink) bool {
 	return l.Name == o.Name && l.MAC == o.MAC && l.Uplink == o.Uplink && l.IsBridge == o.IsBridge && l.AcceptsRA == o.AcceptsRA &&
-		l.NoARP == o.NoARP && slices.Equal(l.Networks, o.Networks) && slices.Equal(l.Netfilter, o.Netfilter)
+		l.NoARP == o.NoARP && l.NoCarrier == o.NoCarrier && l.NoForwarding == o.NoForwarding &&
+		slices.Equal(l.Networks, o.Networks) && slices.Equal(l.Netfilter, o.Netfilter)
 }
