@@ -77,6 +77,8 @@ type Info struct {
 	// Pools says whether the node has a link to each pool of load-balancer addresses, by the pool's
 	// first address. Nothing is known about a missing pool.
 	Pools map[netip.Addr]bool `json:"pools,omitempty"`
+	// Unserved has the load-balancer addresses that the node cannot serve; see ListUnserved.
+	Unserved []netip.Prefix `json:"unserved,omitempty"`
 }
 
 // MaxPools limits the entries of Info.Pools.
@@ -91,6 +93,18 @@ func ListBroken(broken []string, peers int) []string {
 		return []string{allNodes}
 	}
 	return broken[:min(len(broken), maxList)]
+}
+
+// maxUnserved limits the entries of Info.Unserved.
+const maxUnserved = 32
+
+// ListUnserved returns Info.Unserved, sorted. A node with too many entries leaves all addresses to others.
+func ListUnserved(addresses []netip.Prefix) []netip.Prefix {
+	out := slices.Compact(slices.SortedFunc(slices.Values(addresses), netip.Prefix.Compare))
+	if len(out) > maxUnserved {
+		return []netip.Prefix{netip.PrefixFrom(netip.IPv4Unspecified(), 0), netip.PrefixFrom(netip.IPv6Unspecified(), 0)}
+	}
+	return out
 }
 
 // Reaches reports whether the node's overlay leads to another live node, as far as it knows.
@@ -169,6 +183,7 @@ func (i Info) Normalize() Info {
 	i.Underlay = slices.Clone(i.Underlay[:min(len(i.Underlay), maxUnderlay)])
 	i.Revision, i.Digest = truncate(i.Revision, maxRevision), truncate(i.Digest, maxRevision)
 	i.Pools = maps.Clone(i.Pools)
+	i.Unserved = ListUnserved(i.Unserved)
 	i.Unapplied = truncate(i.Unapplied, maxRejected)
 	i.Broken = slices.Clone(i.Broken[:min(len(i.Broken), maxList)])
 	if i.Rejected != nil {
@@ -266,6 +281,8 @@ func (i Info) check() error {
 		return fmt.Errorf("too many underlay addresses: %d", len(i.Underlay))
 	case len(i.Pools) > MaxPools:
 		return fmt.Errorf("too many pools: %d", len(i.Pools))
+	case len(i.Unserved) > maxUnserved:
+		return fmt.Errorf("too many unserved addresses: %d", len(i.Unserved))
 	case len(i.Broken) > maxList:
 		return fmt.Errorf("too many broken paths: %d", len(i.Broken))
 	case !validAddrs(i.Underlay):

@@ -56,6 +56,8 @@ func addressesOf(list []services.LoadBalancerAddress) []netip.Addr {
 // it routes through another link. Packets to a port of the service never take it, because
 // DNAT happens before routing.
 func (b *builder) loadBalancers() []*reconciler.Group {
+	b.reportBrokenPoolLinks()
+
 	var groups []*reconciler.Group
 	var settings []reconciler.Object
 	for _, a := range b.announced {
@@ -96,6 +98,38 @@ func (h Host) LinkTo(a netip.Addr) (link string, onLink bool) {
 		}
 	}
 	return link, bits >= 0
+}
+
+// BrokenLinkTo returns the link on which an address is announced, if that cannot carry its packets.
+func (h Host) BrokenLinkTo(a netip.Addr) (_ object.HostLink, broken bool) {
+	name, _ := h.LinkTo(a)
+	for _, l := range h.HostLinks {
+		if l.Name == name {
+			return l, l.NoCarrier || l.NoForwarding && a.Is4()
+		}
+	}
+	return object.HostLink{}, false
+}
+
+// reportBrokenPoolLinks reports links to pools that cannot carry their packets. That is critical
+// if no other node takes the addresses over. The check of the host reports the underlay.
+func (b *builder) reportBrokenPoolLinks() {
+	for _, pool := range b.cluster.LoadBalancerCIDRs {
+		l, broken := b.Host.BrokenLinkTo(pool.First)
+		if !broken || l.Name == b.Host.Underlay.Link {
+			continue
+		}
+
+		fault, remedy := "has no carrier", "check its cable and switch"
+		if !l.NoCarrier {
+			fault, remedy = "does not forward packets", fmt.Sprintf("sysctl -w net/ipv4/conf/%s/forwarding=1", l.Name)
+		}
+		b.report(view.Problem{
+			Code: "load-balancer-link-down", Subject: "link " + l.Name, Critical: slices.ContainsFunc(addressesOf(b.announced), pool.Contains),
+			What:   fmt.Sprintf("this node cannot serve the load-balancer addresses %s: link %s %s", pool, l.Name, fault),
+			Remedy: remedy,
+		})
+	}
 }
 
 // reportOffLink reports an announced address that is in no network of the host. It is only

@@ -17,13 +17,13 @@ func TestSharedInputsCompareEveryField(t *testing.T) {
 	checkAllCompared(t, Host.equal)
 	checkAllCompared(t, func(a, b view.Peer) bool { return a.SameNode(b) }, "Pods") // only services use them
 	checkAllCompared(t, func(a, b record.Info) bool { return view.Peer{Info: a}.SameNode(view.Peer{Info: b}) },
-		"HasHostPods", "Revision", "Digest", "Rejected", "Unapplied", "Broken", "Pools") // the last two decide only sharedInputs.announced
+		"HasHostPods", "Revision", "Digest", "Rejected", "Unapplied", "Broken", "Pools", "Unserved") // the last three decide only sharedInputs.announced
 	checkAllCompared(t, func(a, b view.Self) bool {
 		inputs := func(s view.Self) sharedInputs {
 			return newSharedInputs(&builder{Input: Input{Config: &schema.Config{}, View: view.View{Self: s}}}, &compiledServices{})
 		}
 		return inputs(a).equal(inputs(b))
-	}, "Name", "Pods", "Broken", "Pools") // Host has the name, too
+	}, "Name", "Pods", "Broken", "Pools", "Unserved") // Host has the name, too
 }
 
 // checkAllCompared fails for each field that equal ignores and except does not name.

@@ -41,6 +41,8 @@ func (b LoadBalancerAddress) Equal(o LoadBalancerAddress) bool {
 // of them are preferred to nodes with endpoints of one. With policy Cluster any node will do, so
 // the address stays when endpoints change: moving it would break its connections.
 //
+// Candidates that say that they cannot serve the address come last.
+//
 // Rendezvous hashing selects among the candidates. When a node fails, only its own
 // addresses move, and they return when it does.
 func (r *Resolver) loadBalancerAddresses(v view.View, host Host) []LoadBalancerAddress {
@@ -58,7 +60,7 @@ func (r *Resolver) loadBalancerAddresses(v view.View, host Host) []LoadBalancerA
 	for _, b := range byAddress {
 		localServices := r.localServices(b)
 		candidates := r.servingNodes(b, r.nodesOnLink(b.Address, nodes, v), faults)
-		b.Node = selectNode(b.Address, preferredNodes(localServices, candidates))
+		b.Node = selectNode(b.Address, withoutUnserving(b.Address, preferredNodes(localServices, candidates), v))
 		for _, l := range localServices {
 			if b.Node != "" && len(l.nodes) > 0 && !slices.Contains(l.nodes, b.Node) {
 				b.Unreachable = append(b.Unreachable, l.service)
@@ -114,6 +116,28 @@ func (r *Resolver) nodesOnLink(a netip.Addr, nodes []string, v view.View) []stri
 		return nodes
 	}
 	return out
+}
+
+// withoutUnserving returns the nodes except those that cannot serve an address. If none can, it
+// returns all: a fault may affect only some connections.
+func withoutUnserving(a netip.Addr, nodes []string, v view.View) []string {
+	unserving := map[string]bool{}
+	if view.Owns(v.Self.Unserved, a) {
+		unserving[v.Self.Name] = true
+	}
+	for i := range v.Peers {
+		if p := &v.Peers[i]; view.Owns(p.Unserved, a) {
+			unserving[p.Name] = true
+		}
+	}
+	if len(unserving) == 0 {
+		return nodes
+	}
+
+	if out := slices.DeleteFunc(slices.Clone(nodes), func(node string) bool { return unserving[node] }); len(out) > 0 {
+		return out
+	}
+	return nodes
 }
 
 // faults describes which nodes cannot reach each other.

@@ -15,15 +15,17 @@ import (
 func TestBrokenPaths(t *testing.T) {
 	pool := netip.MustParseAddr("192.0.2.240")
 	on, off := map[netip.Addr]bool{pool: true}, map[netip.Addr]bool{pool: false}
+	all := []netip.Prefix{netip.PrefixFrom(pool, 28)}
 
 	for name, c := range map[string]struct {
-		pods               []int
-		state              view.Liveness
-		broken, peerBroken []string
-		drainPeer          bool
-		pools, peerPools   map[netip.Addr]bool
-		endpoints          int
-		announcer          string
+		pods                   []int
+		state                  view.Liveness
+		broken, peerBroken     []string
+		drainPeer              bool
+		pools, peerPools       map[netip.Addr]bool
+		unserved, peerUnserved []netip.Prefix
+		endpoints              int
+		announcer              string
 	}{
 		"another endpoint is ready": {pods: []int{1, 2}, state: view.Alive, broken: []string{"node-2"}, endpoints: 1, announcer: "any"},
 		"the only endpoint":         {pods: []int{2}, state: view.Alive, broken: []string{"node-2"}, endpoints: 1, announcer: "node-2"},
@@ -31,10 +33,14 @@ func TestBrokenPaths(t *testing.T) {
 		"no other announcer": {
 			pods: []int{2}, state: view.Alive, broken: []string{"node-2"}, drainPeer: true, endpoints: 1, announcer: "node-1",
 		},
-		"one has the link": {state: view.Alive, pools: off, peerPools: on, announcer: "node-2"},
-		"routed pool":      {state: view.Alive, pools: off, peerPools: off, announcer: "any"},
-		"cut off":          {pods: []int{2}, state: view.Failed},
-		"the last of two":  {pods: []int{1, 2}, state: view.Failed, endpoints: 1, announcer: "node-1"},
+		"one has the link":          {state: view.Alive, pools: off, peerPools: on, announcer: "node-2"},
+		"routed pool":               {state: view.Alive, pools: off, peerPools: off, announcer: "any"},
+		"unserved here":             {state: view.Alive, unserved: all, announcer: "node-2"},
+		"unserved there":            {state: view.Alive, peerUnserved: all, announcer: "node-1"},
+		"unserved anywhere":         {state: view.Alive, unserved: all, peerUnserved: all, announcer: "any"},
+		"unserved on the only link": {state: view.Alive, pools: off, peerPools: on, peerUnserved: all, announcer: "node-2"},
+		"cut off":                   {pods: []int{2}, state: view.Failed},
+		"the last of two":           {pods: []int{1, 2}, state: view.Failed, endpoints: 1, announcer: "node-1"},
 	} {
 		text := strings.Replace(goldentest.ClusterText, "spec: {", "spec: {loadBalancerCIDRs: [192.0.2.240/28], ", 1) + fmt.Sprintf(`
 --- {apiVersion: poplin/v1alpha1, kind: Node, metadata: {name: node-1}, spec: {addresses: [192.0.2.1]}}
@@ -52,11 +58,12 @@ func TestBrokenPaths(t *testing.T) {
 		}
 		v := view.View{
 			Self: view.Self{
-				Name: "node-1", Subnets: []netip.Prefix{netip.MustParsePrefix("10.244.1.0/24")}, Pods: pods[1], Broken: c.broken, Pools: c.pools,
+				Name: "node-1", Subnets: []netip.Prefix{netip.MustParsePrefix("10.244.1.0/24")}, Pods: pods[1],
+				Broken: c.broken, Pools: c.pools, Unserved: c.unserved,
 			},
 			Peers: []view.Peer{{
 				Name: "node-2", State: c.state, Subnets: []netip.Prefix{netip.MustParsePrefix("10.244.2.0/24")}, Pods: pods[2],
-				Info: record.Info{Broken: c.peerBroken, Pools: c.peerPools},
+				Info: record.Info{Broken: c.peerBroken, Pools: c.peerPools, Unserved: c.peerUnserved},
 			}},
 		}
 

@@ -43,7 +43,9 @@ type Self struct {
 	// Broken are the live peers that have stopped answering through the overlay. Services avoid
 	// their pods.
 	Broken []string
-	Pools  map[netip.Addr]bool // as in record.Info
+	// Pools and Unserved are as in record.Info.
+	Pools    map[netip.Addr]bool
+	Unserved []netip.Prefix
 }
 
 // Peer is another node, with what it publishes about itself.

@@ -164,6 +164,15 @@ func (n faultyNode) awaitOneLine() {
 	})
 }
 
+// awaitUnserved waits until the node leaves its load-balancer address to others, if the fault is in that Service.
+func (n faultyNode) awaitUnserved() {
+	n.t.Helper()
+	n.await("unserved address", func(s api.Status) bool {
+		unserved := n.status.snapshot().Result.View.Self.Unserved
+		return len(s.Problems) > 0 && (len(unserved) == 1) == (s.Problems[0].Subject == "service default/old")
+	})
+}
+
 // published returns the backend and the key that the node publishes.
 func (n faultyNode) published() (backend, key string) {
 	running := n.node.Load()
@@ -239,6 +248,10 @@ func TestOneFaultStaysOneFault(t *testing.T) {
 				return s.Waiting == "" && strings.Contains(fmt.Sprint(s.Problems), "injected fault")
 			})
 			n.awaitOneLine()
+
+			if kind == reconciler.KindElement {
+				n.awaitUnserved()
+			}
 
 			n.addService(first)
 			n.awaitOneLine()

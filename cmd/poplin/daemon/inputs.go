@@ -62,7 +62,7 @@ type inputs struct {
 type cluster interface {
 	// addPeers adds what is known about the other nodes.
 	addPeers(in *planner.Inputs)
-	// addHealth adds what is known about the pods of this node.
+	// addHealth adds what is known about the health of this node and its pods.
 	addHealth(in *inputs)
 }
 
@@ -137,13 +137,21 @@ func (g *gatherer) gather(ctx context.Context, current, next *revision.Revision,
 
 // liveCluster is the cluster as a running daemon sees it.
 type liveCluster struct {
-	*paths
-	*readiness
+	paths     *paths
+	readiness *readiness
+	unserved  *unservedAddresses
+}
+
+func (c liveCluster) addPeers(in *planner.Inputs) { c.paths.addPeers(in) }
+
+func (c liveCluster) addHealth(in *inputs) {
+	c.readiness.addHealth(in)
+	in.Unserved = c.unserved.list()
 }
 
 // refresh updates the snapshot of a round for reports: gossip and probes continue between rounds.
 func (c liveCluster) refresh(snap *report.Snapshot) {
-	members := c.members(snap.Inputs.Revision.Config)
+	members := c.paths.members(snap.Inputs.Revision.Config)
 	snap.Updating = snap.Updating || !membership.SameSnapshot(members, snap.Inputs.Members)
 	snap.Inputs.Members = members
 	snap.Inputs.Health = c.readiness.prober.Results()

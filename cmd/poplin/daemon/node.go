@@ -56,13 +56,16 @@ func (n *node) connect(engine *reconciler.Engine) {
 	prober := health.New(health.Options{Enter: docker.enterOr(t.linux.Enter), Commands: o.ExecProbes, Log: o.Log})
 	ready := openReadiness(o.StateDir, prober, o.Log)
 
-	n.live = liveCluster{paths, ready}
+	filters := &firewall{targets: t, log: o.Log}
+	unserved := &unservedAddresses{process: n.process, firewall: filters, kick: n.kick}
+
+	n.live = liveCluster{paths, ready, unserved}
 	n.gatherer = gatherer{o: o, targets: t, saved: n.saved, cluster: n.live, docker: docker}
 
 	// Status lists problems of one severity in this order, so causes come first.
 	n.components = []component{
 		n.host,
-		&firewall{targets: t, log: o.Log},
+		filters,
 		t,
 		backend,
 		&publisher{process: n.process, gossip: n.gossip, backend: backend},
@@ -70,6 +73,7 @@ func (n *node) connect(engine *reconciler.Engine) {
 		&connectionTables{nft: t.nft, status: &n.status, log: o.Log},
 		&forgedPackets{nft: t.nft, status: &n.status, log: o.Log},
 		&externalAccess{announcer: announce.New(announce.Options{Log: o.Log}), listeners: listen.New(o.Log)},
+		unserved,
 		newResolver(o, n.descriptors),
 		&probes{readiness: ready, o: o, kick: n.kick},
 		docker,

@@ -40,7 +40,8 @@ func (p *publisher) publish(in planner.Inputs, result planner.Result) {
 		Info: record.Info{
 			Underlay: planner.PublishedAddresses(c, in.Node, in.Underlay.Addresses),
 			Backend:  backend, PublicKey: p.backend.publicKey, MTU: result.MTU, Broken: record.ListBroken(in.Broken, len(result.View.Peers)),
-			Revision: tried.ID, Digest: tried.Digest, Unapplied: unapplied, HasHostPods: true, Pools: result.View.Self.Pools,
+			Revision: tried.ID, Digest: tried.Digest, Unapplied: unapplied, HasHostPods: true,
+			Pools: result.View.Self.Pools, Unserved: result.View.Self.Unserved,
 		},
 		NeedsDaemon: planner.NeedsDaemon(backend, result.Host),
 		Pods:        result.View.Self.Pods,

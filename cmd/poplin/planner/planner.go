@@ -52,7 +52,8 @@ func Compute(in Inputs, compiler *compile.Compiler) Result {
 	result.View = view.View{
 		Self: view.Self{
 			Name: in.Node, Subnets: owned, Lost: lost, Pods: ownPods(in, result),
-			Former: formerBackends(in), FormerDNS: formerDNSAddresses(in), Broken: in.Broken, Pools: ownPools(in),
+			Former: formerBackends(in), FormerDNS: formerDNSAddresses(in),
+			Broken: in.Broken, Pools: ownPools(in), Unserved: ownUnserved(in),
 		},
 		Peers: MergePeers(c, in.Node, in.Members),
 	}
@@ -116,21 +117,6 @@ func dockerGroup(in Inputs) *reconciler.Group {
 		}
 	}
 	return g
-}
-
-// ownPools says for which load-balancer pools this host can answer; see record.Info.
-func ownPools(in Inputs) map[netip.Addr]bool {
-	c := in.Revision.Config.Cluster
-
-	var out map[netip.Addr]bool
-	for _, pool := range c.LoadBalancerCIDRs[:min(len(c.LoadBalancerCIDRs), record.MaxPools)] {
-		if out == nil {
-			out = map[netip.Addr]bool{}
-		}
-		_, onLink := in.LinkTo(pool.First)
-		out[pool.First] = onLink && len(in.UsableAddresses(c.Overlay, []netip.Addr{pool.First})) > 0
-	}
-	return out
 }
 
 // formerBackends returns the backends that peers may still use besides the

@@ -82,8 +82,10 @@ func icmp(to netip.Addr) schema.Protocol {
 }
 
 // DropsPodTraffic reports whether the chain drops connections of pods.
-func (d DroppingChain) DropsPodTraffic() bool {
-	p := d.Packets[0]
+func (d DroppingChain) DropsPodTraffic() bool { return d.Packets[0].ConnectsPods() }
+
+// ConnectsPods reports whether the packet belongs to a connection between pods.
+func (p RequiredPacket) ConnectsPods() bool {
 	return p.Protocol == schema.TCP && p.Destination.Port() == 0
 }
 

@@ -56,5 +56,16 @@ func (f *Follower) Recheck() bool {
 	return true
 }
 
+// HeldConfig returns the documents of the revision that is held back, or nil.
+func (f *Follower) HeldConfig() *schema.Config {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+
+	if f.held == nil {
+		return nil
+	}
+	return f.held.next.Config
+}
+
 // reasons returns all reasons, because one acknowledgement overrides them all.
 func (h *heldRevision) reasons() string { return strings.Trim(h.hostReason+"; "+h.reason, "; ") }

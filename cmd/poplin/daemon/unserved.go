@@ -1,0 +1,114 @@
+package daemon
+
+import (
+	"context"
+	"net/netip"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/poplin-net/poplin/cmd/poplin/report"
+	"github.com/poplin-net/poplin/reconciler/view"
+	"github.com/poplin-net/poplin/reconciler/wake"
+	"github.com/poplin-net/poplin/schema"
+)
+
+// unservedInterval is how often unservedAddresses looks at its sources, which have the results ready.
+const unservedInterval = time.Second
+
+// unservedAddresses is the component that finds the load-balancer addresses which other nodes
+// should announce, because this one cannot serve them.
+type unservedAddresses struct {
+	*process
+	firewall *firewall
+	kick     func()
+
+	mu    sync.Mutex
+	found []netip.Prefix
+}
+
+// Run implements component.
+func (u *unservedAddresses) Run(ctx context.Context) error {
+	for wake.Wait(ctx, time.After(unservedInterval)) {
+		snap := u.status.snapshot()
+		if snap.Inputs.Revision == nil {
+			continue
+		}
+
+		found := slices.Concat(u.behindFirewall(snap), ofFailedServices(snap), onlyInHeld(snap, u.documents.HeldConfig()))
+		if !slices.Equal(found, u.list()) {
+			u.mu.Lock()
+			u.found = found
+			u.mu.Unlock()
+			u.kick()
+		}
+	}
+	return nil
+}
+
+// Problems implements component. Other components report the causes.
+func (*unservedAddresses) Problems(report.Snapshot) []view.Problem { return nil }
+
+func (u *unservedAddresses) list() []netip.Prefix {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	return u.found
+}
+
+// behindFirewall returns all addresses of the families in which a firewall drops connections to pods.
+func (u *unservedAddresses) behindFirewall(snap report.Snapshot) []netip.Prefix {
+	if len(snap.Result.Outside.LoadBalancerAddresses) == 0 {
+		return nil
+	}
+
+	var out []netip.Prefix
+	for _, chain := range u.firewall.drops(snap) {
+		for _, p := range chain.Packets {
+			if p.ConnectsPods() {
+				out = append(out, netip.PrefixFrom(schema.FamilyOf(p.Source).Wildcard(), 0))
+			}
+		}
+	}
+	return out
+}
+
+// ofFailedServices returns the addresses of the services that the last round could not apply.
+func ofFailedServices(snap report.Snapshot) []netip.Prefix {
+	failed := map[string]bool{}
+	for _, op := range snap.LastRound.Pending {
+		failed[op.Group] = true
+	}
+	if len(failed) == 0 {
+		return nil
+	}
+
+	var out []netip.Prefix
+	for _, a := range snap.Result.Outside.LoadBalancerAddresses {
+		if slices.ContainsFunc(a.Services, func(s *schema.Service) bool { return failed["service "+s.Meta.Name.String()] }) {
+			out = append(out, netip.PrefixFrom(a.Address, a.Address.BitLen()))
+		}
+	}
+	return out
+}
+
+// onlyInHeld returns the addresses that are new in the revision that is held back, which may be nil.
+func onlyInHeld(snap report.Snapshot, held *schema.Config) []netip.Prefix {
+	if held == nil {
+		return nil
+	}
+
+	known := map[netip.Addr]bool{}
+	for _, a := range snap.Result.Outside.LoadBalancerAddresses {
+		known[a.Address] = true
+	}
+
+	var out []netip.Prefix
+	for _, s := range held.Services {
+		for _, a := range s.PoolIPs {
+			if !known[a] {
+				out = append(out, netip.PrefixFrom(a, a.BitLen()))
+			}
+		}
+	}
+	return out
+}

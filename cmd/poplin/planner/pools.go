@@ -1,0 +1,44 @@
+package planner
+
+import (
+	"net/netip"
+	"slices"
+
+	"github.com/poplin-net/poplin/overlay/record"
+	"github.com/poplin-net/poplin/schema"
+)
+
+// ownPools returns record.Info.Pools of this node.
+func ownPools(in Inputs) map[netip.Addr]bool {
+	c := in.Revision.Config.Cluster
+
+	var out map[netip.Addr]bool
+	for _, pool := range c.LoadBalancerCIDRs[:min(len(c.LoadBalancerCIDRs), record.MaxPools)] {
+		if out == nil {
+			out = map[netip.Addr]bool{}
+		}
+		_, onLink := in.LinkTo(pool.First)
+		out[pool.First] = onLink && len(in.UsableAddresses(c.Overlay, []netip.Addr{pool.First})) > 0
+	}
+	return out
+}
+
+// ownUnserved returns record.Info.Unserved of this node.
+func ownUnserved(in Inputs) []netip.Prefix {
+	out := slices.Clone(in.Unserved)
+	for _, pool := range in.Revision.Config.Cluster.LoadBalancerCIDRs {
+		if _, broken := in.BrokenLinkTo(pool.First); broken {
+			out = append(out, enclosingPrefix(pool))
+		}
+	}
+	return record.ListUnserved(out)
+}
+
+// enclosingPrefix returns the smallest network that contains a range.
+func enclosingPrefix(r schema.AddrRange) netip.Prefix {
+	p := netip.PrefixFrom(r.First, r.First.BitLen())
+	for p.Bits() > 0 && !p.Contains(r.Last) {
+		p = netip.PrefixFrom(r.First, p.Bits()-1)
+	}
+	return p.Masked()
+}
