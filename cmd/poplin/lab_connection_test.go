@@ -18,7 +18,7 @@ import (
 // answerTimeout is how long an open connection may take to answer. It covers
 // several retransmissions: the test must detect broken connections, not slow
 // ones.
-const answerTimeout = 20 * time.Second
+const answerTimeout = minTimeout
 
 // connections are the open TCP connections of a script, by name.
 type connections map[string]*connection

@@ -13,6 +13,7 @@
 package wireguard
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -235,6 +236,10 @@ func (t *Target) startUserspace(want object.WireGuard) error {
 // once.
 const maxHandshakes = 32
 
+// greetingDelay is how long the node with the larger key waits before its keepalive. Two nodes
+// often learn each other's keys at the same time, and handshakes that cross fail for 5 to 15 s.
+const greetingDelay = 70 * time.Millisecond
+
 // applyChanges configures the device: its key and port if device is not nil,
 // and the peers with the public keys in changedKeys. Sessions with other peers
 // continue unless the key changes.
@@ -265,26 +270,56 @@ func (t *Target) applyChanges(device *object.WireGuard, changedKeys map[string]b
 		case len(p.AllowedIPs) > 0:
 			set = append(set, p)
 			if !known && p.Endpoint != nil && *p.PersistentKeepaliveInterval == 0 {
-				second := time.Second
-				p.PersistentKeepaliveInterval = &second
 				newPeers = append(newPeers, p)
 			}
 		case known:
 			remove = append(remove, wgtypes.PeerConfig{PublicKey: p.PublicKey, Remove: true})
 		}
 	}
-	if len(newPeers) > 0 && len(newPeers) <= maxHandshakes {
-		config.Peers = slices.Concat(remove, newPeers)
-		if err := t.configure(config); err != nil {
-			return err
-		}
-		config, remove = wgtypes.Config{}, nil
-	}
 	config.Peers = slices.Concat(remove, set)
 	if err := t.configure(config); err != nil {
 		return err
 	}
 	maps.Copy(t.endpoints, endpoints)
+
+	if len(newPeers) > maxHandshakes {
+		return nil
+	}
+	if device != nil { // peers learn a new key only after this round
+		return t.greet(newPeers, 0)
+	}
+	return t.greetInTurn(newPeers, current.PrivateKey.PublicKey())
+}
+
+// greetInTurn greets the peers with larger keys than own at once, and the others after greetingDelay.
+func (t *Target) greetInTurn(peers []wgtypes.PeerConfig, own wgtypes.Key) error {
+	var larger, smaller []wgtypes.PeerConfig
+	for _, p := range peers {
+		if bytes.Compare(p.PublicKey[:], own[:]) > 0 {
+			larger = append(larger, p)
+		} else {
+			smaller = append(smaller, p)
+		}
+	}
+	return errors.Join(t.greet(larger, 0), t.greet(smaller, greetingDelay))
+}
+
+// greet sends a keepalive to peers that have no persistent one. Turning that on sends it.
+func (t *Target) greet(peers []wgtypes.PeerConfig, delay time.Duration) error {
+	if len(peers) == 0 {
+		return nil
+	}
+	time.Sleep(delay)
+
+	for _, interval := range []time.Duration{time.Second, 0} {
+		var config wgtypes.Config
+		for _, p := range peers {
+			config.Peers = append(config.Peers, wgtypes.PeerConfig{PublicKey: p.PublicKey, PersistentKeepaliveInterval: &interval})
+		}
+		if err := t.configure(config); err != nil {
+			return err
+		}
+	}
 	return nil
 }
 
