@@ -98,7 +98,7 @@ func frontendText(f services.Frontend) string {
 		text = fmt.Sprintf("node port %d", f.Port)
 	}
 	if f.Protocol != schema.TCP {
-		text += "/" + string(f.Protocol)
+		text += "/" + f.Protocol.String()
 	}
 	return text
 }

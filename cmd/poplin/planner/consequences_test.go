@@ -13,7 +13,9 @@ import (
 	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler/compile"
 	"github.com/poplin-net/poplin/reconciler/goldentest"
+	"github.com/poplin-net/poplin/reconciler/services"
 	"github.com/poplin-net/poplin/reconciler/view"
+	"github.com/poplin-net/poplin/schema"
 )
 
 // liveCluster returns the inputs of node-1 while node-2 and node-3 follow the same
@@ -94,5 +96,11 @@ func TestForecastMTU(t *testing.T) {
 		if got := in.forecastMTU(config(c.before).Config, peer); got != c.want {
 			t.Errorf("%s → %s: %d, want %d", c.before, c.after, got, c.want)
 		}
+	}
+}
+
+func TestFrontendText(t *testing.T) {
+	if got := frontendText(services.Frontend{Kind: services.NodePort, Protocol: schema.UDP, Port: 30053}); got != "node port 30053/UDP" {
+		t.Errorf("got %q", got)
 	}
 }
