@@ -141,7 +141,7 @@ func (b *builder) bridge(s Subnet) []reconciler.Object {
 		CallIPTables: b.Host.BridgeNetfilter, CallIP6Tables: b.Host.BridgeNetfilter,
 	}}
 	if b.hasFamily(schema.IPv4) {
-		objects = append(objects, linkSysctl(s.Bridge, "ipv4", "rp_filter", "2"))
+		objects = append(objects, ipv4Settings(s.Bridge)...)
 		if !b.Host.BridgeNetfilter {
 			objects = append(objects, linkSysctl(s.Bridge, "ipv4", "proxy_arp_pvlan", "1"),
 				object.Sysctl{Link: s.Bridge, Name: "net/ipv4/neigh/" + s.Bridge + "/proxy_delay", Value: "0"})
@@ -151,6 +151,12 @@ func (b *builder) bridge(s Subnet) []reconciler.Object {
 		objects = append(objects, linkSysctl(s.Bridge, "ipv6", "disable_ipv6", "0"))
 	}
 	return objects
+}
+
+// ipv4Settings returns the sysctls of a link that carries packets of pods. IPv4 forwarding can be
+// switched off for single links, as network managers do.
+func ipv4Settings(link string) []reconciler.Object {
+	return []reconciler.Object{linkSysctl(link, "ipv4", "rp_filter", "2"), linkSysctl(link, "ipv4", "forwarding", "1")}
 }
 
 // linkSysctl returns a sysctl of a link in one family.

@@ -64,7 +64,7 @@ func (b *builder) device(group string, link object.Link) *reconciler.Group {
 	link.Alias = b.alias(link.Name)
 	g := &reconciler.Group{Name: group, Origin: b.origin(b.cluster.Place), Objects: []reconciler.Object{link}}
 	if b.hasFamily(schema.IPv4) {
-		g.Objects = append(g.Objects, linkSysctl(link.Name, "ipv4", "rp_filter", "2"))
+		g.Objects = append(g.Objects, ipv4Settings(link.Name)...)
 	}
 	if b.hasFamily(schema.IPv6) {
 		g.Objects = append(g.Objects, linkSysctl(link.Name, "ipv6", "disable_ipv6", "0"))
