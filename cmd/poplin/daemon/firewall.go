@@ -82,13 +82,16 @@ func findDrops(t targets, packets []report.RequiredPacket) ([]report.DroppingCha
 
 	var out []report.DroppingChain
 	for _, p := range packets {
-		from, fromErr := t.linux.NextHop(context.Background(), p.Source)
-		to, toErr := t.linux.NextHop(context.Background(), p.Destination.Addr())
-		if p.Link = from.Link; fromErr != nil || toErr != nil || p.Link == "" || to.Refused != "" {
+		if p.Link == "" {
+			from, _ := t.linux.NextHop(context.Background(), p.Source) // without a route it has no link
+			p.Link = from.Link
+		}
+		to, err := t.linux.NextHop(context.Background(), p.Destination.Addr())
+		if err != nil || p.Link == "" || to.Refused != "" {
 			continue // there is no route yet
 		}
 
-		path := ruleset.Path{Destination: p.Destination, Hop: ruleset.Hop{Local: to.Local, Link: to.Link}}
+		path := ruleset.Path{Destination: p.Destination, Translated: p.AnySource, Hop: ruleset.Hop{Local: to.Local, Link: to.Link}}
 		for _, c := range filters.Drops(p.Packet, path) {
 			if c.Certain {
 				out = addDrop(out, c, p)

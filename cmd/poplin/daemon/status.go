@@ -63,7 +63,7 @@ func (d *Daemon) Status() api.Status {
 // silent if such a cause is known.
 func rankProblems(problems []view.Problem) []view.Problem {
 	isCause := func(p view.Problem) bool {
-		return p.Code == codeFirewallDrops || p.Code == codeRoutingRule || p.Code == codeUnderlayDown
+		return p.Critical && (p.Code == codeFirewallDrops || p.Code == codeRoutingRule || p.Code == codeUnderlayDown)
 	}
 	if slices.ContainsFunc(problems, isCause) {
 		problems = slices.DeleteFunc(problems, func(p view.Problem) bool { return p.Code == codeOverlaySilent })

@@ -55,7 +55,7 @@ func (u *unservedAddresses) list() []netip.Prefix {
 	return u.found
 }
 
-// behindFirewall returns all addresses of the families in which a firewall drops connections to pods.
+// behindFirewall returns all addresses of the families in which a firewall drops what load balancers need.
 func (u *unservedAddresses) behindFirewall(snap report.Snapshot) []netip.Prefix {
 	if len(snap.Result.Outside.LoadBalancerAddresses) == 0 {
 		return nil
@@ -64,7 +64,7 @@ func (u *unservedAddresses) behindFirewall(snap report.Snapshot) []netip.Prefix 
 	var out []netip.Prefix
 	for _, chain := range u.firewall.drops(snap) {
 		for _, p := range chain.Packets {
-			if p.ConnectsPods() {
+			if p.ServesLoadBalancers() {
 				out = append(out, netip.PrefixFrom(schema.FamilyOf(p.Source).Wildcard(), 0))
 			}
 		}

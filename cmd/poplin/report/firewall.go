@@ -10,6 +10,7 @@ import (
 
 	"github.com/poplin-net/poplin/cmd/poplin/planner"
 	"github.com/poplin-net/poplin/reconciler/nft/ruleset"
+	"github.com/poplin-net/poplin/reconciler/services"
 	"github.com/poplin-net/poplin/reconciler/view"
 	"github.com/poplin-net/poplin/schema"
 )
@@ -27,7 +28,7 @@ type DroppingChain struct {
 }
 
 // RequiredPackets returns one packet of each kind that this host must not drop:
-// between its pods, to and from pods of a peer, to DNS, and from the peer to
+// between its pods, to and from pods of a peer, to DNS, to and from other networks, and from the peer to
 // this node. Among these are pings, by which nodes test the overlay.
 func RequiredPackets(snap Snapshot) []RequiredPacket {
 	result, cluster := snap.Result, snap.Inputs.Revision.Config.Cluster
@@ -61,6 +62,7 @@ func RequiredPackets(snap Snapshot) []RequiredPacket {
 			}
 		}
 	}
+	out = append(out, outsidePackets(snap)...)
 	for _, own := range result.Host.Underlay.Addresses {
 		for _, from := range peer.Underlay[:min(1, len(peer.Underlay))] { // only its first address is used
 			if port := cluster.Overlay.Port; port != 0 {
@@ -69,6 +71,51 @@ func RequiredPackets(snap Snapshot) []RequiredPacket {
 			add("gossip", schema.UDP, from, netip.AddrPortFrom(own, cluster.Gossip.Port))
 			add("gossip", schema.TCP, from, netip.AddrPortFrom(own, cluster.Gossip.Port))
 		}
+	}
+	return out
+}
+
+// The purposes of packets between pods and other networks.
+const (
+	purposeNodePorts     = "connections to node ports"
+	purposeLoadBalancers = "connections to load balancers"
+	purposeEgress        = "connections of pods to other networks"
+)
+
+// outsidePackets returns packets between a pod and other networks. Each stands for all outside
+// addresses, because a firewall that admits only some is deliberate.
+func outsidePackets(snap Snapshot) []RequiredPacket {
+	result, config := snap.Result, snap.Inputs.Revision.Config
+	if len(result.Subnets) == 0 {
+		return nil
+	}
+
+	var out []RequiredPacket
+	for _, gateway := range result.Subnets[0].Gateways {
+		pod, family := gateway.Next(), schema.FamilyOf(gateway)
+		outside := netip.MustParseAddr("240.0.0.1") // only a default route leads there
+		if family == schema.IPv6 {
+			outside = netip.MustParseAddr("4000::1")
+		}
+
+		addClients := func(purpose, link string) {
+			p := ruleset.Packet{Protocol: schema.TCP, Source: outside, Destination: netip.AddrPortFrom(pod, 0), Link: link, AnySource: true}
+			out = append(out, RequiredPacket{p, purpose})
+		}
+
+		hasNodePort := func(s *schema.Service) bool { return s.Type == schema.NodePort && slices.Contains(s.Families, family) }
+		if choice := config.Cluster.NodePortAddresses; (choice.Primary || choice.All) && slices.ContainsFunc(config.Services, hasNodePort) {
+			addClients(purposeNodePorts, result.Host.Underlay.Link)
+		}
+
+		balancers := result.Outside.LoadBalancerAddresses
+		if i := slices.IndexFunc(balancers, func(b services.LoadBalancerAddress) bool { return schema.FamilyOf(b.Address) == family }); i >= 0 {
+			link, _ := result.Host.LinkTo(balancers[i].Address)
+			addClients(purposeLoadBalancers, link)
+		}
+
+		egress := ruleset.Packet{Protocol: schema.TCP, Source: pod, Destination: netip.AddrPortFrom(outside, 0), AnyDestination: true}
+		out = append(out, RequiredPacket{egress, purposeEgress})
 	}
 	return out
 }
@@ -82,18 +129,30 @@ func icmp(to netip.Addr) schema.Protocol {
 }
 
 // DropsPodTraffic reports whether the chain drops connections of pods.
-func (d DroppingChain) DropsPodTraffic() bool { return d.Packets[0].ConnectsPods() }
+func (d DroppingChain) DropsPodTraffic() bool { return d.Packets[0].connectsPods() }
 
-// ConnectsPods reports whether the packet belongs to a connection between pods.
-func (p RequiredPacket) ConnectsPods() bool {
-	return p.Protocol == schema.TCP && p.Destination.Port() == 0
+func (p RequiredPacket) connectsPods() bool {
+	return p.Protocol == schema.TCP && p.Destination.Port() == 0 && !p.isOutside()
+}
+
+func (p RequiredPacket) isOutside() bool { return p.AnySource || p.AnyDestination }
+
+// ServesLoadBalancers reports whether load-balancer addresses of this node need such packets.
+func (p RequiredPacket) ServesLoadBalancers() bool {
+	return p.connectsPods() || p.purpose == purposeLoadBalancers
 }
 
 // Problem reports what the chain drops, with commands to accept it.
 func (d DroppingChain) Problem(podRanges []netip.Prefix) view.Problem {
 	var what []string
 	var packets []ruleset.Packet
+	critical := false
 	for _, n := range d.Packets {
+		critical = critical || n.purpose != purposeEgress // keeping pods in may be the host's policy
+		if n.isOutside() && d.DropsPodTraffic() {
+			continue // it has the same cause and remedy
+		}
+
 		packets = append(packets, n.Packet)
 		text := n.purpose
 		if port := n.Destination.Port(); port != 0 {
@@ -104,7 +163,7 @@ func (d DroppingChain) Problem(podRanges []netip.Prefix) view.Problem {
 		}
 	}
 	return view.Problem{
-		Code: "firewall-drops", Subject: ChainName(d.Filtered), Critical: true,
+		Code: "firewall-drops", Subject: ChainName(d.Filtered), Critical: critical,
 		What:   fmt.Sprintf("%s drops %s (%s)", ChainName(d.Filtered), strings.Join(what, ", "), d.Cause),
 		Remedy: remedy(d.Filtered, packets, podRanges),
 	}

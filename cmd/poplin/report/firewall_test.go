@@ -22,6 +22,8 @@ tcp 10.244.1.2 → 10.244.2.2:0 connections of pods
 tcp 10.244.2.2 → 10.244.1.2:0 connections of pods
 1 10.244.2.1 → 10.244.1.1:0 pings of other nodes
 udp 10.244.1.2 → 10.96.0.10:53 DNS queries of pods
+tcp 240.0.0.1 → 10.244.1.2:0 connections to node ports
+tcp 10.244.1.2 → 240.0.0.1:0 connections of pods to other networks
 udp 192.0.2.2 → 192.0.2.1:8285 the overlay
 udp 192.0.2.2 → 192.0.2.1:8286 gossip
 tcp 192.0.2.2 → 192.0.2.1:8286 gossip`

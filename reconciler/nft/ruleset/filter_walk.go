@@ -204,15 +204,33 @@ func (w *filterWalk) load(x expr.Any) bool {
 		if x.Key == expr.CtKeySTATE {
 			w.storeNumber(x.Register, stateNew)
 		}
-		return x.SourceRegister || x.Key == expr.CtKeySTATE || w.loadConnection(x) == nil
+		return x.SourceRegister || x.Key == expr.CtKeySTATE || !w.variesInConnection(x) && w.loadConnection(x) == nil
 	case *expr.Payload:
-		return x.OperationType == expr.PayloadWrite || w.loadPayload(x) == nil
+		return x.OperationType == expr.PayloadWrite || !w.variesInHeader(x) && w.loadPayload(x) == nil
 	case *expr.Bitwise: // shifts have no mask
 		return len(x.Mask) == int(x.Len) && w.isKnown(x.SourceRegister, len(x.Mask)) && w.evaluation.load(x) == nil
 	case *expr.Fib, *expr.Immediate:
 		return w.evaluation.load(x) == nil
 	}
 	return false
+}
+
+// variesInHeader reports whether a field differs among the packets that this one stands for.
+func (w *filterWalk) variesInHeader(x *expr.Payload) bool {
+	source, size := uint32(12), uint32(4)
+	if w.rules.family == schema.IPv6 {
+		source, size = 8, 16
+	}
+
+	overlaps := func(at uint32) bool {
+		return x.Base == expr.PayloadBaseNetworkHeader && x.Offset < at+size && at < x.Offset+x.Len
+	}
+	return w.packet.AnySource && overlaps(source) || w.packet.AnyDestination && overlaps(source+size)
+}
+
+// variesInConnection is variesInHeader for the fields of connection tracking.
+func (w *filterWalk) variesInConnection(x *expr.Ct) bool {
+	return (w.packet.AnySource || w.packet.AnyDestination) && x.Key != expr.CtKeySTATUS
 }
 
 func (w *filterWalk) loadMeta(x *expr.Meta) bool {

@@ -23,6 +23,9 @@ type Packet struct {
 	// Link is the incoming link. If empty, it is the link of the route to
 	// Source.
 	Link string
+	// AnySource makes EvaluateFilter take the packet for that of any client of any frontend, with
+	// the endpoint as Destination. With AnyDestination, it stands for packets to any address.
+	AnySource, AnyDestination bool
 }
 
 // Hop is the result of a route lookup.
