@@ -82,12 +82,12 @@ numbers are exact: see serviceList[].frontends[].counters.`,
 	return c
 }
 
-// roundGrace is how long --check waits for a round, so that a healthy node passes during a push.
+// roundGrace is how long --check waits for a round or for other nodes, so that a healthy node passes during a push.
 const roundGrace = 5 * time.Second
 
-// isInRound reports whether nothing but an unfinished round keeps the node from being in sync.
+// isInRound reports whether nothing but an unfinished update keeps the node from being in sync.
 func isInRound(s api.Status) bool {
-	return !s.InSync && s.Waiting == "" && countCritical(s.Problems) == 0
+	return !s.InSync && countCritical(s.Problems) == 0
 }
 
 func countCritical(problems []view.Problem) (n int) {

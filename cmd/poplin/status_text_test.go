@@ -146,3 +146,16 @@ func TestAgo(t *testing.T) {
 		}
 	}
 }
+
+// A new pod range makes all nodes wait for a moment.
+func TestCheckWaitsForClaims(t *testing.T) {
+	s := api.Status{Waiting: "its claim to be confirmed"}
+	if !isInRound(s) {
+		t.Error("--check fails at once")
+	}
+
+	s.Problems = []view.Problem{{Critical: true}}
+	if isInRound(s) {
+		t.Error("--check waits despite a critical problem")
+	}
+}
