@@ -109,6 +109,12 @@ func follows(s api.Status, revision string, all bool) (bool, string) {
 		return r == revision || found && commit != "" && (strings.HasPrefix(commit, revision) || strings.HasPrefix(revision, commit))
 	}
 	if !match(s.Revision) && s.Digest != revision {
+		switch {
+		case s.HeldBack != nil && match(s.HeldBack.Revision):
+			return false, "the node holds it back: " + s.HeldBack.Reason
+		case s.Rejected != nil && match(s.Rejected.Revision):
+			return false, "the node has rejected it; `poplin status` shows the errors"
+		}
 		return false, "the node follows revision " + s.Revision
 	}
 	if s.Unapplied != "" {

@@ -38,10 +38,14 @@ func documentProblems(docs revision.State) []view.Problem {
 		})
 	}
 	if h := docs.Held; h != nil {
+		remedy := "poplin ack " + h.Revision
+		if h.ByHost {
+			remedy = fmt.Sprintf("correct the documents or the host; `%s` applies the revision anyway, which may cut the host off", remedy)
+		}
 		out = append(out, view.Problem{
 			Code: "revision-held-back", Subject: "revision " + h.Revision, Critical: true,
 			What:   fmt.Sprintf("revision %s is held back: %s", h.Revision, h.Reason),
-			Remedy: "poplin ack " + h.Revision,
+			Remedy: remedy,
 		})
 	}
 

@@ -304,7 +304,7 @@ func (f *Follower) State() State {
 	defer f.mu.Unlock()
 	s := State{Current: f.current, Rejected: f.rejected, Source: f.source, Problem: f.copyProblem}
 	if f.held != nil {
-		s.Held = &HeldBack{Revision: f.held.next.ID, Reason: f.held.reasons()}
+		s.Held = &HeldBack{Revision: f.held.next.ID, Reason: f.held.reasons(), ByHost: f.held.hostReason != ""}
 	}
 	return s
 }
@@ -339,6 +339,8 @@ type Rejected struct {
 type HeldBack struct {
 	Revision string `json:"revision"`
 	Reason   string `json:"reason"`
+	// ByHost says that the revision would take something that the host uses.
+	ByHost bool `json:"byHost,omitempty"`
 }
 
 // Revision is an accepted state of the documents.

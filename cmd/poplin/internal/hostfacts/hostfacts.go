@@ -3,6 +3,7 @@
 package hostfacts
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"net"
@@ -19,6 +20,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/poplin-net/poplin/cmd/poplin/internal/hostfit"
+	"github.com/poplin-net/poplin/reconciler/discovery/resolved"
 	"github.com/poplin-net/poplin/reconciler/object"
 	"github.com/poplin-net/poplin/schema"
 )
@@ -28,6 +30,8 @@ const (
 	maxRoutes = 20000
 	// largeHost is the number of routes and sockets from which a Reader reuses its result.
 	largeHost = 2000
+	// busTimeout limits the wait for systemd-resolved.
+	busTimeout = 500 * time.Millisecond
 )
 
 // Reader reads the facts for a daemon. It is safe for concurrent use.
@@ -192,13 +196,25 @@ func readSetting(name string) string {
 
 // readResolvers returns the nameservers of the host and of systemd-resolved.
 func readResolvers() []netip.Addr {
+	const resolvedConf = "/run/systemd/resolve/resolv.conf"
+
 	var out []netip.Addr
-	for _, value := range readOption("nameserver", "/etc/resolv.conf", "/run/systemd/resolve/resolv.conf") {
-		if a, err := netip.ParseAddr(value); err == nil && a.IsGlobalUnicast() {
+	for _, value := range readOption("nameserver", "/etc/resolv.conf", resolvedConf) {
+		if a, err := netip.ParseAddr(value); err == nil {
 			out = append(out, a.WithZone("").Unmap())
 		}
 	}
-	return out
+
+	if _, err := os.Stat(resolvedConf); err == nil {
+		ctx, cancel := context.WithTimeout(context.Background(), busTimeout)
+		defer cancel()
+
+		ofLinks, _ := resolved.Servers(ctx) // the daemon's resolver reports a bus that fails
+		out = append(out, ofLinks...)
+	}
+
+	slices.SortFunc(out, netip.Addr.Compare)
+	return slices.DeleteFunc(slices.Compact(out), func(a netip.Addr) bool { return !a.IsGlobalUnicast() })
 }
 
 // readSSHPorts returns port 22 and those in the configuration of OpenSSH.

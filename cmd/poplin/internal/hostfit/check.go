@@ -52,6 +52,7 @@ func Check(config *schema.Config, node string, facts Facts) []Finding {
 
 	c.checkUnderlay()
 	c.checkRanges()
+	c.checkDNSAddresses()
 	c.checkFrontends()
 	c.checkPorts()
 	c.checkRules()
@@ -119,14 +120,14 @@ func (c *checker) checkUnderlay() {
 			c.report(view.Problem{
 				Code: "underlay-down", Subject: "link " + l.Name, Critical: true,
 				What:   fmt.Sprintf("link %s, which has the address of this node, is down", l.Name),
-				Remedy: fmt.Sprintf("ip link set %s up; check its cable or VPN", l.Name),
+				Remedy: fmt.Sprintf("ip link set %s up  # or check its cable or VPN", l.Name),
 			})
 		}
 		if l.NoForwarding && hasIPv4 {
 			c.report(view.Problem{
 				Code: "forwarding-off", Subject: "link " + l.Name, Critical: true,
 				What:   fmt.Sprintf("link %s does not forward packets to pods", l.Name),
-				Remedy: fmt.Sprintf("sysctl -w net/ipv4/conf/%s/forwarding=1; correct the program that switched it off", l.Name),
+				Remedy: fmt.Sprintf("sysctl -w net/ipv4/conf/%s/forwarding=1  # and correct the program that switched it off", l.Name),
 			})
 		}
 	}
@@ -138,7 +139,7 @@ func (c *checker) checkLimits() {
 		c.report(view.Problem{
 			Code: "pings-ignored", Subject: "host",
 			What:   "this host ignores pings, so other nodes take its overlay for broken",
-			Remedy: "sysctl -w net.ipv4.icmp_echo_ignore_all=0; let a firewall drop pings from outside the pod ranges instead",
+			Remedy: "sysctl -w net.ipv4.icmp_echo_ignore_all=0  # a firewall may drop pings from outside the pod ranges",
 		})
 	}
 
@@ -147,7 +148,7 @@ func (c *checker) checkLimits() {
 			c.report(view.Problem{
 				Code: "neighbour-table-full", Subject: "host", Critical: true,
 				What: fmt.Sprintf("the %s neighbour table is full (%d entries): packets to further neighbours are dropped", t.Family, t.Max),
-				Remedy: fmt.Sprintf("sysctl -w net.%s.neigh.default.gc_thresh3=%d, outside of any container",
+				Remedy: fmt.Sprintf("sysctl -w net.%s.neigh.default.gc_thresh3=%d  # outside of any container",
 					strings.ToLower(t.Family.String()), 8*t.Max),
 			})
 		}
@@ -172,20 +173,42 @@ func (c *checker) checkRules() {
 				continue
 			}
 
-			command := "ip"
-			if pods.Addr().Is6() {
-				command = "ip -6"
-			}
+			commands := append([]string{ruleToMain(pods, rule)}, c.rulesForNodes()...)
 			c.report(view.Problem{
 				Code: "routing-rule", Subject: "range " + pods.String(), Critical: true,
 				What: fmt.Sprintf("routing rule %d sends packets from %s to the pod range %s to table %d, past Poplin's routes",
 					rule.Priority, from, pods, rule.Table),
-				Remedy: fmt.Sprintf("%s rule add to %s lookup main priority %d; add it to the host's network configuration",
-					command, pods, max(rule.Priority-1, 0)),
+				Remedy: strings.Join(commands, " && ") + "  # also in the network configuration of the host",
 			})
 			break
 		}
 	}
+}
+
+// rulesForNodes returns the commands that bring packets for the network of the nodes back to its
+// link. Such a detour is not a problem by itself, because it may lead there too.
+func (c *checker) rulesForNodes() []string {
+	var out []string
+	for _, l := range c.Links {
+		for _, p := range l.Addresses {
+			if !slices.Contains(c.underlay, p.Addr()) {
+				continue
+			}
+			if rule, diverted := c.findDivertingRule(single(p.Addr()), p.Masked()); diverted && c.lookUp(rule.Table, p.Masked()).Link != l.Name {
+				out = append(out, ruleToMain(p.Masked(), rule))
+			}
+		}
+	}
+	return out
+}
+
+// ruleToMain returns the command that exempts a network from a rule.
+func ruleToMain(to netip.Prefix, rule Rule) string {
+	command := "ip"
+	if to.Addr().Is6() {
+		command = "ip -6"
+	}
+	return fmt.Sprintf("%s rule add to %s lookup main priority %d", command, to, max(rule.Priority-1, 0))
 }
 
 // findDivertingRule returns the rule by which packets get a route of another table than main.

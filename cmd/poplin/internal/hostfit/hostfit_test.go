@@ -100,6 +100,15 @@ var situations = map[string]struct {
 	"nameserver in range":   {host: func(f *Facts) { f.Resolvers[0] = addr("10.96.0.2") }, want: "range-overlap critical held"},
 	"cluster's nameserver":  {host: func(f *Facts) { f.Resolvers[0] = addr("10.96.0.10") }},
 
+	"DNS on a gateway": {
+		host: route(MainTable, "10.0.0.0/8", "203.0.113.1"), cluster: "dns: {addresses: [203.0.113.1]}", want: "address-taken critical held",
+	},
+	"DNS in a network": {host: link("eth1", "203.0.113.1/24"), cluster: "dns: {addresses: [203.0.113.9]}", want: "address-taken warning held"},
+	"DNS on a nameserver": {
+		host: func(f *Facts) { f.Resolvers[0] = addr("203.0.113.9") }, cluster: "dns: {addresses: [203.0.113.9]}", want: "address-taken warning held",
+	},
+	"DNS elsewhere": {cluster: "dns: {addresses: [203.0.113.9]}"},
+
 	"pool has gateway": {
 		service: "type: LoadBalancer, loadBalancerIP: 192.0.2.254, ports: [{port: 80}]", want: "address-taken critical held",
 	},

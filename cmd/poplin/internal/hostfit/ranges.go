@@ -107,6 +107,39 @@ func (c *checker) checkRange(kind string, taken netip.Prefix, networks []network
 	}
 }
 
+// checkDNSAddresses judges the addresses of the DNS server that are outside of the service ranges.
+// Every node has them, so packets for their former owner never leave it.
+func (c *checker) checkDNSAddresses() {
+	for _, a := range c.cluster.DNS.Addresses {
+		if !c.cluster.DNS.Enabled || view.Owns(c.cluster.ServiceCIDRs, a) || slices.Contains(c.addresses(), a) {
+			continue
+		}
+
+		var found []network // the most specific ones come last
+		for _, n := range c.networks() {
+			if n.role != routed && n.prefix.Contains(a) {
+				found = append(found, n)
+			}
+		}
+
+		finding := Finding{takes: resource{addresses: single(a)}, Problem: view.Problem{
+			Code: "address-taken", Subject: "address " + a.String(), Remedy: "choose other spec.dns.addresses in the Cluster",
+		}}
+		gatewayAt := slices.IndexFunc(found, func(n network) bool { return n.role == gateway })
+		switch {
+		case gatewayAt >= 0:
+			finding.Critical = true
+			finding.What = fmt.Sprintf("the cluster's DNS takes the packets for %s", found[gatewayAt])
+		case len(found) > 0: // the address may be unused, or the host may be meant to ask the cluster
+			finding.onlyIfNew = true
+			finding.What = fmt.Sprintf("the cluster's DNS address %s overlaps %s", a, found[len(found)-1])
+		default:
+			continue
+		}
+		c.add(finding)
+	}
+}
+
 // mayLeadToCluster reports whether a route is one that a router may hand to all its clients, so
 // that they reach a range of the cluster. Hosts without a default route may have one without a gateway.
 func (c *checker) mayLeadToCluster(n network, taken netip.Prefix) bool {
