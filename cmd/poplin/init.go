@@ -79,7 +79,8 @@ If this host uses a part of a default range, another range is chosen.`,
 		Args:    cobra.MaximumNArgs(1),
 		RunE:    f.run,
 	}
-	c.Flags().StringSliceVar(&f.nodes, "node", nil, "a node as NAME=ADDRESS, where NAME is its hostname in lower case, without the domain; repeat it for each node")
+	c.Flags().StringSliceVar(&f.nodes, "node", nil,
+		"a node as NAME=ADDRESS, where NAME is its hostname in lower case, without the domain; repeat it for each node")
 	c.Flags().StringVar(&f.cluster, "cluster", "poplin", "name of the cluster, which cannot change later")
 	c.Flags().StringVar(&f.pods, "pod-cidr", "10.244.0.0/16", "range of the addresses of pods")
 	c.Flags().StringVar(&f.services, "service-cidr", "10.96.0.0/16", "range of cluster IPs")

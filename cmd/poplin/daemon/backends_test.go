@@ -116,9 +116,10 @@ func TestAllPeersSwitched(t *testing.T) {
 		"the backend failed": {record.Info{Digest: "new", Backend: former, Unapplied: "cannot add wireguard"}, false},
 		"behind":             {record.Info{Digest: "old", Backend: former}, false},
 	} {
+		peer := membership.Peer{Peer: view.Peer{Name: "node-2", State: view.Alive, Info: c.info}}
 		in := planner.Inputs{
 			Revision: &revision.Revision{Digest: "new", Config: &schema.Config{Cluster: cluster}},
-			Members:  membership.Snapshot{Joined: true, Peers: []membership.Peer{{Peer: view.Peer{Name: "node-2", State: view.Alive, Info: c.info}}}},
+			Members:  membership.Snapshot{Joined: true, Peers: []membership.Peer{peer}},
 		}
 		if got := allPeersSwitched(in); got != c.want {
 			t.Errorf("%s: %t", name, got)

@@ -105,7 +105,8 @@ var situations = map[string]struct {
 	},
 	"DNS in a network": {host: link("eth1", "203.0.113.1/24"), cluster: "dns: {addresses: [203.0.113.9]}", want: "address-taken warning held"},
 	"DNS on a nameserver": {
-		host: func(f *Facts) { f.Resolvers[0] = addr("203.0.113.9") }, cluster: "dns: {addresses: [203.0.113.9]}", want: "address-taken warning held",
+		host:    func(f *Facts) { f.Resolvers[0] = addr("203.0.113.9") },
+		cluster: "dns: {addresses: [203.0.113.9]}", want: "address-taken warning held",
 	},
 	"DNS elsewhere": {cluster: "dns: {addresses: [203.0.113.9]}"},
 
