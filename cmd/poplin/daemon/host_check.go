@@ -44,6 +44,9 @@ func (h *hostCheck) check(c *schema.Config) []view.Problem {
 
 // holdBack is the follower's revision.HostCheck.
 func (d *Daemon) holdBack(current, next *schema.Config) string {
+	if !hostfit.MayTake(current, next) {
+		return ""
+	}
 	return hostfit.HoldBack(current, next, d.o.Node, d.factsFor(next))
 }
 

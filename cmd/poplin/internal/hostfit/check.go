@@ -97,6 +97,30 @@ func HoldBack(current, next *schema.Config, node string, facts Facts) string {
 	return reason
 }
 
+// MayTake reports whether HoldBack needs to be asked. The parser keeps the pointers of unchanged
+// documents, so that most changes of workloads need neither the facts nor a pass over all Services.
+func MayTake(current, next *schema.Config) bool {
+	if current == nil || current.Cluster != next.Cluster ||
+		!slices.Equal(current.Nodes, next.Nodes) || !slices.Equal(current.Subnets, next.Subnets) {
+		return true
+	}
+
+	before, after := current.Services, next.Services
+	for len(before) > 0 && len(after) > 0 && before[0] == after[0] {
+		before, after = before[1:], after[1:]
+	}
+	for len(before) > 0 && len(after) > 0 && before[len(before)-1] == after[len(after)-1] {
+		before, after = before[:len(before)-1], after[:len(after)-1]
+	}
+	return slices.ContainsFunc(after, leavesServiceRanges)
+}
+
+// leavesServiceRanges reports whether a Service has other frontends than its cluster IPs.
+func leavesServiceRanges(s *schema.Service) bool {
+	hasNodePort := func(p schema.ServicePort) bool { return p.NodePort != 0 }
+	return len(s.LoadBalancerIPs) > 0 || len(s.ExternalIPs) > 0 || slices.ContainsFunc(s.Ports, hasNodePort)
+}
+
 func (c *checker) report(p view.Problem) { c.reportTaking(resource{}, p) }
 
 func (c *checker) reportTaking(r resource, p view.Problem) { c.add(Finding{Problem: p, takes: r}) }

@@ -157,6 +157,12 @@ func TestSituations(t *testing.T) {
 				t.Errorf("got %v, want %s: %v", got, s.want, Check(c, "a", facts))
 			}
 
+			withoutService := *c
+			withoutService.Services = nil
+			if !MayTake(before, c) || MayTake(c, c) || HoldBack(&withoutService, c, "a", facts) != "" && !MayTake(&withoutService, c) {
+				t.Error("MayTake is wrong")
+			}
+
 			if reason := HoldBack(nil, c, "a", facts); (reason != "") != strings.HasSuffix(s.want, "critical held") {
 				t.Errorf("at the first start: %q", reason)
 			}
