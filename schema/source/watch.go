@@ -6,6 +6,7 @@ import (
 	"io/fs"
 	"maps"
 	"slices"
+	"sync"
 	"syscall"
 	"time"
 
@@ -46,9 +47,23 @@ type notifier interface {
 // inotify is the notifier that uses the kernel's inotify.
 type inotify struct{ *fsnotify.Watcher }
 
+// descriptorReuse keeps a new watcher from getting the descriptor of one that is being closed.
+// Until its Close returns, fsnotify 1.10 may remove the watch of a renamed folder by that number.
+var descriptorReuse sync.Mutex
+
 func newInotify() (notifier, error) {
+	descriptorReuse.Lock()
+	defer descriptorReuse.Unlock()
+
 	w, err := fsnotify.NewWatcher()
 	return inotify{w}, err
+}
+
+func (i inotify) Close() error {
+	descriptorReuse.Lock()
+	defer descriptorReuse.Unlock()
+
+	return i.Watcher.Close()
 }
 
 func (i inotify) Channels() (<-chan fsnotify.Event, <-chan error) { return i.Events, i.Errors }
