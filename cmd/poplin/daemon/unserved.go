@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/poplin-net/poplin/cmd/poplin/internal/panics"
 	"github.com/poplin-net/poplin/cmd/poplin/report"
 	"github.com/poplin-net/poplin/reconciler/view"
 	"github.com/poplin-net/poplin/reconciler/wake"
@@ -30,20 +31,28 @@ type unservedAddresses struct {
 // Run implements component.
 func (u *unservedAddresses) Run(ctx context.Context) error {
 	for wake.Wait(ctx, time.After(unservedInterval)) {
-		snap := u.status.snapshot()
-		if snap.Inputs.Revision == nil {
-			continue
-		}
-
-		found := slices.Concat(u.behindFirewall(snap), ofFailedServices(snap), onlyInHeld(snap, u.documents.HeldConfig()))
-		if !slices.Equal(found, u.list()) {
-			u.mu.Lock()
-			u.found = found
-			u.mu.Unlock()
-			u.kick()
+		// It evaluates rules of other programs, which must not end the daemon.
+		if err := panics.Catch(func() error { u.update(); return nil }); err != nil {
+			u.o.Log.Debug("cannot find the addresses that this node cannot serve", "error", err)
 		}
 	}
 	return nil
+}
+
+// update starts a round if the addresses have changed.
+func (u *unservedAddresses) update() {
+	snap := u.status.snapshot()
+	if snap.Inputs.Revision == nil {
+		return
+	}
+
+	found := slices.Concat(u.behindFirewall(snap), ofFailedServices(snap), onlyInHeld(snap, u.documents.HeldConfig()))
+	if !slices.Equal(found, u.list()) {
+		u.mu.Lock()
+		u.found = found
+		u.mu.Unlock()
+		u.kick()
+	}
 }
 
 // Problems implements component. Other components report the causes.
