@@ -352,4 +352,7 @@ type Revision struct {
 	Accepted time.Time
 	// Offered is when the source delivered the snapshot, or zero.
 	Offered time.Time
+	// Fallback has the confirmed documents while this revision is on probation, or is nil. The node
+	// may still return to them, so it must do nothing that it cannot undo.
+	Fallback *schema.Config
 }
