@@ -127,6 +127,17 @@ type Cluster struct {
 	}
 	// AllowRemoval is the annotation poplin/allow-removal, 0 if absent.
 	AllowRemoval int
+	Rollout      Rollout
+}
+
+// Rollout says how nodes take over changes of the Cluster, Node and Subnet documents.
+type Rollout struct {
+	// Probation says that nodes test such a change, and undo it if it fails.
+	Probation bool
+	// Protect lists the HOST:PORT that every host must keep reaching by TCP.
+	Protect []string
+	// Force is the annotation poplin/force. A revision with a new value skips the probation.
+	Force string
 }
 
 // DockerHas reports whether the bridge belongs to Docker.

@@ -31,6 +31,8 @@ spec:
   podCIDRs: [%q]
   serviceCIDRs: [%q]
   guardedLinks: uplinks
+  rollout:
+    protect: [] # HOST:PORT that every host must keep reaching
 `
 	initNode = `---
 apiVersion: poplin/v1alpha1

@@ -39,6 +39,7 @@ func (c *conversion) cluster(spec *node) (*schema.Cluster, []addressUse) {
 		DockerBridge:       cmp.Or(spec.string("dockerBridge"), schema.DockerNetworkBridge),
 		AllowRemoval:       atoi(c.meta.Annotations["poplin/allow-removal"]),
 	}
+	out.Rollout = c.rollout(spec)
 	out.SubnetLength.IPv4 = spec.get("subnetLength").int("ipv4", defaultLengthIPv4)
 	out.SubnetLength.IPv6 = spec.get("subnetLength").int("ipv6", defaultLengthIPv6)
 	out.SubnetRetention, _ = time.ParseDuration(cmp.Or(spec.string("subnetRetention"), defaultRetention))
@@ -70,6 +71,14 @@ func (c *conversion) cluster(spec *node) (*schema.Cluster, []addressUse) {
 		}
 	}
 	return out, uses
+}
+
+func (c *conversion) rollout(spec *node) schema.Rollout {
+	rollout := spec.get("rollout")
+	if rollout == nil && spec.field("rollout") >= 0 {
+		c.warn("/spec/rollout", "rollout without a value is absent, so changes get no probation; write rollout: {}")
+	}
+	return schema.Rollout{Probation: rollout != nil, Protect: rollout.texts("protect"), Force: c.meta.Annotations["poplin/force"]}
 }
 
 func (c *conversion) overlay(overlay *node, out *schema.Cluster) {

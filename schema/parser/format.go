@@ -3,6 +3,7 @@ package parser
 import (
 	"encoding/base64"
 	"encoding/hex"
+	"math"
 	"net/netip"
 	"regexp"
 	"strconv"
@@ -55,6 +56,7 @@ func formats() map[string]format {
 		"optional-ip":        ok("an IP address", func(s string) bool { return s == "" || isIP(s) }),
 		"ip-list":            ok("one or two IP addresses separated by a comma, one of each family", func(s string) bool { _, ok := parseIPList(s); return ok }),
 		"ip-port":            ok("an IP address, with or without a port (192.0.2.1:8286, [2001:db8::1]:8286)", func(s string) bool { _, ok := parseIPPort(s); return ok }),
+		"host-port":          ok("a name or address with a port (git.example.com:22, [2001:db8::1]:22)", isHostPort),
 		"ip-range":           ok("an IP address, a range of them (10.0.0.5-10.0.0.9) or a CIDR", func(s string) bool { _, ok := parseAddrRange(s); return ok }),
 		"search-domain":      ok("a domain such as example.com, or a single dot", isSearchDomain),
 		"resolver-option":    ok("a word without : and space", func(s string) bool { return !strings.ContainsAny(s, ": \t\n\r\x00") }),
@@ -79,6 +81,17 @@ func formats() map[string]format {
 }
 
 func isDNSLabel(s string) bool { return len(s) <= 63 && dnsLabel.MatchString(s) }
+
+func isHostPort(s string) bool {
+	if a, err := netip.ParseAddrPort(s); err == nil {
+		return a.Port() != 0 && isIP(a.Addr().String()) && !a.Addr().IsUnspecified()
+	}
+
+	host, port, _ := strings.Cut(s, ":")
+	isNumeric := strings.Trim(host, "0123456789.") == "" // a mistyped address
+	return isDNSName(strings.ToLower(strings.TrimSuffix(host, "."))) && !isNumeric &&
+		wholeNumber.MatchString(port) && atoi(port) >= 1 && atoi(port) <= math.MaxUint16
+}
 
 // isSearchDomain accepts a trailing or single dot and underscores, like
 // Kubernetes.
