@@ -47,7 +47,7 @@ func Migrate(dir string) error {
 }
 
 func migrate(dir string, name Name) error {
-	if !isCurrent(name.In(dir)) {
+	if !isCurrent(dir, name) {
 		data, migrated, err := read(dir, name)
 		if err != nil || !migrated {
 			return nil // Load reports the error
@@ -72,7 +72,7 @@ func migrate(dir string, name Name) error {
 
 // checkNotNewer returns an error if a file was written by a newer release.
 func checkNotNewer(dir string, name Name) error {
-	if isCurrent(name.In(dir)) {
+	if isCurrent(dir, name) {
 		return nil
 	}
 
@@ -84,14 +84,14 @@ func checkNotNewer(dir string, name Name) error {
 
 // isCurrent reports whether a file starts like those that Save writes. It avoids
 // decoding the documents, which can have many megabytes.
-func isCurrent(path string) bool {
-	f, err := os.Open(path)
+func isCurrent(dir string, name Name) bool {
+	f, err := os.Open(name.In(dir))
 	if err != nil {
 		return false
 	}
 	defer f.Close()
 
-	want := fmt.Sprintf(`{"version":%d,"data":`, version)
+	want := fmt.Sprintf(`{"version":%d,"data":`, name.version())
 	start := make([]byte, len(want))
 	_, err = io.ReadFull(f, start)
 	return err == nil && string(start) == want

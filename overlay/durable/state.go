@@ -31,21 +31,35 @@ const (
 	DNSAddresses  Name = "dns.json"
 	Containers    Name = "containers.json"
 	Documents     Name = "documents.json"
+	Rollout       Name = "rollout.json"
+	History       Name = "history.json"
 	WireGuardKey  Name = "wireguard.key"
 )
 
 // Names returns the files that `poplin cleanup` removes. Sysctls is not among them:
 // it has the original values of settings and is needed until they are restored.
 func Names() []Name {
-	return []Name{Identity, Claims, Ledger, DamagedLedger, Namespaces, Files, Addresses, Backends, Readiness, DNSAddresses, Containers, Documents, WireGuardKey}
+	return []Name{
+		Identity, Claims, Ledger, DamagedLedger, Namespaces, Files, Addresses, Backends, Readiness, DNSAddresses, Containers, Documents,
+		Rollout, History, WireGuardKey,
+	}
 }
 
 // In returns the path of the file in a state directory.
 func (n Name) In(dir string) string { return filepath.Join(dir, string(n)) }
 
-// version is the version of the layout of all files. A changed layout needs the next
+// version is the version of the layout of the directory. A changed layout needs the next
 // version, a migration in read, and a fixture: see CONTRIBUTING.md.
-const version = 1
+const version = 2
+
+// version returns the version that gave a file its layout. The file is written with that one, so
+// that older releases still read the files that have not changed.
+func (n Name) version() int {
+	if n == Rollout || n == History {
+		return version
+	}
+	return 1
+}
 
 // file is the JSON document in a file.
 type file struct {
@@ -103,11 +117,11 @@ func read(dir string, name Name) (data json.RawMessage, migrated bool, err error
 	err = json.Unmarshal(text, &f)
 	switch {
 	case err != nil:
-	case f.Version > version:
+	case f.Version > name.version():
 		return nil, false, fmt.Errorf("%s was %w of Poplin (state version %d, this release reads up to %d); install that release again",
-			path, ErrNewer, f.Version, version)
+			path, ErrNewer, f.Version, name.version())
 	case f.Version < 1:
-		err = fmt.Errorf("version %d, not %d", f.Version, version)
+		err = fmt.Errorf("version %d, not %d", f.Version, name.version())
 	case f.Data == nil:
 		migrated = true
 		f.Data, err = firstlayout.Convert(path, text)
@@ -140,7 +154,7 @@ func save(dir string, name Name, value any, replace func(string, []byte) error) 
 	if err != nil {
 		return err
 	}
-	text, err := json.Marshal(file{version, data})
+	text, err := json.Marshal(file{name.version(), data})
 	if err != nil {
 		return err
 	}
