@@ -72,6 +72,7 @@ type Prober struct {
 	options Options
 	wake    chan struct{}
 	hurry   chan struct{} // receives a value when there is a new suspect
+	opened  chan struct{} // closed when Run has opened the sockets
 
 	mu         sync.Mutex
 	targets    []Target
@@ -88,7 +89,7 @@ func New(o Options) *Prober {
 		o.ReplyTimeout = time.Second
 	}
 	return &Prober{
-		options: o, wake: make(chan struct{}, 1), hurry: make(chan struct{}, 1),
+		options: o, wake: make(chan struct{}, 1), hurry: make(chan struct{}, 1), opened: make(chan struct{}),
 		peers: map[string]*reachability{}, blackHoles: map[Target]BlackHole{}, waiting: map[uint64]chan struct{}{},
 	}
 }
@@ -149,6 +150,7 @@ func (p *Prober) Run(ctx context.Context) error {
 		g.Go(func() error { <-ctx.Done(); return s.conn.Close() })
 		g.Go(func() error { return p.listen(ctx, s) })
 	}
+	close(p.opened)
 	g.Go(func() error { return p.pingAll(ctx) })
 	g.Go(func() error {
 		ticks := time.Tick(probeInterval)
@@ -239,6 +241,17 @@ func (p *Prober) findPathMTU(ctx context.Context, t Target, arrived int) int {
 		}
 	}
 	return arrived
+}
+
+// Ping reports whether an address answers an echo request of a size, including the IP header.
+// Size 0 stands for a small request.
+func (p *Prober) Ping(ctx context.Context, to netip.Addr, size int) bool {
+	select {
+	case <-p.opened:
+		return p.arrives(ctx, to, cmp.Or(size, smallSize), pingTimeout)
+	case <-ctx.Done():
+		return false
+	}
 }
 
 // socketFor returns the socket for an address, or nil if there is none.

@@ -79,6 +79,9 @@ type Info struct {
 	Pools map[netip.Addr]bool `json:"pools,omitempty"`
 	// Unserved has the load-balancer addresses that the node cannot serve; see ListUnserved.
 	Unserved []netip.Prefix `json:"unserved,omitempty"`
+
+	Rollout  Verdict  `json:"rollout,omitzero"`
+	Delivery Delivery `json:"delivery,omitzero"`
 }
 
 // MaxPools limits the entries of Info.Pools.
@@ -186,6 +189,8 @@ func (i Info) Normalize() Info {
 	i.Unserved = ListUnserved(i.Unserved)
 	i.Unapplied = truncate(i.Unapplied, maxRejected)
 	i.Broken = slices.Clone(i.Broken[:min(len(i.Broken), maxList)])
+	i.Rollout = i.Rollout.normalize()
+	i.Delivery = i.Delivery.normalize()
 	if i.Rejected != nil {
 		i.Rejected = &Rejection{truncate(i.Rejected.Revision, maxRevision), truncate(i.Rejected.Error, maxRejected)}
 	}
@@ -299,7 +304,7 @@ func (i Info) check() error {
 			return errors.New("invalid public key")
 		}
 	}
-	return nil
+	return cmp.Or(i.Rollout.check(), i.Delivery.check())
 }
 
 // Check returns an error for a pod that no correct node publishes.

@@ -1,0 +1,91 @@
+// Package changes compares the documents of two revisions by name. It is pure.
+package changes
+
+import (
+	"reflect"
+	"slices"
+	"strings"
+
+	"github.com/poplin-net/poplin/schema"
+)
+
+// Kind has the names of the documents of one kind that differ, sorted.
+type Kind struct {
+	Kind                    string
+	Added, Removed, Changed []string
+}
+
+// Between returns the kinds that differ. before is nil for the first revision. The files and lines
+// of documents do not count.
+func Between(before, after *schema.Config) []Kind {
+	var clusters []*schema.Cluster
+	if before == nil {
+		before = &schema.Config{}
+	} else {
+		clusters = []*schema.Cluster{before.Cluster}
+	}
+
+	all := []Kind{
+		compare("Cluster", clusters, []*schema.Cluster{after.Cluster}, func(d *schema.Cluster) schema.Name { return d.Meta.Name }),
+		compare("Node", before.Nodes, after.Nodes, func(d *schema.Node) schema.Name { return d.Meta.Name }),
+		compare("Subnet", before.Subnets, after.Subnets, func(d *schema.Subnet) schema.Name { return d.Meta.Name }),
+		compare("Pod", before.Pods, after.Pods, func(d *schema.Pod) schema.Name { return d.Meta.Name }),
+		compare("Service", before.Services, after.Services, func(d *schema.Service) schema.Name { return d.Meta.Name }),
+		compare("EndpointSlice", before.Slices, after.Slices, func(d *schema.EndpointSlice) schema.Name { return d.Meta.Name }),
+	}
+	return slices.DeleteFunc(all, func(k Kind) bool { return len(k.Added)+len(k.Removed)+len(k.Changed) == 0 })
+}
+
+// compare merges two sorted lists. The parser keeps the pointers of unchanged documents.
+func compare[T any](kind string, before, after []*T, name func(*T) schema.Name) Kind {
+	out := Kind{Kind: kind}
+	text := func(d *T) string { return strings.TrimPrefix(name(d).String(), "/") }
+
+	for len(before) > 0 || len(after) > 0 {
+		switch {
+		case len(before) > 0 && len(after) > 0 && before[0] == after[0]:
+			before, after = before[1:], after[1:]
+		case len(after) == 0 || len(before) > 0 && name(before[0]).Compare(name(after[0])) < 0:
+			out.Removed = append(out.Removed, text(before[0]))
+			before = before[1:]
+		case len(before) == 0 || name(before[0]) != name(after[0]):
+			out.Added = append(out.Added, text(after[0]))
+			after = after[1:]
+		default:
+			if !reflect.DeepEqual(before[0], after[0]) && !sameExceptPlaces(reflect.ValueOf(*before[0]), reflect.ValueOf(*after[0])) {
+				out.Changed = append(out.Changed, text(after[0]))
+			}
+			before, after = before[1:], after[1:]
+		}
+	}
+	return out
+}
+
+var placeType = reflect.TypeFor[schema.Place]()
+
+// sameExceptPlaces is reflect.DeepEqual for values of package schema, except that
+// all Places are equal.
+func sameExceptPlaces(a, b reflect.Value) bool {
+	switch {
+	case a.Type() == placeType:
+		return true
+	case a.Kind() == reflect.Struct && a.Type().PkgPath() == placeType.PkgPath():
+		for i := range a.NumField() {
+			if !sameExceptPlaces(a.Field(i), b.Field(i)) {
+				return false
+			}
+		}
+		return true
+	case a.Kind() == reflect.Slice:
+		if a.Len() != b.Len() {
+			return false
+		}
+		for i := range a.Len() {
+			if !sameExceptPlaces(a.Index(i), b.Index(i)) {
+				return false
+			}
+		}
+		return true
+	}
+	return reflect.DeepEqual(a.Interface(), b.Interface())
+}

@@ -1,0 +1,141 @@
+// Package history records a node's last revisions, and recognizes their reverts. It is pure.
+package history
+
+import (
+	"crypto/sha256"
+	"encoding/hex"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/poplin-net/poplin/cmd/poplin/internal/changes"
+)
+
+const (
+	maxEntries = 10
+	maxNames   = 20 // of one list
+)
+
+// Outcome is what became of a revision.
+type Outcome string
+
+// The outcomes.
+const (
+	Applied    Outcome = "applied"     // without probation
+	Probation  Outcome = "probation"   // not decided yet
+	Confirmed  Outcome = "confirmed"   // after probation
+	RolledBack Outcome = "rolled-back" // failed its probation
+	Withdrawn  Outcome = "withdrawn"   // replaced during its probation
+	HeldBack   Outcome = "held-back"
+	Rejected   Outcome = "rejected"
+	Refused    Outcome = "refused" // by `poplin sync`
+)
+
+// Entry is a revision as one node has seen it.
+type Entry struct {
+	Time     time.Time `json:"time"`
+	Revision string    `json:"revision"`
+	Digest   string    `json:"digest,omitempty"`
+	Outcome  Outcome   `json:"outcome"`
+	Reason   string    `json:"reason,omitempty"`
+	// Previous is the digest of the revision to which Changes are relative, or "" for the first one.
+	Previous string   `json:"previous,omitempty"`
+	Changes  []Change `json:"changes,omitempty"`
+	// Additions is a digest of the names of all documents that the revision added.
+	Additions string `json:"additions,omitempty"`
+	// Network is the network digest of a revision that needed probation.
+	Network string `json:"network,omitempty"`
+}
+
+// Change lists documents of one kind.
+type Change struct {
+	Kind   string   `json:"kind"`
+	Action string   `json:"action"` // added, changed, removed
+	Count  int      `json:"count"`
+	Names  []string `json:"names"` // the first ones
+}
+
+// Describe returns the entry with the changes since the revision with the digest previous.
+func (e Entry) Describe(previous string, kinds []changes.Kind) Entry {
+	e.Previous = previous
+	e.Additions = digestNames(kinds, func(k changes.Kind) []string { return k.Added })
+
+	add := func(kind, action string, names []string) {
+		if len(names) > 0 {
+			e.Changes = append(e.Changes, Change{kind, action, len(names), slices.Clone(names[:min(len(names), maxNames)])})
+		}
+	}
+	for _, k := range kinds {
+		add(k.Kind, "added", k.Added)
+		add(k.Kind, "changed", k.Changed)
+		add(k.Kind, "removed", k.Removed)
+	}
+	return e
+}
+
+// digestNames returns "" if there are no names.
+func digestNames(kinds []changes.Kind, list func(changes.Kind) []string) string {
+	h := sha256.New()
+	isEmpty := true
+	for _, k := range kinds {
+		for _, name := range list(k) {
+			fmt.Fprintln(h, k.Kind, name)
+			isEmpty = false
+		}
+	}
+
+	if isEmpty {
+		return ""
+	}
+	return hex.EncodeToString(h.Sum(nil)[:8])
+}
+
+// Log has the last entries, the newest first. Its methods return a changed copy.
+type Log []Entry
+
+// Add adds an entry. If the newest one is about the same revision, it gets the outcome instead.
+func (l Log) Add(e Entry) Log {
+	if len(l) == 0 || l[0].Revision != e.Revision || l[0].Digest != e.Digest {
+		return append(Log{e}, l[:min(len(l), maxEntries-1)]...)
+	}
+
+	out := slices.Clone(l)
+	out[0].Outcome = e.Outcome
+	out[0].Reason = e.Reason
+	out[0].Network = e.Network
+	return out
+}
+
+// Conclude sets the outcome of the revisions that took part in the last rollout, which has that
+// network digest. A rollback stays in the log, unless the change is tried again.
+func (l Log) Conclude(network string, outcome Outcome, reason string) Log {
+	out := slices.Clone(l)
+	for i, e := range out {
+		switch {
+		case e.Outcome == HeldBack || e.Outcome == Rejected || e.Outcome == Refused:
+		case e.Network != network || e.Outcome != Probation && e.Outcome != RolledBack:
+			return out
+		case e.Outcome == Probation || outcome != Withdrawn:
+			out[i].Outcome = outcome
+			out[i].Reason = reason
+		}
+	}
+	return out
+}
+
+// Returns reports whether going from the revision with the digest current to next undoes the last step.
+func (l Log) Returns(current, next string) bool {
+	i := slices.IndexFunc(l, func(e Entry) bool { return e.Digest == current && e.Previous != current && e.wasAccepted() })
+	return i >= 0 && l[i].Previous == next
+}
+
+// Reverts reports whether a change removes just the documents that one revision has added. The
+// first revision has added all, so it does not count.
+func (l Log) Reverts(kinds []changes.Kind) bool {
+	removed := digestNames(kinds, func(k changes.Kind) []string { return k.Removed })
+	return removed != "" && slices.ContainsFunc(l, func(e Entry) bool { return e.Additions == removed && e.Previous != "" && e.wasAccepted() })
+}
+
+func (e Entry) wasAccepted() bool {
+	return e.Outcome != HeldBack && e.Outcome != Rejected && e.Outcome != Refused
+}

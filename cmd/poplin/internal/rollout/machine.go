@@ -1,0 +1,335 @@
+// Package rollout decides whether a change of the network stays. It is pure: the daemon calls
+// Step with what it knows, runs the checks that Checks returns, and publishes the Verdict.
+//
+//	preparing ──▶ ready ──▶ trying ──▶ passed ──▶ confirmed
+//	  ▲   ▲                    │          │
+//	  │   └── first failure ───┴──────────┴── later failure ──▶ failed
+//	  ▼
+//	refused
+//
+// A node goes back when its own checks fail, so it needs no message from anybody. It tells the
+// others by counting the attempt up, and they join the highest attempt that they see. A node that
+// sees the change confirmed elsewhere decides alone.
+//
+// Time is counted in ticks, one for each time that the results of the checks are read. A stalled
+// process thus has no evidence for or against a change. A restart fails the attempt in any phase
+// that has applied the change: the node then needs no saved copy of it.
+package rollout
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+
+	"github.com/poplin-net/poplin/overlay/record"
+)
+
+// Durations in ticks. A tick is a second, except in tests.
+const (
+	failAfter      = 10 // of one failing check
+	passAfter      = 15 // of passing checks
+	undecidedAfter = 40
+	verdictAfter   = 60 // from this node's start until all others have passed
+	startAfter     = 30 // of waiting for nodes that are not ready
+	restAfter      = 15 // from going back until the next baseline
+	recoverAfter   = 20 // of waiting for the checks of the last baseline, after that rest
+)
+
+// attempts is how often a change is tried, because a peer may die during one attempt.
+const attempts = 2
+
+// State is a node's part in a rollout.
+type State struct {
+	record.Verdict
+	// Baseline has the checks that passed before the last attempt.
+	Baseline []Check `json:"baseline,omitempty"`
+	// Alone says that the last attempt began after another node had confirmed the change.
+	Alone bool `json:"alone,omitempty"`
+
+	ticks  int   // since the node began to prepare, became ready, or applied the change
+	rest   int   // ticks until the network has recovered from going back
+	streak int   // ticks in which all checks passed
+	losses []int // ticks in a row in which each check of the baseline failed
+}
+
+// Input is what a node knows at one moment.
+type Input struct {
+	Self string
+	// Confirmed is the network digest of the confirmed revision. Candidate is that of a newer
+	// revision that needs probation, or "".
+	Confirmed, Candidate string
+	// Refusal says why this node holds the candidate back, or is "".
+	Refusal string
+	// Joined says that Peers is complete.
+	Joined bool
+	// Peers are the other nodes that run a daemon and are not revoked, sorted by name.
+	Peers     []Peer
+	Protected []string
+
+	// Tick says that a tick has passed. Only then are the Results read.
+	Tick bool
+	// Results has the outcome of the last probe of each check: nil if it passed. A check without
+	// an outcome so far is missing.
+	Results map[Check]error
+}
+
+// Peer is another node.
+type Peer struct {
+	Name    string
+	Alive   bool
+	Verdict record.Verdict
+}
+
+// Step returns the next state. The node must run the candidate while the phase is Applied, and
+// keep it once the phase is Settled.
+func Step(s State, in Input) State {
+	if in.Tick {
+		s.ticks++
+		s.rest = max(s.rest-1, 0)
+	}
+
+	if s.Network != cmp.Or(in.Candidate, in.Confirmed) || s.Phase.Settled() != (in.Candidate == "") {
+		s = s.begin(in)
+	}
+	if s.Phase.Settled() {
+		if s.rest == 0 {
+			s.Baseline = nil
+		}
+		return s
+	}
+
+	others := survey(s.Network, in.Peers)
+	s = s.follow(others).refuse(in.Refusal)
+
+	switch s.Phase {
+	case record.PhasePreparing:
+		return s.prepare(in, others)
+	case record.PhaseReady:
+		return s.start(in, others)
+	case record.PhaseTrying, record.PhasePassed:
+		return s.judge(in, others)
+	}
+	return s
+}
+
+// NeedsTicks reports whether the state can change by time alone.
+func (s State) NeedsTicks() bool {
+	return s.rest > 0 || s.Phase == record.PhasePreparing || s.Phase == record.PhaseReady || s.Phase.Applied()
+}
+
+// Restart returns the state in which a daemon continues after it has loaded s.
+func Restart(s State, self string) State {
+	switch {
+	case s.Phase.Applied():
+		return s.Fail("the daemon of " + self + " was restarted")
+	case s.Phase == record.PhaseReady:
+		return s.enter(record.PhasePreparing)
+	}
+	return s
+}
+
+// Fail ends the attempt.
+func (s State) Fail(reason string) State {
+	s.Reason = reason
+	if s.Attempt >= attempts {
+		return s.enter(record.PhaseFailed)
+	}
+	return s.Retry()
+}
+
+// Retry begins another attempt, which the other nodes join.
+func (s State) Retry() State {
+	s.Attempt++
+	return s.enter(record.PhasePreparing)
+}
+
+// enter goes to a phase in which the change is not applied.
+func (s State) enter(phase record.Phase) State {
+	if s.Phase.Applied() {
+		s.rest = restAfter
+	}
+
+	s.Phase = phase
+	s.ticks = 0
+	return s
+}
+
+// begin forgets the last change. Its baseline stays, so that its damage does not become the next one.
+func (s State) begin(in Input) State {
+	s = s.enter(record.PhasePreparing)
+	s.Alone = false
+
+	s.Verdict = record.Verdict{Network: in.Candidate, Phase: record.PhasePreparing, Attempt: 1}
+	if in.Candidate == "" {
+		s.Verdict = record.Verdict{Network: in.Confirmed, Phase: record.PhaseAdopted}
+	}
+	return s
+}
+
+// follow joins the highest attempt of the other nodes, and its failure.
+func (s State) follow(others participants) State {
+	if others.confirmed {
+		if s.Phase == record.PhaseFailed && !s.Alone {
+			s = s.Retry()
+			s.Alone = true
+		}
+		return s
+	}
+
+	for _, p := range others.undecided {
+		v := p.Verdict
+		switch {
+		case v.Phase == record.PhaseFailed && v.Attempt >= s.Attempt && (v.Attempt > s.Attempt || s.Phase != record.PhaseFailed):
+			s = s.enter(record.PhaseFailed)
+		case v.Attempt > s.Attempt:
+			s = s.enter(record.PhasePreparing)
+		default:
+			continue
+		}
+		s.Attempt = v.Attempt
+		s.Reason = v.Reason
+	}
+	return s
+}
+
+// refuse enters and leaves the phase refused.
+func (s State) refuse(refusal string) State {
+	switch {
+	case refusal != "" && s.Phase != record.PhaseFailed:
+		s = s.enter(record.PhaseRefused)
+		s.Reason = refusal
+	case refusal == "" && s.Phase == record.PhaseRefused:
+		s = s.enter(record.PhasePreparing)
+		s.Reason = ""
+	}
+	return s
+}
+
+// prepare takes the baseline.
+func (s State) prepare(in Input, others participants) State {
+	if s.rest > 0 || others.refuser() != nil {
+		s.ticks = 0
+		return s
+	}
+	if !in.Tick {
+		return s
+	}
+
+	s.Alone = others.confirmed
+	passing, pending := in.passing(s.candidates(in))
+	missing := s.unrecovered(in, passing)
+	if s.ticks < recoverAfter && (pending || len(missing) > 0 || !in.Joined) {
+		return s
+	}
+
+	// Only a dead peer may drop out. Otherwise the damage of the first attempt would pass as normal.
+	missing = slices.DeleteFunc(missing, func(c Check) bool { return c.isPeer() && !in.isAlive(c.Target) })
+	if s.Attempt == attempts && len(missing) > 0 {
+		return s.Fail(fmt.Sprintf("%s %s, and going back did not repair that", in.Self, missing[0].loss()))
+	}
+
+	s.Baseline = passing
+	return s.enter(record.PhaseReady)
+}
+
+// start applies the change when the other nodes are ready. It waits for at least one tick, so
+// that they learn that this node is ready before the change can cut it off.
+func (s State) start(in Input, others participants) State {
+	if others.refuser() != nil {
+		return s.enter(record.PhasePreparing)
+	}
+
+	allReady := others.lacking == 0 && !slices.ContainsFunc(others.undecided, func(p Peer) bool {
+		return p.Verdict.Attempt != s.Attempt || p.Verdict.Phase != record.PhaseReady
+	})
+	started := slices.ContainsFunc(others.undecided, func(p Peer) bool { return p.Verdict.Attempt == s.Attempt && p.Verdict.Phase.Applied() })
+	if !started && !others.confirmed && (!allReady || s.ticks == 0) && s.ticks < startAfter {
+		return s
+	}
+
+	s.Phase = record.PhaseTrying
+	s.ticks = 0
+	s.streak = 0
+	s.losses = make([]int, len(s.Baseline))
+	return s
+}
+
+// judge reads the checks while the change is applied.
+func (s State) judge(in Input, others participants) State {
+	if p := others.refuser(); p != nil {
+		return s.Fail(p.Name + " holds it back: " + p.Verdict.Reason)
+	}
+
+	if in.Tick {
+		var reason string
+		if s, reason = s.count(in); reason != "" {
+			return s.Fail(in.Self + " " + reason)
+		}
+	}
+
+	if s.streak >= passAfter {
+		s.Phase = record.PhasePassed
+	}
+	if s.Phase != record.PhasePassed {
+		return s
+	}
+
+	late := slices.IndexFunc(others.undecided, func(p Peer) bool {
+		return p.Verdict.Attempt != s.Attempt || p.Verdict.Phase != record.PhasePassed
+	})
+	switch {
+	case others.confirmed || late < 0 && s.isClean():
+		return s.confirm()
+	case late >= 0 && s.ticks >= verdictAfter:
+		return s.Fail(others.undecided[late].Name + " gave no verdict")
+	}
+	return s
+}
+
+// count records the results of a tick. It returns why the attempt has failed, or "".
+func (s State) count(in Input) (_ State, reason string) {
+	s.losses = slices.Clone(s.losses)
+	doubtful := false
+
+	for i, c := range s.Baseline {
+		known, err := in.result(c)
+		switch {
+		case !known:
+			doubtful = true
+		case err == nil:
+			s.losses[i] = 0
+		default:
+			if s.losses[i]++; s.losses[i] >= failAfter {
+				return s, c.describeLoss(err)
+			}
+			if s.losses[i] > 1 { // any network loses a packet now and then
+				doubtful = true
+			}
+		}
+	}
+
+	switch {
+	case doubtful:
+		s.streak = 0
+	case s.isClean():
+		s.streak++
+	}
+
+	if s.Phase == record.PhaseTrying && s.streak < passAfter && s.ticks >= undecidedAfter {
+		return s, "did not pass its checks for long enough"
+	}
+	return s, ""
+}
+
+func (s State) isClean() bool {
+	return !slices.ContainsFunc(s.losses, func(n int) bool { return n > 0 })
+}
+
+// confirm ends the rollout. A node without peers has shown nothing that others could rely on.
+func (s State) confirm() State {
+	phase := record.PhaseAdopted
+	if slices.ContainsFunc(s.Baseline, Check.isPeer) {
+		phase = record.PhaseConfirmed
+	}
+	return State{Verdict: record.Verdict{Network: s.Network, Phase: phase}}
+}

@@ -1,0 +1,161 @@
+package rollout
+
+import (
+	"crypto/sha256"
+	"encoding/hex"
+	"fmt"
+	"io"
+	"maps"
+	"reflect"
+	"slices"
+
+	"github.com/poplin-net/poplin/schema"
+)
+
+// Enabled reports whether either revision has spec.rollout, so that a push cannot switch off its
+// own probation. confirmed is nil at the first start, which has no way back.
+func Enabled(confirmed, next *schema.Config) bool {
+	return confirmed != nil && (confirmed.Cluster.Rollout.Probation || next.Cluster.Rollout.Probation)
+}
+
+// Needed reports whether a node must put the next revision on probation. It must not if the
+// revision changes nothing in the network that could be undone, or if the node is no member
+// before or after it.
+func Needed(confirmed, next *schema.Config, node string) bool {
+	if !Enabled(confirmed, next) || !isMember(confirmed, node) || !isMember(next, node) {
+		return false
+	}
+	if force := next.Cluster.Rollout.Force; force != "" && force != confirmed.Cluster.Rollout.Force {
+		return false
+	}
+	return !SameNetwork(Revoked(confirmed, next).ApplyTo(confirmed), next)
+}
+
+func isMember(c *schema.Config, node string) bool {
+	return len(c.Nodes) == 0 || findNode(c, node) != nil
+}
+
+func findNode(c *schema.Config, name string) *schema.Node {
+	if i := slices.IndexFunc(c.Nodes, func(n *schema.Node) bool { return n.Meta.Name.Name == name }); i >= 0 {
+		return c.Nodes[i]
+	}
+	return nil
+}
+
+// SameNetwork reports whether two revisions have the same Digest. The parser keeps the pointers of
+// unchanged documents, so that an edit of a workload needs no digest.
+func SameNetwork(a, b *schema.Config) bool {
+	return a.Cluster == b.Cluster && slices.Equal(a.Nodes, b.Nodes) && slices.Equal(a.Subnets, b.Subnets) || Digest(a) == Digest(b)
+}
+
+// Digest returns the network digest of a revision. It covers the parsed Cluster, Node and Subnet
+// documents, without their metadata, drain, and the settings that only guard changes.
+func Digest(c *schema.Config) string {
+	h := sha256.New()
+
+	cluster := *c.Cluster
+	cluster.Meta = schema.Meta{}
+	cluster.Rollout = schema.Rollout{}
+	cluster.AllowRemoval = 0
+	cluster.RemovalLimit.Count, cluster.RemovalLimit.Percent = 0, 0
+	writeFields(h, "Cluster", reflect.ValueOf(cluster))
+
+	for _, n := range c.Nodes {
+		node := *n
+		node.Meta = schema.Meta{Name: n.Meta.Name}
+		node.Drain = false
+		writeFields(h, "Node", reflect.ValueOf(node))
+	}
+
+	for _, s := range c.Subnets {
+		subnet := *s
+		subnet.Meta = schema.Meta{Name: s.Meta.Name}
+		writeFields(h, "Subnet", reflect.ValueOf(subnet))
+	}
+	return hex.EncodeToString(h.Sum(nil)[:8])
+}
+
+// writeFields writes the values that are not zero with their paths. Nodes of different releases
+// compare digests, so a new field must not change them until a document sets it.
+func writeFields(w io.Writer, path string, v reflect.Value) {
+	switch {
+	case v.IsZero():
+	case v.Kind() == reflect.Struct && v.Type().PkgPath() != "net/netip":
+		for field, value := range v.Fields() {
+			writeFields(w, path+"."+field.Name, value)
+		}
+	case v.Kind() == reflect.Slice:
+		for i := range v.Len() {
+			writeFields(w, fmt.Sprintf("%s[%d]", path, i), v.Index(i))
+		}
+	default:
+		fmt.Fprintf(w, "%s=%v\n", path, v.Interface())
+	}
+}
+
+// Revocation withdraws the trust in a node. No rollback undoes it.
+type Revocation struct {
+	Removed   bool   `json:"removed,omitempty"`
+	PublicKey string `json:"publicKey,omitempty"` // the only one that is accepted from now on
+}
+
+// Revocations are by the names of nodes.
+type Revocations map[string]Revocation
+
+// Revoked returns what the next revision revokes. One without Node documents admits every host.
+func Revoked(confirmed, next *schema.Config) Revocations {
+	if len(next.Nodes) == 0 || slices.Equal(confirmed.Nodes, next.Nodes) {
+		return nil
+	}
+
+	out := Revocations{}
+	for _, before := range confirmed.Nodes {
+		name := before.Meta.Name.Name
+		switch after := findNode(next, name); {
+		case after == nil:
+			out[name] = Revocation{Removed: true}
+		case after.PublicKey != "" && after.PublicKey != before.PublicKey:
+			out[name] = Revocation{PublicKey: after.PublicKey}
+		}
+	}
+	return out
+}
+
+// For returns the revocations that a node applies to its confirmed revision: those of the others.
+// A node that is no member applies none, because without Node documents it would admit every host.
+func (r Revocations) For(confirmed *schema.Config, node string) Revocations {
+	if findNode(confirmed, node) == nil {
+		return nil
+	}
+
+	out := maps.Clone(r)
+	delete(out, node)
+	return out
+}
+
+// ApplyTo returns a revision with the new keys, and without the removed nodes, their subnets and their pods.
+func (r Revocations) ApplyTo(c *schema.Config) *schema.Config {
+	if len(r) == 0 {
+		return c
+	}
+
+	out := *c
+	out.Nodes = nil
+	for _, n := range c.Nodes {
+		revocation := r[n.Meta.Name.Name]
+		if revocation.PublicKey != "" {
+			pinned := *n
+			pinned.PublicKey = revocation.PublicKey
+			n = &pinned
+		}
+		if !revocation.Removed {
+			out.Nodes = append(out.Nodes, n)
+		}
+	}
+
+	out.Subnets = slices.DeleteFunc(slices.Clone(c.Subnets), func(s *schema.Subnet) bool { return r[s.Node].Removed })
+	out.Pods = slices.DeleteFunc(slices.Clone(c.Pods), func(p *schema.Pod) bool { return r[p.NodeName].Removed })
+	out.PodsByNode = maps.Clone(c.PodsByNode)
+	maps.DeleteFunc(out.PodsByNode, func(node string, _ []*schema.Pod) bool { return r[node].Removed })
+	return &out
+}

@@ -1,0 +1,66 @@
+package rollout
+
+import (
+	"slices"
+
+	"github.com/poplin-net/poplin/overlay/record"
+)
+
+// participants is what the live peers say about one change. Those of release 0.1.0 say nothing,
+// and nobody waits for them.
+type participants struct {
+	undecided []Peer // have the change, and do not keep it yet
+	lacking   int    // have not received it
+	confirmed bool   // one has confirmed it
+}
+
+func survey(network string, peers []Peer) participants {
+	var out participants
+	for _, p := range peers {
+		switch v := p.Verdict; {
+		case !p.Alive || v.Phase == "":
+		case v.Network != network:
+			out.lacking++
+		case v.Phase.Settled():
+			out.confirmed = out.confirmed || v.Phase == record.PhaseConfirmed
+		default:
+			out.undecided = append(out.undecided, p)
+		}
+	}
+	return out
+}
+
+// refuser returns a peer that keeps all nodes from starting, or nil.
+func (ps participants) refuser() *Peer {
+	i := slices.IndexFunc(ps.undecided, func(p Peer) bool { return p.Verdict.Phase == record.PhaseRefused })
+	if i < 0 || ps.confirmed {
+		return nil
+	}
+	return &ps.undecided[i]
+}
+
+// Blocker returns the peer whose refusal a node waits for, or nil.
+func Blocker(own record.Verdict, peers []Peer) *Peer {
+	if own.Phase != record.PhasePreparing {
+		return nil
+	}
+	return survey(own.Network, peers).refuser()
+}
+
+// Behind returns the live nodes, self included, that do not run the change although another node
+// keeps it, and that will not try it again by themselves.
+func Behind(self Peer, peers []Peer) []Peer {
+	network := self.Verdict.Network
+	nodes := append([]Peer{self}, peers...)
+
+	keeps := func(p Peer) bool { return p.Alive && p.Verdict.Network == network && p.Verdict.Phase.Settled() }
+	if !slices.ContainsFunc(nodes, keeps) {
+		return nil
+	}
+
+	others := survey(network, nodes)
+	return slices.DeleteFunc(slices.Clone(others.undecided), func(p Peer) bool {
+		isBlocked := p.Verdict.Phase == record.PhasePreparing && others.refuser() != nil
+		return p.Verdict.Phase != record.PhaseFailed && p.Verdict.Phase != record.PhaseRefused && !isBlocked
+	})
+}
