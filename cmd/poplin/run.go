@@ -48,6 +48,7 @@ func (f *hostFlags) register(flags *pflag.FlagSet) {
 func (f *hostFlags) options() (o daemon.Options, err error) {
 	o = f.Options
 	o.Version, o.Built, o.Now = version(), readBuild().Time, clock
+	o.RolloutTick = rolloutTick
 	if o.Log, err = newLogger(os.Stderr, f.logLevel, f.logFormat); err != nil {
 		return o, withCode(exitUsage, err)
 	}
@@ -57,6 +58,9 @@ func (f *hostFlags) options() (o daemon.Options, err error) {
 
 // clock is the daemon's clock. Tests replace it.
 var clock = time.Now
+
+// rolloutTick is the unit of the times of a probation. Tests shorten it.
+var rolloutTick = time.Second
 
 // defaultNode returns the hostname in lower case, up to the first dot.
 func defaultNode() string {

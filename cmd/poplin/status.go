@@ -78,7 +78,8 @@ numbers are exact: see serviceList[].frontends[].counters.`,
 	c.Flags().StringVar(&runDir, "run-dir", defaultRunDir, runDirUsage)
 	c.Flags().BoolVar(&watch, "watch", false, "print the status again whenever it changes")
 	c.Flags().BoolVar(&check, "check", false,
-		"exit with code 1 if the node is not in sync or has a critical problem, 3 if a revision is rejected, 7 if one is held back")
+		"exit with code 1 if the node is not in sync or has a critical problem, 3 if a revision is rejected or refused, "+
+			"7 if one is held back or rolled back")
 	return c
 }
 
@@ -101,9 +102,9 @@ func countCritical(problems []view.Problem) (n int) {
 
 func checkStatus(s api.Status) error {
 	switch {
-	case s.Rejected != nil:
+	case s.Rejected != nil || s.Sync != nil && s.Sync.Refused != nil:
 		return exitSilently(exitInvalid)
-	case s.HeldBack != nil:
+	case s.HeldBack != nil || s.Rollout != nil && s.Rollout.Stopped != "":
 		return exitSilently(exitHeldBack)
 	case !s.InSync || countCritical(s.Problems) > 0:
 		return exitSilently(exitDifferences)
@@ -143,6 +144,10 @@ func statusSummary(s api.Status) string {
 	s.Peers = slices.Clone(s.Peers)
 	for i := range s.Peers {
 		s.Peers[i].Seen = nil
+	}
+	if s.Sync != nil {
+		s.Sync = new(*s.Sync)
+		s.Sync.Fetched, s.Sync.StaleAfter = time.Time{}, time.Time{}
 	}
 	s.Rounds, s.Updating = 0, false
 	s.Overlay.Peers, s.DNS = nil, nil

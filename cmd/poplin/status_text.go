@@ -66,6 +66,12 @@ func writeNode(w io.Writer, s api.Status, now time.Time) {
 		row("Held back", "%s: %s", s.HeldBack.Revision, s.HeldBack.Reason)
 	}
 	row("Source", "%s", sourceText(s.Source))
+	if s.Sync != nil {
+		row("Sync", "%s", syncText(s.Sync, now))
+	}
+	if s.Rollout != nil {
+		row("Rollout", "%s", rolloutText(s.Rollout))
+	}
 	for _, sub := range s.Subnets {
 		class := sub.Class
 		if sub.Origin != "" {
@@ -105,12 +111,16 @@ func claimStateText(class string) string {
 
 func nodeState(s api.Status) string {
 	switch {
+	case s.Rollout != nil && s.Rollout.Stopped != "":
+		return "revision " + s.Rollout.Since + " is " + s.Rollout.Stopped + "; later commits wait"
 	case s.Waiting != "":
 		return "waiting for " + s.Waiting
 	case s.Rejected != nil:
 		return "revision " + s.Rejected.Revision + " is rejected"
 	case s.HeldBack != nil:
 		return "revision " + s.HeldBack.Revision + " is held back"
+	case s.Rollout != nil && s.Rollout.Revision != "":
+		return "revision " + s.Rollout.Revision + " is " + probationText(s.Rollout)
 	case !s.InSync:
 		return "not in sync"
 	case countCritical(s.Problems) > 0:
@@ -218,6 +228,8 @@ func peerMessage(s api.Status, p api.Peer) string {
 		return "its endpoints are not used"
 	case p.External:
 		return "does not run poplin"
+	case deliveryMessage(p) != "":
+		return deliveryMessage(p)
 	case p.Revision != "" && p.Digest != s.Digest:
 		return "follows another revision"
 	case p.Unapplied != "":

@@ -1,7 +1,9 @@
 package main
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"strings"
 	"time"
@@ -26,7 +28,10 @@ func newWaitCommand() *cobra.Command {
   wait revision REVISION   the node has applied REVISION, such as 4f2c9e1
   wait pod NAMESPACE/NAME  the pod has its network, so that processes can start
 
-The exit code is 4 if that takes longer than --timeout.`,
+The exit code is 4 if that takes longer than --timeout. A revision on probation
+must also be confirmed. Waiting ends early, with code 4 and the reason, if the
+revision cannot arrive: it is refused, rejected or rolled back, or the source
+cannot be fetched.`,
 		Example: `  poplin wait ready
   poplin wait revision 4f2c9e1 --all --timeout 2m
   poplin wait pod default/web-1`,
@@ -38,7 +43,12 @@ The exit code is 4 if that takes longer than --timeout.`,
 			}
 			ctx, cancel := context.WithTimeout(c.Context(), timeout)
 			defer cancel()
-			return withCode(exitRuntime, waitFor(ctx, api.NewClient(runDir), condition))
+
+			hopeless := func(api.Status) string { return "" }
+			if kind, revision := splitCondition(args); kind == "revision" {
+				hopeless = func(s api.Status) string { return obstacle(s, revision, all) }
+			}
+			return withCode(exitRuntime, waitFor(ctx, api.NewClient(runDir), condition, hopeless))
 		},
 	}
 	c.ValidArgsFunction = completeWait
@@ -48,16 +58,28 @@ The exit code is 4 if that takes longer than --timeout.`,
 	return c
 }
 
-// waitFor polls the daemon until the condition holds. A daemon that does not
-// answer may still be starting, so that is no error.
-func waitFor(ctx context.Context, client *api.Client, condition func(api.Status) (bool, string)) error {
+// obstacleGrace is how long an obstacle must last. Gossip may still show one that was just removed.
+const obstacleGrace = 2 * time.Second
+
+// waitFor polls the daemon until the condition holds, or until hopeless says why it will not. A
+// daemon that does not answer may still be starting, so that is no error.
+func waitFor(ctx context.Context, client *api.Client, condition func(api.Status) (bool, string), hopeless func(api.Status) string) error {
 	missing := "the daemon is not reachable"
+	lastHope := time.Now()
 	for {
 		s, err := client.Status(ctx)
 		if err == nil {
 			var done bool
 			if done, missing = condition(s); done {
 				return nil
+			}
+
+			reason := hopeless(s)
+			missing = cmp.Or(reason, missing)
+			if reason == "" {
+				lastHope = time.Now()
+			} else if time.Since(lastHope) >= obstacleGrace {
+				return errors.New("the revision does not arrive: " + reason)
 			}
 		}
 		if !wake.Wait(ctx, time.After(watchInterval)) {
@@ -69,10 +91,7 @@ func waitFor(ctx context.Context, client *api.Client, condition func(api.Status)
 // waitCondition parses what to wait for. The condition also returns what is
 // missing. A pod may be written NS_NAME, as in names of systemd units.
 func waitCondition(args []string, all bool) (func(api.Status) (bool, string), error) {
-	kind, rest, slash := strings.Cut(args[0], "/")
-	if !slash && len(args) == 2 {
-		rest = args[1]
-	}
+	kind, rest := splitCondition(args)
 	switch {
 	case args[0] == "ready" && len(args) == 1:
 		return inSync, nil
@@ -91,49 +110,20 @@ func waitCondition(args []string, all bool) (func(api.Status) (bool, string), er
 	return nil, fmt.Errorf("%q is not a condition: must be ready, revision REVISION or pod NAMESPACE/NAME", strings.Join(args, " "))
 }
 
+// splitCondition accepts KIND ARGUMENT and KIND/ARGUMENT.
+func splitCondition(args []string) (kind, argument string) {
+	kind, argument, slash := strings.Cut(args[0], "/")
+	if !slash && len(args) == 2 {
+		argument = args[1]
+	}
+	return kind, argument
+}
+
 func inSync(s api.Status) (bool, string) {
 	if s.Waiting != "" {
 		return false, "the node is waiting for " + s.Waiting
 	}
 	return s.InSync, "the node is not in sync"
-}
-
-// follows reports whether the node has applied a revision, given in full or as a
-// prefix of its commit. With all, every alive node must have applied it.
-func follows(s api.Status, revision string, all bool) (bool, string) {
-	match := func(r string) bool {
-		_, commit, found := strings.Cut(r, "@")
-		if len(r) == 7 && strings.Trim(r, "0123456789abcdef") == "" {
-			commit, found = r, true // a commit without a branch
-		}
-		return r == revision || found && commit != "" && (strings.HasPrefix(commit, revision) || strings.HasPrefix(revision, commit))
-	}
-	if !match(s.Revision) && s.Digest != revision {
-		switch {
-		case s.HeldBack != nil && match(s.HeldBack.Revision):
-			return false, "the node holds it back: " + s.HeldBack.Reason
-		case s.Rejected != nil && match(s.Rejected.Revision):
-			return false, "the node has rejected it; `poplin status` shows the errors"
-		}
-		return false, "the node follows revision " + s.Revision
-	}
-	if s.Unapplied != "" {
-		return false, "the node has not applied it: " + s.Unapplied
-	}
-	if ok, missing := inSync(s); !ok && (s.AppliedDigest == "" || s.AppliedDigest != s.Digest || s.Waiting != "") {
-		return false, missing
-	}
-
-	for _, p := range s.Peers {
-		switch {
-		case !all || p.State != "alive" || p.External:
-		case p.Digest != s.Digest:
-			return false, p.Name + " follows revision " + p.Revision
-		case p.Unapplied != "":
-			return false, p.Name + " has not applied it: " + p.Unapplied
-		}
-	}
-	return true, ""
 }
 
 func hasPod(s api.Status, name schema.Name) (bool, string) {

@@ -193,6 +193,9 @@ func handler(b Backend) http.Handler {
 		return b.ExplainPacket(r.Context(), PacketQuery{From: r.URL.Query().Get("from"), To: to})
 	})
 	handle("GET /v1/environment/{namespace}", func(r *http.Request) (any, error) { return b.Environment(r.PathValue("namespace")) })
+	if h, ok := b.(Historian); ok {
+		handle("GET /v1/history", func(*http.Request) (any, error) { return h.History(), nil })
+	}
 	handle("POST /v1/reload", func(r *http.Request) (any, error) { return nil, b.Reload(r.Context()) })
 	handle("POST /v1/rekey", func(*http.Request) (any, error) { return nil, b.Rekey() })
 	handle("POST /v1/ack", func(r *http.Request) (any, error) { return nil, b.Ack(r.URL.Query().Get("revision")) })

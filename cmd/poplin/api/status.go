@@ -6,6 +6,7 @@ import (
 	"net/netip"
 	"time"
 
+	"github.com/poplin-net/poplin/cmd/poplin/internal/syncstate"
 	"github.com/poplin-net/poplin/cmd/poplin/revision"
 	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler/discovery/dns"
@@ -72,6 +73,12 @@ type Status struct {
 	// "link NAME foreign-source".
 	Dropped  map[string]int `json:"dropped"`
 	Problems []view.Problem `json:"problems"`
+
+	// OnProbation says that the node may still undo Revision.
+	OnProbation bool `json:"onProbation,omitempty"`
+	// Rollout is missing if the Cluster has no spec.rollout, and Sync if `poplin sync` is not in use.
+	Rollout *Rollout          `json:"rollout,omitempty"`
+	Sync    *syncstate.Status `json:"sync,omitempty"`
 }
 
 // DNS is the status of the node's DNS server. Counters start with the daemon.
@@ -89,6 +96,8 @@ type Source struct {
 	Target  string `json:"target,omitempty"` // target of the symlink at Path
 	Problem string `json:"problem,omitempty"`
 	Polling bool   `json:"polling,omitempty"`
+	// Revision is what the directory has, whether the node follows it or not.
+	Revision string `json:"revision,omitempty"`
 }
 
 // Underlay is this node's connection to the underlay network.
@@ -158,6 +167,9 @@ type Peer struct {
 	PathMTU   int               `json:"pathMTU,omitempty"` // largest packet that reaches its pods
 	// Unapplied says why the peer has not applied all that its revision changed, or is "".
 	Unapplied string `json:"unapplied,omitempty"`
+
+	Rollout  record.Verdict  `json:"rollout,omitzero"`
+	Delivery record.Delivery `json:"delivery,omitzero"`
 }
 
 // Pod is a pod of this node.

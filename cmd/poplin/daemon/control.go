@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/history"
 	"github.com/poplin-net/poplin/cmd/poplin/planner"
 	"github.com/poplin-net/poplin/reconciler/discovery"
 	"github.com/poplin-net/poplin/schema"
@@ -21,11 +22,19 @@ func (d *Daemon) Reload(context.Context) error {
 
 // Ack implements api.Backend.
 func (d *Daemon) Ack(revision string) error {
+	if d.rollouts.retry(revision) {
+		return nil
+	}
 	if err := d.documents.Acknowledge(revision); err != nil {
 		return err
 	}
 	d.documents.signalChange()
 	return nil
+}
+
+// History implements api.Historian.
+func (d *Daemon) History() api.History {
+	return api.History{APIVersion: api.APIVersion, Kind: "History", Node: d.o.Node, Revisions: append(history.Log{}, d.documents.History()...)}
 }
 
 // Release implements api.Backend.

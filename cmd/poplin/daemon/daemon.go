@@ -44,6 +44,8 @@ type process struct {
 	documents   *documents
 	saved       *savedState
 	host        *hostCheck
+	sync        *syncAgent
+	rollouts    *rollouts
 	status      statusRecorder
 	notifier    supervisor.Notifier
 	descriptors *supervisor.Descriptors
@@ -64,7 +66,9 @@ func New(o Options) (*Daemon, error) {
 		process: &process{o: o, saved: saved, host: &hostCheck{o: o}, descriptors: supervisor.OpenDescriptors(o.Log)},
 		started: time.Now(), newEngine: reconciler.NewEngine,
 	}
+	d.sync = &syncAgent{configDir: o.ConfigDir}
 	d.documents = newDocuments(o, d.kick, d.notifier.Ready)
+	d.rollouts = &rollouts{o: o, documents: d.documents, wake: d.documents.changes}
 	d.documents.SetHostCheck(d.holdBack)
 	d.metrics = metrics.New(d.readMetrics)
 	return d, nil
@@ -83,6 +87,9 @@ func (d *Daemon) Run(ctx context.Context) error {
 		return errors.Join(err, listener.Close())
 	}
 	d.documents.Restore()
+	if err := d.rollouts.restore(); err != nil {
+		return errors.Join(err, listener.Close())
+	}
 	defer d.documents.Save()
 
 	if os.Getenv("GOMAXPROCS") == "" { // the operator's setting takes precedence

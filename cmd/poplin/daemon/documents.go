@@ -20,7 +20,7 @@ const recheckInterval = 2 * time.Second
 type documents struct {
 	*revision.Follower
 	watcher      *source.Watcher
-	changes      chan struct{} // receives when the follower's state has changed
+	changes      chan struct{} // receives when the follower's state has changed; once there is a node, its rollout reads it
 	deferredWork chan struct{} // receives when a round left work for tidy
 	kick         func()
 	setStatus    func(string) // of the systemd unit

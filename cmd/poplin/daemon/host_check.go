@@ -53,8 +53,22 @@ func (d *Daemon) holdBack(current, next *schema.Config) string {
 // factsFor returns the facts of the host, with what its firewall does to the new ports of a revision.
 func (d *Daemon) factsFor(next *schema.Config) hostfit.Facts {
 	facts := d.host.facts()
+	facts.Protected = d.sync.resolve(append(d.knownConfigs(), next)...)
 	if n, snap := d.node.Load(), d.status.snapshot(); n != nil && snap.Inputs.Revision != nil {
 		facts.Blocked = blockedPorts(n.targets, snap, next)
 	}
 	return facts
+}
+
+// knownConfigs returns the confirmed revision and the pending one, as far as they exist.
+func (d *Daemon) knownConfigs() []*schema.Config {
+	var out []*schema.Config
+	progress := d.documents.Progress()
+	if progress.Confirmed != nil {
+		out = append(out, progress.Confirmed.Config)
+	}
+	if progress.Pending != nil {
+		out = append(out, progress.Pending.Config)
+	}
+	return out
 }

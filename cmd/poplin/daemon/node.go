@@ -1,9 +1,12 @@
 package daemon
 
 import (
+	"cmp"
 	"context"
 	"fmt"
+	"time"
 
+	"github.com/poplin-net/poplin/cmd/poplin/internal/rollout"
 	"github.com/poplin-net/poplin/reconciler"
 	"github.com/poplin-net/poplin/reconciler/announce"
 	"github.com/poplin-net/poplin/reconciler/compile"
@@ -59,6 +62,12 @@ func (n *node) connect(engine *reconciler.Engine) {
 	filters := &firewall{targets: t, log: o.Log}
 	unserved := &unservedAddresses{process: n.process, firewall: filters, kick: n.kick}
 
+	resolver := newResolver(o, n.descriptors)
+	checks := &checkRunner{
+		status: &n.status, prober: paths.prober, dns: resolver.server,
+		tick: cmp.Or(o.RolloutTick, time.Second), running: map[rollout.Check]*runningCheck{},
+	}
+
 	n.live = liveCluster{paths, ready, unserved}
 	n.gatherer = gatherer{o: o, targets: t, saved: n.saved, cluster: n.live, docker: docker}
 
@@ -74,10 +83,12 @@ func (n *node) connect(engine *reconciler.Engine) {
 		&forgedPackets{nft: t.nft, status: &n.status, log: o.Log},
 		&externalAccess{announcer: announce.New(announce.Options{Log: o.Log}), listeners: listen.New(o.Log)},
 		unserved,
-		newResolver(o, n.descriptors),
+		resolver,
 		&probes{readiness: ready, o: o, kick: n.kick},
 		docker,
 		&pluginContainers{attached: n.saved.attached, linux: t.linux, log: o.Log},
+		&rolloutDriver{process: n.process, gossip: n.gossip, checks: checks, kick: n.kick},
+		&syncRelay{process: n.process, gossip: n.gossip, kick: n.kick, wake: make(chan struct{}, 1)},
 	}
 }
 

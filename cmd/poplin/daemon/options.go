@@ -45,6 +45,8 @@ type Options struct {
 	// number of services that get series.
 	MetricsAddress  string
 	MetricsServices int
+	// RolloutTick is the unit of all times of a probation; 0 is a second. Tests shorten it.
+	RolloutTick time.Duration
 	// Once applies the documents without gossip and exits.
 	Once    bool
 	Version string

@@ -1,6 +1,8 @@
 package daemon
 
 import (
+	"time"
+
 	"github.com/poplin-net/poplin/cmd/poplin/planner"
 	"github.com/poplin-net/poplin/cmd/poplin/report"
 	"github.com/poplin-net/poplin/cmd/poplin/revision"
@@ -42,12 +44,20 @@ func (p *publisher) publish(in planner.Inputs, result planner.Result) {
 			Backend:  backend, PublicKey: p.backend.publicKey, MTU: result.MTU, Broken: record.ListBroken(in.Broken, len(result.View.Peers)),
 			Revision: tried.ID, Digest: tried.Digest, Unapplied: unapplied, HasHostPods: true,
 			Pools: result.View.Self.Pools, Unserved: result.View.Self.Unserved,
+			Rollout: p.rollouts.verdict(), Delivery: report.SyncDelivery(p.sync.status(), time.Now()),
 		},
 		NeedsDaemon: planner.NeedsDaemon(backend, result.Host),
 		Pods:        result.View.Self.Pods,
 	}
 
-	if rejected := p.documents.State().Rejected; rejected != nil {
+	docs := p.documents.State()
+	if offered := docs.Source.Tree.Label(); offered != tried.ID {
+		a.Delivery.Offered = offered
+	}
+	if docs.Held != nil {
+		a.Delivery.Held = docs.Held.Reason
+	}
+	if rejected := docs.Rejected; rejected != nil {
 		a.Rejected = &record.Rejection{Revision: rejected.Revision, Error: revision.FirstError(rejected.Diagnostics)}
 	}
 	p.gossip.announce(a)

@@ -3,6 +3,7 @@ package daemon
 import (
 	"cmp"
 	"slices"
+	"time"
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
 	"github.com/poplin-net/poplin/cmd/poplin/report"
@@ -52,6 +53,12 @@ func (d *Daemon) Status() api.Status {
 	}
 	for _, c := range implementing[describer](components) {
 		c.Describe(&s, snap)
+	}
+
+	report.AddSync(&s, d.sync.status(), time.Now())
+	if r := d.rollouts.describe(); r != nil {
+		r.Protected = d.sync.protected(d.knownConfigs()...).names()
+		report.AddRollout(&s, r)
 	}
 
 	s.Problems = rankProblems(s.Problems)

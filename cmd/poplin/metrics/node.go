@@ -1,13 +1,16 @@
 package metrics
 
 import (
+	"cmp"
 	"strings"
+	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/procfs"
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
 	"github.com/poplin-net/poplin/cmd/poplin/report"
+	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler/nft"
 	"github.com/poplin-net/poplin/reconciler/object"
 	"github.com/poplin-net/poplin/reconciler/services"
@@ -34,6 +37,7 @@ func (collector) Describe(chan<- *prometheus.Desc) {}
 func (read collector) Collect(out chan<- prometheus.Metric) {
 	n, s := read(), scrape(out)
 	s.daemon(n)
+	s.rollout(n)
 	s.peers(n)
 	s.traffic(n)
 	s.services(n)
@@ -77,6 +81,21 @@ func (s scrape) daemon(n Node) {
 		problems[string(p.Severity())]++
 	}
 	s.tally("poplin_problems", "Problems that poplin status lists.", "severity", problems)
+}
+
+func (s scrape) rollout(n Node) {
+	r := cmp.Or(n.Rollout, &api.Rollout{})
+	undecided := r.Revision != "" && r.Stopped == "" && r.Phase != record.PhaseRefused
+	s.metric("poplin_revision_on_probation", "Whether a change of the network waits for its verdict.")(oneIf(undecided))
+	s.metric("poplin_revision_rolled_back", "Whether the newest change has failed its probation.")(oneIf(r.Phase == record.PhaseFailed))
+	if n.Sync == nil {
+		return
+	}
+
+	s.metric("poplin_sync_refused", "Whether poplin sync refuses the newest revision of the source.")(oneIf(n.Sync.Refused != nil))
+	failure := report.SyncDelivery(n.Sync, time.Now()).Failure
+	s.metric("poplin_sync_up", "Whether poplin sync runs and reaches the source.")(oneIf(failure == ""))
+	s.metric("poplin_sync_last_fetch_timestamp_seconds", "When the source last answered.")(float64(max(n.Sync.Fetched.Unix(), 0)))
 }
 
 func (s scrape) peers(n Node) {

@@ -42,6 +42,9 @@ func documentProblems(docs revision.State) []view.Problem {
 		if h.ByHost {
 			remedy = fmt.Sprintf("correct the documents or the host; `%s` applies the revision anyway, which may cut the host off", remedy)
 		}
+		if h.Since != "" {
+			remedy = "the change is in revision " + h.Since + ": revert that, or " + remedy
+		}
 		out = append(out, view.Problem{
 			Code: "revision-held-back", Subject: "revision " + h.Revision, Critical: true,
 			What:   fmt.Sprintf("revision %s is held back: %s", h.Revision, h.Reason),

@@ -31,12 +31,14 @@ func Status(node string, docs revision.State, snap Snapshot) api.Status {
 		Drift:  snap.Drift, LastDrift: snap.LastDrift, LastApply: snap.LastApply, Applied: snap.Applied, Rounds: snap.Rounds,
 		Dropped: map[string]int{}, Problems: collectProblems(docs, snap),
 	}
+	s.Source.Revision = docs.Source.Tree.Label()
 	if docs.Current == nil {
 		s.Ready, s.Waiting = true, docs.Waiting()
 	} else {
 		c := docs.Current.Config
 		s.Cluster, s.Revision, s.Digest, s.Accepted, s.Ignored = c.Cluster.Meta.Name.Name, docs.Current.ID, docs.Current.Digest, &docs.Current.Accepted, c.Ignored
 		s.Ready = snap.Rounds > 0
+		s.OnProbation = docs.Current.Fallback != nil
 		s.InSync = snap.SyncedDigest == docs.Current.Digest && docs.Held == nil
 	}
 	fillNode(&s, snap)
@@ -127,7 +129,7 @@ func fillMembers(s *api.Status, snap Snapshot) {
 	for _, p := range planner.MergePeers(snap.Inputs.Revision.Config, s.Node, members) {
 		out := api.Peer{
 			Name: p.Name, State: string(p.State), Subnets: p.Subnets, Backend: p.Backend.Kind, VTEP: vtepText(compile.BackendOf(snap.Inputs.Revision.Config.Cluster, p)), MTU: p.MTU,
-			Revision: p.Revision, Digest: p.Digest, Rejected: p.Rejected, Unapplied: p.Unapplied,
+			Revision: p.Revision, Digest: p.Digest, Rejected: p.Rejected, Unapplied: p.Unapplied, Rollout: p.Rollout, Delivery: p.Delivery,
 			External: planner.IsExternal(snap.Inputs.Revision.Config, p.Name),
 		}
 		if len(p.Underlay) > 0 {

@@ -16,6 +16,8 @@ type fallback struct {
 	tree    source.Tree // of the current revision
 	running version     // of the round in progress
 	last    version     // of the last round that did not panic, or the saved copy
+
+	onProbation bool // running is not confirmed
 }
 
 // BeginRound returns the current revision, and notes that a round uses it.
@@ -24,7 +26,10 @@ func (f *Follower) BeginRound() *Revision {
 	defer f.mu.Unlock()
 
 	f.fallback.running = version{f.current, f.fallback.tree}
-	return f.current
+	if f.fallback.onProbation = f.probation.trying; f.probation.trying {
+		f.fallback.running = f.probation.candidate
+	}
+	return f.running()
 }
 
 // EndRound notes that the round has ended. defect is the error of its panic, or nil. If the
@@ -39,6 +44,12 @@ func (f *Follower) EndRound(defect error) (rejected bool) {
 	switch {
 	case tried.revision == nil:
 		return false
+	case f.fallback.onProbation:
+		if candidate := f.probation.candidate.revision; defect == nil || candidate == nil || candidate.Digest != tried.revision.Digest {
+			return false
+		}
+		f.withdrawUnless("")
+		return f.reject(tried.tree, diagnosticsOf(defect))
 	case defect == nil:
 		f.fallback.last = tried
 		return false
@@ -46,7 +57,7 @@ func (f *Follower) EndRound(defect error) (rejected bool) {
 		return false
 	}
 
-	f.accept(last.revision, last.tree)
+	f.keep(last.revision, last.tree)
 	f.reject(tried.tree, diagnosticsOf(defect))
 	return true
 }

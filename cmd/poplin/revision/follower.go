@@ -3,7 +3,6 @@ package revision
 
 import (
 	"cmp"
-	"errors"
 	"fmt"
 	"log/slog"
 	"slices"
@@ -11,15 +10,16 @@ import (
 	"sync"
 	"time"
 
+	"github.com/poplin-net/poplin/cmd/poplin/internal/history"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/panics"
-	"github.com/poplin-net/poplin/overlay/durable"
 	"github.com/poplin-net/poplin/schema"
 	"github.com/poplin-net/poplin/schema/parser"
 	"github.com/poplin-net/poplin/schema/source"
 )
 
 // Follower selects the revision that the node follows: the last valid one of its
-// cluster that neither the guards nor the check of the host hold back.
+// cluster that neither the guards nor the check of the host hold back. If probation
+// is enabled, a change of the network must also be confirmed.
 type Follower struct {
 	log       *slog.Logger
 	parser    *parser.Parser
@@ -27,7 +27,9 @@ type Follower struct {
 	checkHost HostCheck
 
 	mu             sync.Mutex
-	current        *Revision
+	current        *Revision // the confirmed revision
+	probation      probation
+	history        savedHistory
 	rejected       *Rejected
 	rejectedDigest string // digest of the rejected tree
 	held           *heldRevision
@@ -47,41 +49,13 @@ type heldRevision struct {
 	tree       source.Tree
 	reason     string // of the guards
 	hostReason string
+	network    string // its network digest, if it needs probation
+	since      string // the first revision that was held back for the same reasons
 }
 
 // NewFollower returns a follower that keeps the last good copy in stateDir.
 func NewFollower(log *slog.Logger, stateDir string) *Follower {
 	return &Follower{log: log, parser: parser.New(), stateDir: stateDir, source: source.Snapshot{State: source.StateWaiting}}
-}
-
-// Restore follows the last good copy, if there is one.
-func (f *Follower) Restore() {
-	var tree source.Tree
-	err := durable.Load(f.stateDir, durable.Documents, &tree)
-	f.writeMu.Lock()
-	defer f.writeMu.Unlock()
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	if err == nil && tree.Digest == "" && tree.Files == nil {
-		return
-	}
-	if err == nil && tree.Digest != source.Digest(tree.Files) {
-		err = &durable.DamagedError{Path: durable.Documents.In(f.stateDir), Err: errors.New("the files do not match their digest")}
-	}
-	if err != nil {
-		f.copyProblem = fmt.Sprintf("cannot read the saved copy of the documents: %v", err)
-		f.log.Error("cannot read the saved copy of the documents", "error", err)
-		return
-	}
-	f.written = tree
-	config, diagnostics := f.parser.Parse(tree.Files)
-	if config == nil {
-		f.copyProblem = fmt.Sprintf("the saved copy of the documents is no longer valid: %d errors", diagnostics.Errors())
-		return
-	}
-	f.current = &Revision{Config: config, ID: tree.Label(), Digest: tree.Digest, Files: tree.Files, Accepted: time.Now()}
-	f.fallback = fallback{tree: tree, last: version{f.current, tree}}
-	f.log.Info("revision restored", "revision", f.current.ID)
 }
 
 // Offer processes a snapshot from the source, and reports whether a new round is
@@ -107,7 +81,7 @@ func (f *Follower) Offer(s source.Snapshot) bool {
 	if config != nil && f.current != nil {
 		err := panics.Catch(func() error {
 			diagnostics = append(diagnostics, CheckCluster(f.current.Config, config)...)
-			reason = Check(f.current.Config, config)
+			reason = f.guardReason(config, tree.Digest)
 			return nil
 		})
 		if err != nil {
@@ -119,12 +93,30 @@ func (f *Follower) Offer(s source.Snapshot) bool {
 	}
 	next := &Revision{Config: config, ID: tree.Label(), Digest: tree.Digest, Files: tree.Files, Accepted: time.Now(), Offered: started}
 	if reason != "" || hostReason != "" {
-		f.held, f.rejected = &heldRevision{next, tree, reason, hostReason}, nil
-		f.log.Warn("revision held back", "revision", next.ID, "reason", f.held.reasons())
+		f.hold(&heldRevision{next: next, tree: tree, reason: reason, hostReason: hostReason})
 		return true
 	}
 	f.accept(next, tree)
 	return true
+}
+
+func (f *Follower) hold(h *heldRevision) {
+	entry := f.describe(h.next)
+
+	h.since = h.next.ID
+	if f.held != nil && f.held.reasons() == h.reasons() {
+		h.since = f.held.since
+	}
+
+	h.network = f.networkOnProbation(h.next.Config)
+	f.withdrawUnless(h.network)
+	if h.reason == "" {
+		f.revoke(h.next.Config)
+	}
+
+	f.held, f.rejected = h, nil
+	f.record(entry, history.HeldBack, h.reasons())
+	f.log.Warn("revision held back", "revision", h.next.ID, "reason", h.reasons())
 }
 
 // handleKnown handles a snapshot without a tree or with a known one.
@@ -137,40 +129,89 @@ func (f *Follower) handleKnown(s source.Snapshot) (known, changed bool) {
 		return true, false
 	case f.current != nil && f.current.Digest == digest:
 		return true, f.relabel(s.Tree)
+	case f.probation.candidate.revision != nil && f.probation.candidate.revision.Digest == digest:
+		return true, f.relabelCandidate(s.Tree)
 	case f.held != nil && f.held.next.Digest == digest:
-		return true, false
+		changed = f.held.next.ID != s.Tree.Label()
+		f.held.next, f.held.tree = labelled(f.held.next, s.Tree), s.Tree
+		return true, changed
 	case f.rejected != nil && f.rejectedDigest == digest:
-		return true, false
+		changed = f.rejected.Revision != s.Tree.Label()
+		f.rejected = &Rejected{Revision: s.Tree.Label(), Diagnostics: f.rejected.Diagnostics}
+		return true, changed
 	}
 	return false, false
 }
 
-// relabel handles a tree with the content of the current revision: another
-// commit, or a return from a revision that was rejected or held back.
+// relabel handles a tree with the content of the confirmed revision: another commit, or
+// a return from a revision that was rejected, held back or not confirmed.
 func (f *Follower) relabel(tree source.Tree) bool {
-	changed := f.rejected != nil || f.held != nil || f.current.ID != tree.Label()
-	f.rejected, f.held = nil, nil
-	if changed {
-		next := *f.current
-		next.ID = tree.Label()
-		f.current = &next
+	p := f.probation
+	next := labelled(f.current, tree)
+	isReturn := f.rejected != nil || f.held != nil || p.candidate.revision != nil || len(p.revoked) > 0
+	changed := isReturn || next != f.current
+
+	entry := f.describe(next)
+	f.withdrawUnless("")
+	if isReturn || len(f.history.log) == 0 || f.history.log[0].Digest != next.Digest && changed {
+		f.record(entry, history.Applied, "")
 	}
-	f.copyProblem, f.unsaved, f.upToDate = "", &tree, true
-	f.fallback.tree = tree
+
+	f.rejected, f.held = nil, nil
+	f.keep(next, tree)
 	return changed
+}
+
+// relabelCandidate is relabel for the content of the candidate.
+func (f *Follower) relabelCandidate(tree source.Tree) bool {
+	candidate := f.probation.candidate.revision
+	next := labelled(candidate, tree)
+	if next == candidate && f.rejected == nil && f.held == nil {
+		return false
+	}
+
+	f.stage(next, tree, f.probation.network)
+	return true
+}
+
+// labelled returns a revision with the label of a tree that has its content.
+func labelled(r *Revision, tree source.Tree) *Revision {
+	if r.ID != tree.Label() {
+		r = new(*r)
+		r.ID = tree.Label()
+	}
+	return r
 }
 
 func (f *Follower) reject(tree source.Tree, diagnostics schema.Diagnostics) bool {
 	f.rejectedDigest = tree.Digest
 	f.rejected, f.held = &Rejected{Revision: tree.Label(), Diagnostics: diagnostics}, nil
+	f.record(history.Entry{Time: time.Now(), Revision: tree.Label(), Digest: tree.Digest}, history.Rejected, FirstError(diagnostics))
 	f.log.Warn("revision rejected", "revision", tree.Label(), "errors", diagnostics.Errors(), "first", FirstError(diagnostics))
 	return true
 }
 
-func (f *Follower) accept(next *Revision, tree source.Tree) {
-	f.current, f.rejected, f.held = next, nil, nil
+// keep makes a revision the confirmed one.
+func (f *Follower) keep(next *Revision, tree source.Tree) {
+	f.current = next
+	f.probation = probation{node: f.probation.node}
 	f.copyProblem, f.unsaved, f.upToDate = "", &tree, true
 	f.fallback.tree = tree
+}
+
+// accept takes a revision that nothing holds back.
+func (f *Follower) accept(next *Revision, tree source.Tree) {
+	entry := f.describe(next)
+	if entry.Network = f.networkOnProbation(next.Config); entry.Network != "" {
+		f.stage(next, tree, entry.Network)
+		f.record(entry, history.Probation, "")
+		return
+	}
+
+	f.withdrawUnless("")
+	f.record(entry, history.Applied, "")
+	f.rejected, f.held = nil, nil
+	f.keep(next, tree)
 	f.log.Info("revision accepted", "revision", next.ID, "digest", next.Digest, "files", next.Config.Files, "documents", next.Config.Documents)
 
 	for kind := range next.Config.Ignored {
@@ -178,46 +219,6 @@ func (f *Follower) accept(next *Revision, tree source.Tree) {
 			f.log.Warn("documents of an unknown kind are ignored; if a newer release added it, upgrade Poplin", "kind", kind)
 		}
 	}
-}
-
-// Save writes the current revision as the last good copy, if it has changed.
-// This is slow for a large tree, so the host is updated first. If it fails, for
-// example because the disk is full, the node still follows the documents and
-// status reports the problem.
-func (f *Follower) Save() {
-	f.writeMu.Lock()
-	defer f.writeMu.Unlock()
-	f.mu.Lock()
-	tree := f.unsaved
-	f.mu.Unlock()
-	if tree == nil {
-		return
-	}
-	var err error
-	if !tree.SameVersion(f.written) {
-		f.written = source.Tree{}
-		if err = durable.Save(f.stateDir, durable.Documents, tree); err == nil {
-			f.written = *tree
-		}
-	}
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	if f.unsaved != tree {
-		return // a newer tree has to be saved
-	}
-	if err != nil {
-		f.copyProblem = fmt.Sprintf("cannot save a copy of the documents: %v", err)
-		f.log.Error("cannot save a copy of the documents", "error", err)
-		return
-	}
-	f.unsaved, f.copyProblem = nil, ""
-}
-
-// Unsaved reports whether Save has something to do.
-func (f *Follower) Unsaved() bool {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	return f.unsaved != nil
 }
 
 // Acknowledge accepts the revision that is held back, named by its identifier or
@@ -236,7 +237,7 @@ func (f *Follower) acceptHeld(id string) error {
 	switch {
 	case f.held == nil:
 		return fmt.Errorf("no revision is held back")
-	case id != f.held.next.ID && id != f.held.next.Digest && id != f.held.tree.Revision:
+	case id != f.held.next.ID && id != f.held.since && id != f.held.next.Digest && id != f.held.tree.Revision:
 		return fmt.Errorf("revision %s is held back, not %s", f.held.next.ID, id)
 	}
 	f.accept(f.held.next, f.held.tree)
@@ -275,7 +276,7 @@ func (f *Follower) SetCurrent(next *Revision) {
 func (f *Follower) Current() *Revision {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	return f.current
+	return f.running()
 }
 
 // State describes the documents for status.
@@ -302,9 +303,12 @@ func (s State) Waiting() string {
 func (f *Follower) State() State {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	s := State{Current: f.current, Rejected: f.rejected, Source: f.source, Problem: f.copyProblem}
+	s := State{Current: f.running(), Rejected: f.rejected, Source: f.source, Problem: f.copyProblem}
 	if f.held != nil {
 		s.Held = &HeldBack{Revision: f.held.next.ID, Reason: f.held.reasons(), ByHost: f.held.hostReason != ""}
+		if f.held.since != f.held.next.ID {
+			s.Held.Since = f.held.since
+		}
 	}
 	return s
 }
@@ -341,6 +345,8 @@ type HeldBack struct {
 	Reason   string `json:"reason"`
 	// ByHost says that the revision would take something that the host uses.
 	ByHost bool `json:"byHost,omitempty"`
+	// Since is the earlier revision that made the change, or "".
+	Since string `json:"since,omitempty"`
 }
 
 // Revision is an accepted state of the documents.

@@ -20,13 +20,20 @@ func (f *Follower) hostReason(next *schema.Config) (reason string) {
 		return ""
 	}
 
-	var current *schema.Config
-	if r := f.Current(); r != nil {
-		current = r.Config
+	f.mu.Lock()
+	bases := f.accepted()
+	f.mu.Unlock()
+	if len(bases) == 0 {
+		bases = []*Revision{{}}
 	}
 
-	if err := panics.Catch(func() error { reason = f.checkHost(current, next); return nil }); err != nil {
-		return err.Error()
+	for _, base := range bases {
+		if err := panics.Catch(func() error { reason = f.checkHost(base.Config, next); return nil }); err != nil {
+			return err.Error()
+		}
+		if reason == "" {
+			break
+		}
 	}
 	return reason
 }
@@ -36,12 +43,14 @@ func (f *Follower) hostReason(next *schema.Config) (reason string) {
 func (f *Follower) Recheck() bool {
 	f.mu.Lock()
 	held := f.held
-	f.mu.Unlock()
 	if held == nil {
+		f.mu.Unlock()
 		return false
 	}
+	next := held.next.Config
+	f.mu.Unlock()
 
-	reason := f.hostReason(held.next.Config)
+	reason := f.hostReason(next)
 
 	f.mu.Lock()
 	defer f.mu.Unlock()

@@ -37,8 +37,7 @@ type checker struct {
 	findings []Finding
 }
 
-// Check returns the ways in which a revision does not fit the host of a node.
-func Check(config *schema.Config, node string, facts Facts) []Finding {
+func newChecker(config *schema.Config, node string, facts Facts) *checker {
 	c := &checker{Facts: facts, config: config, cluster: config.Cluster, underlay: facts.addresses(), nodes: map[netip.Addr]string{}}
 	for _, n := range config.Nodes {
 		for _, a := range n.Addresses {
@@ -49,8 +48,14 @@ func Check(config *schema.Config, node string, facts Facts) []Finding {
 			c.inRoster = true
 		}
 	}
+	return c
+}
 
+// Check returns the ways in which a revision does not fit the host of a node.
+func Check(config *schema.Config, node string, facts Facts) []Finding {
+	c := newChecker(config, node, facts)
 	c.checkUnderlay()
+	c.checkProtected()
 	c.checkRanges()
 	c.checkDNSAddresses()
 	c.checkFrontends()

@@ -22,6 +22,8 @@ type Facts struct {
 	Listeners []Listener   `json:"listeners,omitempty"`
 	// Blocked has new ports of Poplin that the host's firewall drops.
 	Blocked []BlockedPort `json:"blocked,omitempty"`
+	// Protected has the addresses of the servers that the host must keep reaching.
+	Protected []Server `json:"protected,omitempty"`
 
 	EphemeralPorts  schema.PortRange `json:"ephemeralPorts"`
 	IgnoresPings    bool             `json:"ignoresPings,omitempty"`

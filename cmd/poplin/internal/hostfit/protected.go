@@ -1,0 +1,105 @@
+package hostfit
+
+import (
+	"fmt"
+	"net/netip"
+	"slices"
+
+	"github.com/poplin-net/poplin/reconciler/view"
+	"github.com/poplin-net/poplin/schema"
+)
+
+// Server is one address of a TCP server that the host must keep reaching.
+type Server struct {
+	Name    string         `json:"name"` // HOST:PORT
+	Address netip.AddrPort `json:"address"`
+	// IsSource says that the documents come from it.
+	IsSource bool `json:"isSource,omitempty"`
+}
+
+func (s Server) String() string {
+	text := "the protected server " + s.Name
+	if s.IsSource {
+		text = "the source of the documents, " + s.Name
+	}
+	if s.Name != s.Address.String() {
+		text += " (" + s.Address.Addr().String() + ")"
+	}
+	return text
+}
+
+// checkProtected finds what takes the packets for a protected server. That only holds a change
+// back: a server that the cluster runs may be protected, too.
+func (c *checker) checkProtected() {
+	for _, s := range c.Protected {
+		for _, t := range c.takers(s.Address) {
+			c.add(Finding{takes: t.resource, onlyIfNew: true, Problem: view.Problem{
+				Code: "address-taken", Subject: "server " + s.Name, Critical: s.IsSource, Remedy: t.remedy,
+				What: fmt.Sprintf("%s takes the packets for %s", t.name, s),
+			}})
+		}
+	}
+}
+
+// Diverts returns what takes the host's TCP connections to an address under one revision but not
+// under the one before, or "".
+func Diverts(before, after *schema.Config, to netip.AddrPort) string {
+	if len(newChecker(before, "", Facts{}).takers(to)) > 0 {
+		return ""
+	}
+	if found := newChecker(after, "", Facts{}).takers(to); len(found) > 0 {
+		return found[0].name
+	}
+	return ""
+}
+
+// taker is a part of the documents that gets the packets for an address.
+type taker struct {
+	resource
+	name, remedy string
+}
+
+func (c *checker) takers(to netip.AddrPort) []taker {
+	var out []taker
+	a := to.Addr()
+	whole := resource{addresses: single(a)}
+
+	for _, p := range c.cluster.PodCIDRs {
+		if p.Contains(a) {
+			out = append(out, taker{whole, "the pod range " + p.String(), "choose other spec.podCIDRs in the Cluster"})
+		}
+	}
+	for _, p := range c.cluster.ServiceCIDRs {
+		if p.Contains(a) {
+			out = append(out, taker{whole, "the service range " + p.String(), "choose other spec.serviceCIDRs in the Cluster"})
+		}
+	}
+	if len(out) > 0 {
+		return out
+	}
+
+	if c.cluster.DNS.Enabled && slices.Contains(c.cluster.DNS.Addresses, a) {
+		out = append(out, taker{whole, "the cluster's DNS", "choose other spec.dns.addresses in the Cluster"})
+	}
+
+	port := resource{single(a), to.Port()}
+	hasNodePorts := c.nodes[a] != "" || slices.Contains(c.nodePortAddresses(), a)
+	isPort := func(p schema.ServicePort) bool { return p.Protocol == schema.TCP && p.Port == to.Port() }
+	isNodePort := func(p schema.ServicePort) bool { return p.Protocol == schema.TCP && p.NodePort == to.Port() }
+
+	for _, s := range c.config.Services {
+		add := func(r resource, field string) {
+			out = append(out, taker{r, "service " + s.Meta.Name.String(), fmt.Sprintf("give it another %s in %s", field, s.Place)})
+		}
+
+		switch {
+		case slices.Contains(s.PoolIPs, a):
+			add(whole, "address")
+		case (slices.Contains(s.ExternalIPs, a) || slices.Contains(s.LoadBalancerIPs, a)) && slices.ContainsFunc(s.Ports, isPort):
+			add(port, "address")
+		case hasNodePorts && slices.ContainsFunc(s.Ports, isNodePort):
+			add(port, "node port")
+		}
+	}
+	return out
+}

@@ -1,0 +1,136 @@
+package report
+
+import (
+	"cmp"
+	"fmt"
+	"time"
+
+	"github.com/poplin-net/poplin/cmd/poplin/api"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/rollout"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/syncstate"
+	"github.com/poplin-net/poplin/overlay/record"
+	"github.com/poplin-net/poplin/reconciler/view"
+	"github.com/poplin-net/poplin/schema/source"
+)
+
+// AddRollout adds a rollout and its problems to a status that has its peers.
+func AddRollout(s *api.Status, r *api.Rollout) {
+	s.Rollout = r
+
+	var peers []rollout.Peer
+	var unprotected []string
+	for _, p := range s.Peers {
+		isAlive := p.State == string(view.Alive) && !p.External
+		peers = append(peers, rollout.Peer{Name: p.Name, Alive: isAlive, Verdict: p.Rollout})
+		if isAlive && p.Revision != "" && p.Rollout.Phase == "" {
+			unprotected = append(unprotected, p.Name)
+		}
+	}
+
+	problems := stoppedRollout(r, peers)
+	s.InSync = s.InSync && r.Stopped == ""
+
+	if behind := rollout.Behind(rollout.Peer{Name: s.Node, Alive: true, Verdict: r.Verdict}, peers); len(behind) > 0 {
+		var names []string
+		for _, p := range behind {
+			names = append(names, p.Name)
+		}
+		problems = append(problems, view.Problem{
+			Code: "nodes-behind", Subject: "peers",
+			What:   "the network settings of other nodes are not applied on " + view.JoinNames(names) + ": " + cmp.Or(behind[0].Verdict.Reason, "held back"),
+			Remedy: "`poplin status` on " + names[0] + " says how to go on",
+		})
+	}
+
+	if len(unprotected) > 0 {
+		problems = append(problems, view.Problem{
+			Code: "nodes-unprotected", Subject: "peers",
+			What:   "Poplin on " + view.JoinNames(unprotected) + " is too old for spec.rollout: it rejects these documents, and rolls nothing back",
+			Remedy: "upgrade Poplin there",
+		})
+	}
+	s.Problems = append(problems, s.Problems...)
+}
+
+// stoppedRollout sets r.Stopped, and returns the problem of a change that needs an operator. A change
+// that this node holds back has a problem already.
+func stoppedRollout(r *api.Rollout, peers []rollout.Peer) []view.Problem {
+	p := view.Problem{Subject: "revision " + r.Since, Critical: true}
+
+	switch blocker := rollout.Blocker(r.Verdict, peers); {
+	case r.Phase == record.PhaseFailed:
+		r.Stopped = "rolled back: " + r.Reason
+		p.Code = "revision-rolled-back"
+		p.Remedy = fmt.Sprintf("revert %s; or remove the cause, and try again with `poplin ack %s` on one node", r.Since, r.Since)
+	case blocker != nil:
+		r.Stopped = "held back by " + blocker.Name + ": " + blocker.Verdict.Reason
+		p.Code = "revision-blocked"
+		p.Remedy = fmt.Sprintf("revert %s, or do what `poplin status` on %s says", r.Since, blocker.Name)
+	default:
+		return nil
+	}
+
+	p.What = fmt.Sprintf("revision %s is %s; later commits wait", r.Since, r.Stopped)
+	return []view.Problem{p}
+}
+
+// longOutage is how long the source may be unreachable before that is critical.
+const longOutage = 5 * time.Minute
+
+// AddSync adds the status of `poplin sync` and its problems. agent may be nil.
+func AddSync(s *api.Status, agent *syncstate.Status, now time.Time) {
+	if s.Sync = agent; agent == nil {
+		return
+	}
+
+	var problems []view.Problem
+	delivery := SyncDelivery(agent, now)
+	if r := delivery.Refused; r.Revision != "" {
+		problems = append(problems, view.Problem{
+			Code: "sync-refused", Subject: "revision " + r.Revision, Critical: true,
+			What:   fmt.Sprintf("poplin sync refuses revision %s: %s", r.Revision, agent.Refused.Reason),
+			Remedy: cmp.Or(agent.Refused.Remedy, "push a commit that corrects it"),
+		})
+	}
+
+	switch {
+	case isStale(agent, now):
+		problems = append(problems, view.Problem{
+			Code: "sync-stale", Subject: "documents", Critical: true, What: delivery.Failure,
+			Remedy: "systemctl restart " + syncUnit,
+		})
+	case agent.Error != "":
+		problems = append(problems, view.Problem{
+			Code: "sync-failed", Subject: "documents", Critical: now.Sub(agent.Fetched) > longOutage, What: delivery.Failure,
+			Remedy: "check the server and the way to it; `poplin sync now` tries again",
+		})
+	}
+	s.Problems = append(problems, s.Problems...)
+}
+
+const syncUnit = "poplin-sync-agent"
+
+func isStale(agent *syncstate.Status, now time.Time) bool {
+	return !agent.StaleAfter.IsZero() && now.After(agent.StaleAfter)
+}
+
+// SyncDelivery returns what peers learn about `poplin sync`. agent may be nil.
+func SyncDelivery(agent *syncstate.Status, now time.Time) (out record.Delivery) {
+	if agent == nil {
+		return out
+	}
+
+	if r := agent.Refused; r != nil {
+		out.Refused = record.Rejection{Revision: source.Tree{Revision: r.Revision}.Label(), Error: r.Reason}
+	}
+
+	switch {
+	case isStale(agent, now) && agent.Fetched.IsZero():
+		out.Failure = "poplin sync has stopped before its first fetch"
+	case isStale(agent, now):
+		out.Failure = "poplin sync has stopped; its last fetch was at " + agent.Fetched.UTC().Format(time.RFC3339)
+	case agent.Error != "":
+		out.Failure = "poplin sync cannot fetch: " + agent.Error
+	}
+	return out
+}

@@ -1,0 +1,100 @@
+package revision
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"github.com/poplin-net/poplin/cmd/poplin/internal/changes"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/history"
+	"github.com/poplin-net/poplin/overlay/durable"
+	"github.com/poplin-net/poplin/schema"
+)
+
+// savedHistory is the history, with whether the state directory has it.
+type savedHistory struct {
+	log     history.Log
+	unsaved bool
+}
+
+func (h *savedHistory) set(log history.Log) { *h = savedHistory{log, true} }
+
+// History returns the last revisions, the newest first.
+func (f *Follower) History() history.Log {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.history.log
+}
+
+// AmendHistory adds what only the daemon knows: the verdict on a probation, or a refusal of `poplin sync`.
+func (f *Follower) AmendHistory(amend func(history.Log) history.Log) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+
+	sameOutcome := func(a, b history.Entry) bool { return a.Revision == b.Revision && a.Outcome == b.Outcome && a.Reason == b.Reason }
+	if log := amend(f.history.log); !slices.EqualFunc(log, f.history.log, sameOutcome) {
+		f.history.set(log)
+	}
+}
+
+// describe returns the entry of a valid revision, with what it changes for this node.
+func (f *Follower) describe(next *Revision) history.Entry {
+	e := history.Entry{Time: time.Now(), Revision: next.ID, Digest: next.Digest}
+	if bases := f.accepted(); len(bases) > 0 {
+		return e.Describe(bases[0].Digest, changes.Between(bases[0].Config, next.Config))
+	}
+	return e.Describe("", changes.Between(nil, next.Config))
+}
+
+func (f *Follower) record(e history.Entry, outcome history.Outcome, reason string) {
+	e.Outcome = outcome
+	e.Reason = reason
+	f.history.set(f.history.log.Add(e))
+}
+
+func (f *Follower) restoreHistory() {
+	if err := durable.Load(f.stateDir, durable.History, &f.history.log); err != nil {
+		f.history.log = nil
+		f.log.Warn("the history of revisions is lost", "error", err)
+	}
+}
+
+// saveHistory writes the history if it has changed. The caller must hold f.writeMu.
+func (f *Follower) saveHistory() {
+	f.mu.Lock()
+	h := f.history
+	f.history.unsaved = false
+	f.mu.Unlock()
+
+	if !h.unsaved {
+		return
+	}
+	if err := durable.Save(f.stateDir, durable.History, h.log); err != nil {
+		f.log.Warn("cannot save the history of revisions", "error", err)
+	}
+}
+
+// CheckAfter is Check for a node with a history. Undoing its last step needs no acknowledgement, and
+// neither does removing just what a recent revision has added.
+func CheckAfter(log history.Log, current *Revision, next *schema.Config, nextDigest string) string {
+	reason := Check(current.Config, next)
+	switch {
+	case reason == "":
+		return ""
+	case log.Returns(current.Digest, nextDigest):
+		return checkRoster(current.Config, next)
+	case log.Reverts(changes.Between(current.Config, next)):
+		return cmp.Or(checkRoster(current.Config, next), checkNumbers(current.Config, next))
+	}
+	return reason
+}
+
+// guardReason returns why the guards hold a revision back, or "".
+func (f *Follower) guardReason(next *schema.Config, digest string) (reason string) {
+	for _, base := range f.accepted() {
+		if reason = CheckAfter(f.history.log, base, next, digest); reason == "" {
+			break
+		}
+	}
+	return reason
+}
