@@ -25,7 +25,8 @@ Exit codes:
   1  plan: there are changes; allocate: there are lines to add;
      status --check: the node is not in sync
   2  invalid command line
-  3  invalid documents; status --check: a revision is rejected
+  3  invalid documents; status --check: a revision is rejected;
+     sync: a revision is refused
   4  runtime error, such as a timeout or no answer from the daemon
   7  status --check: a revision is held back
 exec and lab exec return the exit code of the command that they run.`,
@@ -38,6 +39,7 @@ exec and lab exec return the exit code of the command that they run.`,
 		// One command per line, in the order of the help text.
 		newInitCommand(),
 		newRunCommand(),
+		newSyncCommand(),
 		newValidateCommand(),
 		newPlanCommand(),
 		newStatusCommand(),

@@ -1,0 +1,271 @@
+// Package gitsync is `poplin sync`: an agent that fetches the documents with the program git or flux,
+// validates them, and points a symbolic link to them. It runs without privileges, and reports
+// to the daemon through package syncstate. Setup installs it on a host.
+package gitsync
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"sync"
+	"syscall"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/poplin-net/poplin/cmd/poplin/internal/syncstate"
+	"github.com/poplin-net/poplin/schema/parser"
+)
+
+const (
+	// DefaultInterval is the time between fetches.
+	DefaultInterval = 10 * time.Second
+	// defaultPatience is longer than the ConnectTimeout of ssh, whose message is more precise.
+	defaultPatience = 12 * time.Second
+	// repairInterval is the time between checks of the clone while fetches keep failing.
+	repairInterval = 10 * time.Minute
+	// endpointsInterval is the time after which a change of the configuration of git or ssh is noticed.
+	endpointsInterval = time.Minute
+)
+
+// fetcher is a kind of source.
+type fetcher interface {
+	// fetch returns the newest revision, or a *RefusedError. It returns the same pointer for as long as that is installed.
+	fetch(ctx context.Context, from position) (*revision, error)
+	// endpoints returns the host:port that fetch connects to.
+	endpoints(ctx context.Context) ([]string, error)
+	// repair looks for local damage that can make fetch fail, and reports whether it has removed any.
+	repair(ctx context.Context) bool
+	// tidy frees disk space after a revision was installed.
+	tidy(ctx context.Context) error
+}
+
+// position is the revision from which a fetch moves on.
+type position struct {
+	name    string // of the directory behind the link, or ""
+	rewrite string // Request.AcceptRewrite
+}
+
+// Options configure an Agent.
+type Options struct {
+	Settings
+	Dir      string
+	Interval time.Duration // default DefaultInterval
+	Log      *slog.Logger
+
+	patience time.Duration // default defaultPatience
+}
+
+// Agent keeps the link in its directory on the newest acceptable revision of a source.
+type Agent struct {
+	source   fetcher
+	store    store
+	reporter *reporter
+	interval time.Duration
+	log      *slog.Logger
+
+	lock    *os.File
+	sockets *sockets
+
+	limiter   hintLimiter
+	installed *revision // set if the last fetch has succeeded
+	checked   time.Time // when repair last ran; zero after a success
+	resolved  time.Time // when the endpoints were last looked up
+}
+
+// Open locks the directory and creates the sockets. The caller must call Run, which releases them.
+func Open(o Options) (*Agent, error) {
+	if err := o.Check(); err != nil {
+		return nil, err
+	}
+	r, _ := parseRemote(o.URL) // Check has parsed it
+
+	dir, err := filepath.Abs(o.Dir)
+	if err != nil {
+		return nil, err
+	}
+	a := &Agent{store: store{dir: dir, parser: parser.New()}, interval: cmp.Or(o.Interval, DefaultInterval), log: o.Log}
+
+	patience := cmp.Or(o.patience, defaultPatience)
+	if r.scheme == "oci" {
+		a.source = &fluxSource{settings: o.Settings, remote: r, dir: filepath.Join(dir, pulledDir), patience: patience}
+	} else {
+		a.source = &gitSource{settings: o.Settings, remote: r, dir: filepath.Join(dir, cloneDir), patience: patience}
+	}
+
+	if a.lock, err = lockDir(dir); err != nil {
+		return nil, err
+	}
+	if a.sockets, err = listen(dir); err != nil {
+		return nil, errors.Join(err, a.lock.Close())
+	}
+
+	a.reporter = newReporter(dir, o, r)
+	return a, nil
+}
+
+// lockDir creates a directory, and locks it until the returned file is closed.
+func lockDir(dir string) (*os.File, error) {
+	if err := os.MkdirAll(dir, 0o755); err != nil {
+		return nil, err
+	}
+	f, err := os.Open(dir)
+	if err != nil {
+		return nil, err
+	}
+
+	if err := syscall.Flock(int(f.Fd()), syscall.LOCK_EX|syscall.LOCK_NB); err != nil {
+		f.Close()
+		return nil, fmt.Errorf("another `poplin sync` uses %s: %w", dir, err)
+	}
+	return f, nil
+}
+
+// Run fetches until ctx is done, and then returns nil. A fetch that fails does not end it.
+func (a *Agent) Run(ctx context.Context) error {
+	defer a.lock.Close()
+
+	calls := make(chan call)
+	hints := make(chan string, 256)
+	group, running := errgroup.WithContext(ctx)
+	group.Go(func() error { return a.sockets.acceptCalls(running, calls) })
+	group.Go(func() error { return a.sockets.receiveHints(hints) })
+
+	a.loop(running, calls, hints)
+	a.sockets.close()
+	if err := group.Wait(); ctx.Err() == nil {
+		return err
+	}
+	return nil
+}
+
+func (a *Agent) loop(ctx context.Context, calls <-chan call, hints <-chan string) {
+	a.lookUpEndpoints(ctx)
+	a.reporter.update(func(s *syncstate.Status) { s.Revision = a.store.linkedID() })
+
+	var hinted <-chan time.Time // nil unless a hint is waiting
+	for due := time.After(0); ctx.Err() == nil; {
+		var caller call
+		select {
+		case <-ctx.Done():
+			return
+		case hint := <-hints:
+			if a.limiter.admit(hint, time.Now()) && hinted == nil {
+				hinted = time.After(a.limiter.delay(time.Now()))
+			}
+			continue
+		case caller = <-calls:
+		case <-hinted:
+		case <-due:
+		}
+
+		before := a.reporter.newest()
+		outcome := a.sync(ctx, caller.Request)
+		if caller.conn != nil {
+			caller.answer(outcome)
+		}
+
+		newest := a.reporter.newest()
+		a.limiter.remember(outcome.Revision, time.Now())
+		a.limiter.remember(newest, time.Now())
+		if hinted != nil && newest == before {
+			a.limiter.charge(time.Now())
+		}
+
+		hinted = nil
+		due = time.After(a.interval)
+		a.maintain(ctx, outcome)
+	}
+}
+
+// sync fetches and installs the newest revision, and reports the outcome.
+func (a *Agent) sync(ctx context.Context, request Request) Outcome {
+	defer a.keepFresh()()
+
+	// Damage to the clone can look like any error, and like a refusal.
+	switched, err := a.attempt(ctx, request)
+	if err == nil {
+		a.checked = time.Time{}
+	} else if time.Since(a.checked) >= repairInterval {
+		a.checked = time.Now()
+		if a.source.repair(ctx) {
+			a.log.Warn("repaired the clone", "cause", a.reporter.clean(err.Error()))
+			switched, err = a.attempt(ctx, request)
+		}
+	}
+
+	if ctx.Err() != nil {
+		return Outcome{Status: syncstate.Status{Source: a.reporter.current().Source, Error: "`poplin sync run` was stopped"}}
+	}
+	return a.reporter.record(a.store.linkedID(), switched, err)
+}
+
+func (a *Agent) attempt(ctx context.Context, request Request) (switched bool, err error) {
+	a.installed = nil
+	r, err := a.source.fetch(ctx, position{name: a.store.linked(), rewrite: request.AcceptRewrite})
+	if err != nil {
+		return false, err
+	}
+
+	if switched, err = a.store.install(ctx, r); err != nil {
+		return false, err
+	}
+	a.installed = r
+	return switched, nil
+}
+
+// keepFresh keeps the status from becoming stale during a long fetch, until the returned function is called.
+func (a *Agent) keepFresh() (stop func()) {
+	done := make(chan struct{})
+	var refresher sync.WaitGroup
+	refresher.Go(func() {
+		for ticks := time.Tick(staleMargin / 2); ; {
+			select {
+			case <-done:
+				return
+			case <-ticks:
+				a.reporter.update(func(*syncstate.Status) {})
+			}
+		}
+	})
+
+	return func() {
+		close(done)
+		refresher.Wait()
+	}
+}
+
+// maintain does the work for which no revision should wait.
+func (a *Agent) maintain(ctx context.Context, outcome Outcome) {
+	defer a.keepFresh()()
+
+	var err error
+	if a.installed != nil {
+		err = a.store.tidy(ctx, a.installed)
+	}
+	if outcome.Switched {
+		err = errors.Join(err, a.source.tidy(ctx))
+	}
+	if err != nil && ctx.Err() == nil {
+		a.log.Warn("cannot tidy the directory", "error", a.reporter.clean(err.Error()))
+	}
+
+	if time.Since(a.resolved) >= endpointsInterval {
+		a.lookUpEndpoints(ctx)
+	}
+}
+
+// lookUpEndpoints keeps the former endpoints if it fails.
+func (a *Agent) lookUpEndpoints(ctx context.Context) {
+	a.resolved = time.Now()
+	endpoints, err := a.source.endpoints(ctx)
+	if err == nil {
+		a.reporter.update(func(s *syncstate.Status) { s.Endpoints = endpoints })
+	} else if ctx.Err() == nil {
+		a.log.Warn("cannot find the address of the source", "error", a.reporter.clean(err.Error()))
+	}
+}

@@ -1,0 +1,245 @@
+package gitsync
+
+import (
+	"bufio"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"net/url"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+)
+
+// The clone and its only reference, named as in examples/sync/git.
+const (
+	cloneDir = "repository.git"
+	tipRef   = "refs/remotes/origin/tip"
+)
+
+// gitSource fetches a branch into a bare repository.
+type gitSource struct {
+	settings Settings
+	remote   remote
+	dir      string // of the clone
+	patience time.Duration
+
+	trusted *revision // the last tip that has passed all checks
+}
+
+var commitID = regexp.MustCompile(`^([0-9a-f]{40}|[0-9a-f]{64})$`)
+
+func isCommit(text string) bool { return commitID.MatchString(text) }
+
+// git returns a command that works on the clone.
+func (g *gitSource) git(args ...string) command {
+	return command{args: append([]string{"git"}, args...), env: []string{"GIT_DIR=" + g.dir, "GIT_TERMINAL_PROMPT=0"}}
+}
+
+func (g *gitSource) fetch(ctx context.Context, from position) (*revision, error) {
+	tip, err := g.fetchTip(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if g.trusted != nil && g.trusted.id == tip && from.name == tip {
+		return g.trusted, nil
+	}
+
+	// Each of these is a process or three, and none needs the result of another.
+	var unsigned, rewritten error
+	var checks sync.WaitGroup
+	checks.Go(func() { unsigned = g.checkSignature(ctx, tip) })
+	checks.Go(func() { rewritten = g.checkDescent(ctx, tip, from) })
+	r, err := g.list(ctx, tip)
+	checks.Wait()
+
+	if err := cmp.Or(unsigned, rewritten, err); err != nil {
+		return nil, err
+	}
+	g.trusted = r
+	return r, nil
+}
+
+// fetchTip fetches the branch, and returns its newest commit.
+func (g *gitSource) fetchTip(ctx context.Context) (string, error) {
+	if _, err := os.Stat(g.dir); err != nil {
+		if err := g.create(ctx, "sha1"); err != nil {
+			return "", err
+		}
+	}
+
+	stderr, err := g.fetchCommand().run(ctx)
+	if match := otherHash.FindStringSubmatch(stderr); err != nil && match != nil {
+		if err := g.create(ctx, match[1]); err != nil {
+			return "", err
+		}
+		_, err = g.fetchCommand().run(ctx)
+	}
+	if err != nil {
+		return "", err
+	}
+
+	fetched, err := os.ReadFile(filepath.Join(g.dir, "FETCH_HEAD"))
+	if err != nil {
+		return "", err
+	}
+	tip, _, _ := strings.Cut(string(fetched), "\t")
+	if !isCommit(tip) {
+		return "", errors.New("git has fetched no commit")
+	}
+	return tip, nil
+}
+
+// otherHash matches the error of a fetch from a repository with another object format.
+var otherHash = regexp.MustCompile(`mismatched algorithms: client \w+; server (sha1|sha256)`)
+
+// create replaces the clone by an empty one. It is private, because the repository may have more than the documents.
+func (g *gitSource) create(ctx context.Context, objectFormat string) error {
+	if err := os.RemoveAll(g.dir); err != nil {
+		return err
+	}
+	if err := os.Mkdir(g.dir, 0o700); err != nil {
+		return err
+	}
+
+	_, err := g.git("init", "--quiet", "--bare", "--template=", "--object-format="+objectFormat).run(ctx)
+	return err
+}
+
+// credentialHelper answers git's request for credentials from the environment, which other users cannot read.
+const credentialHelper = `!f() { printf 'username=%s\npassword=%s\n' "$SYNC_USERNAME" "$SYNC_PASSWORD"; }; f`
+
+func (g *gitSource) fetchCommand() command {
+	var options []string
+	args := []string{"fetch", "--progress", "--no-tags", "--no-auto-gc", "--no-recurse-submodules"}
+
+	if g.remote.credentials != nil {
+		// The empty value disables other helpers, which might store the password. A redirect to another host gets none.
+		u, _ := url.Parse(g.remote.url)
+		options = []string{"-c", "credential.helper=", "-c", "credential." + u.Scheme + "://" + u.Host + ".helper=" + credentialHelper}
+	}
+	if g.remote.scheme == "file" {
+		// The repository usually belongs to another user.
+		args = append(args, "--upload-pack=git -c 'safe.directory=*' upload-pack")
+	}
+
+	c := g.git(slices.Concat(options, args, []string{"--", g.remote.url, "+refs/heads/" + g.settings.branch() + ":" + tipRef})...)
+	c.patience = g.patience
+	c.env = append(c.env, "GIT_SSH_COMMAND="+sshCommand(g.settings), "GIT_SSH_VARIANT=ssh")
+	if g.remote.credentials != nil {
+		password, _ := g.remote.credentials.Password()
+		c.env = append(c.env, "SYNC_USERNAME="+g.remote.credentials.Username(), "SYNC_PASSWORD="+password)
+	}
+	return c
+}
+
+// checkDescent refuses a tip that does not descend from the installed commit. The name of the directory
+// behind the link is the only record of that commit, so the check also holds for a new clone.
+func (g *gitSource) checkDescent(ctx context.Context, tip string, from position) error {
+	if !isCommit(from.name) || from.name == tip || from.rewrite != "" && strings.HasPrefix(tip, from.rewrite) {
+		return nil
+	}
+
+	// git exits with 128 if the clone lacks the installed commit, which is then no ancestor either.
+	_, err := g.git("merge-base", "--is-ancestor", from.name, tip).run(ctx)
+	if exitCode(err) <= 0 {
+		return err
+	}
+	return refuse(tip, "it does not descend from "+Label(from.name),
+		"restore the branch, or run `poplin sync now --accept-rewrite "+tip[:12]+"` on each host")
+}
+
+// list returns the files of a commit below the path. It leaves out submodules.
+func (g *gitSource) list(ctx context.Context, commit string) (*revision, error) {
+	prefix := strings.TrimPrefix(g.settings.subdirectory()+"/", "./")
+	c := g.git("--literal-pathspecs", "ls-tree", "-r", "-z", "--full-tree", commit, "--", "./"+prefix)
+	listing, err := c.output(ctx)
+	if err != nil {
+		return nil, err
+	}
+
+	r := &revision{id: commit, name: commit, files: make(map[string]blob), sha256: len(commit) == 64}
+	for entry := range strings.SplitSeq(listing, "\x00") {
+		head, file, _ := strings.Cut(entry, "\t")
+		if mode, id, ok := strings.Cut(head, " blob "); ok {
+			r.files[strings.TrimPrefix(file, prefix)] = blob{id, mode == "120000"}
+		}
+	}
+	if len(r.files) == 0 && prefix != "" {
+		return nil, refuseMissingPath(commit, g.settings)
+	}
+
+	r.read = func(ctx context.Context, files []string, write writeFunc) error {
+		return g.readBlobs(ctx, r, files, write)
+	}
+	return r, nil
+}
+
+// readBlobs streams files of a revision from one process. Unlike a checkout, it applies no attributes or filters.
+func (g *gitSource) readBlobs(ctx context.Context, r *revision, files []string, write writeFunc) error {
+	var ids strings.Builder
+	for _, file := range files {
+		ids.WriteString(r.files[file].id + "\n")
+	}
+
+	pipe, stdout := io.Pipe()
+	c := g.git("cat-file", "--batch=%(objectsize)", "--buffer")
+	c.stdin = strings.NewReader(ids.String())
+	c.stdout = stdout
+
+	var process sync.WaitGroup
+	defer process.Wait()
+	defer pipe.Close()
+	process.Go(func() {
+		_, err := c.run(ctx)
+		stdout.CloseWithError(err)
+	})
+
+	batch := bufio.NewReader(pipe)
+	for _, file := range files {
+		content := &io.LimitedReader{R: batch}
+		if _, err := fmt.Fscanf(batch, "%d\n", &content.N); err != nil {
+			return fmt.Errorf("read %s from the clone: %w", file, err)
+		}
+		if err := write(file, content); err != nil {
+			return err
+		}
+		if _, err := batch.Discard(1); err != nil || content.N > 0 {
+			return fmt.Errorf("read %s from the clone: %w", file, io.ErrUnexpectedEOF)
+		}
+	}
+	return nil
+}
+
+// repair removes the locks that a killed git has left, and the whole clone if it is damaged. No git is running,
+// because the agent has locked the directory.
+func (g *gitSource) repair(ctx context.Context) bool {
+	repaired := false
+	err := filepath.WalkDir(g.dir, func(file string, _ fs.DirEntry, err error) error {
+		if err == nil && strings.HasSuffix(file, ".lock") && os.Remove(file) == nil {
+			repaired = true
+		}
+		return err
+	})
+	if errors.Is(err, fs.ErrNotExist) {
+		return false
+	}
+
+	if _, err := g.git("fsck", "--no-dangling", "--no-progress").run(ctx); exitCode(err) > 0 {
+		return os.RemoveAll(g.dir) == nil
+	}
+	return repaired
+}
+
+// tidy packs the clone when git thinks that it is time. A fetch would do that before the documents are installed.
+func (g *gitSource) tidy(ctx context.Context) error {
+	_, err := g.git("-c", "gc.autoDetach=false", "gc", "--auto", "--quiet").run(ctx)
+	return err
+}

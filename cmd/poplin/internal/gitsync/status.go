@@ -1,0 +1,153 @@
+package gitsync
+
+import (
+	"cmp"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/poplin-net/poplin/cmd/poplin/internal/syncstate"
+	"github.com/poplin-net/poplin/schema"
+)
+
+const (
+	// staleMargin is how much later than after two intervals the status counts as stale.
+	staleMargin = 10 * time.Second
+	// maxMessage limits text that comes from a server or from documents, in bytes.
+	maxMessage = 500
+)
+
+// RefusedError is a revision that was fetched, but must not reach the daemon.
+type RefusedError struct{ syncstate.Refusal }
+
+func (e *RefusedError) Error() string {
+	return fmt.Sprintf("refused %s: %s\nRemedy: %s", Label(e.Revision), e.Reason, e.Remedy)
+}
+
+func refuse(id, reason, remedy string) error {
+	return &RefusedError{syncstate.Refusal{Revision: id, Reason: reason, Remedy: remedy}}
+}
+
+func refuseMissingPath(id string, s Settings) error {
+	return refuse(id, "it has no directory "+s.subdirectory(), "restore the directory, or run `poplin sync setup` with another --path")
+}
+
+// reporter writes the status file, and logs changes of the status. All text from other programs passes through clean.
+type reporter struct {
+	file     string
+	remote   remote
+	lifetime time.Duration // of a status
+	log      *slog.Logger
+
+	mu      sync.Mutex
+	status  syncstate.Status
+	logged  string // the last problem
+	failing bool   // the file cannot be written
+}
+
+// newReporter continues with the status of an earlier agent for the same source, if that is readable.
+func newReporter(dir string, o Options, r remote) *reporter {
+	status := syncstate.Status{Source: o.describe(r)}
+	if former, _ := syncstate.Read(dir); former != nil && former.Source == status.Source {
+		status = *former
+	}
+
+	lifetime := 2*cmp.Or(o.Interval, DefaultInterval) + staleMargin
+	return &reporter{file: filepath.Join(dir, syncstate.StatusFile), remote: r, lifetime: lifetime, log: o.Log, status: status}
+}
+
+func (r *reporter) current() syncstate.Status {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.status
+}
+
+// newest returns the last revision that the source has offered, whether it was refused or not.
+func (r *reporter) newest() string {
+	s := r.current()
+	if s.Refused != nil {
+		return s.Refused.Revision
+	}
+	return s.Revision
+}
+
+// update changes the status, and writes it. It does not wait for the disk, because the next agent replaces a damaged file.
+func (r *reporter) update(change func(*syncstate.Status)) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+
+	change(&r.status)
+	r.status.StaleAfter = time.Now().Add(r.lifetime)
+
+	content, err := json.Marshal(r.status)
+	if err == nil {
+		err = os.WriteFile(r.file+".new", append(content, '\n'), 0o644)
+	}
+	if err == nil {
+		err = os.Rename(r.file+".new", r.file)
+	}
+
+	if err != nil && !r.failing {
+		r.log.Error("cannot write the status", "error", err)
+	}
+	r.failing = err != nil
+}
+
+// record reports the result of a fetch. linked is the revision behind the link. A refusal stays while the source is unreachable.
+func (r *reporter) record(linked string, switched bool, err error) Outcome {
+	refused, isRefusal := errors.AsType[*RefusedError](err)
+	r.update(func(s *syncstate.Status) {
+		s.Revision = linked
+		if err != nil && !isRefusal {
+			s.Error = r.clean(err.Error())
+			return
+		}
+
+		s.Fetched = time.Now()
+		s.Error = ""
+		s.Refused = nil
+		if isRefusal {
+			s.Refused = &syncstate.Refusal{Revision: refused.Revision, Reason: r.clean(refused.Reason), Remedy: refused.Remedy}
+		}
+	})
+
+	outcome := Outcome{Status: r.current(), Switched: switched}
+	r.logChange(outcome)
+	return outcome
+}
+
+// logChange logs a switch, and a problem unless the previous fetch had the same one.
+func (r *reporter) logChange(o Outcome) {
+	problem := ""
+	if err := o.Err(); err != nil {
+		problem = err.Error()
+	}
+
+	switch {
+	case o.Switched:
+		r.log.Info("switched to a revision", "revision", o.Revision)
+	case problem == r.logged:
+	case o.Error != "":
+		r.log.Error("cannot fetch", "source", o.Source, "error", o.Error)
+	case o.Refused != nil:
+		r.log.Error("refused a revision", "revision", o.Refused.Revision, "reason", o.Refused.Reason, "remedy", o.Refused.Remedy)
+	default:
+		r.log.Info("up to date again", "revision", o.Revision)
+	}
+	r.logged = problem
+}
+
+// clean returns text as one short line, without credentials or control characters.
+func (r *reporter) clean(text string) string {
+	text = schema.Printable(strings.ReplaceAll(r.remote.redact(text), "\n", "; "))
+	if len(text) > maxMessage {
+		return strings.ToValidUTF8(text[:maxMessage], "") + "…"
+	}
+	return text
+}
