@@ -28,7 +28,7 @@ fetches and validates each revision, and then passes it to the daemon.`,
   poplin sync now`,
 		Args: cobra.NoArgs,
 	}
-	c.AddCommand(newSyncNowCommand(), newSyncRunCommand())
+	c.AddCommand(newSyncSetupCommand(), newSyncNowCommand(), newSyncRunCommand())
 	return c
 }
 

@@ -140,6 +140,8 @@ func (g *gitSource) fetchCommand() command {
 	return c
 }
 
+const notDescending = "it does not descend from "
+
 // checkDescent refuses a tip that does not descend from the installed commit. The name of the directory
 // behind the link is the only record of that commit, so the check also holds for a new clone.
 func (g *gitSource) checkDescent(ctx context.Context, tip string, from position) error {
@@ -152,8 +154,8 @@ func (g *gitSource) checkDescent(ctx context.Context, tip string, from position)
 	if exitCode(err) <= 0 {
 		return err
 	}
-	return refuse(tip, "it does not descend from "+Label(from.name),
-		"restore the branch, or run `poplin sync now --accept-rewrite "+tip[:12]+"` on each host")
+	remedy := "restore the branch, or run `poplin sync now --accept-rewrite " + tip[:12] + "` on each host"
+	return refuse(tip, notDescending+Label(from.name), remedy)
 }
 
 // list returns the files of a commit below the path. It leaves out submodules.

@@ -1,0 +1,190 @@
+package gitsync
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"io"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"syscall"
+
+	"github.com/poplin-net/poplin/overlay/durable"
+)
+
+// Messages of ssh, and of servers that know a key but not for this repository.
+var (
+	unknownHostKey = regexp.MustCompile(`(?i)host key|HOST IDENTIFICATION`)
+	accessDenied   = regexp.MustCompile(`(?i)permission denied|not found|not authorized|access denied`)
+)
+
+func (s *Setup) settingsDir() string { return filepath.Dir(s.SettingsFile) }
+func (s *Setup) stagedDir() string   { return s.settingsDir() + ".new" }
+
+// stage writes the settings, and copies of the files that they name, into a new directory. The agent can read
+// it, but not change whom it trusts.
+func (s *Setup) stage(ctx context.Context) error {
+	if err := os.RemoveAll(s.stagedDir()); err != nil {
+		return err
+	}
+	for _, dir := range []string{s.settingsDir(), s.stagedDir()} {
+		if err := os.MkdirAll(dir, 0o750); err != nil {
+			return err
+		}
+		if err := s.share(dir, 0o750); err != nil {
+			return err
+		}
+	}
+
+	if s.remote.scheme == "ssh" {
+		if err := s.chooseSSHFiles(ctx); err != nil {
+			return err
+		}
+	} else if s.AcceptHostKey {
+		return errors.New("--accept-host-key needs an SSH URL")
+	}
+
+	staged := s.Settings
+	for name, field := range staged.files() {
+		if *field == "" {
+			continue
+		}
+
+		content, err := os.ReadFile(*field)
+		if err != nil {
+			return err
+		}
+		if err := s.stageFile(name, content); err != nil {
+			return err
+		}
+		*field = name
+	}
+
+	if s.AcceptHostKey {
+		if err := s.stageHostKey(ctx); err != nil {
+			return err
+		}
+		staged.KnownHosts = knownHostsFile
+	}
+
+	content, err := json.MarshalIndent(staged, "", "  ")
+	if err != nil {
+		return err
+	}
+	return errors.Join(s.stageFile(filepath.Base(s.SettingsFile), append(content, '\n')), flush(s.stagedDir(), "."))
+}
+
+func (s *Setup) stageFile(name string, content []byte) error {
+	file := filepath.Join(s.stagedDir(), name)
+	if err := durable.Replace(file, content); err != nil {
+		return err
+	}
+
+	// ssh rejects a key that its group can read, unless the key belongs to another user.
+	if s.UID == os.Geteuid() {
+		return nil
+	}
+	return s.share(file, 0o640)
+}
+
+// share gives a file the group of the agent.
+func (s *Setup) share(file string, mode os.FileMode) error {
+	return errors.Join(os.Chown(file, -1, s.GID), os.Chmod(file, mode))
+}
+
+// chooseSSHFiles keeps the deploy key and the host keys of an earlier Setup, unless others are given. It creates
+// a deploy key if there is none, also none of a script in the agent's home.
+func (s *Setup) chooseSSHFiles(ctx context.Context) error {
+	if former := filepath.Join(s.settingsDir(), knownHostsFile); s.KnownHosts == "" && exists(former) {
+		s.KnownHosts = former
+	}
+	if s.SSHKey != "" {
+		return nil
+	}
+
+	key := filepath.Join(s.settingsDir(), sshKeyFile)
+	if exists(key) {
+		s.SSHKey = key
+		return nil
+	}
+	if own, _ := filepath.Glob(filepath.Join(s.Dir, ".ssh", "id_*")); len(own) > 0 {
+		return nil
+	}
+
+	// The key is not staged: it must outlast a Setup that fails because the server does not know it yet.
+	hostname, _ := os.Hostname()
+	c := command{args: []string{"ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-C", agentUser + "@" + hostname, "-f", key}}
+	if _, err := c.run(ctx); err != nil {
+		return err
+	}
+	s.SSHKey = key
+	s.say("Created the deploy key %s", key)
+	return nil
+}
+
+func exists(file string) bool {
+	_, err := os.Lstat(file)
+	return err == nil
+}
+
+// askForAccess prints the public deploy key, and reports whether the operator wants another attempt.
+func (s *Setup) askForAccess(ctx context.Context) bool {
+	if s.SSHKey == "" {
+		return false
+	}
+
+	c := command{args: []string{"ssh-keygen", "-y", "-P", "", "-f", filepath.Join(s.settingsDir(), sshKeyFile)}, user: s.credential()}
+	public, err := c.output(ctx)
+	if err != nil {
+		s.say("The deploy key must be a private key without a passphrase: %v", err)
+		return false
+	}
+
+	s.say("The server denies access. Give this deploy key read-only access to the repository:\n\n%s", public)
+	return s.Confirm()
+}
+
+// credential returns the agent's user for a command, or nil if this process has it already.
+func (s *Setup) credential() *syscall.Credential {
+	if s.UID == os.Geteuid() {
+		return nil
+	}
+	return &syscall.Credential{Uid: uint32(s.UID), Gid: uint32(s.GID)}
+}
+
+// stageHostKey stages the key that the server presents now, and prints its fingerprint. It connects as
+// the agent's user, whose configuration of ssh may name another address.
+func (s *Setup) stageHostKey(ctx context.Context) error {
+	learned, err := os.CreateTemp("", "poplin-known-hosts-")
+	if err != nil {
+		return err
+	}
+	defer os.Remove(learned.Name())
+	defer learned.Close()
+	if err := learned.Chown(s.UID, s.GID); err != nil {
+		return err
+	}
+
+	// Without a method of authentication, ssh fails after it has saved the key.
+	ssh := sshCommand(Settings{}, "StrictHostKeyChecking=accept-new", "PreferredAuthentications=none", "HashKnownHosts=no",
+		"GlobalKnownHostsFile=/dev/null", `UserKnownHostsFile="`+learned.Name()+`"`)
+	c := sshCall(ssh, s.remote, "-T")
+	c.user = s.credential()
+	c.patience = defaultPatience
+	_, sshErr := c.run(ctx)
+
+	content, err := io.ReadAll(learned)
+	if err != nil || len(content) == 0 {
+		return errors.Join(errors.New("cannot get the host key of the server"), err, sshErr)
+	}
+
+	fingerprint, err := command{args: []string{"ssh-keygen", "-l", "-f", "-"}, stdin: bytes.NewReader(content)}.output(ctx)
+	if err != nil {
+		return err
+	}
+	s.say("Trusting this host key without proof; compare it with that of the server: %s", strings.TrimSpace(fingerprint))
+	return s.stageFile(knownHostsFile, content)
+}

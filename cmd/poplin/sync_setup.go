@@ -1,0 +1,178 @@
+package main
+
+import (
+	"bufio"
+	"bytes"
+	"cmp"
+	"context"
+	"encoding/base64"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+	"golang.org/x/sys/unix"
+
+	"github.com/poplin-net/poplin/cmd/poplin/api"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/gitsync"
+)
+
+// syncSetupFlags are the flags of sync setup.
+type syncSetupFlags struct {
+	gitsync.Setup
+	gossipKey string
+	timeout   time.Duration
+}
+
+func newSyncSetupCommand() *cobra.Command {
+	var f syncSetupFlags
+	c := &cobra.Command{
+		Use:   "setup URL",
+		Short: "Make this host follow a git repository or a Flux artifact",
+		Long: `Make this host follow a git repository or a Flux artifact (oci://). Run it as
+root, on a new host or on a running one. It can be repeated with other settings.
+
+It copies the files that the flags name to /etc/poplin/sync, and has the agent
+fetch. Only if that succeeds, it replaces /etc/poplin/config by a link, keeps the
+former directory, starts the daemon, and waits until that has the revision.
+
+One of --ssh-signers, --gpg-keys and --no-signatures is required. Without
+--ssh-key, it creates a deploy key for an SSH server. If URL is -, it is read from
+standard input, which keeps credentials out of the list of processes.
+
+The exit code is 3 if the newest revision is refused, and 7 if it is held back.`,
+		Example: `  poplin sync setup git@git.example.com:network.git --ssh-signers signers \
+    --accept-host-key --gossip-key gossip.key
+  poplin sync setup - --path network --gpg-keys keys.asc <url-with-token
+  poplin sync setup oci://oci.example.com/network:main --no-signatures`,
+		Args: cobra.ExactArgs(1),
+		RunE: f.run,
+	}
+
+	sourceFlags(c.Flags(), &f.Settings)
+	c.Flags().BoolVar(&f.AcceptHostKey, "accept-host-key", false, "trust the host key that the SSH server presents now, and print it")
+	c.Flags().StringVar(&f.AcceptRewrite, "accept-rewrite", "", acceptRewriteUsage)
+	c.Flags().StringVar(&f.gossipKey, "gossip-key", "", "`file` to install as "+defaultKeyFile+" on a new host")
+	c.Flags().DurationVar(&f.timeout, "timeout", time.Minute, "maximum time to wait for the daemon")
+	c.MarkFlagsMutuallyExclusive("accept-host-key", "known-hosts")
+	return c
+}
+
+func (f *syncSetupFlags) run(c *cobra.Command, args []string) (err error) {
+	if f.URL = args[0]; f.URL == "-" {
+		line, _ := bufio.NewReader(c.InOrStdin()).ReadString('\n') // Check rejects an empty URL
+		f.URL = strings.TrimSpace(line)
+	}
+	if err := errors.Join(f.Settings.Check(), f.Request.Check()); err != nil {
+		return err
+	}
+
+	if f.Host, err = gitsync.ThisHost(defaultConfig); err != nil {
+		return withCode(exitRuntime, err)
+	}
+	f.Out = c.OutOrStdout()
+	f.Confirm = func() bool { return confirmAccess(c) }
+
+	// A daemon that runs without a key has unencrypted gossip.
+	daemon := api.NewClient(defaultRunDir)
+	if _, err := daemon.Status(c.Context()); err != nil || f.gossipKey != "" {
+		if err := installGossipKey(f.gossipKey, defaultKeyFile); err != nil {
+			return withCode(exitRuntime, err)
+		}
+	}
+
+	revision, err := f.Run(c.Context())
+	if err != nil {
+		return withSyncCode(err)
+	}
+
+	ctx, cancel := context.WithTimeout(c.Context(), f.timeout)
+	defer cancel()
+	return awaitFollowing(ctx, c, daemon, gitsync.Label(revision))
+}
+
+// installGossipKey copies the file from to the key file, which it never replaces. If from is "", the key file must exist.
+func installGossipKey(from, keyFile string) error {
+	installed, err := os.ReadFile(keyFile)
+	missing := errors.Is(err, fs.ErrNotExist)
+	switch {
+	case missing && from == "":
+		return fmt.Errorf("%s does not exist: pass the key of the cluster with --gossip-key FILE; `poplin key new FILE` creates one", keyFile)
+	case err != nil && !missing || from == "":
+		return err
+	}
+
+	key, err := os.ReadFile(from)
+	switch {
+	case err != nil:
+		return err
+	case !isGossipKey(key):
+		return fmt.Errorf("%s is not a gossip key; `poplin key new FILE` creates one", from)
+	case missing:
+		return createFile(keyFile, key, 0o600)
+	case !bytes.Equal(bytes.TrimSpace(key), bytes.TrimSpace(installed)):
+		return fmt.Errorf("%s differs from %s: leave out --gossip-key, or see `poplin key new --help` to replace the key", from, keyFile)
+	}
+	return nil
+}
+
+// isGossipKey reports whether a file has a line with a key. The daemon checks all lines.
+func isGossipKey(content []byte) bool {
+	for line := range strings.Lines(string(content)) {
+		if key, err := base64.StdEncoding.DecodeString(strings.TrimSpace(line)); err == nil && len(key) == keySize {
+			return true
+		}
+	}
+	return false
+}
+
+// confirmAccess waits for the operator if standard input is a terminal.
+func confirmAccess(c *cobra.Command) bool {
+	if _, err := unix.IoctlGetTermios(unix.Stdin, unix.TCGETS); err != nil {
+		printf(c.OutOrStdout(), "Then run this command again.\n")
+		return false
+	}
+
+	printf(c.OutOrStdout(), "Then press Enter, or Ctrl-C to give up. ")
+	pressed := make(chan error, 1)
+	go func() {
+		_, err := bufio.NewReader(os.Stdin).ReadString('\n')
+		pressed <- err
+	}()
+
+	select {
+	case err := <-pressed:
+		return err == nil
+	case <-c.Context().Done():
+		return false
+	}
+}
+
+// awaitFollowing waits until the daemon has read a revision. It does not wait until the node is in sync,
+// because the first node of a cluster needs a second one for that.
+func awaitFollowing(ctx context.Context, c *cobra.Command, daemon *api.Client, label string) error {
+	var verdict error
+	var waiting string
+	err := waitFor(ctx, daemon, func(s api.Status) (bool, string) {
+		switch {
+		case s.HeldBack != nil && s.HeldBack.Revision == label:
+			verdict = withCode(exitHeldBack, fmt.Errorf("the daemon holds %s back: %s; see `poplin status`", label, s.HeldBack.Reason))
+		case s.Rejected != nil && s.Rejected.Revision == label:
+			verdict = withCode(exitInvalid, fmt.Errorf("the daemon has rejected %s; `poplin status` shows the errors", label))
+		}
+		waiting = s.Waiting
+		return verdict != nil || s.Revision == label, "the daemon does not follow " + label + "; see `poplin status`"
+	})
+	if err != nil || verdict != nil {
+		return cmp.Or(verdict, withCode(exitRuntime, err))
+	}
+
+	if waiting != "" {
+		waiting = ", and is waiting for " + waiting
+	}
+	printf(c.OutOrStdout(), "The daemon follows %s%s\n", label, waiting)
+	return nil
+}
