@@ -14,6 +14,9 @@ description: |
   pods with addresses of their own, an overlay between the hosts, Services,
   load-balancer addresses and DNS. The configuration is a directory of files.
 depends: [systemd]
+overrides: # for poplin sync
+  deb: {depends: [systemd], recommends: [git, openssh-client, ca-certificates], suggests: [gpg]}
+  rpm: {depends: [systemd], recommends: [git-core, openssh-clients, ca-certificates], suggests: [gnupg2]}
 umask: 0o022
 rpm: {buildhost: localhost}
 scripts:
