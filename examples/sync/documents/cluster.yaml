@@ -1,4 +1,4 @@
-# Documents to try the scripts of this example with. See docs/sync.md.
+# Documents to try the scripts of this example with. See ../README.md.
 apiVersion: poplin/v1alpha1
 kind: Cluster
 metadata: {name: synced}
