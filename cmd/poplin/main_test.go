@@ -26,7 +26,7 @@ func TestMain(m *testing.M) {
 }
 
 // mainWithClock is main with a wrong clock: it is ahead by the duration in the file
-// /run/clock of a host, if there is one.
+// /run/clock of a host, if there is one. The variable ROLLOUT_TICK shortens probations.
 func mainWithClock() {
 	if text, err := os.ReadFile("/run/clock"); err == nil {
 		ahead, err := time.ParseDuration(string(text))
@@ -34,6 +34,9 @@ func mainWithClock() {
 			panic(err)
 		}
 		clock = func() time.Time { return time.Now().Add(ahead) }
+	}
+	if tick, err := time.ParseDuration(os.Getenv("ROLLOUT_TICK")); err == nil {
+		rolloutTick = tick
 	}
 	main()
 }

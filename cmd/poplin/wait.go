@@ -44,11 +44,11 @@ cannot be fetched.`,
 			ctx, cancel := context.WithTimeout(c.Context(), timeout)
 			defer cancel()
 
-			hopeless := func(api.Status) string { return "" }
+			client := api.NewClient(runDir)
 			if kind, revision := splitCondition(args); kind == "revision" {
-				hopeless = func(s api.Status) string { return obstacle(s, revision, all) }
+				return withCode(exitRuntime, waitUnless(ctx, client, condition, func(s api.Status) string { return obstacle(s, revision, all) }))
 			}
-			return withCode(exitRuntime, waitFor(ctx, api.NewClient(runDir), condition, hopeless))
+			return withCode(exitRuntime, waitFor(ctx, client, condition))
 		},
 	}
 	c.ValidArgsFunction = completeWait
@@ -61,9 +61,14 @@ cannot be fetched.`,
 // obstacleGrace is how long an obstacle must last. Gossip may still show one that was just removed.
 const obstacleGrace = 2 * time.Second
 
-// waitFor polls the daemon until the condition holds, or until hopeless says why it will not. A
-// daemon that does not answer may still be starting, so that is no error.
-func waitFor(ctx context.Context, client *api.Client, condition func(api.Status) (bool, string), hopeless func(api.Status) string) error {
+// waitFor polls the daemon until the condition holds. A daemon that does not
+// answer may still be starting, so that is no error.
+func waitFor(ctx context.Context, client *api.Client, condition func(api.Status) (bool, string)) error {
+	return waitUnless(ctx, client, condition, func(api.Status) string { return "" })
+}
+
+// waitUnless is waitFor, but gives up when hopeless says why the condition will not hold.
+func waitUnless(ctx context.Context, client *api.Client, condition func(api.Status) (bool, string), hopeless func(api.Status) string) error {
 	missing := "the daemon is not reachable"
 	lastHope := time.Now()
 	for {
