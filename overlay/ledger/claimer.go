@@ -1,6 +1,7 @@
 package ledger
 
 import (
+	"cmp"
 	"net/netip"
 	"slices"
 	"time"
@@ -30,6 +31,9 @@ type Claimer struct {
 	Birth    Stamp         // of the ID
 	Claims   []ClaimStatus // sorted by subnet
 	Replaces []string      // see Entry
+	// Dropped are the last subnets that this node gave up, the latest last. It prefers
+	// them to others, so that undoing a change of the documents gives them back.
+	Dropped []netip.Prefix
 	// ProposedAt is when a claim was last proposed or contested.
 	ProposedAt time.Time
 	// acceptedRelease is the latest release of a subnet of this node while it had
@@ -52,6 +56,10 @@ type Inputs struct {
 	Acknowledged func(peer string) bool
 	// PeersSince is when the first of the alive peers came up; zero without any.
 	PeersSince time.Time
+	// IsOwnStamp reports whether this node has published an entry with a stamp. The
+	// tombstone of a node that left the roster has such a stamp, and that of a release
+	// has not. The field is optional.
+	IsOwnStamp func(Stamp) bool
 	// InUse reports whether pods of this node have addresses of a subnet.
 	InUse func(netip.Prefix) bool
 	// ConfirmAfter is how long a claim is proposed at least.
@@ -91,11 +99,24 @@ func (c *Claimer) markLost(in Inputs) bool {
 		}
 		changed = true
 		c.Claims[i].Stage = Lost
-		if released := c.releasedAt(own.Prefix, in.Ledger); !in.PeersSince.IsZero() && !released.Time().Before(in.PeersSince) {
+		if released := c.releasedAt(own.Prefix, in.Ledger); in.isDeliberate(released) {
 			c.acceptedRelease = max(c.acceptedRelease, released)
 		}
 	}
 	return changed
+}
+
+// isDeliberate reports whether a tombstone is from an operator who released the
+// subnet while this node had peers.
+func (in Inputs) isDeliberate(tombstone Stamp) bool {
+	isRemoval := in.IsOwnStamp != nil && in.IsOwnStamp(tombstone)
+	return !isRemoval && !in.PeersSince.IsZero() && !tombstone.Time().Before(in.PeersSince)
+}
+
+// wasReleased reports whether a deliberate release has voided a claim.
+func (c *Claimer) wasReleased(own ClaimStatus, l *Ledger) bool {
+	released := c.releasedAt(own.Prefix, l)
+	return own.Epoch <= released && released <= c.acceptedRelease
 }
 
 // releasedAt returns when a subnet was last taken from this node.
@@ -117,19 +138,44 @@ func (c *Claimer) mustYield(own ClaimStatus, in Inputs) bool {
 // the source address with which they began.
 const formerLifetime = time.Hour
 
+// maxDropped is the length of Claimer.Dropped.
+const maxDropped = 8
+
 // dropUnused deletes claims that no pod uses and that are lost, or no longer
-// needed because the documents pin subnets to this node, or because claims in the
-// current pod ranges have replaced them.
+// needed because the documents pin subnets to this node, or because other claims
+// in the current pod ranges have replaced them.
 func (c *Claimer) dropUnused(in Inputs) bool {
-	before := len(c.Claims)
 	replaced := len(c.MissingFamilies(in.Policy)) == 0 && !slices.ContainsFunc(c.Claims, func(o ClaimStatus) bool {
 		return o.Stage == Proposed || in.Policy.InPodRanges(o.Prefix) && in.Now.Sub(o.Epoch.Time()) < formerLifetime
 	})
-	c.Claims = slices.DeleteFunc(c.Claims, func(own ClaimStatus) bool {
+
+	var kept []ClaimStatus
+	for _, own := range c.Claims {
 		unneeded := own.Stage == Lost || !in.Policy.NeedsClaim || replaced && !in.Policy.InPodRanges(own.Prefix)
-		return unneeded && !in.InUse(own.Prefix)
-	})
-	return len(c.Claims) != before
+		undone := c.isUndone(own, in.Policy)
+		if !unneeded && !undone || in.InUse(own.Prefix) && !within(in.Policy.PinnedHere, own.Prefix) {
+			kept = append(kept, own)
+			continue
+		}
+
+		c.Dropped = slices.DeleteFunc(slices.Clone(c.Dropped), own.Prefix.Overlaps)
+		if !undone && !c.wasReleased(own, in.Ledger) {
+			c.Dropped = append(c.Dropped[max(0, len(c.Dropped)+1-maxDropped):], own.Prefix)
+		}
+	}
+
+	changed := len(kept) != len(c.Claims)
+	c.Claims = kept
+	return changed
+}
+
+// isUndone reports whether a claim is from a change of the pod ranges that was
+// undone: the claims that are older give the node all that it needs.
+func (c *Claimer) isUndone(own ClaimStatus, p Policy) bool {
+	older := Claimer{Claims: slices.DeleteFunc(slices.Clone(c.Claims), func(o ClaimStatus) bool {
+		return o.Stage != Confirmed || o.Epoch >= own.Epoch
+	})}
+	return p.NeedsClaim && len(older.Claims) > 0 && len(older.MissingFamilies(p)) == 0
 }
 
 // takeOver repeats the claims of former installations of this node, with their
@@ -166,19 +212,23 @@ func (c *Claimer) takeOver(in Inputs, clock *Clock) bool {
 }
 
 // reclaim proposes a lost subnet again if pods here still use it, no other node
-// has it, and it was released while this node had no peers.
+// has it, and no operator has released it while this node had peers.
 func (c *Claimer) reclaim(in Inputs, clock *Clock) bool {
-	changed := false
-	for i, own := range c.Claims {
-		released := c.releasedAt(own.Prefix, in.Ledger)
-		if own.Stage != Lost || own.Epoch > released || released <= c.acceptedRelease || !in.Policy.CanClaim(own.Prefix, in.Ledger) {
+	byAge := slices.SortedFunc(slices.Values(c.Claims), func(a, b ClaimStatus) int { return cmp.Compare(a.Epoch, b.Epoch) })
+	epochs := map[Stamp]Stamp{} // the claims keep their order, which isUndone reads
+
+	for _, own := range byAge {
+		if own.Stage != Lost || c.wasReleased(own, in.Ledger) || !in.Policy.canReclaim(own.Prefix, in.Ledger) {
 			continue
 		}
-		c.Claims[i] = ClaimStatus{own.Prefix, clock.Next(in.Now), Proposed}
+
+		if epochs[own.Epoch] == 0 {
+			epochs[own.Epoch] = clock.Next(in.Now)
+		}
+		c.Claims[slices.Index(c.Claims, own)] = ClaimStatus{own.Prefix, epochs[own.Epoch], Proposed}
 		c.ProposedAt = in.Now
-		changed = true
 	}
-	return changed
+	return len(epochs) > 0
 }
 
 // propose claims a subnet of each family that this node has no claim of. While
@@ -189,7 +239,11 @@ func (c *Claimer) propose(in Inputs, clock *Clock) bool {
 	if len(families) == 0 {
 		return false
 	}
-	chosen := in.Policy.choose(c.ID, families, in.Policy.taken(in.Ledger))
+	taken := in.Policy.taken(in.Ledger)
+	chosen := in.Policy.chooseAgain(c.Dropped, families, taken)
+	if len(chosen) == 0 {
+		chosen = in.Policy.choose(c.ID, families, taken)
+	}
 	if len(chosen) == 0 {
 		return false
 	}

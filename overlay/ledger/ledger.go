@@ -18,6 +18,7 @@
 //	    └──── the claim is void ──────┘
 //	                  ▼
 //	                Lost ──▶ dropped once no pod uses the subnet
+//	                  └────▶ Proposed, if the subnet is free and no operator released it
 //
 // A Tombstone voids claims: an operator releases them, or their node has left
 // the cluster.

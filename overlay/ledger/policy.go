@@ -24,6 +24,8 @@ type Policy struct {
 	// Pinned are the subnets that the documents give to nodes. They void claims
 	// that overlap them.
 	Pinned []netip.Prefix
+	// PinnedHere are those of Pinned that belong to this node. Their pods need no claim.
+	PinnedHere []netip.Prefix
 	// Free are the Subnet documents without a node, each with its one or two
 	// prefixes. If there are any, only these are claimed.
 	Free [][]netip.Prefix
@@ -60,6 +62,11 @@ func (p Policy) CanClaim(subnet netip.Prefix, l *Ledger) bool {
 	return p.Allows(subnet) && !p.taken(l).OverlapsPrefix(subnet)
 }
 
+// canReclaim is like CanClaim for a subnet that pods use, which may be in a former range.
+func (p Policy) canReclaim(subnet netip.Prefix, l *Ledger) bool {
+	return (p.InPodRanges(subnet) || within(p.FormerCIDRs, subnet)) && !p.taken(l).OverlapsPrefix(subnet)
+}
+
 // taken returns the subnets that are pinned or claimed.
 func (p Policy) taken(l *Ledger) *bart.Lite {
 	var taken bart.Lite
@@ -86,6 +93,30 @@ func (p Policy) choose(id string, families []int, taken *bart.Lite) []netip.Pref
 			return nil
 		}
 		out = append(out, subnet)
+	}
+	return out
+}
+
+// chooseAgain picks a free subnet of each family from those that the node had, and
+// prefers the latest. It returns nil if one of the families has none.
+func (p Policy) chooseAgain(had []netip.Prefix, families []int, taken *bart.Lite) []netip.Prefix {
+	free := slices.DeleteFunc(slices.Clone(had), func(s netip.Prefix) bool { return !p.Allows(s) || taken.OverlapsPrefix(s) })
+	slices.Reverse(free)
+
+	if len(p.Free) > 0 { // Subnet documents are claimed as a whole
+		p.Free = slices.DeleteFunc(slices.Clone(p.Free), func(group []netip.Prefix) bool {
+			return slices.ContainsFunc(group, func(s netip.Prefix) bool { return !slices.Contains(free, s) })
+		})
+		return p.chooseGroup("", families, taken)
+	}
+
+	var out []netip.Prefix
+	for _, family := range families {
+		i := slices.IndexFunc(free, func(s netip.Prefix) bool { return familyOf(s) == family })
+		if i < 0 {
+			return nil
+		}
+		out = append(out, free[i])
 	}
 	return out
 }

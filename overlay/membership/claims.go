@@ -35,6 +35,7 @@ func newClaims(f files) claims {
 	c.claimer = ledger.Claimer{Node: f.identity.Node, ID: f.identity.ID, Birth: f.identity.Birth}
 	if f.claims.ID == f.identity.ID {
 		c.claimer.Claims, c.claimer.Replaces = f.claims.Claims, f.claims.Replaces
+		c.claimer.Dropped = slices.DeleteFunc(f.claims.Dropped, func(p netip.Prefix) bool { return p != p.Masked() })
 	}
 	for _, r := range f.ledger.Records {
 		f.ledger.Entries = append(f.ledger.Entries, r.Entry)
@@ -124,6 +125,7 @@ func (c *core) stepClaims(now time.Time) {
 		Now: now, Policy: c.settings.Policy, Ledger: c.claims.ledger,
 		MayPropose: c.claims.mayPropose, Alone: c.mayStartAlone(),
 		Alive: alive, PeersSince: since, Acknowledged: c.claims.hasAcked,
+		IsOwnStamp:   func(s ledger.Stamp) bool { return slices.Contains(c.self.stamps, s) },
 		InUse:        func(p netip.Prefix) bool { return len(c.self.announcement.podsIn(p)) > 0 },
 		ConfirmAfter: c.opts.Timing.Confirm,
 	}, &clock)
@@ -219,7 +221,8 @@ func (c *core) bury(t ledger.Tombstone) {
 
 // buryRemoved voids the claims of nodes that left the roster. It does not void
 // those of nodes that the roster never had, because the documents of this node
-// may be older than those of others.
+// may be older than those of others. The tombstone has the stamp of the node's own
+// entry. By that the node knows that it may reclaim its subnets if it is added again.
 func (c *core) buryRemoved() {
 	if len(c.roster.removed) == 0 {
 		return

@@ -33,7 +33,8 @@
 // older one, at every node; see package ledger. A
 // node also loses its subnet if an operator releases it, or if the node leaves
 // the roster. It keeps a lost subnet as long as its pods use it, and reports a
-// problem. Then it claims another one.
+// problem. Then it claims another one. A node that is in the roster again claims
+// the subnet that it had, unless another node owns it.
 //
 // # Announcing pods
 //

@@ -14,7 +14,8 @@ type self struct {
 	identity
 	boot         string // random number of this start of the daemon
 	announcement Announcement
-	record       record.Record // as last published
+	record       record.Record  // as last published
+	stamps       []ledger.Stamp // of the last records that it published
 	stopping     bool
 	stale        []time.Time // when a peer had a later record of this node, see checkGeneration
 }
@@ -28,6 +29,9 @@ const (
 	// digestDelay is how long the digest of the ledger must not change before it is
 	// published.
 	digestDelay = 500 * time.Millisecond
+	// maxStamps is the length of self.stamps. A peer that removes this node has one
+	// of its last records.
+	maxStamps = 256
 )
 
 // ownEntry returns this node's claims, without a version.
@@ -68,6 +72,7 @@ func (c *core) publish(now time.Time) {
 		return
 	}
 	next.Stamp = c.claims.clock.Next(now)
+	c.self.stamps = append(c.self.stamps[max(0, len(c.self.stamps)+1-maxStamps):], next.Stamp)
 	delta, next := record.Diff(before, next)
 	c.self.record = next
 	c.records.Put(next)

@@ -31,6 +31,7 @@ type claimsFile struct {
 	ID       string               `json:"id"`
 	Claims   []ledger.ClaimStatus `json:"claims"`
 	Replaces []string             `json:"replaces,omitempty"`
+	Dropped  []netip.Prefix       `json:"dropped,omitempty"`
 }
 
 type ledgerFile struct {
@@ -170,7 +171,7 @@ func (c *core) saveClaims(next ledger.Claimer) error {
 			return err
 		}
 	}
-	return durable.Save(c.store.dir, durable.Claims, claimsFile{c.self.ID, next.Claims, next.Replaces})
+	return durable.Save(c.store.dir, durable.Claims, claimsFile{c.self.ID, next.Claims, next.Replaces, next.Dropped})
 }
 
 // randomHex returns n random bytes as hexadecimal digits.

@@ -33,8 +33,8 @@ type Subnet struct {
 
 // OwnSubnets returns the subnets of a node: those that documents pin to it, sorted by name,
 // then its claims, former ones last. A claim of the range of an unpinned Subnet has the
-// settings of that document. Claims inside a pinned subnet are omitted: a node keeps a claim
-// until no pod uses it, even if the range was pinned in the meantime.
+// settings of that document. Claims inside a pinned subnet are omitted: the node may not have
+// dropped them yet.
 func OwnSubnets(c *schema.Config, node string, claims []netip.Prefix) []Subnet {
 	var out []Subnet
 	var pinned []netip.Prefix

@@ -170,6 +170,9 @@ func membershipSettings(c *schema.Config, self string) membership.Settings {
 		if sub.Node == self && !c.Cluster.DockerHas(sub.Bridge) {
 			s.NeedsClaim = false
 		}
+		if sub.Node == self {
+			s.PinnedHere = append(s.PinnedHere, sub.CIDRs...)
+		}
 		s.Pinned = append(s.Pinned, sub.CIDRs...)
 	}
 	return s
