@@ -61,8 +61,9 @@ func (t *Target) applyOp(op reconciler.Op) error {
 		return t.setLink(o)
 	case object.Sysctl:
 		if remove {
-			return t.restoreSysctl(object.Sysctl{Netns: o.Netns, Name: o.Name}, false)
+			return t.removeSysctl(object.Sysctl{Netns: o.Netns, Name: o.Name})
 		}
+		t.noteNewSysctl(o, op.Cause)
 		return t.setSysctl(o)
 	case object.Address:
 		return t.applyAddress(o, remove)

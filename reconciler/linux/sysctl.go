@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -246,6 +247,41 @@ func (t *Target) recordSideEffects(r sysctlRecord) error {
 	}
 	r.SideEffects = sides
 	return t.records.putSysctl(r)
+}
+
+// undoPeriod is how long after a change of the documents no other program is assumed to
+// rely on the forwarding that it has enabled.
+const undoPeriod = time.Hour
+
+// noteNewSysctl remembers that a change of the documents is about to set a setting of the host.
+func (t *Target) noteNewSysctl(s object.Sysctl, cause reconciler.Cause) {
+	if cause != reconciler.CauseConfig || s.Netns != "" || s.Link != "" || t.records.sysctl(object.Sysctl{Name: s.Name}) != nil {
+		return
+	}
+
+	if t.newSysctls == nil {
+		t.newSysctls = map[string]time.Time{}
+	}
+	t.newSysctls[s.Name] = time.Now()
+}
+
+// removeSysctl restores a setting that is no longer desired. That includes forwarding switches
+// and limits if the change that set them is undone.
+func (t *Target) removeSysctl(key object.Sysctl) error {
+	since, isNew := t.newSysctls[key.Name]
+	isUndone := isNew && key.Netns == "" && time.Since(since) < undoPeriod
+	if !isUndone || !isForwardingSwitch(key.Name) {
+		return t.restoreSysctl(key, isUndone && isNeighbourLimit(key.Name))
+	}
+
+	// Values of accept_ra that were removed before the switch have waited for it.
+	errs := []error{t.restoreSysctl(key, true)}
+	for _, r := range slices.Clone(t.records.sysctls) {
+		if r.Released && filepath.Base(r.Name) == "accept_ra" {
+			errs = append(errs, t.restoreSysctl(r.key(), false))
+		}
+	}
+	return errors.Join(errs...)
 }
 
 // restoreSysctl restores a setting and deletes its record. Forwarding switches and raised

@@ -92,6 +92,7 @@ type Target struct {
 	wireGuardReadAt   time.Time         // when kernelWG was read
 	orphans           map[uint64]string // inode → name of removed namespaces
 	containers        containerState
+	newSysctls        map[string]time.Time // when changes of the documents first set settings of the host
 }
 
 // New returns a target. It reads the records and connects to rtnetlink. It
