@@ -26,6 +26,7 @@ const (
 	Files         Name = "files.json"
 	Sysctls       Name = "sysctls.json"
 	Addresses     Name = "pods.json"
+	PodHistory    Name = "pod-history.json"
 	Backends      Name = "backend.json"
 	Readiness     Name = "ready.json"
 	DNSAddresses  Name = "dns.json"
@@ -37,7 +38,10 @@ const (
 // Names returns the files that `poplin cleanup` removes. Sysctls is not among them:
 // it has the original values of settings and is needed until they are restored.
 func Names() []Name {
-	return []Name{Identity, Claims, Ledger, DamagedLedger, Namespaces, Files, Addresses, Backends, Readiness, DNSAddresses, Containers, Documents, WireGuardKey}
+	return []Name{
+		Identity, Claims, Ledger, DamagedLedger, Namespaces, Files, Addresses, PodHistory, Backends, Readiness, DNSAddresses,
+		Containers, Documents, WireGuardKey,
+	}
 }
 
 // In returns the path of the file in a state directory.

@@ -5,17 +5,22 @@ import (
 	"net/netip"
 	"slices"
 
+	"github.com/poplin-net/poplin/cmd/poplin/planner"
 	"github.com/poplin-net/poplin/overlay/durable"
 	"github.com/poplin-net/poplin/reconciler/linux"
 )
 
 // dnsHistory records the addresses that the DNS server has had since each pod of
 // this node was created. Processes may read the address only when they start, so
-// the server keeps an address until the pods that know it are gone.
+// the server keeps an address until the pods that know it are gone, or until the
+// change is undone.
 type dnsHistory struct {
 	Boot string `json:"boot"` // a reboot ends all pods
 	// Pods has the addresses by the inode of the pod's network namespace.
 	Pods map[uint64][]netip.Addr `json:"pods"`
+	// Steps has the same addresses, a list for each change, the current ones last.
+	// Release 0.1.0 did not save them.
+	Steps map[uint64][][]netip.Addr `json:"steps,omitempty"`
 }
 
 // loadDNSHistory loads the history. If it cannot be read, the history is empty.
@@ -31,9 +36,17 @@ func loadDNSHistory(stateDir string) (dnsHistory, error) {
 // update returns the history for the pods that exist, by the names of their
 // namespaces, and the server's current addresses.
 func (h dnsHistory) update(namespaces map[string]uint64, current []netip.Addr) dnsHistory {
-	next := dnsHistory{h.Boot, map[uint64][]netip.Addr{}}
+	current = sortedAddresses(current)
+	next := dnsHistory{h.Boot, map[uint64][]netip.Addr{}, map[uint64][][]netip.Addr{}}
+
 	for _, inode := range namespaces {
-		next.Pods[inode] = sortedAddresses(h.Pods[inode], current)
+		steps := h.Steps[inode]
+		if len(steps) == 0 && len(h.Pods[inode]) > 0 {
+			steps = [][]netip.Addr{h.Pods[inode]}
+		}
+
+		next.Steps[inode] = planner.StepTo(steps, current)
+		next.Pods[inode] = sortedAddresses(next.Steps[inode]...)
 	}
 	return next
 }
@@ -52,10 +65,22 @@ func sortedAddresses(lists ...[]netip.Addr) []netip.Addr {
 
 // saveDNSHistory replaces the history.
 func (n *node) saveDNSHistory(next dnsHistory) {
-	if !maps.EqualFunc(next.Pods, n.saved.dns.Pods, slices.Equal[[]netip.Addr]) {
+	if !maps.EqualFunc(next.Steps, n.saved.dns.Steps, sameSteps) {
 		if err := durable.SaveWithoutSync(n.o.StateDir, durable.DNSAddresses, next); err != nil {
 			n.o.Log.Warn("addresses of the DNS server are not kept for the next start", "error", err)
 		}
 	}
 	n.saved.dns = next
 }
+
+// saveAddressHistory replaces the history of the pods' addresses.
+func (n *node) saveAddressHistory(next planner.AddressHistory) {
+	if !maps.EqualFunc(next, n.saved.addressHistory, sameSteps) {
+		if err := durable.SaveWithoutSync(n.o.StateDir, durable.PodHistory, next); err != nil {
+			n.o.Log.Warn("former addresses of pods are not kept for the next start", "error", err)
+		}
+	}
+	n.saved.addressHistory = next
+}
+
+func sameSteps(a, b [][]netip.Addr) bool { return slices.EqualFunc(a, b, slices.Equal[[]netip.Addr]) }

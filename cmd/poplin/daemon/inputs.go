@@ -17,11 +17,12 @@ import (
 // savedState has the inputs that come from the state directory. Only rounds change it, except
 // for keys and attached, which are safe for concurrent use.
 type savedState struct {
-	addresses map[schema.Name][]netip.Addr // of this node's pods
-	backends  *backendHistory
-	dns       dnsHistory
-	keys      *wireguard.Keys
-	attached  *attached
+	addresses      map[schema.Name][]netip.Addr // of this node's pods
+	addressHistory planner.AddressHistory
+	backends       *backendHistory
+	dns            dnsHistory
+	keys           *wireguard.Keys
+	attached       *attached
 }
 
 // loadState reads the state directory. An unreadable file is an error: without it, pods would
@@ -46,7 +47,20 @@ func loadState(o Options) (*savedState, error) {
 	if s.dns, err = loadDNSHistory(o.StateDir); err != nil {
 		o.Log.Warn("former addresses of the DNS server are unknown", "error", err)
 	}
+	if err = durable.Load(o.StateDir, durable.PodHistory, &s.addressHistory); err != nil {
+		s.addressHistory = nil
+		o.Log.Warn("former addresses of pods are unknown", "error", err)
+	}
 	return &s, nil
+}
+
+// addAddresses adds the addresses that pods and the DNS server have and had.
+func (s *savedState) addAddresses(in *inputs) {
+	in.PodAddresses = s.addresses
+	in.AddressHistory = s.addressHistory
+
+	in.dns = s.dns.update(in.namespaces, in.Revision.Config.Cluster.DNS.Addresses)
+	in.DNSAddresses = in.dns.addresses()
 }
 
 // inputs are those of the planner, with what else a round needs from the same moment.
@@ -95,7 +109,6 @@ func (g *gatherer) gather(ctx context.Context, current, next *revision.Revision,
 	if err != nil {
 		return inputs{}, err
 	}
-	host.PodAddresses = g.saved.addresses
 	host.PublicKey = g.saved.keys.Public()
 
 	if g.caches.links == nil {
@@ -117,8 +130,7 @@ func (g *gatherer) gather(ctx context.Context, current, next *revision.Revision,
 		}
 	}
 
-	in.dns = g.saved.dns.update(in.namespaces, next.Config.Cluster.DNS.Addresses)
-	in.DNSAddresses = in.dns.addresses()
+	g.saved.addAddresses(&in)
 
 	in.Containers = in.attached.pods(g.o.Node)
 	if in.Gossip {

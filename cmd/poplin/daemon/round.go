@@ -36,6 +36,7 @@ func (n *node) computeDesired(ctx context.Context, observed reconciler.Observati
 	n.saveDNSHistory(in.dns)
 	keyProblems := n.ensureKey(&in.Inputs)
 	result := n.computeAndSaveAddresses(&in.Inputs)
+	n.saveAddressHistory(result.AddressHistory)
 	result.Problems = append(result.Problems, keyProblems...)
 
 	for _, c := range implementing[preparer](n.components) {

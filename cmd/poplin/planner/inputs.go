@@ -23,6 +23,8 @@ type Inputs struct {
 	compile.Host                    // PodAddresses are the last assigned ones
 	Revision     *revision.Revision `json:"-"`
 	Members      membership.Snapshot
+	// AddressHistory has the addresses to which pods return if a change is undone.
+	AddressHistory AddressHistory `json:",omitempty"`
 	// Backends are the backends by which peers may currently reach this node.
 	Backends []view.Backend
 	// DNSAddresses are the addresses of the DNS server that running pods may

@@ -23,8 +23,10 @@ type Result struct {
 	View         view.View
 	Host         compile.Host
 	PodAddresses map[schema.Name][]netip.Addr
-	PodsUp       map[string]bool // network namespaces of pods that are up
-	Problems     []view.Problem
+	// AddressHistory is that of the inputs, with PodAddresses.
+	AddressHistory AddressHistory
+	PodsUp         map[string]bool // network namespaces of pods that are up
+	Problems       []view.Problem
 	// Complete says that deletions are safe: gossip has been joined, and this
 	// node has a subnet and no claim that is still proposed.
 	Complete bool
@@ -40,7 +42,8 @@ func Compute(in Inputs, compiler *compile.Compiler) Result {
 	c := in.Revision.Config
 	owned, lost, unsettled := classifySubnets(in)
 	subnets := compile.OwnSubnets(c, in.Node, slices.Concat(owned, lost))
-	assigned, problems := compile.Assign(c, in.Node, subnets, in.PodAddresses)
+	before, history := in.AddressHistory.restore(c.PodsOn(in.Node), subnets, in.PodAddresses)
+	assigned, problems := compile.Assign(c, in.Node, subnets, before)
 	if in.NoNewAddresses {
 		for pod := range assigned {
 			if assigned[pod] = in.PodAddresses[pod]; len(assigned[pod]) == 0 {
@@ -49,6 +52,7 @@ func Compute(in Inputs, compiler *compile.Compiler) Result {
 		}
 	}
 	result := Result{PodAddresses: assigned, Problems: problems, PodsUp: podsUp(in)}
+	result.AddressHistory = history.record(c.PodsOn(in.Node), before, assigned)
 	result.View = view.View{
 		Self: view.Self{
 			Name: in.Node, Subnets: owned, Lost: lost, Pods: ownPods(in, result),
