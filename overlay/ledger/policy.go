@@ -16,7 +16,8 @@ type Policy struct {
 	PodCIDRs         []netip.Prefix
 	SubnetLengthIPv4 int // bits
 	SubnetLengthIPv6 int // bits
-	// FormerCIDRs are pod ranges of earlier documents that claims still use.
+	// FormerCIDRs are other ranges in which claims count, although this node makes none
+	// there: those of earlier documents that claims still use, or of unconfirmed ones.
 	FormerCIDRs []netip.Prefix
 	// Nodes are this node and those that the documents name; empty: any node may own
 	// subnets.

@@ -140,7 +140,7 @@ func ReadState(dir string, s Settings) (Snapshot, error) {
 		return Snapshot{}, fmt.Errorf("gossip state: %w", err)
 	}
 	c := newCore(Options{StateDir: dir, Now: time.Now}, f)
-	s.FormerCIDRs = c.formerCIDRs(s.PodCIDRs)
+	s.FormerCIDRs = c.formerCIDRs(s.Policy)
 	c.settings, c.roster.known = s, true
 	return c.snapshot(), nil
 }

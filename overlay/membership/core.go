@@ -128,7 +128,7 @@ func (c *core) setStatus(s gossip.Status) {
 }
 
 func (c *core) configure(s Settings) {
-	s.FormerCIDRs = c.formerCIDRs(s.PodCIDRs)
+	s.FormerCIDRs = c.formerCIDRs(s.Policy)
 	if len(s.Roster) > 0 {
 		s.Nodes = map[string]bool{c.self.Node: true}
 	}
@@ -150,12 +150,16 @@ func (c *core) configure(s Settings) {
 }
 
 // formerCIDRs lists the pod ranges of earlier documents that claims still use,
-// without the current ones.
-func (c *core) formerCIDRs(current []netip.Prefix) []netip.Prefix {
+// and those that the policy names as former, without the current ones.
+func (c *core) formerCIDRs(p ledger.Policy) []netip.Prefix {
 	var out []netip.Prefix
-	for _, cidr := range slices.Concat(c.settings.FormerCIDRs, c.settings.PodCIDRs) {
+	for _, cidr := range slices.Concat(c.settings.FormerCIDRs, c.settings.PodCIDRs, p.FormerCIDRs) {
+		if slices.Contains(p.PodCIDRs, cidr) || slices.Contains(out, cidr) {
+			continue
+		}
+
 		used := slices.ContainsFunc(c.claims.ledger.Claims(), func(o ledger.NodeClaim) bool { return cidr.Overlaps(o.Prefix) })
-		if used && !slices.Contains(current, cidr) {
+		if used || slices.Contains(p.FormerCIDRs, cidr) {
 			out = append(out, cidr)
 		}
 	}

@@ -77,3 +77,17 @@ func TestBackInTheRoster(t *testing.T) {
 		})
 	}
 }
+
+// TestClaimsInUnconfirmedRange checks that the claims of others count in a range in which this node makes none.
+func TestClaimsInUnconfirmedRange(t *testing.T) {
+	c := newTestCore(t, Settings{
+		Roster: []RosterNode{{Name: "node-1"}, {Name: "node-2"}},
+		Policy: ledger.Policy{FormerCIDRs: []netip.Prefix{netip.MustParsePrefix("10.245.0.0/16")}, SubnetLengthIPv4: 24, NeedsClaim: true},
+	})
+	c.meet(c.record("node-2", "10.245.2.0/24"))
+	c.pass()
+
+	if got := c.snapshot(); c.owner("10.245.2.0/24") != "node-2" || len(got.Claims) != 1 || !c.settings.InPodRanges(got.Claims[0].Prefix) {
+		t.Errorf("owners %v", got.Owners)
+	}
+}

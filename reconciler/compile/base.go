@@ -16,6 +16,7 @@ import (
 // is equal in two compilations, the groups are reused.
 type sharedInputs struct {
 	cluster   *schema.Cluster
+	confirmed *schema.Cluster
 	nodes     []*schema.Node
 	subnets   []*schema.Subnet
 	localPods []*schema.Pod
@@ -38,11 +39,12 @@ func newSharedInputs(b *builder, s *compiledServices) sharedInputs {
 	return sharedInputs{
 		cluster: b.cluster, nodes: b.Config.Nodes, subnets: b.Config.Subnets, localPods: b.localPods, owned: b.View.Self.Subnets, lost: b.View.Self.Lost, former: b.View.Self.Former, formerDNS: b.View.Self.FormerDNS,
 		peers: b.View.Peers, host: b.Host, chainChanges: s.chainChanges, poolAddresses: s.pools(b), announced: b.announced,
+		confirmed: b.Confirmed,
 	}
 }
 
 func (x sharedInputs) equal(y sharedInputs) bool {
-	return x.cluster == y.cluster && slices.Equal(x.nodes, y.nodes) && slices.Equal(x.subnets, y.subnets) &&
+	return x.cluster == y.cluster && x.confirmed == y.confirmed && slices.Equal(x.nodes, y.nodes) && slices.Equal(x.subnets, y.subnets) &&
 		slices.Equal(x.localPods, y.localPods) && slices.Equal(x.owned, y.owned) && slices.Equal(x.lost, y.lost) && slices.Equal(x.former, y.former) && slices.Equal(x.formerDNS, y.formerDNS) && x.chainChanges == y.chainChanges &&
 		slices.Equal(x.poolAddresses, y.poolAddresses) && x.host.equal(y.host) && slices.EqualFunc(x.peers, y.peers, view.Peer.SameNode) &&
 		slices.EqualFunc(x.announced, y.announced, services.LoadBalancerAddress.Equal)

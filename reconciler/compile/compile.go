@@ -34,6 +34,9 @@ type Input struct {
 	// announcing the load-balancer addresses in Observed, but no others, because another
 	// node may have them.
 	NoGossipYet bool
+	// Confirmed is the Cluster to which the node may still return, or nil. It decides the
+	// resolv.conf of pods, because a process may read that only once.
+	Confirmed *schema.Cluster
 }
 
 // Host has the properties of the host that the desired state depends on.

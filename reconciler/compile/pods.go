@@ -64,7 +64,7 @@ func (b *builder) pod(p *schema.Pod, s Subnet, addresses []netip.Addr) *reconcil
 			Netns: netns, Name: PodLink, Type: object.LinkVeth, Alias: alias,
 			MAC: podMAC(cluster, addresses[0]), MTU: mtu, MaxSegments: b.maxSegments(mtu),
 		})
-	g.Objects = append(g.Objects, b.resolvConf(p, b.Host.UsableAddresses(b.cluster.Overlay, addresses))...)
+	g.Objects = append(g.Objects, b.resolvConf(p, addresses)...)
 	g.Objects = append(g.Objects, b.ignoreRedirects(netns)...)
 	for _, name := range slices.Sorted(maps.Keys(p.Sysctls)) {
 		g.Objects = append(g.Objects, object.Sysctl{Netns: netns, Name: name, Value: p.Sysctls[name]})

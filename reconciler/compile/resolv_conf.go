@@ -41,6 +41,12 @@ func (b *builder) resolvConf(p *schema.Pod, addresses []netip.Addr) []reconciler
 	if b.Host.RunDir == "" || p.HostNetwork && !ownResolver(p) {
 		return nil
 	}
+	if b.Confirmed != nil {
+		defer func(current *schema.Cluster) { b.cluster = current }(b.cluster)
+		b.cluster = b.Confirmed
+	}
+
+	addresses = b.Host.UsableAddresses(b.cluster.Overlay, addresses)
 	name := object.NamespaceName(p.Namespace, p.Meta.Name.Name)
 	file := b.file(path.Join("pods", name, "resolv.conf"), resolvText(b.resolver(p, addresses)))
 	objects := []reconciler.Object{file}

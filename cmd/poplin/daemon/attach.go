@@ -160,6 +160,9 @@ func (d *Daemon) allowsEngine(engine string) error {
 	if !slices.Contains(current.Config.Cluster.RuntimePods, engine) {
 		return fmt.Errorf("the Cluster does not allow containers to join: add %s to its spec.runtimePods", engine)
 	}
+	if !slices.Contains(confirmedCluster(current).RuntimePods, engine) {
+		return fmt.Errorf("containers of %s can join when revision %s is confirmed; see `poplin status`", engine, current.ID)
+	}
 	return nil
 }
 

@@ -59,8 +59,12 @@ func (s *savedState) addAddresses(in *inputs) {
 	in.PodAddresses = s.addresses
 	in.AddressHistory = s.addressHistory
 
-	in.dns = s.dns.update(in.namespaces, in.Revision.Config.Cluster.DNS.Addresses)
+	confirmed := confirmedCluster(in.Revision).DNS.Addresses
+	in.dns = s.dns.update(in.namespaces, confirmed)
 	in.DNSAddresses = in.dns.addresses()
+	if in.Revision.Fallback != nil { // a container that starts now gets them, too
+		in.DNSAddresses = sortedAddresses(in.DNSAddresses, confirmed)
+	}
 }
 
 // inputs are those of the planner, with what else a round needs from the same moment.
@@ -99,12 +103,15 @@ type gatherer struct {
 type inputCaches struct {
 	links       *reconciler.Share
 	labels      labelFilter
+	deferral    deferral
 	runtimePods planner.RuntimePods
 }
 
 // gather returns the inputs for the revision next, on a node that follows current. It changes
 // neither the host nor the state directory.
 func (g *gatherer) gather(ctx context.Context, current, next *revision.Revision, observed reconciler.State) (inputs, error) {
+	next = g.caches.deferral.apply(next, g.o.Node)
+
 	host, err := readHost(ctx, g.targets, g.o, next)
 	if err != nil {
 		return inputs{}, err

@@ -7,6 +7,7 @@ import (
 	"sync"
 
 	"github.com/poplin-net/poplin/cmd/poplin/planner"
+	"github.com/poplin-net/poplin/cmd/poplin/revision"
 	"github.com/poplin-net/poplin/overlay/gossip"
 	"github.com/poplin-net/poplin/overlay/ledger"
 	"github.com/poplin-net/poplin/overlay/membership"
@@ -23,27 +24,30 @@ type gossipAgent struct {
 	// restored gets what the node published before the daemon started.
 	restored func(record.Info)
 
-	mu    sync.Mutex
-	agent *membership.Agent
-	stop  func()
+	mu       sync.Mutex
+	agent    *membership.Agent
+	stop     func()
+	deferral deferral
 }
 
 // configure passes the settings of the documents to the agent, and starts it if
 // necessary.
-func (m *gossipAgent) configure(ctx context.Context, c *schema.Config, underlay []netip.Addr) error {
+func (m *gossipAgent) configure(ctx context.Context, r *revision.Revision, underlay []netip.Addr) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	bind := gossipBinding(c, m.o, underlay)
+
+	r = m.deferral.apply(r, m.o.Node)
+	bind := gossipBinding(r.Config, m.o, underlay)
 	isNew := m.agent == nil
 	if isNew {
 		var err error
-		if m.agent, err = m.open(c, bind); err != nil {
+		if m.agent, err = m.open(r.Config, bind); err != nil {
 			return err
 		}
 		m.restored(m.agent.Restored())
 	}
 	m.agent.Rebind(bind)
-	m.agent.Configure(membershipSettings(c, m.o.Node))
+	m.agent.Configure(membershipSettings(r, m.o.Node))
 	if isNew {
 		m.start(ctx)
 	}
@@ -145,13 +149,16 @@ func encryptionProblems(o Options, c *schema.Cluster) []view.Problem {
 	}}
 }
 
-// membershipSettings returns the documents' settings for the membership agent.
-func membershipSettings(c *schema.Config, self string) membership.Settings {
+// membershipSettings returns the documents' settings for the membership agent. On probation
+// the node claims nothing in new pod ranges, but accepts the claims of nodes that do.
+func membershipSettings(r *revision.Revision, self string) membership.Settings {
+	c, confirmed := r.Config, confirmedCluster(r)
 	s := membership.Settings{
 		Policy: ledger.Policy{
-			PodCIDRs:         c.Cluster.PodCIDRs,
-			SubnetLengthIPv4: c.Cluster.SubnetLength.IPv4,
-			SubnetLengthIPv6: c.Cluster.SubnetLength.IPv6,
+			PodCIDRs:         confirmed.PodCIDRs,
+			FormerCIDRs:      c.Cluster.PodCIDRs,
+			SubnetLengthIPv4: confirmed.SubnetLength.IPv4,
+			SubnetLengthIPv6: confirmed.SubnetLength.IPv6,
 			NeedsClaim:       true,
 		},
 		Retention:    c.Cluster.SubnetRetention,

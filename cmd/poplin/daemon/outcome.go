@@ -7,12 +7,15 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/planner"
 	"github.com/poplin-net/poplin/cmd/poplin/report"
 	"github.com/poplin-net/poplin/cmd/poplin/revision"
+	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler"
 	"github.com/poplin-net/poplin/reconciler/object"
 	"github.com/poplin-net/poplin/reconciler/services"
 	"github.com/poplin-net/poplin/reconciler/view"
 	"github.com/poplin-net/poplin/schema"
 )
+
+const codePeerKeyMismatch record.ProblemCode = "peer-key-mismatch"
 
 // applied reports whether a round has left none of the matching operations undone.
 func applied(r reconciler.Round, matches func(reconciler.Op) bool) bool {
@@ -67,7 +70,11 @@ func (o *revisionOutcome) record(snap report.Snapshot) {
 		return
 	}
 
-	isNew := o.revision == nil || o.revision.Digest != r.Digest
+	// The confirmation of a revision brings the changes that its probation has deferred.
+	isNew := o.revision == nil || o.revision.Digest != r.Digest || o.revision.Fallback != nil && r.Fallback == nil
+	if isNew && o.revision != nil {
+		o.appliedEarlier = ""
+	}
 	if isNew {
 		o.before = o.last
 	}
@@ -90,7 +97,11 @@ func (o *revisionOutcome) record(snap report.Snapshot) {
 // findUnapplied returns why a change since before is not applied, or "".
 func findUnapplied(before planner.Result, snap report.Snapshot) string {
 	r := snap.LastRound
+	lacksSubnet := len(before.Subnets) == 0 && len(snap.Result.Subnets) == 0
+
 	switch {
+	case snap.Inputs.Revision.Fallback != nil && lacksSubnet && r.Verified:
+		return "" // the revision may bring a subnet, but only when it is confirmed
 	case snap.Waiting != "":
 		return "waiting for " + snap.Waiting
 	case !r.Verified:
@@ -114,7 +125,8 @@ func findUnapplied(before planner.Result, snap report.Snapshot) string {
 	for _, p := range snap.Result.Problems { // about objects that could not even be computed
 		isSame := func(old view.Problem) bool { return old.Code == p.Code && old.Subject == p.Subject }
 		lacksPod := p.Code == codePodSubnetMissing || p.Code == codePodAddressOutside
-		if (p.Critical || lacksPod) && !slices.ContainsFunc(before.Problems, isSame) {
+		isRevocation := p.Code == codePeerKeyMismatch && snap.Inputs.Revision.Fallback != nil // the peer has no veto
+		if (p.Critical || lacksPod) && !isRevocation && !slices.ContainsFunc(before.Problems, isSame) {
 			return p.What
 		}
 	}

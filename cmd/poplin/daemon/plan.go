@@ -144,7 +144,7 @@ func readLocalState(ctx context.Context, o Options, next *revision.Revision) (lo
 	if err != nil {
 		return l, err
 	}
-	members, err := membership.ReadState(o.StateDir, membershipSettings(current.Config, o.Node))
+	members, err := membership.ReadState(o.StateDir, membershipSettings(current, o.Node))
 	if err != nil {
 		return l, err
 	}

@@ -64,7 +64,7 @@ func (n *node) beginRound(ctx context.Context) (*revision.Revision, error) {
 		return nil, err
 	}
 
-	err = n.gossip.configure(ctx, current.Config, underlay.Addresses)
+	err = n.gossip.configure(ctx, current, underlay.Addresses)
 	n.gatherer.docker.awaitFirstList(current.Config.Cluster)
 	return current, err
 }

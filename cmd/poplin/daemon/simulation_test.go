@@ -14,6 +14,7 @@ import (
 	"github.com/poplin-net/poplin/overlay/ledger"
 	"github.com/poplin-net/poplin/overlay/membership"
 	"github.com/poplin-net/poplin/overlay/record"
+	"github.com/poplin-net/poplin/reconciler"
 	"github.com/poplin-net/poplin/reconciler/compile"
 	"github.com/poplin-net/poplin/reconciler/goldentest"
 	"github.com/poplin-net/poplin/reconciler/object"
@@ -31,10 +32,13 @@ type simulation struct {
 	ranges []netip.Prefix // all that were pod ranges
 	nodes  []*simulatedNode
 	inodes uint64
+
+	afterRound func(*simulatedNode) // optional
 }
 
 type simulatedNode struct {
 	*node
+	deferral   deferral
 	claimer    ledger.Claimer
 	version    uint64
 	namespaces map[string]uint64
@@ -69,14 +73,15 @@ func (s *simulation) follow(r *revision.Revision) {
 	for range 12 {
 		s.now = s.now.Add(5 * time.Second)
 		for _, n := range s.nodes {
-			s.round(n, r, s.stepClaims(n, r))
+			allowed := n.deferral.apply(r, n.o.Node)
+			s.round(n, allowed, s.stepClaims(n, allowed))
 		}
 	}
 }
 
 func (s *simulation) stepClaims(n *simulatedNode, r *revision.Revision) membership.Snapshot {
-	settings := membershipSettings(r.Config, n.o.Node)
-	s.ranges = schema.Outermost(append(s.ranges, settings.PodCIDRs...))
+	settings := membershipSettings(r, n.o.Node)
+	s.ranges = schema.Outermost(slices.Concat(s.ranges, settings.PodCIDRs, settings.FormerCIDRs))
 	settings.FormerCIDRs, settings.Nodes = s.ranges, map[string]bool{n.o.Node: true}
 	for _, member := range settings.Roster {
 		settings.Nodes[member.Name] = true
@@ -113,7 +118,16 @@ func (s *simulation) round(n *simulatedNode, r *revision.Revision, members membe
 	n.saveDNSHistory(in.dns)
 	n.result = n.computeAndSaveAddresses(&in.Inputs)
 	n.saveAddressHistory(n.result.AddressHistory)
+	if err := n.result.State.Check(); err != nil {
+		s.t.Fatal(err)
+	}
 	s.applyNamespaces(n)
+
+	n.status.recordResult(in.Inputs, n.result)
+	n.status.recordRound(reconciler.Round{Verified: true})
+	if s.afterRound != nil {
+		s.afterRound(n)
+	}
 
 	backend := planner.ConfiguredBackend(r.Config.Cluster, n.o.Node)
 	if _, err := n.saved.backends.setAnnounced(backend, s.now); err != nil {

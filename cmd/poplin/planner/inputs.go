@@ -147,7 +147,7 @@ func Cause(oldInputs, newInputs Inputs, oldResult, newResult Result) reconciler.
 	switch {
 	case oldInputs.Revision == nil:
 		return reconciler.CauseStart
-	case oldInputs.Revision.Digest != newInputs.Revision.Digest:
+	case oldInputs.Revision.Digest != newInputs.Revision.Digest, oldInputs.Revision.Fallback != newInputs.Revision.Fallback:
 		return reconciler.CauseConfig
 	case !oldInputs.Underlay.Equal(newInputs.Underlay), !reflect.DeepEqual(oldInputs.Resolver, newInputs.Resolver),
 		!slices.Equal(oldInputs.DockerDrops, newInputs.DockerDrops), oldInputs.BridgeNetfilter != newInputs.BridgeNetfilter,

@@ -3,6 +3,7 @@
 package planner
 
 import (
+	"cmp"
 	"maps"
 	"net/netip"
 	"slices"
@@ -68,7 +69,7 @@ func Compute(in Inputs, compiler *compile.Compiler) Result {
 	result.Host.PodAddresses = assigned
 	result.Result = compiler.Compile(compile.Input{
 		Config: c, View: result.View, Host: result.Host, Revision: in.Revision.ID, Observed: in.Observed,
-		NoGossipYet: in.Gossip && !in.Members.Joined,
+		NoGossipYet: in.Gossip && !in.Members.Joined, Confirmed: confirmedCluster(in),
 	})
 	if g := dockerGroup(in); len(g.Objects) > 0 {
 		result.State = result.State.Replace(nil, []*reconciler.Group{g})
@@ -130,13 +131,22 @@ func formerBackends(in Inputs) []view.Backend {
 	return slices.DeleteFunc(slices.Clone(in.Backends), func(b view.Backend) bool { return b == own })
 }
 
+// confirmedCluster returns the confirmed Cluster while the revision is on probation, or nil.
+func confirmedCluster(in Inputs) *schema.Cluster {
+	if in.Revision.Fallback == nil {
+		return nil
+	}
+	return in.Revision.Fallback.Cluster
+}
+
 // formerDNSAddresses returns the addresses of the DNS server that pods may still
 // use besides the current ones. It omits addresses in the pod ranges, because
 // pods may have them now.
 func formerDNSAddresses(in Inputs) []netip.Addr {
 	c := in.Revision.Config.Cluster
+	podRanges := cmp.Or(confirmedCluster(in), c).PodCIDRs
 	return slices.DeleteFunc(slices.Clone(in.DNSAddresses), func(a netip.Addr) bool {
-		return slices.Contains(c.DNS.Addresses, a) || view.Owns(c.PodCIDRs, a)
+		return slices.Contains(c.DNS.Addresses, a) || view.Owns(podRanges, a)
 	})
 }
 

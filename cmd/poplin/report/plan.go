@@ -107,6 +107,9 @@ func planNotes(current *revision.Revision, in planner.Inputs, result planner.Res
 	if !slices.Equal(current.Config.Cluster.PodCIDRs, in.Revision.Config.Cluster.PodCIDRs) {
 		notes = append(notes, "the plan does not have the subnets that nodes will claim in the new pod ranges")
 	}
+	if in.Revision.Fallback != nil {
+		notes = append(notes, "the revision is on probation, so the plan does not have its changes of pods, subnets and resolv.conf")
+	}
 	if result.WithoutTunnel {
 		notes = append(notes, "the daemon is not running, so changes to the tunnel are not shown")
 	}
