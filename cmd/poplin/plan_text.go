@@ -58,11 +58,13 @@ const (
 )
 
 func writeConsequences(w io.Writer, list []planner.Consequence, verbose bool) {
+	omitted := 0
 	for i, c := range list {
-		if i == maxConsequences && !verbose {
-			printf(w, "and %d more\n", len(list)-i)
-			return
+		if i >= maxConsequences && !verbose && c.Setting == "" { // a setting may be the cause of all other lines
+			omitted++
+			continue
 		}
+
 		names := c.Names
 		if len(names) > maxNames && !verbose {
 			names = append(slices.Clone(names[:maxNames]), "…")
@@ -72,6 +74,10 @@ func writeConsequences(w io.Writer, list []planner.Consequence, verbose bool) {
 			printf(w, " (%s)", strings.Join(names, ", "))
 		}
 		fmt.Fprintln(w)
+	}
+
+	if omitted > 0 {
+		printf(w, "and %d more\n", omitted)
 	}
 }
 

@@ -61,6 +61,9 @@ func TestPlanText(t *testing.T) {
 	for i := range 12 {
 		many.Consequences = append(many.Consequences, planner.Consequence{What: fmt.Sprintf("default/web-%d loses all its endpoints", i)})
 	}
+	many.Consequences = append(many.Consequences, planner.Consequence{
+		What: "dns.ndots: 3 → 1: pods look up names with fewer dots in the search domains first", Setting: "dns.ndots",
+	})
 	held := samplePlan()
 	held.HeldBack = "it removes 9 of 12 documents, and the limit is 6"
 	for name, c := range map[string]struct {

@@ -10,6 +10,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"golang.org/x/tools/txtar"
 
+	"github.com/poplin-net/poplin/cmd/poplin/planner"
 	"github.com/poplin-net/poplin/cmd/poplin/revision"
 	"github.com/poplin-net/poplin/reconciler/goldentest"
 	"github.com/poplin-net/poplin/schema"
@@ -172,6 +173,25 @@ func TestNoReturnToAFreedAddress(t *testing.T) {
 		s.follow(revisionOf(t, documents))
 		if third := address(); second == first || third != second {
 			t.Errorf("%s: the pod had %s, %s and %s", away, first, second, third)
+		}
+	}
+}
+
+// TestPlanNamesEverySetting checks that a plan has a line for each changed field of the Cluster.
+func TestPlanNamesEverySetting(t *testing.T) {
+	changes, _ := readChanges(t)
+	for _, c := range changes {
+		field, isSetting := strings.CutPrefix(strings.Fields(c.name)[0], "Cluster.spec.")
+		if !isSetting || field == "ignoreKinds" { // it only silences warnings
+			continue
+		}
+
+		got := planner.Consequences(revisionOf(t, c.before).Config, revisionOf(t, c.after).Config, planner.Result{}, planner.Result{})
+		explains := func(c planner.Consequence) bool {
+			return c.Setting == field && c.Before != c.After && !strings.HasSuffix(c.What, ": ")
+		}
+		if !slices.ContainsFunc(got, explains) {
+			t.Errorf("%s: got %+v", c.name, got)
 		}
 	}
 }

@@ -17,7 +17,11 @@ import (
 type Consequence struct {
 	What string `json:"what"`
 	// Names has the documents whose number is in What.
-	Names      []string `json:"names,omitempty"`
+	Names []string `json:"names,omitempty"`
+	// Setting is the field below spec of the Cluster that changes from Before to After, or "".
+	Setting    string `json:"setting,omitempty"`
+	Before     string `json:"before,omitempty"`
+	After      string `json:"after,omitempty"`
 	importance importance
 }
 
@@ -43,6 +47,7 @@ func Consequences(oldConfig, newConfig *schema.Config, before, after Result) []C
 	c := comparison{before: before, after: after}
 	c.compareFrontends()
 	c.compareNodes(oldConfig, newConfig, c.compareEndpoints())
+	c.compareTargets(oldConfig, newConfig)
 	c.compareCluster(oldConfig.Cluster, newConfig.Cluster)
 	c.comparePodAddresses()
 	c.addDocuments("Services", outage, compareDocuments(oldConfig.Services, newConfig.Services))
@@ -60,7 +65,7 @@ func (c *comparison) add(i importance, format string, args ...any) {
 // addNames adds a consequence that counts documents, unless there are none.
 func (c *comparison) addNames(i importance, format string, names []string) {
 	if len(names) > 0 {
-		c.found = append(c.found, Consequence{fmt.Sprintf(format, len(names)), names, i})
+		c.found = append(c.found, Consequence{What: fmt.Sprintf(format, len(names)), Names: names, importance: i})
 	}
 }
 
@@ -233,26 +238,6 @@ func (c *comparison) hadEndpointOn(s *services.Service, node string) bool {
 	return slices.ContainsFunc(s.Frontends, func(f services.Frontend) bool {
 		return slices.ContainsFunc(f.Endpoints, func(e services.Endpoint) bool { return isThere(e.Target.Addr()) })
 	}) || slices.ContainsFunc(s.Headless, func(e services.HeadlessEndpoint) bool { return isThere(e.Address) })
-}
-
-// compareCluster finds changes of the Cluster document.
-func (c *comparison) compareCluster(before, after *schema.Cluster) {
-	found := len(c.found)
-	for _, setting := range []struct {
-		name     string
-		was, now any
-	}{
-		{"overlay backend", before.Overlay.Backend, after.Overlay.Backend},
-		{"pod ranges", before.PodCIDRs, after.PodCIDRs},
-		{"service ranges", before.ServiceCIDRs, after.ServiceCIDRs},
-	} {
-		if was, now := fmt.Sprint(setting.was), fmt.Sprint(setting.now); was != now {
-			c.add(topology, "%s: %s instead of %s", setting.name, now, was)
-		}
-	}
-	if len(c.found) == found {
-		c.addNames(other, "Cluster: %d changed", compareDocuments([]*schema.Cluster{before}, []*schema.Cluster{after}).changed)
-	}
 }
 
 // comparePodAddresses finds pods that get another address.

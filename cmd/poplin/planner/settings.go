@@ -1,0 +1,194 @@
+package planner
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/poplin-net/poplin/schema"
+)
+
+// setting is a field of the Cluster.
+type setting struct {
+	name       string // below spec
+	value      string
+	importance importance
+	effect     string // of changing the field to this value
+}
+
+// compareCluster says what each changed setting of the Cluster means.
+func (c *comparison) compareCluster(before, after *schema.Cluster) {
+	found := len(c.found)
+	old := settingsOf(before)
+
+	for i, s := range settingsOf(after) {
+		if s.value == old[i].value || followsBackend(s.name, before.Overlay, after.Overlay) {
+			continue
+		}
+		c.found = append(c.found, Consequence{
+			What:    fmt.Sprintf("%s: %s → %s: %s", s.name, old[i].value, s.value, s.effect),
+			Setting: s.name, Before: old[i].value, After: s.value, importance: s.importance,
+		})
+	}
+
+	sameMetadata := maps.Equal(before.Labels, after.Labels) && maps.Equal(before.Annotations, after.Annotations)
+	if len(c.found) == found && !sameMetadata {
+		c.add(other, "labels or annotations of the Cluster change, without an effect on the network")
+	}
+}
+
+// followsBackend reports whether a setting changes only because its default depends on the backend.
+func followsBackend(name string, before, after schema.Overlay) bool {
+	switch name {
+	case "overlay.port":
+		return before.Port == before.Backend.DefaultPort() && after.Port == after.Backend.DefaultPort()
+	case "overlay.vni":
+		return max(before.VNI, after.VNI) == schema.DefaultVNI
+	}
+	return false
+}
+
+// settingsOf lists the settings of a Cluster, always in the same order.
+func settingsOf(c *schema.Cluster) []setting {
+	return slices.Concat(rangeSettings(c), overlaySettings(c.Overlay), dnsSettings(c), accessSettings(c), nodeSettings(c))
+}
+
+func rangeSettings(c *schema.Cluster) []setting {
+	const newClaims = "only subnets that nodes claim from now on have this size"
+
+	return []setting{
+		{"podCIDRs", listText(c.PodCIDRs), topology, "nodes without a subnet in these ranges claim one; pods in claimed subnets keep their addresses"},
+		{"serviceCIDRs", listText(c.ServiceCIDRs), topology, "automatic cluster IPs may change, and those outside these ranges stop working"},
+		{"subnetLength.ipv4", fmt.Sprint(c.SubnetLength.IPv4), other, newClaims},
+		{"subnetLength.ipv6", fmt.Sprint(c.SubnetLength.IPv6), other, newClaims},
+		{"subnetRetention", c.SubnetRetention.String(), other, "without Node documents, a node that is away for longer loses its subnet"},
+		{"nodePortRange", fmt.Sprintf("%d-%d", c.NodePortRange.First, c.NodePortRange.Last), topology,
+			"automatic node ports may change, and hosts no longer use these ports for their own connections"},
+		{"loadBalancerCIDRs", listText(c.LoadBalancerCIDRs), topology, either(len(c.LoadBalancerCIDRs) > 0,
+			"load balancers get these addresses, which no other host may use", "load balancers stay pending")},
+		{"externalIPCIDRs", listText(c.ExternalIPCIDRs), other, either(len(c.ExternalIPCIDRs) > 0,
+			"Services may take over traffic to these addresses", "Services may not have external IPs")},
+	}
+}
+
+func overlaySettings(o schema.Overlay) []setting {
+	firewall := fmt.Sprintf("firewalls between the nodes must accept UDP port %d", o.Port)
+	backend := map[schema.Backend]string{
+		schema.BackendUDP:       "traffic between nodes is not encrypted, and stops while a daemon is stopped; " + firewall,
+		schema.BackendVXLAN:     "traffic between nodes is not encrypted; " + firewall,
+		schema.BackendWireGuard: "traffic between nodes is encrypted; " + firewall,
+		schema.BackendHostGW:    "traffic between nodes has no tunnel, so all nodes must be on one link",
+		schema.BackendNone:      "nodes have no routes to each other's pods; your network must route the pod subnets",
+	}
+
+	return []setting{
+		{"overlay.backend", string(o.Backend), topology, backend[o.Backend]},
+		{"overlay.port", numberText(int(o.Port)), topology, either(o.Port > 0, firewall, "the backend needs no port")},
+		{"overlay.vni", numberText(int(o.VNI)), topology, either(o.VNI > 0,
+			"nodes create another VXLAN device; external nodes need the same identifier", "the backend needs no identifier")},
+		{"overlay.directRouting", fmt.Sprint(o.DirectRouting), topology, either(o.DirectRouting,
+			"nodes on one link bypass the tunnel, so the link must accept the addresses of pods", "nodes on one link use the tunnel, too")},
+		{"overlay.mtu", numberText(o.MTU), topology, either(o.MTU > 0,
+			"the MTU of all pods is at most this, also of running ones", "the MTU of all pods follows that of the network between the nodes")},
+		{"overlay.underlayFamily", o.UnderlayFamily, topology, either(o.UnderlayFamily == "auto",
+			"tunnels use the family of each node's first address", "tunnels use this family, of which all nodes need an address")},
+		{"overlay.checksumOffload", o.ChecksumOffload, other, either(o.ChecksumOffload == "on",
+			"the VXLAN device offloads checksums, which kernels before Linux 5.7 get wrong",
+			either(o.ChecksumOffload == "off", "the VXLAN device needs more CPU time", "checksums are offloaded with Linux 5.7 or newer"))},
+		{"overlay.keepalive", o.Keepalive.String(), other, either(o.Keepalive > 0,
+			"nodes keep idle WireGuard tunnels open through NAT", "NAT and firewalls may close idle WireGuard tunnels")},
+	}
+}
+
+func dnsSettings(c *schema.Cluster) []setting {
+	d := c.DNS
+
+	return []setting{
+		{"dns.enabled", fmt.Sprint(d.Enabled), topology, either(d.Enabled,
+			"nodes answer the names of services, and the resolv.conf of pods changes",
+			"names of services no longer resolve, and pods use the nameservers of their node")},
+		{"dns.domain", d.Domain, topology, "names in the former domain no longer resolve, and the resolv.conf of pods changes"},
+		{"dns.addresses", listText(d.Addresses), topology,
+			"the resolv.conf of pods changes; while DNS is on, former addresses answer for the pods that know them"},
+		{"dns.upstreams", listText(d.Upstreams), topology, either(len(d.Upstreams) > 0,
+			"names outside of the cluster resolve only if nodes reach these servers", "each node forwards to the servers in its resolv.conf")},
+		{"dns.ndots", fmt.Sprint(d.NDots), other, "pods look up names with fewer dots in the search domains first"},
+		{"dns.allowFrom", listText(d.AllowFrom), other, either(len(d.AllowFrom) > 0,
+			"besides pods and the node, only these clients may use the DNS server", "only pods and the node may use the DNS server")},
+	}
+}
+
+func accessSettings(c *schema.Cluster) []setting {
+	var nodePorts []string
+	if c.NodePortAddresses.All {
+		nodePorts = append(nodePorts, "all")
+	}
+	if c.NodePortAddresses.Primary {
+		nodePorts = append(nodePorts, "primary")
+	}
+	for _, p := range c.NodePortAddresses.CIDRs {
+		nodePorts = append(nodePorts, p.String())
+	}
+
+	return []setting{
+		{"masquerade.enabled", fmt.Sprint(c.Masquerade.Enabled), topology, either(c.Masquerade.Enabled,
+			"hosts outside of the cluster see the node's address instead of the pod's",
+			"hosts outside of the cluster see the addresses of pods, and need routes to them")},
+		{"masquerade.exclude", listText(c.Masquerade.Exclude), topology, either(len(c.Masquerade.Exclude) > 0,
+			"these destinations see the addresses of pods, and need routes to them", "no destination is exempt from masquerading")},
+		{"nodePortAddresses", strings.Join(nodePorts, ", "), topology, "node ports answer on these addresses of a node, and on no others"},
+		{"localhostNodePorts", fmt.Sprint(c.LocalhostNodePorts), other, either(c.LocalhostNodePorts,
+			"node ports also answer on 127.0.0.1 and ::1", "node ports no longer answer on 127.0.0.1 and ::1")},
+		{"clientCIDRs", listText(c.ClientCIDRs), topology, either(len(c.ClientCIDRs) > 0,
+			"of the hosts outside of the cluster, only these may connect to pods and cluster IPs",
+			"hosts outside of the cluster may not connect to pods and cluster IPs")},
+		{"guardedLinks", cmp.Or(string(c.GuardedLinks), unset), topology, either(c.GuardedLinks == schema.GuardUplinks,
+			"hosts on any uplink of a node cannot reach pods, cluster IPs or networks behind it",
+			"hosts on other links than the underlay can reach pods, cluster IPs and networks behind a node")},
+		{"metadataAccess", fmt.Sprint(c.MetadataAccess), topology, either(c.MetadataAccess,
+			"pods can get the credentials of their node from the cloud's metadata service", "pods cannot reach the cloud's metadata service")},
+	}
+}
+
+func nodeSettings(c *schema.Cluster) []setting {
+	g := c.Gossip
+	limit := either(c.RemovalLimit.Percent > 0, fmt.Sprintf("%d%%", c.RemovalLimit.Percent), fmt.Sprint(c.RemovalLimit.Count))
+	containers := either(len(c.RuntimePods) > 0, "only containers of these engines are pods", "containers are no longer pods")
+
+	return []setting{
+		{"runtimePods", cmp.Or(strings.Join(c.RuntimePods, ", "), unset), topology,
+			containers + either(slices.Contains(c.RuntimePods, schema.Docker), "; Docker gets half of each node's subnet", "")},
+		{"dockerBridge", c.DockerBridge, topology, "containers of Docker are pods only on this bridge"},
+		{"gossip.port", fmt.Sprint(g.Port), topology, "gossip restarts; firewalls between the nodes must accept this port for TCP and UDP"},
+		{"gossip.profile", g.Profile, other, either(g.Profile == "wan",
+			"gossip restarts, and notices failed nodes later", "gossip restarts, and takes slow nodes for failed sooner")},
+		{"gossip.encryption", either(g.Encrypted, "required", "off"), topology, either(g.Encrypted,
+			"every node needs the gossip key", "whoever reaches the gossip port can join nodes that run with --unencrypted-gossip")},
+		{"gossip.allowedCIDRs", listText(g.AllowedCIDRs), topology, either(len(g.AllowedCIDRs) > 0,
+			"nodes accept gossip only from these addresses and those of Node documents",
+			"nodes accept gossip from the addresses of Node documents, or without them from all")},
+		{"removalLimit", limit, other, "revisions that remove more documents, and more than five, are held back"},
+	}
+}
+
+// unset stands for an empty list and for the number 0.
+const unset = "none"
+
+func listText[T fmt.Stringer](list []T) string {
+	var texts []string
+	for _, v := range list {
+		texts = append(texts, v.String())
+	}
+	return cmp.Or(strings.Join(texts, ", "), unset)
+}
+
+func numberText(n int) string { return either(n == 0, unset, fmt.Sprint(n)) }
+
+func either(condition bool, yes, no string) string {
+	if condition {
+		return yes
+	}
+	return no
+}
