@@ -26,6 +26,7 @@ const (
 	Files         Name = "files.json"
 	Sysctls       Name = "sysctls.json"
 	Addresses     Name = "pods.json"
+	PodHistory    Name = "pod-history.json"
 	Backends      Name = "backend.json"
 	Readiness     Name = "ready.json"
 	DNSAddresses  Name = "dns.json"
@@ -40,8 +41,8 @@ const (
 // it has the original values of settings and is needed until they are restored.
 func Names() []Name {
 	return []Name{
-		Identity, Claims, Ledger, DamagedLedger, Namespaces, Files, Addresses, Backends, Readiness, DNSAddresses, Containers, Documents,
-		Rollout, History, WireGuardKey,
+		Identity, Claims, Ledger, DamagedLedger, Namespaces, Files, Addresses, PodHistory, Backends, Readiness, DNSAddresses,
+		Containers, Documents, Rollout, History, WireGuardKey,
 	}
 }
 
@@ -55,7 +56,10 @@ const version = 2
 // version returns the version that gave a file its layout. The file is written with that one, so
 // that older releases still read the files that have not changed.
 func (n Name) version() int {
-	if n == Rollout || n == History {
+	switch n {
+	case Rollout, History, PodHistory:
+		return version
+	case DNSAddresses: // it only gained an optional key, so version 1 needs no migration
 		return version
 	}
 	return 1

@@ -36,6 +36,7 @@ func (n *node) computeDesired(ctx context.Context, observed reconciler.Observati
 	n.saveDNSHistory(in.dns)
 	keyProblems := n.ensureKey(&in.Inputs)
 	result := n.computeAndSaveAddresses(&in.Inputs)
+	n.saveAddressHistory(result.AddressHistory)
 	result.Problems = append(result.Problems, keyProblems...)
 
 	for _, c := range implementing[preparer](n.components) {
@@ -63,7 +64,7 @@ func (n *node) beginRound(ctx context.Context) (*revision.Revision, error) {
 		return nil, err
 	}
 
-	err = n.gossip.configure(ctx, current.Config, underlay.Addresses)
+	err = n.gossip.configure(ctx, current, underlay.Addresses)
 	n.gatherer.docker.awaitFirstList(current.Config.Cluster)
 	return current, err
 }

@@ -23,6 +23,8 @@ type Inputs struct {
 	compile.Host                    // PodAddresses are the last assigned ones
 	Revision     *revision.Revision `json:"-"`
 	Members      membership.Snapshot
+	// AddressHistory has the addresses to which pods return if a change is undone.
+	AddressHistory AddressHistory `json:",omitempty"`
 	// Backends are the backends by which peers may currently reach this node.
 	Backends []view.Backend
 	// DNSAddresses are the addresses of the DNS server that running pods may
@@ -145,7 +147,7 @@ func Cause(oldInputs, newInputs Inputs, oldResult, newResult Result) reconciler.
 	switch {
 	case oldInputs.Revision == nil:
 		return reconciler.CauseStart
-	case oldInputs.Revision.Digest != newInputs.Revision.Digest:
+	case oldInputs.Revision.Digest != newInputs.Revision.Digest, oldInputs.Revision.Fallback != newInputs.Revision.Fallback:
 		return reconciler.CauseConfig
 	case !oldInputs.Underlay.Equal(newInputs.Underlay), !reflect.DeepEqual(oldInputs.Resolver, newInputs.Resolver),
 		!slices.Equal(oldInputs.DockerDrops, newInputs.DockerDrops), oldInputs.BridgeNetfilter != newInputs.BridgeNetfilter,
