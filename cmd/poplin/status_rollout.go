@@ -40,7 +40,7 @@ func rolloutText(r *api.Rollout) string {
 	}
 
 	if len(r.Revoked) > 0 {
-		text += "; revoked for good: " + strings.Join(r.Revoked, ", ")
+		text += "; revoked: " + strings.Join(r.Revoked, ", ")
 	}
 	return text
 }

@@ -19,27 +19,22 @@ func AddRollout(s *api.Status, r *api.Rollout) {
 
 	var peers []rollout.Peer
 	var unprotected []string
+	isSplit := false
 	for _, p := range s.Peers {
 		isAlive := p.State == string(view.Alive) && !p.External
 		peers = append(peers, rollout.Peer{Name: p.Name, Alive: isAlive, Verdict: p.Rollout})
 		if isAlive && p.Revision != "" && p.Rollout.Phase == "" {
 			unprotected = append(unprotected, p.Name)
 		}
+		isSplit = isSplit || isAlive && p.Rollout.Network == r.Network && p.Digest != s.Digest && !p.Rollout.Phase.Applied()
 	}
 
 	problems := stoppedRollout(r, peers)
 	s.InSync = s.InSync && r.Stopped == ""
 
-	if behind := rollout.Behind(rollout.Peer{Name: s.Node, Alive: true, Verdict: r.Verdict}, peers); len(behind) > 0 {
-		var names []string
-		for _, p := range behind {
-			names = append(names, p.Name)
-		}
-		problems = append(problems, view.Problem{
-			Code: "nodes-behind", Subject: "peers",
-			What:   "the network settings of other nodes are not applied on " + view.JoinNames(names) + ": " + cmp.Or(behind[0].Verdict.Reason, "held back"),
-			Remedy: "`poplin status` on " + names[0] + " says how to go on",
-		})
+	behind := rollout.Behind(rollout.Peer{Name: s.Node, Alive: true, Verdict: r.Verdict}, peers)
+	if len(behind) > 0 && (isSplit || r.Phase.Settled()) {
+		problems = append(problems, nodesBehind(behind))
 	}
 
 	if len(unprotected) > 0 {
@@ -50,6 +45,21 @@ func AddRollout(s *api.Status, r *api.Rollout) {
 		})
 	}
 	s.Problems = append(problems, s.Problems...)
+}
+
+func nodesBehind(behind []rollout.Peer) view.Problem {
+	var names []string
+	reason := ""
+	for _, p := range behind {
+		names = append(names, p.Name)
+		reason = cmp.Or(reason, p.Verdict.Reason)
+	}
+
+	return view.Problem{
+		Code: "nodes-behind", Subject: "peers",
+		What:   "the nodes run different revisions; the newest is not applied on " + view.JoinNames(names) + ": " + reason,
+		Remedy: "`poplin status` on " + names[0] + " says how to go on",
+	}
 }
 
 // stoppedRollout sets r.Stopped, and returns the problem of a change that needs an operator. A change

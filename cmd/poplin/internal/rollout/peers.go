@@ -47,20 +47,14 @@ func Blocker(own record.Verdict, peers []Peer) *Peer {
 	return survey(own.Network, peers).refuser()
 }
 
-// Behind returns the live nodes, self included, that do not run the change although another node
-// keeps it, and that will not try it again by themselves.
+// Behind returns the live nodes, self included, that do not run self's newest change, and will not
+// try it by themselves.
 func Behind(self Peer, peers []Peer) []Peer {
-	network := self.Verdict.Network
-	nodes := append([]Peer{self}, peers...)
+	nodes := survey(self.Verdict.Network, append([]Peer{self}, peers...))
+	hasRefuser := nodes.refuser() != nil
 
-	keeps := func(p Peer) bool { return p.Alive && p.Verdict.Network == network && p.Verdict.Phase.Settled() }
-	if !slices.ContainsFunc(nodes, keeps) {
-		return nil
-	}
-
-	others := survey(network, nodes)
-	return slices.DeleteFunc(slices.Clone(others.undecided), func(p Peer) bool {
-		isBlocked := p.Verdict.Phase == record.PhasePreparing && others.refuser() != nil
+	return slices.DeleteFunc(nodes.undecided, func(p Peer) bool {
+		isBlocked := p.Verdict.Phase == record.PhasePreparing && hasRefuser
 		return p.Verdict.Phase != record.PhaseFailed && p.Verdict.Phase != record.PhaseRefused && !isBlocked
 	})
 }

@@ -41,6 +41,12 @@ up() {
 	done
 	poplin lab up --detach "$@" sync-node-1/current
 
+	# Both networks share one link, so redirects would lead packets past the router.
+	on client sysctl -q net.ipv4.conf.all.send_redirects=0 net.ipv4.conf.eth0.send_redirects=0
+	for node in $nodes; do
+		on "$node" ip route flush cache
+	done
+
 	on client sh -ec 'for host in 10 20 53; do ip address add 203.0.113.$host/32 dev lo; done'
 	background client "git daemon --listen=203.0.113.10 --export-all --base-path=$PWD"
 	background client "ncat -lk 203.0.113.20 443"
