@@ -5,6 +5,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/poplin-net/poplin/cmd/poplin/internal/hostfit"
 	"github.com/poplin-net/poplin/schema"
 	"github.com/poplin-net/poplin/schema/parser"
 )
@@ -50,7 +51,11 @@ func newValidateCommand() *cobra.Command {
 
 func validate(out io.Writer, files []schema.File, asJSON, strict bool) error {
 	parser := parser.New()
-	_, diagnostics := parser.Parse(files)
+	config, diagnostics := parser.Parse(files)
+	if config != nil {
+		diagnostics = append(diagnostics, hostfit.Warnings(config)...)
+	}
+
 	valid := diagnostics.Errors() == 0 && (!strict || diagnostics.Warnings() == 0)
 	var err error
 	if asJSON {

@@ -31,7 +31,9 @@ func (f *Follower) AmendHistory(amend func(history.Log) history.Log) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 
-	sameOutcome := func(a, b history.Entry) bool { return a.Revision == b.Revision && a.Outcome == b.Outcome && a.Reason == b.Reason }
+	sameOutcome := func(a, b history.Entry) bool {
+		return a.Revision == b.Revision && a.Outcome == b.Outcome && a.Reason == b.Reason
+	}
 	if log := amend(f.history.log); !slices.EqualFunc(log, f.history.log, sameOutcome) {
 		f.history.set(log)
 	}

@@ -41,6 +41,31 @@ func (c *checker) checkProtected() {
 	}
 }
 
+// Warnings is the part of the check that needs no host: it judges the entries of spec.rollout.protect
+// that are addresses.
+func Warnings(config *schema.Config) schema.Diagnostics {
+	var facts Facts
+	for _, name := range config.Cluster.Rollout.Protect {
+		if address, err := netip.ParseAddrPort(name); err == nil {
+			facts.Protected = append(facts.Protected, Server{Name: name, Address: address})
+		}
+	}
+
+	c := newChecker(config, "", facts)
+	c.checkProtected()
+
+	var out schema.Diagnostics
+	for _, f := range c.findings {
+		at := config.Cluster.Place
+		out = append(out, schema.Diagnostic{
+			Severity: schema.Warning, File: at.File, Line: at.Line, Column: at.Column, Width: 1,
+			Object: "Cluster " + config.Cluster.Meta.Name.Name, Path: "spec.rollout.protect",
+			Message: fmt.Sprintf("%s, so nodes hold the change back; %s", f.What, f.Remedy),
+		})
+	}
+	return out
+}
+
 // Diverts returns what takes the host's TCP connections to an address under one revision but not
 // under the one before, or "".
 func Diverts(before, after *schema.Config, to netip.AddrPort) string {

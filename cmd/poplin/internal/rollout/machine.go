@@ -29,7 +29,7 @@ const (
 	failAfter      = 10 // of one failing check
 	passAfter      = 15 // of passing checks
 	undecidedAfter = 40
-	verdictAfter   = 60 // from this node's start until all others have passed
+	verdictAfter   = 45 // from this node's start until all others have passed
 	startAfter     = 30 // of waiting for nodes that are not ready
 	restAfter      = 15 // from going back until the next baseline
 	recoverAfter   = 20 // of waiting for the checks of the last baseline, after that rest
