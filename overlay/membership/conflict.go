@@ -58,7 +58,11 @@ func (c *core) onConflict(e gossip.Conflict) {
 	id := c.self.ID
 	if e.Name != c.self.Node {
 		id = ""
-		if m := c.members.byName[e.Name]; m != nil {
+		m := c.members.byName[e.Name]
+		if m != nil && m.meta.Boot == meta.Boot {
+			return // one daemon that changes its address, perhaps back and forth on probation
+		}
+		if m != nil {
 			id = m.meta.ID
 		}
 	}
