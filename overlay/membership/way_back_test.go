@@ -35,8 +35,9 @@ func TestBackInTheRoster(t *testing.T) {
 		t.Run(test.name, func(t *testing.T) {
 			with := Settings{
 				Roster: []RosterNode{{Name: "node-1"}, {Name: "node-2"}},
-				Policy: ledger.Policy{PodCIDRs: []netip.Prefix{netip.MustParsePrefix("10.244.0.0/16")}, SubnetLengthIPv4: 24, NeedsClaim: true},
+				Policy: ledger.Policy{SubnetLengthIPv4: 24, NeedsClaim: true},
 			}
+			with.PodCIDRs = []netip.Prefix{netip.MustParsePrefix("10.244.0.0/16")}
 			c := newTestCore(t, with)
 			peer := c.record("node-2", "10.244.2.0/24")
 			c.meet(peer)
@@ -44,7 +45,8 @@ func TestBackInTheRoster(t *testing.T) {
 
 			subnet := c.snapshot().Claims[0].Prefix
 			if test.hasPod {
-				c.self.announcement.Pods = []record.Pod{{Namespace: "default", Name: "web", Addresses: []netip.Addr{subnet.Addr().Next().Next()}}}
+				address := subnet.Addr().Next().Next()
+				c.self.announcement.Pods = []record.Pod{{Namespace: "default", Name: "web", Addresses: []netip.Addr{address}}}
 			}
 			with.SubnetLengthIPv4 = 26
 			without := with

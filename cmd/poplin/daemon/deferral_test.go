@@ -48,7 +48,8 @@ func (s *simulation) checkProbation(n *simulatedNode, r *revision.Revision) {
 
 	c, confirmed := n.status.snapshot().Inputs.Revision.Config.Cluster, r.Fallback.Cluster.DNS
 	listens := fmt.Sprint(dnsSettings(c, n.result, 0).Addresses)
-	if confirmed.Enabled && (!c.DNS.Enabled || c.DNS.Domain != confirmed.Domain || !strings.Contains(listens, confirmed.Addresses[0].String())) {
+	answers := c.DNS.Enabled && c.DNS.Domain == confirmed.Domain
+	if confirmed.Enabled && !(answers && strings.Contains(listens, confirmed.Addresses[0].String())) {
 		s.t.Errorf("%s has the DNS settings %v, and listens on %s", n.o.Node, c.DNS, listens)
 	}
 }

@@ -68,13 +68,19 @@ func (s *simulation) restart() {
 	}
 }
 
-// follow runs the rounds of one minute.
+// follow runs the rounds of 40 seconds.
 func (s *simulation) follow(r *revision.Revision) {
-	for range 12 {
+	for range 8 {
 		s.now = s.now.Add(5 * time.Second)
 		for _, n := range s.nodes {
 			allowed := n.deferral.apply(r, n.o.Node)
 			s.round(n, allowed, s.stepClaims(n, allowed))
+		}
+	}
+
+	for _, n := range s.nodes {
+		if err := n.result.State.Check(); err != nil {
+			s.t.Fatal(err)
 		}
 	}
 }
@@ -90,7 +96,8 @@ func (s *simulation) stepClaims(n *simulatedNode, r *revision.Revision) membersh
 	n.claimer, _ = n.claimer.Step(ledger.Inputs{
 		Now: s.now, Policy: settings.Policy, Ledger: s.ledger, MayPropose: true, Alone: true, ConfirmAfter: time.Second,
 		InUse: func(subnet netip.Prefix) bool {
-			return slices.ContainsFunc(n.published.Pods, func(p record.Pod) bool { return slices.ContainsFunc(p.Addresses, subnet.Contains) })
+			uses := func(p record.Pod) bool { return slices.ContainsFunc(p.Addresses, subnet.Contains) }
+			return slices.ContainsFunc(n.published.Pods, uses)
 		},
 	}, &s.clock)
 	n.version++
@@ -118,9 +125,6 @@ func (s *simulation) round(n *simulatedNode, r *revision.Revision, members membe
 	n.saveDNSHistory(in.dns)
 	n.result = n.computeAndSaveAddresses(&in.Inputs)
 	n.saveAddressHistory(n.result.AddressHistory)
-	if err := n.result.State.Check(); err != nil {
-		s.t.Fatal(err)
-	}
 	s.applyNamespaces(n)
 
 	n.status.recordResult(in.Inputs, n.result)

@@ -59,8 +59,10 @@ func rangeSettings(c *schema.Cluster) []setting {
 	const newClaims = "only subnets that nodes claim from now on have this size"
 
 	return []setting{
-		{"podCIDRs", listText(c.PodCIDRs), topology, "nodes without a subnet in these ranges claim one; pods in claimed subnets keep their addresses"},
-		{"serviceCIDRs", listText(c.ServiceCIDRs), topology, "automatic cluster IPs may change, and those outside these ranges stop working"},
+		{"podCIDRs", listText(c.PodCIDRs), topology,
+			"nodes without a subnet in these ranges claim one; pods in claimed subnets keep their addresses"},
+		{"serviceCIDRs", listText(c.ServiceCIDRs), topology,
+			"automatic cluster IPs may change, and those outside these ranges stop working"},
 		{"subnetLength.ipv4", fmt.Sprint(c.SubnetLength.IPv4), other, newClaims},
 		{"subnetLength.ipv6", fmt.Sprint(c.SubnetLength.IPv6), other, newClaims},
 		{"subnetRetention", c.SubnetRetention.String(), other, "without Node documents, a node that is away for longer loses its subnet"},
@@ -91,7 +93,8 @@ func overlaySettings(o schema.Overlay) []setting {
 		{"overlay.directRouting", fmt.Sprint(o.DirectRouting), topology, either(o.DirectRouting,
 			"nodes on one link bypass the tunnel, so the link must accept the addresses of pods", "nodes on one link use the tunnel, too")},
 		{"overlay.mtu", numberText(o.MTU), topology, either(o.MTU > 0,
-			"the MTU of all pods is at most this, also of running ones", "the MTU of all pods follows that of the network between the nodes")},
+			"the MTU of all pods is at most this, also of running ones",
+			"the MTU of all pods follows that of the network between the nodes")},
 		{"overlay.underlayFamily", o.UnderlayFamily, topology, either(o.UnderlayFamily == "auto",
 			"tunnels use the family of each node's first address", "tunnels use this family, of which all nodes need an address")},
 		{"overlay.checksumOffload", o.ChecksumOffload, other, either(o.ChecksumOffload == "on",
@@ -113,7 +116,8 @@ func dnsSettings(c *schema.Cluster) []setting {
 		{"dns.addresses", listText(d.Addresses), topology,
 			"the resolv.conf of pods changes; while DNS is on, former addresses answer for the pods that know them"},
 		{"dns.upstreams", listText(d.Upstreams), topology, either(len(d.Upstreams) > 0,
-			"names outside of the cluster resolve only if nodes reach these servers", "each node forwards to the servers in its resolv.conf")},
+			"names outside of the cluster resolve only if nodes reach these servers",
+			"each node forwards to the servers in its resolv.conf")},
 		{"dns.ndots", fmt.Sprint(d.NDots), other, "pods look up names with fewer dots in the search domains first"},
 		{"dns.allowFrom", listText(d.AllowFrom), other, either(len(d.AllowFrom) > 0,
 			"besides pods and the node, only these clients may use the DNS server", "only pods and the node may use the DNS server")},
@@ -148,7 +152,8 @@ func accessSettings(c *schema.Cluster) []setting {
 			"hosts on any uplink of a node cannot reach pods, cluster IPs or networks behind it",
 			"hosts on other links than the underlay can reach pods, cluster IPs and networks behind a node")},
 		{"metadataAccess", fmt.Sprint(c.MetadataAccess), topology, either(c.MetadataAccess,
-			"pods can get the credentials of their node from the cloud's metadata service", "pods cannot reach the cloud's metadata service")},
+			"pods can get the credentials of their node from the cloud's metadata service",
+			"pods cannot reach the cloud's metadata service")},
 	}
 }
 
