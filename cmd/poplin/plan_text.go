@@ -16,6 +16,9 @@ func writePlan(w io.Writer, p api.Plan, verbose bool) error {
 	if p.HeldBack != "" {
 		printf(w, "This revision will be held back: %s. To accept it, run `poplin ack %s`.\n", p.HeldBack, p.Revision)
 	}
+	if p.Rollout != "" {
+		printf(w, "Nodes apply this revision %s.\n", p.Rollout)
+	}
 	if p.Waiting != "" {
 		printf(w, "This node is waiting for %s. Up to %d changes are postponed until then and are not listed here.\n", p.Waiting, p.Withheld)
 	}

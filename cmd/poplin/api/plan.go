@@ -1,6 +1,7 @@
 package api
 
 import (
+	"github.com/poplin-net/poplin/cmd/poplin/internal/history"
 	"github.com/poplin-net/poplin/cmd/poplin/planner"
 	"github.com/poplin-net/poplin/reconciler"
 	"github.com/poplin-net/poplin/reconciler/object"
@@ -21,6 +22,8 @@ type Plan struct {
 	Summary      reconciler.Summary    `json:"summary"`
 	// HeldBack says why the revision must be acknowledged first.
 	HeldBack string `json:"heldBack,omitempty"`
+	// Rollout says how nodes apply a change in a cluster with spec.rollout: "at once" or "on probation".
+	Rollout string `json:"rollout,omitempty"`
 	// Waiting says what the node waits for before it deletes anything. Withheld
 	// counts the operations that are not in the plan for that reason.
 	Waiting   string         `json:"waiting,omitempty"`
@@ -83,4 +86,6 @@ type State struct {
 	Documents Tree           `json:"documents"`
 	Inputs    planner.Inputs `json:"inputs"`
 	Observed  object.Saved   `json:"observed"`
+	// History lets a plan recognize reverts.
+	History history.Log `json:"history,omitempty"`
 }

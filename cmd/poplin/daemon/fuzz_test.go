@@ -67,7 +67,7 @@ spec: {clusterIP: 10.96.0.20, selector: {app: web}, ports: [{port: 80}]}
 			},
 			Revision: next, Backends: backends.all(), DNSAddresses: history.addresses(), Health: lastHealth(Options{Node: "node-1", StateDir: dir}, nil, next),
 		}
-		plan, err := planWithoutDaemon(next, in, reconciler.Observation{})
+		plan, err := planWithoutDaemon(localState{lastGood: next, inputs: in, observed: reconciler.Observation{}})
 		if err != nil || len(plan.Operations) == 0 {
 			t.Fatalf("%+v: %v", plan, err)
 		}

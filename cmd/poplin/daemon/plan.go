@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/history"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/hostfit"
 	"github.com/poplin-net/poplin/cmd/poplin/planner"
 	"github.com/poplin-net/poplin/cmd/poplin/report"
@@ -63,6 +64,7 @@ func (n *node) plan(ctx context.Context, e *reconciler.Engine, next *revision.Re
 
 	return report.Plan(report.PlanInput{
 		Current: snap.Inputs.Revision, Result: snap.Result, Next: in.Inputs, Compiler: n.compiler.Fork(), Conflicts: observed.Conflicts,
+		Confirmed: n.documents.Progress().Confirmed.Config, History: n.documents.History(),
 		Diff: func(result planner.Result) reconciler.Plan {
 			return e.Plan(observed, reconciler.Desired{State: result.State, Cause: planner.Cause(snap.Inputs, in.Inputs, snap.Result, result)})
 		},
@@ -105,7 +107,11 @@ func (d *Daemon) State(ctx context.Context) (api.State, error) {
 		return api.State{}, err
 	}
 	snap.Inputs.Facts = new(d.host.facts())
-	return report.State(snap.Inputs, observed.State), nil
+	snap.Inputs.Facts.Protected = d.sync.resolve(d.knownConfigs()...)
+
+	state := report.State(snap.Inputs, observed.State)
+	state.History = d.documents.History()
+	return state, nil
 }
 
 // localState is the state of this host as read without a running daemon, from the
@@ -114,6 +120,7 @@ type localState struct {
 	inputs   planner.Inputs // with the planned revision
 	observed reconciler.Observation
 	lastGood *revision.Revision // the last good copy, or nil
+	history  history.Log
 }
 
 // readLocalState reads the state of this host. It changes nothing. If next is nil,
@@ -127,6 +134,7 @@ func readLocalState(ctx context.Context, o Options, next *revision.Revision) (lo
 	docs := revision.NewFollower(slog.New(slog.DiscardHandler), o.StateDir)
 	docs.Restore()
 	l.lastGood = docs.Current()
+	l.history = docs.History()
 	next, current := cmp.Or(next, l.lastGood), cmp.Or(l.lastGood, next)
 	if next == nil {
 		return l, fmt.Errorf("no documents: there is neither a directory nor a saved copy in %s", o.StateDir)
@@ -167,6 +175,7 @@ func readLocalState(ctx context.Context, o Options, next *revision.Revision) (lo
 	in, err := g.gather(ctx, current, next, l.observed.State)
 	l.inputs = in.Inputs
 	l.inputs.Facts = new((&hostCheck{o: o}).facts())
+	l.inputs.Facts.Protected = (&syncAgent{configDir: o.ConfigDir}).resolve(current.Config, next.Config)
 	return l, err
 }
 
@@ -184,13 +193,14 @@ func planLocal(ctx context.Context, o Options, next *revision.Revision) (api.Pla
 	if err != nil {
 		return api.Plan{}, err
 	}
-	return planWithoutDaemon(l.lastGood, l.inputs, l.observed)
+	return planWithoutDaemon(l)
 }
 
-// planWithoutDaemon plans for a host that follows current, or no documents yet.
-func planWithoutDaemon(current *revision.Revision, in planner.Inputs, observed reconciler.Observation) (api.Plan, error) {
+// planWithoutDaemon plans for a host that follows its last good copy, or no documents yet.
+func planWithoutDaemon(l localState) (api.Plan, error) {
+	current, in, observed := l.lastGood, l.inputs, l.observed
 	in.Revision = new(planner.RuntimePods).AddTo(in.Revision, in)
-	p := report.PlanInput{Current: current, Next: in, Compiler: compile.New(), Conflicts: observed.Conflicts}
+	p := report.PlanInput{Current: current, Next: in, Compiler: compile.New(), Conflicts: observed.Conflicts, History: l.history}
 	if current != nil {
 		in.Revision = new(planner.RuntimePods).AddTo(current, in)
 		p.Current, p.Result = in.Revision, planner.Compute(in, p.Compiler)
@@ -214,7 +224,10 @@ func StateLocal(ctx context.Context, o Options, dir string) (api.State, error) {
 	if l.lastGood != nil {
 		l.inputs.Revision = l.lastGood
 	}
-	return report.State(l.inputs, l.observed.State), nil
+
+	state := report.State(l.inputs, l.observed.State)
+	state.History = l.history
+	return state, nil
 }
 
 // PlanOffline plans the documents of tree for a saved state, on any host.
@@ -237,7 +250,7 @@ func PlanOffline(state api.State, tree api.Tree, node string) (api.Plan, error) 
 	if current != nil {
 		in.Underlay.Addresses = planner.ForecastUnderlay(current.Config, next.Config, in.Node, in.Underlay.Addresses)
 	}
-	return planWithoutDaemon(current, in, reconciler.Observation{State: in.Observed})
+	return planWithoutDaemon(localState{in, reconciler.Observation{State: in.Observed}, current, state.History})
 }
 
 func readRevision(dir string) (*revision.Revision, error) {

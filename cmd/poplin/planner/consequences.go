@@ -7,6 +7,7 @@ import (
 	"net/netip"
 	"slices"
 
+	"github.com/poplin-net/poplin/cmd/poplin/internal/changes"
 	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler/services"
 	"github.com/poplin-net/poplin/reconciler/view"
@@ -50,10 +51,7 @@ func Consequences(oldConfig, newConfig *schema.Config, before, after Result) []C
 	c.compareTargets(oldConfig, newConfig)
 	c.compareCluster(oldConfig.Cluster, newConfig.Cluster)
 	c.comparePodAddresses()
-	c.addDocuments("Services", outage, compareDocuments(oldConfig.Services, newConfig.Services))
-	c.addDocuments("Subnets", topology, compareDocuments(oldConfig.Subnets, newConfig.Subnets))
-	c.addDocuments("Pods", degraded, compareDocuments(oldConfig.Pods, newConfig.Pods))
-	c.addDocuments("EndpointSlices", degraded, compareDocuments(oldConfig.Slices, newConfig.Slices))
+	c.addDocuments(changes.Between(oldConfig, newConfig))
 	slices.SortStableFunc(c.found, func(a, b Consequence) int { return cmp.Compare(a.importance, b.importance) })
 	return c.found
 }
@@ -69,11 +67,20 @@ func (c *comparison) addNames(i importance, format string, names []string) {
 	}
 }
 
-// addDocuments adds the changes of documents of one kind.
-func (c *comparison) addDocuments(kind string, removal importance, d documentChanges) {
-	c.addNames(removal, kind+": %d removed", d.removed)
-	c.addNames(other, kind+": %d added", d.added)
-	c.addNames(other, kind+": %d changed", d.changed)
+// addDocuments lists the changed documents, other than the Cluster and Nodes.
+func (c *comparison) addDocuments(kinds []changes.Kind) {
+	add := func(kind string, removal importance) {
+		if i := slices.IndexFunc(kinds, func(k changes.Kind) bool { return k.Kind == kind }); i >= 0 {
+			c.addNames(removal, kind+"s: %d removed", kinds[i].Removed)
+			c.addNames(other, kind+"s: %d added", kinds[i].Added)
+			c.addNames(other, kind+"s: %d changed", kinds[i].Changed)
+		}
+	}
+
+	add("Service", outage)
+	add("Subnet", topology)
+	add("Pod", degraded)
+	add("EndpointSlice", degraded)
 }
 
 // frontend is a frontend with its service.
@@ -174,7 +181,7 @@ func (c *comparison) compareEndpoints() []*services.Service {
 // compareNodes finds changes of the Node documents. losing are the services that
 // lose endpoints.
 func (c *comparison) compareNodes(before, after *schema.Config, losing []*services.Service) {
-	d := compareDocuments(before.Nodes, after.Nodes)
+	d := changes.Nodes(before, after)
 	for _, name := range c.leavingNodes(before, after) {
 		leaving := Consequence{What: name + " leaves", importance: topology}
 		for _, s := range losing {
@@ -191,7 +198,7 @@ func (c *comparison) compareNodes(before, after *schema.Config, losing []*servic
 		}
 		c.found = append(c.found, leaving)
 	}
-	d.changed = slices.DeleteFunc(d.changed, func(name string) bool {
+	d.Changed = slices.DeleteFunc(d.Changed, func(name string) bool {
 		was, now := UnderlayAddresses(FindNode(before, name)), UnderlayAddresses(FindNode(after, name))
 		moves := !slices.Equal(was, now)
 		if moves {
@@ -200,10 +207,10 @@ func (c *comparison) compareNodes(before, after *schema.Config, losing []*servic
 		return moves
 	})
 	if len(after.Nodes) == 0 {
-		c.addNames(topology, "Nodes: %d removed", d.removed)
+		c.addNames(topology, "Nodes: %d removed", d.Removed)
 	}
-	c.addNames(topology, "Nodes: %d added", d.added)
-	c.addNames(topology, "Nodes: %d changed", d.changed)
+	c.addNames(topology, "Nodes: %d added", d.Added)
+	c.addNames(topology, "Nodes: %d changed", d.Changed)
 	for _, p := range c.before.View.Peers {
 		if now := c.after.View.Peer(p.Name); now != nil && len(now.Subnets) == 0 && len(p.Subnets) > 0 {
 			c.add(topology, "%s loses its subnets %v", p.Name, p.Subnets)

@@ -175,6 +175,11 @@ func nodeSettings(c *schema.Cluster) []setting {
 			"nodes accept gossip only from these addresses and those of Node documents",
 			"nodes accept gossip from the addresses of Node documents, or without them from all")},
 		{"removalLimit", limit, other, "revisions that remove more documents, and more than five, are held back"},
+		{"rollout", either(c.Rollout.Probation, "on", "off"), other, either(c.Rollout.Probation,
+			"changes of the network go on probation; nodes of release 0.1.0 reject this field",
+			"later changes of the network are never rolled back")},
+		{"rollout.protect", cmp.Or(strings.Join(c.Rollout.Protect, ", "), unset), other, either(len(c.Rollout.Protect) > 0,
+			"changes that cut a host off from these servers are stopped", "only the source of poplin sync is protected")},
 	}
 }
 

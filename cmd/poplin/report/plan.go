@@ -7,7 +7,9 @@ import (
 	"strings"
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/history"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/hostfit"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/rollout"
 	"github.com/poplin-net/poplin/cmd/poplin/planner"
 	"github.com/poplin-net/poplin/cmd/poplin/revision"
 	"github.com/poplin-net/poplin/reconciler"
@@ -29,6 +31,9 @@ type PlanInput struct {
 	Conflicts []reconciler.Conflict
 	// Diff compares the observed state with that of a result.
 	Diff func(planner.Result) reconciler.Plan
+	// Confirmed is the revision to which the node can return; nil stands for Current. History may be nil.
+	Confirmed *schema.Config
+	History   history.Log
 }
 
 // Plan computes what would change if all nodes followed a revision. The daemon,
@@ -36,6 +41,7 @@ type PlanInput struct {
 func Plan(in PlanInput) (api.Plan, error) {
 	next := in.Next.Revision
 	misfits, hostReason := checkHost(in)
+	pace := rolloutOf(in)
 	if in.Current == nil {
 		in.Current = &revision.Revision{Config: &schema.Config{Cluster: next.Config.Cluster}}
 	}
@@ -55,7 +61,8 @@ func Plan(in PlanInput) (api.Plan, error) {
 		APIVersion: api.APIVersion, Kind: "Plan", Node: inputs.Node, Revision: next.ID, From: in.Current.ID,
 		Consequences: planner.Consequences(in.Current.Config, next.Config, in.Result, result),
 		Operations:   api.Operations(ops), Summary: ops.Summary(result.State),
-		HeldBack: strings.Trim(hostReason+"; "+revision.Check(in.Current.Config, next.Config), "; "),
+		HeldBack: strings.Trim(hostReason+"; "+revision.CheckAfter(in.History, in.Current, next.Config, next.Digest), "; "),
+		Rollout:  pace,
 		Withheld: withheld, Problems: append(misfits, result.Problems...), Notes: planNotes(in.Current, inputs, result),
 	}
 	for _, c := range conflicts {
@@ -65,6 +72,21 @@ func Plan(in PlanInput) (api.Plan, error) {
 		p.Waiting = cmp.Or(result.Waiting, "other nodes")
 	}
 	return p, nil
+}
+
+// rolloutOf returns api.Plan.Rollout.
+func rolloutOf(in PlanInput) string {
+	if in.Current == nil {
+		return ""
+	}
+
+	switch confirmed, next := cmp.Or(in.Confirmed, in.Current.Config), in.Next.Revision.Config; {
+	case rollout.Needed(confirmed, next, in.Next.Node):
+		return "on probation"
+	case rollout.Enabled(confirmed, next) && in.Current.Digest != in.Next.Revision.Digest:
+		return "at once"
+	}
+	return ""
 }
 
 // checkHost returns how the planned revision does not fit the host, and why that holds it back.

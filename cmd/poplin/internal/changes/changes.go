@@ -27,13 +27,18 @@ func Between(before, after *schema.Config) []Kind {
 
 	all := []Kind{
 		compare("Cluster", clusters, []*schema.Cluster{after.Cluster}, func(d *schema.Cluster) schema.Name { return d.Meta.Name }),
-		compare("Node", before.Nodes, after.Nodes, func(d *schema.Node) schema.Name { return d.Meta.Name }),
+		Nodes(before, after),
 		compare("Subnet", before.Subnets, after.Subnets, func(d *schema.Subnet) schema.Name { return d.Meta.Name }),
 		compare("Pod", before.Pods, after.Pods, func(d *schema.Pod) schema.Name { return d.Meta.Name }),
 		compare("Service", before.Services, after.Services, func(d *schema.Service) schema.Name { return d.Meta.Name }),
 		compare("EndpointSlice", before.Slices, after.Slices, func(d *schema.EndpointSlice) schema.Name { return d.Meta.Name }),
 	}
 	return slices.DeleteFunc(all, func(k Kind) bool { return len(k.Added)+len(k.Removed)+len(k.Changed) == 0 })
+}
+
+// Nodes is Between for the Node documents.
+func Nodes(before, after *schema.Config) Kind {
+	return compare("Node", before.Nodes, after.Nodes, func(d *schema.Node) schema.Name { return d.Meta.Name })
 }
 
 // compare merges two sorted lists. The parser keeps the pointers of unchanged documents.
