@@ -33,6 +33,10 @@ func TestBenchmarks(t *testing.T) {
 		hosttest.NeedTUN(t)
 		runBenchmark(t, "overlay", 6, 3)
 	})
+	t.Run("sync", func(t *testing.T) {
+		hosttest.Need(t, "ssh-keygen")
+		runBenchmark(t, "sync", 2, 2) // the script has no cell in the third row
+	})
 	t.Run("dns", func(t *testing.T) {
 		hosttest.Need(t, "dnsperf")
 		columns := 2

@@ -22,11 +22,18 @@ type cluster struct {
 	env       []string // of the daemons, in addition to this program's environment
 }
 
+// newCluster returns a cluster that is not started yet. remove removes it.
+func (b *bench) newCluster() *cluster {
+	name := fmt.Sprintf("bench-%d-%d", os.Getpid(), len(b.clusters)+1)
+	c := &cluster{poplin: b.poplin, name: name, dir: filepath.Join(b.dir, name)}
+	b.clusters = append(b.clusters, c)
+	return c
+}
+
 // start starts a cluster with documents, keyed by file name, and waits until
 // its nodes are in sync.
 func (b *bench) start(ctx context.Context, documents map[string]string) (*cluster, error) {
-	name := fmt.Sprintf("bench-%d-%d", os.Getpid(), len(b.clusters)+1)
-	c := &cluster{poplin: b.poplin, name: name, dir: filepath.Join(b.dir, name)}
+	c := b.newCluster()
 	if err := os.Mkdir(c.dir, 0o755); err != nil {
 		return nil, err
 	}
@@ -35,7 +42,6 @@ func (b *bench) start(ctx context.Context, documents map[string]string) (*cluste
 			return nil, err
 		}
 	}
-	b.clusters = append(b.clusters, c)
 	_, err := c.lab(ctx, "up", "--detach", "--no-servers", "--timeout", "10m", c.dir)
 	return c, err
 }

@@ -7,6 +7,7 @@
 //	go run ./cmd/poplin-bench services [SERVICESxENDPOINTS]...
 //	go run ./cmd/poplin-bench overlay [PATH]...
 //	go run ./cmd/poplin-bench dns [SERVICES]...
+//	go run ./cmd/poplin-bench sync
 //
 // Each column of the table is a separate cluster. The compared clusters run at
 // the same time and are measured alternately, in random order, so that other
@@ -24,6 +25,7 @@ import (
 	"os/exec"
 	"os/signal"
 	"path/filepath"
+	"sync"
 	"syscall"
 	"time"
 )
@@ -47,8 +49,9 @@ type bench struct {
 	rounds int
 	while  time.Duration // of one measurement
 
-	clusters []*cluster
-	report   report
+	clusters   []*cluster
+	report     report
+	background sync.WaitGroup // processes that write to dir
 }
 
 func run(ctx context.Context, args []string, out io.Writer) error {
@@ -56,14 +59,16 @@ func run(ctx context.Context, args []string, out io.Writer) error {
 		return agent(args[1:], out)
 	}
 	b := &bench{while: time.Second}
-	flags := flag.NewFlagSet("poplin-bench services|overlay|dns [flags] [COLUMN]...", flag.ContinueOnError)
+	flags := flag.NewFlagSet("poplin-bench services|overlay|dns|sync [flags] [COLUMN]...", flag.ContinueOnError)
 	flags.StringVar(&b.poplin, "poplin", "", "`program` to measure (default: built from this checkout)")
 	flags.IntVar(&b.rounds, "rounds", 5, "measure each column `N` times")
 	flags.BoolVar(&b.quick, "quick", false, "small clusters and one short round, to see that it works")
-	measure := map[string]func(context.Context, []string) error{"services": b.services, "overlay": b.overlay, "dns": b.dns}
+	measure := map[string]func(context.Context, []string) error{
+		"services": b.services, "overlay": b.overlay, "dns": b.dns, "sync": b.sync,
+	}
 	if len(args) == 0 || measure[args[0]] == nil {
 		flags.Usage()
-		return errors.New("want services, overlay or dns")
+		return errors.New("want services, overlay, dns or sync")
 	}
 	if err := flags.Parse(args[1:]); err != nil {
 		return err
@@ -77,6 +82,7 @@ func run(ctx context.Context, args []string, out io.Writer) error {
 	ctx, cancel := context.WithCancel(ctx)
 	err := measure[args[0]](ctx, flags.Args())
 	cancel() // ends the agents
+	b.background.Wait()
 	if err = errors.Join(err, b.remove()); err != nil {
 		return err
 	}
