@@ -3,6 +3,7 @@
 package planner
 
 import (
+	"cmp"
 	"maps"
 	"net/netip"
 	"slices"
@@ -23,8 +24,10 @@ type Result struct {
 	View         view.View
 	Host         compile.Host
 	PodAddresses map[schema.Name][]netip.Addr
-	PodsUp       map[string]bool // network namespaces of pods that are up
-	Problems     []view.Problem
+	// AddressHistory is that of the inputs, with PodAddresses.
+	AddressHistory AddressHistory
+	PodsUp         map[string]bool // network namespaces of pods that are up
+	Problems       []view.Problem
 	// Complete says that deletions are safe: gossip has been joined, and this
 	// node has a subnet and no claim that is still proposed.
 	Complete bool
@@ -40,7 +43,8 @@ func Compute(in Inputs, compiler *compile.Compiler) Result {
 	c := in.Revision.Config
 	owned, lost, unsettled := classifySubnets(in)
 	subnets := compile.OwnSubnets(c, in.Node, slices.Concat(owned, lost))
-	assigned, problems := compile.Assign(c, in.Node, subnets, in.PodAddresses)
+	before, history := in.AddressHistory.restore(c.PodsOn(in.Node), subnets, in.PodAddresses)
+	assigned, problems := compile.Assign(c, in.Node, subnets, before)
 	if in.NoNewAddresses {
 		for pod := range assigned {
 			if assigned[pod] = in.PodAddresses[pod]; len(assigned[pod]) == 0 {
@@ -49,6 +53,7 @@ func Compute(in Inputs, compiler *compile.Compiler) Result {
 		}
 	}
 	result := Result{PodAddresses: assigned, Problems: problems, PodsUp: podsUp(in)}
+	result.AddressHistory = history.record(c.PodsOn(in.Node), before, assigned)
 	result.View = view.View{
 		Self: view.Self{
 			Name: in.Node, Subnets: owned, Lost: lost, Pods: ownPods(in, result),
@@ -64,7 +69,7 @@ func Compute(in Inputs, compiler *compile.Compiler) Result {
 	result.Host.PodAddresses = assigned
 	result.Result = compiler.Compile(compile.Input{
 		Config: c, View: result.View, Host: result.Host, Revision: in.Revision.ID, Observed: in.Observed,
-		NoGossipYet: in.Gossip && !in.Members.Joined,
+		NoGossipYet: in.Gossip && !in.Members.Joined, Confirmed: confirmedCluster(in),
 	})
 	if g := dockerGroup(in); len(g.Objects) > 0 {
 		result.State = result.State.Replace(nil, []*reconciler.Group{g})
@@ -126,13 +131,22 @@ func formerBackends(in Inputs) []view.Backend {
 	return slices.DeleteFunc(slices.Clone(in.Backends), func(b view.Backend) bool { return b == own })
 }
 
+// confirmedCluster returns the confirmed Cluster while the revision is on probation, or nil.
+func confirmedCluster(in Inputs) *schema.Cluster {
+	if in.Revision.Fallback == nil {
+		return nil
+	}
+	return in.Revision.Fallback.Cluster
+}
+
 // formerDNSAddresses returns the addresses of the DNS server that pods may still
 // use besides the current ones. It omits addresses in the pod ranges, because
 // pods may have them now.
 func formerDNSAddresses(in Inputs) []netip.Addr {
 	c := in.Revision.Config.Cluster
+	podRanges := cmp.Or(confirmedCluster(in), c).PodCIDRs
 	return slices.DeleteFunc(slices.Clone(in.DNSAddresses), func(a netip.Addr) bool {
-		return slices.Contains(c.DNS.Addresses, a) || view.Owns(c.PodCIDRs, a)
+		return slices.Contains(c.DNS.Addresses, a) || view.Owns(podRanges, a)
 	})
 }
 
