@@ -22,8 +22,8 @@ func newSyncCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "sync",
 		Short: "Fetch the documents from git or from a Flux artifact",
-		Long: `Fetch the documents from git or from a Flux artifact. An agent without privileges
-fetches and validates each revision, and then passes it to the daemon.`,
+		Long: `Fetch the documents from git or from a Flux artifact. An agent without
+privileges fetches and validates each revision, and passes it to the daemon.`,
 		Example: `  poplin sync setup git@git.example.com:network.git --ssh-signers signers
   poplin sync now`,
 		Args: cobra.NoArgs,
@@ -53,7 +53,8 @@ func newSyncRunCommand() *cobra.Command {
 --sync-dir to the newest revision that is trusted and valid.
 
 The unit ` + gitsync.Unit + ` runs it without a URL, so that it reads the
-file that "poplin sync setup" has written. With a URL, flags describe the source.`,
+file that "poplin sync setup" has written. With a URL, flags describe the
+source.`,
 		Example: "  poplin sync run /srv/network.git --no-signatures --sync-dir /tmp/sync",
 		Args:    cobra.MaximumNArgs(1),
 		RunE: func(c *cobra.Command, args []string) (err error) {
@@ -116,8 +117,8 @@ func newSyncNowCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "now",
 		Short: "Fetch the documents at once",
-		Long: `Make the agent of this host fetch at once, and print the outcome. The other nodes
-fetch as soon as they see that this one has a new revision.
+		Long: `Make the agent of this host fetch at once, and print the outcome. The other
+nodes fetch as soon as they see that this one has a new revision.
 
 The exit code is 3 if the newest revision is refused, and 4 if the fetch fails.`,
 		Example: `  poplin sync now && poplin wait revision "$(git rev-parse HEAD)" --all

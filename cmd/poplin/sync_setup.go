@@ -8,6 +8,7 @@ import (
 	"encoding/base64"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"os"
 	"strings"
@@ -36,12 +37,12 @@ func newSyncSetupCommand() *cobra.Command {
 root, on a new host or on a running one. It can be repeated with other settings.
 
 It copies the files that the flags name to /etc/poplin/sync, and has the agent
-fetch. Only if that succeeds, it replaces /etc/poplin/config by a link, keeps the
-former directory, starts the daemon, and waits until that has the revision.
+fetch. Only if that succeeds, it replaces /etc/poplin/config by a link, keeps
+the former directory, starts the daemon, and waits until that has the revision.
 
 One of --ssh-signers, --gpg-keys and --no-signatures is required. Without
---ssh-key, it creates a deploy key for an SSH server. If URL is -, it is read from
-standard input, which keeps credentials out of the list of processes.
+--ssh-key, it creates a deploy key for an SSH server. If URL is -, it is read
+from standard input, which keeps credentials out of the list of processes.
 
 The exit code is 3 if the newest revision is refused, and 7 if it is held back.`,
 		Example: `  poplin sync setup git@git.example.com:network.git --ssh-signers signers \
@@ -91,7 +92,7 @@ func (f *syncSetupFlags) run(c *cobra.Command, args []string) (err error) {
 
 	ctx, cancel := context.WithTimeout(c.Context(), f.timeout)
 	defer cancel()
-	return awaitFollowing(ctx, c, daemon, gitsync.Label(revision))
+	return awaitFollowing(ctx, f.Out, daemon, gitsync.Label(revision))
 }
 
 // installGossipKey copies the file from to the key file, which it never replaces. If from is "", the key file must exist.
@@ -151,28 +152,48 @@ func confirmAccess(c *cobra.Command) bool {
 	}
 }
 
-// awaitFollowing waits until the daemon has read a revision. It does not wait until the node is in sync,
-// because the first node of a cluster needs a second one for that.
-func awaitFollowing(ctx context.Context, c *cobra.Command, daemon *api.Client, label string) error {
+// settleTime is how long setup waits for a daemon that has the revision to apply it.
+const settleTime = 3 * time.Second
+
+// awaitFollowing waits until the daemon has taken a revision. It does not insist that the revision is applied,
+// because a first node needs a second one for that, and probation needs all nodes.
+func awaitFollowing(ctx context.Context, out io.Writer, daemon *api.Client, label string) error {
 	var verdict error
-	var waiting string
+	var pending string
+	var taken time.Time
+
 	err := waitFor(ctx, daemon, func(s api.Status) (bool, string) {
-		switch {
-		case s.HeldBack != nil && s.HeldBack.Revision == label:
-			verdict = withCode(exitHeldBack, fmt.Errorf("the daemon holds %s back: %s; see `poplin status`", label, s.HeldBack.Reason))
-		case s.Rejected != nil && s.Rejected.Revision == label:
-			verdict = withCode(exitInvalid, fmt.Errorf("the daemon has rejected %s; `poplin status` shows the errors", label))
+		var applied bool
+		applied, pending = follows(s, label, false)
+		if verdict = turnedDown(s, label); applied || verdict != nil {
+			return true, ""
 		}
-		waiting = s.Waiting
-		return verdict != nil || s.Revision == label, "the daemon does not follow " + label + "; see `poplin status`"
+
+		if taken.IsZero() && (s.Revision == label || s.Rollout != nil && s.Rollout.Revision == label) {
+			taken = time.Now()
+		}
+		return !taken.IsZero() && time.Since(taken) >= settleTime, pending + "; see `poplin status`"
 	})
 	if err != nil || verdict != nil {
 		return cmp.Or(verdict, withCode(exitRuntime, err))
 	}
 
-	if waiting != "" {
-		waiting = ", and is waiting for " + waiting
+	if pending != "" {
+		pending = ", but " + pending
 	}
-	printf(c.OutOrStdout(), "The daemon follows %s%s\n", label, waiting)
+	printf(out, "The daemon follows %s%s\n", label, pending)
+	return nil
+}
+
+// turnedDown returns an error if the daemon has read a revision, and does not follow it.
+func turnedDown(s api.Status, label string) error {
+	switch {
+	case s.HeldBack != nil && s.HeldBack.Revision == label:
+		return withCode(exitHeldBack, fmt.Errorf("the daemon holds %s back: %s; see `poplin status`", label, s.HeldBack.Reason))
+	case s.Rejected != nil && s.Rejected.Revision == label:
+		return withCode(exitInvalid, fmt.Errorf("the daemon has rejected %s; `poplin status` shows the errors", label))
+	case s.Rollout != nil && s.Rollout.Revision == label && s.Rollout.Stopped != "":
+		return withCode(exitHeldBack, fmt.Errorf("%s is %s; see `poplin status`", label, s.Rollout.Stopped))
+	}
 	return nil
 }
