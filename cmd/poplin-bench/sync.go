@@ -199,9 +199,8 @@ func (b *bench) startAgent(ctx context.Context, origin repository, name string) 
 	}
 
 	// If the agent fails, so does fetch.
-	b.background.Go(func() {
-		_ = call(ctx, "", nil, b.poplin, "sync", "run", origin.work(), "--ssh-signers", origin.signers(), "--sync-dir", f.dir, "--interval", "24h")
-	})
+	args := []string{b.poplin, "sync", "run", origin.work(), "--ssh-signers", origin.signers(), "--sync-dir", f.dir, "--interval", "24h"}
+	b.background.Go(func() { _ = call(ctx, "", nil, args...) })
 	return f, waitFor(ctx, func() error { return f.fetch(ctx) })
 }
 

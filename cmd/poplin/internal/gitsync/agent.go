@@ -159,6 +159,7 @@ func (a *Agent) loop(ctx context.Context, calls <-chan call, hints <-chan string
 			}
 			continue
 		case caller = <-calls:
+			a.checked = time.Time{} // an operator should not wait for the next repair
 		case <-hinted:
 		case <-due:
 		}

@@ -52,7 +52,8 @@ func TestRandomChanges(t *testing.T) {
 
 	for n := range 30 {
 		name := names[random.IntN(len(names))]
-		change := fmt.Sprintf(`for d in a a/a b; do [ -d $d ] || rm -f $d; done; rm -rf %s bad.yaml; mkdir -p "$(dirname %[1]s)"; `, name)
+		change := "for d in a a/a b; do [ -d $d ] || rm -f $d; done; "
+		change += fmt.Sprintf(`rm -rf %s bad.yaml; mkdir -p "$(dirname %[1]s)"; `, name)
 		change += []string{":", fmt.Sprint("echo ", n%3, " >", name)}[min(random.IntN(4), 1)]
 		change += "; find a b -depth -type d -empty -delete 2>/dev/null || true"
 
@@ -176,6 +177,15 @@ func TestRepairs(t *testing.T) {
 			a.mirrors(o.dir)
 		})
 	}
+}
+
+func TestRepairsOnRequest(t *testing.T) {
+	o := newOrigin(t)
+	a := start(t, Options{Settings: o.settings()})
+	a.refuses(o.commit("echo '[' >x.yaml"), "x.yaml")
+
+	shell(t, a.dir, "touch repository.git/"+tipRef+".lock")
+	a.accepts(o.commit("rm x.yaml"))
 }
 
 func TestUndoesEdits(t *testing.T) {

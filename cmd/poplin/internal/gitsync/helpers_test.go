@@ -104,7 +104,8 @@ func newOrigin(t testing.TB, initFlags ...string) *origin {
 // commit commits what the commands change, and returns the commit.
 func (o *origin) commit(commands string, flags ...string) string {
 	o.t.Helper()
-	return shell(o.t, o.dir, commands+"\ngit add --all; git commit -q --allow-empty -m change "+strings.Join(flags, " ")+"; git rev-parse HEAD")
+	commit := "git commit -q --allow-empty -m change " + strings.Join(flags, " ")
+	return shell(o.t, o.dir, commands+"\ngit add --all; "+commit+"; git rev-parse HEAD")
 }
 
 func (o *origin) head() string { return shell(o.t, o.dir, "git rev-parse HEAD") }
