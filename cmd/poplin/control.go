@@ -37,8 +37,8 @@ func newAckCommand() *cobra.Command {
 		func(ctx context.Context, c *api.Client, args []string) error { return c.Ack(ctx, args[0]) })
 	c.Long = `Accept a revision that this node holds back because it looks like a mistake. For
 example, it removes most of the documents. 'poplin status' shows the revision
-and the reason. The command accepts it on this node only. A change of the network
-still goes on probation.
+and the reason. The command accepts it on this node only. A change of the
+network still goes on probation.
 
 For a revision that was rolled back, all nodes make one more attempt.`
 	return c

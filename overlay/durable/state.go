@@ -20,6 +20,7 @@ type Name string
 const (
 	Identity      Name = "node-id"
 	Claims        Name = "claims"
+	DroppedClaims Name = "dropped-claims.json"
 	Ledger        Name = "ledger"
 	DamagedLedger Name = "ledger.damaged"
 	Namespaces    Name = "namespaces.json"
@@ -42,7 +43,7 @@ const (
 func Names() []Name {
 	return []Name{
 		Identity, Claims, Ledger, DamagedLedger, Namespaces, Files, Addresses, PodHistory, Backends, Readiness, DNSAddresses,
-		Containers, Documents, Rollout, History, WireGuardKey,
+		Containers, Documents, DroppedClaims, Rollout, History, WireGuardKey,
 	}
 }
 
@@ -57,7 +58,7 @@ const version = 2
 // that older releases still read the files that have not changed.
 func (n Name) version() int {
 	switch n {
-	case Rollout, History, PodHistory:
+	case Rollout, History, PodHistory, DroppedClaims:
 		return version
 	case DNSAddresses: // it only gained an optional key, so version 1 needs no migration
 		return version

@@ -35,7 +35,7 @@ func newClaims(f files) claims {
 	c.claimer = ledger.Claimer{Node: f.identity.Node, ID: f.identity.ID, Birth: f.identity.Birth}
 	if f.claims.ID == f.identity.ID {
 		c.claimer.Claims, c.claimer.Replaces = f.claims.Claims, f.claims.Replaces
-		c.claimer.Dropped = slices.DeleteFunc(f.claims.Dropped, func(p netip.Prefix) bool { return p != p.Masked() })
+		c.claimer.Dropped = slices.DeleteFunc(f.dropped, func(p netip.Prefix) bool { return p != p.Masked() })
 	}
 	for _, r := range f.ledger.Records {
 		f.ledger.Entries = append(f.ledger.Entries, r.Entry)

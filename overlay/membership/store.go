@@ -31,7 +31,6 @@ type claimsFile struct {
 	ID       string               `json:"id"`
 	Claims   []ledger.ClaimStatus `json:"claims"`
 	Replaces []string             `json:"replaces,omitempty"`
-	Dropped  []netip.Prefix       `json:"dropped,omitempty"`
 }
 
 type ledgerFile struct {
@@ -49,11 +48,16 @@ type ledgerFile struct {
 type files struct {
 	identity identity
 	claims   claimsFile
+	dropped  []netip.Prefix
 	ledger   ledgerFile
 }
 
 // readFiles reads the state directory. Missing files are empty.
 func readFiles(dir string) (f files, err error) {
+	if durable.Load(dir, durable.DroppedClaims, &f.dropped) != nil {
+		f.dropped = nil // they are only a preference
+	}
+
 	err = cmp.Or(
 		durable.Load(dir, durable.Identity, &f.identity),
 		durable.Load(dir, durable.Claims, &f.claims),
@@ -171,7 +175,12 @@ func (c *core) saveClaims(next ledger.Claimer) error {
 			return err
 		}
 	}
-	return durable.Save(c.store.dir, durable.Claims, claimsFile{c.self.ID, next.Claims, next.Replaces, next.Dropped})
+	if !slices.Equal(next.Dropped, c.claims.claimer.Dropped) {
+		if err := durable.Save(c.store.dir, durable.DroppedClaims, next.Dropped); err != nil {
+			return err
+		}
+	}
+	return durable.Save(c.store.dir, durable.Claims, claimsFile{c.self.ID, next.Claims, next.Replaces})
 }
 
 // randomHex returns n random bytes as hexadecimal digits.

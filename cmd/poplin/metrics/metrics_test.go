@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/syncstate"
 	"github.com/poplin-net/poplin/cmd/poplin/report"
 	"github.com/poplin-net/poplin/reconciler"
 	"github.com/poplin-net/poplin/reconciler/discovery/dns"
@@ -30,6 +31,7 @@ func troubled() string {
 	n := Node{
 		Status: api.Status{
 			Services: 3,
+			Sync:     &syncstate.Status{Error: "no route to host"},
 			Revision: "caf\xe9@4f2c9e1",
 			Peers:    []api.Peer{{Name: "beta", State: "alive", Silent: true, PathMTU: 1300}},
 			Pods:     []api.Pod{{Namespace: "shop", Name: "a"}},
@@ -50,9 +52,11 @@ func troubled() string {
 func TestScrape(t *testing.T) {
 	text := troubled()
 	for line, want := range map[string]bool{
-		`poplin_revision_info{digest="",revision="caf?@4f2c9e1"} 1`:                 true,
-		`poplin_apply_failures_total{target="nftables"} 1`:                          true,
-		`poplin_drift_repaired_total{kind="table"} 0`:                               true,
+		`poplin_revision_info{digest="",revision="caf?@4f2c9e1"} 1`: true,
+		`poplin_apply_failures_total{target="nftables"} 1`:          true,
+		`poplin_drift_repaired_total{kind="table"} 0`:               true,
+		`poplin_sync_up 0`:                                                          true,
+		`poplin_sync_last_fetch_timestamp_seconds 0`:                                true,
 		`poplin_peer_up{node="beta"} 0`:                                             true,
 		`poplin_overlay_bytes_total{direction="transmit",node="beta"} 3`:            true,
 		`poplin_dropped_packets_total{reason="foreign-source"} 3`:                   true,

@@ -65,21 +65,23 @@ func nodesBehind(behind []rollout.Peer) view.Problem {
 // stoppedRollout sets r.Stopped, and returns the problem of a change that needs an operator. A change
 // that this node holds back has a problem already.
 func stoppedRollout(r *api.Rollout, peers []rollout.Peer) []view.Problem {
-	p := view.Problem{Subject: "revision " + r.Since, Critical: true}
-
+	var p view.Problem
 	switch blocker := rollout.Blocker(r.Verdict, peers); {
 	case r.Phase == record.PhaseFailed:
 		r.Stopped = "rolled back: " + r.Reason
-		p.Code = "revision-rolled-back"
-		p.Remedy = fmt.Sprintf("revert %s; or remove the cause, and try again with `poplin ack %s` on one node", r.Since, r.Since)
+		p = view.Problem{
+			Code:   "revision-rolled-back",
+			Remedy: fmt.Sprintf("revert %s; or remove the cause, and try again with `poplin ack %s` on one node", r.Since, r.Since),
+		}
 	case blocker != nil:
 		r.Stopped = "held back by " + blocker.Name + ": " + blocker.Verdict.Reason
-		p.Code = "revision-blocked"
-		p.Remedy = fmt.Sprintf("revert %s, or do what `poplin status` on %s says", r.Since, blocker.Name)
+		p = view.Problem{Code: "revision-blocked", Remedy: fmt.Sprintf("revert %s, or do what `poplin status` on %s says", r.Since, blocker.Name)}
 	default:
 		return nil
 	}
 
+	p.Subject = "revision " + r.Since
+	p.Critical = true
 	p.What = fmt.Sprintf("revision %s is %s; later commits wait", r.Since, r.Stopped)
 	return []view.Problem{p}
 }
