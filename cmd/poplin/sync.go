@@ -82,7 +82,7 @@ source.`,
 	c.Flags().StringVar(&o.Dir, "sync-dir", gitsync.DefaultDir, syncDirUsage)
 	c.Flags().DurationVar(&o.Interval, "interval", gitsync.DefaultInterval, "time between fetches")
 	c.Flags().StringVar(&logLevel, "log-level", "info", "log level: debug, info, warn or error")
-	c.Flags().StringVar(&logFormat, "log-format", "auto", "log format: text, json, or auto (text, with priorities for the systemd journal)")
+	c.Flags().StringVar(&logFormat, "log-format", "auto", "log format: text, json, or auto (text, with priorities for the journal)")
 	return c
 }
 
@@ -91,7 +91,7 @@ func chooseSettings(flags gitsync.Settings, args []string, file string) (gitsync
 	if len(args) == 1 {
 		flags.URL = args[0]
 		if flags.HasCredentials() {
-			return flags, errors.New("all users can read the arguments of a process: put a URL with credentials into the file of --settings")
+			return flags, errors.New("all users can read the arguments: put a URL with credentials into the file of --settings")
 		}
 		return flags, flags.Check()
 	}

@@ -101,7 +101,7 @@ func installGossipKey(from, keyFile string) error {
 	missing := errors.Is(err, fs.ErrNotExist)
 	switch {
 	case missing && from == "":
-		return fmt.Errorf("%s does not exist: pass the key of the cluster with --gossip-key FILE; `poplin key new FILE` creates one", keyFile)
+		return fmt.Errorf("%s is missing: pass the key of the cluster with --gossip-key FILE; `poplin key new FILE` creates one", keyFile)
 	case err != nil && !missing || from == "":
 		return err
 	}

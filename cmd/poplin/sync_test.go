@@ -100,7 +100,8 @@ func TestInstallGossipKey(t *testing.T) {
 		{"first", ""},
 		{"", ""},
 	} {
-		if err := installGossipKey(step.from, "installed"); (err == nil) != (step.want == "") || err != nil && !strings.Contains(err.Error(), step.want) {
+		err := installGossipKey(step.from, "installed")
+		if (err == nil) != (step.want == "") || err != nil && !strings.Contains(err.Error(), step.want) {
 			t.Errorf("from %q: %v, want %q", step.from, err, step.want)
 		}
 	}

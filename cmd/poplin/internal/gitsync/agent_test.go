@@ -81,7 +81,8 @@ func TestWritesOnlyWhatChanged(t *testing.T) {
 
 func TestBranchAndPath(t *testing.T) {
 	o := newOrigin(t)
-	o.commit("git switch -qc live/eu; mkdir -p 'hosts/n*t' hosts/net; mv cluster.yaml 'hosts/n*t'; echo '[' | tee x.yaml >hosts/net/x.yaml")
+	o.commit("git switch -qc live/eu")
+	o.commit("mkdir -p 'hosts/n*t' hosts/net; mv cluster.yaml 'hosts/n*t'; echo '[' | tee x.yaml >hosts/net/x.yaml")
 	a := start(t, Options{Settings: Settings{URL: "file://" + o.dir, Branch: "live/eu", Path: "./hosts/n*t/", NoSignatures: true}})
 	a.mirrors(filepath.Join(o.dir, "hosts/n*t"))
 

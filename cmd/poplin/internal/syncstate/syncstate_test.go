@@ -23,7 +23,9 @@ func TestFind(t *testing.T) {
 	check(t, os.Symlink("revisions/4f2c9e1", dir+"/current"))
 	check(t, os.Symlink("documents", dir+"/other"))
 
-	for name, want := range map[string]string{"absolute": "/var/lib/sync", "relative/": dir + "/sync", "current": dir, "other": "", "none": ""} {
+	for name, want := range map[string]string{
+		"absolute": "/var/lib/sync", "relative/": dir + "/sync", "current": dir, "other": "", "none": "",
+	} {
 		if got := Find(dir + "/" + name); got != want {
 			t.Errorf("%s: %q, want %q", name, got, want)
 		}
