@@ -46,7 +46,8 @@ cannot be fetched.`,
 
 			client := api.NewClient(runDir)
 			if kind, revision := splitCondition(args); kind == "revision" {
-				return withCode(exitRuntime, waitUnless(ctx, client, condition, func(s api.Status) string { return obstacle(s, revision, all) }))
+				hopeless := func(s api.Status) string { return obstacle(s, revision, all) }
+				return withCode(exitRuntime, waitUnless(ctx, client, condition, hopeless))
 			}
 			return withCode(exitRuntime, waitFor(ctx, client, condition))
 		},
@@ -58,6 +59,9 @@ cannot be fetched.`,
 	return c
 }
 
+// statusCondition reports whether a status is the desired one, or else what is missing.
+type statusCondition = func(api.Status) (bool, string)
+
 // obstacleGrace is how long an obstacle must last. Gossip may still show one that was just removed.
 const obstacleGrace = 2 * time.Second
 
@@ -68,7 +72,7 @@ func waitFor(ctx context.Context, client *api.Client, condition func(api.Status)
 }
 
 // waitUnless is waitFor, but gives up when hopeless says why the condition will not hold.
-func waitUnless(ctx context.Context, client *api.Client, condition func(api.Status) (bool, string), hopeless func(api.Status) string) error {
+func waitUnless(ctx context.Context, client *api.Client, condition statusCondition, hopeless func(api.Status) string) error {
 	missing := "the daemon is not reachable"
 	lastHope := time.Now()
 	for {

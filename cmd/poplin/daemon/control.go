@@ -34,7 +34,8 @@ func (d *Daemon) Ack(revision string) error {
 
 // History implements api.Historian.
 func (d *Daemon) History() api.History {
-	return api.History{APIVersion: api.APIVersion, Kind: "History", Node: d.o.Node, Revisions: append(history.Log{}, d.documents.History()...)}
+	revisions := append(history.Log{}, d.documents.History()...) // not null in JSON
+	return api.History{APIVersion: api.APIVersion, Kind: "History", Node: d.o.Node, Revisions: revisions}
 }
 
 // Release implements api.Backend.

@@ -149,7 +149,10 @@ func (r *rollouts) retry(id string) bool {
 	defer r.mu.Unlock()
 
 	p, s := r.documents.Progress().Pending, r.current.State
-	if p == nil || s.Network != p.Network || s.Phase != record.PhaseFailed || !slices.Contains([]string{p.Revision, p.Digest, r.current.Since}, id) {
+	if p == nil || s.Network != p.Network || s.Phase != record.PhaseFailed {
+		return false
+	}
+	if id != p.Revision && id != p.Digest && id != r.current.Since {
 		return false
 	}
 

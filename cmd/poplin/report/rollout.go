@@ -40,7 +40,7 @@ func AddRollout(s *api.Status, r *api.Rollout) {
 	if len(unprotected) > 0 {
 		problems = append(problems, view.Problem{
 			Code: "nodes-unprotected", Subject: "peers",
-			What:   "Poplin on " + view.JoinNames(unprotected) + " is too old for spec.rollout: it rejects these documents, and rolls nothing back",
+			What:   "Poplin on " + view.JoinNames(unprotected) + " is too old: it rejects spec.rollout, and rolls nothing back",
 			Remedy: "upgrade Poplin there",
 		})
 	}
@@ -75,7 +75,10 @@ func stoppedRollout(r *api.Rollout, peers []rollout.Peer) []view.Problem {
 		}
 	case blocker != nil:
 		r.Stopped = "held back by " + blocker.Name + ": " + blocker.Verdict.Reason
-		p = view.Problem{Code: "revision-blocked", Remedy: fmt.Sprintf("revert %s, or do what `poplin status` on %s says", r.Since, blocker.Name)}
+		p = view.Problem{
+			Code:   "revision-blocked",
+			Remedy: fmt.Sprintf("revert %s, or do what `poplin status` on %s says", r.Since, blocker.Name),
+		}
 	default:
 		return nil
 	}

@@ -133,7 +133,8 @@ func (l Log) Returns(current, next string) bool {
 // first revision has added all, so it does not count.
 func (l Log) Reverts(kinds []changes.Kind) bool {
 	removed := digestNames(kinds, func(k changes.Kind) []string { return k.Removed })
-	return removed != "" && slices.ContainsFunc(l, func(e Entry) bool { return e.Additions == removed && e.Previous != "" && e.wasAccepted() })
+	addedThem := func(e Entry) bool { return e.Additions == removed && e.Previous != "" && e.wasAccepted() }
+	return removed != "" && slices.ContainsFunc(l, addedThem)
 }
 
 func (e Entry) wasAccepted() bool {

@@ -8,6 +8,7 @@ import (
 
 func TestProtectedServers(t *testing.T) {
 	const ranges = "podCIDRs: [10.244.0.0/16], serviceCIDRs: [10.96.0.0/16]"
+	const balancer = "type: LoadBalancer, loadBalancerIP: 192.0.2.250"
 	before := config(t, "podCIDRs: [172.30.0.0/16], serviceCIDRs: [172.31.0.0/16]", "", "")
 
 	for name, c := range map[string]struct{ server, cluster, service, taker string }{
@@ -16,7 +17,7 @@ func TestProtectedServers(t *testing.T) {
 		"service range":    {server: "10.96.9.9:22", taker: "the service range"},
 		"DNS":              {server: "203.0.113.9:22", cluster: "dns: {addresses: [203.0.113.9]}", taker: "the cluster's DNS"},
 		"DNS that is off":  {server: "203.0.113.9:22", cluster: "dns: {enabled: false, addresses: [203.0.113.9]}"},
-		"pool":             {server: "192.0.2.250:22", service: "type: LoadBalancer, loadBalancerIP: 192.0.2.250, ports: [{port: 80}]", taker: "service"},
+		"pool":             {server: "192.0.2.250:22", service: balancer + ", ports: [{port: 80}]", taker: "service"},
 		"external IP":      {server: "192.0.2.9:443", service: "externalIPs: [192.0.2.9], ports: [{port: 443}]", taker: "service"},
 		"its other port":   {server: "192.0.2.9:443", service: "externalIPs: [192.0.2.9], ports: [{port: 80}]"},
 		"its UDP port":     {server: "192.0.2.9:443", service: "externalIPs: [192.0.2.9], ports: [{port: 443, protocol: UDP}]"},

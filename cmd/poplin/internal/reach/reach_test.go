@@ -37,7 +37,8 @@ func nameserver(t *testing.T, rcode int) netip.AddrPort {
 	}
 	t.Cleanup(func() { conn.Close() })
 
-	go dns.ActivateAndServe(nil, conn, dns.HandlerFunc(func(w dns.ResponseWriter, q *dns.Msg) { _ = w.WriteMsg(new(dns.Msg).SetRcode(q, rcode)) }))
+	reply := func(w dns.ResponseWriter, q *dns.Msg) { _ = w.WriteMsg(new(dns.Msg).SetRcode(q, rcode)) }
+	go dns.ActivateAndServe(nil, conn, dns.HandlerFunc(reply))
 	return netip.MustParseAddrPort(conn.LocalAddr().String())
 }
 

@@ -242,7 +242,9 @@ func (s State) start(in Input, others participants) State {
 	allReady := others.lacking == 0 && !slices.ContainsFunc(others.undecided, func(p Peer) bool {
 		return p.Verdict.Attempt != s.Attempt || p.Verdict.Phase != record.PhaseReady
 	})
-	started := slices.ContainsFunc(others.undecided, func(p Peer) bool { return p.Verdict.Attempt == s.Attempt && p.Verdict.Phase.Applied() })
+	started := slices.ContainsFunc(others.undecided, func(p Peer) bool {
+		return p.Verdict.Attempt == s.Attempt && p.Verdict.Phase.Applied()
+	})
 	if !started && !others.confirmed && (!allReady || s.ticks == 0) && s.ticks < startAfter {
 		return s
 	}

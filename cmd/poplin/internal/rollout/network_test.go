@@ -8,7 +8,8 @@ import (
 )
 
 const documents = `
---- {apiVersion: poplin/v1alpha1, kind: Cluster, metadata: {name: c}, spec: {podCIDRs: [10.244.0.0/16], serviceCIDRs: [10.96.0.0/16], rollout: {}}}
+--- {apiVersion: poplin/v1alpha1, kind: Cluster, metadata: {name: c},
+  spec: {podCIDRs: [10.244.0.0/16], serviceCIDRs: [10.96.0.0/16], rollout: {}}}
 --- {apiVersion: poplin/v1alpha1, kind: Node, metadata: {name: a}, spec: {addresses: [192.0.2.1]}}
 --- {apiVersion: poplin/v1alpha1, kind: Node, metadata: {name: b}, spec: {addresses: [192.0.2.2]}}
 --- {apiVersion: poplin/v1alpha1, kind: Subnet, metadata: {name: b}, spec: {node: b, cidrs: [10.244.2.0/24]}}
@@ -39,6 +40,7 @@ func TestNeeded(t *testing.T) {
 	const key = "[192.0.2.2], publicKey: 5Jm0Zl3q3C0k4m0o4xkq8m4o5rT3m3m3m3m3m3m3m3k="
 	wireguard := edit("rollout", "overlay: {backend: wireguard}, rollout")
 	otherRange := edit("10.96.", "10.97.")
+	forced := edit("10.96.", "10.97.", "metadata: {name: c}", force)
 
 	for name, c := range map[string]struct {
 		before, after string
@@ -51,7 +53,7 @@ func TestNeeded(t *testing.T) {
 		"first roster":       {before: without(documents, "kind: Node"), after: documents, want: true},
 		"with spec.rollout":  {before: edit(", rollout: {}", ""), after: otherRange, want: true},
 		"removes rollout":    {after: edit("10.96.", "10.97.", ", rollout: {}", ""), want: true},
-		"the same force":     {before: edit("metadata: {name: c}", force), after: edit("10.96.", "10.97.", "metadata: {name: c}", force), want: true},
+		"the same force":     {before: edit("metadata: {name: c}", force), after: forced, want: true},
 		"force removed":      {before: edit("metadata: {name: c}", force), after: otherRange, want: true},
 		"removal and range":  {after: without(otherRange, "{name: b}"), want: true},
 		"key unpinned":       {before: strings.Replace(wireguard, "[192.0.2.2]", key, 1), after: wireguard, want: true},
@@ -59,7 +61,7 @@ func TestNeeded(t *testing.T) {
 		"node removed":       {after: without(documents, "{name: b}")},
 		"this node removed":  {after: without(otherRange, "{name: a}")},
 		"this node added":    {before: without(documents, "{name: a}"), after: documents},
-		"force":              {after: edit("10.96.", "10.97.", "metadata: {name: c}", force)},
+		"force":              {after: forced},
 		"no spec.rollout":    {before: edit(", rollout: {}", ""), after: edit("10.96.", "10.97.", ", rollout: {}", "")},
 		"drain":              {after: edit("[192.0.2.2]", "[192.0.2.2], drain: true")},
 		"labels":             {after: edit("{name: a}", "{name: a, labels: {zone: x}}")},

@@ -47,7 +47,9 @@ up() {
 		on "$node" ip route flush cache
 	done
 
-	on client sh -ec 'for host in 10 20 53; do ip address add 203.0.113.$host/32 dev lo; done'
+	for server in 10 20 53; do
+		on client ip address add "203.0.113.$server/32" dev lo
+	done
 	background client "git daemon --listen=203.0.113.10 --export-all --base-path=$PWD"
 	background client "ncat -lk 203.0.113.20 443"
 	background client "names 203.0.113.53:53 fine"
