@@ -29,6 +29,7 @@ type Client struct {
 	changed func()
 	wake    chan struct{} // network changed
 	version int           // of Docker's API: 1.version; used only by Run
+	created string        // the network that Run has created, or ""
 
 	listed     chan struct{} // closed after the first list
 	listedOnce sync.Once
@@ -49,8 +50,8 @@ func New(socket string, log *slog.Logger, changed func()) *Client {
 	return &Client{socket: socket, http: http.Client{Transport: transport}, log: log, changed: changed, wake: make(chan struct{}, 1), listed: make(chan struct{})}
 }
 
-// SetNetwork sets the desired network. With nil, Run does nothing; a network that
-// Docker has stays there.
+// SetNetwork sets the desired network. With nil, Run follows no containers. The
+// network stays, unless Run has created it and it has no containers.
 func (c *Client) SetNetwork(n *Network) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -101,6 +102,7 @@ func (c *Client) Run(ctx context.Context) error {
 		c.mu.Lock()
 		n := c.network
 		c.mu.Unlock()
+		c.removeCreated(ctx, n)
 		if n == nil {
 			c.publish(nil, view.Problem{})
 			retry = nil

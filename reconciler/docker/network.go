@@ -103,20 +103,14 @@ func (c *Client) ensure(ctx context.Context, n *Network) (problem view.Problem, 
 	case have.includes(want):
 		return problem, nil
 	default:
-		// Containers refer to the network by ID. Without it, stopped ones do not
-		// start again.
-		var users []struct{}
-		all := "/containers/json?all=true&filters=" + url.QueryEscape(`{"network":["`+n.Name+`"]}`)
-		if err := c.call(ctx, http.MethodGet, all, nil, &users); err != nil {
+		removed, err := c.removeUnused(ctx, n.Name)
+		if err != nil {
 			return problem, err
 		}
-		if len(users) > 0 {
+		if !removed {
 			problem.What = fmt.Sprintf("Docker's network %s has to be created again, because its subnets or MTU changed or Docker was upgraded, but it has containers", n.Name)
 			problem.Remedy = fmt.Sprintf("remove the containers, stopped ones too: docker ps --all --filter network=%s", n.Name)
 			return problem, nil
-		}
-		if err := c.call(ctx, http.MethodDelete, "/networks/"+n.Name, nil, nil); err != nil {
-			return problem, err
 		}
 	}
 	body, err := json.Marshal(want)
@@ -129,8 +123,42 @@ func (c *Client) ensure(ctx context.Context, n *Network) (problem view.Problem, 
 		problem.Remedy = "docker network inspect $(docker network ls -q) shows the subnets in use"
 		return problem, nil
 	}
+	if err == nil && missing {
+		c.created = n.Name
+	}
 	if err == nil {
 		c.log.Info("created a Docker network", "network", n.Name, "subnets", n.Subnets)
 	}
 	return problem, err
+}
+
+// removeUnused removes a network unless it has containers. They refer to it by ID, so that stopped
+// ones would not start again.
+func (c *Client) removeUnused(ctx context.Context, name string) (removed bool, err error) {
+	var users []struct{}
+	all := "/containers/json?all=true&filters=" + url.QueryEscape(`{"network":["`+name+`"]}`)
+	if err := c.call(ctx, http.MethodGet, all, nil, &users); err != nil || len(users) > 0 {
+		return false, err
+	}
+
+	err = c.call(ctx, http.MethodDelete, "/networks/"+name, nil, nil)
+	return err == nil, err
+}
+
+// removeCreated takes back the network that this client has created, if it is unused and no longer desired.
+func (c *Client) removeCreated(ctx context.Context, desired *Network) {
+	name := c.created
+	if name == "" || desired != nil && desired.Name == name {
+		return
+	}
+
+	c.created = ""
+	if !c.dockerRuns() {
+		return
+	}
+	if removed, err := c.removeUnused(ctx, name); removed {
+		c.log.Info("removed a Docker network", "network", name)
+	} else if err != nil {
+		c.log.Warn("cannot remove a Docker network", "network", name, "error", err)
+	}
 }
