@@ -128,7 +128,7 @@ func NeedTUN(t testing.TB) {
 // system.
 var debianPackages = map[string]string{
 	"conntrack": "conntrack", "curl": "curl", "dig": "bind9-dnsutils", "dockerd": "docker.io", "dnsperf": "dnsperf", "musl-gcc": "musl-tools", "nft": "nftables", "rsync": "rsync",
-	"gpg": "gnupg", "ssh": "openssh-client", "ssh-keygen": "openssh-client",
+	"gpg": "gnupg", "gpg-agent": "gpg-agent", "gpgconf": "gpgconf", "ssh": "openssh-client", "ssh-keygen": "openssh-client",
 	"systemd-analyze": "systemd", "systemd-sysusers": "systemd", "systemd-tmpfiles": "systemd",
 }
 
