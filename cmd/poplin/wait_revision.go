@@ -79,7 +79,7 @@ func obstacle(s api.Status, revision string, all bool) string {
 	if s.Rejected != nil {
 		self.Rejected = &record.Rejection{Revision: s.Rejected.Revision, Error: rejectionText(s.Rejected.Diagnostics)}
 	}
-	if s.HeldBack != nil {
+	if s.HeldBack != nil && s.HeldBack.Revision == s.Source.Revision { // otherwise the node is still reading the new one
 		self.Delivery.Held = s.HeldBack.Reason
 	}
 

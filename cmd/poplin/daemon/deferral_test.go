@@ -9,8 +9,12 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/poplin-net/poplin/cmd/poplin/planner"
+	"github.com/poplin-net/poplin/cmd/poplin/report"
 	"github.com/poplin-net/poplin/cmd/poplin/revision"
+	"github.com/poplin-net/poplin/reconciler/compile"
 	"github.com/poplin-net/poplin/reconciler/object"
+	"github.com/poplin-net/poplin/reconciler/view"
+	"github.com/poplin-net/poplin/schema"
 )
 
 // irreversible returns what must not change on probation.
@@ -159,5 +163,25 @@ func TestRuntimePodsKeepFallback(t *testing.T) {
 		if got.Fallback != next.Fallback || len(got.Config.Pods) != len(r.Config.Pods)+1 {
 			t.Errorf("fallback %p, want %p; %d pods", got.Fallback, next.Fallback, len(got.Config.Pods))
 		}
+	}
+}
+
+func TestJoiningRevisionInheritsFailure(t *testing.T) {
+	var o revisionOutcome
+	round := func(digest string, fallback *schema.Config, problems ...view.Problem) {
+		var snap report.Snapshot
+		snap.Inputs.Revision = &revision.Revision{Digest: digest, Fallback: fallback}
+		snap.LastRound.Verified = true
+		snap.Result.Subnets = []compile.Subnet{{}}
+		snap.Result.Problems = problems
+		o.record(snap)
+	}
+
+	confirmed, broken := &schema.Config{}, view.Problem{Code: "ipv6-mtu", Critical: true, What: "broken"}
+	round("a", nil)
+	round("b", confirmed, broken)
+	round("c", confirmed, broken)
+	if o.unapplied != "broken" {
+		t.Errorf("unapplied: %q", o.unapplied)
 	}
 }

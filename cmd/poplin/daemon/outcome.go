@@ -75,7 +75,10 @@ func (o *revisionOutcome) record(snap report.Snapshot) {
 	if isNew && o.revision != nil {
 		o.appliedEarlier = ""
 	}
-	if isNew {
+
+	// A revision that joins a probation inherits what has failed in it.
+	inherits := o.unapplied != "" && o.revision.Fallback != nil && r.Fallback != nil
+	if isNew && !inherits {
 		o.before = o.last
 	}
 	if r.Digest == o.appliedEarlier {

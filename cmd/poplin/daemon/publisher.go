@@ -54,7 +54,7 @@ func (p *publisher) publish(in planner.Inputs, result planner.Result) {
 	if offered := docs.Source.Tree.Label(); offered != tried.ID {
 		a.Delivery.Offered = offered
 	}
-	if docs.Held != nil {
+	if docs.Held != nil && docs.Held.Revision == docs.Source.Tree.Label() {
 		a.Delivery.Held = docs.Held.Reason
 	}
 	if rejected := docs.Rejected; rejected != nil {

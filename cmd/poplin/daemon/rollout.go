@@ -73,7 +73,7 @@ func (r *rollouts) step(in rollout.Input) (_ rollout.State, changed bool) {
 	}
 
 	pending := cmp.Or(progress.Pending, &revision.Pending{})
-	in.Candidate, in.Refusal = pending.Network, pending.Refusal
+	in.Candidate, in.Refusal, in.Forced = pending.Network, pending.Refusal, pending.Forced
 
 	before := r.current.State
 	next := savedRollout{rollout.Step(before, in), r.current.Since, progress.Revoked}
@@ -81,8 +81,8 @@ func (r *rollouts) step(in rollout.Input) (_ rollout.State, changed bool) {
 		next.Since = pending.Revision
 	}
 
-	if next.State.Phase.Settled() {
-		r.documents.Confirm(next.State.Network)
+	if next.State.Phase.Settled() && pending.Network != "" {
+		r.confirm(next.State.Network, before.Phase.Applied())
 	}
 	if err := r.save(next); err != nil && next.State.Phase.Applied() && !before.Phase.Applied() {
 		next.State = next.State.Fail(fmt.Sprintf("%s cannot save its state: %v", r.o.Node, err))
@@ -100,6 +100,13 @@ func (r *rollouts) step(in rollout.Input) (_ rollout.State, changed bool) {
 		r.o.Log.Info("rollout", "revision", pending.Revision, "phase", v.Phase, "attempt", v.Attempt, "reason", v.Reason)
 	}
 	return next.State, r.publish(next.State.Verdict) || changed
+}
+
+func (r *rollouts) confirm(network string, wasTried bool) {
+	if !wasTried {
+		r.documents.AmendHistory(func(log history.Log) history.Log { return log.Conclude(network, history.Applied, "") })
+	}
+	r.documents.Confirm(network)
 }
 
 func (r *rollouts) networkOf(confirmed *schema.Config) string {
@@ -125,7 +132,14 @@ func (r *rollouts) save(next savedRollout) error {
 		return nil
 	}
 
-	r.documents.Save() // the confirmed revision may be what replaces a revocation
+	// A revocation may go only once the confirmed revision that replaces it is saved.
+	if r.documents.Save(); r.documents.State().Problem != "" {
+		revoked := rollout.Revocations{}
+		maps.Copy(revoked, r.written.Revoked)
+		maps.Copy(revoked, next.Revoked)
+		next.Revoked = revoked
+	}
+
 	if err := durable.Save(r.o.StateDir, durable.Rollout, next); err != nil {
 		r.o.Log.Error("cannot save the state of the rollout", "error", err)
 		return err
@@ -247,7 +261,7 @@ func (d *rolloutDriver) input(isTick bool) rollout.Input {
 	in.Results = d.checks.results()
 
 	for _, p := range members.Peers {
-		if _, isRevoked := progress.Revoked[p.Name]; p.External || isRevoked {
+		if p.External || progress.Revoked[p.Name].Excludes(p.PublicKey) {
 			continue
 		}
 

@@ -81,7 +81,7 @@ func rolloutOf(in PlanInput) string {
 	}
 
 	switch confirmed, next := cmp.Or(in.Confirmed, in.Current.Config), in.Next.Revision.Config; {
-	case rollout.Needed(confirmed, next, in.Next.Node):
+	case rollout.Needed(confirmed, next, in.Next.Node) && !rollout.Forced(confirmed, next):
 		return "on probation"
 	case rollout.Enabled(confirmed, next) && in.Current.Digest != in.Next.Revision.Digest:
 		return "at once"

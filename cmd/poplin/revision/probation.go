@@ -29,6 +29,7 @@ type Pending struct {
 	Config   *schema.Config
 	// Refusal says why the change is held back, or is "".
 	Refusal string
+	Forced  bool
 }
 
 // Progress is the state of the documents that a rollout depends on.
@@ -60,6 +61,10 @@ func (f *Follower) Progress() Progress {
 		out.Pending = &Pending{Revision: r.ID, Digest: r.Digest, Network: f.probation.network, Config: r.Config}
 	} else if h := f.held; h != nil && h.network != "" {
 		out.Pending = &Pending{Revision: h.next.ID, Digest: h.next.Digest, Network: h.network, Config: h.next.Config, Refusal: h.reasons()}
+	}
+
+	if out.Pending != nil {
+		out.Pending.Forced = rollout.Forced(f.current.Config, out.Pending.Config)
 	}
 	return out
 }

@@ -55,7 +55,8 @@ func Now(ctx context.Context, dir string, request Request) (Outcome, error) {
 	conn, err := new(net.Dialer).DialContext(ctx, "unix", filepath.Join(dir, controlSocket))
 	switch {
 	case errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.ECONNREFUSED):
-		return Outcome{}, fmt.Errorf("`poplin sync run` is not running in %s; see `systemctl status %s`, or run `poplin sync setup`", dir, Unit)
+		return Outcome{}, fmt.Errorf("`poplin sync run` is not running in %s; see `systemctl status %s`, or run `poplin sync setup`",
+			dir, Unit)
 	case errors.Is(err, fs.ErrPermission):
 		return Outcome{}, fmt.Errorf("%w; run this command as root", err)
 	case err != nil:

@@ -157,7 +157,8 @@ func (s *Setup) fetch(ctx context.Context) (Outcome, error) {
 		case s.remote.scheme != "ssh":
 			return outcome, err
 		case unknownHostKey.MatchString(outcome.Error):
-			return outcome, fmt.Errorf("%w\nRemedy: pass the key of the server with --known-hosts FILE, or trust it with --accept-host-key", err)
+			return outcome, fmt.Errorf("%w\nRemedy: pass the key of the server with --known-hosts FILE, or trust it with --accept-host-key",
+				err)
 		case !accessDenied.MatchString(outcome.Error) || !s.askForAccess(ctx):
 			return outcome, err
 		}
@@ -188,7 +189,8 @@ func (s *Setup) retireScript(ctx context.Context) error {
 		return err
 	}
 
-	s.say("Disabled %s. You can delete /etc/systemd/system/poplin-sync.*, /usr/local/bin/poplin-sync* and /etc/poplin/sync.env", scriptTimer)
+	s.say("Disabled %s. You can delete /etc/systemd/system/poplin-sync.*, /usr/local/bin/poplin-sync* and /etc/poplin/sync.env",
+		scriptTimer)
 	return nil
 }
 

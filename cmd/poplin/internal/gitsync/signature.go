@@ -52,7 +52,8 @@ func (g *gitSource) checkSignature(ctx context.Context, commit string) error {
 	if _, err := c.run(ctx); exitCode(err) <= 0 {
 		return err
 	}
-	return refuse(commit, "it is not signed by a key in "+strings.Join(files, " or "), "review the commit, and push a signed one on top of it")
+	return refuse(commit, "it is not signed by a key in "+strings.Join(files, " or "),
+		"review the commit, and push a signed one on top of it")
 }
 
 // checkSSHSigners finds the faults of this host that git would report like a bad signature.

@@ -6,6 +6,7 @@ import (
 	"encoding/hex"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/poplin-net/poplin/cmd/poplin/internal/changes"
@@ -106,18 +107,27 @@ func (l Log) Add(e Entry) Log {
 	return out
 }
 
+// later starts the reason of the revisions that share the outcome of an earlier one.
+const later = "it has the change of "
+
 // Conclude sets the outcome of the revisions that took part in the last rollout, which has that
 // network digest. A rollback stays in the log, unless the change is tried again.
 func (l Log) Conclude(network string, outcome Outcome, reason string) Log {
+	end := slices.IndexFunc(l, func(e Entry) bool {
+		return e.wasAccepted() && (e.Network != network || e.Outcome != Probation && e.Outcome != RolledBack)
+	})
+	if end < 0 {
+		end = len(l)
+	}
+
 	out := slices.Clone(l)
-	for i, e := range out {
-		switch {
-		case e.Outcome == HeldBack || e.Outcome == Rejected || e.Outcome == Refused:
-		case e.Network != network || e.Outcome != Probation && e.Outcome != RolledBack:
-			return out
-		case e.Outcome == Probation || outcome != Withdrawn:
+	for i, e := range slices.Backward(out[:end]) {
+		if e.Outcome == Probation || e.Outcome == RolledBack && outcome != Withdrawn {
 			out[i].Outcome = outcome
 			out[i].Reason = reason
+			if reason != "" && !strings.HasPrefix(reason, later) {
+				reason = later + e.Revision
+			}
 		}
 	}
 	return out

@@ -32,6 +32,7 @@ const (
 	verdictAfter   = 45 // from this node's start until all others have passed
 	startAfter     = 30 // of waiting for nodes that are not ready
 	restAfter      = 15 // from going back until the next baseline
+	patience       = 5  // with a check that fails before the change, so that one lost probe does not switch it off
 	recoverAfter   = 20 // of waiting for the checks of the last baseline, after that rest
 )
 
@@ -60,6 +61,8 @@ type Input struct {
 	Confirmed, Candidate string
 	// Refusal says why this node holds the candidate back, or is "".
 	Refusal string
+	// Forced says that the candidate asks to skip its probation.
+	Forced bool
 	// Joined says that Peers is complete.
 	Joined bool
 	// Peers are the other nodes that run a daemon and are not revoked, sorted by name.
@@ -100,6 +103,9 @@ func Step(s State, in Input) State {
 
 	others := survey(s.Network, in.Peers)
 	s = s.follow(others).refuse(in.Refusal)
+	if s.mayForce(in, others) {
+		return State{Verdict: record.Verdict{Network: s.Network, Phase: record.PhaseAdopted}}
+	}
 
 	switch s.Phase {
 	case record.PhasePreparing:
@@ -205,6 +211,15 @@ func (s State) refuse(refusal string) State {
 	return s
 }
 
+// mayForce reports whether the node skips the probation. If others have the change on probation, the
+// annotation is from an earlier commit, which this node has missed.
+func (s State) mayForce(in Input, others participants) bool {
+	isNew := s.Attempt == 1 && (s.Phase == record.PhasePreparing || s.Phase == record.PhaseReady)
+	knowsPeers := in.Joined || s.ticks >= patience || s.Phase == record.PhaseReady
+	onProbation := slices.ContainsFunc(others.undecided, func(p Peer) bool { return p.Verdict.Phase != record.PhaseRefused })
+	return in.Forced && isNew && knowsPeers && !onProbation
+}
+
 // prepare takes the baseline.
 func (s State) prepare(in Input, others participants) State {
 	if s.rest > 0 || others.refuser() != nil {
@@ -216,8 +231,12 @@ func (s State) prepare(in Input, others participants) State {
 	}
 
 	s.Alone = others.confirmed
-	passing, pending := in.passing(s.candidates(in))
+	candidates := s.candidates(in)
+	passing, pending := in.passing(candidates)
 	missing := s.unrecovered(in, passing)
+	if s.ticks < patience && len(passing) < len(candidates) {
+		return s
+	}
 	if s.ticks < recoverAfter && (pending || len(missing) > 0 || !in.Joined) {
 		return s
 	}

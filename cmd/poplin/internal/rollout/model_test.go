@@ -43,7 +43,10 @@ type modelNode struct {
 	harm    harm           // from which it suffers
 }
 
-const maxNodes = 8
+const (
+	maxNodes  = 8
+	deadAfter = 3 // ticks of silence
+)
 
 type model struct {
 	t       *testing.T
@@ -206,7 +209,7 @@ func (m *model) peers(n *modelNode) []Peer {
 	out := make([]Peer, 0, len(m.nodes))
 	for _, p := range m.nodes {
 		if p != n && n.admits[p.index] {
-			out = append(out, Peer{Name: p.name, Alive: n.silence[p.index] < 3, Verdict: n.heard[p.index]})
+			out = append(out, Peer{Name: p.name, Alive: n.silence[p.index] < deadAfter, Verdict: n.heard[p.index]})
 		}
 	}
 	return out
@@ -221,6 +224,7 @@ func (m *model) step(n *modelNode) {
 	in := Input{Self: n.name, Confirmed: m.digest(n.confirmed), Joined: true, Tick: true}
 	if n.latest != n.confirmed {
 		in.Candidate, in.Peers, in.Protected = m.digest(n.latest), m.peers(n), []string{source}
+		in.Forced = Forced(n.confirmed, n.latest)
 		in.Peers = slices.DeleteFunc(in.Peers, func(p Peer) bool { return n.revoked[p.Name].Removed })
 		if h := m.harms[n.latest.Cluster.Overlay.MTU]; h.held && h.victim == n.name {
 			in.Refusal = "it does not fit"
@@ -275,6 +279,10 @@ func (m *model) stop(n *modelNode) {
 	}
 	n.up, n.state, n.checks, n.latest = false, Restart(saved, n.name), nil, nil
 	m.apply(n)
+
+	for i := range n.silence {
+		n.silence[i] = deadAfter
+	}
 }
 
 // disturb makes something happen that has nothing to do with the documents.
@@ -356,116 +364,5 @@ func (m *model) wantConfirmed(want *schema.Config) {
 		if n.confirmed.Cluster != want.Cluster {
 			m.fatalf("%s has confirmed %s, want %s", n.name, m.digest(n.confirmed), m.digest(want))
 		}
-	}
-}
-
-func TestRandomSchedules(t *testing.T) {
-	schedules := uint64(10_000)
-	if testing.Short() {
-		schedules = 500
-	}
-
-	outcomes := map[string]int{}
-	for seed := range schedules {
-		m := newModel(t, seed)
-		for range 1 + m.random.IntN(3) {
-			switch m.random.IntN(8) {
-			case 0:
-				m.revert()
-			case 1:
-				m.push(harm{victim: m.anyNode().name, held: true})
-			case 2, 3, 4:
-				m.push(m.randomHarm())
-			default:
-				m.push(harm{})
-			}
-			if m.random.IntN(4) == 0 {
-				m.remove(m.anyNode().name)
-			}
-
-			for range m.random.IntN(4) {
-				m.run(m.random.IntN(25))
-				m.disturb()
-			}
-		}
-
-		m.settle()
-		m.checkOutcome()
-
-		for _, n := range m.nodes {
-			n.up, n.side = true, 0
-		}
-		m.settle()
-		switch {
-		case m.checkOutcome():
-			outcomes["split"]++
-		case m.members()[0].confirmed == m.tip():
-			outcomes["confirmed"]++
-		default:
-			outcomes["stopped"]++
-		}
-
-		// Another commit brings all nodes together, without an acknowledgement.
-		if slices.ContainsFunc(m.commits[1:], func(c *schema.Config) bool { return c.Cluster == m.commits[0].Cluster }) {
-			m.push(harm{})
-		} else {
-			m.revert()
-		}
-		m.settle()
-		m.wantConfirmed(m.tip())
-	}
-
-	t.Log(outcomes)
-	if len(outcomes) != 3 {
-		t.Errorf("the schedules do not have all outcomes: %v", outcomes)
-	}
-}
-
-func TestHarmIsUndoneEverywhere(t *testing.T) {
-	for seed := range uint64(300) {
-		m := newModel(t, seed)
-		m.push(m.randomHarm())
-		m.run(90)
-
-		m.wantConfirmed(m.commits[0])
-		for _, n := range m.nodes {
-			if n.state.Phase != record.PhaseFailed || n.state.Reason == "" {
-				m.fatalf("%s has no final verdict after 90 ticks", n.name)
-			}
-		}
-	}
-}
-
-func TestCorrectChangeSurvivesOneDeath(t *testing.T) {
-	for seed := range uint64(300) {
-		m := newModel(t, seed)
-		m.push(harm{})
-		m.run(m.random.IntN(25))
-
-		dead := m.anyNode()
-		m.stop(dead)
-		m.settle()
-		m.wantConfirmed(m.tip())
-
-		dead.up = true
-		m.settle()
-		m.wantConfirmed(m.tip())
-	}
-}
-
-func TestRetryAfterTheCauseIsGone(t *testing.T) {
-	for seed := range uint64(100) {
-		m := newModel(t, seed)
-		m.push(m.randomHarm())
-		m.settle()
-
-		clear(m.harms)
-		m.settle()
-		m.wantConfirmed(m.commits[0])
-
-		n := m.anyNode()
-		n.state = n.state.Retry()
-		m.settle()
-		m.wantConfirmed(m.tip())
 	}
 }

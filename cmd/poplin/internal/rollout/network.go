@@ -25,10 +25,15 @@ func Needed(confirmed, next *schema.Config, node string) bool {
 	if !Enabled(confirmed, next) || !isMember(confirmed, node) || !isMember(next, node) {
 		return false
 	}
-	if force := next.Cluster.Rollout.Force; force != "" && force != confirmed.Cluster.Rollout.Force {
-		return false
-	}
-	return !SameNetwork(Revoked(confirmed, next).ApplyTo(confirmed), next)
+
+	before := Revoked(confirmed, next).ApplyTo(confirmed)
+	return !SameNetwork(before, next) && digest(before, "") != digest(next, "")
+}
+
+// Forced reports whether the next revision asks to skip its probation.
+func Forced(confirmed, next *schema.Config) bool {
+	force := next.Cluster.Rollout.Force
+	return force != "" && force != confirmed.Cluster.Rollout.Force
 }
 
 func isMember(c *schema.Config, node string) bool {
@@ -49,13 +54,16 @@ func SameNetwork(a, b *schema.Config) bool {
 }
 
 // Digest returns the network digest of a revision. It covers the parsed Cluster, Node and Subnet
-// documents, without their metadata, drain, and the settings that only guard changes.
-func Digest(c *schema.Config) string {
+// documents, without their metadata, drain, and the settings that only guard changes. It also covers
+// poplin/force, so that the verdicts on a change do not apply to the commit that forces it.
+func Digest(c *schema.Config) string { return digest(c, c.Cluster.Rollout.Force) }
+
+func digest(c *schema.Config, force string) string {
 	h := sha256.New()
 
 	cluster := *c.Cluster
 	cluster.Meta = schema.Meta{}
-	cluster.Rollout = schema.Rollout{}
+	cluster.Rollout = schema.Rollout{Force: force}
 	cluster.AllowRemoval = 0
 	cluster.RemovalLimit.Count, cluster.RemovalLimit.Percent = 0, 0
 	writeFields(h, "Cluster", reflect.ValueOf(cluster))
@@ -97,6 +105,12 @@ func writeFields(w io.Writer, path string, v reflect.Value) {
 type Revocation struct {
 	Removed   bool   `json:"removed,omitempty"`
 	PublicKey string `json:"publicKey,omitempty"` // the only one that is accepted from now on
+}
+
+// Excludes reports whether a node that publishes a key, or "", has no say in a rollout. Pinning the key
+// that it has anyway takes nothing from it.
+func (r Revocation) Excludes(publicKey string) bool {
+	return r.Removed || r.PublicKey != "" && publicKey != "" && r.PublicKey != publicKey
 }
 
 // Revocations are by the names of nodes.

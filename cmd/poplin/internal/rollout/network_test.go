@@ -62,6 +62,7 @@ func TestNeeded(t *testing.T) {
 		"this node removed":  {after: without(otherRange, "{name: a}")},
 		"this node added":    {before: without(documents, "{name: a}"), after: documents},
 		"force":              {after: forced},
+		"only force removed": {before: edit("metadata: {name: c}", force), after: documents},
 		"no spec.rollout":    {before: edit(", rollout: {}", ""), after: edit("10.96.", "10.97.", ", rollout: {}", "")},
 		"drain":              {after: edit("[192.0.2.2]", "[192.0.2.2], drain: true")},
 		"labels":             {after: edit("{name: a}", "{name: a, labels: {zone: x}}")},
@@ -74,7 +75,8 @@ func TestNeeded(t *testing.T) {
 			if c.before == "" {
 				c.before = documents
 			}
-			if got := Needed(goldentest.Config(t, c.before), goldentest.Config(t, c.after), "a"); got != c.want {
+			before, after := goldentest.Config(t, c.before), goldentest.Config(t, c.after)
+			if got := Needed(before, after, "a") && !Forced(before, after); got != c.want {
 				t.Errorf("needs probation: %t", got)
 			}
 		})
@@ -96,5 +98,15 @@ func TestRevocationsNeverEmptyTheRoster(t *testing.T) {
 	}
 	if len(confirmed.Nodes) != 2 || len(confirmed.Subnets) != 1 || len(confirmed.PodsOn("b")) != 1 {
 		t.Errorf("the confirmed revision was changed: %+v", confirmed)
+	}
+}
+
+func TestOnlyAnotherKeyExcludes(t *testing.T) {
+	pin := Revocation{PublicKey: "new"}
+	if pin.Excludes("new") || pin.Excludes("") || (Revocation{}).Excludes("old") {
+		t.Error("a node whose key stays valid is excluded")
+	}
+	if !pin.Excludes("old") || !(Revocation{Removed: true}).Excludes("") {
+		t.Error("a revoked node takes part")
 	}
 }

@@ -1,0 +1,163 @@
+package rollout
+
+import (
+	"slices"
+	"testing"
+
+	"github.com/poplin-net/poplin/overlay/record"
+	"github.com/poplin-net/poplin/schema"
+)
+
+func TestRandomSchedules(t *testing.T) {
+	schedules := uint64(10_000)
+	if testing.Short() {
+		schedules = 500
+	}
+
+	outcomes := map[string]int{}
+	for seed := range schedules {
+		m := newModel(t, seed)
+		for range 1 + m.random.IntN(3) {
+			switch m.random.IntN(8) {
+			case 0:
+				m.revert()
+			case 1:
+				m.push(harm{victim: m.anyNode().name, held: true})
+			case 2, 3, 4:
+				m.push(m.randomHarm())
+			default:
+				m.push(harm{})
+			}
+			if m.random.IntN(4) == 0 {
+				m.remove(m.anyNode().name)
+			}
+
+			for range m.random.IntN(4) {
+				m.run(m.random.IntN(25))
+				m.disturb()
+			}
+		}
+
+		m.settle()
+		m.checkOutcome()
+
+		for _, n := range m.nodes {
+			n.up, n.side = true, 0
+		}
+		m.settle()
+		switch {
+		case m.checkOutcome():
+			outcomes["split"]++
+		case m.members()[0].confirmed == m.tip():
+			outcomes["confirmed"]++
+		default:
+			outcomes["stopped"]++
+		}
+
+		// Another commit brings all nodes together, without an acknowledgement.
+		if slices.ContainsFunc(m.commits[1:], func(c *schema.Config) bool { return c.Cluster == m.commits[0].Cluster }) {
+			m.push(harm{})
+		} else {
+			m.revert()
+		}
+		m.settle()
+		m.wantConfirmed(m.tip())
+	}
+
+	t.Log(outcomes)
+	if len(outcomes) != 3 {
+		t.Errorf("the schedules do not have all outcomes: %v", outcomes)
+	}
+}
+
+func TestHarmIsUndoneEverywhere(t *testing.T) {
+	for seed := range uint64(300) {
+		m := newModel(t, seed)
+		m.push(m.randomHarm())
+		m.run(90)
+
+		m.wantConfirmed(m.commits[0])
+		for _, n := range m.nodes {
+			if n.state.Phase != record.PhaseFailed || n.state.Reason == "" {
+				m.fatalf("%s has no final verdict after 90 ticks", n.name)
+			}
+		}
+	}
+}
+
+func TestCorrectChangeSurvivesOneDeath(t *testing.T) {
+	for seed := range uint64(300) {
+		m := newModel(t, seed)
+		m.push(harm{})
+		m.run(m.random.IntN(25))
+
+		dead := m.anyNode()
+		m.stop(dead)
+		m.settle()
+		m.wantConfirmed(m.tip())
+
+		dead.up = true
+		m.settle()
+		m.wantConfirmed(m.tip())
+	}
+}
+
+func TestRetryAfterTheCauseIsGone(t *testing.T) {
+	for seed := range uint64(100) {
+		m := newModel(t, seed)
+		m.push(m.randomHarm())
+		m.settle()
+
+		clear(m.harms)
+		m.settle()
+		m.wantConfirmed(m.commits[0])
+
+		n := m.anyNode()
+		n.state = n.state.Retry()
+		m.settle()
+		m.wantConfirmed(m.tip())
+	}
+}
+
+func TestForceIsForOneCommit(t *testing.T) {
+	for seed := range uint64(100) {
+		m := newModel(t, seed)
+		absent, present := m.nodes[0], m.nodes[1]
+		m.stop(absent)
+
+		m.push(harm{kind: Applied, victim: present.name})
+		m.settle()
+		m.wantConfirmed(m.commits[0])
+
+		forced := *m.tip()
+		forced.Cluster = new(*forced.Cluster)
+		forced.Cluster.Rollout.Force = "now"
+		m.commits = append(m.commits, &forced)
+		m.settle()
+		m.wantConfirmed(&forced)
+
+		// The node that has missed the forced commit must not force this one.
+		m.harms[forced.Cluster.Overlay.MTU] = harm{}
+		m.push(harm{kind: Protected, victim: present.name})
+		m.settle()
+		absent.up, absent.fetched = true, len(m.commits)-1
+		m.settle()
+		if absent.confirmed == m.tip() {
+			m.fatalf("%s has skipped the probation", absent.name)
+		}
+	}
+}
+
+func TestOneLostProbeKeepsItsCheck(t *testing.T) {
+	check := Check{Protected, source}
+	in := Input{
+		Self: "a", Confirmed: "old", Candidate: "new", Joined: true, Tick: true, Protected: []string{source},
+		Results: map[Check]error{{Kind: Applied}: nil, {Kind: Upstream}: nil, check: errModel},
+	}
+
+	s := Step(Step(State{}, in), in)
+	in.Results[check] = nil
+	if s = Step(s, in); s.Phase != record.PhaseReady || !slices.Contains(s.Baseline, check) {
+		t.Errorf("%s with the baseline %v", s.Phase, s.Baseline)
+	}
+}
