@@ -33,8 +33,21 @@ func newReloadCommand() *cobra.Command {
 }
 
 func newAckCommand() *cobra.Command {
-	c := newControlCommand("ack REVISION", "Accept a revision that is held back", "poplin ack main@4f2c9e1", cobra.ExactArgs(1),
-		func(ctx context.Context, c *api.Client, args []string) error { return c.Ack(ctx, args[0]) })
+	var c *cobra.Command
+	c = newControlCommand("ack REVISION", "Accept a revision that is held back", "poplin ack main@4f2c9e1", cobra.ExactArgs(1),
+		func(ctx context.Context, client *api.Client, args []string) error {
+			before, statusErr := client.Status(ctx)
+			err := client.Ack(ctx, args[0])
+
+			switch {
+			case err != nil || statusErr != nil:
+			case before.HeldBack != nil:
+				printf(c.ErrOrStderr(), "Accepted on %s. Other nodes that hold it back need the same command.\n", before.Node)
+			default:
+				printf(c.ErrOrStderr(), "All nodes make one more attempt.\n")
+			}
+			return err
+		})
 	c.Long = `Accept a revision that this node holds back because it looks like a mistake. For
 example, it removes most of the documents. 'poplin status' shows the revision
 and the reason. The command accepts it on this node only. A change of the

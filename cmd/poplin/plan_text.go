@@ -14,9 +14,11 @@ import (
 // objects' group.
 func writePlan(w io.Writer, p api.Plan, verbose bool) error {
 	if p.HeldBack != "" {
-		printf(w, "This revision will be held back: %s. To accept it, run `poplin ack %s`.\n", p.HeldBack, p.Revision)
+		printf(w, "This revision will be held back: %s. `poplin status` will then say how to go on.\n", p.HeldBack)
 	}
-	if p.Rollout != "" {
+	if p.Rollout == "forced" {
+		fmt.Fprintln(w, "Nodes apply this change of the network at once, and never roll it back, because poplin/force has a new value.")
+	} else if p.Rollout != "" {
 		printf(w, "Nodes apply this revision %s.\n", p.Rollout)
 	}
 	if p.Waiting != "" {

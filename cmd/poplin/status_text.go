@@ -14,6 +14,7 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/revision"
 	"github.com/poplin-net/poplin/reconciler/view"
 	"github.com/poplin-net/poplin/schema"
+	"github.com/poplin-net/poplin/schema/source"
 )
 
 // writeStatus prints a status, or one part of it.
@@ -119,6 +120,8 @@ func nodeState(s api.Status) string {
 		return "revision " + s.Rejected.Revision + " is rejected"
 	case s.HeldBack != nil:
 		return "revision " + s.HeldBack.Revision + " is held back"
+	case s.Sync != nil && s.Sync.Refused != nil:
+		return "revision " + source.Tree{Revision: s.Sync.Refused.Revision}.Label() + " is refused by poplin sync"
 	case s.Rollout != nil && s.Rollout.Revision != "":
 		return "revision " + s.Rollout.Revision + " is " + probationText(s.Rollout)
 	case !s.InSync:

@@ -57,6 +57,8 @@ func follows(s api.Status, revision string, all bool) (bool, string) {
 		case !all || p.State != "alive" || p.External:
 		case p.Digest != s.Digest:
 			return false, p.Name + " follows revision " + p.Revision
+		case w.is(p.Delivery.Refused.Revision): // it has the same documents, but would refuse later commits too
+			return false, p.Name + " refuses it"
 		case p.Unapplied != "":
 			return false, p.Name + " has not applied it: " + p.Unapplied
 		case s.Rollout != nil && p.Rollout.Network == s.Rollout.Confirmed && !p.Rollout.Phase.Settled():

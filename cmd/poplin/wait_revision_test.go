@@ -75,6 +75,14 @@ func TestRolloutOutcomes(t *testing.T) {
 			change:   func(s *api.Status) { s.Sync.Refused = &syncstate.Refusal{Revision: commit, Reason: "why"} },
 			obstacle: "poplin sync on a refuses it: why", problem: "sync-refused", code: exitInvalid,
 		},
+		"peer refuses the same documents": {
+			change: func(s *api.Status) {
+				confirmed(s)
+				peerRuns(s, record.PhaseConfirmed)
+				s.Peers[0].Revision, s.Peers[0].Delivery.Refused = "aaaaaaa", record.Rejection{Revision: "bbbbbbb", Error: "why"}
+			},
+			obstacle: "poplin sync on b refuses it: why",
+		},
 		"peer refuses another": {change: func(s *api.Status) { s.Peers[0].Delivery.Refused = record.Rejection{Revision: "ccccccc"} }},
 		"unreachable": {
 			change:   func(s *api.Status) { s.Sync.Error = "why" },

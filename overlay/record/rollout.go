@@ -31,6 +31,8 @@ type Verdict struct {
 	Attempt int    `json:"attempt,omitempty"` // from 1
 	// Reason says why the node refuses the change, or why the last attempt failed.
 	Reason string `json:"reason,omitempty"`
+	// IsCause says that Reason is an object that a node could not apply, and not only a lost connection.
+	IsCause bool `json:"isCause,omitempty"`
 }
 
 // Delivery says how far the newest revision has come on its way to a node.

@@ -22,7 +22,7 @@ type Plan struct {
 	Summary      reconciler.Summary    `json:"summary"`
 	// HeldBack says why the revision must be acknowledged first.
 	HeldBack string `json:"heldBack,omitempty"`
-	// Rollout says how nodes apply a change in a cluster with spec.rollout: "at once" or "on probation".
+	// Rollout says how nodes apply a change in a cluster with spec.rollout: "at once", "on probation" or "forced".
 	Rollout string `json:"rollout,omitempty"`
 	// Waiting says what the node waits for before it deletes anything. Withheld
 	// counts the operations that are not in the plan for that reason.

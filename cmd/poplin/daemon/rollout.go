@@ -104,7 +104,8 @@ func (r *rollouts) step(in rollout.Input) (_ rollout.State, changed bool) {
 
 func (r *rollouts) confirm(network string, wasTried bool) {
 	if !wasTried {
-		r.documents.AmendHistory(func(log history.Log) history.Log { return log.Conclude(network, history.Applied, "") })
+		const reason = "poplin/force skipped the probation"
+		r.documents.AmendHistory(func(log history.Log) history.Log { return log.Conclude(network, history.Applied, reason) })
 	}
 	r.documents.Confirm(network)
 }

@@ -204,7 +204,13 @@ func (c *comparison) compareNodes(before, after *schema.Config, losing []*servic
 		if moves {
 			c.add(topology, "%s moves from %v to %v", name, was, now)
 		}
-		return moves
+
+		drain := FindNode(after, name).Drain
+		drains := drain != FindNode(before, name).Drain
+		if drains {
+			c.add(topology, "%s %s", name, either(drain, "is drained: new connections go to other nodes", "is no longer drained"))
+		}
+		return moves || drains
 	})
 	if len(after.Nodes) == 0 {
 		c.addNames(topology, "Nodes: %d removed", d.Removed)

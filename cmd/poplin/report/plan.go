@@ -81,7 +81,9 @@ func rolloutOf(in PlanInput) string {
 	}
 
 	switch confirmed, next := cmp.Or(in.Confirmed, in.Current.Config), in.Next.Revision.Config; {
-	case rollout.Needed(confirmed, next, in.Next.Node) && !rollout.Forced(confirmed, next):
+	case rollout.Needed(confirmed, next, in.Next.Node) && rollout.Forced(confirmed, next):
+		return "forced"
+	case rollout.Needed(confirmed, next, in.Next.Node):
 		return "on probation"
 	case rollout.Enabled(confirmed, next) && in.Current.Digest != in.Next.Revision.Digest:
 		return "at once"

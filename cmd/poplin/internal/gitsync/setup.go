@@ -2,6 +2,7 @@ package gitsync
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -121,6 +122,8 @@ func (s *Setup) try(ctx context.Context) (Outcome, error) {
 		}
 	}
 
+	former, _ := syncstate.Read(s.Dir) // the next agent replaces a damaged one
+
 	if err := exchange(s.stagedDir(), s.settingsDir()); err != nil {
 		return Outcome{}, err
 	}
@@ -130,7 +133,7 @@ func (s *Setup) try(ctx context.Context) (Outcome, error) {
 		return outcome, nil
 	}
 
-	if undoErr := s.undo(context.WithoutCancel(ctx), running); undoErr != nil {
+	if undoErr := s.undo(context.WithoutCancel(ctx), running, former); undoErr != nil {
 		return Outcome{}, errors.Join(err, fmt.Errorf("cannot restore the former settings: %w", undoErr))
 	}
 	return Outcome{}, fmt.Errorf("%w\nThis host keeps its former settings", err)
@@ -154,6 +157,11 @@ func (s *Setup) fetch(ctx context.Context) (Outcome, error) {
 		case outcome.Error == "" && strings.HasPrefix(outcome.Refused.Reason, notDescending):
 			outcome.Refused.Remedy = "if you mean to follow this history, add --accept-rewrite " + Label(outcome.Refused.Revision)
 			return outcome, outcome.Err()
+		case strings.Contains(outcome.Error, "couldn't find remote ref"):
+			return outcome, fmt.Errorf("%w\nRemedy: push the branch %s, or name another one with --branch", err, s.branch())
+		case outcome.Error == "" && s.Path == "" && strings.HasPrefix(outcome.Refused.Reason, "the documents are invalid"):
+			outcome.Refused.Remedy += ". If the repository has other files, too, name the directory of the documents with --path"
+			return outcome, outcome.Err()
 		case s.remote.scheme != "ssh":
 			return outcome, err
 		case unknownHostKey.MatchString(outcome.Error):
@@ -165,8 +173,8 @@ func (s *Setup) fetch(ctx context.Context) (Outcome, error) {
 	}
 }
 
-// undo restores the former settings, and starts the unit that was running, if any.
-func (s *Setup) undo(ctx context.Context, running string) error {
+// undo restores the former settings, and starts the unit that was running, if any. former may be nil.
+func (s *Setup) undo(ctx context.Context, running string, former *syncstate.Status) error {
 	err := errors.Join(s.Systemctl(ctx, "stop", Unit), exchange(s.stagedDir(), s.settingsDir()))
 
 	// The daemon would report the status of an agent that does not run as stale.
@@ -177,7 +185,19 @@ func (s *Setup) undo(ctx context.Context, running string) error {
 	if running == "" {
 		return err
 	}
+	if running == Unit && former != nil {
+		err = errors.Join(err, s.restoreStatus(former))
+	}
 	return errors.Join(err, s.Systemctl(ctx, "start", running))
+}
+
+// restoreStatus lets the agent know when it last fetched. The directory is the agent's, so root must not follow a link there.
+func (s *Setup) restoreStatus(status *syncstate.Status) error {
+	f, err := os.OpenFile(filepath.Join(s.Dir, syncstate.StatusFile), os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o644)
+	if err != nil {
+		return err
+	}
+	return errors.Join(f.Chmod(0o644), json.NewEncoder(f).Encode(status), f.Close())
 }
 
 // retireScript disables the timer of examples/sync.

@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"io"
 	"os"
 	"path/filepath"
@@ -19,6 +20,7 @@ import (
 var (
 	unknownHostKey = regexp.MustCompile(`(?i)host key|HOST IDENTIFICATION`)
 	accessDenied   = regexp.MustCompile(`(?i)permission denied|not found|not authorized|access denied`)
+	signerLine     = regexp.MustCompile(`(?m)^[ \t]*[^#\s].*[ \t](ssh|ecdsa|sk)-\S+[ \t]+AAAA`)
 )
 
 func (s *Setup) settingsDir() string { return filepath.Dir(s.SettingsFile) }
@@ -56,6 +58,9 @@ func (s *Setup) stage(ctx context.Context) error {
 		content, err := os.ReadFile(*field)
 		if err != nil {
 			return err
+		}
+		if name == sshSignersFile && !signerLine.Match(content) {
+			return fmt.Errorf("--ssh-signers: %s has no line such as \"ada@example.com ssh-ed25519 AAAA…\"", *field)
 		}
 		if err := s.stageFile(name, content); err != nil {
 			return err

@@ -122,7 +122,8 @@ func TestSetupRestoresTheSettings(t *testing.T) {
 	other := newOrigin(t)
 	unrelated := other.commit("echo '# other' >x.yaml", "--amend")
 	for want, s := range map[string]Settings{
-		"couldn't find remote ref":              {URL: o.dir, Branch: "none", NoSignatures: true},
+		"has no line such as":                   {URL: o.dir, SSHSigners: h.SettingsFile},
+		"or name another one with --branch":     {URL: o.dir, Branch: "none", NoSignatures: true},
 		"no such file":                          {URL: o.dir, GPGKeys: h.etc + "/none"},
 		"add --accept-rewrite " + unrelated[:7]: other.settings(),
 	} {
@@ -136,6 +137,20 @@ func TestSetupRestoresTheSettings(t *testing.T) {
 	}
 
 	h.follows(Setup{Settings: other.settings(), Request: Request{AcceptRewrite: unrelated}}, unrelated)
+}
+
+func TestFailedSetupKeepsTheTimeOfTheLastFetch(t *testing.T) {
+	o := newOrigin(t)
+	h := newFakeHost(t)
+	h.follows(Setup{Settings: o.settings()}, o.head())
+
+	check(t, os.Rename(o.dir, o.dir+".away"))
+	if _, err := h.setUp(Setup{Settings: Settings{URL: o.dir, Branch: "typo", NoSignatures: true}}); err == nil {
+		t.Fatal("setup succeeds without a server")
+	}
+	if status, err := syncstate.Read(h.Dir); status == nil || status.Fetched.IsZero() {
+		t.Errorf("status %+v: %v", status, err)
+	}
 }
 
 func TestSetupTakesOverFromAScript(t *testing.T) {

@@ -52,7 +52,7 @@ func (c Check) loss() string {
 }
 
 func (c Check) describeLoss(err error) string {
-	if c.isPeer() {
+	if c.isPeer() || err == nil {
 		return c.loss()
 	}
 	return c.loss() + ": " + err.Error()

@@ -137,6 +137,7 @@ func Restart(s State, self string) State {
 // Fail ends the attempt.
 func (s State) Fail(reason string) State {
 	s.Reason = reason
+	s.IsCause = false
 	if s.Attempt >= attempts {
 		return s.enter(record.PhaseFailed)
 	}
@@ -189,11 +190,11 @@ func (s State) follow(others participants) State {
 			s = s.enter(record.PhaseFailed)
 		case v.Attempt > s.Attempt:
 			s = s.enter(record.PhasePreparing)
+		case v.Attempt == s.Attempt && v.Phase == s.Phase && v.IsCause && !s.IsCause: // it explains what this node has lost
 		default:
 			continue
 		}
-		s.Attempt = v.Attempt
-		s.Reason = v.Reason
+		s.Attempt, s.Reason, s.IsCause = v.Attempt, v.Reason, v.IsCause
 	}
 	return s
 }
@@ -203,7 +204,7 @@ func (s State) refuse(refusal string) State {
 	switch {
 	case refusal != "" && s.Phase != record.PhaseFailed:
 		s = s.enter(record.PhaseRefused)
-		s.Reason = refusal
+		s.Reason, s.IsCause = refusal, false
 	case refusal == "" && s.Phase == record.PhaseRefused:
 		s = s.enter(record.PhasePreparing)
 		s.Reason = ""
@@ -282,10 +283,13 @@ func (s State) judge(in Input, others participants) State {
 	}
 
 	if in.Tick {
-		var reason string
-		if s, reason = s.count(in); reason != "" {
-			return s.Fail(in.Self + " " + reason)
-		}
+		s = s.count(in)
+	}
+	if slices.Contains(s.losses, failAfter) {
+		return s.blame(in)
+	}
+	if s.Phase == record.PhaseTrying && s.streak < passAfter && s.ticks >= undecidedAfter {
+		return s.Fail(in.Self + " did not pass its checks for long enough")
 	}
 
 	if s.streak >= passAfter {
@@ -307,8 +311,19 @@ func (s State) judge(in Input, others participants) State {
 	return s
 }
 
-// count records the results of a tick. It returns why the attempt has failed, or "".
-func (s State) count(in Input) (_ State, reason string) {
+// blame fails the attempt for the first check that has been failing for a while. Checks that fail
+// together do not reach the limit in the same tick.
+func (s State) blame(in Input) State {
+	c := s.Baseline[slices.IndexFunc(s.losses, func(n int) bool { return n >= failAfter/2 })]
+	_, err := in.result(c)
+
+	s = s.Fail(in.Self + " " + c.describeLoss(err))
+	s.IsCause = c.Kind == Applied
+	return s
+}
+
+// count records the results of a tick.
+func (s State) count(in Input) State {
 	s.losses = slices.Clone(s.losses)
 	doubtful := false
 
@@ -320,12 +335,8 @@ func (s State) count(in Input) (_ State, reason string) {
 		case err == nil:
 			s.losses[i] = 0
 		default:
-			if s.losses[i]++; s.losses[i] >= failAfter {
-				return s, c.describeLoss(err)
-			}
-			if s.losses[i] > 1 { // any network loses a packet now and then
-				doubtful = true
-			}
+			s.losses[i]++
+			doubtful = doubtful || s.losses[i] > 1 // any network loses a packet now and then
 		}
 	}
 
@@ -335,11 +346,7 @@ func (s State) count(in Input) (_ State, reason string) {
 	case s.isClean():
 		s.streak++
 	}
-
-	if s.Phase == record.PhaseTrying && s.streak < passAfter && s.ticks >= undecidedAfter {
-		return s, "did not pass its checks for long enough"
-	}
-	return s, ""
+	return s
 }
 
 func (s State) isClean() bool {

@@ -73,12 +73,13 @@ func TestRandomSchedules(t *testing.T) {
 func TestHarmIsUndoneEverywhere(t *testing.T) {
 	for seed := range uint64(300) {
 		m := newModel(t, seed)
-		m.push(m.randomHarm())
+		h := m.randomHarm()
+		m.push(h)
 		m.run(90)
 
 		m.wantConfirmed(m.commits[0])
 		for _, n := range m.nodes {
-			if n.state.Phase != record.PhaseFailed || n.state.Reason == "" {
+			if n.state.Phase != record.PhaseFailed || n.state.Reason == "" || n.state.IsCause != (h.kind == Applied) {
 				m.fatalf("%s has no final verdict after 90 ticks", n.name)
 			}
 		}
