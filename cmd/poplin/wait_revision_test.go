@@ -92,7 +92,7 @@ func TestRolloutOutcomes(t *testing.T) {
 			change:   func(s *api.Status) { s.Sync.Error, s.Sync.Fetched = "why", time.Now().Add(-time.Hour) },
 			obstacle: "cannot fetch", problem: "sync-failed", code: exitDifferences,
 		},
-		"lost after the fetch": {change: func(s *api.Status) { pending(s, record.PhaseReady); s.Sync.Error = "why" }, problem: "sync-failed"},
+		"lost after it": {change: func(s *api.Status) { pending(s, record.PhaseReady); s.Sync.Error = "why" }, problem: "sync-failed"},
 		"stale": {
 			change:   func(s *api.Status) { s.Sync.StaleAfter = time.Now().Add(-time.Second) },
 			obstacle: "on a, poplin sync has stopped", problem: "sync-stale", code: exitDifferences,
