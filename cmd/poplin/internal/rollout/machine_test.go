@@ -1,6 +1,7 @@
 package rollout
 
 import (
+	"os"
 	"slices"
 	"testing"
 
@@ -9,9 +10,9 @@ import (
 )
 
 func TestRandomSchedules(t *testing.T) {
-	schedules := uint64(10_000)
-	if testing.Short() {
-		schedules = 500
+	schedules := uint64(1_000)
+	if os.Getenv("POPLIN_TEST_LONG") == "1" {
+		schedules = 10_000
 	}
 
 	outcomes := map[string]int{}
