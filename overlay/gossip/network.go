@@ -10,6 +10,7 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
+	"net"
 	"net/netip"
 	"slices"
 	"strings"
@@ -203,6 +204,17 @@ func (n *Network) Flush(limit time.Duration) {
 
 // LastAck returns when a node last answered a probe over UDP; zero if never.
 func (n *Network) LastAck(name string) time.Time { return n.acks.when(name) }
+
+// Ping reports whether a node answers one probe over UDP at an address.
+func (n *Network) Ping(name string, at netip.AddrPort) bool {
+	list := n.list.Load()
+	if list == nil {
+		return false
+	}
+
+	_, err := list.Ping(name, net.UDPAddrFromAddrPort(at))
+	return err == nil
+}
 
 // retryEvery is how often a failed start is retried.
 const retryEvery = 2 * time.Second

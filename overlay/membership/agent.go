@@ -219,6 +219,10 @@ func (a *Agent) Announce(n Announcement) {
 // data plane is not affected.
 func (a *Agent) Rebind(b gossip.Binding) { a.network.Rebind(b) }
 
+// Ping reports whether a node answers one probe of gossip at an address. It works in both
+// directions or not at all, whereas a node that only TCP reaches counts as alive.
+func (a *Agent) Ping(name string, at netip.AddrPort) bool { return a.network.Ping(name, at) }
+
 // Release voids the current claims of a node, or all claims of a subnet. An
 // alive owner may claim again. It returns once the release is on disk, and an
 // error if there is no such claim.

@@ -107,6 +107,13 @@ func (m *gossipAgent) announce(a membership.Announcement) {
 	}
 }
 
+func (m *gossipAgent) ping(name string, at netip.AddrPort) bool {
+	m.mu.Lock()
+	agent := m.agent
+	m.mu.Unlock()
+	return agent != nil && agent.Ping(name, at)
+}
+
 func (m *gossipAgent) release(what string) error {
 	m.mu.Lock()
 	agent := m.agent

@@ -64,7 +64,7 @@ func (n *node) connect(engine *reconciler.Engine) {
 
 	resolver := newResolver(o, n.descriptors)
 	checks := &checkRunner{
-		status: &n.status, prober: paths.prober, dns: resolver.server,
+		status: &n.status, prober: paths.prober, gossip: n.gossip, dns: resolver.server,
 		tick: cmp.Or(o.RolloutTick, time.Second), running: map[rollout.Check]*runningCheck{},
 	}
 

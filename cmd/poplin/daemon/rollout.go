@@ -266,11 +266,8 @@ func (d *rolloutDriver) input(isTick bool) rollout.Input {
 			continue
 		}
 
-		peer := rollout.Peer{Name: p.Name, Alive: p.State == view.Alive}
-		if !p.Stopping { // a stopped daemon gives no verdict
-			peer.Verdict = p.Rollout
-		}
-		in.Peers = append(in.Peers, peer)
+		// A stopped daemon gives no verdict, although its pods may work.
+		in.Peers = append(in.Peers, rollout.Peer{Name: p.Name, Alive: p.State == view.Alive && !p.Stopping, Verdict: p.Rollout})
 	}
 	return in
 }

@@ -12,10 +12,12 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/internal/hostfit"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/reach"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/rollout"
+	"github.com/poplin-net/poplin/cmd/poplin/planner"
 	"github.com/poplin-net/poplin/cmd/poplin/report"
 	"github.com/poplin-net/poplin/overlay/probe"
 	"github.com/poplin-net/poplin/reconciler/discovery/dns"
 	"github.com/poplin-net/poplin/reconciler/wake"
+	"github.com/poplin-net/poplin/schema"
 )
 
 const (
@@ -32,6 +34,7 @@ var errNoReply = errors.New("no reply")
 type checkRunner struct {
 	status *statusRecorder
 	prober *probe.Prober
+	gossip *gossipAgent
 	dns    *dns.Server
 	tick   time.Duration
 
@@ -148,12 +151,42 @@ func (r *checkRunner) probe(ctx context.Context, c rollout.Check) error {
 	if snap.Inputs.Revision == nil {
 		return errNotConfigured
 	}
+	if c.Kind == rollout.GossipPing {
+		return r.pingGossip(ctx, snap, c.Target)
+	}
 
 	for _, t := range probeTargets(snap.Inputs, snap.Result) {
 		if c.Kind == rollout.Ping {
 			t.Size = 0
 		}
 		if t.Node == c.Target && r.prober.Ping(ctx, t.Address, t.Size) {
+			return nil
+		}
+	}
+	return errNoReply
+}
+
+// pingGossip tries each address at which a peer may listen, with the change or without it. Gossip itself
+// takes seconds to learn that a peer has moved.
+func (r *checkRunner) pingGossip(ctx context.Context, snap report.Snapshot, name string) error {
+	var tried []netip.AddrPort
+	try := func(at netip.AddrPort) bool {
+		if !at.IsValid() || ctx.Err() != nil || slices.Contains(tried, at) {
+			return false
+		}
+		tried = append(tried, at)
+		return r.gossip.ping(name, at)
+	}
+
+	running, peer := snap.Inputs.Revision, snap.Result.View.Peer(name)
+	for _, c := range []*schema.Config{running.Config, running.Fallback} {
+		if c == nil || peer == nil {
+			continue
+		}
+		if n := planner.FindNode(c, name); n != nil && n.Advertise.Port() != 0 && try(n.Advertise) {
+			return nil
+		}
+		if slices.ContainsFunc(peer.Underlay, func(a netip.Addr) bool { return try(netip.AddrPortFrom(a, c.Cluster.Gossip.Port)) }) {
 			return nil
 		}
 	}

@@ -12,12 +12,15 @@ type Kind string
 
 // The kinds of checks.
 const (
-	Protected Kind = "protected"  // a new TCP connection to the target, a HOST:PORT
-	Gossip    Kind = "gossip"     // gossip finds the target, a peer, alive
-	Ping      Kind = "ping"       // the peer answers through the overlay
-	LargePing Kind = "large-ping" // the same, with a packet of the full size
-	Upstream  Kind = "upstream"   // an upstream of the DNS server answers
-	Applied   Kind = "applied"    // all that the revision changes is in the kernel
+	Protected Kind = "protected" // a new TCP connection to the target, a HOST:PORT
+	Gossip    Kind = "gossip"    // gossip finds the target, a peer, alive
+	// GossipPing is a probe of gossip that the peer answers. A peer that has gone back to another port can
+	// look alive, although none of its verdicts arrives.
+	GossipPing Kind = "gossip-ping"
+	Ping       Kind = "ping"       // the peer answers through the overlay
+	LargePing  Kind = "large-ping" // the same, with a packet of the full size
+	Upstream   Kind = "upstream"   // an upstream of the DNS server answers
+	Applied    Kind = "applied"    // all that the revision changes is in the kernel
 )
 
 // Check is something that must keep working.
@@ -32,12 +35,14 @@ const maxPeers = 5
 
 var errNotAlive = errors.New("not alive")
 
-func (c Check) isPeer() bool { return c.Kind == Gossip || c.Kind == Ping || c.Kind == LargePing }
+func (c Check) isPeer() bool {
+	return c.Kind == Gossip || c.Kind == GossipPing || c.Kind == Ping || c.Kind == LargePing
+}
 
 // loss says what the failure of the check means, after the name of a node.
 func (c Check) loss() string {
 	switch c.Kind {
-	case Gossip:
+	case Gossip, GossipPing:
 		return "lost gossip with " + c.Target
 	case Ping:
 		return "lost the overlay to " + c.Target
@@ -82,7 +87,7 @@ func (s State) candidates(in Input) []Check {
 	chosen := 0
 	for _, p := range slices.Concat(in.Peers[next:], in.Peers[:next]) {
 		if p.Alive && (chosen < maxPeers || slices.Contains(s.Baseline, Check{Gossip, p.Name})) {
-			out = append(out, Check{Gossip, p.Name}, Check{Ping, p.Name}, Check{LargePing, p.Name})
+			out = append(out, Check{Gossip, p.Name}, Check{GossipPing, p.Name}, Check{Ping, p.Name}, Check{LargePing, p.Name})
 			chosen++
 		}
 	}
