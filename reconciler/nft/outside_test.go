@@ -6,6 +6,7 @@ import (
 	"net"
 	"net/netip"
 	"runtime"
+	"syscall"
 	"testing"
 
 	"golang.org/x/sys/unix"
@@ -63,6 +64,11 @@ func (n *netns) arrives(uid int, to *netns, address netip.AddrPort) bool {
 			return nil
 		}
 	}
+
+	// A child process of another test would keep the port in use until it executes its program.
+	syscall.ForkLock.RLock()
+	defer syscall.ForkLock.RUnlock()
+
 	err := to.do(func() (err error) {
 		receiver, err = net.ListenUDP("udp", &net.UDPAddr{Port: int(address.Port())})
 		return err
