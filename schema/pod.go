@@ -19,6 +19,8 @@ type Pod struct {
 	DNSPolicy   DNSPolicy
 	DNSConfig   DNSConfig
 	Ports       []ContainerPort // of all containers, in order
+	// HostPorts are the ports of the node that lead to the pod. It is empty with HostNetwork.
+	HostPorts []HostPort
 	// Probes are the readiness probes of all containers, in order. The pod is
 	// ready when all of them succeed. Without probes it is ready when something
 	// listens on all of its TCP ports.
@@ -74,6 +76,16 @@ type ContainerPort struct {
 	Name     string
 	Port     uint16
 	Protocol Protocol
+}
+
+// HostPort is a port of a node that leads to a port of one of its pods.
+type HostPort struct {
+	// Address is the node's address. The zero value stands for all that accept node ports, and an
+	// unspecified address for those of its family.
+	Address       netip.Addr
+	Port          uint16
+	ContainerPort uint16
+	Protocol      Protocol
 }
 
 // Probe is a readinessProbe of Kubernetes. Exactly one of TCP, HTTP and Exec is

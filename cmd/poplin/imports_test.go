@@ -84,6 +84,8 @@ var importRules = []importRule{
 	{"cmd/poplin/api", []string{"schema", "overlay/record", "reconciler", "reconciler/object", "reconciler/view",
 		"reconciler/discovery/dns", "cmd/poplin/revision", "cmd/poplin/planner", "cmd/poplin/internal/panics",
 		"cmd/poplin/internal/history", "cmd/poplin/internal/syncstate"}, "types, client and server of the API socket"},
+	{"cmd/poplin/internal/containers", []string{"schema", "overlay/durable", "overlay/record", "reconciler/object", "reconciler/view",
+		"reconciler/docker", "reconciler/linux", "cmd/poplin/api", "cmd/poplin/planner"}, "one source for each container engine"},
 	{"cmd/poplin/plugin", []string{"schema", "cmd/poplin/api"}, "translates requests of container engines; the daemon does the rest"},
 	{"cmd/poplin/report", []string{"schema/...", "overlay/...", "reconciler/...", "cmd/poplin/api", "cmd/poplin/planner",
 		"cmd/poplin/revision", "cmd/poplin/internal/hostfit",

@@ -1,7 +1,6 @@
 package daemon
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -14,6 +13,7 @@ import (
 	"time"
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/containers"
 	"github.com/poplin-net/poplin/cmd/poplin/planner"
 	"github.com/poplin-net/poplin/cmd/poplin/report"
 	"github.com/poplin-net/poplin/overlay/record"
@@ -32,7 +32,7 @@ const attachTimeout = 20 * time.Second
 func (d *Daemon) AttachContainer(ctx context.Context, c api.Container) (api.ContainerNetwork, error) {
 	ctx, cancel := context.WithTimeout(ctx, attachTimeout)
 	defer cancel()
-	c.Namespace = cmp.Or(c.Labels[planner.LabelNamespace], "default")
+	c.Namespace = containers.Namespace(c.Labels)
 	var adopted time.Time
 	for {
 		err := d.allowsEngine(c.Engine)
@@ -45,7 +45,7 @@ func (d *Daemon) AttachContainer(ctx context.Context, c api.Container) (api.Cont
 		if err == nil {
 			var network api.ContainerNetwork
 			if network, err = d.containerNetwork(c.ID, adopted); err == nil {
-				return network, d.saved.attached.keepAddresses(c.ID, network)
+				return network, d.saved.attached.KeepAddresses(c.ID, network)
 			}
 			if errors.As(err, new(*reconciler.ConflictError)) {
 				return api.ContainerNetwork{}, errors.Join(err, d.DetachContainer(c.ID))
@@ -62,7 +62,7 @@ func (d *Daemon) AttachContainer(ctx context.Context, c api.Container) (api.Cont
 // adopt makes a container a pod. The next round binds its network namespace.
 func (n *node) adopt(c api.Container) (err error) {
 	n.loop.BetweenRounds(func(*reconciler.Engine) {
-		snap, name := n.status.snapshot(), podOf(c, n.o.Node)
+		snap, name := n.status.snapshot(), n.engines.NameFor(containers.FromPlugin(c))
 		if err = (record.Pod{Namespace: name.Namespace, Name: name.Name}).Check(); err != nil {
 			return
 		}
@@ -75,8 +75,8 @@ func (n *node) adopt(c api.Container) (err error) {
 			}
 		}
 		if c.Inode, err = n.targets.linux.CheckNamespace(c.Netns); err == nil {
-			err = n.saved.attached.update(func(all map[string]api.Container) { all[c.ID] = c })
-			n.setContainerNamespaces(n.saved.attached.inspect(n.o, n.targets.linux))
+			err = n.saved.attached.Update(func(all map[string]api.Container) { all[c.ID] = c })
+			n.setContainerNamespaces(n.engines.Refresh())
 		}
 	})
 	return err
@@ -87,16 +87,9 @@ func (n *node) checkName(c api.Container, name schema.Name) error {
 	if slices.ContainsFunc(n.documents.Current().Config.Pods, func(p *schema.Pod) bool { return p.Meta.Name == name }) {
 		return fmt.Errorf("there is a Pod document with the name %s", name)
 	}
-	for _, other := range n.saved.attached.list() {
-		if other.ID != c.ID && podOf(other, n.o.Node) == name {
-			if inodes, _ := n.targets.linux.Inodes(other.Netns); inodes[other.Netns] == other.Inode {
-				return fmt.Errorf("another container is pod %s already", name)
-			}
-		}
-	}
-	for _, other := range n.gatherer.docker.client.Containers() {
-		if containerPod(other.Name, other.Labels, n.o.Node) == name {
-			return fmt.Errorf("a container of Docker is pod %s already", name)
+	for _, other := range n.engines.plugins.Containers() {
+		if other.ID != c.ID && other.Engine == c.Engine && other.Name == c.Name && other.Pod.Namespace == c.Namespace {
+			return fmt.Errorf("another container is pod %s already", n.engines.NameFor(other))
 		}
 	}
 	return nil
@@ -120,20 +113,20 @@ func checkIP(r planner.Result, name schema.Name, ip netip.Addr) error {
 
 // DetachContainer implements api.Backend.
 func (d *Daemon) DetachContainer(id string) error {
-	err := d.saved.attached.remove(id)
+	err := d.saved.attached.Remove(id)
 	d.kick()
 	return err
 }
 
 // LabelContainer implements api.Backend. The namespace stays: it is in the pod's name.
 func (d *Daemon) LabelContainer(id string, labels map[string]string) error {
-	err := d.saved.attached.update(func(containers map[string]api.Container) {
-		if c, known := containers[id]; known {
+	err := d.saved.attached.Update(func(attached map[string]api.Container) {
+		if c, known := attached[id]; known {
 			all := map[string]string{}
 			maps.Copy(all, labels)
 			maps.Copy(all, c.Labels)
 			c.Labels, c.LabelsFollow = all, false
-			containers[id] = c
+			attached[id] = c
 		}
 	})
 	d.kick()
@@ -148,7 +141,7 @@ func (d *Daemon) Containers(engine string) ([]api.Container, error) {
 	if len(d.status.snapshot().Result.Subnets) == 0 {
 		return nil, errNoSubnet
 	}
-	return slices.DeleteFunc(d.saved.attached.list(), func(c api.Container) bool { return c.Engine != engine }), nil
+	return slices.DeleteFunc(d.saved.attached.List(), func(c api.Container) bool { return c.Engine != engine }), nil
 }
 
 // allowsEngine returns an error if containers of an engine cannot join.
@@ -174,25 +167,34 @@ func (d *Daemon) ContainerNetwork(id string) (api.ContainerNetwork, error) {
 // containerNetwork returns the network of a container if a round that started after since
 // has connected it.
 func (d *Daemon) containerNetwork(id string, since time.Time) (api.ContainerNetwork, error) {
-	list := d.saved.attached.list()
-	i := slices.IndexFunc(list, func(c api.Container) bool { return c.ID == id })
-	if i < 0 {
+	if !slices.ContainsFunc(d.saved.attached.List(), func(c api.Container) bool { return c.ID == id }) {
 		return api.ContainerNetwork{}, &api.UnknownError{Message: "the daemon does not know the container " + id}
 	}
-	snap, name := d.status.snapshot(), podOf(list[i], d.o.Node)
+	n := d.node.Load()
+	if n == nil {
+		return api.ContainerNetwork{}, errNotConfigured
+	}
+
+	list := attachedOnly(n.engines.Last())
+	i := slices.IndexFunc(list, func(c containers.Container) bool { return c.ID == id })
+	if i < 0 {
+		return api.ContainerNetwork{}, fmt.Errorf("the network namespace of container %s is gone", id)
+	}
+
+	snap, name, netns := d.status.snapshot(), list[i].Pod, list[i].NetnsName()
 	group := snap.LastRound.Desired.State.Group("pod " + name.String())
 	if group == nil || snap.LastRound.Started.Before(since) {
 		return api.ContainerNetwork{}, attachProblem(snap, name)
 	}
 	for _, c := range snap.LastRound.Conflicts {
-		if c.Key == (object.Namespace{Name: netnsOf(name)}) {
+		if c.Key == (object.Namespace{Name: netns}) {
 			return api.ContainerNetwork{}, &reconciler.ConflictError{Conflict: c}
 		}
 	}
 
-	network := networkIn(group, path.Join("pods", netnsOf(name), "resolv.conf"))
+	network := networkIn(group, path.Join("pods", netns, "resolv.conf"))
 	// Errors of the round can be about other objects, so look at the link itself.
-	return network, d.node.Load().targets.linux.Enter(netnsOf(name), func() error { return hasAddresses(network.Addresses) })
+	return network, n.targets.linux.Enter(netns, func() error { return hasAddresses(network.Addresses) })
 }
 
 // hasAddresses returns an error unless the container, in whose network namespace it runs,

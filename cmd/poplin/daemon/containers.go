@@ -1,45 +1,62 @@
 package daemon
 
 import (
-	"cmp"
 	"slices"
-	"strings"
 
-	"github.com/poplin-net/poplin/cmd/poplin/api"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/containers"
 	"github.com/poplin-net/poplin/cmd/poplin/planner"
-	"github.com/poplin-net/poplin/reconciler/object"
+	"github.com/poplin-net/poplin/cmd/poplin/report"
+	"github.com/poplin-net/poplin/reconciler/linux"
+	"github.com/poplin-net/poplin/reconciler/view"
 	"github.com/poplin-net/poplin/schema"
 )
 
-// containerPod returns the name of a container's pod.
-func containerPod(container string, labels map[string]string, node string) schema.Name {
-	return schema.Name{Namespace: cmp.Or(labels[planner.LabelNamespace], "default"), Name: podName(container, node)}
+// engines is the component that follows the containers of all engines.
+type engines struct {
+	*containers.Set
+	plugins *containers.Plugins
 }
 
-// podName returns the name of a container's pod. Containers of different nodes can have
-// the same name, so that of the node is added. Peers accept the pod only with this suffix.
-// The result fits into a DNS label, unless the node's name alone fills one.
-func podName(container, node string) string {
-	const maxLabel = 63
-	length := maxLabel - len("-"+node)
-	if length < 1 {
-		length = maxLabel
-	}
+// newEngines returns the attached containers, and those of other sources.
+func newEngines(o Options, saved *savedState, t targets, others ...containers.Source) *engines {
+	plugins := containers.NewPlugins(saved.attached, t.linux.Inodes, o.Log)
+	sources := append([]containers.Source{plugins}, others...)
+	return &engines{Set: containers.NewSet(o.Node, saved.addresses, sources...), plugins: plugins}
+}
 
-	name := strings.Map(func(r rune) rune {
-		if r >= 'a' && r <= 'z' || r >= '0' && r <= '9' {
-			return r
+// Problems implements component.
+func (e *engines) Problems(report.Snapshot) []view.Problem { return e.Set.Problems() }
+
+// addContainers adds the containers and their network namespaces.
+func (e *engines) addContainers(in *inputs) {
+	in.containers = e.Refresh()
+
+	for _, c := range in.containers {
+		in.Containers = append(in.Containers, c.Input())
+
+		// An attached container stays ready while its namespace is bound again.
+		netns := c.NetnsName()
+		rebinding := in.PodsUp[netns] && in.namespaces[netns] == 0
+		if c.Inode != 0 && (c.Engine == schema.Docker || rebinding) {
+			in.namespaces[netns] = c.Inode
 		}
-		return '-'
-	}, strings.ToLower(container))
-	return strings.Trim(name[:min(len(name), length)], "-") + "-" + node
+	}
 }
 
-func podOf(c api.Container, node string) schema.Name {
-	return schema.Name{Namespace: c.Namespace, Name: podName(c.Name, node)}
-}
+// enterFunc runs fn in the network namespace with a name.
+type enterFunc = func(netns string, fn func() error) error
 
-func netnsOf(pod schema.Name) string { return object.NamespaceName(pod.Namespace, pod.Name) }
+// enterOr returns a function that enters the namespaces of Docker's containers, and leaves others to enterPod.
+func (e *engines) enterOr(enterPod enterFunc) enterFunc {
+	return func(netns string, fn func() error) error {
+		for _, c := range e.Last() {
+			if c.Engine == schema.Docker && c.NetnsName() == netns {
+				return linux.EnterPath(c.Netns, fn)
+			}
+		}
+		return enterPod(netns, fn)
+	}
+}
 
 // labelFilter selects the labels of containers that other nodes need to know: those by which a
 // Service selects pods, and those that describe the pod.

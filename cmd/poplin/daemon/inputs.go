@@ -4,6 +4,7 @@ import (
 	"context"
 	"net/netip"
 
+	"github.com/poplin-net/poplin/cmd/poplin/internal/containers"
 	"github.com/poplin-net/poplin/cmd/poplin/planner"
 	"github.com/poplin-net/poplin/cmd/poplin/report"
 	"github.com/poplin-net/poplin/cmd/poplin/revision"
@@ -22,7 +23,7 @@ type savedState struct {
 	backends       *backendHistory
 	dns            dnsHistory
 	keys           *wireguard.Keys
-	attached       *attached
+	attached       *containers.Attached
 }
 
 // loadState reads the state directory. An unreadable file is an error: without it, pods would
@@ -40,7 +41,7 @@ func loadState(o Options) (*savedState, error) {
 	if s.keys, err = wireguard.OpenKeys(o.StateDir); err != nil {
 		return nil, err
 	}
-	if s.attached, err = openAttached(o.StateDir); err != nil {
+	if s.attached, err = containers.OpenAttached(o.StateDir); err != nil {
 		return nil, err
 	}
 
@@ -72,7 +73,7 @@ type inputs struct {
 	planner.Inputs
 	// namespaces has the inodes of the network namespaces of pods and containers, by name.
 	namespaces map[string]uint64
-	attached   attachedContainers
+	containers []containers.Container
 	dns        dnsHistory
 }
 
@@ -90,9 +91,9 @@ type gatherer struct {
 	o       Options
 	targets targets
 	saved   *savedState
-	// cluster and docker are nil for --once, where only the documents describe the cluster.
+	engines *engines
+	// cluster is nil for --once, where only the documents describe the cluster.
 	cluster  cluster
-	docker   *dockerContainers
 	noDaemon bool
 
 	pods   podOutcome // of the last round
@@ -128,22 +129,14 @@ func (g *gatherer) gather(ctx context.Context, current, next *revision.Revision,
 			PodsUp: g.pods.up, PodsFailed: g.pods.failed,
 		},
 		namespaces: g.targets.linux.Namespaces(),
-		attached:   g.saved.attached.inspect(g.o, g.targets.linux),
 	}
 
-	for _, c := range in.attached.running { // a container stays ready while its namespace is bound again
-		if netns := netnsOf(podOf(c, g.o.Node)); in.PodsUp[netns] && in.namespaces[netns] == 0 {
-			in.namespaces[netns] = c.Inode
-		}
-	}
-
+	g.engines.addContainers(&in)
 	g.saved.addAddresses(&in)
 
-	in.Containers = in.attached.pods(g.o.Node)
 	if in.Gossip {
 		g.cluster.addPeers(&in.Inputs)
 		in.Backends = g.saved.backends.all()
-		in.Containers = append(in.Containers, g.docker.pods(in.namespaces)...)
 	}
 	g.caches.labels.apply(in.Containers, current.Config, next.Config)
 

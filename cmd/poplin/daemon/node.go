@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/poplin-net/poplin/cmd/poplin/internal/containers"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/rollout"
 	"github.com/poplin-net/poplin/reconciler"
 	"github.com/poplin-net/poplin/reconciler/announce"
@@ -19,6 +20,8 @@ import (
 type node struct {
 	*process
 	targets    targets
+	engines    *engines
+	docker     *dockerNetwork
 	loop       *reconciler.Loop // nil for --once, like the next three
 	gossip     *gossipAgent
 	live       liveCluster
@@ -39,8 +42,13 @@ func openNode(p *process) (*node, error) {
 	}
 	t.wireguard = wireguard.New(wireguard.Options{Device: compile.WireGuardDevice, Keys: p.saved.keys, Log: p.o.Log})
 
-	n := &node{process: p, targets: t, compiler: compile.New(), gatherer: gatherer{o: p.o, targets: t, saved: p.saved, noDaemon: true}}
-	n.setContainerNamespaces(p.saved.attached.inspect(p.o, t.linux))
+	n := &node{process: p, targets: t, compiler: compile.New()}
+	docker := containers.NewDocker(dockerSocket, p.o.Log, n.kick)
+	n.engines = newEngines(p.o, p.saved, t, docker)
+	n.docker = &dockerNetwork{source: docker, engines: n.engines}
+	n.gatherer = gatherer{o: p.o, targets: t, saved: p.saved, engines: n.engines, noDaemon: true}
+
+	n.setContainerNamespaces(n.engines.Refresh())
 	return n, nil
 }
 
@@ -54,9 +62,8 @@ func (n *node) connect(engine *reconciler.Engine) {
 	backend := &overlayBackend{o: o, history: n.saved.backends, publicKey: n.saved.keys.Public(), kick: n.kick}
 	n.gossip = &gossipAgent{o: o, kick: n.kick, restored: n.status.restoreOutcome}
 	paths := newPaths(n.gossip, o.Log, n.kick)
-	docker := newDockerContainers(o, n.kick)
 
-	prober := health.New(health.Options{Enter: docker.enterOr(t.linux.Enter), Commands: o.ExecProbes, Log: o.Log})
+	prober := health.New(health.Options{Enter: n.engines.enterOr(t.linux.Enter), Commands: o.ExecProbes, Log: o.Log})
 	ready := openReadiness(o.StateDir, prober, o.Log)
 
 	filters := &firewall{targets: t, log: o.Log}
@@ -69,7 +76,7 @@ func (n *node) connect(engine *reconciler.Engine) {
 	}
 
 	n.live = liveCluster{paths, ready, unserved}
-	n.gatherer = gatherer{o: o, targets: t, saved: n.saved, cluster: n.live, docker: docker}
+	n.gatherer = gatherer{o: o, targets: t, saved: n.saved, engines: n.engines, cluster: n.live}
 
 	// Status lists problems of one severity in this order, so causes come first.
 	n.components = []component{
@@ -85,8 +92,9 @@ func (n *node) connect(engine *reconciler.Engine) {
 		unserved,
 		resolver,
 		&probes{readiness: ready, o: o, kick: n.kick},
-		docker,
-		&pluginContainers{attached: n.saved.attached, linux: t.linux, log: o.Log},
+		n.engines,
+		n.docker,
+		&pluginContainers{engines: n.engines, linux: t.linux, netns: map[string]bool{}},
 		&rolloutDriver{process: n.process, gossip: n.gossip, checks: checks, kick: n.kick},
 		&syncRelay{process: n.process, gossip: n.gossip, kick: n.kick, wake: make(chan struct{}, 1)},
 	}

@@ -170,7 +170,7 @@ func readLocalState(ctx context.Context, o Options, next *revision.Revision) (lo
 
 	g := gatherer{
 		o: o, targets: t, saved: saved, noDaemon: true,
-		cluster: savedCluster{o, members, current}, docker: listDockerContainers(ctx, o, current.Config.Cluster),
+		cluster: savedCluster{o, members, current}, engines: newEngines(o, saved, t, listDockerContainers(ctx, o, current.Config.Cluster)),
 	}
 	in, err := g.gather(ctx, current, next, l.observed.State)
 	l.inputs = in.Inputs

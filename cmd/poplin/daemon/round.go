@@ -32,7 +32,7 @@ func (n *node) computeDesired(ctx context.Context, observed reconciler.Observati
 		return reconciler.Desired{}, err
 	}
 
-	n.setContainerNamespaces(in.attached)
+	n.setContainerNamespaces(in.containers)
 	n.saveDNSHistory(in.dns)
 	keyProblems := n.ensureKey(&in.Inputs)
 	result := n.computeAndSaveAddresses(&in.Inputs)
@@ -65,7 +65,7 @@ func (n *node) beginRound(ctx context.Context) (*revision.Revision, error) {
 	}
 
 	err = n.gossip.configure(ctx, current, underlay.Addresses)
-	n.gatherer.docker.awaitFirstList(current.Config.Cluster)
+	n.docker.awaitFirstList(current.Config.Cluster)
 	return current, err
 }
 

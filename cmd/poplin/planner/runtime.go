@@ -17,8 +17,10 @@ import (
 // Container is a container of this node that can be a pod.
 type Container struct {
 	record.Pod
-	Ports  []schema.ContainerPort // on which it should listen
-	Health string                 // as the engine reports it; "" if it does not check
+	Ports []schema.ContainerPort // on which it should listen
+	// HostPorts are the ports that Poplin publishes for it.
+	HostPorts []schema.HostPort
+	Health    string // as the engine reports it; "" if it does not check
 }
 
 // Labels that say what the document of a pod would.
@@ -70,7 +72,7 @@ func (r *RuntimePods) collect(c *schema.Config, in Inputs) []*schema.Pod {
 		return nil
 	}
 	var out []*schema.Pod
-	add := func(node view.Peer, p record.Pod, ports []schema.ContainerPort) {
+	add := func(node view.Peer, p Container) {
 		if !slices.Contains(c.Cluster.RuntimePods, p.Engine) || !strings.HasSuffix(p.Name, "-"+node.Name) || p.Check() != nil {
 			return
 		}
@@ -79,7 +81,7 @@ func (r *RuntimePods) collect(c *schema.Config, in Inputs) []*schema.Pod {
 				return
 			}
 		}
-		pod := runtimePod(node.Name, p, ports)
+		pod := runtimePod(node.Name, p)
 		if _, documented := slices.BinarySearchFunc(c.Pods, pod, comparePods); documented {
 			return
 		}
@@ -99,12 +101,12 @@ func (r *RuntimePods) collect(c *schema.Config, in Inputs) []*schema.Pod {
 		} else if len(p.Ports) == 0 {
 			p.Ports = r.targetPorts(c, p.Pod)
 		}
-		add(self, p.Pod, p.Ports)
+		add(self, p)
 	}
 	for _, peer := range MergePeers(c, in.Node, in.Members) {
 		for _, p := range peer.Pods {
 			if p.Engine != "" && len(p.Addresses) > 0 {
-				add(peer, p, nil)
+				add(peer, Container{Pod: p})
 			}
 		}
 	}
@@ -148,20 +150,20 @@ func comparePods(a, b *schema.Pod) int { return a.Meta.Name.Compare(b.Meta.Name)
 
 func sameRuntimePod(a, b *schema.Pod) bool {
 	return a.NodeName == b.NodeName && a.Engine == b.Engine && a.Weight == b.Weight && maps.Equal(a.Labels, b.Labels) &&
-		slices.Equal(a.StaticIPs, b.StaticIPs) && slices.Equal(a.Ports, b.Ports)
+		slices.Equal(a.StaticIPs, b.StaticIPs) && slices.Equal(a.Ports, b.Ports) && slices.Equal(a.HostPorts, b.HostPorts)
 }
 
 // runtimePod returns the document that a container stands for.
-func runtimePod(node string, p record.Pod, ports []schema.ContainerPort) *schema.Pod {
+func runtimePod(node string, p Container) *schema.Pod {
 	out := &schema.Pod{
 		Meta: schema.Meta{
 			Name: schema.Name{Namespace: p.Namespace, Name: p.Name}, Labels: p.Labels,
 			Place: schema.Place{File: p.Engine + ":" + strings.TrimSuffix(p.Name, "-"+node)},
 		},
-		Engine: p.Engine, NodeName: node, StaticIPs: p.Addresses, Weight: 1,
+		Engine: p.Engine, NodeName: node, StaticIPs: p.Addresses, HostPorts: p.HostPorts, Weight: 1,
 	}
 	readLabels(out)
-	out.Ports = append(out.Ports, ports...)
+	out.Ports = append(out.Ports, p.Ports...)
 	return out
 }
 

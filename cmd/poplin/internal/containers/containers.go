@@ -1,0 +1,139 @@
+// Package containers knows the containers of a node that can be pods, whichever engine runs them.
+//
+// Each engine is a [Source]. [Docker] follows the Docker daemon, which connects its containers itself.
+// [Plugins] has the containers that Poplin has connected at the request of podman or a CNI runtime.
+// A [Set] joins the sources, and gives each container a pod name of its own.
+//
+// Events and calls of plugins only make a source fast. It also compares its whole state with the engine
+// or the kernel, ends each request at a deadline, and reports what it could not find out as a problem.
+package containers
+
+import (
+	"cmp"
+	"context"
+	"maps"
+	"net/netip"
+	"slices"
+	"sync"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/poplin-net/poplin/cmd/poplin/planner"
+	"github.com/poplin-net/poplin/overlay/record"
+	"github.com/poplin-net/poplin/reconciler/object"
+	"github.com/poplin-net/poplin/reconciler/view"
+	"github.com/poplin-net/poplin/schema"
+)
+
+// Source reports the containers of an engine. Any goroutine may call its methods.
+type Source interface {
+	// Run keeps the containers up to date until ctx ends.
+	Run(ctx context.Context) error
+	// Containers returns the running containers on Poplin's network. It does not wait for the engine.
+	Containers() []Container
+	// Problems says why Containers may be incomplete or out of date.
+	Problems() []view.Problem
+}
+
+// Container is a running container on Poplin's network.
+type Container struct {
+	Engine string
+	ID     string // unique within the engine
+	Name   string
+	// Pod is the name of its pod. A source sets only the namespace.
+	Pod       schema.Name
+	Labels    map[string]string
+	Addresses []netip.Addr // empty: Poplin selects them
+	HostPorts []schema.HostPort
+	Health    string // as the engine reports it; "" if it does not check
+	Netns     string // path of its network namespace
+	Inode     uint64 // of that namespace; 0 if it is gone
+}
+
+// NetnsName returns the name under which the targets and probes know the container's network namespace.
+func (c Container) NetnsName() string { return object.NamespaceName(c.Pod.Namespace, c.Pod.Name) }
+
+// Input returns the container as an input of the planner.
+func (c Container) Input() planner.Container {
+	pod := record.Pod{Namespace: c.Pod.Namespace, Name: c.Pod.Name, Engine: c.Engine, Addresses: c.Addresses, Labels: c.Labels}
+	return planner.Container{Pod: pod, HostPorts: c.HostPorts, Health: c.Health}
+}
+
+// Namespace returns the namespace that the labels of a container select.
+func Namespace(labels map[string]string) string {
+	return cmp.Or(labels[planner.LabelNamespace], "default")
+}
+
+// Set has the containers of all engines of a node. It is safe for concurrent use.
+type Set struct {
+	sources []Source
+
+	mu    sync.Mutex
+	namer namer
+	last  []Container
+}
+
+// NewSet returns the set of some sources. saved has the addresses that pods had when the daemon last
+// ran. They tell which container had which name.
+func NewSet(node string, saved map[schema.Name][]netip.Addr, sources ...Source) *Set {
+	return &Set{sources: sources, namer: namer{node: node, saved: maps.Clone(saved)}}
+}
+
+// Run runs the sources until ctx ends.
+func (s *Set) Run(ctx context.Context) error {
+	group, ctx := errgroup.WithContext(ctx)
+	for _, source := range s.sources {
+		group.Go(func() error { return source.Run(ctx) })
+	}
+	return group.Wait()
+}
+
+// Refresh reads the sources, and returns their containers with the names of their pods.
+func (s *Set) Refresh() []Container {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+
+	all := s.read()
+	s.namer.assign(all)
+	s.namer.remember(all)
+	s.last = all
+	return all
+}
+
+// Last returns the result of the last Refresh.
+func (s *Set) Last() []Container {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.last
+}
+
+// NameFor returns the name that the pod of a container gets if it joins now.
+func (s *Set) NameFor(c Container) schema.Name {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+
+	others := slices.DeleteFunc(s.read(), func(o Container) bool { return o.key() == c.key() })
+	all := append(others, c)
+	s.namer.assign(all)
+	return all[len(others)].Pod
+}
+
+// Problems returns those of the sources, and the labels that have no effect.
+func (s *Set) Problems() []view.Problem {
+	var out []view.Problem
+	for _, source := range s.sources {
+		out = append(out, source.Problems()...)
+	}
+	for _, c := range s.Last() {
+		out = append(out, planner.LabelProblems(c.Name, c.Labels)...)
+	}
+	return out
+}
+
+func (s *Set) read() []Container {
+	var all []Container
+	for _, source := range s.sources {
+		all = append(all, source.Containers()...)
+	}
+	return all
+}
