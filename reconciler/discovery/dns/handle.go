@@ -57,7 +57,8 @@ func (s *Server) reply(query *dns.Msg, client, server netip.Addr, tcp bool) *dns
 		limit = min(max(int(opt.UDPSize()), dns.MinMsgSize), maxUDPSize)
 	}
 	m := failure(dns.RcodeRefused)
-	if settings := s.settings.Load(); !settings.isAllowed(client, server) {
+	settings, from := s.settings.Load(), s.awaitSender(client, server)
+	if !from.allowed {
 		s.count(func(c *Stats) { c.Refused++ })
 	} else if !s.withinRate(client, settings.Rate) {
 		s.count(func(c *Stats) { c.Limited++ })
@@ -72,7 +73,7 @@ func (s *Server) reply(query *dns.Msg, client, server netip.Addr, tcp bool) *dns
 			}
 		})
 		if m = failure(validate(query)); m.Rcode == dns.RcodeSuccess {
-			m = s.resolve(query, client)
+			m = s.resolve(query, from)
 		}
 	}
 	counted := Outcome{"other", cmp.Or(dns.RcodeToString[m.Rcode], "other")}

@@ -60,7 +60,7 @@ func (l allowedListener) Accept() (net.Conn, error) {
 			}
 			return nil, err
 		}
-		if l.server.settings.Load().isAllowed(addressOf(c.RemoteAddr()), addressOf(c.LocalAddr())) {
+		if from, _ := l.server.identify(addressOf(c.RemoteAddr()), addressOf(c.LocalAddr())); from.allowed {
 			return c, nil
 		}
 		l.server.count(func(c *Stats) { c.Refused++ })

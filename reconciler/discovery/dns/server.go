@@ -13,6 +13,7 @@
 //	flood.go     ignores clients that send more than the server can read
 //	pipeline.go  concurrent queries on one TCP connection
 //	handle.go    access control, validation, and the reply
+//	sender.go    holds the queries of a container until it is known
 //	zone.go      records of the zone, and aliases (ExternalName)
 //	forward.go   the cache, and deduplication of concurrent queries to upstreams
 //	upstream.go  the list of upstreams, their health, and detection of loops
@@ -74,6 +75,7 @@ type Server struct {
 	changed  chan struct{} // signals new settings
 	rotation atomic.Uint32 // rotates the addresses in answers
 	queries  singleflight.Group
+	senders  senders
 
 	connections    listen.Limit  // over TCP
 	upstreamsKnown chan struct{} // closed when Run has first read them

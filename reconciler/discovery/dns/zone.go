@@ -14,7 +14,7 @@ const maxAliases = 8
 
 // resolve answers a valid query from the zone, or from upstreams. It follows
 // aliases in the zone (type ExternalName).
-func (s *Server) resolve(query *dns.Msg, client netip.Addr) *dns.Msg {
+func (s *Server) resolve(query *dns.Msg, from sender) *dns.Msg {
 	q := query.Question[0]
 	if q.Qtype == dns.TypeHINFO && s.detectLoop(q.Name) {
 		return failure(dns.RcodeServerFailure)
@@ -24,8 +24,11 @@ func (s *Server) resolve(query *dns.Msg, client netip.Addr) *dns.Msg {
 		return failure(dns.RcodeServerFailure)
 	}
 	var aliases []dns.RR
-	if namespace := s.settings.Load().Namespaces[client]; namespace != "" {
-		if full := table.Search(q.Name, namespace); full != "" {
+	if from.unknown && dns.CountLabel(q.Name) == 1 { // upstreams would deny a name that may exist
+		return failure(dns.RcodeServerFailure)
+	}
+	if from.namespace != "" {
+		if full := table.Search(q.Name, from.namespace); full != "" {
 			aliases = []dns.RR{discovery.Alias(q.Name, full)}
 			q.Name = full
 		}
@@ -33,7 +36,7 @@ func (s *Server) resolve(query *dns.Msg, client netip.Addr) *dns.Msg {
 	for range maxAliases {
 		m := table.Lookup(q.Name, q.Qtype)
 		if m == nil {
-			return s.resolveOutside(query, newQuestion(q.Name, query), client, aliases)
+			return s.resolveOutside(query, newQuestion(q.Name, query), from.address, aliases)
 		}
 		if aliases == nil {
 			s.count(func(c *Stats) { c.Zone++ })

@@ -1,0 +1,121 @@
+package dns
+
+import (
+	"cmp"
+	"net/netip"
+	"sync"
+	"time"
+)
+
+// Identifier knows clients that start to send queries before they can be in the [Settings]: containers.
+type Identifier interface {
+	// Identify returns the namespace of the container with an address, which may then send queries, or "".
+	// If the address may be that of a container that is not known yet, it returns a channel that is closed
+	// when more is known. allowed says whether the settings allow the address. Identify must not block.
+	Identify(client netip.Addr, allowed bool) (namespace string, pending <-chan struct{})
+}
+
+const (
+	// holdTime is how long a query waits for its sender to be known. Docker's DNS waits 4 seconds for a reply.
+	holdTime = 3 * time.Second
+	// holdPause is how long the queries of a client that stayed unknown are not held again, if no container changes.
+	holdPause = 30 * time.Second
+	// maxHeld limits the held queries of allowed clients, and apart from them those of others.
+	maxHeld = 512
+)
+
+// sender is the client that sent a query.
+type sender struct {
+	address   netip.Addr
+	allowed   bool
+	namespace string // in which its short names are looked up first, or ""
+	unknown   bool   // it may be a container whose namespace is not known
+}
+
+// senders holds the queries of unknown clients.
+type senders struct {
+	identifier Identifier
+
+	mu      sync.Mutex
+	held    map[bool]int // by whether the client is allowed
+	expired map[netip.Addr]expiry
+}
+
+// expiry is the end of a wait without result.
+type expiry struct {
+	at      time.Time
+	pending <-chan struct{}
+}
+
+// SetIdentifier makes the server hold the first queries of a container until the identifier knows it.
+// Programs such as nginx resolve a name once, at their start. It must be called before Run.
+func (s *Server) SetIdentifier(i Identifier) {
+	s.senders = senders{identifier: i, held: map[bool]int{}, expired: map[netip.Addr]expiry{}}
+}
+
+// identify returns what is known about a client now.
+func (s *Server) identify(client, server netip.Addr) (sender, <-chan struct{}) {
+	settings := s.settings.Load()
+	from := sender{address: client, allowed: settings.isAllowed(client, server), namespace: settings.Namespaces[client]}
+	if s.senders.identifier == nil || client == server {
+		return from, nil
+	}
+
+	namespace, pending := s.senders.identifier.Identify(client, from.allowed)
+	from.allowed = from.allowed || namespace != ""
+	from.namespace = cmp.Or(namespace, from.namespace)
+	from.unknown = pending != nil
+	return from, pending
+}
+
+// awaitSender waits until a client is known, but not longer than holdTime.
+func (s *Server) awaitSender(client, server netip.Addr) sender {
+	from, pending := s.identify(client, server)
+	if pending == nil || !s.senders.hold(from, pending) {
+		return from
+	}
+	defer s.senders.release(from)
+
+	timeout := time.After(holdTime)
+	for pending != nil {
+		select {
+		case <-pending:
+			from, pending = s.identify(client, server)
+		case <-timeout:
+			s.senders.expire(client, pending)
+			return from
+		case <-s.ctx.Done():
+			return from
+		}
+	}
+	return from
+}
+
+// hold reports whether a query may wait. The caller then calls release.
+func (s *senders) hold(from sender, pending <-chan struct{}) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+
+	last := s.expired[from.address]
+	if s.held[from.allowed] >= maxHeld || last.pending == pending && time.Since(last.at) < holdPause {
+		return false
+	}
+	s.held[from.allowed]++
+	return true
+}
+
+func (s *senders) release(from sender) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.held[from.allowed]--
+}
+
+func (s *senders) expire(client netip.Addr, pending <-chan struct{}) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+
+	if len(s.expired) >= maxHeld {
+		clear(s.expired)
+	}
+	s.expired[client] = expiry{time.Now(), pending}
+}
