@@ -156,6 +156,8 @@ type Pod struct {
 	// are those that Services need.
 	Engine string            `json:"e,omitempty"`
 	Labels map[string]string `json:"l,omitempty"`
+	// Digests stands for all its labels. Release 0.1.0 does not publish it.
+	Digests LabelDigests `json:"h,omitempty"`
 	// Unknown has the fields of a newer release.
 	Unknown unknown.Fields `json:"-"`
 }
@@ -165,7 +167,7 @@ func (p Pod) key() string { return p.Namespace + "/" + p.Name }
 // Equal reports whether two pods are the same in all fields.
 func (p Pod) Equal(o Pod) bool {
 	return p.Namespace == o.Namespace && p.Name == o.Name && p.Ready == o.Ready && slices.Equal(p.Addresses, o.Addresses) &&
-		p.Engine == o.Engine && maps.Equal(p.Labels, o.Labels) && p.Unknown == o.Unknown
+		p.Engine == o.Engine && maps.Equal(p.Labels, o.Labels) && p.Digests == o.Digests && p.Unknown == o.Unknown
 }
 
 // ComparePods orders pods by namespace and name.
@@ -227,7 +229,7 @@ func truncate(s string, n int) string {
 func (r Record) EstimatedSize() int {
 	size := MaxGossip + len(r.Unknown)
 	for i := range r.Pods {
-		size += 120 + len(r.Pods[i].Unknown)
+		size += 120 + len(r.Pods[i].Digests) + len(r.Pods[i].Unknown)
 	}
 	return size
 }
@@ -317,6 +319,9 @@ func (p Pod) Check() error {
 	}
 	if len(p.Unknown) > maxUnknownPod {
 		return fmt.Errorf("pod %s: unknown fields too long: %d bytes", p.key(), len(p.Unknown))
+	}
+	if len(p.Digests) > maxDigestBytes {
+		return fmt.Errorf("pod %s: digests of labels too long: %d bytes", p.key(), len(p.Digests))
 	}
 	size := len(p.Engine)
 	for key, value := range p.Labels {

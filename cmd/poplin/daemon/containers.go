@@ -6,6 +6,7 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/internal/containers"
 	"github.com/poplin-net/poplin/cmd/poplin/planner"
 	"github.com/poplin-net/poplin/cmd/poplin/report"
+	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler/linux"
 	"github.com/poplin-net/poplin/reconciler/view"
 	"github.com/poplin-net/poplin/schema"
@@ -65,7 +66,8 @@ type labelFilter struct {
 	selected map[string]bool // the keys in the selectors of configs
 }
 
-// apply replaces the labels of the containers by those that one of the revisions needs.
+// apply replaces the labels of the containers by those that one of the revisions needs. Nodes with
+// another revision go by the digests.
 func (f *labelFilter) apply(containers []planner.Container, configs ...*schema.Config) {
 	if len(containers) > 0 && !slices.Equal(configs, f.configs) {
 		f.configs = configs
@@ -86,6 +88,6 @@ func (f *labelFilter) apply(containers []planner.Container, configs ...*schema.C
 				needed[key] = value
 			}
 		}
-		containers[i].Labels = needed
+		containers[i].Labels, containers[i].Digests = needed, record.DigestLabels(c.Labels)
 	}
 }

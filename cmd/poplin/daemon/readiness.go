@@ -164,10 +164,11 @@ func (r *readiness) probedPod(p *schema.Pod, inode uint64, addresses []netip.Add
 	}
 }
 
+// tcpPorts returns the ports on which a pod must listen. A label of a container only names a port.
 func tcpPorts(p *schema.Pod) []uint16 {
 	var out []uint16
 	for _, port := range p.Ports {
-		if port.Protocol == schema.TCP {
+		if port.Protocol == schema.TCP && (p.Engine == "" || port.Name == "") {
 			out = append(out, port.Port)
 		}
 	}

@@ -210,6 +210,7 @@ func ownPods(in Inputs, result Result) []record.Pod {
 		pod := record.Pod{Namespace: p.Namespace, Name: p.Meta.Name.Name, Ready: in.Health == nil || in.Health[p.Meta.Name].Ready}
 		if p.Engine != "" {
 			pod.Engine, pod.Labels = p.Engine, p.Labels
+			pod.Digests = in.container(p.Meta.Name).Digests
 			pod.Ready = pod.Ready && in.EngineHealth(p.Meta.Name) == ""
 		}
 		if !p.HostNetwork {

@@ -17,10 +17,20 @@ import (
 // Container is a container of this node that can be a pod.
 type Container struct {
 	record.Pod
-	Ports []schema.ContainerPort // on which it should listen
+	Ports []schema.ContainerPort // on which it should listen; empty: those that Services use
 	// HostPorts are the ports that Poplin publishes for it.
 	HostPorts []schema.HostPort
 	Health    string // as the engine reports it; "" if it does not check
+}
+
+// container returns the container that is a pod of this node.
+func (in Inputs) container(pod schema.Name) Container {
+	for _, c := range in.Containers {
+		if c.Name == pod.Name && c.Namespace == pod.Namespace {
+			return c
+		}
+	}
+	return Container{}
 }
 
 // Labels that say what the document of a pod would.
@@ -41,8 +51,7 @@ func DescribesPod(key string) bool {
 type RuntimePods struct {
 	before, after *revision.Revision
 	pods          []*schema.Pod
-	config        *schema.Config
-	services      map[string][]*schema.Service // of config, by namespace and one pair of their selector
+	selectors     selectorIndex
 }
 
 // AddTo returns the revision with the pods that container engines run on all nodes.
@@ -81,6 +90,10 @@ func (r *RuntimePods) collect(c *schema.Config, in Inputs) []*schema.Pod {
 				return
 			}
 		}
+		if node.Name != in.Node && p.Digests != "" {
+			r.selectors.update(c)
+			p.Labels = r.selectors.labelsOf(p.Pod)
+		}
 		pod := runtimePod(node.Name, p)
 		if _, documented := slices.BinarySearchFunc(c.Pods, pod, comparePods); documented {
 			return
@@ -99,7 +112,8 @@ func (r *RuntimePods) collect(c *schema.Config, in Inputs) []*schema.Pod {
 		if p.Health != "" {
 			p.Ports = nil // the engine's check replaces that for listeners
 		} else if len(p.Ports) == 0 {
-			p.Ports = r.targetPorts(c, p.Pod)
+			r.selectors.update(c)
+			p.Ports = r.selectors.targetPorts(p.Pod)
 		}
 		add(self, p)
 	}
@@ -114,38 +128,6 @@ func (r *RuntimePods) collect(c *schema.Config, in Inputs) []*schema.Pod {
 	return slices.CompactFunc(out, func(a, b *schema.Pod) bool { return a.Meta.Name == b.Meta.Name })
 }
 
-// targetPorts returns the TCP ports of a pod to which Services send connections. A
-// container that exposes no ports is ready when it listens there.
-func (r *RuntimePods) targetPorts(c *schema.Config, p record.Pod) []schema.ContainerPort {
-	if r.config != c {
-		r.config, r.services = c, map[string][]*schema.Service{}
-		for _, s := range c.Services {
-			if len(s.Selector) > 0 {
-				key := slices.Min(slices.Collect(maps.Keys(s.Selector)))
-				pair := s.Namespace + "/" + key + "=" + s.Selector[key]
-				r.services[pair] = append(r.services[pair], s)
-			}
-		}
-	}
-	pod := schema.Meta{Labels: p.Labels}
-	var out []schema.ContainerPort
-	for key, value := range p.Labels {
-		for _, s := range r.services[p.Namespace+"/"+key+"="+value] {
-			if !pod.HasLabels(s.Selector) {
-				continue
-			}
-			for _, port := range s.Ports {
-				target := schema.ContainerPort{Port: port.Target.Number, Protocol: port.Protocol}
-				if port.Protocol == schema.TCP && target.Port > 0 && !slices.Contains(out, target) {
-					out = append(out, target)
-				}
-			}
-		}
-	}
-	slices.SortFunc(out, func(a, b schema.ContainerPort) int { return int(a.Port) - int(b.Port) })
-	return out
-}
-
 func comparePods(a, b *schema.Pod) int { return a.Meta.Name.Compare(b.Meta.Name) }
 
 func sameRuntimePod(a, b *schema.Pod) bool {
@@ -153,7 +135,8 @@ func sameRuntimePod(a, b *schema.Pod) bool {
 		slices.Equal(a.StaticIPs, b.StaticIPs) && slices.Equal(a.Ports, b.Ports) && slices.Equal(a.HostPorts, b.HostPorts)
 }
 
-// runtimePod returns the document that a container stands for.
+// runtimePod returns the document that a container stands for. Its named ports come from labels. The
+// others are those on which it must listen to be ready.
 func runtimePod(node string, p Container) *schema.Pod {
 	out := &schema.Pod{
 		Meta: schema.Meta{
@@ -181,13 +164,8 @@ func readLabels(p *schema.Pod) (invalid []string) {
 				p.Weight = weight
 			}
 		case isPort:
-			text, protocol, _ := strings.Cut(value, "/")
-			number, err := strconv.ParseUint(text, 10, 16)
-			if valid = err == nil && number > 0; valid {
-				named := schema.ContainerPort{Name: port, Port: uint16(number), Protocol: schema.TCP}
-				if strings.EqualFold(protocol, schema.UDP.String()) {
-					named.Protocol = schema.UDP
-				}
+			var named schema.ContainerPort
+			if named, valid = parsePort(port, value); valid {
 				p.Ports = append(p.Ports, named)
 			}
 		}
@@ -196,6 +174,19 @@ func readLabels(p *schema.Pod) (invalid []string) {
 		}
 	}
 	return invalid
+}
+
+// parsePort parses the value of a port's label: NUMBER or NUMBER/PROTOCOL.
+func parsePort(name, value string) (port schema.ContainerPort, valid bool) {
+	text, protocol, hasProtocol := strings.Cut(value, "/")
+	number, err := strconv.ParseUint(text, 10, 16)
+
+	for _, p := range []schema.Protocol{schema.TCP, schema.UDP, schema.SCTP} {
+		if !hasProtocol || strings.EqualFold(protocol, p.String()) {
+			return schema.ContainerPort{Name: name, Port: uint16(number), Protocol: p}, err == nil && number > 0 && name != ""
+		}
+	}
+	return port, false
 }
 
 // LabelProblems reports labels of a container that Poplin should understand, but does not.

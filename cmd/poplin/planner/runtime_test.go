@@ -1,8 +1,10 @@
 package planner
 
 import (
+	"fmt"
 	"net/netip"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/poplin-net/poplin/cmd/poplin/revision"
@@ -76,7 +78,7 @@ spec: {nodeName: node-2}
 	}
 }
 
-// TestTargetPorts checks on which ports a container should listen that exposes none.
+// TestTargetPorts checks on which ports a container should listen.
 func TestTargetPorts(t *testing.T) {
 	c := goldentest.Config(t, `apiVersion: poplin/v1alpha1
 kind: Cluster
@@ -106,13 +108,85 @@ spec: {selector: {app: web}, ports: [{port: 1}]}
 		{map[string]string{"tier": "front"}, nil},
 		{map[string]string{"app": "web"}, []uint16{8080}},
 		{map[string]string{"app": "web", "tier": "front"}, []uint16{443, 8080}},
+		{map[string]string{"app": "web", "poplin/port.http": "81", "poplin/port.unused": "82"}, []uint16{81, 8080}},
+		{map[string]string{"app": "web", "poplin/port.http": "81/udp"}, []uint16{8080}},
 	} {
 		var got []uint16
-		for _, p := range new(RuntimePods).targetPorts(c, record.Pod{Namespace: "default", Labels: test.labels}) {
+		var index selectorIndex
+		index.update(c)
+		for _, p := range index.targetPorts(record.Pod{Namespace: "default", Labels: test.labels}) {
 			got = append(got, p.Port)
 		}
 		if !slices.Equal(got, test.want) {
 			t.Errorf("%v: ports %v, want %v", test.labels, got, test.want)
+		}
+	}
+}
+
+func TestPortLabels(t *testing.T) {
+	for value, want := range map[string]schema.Protocol{
+		"53": schema.TCP, "53/tcp": schema.TCP, "53/UDP": schema.UDP, "53/sctp": schema.SCTP,
+		"53/upd": 0, "53/": 0, "53/udp/tcp": 0, "0": 0, "65536": 0, "": 0, "dns": 0, " 53": 0, "53-54": 0,
+	} {
+		labels := map[string]string{"poplin/port.dns": value}
+		ports := runtimePod("node", Container{Pod: record.Pod{Labels: labels}}).Ports
+		problems := LabelProblems("resolver", labels)
+
+		if want != 0 && (len(problems) > 0 || !slices.Equal(ports, []schema.ContainerPort{{Name: "dns", Port: 53, Protocol: want}})) {
+			t.Errorf("%q: ports %v, problems %v", value, ports, problems)
+		}
+		if want == 0 && (len(ports) > 0 || !strings.Contains(fmt.Sprint(problems), "poplin/port.dns="+value+" of container resolver")) {
+			t.Errorf("%q: ports %v, problems %v", value, ports, problems)
+		}
+	}
+
+	if len(LabelProblems("resolver", map[string]string{"poplin/port.": "53"})) != 1 {
+		t.Error("a port without a name is no problem")
+	}
+}
+
+// TestSelectorThatThePeerLacks checks selectors with keys that the revision of the pod's node does not have.
+func TestSelectorThatThePeerLacks(t *testing.T) {
+	labels := map[string]string{"app": "web", "tier": "front", "com.docker.compose.project": "shop", "secret": "hunter2"}
+	for i := range 100 {
+		labels[fmt.Sprint("org.example.image.detail.", i)] = "x"
+	}
+	pod := record.Pod{
+		Namespace: "default", Name: "web-1-node-2", Engine: "docker", Addresses: []netip.Addr{netip.MustParseAddr("10.244.2.130")},
+		Labels: map[string]string{"app": "web"}, Digests: record.DigestLabels(labels),
+	}
+	if err := pod.Check(); err != nil {
+		t.Fatal(err)
+	}
+
+	for selector, want := range map[string]bool{
+		"{app: web}": true, "{app: web, tier: front}": true, "{tier: front, com.docker.compose.project: shop}": true,
+		"{app: web, tier: back}": false, "{app: web, zone: front}": false, "{app: db, tier: front}": false,
+	} {
+		in := Inputs{Members: membership.Snapshot{Joined: true, Peers: []membership.Peer{{
+			Peer: view.Peer{
+				Name: "node-2", State: view.Alive, Info: record.Info{Backend: record.Backend{Kind: "udp"}}, Pods: []record.Pod{pod},
+			},
+		}}}}
+		in.Node = "node-1"
+		in.Revision = &revision.Revision{Config: goldentest.Config(t, `apiVersion: poplin/v1alpha1
+kind: Cluster
+metadata: {name: c}
+spec: {podCIDRs: [10.244.0.0/16], serviceCIDRs: [10.96.0.0/16], runtimePods: [docker]}
+---
+apiVersion: poplin/v1alpha1
+kind: Subnet
+metadata: {name: two}
+spec: {cidrs: [10.244.2.0/24], node: node-2}
+---
+apiVersion: v1
+kind: Service
+metadata: {name: web}
+spec: {ports: [{port: 80}], selector: `+selector+"}")}
+
+		c := new(RuntimePods).AddTo(in.Revision, in).Config
+		if got := c.Pods[0].HasLabels(c.Services[0].Selector); got != want || len(pod.Labels) != 1 {
+			t.Errorf("selector %s matches: %t; published labels: %v", selector, got, pod.Labels)
 		}
 	}
 }

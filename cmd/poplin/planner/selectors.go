@@ -1,0 +1,127 @@
+package planner
+
+import (
+	"maps"
+	"slices"
+
+	"github.com/poplin-net/poplin/overlay/record"
+	"github.com/poplin-net/poplin/schema"
+)
+
+// selectorIndex finds the selectors of a revision that concern a runtime pod.
+type selectorIndex struct {
+	config   *schema.Config
+	services map[selectorKey][]*schema.Service // by one label of their selector
+	keys     map[string]string                 // of all selectors, by the digest of the key
+	// labels has those of all selectors. It is rarely needed, and nil until then.
+	labels map[record.LabelDigests]label
+}
+
+type label struct{ key, value string }
+
+type selectorKey struct {
+	namespace string
+	label
+}
+
+// update makes the index that of a revision.
+func (x *selectorIndex) update(c *schema.Config) {
+	if x.config == c {
+		return
+	}
+
+	*x = selectorIndex{config: c, services: map[selectorKey][]*schema.Service{}, keys: map[string]string{}}
+	keys := map[string]bool{}
+	for _, s := range c.Services {
+		first := label{}
+		for key, value := range s.Selector {
+			keys[key] = true
+			if first.key == "" || key < first.key {
+				first = label{key, value}
+			}
+		}
+
+		if first.key != "" {
+			key := selectorKey{s.Namespace, first}
+			x.services[key] = append(x.services[key], s)
+		}
+	}
+
+	for key := range keys {
+		x.keys[record.DigestLabel(key, "").Key()] = key
+	}
+}
+
+// labelWith returns the label of a selector that has a digest.
+func (x *selectorIndex) labelWith(digest record.LabelDigests) (l label, found bool) {
+	if x.labels == nil {
+		x.labels = map[record.LabelDigests]label{}
+		for _, s := range x.config.Services {
+			for key, value := range s.Selector {
+				x.labels[record.DigestLabel(key, value)] = label{key, value}
+			}
+		}
+	}
+
+	l, found = x.labels[digest]
+	return l, found
+}
+
+// labelsOf returns the published labels of a peer's pod, and those of its other labels that a selector
+// names. The peer publishes only the keys that its own revision selects.
+func (x *selectorIndex) labelsOf(p record.Pod) map[string]string {
+	all := p.Labels
+	for digest := range p.Digests.All() {
+		key, selected := x.keys[digest.Key()]
+		if _, published := p.Labels[key]; !selected || published {
+			continue
+		}
+
+		if l, found := x.labelWith(digest); found {
+			more := map[string]string{l.key: l.value}
+			maps.Copy(more, all)
+			all = more
+		}
+	}
+	return all
+}
+
+// targetPorts returns the TCP ports of a pod to which Services send connections, without their names.
+func (x *selectorIndex) targetPorts(p record.Pod) []schema.ContainerPort {
+	pod := &schema.Pod{Meta: schema.Meta{Labels: p.Labels}}
+	readLabels(pod)
+
+	var numbers []uint16
+	for key, value := range p.Labels {
+		for _, s := range x.services[selectorKey{p.Namespace, label{key, value}}] {
+			if pod.HasLabels(s.Selector) {
+				numbers = append(numbers, tcpTargets(s, pod.Ports)...)
+			}
+		}
+	}
+	slices.Sort(numbers)
+
+	var out []schema.ContainerPort
+	for _, number := range slices.Compact(numbers) {
+		out = append(out, schema.ContainerPort{Port: number, Protocol: schema.TCP})
+	}
+	return out
+}
+
+// tcpTargets returns the TCP ports of a pod with named ports to which a Service sends connections.
+func tcpTargets(s *schema.Service, named []schema.ContainerPort) []uint16 {
+	var out []uint16
+	for _, port := range s.Ports {
+		number := port.Target.Number
+		for _, p := range named {
+			if p.Name == port.Target.Name && p.Protocol == port.Protocol {
+				number = p.Port
+			}
+		}
+
+		if port.Protocol == schema.TCP && number > 0 {
+			out = append(out, number)
+		}
+	}
+	return out
+}
