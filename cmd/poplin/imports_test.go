@@ -112,7 +112,8 @@ type libraryRule struct {
 // libraryRules restricts imports. Libraries without a rule are allowed
 // everywhere.
 var libraryRules = []libraryRule{
-	{"github.com/vishvananda/netlink", []string{"reconciler/linux", "cmd/poplin/lab", "cmd/poplin/internal/hostfacts"}, "one package changes links and routes; the lab creates its own underlay"},
+	{"github.com/vishvananda/netlink", []string{"reconciler/linux", "cmd/poplin/lab", "cmd/poplin/internal/hostfacts",
+		"cmd/poplin/internal/containers"}, "one package changes the host's links and routes; the lab creates its own underlay"},
 	{"github.com/vishvananda/netns", []string{"reconciler/linux", "cmd/poplin/lab"}, "changing the namespace of a thread is error-prone"},
 	{"github.com/google/nftables", []string{"reconciler/nft", "reconciler/nft/ruleset"}, "its encodings have pitfalls that only these packages handle"},
 	{"github.com/mdlayher/netlink", []string{"reconciler/nft", "reconciler/health"}, "for nftables, conntrack and listening sockets only"},

@@ -3,22 +3,20 @@ package docker
 import (
 	"cmp"
 	"context"
-	"encoding/json"
-	"errors"
-	"fmt"
 	"maps"
 	"net/http"
 	"net/netip"
-	"net/url"
 	"slices"
 	"strconv"
 	"strings"
 	"time"
 
+	"golang.org/x/sys/unix"
+
 	"github.com/poplin-net/poplin/schema"
 )
 
-// Container is a running container on the network.
+// Container is a running container.
 type Container struct {
 	Name      string // without the slash
 	Labels    map[string]string
@@ -26,168 +24,187 @@ type Container struct {
 	Ports     []schema.ContainerPort // exposed by the image or --expose; sorted
 	Health    string                 // "", starting, healthy, unhealthy or stopping
 	Netns     string                 // path of the network namespace
+	ID        string
+	Endpoints []Endpoint // on all its networks, sorted by network
 }
 
-// maxPorts is how many ports a container may expose. With more, for example a whole
-// range, it does not listen on all of them.
+// Endpoint is the connection of a container to a network.
+type Endpoint struct {
+	Network   string
+	ID        string       // changes whenever the container is connected
+	Addresses []netip.Addr // at most one per family
+	Names     []string     // for which Docker's DNS answers with Addresses on this network; sorted, in lower case
+}
+
+// DefaultNetwork is the network of docker0. Docker's DNS does not answer there.
+const DefaultNetwork = "bridge"
+
+// maxPorts is how many exposed ports of a container are reported. With more, for example a whole range, none are.
 const maxPorts = 64
 
-// containers has the running containers by ID. Those that are not on the network
-// have no addresses.
-type containers map[string]Container
-
-func (cs containers) onNetwork() []Container {
-	sorted := slices.SortedFunc(maps.Values(cs), func(a, b Container) int { return cmp.Compare(a.Name, b.Name) })
-	return slices.DeleteFunc(sorted, func(c Container) bool { return len(c.Addresses) == 0 })
+// endpoints are the networks of a container in Docker's API, by name.
+type endpoints map[string]struct {
+	EndpointID                   string
+	IPAddress, GlobalIPv6Address netip.Addr
+	Aliases, DNSNames            []string // the latter since Docker 25
 }
 
-// event is an event of a container or network.
-type event struct {
-	Type, Action string
-	Actor        struct {
-		ID         string
-		Attributes map[string]string
-	}
-}
+// convert returns the endpoints that have an address.
+func (all endpoints) convert(container string) []Endpoint {
+	var out []Endpoint
+	for _, network := range slices.Sorted(maps.Keys(all)) {
+		given := all[network]
+		e := Endpoint{Network: network, ID: given.EndpointID}
 
-// subscribe returns the events that can change the containers on the network. The
-// channel is closed when the connection ends.
-func (c *Client) subscribe(ctx context.Context) (<-chan event, error) {
-	// Without the filter, every health check of a container would cause events.
-	// Docker answers before it subscribes; since includes the events in between.
-	filters := `{"type":["container","network"],` +
-		`"event":["start","kill","die","pause","unpause","rename","health_status","connect","disconnect","destroy"]}`
-	path := fmt.Sprintf("/events?since=%d&filters=%s", time.Now().Unix(), url.QueryEscape(filters))
-	resp, err := c.request(ctx, http.MethodGet, path, nil)
-	if err != nil {
-		return nil, err
-	}
-	if _, err := fmt.Sscanf(resp.Header.Get("Api-Version"), "1.%d", &c.version); err != nil {
-		return nil, fmt.Errorf("version of Docker's API: %w", err)
-	}
-	events := make(chan event, 1024)
-	go func() {
-		defer close(events)
-		defer resp.Body.Close()
-		for stream := json.NewDecoder(resp.Body); ctx.Err() == nil; {
-			var e event
-			if stream.Decode(&e) != nil {
-				return
-			}
-			select {
-			case events <- e:
-			case <-ctx.Done():
+		for _, a := range []netip.Addr{given.IPAddress, given.GlobalIPv6Address} {
+			if a.IsValid() {
+				e.Addresses = append(e.Addresses, a)
 			}
 		}
-	}()
-	return events, nil
+
+		if network != DefaultNetwork {
+			for _, name := range slices.Concat([]string{container}, given.Aliases, given.DNSNames) {
+				e.Names = append(e.Names, strings.ToLower(name))
+			}
+			slices.Sort(e.Names)
+			e.Names = slices.Compact(e.Names)
+		}
+
+		if len(e.Addresses) > 0 {
+			out = append(out, e)
+		}
+	}
+	return out
 }
 
-// apply applies an event. It removes a container that stopped or has to be
-// inspected again, and reports whether the containers have to be listed. Events
-// that occur while Docker shuts down must not cause a request: systemd would start
-// Docker again.
-func (cs containers) apply(e event, network string, problem bool) (list bool) {
-	id := e.Actor.ID
-	if health, ok := strings.CutPrefix(e.Action, "health_status: "); ok {
-		cs.setHealth(id, health)
-		return false
-	}
-	if e.Action == "connect" || e.Action == "disconnect" {
-		if e.Actor.Attributes["name"] != network {
-			return false
+// addressesOn returns the addresses on a network.
+func addressesOn(all []Endpoint, network string) []netip.Addr {
+	for _, e := range all {
+		if e.Network == network {
+			return e.Addresses
 		}
-		id = e.Actor.Attributes["container"]
-	}
-	if e.Action == "kill" {
-		// Stop new connections while the container finishes. The signals HUP, USR1 and
-		// USR2 do not mean that it should stop.
-		if !slices.Contains([]string{"1", "10", "12"}, e.Actor.Attributes["signal"]) {
-			cs.setHealth(id, "stopping")
-		}
-		return false
-	}
-	delete(cs, id)
-	switch e.Action {
-	case "die", "pause", "disconnect":
-		return false
-	case "destroy":
-		return e.Type == "network" || problem
-	}
-	return true
-}
-
-func (cs containers) setHealth(id, health string) {
-	if c, ok := cs[id]; ok {
-		c.Health = health
-		cs[id] = c
-	}
-}
-
-// list adds the running containers that are missing.
-func (c *Client) list(ctx context.Context, network string, cs containers) error {
-	var running []struct{ ID string }
-	if err := c.call(ctx, http.MethodGet, "/containers/json", nil, &running); err != nil {
-		return err
-	}
-	for _, r := range running {
-		if _, ok := cs[r.ID]; ok {
-			continue
-		}
-		container, err := c.inspect(ctx, r.ID, network)
-		if err != nil && !errors.As(err, new(refusal)) { // refused if it was removed
-			return err
-		}
-		cs[r.ID] = container
 	}
 	return nil
 }
 
-// inspect returns a container. It has no addresses if it does not run any more, or
-// is in the network namespace of another container.
-func (c *Client) inspect(ctx context.Context, id, network string) (container Container, err error) {
+// summary is a container in Docker's list. Docker keeps that list apart from the containers, so it
+// answers even if it is stuck with one of them.
+type summary struct {
+	ID              string
+	Names           []string // with a slash; those of links have two
+	State           string
+	Status          string // "Up 5 seconds (healthy)"
+	NetworkSettings struct{ Networks endpoints }
+}
+
+func (s summary) running() bool { return s.State != "paused" && s.State != "restarting" }
+
+func (s summary) name() string {
+	for _, name := range s.Names {
+		if name = strings.TrimPrefix(name, "/"); !strings.Contains(name, "/") {
+			return name
+		}
+	}
+	return s.ID
+}
+
+func (s summary) health() string {
+	_, health, _ := strings.Cut(s.Status, " (")
+	return strings.TrimPrefix(strings.TrimSuffix(health, ")"), "health: ")
+}
+
+// describes reports whether a container is as the summary says. Summaries have no aliases.
+func (s summary) describes(c Container) bool {
+	same := func(a, b Endpoint) bool {
+		return a.Network == b.Network && a.ID == b.ID && slices.Equal(a.Addresses, b.Addresses)
+	}
+	return s.name() == c.Name && slices.EqualFunc(s.NetworkSettings.Networks.convert(c.Name), c.Endpoints, same)
+}
+
+// details is what inspect finds out about a running container.
+type details struct {
+	Container
+	started     string // changes with each start
+	stopSignal  unix.Signal
+	stopTimeout time.Duration
+}
+
+// defaultStopTimeout is how long `docker stop` waits before it kills a container.
+const defaultStopTimeout = 10 * time.Second
+
+// inspect returns a container, or nil if it does not run. It has no endpoints if it is in the
+// network namespace of the host or of another container.
+func (c *Client) inspect(ctx context.Context, id string) (*details, error) {
 	var info struct {
 		Name  string
 		State struct {
-			Status string
-			Health struct{ Status string }
+			Status, StartedAt string
+			Health            struct{ Status string }
 		}
 		Config struct {
 			Labels       map[string]string
 			ExposedPorts map[string]struct{}
+			StopSignal   string
+			StopTimeout  int // seconds
 		}
 		NetworkSettings struct {
 			SandboxKey string
-			Networks   map[string]struct {
-				IPAddress, GlobalIPv6Address netip.Addr
-			}
+			Networks   endpoints
 		}
 	}
-	if err := c.call(ctx, http.MethodGet, "/containers/"+id+"/json", nil, &info); err != nil || info.State.Status != "running" {
-		return container, err
+	err := c.call(ctx, http.MethodGet, "/containers/"+id+"/json", nil, &info)
+	if notFound(err) || err == nil && info.State.Status != "running" {
+		return nil, nil
 	}
-	container.Name = strings.TrimPrefix(info.Name, "/")
-	container.Labels = info.Config.Labels
-	container.Health = info.State.Health.Status
-	container.Netns = info.NetworkSettings.SandboxKey
-	endpoint := info.NetworkSettings.Networks[network]
-	for _, a := range []netip.Addr{endpoint.IPAddress, endpoint.GlobalIPv6Address} {
-		if a.IsValid() {
-			container.Addresses = append(container.Addresses, a)
-		}
+	if err != nil {
+		return nil, err
 	}
+
+	name := strings.TrimPrefix(info.Name, "/")
+	return &details{
+		Container: Container{
+			ID: id, Name: name, Labels: info.Config.Labels, Health: info.State.Health.Status, Netns: info.NetworkSettings.SandboxKey,
+			Endpoints: info.NetworkSettings.Networks.convert(name), Ports: parsePorts(info.Config.ExposedPorts),
+		},
+		started:     info.State.StartedAt,
+		stopSignal:  parseSignal(info.Config.StopSignal),
+		stopTimeout: max(time.Duration(info.Config.StopTimeout)*time.Second, defaultStopTimeout),
+	}, nil
+}
+
+// parsePorts parses keys such as 80/tcp.
+func parsePorts(exposed map[string]struct{}) []schema.ContainerPort {
+	if len(exposed) > maxPorts {
+		return nil
+	}
+
+	var out []schema.ContainerPort
 	protocols := map[string]schema.Protocol{"tcp": schema.TCP, "udp": schema.UDP, "sctp": schema.SCTP}
-	for exposed := range info.Config.ExposedPorts { // 80/tcp
-		number, protocol, _ := strings.Cut(exposed, "/")
+	for text := range exposed {
+		number, protocol, _ := strings.Cut(text, "/")
 		if port, err := strconv.ParseUint(number, 10, 16); err == nil {
-			container.Ports = append(container.Ports, schema.ContainerPort{Port: uint16(port), Protocol: protocols[protocol]})
+			out = append(out, schema.ContainerPort{Port: uint16(port), Protocol: protocols[protocol]})
 		}
 	}
-	if len(container.Ports) > maxPorts {
-		container.Ports = nil
-	}
-	slices.SortFunc(container.Ports, func(a, b schema.ContainerPort) int {
+
+	slices.SortFunc(out, func(a, b schema.ContainerPort) int {
 		return cmp.Or(cmp.Compare(a.Port, b.Port), cmp.Compare(a.Protocol, b.Protocol))
 	})
-	return container, nil
+	return out
+}
+
+// parseSignal parses a signal as Docker accepts it: 3, QUIT, SIGQUIT or SIGRTMIN+3. The default is SIGTERM.
+func parseSignal(text string) unix.Signal {
+	name := strings.TrimPrefix(strings.ToUpper(text), "SIG")
+	if number, err := strconv.Atoi(name); err == nil {
+		return unix.Signal(number)
+	}
+
+	for prefix, base := range map[string]int{"RTMIN": 34, "RTMAX": 64} {
+		if rest, found := strings.CutPrefix(name, prefix); found {
+			offset, _ := strconv.Atoi(rest) // 0 without one
+			return unix.Signal(base + offset)
+		}
+	}
+	return cmp.Or(unix.SignalNum("SIG"+name), unix.SIGTERM)
 }

@@ -1,20 +1,22 @@
-// Package docker keeps a network in a Docker daemon and follows the containers
-// on it.
+// Package docker keeps a network in a Docker daemon and follows the containers on it.
+//
+//	docker.go     the client, which connects whenever Docker runs
+//	session.go    one connection: events, a list every few seconds, and the requests that follow from them
+//	tracker.go    the containers, as all of these describe them
+//	network.go    creates and removes the network
+//	container.go, events.go, request.go    Docker's API
 package docker
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
-	"fmt"
-	"io"
+	"io/fs"
 	"log/slog"
-	"net"
 	"net/http"
-	"os"
 	"reflect"
-	"strings"
+	"slices"
 	"sync"
+	"syscall"
 	"time"
 
 	"github.com/poplin-net/poplin/reconciler/view"
@@ -25,6 +27,7 @@ import (
 type Client struct {
 	socket  string
 	http    http.Client
+	timing  timing
 	log     *slog.Logger
 	changed func()
 	wake    chan struct{} // network changed
@@ -34,20 +37,26 @@ type Client struct {
 	listed     chan struct{} // closed after the first list
 	listedOnce sync.Once
 
-	mu         sync.Mutex
-	network    *Network
-	containers []Container
-	problem    view.Problem
+	mu      sync.Mutex
+	network *Network
+	state   state
+}
+
+// state is what a client reports.
+type state struct {
+	connected []Container
+	network   view.Problem
+	problems  []view.Problem
 }
 
 // New returns a client for the Docker daemon that listens on a Unix socket. It
-// calls changed after Containers or Problem changed.
+// calls changed after the containers or problems changed.
 func New(socket string, log *slog.Logger, changed func()) *Client {
-	dial := func(ctx context.Context, _, _ string) (net.Conn, error) {
-		return new(net.Dialer).DialContext(ctx, "unix", socket)
+	c := &Client{
+		socket: socket, timing: defaultTiming, log: log, changed: changed, wake: make(chan struct{}, 1), listed: make(chan struct{}),
 	}
-	transport := &http.Transport{DialContext: dial, DisableKeepAlives: true}
-	return &Client{socket: socket, http: http.Client{Transport: transport}, log: log, changed: changed, wake: make(chan struct{}, 1), listed: make(chan struct{})}
+	c.http.Transport = &http.Transport{DialContext: c.dial, DisableKeepAlives: true, ResponseHeaderTimeout: c.timing.request}
+	return c
 }
 
 // SetNetwork sets the desired network. With nil, Run follows no containers. The
@@ -65,24 +74,31 @@ func (c *Client) SetNetwork(n *Network) {
 // Containers returns the running containers on the network, sorted by name. While
 // Docker restarts, these are the last known ones, because they can keep running.
 func (c *Client) Containers() []Container {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return c.containers
+	return slices.DeleteFunc(slices.Clone(c.Connected()), func(c Container) bool { return len(c.Addresses) == 0 })
 }
+
+// Connected is like Containers, but includes the containers on other networks. They have no Addresses.
+func (c *Client) Connected() []Container { return c.current().connected }
 
 // Problem says why Docker's network is not as desired; What is "" if it is. Containers
 // are reported in any case.
-func (c *Client) Problem() view.Problem {
+func (c *Client) Problem() view.Problem { return c.current().network }
+
+// Failures says why the containers may be incomplete or out of date.
+func (c *Client) Failures() []view.Problem { return c.current().problems }
+
+func (c *Client) current() state {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.problem
+	return c.state
 }
 
-func (c *Client) publish(containers []Container, problem view.Problem) {
+func (c *Client) publish(next state) {
 	c.mu.Lock()
-	same := problem == c.problem && reflect.DeepEqual(containers, c.containers)
-	c.containers, c.problem = containers, problem
+	same := reflect.DeepEqual(next, c.state)
+	c.state = next
 	c.mu.Unlock()
+
 	if !same {
 		c.changed()
 	}
@@ -92,6 +108,7 @@ func (c *Client) publish(containers []Container, problem view.Problem) {
 // starts.
 func (c *Client) Run(ctx context.Context) error {
 	var retry <-chan time.Time
+	var known *tracker
 	for {
 		select {
 		case <-ctx.Done():
@@ -99,114 +116,55 @@ func (c *Client) Run(ctx context.Context) error {
 		case <-c.wake:
 		case <-retry:
 		}
+
 		c.mu.Lock()
 		n := c.network
 		c.mu.Unlock()
+
 		c.removeCreated(ctx, n)
 		if n == nil {
-			c.publish(nil, view.Problem{})
-			retry = nil
+			c.publish(state{})
+			retry, known = nil, nil
 			continue
 		}
-		// Usually systemd listens on the socket, and a connection would start a
-		// Docker that somebody stopped.
-		if c.dockerRuns() {
-			c.log.Debug("not connected to Docker", "reason", c.follow(ctx, n))
+
+		if known == nil || known.network != n.Name {
+			known = newTracker(n.Name)
 		}
+		c.connect(ctx, n, known)
 		retry = time.After(time.Second)
 	}
 }
 
-// dockerRuns reports whether Docker has a PID file.
-func (c *Client) dockerRuns() bool {
-	_, err := os.Stat(strings.TrimSuffix(c.socket, ".sock") + ".pid")
-	return err == nil
+// connect follows Docker while it runs. A host on which it does not run has no problem.
+func (c *Client) connect(ctx context.Context, n *Network, known *tracker) {
+	var err error
+	if c.mayConnect() {
+		err = c.follow(ctx, n, known)
+	}
+	if ctx.Err() != nil {
+		return
+	}
+
+	next := state{connected: known.connected(), network: c.Problem()}
+	if errors.Is(err, syscall.ECONNREFUSED) || errors.Is(err, fs.ErrNotExist) {
+		c.listedOnce.Do(func() { close(c.listed) })
+	} else if err != nil {
+		next.problems = []view.Problem{notAnswering(err)}
+		if len(c.Failures()) == 0 {
+			c.log.Warn("cannot connect to Docker", "error", err)
+		}
+	}
+	c.publish(next)
 }
 
 // WaitForList waits until the containers are known, but not longer than limit, and not
 // at all if Docker does not run.
 func (c *Client) WaitForList(limit time.Duration) {
-	if c.dockerRuns() {
+	if c.mayConnect() {
 		select {
 		case <-c.listed:
 		case <-time.After(limit):
 		}
 	}
-}
-
-// follow follows the containers until the connection to Docker ends or another
-// network is desired.
-func (c *Client) follow(ctx context.Context, n *Network) error {
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	events, err := c.subscribe(ctx) // before the list, to miss no change
-	if err != nil {
-		return err
-	}
-	ticks := time.Tick(time.Minute)
-	running, problem := containers{}, view.Problem{}
-	for refresh := true; ; {
-		if refresh {
-			if problem, err = c.ensure(ctx, n); err != nil {
-				return err
-			}
-			if err := c.list(ctx, n.Name, running); err != nil {
-				return err
-			}
-		}
-		c.publish(running.onNetwork(), problem)
-		c.listedOnce.Do(func() { close(c.listed) })
-		select {
-		case <-c.wake:
-			wake.Signal(c.wake) // so that Run does not pause
-			return errors.New("another network is desired")
-		case <-ticks:
-			refresh = problem.What != "" // no event may tell that its cause is gone
-		case e, open := <-events:
-			if !open {
-				return errors.New("connection closed")
-			}
-			if refresh = running.apply(e, n.Name, problem.What != ""); refresh {
-				time.Sleep(100 * time.Millisecond) // a burst of events costs one list
-			}
-			for len(events) > 0 {
-				refresh = running.apply(<-events, n.Name, problem.What != "") || refresh
-			}
-		}
-	}
-}
-
-// refusal is an error that Docker reports.
-type refusal struct{ Message string }
-
-func (r refusal) Error() string { return r.Message }
-
-// request sends a request. The caller closes the body of the response.
-func (c *Client) request(ctx context.Context, method, path string, body io.Reader) (*http.Response, error) {
-	req, err := http.NewRequestWithContext(ctx, method, "http://docker"+path, body)
-	if err != nil {
-		return nil, err
-	}
-	req.Header.Set("Content-Type", "application/json")
-	resp, err := c.http.Do(req)
-	if err != nil || resp.StatusCode < http.StatusBadRequest {
-		return resp, err
-	}
-	defer resp.Body.Close()
-	refused := refusal{resp.Status}
-	_ = json.NewDecoder(resp.Body).Decode(&refused) // without a message, the status says enough
-	return nil, refused
-}
-
-// call sends a request and decodes the answer into result, unless that is nil.
-func (c *Client) call(ctx context.Context, method, path string, body io.Reader, result any) error {
-	resp, err := c.request(ctx, method, fmt.Sprintf("/v1.%d%s", min(c.version, 44), path), body)
-	if err != nil {
-		return err
-	}
-	defer resp.Body.Close()
-	if result == nil {
-		return nil
-	}
-	return json.NewDecoder(resp.Body).Decode(result)
 }

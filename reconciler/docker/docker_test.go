@@ -38,11 +38,13 @@ type fakeDocker struct {
 	socket  string
 	version string // of the API
 	client  *Client
+	timing  timing
 
 	mu       sync.Mutex
 	answers  map[string]any // by path; a string is an error
 	requests []string       // with the bodies of POST requests
 	events   chan string
+	faults   map[string]http.HandlerFunc // by path; they replace the answer
 	server   *httptest.Server
 }
 
@@ -54,10 +56,11 @@ func newFake(t *testing.T, file string) *fakeDocker {
 	if err != nil {
 		t.Fatal(err)
 	}
-	d := &fakeDocker{t: t, socket: filepath.Join(t.TempDir(), "docker.sock"), events: make(chan string, 2000)}
+	d := &fakeDocker{t: t, socket: filepath.Join(t.TempDir(), "docker.sock"), events: make(chan string, 2000), timing: defaultTiming}
 	if err := json.Unmarshal(text, &d.answers); err != nil {
 		t.Fatal(err)
 	}
+	d.faults = map[string]http.HandlerFunc{}
 	d.version = d.answers["/_version"].(string)
 	return d
 }
@@ -87,6 +90,10 @@ func (d *fakeDocker) stop() {
 func (d *fakeDocker) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	w.Header().Set("Api-Version", d.version)
 	path := versionPrefix.ReplaceAllString(r.URL.Path, "")
+	if fault := d.fault(path); fault != nil {
+		fault(w, r)
+		return
+	}
 	if path == "/events" {
 		_ = http.NewResponseController(w).Flush()
 		for {
@@ -149,6 +156,7 @@ func (d *fakeDocker) emit(kind, action, id, network, container string) {
 // run starts a client for the network.
 func (d *fakeDocker) run(n *Network) {
 	d.client = New(d.socket, slog.New(slog.DiscardHandler), func() {})
+	d.client.timing = d.timing
 	d.client.SetNetwork(n)
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan error)
@@ -211,7 +219,7 @@ func TestContainers(t *testing.T) {
 				Ports:     []schema.ContainerPort{{Port: 9, Protocol: schema.SCTP}, {Port: 53, Protocol: schema.UDP}, {Port: 80, Protocol: schema.TCP}},
 			}}
 			got := d.client.Containers()
-			opts := []cmp.Option{cmpopts.IgnoreFields(Container{}, "Netns"), cmpopts.EquateComparable(netip.Addr{})}
+			opts := []cmp.Option{cmpopts.IgnoreFields(Container{}, "Netns", "ID", "Endpoints"), cmpopts.EquateComparable(netip.Addr{})}
 			if diff := cmp.Diff(want, got, opts...); diff != "" {
 				t.Error(diff)
 			}
@@ -330,7 +338,7 @@ func TestFollow(t *testing.T) {
 	d.emit("network", "connect", "1", "poplin", other)
 	eventually(t, "the other container is connected", func() bool { return d.names() == "other web-1" })
 
-	d.emit("container", "kill", web, "web-1", "")
+	d.kill(web, 15)
 	eventually(t, "web-1 is stopping", func() bool { return d.client.Containers()[1].Health == "stopping" })
 	d.emit("network", "disconnect", "1", "bridge", other) // another network
 	d.emit("container", "die", web, "web-1", "")
@@ -349,9 +357,11 @@ func TestStoppedDocker(t *testing.T) {
 		t.Skip("-short: takes seconds")
 	}
 	d := newFake(t, "testdata/docker-26.1.json")
+	d.createFile("systemd/system/docker.socket")
 	d.start()
 	d.run(&poplin)
 	eventually(t, "web-1 is known", func() bool { return d.names() == "web-1" })
+	eventually(t, "all is read", func() bool { return len(d.sent("GET /networks")) == 1 && len(d.sent("GET /containers")) == 4 })
 	requests := len(d.sent(""))
 	d.emit("container", "health_status: unhealthy", d.id("web-1"), "web-1", "")
 	eventually(t, "web-1 is unhealthy", func() bool { return d.client.Containers()[0].Health == "unhealthy" })

@@ -85,7 +85,7 @@ func (d definition) includes(o definition) bool {
 func (c *Client) ensure(ctx context.Context, n *Network) (problem view.Problem, err error) {
 	want, have := n.define(c.version), definition{}
 	err = c.call(ctx, http.MethodGet, "/networks/"+n.Name, nil, &have)
-	missing := errors.As(err, new(refusal))
+	missing := notFound(err)
 	switch {
 	case err != nil && !missing:
 		return problem, err
@@ -153,7 +153,7 @@ func (c *Client) removeCreated(ctx context.Context, desired *Network) {
 	}
 
 	c.created = ""
-	if !c.dockerRuns() {
+	if !c.mayConnect() {
 		return
 	}
 	if removed, err := c.removeUnused(ctx, name); removed {

@@ -6,8 +6,6 @@ import (
 	"net"
 	"net/netip"
 	"slices"
-	"sync"
-	"time"
 
 	"github.com/poplin-net/poplin/cmd/poplin/internal/containers"
 	"github.com/poplin-net/poplin/cmd/poplin/planner"
@@ -22,16 +20,11 @@ import (
 // dockerSocket is where the Docker daemon listens.
 const dockerSocket = "/run/docker.sock"
 
-// dockerStart is how long the first round waits for the containers. Otherwise other
-// nodes would lose endpoints while this daemon restarts.
-const dockerStart = 2 * time.Second
-
 // dockerNetwork is the component that tells Docker which network to keep.
 type dockerNetwork struct {
 	passive
 	source  *containers.Docker
 	engines *engines
-	first   sync.Once
 }
 
 // listDockerContainers asks Docker once, and changes nothing there.
@@ -40,7 +33,7 @@ func listDockerContainers(ctx context.Context, o Options, c *schema.Cluster) *co
 	defer cancel()
 
 	s := dockerNetwork{source: containers.NewDocker(dockerSocket, o.Log, func() {})}
-	go func() { _ = s.source.Client.Run(ctx) }() // it has no errors
+	go func() { _ = s.source.Run(ctx) }() // it has no errors
 	s.awaitFirstList(c)
 	return s.source
 }
@@ -48,10 +41,7 @@ func listDockerContainers(ctx context.Context, o Options, c *schema.Cluster) *co
 // awaitFirstList waits for the containers the first time that the Cluster allows them.
 func (s *dockerNetwork) awaitFirstList(c *schema.Cluster) {
 	if network := networkOf(c); network != "" {
-		s.first.Do(func() {
-			s.source.Client.SetNetwork(&docker.Network{Name: network})
-			s.source.Client.WaitForList(dockerStart)
-		})
+		s.source.AwaitFirstList(network)
 	}
 }
 
@@ -61,7 +51,7 @@ func networkOf(c *schema.Cluster) string {
 	case !slices.Contains(c.RuntimePods, schema.Docker):
 		return ""
 	case c.DockerBridge == schema.DockerDefaultBridge:
-		return "bridge" // Docker's default network
+		return docker.DefaultNetwork
 	}
 	return "poplin"
 }
@@ -70,9 +60,11 @@ func networkOf(c *schema.Cluster) string {
 func (s *dockerNetwork) Prepare(in inputs, result planner.Result) {
 	cluster := in.Revision.Config.Cluster
 	if networkOf(cluster) == "" {
-		s.source.Client.SetNetwork(nil)
+		s.source.Configure(containers.DockerSettings{})
 		return
 	}
+
+	settings := containers.DockerSettings{Ranges: clusterRanges(cluster, result.View)}
 	for _, subnet := range result.Subnets {
 		if !subnet.Docker {
 			continue
@@ -81,8 +73,20 @@ func (s *dockerNetwork) Prepare(in inputs, result planner.Result) {
 		if subnet.Bridge != schema.DockerDefaultBridge {
 			n.Bridge = subnet.Bridge
 		}
-		s.source.Client.SetNetwork(n)
+		settings.Network = n
 	}
+	if settings.Network != nil {
+		s.source.Configure(settings)
+	}
+}
+
+// clusterRanges returns the addresses of pods, Services and the DNS server.
+func clusterRanges(c *schema.Cluster, v view.View) []netip.Prefix {
+	ranges := slices.Concat(v.PodRanges(c.PodCIDRs), c.ServiceCIDRs)
+	for _, a := range slices.Concat(c.DNS.Addresses, v.Self.FormerDNS) {
+		ranges = append(ranges, netip.PrefixFrom(a, a.BitLen()))
+	}
+	return schema.Outermost(ranges)
 }
 
 // formerDockerNetwork reports whether Docker's bridge has an address in a subnet of pods.
@@ -102,7 +106,7 @@ func formerDockerNetwork(subnets []compile.Subnet) bool {
 // Problems implements component. It reports why containers cannot join or reach each other.
 func (s *dockerNetwork) Problems(snap report.Snapshot) []view.Problem {
 	result := snap.Result
-	var out []view.Problem
+	out := s.source.NameProblems(snap.Inputs.Revision.Config)
 	if formerDockerNetwork(result.Subnets) {
 		out = append(out, view.Problem{
 			Code: "docker-network", Subject: "docker",

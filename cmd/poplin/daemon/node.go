@@ -70,6 +70,8 @@ func (n *node) connect(engine *reconciler.Engine) {
 	unserved := &unservedAddresses{process: n.process, firewall: filters, kick: n.kick}
 
 	resolver := newResolver(o, n.descriptors)
+	resolver.server.SetIdentifier(n.docker.source)
+
 	checks := &checkRunner{
 		status: &n.status, prober: paths.prober, gossip: n.gossip, dns: resolver.server,
 		tick: cmp.Or(o.RolloutTick, time.Second), running: map[rollout.Check]*runningCheck{},

@@ -112,7 +112,7 @@ func dnsSettings(c *schema.Cluster, result planner.Result, rate int) dns.Setting
 	s := dns.Settings{Namespaces: map[netip.Addr]string{}, Upstreams: c.DNS.Upstreams, Rate: rate, Allowed: slices.Concat(result.View.PodRanges(c.PodCIDRs), c.DNS.AllowFrom)}
 	for _, p := range result.View.Self.Pods {
 		for _, a := range p.Addresses {
-			if p.Engine != "" {
+			if p.Engine != "" && p.Engine != schema.Docker { // the server asks Docker's source, which is ahead of rounds
 				s.Namespaces[a] = p.Namespace
 			}
 		}

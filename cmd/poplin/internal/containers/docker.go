@@ -3,36 +3,176 @@ package containers
 import (
 	"context"
 	"log/slog"
+	"net/netip"
+	"reflect"
+	"slices"
+	"sync"
+	"time"
 
+	"golang.org/x/sync/errgroup"
 	"golang.org/x/sys/unix"
 
 	"github.com/poplin-net/poplin/reconciler/docker"
 	"github.com/poplin-net/poplin/reconciler/view"
+	"github.com/poplin-net/poplin/reconciler/wake"
 	"github.com/poplin-net/poplin/schema"
 )
 
-// Docker is the Source of the containers on Docker's network.
+// Docker is the Source of the containers on Docker's network. Docker starts a container without
+// asking Poplin, so the source also tells the DNS server who sent a query, ahead of the next round.
 type Docker struct {
-	Client *docker.Client
+	client dockerClient
+	router *router
+	wake   chan struct{}
+	first  sync.Once
+
+	mu       sync.Mutex
+	settings DockerSettings
+	// senders has the namespaces of the containers by their addresses on all networks: "" if one is no pod.
+	senders map[netip.Addr]string
+	renewed chan struct{} // closed when senders is replaced
+	routing []view.Problem
+}
+
+// dockerClient is implemented by docker.Client.
+type dockerClient interface {
+	Run(ctx context.Context) error
+	SetNetwork(n *docker.Network)
+	WaitForList(limit time.Duration)
+	Connected() []docker.Container
+	Problem() view.Problem
+	Failures() []view.Problem
+}
+
+// DockerSettings say what the containers of Docker get.
+type DockerSettings struct {
+	Network *docker.Network // nil: no container is a pod
+	// Ranges are the addresses of the cluster, which containers must reach through Network.
+	Ranges []netip.Prefix
 }
 
 // NewDocker returns the source for the Docker daemon at a socket. It calls changed after a change.
 func NewDocker(socket string, log *slog.Logger, changed func()) *Docker {
-	return &Docker{Client: docker.New(socket, log, changed)}
+	d := newDocker(newRouter())
+	d.client = docker.New(socket, log, func() {
+		wake.Signal(d.wake)
+		changed()
+	})
+	return d
 }
 
+func newDocker(r *router) *Docker {
+	return &Docker{router: r, wake: make(chan struct{}, 1), renewed: make(chan struct{})}
+}
+
+// firstList is how long AwaitFirstList waits.
+const firstList = 2 * time.Second
+
+// AwaitFirstList waits for the containers on a network the first time that it is called. Otherwise
+// other nodes would lose endpoints while the daemon restarts. It changes nothing in Docker.
+func (d *Docker) AwaitFirstList(network string) {
+	d.first.Do(func() {
+		d.client.SetNetwork(&docker.Network{Name: network})
+		d.client.WaitForList(firstList)
+	})
+}
+
+// Configure replaces the settings.
+func (d *Docker) Configure(s DockerSettings) {
+	d.client.SetNetwork(s.Network)
+
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if !reflect.DeepEqual(s, d.settings) {
+		d.settings = s
+		wake.Signal(d.wake)
+	}
+}
+
+// routeRetry is the interval in which routes that failed are set again.
+const routeRetry = 5 * time.Second
+
 // Run implements Source.
-func (d *Docker) Run(ctx context.Context) error { return d.Client.Run(ctx) }
+func (d *Docker) Run(ctx context.Context) error {
+	var group errgroup.Group
+	group.Go(func() error { return d.client.Run(ctx) })
+
+	var retry <-chan time.Time
+	for {
+		select {
+		case <-ctx.Done():
+			return group.Wait()
+		case <-d.wake:
+		case <-retry:
+		}
+
+		if !d.admit() {
+			retry = time.After(routeRetry)
+		}
+	}
+}
+
+// admit gives new containers their routes, and only then lets their queries pass: a connection
+// follows the reply. It reports whether all routes are set.
+func (d *Docker) admit() bool {
+	d.mu.Lock()
+	settings := d.settings
+	d.mu.Unlock()
+
+	all := d.client.Connected()
+	problems := d.router.update(all, settings)
+
+	senders := map[netip.Addr]string{}
+	for _, c := range all {
+		namespace := ""
+		if len(c.Addresses) > 0 {
+			namespace = Namespace(c.Labels)
+		}
+		for _, e := range c.Endpoints {
+			for _, a := range e.Addresses {
+				senders[a] = namespace
+			}
+		}
+	}
+
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	close(d.renewed)
+	d.senders, d.renewed, d.routing = senders, make(chan struct{}), problems
+	return len(problems) == 0
+}
+
+// Identify implements dns.Identifier. A container with several networks sends its first query from
+// another one, whose addresses are not allowed.
+func (d *Docker) Identify(client netip.Addr, allowed bool) (namespace string, pending <-chan struct{}) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+
+	network := d.settings.Network
+	namespace, known := d.senders[client]
+	if known || network == nil {
+		return namespace, nil
+	}
+
+	if !allowed || view.Owns(network.Subnets, client) && !slices.Contains(network.Gateways, client) {
+		return "", d.renewed
+	}
+	return "", nil
+}
 
 // Containers implements Source.
 func (d *Docker) Containers() []Container {
 	var out []Container
-	for _, c := range d.Client.Containers() {
+	for _, c := range d.client.Connected() {
+		if len(c.Addresses) == 0 {
+			continue
+		}
+
 		var netns unix.Stat_t
 		_ = unix.Stat(c.Netns, &netns) // without a namespace, the inode is 0
 
 		out = append(out, Container{
-			Engine: schema.Docker, ID: c.Name, Name: c.Name, Pod: schema.Name{Namespace: Namespace(c.Labels)},
+			Engine: schema.Docker, ID: c.ID, Name: c.Name, Pod: schema.Name{Namespace: Namespace(c.Labels)},
 			Labels: c.Labels, Addresses: c.Addresses, Health: c.Health, Netns: c.Netns, Inode: netns.Ino,
 		})
 	}
@@ -41,8 +181,12 @@ func (d *Docker) Containers() []Container {
 
 // Problems implements Source.
 func (d *Docker) Problems() []view.Problem {
-	if p := d.Client.Problem(); p.What != "" {
-		return []view.Problem{{Code: "docker-network", Subject: "docker", What: p.What, Remedy: p.Remedy}}
+	var network []view.Problem
+	if p := d.client.Problem(); p.What != "" {
+		network = []view.Problem{{Code: "docker-network", Subject: "docker", What: p.What, Remedy: p.Remedy}}
 	}
-	return nil
+
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return slices.Concat(d.client.Failures(), network, d.routing)
 }

@@ -1,0 +1,128 @@
+package containers
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/poplin-net/poplin/reconciler/docker"
+	"github.com/poplin-net/poplin/reconciler/view"
+	"github.com/poplin-net/poplin/schema"
+)
+
+// composeProject is the label in which compose names the project of a container.
+const composeProject = "com.docker.compose.project"
+
+// dockerName is a name for which Docker's DNS answers on a network, without asking the cluster.
+type dockerName struct{ network, name string }
+
+// NameProblems reports the names and aliases of containers that lead clients to the wrong server.
+func (d *Docker) NameProblems(c *schema.Config) []view.Problem {
+	d.mu.Lock()
+	network := d.settings.Network
+	d.mu.Unlock()
+
+	if network == nil {
+		return nil
+	}
+	return nameProblems(d.client.Connected(), network.Name, c)
+}
+
+func nameProblems(all []docker.Container, shared string, c *schema.Config) []view.Problem {
+	owners := map[dockerName][]docker.Container{}
+	clients := map[string][]string{} // the namespaces of the pods on each network
+	for _, container := range all {
+		for _, e := range container.Endpoints {
+			for _, name := range e.Names {
+				key := dockerName{e.Network, name}
+				owners[key] = append(owners[key], container)
+			}
+			if namespace := Namespace(container.Labels); len(container.Addresses) > 0 && !slices.Contains(clients[e.Network], namespace) {
+				clients[e.Network] = append(clients[e.Network], namespace)
+			}
+		}
+	}
+	if len(clients) == 0 {
+		return nil
+	}
+
+	services := make(map[schema.Name]bool, len(c.Services))
+	for _, s := range c.Services {
+		services[s.Meta.Name] = c.Cluster.DNS.Enabled
+	}
+
+	var out []view.Problem
+	for _, key := range slices.SortedFunc(maps.Keys(owners), dockerName.compare) {
+		meant := key.services(clients[key.network], c.Cluster.DNS.Domain)
+		hidden := slices.DeleteFunc(meant, func(s schema.Name) bool { return !services[s] })
+		switch {
+		case len(hidden) > 0:
+			out = append(out, hidesService(key, owners[key], hidden[0], shared))
+		case key.network == shared && !sameProject(owners[key]):
+			out = append(out, nameShared(key, owners[key]))
+		}
+	}
+	return out
+}
+
+func (n dockerName) compare(o dockerName) int {
+	return slices.Compare([]string{n.name, n.network}, []string{o.name, o.network})
+}
+
+// services returns the Services that pods of some namespaces could mean by the name.
+func (n dockerName) services(namespaces []string, domain string) []schema.Name {
+	if len(namespaces) == 0 {
+		return nil
+	}
+
+	short := strings.TrimSuffix(strings.TrimSuffix(n.name, "."+domain), ".svc")
+	if name, namespace, qualified := strings.Cut(short, "."); qualified {
+		return []schema.Name{{Namespace: namespace, Name: name}}
+	}
+
+	var out []schema.Name
+	for _, namespace := range append(slices.Clone(namespaces), n.network) { // Docker also answers NAME.NETWORK
+		out = append(out, schema.Name{Namespace: namespace, Name: n.name})
+	}
+	return out
+}
+
+func sameProject(all []docker.Container) bool {
+	first := all[0].Labels
+	return !slices.ContainsFunc(all, func(c docker.Container) bool {
+		return Namespace(c.Labels) != Namespace(first) || c.Labels[composeProject] != first[composeProject]
+	})
+}
+
+func hidesService(n dockerName, owners []docker.Container, service schema.Name, shared string) view.Problem {
+	return view.Problem{
+		Code: "container-hides-service", Subject: "container " + owners[0].Name,
+		What: fmt.Sprintf("on network %s, Docker answers the name %s with %s, and not with Service %s",
+			n.network, n.name, describe(owners), service),
+		Remedy: fmt.Sprintf("rename the container or its compose service; or write `network_mode: %s` instead of `networks`, "+
+			"so that compose adds no alias", shared),
+	}
+}
+
+func nameShared(n dockerName, owners []docker.Container) view.Problem {
+	return view.Problem{
+		Code: "container-name-shared", Subject: "container " + owners[0].Name,
+		What: fmt.Sprintf("on network %s, Docker answers the name %s with %s, which belong to different projects or namespaces",
+			n.network, n.name, describe(owners)),
+		Remedy: fmt.Sprintf("write `network_mode: %s` instead of `networks`, and give each project a namespace with its own Services",
+			n.network),
+	}
+}
+
+func describe(all []docker.Container) string {
+	if len(all) == 1 {
+		return "container " + all[0].Name
+	}
+
+	var names []string
+	for _, c := range all {
+		names = append(names, c.Name)
+	}
+	return "containers " + view.JoinNames(names)
+}
