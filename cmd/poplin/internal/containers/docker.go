@@ -28,10 +28,27 @@ type Docker struct {
 
 	mu       sync.Mutex
 	settings DockerSettings
-	// senders has the namespaces of the containers by their addresses on all networks: "" if one is no pod.
-	senders map[netip.Addr]string
-	renewed chan struct{} // closed when senders is replaced
-	routing []view.Problem
+	senders  map[netip.Addr]sender // by the addresses on all networks
+	renewed  chan struct{}         // closed when senders is replaced
+	routing  []view.Problem
+}
+
+// sender is a container, as far as the DNS server needs to know it.
+type sender struct {
+	namespace string // "" if it is no pod
+	netns     string
+	inode     uint64 // that netns had while the container ran
+}
+
+// ended reports whether the container is gone, although no event has said so. Docker gives its address
+// to the next container at once, also while it starts and answers no request.
+func (s sender) ended() bool { return s.inode != inodeOf(s.netns) }
+
+// inodeOf returns the inode of a network namespace, or 0 if there is none.
+func inodeOf(netns string) uint64 {
+	var file unix.Stat_t
+	_ = unix.Stat(netns, &file)
+	return file.Ino
 }
 
 // dockerClient is implemented by docker.Client.
@@ -116,21 +133,27 @@ func (d *Docker) Run(ctx context.Context) error {
 // follows the reply. It reports whether all routes are set.
 func (d *Docker) admit() bool {
 	d.mu.Lock()
-	settings := d.settings
+	settings, before := d.settings, d.senders
 	d.mu.Unlock()
 
 	all := d.client.Connected()
 	problems := d.router.update(all, settings)
 
-	senders := map[netip.Addr]string{}
+	senders := map[netip.Addr]sender{}
 	for _, c := range all {
-		namespace := ""
+		s := sender{netns: c.Netns, inode: inodeOf(c.Netns)}
 		if len(c.Addresses) > 0 {
-			namespace = Namespace(c.Labels)
+			s.namespace = Namespace(c.Labels)
 		}
+
 		for _, e := range c.Endpoints {
 			for _, a := range e.Addresses {
-				senders[a] = namespace
+				if last := before[a]; last.netns == c.Netns && last.inode != 0 {
+					s.inode = last.inode
+				}
+				if other, taken := senders[a]; !taken || other.inode == 0 || other.ended() {
+					senders[a] = s
+				}
 			}
 		}
 	}
@@ -146,16 +169,16 @@ func (d *Docker) admit() bool {
 // another one, whose addresses are not allowed.
 func (d *Docker) Identify(client netip.Addr, allowed bool) (namespace string, pending <-chan struct{}) {
 	d.mu.Lock()
-	defer d.mu.Unlock()
+	network, renewed := d.settings.Network, d.renewed
+	s, known := d.senders[client]
+	d.mu.Unlock()
 
-	network := d.settings.Network
-	namespace, known := d.senders[client]
-	if known || network == nil {
-		return namespace, nil
-	}
-
-	if !allowed || view.Owns(network.Subnets, client) && !slices.Contains(network.Gateways, client) {
-		return "", d.renewed
+	switch {
+	case network == nil:
+	case known && !s.ended():
+		return s.namespace, nil
+	case !allowed, view.Owns(network.Subnets, client) && !slices.Contains(network.Gateways, client):
+		return "", renewed
 	}
 	return "", nil
 }
@@ -168,12 +191,9 @@ func (d *Docker) Containers() []Container {
 			continue
 		}
 
-		var netns unix.Stat_t
-		_ = unix.Stat(c.Netns, &netns) // without a namespace, the inode is 0
-
 		out = append(out, Container{
 			Engine: schema.Docker, ID: c.ID, Name: c.Name, Pod: schema.Name{Namespace: Namespace(c.Labels)},
-			Labels: c.Labels, Addresses: c.Addresses, Health: c.Health, Netns: c.Netns, Inode: netns.Ino,
+			Labels: c.Labels, Addresses: c.Addresses, Health: c.Health, Netns: c.Netns, Inode: inodeOf(c.Netns),
 		})
 	}
 	return out

@@ -4,7 +4,9 @@ import (
 	"context"
 	"errors"
 	"net/netip"
+	"os"
 	"os/exec"
+	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -95,6 +97,43 @@ func TestIdentify(t *testing.T) {
 	d.Configure(DockerSettings{})
 	if _, pending := d.Identify(netip.MustParseAddr("172.19.0.2"), false); pending != nil {
 		t.Error("a query waits although no container can join")
+	}
+}
+
+// TestAddressOfEndedContainer checks that the next container with the address does not get the namespace of the last.
+func TestAddressOfEndedContainer(t *testing.T) {
+	d, client := newFake(nil)
+	start := func(namespace string) docker.Container {
+		c := container(namespace, namespace, "", "poplin 10.244.1.130")
+		c.Netns = filepath.Join(t.TempDir(), "netns")
+		if err := os.WriteFile(c.Netns, nil, 0o644); err != nil {
+			t.Fatal(err)
+		}
+		return c
+	}
+	check := func(want string) {
+		t.Helper()
+		if got, pending := d.Identify(netip.MustParseAddr("10.244.1.130"), true); got != want || (pending != nil) != (want == "") {
+			t.Errorf("namespace %q, pending %t; want %q", got, pending != nil, want)
+		}
+	}
+
+	shop := start("shop")
+	client.running = []docker.Container{shop}
+	d.admit()
+	check("shop")
+
+	if err := os.Remove(shop.Netns); err != nil {
+		t.Fatal(err)
+	}
+	check("")
+	d.admit()
+	check("")
+
+	blog := start("blog")
+	for _, client.running = range [][]docker.Container{{blog, shop}, {shop, blog}} {
+		d.admit()
+		check("blog")
 	}
 }
 
