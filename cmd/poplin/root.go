@@ -28,7 +28,7 @@ Exit codes:
   3  invalid documents; status --check: a revision is rejected;
      sync: a revision is refused
   4  runtime error, such as a timeout or no answer from the daemon
-  7  status --check: a revision is held back
+  7  status --check: a revision is held back or rolled back
 exec and lab exec return the exit code of the command that they run.`,
 		SilenceErrors:     true,
 		SilenceUsage:      true,
