@@ -41,13 +41,18 @@ var silentKinds = map[string]bool{"Namespace": true, kustomization: true}
 
 const runsNoContainers = "Poplin runs no containers. To make its pods endpoints of Services, run it with podman (docs/from-kubernetes.md), or write Pod documents with labels and a nodeName or nodeSelector"
 
+const hasNoProxy = "Poplin has no HTTP proxy. Run Caddy on ports 80 and 443 of every host, in front of the Services " +
+	"(examples/https, docs/compose.md#https)"
+
 // foreignReasons explain why a kind has no effect, if users may expect one.
 var foreignReasons = map[string]string{
-	"Deployment.apps":                 runsNoContainers,
-	"StatefulSet.apps":                runsNoContainers,
-	"DaemonSet.apps":                  runsNoContainers,
-	"NetworkPolicy.networking.k8s.io": "Poplin does not restrict traffic between pods",
-	chart:                             "the files in its folder are templates. Add the output of 'helm template' instead",
+	"Deployment.apps":                     runsNoContainers,
+	"StatefulSet.apps":                    runsNoContainers,
+	"DaemonSet.apps":                      runsNoContainers,
+	"NetworkPolicy.networking.k8s.io":     "Poplin does not restrict traffic between pods",
+	"Ingress.networking.k8s.io":           hasNoProxy,
+	"HTTPRoute.gateway.networking.k8s.io": hasNoProxy,
+	chart:                                 "the files in its folder are templates. Add the output of 'helm template' instead",
 }
 
 // ignoredBy reports whether one of the patterns of ignoreKinds matches a foreign
