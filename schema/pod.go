@@ -78,16 +78,6 @@ type ContainerPort struct {
 	Protocol Protocol
 }
 
-// HostPort is a port of a node that leads to a port of one of its pods.
-type HostPort struct {
-	// Address is the node's address. The zero value stands for all that accept node ports, and an
-	// unspecified address for those of its family.
-	Address       netip.Addr
-	Port          uint16
-	ContainerPort uint16
-	Protocol      Protocol
-}
-
 // Probe is a readinessProbe of Kubernetes. Exactly one of TCP, HTTP and Exec is
 // set.
 type Probe struct {

@@ -4,8 +4,8 @@
 //
 // Links, routes and settings: host.go (bridges), pods.go, tunnel.go, vxlan.go, wireguard.go,
 // mtu.go, peers.go (routes to peers) and balancers.go (load-balancer addresses). Files:
-// resolv_conf.go, environment.go and subnet_file.go. nftables: tables.go, chains.go, guard.go
-// and services.go. Addresses of this node and its pods: subnets.go and ipam.go.
+// resolv_conf.go, environment.go and subnet_file.go. nftables: tables.go, chains.go, guard.go,
+// services.go and host_ports.go. Addresses of this node and its pods: subnets.go and ipam.go.
 package compile
 
 import (
@@ -89,6 +89,8 @@ type Result struct {
 	State    reconciler.State
 	Services []*services.Service
 	Outside  services.Outside
+	// HostPorts are those of this node's pods.
+	HostPorts []services.HostPorts
 	// Announced are the load-balancer addresses that this node announces.
 	Announced []netip.Addr
 	Problems  []view.Problem
@@ -145,6 +147,8 @@ func (c *Compiler) Compile(in Input) Result {
 	self := services.Host{Node: in.Host.Node, Underlay: in.Host.Underlay.Addresses}
 	resolved, outside := c.resolver.Resolve(in.View, self), c.resolver.Outside(in.View, self)
 	b.announced = b.announcedHere(outside.LoadBalancerAddresses)
+	hostPorts, refusedPorts := c.resolver.HostPorts(in.Host.Node, in.Host.addresses(), in.Host.PodAddresses)
+	b.hostPorts = hostPorts
 	before, after := c.services.compile(b, resolved)
 	removed, added = append(removed, before...), after
 	before, after = c.environments.compile(b)
@@ -153,9 +157,9 @@ func (c *Compiler) Compile(in Input) Result {
 	removed, added = append(removed, before...), append(added, after...)
 	c.state = c.state.Replace(removed, added)
 	return Result{
-		State: c.state, Services: resolved, Outside: outside, Problems: c.sharedInputs.problems,
-		Announced: addressesOf(b.announced),
-		MTU:       b.mtu, Subnets: b.subnets,
+		State: c.state, Services: resolved, Outside: outside, Problems: slices.Concat(c.sharedInputs.problems, refusedPorts),
+		Announced: addressesOf(b.announced), HostPorts: hostPorts,
+		MTU: b.mtu, Subnets: b.subnets,
 	}
 }
 
@@ -166,11 +170,13 @@ func (c *Compiler) sharedGroups(b *builder) []*reconciler.Group {
 	if c.groups != nil && c.sharedInputs.equal(inputs) {
 		return nil
 	}
+	hostPorts, chains := b.hostPortGroups(c.services.uses)
 	groups := b.host()
+	groups = append(groups, hostPorts...)
 	groups = append(groups, b.pods()...)
 	groups = append(groups, b.peers()...)
 	groups = append(groups, b.loadBalancers()...)
-	groups = append(groups, b.dnsAddresses(), b.tableElements(inputs.poolAddresses), b.guard(), b.subnetFile(), b.chains(c.services.uses))
+	groups = append(groups, b.dnsAddresses(), b.tableElements(inputs.poolAddresses), b.guard(), b.subnetFile(), b.chains(chains))
 	groups = append(groups, b.linkChains())
 	b.removeUnfitIPv6(groups)
 
@@ -218,6 +224,7 @@ type builder struct {
 	localPods []*schema.Pod // of this node
 	// announced are the load-balancer addresses that this node announces.
 	announced []services.LoadBalancerAddress
+	hostPorts []services.HostPorts
 	problems  []view.Problem
 
 	usesWireGuard bool                       // this node has a WireGuard device

@@ -61,7 +61,7 @@ func (t *Target) updateHostLinks(links []kernelLink) error {
 	if err != nil {
 		return err
 	}
-	networks, err := t.host.linkNetworks()
+	addresses, err := t.host.linkAddresses()
 	if err != nil {
 		return err
 	}
@@ -78,7 +78,12 @@ func (t *Target) updateHostLinks(links []kernelLink) error {
 		copy(h.MAC[:], l.Attrs().HardwareAddr)
 
 		if l.Attrs().RawFlags&unix.IFF_UP != 0 {
-			h.Networks = slices.Concat(networks[l.index], own.onLink)
+			h.Networks = slices.Clone(own.onLink)
+			for _, p := range addresses[l.index] {
+				h.Networks = append(h.Networks, p.Masked())
+				h.Addresses = append(h.Addresses, p.Addr())
+			}
+			slices.SortFunc(h.Addresses, netip.Addr.Compare)
 			slices.SortFunc(h.Networks, netip.Prefix.Compare)
 			h.Networks = slices.Compact(h.Networks)
 
@@ -152,14 +157,14 @@ func (l kernelLink) isBasedOnCard(links []kernelLink) bool {
 	return false
 }
 
-// linkNetworks returns the networks of the host's addresses, by the index of their link.
-func (c *conn) linkNetworks() (map[int][]netip.Prefix, error) {
+// linkAddresses returns the global addresses with their prefix lengths, by the index of their link.
+func (c *conn) linkAddresses() (map[int][]netip.Prefix, error) {
 	addrs, err := dump(func() ([]netlink.Addr, error) { return c.AddrList(nil, netlink.FAMILY_ALL) })
 
 	out := map[int][]netip.Prefix{}
 	for _, a := range addrs {
 		if p, ok := toPrefix(a.IPNet); ok && p.Addr().IsGlobalUnicast() {
-			out[a.LinkIndex] = append(out[a.LinkIndex], p.Masked())
+			out[a.LinkIndex] = append(out[a.LinkIndex], p)
 		}
 	}
 	return out, err

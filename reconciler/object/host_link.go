@@ -15,6 +15,8 @@ type HostLink struct {
 	// Networks are the destinations that the host reaches on the link without a gateway,
 	// sorted. A link that is down has none.
 	Networks []netip.Prefix
+	// Addresses are the host's global addresses on the link, sorted.
+	Addresses []netip.Addr
 	// Uplink says that the link leads to other machines. Such a link has a default route, or
 	// it is a network card or is based on one. Bridges of containers or virtual machines,
 	// and tunnels, are not uplinks unless they have a default route.
@@ -36,5 +38,5 @@ type HostLink struct {
 func (l HostLink) Equal(o HostLink) bool {
 	return l.Name == o.Name && l.MAC == o.MAC && l.Uplink == o.Uplink && l.IsBridge == o.IsBridge && l.AcceptsRA == o.AcceptsRA &&
 		l.NoARP == o.NoARP && l.NoCarrier == o.NoCarrier && l.NoForwarding == o.NoForwarding &&
-		slices.Equal(l.Networks, o.Networks) && slices.Equal(l.Netfilter, o.Netfilter)
+		slices.Equal(l.Networks, o.Networks) && slices.Equal(l.Addresses, o.Addresses) && slices.Equal(l.Netfilter, o.Netfilter)
 }

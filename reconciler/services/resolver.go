@@ -22,6 +22,7 @@ type Resolver struct {
 	servicesByLabel map[labelKey][]*schema.Service
 	slices          map[schema.Name][]*schema.EndpointSlice
 	slicesByNode    map[string][]*schema.EndpointSlice // slices by the nodes of their endpoints
+	ports           servicePorts
 	live            live
 	outsideCount    int // number of services for which hasOutside is true
 
@@ -86,6 +87,7 @@ func (r *Resolver) Update(c *schema.Config) {
 func (r *Resolver) rebuild(c *schema.Config) {
 	r.pods, r.servicesByLabel, r.slices, r.slicesByNode = podIndex{}, map[labelKey][]*schema.Service{}, map[schema.Name][]*schema.EndpointSlice{}, map[string][]*schema.EndpointSlice{}
 	r.dirty, r.allDirty, r.outsideCount = map[schema.Name]bool{}, true, 0
+	r.ports = servicePorts{}
 	for _, s := range c.Services {
 		r.addService(s)
 	}
@@ -119,6 +121,7 @@ func selectorKey(s *schema.Service) (labelKey, bool) {
 }
 
 func (r *Resolver) addService(s *schema.Service) {
+	r.ports.add(s)
 	if hasOutside(s) {
 		r.outsideCount++
 	}
@@ -128,6 +131,7 @@ func (r *Resolver) addService(s *schema.Service) {
 }
 
 func (r *Resolver) removeService(s *schema.Service) {
+	r.ports.remove(s)
 	if hasOutside(s) {
 		r.outsideCount--
 	}

@@ -47,6 +47,7 @@ type comparison struct {
 func Consequences(oldConfig, newConfig *schema.Config, before, after Result) []Consequence {
 	c := comparison{before: before, after: after}
 	c.compareFrontends()
+	c.compareHostPorts(newConfig)
 	c.compareNodes(oldConfig, newConfig, c.compareEndpoints())
 	c.compareTargets(oldConfig, newConfig)
 	c.compareCluster(oldConfig.Cluster, newConfig.Cluster)
