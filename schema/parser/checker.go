@@ -17,9 +17,10 @@ type checker struct {
 	diagnostics schema.Diagnostics
 	texts       map[*parsedFile][]*node // of files that were read again for diagnostics
 
-	cluster *document
-	silent  map[string]bool     // patterns of foreign kinds without a warning
-	daemon  map[frontend]string // see daemonPorts
+	cluster  *document
+	silent   map[string]bool     // patterns of foreign kinds without a warning
+	daemon   map[frontend]string // see daemonPorts
+	reserved map[frontend]string // see reservedFrontends
 	// The valid documents of each kind, sorted by name.
 	nodes, subnets, pods, services, slices []*document
 	index

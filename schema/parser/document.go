@@ -116,5 +116,5 @@ func (doc *document) complete(cluster *schema.Cluster, key string) {
 // special reports whether a pod has an address or a Subnet of its choice, or
 // the node's network.
 func (doc *document) special() bool {
-	return doc.pod.NodeName != "" && (doc.pod.HostNetwork || doc.pod.Subnet != "" || len(doc.pod.StaticIPs) > 0)
+	return doc.pod.NodeName != "" && (doc.pod.HostNetwork || doc.pod.Subnet != "" || len(doc.pod.StaticIPs) > 0 || doc.hasHostPorts())
 }

@@ -56,9 +56,9 @@ func (c *claim) conflicts(other *claim) bool {
 }
 
 // frontendRules refuses two services with one cluster IP, node port or external
-// address and port, and services that take ports at which the daemon listens:
-// every node redirects packets to a service before a listener gets them, so
-// that nodes would no longer reach each other.
+// address and port, and services that take host ports or ports at which the daemon
+// listens: every node redirects packets to a service before a listener gets them,
+// so that nodes would no longer reach each other.
 func (c *checker) frontendRules(services []*document) {
 	claims := map[frontend]*claim{}
 	for _, doc := range services {
@@ -70,7 +70,7 @@ func (c *checker) frontendRules(services []*document) {
 			refuse := func(user string) {
 				c.refuse(doc, second.at, "%s %s of %s is %s", second.what, second.frontend, doc.meta.Name, user)
 			}
-			if listener := c.daemon[second.frontend]; listener != "" && second.port != 0 {
+			if listener := c.reserved[second.frontend]; listener != "" && second.port != 0 {
 				refuse("used by " + listener)
 			}
 			if first := claims[second.frontend]; first == nil {

@@ -10,7 +10,7 @@ import (
 type index struct {
 	reporting          []*parsedFile // with diagnostics
 	filesByIgnored     map[ignoredKey][]*parsedFile
-	specialPods        []*document // with an address, a Subnet or the node's network
+	specialPods        []*document // with an address, a Subnet, host ports or the node's network
 	podsByLabel        labelIndex[*schema.Pod]
 	servicesByLabel    map[label][]*document // by the rarest label of the selector
 	servicesByFrontend map[frontend][]*document

@@ -67,11 +67,11 @@ func (c *checker) chooseNumbers() map[*document]numbers {
 	}
 	var list []displaced
 	candidates := maps.Clone(c.contested)
-	for f := range c.daemon {
+	for f := range c.reserved {
 		candidates[f] = true
 	}
 	for f := range candidates {
-		docs, taken := c.servicesByFrontend[f], c.daemon[f] != ""
+		docs, taken := c.servicesByFrontend[f], c.reserved[f] != ""
 		taken = taken || slices.ContainsFunc(docs, func(doc *document) bool { return doc.specifies(f) })
 		for i, doc := range docs {
 			if i > 0 && docs[i-1] == doc {
@@ -92,7 +92,7 @@ func (c *checker) chooseNumbers() map[*document]numbers {
 		return cmp.Or(compareDocuments(a.doc, b.doc), cmp.Compare(a.index, b.index))
 	})
 	out, given := map[*document]numbers{}, map[frontend]bool{}
-	taken := func(f frontend) bool { return given[f] || c.daemon[f] != "" || len(c.servicesByFrontend[f]) > 0 }
+	taken := func(f frontend) bool { return given[f] || c.reserved[f] != "" || len(c.servicesByFrontend[f]) > 0 }
 	for _, d := range list {
 		f, ok := d.doc.completed.choices[d.index].next(taken)
 		if !ok {

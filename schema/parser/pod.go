@@ -30,6 +30,7 @@ func (c *conversion) pod(spec *node) (*schema.Pod, map[string]string) {
 		out.StaticIPs, _ = parseIPList(text)
 	}
 	c.containers(spec.list("containers"), out)
+	c.hostPorts(spec.list("containers"), out)
 	c.sysctls(spec.get("securityContext").list("sysctls"), out)
 	c.podDNS(spec.get("dnsConfig"), out)
 	if length := len(out.Namespace) + 1 + len(out.Name.Name); length > maxNamespaceFile {
@@ -297,28 +298,4 @@ func (c *checker) claimedCapacity() uint64 {
 		}
 	}
 	return least
-}
-
-// hostPortRules warns of two pods with hostNetwork that use one port of a node.
-func (c *checker) hostPortRules() {
-	type hostPort struct {
-		node     string
-		port     uint16
-		protocol schema.Protocol
-	}
-	seen := map[hostPort]*document{}
-	for _, doc := range c.specialPods {
-		if !doc.pod.HostNetwork {
-			continue
-		}
-		for _, p := range doc.pod.Ports {
-			key := hostPort{doc.pod.NodeName, p.Port, p.Protocol}
-			other := seen[key]
-			if other == nil {
-				seen[key] = doc
-			} else if other != doc {
-				c.warn(doc, "/spec/hostNetwork", "host port %d/%s on %s is already used by %s at %s", p.Port, p.Protocol, key.node, other.object(), other.meta.Place)
-			}
-		}
-	}
 }

@@ -10,6 +10,11 @@ import (
 // changes are the changes of documents by kind.
 type changes struct{ nodes, subnets, pods, services, slices change[*document] }
 
+// changesReserved reports whether the result of reservedFrontends may change.
+func (d *changes) changesReserved() bool {
+	return d.nodes.any() || d.pods.filter((*document).hasHostPorts).any()
+}
+
 // update checks the next tree after one without errors: the documents that
 // changed, and those that the change concerns. It returns false if the tree
 // needs a new checker, because the Cluster changed or there is an error.
@@ -47,7 +52,9 @@ func (c *checker) update(files []*parsedFile, changed change[*parsedFile]) bool 
 	}
 	if d.nodes.any() || d.subnets.any() {
 		c.checkNodes()
-		frontends = slices.AppendSeq(frontends, maps.Keys(c.daemon))
+	}
+	if d.subnets.any() || d.changesReserved() {
+		frontends = slices.AppendSeq(frontends, maps.Keys(c.reserved))
 	}
 	c.rules(c.servicesWith(frontends), c.concerned(d))
 	return c.diagnostics.Errors() == 0
@@ -73,7 +80,10 @@ func (c *checker) apply(d *changes) (moved []*document) {
 	if d.nodes.any() || c.daemon == nil {
 		c.daemon = c.daemonPorts()
 	}
-	if d.nodes.any() || d.services.any() {
+	if d.changesReserved() || c.reserved == nil {
+		c.reserved = c.reservedFrontends()
+	}
+	if d.changesReserved() || d.services.any() {
 		moved = c.assignNumbers()
 	}
 	for _, doc := range completed {

@@ -140,7 +140,10 @@ func (g generator) pods(i int) string {
 	for k := range 1 + g.IntN(3) {
 		node := g.one("node-0", "node-1", "node-0", "node-1", "node-2")
 		annotations, spec, place := "", "", "nodeName: "+node
-		switch g.IntN(12) {
+		hostPort := 0
+		switch g.IntN(13) {
+		case 6:
+			hostPort = 80 + g.IntN(8)
 		case 0:
 			spec = ", hostNetwork: true"
 		case 1:
@@ -156,8 +159,8 @@ func (g generator) pods(i int) string {
 apiVersion: v1
 kind: Pod
 metadata: {name: p-%d-%d, labels: {app: a-%d, tier: %s}, annotations: {%s}}
-spec: {%s%s, containers: [{name: a, stdin: true, ports: [{name: %s, containerPort: 80}]}]}
-`, i, k, g.IntN(10), g.one("web", "db"), annotations, place, spec, g.one("http", "other"))
+spec: {%s%s, containers: [{name: a, stdin: true, ports: [{name: %s, containerPort: 80, hostPort: %d}]}]}
+`, i, k, g.IntN(10), g.one("web", "db"), annotations, place, spec, g.one("http", "other"), hostPort)
 	}
 	return text
 }

@@ -78,6 +78,7 @@ func RequiredPackets(snap Snapshot) []RequiredPacket {
 // The purposes of packets between pods and other networks.
 const (
 	purposeNodePorts     = "connections to node ports"
+	purposeHostPorts     = "connections from host ports to pods"
 	purposeLoadBalancers = "connections to load balancers"
 	purposeEgress        = "connections of pods to other networks"
 )
@@ -108,6 +109,10 @@ func outsidePackets(snap Snapshot) []RequiredPacket {
 			addClients(purposeNodePorts, result.Host.Underlay.Link)
 		}
 
+		for _, p := range hostPortPackets(result, outside) {
+			out = append(out, RequiredPacket{p, purposeHostPorts})
+		}
+
 		balancers := result.Outside.LoadBalancerAddresses
 		if i := slices.IndexFunc(balancers, func(b services.LoadBalancerAddress) bool { return schema.FamilyOf(b.Address) == family }); i >= 0 {
 			link, _ := result.Host.LinkTo(balancers[i].Address)
@@ -116,6 +121,29 @@ func outsidePackets(snap Snapshot) []RequiredPacket {
 
 		egress := ruleset.Packet{Protocol: schema.TCP, Source: pod, Destination: netip.AddrPortFrom(outside, 0), AnyDestination: true}
 		out = append(out, RequiredPacket{egress, purposeEgress})
+	}
+	return out
+}
+
+// maxHostPortPackets limits the host ports that are tested, because a container may publish thousands.
+const maxHostPortPackets = 16
+
+// hostPortPackets returns packets from a client to host ports of its family, as they are after translation.
+func hostPortPackets(result planner.Result, client netip.Addr) []ruleset.Packet {
+	var out []ruleset.Packet
+	for _, h := range result.HostPorts {
+		for _, f := range h.Frontends {
+			if f.Family != schema.FamilyOf(client) || len(out) == maxHostPortPackets {
+				continue
+			}
+
+			link := result.Host.Underlay.Link
+			if f.Kind != services.NodePort {
+				link, _ = result.Host.LinkTo(f.Address)
+			}
+			pod := f.Endpoints[0].Target
+			out = append(out, ruleset.Packet{Protocol: f.Protocol, Source: client, Destination: pod, Link: link, AnySource: true})
+		}
 	}
 	return out
 }

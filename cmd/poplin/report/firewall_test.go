@@ -2,12 +2,14 @@ package report
 
 import (
 	"net/netip"
+	"slices"
 	"strings"
 	"testing"
 
 	"golang.org/x/sys/unix"
 
 	"github.com/poplin-net/poplin/reconciler/nft/ruleset"
+	"github.com/poplin-net/poplin/reconciler/services"
 	"github.com/poplin-net/poplin/reconciler/view"
 	"github.com/poplin-net/poplin/schema"
 )
@@ -45,6 +47,21 @@ func TestRequiredPacketsOfNewNode(t *testing.T) {
 	}
 	if strings.Join(got, ", ") != "the overlay, gossip, gossip" {
 		t.Errorf("got %q", got)
+	}
+}
+
+func TestRequiredPacketsOfHostPorts(t *testing.T) {
+	snap := newPacketExplainer(t, view.Alive).Snapshot
+	endpoint := netip.MustParseAddrPort("10.244.1.9:8053")
+	snap.Result.HostPorts = []services.HostPorts{{Frontends: []services.Frontend{
+		{Kind: services.NodePort, Family: schema.IPv4, Protocol: schema.UDP, Port: 53, Endpoints: []services.Endpoint{{Target: endpoint}}},
+	}}}
+
+	isHostPort := func(p RequiredPacket) bool {
+		return p.purpose == purposeHostPorts && p.Protocol == schema.UDP && p.Destination == endpoint && p.AnySource
+	}
+	if got := RequiredPackets(snap); !slices.ContainsFunc(got, isHostPort) {
+		t.Errorf("no packet to the host port in %v", got)
 	}
 }
 

@@ -127,6 +127,14 @@ func (p PacketExplainer) deliveryReason(w ruleset.Path) string {
 			}
 		}
 	}
+	for _, h := range p.Result.HostPorts {
+		for _, f := range h.Frontends {
+			if f.Port == to.Port() && strings.EqualFold(f.Protocol.String(), p.Query.To.Protocol) {
+				return fmt.Sprintf("host port %d of pod %s does not answer on %s (hostIP, or nodePortAddresses of the Cluster): "+
+					"delivered to the host", f.Port, h.Pod.Meta.Name, to.Addr())
+			}
+		}
+	}
 	return "not the address and port of a service: delivered to the host"
 }
 

@@ -28,6 +28,7 @@ type resource struct {
 // checker collects the findings for one revision on one node.
 type checker struct {
 	Facts
+	node    string
 	config  *schema.Config
 	cluster *schema.Cluster
 	// underlay has the addresses of this node or, without a Node document, all of the host.
@@ -38,7 +39,8 @@ type checker struct {
 }
 
 func newChecker(config *schema.Config, node string, facts Facts) *checker {
-	c := &checker{Facts: facts, config: config, cluster: config.Cluster, underlay: facts.addresses(), nodes: map[netip.Addr]string{}}
+	c := &checker{Facts: facts, node: node, config: config, cluster: config.Cluster, nodes: map[netip.Addr]string{}}
+	c.underlay = facts.addresses()
 	for _, n := range config.Nodes {
 		for _, a := range n.Addresses {
 			c.nodes[a] = n.Meta.Name.Name
@@ -59,6 +61,7 @@ func Check(config *schema.Config, node string, facts Facts) []Finding {
 	c.checkRanges()
 	c.checkDNSAddresses()
 	c.checkFrontends()
+	c.checkHostPorts()
 	c.checkPorts()
 	c.checkRules()
 	c.checkLimits()
@@ -110,14 +113,19 @@ func MayTake(current, next *schema.Config) bool {
 		return true
 	}
 
-	before, after := current.Services, next.Services
+	return slices.ContainsFunc(changed(current.Services, next.Services), leavesServiceRanges) ||
+		slices.ContainsFunc(changed(current.Pods, next.Pods), func(p *schema.Pod) bool { return len(p.HostPorts) > 0 })
+}
+
+// changed returns the part of a list of documents from the first to the last one that is new.
+func changed[T any](before, after []*T) []*T {
 	for len(before) > 0 && len(after) > 0 && before[0] == after[0] {
 		before, after = before[1:], after[1:]
 	}
 	for len(before) > 0 && len(after) > 0 && before[len(before)-1] == after[len(after)-1] {
 		before, after = before[:len(before)-1], after[:len(after)-1]
 	}
-	return slices.ContainsFunc(after, leavesServiceRanges)
+	return after
 }
 
 // leavesServiceRanges reports whether a Service has other frontends than its cluster IPs.

@@ -111,6 +111,50 @@ func (c *checker) checkListeners(s *schema.Service, port schema.ServicePort, fro
 	}
 }
 
+// checkHostPorts finds programs of the host that the host ports of its pods hide.
+func (c *checker) checkHostPorts() {
+	nodePortAddresses := slices.DeleteFunc(c.nodePortAddresses(), func(a netip.Addr) bool {
+		return !slices.ContainsFunc(c.cluster.PodCIDRs, func(p netip.Prefix) bool { return p.Addr().Is4() == a.Is4() })
+	})
+
+	for _, pod := range c.config.PodsOn(c.node) {
+		for _, port := range pod.HostPorts {
+			addresses := nodePortAddresses
+			if port.HasAddress() {
+				addresses = c.addresses()
+			}
+
+			for _, a := range addresses {
+				if port.Overlaps(schema.HostPort{Address: a, Port: port.Port, Protocol: port.Protocol}) {
+					c.checkHostPort(pod, port.Protocol, netip.AddrPortFrom(a, port.Port))
+				}
+			}
+		}
+	}
+}
+
+func (c *checker) checkHostPort(pod *schema.Pod, protocol schema.Protocol, frontend netip.AddrPort) {
+	for _, l := range c.Listeners {
+		if l.Protocol != protocol || !l.accepts(frontend) {
+			continue
+		}
+
+		problem := view.Problem{
+			Code: "port-taken", Subject: "pod " + pod.Meta.Name.String(), Critical: l.SSH,
+			Remedy: "give it another host port in " + pod.Place.String(),
+		}
+		switch {
+		case l.SSH:
+			problem.What = fmt.Sprintf("pod %s takes %s from the host's SSH server", pod.Meta.Name, frontend)
+			c.reportTaking(resource{single(frontend.Addr()), frontend.Port()}, problem)
+		case pod.Engine == "": // podman listens on the ports that it publishes, to reserve them
+			problem.What = fmt.Sprintf("pod %s takes port %d/%s from a program of the host", pod.Meta.Name, frontend.Port(), protocol)
+			problem.Remedy += fmt.Sprintf(", or move the program (ss -lntup sport = :%d)", frontend.Port())
+			c.report(problem)
+		}
+	}
+}
+
 // mayBeEndpoint reports whether the program behind a frontend may be what the Service leads to.
 func (c *checker) mayBeEndpoint(s *schema.Service, port schema.ServicePort, frontend netip.AddrPort) bool {
 	if port.Target.Number != 0 && port.Target.Number != frontend.Port() {

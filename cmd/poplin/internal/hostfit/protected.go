@@ -126,5 +126,18 @@ func (c *checker) takers(to netip.AddrPort) []taker {
 			add(port, "node port")
 		}
 	}
+
+	owner := c.nodes[a]
+	if slices.Contains(c.addresses(), a) {
+		owner = c.node
+	}
+	for _, pod := range c.config.PodsOn(owner) {
+		takes := func(p schema.HostPort) bool {
+			return p.Overlaps(schema.HostPort{Address: a, Port: to.Port(), Protocol: schema.TCP}) && (p.HasAddress() || hasNodePorts)
+		}
+		if slices.ContainsFunc(pod.HostPorts, takes) {
+			out = append(out, taker{port, "pod " + pod.Meta.Name.String(), "give it another host port in " + pod.Place.String()})
+		}
+	}
 	return out
 }
