@@ -54,9 +54,9 @@ func (t *Target) Filters() (*Filters, error) {
 // Close releases the socket.
 func (f *Filters) Close() error { return f.conn.CloseLasting() }
 
-// Drops returns the base chains on the hooks input and forward that drop a
-// packet on path or may drop it. Port 0 stands for any port, so a chain that
-// drops only some ports may drop the packet.
+// Drops returns the base chains that drop a packet on path or may drop it; see
+// ruleset.EvaluateFilter. Port 0 stands for any port, so a chain that drops only
+// some ports may drop the packet.
 func (f *Filters) Drops(p ruleset.Packet, path ruleset.Path) []ruleset.Filtered {
 	var out []ruleset.Filtered
 	for _, base := range f.bases {

@@ -9,6 +9,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/poplin-net/poplin/cmd/poplin/planner"
+	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler/nft/ruleset"
 	"github.com/poplin-net/poplin/reconciler/services"
 	"github.com/poplin-net/poplin/reconciler/view"
@@ -53,6 +54,9 @@ func RequiredPackets(snap Snapshot) []RequiredPacket {
 				remotePod := p.Addr().Next().Next()
 				connect(pod, remotePod)
 				connect(remotePod, pod)
+				if container := containerAddress(result.View.Self.Pods, gateway); s.Docker && container.IsValid() && container != pod {
+					connect(remotePod, container)
+				}
 				add("pings of other nodes", icmp(gateway), p.Addr().Next(), netip.AddrPortFrom(gateway, 0))
 			}
 			for _, server := range cluster.DNS.Addresses {
@@ -73,6 +77,19 @@ func RequiredPackets(snap Snapshot) []RequiredPacket {
 		}
 	}
 	return out
+}
+
+// containerAddress returns an address of a container of Docker in the family of the gateway, if there is
+// one. Docker has a rule for each address that is in use.
+func containerAddress(pods []record.Pod, gateway netip.Addr) netip.Addr {
+	for _, p := range pods {
+		for _, a := range p.Addresses {
+			if p.Engine == schema.Docker && a.Is4() == gateway.Is4() {
+				return a
+			}
+		}
+	}
+	return netip.Addr{}
 }
 
 // The purposes of packets between pods and other networks.

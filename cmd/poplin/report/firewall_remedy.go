@@ -48,6 +48,8 @@ func remedy(f ruleset.Filtered, packets []ruleset.Packet, podRanges []netip.Pref
 	switch {
 	case f.Table == "firewalld":
 		commands = firewalldCommands
+	case f.Table == "raw" && f.Family != "inet" && f.Chain == "PREROUTING":
+		commands, chain = iptablesCommands, "PREROUTING -t raw"
 	case f.Table != "filter" || f.Family == "inet" || f.Chain != "FORWARD" && f.Chain != "INPUT":
 	case slices.ContainsFunc(f.Visited, func(c string) bool { return strings.HasPrefix(c, "ufw") }):
 		commands = ufwCommands
@@ -68,7 +70,7 @@ func remedy(f ruleset.Filtered, packets []ruleset.Packet, podRanges []netip.Pref
 				out = append(out, command)
 			}
 		}
-		fromPod := false
+		byRange := false
 		for _, r := range podRanges {
 			switch {
 			case r.Addr().Is4() != p.Source.Is4():
@@ -76,17 +78,23 @@ func remedy(f ruleset.Filtered, packets []ruleset.Packet, podRanges []netip.Pref
 			case f.Hook == "forward":
 				add(commands.from, r, 0)
 				add(commands.to, r, 0)
+			case f.Hook == "prerouting" && r.Contains(p.Destination.Addr()):
+				byRange = true
+				add(commands.to, r, 0)
+			case f.Hook == "prerouting" && r.Contains(p.Source):
+				byRange = true
+				add(commands.from, r, 0)
 			case r.Contains(p.Source) && isPing:
 				add(commands.ping, r, p.Protocol)
 			case r.Contains(p.Source):
-				fromPod = true
+				byRange = true
 				add(commands.podPort, r, p.Protocol)
 				if p.Destination.Port() == 53 { // large DNS responses use TCP
 					add(commands.podPort, r, schema.TCP)
 				}
 			}
 		}
-		if f.Hook == "input" && !fromPod && !isPing {
+		if f.Hook != "forward" && !byRange && !isPing {
 			add(commands.port, netip.Prefix{}, p.Protocol)
 		}
 	}

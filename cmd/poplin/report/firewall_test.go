@@ -78,6 +78,7 @@ func TestFirewallProblems(t *testing.T) {
 		f.Table, f.Chain, f.Visited = table, chain, strings.Fields(visited)
 		return f
 	}
+	raw := ruleset.Filtered{Family: "ip", Table: "raw", Chain: "PREROUTING", Hook: "prerouting", Certain: true, Cause: "chain PREROUTING"}
 	forward6 := forward
 	forward6.Family = "ip6"
 	ip := input
@@ -88,6 +89,8 @@ func TestFirewallProblems(t *testing.T) {
 	}{
 		{DroppingChain{withChain(forward, "filter", "FORWARD", "DOCKER-USER"), []RequiredPacket{pods}}, "chain FORWARD of table ip filter drops connections of pods (policy drop)",
 			"iptables -I DOCKER-USER -s 10.244.0.0/16 -j ACCEPT && iptables -I DOCKER-USER -d 10.244.0.0/16 -j ACCEPT"},
+		{DroppingChain{raw, []RequiredPacket{pods}}, "chain PREROUTING of table ip raw drops connections of pods (chain PREROUTING)",
+			"iptables -I PREROUTING -t raw -d 10.244.0.0/16 -j ACCEPT"},
 		{DroppingChain{forward6, []RequiredPacket{pods6}}, "chain FORWARD of table ip6 filter drops connections of pods (policy drop)",
 			"ip6tables -I FORWARD -s fd00::/48 -j ACCEPT && ip6tables -I FORWARD -d fd00::/48 -j ACCEPT"},
 		{DroppingChain{withChain(forward, "filter", "FORWARD", "ufw-user-forward"), []RequiredPacket{pods}}, "",

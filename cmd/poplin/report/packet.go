@@ -105,7 +105,9 @@ func (p PacketExplainer) applyFilters(packet ruleset.Packet, w ruleset.Path, out
 			notes = append(notes, ChainName(f)+" may drop the packet: poplin cannot evaluate all of its rules")
 			continue
 		}
-		packet.Destination = w.Destination
+		if f.Hook != "prerouting" { // that comes before the translation
+			packet.Destination = w.Destination
+		}
 		out.Outcome = string(ruleset.Dropped)
 		out.Reason = fmt.Sprintf("by %s (%s)", ChainName(f), f.Cause)
 		if commands := remedy(f, []ruleset.Packet{packet}, p.Inputs.Revision.Config.Cluster.PodCIDRs); commands != "" {

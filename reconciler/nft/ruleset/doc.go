@@ -185,7 +185,8 @@
 //
 // Firewalls and container engines have their own base chains, and each of them
 // can drop a packet that all others accept. Filters.Drops evaluates those on the
-// hooks input and forward. If a rule depends on something unknown, such as a
+// hooks input and forward, and on prerouting before conntrack (the table raw of
+// iptables). If a rule depends on something unknown, such as a
 // mark, a rate or a match that only iptables has, both branches are followed,
 // and the packet is certainly dropped only if all branches drop it. Sets are not
 // read in full; the kernel looks up single elements. Tables of the family bridge

@@ -20,7 +20,7 @@ import (
 // Filtered is another program's base chain that drops a packet or may drop it.
 type Filtered struct {
 	Family, Table, Chain string
-	Hook                 string // input, forward
+	Hook                 string // prerouting, input, forward
 	// Certain is false if dropping depends on something unknown, such as a
 	// packet mark.
 	Certain bool
@@ -39,19 +39,28 @@ type ForeignRules interface {
 }
 
 // EvaluateFilter evaluates another program's base chain on the hook input or
-// forward for a packet on path. It reports whether the chain may drop the
-// packet.
+// forward, or on prerouting before connection tracking, for a packet on path. It
+// reports whether the chain may drop the packet.
 func EvaluateFilter(foreign ForeignRules, base *nftables.Chain, p Packet, path Path) (out Filtered, drop bool) {
 	hook := *nftables.ChainHookForward
 	if path.Hop.Local {
 		hook = *nftables.ChainHookInput
 	}
+
+	// The destination of a packet with AnySource is not known before its translation.
+	isRaw := *base.Hooknum == *nftables.ChainHookPrerouting && *base.Priority < *nftables.ChainPriorityConntrack && !p.AnySource
+	if isRaw {
+		hook = *nftables.ChainHookPrerouting
+		path = Path{Destination: p.Destination, Translated: path.Translated, Hop: Hop{Local: path.Hop.Local}}
+	}
+
 	own := schema.FamilyOf(p.Source)
 	name, known := map[nftables.TableFamily]string{KernelFamily(own): own.NFT(), nftables.TableFamilyINet: "inet"}[base.Table.Family]
 	if !known || *base.Hooknum != hook {
 		return out, false
 	}
 	walk := newFilterWalk(foreign, base.Table, p, path)
+	walk.isRaw = isRaw
 	exit := walk.chain(base.Name, 0)
 	if exit&returns != 0 && *base.Policy == nftables.ChainPolicyDrop {
 		exit, walk.cause = exit&^returns|drops, "policy drop"
@@ -85,6 +94,7 @@ type filterWalk struct {
 	table   *nftables.Table
 	exits   map[string]exits // by chain
 	cause   string           // the last rule or policy that dropped the packet
+	isRaw   bool             // the chain runs before connection tracking and routing
 }
 
 func newFilterWalk(foreign ForeignRules, t *nftables.Table, p Packet, path Path) *filterWalk {
@@ -155,7 +165,7 @@ func (w *filterWalk) evaluate(x expr.Any) effect {
 		switch x.Name {
 		case "REJECT":
 			return effect{verdict: verdictDrop}
-		case "LOG", "NFLOG", "MARK", "TCPMSS":
+		case "LOG", "NFLOG", "MARK", "TCPMSS", "CT", "NOTRACK", "TRACE":
 			return effect{}
 		}
 	case *expr.Lookup:
@@ -197,6 +207,10 @@ func matched(matches, known bool) effect {
 // value is known. Expressions that change the packet or its connection have no
 // effect, since marks and the like are unknown anyway.
 func (w *filterWalk) load(x expr.Any) bool {
+	if w.isTooEarly(x) {
+		return false
+	}
+
 	switch x := x.(type) {
 	case *expr.Meta:
 		return x.SourceRegister || w.loadMeta(x)
@@ -211,6 +225,18 @@ func (w *filterWalk) load(x expr.Any) bool {
 		return len(x.Mask) == int(x.Len) && w.isKnown(x.SourceRegister, len(x.Mask)) && w.evaluation.load(x) == nil
 	case *expr.Fib, *expr.Immediate:
 		return w.evaluation.load(x) == nil
+	}
+	return false
+}
+
+// isTooEarly reports whether an expression needs the packet's connection, or the route to a destination
+// that is translated later.
+func (w *filterWalk) isTooEarly(x any) bool {
+	switch x.(type) {
+	case *expr.Ct, *xt.ConntrackMtinfo3:
+		return w.isRaw
+	case *expr.Fib, *xt.AddrTypeV1:
+		return w.isRaw && w.path.Translated
 	}
 	return false
 }
@@ -289,6 +315,10 @@ const stateNew = 1 << 3
 
 // match evaluates an iptables match that has no nftables expression.
 func (w *filterWalk) match(x *expr.Match) (matches, known bool) {
+	if w.isTooEarly(x.Info) {
+		return false, false
+	}
+
 	switch info := x.Info.(type) {
 	case *xt.Comment:
 		return true, true
