@@ -51,6 +51,8 @@ type Host struct {
 	// ForwardsIPv4 and ForwardsIPv6 say that this host forwarded packets before Poplin
 	// did, for purposes that Poplin does not know.
 	ForwardsIPv4, ForwardsIPv6 bool
+	// ClosedBridges says where Docker drops packets from other hosts to its containers.
+	ClosedBridges []object.ClosedBridge `json:",omitempty"`
 	// NeighbourTables are the families whose limits of neighbour entries can be changed.
 	NeighbourTables []schema.Family
 	// NoBridgeRules says that the kernel has no nftables rules for bridges.
@@ -177,7 +179,7 @@ func (c *Compiler) sharedGroups(b *builder) []*reconciler.Group {
 	groups = append(groups, b.peers()...)
 	groups = append(groups, b.loadBalancers()...)
 	groups = append(groups, b.dnsAddresses(), b.tableElements(inputs.poolAddresses), b.guard(), b.subnetFile(), b.chains(chains))
-	groups = append(groups, b.linkChains())
+	groups = append(groups, b.linkChains(), b.dockerExemptions())
 	b.removeUnfitIPv6(groups)
 
 	inputs.problems = b.problems

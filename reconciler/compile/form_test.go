@@ -27,6 +27,7 @@ import (
 //	resolver 192.0.2.53 search example.com
 //	public-key BASE64
 //	wireguard                                    # the kernel supports it
+//	closed docker0                               # by the rules of Docker 28
 //	no-bridge-rules                              # the kernel lacks them
 const defaultHost = `node node-1
 underlay eth0 mtu 1500 address 192.0.2.1 on-link 192.0.2.0/24
@@ -68,6 +69,10 @@ func parseHost(t testing.TB, text string) Host {
 			h.RunDir = words[1]
 		case "resolver":
 			h.Resolver = schema.DNSConfig{Nameservers: []netip.Addr{netip.MustParseAddr(words[1])}, Searches: words[3:]}
+		case "closed":
+			for _, chain := range []object.DockerChain{object.DockerFilter, object.DockerRaw} {
+				h.ClosedBridges = append(h.ClosedBridges, object.ClosedBridge{Bridge: words[1], Family: schema.IPv4, Chain: chain})
+			}
 		case "no-bridge-rules":
 			h.NoBridgeRules = true
 		case "br_netfilter":

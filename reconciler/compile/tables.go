@@ -96,6 +96,24 @@ func (b *builder) bridgeRules() []reconciler.Object {
 	return out
 }
 
+// dockerExemptions returns the rules that let other nodes reach containers although Docker has closed
+// their bridge. The guard keeps hosts outside the cluster away, as from all pods.
+func (b *builder) dockerExemptions() *reconciler.Group {
+	g := &reconciler.Group{Name: "docker's bridge", Origin: b.origin(b.cluster.Place)}
+	for _, closed := range b.Host.ClosedBridges {
+		for _, s := range b.subnets {
+			if prefix, _, ok := s.prefix(closed.Family); ok && s.Docker && s.Bridge == closed.Bridge {
+				g.Objects = append(g.Objects, object.ForwardRule{Range: prefix, To: true, Chain: closed.Chain})
+			}
+		}
+	}
+
+	if len(g.Objects) == 0 {
+		return nil
+	}
+	return g
+}
+
 // addRanges adds prefixes to an interval set. It omits prefixes inside another one,
 // because the kernel rejects overlapping intervals.
 func (b *builder) addRanges(g *reconciler.Group, set object.SetName, prefixes []netip.Prefix) {

@@ -24,7 +24,7 @@ import (
 
 // ForwardRules is the target of the rules that exempt pods from the policy DROP that Docker gives
 // the chain FORWARD. They are appended to that chain: in DOCKER-USER they would also let pods
-// into Docker's isolated networks.
+// into Docker's isolated networks. The target also has the rules of docker_rules.go.
 type ForwardRules struct {
 	tables  *Target
 	changes chan struct{}
@@ -38,6 +38,7 @@ type ForwardRules struct {
 // forwardChains is the content of the chains FORWARD.
 type forwardChains struct {
 	dropping []schema.Family // in which Docker has set the policy DROP
+	closed   []object.ClosedBridge
 	rules    []reconciler.Object
 }
 
@@ -68,6 +69,9 @@ func (r *ForwardRules) Run(ctx context.Context) error {
 // Dropping returns the families that need the rules.
 func (r *ForwardRules) Dropping() []schema.Family { return r.read().dropping }
 
+// ClosedBridges returns where Docker drops packets to the bridges that can have pods.
+func (r *ForwardRules) ClosedBridges() []object.ClosedBridge { return r.read().closed }
+
 // Observe implements reconciler.Observer.
 func (r *ForwardRules) Observe(context.Context) (reconciler.Observation, error) {
 	return reconciler.Observation{State: reconciler.NewState(&reconciler.Group{Name: "nft FORWARD", Objects: r.read().rules})}, nil
@@ -89,8 +93,9 @@ func (r *ForwardRules) read() forwardChains {
 		if c.hasDockerPolicy() {
 			now.dropping = append(now.dropping, c.family)
 		}
-		for _, rule := range c.rules {
-			if o, ok := parseForwardRule(rule); ok && !slices.Contains(now.rules, reconciler.Object(o)) {
+		now.closed = c.addClosedBridges(now.closed)
+		for _, rule := range c.rules[:c.firstDockerDrop()] {
+			if o, ok := c.parseRule(rule); ok && !slices.Contains(now.rules, reconciler.Object(o)) {
 				now.rules = append(now.rules, o)
 			}
 		}
@@ -101,7 +106,8 @@ func (r *ForwardRules) read() forwardChains {
 		return r.seen
 	}
 
-	if r.valid && !(slices.Equal(now.dropping, r.seen.dropping) && slices.Equal(now.rules, r.seen.rules)) {
+	same := slices.Equal(now.dropping, r.seen.dropping) && slices.Equal(now.closed, r.seen.closed) && slices.Equal(now.rules, r.seen.rules)
+	if r.valid && !same {
 		wake.Signal(r.changes)
 	}
 	r.seen = now
@@ -135,7 +141,7 @@ func (t *Target) ExemptFromDockerPolicy(podRanges []netip.Prefix) error {
 			}
 		}
 		for _, rule := range c.rules {
-			if o, ok := parseForwardRule(rule); ok && !slices.Contains(wanted, o) && !slices.Contains(unwanted, o) {
+			if o, ok := c.parseRule(rule); ok && !slices.Contains(wanted, o) && !slices.Contains(unwanted, o) {
 				unwanted = append(unwanted, o)
 			}
 		}
@@ -148,15 +154,16 @@ func (t *Target) ExemptFromDockerPolicy(podRanges []netip.Prefix) error {
 	})
 }
 
-// forwardChain is the chain FORWARD of iptables or ip6tables.
+// forwardChain is the chain FORWARD of iptables or ip6tables, or one in which Docker drops packets.
 type forwardChain struct {
 	*nftables.Chain
 	conn   *nftables.Conn
 	family schema.Family
+	docker object.DockerChain // "" for FORWARD
 	rules  []*nftables.Rule
 }
 
-// visitForwardChains calls visit for each chain FORWARD, and commits the changes that it has queued.
+// visitForwardChains calls visit for each forwardChain, and commits the changes that it has queued.
 func (t *Target) visitForwardChains(visit func(forwardChain) error) error {
 	f, err := t.Filters()
 	if err != nil {
@@ -172,10 +179,16 @@ func (t *Target) visitForwardChains(visit func(forwardChain) error) error {
 
 			rules, err := f.Rules(base.Table, base.Name)
 			if err == nil {
-				err = visit(forwardChain{base, f.conn, family, rules})
+				err = visit(forwardChain{Chain: base, conn: f.conn, family: family, rules: rules})
 			}
 			if err != nil {
 				return fmt.Errorf("nftables: chain FORWARD: %w", err)
+			}
+		}
+
+		for _, c := range dockerChains(f, family) {
+			if err := visit(c); err != nil {
+				return fmt.Errorf("nftables: chain %s: %w", c.Name, err)
 			}
 		}
 	}
@@ -188,25 +201,30 @@ func (c forwardChain) hasDockerPolicy() bool {
 		_, err := c.conn.ListChain(c.Table, chain)
 		return err == nil
 	}
-	return *c.Policy == nftables.ChainPolicyDrop && has("DOCKER-USER") && !has("ufw-user-forward") && !has("ufw6-user-forward")
+	return c.docker == "" && *c.Policy == nftables.ChainPolicyDrop && has("DOCKER-USER") &&
+		!has("ufw-user-forward") && !has("ufw6-user-forward")
 }
 
 // setRule queues the changes after which the chain has a rule of its family once, or not at all.
 func (c forwardChain) setRule(o object.ForwardRule, wanted bool) error {
-	missing := wanted && schema.FamilyOf(o.Range.Addr()) == c.family
+	missing := wanted && schema.FamilyOf(o.Range.Addr()) == c.family && o.Chain == c.docker
+	drop := c.firstDockerDrop()
 
-	for _, rule := range c.rules {
-		if found, _ := parseForwardRule(rule); found != o {
+	for i, rule := range c.rules {
+		if found, _ := c.parseRule(rule); found != o {
 			continue
 		}
-		if missing {
+		if missing && i < drop {
 			missing = false
 		} else if err := c.conn.DelRule(rule); err != nil {
 			return err
 		}
 	}
 
-	if missing {
+	switch {
+	case missing && drop < len(c.rules):
+		c.conn.InsertRule(&nftables.Rule{Table: c.Table, Chain: c.Chain, Position: c.rules[drop].Handle, Exprs: encodeForwardRule(o)})
+	case missing:
 		c.conn.AddRule(&nftables.Rule{Table: c.Table, Chain: c.Chain, Exprs: encodeForwardRule(o)})
 	}
 	return nil
@@ -228,19 +246,24 @@ func encodeForwardRule(o object.ForwardRule) ruleset.Rule {
 		address, comment = ruleset.Destination(family), commentTo
 	}
 
+	verdict := expr.VerdictAccept
+	if o.Chain == object.DockerFilter {
+		verdict = expr.VerdictReturn // the rest of FORWARD decides, as before Docker 28
+	}
+
 	return append(ruleset.Load(address),
 		&expr.Bitwise{SourceRegister: 1, DestRegister: 1, Len: uint32(len(mask)), Mask: mask, Xor: make([]byte, len(mask))},
 		&expr.Cmp{Register: 1, Data: o.Range.Addr().AsSlice()},
 		&expr.Match{Name: "comment", Info: new(xt.Comment(comment + o.Range.String()))},
-		&expr.Counter{}, &expr.Verdict{Kind: expr.VerdictAccept})
+		&expr.Counter{}, &expr.Verdict{Kind: verdict})
 }
 
-// parseForwardRule returns the object that the comment of a rule describes.
-func parseForwardRule(r *nftables.Rule) (object.ForwardRule, bool) {
+// parseRule returns the object that the comment of a rule describes.
+func (c forwardChain) parseRule(r *nftables.Rule) (object.ForwardRule, bool) {
 	for _, mark := range []string{commentFrom, commentTo} {
 		if text, found := strings.CutPrefix(string(commentOf(r)), mark); found {
 			p, err := netip.ParsePrefix(text)
-			return object.ForwardRule{Range: p, To: mark == commentTo}, err == nil
+			return object.ForwardRule{Range: p, To: mark == commentTo, Chain: c.docker}, err == nil
 		}
 	}
 	return object.ForwardRule{}, false

@@ -1,6 +1,8 @@
 package object
 
 import (
+	"cmp"
+	"fmt"
 	"net/netip"
 
 	"github.com/poplin-net/poplin/reconciler"
@@ -23,11 +25,30 @@ func (h Hairpin) String() string {
 	return "hairpin on for the ports of " + h.Bridge + option("except", h.Missing)
 }
 
+// DockerChain is a chain of iptables in which Docker 28 and newer drop packets from other links to containers.
+type DockerChain string
+
+// The chains, with their tables.
+const (
+	DockerFilter DockerChain = "filter DOCKER"  // has a rule for each bridge
+	DockerRaw    DockerChain = "raw PREROUTING" // has a rule for each container
+)
+
+// ClosedBridge says that Docker drops packets from other links to a bridge in a chain. It is an input
+// of the desired state, not an object.
+type ClosedBridge struct {
+	Bridge string
+	Family schema.Family
+	Chain  DockerChain
+}
+
 // ForwardRule is a rule at the end of the iptables chain FORWARD. It exempts packets from a pod
 // range, or to it, from the policy DROP that Docker sets.
 type ForwardRule struct {
 	Range netip.Prefix
 	To    bool
+	// Chain is set for a rule in another chain. It comes before Docker's rules that drop the packets.
+	Chain DockerChain `json:",omitempty"`
 }
 
 func (r ForwardRule) Kind() reconciler.Kind   { return reconciler.KindForwardRule }
@@ -39,5 +60,11 @@ func (r ForwardRule) String() string {
 	if r.To {
 		field = "daddr"
 	}
-	return "rule " + schema.FamilyOf(r.Range.Addr()).NFT() + " filter FORWARD " + field + " " + r.Range.String() + " accept"
+
+	verdict := "accept"
+	if r.Chain == DockerFilter {
+		verdict = "return"
+	}
+	family := schema.FamilyOf(r.Range.Addr()).NFT()
+	return fmt.Sprintf("rule %s %s %s %s %s", family, cmp.Or(r.Chain, "filter FORWARD"), field, r.Range, verdict)
 }

@@ -34,7 +34,7 @@ func readHost(ctx context.Context, t targets, o Options, r *revision.Revision) (
 		Node: o.Node, RunDir: o.RunDir, Resolver: hostDNSConfig(), Resolved: hostUsesResolved(), Underlay: underlay,
 		BridgeNetfilter: features.BridgeNetfilter, KernelWireGuard: features.WireGuard, NoBridgeRules: !t.nft.SupportsBridges(),
 		ForwardsIPv4: features.ForwardsIPv4, ForwardsIPv6: features.ForwardsIPv6,
-		HostLinks: links, NeighbourTables: linux.NeighbourTables(),
+		HostLinks: links, NeighbourTables: linux.NeighbourTables(), ClosedBridges: t.forward.ClosedBridges(),
 	}, nil
 }
 

@@ -151,6 +151,7 @@ func Cause(oldInputs, newInputs Inputs, oldResult, newResult Result) reconciler.
 		return reconciler.CauseConfig
 	case !oldInputs.Underlay.Equal(newInputs.Underlay), !reflect.DeepEqual(oldInputs.Resolver, newInputs.Resolver),
 		!slices.Equal(oldInputs.DockerDrops, newInputs.DockerDrops), oldInputs.BridgeNetfilter != newInputs.BridgeNetfilter,
+		!slices.Equal(oldInputs.ClosedBridges, newInputs.ClosedBridges),
 		!slices.EqualFunc(oldInputs.HostLinks, newInputs.HostLinks, object.HostLink.Equal):
 		return reconciler.CauseHost
 	case !slices.Equal(oldInputs.Backends, newInputs.Backends), !slices.Equal(oldInputs.DNSAddresses, newInputs.DNSAddresses),
