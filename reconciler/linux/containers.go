@@ -129,6 +129,9 @@ func (t *Target) readHairpin(links []kernelLink) []reconciler.Object {
 		if names[l.masterIndex] == o.Bridge && !l.hairpin {
 			o.Missing++
 		}
+		if l.name == o.Bridge {
+			o.NoNetfilter = l.bypassesNetfilter()
+		}
 	}
 	return []reconciler.Object{o}
 }
@@ -143,4 +146,9 @@ func (t *Target) applyHairpin(o object.Hairpin, remove bool) error {
 		t.containers.hairpinBridge = ""
 	}
 	return nil
+}
+
+// bypassesNetfilter reports whether br_netfilter is loaded, but a bridge depends on the sysctls to use it.
+func (l kernelLink) bypassesNetfilter() bool {
+	return l.Type() == string(object.LinkBridge) && !(l.callIPTables && l.callIP6Tables) && bridgeNetfilter()
 }

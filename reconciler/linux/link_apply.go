@@ -237,8 +237,7 @@ func (t *Target) deleteManagedLink(l object.Link) error {
 }
 
 // EnableHairpin lets the ports of another program's bridge receive the packets that
-// they sent. With br_netfilter, a container needs that to reach itself through a
-// Service.
+// they sent, and makes the bridge use br_netfilter; see object.Hairpin.
 func EnableHairpin(bridge string) error {
 	c, err := newConn()
 	if err != nil {
@@ -249,7 +248,12 @@ func EnableHairpin(bridge string) error {
 	if err != nil || !found {
 		return err
 	}
+
 	links, err := c.links()
+	if master.bypassesNetfilter() {
+		err = errors.Join(err, c.setCallIPTables(master.index, object.Link{CallIPTables: true, CallIP6Tables: true}))
+	}
+
 	for _, l := range links {
 		if l.masterIndex == master.index && !l.hairpin {
 			err = errors.Join(err, c.LinkSetHairpin(l, true))

@@ -10,11 +10,15 @@ import (
 )
 
 // Hairpin is the flag hairpin on all ports of Docker's bridge. With br_netfilter, a container
-// needs it to reach itself through a Service. Deleting the object leaves the flags to Docker.
+// needs it to reach itself through a Service. The bridge then also gets nf_call_iptables and
+// nf_call_ip6tables, so that replies between its ports are translated back whatever the sysctls
+// say. Deleting the object leaves the flags to Docker.
 type Hairpin struct {
 	Bridge string
 	// Missing counts the ports without the flag. It is 0 in every desired state.
 	Missing int
+	// NoNetfilter says that the bridge lacks its flags. It is false in every desired state.
+	NoNetfilter bool `json:",omitempty"`
 }
 
 func (h Hairpin) Kind() reconciler.Kind   { return reconciler.KindHairpin }
@@ -22,7 +26,7 @@ func (h Hairpin) Key() reconciler.Key     { return Hairpin{Bridge: h.Bridge} }
 func (h Hairpin) Needs() []reconciler.Key { return nil }
 
 func (h Hairpin) String() string {
-	return "hairpin on for the ports of " + h.Bridge + option("except", h.Missing)
+	return "hairpin on for the ports of " + h.Bridge + option("except", h.Missing) + flag("without nf_call_iptables", h.NoNetfilter)
 }
 
 // DockerChain is a chain of iptables in which Docker 28 and newer drop packets from other links to containers.
