@@ -104,6 +104,12 @@ func (b *builder) linkChains() *reconciler.Group {
 			}
 		}
 
+		for _, s := range b.subnets {
+			if s.Docker && !b.Host.BridgeNetfilter {
+				g.Objects = append(g.Objects, object.Chain{Family: f, Method: object.MethodSameBridge, Link: s.Bridge})
+			}
+		}
+
 		for _, l := range b.Host.HostLinks {
 			if slices.Contains(l.Netfilter, f) {
 				g.Objects = append(g.Objects,

@@ -95,6 +95,10 @@
 // address on a direct route. If a program binds to another address of the host, the
 // chain host-source translates that to the address in pod-source.
 //
+// Without br_netfilter, a reply between two ports of a bridge is not translated back. The
+// ports of Poplin's bridges are isolated then, so that the host routes all packets. Those of
+// Docker's bridge are not: the chain same-bridge masquerades such connections instead.
+//
 // With br_netfilter, a bridge runs the prerouting hook itself. If the destination has
 // changed and its route uses the same bridge, the frame is bridged instead of routed
 // (br_nf_pre_routing_finish), and a bridge drops frames to the port that they came

@@ -18,7 +18,7 @@ import (
 // ChainHook returns the hook of a link's chain, and nil for a chain that selects endpoints.
 func ChainHook(c object.Chain) *Hook {
 	switch c.Method {
-	case object.MethodHostSource:
+	case object.MethodHostSource, object.MethodSameBridge:
 		return &Hook{nftables.ChainTypeNAT, nftables.ChainHookPostrouting, nftables.ChainPriorityRef(*nftables.ChainPriorityNATSource + 1)}
 	case object.MethodHideDNAT:
 		return &Hook{nftables.ChainTypeFilter, nftables.ChainHookPrerouting, nftables.ChainPriorityRef(math.MaxInt32)}
@@ -57,6 +57,11 @@ func hostSourceRules(c object.Chain) []Rule {
 	}
 
 	return []Rule{Join(match, local(expr.CmpOpEq, fromSource), sourceNAT(c.Family, object.SetPodSource, cleared(to)))}
+}
+
+// sameBridgeRules masquerade translated connections that leave through the bridge on which they arrived.
+func sameBridgeRules(c object.Chain) []Rule {
+	return []Rule{Join(Compare(expr.CmpOpEq, Meta(expr.MetaKeyOIFNAME), LinkBytes(c.Link)), translatedFrom(c.Link), masquerade())}
 }
 
 // hideDNATRules give packets the destination that they arrived with, if they were sent to the

@@ -44,7 +44,7 @@ func New(s reconciler.State, f schema.Family) *Table {
 			r.addTable(o)
 		case object.Chain:
 			r.chains[o.Name()] = ChainRules(o)
-			if o.Method == object.MethodHostSource { // the other chains of links cancel each other out
+			if o.Method == object.MethodHostSource || o.Method == object.MethodSameBridge { // the other chains of links cancel each other out
 				r.hooks = append(r.hooks, Chain{Name: o.Name(), Hook: ChainHook(o)})
 			}
 		case object.Element:
