@@ -44,7 +44,8 @@ func New(s reconciler.State, f schema.Family) *Table {
 			r.addTable(o)
 		case object.Chain:
 			r.chains[o.Name()] = ChainRules(o)
-			if o.Method == object.MethodHostSource || o.Method == object.MethodSameBridge { // the other chains of links cancel each other out
+			// The other chains of links cancel each other out.
+			if o.Method == object.MethodHostSource || o.Method == object.MethodSameBridge {
 				r.hooks = append(r.hooks, Chain{Name: o.Name(), Hook: ChainHook(o)})
 			}
 		case object.Element:
