@@ -15,6 +15,7 @@ func TestNetfilterOfDockerBridge(t *testing.T) {
 	}
 
 	n := newNode(t)
+	n.run(t)
 	features, err := n.ReadHostFeatures(t.Context())
 	must(t, err)
 	n.settle(t, object.Hairpin{Bridge: "docker0"})
