@@ -2,12 +2,14 @@ package report
 
 import (
 	"net/netip"
+	"slices"
 	"strings"
 	"testing"
 
 	"golang.org/x/sys/unix"
 
 	"github.com/poplin-net/poplin/reconciler/nft/ruleset"
+	"github.com/poplin-net/poplin/reconciler/services"
 	"github.com/poplin-net/poplin/reconciler/view"
 	"github.com/poplin-net/poplin/schema"
 )
@@ -48,6 +50,21 @@ func TestRequiredPacketsOfNewNode(t *testing.T) {
 	}
 }
 
+func TestRequiredPacketsOfHostPorts(t *testing.T) {
+	snap := newPacketExplainer(t, view.Alive).Snapshot
+	endpoint := netip.MustParseAddrPort("10.244.1.9:8053")
+	snap.Result.HostPorts = []services.HostPorts{{Frontends: []services.Frontend{
+		{Kind: services.NodePort, Family: schema.IPv4, Protocol: schema.UDP, Port: 53, Endpoints: []services.Endpoint{{Target: endpoint}}},
+	}}}
+
+	isHostPort := func(p RequiredPacket) bool {
+		return p.purpose == purposeHostPorts && p.Protocol == schema.UDP && p.Destination == endpoint && p.AnySource
+	}
+	if got := RequiredPackets(snap); !slices.ContainsFunc(got, isHostPort) {
+		t.Errorf("no packet to the host port in %v", got)
+	}
+}
+
 // TestFirewallProblems checks the remedies for each program's chains.
 func TestFirewallProblems(t *testing.T) {
 	address, to := netip.MustParseAddr, netip.MustParseAddrPort
@@ -61,6 +78,7 @@ func TestFirewallProblems(t *testing.T) {
 		f.Table, f.Chain, f.Visited = table, chain, strings.Fields(visited)
 		return f
 	}
+	raw := ruleset.Filtered{Family: "ip", Table: "raw", Chain: "PREROUTING", Hook: "prerouting", Certain: true, Cause: "chain PREROUTING"}
 	forward6 := forward
 	forward6.Family = "ip6"
 	ip := input
@@ -71,6 +89,8 @@ func TestFirewallProblems(t *testing.T) {
 	}{
 		{DroppingChain{withChain(forward, "filter", "FORWARD", "DOCKER-USER"), []RequiredPacket{pods}}, "chain FORWARD of table ip filter drops connections of pods (policy drop)",
 			"iptables -I DOCKER-USER -s 10.244.0.0/16 -j ACCEPT && iptables -I DOCKER-USER -d 10.244.0.0/16 -j ACCEPT"},
+		{DroppingChain{raw, []RequiredPacket{pods}}, "chain PREROUTING of table ip raw drops connections of pods (chain PREROUTING)",
+			"iptables -I PREROUTING -t raw -d 10.244.0.0/16 -j ACCEPT"},
 		{DroppingChain{forward6, []RequiredPacket{pods6}}, "chain FORWARD of table ip6 filter drops connections of pods (policy drop)",
 			"ip6tables -I FORWARD -s fd00::/48 -j ACCEPT && ip6tables -I FORWARD -d fd00::/48 -j ACCEPT"},
 		{DroppingChain{withChain(forward, "filter", "FORWARD", "ufw-user-forward"), []RequiredPacket{pods}}, "",
