@@ -103,7 +103,7 @@ func formerDockerNetwork(subnets []compile.Subnet) bool {
 	})
 }
 
-// Problems implements component. It reports why containers cannot join or reach each other.
+// Problems implements component. It reports why containers cannot join, and names that mislead them.
 func (s *dockerNetwork) Problems(snap report.Snapshot) []view.Problem {
 	result := snap.Result
 	out := s.source.NameProblems(snap.Inputs.Revision.Config)
@@ -124,13 +124,6 @@ func (s *dockerNetwork) Problems(snap report.Snapshot) []view.Problem {
 				Remedy: "use another name if there is a Pod document with this one, shorter labels, and a plain name as " + planner.LabelNamespace,
 			})
 		}
-	}
-	if len(running) > 1 && !result.Host.BridgeNetfilter {
-		out = append(out, view.Problem{
-			Code: "no-bridge-netfilter", Subject: "docker", Critical: true,
-			What:   "containers of this node cannot reach each other through Services, because the kernel module br_netfilter is missing",
-			Remedy: "modprobe br_netfilter; list it in /etc/modules-load.d/ for the next boot",
-		})
 	}
 	return out
 }
