@@ -83,8 +83,21 @@ func (b *builder) pod(p *schema.Pod, s Subnet, addresses []netip.Addr) *reconcil
 		if onLink != prefix { // the subnet stays reachable if the pod prefers another default route
 			g.Objects = append(g.Objects, object.Route{Netns: netns, Destination: prefix, Gateway: gateway, Link: PodLink})
 		}
+		if p.Engine != "" {
+			for _, to := range b.clusterRanges(prefix) {
+				g.Objects = append(g.Objects, object.Route{Netns: netns, Destination: to, Gateway: gateway, Link: PodLink})
+			}
+		}
 	}
 	return g
+}
+
+// clusterRanges returns the ranges of pods and Services in the family of a subnet, except for the
+// subnet itself. A container needs routes to them, because another network may have its default route.
+func (b *builder) clusterRanges(subnet netip.Prefix) []netip.Prefix {
+	return slices.DeleteFunc(slices.Concat(b.cluster.PodCIDRs, b.cluster.ServiceCIDRs), func(p netip.Prefix) bool {
+		return p == subnet || p.Addr().Is4() != subnet.Addr().Is4()
+	})
 }
 
 // podMAC derives a pod's MAC address from its IP address, not from its name. If a new pod
