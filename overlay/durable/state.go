@@ -36,6 +36,8 @@ const (
 	Rollout       Name = "rollout.json"
 	History       Name = "history.json"
 	WireGuardKey  Name = "wireguard.key"
+
+	ContainerLinks Name = "container-links.json"
 )
 
 // Names returns the files that `poplin cleanup` removes. Sysctls is not among them:
@@ -43,7 +45,7 @@ const (
 func Names() []Name {
 	return []Name{
 		Identity, Claims, Ledger, DamagedLedger, Namespaces, Files, Addresses, PodHistory, Backends, Readiness, DNSAddresses,
-		Containers, Documents, DroppedClaims, Rollout, History, WireGuardKey,
+		Containers, Documents, DroppedClaims, Rollout, History, WireGuardKey, ContainerLinks,
 	}
 }
 
@@ -52,16 +54,18 @@ func (n Name) In(dir string) string { return filepath.Join(dir, string(n)) }
 
 // version is the version of the layout of the directory. A changed layout needs the next
 // version, a migration in read, and a fixture: see CONTRIBUTING.md.
-const version = 2
+const version = 3
 
 // version returns the version that gave a file its layout. The file is written with that one, so
 // that older releases still read the files that have not changed.
 func (n Name) version() int {
 	switch n {
+	case ContainerLinks:
+		return version
 	case Rollout, History, PodHistory, DroppedClaims:
-		return version
+		return 2
 	case DNSAddresses: // it only gained an optional key, so version 1 needs no migration
-		return version
+		return 2
 	}
 	return 1
 }

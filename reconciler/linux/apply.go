@@ -20,6 +20,7 @@ func (t *Target) Apply(ctx context.Context, plan reconciler.Plan, desired reconc
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.desired = desired
+	defer t.saveContainerLinks()
 	return errors.Join(t.applyPlan(ctx, plan), t.pruneSysctls(desired), t.pruneFiles(desired))
 }
 
@@ -40,6 +41,9 @@ func (t *Target) applyPlan(ctx context.Context, plan reconciler.Plan) error {
 		if p := t.pods[podOf(op.Object())]; p != nil {
 			p.group = nil
 			p.operations++
+			if t.isContainer(p) {
+				return t.applyInContainer(p, op)
+			}
 		}
 		return t.applyOp(op)
 	})

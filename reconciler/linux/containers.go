@@ -14,6 +14,7 @@ import (
 // containerState is what the target knows about the objects of container engines.
 type containerState struct {
 	namespaces    map[string]ContainerNamespace // by the names of their objects
+	links         containerLinks
 	hairpinBridge string
 }
 
@@ -101,18 +102,31 @@ func (t *Target) adopt(name, path string) (inode uint64, err error) {
 	return inode, t.bindNamespace(name, ns)
 }
 
-// Inodes returns the inodes of the namespaces at paths, 0 if there is none.
+// EnterContainer is like Enter for the namespace at a path, which need not be a pod's yet.
+func (t *Target) EnterContainer(path string, fn func() error) error {
+	ns, err := t.mounts.openPath(path)
+	if err != nil {
+		return fmt.Errorf("network namespace: %w", err)
+	}
+	defer ns.Close()
+
+	return inNetnsFile(ns, fn)
+}
+
+// Inodes returns the inodes of the namespaces at paths, 0 if there is none. After an error,
+// the result has the paths that it could read.
 func (t *Target) Inodes(paths ...string) (map[string]uint64, error) {
 	out := map[string]uint64{}
 	err := t.mounts.inMountNamespace(func() error {
+		var errs []error
 		for _, path := range paths {
-			inode, err := namespaceInode(path)
-			if err != nil && !errors.Is(err, os.ErrNotExist) {
-				return err
+			if inode, err := namespaceInode(path); err == nil || errors.Is(err, os.ErrNotExist) {
+				out[path] = inode
+			} else {
+				errs = append(errs, err)
 			}
-			out[path] = inode
 		}
-		return nil
+		return errors.Join(errs...)
 	})
 	return out, err
 }

@@ -215,7 +215,8 @@ func (t *Target) readPod(p *pod) error {
 	if len(objects)+p.operations > maxPodObjects {
 		return errors.New("it has too many addresses, or changes them all the time")
 	}
-	p.group = &reconciler.Group{Name: "linux netns " + p.name, Objects: append(objects, t.readSysctls(p.name)...)}
+	objects = t.hideContainerChanges(p, append(objects, t.readSysctls(p.name)...))
+	p.group = &reconciler.Group{Name: "linux netns " + p.name, Objects: objects}
 	return nil
 }
 

@@ -122,6 +122,9 @@ func New(o Options) (*Target, error) {
 	if t.records, err = readRecords(o.StateDir); err != nil {
 		return nil, err
 	}
+	if t.containers.links, err = readContainerLinks(o.StateDir); err != nil {
+		return nil, err
+	}
 	if t.host, err = newConn(); err != nil {
 		return nil, err
 	}
