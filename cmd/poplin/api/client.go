@@ -127,6 +127,11 @@ func (c *Client) LabelContainer(ctx context.Context, id string, labels map[strin
 	return c.call(ctx, http.MethodPut, "/v1/containers/"+url.PathEscape(id)+"/labels", labels, nil)
 }
 
+// LabelsFailed tells the daemon why the engine did not tell the labels of a container.
+func (c *Client) LabelsFailed(ctx context.Context, id, cause string) error {
+	return c.call(ctx, http.MethodPut, "/v1/containers/"+url.PathEscape(id)+"/labels/failure?cause="+url.QueryEscape(cause), nil, nil)
+}
+
 // Containers returns the containers of an engine that AttachContainer has connected. It
 // fails if AttachContainer would.
 func (c *Client) Containers(ctx context.Context, engine string) ([]Container, error) {

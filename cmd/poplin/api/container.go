@@ -18,6 +18,22 @@ type Container struct {
 	// LabelsFollow says that LabelContainer will be called. Until then, the pod is not ready.
 	LabelsFollow bool         `json:"labelsFollow,omitempty"`
 	IPs          []netip.Addr `json:"ips,omitempty"` // empty: Poplin selects them
+	// Ports are the ports of the node that lead to the container.
+	Ports []PortMapping `json:"ports,omitempty"`
+}
+
+// PortMapping is a published port. Its keys are those of portMappings in CNI.
+type PortMapping struct {
+	HostIP        netip.Addr `json:"hostIP,omitzero"` // zero: all addresses that accept node ports
+	HostPort      uint16     `json:"hostPort"`
+	ContainerPort uint16     `json:"containerPort"`
+	Protocol      string     `json:"protocol,omitempty"` // tcp, udp or sctp in any case; default: tcp
+}
+
+// LabelFailures is implemented by a Backend that reports why the labels of containers are missing.
+type LabelFailures interface {
+	// LabelsFailed records why the engine did not tell the labels of a container.
+	LabelsFailed(id, cause string)
 }
 
 // ContainerNetwork is what a container gets.

@@ -200,6 +200,12 @@ func handler(b Backend) http.Handler {
 	handle("POST /v1/rekey", func(*http.Request) (any, error) { return nil, b.Rekey() })
 	handle("POST /v1/ack", func(r *http.Request) (any, error) { return nil, b.Ack(r.URL.Query().Get("revision")) })
 	handle("POST /v1/release", func(r *http.Request) (any, error) { return nil, b.Release(r.URL.Query().Get("what")) })
+	handleContainers(b, handle)
+	return http.MaxBytesHandler(mux, maxRequest)
+}
+
+// handleContainers adds the routes that plugins use.
+func handleContainers(b Backend, handle func(pattern string, answer func(r *http.Request) (any, error))) {
 	handle("POST /v1/containers", fromRoot(func(r *http.Request) (any, error) {
 		var c Container
 		if err := json.NewDecoder(r.Body).Decode(&c); err != nil {
@@ -214,10 +220,15 @@ func handler(b Backend) http.Handler {
 		}
 		return nil, b.LabelContainer(r.PathValue("id"), labels)
 	}))
+	if f, ok := b.(LabelFailures); ok {
+		handle("PUT /v1/containers/{id}/labels/failure", fromRoot(func(r *http.Request) (any, error) {
+			f.LabelsFailed(r.PathValue("id"), r.URL.Query().Get("cause"))
+			return nil, nil
+		}))
+	}
 	handle("GET /v1/containers", func(r *http.Request) (any, error) { return b.Containers(r.URL.Query().Get("engine")) })
 	handle("GET /v1/containers/{id}", func(r *http.Request) (any, error) { return b.ContainerNetwork(r.PathValue("id")) })
 	handle("DELETE /v1/containers/{id}", fromRoot(func(r *http.Request) (any, error) { return nil, b.DetachContainer(r.PathValue("id")) }))
-	return http.MaxBytesHandler(mux, maxRequest)
 }
 
 // failure is the body of an error response.

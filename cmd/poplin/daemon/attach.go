@@ -19,6 +19,7 @@ import (
 	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler"
 	"github.com/poplin-net/poplin/reconciler/compile"
+	"github.com/poplin-net/poplin/reconciler/linux"
 	"github.com/poplin-net/poplin/reconciler/object"
 	"github.com/poplin-net/poplin/reconciler/wake"
 	"github.com/poplin-net/poplin/schema"
@@ -32,7 +33,12 @@ const attachTimeout = 20 * time.Second
 func (d *Daemon) AttachContainer(ctx context.Context, c api.Container) (api.ContainerNetwork, error) {
 	ctx, cancel := context.WithTimeout(ctx, attachTimeout)
 	defer cancel()
+
 	c.Namespace = containers.Namespace(c.Labels)
+	if _, err := containers.HostPorts(c.Ports); err != nil {
+		return api.ContainerNetwork{}, err
+	}
+
 	var adopted time.Time
 	for {
 		err := d.allowsEngine(c.Engine)
@@ -74,12 +80,32 @@ func (n *node) adopt(c api.Container) (err error) {
 				return
 			}
 		}
-		if c.Inode, err = n.targets.linux.CheckNamespace(c.Netns); err == nil {
-			err = n.saved.attached.Update(func(all map[string]api.Container) { all[c.ID] = c })
-			n.setContainerNamespaces(n.engines.Refresh())
+		if c.Inode, err = n.targets.linux.CheckNamespace(c.Netns); err != nil {
+			return
 		}
+		if err = n.checkLinkIsFree(c); err != nil {
+			return
+		}
+
+		err = n.engines.plugins.Add(c)
+		n.setContainerNamespaces(n.engines.Refresh())
 	})
 	return err
+}
+
+// checkLinkIsFree returns an error if a container has an interface with the name of a pod's,
+// unless an earlier request for the same container has created it.
+func (n *node) checkLinkIsFree(c api.Container) error {
+	if before, known := n.saved.attached.Get(c.ID); known && before.Inode == c.Inode {
+		return nil
+	}
+
+	return n.targets.linux.EnterContainer(c.Netns, func() error {
+		if _, err := net.InterfaceByName(compile.PodLink); err == nil {
+			return fmt.Errorf("%s already has an interface %s: give the container's other networks other names", c.Netns, compile.PodLink)
+		}
+		return nil
+	})
 }
 
 // checkName returns an error if there is another pod with the name of a container's.
@@ -111,11 +137,42 @@ func checkIP(r planner.Result, name schema.Name, ip netip.Addr) error {
 	return nil
 }
 
-// DetachContainer implements api.Backend.
-func (d *Daemon) DetachContainer(id string) error {
-	err := d.saved.attached.Remove(id)
-	d.kick()
+// DetachContainer implements api.Backend. It deletes the container's link itself, because
+// rounds delete nothing while the node waits for its peers.
+func (d *Daemon) DetachContainer(id string) (err error) {
+	c, known := d.saved.attached.Get(id)
+	if !known {
+		return nil
+	}
+	n := d.node.Load()
+	if n == nil {
+		return errors.Join(d.saved.attached.Remove(id), errNotConfigured)
+	}
+
+	// A round that has started would create the link again.
+	n.loop.BetweenRounds(func(*reconciler.Engine) {
+		netns := n.engines.NameFor(containers.FromPlugin(c))
+		if err = d.saved.attached.Remove(id); err == nil {
+			err = n.deleteLink(object.NamespaceName(netns.Namespace, netns.Name), c.Inode)
+		}
+		n.kick()
+	})
 	return err
+}
+
+// deleteLink deletes the link of a pod, if its network namespace is the one with the inode.
+func (n *node) deleteLink(netns string, inode uint64) error {
+	if bound, exists := n.targets.linux.Namespaces()[netns]; !exists || bound != inode {
+		return nil
+	}
+	return n.targets.linux.Enter(netns, func() error { return linux.DeletePodLink(compile.PodLink) })
+}
+
+// LabelsFailed implements api.LabelFailures.
+func (d *Daemon) LabelsFailed(id, cause string) {
+	if n := d.node.Load(); n != nil {
+		n.engines.plugins.LabelsFailed(id, cause)
+	}
 }
 
 // LabelContainer implements api.Backend. The namespace stays: it is in the pod's name.
@@ -167,7 +224,7 @@ func (d *Daemon) ContainerNetwork(id string) (api.ContainerNetwork, error) {
 // containerNetwork returns the network of a container if a round that started after since
 // has connected it.
 func (d *Daemon) containerNetwork(id string, since time.Time) (api.ContainerNetwork, error) {
-	if !slices.ContainsFunc(d.saved.attached.List(), func(c api.Container) bool { return c.ID == id }) {
+	if _, known := d.saved.attached.Get(id); !known {
 		return api.ContainerNetwork{}, &api.UnknownError{Message: "the daemon does not know the container " + id}
 	}
 	n := d.node.Load()
@@ -238,7 +295,7 @@ func networkIn(pod *reconciler.Group, resolvConf string) api.ContainerNetwork {
 		case object.Address:
 			out.Addresses = append(out.Addresses, o.Prefix)
 		case object.Route:
-			if o.Gateway.IsValid() {
+			if o.Destination.Bits() == 0 {
 				out.Gateways = append(out.Gateways, o.Gateway)
 			}
 		case object.File:

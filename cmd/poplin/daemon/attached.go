@@ -1,6 +1,7 @@
 package daemon
 
 import (
+	"context"
 	"fmt"
 	"slices"
 	"sync"
@@ -10,6 +11,7 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/report"
 	"github.com/poplin-net/poplin/reconciler/linux"
 	"github.com/poplin-net/poplin/reconciler/view"
+	"github.com/poplin-net/poplin/reconciler/wake"
 	"github.com/poplin-net/poplin/schema"
 )
 
@@ -29,12 +31,20 @@ func (n *node) setContainerNamespaces(all []containers.Container) {
 
 // pluginContainers is the component for the attached containers.
 type pluginContainers struct {
-	passive
 	engines *engines
 	linux   *linux.Target
+	kick    func()
 
 	mu    sync.Mutex
 	netns map[string]bool // names of the network namespaces that containers have or had
+}
+
+// Run implements component. It requests a round when a container has ended without a call of its plugin.
+func (a *pluginContainers) Run(ctx context.Context) error {
+	for wake.Wait(ctx, a.engines.plugins.Ended()) {
+		a.kick()
+	}
+	return nil
 }
 
 // Prepare implements preparer. It forgets the containers that have ended.

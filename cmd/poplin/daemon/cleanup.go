@@ -10,6 +10,7 @@ import (
 	"slices"
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/containers"
 	"github.com/poplin-net/poplin/cmd/poplin/revision"
 	"github.com/poplin-net/poplin/overlay/durable"
 	"github.com/poplin-net/poplin/reconciler/compile"
@@ -40,7 +41,7 @@ func Cleanup(ctx context.Context, o Options, sysctls bool) error {
 	if err != nil {
 		return err
 	}
-	errs := []error{durable.Remove(filepath.Join(o.RunDir, api.SocketName))}
+	errs := []error{durable.Remove(filepath.Join(o.RunDir, api.SocketName)), containers.DetachedIn(o.RunDir).Clear()}
 	for _, name := range durable.Names() {
 		errs = append(errs, durable.Remove(name.In(o.StateDir)))
 	}

@@ -19,7 +19,7 @@ type engines struct {
 
 // newEngines returns the attached containers, and those of other sources.
 func newEngines(o Options, saved *savedState, t targets, others ...containers.Source) *engines {
-	plugins := containers.NewPlugins(saved.attached, t.linux.Inodes, o.Log)
+	plugins := containers.NewPlugins(saved.attached, t.linux.Inodes, o.RunDir, o.Log)
 	sources := append([]containers.Source{plugins}, others...)
 	return &engines{Set: containers.NewSet(o.Node, saved.addresses, sources...), plugins: plugins}
 }

@@ -94,7 +94,7 @@ func (n *node) connect(engine *reconciler.Engine) {
 		&probes{readiness: ready, o: o, kick: n.kick},
 		n.engines,
 		n.docker,
-		&pluginContainers{engines: n.engines, linux: t.linux, netns: map[string]bool{}},
+		&pluginContainers{engines: n.engines, linux: t.linux, kick: n.kick, netns: map[string]bool{}},
 		&rolloutDriver{process: n.process, gossip: n.gossip, checks: checks, kick: n.kick},
 		&syncRelay{process: n.process, gossip: n.gossip, kick: n.kick, wake: make(chan struct{}, 1)},
 	}

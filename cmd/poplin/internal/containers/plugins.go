@@ -1,156 +1,209 @@
 package containers
 
 import (
+	"cmp"
 	"context"
+	"errors"
+	"fmt"
 	"log/slog"
-	"maps"
-	"slices"
-	"strings"
 	"sync"
+	"time"
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
-	"github.com/poplin-net/poplin/overlay/durable"
 	"github.com/poplin-net/poplin/reconciler/view"
-	"github.com/poplin-net/poplin/schema"
 )
 
-// Attached are the containers to which this daemon gave a network, because a plugin of
-// their engine asked for it. They are pods like those with a document, except that the
-// engine creates and deletes the network namespace.
-type Attached struct {
-	dir string // state directory
-	mu  sync.Mutex
-	all map[string]api.Container // by ID; replaced, never changed
-}
-
-// OpenAttached reads the containers from the state directory.
-func OpenAttached(dir string) (*Attached, error) {
-	a := &Attached{dir: dir}
-	return a, durable.Load(dir, durable.Containers, &a.all)
-}
-
-// List returns the containers, sorted by ID.
-func (a *Attached) List() []api.Container {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	return slices.SortedFunc(maps.Values(a.all), func(a, b api.Container) int { return strings.Compare(a.ID, b.ID) })
-}
-
-// Update saves the containers after a change.
-func (a *Attached) Update(change func(all map[string]api.Container)) error {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-
-	next := maps.Clone(a.all)
-	if next == nil {
-		next = map[string]api.Container{}
-	}
-	change(next)
-
-	if err := durable.Save(a.dir, durable.Containers, next); err != nil {
-		return err
-	}
-	a.all = next
-	return nil
-}
-
-// KeepAddresses makes the addresses of a container static, because its engine knows them.
-func (a *Attached) KeepAddresses(id string, n api.ContainerNetwork) error {
-	return a.Update(func(all map[string]api.Container) {
-		if c, known := all[id]; known {
-			c.IPs = nil
-			for _, p := range n.Addresses {
-				c.IPs = append(c.IPs, p.Addr())
-			}
-			all[id] = c
-		}
-	})
-}
-
-// Remove forgets a container.
-func (a *Attached) Remove(id string) error {
-	return a.Update(func(all map[string]api.Container) { delete(all, id) })
-}
+const (
+	// scanInterval is how often Plugins looks for containers that have ended.
+	scanInterval = 2 * time.Second
+	// labelsDelay is how long the labels of a container may be missing before that is a problem.
+	labelsDelay = 10 * time.Second
+)
 
 // Plugins is the Source of the attached containers.
 type Plugins struct {
 	attached *Attached
 	inodes   InodeReader
+	detached Detached
 	log      *slog.Logger
+	wake     chan struct{}
 
 	mu sync.Mutex
-	// ended have lost their namespace while the daemon did not run, or without a call of the plugin.
-	ended []api.Container
+	// ended have lost their namespace without a call of the plugin, or were detached without a daemon.
+	ended      []api.Container
+	scanErr    error
+	unlabelled map[string]missingLabels // by ID
+}
+
+// missingLabels describes a container that waits for its labels.
+type missingLabels struct {
+	since time.Time
+	cause string // "" if the plugin's helper has reported none
 }
 
 // InodeReader returns the inodes of the network namespaces at paths, 0 if there is none.
 type InodeReader func(paths ...string) (map[string]uint64, error)
 
 // NewPlugins returns the source of the attached containers.
-func NewPlugins(attached *Attached, inodes InodeReader, log *slog.Logger) *Plugins {
-	return &Plugins{attached: attached, inodes: inodes, log: log}
+func NewPlugins(attached *Attached, inodes InodeReader, runDir string, log *slog.Logger) *Plugins {
+	return &Plugins{
+		attached: attached, inodes: inodes, detached: DetachedIn(runDir), log: log,
+		wake: make(chan struct{}, 1), unlabelled: map[string]missingLabels{},
+	}
 }
 
-// Run implements Source.
-func (p *Plugins) Run(context.Context) error { return nil }
+// Run implements Source. No event reports the end of a namespace that the daemon keeps open, so it polls.
+func (p *Plugins) Run(ctx context.Context) error {
+	for {
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-time.After(scanInterval):
+		}
 
-// Problems implements Source.
-func (p *Plugins) Problems() []view.Problem { return nil }
+		if _, ended := p.scan(); len(ended) > 0 {
+			select {
+			case p.wake <- struct{}{}:
+			default:
+			}
+		}
+	}
+}
 
-// Containers implements Source. It returns the containers whose network namespace still exists.
+// Ended receives when Run has found a container that has ended.
+func (p *Plugins) Ended() <-chan struct{} { return p.wake }
+
+// Add attaches a container, or replaces the one with its ID.
+func (p *Plugins) Add(c api.Container) error {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+
+	delete(p.unlabelled, c.ID)
+	if err := p.detached.remove(markName(c.ID)); err != nil { // of an earlier run of the container
+		return err
+	}
+	return p.attached.Update(func(all map[string]api.Container) { all[c.ID] = c })
+}
+
+// Containers implements Source. It returns the containers that have not ended.
 func (p *Plugins) Containers() []Container {
+	running, ended := p.scan()
+
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.ended = ended
+
+	var out []Container
+	for _, c := range running {
+		out = append(out, FromPlugin(c))
+	}
+	return out
+}
+
+// scan compares the attached containers with the kernel and the marks. In doubt, a container runs.
+func (p *Plugins) scan() (running, ended []api.Container) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+
 	all := p.attached.List()
 	var paths []string
 	for _, c := range all {
 		paths = append(paths, c.Netns)
 	}
 
-	inodes, err := p.inodes(paths...)
-	if err != nil {
-		p.log.Warn("cannot tell which containers have ended", "error", err)
-	}
+	inodes, inodesErr := p.inodes(paths...)
+	marks, marksErr := p.detached.names()
+	p.scanErr = errors.Join(inodesErr, marksErr)
 
-	var running []Container
-	var ended []api.Container
+	unlabelled := map[string]missingLabels{}
 	for _, c := range all {
-		if inode, known := inodes[c.Netns]; known && inode != c.Inode {
+		if inode, known := inodes[c.Netns]; known && inode != c.Inode || len(marks) > 0 && marks[markName(c.ID)] {
 			ended = append(ended, c)
-		} else {
-			running = append(running, FromPlugin(c))
+			continue
+		}
+
+		running = append(running, c)
+		if c.LabelsFollow {
+			unlabelled[c.ID] = cmp.Or(p.unlabelled[c.ID], missingLabels{since: time.Now()})
 		}
 	}
-
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	p.ended = ended
-	return running
+	p.unlabelled = unlabelled
+	return running, ended
 }
 
 // ForgetEnded removes the containers that the last call of Containers left out, and returns them.
+// It also removes the marks that belong to no attached container.
 func (p *Plugins) ForgetEnded() []Container {
 	p.mu.Lock()
-	ended := p.ended
-	p.ended = nil
-	p.mu.Unlock()
+	defer p.mu.Unlock()
 
 	var out []Container
-	for _, c := range ended {
+	var err error
+	for _, c := range p.ended {
 		out = append(out, FromPlugin(c))
-		if err := p.attached.Remove(c.ID); err != nil {
-			p.log.Warn("cannot save the list of containers", "error", err)
+		err = errors.Join(err, p.attached.Remove(c.ID))
+	}
+	p.ended = nil
+
+	if marks, _ := p.detached.names(); len(marks) > 0 { // scan reports the error
+		for _, c := range p.attached.List() {
+			delete(marks, markName(c.ID))
+		}
+		for name := range marks {
+			err = errors.Join(err, p.detached.remove(name))
+		}
+	}
+
+	if err != nil {
+		p.log.Warn("cannot forget the containers that have ended", "error", err)
+	}
+	return out
+}
+
+// LabelsFailed records why the engine did not tell the labels of a container.
+func (p *Plugins) LabelsFailed(id, cause string) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+
+	if missing, waits := p.unlabelled[id]; waits {
+		missing.cause = cause
+		p.unlabelled[id] = missing
+	}
+}
+
+// Problems implements Source.
+func (p *Plugins) Problems() []view.Problem {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+
+	var out []view.Problem
+	if p.scanErr != nil {
+		out = append(out, view.Problem{
+			Code: "containers-unreadable", Subject: "host",
+			What:   fmt.Sprintf("cannot tell which containers of podman or CNI have ended: %v", p.scanErr),
+			Remedy: "make the path readable for the daemon, or remove the container with its engine",
+		})
+	}
+
+	for _, c := range p.attached.List() {
+		missing, waits := p.unlabelled[c.ID]
+		if waits && c.LabelsFollow && (missing.cause != "" || time.Since(missing.since) >= labelsDelay) {
+			out = append(out, labelsProblem(c, missing.cause))
 		}
 	}
 	return out
 }
 
-// FromPlugin returns the container that a plugin describes.
-func FromPlugin(c api.Container) Container {
-	out := Container{
-		Engine: c.Engine, ID: c.ID, Name: c.Name, Pod: schema.Name{Namespace: c.Namespace},
-		Labels: c.Labels, Addresses: c.IPs, Netns: c.Netns, Inode: c.Inode,
+func labelsProblem(c api.Container, cause string) view.Problem {
+	remedy := fmt.Sprintf("make that command work, or run `podman restart %s` with flags such as --root before the word restart", c.Name)
+	if cause == "" {
+		cause = "the plugin's process that reads them has not answered"
+		remedy = fmt.Sprintf("podman restart %s; a systemd unit that starts the container must not kill its other processes", c.Name)
 	}
-	if c.LabelsFollow {
-		out.Health = "starting"
+
+	return view.Problem{
+		Code: "container-labels-missing", Subject: "container " + c.Name,
+		What:   fmt.Sprintf("container %s is not ready, because its labels are unknown: %s", c.Name, cause),
+		Remedy: remedy,
 	}
-	return out
 }

@@ -1,0 +1,172 @@
+package containers
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"net/netip"
+	"slices"
+	"strings"
+	"sync"
+
+	"github.com/poplin-net/poplin/cmd/poplin/api"
+	"github.com/poplin-net/poplin/overlay/durable"
+	"github.com/poplin-net/poplin/schema"
+)
+
+// Attached are the containers to which this daemon gave a network, because a plugin of
+// their engine asked for it. They are pods like those with a document, except that the
+// engine creates and deletes the network namespace.
+type Attached struct {
+	dir   string // state directory
+	mu    sync.Mutex
+	all   map[string]api.Container // by ID; replaced, never changed
+	ports map[string]savedPorts    // as in the file
+}
+
+// savedContainer is an api.Container with the keys that release 0.1.0 has in its file.
+type savedContainer struct {
+	Namespace    string            `json:"namespace,omitempty"`
+	Inode        uint64            `json:"inode,omitempty"`
+	ID           string            `json:"id"`
+	Name         string            `json:"name"`
+	Engine       string            `json:"engine"`
+	Network      string            `json:"network,omitempty"`
+	Netns        string            `json:"netns"`
+	Labels       map[string]string `json:"labels,omitempty"`
+	LabelsFollow bool              `json:"labelsFollow,omitempty"`
+	IPs          []netip.Addr      `json:"ips,omitempty"`
+	Ports        []api.PortMapping `json:"-"`
+}
+
+// savedPorts are the ports of a container. They count only for the same network namespace,
+// because an older release can restart the container without updating their file.
+type savedPorts struct {
+	Netns string            `json:"netns"`
+	Inode uint64            `json:"inode"`
+	Ports []api.PortMapping `json:"ports"`
+}
+
+func (s savedPorts) equal(o savedPorts) bool {
+	return s.Netns == o.Netns && s.Inode == o.Inode && slices.Equal(s.Ports, o.Ports)
+}
+
+// OpenAttached reads the containers from the state directory.
+func OpenAttached(dir string) (*Attached, error) {
+	a := &Attached{dir: dir, all: map[string]api.Container{}}
+	var saved map[string]savedContainer
+	if err := cmp.Or(durable.Load(dir, durable.Containers, &saved), durable.Load(dir, durable.ContainerPorts, &a.ports)); err != nil {
+		return nil, err
+	}
+
+	for id, c := range saved {
+		if p := a.ports[id]; p.Netns == c.Netns && p.Inode == c.Inode {
+			c.Ports = p.Ports
+		}
+		a.all[id] = api.Container(c)
+	}
+	return a, nil
+}
+
+// List returns the containers, sorted by ID.
+func (a *Attached) List() []api.Container {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return slices.SortedFunc(maps.Values(a.all), func(a, b api.Container) int { return strings.Compare(a.ID, b.ID) })
+}
+
+// Get returns the container with an ID.
+func (a *Attached) Get(id string) (c api.Container, known bool) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+
+	c, known = a.all[id]
+	return c, known
+}
+
+// Update saves the containers after a change.
+func (a *Attached) Update(change func(all map[string]api.Container)) error {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+
+	next := maps.Clone(a.all)
+	change(next)
+
+	saved, ports := map[string]savedContainer{}, map[string]savedPorts{}
+	for id, c := range next {
+		saved[id] = savedContainer(c)
+		if len(c.Ports) > 0 {
+			ports[id] = savedPorts{c.Netns, c.Inode, c.Ports}
+		}
+	}
+
+	// Ports come first, so that a crash leaves no new container without them.
+	if !maps.EqualFunc(ports, a.ports, savedPorts.equal) {
+		if err := durable.Save(a.dir, durable.ContainerPorts, ports); err != nil {
+			return err
+		}
+		a.ports = ports
+	}
+
+	if err := durable.Save(a.dir, durable.Containers, saved); err != nil {
+		return err
+	}
+	a.all = next
+	return nil
+}
+
+// KeepAddresses makes the addresses of a container static, because its engine knows them.
+func (a *Attached) KeepAddresses(id string, n api.ContainerNetwork) error {
+	return a.Update(func(all map[string]api.Container) {
+		if c, known := all[id]; known {
+			c.IPs = nil
+			for _, p := range n.Addresses {
+				c.IPs = append(c.IPs, p.Addr())
+			}
+			all[id] = c
+		}
+	})
+}
+
+// Remove forgets a container.
+func (a *Attached) Remove(id string) error {
+	return a.Update(func(all map[string]api.Container) { delete(all, id) })
+}
+
+// FromPlugin returns the container that a plugin describes.
+func FromPlugin(c api.Container) Container {
+	out := Container{
+		Engine: c.Engine, ID: c.ID, Name: c.Name, Pod: schema.Name{Namespace: c.Namespace},
+		Labels: c.Labels, Addresses: c.IPs, Netns: c.Netns, Inode: c.Inode,
+	}
+	out.HostPorts, _ = HostPorts(c.Ports) // the daemon refuses a container with an invalid one
+
+	if c.LabelsFollow {
+		out.Health = "starting"
+	}
+	return out
+}
+
+// HostPorts converts the ports that a plugin asks for. It leaves out repeated ones.
+func HostPorts(ports []api.PortMapping) ([]schema.HostPort, error) {
+	protocols := map[string]schema.Protocol{"": schema.TCP, "tcp": schema.TCP, "udp": schema.UDP, "sctp": schema.SCTP}
+	seen := map[schema.HostPort]bool{}
+
+	var out []schema.HostPort
+	for _, p := range ports {
+		protocol, known := protocols[strings.ToLower(p.Protocol)]
+		if !known {
+			return nil, fmt.Errorf("cannot publish port %d: the protocol %q is not tcp, udp or sctp", p.HostPort, p.Protocol)
+		}
+		if p.HostPort == 0 || p.ContainerPort == 0 {
+			return nil, fmt.Errorf("cannot publish %d:%d: ports must be between 1 and 65535", p.HostPort, p.ContainerPort)
+		}
+
+		port := schema.HostPort{Address: p.HostIP.Unmap(), Port: p.HostPort, ContainerPort: p.ContainerPort, Protocol: protocol}
+		if !seen[port] {
+			seen[port] = true
+			out = append(out, port)
+		}
+	}
+	return out, nil
+}
