@@ -2,16 +2,11 @@ package plugin
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"maps"
 	"net"
-	"net/netip"
 	"os"
-	"path/filepath"
 	"slices"
-	"strings"
 
 	"github.com/containernetworking/cni/pkg/skel"
 	"github.com/containernetworking/cni/pkg/types"
@@ -23,31 +18,12 @@ import (
 )
 
 // cni implements the commands of CNI.
-type cni struct{ client *api.Client }
+type cni struct{ daemon }
 
-// network is the configuration of a network that uses this plugin.
-type network struct {
-	types.PluginConf
-	Labels        map[string]string `json:"labels"` // of all its containers
-	RuntimeConfig struct {
-		IPs          []string          `json:"ips"`
-		PortMappings []json.RawMessage `json:"portMappings"`
-	} `json:"runtimeConfig"`
-}
-
-func runCNI(release string, client *api.Client) {
-	c := cni{client}
+func runCNI(release string, d daemon) {
+	c := cni{d}
 	skel.PluginMainFuncs(skel.CNIFuncs{Add: c.add, Del: c.del, Check: c.check, GC: c.collect, Status: c.status},
 		version.PluginSupports("0.4.0", "1.0.0", "1.1.0"), "CNI poplin plugin "+release)
-}
-
-// readNetwork parses a configuration with the result of the plugin before this one.
-func readNetwork(stdin []byte) (network, error) {
-	var n network
-	if err := json.Unmarshal(stdin, &n); err != nil {
-		return n, types.NewError(types.ErrDecodingFailure, "invalid network configuration", err.Error())
-	}
-	return n, version.ParsePrevResult(&n.PluginConf)
 }
 
 func (c cni) add(args *skel.CmdArgs) error {
@@ -55,57 +31,43 @@ func (c cni) add(args *skel.CmdArgs) error {
 	if err != nil {
 		return err
 	}
-	container, err := n.container(args)
+	result, err := n.previous()
 	if err != nil {
 		return err
 	}
-	parent, _ := os.Readlink(fmt.Sprintf("/proc/%d/exe", os.Getppid()))
-	container.LabelsFollow = filepath.Base(parent) == "podman"
-	got, err := attach(c.client, container, args.IfName, len(n.RuntimeConfig.PortMappings) > 0)
-	if errors.Is(err, api.ErrUnreachable) {
-		return types.NewError(types.ErrTryAgainLater, err.Error(), "")
-	}
+	r, err := n.request(args, readProcess(os.Getppid()))
 	if err != nil {
 		return err
 	}
-	result := new(current.Result)
-	if n.PrevResult != nil {
-		if result, err = current.NewResultFromResult(n.PrevResult); err != nil {
+
+	got, err := c.attach(r)
+	if err != nil {
+		return withCode(err)
+	}
+	if r.LabelsFollow {
+		if err := startLabels(r.Container, callingPodman()); err != nil {
 			return err
 		}
 	}
+
 	addNetwork(result, got, args.Netns)
-	if container.LabelsFollow {
-		if err := startLabels(args.ContainerID); err != nil {
-			return err
-		}
-	}
 	return types.PrintResult(result, n.CNIVersion)
 }
 
-// container returns what the engine says about a container. CNI has no labels, but free
-// arguments: poplin_label_app=web.
-func (n network) container(args *skel.CmdArgs) (api.Container, error) {
-	c := api.Container{ID: args.ContainerID, Name: args.ContainerID, Engine: schema.CNI, Network: n.Name, Netns: args.Netns, Labels: map[string]string{}}
-	maps.Copy(c.Labels, n.Labels)
-	for _, pair := range strings.Split(args.Args, ";") {
-		key, value, _ := strings.Cut(pair, "=")
-		if label, ok := strings.CutPrefix(key, "poplin_label_"); ok {
-			c.Labels[label] = value
-		}
-		if key == "K8S_POD_NAME" && value != "" {
-			c.Name = value
-		}
+// previous returns the result that the engine passes in, or an empty one.
+func (n network) previous() (*current.Result, error) {
+	if n.PrevResult == nil {
+		return &current.Result{CNIVersion: current.ImplementedSpecVersion}, nil
 	}
-	for _, text := range n.RuntimeConfig.IPs {
-		ip, _, _ := strings.Cut(text, "/")
-		a, err := netip.ParseAddr(ip)
-		if err != nil {
-			return c, err
-		}
-		c.IPs = append(c.IPs, a)
+	return current.NewResultFromResult(n.PrevResult)
+}
+
+// withCode tells the engine to try again if the daemon gave no answer.
+func withCode(err error) error {
+	if errors.Is(err, api.ErrUnreachable) {
+		return types.NewError(types.ErrTryAgainLater, err.Error(), "")
 	}
-	return c, nil
+	return err
 }
 
 // addNetwork adds the network of a container to the results of other plugins.
@@ -125,19 +87,64 @@ func addNetwork(r *current.Result, n api.ContainerNetwork, netns string) {
 	r.DNS = types.DNS{Nameservers: resolver.Servers, Search: resolver.Search, Options: []string{fmt.Sprint("ndots:", resolver.Ndots)}}
 }
 
-// del always succeeds. If the daemon does not run, it notices later that the network
-// namespace is gone.
 func (c cni) del(args *skel.CmdArgs) error {
 	if args.IfName != link { // the container has another network, too
 		return nil
 	}
-	_ = c.client.DetachContainer(context.Background(), args.ContainerID)
+	return c.detach(args.ContainerID, args.Netns)
+}
+
+// check fails only if the network does not work, or will not work for long: an engine may
+// destroy the container's network after an error.
+func (c cni) check(args *skel.CmdArgs) error {
+	n, err := readNetwork(args.StdinData)
+	if err != nil {
+		return err
+	}
+	added, err := n.previous()
+	if err != nil {
+		return err
+	}
+
+	err = callAndWait(callTimeout, func(ctx context.Context) error {
+		_, err := c.client.ContainerNetwork(ctx, args.ContainerID)
+		return err
+	})
+	if err == nil || errors.As(err, new(*api.UnknownError)) {
+		return err
+	}
+
+	// The network does not depend on a daemon that is stopped, or has not finished its start.
+	if linkErr := c.enter(args.Netns, func() error { return checkLink(added) }); linkErr != nil {
+		return withCode(fmt.Errorf("%w; %v", err, linkErr))
+	}
 	return nil
 }
 
-func (c cni) check(args *skel.CmdArgs) error {
-	_, err := c.client.ContainerNetwork(context.Background(), args.ContainerID)
-	return err
+// checkLink returns an error unless the interface in the calling thread's network namespace
+// is up, and has the addresses that a result gives it.
+func checkLink(r *current.Result) error {
+	l, err := net.InterfaceByName(link)
+	if err != nil {
+		return fmt.Errorf("the container has no interface %s", link)
+	}
+	have, err := l.Addrs()
+	if err != nil {
+		return err
+	}
+	if l.Flags&net.FlagRunning == 0 || len(have) == 0 {
+		return fmt.Errorf("%s is down, or has no address", link)
+	}
+
+	for i, described := range r.Interfaces {
+		for _, ip := range r.IPs {
+			onLink := described.Name == link && described.Sandbox != "" && ip.Interface != nil && *ip.Interface == i
+			if onLink && !slices.ContainsFunc(have, func(a net.Addr) bool { return a.String() == ip.Address.String() }) {
+				return fmt.Errorf("%s does not have the address %s", link, &ip.Address)
+			}
+		}
+	}
+	return nil
 }
 
 // collect removes the containers of a network that its engine does not know any more.
@@ -146,14 +153,15 @@ func (c cni) collect(args *skel.CmdArgs) error {
 	if err != nil {
 		return err
 	}
-	containers, err := c.client.Containers(context.Background(), schema.CNI)
+	containers, err := c.containers(schema.CNI)
 	if err != nil {
-		return err
+		return withCode(err)
 	}
+
 	for _, container := range containers {
 		valid := slices.ContainsFunc(n.ValidAttachments, func(a types.GCAttachment) bool { return a.ContainerID == container.ID })
 		if container.Network == n.Name && !valid {
-			err = errors.Join(err, c.client.DetachContainer(context.Background(), container.ID))
+			err = errors.Join(err, c.detach(container.ID, ""))
 		}
 	}
 	return err
@@ -161,7 +169,7 @@ func (c cni) collect(args *skel.CmdArgs) error {
 
 // status reports whether add could succeed.
 func (c cni) status(*skel.CmdArgs) error {
-	_, err := c.client.Containers(context.Background(), schema.CNI)
+	_, err := c.containers(schema.CNI)
 	if err != nil {
 		return types.NewError(types.ErrPluginNotAvailable, err.Error(), "")
 	}

@@ -1,10 +1,11 @@
 package plugin
 
 import (
-	"context"
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
+	"math"
 	"net/netip"
 	"os"
 	"strings"
@@ -15,23 +16,33 @@ import (
 
 // netavark implements the commands of netavark's interface for plugins, version 1.0.0.
 type netavark struct {
-	client  *api.Client
+	daemon
 	release string
 }
 
 // container is the input of setup and teardown.
 type container struct {
-	ID      string            `json:"container_id"`
-	Name    string            `json:"container_name"`
-	Ports   []json.RawMessage `json:"port_mappings"`
+	ID      string      `json:"container_id"`
+	Name    string      `json:"container_name"`
+	Ports   []portRange `json:"port_mappings"`
 	Network struct {
 		Name string `json:"name"`
 	} `json:"network"`
 	Options struct {
 		Interface string            `json:"interface_name"`
 		IPs       []netip.Addr      `json:"static_ips"`
+		MAC       string            `json:"static_mac"`
 		Options   map[string]string `json:"options"`
 	} `json:"network_options"`
+}
+
+// portRange publishes consecutive ports.
+type portRange struct {
+	HostIP        netip.Addr `json:"host_ip"`
+	HostPort      uint16     `json:"host_port"`
+	ContainerPort uint16     `json:"container_port"`
+	Count         uint16     `json:"range"`
+	Protocols     string     `json:"protocol"` // separated by commas
 }
 
 // status is the output of setup.
@@ -51,8 +62,8 @@ type subnet struct {
 	Address netip.Prefix `json:"ipnet"`
 }
 
-func runNetavark(release string, client *api.Client) {
-	answer, err := netavark{client, release}.run(os.Args[1:])
+func runNetavark(release string, d daemon) {
+	answer, err := netavark{d, release}.run(os.Args[1:])
 	if err != nil {
 		answer = map[string]string{"error": err.Error()}
 	}
@@ -82,8 +93,7 @@ func (n netavark) run(args []string) (any, error) {
 	case "teardown":
 		c, err := readContainer()
 		if err == nil && c.Options.Interface == link {
-			// If the daemon does not run, it notices later that the namespace is gone.
-			_ = n.client.DetachContainer(context.Background(), c.ID)
+			err = n.detach(c.ID, argument)
 		}
 		return nil, err
 	}
@@ -117,16 +127,16 @@ func (n netavark) setup(netns string) (any, error) {
 	if os.Getenv("_CONTAINERS_ROOTLESS_UID") != "" || os.Geteuid() != 0 {
 		return nil, errors.New("rootless containers cannot join: only root can connect a network namespace to the node; run podman as root")
 	}
-	request := api.Container{ID: c.ID, Name: c.Name, Engine: schema.Podman, Network: c.Network.Name, Netns: netns, IPs: c.Options.IPs, Labels: map[string]string{}, LabelsFollow: true}
-	for key, value := range c.Options.Options {
-		if label, ok := strings.CutPrefix(key, "label."); ok {
-			request.Labels[label] = value
-		}
-	}
-	got, err := attach(n.client, request, c.Options.Interface, len(c.Ports) > 0)
+	r, err := c.request(netns)
 	if err != nil {
 		return nil, err
 	}
+
+	got, err := n.attach(r)
+	if err != nil {
+		return nil, err
+	}
+
 	resolver := resolver(got)
 	out := status{Search: resolver.Search, Servers: resolver.Servers, Interfaces: map[string]nets{}}
 	s := nets{MAC: got.MAC}
@@ -134,5 +144,36 @@ func (n netavark) setup(netns string) (any, error) {
 		s.Subnets = append(s.Subnets, subnet{got.Gateways[i], p})
 	}
 	out.Interfaces[link] = s
-	return out, startLabels(c.ID)
+	return out, startLabels(r.Container, callingPodman())
+}
+
+// request returns what podman asks for.
+func (c container) request(netns string) (r request, err error) {
+	r.link = c.Options.Interface
+	r.Container = api.Container{
+		ID: c.ID, Name: c.Name, Engine: schema.Podman, Network: c.Network.Name, Netns: netns,
+		IPs: c.Options.IPs, Labels: map[string]string{}, LabelsFollow: true,
+	}
+	for key, value := range c.Options.Options {
+		if label, ok := strings.CutPrefix(key, "label."); ok {
+			r.Labels[label] = value
+		}
+	}
+
+	for _, p := range c.Ports {
+		count := cmp.Or(p.Count, 1)
+		if max(p.HostPort, p.ContainerPort) > math.MaxUint16-(count-1) {
+			return r, fmt.Errorf("cannot publish %d ports from %d:%d: the last port is 65535", count, p.HostPort, p.ContainerPort)
+		}
+
+		for protocol := range strings.SplitSeq(p.Protocols, ",") {
+			for i := range count {
+				port := api.PortMapping{HostIP: p.HostIP, HostPort: p.HostPort + i, ContainerPort: p.ContainerPort + i, Protocol: protocol}
+				r.Ports = append(r.Ports, port)
+			}
+		}
+	}
+
+	r.mac, err = parseMAC(c.Options.MAC)
+	return r, err
 }
