@@ -75,6 +75,9 @@ func (n *node) adopt(c api.Container) (err error) {
 		if err = n.checkName(c, name); err != nil {
 			return
 		}
+		if err = n.checkPorts(c, name); err != nil {
+			return
+		}
 		for _, ip := range c.IPs {
 			if err = checkIP(snap.Result, name, ip); err != nil {
 				return
@@ -119,6 +122,25 @@ func (n *node) checkName(c api.Container, name schema.Name) error {
 		}
 	}
 	return nil
+}
+
+// checkPorts returns an error if a container cannot publish its ports. It compares them with the
+// containers of this moment: the last round lacks those that start at the same time.
+func (n *node) checkPorts(c api.Container, name schema.Name) error {
+	if len(c.Ports) == 0 {
+		return nil
+	}
+
+	config := *n.documents.Current().Config
+	pods := slices.Clone(config.PodsOn(n.o.Node))
+	for _, other := range n.engines.Refresh() {
+		if other.ID != c.ID {
+			pods = append(pods, &schema.Pod{Meta: schema.Meta{Name: other.Pod}, Engine: other.Engine, HostPorts: other.HostPorts})
+		}
+	}
+	config.PodsByNode = map[string][]*schema.Pod{n.o.Node: pods}
+
+	return planner.CheckHostPorts(&config, n.o.Node, name, containers.FromPlugin(c).HostPorts)
 }
 
 // checkIP returns an error if a container cannot have an address.
