@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
+	"github.com/poplin-net/poplin/cmd/poplin/planner"
 	"github.com/poplin-net/poplin/reconciler/view"
 )
 
@@ -189,6 +190,15 @@ func (p *Plugins) Problems() []view.Problem {
 		missing, waits := p.unlabelled[c.ID]
 		if waits && c.LabelsFollow && (missing.cause != "" || time.Since(missing.since) >= labelsDelay) {
 			out = append(out, labelsProblem(c, missing.cause))
+		}
+
+		if wanted := c.Labels[planner.LabelNamespace]; wanted != "" && wanted != c.Namespace {
+			label := planner.LabelNamespace + "=" + wanted
+			out = append(out, view.Problem{
+				Code: "container-label", Subject: "container " + c.Name,
+				What:   fmt.Sprintf("the label %s of container %s is ignored: podman tells it only after the start", label, c.Name),
+				Remedy: fmt.Sprintf("start the container with --network %s:label.%s", c.Network, label),
+			})
 		}
 	}
 	return out

@@ -155,6 +155,13 @@ func TestMissingLabelsAreAProblem(t *testing.T) {
 	})
 }
 
+func TestLateNamespaceIsAProblem(t *testing.T) {
+	labels := map[string]string{"poplin/namespace": "shop"}
+	h := newPluginHost(t, api.Container{ID: "a", Namespace: "shop", Labels: labels},
+		api.Container{ID: "b", Namespace: "default", Labels: labels})
+	h.wantProblem(t, "container-label", "poplin/namespace=shop of container b is ignored")
+}
+
 func TestPortsAreSavedInTheirOwnFile(t *testing.T) {
 	ports := []api.PortMapping{{HostIP: netip.MustParseAddr("192.0.2.1"), HostPort: 53, ContainerPort: 5353, Protocol: "udp"}}
 	dir := newPluginHost(t, api.Container{ID: "a", Ports: ports}).attached.dir
