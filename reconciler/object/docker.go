@@ -1,6 +1,8 @@
 package object
 
 import (
+	"cmp"
+	"fmt"
 	"net/netip"
 
 	"github.com/poplin-net/poplin/reconciler"
@@ -8,11 +10,15 @@ import (
 )
 
 // Hairpin is the flag hairpin on all ports of Docker's bridge. With br_netfilter, a container
-// needs it to reach itself through a Service. Deleting the object leaves the flags to Docker.
+// needs it to reach itself through a Service. The bridge then also gets nf_call_iptables and
+// nf_call_ip6tables, so that replies between its ports are translated back whatever the sysctls
+// say. Deleting the object leaves the flags to Docker.
 type Hairpin struct {
 	Bridge string
 	// Missing counts the ports without the flag. It is 0 in every desired state.
 	Missing int
+	// NoNetfilter says that the bridge lacks its flags. It is false in every desired state.
+	NoNetfilter bool `json:",omitempty"`
 }
 
 func (h Hairpin) Kind() reconciler.Kind   { return reconciler.KindHairpin }
@@ -20,7 +26,24 @@ func (h Hairpin) Key() reconciler.Key     { return Hairpin{Bridge: h.Bridge} }
 func (h Hairpin) Needs() []reconciler.Key { return nil }
 
 func (h Hairpin) String() string {
-	return "hairpin on for the ports of " + h.Bridge + option("except", h.Missing)
+	return "hairpin on for the ports of " + h.Bridge + option("except", h.Missing) + flag("without nf_call_iptables", h.NoNetfilter)
+}
+
+// DockerChain is a chain of iptables in which Docker 28 and newer drop packets from other links to containers.
+type DockerChain string
+
+// The chains, with their tables.
+const (
+	DockerFilter DockerChain = "filter DOCKER"  // has a rule for each bridge
+	DockerRaw    DockerChain = "raw PREROUTING" // has a rule for each container
+)
+
+// ClosedBridge says that Docker drops packets from other links to a bridge in a chain. It is an input
+// of the desired state, not an object.
+type ClosedBridge struct {
+	Bridge string
+	Family schema.Family
+	Chain  DockerChain
 }
 
 // ForwardRule is a rule at the end of the iptables chain FORWARD. It exempts packets from a pod
@@ -28,6 +51,8 @@ func (h Hairpin) String() string {
 type ForwardRule struct {
 	Range netip.Prefix
 	To    bool
+	// Chain is set for a rule in another chain. It comes before Docker's rules that drop the packets.
+	Chain DockerChain `json:",omitempty"`
 }
 
 func (r ForwardRule) Kind() reconciler.Kind   { return reconciler.KindForwardRule }
@@ -39,5 +64,11 @@ func (r ForwardRule) String() string {
 	if r.To {
 		field = "daddr"
 	}
-	return "rule " + schema.FamilyOf(r.Range.Addr()).NFT() + " filter FORWARD " + field + " " + r.Range.String() + " accept"
+
+	verdict := "accept"
+	if r.Chain == DockerFilter {
+		verdict = "return"
+	}
+	family := schema.FamilyOf(r.Range.Addr()).NFT()
+	return fmt.Sprintf("rule %s %s %s %s %s", family, cmp.Or(r.Chain, "filter FORWARD"), field, r.Range, verdict)
 }
