@@ -135,7 +135,8 @@ func (n *node) checkPorts(c api.Container, name schema.Name) error {
 	pods := slices.Clone(config.PodsOn(n.o.Node))
 	for _, other := range n.engines.Refresh() {
 		if other.ID != c.ID {
-			pods = append(pods, &schema.Pod{Meta: schema.Meta{Name: other.Pod}, Engine: other.Engine, HostPorts: other.HostPorts})
+			meta := schema.Meta{Name: other.Pod, Place: schema.Place{File: other.Engine + ":" + other.Name}}
+			pods = append(pods, &schema.Pod{Meta: meta, Engine: other.Engine, HostPorts: other.HostPorts})
 		}
 	}
 	config.PodsByNode = map[string][]*schema.Pod{n.o.Node: pods}
