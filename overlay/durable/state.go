@@ -37,8 +37,8 @@ const (
 	History       Name = "history.json"
 	WireGuardKey  Name = "wireguard.key"
 
-	ContainerLinks Name = "container-links.json"
-	ContainerPorts Name = "container-ports.json"
+	ContainerLinks   Name = "container-links.json"
+	ContainerOptions Name = "container-options.json"
 )
 
 // Names returns the files that `poplin cleanup` removes. Sysctls is not among them:
@@ -46,7 +46,7 @@ const (
 func Names() []Name {
 	return []Name{
 		Identity, Claims, Ledger, DamagedLedger, Namespaces, Files, Addresses, PodHistory, Backends, Readiness, DNSAddresses,
-		Containers, Documents, DroppedClaims, Rollout, History, WireGuardKey, ContainerLinks, ContainerPorts,
+		Containers, Documents, DroppedClaims, Rollout, History, WireGuardKey, ContainerLinks, ContainerOptions,
 	}
 }
 
@@ -61,7 +61,7 @@ const version = 3
 // that older releases still read the files that have not changed.
 func (n Name) version() int {
 	switch n {
-	case ContainerLinks, ContainerPorts:
+	case ContainerLinks, ContainerOptions:
 		return version
 	case Rollout, History, PodHistory, DroppedClaims:
 		return 2

@@ -18,7 +18,8 @@ func TestCompatibleContainerLinks(t *testing.T) {
 	}
 
 	saved, _ := os.ReadFile(durable.ContainerLinks.In(dir))
-	if again, err := json.Marshal(links.byNetns); err != nil || len(links.byNetns) != 2 || !strings.Contains(string(saved), string(again)) {
+	again, err := json.Marshal(links.byNetns)
+	if err != nil || len(links.byNetns) != 2 || !strings.Contains(string(saved), string(again)) {
 		t.Errorf("saved %s\nloaded %s, %v", saved, again, err)
 	}
 }

@@ -33,7 +33,8 @@ func (w *network) closeDocker0(t *testing.T, first bool) {
 		Hooknum: nftables.ChainHookForward, Priority: nftables.ChainPriorityFilter,
 	})
 	docker := conn.AddChain(&nftables.Chain{Table: filter, Name: "DOCKER"})
-	conn.AddRule(&nftables.Rule{Table: filter, Chain: forward, Exprs: []expr.Any{&expr.Verdict{Kind: expr.VerdictJump, Chain: docker.Name}}})
+	jump := &expr.Verdict{Kind: expr.VerdictJump, Chain: docker.Name}
+	conn.AddRule(&nftables.Rule{Table: filter, Chain: forward, Exprs: []expr.Any{jump}})
 
 	for _, chain := range []*nftables.Chain{prerouting, docker} {
 		rule := &nftables.Rule{Table: chain.Table, Chain: chain, Exprs: ruleset.Join(

@@ -20,6 +20,8 @@ type Container struct {
 	IPs          []netip.Addr `json:"ips,omitempty"` // empty: Poplin selects them
 	// Ports are the ports of the node that lead to the container.
 	Ports []PortMapping `json:"ports,omitempty"`
+	// MAC is the address that the engine asked for, or "". The container gets the one that follows from its IP address.
+	MAC string `json:"mac,omitempty"`
 }
 
 // PortMapping is a published port. Its keys are those of portMappings in CNI.

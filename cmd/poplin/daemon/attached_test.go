@@ -32,7 +32,7 @@ func TestEachAddressOfAContainerHasItsGateway(t *testing.T) {
 // TestCompatibleStateVersion3 opens the files of a node on which podman has published ports.
 func TestCompatibleStateVersion3(t *testing.T) {
 	dir := t.TempDir()
-	if err := os.CopyFS(dir, os.DirFS(filepath.Dir(compat.Fixtures(t, string(durable.ContainerPorts))[0]))); err != nil {
+	if err := os.CopyFS(dir, os.DirFS(filepath.Dir(compat.Fixtures(t, string(durable.ContainerOptions))[0]))); err != nil {
 		t.Fatal(err)
 	}
 	if err := durable.Migrate(dir); err != nil {

@@ -77,7 +77,7 @@ func (n network) request(args *skel.CmdArgs, engine process) (r request, err err
 	if r.IPs, err = parseIPs(n.RuntimeConfig.IPs, n.Args.CNI.IPs, strings.Split(values["IP"], ",")); err != nil {
 		return r, err
 	}
-	r.mac, err = parseMAC(cmp.Or(n.RuntimeConfig.MAC, n.Args.CNI.MAC, values["MAC"]))
+	r.MAC, err = parseMAC(cmp.Or(n.RuntimeConfig.MAC, n.Args.CNI.MAC, values["MAC"]))
 	return r, err
 }
 
@@ -105,10 +105,12 @@ func parseIPs(lists ...[]string) ([]netip.Addr, error) {
 	return out, nil
 }
 
-// parseMAC returns nil for "".
-func parseMAC(text string) (net.HardwareAddr, error) {
+// parseMAC returns the usual form of a MAC address, which may be "".
+func parseMAC(text string) (string, error) {
 	if text == "" {
-		return nil, nil
+		return "", nil
 	}
-	return net.ParseMAC(text)
+
+	mac, err := net.ParseMAC(text)
+	return mac.String(), err
 }

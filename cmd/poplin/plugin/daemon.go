@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
-	"net"
 	"net/url"
 	"time"
 
@@ -84,14 +83,14 @@ func callAndWait(timeout time.Duration, request func(context.Context) error) err
 // request is what an engine asks for.
 type request struct {
 	api.Container
-	link string           // name of the interface
-	mac  net.HardwareAddr // nil: any
+	link string // name of the interface
 }
 
 // attach asks the daemon for the network of a container.
 func (d daemon) attach(r request) (n api.ContainerNetwork, err error) {
 	if r.link != link {
-		return n, fmt.Errorf("the interface on this network must be %s, not %s; podman: --network poplin:interface_name=%[1]s", link, r.link)
+		return n, fmt.Errorf("the interface on this network must be %s, not %s; podman: --network poplin:interface_name=%[1]s",
+			link, r.link)
 	}
 
 	err = callAndWait(attachTimeout, func(ctx context.Context) (err error) {
@@ -101,12 +100,6 @@ func (d daemon) attach(r request) (n api.ContainerNetwork, err error) {
 	if errors.Is(err, api.ErrUnreachable) {
 		// A daemon that has exited during the request may have saved the container.
 		return n, errors.Join(fmt.Errorf("%w; start it with `systemctl start poplin`", err), d.detachAlone(r.ID, r.Netns))
-	}
-
-	// `podman network reload` asks for the addresses that the container had, including this one.
-	if err == nil && r.mac != nil && r.mac.String() != n.MAC {
-		err = fmt.Errorf("cannot set the MAC address %s: on this network it follows from the IP address; start the container without one", r.mac)
-		return api.ContainerNetwork{}, errors.Join(err, d.detach(r.ID, r.Netns))
 	}
 	return n, err
 }

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"io"
 	"io/fs"
-	"net"
 	"net/url"
 	"os"
 	"strings"
@@ -19,8 +18,6 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/api"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/containers"
 )
-
-const podMAC = "02:00:00:00:00:01"
 
 // fakeDaemon answers all requests with the error of answer.
 type fakeDaemon struct {
@@ -38,7 +35,7 @@ func (f *fakeDaemon) AttachContainer(ctx context.Context, _ api.Container) (api.
 }
 
 func (f *fakeDaemon) ContainerNetwork(ctx context.Context, _ string) (api.ContainerNetwork, error) {
-	return api.ContainerNetwork{MAC: podMAC}, f.answer(ctx)
+	return api.ContainerNetwork{}, f.answer(ctx)
 }
 
 func (f *fakeDaemon) DetachContainer(ctx context.Context, id string) error {
@@ -106,21 +103,18 @@ func wantError(t *testing.T, err error, text string) {
 
 func TestAttach(t *testing.T) {
 	for name, c := range map[string]struct {
-		answer    func(context.Context) error
-		mac, want string
-		detaches  bool
+		answer   func(context.Context) error
+		want     string
+		detaches bool
 	}{
 		"daemon restarts":   {answer: restarts(5 * time.Second)},
 		"daemon is stopped": {answer: always(api.ErrUnreachable), want: "systemctl start poplin", detaches: true},
 		"daemon hangs":      {answer: hangs, want: "no answer within 30s", detaches: true},
 		"daemon refuses":    {answer: always(errors.New("not allowed")), want: "not allowed"},
-		"its own MAC":       {answer: always(nil), mac: podMAC},
-		"another MAC":       {answer: always(nil), mac: "02:00:00:00:00:02", want: "cannot set the MAC address", detaches: true},
 	} {
 		inBubble(t, name, func(t *testing.T) {
 			f := &fakeDaemon{answer: c.answer}
-			mac, _ := net.ParseMAC(c.mac)
-			_, err := f.connect(t).attach(request{link: link, mac: mac})
+			_, err := f.connect(t).attach(request{link: link})
 
 			wantError(t, err, c.want)
 			if got := len(f.detached)+f.entered > 0; got != c.detaches {

@@ -174,6 +174,6 @@ func (c container) request(netns string) (r request, err error) {
 		}
 	}
 
-	r.mac, err = parseMAC(c.Options.MAC)
+	r.MAC, err = parseMAC(c.Options.MAC)
 	return r, err
 }

@@ -18,10 +18,10 @@ import (
 // their engine asked for it. They are pods like those with a document, except that the
 // engine creates and deletes the network namespace.
 type Attached struct {
-	dir   string // state directory
-	mu    sync.Mutex
-	all   map[string]api.Container // by ID; replaced, never changed
-	ports map[string]savedPorts    // as in the file
+	dir     string // state directory
+	mu      sync.Mutex
+	all     map[string]api.Container // by ID; replaced, never changed
+	options map[string]savedOptions  // as in the file
 }
 
 // savedContainer is an api.Container with the keys that release 0.1.0 has in its file.
@@ -37,31 +37,34 @@ type savedContainer struct {
 	LabelsFollow bool              `json:"labelsFollow,omitempty"`
 	IPs          []netip.Addr      `json:"ips,omitempty"`
 	Ports        []api.PortMapping `json:"-"`
+	MAC          string            `json:"-"`
 }
 
-// savedPorts are the ports of a container. They count only for the same network namespace,
+// savedOptions are the other fields of an api.Container. They count only for the same network namespace,
 // because an older release can restart the container without updating their file.
-type savedPorts struct {
+type savedOptions struct {
 	Netns string            `json:"netns"`
 	Inode uint64            `json:"inode"`
-	Ports []api.PortMapping `json:"ports"`
+	Ports []api.PortMapping `json:"ports,omitempty"`
+	MAC   string            `json:"mac,omitempty"`
 }
 
-func (s savedPorts) equal(o savedPorts) bool {
-	return s.Netns == o.Netns && s.Inode == o.Inode && slices.Equal(s.Ports, o.Ports)
+func (s savedOptions) equal(o savedOptions) bool {
+	return s.Netns == o.Netns && s.Inode == o.Inode && slices.Equal(s.Ports, o.Ports) && s.MAC == o.MAC
 }
 
 // OpenAttached reads the containers from the state directory.
 func OpenAttached(dir string) (*Attached, error) {
 	a := &Attached{dir: dir, all: map[string]api.Container{}}
 	var saved map[string]savedContainer
-	if err := cmp.Or(durable.Load(dir, durable.Containers, &saved), durable.Load(dir, durable.ContainerPorts, &a.ports)); err != nil {
+	err := cmp.Or(durable.Load(dir, durable.Containers, &saved), durable.Load(dir, durable.ContainerOptions, &a.options))
+	if err != nil {
 		return nil, err
 	}
 
 	for id, c := range saved {
-		if p := a.ports[id]; p.Netns == c.Netns && p.Inode == c.Inode {
-			c.Ports = p.Ports
+		if p := a.options[id]; p.Netns == c.Netns && p.Inode == c.Inode {
+			c.Ports, c.MAC = p.Ports, p.MAC
 		}
 		a.all[id] = api.Container(c)
 	}
@@ -92,20 +95,20 @@ func (a *Attached) Update(change func(all map[string]api.Container)) error {
 	next := maps.Clone(a.all)
 	change(next)
 
-	saved, ports := map[string]savedContainer{}, map[string]savedPorts{}
+	saved, options := map[string]savedContainer{}, map[string]savedOptions{}
 	for id, c := range next {
 		saved[id] = savedContainer(c)
-		if len(c.Ports) > 0 {
-			ports[id] = savedPorts{c.Netns, c.Inode, c.Ports}
+		if len(c.Ports) > 0 || c.MAC != "" {
+			options[id] = savedOptions{c.Netns, c.Inode, c.Ports, c.MAC}
 		}
 	}
 
-	// Ports come first, so that a crash leaves no new container without them.
-	if !maps.EqualFunc(ports, a.ports, savedPorts.equal) {
-		if err := durable.Save(a.dir, durable.ContainerPorts, ports); err != nil {
+	// Options come first, so that a crash leaves no new container without its ports.
+	if !maps.EqualFunc(options, a.options, savedOptions.equal) {
+		if err := durable.Save(a.dir, durable.ContainerOptions, options); err != nil {
 			return err
 		}
-		a.ports = ports
+		a.options = options
 	}
 
 	if err := durable.Save(a.dir, durable.Containers, saved); err != nil {
@@ -122,6 +125,9 @@ func (a *Attached) KeepAddresses(id string, n api.ContainerNetwork) error {
 			c.IPs = nil
 			for _, p := range n.Addresses {
 				c.IPs = append(c.IPs, p.Addr())
+			}
+			if c.MAC == n.MAC { // `podman network reload` asks for the address that the container had
+				c.MAC = ""
 			}
 			all[id] = c
 		}

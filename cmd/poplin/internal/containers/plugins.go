@@ -192,6 +192,14 @@ func (p *Plugins) Problems() []view.Problem {
 			out = append(out, labelsProblem(c, missing.cause))
 		}
 
+		if c.MAC != "" {
+			out = append(out, view.Problem{
+				Code: "container-mac-ignored", Subject: "container " + c.Name,
+				What:   fmt.Sprintf("container %s does not have the MAC address %s that it asked for", c.Name, c.MAC),
+				Remedy: "start it without one; on this network it follows from the IP address, so a fixed IP address keeps it the same",
+			})
+		}
+
 		if wanted := c.Labels[planner.LabelNamespace]; wanted != "" && wanted != c.Namespace {
 			label := planner.LabelNamespace + "=" + wanted
 			out = append(out, view.Problem{

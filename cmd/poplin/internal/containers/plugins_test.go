@@ -181,7 +181,8 @@ func TestPortsAreSavedInTheirOwnFile(t *testing.T) {
 	}
 
 	// That release starts the container again.
-	if err := durable.Save(dir, durable.Containers, map[string]savedContainer{"a": {ID: "a", Netns: "/run/netns/a", Inode: 9}}); err != nil {
+	restarted := map[string]savedContainer{"a": {ID: "a", Netns: "/run/netns/a", Inode: 9}}
+	if err := durable.Save(dir, durable.Containers, restarted); err != nil {
 		t.Fatal(err)
 	}
 	if got := reopen(); len(got) > 0 {
