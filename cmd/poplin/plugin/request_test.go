@@ -96,7 +96,7 @@ func TestPodmanLabels(t *testing.T) {
 		`echo '[{"Config": {"Labels": {"app": "web"}}}]'`:                                  "map[app:web] <nil>",
 		`[ $0 = pod ] && echo '{"Labels": {"app": "pod"}}' || echo '[{"Pod": "2f"}]'`:      "map[app:pod] <nil>",
 		`printf '[{"Config": {"Labels": {"env": "%s"}}}]' "$POPLIN_LABELS_OF$CNI_COMMAND"`: "map[env:] <nil>",
-		`printf 'warning\nError: no such container\n' >&2; exit 1`:                         "container inspect 1f`: Error: no such container",
+		`printf 'warning\nError: no such container\n' >&2; exit 1`:                         "inspect 1f`: Error: no such container",
 		`echo text`: "invalid character",
 	} {
 		labels, err := podman{"sh", "-c", script}.labels(t.Context(), "1f")
