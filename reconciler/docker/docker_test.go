@@ -308,6 +308,7 @@ func TestProblems(t *testing.T) {
 func TestNewMTU(t *testing.T) {
 	d := newFake(t, "testdata/docker-28.5.json")
 	d.set("/containers/json?all", []any{map[string]string{"Id": "1"}})
+	d.timing.list, d.timing.network = quick.list, time.Hour
 	d.start()
 	n := poplin
 	n.MTU = 1400

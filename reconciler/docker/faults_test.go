@@ -345,3 +345,25 @@ func TestRestartWithoutEventsEndsStopping(t *testing.T) {
 	})
 	eventually(t, "web-1 is healthy", func() bool { return d.health() == "healthy" })
 }
+
+// TestOnlyAListMakesTheCheckDue checks that the end of the last container causes no request: Docker may be shutting down.
+func TestOnlyAListMakesTheCheckDue(t *testing.T) {
+	d := newFake(t, "testdata/docker-28.5.json")
+	d.timing.list, d.timing.network = time.Hour, 0
+	d.start()
+	d.run(&poplin)
+	d.await("web-1")
+	web := d.id("web-1")
+
+	d.kill(web, unix.SIGTERM)
+	eventually(t, "web-1 is stopping", func() bool { return d.health() == "stopping" })
+	d.emit("container", "die", web, "web-1", "")
+	d.await("")
+	d.emit("container", "start", web, "web-1", "")
+	d.await("web-1")
+
+	// One check is for the start, and one may follow the first list.
+	if got := d.sent("GET /networks"); len(got) > 2 {
+		t.Errorf("%d checks of the network", len(got))
+	}
+}

@@ -130,7 +130,7 @@ func (l *lister) list(ctx context.Context) (all []summary, err error) {
 	defer resp.Body.Close()
 
 	text, err := io.ReadAll(resp.Body) // only then does the connection stay open
-	l.mayDial.Store(err != nil || resp.Close)
+	l.mayDial.Store(err != nil)
 	if err != nil {
 		return nil, err
 	}

@@ -46,7 +46,8 @@ type session struct {
 	inspections int
 
 	ensuring       bool
-	nextEnsure     time.Time
+	ensureDue      bool
+	nextEnsure     time.Time // after it, the next list makes the check due
 	networkProblem view.Problem
 }
 
@@ -62,6 +63,7 @@ func (c *Client) follow(parent context.Context, n *Network, t *tracker) error {
 	}
 
 	s := &session{Client: c, tracker: t, desired: n, lister: newLister(c), answers: make(chan func(), maxInspections+2)}
+	s.ensureDue = true
 	defer s.end(cancel)
 
 	ticks := time.Tick(c.timing.list)
@@ -107,7 +109,10 @@ func (s *session) handle(e event) {
 	if e.Action == "start" && !s.closedAt.IsZero() { // so Docker does not shut down
 		s.lister.mayDial.Store(true)
 	}
-	if e.Action == "destroy" && (e.Type == "network" || s.networkProblem.What != "") {
+	if e.Action == "destroy" && e.Type == "network" {
+		s.ensureDue = true
+	}
+	if e.Action == "destroy" && s.networkProblem.What != "" { // its cause may be gone
 		s.nextEnsure = time.Time{}
 	}
 }
@@ -141,6 +146,7 @@ func (s *session) finishList(all []summary, err error) {
 	if err == nil {
 		s.hasList = true
 		s.applyList(all)
+		s.ensureDue = s.ensureDue || time.Now().After(s.nextEnsure) && !s.hasOne((*tracked).stopping)
 	}
 }
 
@@ -162,14 +168,15 @@ func (s *session) inspectOutdated(ctx context.Context) {
 	}
 }
 
-// ensureNetwork checks the network after an event that concerns it, and from time to time.
+// ensureNetwork checks the network at the start, after its removal, and from time to time. In that case it
+// follows a list, which shows that Docker does not shut down.
 func (s *session) ensureNetwork(ctx context.Context) {
-	mayShutDown := s.listing || !s.closedAt.IsZero() || s.hasOne((*tracked).stopping)
-	if s.ensuring || time.Now().Before(s.nextEnsure) || mayShutDown && !s.nextEnsure.IsZero() {
+	if s.ensuring || !s.ensureDue {
 		return
 	}
 
-	s.ensuring, s.nextEnsure = true, time.Now().Add(s.timing.network)
+	s.ensuring, s.ensureDue = true, false
+	s.nextEnsure = time.Now().Add(s.timing.network)
 	s.requests.Go(func() {
 		problem, err := s.ensure(ctx, s.desired)
 		s.answers <- func() {
