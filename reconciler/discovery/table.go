@@ -125,7 +125,7 @@ func (t *Table) zoneOf(name string) string {
 // Search returns the name in the cluster's domain that a pod of a namespace means by a
 // short name, or "". It does what the search list of a pod's resolv.conf does.
 func (t *Table) Search(name, namespace string) string {
-	for _, domain := range []string{namespace + ".svc." + t.domain, "svc." + t.domain} {
+	for _, domain := range []string{namespace + ".svc." + t.domain, "svc." + t.domain, t.domain} {
 		full := dns.CanonicalName(name) + domain
 		if len(t.names[full]) > 0 {
 			return full

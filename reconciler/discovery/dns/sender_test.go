@@ -94,6 +94,12 @@ func TestSenderThatStaysUnknown(t *testing.T) {
 		t.Errorf("short name: %v", r)
 	}
 
+	for _, name := range []string{"web.default.", "web.default.svc."} {
+		if r := dns.Reply(server, new(wire.Msg).SetQuestion(name, wire.TypeA), client); len(r.Answer) != 2 {
+			t.Errorf("name with a namespace: %v", r)
+		}
+	}
+
 	// If each of these were held, they would take longer than any test may.
 	for range 1000 {
 		if r := dns.Reply(server, new(wire.Msg).SetQuestion("web.default.svc.cluster.local.", wire.TypeA), client); len(r.Answer) != 1 {

@@ -27,7 +27,7 @@ func (s *Server) resolve(query *dns.Msg, from sender) *dns.Msg {
 	if from.unknown && dns.CountLabel(q.Name) == 1 { // upstreams would deny a name that may exist
 		return failure(dns.RcodeServerFailure)
 	}
-	if from.namespace != "" {
+	if from.namespace != "" || from.unknown { // SERVICE.NAMESPACE means the same for all containers
 		if full := table.Search(q.Name, from.namespace); full != "" {
 			aliases = []dns.RR{discovery.Alias(q.Name, full)}
 			q.Name = full
