@@ -42,7 +42,7 @@ type sender struct {
 
 // ended reports whether the container is gone, although no event has said so. Docker gives its address
 // to the next container at once, also while it starts and answers no request.
-func (s sender) ended() bool { return s.inode != inodeOf(s.netns) }
+func (s sender) ended() bool { return s.netns != "" && (s.inode == 0 || s.inode != inodeOf(s.netns)) }
 
 // inodeOf returns the inode of a network namespace, or 0 if there is none.
 func inodeOf(netns string) uint64 {
@@ -151,7 +151,7 @@ func (d *Docker) admit() bool {
 				if last := before[a]; last.netns == c.Netns && last.inode != 0 {
 					s.inode = last.inode
 				}
-				if other, taken := senders[a]; !taken || other.inode == 0 || other.ended() {
+				if other, taken := senders[a]; !taken || other.ended() {
 					senders[a] = s
 				}
 			}

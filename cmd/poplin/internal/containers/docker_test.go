@@ -135,6 +135,14 @@ func TestAddressOfEndedContainer(t *testing.T) {
 		d.admit()
 		check("blog")
 	}
+
+	job := start("job") // it ends before its first admission
+	if err := os.Remove(job.Netns); err != nil {
+		t.Fatal(err)
+	}
+	client.running = []docker.Container{job}
+	d.admit()
+	check("")
 }
 
 func TestRoutesAreRetried(t *testing.T) {
@@ -178,6 +186,7 @@ func TestKernelRoutes(t *testing.T) {
 	}
 
 	r := routing{
+		endpoints: container("app", "", "", "backend 172.18.0.2", "poplin 10.244.1.130").Endpoints,
 		addresses: []netip.Addr{netip.MustParseAddr("10.244.1.130"), netip.MustParseAddr("fd00:1::2")},
 		subnets:   settings.Network.Subnets, gateways: settings.Network.Gateways, ranges: settings.Ranges,
 	}
@@ -199,6 +208,15 @@ func TestKernelRoutes(t *testing.T) {
 		"192.0.2.9 from 10.244.1.130": "via 10.244.1.129", "2001:db8::9 from fd00:1::2": "via fd00:1::1",
 		"192.0.2.9": "via 172.18.0.1", "172.18.0.3": "dev eth0", "2001:db8::9": "via fd77::1",
 	})
+
+	// The reply to the first query arrives on the other network, and must pass the check of its source.
+	if err := os.WriteFile("/proc/sys/net/ipv4/conf/all/rp_filter", []byte("1"), 0); err != nil {
+		t.Fatal(err)
+	}
+	if err := os.WriteFile("/proc/sys/net/ipv4/conf/eth0/rp_filter", []byte("1"), 0); err != nil {
+		t.Fatal(err)
+	}
+	check(map[string]string{"172.18.0.2 from 10.96.0.10 iif eth0": "local 172.18.0.2"})
 
 	r.ranges = []netip.Prefix{netip.MustParsePrefix("10.97.0.0/16")}
 	check(map[string]string{

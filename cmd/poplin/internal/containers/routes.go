@@ -25,8 +25,9 @@ const routeTable = 24400
 // container's own address, and Docker would drop its packets to containers of this host. Docker
 // rewrites the main table, so the routes have their own:
 //
-//	from ADDRESS lookup 24400      replies
-//	to RANGE lookup 24400          pods and Services
+//	from OTHER-ADDRESS lookup main    the first query and other open connections; for strict rp_filter
+//	from ADDRESS lookup 24400         replies
+//	to RANGE lookup 24400             pods and Services
 type router struct {
 	apply func(netns string, r routing) error
 	done  map[string]routing // by the ID of the container
@@ -83,7 +84,7 @@ func (r routing) install() error {
 		if err := setRoutes(address, r.subnets[i], r.gateways[i]); err != nil {
 			return fmt.Errorf("routes from %s: %w", address, err)
 		}
-		if err := setRules(address, r.ranges); err != nil {
+		if err := setRules(familyOf(address), r.rules(address)); err != nil {
 			return fmt.Errorf("routing rules for %s: %w", address, err)
 		}
 	}
@@ -109,41 +110,64 @@ func setRoutes(address netip.Addr, subnet netip.Prefix, gateway netip.Addr) erro
 	return netlink.RouteReplace(&netlink.Route{Table: routeTable, LinkIndex: link, Gw: gateway.AsSlice()})
 }
 
-// setRules makes the rules for the family of an address lead to the table.
-func setRules(address netip.Addr, ranges []netip.Prefix) error {
-	newRule := func(from, to *net.IPNet) netlink.Rule {
-		rule := netlink.NewRule()
-		rule.Family, rule.Table, rule.Priority, rule.Src, rule.Dst = familyOf(address), routeTable, routeTable, from, to
-		return *rule
-	}
-	want := []netlink.Rule{newRule(ipNet(netip.PrefixFrom(address, address.BitLen())), nil)}
-	for _, p := range ranges {
-		if p.Addr().Is4() == address.Is4() {
-			want = append(want, newRule(nil, ipNet(p)))
+// rule is a routing rule with either a source or a destination.
+type rule struct {
+	priority, table int
+	from, to        netip.Prefix
+}
+
+// rules returns the rules for the family of the pod's address, in the order in which they must be added.
+func (r routing) rules(address netip.Addr) []rule {
+	var out []rule
+	for _, e := range r.endpoints {
+		for _, other := range e.Addresses {
+			if other != address && other.Is4() == address.Is4() {
+				out = append(out, rule{priority: routeTable - 1, table: unix.RT_TABLE_MAIN, from: netip.PrefixFrom(other, other.BitLen())})
+			}
 		}
 	}
 
-	have, err := netlink.RuleListFiltered(familyOf(address), &netlink.Rule{Table: routeTable}, netlink.RT_FILTER_TABLE)
+	out = append(out, rule{priority: routeTable, table: routeTable, from: netip.PrefixFrom(address, address.BitLen())})
+	for _, p := range r.ranges {
+		if p.Addr().Is4() == address.Is4() {
+			out = append(out, rule{priority: routeTable, table: routeTable, to: p.Masked()})
+		}
+	}
+	return out
+}
+
+// setRules replaces Poplin's rules of a family.
+func setRules(family int, want []rule) error {
+	all, err := netlink.RuleList(family)
 	if err != nil {
 		return err
 	}
 
-	for _, rule := range missingRules(want, have) {
-		err = errors.Join(err, netlink.RuleAdd(&rule))
+	var have []rule
+	for _, r := range all {
+		if r.Priority == routeTable || r.Priority == routeTable-1 {
+			have = append(have, rule{r.Priority, r.Table, prefixOf(r.Src), prefixOf(r.Dst)})
+		}
 	}
-	for _, rule := range missingRules(have, want) {
-		err = errors.Join(err, netlink.RuleDel(new(newRule(rule.Src, rule.Dst))))
+
+	for _, r := range want {
+		if !slices.Contains(have, r) {
+			err = errors.Join(err, netlink.RuleAdd(r.encode(family)))
+		}
+	}
+	for _, r := range have {
+		if !slices.Contains(want, r) {
+			err = errors.Join(err, netlink.RuleDel(r.encode(family)))
+		}
 	}
 	return err
 }
 
-// missingRules returns the rules that others lack.
-func missingRules(rules, others []netlink.Rule) []netlink.Rule {
-	return slices.DeleteFunc(slices.Clone(rules), func(r netlink.Rule) bool {
-		return slices.ContainsFunc(others, func(o netlink.Rule) bool {
-			return o.Src.String() == r.Src.String() && o.Dst.String() == r.Dst.String()
-		})
-	})
+func (r rule) encode(family int) *netlink.Rule {
+	out := netlink.NewRule()
+	out.Family, out.Priority, out.Table = family, r.priority, r.table
+	out.Src, out.Dst = ipNet(r.from), ipNet(r.to)
+	return out
 }
 
 func familyOf(a netip.Addr) int {
@@ -154,5 +178,18 @@ func familyOf(a netip.Addr) int {
 }
 
 func ipNet(p netip.Prefix) *net.IPNet {
+	if !p.IsValid() {
+		return nil
+	}
 	return &net.IPNet{IP: p.Masked().Addr().AsSlice(), Mask: net.CIDRMask(p.Bits(), p.Addr().BitLen())}
+}
+
+func prefixOf(n *net.IPNet) netip.Prefix {
+	if n == nil {
+		return netip.Prefix{}
+	}
+
+	address, _ := netip.AddrFromSlice(n.IP)
+	bits, _ := n.Mask.Size()
+	return netip.PrefixFrom(address.Unmap(), bits)
 }
