@@ -117,6 +117,11 @@ func (c *checker) checkHostPorts() {
 		return !slices.ContainsFunc(c.cluster.PodCIDRs, func(p netip.Prefix) bool { return p.Addr().Is4() == a.Is4() })
 	})
 
+	listeners := map[uint16][]Listener{} // a container may publish thousands of ports, and podman listens on each
+	for _, l := range c.Listeners {
+		listeners[l.Address.Port()] = append(listeners[l.Address.Port()], l)
+	}
+
 	for _, pod := range c.config.PodsOn(c.node) {
 		for _, port := range pod.HostPorts {
 			addresses := nodePortAddresses
@@ -126,15 +131,15 @@ func (c *checker) checkHostPorts() {
 
 			for _, a := range addresses {
 				if port.Overlaps(schema.HostPort{Address: a, Port: port.Port, Protocol: port.Protocol}) {
-					c.checkHostPort(pod, port.Protocol, netip.AddrPortFrom(a, port.Port))
+					c.checkHostPort(pod, port.Protocol, netip.AddrPortFrom(a, port.Port), listeners[port.Port])
 				}
 			}
 		}
 	}
 }
 
-func (c *checker) checkHostPort(pod *schema.Pod, protocol schema.Protocol, frontend netip.AddrPort) {
-	for _, l := range c.Listeners {
+func (c *checker) checkHostPort(pod *schema.Pod, protocol schema.Protocol, frontend netip.AddrPort, listeners []Listener) {
+	for _, l := range listeners {
 		if l.Protocol != protocol || !l.accepts(frontend) {
 			continue
 		}
