@@ -92,12 +92,21 @@ func (b *builder) pod(p *schema.Pod, s Subnet, addresses []netip.Addr) *reconcil
 	return g
 }
 
-// clusterRanges returns the ranges of pods and Services in the family of a subnet, except for the
-// subnet itself. A container needs routes to them, because another network may have its default route.
+// clusterRanges returns the ranges of pods, Services and the DNS server in the family of a subnet, except for
+// the subnet itself. A container needs routes to them, because another network may have its default route.
 func (b *builder) clusterRanges(subnet netip.Prefix) []netip.Prefix {
-	return slices.DeleteFunc(slices.Concat(b.cluster.PodCIDRs, b.cluster.ServiceCIDRs), func(p netip.Prefix) bool {
+	return slices.DeleteFunc(ClusterRanges(b.cluster, b.View.Self.FormerDNS), func(p netip.Prefix) bool {
 		return p == subnet || p.Addr().Is4() != subnet.Addr().Is4()
 	})
+}
+
+// ClusterRanges returns the addresses of pods, Services and the DNS server, including its former ones.
+func ClusterRanges(c *schema.Cluster, formerDNS []netip.Addr) []netip.Prefix {
+	ranges := slices.Concat(c.PodCIDRs, c.ServiceCIDRs)
+	for _, a := range slices.Concat(c.DNS.Addresses, formerDNS) {
+		ranges = append(ranges, netip.PrefixFrom(a, a.BitLen()))
+	}
+	return schema.Outermost(ranges)
 }
 
 // podMAC derives a pod's MAC address from its IP address, not from its name. If a new pod

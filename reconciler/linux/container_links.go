@@ -7,6 +7,9 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/vishvananda/netlink"
+	"golang.org/x/sys/unix"
+
 	"github.com/poplin-net/poplin/overlay/durable"
 	"github.com/poplin-net/poplin/reconciler"
 	"github.com/poplin-net/poplin/reconciler/object"
@@ -16,7 +19,7 @@ import (
 //
 // The specification of CNI lets later plugins change that link, its routes and its settings. The
 // target therefore observes the record instead of the kernel, as long as the link is up and has
-// its addresses. A change of the desired state still differs from the record, and is applied.
+// its addresses and a route. A change of the desired state still differs from the record, and is applied.
 type containerLink struct {
 	Inode       uint64           `json:"inode"` // of the namespace
 	MTU         int              `json:"mtu"`
@@ -96,7 +99,7 @@ func (t *Target) hideContainerChanges(p *pod, kernel []reconciler.Object) []reco
 	}
 
 	link, r := kernel[i].(object.Link), t.linkRecord(p)
-	if r == nil || !r.isIntact(link, kernel) {
+	if r == nil || !r.isIntact(link, kernel) || hasLostRoutes(p, link.Name, kernel) {
 		r = &containerLink{Inode: p.inode}
 		for _, o := range kernel {
 			r.apply(o, false)
@@ -136,6 +139,25 @@ func (r *containerLink) isIntact(link object.Link, kernel []reconciler.Object) b
 		return !slices.Contains(kernel, reconciler.Object(object.Address{Netns: link.Netns, Link: link.Name, Prefix: prefix}))
 	}
 	return !link.Down && len(r.Addresses) > 0 && !slices.ContainsFunc(r.Addresses, isMissing)
+}
+
+// hasLostRoutes reports whether no route of any table uses a link, as after it was down for a moment.
+// Later plugins may move routes to other tables.
+func hasLostRoutes(p *pod, link string, kernel []reconciler.Object) bool {
+	if slices.ContainsFunc(kernel, func(o reconciler.Object) bool { return o.Kind() == reconciler.KindRoute }) {
+		return false
+	}
+
+	for _, family := range []int{netlink.FAMILY_V4, netlink.FAMILY_V6} {
+		routes, err := p.conn.listRoutes(family, &netlink.Route{Table: unix.RT_TABLE_UNSPEC}, netlink.RT_FILTER_TABLE)
+		usesLink := func(r netlink.Route) bool {
+			return p.links[r.LinkIndex] == link && r.Type == unix.RTN_UNICAST && (r.Dst == nil || !r.Dst.IP.IsLinkLocalUnicast())
+		}
+		if err != nil || slices.ContainsFunc(routes, usesLink) {
+			return false
+		}
+	}
+	return true
 }
 
 // apply adds an object of the container's namespace to the record, or removes it.

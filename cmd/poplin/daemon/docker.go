@@ -64,7 +64,7 @@ func (s *dockerNetwork) Prepare(in inputs, result planner.Result) {
 		return
 	}
 
-	settings := containers.DockerSettings{Ranges: clusterRanges(cluster, result.View)}
+	settings := containers.DockerSettings{Ranges: result.View.PodRanges(compile.ClusterRanges(cluster, result.View.Self.FormerDNS))}
 	for _, subnet := range result.Subnets {
 		if !subnet.Docker {
 			continue
@@ -78,15 +78,6 @@ func (s *dockerNetwork) Prepare(in inputs, result planner.Result) {
 	if settings.Network != nil {
 		s.source.Configure(settings)
 	}
-}
-
-// clusterRanges returns the addresses of pods, Services and the DNS server.
-func clusterRanges(c *schema.Cluster, v view.View) []netip.Prefix {
-	ranges := slices.Concat(v.PodRanges(c.PodCIDRs), c.ServiceCIDRs)
-	for _, a := range slices.Concat(c.DNS.Addresses, v.Self.FormerDNS) {
-		ranges = append(ranges, netip.PrefixFrom(a, a.BitLen()))
-	}
-	return schema.Outermost(ranges)
 }
 
 // formerDockerNetwork reports whether Docker's bridge has an address in a subnet of pods.
