@@ -1,7 +1,9 @@
-# docker compose up -d, on every host that should run it
+# docker compose up -d, on every host that should run it. docs/compose.md explains the settings.
 services:
   web:
     image: nginx:alpine
+    network_mode: poplin
+    dns: 10.96.0.10
     labels:
       app: web
       poplin/port.http: "80"
@@ -10,6 +12,3 @@ services:
     image: busybox
     network_mode: service:web
     command: sh -c 'while wget -qO /dev/null http://localhost/; do sleep 60; done'
-
-networks:
-  default: {name: poplin, external: true}
