@@ -23,6 +23,7 @@ const (
 	ctaTupleOrig   = 1
 	ctaTupleReply  = 2
 	ctaStatus      = 3
+	ctaProtoInfo   = 4
 	ctaID          = 12
 	ctaZone        = 18
 	ctaTupleIP     = 1
@@ -30,6 +31,11 @@ const (
 	ctaProtoNumber = 1
 	ctaProtoSource = 2
 	ctaProtoTarget = 3
+	ctaInfoTCP     = 1
+	ctaTCPState    = 1
+
+	tcpTimeWait = 7
+	tcpClose    = 8
 
 	statusSeenReply = 1 << 1
 	statusDstNAT    = 1 << 5
@@ -44,13 +50,17 @@ type connection struct {
 	endpoint   netip.AddrPort // source of the replies
 	translated bool           // with destination NAT
 	replied    bool           // the endpoint has answered
-	tuple      []byte         // original tuple, as the kernel sent it
-	id, zone   []byte
+	closed     bool           // a TCP connection has ended
+	// tuple identifies it, as the kernel sent it. For a translated connection it is that of the replies: the
+	// client may reuse its port for another endpoint, and the new entry may even get the same id.
+	tuple    []byte
+	id, zone []byte
 }
 
 // parseConnection parses a conntrack entry. ok is false if it has no ports.
 func parseConnection(m []byte) (c connection, ok bool) {
 	var status uint32
+	var reply []byte
 	for a := range attributes(m) {
 		switch a.kind {
 		case ctaTupleOrig:
@@ -59,7 +69,10 @@ func parseConnection(m []byte) (c connection, ok bool) {
 			from, c.to, c.protocol = parseTuple(a.data)
 			c.from = from.Addr()
 		case ctaTupleReply:
+			reply = a.data
 			c.endpoint, _, _ = parseTuple(a.data)
+		case ctaProtoInfo:
+			c.closed = isClosed(a.data)
 		case ctaStatus:
 			status = a.uint32()
 		case ctaID:
@@ -69,7 +82,17 @@ func parseConnection(m []byte) (c connection, ok bool) {
 		}
 	}
 	c.translated, c.replied = status&statusDstNAT != 0, status&statusSeenReply != 0
+	if c.translated {
+		c.tuple = reply
+	}
 	return c, c.to.Port() != 0 && c.endpoint.IsValid()
+}
+
+// isClosed reports whether the protocol's part of an entry is that of a TCP connection that has ended.
+func isClosed(info []byte) bool {
+	tcp, _ := find(info, ctaInfoTCP)
+	state, _ := find(tcp.data, ctaTCPState)
+	return len(state.data) == 1 && (state.data[0] == tcpTimeWait || state.data[0] == tcpClose)
 }
 
 // parseTuple parses the tuple of one direction.
@@ -101,7 +124,12 @@ func (c connection) family() byte { return byte(ruleset.KernelFamily(schema.Fami
 
 // attributes returns the attributes that identify the connection.
 func (c connection) attributes() []netlink.Attribute {
-	list := []netlink.Attribute{{Type: ctaTupleOrig | unix.NLA_F_NESTED, Data: c.tuple}, {Type: ctaID, Data: c.id}}
+	var direction uint16 = ctaTupleOrig
+	if c.translated {
+		direction = ctaTupleReply
+	}
+
+	list := []netlink.Attribute{{Type: direction | unix.NLA_F_NESTED, Data: c.tuple}, {Type: ctaID, Data: c.id}}
 	if c.zone != nil {
 		list = append(list, netlink.Attribute{Type: ctaZone, Data: c.zone})
 	}

@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"net/netip"
+	"slices"
 	"sync"
 	"time"
 
@@ -28,6 +30,7 @@ type purger struct {
 	pending frontendChanges // changes since the last complete search
 	plans   int             // number of plans so far
 	running bool
+	docker  []netip.Prefix
 
 	// unanswered maps ids of unanswered connections to the time when they were
 	// found. Only one goroutine uses it: run or, without it, the caller of
@@ -133,7 +136,21 @@ func (p *purger) purge(ctx context.Context) (done bool) {
 func (p *purger) stale(c connection, local addressTest) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
+	if c.closed && c.translated && slices.ContainsFunc(p.docker, func(s netip.Prefix) bool { return s.Contains(c.endpoint.Addr()) }) {
+		return p.pending.hasRemoved(c)
+	}
 	return p.pending.stale(c, local)
+}
+
+// SetDockerSubnets makes the target delete the closed connections of endpoints in these subnets when the
+// endpoints are removed. Otherwise Docker does that when their containers end: it lists the entries, and
+// then deletes each by its client's port and frontend. If the client has reused the port meanwhile, Docker
+// deletes an open connection to another endpoint, and the client waits for its reply in vain.
+func (t *Target) SetDockerSubnets(subnets []netip.Prefix) {
+	t.purger.mu.Lock()
+	defer t.purger.mu.Unlock()
+	t.purger.docker = subnets
 }
 
 // deleteStaleConnections deletes the stale connections, except those that may
@@ -190,7 +207,7 @@ func (p *purger) deleteIfStale(conn *netlink.Conn, c connection, local addressTe
 // unansweredSince returns when an unanswered connection was found. UDP
 // connections need no grace period, since at most a datagram is lost.
 func (p *purger) unansweredSince(c connection) time.Time {
-	if c.protocol == schema.UDP {
+	if c.protocol == schema.UDP || c.closed {
 		return time.Time{}
 	}
 	if t, known := p.unanswered[string(c.id)]; known {

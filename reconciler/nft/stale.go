@@ -100,14 +100,27 @@ func selectsEndpoint(e object.Element) bool {
 // clients may reuse a port for hours. A TCP client retransmits its SYN, which
 // is translated like the first one, or not at all.
 func (t *frontendChanges) stale(c connection, local addressTest) bool {
-	f := frontend{schema.FamilyOf(c.to.Addr()), c.to.Addr(), c.protocol, c.to.Port()}
-	nodePort := f
-	nodePort.address = f.family.Wildcard()
 	if c.protocol != schema.UDP && c.replied {
 		return false
 	}
 	if c.translated {
-		return t.removed[f][c.endpoint] || t.removed[nodePort][c.endpoint]
+		return t.hasRemoved(c)
 	}
+
+	f, nodePort := frontendsOf(c)
 	return t.activated[f] || t.activated[nodePort] && local(c.to.Addr())
+}
+
+// hasRemoved reports whether the frontend of a translated connection has lost its endpoint.
+func (t *frontendChanges) hasRemoved(c connection) bool {
+	f, nodePort := frontendsOf(c)
+	return t.removed[f][c.endpoint] || t.removed[nodePort][c.endpoint]
+}
+
+// frontendsOf returns the frontends that a connection may be for.
+func frontendsOf(c connection) (withAddress, nodePort frontend) {
+	withAddress = frontend{schema.FamilyOf(c.to.Addr()), c.to.Addr(), c.protocol, c.to.Port()}
+	nodePort = withAddress
+	nodePort.address = withAddress.family.Wildcard()
+	return withAddress, nodePort
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler/compile"
 	"github.com/poplin-net/poplin/reconciler/docker"
+	"github.com/poplin-net/poplin/reconciler/nft"
 	"github.com/poplin-net/poplin/reconciler/view"
 	"github.com/poplin-net/poplin/schema"
 )
@@ -25,6 +26,7 @@ type dockerNetwork struct {
 	passive
 	source  *containers.Docker
 	engines *engines
+	nft     *nft.Target
 }
 
 // listDockerContainers asks Docker once, and changes nothing there.
@@ -61,6 +63,7 @@ func (s *dockerNetwork) Prepare(in inputs, result planner.Result) {
 	cluster := in.Revision.Config.Cluster
 	if networkOf(cluster) == "" {
 		s.source.Configure(containers.DockerSettings{})
+		s.nft.SetDockerSubnets(nil)
 		return
 	}
 
@@ -77,6 +80,7 @@ func (s *dockerNetwork) Prepare(in inputs, result planner.Result) {
 	}
 	if settings.Network != nil {
 		s.source.Configure(settings)
+		s.nft.SetDockerSubnets(settings.Network.Subnets)
 	}
 }
 
