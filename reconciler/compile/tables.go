@@ -103,7 +103,11 @@ func (b *builder) dockerExemptions() *reconciler.Group {
 	for _, closed := range b.Host.ClosedBridges {
 		for _, s := range b.subnets {
 			if prefix, _, ok := s.prefix(closed.Family); ok && s.Docker && s.Bridge == closed.Bridge {
-				g.Objects = append(g.Objects, object.ForwardRule{Range: prefix, To: true, Chain: closed.Chain})
+				rule := object.ForwardRule{Range: prefix, To: true, Chain: closed.Chain}
+				if closed.Chain == object.DockerIsolationFrom {
+					rule.To, rule.Link = false, s.Bridge
+				}
+				g.Objects = append(g.Objects, rule)
 			}
 		}
 	}

@@ -1,11 +1,13 @@
 package nft
 
 import (
+	"net"
 	"slices"
 	"strings"
 
 	"github.com/google/nftables"
 	"github.com/google/nftables/expr"
+	"github.com/google/nftables/xt"
 
 	"github.com/poplin-net/poplin/reconciler/nft/ruleset"
 	"github.com/poplin-net/poplin/reconciler/object"
@@ -20,12 +22,20 @@ import (
 //	-t filter -A DOCKER ! -i docker0 -o docker0 -j DROP
 //
 // The chain DOCKER comes after DOCKER-USER and the isolation of networks, so that both still apply.
+//
+// All versions isolate their networks from each other. Containers reach the published ports of other
+// networks through Docker's proxy, but Docker arranges that only for networks that it masquerades. So
+// Poplin exempts translated connections, which also lets other containers use node ports:
+//
+//	-A DOCKER-ISOLATION-STAGE-1 -i poplin-docker ! -o poplin-docker -j DOCKER-ISOLATION-STAGE-2
+//	-A DOCKER-ISOLATION-STAGE-2 -o poplin-docker -j DROP
 
 // dockerChains returns the chains of a family in which Docker may drop packets. It omits those
 // that are missing or unreadable.
 func dockerChains(f *Filters, family schema.Family) []forwardChain {
 	var out []forwardChain
-	for _, name := range []object.DockerChain{object.DockerFilter, object.DockerRaw} {
+	names := []object.DockerChain{object.DockerFilter, object.DockerRaw, object.DockerIsolationFrom, object.DockerIsolationTo}
+	for _, name := range names {
 		tableName, chainName, _ := strings.Cut(string(name), " ")
 		table := &nftables.Table{Family: ruleset.KernelFamily(family), Name: tableName}
 
@@ -51,7 +61,8 @@ func (c forwardChain) addClosedBridges(closed []object.ClosedBridge) []object.Cl
 
 	for _, bridge := range []string{schema.DockerDefaultBridge, schema.DockerNetworkBridge} {
 		inFilter := slices.Contains(closed, object.ClosedBridge{Bridge: bridge, Family: c.family, Chain: object.DockerFilter})
-		if inFilter || slices.ContainsFunc(c.rules, func(r *nftables.Rule) bool { return closedBridge(r) == bridge }) {
+		hasRule := slices.ContainsFunc(c.rules, func(r *nftables.Rule) bool { return c.closedBridge(r) == bridge })
+		if hasRule || inFilter && c.docker == object.DockerRaw {
 			closed = append(closed, object.ClosedBridge{Bridge: bridge, Family: c.family, Chain: c.docker})
 		}
 	}
@@ -61,27 +72,52 @@ func (c forwardChain) addClosedBridges(closed []object.ClosedBridge) []object.Cl
 // firstDockerDrop returns the index of the first rule that closes a bridge of pods, or the number of rules.
 func (c forwardChain) firstDockerDrop() int {
 	for i, r := range c.rules {
-		if bridge := closedBridge(r); c.docker != "" && (bridge == schema.DockerDefaultBridge || bridge == schema.DockerNetworkBridge) {
+		if bridge := c.closedBridge(r); c.docker != "" && (bridge == schema.DockerDefaultBridge || bridge == schema.DockerNetworkBridge) {
 			return i
 		}
 	}
 	return len(c.rules)
 }
 
-// closedBridge returns LINK for a rule with "! -i LINK" and "-j DROP", and "" for other rules.
-func closedBridge(r *nftables.Rule) string {
-	link := ""
-	for i, x := range r.Exprs {
-		switch x := x.(type) {
-		case *expr.Cmp:
-			if load, ok := r.Exprs[max(i-1, 0)].(*expr.Meta); ok && load.Key == expr.MetaKeyIIFNAME && x.Op == expr.CmpOpNeq {
-				link = strings.TrimRight(string(x.Data), "\x00")
-			}
-		case *expr.Verdict:
-			if x.Kind == expr.VerdictDrop {
-				return link
-			}
+// closedBridge returns the link for which a rule of Docker drops packets, and "" for other rules.
+func (c forwardChain) closedBridge(r *nftables.Rule) string {
+	endsWith := func(kind expr.VerdictKind) bool {
+		return slices.ContainsFunc(r.Exprs, func(x expr.Any) bool {
+			verdict, ok := x.(*expr.Verdict)
+			return ok && verdict.Kind == kind
+		})
+	}
+
+	switch {
+	case c.docker == object.DockerIsolationFrom && endsWith(expr.VerdictJump):
+		return comparedLink(r, expr.MetaKeyIIFNAME, expr.CmpOpEq)
+	case c.docker == object.DockerIsolationTo && endsWith(expr.VerdictDrop):
+		return comparedLink(r, expr.MetaKeyOIFNAME, expr.CmpOpEq)
+	case !c.docker.Isolates() && endsWith(expr.VerdictDrop):
+		return comparedLink(r, expr.MetaKeyIIFNAME, expr.CmpOpNeq)
+	}
+	return ""
+}
+
+// comparedLink returns the name with which a rule compares the incoming or outgoing link, or "".
+func comparedLink(r *nftables.Rule, key expr.MetaKey, op expr.CmpOp) string {
+	for i := 1; i < len(r.Exprs); i++ {
+		load, isMeta := r.Exprs[i-1].(*expr.Meta)
+		if compare, ok := r.Exprs[i].(*expr.Cmp); ok && isMeta && load.Key == key && compare.Op == op {
+			return strings.TrimRight(string(compare.Data), "\x00")
 		}
 	}
 	return ""
+}
+
+// matchTranslated is "-m conntrack --ctstate DNAT" for addresses of a length in bytes.
+func matchTranslated(length int) expr.Any {
+	const stateDNAT = 1 << 7 // XT_CONNTRACK_STATE_DNAT
+	address, mask := make(net.IP, length), make(net.IPMask, length)
+
+	var info xt.ConntrackMtinfo3
+	info.OrigSrcAddr, info.OrigDstAddr, info.ReplSrcAddr, info.ReplDstAddr = address, address, address, address
+	info.OrigSrcMask, info.OrigDstMask, info.ReplSrcMask, info.ReplDstMask = mask, mask, mask, mask
+	info.MatchFlags, info.StateMask = uint16(xt.ConntrackState), stateDNAT
+	return &expr.Match{Name: "conntrack", Rev: 3, Info: &info}
 }

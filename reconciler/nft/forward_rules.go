@@ -247,13 +247,22 @@ func encodeForwardRule(o object.ForwardRule) ruleset.Rule {
 	}
 
 	verdict := expr.VerdictAccept
-	if o.Chain == object.DockerFilter {
-		verdict = expr.VerdictReturn // the rest of FORWARD decides, as before Docker 28
+	if o.Chain == object.DockerFilter || o.Chain.Isolates() {
+		verdict = expr.VerdictReturn // the rest of FORWARD decides
 	}
 
-	return append(ruleset.Load(address),
+	var rule ruleset.Rule
+	if o.Link != "" {
+		rule = ruleset.Compare(expr.CmpOpEq, ruleset.Link(), []byte(o.Link+"\x00"))
+	}
+	rule = append(append(rule, ruleset.Load(address)...),
 		&expr.Bitwise{SourceRegister: 1, DestRegister: 1, Len: uint32(len(mask)), Mask: mask, Xor: make([]byte, len(mask))},
-		&expr.Cmp{Register: 1, Data: o.Range.Addr().AsSlice()},
+		&expr.Cmp{Register: 1, Data: o.Range.Addr().AsSlice()})
+	if o.Chain.Isolates() {
+		rule = append(rule, matchTranslated(len(mask)))
+	}
+
+	return append(rule,
 		&expr.Match{Name: "comment", Info: new(xt.Comment(comment + o.Range.String()))},
 		&expr.Counter{}, &expr.Verdict{Kind: verdict})
 }
@@ -263,7 +272,8 @@ func (c forwardChain) parseRule(r *nftables.Rule) (object.ForwardRule, bool) {
 	for _, mark := range []string{commentFrom, commentTo} {
 		if text, found := strings.CutPrefix(string(commentOf(r)), mark); found {
 			p, err := netip.ParsePrefix(text)
-			return object.ForwardRule{Range: p, To: mark == commentTo, Chain: c.docker}, err == nil
+			link := comparedLink(r, expr.MetaKeyIIFNAME, expr.CmpOpEq)
+			return object.ForwardRule{Range: p, To: mark == commentTo, Chain: c.docker, Link: link}, err == nil
 		}
 	}
 	return object.ForwardRule{}, false

@@ -29,14 +29,21 @@ func (h Hairpin) String() string {
 	return "hairpin on for the ports of " + h.Bridge + option("except", h.Missing) + flag("without nf_call_iptables", h.NoNetfilter)
 }
 
-// DockerChain is a chain of iptables in which Docker 28 and newer drop packets from other links to containers.
+// DockerChain is a chain of iptables in which Docker drops packets between containers and other links.
 type DockerChain string
 
 // The chains, with their tables.
 const (
-	DockerFilter DockerChain = "filter DOCKER"  // has a rule for each bridge
-	DockerRaw    DockerChain = "raw PREROUTING" // has a rule for each container
+	DockerFilter DockerChain = "filter DOCKER"  // since Docker 28; has a rule for each bridge
+	DockerRaw    DockerChain = "raw PREROUTING" // since Docker 28; has a rule for each container
+
+	DockerIsolationFrom DockerChain = "filter DOCKER-ISOLATION-STAGE-1" // for packets from a bridge to another network of Docker
+	DockerIsolationTo   DockerChain = "filter DOCKER-ISOLATION-STAGE-2" // for those in the other direction
 )
+
+// Isolates reports whether the chain separates Docker's networks. Poplin's rules there match only
+// translated connections: those to published ports and to Services.
+func (c DockerChain) Isolates() bool { return c == DockerIsolationFrom || c == DockerIsolationTo }
 
 // ClosedBridge says that Docker drops packets from other links to a bridge in a chain. It is an input
 // of the desired state, not an object.
@@ -53,6 +60,8 @@ type ForwardRule struct {
 	To    bool
 	// Chain is set for a rule in another chain. It comes before Docker's rules that drop the packets.
 	Chain DockerChain `json:",omitempty"`
+	// Link is the only link from which the packets may come, or "".
+	Link string `json:",omitempty"`
 }
 
 func (r ForwardRule) Kind() reconciler.Kind   { return reconciler.KindForwardRule }
@@ -69,6 +78,13 @@ func (r ForwardRule) String() string {
 	if r.Chain == DockerFilter {
 		verdict = "return"
 	}
+	if r.Chain.Isolates() {
+		verdict = "ct status dnat return"
+	}
+	if r.Link != "" {
+		verdict = "iifname " + r.Link + " " + verdict
+	}
+
 	family := schema.FamilyOf(r.Range.Addr()).NFT()
 	return fmt.Sprintf("rule %s %s %s %s %s", family, cmp.Or(r.Chain, "filter FORWARD"), field, r.Range, verdict)
 }

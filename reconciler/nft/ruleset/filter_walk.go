@@ -324,7 +324,9 @@ func (w *filterWalk) match(x *expr.Match) (matches, known bool) {
 		return true, true
 	case *xt.ConntrackMtinfo3:
 		const state, alias = uint16(xt.ConntrackState), uint16(xt.ConntrackStateAlias)
-		return (info.StateMask&stateNew != 0) == (info.InvertFlags&state == 0), info.MatchFlags&^alias == state
+		const stateDNAT = 1 << 7
+		is := info.StateMask&stateNew != 0 || info.StateMask&stateDNAT != 0 && w.path.Translated
+		return is == (info.InvertFlags&state == 0), info.MatchFlags&^alias == state
 	case *xt.AddrTypeV1:
 		is := map[bool]xt.AddrTypeFlags{true: xt.AddrTypeLocal, false: xt.AddrTypeUnicast}[w.path.Hop.Local]
 		return info.Dest&uint16(is) != 0, info.Source == 0 && info.Flags == 0
