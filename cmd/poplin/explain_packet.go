@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
+	"github.com/poplin-net/poplin/schema"
 )
 
 func newExplainPacketCommand() *cobra.Command {
@@ -140,5 +141,5 @@ func groupText(group string, o api.Origin) string {
 	if o.File == "" {
 		return group
 	}
-	return fmt.Sprintf("%s (%s:%d)", group, o.File, o.Line)
+	return fmt.Sprintf("%s (%s)", group, schema.Place{File: o.File, Line: o.Line})
 }

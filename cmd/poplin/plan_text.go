@@ -8,6 +8,7 @@ import (
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
 	"github.com/poplin-net/poplin/cmd/poplin/planner"
+	"github.com/poplin-net/poplin/schema"
 )
 
 // writePlan prints the consequences of a plan, then its operations grouped by the
@@ -120,7 +121,7 @@ func (g *operationGroup) write(w io.Writer, verbose bool) error {
 	}
 	line := name
 	if origin.File != "" {
-		line = fmt.Sprintf("%-*s  %s:%d%s", planColumn, name, origin.File, origin.Line, removed)
+		line = fmt.Sprintf("%-*s  %s%s", planColumn, name, schema.Place{File: origin.File, Line: origin.Line}, removed)
 	}
 	lines := []string{line}
 	elements := map[string]int{}

@@ -70,7 +70,7 @@ func (c *conversion) containers(containers []*node, out *schema.Pod) {
 				c.refuse(at.field("name"), "duplicate port name %q", port.Name)
 			}
 			key := schema.ContainerPort{Port: port.Port, Protocol: port.Protocol}
-			if ports[key] {
+			if ports[key] && container.list("ports")[j].int("hostPort", 0) == 0 { // several host ports may lead to it
 				c.warn(at.field("containerPort"), "duplicate port %d/%s", port.Port, port.Protocol)
 			}
 			names[port.Name], ports[key] = true, true
