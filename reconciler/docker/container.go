@@ -18,14 +18,15 @@ import (
 
 // Container is a running container.
 type Container struct {
-	Name      string // without the slash
-	Labels    map[string]string
-	Addresses []netip.Addr           // on the network, at most one per family
-	Ports     []schema.ContainerPort // exposed by the image or --expose; sorted
-	Health    string                 // "", starting, healthy, unhealthy or stopping
-	Netns     string                 // path of the network namespace
-	ID        string
-	Endpoints []Endpoint // on all its networks, sorted by network
+	Name       string // without the slash
+	Labels     map[string]string
+	Addresses  []netip.Addr           // on the network, at most one per family
+	Ports      []schema.ContainerPort // exposed by the image or --expose; sorted
+	Health     string                 // "", starting, healthy, unhealthy or stopping
+	Netns      string                 // path of the network namespace
+	ID         string
+	ResolvConf string     // path on the host
+	Endpoints  []Endpoint // on all its networks, sorted by network
 }
 
 // Endpoint is the connection of a container to a network.
@@ -136,8 +137,8 @@ const defaultStopTimeout = 10 * time.Second
 // network namespace of the host or of another container.
 func (c *Client) inspect(ctx context.Context, id string) (*details, error) {
 	var info struct {
-		Name  string
-		State struct {
+		Name, ResolvConfPath string
+		State                struct {
 			Status, StartedAt string
 			Health            struct{ Status string }
 		}
@@ -165,6 +166,7 @@ func (c *Client) inspect(ctx context.Context, id string) (*details, error) {
 		Container: Container{
 			ID: id, Name: name, Labels: info.Config.Labels, Health: info.State.Health.Status, Netns: info.NetworkSettings.SandboxKey,
 			Endpoints: info.NetworkSettings.Networks.convert(name), Ports: parsePorts(info.Config.ExposedPorts),
+			ResolvConf: info.ResolvConfPath,
 		},
 		started:     info.State.StartedAt,
 		stopSignal:  parseSignal(info.Config.StopSignal),

@@ -47,6 +47,7 @@ type state struct {
 	connected []Container
 	network   view.Problem
 	problems  []view.Problem
+	stopped   bool
 }
 
 // New returns a client for the Docker daemon that listens on a Unix socket. It
@@ -86,6 +87,9 @@ func (c *Client) Problem() view.Problem { return c.current().network }
 
 // Failures says why the containers may be incomplete or out of date.
 func (c *Client) Failures() []view.Problem { return c.current().problems }
+
+// Stopped reports whether Docker does not run.
+func (c *Client) Stopped() bool { return c.current().stopped }
 
 func (c *Client) current() state {
 	c.mu.Lock()
@@ -138,7 +142,7 @@ func (c *Client) Run(ctx context.Context) error {
 
 // connect follows Docker while it runs. A host on which it does not run has no problem.
 func (c *Client) connect(ctx context.Context, n *Network, known *tracker) {
-	var err error
+	err := fs.ErrNotExist
 	if c.mayConnect() {
 		err = c.follow(ctx, n, known)
 	}
@@ -148,6 +152,7 @@ func (c *Client) connect(ctx context.Context, n *Network, known *tracker) {
 
 	next := state{connected: known.connected(), network: c.Problem()}
 	if errors.Is(err, syscall.ECONNREFUSED) || errors.Is(err, fs.ErrNotExist) {
+		next.stopped = true
 		c.listedOnce.Do(func() { close(c.listed) })
 	} else if err != nil {
 		next.problems = []view.Problem{notAnswering(err)}

@@ -219,7 +219,8 @@ func TestContainers(t *testing.T) {
 				Ports:     []schema.ContainerPort{{Port: 9, Protocol: schema.SCTP}, {Port: 53, Protocol: schema.UDP}, {Port: 80, Protocol: schema.TCP}},
 			}}
 			got := d.client.Containers()
-			opts := []cmp.Option{cmpopts.IgnoreFields(Container{}, "Netns", "ID", "Endpoints"), cmpopts.EquateComparable(netip.Addr{})}
+			ignored := cmpopts.IgnoreFields(Container{}, "Netns", "ID", "ResolvConf", "Endpoints")
+			opts := []cmp.Option{ignored, cmpopts.EquateComparable(netip.Addr{})}
 			if diff := cmp.Diff(want, got, opts...); diff != "" {
 				t.Error(diff)
 			}
@@ -387,6 +388,7 @@ func TestStoppedDocker(t *testing.T) {
 	case <-time.After(2 * time.Second): // the client checks every second
 	}
 	systemd.Close()
+	eventually(t, "Docker is stopped", d.client.Stopped)
 	if got := d.sent("")[requests:]; len(got) > 0 {
 		t.Errorf("requests while Docker stops: %v", got)
 	}

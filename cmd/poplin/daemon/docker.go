@@ -10,6 +10,7 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/internal/containers"
 	"github.com/poplin-net/poplin/cmd/poplin/planner"
 	"github.com/poplin-net/poplin/cmd/poplin/report"
+	"github.com/poplin-net/poplin/overlay/ledger"
 	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler/compile"
 	"github.com/poplin-net/poplin/reconciler/docker"
@@ -101,7 +102,7 @@ func formerDockerNetwork(subnets []compile.Subnet) bool {
 // Problems implements component. It reports why containers cannot join, and names that mislead them.
 func (s *dockerNetwork) Problems(snap report.Snapshot) []view.Problem {
 	result := snap.Result
-	out := s.source.NameProblems(snap.Inputs.Revision.Config)
+	out := s.source.Mistakes(snap.Inputs.Revision.Config)
 	if formerDockerNetwork(result.Subnets) {
 		out = append(out, view.Problem{
 			Code: "docker-network", Subject: "docker",
@@ -109,16 +110,31 @@ func (s *dockerNetwork) Problems(snap report.Snapshot) []view.Problem {
 			Remedy: "docker network rm poplin; or add docker to spec.runtimePods of the Cluster",
 		})
 	}
-	running := slices.DeleteFunc(slices.Clone(s.engines.Last()), func(c containers.Container) bool { return c.Engine != schema.Docker })
-	for _, c := range running {
-		name := c.Pod.Name
-		if !slices.ContainsFunc(result.View.Self.Pods, func(p record.Pod) bool { return p.Name == name }) {
-			out = append(out, view.Problem{
-				Code: "container-not-joined", Subject: "container " + c.Name,
-				What:   fmt.Sprintf("container %s did not become pod %s", c.Name, name),
-				Remedy: "use another name if there is a Pod document with this one, shorter labels, and a plain name as " + planner.LabelNamespace,
-			})
+
+	for _, c := range s.engines.Last() {
+		isPod := func(p record.Pod) bool { return p.Name == c.Pod.Name && p.Namespace == c.Pod.Namespace }
+		if c.Engine == schema.Docker && !slices.ContainsFunc(result.View.Self.Pods, isPod) {
+			out = append(out, notJoined(c, result.View.Self.Subnets))
 		}
 	}
 	return out
+}
+
+// notJoined says why a container of Docker is no pod.
+func notJoined(c containers.Container, subnets []netip.Prefix) view.Problem {
+	p := view.Problem{
+		Code: "container-not-joined", Subject: "container " + c.Name,
+		What:   fmt.Sprintf("container %s did not become pod %s", c.Name, c.Pod),
+		Remedy: "use another name if a Pod document has this one, or shorter labels: those that Services need may have 500 bytes",
+	}
+
+	switch {
+	case !ledger.ValidName(c.Pod.Namespace):
+		p.What += fmt.Sprintf(": %q is no name of a namespace", c.Pod.Namespace)
+		p.Remedy = "use only a-z, 0-9 and hyphens in the label " + planner.LabelNamespace + ", and in a compose project whose name it has"
+	case !view.Owns(subnets, c.Addresses[0]):
+		p.What += fmt.Sprintf(": its address %s is not in a subnet of this node", c.Addresses[0])
+		p.Remedy = "wait until the node has a subnet; if Docker's network has another one, create the container again"
+	}
+	return p
 }

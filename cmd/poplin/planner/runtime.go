@@ -156,8 +156,10 @@ func readLabels(p *schema.Pod) (invalid []string) {
 	for _, key := range slices.Sorted(maps.Keys(p.Labels)) {
 		value := p.Labels[key]
 		port, isPort := strings.CutPrefix(key, labelPortPrefix)
-		valid := key == LabelNamespace || !strings.HasPrefix(key, "poplin/")
+		valid := !strings.HasPrefix(key, "poplin/") && !strings.HasPrefix(key, "poplin.") // the usual spelling of Docker's labels
 		switch {
+		case key == LabelNamespace:
+			valid = true
 		case key == labelWeight:
 			weight, err := strconv.Atoi(value)
 			if valid = err == nil && weight >= 1 && weight <= 100; valid {
@@ -197,6 +199,14 @@ func LabelProblems(container string, labels map[string]string) []view.Problem {
 			Code: "container-label", Subject: "container " + container,
 			What:   fmt.Sprintf("the label %s of container %s is ignored", label, container),
 			Remedy: fmt.Sprintf("use %s, %s (1 to 100) or %sNAME (a port, such as 80 or 53/udp)", LabelNamespace, labelWeight, labelPortPrefix),
+		})
+	}
+
+	if namespace := labels[LabelNamespace]; strings.ToLower(namespace) != namespace || strings.Contains(namespace, ".") {
+		out = append(out, view.Problem{
+			Code: "container-label", Subject: "container " + container,
+			What:   fmt.Sprintf("container %s is in the namespace %q, which no Service can have", container, namespace),
+			Remedy: "use only a-z, 0-9 and hyphens in the label " + LabelNamespace,
 		})
 	}
 	return out

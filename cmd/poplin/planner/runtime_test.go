@@ -140,8 +140,10 @@ func TestPortLabels(t *testing.T) {
 		}
 	}
 
-	if len(LabelProblems("resolver", map[string]string{"poplin/port.": "53"})) != 1 {
-		t.Error("a port without a name is no problem")
+	for key, value := range map[string]string{"poplin/port.": "53", "poplin.namespace": "shop", "poplin/namespace": "Shop"} {
+		if len(LabelProblems("resolver", map[string]string{key: value})) != 1 {
+			t.Errorf("%s=%s is no problem", key, value)
+		}
 	}
 }
 

@@ -11,24 +11,16 @@ import (
 	"github.com/poplin-net/poplin/schema"
 )
 
-// composeProject is the label in which compose names the project of a container.
-const composeProject = "com.docker.compose.project"
+// Labels that compose gives to containers.
+const (
+	composeProject = "com.docker.compose.project"
+	composeOneOff  = "com.docker.compose.oneoff" // True after `docker compose run`
+)
 
 // dockerName is a name for which Docker's DNS answers on a network, without asking the cluster.
 type dockerName struct{ network, name string }
 
-// NameProblems reports the names and aliases of containers that lead clients to the wrong server.
-func (d *Docker) NameProblems(c *schema.Config) []view.Problem {
-	d.mu.Lock()
-	network := d.settings.Network
-	d.mu.Unlock()
-
-	if network == nil {
-		return nil
-	}
-	return nameProblems(d.client.Connected(), network.Name, c)
-}
-
+// nameProblems reports the names and aliases of containers that lead clients to the wrong server.
 func nameProblems(all []docker.Container, shared string, c *schema.Config) []view.Problem {
 	owners := map[dockerName][]docker.Container{}
 	clients := map[string][]string{} // the namespaces of the pods on each network
@@ -58,9 +50,14 @@ func nameProblems(all []docker.Container, shared string, c *schema.Config) []vie
 		hidden := slices.DeleteFunc(meant, func(s schema.Name) bool { return !services[s] })
 		switch {
 		case len(hidden) > 0:
-			out = append(out, hidesService(key, owners[key], hidden[0], shared))
+			out = append(out, hidesService(key, owners[key], hidden, shared))
 		case key.network == shared && !sameProject(owners[key]):
 			out = append(out, nameShared(key, owners[key]))
+		case key.network != shared && isOnBoth(all, key.network, shared):
+			strangers := owners[dockerName{shared, key.name}]
+			if len(strangers) > 0 && !sameProject(slices.Concat(owners[key], strangers)) {
+				out = append(out, nameShadowed(key, owners[key], strangers, shared))
+			}
 		}
 	}
 	return out
@@ -88,6 +85,16 @@ func (n dockerName) services(namespaces []string, domain string) []schema.Name {
 	return out
 }
 
+// isOnBoth reports whether a container is on two networks.
+func isOnBoth(all []docker.Container, a, b string) bool {
+	return slices.ContainsFunc(all, func(c docker.Container) bool {
+		on := func(network string) bool {
+			return slices.ContainsFunc(c.Endpoints, func(e docker.Endpoint) bool { return e.Network == network })
+		}
+		return on(a) && on(b)
+	})
+}
+
 func sameProject(all []docker.Container) bool {
 	first := all[0].Labels
 	return !slices.ContainsFunc(all, func(c docker.Container) bool {
@@ -95,13 +102,30 @@ func sameProject(all []docker.Container) bool {
 	})
 }
 
-func hidesService(n dockerName, owners []docker.Container, service schema.Name, shared string) view.Problem {
+func hidesService(n dockerName, owners []docker.Container, services []schema.Name, shared string) view.Problem {
+	var names []string
+	for _, s := range services {
+		names = append(names, s.String())
+	}
+
+	remedy := "change its hostname, alias or compose service; compose adds no alias with `network_mode: " + shared + "`"
+	if strings.EqualFold(owners[0].Name, n.name) {
+		remedy = "rename the container; in compose, remove `container_name`"
+	}
+
 	return view.Problem{
-		Code: "container-hides-service", Subject: "container " + owners[0].Name,
+		Code: "container-hides-service", Subject: "container " + owners[0].Name, Remedy: remedy,
 		What: fmt.Sprintf("on network %s, Docker answers the name %s with %s, and not with Service %s",
-			n.network, n.name, describe(owners), service),
-		Remedy: fmt.Sprintf("rename the container or its compose service; or write `network_mode: %s` instead of `networks`, "+
-			"so that compose adds no alias", shared),
+			n.network, n.name, describe(owners), view.JoinNames(names)),
+	}
+}
+
+func nameShadowed(n dockerName, owners, strangers []docker.Container, shared string) view.Problem {
+	return view.Problem{
+		Code: "container-name-shared", Subject: "container " + strangers[0].Name,
+		What: fmt.Sprintf("to containers on both %s and %s, Docker may answer the name %s with %s instead of %s",
+			n.network, shared, n.name, describe(strangers), describe(owners)),
+		Remedy: fmt.Sprintf("rename one of them, or use the name %s.%s", n.name, n.network),
 	}
 }
 

@@ -59,6 +59,7 @@ type dockerClient interface {
 	Connected() []docker.Container
 	Problem() view.Problem
 	Failures() []view.Problem
+	Stopped() bool
 }
 
 // DockerSettings say what the containers of Docker get.
@@ -191,6 +192,11 @@ func (d *Docker) Containers() []Container {
 			continue
 		}
 
+		// Such a container has the labels of its service, but is a shell or a job. Compose publishes no ports for it either.
+		if c.Labels[composeOneOff] == "True" {
+			c.Health = "a one-off container of `docker compose run`"
+		}
+
 		out = append(out, Container{
 			Engine: schema.Docker, ID: c.ID, Name: c.Name, Pod: schema.Name{Namespace: Namespace(c.Labels)},
 			Labels: c.Labels, Addresses: c.Addresses, Health: c.Health, Netns: c.Netns, Inode: inodeOf(c.Netns),
@@ -201,12 +207,16 @@ func (d *Docker) Containers() []Container {
 
 // Problems implements Source.
 func (d *Docker) Problems() []view.Problem {
-	var network []view.Problem
-	if p := d.client.Problem(); p.What != "" {
-		network = []view.Problem{{Code: "docker-network", Subject: "docker", What: p.What, Remedy: p.Remedy}}
-	}
-
 	d.mu.Lock()
-	defer d.mu.Unlock()
-	return slices.Concat(d.client.Failures(), network, d.routing)
+	network, routing := d.settings.Network, d.routing
+	d.mu.Unlock()
+
+	out := slices.Clone(d.client.Failures())
+	if network != nil && d.client.Stopped() {
+		out = append(out, withoutDocker(network)...)
+	}
+	if p := d.client.Problem(); p.What != "" {
+		out = append(out, view.Problem{Code: "docker-network", Subject: "docker", What: p.What, Remedy: p.Remedy})
+	}
+	return append(out, routing...)
 }

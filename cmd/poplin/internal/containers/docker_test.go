@@ -18,12 +18,16 @@ import (
 )
 
 // fakeClient has the containers that a test sets.
-type fakeClient struct{ running []docker.Container }
+type fakeClient struct {
+	running []docker.Container
+	stopped bool
+}
 
 func (f *fakeClient) Run(context.Context) error     { return nil }
 func (f *fakeClient) SetNetwork(*docker.Network)    {}
 func (f *fakeClient) WaitForList(time.Duration)     {}
 func (f *fakeClient) Connected() []docker.Container { return f.running }
+func (f *fakeClient) Stopped() bool                 { return f.stopped }
 func (f *fakeClient) Problem() view.Problem         { return view.Problem{} }
 func (f *fakeClient) Failures() []view.Problem      { return nil }
 
@@ -256,6 +260,12 @@ spec: {ports: [{port: 6379}]}
 		"two projects": {[]docker.Container{
 			container("a-web-1", "", "a", onPoplin+"web"), container("b-web-1", "", "b", onPoplin+"web"),
 		}, "container-name-shared"},
+		"private name on the shared network": {[]docker.Container{
+			container("blog-cache-1", "", "blog", onPoplin+"cache"), container("cache-1", "", "shop", "shop_default 172.18.0.3 cache"),
+		}, "container-name-shared"},
+		"private name of others": {[]docker.Container{
+			container("blog-cache-1", "", "blog", onPoplin+"cache"), container("cache-1", "", "wiki", "wiki_default 172.19.0.3 cache"),
+		}, ""},
 		"two namespaces": {[]docker.Container{
 			container("one", "a", "", onPoplin+"web"), container("two", "b", "", onPoplin+"web"),
 		}, "container-name-shared"},
