@@ -60,6 +60,7 @@ func newFake(t *testing.T, file string) *fakeDocker {
 	if err := json.Unmarshal(text, &d.answers); err != nil {
 		t.Fatal(err)
 	}
+	d.timing.list = time.Hour // tests of events get no help from lists
 	d.faults = map[string]http.HandlerFunc{}
 	d.version = d.answers["/_version"].(string)
 	return d

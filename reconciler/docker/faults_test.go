@@ -226,7 +226,6 @@ func TestSignals(t *testing.T) {
 	} {
 		t.Run(fmt.Sprintf("%s,%d", test.configured, test.signal), func(t *testing.T) {
 			d := newFake(t, "testdata/docker-26.1.json")
-			d.timing.list = time.Hour
 			d.change("web-1", func(_, details map[string]any) { details["Config"].(map[string]any)["StopSignal"] = test.configured })
 			d.start()
 			d.run(&poplin)
@@ -349,7 +348,7 @@ func TestRestartWithoutEventsEndsStopping(t *testing.T) {
 // TestOnlyAListMakesTheCheckDue checks that the end of the last container causes no request: Docker may be shutting down.
 func TestOnlyAListMakesTheCheckDue(t *testing.T) {
 	d := newFake(t, "testdata/docker-28.5.json")
-	d.timing.list, d.timing.network = time.Hour, 0
+	d.timing.network = 0
 	d.start()
 	d.run(&poplin)
 	d.await("web-1")

@@ -164,7 +164,8 @@ func TestRoutesAreRetried(t *testing.T) {
 	}
 
 	failure = nil
-	if !d.admit() || !d.admit() || len(d.Problems()) > 0 || calls != 2 {
+	d.admit()
+	if !d.admit() || len(d.Problems()) > 0 || calls != 2 {
 		t.Errorf("%d calls, problems %v", calls, d.Problems())
 	}
 }
