@@ -93,7 +93,10 @@ func withoutDocker(network *docker.Network) []view.Problem {
 	}
 
 	links, _ := netlink.LinkList()
-	if !slices.ContainsFunc(links, func(l netlink.Link) bool { return l.Attrs().MasterIndex == bridge.Attrs().Index }) {
+	leadsToContainer := func(l netlink.Link) bool {
+		return l.Attrs().MasterIndex == bridge.Attrs().Index && l.Attrs().RawFlags&unix.IFF_LOWER_UP != 0
+	}
+	if !slices.ContainsFunc(links, leadsToContainer) {
 		return nil
 	}
 

@@ -72,7 +72,8 @@ func TestKernelContainersWithoutDocker(t *testing.T) {
 		command  string
 		problems int
 	}{
-		{"link set lo up", 0}, {"link add docker0 up type bridge", 0}, {"link add port master docker0 type veth", 1},
+		{"link set lo up", 0}, {"link add docker0 up type bridge", 0},
+		{"link add port up master docker0 type veth peer name inside", 0}, {"link set inside up", 1},
 	} {
 		if out, err := exec.Command("ip", strings.Fields(step.command)...).CombinedOutput(); err != nil {
 			t.Fatal(string(out))
