@@ -48,16 +48,15 @@ func nameProblems(all []docker.Container, shared string, c *schema.Config) []vie
 	for _, key := range slices.SortedFunc(maps.Keys(owners), dockerName.compare) {
 		meant := key.services(clients[key.network], c.Cluster.DNS.Domain)
 		hidden := slices.DeleteFunc(meant, func(s schema.Name) bool { return !services[s] })
+		onShared := owners[dockerName{shared, key.name}]
+
 		switch {
 		case len(hidden) > 0:
 			out = append(out, hidesService(key, owners[key], hidden, shared))
 		case key.network == shared && !sameProject(owners[key]):
 			out = append(out, nameShared(key, owners[key]))
-		case key.network != shared && isOnBoth(all, key.network, shared):
-			strangers := owners[dockerName{shared, key.name}]
-			if len(strangers) > 0 && !sameProject(slices.Concat(owners[key], strangers)) {
-				out = append(out, nameShadowed(key, owners[key], strangers, shared))
-			}
+		case len(onShared) > 0 && !sameProject(slices.Concat(owners[key], onShared)) && isOnBoth(all, key.network, shared):
+			out = append(out, nameShadowed(key, owners[key], onShared, shared))
 		}
 	}
 	return out
@@ -120,11 +119,12 @@ func hidesService(n dockerName, owners []docker.Container, services []schema.Nam
 	}
 }
 
-func nameShadowed(n dockerName, owners, strangers []docker.Container, shared string) view.Problem {
+// nameShadowed reports a name on a private network that containers of another project have on the shared one.
+func nameShadowed(n dockerName, owners, onShared []docker.Container, shared string) view.Problem {
 	return view.Problem{
-		Code: "container-name-shared", Subject: "container " + strangers[0].Name,
+		Code: "container-name-shared", Subject: "container " + onShared[0].Name,
 		What: fmt.Sprintf("to containers on both %s and %s, Docker may answer the name %s with %s instead of %s",
-			n.network, shared, n.name, describe(strangers), describe(owners)),
+			n.network, shared, n.name, describe(onShared), describe(owners)),
 		Remedy: fmt.Sprintf("rename one of them, or use the name %s.%s", n.name, n.network),
 	}
 }
