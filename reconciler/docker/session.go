@@ -106,7 +106,7 @@ func (s *session) end(cancel context.CancelFunc) {
 func (s *session) handle(e event) {
 	s.applyEvent(e, s.timing.grace)
 
-	if e.Action == "start" && !s.closedAt.IsZero() { // so Docker does not shut down
+	if e.Action == "start" && !s.closedAt.IsZero() { // a Docker that shuts down starts no container
 		s.lister.mayDial.Store(true)
 	}
 	if e.Action == "destroy" && e.Type == "network" {
@@ -168,8 +168,8 @@ func (s *session) inspectOutdated(ctx context.Context) {
 	}
 }
 
-// ensureNetwork checks the network at the start, after its removal, and from time to time. In that case it
-// follows a list, which shows that Docker does not shut down.
+// ensureNetwork checks the network at the start, after its removal, and from time to time. A periodic
+// check follows a successful list, because Docker must not get a request while it shuts down.
 func (s *session) ensureNetwork(ctx context.Context) {
 	if s.ensuring || !s.ensureDue {
 		return

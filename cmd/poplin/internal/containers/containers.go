@@ -6,6 +6,13 @@
 //
 // Events and calls of plugins only make a source fast. It also compares its whole state with the engine
 // or the kernel, ends each request at a deadline, and reports what it could not find out as a problem.
+//
+//	names.go                   the names of pods
+//	docker.go                  Docker's source, which also identifies the senders of DNS queries
+//	routes.go                  routes in containers of Docker that have several networks
+//	aliases.go, mistakes.go    problems in the way that containers of Docker were started
+//	plugins.go                 the source of podman and CNI
+//	attached.go, detached.go   their containers in the state directory, and those that ended without a daemon
 package containers
 
 import (
