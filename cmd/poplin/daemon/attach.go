@@ -51,6 +51,7 @@ func (d *Daemon) AttachContainer(ctx context.Context, c api.Container) (api.Cont
 		if err == nil {
 			var network api.ContainerNetwork
 			if network, err = d.containerNetwork(c.ID, adopted); err == nil {
+				defer d.kick() // the addresses are an input, and plan compares with those of the last round
 				return network, d.saved.attached.KeepAddresses(c.ID, network)
 			}
 			if errors.As(err, new(*reconciler.ConflictError)) {
