@@ -113,6 +113,8 @@ type Cluster struct {
 	DockerBridge string
 	// MetadataAccess lets pods reach metadata services.
 	MetadataAccess bool
+	// NetworkPolicy is "" if the document does not set it.
+	NetworkPolicy PolicyMode
 	// LoadBalancerCIDRs are the addresses for services of type LoadBalancer.
 	LoadBalancerCIDRs []AddrRange
 	Gossip            struct {

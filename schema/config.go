@@ -26,6 +26,9 @@ type Config struct {
 	Pods     []*Pod           // sorted by namespace and name
 	Services []*Service       // sorted by namespace and name
 	Slices   []*EndpointSlice // sorted by namespace and name; includes Endpoints documents
+	// Policies and Namespaces are sorted by namespace and name. They are empty unless Cluster.NetworkPolicy is active.
+	Policies   []*NetworkPolicy
+	Namespaces []*Namespace
 
 	Counts
 
@@ -109,7 +112,7 @@ func (p Place) String() string {
 
 // Meta is the metadata of a document.
 type Meta struct {
-	Name        // Namespace is "default" if not specified, and "" for Cluster, Node and Subnet
+	Name        // Namespace is "default" if not specified, and "" for Cluster, Node, Subnet and Namespace
 	Labels      map[string]string
 	Annotations map[string]string // those that start with poplin/
 	Place       Place             // of the document's first key

@@ -35,6 +35,11 @@ type Pod struct {
 	Subnet string
 	// Weight is the annotation poplin/weight; default: 1.
 	Weight int
+	// LabelsPending says that the engine has not reported the labels of a container yet, which
+	// may also change its namespace. Policies treat it like an unknown address.
+	LabelsPending bool
+	// LabelsPartial says that a container of another node may have more labels than Labels.
+	LabelsPartial bool
 }
 
 // OnDockerBridge reports whether Docker connects the pod, and not Poplin.

@@ -180,10 +180,13 @@ const (
 // Element is one element of a set or map of the skeleton. The set determines which
 // fields are used; the others are zero.
 type Element struct {
-	Family   schema.Family
+	Family schema.Family
+	// Number is an identity or a list of policies (value).
+	Number   uint32 `json:",omitzero"`
 	Set      SetName
 	Link     string          // key
 	MAC      MAC             // key
+	LastPort uint16          `json:",omitzero"` // key: the end of a range that starts at Port
 	Address  netip.Addr      // key
 	Prefix   netip.Prefix    // key, in interval sets
 	Protocol schema.Protocol // key
@@ -198,7 +201,7 @@ type Element struct {
 func (e Element) Kind() reconciler.Kind { return reconciler.KindElement }
 
 func (e Element) Key() reconciler.Key {
-	e.Target, e.Chain = netip.AddrPort{}, ""
+	e.Target, e.Chain, e.Number = netip.AddrPort{}, "", 0
 	return e
 }
 

@@ -1,0 +1,4 @@
+// Package policy implements NetworkPolicy. It is pure.
+//
+// [Rules] says which connections the policies of a revision allow.
+package policy
