@@ -29,6 +29,9 @@ type Config struct {
 	// Policies and Namespaces are sorted by namespace and name. They are empty unless Cluster.NetworkPolicy is active.
 	Policies   []*NetworkPolicy
 	Namespaces []*Namespace
+	// Unenforced is the number of NetworkPolicy documents that restrict nothing, because of Cluster.NetworkPolicy.
+	// It is 0 if ignoreKinds names the kind.
+	Unenforced int
 
 	Counts
 

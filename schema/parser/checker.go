@@ -23,6 +23,7 @@ type checker struct {
 	reserved map[frontend]string // see reservedFrontends
 	// The valid documents of each kind, sorted by name.
 	nodes, subnets, pods, services, slices []*document
+	policies, namespaces                   []*document
 	index
 	selecting []*document        // documents with a nodeSelector
 	selected  map[*document]bool // the pods that selectNodes created for them
@@ -35,13 +36,14 @@ type checker struct {
 // check builds the Config and runs all rules.
 func (c *checker) check() {
 	c.collect()
-	for _, list := range []*[]*document{&c.nodes, &c.subnets, &c.pods, &c.services, &c.slices} {
+	for _, list := range []*[]*document{&c.nodes, &c.subnets, &c.pods, &c.services, &c.slices, &c.policies, &c.namespaces} {
 		*list = c.distinct(*list)
 	}
 	if c.cluster == nil {
 		return
 	}
-	all := changes{added(c.nodes), added(c.subnets), added(c.pods), added(c.services), added(c.slices)}
+	all := changes{added(c.nodes), added(c.subnets), added(c.pods), added(c.services), added(c.slices), added(c.policies), added(c.namespaces)}
+	c.policies, c.namespaces = nil, nil
 	c.nodes, c.subnets, c.pods, c.services, c.slices = nil, nil, nil, nil, nil
 	c.apply(&all)
 	c.pods = c.distinct(c.pods) // a pod of a nodeSelector can have the name of another one
@@ -63,6 +65,7 @@ func (c *checker) rules(services []*document, names []schema.Name) {
 	c.frontendRules(services)
 	c.staticAddressRules()
 	c.endpointsRules(names)
+	c.enforcementRule()
 	if c.diagnostics.Errors() > 0 {
 		return
 	}
@@ -166,7 +169,7 @@ func (c *checker) reportFiles(files change[*parsedFile]) {
 		c.diagnostics = append(c.diagnostics, f.diagnostics...)
 	}
 	for key, files := range c.filesByIgnored {
-		if key.foreign && ignoredBy(c.silent, key.name) {
+		if key.foreign && c.silences(key) {
 			continue
 		}
 		first := files[0].ignored[key].first
@@ -191,6 +194,10 @@ func (c *checker) add(doc *document) {
 		c.pods = append(c.pods, doc)
 	case doc.draft != nil:
 		c.services = append(c.services, doc)
+	case doc.policy != nil:
+		c.policies = append(c.policies, doc)
+	case doc.namespace != nil:
+		c.namespaces = append(c.namespaces, doc)
 	default:
 		c.slices = append(c.slices, doc)
 	}

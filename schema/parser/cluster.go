@@ -35,6 +35,7 @@ func (c *conversion) cluster(spec *node) (*schema.Cluster, []addressUse) {
 		ClientCIDRs:        prefixes(spec.texts("clientCIDRs")),
 		GuardedLinks:       schema.GuardedLinks(spec.string("guardedLinks")),
 		MetadataAccess:     spec.bool("metadataAccess", false),
+		NetworkPolicy:      schema.PolicyMode(spec.string("networkPolicy")),
 		RuntimePods:        spec.texts("runtimePods"),
 		DockerBridge:       cmp.Or(spec.string("dockerBridge"), schema.DockerNetworkBridge),
 		AllowRemoval:       atoi(c.meta.Annotations["poplin/allow-removal"]),
@@ -65,7 +66,7 @@ func (c *conversion) cluster(spec *node) (*schema.Cluster, []addressUse) {
 	uses := c.addressUses(out)
 	for i, kind := range spec.texts("ignoreKinds") {
 		for _, known := range documentKinds {
-			if kind == known.name || kind == known.name+"."+groupOf(known.apiVersion) {
+			if !known.forPolicies() && (kind == known.name || kind == known.name+"."+groupOf(known.apiVersion)) {
 				c.refuse(pointer("/spec/ignoreKinds").item(i), "%s is a supported kind; write Kind.group to ignore the kind of another group", kind)
 			}
 		}

@@ -26,6 +26,10 @@ type document struct {
 	pod        *schema.Pod
 	draft      *serviceDraft
 	slices     []*schema.EndpointSlice // one for an EndpointSlice document
+	policy     *schema.NetworkPolicy
+	namespace  *schema.Namespace
+
+	mode schema.PolicyMode // of a Cluster, also of an invalid one
 
 	nodeSelector map[string]string    // with pod, instead of its NodeName
 	podsByNode   map[string]*document // with nodeSelector, see selectNodes

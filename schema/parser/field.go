@@ -76,7 +76,8 @@ const annotationPrefix = "poplin/"
 // more pods than it names.
 func fillNullLabels(document *node) {
 	spec := document.get("spec")
-	for _, labels := range []*node{document.get("metadata").get("labels"), spec.get("selector"), spec.get("nodeSelector")} {
+	all := []*node{document.get("metadata").get("labels"), spec.get("selector"), spec.get("nodeSelector")}
+	for _, labels := range append(all, matchLabelsOf(spec)...) {
 		if labels == nil {
 			continue
 		}

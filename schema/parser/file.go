@@ -18,6 +18,9 @@ type parsedFile struct {
 	documents   []*document
 	diagnostics schema.Diagnostics
 	ignored     map[ignoredKey]*ignoredFound
+
+	policies      bool // NetworkPolicy and Namespace documents are read
+	dependsOnMode bool // the result may differ with the other value of policies
 }
 
 // ignoredKeys returns what has no effect, each as often as the file has it.
@@ -92,7 +95,7 @@ func (f *parsedFile) diagnostic(s schema.Severity, l located, message string) sc
 // read parses the file's text in the syntax that its name says, except for the
 // documents of foreign kinds.
 func (f *parsedFile) read() ([]*node, []foreignDocument, []syntaxError) {
-	text, foreign := cutForeign(f.content)
+	text, foreign := cutForeign(f.content, f.policies)
 	read := readYAML
 	if strings.HasSuffix(f.path, ".json") {
 		read = readJSON
@@ -133,6 +136,7 @@ func (p *Parser) parseFile(file *parsedFile) {
 		f.parse(n, i, "")
 	}
 	file.diagnostics = limit(file.diagnostics)
+	file.dependsOnMode = file.dependsOnMode || file.diagnostics.Errors() > 0
 }
 
 func (f *fileParser) add(s schema.Severity, l located, message string) {
@@ -147,7 +151,13 @@ func (f *fileParser) parse(n *node, index int, at pointer) {
 	}
 	fillNullLabels(n)
 	doc := &document{kind: k, meta: metaOf(n, k, f.file.path), file: f.file, index: index, at: at}
-	if k.name != "List" {
+	if k.forPolicies() {
+		f.file.dependsOnMode = true
+	}
+	if k.name == "Cluster" {
+		doc.mode = schema.PolicyMode(n.get("spec").string("networkPolicy"))
+	}
+	if !k.isList() {
 		f.file.documents = append(f.file.documents, doc)
 	}
 	var walk fieldWalk
@@ -166,8 +176,9 @@ func (f *fileParser) parse(n *node, index int, at pointer) {
 	doc.invalid = n.damaged || len(errors) > 0
 	switch {
 	case doc.invalid:
-	case k.name == "List":
-		for i, item := range n.get("items").items {
+	case k.isList():
+		for i, item := range n.list("items") {
+			fillItemKind(item, k)
 			f.parse(item, index, at.field("items").item(i))
 		}
 	default:
@@ -188,12 +199,12 @@ func (f *fileParser) kind(n *node) (documentKind, bool) {
 		}
 		return documentKind{}, false
 	}
-	k, ok := kindOf(apiVersion, kind)
+	k, ok := kindOf(apiVersion, kind, f.file.policies)
 	if ok {
 		return k, true
 	}
 	at := cmp.Or(n.key("kind"), n).position()
-	if mistake := explainKind(apiVersion, kind); mistake != "" {
+	if mistake := explainKind(apiVersion, kind, f.file.policies); mistake != "" {
 		if groupOf(apiVersion) == ownGroup {
 			mistake = withUpgradeHint(mistake)
 		}
@@ -249,7 +260,11 @@ func (f *fileParser) ignoreKind(name string, at position) {
 	if _, group, _ := strings.Cut(name, "."); group == ownGroup {
 		reason = withUpgradeHint("this release does not know it")
 	}
+	if f.file.policies && isOtherPolicy(name) {
+		reason = otherPolicy
+	}
 
+	f.file.dependsOnMode = true
 	f.ignore(ignoredKey{abbreviate(name), reason, true}, func() located { return located{position: at} })
 }
 
@@ -295,5 +310,9 @@ func (c *conversion) convert(doc *document) {
 	case "Endpoints":
 		c.warn("/kind", "Endpoints is deprecated; write an EndpointSlice (discovery.k8s.io/v1)")
 		doc.slices = c.endpoints()
+	case "NetworkPolicy":
+		doc.policy = c.policy(spec)
+	case "Namespace":
+		doc.namespace = c.namespace()
 	}
 }

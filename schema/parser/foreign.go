@@ -49,7 +49,8 @@ var foreignReasons = map[string]string{
 	"Deployment.apps":                     runsNoContainers,
 	"StatefulSet.apps":                    runsNoContainers,
 	"DaemonSet.apps":                      runsNoContainers,
-	"NetworkPolicy.networking.k8s.io":     "Poplin does not restrict traffic between pods",
+	policyKind:                            policiesAreOff,
+	policyListKind:                        policiesAreOff,
 	"Ingress.networking.k8s.io":           hasNoProxy,
 	"HTTPRoute.gateway.networking.k8s.io": hasNoProxy,
 	chart:                                 "the files in its folder are templates. Add the output of 'helm template' instead",
@@ -66,7 +67,7 @@ func ignoredBy(patterns map[string]bool, name string) bool {
 // returns them. The other lines keep their numbers. Foreign documents can be large
 // and break the rules of readYAML, so only their apiVersion and kind are read.
 // Those in an unusual form remain in the text: fileParser.kind finds them.
-func cutForeign(content []byte) (text []byte, foreign []foreignDocument) {
+func cutForeign(content []byte, policies bool) (text []byte, foreign []foreignDocument) {
 	kept, line := 0, 1
 	for start := 0; start < len(content); {
 		if bytes.HasPrefix(content[start:], marker) {
@@ -75,7 +76,7 @@ func cutForeign(content []byte) (text []byte, foreign []foreignDocument) {
 		end := start + documentLength(content[start:])
 		document := content[start:end]
 		lines := bytes.Count(document, newline)
-		if name, at := foreignKind(document); name != "" {
+		if name, at := foreignKind(document, policies); name != "" {
 			foreign = append(foreign, foreignDocument{name, position{line + bytes.Count(document[:at], newline), 1, len("kind")}})
 			text = append(append(text, content[kept:start]...), bytes.Repeat(newline, lines)...)
 			kept = end
@@ -107,7 +108,7 @@ func documentLength(text []byte) int {
 
 // foreignKind returns the kind of a document and its place in the text, or "" if
 // the kind is supported, a mistake or not found.
-func foreignKind(document []byte) (name string, at int) {
+func foreignKind(document []byte, policies bool) (name string, at int) {
 	var apiVersion, kind string
 	if start := len(document) - len(bytes.TrimLeft(document, " \t\r\n")); bytes.HasPrefix(document[start:], []byte("{")) {
 		var fields map[string]json.RawMessage
@@ -119,7 +120,7 @@ func foreignKind(document []byte) (name string, at int) {
 		apiVersion, _ = topField(document, "apiVersion:")
 		kind, at = topField(document, "kind:")
 	}
-	if _, ok := kindOf(apiVersion, kind); ok || apiVersion == "" || kind == "" || explainKind(apiVersion, kind) != "" {
+	if _, ok := kindOf(apiVersion, kind, policies); ok || apiVersion == "" || kind == "" || explainKind(apiVersion, kind, policies) != "" {
 		return "", 0
 	}
 	return foreignName(apiVersion, kind), at

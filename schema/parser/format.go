@@ -52,6 +52,7 @@ func formats() map[string]format {
 		"label-key":          ok("a label key (an optional DNS name and /, then at most 63 characters of A-Z, a-z, 0-9 and - _ . inside)", isLabelKey),
 		"label-value":        ok("a label value (at most 63 characters of A-Z, a-z, 0-9 and - _ . inside)", isLabelValue),
 		"cidr":               ok("a range such as 10.244.0.0/16, without host bits", isCIDR),
+		"block":              ok("a range such as 192.0.2.0/24 or 2001:db8::/32", isBlock),
 		"ip":                 ok("an IP address", isIP),
 		"optional-ip":        ok("an IP address", func(s string) bool { return s == "" || isIP(s) }),
 		"ip-list":            ok("one or two IP addresses separated by a comma, one of each family", func(s string) bool { _, ok := parseIPList(s); return ok }),
@@ -136,6 +137,12 @@ func isIP(s string) bool {
 func isCIDR(s string) bool {
 	p, err := netip.ParsePrefix(s)
 	return err == nil && p == p.Masked() && !p.Addr().Is4In6()
+}
+
+// isBlock accepts the range of an ipBlock, which may have host bits.
+func isBlock(s string) bool {
+	p, err := netip.ParsePrefix(s)
+	return err == nil && !p.Addr().Is4In6()
 }
 
 // parseIPList reads the annotation poplin/ip.

@@ -29,13 +29,20 @@ var documentKinds = []documentKind{
 	{"v1", "Endpoints", true},
 	{sliceGroup + "/v1", "EndpointSlice", true},
 	{"v1", "Pod", true},
+	{policyGroup + "/v1", "NetworkPolicy", true},
+	{"v1", "Namespace", false},
 	{"v1", "List", false},
+	{policyGroup + "/v1", "NetworkPolicyList", false},
+	{"v1", "NamespaceList", false},
 }
 
-// kindOf finds a kind by apiVersion and name.
-func kindOf(apiVersion, name string) (documentKind, bool) {
+// isList reports whether a document of the kind only holds other documents.
+func (k documentKind) isList() bool { return strings.HasSuffix(k.name, "List") }
+
+// kindOf finds a kind by apiVersion and name. It finds those of NetworkPolicy only if policies are read.
+func kindOf(apiVersion, name string, policies bool) (documentKind, bool) {
 	for _, k := range documentKinds {
-		if k.apiVersion == apiVersion && k.name == name {
+		if k.apiVersion == apiVersion && k.name == name && (policies || !k.forPolicies()) {
 			return k, true
 		}
 	}
@@ -53,13 +60,22 @@ func groupOf(apiVersion string) string {
 
 // explainKind returns the message for an unsupported kind that is a mistake for
 // a supported one, or "" for a foreign kind.
-func explainKind(apiVersion, kind string) string {
+func explainKind(apiVersion, kind string, policies bool) string {
+	if policies {
+		if mistake := explainPolicyKind(apiVersion, kind); mistake != "" {
+			return mistake
+		}
+	}
+
 	// The groups of custom kinds, which can have any name, contain a dot.
 	if group := groupOf(apiVersion); strings.Contains(group, ".") && group != sliceGroup && nearest(group, []string{sliceGroup}) == "" {
 		return ""
 	}
 	names := make([]string, 0, len(documentKinds))
 	for _, k := range documentKinds {
+		if k.forPolicies() {
+			continue
+		}
 		if k.name == kind {
 			return kind + " must have apiVersion " + k.apiVersion + ", but has " + apiVersion
 		}

@@ -27,6 +27,7 @@ type Parser struct {
 	parsed    []*parsedFile // in the same order
 	checker   *checker      // of the last tree, if that had no errors
 	counts    schema.Counts
+	policies  bool // the files are parsed with their NetworkPolicy and Namespace documents
 }
 
 // New returns a parser without a last tree.
@@ -77,6 +78,7 @@ func (p *Parser) check(files []schema.File) *checker {
 	changed := p.parseFiles(files)
 	c := p.checker
 	if c == nil || !c.update(p.parsed, changed) {
+		p.followMode()
 		c = &checker{files: p.parsed, config: &schema.Config{}}
 		c.check()
 	}
@@ -110,23 +112,28 @@ func (p *Parser) parseFiles(files []schema.File) change[*parsedFile] {
 			old++
 			continue
 		}
-		file := &parsedFile{path: f.Path, content: f.Content}
+		file := &parsedFile{path: f.Path, content: f.Content, policies: p.policies}
 		parsed, changed.added = append(parsed, file), append(changed.added, file)
 	}
 	changed.removed = append(changed.removed, p.parsed[old:oldEnd]...)
 	p.files = slices.Replace(p.files, first, oldEnd, files[first:end]...)
 	p.parsed = slices.Replace(p.parsed, first, oldEnd, parsed...)
-	if len(changed.added) == 1 { // the usual change is not worth a goroutine
-		p.parseFile(changed.added[0])
-		return changed
+	p.parseAll(changed.added)
+	return changed
+}
+
+// parseAll parses files in parallel.
+func (p *Parser) parseAll(files []*parsedFile) {
+	if len(files) == 1 { // the usual change is not worth a goroutine
+		p.parseFile(files[0])
+		return
 	}
 	var group errgroup.Group
 	group.SetLimit(runtime.GOMAXPROCS(0))
-	for _, f := range changed.added {
+	for _, f := range files {
 		group.Go(func() error { p.parseFile(f); return nil })
 	}
 	_ = group.Wait() // parseFile reports in the file's diagnostics
-	return changed
 }
 
 // differing returns the part of a list of files that differs from an old list:

@@ -8,7 +8,7 @@ import (
 )
 
 // changes are the changes of documents by kind.
-type changes struct{ nodes, subnets, pods, services, slices change[*document] }
+type changes struct{ nodes, subnets, pods, services, slices, policies, namespaces change[*document] }
 
 // changesReserved reports whether the result of reservedFrontends may change.
 func (d *changes) changesReserved() bool {
@@ -31,7 +31,10 @@ func (c *checker) update(files []*parsedFile, changed change[*parsedFile]) bool 
 	if len(cluster.removed)+len(cluster.added) > 0 || slices.ContainsFunc(changed.added, func(f *parsedFile) bool { return f.diagnostics.Errors() > 0 }) {
 		return false
 	}
-	d := changes{ofKind("Node"), ofKind("Subnet"), ofKind("Pod"), ofKind("Service"), ofKind("EndpointSlice", "Endpoints")}
+	d := changes{
+		ofKind("Node"), ofKind("Subnet"), ofKind("Pod"), ofKind("Service"), ofKind("EndpointSlice", "Endpoints"),
+		ofKind("NetworkPolicy"), ofKind("Namespace"),
+	}
 	config := *c.config
 	config.ByKind, config.Ignored = maps.Clone(config.ByKind), maps.Clone(config.Ignored)
 	c.config, c.files, c.diagnostics = &config, files, nil
@@ -77,6 +80,7 @@ func (c *checker) apply(d *changes) (moved []*document) {
 	c.services = d.services.applyInPlace(c.services, compareDocuments)
 	c.slices = d.slices.applyInPlace(c.slices, compareDocuments)
 	c.index.apply(*d)
+	c.applyPolicies(d)
 	if d.nodes.any() || c.daemon == nil {
 		c.daemon = c.daemonPorts()
 	}
@@ -153,5 +157,7 @@ func (c *checker) hasDuplicate(d changes) bool {
 			return i > 0 && list[i-1].sameObject(doc) || i+1 < len(list) && list[i+1].sameObject(doc)
 		})
 	}
-	return twice(c.nodes, d.nodes.added) || twice(c.subnets, d.subnets.added) || twice(c.pods, d.pods.added) || twice(c.services, d.services.added) || twice(c.slices, d.slices.added)
+	return twice(c.nodes, d.nodes.added) || twice(c.subnets, d.subnets.added) || twice(c.pods, d.pods.added) ||
+		twice(c.services, d.services.added) || twice(c.slices, d.slices.added) ||
+		twice(c.policies, d.policies.added) || twice(c.namespaces, d.namespaces.added)
 }

@@ -1,0 +1,148 @@
+package parser
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/poplin-net/poplin/schema"
+)
+
+// policyGroup is the API group of NetworkPolicy.
+const policyGroup = "networking.k8s.io"
+
+// The names of the kinds with policies while they are foreign, see foreignName.
+const (
+	policyKind     = "NetworkPolicy." + policyGroup
+	policyListKind = "NetworkPolicyList." + policyGroup
+)
+
+// The reasons why a policy is ignored.
+const (
+	policiesAreOff = "nothing is restricted until spec.networkPolicy of the Cluster is enforce; try audit first"
+	otherPolicy    = "Poplin enforces only NetworkPolicy of " + policyGroup + "/v1"
+)
+
+// forPolicies reports whether the kind is foreign while the Cluster's networkPolicy is off.
+func (k documentKind) forPolicies() bool {
+	item := strings.TrimSuffix(k.name, "List")
+	return item == "NetworkPolicy" || item == "Namespace"
+}
+
+// followMode parses files again if the Cluster has turned policies on or off.
+//
+// A syntax error in a policy can hide a Cluster in the same file. So policies are read if
+// the tree without them says so, and the result does not depend on the last tree.
+func (p *Parser) followMode() {
+	if p.policies && !p.wantsPolicies() {
+		p.readPolicies(false)
+	}
+	if !p.policies && p.wantsPolicies() {
+		p.readPolicies(true)
+	}
+}
+
+// wantsPolicies reports whether a Cluster of the parsed files has an active mode.
+func (p *Parser) wantsPolicies() bool {
+	return slices.ContainsFunc(p.parsed, func(f *parsedFile) bool {
+		return slices.ContainsFunc(f.documents, func(doc *document) bool { return doc.mode.Active() })
+	})
+}
+
+// readPolicies parses the files again whose result depends on the mode.
+func (p *Parser) readPolicies(on bool) {
+	p.policies = on
+
+	var again []*parsedFile
+	for i, f := range p.parsed {
+		if f.dependsOnMode {
+			p.parsed[i] = &parsedFile{path: f.path, content: f.content, policies: on}
+			again = append(again, p.parsed[i])
+		}
+	}
+
+	p.parseAll(again)
+}
+
+// explainPolicyKind returns the message for an unsupported kind that is a mistake for NetworkPolicy or Namespace, or "".
+func explainPolicyKind(apiVersion, kind string) string {
+	// Other projects have kinds of the same names, in groups of their own.
+	group := groupOf(apiVersion)
+	isBuiltIn := !strings.Contains(group, ".") || strings.HasSuffix(group, ".k8s.io") || strings.HasPrefix(group, "networking.k8s")
+	if !isBuiltIn && nearest(group, []string{policyGroup}) == "" {
+		return ""
+	}
+
+	var names []string
+	for _, k := range documentKinds {
+		if !k.forPolicies() {
+			continue
+		}
+		if k.name == kind {
+			return kind + " must have apiVersion " + k.apiVersion + ", but has " + apiVersion
+		}
+		names = append(names, k.name)
+	}
+
+	if near := nearest(kind, names); near != "" && !isOtherPolicy(kind+"."+group) {
+		return "kind " + kind + " (" + apiVersion + ") is not supported; did you mean \"" + near + "\"?"
+	}
+
+	return ""
+}
+
+// isOtherPolicy reports whether a foreign kind is a network policy of another project, such as
+// NetworkPolicy.projectcalico.org, CiliumNetworkPolicy.cilium.io or AdminNetworkPolicy.policy.networking.k8s.io.
+func isOtherPolicy(name string) bool {
+	kind, group, _ := strings.Cut(name, ".")
+	return strings.Contains(strings.ToLower(kind), "networkpolic") && strings.Contains(group, ".") && group != policyGroup
+}
+
+// fillItemKind gives apiVersion and kind to an item of a list such as NetworkPolicyList. An API server leaves them out.
+func fillItemKind(item *node, list documentKind) {
+	kind := strings.TrimSuffix(list.name, "List")
+	if kind == "" || item.field("apiVersion") >= 0 || item.field("kind") >= 0 {
+		return
+	}
+
+	text := func(s string) *node { return &node{kind: kindString, text: s, line: item.line, column: item.column} }
+	item.keys = append(slices.Clip(item.keys), text("apiVersion"), text("kind"))
+	item.items = append(slices.Clip(item.items), text(list.apiVersion), text(kind))
+	item.fields = nil
+}
+
+// silences reports whether ignoreKinds turns off the warning about a foreign kind. A restriction without
+// effect is dangerous, so a policy must be named: a wildcard was written with other kinds in mind.
+func (c *checker) silences(key ignoredKey) bool {
+	kind, _, _ := strings.Cut(key.name, ".")
+
+	switch key.reason {
+	case policiesAreOff:
+		return c.acceptsUnenforced() || c.silent[kind] || c.silent[key.name]
+	case otherPolicy:
+		return c.silent[key.name] || c.silent[kind] && kind != "NetworkPolicy"
+	}
+
+	return ignoredBy(c.silent, key.name)
+}
+
+// acceptsUnenforced reports whether ignoreKinds names NetworkPolicy.
+func (c *checker) acceptsUnenforced() bool { return c.silent["NetworkPolicy"] || c.silent[policyKind] }
+
+// enforcementRule counts the policies that are not enforced, and warns of those that are audited.
+// The others have the warning of a foreign kind.
+func (c *checker) enforcementRule() {
+	config := c.config
+	config.Unenforced = 0
+
+	for key, files := range c.filesByIgnored {
+		if key.reason == policiesAreOff && !c.silences(key) {
+			config.Unenforced += len(files)
+		}
+	}
+
+	if config.Cluster.NetworkPolicy == schema.PolicyAudit && len(c.policies) > 0 && !c.acceptsUnenforced() {
+		config.Unenforced = len(c.policies)
+		c.warn(c.cluster, "/spec/networkPolicy", "spec.networkPolicy is audit, so connections that the policies deny still pass "+
+			"(%s); check 'poplin status policies', then set it to enforce", schema.Plural(len(c.policies), "NetworkPolicy document"))
+	}
+}
