@@ -122,10 +122,13 @@ func (e *Engine) targetIndex(op Op) int {
 	return slices.IndexFunc(e.shares, func(s *Share) bool { return s.includes(op.Object()) })
 }
 
+// grant is implemented by objects that may give access to something.
+type grant interface{ Grants() bool }
+
 // Withhold removes the operations that must wait until desired is complete, and
-// counts them. These are deletions, except those that are part of a replacement,
-// and operations that redirect packets: changing a Director, or adding one that
-// overrides another. Other additions and repairs remain, so that a rebooted host
+// counts them. These are deletions, except those of grants and those that are part of a
+// replacement, and operations that redirect packets: changing a Director, or adding one
+// that overrides another. Other additions and repairs remain, so that a rebooted host
 // gets its network back at once.
 func Withhold(plan Plan, complete bool) (Plan, int) {
 	if complete {
@@ -139,6 +142,11 @@ func Withhold(plan Plan, complete bool) (Plan, int) {
 	}
 	kept := make(Plan, 0, len(plan))
 	for i, op := range plan {
+		if g, ok := op.Object().(grant); ok && g.Grants() {
+			kept = append(kept, op)
+			continue
+		}
+
 		keep := false
 		director, directs := op.After.(Director)
 		switch op.Verb {

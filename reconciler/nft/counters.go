@@ -45,7 +45,7 @@ func (t *Target) Counters(ctx context.Context, sets ...object.SetName) (map[obje
 		for _, f := range ruleset.Families() {
 			r := &reader{conn: conn, family: f}
 			for _, l := range ruleset.AllLayouts(f) {
-				if !l.Counts || len(sets) > 0 && !slices.Contains(sets, l.Name) {
+				if !l.Counts || l.Dynamic || len(sets) > 0 && !slices.Contains(sets, l.Name) {
 					continue
 				}
 				list, err := r.readSet(l)

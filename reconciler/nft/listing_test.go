@@ -39,6 +39,8 @@ func TestListSkeleton(t *testing.T) {
 	for _, f := range schema.Families() {
 		h.Objects = append(h.Objects, object.Chain{Family: f, Slots: 3}, object.Chain{Family: f, Slots: 3, NodePort: true},
 			object.Chain{Family: f, Slots: 2, Local: true}, object.Chain{Family: f, Slots: 2, Local: true, NodePort: true})
+		h.Objects = append(h.Objects,
+			object.Chain{Family: f, Method: object.MethodPolicyForward}, object.Chain{Family: f, Method: object.MethodPolicyInput})
 		for _, c := range []object.Chain{{Method: object.MethodSticky, ID: 2, Slots: 3}, {Method: object.MethodStick, ID: 1},
 			{Method: object.MethodHash, Slots: 1021}, {Method: object.MethodHash, Slots: 16381, NodePort: true, Local: true},
 			{Method: object.MethodSticky, ID: 1, Slots: 1, NodePort: true, Local: true}, {Method: object.MethodStick, NodePort: true, Local: true}} {

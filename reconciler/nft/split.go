@@ -30,6 +30,9 @@ const transactionSize = 16384
 // untranslated retransmits it (see frontendChanges), but a rejected client
 // gives up.
 //
+// The elements of policies change in one transaction, except for those that no packet
+// looks up; see policyOrder.
+//
 // A replaced table is created with all its objects in one transaction, so that
 // no packet sees an incomplete table.
 //
@@ -41,7 +44,11 @@ func split(plan reconciler.Plan, seen reconciler.State) []*transaction {
 	parts, size, group := []*transaction{&elements}, 0, ""
 	onlyAdds := !slices.ContainsFunc(plan, func(op reconciler.Op) bool { return op.Verb != reconciler.Add })
 	elements.addTables(plan)
+	policies := newPolicyOrder(plan, seen)
 	transactionOf := func(e object.Element, v reconciler.Verb) *transaction {
+		if e.Set.IsPolicy() && !slices.Contains(elements.create, e.Family) && !slices.Contains(elements.drop, e.Family) {
+			return [...]*transaction{&chains, &elements, &last}[policies.stage(e, v)]
+		}
 		if !slices.Contains(elements.drop, e.Family) && comesLast(e, v) {
 			return &last
 		}
@@ -68,7 +75,7 @@ func split(plan reconciler.Plan, seen reconciler.State) []*transaction {
 			}
 		case object.Element:
 			x := transactionOf(o, op.Verb)
-			if x == &elements && onlyAdds && o.Set != object.SetPicks {
+			if x == &elements && onlyAdds && o.Set != object.SetPicks && !o.Set.IsPolicy() {
 				if size >= transactionSize && op.Group != group {
 					parts, size = append(parts, &transaction{}), 0
 				}

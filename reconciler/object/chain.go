@@ -82,6 +82,8 @@ type Chain struct {
 // hash-1021, recall-10800-8, sticky-10800-8-3, stick-10800-0, host-source/poplin.1.
 func (c Chain) Name() string {
 	switch {
+	case c.Method.IsPolicy():
+		return string(c.Method)
 	case c.MAC != MAC{}:
 		return fmt.Sprintf("%s/%s/%x", c.Method, c.Link, c.MAC[:])
 	case c.Address.IsValid():

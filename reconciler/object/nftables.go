@@ -11,7 +11,7 @@ import (
 
 // SkeletonVersion is the version of the constant ruleset. It is part of the name of
 // the marker chain, poplin-skeleton-VERSION.
-const SkeletonVersion = 10
+const SkeletonVersion = 11
 
 // Table is the table poplin of one family with its constant skeleton: sets, maps,
 // base chains and their rules.
@@ -221,8 +221,11 @@ func (e Element) RefersTo(key reconciler.Key) bool {
 	return false
 }
 
-// Unit returns a key that is the same for all elements of a frontend, and else the element's own.
+// Unit returns a key that is the same for all elements of a frontend, or of policies, and else the element's own.
 func (e Element) Unit() reconciler.Key {
+	if e.Set.IsPolicy() {
+		return Element{Set: SetIdentities}
+	}
 	if !e.Address.IsValid() || e.Port == 0 {
 		return e.Key()
 	}
@@ -250,12 +253,10 @@ func (e Element) String() string {
 	if e.Address.IsValid() {
 		key = append(key, e.Address.String())
 	}
-	if e.Protocol != 0 {
-		key = append(key, e.Protocol.NFT())
+	if e.Slot != 0 && e.Set.IsPolicy() {
+		key = append(key, priorityText(e.Slot))
 	}
-	if e.Port != 0 {
-		key = append(key, fmt.Sprint(e.Port))
-	}
+	key = append(key, e.portText()...)
 	switch {
 	case e.Set == SetEndpoints || e.Set == SetSticky || e.Set == SetPicks:
 		key = append(key, fmt.Sprint(e.Slot))
@@ -277,5 +278,29 @@ func (e Element) String() string {
 	default:
 		text += " : goto " + e.Chain
 	}
+	if e.Number != 0 {
+		text += " : " + priorityText(e.Number)
+	}
 	return text + " }"
 }
+
+// portText returns the protocol and the ports of the key.
+func (e Element) portText() (parts []string) {
+	switch {
+	case e.Protocol != 0:
+		parts = append(parts, e.Protocol.NFT())
+	case e.Set == SetPolicyPorts:
+		parts = append(parts, "0-255")
+	}
+
+	switch {
+	case e.LastPort != 0 && e.LastPort != e.Port:
+		parts = append(parts, fmt.Sprint(e.Port, "-", e.LastPort))
+	case e.Port != 0:
+		parts = append(parts, fmt.Sprint(e.Port))
+	}
+	return parts
+}
+
+// priorityText returns a number as nft lists a priority.
+func priorityText(n uint32) string { return fmt.Sprintf("%x:%x", n>>16, n&0xffff) }

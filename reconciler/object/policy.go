@@ -46,3 +46,29 @@ const (
 	// SetEnforced (intervals): the addresses whose denied connections are dropped. It is empty in the mode audit.
 	SetEnforced SetName = "policy-enforced"
 )
+
+// The methods of the base chains that check connections against policies. They exist only while a
+// policy isolates a direction.
+const (
+	MethodPolicyForward Method = "policy-forward"
+	MethodPolicyInput   Method = "policy-input"
+)
+
+// IsPolicy reports whether the method is that of a base chain of policies.
+func (m Method) IsPolicy() bool { return m == MethodPolicyForward || m == MethodPolicyInput }
+
+var policySetNames = func() map[SetName]bool {
+	names := map[SetName]bool{SetIdentities: true, SetPolicyBlocks: true, SetPolicyPorts: true, SetEnforced: true}
+	for _, s := range []PolicySets{IngressSets, EgressSets} {
+		for _, name := range []SetName{s.Subnets, s.Open, s.AnyPeer, s.AnyPod, s.Pods, s.Blocks, s.Denied, s.Denials} {
+			names[name] = true
+		}
+	}
+	return names
+}()
+
+// IsPolicy reports whether the set is one of those above.
+func (s SetName) IsPolicy() bool { return policySetNames[s] }
+
+// Grants reports whether the element decides who may connect. Its deletion is never withheld.
+func (e Element) Grants() bool { return e.Set.IsPolicy() }

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/poplin-net/poplin/cmd/poplin/internal/containers"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/policy"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/rollout"
 	"github.com/poplin-net/poplin/reconciler"
 	"github.com/poplin-net/poplin/reconciler/announce"
@@ -30,6 +31,7 @@ type node struct {
 	// The fields below belong to rounds. Others use them in loop.BetweenRounds.
 	gatherer gatherer
 	compiler *compile.Compiler
+	policies policy.Compiler
 }
 
 // openNode opens the targets for the current revision.

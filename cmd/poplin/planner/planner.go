@@ -8,6 +8,7 @@ import (
 	"net/netip"
 	"slices"
 
+	"github.com/poplin-net/poplin/cmd/poplin/internal/policy"
 	"github.com/poplin-net/poplin/overlay/ledger"
 	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler"
@@ -40,6 +41,11 @@ type Result struct {
 // Compute returns the desired state for inputs. It is pure except for the
 // compiler's cache.
 func Compute(in Inputs, compiler *compile.Compiler) Result {
+	return ComputeRound(in, compiler, new(policy.Compiler))
+}
+
+// ComputeRound is Compute with a cache for policies, too.
+func ComputeRound(in Inputs, compiler *compile.Compiler, policies *policy.Compiler) Result {
 	c := in.Revision.Config
 	owned, lost, unsettled := classifySubnets(in)
 	subnets := compile.OwnSubnets(c, in.Node, slices.Concat(owned, lost))
@@ -74,6 +80,7 @@ func Compute(in Inputs, compiler *compile.Compiler) Result {
 	if g := dockerGroup(in); len(g.Objects) > 0 {
 		result.State = result.State.Replace(nil, []*reconciler.Group{g})
 	}
+	addPolicies(&result, in, policies)
 	if in.NoDaemon {
 		whole := result.State
 		result.State = whole.Only(func(o reconciler.Object) bool { return !onlyDaemonApplies(o) })

@@ -57,6 +57,8 @@ func ChainRules(c object.Chain) []Rule {
 		return hostSourceRules(c)
 	case object.MethodSameBridge:
 		return sameBridgeRules(c)
+	case object.MethodPolicyForward, object.MethodPolicyInput:
+		return policyRules(c)
 	case object.MethodHideDNAT:
 		return hideDNATRules(c)
 	case object.MethodRestoreDNAT:
@@ -156,11 +158,15 @@ func Jumps(c object.Chain) int {
 	return 0
 }
 
-// ParseChain parses the name of a chain that selects endpoints or belongs to a link.
+// ParseChain parses the name of a chain that selects endpoints, belongs to a link or checks policies.
 // It returns false for any other name.
 func ParseChain(f schema.Family, name string) (c object.Chain, ok bool) {
 	if strings.Contains(name, "/") {
 		return parseLinkChain(f, name)
+	}
+
+	if method := object.Method(name); method.IsPolicy() {
+		return object.Chain{Family: f, Method: method}, f != schema.Bridge
 	}
 
 	c.Family = f

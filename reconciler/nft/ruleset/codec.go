@@ -2,9 +2,11 @@ package ruleset
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"math"
 	"net/netip"
 	"slices"
 
@@ -26,12 +28,14 @@ func encode(fields []Field, e object.Element) []byte {
 			b = append(b, e.Address.AsSlice()...)
 		case FieldPrefix:
 			b = append(b, e.Prefix.Addr().AsSlice()...)
-		case FieldProtocol:
+		case FieldProtocol, fieldProtocols:
 			b = append(b, byte(e.Protocol), 0, 0, 0)
-		case FieldPort:
+		case FieldPort, fieldPorts:
 			b = append(binary.BigEndian.AppendUint16(b, e.Port), 0, 0)
 		case FieldSlot:
 			b = binary.NativeEndian.AppendUint32(b, e.Slot)
+		case fieldValue:
+			b = binary.BigEndian.AppendUint32(b, e.Number)
 		case FieldNumber:
 			b = binary.BigEndian.AppendUint32(b, e.Slot)
 		case FieldNumbered:
@@ -58,8 +62,14 @@ func LinkBytes(name string) []byte {
 }
 
 // encodeEnd returns the end key of an element whose key ends with a range: the
-// key with the range's last address.
+// key with the range's last address or port.
 func encodeEnd(fields []Field, e object.Element) []byte {
+	if fields[len(fields)-1] == fieldPorts {
+		e.Protocol = cmp.Or(e.Protocol, math.MaxUint8)
+		e.Port = e.LastPort
+		return encode(fields, e)
+	}
+
 	e.Prefix = netip.PrefixFrom(lastAddress(e.Prefix), e.Prefix.Bits())
 	return encode(fields, e)
 }
@@ -67,12 +77,29 @@ func encodeEnd(fields []Field, e object.Element) []byte {
 // decodeEnd sets the range of an element from its end key. The other fields
 // must already be decoded.
 func decodeEnd(b []byte, e *object.Element) (err error) {
+	if e.Set == object.SetPolicyPorts {
+		return decodeLastPort(b, e)
+	}
+
 	last, ok := netip.AddrFromSlice(b[max(0, len(b)-addressLength(e.Family)):])
 	if !ok {
 		return errors.New("too short")
 	}
 	e.Prefix, err = prefixBetween(e.Prefix.Addr(), last)
 	return err
+}
+
+// decodeLastPort is decodeEnd for a list of ports.
+func decodeLastPort(b []byte, e *object.Element) error {
+	var last object.Element
+	if err := decode(portListKey, b, &last); err != nil {
+		return err
+	}
+
+	if e.LastPort = last.Port; !bytes.Equal(encodeEnd(portListKey, *e), b) {
+		return errors.New("a range of lists or protocols")
+	}
+	return nil
 }
 
 // decode is the reverse of encode. It sets fields of e, whose family must be
@@ -100,10 +127,14 @@ func decode(fields []Field, b []byte, e *object.Element) error {
 			if e.Protocol = schema.Protocol(part[0]); e.Protocol == 0 {
 				return errors.New("the protocol is missing")
 			}
-		case FieldPort:
+		case fieldProtocols:
+			e.Protocol = schema.Protocol(part[0])
+		case FieldPort, fieldPorts:
 			e.Port = binary.BigEndian.Uint16(part)
 		case FieldSlot:
 			e.Slot = binary.NativeEndian.Uint32(part)
+		case fieldValue:
+			e.Number = binary.BigEndian.Uint32(part)
 		case FieldNumber:
 			e.Slot = binary.BigEndian.Uint32(part)
 		case FieldNumbered:

@@ -55,6 +55,13 @@ func drawElement(t *rapid.T, f schema.Family, l Layout) object.Element {
 			e.Prefix = drawPrefix(t, f)
 		case FieldProtocol:
 			e.Protocol = rapid.SampledFrom([]schema.Protocol{schema.TCP, schema.UDP, schema.SCTP}).Draw(t, "protocol")
+		case fieldProtocols:
+			e.Protocol = rapid.SampledFrom([]schema.Protocol{0, schema.TCP, schema.UDP, schema.SCTP}).Draw(t, "protocols")
+		case fieldPorts:
+			e.Port = rapid.Uint16().Draw(t, "port")
+			e.LastPort = rapid.Uint16Min(e.Port).Draw(t, "last port")
+		case fieldValue:
+			e.Number = rapid.Uint32().Draw(t, "number")
 		case FieldPort:
 			e.Port = rapid.Uint16().Draw(t, "port")
 		case FieldLink:

@@ -153,6 +153,22 @@
 // Neighbour discovery is never fragmented (RFC 6980), but not every receiver ignores
 // it in fragments. The rules accept only fragments that cannot contain it.
 //
+// # Network policies
+//
+// While a policy isolates a direction, the base chains policy-forward and policy-input check
+// the packets that belong to no established connection, after destination NAT and before
+// masquerading. Those from this node's subnets pass egress-policy, those to them ingress-policy.
+// The host's own packets pass neither, so a node always reaches its pods.
+//
+// The rules are constant. Each looks up a list of ports by the address of the local pod and,
+// in some, by the identity or the address of the peer. A connection that no list allows is
+// recorded, and dropped unless the mode is audit. So an unknown local address is closed.
+// Package cmd/poplin/internal/policy fills the maps.
+//
+// The packet's priority carries the numbers from one lookup to the next, as for services. The
+// kernel only compares their bytes, so they are never converted. nft therefore lists an identity
+// with its bytes reversed where it is a part of a key.
+//
 // # Counters
 //
 // Each frontend has two elements with counters. The one in the set connections

@@ -1,6 +1,7 @@
 package ruleset
 
 import (
+	"cmp"
 	"fmt"
 
 	"github.com/google/nftables"
@@ -33,6 +34,9 @@ const (
 	FieldMAC                            // Element.MAC
 	FieldIPv4                           // Element.Address, in the family bridge
 	FieldIPv6                           // Element.Address, in the family bridge
+	fieldValue                          // Element.Number, in network byte order
+	fieldProtocols                      // Element.Protocol, as an interval; 0 stands for all
+	fieldPorts                          // Element.Port to Element.LastPort
 )
 
 // Layout describes the key, the value and the flags of a set.
@@ -44,6 +48,8 @@ type Layout struct {
 	Dynamic bool
 	// Counts adds a packet counter to each element.
 	Counts bool
+	// Size limits the elements of a dynamic set; 0: AffinitySize.
+	Size uint32
 }
 
 // AffinitySize is the maximum number of affinity entries. When the set is full,
@@ -66,7 +72,7 @@ func AllLayouts(f schema.Family) []Layout {
 		prefix   = []Field{FieldPrefix}
 		link     = []Field{FieldLink}
 	)
-	return []Layout{
+	layouts := []Layout{
 		{Name: object.SetServices, Key: frontend, Value: []Field{FieldNumbered}},
 		{Name: object.SetPicks, Key: []Field{FieldNumber}, Value: []Field{FieldChain}},
 		{Name: object.SetSpecialServices, Key: frontend, Value: []Field{FieldChain}},
@@ -104,6 +110,7 @@ func AllLayouts(f schema.Family) []Layout {
 		{Name: object.SetMetadataAddresses, Key: prefix},
 		{Name: object.SetResolvers, Key: append(link, frontend...), Value: target},
 	}
+	return append(layouts, policyLayouts()...)
 }
 
 // Layouts returns the layouts of a family by name.
@@ -121,11 +128,12 @@ func (l Layout) Interval() bool { return l.Key[0] == FieldPrefix }
 // EndsWithRange reports whether the set's key is a concatenation that ends with
 // a range. Such a range is one element with two keys, not two elements.
 func (l Layout) EndsWithRange() bool {
-	return !l.Interval() && l.Key[len(l.Key)-1] == FieldPrefix
+	last := l.Key[len(l.Key)-1]
+	return !l.Interval() && (last == FieldPrefix || last == fieldPorts)
 }
 
 // IsRange reports whether e belongs to a set whose key is a single range.
-func IsRange(e object.Element) bool { return e.Prefix.IsValid() && e.Protocol == 0 }
+func IsRange(e object.Element) bool { return e.Prefix.IsValid() && e.Protocol == 0 && e.Slot == 0 }
 
 // Verdict reports whether the set is a verdict map.
 func (l Layout) Verdict() bool { return len(l.Value) == 1 && l.Value[0] == FieldChain }
@@ -145,7 +153,7 @@ func (l Layout) Set(table *nftables.Table, f schema.Family) (*nftables.Set, erro
 		s.KeyByteOrder = binaryutil.NativeEndian // otherwise nft does not list names
 	}
 	if l.Dynamic {
-		s.Dynamic, s.HasTimeout, s.Size = true, true, AffinitySize
+		s.Dynamic, s.HasTimeout, s.Size = true, true, cmp.Or(l.Size, AffinitySize)
 	}
 	if s.IsMap {
 		if s.DataType, err = datatype(f, l.Value); err != nil {
@@ -168,13 +176,13 @@ func datatype(f schema.Family, fields []Field) (nftables.SetDatatype, error) {
 
 func (p Field) datatype(f schema.Family) nftables.SetDatatype {
 	switch p {
-	case FieldProtocol:
+	case FieldProtocol, fieldProtocols:
 		return nftables.TypeInetProto
-	case FieldPort, FieldTargetPort:
+	case FieldPort, FieldTargetPort, fieldPorts:
 		return nftables.TypeInetService
 	case FieldSlot:
 		return nftables.TypeMark
-	case FieldNumber, FieldNumbered:
+	case FieldNumber, FieldNumbered, fieldValue:
 		return nftables.TypeClassID // the type of meta priority, which is in host byte order
 	case FieldChain:
 		return nftables.TypeVerdict

@@ -15,9 +15,13 @@ import (
 	"github.com/poplin-net/poplin/schema"
 )
 
-// ChainHook returns the hook of a link's chain, and nil for a chain that selects endpoints.
+// ChainHook returns the hook of a base chain, and nil for a chain that selects endpoints.
 func ChainHook(c object.Chain) *Hook {
 	switch c.Method {
+	case object.MethodPolicyForward:
+		return policyHook(nftables.ChainHookForward)
+	case object.MethodPolicyInput:
+		return policyHook(nftables.ChainHookInput)
 	case object.MethodHostSource, object.MethodSameBridge:
 		return &Hook{nftables.ChainTypeNAT, nftables.ChainHookPostrouting, nftables.ChainPriorityRef(*nftables.ChainPriorityNATSource + 1)}
 	case object.MethodHideDNAT:

@@ -1,6 +1,7 @@
 package ruleset
 
 import (
+	"cmp"
 	"encoding/binary"
 	"fmt"
 	"net/netip"
@@ -108,6 +109,8 @@ func (p *ruleWriter) lookup(x *expr.Lookup) {
 	switch {
 	case x.Invert:
 		p.write("%s != @%s", key, x.SetName)
+	case !x.IsDestRegSet && strings.Contains(key, " & ") && !strings.Contains(key, " . "):
+		p.write("%s == @%s", key, x.SetName)
 	case !x.IsDestRegSet:
 		p.write("%s @%s", key, x.SetName)
 	case p.sets[object.SetName(x.SetName)].layout.Verdict():
@@ -120,6 +123,11 @@ func (p *ruleWriter) lookup(x *expr.Lookup) {
 func (p *ruleWriter) dynset(x *expr.Dynset) {
 	verb := map[uint32]string{unix.NFT_DYNSET_OP_ADD: "add", unix.NFT_DYNSET_OP_UPDATE: "update"}[x.Operation]
 	text := p.key(x.SetName, x.SrcRegKey)
+	if layout := p.sets[object.SetName(x.SetName)].layout; layout.Name.IsPolicy() {
+		// A match of the protocol becomes a part of the port's name.
+		text = strings.NewReplacer("th dport", strings.TrimPrefix(p.protocol, "meta l4proto ")+" dport", "0x00000000", "0").Replace(text)
+		p.protocol = ""
+	}
 	if x.Timeout > 0 {
 		text += " timeout " + duration(x.Timeout)
 	}
@@ -148,12 +156,15 @@ func (p *ruleWriter) compare(what string, x *expr.Cmp) {
 		// nft omits the comparison with 0.
 		p.write("%s", map[expr.CmpOp]string{expr.CmpOpNeq: what, expr.CmpOpEq: strings.Replace(what, " dnat", " ! dnat", 1)}[x.Op])
 		return
+	case what == "meta l4proto" && x.Op == expr.CmpOpNeq:
+		text = schema.Protocol(x.Data[0]).NFT()
 	case what == "meta l4proto":
 		p.protocol = what + " " + schema.Protocol(x.Data[0]).NFT()
 		return
 	case strings.HasSuffix(what, " type") && strings.HasPrefix(what, "icmp"):
 		p.protocol = ""
-		text = "echo-request"
+		names := map[byte]string{neighborSolicitation: "nd-neighbor-solicit", neighborAdvertisement: "nd-neighbor-advert"}
+		text = cmp.Or(names[x.Data[0]], "echo-request")
 	case strings.HasPrefix(what, "fib "):
 		text = map[uint32]string{unix.RTN_LOCAL: "local", unix.RTN_UNICAST: "unicast"}[binary.NativeEndian.Uint32(x.Data)]
 	case what == "iif": // the skeleton compares iif with lo only
@@ -188,7 +199,7 @@ func (p *ruleWriter) load(x expr.Any) {
 			expr.MetaKeyL4PROTO: "meta l4proto", expr.MetaKeySKUID: "meta skuid", expr.MetaKeyIIF: "iif", expr.MetaKeyIIFNAME: "iifname",
 			expr.MetaKeyPKTTYPE: "meta pkttype", expr.MetaKeyOIFNAME: "oifname"}[x.Key]
 	case *expr.Ct:
-		p.registers[offset(x.Register)/4] = map[expr.CtKey]string{expr.CtKeySTATUS: "ct status dnat", expr.CtKeySTATE: "ct state invalid,untracked", expr.CtKeyDSTIP: "ct original ip daddr",
+		p.registers[offset(x.Register)/4] = map[expr.CtKey]string{expr.CtKeySTATUS: "ct status dnat", expr.CtKeySTATE: "ct state", expr.CtKeyDSTIP: "ct original ip daddr",
 			expr.CtKeyDSTIP6: "ct original ip6 daddr", expr.CtKeyPROTODST: "ct original proto-dst", expr.CtKeyPROTOCOL: "ct original protocol"}[x.Key]
 	case *expr.Fib:
 		end := "daddr"
@@ -203,11 +214,25 @@ func (p *ruleWriter) load(x expr.Any) {
 	case *expr.Immediate:
 		p.registers[offset(x.Register)/4] = fmt.Sprintf("0x%08x", binary.NativeEndian.Uint32(x.Data))
 	case *expr.Bitwise:
-		// The text of a field of conntrack has the bits that the rules look at.
+		if field := &p.registers[offset(x.DestRegister)/4]; *field == "ct state" {
+			*field += " " + stateNames(binary.NativeEndian.Uint32(x.Mask))
+		}
+		// The text of ct status has the bit that the rules look at.
 		if a, _ := netip.AddrFromSlice(x.Mask); a.IsUnspecified() {
 			p.registers[offset(x.DestRegister)/4] += " & " + a.String()
 		}
 	}
+}
+
+// stateNames returns the names of the states of conntrack in a mask.
+func stateNames(mask uint32) string {
+	var names []string
+	for bit, name := range []string{0: "invalid", "established", "related", "new", 6: "untracked"} {
+		if mask&(1<<bit) != 0 {
+			names = append(names, name)
+		}
+	}
+	return strings.Join(names, ",")
 }
 
 func offsetText(n uint32) string {

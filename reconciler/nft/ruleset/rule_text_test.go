@@ -81,7 +81,7 @@ func TestTracerSupportsEveryRule(t *testing.T) {
 }
 
 func chainsOfEveryMethod(f schema.Family) []object.Chain {
-	var out []object.Chain
+	out := []object.Chain{{Family: f, Method: object.MethodPolicyForward}, {Family: f, Method: object.MethodPolicyInput}}
 	for _, c := range []object.Chain{{Slots: 3}, {Method: object.MethodHash, Slots: 101},
 		{Method: object.MethodSticky, Timeout: 60, ID: 2, Slots: 3}, {Method: object.MethodRecall, Timeout: 60, ID: 2},
 		{Method: object.MethodStick, Timeout: 60, ID: 1}} {

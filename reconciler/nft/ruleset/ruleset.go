@@ -45,7 +45,7 @@ func New(s reconciler.State, f schema.Family) *Table {
 		case object.Chain:
 			r.chains[o.Name()] = ChainRules(o)
 			// The other chains of links cancel each other out.
-			if o.Method == object.MethodHostSource || o.Method == object.MethodSameBridge {
+			if o.Method == object.MethodHostSource || o.Method == object.MethodSameBridge || o.Method.IsPolicy() {
 				r.hooks = append(r.hooks, Chain{Name: o.Name(), Hook: ChainHook(o)})
 			}
 		case object.Element:
@@ -146,15 +146,22 @@ func (s *setIndex) find(key []byte) (Found, bool) {
 	return Found{}, false
 }
 
-// covers reports whether a key is in the element's range. If the range ends a
-// concatenation, the other parts must be equal.
+// covers reports whether a key is in the element's range. In a concatenation, that must
+// hold for each part.
 func (s *setIndex) covers(e object.Element, key []byte) bool {
 	if s.layout.Interval() {
 		a, ok := netip.AddrFromSlice(key)
 		return ok && e.Prefix.Contains(a)
 	}
-	last := len(key) - s.layout.Key[len(s.layout.Key)-1].width(e.Family)
+
 	first, end := encode(s.layout.Key, e), encodeEnd(s.layout.Key, e)
-	return bytes.Equal(first[:last], key[:last]) &&
-		bytes.Compare(first[last:], key[last:]) <= 0 && bytes.Compare(key[last:], end[last:]) <= 0
+	from := 0
+	for _, p := range s.layout.Key {
+		to := from + p.width(e.Family)
+		if bytes.Compare(first[from:to], key[from:to]) > 0 || bytes.Compare(key[from:to], end[from:to]) > 0 {
+			return false
+		}
+		from = to
+	}
+	return true
 }

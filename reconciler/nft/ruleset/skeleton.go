@@ -36,6 +36,8 @@ func Skeleton(f schema.Family) []Chain {
 	}
 	return []Chain{
 		{Name: MarkerName()},
+		{Name: chainIngress, Rules: checkRules(f, object.IngressSets, Destination(f), Source(f))},
+		{Name: chainEgress, Rules: checkRules(f, object.EgressSets, Source(f), Destination(f))},
 		{Name: object.ChainRefuse, Rules: refuseRules(f)},
 		{Name: object.ChainNoFrontend, Rules: []Rule{pickRule(f), goTo(object.ChainRefuse)}},
 		{Name: object.ChainDiscard, Rules: []Rule{drop()}},

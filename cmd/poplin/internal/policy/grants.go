@@ -1,0 +1,213 @@
+package policy
+
+import (
+	"cmp"
+	"encoding/binary"
+	"maps"
+	"math"
+	"net/netip"
+	"slices"
+
+	"github.com/poplin-net/poplin/reconciler"
+	"github.com/poplin-net/poplin/reconciler/object"
+	"github.com/poplin-net/poplin/schema"
+)
+
+// access is what the policies of a pod allow in one direction, in the form of the maps.
+type access struct {
+	anyPeer Ports
+	anyPod  Ports
+	pods    map[*identity]Ports
+	blocks  []blockGrant
+}
+
+// sets returns the sets of a direction.
+func (d Direction) sets() object.PolicySets {
+	if d == Egress {
+		return object.EgressSets
+	}
+	return object.IngressSets
+}
+
+// grantWriter creates the elements for the pods of this node, and the lists that they share.
+type grantWriter struct {
+	*identities
+	members   map[*selector][]*identity // the identities that pods have now
+	resolvers []netip.Addr
+
+	lists   []reconciler.Object
+	written map[listKey]bool
+}
+
+type listKey struct {
+	family schema.Family
+	number uint32
+}
+
+func newGrantWriter(x *identities, live map[*identity]bool, resolvers []netip.Addr) *grantWriter {
+	w := &grantWriter{identities: x, members: map[*selector][]*identity{}, resolvers: resolvers, written: map[listKey]bool{}}
+	for id := range live {
+		for _, s := range id.selectors {
+			w.members[s] = append(w.members[s], id)
+		}
+	}
+	return w
+}
+
+// group returns the elements that say what a pod may do.
+func (w *grantWriter) group(pod *schema.Pod, addresses []netip.Addr) *reconciler.Group {
+	g := &reconciler.Group{Name: "policies of pod " + pod.Meta.Name.String()}
+	var places []schema.Place
+
+	for _, d := range Directions() {
+		if !w.rules.Closes(d) {
+			continue
+		}
+
+		policies := w.rules.Isolating(d, pod)
+		a := access{anyPeer: AllPorts()}
+		if len(policies) > 0 {
+			a = w.access(d, pod, policies)
+			places = append(places, policies[0].Place)
+		}
+
+		for _, address := range addresses {
+			g.Objects = append(g.Objects, w.elements(d.sets(), address, a)...)
+		}
+	}
+
+	place := append(places, pod.Place)[0]
+	g.Origin = reconciler.Origin{File: place.File, Line: place.Line}
+	return g
+}
+
+// access returns what some policies allow a pod.
+func (w *grantWriter) access(d Direction, pod *schema.Pod, policies []*schema.NetworkPolicy) access {
+	a := access{pods: map[*identity]Ports{}}
+	for _, p := range policies {
+		for i := range d.Of(p).Rules {
+			w.addRule(&a, d, pod, &d.Of(p).Rules[i])
+		}
+	}
+
+	if d == Ingress {
+		return a
+	}
+
+	// The resolver has no identity, because selectors allow only its port 53.
+	for _, address := range w.resolvers {
+		if ports := w.rules.Permits(Egress, pod, Resolver(address)).Intersect(DNSPorts()); len(ports) > 0 {
+			a.blocks = append(a.blocks, blockGrant{&schema.IPBlock{CIDR: netip.PrefixFrom(address, address.BitLen())}, ports})
+		}
+	}
+	return a
+}
+
+func (w *grantWriter) addRule(a *access, d Direction, pod *schema.Pod, rule *schema.PolicyRule) {
+	ports := portsOf(rule, pod)
+	if d == Egress {
+		ports = portsOf(rule, nil)
+	}
+
+	if len(rule.Peers) == 0 {
+		a.anyPeer = a.anyPeer.Union(ports)
+	}
+	for _, p := range rule.Peers {
+		switch {
+		case p.Block != nil:
+			a.blocks = append(a.blocks, blockGrant{p.Block, ports})
+		case selectsAllPods(p):
+			a.anyPod = a.anyPod.Union(ports)
+		}
+	}
+
+	named := d == Egress && slices.ContainsFunc(rule.Ports, func(p schema.PolicyPort) bool { return p.Name != "" })
+	for _, s := range w.byRule[rule] {
+		for _, id := range w.members[s] {
+			if named {
+				ports = portsOf(rule, id.pod)
+			}
+			a.pods[id] = a.pods[id].Union(ports)
+		}
+	}
+}
+
+// elements returns the elements for one address of a pod. It leaves out what a wider grant includes.
+func (w *grantWriter) elements(sets object.PolicySets, address netip.Addr, a access) []reconciler.Object {
+	f := schema.FamilyOf(address)
+	if a.anyPeer.IsAll() {
+		return []reconciler.Object{object.Element{Family: f, Set: sets.Open, Address: address}}
+	}
+
+	var out []reconciler.Object
+	add := func(set object.SetName, identity uint32, ports, included Ports) {
+		if len(ports.Without(included)) > 0 {
+			out = append(out, object.Element{Family: f, Set: set, Address: address, Slot: identity, Number: w.portList(f, ports)})
+		}
+	}
+
+	add(sets.AnyPeer, 0, a.anyPeer, nil)
+	add(sets.AnyPod, 0, a.anyPod, a.anyPeer)
+
+	ofAllPods := a.anyPeer.Union(a.anyPod)
+	for _, id := range slices.SortedFunc(maps.Keys(a.pods), func(a, b *identity) int { return cmp.Compare(a.number, b.number) }) {
+		add(sets.Pods, id.number, a.pods[id], ofAllPods)
+	}
+
+	if prefixes := disjoint(f, a.blocks); len(prefixes) > 0 {
+		out = append(out, object.Element{Family: f, Set: sets.Blocks, Address: address, Number: w.blockList(f, prefixes)})
+	}
+	return out
+}
+
+// portList returns the number of a list of ports, and creates its elements once.
+func (w *grantWriter) portList(f schema.Family, ports Ports) uint32 {
+	text := []byte("ports ")
+	for _, r := range ports {
+		text = append(text, byte(r.Protocol))
+		text = binary.BigEndian.AppendUint16(text, r.First)
+		text = binary.BigEndian.AppendUint16(text, r.Last)
+	}
+
+	number, isNew := w.list(f, text)
+	if !isNew {
+		return number
+	}
+
+	if ports.IsAll() { // one element covers all protocols, and ranges must not overlap
+		ports = Ports{{OtherProtocols, schema.PortRange{Last: math.MaxUint16}}}
+	}
+	for _, r := range ports {
+		w.lists = append(w.lists,
+			object.Element{Family: f, Set: object.SetPolicyPorts, Slot: number, Protocol: r.Protocol, Port: r.First, LastPort: r.Last})
+	}
+	return number
+}
+
+// blockList returns the number of a list of prefixes, and creates its elements once.
+func (w *grantWriter) blockList(f schema.Family, prefixes []prefixPorts) uint32 {
+	text := []byte("blocks ")
+	ports := make([]uint32, len(prefixes))
+	for i, p := range prefixes {
+		ports[i] = w.portList(f, p.ports)
+		text = binary.BigEndian.AppendUint32(append(p.prefix.AppendTo(text), ' '), ports[i])
+	}
+
+	number, isNew := w.list(f, text)
+	if !isNew {
+		return number
+	}
+
+	for i, p := range prefixes {
+		w.lists = append(w.lists, object.Element{Family: f, Set: object.SetPolicyBlocks, Slot: number, Prefix: p.prefix, Number: ports[i]})
+	}
+	return number
+}
+
+// list returns the number of the list with some content, and whether the family's table lacks it so far.
+func (w *grantWriter) list(f schema.Family, content []byte) (number uint32, isNew bool) {
+	key := listKey{f, w.numbers.of(digestOf(content))}
+	isNew = !w.written[key]
+	w.written[key] = true
+	return key.number, isNew
+}
