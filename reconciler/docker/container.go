@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"maps"
+	"net"
 	"net/http"
 	"net/netip"
 	"slices"
@@ -27,6 +28,8 @@ type Container struct {
 	ID         string
 	ResolvConf string     // path on the host
 	Endpoints  []Endpoint // on all its networks, sorted by network
+	// Published are the ports of the host that lead to it, sorted. Each has an address, which may be unspecified.
+	Published []schema.HostPort
 }
 
 // Endpoint is the connection of a container to a network.
@@ -35,6 +38,7 @@ type Endpoint struct {
 	ID        string       // changes whenever the container is connected
 	Addresses []netip.Addr // at most one per family
 	Names     []string     // for which Docker's DNS answers with Addresses on this network; sorted, in lower case
+	MAC       [6]byte
 }
 
 // DefaultNetwork is the network of docker0. Docker's DNS does not answer there.
@@ -45,7 +49,7 @@ const maxPorts = 64
 
 // endpoints are the networks of a container in Docker's API, by name.
 type endpoints map[string]struct {
-	EndpointID                   string
+	EndpointID, MacAddress       string
 	IPAddress, GlobalIPv6Address netip.Addr
 	Aliases, DNSNames            []string // the latter since Docker 25
 }
@@ -56,6 +60,8 @@ func (all endpoints) convert(container string) []Endpoint {
 	for _, network := range slices.Sorted(maps.Keys(all)) {
 		given := all[network]
 		e := Endpoint{Network: network, ID: given.EndpointID}
+		mac, _ := net.ParseMAC(given.MacAddress) // some drivers have none
+		copy(e.MAC[:], mac)
 
 		for _, a := range []netip.Addr{given.IPAddress, given.GlobalIPv6Address} {
 			if a.IsValid() {
@@ -151,6 +157,7 @@ func (c *Client) inspect(ctx context.Context, id string) (*details, error) {
 		NetworkSettings struct {
 			SandboxKey string
 			Networks   endpoints
+			Ports      bindings
 		}
 	}
 	err := c.call(ctx, http.MethodGet, "/containers/"+id+"/json", nil, &info)
@@ -166,12 +173,40 @@ func (c *Client) inspect(ctx context.Context, id string) (*details, error) {
 		Container: Container{
 			ID: id, Name: name, Labels: info.Config.Labels, Health: info.State.Health.Status, Netns: info.NetworkSettings.SandboxKey,
 			Endpoints: info.NetworkSettings.Networks.convert(name), Ports: parsePorts(info.Config.ExposedPorts),
-			ResolvConf: info.ResolvConfPath,
+			ResolvConf: info.ResolvConfPath, Published: info.NetworkSettings.Ports.convert(),
 		},
 		started:     info.State.StartedAt,
 		stopSignal:  parseSignal(info.Config.StopSignal),
 		stopTimeout: max(time.Duration(info.Config.StopTimeout)*time.Second, defaultStopTimeout),
 	}, nil
+}
+
+var protocols = map[string]schema.Protocol{"tcp": schema.TCP, "udp": schema.UDP, "sctp": schema.SCTP}
+
+// bindings are the published ports of a container in Docker's API, by keys such as 80/tcp.
+type bindings map[string][]struct{ HostIP, HostPort string }
+
+func (all bindings) convert() []schema.HostPort {
+	var out []schema.HostPort
+	for text, list := range all {
+		number, protocol, _ := strings.Cut(text, "/")
+		inside, _ := strconv.ParseUint(number, 10, 16)
+
+		for _, b := range list {
+			address, err := netip.ParseAddr(cmp.Or(b.HostIP, "0.0.0.0"))
+			outside, _ := strconv.ParseUint(b.HostPort, 10, 16)
+			if err == nil && inside != 0 && outside != 0 && protocols[protocol] != 0 {
+				out = append(out, schema.HostPort{
+					Address: address.Unmap().WithZone(""), Port: uint16(outside), ContainerPort: uint16(inside), Protocol: protocols[protocol],
+				})
+			}
+		}
+	}
+
+	slices.SortFunc(out, func(a, b schema.HostPort) int {
+		return cmp.Or(cmp.Compare(a.Port, b.Port), cmp.Compare(a.Protocol, b.Protocol), a.Address.Compare(b.Address))
+	})
+	return out
 }
 
 // parsePorts parses keys such as 80/tcp.
@@ -181,7 +216,6 @@ func parsePorts(exposed map[string]struct{}) []schema.ContainerPort {
 	}
 
 	var out []schema.ContainerPort
-	protocols := map[string]schema.Protocol{"tcp": schema.TCP, "udp": schema.UDP, "sctp": schema.SCTP}
 	for text := range exposed {
 		number, protocol, _ := strings.Cut(text, "/")
 		if port, err := strconv.ParseUint(number, 10, 16); err == nil {

@@ -218,6 +218,10 @@ func TestContainers(t *testing.T) {
 				Name: "web-1", Labels: map[string]string{"app": "web", "poplin/port.http": "80"}, Health: "healthy",
 				Addresses: []netip.Addr{netip.MustParseAddr("10.244.59.2"), netip.MustParseAddr("fd00:10:244:59::2")},
 				Ports:     []schema.ContainerPort{{Port: 9, Protocol: schema.SCTP}, {Port: 53, Protocol: schema.UDP}, {Port: 80, Protocol: schema.TCP}},
+				Published: []schema.HostPort{
+					{Address: netip.IPv4Unspecified(), Port: 8080, ContainerPort: 80, Protocol: schema.TCP},
+					{Address: netip.IPv6Unspecified(), Port: 8080, ContainerPort: 80, Protocol: schema.TCP},
+				},
 			}}
 			got := d.client.Containers()
 			ignored := cmpopts.IgnoreFields(Container{}, "Netns", "ID", "ResolvConf", "Endpoints")

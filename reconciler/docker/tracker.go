@@ -78,6 +78,8 @@ func (t *tracker) applyEvent(e event, grace time.Duration) {
 	case e.Action == "disconnect":
 		left := func(endpoint Endpoint) bool { return endpoint.Network == e.Actor.Attributes["name"] }
 		c.Endpoints = slices.DeleteFunc(slices.Clone(c.Endpoints), left)
+		// Docker publishes the ports again for another network, maybe with other numbers.
+		c.outdated = c.outdated || len(c.Endpoints) > 0 && len(c.Published) > 0 && !c.stopping()
 	case e.Action == "die" || e.Action == "pause" || e.Action == "destroy":
 		delete(t.containers, id)
 	}
