@@ -122,9 +122,7 @@ func PodSources(cluster string, addresses []netip.Addr) []netip.Addr {
 	if len(addresses) == 0 {
 		return nil // uses the host network
 	}
-	m := podMAC(cluster, addresses[0])
-	linkLocal := netip.AddrFrom16([16]byte{0: 0xfe, 0x80, 8: m[0] ^ 2, m[1], m[2], 0xff, 0xfe, m[3], m[4], m[5]})
-	return append(slices.Clone(addresses), linkLocal)
+	return append(slices.Clone(addresses), podMAC(cluster, addresses[0]).LinkLocal())
 }
 
 // ignoreRedirects makes a pod ignore ICMP redirects. Its node forwards packets to services,

@@ -10,6 +10,9 @@ import (
 	"github.com/poplin-net/poplin/schema"
 )
 
+// TablesGroup is the name of the group with the tables.
+const TablesGroup = "nftables"
+
 // multicast has the destinations that stand for several hosts. Packets to them are not
 // masqueraded. Multicast: RFC 5771, RFC 4291; limited broadcast: RFC 919.
 var multicast = []netip.Prefix{
@@ -25,7 +28,7 @@ func (b *builder) tableElements(pools []netip.Addr) *reconciler.Group {
 	if len(b.subnets) == 0 {
 		return nil
 	}
-	g := &reconciler.Group{Name: "nftables", Origin: b.origin(b.cluster.Place)}
+	g := &reconciler.Group{Name: TablesGroup, Origin: b.origin(b.cluster.Place)}
 	for _, f := range b.tableFamilies() {
 		g.Objects = append(g.Objects, object.NewTable(f))
 	}

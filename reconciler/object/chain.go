@@ -90,6 +90,8 @@ func (c Chain) Name() string {
 		return fmt.Sprintf("%s/%s/%x", c.Method, c.Link, c.Address.AsSlice()) // nft accepts no colons in names
 	case c.Link != "":
 		return fmt.Sprintf("%s/%s", c.Method, c.Link)
+	case c.Method.isolatesPorts():
+		return string(c.Method)
 	}
 
 	name := fmt.Sprintf("pick-%d", c.Slots)

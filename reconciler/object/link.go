@@ -29,6 +29,11 @@ type MAC [6]byte
 // String formats the address as colon-separated hexadecimal digits.
 func (m MAC) String() string { return net.HardwareAddr(m[:]).String() }
 
+// LinkLocal returns the IPv6 address that the kernel derives from m (RFC 4291, appendix A).
+func (m MAC) LinkLocal() netip.Addr {
+	return netip.AddrFrom16([16]byte{0: 0xfe, 0x80, 8: m[0] ^ 2, m[1], m[2], 0xff, 0xfe, m[3], m[4], m[5]})
+}
+
 // VXLANSourcePort is the first UDP source port of VXLAN links; the last is 1023.
 const VXLANSourcePort = 960
 

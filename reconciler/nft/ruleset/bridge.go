@@ -14,11 +14,11 @@ import (
 )
 
 func bridgeLayouts() []Layout {
-	return []Layout{
+	return append([]Layout{
 		{Name: object.SetPodIPv4, Key: []Field{FieldLink, FieldMAC, FieldIPv4}},
 		{Name: object.SetPodIPv6, Key: []Field{FieldLink, FieldMAC, FieldIPv6}},
 		{Name: object.SetSpoofed, Key: []Field{FieldLink}, Counts: true},
-	}
+	}, bypassBridgeLayouts()...)
 }
 
 // Header fields of frames, ARP for IPv4 (RFC 826) and neighbour discovery (RFC 4861).
@@ -83,14 +83,21 @@ func bridgeSkeleton() []Chain {
 			message(135, Join(Compare(expr.CmpOpEq, source, unspecified), ownIPv6(neighborTarget), accept())),
 			message(143, Join(Compare(expr.CmpOpEq, source, unspecified), drop())),
 		}},
-		{"ports", hook, []Rule{
+		{"ports", hook, append([]Rule{
 			first,
 			Join(Load(Link()), Rule{comparePrefix(expr.CmpOpNeq)}, accept()),
-			Join(frameType(unix.ETH_P_IPV6), Compare(expr.CmpOpNeq, Protocol(), []byte{unix.IPPROTO_ICMPV6}), ownIPv6(source), accept()),
-			Join(frameType(unix.ETH_P_ARP), ownIPv4(frameSource, arpSender), ownIPv4(arpSenderMAC, arpSender), accept()),
-			Join(frameType(unix.ETH_P_ARP), Compare(expr.CmpOpEq, arpSender, make([]byte, 4)), ownIPv4(frameSource, arpTarget), accept()),
-			Join(frameType(unix.ETH_P_IPV6), ProtocolIs(unix.IPPROTO_ICMPV6), jump("neighbor-discovery")),
-			goTo("drop-spoofed"),
-		}},
+		}, ownAddressRules()...)},
+	}
+}
+
+// ownAddressRules accept the frames other than IPv4 that a pod sends from its own addresses, and drop the rest.
+func ownAddressRules() []Rule {
+	source := Source(schema.IPv6)
+	return []Rule{
+		Join(frameType(unix.ETH_P_IPV6), Compare(expr.CmpOpNeq, Protocol(), []byte{unix.IPPROTO_ICMPV6}), ownIPv6(source), accept()),
+		Join(frameType(unix.ETH_P_ARP), ownIPv4(frameSource, arpSender), ownIPv4(arpSenderMAC, arpSender), accept()),
+		Join(frameType(unix.ETH_P_ARP), Compare(expr.CmpOpEq, arpSender, make([]byte, 4)), ownIPv4(frameSource, arpTarget), accept()),
+		Join(frameType(unix.ETH_P_IPV6), ProtocolIs(unix.IPPROTO_ICMPV6), jump("neighbor-discovery")),
+		goTo("drop-spoofed"),
 	}
 }

@@ -64,6 +64,10 @@ func ChainRules(c object.Chain) []Rule {
 	case object.MethodRestoreDNAT:
 		return restoreDNATRules(c)
 	}
+
+	if kind, ok := bypassChains[c.Method]; ok {
+		return kind.rules(c)
+	}
 	return pickRules(c)
 }
 
@@ -161,6 +165,9 @@ func Jumps(c object.Chain) int {
 // ParseChain parses the name of a chain that selects endpoints, belongs to a link or checks policies.
 // It returns false for any other name.
 func ParseChain(f schema.Family, name string) (c object.Chain, ok bool) {
+	if c, ok, found := parseBypassChain(f, name); found {
+		return c, ok
+	}
 	if strings.Contains(name, "/") {
 		return parseLinkChain(f, name)
 	}

@@ -110,7 +110,7 @@ func AllLayouts(f schema.Family) []Layout {
 		{Name: object.SetMetadataAddresses, Key: prefix},
 		{Name: object.SetResolvers, Key: append(link, frontend...), Value: target},
 	}
-	return append(layouts, policyLayouts()...)
+	return append(append(layouts, publishedLayouts()...), policyLayouts()...)
 }
 
 // Layouts returns the layouts of a family by name.

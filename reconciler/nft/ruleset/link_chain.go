@@ -29,7 +29,7 @@ func ChainHook(c object.Chain) *Hook {
 	case object.MethodRestoreDNAT:
 		return &Hook{nftables.ChainTypeFilter, nftables.ChainHookPrerouting, nftables.ChainPriorityRef(math.MinInt32)}
 	}
-	return nil
+	return bypassChains[c.Method].hook
 }
 
 // parseLinkChain parses the name of a link's chain. Names of links contain no slash.

@@ -45,7 +45,8 @@ func New(s reconciler.State, f schema.Family) *Table {
 		case object.Chain:
 			r.chains[o.Name()] = ChainRules(o)
 			// The other chains of links cancel each other out.
-			if o.Method == object.MethodHostSource || o.Method == object.MethodSameBridge || o.Method.IsPolicy() {
+			if o.Method == object.MethodHostSource || o.Method == object.MethodSameBridge || o.Method.IsPolicy() ||
+				o.Method == object.MethodPublishedPorts {
 				r.hooks = append(r.hooks, Chain{Name: o.Name(), Hook: ChainHook(o)})
 			}
 		case object.Element:
