@@ -16,13 +16,14 @@ import (
 type engines struct {
 	*containers.Set
 	plugins *containers.Plugins
+	ports   *containers.Ports
 }
 
 // newEngines returns the attached containers, and those of other sources.
 func newEngines(o Options, saved *savedState, t targets, others ...containers.Source) *engines {
 	plugins := containers.NewPlugins(saved.attached, t.linux.Inodes, o.RunDir, o.Log)
 	sources := append([]containers.Source{plugins}, others...)
-	return &engines{Set: containers.NewSet(o.Node, saved.addresses, sources...), plugins: plugins}
+	return &engines{Set: containers.NewSet(o.Node, saved.addresses, sources...), plugins: plugins, ports: containers.NewPorts()}
 }
 
 // Problems implements component.
@@ -31,6 +32,7 @@ func (e *engines) Problems(report.Snapshot) []view.Problem { return e.Set.Proble
 // addContainers adds the containers and their network namespaces.
 func (e *engines) addContainers(in *inputs) {
 	in.containers = e.Refresh()
+	e.addDockerPorts(in)
 
 	for _, c := range in.containers {
 		in.Containers = append(in.Containers, c.Input())

@@ -3,15 +3,19 @@ package daemon
 import (
 	"context"
 	"fmt"
+	"log/slog"
 	"net"
 	"net/netip"
+	"os"
 	"slices"
+	"time"
 
 	"github.com/poplin-net/poplin/cmd/poplin/internal/containers"
 	"github.com/poplin-net/poplin/cmd/poplin/planner"
 	"github.com/poplin-net/poplin/cmd/poplin/report"
 	"github.com/poplin-net/poplin/overlay/ledger"
 	"github.com/poplin-net/poplin/overlay/record"
+	"github.com/poplin-net/poplin/reconciler"
 	"github.com/poplin-net/poplin/reconciler/compile"
 	"github.com/poplin-net/poplin/reconciler/docker"
 	"github.com/poplin-net/poplin/reconciler/nft"
@@ -28,6 +32,9 @@ type dockerNetwork struct {
 	source  *containers.Docker
 	engines *engines
 	nft     *nft.Target
+	log     *slog.Logger
+	kick    func()
+	retry   *time.Timer // of the next round for a port that has to wait
 }
 
 // listDockerContainers asks Docker once, and changes nothing there.
@@ -85,6 +92,52 @@ func (s *dockerNetwork) Prepare(in inputs, result planner.Result) {
 	}
 }
 
+// holdsDocker reports whether Docker's containers are held to their addresses.
+func holdsDocker(in planner.Inputs) bool {
+	c := in.Revision.Config
+	return c.Cluster.NetworkPolicy == schema.PolicyEnforce && networkOf(c.Cluster) != "" && planner.Isolates(c) && !in.NoBridgeRules
+}
+
+// addDockerPorts adds what policies need to know about the containers of Docker.
+func (e *engines) addDockerPorts(in *inputs) {
+	c := in.Revision.Config
+	if networkOf(c.Cluster) == "" || !planner.Isolates(c) {
+		return
+	}
+
+	_, err := os.Stat("/proc/sys/net/ipv6")
+	in.HasIPv6 = err == nil
+
+	in.DockerPorts = containers.Unheld(in.containers)
+	if holdsDocker(in.Inputs) {
+		observed := func() []planner.DockerPort { return planner.ObservedDockerPorts(in.Observed) }
+		in.DockerPorts = e.ports.List(c.Cluster.DockerBridge, in.containers, observed)
+	}
+}
+
+// Finish implements finisher. It tells the containers that may use their addresses from now on.
+func (s *dockerNetwork) Finish(snap report.Snapshot) {
+	var ports []planner.DockerPort
+	if holdsDocker(snap.Inputs) {
+		ports = snap.Inputs.DockerPorts
+	}
+
+	round := snap.LastRound
+	gained, retry := s.engines.ports.Record(ports, round.Desired.Complete && applied(round, ofKind(reconciler.KindElement)))
+	for _, a := range gained {
+		if err := containers.Greet(snap.Inputs.Revision.Config.Cluster.DockerBridge, a); err != nil {
+			s.log.Debug("cannot resolve the address of a container", "address", a, "error", err)
+		}
+	}
+
+	if s.retry != nil {
+		s.retry.Stop()
+	}
+	if retry > 0 {
+		s.retry = time.AfterFunc(retry, s.kick)
+	}
+}
+
 // formerDockerNetwork reports whether Docker's bridge has an address in a subnet of pods.
 // Docker keeps the network when the Cluster does not allow its containers any more.
 func formerDockerNetwork(subnets []compile.Subnet) bool {
@@ -103,6 +156,9 @@ func formerDockerNetwork(subnets []compile.Subnet) bool {
 func (s *dockerNetwork) Problems(snap report.Snapshot) []view.Problem {
 	result := snap.Result
 	out := s.source.Mistakes(snap.Inputs.Revision.Config)
+	if holdsDocker(snap.Inputs) {
+		out = append(out, s.engines.ports.Problems()...)
+	}
 	if formerDockerNetwork(result.Subnets) {
 		out = append(out, view.Problem{
 			Code: "docker-network", Subject: "docker",

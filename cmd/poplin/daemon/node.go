@@ -47,7 +47,7 @@ func openNode(p *process) (*node, error) {
 	n := &node{process: p, targets: t, compiler: compile.New()}
 	docker := containers.NewDocker(dockerSocket, p.o.Log, n.kick)
 	n.engines = newEngines(p.o, p.saved, t, docker)
-	n.docker = &dockerNetwork{source: docker, engines: n.engines, nft: t.nft}
+	n.docker = &dockerNetwork{source: docker, engines: n.engines, nft: t.nft, log: p.o.Log, kick: n.kick}
 	n.gatherer = gatherer{o: p.o, targets: t, saved: p.saved, engines: n.engines, noDaemon: true}
 
 	n.setContainerNamespaces(n.engines.Refresh())

@@ -47,7 +47,7 @@ func (p *publisher) publish(in planner.Inputs, result planner.Result) {
 			Rollout: p.rollouts.verdict(), Delivery: report.SyncDelivery(p.sync.status(), time.Now()),
 		},
 		NeedsDaemon: planner.NeedsDaemon(backend, result.Host),
-		Pods:        result.View.Self.Pods,
+		Pods:        planner.PublishedPods(in, result.View.Self.Pods),
 	}
 
 	docs := p.documents.State()

@@ -42,6 +42,10 @@ type Inputs struct {
 	Unserved []netip.Prefix
 	// DockerDrops has the families in which Docker has set the policy of the chain FORWARD to DROP.
 	DockerDrops []schema.Family
+	// DockerPorts are the ports of Docker's bridge. They are needed only if the revision isolates pods.
+	DockerPorts []DockerPort `json:",omitempty"`
+	// HasIPv6 says that the host has IPv6. It is needed only with DockerPorts.
+	HasIPv6 bool `json:",omitempty"`
 	// Facts describe what else is on the host. Only plans have them.
 	Facts *hostfit.Facts `json:",omitempty"`
 	// Gossip says that Members has the liveness of nodes. Without gossip

@@ -21,6 +21,8 @@ type Container struct {
 	// HostPorts are the ports that Poplin publishes for it.
 	HostPorts []schema.HostPort
 	Health    string // as the engine reports it; "" if it does not check
+	// LabelsPending says that the engine has not reported the labels yet.
+	LabelsPending bool `json:",omitempty"`
 }
 
 // container returns the container that is a pod of this node.
@@ -132,6 +134,7 @@ func comparePods(a, b *schema.Pod) int { return a.Meta.Name.Compare(b.Meta.Name)
 
 func sameRuntimePod(a, b *schema.Pod) bool {
 	return a.NodeName == b.NodeName && a.Engine == b.Engine && a.Weight == b.Weight && maps.Equal(a.Labels, b.Labels) &&
+		a.LabelsPending == b.LabelsPending &&
 		slices.Equal(a.StaticIPs, b.StaticIPs) && slices.Equal(a.Ports, b.Ports) && slices.Equal(a.HostPorts, b.HostPorts)
 }
 
@@ -143,7 +146,7 @@ func runtimePod(node string, p Container) *schema.Pod {
 			Name: schema.Name{Namespace: p.Namespace, Name: p.Name}, Labels: p.Labels,
 			Place: schema.Place{File: p.Engine + ":" + strings.TrimSuffix(p.Name, "-"+node)},
 		},
-		Engine: p.Engine, NodeName: node, StaticIPs: p.Addresses, HostPorts: p.HostPorts, Weight: 1,
+		Engine: p.Engine, NodeName: node, StaticIPs: p.Addresses, HostPorts: p.HostPorts, Weight: 1, LabelsPending: p.LabelsPending,
 	}
 	readLabels(out)
 	out.Ports = append(out.Ports, p.Ports...)

@@ -148,7 +148,7 @@ func FromPlugin(c api.Container) Container {
 	out.HostPorts, _ = HostPorts(c.Ports) // the daemon refuses a container with an invalid one
 
 	if c.LabelsFollow {
-		out.Health = "starting"
+		out.Health, out.LabelsPending = "starting", true
 	}
 	return out
 }

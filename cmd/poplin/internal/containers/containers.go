@@ -10,6 +10,7 @@
 //	names.go                   the names of pods
 //	docker.go                  Docker's source, which also identifies the senders of DNS queries
 //	routes.go                  routes in containers of Docker that have several networks
+//	ports.go                   the ports of Docker's bridge that may use an address while policies are enforced
 //	aliases.go, mistakes.go    problems in the way that containers of Docker were started
 //	plugins.go                 the source of podman and CNI
 //	attached.go, detached.go   their containers in the state directory, and those that ended without a daemon
@@ -55,6 +56,14 @@ type Container struct {
 	Health    string // as the engine reports it; "" if it does not check
 	Netns     string // path of its network namespace
 	Inode     uint64 // of that namespace; 0 if it is gone
+	// LabelsPending says that the engine has not reported the labels yet.
+	LabelsPending bool
+
+	// The fields below are for Docker; see planner.DockerPort.
+	Endpoint      string // changes whenever the container is connected
+	MAC           object.MAC
+	Published     []schema.HostPort
+	OtherNetworks bool
 }
 
 // NetnsName returns the name under which the targets and probes know the container's network namespace.
@@ -63,7 +72,7 @@ func (c Container) NetnsName() string { return object.NamespaceName(c.Pod.Namesp
 // Input returns the container as an input of the planner.
 func (c Container) Input() planner.Container {
 	pod := record.Pod{Namespace: c.Pod.Namespace, Name: c.Pod.Name, Engine: c.Engine, Addresses: c.Addresses, Labels: c.Labels}
-	return planner.Container{Pod: pod, HostPorts: c.HostPorts, Health: c.Health}
+	return planner.Container{Pod: pod, HostPorts: c.HostPorts, Health: c.Health, LabelsPending: c.LabelsPending}
 }
 
 // Namespace returns the namespace that the labels of a container select.

@@ -197,9 +197,15 @@ func (d *Docker) Containers() []Container {
 			c.Health = "a one-off container of `docker compose run`"
 		}
 
+		var own docker.Endpoint
+		if i := slices.IndexFunc(c.Endpoints, func(e docker.Endpoint) bool { return slices.Equal(e.Addresses, c.Addresses) }); i >= 0 {
+			own = c.Endpoints[i]
+		}
+
 		out = append(out, Container{
 			Engine: schema.Docker, ID: c.ID, Name: c.Name, Pod: schema.Name{Namespace: Namespace(c.Labels)},
 			Labels: c.Labels, Addresses: c.Addresses, Health: c.Health, Netns: c.Netns, Inode: inodeOf(c.Netns),
+			Endpoint: own.ID, MAC: own.MAC, Published: c.Published, OtherNetworks: len(c.Endpoints) > 1,
 		})
 	}
 	return out
