@@ -25,12 +25,14 @@ type sample struct {
 }
 
 // agent runs in the hosts and pods of the measured clusters. It is a server
-// ("serve", "names ADDRESS"), or a client that prints one sample
+// ("serve", "names ADDRESS", "peer NODE FILE"), or a client that prints one sample
 // ("connect|tcp|udp|trip ADDRESS NUMBER WHILE").
 func agent(args []string, out io.Writer) error {
 	switch {
 	case args[0] == "serve":
 		return serve()
+	case args[0] == "peer" && len(args) == 3:
+		return simulatePeer(args[1], args[2])
 	case args[0] == "names" && len(args) == 2:
 		return dns.ListenAndServe(args[1], "udp", dns.HandlerFunc(answerName))
 	}

@@ -37,6 +37,10 @@ func TestBenchmarks(t *testing.T) {
 		hosttest.Need(t, "ssh-keygen")
 		runBenchmark(t, "sync", 2, 2) // the script has no cell in the third row
 	})
+	t.Run("policy", func(t *testing.T) {
+		hosttest.Need(t, "nft")
+		runBenchmark(t, "policy", 3, 2) // the mode off has no cells for remote pods
+	})
 	t.Run("dns", func(t *testing.T) {
 		hosttest.Need(t, "dnsperf")
 		columns := 2

@@ -8,6 +8,7 @@
 //	go run ./cmd/poplin-bench overlay [PATH]...
 //	go run ./cmd/poplin-bench dns [SERVICES]...
 //	go run ./cmd/poplin-bench sync
+//	go run ./cmd/poplin-bench policy
 //
 // Each column of the table is a separate cluster. The compared clusters run at
 // the same time and are measured alternately, in random order, so that other
@@ -59,16 +60,16 @@ func run(ctx context.Context, args []string, out io.Writer) error {
 		return agent(args[1:], out)
 	}
 	b := &bench{while: time.Second}
-	flags := flag.NewFlagSet("poplin-bench services|overlay|dns|sync [flags] [COLUMN]...", flag.ContinueOnError)
+	flags := flag.NewFlagSet("poplin-bench services|overlay|dns|sync|policy [flags] [COLUMN]...", flag.ContinueOnError)
 	flags.StringVar(&b.poplin, "poplin", "", "`program` to measure (default: built from this checkout)")
 	flags.IntVar(&b.rounds, "rounds", 5, "measure each column `N` times")
 	flags.BoolVar(&b.quick, "quick", false, "small clusters and one short round, to see that it works")
 	measure := map[string]func(context.Context, []string) error{
-		"services": b.services, "overlay": b.overlay, "dns": b.dns, "sync": b.sync,
+		"services": b.services, "overlay": b.overlay, "dns": b.dns, "sync": b.sync, "policy": b.policy,
 	}
 	if len(args) == 0 || measure[args[0]] == nil {
 		flags.Usage()
-		return errors.New("want services, overlay, dns or sync")
+		return errors.New("want services, overlay, dns, sync or policy")
 	}
 	if err := flags.Parse(args[1:]); err != nil {
 		return err

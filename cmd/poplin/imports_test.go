@@ -101,7 +101,8 @@ var importRules = []importRule{
 	{"cmd/poplin/daemon", []string{"schema/...", "overlay/...", "reconciler/...", "cmd/poplin/..."}, "connects all parts; only the command imports it"},
 	{"cmd/poplin", []string{"schema/...", "overlay/record", "reconciler", "reconciler/object", "reconciler/view",
 		"reconciler/discovery", "cmd/poplin/..."}, "flags and output only"},
-	{"cmd/poplin-bench", []string{"cmd/poplin/lab"}, "measures the real binary"},
+	{"cmd/poplin-bench", []string{"cmd/poplin/lab", "overlay/gossip", "overlay/membership", "overlay/record"},
+		"measures the real binary; it simulates only peers with thousands of pods"},
 }
 
 // libraryRule lists the packages that may import a library or a part of the

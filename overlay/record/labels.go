@@ -6,6 +6,7 @@ import (
 	"encoding/base64"
 	"iter"
 	"maps"
+	"math"
 	"slices"
 	"strings"
 )
@@ -23,21 +24,30 @@ const (
 	maxDigestBytes  = digestLength * maxDigests
 )
 
-// DigestLabels returns the digests of labels. Of too many, it keeps those with the fewest dots in
-// the key, because images and tools add labels such as org.opencontainers.image.title.
+// noLabels stands for a pod without labels. An empty value says that its node publishes no digests.
+const noLabels LabelDigests = "-"
+
+// DigestLabels returns the digests of labels. Of too many, it keeps those whose value a selector can
+// name, and then those with the fewest dots in the key, because images and tools add labels such as
+// org.opencontainers.image.title.
 func DigestLabels(labels map[string]string) LabelDigests {
-	keys := slices.SortedFunc(maps.Keys(labels), func(a, b string) int {
-		return cmp.Or(cmp.Compare(strings.Count(a, "."), strings.Count(b, ".")), cmp.Compare(a, b))
-	})
+	rank := func(key string) int {
+		if len(labels[key]) > maxLabelValue {
+			return math.MaxInt
+		}
+		return strings.Count(key, ".")
+	}
+	keys := slices.SortedFunc(maps.Keys(labels), func(a, b string) int { return cmp.Or(cmp.Compare(rank(a), rank(b)), cmp.Compare(a, b)) })
 
 	var out strings.Builder
-	for _, key := range keys {
-		if len(labels[key]) <= maxLabelValue && out.Len() < maxDigestBytes {
-			out.WriteString(string(DigestLabel(key, labels[key])))
-		}
+	for _, key := range keys[:min(len(keys), maxDigests)] {
+		out.WriteString(string(DigestLabel(key, labels[key])))
 	}
-	return LabelDigests(out.String())
+	return cmp.Or(LabelDigests(out.String()), noLabels)
 }
+
+// Complete reports whether the pod certainly has no other labels.
+func (d LabelDigests) Complete() bool { return d != "" && len(d) < maxDigestBytes }
 
 // DigestLabel returns the digest of one label.
 func DigestLabel(key, value string) LabelDigests {

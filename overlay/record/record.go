@@ -153,7 +153,7 @@ type Pod struct {
 	Addresses []netip.Addr `json:"a,omitempty"` // at most one per family; none: in the host's network
 	Ready     bool         `json:"r,omitempty"`
 	// Engine is the container engine that runs a pod without a document, and Labels
-	// are those that Services need.
+	// are those that Services and policies need.
 	Engine string            `json:"e,omitempty"`
 	Labels map[string]string `json:"l,omitempty"`
 	// Digests stands for all its labels. Release 0.1.0 does not publish it.

@@ -14,9 +14,17 @@ import (
 // even if the subnet gains or loses a family. Missing addresses are the lowest free ones.
 // Assign reports pods for which no address is free.
 func Assign(c *schema.Config, node string, subnets []Subnet, before map[schema.Name][]netip.Addr) (map[schema.Name][]netip.Addr, []view.Problem) {
+	return AssignAvoiding(c, node, subnets, before, nil)
+}
+
+// AssignAvoiding is like Assign, but uses the addresses in released only if no other is free, and
+// then in their order.
+func AssignAvoiding(
+	c *schema.Config, node string, subnets []Subnet, before map[schema.Name][]netip.Addr, released []netip.Addr,
+) (map[schema.Name][]netip.Addr, []view.Problem) {
 	subnets = slices.DeleteFunc(slices.Clone(subnets), func(s Subnet) bool { return s.Docker })
 	a := assigner{
-		subnets: subnets, taken: map[netip.Addr]bool{},
+		subnets: subnets, taken: map[netip.Addr]bool{}, released: released,
 		assigned: map[schema.Name][]netip.Addr{}, keptSubnets: map[schema.Name]Subnet{},
 	}
 	pods := slices.DeleteFunc(slices.Clone(c.PodsOn(node)), func(p *schema.Pod) bool { return p.HostNetwork })
@@ -37,6 +45,7 @@ func Assign(c *schema.Config, node string, subnets []Subnet, before map[schema.N
 type assigner struct {
 	subnets     []Subnet
 	taken       map[netip.Addr]bool
+	released    []netip.Addr
 	assigned    map[schema.Name][]netip.Addr
 	keptSubnets map[schema.Name]Subnet // of pods that kept an address
 	problems    []view.Problem
@@ -152,7 +161,7 @@ func (a *assigner) completeAddresses(s Subnet, have []netip.Addr) ([]netip.Addr,
 			out = append(out, have[i])
 			continue
 		}
-		ip, ok := a.lowestFree(s, p)
+		ip, ok := a.nextFree(s, p)
 		if !ok {
 			return nil, false
 		}
@@ -161,11 +170,30 @@ func (a *assigner) completeAddresses(s Subnet, have []netip.Addr) ([]netip.Addr,
 	return out, true
 }
 
-// lowestFree returns the lowest free address in a prefix of a subnet. It skips reserved ranges
-// as a whole, because IPv6 ranges can be too large for a loop.
+// nextFree returns the address of a prefix that has been free for the longest time.
+func (a *assigner) nextFree(s Subnet, p netip.Prefix) (netip.Addr, bool) {
+	if ip, ok := a.lowestFree(s, p); ok {
+		return ip, true
+	}
+
+	for _, ip := range a.released {
+		if p.Contains(ip) && !a.taken[ip] && s.Assignable(ip) {
+			return ip, true
+		}
+	}
+	return netip.Addr{}, false
+}
+
+// lowestFree returns the lowest free address in a prefix of a subnet that was not released. It skips
+// reserved ranges as a whole, because IPv6 ranges can be too large for a loop.
 func (a *assigner) lowestFree(s Subnet, p netip.Prefix) (netip.Addr, bool) {
+	released := make(map[netip.Addr]bool, len(a.released))
+	for _, ip := range a.released {
+		released[ip] = true
+	}
+
 	ip := p.Masked().Addr().Next()
-	for p.Contains(ip) && (a.taken[ip] || !s.Assignable(ip)) {
+	for p.Contains(ip) && (a.taken[ip] || released[ip] || !s.Assignable(ip)) {
 		if i := slices.IndexFunc(s.Reserved, func(r schema.AddrRange) bool { return r.Contains(ip) }); i >= 0 {
 			ip = s.Reserved[i].Last
 		}

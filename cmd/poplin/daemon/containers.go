@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/poplin-net/poplin/cmd/poplin/internal/containers"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/policy"
 	"github.com/poplin-net/poplin/cmd/poplin/planner"
 	"github.com/poplin-net/poplin/cmd/poplin/report"
 	"github.com/poplin-net/poplin/overlay/record"
@@ -60,11 +61,15 @@ func (e *engines) enterOr(enterPod enterFunc) enterFunc {
 }
 
 // labelFilter selects the labels of containers that other nodes need to know: those by which a
-// Service selects pods, and those that describe the pod.
+// Service or a policy selects pods, and those that describe the pod.
 type labelFilter struct {
 	configs  []*schema.Config
-	selected map[string]bool // the keys in the selectors of configs
+	selected map[string]bool // the keys in the selectors of Services
+	tested   map[string]bool // and of policies
 }
+
+// maxLabelValue is the length of the longest value that a selector can have.
+const maxLabelValue = 63
 
 // apply replaces the labels of the containers by those that one of the revisions needs. Nodes with
 // another revision go by the digests.
@@ -72,7 +77,11 @@ func (f *labelFilter) apply(containers []planner.Container, configs ...*schema.C
 	if len(containers) > 0 && !slices.Equal(configs, f.configs) {
 		f.configs = configs
 		f.selected = map[string]bool{}
+		f.tested = map[string]bool{}
 		for _, c := range slices.Compact(slices.Clone(configs)) {
+			for key := range policy.TestedLabels(c) {
+				f.tested[key] = true
+			}
 			for _, service := range c.Services {
 				for key := range service.Selector {
 					f.selected[key] = true
@@ -84,8 +93,11 @@ func (f *labelFilter) apply(containers []planner.Container, configs ...*schema.C
 	for i, c := range containers {
 		needed := map[string]string{}
 		for key, value := range c.Labels {
-			if f.selected[key] || planner.DescribesPod(key) {
+			switch {
+			case f.selected[key], planner.DescribesPod(key), f.tested[key] && len(value) <= maxLabelValue:
 				needed[key] = value
+			case f.tested[key]: // a pod with too many bytes of labels would not be published
+				needed[key] = policy.OtherValue
 			}
 		}
 		containers[i].Labels, containers[i].Digests = needed, record.DigestLabels(c.Labels)

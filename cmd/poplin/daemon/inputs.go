@@ -20,6 +20,7 @@ import (
 type savedState struct {
 	addresses      map[schema.Name][]netip.Addr // of this node's pods
 	addressHistory planner.AddressHistory
+	released       []netip.Addr // only in memory
 	backends       *backendHistory
 	dns            dnsHistory
 	keys           *wireguard.Keys
@@ -59,6 +60,7 @@ func loadState(o Options) (*savedState, error) {
 func (s *savedState) addAddresses(in *inputs) {
 	in.PodAddresses = s.addresses
 	in.AddressHistory = s.addressHistory
+	in.Released = s.released
 
 	confirmed := confirmedCluster(in.Revision).DNS.Addresses
 	in.dns = s.dns.update(in.namespaces, confirmed)

@@ -91,6 +91,7 @@ func (n *node) connect(engine *reconciler.Engine) {
 		&publisher{process: n.process, gossip: n.gossip, backend: backend},
 		paths,
 		&connectionTables{nft: t.nft, status: &n.status, log: o.Log},
+		newAddressOwners(t.nft, o.Log),
 		&forgedPackets{nft: t.nft, status: &n.status, log: o.Log},
 		&externalAccess{announcer: announce.New(announce.Options{Log: o.Log}), listeners: listen.New(o.Log)},
 		unserved,

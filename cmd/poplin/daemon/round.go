@@ -37,6 +37,7 @@ func (n *node) computeDesired(ctx context.Context, observed reconciler.Observati
 	keyProblems := n.ensureKey(&in.Inputs)
 	result := n.computeAndSaveAddresses(&in.Inputs)
 	n.saveAddressHistory(result.AddressHistory)
+	n.saved.released = result.Released
 	result.Problems = append(result.Problems, keyProblems...)
 
 	for _, c := range implementing[preparer](n.components) {

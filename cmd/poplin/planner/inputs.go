@@ -25,6 +25,8 @@ type Inputs struct {
 	Members      membership.Snapshot
 	// AddressHistory has the addresses to which pods return if a change is undone.
 	AddressHistory AddressHistory `json:",omitempty"`
+	// Released has the addresses that pods have given up while there were policies, the earliest first.
+	Released []netip.Addr `json:",omitempty"`
 	// Backends are the backends by which peers may currently reach this node.
 	Backends []view.Backend
 	// DNSAddresses are the addresses of the DNS server that running pods may

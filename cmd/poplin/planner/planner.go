@@ -27,8 +27,10 @@ type Result struct {
 	PodAddresses map[schema.Name][]netip.Addr
 	// AddressHistory is that of the inputs, with PodAddresses.
 	AddressHistory AddressHistory
-	PodsUp         map[string]bool // network namespaces of pods that are up
-	Problems       []view.Problem
+	// Released is that of the inputs, with the addresses that this result frees.
+	Released []netip.Addr
+	PodsUp   map[string]bool // network namespaces of pods that are up
+	Problems []view.Problem
 	// Complete says that deletions are safe: gossip has been joined, and this
 	// node has a subnet and no claim that is still proposed.
 	Complete bool
@@ -50,7 +52,8 @@ func ComputeRound(in Inputs, compiler *compile.Compiler, policies *policy.Compil
 	owned, lost, unsettled := classifySubnets(in)
 	subnets := compile.OwnSubnets(c, in.Node, slices.Concat(owned, lost))
 	before, history := in.AddressHistory.restore(c.PodsOn(in.Node), subnets, in.PodAddresses)
-	assigned, problems := compile.Assign(c, in.Node, subnets, before)
+	used := usedAddresses(in)
+	assigned, problems := compile.AssignAvoiding(c, in.Node, subnets, before, used)
 	if in.NoNewAddresses {
 		for pod := range assigned {
 			if assigned[pod] = in.PodAddresses[pod]; len(assigned[pod]) == 0 {
@@ -59,6 +62,7 @@ func ComputeRound(in Inputs, compiler *compile.Compiler, policies *policy.Compil
 		}
 	}
 	result := Result{PodAddresses: assigned, Problems: problems, PodsUp: podsUp(in)}
+	result.Released = released(used, assigned)
 	result.AddressHistory = history.record(c.PodsOn(in.Node), before, assigned)
 	result.View = view.View{
 		Self: view.Self{

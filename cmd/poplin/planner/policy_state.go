@@ -1,6 +1,8 @@
 package planner
 
 import (
+	"maps"
+	"net/netip"
 	"slices"
 
 	"github.com/poplin-net/poplin/cmd/poplin/internal/policy"
@@ -27,4 +29,42 @@ func addPolicies(result *Result, in Inputs, compiler *policy.Compiler) {
 	compiled := compiler.Compile(input)
 	result.State = result.State.Replace(nil, compiled.Groups)
 	result.Problems = append(result.Problems, compiled.Problems...)
+}
+
+// maxReleased limits Result.Released. Earlier addresses count as never used.
+const maxReleased = 1024
+
+// usedAddresses returns the addresses that new pods should avoid, the longest unused first. Other nodes
+// give a reused address the rights of its last pod until gossip arrives. Without policies there are none.
+func usedAddresses(in Inputs) []netip.Addr {
+	if len(in.Revision.Config.Policies) == 0 {
+		return nil
+	}
+
+	current := slices.Concat(slices.Collect(maps.Values(in.PodAddresses))...)
+	slices.SortFunc(current, netip.Addr.Compare)
+	return slices.Concat(in.Released, current)
+}
+
+// released returns the used addresses that no pod has.
+func released(used []netip.Addr, assigned map[schema.Name][]netip.Addr) []netip.Addr {
+	if len(used) == 0 {
+		return nil
+	}
+
+	skip := map[netip.Addr]bool{}
+	for _, addresses := range assigned {
+		for _, a := range addresses {
+			skip[a] = true
+		}
+	}
+
+	var out []netip.Addr
+	for _, a := range used {
+		if !skip[a] {
+			skip[a] = true
+			out = append(out, a)
+		}
+	}
+	return out[max(0, len(out)-maxReleased):]
 }

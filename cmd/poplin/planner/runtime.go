@@ -56,7 +56,7 @@ type RuntimePods struct {
 
 // AddTo returns the revision with the pods that container engines run on all nodes.
 func (r *RuntimePods) AddTo(next *revision.Revision, in Inputs) *revision.Revision {
-	pods := r.collect(next.Config, in)
+	pods := r.collect(next, in)
 	if next == r.before && slices.Equal(pods, r.pods) {
 		return r.after
 	}
@@ -76,7 +76,8 @@ func (r *RuntimePods) AddTo(next *revision.Revision, in Inputs) *revision.Revisi
 
 // collect returns the pods that the Cluster allows, sorted. A pod counts only if its
 // node owns its addresses and no document has its name.
-func (r *RuntimePods) collect(c *schema.Config, in Inputs) []*schema.Pod {
+func (r *RuntimePods) collect(next *revision.Revision, in Inputs) []*schema.Pod {
+	c := next.Config
 	if len(c.Cluster.RuntimePods) == 0 {
 		return nil
 	}
@@ -95,6 +96,8 @@ func (r *RuntimePods) collect(c *schema.Config, in Inputs) []*schema.Pod {
 			p.Labels = r.selectors.labelsOf(p.Pod)
 		}
 		pod := runtimePod(node.Name, p)
+		// A node with the same documents publishes all labels that their policies test.
+		pod.LabelsPartial = len(c.Policies) > 0 && node.Name != in.Node && node.Digest != next.Digest && !p.Digests.Complete()
 		if _, documented := slices.BinarySearchFunc(c.Pods, pod, comparePods); documented {
 			return
 		}
@@ -132,6 +135,7 @@ func comparePods(a, b *schema.Pod) int { return a.Meta.Name.Compare(b.Meta.Name)
 
 func sameRuntimePod(a, b *schema.Pod) bool {
 	return a.NodeName == b.NodeName && a.Engine == b.Engine && a.Weight == b.Weight && maps.Equal(a.Labels, b.Labels) &&
+		a.LabelsPartial == b.LabelsPartial &&
 		slices.Equal(a.StaticIPs, b.StaticIPs) && slices.Equal(a.Ports, b.Ports) && slices.Equal(a.HostPorts, b.HostPorts)
 }
 

@@ -4,6 +4,7 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/poplin-net/poplin/cmd/poplin/internal/policy"
 	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/schema"
 )
@@ -13,6 +14,7 @@ type selectorIndex struct {
 	config   *schema.Config
 	services map[selectorKey][]*schema.Service // by one label of their selector
 	keys     map[string]string                 // of all selectors, by the digest of the key
+	tested   map[string]map[string]bool        // the keys and values in policies
 	// labels has those of all selectors. It is rarely needed, and nil until then.
 	labels map[record.LabelDigests]label
 }
@@ -47,6 +49,11 @@ func (x *selectorIndex) update(c *schema.Config) {
 		}
 	}
 
+	x.tested = policy.TestedLabels(c)
+	for key := range x.tested {
+		keys[key] = true
+	}
+
 	for key := range keys {
 		x.keys[record.DigestLabel(key, "").Key()] = key
 	}
@@ -61,6 +68,11 @@ func (x *selectorIndex) labelWith(digest record.LabelDigests) (l label, found bo
 				x.labels[record.DigestLabel(key, value)] = label{key, value}
 			}
 		}
+		for key, values := range x.tested {
+			for value := range values {
+				x.labels[record.DigestLabel(key, value)] = label{key, value}
+			}
+		}
 	}
 
 	l, found = x.labels[digest]
@@ -68,7 +80,7 @@ func (x *selectorIndex) labelWith(digest record.LabelDigests) (l label, found bo
 }
 
 // labelsOf returns the published labels of a peer's pod, and those of its other labels that a selector
-// names. The peer publishes only the keys that its own revision selects.
+// names or tests. The peer publishes only the keys that its own revision selects.
 func (x *selectorIndex) labelsOf(p record.Pod) map[string]string {
 	all := p.Labels
 	for digest := range p.Digests.All() {
@@ -77,7 +89,12 @@ func (x *selectorIndex) labelsOf(p record.Pod) map[string]string {
 			continue
 		}
 
-		if l, found := x.labelWith(digest); found {
+		l, found := x.labelWith(digest)
+		if !found && x.tested[key] != nil {
+			l, found = label{key, policy.OtherValue}, true
+		}
+
+		if found {
 			more := map[string]string{l.key: l.value}
 			maps.Copy(more, all)
 			all = more

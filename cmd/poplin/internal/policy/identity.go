@@ -227,6 +227,9 @@ func (x *identities) namedPorts(pod *schema.Pod) string {
 	return strings.Join(parts, "")
 }
 
+// OtherValue stands for the value of a label that no selector names. No selector can name it.
+const OtherValue = "*"
+
 // TestedLabels returns the keys of the pods' labels that policies test, each with the values that they name.
 func TestedLabels(c *schema.Config) map[string]map[string]bool {
 	tested := map[string]map[string]bool{}
