@@ -22,7 +22,7 @@ type frontend struct {
 func frontendOf(e object.Element) (f frontend, ok bool) {
 	switch e.Set {
 	case object.SetServices, object.SetSpecialServices, object.SetEndpoints,
-		object.SetOutsideServices, object.SetSticky:
+		object.SetOutsideServices, object.SetSticky, object.SetPublishedPorts:
 		return frontend{e.Family, e.Address, e.Protocol, e.Port}, true
 	}
 	return frontend{}, false
@@ -58,7 +58,7 @@ func (t *frontendChanges) add(plan reconciler.Plan, desired reconciler.State) {
 		if !ok {
 			continue
 		}
-		if e.Set == object.SetEndpoints {
+		if e.Set == object.SetEndpoints || e.Set == object.SetPublishedPorts {
 			groups[op.Group] = true
 		}
 		if before.Target.IsValid() {
@@ -93,7 +93,7 @@ func (t *frontendChanges) add(plan reconciler.Plan, desired reconciler.State) {
 
 // selectsEndpoint reports whether an element sends connections to endpoints.
 func selectsEndpoint(e object.Element) bool {
-	return e.Chain != "" && e.Chain != object.ChainRefuse && e.Chain != object.ChainDiscard
+	return e.Set == object.SetPublishedPorts || e.Chain != "" && e.Chain != object.ChainRefuse && e.Chain != object.ChainDiscard
 }
 
 // stale reports whether a connection's NAT is outdated and would stay so. UDP
