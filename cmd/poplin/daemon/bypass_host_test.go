@@ -122,6 +122,7 @@ type policyHost struct {
 	containers []containers.Container
 	stations   map[string]*station
 	sent       int
+	tags       []byte // of VLANs, in the frames that send makes
 }
 
 func newPolicyHost(t *testing.T, dualStack bool) *policyHost {
@@ -257,7 +258,7 @@ func (h *policyHost) send(t *testing.T, d datagram) string {
 	}
 	binary.BigEndian.PutUint16(udp[6:], uint16(0xffff-sum%0xffff))
 
-	from.link.send(t, ipFrame(d.mac, d.sourceMAC, d.source, d.target, unix.IPPROTO_UDP, udp))
+	from.link.send(t, slices.Insert(ipFrame(d.mac, d.sourceMAC, d.source, d.target, unix.IPPROTO_UDP, udp), 12, h.tags...))
 	return payload
 }
 

@@ -14,6 +14,7 @@ import (
 
 	"github.com/poplin-net/poplin/cmd/poplin/planner"
 	"github.com/poplin-net/poplin/reconciler/hosttest"
+	"github.com/poplin-net/poplin/reconciler/nft/ruleset"
 	"github.com/poplin-net/poplin/reconciler/view"
 	"github.com/poplin-net/poplin/schema"
 )
@@ -264,14 +265,23 @@ func TestReusedDockerAddress(t *testing.T) {
 	toHost := datagram{from: "app", mac: app.gateway, source: app.linkLocal(), target: (&station{mac: app.gateway}).linkLocal()}
 
 	runScript(t, "timeout 30 sh -c 'until [ $(bridge link | grep -c vethnew.*forwarding) = 2 ]; do sleep 0.02; done'")
-	if h.arrives(t, asClient, "pod db") || h.arrives(t, asServer, "db") || h.arrives(t, toHost, "host") {
-		t.Error("a new container has the rights of its address")
+
+	check := func(arrives func(*testing.T, datagram, string) bool, want bool) {
+		if arrives(t, asServer, "db") != want || arrives(t, toHost, "host") != want {
+			t.Errorf("as a server, or by link-local: want %v", want)
+		}
+
+		// The host ignores tags of VLAN 0.
+		for _, h.tags = range [][]byte{{0x81, 0, 0x20, 0}, {0x88, 0xa8, 0, 0}, {0x81, 0, 0, 0, 0x81, 0, 0, 0}, nil} {
+			if arrives(t, asClient, "pod db") != want {
+				t.Errorf("as a client with the tags %x: want %v", h.tags, want)
+			}
+		}
 	}
 
+	check(h.arrives, false)
 	h.apply(t, schema.PolicyOff, false)
-	if !h.soonArrives(t, asClient, "pod db") || !h.soonArrives(t, asServer, "db") || !h.soonArrives(t, toHost, "host") {
-		t.Error("the new containers have no network without policies")
-	}
+	check(h.soonArrives, true)
 }
 
 // TestBorrowedMACAddress lets a container teach the bridge that it has the MAC address of db.
@@ -324,6 +334,13 @@ func TestBypassRulesOnlyWithPolicies(t *testing.T) {
 	}
 	if got := planner.ObservedDockerPorts(h.inputs.Observed); len(got) != len(h.containers) {
 		t.Errorf("the observed ports are %v", got)
+	}
+
+	// The table of an older release is replaced with all its ports.
+	runScript(t, "nft 'add chain bridge poplin poplin-skeleton-10; delete chain bridge poplin "+ruleset.MarkerName()+"'")
+	h.apply(t, schema.PolicyEnforce, false)
+	if got := planner.ObservedDockerPorts(h.inputs.Observed); len(got) != len(h.containers) {
+		t.Errorf("after an upgrade, the observed ports are %v", got)
 	}
 
 	h.inputs.NoBridgeRules = true

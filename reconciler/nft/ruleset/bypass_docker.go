@@ -74,7 +74,16 @@ func dockerRoutedRules(object.Chain) []Rule {
 }
 
 // dockerSourceRules drop frames from Docker's subnet that come from unknown ports.
-func dockerSourceRules(c object.Chain) []Rule { return dockerSubnetRules(c, Link(), Source) }
+// A tag of VLAN 0 would hide the type of such a frame, and the host ignores the tag. Docker's ports are among
+// those whose names start with veth.
+func dockerSourceRules(c object.Chain) []Rule {
+	rules := dockerSubnetRules(c, Link(), Source)
+	for _, tag := range []uint16{unix.ETH_P_8021Q, unix.ETH_P_8021AD} {
+		rules = append(rules, Join(frameType(tag), Load(Payload(expr.PayloadBaseLLHeader, 14, 2)),
+			compareBits(expr.CmpOpEq, []byte{0x0f, 0xff}), Compare(expr.CmpOpEq, Link(), []byte("veth")), drop()))
+	}
+	return rules
+}
 
 // dockerDestinationRules drop the host's frames to Docker's subnet that leave through unknown ports.
 func dockerDestinationRules(c object.Chain) []Rule {
@@ -148,6 +157,10 @@ func publishedLayouts() []Layout {
 // first: Services and host ports keep their ports.
 func publishedPortRules(c object.Chain) []Rule {
 	rules := []Rule{Join(local(expr.CmpOpNeq, toDestination), accept())}
+	if c.Family == schema.IPv6 {
+		rules = append(rules, Join(fromLinkLocal(), accept())) // such packets are never forwarded
+	}
+
 	for _, wildcard := range []bool{false, true} {
 		key := newFrontendKey(c.Family, wildcard)
 		rules = append(rules,

@@ -169,6 +169,26 @@
 // kernel only compares their bytes, so they are never converted. nft therefore lists an identity
 // with its bytes reversed where it is a part of a key.
 //
+// # Ways around policies
+//
+// Those checks go by addresses, and see only what passes the hooks of ip and ip6. More base chains
+// close the other ways while a policy isolates pods. Only published-ports exists in the mode audit.
+//
+// In the family bridge, to-isolated lets neighbours send an isolated pod nothing but ARP, neighbour
+// discovery and packets to its own address. The chain from-isolated drops its link-local packets.
+//
+// Docker names its ports like those of its other networks, and some kernels lack meta ibrname. So
+// the set docker-ports lists the known ones, and the chain docker-ports treats them like those of
+// pods. All other ports of all bridges are unknown: docker-sources and docker-destinations refuse
+// them Docker's subnet, and docker-neighbours any frame to or from a known port. The tables ip and ip6
+// see the bridge but not the port. There docker-bridge drops the sources that do not belong on that
+// bridge, and pod-sources the addresses of pods on other bridges. Without br_netfilter, docker-routed
+// forces the packets between known ports through the host.
+//
+// Docker's proxy connects to a container as the node, which no policy restricts. The chain
+// published-ports therefore translates those ports first, on all addresses of the host, and
+// proxied-ports refuses what it cannot translate. The host's own connections pass neither.
+//
 // # Counters
 //
 // Each frontend has two elements with counters. The one in the set connections

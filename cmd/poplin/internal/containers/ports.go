@@ -211,6 +211,9 @@ func (p *Ports) Record(ports []planner.DockerPort, complete bool) (gained []neti
 			o.left = p.now()
 			p.owners[a] = o
 		}
+		if !o.left.IsZero() && p.now().Sub(o.left) >= 2*quarantine {
+			delete(p.owners, a)
+		}
 	}
 
 	for _, port := range ports {
@@ -225,7 +228,7 @@ func (p *Ports) Record(ports []planner.DockerPort, complete bool) (gained []neti
 func (p *Ports) wait(port planner.DockerPort) time.Duration {
 	for _, a := range port.Addresses {
 		// The quarantine may have ended during the round.
-		if o := p.owners[a]; !o.left.IsZero() && p.now().Sub(o.left) < 2*quarantine {
+		if o := p.owners[a]; !o.left.IsZero() {
 			return max(quarantine-p.now().Sub(o.left), quarantine/10)
 		}
 	}
