@@ -27,6 +27,9 @@ const assumedLinkIndex = 2
 // assumedSourcePort is the assumed source port, from ip_local_port_range.
 const assumedSourcePort = 50000
 
+// assumedHopLimit is the default of Linux.
+const assumedHopLimit = 64
+
 // load evaluates an expression that writes a register.
 func (e *evaluation) load(x expr.Any) error {
 	switch x := x.(type) {
@@ -117,6 +120,9 @@ func (e *evaluation) loadPayload(x *expr.Payload) error {
 		header = append(header, e.packet.Destination.Addr().AsSlice()...)
 		header[protocol] = byte(e.packet.Protocol)
 		known = x.Offset >= source || x.Offset == protocol && x.Len == 1
+		if e.rules.family == schema.IPv6 && x.Offset == hopLimitOffset && x.Len == 1 {
+			header[hopLimitOffset], known = assumedHopLimit, true
+		}
 	case expr.PayloadBaseTransportHeader:
 		header = binary.BigEndian.AppendUint16(header, assumedSourcePort)
 		header = binary.BigEndian.AppendUint16(header, e.packet.Destination.Port())

@@ -1,6 +1,7 @@
 package ruleset
 
 import (
+	"math"
 	"time"
 
 	"github.com/google/nftables"
@@ -66,8 +67,10 @@ func policyRules(c object.Chain) []Rule {
 	known := connection(expr.CtKeySTATE, expr.CmpOpNeq, expr.CtStateBitESTABLISHED|expr.CtStateBitRELATED)
 	rules := []Rule{Join(known, accept())}
 	if c.Family == schema.IPv6 {
+		// Only packets that no host has routed have this hop limit, so the messages cannot leave the link.
+		onLink := Compare(expr.CmpOpEq, Payload(expr.PayloadBaseNetworkHeader, hopLimitOffset, 1), []byte{math.MaxUint8})
 		for _, kind := range []byte{neighborSolicitation, neighborAdvertisement} {
-			rules = append(rules, Join(ProtocolIs(unix.IPPROTO_ICMPV6), Compare(expr.CmpOpEq, icmpType, []byte{kind}), accept()))
+			rules = append(rules, Join(ProtocolIs(unix.IPPROTO_ICMPV6), Compare(expr.CmpOpEq, icmpType, []byte{kind}), onLink, accept()))
 		}
 	}
 
@@ -80,6 +83,9 @@ func policyRules(c object.Chain) []Rule {
 		egress,
 		Join(in(object.IngressSets.Subnets, to), jump(chainIngress)))
 }
+
+// hopLimitOffset is the place of the hop limit in an IPv6 header.
+const hopLimitOffset = 7
 
 // Types of ICMPv6 messages (RFC 4861).
 const (

@@ -175,6 +175,8 @@ func (p *ruleWriter) compare(what string, x *expr.Cmp) {
 		text = "0"
 	case what == "oifname":
 		text = fmt.Sprintf("%q", unix.ByteSliceToString(x.Data))
+	case what == "ip6 hoplimit":
+		text = fmt.Sprint(x.Data[0])
 	case what == "th sport":
 		text = fmt.Sprint(binary.BigEndian.Uint16(x.Data))
 	case len(x.Data) == 1:
@@ -251,6 +253,8 @@ func (p *ruleWriter) payload(x *expr.Payload) string {
 		return "th sport"
 	case x.Base == expr.PayloadBaseTransportHeader:
 		return "th dport"
+	case x.Offset == hopLimitOffset:
+		return "ip6 hoplimit"
 	case x.Offset == 12 || x.Offset == 8:
 		return p.family.NFT() + " saddr"
 	}

@@ -1,7 +1,6 @@
 package policy
 
 import (
-	"fmt"
 	"maps"
 	"net/netip"
 	"slices"
@@ -44,6 +43,7 @@ type Compiler struct {
 	nodes  map[string]*nodePods
 	local  localInputs
 	grants []*reconciler.Group          // for local
+	size   size                         // of grants
 	groups map[string]*reconciler.Group // of the last result
 }
 
@@ -71,6 +71,10 @@ func (c *Compiler) Compile(in Input) Result {
 	changed := c.updateNodes(in)
 	c.updateGrants(in, changed)
 
+	if c.size.tooLarge() {
+		return Result{Groups: []*reconciler.Group{c.keepOrClose(in)}, Problems: c.size.problems()}
+	}
+
 	groups := append(slices.Clone(c.grants), c.checks(in), c.nodes[in.View.Self.Name].group)
 	if in.NoGossipYet {
 		groups = append(groups, keepPeers(in, groups, c.local.live))
@@ -81,7 +85,7 @@ func (c *Compiler) Compile(in Input) Result {
 	}
 
 	c.reuse(groups, in.Revision)
-	return Result{Groups: groups, Problems: sizeProblems(c.grants)}
+	return Result{Groups: groups, Problems: c.size.problems()}
 }
 
 // updateGrants computes the grants again if one of their inputs has changed. changed says that the
@@ -108,12 +112,16 @@ func (c *Compiler) updateGrants(in Input, changed bool) {
 	c.grants = nil
 	w := newGrantWriter(c.identities, now.live, now.resolvers)
 	for _, p := range now.pods.known {
-		c.grants = append(c.grants, w.group(p.pod, p.addresses))
+		if !w.size().tooLarge() {
+			c.grants = append(c.grants, w.group(p.pod, p.addresses))
+		}
 	}
-	c.grants = append(c.grants, &reconciler.Group{Name: listsGroup, Origin: originOf(in.Config.Cluster), Objects: w.lists})
-}
 
-const listsGroup = "policy lists"
+	c.grants = append(c.grants, &reconciler.Group{Name: "policy lists", Origin: originOf(in.Config.Cluster), Objects: w.lists})
+	if c.size = w.size(); c.size.tooLarge() {
+		c.grants = nil
+	}
+}
 
 func originOf(c *schema.Cluster) reconciler.Origin {
 	return reconciler.Origin{File: c.Place.File, Line: c.Place.Line}
@@ -176,30 +184,3 @@ func sameObjects(a, b *reconciler.Group) bool {
 
 // sameSlice reports whether two slices share their elements. It does not read them.
 func sameSlice[T any](a, b []T) bool { return len(a) == len(b) && (len(a) == 0 || &a[0] == &b[0]) }
-
-// The numbers of elements from which the kernel takes seconds to load them. Ranges are much slower.
-const (
-	manyGrants = 100_000
-	manyRanges = 20_000
-)
-
-// sizeProblems reports grants that are slow to change.
-func sizeProblems(groups []*reconciler.Group) []view.Problem {
-	grants, ranges := 0, 0
-	for _, g := range groups {
-		if g.Name == listsGroup {
-			ranges = len(g.Objects)
-		} else {
-			grants += len(g.Objects)
-		}
-	}
-
-	if grants < manyGrants && ranges < manyRanges {
-		return nil
-	}
-	return []view.Problem{{
-		Code: "policies-large", Subject: "policies",
-		What:   fmt.Sprintf("the policies of this node's pods need %d elements in nftables, so changes take seconds", grants+ranges),
-		Remedy: "select fewer pods with policies that have many peers; or give peers one label, and use wider ipBlocks",
-	}}
-}

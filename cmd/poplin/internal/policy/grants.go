@@ -3,6 +3,7 @@ package policy
 import (
 	"cmp"
 	"encoding/binary"
+	"fmt"
 	"maps"
 	"math"
 	"net/netip"
@@ -35,8 +36,17 @@ type grantWriter struct {
 	members   map[*selector][]*identity // the identities that pods have now
 	resolvers []netip.Addr
 
+	classes map[class][]object.Element // without an address
 	lists   []reconciler.Object
 	written map[listKey]bool
+	grants  int // the number of elements in all groups
+}
+
+// class is equal for the addresses that have the same grants, such as those of replicas.
+type class struct {
+	family    schema.Family
+	direction Direction
+	text      string // the names of the policies, and the pod's ports
 }
 
 type listKey struct {
@@ -45,7 +55,10 @@ type listKey struct {
 }
 
 func newGrantWriter(x *identities, live map[*identity]bool, resolvers []netip.Addr) *grantWriter {
-	w := &grantWriter{identities: x, members: map[*selector][]*identity{}, resolvers: resolvers, written: map[listKey]bool{}}
+	w := &grantWriter{
+		identities: x, members: map[*selector][]*identity{}, resolvers: resolvers,
+		classes: map[class][]object.Element{}, written: map[listKey]bool{},
+	}
 	for id := range live {
 		for _, s := range id.selectors {
 			w.members[s] = append(w.members[s], id)
@@ -53,6 +66,8 @@ func newGrantWriter(x *identities, live map[*identity]bool, resolvers []netip.Ad
 	}
 	return w
 }
+
+func (w *grantWriter) size() size { return size{grants: w.grants, ranges: len(w.lists)} }
 
 // group returns the elements that say what a pod may do.
 func (w *grantWriter) group(pod *schema.Pod, addresses []netip.Addr) *reconciler.Group {
@@ -65,24 +80,44 @@ func (w *grantWriter) group(pod *schema.Pod, addresses []netip.Addr) *reconciler
 		}
 
 		policies := w.rules.Isolating(d, pod)
-		a := access{anyPeer: AllPorts()}
 		if len(policies) > 0 {
-			a = w.access(d, pod, policies)
 			places = append(places, policies[0].Place)
 		}
 
 		for _, address := range addresses {
-			g.Objects = append(g.Objects, w.elements(d.sets(), address, a)...)
+			for _, e := range w.classElements(schema.FamilyOf(address), d, pod, policies) {
+				e.Address = address
+				g.Objects = append(g.Objects, e)
+			}
 		}
 	}
 
+	w.grants += len(g.Objects)
 	place := append(places, pod.Place)[0]
 	g.Origin = reconciler.Origin{File: place.File, Line: place.Line}
 	return g
 }
 
+// classElements returns the elements for a pod that some policies isolate, without its address.
+func (w *grantWriter) classElements(f schema.Family, d Direction, pod *schema.Pod, policies []*schema.NetworkPolicy) []object.Element {
+	text := fmt.Appendln(nil, pod.Namespace, pod.Ports)
+	for _, p := range policies {
+		text = append(append(text, p.Meta.Name.Name...), ' ')
+	}
+
+	key := class{f, d, string(text)}
+	if _, known := w.classes[key]; !known {
+		w.classes[key] = w.elements(f, d.sets(), w.access(d, pod, policies))
+	}
+	return w.classes[key]
+}
+
 // access returns what some policies allow a pod.
 func (w *grantWriter) access(d Direction, pod *schema.Pod, policies []*schema.NetworkPolicy) access {
+	if len(policies) == 0 {
+		return access{anyPeer: AllPorts()}
+	}
+
 	a := access{pods: map[*identity]Ports{}}
 	for _, p := range policies {
 		for i := range d.Of(p).Rules {
@@ -132,17 +167,16 @@ func (w *grantWriter) addRule(a *access, d Direction, pod *schema.Pod, rule *sch
 	}
 }
 
-// elements returns the elements for one address of a pod. It leaves out what a wider grant includes.
-func (w *grantWriter) elements(sets object.PolicySets, address netip.Addr, a access) []reconciler.Object {
-	f := schema.FamilyOf(address)
+// elements returns the elements for an access. It leaves out what a wider grant includes.
+func (w *grantWriter) elements(f schema.Family, sets object.PolicySets, a access) []object.Element {
 	if a.anyPeer.IsAll() {
-		return []reconciler.Object{object.Element{Family: f, Set: sets.Open, Address: address}}
+		return []object.Element{{Family: f, Set: sets.Open}}
 	}
 
-	var out []reconciler.Object
+	var out []object.Element
 	add := func(set object.SetName, identity uint32, ports, included Ports) {
 		if len(ports.Without(included)) > 0 {
-			out = append(out, object.Element{Family: f, Set: set, Address: address, Slot: identity, Number: w.portList(f, ports)})
+			out = append(out, object.Element{Family: f, Set: set, Slot: identity, Number: w.portList(f, ports)})
 		}
 	}
 
@@ -155,7 +189,7 @@ func (w *grantWriter) elements(sets object.PolicySets, address netip.Addr, a acc
 	}
 
 	if prefixes := disjoint(f, a.blocks); len(prefixes) > 0 {
-		out = append(out, object.Element{Family: f, Set: sets.Blocks, Address: address, Number: w.blockList(f, prefixes)})
+		out = append(out, object.Element{Family: f, Set: sets.Blocks, Number: w.blockList(f, prefixes)})
 	}
 	return out
 }
@@ -207,7 +241,7 @@ func (w *grantWriter) blockList(f schema.Family, prefixes []prefixPorts) uint32 
 // list returns the number of the list with some content, and whether the family's table lacks it so far.
 func (w *grantWriter) list(f schema.Family, content []byte) (number uint32, isNew bool) {
 	key := listKey{f, w.numbers.of(digestOf(content))}
-	isNew = !w.written[key]
+	isNew = !w.written[key] && !w.size().tooLarge()
 	w.written[key] = true
 	return key.number, isNew
 }

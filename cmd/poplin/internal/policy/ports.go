@@ -31,19 +31,28 @@ func AllPorts() Ports {
 
 // NewPorts returns the set of some ranges, which it may reorder and overwrite.
 func NewPorts(ranges ...PortRange) Ports {
-	slices.SortFunc(ranges, func(a, b PortRange) int {
-		return cmp.Or(cmp.Compare(a.Protocol, b.Protocol), cmp.Compare(a.First, b.First))
-	})
+	slices.SortFunc(ranges, compareRanges)
 
-	out := ranges[:0]
+	out := Ports(ranges[:0])
 	for _, r := range ranges {
-		if n := len(out) - 1; n >= 0 && out[n].Protocol == r.Protocol && int(r.First) <= int(out[n].Last)+1 {
-			out[n].Last = max(out[n].Last, r.Last)
-		} else {
-			out = append(out, r)
-		}
+		out = out.extend(r)
 	}
 	return out
+}
+
+func compareRanges(a, b PortRange) int {
+	return cmp.Or(cmp.Compare(a.Protocol, b.Protocol), cmp.Compare(a.First, b.First))
+}
+
+// extend adds a range that does not start before the last one of a set under construction.
+func (p Ports) extend(r PortRange) Ports {
+	n := len(p) - 1
+	if n < 0 || p[n].Protocol != r.Protocol || int(r.First) > int(p[n].Last)+1 {
+		return append(p, r)
+	}
+
+	p[n].Last = max(p[n].Last, r.Last)
+	return p
 }
 
 // IsAll reports whether p has all ports of all protocols.
@@ -65,7 +74,16 @@ func (p Ports) Union(o Ports) Ports {
 	case len(o) == 0:
 		return p
 	}
-	return NewPorts(slices.Concat(p, o)...)
+
+	out := make(Ports, 0, len(p)+len(o))
+	for len(p) > 0 || len(o) > 0 {
+		if len(p) == 0 || len(o) > 0 && compareRanges(o[0], p[0]) < 0 {
+			p, o = o, p
+		}
+		out = out.extend(p[0])
+		p = p[1:]
+	}
+	return out
 }
 
 // Intersect returns the ports that are in p and in o.
@@ -75,10 +93,14 @@ func (p Ports) Intersect(o Ports) Ports { return p.Without(p.Without(o)) }
 func (p Ports) Without(o Ports) Ports {
 	var out Ports
 	for _, r := range p {
+		for len(o) > 0 && (o[0].Protocol < r.Protocol || o[0].Protocol == r.Protocol && o[0].Last < r.First) {
+			o = o[1:]
+		}
+
 		next := int(r.First)
 		for _, cut := range o {
-			if cut.Protocol != r.Protocol || int(cut.Last) < next || cut.First > r.Last {
-				continue
+			if cut.Protocol != r.Protocol || cut.First > r.Last {
+				break
 			}
 			if int(cut.First) > next {
 				out = append(out, PortRange{r.Protocol, schema.PortRange{First: uint16(next), Last: cut.First - 1}})
