@@ -137,7 +137,13 @@ func TestTruncated(t *testing.T) {
 // checkParse parses a file and checks what is true for every text.
 func checkParse(t *testing.T, p *parser.Parser, path string, content []byte) {
 	t.Helper()
-	files := []schema.File{{Path: "0.yaml", Content: []byte(base)}, {Path: path, Content: content}}
+	checkParseWith(t, p, base, path, content)
+	checkParseWith(t, p, clusterWith("networkPolicy: enforce"), path, content)
+}
+
+func checkParseWith(t *testing.T, p *parser.Parser, cluster, path string, content []byte) {
+	t.Helper()
+	files := []schema.File{{Path: "0.yaml", Content: []byte(cluster)}, {Path: path, Content: content}}
 	config, diagnostics := p.Parse(files)
 	if (config == nil) != (diagnostics.Errors() > 0) {
 		t.Errorf("config %v with %d errors", config, diagnostics.Errors())

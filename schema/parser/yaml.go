@@ -203,7 +203,7 @@ func (r *yamlReader) convertMapping(n *yaml.Node, out *node, depth int) {
 			continue
 		}
 		k := r.convert(key, depth+1)
-		v := r.convert(n.Content[i+1], depth+1)
+		v := r.convertField(k, n.Content[i+1], depth+1)
 		if k == nil || v == nil {
 			continue
 		}
@@ -221,6 +221,16 @@ func (r *yamlReader) convertMapping(n *yaml.Node, out *node, depth int) {
 	for _, m := range merged {
 		r.merge(m, out, seen, depth)
 	}
+}
+
+// convertField converts the value of a field. key may be nil. The mode off of networkPolicy needs no
+// quotes: people write it when policies have cut something off, and that revision must not be rejected.
+func (r *yamlReader) convertField(key *node, value *yaml.Node, depth int) *node {
+	if key != nil && key.text == "networkPolicy" && value.Kind == yaml.ScalarNode && value.Value == "off" {
+		return &node{kind: kindString, text: value.Value, line: value.Line, column: value.Column, width: scalarWidth(value)}
+	}
+
+	return r.convert(value, depth)
 }
 
 // merge adds the fields of a merge key (<<), a map or a list of maps, that are not
