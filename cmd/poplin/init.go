@@ -31,6 +31,7 @@ spec:
   podCIDRs: [%q]
   serviceCIDRs: [%q]
   guardedLinks: uplinks
+  networkPolicy: enforce # without NetworkPolicy documents, all pods reach each other
   rollout:
     protect: [] # HOST:PORT that every host must keep reaching
 `
@@ -183,6 +184,9 @@ func writeDocuments(out io.Writer, dir string, files []schema.File) error {
 		}
 		printf(out, "Created %s\n", filepath.Join(dir, f.Path))
 	}
+
+	printf(out, "Every node needs a release of Poplin after 0.1.0, such as this one (%s).\n", version())
+	printf(out, "Release 0.1.0 rejects guardedLinks, networkPolicy and rollout in the Cluster.\n")
 	return nil
 }
 

@@ -13,12 +13,15 @@ func TestInit(t *testing.T) {
 	dir := t.TempDir()
 	must(t, os.WriteFile(filepath.Join(dir, "README.md"), nil, 0o644))
 	args := []string{"init", dir, "--node", "no=192.168.1.10", "--node", "123=192.168.1.11", "--pod-cidr", "10.8.0.0/14"}
-	if code, out, errs := command(t, args...); code != exitDone {
+	if code, out, errs := command(t, args...); code != exitDone || !strings.Contains(out, "Every node needs a release of Poplin after 0.1.0") {
 		t.Fatalf("code %d\n%s%s", code, out, errs)
 	}
 	_, c := loadExample(t, dir)
 	if len(c.Nodes) != 2 || c.Pods[0].NodeName != "no" || c.Cluster.PodCIDRs[0].String() != "10.8.0.0/14" || c.Cluster.Overlay.Backend != schema.BackendVXLAN {
 		t.Errorf("%+v", c)
+	}
+	if c.Cluster.NetworkPolicy != schema.PolicyEnforce {
+		t.Errorf("networkPolicy is %q", c.Cluster.NetworkPolicy)
 	}
 	if code, _, errs := command(t, args...); code != exitRuntime || !strings.Contains(errs, "already has documents") {
 		t.Errorf("a second time: code %d: %s", code, errs)
