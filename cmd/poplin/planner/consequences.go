@@ -72,9 +72,10 @@ func (c *comparison) addNames(i importance, format string, names []string) {
 func (c *comparison) addDocuments(kinds []changes.Kind) {
 	add := func(kind string, removal importance) {
 		if i := slices.IndexFunc(kinds, func(k changes.Kind) bool { return k.Kind == kind }); i >= 0 {
-			c.addNames(removal, kind+"s: %d removed", kinds[i].Removed)
-			c.addNames(other, kind+"s: %d added", kinds[i].Added)
-			c.addNames(other, kind+"s: %d changed", kinds[i].Changed)
+			plural := either(kind == "NetworkPolicy", "NetworkPolicies", kind+"s")
+			c.addNames(removal, plural+": %d removed", kinds[i].Removed)
+			c.addNames(other, plural+": %d added", kinds[i].Added)
+			c.addNames(other, plural+": %d changed", kinds[i].Changed)
 		}
 	}
 
@@ -82,6 +83,8 @@ func (c *comparison) addDocuments(kinds []changes.Kind) {
 	add("Subnet", topology)
 	add("Pod", degraded)
 	add("EndpointSlice", degraded)
+	add("NetworkPolicy", topology)
+	add("Namespace", other)
 }
 
 // frontend is a frontend with its service.

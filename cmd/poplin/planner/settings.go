@@ -154,7 +154,19 @@ func accessSettings(c *schema.Cluster) []setting {
 		{"metadataAccess", fmt.Sprint(c.MetadataAccess), topology, either(c.MetadataAccess,
 			"pods can get the credentials of their node from the cloud's metadata service",
 			"pods cannot reach the cloud's metadata service")},
+		policySetting(cmp.Or(c.NetworkPolicy, schema.PolicyOff)),
 	}
+}
+
+func policySetting(mode schema.PolicyMode) setting {
+	const needsUpgrade = "; nodes of release 0.1.0 reject this field"
+	effect := map[schema.PolicyMode]string{
+		schema.PolicyOff:     "NetworkPolicy documents are ignored, and restrict nothing",
+		schema.PolicyAudit:   "new connections that the policies deny are recorded, and pass" + needsUpgrade,
+		schema.PolicyEnforce: "new connections that the policies deny are dropped" + needsUpgrade,
+	}
+
+	return setting{"networkPolicy", string(mode), topology, effect[mode]}
 }
 
 func nodeSettings(c *schema.Cluster) []setting {

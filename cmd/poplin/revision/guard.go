@@ -133,6 +133,10 @@ func countRemoved(before, after *schema.Config) (removed, total int) {
 		len(removedNames(before.Subnets, after.Subnets, func(s *schema.Subnet) schema.Name { return s.Meta.Name })) +
 		len(removedNames(before.Pods, after.Pods, func(p *schema.Pod) schema.Name { return p.Meta.Name })) +
 		len(removedNames(before.Services, after.Services, func(s *schema.Service) schema.Name { return s.Meta.Name }))
+	if after.Cluster.NetworkPolicy.Active() { // turning policies off removes no document
+		removed += len(removedNames(before.Policies, after.Policies, func(p *schema.NetworkPolicy) schema.Name { return p.Meta.Name })) +
+			len(removedNames(before.Namespaces, after.Namespaces, func(n *schema.Namespace) schema.Name { return n.Meta.Name }))
+	}
 	documents := map[schema.Name]bool{}
 	for _, name := range removedNames(before.Slices, after.Slices, sliceName) {
 		if document := documentName(name); !hasSlice(after.Slices, document) {

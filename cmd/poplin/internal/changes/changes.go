@@ -2,6 +2,8 @@
 package changes
 
 import (
+	"cmp"
+	"fmt"
 	"reflect"
 	"slices"
 	"strings"
@@ -33,12 +35,47 @@ func Between(before, after *schema.Config) []Kind {
 		compare("Service", before.Services, after.Services, func(d *schema.Service) schema.Name { return d.Meta.Name }),
 		compare("EndpointSlice", before.Slices, after.Slices, func(d *schema.EndpointSlice) schema.Name { return d.Meta.Name }),
 	}
+	all = append(all, policyKinds(before, after)...)
 	return slices.DeleteFunc(all, func(k Kind) bool { return len(k.Added)+len(k.Removed)+len(k.Changed) == 0 })
 }
 
 // Nodes is Between for the Node documents.
 func Nodes(before, after *schema.Config) Kind {
 	return compare("Node", before.Nodes, after.Nodes, func(d *schema.Node) schema.Name { return d.Meta.Name })
+}
+
+func policyKinds(before, after *schema.Config) []Kind {
+	return []Kind{
+		compare("NetworkPolicy", before.Policies, after.Policies, func(d *schema.NetworkPolicy) schema.Name { return d.Meta.Name }),
+		compare("Namespace", before.Namespaces, after.Namespaces, func(d *schema.Namespace) schema.Name { return d.Meta.Name }),
+	}
+}
+
+// Policies describes the changes that concern NetworkPolicy, one in each string: "new NetworkPolicy shop/db".
+func Policies(before, after *schema.Config) []string {
+	var out []string
+
+	was, is := cmp.Or(before.Cluster.NetworkPolicy, schema.PolicyOff), cmp.Or(after.Cluster.NetworkPolicy, schema.PolicyOff)
+	if was != is {
+		out = append(out, fmt.Sprintf("networkPolicy: %s instead of %s", is, was))
+	}
+	if !was.Active() || !is.Active() { // the documents of one revision were not read
+		return out
+	}
+
+	for _, k := range policyKinds(before, after) {
+		for _, name := range k.Added {
+			out = append(out, "new "+k.Kind+" "+name)
+		}
+		for _, name := range k.Changed {
+			out = append(out, "change of "+k.Kind+" "+name)
+		}
+		for _, name := range k.Removed {
+			out = append(out, "removal of "+k.Kind+" "+name)
+		}
+	}
+
+	return out
 }
 
 // compare merges two sorted lists. The parser keeps the pointers of unchanged documents.
