@@ -22,6 +22,8 @@ type Rollout struct {
 	Protected []string `json:"protected,omitempty"`
 	// Revoked lists the nodes that are removed, or have another key, although the change is pending.
 	Revoked []string `json:"revoked,omitempty"`
+	// PolicyChanges describes the changes of NetworkPolicy documents and of their mode that wait with Revision.
+	PolicyChanges []string `json:"policyChanges,omitempty"`
 }
 
 // History lists the last revisions of a node, the newest first.

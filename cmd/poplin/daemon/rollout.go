@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/changes"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/history"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/rollout"
 	"github.com/poplin-net/poplin/cmd/poplin/report"
@@ -201,6 +202,7 @@ func (r *rollouts) describe() *api.Rollout {
 	out.Verdict = record.Verdict{Network: out.Confirmed, Phase: record.PhaseAdopted}
 	if p := progress.Pending; p != nil {
 		out.Revision, out.Since = p.Revision, p.Revision
+		out.PolicyChanges = changes.Policies(progress.Confirmed.Config, p.Config)
 		out.Verdict = record.Verdict{Network: p.Network, Phase: record.PhasePreparing, Attempt: 1}
 	}
 

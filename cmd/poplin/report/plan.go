@@ -65,6 +65,7 @@ func Plan(in PlanInput) (api.Plan, error) {
 		Rollout:  pace,
 		Withheld: withheld, Problems: append(misfits, result.Problems...), Notes: planNotes(in.Current, inputs, result),
 	}
+	p.Problems = append(p.Problems, unenforcedPolicies(next)...)
 	for _, c := range conflicts {
 		p.Conflicts = append(p.Conflicts, conflictProblem(c, ops))
 	}

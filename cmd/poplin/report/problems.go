@@ -21,7 +21,7 @@ import (
 func collectProblems(docs revision.State, snap Snapshot) []view.Problem {
 	r := snap.Result
 	return slices.Concat(documentProblems(docs), roundProblems(snap.LastRound), snap.Inputs.Members.Problems, r.Problems,
-		failedPeers(snap), podsOutsideSubnets(r.View.Peers),
+		unenforcedPolicies(docs.Current), failedPeers(snap), podsOutsideSubnets(r.View.Peers),
 		unreadyServices(r.Services, snap.LostEndpoints...), oversizedServices(r.Services),
 		unannouncedAddresses(r.Outside.LoadBalancerAddresses))
 }
@@ -68,6 +68,26 @@ func documentProblems(docs revision.State) []view.Problem {
 		})
 	}
 	return out
+}
+
+// unenforcedPolicies reports NetworkPolicy documents that restrict nothing. r may be nil.
+func unenforcedPolicies(r *revision.Revision) []view.Problem {
+	if r == nil || r.Config.Unenforced == 0 {
+		return nil
+	}
+
+	mode := cmp.Or(r.Config.Cluster.NetworkPolicy, schema.PolicyOff)
+	next := "upgrade all nodes, then set it to audit, and later to enforce"
+	if mode == schema.PolicyAudit {
+		next = "check the denials in `poplin status policies`, then set it to enforce"
+	}
+
+	return []view.Problem{{
+		Code: "policies-not-enforced", Subject: "documents",
+		What: fmt.Sprintf("spec.networkPolicy of the Cluster is %s, so nothing is restricted by %s",
+			mode, schema.Plural(r.Config.Unenforced, "NetworkPolicy document")),
+		Remedy: next + "; or add NetworkPolicy to spec.ignoreKinds",
+	}}
 }
 
 const retryRemedy = "the daemon retries; `poplin plan` shows the pending changes"

@@ -86,7 +86,15 @@ func stoppedRollout(r *api.Rollout, peers []rollout.Peer) []view.Problem {
 	p.Subject = "revision " + r.Since
 	p.Critical = true
 	p.What = fmt.Sprintf("revision %s is %s; later commits wait", r.Since, r.Stopped)
-	return []view.Problem{p}
+	if len(r.PolicyChanges) == 0 {
+		return []view.Problem{p}
+	}
+
+	return []view.Problem{p, {
+		Code: "policy-rolled-back", Subject: "revision " + r.Revision,
+		What:   "the former network policies still apply; not in force: " + view.JoinNames(r.PolicyChanges),
+		Remedy: "revert only the change of the network in " + r.Since + "; changes of NetworkPolicy documents alone apply at once",
+	}}
 }
 
 // longOutage is how long the source may be unreachable before that is critical.
