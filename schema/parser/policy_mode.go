@@ -83,6 +83,9 @@ func explainPolicyKind(apiVersion, kind string) string {
 		names = append(names, k.name)
 	}
 
+	if group == policyGroup && (strings.Contains(kind, ".") || !kindName.MatchString(kind)) {
+		return "kind " + kind + " (" + apiVersion + ") has characters that no kind has; did you mean \"NetworkPolicy\"?"
+	}
 	if near := nearest(kind, names); near != "" && !isOtherPolicy(kind+"."+group) {
 		return "kind " + kind + " (" + apiVersion + ") is not supported; did you mean \"" + near + "\"?"
 	}
