@@ -54,7 +54,7 @@ func timeoutOf(figure time.Duration) time.Duration { return max(timeoutFactor*fi
 //	needs PROGRAM|/DEVICE...       skips the script where one is missing
 //	requires REASON PROGRAM ARG... skips the script where the program fails
 //
-// and the commands of lab_traffic_test.go and lab_connection_test.go. The
+// and the commands of lab_traffic_test.go, lab_connection_test.go and lab_policy_test.go. The
 // variables EXAMPLES, TREES and RELEASES are the paths of examples, testdata/trees
 // and the fixtures of releases. The
 // condition [long] is true with POPLIN_TEST_LONG=1, and [newest-nft] if
@@ -97,6 +97,7 @@ func TestLab(t *testing.T) {
 			"refused":    refusedCommand,
 			"silent":     silentCommand,
 			"sticks":     sticksCommand,
+			"policies":   policiesCommand,
 			"planned":    plannedCommand,
 		},
 	})
