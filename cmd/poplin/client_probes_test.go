@@ -177,24 +177,29 @@ func pollProbes(list []*portProbe, timeout time.Duration) error {
 
 // knock is a program for scripts:
 //
-//	knock FILE ADDRESS...
+//	knock FILE PORT ADDRESS...
 //
 // It tries new TCP connections and sends datagrams to each address, until FILE.end exists. It creates
-// FILE.started after the first attempts. At the end, FILE says how many were answered.
+// FILE.started after the first attempts. At the end, FILE says how many were answered. It logs each answer.
+//
+// The source ports are the 10,000 from PORT. Those of an earlier run may still have conntrack entries.
 func knock() {
-	const pause = 5 * time.Millisecond
-	file, addresses := os.Args[1], os.Args[2:]
+	const pause, ports = 5 * time.Millisecond, 10_000
+	file, firstPort, addresses := os.Args[1], number(os.Args[2]), os.Args[3:]
+	log.SetFlags(log.Lmicroseconds)
 
 	var attempts int
 	var answered atomic.Int64
 	var pending sync.WaitGroup
 
 	for ticks := time.Tick(pause); !exists(file + ".end"); <-ticks {
-		network := []string{"tcp", "udp"}[attempts%2]
-		address := addresses[attempts/2%len(addresses)]
+		port := firstPort + attempts%ports
+		from := []net.Addr{&net.TCPAddr{Port: port}, &net.UDPAddr{Port: port}}[attempts%2]
+		to := addresses[attempts/2%len(addresses)]
 		pending.Go(func() {
-			if isAnswered(network, address) {
+			if isAnswered(from, to) {
 				answered.Add(1)
+				log.Printf("%s from port %d to %s", from.Network(), port, to)
 			}
 		})
 
@@ -211,14 +216,15 @@ func knock() {
 	}
 }
 
-func isAnswered(network, address string) bool {
-	conn, err := net.DialTimeout(network, address, time.Second)
+func isAnswered(from net.Addr, to string) bool {
+	dialer := net.Dialer{LocalAddr: from, Timeout: time.Second}
+	conn, err := dialer.Dial(from.Network(), to)
 	if err != nil {
 		return false
 	}
 	defer conn.Close()
 
-	if network == "udp" {
+	if from.Network() == "udp" {
 		_ = conn.SetDeadline(time.Now().Add(time.Second)) // fails only for a closed socket
 		if _, err = conn.Write([]byte(probeDatagram)); err == nil {
 			_, err = conn.Read(make([]byte, 512))

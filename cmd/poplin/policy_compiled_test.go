@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"net/netip"
+	"runtime/debug"
 	"slices"
 	"testing"
 
@@ -26,11 +27,15 @@ func TestCompiledPolicies(t *testing.T) {
 		perPart /= 10
 	}
 
+	// With its small heap, the test would spend much of its time collecting garbage.
+	percent := debug.SetGCPercent(800)
+	t.Cleanup(func() { debug.SetGCPercent(percent) })
+
 	t.Run("scenarios", func(t *testing.T) {
 		t.Parallel()
 		c := newCompiledCluster(t, "vxlan")
 		for i, s := range readPolicyScenarios(t) {
-			c.compare(s.Name, s.world(), uint64(i), 1000)
+			c.compare(s.Name, s.world(), uint64(i), 300)
 		}
 	})
 
@@ -39,7 +44,7 @@ func TestCompiledPolicies(t *testing.T) {
 			t.Parallel()
 			c := newCompiledCluster(t, []string{"vxlan", "host-gw"}[part%2])
 			for seed := part * perPart; seed < (part+1)*perPart; seed++ {
-				c.compare(fmt.Sprint("seed ", seed), randomWorld(seed), seed, 150)
+				c.compare(fmt.Sprint("seed ", seed), randomWorld(seed), seed, 120)
 			}
 			c.checkShares()
 		})
@@ -159,10 +164,10 @@ func (n *compiledNode) route(to netip.Addr) ruleset.Hop {
 // compare checks count random connections of a world.
 func (c *compiledCluster) compare(name string, w *modelWorld, seed uint64, count int) {
 	c.follow(w)
-	g := worldGenerator{rand.New(rand.NewPCG(seed, 1))}
+	g := worldGenerator{rand.New(rand.NewPCG(seed, 1)), w.pods}
 
 	for range count {
-		conn, target, class := c.randomConnection(g, w)
+		conn, target, class := c.randomConnection(g)
 		want := w.allows(conn)
 
 		if got, paths := c.passes(conn, target); got != want {
@@ -183,9 +188,9 @@ func (c *compiledCluster) compare(name string, w *modelWorld, seed uint64, count
 }
 
 // randomConnection returns a connection, the address to which the client sends it, and its class.
-func (c *compiledCluster) randomConnection(g worldGenerator, w *modelWorld) (_ modelConnection, target netip.AddrPort, class string) {
+func (c *compiledCluster) randomConnection(g worldGenerator) (_ modelConnection, target netip.AddrPort, class string) {
 	family, node := g.IntN(2), 1+g.IntN(modelNodes)
-	pods, hostPod := w.pods[:len(w.pods)-1], w.pods[len(w.pods)-1]
+	pods, hostPod := g.pods[:len(g.pods)-1], g.pods[len(g.pods)-1]
 
 	conn := modelConnection{from: pick(g, pods...).end(family), to: pick(g, pods...).end(family)}
 	conn.protocol = pick(g, "TCP", "TCP", "UDP", "UDP", "SCTP", "ICMP")

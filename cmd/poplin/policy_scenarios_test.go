@@ -98,19 +98,22 @@ func TestPolicyModel(t *testing.T) {
 }
 
 // worldGenerator creates random worlds. It has few labels, ports and ranges, so that they often match.
-type worldGenerator struct{ *rand.Rand }
+type worldGenerator struct {
+	*rand.Rand
+	pods []*modelPod
+}
 
 // randomWorld returns the world of a seed. All have the same pods, addresses and port numbers.
 func randomWorld(seed uint64) *modelWorld {
-	g := worldGenerator{rand.New(rand.NewPCG(seed, 28))}
 	w := newModelWorld()
+	g := worldGenerator{rand.New(rand.NewPCG(seed, 28)), w.pods}
 
 	for _, p := range w.pods {
 		p.labels = g.labels("app", "tier")
 
 		names := []string{"http", "admin", "game", "dns", "", ""}
-		for i, pick := range g.Perm(len(names))[:len(p.ports)] {
-			p.ports[i].Name = names[pick]
+		for i, k := range g.Perm(len(names))[:len(p.ports)] {
+			p.ports[i].Name = names[k]
 		}
 	}
 
@@ -202,7 +205,7 @@ func (g worldGenerator) block() *modelBlock {
 	family := g.IntN(2)
 	around := func() netip.Prefix {
 		a := pick(g,
-			pick(g, newModelWorld().pods...).addresses, pick(g, newModelWorld().pods...).addresses,
+			pick(g, g.pods...).addresses, pick(g, g.pods...).addresses,
 			nodeAddresses(1+g.IntN(modelNodes)), pick(g, outsideAddresses, resolverAddresses))[family]
 
 		bits := pick(g, 0, 8, 16, 22, 24, 29, 31, 32)
