@@ -17,6 +17,7 @@ func ncat() {
 	listen := flags.Bool("l", false, "listen")
 	flags.BoolVar(&n.keep, "k", false, "accept more than one connection")
 	udp := flags.Bool("u", false, "use UDP; only to connect")
+	flags.IntVar(&n.sourcePort, "source-port", 0, "send from this `port`; only with -u")
 	flags.StringVar(&n.command, "c", "", "connect this shell `command`")
 	flags.StringVar(&n.command, "sh-exec", "", "the same")
 	flags.BoolVar(&n.receiveOnly, "recv-only", false, "send nothing")
@@ -53,10 +54,16 @@ func ncat() {
 type netcat struct {
 	keep, receiveOnly, sendOnly bool
 	command                     string
+	sourcePort                  int
 }
 
 func (n *netcat) connect(network, address string) error {
-	conn, err := net.Dial(network, address)
+	var dialer net.Dialer
+	if n.sourcePort != 0 {
+		dialer.LocalAddr = &net.UDPAddr{Port: n.sourcePort}
+	}
+
+	conn, err := dialer.Dial(network, address)
 	if err != nil {
 		return err
 	}
