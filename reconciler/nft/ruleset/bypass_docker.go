@@ -154,22 +154,20 @@ func publishedLayouts() []Layout {
 }
 
 // publishedPortRules translate published ports. That ends the hook for the chain prerouting, so its rules come
-// first: Services and host ports keep their ports.
+// first: Services and host ports keep their ports. Linux 6.1 cannot test a map for a key without using the value,
+// so these rules apply to all ports of the host.
 func publishedPortRules(c object.Chain) []Rule {
 	rules := []Rule{Join(local(expr.CmpOpNeq, toDestination), accept())}
 	if c.Family == schema.IPv6 {
 		rules = append(rules, Join(fromLinkLocal(), accept())) // such packets are never forwarded
 	}
 
-	for _, wildcard := range []bool{false, true} {
-		key := newFrontendKey(c.Family, wildcard)
-		rules = append(rules,
-			Join(in(object.SetPublishedPorts, key...), in(object.SetLimitedClients, Source(c.Family)), drop()),
-			Join(in(object.SetPublishedPorts, key...), translate(c.Family, object.SetResolvers, Link(), Destination(c.Family), Protocol(), port())),
-			Join(in(object.SetPublishedPorts, key...), jump("frontends")),
-			translate(c.Family, object.SetPublishedPorts, key...))
-	}
-	return rules
+	return append(rules,
+		Join(in(object.SetLimitedClients, Source(c.Family)), drop()),
+		translate(c.Family, object.SetResolvers, Link(), Destination(c.Family), Protocol(), port()),
+		jump("frontends"),
+		translate(c.Family, object.SetPublishedPorts, newFrontendKey(c.Family, false)...),
+		translate(c.Family, object.SetPublishedPorts, newFrontendKey(c.Family, true)...))
 }
 
 // proxiedPortRules refuse what would still reach Docker's proxy: broadcast, multicast, and IPv6 for a container
