@@ -2,9 +2,11 @@ package daemon
 
 import (
 	"net"
+	"strings"
 	"testing"
 	"time"
 
+	"github.com/poplin-net/poplin/cmd/poplin/internal/containers"
 	"github.com/poplin-net/poplin/reconciler/hosttest"
 	"github.com/poplin-net/poplin/schema"
 )
@@ -43,4 +45,33 @@ func TestPublishedPortMovesFlows(t *testing.T) {
 	db.Published, other.Published = nil, db.Published
 	h.apply(t, schema.PolicyEnforce, false)
 	wantAt("other")
+}
+
+// TestIntroduceContainer gives the host and db the MAC address of a former container for the address of app.
+func TestIntroduceContainer(t *testing.T) {
+	if !hosttest.Fresh(t) {
+		return
+	}
+	h := newPolicyHost(t, false)
+	h.apply(t, schema.PolicyEnforce, false)
+
+	app := h.stations["app"]
+	const former = " lladdr 02:00:00:00:00:99 nud reachable"
+	runScript(t, "ip neighbour replace "+app.ipv4+" dev poplin-docker"+former+"; ip -n db neighbour replace "+app.ipv4+" dev eth0"+former)
+
+	if err := containers.Introduce("poplin-docker", h.inputs.DockerPorts[0], true); err != nil {
+		t.Fatal(err)
+	}
+
+	for command, want := range map[string]net.HardwareAddr{
+		"ip neighbour show " + app.ipv4:       app.mac,
+		"ip -n db neighbour show " + app.ipv4: app.mac,
+		"ip -n app neighbour show 10.244.2.1": app.gateway,
+	} {
+		for end := time.Now().Add(6 * trafficTimeout); !strings.Contains(runScript(t, command), want.String()); {
+			if time.Now().After(end) {
+				t.Fatalf("%s does not show %s", command, want)
+			}
+		}
+	}
 }

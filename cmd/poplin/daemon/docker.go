@@ -123,10 +123,10 @@ func (s *dockerNetwork) Finish(snap report.Snapshot) {
 	}
 
 	round := snap.LastRound
-	gained, retry := s.engines.ports.Record(ports, round.Desired.Complete && applied(round, ofKind(reconciler.KindElement)))
-	for _, a := range gained {
-		if err := containers.Greet(snap.Inputs.Revision.Config.Cluster.DockerBridge, a); err != nil {
-			s.log.Debug("cannot resolve the address of a container", "address", a, "error", err)
+	admitted, retry := s.engines.ports.Record(ports, round.Desired.Complete && applied(round, ofKind(reconciler.KindElement)))
+	for _, port := range admitted {
+		if err := containers.Introduce(snap.Inputs.Revision.Config.Cluster.DockerBridge, port, snap.Inputs.BridgeNetfilter); err != nil {
+			s.log.Debug("cannot announce the address of a container", "port", port.Link, "error", err)
 		}
 	}
 

@@ -10,7 +10,7 @@
 //	names.go                   the names of pods
 //	docker.go                  Docker's source, which also identifies the senders of DNS queries
 //	routes.go                  routes in containers of Docker that have several networks
-//	ports.go                   the ports of Docker's bridge that may use an address while policies are enforced
+//	ports.go, introduce.go     the ports of Docker's bridge that may use an address while policies are enforced
 //	aliases.go, mistakes.go    problems in the way that containers of Docker were started
 //	plugins.go                 the source of podman and CNI
 //	attached.go, detached.go   their containers in the state directory, and those that ended without a daemon

@@ -173,34 +173,34 @@ func (p *Ports) findLink(c Container, read func() (map[string]int, error)) (stri
 	return "", errors.New("no port leads to its network namespace")
 }
 
-// own makes ports the owners of their addresses. It returns the addresses that they did not have.
-func (p *Ports) own(ports []planner.DockerPort) (gained []netip.Addr) {
+// own makes ports the owners of their addresses. It returns the ports that did not have them.
+func (p *Ports) own(ports []planner.DockerPort) (admitted []planner.DockerPort) {
 	for _, port := range ports {
-		for _, a := range port.Addresses {
-			if port.Link == "" {
-				continue
-			}
+		if port.Link == "" || len(port.Addresses) == 0 {
+			continue
+		}
 
-			if o := p.owners[a]; o.Link != port.Link || !o.left.IsZero() {
-				gained = append(gained, a)
-			}
+		if o := p.owners[port.Addresses[0]]; o.Link != port.Link || !o.left.IsZero() {
+			admitted = append(admitted, port)
+		}
+		for _, a := range port.Addresses {
 			p.owners[a] = owner{DockerPort: port}
 		}
 	}
-	return gained
+	return admitted
 }
 
 // Record takes note of the ports of a round. complete says that the round has removed all others from the kernel,
-// and that other nodes learn of it. Record returns the addresses that have a new owner, and when List may have
+// and that other nodes learn of it. Record returns the ports that are newly allowed, and when List may have
 // another result, or 0.
-func (p *Ports) Record(ports []planner.DockerPort, complete bool) (gained []netip.Addr, retry time.Duration) {
+func (p *Ports) Record(ports []planner.DockerPort, complete bool) (admitted []planner.DockerPort, retry time.Duration) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 
 	if p.owners == nil {
 		return nil, 0
 	}
-	gained = p.own(ports)
+	admitted = p.own(ports)
 
 	allowed := map[string]bool{}
 	for _, port := range ports {
@@ -221,7 +221,7 @@ func (p *Ports) Record(ports []planner.DockerPort, complete bool) (gained []neti
 			retry = min(cmp.Or(retry, portRetry), p.wait(port))
 		}
 	}
-	return gained, retry
+	return admitted, retry
 }
 
 // wait returns how long it takes until a port that is not allowed should be looked at again.
@@ -287,19 +287,4 @@ func (kernelBridge) namespaceID(path string) (int, error) {
 	defer f.Close()
 
 	return netlink.GetNetNsIdByFd(int(f.Fd()))
-}
-
-// Greet makes the host ask for an address on a bridge. It forgets the MAC address of the last owner, and the
-// container learns that of its gateway, for which it would otherwise ask again only after a second.
-func Greet(bridge string, a netip.Addr) error {
-	link, err := netlink.LinkByName(bridge)
-	if err != nil {
-		return err
-	}
-
-	neighbour := &netlink.Neigh{LinkIndex: link.Attrs().Index, IP: a.AsSlice()}
-	_ = netlink.NeighDel(neighbour) // there may be none
-
-	neighbour.Flags = netlink.NTF_USE
-	return netlink.NeighSet(neighbour)
 }

@@ -111,7 +111,7 @@ func TestMissingPortIsProblem(t *testing.T) {
 	f := newPortsFixture(t, fakeBridge{"in the host": -1})
 	codes := func() (out []string) {
 		for _, p := range f.Problems() {
-			out = append(out, p.Code)
+			out = append(out, string(p.Code))
 		}
 		return out
 	}
