@@ -65,9 +65,11 @@ const (
 
 func writeConsequences(w io.Writer, list []planner.Consequence, verbose bool) {
 	omitted := 0
-	for i, c := range list {
-		if i >= maxConsequences && !verbose && c.Setting == "" { // a setting may be the cause of all other lines
-			omitted++
+	seen := map[string]int{} // each kind of access has its own limit, so that losses do not hide gains
+	for _, c := range list {
+		seen[c.Access]++
+		if seen[c.Access] > maxConsequences && !verbose && c.Setting == "" { // a setting may be the cause of all other lines
+			omitted += max(c.Omitted, 1)
 			continue
 		}
 

@@ -20,9 +20,13 @@ type Consequence struct {
 	// Names has the documents whose number is in What.
 	Names []string `json:"names,omitempty"`
 	// Setting is the field below spec of the Cluster that changes from Before to After, or "".
-	Setting    string `json:"setting,omitempty"`
-	Before     string `json:"before,omitempty"`
-	After      string `json:"after,omitempty"`
+	Setting string `json:"setting,omitempty"`
+	Before  string `json:"before,omitempty"`
+	After   string `json:"after,omitempty"`
+	// Access is set for effects of NetworkPolicy: "dns", "lost", "gained" or "isolation".
+	Access string `json:"access,omitempty"`
+	// Omitted is the number of consequences that this one stands for, or 0.
+	Omitted    int `json:"omitted,omitempty"`
 	importance importance
 }
 
@@ -46,13 +50,14 @@ type comparison struct {
 // node. The most important consequences come first.
 func Consequences(oldConfig, newConfig *schema.Config, before, after Result) []Consequence {
 	c := comparison{before: before, after: after}
+	c.compareAccess(oldConfig, newConfig)
 	c.compareFrontends()
 	c.compareHostPorts(newConfig)
 	c.compareNodes(oldConfig, newConfig, c.compareEndpoints())
 	c.compareTargets(oldConfig, newConfig)
 	c.compareCluster(oldConfig.Cluster, newConfig.Cluster)
 	c.comparePodAddresses()
-	c.addDocuments(changes.Between(oldConfig, newConfig))
+	c.addDocuments(changedDocuments(oldConfig, newConfig))
 	slices.SortStableFunc(c.found, func(a, b Consequence) int { return cmp.Compare(a.importance, b.importance) })
 	return c.found
 }

@@ -1,0 +1,297 @@
+// Package access says in words who gains and who loses access when NetworkPolicy documents, labels or
+// the mode change. It is pure.
+//
+//	ends.go    groups the pods and addresses that no policy tells apart
+//	table.go   computes what one revision allows between these groups
+//	access.go  compares two tables
+//	words.go   names groups and ports
+package access
+
+import (
+	"cmp"
+	"fmt"
+	"net/netip"
+	"slices"
+
+	"github.com/poplin-net/poplin/cmd/poplin/internal/policy"
+	"github.com/poplin-net/poplin/schema"
+)
+
+// Revision is one side of a comparison.
+type Revision struct {
+	Config *schema.Config
+	// Addresses has those of the pods, as far as they are known.
+	Addresses map[schema.Name][]netip.Addr
+}
+
+// Kind is the kind of a Change.
+type Kind string
+
+// The kinds, the most important first.
+const (
+	DNS       Kind = "dns"
+	Lost      Kind = "lost"
+	Isolation Kind = "isolation"
+	Gained    Kind = "gained"
+)
+
+// Change is a sentence about access.
+type Change struct {
+	Kind Kind
+	What string
+	// Omitted is the number of sentences that this one stands for, or 0.
+	Omitted int
+}
+
+const (
+	// maxSentences limits the sentences about lost access, and those about gained access.
+	maxSentences = 100
+	// maxPairs limits the pairs of groups to compare. Each takes up to 16 bytes.
+	maxPairs = 8_000_000
+	// maxSeparate is up to how many destinations with the same change get a sentence each.
+	maxSeparate = 3
+)
+
+// comparison has the groups of two revisions, and what each revision allows.
+type comparison struct {
+	*ends
+	ports         *portSets
+	before, after *table
+	// audit says that the changes take effect only once the policies are enforced.
+	audit bool
+}
+
+// Compare returns the changes of access from one revision to the next. Connections of pods that are
+// added or removed are no changes. Two pods count as connected if one IP family connects them.
+func Compare(before, after Revision) []Change {
+	c := newComparison(before, after)
+	if c == nil {
+		return nil
+	}
+
+	out := c.compareDNS()
+	if len(c.groups)*len(c.list) > maxPairs {
+		what := fmt.Sprintf("who gains or loses access is not known: the policies tell too many groups of pods (%d) and "+
+			"of addresses (%d) apart", len(c.groups), len(c.list)-len(c.groups))
+		return slices.Concat(out, []Change{{Kind: Lost, What: what}}, c.compareIsolation())
+	}
+
+	lost, gained := c.comparePairs()
+	return slices.Concat(out, c.describe(Lost, lost), c.compareIsolation(), c.describe(Gained, gained))
+}
+
+// newComparison returns nil if no access can change.
+func newComparison(before, after Revision) *comparison {
+	was, will := before.Config.Cluster.NetworkPolicy, after.Config.Cluster.NetworkPolicy
+	c := &comparison{ports: newPortSets(), audit: will == schema.PolicyAudit && was != schema.PolicyEnforce}
+
+	// While one revision enforces its policies, those that the other only audits restrict nothing.
+	inEffect := func(r Revision) *schema.Config {
+		if mode := r.Config.Cluster.NetworkPolicy; mode == schema.PolicyEnforce || mode == schema.PolicyAudit && c.audit {
+			return r.Config
+		}
+		return &schema.Config{}
+	}
+	first, second := inEffect(before), inEffect(after)
+	if len(first.Policies)+len(second.Policies) == 0 {
+		return nil
+	}
+
+	c.ends = newEnds(before, after, slices.Concat(first.Policies, second.Policies))
+	c.before = newTable(policy.NewRules(first), c.ends, c.ports, func(e *end) state { return e.before })
+	c.after = newTable(policy.NewRules(second), c.ends, c.ports, func(e *end) state { return e.after })
+	return c
+}
+
+// compareDNS finds the pods that lose or get the cluster's DNS server.
+func (c *comparison) compareDNS() []Change {
+	const remedy = ": allow egress to kube-dns on port 53"
+
+	var lost, lacking, gained []int
+	for i, g := range c.groups {
+		if len(c.resolvers) == 0 || !g.usesDNS {
+			continue
+		}
+
+		switch had, has := c.before.resolves(i), c.after.resolves(i); {
+		case g.isNew && !has:
+			lacking = append(lacking, i)
+		case g.isNew:
+		case had && !has:
+			lost = append(lost, i)
+		case has && !had:
+			gained = append(gained, i)
+		}
+	}
+
+	var out []Change
+	if len(lost) > 0 {
+		out = append(out, c.sentence(DNS, "%s can no longer reach the cluster's DNS"+remedy, c.podNames(lost)))
+	}
+	if len(lacking) > 0 {
+		out = append(out, c.sentence(DNS, "%s cannot reach the cluster's DNS"+remedy, c.podNames(lacking)))
+	}
+	if len(gained) > 0 {
+		out = append(out, c.sentence(DNS, "%s can now reach the cluster's DNS", c.podNames(gained)))
+	}
+	return out
+}
+
+// compareIsolation finds the pods that the first policy of a direction selects, or the last one leaves.
+func (c *comparison) compareIsolation() []Change {
+	var out []Change
+	for _, d := range policy.Directions() {
+		var closed, opened []int
+		for i, g := range c.groups {
+			was, is := !g.isNew && c.before.isolates(d, i), c.after.isolates(d, i)
+			if is && !was {
+				closed = append(closed, i)
+			} else if was && !is {
+				opened = append(opened, i)
+			}
+		}
+
+		if len(closed) > 0 {
+			out = append(out, c.sentence(Isolation, "%s will be isolated for %s", c.podNames(closed), d))
+		}
+		if len(opened) > 0 {
+			out = append(out, c.sentence(Isolation, "%s will no longer be isolated for %s", c.podNames(opened), d))
+		}
+	}
+	return out
+}
+
+// difference is a set of ports that all of some ends lose or gain on all of some others.
+type difference struct {
+	from, to []int
+	ports    portsID
+}
+
+// comparePairs compares all pairs of ends. Pods and other addresses are never in one list.
+func (c *comparison) comparePairs() (lost, gained []*difference) {
+	var losses, gains differences
+	for to, destination := range c.list {
+		if destination.isNew {
+			continue
+		}
+
+		var loses, gets sources
+		for from, source := range c.list {
+			if source.isNew || !source.isPod() && !destination.isPod() || from == to && len(source.pods) == 1 {
+				continue
+			}
+
+			if was, is := c.before.allowed(from, to), c.after.allowed(from, to); was != is {
+				loses.add(sourceKey{c.ports.without(was, is), source.isPod()}, from)
+				gets.add(sourceKey{c.ports.without(is, was), source.isPod()}, from)
+			}
+		}
+		losses.add(c.ends, to, loses)
+		gains.add(c.ends, to, gets)
+	}
+	return losses.list, gains.list
+}
+
+type sourceKey struct {
+	ports portsID
+	pods  bool
+}
+
+// sources collects the ends that lose or gain the same ports of one destination.
+type sources struct {
+	keys []sourceKey
+	ends map[sourceKey][]int
+}
+
+func (s *sources) add(key sourceKey, from int) {
+	if key.ports == noPorts {
+		return
+	}
+
+	if s.ends == nil {
+		s.ends = map[sourceKey][]int{}
+	}
+	list := s.ends[key]
+	if list == nil {
+		s.keys = append(s.keys, key)
+	}
+	s.ends[key] = append(list, from)
+}
+
+// differences merges the destinations whose sources and ports are the same.
+type differences struct {
+	list  []*difference
+	byKey map[differenceKey]*difference
+}
+
+type differenceKey struct {
+	from   string // a bit for each end
+	ports  portsID
+	toPods bool
+}
+
+func (d *differences) add(e *ends, to int, s sources) {
+	if d.byKey == nil {
+		d.byKey = map[differenceKey]*difference{}
+	}
+
+	for _, key := range s.keys {
+		from := s.ends[key]
+		if key.pods && len(e.list[to].pods) == 1 && len(from) == len(e.existing)-1 {
+			from = e.existing // all other pods, which is the same list for each destination
+		}
+
+		bits := make([]byte, len(e.list)/8+1)
+		for _, i := range from {
+			bits[i/8] |= 1 << (i % 8)
+		}
+
+		k := differenceKey{string(bits), key.ports, e.list[to].isPod()}
+		if d.byKey[k] == nil {
+			d.byKey[k] = &difference{from: from, ports: key.ports}
+			d.list = append(d.list, d.byKey[k])
+		}
+		d.byKey[k].to = append(d.byKey[k].to, to)
+	}
+}
+
+// describe returns the sentences for differences. Those about ports that a pod is known to use come first.
+func (c *comparison) describe(kind Kind, merged []*difference) []Change {
+	var list []*difference
+	for _, d := range merged {
+		if len(d.to) > maxSeparate || !c.list[d.to[0]].isPod() || c.isOneWorkload(d.to) {
+			list = append(list, d)
+			continue
+		}
+		for _, to := range d.to {
+			list = append(list, &difference{d.from, []int{to}, d.ports})
+		}
+	}
+
+	ranks := map[*difference]int{}
+	for _, d := range list {
+		ports := c.ports.sets[d.ports]
+		if ports.Contains(policy.OtherProtocols, 0) && !ports.IsAll() && len(c.declared(d)) == 0 {
+			ranks[d] = 1
+		}
+	}
+	slices.SortStableFunc(list, func(a, b *difference) int { return cmp.Compare(ranks[a], ranks[b]) })
+
+	var out []Change
+	for _, d := range list[:min(len(list), maxSentences)] {
+		out = append(out, c.describePair(kind, d))
+	}
+	if n := len(list) - maxSentences; n > 0 {
+		out = append(out, Change{Kind: kind, What: fmt.Sprintf("access is %s in %d more cases", kind, n), Omitted: n})
+	}
+	return out
+}
+
+// declared returns the ports of a difference that its destinations declare.
+func (c *comparison) declared(d *difference) policy.Ports {
+	var out policy.Ports
+	for _, to := range d.to {
+		out = out.Union(c.list[to].declared)
+	}
+	return out.Intersect(c.ports.sets[d.ports])
+}

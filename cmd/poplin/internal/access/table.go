@@ -1,0 +1,210 @@
+package access
+
+import (
+	"encoding/binary"
+	"net/netip"
+	"slices"
+
+	"github.com/poplin-net/poplin/cmd/poplin/internal/policy"
+	"github.com/poplin-net/poplin/schema"
+)
+
+// portsID is the number of a set of ports. Equal sets have the same.
+type portsID int32
+
+const (
+	noPorts portsID = iota
+	allPorts
+)
+
+// portSets numbers sets of ports, and computes with the numbers. Millions of pairs have few different sets.
+type portSets struct {
+	sets                []policy.Ports
+	ids                 map[string]portsID
+	unions, differences map[[2]portsID]portsID
+}
+
+func newPortSets() *portSets {
+	p := &portSets{ids: map[string]portsID{}, unions: map[[2]portsID]portsID{}, differences: map[[2]portsID]portsID{}}
+	p.id(nil)
+	p.id(policy.AllPorts())
+	return p
+}
+
+func (p *portSets) id(set policy.Ports) portsID {
+	var key []byte
+	for _, r := range set {
+		key = binary.BigEndian.AppendUint16(binary.BigEndian.AppendUint16(append(key, byte(r.Protocol)), r.First), r.Last)
+	}
+
+	id, found := p.ids[string(key)]
+	if !found {
+		id = portsID(len(p.sets))
+		p.ids[string(key)] = id
+		p.sets = append(p.sets, set)
+	}
+	return id
+}
+
+func (p *portSets) union(a, b portsID) portsID {
+	switch {
+	case a == noPorts, b == allPorts, a == b:
+		return b
+	case b == noPorts, a == allPorts:
+		return a
+	}
+	return p.cached(p.unions, policy.Ports.Union, a, b)
+}
+
+func (p *portSets) without(a, b portsID) portsID {
+	switch {
+	case a == noPorts, b == allPorts, a == b:
+		return noPorts
+	case b == noPorts:
+		return a
+	}
+	return p.cached(p.differences, policy.Ports.Without, a, b)
+}
+
+func (p *portSets) intersect(a, b portsID) portsID {
+	if a == allPorts {
+		return b
+	}
+	return p.without(a, p.without(a, b))
+}
+
+func (p *portSets) cached(results map[[2]portsID]portsID, compute func(a, b policy.Ports) policy.Ports, a, b portsID) portsID {
+	id, found := results[[2]portsID{a, b}]
+	if !found {
+		id = p.id(compute(p.sets[a], p.sets[b]))
+		results[[2]portsID{a, b}] = id
+	}
+	return id
+}
+
+// table says what one revision allows between ends. It gives the answers of policy.Rules.Allowed,
+// but matches each rule against each end only once.
+type table struct {
+	rules     *policy.Rules
+	ports     *portSets
+	states    []state
+	resolvers []netip.Addr
+
+	isolating [2][][]*schema.NetworkPolicy // by direction and group
+	rows      [2][][]portsID               // by direction, group and peer; computed when needed
+	shared    map[string][]portsID         // rows by what they depend on
+	peers     map[*schema.PolicyRule][]match
+}
+
+func newTable(rules *policy.Rules, e *ends, ports *portSets, stateOf func(*end) state) *table {
+	t := &table{rules: rules, ports: ports, resolvers: e.resolvers, shared: map[string][]portsID{}, peers: map[*schema.PolicyRule][]match{}}
+	for _, end := range e.list {
+		t.states = append(t.states, stateOf(end))
+	}
+
+	for _, d := range policy.Directions() {
+		t.rows[d] = make([][]portsID, len(e.groups))
+		for _, s := range t.states[:len(e.groups)] {
+			t.isolating[d] = append(t.isolating[d], rules.Isolating(d, s.pod))
+		}
+	}
+	return t
+}
+
+// isolates reports whether an end has only the connections of a direction that a rule allows.
+func (t *table) isolates(d policy.Direction, end int) bool {
+	pod := t.states[end].pod
+	return pod != nil && (len(t.isolating[d][end]) > 0 || pod.LabelsPending && t.rules.Closes(d))
+}
+
+// resolves reports whether the pods of a group reach the cluster's DNS server.
+func (t *table) resolves(group int) bool {
+	return slices.ContainsFunc(t.resolvers, func(a netip.Addr) bool {
+		return t.rules.Permits(policy.Egress, t.states[group].pod, policy.Resolver(a)).Contains(schema.UDP, 53)
+	})
+}
+
+// allowed returns the ports on which one end reaches another.
+func (t *table) allowed(from, to int) portsID {
+	return t.ports.intersect(t.permits(policy.Egress, from, to), t.permits(policy.Ingress, to, from))
+}
+
+func (t *table) permits(d policy.Direction, end, peer int) portsID {
+	switch {
+	case !t.isolates(d, end):
+		return allPorts
+	case t.states[end].pod.LabelsPending:
+		return noPorts
+	case t.rows[d][end] == nil:
+		t.rows[d][end] = t.row(d, end)
+	}
+	return t.rows[d][end][peer]
+}
+
+// row returns the ports that the policies of a group allow with each peer.
+func (t *table) row(d policy.Direction, group int) []portsID {
+	pod := t.states[group].pod
+	key := []byte(d.String() + " " + pod.Namespace + " " + namedPorts(pod))
+	for _, p := range t.isolating[d][group] {
+		key = append(append(key, ' '), p.Meta.Name.Name...)
+	}
+	if row := t.shared[string(key)]; row != nil {
+		return row
+	}
+
+	row := make([]portsID, len(t.states))
+	for _, p := range t.isolating[d][group] {
+		for i := range d.Of(p).Rules {
+			rule := &d.Of(p).Rules[i]
+			ports := t.ports.id(policy.RulePorts(rule, pod))
+			for _, peer := range t.peersOf(d, p, rule) {
+				if peer.hasPorts {
+					ports = peer.ports
+				}
+				row[peer.end] = t.ports.union(row[peer.end], ports)
+			}
+		}
+	}
+
+	t.shared[string(key)] = row
+	return row
+}
+
+// match is an end that a rule matches. It has ports if the rule uses the names of this end's ports.
+type match struct {
+	end      int32
+	ports    portsID
+	hasPorts bool
+}
+
+// peersOf returns the ends that a rule matches.
+func (t *table) peersOf(d policy.Direction, p *schema.NetworkPolicy, rule *schema.PolicyRule) []match {
+	list, found := t.peers[rule]
+	if found {
+		return list
+	}
+
+	hasPorts := d == policy.Egress && slices.ContainsFunc(rule.Ports, func(p schema.PolicyPort) bool { return p.Name != "" })
+	for i, s := range t.states {
+		if !slices.ContainsFunc(s.addresses, func(a netip.Addr) bool { return t.rules.Admits(p, rule, policy.End{Pod: s.pod, Address: a}) }) {
+			continue
+		}
+
+		m := match{end: int32(i), hasPorts: hasPorts}
+		if hasPorts {
+			m.ports = t.ports.id(policy.RulePorts(rule, s.known()))
+		}
+		list = append(list, m)
+	}
+
+	t.peers[rule] = list
+	return list
+}
+
+// known returns the pod, unless its labels and the names of its ports are still to come.
+func (s state) known() *schema.Pod {
+	if s.pod != nil && s.pod.LabelsPending {
+		return nil
+	}
+	return s.pod
+}

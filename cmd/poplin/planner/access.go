@@ -1,0 +1,74 @@
+package planner
+
+import (
+	"net/netip"
+	"slices"
+
+	"github.com/poplin-net/poplin/cmd/poplin/internal/access"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/changes"
+	"github.com/poplin-net/poplin/overlay/record"
+	"github.com/poplin-net/poplin/reconciler/view"
+	"github.com/poplin-net/poplin/schema"
+)
+
+// compareAccess finds who gains or loses access because of NetworkPolicy.
+func (c *comparison) compareAccess(before, after *schema.Config) {
+	if !after.Cluster.NetworkPolicy.Active() {
+		c.compareUnreadPolicies(before, after)
+		if !before.Cluster.NetworkPolicy.Active() {
+			return
+		}
+	}
+
+	found := access.Compare(
+		access.Revision{Config: before, Addresses: addressesByPod(c.before.View)},
+		access.Revision{Config: after, Addresses: addressesByPod(c.after.View)})
+	for _, change := range found {
+		level := topology
+		if change.Kind == access.DNS || change.Kind == access.Lost {
+			level = outage
+		}
+		c.found = append(c.found, Consequence{What: change.What, Access: string(change.Kind), Omitted: change.Omitted, importance: level})
+	}
+
+	var partial []string
+	for _, p := range after.Pods {
+		if p.LabelsPartial && len(found) > 0 {
+			partial = append(partial, p.Meta.Name.String())
+		}
+	}
+	c.addNames(topology, "containers whose nodes have not published all labels, so that their access may differ: %d", partial)
+}
+
+// compareUnreadPolicies says that policies come or go although nodes do not read them.
+func (c *comparison) compareUnreadPolicies(before, after *schema.Config) {
+	const kind = "NetworkPolicy.networking.k8s.io"
+
+	if was, now := before.Ignored[kind]+len(before.Policies), after.Ignored[kind]; was != now {
+		c.add(other, "NetworkPolicies: %d instead of %d, without effect while spec.networkPolicy of the Cluster is off", now, was)
+	}
+}
+
+// changedDocuments is changes.Between. Policies that only one of the revisions reads are neither added nor removed.
+func changedDocuments(before, after *schema.Config) []changes.Kind {
+	kinds := changes.Between(before, after)
+	if before.Cluster.NetworkPolicy.Active() == after.Cluster.NetworkPolicy.Active() {
+		return kinds
+	}
+	return slices.DeleteFunc(kinds, func(k changes.Kind) bool { return k.Kind == "NetworkPolicy" || k.Kind == "Namespace" })
+}
+
+func addressesByPod(v view.View) map[schema.Name][]netip.Addr {
+	out := map[schema.Name][]netip.Addr{}
+	add := func(pods []record.Pod) {
+		for _, p := range pods {
+			out[schema.Name{Namespace: p.Namespace, Name: p.Name}] = p.Addresses
+		}
+	}
+
+	add(v.Self.Pods)
+	for _, p := range v.Peers {
+		add(p.Pods)
+	}
+	return out
+}
