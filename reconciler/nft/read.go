@@ -2,8 +2,10 @@ package nft
 
 import (
 	"cmp"
+	"encoding/binary"
 	"errors"
 	"fmt"
+	"time"
 
 	"github.com/google/nftables"
 	"github.com/mdlayher/netlink"
@@ -330,11 +332,12 @@ func (r *reader) readSet(l ruleset.Layout) ([]rawElement, error) {
 // rawElement is an element as the kernel returns it.
 type rawElement struct {
 	key, value []byte
-	keyEnd     []byte // if the key ends with a range
-	chain      string // if the value is a verdict
-	end        bool   // whether the key is the end of a range
-	count      Count  // in sets with counters
-	err        error  // what Poplin's elements never have
+	keyEnd     []byte        // if the key ends with a range
+	chain      string        // if the value is a verdict
+	end        bool          // whether the key is the end of a range
+	count      Count         // in sets with counters
+	expires    time.Duration // in sets with timeouts
+	err        error         // what Poplin's elements never have
 }
 
 // parseElement parses an element. It sets err for anything that Poplin's
@@ -373,6 +376,11 @@ func parseElement(b []byte, counts bool) (e rawElement) {
 				e.err = errors.New("an element has a counter")
 			}
 			e.count = parseCounter(a.data)
+		case unix.NFTA_SET_ELEM_EXPIRATION:
+			if len(a.data) == 8 {
+				e.expires = time.Duration(binary.BigEndian.Uint64(a.data)) * time.Millisecond
+			}
+			fallthrough
 		default:
 			e.err = fmt.Errorf("an element has an attribute %d", a.kind)
 		}
