@@ -27,6 +27,9 @@ the reason why the packet is refused, dropped or lost.
 Run the command on the node that the packet reaches first: the node of the pod
 that sends it, or the one to which a client outside of the cluster connects.
 
+With NetworkPolicy, the output names the rule that allows the connection at
+each end, or the policies that isolate the pod.
+
 If the firewall of this host drops the packet, the output names the chain, and
 the command that adds a rule to accept the packet. Rules of iptables-legacy are
 not checked.`,
@@ -97,7 +100,41 @@ func writePacket(w io.Writer, trace api.PacketExplanation) error {
 			printf(t, "%s\t%s: %s\n", percent(path.Share), path.Outcome, path.Reason)
 		}
 	}
-	return t.Flush()
+	if err := t.Flush(); err != nil {
+		return err
+	}
+	return writePolicyChecks(w, trace.Paths)
+}
+
+// writePolicyChecks prints what NetworkPolicy says at both ends. What several paths share is printed once.
+func writePolicyChecks(w io.Writer, paths []api.PacketPath) error {
+	var lines []string
+	for _, path := range paths {
+		for _, c := range path.Policies {
+			line := fmt.Sprintf("  %s of %s: %s\n", c.Direction, cmp.Or(c.End.Pod, c.End.Address.String()), c.Message)
+			if c.FromDocuments {
+				line += fmt.Sprintf("    %s checks this. The answer comes from the documents, not from its kernel.\n", c.End.Node)
+			}
+			if c.Remedy != "" {
+				line += "    Remedy: " + c.Remedy + "\n"
+			}
+
+			if !slices.Contains(lines, line) {
+				lines = append(lines, line)
+			}
+		}
+	}
+	if len(lines) == 0 {
+		return nil
+	}
+
+	fmt.Fprintln(w, "\nNetworkPolicy:")
+	for line := range strings.Lines(strings.Join(lines, "")) {
+		if _, err := printf(w, "%s\n", strings.TrimSuffix(line, "\n")); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 func writePath(w io.Writer, trace api.PacketExplanation, path api.PacketPath) {

@@ -18,7 +18,7 @@ func newStatusCommand() *cobra.Command {
 	var output, runDir string
 	var watch, check bool
 	c := &cobra.Command{
-		Use:   "status [peers|pods|services|overlay|dns]",
+		Use:   "status [peers|pods|services|overlay|dns|policies]",
 		Short: "Show the status of this node",
 		Long: `Show the status of this node, its peers, and the problems that need attention.
 
@@ -27,6 +27,7 @@ func newStatusCommand() *cobra.Command {
   status services  the addresses and ports of all services
   status overlay   the packets sent to and received from each peer
   status dns       the DNS server: queries, cache and upstreams
+  status policies  the NetworkPolicies, and the connections that they denied
 
 The counters of a service count what has passed through this node since the
 address and port were configured. CONNECTIONS counts only connections that were
@@ -34,11 +35,14 @@ sent to an endpoint. PACKETS and BYTES count both directions. With -o json, the
 numbers are exact: see serviceList[].frontends[].counters.`,
 		Example:   "  poplin status\n  poplin status services\n  poplin status --check   # the exit code is 0 if the node works",
 		Args:      cobra.MatchAll(cobra.MaximumNArgs(1), cobra.OnlyValidArgs),
-		ValidArgs: []string{"peers", "pods", "services", "overlay", "dns"},
+		ValidArgs: []string{"peers", "pods", "services", "overlay", "dns", "policies"},
 		RunE: func(c *cobra.Command, args []string) error {
 			part := ""
 			if len(args) == 1 {
 				part = args[0]
+			}
+			if part == "policies" {
+				return showPolicies(c, api.NewClient(runDir), output, watch, check)
 			}
 			show := func(s api.Status) error {
 				if output == "json" {
@@ -148,6 +152,10 @@ func statusSummary(s api.Status) string {
 	if s.Sync != nil {
 		s.Sync = new(*s.Sync)
 		s.Sync.Fetched, s.Sync.StaleAfter = time.Time{}, time.Time{}
+	}
+	if s.Policies != nil {
+		s.Policies = new(*s.Policies)
+		s.Policies.Dropped, s.Policies.Audited = api.DenialCounts{}, api.DenialCounts{}
 	}
 	s.Rounds, s.Updating = 0, false
 	s.Overlay.Peers, s.DNS = nil, nil

@@ -90,6 +90,9 @@ func writeNode(w io.Writer, s api.Status, now time.Time) {
 		row("Underlay", "%s, %s", s.Underlay.Link, joinText(s.Underlay.Addresses))
 	}
 	row("Services", "%d (%d of %d endpoints ready)", s.Services, s.EndpointsReady, s.Endpoints)
+	if s.Policies != nil {
+		row("Policies", "%s", policySummaryText(s.Policies))
+	}
 	if s.LastDrift != nil {
 		row("Drift", "%d repaired (last: %s, %s ago)", s.Drift, s.LastDrift.What, ago(now, s.LastDrift.At))
 	}

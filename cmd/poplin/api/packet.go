@@ -87,6 +87,8 @@ type PacketPath struct {
 	Masqueraded bool           `json:"masqueraded"`
 	Link        string         `json:"link,omitempty"`
 	Gateway     *netip.Addr    `json:"gateway,omitempty"`
+	// Policies has what NetworkPolicy says at the two ends, egress first.
+	Policies []PolicyCheck `json:"policies,omitempty"`
 	// Steps are the matching rules that follow those shared by all paths.
 	Steps []PacketStep `json:"steps,omitempty"`
 }

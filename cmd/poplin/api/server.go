@@ -196,6 +196,9 @@ func handler(b Backend) http.Handler {
 	if h, ok := b.(Historian); ok {
 		handle("GET /v1/history", func(*http.Request) (any, error) { return h.History(), nil })
 	}
+	if p, ok := b.(PolicyReporter); ok {
+		handle("GET /v1/policies", func(r *http.Request) (any, error) { return p.Policies(r.Context()) })
+	}
 	handle("POST /v1/reload", func(r *http.Request) (any, error) { return nil, b.Reload(r.Context()) })
 	handle("POST /v1/rekey", func(*http.Request) (any, error) { return nil, b.Rekey() })
 	handle("POST /v1/ack", func(r *http.Request) (any, error) { return nil, b.Ack(r.URL.Query().Get("revision")) })

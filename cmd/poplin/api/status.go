@@ -61,6 +61,7 @@ type Status struct {
 	EndpointsReady int            `json:"endpointsReady"`
 	ServiceList    []Service      `json:"serviceList"`
 	DNS            *DNS           `json:"dns,omitempty"`
+	Policies       *PolicySummary `json:"policies,omitempty"` // nil while they are off
 	Drift          int            `json:"drift"`
 	LastDrift      *Drift         `json:"lastDrift,omitempty"`
 	LastApply      *Apply         `json:"lastApply"`

@@ -27,6 +27,10 @@ func (d *Daemon) serveMetrics(ctx context.Context) error {
 
 // readMetrics returns the state of this node for a scrape.
 func (d *Daemon) readMetrics() metrics.Node {
+	if n := d.node.Load(); n != nil {
+		n.denials.refresh(context.Background())
+	}
+
 	snap := d.status.snapshot()
 	n := metrics.Node{Status: d.Status(), Selected: metrics.SelectServices(snap.Result.Services, d.o.MetricsServices)}
 	running := d.node.Load()

@@ -23,10 +23,11 @@ type node struct {
 	targets    targets
 	engines    *engines
 	docker     *dockerNetwork
-	loop       *reconciler.Loop // nil for --once, like the next three
+	loop       *reconciler.Loop // nil for --once, like the next four
 	gossip     *gossipAgent
 	live       liveCluster
 	components []component
+	denials    *denialWatcher
 
 	// The fields below belong to rounds. Others use them in loop.BetweenRounds.
 	gatherer gatherer
@@ -79,6 +80,7 @@ func (n *node) connect(engine *reconciler.Engine) {
 		tick: cmp.Or(o.RolloutTick, time.Second), running: map[rollout.Check]*runningCheck{},
 	}
 
+	n.denials = newDenialWatcher(t.nft, o.Log)
 	n.live = liveCluster{paths, ready, unserved}
 	n.gatherer = gatherer{o: o, targets: t, saved: n.saved, engines: n.engines, cluster: n.live}
 
@@ -92,6 +94,7 @@ func (n *node) connect(engine *reconciler.Engine) {
 		paths,
 		&connectionTables{nft: t.nft, status: &n.status, log: o.Log},
 		&forgedPackets{nft: t.nft, status: &n.status, log: o.Log},
+		n.denials,
 		&externalAccess{announcer: announce.New(announce.Options{Log: o.Log}), listeners: listen.New(o.Log)},
 		unserved,
 		resolver,

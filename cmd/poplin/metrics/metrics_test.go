@@ -31,6 +31,7 @@ func troubled() string {
 	n := Node{
 		Status: api.Status{
 			Services: 3,
+			Policies: &api.PolicySummary{Dropped: api.DenialCounts{Egress: 5}},
 			Sync:     &syncstate.Status{Error: "no route to host"},
 			Revision: "caf\xe9@4f2c9e1",
 			Peers:    []api.Peer{{Name: "beta", State: "alive", Silent: true, PathMTU: 1300}},
@@ -52,9 +53,11 @@ func troubled() string {
 func TestScrape(t *testing.T) {
 	text := troubled()
 	for line, want := range map[string]bool{
-		`poplin_revision_info{digest="",revision="caf?@4f2c9e1"} 1`: true,
-		`poplin_apply_failures_total{target="nftables"} 1`:          true,
-		`poplin_drift_repaired_total{kind="table"} 0`:               true,
+		`poplin_revision_info{digest="",revision="caf?@4f2c9e1"} 1`:          true,
+		`poplin_apply_failures_total{target="nftables"} 1`:                   true,
+		`poplin_drift_repaired_total{kind="table"} 0`:                        true,
+		`poplin_policy_denials_total{action="dropped",direction="egress"} 5`: true,
+		`poplin_policy_denials_total{action="audited",direction="egress"} 0`: true,
 		`poplin_sync_up 0`:                                                          true,
 		`poplin_sync_last_fetch_timestamp_seconds 0`:                                true,
 		`poplin_peer_up{node="beta"} 0`:                                             true,

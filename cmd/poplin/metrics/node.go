@@ -40,6 +40,7 @@ func (read collector) Collect(out chan<- prometheus.Metric) {
 	s.rollout(n)
 	s.peers(n)
 	s.traffic(n)
+	s.policies(n)
 	s.services(n)
 }
 
@@ -145,6 +146,18 @@ func (s scrape) traffic(n Node) {
 			requests(float64(count), reply.Type, reply.Rcode)
 		}
 	}
+}
+
+func (s scrape) policies(n Node) {
+	if n.Policies == nil {
+		return
+	}
+
+	denials := s.metric("poplin_policy_denials_total", "First packets of connections that NetworkPolicy denies.", "direction", "action")
+	denials(float64(n.Policies.Dropped.Ingress), "ingress", "dropped")
+	denials(float64(n.Policies.Dropped.Egress), "egress", "dropped")
+	denials(float64(n.Policies.Audited.Ingress), "ingress", "audited")
+	denials(float64(n.Policies.Audited.Egress), "egress", "audited")
 }
 
 func (s scrape) services(n Node) {

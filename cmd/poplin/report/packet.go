@@ -72,6 +72,7 @@ func (p PacketExplainer) Explain() (api.PacketExplanation, error) {
 	out.Steps = apiSteps(trace.Paths[0].Steps[:common])
 	for _, w := range trace.Paths {
 		path := p.describePath(w, common)
+		out.Notes = append(out.Notes, p.applyPolicies(packet, w, &path)...)
 		out.Notes = append(out.Notes, p.applyFilters(packet, w, &path)...)
 		out.Paths = append(out.Paths, path)
 	}

@@ -84,6 +84,9 @@ func (p PacketExplainer) dropReason(w ruleset.Path) string {
 		}
 		return fmt.Sprintf("%s of %s is Local, and no endpoint is on this node", policy, f.Group.Name)
 	}
+	if droppedByPolicy(w) {
+		return "by NetworkPolicy"
+	}
 	last, _ := w.Last()
 	switch last.Chain {
 	case object.ChainRestricted, object.ChainNodePortRestricted:

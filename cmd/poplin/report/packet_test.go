@@ -71,7 +71,12 @@ spec: {clusterIP: 10.96.0.24, sessionAffinity: ClientIP, selector: {app: web}, p
 // ask for.
 func newPacketExplainer(t *testing.T, peer view.Liveness) PacketExplainer {
 	t.Helper()
-	in := testInputs(t, packetText, membership.Snapshot{Joined: true, Peers: []membership.Peer{{Peer: view.Peer{
+	return explainerOf(t, packetText, peer)
+}
+
+func explainerOf(t *testing.T, documents string, peer view.Liveness) PacketExplainer {
+	t.Helper()
+	in := testInputs(t, documents, membership.Snapshot{Joined: true, Peers: []membership.Peer{{Peer: view.Peer{
 		Name: "node-2", State: peer, Info: record.Info{Underlay: goldentest.Addresses("192.0.2.2"), Backend: record.Backend{Kind: "udp"}, HasHostPods: true},
 		Pods: []record.Pod{{Namespace: "default", Name: "b", Addresses: goldentest.Addresses("10.244.2.11"), Ready: true}},
 	}}}})

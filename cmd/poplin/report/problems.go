@@ -23,7 +23,7 @@ func collectProblems(docs revision.State, snap Snapshot) []view.Problem {
 	return slices.Concat(documentProblems(docs), roundProblems(snap.LastRound), snap.Inputs.Members.Problems, r.Problems,
 		unenforcedPolicies(docs.Current), failedPeers(snap), podsOutsideSubnets(r.View.Peers),
 		unreadyServices(r.Services, snap.LostEndpoints...), oversizedServices(r.Services),
-		unannouncedAddresses(r.Outside.LoadBalancerAddresses))
+		unannouncedAddresses(r.Outside.LoadBalancerAddresses), hiddenClients(snap.Inputs.Revision))
 }
 
 // documentProblems reports why the node does not follow or keep the newest documents.

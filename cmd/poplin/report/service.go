@@ -29,7 +29,8 @@ func Service(snap Snapshot, name schema.Name, observed reconciler.State, counts 
 	out := api.ServiceExplanation{
 		APIVersion: api.APIVersion, Kind: "ServiceExplanation", Node: snap.Inputs.Node, Revision: snap.Inputs.Revision.ID,
 		Namespace: name.Namespace, Name: name.Name, Origin: snap.origin(s.Place), Type: string(s.Type), Selector: s.Selector,
-		Notes: serviceNotes(s), Ports: []api.ExplainedPort{}, Elements: explainedElements(snap.Result.State, observed, name),
+		Notes: append(serviceNotes(s), isolationNotes(c, s)...), Ports: []api.ExplainedPort{},
+		Elements: explainedElements(snap.Result.State, observed, name),
 	}
 	reasons := services.Reasons{}
 	for _, p := range snap.Result.View.Self.Pods {

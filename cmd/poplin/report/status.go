@@ -43,6 +43,7 @@ func Status(node string, docs revision.State, snap Snapshot) api.Status {
 	}
 	fillNode(&s, snap)
 	fillMembers(&s, snap)
+	s.Policies = summarizePolicies(snap)
 	fillServices(&s, snap.Result.Services)
 	fillAnnounced(&s, snap.Result.Outside.LoadBalancerAddresses)
 	return s

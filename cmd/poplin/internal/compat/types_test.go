@@ -120,6 +120,7 @@ var jsonTypes = map[string]string{
 	"explain-service": "cmd/poplin/api.ServiceExplanation", "explain-packet": "cmd/poplin/api.PacketExplanation",
 	"env": "cmd/poplin/api.Environment", "tree": "cmd/poplin/api.Tree", "error": "cmd/poplin/api.failure",
 	"container": "cmd/poplin/api.Container", "container-network": "cmd/poplin/api.ContainerNetwork",
+	"policies":     "cmd/poplin/api.Policies",
 	"history":      "cmd/poplin/api.History",
 	"state-group":  "reconciler/object.encodedGroup",
 	"gossip-delta": "overlay/record.Delta", "gossip-request": "overlay/record.Request", "gossip-records": "overlay/record.Records",

@@ -1,0 +1,90 @@
+package api
+
+import (
+	"context"
+	"time"
+
+	"github.com/poplin-net/poplin/schema"
+)
+
+// PolicySummary is the state of NetworkPolicy on a node that audits or enforces it.
+type PolicySummary struct {
+	Mode     schema.PolicyMode `json:"mode"`
+	Policies int               `json:"policies"`
+	// IsolatedPods counts the pods of this node that a policy selects.
+	IsolatedPods int `json:"isolatedPods"`
+	// Dropped and Audited count denials since the daemon started. Audited packets have passed.
+	Dropped DenialCounts `json:"dropped"`
+	Audited DenialCounts `json:"audited"`
+}
+
+// DenialCounts counts denied packets that would open a connection, including retransmissions.
+type DenialCounts struct {
+	Ingress uint64 `json:"ingress"`
+	Egress  uint64 `json:"egress"`
+}
+
+// Policies lists the policies of a node's revision, and the connections that they denied on the node.
+type Policies struct {
+	APIVersion string            `json:"apiVersion"`
+	Kind       string            `json:"kind"` // Policies
+	Node       string            `json:"node"`
+	Mode       schema.PolicyMode `json:"mode"`
+	Policies   []Policy          `json:"policies"`
+	// Denials are those of the last day, the latest first.
+	Denials []Denial `json:"denials"`
+	// Incomplete has the reasons why denials may be missing.
+	Incomplete []string `json:"incomplete,omitempty"`
+}
+
+// Policy is a NetworkPolicy, as it concerns one node.
+type Policy struct {
+	PolicyReference
+	Directions []string `json:"directions"` // ingress, egress
+	// Pods are the pods of this node that it isolates.
+	Pods []string `json:"pods"`
+}
+
+// PolicyReference is a NetworkPolicy, and its place or that of one of its rules.
+type PolicyReference struct {
+	Namespace string `json:"namespace"`
+	Name      string `json:"name"`
+	Origin    Origin `json:"origin"`
+}
+
+// Denial sums up the denied connections from one address to one port.
+type Denial struct {
+	// From and To have the owners of the addresses at the time of the denial. To is behind the Service, if any.
+	From      PacketEnd `json:"from"`
+	To        PacketEnd `json:"to"`
+	Protocol  string    `json:"protocol"` // tcp, udp, sctp, icmp, or a number
+	Port      uint16    `json:"port,omitempty"`
+	Direction string    `json:"direction"` // ingress of To, or egress of From
+	Action    string    `json:"action"`    // dropped, audited
+	// Packets counts those that would open a connection, including retransmissions.
+	Packets uint64    `json:"packets"`
+	Last    time.Time `json:"last"`
+}
+
+// PolicyCheck is what NetworkPolicy says about a packet at one end of its connection.
+type PolicyCheck struct {
+	Direction string    `json:"direction"` // egress of the sender, or ingress of the receiver
+	End       PacketEnd `json:"end"`
+	Verdict   string    `json:"verdict"` // allowed, denied, or audited: it would be denied
+	Message   string    `json:"message"`
+	// Policies has the rules that allow the packet, or else the policies that isolate the pod.
+	Policies []PolicyReference `json:"policies,omitempty"`
+	Remedy   string            `json:"remedy,omitempty"`
+	// FromDocuments says that another node checks this end, whose kernel was not asked.
+	FromDocuments bool `json:"fromDocuments,omitempty"`
+}
+
+// PolicyReporter is a Backend that knows NetworkPolicy.
+type PolicyReporter interface {
+	Policies(ctx context.Context) (Policies, error)
+}
+
+// Policies returns the node's policies and its recent denials.
+func (c *Client) Policies(ctx context.Context) (Policies, error) {
+	return get[Policies](ctx, c, "/v1/policies")
+}

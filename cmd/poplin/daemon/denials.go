@@ -1,0 +1,204 @@
+package daemon
+
+import (
+	"context"
+	"log/slog"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/poplin-net/poplin/cmd/poplin/api"
+	"github.com/poplin-net/poplin/cmd/poplin/planner"
+	"github.com/poplin-net/poplin/cmd/poplin/report"
+	"github.com/poplin-net/poplin/reconciler/nft"
+	"github.com/poplin-net/poplin/reconciler/view"
+	"github.com/poplin-net/poplin/reconciler/wake"
+	"github.com/poplin-net/poplin/schema"
+)
+
+const (
+	denialInterval = 2 * time.Second
+	// maxOwnerRounds limits the rounds whose addresses are kept from one read to the next.
+	maxOwnerRounds = 16
+)
+
+// denialSource is the part of nft.Target that knows denials.
+type denialSource interface {
+	DenialTotals(ctx context.Context) (map[nft.DenialCounter]uint64, error)
+	Denied(ctx context.Context) (nft.Denied, error)
+}
+
+// denialWatcher is the component that collects what NetworkPolicy denies. It reads nothing while
+// policies are off.
+type denialWatcher struct {
+	kernel    denialSource
+	log       *slog.Logger
+	activated chan struct{}
+
+	// mu guards what rounds and status use, and is never held during a read.
+	mu               sync.Mutex
+	mode             schema.PolicyMode // changes only under reading, too
+	owners           ownerHistory
+	dropped, audited api.DenialCounts
+
+	reading sync.Mutex
+	denials denialLog
+	stale   bool  // the flows must be read even if no total changes
+	err     error // of the last read
+}
+
+func newDenialWatcher(kernel denialSource, log *slog.Logger) *denialWatcher {
+	return &denialWatcher{kernel: kernel, log: log, activated: make(chan struct{}, 1)}
+}
+
+// Prepare implements preparer.
+func (w *denialWatcher) Prepare(in inputs, result planner.Result) {
+	cluster := in.Revision.Config.Cluster
+	if cluster.NetworkPolicy != w.currentMode() {
+		w.setMode(cluster.NetworkPolicy)
+	}
+
+	w.mu.Lock()
+	defer w.mu.Unlock()
+
+	if !w.mode.Active() {
+		w.owners = nil
+		return
+	}
+
+	if len(w.owners) == maxOwnerRounds {
+		w.owners = slices.Delete(w.owners, 1, 2)
+	}
+	w.owners = append(w.owners, &addressOwners{
+		since: time.Now(), view: result.View, underlay: result.Host.Underlay.Addresses,
+		dns: slices.Concat(cluster.DNS.Addresses, result.View.Self.FormerDNS),
+	})
+}
+
+func (w *denialWatcher) currentMode() schema.PolicyMode {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+
+	return w.mode
+}
+
+// setMode reads the kernel before the round changes it, so that denials count for the mode that they had.
+func (w *denialWatcher) setMode(mode schema.PolicyMode) {
+	w.refresh(context.Background())
+
+	w.reading.Lock()
+	defer w.reading.Unlock()
+
+	if mode.Active() && !w.currentMode().Active() {
+		// The previous daemon has counted what the kernel has now. A read that fails now fails again, and is logged then.
+		w.denials.totals, _ = w.kernel.DenialTotals(context.Background())
+		w.stale = true
+		wake.Signal(w.activated)
+	}
+
+	w.mu.Lock()
+	defer w.mu.Unlock()
+
+	w.mode = mode
+}
+
+// Run implements component.
+func (w *denialWatcher) Run(ctx context.Context) error {
+	for wake.Wait(ctx, w.activated) {
+		for w.currentMode().Active() && wake.Wait(ctx, time.After(denialInterval)) {
+			w.refresh(ctx)
+		}
+	}
+	return nil
+}
+
+// refresh reads the denials since the last read.
+func (w *denialWatcher) refresh(ctx context.Context) {
+	w.reading.Lock()
+	defer w.reading.Unlock()
+
+	w.mu.Lock()
+	mode, active := w.mode, len(w.owners) > 0
+	w.mu.Unlock()
+	if !active || !mode.Active() {
+		return
+	}
+
+	started := time.Now()
+	err := w.read(ctx, mode)
+	if err != nil && w.err == nil && ctx.Err() == nil {
+		w.log.Warn("cannot read the denials of policies", "error", err)
+	}
+	w.err = err
+
+	w.mu.Lock()
+	defer w.mu.Unlock()
+
+	w.dropped, w.audited = w.denials.dropped, w.denials.audited
+	for err == nil && len(w.owners) > 1 && w.owners[1].since.Before(started) {
+		w.owners = slices.Delete(w.owners, 0, 1)
+	}
+}
+
+// read lists the flows, of which there can be thousands, only if a total has changed.
+func (w *denialWatcher) read(ctx context.Context, mode schema.PolicyMode) error {
+	totals, err := w.kernel.DenialTotals(ctx)
+	if err != nil {
+		return err
+	}
+
+	if w.stale = w.denials.addTotals(totals, mode) || w.stale; !w.stale {
+		return nil
+	}
+
+	flows, err := w.kernel.Denied(ctx)
+	if err != nil {
+		return err
+	}
+
+	w.mu.Lock()
+	owners := slices.Clone(w.owners)
+	w.mu.Unlock()
+
+	w.denials.addFlows(flows, mode, owners, time.Now())
+	w.stale = false
+	return nil
+}
+
+// Problems implements component. A denial is what the documents ask for.
+func (*denialWatcher) Problems(report.Snapshot) []view.Problem { return nil }
+
+// Describe implements describer.
+func (w *denialWatcher) Describe(s *api.Status, _ report.Snapshot) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+
+	if s.Policies != nil {
+		s.Policies.Dropped, s.Policies.Audited = w.dropped, w.audited
+	}
+}
+
+// list adds the denials up to now to a report.
+func (w *denialWatcher) list(ctx context.Context, p *api.Policies) {
+	w.refresh(ctx)
+
+	w.reading.Lock()
+	defer w.reading.Unlock()
+
+	w.denials.describe(p, time.Now())
+	if w.err != nil && p.Mode.Active() {
+		p.Incomplete = append(p.Incomplete, "cannot read the kernel: "+w.err.Error())
+	}
+}
+
+// Policies implements api.PolicyReporter.
+func (d *Daemon) Policies(ctx context.Context) (api.Policies, error) {
+	n, err := d.configured()
+	if err != nil {
+		return api.Policies{}, err
+	}
+
+	p := report.Policies(d.status.snapshot())
+	n.denials.list(ctx, &p)
+	return p, nil
+}

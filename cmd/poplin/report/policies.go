@@ -1,0 +1,180 @@
+package report
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+
+	"github.com/poplin-net/poplin/cmd/poplin/api"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/policy"
+	"github.com/poplin-net/poplin/cmd/poplin/revision"
+	"github.com/poplin-net/poplin/reconciler/view"
+	"github.com/poplin-net/poplin/schema"
+)
+
+// Policies returns the policies of a node's revision, without denials.
+func Policies(snap Snapshot) api.Policies {
+	c := snap.Inputs.Revision.Config
+	out := api.Policies{
+		APIVersion: api.APIVersion, Kind: "Policies", Node: snap.Inputs.Node, Mode: cmp.Or(c.Cluster.NetworkPolicy, schema.PolicyOff),
+		Policies: []api.Policy{}, Denials: []api.Denial{},
+	}
+
+	rules := policy.NewRules(c)
+	pods := map[*schema.NetworkPolicy][]string{}
+	for _, pod := range c.PodsOn(out.Node) {
+		for _, p := range slices.Concat(rules.Isolating(policy.Ingress, pod), rules.Isolating(policy.Egress, pod)) {
+			pods[p] = append(pods[p], pod.Meta.Name.String())
+		}
+	}
+
+	for _, p := range c.Policies {
+		entry := api.Policy{PolicyReference: snap.policyReference(p, p.Place), Pods: append([]string{}, slices.Compact(pods[p])...)}
+		for _, d := range policy.Directions() {
+			if d.Of(p).Isolates {
+				entry.Directions = append(entry.Directions, d.String())
+			}
+		}
+		out.Policies = append(out.Policies, entry)
+	}
+	return out
+}
+
+func (snap Snapshot) policyReference(p *schema.NetworkPolicy, place schema.Place) api.PolicyReference {
+	return api.PolicyReference{Namespace: p.Namespace, Name: p.Meta.Name.Name, Origin: snap.origin(place)}
+}
+
+// summarizePolicies returns nil unless policies are active.
+func summarizePolicies(snap Snapshot) *api.PolicySummary {
+	if snap.Inputs.Revision == nil || !snap.Inputs.Revision.Config.Cluster.NetworkPolicy.Active() {
+		return nil
+	}
+
+	c := snap.Inputs.Revision.Config
+	rules := policy.NewRules(c)
+	out := &api.PolicySummary{Mode: c.Cluster.NetworkPolicy, Policies: len(c.Policies)}
+	for _, pod := range c.PodsOn(snap.Inputs.Node) {
+		if len(rules.Isolating(policy.Ingress, pod)) > 0 || len(rules.Isolating(policy.Egress, pod)) > 0 {
+			out.IsolatedPods++
+		}
+	}
+	return out
+}
+
+// selectedPods returns the pods that the selector of a service matches.
+func selectedPods(c *schema.Config, s *schema.Service) []*schema.Pod {
+	first, _ := slices.BinarySearchFunc(c.Pods, s.Namespace, func(p *schema.Pod, n string) int { return cmp.Compare(p.Namespace, n) })
+
+	var out []*schema.Pod
+	for _, p := range c.Pods[first:] {
+		if p.Namespace != s.Namespace || len(s.Selector) == 0 {
+			break
+		}
+		if p.HasLabels(s.Selector) {
+			out = append(out, p)
+		}
+	}
+	return out
+}
+
+// isolationNotes says that ready endpoints of a service may not accept a client.
+func isolationNotes(c *schema.Config, s *schema.Service) []string {
+	rules := policy.NewRules(c)
+
+	var names []string
+	for _, pod := range selectedPods(c, s) {
+		for _, p := range rules.Isolating(policy.Ingress, pod) {
+			names = append(names, fmt.Sprintf("%s (%s)", p.Meta.Name, p.Place))
+		}
+	}
+	if len(names) == 0 {
+		return nil
+	}
+
+	slices.Sort(names)
+	effect := "accept"
+	if c.Cluster.NetworkPolicy == schema.PolicyAudit {
+		effect = "would accept"
+	}
+	return []string{fmt.Sprintf("endpoints %s only the clients that NetworkPolicy allows: %s; check a client with `poplin explain packet`",
+		effect, view.JoinNames(slices.Compact(names)))}
+}
+
+// hiddenClients reports services that replace the address of a client, although a policy of
+// their endpoints tests it.
+func hiddenClients(r *revision.Revision) []view.Problem {
+	if r == nil || len(r.Config.Policies) == 0 {
+		return nil
+	}
+
+	var out []view.Problem
+	rules := policy.NewRules(r.Config)
+	for _, s := range r.Config.Services {
+		if s.ExternalLocal || s.Type != schema.NodePort && s.Type != schema.LoadBalancer && len(s.ExternalIPs) == 0 {
+			continue
+		}
+
+		for _, pod := range selectedPods(r.Config, s) {
+			g, found := addressRule(rules, s, pod)
+			if !found {
+				continue
+			}
+
+			out = append(out, view.Problem{
+				Code: "policy-client-hidden", Subject: "service " + s.Meta.Name.String(),
+				What: fmt.Sprintf("NetworkPolicy %s (%s) tests the addresses of the clients of service %s, but sees a node's address "+
+					"for those that arrive through another node", g.Policy.Meta.Name, g.Rule.Place, s.Meta.Name),
+				Remedy: fmt.Sprintf("set externalTrafficPolicy: Local in the Service (%s)", s.Place),
+			})
+			break
+		}
+	}
+	return out
+}
+
+// addressRule returns a rule with an ipBlock for a port of a service that a pod does not open to all addresses.
+func addressRule(rules *policy.Rules, s *schema.Service, pod *schema.Pod) (policy.Grant, bool) {
+	var open policy.Ports
+	var limited []policy.Grant
+	for _, p := range rules.Isolating(policy.Ingress, pod) {
+		for i := range p.Ingress.Rules {
+			rule := &p.Ingress.Rules[i]
+			if admitsAll(rule, s.Families) {
+				open = open.Union(policy.RulePorts(rule, pod))
+			} else if slices.ContainsFunc(rule.Peers, func(p schema.PolicyPeer) bool { return limitsAddresses(p.Block) }) {
+				limited = append(limited, policy.Grant{Policy: p, Rule: rule, Ports: policy.RulePorts(rule, pod)})
+			}
+		}
+	}
+
+	for _, port := range s.Ports {
+		number := port.Target.Number
+		for _, named := range pod.Ports {
+			if named.Name != "" && named.Name == port.Target.Name && named.Protocol == port.Protocol {
+				number = named.Port
+			}
+		}
+
+		for _, g := range limited {
+			if g.Ports.Contains(port.Protocol, number) && !open.Contains(port.Protocol, number) {
+				return g, true
+			}
+		}
+	}
+	return policy.Grant{}, false
+}
+
+// limitsAddresses reports whether a block has only some addresses of its family. It may be nil.
+func limitsAddresses(b *schema.IPBlock) bool {
+	return b != nil && (b.CIDR.Bits() > 0 || len(b.Except) > 0)
+}
+
+// admitsAll reports whether a rule matches all addresses of some families.
+func admitsAll(rule *schema.PolicyRule, families []schema.Family) bool {
+	lacks := func(f schema.Family) bool {
+		return !slices.ContainsFunc(rule.Peers, func(p schema.PolicyPeer) bool {
+			return p.Block != nil && !limitsAddresses(p.Block) && schema.FamilyOf(p.Block.CIDR.Addr()) == f
+		})
+	}
+	return len(rule.Peers) == 0 || !slices.ContainsFunc(families, lacks)
+}

@@ -1,0 +1,123 @@
+package report
+
+import (
+	"fmt"
+	"net/netip"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/poplin-net/poplin/cmd/poplin/api"
+	"github.com/poplin-net/poplin/cmd/poplin/revision"
+	"github.com/poplin-net/poplin/reconciler/goldentest"
+	"github.com/poplin-net/poplin/reconciler/linux"
+	"github.com/poplin-net/poplin/reconciler/view"
+	"github.com/poplin-net/poplin/schema"
+)
+
+// withPolicies returns packetText with a mode and further documents.
+func withPolicies(mode, documents string) string {
+	return strings.Replace(packetText, "spec: {overlay:", "spec: {networkPolicy: "+mode+", overlay:", 1) + "---\n" + documents
+}
+
+// routesWithOwnAddresses is packetRoutes with the addresses of the bridge and of the DNS server.
+func routesWithOwnAddresses(to netip.Addr) linux.NextHop {
+	if slices.Contains(goldentest.Addresses("10.244.1.1", "10.96.0.10"), to) {
+		return linux.NextHop{Local: true, Source: to}
+	}
+	return packetRoutes(to)
+}
+
+// TestExplainPolicies traces the packets of the section queries, "MODE FROM TO", through the compiled rules.
+func TestExplainPolicies(t *testing.T) {
+	goldentest.Run(t, "testdata/explain_policies.txtar", func(t *testing.T, c goldentest.Case) map[string]string {
+		policies, _ := c.Section("policies")
+		queries, _ := c.Section("queries")
+
+		var out strings.Builder
+		for line := range strings.Lines(queries) {
+			words := strings.Fields(line)
+			to, err := api.ParsePacketTarget(words[2])
+			if err != nil {
+				t.Fatal(err)
+			}
+
+			p := explainerOf(t, withPolicies(words[0], policies), view.Alive)
+			p.Hop = routesWithOwnAddresses
+			p.Query = api.PacketQuery{From: words[1], To: to}
+			trace, err := p.Explain()
+			if err != nil {
+				t.Fatal(err)
+			}
+
+			out.WriteString(line)
+			for _, path := range trace.Paths {
+				fmt.Fprintln(&out, strings.TrimRight(fmt.Sprintf("  %s %s %s", path.Outcome, path.Destination, path.Reason), " "))
+				for _, c := range path.Policies {
+					fmt.Fprintf(&out, "    %s %s on %s, from the documents %t: %s\n", c.Verdict, c.Direction, c.End.Node, c.FromDocuments, c.Message)
+					if c.Remedy != "" {
+						fmt.Fprintf(&out, "      %s\n", c.Remedy)
+					}
+				}
+			}
+			for _, n := range trace.Notes {
+				fmt.Fprintf(&out, "  note: %s\n", n)
+			}
+		}
+		return map[string]string{"answers": out.String()}
+	})
+}
+
+func ingressPolicy(rules string) string {
+	return "apiVersion: networking.k8s.io/v1\nkind: NetworkPolicy\nmetadata: {name: p}\n" +
+		"spec: {podSelector: {matchLabels: {app: web}}, ingress: [" + rules + "]}\n"
+}
+
+// TestExplainStaleKernel checks the note for a kernel that does not have the policies of the documents.
+func TestExplainStaleKernel(t *testing.T) {
+	p := explainerOf(t, withPolicies("enforce", ingressPolicy("")), view.Alive)
+	p.Tables = newPacketExplainer(t, view.Alive).Tables
+	p.Query.From = "default/b"
+	p.Query.To, _ = api.ParsePacketTarget("10.244.1.11:80")
+
+	trace, err := p.Explain()
+	const want = "the kernel and the documents disagree about ingress of default/a; see `poplin status`"
+	if err != nil || trace.Paths[0].Outcome != "forwarded" || !slices.Contains(trace.Notes, want) {
+		t.Errorf("%v\n%s", err, packetLines(trace))
+	}
+}
+
+func TestHiddenClients(t *testing.T) {
+	const office = "{from: [{ipBlock: {cidr: 203.0.113.0/24}}]"
+	both := []string{"service default/few", "service default/web"} // near is Local, and sticky has only a cluster IP
+
+	for rules, want := range map[string][]string{
+		office + "}":                      both,
+		office + ", ports: [{port: 80}]}": both,
+		"{from: [{ipBlock: {cidr: 0.0.0.0/0, except: [10.244.0.0/16]}}]}": both,
+		office + ", ports: [{port: 81}]}":                                 nil,
+		office + "}, {ports: [{port: 80}]}":                               nil,
+		office + "}, {from: [{ipBlock: {cidr: 0.0.0.0/0}}]}":              nil,
+		"{from: [{podSelector: {}}]}":                                     nil,
+	} {
+		var got []string
+		for _, p := range hiddenClients(&revision.Revision{Config: goldentest.Config(t, withPolicies("enforce", ingressPolicy(rules)))}) {
+			if got = append(got, p.Subject); p.Critical {
+				t.Errorf("%s is critical", p.Subject)
+			}
+		}
+		if !slices.Equal(got, want) {
+			t.Errorf("%s: %v, want %v", rules, got, want)
+		}
+	}
+}
+
+func TestServiceNamesPolicies(t *testing.T) {
+	p := explainerOf(t, withPolicies("enforce", ingressPolicy("")), view.Alive)
+	for name, want := range map[string]bool{"web": true, "nobody": false} {
+		e, err := Service(p.Snapshot, schema.Name{Namespace: "default", Name: name}, p.Tables, nil)
+		if got := strings.Contains(fmt.Sprint(e.Notes), "NetworkPolicy allows: default/p (all.yaml:"); err != nil || got != want {
+			t.Errorf("%s: %v %v", name, e.Notes, err)
+		}
+	}
+}
