@@ -8,6 +8,7 @@ import (
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
 	"github.com/poplin-net/poplin/cmd/poplin/planner"
+	"github.com/poplin-net/poplin/reconciler/object"
 	"github.com/poplin-net/poplin/schema"
 )
 
@@ -43,6 +44,9 @@ func writePlan(w io.Writer, p api.Plan, verbose bool) error {
 		printf(w, "Changes on %s from revision %s to %s:\n", p.Node, p.From, p.Revision)
 	} else {
 		printf(w, "Changes on %s for revision %s:\n", p.Node, p.Revision)
+	}
+	if !verbose {
+		p.Operations = foldPolicyElements(p.Operations)
 	}
 	for _, g := range groupOperations(p.Operations) {
 		if err := g.write(w, verbose); err != nil {
@@ -89,6 +93,21 @@ func writeConsequences(w io.Writer, list []planner.Consequence, verbose bool) {
 	}
 }
 
+// policyGroup is the group of all elements of policies, without --verbose.
+const policyGroup = "policies"
+
+// foldPolicyElements moves the elements of policies, which have a group for each pod and node, into one group.
+func foldPolicyElements(list []api.Operation) []api.Operation {
+	list = slices.Clone(list)
+	for i, op := range list {
+		// The key is "element FAMILY TABLE SET { … }".
+		if words := strings.Fields(op.Key); op.Kind == "element" && len(words) > 3 && object.SetName(words[3]).IsPolicy() {
+			list[i].Group, list[i].Origin = policyGroup, api.Origin{}
+		}
+	}
+	return list
+}
+
 // operationGroup has the operations on one group of objects.
 type operationGroup struct {
 	name       string
@@ -129,7 +148,7 @@ func (g *operationGroup) write(w io.Writer, verbose bool) error {
 	elements := map[string]int{}
 	var order []string
 	for _, op := range g.operations {
-		if !verbose && op.Kind == "element" && len(g.operations) > 4 {
+		if !verbose && op.Kind == "element" && (len(g.operations) > 4 || g.name == policyGroup) {
 			key := op.Verb + "\t" + op.Cause
 			if elements[key]++; elements[key] == 1 {
 				order = append(order, key)

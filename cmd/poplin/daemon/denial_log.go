@@ -163,8 +163,8 @@ func (l *denialLog) describe(p *api.Policies, now time.Time) {
 	}
 }
 
-// addressOwners has the owners of addresses from one round to the next.
-type addressOwners struct {
+// roundOwners has the owners of addresses from one round to the next.
+type roundOwners struct {
 	since    time.Time
 	view     view.View
 	underlay []netip.Addr
@@ -173,7 +173,7 @@ type addressOwners struct {
 }
 
 // ownerHistory has the recent rounds, the oldest first.
-type ownerHistory []*addressOwners
+type ownerHistory []*roundOwners
 
 // find returns the owner of an address at a time. A container is denied before it is known, so an
 // address that no pod had gets the name of the next pod with it.
@@ -200,7 +200,7 @@ func (h ownerHistory) find(a netip.Addr, at time.Time) api.PacketEnd {
 	return end
 }
 
-func (o *addressOwners) lookUp(a netip.Addr) (api.PacketEnd, bool) {
+func (o *roundOwners) lookUp(a netip.Addr) (api.PacketEnd, bool) {
 	if o.index == nil {
 		o.index = map[netip.Addr]api.PacketEnd{}
 		o.addNode(o.view.Self.Name, o.underlay, o.view.Self.Pods)
@@ -216,7 +216,7 @@ func (o *addressOwners) lookUp(a netip.Addr) (api.PacketEnd, bool) {
 	return end, found
 }
 
-func (o *addressOwners) addNode(name string, underlay []netip.Addr, pods []record.Pod) {
+func (o *roundOwners) addNode(name string, underlay []netip.Addr, pods []record.Pod) {
 	for _, a := range underlay {
 		o.index[a] = api.PacketEnd{Address: a, Node: name}
 	}

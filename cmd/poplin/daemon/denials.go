@@ -69,7 +69,7 @@ func (w *denialWatcher) Prepare(in inputs, result planner.Result) {
 	if len(w.owners) == maxOwnerRounds {
 		w.owners = slices.Delete(w.owners, 1, 2)
 	}
-	w.owners = append(w.owners, &addressOwners{
+	w.owners = append(w.owners, &roundOwners{
 		since: time.Now(), view: result.View, underlay: result.Host.Underlay.Addresses,
 		dns: slices.Concat(cluster.DNS.Addresses, result.View.Self.FormerDNS),
 	})

@@ -186,10 +186,10 @@ func (c *comparison) comparePairs() (lost, gained []*difference) {
 				gets.add(sourceKey{c.ports.without(is, was), source.isPod()}, from)
 			}
 		}
-		losses.add(c.ends, to, loses)
-		gains.add(c.ends, to, gets)
+		losses.add(to, loses)
+		gains.add(to, gets)
 	}
-	return losses.list, gains.list
+	return losses.merge(c.ends), gains.merge(c.ends)
 }
 
 type sourceKey struct {
@@ -218,10 +218,13 @@ func (s *sources) add(key sourceKey, from int) {
 	s.ends[key] = append(list, from)
 }
 
-// differences merges the destinations whose sources and ports are the same.
-type differences struct {
-	list  []*difference
-	byKey map[differenceKey]*difference
+// differences has a difference for each destination and set of ports.
+type differences []*difference
+
+func (d *differences) add(to int, s sources) {
+	for _, key := range s.keys {
+		*d = append(*d, &difference{s.ends[key], []int{to}, key.ports})
+	}
 }
 
 type differenceKey struct {
@@ -230,29 +233,51 @@ type differenceKey struct {
 	toPods bool
 }
 
-func (d *differences) add(e *ends, to int, s sources) {
-	if d.byKey == nil {
-		d.byKey = map[differenceKey]*difference{}
+// keys returns the key of a difference with one destination. If that is a single pod, it may count as
+// its own source or not, which the second key stands for.
+func (d *difference) keys(e *ends) []differenceKey {
+	bits := make([]byte, len(e.list)/8+1)
+	for _, i := range d.from {
+		bits[i/8] |= 1 << (i % 8)
 	}
 
-	for _, key := range s.keys {
-		from := s.ends[key]
-		if key.pods && len(e.list[to].pods) == 1 && len(from) == len(e.existing)-1 {
-			from = e.existing // all other pods, which is the same list for each destination
-		}
-
-		bits := make([]byte, len(e.list)/8+1)
-		for _, i := range from {
-			bits[i/8] |= 1 << (i % 8)
-		}
-
-		k := differenceKey{string(bits), key.ports, e.list[to].isPod()}
-		if d.byKey[k] == nil {
-			d.byKey[k] = &difference{from: from, ports: key.ports}
-			d.list = append(d.list, d.byKey[k])
-		}
-		d.byKey[k].to = append(d.byKey[k].to, to)
+	to := d.to[0]
+	out := []differenceKey{{string(bits), d.ports, e.list[to].isPod()}}
+	if len(e.list[to].pods) == 1 && e.list[d.from[0]].isPod() {
+		bits[to/8] |= 1 << (to % 8)
+		out = append(out, differenceKey{string(bits), d.ports, true})
 	}
+	return out
+}
+
+// merge joins the destinations whose sources and ports are the same.
+func (d differences) merge(e *ends) []*difference {
+	keys := make([][]differenceKey, len(d))
+	counts := map[differenceKey]int{}
+	for i, one := range d {
+		keys[i] = one.keys(e)
+		for _, key := range keys[i] {
+			counts[key]++
+		}
+	}
+
+	var out []*difference
+	byKey := map[differenceKey]*difference{}
+	for i, one := range d {
+		key := slices.MaxFunc(keys[i], func(a, b differenceKey) int { return cmp.Compare(counts[a], counts[b]) })
+		if first := byKey[key]; first != nil {
+			first.to = append(first.to, one.to[0])
+			continue
+		}
+
+		if key != keys[i][0] {
+			at, _ := slices.BinarySearch(one.from, one.to[0])
+			one.from = slices.Insert(one.from, at, one.to[0])
+		}
+		byKey[key] = one
+		out = append(out, one)
+	}
+	return out
 }
 
 // describe returns the sentences for differences. Those about ports that a pod is known to use come first.
@@ -270,8 +295,7 @@ func (c *comparison) describe(kind Kind, merged []*difference) []Change {
 
 	ranks := map[*difference]int{}
 	for _, d := range list {
-		ports := c.ports.sets[d.ports]
-		if ports.Contains(policy.OtherProtocols, 0) && !ports.IsAll() && len(c.declared(d)) == 0 {
+		if c.isUnused(d) {
 			ranks[d] = 1
 		}
 	}
@@ -285,6 +309,12 @@ func (c *comparison) describe(kind Kind, merged []*difference) []Change {
 		out = append(out, Change{Kind: kind, What: fmt.Sprintf("access is %s in %d more cases", kind, n), Omitted: n})
 	}
 	return out
+}
+
+// isUnused reports whether a difference has all ports but some, and none that a destination declares.
+func (c *comparison) isUnused(d *difference) bool {
+	ports := c.ports.sets[d.ports]
+	return ports.Contains(policy.OtherProtocols, 0) && !ports.IsAll() && len(c.declared(d)) == 0
 }
 
 // declared returns the ports of a difference that its destinations declare.

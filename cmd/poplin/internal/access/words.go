@@ -28,13 +28,17 @@ func (c *comparison) sentence(kind Kind, format string, args ...any) Change {
 func (c *comparison) describePair(kind Kind, d *difference) Change {
 	from, _ := c.names(d.from, d.to)
 	to, isOne := c.names(d.to, d.from)
+	ports := c.ports.sets[d.ports]
+	if kind == Lost && c.isUnused(d) {
+		return c.sentence(kind, "%s can still reach %s, but only on port %s", from, to, portsText(policy.AllPorts().Without(ports)))
+	}
+
 	verb, rest, every := "can now reach", " and all other ports", " on all ports"
 	if kind == Lost {
 		verb, rest, every = "can no longer reach", " or any other port", " on any port"
 		to = strings.NewReplacer(allPods, "any pod", "all other pods", "any other pod").Replace(to)
 	}
 
-	ports := c.ports.sets[d.ports]
 	isRest := ports.Contains(policy.OtherProtocols, 0) // only a rule without ports allows these
 	switch declared := c.declared(d); {
 	case !isRest && isOne:
