@@ -31,9 +31,13 @@ func (c *comparison) compareAccess(before, after *schema.Config) {
 		c.found = append(c.found, Consequence{What: change.What, Access: string(change.Kind), Omitted: change.Omitted, importance: level})
 	}
 
+	if len(found) == 0 && len(changes.Policies(before, after)) == 0 {
+		return
+	}
+
 	var partial []string
 	for _, p := range after.Pods {
-		if p.LabelsPartial && len(found) > 0 {
+		if p.LabelsPartial {
 			partial = append(partial, p.Meta.Name.String())
 		}
 	}

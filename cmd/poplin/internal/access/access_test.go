@@ -153,6 +153,22 @@ func portsBetween(c *comparison, list []*difference, from, to int) (out policy.P
 	return out
 }
 
+// TestPartialLabels checks that a container does not seem to lose access because its node lacks the new revision.
+func TestPartialLabels(t *testing.T) {
+	g := generator{rand.New(rand.NewPCG(1, 0)), shape{namespaces: 1, apps: 2, pods: 2}}
+	before, after := g.revision(), g.revision()
+
+	untrusted := schema.LabelSelector{{Key: "untrusted", Operator: schema.LabelDoesNotExist}}
+	p := &schema.NetworkPolicy{Meta: before.Config.Pods[0].Meta}
+	p.Ingress = schema.PolicyRules{Isolates: true, Rules: []schema.PolicyRule{{Peers: []schema.PolicyPeer{{Pods: &untrusted}}}}}
+	before.Config.Policies, after.Config.Policies = []*schema.NetworkPolicy{p}, []*schema.NetworkPolicy{p}
+	after.Config.Pods[0].LabelsPartial = true
+
+	if got := Compare(before, after); len(got) > 0 {
+		t.Errorf("got %v", got)
+	}
+}
+
 func TestLimits(t *testing.T) {
 	g := generator{rand.New(rand.NewPCG(1, 0)), shape{namespaces: 10, apps: 10, pods: 200, policies: 100}}
 	count, omitted := map[Kind]int{}, map[Kind]int{}

@@ -100,6 +100,11 @@ func (e *ends) addPods(before, after Revision, t tests) {
 // stateOf returns the state of a pod. The pod ranges stand in for addresses that are not known.
 func (r Revision) stateOf(p *schema.Pod) state {
 	s := state{p, r.Addresses[p.Meta.Name]}
+	if p.LabelsPartial { // that ends when its node has the revision, and most containers have no further labels
+		s.pod = new(*p)
+		s.pod.LabelsPartial = false
+	}
+
 	if len(s.addresses) == 0 {
 		for _, prefix := range r.Config.Cluster.PodCIDRs {
 			s.addresses = append(s.addresses, prefix.Addr())
@@ -238,7 +243,7 @@ func (t tests) key(s state) string {
 			}
 		}
 	}
-	return fmt.Sprintf("%s %q %v %s %t %t", s.pod.Namespace, labels, longest, namedPorts(s.pod), s.pod.LabelsPending, s.pod.LabelsPartial)
+	return fmt.Sprintf("%s %q %v %s %t", s.pod.Namespace, labels, longest, namedPorts(s.pod), s.pod.LabelsPending)
 }
 
 // namedPorts is equal for pods whose ports have the same names.
