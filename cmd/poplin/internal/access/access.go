@@ -158,6 +158,16 @@ func (c *comparison) compareIsolation() []Change {
 			out = append(out, c.sentence(Isolation, "%s will no longer be isolated for %s", c.podNames(opened), d))
 		}
 	}
+
+	var closed []string
+	for _, d := range policy.Directions() {
+		if c.after.rules.Closes(d) && !c.before.rules.Closes(d) {
+			closed = append(closed, d.String())
+		}
+	}
+	if len(closed) > 0 {
+		out = append(out, c.sentence(Isolation, "containers that have a pod address but are no pods will be closed for %s", join(closed)))
+	}
 	return out
 }
 
