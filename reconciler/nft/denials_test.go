@@ -30,8 +30,8 @@ func TestDenied(t *testing.T) {
 		n.run("nft -f " + path)
 	}
 	applyState(t, tables, state(host(nil)))
-	add("ip6 poplin egress-denied", "fd24::2 . 2001:db8::9 . udp . 53 timeout 1h expires 40m counter packets 7 bytes 500")
-	add("ip poplin ingress-denied", "192.0.2.9 . 10.244.1.2 . 0 . 0 timeout 1h counter packets 1 bytes 20")
+	add("ip6 poplin egress-denied", "fd24::2 . 2001:db8::9 . udp . 53 counter packets 7 bytes 500 timeout 1h expires 40m")
+	add("ip poplin ingress-denied", "192.0.2.9 . 10.244.1.2 . 0 . 0 counter packets 1 bytes 20 timeout 1h")
 
 	got, err := tables.Denied(t.Context())
 	query := got.Flows[DeniedFlow{address("fd24::2"), netip.MustParseAddrPort("[2001:db8::9]:53"), schema.UDP, true}]
