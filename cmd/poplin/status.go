@@ -14,13 +14,7 @@ import (
 	"github.com/poplin-net/poplin/reconciler/wake"
 )
 
-func newStatusCommand() *cobra.Command {
-	var output, runDir string
-	var watch, check bool
-	c := &cobra.Command{
-		Use:   "status [peers|pods|services|overlay|dns|policies]",
-		Short: "Show the status of this node",
-		Long: `Show the status of this node, its peers, and the problems that need attention.
+const statusHelp = `Show the status of this node, its peers, and the problems that need attention.
 
   status peers     the other nodes: subnets, revision, ready pods
   status pods      the pods of this node, and why one is not ready
@@ -32,7 +26,15 @@ func newStatusCommand() *cobra.Command {
 The counters of a service count what has passed through this node since the
 address and port were configured. CONNECTIONS counts only connections that were
 sent to an endpoint. PACKETS and BYTES count both directions. With -o json, the
-numbers are exact: see serviceList[].frontends[].counters.`,
+numbers are exact: see serviceList[].frontends[].counters.`
+
+func newStatusCommand() *cobra.Command {
+	var output, runDir string
+	var watch, check bool
+	c := &cobra.Command{
+		Use:       "status [peers|pods|services|overlay|dns|policies]",
+		Short:     "Show the status of this node",
+		Long:      statusHelp,
 		Example:   "  poplin status\n  poplin status services\n  poplin status --check   # the exit code is 0 if the node works",
 		Args:      cobra.MatchAll(cobra.MaximumNArgs(1), cobra.OnlyValidArgs),
 		ValidArgs: []string{"peers", "pods", "services", "overlay", "dns", "policies"},
