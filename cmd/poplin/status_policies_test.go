@@ -45,7 +45,8 @@ func TestLossesHideNoGains(t *testing.T) {
 	for range maxConsequences + 2 {
 		list = append(list, planner.Consequence{What: "loss", Access: "lost"})
 	}
-	list = append(list, planner.Consequence{What: "40 more", Access: "lost", Omitted: 40}, planner.Consequence{What: "gain", Access: "gained"})
+	list = append(list, planner.Consequence{What: "40 more", Access: "lost", Omitted: 40})
+	list = append(list, planner.Consequence{What: "gain", Access: "gained"})
 
 	var out strings.Builder
 	writeConsequences(&out, list, false)

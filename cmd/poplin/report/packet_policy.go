@@ -66,7 +66,8 @@ func (p PacketExplainer) applyPolicies(packet ruleset.Packet, w ruleset.Path, ou
 	for _, q := range questions {
 		check := p.answer(rules, q)
 		if !check.FromDocuments && deniedInKernel(w, q.direction) != (check.Verdict != verdictAllowed) {
-			notes = append(notes, fmt.Sprintf("the kernel and the documents disagree about %s of %s; see `poplin status`", q.direction, q.own))
+			notes = append(notes, fmt.Sprintf("the kernel and the documents disagree about %s of %s; see `poplin status`",
+				q.direction, q.own))
 		}
 
 		out.Policies = append(out.Policies, check)

@@ -54,7 +54,8 @@ func TestExplainPolicies(t *testing.T) {
 			for _, path := range trace.Paths {
 				fmt.Fprintln(&out, strings.TrimRight(fmt.Sprintf("  %s %s %s", path.Outcome, path.Destination, path.Reason), " "))
 				for _, c := range path.Policies {
-					fmt.Fprintf(&out, "    %s %s on %s, from the documents %t: %s\n", c.Verdict, c.Direction, c.End.Node, c.FromDocuments, c.Message)
+					fmt.Fprintf(&out, "    %s %s on %s, from the documents %t: %s\n",
+						c.Verdict, c.Direction, c.End.Node, c.FromDocuments, c.Message)
 					if c.Remedy != "" {
 						fmt.Fprintf(&out, "      %s\n", c.Remedy)
 					}

@@ -186,7 +186,8 @@ func (t *table) peersOf(d policy.Direction, p *schema.NetworkPolicy, rule *schem
 
 	hasPorts := d == policy.Egress && slices.ContainsFunc(rule.Ports, func(p schema.PolicyPort) bool { return p.Name != "" })
 	for i, s := range t.states {
-		if !slices.ContainsFunc(s.addresses, func(a netip.Addr) bool { return t.rules.Admits(p, rule, policy.End{Pod: s.pod, Address: a}) }) {
+		admits := func(a netip.Addr) bool { return t.rules.Admits(p, rule, policy.End{Pod: s.pod, Address: a}) }
+		if !slices.ContainsFunc(s.addresses, admits) {
 			continue
 		}
 
