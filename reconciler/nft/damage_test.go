@@ -111,6 +111,7 @@ func TestRepairForeignChanges(t *testing.T) {
 		"replace rule":         {handle + "nft replace rule ip poplin refuse handle $(handle refuse tcp) meta l4proto tcp drop", "damaged: chain refuse differs at rule 1"},
 		"delete chain":         {"nft flush chain ip poplin output; nft delete chain ip poplin output", "damaged: chain output is missing"},
 		"delete marker":        {"nft delete chain ip poplin " + ruleset.MarkerName(), "damaged: chain " + ruleset.MarkerName() + " is missing"},
+		"other revision":       {"nft delete chain ip poplin " + ruleset.RevisionName(), "damaged: it has the rules of another release"},
 		"add chain":            {"nft add chain ip poplin mine", "damaged: chain mine was not created by poplin"},
 		"add base chain":       {"nft add chain ip poplin pick-9 '{ type filter hook input priority 0; policy drop; }'", "damaged: chain pick-9 was not created by poplin"},
 		"add pick chain":       {"nft add chain ip poplin pick-9", "damaged: chain pick-9 was not created by poplin"},

@@ -47,6 +47,9 @@ func (r *reader) readChains() (map[string][]ruleset.Rule, error) {
 			unknown = append(unknown, name)
 		}
 	}
+	if _, ok := rules[ruleset.RevisionName()]; !ok && r.content.version != 0 {
+		r.reportDamage("it has the rules of another release")
+	}
 	if len(unknown) > 0 {
 		r.reportDamage("chain %s was not created by poplin", unknown[0])
 	}

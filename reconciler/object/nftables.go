@@ -10,8 +10,9 @@ import (
 )
 
 // SkeletonVersion is the version of the constant ruleset. It is part of the name of
-// the marker chain, poplin-skeleton-VERSION.
-const SkeletonVersion = 11
+// the marker chain, poplin-skeleton-VERSION. The value is released, so later changes of
+// the ruleset raise the revision in package ruleset instead.
+const SkeletonVersion = 10
 
 // Table is the table poplin of one family with its constant skeleton: sets, maps,
 // base chains and their rules.

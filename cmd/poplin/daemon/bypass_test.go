@@ -337,7 +337,7 @@ func TestBypassRulesOnlyWithPolicies(t *testing.T) {
 	}
 
 	// The table of an older release is replaced with all its ports.
-	runScript(t, "nft 'add chain bridge poplin poplin-skeleton-10; delete chain bridge poplin "+ruleset.MarkerName()+"'")
+	runScript(t, "nft delete chain bridge poplin "+ruleset.RevisionName())
 	h.apply(t, schema.PolicyEnforce, false)
 	if got := planner.ObservedDockerPorts(h.inputs.Observed); len(got) != len(h.containers) {
 		t.Errorf("after an upgrade, the observed ports are %v", got)

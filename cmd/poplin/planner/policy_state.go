@@ -13,7 +13,7 @@ import (
 func addPolicies(result *Result, in Inputs, compiler *policy.Compiler) {
 	c := in.Revision.Config
 	input := policy.Input{
-		Config: c, Revision: in.Revision.ID, View: result.View, Addresses: result.PodAddresses,
+		Config: c, Revision: in.Revision.ID, View: result.View, Addresses: result.PodAddresses, Resolvers: result.Nameservers(c.Cluster),
 		NoGossipYet: in.Gossip && !in.Members.Joined, Observed: in.Observed,
 	}
 
@@ -67,4 +67,18 @@ func released(used []netip.Addr, assigned map[schema.Name][]netip.Addr) []netip.
 		}
 	}
 	return out[max(0, len(out)-maxReleased):]
+}
+
+// Nameservers returns the addresses at which pods reach this node's DNS server. They use a gateway if the
+// cluster has no DNS address of their family.
+func (r Result) Nameservers(c *schema.Cluster) []netip.Addr {
+	if !c.DNS.Enabled {
+		return nil
+	}
+
+	out := slices.Concat(c.DNS.Addresses, r.View.Self.FormerDNS)
+	for _, s := range r.Subnets {
+		out = append(out, s.Gateways...)
+	}
+	return out
 }

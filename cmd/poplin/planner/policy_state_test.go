@@ -306,3 +306,21 @@ func TestTooManyGrants(t *testing.T) {
 		t.Errorf("problems: %v", result.Problems)
 	}
 }
+
+// TestResolverAtGateway checks the rule for kube-dns at both addresses that a pod may have in its resolv.conf.
+func TestResolverAtGateway(t *testing.T) {
+	in := withRemotePods(t, guardedDB("enforce", selectWeb)+
+		"  egress: [{to: [{namespaceSelector: {}, podSelector: {matchLabels: {k8s-app: kube-dns}}}]}]")
+	table := ruleset.New(computeWithContainers(in).State, schema.IPv4)
+	pod := netip.MustParseAddr("10.244.1.2")
+
+	for to, want := range map[string]ruleset.Outcome{
+		"10.96.0.10:53": ruleset.Delivered, "10.244.1.1:53": ruleset.Delivered, "10.244.1.1:22": ruleset.Dropped,
+	} {
+		packet := ruleset.Packet{Protocol: schema.TCP, Source: pod, Destination: netip.MustParseAddrPort(to)}
+		trace, err := table.Trace(packet, func(a netip.Addr) ruleset.Hop { return ruleset.Hop{Local: a != pod, Link: "poplin-br0"} })
+		if err != nil || trace.Paths[0].Outcome != want {
+			t.Errorf("to %s: %+v, %v; want %s", to, trace.Paths, err, want)
+		}
+	}
+}

@@ -91,6 +91,10 @@ func (p PacketExplainer) applyPolicies(packet ruleset.Packet, w ruleset.Path, ou
 // policyQuestions returns the checks that a path meets, on this node or on others.
 func (p PacketExplainer) policyQuestions(packet ruleset.Packet, w ruleset.Path) (questions []policyQuestion, notes []string) {
 	from, to := p.policyEnd(packet.Source), p.policyEnd(w.Destination.Addr())
+	if w.Destination.Port() == 53 && slices.Contains(p.Result.Nameservers(p.Inputs.Revision.Config.Cluster), to.Address) {
+		to.policy, to.isResolver = policy.Resolver(to.Address), true // a gateway
+	}
+
 	egress := policyQuestion{direction: policy.Egress, own: from, peer: to, protocol: packet.Protocol, port: w.Destination.Port()}
 	ingress := policyQuestion{direction: policy.Ingress, own: to, peer: from, protocol: packet.Protocol, port: w.Destination.Port()}
 

@@ -64,6 +64,7 @@ func bridgeSkeleton() []Chain {
 	first := Join(frameType(unix.ETH_P_IP), slices.Insert(ownIPv4(frameSource, Source(schema.IPv4)), 1, comparePrefix(expr.CmpOpEq)), accept())
 	return []Chain{
 		{Name: MarkerName()},
+		{Name: RevisionName()},
 		{Name: "drop-spoofed", Rules: []Rule{Join(in(object.SetSpoofed, Link()), drop()), drop()}},
 		{Name: "neighbor-discovery", Rules: []Rule{
 			// Neighbor discovery is not fragmented (RFC 6980): the type must be visible in the

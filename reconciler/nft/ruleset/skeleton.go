@@ -28,6 +28,10 @@ type Chain struct {
 // MarkerName returns the name of the marker chain of this skeleton.
 func MarkerName() string { return fmt.Sprint(markerPrefix, object.SkeletonVersion) }
 
+// RevisionName returns the name of the empty chain that tells skeletons of one version apart. Raise its
+// number when a release changes the skeleton. Release 0.1.0 has no such chain.
+func RevisionName() string { return "poplin-revision-1" }
+
 // Skeleton returns the chains of a family's table. Each chain comes before
 // those that jump to it.
 func Skeleton(f schema.Family) []Chain {
@@ -36,6 +40,7 @@ func Skeleton(f schema.Family) []Chain {
 	}
 	return []Chain{
 		{Name: MarkerName()},
+		{Name: RevisionName()},
 		{Name: chainIngress, Rules: checkRules(f, object.IngressSets, Destination(f), Source(f))},
 		{Name: chainEgress, Rules: checkRules(f, object.EgressSets, Source(f), Destination(f))},
 		{Name: object.ChainRefuse, Rules: refuseRules(f)},

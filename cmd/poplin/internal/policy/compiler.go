@@ -19,6 +19,8 @@ type Input struct {
 	// Subnets are those of this node, and Addresses those of its pods.
 	Subnets   []netip.Prefix
 	Addresses map[schema.Name][]netip.Addr
+	// Resolvers are the addresses of the node's DNS server.
+	Resolvers []netip.Addr
 	// Families are those of the node's tables.
 	Families []schema.Family
 	// NoGossipYet says that View has the pods from the state directory, which may be outdated.
@@ -91,7 +93,7 @@ func (c *Compiler) Compile(in Input) Result {
 // updateGrants computes the grants again if one of their inputs has changed. changed says that the
 // pods of a node have.
 func (c *Compiler) updateGrants(in Input, changed bool) {
-	now := localInputs{pods: c.nodes[in.View.Self.Name], live: c.local.live}
+	now := localInputs{pods: c.nodes[in.View.Self.Name], live: c.local.live, resolvers: in.Resolvers}
 	if changed {
 		now.live = make(map[*identity]bool, len(c.local.live))
 		for _, n := range c.nodes {
@@ -99,9 +101,6 @@ func (c *Compiler) updateGrants(in Input, changed bool) {
 				now.live[id] = true
 			}
 		}
-	}
-	if in.Config.Cluster.DNS.Enabled {
-		now.resolvers = slices.Concat(in.Config.Cluster.DNS.Addresses, in.View.Self.FormerDNS)
 	}
 
 	if now.pods == c.local.pods && slices.Equal(now.resolvers, c.local.resolvers) && (!changed || maps.Equal(now.live, c.local.live)) {
