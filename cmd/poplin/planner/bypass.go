@@ -37,7 +37,8 @@ func PublishedPods(in Inputs, own []record.Pod) []record.Pod {
 		return own
 	}
 
-	return slices.DeleteFunc(slices.Clone(own), func(p record.Pod) bool { return pending[schema.Name{Namespace: p.Namespace, Name: p.Name}] })
+	isPending := func(p record.Pod) bool { return pending[schema.Name{Namespace: p.Namespace, Name: p.Name}] }
+	return slices.DeleteFunc(slices.Clone(own), isPending)
 }
 
 // bypasses collects the objects that close the ways around policies; package ruleset explains them.
@@ -124,7 +125,11 @@ func (b *bypasses) keepBroadcasts() {
 			for i := range address {
 				address[i] |= ^mask[i]
 			}
-			b.add(object.Element{Family: schema.IPv4, Set: object.IngressSets.Open, Address: netip.AddrFrom4(address)})
+
+			open := object.Element{Family: schema.IPv4, Set: object.IngressSets.Open, Address: netip.AddrFrom4(address)}
+			if !policy.Keeps(b.result.State, open) {
+				b.add(open)
+			}
 		}
 	}
 }
@@ -158,7 +163,8 @@ func (b *bypasses) isolatePort(link string, addresses []netip.Addr, pod *schema.
 	b.add(object.Element{Family: schema.Bridge, Set: object.SetIsolatedIngress, Link: link})
 	for _, a := range addresses {
 		if view.Owns(b.result.View.Self.Subnets, a) || view.Owns(b.result.View.Self.Lost, a) { // policies check no others
-			b.add(object.Element{Family: schema.Bridge, Set: setFor(a, object.SetIsolatedIPv4, object.SetIsolatedIPv6), Link: link, Address: a})
+			set := setFor(a, object.SetIsolatedIPv4, object.SetIsolatedIPv6)
+			b.add(object.Element{Family: schema.Bridge, Set: set, Link: link, Address: a})
 		}
 	}
 }

@@ -132,9 +132,10 @@ func (b *bypasses) closeDockerBridge(subnets []netip.Prefix) {
 		object.Chain{Family: schema.Bridge, Method: object.MethodDockerNeighbours, Link: bridge})
 
 	for _, p := range subnets {
+		set := setFor(p.Addr(), object.SetDockerIPv4, object.SetDockerIPv6)
 		b.add(object.Chain{Family: schema.Bridge, Method: object.MethodDockerSources, Link: bridge, Address: maskOf(p)},
 			object.Chain{Family: schema.Bridge, Method: object.MethodDockerDestinations, Link: bridge, Address: maskOf(p)},
-			object.Element{Family: schema.Bridge, Set: setFor(p.Addr(), object.SetDockerIPv4, object.SetDockerIPv6), Address: p.Masked().Addr()})
+			object.Element{Family: schema.Bridge, Set: set, Address: p.Masked().Addr()})
 	}
 
 	if !b.in.BridgeNetfilter {

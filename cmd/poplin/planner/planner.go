@@ -81,11 +81,11 @@ func ComputeRound(in Inputs, compiler *compile.Compiler, policies *policy.Compil
 		Config: c, View: result.View, Host: result.Host, Revision: in.Revision.ID, Observed: in.Observed,
 		NoGossipYet: in.Gossip && !in.Members.Joined, Confirmed: confirmedCluster(in),
 	})
-	closeBypasses(&result, in)
 	if g := dockerGroup(in); len(g.Objects) > 0 {
 		result.State = result.State.Replace(nil, []*reconciler.Group{g})
 	}
 	addPolicies(&result, in, policies)
+	closeBypasses(&result, in)
 	if in.NoDaemon {
 		whole := result.State
 		result.State = whole.Only(func(o reconciler.Object) bool { return !onlyDaemonApplies(o) })

@@ -10,6 +10,12 @@ import (
 
 const keptGroup = "policies in the kernel"
 
+// Keeps reports whether a state has an element only because the kernel does.
+func Keeps(s reconciler.State, e object.Element) bool {
+	g := s.Group(keptGroup)
+	return g != nil && slices.Contains(g.Objects, reconciler.Object(e))
+}
+
 // policyElements returns the elements of policies in a state.
 func policyElements(s reconciler.State) []object.Element {
 	var out []object.Element
