@@ -197,7 +197,8 @@ func (all bindings) convert() []schema.HostPort {
 			outside, _ := strconv.ParseUint(b.HostPort, 10, 16)
 			if err == nil && inside != 0 && outside != 0 && protocols[protocol] != 0 {
 				out = append(out, schema.HostPort{
-					Address: address.Unmap().WithZone(""), Port: uint16(outside), ContainerPort: uint16(inside), Protocol: protocols[protocol],
+					Address: address.Unmap().WithZone(""), Protocol: protocols[protocol],
+					Port: uint16(outside), ContainerPort: uint16(inside),
 				})
 			}
 		}

@@ -19,11 +19,12 @@ func TestPublishedPortMovesFlows(t *testing.T) {
 	}
 	h := newPolicyHost(t, false)
 
+	published := &net.UDPAddr{IP: net.IP{10, 244, 1, 1}, Port: publishedPort}
 	wantAt := func(name string) {
 		t.Helper()
 		socket := h.stations[name].socket
 		for end := time.Now().Add(trafficTimeout); time.Now().Before(end); {
-			if _, err := h.stations["pod app"].socket.WriteToUDP([]byte("x"), &net.UDPAddr{IP: net.IP{10, 244, 1, 1}, Port: publishedPort}); err != nil {
+			if _, err := h.stations["pod app"].socket.WriteToUDP([]byte("x"), published); err != nil {
 				t.Fatal(err)
 			}
 

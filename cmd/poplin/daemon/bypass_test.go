@@ -345,7 +345,8 @@ func TestBypassRulesOnlyWithPolicies(t *testing.T) {
 
 	h.inputs.NoBridgeRules = true
 	h.apply(t, schema.PolicyEnforce, false)
-	if !slices.ContainsFunc(planner.Compute(h.inputs, h.compiler).Problems, func(p view.Problem) bool { return p.Code == "policy-bypass" }) {
+	problems := planner.Compute(h.inputs, h.compiler).Problems
+	if !slices.ContainsFunc(problems, func(p view.Problem) bool { return p.Code == "policy-bypass" }) {
 		t.Error("no problem says that policies can be bypassed")
 	}
 

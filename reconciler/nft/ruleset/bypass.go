@@ -105,7 +105,8 @@ func loadMasked(v Value, mask []byte) Rule {
 // fromLinkLocal matches IPv6 packets from fe80::/10.
 func fromLinkLocal() Rule {
 	mask, prefix := netip.MustParseAddr("ffc0::"), netip.MustParseAddr("fe80::")
-	return append(loadMasked(Source(schema.IPv6), mask.AsSlice()), &expr.Cmp{Op: expr.CmpOpEq, Register: register(0), Data: prefix.AsSlice()})
+	return append(loadMasked(Source(schema.IPv6), mask.AsSlice()),
+		&expr.Cmp{Op: expr.CmpOpEq, Register: register(0), Data: prefix.AsSlice()})
 }
 
 // acceptNeighbourDiscovery accepts solicitations and advertisements of neighbours without extension headers.

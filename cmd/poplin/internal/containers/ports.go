@@ -245,7 +245,8 @@ func (p *Ports) Problems() []view.Problem {
 		if p.now().Sub(m.since) >= portRetry {
 			out = append(out, view.Problem{
 				Code: "container-port-unknown", Subject: "container " + m.container,
-				What:   fmt.Sprintf("container %s has no network, because policies need its port of Docker's bridge: %v", m.container, m.err),
+				What: fmt.Sprintf("container %s has no network, because policies need its port of Docker's bridge: %v",
+					m.container, m.err),
 				Remedy: "docker restart " + m.container,
 			})
 		}
