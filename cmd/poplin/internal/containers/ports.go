@@ -24,6 +24,9 @@ const (
 	quarantine = 500 * time.Millisecond
 	// portRetry is the interval in which a missing port is looked for, and after which it is a problem.
 	portRetry = 5 * time.Second
+	// A port without a container is looked for in intervals that double from shortestLook to longestLook.
+	shortestLook = 50 * time.Millisecond
+	longestLook  = time.Minute
 )
 
 // Ports decides which port of Docker's bridge may use which address while policies are enforced. It is safe
@@ -32,10 +35,11 @@ type Ports struct {
 	bridge bridgeReader
 	now    func() time.Time
 
-	mu      sync.Mutex
-	owners  map[netip.Addr]owner   // nil until the kernel's are known
-	links   map[string]string      // by Container.Endpoint
-	missing map[string]missingPort // by Container.Endpoint
+	mu       sync.Mutex
+	owners   map[netip.Addr]owner   // nil until the kernel's are known
+	links    map[string]string      // by Container.Endpoint
+	missing  map[string]missingPort // by Container.Endpoint
+	unlisted map[string]time.Time   // since when ports have no container, by link
 }
 
 // owner is the last port that was allowed to use an address.
@@ -216,12 +220,35 @@ func (p *Ports) Record(ports []planner.DockerPort, complete bool) (admitted []pl
 		}
 	}
 
+	return admitted, p.nextLook(ports)
+}
+
+// nextLook returns when the ports that wait for something should be looked at again, or 0 if there are none.
+// No event starts a round when Docker deletes a port, which is usually just after its container has ended.
+func (p *Ports) nextLook(ports []planner.DockerPort) time.Duration {
+	listed := map[string]bool{}
+	for _, link := range p.links {
+		listed[link] = true
+	}
+
+	var delays []time.Duration
+	unlisted := map[string]time.Time{}
 	for _, port := range ports {
-		if port.Link == "" {
-			retry = min(cmp.Or(retry, portRetry), p.wait(port))
+		switch {
+		case port.Link == "":
+			delays = append(delays, p.wait(port))
+		case !listed[port.Link]:
+			since := cmp.Or(p.unlisted[port.Link], p.now())
+			unlisted[port.Link] = since
+			delays = append(delays, min(max(p.now().Sub(since), shortestLook), longestLook))
 		}
 	}
-	return admitted, retry
+
+	p.unlisted = unlisted
+	if len(delays) == 0 {
+		return 0
+	}
+	return slices.Min(delays)
 }
 
 // wait returns how long it takes until a port that is not allowed should be looked at again.
@@ -229,7 +256,7 @@ func (p *Ports) wait(port planner.DockerPort) time.Duration {
 	for _, a := range port.Addresses {
 		// The quarantine may have ended during the round.
 		if o := p.owners[a]; !o.left.IsZero() {
-			return max(quarantine-p.now().Sub(o.left), quarantine/10)
+			return max(quarantine-p.now().Sub(o.left), shortestLook)
 		}
 	}
 	return portRetry

@@ -102,9 +102,17 @@ func TestPortKeepsAddressWhileItExists(t *testing.T) {
 
 	f.round(false, "old")
 	f.round(true, "old", "old")
-	f.round(true, "old")
+	for _, want := range []time.Duration{shortestLook, shortestLook, 2 * shortestLook, 4 * shortestLook} {
+		if f.round(true, "old"); f.retry != want {
+			t.Errorf("the next round is due after %s, not %s", f.retry, want)
+		}
+		f.time = f.time.Add(want)
+	}
+
 	delete(f.kernel, "old")
-	f.round(true, "")
+	if f.round(true, ""); f.retry != 0 {
+		t.Errorf("another round is due after %s", f.retry)
+	}
 }
 
 func TestMissingPortIsProblem(t *testing.T) {
