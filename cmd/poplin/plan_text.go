@@ -8,6 +8,7 @@ import (
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
 	"github.com/poplin-net/poplin/cmd/poplin/planner"
+	"github.com/poplin-net/poplin/reconciler/object"
 	"github.com/poplin-net/poplin/schema"
 )
 
@@ -44,6 +45,9 @@ func writePlan(w io.Writer, p api.Plan, verbose bool) error {
 	} else {
 		printf(w, "Changes on %s for revision %s:\n", p.Node, p.Revision)
 	}
+	if !verbose {
+		p.Operations = foldPolicyElements(p.Operations)
+	}
 	for _, g := range groupOperations(p.Operations) {
 		if err := g.write(w, verbose); err != nil {
 			return err
@@ -65,9 +69,11 @@ const (
 
 func writeConsequences(w io.Writer, list []planner.Consequence, verbose bool) {
 	omitted := 0
-	for i, c := range list {
-		if i >= maxConsequences && !verbose && c.Setting == "" { // a setting may be the cause of all other lines
-			omitted++
+	seen := map[string]int{} // each kind of access has its own limit, so that losses do not hide gains
+	for _, c := range list {
+		seen[c.Access]++
+		if seen[c.Access] > maxConsequences && !verbose && c.Setting == "" { // a setting may be the cause of all other lines
+			omitted += max(c.Omitted, 1)
 			continue
 		}
 
@@ -85,6 +91,21 @@ func writeConsequences(w io.Writer, list []planner.Consequence, verbose bool) {
 	if omitted > 0 {
 		printf(w, "and %d more\n", omitted)
 	}
+}
+
+// policyGroup is the group of all elements of policies, without --verbose.
+const policyGroup = "policies"
+
+// foldPolicyElements moves the elements of policies, which have a group for each pod and node, into one group.
+func foldPolicyElements(list []api.Operation) []api.Operation {
+	list = slices.Clone(list)
+	for i, op := range list {
+		// The key is "element FAMILY TABLE SET { … }".
+		if words := strings.Fields(op.Key); op.Kind == "element" && len(words) > 3 && object.SetName(words[3]).IsPolicy() {
+			list[i].Group, list[i].Origin = policyGroup, api.Origin{}
+		}
+	}
+	return list
 }
 
 // operationGroup has the operations on one group of objects.
@@ -127,7 +148,7 @@ func (g *operationGroup) write(w io.Writer, verbose bool) error {
 	elements := map[string]int{}
 	var order []string
 	for _, op := range g.operations {
-		if !verbose && op.Kind == "element" && len(g.operations) > 4 {
+		if !verbose && op.Kind == "element" && (len(g.operations) > 4 || g.name == policyGroup) {
 			key := op.Verb + "\t" + op.Cause
 			if elements[key]++; elements[key] == 1 {
 				order = append(order, key)

@@ -23,10 +23,11 @@ type node struct {
 	targets    targets
 	engines    *engines
 	docker     *dockerNetwork
-	loop       *reconciler.Loop // nil for --once, like the next three
+	loop       *reconciler.Loop // nil for --once, like the next four
 	gossip     *gossipAgent
 	live       liveCluster
 	components []component
+	denials    *denialWatcher
 
 	// The fields below belong to rounds. Others use them in loop.BetweenRounds.
 	gatherer gatherer
@@ -47,7 +48,7 @@ func openNode(p *process) (*node, error) {
 	n := &node{process: p, targets: t, compiler: compile.New()}
 	docker := containers.NewDocker(dockerSocket, p.o.Log, n.kick)
 	n.engines = newEngines(p.o, p.saved, t, docker)
-	n.docker = &dockerNetwork{source: docker, engines: n.engines, nft: t.nft}
+	n.docker = &dockerNetwork{source: docker, engines: n.engines, nft: t.nft, log: p.o.Log, kick: n.kick}
 	n.gatherer = gatherer{o: p.o, targets: t, saved: p.saved, engines: n.engines, noDaemon: true}
 
 	n.setContainerNamespaces(n.engines.Refresh())
@@ -79,6 +80,7 @@ func (n *node) connect(engine *reconciler.Engine) {
 		tick: cmp.Or(o.RolloutTick, time.Second), running: map[rollout.Check]*runningCheck{},
 	}
 
+	n.denials = newDenialWatcher(t.nft, o.Log)
 	n.live = liveCluster{paths, ready, unserved}
 	n.gatherer = gatherer{o: o, targets: t, saved: n.saved, engines: n.engines, cluster: n.live}
 
@@ -93,6 +95,7 @@ func (n *node) connect(engine *reconciler.Engine) {
 		&connectionTables{nft: t.nft, status: &n.status, log: o.Log},
 		newAddressOwners(t.nft, o.Log),
 		&forgedPackets{nft: t.nft, status: &n.status, log: o.Log},
+		n.denials,
 		&externalAccess{announcer: announce.New(announce.Options{Log: o.Log}), listeners: listen.New(o.Log)},
 		unserved,
 		resolver,
