@@ -85,7 +85,8 @@ func (p *portProbe) start() (err error) {
 		kind = unix.SOCK_DGRAM
 	}
 
-	var from, to unix.Sockaddr = &unix.SockaddrInet6{Port: p.SourcePort}, &unix.SockaddrInet6{Port: int(p.To.Port()), Addr: p.To.Addr().As16()}
+	var from unix.Sockaddr = &unix.SockaddrInet6{Port: p.SourcePort}
+	var to unix.Sockaddr = &unix.SockaddrInet6{Port: int(p.To.Port()), Addr: p.To.Addr().As16()}
 	if p.To.Addr().Is4() {
 		family = unix.AF_INET
 		from, to = &unix.SockaddrInet4{Port: p.SourcePort}, &unix.SockaddrInet4{Port: int(p.To.Port()), Addr: p.To.Addr().As4()}

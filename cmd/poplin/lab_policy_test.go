@@ -214,7 +214,8 @@ func (l *policyLab) probe(node int, list []labProbe) error {
 	var wrong []string
 	for i, p := range list {
 		if outcome := results[i].Outcome; p.Awaited && outcome != probeAnswered || !p.Awaited && outcome != "" {
-			wrong = append(wrong, fmt.Sprintf("%s, sent to %s: allowed: %t, but %s", p.connection, p.To, p.Awaited, cmp.Or(outcome, "silent")))
+			outcome = cmp.Or(outcome, "silent")
+			wrong = append(wrong, fmt.Sprintf("%s, sent to %s: allowed: %t, but %s", p.connection, p.To, p.Awaited, outcome))
 		}
 	}
 	if len(wrong) > 0 {

@@ -207,7 +207,8 @@ func (c *compiledCluster) randomConnection(g worldGenerator) (_ modelConnection,
 		return conn, netip.AddrPortFrom(conn.to.pod.clusterIPs[family], uint16(conn.port+servicePortOffset)), class
 	case "to host":
 		gateway := addressPair("10.244.%d.1", "fd00:244:0:%d::1", node)[family]
-		conn.to = pick(g, hostPod.end(family), modelEnd{address: nodeAddresses(node)[family], node: node}, modelEnd{address: gateway, node: node})
+		host := modelEnd{address: pick(g, nodeAddresses(node)[family], gateway), node: node}
+		conn.to = pick(g, hostPod.end(family), host, host)
 	case "to outside":
 		conn.to = modelEnd{address: outsideAddresses[family]}
 	case "to resolver":

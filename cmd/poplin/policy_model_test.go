@@ -222,7 +222,7 @@ func (s *modelSelector) matches(labels map[string]string) bool {
 	for _, e := range s.MatchExpressions {
 		value, has := labels[e.Key]
 		in := has && slices.Contains(e.Values, value)
-		if e.Operator == "In" && !in || e.Operator == "NotIn" && in || e.Operator == "Exists" && !has || e.Operator == "DoesNotExist" && has {
+		if holds := map[string]bool{"In": in, "NotIn": !in, "Exists": has, "DoesNotExist": !has}; !holds[e.Operator] {
 			return false
 		}
 	}
@@ -335,7 +335,8 @@ func (w *modelWorld) documents() string {
 		b.WriteString(documentText("v1", "Namespace", fields{"name": name, "labels": w.namespaces[name]}, nil))
 	}
 	for i, p := range w.policies {
-		b.WriteString(documentText("networking.k8s.io/v1", "NetworkPolicy", fields{"namespace": p.Namespace, "name": fmt.Sprint("p", i)}, p.Spec))
+		metadata := fields{"namespace": p.Namespace, "name": fmt.Sprint("p", i)}
+		b.WriteString(documentText("networking.k8s.io/v1", "NetworkPolicy", metadata, p.Spec))
 	}
 
 	return b.String()

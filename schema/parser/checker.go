@@ -42,7 +42,10 @@ func (c *checker) check() {
 	if c.cluster == nil {
 		return
 	}
-	all := changes{added(c.nodes), added(c.subnets), added(c.pods), added(c.services), added(c.slices), added(c.policies), added(c.namespaces)}
+	all := changes{
+		added(c.nodes), added(c.subnets), added(c.pods), added(c.services), added(c.slices),
+		added(c.policies), added(c.namespaces),
+	}
 	c.policies, c.namespaces = nil, nil
 	c.nodes, c.subnets, c.pods, c.services, c.slices = nil, nil, nil, nil, nil
 	c.apply(&all)

@@ -14,6 +14,9 @@ import (
 	"github.com/poplin-net/poplin/schema"
 )
 
+// unclosedPolicy has a syntax error.
+const unclosedPolicy = "apiVersion: networking.k8s.io/v1\nkind: NetworkPolicy\nspec: [\n"
+
 // clusterWith returns base with more fields in its spec.
 func clusterWith(fields string) string {
 	return strings.Replace(base, "overlay:", fields+", overlay:", 1)
@@ -34,6 +37,7 @@ func TestPolicyValues(t *testing.T) {
 		return schema.Meta{Name: schema.Name{Namespace: namespace, Name: name}}
 	}
 	closed, everyPort := schema.PolicyRules{Isolates: true}, schema.PortRange{Last: 65535}
+	prefix := netip.MustParsePrefix
 	want := []*schema.NetworkPolicy{
 		{Meta: meta("default", "empty-egress"), Ingress: closed},
 		{Meta: meta("default", "listed"), Ingress: closed},
@@ -60,8 +64,8 @@ func TestPolicyValues(t *testing.T) {
 			Egress: schema.PolicyRules{Isolates: true, Rules: []schema.PolicyRule{{
 				Place: schema.Place{File: "all.yaml", Line: 19, Column: 5},
 				Peers: []schema.PolicyPeer{
-					{Block: &schema.IPBlock{CIDR: netip.MustParsePrefix("192.0.2.0/24"), Except: []netip.Prefix{netip.MustParsePrefix("192.0.2.128/25")}}},
-					{Block: &schema.IPBlock{CIDR: netip.MustParsePrefix("::/0")}},
+					{Block: &schema.IPBlock{CIDR: prefix("192.0.2.0/24"), Except: []netip.Prefix{prefix("192.0.2.128/25")}}},
+					{Block: &schema.IPBlock{CIDR: prefix("::/0")}},
 				},
 			}}},
 		},
@@ -83,7 +87,7 @@ func TestPolicyValues(t *testing.T) {
 // TestPoliciesOff checks that no policy can reject a tree while policies are off.
 func TestPoliciesOff(t *testing.T) {
 	files, _ := readCase(t, "testdata/policies-invalid.txtar")
-	files = append(files, schema.File{Path: "syntax.yaml", Content: []byte("apiVersion: networking.k8s.io/v1\nkind: NetworkPolicy\nspec: [\n")})
+	files = append(files, schema.File{Path: "syntax.yaml", Content: []byte(unclosedPolicy)})
 
 	for _, cluster := range []string{base, clusterWith("networkPolicy: off"), clusterWith(`networkPolicy: "off"`)} {
 		files[0].Content = []byte(cluster)
@@ -129,14 +133,14 @@ func TestPolicyUpdate(t *testing.T) {
 		name := fmt.Sprint("p", g.IntN(4))
 		switch g.IntN(8) {
 		case 0:
-			before := g.one("", "", "", policyText("first", ""), "apiVersion: networking.k8s.io/v1\nkind: NetworkPolicy\nspec: [\n")
+			before := g.one("", "", "", policyText("first", ""), unclosedPolicy)
 			tree["cluster.yaml"] = before + "---\n" + clusterWith("networkPolicy: "+g.one("off", "audit", "enforce", "enforce"))
 		case 1:
 			tree[name+".yaml"] = g.one(policyText("p0", ""), policyText(name, "ingres: []"), "{apiVersion: v1, kind: NetworkPolicy}")
 		case 2:
 			delete(tree, name+".yaml")
 		case 3:
-			tree[name+".yaml"] = g.one("{apiVersion: v1, kind: NamespaceList}", "{apiVersion: v1, kind: Namespace, metadata: {name: "+name+"}}")
+			tree[name+".yaml"] = "{apiVersion: v1, kind: " + g.one("NamespaceList", "Namespace, metadata: {name: "+name+"}") + "}"
 		default:
 			tree[name+".yaml"] = policyText(name, g.one("", "ingress: [{}]", "egress: []"))
 		}
