@@ -206,8 +206,7 @@ func (c *compiledCluster) randomConnection(g worldGenerator) (_ modelConnection,
 		conn.protocol, conn.port = pick(g, "TCP", "UDP"), pick(g, 80, 81)
 		return conn, netip.AddrPortFrom(conn.to.pod.clusterIPs[family], uint16(conn.port+servicePortOffset)), class
 	case "to host":
-		gateway := addressPair("10.244.%d.1", "fd00:244:0:%d::1", node)[family]
-		host := modelEnd{address: pick(g, nodeAddresses(node)[family], gateway), node: node}
+		host := modelEnd{address: pick(g, nodeAddresses(node), gatewayAddresses(node))[family], node: node}
 		conn.to = pick(g, hostPod.end(family), host, host)
 	case "to outside":
 		conn.to = modelEnd{address: outsideAddresses[family]}

@@ -119,6 +119,16 @@ var (
 	}
 )
 
+// isQuery reports whether a connection goes to the resolver of the client's node, which also listens on the gateway.
+func (c modelConnection) isQuery() bool {
+	if c.port != 53 || c.protocol != "UDP" && c.protocol != "TCP" {
+		return false
+	}
+
+	gateways := gatewayAddresses(c.from.node)
+	return slices.Contains(resolverAddresses[:], c.to.address) || slices.Contains(gateways[:], c.to.address)
+}
+
 // allows reports whether the policies allow a connection.
 func (w *modelWorld) allows(c modelConnection) bool {
 	for _, end := range []*modelEnd{&c.from, &c.to} {
@@ -132,7 +142,7 @@ func (w *modelWorld) allows(c modelConnection) bool {
 		return true
 	case c.from.pod == nil && c.from.node == c.to.node: // nor its node
 		return true
-	case slices.Contains(resolverAddresses[:], c.to.address) && c.port == 53:
+	case c.isQuery():
 		c.to.pod = resolverPod
 		return w.allowsAt(c.from.pod, "Egress", c)
 	}
@@ -236,6 +246,11 @@ const modelNodes = 3
 // nodeAddresses returns the underlay addresses of a node.
 func nodeAddresses(node int) [2]netip.Addr {
 	return addressPair("192.0.2.%d", "2001:db8::%d", node)
+}
+
+// gatewayAddresses returns the addresses of a node's bridge.
+func gatewayAddresses(node int) [2]netip.Addr {
+	return addressPair("10.244.%d.1", "fd00:244:0:%d::1", node)
 }
 
 func addressPair(ipv4, ipv6 string, args ...any) [2]netip.Addr {
