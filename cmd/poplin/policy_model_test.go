@@ -119,6 +119,16 @@ var (
 	}
 )
 
+// isQuery reports whether a connection goes to the resolver of the client's node, which also listens on the gateway.
+func (c modelConnection) isQuery() bool {
+	if c.port != 53 || c.protocol != "UDP" && c.protocol != "TCP" {
+		return false
+	}
+
+	gateways := gatewayAddresses(c.from.node)
+	return slices.Contains(resolverAddresses[:], c.to.address) || slices.Contains(gateways[:], c.to.address)
+}
+
 // allows reports whether the policies allow a connection.
 func (w *modelWorld) allows(c modelConnection) bool {
 	for _, end := range []*modelEnd{&c.from, &c.to} {
@@ -132,7 +142,7 @@ func (w *modelWorld) allows(c modelConnection) bool {
 		return true
 	case c.from.pod == nil && c.from.node == c.to.node: // nor its node
 		return true
-	case slices.Contains(resolverAddresses[:], c.to.address) && c.port == 53:
+	case c.isQuery():
 		c.to.pod = resolverPod
 		return w.allowsAt(c.from.pod, "Egress", c)
 	}
@@ -222,7 +232,7 @@ func (s *modelSelector) matches(labels map[string]string) bool {
 	for _, e := range s.MatchExpressions {
 		value, has := labels[e.Key]
 		in := has && slices.Contains(e.Values, value)
-		if e.Operator == "In" && !in || e.Operator == "NotIn" && in || e.Operator == "Exists" && !has || e.Operator == "DoesNotExist" && has {
+		if holds := map[string]bool{"In": in, "NotIn": !in, "Exists": has, "DoesNotExist": !has}; !holds[e.Operator] {
 			return false
 		}
 	}
@@ -236,6 +246,11 @@ const modelNodes = 3
 // nodeAddresses returns the underlay addresses of a node.
 func nodeAddresses(node int) [2]netip.Addr {
 	return addressPair("192.0.2.%d", "2001:db8::%d", node)
+}
+
+// gatewayAddresses returns the addresses of a node's bridge.
+func gatewayAddresses(node int) [2]netip.Addr {
+	return addressPair("10.244.%d.1", "fd00:244:0:%d::1", node)
 }
 
 func addressPair(ipv4, ipv6 string, args ...any) [2]netip.Addr {
@@ -335,7 +350,8 @@ func (w *modelWorld) documents() string {
 		b.WriteString(documentText("v1", "Namespace", fields{"name": name, "labels": w.namespaces[name]}, nil))
 	}
 	for i, p := range w.policies {
-		b.WriteString(documentText("networking.k8s.io/v1", "NetworkPolicy", fields{"namespace": p.Namespace, "name": fmt.Sprint("p", i)}, p.Spec))
+		metadata := fields{"namespace": p.Namespace, "name": fmt.Sprint("p", i)}
+		b.WriteString(documentText("networking.k8s.io/v1", "NetworkPolicy", metadata, p.Spec))
 	}
 
 	return b.String()
