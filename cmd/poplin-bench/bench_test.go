@@ -39,7 +39,7 @@ func TestBenchmarks(t *testing.T) {
 	})
 	t.Run("policy", func(t *testing.T) {
 		hosttest.Need(t, "nft")
-		runBenchmark(t, "policy", 3, 2) // the mode off has no cells for remote pods
+		runBenchmark(t, "policy", 4, 2) // the mode off has no cells for remote pods and ratios
 	})
 	t.Run("dns", func(t *testing.T) {
 		hosttest.Need(t, "dnsperf")

@@ -12,6 +12,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/poplin-net/poplin/cmd/poplin/lab"
 )
 
 // The cluster of the benchmark policy has one real node. Its peers only gossip.
@@ -144,7 +146,7 @@ func (b *bench) addRemotePods(ctx context.Context, c *cluster, size policySize) 
 	return nil
 }
 
-// policyTraffic measures connections between two pods of node-1, whose packets pass both checks.
+// policyTraffic measures connections of a pod: to a neighbour, whose packets pass both checks, and to another host.
 func (b *bench) policyTraffic(ctx context.Context) error {
 	first, last, err := processors()
 	if err != nil {
@@ -154,29 +156,53 @@ func (b *bench) policyTraffic(ctx context.Context) error {
 	client, server := benchPod{1, 0}, benchPod{1, 1}
 	for _, c := range b.clusters {
 		c.serve(ctx, "node-1", server.fullName(), "taskset", "-c", first, b.self, "agent", "serve")
+		c.serve(ctx, lab.ClientName, "", "taskset", "-c", first, b.self, "agent", "serve")
 	}
 
-	for _, m := range []struct{ row, what, address, number string }{
-		{"new connections (1/s)", "connect", server.address().String() + ":" + portSink, "8"},
-		{"TCP, 1 stream (Gbit/s)", "tcp", server.address().String(), "1"},
+	// The differences are small, so there are many samples. Short ones also cannot fill the server's backlog.
+	b.rounds *= 9
+	b.while /= 5
+
+	for _, m := range []struct{ row, unit, what, address, number string }{
+		{"new connections to a neighbour", "1/s", "connect", server.address().String() + ":" + portSink, "8"},
+		{"TCP to a neighbour", "Gbit/s", "tcp", server.address().String(), "1"},
+		{"TCP to another host", "Gbit/s", "tcp", serverAddress, "1"},
 	} {
 		progress("%s", m.row)
-		err := b.inTurns(len(b.clusters), func(i int) error {
-			c, column := b.clusters[i], b.report.columns[i]
-			s, err := c.measure(ctx, "node-1", client.fullName(),
+		err := b.compareModes(m.row, m.unit, func(c *cluster) (sample, error) {
+			return c.measure(ctx, "node-1", client.fullName(),
 				"taskset", "-c", last, b.self, "agent", m.what, m.address, m.number, b.while.String())
-			if err != nil {
-				return fmt.Errorf("%s: %w", column, err)
-			}
-			b.report.add(column, m.row, s.Value)
-
-			u, err := c.usage(ctx, "node-1")
-			b.report.add(column, "memory of the daemon (MiB)", u.memory)
-			return err
 		})
 		if err != nil {
 			return err
 		}
 	}
+
+	for i, c := range b.clusters {
+		u, err := c.usage(ctx, "node-1")
+		if err != nil {
+			return err
+		}
+		b.report.add(b.report.columns[i], "memory of the daemon (MiB)", u.memory)
+	}
 	return nil
+}
+
+// compareModes adds a row with the samples of both clusters, and one with their ratio in each round. The
+// speed of a shared machine changes more between rounds than within one.
+func (b *bench) compareModes(row, unit string, measure func(*cluster) (sample, error)) error {
+	var samples [2][]float64
+	return b.inTurns(len(samples), func(i int) error {
+		s, err := measure(b.clusters[i])
+		if err != nil {
+			return fmt.Errorf("%s: %w", b.report.columns[i], err)
+		}
+
+		b.report.add(b.report.columns[i], row+" ("+unit+")", s.Value)
+		if samples[i] = append(samples[i], s.Value); len(samples[0]) == len(samples[1]) {
+			round := len(samples[0]) - 1
+			b.report.add("enforce", row+" (% of off)", 100*samples[1][round]/samples[0][round])
+		}
+		return nil
+	})
 }

@@ -82,6 +82,7 @@ spec:
   - {from: [{podSelector: {}}], ports: [{port: %[6]d, endPort: 30000, protocol: UDP}]}
   egress:
   - {to: [%[4]s], ports: [{port: %[5]s}, {port: %[6]d}]}
-  - {to: [{ipBlock: {cidr: 172.%[7]d.0.0/16, except: [172.%[7]d.7.0/24]}}], ports: [{port: 443}]}
-`, a.label(), a.namespace(), (a + apps - 1).peer(), (a + 1).peer(), portSink, 10000+a, a%200)
+  - to: [{ipBlock: {cidr: 172.%[7]d.0.0/16, except: [172.%[7]d.7.0/24]}}, {ipBlock: {cidr: %[8]s/32}}]
+    ports: [{port: %[5]s}]
+`, a.label(), a.namespace(), (a + apps - 1).peer(), (a + 1).peer(), portSink, 10000+a, a%200, serverAddress)
 }

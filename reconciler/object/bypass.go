@@ -33,8 +33,6 @@ const (
 const (
 	// MethodIsolatedIngress drops frames from neighbours to an isolated pod, unless they are for its address.
 	MethodIsolatedIngress Method = "to-isolated"
-	// MethodIsolatedEgress drops frames from the link-local address of an isolated pod.
-	MethodIsolatedEgress Method = "from-isolated"
 	// MethodDockerPorts holds the known ports of Docker's bridge Link to their addresses.
 	MethodDockerPorts Method = "docker-ports"
 	// MethodDockerNeighbours drops frames between its known ports and its other ports.
@@ -58,6 +56,3 @@ const (
 	// MethodProxiedPorts refuses the packets to those ports that were not translated.
 	MethodProxiedPorts Method = "proxied-ports"
 )
-
-// isolatesPorts reports whether the method is for the ports of all bridges, so that its chain has no Link.
-func (m Method) isolatesPorts() bool { return m == MethodIsolatedIngress || m == MethodIsolatedEgress }

@@ -90,7 +90,7 @@ func (c Chain) Name() string {
 		return fmt.Sprintf("%s/%s/%x", c.Method, c.Link, c.Address.AsSlice()) // nft accepts no colons in names
 	case c.Link != "":
 		return fmt.Sprintf("%s/%s", c.Method, c.Link)
-	case c.Method.isolatesPorts():
+	case c.Method == MethodIsolatedIngress:
 		return string(c.Method)
 	}
 

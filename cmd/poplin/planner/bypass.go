@@ -139,9 +139,6 @@ func (b *bypasses) isolatePods() {
 	if b.rules.Closes(policy.Ingress) {
 		b.add(object.Chain{Family: schema.Bridge, Method: object.MethodIsolatedIngress})
 	}
-	if b.rules.Closes(policy.Egress) {
-		b.add(object.Chain{Family: schema.Bridge, Method: object.MethodIsolatedEgress})
-	}
 
 	for _, p := range b.in.Revision.Config.PodsOn(b.in.Node) {
 		if addresses := b.result.PodAddresses[p.Meta.Name]; len(addresses) > 0 && !p.HostNetwork && !p.OnDockerBridge() {

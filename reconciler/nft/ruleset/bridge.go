@@ -66,6 +66,7 @@ func bridgeSkeleton() []Chain {
 		{Name: MarkerName()},
 		{Name: RevisionName()},
 		{Name: "drop-spoofed", Rules: []Rule{Join(in(object.SetSpoofed, Link()), drop()), drop()}},
+		{Name: chainFromIsolated, Rules: isolatedEgressRules()},
 		{Name: "neighbor-discovery", Rules: []Rule{
 			// Neighbor discovery is not fragmented (RFC 6980): the type must be visible in the
 			// first fragment, and be one of other messages. Extension headers could hide it.
@@ -95,6 +96,7 @@ func bridgeSkeleton() []Chain {
 func ownAddressRules() []Rule {
 	source := Source(schema.IPv6)
 	return []Rule{
+		Join(frameType(unix.ETH_P_IPV6), fromLinkLocal(), in(object.SetIsolatedEgress, Link()), jump(chainFromIsolated)),
 		Join(frameType(unix.ETH_P_IPV6), Compare(expr.CmpOpNeq, Protocol(), []byte{unix.IPPROTO_ICMPV6}), ownIPv6(source), accept()),
 		Join(frameType(unix.ETH_P_ARP), ownIPv4(frameSource, arpSender), ownIPv4(arpSenderMAC, arpSender), accept()),
 		Join(frameType(unix.ETH_P_ARP), Compare(expr.CmpOpEq, arpSender, make([]byte, 4)), ownIPv4(frameSource, arpTarget), accept()),

@@ -36,7 +36,6 @@ func earlyHook(number *nftables.ChainHook) *Hook {
 
 var bypassChains = map[object.Method]bypassChain{
 	object.MethodIsolatedIngress:    {bridgeAlone, earlyHook(nftables.ChainHookForward), isolatedIngressRules},
-	object.MethodIsolatedEgress:     {bridgeAlone, earlyHook(nftables.ChainHookPrerouting), isolatedEgressRules},
 	object.MethodDockerPorts:        {bridgeWithLink, earlyHook(nftables.ChainHookPrerouting), dockerPortRules},
 	object.MethodDockerNeighbours:   {bridgeWithLink, earlyHook(nftables.ChainHookForward), dockerNeighbourRules},
 	object.MethodDockerRouted:       {bridgeWithLink, earlyHook(nftables.ChainHookForward), dockerRoutedRules},
@@ -44,8 +43,8 @@ var bypassChains = map[object.Method]bypassChain{
 	object.MethodDockerDestinations: {bridgeWithMask, earlyHook(nftables.ChainHookOutput), dockerDestinationRules},
 
 	object.MethodDockerBridge: {ipWithLink, earlyHook(nftables.ChainHookPrerouting), dockerBridgeRules},
-	object.MethodPodSources: {
-		ipWithLink, &Hook{nftables.ChainTypeFilter, nftables.ChainHookPrerouting, nftables.ChainPriorityMangle}, podSourceRules,
+	object.MethodPodSources: { // established connections skip chains of the type nat
+		ipWithLink, &Hook{nftables.ChainTypeNAT, nftables.ChainHookPrerouting, nftables.ChainPriorityMangle}, podSourceRules,
 	},
 	object.MethodPublishedPorts: {
 		ipWithLink, &Hook{nftables.ChainTypeNAT, nftables.ChainHookPrerouting, beforeDocker}, publishedPortRules,
@@ -109,12 +108,12 @@ func fromLinkLocal() Rule {
 		&expr.Cmp{Op: expr.CmpOpEq, Register: register(0), Data: prefix.AsSlice()})
 }
 
-// acceptNeighbourDiscovery accepts solicitations and advertisements of neighbours without extension headers.
-func acceptNeighbourDiscovery() []Rule {
+// exemptNeighbourDiscovery gives a verdict to solicitations and advertisements of neighbours without extension headers.
+func exemptNeighbourDiscovery(verdict Rule) []Rule {
 	var rules []Rule
 	for _, kind := range []byte{neighborSolicitation, neighborAdvertisement} {
 		rules = append(rules, Join(frameType(unix.ETH_P_IPV6), Compare(expr.CmpOpEq, nextHeader, []byte{unix.IPPROTO_ICMPV6}),
-			Compare(expr.CmpOpEq, icmpType, []byte{kind}), accept()))
+			Compare(expr.CmpOpEq, icmpType, []byte{kind}), verdict))
 	}
 	return rules
 }
@@ -127,11 +126,11 @@ func isolatedIngressRules(object.Chain) []Rule {
 		Join(frameType(unix.ETH_P_IPV6), in(object.SetIsolatedIPv6, outgoingLink(), Destination(schema.IPv6)), accept()),
 		Join(frameType(unix.ETH_P_ARP), accept()),
 	}
-	return append(append(rules, acceptNeighbourDiscovery()...), drop())
+	return append(append(rules, exemptNeighbourDiscovery(accept())...), drop())
 }
 
-// isolatedEgressRules drop the packets of an isolated pod whose source policies do not check.
-func isolatedEgressRules(object.Chain) []Rule {
-	return append(acceptNeighbourDiscovery(),
-		Join(frameType(unix.ETH_P_IPV6), fromLinkLocal(), in(object.SetIsolatedEgress, Link()), drop()))
-}
+// chainFromIsolated gets the link-local packets of isolated pods, whose source policies do not check. It is part
+// of the skeleton, because another base chain would slow down all frames.
+const chainFromIsolated = "from-isolated"
+
+func isolatedEgressRules() []Rule { return append(exemptNeighbourDiscovery(leave()), drop()) }

@@ -136,7 +136,7 @@ const metaLinkKind expr.MetaKey = 26
 // podSourceRules keep containers of other networks from opening connections in the name of a pod. Replies pass:
 // a container with several networks may send them through any.
 func podSourceRules(c object.Chain) []Rule {
-	return []Rule{Join(opensConnection(), Compare(expr.CmpOpEq, linkName(metaLinkKind), LinkBytes("bridge")),
+	return []Rule{Join(Compare(expr.CmpOpEq, linkName(metaLinkKind), LinkBytes("bridge")),
 		Compare(expr.CmpOpNeq, Link(), LinkBytes(c.Link)), in(object.SetPodRanges, Source(c.Family)), fromWrongLink(), drop())}
 }
 
