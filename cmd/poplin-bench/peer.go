@@ -61,7 +61,9 @@ func announcement(node, pods int) membership.Announcement {
 	a := membership.Announcement{Info: record.Info{Underlay: []netip.Addr{nodeAddress(node)}, Backend: record.Backend{Kind: "host-gw"}}}
 	for i := range pods {
 		p := benchPod{node, i}
-		a.Pods = append(a.Pods, record.Pod{Namespace: p.app().namespace(), Name: p.name(), Addresses: []netip.Addr{p.address()}, Ready: true})
+		a.Pods = append(a.Pods, record.Pod{
+			Namespace: p.app().namespace(), Name: p.name(), Addresses: []netip.Addr{p.address()}, Ready: true,
+		})
 	}
 	return a
 }

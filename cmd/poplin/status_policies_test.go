@@ -25,7 +25,10 @@ func TestPoliciesText(t *testing.T) {
 	p := api.Policies{
 		Node: "alpha", Mode: schema.PolicyEnforce, Policies: []api.Policy{policy("cache"), policy("db", "shop/db")},
 		Denials: []api.Denial{
-			{From: end("10.244.2.0", "", "beta"), To: db, Protocol: "icmp", Direction: "ingress", Action: "dropped", Packets: 1, Last: now},
+			{
+				From: end("10.244.2.0", "", "beta"), To: db, Protocol: "icmp",
+				Direction: "ingress", Action: "dropped", Packets: 1, Last: now,
+			},
 			{
 				From: db, To: end("203.0.113.9", "", ""), Protocol: "tcp", Port: 443, Direction: "egress", Action: "audited", Packets: 12,
 				Last: now.Add(-5 * time.Hour),

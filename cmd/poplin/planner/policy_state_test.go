@@ -113,7 +113,8 @@ func TestRemotePodChangesOneElement(t *testing.T) {
 	before := computeWithContainers(withRemotePods(t, documents, remoteApp(5, "web")))
 	after := computeWithContainers(withRemotePods(t, documents, remoteApp(5, "web"), remoteApp(6, "web")))
 
-	if plan := reconciler.Diff(before.State, after.State); len(plan) != 1 || reachesDB(t, before.State, 6) || !reachesDB(t, after.State, 6) {
+	plan := reconciler.Diff(before.State, after.State)
+	if len(plan) != 1 || reachesDB(t, before.State, 6) || !reachesDB(t, after.State, 6) {
 		t.Errorf("plan: %v", plan)
 	}
 }
@@ -185,7 +186,7 @@ func TestRevocationIsNotWithheld(t *testing.T) {
 	before := computeWithContainers(withRemotePods(t, strings.Replace(documents, "labels: {app: db}", "labels: {}", 1)))
 
 	plan, _ := reconciler.Withhold(reconciler.Diff(before.State, computeWithContainers(withRemotePods(t, documents)).State), false)
-	if !slices.ContainsFunc(plan, func(op reconciler.Op) bool { return strings.HasPrefix(op.String(), "- element ip poplin ingress-open") }) {
+	if !strings.Contains(fmt.Sprint(plan), "- element ip poplin ingress-open { 10.244.1.2 }") {
 		t.Errorf("the pod stays open: %v", plan)
 	}
 }
@@ -232,7 +233,8 @@ func TestPolicyCache(t *testing.T) {
 			in.Revision = withRemotePods(t, documents).Revision
 		case 1:
 			in.Containers = []Container{{Pod: record.Pod{
-				Namespace: "default", Name: pick("a", "b") + "-node-1", Engine: schema.Podman, Labels: map[string]string{"app": pick("db", "web")},
+				Namespace: "default", Name: pick("a", "b") + "-node-1", Engine: schema.Podman,
+				Labels: map[string]string{"app": pick("db", "web")},
 			}}}
 		case 2:
 			in.Members.Joined = random.IntN(3) > 0

@@ -201,8 +201,9 @@ func (p *ruleWriter) load(x expr.Any) {
 			expr.MetaKeyL4PROTO: "meta l4proto", expr.MetaKeySKUID: "meta skuid", expr.MetaKeyIIF: "iif", expr.MetaKeyIIFNAME: "iifname",
 			expr.MetaKeyPKTTYPE: "meta pkttype", expr.MetaKeyOIFNAME: "oifname"}[x.Key]
 	case *expr.Ct:
-		p.registers[offset(x.Register)/4] = map[expr.CtKey]string{expr.CtKeySTATUS: "ct status dnat", expr.CtKeySTATE: "ct state", expr.CtKeyDSTIP: "ct original ip daddr",
-			expr.CtKeyDSTIP6: "ct original ip6 daddr", expr.CtKeyPROTODST: "ct original proto-dst", expr.CtKeyPROTOCOL: "ct original protocol"}[x.Key]
+		p.registers[offset(x.Register)/4] = map[expr.CtKey]string{expr.CtKeySTATUS: "ct status dnat", expr.CtKeySTATE: "ct state",
+			expr.CtKeyDSTIP: "ct original ip daddr", expr.CtKeyDSTIP6: "ct original ip6 daddr",
+			expr.CtKeyPROTODST: "ct original proto-dst", expr.CtKeyPROTOCOL: "ct original protocol"}[x.Key]
 	case *expr.Fib:
 		end := "daddr"
 		if x.FlagSADDR {

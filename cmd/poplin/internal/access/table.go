@@ -97,7 +97,10 @@ type table struct {
 }
 
 func newTable(rules *policy.Rules, e *ends, ports *portSets, stateOf func(*end) state) *table {
-	t := &table{rules: rules, ports: ports, resolvers: e.resolvers, shared: map[string][]portsID{}, peers: map[*schema.PolicyRule][]match{}}
+	t := &table{
+		rules: rules, ports: ports, resolvers: e.resolvers,
+		shared: map[string][]portsID{}, peers: map[*schema.PolicyRule][]match{},
+	}
 	for _, end := range e.list {
 		t.states = append(t.states, stateOf(end))
 	}

@@ -67,7 +67,10 @@ func (c *Compiler) Compile(in Input) Result {
 	}
 
 	if !slices.Equal(c.policies, in.Config.Policies) || !slices.Equal(c.namespaces, in.Config.Namespaces) {
-		*c = Compiler{policies: in.Config.Policies, namespaces: in.Config.Namespaces, identities: newIdentities(in.Config), groups: c.groups}
+		*c = Compiler{
+			policies: in.Config.Policies, namespaces: in.Config.Namespaces, identities: newIdentities(in.Config),
+			groups: c.groups,
+		}
 	}
 
 	changed := c.updateNodes(in)

@@ -26,7 +26,7 @@ func (s size) problems() []view.Problem {
 	case s.tooLarge():
 		return []view.Problem{{
 			Code: "policies-too-large", Subject: "policies", Critical: true, Remedy: remedy,
-			What: fmt.Sprintf("no change of policies or of pods' rights is applied: this node's pods need more than %d grants or %d ranges",
+			What: fmt.Sprintf("changes of policies and pods' rights are not applied: this node needs more than %d grants or %d ranges",
 				maxGrants, maxRanges),
 		}}
 	case s.grants > manyGrants || s.ranges > manyRanges:
