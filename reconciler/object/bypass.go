@@ -56,3 +56,15 @@ const (
 	// MethodProxiedPorts refuses the packets to those ports that were not translated.
 	MethodProxiedPorts Method = "proxied-ports"
 )
+
+// The sets and methods above.
+var (
+	bypassSets = []SetName{
+		SetDockerPorts, SetDockerIPv4, SetDockerIPv6, SetIsolatedIngress, SetIsolatedIPv4, SetIsolatedIPv6, SetIsolatedEgress,
+		SetPublishedPorts, SetProxiedPorts,
+	}
+	bypassMethods = []Method{
+		MethodIsolatedIngress, MethodDockerPorts, MethodDockerNeighbours, MethodDockerRouted, MethodDockerSources,
+		MethodDockerDestinations, MethodDockerBridge, MethodPodSources, MethodPublishedPorts, MethodProxiedPorts,
+	}
+)

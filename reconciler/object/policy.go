@@ -1,5 +1,7 @@
 package object
 
+import "slices"
+
 // PolicySets are the sets and maps of NetworkPolicy that exist for each direction. local is the address
 // of this node's pod: the destination for ingress, the source for egress. Values are in Element.Number.
 type PolicySets struct {
@@ -70,5 +72,9 @@ var policySetNames = func() map[SetName]bool {
 // IsPolicy reports whether the set is one of those above.
 func (s SetName) IsPolicy() bool { return policySetNames[s] }
 
-// Grants reports whether the element decides who may connect. Its deletion is never withheld.
-func (e Element) Grants() bool { return e.Set.IsPolicy() }
+// Grants reports whether the element serves policies. Operations on such objects are never withheld, because
+// a part of them could leave a pod open or closed.
+func (e Element) Grants() bool { return e.Set.IsPolicy() || slices.Contains(bypassSets, e.Set) }
+
+// Grants is the same for a chain.
+func (c Chain) Grants() bool { return c.Method.IsPolicy() || slices.Contains(bypassMethods, c.Method) }

@@ -8,8 +8,10 @@ import (
 	"sync"
 	"time"
 
+	"github.com/poplin-net/poplin/cmd/poplin/planner"
 	"github.com/poplin-net/poplin/cmd/poplin/report"
 	"github.com/poplin-net/poplin/overlay/record"
+	"github.com/poplin-net/poplin/reconciler"
 	"github.com/poplin-net/poplin/reconciler/view"
 	"github.com/poplin-net/poplin/reconciler/wake"
 	"github.com/poplin-net/poplin/schema"
@@ -22,10 +24,17 @@ type addressOwners struct {
 	conntrack connectionDeleter
 	log       *slog.Logger
 	wake      chan struct{}
-	pods      map[string][]record.Pod // of the last round, by node
 
 	mu       sync.Mutex
+	pods     map[string][]record.Pod // of the last round, by node
+	vacant   map[netip.Addr]vacancy
 	released map[netip.Addr]bool
+}
+
+// vacancy is an address whose pod is missing.
+type vacancy struct {
+	owner record.Pod
+	since time.Time
 }
 
 // connectionDeleter is implemented by nft.Target.
@@ -34,60 +43,75 @@ type connectionDeleter interface {
 }
 
 func newAddressOwners(conntrack connectionDeleter, log *slog.Logger) *addressOwners {
-	return &addressOwners{conntrack: conntrack, log: log, wake: make(chan struct{}, 1), released: map[netip.Addr]bool{}}
+	return &addressOwners{
+		conntrack: conntrack, log: log, wake: make(chan struct{}, 1),
+		vacant: map[netip.Addr]vacancy{}, released: map[netip.Addr]bool{},
+	}
 }
 
-// Finish implements finisher. By now the addresses have lost their rights, so the entries cannot return.
+// Finish implements finisher. It waits until the addresses have lost their rights, so that the entries cannot return.
 func (o *addressOwners) Finish(snap report.Snapshot) {
-	if c := snap.Inputs.Revision.Config; c.Cluster.NetworkPolicy != schema.PolicyEnforce || len(c.Policies) == 0 {
-		o.pods = nil
+	if !applied(snap.LastRound, ofKind(reconciler.KindElement)) {
 		return
 	}
 
-	v, last := snap.Result.View, o.pods
-	o.pods = map[string][]record.Pod{v.Self.Name: v.Self.Pods}
-	for _, p := range v.Peers {
-		o.pods[p.Name] = p.Pods
+	var pods map[string][]record.Pod
+	if c, v := snap.Inputs.Revision.Config, snap.Result.View; c.Cluster.NetworkPolicy == schema.PolicyEnforce && len(c.Policies) > 0 {
+		pods = map[string][]record.Pod{v.Self.Name: planner.PublishedPods(snap.Inputs, v.Self.Pods)}
+		for _, p := range v.Peers {
+			pods[p.Name] = p.Pods
+		}
+	}
+	o.update(pods, time.Now())
+}
+
+// update compares the pods of all nodes with those of the last call. pods is nil while no policy is enforced.
+func (o *addressOwners) update(pods map[string][]record.Pod, now time.Time) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+
+	last := o.pods
+	if o.pods = pods; pods == nil {
+		clear(o.vacant)
+		return
 	}
 
 	for node, before := range last {
-		o.release(releasedAddresses(before, o.pods[node]))
+		if !sameSlice(before, pods[node]) {
+			o.vacate(before, now)
+		}
 	}
-}
-
-func (o *addressOwners) release(addresses map[netip.Addr]bool) {
-	if len(addresses) == 0 {
-		return
-	}
-
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	maps.Copy(o.released, addresses)
-	wake.Signal(o.wake)
-}
-
-// releasedAddresses returns the addresses that a node's pods have given up, or passed to a pod with other rights.
-func releasedAddresses(before, now []record.Pod) map[netip.Addr]bool {
-	if len(before) == 0 || len(before) == len(now) && &before[0] == &now[0] {
-		return nil
-	}
-
-	owners := map[netip.Addr]record.Pod{}
-	for _, p := range now {
-		for _, a := range p.Addresses {
-			owners[a] = p
+	for node, current := range pods {
+		if !sameSlice(last[node], current) {
+			o.occupy(current)
 		}
 	}
 
-	released := map[netip.Addr]bool{}
-	for _, p := range before {
+	if len(o.released) > 0 {
+		wake.Signal(o.wake)
+	}
+}
+
+func sameSlice(a, b []record.Pod) bool { return len(a) == len(b) && (len(a) == 0 || &a[0] == &b[0]) }
+
+func (o *addressOwners) vacate(pods []record.Pod, now time.Time) {
+	for _, p := range pods {
 		for _, a := range p.Addresses {
-			if !sameOwner(p, owners[a]) {
-				released[a] = true
+			o.vacant[a] = vacancy{p, now}
+		}
+	}
+}
+
+// occupy ends the vacancies at the addresses of pods, and releases those that another pod had.
+func (o *addressOwners) occupy(pods []record.Pod) {
+	for _, p := range pods {
+		for _, a := range p.Addresses {
+			if v, found := o.vacant[a]; found && !sameOwner(v.owner, p) {
+				o.released[a] = true
 			}
+			delete(o.vacant, a)
 		}
 	}
-	return released
 }
 
 // sameOwner reports whether a pod may continue the connections of another. A container can be renamed,
@@ -99,31 +123,52 @@ func sameOwner(a, b record.Pod) bool {
 	return a.Namespace == b.Namespace && a.Name == b.Name
 }
 
-// deleteRetry is the pause after conntrack entries could not be deleted.
-const deleteRetry = 5 * time.Second
+// vacancyLimit is how long a pod may be missing and keep its connections, unless another one gets its address.
+// A container is also missing while it is paused, or while a starting daemon waits for Docker.
+const vacancyLimit = time.Minute
 
 // Run implements component.
 func (o *addressOwners) Run(ctx context.Context) error {
+	ticker := time.NewTicker(vacancyLimit / 4)
+	defer ticker.Stop()
+
 	for {
 		select {
 		case <-ctx.Done():
 			return nil
 		case <-o.wake:
+		case <-ticker.C:
 		}
 
-		o.mu.Lock()
-		addresses := o.released
-		o.released = map[netip.Addr]bool{}
-		o.mu.Unlock()
-
+		addresses := o.take(time.Now())
 		if len(addresses) == 0 {
 			continue
 		}
+
 		if err := o.conntrack.DeleteConnections(ctx, addresses); err != nil && ctx.Err() == nil {
 			o.log.Warn("cannot delete the connections of pods that have ended", "error", err)
-			time.AfterFunc(deleteRetry, func() { o.release(addresses) })
+
+			o.mu.Lock()
+			maps.Copy(o.released, addresses) // for the next tick
+			o.mu.Unlock()
 		}
 	}
+}
+
+// take returns the addresses whose connections are to be deleted, and forgets them.
+func (o *addressOwners) take(now time.Time) map[netip.Addr]bool {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+
+	addresses := o.released
+	o.released = map[netip.Addr]bool{}
+	for a, v := range o.vacant {
+		if now.Sub(v.since) >= vacancyLimit {
+			addresses[a] = true
+			delete(o.vacant, a)
+		}
+	}
+	return addresses
 }
 
 // Problems implements component.

@@ -4,9 +4,9 @@ import (
 	"fmt"
 	"maps"
 	"net/netip"
-	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/poplin-net/poplin/cmd/poplin/internal/policy"
 	"github.com/poplin-net/poplin/cmd/poplin/planner"
@@ -23,27 +23,37 @@ func TestReleasedAddresses(t *testing.T) {
 		return p
 	}
 
+	var missing record.Pod
 	for name, test := range map[string]struct {
-		before, now record.Pod
-		want        string
+		rounds        []record.Pod
+		atOnce, later bool
 	}{
-		"unchanged":         {pod("a", "", 2), pod("a", "", 2), "[]"},
-		"renumbered":        {pod("a", "", 2), pod("a", "", 3), "[10.0.0.2]"},
-		"replaced":          {pod("a", "", 2), pod("b", "", 2), "[10.0.0.2]"},
-		"renamed container": {pod("a", "web", 2), pod("b", "web", 2), "[]"},
-		"other labels":      {pod("a", "web", 2), pod("a", "job", 2), "[10.0.0.2]"},
-		"upgraded node":     {pod("a", "", 2), pod("a", "web", 2), "[]"},
+		"unchanged":         {rounds: []record.Pod{pod("a", "", 2), pod("a", "", 2)}},
+		"renamed container": {rounds: []record.Pod{pod("a", "web", 2), pod("b", "web", 2)}},
+		"upgraded node":     {rounds: []record.Pod{pod("a", "", 2), pod("a", "web", 2)}},
+		"paused":            {rounds: []record.Pod{pod("a", "web", 2), missing, pod("a", "web", 2)}},
+		"ended":             {rounds: []record.Pod{pod("a", "web", 2), missing}, later: true},
+		"renumbered":        {rounds: []record.Pod{pod("a", "", 2), pod("a", "", 3)}, later: true},
+		"replaced":          {rounds: []record.Pod{pod("a", "", 2), pod("b", "", 2)}, atOnce: true},
+		"reused":            {rounds: []record.Pod{pod("a", "web", 2), missing, pod("a", "job", 2)}, atOnce: true},
 	} {
-		released := releasedAddresses([]record.Pod{test.before}, []record.Pod{test.now})
-		if got := fmt.Sprint(slices.Collect(maps.Keys(released))); got != test.want {
-			t.Errorf("%s: released %s, want %s", name, got, test.want)
+		owners, start := newAddressOwners(nil, nil), time.Now()
+		for _, p := range test.rounds {
+			owners.update(map[string][]record.Pod{"node-2": {p}}, start)
+		}
+
+		atOnce, later := owners.take(start), owners.take(start.Add(vacancyLimit))
+		if a := netip.MustParseAddr("10.0.0.2"); atOnce[a] != test.atOnce || later[a] != test.later {
+			t.Errorf("%s: released at once %v, and later %v", name, atOnce, later)
 		}
 	}
 }
 
 func TestLabelsOfPoliciesArePublished(t *testing.T) {
 	c := &schema.Config{Policies: []*schema.NetworkPolicy{{
-		Pods: schema.LabelSelector{{Key: "tier", Operator: schema.LabelExists}, {Key: "note", Operator: schema.LabelExists}},
+		Pods: schema.LabelSelector{
+			{Key: "tier", Operator: schema.LabelIn, Values: []string{"front"}}, {Key: "note", Operator: schema.LabelExists},
+		},
 	}}}
 	all := map[string]string{"tier": "front", "note": strings.Repeat("x", 600), "secret": "hunter2"}
 	containers := []planner.Container{{Pod: record.Pod{Labels: all}}}
@@ -51,5 +61,19 @@ func TestLabelsOfPoliciesArePublished(t *testing.T) {
 	new(labelFilter).apply(containers, c)
 	if got := containers[0].Labels; !maps.Equal(got, map[string]string{"tier": "front", "note": policy.OtherValue}) {
 		t.Errorf("labels %v", got)
+	}
+
+	// Labels that do not fit would keep the container out of its Services.
+	many := map[string]string{}
+	for i := range 12 {
+		key := fmt.Sprint("key-", i)
+		many[key] = strings.Repeat("x", 60)
+		c.Policies[0].Pods = append(c.Policies[0].Pods, schema.LabelRequirement{Key: key, Operator: schema.LabelExists})
+	}
+	containers = []planner.Container{{Pod: record.Pod{Namespace: "shop", Name: "web", Labels: many}}}
+
+	new(labelFilter).apply(containers, c)
+	if err := containers[0].Check(); err != nil || len(containers[0].Labels) != len(many) {
+		t.Errorf("labels %v: %v", containers[0].Labels, err)
 	}
 }

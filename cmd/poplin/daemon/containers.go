@@ -1,6 +1,7 @@
 package daemon
 
 import (
+	"maps"
 	"slices"
 
 	"github.com/poplin-net/poplin/cmd/poplin/internal/containers"
@@ -66,12 +67,9 @@ func (e *engines) enterOr(enterPod enterFunc) enterFunc {
 // Service or a policy selects pods, and those that describe the pod.
 type labelFilter struct {
 	configs  []*schema.Config
-	selected map[string]bool // the keys in the selectors of Services
-	tested   map[string]bool // and of policies
+	selected map[string]bool            // the keys in the selectors of Services
+	tested   map[string]map[string]bool // the keys in policies, with their values
 }
-
-// maxLabelValue is the length of the longest value that a selector can have.
-const maxLabelValue = 63
 
 // apply replaces the labels of the containers by those that one of the revisions needs. Nodes with
 // another revision go by the digests.
@@ -79,10 +77,11 @@ func (f *labelFilter) apply(containers []planner.Container, configs ...*schema.C
 	if len(containers) > 0 && !slices.Equal(configs, f.configs) {
 		f.configs = configs
 		f.selected = map[string]bool{}
-		f.tested = map[string]bool{}
+		f.tested = map[string]map[string]bool{}
 		for _, c := range slices.Compact(slices.Clone(configs)) {
-			for key := range policy.TestedLabels(c) {
-				f.tested[key] = true
+			for key, values := range policy.TestedLabels(c) {
+				maps.Copy(values, f.tested[key])
+				f.tested[key] = values
 			}
 			for _, service := range c.Services {
 				for key := range service.Selector {
@@ -96,9 +95,9 @@ func (f *labelFilter) apply(containers []planner.Container, configs ...*schema.C
 		needed := map[string]string{}
 		for key, value := range c.Labels {
 			switch {
-			case f.selected[key], planner.DescribesPod(key), f.tested[key] && len(value) <= maxLabelValue:
+			case f.selected[key], planner.DescribesPod(key), f.tested[key][value]:
 				needed[key] = value
-			case f.tested[key]: // a pod with too many bytes of labels would not be published
+			case f.tested[key] != nil: // a pod with too many bytes of labels would not be published
 				needed[key] = policy.OtherValue
 			}
 		}

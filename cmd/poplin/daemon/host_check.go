@@ -3,6 +3,7 @@ package daemon
 import (
 	"github.com/poplin-net/poplin/cmd/poplin/internal/hostfacts"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/hostfit"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/policy"
 	"github.com/poplin-net/poplin/cmd/poplin/report"
 	"github.com/poplin-net/poplin/reconciler/view"
 	"github.com/poplin-net/poplin/schema"
@@ -44,6 +45,14 @@ func (h *hostCheck) check(c *schema.Config) []view.Problem {
 
 // holdBack is the follower's revision.HostCheck.
 func (d *Daemon) holdBack(current, next *schema.Config) string {
+	var running *schema.Config
+	if r := d.status.snapshot().Inputs.Revision; r != nil {
+		running = r.Config
+	}
+	if reason := policy.HoldBack(current, next, running, d.o.Node); reason != "" {
+		return reason
+	}
+
 	if !hostfit.MayTake(current, next) {
 		return ""
 	}

@@ -23,7 +23,7 @@ func Isolates(c *schema.Config) bool {
 // PublishedPods returns those of this node's pods that other nodes may know. With policies, these would take
 // a container whose labels are pending for one without labels.
 func PublishedPods(in Inputs, own []record.Pod) []record.Pod {
-	if !in.Revision.Config.Cluster.NetworkPolicy.Active() {
+	if !Isolates(in.Revision.Config) {
 		return own
 	}
 
@@ -121,15 +121,7 @@ func (b *bypasses) keepBroadcasts() {
 				continue
 			}
 
-			address, mask := p.Addr().As4(), maskOf(p).As4()
-			for i := range address {
-				address[i] |= ^mask[i]
-			}
-
-			open := object.Element{Family: schema.IPv4, Set: object.IngressSets.Open, Address: netip.AddrFrom4(address)}
-			if !policy.Keeps(b.result.State, open) {
-				b.add(open)
-			}
+			b.add(object.Element{Family: schema.IPv4, Set: object.IngressSets.Open, Address: schema.RangeOf(p).Last})
 		}
 	}
 }

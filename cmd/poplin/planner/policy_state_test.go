@@ -136,6 +136,7 @@ func TestUnpublishedLabels(t *testing.T) {
 		remoteContainer(9, many),
 		ofOldRelease,
 	}
+	pods[1].Labels = map[string]string{"a.b.c.d.tier": policy.OtherValue} // its revision names other values
 
 	for requirement, want := range map[string][]int{
 		"In, values: [test]": {6}, "NotIn, values: [test]": {5, 7, 8}, "Exists": {6, 7, 8}, "DoesNotExist": {5},
@@ -295,14 +296,23 @@ func TestTooManyGrants(t *testing.T) {
 
 	pods := []record.Pod{remoteApp(5, "web"), remoteApp(6, "job")}
 	in := withRemotePods(t, large, pods...)
-	if booted := computeWithContainers(in).State; reachesDB(t, booted, 5) || reachesDB(t, booted, 6) {
-		t.Error("after a boot, the pod is open")
+	current := goldentest.Config(t, small)
+	next := in.Revision.Config
+	if policy.HoldBack(current, next, nil, "node-1") == "" || policy.HoldBack(current, next, nil, "node-2") != "" ||
+		policy.HoldBack(next, current, nil, "node-1") != "" {
+		t.Error("the revision must be held back on node-1, and only that")
 	}
 
+	// A node that follows it anyway keeps no earlier grant, and audit stays a way back.
 	in.Observed = computeWithContainers(withRemotePods(t, small, pods...)).State
 	result := computeWithContainers(in)
-	if !reachesDB(t, result.State, 5) || reachesDB(t, result.State, 6) {
-		t.Error("the earlier policies do not hold")
+	if reachesDB(t, result.State, 5) || reachesDB(t, result.State, 6) {
+		t.Error("the pod is open")
+	}
+
+	audited := withRemotePods(t, strings.Replace(large, "enforce", "audit", 1), pods...)
+	if !reachesDB(t, computeWithContainers(audited).State, 5) {
+		t.Error("the mode audit drops")
 	}
 	if !slices.ContainsFunc(result.Problems, func(p view.Problem) bool { return p.Code == "policies-too-large" && p.Critical }) {
 		t.Errorf("problems: %v", result.Problems)
@@ -324,5 +334,15 @@ func TestResolverAtGateway(t *testing.T) {
 		if err != nil || trace.Paths[0].Outcome != want {
 			t.Errorf("to %s: %+v, %v; want %s", to, trace.Paths, err, want)
 		}
+	}
+}
+
+// TestLeavingEnforceIsNotWithheld turns policies off while the node may delete nothing else.
+func TestLeavingEnforceIsNotWithheld(t *testing.T) {
+	before := computeWithContainers(withRemotePods(t, guardedDB("enforce", selectWeb)))
+	after := computeWithContainers(withRemotePods(t, guardedDB("off", selectWeb)))
+
+	if plan, withheld := reconciler.Withhold(reconciler.Diff(before.State, after.State), false); withheld > 0 || len(plan) == 0 {
+		t.Errorf("%d operations are withheld, and these are not: %v", withheld, plan)
 	}
 }

@@ -93,9 +93,9 @@ func (r *RuntimePods) collect(next *revision.Revision, in Inputs) []*schema.Pod 
 				return
 			}
 		}
-		if node.Name != in.Node && p.Digests != "" {
+		if node.Name != in.Node && (p.Digests != "" || len(c.Policies) > 0) {
 			r.selectors.update(c)
-			p.Labels = r.selectors.labelsOf(p.Pod)
+			p.Labels = r.selectors.labelsOf(p.Pod, node.Digest == next.Digest)
 		}
 		pod := runtimePod(node.Name, p)
 		// A node with the same documents publishes all labels that their policies test.

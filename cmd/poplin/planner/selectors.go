@@ -81,7 +81,14 @@ func (x *selectorIndex) labelWith(digest record.LabelDigests) (l label, found bo
 
 // labelsOf returns the published labels of a peer's pod, and those of its other labels that a selector
 // names or tests. The peer publishes only the keys that its own revision selects.
-func (x *selectorIndex) labelsOf(p record.Pod) map[string]string {
+func (x *selectorIndex) labelsOf(p record.Pod, sameRevision bool) map[string]string {
+	// OtherValue may stand for a value that only this node's revision names.
+	isOther := func(_, value string) bool { return value == policy.OtherValue }
+	if (p.Digests.Complete() || !sameRevision) && slices.Contains(slices.Collect(maps.Values(p.Labels)), policy.OtherValue) {
+		p.Labels = maps.Clone(p.Labels)
+		maps.DeleteFunc(p.Labels, isOther)
+	}
+
 	all := p.Labels
 	for digest := range p.Digests.All() {
 		key, selected := x.keys[digest.Key()]

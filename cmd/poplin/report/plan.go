@@ -9,6 +9,7 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/api"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/history"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/hostfit"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/policy"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/rollout"
 	"github.com/poplin-net/poplin/cmd/poplin/planner"
 	"github.com/poplin-net/poplin/cmd/poplin/revision"
@@ -103,7 +104,9 @@ func checkHost(in PlanInput) (problems []view.Problem, heldBack string) {
 	if in.Current != nil {
 		current = in.Current.Config
 	}
-	return hostfit.Problems(hostfit.Check(next, in.Next.Node, *facts)), hostfit.HoldBack(current, next, in.Next.Node, *facts)
+
+	heldBack = cmp.Or(policy.HoldBack(current, next, nil, in.Next.Node), hostfit.HoldBack(current, next, in.Next.Node, *facts))
+	return hostfit.Problems(hostfit.Check(next, in.Next.Node, *facts)), heldBack
 }
 
 // planNotes says what a plan does not include.

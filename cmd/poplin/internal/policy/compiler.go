@@ -76,10 +76,6 @@ func (c *Compiler) Compile(in Input) Result {
 	changed := c.updateNodes(in)
 	c.updateGrants(in, changed)
 
-	if c.size.tooLarge() {
-		return Result{Groups: []*reconciler.Group{c.keepOrClose(in)}, Problems: c.size.problems()}
-	}
-
 	groups := append(slices.Clone(c.grants), c.checks(in), c.nodes[in.View.Self.Name].group)
 	if in.NoGossipYet {
 		groups = append(groups, keepPeers(in, groups, c.local.live))
@@ -111,18 +107,16 @@ func (c *Compiler) updateGrants(in Input, changed bool) {
 	}
 
 	c.local = now
-	c.grants = nil
 	w := newGrantWriter(c.identities, now.live, now.resolvers)
-	for _, p := range now.pods.known {
-		if !w.size().tooLarge() {
-			c.grants = append(c.grants, w.group(p.pod, p.addresses))
-		}
-	}
+	c.grants = w.groups(now.pods.known)
 
-	c.grants = append(c.grants, &reconciler.Group{Name: "policy lists", Origin: originOf(in.Config.Cluster), Objects: w.lists})
+	// Earlier grants would go to whichever pod gets an address next, so isolated pods get none.
 	if c.size = w.size(); c.size.tooLarge() {
-		c.grants = nil
+		w = newGrantWriter(c.identities, nil, nil)
+		w.closed = true
+		c.grants = w.groups(now.pods.known)
 	}
+	c.grants = append(c.grants, &reconciler.Group{Name: "policy lists", Origin: originOf(in.Config.Cluster), Objects: w.lists})
 }
 
 func originOf(c *schema.Cluster) reconciler.Origin {

@@ -7,7 +7,8 @@
 //	identity.go, nodes.go  the identities of the pods on all nodes
 //	grants.go, blocks.go   what each pod of this node may do
 //	compiler.go            the groups of the desired state, and their cache
-//	keep.go, size.go       when the kernel keeps its elements
+//	keep.go                what stays in the kernel while inputs are missing
+//	size.go                the limits of a node
 //
 // # Identities
 //

@@ -35,6 +35,7 @@ type grantWriter struct {
 	*identities
 	members   map[*selector][]*identity // the identities that pods have now
 	resolvers []netip.Addr
+	closed    bool // isolated pods get no grants
 
 	classes map[class][]object.Element // without an address
 	lists   []reconciler.Object
@@ -68,6 +69,17 @@ func newGrantWriter(x *identities, live map[*identity]bool, resolvers []netip.Ad
 }
 
 func (w *grantWriter) size() size { return size{grants: w.grants, ranges: len(w.lists)} }
+
+// groups returns the groups of some pods. It stops when they are too large.
+func (w *grantWriter) groups(pods []addressedPod) []*reconciler.Group {
+	var out []*reconciler.Group
+	for _, p := range pods {
+		if !w.size().tooLarge() {
+			out = append(out, w.group(p.pod, p.addresses))
+		}
+	}
+	return out
+}
 
 // group returns the elements that say what a pod may do.
 func (w *grantWriter) group(pod *schema.Pod, addresses []netip.Addr) *reconciler.Group {
@@ -116,6 +128,9 @@ func (w *grantWriter) classElements(f schema.Family, d Direction, pod *schema.Po
 func (w *grantWriter) access(d Direction, pod *schema.Pod, policies []*schema.NetworkPolicy) access {
 	if len(policies) == 0 {
 		return access{anyPeer: AllPorts()}
+	}
+	if w.closed {
+		return access{}
 	}
 
 	a := access{pods: map[*identity]Ports{}}

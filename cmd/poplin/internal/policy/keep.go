@@ -1,20 +1,12 @@
 package policy
 
 import (
-	"slices"
-
 	"github.com/poplin-net/poplin/reconciler"
 	"github.com/poplin-net/poplin/reconciler/object"
 	"github.com/poplin-net/poplin/reconciler/view"
 )
 
 const keptGroup = "policies in the kernel"
-
-// Keeps reports whether a state has an element only because the kernel does.
-func Keeps(s reconciler.State, e object.Element) bool {
-	g := s.Group(keptGroup)
-	return g != nil && slices.Contains(g.Objects, reconciler.Object(e))
-}
 
 // policyElements returns the elements of policies in a state.
 func policyElements(s reconciler.State) []object.Element {
@@ -27,32 +19,16 @@ func policyElements(s reconciler.State) []object.Element {
 	return out
 }
 
-// keepAll returns all chains and elements of policies that the kernel has.
+// keepAll returns all objects of policies that the kernel has.
 func keepAll(observed reconciler.State) *reconciler.Group {
 	g := &reconciler.Group{Name: keptGroup}
 	for _, o := range observed.Objects() {
 		chain, _ := o.(object.Chain)
-		if element, _ := o.(object.Element); chain.Method.IsPolicy() || element.Set.IsPolicy() {
+		if element, _ := o.(object.Element); chain.Grants() || element.Grants() {
 			g.Objects = append(g.Objects, o)
 		}
 	}
 	return g
-}
-
-// keepOrClose returns the state of a node that cannot apply its policies: what the kernel has. If the
-// tables are missing or must be recreated, it returns the checks without any grant.
-func (c *Compiler) keepOrClose(in Input) *reconciler.Group {
-	intact := 0
-	for _, o := range in.Observed.Objects() {
-		if t, ok := o.(object.Table); ok && t == object.NewTable(t.Family) && slices.Contains(in.Families, t.Family) {
-			intact++
-		}
-	}
-
-	if intact < len(in.Families) {
-		return c.checks(in)
-	}
-	return keepAll(in.Observed)
 }
 
 // keepPeers returns the identities that the kernel has for pods of peers. For those that are not among

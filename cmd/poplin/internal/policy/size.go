@@ -2,8 +2,11 @@ package policy
 
 import (
 	"fmt"
+	"net/netip"
+	"slices"
 
 	"github.com/poplin-net/poplin/reconciler/view"
+	"github.com/poplin-net/poplin/schema"
 )
 
 // size is the number of elements for the pods of a node. It grows with the product of these pods and the
@@ -18,22 +21,71 @@ const (
 
 func (s size) tooLarge() bool { return s.grants > maxGrants || s.ranges > maxRanges }
 
+const sizeRemedy = "select fewer pods with policies that have many peers; or give peers one label, and use wider ipBlocks"
+
+var beyondLimits = fmt.Sprintf("the policies of this node's pods need more than %d grants or %d ranges", maxGrants, maxRanges)
+
 // problems reports a size that is slow to change, or that is not applied.
 func (s size) problems() []view.Problem {
-	const remedy = "select fewer pods with policies that have many peers; or give peers one label, and use wider ipBlocks"
-
 	switch {
 	case s.tooLarge():
 		return []view.Problem{{
-			Code: "policies-too-large", Subject: "policies", Critical: true, Remedy: remedy,
-			What: fmt.Sprintf("changes of policies and pods' rights are not applied: this node needs more than %d grants or %d ranges",
-				maxGrants, maxRanges),
+			Code: "policies-too-large", Subject: "policies", Critical: true, Remedy: sizeRemedy,
+			What: beyondLimits + ", so they allow isolated pods nothing",
 		}}
 	case s.grants > manyGrants || s.ranges > manyRanges:
 		return []view.Problem{{
-			Code: "policies-large", Subject: "policies", Remedy: remedy,
+			Code: "policies-large", Subject: "policies", Remedy: sizeRemedy,
 			What: fmt.Sprintf("changes of policies take seconds: this node's pods need %d grants and %d ranges", s.grants, s.ranges),
 		}}
 	}
 	return nil
+}
+
+// HoldBack returns why a node must not go from one revision to the next, or "". current is nil if it has
+// none. running has the containers of all nodes among its pods, and may be nil.
+func HoldBack(current, next, running *schema.Config, node string) string {
+	if current == nil || len(next.Policies) == 0 || slices.Equal(current.Policies, next.Policies) &&
+		slices.Equal(current.Namespaces, next.Namespaces) && slices.Equal(current.Pods, next.Pods) {
+		return ""
+	}
+
+	var containers []*schema.Pod
+	if running != nil {
+		containers = slices.DeleteFunc(slices.Clone(running.Pods), func(p *schema.Pod) bool { return p.Engine == "" })
+	}
+
+	// A node that is beyond the limits already may follow a revision that is a step back.
+	if !estimate(next, containers, node).tooLarge() || estimate(current, containers, node).tooLarge() {
+		return ""
+	}
+	return beyondLimits + " (" + sizeRemedy + ")"
+}
+
+// estimate returns the size on a node if all pods of a revision and some containers run.
+func estimate(c *schema.Config, containers []*schema.Pod, node string) size {
+	var addresses []netip.Addr // one of each family
+	for _, f := range schema.Families() {
+		if slices.ContainsFunc(c.Cluster.PodCIDRs, func(p netip.Prefix) bool { return schema.FamilyOf(p.Addr()) == f }) {
+			addresses = append(addresses, f.Wildcard())
+		}
+	}
+
+	x := newIdentities(c)
+	live := map[*identity]bool{}
+	var local []addressedPod
+	for _, p := range slices.Concat(c.Pods, containers) {
+		if p.HostNetwork {
+			continue
+		}
+
+		live[x.of(p, netip.Addr{})] = true
+		if p.NodeName == node {
+			local = append(local, addressedPod{p, addresses})
+		}
+	}
+
+	w := newGrantWriter(x, live, nil)
+	w.groups(local)
+	return w.size()
 }
