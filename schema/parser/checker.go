@@ -69,6 +69,7 @@ func (c *checker) rules(services []*document, names []schema.Name) {
 	c.staticAddressRules()
 	c.endpointsRules(names)
 	c.enforcementRule()
+	c.serviceBlockRule()
 	if c.diagnostics.Errors() > 0 {
 		return
 	}

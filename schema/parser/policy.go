@@ -89,6 +89,15 @@ func (c *conversion) policyPeer(n *node, at pointer) schema.PolicyPeer {
 		out.Block = c.ipBlock(block, at.field("ipBlock"))
 	}
 
+	if out.Pods != nil && out.Namespaces == nil && n.key("namespaceSelector") != nil {
+		c.warn(at.field("namespaceSelector"), "namespaceSelector has no value, so only pods of the policy's namespace match; "+
+			"for all namespaces, write namespaceSelector: {}")
+	}
+	if out.Namespaces != nil && out.Pods == nil && n.key("podSelector") != nil {
+		c.warn(at.field("podSelector"), "podSelector has no value, so all pods of the selected namespaces match; "+
+			"if that is intended, write podSelector: {}")
+	}
+
 	switch selects := out.Pods != nil || out.Namespaces != nil; {
 	case selects && out.Block != nil:
 		c.refuse(at.field("ipBlock"), "ipBlock cannot be combined with a selector; make it an entry of its own")
@@ -112,6 +121,29 @@ func (c *conversion) ipBlock(n *node, at pointer) *schema.IPBlock {
 	}
 
 	return out
+}
+
+// serviceBlockRule warns of egress to cluster IPs. Policies apply after the translation to an endpoint,
+// and only the DNS address is not translated.
+func (c *checker) serviceBlockRule() {
+	cluster := c.config.Cluster
+	hasClusterIPs := func(p netip.Prefix) bool {
+		isDNS := p.IsSingleIP() && slices.Contains(cluster.DNS.Addresses, p.Addr())
+		contains := func(r netip.Prefix) bool { return r.Bits() <= p.Bits() && r.Contains(p.Addr()) }
+		return !isDNS && slices.ContainsFunc(cluster.ServiceCIDRs, contains)
+	}
+
+	for _, doc := range c.policies {
+		for i, rule := range doc.policy.Egress.Rules {
+			for j, peer := range rule.Peers {
+				if peer.Block != nil && hasClusterIPs(peer.Block.CIDR) {
+					c.warn(doc, pointer("/spec/egress").item(i).field("to").item(j).field("ipBlock", "cidr"),
+						"%s is in serviceCIDRs and allows no Service, because policies see the address of the endpoint; "+
+							"select the pods of the Service instead", peer.Block.CIDR)
+				}
+			}
+		}
+	}
 }
 
 // maskedPrefix parses a range that the schema has checked. Like Kubernetes, it ignores host bits, with a warning.

@@ -195,3 +195,27 @@ func TestPolicyLimits(t *testing.T) {
 		}
 	}
 }
+
+// TestMisleadingPeers checks the warnings about peers that do not match what they seem to.
+func TestMisleadingPeers(t *testing.T) {
+	for peer, want := range map[string]string{
+		"ipBlock: {cidr: 10.96.145.139/32}":        "10.96.145.139/32 is in serviceCIDRs",
+		"ipBlock: {cidr: 10.96.0.0/16}":            "10.96.0.0/16 is in serviceCIDRs",
+		"ipBlock: {cidr: 10.96.0.10/32}":           "",
+		"ipBlock: {cidr: 10.0.0.0/8}":              "",
+		"podSelector: {}, namespaceSelector: null": "write namespaceSelector: {}",
+		"podSelector: null, namespaceSelector: {}": "write podSelector: {}",
+		"podSelector: {}, namespaceSelector: {}":   "",
+	} {
+		tree := map[string]string{
+			"cluster.yaml": clusterWith("networkPolicy: enforce"), "p.yaml": policyText("a", "egress: [{to: [{"+peer+"}]}]"),
+		}
+		config, diagnostics := newParser(t).Parse(filesOf(tree))
+
+		if config == nil || len(diagnostics) != min(len(want), 1) {
+			t.Errorf("%s: %v", peer, diagnostics)
+		} else if want != "" && (diagnostics[0].File != "p.yaml" || !strings.Contains(diagnostics[0].Message, want)) {
+			t.Errorf("%s: %v lacks %q", peer, diagnostics, want)
+		}
+	}
+}
