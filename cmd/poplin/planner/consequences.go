@@ -23,7 +23,7 @@ type Consequence struct {
 	Setting string `json:"setting,omitempty"`
 	Before  string `json:"before,omitempty"`
 	After   string `json:"after,omitempty"`
-	// Access is set for effects of NetworkPolicy: "dns", "lost", "gained" or "isolation".
+	// Access is set for effects of NetworkPolicy: "dns", "lost", "gained", "isolation" or "unmatched".
 	Access string `json:"access,omitempty"`
 	// Omitted is the number of consequences that this one stands for, or 0.
 	Omitted    int `json:"omitted,omitempty"`
@@ -240,6 +240,7 @@ func (c *comparison) compareNodes(before, after *schema.Config, losing []*servic
 // any Node document, every node may be a member.
 func (c *comparison) leavingNodes(before, after *schema.Config) []string {
 	names := map[string]bool{c.before.View.Self.Name: true}
+	delete(names, "") // there is no view without a current revision
 	for _, n := range before.Nodes {
 		names[n.Meta.Name.Name] = true
 	}

@@ -104,3 +104,15 @@ func TestFrontendText(t *testing.T) {
 		t.Errorf("got %q", got)
 	}
 }
+
+// TestFirstRevisionLosesNoNode covers a plan on a machine without a current revision.
+func TestFirstRevisionLosesNoNode(t *testing.T) {
+	in := liveCluster(t, goldentest.RosterText)
+	next := in.Revision.Config
+
+	for _, c := range Consequences(&schema.Config{Cluster: next.Cluster}, next, Result{}, computeNext(in)) {
+		if strings.Contains(c.What, "leaves") {
+			t.Errorf("got %q", c.What)
+		}
+	}
+}
