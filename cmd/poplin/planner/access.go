@@ -23,6 +23,12 @@ func (c *comparison) compareAccess(before, after *schema.Config) {
 	found := access.Compare(
 		access.Revision{Config: before, Addresses: addressesByPod(c.before.View)},
 		access.Revision{Config: after, Addresses: addressesByPod(c.after.View)})
+	for _, k := range changes.Between(before, after) {
+		if k.Kind == "NetworkPolicy" {
+			found = append(access.FindUnmatched(after, slices.Concat(k.Added, k.Changed)), found...)
+		}
+	}
+
 	for _, change := range found {
 		level := topology
 		if change.Kind == access.DNS || change.Kind == access.Lost {

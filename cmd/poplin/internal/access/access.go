@@ -5,6 +5,7 @@
 //	table.go   computes what one revision allows between these groups
 //	access.go  compares two tables
 //	words.go   names groups and ports
+//	typos.go   finds selectors that match nothing
 package access
 
 import (
@@ -12,6 +13,7 @@ import (
 	"fmt"
 	"net/netip"
 	"slices"
+	"strings"
 
 	"github.com/poplin-net/poplin/cmd/poplin/internal/policy"
 	"github.com/poplin-net/poplin/schema"
@@ -31,6 +33,7 @@ type Kind string
 const (
 	DNS       Kind = "dns"
 	Lost      Kind = "lost"
+	Unmatched Kind = "unmatched"
 	Isolation Kind = "isolation"
 	Gained    Kind = "gained"
 )
@@ -59,6 +62,8 @@ type comparison struct {
 	before, after *table
 	// audit says that the changes take effect only once the policies are enforced.
 	audit bool
+	// hasContainers says that the second revision has runtimePods.
+	hasContainers bool
 }
 
 // Compare returns the changes of access from one revision to the next. Connections of pods that are
@@ -97,6 +102,7 @@ func newComparison(before, after Revision) *comparison {
 		return nil
 	}
 
+	c.hasContainers = len(after.Config.Cluster.RuntimePods) > 0
 	c.ends = newEnds(before, after, slices.Concat(first.Policies, second.Policies))
 	c.before = newTable(policy.NewRules(first), c.ends, c.ports, func(e *end) state { return e.before })
 	c.after = newTable(policy.NewRules(second), c.ends, c.ports, func(e *end) state { return e.after })
@@ -165,8 +171,9 @@ func (c *comparison) compareIsolation() []Change {
 			closed = append(closed, d.String())
 		}
 	}
-	if len(closed) > 0 {
-		out = append(out, c.sentence(Isolation, "containers that have a pod address but are no pods will be closed for %s", join(closed)))
+	if len(closed) > 0 && c.hasContainers {
+		out = append(out, c.sentence(Isolation, "containers in a pod subnet will have no %s unless `poplin status pods` lists them",
+			strings.Join(closed, " or ")))
 	}
 	return out
 }

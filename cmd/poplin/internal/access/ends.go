@@ -63,7 +63,7 @@ func newEnds(before, after Revision, policies []*schema.NetworkPolicy) *ends {
 		t.addPrefix(p)
 		t.addPrefix(netip.PrefixFrom(p.Addr(), 0).Masked())
 	}
-	e.addRanges(slices.SortedFunc(maps.Keys(t.prefixes), netip.Prefix.Compare), cluster.PodCIDRs)
+	e.addRanges(slices.SortedFunc(maps.Keys(t.prefixes), netip.Prefix.Compare), cluster)
 	return e
 }
 
@@ -128,14 +128,17 @@ func declaredPorts(p *schema.Pod) policy.Ports {
 	return policy.NewPorts(out...)
 }
 
-// addRanges adds the sorted prefixes that have addresses of their own, outside the pod ranges.
-func (e *ends) addRanges(prefixes, podRanges []netip.Prefix) {
+// addRanges adds the sorted prefixes that have addresses of their own, outside the pod and service ranges.
+// Policies never see a cluster IP, only its endpoints.
+func (e *ends) addRanges(prefixes []netip.Prefix, cluster *schema.Cluster) {
+	internal := slices.Concat(cluster.PodCIDRs, cluster.ServiceCIDRs)
+
 	var open []*end
 	for i, p := range prefixes {
-		hasFamily := slices.ContainsFunc(podRanges, func(r netip.Prefix) bool { return r.Addr().Is4() == p.Addr().Is4() })
-		inPods := slices.ContainsFunc(podRanges, func(r netip.Prefix) bool { return r.Bits() <= p.Bits() && r.Contains(p.Addr()) })
+		hasFamily := slices.ContainsFunc(cluster.PodCIDRs, func(r netip.Prefix) bool { return r.Addr().Is4() == p.Addr().Is4() })
+		isInternal := slices.ContainsFunc(internal, func(r netip.Prefix) bool { return r.Bits() <= p.Bits() && r.Contains(p.Addr()) })
 		address := ownAddress(p, prefixes[i+1:])
-		if !hasFamily || inPods || !address.IsValid() {
+		if !hasFamily || isInternal || !address.IsValid() {
 			continue
 		}
 

@@ -33,13 +33,17 @@ func (c *comparison) describePair(kind Kind, d *difference) Change {
 		return c.sentence(kind, "%s can still reach %s, but only on port %s", from, to, portsText(policy.AllPorts().Without(ports)))
 	}
 
+	isRest := ports.Contains(policy.OtherProtocols, 0) // only a rule without ports allows these
+	if kind == Gained && isRest && !ports.IsAll() {
+		return c.sentence(kind, "%s can now reach %s on all ports, not only on %s", from, to, portsText(policy.AllPorts().Without(ports)))
+	}
+
 	verb, rest, every := "can now reach", " and all other ports", " on all ports"
 	if kind == Lost {
 		verb, rest, every = "can no longer reach", " or any other port", " on any port"
 		to = strings.NewReplacer(allPods, "any pod", "all other pods", "any other pod").Replace(to)
 	}
 
-	isRest := ports.Contains(policy.OtherProtocols, 0) // only a rule without ports allows these
 	switch declared := c.declared(d); {
 	case !isRest && isOne:
 		to += ":" + portsText(ports)
@@ -57,11 +61,21 @@ func (c *comparison) describePair(kind Kind, d *difference) Change {
 	return c.sentence(kind, "%s %s %s", from, verb, to)
 }
 
+// portsText lists ports. TCP is implied, except for port 53, which readers take for UDP.
 func portsText(p policy.Ports) string {
-	if len(p) > maxPorts {
-		return p[:maxPorts].String() + ",…"
+	var parts []string
+	for _, r := range p[:min(len(p), maxPorts)] {
+		text := r.String()
+		if text == "53" {
+			text += "/tcp"
+		}
+		parts = append(parts, text)
 	}
-	return p.String()
+
+	if len(p) > maxPorts {
+		parts = append(parts, "…")
+	}
+	return strings.Join(parts, ",")
 }
 
 // names returns the words for one side of a difference, and whether they are the name of one pod or workload.
