@@ -12,6 +12,7 @@ import (
 	"github.com/poplin-net/poplin/reconciler/linux"
 	"github.com/poplin-net/poplin/reconciler/nft/ruleset"
 	"github.com/poplin-net/poplin/reconciler/object"
+	"github.com/poplin-net/poplin/reconciler/services"
 	"github.com/poplin-net/poplin/schema"
 )
 
@@ -40,6 +41,8 @@ func (p PacketExplainer) Explain() (api.PacketExplanation, error) {
 	if to.Protocol == "icmp" {
 		packet.Protocol = icmp(to.Address.Addr())
 	}
+	client := packet.Source
+	packet.Source = p.arrivingSource(from)
 	if !packet.Sent {
 		// A packet without a route to its source comes from the underlay.
 		packet.Link = cmp.Or(p.Hop(packet.Source).Link, p.Result.Host.Underlay.Link)
@@ -72,12 +75,44 @@ func (p PacketExplainer) Explain() (api.PacketExplanation, error) {
 	out.Steps = apiSteps(trace.Paths[0].Steps[:common])
 	for _, w := range trace.Paths {
 		path := p.describePath(w, common)
-		out.Notes = append(out.Notes, p.applyPolicies(packet, w, &path)...)
+		out.Notes = append(out.Notes, p.applyPolicies(client, packet, w, &path)...)
+		out.Notes = append(out.Notes, p.nodePortNotes(packet, w)...)
 		out.Notes = append(out.Notes, p.applyFilters(packet, w, &path)...)
 		out.Paths = append(out.Paths, path)
 	}
-	out.Notes = slices.Compact(out.Notes)
+	out.Notes = distinct(out.Notes)
 	return out, nil
+}
+
+// distinct removes the notes that an earlier path has, too.
+func distinct(notes []string) []string {
+	var out []string
+	for _, n := range notes {
+		if !slices.Contains(out, n) {
+			out = append(out, n)
+		}
+	}
+	return out
+}
+
+// nodePortNotes says where to continue if a path leads to a node port of another node.
+func (p PacketExplainer) nodePortNotes(packet ruleset.Packet, w ruleset.Path) []string {
+	peer := p.managedPeer(p.addressOwner(w.Destination.Addr()).Node)
+	isNode := peer != nil && slices.Contains(peer.Underlay, w.Destination.Addr())
+	if !isNode || w.Outcome != ruleset.Forwarded || w.Translated {
+		return nil
+	}
+
+	isTarget := func(f services.Frontend) bool {
+		return f.Kind == services.NodePort && f.Port == w.Destination.Port() && f.Protocol == packet.Protocol
+	}
+	for _, s := range p.Result.Services {
+		if slices.ContainsFunc(s.Frontends, isTarget) {
+			return []string{fmt.Sprintf("%s chooses the endpoint of this node port and sees the source %s, so run the command there, too",
+				peer.Name, w.Source)}
+		}
+	}
+	return nil
 }
 
 // describePath describes a path without the steps that all paths share.
@@ -163,6 +198,11 @@ func (p PacketExplainer) notes(from api.PacketEnd, packet ruleset.Packet) []stri
 		out = append(out, fmt.Sprintf("this is the path on %s; the rules of %s apply first, so run the command there, too", p.Inputs.Node, from.Node))
 	case from.Pod != "" && !packet.Sent && !p.podUp(from.Pod):
 		out = append(out, fmt.Sprintf("pod %s has no interface yet", from.Pod))
+	}
+
+	if from.Address != packet.Source {
+		out = append(out, fmt.Sprintf("%s masquerades the packet, so it arrives from %s, and no selector matches its source",
+			from.Node, packet.Source))
 	}
 	return out
 }

@@ -7,9 +7,11 @@ import (
 	"strings"
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
+	"github.com/poplin-net/poplin/overlay/membership"
 	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler/nft/ruleset"
 	"github.com/poplin-net/poplin/reconciler/object"
+	"github.com/poplin-net/poplin/reconciler/view"
 	"github.com/poplin-net/poplin/schema"
 )
 
@@ -48,6 +50,36 @@ func (p PacketExplainer) sender() (api.PacketEnd, ruleset.Packet, error) {
 		return api.PacketEnd{Address: a, Pod: name.String(), Node: pod.node}, ruleset.Packet{Source: a}, err
 	}
 	return unknownSender("--from %q: there is no such pod or node", from)
+}
+
+// arrivingSource returns the source address that this node sees. The node of a pod masquerades packets to other nodes' addresses.
+func (p PacketExplainer) arrivingSource(from api.PacketEnd) netip.Addr {
+	c, to := p.Inputs.Revision.Config, p.Query.To.Address.Addr()
+	peer := p.managedPeer(from.Node)
+	if peer == nil || !view.Owns(peer.Subnets, from.Address) || !slices.Contains(p.Result.Host.Underlay.Addresses, to) {
+		return from.Address
+	}
+
+	masquerades := c.Cluster.Masquerade.Enabled
+	for _, s := range c.Subnets {
+		if view.Owns(s.CIDRs, from.Address) {
+			masquerades = s.Masquerade
+		}
+	}
+
+	node, err := p.firstOfFamily(peer.Underlay, peer.Name)
+	if err != nil || !masquerades || view.Owns(c.Cluster.Masquerade.Exclude, to) {
+		return from.Address
+	}
+	return node
+}
+
+// managedPeer returns another node that runs the daemon, or nil.
+func (p PacketExplainer) managedPeer(name string) *view.Peer {
+	if slices.ContainsFunc(p.Inputs.Members.Peers, func(m membership.Peer) bool { return m.Name == name && m.External }) {
+		return nil
+	}
+	return p.Result.View.Peer(name)
 }
 
 func unknownSender(format, from string) (api.PacketEnd, ruleset.Packet, error) {

@@ -54,7 +54,8 @@ type policyQuestion struct {
 }
 
 // applyPolicies adds to a path what NetworkPolicy says at both ends. It returns notes about it.
-func (p PacketExplainer) applyPolicies(packet ruleset.Packet, w ruleset.Path, out *api.PacketPath) (notes []string) {
+// client is the source before another node has masqueraded the packet.
+func (p PacketExplainer) applyPolicies(client netip.Addr, packet ruleset.Packet, w ruleset.Path, out *api.PacketPath) (notes []string) {
 	c := p.Inputs.Revision.Config
 	passes := w.Outcome == ruleset.Forwarded || w.Outcome == ruleset.Delivered
 	if len(c.Policies) == 0 || !passes && !droppedByPolicy(w) || packet.Source == packet.Destination.Addr() {
@@ -62,7 +63,7 @@ func (p PacketExplainer) applyPolicies(packet ruleset.Packet, w ruleset.Path, ou
 	}
 
 	rules := policy.NewRules(c)
-	questions, notes := p.policyQuestions(packet, w)
+	questions, notes := p.policyQuestions(client, packet, w)
 	for _, q := range questions {
 		check := p.answer(rules, q)
 		if !check.FromDocuments && deniedInKernel(w, q.direction) != (check.Verdict != verdictAllowed) {
@@ -70,6 +71,7 @@ func (p PacketExplainer) applyPolicies(packet ruleset.Packet, w ruleset.Path, ou
 				q.direction, q.own))
 		}
 
+		notes = append(notes, p.peerNotes(q.own.Node)...)
 		out.Policies = append(out.Policies, check)
 		if check.Verdict == verdictAllowed {
 			continue
@@ -88,21 +90,37 @@ func (p PacketExplainer) applyPolicies(packet ruleset.Packet, w ruleset.Path, ou
 	return notes
 }
 
+// peerNotes says why another node may not do what the documents say.
+func (p PacketExplainer) peerNotes(node string) []string {
+	switch peer := p.managedPeer(node); {
+	case peer == nil:
+	case peer.State != view.Alive:
+		return []string{node + " is not alive, so the answer for its end may not hold"}
+	case peer.Digest != p.Inputs.Revision.Digest:
+		return []string{node + " follows another revision, so its policies may differ from these documents"}
+	}
+	return nil
+}
+
 // policyQuestions returns the checks that a path meets, on this node or on others.
-func (p PacketExplainer) policyQuestions(packet ruleset.Packet, w ruleset.Path) (questions []policyQuestion, notes []string) {
-	from, to := p.policyEnd(packet.Source), p.policyEnd(w.Destination.Addr())
+func (p PacketExplainer) policyQuestions(
+	client netip.Addr, packet ruleset.Packet, w ruleset.Path,
+) (questions []policyQuestion, notes []string) {
+	from, to := p.policyEnd(client), p.policyEnd(w.Destination.Addr())
 	if w.Destination.Port() == 53 && slices.Contains(p.Result.Nameservers(p.Inputs.Revision.Config.Cluster), to.Address) {
 		to.policy, to.isResolver = policy.Resolver(to.Address), true // a gateway
 	}
 
 	egress := policyQuestion{direction: policy.Egress, own: from, peer: to, protocol: packet.Protocol, port: w.Destination.Port()}
 	ingress := policyQuestion{direction: policy.Ingress, own: to, peer: from, protocol: packet.Protocol, port: w.Destination.Port()}
+	if client != packet.Source {
+		ingress.peer = p.policyEnd(packet.Source)
+	}
 
 	// Another node does not translate the addresses of this one.
 	first := p.policyEnd(packet.Destination.Addr())
 	if from.inSubnet && from.Node != p.Inputs.Node && first.Node != "" && !first.inSubnet && w.Translated {
 		egress.peer, egress.port = first, packet.Destination.Port()
-		notes = append(notes, fmt.Sprintf("if %s masquerades the packet, policies for ingress see that node: try --from %[1]s", from.Node))
 	} else if from.Address == to.Address {
 		return nil, nil // a pod always reaches itself through a service
 	}
@@ -216,11 +234,12 @@ func (q policyQuestion) remedy(protocol string) string {
 	peer := "an ipBlock that contains " + q.peer.Address.String()
 	switch pod := q.peer.policy.Pod; {
 	case q.peer.isResolver && q.port == 53:
-		peer = "selectors for the namespace kube-system and the pods k8s-app=kube-dns"
+		peer = "a namespaceSelector for " + schema.NamespaceNameLabel + "=kube-system and a podSelector for k8s-app=kube-dns in one entry"
 		port = "port 53 of UDP and TCP"
 	case q.peer.isResolver, pod == nil:
 	case pod.Namespace != q.own.policy.Pod.Namespace:
-		peer = fmt.Sprintf("a namespaceSelector for %s, a podSelector for %s", pod.Namespace, q.peer.Pod)
+		peer = fmt.Sprintf("a namespaceSelector for %s=%s and a podSelector for %s in one entry",
+			schema.NamespaceNameLabel, pod.Namespace, q.peer.Pod)
 	default:
 		peer = "a podSelector for " + q.peer.Pod
 	}

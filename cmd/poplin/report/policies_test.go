@@ -122,3 +122,30 @@ func TestServiceNamesPolicies(t *testing.T) {
 		}
 	}
 }
+
+// TestExplainOtherEnd checks the notes about a node whose answer comes from the documents.
+func TestExplainOtherEnd(t *testing.T) {
+	documents := withPolicies("enforce", ingressPolicy("{}"))
+	behind := explainerOf(t, documents, view.Alive)
+	behind.Result.View.Peer("node-2").Digest = "earlier"
+
+	for want, p := range map[string]PacketExplainer{
+		"node-2 is not alive": explainerOf(t, documents, view.Failed), "node-2 follows another revision": behind,
+	} {
+		if got := packetLines(p.mustExplain(t, "a", "10.244.2.11:80")); !strings.Contains(got, "note: "+want) {
+			t.Errorf("%s\nlacks %q", got, want)
+		}
+	}
+}
+
+// TestExplainUnmasqueradedPod checks that a pod keeps its address on the way to a node that is exempt from masquerading.
+func TestExplainUnmasqueradedPod(t *testing.T) {
+	p := explainerOf(t, withPolicies("enforce", ingressPolicy("{from: [{podSelector: {}}]}")), view.Alive)
+	verdict := func() string { return p.mustExplain(t, "b", "192.0.2.1:30080").Paths[0].Policies[1].Verdict }
+
+	masqueraded := verdict()
+	p.Inputs.Revision.Config.Cluster.Masquerade.Exclude = []netip.Prefix{netip.MustParsePrefix("192.0.2.0/24")}
+	if exempt := verdict(); masqueraded != verdictDenied || exempt != verdictAllowed {
+		t.Errorf("ingress is %s with masquerading, and %s without", masqueraded, exempt)
+	}
+}
