@@ -60,7 +60,7 @@ type Denial struct {
 	Protocol  string    `json:"protocol"` // tcp, udp, sctp, icmp, or a number
 	Port      uint16    `json:"port,omitempty"`
 	Direction string    `json:"direction"` // ingress of To, or egress of From
-	Action    string    `json:"action"`    // dropped, audited
+	Action    string    `json:"action"`    // dropped, audited, or unknown from before the daemon started
 	// Packets counts those that would open a connection, including retransmissions.
 	Packets uint64    `json:"packets"`
 	Last    time.Time `json:"last"`

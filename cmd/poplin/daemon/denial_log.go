@@ -98,13 +98,10 @@ func (l *denialLog) addFlows(read nft.Denied, mode schema.PolicyMode, owners own
 
 		key := api.Denial{
 			From: owners.find(flow.Source, at), To: owners.find(flow.Destination.Addr(), at),
-			Protocol: protocolText(flow.Protocol), Port: flow.Destination.Port(), Direction: "ingress", Action: "dropped",
+			Protocol: protocolText(flow.Protocol), Port: flow.Destination.Port(), Direction: "ingress", Action: actionOf(mode),
 		}
 		if flow.Egress {
 			key.Direction = "egress"
-		}
-		if mode == schema.PolicyAudit {
-			key.Action = "audited"
 		}
 
 		entry := key
@@ -115,6 +112,17 @@ func (l *denialLog) addFlows(read nft.Denied, mode schema.PolicyMode, owners own
 
 	l.counters = counters
 	l.trim(now)
+}
+
+// actionOf returns what happens to denied packets in a mode. The mode is "" if it is not known.
+func actionOf(mode schema.PolicyMode) string {
+	switch mode {
+	case schema.PolicyEnforce:
+		return "dropped"
+	case schema.PolicyAudit:
+		return "audited"
+	}
+	return "unknown"
 }
 
 func protocolText(p schema.Protocol) string {

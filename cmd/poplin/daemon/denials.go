@@ -45,6 +45,9 @@ type denialWatcher struct {
 	denials denialLog
 	stale   bool  // the flows must be read even if no total changes
 	err     error // of the last read
+	// inherited has the flows from before the activation until the first read, which knows their names.
+	inherited   nft.Denied
+	inheritedAt time.Time
 }
 
 func newDenialWatcher(kernel denialSource, log *slog.Logger) *denialWatcher {
@@ -90,8 +93,7 @@ func (w *denialWatcher) setMode(mode schema.PolicyMode) {
 	defer w.reading.Unlock()
 
 	if mode.Active() && !w.currentMode().Active() {
-		// The previous daemon has counted what the kernel has now. A read that fails now fails again, and is logged then.
-		w.denials.totals, _ = w.kernel.DenialTotals(context.Background())
+		w.inherit(context.Background())
 		w.stale = true
 		wake.Signal(w.activated)
 	}
@@ -100,6 +102,19 @@ func (w *denialWatcher) setMode(mode schema.PolicyMode) {
 	defer w.mu.Unlock()
 
 	w.mode = mode
+}
+
+// inherit reads what the previous daemon has counted. The kernel does not record the mode of these denials.
+// A read that fails now fails again, and is logged then.
+func (w *denialWatcher) inherit(ctx context.Context) {
+	w.denials.totals, _ = w.kernel.DenialTotals(ctx)
+	for _, n := range w.denials.totals {
+		if n > 0 {
+			w.inherited, _ = w.kernel.Denied(ctx)
+			w.inheritedAt = time.Now()
+			return
+		}
+	}
 }
 
 // Run implements component.
@@ -159,6 +174,11 @@ func (w *denialWatcher) read(ctx context.Context, mode schema.PolicyMode) error 
 	w.mu.Lock()
 	owners := slices.Clone(w.owners)
 	w.mu.Unlock()
+
+	if len(w.inherited.Flows) > 0 {
+		w.denials.addFlows(w.inherited, "", owners, w.inheritedAt)
+		w.inherited = nft.Denied{}
+	}
 
 	w.denials.addFlows(flows, mode, owners, time.Now())
 	w.stale = false

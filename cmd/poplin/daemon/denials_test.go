@@ -156,19 +156,28 @@ func TestDenialsOutliveTheKernels(t *testing.T) {
 	runDenialBench(t, func(b *denialBench) {
 		b.deny(80) // in the time of the previous daemon
 		b.round(schema.PolicyEnforce, "web")
-		b.want(0, 0, "shop/web 80 dropped 1")
+		b.want(0, 0, "shop/web 80 unknown 1")
 
 		b.pass(2 * time.Hour)
 		b.deny(80) // the element has expired, and has the same count again
-		b.want(0, 1, "shop/web 80 dropped 2")
+		b.want(0, 1, "shop/web 80 dropped 1", "shop/web 80 unknown 1")
 
 		b.recreateTable()
 		b.deny(81)
 		b.pass(23 * time.Hour)
-		b.want(0, 2, "shop/web 81 dropped 1", "shop/web 80 dropped 2")
+		b.want(0, 2, "shop/web 81 dropped 1", "shop/web 80 dropped 1")
 
 		b.pass(2 * time.Hour)
 		b.want(0, 2)
+	})
+}
+
+func TestInheritedDenialsHaveNoAction(t *testing.T) {
+	runDenialBench(t, func(b *denialBench) {
+		b.deny(80, 80) // in the time of the previous daemon
+		b.round(schema.PolicyEnforce, "web")
+		b.deny(80) // before the first read
+		b.want(0, 1, "shop/web 80 dropped 1", "shop/web 80 unknown 2")
 	})
 }
 
