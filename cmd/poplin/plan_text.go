@@ -68,15 +68,21 @@ const (
 )
 
 func writeConsequences(w io.Writer, list []planner.Consequence, verbose bool) {
-	omitted := 0
-	seen := map[string]int{} // each kind of access has its own limit, so that losses do not hide gains
+	// Each kind of access has its own limit, so that losses do not hide gains.
+	var shown []planner.Consequence
+	seen, omitted, last := map[string]int{}, map[string]int{}, map[string]int{}
 	for _, c := range list {
-		seen[c.Access]++
-		if seen[c.Access] > maxConsequences && !verbose && c.Setting == "" { // a setting may be the cause of all other lines
-			omitted += max(c.Omitted, 1)
-			continue
+		if c.Setting == "" && !verbose { // a setting may be the cause of all other lines
+			if seen[c.Access]++; seen[c.Access] > maxConsequences {
+				omitted[c.Access] += max(c.Omitted, 1)
+				continue
+			}
+			last[c.Access] = len(shown)
 		}
+		shown = append(shown, c)
+	}
 
+	for i, c := range shown {
 		names := c.Names
 		if len(names) > maxNames && !verbose {
 			names = append(slices.Clone(names[:maxNames]), "…")
@@ -86,10 +92,10 @@ func writeConsequences(w io.Writer, list []planner.Consequence, verbose bool) {
 			printf(w, " (%s)", strings.Join(names, ", "))
 		}
 		fmt.Fprintln(w)
-	}
 
-	if omitted > 0 {
-		printf(w, "and %d more\n", omitted)
+		if n := omitted[c.Access]; n > 0 && i == last[c.Access] {
+			printf(w, "and %d more\n", n)
+		}
 	}
 }
 

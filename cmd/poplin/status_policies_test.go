@@ -53,7 +53,7 @@ func TestLossesHideNoGains(t *testing.T) {
 
 	var out strings.Builder
 	writeConsequences(&out, list, false)
-	if want := strings.Repeat("loss\n", maxConsequences) + "gain\nand 42 more\n"; out.String() != want {
+	if want := strings.Repeat("loss\n", maxConsequences) + "and 42 more\ngain\n"; out.String() != want {
 		t.Errorf("got\n%swant\n%s", &out, want)
 	}
 }
