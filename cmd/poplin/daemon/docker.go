@@ -181,7 +181,7 @@ func notJoined(c containers.Container, subnets []netip.Prefix) view.Problem {
 	p := view.Problem{
 		Code: "container-not-joined", Subject: "container " + c.Name,
 		What:   fmt.Sprintf("container %s did not become pod %s", c.Name, c.Pod),
-		Remedy: "use another name if a Pod document has this one, or shorter labels: those that Services need may have 500 bytes",
+		Remedy: "use another name if a Pod document has this one, or shorter labels: those in selectors may have 500 bytes",
 	}
 
 	switch {
