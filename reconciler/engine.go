@@ -126,10 +126,10 @@ func (e *Engine) targetIndex(op Op) int {
 type grant interface{ Grants() bool }
 
 // Withhold removes the operations that must wait until desired is complete, and
-// counts them. These are deletions, except those of grants and those that are part of a
-// replacement, and operations that redirect packets: changing a Director, or adding one
-// that overrides another. Other additions and repairs remain, so that a rebooted host
-// gets its network back at once.
+// counts them. These are deletions, except those that are part of a replacement,
+// and operations that redirect packets: changing a Director, or adding one that
+// overrides another. Other additions and repairs remain, so that a rebooted host
+// gets its network back at once. Operations on a grant never wait.
 func Withhold(plan Plan, complete bool) (Plan, int) {
 	if complete {
 		return plan, 0

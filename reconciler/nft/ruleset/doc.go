@@ -175,7 +175,8 @@
 // close the other ways while a policy isolates pods. Only published-ports exists in the mode audit.
 //
 // In the family bridge, to-isolated lets neighbours send an isolated pod nothing but ARP, neighbour
-// discovery and packets to its own address. The chain from-isolated drops its link-local packets.
+// discovery and packets to its own address. The chain from-isolated, which is part of the skeleton,
+// drops its link-local packets.
 //
 // Docker names its ports like those of its other networks, and some kernels lack meta ibrname. So
 // the set docker-ports lists the known ones, and the chain docker-ports treats them like those of
