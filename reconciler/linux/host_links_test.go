@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"os"
 	"runtime"
+	"slices"
 	"strings"
 	"testing"
 
@@ -34,9 +35,16 @@ func TestHostLinks(t *testing.T) {
 		ip(t, line)
 	}
 
+	// The kernel tells a bridge up to a second late that its port has no carrier.
 	n := newNode(t)
-	links, err := n.HostLinks(t.Context())
-	must(t, err)
+	var links []object.HostLink
+	eventually(t, "br0 has no carrier", func() bool {
+		var err error
+		links, err = n.HostLinks(t.Context())
+		must(t, err)
+
+		return slices.ContainsFunc(links, func(l object.HostLink) bool { return l.Name == "br0" && l.NoCarrier })
+	})
 
 	got := map[string]string{}
 	for _, l := range links {
