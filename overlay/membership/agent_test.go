@@ -365,7 +365,11 @@ func TestDualStackPinnedAndFree(t *testing.T) {
 	if err := c.nodes["node-1"].Release(v4.String()); err != nil {
 		t.Fatal(err)
 	}
-	c.wait("node-1 claims the free subnet", func() bool { return c.settled(2)() && c.nodes["node-1"].Snapshot().Claims[0].Prefix == free })
+	c.wait("node-1 claims the free subnet", func() bool {
+		claims := c.nodes["node-1"].Snapshot().Claims
+		return len(claims) > 0 && claims[0].Prefix == free
+	})
+	c.wait("both nodes know the claim", c.settled(2))
 	c.distinct()
 }
 
