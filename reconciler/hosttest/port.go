@@ -11,7 +11,8 @@ import (
 
 // FreePort returns a port of a local address that is free for TCP and UDP. It is below
 // 32768, because the kernel gives those from there on to other sockets at any time
-// (ip_local_port_range).
+// (ip_local_port_range). Until the test ends, no other test gets the port, even if
+// nothing listens on it.
 func FreePort(t testing.TB, address string) netip.AddrPort {
 	t.Helper()
 
@@ -21,6 +22,10 @@ func FreePort(t testing.TB, address string) netip.AddrPort {
 
 	for {
 		a := netip.AddrPortFrom(netip.MustParseAddr(address), uint16(10000+rand.IntN(20000)))
+		if !reserve(t, a) {
+			continue
+		}
+
 		l, err := net.Listen("tcp", a.String())
 		if errors.Is(err, syscall.EADDRINUSE) {
 			continue
@@ -34,4 +39,21 @@ func FreePort(t testing.TB, address string) netip.AddrPort {
 			return a
 		}
 	}
+}
+
+// reserve reserves a port until the test ends, and reports whether it was available. The
+// reservation is an abstract socket, which all processes of the network namespace see.
+func reserve(t testing.TB, a netip.AddrPort) bool {
+	t.Helper()
+
+	socket, err := net.ListenPacket("unixgram", "@poplin-test-port/"+a.String())
+	if errors.Is(err, syscall.EADDRINUSE) {
+		return false
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { socket.Close() })
+
+	return true
 }
