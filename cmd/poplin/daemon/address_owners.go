@@ -5,6 +5,7 @@ import (
 	"log/slog"
 	"maps"
 	"net/netip"
+	"slices"
 	"sync"
 	"time"
 
@@ -59,10 +60,23 @@ func (o *addressOwners) Finish(snap report.Snapshot) {
 	if c, v := snap.Inputs.Revision.Config, snap.Result.View; c.Cluster.NetworkPolicy == schema.PolicyEnforce && len(c.Policies) > 0 {
 		pods = map[string][]record.Pod{v.Self.Name: planner.PublishedPods(snap.Inputs, v.Self.Pods)}
 		for _, p := range v.Peers {
-			pods[p.Name] = p.Pods
+			pods[p.Name] = podsInSubnets(p)
 		}
 	}
 	o.update(pods, time.Now())
+}
+
+// podsInSubnets returns the pods of a peer, without those whose subnet it has lost. The record of a failed
+// node still lists them when another node has their addresses.
+func podsInSubnets(peer view.Peer) []record.Pod {
+	isOutside := func(p record.Pod) bool {
+		return slices.ContainsFunc(p.Addresses, func(a netip.Addr) bool { return !view.Owns(peer.Subnets, a) })
+	}
+
+	if !slices.ContainsFunc(peer.Pods, isOutside) {
+		return peer.Pods // update recognizes the slice
+	}
+	return slices.DeleteFunc(slices.Clone(peer.Pods), isOutside)
 }
 
 // update compares the pods of all nodes with those of the last call. pods is nil while no policy is enforced.

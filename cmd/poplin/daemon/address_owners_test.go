@@ -4,13 +4,17 @@ import (
 	"fmt"
 	"maps"
 	"net/netip"
+	"slices"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/poplin-net/poplin/cmd/poplin/internal/policy"
 	"github.com/poplin-net/poplin/cmd/poplin/planner"
+	"github.com/poplin-net/poplin/cmd/poplin/report"
+	"github.com/poplin-net/poplin/cmd/poplin/revision"
 	"github.com/poplin-net/poplin/overlay/record"
+	"github.com/poplin-net/poplin/reconciler/view"
 	"github.com/poplin-net/poplin/schema"
 )
 
@@ -46,6 +50,34 @@ func TestReleasedAddresses(t *testing.T) {
 		if a := netip.MustParseAddr("10.0.0.2"); atOnce[a] != test.atOnce || later[a] != test.later {
 			t.Errorf("%s: released at once %v, and later %v", name, atOnce, later)
 		}
+	}
+}
+
+// TestAddressMovesToAnotherNode gives the subnet of a failed node to another one, and removes the failed node later.
+func TestAddressMovesToAnotherNode(t *testing.T) {
+	address, subnets := netip.MustParseAddr("10.0.0.2"), []netip.Prefix{netip.MustParsePrefix("10.0.0.0/24")}
+	peer := func(name string, subnets []netip.Prefix) view.Peer {
+		pod := record.Pod{Namespace: "shop", Name: name, Addresses: []netip.Addr{address}}
+		return view.Peer{Name: name, Subnets: subnets, Pods: []record.Pod{pod}}
+	}
+	before, after := peer("old", subnets), peer("new", subnets)
+	failed := before
+	failed.Subnets = nil
+
+	config := &schema.Config{Cluster: &schema.Cluster{NetworkPolicy: schema.PolicyEnforce}, Policies: []*schema.NetworkPolicy{{}}}
+	owners := newAddressOwners(nil, nil)
+	released := func(peers ...view.Peer) bool {
+		var snap report.Snapshot
+		snap.LastRound.Verified = true
+		snap.Inputs.Revision = &revision.Revision{Config: config}
+		snap.Result.View = view.View{Peers: peers}
+		owners.Finish(snap)
+
+		return owners.take(time.Now().Add(vacancyLimit))[address]
+	}
+
+	if got := []bool{released(before), released(failed, after), released(after)}; !slices.Equal(got, []bool{false, true, false}) {
+		t.Errorf("released at the start, at the move and at the removal: %v", got)
 	}
 }
 
