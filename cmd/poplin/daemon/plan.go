@@ -247,6 +247,7 @@ func PlanOffline(state api.State, tree api.Tree, node string) (api.Plan, error) 
 	}
 	in := state.Inputs
 	in.Revision, in.Observed = next, state.Observed.State
+	in.Containers = planner.RestoreLabels(in.Containers, next.Config)
 	if current != nil {
 		in.Underlay.Addresses = planner.ForecastUnderlay(current.Config, next.Config, in.Node, in.Underlay.Addresses)
 	}

@@ -135,15 +135,17 @@ func TestUnpublishedLabels(t *testing.T) {
 		remoteContainer(8, map[string]string{"a.b.c.d.tier": strings.Repeat("x", 100)}),
 		remoteContainer(9, many),
 		ofOldRelease,
+		remoteContainer(11, many),
 	}
 	pods[1].Labels = map[string]string{"a.b.c.d.tier": policy.OtherValue} // its revision names other values
+	pods[6].Labels = pods[1].Labels                                       // and it has no digest for the key
 
 	for requirement, want := range map[string][]int{
-		"In, values: [test]": {6}, "NotIn, values: [test]": {5, 7, 8}, "Exists": {6, 7, 8}, "DoesNotExist": {5},
+		"In, values: [test]": {6}, "NotIn, values: [test]": {5, 7, 8}, "Exists": {6, 7, 8, 11}, "DoesNotExist": {5},
 	} {
 		documents := guardedDB("enforce", "{matchExpressions: [{key: a.b.c.d.tier, operator: "+requirement+"}]}")
 		state := computeWithContainers(withRemotePods(t, documents, pods...)).State
-		for host := 5; host <= 10; host++ {
+		for host := 5; host <= 11; host++ {
 			if got := reachesDB(t, state, host); got != slices.Contains(want, host) {
 				t.Errorf("%s: container %d connects: %t", requirement, host, got)
 			}

@@ -79,35 +79,55 @@ func (x *selectorIndex) labelWith(digest record.LabelDigests) (l label, found bo
 	return l, found
 }
 
-// labelsOf returns the published labels of a peer's pod, and those of its other labels that a selector
-// names or tests. The peer publishes only the keys that its own revision selects.
+// labelsOf returns the published labels of a pod, and those of its other labels that a selector
+// names or tests. The pod's node publishes only the keys that its own revision selects.
 func (x *selectorIndex) labelsOf(p record.Pod, sameRevision bool) map[string]string {
-	// OtherValue may stand for a value that only this node's revision names.
-	isOther := func(_, value string) bool { return value == policy.OtherValue }
-	if (p.Digests.Complete() || !sameRevision) && slices.Contains(slices.Collect(maps.Values(p.Labels)), policy.OtherValue) {
-		p.Labels = maps.Clone(p.Labels)
-		maps.DeleteFunc(p.Labels, isOther)
-	}
-
 	all := p.Labels
-	for digest := range p.Digests.All() {
-		key, selected := x.keys[digest.Key()]
-		if _, published := p.Labels[key]; !selected || published {
-			continue
-		}
-
-		l, found := x.labelWith(digest)
-		if !found && x.tested[key] != nil {
-			l, found = label{key, policy.OtherValue}, true
-		}
-
-		if found {
-			more := map[string]string{l.key: l.value}
+	set := func(key, value string) {
+		if old, found := all[key]; !found || old != value {
+			more := make(map[string]string, len(all)+1)
 			maps.Copy(more, all)
+			more[key] = value
 			all = more
 		}
 	}
+
+	// OtherValue may stand for a value that only this node's revision names. A digest tells, if there is one.
+	for key, value := range p.Labels {
+		if value == policy.OtherValue && !sameRevision {
+			set(key, policy.UnknownValue)
+		}
+	}
+
+	for digest := range p.Digests.All() {
+		key, selected := x.keys[digest.Key()]
+		if value, published := p.Labels[key]; !selected || published && value != policy.OtherValue {
+			continue
+		}
+
+		if l, found := x.labelWith(digest); found {
+			set(l.key, l.value)
+		} else if x.tested[key] != nil {
+			set(key, policy.OtherValue)
+		}
+	}
 	return all
+}
+
+// RestoreLabels returns containers whose labels were selected for another revision, with the labels that c needs too.
+func RestoreLabels(containers []Container, c *schema.Config) []Container {
+	if len(containers) == 0 {
+		return containers
+	}
+
+	var x selectorIndex
+	x.update(c)
+
+	out := slices.Clone(containers)
+	for i := range out {
+		out[i].Labels = x.labelsOf(out[i].Pod, true)
+	}
+	return out
 }
 
 // targetPorts returns the TCP ports of a pod to which Services send connections, without their names.

@@ -206,7 +206,7 @@ func (x *identities) profile(pod *schema.Pod) string {
 		}
 
 		text.WriteString(key)
-		if value := pod.Labels[key]; values[value] {
+		if value := pod.Labels[key]; values[value] || value == UnknownValue {
 			text.WriteString("=" + value)
 		}
 		text.WriteByte('\n')
@@ -227,8 +227,11 @@ func (x *identities) namedPorts(pod *schema.Pod) string {
 	return strings.Join(parts, "")
 }
 
-// OtherValue stands for the value of a label that no selector names. No selector can name it.
-const OtherValue = "*"
+// Values of labels that stand for others. No selector can name them.
+const (
+	OtherValue   = "*"         // a value that no selector names
+	UnknownValue = "<unknown>" // any value; it meets only Exists
+)
 
 // TestedLabels returns the keys of the pods' labels that policies test, each with the values that they name.
 func TestedLabels(c *schema.Config) map[string]map[string]bool {

@@ -228,7 +228,7 @@ func meets(r schema.LabelRequirement, value string, exists bool) bool {
 	case schema.LabelIn:
 		return exists && slices.Contains(r.Values, value)
 	case schema.LabelNotIn:
-		return !exists || !slices.Contains(r.Values, value)
+		return !exists || value != UnknownValue && !slices.Contains(r.Values, value)
 	case schema.LabelExists:
 		return exists
 	}
