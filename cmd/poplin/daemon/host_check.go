@@ -1,10 +1,14 @@
 package daemon
 
 import (
+	"context"
+
 	"github.com/poplin-net/poplin/cmd/poplin/internal/hostfacts"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/hostfit"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/policy"
+	"github.com/poplin-net/poplin/cmd/poplin/planner"
 	"github.com/poplin-net/poplin/cmd/poplin/report"
+	"github.com/poplin-net/poplin/cmd/poplin/revision"
 	"github.com/poplin-net/poplin/reconciler/view"
 	"github.com/poplin-net/poplin/schema"
 )
@@ -45,11 +49,7 @@ func (h *hostCheck) check(c *schema.Config) []view.Problem {
 
 // holdBack is the follower's revision.HostCheck.
 func (d *Daemon) holdBack(current, next *schema.Config) string {
-	var running *schema.Config
-	if r := d.status.snapshot().Inputs.Revision; r != nil {
-		running = r.Config
-	}
-	if reason := policy.HoldBack(current, next, running, d.o.Node); reason != "" {
+	if reason := d.checkPolicySize(current, next); reason != "" {
 		return reason
 	}
 
@@ -57,6 +57,31 @@ func (d *Daemon) holdBack(current, next *schema.Config) string {
 		return ""
 	}
 	return hostfit.HoldBack(current, next, d.o.Node, d.factsFor(next))
+}
+
+// checkPolicySize returns why the policies of a revision are too large for the pods and containers of this node, or "".
+func (d *Daemon) checkPolicySize(current, next *schema.Config) string {
+	if !policy.MayGrow(current, next) {
+		return ""
+	}
+
+	in := d.status.snapshot().Inputs
+	if in.Revision == nil && len(next.Cluster.RuntimePods) > 0 { // no round has seen the containers yet
+		local, err := readLocalState(context.Background(), d.o, &revision.Revision{Config: next})
+		if err != nil { // the revision may be the one that repairs this
+			d.o.Log.Warn("the size of the policies is checked without containers", "error", err)
+		}
+		in = local.inputs
+	}
+
+	return policy.HoldBack(withContainers(current, in), withContainers(next, in), d.o.Node)
+}
+
+// withContainers returns documents with the containers of inputs that were gathered for any revision.
+func withContainers(c *schema.Config, in planner.Inputs) *schema.Config {
+	in.Revision = &revision.Revision{Config: c}
+	in.Containers = planner.RestoreLabels(in.Containers, c)
+	return new(planner.RuntimePods).AddTo(in.Revision, in).Config
 }
 
 // factsFor returns the facts of the host, with what its firewall does to the new ports of a revision.

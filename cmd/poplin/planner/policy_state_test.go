@@ -300,8 +300,8 @@ func TestTooManyGrants(t *testing.T) {
 	in := withRemotePods(t, large, pods...)
 	current := goldentest.Config(t, small)
 	next := in.Revision.Config
-	if policy.HoldBack(current, next, nil, "node-1") == "" || policy.HoldBack(current, next, nil, "node-2") != "" ||
-		policy.HoldBack(next, current, nil, "node-1") != "" {
+	if policy.HoldBack(current, next, "node-1") == "" || policy.HoldBack(current, next, "node-2") != "" ||
+		policy.HoldBack(next, current, "node-1") != "" {
 		t.Error("the revision must be held back on node-1, and only that")
 	}
 

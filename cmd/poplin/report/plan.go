@@ -105,7 +105,7 @@ func checkHost(in PlanInput) (problems []view.Problem, heldBack string) {
 		current = in.Current.Config
 	}
 
-	heldBack = cmp.Or(policy.HoldBack(current, next, nil, in.Next.Node), hostfit.HoldBack(current, next, in.Next.Node, *facts))
+	heldBack = cmp.Or(policy.HoldBack(current, next, in.Next.Node), hostfit.HoldBack(current, next, in.Next.Node, *facts))
 	return hostfit.Problems(hostfit.Check(next, in.Next.Node, *facts)), heldBack
 }
 

@@ -42,28 +42,33 @@ func (s size) problems() []view.Problem {
 	return nil
 }
 
+// MayGrow reports whether HoldBack needs to be asked. The parser keeps the pointers of unchanged documents.
+func MayGrow(current, next *schema.Config) bool {
+	if current == nil || len(next.Policies) == 0 {
+		return false
+	}
+	return current.Cluster != next.Cluster || !slices.Equal(current.Policies, next.Policies) ||
+		!slices.Equal(current.Namespaces, next.Namespaces) || !slices.Equal(current.Pods, next.Pods)
+}
+
 // HoldBack returns why a node must not go from one revision to the next, or "". current is nil if it has
-// none. running has the containers of all nodes among its pods, and may be nil.
-func HoldBack(current, next, running *schema.Config, node string) string {
-	if current == nil || len(next.Policies) == 0 || slices.Equal(current.Policies, next.Policies) &&
-		slices.Equal(current.Namespaces, next.Namespaces) && slices.Equal(current.Pods, next.Pods) {
+// none. Both have the containers of all nodes among their pods.
+func HoldBack(current, next *schema.Config, node string) string {
+	if !MayGrow(current, next) || !estimate(next, node).tooLarge() {
 		return ""
 	}
 
-	var containers []*schema.Pod
-	if running != nil {
-		containers = slices.DeleteFunc(slices.Clone(running.Pods), func(p *schema.Pod) bool { return p.Engine == "" })
-	}
-
-	// A node that is beyond the limits already may follow a revision that is a step back.
-	if !estimate(next, containers, node).tooLarge() || estimate(current, containers, node).tooLarge() {
+	// A node that is beyond the limits already may follow a revision that is a step back. The
+	// step from audit to enforce is none: it would close the isolated pods.
+	closesPods := next.Cluster.NetworkPolicy == schema.PolicyEnforce && current.Cluster.NetworkPolicy != schema.PolicyEnforce
+	if !closesPods && estimate(current, node).tooLarge() {
 		return ""
 	}
 	return beyondLimits + " (" + sizeRemedy + ")"
 }
 
-// estimate returns the size on a node if all pods of a revision and some containers run.
-func estimate(c *schema.Config, containers []*schema.Pod, node string) size {
+// estimate returns the size on a node if all pods of a revision run.
+func estimate(c *schema.Config, node string) size {
 	var addresses []netip.Addr // one of each family
 	for _, f := range schema.Families() {
 		if slices.ContainsFunc(c.Cluster.PodCIDRs, func(p netip.Prefix) bool { return schema.FamilyOf(p.Addr()) == f }) {
@@ -74,7 +79,7 @@ func estimate(c *schema.Config, containers []*schema.Pod, node string) size {
 	x := newIdentities(c)
 	live := map[*identity]bool{}
 	var local []addressedPod
-	for _, p := range slices.Concat(c.Pods, containers) {
+	for _, p := range c.Pods {
 		if p.HostNetwork {
 			continue
 		}
