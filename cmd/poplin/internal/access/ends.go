@@ -164,23 +164,13 @@ func ownAddress(p netip.Prefix, following []netip.Prefix) netip.Addr {
 			break
 		}
 		if inner.Contains(a) {
-			a = lastAddress(inner).Next()
+			a = schema.RangeOf(inner).Last.Next()
 		}
 	}
 
 	if !p.Contains(a) {
 		return netip.Addr{}
 	}
-	return a
-}
-
-func lastAddress(p netip.Prefix) netip.Addr {
-	b := p.Addr().AsSlice()
-	for bit := p.Bits(); bit < len(b)*8; bit++ {
-		b[bit/8] |= 0x80 >> (bit % 8)
-	}
-
-	a, _ := netip.AddrFromSlice(b) // it has the length of an address
 	return a
 }
 
