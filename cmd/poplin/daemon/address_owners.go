@@ -28,6 +28,7 @@ type addressOwners struct {
 
 	mu       sync.Mutex
 	pods     map[string][]record.Pod // of the last round, by node
+	outdated bool                    // later rounds have failed, so a missing pod may be back
 	vacant   map[netip.Addr]vacancy
 	released map[netip.Addr]bool
 }
@@ -53,6 +54,10 @@ func newAddressOwners(conntrack connectionDeleter, log *slog.Logger) *addressOwn
 // Finish implements finisher. It waits until the addresses have lost their rights, so that the entries cannot return.
 func (o *addressOwners) Finish(snap report.Snapshot) {
 	if !applied(snap.LastRound, ofKind(reconciler.KindElement)) {
+		o.mu.Lock()
+		defer o.mu.Unlock()
+
+		o.outdated = true
 		return
 	}
 
@@ -84,6 +89,7 @@ func (o *addressOwners) update(pods map[string][]record.Pod, now time.Time) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 
+	o.outdated = false
 	last := o.pods
 	if o.pods = pods; pods == nil {
 		clear(o.vacant)
@@ -177,7 +183,7 @@ func (o *addressOwners) take(now time.Time) map[netip.Addr]bool {
 	addresses := o.released
 	o.released = map[netip.Addr]bool{}
 	for a, v := range o.vacant {
-		if now.Sub(v.since) >= vacancyLimit {
+		if !o.outdated && now.Sub(v.since) >= vacancyLimit {
 			addresses[a] = true
 			delete(o.vacant, a)
 		}

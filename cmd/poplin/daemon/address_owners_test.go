@@ -81,6 +81,24 @@ func TestAddressMovesToAnotherNode(t *testing.T) {
 	}
 }
 
+// TestVacancyWaitsForRounds pauses a container, which may return unnoticed while the rounds fail.
+func TestVacancyWaitsForRounds(t *testing.T) {
+	address := netip.MustParseAddr("10.0.0.2")
+	owners, start := newAddressOwners(nil, nil), time.Now()
+	owners.update(map[string][]record.Pod{"node-2": {{Name: "a", Addresses: []netip.Addr{address}}}}, start)
+	owners.update(map[string][]record.Pod{}, start)
+
+	owners.Finish(report.Snapshot{}) // not verified
+	if owners.take(start.Add(vacancyLimit))[address] {
+		t.Error("the address is released although the pods are not known")
+	}
+
+	owners.update(map[string][]record.Pod{}, start)
+	if !owners.take(start.Add(vacancyLimit))[address] {
+		t.Error("the address is not released after the next round")
+	}
+}
+
 func TestLabelsOfPoliciesArePublished(t *testing.T) {
 	c := &schema.Config{Policies: []*schema.NetworkPolicy{{
 		Pods: schema.LabelSelector{
