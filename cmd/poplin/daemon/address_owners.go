@@ -31,6 +31,7 @@ type addressOwners struct {
 	outdated bool                    // later rounds have failed, so a missing pod may be back
 	vacant   map[netip.Addr]vacancy
 	released map[netip.Addr]bool
+	err      error // of the last deletion
 }
 
 // vacancy is an address whose pod is missing.
@@ -160,18 +161,28 @@ func (o *addressOwners) Run(ctx context.Context) error {
 		case <-ticker.C:
 		}
 
-		addresses := o.take(time.Now())
-		if len(addresses) == 0 {
-			continue
-		}
+		o.deleteConnections(ctx)
+	}
+}
 
-		if err := o.conntrack.DeleteConnections(ctx, addresses); err != nil && ctx.Err() == nil {
-			o.log.Warn("cannot delete the connections of pods that have ended", "error", err)
+// deleteConnections deletes the connections that are due. After a failure, they are due at the next call.
+func (o *addressOwners) deleteConnections(ctx context.Context) {
+	addresses := o.take(time.Now())
+	if len(addresses) == 0 {
+		return
+	}
 
-			o.mu.Lock()
-			maps.Copy(o.released, addresses) // for the next tick
-			o.mu.Unlock()
-		}
+	err := o.conntrack.DeleteConnections(ctx, addresses)
+	if ctx.Err() != nil {
+		return
+	}
+
+	o.mu.Lock()
+	defer o.mu.Unlock()
+
+	if o.err = err; err != nil {
+		o.log.Warn("cannot delete the connections of pods that have ended", "error", err)
+		maps.Copy(o.released, addresses)
 	}
 }
 
@@ -192,4 +203,16 @@ func (o *addressOwners) take(now time.Time) map[netip.Addr]bool {
 }
 
 // Problems implements component.
-func (*addressOwners) Problems(report.Snapshot) []view.Problem { return nil }
+func (o *addressOwners) Problems(report.Snapshot) []view.Problem {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+
+	if o.err == nil {
+		return nil
+	}
+	return []view.Problem{{
+		Code: "policy-connections-kept", Subject: "policies",
+		What:   "a new pod could continue the connections of one that has ended, because deleting them fails: " + report.FirstLines(o.err),
+		Remedy: "check that the kernel has the module nf_conntrack_netlink; the daemon keeps trying",
+	}}
+}

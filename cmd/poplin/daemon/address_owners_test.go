@@ -1,7 +1,10 @@
 package daemon
 
 import (
+	"context"
+	"errors"
 	"fmt"
+	"log/slog"
 	"maps"
 	"net/netip"
 	"slices"
@@ -96,6 +99,39 @@ func TestVacancyWaitsForRounds(t *testing.T) {
 	owners.update(map[string][]record.Pod{}, start)
 	if !owners.take(start.Add(vacancyLimit))[address] {
 		t.Error("the address is not released after the next round")
+	}
+}
+
+// fakeDeleter fails with err, or else records the addresses.
+type fakeDeleter struct {
+	err     error
+	deleted map[netip.Addr]bool
+}
+
+func (f *fakeDeleter) DeleteConnections(_ context.Context, addresses map[netip.Addr]bool) error {
+	if f.err == nil {
+		f.deleted = addresses
+	}
+	return f.err
+}
+
+func TestFailedDeletionIsAProblem(t *testing.T) {
+	address := netip.MustParseAddr("10.0.0.2")
+	kernel := &fakeDeleter{err: errors.New("not supported")}
+	owners := newAddressOwners(kernel, slog.New(slog.DiscardHandler))
+	for _, name := range []string{"a", "b"} {
+		owners.update(map[string][]record.Pod{"node-2": {{Name: name, Addresses: []netip.Addr{address}}}}, time.Now())
+	}
+
+	owners.deleteConnections(t.Context())
+	if got := owners.Problems(report.Snapshot{}); len(got) != 1 || !strings.Contains(got[0].What, "not supported") {
+		t.Errorf("problems: %v", got)
+	}
+
+	kernel.err = nil
+	owners.deleteConnections(t.Context())
+	if got := owners.Problems(report.Snapshot{}); len(got) > 0 || !kernel.deleted[address] {
+		t.Errorf("the second attempt deleted %v, and left the problems %v", kernel.deleted, got)
 	}
 }
 
