@@ -22,7 +22,9 @@ func TestNetfilterOfDockerBridge(t *testing.T) {
 
 	for range 2 {
 		ip(t, "link add docker0 type bridge")
-		n.awaitChange(t, "new bridge")
+		if features.BridgeNetfilter {
+			n.awaitChange(t, "new bridge", driftFrom(object.Hairpin{Bridge: "docker0"}))
+		}
 		n.settle(t, object.Hairpin{Bridge: "docker0"})
 
 		out := ip(t, "-d link show docker0")

@@ -3,6 +3,7 @@ package linux_test
 import (
 	"os"
 	"os/exec"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -29,18 +30,32 @@ func (n *node) waitUntilQuiet(t *testing.T, pause time.Duration) {
 	}
 }
 
-// awaitChange waits for a signal on Changes.
-func (n *node) awaitChange(t *testing.T, what string) time.Duration {
+// awaitChange waits for a signal on Changes after which the observation shows a change. A signal
+// alone proves nothing: it may be an earlier one, or that of the first of several events.
+func (n *node) awaitChange(t *testing.T, what string, shows func(reconciler.Observation) bool) time.Duration {
 	t.Helper()
 	start := time.Now()
-	select {
-	case <-n.Changes():
-		return time.Since(start)
-	case <-time.After(patience):
-		t.Fatalf("%s: no change within %v", what, patience)
+	deadline := time.After(patience)
+
+	for {
+		select {
+		case <-n.Changes():
+			if shows(n.observe(t)) {
+				return time.Since(start)
+			}
+		case <-deadline:
+			t.Fatalf("%s: not signalled within %v; observed:\n%s", what, patience, strings.Join(lines(n.observe(t).State), "\n"))
+		}
 	}
-	return 0
 }
+
+// driftFrom is the condition of awaitChange for any difference to objects.
+func driftFrom(objects ...reconciler.Object) func(reconciler.Observation) bool {
+	want := lines(stateOf(objects...))
+	return func(seen reconciler.Observation) bool { return !slices.Equal(lines(seen.State), want) }
+}
+
+func noConflicts(seen reconciler.Observation) bool { return len(seen.Conflicts) == 0 }
 
 // drift is a manual change of a managed object.
 type drift struct {
@@ -90,15 +105,10 @@ func TestRepairDrift(t *testing.T) {
 	for _, tc := range drifts(t) {
 		n.waitUntilQuiet(t, 50*time.Millisecond)
 		tc.by()
-		took := n.awaitChange(t, tc.name)
-		seen := lines(n.observe(t).State)
-		text := "\n" + strings.Join(seen, "\n") + "\n"
-		if tc.after != "" && !strings.Contains(text, "\n"+tc.after+"\n") {
-			t.Errorf("%s: observed no %s in%s", tc.name, tc.after, text)
-		}
-		if tc.gone != "" && strings.Contains(text, "\n"+tc.gone+"\n") {
-			t.Errorf("%s: still observed: %s", tc.name, tc.gone)
-		}
+		took := n.awaitChange(t, tc.name, func(seen reconciler.Observation) bool {
+			all := lines(seen.State)
+			return (tc.after == "" || slices.Contains(all, tc.after)) && !slices.Contains(all, tc.gone)
+		})
 		start := time.Now()
 		n.settle(t, example()...)
 		t.Logf("%s: noticed in %v, repaired in %v", tc.name, took, time.Since(start))
@@ -217,10 +227,10 @@ func TestDriftWithoutBroadcastCapability(t *testing.T) {
 	n.settle(t, example()...)
 	n.waitUntilQuiet(t, 100*time.Millisecond)
 	ip(t, "route delete 10.244.7.0/24")
-	n.awaitChange(t, "route to a peer")
+	n.awaitChange(t, "route to a peer", driftFrom(example()...))
 	n.settle(t, example()...)
 	n.waitUntilQuiet(t, 100*time.Millisecond)
 	ip(t, "-n "+podNS+" address delete 10.244.1.2/24 dev eth0")
-	t.Logf("noticed in %v", n.awaitChange(t, "pod's address"))
+	t.Logf("noticed in %v", n.awaitChange(t, "pod's address", driftFrom(example()...)))
 	n.settle(t, example()...)
 }

@@ -94,7 +94,7 @@ func TestRepairFiles(t *testing.T) {
 	} {
 		n.waitUntilQuiet(t, pause)
 		must(t, d.by())
-		took := n.awaitChange(t, d.name)
+		took := n.awaitChange(t, d.name, driftFrom(exampleFiles()...))
 		round := n.settle(t, exampleFiles()...)
 		t.Logf("%s: noticed after %v, repaired by %v", d.name, took, round.Plan)
 		if len(round.Plan) == 0 {
@@ -137,7 +137,7 @@ func TestFilesOfOthers(t *testing.T) {
 	n.converge(t, exampleFiles()...)
 	n.waitUntilQuiet(t, pause)
 	must(t, os.Remove("/run/poplin/subnet.env"))
-	n.awaitChange(t, "removal of the foreign file")
+	n.awaitChange(t, "removal of the foreign file", noConflicts)
 	n.settle(t, exampleFiles()...)
 	// A symbolic link is not followed.
 	n.settle(t)

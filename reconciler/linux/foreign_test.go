@@ -83,11 +83,12 @@ func TestConflicts(t *testing.T) {
 	applyConflicts(t, n)
 	// Removing the foreign objects signals changes.
 	n.run(t)
-	n.observe(t)
+	conflicts := len(n.observe(t).Conflicts)
 	ip(t, "link delete poplin-br0")
-	n.awaitChange(t, "the end of a conflict")
-	ip(t, "netns delete "+podNS)
+	n.awaitChange(t, "the end of a conflict", func(seen reconciler.Observation) bool { return len(seen.Conflicts) < conflicts })
 	ip(t, "route delete 10.244.7.0/24")
+	ip(t, "netns delete "+podNS)
+	n.awaitChange(t, "the end of all conflicts", noConflicts)
 	n.settle(t, example()...)
 }
 

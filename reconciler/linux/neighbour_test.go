@@ -39,8 +39,7 @@ func TestProxyNeighbours(t *testing.T) {
 	n.waitUntilQuiet(t, 50*time.Millisecond)
 	ip(t, "link set up0 down")
 	ip(t, "link set up0 up")
-	t.Logf("noticed in %v", n.awaitChange(t, "link down"))
-	n.wantState(t)
+	t.Logf("noticed in %v", n.awaitChange(t, "link down", func(seen reconciler.Observation) bool { return seen.State.Len() == 0 }))
 	n.settle(t, proxies...)
 
 	ip(t, "neighbour add proxy 192.0.2.250 dev up0")

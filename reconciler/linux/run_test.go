@@ -46,5 +46,5 @@ func noticeDeletedLink(t *testing.T) {
 	n.run(t)
 
 	ip(t, "link delete "+bridge.Name)
-	eventually(t, "the change is signalled", func() bool { return len(n.Changes()) > 0 })
+	n.awaitChange(t, "the deleted link", driftFrom(bridge))
 }

@@ -55,7 +55,7 @@ func TestManyPods(t *testing.T) {
 	must(t, err)
 	t.Logf("%d descriptors for %d pods", len(files), count)
 	ip(t, "-n default_p-42 address flush dev eth0")
-	timed("hear", func() { n.awaitChange(t, "a pod's address") })
+	timed("hear", func() { n.awaitChange(t, "a pod's address", driftFrom(pods(count)...)) })
 	timed("repair", func() { n.settle(t, pods(count)...) })
 	timed("remove", func() { n.settle(t, bridge) })
 }

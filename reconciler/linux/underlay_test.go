@@ -14,6 +14,7 @@ import (
 	"github.com/google/go-cmp/cmp/cmpopts"
 	"golang.org/x/sys/unix"
 
+	"github.com/poplin-net/poplin/reconciler"
 	"github.com/poplin-net/poplin/reconciler/hosttest"
 	"github.com/poplin-net/poplin/reconciler/linux"
 )
@@ -36,16 +37,24 @@ func TestUnderlay(t *testing.T) {
 	ip(t, "link add up1 type bridge")
 	ip(t, "link set up1 up")
 	ip(t, "address add 198.51.100.1/24 dev up1")
-	ip(t, "route add default via 192.0.2.254")
-	n.awaitChange(t, "the default route")
+	changeUnderlay(t, n, "", "route add default via 192.0.2.254")
 	wantUnderlays(t, n)
-	for _, change := range []string{
-		"link set up0 mtu 1400", "address delete 192.0.2.2/24 dev up0", "link set up0 down", "link set up0 up",
-	} {
-		n.waitUntilQuiet(t, 50*time.Millisecond)
-		ip(t, change)
-		n.awaitChange(t, change)
-	}
+
+	changeUnderlay(t, n, "up0", "link set up0 mtu 1400")
+	changeUnderlay(t, n, "192.0.2.2", "address delete 192.0.2.2/24 dev up0")
+	changeUnderlay(t, n, "up0", "link set up0 down")
+	changeUnderlay(t, n, "up0", "link set up0 up")
+}
+
+// changeUnderlay runs ip, and waits until the target signals another underlay for a choice.
+func changeUnderlay(t *testing.T, n *node, choice, command string) {
+	t.Helper()
+	describe := func() string { return fmt.Sprint(n.Underlay(t.Context(), choice)) }
+	n.waitUntilQuiet(t, 50*time.Millisecond)
+	before := describe()
+
+	ip(t, command)
+	n.awaitChange(t, command, func(reconciler.Observation) bool { return describe() != before })
 }
 
 // wantUnderlays tests every form of choice.

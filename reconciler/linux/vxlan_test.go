@@ -87,7 +87,7 @@ func TestRepairVXLAN(t *testing.T) {
 		if out, err := exec.Command(words[0], words[1:]...).CombinedOutput(); err != nil {
 			t.Fatalf("%s: %v: %s", command, err, out)
 		}
-		n.awaitChange(t, command)
+		n.awaitChange(t, command, driftFrom(vxlanExample()...))
 		round := n.settle(t, vxlanExample()...)
 		if len(round.Plan) == 0 {
 			t.Errorf("%s: nothing to repair", command)
