@@ -376,6 +376,7 @@ func TestStoppedDocker(t *testing.T) {
 	d.emit("container", "die", d.id("web-1"), "web-1", "")
 	d.emit("container", "destroy", d.id("web-1"), "web-1", "") // docker run --rm
 	eventually(t, "web-1 is gone", func() bool { return d.names() == "" })
+	eventually(t, "no event is left for the next connection", func() bool { return len(d.events) == 0 })
 	d.stop()
 	systemd, err := net.Listen("unix", d.socket)
 	if err != nil {
