@@ -181,11 +181,14 @@ func TestUnknownSender(t *testing.T) {
 		t.Errorf("counters %v", node.inbox.Counters())
 	}
 	var refused []Refused
-	for _, event := range node.inbox.Take() {
-		if r, ok := event.(Refused); ok {
-			refused = append(refused, r)
+	waitFor(t, "the report", func() bool {
+		for _, event := range node.inbox.Take() {
+			if r, ok := event.(Refused); ok {
+				refused = append(refused, r)
+			}
 		}
-	}
+		return len(refused) > 0
+	})
 	if len(refused) != 1 || netip.Addr(refused[0]).String() != "127.0.0."+unknown {
 		t.Errorf("reported %v", refused)
 	}
