@@ -95,13 +95,15 @@ func (w *denialWatcher) setMode(mode schema.PolicyMode) {
 	if mode.Active() && !w.currentMode().Active() {
 		w.inherit(context.Background())
 		w.stale = true
-		wake.Signal(w.activated)
 	}
 
 	w.mu.Lock()
-	defer w.mu.Unlock()
-
 	w.mode = mode
+	w.mu.Unlock()
+
+	if mode.Active() {
+		wake.Signal(w.activated) // last, or Run could see the old mode and wait again
+	}
 }
 
 // inherit reads what the previous daemon has counted. The kernel does not record the mode of these denials.
