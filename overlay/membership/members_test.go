@@ -133,3 +133,30 @@ func TestRosterUpdate(t *testing.T) {
 		t.Errorf("without a roster: left %v, roster %+v", left, r)
 	}
 }
+
+// TestReleaseDuringPartition checks that a node learns of its release from the first exchange after a partition.
+// memberlist finds the peer alive only after that exchange, and the next one may be 30 seconds away.
+func TestReleaseDuringPartition(t *testing.T) {
+	c := newTestCore(t, Settings{Roster: []RosterNode{{Name: "node-1"}, {Name: "node-2"}, {Name: "node-3"}, {Name: "node-4"}}})
+	c.meet(c.record("node-2", "10.244.2.0/24"))
+	c.meet(c.record("node-3", "10.244.3.0/24"))
+	c.handle(gossip.Member{Name: "node-2"})
+	c.handle(gossip.Member{Name: "node-3"})
+	c.configure(Settings{Roster: []RosterNode{{Name: "node-1"}, {Name: "node-2"}, {Name: "node-4"}}})
+	c.at = c.at.Add(time.Minute)
+
+	release := []ledger.Tombstone{{What: "node-1", Clock: ledger.StampOf(c.at)}}
+	for _, sender := range []struct {
+		name, state string
+		accepted    bool
+	}{
+		{"node-3", "removed", false},
+		{"node-4", "never seen", false},
+		{"node-2", "failed", true},
+	} {
+		c.handle(gossip.Message(record.Encode(record.Summary{From: sender.name, Tombstones: release})))
+		if got := c.claims.ledger.Tombstone("node-1") > 0; got != sender.accepted {
+			t.Errorf("release from a node that is %s: accepted %t, want %t", sender.state, got, sender.accepted)
+		}
+	}
+}

@@ -46,6 +46,10 @@ func (c *core) onMessage(data []byte) {
 	case record.Summary:
 		if c.isMember(m.From, now) {
 			c.onSummary(m, now)
+		} else if c.members.byName[m.From] != nil && c.roster.includes(m.From) {
+			// After a partition, the first summary arrives before memberlist finds its sender alive.
+			// Probes reveal missing records, but not missing tombstones.
+			c.onTombstones(m.Tombstones, now)
 		}
 	case ledger.State:
 		if c.members.isAlive(m.Node) && !m.TooFarAhead(now) {
