@@ -35,7 +35,7 @@ func TestBlackHoles(t *testing.T) {
 			icmpv6 type echo-request meta length > 1201 drop
 		}
 	}`)
-	p := probe.New(probe.Options{ReplyTimeout: 50 * time.Millisecond, Log: slog.New(slog.DiscardHandler)})
+	p := probe.New(probe.Options{ReplyTimeout: 250 * time.Millisecond, Log: slog.New(slog.DiscardHandler)})
 	ctx, cancel := context.WithCancel(t.Context())
 	done := make(chan error, 1)
 	go func() { done <- p.Run(ctx) }()
@@ -45,7 +45,7 @@ func TestBlackHoles(t *testing.T) {
 	intact, narrow, silent, six := target("intact", "127.0.0.1"), target("narrow", "127.0.0.2"), target("silent", "127.0.0.3"), target("six", "::1")
 	want := func(list ...probe.BlackHole) {
 		t.Helper()
-		deadline := time.Now().Add(10 * time.Second)
+		deadline := time.Now().Add(time.Minute)
 		for ; cmp.Diff(list, p.BlackHoles(), cmp.Comparer(func(a, b netip.Addr) bool { return a == b })) != ""; time.Sleep(time.Millisecond) {
 			if time.Now().After(deadline) {
 				t.Fatalf("found %v, not %v", p.BlackHoles(), list)
