@@ -33,38 +33,41 @@ func stateOf(objects ...reconciler.Object) reconciler.State {
 	return reconciler.NewState(&reconciler.Group{Name: "host", Objects: objects})
 }
 
+// TestFailedTransactionIsDivided runs on the clock of synctest, because the engine postpones slow retries.
 func TestFailedTransactionIsDivided(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
-		var all []reconciler.Object
-		for port := range uint16(60) {
-			all = append(all, object.Element{Family: schema.IPv4, Set: object.SetServices, Port: port})
-		}
+	rapid.Check(t, func(t *rapid.T) { rapid.SyncTest(t, divideFailedTransaction) })
+}
 
-		host := &transactional{Memory: reconciler.NewMemory(reconciler.KindElement), bad: map[reconciler.Key]bool{}}
-		for _, o := range rapid.SliceOfN(rapid.SampledFrom(all[:30]), 1, 5).Draw(t, "bad") {
-			host.bad[o.Key()] = true
-		}
+func divideFailedTransaction(t *rapid.T) {
+	var all []reconciler.Object
+	for port := range uint16(60) {
+		all = append(all, object.Element{Family: schema.IPv4, Set: object.SetServices, Port: port})
+	}
 
-		engine := reconciler.NewEngine(host)
-		r := engine.Converge(t.Context(), desiredFunc(stateOf(all[:30]...), true))
-		if n := len(host.bad); r.Err == nil || len(r.Failures) != n || len(r.Pending) != n || len(r.Done) != 30-n {
-			t.Fatalf("%d done, pending %v: %v", len(r.Done), r.Pending, r.Err)
-		}
+	host := &transactional{Memory: reconciler.NewMemory(reconciler.KindElement), bad: map[reconciler.Key]bool{}}
+	for _, o := range rapid.SliceOfN(rapid.SampledFrom(all[:30]), 1, 5).Draw(t, "bad") {
+		host.bad[o.Key()] = true
+	}
 
-		// Later changes are one transaction again.
-		host.commits = 0
-		r = engine.Converge(t.Context(), desiredFunc(stateOf(all...), true))
-		if host.commits != 1 || len(r.Done) != 30 || len(r.Failures) != len(host.bad) {
-			t.Fatalf("%d commits, %d done: %v", host.commits, len(r.Done), r.Err)
-		}
+	engine := reconciler.NewEngine(host)
+	r := engine.Converge(t.Context(), desiredFunc(stateOf(all[:30]...), true))
+	if n := len(host.bad); r.Err == nil || len(r.Failures) != n || len(r.Pending) != n || len(r.Done) != 30-n {
+		t.Fatalf("%d done, pending %v: %v", len(r.Done), r.Pending, r.Err)
+	}
 
-		// What succeeds at last is not drift.
-		clear(host.bad)
-		r = engine.Converge(t.Context(), desiredFunc(stateOf(all...), true))
-		if !r.Settled() || r.Done[0].Cause == reconciler.CauseDrift {
-			t.Fatalf("%+v", r)
-		}
-	})
+	// Later changes are one transaction again.
+	host.commits = 0
+	r = engine.Converge(t.Context(), desiredFunc(stateOf(all...), true))
+	if host.commits != 1 || len(r.Done) != 30 || len(r.Failures) != len(host.bad) {
+		t.Fatalf("%d commits, %d done: %v", host.commits, len(r.Done), r.Err)
+	}
+
+	// What succeeds at last is not drift.
+	clear(host.bad)
+	r = engine.Converge(t.Context(), desiredFunc(stateOf(all...), true))
+	if !r.Settled() || r.Done[0].Cause == reconciler.CauseDrift {
+		t.Fatalf("%+v", r)
+	}
 }
 
 func TestFailedChangeBlocksNothing(t *testing.T) {
