@@ -45,7 +45,7 @@ func TestBlackHoles(t *testing.T) {
 	intact, narrow, silent, six := target("intact", "127.0.0.1"), target("narrow", "127.0.0.2"), target("silent", "127.0.0.3"), target("six", "::1")
 	want := func(list ...probe.BlackHole) {
 		t.Helper()
-		deadline := time.Now().Add(time.Minute)
+		deadline := time.Now().Add(90 * time.Second) // includes the next probe
 		for ; cmp.Diff(list, p.BlackHoles(), cmp.Comparer(func(a, b netip.Addr) bool { return a == b })) != ""; time.Sleep(time.Millisecond) {
 			if time.Now().After(deadline) {
 				t.Fatalf("found %v, not %v", p.BlackHoles(), list)

@@ -140,7 +140,8 @@ func TestKernelTraffic(t *testing.T) {
 			for _, s := range sites {
 				other := 3 - s.n
 				s.must(
-					fmt.Sprintf("ping -c 3 -i 0.01 -W 5 10.244.%d.1", other),
+					// With -w, ping goes on while the new devices drop packets.
+					fmt.Sprintf("ping -c 3 -i 0.01 -w 30 10.244.%d.1", other),
 					fmt.Sprintf("ping -c 3 -i 0.01 -W 5 -I 10.244.%d.1 10.244.%d.1", s.n, other),
 					fmt.Sprintf("ping -c 3 -i 0.01 -W 5 fd00:%d::1", other),
 					// TTL 1 is enough, because the tunnel does not decrement it.

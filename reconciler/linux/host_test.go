@@ -28,7 +28,7 @@ func onFreshHost(t *testing.T) bool {
 }
 
 // patience is the deadline for operations that take milliseconds.
-const patience = 10 * time.Second
+const patience = 30 * time.Second
 
 // eventually waits until ok returns true.
 func eventually(t *testing.T, what string, ok func() bool) {

@@ -151,17 +151,24 @@ func TestAffinityTimeout(t *testing.T) {
 			w.serveWithAffinity(3*time.Hour, false, "c")
 			w.client.requireSameEndpoint(t, "tcp", vips[i], 1)
 			eventually(t, "time to pass", func() bool { return w.affinityTimeout(t, i) < 3*time.Hour-100*time.Millisecond })
-			before := w.affinityTimeout(t, i)
+			used := time.Now()
 			w.client.requireSameEndpoint(t, "tcp", vips[i], 1)
-			if after := w.affinityTimeout(t, i); after <= before {
-				t.Errorf("the entry expires in %s; before it was used, in %s", after, before)
+			const ticks = 50 * time.Millisecond // of the kernel's clock
+			if age := 3*time.Hour - w.affinityTimeout(t, i); age > time.Since(used)+ticks {
+				t.Errorf("the entry is %s old, but was used %s ago", age, time.Since(used))
 			}
 			w.node.run("nft -j list ruleset >/dev/null")
 			w.serve(nil)
 			w.serveWithAffinity(time.Second, false, "c")
-			w.client.requireSameEndpoint(t, "tcp", vips[i], 1)
+			hasEntry := func() bool {
+				if _, err := w.client.ask("tcp", vips[i], 1); err != nil {
+					t.Fatal(err)
+				}
+				return len(w.affinityElements(i)) == 1
+			}
+			eventually(t, "there is an affinity entry", hasEntry)
 			eventually(t, "the affinity entry expires", func() bool { return len(w.affinityElements(i)) == 0 })
-			w.client.requireSameEndpoint(t, "tcp", vips[i], 1)
+			eventually(t, "there is a new affinity entry", hasEntry)
 			w.serve(nil)
 		})
 	}

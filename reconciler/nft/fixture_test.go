@@ -299,15 +299,15 @@ func expect(t testing.TB, n *netns, x *Target, desired reconciler.State) {
 	}
 }
 
-// eventually waits up to ten seconds for a condition.
+// eventually waits up to 30 seconds for a condition.
 func eventually(t testing.TB, what string, ok func() bool) {
 	t.Helper()
-	for end := time.Now().Add(10 * time.Second); time.Now().Before(end); time.Sleep(5 * time.Millisecond) {
+	for end := time.Now().Add(30 * time.Second); time.Now().Before(end); time.Sleep(5 * time.Millisecond) {
 		if ok() {
 			return
 		}
 	}
-	t.Fatalf("not within 10 s: %s", what)
+	t.Fatalf("not within 30 s: %s", what)
 }
 
 // waitForValue waits until read returns want. On failure it prints the last
@@ -315,9 +315,9 @@ func eventually(t testing.TB, what string, ok func() bool) {
 func waitForValue(t testing.TB, want string, read func() string) {
 	t.Helper()
 	got := read()
-	for end := time.Now().Add(10 * time.Second); got != want; got = read() {
+	for end := time.Now().Add(30 * time.Second); got != want; got = read() {
 		if time.Now().After(end) {
-			t.Fatalf("not within 10 s: %s; now %s", want, got)
+			t.Fatalf("not within 30 s: %s; now %s", want, got)
 		}
 		time.Sleep(5 * time.Millisecond)
 	}

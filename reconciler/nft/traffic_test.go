@@ -106,7 +106,7 @@ func (w *network) testPaths(t *testing.T, i int, proto string) {
 // checkDistribution checks that every endpoint gets its share.
 func (w *network) checkDistribution(t *testing.T, vip string) {
 	count := map[string]int{}
-	const all = 150
+	const all = 300 // chance alone fails one run in 100 million
 	for range all {
 		got, err := w.podA.ask("tcp", vip, 7)
 		if err != nil {
