@@ -55,6 +55,12 @@ func (m *members) isAlive(name string) bool {
 	return known != nil && known.alive
 }
 
+// hasFailed reports whether a node was alive since this daemon started, but is not now.
+func (m *members) hasFailed(name string) bool {
+	known := m.byName[name]
+	return known != nil && !known.alive
+}
+
 // isRunning reports whether an alive node has this installation.
 func (m *members) isRunning(key ledger.Key) bool {
 	return m.isAlive(key.Node) && m.byName[key.Node].meta.ID == key.ID

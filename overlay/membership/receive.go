@@ -44,12 +44,12 @@ func (c *core) onMessage(data []byte) {
 			c.onAck(m, now)
 		}
 	case record.Summary:
-		if c.isMember(m.From, now) {
-			c.onSummary(m, now)
-		} else if c.members.byName[m.From] != nil && c.roster.includes(m.From) {
+		if c.members.hasFailed(m.From) && c.roster.includes(m.From) {
 			// After a partition, the first summary arrives before memberlist finds its sender alive.
 			// Probes reveal missing records, but not missing tombstones.
 			c.onTombstones(m.Tombstones, now)
+		} else if c.isMember(m.From, now) {
+			c.onSummary(m, now)
 		}
 	case ledger.State:
 		if c.members.isAlive(m.Node) && !m.TooFarAhead(now) {
