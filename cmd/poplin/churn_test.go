@@ -143,7 +143,8 @@ type churner struct {
 }
 
 // change adds and removes pods until the time is over. Each round has all pods
-// in random order. At least one pod stays in the service.
+// in random order. At least one pod stays in the service. On a slow machine it
+// goes on for two rounds, so that every pod gets connections.
 func (c *churner) change(ctx context.Context, duration time.Duration) error {
 	random := rand.New(rand.NewPCG(1, 2))
 	tick := time.NewTicker(time.Second / churnChanges)
@@ -157,7 +158,7 @@ func (c *churner) change(ctx context.Context, duration time.Duration) error {
 		}
 	}
 	var order []int
-	for ; time.Since(start) < duration; order = order[1:] {
+	for ; time.Since(start) < duration || len(c.commitTimes) < 2*len(c.pods); order = order[1:] {
 		if len(order) == 0 {
 			order = random.Perm(len(c.pods))
 		}
