@@ -68,7 +68,7 @@ type Agent struct {
 	interval time.Duration
 	log      *slog.Logger
 
-	lock    *os.File
+	lock    dirLock
 	sockets *sockets
 
 	limiter   hintLimiter
@@ -108,21 +108,29 @@ func Open(o Options) (*Agent, error) {
 	return a, nil
 }
 
-// lockDir creates a directory, and locks it until the returned file is closed.
-func lockDir(dir string) (*os.File, error) {
+// dirLock is a lock on a directory.
+type dirLock struct{ file *os.File }
+
+// lockDir creates a directory, and locks it until the lock is closed.
+func lockDir(dir string) (dirLock, error) {
 	if err := os.MkdirAll(dir, 0o755); err != nil {
-		return nil, err
+		return dirLock{}, err
 	}
 	f, err := os.Open(dir)
 	if err != nil {
-		return nil, err
+		return dirLock{}, err
 	}
 
 	if err := syscall.Flock(int(f.Fd()), syscall.LOCK_EX|syscall.LOCK_NB); err != nil {
 		f.Close()
-		return nil, fmt.Errorf("another `poplin sync` uses %s: %w", dir, err)
+		return dirLock{}, fmt.Errorf("another `poplin sync` uses %s: %w", dir, err)
 	}
-	return f, nil
+	return dirLock{f}, nil
+}
+
+// Close releases the lock. Closing the file is not enough: a child process shares it between fork and exec.
+func (l dirLock) Close() error {
+	return errors.Join(syscall.Flock(int(l.file.Fd()), syscall.LOCK_UN), l.file.Close())
 }
 
 // Run fetches until ctx is done, and then returns nil. A fetch that fails does not end it.

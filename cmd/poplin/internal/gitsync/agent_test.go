@@ -9,6 +9,8 @@ import (
 	"testing"
 	"time"
 
+	"golang.org/x/sys/unix"
+
 	"github.com/poplin-net/poplin/cmd/poplin/internal/syncstate"
 )
 
@@ -261,4 +263,20 @@ func TestOneAgentInADirectory(t *testing.T) {
 	if _, err := Now(t.Context(), a.dir, Request{}); err == nil || !strings.Contains(err.Error(), "is not running") {
 		t.Errorf("without an agent: %v", err)
 	}
+}
+
+// TestUnlockWithSharedFile has a second descriptor, as a child process does before exec.
+func TestUnlockWithSharedFile(t *testing.T) {
+	dir := t.TempDir()
+	lock, err := lockDir(dir)
+	check(t, err)
+
+	shared, err := unix.FcntlInt(lock.file.Fd(), unix.F_DUPFD_CLOEXEC, 0)
+	check(t, err)
+	defer unix.Close(shared)
+	check(t, lock.Close())
+
+	lock, err = lockDir(dir)
+	check(t, err)
+	check(t, lock.Close())
 }
