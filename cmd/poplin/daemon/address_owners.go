@@ -94,6 +94,8 @@ func (o *addressOwners) update(pods map[string][]record.Pod, now time.Time) {
 	last := o.pods
 	if o.pods = pods; pods == nil {
 		clear(o.vacant)
+		clear(o.released)
+		o.err = nil
 		return
 	}
 

@@ -135,6 +135,21 @@ func TestFailedDeletionIsAProblem(t *testing.T) {
 	}
 }
 
+func TestFailedDeletionEndsWithEnforcement(t *testing.T) {
+	address := netip.MustParseAddr("10.0.0.2")
+	owners := newAddressOwners(&fakeDeleter{err: errors.New("not supported")}, slog.New(slog.DiscardHandler))
+	for _, name := range []string{"a", "b"} {
+		owners.update(map[string][]record.Pod{"node-2": {{Name: name, Addresses: []netip.Addr{address}}}}, time.Now())
+	}
+	owners.deleteConnections(t.Context())
+
+	owners.update(nil, time.Now())
+	owners.deleteConnections(t.Context())
+	if got := owners.Problems(report.Snapshot{}); len(got) > 0 {
+		t.Errorf("problems while no policy is enforced: %v", got)
+	}
+}
+
 func TestLabelsOfPoliciesArePublished(t *testing.T) {
 	c := &schema.Config{Policies: []*schema.NetworkPolicy{{
 		Pods: schema.LabelSelector{
