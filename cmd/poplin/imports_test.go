@@ -26,7 +26,9 @@ type importRule struct {
 var importRules = []importRule{
 	{"schema", nil, "plain values that every package can import"},
 	{"schema/allocator", []string{"schema"}, "pure: every node must compute the same numbers"},
-	{"schema/parser", []string{"schema", "schema/allocator"}, "pure: `poplin validate` runs on any machine, without a host or cluster"},
+	{"schema/text", nil, "pure: one decoder for all text that people save"},
+	{"schema/parser", []string{"schema", "schema/allocator", "schema/text"},
+		"pure: `poplin validate` runs on any machine, without a host or cluster"},
 	{"schema/source", []string{"schema"}, "reads files; what they mean is the parser's job"},
 	{"overlay/internal/firstlayout", nil, "a migration must not change with the types of later layouts"},
 	{"overlay/internal/unknown", nil, "pure: knows only JSON"},
@@ -143,7 +145,7 @@ var libraryRules = []libraryRule{
 }
 
 // pure are the packages without side effects.
-var pure = []string{"schema", "schema/allocator", "schema/parser", "overlay/ledger", "overlay/internal/unknown", "overlay/record", "reconciler", "reconciler/object", "reconciler/view", "reconciler/services", "reconciler/compile", "reconciler/discovery"}
+var pure = []string{"schema", "schema/allocator", "schema/text", "schema/parser", "overlay/ledger", "overlay/internal/unknown", "overlay/record", "reconciler", "reconciler/object", "reconciler/view", "reconciler/services", "reconciler/compile", "reconciler/discovery"}
 
 // notIn returns all packages that are not in some.
 func notIn(some []string) []string {
