@@ -32,6 +32,8 @@ type Config struct {
 	// Unenforced is the number of NetworkPolicy documents that restrict nothing, because of Cluster.NetworkPolicy.
 	// It is 0 if ignoreKinds names the kind.
 	Unenforced int
+	// UnknownKinds are the kinds of the group poplin that this release ignores, except those that ignoreKinds names.
+	UnknownKinds []string
 
 	Counts
 

@@ -27,7 +27,7 @@ type Service struct {
 	ConsistentHash bool
 	// TrafficDistribution is "" if no endpoints are preferred.
 	TrafficDistribution TrafficDistribution
-	// ExternalName is the DNS name to which type ExternalName refers.
+	// ExternalName is the DNS name to which type ExternalName refers, without a final dot.
 	ExternalName string
 	// InternalLocal is internalTrafficPolicy Local: cluster IPs use only
 	// endpoints on the client's node.

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/poplin-net/poplin/schema"
+	"github.com/poplin-net/poplin/schema/text"
 )
 
 // checker checks the documents of one tree together and builds the Config.
@@ -69,6 +70,7 @@ func (c *checker) rules(services []*document, names []schema.Name) {
 	c.staticAddressRules()
 	c.endpointsRules(names)
 	c.enforcementRule()
+	c.config.UnknownKinds = c.unknownKinds()
 	c.serviceBlockRule()
 	if c.diagnostics.Errors() > 0 {
 		return
@@ -125,12 +127,21 @@ func (c *checker) read(doc *document) *node {
 // listed returns the diagnostics to show, with their source lines.
 func (c *checker) listed() schema.Diagnostics {
 	list := limit(c.diagnostics)
+	var decoded *parsedFile
+	var content []byte
+
 	for i := range list {
 		d := &list[i]
 		at, ok := slices.BinarySearchFunc(c.files, d.File, func(f *parsedFile, path string) int { return strings.Compare(f.path, path) })
-		if ok && d.Line > 0 {
-			d.Source, d.Skipped = excerpt(lineOf(c.files[at].content, d.Line), d.Column)
+		if !ok || d.Line == 0 {
+			continue
 		}
+
+		if decoded != c.files[at] {
+			decoded = c.files[at]
+			content, _ = text.Decode(decoded.content) // the file has a diagnostic about an error
+		}
+		d.Source, d.Skipped = excerpt(lineOf(content, d.Line), d.Column)
 	}
 	return list
 }

@@ -66,7 +66,7 @@ func (c *conversion) cluster(spec *node) (*schema.Cluster, []addressUse) {
 	uses := c.addressUses(out)
 	for i, kind := range spec.texts("ignoreKinds") {
 		for _, known := range documentKinds {
-			if !known.forPolicies() && (kind == known.name || kind == known.name+"."+groupOf(known.apiVersion)) {
+			if !known.canBeIgnored() && (kind == known.name || kind == known.name+"."+groupOf(known.apiVersion)) {
 				c.refuse(pointer("/spec/ignoreKinds").item(i), "%s is a supported kind; write Kind.group to ignore the kind of another group", kind)
 			}
 		}

@@ -16,6 +16,8 @@ type conversion struct {
 	findings
 	root *node
 	meta schema.Meta
+
+	repeated []int // indices of the endpoints of a slice that have the address of an earlier one
 }
 
 // place returns the place of an element of the document.

@@ -26,6 +26,7 @@ type document struct {
 	pod        *schema.Pod
 	draft      *serviceDraft
 	slices     []*schema.EndpointSlice // one for an EndpointSlice document
+	repeated   []int                   // with slices: indices of the endpoints that are left out
 	policy     *schema.NetworkPolicy
 	namespace  *schema.Namespace
 

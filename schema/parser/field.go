@@ -52,13 +52,16 @@ func (w *fieldWalk) walk(n *node, schema map[string]any, at pointer, name string
 // harmless.
 func (w *fieldWalk) annotations(n *node, properties map[string]any, at pointer, name string) {
 	foreign := false
-	for key := range n.entries {
+	for key, value := range n.entries {
 		switch {
 		case properties[key] != nil:
 		case strings.HasPrefix(key, annotationPrefix):
 			known := slices.Collect(maps.Keys(properties))
 			message := fmt.Sprintf("unknown annotation %q", key) + DidYouMean(key, known)
 			w.findings = append(w.findings, finding{at: at.field(key), onKey: true, message: withUpgradeHint(message)})
+		case restrictsAccess(key, value.text):
+			reason := "Poplin does not enforce this restriction; use loadBalancerSourceRanges or a NetworkPolicy"
+			w.harmless = append(w.harmless, harmlessUse{at.field(key), abbreviate(at.field(key).path(nil)), reason})
 		default:
 			foreign = true
 		}
@@ -70,6 +73,33 @@ func (w *fieldWalk) annotations(n *node, properties map[string]any, at pointer, 
 
 // annotationPrefix is the prefix of the annotations that poplin uses.
 const annotationPrefix = "poplin/"
+
+// omitEmpty removes "" and 0 from the fields that have x-omitempty in the schema. For the Kubernetes API
+// server they are absent, and templates often write them. It reports whether it removed any.
+func omitEmpty(n *node, schema map[string]any) (changed bool) {
+	if elements, ok := schema["items"].(map[string]any); ok && n.kind == kindSequence {
+		for _, item := range n.items {
+			changed = omitEmpty(item, elements) || changed
+		}
+	}
+
+	properties, _ := schema["properties"].(map[string]any)
+	for key, value := range n.entries {
+		p, ok := properties[key].(map[string]any)
+		if !ok {
+			continue
+		}
+
+		isEmpty := value.kind == kindString && value.text == "" || value.kind == kindInt && value.text == "0" && p["minimum"] != nil
+		if isEmpty && p["x-omitempty"] == true {
+			value.kind = kindNull
+			changed = true
+		}
+		changed = omitEmpty(value, p) || changed
+	}
+
+	return changed
+}
 
 // fillNullLabels gives the empty value to labels that are null, as the Kubernetes
 // API server does. If they were absent like other fields, a selector would match

@@ -8,19 +8,20 @@ import (
 	"strings"
 
 	"github.com/poplin-net/poplin/schema"
+	"github.com/poplin-net/poplin/schema/text"
 )
 
 // parsedFile is a file with its documents and what is wrong with each of them
 // alone.
 type parsedFile struct {
 	path        string
-	content     []byte
+	content     []byte // as saved, see text.Decode
 	documents   []*document
 	diagnostics schema.Diagnostics
 	ignored     map[ignoredKey]*ignoredFound
 
-	policies      bool // NetworkPolicy and Namespace documents are read
-	dependsOnMode bool // the result may differ with the other value of policies
+	reads         kindFilter
+	dependsOnMode bool // the result may differ with the other value of reads.policies
 }
 
 // ignoredKeys returns what has no effect, each as often as the file has it.
@@ -95,12 +96,22 @@ func (f *parsedFile) diagnostic(s schema.Severity, l located, message string) sc
 // read parses the file's text in the syntax that its name says, except for the
 // documents of foreign kinds.
 func (f *parsedFile) read() ([]*node, []foreignDocument, []syntaxError) {
-	text, foreign := cutForeign(f.content, f.policies)
+	content, err := text.Decode(f.content)
+	if err != nil {
+		return nil, nil, []syntaxError{{message: err.Error()}}
+	}
+
+	content, foreign := cutForeign(content, f.reads)
 	read := readYAML
 	if strings.HasSuffix(f.path, ".json") {
 		read = readJSON
 	}
-	documents, errs := read(text)
+
+	documents, errs := read(content)
+	if len(errs) > 0 {
+		errs = f.settleDoubts(documents, errs)
+	}
+
 	return documents, foreign, errs
 }
 
@@ -123,14 +134,20 @@ func (p *Parser) parseFile(file *parsedFile) {
 
 	if kind, ok := foreignFiles[path.Base(file.path)]; ok {
 		f.ignoreKind(kind, position{1, 1, 1})
+		if kind == kustomization {
+			f.checkKustomization(file.content, 1)
+		}
 		return
 	}
 	documents, foreign, errs := file.read()
 	for _, d := range foreign {
 		f.ignoreKind(d.kind, d.position)
+		if d.kind == kustomization {
+			f.checkKustomization(d.text, d.firstLine)
+		}
 	}
 	for _, e := range errs {
-		f.add(schema.Error, located{position: e.position}, e.message)
+		f.add(cmp.Or(e.severity, schema.Error), located{position: e.position}, e.message)
 	}
 	for i, n := range documents {
 		f.parse(n, i, "")
@@ -149,6 +166,10 @@ func (f *fileParser) parse(n *node, index int, at pointer) {
 	if !ok {
 		return
 	}
+	if reason := whyUnused(n, k); reason != "" {
+		f.ignore(ignoredKey{k.name, reason, true}, func() located { return located{position: n.key("kind").position()} })
+		return
+	}
 	fillNullLabels(n)
 	doc := &document{kind: k, meta: metaOf(n, k, f.file.path), file: f.file, index: index, at: at}
 	if k.forPolicies() {
@@ -160,9 +181,14 @@ func (f *fileParser) parse(n *node, index int, at pointer) {
 	if !k.isList() {
 		f.file.documents = append(f.file.documents, doc)
 	}
+	fields := f.validator.lookup("/$defs/" + k.name)
+	errors := f.validator.validate(k.name, n)
+	if len(errors) > 0 && omitEmpty(n, fields) {
+		errors = f.validator.validate(k.name, n)
+	}
 	var walk fieldWalk
-	walk.walk(n, f.validator.lookup("/$defs/"+k.name), "", "")
-	errors := append(f.validator.validate(k.name, n), walk.findings...)
+	walk.walk(n, fields, "", "")
+	errors = append(errors, walk.findings...)
 	for i, x := range errors {
 		if x.unknown && groupOf(k.apiVersion) == ownGroup {
 			errors[i].message = withUpgradeHint(x.message)
@@ -199,12 +225,12 @@ func (f *fileParser) kind(n *node) (documentKind, bool) {
 		}
 		return documentKind{}, false
 	}
-	k, ok := kindOf(apiVersion, kind, f.file.policies)
+	k, ok := kindOf(apiVersion, kind, f.file.reads)
 	if ok {
 		return k, true
 	}
 	at := cmp.Or(n.key("kind"), n).position()
-	if mistake := explainKind(apiVersion, kind, f.file.policies); mistake != "" {
+	if mistake := explainKind(apiVersion, kind, f.file.reads.policies); mistake != "" {
 		if groupOf(apiVersion) == ownGroup {
 			mistake = withUpgradeHint(mistake)
 		}
@@ -258,9 +284,9 @@ func (f *fileParser) addHarmless(doc *document, n *node, uses []harmlessUse) {
 func (f *fileParser) ignoreKind(name string, at position) {
 	reason := foreignReasons[name]
 	if _, group, _ := strings.Cut(name, "."); group == ownGroup {
-		reason = withUpgradeHint("this release does not know it")
+		reason = newerKind
 	}
-	if f.file.policies && isOtherPolicy(name) {
+	if isOtherPolicy(name) || slices.Contains(accessRules, name) {
 		reason = otherPolicy
 	}
 
@@ -307,6 +333,7 @@ func (c *conversion) convert(doc *document) {
 		doc.draft = c.service(spec)
 	case "EndpointSlice":
 		doc.slices = []*schema.EndpointSlice{c.slice()}
+		doc.repeated = c.repeated
 	case "Endpoints":
 		c.warn("/kind", "Endpoints is deprecated; write an EndpointSlice (discovery.k8s.io/v1)")
 		doc.slices = c.endpoints()

@@ -15,6 +15,9 @@ import (
 type foreignDocument struct {
 	kind string // see foreignName
 	position
+
+	text      []byte
+	firstLine int // of text in the file
 }
 
 // foreignName formats a kind as in ignoreKinds: Deployment.apps, Secret.
@@ -50,6 +53,7 @@ var foreignReasons = map[string]string{
 	"StatefulSet.apps":                    runsNoContainers,
 	"DaemonSet.apps":                      runsNoContainers,
 	policyKind:                            policiesAreOff,
+	"NetworkPolicy.extensions":            policiesAreOff,
 	policyListKind:                        policiesAreOff,
 	"Ingress.networking.k8s.io":           hasNoProxy,
 	"HTTPRoute.gateway.networking.k8s.io": hasNoProxy,
@@ -67,7 +71,7 @@ func ignoredBy(patterns map[string]bool, name string) bool {
 // returns them. The other lines keep their numbers. Foreign documents can be large
 // and break the rules of readYAML, so only their apiVersion and kind are read.
 // Those in an unusual form remain in the text: fileParser.kind finds them.
-func cutForeign(content []byte, policies bool) (text []byte, foreign []foreignDocument) {
+func cutForeign(content []byte, reads kindFilter) (text []byte, foreign []foreignDocument) {
 	kept, line := 0, 1
 	for start := 0; start < len(content); {
 		if bytes.HasPrefix(content[start:], marker) {
@@ -76,8 +80,9 @@ func cutForeign(content []byte, policies bool) (text []byte, foreign []foreignDo
 		end := start + documentLength(content[start:])
 		document := content[start:end]
 		lines := bytes.Count(document, newline)
-		if name, at := foreignKind(document, policies); name != "" {
-			foreign = append(foreign, foreignDocument{name, position{line + bytes.Count(document[:at], newline), 1, len("kind")}})
+		if name, at := foreignKind(document, reads); name != "" {
+			place := position{line + bytes.Count(document[:at], newline), 1, len("kind")}
+			foreign = append(foreign, foreignDocument{name, place, document, line})
 			text = append(append(text, content[kept:start]...), bytes.Repeat(newline, lines)...)
 			kept = end
 		}
@@ -108,7 +113,7 @@ func documentLength(text []byte) int {
 
 // foreignKind returns the kind of a document and its place in the text, or "" if
 // the kind is supported, a mistake or not found.
-func foreignKind(document []byte, policies bool) (name string, at int) {
+func foreignKind(document []byte, reads kindFilter) (name string, at int) {
 	var apiVersion, kind string
 	if start := len(document) - len(bytes.TrimLeft(document, " \t\r\n")); bytes.HasPrefix(document[start:], []byte("{")) {
 		var fields map[string]json.RawMessage
@@ -120,7 +125,8 @@ func foreignKind(document []byte, policies bool) (name string, at int) {
 		apiVersion, _ = topField(document, "apiVersion:")
 		kind, at = topField(document, "kind:")
 	}
-	if _, ok := kindOf(apiVersion, kind, policies); ok || apiVersion == "" || kind == "" || explainKind(apiVersion, kind, policies) != "" {
+	_, supported := kindOf(apiVersion, kind, reads)
+	if supported || apiVersion == "" || kind == "" || explainKind(apiVersion, kind, reads.policies) != "" {
 		return "", 0
 	}
 	return foreignName(apiVersion, kind), at

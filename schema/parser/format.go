@@ -24,7 +24,7 @@ var (
 	labelPart    = regexp.MustCompile(`^[A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?$`)
 	portName     = regexp.MustCompile(`^[a-z0-9]([a-z0-9]*(-[a-z0-9]+)*)$`)
 	kindName     = regexp.MustCompile(`^(\*|[A-Z][A-Za-z0-9]*(\.[a-z0-9]([-.a-z0-9]*[a-z0-9])?)?)$`)
-	netSysctl    = regexp.MustCompile(`^net([./][a-zA-Z0-9_-]+)+$`)
+	sysctlName   = regexp.MustCompile(`^[a-z]+([./][a-zA-Z0-9_-]+)+$`)
 	linkName     = regexp.MustCompile(`^[^\s/:%]{1,15}$`)
 	macAddress   = regexp.MustCompile(`^[0-9a-fA-F]{2}(:[0-9a-fA-F]{2}){5}$`)
 	wholeNumber  = regexp.MustCompile(`^[0-9]{1,9}$`)
@@ -53,6 +53,8 @@ func formats() map[string]format {
 		"label-value":        ok("a label value (at most 63 characters of A-Z, a-z, 0-9 and - _ . inside)", isLabelValue),
 		"cidr":               ok("a range such as 10.244.0.0/16, without host bits", isCIDR),
 		"block":              ok("a range such as 192.0.2.0/24 or 2001:db8::/32", isBlock),
+		"source-range":       ok("a range such as 192.0.2.0/24 or 2001:db8::/32", isSourceRange),
+		"external-name":      optional(ok(name.what, func(s string) bool { return isDNSName(strings.TrimSuffix(s, ".")) })),
 		"ip":                 ok("an IP address", isIP),
 		"optional-ip":        ok("an IP address", func(s string) bool { return s == "" || isIP(s) }),
 		"ip-list":            ok("one or two IP addresses separated by a comma, one of each family", func(s string) bool { _, ok := parseIPList(s); return ok }),
@@ -72,7 +74,7 @@ func formats() map[string]format {
 		"kind":               ok("*, a kind or Kind.group", kindName.MatchString),
 		"count":              ok("a whole number in quotes", wholeNumber.MatchString),
 		"count-or-percent":   ok("a whole number or a percentage such as 50%", percentRange.MatchString),
-		"net-sysctl":         ok("a sysctl below net; others are not separate for each pod", netSysctl.MatchString),
+		"sysctl":             ok("the name of a sysctl, such as net.core.somaxconn", sysctlName.MatchString),
 		"probe-host":         ok("an IP address; set a host name with the header Host in httpHeaders", isProbeHost),
 		"url-path":           ok("a path such as /healthz?full=1, without spaces", isURLPath),
 		"header-name":        ok("the name of an HTTP header (A-Z, a-z, 0-9 and -)", headerName.MatchString),
@@ -144,6 +146,9 @@ func isBlock(s string) bool {
 	p, err := netip.ParsePrefix(s)
 	return err == nil && !p.Addr().Is4In6()
 }
+
+// isSourceRange accepts spaces around a range, like Kubernetes.
+func isSourceRange(s string) bool { return isBlock(strings.TrimSpace(s)) }
 
 // parseIPList reads the annotation poplin/ip.
 func parseIPList(s string) ([]netip.Addr, bool) {

@@ -51,9 +51,9 @@ type jsonReader struct {
 func (r *jsonReader) explain(err error) syntaxError {
 	if syntax, ok := errors.AsType[*json.SyntaxError](err); ok {
 		r.moveTo(int(syntax.Offset) - 1)
-		return syntaxError{position{r.line, r.column, 1}, strings.TrimPrefix(err.Error(), "json: ")}
+		return errorAt(position{r.line, r.column, 1}, strings.TrimPrefix(err.Error(), "json: "))
 	}
-	return syntaxError{lastText(r.content), "the file ends inside a JSON value"}
+	return errorAt(lastText(r.content), "the file ends inside a JSON value")
 }
 
 // moveTo counts lines and columns up to an offset.
@@ -110,7 +110,7 @@ func (r *jsonReader) value(depth int) *node {
 
 // stop refuses a value and everything after it.
 func (r *jsonReader) stop(n *node, format string, args ...any) {
-	r.errs = append(r.errs, syntaxError{n.position(), fmt.Sprintf(format, args...)})
+	r.errs = append(r.errs, errorAt(n.position(), fmt.Sprintf(format, args...)))
 	r.stopped = true
 }
 
@@ -126,7 +126,7 @@ func (r *jsonReader) elements(n *node, depth int) {
 		key.kind, key.text = kindString, name.(string)
 		value := r.value(depth + 1)
 		if first, ok := seen[key.text]; ok {
-			r.errs = append(r.errs, syntaxError{key.position(), fmt.Sprintf("duplicate field %q (first defined on line %d)", key.text, first)})
+			r.errs = append(r.errs, errorAt(key.position(), fmt.Sprintf("duplicate field %q (first defined on line %d)", key.text, first)))
 			continue
 		}
 		seen[key.text] = key.line

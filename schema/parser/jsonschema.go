@@ -197,11 +197,6 @@ func missingFields(at pointer, value *node, schema map[string]any) []finding {
 }
 
 func explainEnum(value *node, schema map[string]any) string {
-	if reasons, ok := schema["x-values"].(map[string]any); ok {
-		if reason, ok := reasons[value.text].(string); ok {
-			return reason
-		}
-	}
 	allowed, _ := schema["enum"].([]any)
 	if c, ok := schema["const"]; ok {
 		allowed = []any{c}

@@ -1,6 +1,9 @@
 package parser
 
-import "strings"
+import (
+	"slices"
+	"strings"
+)
 
 // documentKind is a kind of document that poplin supports.
 type documentKind struct {
@@ -32,6 +35,10 @@ var documentKinds = []documentKind{
 	{policyGroup + "/v1", "NetworkPolicy", true},
 	{"v1", "Namespace", false},
 	{"v1", "List", false},
+	{"v1", "ServiceList", false},
+	{"v1", "EndpointsList", false},
+	{sliceGroup + "/v1", "EndpointSliceList", false},
+	{"v1", "PodList", false},
 	{policyGroup + "/v1", "NetworkPolicyList", false},
 	{"v1", "NamespaceList", false},
 }
@@ -39,10 +46,21 @@ var documentKinds = []documentKind{
 // isList reports whether a document of the kind only holds other documents.
 func (k documentKind) isList() bool { return strings.HasSuffix(k.name, "List") }
 
-// kindOf finds a kind by apiVersion and name. It finds those of NetworkPolicy only if policies are read.
-func kindOf(apiVersion, name string, policies bool) (documentKind, bool) {
+// canBeIgnored reports whether ignoreKinds may name the kind, because some of its documents are not read.
+func (k documentKind) canBeIgnored() bool {
+	return k.forPolicies() || k.name == "Pod" || k.isList() && k.name != "List"
+}
+
+// kindFilter selects the kinds that are read. The others count as foreign.
+type kindFilter struct {
+	policies bool     // NetworkPolicy and Namespace documents are read
+	skipped  []string // kinds of lists, see reconsiderLists
+}
+
+// kindOf finds a kind that is read, by apiVersion and name.
+func kindOf(apiVersion, name string, reads kindFilter) (documentKind, bool) {
 	for _, k := range documentKinds {
-		if k.apiVersion == apiVersion && k.name == name && (policies || !k.forPolicies()) {
+		if k.apiVersion == apiVersion && k.name == name && (reads.policies || !k.forPolicies()) && !slices.Contains(reads.skipped, name) {
 			return k, true
 		}
 	}
@@ -73,7 +91,8 @@ func explainKind(apiVersion, kind string, policies bool) string {
 	}
 	names := make([]string, 0, len(documentKinds))
 	for _, k := range documentKinds {
-		if k.forPolicies() {
+		// Release 0.1.0 ignored kinds that are similar to typed lists, such as NodeList.
+		if k.forPolicies() || k.isList() && k.name != "List" {
 			continue
 		}
 		if k.name == kind {

@@ -78,14 +78,26 @@ func (p *Parser) check(files []schema.File) *checker {
 	changed := p.parseFiles(files)
 	c := p.checker
 	if c == nil || !c.update(p.parsed, changed) {
-		p.followMode()
-		c = &checker{files: p.parsed, config: &schema.Config{}}
-		c.check()
+		c = p.checkAll()
 	}
-	p.checker, p.counts = nil, c.config.Counts
+
+	p.checker = nil
 	if c.diagnostics.Errors() == 0 {
 		p.checker = c
 	}
+
+	c = p.reconsiderLists(c)
+	p.counts = c.config.Counts
+
+	return c
+}
+
+// checkAll checks the parsed files with a new checker.
+func (p *Parser) checkAll() *checker {
+	p.followMode()
+	c := &checker{files: p.parsed, config: &schema.Config{}}
+	c.check()
+
 	return c
 }
 
@@ -112,7 +124,7 @@ func (p *Parser) parseFiles(files []schema.File) change[*parsedFile] {
 			old++
 			continue
 		}
-		file := &parsedFile{path: f.Path, content: f.Content, policies: p.policies}
+		file := &parsedFile{path: f.Path, content: f.Content, reads: kindFilter{policies: p.policies}}
 		parsed, changed.added = append(parsed, file), append(changed.added, file)
 	}
 	changed.removed = append(changed.removed, p.parsed[old:oldEnd]...)

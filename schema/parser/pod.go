@@ -61,25 +61,50 @@ func (c *conversion) pod(spec *node) (*schema.Pod, map[string]string) {
 func (c *conversion) weight() int { return cmp.Or(atoi(c.meta.Annotations["poplin/weight"]), 1) }
 
 func (c *conversion) containers(containers []*node, out *schema.Pod) {
-	names, ports := map[string]bool{}, map[schema.ContainerPort]bool{}
+	ports := map[schema.ContainerPort]bool{}
+	names := portNames{}
 	for i, container := range containers {
 		own := containerPorts(container)
 		for j, port := range own {
 			at := pointer("/spec/containers").item(i).field("ports").item(j)
-			if port.Name != "" && names[port.Name] {
-				c.refuse(at.field("name"), "duplicate port name %q", port.Name)
+			if port.Name != "" && !c.claimPortName(at.field("name"), names, port, i) {
+				port.Name = ""
 			}
 			key := schema.ContainerPort{Port: port.Port, Protocol: port.Protocol}
 			if ports[key] && container.list("ports")[j].int("hostPort", 0) == 0 { // several host ports may lead to it
 				c.warn(at.field("containerPort"), "duplicate port %d/%s", port.Port, port.Protocol)
 			}
-			names[port.Name], ports[key] = true, true
+			ports[key] = true
+			out.Ports = append(out.Ports, port)
 		}
-		out.Ports = append(out.Ports, own...)
 		if probe := container.get("readinessProbe"); probe != nil {
 			out.Probes = append(out.Probes, c.probe(pointer("/spec/containers").item(i).field("readinessProbe"), probe, own))
 		}
 	}
+}
+
+// portNames has the uses of each port name in a pod: the index of the last container by protocol.
+type portNames map[string]map[schema.Protocol]int
+
+// claimPortName reports whether a port is the first with its name and protocol. As in Kubernetes,
+// a name must be unique only within a container.
+func (c *conversion) claimPortName(at pointer, names portNames, port schema.ContainerPort, container int) bool {
+	uses := names[port.Name]
+	if uses == nil {
+		names[port.Name] = map[schema.Protocol]int{port.Protocol: container}
+		return true
+	}
+
+	_, taken := uses[port.Protocol]
+	switch {
+	case slices.Contains(slices.Collect(maps.Values(uses)), container):
+		c.refuse(at, "duplicate port name %q", port.Name)
+	case taken:
+		c.warn(at, "an earlier container also has a port named %q; Services and policies use that one", port.Name)
+	}
+	uses[port.Protocol] = container
+
+	return !taken
 }
 
 func containerPorts(container *node) []schema.ContainerPort {
@@ -92,13 +117,19 @@ func containerPorts(container *node) []schema.ContainerPort {
 
 func (c *conversion) sysctls(list []*node, out *schema.Pod) {
 	for i, s := range list {
+		name := s.string("name")
+		path := sysctlPath(name)
+		at := pointer("/spec/securityContext/sysctls").item(i).field("name")
+		if !strings.HasPrefix(path, "net/") {
+			c.warn(at, "%s is not set: Poplin sets only sysctls below net", name)
+			continue
+		}
+
 		if out.Sysctls == nil {
 			out.Sysctls = make(map[string]string, len(list))
 		}
-		name := s.string("name")
-		path := sysctlPath(name)
 		if _, twice := out.Sysctls[path]; twice {
-			c.refuse(pointer("/spec/securityContext/sysctls").item(i).field("name"), "duplicate sysctl %s", name)
+			c.refuse(at, "duplicate sysctl %s", name)
 		}
 		out.Sysctls[path] = s.string("value")
 	}

@@ -16,10 +16,11 @@ const (
 	policyListKind = "NetworkPolicyList." + policyGroup
 )
 
-// The reasons why a policy is ignored.
+// The reasons why a kind is ignored that a wildcard in ignoreKinds does not silence.
 const (
 	policiesAreOff = "nothing is restricted until spec.networkPolicy of the Cluster is enforce; try audit first"
 	otherPolicy    = "Poplin enforces only NetworkPolicy of " + policyGroup + "/v1"
+	newerKind      = "this release does not know it (if a newer release added it, upgrade Poplin)"
 )
 
 // forPolicies reports whether the kind is foreign while the Cluster's networkPolicy is off.
@@ -55,7 +56,7 @@ func (p *Parser) readPolicies(on bool) {
 	var again []*parsedFile
 	for i, f := range p.parsed {
 		if f.dependsOnMode {
-			p.parsed[i] = &parsedFile{path: f.path, content: f.content, policies: on}
+			p.parsed[i] = &parsedFile{path: f.path, content: f.content, reads: kindFilter{on, f.reads.skipped}}
 			again = append(again, p.parsed[i])
 		}
 	}
@@ -100,10 +101,16 @@ func isOtherPolicy(name string) bool {
 	return strings.Contains(strings.ToLower(kind), "networkpolic") && strings.Contains(group, ".") && group != policyGroup
 }
 
+// accessRules are kinds of other projects that restrict connections, besides those of isOtherPolicy.
+var accessRules = []string{
+	"AuthorizationPolicy.security.istio.io", "AuthorizationPolicy.policy.linkerd.io",
+	"Server.policy.linkerd.io", "EgressFirewall.k8s.ovn.org",
+}
+
 // fillItemKind gives apiVersion and kind to an item of a list such as NetworkPolicyList. An API server leaves them out.
 func fillItemKind(item *node, list documentKind) {
 	kind := strings.TrimSuffix(list.name, "List")
-	if kind == "" || item.field("apiVersion") >= 0 || item.field("kind") >= 0 {
+	if kind == "" || item.kind != kindMapping || item.field("apiVersion") >= 0 || item.field("kind") >= 0 {
 		return
 	}
 
@@ -121,7 +128,7 @@ func (c *checker) silences(key ignoredKey) bool {
 	switch key.reason {
 	case policiesAreOff:
 		return c.acceptsUnenforced() || c.silent[kind] || c.silent[key.name]
-	case otherPolicy:
+	case otherPolicy, newerKind:
 		return c.silent[key.name] || c.silent[kind] && kind != "NetworkPolicy"
 	}
 
@@ -130,6 +137,19 @@ func (c *checker) silences(key ignoredKey) bool {
 
 // acceptsUnenforced reports whether ignoreKinds names NetworkPolicy.
 func (c *checker) acceptsUnenforced() bool { return c.silent["NetworkPolicy"] || c.silent[policyKind] }
+
+// unknownKinds returns the kinds of Poplin's group that this release does not know, and ignoreKinds does not name.
+func (c *checker) unknownKinds() []string {
+	var out []string
+	for key := range c.filesByIgnored {
+		if key.reason == newerKind && !c.silences(key) {
+			out = append(out, key.name)
+		}
+	}
+
+	slices.Sort(out)
+	return out
+}
 
 // enforcementRule counts the policies that are not enforced, and warns of those that are audited.
 // The others have the warning of a foreign kind.

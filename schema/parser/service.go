@@ -19,7 +19,10 @@ type serviceDraft struct {
 	// What the document specifies, in order.
 	families        []schema.Family
 	clusterIPs      []specifiedAddress
+	externalIPs     []specifiedAddress
 	loadBalancerIPs []specifiedAddress
+
+	sourceRangesAt pointer // the field or the annotation
 
 	policy          string // ipFamilyPolicy; "" if the document has none
 	ownLoadBalancer bool   // poplin makes the load balancer
@@ -40,7 +43,7 @@ func (c *conversion) service(spec *node) *serviceDraft {
 			Type:                     schema.ServiceType(cmp.Or(spec.string("type"), string(schema.ClusterIP))),
 			Selector:                 spec.strings("selector"),
 			TrafficDistribution:      schema.TrafficDistribution(spec.string("trafficDistribution")),
-			ExternalName:             spec.string("externalName"),
+			ExternalName:             strings.TrimSuffix(spec.string("externalName"), "."),
 			ConsistentHash:           c.meta.Annotations["poplin/load-balancing"] == "consistent-hash",
 			PublishNotReadyAddresses: spec.bool("publishNotReadyAddresses", false),
 			InternalLocal:            spec.string("internalTrafficPolicy") == policyLocal,
@@ -65,7 +68,19 @@ func (c *conversion) service(spec *node) *serviceDraft {
 	c.servicePorts(spec.list("ports"), out)
 	c.external(spec, out)
 	c.affinity(spec, out)
+	c.otherProxy()
 	return out
+}
+
+// proxyNameLabel makes kube-proxy leave a Service or an EndpointSlice to another proxy.
+const proxyNameLabel = "service.kubernetes.io/service-proxy-name"
+
+// otherProxy warns of a document that is meant for another proxy. Poplin uses it, as release 0.1.0 did.
+func (c *conversion) otherProxy() {
+	if _, ok := c.meta.Labels[proxyNameLabel]; ok {
+		c.warn(pointer("/metadata/labels").field(proxyNameLabel),
+			"kube-proxy ignores a document with the label %s, but Poplin uses it; remove the label or the document", proxyNameLabel)
+	}
 }
 
 // defaultAffinity is the default of Kubernetes, in seconds.
@@ -80,8 +95,8 @@ func (c *conversion) affinity(spec *node, out *serviceDraft) {
 			c.refuse("/spec/sessionAffinity", "ClientIP cannot be combined with poplin/load-balancing: consistent-hash, which also keeps a client at its endpoint")
 		}
 		out.service.Affinity = time.Duration(timeout) * time.Second
-	case config != nil:
-		c.refuse("/spec/sessionAffinityConfig", "sessionAffinityConfig requires sessionAffinity: ClientIP")
+	case config.get("clientIP").get("timeoutSeconds") != nil:
+		c.warn("/spec/sessionAffinityConfig", "sessionAffinityConfig has no effect without sessionAffinity: ClientIP")
 	}
 }
 
@@ -131,7 +146,9 @@ func (c *conversion) clusterIPs(spec *node, out *serviceDraft) {
 func (c *conversion) externalName(spec *node, out *serviceDraft) {
 	if out.service.Type != schema.ExternalName {
 		if out.service.ExternalName != "" {
-			c.refuse("/spec/externalName", "externalName requires type: ExternalName, but the type is %s", out.service.Type)
+			c.warn("/spec/externalName", "externalName has no effect: it requires type: ExternalName, but the type is %s",
+				out.service.Type)
+			out.service.ExternalName = ""
 		}
 		return
 	}
@@ -140,9 +157,6 @@ func (c *conversion) externalName(spec *node, out *serviceDraft) {
 	}
 	if len(out.clusterIPs) > 0 {
 		c.refuse(out.clusterIPs[0].at, "a service of type ExternalName has no address")
-	}
-	if len(spec.list("externalIPs")) > 0 {
-		c.refuse("/spec/externalIPs", "a service of type ExternalName has no address")
 	}
 }
 
@@ -194,22 +208,12 @@ func (c *conversion) servicePort(p *node) schema.ServicePort {
 // external reads the fields for clients outside of the cluster.
 func (c *conversion) external(spec *node, out *serviceDraft) {
 	v := &out.service
-	v.ExternalIPs = addresses(spec.texts("externalIPs"))
+	c.externalIPs(spec.texts("externalIPs"), out)
+	c.sourceRanges(spec, out)
 	v.HealthCheckNodePort = uint16(spec.int("healthCheckNodePort", 0))
-	v.SourceRanges = schema.Outermost(prefixes(spec.texts("loadBalancerSourceRanges")))
 	allocate := spec.bool("allocateLoadBalancerNodePorts", true)
 	out.nodePorts = v.Type == schema.NodePort || v.Type == schema.LoadBalancer && allocate
-	for i, a := range v.ExternalIPs {
-		at := pointer("/spec/externalIPs").item(i)
-		c.unicast(at, a)
-		if slices.Contains(v.ExternalIPs[:i], a) {
-			c.refuse(at, "duplicate address %s", a)
-		}
-	}
-	if v.Headless && len(v.ExternalIPs) > 0 {
-		c.refuse("/spec/externalIPs", "a headless service has no addresses")
-	}
-	if v.ExternalLocal && (v.Type == schema.ClusterIP || v.Type == schema.ExternalName) && len(v.ExternalIPs) == 0 {
+	if v.ExternalLocal && (v.Type == schema.ClusterIP || v.Type == schema.ExternalName) && len(spec.list("externalIPs")) == 0 {
 		c.refuse("/spec/externalTrafficPolicy", "externalTrafficPolicy requires type: NodePort or LoadBalancer, or externalIPs")
 	}
 	if v.HealthCheckNodePort != 0 && (v.Type != schema.LoadBalancer || !v.ExternalLocal) {
@@ -219,13 +223,37 @@ func (c *conversion) external(spec *node, out *serviceDraft) {
 		c.loadBalancer(spec, out)
 		return
 	}
+	if spec.string("loadBalancerIP") != "" {
+		c.warn("/spec/loadBalancerIP", "loadBalancerIP has no effect: it requires type: LoadBalancer, but the type is %s", v.Type)
+	}
 	for field, written := range map[string]bool{
-		"loadBalancerIP": spec.string("loadBalancerIP") != "", "loadBalancerClass": spec.string("loadBalancerClass") != "",
+		"loadBalancerClass":        spec.string("loadBalancerClass") != "",
 		"loadBalancerSourceRanges": len(v.SourceRanges) > 0, "allocateLoadBalancerNodePorts": !allocate,
 	} {
 		if written {
 			c.refuse(pointer("/spec").field(field), "%s requires type: LoadBalancer, but the type is %s", field, v.Type)
 		}
+	}
+}
+
+// externalIPs reads the external IPs. Like Kubernetes, it ignores those that cannot have an effect.
+func (c *conversion) externalIPs(texts []string, out *serviceDraft) {
+	v := &out.service
+	if len(texts) > 0 && (v.Headless || v.Type == schema.ExternalName) {
+		c.warn("/spec/externalIPs", "externalIPs has no effect in a service that is headless or of type ExternalName")
+		return
+	}
+
+	for i, a := range addresses(texts) {
+		at := pointer("/spec/externalIPs").item(i)
+		if slices.Contains(v.ExternalIPs, a) {
+			c.warn(at, "duplicate address %s", a)
+			continue
+		}
+
+		c.unicast(at, a)
+		v.ExternalIPs = append(v.ExternalIPs, a)
+		out.externalIPs = append(out.externalIPs, specifiedAddress{at, a})
 	}
 }
 

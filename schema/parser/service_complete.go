@@ -30,8 +30,8 @@ func (doc *document) completeService(cluster *schema.Cluster) {
 		s.clusterIPs()
 	}
 	s.nodePorts()
-	for i, a := range service.ExternalIPs {
-		at := pointer("/spec/externalIPs").item(i)
+	for _, ip := range s.draft.externalIPs {
+		at, a := ip.at, ip.address
 		if !anyContains(s.cluster.ExternalIPCIDRs, a) {
 			s.refuse(at, "external IP %s is in none of the Cluster's externalIPCIDRs", a)
 		}
@@ -79,6 +79,10 @@ func (s *serviceCompleter) families() {
 			}
 		}
 	}
+	s.service.Families = want
+	if s.service.Headless && len(s.service.Selector) == 0 {
+		return // it needs no range, and an API server writes RequireDualStack into it
+	}
 	if d.policy == "RequireDualStack" && len(have) < 2 {
 		s.refuse("/spec/ipFamilyPolicy", "RequireDualStack requires two service ranges, but the Cluster has only one, of %s", have[0])
 	}
@@ -87,7 +91,6 @@ func (s *serviceCompleter) families() {
 			s.refuse(pointer("/spec/ipFamilies").item(i), "the Cluster has no service range of %s", f)
 		}
 	}
-	s.service.Families = want
 }
 
 func (s *serviceCompleter) clusterIPs() {
@@ -235,7 +238,7 @@ func (s *serviceCompleter) sourceRanges() {
 			if family == schema.IPv6 {
 				all = "::/0"
 			}
-			s.warn("/spec/loadBalancerSourceRanges", "no %s range: packets of %s clients are dropped; %s allows all of them", family, family, all)
+			s.warn(s.draft.sourceRangesAt, "no %s range: packets of %s clients are dropped; %s allows all of them", family, family, all)
 		}
 	}
 }

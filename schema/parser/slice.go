@@ -15,6 +15,8 @@ const (
 	// Kubernetes writes slices with this label for every Service with a selector.
 	managedByLabel = "endpointslice.kubernetes.io/managed-by"
 	sliceManager   = "endpointslice-controller.k8s.io"
+	// headlessLabel makes kube-proxy ignore a slice. Kubernetes gives it to those of headless Services.
+	headlessLabel = "service.kubernetes.io/headless"
 )
 
 // slice converts an EndpointSlice.
@@ -31,14 +33,17 @@ func (c *conversion) slice() *schema.EndpointSlice {
 		if c.root.at(at) == nil {
 			at = "/metadata"
 		}
-		c.refuse(at, "label %s is missing; it has the name of the Service", serviceNameLabel)
+		c.warn(at, "not used: label %s is missing; it has the name of the Service", serviceNameLabel)
 	}
+	c.otherProxy()
 	endpoints := c.root.list("endpoints")
 	seen := make(map[netip.Addr]bool, len(endpoints))
 	for i, n := range endpoints {
 		e := c.sliceEndpoint(i, n, out.Family)
 		if seen[e.Address] {
-			c.refuse(pointer("/endpoints").item(i).field("addresses"), "duplicate address %s", e.Address)
+			c.warn(pointer("/endpoints").item(i).field("addresses"), "duplicate address %s; only its first endpoint counts", e.Address)
+			c.repeated = append(c.repeated, i)
+			continue
 		}
 		seen[e.Address] = true
 		out.Endpoints = append(out.Endpoints, e)
@@ -46,15 +51,15 @@ func (c *conversion) slice() *schema.EndpointSlice {
 	return out
 }
 
-// sliceEndpoint converts an endpoint. As in Kubernetes, ready is true by
-// default, and serving is the same as ready.
+// sliceEndpoint converts an endpoint. As in kube-proxy, ready and serving are
+// true by default, and only the first address counts.
 func (c *conversion) sliceEndpoint(i int, n *node, family schema.Family) schema.SliceEndpoint {
 	conditions := n.get("conditions")
-	ready := conditions.bool("ready", true)
+	list := n.list("addresses")
 	e := schema.SliceEndpoint{
-		Address:     netip.MustParseAddr(n.list("addresses")[0].text),
-		Ready:       ready,
-		Serving:     conditions.bool("serving", ready),
+		Address:     netip.MustParseAddr(list[0].text),
+		Ready:       conditions.bool("ready", true),
+		Serving:     conditions.bool("serving", true),
 		Terminating: conditions.bool("terminating", false),
 		NodeName:    n.string("nodeName"),
 		Zone:        n.string("zone"),
@@ -67,6 +72,10 @@ func (c *conversion) sliceEndpoint(i int, n *node, family schema.Family) schema.
 	}
 	if what != "" {
 		c.refuse(pointer("/endpoints").item(i).field("addresses").item(0), "%s is %s", e.Address, what)
+	}
+	if len(list) > 1 {
+		c.warn(pointer("/endpoints").item(i).field("addresses").item(1),
+			"only the first address of an endpoint counts, as in kube-proxy; write one endpoint for each address")
 	}
 	return e
 }
@@ -135,11 +144,22 @@ func (doc *document) checkEndpoints(c *schema.Cluster) {
 			}
 			at := pointer("/subsets")
 			if doc.kind.name == "EndpointSlice" {
-				at = pointer("/endpoints").item(i).field("addresses").item(0)
+				at = pointer("/endpoints").item(doc.writtenIndex(i)).field("addresses").item(0)
 			}
 			doc.completed.refuse(at, "%s is a cluster IP; an endpoint cannot be one", e.Address)
 		}
 	}
+}
+
+// writtenIndex returns the index in the document of an endpoint of its slice.
+func (doc *document) writtenIndex(i int) int {
+	for _, left := range doc.repeated {
+		if left <= i {
+			i++
+		}
+	}
+
+	return i
 }
 
 // endpointsRules refuses Endpoints and EndpointSlices of the same service.
@@ -173,6 +193,10 @@ func (doc *document) serviceName() schema.Name {
 
 // unusedSliceRule warns of slices of a service that does not exist.
 func (c *checker) unusedSliceRule(name schema.Name, hints *int) {
+	if name.Name == "" {
+		return // the slices have a warning about their missing label
+	}
+
 	hint := ""
 	if *hints++; *hints <= maxHints {
 		hint = DidYouMean(name.Name, c.serviceNames(name.Namespace))
@@ -197,6 +221,10 @@ func (c *checker) sliceRule(doc *document) {
 	weights := 0
 	for _, slice := range list {
 		c.slicePortRules(slice, service)
+		if _, ok := slice.meta.Labels[headlessLabel]; ok && !service.Headless {
+			c.warn(slice, pointer("/metadata/labels").field(headlessLabel), "kube-proxy ignores endpoints with the label %s, "+
+				"but Poplin uses them for Service %s; remove the label or the document", headlessLabel, doc.meta.Name)
+		}
 		for _, s := range slice.slices {
 			weights += len(s.Endpoints) * s.Weight
 		}

@@ -6,10 +6,13 @@ import (
 	"fmt"
 	"io"
 	"regexp"
+	"slices"
 	"strings"
 	"unicode/utf8"
 
 	"go.yaml.in/yaml/v4"
+
+	"github.com/poplin-net/poplin/schema"
 )
 
 // The limits of one file.
@@ -21,28 +24,40 @@ const (
 	maxDepth    = 64
 )
 
+const notUTF8 = "the text is not UTF-8; save it as UTF-8"
+
 // syntaxError is a syntax error at a place of a file.
 type syntaxError struct {
 	position
-	message string
+	message  string
+	severity schema.Severity // "": an error
+	// about is set for a doubt: a value whose meaning depends on the parser. See settleDoubts.
+	about *node
+}
+
+func errorAt(at position, message string) syntaxError {
+	return syntaxError{position: at, message: message}
 }
 
 // readYAML parses a file to one node for each of its documents, without empty
 // ones. It reports everything it refuses; documents are those before the first
 // error that the parser cannot go beyond.
 func readYAML(content []byte) (documents []*node, errs []syntaxError) {
+	r := yamlReader{budget: maxNodes, bytes: maxValues, notUTF8: !utf8.Valid(content)}
+	if r.notUTF8 && len(content) <= MaxFileSize {
+		content = []byte(string(bytes.Runes(content))) // like kubectl, which accepts Latin-1 in comments
+	}
 	if err := checkText(content); err != nil {
 		return nil, []syntaxError{*err}
 	}
 	// The library compares each %TAG directive with all others.
 	if before, _, found := bytes.Cut(content, []byte("\n%TAG")); found {
-		return nil, []syntaxError{{position{bytes.Count(before, []byte("\n")) + 2, 1, 4}, "%TAG is not supported"}}
+		return nil, []syntaxError{errorAt(position{bytes.Count(before, []byte("\n")) + 2, 1, 4}, "%TAG is not supported")}
 	}
-	loader, err := yaml.NewLoader(bytes.NewReader(content))
+	loader, err := yaml.NewLoader(bytes.NewReader(acceptVersion12(content)))
 	if err != nil {
-		return nil, []syntaxError{{position{1, 1, 1}, err.Error()}}
+		return nil, []syntaxError{errorAt(position{1, 1, 1}, err.Error())}
 	}
-	r := yamlReader{budget: maxNodes, bytes: maxValues}
 	for {
 		var document yaml.Node
 		err := loader.Load(&document)
@@ -58,13 +73,25 @@ func readYAML(content []byte) (documents []*node, errs []syntaxError) {
 		before := len(r.errs)
 		n := r.convert(document.Content[0], 1)
 		if n != nil && n.kind != kindNull {
-			n.damaged = len(r.errs) > before
+			n.damaged = slices.ContainsFunc(r.errs[before:], func(e syntaxError) bool { return e.about == nil })
 			documents = append(documents, n)
 		}
 		if r.stopped {
 			return documents, r.errs
 		}
 	}
+}
+
+var version12 = regexp.MustCompile(`(?m)^(%YAML[ \t]+1\.)2\b`)
+
+// acceptVersion12 replaces the directive of YAML 1.2, which the library refuses, by that of 1.1.
+// The version changes no result: what the two read differently is a doubt.
+func acceptVersion12(content []byte) []byte {
+	if !bytes.Contains(content, []byte("%YAML")) {
+		return content
+	}
+
+	return version12.ReplaceAll(content, []byte("${1}1"))
 }
 
 // checkText refuses binary and large files.
@@ -77,11 +104,11 @@ func checkText(content []byte) *syntaxError {
 		r, size := utf8.DecodeRune(content[i:])
 		switch {
 		case r == utf8.RuneError && size == 1:
-			return &syntaxError{position{line, column, 1}, "the text is not UTF-8"}
+			return new(errorAt(position{line, column, 1}, notUTF8))
 		case r < ' ' && r != '\n' && r != '\t' && r != '\r', r == 0x7f:
-			return &syntaxError{position{line, column, 1}, fmt.Sprintf("control character %#02x", r)}
+			return new(errorAt(position{line, column, 1}, fmt.Sprintf("control character %#02x", r)))
 		case r == '\r' && (i+1 == len(content) || content[i+1] != '\n'), r == 0x85, r == 0x2028, r == 0x2029:
-			return &syntaxError{position{line, column, 1}, fmt.Sprintf("character %U is a line break for some YAML parsers only", r)}
+			return new(errorAt(position{line, column, 1}, fmt.Sprintf("character %U is a line break for some YAML parsers only", r)))
 		}
 		column++
 		if r == '\n' {
@@ -97,7 +124,7 @@ func checkText(content []byte) *syntaxError {
 func explainSyntax(content []byte, err error) syntaxError {
 	var load *yaml.LoadError
 	if !errors.As(err, &load) {
-		return syntaxError{position{}, err.Error()}
+		return errorAt(position{}, err.Error())
 	}
 	at := position{load.Mark.Line, max(load.Mark.Column, 1), 1}
 	if last := lastText(content); at.line > last.line {
@@ -109,9 +136,12 @@ func explainSyntax(content []byte, err error) syntaxError {
 	}
 	if at.line > 0 {
 		text := lineOf(content, at.line)
+		if bytes.HasPrefix(text, []byte("%YAML")) && strings.Contains(load.Message, "incompatible") {
+			return errorAt(position{at.line, 1, len("%YAML")}, "the directive %YAML must have the version 1.1 or 1.2")
+		}
 		indent := text[:len(text)-len(bytes.TrimLeft(text, " \t"))]
 		if tab := bytes.IndexByte(indent, '\t'); tab >= 0 {
-			return syntaxError{position{at.line, tab + 1, 1}, "tab used as indentation; YAML allows spaces only"}
+			return errorAt(position{at.line, tab + 1, 1}, "tab used as indentation; YAML allows spaces only")
 		}
 	}
 	message := load.Message
@@ -121,7 +151,13 @@ func explainSyntax(content []byte, err error) syntaxError {
 			message += fmt.Sprintf(" that starts in line %d", load.ContextMark.Line)
 		}
 	}
-	return syntaxError{at, message}
+	for line := max(at.line-1, 1); line <= at.line; line++ { // the library may notice it one line later
+		if bytes.ContainsRune(lineOf(content, line), '\u00a0') {
+			message += fmt.Sprintf("; line %d has a no-break space (U+00A0), which is not white space in YAML", line)
+			break
+		}
+	}
+	return errorAt(at, message)
 }
 
 // lastText returns the place after the last character other than white space.
@@ -136,11 +172,21 @@ type yamlReader struct {
 	budget  int
 	bytes   int
 	stopped bool // a limit is exceeded: the rest of the file is ignored
+	notUTF8 bool // U+FFFD stands for bytes of another encoding
 	errs    []syntaxError
 }
 
 func (r *yamlReader) refuse(n *yaml.Node, format string, args ...any) {
-	r.errs = append(r.errs, syntaxError{position{n.Line, n.Column, max(1, scalarWidth(n))}, fmt.Sprintf(format, args...)})
+	r.errs = append(r.errs, errorAt(position{n.Line, n.Column, max(1, scalarWidth(n))}, fmt.Sprintf(format, args...)))
+}
+
+// doubt records a value whose meaning depends on the parser. It returns a placeholder for settleDoubts.
+func (r *yamlReader) doubt(n *yaml.Node, format string, args ...any) *node {
+	placeholder := &node{doubtful: true, text: n.Value, line: n.Line, column: n.Column, width: scalarWidth(n)}
+	r.refuse(n, format, args...)
+	r.errs[len(r.errs)-1].about = placeholder
+
+	return placeholder
 }
 
 // stop refuses a node and everything after it.
@@ -191,15 +237,15 @@ func (r *yamlReader) convert(n *yaml.Node, depth int) *node {
 }
 
 func (r *yamlReader) convertMapping(n *yaml.Node, out *node, depth int) {
-	seen := make(map[string]int, len(n.Content)/2)
-	var merged []*yaml.Node
+	seen := make(map[string]int, len(n.Content)/2) // indices in out
+	var merged []int                               // indices of merge keys
 	for i := 0; i+1 < len(n.Content); i += 2 {
 		key := n.Content[i]
 		if key.Kind == yaml.AliasNode {
 			key = key.Alias
 		}
 		if key.Tag == "!!merge" {
-			merged = append(merged, n.Content[i+1])
+			merged = append(merged, i)
 			continue
 		}
 		k := r.convert(key, depth+1)
@@ -207,19 +253,18 @@ func (r *yamlReader) convertMapping(n *yaml.Node, out *node, depth int) {
 		if k == nil || v == nil {
 			continue
 		}
-		if k.kind != kindString {
-			r.refuse(n.Content[i], "a field's name must be a string, but this is %s; put it in quotes", k.kind)
-			continue
+		if k.kind != kindString && !k.doubtful {
+			k = r.doubt(n.Content[i], "a field's name must be a string, but this is %s; put it in quotes", k.kind)
 		}
 		if first, ok := seen[k.text]; ok {
-			r.refuse(n.Content[i], "duplicate field %q (first defined on line %d)", k.text, first)
-			continue
+			k = r.doubt(n.Content[i], "duplicate field %q (first defined on line %d)", k.text, out.keys[first].line)
+		} else {
+			seen[k.text] = len(out.keys)
 		}
-		seen[k.text] = k.line
 		out.keys, out.items = append(out.keys, k), append(out.items, v)
 	}
-	for _, m := range merged {
-		r.merge(m, out, seen, depth)
+	for _, i := range merged {
+		r.merge(yamlField{n.Content[i], n.Content[i+1]}, out, seen, depth)
 	}
 }
 
@@ -233,98 +278,48 @@ func (r *yamlReader) convertField(key *node, value *yaml.Node, depth int) *node 
 	return r.convert(value, depth)
 }
 
-// merge adds the fields of a merge key (<<), a map or a list of maps, that are not
-// seen yet.
-func (r *yamlReader) merge(m *yaml.Node, out *node, seen map[string]int, depth int) {
-	source := r.convert(m, depth+1)
+// yamlField is a field of a map.
+type yamlField struct{ key, value *yaml.Node }
+
+// merge adds the missing fields from the value of a merge key (<<), which is a map or a list of maps.
+// That is the rule of YAML. kubectl also overwrites the fields that come before the key.
+func (r *yamlReader) merge(m yamlField, out *node, seen map[string]int, depth int) {
+	source := r.convert(m.value, depth+1)
 	if source == nil {
 		return
 	}
+
 	maps := []*node{source}
 	if source.kind == kindSequence {
 		maps = source.items
 	}
+
+	before := len(out.keys)
 	for _, from := range maps {
 		if from.kind != kindMapping {
-			r.refuse(m, "a merge key (<<) requires a map or a list of maps, but this is %s", from.kind)
+			r.refuse(m.value, "a merge key (<<) requires a map or a list of maps, but this is %s", from.kind)
 			continue
 		}
-		for i, key := range from.keys {
-			if _, ok := seen[key.text]; !ok {
-				seen[key.text] = key.line
-				out.keys, out.items = append(out.keys, key), append(out.items, from.items[i])
+
+		for i, k := range from.keys {
+			switch j, exists := seen[k.text]; {
+			case !exists:
+				seen[k.text] = len(out.keys)
+				out.keys, out.items = append(out.keys, k), append(out.items, from.items[i])
+			case j < before && isBefore(out.keys[j], m.key) && !isSameScalar(out.items[j], from.items[i]):
+				r.refuse(m.key, "kubectl lets this merge key (<<) replace the earlier field %q, but YAML and Poplin do not; "+
+					"write one merge key, at the start of the map", k.text)
+				r.errs[len(r.errs)-1].severity = schema.Warning
+				r.errs[len(r.errs)-1].about = out
 			}
 		}
 	}
 }
 
-// ambiguousNumber matches numbers that YAML 1.1 and 1.2 read differently.
-var ambiguousNumber = regexp.MustCompile(`^[-+]?(0[0-9_]+|0o[0-7_]+|0b[01_]+|.*_.*|[0-9]+(:[0-5]?[0-9])+)$`)
-
-// isAmbiguousWord reports whether a word is a boolean in YAML 1.1 and a string
-// in YAML 1.2.
-func isAmbiguousWord(s string) bool {
-	if len(s) > 3 {
-		return false
-	}
-	switch strings.ToLower(s) {
-	case "y", "n", "yes", "no", "on", "off":
-		return true
-	}
-	return false
+func isSameScalar(a, b *node) bool {
+	return a.kind == b.kind && a.kind < kindSequence && a.text == b.text
 }
 
-func (r *yamlReader) convertScalar(n *yaml.Node, out *node) *node {
-	out.text, out.width = n.Value, scalarWidth(n)
-	plain := n.Style&(yaml.SingleQuotedStyle|yaml.DoubleQuotedStyle|yaml.LiteralStyle|yaml.FoldedStyle|yaml.TaggedStyle) == 0
-	if plain && isAmbiguousWord(n.Value) {
-		r.refuse(n, "%s is a boolean in YAML 1.1 and a string in YAML 1.2; write true, false or %q", n.Value, n.Value)
-		return nil
-	}
-	switch tag := n.ShortTag(); tag {
-	case "!!str", "!!timestamp":
-		out.kind = kindString
-	case "!!null":
-		out.kind = kindNull
-	case "!!bool":
-		out.kind, out.text = kindBool, strings.ToLower(n.Value)
-	case "!!int", "!!float":
-		return r.convertNumber(n, out, tag)
-	default:
-		r.refuse(n, "tag %s is not supported", tag)
-		return nil
-	}
-	return out
-}
-
-func (r *yamlReader) convertNumber(n *yaml.Node, out *node, tag string) *node {
-	if ambiguousNumber.MatchString(n.Value) {
-		r.refuse(n, "%s is read differently by YAML 1.1 and 1.2; write a plain decimal number or put it in quotes", n.Value)
-		return nil
-	}
-	out.kind = kindInt
-	if tag == "!!float" {
-		out.kind = kindFloat
-		if strings.HasPrefix(strings.TrimLeft(n.Value, "+-"), ".") && strings.ContainsAny(n.Value, "iInN") {
-			r.refuse(n, "%s is not a valid number in JSON", n.Value)
-			return nil
-		}
-	}
-	return out
-}
-
-// scalarWidth returns the number of characters of a scalar on its first line.
-func scalarWidth(n *yaml.Node) int {
-	if n.Kind != yaml.ScalarNode {
-		return 1
-	}
-	first, _, _ := strings.Cut(n.Value, "\n")
-	width := utf8.RuneCountInString(first)
-	switch {
-	case n.Style&(yaml.SingleQuotedStyle|yaml.DoubleQuotedStyle) != 0:
-		return width + 2
-	case n.Style&(yaml.LiteralStyle|yaml.FoldedStyle) != 0:
-		return 1
-	}
-	return width
+func isBefore(a *node, b *yaml.Node) bool {
+	return a.line < b.Line || a.line == b.Line && a.column < b.Column
 }

@@ -33,13 +33,15 @@ type node struct {
 	kind nodeKind
 	// damaged documents are incomplete because of syntax errors.
 	damaged bool
-	text    string // of a scalar: the value of a string, else the source text
-	line    int    // from 1
-	column  int    // from 1, in characters
-	width   int    // characters on its first line
-	keys    []*node
-	items   []*node        // values of keys, or elements
-	fields  map[string]int // index of keys by name, made by field for large maps
+	// doubtful nodes are placeholders until settleDoubts removes them.
+	doubtful bool
+	text     string // of a scalar: the value of a string, else the source text
+	line     int    // from 1
+	column   int    // from 1, in characters
+	width    int    // characters on its first line
+	keys     []*node
+	items    []*node        // values of keys, or elements
+	fields   map[string]int // index of keys by name, made by field for large maps
 }
 
 // get returns the value of a field; nil if it is missing or null. n may be nil.

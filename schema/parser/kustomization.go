@@ -1,0 +1,122 @@
+package parser
+
+import (
+	"bytes"
+	"slices"
+	"strings"
+
+	"go.yaml.in/yaml/v4"
+
+	"github.com/poplin-net/poplin/schema"
+	"github.com/poplin-net/poplin/schema/text"
+)
+
+// kustomizeChanges are the fields of a kustomization that can change or add documents that Poplin reads.
+// The others, such as images and configMapGenerator, concern only containers.
+var kustomizeChanges = []string{
+	"namespace", "namePrefix", "nameSuffix", "labels", "commonLabels", "commonAnnotations",
+	"patches", "patchesStrategicMerge", "patchesJson6902", "replacements", "vars",
+	"components", "transformers", "generators", "helmCharts", "helmChartInflationGenerator",
+}
+
+const useKustomizeOutput = "give Poplin the output of 'kustomize build', or list this file in .poplinignore"
+
+// checkKustomization warns if kustomize would change the documents, which Poplin reads as they are.
+// A patch may be what restricts a Service. The content starts in firstLine of the file.
+func (f *fileParser) checkKustomization(content []byte, firstLine int) {
+	fields, ok := kustomizationFields(content)
+	if !ok {
+		f.add(schema.Warning, located{position: position{firstLine, 1, 1}},
+			"this kustomization cannot be read, and is not applied; "+useKustomizeOutput)
+		return
+	}
+
+	var names []string
+	var first position
+	for _, field := range fields {
+		name := field.key.Value
+		if !changesDocuments(name, field.value) || slices.Contains(names, name) {
+			continue
+		}
+
+		if names = append(names, name); len(names) == 1 {
+			first = position{firstLine - 1 + field.key.Line, field.key.Column, scalarWidth(field.key)}
+		}
+	}
+
+	if len(names) > 0 {
+		f.add(schema.Warning, located{position: first},
+			"Poplin does not run kustomize, so these fields are not applied: "+strings.Join(names, ", ")+"; "+useKustomizeOutput)
+	}
+}
+
+// kustomizationFields returns the fields at the top. Unlike readYAML, it accepts all that is YAML.
+func kustomizationFields(content []byte) (fields []yamlField, ok bool) {
+	content, err := text.Decode(content)
+	if err != nil || len(content) > MaxFileSize || bytes.Contains(content, []byte("\n%TAG")) {
+		return nil, false
+	}
+
+	var document yaml.Node
+	if yaml.Unmarshal(acceptVersion12([]byte(string(bytes.Runes(content)))), &document) != nil {
+		return nil, false
+	}
+	if len(document.Content) == 0 {
+		return nil, true
+	}
+
+	return fieldsOf(document.Content[0]), true
+}
+
+// fieldsOf returns the fields of a map, and nothing for other values. n may be nil.
+func fieldsOf(n *yaml.Node) []yamlField {
+	if n == nil || n.Kind != yaml.MappingNode {
+		return nil
+	}
+
+	var out []yamlField
+	for pair := range slices.Chunk(n.Content, 2) {
+		out = append(out, yamlField{pair[0], pair[1]})
+	}
+
+	return out
+}
+
+// valueOf returns the value of a field, which is empty if the field is missing.
+func valueOf(n *yaml.Node, name string) *yaml.Node {
+	for _, field := range fieldsOf(n) {
+		if field.key.Value == name {
+			return field.value
+		}
+	}
+
+	return &yaml.Node{}
+}
+
+func changesDocuments(name string, value *yaml.Node) bool {
+	// kustomize ignores the case of names. A merge key may bring any field.
+	isListed := slices.ContainsFunc(kustomizeChanges, func(s string) bool { return strings.EqualFold(s, name) }) || name == "<<"
+	isEmpty := len(value.Content) == 0 && (value.Value == "" || value.ShortTag() == "!!null")
+
+	switch {
+	case !isListed || isEmpty:
+		return false
+	case strings.HasPrefix(name, "patches") && value.Kind == yaml.SequenceNode:
+		return slices.ContainsFunc(value.Content, mayPatchSupportedKind)
+	}
+
+	return true
+}
+
+// mayPatchSupportedKind reports false for a patch whose target or text names only a foreign kind, such as Deployment.
+func mayPatchSupportedKind(patch *yaml.Node) bool {
+	target := valueOf(patch, "target")
+	kind := valueOf(target, "kind").Value
+	if len(target.Content) == 0 {
+		kind, _ = topField([]byte(patch.Value+valueOf(patch, "patch").Value), "kind:")
+	}
+
+	// The kind of a target is a regular expression.
+	isWord := kind != "" && !strings.ContainsAny(kind, `.*+?|()[]{}^$\`)
+	return !isWord || slices.ContainsFunc(documentKinds, func(k documentKind) bool { return k.name == kind })
+}

@@ -1,0 +1,105 @@
+package parser
+
+import (
+	"net/netip"
+	"strings"
+
+	"github.com/poplin-net/poplin/schema"
+)
+
+// sourceRangesKey is the annotation that came before spec.loadBalancerSourceRanges.
+const sourceRangesKey = "service.beta.kubernetes.io/load-balancer-source-ranges"
+
+var sourceRangesAnnotation = pointer("/metadata/annotations").field(sourceRangesKey)
+
+// noClients is a range that restricts a service, and has no address from which a client can connect.
+var noClients = netip.PrefixFrom(netip.IPv4Unspecified(), 32)
+
+// sourceRanges reads the permitted clients. As in Kubernetes, the field takes precedence over the annotation.
+func (c *conversion) sourceRanges(spec *node, out *serviceDraft) {
+	var ranges []netip.Prefix
+	out.sourceRangesAt = "/spec/loadBalancerSourceRanges"
+	for i, text := range spec.texts("loadBalancerSourceRanges") {
+		ranges = append(ranges, c.maskedPrefix(strings.TrimSpace(text), out.sourceRangesAt.item(i)))
+	}
+
+	switch annotation := strings.TrimSpace(c.root.get("metadata").get("annotations").string(sourceRangesKey)); {
+	case annotation == "":
+	case out.service.Type != schema.LoadBalancer:
+		c.warn(sourceRangesAnnotation, "this annotation restricts nothing: like loadBalancerSourceRanges, "+
+			"it requires type: LoadBalancer, but the type is %s", out.service.Type)
+	case len(ranges) > 0:
+		c.warn(sourceRangesAnnotation, "this annotation has no effect, because spec.loadBalancerSourceRanges takes precedence")
+	default:
+		ranges = c.annotatedRanges(annotation)
+		out.sourceRangesAt = sourceRangesAnnotation
+	}
+
+	out.service.SourceRanges = schema.Outermost(ranges)
+}
+
+// annotatedRanges reads the annotation. Release 0.1.0 accepted any value, so a mistake is no error.
+// It must not open the service either: the result is never empty.
+func (c *conversion) annotatedRanges(annotation string) []netip.Prefix {
+	var ranges []netip.Prefix
+	var invalid []string
+
+	for text := range strings.SplitSeq(annotation, ",") {
+		switch text = strings.TrimSpace(text); {
+		case text == "":
+		case isBlock(text):
+			ranges = append(ranges, c.maskedPrefix(text, sourceRangesAnnotation))
+		case isIP(text):
+			a := netip.MustParseAddr(text)
+			ranges = append(ranges, netip.PrefixFrom(a, a.BitLen()))
+		default:
+			invalid = append(invalid, text)
+		}
+	}
+
+	const form = "write ranges such as 192.0.2.0/24 in spec.loadBalancerSourceRanges"
+	switch {
+	case len(ranges) == 0:
+		c.warn(sourceRangesAnnotation, "%q has no valid range, so all clients of the load balancer and its node ports are dropped; "+form,
+			annotation)
+		return []netip.Prefix{noClients}
+	case len(invalid) > 0:
+		c.warn(sourceRangesAnnotation, "%q is not a range, and allows no client; "+form, strings.Join(invalid, ","))
+	default:
+		c.warn(sourceRangesAnnotation, "this annotation restricts the load balancer and its node ports, "+
+			"but not on nodes with release 0.1.0; move the ranges to spec.loadBalancerSourceRanges")
+	}
+
+	return ranges
+}
+
+// restrictingWords are in the names of the annotations with which cloud providers, ingress controllers
+// and service meshes restrict access.
+var restrictingWords = []string{
+	"source-range", "sourcerange", "src-range", "whitelist", "allowlist", "allow-list", "blacklist", "denylist", "deny-",
+	"allow-rules", "allowed-", "-acl", "/acl", "firewall", "security-group", "network-policy", "inbound-policy",
+	"-internal", "/internal", "-private", "disable-public",
+}
+
+// restrictsAccess reports whether a foreign annotation seems to keep clients out.
+func restrictsAccess(key, value string) bool {
+	key = strings.ToLower(key)
+	value = strings.ToLower(value)
+	if value == "" || value == "false" {
+		return false
+	}
+
+	// Such as aws-load-balancer-scheme: internal.
+	isAboutBalancer := strings.Contains(key, "balancer")
+	if isAboutBalancer && (value == "internal" || value == "intranet" || value == "private") {
+		return true
+	}
+
+	for _, word := range restrictingWords {
+		if strings.Contains(key, word) {
+			return true
+		}
+	}
+
+	return false
+}

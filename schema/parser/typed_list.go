@@ -1,0 +1,90 @@
+package parser
+
+import (
+	"bytes"
+	"slices"
+
+	"github.com/poplin-net/poplin/schema"
+	"github.com/poplin-net/poplin/schema/text"
+)
+
+// formerlyForeign are the lists that release 0.1.0 ignored, whatever was in them.
+// Its trees must stay valid, so an error in these lists cannot refuse a tree.
+var formerlyForeign = []string{"ServiceList", "PodList"}
+
+// reconsiderLists returns the result for a tree without the lists that ignoreKinds names,
+// or that make it invalid. c is the result with all lists.
+func (p *Parser) reconsiderLists(c *checker) *checker {
+	named := slices.DeleteFunc(slices.Clone(formerlyForeign), func(kind string) bool { return !c.silent[kind] })
+	if len(named) == 0 && c.diagnostics.Errors() == 0 {
+		return c
+	}
+
+	var withLists []string
+	for _, f := range p.parsed {
+		if f.mentionsLists() {
+			withLists = append(withLists, f.path)
+		}
+	}
+	if len(withLists) == 0 {
+		return c
+	}
+
+	if len(named) > 0 {
+		c = p.checkWithout(named, nil)
+	}
+	if c.diagnostics.Errors() == 0 {
+		return c
+	}
+
+	// A conflict between a list and another document may be reported at either of them.
+	withErrors := slices.DeleteFunc(slices.Clone(withLists), func(path string) bool {
+		return !slices.ContainsFunc(c.diagnostics, func(d schema.Diagnostic) bool { return d.File == path && d.Severity == schema.Error })
+	})
+	for _, paths := range slices.CompactFunc([][]string{withErrors, withLists}, slices.Equal) {
+		if len(paths) == 0 {
+			continue
+		}
+
+		if without := p.checkWithout(named, paths); without.diagnostics.Errors() == 0 {
+			without.diagnostics = append(without.diagnostics, asListWarnings(c.diagnostics)...)
+			return without
+		}
+	}
+
+	return c
+}
+
+func (f *parsedFile) mentionsLists() bool {
+	content, _ := text.Decode(f.content) // the file has a diagnostic about an error
+	return slices.ContainsFunc(formerlyForeign, func(kind string) bool { return bytes.Contains(content, []byte(kind)) })
+}
+
+// checkWithout checks the tree again, without the lists of some kinds and those of some files. paths is sorted.
+func (p *Parser) checkWithout(kinds, paths []string) *checker {
+	other := Parser{validator: p.validator}
+	for _, f := range p.parsed {
+		file := &parsedFile{path: f.path, content: f.content, reads: kindFilter{skipped: kinds}}
+		if _, found := slices.BinarySearch(paths, f.path); found {
+			file.reads.skipped = formerlyForeign
+		}
+		other.parsed = append(other.parsed, file)
+	}
+
+	other.parseAll(other.parsed)
+	return other.checkAll()
+}
+
+// asListWarnings returns the errors among the diagnostics as warnings.
+func asListWarnings(diagnostics schema.Diagnostics) schema.Diagnostics {
+	var out schema.Diagnostics
+	for _, d := range diagnostics {
+		if d.Severity == schema.Error {
+			d.Severity = schema.Warning
+			d.Message += "; until this is corrected, a whole ServiceList or PodList is ignored"
+			out = append(out, d)
+		}
+	}
+
+	return out
+}

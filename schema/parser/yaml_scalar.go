@@ -1,0 +1,79 @@
+package parser
+
+import (
+	"regexp"
+	"strings"
+	"unicode/utf8"
+
+	"go.yaml.in/yaml/v4"
+)
+
+// ambiguousNumber matches numbers that YAML 1.1 and 1.2 read differently.
+var ambiguousNumber = regexp.MustCompile(`^[-+]?(0[0-9_]+|0o[0-7_]+|0b[01_]+|.*_.*|[0-9]+(:[0-5]?[0-9])+)$`)
+
+// isAmbiguousWord reports whether a word is a boolean in YAML 1.1 and a string
+// in YAML 1.2.
+func isAmbiguousWord(s string) bool {
+	if len(s) > 3 {
+		return false
+	}
+	switch strings.ToLower(s) {
+	case "y", "n", "yes", "no", "on", "off":
+		return true
+	}
+	return false
+}
+
+func (r *yamlReader) convertScalar(n *yaml.Node, out *node) *node {
+	out.text, out.width = n.Value, scalarWidth(n)
+	plain := n.Style&(yaml.SingleQuotedStyle|yaml.DoubleQuotedStyle|yaml.LiteralStyle|yaml.FoldedStyle|yaml.TaggedStyle) == 0
+	if plain && isAmbiguousWord(n.Value) {
+		return r.doubt(n, "%s is a boolean in YAML 1.1 and a string in YAML 1.2; write true, false or %q", n.Value, n.Value)
+	}
+	if r.notUTF8 && strings.ContainsRune(n.Value, utf8.RuneError) {
+		return r.doubt(n, notUTF8)
+	}
+	switch tag := n.ShortTag(); tag {
+	case "!!str", "!!timestamp":
+		out.kind = kindString
+	case "!!null":
+		out.kind = kindNull
+	case "!!bool":
+		out.kind, out.text = kindBool, strings.ToLower(n.Value)
+	case "!!int", "!!float":
+		return r.convertNumber(n, out, tag)
+	default:
+		return r.doubt(n, "tag %s is not supported", tag)
+	}
+	return out
+}
+
+func (r *yamlReader) convertNumber(n *yaml.Node, out *node, tag string) *node {
+	if ambiguousNumber.MatchString(n.Value) {
+		return r.doubt(n, "%s is read differently by YAML 1.1 and 1.2; write a plain decimal number or put it in quotes", n.Value)
+	}
+	out.kind = kindInt
+	if tag == "!!float" {
+		out.kind = kindFloat
+		if strings.HasPrefix(strings.TrimLeft(n.Value, "+-"), ".") && strings.ContainsAny(n.Value, "iInN") {
+			return r.doubt(n, "%s is not a valid number in JSON", n.Value)
+		}
+	}
+	return out
+}
+
+// scalarWidth returns the number of characters of a scalar on its first line.
+func scalarWidth(n *yaml.Node) int {
+	if n.Kind != yaml.ScalarNode {
+		return 1
+	}
+	first, _, _ := strings.Cut(n.Value, "\n")
+	width := utf8.RuneCountInString(first)
+	switch {
+	case n.Style&(yaml.SingleQuotedStyle|yaml.DoubleQuotedStyle) != 0:
+		return width + 2
+	case n.Style&(yaml.LiteralStyle|yaml.FoldedStyle) != 0:
+		return 1
+	}
+	return width
+}
