@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net/netip"
 	"slices"
+	"strings"
 
 	"github.com/poplin-net/poplin/cmd/poplin/revision"
 	"github.com/poplin-net/poplin/overlay/record"
@@ -21,7 +22,7 @@ import (
 func collectProblems(docs revision.State, snap Snapshot) []view.Problem {
 	r := snap.Result
 	return slices.Concat(documentProblems(docs), roundProblems(snap.LastRound), snap.Inputs.Members.Problems, r.Problems,
-		unenforcedPolicies(docs.Current), failedPeers(snap), podsOutsideSubnets(r.View.Peers),
+		unenforcedPolicies(docs.Current), unknownKinds(docs.Current), failedPeers(snap), podsOutsideSubnets(r.View.Peers),
 		unreadyServices(r.Services, snap.LostEndpoints...), oversizedServices(r.Services),
 		unannouncedAddresses(r.Outside.LoadBalancerAddresses), hiddenClients(snap.Inputs.Revision))
 }
@@ -87,6 +88,19 @@ func unenforcedPolicies(r *revision.Revision) []view.Problem {
 		What: fmt.Sprintf("spec.networkPolicy of the Cluster is %s, so nothing is restricted by %s",
 			mode, schema.Plural(r.Config.Unenforced, "NetworkPolicy document")),
 		Remedy: next + "; or add NetworkPolicy to spec.ignoreKinds",
+	}}
+}
+
+// unknownKinds reports documents that may be those of a newer release. r may be nil.
+func unknownKinds(r *revision.Revision) []view.Problem {
+	if r == nil || len(r.Config.UnknownKinds) == 0 {
+		return nil
+	}
+
+	return []view.Problem{{
+		Code: "kinds-unknown", Subject: "documents",
+		What:   "documents are ignored, because this release does not know their kind: " + strings.Join(r.Config.UnknownKinds, ", "),
+		Remedy: "upgrade Poplin on this node, correct the kind, or add it to spec.ignoreKinds",
 	}}
 }
 
