@@ -210,6 +210,11 @@ func (c *compiledService) addFrontend(f services.Frontend, before Slots) {
 	}
 	c.addEndpoints(base, key, f)
 	c.addEndpoints(base, local, f)
+	for i, endpoint := range f.Standby {
+		e := base
+		e.Set, e.Slot, e.Target = object.SetStandby, uint32(i), endpoint.Target
+		c.add(e)
+	}
 	// These elements exist even without endpoints, so that their counters are not reset.
 	element(object.SetTraffic, "")
 	element(object.SetConnections, "")

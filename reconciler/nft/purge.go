@@ -138,7 +138,7 @@ func (p *purger) stale(c connection, local addressTest) bool {
 	defer p.mu.Unlock()
 
 	if c.closed && c.translated && slices.ContainsFunc(p.docker, func(s netip.Prefix) bool { return s.Contains(c.endpoint.Addr()) }) {
-		return p.pending.hasRemoved(c)
+		return p.pending.hasRemoved(c, local)
 	}
 	return p.pending.stale(c, local)
 }

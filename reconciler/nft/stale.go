@@ -18,10 +18,10 @@ type frontend struct {
 }
 
 // frontendOf returns the frontend of an element in a set that selects
-// endpoints. ok is false for other sets.
+// or lists endpoints. ok is false for other sets.
 func frontendOf(e object.Element) (f frontend, ok bool) {
 	switch e.Set {
-	case object.SetServices, object.SetSpecialServices, object.SetEndpoints,
+	case object.SetServices, object.SetSpecialServices, object.SetEndpoints, object.SetStandby,
 		object.SetOutsideServices, object.SetSticky, object.SetPublishedPorts:
 		return frontend{e.Family, e.Address, e.Protocol, e.Port}, true
 	}
@@ -58,7 +58,7 @@ func (t *frontendChanges) add(plan reconciler.Plan, desired reconciler.State) {
 		if !ok {
 			continue
 		}
-		if e.Set == object.SetEndpoints || e.Set == object.SetPublishedPorts {
+		if e.Set == object.SetEndpoints || e.Set == object.SetStandby || e.Set == object.SetPublishedPorts {
 			groups[op.Group] = true
 		}
 		if before.Target.IsValid() {
@@ -74,7 +74,7 @@ func (t *frontendChanges) add(plan reconciler.Plan, desired reconciler.State) {
 	if len(t.removed) == 0 {
 		return
 	}
-	// An endpoint that lost a slot may have another, or may have returned.
+	// An endpoint that lost a slot may have another, be on standby, or have returned.
 	if !groups[""] { // deletions may have no group
 		var changed []*reconciler.Group
 		for name := range groups {
@@ -104,7 +104,7 @@ func (t *frontendChanges) stale(c connection, local addressTest) bool {
 		return false
 	}
 	if c.translated {
-		return t.hasRemoved(c)
+		return t.hasRemoved(c, local)
 	}
 
 	f, nodePort := frontendsOf(c)
@@ -112,9 +112,9 @@ func (t *frontendChanges) stale(c connection, local addressTest) bool {
 }
 
 // hasRemoved reports whether the frontend of a translated connection has lost its endpoint.
-func (t *frontendChanges) hasRemoved(c connection) bool {
+func (t *frontendChanges) hasRemoved(c connection, local addressTest) bool {
 	f, nodePort := frontendsOf(c)
-	return t.removed[f][c.endpoint] || t.removed[nodePort][c.endpoint]
+	return t.removed[f][c.endpoint] || t.removed[nodePort][c.endpoint] && local(c.to.Addr())
 }
 
 // frontendsOf returns the frontends that a connection may be for.

@@ -72,6 +72,9 @@ const (
 	SetSpecialServices SetName = "special-services"
 	// SetEndpoints: daddr . l4proto . dport . slot → addr . port.
 	SetEndpoints SetName = "endpoints"
+	// SetStandby: the same for the UDP endpoints that serve, but get no new flows. No
+	// rule looks it up: when an endpoint is in neither map any more, its flows move.
+	SetStandby SetName = "standby"
 	// SetOutsideServices: daddr . l4proto . dport → verdict for clients outside the
 	// cluster, for frontends that treat them differently.
 	SetOutsideServices SetName = "outside-services"
@@ -259,7 +262,7 @@ func (e Element) String() string {
 	}
 	key = append(key, e.portText()...)
 	switch {
-	case e.Set == SetEndpoints || e.Set == SetSticky || e.Set == SetPicks:
+	case e.Set == SetEndpoints || e.Set == SetStandby || e.Set == SetSticky || e.Set == SetPicks:
 		key = append(key, fmt.Sprint(e.Slot))
 	case e.Set == SetHairpin:
 		key = append(key, e.Address.String())

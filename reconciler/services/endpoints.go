@@ -25,12 +25,28 @@ type candidate struct {
 	hostname string
 }
 
+// isReady reports whether the endpoint is a first choice for new connections. With
+// publishNotReadyAddresses all endpoints are, including terminating ones.
+func (c candidate) isReady(s *schema.Service) bool {
+	return c.ready && !c.terminating || s.PublishNotReadyAddresses
+}
+
+// isDraining reports whether the endpoint is terminating but still serves.
+func (c candidate) isDraining() bool { return c.serving && c.terminating }
+
+// keepsFlows reports whether UDP flows stay with the endpoint if it gets no new ones.
+func (c candidate) keepsFlows(s *schema.Service) bool {
+	return (c.isReady(s) || c.isDraining()) && !c.avoided
+}
+
 // backends are the endpoints of one port in one family that take connections.
 type backends struct {
 	all, local []Endpoint
 	ready      int // endpoints that take connections, including those that are not preferred
 	total      int // all endpoints
 	hashSlots  int // see Frontend
+
+	serving []candidate // endpoints that keep their flows; for UDP only
 }
 
 func newBackends(s *schema.Service, candidates []candidate) backends {
@@ -81,12 +97,19 @@ func preferNearby(s *schema.Service, list []candidate) []candidate {
 // this host use every endpoint even if externalTrafficPolicy is Local.
 func (b backends) fillFrontend(s *schema.Service, f Frontend) Frontend {
 	f.Endpoints, f.Ready, f.HashSlots = b.all, b.ready, b.hashSlots
+	serving := b.serving
 	switch {
 	case f.Kind == ClusterIP && s.InternalLocal:
+		serving = filter(serving, func(c candidate) bool { return c.local })
 		f.Endpoints, f.NoLocalEndpoints = b.local, len(b.local) == 0 && len(b.all) > 0
 	case f.Kind != ClusterIP && s.ExternalLocal:
 		f.ExternalLocal, f.Local = true, b.local
 	}
+
+	f.Standby = endpointsOf(filter(serving, func(c candidate) bool {
+		return !hasTarget(f.Endpoints, c.target) && !hasTarget(f.Local, c.target)
+	}))
+
 	if len(s.SourceRanges) > 0 && (f.Kind == NodePort || f.Kind == LoadBalancer) {
 		f.Restricted = true
 		for _, p := range s.SourceRanges {
@@ -98,13 +121,18 @@ func (b backends) fillFrontend(s *schema.Service, f Frontend) Frontend {
 	return f
 }
 
+// hasTarget reports whether a sorted list has an endpoint.
+func hasTarget(list []Endpoint, target netip.AddrPort) bool {
+	_, found := slices.BinarySearchFunc(list, target, func(e Endpoint, t netip.AddrPort) int { return e.Target.Compare(t) })
+	return found
+}
+
 // activeCandidates returns the endpoints that take new connections: the ready ones or,
-// if there are none, those that are terminating but still serving. With
-// publishNotReadyAddresses all endpoints count as ready, including terminating ones.
+// if there are none, those that are terminating but still serving.
 func activeCandidates(s *schema.Service, all []candidate) []candidate {
-	out := filter(all, func(c candidate) bool { return c.ready && !c.terminating || s.PublishNotReadyAddresses })
+	out := filter(all, func(c candidate) bool { return c.isReady(s) })
 	if len(out) == 0 {
-		out = filter(all, func(c candidate) bool { return c.serving && c.terminating })
+		out = filter(all, candidate.isDraining)
 	}
 	return out
 }

@@ -59,6 +59,9 @@ func format(list []*Service) string {
 			if f.ExternalLocal {
 				fmt.Fprintf(&b, " outside %v", f.Local)
 			}
+			if len(f.Standby) > 0 {
+				fmt.Fprintf(&b, " standby %v", f.Standby)
+			}
 			if f.Affinity > 0 {
 				fmt.Fprintf(&b, " sticky %s", f.Affinity)
 			}

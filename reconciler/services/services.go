@@ -74,6 +74,9 @@ type Frontend struct {
 	// and this host use only the endpoints in Local, which are on this node.
 	ExternalLocal bool
 	Local         []Endpoint
+	// Standby are the endpoints that get no new connections, but keep their flows. Only
+	// UDP frontends have them: other connections never move.
+	Standby []Endpoint
 	// Affinity is the timeout of session affinity; 0: none.
 	Affinity time.Duration
 	// Restricted says that only clients in Sources may use the frontend.
@@ -102,7 +105,7 @@ func (f Frontend) Equal(o Frontend) bool {
 	return f.Kind == o.Kind && f.Family == o.Family && f.Address == o.Address && f.Protocol == o.Protocol &&
 		f.Port == o.Port && f.HashSlots == o.HashSlots && f.NoLocalEndpoints == o.NoLocalEndpoints && f.ExternalLocal == o.ExternalLocal && f.Restricted == o.Restricted && f.Affinity == o.Affinity &&
 		slices.Equal(f.Sources, o.Sources) &&
-		slices.Equal(f.Endpoints, o.Endpoints) && slices.Equal(f.Local, o.Local)
+		slices.Equal(f.Endpoints, o.Endpoints) && slices.Equal(f.Local, o.Local) && slices.Equal(f.Standby, o.Standby)
 }
 
 // Host is the part of this node's state that the rules depend on.
@@ -127,7 +130,11 @@ func (r *Resolver) frontends(s *schema.Service) []Frontend {
 // portFrontends returns the frontends of one port in the family of a cluster IP.
 func (r *Resolver) portFrontends(s *schema.Service, port schema.ServicePort, address netip.Addr) []Frontend {
 	family := schema.FamilyOf(address)
-	b := newBackends(s, r.candidates(s, port, family))
+	candidates := r.candidates(s, port, family)
+	b := newBackends(s, candidates)
+	if port.Protocol == schema.UDP {
+		b.serving = filter(candidates, func(c candidate) bool { return c.keepsFlows(s) })
+	}
 	if s.ConsistentHash {
 		b.hashSlots = hashSlots(r.countDocumented(s, family))
 	}

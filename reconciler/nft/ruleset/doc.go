@@ -37,6 +37,11 @@
 // An endpoint with a higher weight has more slots. If the client's address
 // selects the endpoint, the chain uses its hash instead of a random slot.
 //
+// A UDP flow has no end, so package nft deletes its conntrack entry when its endpoint
+// leaves the maps. An endpoint that still serves but gets no new flows is therefore in the
+// map standby, which no rule uses. Being in the kernel, the map also tells a restarted
+// daemon which flows to move.
+//
 // Session affinity is stored in the set affinity, which packets fill. Its key is
 // the frontend, the client and the endpoint's id, which stays the same for as
 // long as the endpoint exists. A sticky chain first tries each id (chain

@@ -77,6 +77,7 @@ func AllLayouts(f schema.Family) []Layout {
 		{Name: object.SetPicks, Key: []Field{FieldNumber}, Value: []Field{FieldChain}},
 		{Name: object.SetSpecialServices, Key: frontend, Value: []Field{FieldChain}},
 		{Name: object.SetEndpoints, Key: append(frontend[:3:3], FieldSlot), Value: target},
+		{Name: object.SetStandby, Key: append(frontend[:3:3], FieldSlot), Value: target},
 		{Name: object.SetOutsideServices, Key: frontend, Value: []Field{FieldChain}},
 		{Name: object.SetInsideServices, Key: frontend, Value: []Field{FieldChain}},
 		{Name: object.SetSourceRanges, Key: append(frontend[:3:3], FieldPrefix)},
