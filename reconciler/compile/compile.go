@@ -5,7 +5,8 @@
 // Links, routes and settings: host.go (bridges), pods.go, tunnel.go, vxlan.go, wireguard.go,
 // mtu.go, peers.go (routes to peers) and balancers.go (load-balancer addresses). Files:
 // resolv_conf.go, environment.go and subnet_file.go. nftables: tables.go, chains.go, guard.go,
-// services.go and host_ports.go. Addresses of this node and its pods: subnets.go and ipam.go.
+// services.go, affinity.go and host_ports.go. Addresses of this node and its pods: subnets.go
+// and ipam.go.
 package compile
 
 import (
@@ -126,6 +127,7 @@ func (c *Compiler) Fork() *Compiler {
 	f := *c
 	f.resolver = nil // a resolver follows one sequence of Configs and cannot be shared
 	f.services.uses = maps.Clone(c.services.uses)
+	f.services.portNumbers = maps.Clone(c.services.portNumbers)
 	return &f
 }
 

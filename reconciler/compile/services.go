@@ -19,6 +19,7 @@ type compiledService struct {
 	slots     Slots
 	chains    []object.Chain // that its frontends use
 	hashed    hashedEndpoints
+	affinity  []affinityPort // one for each port and family, with session affinity
 }
 
 // compiledServices has the results of the last compilation, sorted by name.
@@ -33,6 +34,8 @@ type compiledServices struct {
 	// addresses; nil: must be collected again.
 	pooled  int
 	poolIPs []netip.Addr
+	// portNumbers are those of all service ports with session affinity.
+	portNumbers portNumbers
 }
 
 // reset removes all services and returns their groups.
@@ -55,6 +58,7 @@ func (c *compiledServices) compile(b *builder, resolved []*services.Service) (re
 	}
 	if c.uses == nil {
 		c.uses = map[object.Chain]int{}
+		c.portNumbers = portNumbers{}
 	}
 	if sameSlice(c.inputs, resolved) {
 		return nil, nil
@@ -68,6 +72,7 @@ func (c *compiledServices) compile(b *builder, resolved []*services.Service) (re
 	remove := func(s *compiledService) {
 		removed = append(removed, s.group)
 		c.countUses(s, -1)
+		c.portNumbers.release(s.affinity)
 	}
 	for n, s := range resolved {
 		if i < len(c.inputs) && c.inputs[i] == s {
@@ -90,7 +95,7 @@ func (c *compiledServices) compile(b *builder, resolved []*services.Service) (re
 			remove(old)
 			slots = old.slots
 		}
-		out[n] = b.service(s, slots)
+		out[n] = b.service(s, slots, c.portNumbers)
 		c.countUses(out[n], 1)
 		added = append(added, out[n].group)
 	}
@@ -140,13 +145,16 @@ func sameService(c *compiledService, s *services.Service) bool {
 }
 
 // service returns the elements of one service. before has the previous slots of its endpoints.
-func (b *builder) service(s *services.Service, before Slots) *compiledService {
+func (b *builder) service(s *services.Service, before Slots, numbers portNumbers) *compiledService {
 	out := &compiledService{document: s.Document, frontends: s.Frontends, slots: newSlots()}
 	out.group = &reconciler.Group{Name: "service " + s.Document.Meta.Name.String(), Origin: b.origin(s.Document.Place)}
 	seen := map[netip.Addr]bool{}
-	for _, f := range s.Frontends {
+	for i, f := range s.Frontends {
 		if !b.hasFamily(f.Family) {
 			continue
+		}
+		if f.Kind == services.ClusterIP && f.Affinity > 0 {
+			out.affinity = append(out.affinity, newAffinityPort(firstPort(s.Frontends[i:]), before, numbers))
 		}
 		out.addFrontend(f, before)
 		if f.Kind == services.ClusterIP && !seen[f.Address] {
@@ -162,9 +170,7 @@ func (c *compiledService) add(e object.Element) { c.group.Objects = append(c.gro
 // addFrontend adds the elements of one frontend: the chain that handles it, and a slot for
 // each endpoint.
 func (c *compiledService) addFrontend(f services.Frontend, before Slots) {
-	key := FrontendKey{Family: f.Family, Address: f.Address, Protocol: f.Protocol, Port: f.Port}
-	local := key
-	local.Local = true
+	key, local := frontendKeys(f)
 	base := object.Element{Family: f.Family, Address: key.Address, Protocol: key.Protocol, Port: key.Port}
 	element := func(set object.SetName, chain string) {
 		e := base
@@ -213,6 +219,11 @@ func (c *compiledService) addFrontend(f services.Frontend, before Slots) {
 	for i, endpoint := range f.Standby {
 		e := base
 		e.Set, e.Slot, e.Target = object.SetStandby, uint32(i), endpoint.Target
+		c.add(e)
+	}
+	if f.Affinity > 0 {
+		e := base
+		e.Set, e.Number = object.SetAffinityPorts, c.currentPort().number
 		c.add(e)
 	}
 	// These elements exist even without endpoints, so that their counters are not reset.
@@ -286,7 +297,7 @@ func (c *compiledService) assignSlots(key FrontendKey, f services.Frontend, endp
 		chain.Method = object.MethodHash
 	}
 	if f.Affinity > 0 {
-		ids := services.IDs(before.IDs[key], slots)
+		ids := c.currentPort().idsOf(slots)
 		c.slots.IDs[key] = ids
 		chain.Method, chain.Timeout, chain.ID = object.MethodSticky, int(f.Affinity.Seconds()), 1
 		for _, id := range ids { // the chain's ID is a limit for those of the slots

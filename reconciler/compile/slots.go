@@ -5,6 +5,7 @@ import (
 
 	"github.com/poplin-net/poplin/reconciler"
 	"github.com/poplin-net/poplin/reconciler/object"
+	"github.com/poplin-net/poplin/reconciler/services"
 	"github.com/poplin-net/poplin/schema"
 )
 
@@ -15,6 +16,14 @@ type FrontendKey struct {
 	Protocol schema.Protocol
 	Port     uint16
 	Local    bool // the list for clients outside the cluster, with endpoints of this node only
+}
+
+// frontendKeys returns the keys of a frontend's two lists.
+func frontendKeys(f services.Frontend) (all, local FrontendKey) {
+	all = FrontendKey{Family: f.Family, Address: f.Address, Protocol: f.Protocol, Port: f.Port}
+	local = all
+	local.Local = true
+	return all, local
 }
 
 // Slots has the slots and ids of endpoints.

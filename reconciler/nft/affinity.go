@@ -1,6 +1,7 @@
 package nft
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -20,14 +21,64 @@ import (
 // deleteBatch is the maximum number of entries deleted by a transaction.
 const deleteBatch = 1024
 
-// addFreedIDs records the endpoint ids that a plan frees.
+// endpointID is the id of an endpoint in a service port with session affinity.
+type endpointID struct {
+	entry  object.Element // the endpoint's affinity entries, without a client
+	target netip.AddrPort
+}
+
+// affinityState collects the elements that say what affinity entries mean.
+type affinityState struct {
+	numbers map[frontend]uint32 // of service ports
+	ids     []object.Element
+}
+
+func (s *affinityState) add(o reconciler.Object) {
+	switch e, _ := o.(object.Element); {
+	case e.Set == object.SetAffinityPorts:
+		s.numbers[frontend{e.Family, e.Address, e.Protocol, e.Port}] = e.Number
+	case e.Set == object.SetEndpoints && e.Slot >= object.FirstID:
+		s.ids = append(s.ids, e)
+	}
+}
+
+// endpointIDs returns the ids of all service ports.
+func (s *affinityState) endpointIDs() map[endpointID]bool {
+	out := map[endpointID]bool{}
+	for _, e := range s.ids {
+		f, _ := frontendOf(e)
+		entry := object.Element{Family: e.Family, Set: object.SetAffinity, Number: s.numbers[f], Slot: e.Slot}
+		if e.Slot >= object.FirstLocalID {
+			entry.Slot -= object.FirstLocalID - object.FirstID
+		}
+		out[endpointID{entry, e.Target}] = true
+	}
+	return out
+}
+
+// addFreedIDs records the endpoint ids that a plan frees. An id is in use as long as
+// any frontend of its service port has it.
 func (t *Target) addFreedIDs(plan reconciler.Plan) {
+	removed := affinityState{numbers: map[frontend]uint32{}}
 	for _, op := range plan {
-		before, _ := op.Before.(object.Element)
-		after, _ := op.After.(object.Element)
-		if before.Set == object.SetEndpoints && before.Slot >= object.FirstID && before.Target != after.Target {
-			before.Set, before.Target = object.SetAffinity, netip.AddrPort{}
-			t.freedIDs[before] = true
+		removed.add(op.Before)
+	}
+	if len(removed.ids) == 0 {
+		return
+	}
+
+	desired := affinityState{numbers: map[frontend]uint32{}}
+	for _, o := range t.desired.Objects() {
+		desired.add(o)
+	}
+	for f, number := range desired.numbers {
+		removed.numbers[f] = cmp.Or(removed.numbers[f], number)
+	}
+
+	inUse := desired.endpointIDs()
+	for id := range removed.endpointIDs() {
+		if !inUse[id] {
+			t.freedIDs[id.entry] = true
 		}
 	}
 }

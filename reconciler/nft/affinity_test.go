@@ -12,6 +12,7 @@ import (
 
 	"github.com/google/nftables"
 
+	"github.com/poplin-net/poplin/reconciler"
 	"github.com/poplin-net/poplin/reconciler/hosttest"
 	"github.com/poplin-net/poplin/reconciler/nft/ruleset"
 	"github.com/poplin-net/poplin/reconciler/object"
@@ -86,9 +87,15 @@ func (w *network) testAffinity(t *testing.T, i int, proto string) {
 	for _, local := range []bool{false, true} {
 		w.serveWithAffinity(3*time.Hour, local, "")
 		for _, from := range []*netns{w.podA, w.client, w.node} {
-			from.requireSameEndpoint(t, proto, vip, 1)
-			if at := from.requireSameEndpoint(t, proto, node, 30001); local && from == w.client && at == "c" {
+			first := from.requireSameEndpoint(t, proto, vip, 1)
+			at := from.requireSameEndpoint(t, proto, node, 30001)
+			onlyLocal := local && from == w.client
+			if onlyLocal && at == "c" {
 				t.Error("an external client got an endpoint on another node")
+			}
+			// The node has another source address for each of the two.
+			if at != first && from != w.node && (!onlyLocal || first != "c") {
+				t.Errorf("%s at the cluster IP, but %s at the node port", first, at)
 			}
 		}
 	}
@@ -117,7 +124,35 @@ func (w *network) testAffinity(t *testing.T, i int, proto string) {
 	}
 }
 
-var elementOf = regexp.MustCompile(`[0-9a-f.:]+ \. \w+ \. [^,]* expires [0-9hms]+`)
+// TestFreedIDs checks that an id is freed only when it has left all frontends of its port.
+func TestFreedIDs(t *testing.T) {
+	both := []netip.AddrPort{netip.MustParseAddrPort("10.244.1.2:80"), netip.MustParseAddrPort("10.244.2.2:80")}
+	port := func(inside, outside []netip.AddrPort) reconciler.State {
+		s := service{name: "a", address: netip.MustParseAddr(vips[0]), protocol: schema.TCP, port: 1, targets: inside, affinity: time.Hour}
+		node := s
+		node.name, node.nodePort, node.port = "b", true, 30001
+		node.targets, node.outsideLocal, node.local = both[:1], true, outside
+		return state(host(nil), s, node)
+	}
+
+	for name, c := range map[string]struct {
+		after reconciler.State
+		freed int
+	}{
+		"left the cluster IP": {port(both[:1], both), 0},
+		"left the node port":  {port(both, both[:1]), 0},
+		"left both":           {port(both[:1], both[:1]), 1},
+		"service deleted":     {state(host(nil)), 2},
+	} {
+		x := &Target{desired: c.after, freedIDs: map[object.Element]bool{}}
+		x.addFreedIDs(reconciler.Diff(port(both, both), c.after))
+		if len(x.freedIDs) != c.freed {
+			t.Errorf("%s: freed %v, want %d", name, x.freedIDs, c.freed)
+		}
+	}
+}
+
+var elementOf = regexp.MustCompile(`[0-9a-f:]+ \. [0-9a-f.:]+ \. [^,]* expires [0-9hms]+`)
 
 // affinityElements returns the elements of a family's affinity set.
 func (w *network) affinityElements(i int) []string {
@@ -179,10 +214,9 @@ func TestAffinityTimeout(t *testing.T) {
 func (w *network) addAffinityEntries(t *testing.T, n int) (keys [][]byte) {
 	t.Helper()
 	set := &nftables.Set{Table: ruleset.KernelTable(schema.IPv4), Name: string(object.SetAffinity), HasTimeout: true}
-	vip := netip.MustParseAddr(vips[0]).AsSlice()
 	var list []nftables.SetElement
 	for i := range n {
-		key := append(append([]byte(nil), vip...), 6, 0, 0, 0, 0, 99, 0, 0)
+		key := binary.BigEndian.AppendUint32(nil, 99)
 		key = binary.BigEndian.AppendUint32(key, uint32(i))
 		key = binary.NativeEndian.AppendUint32(key, object.FirstID)
 		list = append(list, nftables.SetElement{Key: key, Timeout: time.Hour})

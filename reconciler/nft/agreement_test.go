@@ -95,6 +95,8 @@ type agreement struct {
 	seen     reconciler.State
 	routes   *routeTable
 	outcomes map[ruleset.Outcome]int
+	// affinity is held by test cases that add affinity entries, because the frontends of a port share them.
+	affinity sync.Mutex
 }
 
 // traced is a test case and its trace.
@@ -111,14 +113,19 @@ func (x *agreement) run(workers int, list []traced) {
 		work.Go(func() {
 			var rules [2]*ruleset.Table // with affinity entries
 			for c := range queue {
-				got := x.compareTrace(c.testCase, c.trace)
-				if c.noAffinity || len(c.trace.Paths) == 1 {
+				if c.noAffinity || !c.trace.Paths[0].Translated {
+					x.compareTrace(c.testCase, c.trace)
 					continue
 				}
 				if rules[0] == nil {
 					rules = [2]*ruleset.Table{ruleset.New(x.seen, schema.IPv4), ruleset.New(x.seen, schema.IPv6)}
 				}
-				x.compareAffinity(c.testCase, rules[c.family()], got)
+
+				x.affinity.Lock()
+				if got := x.compareTrace(c.testCase, c.trace); len(c.trace.Paths) > 1 {
+					x.compareAffinity(c.testCase, rules[c.family()], got)
+				}
+				x.affinity.Unlock()
 			}
 		})
 	}

@@ -118,6 +118,9 @@ func (s service) group() *reconciler.Group {
 	for _, set := range []object.SetName{object.SetTraffic, object.SetConnections} {
 		add(set, func(*object.Element) {})
 	}
+	if s.affinity > 0 { // node port 30000+N belongs to the same service port as port N
+		add(object.SetAffinityPorts, func(e *object.Element) { e.Number = uint32(s.protocol)<<16 | uint32(s.port%30000) })
+	}
 	for first, list := range map[int][]netip.AddrPort{0: s.targets, object.LocalSlots: s.local} {
 		for i, target := range list {
 			if s.affinity == 0 {

@@ -1,6 +1,7 @@
 package nft
 
 import (
+	"fmt"
 	"net"
 	"net/netip"
 	"path/filepath"
@@ -118,6 +119,12 @@ func setField(t *testing.T, e *object.Element, p ruleset.Field, text string) {
 		e.Target = netip.AddrPortFrom(e.Target.Addr(), uint16(number(text)))
 	case ruleset.FieldChain, ruleset.FieldNumbered:
 		e.Chain = text
+	default: // Number, as nft lists a priority
+		var high, low uint32
+		if _, err := fmt.Sscanf(text, "%x:%x", &high, &low); err != nil {
+			t.Fatal(err)
+		}
+		e.Number = high<<16 | low
 	}
 }
 

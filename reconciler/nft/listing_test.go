@@ -181,6 +181,9 @@ func nftText(e object.Element) (text, tree string) {
 		slots, _ := object.NumberOf(e.Chain)
 		text += " : " + nftNumber(slots)
 		tree += fmt.Sprintf(",%q", nftNumber(slots))
+	case e.Number != 0:
+		text += " : " + nftNumber(e.Number)
+		tree += fmt.Sprintf(",%q", nftNumber(e.Number))
 	case e.Chain != "":
 		text += " : goto " + e.Chain
 		tree += fmt.Sprintf(`,{"goto":{"target":%q}}`, e.Chain)

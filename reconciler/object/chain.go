@@ -51,7 +51,8 @@ const LocalSlots = 1 << 16
 
 // FirstID is the first slot for endpoint ids. In frontends with session affinity
 // each endpoint has an id that it keeps for as long as it exists, while its other
-// slots may change. FirstLocalID is the same for endpoints in local chains.
+// slots may change. The id is the same in all frontends of a service port.
+// FirstLocalID is the first such slot for endpoints in local chains.
 const (
 	FirstID      = 1 << 31
 	FirstLocalID = FirstID + 1<<30

@@ -86,7 +86,10 @@ const (
 	// SetSticky: daddr . l4proto . dport . slot → verdict, the stick chain of the
 	// slot's endpoint.
 	SetSticky SetName = "sticky"
-	// SetAffinity: daddr . l4proto . dport . saddr . id of the endpoint that the
+	// SetAffinityPorts: daddr . l4proto . dport of frontends with session affinity →
+	// Number of their service port.
+	SetAffinityPorts SetName = "affinity-ports"
+	// SetAffinity: number of a service port . saddr . id of the endpoint that the
 	// client has affinity to. Rules add its elements; it has none in a plan.
 	SetAffinity SetName = "affinity"
 	// SetLimitedClients: saddr of pods that filled the conntrack table. They open no
@@ -185,7 +188,7 @@ const (
 // fields are used; the others are zero.
 type Element struct {
 	Family schema.Family
-	// Number is an identity or a list of policies (value).
+	// Number is an identity, a list of policies or a service port (value).
 	Number   uint32 `json:",omitzero"`
 	Set      SetName
 	Link     string          // key

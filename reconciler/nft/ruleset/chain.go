@@ -12,8 +12,8 @@ import (
 	"github.com/poplin-net/poplin/schema"
 )
 
-// resultWord is the first register word that no key uses. The longest key, that
-// of affinity in IPv6, takes 11 words; the endpoint takes the other 5.
+// resultWord is the first of the last five register words, which no key of these
+// chains uses. An endpoint of IPv6 takes all five.
 const resultWord = 11
 
 // frontendKey is the key by which rules look up a frontend: address, protocol
@@ -89,7 +89,7 @@ func pickRules(c object.Chain) []Rule {
 	}
 	out := []Rule{key.count(), choose, slot(1), drop()}
 	if _, numbered := object.NumberOf(c.Name()); numbered {
-		out = slices.Insert(out, 0, setPriority(Load(number(0))))
+		out = slices.Insert(out, 0, resetPriority())
 	}
 	return out
 }
@@ -114,12 +114,20 @@ func hashRule(c object.Chain, key frontendKey, first uint32) Rule {
 		destinationNAT(c.Family, 0))
 }
 
-// stickyRules first try the client's affinity entry, then select a random slot.
+// stickyRules first try the client's affinity entry, then select a random slot. The
+// packet's priority carries the number of the service port to the chains recall and stick.
 func stickyRules(c object.Chain) []Rule {
 	key := newFrontendKey(c.Family, c.NodePort)
 	first, _ := FirstSlots(c)
 	slot := func(n int) Rule { return vmap(object.SetSticky, key.with(random(n, first))...) }
-	return []Rule{key.count(), jump(c.Recall().Name()), slot(c.Slots), slot(1), drop()}
+	servicePort := setPriority(loadEndpoint(object.SetAffinityPorts, 0, key...))
+	return []Rule{key.count(), servicePort, jump(c.Recall().Name()), slot(c.Slots), slot(1), drop()}
+}
+
+// storeAffinity adds or renews the client's affinity entry for an endpoint id. Local chains
+// share the entries of the others.
+func storeAffinity(c object.Chain, id int) Rule {
+	return updateSet(object.SetAffinity, timeout(c), priority(), Source(c.Family), number(object.FirstID+uint32(id)))
 }
 
 // recallRules try each endpoint id. If the endpoint exists and the client has
@@ -132,23 +140,24 @@ func recallRules(c object.Chain) []Rule {
 	_, first := FirstSlots(c)
 	var out []Rule
 	for i := range c.ID {
-		id := random(1, first+uint32(i))
 		out = append(out, Join(
-			loadEndpoint(object.SetEndpoints, resultWord, key.with(id)...),
-			in(object.SetAffinity, key.with(Source(c.Family), id)...),
-			updateSet(object.SetAffinity, timeout(c), key.with(Source(c.Family), number(first+uint32(i)))...),
+			loadEndpoint(object.SetEndpoints, resultWord, key.with(random(1, first+uint32(i)))...),
+			in(object.SetAffinity, priority(), Source(c.Family), random(1, object.FirstID+uint32(i))),
+			storeAffinity(c, i),
+			resetPriority(),
 			destinationNAT(c.Family, resultWord)))
 	}
 	return out
 }
 
 // stickRules store an affinity entry and send the client to the endpoint. If
-// the set is full, the first rule stops and the second still applies.
+// the set is full, the first rule stops and the others still apply.
 func stickRules(c object.Chain) []Rule {
 	key := newFrontendKey(c.Family, c.NodePort)
 	_, first := FirstSlots(c)
 	return []Rule{
-		updateSet(object.SetAffinity, timeout(c), key.with(Source(c.Family), number(first+uint32(c.ID)))...),
+		storeAffinity(c, c.ID),
+		resetPriority(),
 		translate(c.Family, object.SetEndpoints, key.with(random(1, first+uint32(c.ID)))...),
 		drop(),
 	}

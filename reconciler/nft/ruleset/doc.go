@@ -43,12 +43,14 @@
 // daemon which flows to move.
 //
 // Session affinity is stored in the set affinity, which packets fill. Its key is
-// the frontend, the client and the endpoint's id, which stays the same for as
-// long as the endpoint exists. A sticky chain first tries each id (chain
+// the number of the service port, the client and the endpoint's id, which stays the
+// same for as long as the endpoint exists. All frontends of a service port share the
+// number and the ids, and thus the entries. A sticky chain looks the number up in
+// affinity-ports, and tries each id that its frontend has (chain
 // recall). If none matches, it selects a random slot and goes to the chain that
 // stores the slot's endpoint for the client (chain stick). The cost grows with
-// the frontend's endpoints; frontends without affinity pay nothing. When an
-// endpoint is removed, its affinity entries are deleted after the commit, before
+// the port's endpoints; frontends without affinity pay nothing. When an endpoint
+// has left all frontends, its affinity entries are deleted after the commit, before
 // the id is reused. Recreating the table deletes all entries.
 //
 // Packets to a service range that match no frontend are rejected, so that

@@ -172,6 +172,9 @@ func setPriority(loads Rule) Rule {
 	return append(loads, &expr.Meta{Key: expr.MetaKeyPRIORITY, SourceRegister: true, Register: register(0)})
 }
 
+// resetPriority sets the packet's priority to none.
+func resetPriority() Rule { return setPriority(Load(number(0))) }
+
 // local matches if the source or destination is (or is not) an address of this
 // host.
 func local(op expr.CmpOp, end direction) Rule { return addressType(op, end, unix.RTN_LOCAL) }

@@ -97,7 +97,7 @@ const (
 // record the connection, and drop the packet if the policies are enforced.
 func checkRules(f schema.Family, sets object.PolicySets, pod, peer Value) []Rule {
 	lookUp := func(set object.SetName, key ...Value) Rule { return setPriority(loadEndpoint(set, 0, key...)) }
-	reset := setPriority(Load(number(0)))
+	reset := resetPriority()
 	identity := lookUp(object.SetIdentities, peer)
 	allow := Join(in(object.SetPolicyPorts, priority(), Protocol(), port()), reset, leave())
 
