@@ -5,8 +5,8 @@
 // Links, routes and settings: host.go (bridges), pods.go, tunnel.go, vxlan.go, wireguard.go,
 // mtu.go, peers.go (routes to peers) and balancers.go (load-balancer addresses). Files:
 // resolv_conf.go, environment.go and subnet_file.go. nftables: tables.go, chains.go, guard.go,
-// services.go, affinity.go and host_ports.go. Addresses of this node and its pods: subnets.go
-// and ipam.go.
+// services.go, affinity.go, hairpin.go and host_ports.go. Addresses of this node and its pods:
+// subnets.go and ipam.go.
 package compile
 
 import (
@@ -128,6 +128,7 @@ func (c *Compiler) Fork() *Compiler {
 	f.resolver = nil // a resolver follows one sequence of Configs and cannot be shared
 	f.services.uses = maps.Clone(c.services.uses)
 	f.services.portNumbers = maps.Clone(c.services.portNumbers)
+	f.services.bridged.uses = maps.Clone(c.services.bridged.uses)
 	return &f
 }
 
@@ -181,7 +182,7 @@ func (c *Compiler) sharedGroups(b *builder) []*reconciler.Group {
 	groups = append(groups, b.peers()...)
 	groups = append(groups, b.loadBalancers()...)
 	groups = append(groups, b.dnsAddresses(), b.tableElements(inputs.poolAddresses), b.guard(), b.subnetFile(), b.chains(chains))
-	groups = append(groups, b.linkChains(), b.dockerExemptions())
+	groups = append(groups, b.linkChains(), b.hairpinEndpoints(inputs.bridged), b.dockerExemptions())
 	b.removeUnfitIPv6(groups)
 
 	inputs.problems = b.problems

@@ -137,7 +137,7 @@ func (b *builder) subnet(s Subnet, first bool) *reconciler.Group {
 func (b *builder) bridge(s Subnet) []reconciler.Object {
 	objects := []reconciler.Object{object.Link{
 		Name: s.Bridge, Type: object.LinkBridge, Alias: b.alias(s.Bridge),
-		MAC: deriveMAC(b.cluster.Meta.Name.Name, b.Host.Node, s.Bridge), MTU: b.subnetMTU(s),
+		MAC: b.bridgeMAC(s), MTU: b.subnetMTU(s),
 		CallIPTables: b.Host.BridgeNetfilter, CallIP6Tables: b.Host.BridgeNetfilter,
 	}}
 	if b.hasFamily(schema.IPv4) {
@@ -151,6 +151,10 @@ func (b *builder) bridge(s Subnet) []reconciler.Object {
 		objects = append(objects, linkSysctl(s.Bridge, "ipv6", "disable_ipv6", "0"))
 	}
 	return objects
+}
+
+func (b *builder) bridgeMAC(s Subnet) object.MAC {
+	return deriveMAC(b.cluster.Meta.Name.Name, b.Host.Node, s.Bridge)
 }
 
 // ipv4Settings returns the sysctls of a link that carries packets of pods. IPv4 forwarding can be

@@ -36,6 +36,7 @@ type compiledServices struct {
 	poolIPs []netip.Addr
 	// portNumbers are those of all service ports with session affinity.
 	portNumbers portNumbers
+	bridged     bridgedEndpoints
 }
 
 // reset removes all services and returns their groups.
@@ -60,6 +61,7 @@ func (c *compiledServices) compile(b *builder, resolved []*services.Service) (re
 		c.uses = map[object.Chain]int{}
 		c.portNumbers = portNumbers{}
 	}
+	c.bridged.setSubnets(b.subnets, c.compiled)
 	if sameSlice(c.inputs, resolved) {
 		return nil, nil
 	}
@@ -106,7 +108,7 @@ func (c *compiledServices) compile(b *builder, resolved []*services.Service) (re
 	return removed, added
 }
 
-// countUses adds delta to the number of uses of a service's chains. delta is 1 or -1.
+// countUses adds delta to the number of uses of a service's chains and endpoints. delta is 1 or -1.
 func (c *compiledServices) countUses(s *compiledService, delta int) {
 	for _, chain := range s.chains {
 		before := c.uses[chain]
@@ -117,6 +119,7 @@ func (c *compiledServices) countUses(s *compiledService, delta int) {
 			c.chainChanges++
 		}
 	}
+	c.bridged.count(s, delta)
 	if len(s.document.PoolIPs) > 0 {
 		c.pooled += delta
 		c.poolIPs = nil

@@ -43,6 +43,10 @@ const (
 	MethodHideDNAT Method = "hide-dnat"
 	// MethodRestoreDNAT undoes MethodHideDNAT when the packet has left the bridge Link.
 	MethodRestoreDNAT Method = "restore-dnat"
+	// MethodHideHairpin is MethodHideDNAT for connections of hairpin-endpoints to themselves only.
+	MethodHideHairpin Method = "hide-hairpin"
+	// MethodRestoreHairpin undoes MethodHideHairpin.
+	MethodRestoreHairpin Method = "restore-hairpin"
 )
 
 // LocalSlots is the first slot for endpoints of this node. Frontends with

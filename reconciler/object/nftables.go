@@ -107,6 +107,9 @@ const (
 	// SetHairpin: saddr . daddr, both the address of the same local pod. A pod that
 	// connects to itself through a service is masqueraded.
 	SetHairpin SetName = "hairpin"
+	// SetHairpinEndpoints: the same for the other endpoints in this node's subnets.
+	// Unlike pods, they are not exempt from policies when they connect to themselves.
+	SetHairpinEndpoints SetName = "hairpin-endpoints"
 	// SetPodRanges (intervals): the cluster's pod ranges.
 	SetPodRanges SetName = "pod-ranges"
 	// SetLocalSubnets (intervals): the subnets of this node.
@@ -267,7 +270,7 @@ func (e Element) String() string {
 	switch {
 	case e.Set == SetEndpoints || e.Set == SetStandby || e.Set == SetSticky || e.Set == SetPicks:
 		key = append(key, fmt.Sprint(e.Slot))
-	case e.Set == SetHairpin:
+	case e.Set == SetHairpin || e.Set == SetHairpinEndpoints:
 		key = append(key, e.Address.String())
 	}
 	if e.Prefix.IsValid() {

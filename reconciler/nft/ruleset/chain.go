@@ -63,6 +63,10 @@ func ChainRules(c object.Chain) []Rule {
 		return hideDNATRules(c)
 	case object.MethodRestoreDNAT:
 		return restoreDNATRules(c)
+	case object.MethodHideHairpin:
+		return onlyHairpin(c.Family, Destination(c.Family), hideDNATRules(c))
+	case object.MethodRestoreHairpin:
+		return onlyHairpin(c.Family, Source(c.Family), restoreDNATRules(c))
 	}
 
 	if kind, ok := bypassChains[c.Method]; ok {

@@ -64,8 +64,8 @@
 // A connection keeps its client's address if replies return through this node
 // anyway. Postrouting masquerades these connections, in this order:
 //
-//   - a pod that reaches itself through a service (hairpin): it would drop
-//     packets from its own address;
+//   - a pod, or another endpoint in this node's subnets, that reaches itself
+//     through a service (hairpin): it would drop packets from its own address;
 //   - connections to a cluster IP from outside this node's pod subnets to an
 //     endpoint on another node, which would reply to the client directly;
 //   - the same for node ports, load-balancer addresses and external IPs. With
@@ -116,6 +116,10 @@
 // (ip_sabotage_in). The chain restore-dnat has the same priority and runs first, because
 // it is created after the module was loaded (nf_hook_entries_grow). It writes the
 // translated destination again, and the packet is routed like any other.
+//
+// The ports of pods have hairpin mode, but not those that other programs add to Poplin's
+// bridges. While an endpoint may be behind such a port, hide-hairpin and restore-hairpin do
+// the same for its connections to itself.
 //
 // # Spoofed packets
 //

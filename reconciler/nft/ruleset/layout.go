@@ -90,6 +90,7 @@ func AllLayouts(f schema.Family) []Layout {
 		{Name: object.SetLoadBalancerAddresses, Key: []Field{FieldAddress}},
 		{Name: object.SetServiceRanges, Key: prefix},
 		{Name: object.SetHairpin, Key: []Field{FieldAddress, FieldSameAddress}},
+		{Name: object.SetHairpinEndpoints, Key: []Field{FieldAddress, FieldSameAddress}},
 		{Name: object.SetPodRanges, Key: prefix},
 		{Name: object.SetLocalSubnets, Key: prefix},
 		{Name: object.SetMasqueradeSubnets, Key: prefix},

@@ -24,9 +24,9 @@ func ChainHook(c object.Chain) *Hook {
 		return policyHook(nftables.ChainHookInput)
 	case object.MethodHostSource, object.MethodSameBridge:
 		return &Hook{nftables.ChainTypeNAT, nftables.ChainHookPostrouting, nftables.ChainPriorityRef(*nftables.ChainPriorityNATSource + 1)}
-	case object.MethodHideDNAT:
+	case object.MethodHideDNAT, object.MethodHideHairpin:
 		return &Hook{nftables.ChainTypeFilter, nftables.ChainHookPrerouting, nftables.ChainPriorityRef(math.MaxInt32)}
-	case object.MethodRestoreDNAT:
+	case object.MethodRestoreDNAT, object.MethodRestoreHairpin:
 		return &Hook{nftables.ChainTypeFilter, nftables.ChainHookPrerouting, nftables.ChainPriorityRef(math.MinInt32)}
 	}
 	return bypassChains[c.Method].hook
@@ -40,7 +40,7 @@ func parseLinkChain(f schema.Family, name string) (c object.Chain, ok bool) {
 
 	c = object.Chain{Family: f, Method: object.Method(method), Link: link}
 	switch {
-	case c.Method == object.MethodHideDNAT:
+	case c.Method == object.MethodHideDNAT || c.Method == object.MethodHideHairpin:
 		copy(c.MAC[:], address)
 	case c.Method == object.MethodHostSource && len(address) == addressLength(f):
 		c.Address, _ = netip.AddrFromSlice(address)
@@ -102,6 +102,12 @@ func restoreDNATRules(c object.Chain) []Rule {
 		Join(inDirection(expr.CtDirOriginal), translatedFrom(c.Link), setDestination(c.Family, key, expr.CtDirReply)),
 		Join(inDirection(expr.CtDirReply), translatedFrom(c.Link), setDestination(c.Family, key, expr.CtDirOriginal)),
 	}
+}
+
+// onlyHairpin restricts rules to packets whose source and a second address are an element of
+// hairpin-endpoints. While the destination is hidden, only the source can be looked up.
+func onlyHairpin(f schema.Family, second Value, rules []Rule) []Rule {
+	return append([]Rule{Join(notIn(object.SetHairpinEndpoints, Source(f), second), accept())}, rules...)
 }
 
 // translatedFrom matches packets from a link that belong to connections with destination NAT.

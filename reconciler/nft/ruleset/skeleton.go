@@ -142,6 +142,7 @@ func masqueradeRules(f schema.Family) []Rule {
 	from, to := Source(f), Destination(f)
 	return []Rule{
 		Join(Translated(), in(object.SetHairpin, from, to), masquerade()),
+		Join(Translated(), in(object.SetHairpinEndpoints, from, to), masquerade()),
 		Join(Translated(), notIn(object.SetLocalSubnets, from), notIn(object.SetLocalSubnets, to),
 			local(expr.CmpOpNeq, toDestination), jump("elsewhere")),
 		Join(in(object.SetMasqueradeSubnets, from), notIn(object.SetPodRanges, to),
