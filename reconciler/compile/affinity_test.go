@@ -2,8 +2,11 @@ package compile
 
 import (
 	"net/netip"
+	"reflect"
 	"testing"
+	"time"
 
+	"github.com/poplin-net/poplin/reconciler"
 	"github.com/poplin-net/poplin/reconciler/services"
 	"github.com/poplin-net/poplin/schema"
 )
@@ -29,5 +32,29 @@ func TestPortNumbers(t *testing.T) {
 	numbers[first] = portOwner{clusterIP: FrontendKey{Port: 81}, claims: 1}
 	if numbers.claim(port) == first {
 		t.Error("two ports with the same hash share a number")
+	}
+}
+
+// TestIDsSurviveRestart checks that endpoints of peers keep their ids, although a restarted
+// daemon compiles without them at first.
+func TestIDsSurviveRestart(t *testing.T) {
+	input := slotInput(t)
+	for _, s := range input(nil).Config.Services {
+		s.Affinity = time.Hour
+	}
+
+	compiler := New()
+	compiler.Compile(input([]int{5}))
+	inKernel := reconciler.NewState(singleGroup(compiler.Compile(input([]int{1, 5})).State))
+
+	compiler = New()
+	early, joined := input(nil), input([]int{1, 5})
+	early.NoGossipYet = true
+	early.Observed, joined.Observed = inKernel, inKernel
+	compiler.Compile(early)
+
+	got, want := SlotsOf(compiler.Compile(joined).State).IDs, SlotsOf(inKernel).IDs
+	if len(want) == 0 || !reflect.DeepEqual(got, want) {
+		t.Errorf("got the ids %v, want %v", got, want)
 	}
 }

@@ -138,6 +138,7 @@ func slotInput(t *testing.T) func(ready []int) Input {
 	host := parseHost(t, defaultHost)
 	return func(ready []int) Input {
 		peer := view.Peer{Name: "node-2", State: view.Alive, Info: record.Info{Backend: view.Backend{Kind: "udp"}, Underlay: []netip.Addr{netip.MustParseAddr("192.0.2.2")}}}
+		peer.Subnets = []netip.Prefix{netip.MustParsePrefix("10.244.2.0/24")}
 		for i := range 8 {
 			peer.Pods = append(peer.Pods, record.Pod{
 				Namespace: "default", Name: fmt.Sprintf("p%d", i),

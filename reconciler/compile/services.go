@@ -4,6 +4,7 @@ import (
 	"maps"
 	"net/netip"
 	"slices"
+	"sync"
 
 	"github.com/poplin-net/poplin/reconciler"
 	"github.com/poplin-net/poplin/reconciler/object"
@@ -20,6 +21,8 @@ type compiledService struct {
 	chains    []object.Chain // that its frontends use
 	hashed    hashedEndpoints
 	affinity  []affinityPort // one for each port and family, with session affinity
+	// beforeGossip says that the endpoints of peers may be missing, although the kernel has them.
+	beforeGossip bool
 }
 
 // compiledServices has the results of the last compilation, sorted by name.
@@ -65,10 +68,7 @@ func (c *compiledServices) compile(b *builder, resolved []*services.Service) (re
 	if sameSlice(c.inputs, resolved) {
 		return nil, nil
 	}
-	var inKernel Slots
-	if len(c.compiled) == 0 {
-		inKernel = SlotsOf(b.Observed)
-	}
+	inKernel := sync.OnceValue(func() Slots { return SlotsOf(b.Observed) })
 	out := make([]*compiledService, len(resolved))
 	i := 0
 	remove := func(s *compiledService) {
@@ -86,7 +86,10 @@ func (c *compiledServices) compile(b *builder, resolved []*services.Service) (re
 			remove(c.compiled[i])
 			i++
 		}
-		slots := inKernel
+		var slots Slots
+		if len(c.compiled) == 0 {
+			slots = inKernel()
+		}
 		if i < len(c.inputs) && c.inputs[i].Document.Meta.Name == s.Document.Meta.Name {
 			old := c.compiled[i]
 			i++
@@ -96,6 +99,9 @@ func (c *compiledServices) compile(b *builder, resolved []*services.Service) (re
 			}
 			remove(old)
 			slots = old.slots
+			if old.beforeGossip && len(old.affinity) > 0 {
+				slots = inKernel()
+			}
 		}
 		out[n] = b.service(s, slots, c.portNumbers)
 		c.countUses(out[n], 1)
@@ -149,7 +155,7 @@ func sameService(c *compiledService, s *services.Service) bool {
 
 // service returns the elements of one service. before has the previous slots of its endpoints.
 func (b *builder) service(s *services.Service, before Slots, numbers portNumbers) *compiledService {
-	out := &compiledService{document: s.Document, frontends: s.Frontends, slots: newSlots()}
+	out := &compiledService{document: s.Document, frontends: s.Frontends, slots: newSlots(), beforeGossip: b.NoGossipYet}
 	out.group = &reconciler.Group{Name: "service " + s.Document.Meta.Name.String(), Origin: b.origin(s.Document.Place)}
 	seen := map[netip.Addr]bool{}
 	for i, f := range s.Frontends {
