@@ -18,10 +18,36 @@ type harmlessUse struct {
 type fieldWalk struct {
 	harmless []harmlessUse
 	findings []finding
+	steps    []walkStep // from the root to the current value
+}
+
+// walkStep is a field, or else the element of a list.
+type walkStep struct {
+	field string
+	index int
+}
+
+// place returns the pointer to the current value, and its path without indices.
+func (w *fieldWalk) place() (at pointer, name string) {
+	for _, step := range w.steps {
+		if step.field == "" {
+			at, name = at.item(step.index), name+"[]"
+		} else {
+			at, name = at.field(step.field), name+"."+step.field
+		}
+	}
+	return at, strings.TrimPrefix(name, ".")
+}
+
+// descend walks a part of the current value.
+func (w *fieldWalk) descend(step walkStep, n *node, schema map[string]any) {
+	w.steps = append(w.steps, step)
+	w.walk(n, schema)
+	w.steps = w.steps[:len(w.steps)-1]
 }
 
 // walk looks at a value with its schema.
-func (w *fieldWalk) walk(n *node, schema map[string]any, at pointer, name string) {
+func (w *fieldWalk) walk(n *node, schema map[string]any) {
 	properties, _ := schema["properties"].(map[string]any)
 	elements, _ := schema["items"].(map[string]any)
 	switch {
@@ -30,19 +56,20 @@ func (w *fieldWalk) walk(n *node, schema map[string]any, at pointer, name string
 		isDefault := n.kind == kindNull || hasDefault && fmt.Sprint(fallback) == fmt.Sprint(n.json())
 		empty := (n.kind == kindMapping || n.kind == kindSequence) && len(n.items) == 0
 		if schema["x-silent"] != true && !isDefault && !empty {
+			at, name := w.place()
 			reason, _ := schema["x-reason"].(string)
 			w.harmless = append(w.harmless, harmlessUse{at, name, reason})
 		}
-	case at == "/metadata/annotations":
-		w.annotations(n, properties, at, name)
+	case slices.Equal(w.steps, []walkStep{{field: "metadata"}, {field: "annotations"}}):
+		w.annotations(n, properties)
 	case n.kind == kindSequence && elements != nil:
 		for i, item := range n.items {
-			w.walk(item, elements, at.item(i), name+"[]")
+			w.descend(walkStep{index: i}, item, elements)
 		}
 	case n.kind == kindMapping:
 		for key, value := range n.entries {
 			if p, ok := properties[key].(map[string]any); ok {
-				w.walk(value, p, at.field(key), strings.TrimPrefix(name+"."+key, "."))
+				w.descend(walkStep{field: key}, value, p)
 			}
 		}
 	}
@@ -50,7 +77,8 @@ func (w *fieldWalk) walk(n *node, schema map[string]any, at pointer, name string
 
 // annotations refuses unknown annotations that start with poplin/. Others are
 // harmless.
-func (w *fieldWalk) annotations(n *node, properties map[string]any, at pointer, name string) {
+func (w *fieldWalk) annotations(n *node, properties map[string]any) {
+	at, name := w.place()
 	foreign := false
 	for key, value := range n.entries {
 		switch {

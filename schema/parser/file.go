@@ -187,7 +187,7 @@ func (f *fileParser) parse(n *node, index int, at pointer) {
 		errors = f.validator.validate(k.name, n)
 	}
 	var walk fieldWalk
-	walk.walk(n, fields, "", "")
+	walk.walk(n, fields)
 	errors = append(errors, walk.findings...)
 	for i, x := range errors {
 		if x.unknown && groupOf(k.apiVersion) == ownGroup {
@@ -332,7 +332,7 @@ func (c *conversion) convert(doc *document) {
 	case "Service":
 		doc.draft = c.service(spec)
 	case "EndpointSlice":
-		doc.slices = []*schema.EndpointSlice{c.slice()}
+		doc.slices = listOf(c.slice())
 		doc.repeated = c.repeated
 	case "Endpoints":
 		c.warn("/kind", "Endpoints is deprecated; write an EndpointSlice (discovery.k8s.io/v1)")

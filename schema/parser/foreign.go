@@ -145,10 +145,15 @@ func topField(document []byte, name string) (value string, at int) {
 	return plainWord(line), at
 }
 
-var wordValue = regexp.MustCompile(`^\s*["']?([-A-Za-z0-9./]+)["']?\s*(\s#.*)?$`)
+const wordCharacters = "-./0123456789ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz"
+
+var wordValue = regexp.MustCompile(`^\s*["']?([` + wordCharacters + `]+)["']?\s*(\s#.*)?$`)
 
 // plainWord returns a value that is one word, with or without quotes, or "".
 func plainWord(value []byte) string {
+	if word := bytes.TrimPrefix(value, []byte(" ")); len(word) > 0 && len(bytes.TrimLeft(word, wordCharacters)) == 0 {
+		return string(word) // the usual form, in a tenth of the time
+	}
 	if match := wordValue.FindSubmatch(value); match != nil {
 		return string(match[1])
 	}

@@ -22,19 +22,35 @@ const schemaURL = "file:///poplin.schema.json"
 // validator has the compiled schema of every kind, and the source of the schema
 // for messages.
 type validator struct {
-	kinds   map[string]*jsonschema.Schema
-	raw     map[string]any
-	formats map[string]format
+	kinds     func() map[string]*jsonschema.Schema
+	shortcuts map[string]*shortcut // of kinds
+	raw       map[string]any
+	formats   map[string]format
 }
 
-// sharedValidator returns the validator of all parsers. It does not change, and
-// compiling it takes longer than parsing a small tree.
+// sharedValidator returns the validator of all parsers. It does not change.
 var sharedValidator = sync.OnceValue(newValidator)
 
-// newValidator compiles the embedded schema. Like regexp.MustCompile, it panics if that
+// newValidator reads the embedded schema. Like regexp.MustCompile, it panics if that
 // is invalid, which any test notices.
 func newValidator() *validator {
-	v := &validator{kinds: map[string]*jsonschema.Schema{}, formats: formats()}
+	v := &validator{shortcuts: map[string]*shortcut{}, formats: formats()}
+	v.kinds = sync.OnceValue(v.compile)
+	if err := json.Unmarshal(schema.Schema(), &v.raw); err != nil {
+		panic(err)
+	}
+
+	all := shortcuts{definitions: v.lookup("/$defs"), formats: v.formats, made: map[string]*shortcut{}}
+	for _, kind := range documentKinds {
+		v.shortcuts[kind.name] = all.named(kind.name)
+	}
+
+	v.raw = v.resolve(v.raw)
+	return v
+}
+
+// compile compiles the schema of every kind. That takes longer than parsing a small tree.
+func (v *validator) compile() map[string]*jsonschema.Schema {
 	c := jsonschema.NewCompiler()
 	c.Draft = jsonschema.Draft2020
 	// Without this the library treats formats of this draft as comments.
@@ -45,14 +61,15 @@ func newValidator() *validator {
 			return !isString || f.ok(s)
 		}
 	}
-	if err := errors.Join(json.Unmarshal(schema.Schema(), &v.raw), c.AddResource(schemaURL, bytes.NewReader(schema.Schema()))); err != nil {
+	if err := c.AddResource(schemaURL, bytes.NewReader(schema.Schema())); err != nil {
 		panic(err)
 	}
-	v.raw = v.resolve(v.raw)
+
+	kinds := map[string]*jsonschema.Schema{}
 	for _, kind := range documentKinds {
-		v.kinds[kind.name] = c.MustCompile(schemaURL + "#/$defs/" + kind.name)
+		kinds[kind.name] = c.MustCompile(schemaURL + "#/$defs/" + kind.name)
 	}
-	return v
+	return kinds
 }
 
 // resolve merges what $ref refers to into the schemas that have one.
@@ -74,7 +91,11 @@ func (v *validator) resolve(schema map[string]any) map[string]any {
 // validate returns everything that the schema of the kind refuses, in any
 // order.
 func (v *validator) validate(kind string, document *node) []finding {
-	err := v.kinds[kind].Validate(document.json())
+	if v.shortcuts[kind].accepts(document) {
+		return nil
+	}
+
+	err := v.kinds()[kind].Validate(document.json())
 	if err == nil {
 		return nil
 	}

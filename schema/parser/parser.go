@@ -9,8 +9,8 @@ import (
 	"runtime"
 	"slices"
 	"strings"
-
-	"golang.org/x/sync/errgroup"
+	"sync"
+	"sync/atomic"
 
 	"github.com/poplin-net/poplin/schema"
 )
@@ -140,12 +140,18 @@ func (p *Parser) parseAll(files []*parsedFile) {
 		p.parseFile(files[0])
 		return
 	}
-	var group errgroup.Group
-	group.SetLimit(runtime.GOMAXPROCS(0))
-	for _, f := range files {
-		group.Go(func() error { p.parseFile(f); return nil })
+
+	// A goroutine for each file would spend a tenth of the time on growing its stack.
+	var next atomic.Int64
+	var workers sync.WaitGroup
+	for range min(runtime.GOMAXPROCS(0), runtime.NumCPU(), len(files)) {
+		workers.Go(func() {
+			for i := next.Add(1); i <= int64(len(files)); i = next.Add(1) {
+				p.parseFile(files[i-1])
+			}
+		})
 	}
-	_ = group.Wait() // parseFile reports in the file's diagnostics
+	workers.Wait()
 }
 
 // differing returns the part of a list of files that differs from an old list:

@@ -162,7 +162,7 @@ func TestSchemaText(t *testing.T) {
 	for _, k := range documentKinds {
 		examples, _ := v.lookup("/$defs/" + k.name)["examples"].([]any)
 		for i, example := range examples {
-			if err := v.kinds[k.name].Validate(example); err != nil {
+			if err := v.kinds()[k.name].Validate(example); err != nil {
 				t.Errorf("%s: example %d: %v", k.name, i, err)
 			}
 		}
@@ -261,6 +261,6 @@ func judge(t *testing.T, v *validator, k documentKind, path []string, value any)
 		t.Fatal(errs)
 	}
 	var walk fieldWalk
-	walk.walk(nodes[0], v.lookup("/$defs/"+k.name), "", "")
+	walk.walk(nodes[0], v.lookup("/$defs/"+k.name))
 	return append(v.validate(k.name, nodes[0]), walk.findings...), walk.harmless
 }

@@ -20,8 +20,8 @@ const (
 )
 
 // slice converts an EndpointSlice.
-func (c *conversion) slice() *schema.EndpointSlice {
-	out := &schema.EndpointSlice{
+func (c *conversion) slice() schema.EndpointSlice {
+	out := schema.EndpointSlice{
 		Meta:    c.meta,
 		Service: c.meta.Labels[serviceNameLabel],
 		Family:  familyNamed(c.root.string("addressType")),
@@ -37,6 +37,7 @@ func (c *conversion) slice() *schema.EndpointSlice {
 	}
 	c.otherProxy()
 	endpoints := c.root.list("endpoints")
+	out.Endpoints = slices.Grow(out.Endpoints, len(endpoints))
 	seen := make(map[netip.Addr]bool, len(endpoints))
 	for i, n := range endpoints {
 		e := c.sliceEndpoint(i, n, out.Family)
@@ -49,6 +50,18 @@ func (c *conversion) slice() *schema.EndpointSlice {
 		out.Endpoints = append(out.Endpoints, e)
 	}
 	return out
+}
+
+// listOf returns a list with one slice, both in one allocation. Alone, an EndpointSlice has the
+// size of a yaml.Node, and would keep the pages of that garbage in use: 20 MiB with 10,000 slices.
+func listOf(s schema.EndpointSlice) []*schema.EndpointSlice {
+	both := &struct {
+		slice schema.EndpointSlice
+		list  [1]*schema.EndpointSlice
+	}{slice: s}
+
+	both.list[0] = &both.slice
+	return both.list[:]
 }
 
 // sliceEndpoint converts an endpoint. As in kube-proxy, ready and serving are

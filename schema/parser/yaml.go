@@ -239,6 +239,7 @@ func (r *yamlReader) convert(n *yaml.Node, depth int) *node {
 func (r *yamlReader) convertMapping(n *yaml.Node, out *node, depth int) {
 	seen := make(map[string]int, len(n.Content)/2) // indices in out
 	var merged []int                               // indices of merge keys
+	out.keys, out.items = slices.Grow(out.keys, len(n.Content)/2), slices.Grow(out.items, len(n.Content)/2)
 	for i := 0; i+1 < len(n.Content); i += 2 {
 		key := n.Content[i]
 		if key.Kind == yaml.AliasNode {
