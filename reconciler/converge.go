@@ -195,6 +195,8 @@ func (a *attempt) recordOutcome() {
 	e.pending = keys(a.remaining)
 	e.failures = a.failures.list
 
+	e.offerGroups(a.remaining, round.Desired.State)
+
 	round.Verified = true
 	round.Failures = a.failures.list
 	round.Pending, _ = Withhold(a.remaining, round.Desired.Complete)

@@ -2,6 +2,7 @@ package reconciler
 
 import (
 	"cmp"
+	"maps"
 	"slices"
 )
 
@@ -20,46 +21,64 @@ func Diff(observed, desired State) Plan {
 	if len(have) == 0 && len(want) == 0 {
 		return nil
 	}
-	before := index(have)
-	var additions []Plan
+
+	before, kinds := index(have)
+	stages := map[stage][]difference{}
+	count := 0
 	for _, g := range want {
 		for _, o := range g.Objects {
-			key := o.Key()
-			b, ok := before[key]
-			if ok {
+			var old Object
+			if kinds[o.Kind()] { // a key costs an allocation
+				key := o.Key()
+				old = before[key]
 				delete(before, key)
 			}
-			if step := difference(g, b, o); step != nil {
-				additions = append(additions, step)
+
+			if old != o {
+				s := stageOf(o)
+				stages[s] = append(stages[s], difference{g, old, o})
+				count++
 			}
 		}
 	}
-	deletions := make(Plan, 0, len(before))
-	for _, o := range before {
-		deletions = append(deletions, Op{Verb: Delete, Before: o})
-	}
-	slices.SortStableFunc(additions, func(a, b Plan) int {
-		return compareDependency(a[len(a)-1].After, b[len(b)-1].After)
-	})
-	sortDeletions(deletions)
-	return append(slices.Concat(additions...), deletions...)
-}
-
-// difference returns the one or two operations that turn before into after.
-// before is nil if the object does not exist.
-func difference(g *Group, before, after Object) Plan {
-	op := Op{Verb: Add, After: after, Group: g.Name, Origin: g.Origin}
-	switch {
-	case before == nil:
-		return Plan{op}
-	case before == after:
+	if count+len(before) == 0 {
 		return nil
 	}
-	if r, ok := after.(Replacer); ok && r.Replaces(before) {
-		return Plan{{Verb: Delete, Before: before, Group: g.Name, Origin: g.Origin}, op}
+
+	plan := make(Plan, 0, count+len(before))
+	for _, s := range slices.SortedFunc(maps.Keys(stages), stage.compare) {
+		for _, d := range stages[s] {
+			plan = d.appendTo(plan)
+		}
 	}
-	op.Verb, op.Before = Change, before
-	return Plan{op}
+
+	additions := len(plan)
+	for _, o := range before {
+		plan = append(plan, Op{Verb: Delete, Before: o})
+	}
+	sortDeletions(plan[additions:])
+	return plan
+}
+
+// difference is an object that is missing or has another value.
+type difference struct {
+	group  *Group
+	before Object // nil if the object does not exist
+	after  Object
+}
+
+// appendTo appends the one or two operations that turn before into after.
+func (d difference) appendTo(plan Plan) Plan {
+	op := Op{Verb: Add, After: d.after, Group: d.group.Name, Origin: d.group.Origin}
+	if d.before == nil {
+		return append(plan, op)
+	}
+
+	if r, ok := d.after.(Replacer); ok && r.Replaces(d.before) {
+		return append(plan, Op{Verb: Delete, Before: d.before, Group: op.Group, Origin: op.Origin}, op)
+	}
+	op.Verb, op.Before = Change, d.before
+	return append(plan, op)
 }
 
 // unshared returns the groups of s that are not the same pointer in other. It
@@ -85,22 +104,29 @@ func unshared(s, other State) []*Group {
 	return out
 }
 
-func index(groups []*Group) map[Key]Object {
+// index returns the objects of groups by key, and their kinds.
+func index(groups []*Group) (map[Key]Object, map[Kind]bool) {
 	n := 0
 	for _, g := range groups {
 		n += len(g.Objects)
 	}
-	m := make(map[Key]Object, n)
+	m, kinds := make(map[Key]Object, n), map[Kind]bool{}
 	for _, g := range groups {
 		for _, o := range g.Objects {
 			m[o.Key()] = o
+			kinds[o.Kind()] = true
 		}
 	}
-	return m
+	return m, kinds
 }
 
-func compareDependency(a, b Object) int {
-	return cmp.Or(cmp.Compare(a.Kind().position(), b.Kind().position()), cmp.Compare(rank(a), rank(b)))
+// stage is the place of an object in dependency order.
+type stage struct{ position, rank int }
+
+func stageOf(o Object) stage { return stage{o.Kind().position(), rank(o)} }
+
+func (s stage) compare(o stage) int {
+	return cmp.Or(cmp.Compare(s.position, o.position), cmp.Compare(s.rank, o.rank))
 }
 
 func rank(o Object) int {
@@ -121,7 +147,7 @@ func sortDeletions(plan Plan) {
 		lines[i] = line{op, op.Before.String()}
 	}
 	slices.SortFunc(lines, func(a, b line) int {
-		return cmp.Or(compareDependency(b.op.Before, a.op.Before), cmp.Compare(a.text, b.text))
+		return cmp.Or(stageOf(b.op.Before).compare(stageOf(a.op.Before)), cmp.Compare(a.text, b.text))
 	})
 	for i, l := range lines {
 		plan[i] = l.op

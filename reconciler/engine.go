@@ -108,6 +108,23 @@ func (e *Engine) Plan(observed Observation, desired Desired) Plan {
 	return plan
 }
 
+// adopter is implemented by targets that remember groups.
+type adopter interface {
+	// Adopt says that the last observation had exactly the objects of desired.
+	Adopt(desired State)
+}
+
+// offerGroups passes their groups to the targets that have nothing left to do. After a restart
+// there is no plan to apply, and every round would compare all objects until there is one.
+func (e *Engine) offerGroups(remaining Plan, desired State) {
+	for i, t := range e.targets {
+		differs := func(op Op) bool { return e.shares[i].includes(op.Object()) }
+		if a, ok := t.(adopter); ok && !slices.ContainsFunc(remaining, differs) {
+			a.Adopt(e.shares[i].Select(desired))
+		}
+	}
+}
+
 // keys returns the keys of the objects in a plan.
 func keys(plan Plan) map[Key]bool {
 	out := map[Key]bool{}

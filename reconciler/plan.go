@@ -111,7 +111,10 @@ func Attribute(plan Plan, before, after State, cause Cause, first bool) Plan {
 	}
 	for i := range plan {
 		op := &plan[i]
-		previous, found := old[op.Object().Key()]
+		previous, found := owned{}, false
+		if len(old) > 0 { // a key costs an allocation
+			previous, found = old[op.Object().Key()]
+		}
 		if op.After == nil && found {
 			op.Group, op.Origin = previous.group.Name, previous.group.Origin
 		}

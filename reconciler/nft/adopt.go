@@ -38,6 +38,16 @@ func (t *Target) updateSeen(tables map[schema.Family]tableContent) {
 	t.seen = regroup(objects, t.desired)
 }
 
+// Adopt makes Observe return the groups of desired, if the tables have exactly their objects.
+func (t *Target) Adopt(desired reconciler.State) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+
+	if len(reconciler.Diff(t.seen, desired)) == 0 {
+		t.seen, t.desired = desired, desired
+	}
+}
+
 // conflict describes a family's table that belongs to another program.
 func conflict(f schema.Family) reconciler.Conflict {
 	return reconciler.Conflict{

@@ -44,6 +44,30 @@ func TestEngineNeedsOneRound(t *testing.T) {
 	}
 }
 
+// TestGroupsAreAdoptedAfterRestart checks that later rounds need not compare the objects of every service.
+func TestGroupsAreAdoptedAfterRestart(t *testing.T) {
+	t.Parallel()
+	n := newNetns(t)
+	applyState(t, target(t, n), web())
+
+	restarted := target(t, n)
+	want := reconciler.Desired{State: web(), Complete: true}
+	r := reconciler.NewEngine(restarted).Converge(t.Context(), func(reconciler.Observation) (reconciler.Desired, error) { return want, nil })
+	if !r.Settled() || len(r.Plan) > 0 {
+		t.Fatalf("%v, %v", r.Err, r.Plan)
+	}
+
+	seen := observe(t, restarted).State
+	for g := range want.State.Groups() {
+		if seen.Group(g.Name) != g {
+			t.Errorf("group %s is not adopted", g.Name)
+		}
+	}
+
+	restarted.Adopt(reconciler.State{})
+	expect(t, n, restarted, want.State)
+}
+
 // TestServicesBeforeDesiredIsComplete simulates a restart, after which the
 // daemon does not know remote endpoints for a while.
 func TestServicesBeforeDesiredIsComplete(t *testing.T) {

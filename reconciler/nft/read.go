@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/google/nftables"
@@ -261,6 +262,7 @@ func (r *reader) readElements(l ruleset.Layout) error {
 	if err != nil {
 		return err
 	}
+	r.content.elements = slices.Grow(r.content.elements, len(list))
 	var bounds []ruleset.Bound
 	for _, raw := range list {
 		var e object.Element

@@ -47,6 +47,9 @@ func (x *transaction) addChange(before, after reconciler.Object) {
 	}
 	if e, ok := after.(object.Element); ok {
 		s := x.elementsOf(tableSetOf(e))
+		if len(s.add) == cap(s.add) { // append grows large lists by a quarter, and copies them five times
+			s.add = slices.Grow(s.add, len(s.add))
+		}
 		s.add = append(s.add, e)
 	}
 }

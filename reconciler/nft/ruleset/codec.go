@@ -21,7 +21,7 @@ import (
 // encode returns fields of an element as they are in registers, each padded to
 // four bytes. Verdicts are omitted, since they refer to a chain by name.
 func encode(fields []Field, e object.Element) []byte {
-	var b []byte
+	b := make([]byte, 0, 4*len(fields)) // enough for IPv4
 	for _, p := range fields {
 		switch p {
 		case FieldAddress, FieldSameAddress, FieldIPv4, FieldIPv6:
