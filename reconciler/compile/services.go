@@ -98,7 +98,7 @@ func (c *compiledServices) compile(b *builder, resolved []*services.Service) (re
 				continue
 			}
 			remove(old)
-			slots = old.slots
+			slots = old.previousSlots()
 			if old.beforeGossip && len(old.affinity) > 0 {
 				slots = inKernel()
 			}
@@ -171,7 +171,19 @@ func (b *builder) service(s *services.Service, before Slots, numbers portNumbers
 			out.add(object.Element{Family: f.Family, Set: object.SetClusterAddresses, Address: f.Address})
 		}
 	}
+
+	if len(out.affinity) == 0 {
+		out.slots = Slots{} // the elements have the same information; a copy takes 12 MB with 10,000 services
+	}
 	return out
+}
+
+// previousSlots returns the slots that the next version of the service starts from.
+func (c *compiledService) previousSlots() Slots {
+	if c.slots.Order != nil {
+		return c.slots
+	}
+	return SlotsOf(reconciler.NewState(c.group))
 }
 
 func (c *compiledService) add(e object.Element) { c.group.Objects = append(c.group.Objects, e) }

@@ -52,7 +52,13 @@ type backends struct {
 func newBackends(s *schema.Service, candidates []candidate) backends {
 	active := activeCandidates(s, candidates)
 	preferred := preferNearby(s, preferReachable(active))
-	b := backends{all: endpointsOf(preferred), ready: len(endpointsOf(active)), total: len(endpointsOf(candidates))}
+	b := backends{all: endpointsOf(preferred)}
+
+	// Each list is a part of the next, and usually all of it.
+	b.ready, b.total = len(b.all), len(b.all)
+	if len(preferred) < len(candidates) {
+		b.ready, b.total = len(endpointsOf(active)), len(endpointsOf(candidates))
+	}
 	if s.InternalLocal || s.ExternalLocal {
 		localCandidates := filter(candidates, func(c candidate) bool { return c.local })
 		b.local = endpointsOf(activeCandidates(s, localCandidates))
@@ -139,7 +145,7 @@ func activeCandidates(s *schema.Service, all []candidate) []candidate {
 
 // endpointsOf returns the endpoints sorted and without duplicates.
 func endpointsOf(list []candidate) []Endpoint {
-	var out []Endpoint
+	out := slices.Grow([]Endpoint(nil), len(list))
 	for _, c := range list {
 		out = append(out, Endpoint{c.target, c.weight})
 	}
