@@ -4,7 +4,9 @@
 package durable
 
 import (
+	"bytes"
 	"errors"
+	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -14,7 +16,11 @@ import (
 // content or the new one. After Replace has returned, the new content survives a
 // power cut. If writing fails, the old content stays and no temporary file is left.
 func Replace(path string, content []byte) error {
-	if err := WriteFile(path, content, 0o600); err != nil {
+	return replaceDurably(path, bytes.NewReader(content))
+}
+
+func replaceDurably(path string, content io.WriterTo) error {
+	if err := replace(path, content, 0o600, (*os.File).Sync); err != nil {
 		return err
 	}
 	d, err := os.Open(filepath.Dir(path)) // the directory has the new name, so it must be synced, too
@@ -27,19 +33,19 @@ func Replace(path string, content []byte) error {
 // WriteFile is like Replace, but takes the mode of the file. After a power cut,
 // the file may have its old content.
 func WriteFile(path string, content []byte, mode fs.FileMode) error {
-	return replace(path, content, mode, (*os.File).Sync)
+	return replace(path, bytes.NewReader(content), mode, (*os.File).Sync)
 }
 
 // replace writes a temporary file and renames it. A path has only one writer at a
 // time. The temporary name is therefore always the same, and killed writers leave
 // at most one file.
-func replace(path string, content []byte, mode fs.FileMode, sync func(*os.File) error) error {
+func replace(path string, content io.WriterTo, mode fs.FileMode, sync func(*os.File) error) error {
 	f, err := os.OpenFile(temporary(path), os.O_CREATE|os.O_TRUNC|os.O_WRONLY, 0o600)
 	if err != nil {
 		return err
 	}
 	defer os.Remove(f.Name()) // does nothing after the rename
-	_, err = f.Write(content)
+	_, err = content.WriteTo(f)
 	if err = errors.Join(err, f.Chmod(mode), sync(f), f.Close()); err != nil {
 		return err
 	}

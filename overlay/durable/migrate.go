@@ -91,7 +91,7 @@ func isCurrent(dir string, name Name) bool {
 	}
 	defer f.Close()
 
-	want := fmt.Sprintf(`{"version":%d,"data":`, name.version())
+	want := name.header()
 	start := make([]byte, len(want))
 	_, err = io.ReadFull(f, start)
 	return err == nil && string(start) == want

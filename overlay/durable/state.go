@@ -1,9 +1,13 @@
 package durable
 
 import (
+	"bufio"
+	"bytes"
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -144,32 +148,52 @@ func read(dir string, name Name) (data json.RawMessage, migrated bool, err error
 }
 
 // Save writes a value to a file. Like Replace, it returns when the value
-// survives a power cut.
-func Save(dir string, name Name, value any) error { return save(dir, name, value, Replace) }
+// survives a power cut. A value that is an io.WriterTo writes its own JSON, so
+// that a large one is never in memory as a whole.
+func Save(dir string, name Name, value any) error { return save(dir, name, value, replaceDurably) }
 
 // SaveWithoutSync is like Save, but does not wait for the disk. The value may be lost
 // in a power cut.
 func SaveWithoutSync(dir string, name Name, value any) error {
-	return save(dir, name, value, func(path string, text []byte) error {
+	return save(dir, name, value, func(path string, text io.WriterTo) error {
 		return replace(path, text, 0o600, func(*os.File) error { return nil })
 	})
 }
 
-func save(dir string, name Name, value any, replace func(string, []byte) error) error {
+func save(dir string, name Name, value any, replace func(string, io.WriterTo) error) error {
 	if err := checkNotNewer(dir, name); err != nil {
 		return err
 	}
 
-	data, err := json.Marshal(value)
-	if err != nil {
-		return err
+	data, ok := value.(io.WriterTo)
+	if !ok {
+		text, err := json.Marshal(value)
+		if err != nil {
+			return err
+		}
+		data = bytes.NewReader(text)
 	}
-	text, err := json.Marshal(file{name.version(), data})
-	if err != nil {
-		return err
-	}
-	if err := replace(name.In(dir), append(text, '\n')); err != nil {
+
+	if err := replace(name.In(dir), envelope{name, data}); err != nil {
 		return fmt.Errorf("writing %s: %w", name.In(dir), err)
 	}
 	return nil
+}
+
+// header returns the text of a file up to its data.
+func (n Name) header() string { return fmt.Sprintf(`{"version":%d,"data":`, n.version()) }
+
+// envelope writes the JSON of a file around that of its data.
+type envelope struct {
+	name Name
+	data io.WriterTo
+}
+
+func (e envelope) WriteTo(w io.Writer) (int64, error) {
+	buffered := bufio.NewWriterSize(w, 64<<10) // it keeps the first error for Flush
+	header, _ := buffered.WriteString(e.name.header())
+	data, err := e.data.WriteTo(buffered)
+	end, _ := buffered.WriteString("}\n")
+
+	return int64(header+end) + data, cmp.Or(err, buffered.Flush())
 }

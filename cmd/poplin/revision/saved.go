@@ -1,11 +1,15 @@
 package revision
 
 import (
+	"bytes"
+	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"time"
 
 	"github.com/poplin-net/poplin/overlay/durable"
+	"github.com/poplin-net/poplin/schema"
 	"github.com/poplin-net/poplin/schema/source"
 )
 
@@ -57,7 +61,7 @@ func (f *Follower) Save() {
 	var err error
 	if !tree.SameVersion(f.written) {
 		f.written = source.Tree{}
-		if err = durable.Save(f.stateDir, durable.Documents, tree); err == nil {
+		if err = durable.Save(f.stateDir, durable.Documents, savedTree(*tree)); err == nil {
 			f.written = *tree
 		}
 	}
@@ -72,6 +76,48 @@ func (f *Follower) Save() {
 		return
 	}
 	f.unsaved, f.copyProblem = nil, ""
+}
+
+// savedTree writes the JSON of a tree file by file. As a whole it would take four
+// times the memory of the documents.
+type savedTree source.Tree
+
+// WriteTo implements io.WriterTo.
+func (t savedTree) WriteTo(w io.Writer) (int64, error) {
+	files := t.Files
+	t.Files = []schema.File{}
+	frame, err := json.Marshal(source.Tree(t))
+	if err != nil {
+		return 0, err
+	}
+
+	// Quotes in strings are escaped, so only the key can match.
+	const key = `"files":[`
+	head, tail, _ := bytes.Cut(frame, []byte(key))
+	var text bytes.Buffer
+	text.Write(head)
+	text.WriteString(key)
+
+	var written int64
+	encoder := json.NewEncoder(&text)
+	for i := range files {
+		if i > 0 {
+			text.WriteByte(',')
+		}
+		if err := encoder.Encode(&files[i]); err != nil {
+			return written, err
+		}
+		text.Truncate(text.Len() - 1) // the newline
+
+		n, err := text.WriteTo(w)
+		if written += n; err != nil {
+			return written, err
+		}
+	}
+
+	text.Write(tail)
+	n, err := text.WriteTo(w)
+	return written + n, err
 }
 
 // Unsaved reports whether Save has something to do.
