@@ -1,12 +1,13 @@
 package source
 
 import (
+	"bytes"
 	"crypto/sha256"
 	"encoding/binary"
 	"fmt"
+	"hash"
 	"io"
 	"os"
-	"slices"
 	"syscall"
 	"time"
 
@@ -25,6 +26,7 @@ type reader struct {
 type cached struct {
 	stamp stamp
 	file  schema.File
+	sum   [sha256.Size]byte // of the content
 	// racy: the file may have changed since without a change of its stamp.
 	racy bool
 }
@@ -54,6 +56,7 @@ func (r *reader) read(root string, s *scan) (Tree, error) {
 	}
 	next := make(map[string]cached, len(s.files))
 	tree := Tree{Root: root, Resolved: s.resolved, Files: make([]schema.File, 0, len(s.files))}
+	digest := newDigester()
 	for _, d := range s.files {
 		c, ok := r.cache[d.path]
 		if !ok || c.racy || c.stamp != d.stamp {
@@ -63,12 +66,13 @@ func (r *reader) read(root string, s *scan) (Tree, error) {
 		}
 		next[d.path] = c
 		tree.Files = append(tree.Files, c.file)
+		digest.add(d.path, c.sum)
 	}
 	r.cache = next
 	if after := scanRoot(root); !after.same(s) {
 		return Tree{}, fmt.Errorf("%w: %s changed while it was read", ErrUnstable, root)
 	}
-	tree.Digest = Digest(tree.Files)
+	tree.Digest = digest.String()
 	if tree.Revision = s.revision; tree.Revision == "" {
 		tree.Revision = tree.Digest
 	}
@@ -101,7 +105,20 @@ func (r *reader) file(dir *os.Root, d document) (cached, error) {
 	} else if err != nil {
 		return cached{}, walkError(d.path, err)
 	}
-	return cached{d.stamp, schema.File{Path: d.path, Content: content}, d.stamp.racy(at)}, nil
+
+	file := schema.File{Path: d.path, Content: content}
+	if old, ok := r.cache[d.path]; ok && bytes.Equal(old.file.Content, content) {
+		file = old.file // so that only one copy stays in memory
+	}
+	return cached{d.stamp, file, sha256.Sum256(content), d.stamp.racy(at)}, nil
+}
+
+// distrust makes the next read open every file.
+func (r *reader) distrust() {
+	for path, c := range r.cache {
+		c.racy = true
+		r.cache[path] = c
+	}
 }
 
 // racy reports whether a file of the last read may have changed since without a
@@ -119,10 +136,25 @@ func (r *reader) racy() bool {
 // hashes the length of the path (8 bytes, big endian), the path, and the SHA-256 of
 // the content.
 func Digest(files []schema.File) string {
-	h := sha256.New()
+	d := newDigester()
 	for _, f := range files {
-		sum := sha256.Sum256(f.Content)
-		_, _ = h.Write(slices.Concat(binary.BigEndian.AppendUint64(nil, uint64(len(f.Path))), []byte(f.Path), sum[:]))
+		d.add(f.Path, sha256.Sum256(f.Content))
 	}
-	return fmt.Sprintf("sha256:%x", h.Sum(nil))
+	return d.String()
 }
+
+// digester computes the result of Digest from the sums of the files.
+type digester struct {
+	hash   hash.Hash
+	buffer []byte
+}
+
+func newDigester() *digester { return &digester{hash: sha256.New()} }
+
+func (d *digester) add(path string, sum [sha256.Size]byte) {
+	d.buffer = binary.BigEndian.AppendUint64(d.buffer[:0], uint64(len(path)))
+	d.buffer = append(append(d.buffer, path...), sum[:]...)
+	_, _ = d.hash.Write(d.buffer) // a hash never fails
+}
+
+func (d *digester) String() string { return fmt.Sprintf("sha256:%x", d.hash.Sum(nil)) }

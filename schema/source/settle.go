@@ -14,6 +14,8 @@ type debouncer struct {
 	seenAt   time.Time // when a scan first equaled seen
 	changed  bool      // seen differs from the scan before it
 	accepted *scan     // the last scan that was accepted, or whose error was reported
+	// completeAt is when the operator declared the tree complete, or zero.
+	completeAt time.Time
 }
 
 // decision is what to do after a scan.
@@ -52,13 +54,18 @@ func (d *debouncer) decide(s *scan, now time.Time, first bool) decision {
 	case s.busy != "":
 		return decision{scanAgain, d.retryInterval(), "a tool is writing: " + s.busy + " exists"}
 	}
-	if wait := d.remainingQuiet(s, now); wait > 0 && !swapped {
+	if wait := d.remainingQuiet(s, now); wait > 0 && !swapped && !d.isDeclaredComplete(s) {
 		return decision{scanAgain, wait, fmt.Sprintf("still being written: %s", s.newest.path)}
 	}
 	if s.err != nil {
 		return decision{kind: reportError}
 	}
 	return decision{kind: readFiles}
+}
+
+// isDeclaredComplete reports whether nothing was written since the operator declared the tree complete.
+func (d *debouncer) isDeclaredComplete(s *scan) bool {
+	return !d.completeAt.IsZero() && s.err == nil && s.newest.stamp.ctime <= d.completeAt.UnixNano()
 }
 
 // remainingQuiet returns the rest of the quiet period, based on the newest ctime.

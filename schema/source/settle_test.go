@@ -51,6 +51,28 @@ func TestDebouncer(t *testing.T) {
 	}
 }
 
+func TestDeclaredComplete(t *testing.T) {
+	now := time.Now()
+	written := func(ago time.Duration, busy string) *scan {
+		e := entry{path: "a.yaml", stamp: stamp{ctime: now.Add(-ago).UnixNano()}}
+		return &scan{entries: []entry{e}, newest: e, busy: busy}
+	}
+	for name, c := range map[string]struct {
+		scan *scan
+		want decisionKind
+	}{
+		"written before":   {written(20*time.Millisecond, ""), readFiles},
+		"written since":    {written(5*time.Millisecond, ""), scanAgain},
+		"git holds a lock": {written(20*time.Millisecond, ".git/index.lock"), scanAgain},
+		"missing":          {&scan{err: ErrMissing}, scanAgain},
+	} {
+		d := debouncer{quiet: time.Second, completeAt: now.Add(-10 * time.Millisecond)}
+		if got := d.decide(c.scan, now, false); got.kind != c.want {
+			t.Errorf("%s: %v (%s), want %v", name, got.kind, got.why, c.want)
+		}
+	}
+}
+
 func TestMissingIsReportedLater(t *testing.T) {
 	d := debouncer{quiet: time.Second}
 	now := time.Now()

@@ -79,8 +79,10 @@ func (w *walker) list(dir *os.Root, name, real string) error {
 		return walkError(name, err)
 	}
 	slices.Sort(names)
+	w.scan.entries = slices.Grow(w.scan.entries, min(len(names), maxEntries))
+	w.scan.files = slices.Grow(w.scan.files, min(len(names), maxEntries))
 	for _, base := range names {
-		inTree, inRoot := path.Join(name, base), path.Join(real, base)
+		inTree, inRoot := child(name, base), child(real, base)
 		if w.scan.busy == "" && isBusyMarker(dir, base) {
 			w.scan.busy = inTree
 		}
@@ -104,6 +106,14 @@ func (w *walker) list(dir *os.Root, name, real string) error {
 		}
 	}
 	return nil
+}
+
+// child is path.Join for a clean folder and a name in it, in a fraction of the time.
+func child(folder, name string) string {
+	if folder == "." {
+		return name
+	}
+	return folder + "/" + name
 }
 
 // inode records an entry that is not a symbolic link.

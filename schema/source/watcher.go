@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/fsnotify/fsnotify"
+
+	"github.com/poplin-net/poplin/schema"
 )
 
 // Options configure a Watcher. Zero values mean defaults.
@@ -44,6 +46,7 @@ type Watcher struct {
 	latest  Snapshot
 	changes chan struct{}
 	reload  chan struct{}
+	readNow chan time.Time // receives the time of a call of ReadNow
 }
 
 // New returns a watcher. Run starts it.
@@ -61,6 +64,7 @@ func New(o Options) *Watcher {
 		latest:    Snapshot{State: StateWaiting, Problem: "not read yet", At: time.Now()},
 		changes:   make(chan struct{}, 1),
 		reload:    make(chan struct{}, 1),
+		readNow:   make(chan time.Time, 1),
 	}
 }
 
@@ -79,6 +83,27 @@ func (w *Watcher) Changes() <-chan struct{} { return w.changes }
 // period still applies, because the tree may be incomplete.
 func (w *Watcher) Reload() {
 	signal(w.reload)
+}
+
+// ReadNow is like Reload, but the caller declares the tree complete. The quiet period
+// applies only if something is written afterwards. Locks of other tools still count.
+func (w *Watcher) ReadNow() {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+
+	select {
+	case <-w.readNow: // an earlier call covers fewer writes
+	default:
+	}
+	w.readNow <- time.Now()
+}
+
+// Share makes the trees use the memory of files that the caller has already, where
+// the contents are equal. It must be called before Run.
+func (w *Watcher) Share(files []schema.File) {
+	for _, f := range files {
+		w.reader.cache[f.Path] = cached{file: f, racy: true}
+	}
 }
 
 // Run watches the directory until ctx is done, and then returns nil. It must be
@@ -104,14 +129,24 @@ func (w *Watcher) Run(ctx context.Context) error {
 			}
 			w.next, w.watched = time.Now(), nil
 		case <-w.reload:
-			w.reader = newReader()
-			w.debouncer.accepted = nil
-			w.next, w.watched = time.Now(), nil
+			w.scheduleReload()
+		case w.debouncer.completeAt = <-w.readNow:
+			w.scanAndPublish() // reading only the changed files is much faster
+			w.debouncer.completeAt = time.Time{}
+			w.scheduleReload()
+			w.next = w.next.Add(w.o.Quiet) // the change has the processors first
 		case <-timer.C:
 			w.scanAndPublish()
 		}
 		timer.Reset(time.Until(w.next))
 	}
+}
+
+// scheduleReload schedules a scan that renews the watches and reads every file.
+func (w *Watcher) scheduleReload() {
+	w.reader.distrust()
+	w.debouncer.accepted = nil
+	w.next, w.watched = time.Now(), nil
 }
 
 // event schedules a scan after an event for a path. Events only trigger scans, which
@@ -155,6 +190,9 @@ func (w *Watcher) scanAndPublish() {
 func (w *Watcher) scan() *scan {
 	if time.Since(w.renewed) >= w.o.Rescan {
 		w.renewed, w.watched = time.Now(), nil // in case a watch was lost
+	}
+	if w.watched == nil && w.last != nil {
+		w.watch(w.last) // if the folders are still the same, that saves a scan
 	}
 	for range 5 {
 		start := time.Now()

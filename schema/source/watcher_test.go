@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"github.com/fsnotify/fsnotify"
+
+	"github.com/poplin-net/poplin/schema"
 	"go.uber.org/goleak"
 )
 
@@ -125,6 +127,34 @@ func TestReload(t *testing.T) {
 	write(t, "a: 2\n", root, "a.yaml")
 	w.Reload()
 	waitForFiles(t, w, files{"a.yaml": "a: 2\n"})
+}
+
+func TestReadNowSkipsTheQuietPeriod(t *testing.T) {
+	t.Parallel()
+	root := t.TempDir()
+	write(t, "a: 1\n", root, "a.yaml")
+	w := follow(t, Options{Root: root}, func(w *Watcher) { w.o.Quiet, w.debouncer.quiet = time.Hour, time.Hour })
+	w.ReadNow()
+	waitForFiles(t, w, files{"a.yaml": "a: 1\n"})
+
+	write(t, "a: 2\n", root, "a.yaml")
+	write(t, "b: 1\n", root, "b.yaml")
+	w.ReadNow()
+	waitForFiles(t, w, files{"a.yaml": "a: 2\n", "b.yaml": "b: 1\n"})
+}
+
+func TestEqualFilesShareMemory(t *testing.T) {
+	t.Parallel()
+	root := t.TempDir()
+	write(t, "a: 1\n", root, "a.yaml")
+	write(t, "b: 2\n", root, "b.yaml")
+	saved := []schema.File{{Path: "a.yaml", Content: []byte("a: 1\n")}, {Path: "b.yaml", Content: []byte("b: 1\n")}, {Path: "c.yaml"}}
+
+	w := follow(t, Options{Root: root}, func(w *Watcher) { w.Share(saved) })
+	tree := waitForFiles(t, w, files{"a.yaml": "a: 1\n", "b.yaml": "b: 2\n"}).Tree
+	if &tree.Files[0].Content[0] != &saved[0].Content[0] || tree.Digest != Digest(tree.Files) {
+		t.Errorf("a.yaml is in memory twice, or the digest %s is wrong", tree.Digest)
+	}
 }
 
 // silentNotifier is a notifier without events.
