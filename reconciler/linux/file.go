@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -25,10 +26,39 @@ const maxFile = 16 << 20
 // errForeign says that a file is not managed.
 var errForeign = errors.New("was not created by poplin")
 
-// readFile reads a managed file. The error is errForeign if the file is
+// knownFile is a managed file as it was last read.
+type knownFile struct {
+	stamp fileStamp
+	file  reconciler.Object
+}
+
+// fileStamp changes with the content or the mode of a file.
+type fileStamp struct {
+	device, inode uint64
+	size, ctime   int64
+}
+
+// stampAge is the age from which a ctime is sure to change with the next write, on
+// file systems that store whole seconds too.
+const stampAge = 2 * time.Second
+
+// readFile reads a managed file, unless its stamp is that of the last read. With 250
+// pods, reading all files was a fifth of the work of an idle node. The result has no
+// stamp if that cannot be trusted yet. The error is errForeign if the file is
 // foreign, and os.ErrNotExist if there is none. An empty file with a record is
 // a damaged managed file.
-func (t *Target) readFile(path string) (object.File, error) { return t.readHead(path, maxFile) }
+func (t *Target) readFile(path string) (knownFile, error) {
+	var stamp fileStamp
+	if st := new(unix.Stat_t); unix.Lstat(path, st) == nil && time.Since(time.Unix(st.Ctim.Unix())) > stampAge {
+		stamp = fileStamp{st.Dev, st.Ino, st.Size, st.Ctim.Nano()}
+		if known := t.files[path]; known.stamp == stamp {
+			return known, nil
+		}
+	}
+
+	f, err := t.readHead(path, maxFile)
+	return knownFile{stamp, f}, err
+}
 
 // checkManaged checks that a file is managed. It returns the errors of
 // readFile.
@@ -55,7 +85,8 @@ func (t *Target) readHead(path string, limit int64) (object.File, error) {
 	defer f.Close()
 	var content strings.Builder // avoids copying files of several megabytes
 	content.Grow(int(min(info.Size(), limit)))
-	if _, err := io.Copy(&content, io.LimitReader(f, limit)); err != nil {
+	buffer := make([]byte, min(info.Size()+1, 32<<10))
+	if _, err := io.CopyBuffer(&content, io.LimitReader(f, limit), buffer); err != nil {
 		return object.File{}, err
 	}
 	damaged := content.Len() == 0 && t.records.files.Files[path]
@@ -75,6 +106,8 @@ func (t *Target) readFiles() (objects []reconciler.Object, conflicts []reconcile
 		}
 	}
 	sorted := slices.Sorted(maps.Keys(paths))
+	known := make(map[string]knownFile, len(sorted))
+	defer func() { t.files = known }()
 	if len(sorted) == 0 {
 		return nil, nil, nil
 	}
@@ -88,7 +121,8 @@ func (t *Target) readFiles() (objects []reconciler.Object, conflicts []reconcile
 			f, err := t.readFile(path)
 			switch {
 			case err == nil:
-				objects = append(objects, f)
+				objects = append(objects, f.file)
+				known[path] = f
 			case !errors.Is(err, os.ErrNotExist):
 				conflicts = append(conflicts, fileConflict(path, err))
 			}

@@ -107,6 +107,31 @@ func TestRepairFiles(t *testing.T) {
 	n.waitUntilQuiet(t, 5*pause)
 }
 
+// TestRepairOldFile changes a file that the target no longer reads, without changing its size or mtime.
+func TestRepairOldFile(t *testing.T) {
+	if !onFreshHost(t) {
+		return
+	}
+	const path = "/run/poplin/subnet.env"
+	n := newNode(t)
+	n.settle(t, exampleFiles()...)
+	info, err := os.Stat(path)
+	must(t, err)
+
+	for deadline := time.Now().Add(time.Minute); !n.KnowsFile(path); time.Sleep(100 * time.Millisecond) {
+		if n.settle(t, exampleFiles()...); time.Now().After(deadline) {
+			t.Fatal("the file is still read in every round")
+		}
+	}
+
+	want := read(t, path)
+	must(t, os.WriteFile(path, []byte(strings.Replace(want, "1472", "1400", 1)), 0o644))
+	must(t, os.Chtimes(path, info.ModTime(), info.ModTime()))
+	if n.settle(t, exampleFiles()...); read(t, path) != want {
+		t.Errorf("not repaired: %s", read(t, path))
+	}
+}
+
 func TestFilesOfOthers(t *testing.T) {
 	if !onFreshHost(t) {
 		return

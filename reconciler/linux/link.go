@@ -8,7 +8,6 @@ import (
 	"regexp"
 	"slices"
 	"strings"
-	"syscall"
 
 	"github.com/vishvananda/netlink"
 	"github.com/vishvananda/netlink/nl"
@@ -126,14 +125,26 @@ func parseLink(m []byte) (kernelLink, error) {
 // nested returns the value of the nested attribute at path, or nil.
 func nested(data []byte, path ...uint16) []byte {
 	for _, kind := range path {
-		attrs, _ := nl.ParseRouteAttr(data)
-		i := slices.IndexFunc(attrs, func(a syscall.NetlinkRouteAttr) bool { return a.Attr.Type&attrTypeMask == kind })
-		if i < 0 {
-			return nil
-		}
-		data = attrs[i].Value
+		data = attribute(data, kind)
 	}
 	return data
+}
+
+// attribute returns the value of the first attribute of a kind, or nil. Unlike the library's
+// parser it does not allocate, which counts for hundreds of links in every audit.
+func attribute(data []byte, kind uint16) []byte {
+	for len(data) >= unix.SizeofRtAttr {
+		length := int(binary.NativeEndian.Uint16(data))
+		if length < unix.SizeofRtAttr || length > len(data) {
+			return nil
+		}
+
+		if binary.NativeEndian.Uint16(data[2:])&attrTypeMask == kind {
+			return data[unix.SizeofRtAttr:length]
+		}
+		data = data[min((length+unix.RTA_ALIGNTO-1)&^(unix.RTA_ALIGNTO-1), len(data)):]
+	}
+	return nil
 }
 
 // isSet reports whether a nested one-byte attribute exists and is not zero.

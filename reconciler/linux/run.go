@@ -129,15 +129,15 @@ func (t *Target) markStale(nsid int) {
 
 // runChecks reads stale namespaces, and signals a change if something differs.
 func (t *Target) runChecks(ctx context.Context) {
-	tick := time.NewTicker(auditInterval)
-	defer tick.Stop()
+	tick := wake.NextTick(auditInterval)
 	ticks := 0
 	resolvers := readResolverFiles()
 	for {
 		select {
 		case <-ctx.Done():
 			return
-		case <-tick.C:
+		case <-tick:
+			tick = wake.NextTick(auditInterval)
 			t.markStale(hostNSID)
 			if ticks++; ticks%podAudit == 0 {
 				t.markStale(allNSIDs)

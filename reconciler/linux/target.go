@@ -80,6 +80,7 @@ type Target struct {
 	watcher           *fsnotify.Watcher // nil: Run does not run
 	pods              map[string]*pod
 	hostObjects       *reconciler.Group      // nil: to be read
+	files             map[string]knownFile   // by path
 	foreignNamespaces map[string]uint64      // name → inode
 	seen              reconciler.Observation // of the last refresh
 	returned          reconciler.Observation // by the last Observe

@@ -1,7 +1,10 @@
 // Package wake lets one goroutine tell another that there is work.
 package wake
 
-import "context"
+import (
+	"context"
+	"time"
+)
 
 // Signal sends to a channel of capacity one, unless a value is already waiting. So it
 // never blocks, and any number of signals cause one more run.
@@ -20,4 +23,10 @@ func Wait[T any](ctx context.Context, c <-chan T) bool {
 	case <-c:
 		return true
 	}
+}
+
+// NextTick receives at the next multiple of interval, so after at most that time. Loops that poll
+// with it run at the same moments. Waking an idle process costs more than most polls do.
+func NextTick(interval time.Duration) <-chan time.Time {
+	return time.After(interval - time.Duration(time.Now().UnixNano())%interval)
 }

@@ -35,8 +35,7 @@ type connectionTables struct {
 // Run implements component. It limits the pods that fill the connection tracking table, which all
 // pods and the host share.
 func (c *connectionTables) Run(ctx context.Context) error {
-	for pause := conntrackInterval; wake.Wait(ctx, time.After(pause)); {
-		pause = conntrackInterval
+	for wake.Wait(ctx, wake.NextTick(conntrackInterval)) {
 		usage, err := linux.ReadConntrackUsage()
 		if err != nil || !usage.Full() {
 			continue
@@ -51,7 +50,7 @@ func (c *connectionTables) Run(ctx context.Context) error {
 				"pod", pods[a], "address", a, "connections", n, "duration", nft.LimitDuration)
 		}
 		if len(limited) == 0 {
-			pause = conntrackPause
+			wake.Wait(ctx, time.After(conntrackPause-conntrackInterval))
 		}
 	}
 	return nil

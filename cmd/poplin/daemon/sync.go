@@ -95,14 +95,15 @@ type syncRelay struct {
 
 // Run implements component.
 func (s *syncRelay) Run(ctx context.Context) error {
-	ticks := time.Tick(syncInterval)
+	tick := wake.NextTick(syncInterval)
 	for {
 		select {
 		case <-ctx.Done():
 			return nil
 		case <-s.wake:
 			s.hint()
-		case <-ticks:
+		case <-tick:
+			tick = wake.NextTick(syncInterval)
 			s.watch()
 		}
 	}

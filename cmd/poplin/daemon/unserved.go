@@ -30,7 +30,7 @@ type unservedAddresses struct {
 
 // Run implements component.
 func (u *unservedAddresses) Run(ctx context.Context) error {
-	for wake.Wait(ctx, time.After(unservedInterval)) {
+	for wake.Wait(ctx, wake.NextTick(unservedInterval)) {
 		// It evaluates rules of other programs, which must not end the daemon.
 		if err := panics.Catch(func() error { u.update(); return nil }); err != nil {
 			u.o.Log.Debug("cannot find the addresses that this node cannot serve", "error", err)

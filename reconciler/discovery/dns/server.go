@@ -132,7 +132,6 @@ const updateInterval = time.Second
 func (s *Server) Run(ctx context.Context) {
 	s.ctx = ctx
 	s.setRunning(true)
-	ticks := time.Tick(updateInterval)
 	setKnown := sync.OnceFunc(func() { close(s.upstreamsKnown) })
 	for ctx.Err() == nil {
 		s.listen()
@@ -144,7 +143,7 @@ func (s *Server) Run(ctx context.Context) {
 		select {
 		case <-ctx.Done():
 		case <-s.changed:
-		case <-ticks:
+		case <-wake.NextTick(updateInterval):
 		}
 	}
 	s.setRunning(false)

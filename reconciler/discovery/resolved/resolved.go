@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/godbus/dbus/v5"
+	"golang.org/x/sys/unix"
 
 	"github.com/poplin-net/poplin/reconciler/wake"
 )
@@ -93,7 +94,7 @@ func (r *Client) SetLink(l Link) {
 
 // Run configures systemd-resolved until ctx is done. The settings stay in place.
 func (r *Client) Run(ctx context.Context) error {
-	ticks := time.Tick(retryInterval)
+	tick := wake.NextTick(retryInterval)
 	defer func() {
 		if r.conn != nil {
 			_ = r.conn.Close() // no call is pending
@@ -108,7 +109,8 @@ func (r *Client) Run(ctx context.Context) error {
 		select {
 		case <-ctx.Done():
 			return nil
-		case <-ticks:
+		case <-tick:
+			tick = wake.NextTick(retryInterval)
 			tryNow = true
 			r.audit(ctx)
 		case _, open := <-starts:
@@ -168,6 +170,23 @@ func (r *Client) audit(ctx context.Context) {
 	}
 }
 
+// linkIndex returns the index of a link. net.InterfaceByName would read all links, one for each pod.
+func linkIndex(name string) (int, error) {
+	request, err := unix.NewIfreq(name)
+	if err != nil {
+		return 0, err
+	}
+
+	socket, err := unix.Socket(unix.AF_INET, unix.SOCK_DGRAM|unix.SOCK_CLOEXEC, 0)
+	if err != nil {
+		return 0, err
+	}
+	defer unix.Close(socket)
+
+	err = unix.IoctlIfreq(socket, unix.SIOCGIFINDEX, request)
+	return int(request.Uint32()), err
+}
+
 // apply applies the desired configuration if it differs from the current one.
 func (r *Client) apply(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, applyTimeout)
@@ -178,11 +197,10 @@ func (r *Client) apply(ctx context.Context) error {
 	r.mu.Unlock()
 	index := 0
 	if desired.Link != "" {
-		link, err := net.InterfaceByName(desired.Link)
-		if err != nil {
+		var err error
+		if index, err = linkIndex(desired.Link); err != nil {
 			return nil // the next round creates the link
 		}
-		index = link.Index
 	}
 	if desired.equal(r.applied) && index == r.index {
 		return nil

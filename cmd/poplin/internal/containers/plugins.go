@@ -12,6 +12,7 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/api"
 	"github.com/poplin-net/poplin/cmd/poplin/planner"
 	"github.com/poplin-net/poplin/reconciler/view"
+	"github.com/poplin-net/poplin/reconciler/wake"
 )
 
 const (
@@ -59,7 +60,7 @@ func (p *Plugins) Run(ctx context.Context) error {
 		select {
 		case <-ctx.Done():
 			return nil
-		case <-time.After(scanInterval):
+		case <-wake.NextTick(scanInterval):
 		}
 
 		if _, ended := p.scan(); len(ended) > 0 {

@@ -1,0 +1,23 @@
+package wake
+
+import (
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+func TestTicksCoincide(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		start := time.Now() // a whole second
+		time.Sleep(300 * time.Millisecond)
+		early := NextTick(time.Second)
+		time.Sleep(400 * time.Millisecond)
+
+		if a, b := <-NextTick(time.Second), <-early; !a.Equal(b) || a.Sub(start) != time.Second {
+			t.Errorf("ticks after %v and %v", a.Sub(start), b.Sub(start))
+		}
+		if next := <-NextTick(time.Second); next.Sub(start) != 2*time.Second {
+			t.Errorf("the next tick is after %v", next.Sub(start))
+		}
+	})
+}
