@@ -86,6 +86,7 @@ func (d *Daemon) Run(ctx context.Context) error {
 	if err := migrateState(d.o); err != nil {
 		return errors.Join(err, listener.Close())
 	}
+	d.documents.deferCollection()
 	d.documents.Restore()
 	if err := d.rollouts.restore(); err != nil {
 		return errors.Join(err, listener.Close())

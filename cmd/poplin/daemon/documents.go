@@ -22,6 +22,7 @@ type documents struct {
 	watcher      *source.Watcher
 	changes      chan struct{} // receives when the follower's state has changed; once there is a node, its rollout reads it
 	deferredWork chan struct{} // receives when a round left work for tidy
+	ballast      []byte        // see deferCollection
 	kick         func()
 	setStatus    func(string) // of the systemd unit
 }
@@ -36,6 +37,9 @@ func newDocuments(o Options, kick func(), setStatus func(string)) *documents {
 
 // Run follows the directory until ctx ends.
 func (d *documents) Run(ctx context.Context) error {
+	if restored := d.Current(); restored != nil {
+		d.watcher.Share(restored.Files)
+	}
 	return runAll(ctx, d.watcher.Run, d.follow, d.tidy)
 }
 
@@ -56,7 +60,8 @@ func (d *documents) follow(ctx context.Context) error {
 		case <-ctx.Done():
 			return nil
 		case <-hangup:
-			d.reload()
+			d.watcher.Reload() // unlike `poplin reload`, a signal does not say that the tree is complete
+			d.kick()
 		case <-recheck:
 			changed = d.Recheck()
 		case <-d.watcher.Changes():
@@ -73,7 +78,7 @@ func (d *documents) follow(ctx context.Context) error {
 }
 
 func (d *documents) reload() {
-	d.watcher.Reload()
+	d.watcher.ReadNow()
 	d.kick()
 }
 

@@ -2,6 +2,7 @@ package daemon
 
 import (
 	"context"
+	"log/slog"
 	"maps"
 	"slices"
 	"time"
@@ -115,10 +116,10 @@ func (n *node) retrySaving(what string, err error) view.Problem {
 
 // finishRound is the second half of a round. It passes the outcome to all that depend on it.
 func (n *node) finishRound(r reconciler.Round) {
-	lastErr := n.status.snapshot().LastRound.Err
+	last := n.status.snapshot().LastRound
 	snap := n.status.recordRound(r)
 	n.metrics.RecordRound(r, n.targets.names())
-	n.logRound(r, lastErr)
+	n.logRound(r, last.Err)
 
 	if snap.Inputs.Revision != nil {
 		for _, c := range implementing[finisher](n.components) {
@@ -129,7 +130,7 @@ func (n *node) finishRound(r reconciler.Round) {
 	if r.Desired.Complete && applied(r, ofKind(reconciler.KindTunnel)) {
 		n.descriptors.Discard() // the tunnel and the DNS server have taken theirs
 	}
-	if len(r.Done) > 0 || n.documents.Unsaved() {
+	if isFirst := last.Started.IsZero(); isFirst || len(r.Done) > 0 || n.documents.Unsaved() {
 		wake.Signal(n.documents.deferredWork)
 	}
 
@@ -169,13 +170,16 @@ func (n *node) logRound(r reconciler.Round, lastErr error) {
 
 	drifted := 0
 	first := ""
+	debug := n.o.Log.Enabled(context.Background(), slog.LevelDebug)
 	for _, op := range r.Done {
 		if op.Cause == reconciler.CauseDrift {
 			if drifted++; drifted == 1 {
 				first = op.String()
 			}
 		}
-		n.o.Log.Debug("operation", "cause", op.Cause, "operation", op)
+		if debug {
+			n.o.Log.Debug("operation", "cause", op.Cause, "operation", op)
+		}
 	}
 	if drifted > 0 {
 		n.o.Log.Info("drift repaired", "count", drifted, "first", first)
