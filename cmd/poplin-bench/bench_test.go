@@ -3,7 +3,7 @@
 package main
 
 import (
-	"flag"
+	"errors"
 	"fmt"
 	"os"
 	"os/exec"
@@ -15,8 +15,6 @@ import (
 	"github.com/poplin-net/poplin/schema/parser"
 )
 
-var update = flag.Bool("update", false, "rewrite testdata")
-
 func TestMain(m *testing.M) { hosttest.Main(m, map[string]func(){"poplin-bench": main}) }
 
 // TestBenchmarks checks that the benchmarks fill every cell of their tables.
@@ -27,7 +25,14 @@ func TestBenchmarks(t *testing.T) {
 	hosttest.NeedNamespaces(t)
 	t.Run("services", func(t *testing.T) {
 		hosttest.Need(t, "nft", "curl")
-		runBenchmark(t, "services", 8, 2)
+		runBenchmark(t, "services", 7, 2)
+	})
+	t.Run("kube-proxy", func(t *testing.T) {
+		if _, err := exec.LookPath("kube-proxy"); err != nil || os.Geteuid() != 0 {
+			hosttest.Skip(t, errors.New("needs root, and kube-proxy, kube-apiserver and etcd in one directory of PATH"))
+		}
+		hosttest.Need(t, "nft", "iptables-legacy", "openssl")
+		runBenchmark(t, "kube-proxy", 6, 3) // the other rows have only Poplin's cell
 	})
 	t.Run("overlay", func(t *testing.T) {
 		hosttest.NeedTUN(t)
@@ -69,31 +74,12 @@ func runBenchmark(t *testing.T, name string, rows, columns int) {
 	}
 }
 
-// TestKubeProxyLayout compares the layout with a file, which readers can
-// compare with the source of kube-proxy.
-func TestKubeProxyLayout(t *testing.T) {
-	const path = "testdata/kube-proxy.nft"
-	got := kubeProxyLayout(size{3, 2})
-	if *update {
-		if err := os.WriteFile(path, []byte(got), 0o644); err != nil {
-			t.Fatal(err)
-		}
-	}
-	want, err := os.ReadFile(path)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if got != string(want) {
-		t.Errorf("the layout differs from %s (-update rewrites it):\n%s", path, got)
-	}
-}
-
 // TestDocuments checks that the documents are valid and have all services.
 func TestDocuments(t *testing.T) {
 	p := parser.New()
 	s := size{700, 4}
 	var files []schema.File
-	for name, text := range s.documents() {
+	for name, text := range s.documents(firstNode) {
 		files = append(files, schema.File{Path: name, Content: []byte(text)})
 	}
 	config, diagnostics := p.Parse(files)

@@ -52,6 +52,9 @@ func (b *bench) remove() (err error) {
 		_, downErr := c.lab(context.Background(), "down")
 		err = errors.Join(err, downErr)
 	}
+	if isIsolated() {
+		return err // programs still write to the directory, which is inside that of the parent
+	}
 	return errors.Join(err, os.RemoveAll(b.dir))
 }
 

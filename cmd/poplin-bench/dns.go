@@ -41,7 +41,7 @@ func (b *bench) dns(ctx context.Context, columns []string) error {
 			return err
 		}
 		progress("%s services: starting", column)
-		c, err := b.start(ctx, s.documents())
+		c, err := b.start(ctx, s.documents(firstNode))
 		if err != nil {
 			return err
 		}

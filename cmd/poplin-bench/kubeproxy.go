@@ -4,84 +4,305 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
-	"hash/fnv"
-	"os"
+	"math"
+	"math/rand/v2"
+	"slices"
 	"strings"
+	"syscall"
 	"time"
-
-	"github.com/poplin-net/poplin/cmd/poplin/lab"
 )
 
-// kubeProxyLayout returns a script for nft -f with the services in the layout
-// of kube-proxy's nftables mode: a chain for each service with an anonymous map
-// of its endpoints, and a chain for each endpoint. See kubernetes/kubernetes,
-// pkg/proxy/nftables (v1.33). testdata/kube-proxy.nft shows three services.
-//
-// It leaves out what ClusterIP services do not use (node ports, firewalls,
-// session affinity), which is in kube-proxy's favour.
-func kubeProxyLayout(s size) string {
-	var b strings.Builder
-	add := func(form string, args ...any) { fmt.Fprintf(&b, "add "+form+"\n", args...) }
-	b.WriteString(`add table ip kube-proxy
-add set ip kube-proxy cluster-ips { type ipv4_addr ; }
-add map ip kube-proxy service-ips { type ipv4_addr . inet_proto . inet_service : verdict ; }
-add map ip kube-proxy no-endpoint-services { type ipv4_addr . inet_proto . inet_service : verdict ; }
-add chain ip kube-proxy mark-for-masquerade
-add rule ip kube-proxy mark-for-masquerade meta mark set mark or 0x4000
-add chain ip kube-proxy services
-add rule ip kube-proxy services ip daddr . meta l4proto . th dport vmap @service-ips
-add chain ip kube-proxy nat-prerouting { type nat hook prerouting priority dstnat ; }
-add rule ip kube-proxy nat-prerouting jump services
-add chain ip kube-proxy nat-output { type nat hook output priority -100 ; }
-add rule ip kube-proxy nat-output jump services
-add chain ip kube-proxy nat-postrouting { type nat hook postrouting priority srcnat ; }
-add rule ip kube-proxy nat-postrouting meta mark and 0x4000 != 0 masquerade fully-random
-`)
-	for i := range s.services {
-		name := fmt.Sprintf("default/s%05d/tcp/http", i)
-		chain := kubeProxyChain("service", name)
-		add("chain ip kube-proxy %s", chain)
-		add("rule ip kube-proxy %s ip daddr %s tcp dport 80 ip saddr != 10.244.0.0/16 jump mark-for-masquerade", chain, clusterIP(i))
-		var choices []string
-		for e, to := range endpoints(i, s.endpoints, 0) {
-			endpoint := kubeProxyChain("endpoint", fmt.Sprintf("%s__%s/%s", name, to, portSink))
-			add("chain ip kube-proxy %s", endpoint)
-			add("rule ip kube-proxy %s ip saddr %s jump mark-for-masquerade", endpoint, to)
-			add("rule ip kube-proxy %s meta l4proto tcp dnat to %s:%s", endpoint, to, portSink)
-			choices = append(choices, fmt.Sprintf("%d : goto %s", e, endpoint))
+const (
+	// ownColumn is the column of Poplin. Those of kube-proxy have the names of its modes.
+	ownColumn = "poplin"
+	// maxNftables is the largest number of services for kube-proxy's nftables mode. The time
+	// of its start grows with their square.
+	maxNftables = 5000
+	// idlePods is the number of pods on the node without services.
+	idlePods = 250
+)
+
+// Rows that also get a ratio.
+const (
+	rowStart  = "processor time of a start (s)"
+	rowChange = "a change, until a connection arrives (ms)"
+)
+
+// proxy is a program that implements Services on a node.
+type proxy interface {
+	// start starts the program with the state that an earlier start on the node has left.
+	start(n *node) (*process, error)
+	// update delivers the new documents of a service.
+	update(ctx context.Context, n *node, service int, documents string) error
+}
+
+// contestant is a proxy that runs on a node of its own.
+type contestant struct {
+	proxy
+	column  string
+	size    size
+	node    *node
+	process *process
+	peak    float64 // most memory of a start, in MiB
+}
+
+// comparison measures Poplin and the real kube-proxy with the same documents. It runs in
+// namespaces of its own; see isolate.
+type comparison struct {
+	*bench
+	network *network
+	changes int // so far
+}
+
+// kubeProxy measures one size after the other. All programs keep running, and are idle together at the end.
+func (b *bench) kubeProxy(ctx context.Context, sizes []string) error {
+	if len(sizes) == 0 {
+		sizes = []string{"1000x10", "5000x10", "10000x10"}
+		if b.quick {
+			sizes = []string{"20x3"}
 		}
-		add("rule ip kube-proxy %s numgen random mod %d vmap { %s }", chain, s.endpoints, strings.Join(choices, " , "))
-		add("element ip kube-proxy cluster-ips { %s }", clusterIP(i))
-		add("element ip kube-proxy service-ips { %s . tcp . 80 : goto %s }", clusterIP(i), chain)
 	}
-	return b.String()
-}
 
-// kubeProxyChain returns the name of a chain: a hash and the readable name.
-func kubeProxyChain(kind, name string) string {
-	h := fnv.New32a()
-	h.Write([]byte(name))
-	return fmt.Sprintf("%s-%08X-%s", kind, h.Sum32(), name)
-}
-
-// loadKubeProxy loads the layout on the lab's client, which has no rules of
-// poplin, and returns the kernel time of nft in seconds.
-func (c *cluster) loadKubeProxy(ctx context.Context, s size) (float64, error) {
-	progress("kube-proxy's layout")
-	file := c.dir + ".nft"
-	if err := os.WriteFile(file, []byte(kubeProxyLayout(s)), 0o644); err != nil {
-		return 0, err
+	if err := b.findKubernetes(); err != nil {
+		return err
 	}
-	// times prints user and kernel time of the shell, then of its children.
-	text, err := c.exec(ctx, lab.ClientName, "", "sh", "-c", "nft -f "+file+" && times && nft delete table ip kube-proxy")
+	network, err := newNetwork(b.dir)
 	if err != nil {
-		return 0, err
+		return err
 	}
-	fields := strings.Fields(string(text))
-	if len(fields) != 4 {
-		return 0, fmt.Errorf("times: %q", text)
+	c := &comparison{bench: b, network: network}
+	b.report.columns = append([]string{ownColumn}, b.modes...)
+
+	var all []*contestant
+	for _, text := range sizes {
+		s, err := parseSize(text)
+		if err != nil {
+			return err
+		}
+
+		contestants, err := c.contestants(ctx, s)
+		if err == nil {
+			err = c.compare(ctx, contestants)
+		}
+		if err != nil {
+			return fmt.Errorf("%s: %w", s, err)
+		}
+		all = append(all, contestants...)
 	}
-	spent, err := time.ParseDuration(fields[3])
-	return spent.Seconds(), err
+	return c.idle(ctx, all)
+}
+
+// contestants returns Poplin, and the modes of kube-proxy with an API server that has all documents.
+func (c *comparison) contestants(ctx context.Context, s size) ([]*contestant, error) {
+	out := []*contestant{{proxy: &poplinProxy{program: c.poplin, size: s}, column: ownColumn, size: s}}
+	modes := slices.DeleteFunc(slices.Clone(c.modes), func(m string) bool { return m == "nftables" && s.services > maxNftables })
+	if len(modes) == 0 {
+		return out, nil
+	}
+
+	progress("%s: API server", s)
+	api, err := startAPIServer(ctx, c.network, c.kubernetes)
+	if err != nil {
+		return nil, err
+	}
+
+	for _, mode := range modes {
+		out = append(out, &contestant{proxy: &kubeProxy{api: api, mode: mode}, column: mode, size: s})
+	}
+	return out, api.load(ctx, s)
+}
+
+// compare measures the contestants of one size. The first one is Poplin.
+func (c *comparison) compare(ctx context.Context, all []*contestant) error {
+	for range min(c.rounds, 3) {
+		for _, i := range rand.Perm(len(all)) {
+			if err := c.start(ctx, all[i]); err != nil {
+				return fmt.Errorf("%s: %w", all[i].column, err)
+			}
+		}
+	}
+	c.addRatio(all[0].size, rowStart)
+
+	err := c.inTurns(len(all), func(i int) error {
+		return c.alone(ctx, all, all[i], func() error { return c.change(ctx, all[i], rowChange, all[i].update) })
+	})
+	if err != nil {
+		return err
+	}
+	c.addRatio(all[0].size, rowChange)
+
+	return c.onlyPoplin(ctx, all[0])
+}
+
+// start measures a start on a new node, which replaces the contestant's last one.
+func (c *comparison) start(ctx context.Context, p *contestant) (err error) {
+	progress("%s: start of %s", p.size, p.column)
+	if p.node != nil {
+		p.process.stop()
+		p.node.close()
+	}
+	if p.node, err = c.network.newNode(); err != nil {
+		return err
+	}
+
+	if own, ok := p.proxy.(*poplinProxy); ok {
+		if err := own.writeDocuments(p.node); err != nil {
+			return err
+		}
+	}
+	touchMemory(p.size)
+
+	if p.process, err = p.start(p.node); err != nil {
+		return err
+	}
+	if err := p.awaitServices(ctx); err != nil {
+		return err
+	}
+	c.add(p, "from the start until the services answer (s)", time.Since(p.process.started).Seconds())
+
+	err = p.process.awaitIdle(ctx)
+	c.add(p, rowStart, p.process.processorTime().Seconds())
+	p.peak = p.process.memory("VmHWM")
+	return err
+}
+
+// awaitServices waits until a sample of all services answers.
+func (p *contestant) awaitServices(ctx context.Context) error {
+	for i := p.size.services - 1; i >= 0; i -= max(p.size.services/50, 1) {
+		if err := p.process.await(ctx, func() bool { return p.node.reach(clusterIP(i)).IsValid() }); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// alone calls measure while the other contestants are paused, because they may share the API server.
+func (c *comparison) alone(ctx context.Context, all []*contestant, p *contestant, measure func() error) error {
+	others := slices.DeleteFunc(slices.Clone(all), func(o *contestant) bool {
+		return o == p || o.column == ownColumn || p.column == ownColumn
+	})
+	for _, o := range others {
+		o.process.signal(syscall.SIGSTOP)
+	}
+
+	err := measure()
+	for _, o := range others {
+		o.process.signal(syscall.SIGCONT)
+		err = errors.Join(err, o.process.awaitIdle(ctx))
+	}
+	return err
+}
+
+// change replaces an endpoint of a service, and measures the time until the new one gets a connection.
+func (c *comparison) change(ctx context.Context, p *contestant, row string, update func(context.Context, *node, int, string) error) error {
+	c.changes++
+	i, version := c.changes*7919%(p.size.services-1), 1+c.changes%250
+	wanted := endpoints(i, p.size.endpoints, version)[0]
+
+	started, updated := time.Now(), make(chan error, 1)
+	go func() { updated <- update(ctx, p.node, i, service(i, p.size.endpoints, version)) }()
+
+	err := p.process.await(ctx, func() bool {
+		for range p.size.endpoints {
+			if p.node.reach(clusterIP(i)) == wanted {
+				return true
+			}
+		}
+		return false
+	})
+	c.add(p, row, float64(time.Since(started))/float64(time.Millisecond))
+
+	return errors.Join(<-updated, err, p.process.awaitIdle(ctx))
+}
+
+// onlyPoplin measures a change without `poplin reload`, and the first one after a restart.
+func (c *comparison) onlyPoplin(ctx context.Context, p *contestant) (err error) {
+	own := p.proxy.(*poplinProxy)
+	if err := c.change(ctx, p, "the same with the quiet second (ms)", own.write); err != nil {
+		return err
+	}
+
+	progress("%s: restart of %s", p.size, p.column)
+	p.process.stop()
+	if p.process, err = p.start(p.node); err != nil {
+		return err
+	}
+	if err := p.process.awaitIdle(ctx); err != nil {
+		return err
+	}
+	return c.change(ctx, p, "the first change after a restart (ms)", p.update)
+}
+
+// idle measures all contestants at once, and a node with many pods.
+func (c *comparison) idle(ctx context.Context, all []*contestant) error {
+	pods, period := idlePods, 2*time.Minute // all periodic work of both programs happens in it
+	if c.quick {
+		pods, period = 3, time.Second
+	}
+
+	progress("%d pods, and %s of idle time", pods, period)
+	lab, err := c.bench.start(ctx, idleDocuments(pods))
+	if err != nil {
+		return err
+	}
+	pause(ctx, period/12)
+
+	podsBefore, err := lab.usage(ctx, "node-1")
+	if err != nil {
+		return err
+	}
+	before := map[*contestant]time.Duration{}
+	for _, p := range all {
+		before[p] = p.process.processorTime()
+	}
+
+	pause(ctx, period)
+	for _, p := range all {
+		c.add(p, "idle processor time (% of a core)", 100*float64(p.process.processorTime()-before[p])/float64(period))
+		c.add(p, "memory at rest (MiB)", p.process.memory("VmRSS"))
+		c.add(p, "most memory, without child processes (MiB)", max(p.process.memory("VmHWM"), p.peak))
+	}
+
+	after, err := lab.usage(ctx, "node-1")
+	spent := after.user + after.kernel - podsBefore.user - podsBefore.kernel
+	c.report.add(ownColumn, fmt.Sprintf("%d pods: idle processor time (%% of a core)", pods), 100*spent/period.Seconds())
+	return errors.Join(err, ctx.Err())
+}
+
+// idleDocuments returns the documents of a cluster with one node and its pods.
+func idleDocuments(count int) map[string]string {
+	var pods strings.Builder
+	for i := range count {
+		fmt.Fprintf(&pods, "---\napiVersion: v1\nkind: Pod\nmetadata: {name: p%d}\nspec: {nodeName: node-1}\n", i)
+	}
+	return map[string]string{"cluster.yaml": clusterDocuments(firstNode), "pods.yaml": pods.String()}
+}
+
+func (c *comparison) add(p *contestant, row string, sample float64) {
+	c.report.add(p.column, fmt.Sprintf("%s: %s", p.size, row), sample)
+}
+
+// addRatio adds a row with Poplin's median of a row, divided by the lowest one of kube-proxy.
+func (c *comparison) addRatio(s size, row string) {
+	row = fmt.Sprintf("%s: %s", s, row)
+	best := math.Inf(1)
+	for _, mode := range c.modes {
+		if samples := c.report.samples[[2]string{mode, row}]; len(samples) > 0 {
+			best = min(best, quantile(samples, 0.5))
+		}
+	}
+
+	if !math.IsInf(best, 1) {
+		name, _, _ := strings.Cut(row, " (")
+		c.report.add(ownColumn, name+" (times kube-proxy's best)", quantile(c.report.samples[[2]string{ownColumn, row}], 0.5)/best)
+	}
+}
+
+func pause(ctx context.Context, d time.Duration) {
+	select {
+	case <-ctx.Done():
+	case <-time.After(d):
+	}
 }

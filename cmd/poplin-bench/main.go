@@ -9,6 +9,9 @@
 //	go run ./cmd/poplin-bench dns [SERVICES]...
 //	go run ./cmd/poplin-bench sync
 //	go run ./cmd/poplin-bench policy
+//	go run ./cmd/poplin-bench kube-proxy --kubernetes DIR [SERVICESxENDPOINTS]...
+//
+// kube-proxy compares Poplin with that program. It needs root, and builds its own network.
 //
 // Each column of the table is a separate cluster. The compared clusters run at
 // the same time and are measured alternately, in random order, so that other
@@ -50,6 +53,9 @@ type bench struct {
 	rounds int
 	while  time.Duration // of one measurement
 
+	kubernetes string   // directory with etcd, kube-apiserver and kube-proxy
+	modes      []string // of kube-proxy
+
 	clusters   []*cluster
 	report     report
 	background sync.WaitGroup // processes that write to dir
@@ -59,17 +65,19 @@ func run(ctx context.Context, args []string, out io.Writer) error {
 	if len(args) > 1 && args[0] == "agent" {
 		return agent(args[1:], out)
 	}
-	b := &bench{while: time.Second}
-	flags := flag.NewFlagSet("poplin-bench services|overlay|dns|sync|policy [flags] [COLUMN]...", flag.ContinueOnError)
+	b := &bench{while: time.Second, modes: []string{"iptables-legacy", "nftables"}}
+	flags := flag.NewFlagSet("poplin-bench services|overlay|dns|sync|policy|kube-proxy [flags] [COLUMN]...", flag.ContinueOnError)
 	flags.StringVar(&b.poplin, "poplin", "", "`program` to measure (default: built from this checkout)")
 	flags.IntVar(&b.rounds, "rounds", 5, "measure each column `N` times")
 	flags.BoolVar(&b.quick, "quick", false, "small clusters and one short round, to see that it works")
+	flags.StringVar(&b.kubernetes, "kubernetes", "", "`directory` with etcd, kube-apiserver and kube-proxy (default: that of kube-proxy in PATH)")
+	flags.Func("modes", "modes of kube-proxy, of iptables-legacy, iptables-nft and nftables (default: the first and the last)", b.setModes)
 	measure := map[string]func(context.Context, []string) error{
-		"services": b.services, "overlay": b.overlay, "dns": b.dns, "sync": b.sync, "policy": b.policy,
+		"services": b.services, "overlay": b.overlay, "dns": b.dns, "sync": b.sync, "policy": b.policy, "kube-proxy": b.kubeProxy,
 	}
 	if len(args) == 0 || measure[args[0]] == nil {
 		flags.Usage()
-		return errors.New("want services, overlay, dns, sync or policy")
+		return errors.New("want services, overlay, dns, sync, policy or kube-proxy")
 	}
 	if err := flags.Parse(args[1:]); err != nil {
 		return err
@@ -79,6 +87,9 @@ func run(ctx context.Context, args []string, out io.Writer) error {
 	}
 	if err := b.prepare(ctx); err != nil {
 		return err
+	}
+	if args[0] == "kube-proxy" && !isIsolated() {
+		return errors.Join(b.isolate(ctx, args, out), b.remove())
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	err := measure[args[0]](ctx, flags.Args())

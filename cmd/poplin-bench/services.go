@@ -23,12 +23,17 @@ import (
 // service that is used to measure connections.
 const serverAddress = "192.0.2.254"
 
-// maxKubeProxy is the largest number of services to load in kube-proxy's
-// layout: the time grows with its square.
-const maxKubeProxy = 10000
+// firstNode is the address of the lab's first node.
+var firstNode = netip.MustParseAddr("192.0.2.1")
+
+// namespaceSize is the number of services in a namespace. A process cannot start
+// with thousands of services in its environment.
+const namespaceSize = 250
 
 // size is the number of services in a cluster, and of endpoints per service.
 type size struct{ services, endpoints int }
+
+func (s size) String() string { return fmt.Sprintf("%dx%d", s.services, s.endpoints) }
 
 func parseSize(text string) (s size, err error) {
 	services, endpoints, _ := strings.Cut(text, "x")
@@ -43,9 +48,8 @@ func parseSize(text string) (s size, err error) {
 	return s, nil
 }
 
-// services measures a node with many services: the initial load, also in
-// kube-proxy's layout for comparison; changes of one service; and new
-// connections through a service.
+// services measures a node with many services: the initial load, changes of
+// one service, and new connections through a service.
 func (b *bench) services(ctx context.Context, columns []string) error {
 	changes := 20 // the directory must be quiet for a second before each
 	if b.quick {
@@ -65,7 +69,7 @@ func (b *bench) services(ctx context.Context, columns []string) error {
 		}
 		progress("%s: load, and %d changes of each kind", column, changes)
 		touchMemory(s)
-		c, err := b.start(ctx, s.documents())
+		c, err := b.start(ctx, s.documents(firstNode))
 		if err != nil {
 			return err
 		}
@@ -74,13 +78,6 @@ func (b *bench) services(ctx context.Context, columns []string) error {
 			return err
 		}
 		b.report.add(column, "cold load, kernel time (s)", u.kernel)
-		if s.services <= maxKubeProxy {
-			seconds, err := c.loadKubeProxy(ctx, s)
-			if err != nil {
-				return err
-			}
-			b.report.add(column, "kube-proxy's layout, kernel time (s)", seconds)
-		}
 		if err := b.changes(ctx, c, column, s, changes); err != nil {
 			return fmt.Errorf("%s: %w", column, err)
 		}
@@ -166,9 +163,9 @@ func (b *bench) connections(ctx context.Context, columns []string) error {
 	})
 }
 
-// documents returns the documents of a cluster with one node.
-func (s size) documents() map[string]string {
-	out := map[string]string{"cluster.yaml": `apiVersion: poplin/v1alpha1
+// clusterDocuments returns a Cluster and its only Node.
+func clusterDocuments(node netip.Addr) string {
+	return `apiVersion: poplin/v1alpha1
 kind: Cluster
 metadata: {name: bench}
 spec:
@@ -180,8 +177,13 @@ spec:
 apiVersion: poplin/v1alpha1
 kind: Node
 metadata: {name: node-1}
-spec: {addresses: [192.0.2.1]}
-`}
+spec: {addresses: [` + node.String() + `]}
+`
+}
+
+// documents returns the files of a cluster with one node.
+func (s size) documents(node netip.Addr) map[string]string {
+	out := map[string]string{"cluster.yaml": clusterDocuments(node)}
 	for i := range s.services {
 		out[serviceFile(i)] = service(i, s.endpoints, 0)
 	}
@@ -190,13 +192,15 @@ spec: {addresses: [192.0.2.1]}
 	return out
 }
 
-func serviceFile(i int) string { return fmt.Sprintf("s%05d.yaml", i) }
+func serviceName(i int) string { return fmt.Sprintf("s%05d", i) }
+func serviceFile(i int) string { return serviceName(i) + ".yaml" }
+func namespaceOf(i int) string { return fmt.Sprintf("n%03d", i/namespaceSize) }
 
 func clusterIP(i int) netip.Addr {
 	return netip.AddrFrom4([4]byte{10, 96, byte(1 + i/250), byte(1 + i%250)})
 }
 
-// endpoints returns addresses that get no traffic. The first one depends on
+// endpoints returns addresses outside of the cluster. The first one depends on
 // version.
 func endpoints(i, count, version int) (out []netip.Addr) {
 	for e := range count {
@@ -210,23 +214,21 @@ func endpoints(i, count, version int) (out []netip.Addr) {
 
 func service(i, count, version int) string { return serviceTo(i, endpoints(i, count, version)...) }
 
-// serviceTo returns a service with its endpoints. Only 250 services share a
-// namespace, because a process cannot start with thousands of services in its
-// environment.
+// serviceTo returns a service with its endpoints.
 func serviceTo(i int, to ...netip.Addr) string {
 	var b strings.Builder
 	fmt.Fprintf(&b, `apiVersion: v1
 kind: Service
-metadata: {name: s%05[1]d, namespace: n%03[2]d}
+metadata: {name: %[1]s, namespace: %[2]s}
 spec: {clusterIP: %[3]s, ports: [{name: http, port: 80}]}
 ---
 apiVersion: discovery.k8s.io/v1
 kind: EndpointSlice
-metadata: {name: s%05[1]d, namespace: n%03[2]d, labels: {kubernetes.io/service-name: s%05[1]d}}
+metadata: {name: %[1]s, namespace: %[2]s, labels: {kubernetes.io/service-name: %[1]s}}
 addressType: IPv4
 ports: [{name: http, port: %[4]s, protocol: TCP}]
 endpoints:
-`, i, i/250, clusterIP(i), portSink)
+`, serviceName(i), namespaceOf(i), clusterIP(i), portSink)
 	for _, a := range to {
 		fmt.Fprintf(&b, "- addresses: [%s]\n", a)
 	}

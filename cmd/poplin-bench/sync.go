@@ -49,7 +49,7 @@ func (b *bench) sync(ctx context.Context, args []string) error {
 // other, the commit is in the clone already, and the fetch only finds that out.
 func (b *bench) syncOneFile(ctx context.Context, s size) error {
 	progress("%d services", s.services)
-	origin, err := newRepository(ctx, filepath.Join(b.dir, "large"), s.documents())
+	origin, err := newRepository(ctx, filepath.Join(b.dir, "large"), s.documents(firstNode))
 	if err != nil {
 		return err
 	}
@@ -96,7 +96,7 @@ func (b *bench) syncOneFile(ctx context.Context, s size) error {
 // syncCluster measures how long a commit takes from `poplin sync now` on one node to all kernels.
 func (b *bench) syncCluster(ctx context.Context) error {
 	progress("%d nodes", syncNodes)
-	documents := size{10, 1}.documents()
+	documents := size{10, 1}.documents(firstNode)
 	for i := 2; i <= syncNodes; i++ {
 		documents["cluster.yaml"] += fmt.Sprintf(
 			"---\n{apiVersion: poplin/v1alpha1, kind: Node, metadata: {name: node-%d}, spec: {addresses: [192.0.2.%[1]d]}}\n", i)
