@@ -2,6 +2,7 @@ package membership
 
 import (
 	"fmt"
+	"math/rand/v2"
 	"net"
 	"net/netip"
 	"sync"
@@ -21,6 +22,9 @@ type fabric struct {
 	nodes  map[netip.AddrPort]*wire
 	groups map[netip.Addr]int
 	noUDP  bool
+
+	latency time.Duration // in one direction
+	loss    float64       // share of the packets that get lost; streams lose nothing
 }
 
 func newFabric() *fabric {
@@ -76,21 +80,32 @@ func (w *wire) FinalAdvertiseAddr(string, int) (net.IP, int, error) {
 func (w *wire) WriteTo(b []byte, to string) (time.Time, error) {
 	now := time.Now()
 	other, passes := w.fabric.reach(w.addr.Addr(), to)
-	if other == nil || !passes || w.fabric.noUDP {
+	if other == nil || !passes || w.fabric.noUDP || rand.Float64() < w.fabric.loss {
 		return now, nil // lost, as with UDP
 	}
-	packet := &memberlist.Packet{Buf: append([]byte(nil), b...), From: net.UDPAddrFromAddrPort(w.addr), Timestamp: now}
-	select {
-	case other.packets <- packet:
-	default:
+
+	packet := &memberlist.Packet{Buf: append([]byte(nil), b...), From: net.UDPAddrFromAddrPort(w.addr), Timestamp: now.Add(w.fabric.latency)}
+	if w.fabric.latency == 0 {
+		other.deliver(packet)
+	} else {
+		time.AfterFunc(w.fabric.latency, func() { other.deliver(packet) })
 	}
 	return now, nil
+}
+
+func (w *wire) deliver(packet *memberlist.Packet) {
+	select {
+	case w.packets <- packet:
+	default:
+	}
 }
 
 func (w *wire) PacketCh() <-chan *memberlist.Packet { return w.packets }
 func (w *wire) StreamCh() <-chan net.Conn           { return w.streams }
 
 func (w *wire) DialTimeout(to string, timeout time.Duration) (net.Conn, error) {
+	time.Sleep(3 * w.fabric.latency) // the handshake, and the way of the first data
+
 	other, passes := w.fabric.reach(w.addr.Addr(), to)
 	if !passes {
 		time.Sleep(min(timeout, 300*time.Millisecond)) // a shortened timeout
