@@ -74,7 +74,9 @@ type Ledger struct {
 	clocks     map[string]Stamp // latest stamp in an entry of each node
 	// claims caches the result of Claims; nil: outdated. Each round of a node needs
 	// it several times, and with 1,000 nodes it takes 1 ms.
-	claims  []NodeClaim
+	claims []NodeClaim
+	// ranked caches claims in the order of their priority; nil: outdated. Sorting them took a tenth of a round.
+	ranked  []NodeClaim
 	compare func(a, b NodeClaim) int
 }
 
@@ -200,6 +202,7 @@ func (l *Ledger) Claims() []NodeClaim {
 		}
 	}
 	l.claims = []NodeClaim{}
+	l.ranked = nil
 	for _, key := range l.order {
 		e := l.entries[key]
 		if slices.ContainsFunc(successors[e.Node], func(s Entry) bool { return s.supersedes(e) }) {
@@ -218,15 +221,19 @@ func (l *Ledger) Claims() []NodeClaim {
 // overlaps neither a pinned subnet nor an earlier winner. Nodes that the documents
 // do not name win nothing.
 func (l *Ledger) winners(p Policy) []NodeClaim {
-	all := p.claims(l)
-	slices.SortStableFunc(all, l.compare)
+	all := l.Claims()
+	if l.ranked == nil {
+		l.ranked = slices.SortedStableFunc(slices.Values(all), l.compare)
+	}
+
 	var taken bart.Lite
 	for _, pinned := range p.Pinned {
 		taken.Insert(pinned)
 	}
-	won := all[:0]
-	for _, c := range all {
-		if (len(p.Nodes) == 0 || p.Nodes[c.Node]) && !taken.OverlapsPrefix(c.Prefix) {
+
+	won := make([]NodeClaim, 0, len(all))
+	for _, c := range l.ranked {
+		if p.counts(c) && (len(p.Nodes) == 0 || p.Nodes[c.Node]) && !taken.OverlapsPrefix(c.Prefix) {
 			taken.Insert(c.Prefix)
 			won = append(won, c)
 		}

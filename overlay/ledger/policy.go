@@ -49,9 +49,11 @@ func (p Policy) InPodRanges(subnet netip.Prefix) bool { return within(p.PodCIDRs
 // claims lists the claims within the current and former pod ranges. The others do
 // not count, because a node can publish a claim of any address.
 func (p Policy) claims(l *Ledger) []NodeClaim {
-	return slices.DeleteFunc(slices.Clone(l.Claims()), func(c NodeClaim) bool {
-		return !p.InPodRanges(c.Prefix) && !within(p.FormerCIDRs, c.Prefix)
-	})
+	return slices.DeleteFunc(slices.Clone(l.Claims()), func(c NodeClaim) bool { return !p.counts(c) })
+}
+
+func (p Policy) counts(c NodeClaim) bool {
+	return p.InPodRanges(c.Prefix) || within(p.FormerCIDRs, c.Prefix)
 }
 
 func within(ranges []netip.Prefix, subnet netip.Prefix) bool {

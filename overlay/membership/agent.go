@@ -72,6 +72,7 @@ type Agent struct {
 	running  atomic.Bool
 	snapshot atomic.Pointer[Snapshot]
 	restored *record.Info // a pointer keeps Agent comparable
+	due      time.Time    // when the core must settle again if nothing happens
 }
 
 // Open reads the state directory and starts a new generation there. The agent
@@ -189,10 +190,19 @@ func (a *Agent) sleep(ctx context.Context, limit time.Duration) bool {
 
 // round handles all events and returns how long to wait for more.
 func (a *Agent) round() time.Duration {
-	for _, event := range a.inbox.Take() {
+	events, before := a.inbox.Take(), a.core.duplicates
+	for _, event := range events {
 		a.core.handle(event)
 	}
+
+	// Gossip delivers each delta about a dozen times, and the rest of a round visits every peer.
+	onlyDuplicates := len(events) > 0 && a.core.duplicates-before == len(events)
+	if wait := time.Until(a.due); onlyDuplicates && wait > 0 {
+		return wait
+	}
+
 	wait := a.core.settle()
+	a.due = time.Now().Add(wait)
 	a.network.Update(a.core.local())
 	a.update()
 	return wait

@@ -35,6 +35,8 @@ type core struct {
 	records   *record.Set // of all nodes, including this one
 	claims    claims
 	store     store
+
+	duplicates int // counts the deltas that arrived again
 }
 
 // newCore returns the state that the files describe.
@@ -208,7 +210,7 @@ func (c *core) mayStartAlone() bool {
 
 // peerNames returns the names of the other nodes of the cluster.
 func (c *core) peerNames() map[string]bool {
-	names := map[string]bool{}
+	names := make(map[string]bool, len(c.settings.Roster))
 	for _, n := range c.settings.Roster {
 		names[n.Name] = true
 	}
@@ -247,6 +249,7 @@ func (c *core) recordOf(name string) record.Record {
 // local returns copies for the network, which reads them concurrently.
 func (c *core) local() *gossip.Local {
 	summary := record.Summary{From: c.self.Node, Tombstones: c.claims.ledger.Tombstones()}
+	summary.Have = slices.Grow(summary.Have, len(c.members.byName)+1)
 	for r := range c.records.All() {
 		summary.Have = append(summary.Have, r.State)
 	}
@@ -272,7 +275,7 @@ func (c *core) local() *gossip.Local {
 // absent lists the addresses at which absent nodes may be reached: those of the
 // roster, or of the known records if there is none.
 func (c *core) absent() []netip.AddrPort {
-	found, alive := map[netip.AddrPort]bool{}, map[netip.AddrPort]bool{}
+	found, alive := map[netip.AddrPort]bool{}, make(map[netip.AddrPort]bool, len(c.members.byName))
 	port := c.opts.Address.Port()
 	if c.network.Address.IsValid() {
 		port = c.network.Address.Port()

@@ -130,6 +130,7 @@ func (c *core) onDelta(d record.Delta, raw []byte, now time.Time) {
 		return
 	}
 	if !c.records.IsNew(d) {
+		c.duplicates++
 		return
 	}
 	if d.Head != nil {

@@ -61,6 +61,12 @@ func (s Snapshot) Peer(name string) *Peer {
 
 // SameSnapshot compares snapshots except for LastSeen and Counters.
 func SameSnapshot(a, b Snapshot) bool {
+	// Most changes are those of a revision, which are found without reflection.
+	sameRevision := func(p, o Peer) bool { return p.Revision == o.Revision && p.Delivery == o.Delivery }
+	if !slices.EqualFunc(a.Peers, b.Peers, sameRevision) {
+		return false
+	}
+
 	strip := func(s Snapshot) Snapshot {
 		s.Counters = nil
 		s.Peers = slices.Clone(s.Peers)

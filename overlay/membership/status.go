@@ -2,6 +2,7 @@ package membership
 
 import (
 	"fmt"
+	"maps"
 	"net/netip"
 	"os"
 	"slices"
@@ -22,10 +23,13 @@ func (c *core) snapshot() Snapshot {
 		KeyDigests: c.network.Keys, Suspected: c.members.suspected,
 		Owners: c.claims.ledger.Owners(c.settings.Policy),
 	}
-	for name := range c.peerNames() {
+
+	names := slices.Sorted(maps.Keys(c.peerNames()))
+	s.Peers = slices.Grow(s.Peers, len(names))
+	for _, name := range names {
 		s.Peers = append(s.Peers, c.peer(name, now))
 	}
-	slices.SortFunc(s.Peers, func(a, b Peer) int { return strings.Compare(a.Name, b.Name) })
+
 	var p problems
 	c.addOwnProblems(&p, now)
 	c.addClaimProblems(&p)
@@ -174,7 +178,7 @@ func (c *core) addClaimProblems(p *problems) {
 func (c *core) addPeerProblems(p *problems, peers []Peer) {
 	now := c.now()
 	var otherKey, otherClock []string
-	users := map[netip.Addr]string{}
+	users := make(map[netip.Addr]string, len(peers))
 	for _, a := range c.self.announcement.Underlay {
 		users[a] = c.self.Node
 	}
