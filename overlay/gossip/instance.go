@@ -106,8 +106,9 @@ func (i *instance) config() (*memberlist.Config, error) {
 func (i *instance) run(ctx context.Context, keyChanges <-chan struct{}) {
 	ctx, cancel := context.WithCancel(ctx)
 	i.n.list.Store(i.list)
-	var dialer sync.WaitGroup
-	dialer.Go(func() { i.dialAbsent(ctx) })
+	var loops sync.WaitGroup
+	loops.Go(func() { i.dialAbsent(ctx) })
+	loops.Go(func() { i.sendDirect(ctx) })
 	for serving := true; serving; {
 		select {
 		case <-ctx.Done():
@@ -125,7 +126,7 @@ func (i *instance) run(ctx context.Context, keyChanges <-chan struct{}) {
 	if err := i.list.Shutdown(); err != nil {
 		i.n.config.Log.Debug("gossip shutdown", "error", err)
 	}
-	dialer.Wait()
+	loops.Wait()
 	i.dials.Wait()
 	i.n.inbox.Put(Status{Waiting: "gossip to restart"})
 }

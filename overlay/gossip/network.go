@@ -4,6 +4,9 @@
 // A Network waits until it can listen and, if gossip is encrypted, has a key. Then
 // it runs memberlist, dials absent nodes, and restarts memberlist when it must
 // listen elsewhere. What happens is put into an Inbox.
+//
+// There are three ways to send: Send streams messages to one node, Broadcast gossips
+// one to all nodes, and Publish also sends it to each of them directly.
 package gossip
 
 import (
@@ -93,6 +96,7 @@ type Network struct {
 	redialInterval time.Duration
 	inbox          *Inbox
 	queue          *memberlist.TransmitLimitedQueue
+	direct         chan []byte  // messages of Publish
 	alive          atomic.Int32 // number of alive nodes, including this one
 	acks           acks
 
@@ -118,7 +122,7 @@ const (
 func NewNetwork(c Config, meta []byte, redialInterval time.Duration, inbox *Inbox) *Network {
 	n := &Network{
 		config: c, meta: meta, redialInterval: redialInterval, inbox: inbox, binding: c.Binding,
-		absentChanged: make(chan struct{}, 1), bindingChanged: make(chan struct{}, 1),
+		absentChanged: make(chan struct{}, 1), bindingChanged: make(chan struct{}, 1), direct: make(chan []byte, maxDirect),
 	}
 	n.streams.SetLimit(maxStreams)
 	n.queue = &memberlist.TransmitLimitedQueue{RetransmitMult: 4, NumNodes: func() int { return max(1, int(n.alive.Load())) }}
@@ -175,7 +179,7 @@ func (n *Network) Send(name string, to netip.AddrPort, messages ...[]byte) {
 		return
 	}
 	started := n.streams.TryGo(func() error {
-		node := &memberlist.Node{Name: name, Addr: to.Addr().AsSlice(), Port: to.Port()}
+		node := nodeAt(name, to)
 		for _, message := range messages {
 			if err := list.SendReliable(node, message); err != nil {
 				n.config.Log.Debug("gossip message not sent", "to", name, "error", err)

@@ -13,6 +13,7 @@ import (
 
 // sender sends messages to other nodes. Its methods do not block.
 type sender interface {
+	Publish(message []byte) // a change of this node's record
 	Broadcast(message []byte)
 	Send(name string, to netip.AddrPort, messages ...[]byte)
 	LastAck(name string) time.Time // over UDP; zero if there was none

@@ -480,6 +480,7 @@ func TestNoPeers(t *testing.T) {
 // discard is a sender that discards all messages.
 type discard struct{}
 
+func (discard) Publish([]byte)                         {}
 func (discard) Broadcast([]byte)                       {}
 func (discard) Send(string, netip.AddrPort, ...[]byte) {}
 func (discard) LastAck(string) time.Time               { return time.Date(9999, 1, 1, 0, 0, 0, 0, time.UTC) }

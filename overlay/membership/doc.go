@@ -39,9 +39,10 @@
 // # Announcing pods
 //
 // Each node publishes one record with its addresses, its backend and its pods.
-// Only the node itself changes it. Peers receive changes as deltas, and request
-// the whole record if they missed one. Everything that arrives is untrusted: what
-// is malformed or exceeds a limit is counted and dropped.
+// Only the node itself changes it. It sends each change as a delta directly to all
+// alive peers, which also gossip it. A peer that missed a delta requests the whole
+// record. Everything that arrives is untrusted: what is malformed or exceeds a limit
+// is counted and dropped.
 //
 // # Stopping
 //

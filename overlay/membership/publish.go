@@ -79,7 +79,7 @@ func (c *core) publish(now time.Time) {
 	c.storeEntry(next.Entry)
 	c.store.recordsChanged = true
 	message := record.Encode(delta)
-	c.broadcast(message)
+	c.out.Publish(message) // Diff keeps it within MaxGossip
 	for name, m := range c.members.byName {
 		if m.tcpOnly {
 			c.out.Send(name, m.address, message)

@@ -3,6 +3,7 @@ package membership
 import (
 	"fmt"
 	"math/rand/v2"
+	"runtime/debug"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -10,7 +11,7 @@ import (
 	"github.com/poplin-net/poplin/overlay/record"
 )
 
-// BenchmarkPush simulates a push while pods fail, in a network that loses no packets or 1 % of them.
+// BenchmarkPush simulates a push while pods fail, in a network that loses 1 % of the packets.
 //
 // Each node sees the new revision at a random moment of the first second, and has applied it 200 ms later. It
 // publishes both steps. In the first five seconds, five pods on different nodes stop being ready. The results are
@@ -23,22 +24,35 @@ import (
 //
 //	go test ./overlay/membership -run '^$' -bench Push -benchtime 1x
 func BenchmarkPush(b *testing.B) {
-	for _, nodes := range []int{50, 100, 200} {
-		for _, percent := range []int{0, 1} {
-			b.Run(fmt.Sprintf("nodes=%d/loss=%d", nodes, percent), func(b *testing.B) {
-				var readiness, push time.Duration
-				for b.Loop() {
-					inBubble(b, func(t *testing.T) {
-						r, p := simulate(t, nodes, float64(percent)/100).measurePush(t)
-						readiness, push = max(readiness, r), max(push, p)
-					})
-				}
+	defer debug.SetGCPercent(debug.SetGCPercent(400)) // saves a third of the time
 
-				b.ReportMetric(readiness.Seconds(), "readiness-s")
-				b.ReportMetric(push.Seconds(), "push-s")
-			})
-		}
+	for _, nodes := range []int{50, 100, 200} {
+		b.Run(fmt.Sprintf("nodes=%d", nodes), func(b *testing.B) {
+			var readiness, push time.Duration
+			for b.Loop() {
+				inBubble(b, func(t *testing.T) {
+					r, p := simulate(t, nodes, 0.01).measurePush(t)
+					readiness, push = max(readiness, r), max(push, p)
+				})
+			}
+
+			b.ReportMetric(readiness.Seconds(), "readiness-s")
+			b.ReportMetric(push.Seconds(), "push-s")
+		})
 	}
+}
+
+// TestPushDoesNotWaitForGossip checks in simulated time that changes reach all nodes sooner than memberlist,
+// which gossips every 200 ms, would pass them on.
+func TestPushDoesNotWaitForGossip(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const limit = 2*minRound + simulatedLatency + pushStep // a round of the sender and one of the receiver
+
+		readiness, push := simulate(t, 8, 0).measurePush(t)
+		if readiness > limit || push > arrivalTime+applyTime+limit {
+			t.Errorf("a readiness change is known after %v, the push after %v", readiness, push)
+		}
+	})
 }
 
 // inBubble runs f once in simulated time. Package synctest needs a testing.T, which a benchmark does not have.
@@ -58,9 +72,10 @@ func inBubble(b *testing.B, f func(*testing.T)) {
 }
 
 const (
-	pushStep  = 10 * time.Millisecond // the resolution of the results
-	pushLimit = 5 * time.Minute
-	applyTime = 200 * time.Millisecond
+	pushStep    = 10 * time.Millisecond // the resolution of the results
+	pushLimit   = 5 * time.Minute
+	arrivalTime = time.Second // until the last node sees the revision
+	applyTime   = 200 * time.Millisecond
 )
 
 // measurePush returns the two results of BenchmarkPush.
@@ -68,7 +83,7 @@ func (s *simulation) measurePush(t *testing.T) (readiness, push time.Duration) {
 	revision := revisionOf("second")
 	arrivals := make([]time.Duration, len(s.agents))
 	for i := range arrivals {
-		arrivals[i] = rand.N(time.Second).Truncate(pushStep)
+		arrivals[i] = rand.N(arrivalTime).Truncate(pushStep)
 	}
 
 	// failures has the time at which the first pod of an agent fails, until all nodes know that.

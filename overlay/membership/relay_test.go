@@ -7,6 +7,8 @@ import (
 	"net/netip"
 	"strings"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/poplin-net/poplin/overlay/gossip"
 	"github.com/poplin-net/poplin/overlay/ledger"
@@ -19,6 +21,7 @@ type outbox struct {
 	to map[string]string
 }
 
+func (o outbox) Publish(message []byte)   { o.Broadcast(message) }
 func (o outbox) Broadcast(message []byte) { o.to[""] += string(message) }
 func (o outbox) Send(name string, _ netip.AddrPort, messages ...[]byte) {
 	o.to[name] += string(bytes.Join(messages, nil))
@@ -173,4 +176,42 @@ func TestPeersCompleteTheRecordOfAFailedNode(t *testing.T) {
 	}
 	c.receive(newer(record.Records{From: "node-4", Records: []record.Record{r}}))
 	wantNewerFields(t, c.relayed())
+}
+
+// TestDuplicatesCauseNoRound checks that a known delta neither causes the work of a round nor postpones it.
+func TestDuplicatesCauseNoRound(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		a, err := Open(newCluster(t, 2).options(1))
+		if err != nil {
+			t.Fatal(err)
+		}
+
+		r := (&testCore{at: time.Now()}).record("node-2", "10.244.2.0/24")
+		first, r := record.Diff(record.Record{}, r)
+		second, _ := record.Diff(r, r)
+
+		// receive reports whether the deltas lead to a new snapshot.
+		receive := func(deltas ...record.Delta) (worked bool, wait time.Duration) {
+			before := a.snapshot.Load()
+			for _, d := range deltas {
+				a.inbox.Put(gossip.Message(record.Encode(d)))
+			}
+			wait = a.round()
+			return a.snapshot.Load() != before, wait
+		}
+
+		_, wait := receive(first)
+		time.Sleep(wait / 2)
+		if worked, rest := receive(first, first); worked || rest != wait/2 {
+			t.Errorf("after duplicates: worked %v, waits %v, want %v", worked, rest, wait/2)
+		}
+
+		time.Sleep(wait / 2)
+		if worked, _ := receive(first); !worked {
+			t.Error("a duplicate has postponed a round")
+		}
+		if worked, _ := receive(first, second); !worked {
+			t.Error("a new delta is ignored beside a duplicate")
+		}
+	})
 }

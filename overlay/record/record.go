@@ -2,8 +2,8 @@
 // by which nodes exchange it. It is pure.
 //
 // A Record consists of a Head and the pods of the node. Only the node itself
-// changes it; each change gets a new version. Changes are gossiped as deltas. A
-// node that missed one requests the whole record:
+// changes it; each change gets a new version. Changes are sent as deltas, directly
+// and by gossip. A node that missed one requests the whole record:
 //
 //	Diff ──▶ Delta ───── gossip ─────▶ Set.Apply ──▶ Record
 //	                                      │

@@ -125,6 +125,44 @@ func TestDeltaProperties(t *testing.T) {
 	})
 }
 
+// TestLastDeltaRevealsLosses checks what allows a node to repeat only its latest delta. Whichever others get lost,
+// and however often and in whichever order the rest arrives, a set has the record or requests it.
+func TestLastDeltaRevealsLosses(t *testing.T) {
+	rapid.Check(t, func(t *rapid.T) {
+		last := drawRecord(t)
+		last.Version = 1
+		s := NewSet()
+		s.Put(last)
+
+		var arrived []Delta
+		for left := rapid.IntRange(1, 6).Draw(t, "changes"); left > 0; left-- {
+			var d Delta
+			d, last = Diff(last, drawRecord(t))
+
+			copies := rapid.IntRange(0, 3).Draw(t, "copies")
+			if left == 1 {
+				copies++
+			}
+			arrived = append(arrived, slices.Repeat([]Delta{d}, copies)...)
+		}
+
+		now := time.Unix(0, 0)
+		for _, d := range rapid.Permutation(arrived).Draw(t, "order") {
+			if s.IsNew(d) {
+				s.Apply(d, now)
+			}
+		}
+		if len(s.DueRequests(now.Add(reorderWait), func(ledger.Key) bool { return true })) > 0 {
+			s.Put(last)
+		}
+
+		have, _ := s.Get(last.Key())
+		if have.State != last.State || have.MTU != last.MTU || !slices.EqualFunc(have.Pods, last.Pods, Pod.Equal) || !s.Complete() {
+			t.Fatalf("has %+v, want %+v", have, last)
+		}
+	})
+}
+
 func FuzzMetadata(f *testing.F) {
 	f.Add(Metadata{strings.Repeat("a", ledger.IDLength), 1 << 60, "01020304"}.Encode())
 	f.Fuzz(func(t *testing.T, data []byte) {

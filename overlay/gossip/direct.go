@@ -1,0 +1,74 @@
+package gossip
+
+import (
+	"context"
+	"net/netip"
+	"time"
+
+	"github.com/hashicorp/memberlist"
+)
+
+// A node sends its latest message directly again after each of these pauses, because packets get lost. The first
+// pause is short, so that a loss delays little. The last one outlasts a moment in which a receiver is overloaded.
+var repeatPauses = []time.Duration{250 * time.Millisecond, time.Second, 4 * time.Second}
+
+// maxDirect is how many messages may wait to be sent directly. Further ones are only gossiped.
+const maxDirect = 64
+
+// Publish sends a message of this node to each alive member in a packet of its own, and gossips it, too. It does
+// not block. The message is repeated a few times until the next one replaces it, so a message must reveal that
+// an earlier one is missing.
+//
+// Gossip alone is slow when all nodes publish at once: each node relays each message about a dozen times, but sends
+// fewer than 20 packets per second. Gossip still reaches the members that this node does not know or cannot reach.
+func (n *Network) Publish(message []byte) {
+	n.Broadcast(message)
+
+	select {
+	case n.direct <- message:
+	default:
+	}
+}
+
+// sendDirect sends and repeats the published messages until the context ends.
+func (i *instance) sendDirect(ctx context.Context) {
+	var message []byte
+	var pauses []time.Duration
+	var repeat <-chan time.Time
+
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case message = <-i.n.direct:
+			pauses = repeatPauses
+		case <-repeat:
+			pauses = pauses[1:]
+		}
+
+		i.sendToMembers(message)
+
+		repeat = nil
+		if len(pauses) > 0 {
+			repeat = time.After(pauses[0])
+		}
+	}
+}
+
+// sendToMembers sends one packet to each other member.
+func (i *instance) sendToMembers(message []byte) {
+	for name, address := range i.members.Range {
+		if name == i.n.config.Node {
+			continue
+		}
+
+		if err := i.list.SendBestEffort(nodeAt(name.(string), address.(netip.AddrPort)), message); err != nil {
+			i.n.config.Log.Debug("gossip message not sent", "to", name, "error", err)
+		}
+	}
+}
+
+// nodeAt returns a receiver for memberlist, which adds a checksum to the packets for nodes with protocol version 5.
+func nodeAt(name string, address netip.AddrPort) *memberlist.Node {
+	return &memberlist.Node{Name: name, Addr: address.Addr().AsSlice(), Port: address.Port(), PMax: memberlist.ProtocolVersionMax}
+}
