@@ -72,6 +72,7 @@ type Prober struct {
 	options Options
 	wake    chan struct{}
 	hurry   chan struct{} // receives a value when there is a new suspect
+	replan  chan struct{} // receives a value when a ping may be due earlier than planned
 	opened  chan struct{} // closed when Run has opened the sockets
 
 	mu         sync.Mutex
@@ -89,8 +90,9 @@ func New(o Options) *Prober {
 		o.ReplyTimeout = time.Second
 	}
 	return &Prober{
-		options: o, wake: make(chan struct{}, 1), hurry: make(chan struct{}, 1), opened: make(chan struct{}),
-		peers: map[string]*reachability{}, blackHoles: map[Target]BlackHole{}, waiting: map[uint64]chan struct{}{},
+		options: o, wake: make(chan struct{}, 1), hurry: make(chan struct{}, 1), replan: make(chan struct{}, 1),
+		opened: make(chan struct{}),
+		peers:  map[string]*reachability{}, blackHoles: map[Target]BlackHole{}, waiting: map[uint64]chan struct{}{},
 	}
 }
 
@@ -109,6 +111,7 @@ func (p *Prober) SetTargets(targets []Target) {
 		}
 	}
 	wake.Signal(p.wake)
+	wake.Signal(p.replan)
 }
 
 // BlackHoles returns the black holes that the last probes found, in order of the

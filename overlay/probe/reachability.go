@@ -152,10 +152,17 @@ func (p *Prober) pingAll(ctx context.Context) error {
 		if target.Address.IsValid() {
 			g.Go(func() { p.ping(ctx, target) })
 		}
+
+		var replan <-chan struct{}
+		if pause > pingPause { // a shorter pause limits the rate of pings
+			replan = p.replan
+		}
+
 		select {
 		case <-ctx.Done():
 			return nil
 		case <-p.hurry:
+		case <-replan:
 		case <-time.After(pause):
 		}
 	}
@@ -167,21 +174,43 @@ func (p *Prober) pingAll(ctx context.Context) error {
 func (p *Prober) nextPing(now time.Time) (next Target, pause time.Duration) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	oldest := now.Add(-pingInterval)
+
+	oldest := now
 	for _, t := range p.targets {
 		r := p.peers[t.Node]
-		if now.Sub(r.pinged) >= suspectInterval && (p.isSuspect(t.Node) || r.losses > 0 && !r.silent || r.broken) {
+		if now.Sub(r.pinged) >= suspectInterval && p.isDoubtful(t.Node) {
 			r.pinged = now
 			return t, targetInterval
 		}
-		if r.pinged.Before(oldest) {
+		if now.Sub(r.pinged) >= pingInterval && r.pinged.Before(oldest) {
 			next, oldest = t, r.pinged
 		}
 	}
 	if r := p.peers[next.Node]; r != nil {
 		r.pinged = now
 	}
-	return next, pingPause
+	return next, max(pingPause, p.untilDue(now))
+}
+
+// isDoubtful reports whether a peer is pinged at the suspectInterval.
+func (p *Prober) isDoubtful(node string) bool {
+	r := p.peers[node]
+	return p.isSuspect(node) || r.losses > 0 && !r.silent || r.broken
+}
+
+// untilDue returns the time until the next ping is due, so that an idle node does not wake up in between.
+func (p *Prober) untilDue(now time.Time) time.Duration {
+	due := now.Add(probeInterval)
+	for node, r := range p.peers {
+		interval := pingInterval
+		if p.isDoubtful(node) {
+			interval = suspectInterval
+		}
+		if at := r.pinged.Add(interval); at.Before(due) {
+			due = at
+		}
+	}
+	return due.Sub(now)
 }
 
 // ping pings a target and records the result. Now and then a full-size ping follows.
@@ -213,6 +242,9 @@ func (p *Prober) recordPing(t Target, answered bool) {
 	before, suspect, now := *r, p.isSuspect(t.Node), time.Now()
 	r.record(answered, now)
 	r.judge(answered, suspect, now)
+	if !answered {
+		wake.Signal(p.replan)
+	}
 
 	changed := r.reachable != before.reachable && suspect || r.silent != before.silent || r.broken != before.broken
 	if changed && p.options.Changed != nil {

@@ -1,6 +1,7 @@
 package probe
 
 import (
+	"net/netip"
 	"testing"
 	"time"
 )
@@ -53,4 +54,41 @@ func TestBrokenPath(t *testing.T) {
 			t.Errorf("%s: got %s, want %s", pings, got, want)
 		}
 	}
+}
+
+// TestPingSchedule checks that the prober sleeps until the next ping is due, and that a loss or a new target ends its sleep.
+func TestPingSchedule(t *testing.T) {
+	p, start := New(Options{}), time.Now()
+	p.sockets[0] = &socket{}
+	a, b := Target{Node: "a", Address: netip.MustParseAddr("192.0.2.1")}, Target{Node: "b", Address: netip.MustParseAddr("192.0.2.2")}
+
+	want := func(at time.Duration, target Target, pause time.Duration) {
+		t.Helper()
+		if got, gotPause := p.nextPing(start.Add(at)); got != target || gotPause != pause {
+			t.Fatalf("at %v: pings %q and sleeps for %v, want %q and %v", at, got.Node, gotPause, target.Node, pause)
+		}
+	}
+	wantReplan := func() {
+		t.Helper()
+		select {
+		case <-p.replan:
+		default:
+			t.Fatal("the prober sleeps on")
+		}
+	}
+
+	want(0, Target{}, probeInterval)
+
+	p.SetTargets([]Target{a, b})
+	wantReplan()
+	want(0, a, pingPause)
+	want(pingPause, b, pingInterval-pingPause)
+	want(pingInterval, a, pingPause)
+	want(pingInterval+pingPause, b, pingInterval-pingPause)
+
+	const lostAfter = maxAttempts * pingTimeout
+	p.recordPing(a, false)
+	wantReplan()
+	want(pingInterval+lostAfter, Target{}, suspectInterval-lostAfter)
+	want(pingInterval+suspectInterval, a, targetInterval)
 }
