@@ -181,17 +181,21 @@ func (i *instance) dialAbsent(ctx context.Context) {
 				return nil
 			})
 		}
+
 		wait := i.n.redialInterval / 4
-		if len(absent) == 0 {
-			wait = i.n.redialInterval
-		} else if alone {
+		if alone {
 			wait = min(wait, alonePause)
 		}
+		var again <-chan time.Time
+		if len(absent) > 0 {
+			again = time.After(wait)
+		}
+
 		select {
 		case <-ctx.Done():
 			return
 		case <-i.n.absentChanged:
-		case <-time.After(wait):
+		case <-again:
 		}
 	}
 }
