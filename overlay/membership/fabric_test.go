@@ -1,6 +1,7 @@
 package membership
 
 import (
+	"bytes"
 	"fmt"
 	"math/rand/v2"
 	"net"
@@ -84,7 +85,7 @@ func (w *wire) WriteTo(b []byte, to string) (time.Time, error) {
 		return now, nil // lost, as with UDP
 	}
 
-	packet := &memberlist.Packet{Buf: append([]byte(nil), b...), From: net.UDPAddrFromAddrPort(w.addr), Timestamp: now.Add(w.fabric.latency)}
+	packet := &memberlist.Packet{Buf: bytes.Clone(b), From: net.UDPAddrFromAddrPort(w.addr), Timestamp: now.Add(w.fabric.latency)}
 	if w.fabric.latency == 0 {
 		other.deliver(packet)
 	} else {
