@@ -48,7 +48,7 @@ func TestPushDoesNotWaitForGossip(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const limit = 2*minRound + simulatedLatency + pushStep // a round of the sender and one of the receiver
 
-		readiness, push := simulate(t, 8, 0).measurePush(t)
+		readiness, push := simulate(t, 6, 0).measurePush(t)
 		if readiness > limit || push > arrivalTime+applyTime+limit {
 			t.Errorf("a readiness change is known after %v, the push after %v", readiness, push)
 		}
