@@ -12,12 +12,15 @@ import (
 // pause is short, so that a loss delays little. The last one outlasts a moment in which a receiver is overloaded.
 var repeatPauses = []time.Duration{250 * time.Millisecond, time.Second, 4 * time.Second}
 
+// smallCluster is the number of nodes up to which each round of gossip reaches all peers, and so repeats the message.
+const smallCluster = 4
+
 // maxDirect is how many messages may wait to be sent directly. Further ones are only gossiped.
 const maxDirect = 64
 
 // Publish sends a message of this node to each alive member in a packet of its own, and gossips it, too. It does
-// not block. The message is repeated a few times until the next one replaces it, so a message must reveal that
-// an earlier one is missing.
+// not block. In a large cluster, the message is repeated a few times until the next one replaces it. So a
+// message must reveal that an earlier one is missing.
 //
 // Gossip alone is slow when all nodes publish at once: each node relays each message about a dozen times, but sends
 // fewer than 20 packets per second. Gossip still reaches the members that this node does not know or cannot reach.
@@ -49,7 +52,7 @@ func (i *instance) sendDirect(ctx context.Context) {
 		i.sendToMembers(message)
 
 		repeat = nil
-		if len(pauses) > 0 {
+		if len(pauses) > 0 && i.n.alive.Load() > smallCluster {
 			repeat = time.After(pauses[0])
 		}
 	}

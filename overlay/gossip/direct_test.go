@@ -16,7 +16,7 @@ import (
 	"github.com/hashicorp/memberlist"
 )
 
-// packetLog is a transport that notes which of the messages "first" and "second" were sent when, by receiver.
+// packetLog is a transport that notes which of the messages "first", "second" and "third" were sent when, by receiver.
 type packetLog struct {
 	*memberlist.MockTransport
 	start time.Time
@@ -29,7 +29,7 @@ func (l *packetLog) WriteToAddress(packet []byte, to memberlist.Address) (time.T
 	l.mu.Lock()
 	defer l.mu.Unlock()
 
-	for _, message := range []string{"first", "second"} {
+	for _, message := range []string{"first", "second", "third"} {
 		if bytes.HasSuffix(packet, []byte(message)) {
 			l.sent[to.Addr] = append(l.sent[to.Addr], fmt.Sprint(message, " ", time.Since(l.start)))
 		}
@@ -58,28 +58,34 @@ func TestPublish(t *testing.T) {
 		go i.run(ctx, nil)
 
 		d := &delegate{i}
-		failing := &memberlist.Node{Name: "node-3", Addr: []byte{192, 0, 2, 3}, Port: 7946}
-		d.NotifyJoin(&memberlist.Node{Name: "node-2", Addr: []byte{192, 0, 2, 2}, Port: 7946})
-		d.NotifyJoin(failing)
+		node := func(i byte) *memberlist.Node {
+			return &memberlist.Node{Name: fmt.Sprint("node-", i), Addr: []byte{192, 0, 2, i}, Port: 7946}
+		}
+		for i := byte(2); i <= 6; i++ {
+			d.NotifyJoin(node(i))
+		}
 
 		n.Publish([]byte("first"))
 		time.Sleep(time.Second)
-		d.NotifyLeave(failing)
+		d.NotifyLeave(node(6))
 		n.Publish([]byte("second"))
+		time.Sleep(9 * time.Second)
+		d.NotifyLeave(node(5)) // now the cluster is small
+		n.Publish([]byte("third"))
 		time.Sleep(time.Minute)
 
 		log.mu.Lock()
 		defer log.mu.Unlock()
 
+		all := []string{"first 0s", "first 250ms", "second 1s", "second 1.25s", "second 2.25s", "second 6.25s", "third 10s"}
 		want := map[string][]string{
-			"192.0.2.2:7946": {"first 0s", "first 250ms", "second 1s", "second 1.25s", "second 2.25s", "second 6.25s"},
-			"192.0.2.3:7946": {"first 0s", "first 250ms"},
+			"192.0.2.2:7946": all, "192.0.2.3:7946": all, "192.0.2.4:7946": all, "192.0.2.5:7946": all[:6], "192.0.2.6:7946": all[:2],
 		}
 		if !maps.EqualFunc(log.sent, want, slices.Equal) {
 			t.Errorf("sent %q, want %q", log.sent, want)
 		}
-		if queued := n.queue.NumQueued(); queued != 2 {
-			t.Errorf("%d messages wait for gossip, want 2", queued)
+		if queued := n.queue.NumQueued(); queued != 3 {
+			t.Errorf("%d messages wait for gossip, want 3", queued)
 		}
 	})
 }
