@@ -26,8 +26,8 @@ type importRule struct {
 var importRules = []importRule{
 	{"schema", nil, "plain values that every package can import"},
 	{"schema/allocator", []string{"schema"}, "pure: every node must compute the same numbers"},
-	{"schema/text", nil, "pure: one decoder for all text that people save"},
-	{"schema/parser", []string{"schema", "schema/allocator", "schema/text"},
+	{"schema/text", nil, "pure: decodes the text that people save, and quotes what they paste; for all packages"},
+	{"schema/parser", []string{"schema", "schema/allocator"},
 		"pure: `poplin validate` runs on any machine, without a host or cluster"},
 	{"schema/source", []string{"schema"}, "reads files; what they mean is the parser's job"},
 	{"overlay/internal/firstlayout", nil, "a migration must not change with the types of later layouts"},
@@ -227,7 +227,7 @@ func (r importRule) check(imported string) error {
 	if found && isLower && (strings.HasPrefix(pkg, "reconciler") || strings.HasPrefix(pkg, "cmd")) {
 		return fmt.Errorf("%s imports %s: imports run downwards only", r.pkg, pkg)
 	}
-	if !found || pkg == "reconciler/wake" || slices.ContainsFunc(r.allowed, matches) {
+	if !found || pkg == "reconciler/wake" || pkg == "schema/text" || slices.ContainsFunc(r.allowed, matches) {
 		return nil
 	}
 	return fmt.Errorf("%s imports %s: %s", r.pkg, pkg, r.why)
