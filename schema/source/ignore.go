@@ -5,7 +5,11 @@ import (
 	"fmt"
 	"io/fs"
 	"path"
+	"slices"
 	"strings"
+	"unicode"
+
+	"github.com/poplin-net/poplin/schema/text"
 )
 
 // ignoreFile lists files and folders that are left out. It is in the root of the
@@ -16,42 +20,117 @@ const ignoreFile = ".poplinignore"
 // path of the tree.
 const maxPatterns = 256
 
-// ignorePattern is a line of the file, in a subset of the syntax of gitignore(5):
-// there are neither ! nor **.
+// ignorePattern is a line of the file, in the syntax of gitignore(5).
 type ignorePattern struct {
-	glob       string
+	text       string // of the glob
+	glob       glob
 	wholePath  bool // else the pattern is for names in all folders
 	onlyFolder bool
+	negated    bool
 }
 
-// matches reports whether the pattern is for a path of the tree.
-func (p ignorePattern) matches(name string, isFolder bool) bool {
-	if !p.wholePath {
-		name = path.Base(name)
+func parseIgnorePattern(line string) (p ignorePattern, err error) {
+	line, p.negated = strings.CutPrefix(line, "!")
+	line, p.onlyFolder = strings.CutSuffix(line, "/")
+	p.wholePath = strings.Contains(line, "/")
+	p.text = strings.TrimPrefix(line, "/")
+	p.glob, err = parseGlob(p.text)
+
+	return p, err
+}
+
+// matchesCharacters reports whether the pattern matches if ? and classes stand for characters, as in release 0.1.0.
+func (p ignorePattern) matchesCharacters(names []string) bool {
+	if p.negated || strings.Contains(p.text, "**") || strings.Contains(p.text, "[!") || strings.Contains(p.text, "[:") {
+		return false
 	}
-	ok, _ := path.Match(p.glob, name)
-	return ok && (isFolder || !p.onlyFolder)
+
+	ok, _ := path.Match(p.text, path.Join(names...))
+	return ok
 }
 
-func parseIgnoreFile(text string) ([]ignorePattern, error) {
-	var patterns []ignorePattern
-	for i, line := range strings.Split(text, "\n") {
-		line = strings.TrimSpace(line)
-		if line == "" || line[0] == '#' {
+// ignores reports whether a path of the tree is left out. The last pattern that matches decides.
+// As in git, no pattern brings back what is in an ignored folder, because the walk does not enter it.
+func (w *walker) ignores(name string, isFolder bool) bool {
+	if len(w.ignored) == 0 {
+		return false
+	}
+
+	all := strings.Split(name, "/")
+	isASCII := !strings.ContainsFunc(name, func(r rune) bool { return r > unicode.MaxASCII })
+	formerly := ""
+
+	for _, p := range slices.Backward(w.ignored) {
+		names := all
+		if !p.wholePath {
+			names = all[len(all)-1:]
+		}
+
+		switch {
+		case p.onlyFolder && !isFolder:
+		case p.glob.matches(names):
+			return !p.negated
+		case !isASCII && p.matchesCharacters(names):
+			formerly = p.text
+		}
+	}
+
+	// What release 0.1.0 left out may be invalid, or not meant to run.
+	if formerly != "" {
+		w.scan.warn(name, 0, "the pattern %.80q of %s leaves this out, but in git ? and [] match only ASCII; use *", formerly, ignoreFile)
+	}
+	return formerly != ""
+}
+
+// parseIgnoreFile sets the patterns. What release 0.1.0 accepted is at most a warning.
+func (w *walker) parseIgnoreFile(content []byte) error {
+	content, err := text.Decode(content)
+	if err != nil {
+		w.scan.warn(ignoreFile, 0, "this file has no effect: %v", err)
+		return nil
+	}
+
+	for i, raw := range strings.Split(string(content), "\n") {
+		line := trimPattern(raw, unicode.IsSpace)
+		if strings.Contains(line, "\r") {
+			w.scan.warn(ignoreFile, i+1, "a carriage return does not end a line; save the file with LF or CRLF")
+		}
+		if line = strings.TrimLeftFunc(line, unicode.IsSpace); line == "" || line[0] == '#' {
 			continue
 		}
-		glob, onlyFolder := strings.CutSuffix(line, "/")
-		wholePath := strings.Contains(glob, "/")
-		glob = strings.TrimPrefix(glob, "/")
-		if _, err := path.Match(glob, ""); err != nil || line[0] == '!' || strings.Contains(line, "**") {
-			return nil, fmt.Errorf("line %d: pattern %q is not supported", i+1, line)
+		if line != trimPattern(strings.TrimSuffix(raw, "\r"), func(r rune) bool { return r == ' ' }) {
+			w.scan.warn(ignoreFile, i+1, "Poplin drops the white space around %.80q, but git would match it; remove or escape it", line)
 		}
-		if len(patterns) == maxPatterns {
-			return nil, fmt.Errorf("line %d: more than %d patterns", i+1, maxPatterns)
+
+		p, err := parseIgnorePattern(line)
+		if err != nil {
+			if _, formerErr := path.Match(p.text, ""); formerErr != nil {
+				return fmt.Errorf("line %d: pattern %.80q is invalid: %w", i+1, line, err)
+			}
+			w.scan.warn(ignoreFile, i+1, "pattern %.80q matches nothing: %v", line, err)
+			continue
 		}
-		patterns = append(patterns, ignorePattern{glob, wholePath, onlyFolder})
+
+		if len(w.ignored) == maxPatterns {
+			return fmt.Errorf("line %d: more than %d patterns", i+1, maxPatterns)
+		}
+		w.ignored = append(w.ignored, p)
 	}
-	return patterns, nil
+
+	return nil
+}
+
+// trimPattern removes the white space at the end of a line, unless a backslash escapes it.
+func trimPattern(line string, isSpace func(rune) bool) string {
+	end, escaped := 0, false
+	for i, r := range line {
+		if escaped || !isSpace(r) {
+			end = i + len(firstCharacter(line[i:]))
+		}
+		escaped = !escaped && r == '\\'
+	}
+
+	return line[:end]
 }
 
 // readIgnoreFile reads the patterns, and records the file as an entry, so that a
@@ -67,7 +146,7 @@ func (w *walker) readIgnoreFile() error {
 	if err != nil {
 		return walkError(ignoreFile, err)
 	}
-	if w.ignored, err = parseIgnoreFile(string(content)); err != nil {
+	if err := w.parseIgnoreFile(content); err != nil {
 		return walkError(ignoreFile, err)
 	}
 	return w.scan.add(entry{path: ignoreFile, stamp: stampOf(info)})

@@ -58,7 +58,7 @@ func TestIgnoreFile(t *testing.T) {
 	if d := cmp.Diff(files{"a/top.yaml": "a", "a/a/b.json": "b", "file.yaml": "c", "chart.yaml": "d"}, contents(tree)); d != "" {
 		t.Error(d)
 	}
-	for _, pattern := range []string{"!a", "a/**", "["} {
+	for _, pattern := range []string{"![a", `a/**\`, "["} {
 		write(t, "a\n"+pattern, root, ".poplinignore")
 		if _, err := Read(root); !errors.Is(err, ErrRefused) || !strings.Contains(err.Error(), ".poplinignore: line 2: ") {
 			t.Errorf("%s: %v", pattern, err)

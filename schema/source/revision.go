@@ -3,6 +3,7 @@ package source
 import (
 	"bufio"
 	"bytes"
+	"errors"
 	"fmt"
 	"io"
 	"io/fs"
@@ -12,6 +13,9 @@ import (
 	"strings"
 	"syscall"
 	"unicode"
+	"unicode/utf8"
+
+	"github.com/poplin-net/poplin/schema/text"
 )
 
 // head is the commit that is checked out in a git repository.
@@ -31,7 +35,7 @@ func findRevision(s *scan, lookups []lookup) string {
 		}
 	}
 	if name == "" {
-		name = revisionFile(s.resolved)
+		name = revisionFile(s)
 	}
 	if name == "" {
 		name = s.git.hash
@@ -48,17 +52,31 @@ func isCommit(name string) bool {
 	return len(name) == 40 || len(name) == 64 || strings.ContainsAny(name, "abcdef")
 }
 
-// revisionFile returns the first line of the file .revision if it is a valid name.
-func revisionFile(root string) string {
-	content, err := readSmall(root, ".revision", 4096)
+// revisionFile returns the first line of the file .revision if it is a valid name, and else warns.
+func revisionFile(s *scan) string {
+	const name = ".revision"
+	content, err := readSmall(s.resolved, name, 4096)
+	if errors.Is(err, fs.ErrNotExist) {
+		return ""
+	}
+	if err == nil {
+		content, err = text.Decode(content)
+	}
 	if err != nil {
+		s.warn(name, 0, "this file has no effect: %v", rootCause(err))
 		return ""
 	}
+
 	line, _, _ := strings.Cut(string(content), "\n")
-	if line = strings.TrimSpace(line); !isName(line) {
-		return ""
+	switch line = strings.TrimSpace(line); {
+	case !utf8.ValidString(line):
+		s.warn(name, 1, "this file has no effect: the text is not UTF-8; save it as UTF-8")
+	case !isName(line):
+		s.warn(name, 1, "this file has no effect: a revision has at most 128 bytes, and no spaces or control characters")
+	default:
+		return line
 	}
-	return line
+	return ""
 }
 
 // isName reports whether text from a file is safe to print.

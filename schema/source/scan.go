@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/poplin-net/poplin/schema"
 )
 
 // scan is the state of the directory at one moment, without file contents.
@@ -20,6 +22,7 @@ type scan struct {
 	linked   bool // a symbolic link is on the path of the root
 	entries  []entry
 	files    []document
+	warnings schema.Diagnostics
 	newest   entry  // the entry with the newest ctime
 	busy     string // a file that shows that a tool is writing, or ""
 	git      head
@@ -129,7 +132,7 @@ func (s *scan) add(e entry) error {
 func (s *scan) same(o *scan) bool {
 	return o != nil && s.resolved == o.resolved && s.rootID == o.rootID &&
 		s.revision == o.revision && s.git == o.git &&
-		errorText(s.err) == errorText(o.err) && slices.Equal(s.entries, o.entries)
+		errorText(s.err) == errorText(o.err) && slices.Equal(s.entries, o.entries) && slices.Equal(s.warnings, o.warnings)
 }
 
 // sameRoot reports whether the path of the root resolves to the same folder.

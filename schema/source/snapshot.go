@@ -2,6 +2,7 @@ package source
 
 import (
 	"errors"
+	"slices"
 	"time"
 )
 
@@ -32,7 +33,8 @@ type Snapshot struct {
 // same reports whether two snapshots are equal, except for At.
 func (s Snapshot) same(o Snapshot) bool {
 	return s.State == o.State && s.Problem == o.Problem &&
-		s.Polling == o.Polling && s.PollReason == o.PollReason && s.Tree.SameVersion(o.Tree)
+		s.Polling == o.Polling && s.PollReason == o.PollReason && s.Tree.SameVersion(o.Tree) &&
+		slices.Equal(s.Tree.Warnings, o.Tree.Warnings)
 }
 
 // stateOf returns the state for an error of a scan.

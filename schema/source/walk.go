@@ -1,6 +1,7 @@
 package source
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -39,7 +40,7 @@ func walk(s *scan) error {
 	}
 	err = w.folder(".", ".")
 	slices.SortFunc(s.files, func(a, b document) int { return strings.Compare(a.path, b.path) })
-	return err
+	return cmp.Or(err, checkDistinct(s.files))
 }
 
 // folder records a folder. name is its path in the tree; real is its path below
@@ -87,13 +88,16 @@ func (w *walker) list(dir *os.Root, name, real string) error {
 			w.scan.busy = inTree
 		}
 		if strings.HasPrefix(base, ".") {
+			if base == ignoreFile && name != "." {
+				w.scan.warn(inTree, 0, "this file has no effect; move its patterns to the %s in the root of the tree", ignoreFile)
+			}
 			continue
 		}
 		st, err := stampAt(f, base)
 		if err != nil {
 			return walkError(inTree, err)
 		}
-		if slices.ContainsFunc(w.ignored, func(p ignorePattern) bool { return p.matches(inTree, st.isDir()) }) {
+		if w.ignores(inTree, st.isDir()) {
 			continue
 		}
 		if st.mode&unix.S_IFMT == unix.S_IFLNK {
@@ -124,6 +128,7 @@ func (w *walker) inode(name, real string, st stamp) error {
 	case !st.isFile():
 		return fmt.Errorf("%w: %s: %s", ErrRefused, name, kindOf(st.mode))
 	case !isDocument(name):
+		w.scan.skipFile(name)
 		return nil
 	case st.size > MaxFile:
 		return fmt.Errorf("%w: %s: %d bytes, the limit is %d; to leave the file out, list it in %s", ErrRefused, name, st.size, MaxFile, ignoreFile)
@@ -131,7 +136,7 @@ func (w *walker) inode(name, real string, st stamp) error {
 	if w.bytes += st.size; w.bytes > MaxTree {
 		return fmt.Errorf("%w: %s: the files together have more than %d bytes", ErrRefused, name, MaxTree)
 	}
-	w.scan.files = append(w.scan.files, document{path: name, real: real, stamp: st})
+	w.scan.files = append(w.scan.files, document{path: escapeInvalid(name), real: real, stamp: st})
 	return w.scan.add(entry{path: name, stamp: st})
 }
 
@@ -155,6 +160,7 @@ func (w *walker) link(name, real string) error {
 	inside, ok := relativeTo(w.scan.resolved, end)
 	last := lookups[len(lookups)-1].stamp
 	if !ok && last.isFile() && !isDocument(name) {
+		w.scan.skipFile(name)
 		return nil
 	}
 	if !ok {
@@ -165,15 +171,6 @@ func (w *walker) link(name, real string) error {
 		return walkError(name, err)
 	}
 	return w.inode(name, inside, stampOf(info))
-}
-
-// isDocument reports whether files with this name are read.
-func isDocument(name string) bool {
-	switch path.Ext(name) {
-	case ".yaml", ".yml", ".json":
-		return true
-	}
-	return false
 }
 
 // kindOf names the type of an entry that is neither a file nor a folder.
