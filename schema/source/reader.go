@@ -37,7 +37,7 @@ func newReader() *reader { return &reader{cache: make(map[string]cached)} }
 func (r *reader) snapshot(root string) (Tree, *scan, error) {
 	before := scanRoot(root)
 	if before.err != nil {
-		return Tree{}, before, before.err
+		return Tree{Warnings: before.warnings}, before, before.err
 	}
 	tree, err := r.read(root, before)
 	return tree, before, err
@@ -73,6 +73,7 @@ func (r *reader) read(root string, s *scan) (Tree, error) {
 		return Tree{}, fmt.Errorf("%w: %s changed while it was read", ErrUnstable, root)
 	}
 	tree.Digest = digest.String()
+	tree.Warnings = s.warnings
 	if tree.Revision = s.revision; tree.Revision == "" {
 		tree.Revision = tree.Digest
 	}
