@@ -17,6 +17,7 @@ import (
 	"github.com/poplin-net/poplin/overlay/durable"
 	"github.com/poplin-net/poplin/reconciler"
 	"github.com/poplin-net/poplin/reconciler/object"
+	"github.com/poplin-net/poplin/schema/text"
 )
 
 // maxFile is how many bytes of a file are read. Managed files are smaller, so
@@ -137,7 +138,7 @@ func fileConflict(path string, err error) reconciler.Conflict {
 	if !errors.Is(err, errForeign) {
 		what = fmt.Sprintf("file %s cannot be read: %v", path, err)
 	}
-	return reconciler.Conflict{Key: object.File{Path: path}, What: what, Remedy: fmt.Sprintf("mv %s %s.old", path, path)}
+	return reconciler.Conflict{Key: object.File{Path: path}, What: what, Remedy: text.Command("mv -- %s %s.old", path, path)}
 }
 
 // recordFiles records the files that a plan writes, and the directories that

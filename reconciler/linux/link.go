@@ -15,6 +15,7 @@ import (
 
 	"github.com/poplin-net/poplin/reconciler"
 	"github.com/poplin-net/poplin/reconciler/object"
+	"github.com/poplin-net/poplin/schema/text"
 )
 
 // defaultQueue returns the kernel's default transmit queue length: that of
@@ -222,9 +223,9 @@ func (t *Target) linkConflicts(links []kernelLink) []reconciler.Conflict {
 }
 
 func linkConflict(netns string, l kernelLink) reconciler.Conflict {
-	where, command := "", "ip link delete "+l.name
+	where, command := "", text.Command("ip link delete %s", l.name)
 	if netns != "" {
-		where, command = " in netns "+netns, "ip -n "+netns+" link delete "+l.name
+		where, command = " in netns "+netns, text.Command("ip -n %s link delete %s", netns, l.name)
 	}
 	return reconciler.Conflict{
 		Key:    object.Link{Netns: netns, Name: l.name},
