@@ -12,6 +12,7 @@ import (
 	"github.com/poplin-net/poplin/overlay/durable"
 	"github.com/poplin-net/poplin/overlay/ledger"
 	"github.com/poplin-net/poplin/overlay/record"
+	"github.com/poplin-net/poplin/schema/text"
 )
 
 // snapshot returns what this node knows now.
@@ -114,18 +115,18 @@ func (c *core) addOwnProblems(p *problems, now time.Time) {
 	}
 	if c.store.err != nil {
 		p.critical("state-unsaved", "host",
-			"the state directory cannot be written: "+c.store.err.Error(), "df "+c.store.dir)
+			"the state directory cannot be written: "+c.store.err.Error(), text.Command("df -- %s", c.store.dir))
 	}
 	damaged := durable.DamagedLedger.In(c.store.dir)
 	if _, err := os.Stat(damaged); err == nil {
 		p.warning("state-damaged", "host",
 			"the state file "+durable.Ledger.In(c.store.dir)+" was damaged; this node asked the others for its content",
-			"check the disk, then rm "+damaged)
+			text.Command("check the disk, then rm -- %s", damaged))
 	}
 	if where := c.findClone(now); where != "" {
 		p.critical("node-cloned", "host",
 			"this node has the same ID as "+where+": one host is a copy of the other",
-			"on the copy: systemctl stop poplin; rm "+durable.Identity.In(c.store.dir)+" "+durable.Claims.In(c.store.dir))
+			text.Command("on the copy: systemctl stop poplin; rm -- %s %s", durable.Identity.In(c.store.dir), durable.Claims.In(c.store.dir)))
 	}
 	if a := c.network.Source; a.IsValid() && !c.roster.accepts(a, c.settings.AllowedCIDRs) && !c.roster.onlyHas(c.self.Node) {
 		p.critical("gossip-source", "host",
@@ -228,7 +229,7 @@ func (c *core) addPeerProblems(p *problems, peers []Peer) {
 		if !c.roster.includes(o.Node) && !c.roster.removed[o.Node] && !reported[o.Node] {
 			reported[o.Node] = true
 			p.warning("claim-without-node", "peer "+o.Node,
-				fmt.Sprintf("%s claims %s, but has no Node document", o.Node, o.Prefix), "poplin release "+o.Node)
+				fmt.Sprintf("%s claims %s, but has no Node document", o.Node, o.Prefix), text.Command("poplin release -- %s", o.Node))
 		}
 	}
 }
