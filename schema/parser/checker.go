@@ -71,6 +71,7 @@ func (c *checker) rules(services []*document, names []schema.Name) {
 	c.endpointsRules(names)
 	c.enforcementRule()
 	c.config.UnknownKinds = c.unknownKinds()
+	c.config.Unapplied = c.unapplied()
 	c.serviceBlockRule()
 	if c.diagnostics.Errors() > 0 {
 		return

@@ -27,7 +27,7 @@ func (f *fileParser) checkKustomization(content []byte, firstLine int) {
 	fields, ok := kustomizationFields(content)
 	if !ok {
 		f.add(schema.Warning, located{position: position{firstLine, 1, 1}},
-			"this kustomization cannot be read, and is not applied; "+useKustomizeOutput)
+			kustomizeUnreadable+"; "+useKustomizeOutput)
 		return
 	}
 
@@ -46,7 +46,7 @@ func (f *fileParser) checkKustomization(content []byte, firstLine int) {
 
 	if len(names) > 0 {
 		f.add(schema.Warning, located{position: first},
-			"Poplin does not run kustomize, so these fields are not applied: "+strings.Join(names, ", ")+"; "+useKustomizeOutput)
+			kustomizeNotRun+": "+strings.Join(names, ", ")+"; "+useKustomizeOutput)
 	}
 }
 

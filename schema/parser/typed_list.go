@@ -47,7 +47,11 @@ func (p *Parser) reconsiderLists(c *checker) *checker {
 		}
 
 		if without := p.checkWithout(named, paths); without.diagnostics.Errors() == 0 {
-			without.diagnostics = append(without.diagnostics, asListWarnings(c.diagnostics)...)
+			warnings := asListWarnings(c.diagnostics)
+			without.diagnostics = append(without.diagnostics, warnings...)
+			for _, d := range warnings {
+				without.config.ListErrors = append(without.config.ListErrors, withoutSeverity(d))
+			}
 			return without
 		}
 	}
@@ -81,7 +85,7 @@ func asListWarnings(diagnostics schema.Diagnostics) schema.Diagnostics {
 	for _, d := range diagnostics {
 		if d.Severity == schema.Error {
 			d.Severity = schema.Warning
-			d.Message += "; until this is corrected, a whole ServiceList or PodList is ignored"
+			d.Message += "; " + listIgnored
 			out = append(out, d)
 		}
 	}

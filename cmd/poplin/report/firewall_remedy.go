@@ -8,6 +8,7 @@ import (
 
 	"github.com/poplin-net/poplin/reconciler/nft/ruleset"
 	"github.com/poplin-net/poplin/schema"
+	"github.com/poplin-net/poplin/schema/text"
 )
 
 // acceptCommands has command templates that make a firewall accept packets.
@@ -44,7 +45,7 @@ var (
 // are none. They match pods by address rather than by link, because connections
 // to a node port may enter and leave through the underlay link.
 func remedy(f ruleset.Filtered, packets []ruleset.Packet, podRanges []netip.Prefix) string {
-	commands, chain := nftCommands, f.Chain
+	commands, chain := nftCommands, text.Command("%s", f.Chain)
 	switch {
 	case f.Table == "firewalld":
 		commands = firewalldCommands
@@ -64,7 +65,7 @@ func remedy(f ruleset.Filtered, packets []ruleset.Packet, podRanges []netip.Pref
 		family := schema.FamilyOf(p.Source).NFT()
 		add := func(command string, pods netip.Prefix, protocol schema.Protocol) {
 			command = strings.NewReplacer("IPTABLES", map[string]string{"ip": "iptables", "ip6": "ip6tables"}[family], "IP", family,
-				"FAMILY", f.Family, "TABLE", f.Table, "CHAIN", chain, "RANGE", pods.String(),
+				"FAMILY", f.Family, "TABLE", text.Command("%s", f.Table), "CHAIN", chain, "RANGE", pods.String(),
 				"PROTOCOL", strings.ToLower(protocol.NFT()), "PORT", strconv.Itoa(int(p.Destination.Port()))).Replace(command)
 			if command != "" && !slices.Contains(out, command) {
 				out = append(out, command)

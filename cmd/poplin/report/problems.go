@@ -15,6 +15,7 @@ import (
 	"github.com/poplin-net/poplin/reconciler/view"
 	"github.com/poplin-net/poplin/schema"
 	"github.com/poplin-net/poplin/schema/source"
+	"github.com/poplin-net/poplin/schema/text"
 )
 
 // collectProblems returns the problems of the documents and of the last round. Causes come
@@ -22,7 +23,8 @@ import (
 func collectProblems(docs revision.State, snap Snapshot) []view.Problem {
 	r := snap.Result
 	return slices.Concat(documentProblems(docs), roundProblems(snap.LastRound), snap.Inputs.Members.Problems, r.Problems,
-		unenforcedPolicies(docs.Current), unknownKinds(docs.Current), failedPeers(snap), podsOutsideSubnets(r.View.Peers),
+		unenforcedPolicies(docs.Current), unknownKinds(docs.Current), unappliedDocuments(docs),
+		failedPeers(snap), podsOutsideSubnets(r.View.Peers),
 		unreadyServices(r.Services, snap.LostEndpoints...), oversizedServices(r.Services),
 		unannouncedAddresses(r.Outside.LoadBalancerAddresses), hiddenClients(snap.Inputs.Revision))
 }
@@ -39,7 +41,7 @@ func documentProblems(docs revision.State) []view.Problem {
 		})
 	}
 	if h := docs.Held; h != nil {
-		remedy := "poplin ack " + h.Revision
+		remedy := text.Command("poplin ack -- %s", h.Revision)
 		if h.ByHost {
 			remedy = fmt.Sprintf("correct the documents or the host; `%s` applies the revision anyway, which may cut the host off", remedy)
 		}
@@ -102,6 +104,37 @@ func unknownKinds(r *revision.Revision) []view.Problem {
 		What:   "documents are ignored, because this release does not know their kind: " + strings.Join(r.Config.UnknownKinds, ", "),
 		Remedy: "upgrade Poplin on this node, correct the kind, or add it to spec.ignoreKinds",
 	}}
+}
+
+// unappliedDocuments reports what a valid revision has lost, because it is no error in release 0.1.0.
+func unappliedDocuments(docs revision.State) []view.Problem {
+	var out []view.Problem
+	add := func(code record.ProblemCode, findings []string) {
+		if len(findings) == 0 {
+			return
+		}
+
+		what := findings[0]
+		if len(findings) > 1 {
+			what += fmt.Sprintf(" (and %d more)", len(findings)-1)
+		}
+		out = append(out, view.Problem{
+			Code: code, Subject: "documents", What: what, Remedy: "correct the files; `poplin validate DIR` shows all warnings",
+		})
+	}
+
+	if r := docs.Current; r != nil {
+		add("list-ignored", r.Config.ListErrors)
+		add("documents-not-applied", r.Config.Unapplied)
+	}
+
+	var files []string
+	for _, d := range docs.Source.Tree.Warnings {
+		files = append(files, strings.Replace(d.String(), "warning: ", "", 1))
+	}
+	add("file-ignored", files)
+
+	return out
 }
 
 const retryRemedy = "the daemon retries; `poplin plan` shows the pending changes"
@@ -230,7 +263,7 @@ func unreadyServices(all []*services.Service, lost ...schema.Name) []view.Proble
 	}
 	return []view.Problem{{
 		Code: "no-endpoints", Subject: subject,
-		What: what + " no ready endpoint: connections are refused", Remedy: "poplin explain service " + names[0],
+		What: what + " no ready endpoint: connections are refused", Remedy: text.Command("poplin explain service -- %s", names[0]),
 	}}
 }
 

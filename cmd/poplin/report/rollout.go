@@ -11,6 +11,7 @@ import (
 	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler/view"
 	"github.com/poplin-net/poplin/schema/source"
+	"github.com/poplin-net/poplin/schema/text"
 )
 
 // AddRollout adds a rollout and its problems to a status that has its peers.
@@ -70,8 +71,9 @@ func stoppedRollout(r *api.Rollout, peers []rollout.Peer) []view.Problem {
 	case r.Phase == record.PhaseFailed:
 		r.Stopped = "rolled back: " + r.Reason
 		p = view.Problem{
-			Code:   "revision-rolled-back",
-			Remedy: fmt.Sprintf("revert %s; or remove the cause, and try again with `poplin ack %s` on one node", r.Since, r.Since),
+			Code: "revision-rolled-back",
+			Remedy: fmt.Sprintf("revert %s; or remove the cause, and try again with `%s` on one node",
+				r.Since, text.Command("poplin ack -- %s", r.Since)),
 		}
 	case blocker != nil:
 		r.Stopped = "held back by " + blocker.Name + ": " + blocker.Verdict.Reason

@@ -1,0 +1,76 @@
+package report
+
+import (
+	"os/exec"
+	"strings"
+	"testing"
+
+	"github.com/poplin-net/poplin/cmd/poplin/api"
+	"github.com/poplin-net/poplin/cmd/poplin/revision"
+	"github.com/poplin-net/poplin/overlay/record"
+	"github.com/poplin-net/poplin/schema"
+	"github.com/poplin-net/poplin/schema/parser"
+)
+
+// TestPastedRemedies runs the commands of remedies in a shell, where poplin prints its arguments.
+func TestPastedRemedies(t *testing.T) {
+	for name, want := range map[string]string{
+		"feat(dns)@4f2c9e1": "<ack><feat(dns)@4f2c9e1>", "it's;$HOME": "<ack><it's;$HOME>", "-rc1": "<ack><--><-rc1>",
+	} {
+		held := documentProblems(revision.State{Held: &revision.HeldBack{Revision: name}})[0].Remedy
+
+		var r api.Rollout
+		r.Phase = record.PhaseFailed
+		r.Since = name
+		rolledBack := strings.Split(stoppedRollout(&r, nil)[0].Remedy, "`")[1]
+
+		for _, line := range []string{held, rolledBack} {
+			got, err := exec.Command("sh", "-c", `poplin() { printf '<%s>' "$@"; }; `+line).CombinedOutput()
+			if err != nil || string(got) != want {
+				t.Errorf("%s: got %s, %v; want %s", line, got, err, want)
+			}
+		}
+	}
+}
+
+func TestUnappliedDocuments(t *testing.T) {
+	cluster := schema.File{Path: "cluster.yaml", Content: []byte("{apiVersion: poplin/v1alpha1, kind: Cluster, metadata: {name: a}, " +
+		"spec: {podCIDRs: [10.244.0.0/16], serviceCIDRs: [10.96.0.0/16], loadBalancerCIDRs: [192.0.2.0/28]}}")}
+	list := func(port string) string {
+		return "{apiVersion: v1, kind: ServiceList, items: [{metadata: {name: a}, spec: {ports: [{port: " + port + "}]}}]}"
+	}
+	balancer := func(ranges string) string {
+		return "{apiVersion: v1, kind: Service, spec: {type: LoadBalancer, ports: [{port: 80}]}, " +
+			"metadata: {name: a, annotations: {service.beta.kubernetes.io/load-balancer-source-ranges: " + ranges + "}}}"
+	}
+
+	// One parser reads all trees, because a problem must also go away in an update.
+	p := parser.New()
+	for _, test := range []struct {
+		path, content string
+		want          record.ProblemCode
+	}{
+		{"list.yaml", list("eighty"), "list-ignored"},
+		{"list.yaml", list("80"), ""},
+		{"web.yaml", balancer(strings.Repeat("office", 200)), "documents-not-applied"},
+		{"web.yaml", balancer("10.0.0.0/8"), ""},
+		{"kustomization.yaml", "namespace: shop", "documents-not-applied"},
+		{"kustomization.yaml", "resources: []", ""},
+	} {
+		config, diagnostics := p.Parse([]schema.File{cluster, {Path: test.path, Content: []byte(test.content)}})
+		if config == nil {
+			t.Fatal(diagnostics)
+		}
+
+		got := unappliedDocuments(revision.State{Current: &revision.Revision{Config: config}})
+		if len(got) != min(len(test.want), 1) || len(got) > 0 && (got[0].Code != test.want || !strings.HasPrefix(got[0].What, test.path)) {
+			t.Errorf("%.80s: problems %v, want %q", test.content, got, test.want)
+		}
+	}
+
+	var docs revision.State
+	docs.Source.Tree.Warnings = schema.Diagnostics{{Severity: schema.Warning, File: "a.YML", Message: "not read"}}
+	if got := unappliedDocuments(docs); len(got) != 1 || got[0].What != "a.YML: not read" {
+		t.Errorf("problems %v", got)
+	}
+}
