@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"maps"
 	"net/netip"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -197,10 +198,13 @@ func parsePort(name, value string) (port schema.ContainerPort, valid bool) {
 	return port, false
 }
 
+var dnsLabel = regexp.MustCompile(`^[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?$`)
+
 // LabelProblems reports labels of a container that Poplin should understand, but does not.
 func LabelProblems(container string, labels map[string]string) []view.Problem {
 	var out []view.Problem
-	for _, label := range readLabels(&schema.Pod{Meta: schema.Meta{Labels: labels}}) {
+	pod := &schema.Pod{Meta: schema.Meta{Labels: labels}}
+	for _, label := range readLabels(pod) {
 		out = append(out, view.Problem{
 			Code: "container-label", Subject: "container " + container,
 			What:   fmt.Sprintf("the label %s of container %s is ignored", label, container),
@@ -208,12 +212,22 @@ func LabelProblems(container string, labels map[string]string) []view.Problem {
 		})
 	}
 
-	if namespace := labels[LabelNamespace]; strings.ToLower(namespace) != namespace || strings.Contains(namespace, ".") {
+	if namespace := labels[LabelNamespace]; namespace != "" && !dnsLabel.MatchString(namespace) {
 		out = append(out, view.Problem{
 			Code: "container-label", Subject: "container " + container,
 			What:   fmt.Sprintf("container %s is in the namespace %q, which no Service can have", container, namespace),
-			Remedy: "use only a-z, 0-9 and hyphens in the label " + LabelNamespace,
+			Remedy: "use only a-z, 0-9 and hyphens in the label " + LabelNamespace + ": at most 63, and no hyphen at either end",
 		})
+	}
+
+	for _, port := range pod.Ports {
+		if !dnsLabel.MatchString(port.Name) {
+			out = append(out, view.Problem{
+				Code: "container-label", Subject: "container " + container,
+				What:   fmt.Sprintf("container %s has a port named %q, which no targetPort can name", container, port.Name),
+				Remedy: "use only a-z, 0-9 and hyphens after " + labelPortPrefix,
+			})
+		}
 	}
 	return out
 }

@@ -147,6 +147,18 @@ func TestPortLabels(t *testing.T) {
 	}
 }
 
+func TestLabelsThatNoServiceCanName(t *testing.T) {
+	for _, label := range []string{
+		"poplin/namespace=-shop", "poplin/namespace=shop-", "poplin/namespace=my_shop", "poplin/namespace=a.b",
+		"poplin/namespace=" + strings.Repeat("a", 64), "poplin/port.HTTP=80", "poplin/port.web_1=80",
+	} {
+		key, value, _ := strings.Cut(label, "=")
+		if problems := LabelProblems("web", map[string]string{key: value}); len(problems) != 1 {
+			t.Errorf("%s: problems %v", label, problems)
+		}
+	}
+}
+
 // TestSelectorThatThePeerLacks checks selectors with keys that the revision of the pod's node does not have.
 func TestSelectorThatThePeerLacks(t *testing.T) {
 	labels := map[string]string{"app": "web", "tier": "front", "com.docker.compose.project": "shop", "secret": "hunter2"}
