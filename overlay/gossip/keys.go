@@ -12,6 +12,7 @@ import (
 	"syscall"
 
 	"github.com/poplin-net/poplin/overlay/record"
+	"github.com/poplin-net/poplin/schema/text"
 )
 
 // keyLength is the length of a gossip key in bytes (AES-256).
@@ -34,6 +35,10 @@ func readKeys(path string) ([][]byte, error) {
 	if err != nil {
 		return nil, err
 	}
+	if data, err = text.Decode(data); err != nil {
+		return nil, fmt.Errorf("%s: %w", path, err)
+	}
+
 	var keys [][]byte
 	for i, line := range strings.Split(string(data), "\n") {
 		line = strings.TrimSpace(line)
@@ -55,7 +60,7 @@ func readKeys(path string) ([][]byte, error) {
 // keyProblem describes why a key file cannot be used, or that others than root
 // may read it. It returns nil if there is no problem.
 func keyProblem(path string, err error) *record.Problem {
-	private := fmt.Sprintf("chown root: %s; chmod 600 %s", path, path)
+	private := text.Command("chown -- root: %s; chmod -- 600 %s", path, path)
 	unusable := func(what, remedy string) *record.Problem {
 		return &record.Problem{Code: "gossip-key-unusable", Subject: "gossip", Critical: true, What: what + ": " + err.Error(), Remedy: remedy}
 	}
@@ -64,7 +69,8 @@ func keyProblem(path string, err error) *record.Problem {
 	case errors.Is(err, errPublic):
 		return unusable("the gossip key is not read", private)
 	case errors.Is(err, fs.ErrNotExist):
-		return unusable("the gossip key is missing", "copy it from another node; on the first node of a new cluster, run: poplin key new "+path)
+		return unusable("the gossip key is missing",
+			text.Command("copy it from another node; on the first node of a new cluster, run: poplin key new -- %s", path))
 	case err != nil:
 		return unusable("the gossip key cannot be used", "copy it from another node")
 	}

@@ -9,17 +9,21 @@ import (
 
 func TestReadKeys(t *testing.T) {
 	key := "AAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA="
+	wide := func(s string) string { return strings.Join(strings.Split(s, ""), "\x00") + "\x00" }
 	for name, test := range map[string]struct {
 		text string
 		mode os.FileMode
 		want string // part of the error; "" for none
 	}{
-		"good":           {"# one\n" + key + "\n\n  " + key + "\n", 0o640, ""},
-		"world-readable": {key, 0o644, "open to every user"},
-		"world-writable": {key, 0o602, "open to every user"},
-		"short":          {"AAAA", 0o600, ":1: not a base64 key"},
-		"not base64":     {"# key\nhello", 0o600, ":2: not a base64 key"},
-		"empty":          {"# nothing\n", 0o600, "no key"},
+		"good":                  {"# one\n" + key + "\n\n  " + key + "\n", 0o640, ""},
+		"Notepad":               {"\ufeff" + key + "\r\n" + key + "\r\n", 0o600, ""},
+		"PowerShell":            {"\xff\xfe" + wide(key+"\r\n"+key+"\r\n"), 0o600, ""},
+		"UTF-16 without a mark": {wide(key), 0o600, "UTF-16"},
+		"world-readable":        {key, 0o644, "open to every user"},
+		"world-writable":        {key, 0o602, "open to every user"},
+		"short":                 {"AAAA", 0o600, ":1: not a base64 key"},
+		"not base64":            {"# key\nhello", 0o600, ":2: not a base64 key"},
+		"empty":                 {"# nothing\n", 0o600, "no key"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			path := filepath.Join(t.TempDir(), "gossip.key")
