@@ -12,6 +12,9 @@ import (
 	"path/filepath"
 	"regexp"
 	"strings"
+	"unicode/utf8"
+
+	"github.com/poplin-net/poplin/schema/text"
 )
 
 // The default paths of a host.
@@ -36,7 +39,7 @@ type Settings struct {
 
 // LoadSettings reads a file of settings. Relative names of files in it are relative to its directory.
 func LoadSettings(file string) (Settings, error) {
-	content, err := os.ReadFile(file)
+	content, err := readText(file)
 	if errors.Is(err, fs.ErrNotExist) {
 		return Settings{}, fmt.Errorf("%w; `poplin sync setup` writes it", err)
 	}
@@ -57,6 +60,25 @@ func LoadSettings(file string) (Settings, error) {
 		}
 	}
 	return s, nil
+}
+
+// readText reads a file that a person may have saved, see text.Decode. It returns keys of gpg that are no text as they are.
+func readText(file string) ([]byte, error) {
+	content, err := os.ReadFile(file)
+	if err != nil || isOpenPGPPacket(content) {
+		return content, err
+	}
+
+	if content, err = text.Decode(content); err != nil {
+		return nil, fmt.Errorf("%s: %w", file, err)
+	}
+	return content, nil
+}
+
+// isOpenPGPPacket reports whether content is binary output of gpg. The first byte of a packet has its
+// highest bit set (RFC 9580, 4.2). No key starts with the packets that look like byte order marks.
+func isOpenPGPPacket(content []byte) bool {
+	return len(content) > 0 && content[0] >= 0x80 && content[0] < 0xef
 }
 
 // The names under which Setup keeps copies of the files that Settings refer to.
@@ -84,6 +106,8 @@ func (s Settings) Check() error {
 
 	signed := s.SSHSigners != "" || s.GPGKeys != ""
 	switch {
+	case !utf8.ValidString(s.URL + " " + s.Branch + " " + s.Path): // JSON would save other names
+		return errors.New("the URL, --branch and --path must be UTF-8; rename the branch or directory")
 	case badBranch.MatchString(s.Branch):
 		return fmt.Errorf("--branch: %q is not the name of a branch", s.Branch)
 	case !filepath.IsLocal(s.subdirectory()) || strings.ContainsAny(s.Path, "\x00\n"):

@@ -55,7 +55,7 @@ func (s *Setup) stage(ctx context.Context) error {
 			continue
 		}
 
-		content, err := os.ReadFile(*field)
+		content, err := readText(*field)
 		if err != nil {
 			return err
 		}

@@ -1,7 +1,6 @@
 package gitsync
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"os"
@@ -21,10 +20,19 @@ func (g *gitSource) checkSignature(ctx context.Context, commit string) error {
 	// The program false rejects the formats for which there are no keys, whatever keyring the user has.
 	sshProgram := "false"
 	gpgProgram := "false"
+	signers := os.DevNull
 	var env, files []string
 
+	// The programs get decoded copies of the files.
+	home, err := os.MkdirTemp("", "poplin-keys-")
+	if err != nil {
+		return err
+	}
+	defer os.RemoveAll(home)
+
 	if s.SSHSigners != "" {
-		if err := checkSSHSigners(s.SSHSigners); err != nil {
+		signers = filepath.Join(home, sshSignersFile)
+		if err := copySSHSigners(s.SSHSigners, signers); err != nil {
 			return err
 		}
 		sshProgram = "ssh-keygen"
@@ -32,12 +40,6 @@ func (g *gitSource) checkSignature(ctx context.Context, commit string) error {
 	}
 
 	if s.GPGKeys != "" {
-		home, err := os.MkdirTemp("", "poplin-gpg-")
-		if err != nil {
-			return err
-		}
-		defer os.RemoveAll(home)
-
 		if err := importGPGKeys(ctx, home, s.GPGKeys); err != nil {
 			return err
 		}
@@ -47,7 +49,7 @@ func (g *gitSource) checkSignature(ctx context.Context, commit string) error {
 	}
 
 	c := g.git("-c", "gpg.ssh.program="+sshProgram, "-c", "gpg.openpgp.program="+gpgProgram, "-c", "gpg.x509.program=false",
-		"-c", "gpg.ssh.allowedSignersFile="+cmp.Or(s.SSHSigners, os.DevNull), "verify-commit", commit)
+		"-c", "gpg.ssh.allowedSignersFile="+signers, "verify-commit", commit)
 	c.env = append(c.env, env...)
 	if _, err := c.run(ctx); exitCode(err) <= 0 {
 		return err
@@ -56,13 +58,14 @@ func (g *gitSource) checkSignature(ctx context.Context, commit string) error {
 		"review the commit, and push a signed one on top of it")
 }
 
-// checkSSHSigners finds the faults of this host that git would report like a bad signature.
-func checkSSHSigners(file string) error {
+// copySSHSigners writes a decoded copy. It finds the faults of this host that git would
+// report like a bad signature.
+func copySSHSigners(file, target string) error {
 	if _, err := exec.LookPath("ssh-keygen"); err != nil {
 		return errNotInstalled("ssh-keygen")
 	}
 
-	content, err := os.ReadFile(file)
+	content, err := readText(file)
 	if err != nil {
 		return err
 	}
@@ -73,16 +76,25 @@ func checkSSHSigners(file string) error {
 			return fmt.Errorf("%s: each line must start with a name, as in: ada@example.com %s AAAA…", file, fields[0])
 		}
 	}
-	return nil
+	return os.WriteFile(target, content, 0o600)
 }
 
-// importGPGKeys creates a keyring in an empty directory. gpg starts no agent and fetches no keys with it.
+// importGPGKeys creates a keyring in a new directory. gpg starts no agent and fetches no keys with it.
 func importGPGKeys(ctx context.Context, home, file string) error {
 	if err := os.WriteFile(filepath.Join(home, "gpg.conf"), []byte("no-autostart\ntrust-model always\n"), 0o600); err != nil {
 		return err
 	}
 
-	c := command{args: []string{"gpg", "--homedir", home, "--batch", "--quiet", "--import", "--", file}}
+	content, err := readText(file)
+	if err != nil {
+		return err
+	}
+	decoded := filepath.Join(home, gpgKeysFile)
+	if err := os.WriteFile(decoded, content, 0o600); err != nil {
+		return err
+	}
+
+	c := command{args: []string{"gpg", "--homedir", home, "--batch", "--quiet", "--import", "--", decoded}}
 	if _, err := c.run(ctx); err != nil {
 		return fmt.Errorf("%s: %w", file, err)
 	}

@@ -35,6 +35,33 @@ func TestSSHSigners(t *testing.T) {
 
 	shell(t, keys, `echo "bob $(cat bob.pub)" >signers`)
 	a.accepts(o.head())
+
+	signers := shell(t, keys, `echo "ada $(cat ada.pub)"`)
+	write(t, signed.SSHSigners, asUTF16(signers+"\r\n"))
+	a.accepts(o.commit(":", "-S"+keys+"/ada"))
+}
+
+// asUTF16 returns ASCII text as PowerShell saves it.
+func asUTF16(s string) string {
+	return "\xff\xfe" + strings.Join(strings.Split(s, ""), "\x00") + "\x00"
+}
+
+func TestFilesFromWindows(t *testing.T) {
+	file := filepath.Join(t.TempDir(), "file")
+	write(t, file, asUTF16(`{"url": "/srv/git"}`+"\r\n"))
+	if s, err := LoadSettings(file); err != nil || s.URL != "/srv/git" {
+		t.Errorf("settings %+v, %v", s, err)
+	}
+
+	const binaryKey = "\x98\x33\x04\r\n"
+	write(t, file, binaryKey)
+	if got, err := readText(file); err != nil || string(got) != binaryKey {
+		t.Errorf("a binary key became %q, %v", got, err)
+	}
+
+	if err := (Settings{URL: "/srv/git", Branch: "gr\xfcn", NoSignatures: true}).Check(); err == nil {
+		t.Error("a branch in Latin-1 is accepted, but cannot be saved")
+	}
 }
 
 func TestGPGKeys(t *testing.T) {
