@@ -19,6 +19,7 @@ import (
 	"github.com/poplin-net/poplin/schema"
 	"github.com/poplin-net/poplin/schema/parser"
 	"github.com/poplin-net/poplin/schema/source"
+	"github.com/poplin-net/poplin/schema/text"
 )
 
 // The first documents of a cluster, as formats.
@@ -199,9 +200,10 @@ func writeNextSteps(out io.Writer, addresses []netip.Addr, self int) {
 	for i, a := range addresses {
 		host := strings.TrimSuffix(netip.AddrPortFrom(a, 0).String(), ":0") // IPv6 in brackets
 		if i != self {
-			printf(out, "  scp -rp /etc/poplin/config /etc/poplin/gossip.key root@%s:/etc/poplin/ && ssh -n root@%s systemctl enable --now poplin\n", host, a)
+			printf(out, "  %s && %s\n", text.Command("scp -rp /etc/poplin/config /etc/poplin/gossip.key %s", "root@"+host+":/etc/poplin/"),
+				text.Command("ssh -n %s systemctl enable --now poplin", "root@"+a.String()))
 		}
-		urls = append(urls, "http://"+host+":30000")
+		urls = append(urls, text.Command("%s", "http://"+host+":30000"))
 	}
 	printf(out, "  systemctl enable --now poplin poplin-hello\n  curl -sS --retry 5 --retry-all-errors %s\n", strings.Join(urls, " "))
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/api"
 	"github.com/poplin-net/poplin/cmd/poplin/lab"
 	"github.com/poplin-net/poplin/reconciler/view"
+	"github.com/poplin-net/poplin/schema/text"
 )
 
 func newLabStatusCommand(name *string) *cobra.Command {
@@ -52,7 +53,7 @@ func labStatusJSON(cmd *cobra.Command, client *lab.Client, hosts []lab.HostInfo)
 			status = api.Status{APIVersion: api.APIVersion, Kind: "Status", Node: h.Name, Problems: []view.Problem{
 				{
 					Code: "daemon-unreachable", Subject: "host", Critical: true,
-					What: fmt.Sprintf("daemon %s: %v", h.DaemonState, err), Remedy: "poplin lab start " + h.Name,
+					What: fmt.Sprintf("daemon %s: %v", h.DaemonState, err), Remedy: text.Command("poplin lab start -- %s", h.Name),
 				},
 			}}
 		}

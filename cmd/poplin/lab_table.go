@@ -14,6 +14,7 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/api"
 	"github.com/poplin-net/poplin/cmd/poplin/lab"
 	"github.com/poplin-net/poplin/schema"
+	"github.com/poplin-net/poplin/schema/text"
 )
 
 // writeLab prints a table of the nodes, and a table of the services as the
@@ -83,7 +84,7 @@ func podsText(pods []api.Pod) string {
 func writeLabHints(out io.Writer, o lab.Options, hosts []lab.HostInfo, config *schema.Config) {
 	nameFlag := ""
 	if o.Name != lab.DefaultName {
-		nameFlag = " --name " + o.Name
+		nameFlag = text.Command(" --name %s", o.Name)
 	}
 	hints := serviceHints("poplin lab exec"+nameFlag, hosts, config)
 	watch := ""
@@ -107,6 +108,8 @@ func writeLabHints(out io.Writer, o lab.Options, hosts []lab.HostInfo, config *s
 	}
 }
 
+func curlCommand(address string) string { return text.Command("curl -s %s", "http://"+address+"/") }
+
 // serviceHints returns commands that use the first service with a node port: from
 // outside at that port, and from a pod at the cluster IP.
 func serviceHints(exec string, hosts []lab.HostInfo, config *schema.Config) []string {
@@ -115,11 +118,12 @@ func serviceHints(exec string, hosts []lab.HostInfo, config *schema.Config) []st
 			if p.NodePort == 0 || p.Protocol != schema.TCP || len(hosts[0].Addresses) == 0 {
 				continue
 			}
-			hints := []string{fmt.Sprintf("%s client -- curl -s http://%s/", exec, netip.AddrPortFrom(hosts[0].Addresses[0], p.NodePort))}
+			hints := []string{exec + " client -- " + curlCommand(netip.AddrPortFrom(hosts[0].Addresses[0], p.NodePort).String())}
 			i := slices.IndexFunc(config.Pods, func(pod *schema.Pod) bool { return !pod.HostNetwork })
 			if i >= 0 && len(service.ClusterIPs) > 0 {
 				pod, address := config.Pods[i], netip.AddrPortFrom(service.ClusterIPs[0], p.Port).String()
-				hints = append(hints, fmt.Sprintf("%s %s --pod %s -- curl -s http://%s/", exec, pod.NodeName, pod.Name, strings.TrimSuffix(address, ":80")))
+				inPod := text.Command("%s --pod %s", pod.NodeName, pod.Name.String())
+				hints = append(hints, exec+" "+inPod+" -- "+curlCommand(strings.TrimSuffix(address, ":80")))
 			}
 			return hints
 		}

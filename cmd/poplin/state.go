@@ -4,7 +4,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"os"
 
 	"github.com/spf13/cobra"
 
@@ -40,7 +39,7 @@ func newStateCommand() *cobra.Command {
 
 func readState(path string) (api.State, error) {
 	var state api.State
-	text, err := os.ReadFile(path)
+	text, err := readText(path)
 	if err != nil {
 		return state, err
 	}

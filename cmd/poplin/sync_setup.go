@@ -64,8 +64,9 @@ The exit code is 3 if the newest revision is refused, and 7 if it is held back.`
 
 func (f *syncSetupFlags) run(c *cobra.Command, args []string) (err error) {
 	if f.URL = args[0]; f.URL == "-" {
-		line, _ := bufio.NewReader(c.InOrStdin()).ReadString('\n') // Check rejects an empty URL
-		f.URL = strings.TrimSpace(line)
+		if f.URL, err = readLine(c.InOrStdin()); err != nil { // Check rejects an empty URL
+			return err
+		}
 	}
 	if err := errors.Join(f.Settings.Check(), f.Request.Check()); err != nil {
 		return err
@@ -97,7 +98,7 @@ func (f *syncSetupFlags) run(c *cobra.Command, args []string) (err error) {
 
 // installGossipKey copies the file from to the key file, which it never replaces. If from is "", the key file must exist.
 func installGossipKey(from, keyFile string) error {
-	installed, err := os.ReadFile(keyFile)
+	installed, err := readText(keyFile)
 	missing := errors.Is(err, fs.ErrNotExist)
 	switch {
 	case missing && from == "":
@@ -106,7 +107,7 @@ func installGossipKey(from, keyFile string) error {
 		return err
 	}
 
-	key, err := os.ReadFile(from)
+	key, err := readText(from)
 	switch {
 	case err != nil:
 		return err

@@ -86,7 +86,8 @@ func runSyncAgent(t *testing.T, origin, dir string) {
 
 func TestInstallGossipKey(t *testing.T) {
 	t.Chdir(t.TempDir())
-	for name, content := range map[string][]byte{"first": newKey(), "second": newKey(), "text": []byte("text\n")} {
+	key := newKey()
+	for name, content := range map[string][]byte{"first": key, "windows": asUTF16(string(key)), "second": newKey(), "text": []byte("text\n")} {
 		if err := createFile(name, content, 0o644); err != nil {
 			t.Fatal(err)
 		}
@@ -98,6 +99,7 @@ func TestInstallGossipKey(t *testing.T) {
 		{"first", ""},
 		{"second", "differs from"},
 		{"first", ""},
+		{"windows", ""},
 		{"", ""},
 	} {
 		err := installGossipKey(step.from, "installed")

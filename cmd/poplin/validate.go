@@ -8,6 +8,7 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/internal/hostfit"
 	"github.com/poplin-net/poplin/schema"
 	"github.com/poplin-net/poplin/schema/parser"
+	"github.com/poplin-net/poplin/schema/source"
 )
 
 // validation is the JSON output of validate.
@@ -37,11 +38,11 @@ func newValidateCommand() *cobra.Command {
 		Example: "  poplin validate examples/quickstart\n  poplin validate --strict -o json .\n  kustomize build . | poplin validate -",
 		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			tree, err := readTree(cmd, args[0])
+			tree, err := readSource(cmd, args[0])
 			if err != nil {
 				return err
 			}
-			return validate(cmd.OutOrStdout(), tree.Files, output == "json", strict)
+			return validate(cmd.OutOrStdout(), tree, output == "json", strict)
 		},
 	}
 	outputFlag(cmd, &output)
@@ -49,9 +50,10 @@ func newValidateCommand() *cobra.Command {
 	return cmd
 }
 
-func validate(out io.Writer, files []schema.File, asJSON, strict bool) error {
+func validate(out io.Writer, tree source.Tree, asJSON, strict bool) error {
 	parser := parser.New()
-	config, diagnostics := parser.Parse(files)
+	config, diagnostics := parser.Parse(tree.Files)
+	diagnostics = append(diagnostics, tree.Warnings...)
 	if config != nil {
 		diagnostics = append(diagnostics, hostfit.Warnings(config)...)
 	}

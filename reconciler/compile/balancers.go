@@ -10,6 +10,7 @@ import (
 	"github.com/poplin-net/poplin/reconciler/services"
 	"github.com/poplin-net/poplin/reconciler/view"
 	"github.com/poplin-net/poplin/schema"
+	"github.com/poplin-net/poplin/schema/text"
 )
 
 // announcedHere returns the load-balancer addresses that this node announces.
@@ -122,7 +123,7 @@ func (b *builder) reportBrokenPoolLinks() {
 
 		fault, remedy := "has no carrier", "check its cable and switch"
 		if !l.NoCarrier {
-			fault, remedy = "does not forward packets", fmt.Sprintf("sysctl -w net/ipv4/conf/%s/forwarding=1", l.Name)
+			fault, remedy = "does not forward packets", text.Command("sysctl -w net/ipv4/conf/%s/forwarding=1", l.Name)
 		}
 		b.report(view.Problem{
 			Code: "load-balancer-link-down", Subject: "link " + l.Name, Critical: slices.ContainsFunc(addressesOf(b.announced), pool.Contains),

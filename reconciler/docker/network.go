@@ -13,6 +13,7 @@ import (
 	"strconv"
 
 	"github.com/poplin-net/poplin/reconciler/view"
+	"github.com/poplin-net/poplin/schema/text"
 )
 
 // Network is a Docker network with a bridge.
@@ -98,7 +99,7 @@ func (c *Client) ensure(ctx context.Context, n *Network) (problem view.Problem, 
 	case missing:
 	case have.Labels[managedLabel] == "":
 		problem.What = "Docker has another network " + n.Name
-		problem.Remedy = "docker network rm " + n.Name
+		problem.Remedy = text.Command("docker network rm -- %s", n.Name)
 		return problem, nil
 	case have.includes(want):
 		return problem, nil
@@ -109,7 +110,7 @@ func (c *Client) ensure(ctx context.Context, n *Network) (problem view.Problem, 
 		}
 		if !removed {
 			problem.What = fmt.Sprintf("Docker's network %s has to be created again, because its subnets or MTU changed or Docker was upgraded, but it has containers", n.Name)
-			problem.Remedy = fmt.Sprintf("remove the containers, stopped ones too: docker ps --all --filter network=%s", n.Name)
+			problem.Remedy = text.Command("remove the containers, stopped ones too: docker ps --all --filter network=%s", n.Name)
 			return problem, nil
 		}
 	}

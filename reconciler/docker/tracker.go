@@ -12,6 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/poplin-net/poplin/reconciler/view"
+	"github.com/poplin-net/poplin/schema/text"
 )
 
 // tracker has what events, lists and inspections say about the running containers. It sends no requests.
@@ -162,7 +163,7 @@ func (t *tracker) problems() []view.Problem {
 				Code: "docker-not-answering", Subject: "container " + name,
 				What: fmt.Sprintf("container %s cannot join or may be out of date, because Docker does not describe it: %v",
 					name, c.failure),
-				Remedy: fmt.Sprintf("if `docker inspect %s` fails too, remove the container or restart Docker", name),
+				Remedy: text.Command("if `docker inspect -- %s` fails too, remove the container or restart Docker", name),
 			})
 		}
 	}

@@ -13,6 +13,7 @@ import (
 
 	"github.com/poplin-net/poplin/reconciler"
 	"github.com/poplin-net/poplin/reconciler/object"
+	"github.com/poplin-net/poplin/schema/text"
 )
 
 // loopback is the index of lo in every network namespace.
@@ -146,7 +147,7 @@ func (t *Target) namespaceConflict(b boundNamespace) reconciler.Conflict {
 		what = fmt.Sprintf("%s/%s exists and is no network namespace", t.options.NetnsDir, b.name)
 	}
 	return reconciler.Conflict{
-		Key: object.Namespace{Name: b.name}, What: what, Remedy: "ip netns delete " + b.name,
+		Key: object.Namespace{Name: b.name}, What: what, Remedy: text.Command("ip netns delete %s", b.name),
 	}
 }
 

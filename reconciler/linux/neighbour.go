@@ -12,6 +12,7 @@ import (
 
 	"github.com/poplin-net/poplin/reconciler"
 	"github.com/poplin-net/poplin/reconciler/object"
+	"github.com/poplin-net/poplin/schema/text"
 )
 
 // vtepEntries reads the permanent neighbours and the FDB entries of managed
@@ -148,7 +149,7 @@ func (t *Target) applyProxyNeighbour(p object.ProxyNeighbour, remove bool) error
 			return &reconciler.ConflictError{Conflict: reconciler.Conflict{
 				Key:    p.Key(),
 				What:   fmt.Sprintf("a proxy neighbour %s on %s already exists and was not created by poplin", p.Address, p.Link),
-				Remedy: fmt.Sprintf("ip neighbour delete proxy %s dev %s", p.Address, p.Link),
+				Remedy: text.Command("ip neighbour delete proxy %s dev %s", p.Address.String(), p.Link),
 			}}
 		}
 	}

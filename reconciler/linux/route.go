@@ -13,6 +13,7 @@ import (
 
 	"github.com/poplin-net/poplin/reconciler"
 	"github.com/poplin-net/poplin/reconciler/object"
+	"github.com/poplin-net/poplin/schema/text"
 )
 
 // metricOf returns the metric of a route for which none is given: 0 for IPv4,
@@ -170,7 +171,7 @@ func (c *conn) foreignRoutes(family int) (map[netip.Prefix]netlink.Route, error)
 func routeConflict(r object.Route, existing netlink.Route) reconciler.Conflict {
 	command := "ip route delete " + r.Destination.String()
 	if r.Netns != "" {
-		command = "ip -n " + r.Netns + " route delete " + r.Destination.String()
+		command = text.Command("ip -n %s route delete %s", r.Netns, r.Destination.String())
 	}
 	return reconciler.Conflict{
 		Key:    r.Key(),

@@ -19,6 +19,7 @@ import (
 	"github.com/poplin-net/poplin/reconciler/view"
 	"github.com/poplin-net/poplin/reconciler/wireguard"
 	"github.com/poplin-net/poplin/schema"
+	"github.com/poplin-net/poplin/schema/text"
 )
 
 // targets are the reconciler's targets, which observe and change objects.
@@ -103,7 +104,7 @@ func (t targets) Problems(report.Snapshot) []view.Problem {
 		out = append(out, view.Problem{
 			Code: "pod-unreadable", Subject: pod,
 			What:   fmt.Sprintf("the network of %s is not repaired: %v", pod, unreadable[netns]),
-			Remedy: fmt.Sprintf("stop the process in the pod that changes it, and run `ip -n %s address flush dev eth0`", netns),
+			Remedy: text.Command("stop the process in the pod that changes it, and run `ip -n %s address flush dev eth0`", netns),
 		})
 	}
 	return out

@@ -13,6 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
+	"github.com/poplin-net/poplin/schema/text"
 )
 
 // Action is what the keeper does for a Request.
@@ -77,7 +78,7 @@ func Open(name string) (*Client, error) {
 func (d Directory) Client() (*Client, error) {
 	keeper, err := d.keeper()
 	if errors.Is(err, ErrNotRunning) {
-		err = fmt.Errorf("%w; `poplin lab up --name %s DIR` starts it", err, d.name)
+		err = fmt.Errorf("%w; `%s` starts it", err, text.Command("poplin lab up --name %s DIR", d.name))
 	}
 	return &Client{d, keeper.PID}, err
 }

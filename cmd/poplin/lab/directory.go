@@ -13,6 +13,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/poplin-net/poplin/schema/text"
 )
 
 // maxSocketPath is the longest path of a socket without its final 0 (unix(7)).
@@ -137,7 +139,8 @@ func (d Directory) keeper() (identity, error) {
 		return identity{}, fmt.Errorf("lab %s: %w", d.name, ErrNotRunning)
 	}
 	if s.Version != stateVersion {
-		err = fmt.Errorf("lab %s was started by another version of poplin; `poplin lab down --name %s` removes it", d.name, d.name)
+		err = fmt.Errorf("lab %s was started by another version of poplin; `%s` removes it",
+			d.name, text.Command("poplin lab down --name %s", d.name))
 	}
 	return found, err
 }

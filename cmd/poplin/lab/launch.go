@@ -12,6 +12,8 @@ import (
 	"syscall"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/poplin-net/poplin/schema/text"
 )
 
 // Launched is a lab that this process started.
@@ -58,7 +60,7 @@ func launch(d Directory, lab *Lab) (keeper *child, err error) {
 	}
 	defer unlock()
 	if _, err := d.keeper(); err == nil {
-		return nil, fmt.Errorf("runs already; `poplin lab down --name %s` removes it", lab.Name)
+		return nil, fmt.Errorf("runs already; `%s` removes it", text.Command("poplin lab down --name %s", lab.Name))
 	} else if !errors.Is(err, ErrNotRunning) {
 		return nil, err
 	}

@@ -18,6 +18,7 @@ import (
 	"github.com/poplin-net/poplin/schema"
 	"github.com/poplin-net/poplin/schema/parser"
 	"github.com/poplin-net/poplin/schema/source"
+	"github.com/poplin-net/poplin/schema/text"
 )
 
 // readTree reads a directory of documents. It returns an empty Config for an
@@ -90,7 +91,12 @@ func copyTree(from, to, backend string) error {
 // port, which belongs to the old backend. It returns content itself if the file
 // has no Cluster.
 func setBackend(name string, content []byte, backend string) ([]byte, error) {
-	decoder := yaml.NewDecoder(bytes.NewReader(content)) // JSON is YAML
+	decoded, err := text.Decode(content)
+	if err != nil {
+		return nil, err
+	}
+
+	decoder := yaml.NewDecoder(bytes.NewReader(decoded)) // JSON is YAML
 	var documents []map[string]any
 	changed := false
 	for {

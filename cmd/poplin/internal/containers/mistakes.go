@@ -16,6 +16,7 @@ import (
 	"github.com/poplin-net/poplin/reconciler/docker"
 	"github.com/poplin-net/poplin/reconciler/view"
 	"github.com/poplin-net/poplin/schema"
+	"github.com/poplin-net/poplin/schema/text"
 )
 
 // Mistakes reports what keeps containers from working as their users expect, although Docker answers.
@@ -58,7 +59,7 @@ func wrongNetwork(c docker.Container, network string) []view.Problem {
 		p.Remedy = fmt.Sprintf("write `%s: {external: true}` under the top-level `networks` of the compose file", network)
 	case slices.ContainsFunc(slices.Collect(maps.Keys(c.Labels)), isOurs):
 		p.What = fmt.Sprintf("container %s has labels of Poplin, but is no pod: it is not on the network %s", c.Name, network)
-		p.Remedy = fmt.Sprintf("start it with `--network %s`, or `network_mode: %[1]s` in compose", network)
+		p.Remedy = text.Command("start it with `--network %s`", network) + ", or `network_mode: " + network + "` in compose"
 	default:
 		return nil
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/planner"
 	"github.com/poplin-net/poplin/reconciler/view"
 	"github.com/poplin-net/poplin/reconciler/wake"
+	"github.com/poplin-net/poplin/schema/text"
 )
 
 const (
@@ -206,7 +207,7 @@ func (p *Plugins) Problems() []view.Problem {
 			out = append(out, view.Problem{
 				Code: "container-label", Subject: "container " + c.Name,
 				What:   fmt.Sprintf("the label %s of container %s is ignored: podman tells it only after the start", label, c.Name),
-				Remedy: fmt.Sprintf("start the container with --network %s:label.%s", c.Network, label),
+				Remedy: text.Command("start the container with --network %s", c.Network+":label."+label),
 			})
 		}
 	}
@@ -214,10 +215,10 @@ func (p *Plugins) Problems() []view.Problem {
 }
 
 func labelsProblem(c api.Container, cause string) view.Problem {
-	remedy := fmt.Sprintf("make that command work, or run `podman restart %s` with flags such as --root before the word restart", c.Name)
+	remedy := text.Command("make that command work, or run `podman restart -- %s` with flags such as --root before the word restart", c.Name)
 	if cause == "" {
 		cause = "the plugin's process that reads them has not answered"
-		remedy = fmt.Sprintf("podman restart %s; a systemd unit that starts the container must not kill its other processes", c.Name)
+		remedy = text.Command("podman restart -- %s; a systemd unit that starts the container must not kill its other processes", c.Name)
 	}
 
 	return view.Problem{

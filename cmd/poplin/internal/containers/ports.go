@@ -16,6 +16,7 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/planner"
 	"github.com/poplin-net/poplin/reconciler/view"
 	"github.com/poplin-net/poplin/schema"
+	"github.com/poplin-net/poplin/schema/text"
 )
 
 const (
@@ -274,7 +275,7 @@ func (p *Ports) Problems() []view.Problem {
 				Code: "container-port-unknown", Subject: "container " + m.container,
 				What: fmt.Sprintf("container %s has no network, because policies need its port of Docker's bridge: %v",
 					m.container, m.err),
-				Remedy: "docker restart " + m.container,
+				Remedy: text.Command("docker restart -- %s", m.container),
 			})
 		}
 	}

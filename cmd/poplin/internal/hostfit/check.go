@@ -8,6 +8,7 @@ import (
 
 	"github.com/poplin-net/poplin/reconciler/view"
 	"github.com/poplin-net/poplin/schema"
+	"github.com/poplin-net/poplin/schema/text"
 )
 
 // Finding is a way in which a revision does not fit the host.
@@ -157,14 +158,14 @@ func (c *checker) checkUnderlay() {
 			c.report(view.Problem{
 				Code: "underlay-down", Subject: "link " + l.Name, Critical: true,
 				What:   fmt.Sprintf("link %s, which has the address of this node, is down", l.Name),
-				Remedy: fmt.Sprintf("ip link set %s up  # or check its cable or VPN", l.Name),
+				Remedy: text.Command("ip link set %s up  # or check its cable or VPN", l.Name),
 			})
 		}
 		if l.NoForwarding && hasIPv4 {
 			c.report(view.Problem{
 				Code: "forwarding-off", Subject: "link " + l.Name, Critical: true,
 				What:   fmt.Sprintf("link %s does not forward packets to pods", l.Name),
-				Remedy: fmt.Sprintf("sysctl -w net/ipv4/conf/%s/forwarding=1  # and correct the program that switched it off", l.Name),
+				Remedy: text.Command("sysctl -w net/ipv4/conf/%s/forwarding=1  # and correct the program that switched it off", l.Name),
 			})
 		}
 	}
