@@ -87,7 +87,8 @@ func runSyncAgent(t *testing.T, origin, dir string) {
 func TestInstallGossipKey(t *testing.T) {
 	t.Chdir(t.TempDir())
 	key := newKey()
-	for name, content := range map[string][]byte{"first": key, "windows": asUTF16(string(key)), "second": newKey(), "text": []byte("text\n")} {
+	files := map[string][]byte{"first": key, "windows": asUTF16(string(key)), "second": newKey(), "text": []byte("text\n")}
+	for name, content := range files {
 		if err := createFile(name, content, 0o644); err != nil {
 			t.Fatal(err)
 		}

@@ -66,7 +66,7 @@ func Plan(in PlanInput) (api.Plan, error) {
 		Rollout:  pace,
 		Withheld: withheld, Problems: append(misfits, result.Problems...), Notes: planNotes(in.Current, inputs, result),
 	}
-	p.Problems = slices.Concat(p.Problems, unenforcedPolicies(next), hiddenClients(next))
+	p.Problems = slices.Concat(p.Problems, unenforcedPolicies(next), unappliedDocuments(revision.State{Current: next}), hiddenClients(next))
 	for _, c := range conflicts {
 		p.Conflicts = append(p.Conflicts, conflictProblem(c, ops))
 	}
