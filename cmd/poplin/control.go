@@ -28,8 +28,15 @@ func newControlCommand(use, short, example string, args cobra.PositionalArgs, as
 }
 
 func newReloadCommand() *cobra.Command {
-	return newControlCommand("reload", "Make the daemon read the documents again", "poplin reload", cobra.NoArgs,
+	c := newControlCommand("reload", "Make the daemon read the documents now", "poplin reload", cobra.NoArgs,
 		func(ctx context.Context, c *api.Client, _ []string) error { return c.Reload(ctx) })
+
+	c.Long = `Make the daemon read the documents now, without waiting until the directory has
+been quiet for a second. Run it when all files are written. The daemon still
+waits while git or rsync is writing.
+
+The command returns before the change is applied; "poplin wait" waits for that.`
+	return c
 }
 
 func newAckCommand() *cobra.Command {
