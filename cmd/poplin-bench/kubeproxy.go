@@ -266,7 +266,7 @@ func (c *comparison) idle(ctx context.Context, all []*contestant) error {
 	}
 
 	after, err := lab.usage(ctx, "node-1")
-	spent := after.user + after.kernel - podsBefore.user - podsBefore.kernel
+	spent := (after.user - podsBefore.user) + (after.kernel - podsBefore.kernel)
 	c.report.add(ownColumn, fmt.Sprintf("%d pods: idle processor time (%% of a core)", pods), 100*spent/period.Seconds())
 	return errors.Join(err, ctx.Err())
 }

@@ -22,6 +22,9 @@ type poplinProxy struct {
 	size    size
 }
 
+// pinnedSubnet saves the time for claiming one. A node of Kubernetes is given its subnet, too.
+const pinnedSubnet = "{apiVersion: poplin/v1alpha1, kind: Subnet, metadata: {name: node-1}, spec: {node: node-1, cidrs: [10.244.1.0/24]}}"
+
 // writeDocuments writes the directory and the key of a new node.
 func (p *poplinProxy) writeDocuments(n *node) error {
 	key := make([]byte, 32)
@@ -29,6 +32,7 @@ func (p *poplinProxy) writeDocuments(n *node) error {
 	err := errors.Join(
 		os.WriteFile(n.path("key"), []byte(base64.StdEncoding.EncodeToString(key)), 0o600),
 		os.Mkdir(n.path("documents"), 0o755),
+		os.WriteFile(n.path("documents", "subnet.yaml"), []byte(pinnedSubnet), 0o644),
 	)
 
 	for file, text := range p.size.documents(n.address) {
