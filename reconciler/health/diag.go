@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"net/netip"
 
-	"github.com/mdlayher/netlink"
 	"golang.org/x/sys/unix"
 )
 
@@ -22,33 +21,50 @@ var errNoDiag = errors.New("the kernel has no inet_diag")
 
 // diag queries the sockets of a network namespace: the one of the thread that
 // opened it, wherever it is used.
+//
+// The kernel answers while a request is sent, so diag does without Go's poller. A netlink
+// library takes twice as long, and these checks are a third of the work of an idle node
+// with 250 containers.
 type diag struct {
-	*netlink.Conn
+	socket int
 	device uint32 // index of the link on which connections arrive
 }
 
 // openDiag opens a diag for the calling thread's namespace. It also finds
 // sockets that are bound to the link with index device; 0: none.
 func openDiag(device int) (*diag, error) {
-	conn, err := netlink.Dial(unix.NETLINK_SOCK_DIAG, nil)
+	socket, err := unix.Socket(unix.AF_NETLINK, unix.SOCK_RAW|unix.SOCK_CLOEXEC|unix.SOCK_NONBLOCK, unix.NETLINK_SOCK_DIAG)
 	if err != nil {
 		return nil, fmt.Errorf("sock_diag: %w", err)
 	}
-	d := &diag{conn, uint32(device)}
-	// A kernel without inet_diag answers every request like one for a port without
-	// a listener. A request for all listeners tells the two apart.
-	_, err = d.request(netip.IPv4Unspecified(), 0, netlink.Dump)
-	switch {
-	case errors.Is(err, unix.ENOENT):
-		err = errNoDiag
-	case err != nil:
-		err = fmt.Errorf("sock_diag: %w", err)
-	default:
-		return d, nil
+
+	d := &diag{socket, uint32(device)}
+	if err := d.checkSupport(); err != nil {
+		d.Close()
+		return nil, err
 	}
-	conn.Close()
-	return nil, err
+	return d, nil
 }
+
+// checkSupport asks for all listeners. A kernel without inet_diag answers every other
+// request like one for a port without a listener.
+func (d *diag) checkSupport() error {
+	_, err := d.request(netip.IPv4Unspecified(), 0, unix.NLM_F_DUMP)
+	if errors.Is(err, unix.ENOENT) {
+		return errNoDiag
+	}
+
+	for err == nil { // discard the rest of the answer
+		_, err = unix.Read(d.socket, make([]byte, 1))
+	}
+	if !errors.Is(err, unix.EAGAIN) {
+		return fmt.Errorf("sock_diag: %w", err)
+	}
+	return nil
+}
+
+// Close implements portCheck.
+func (d *diag) Close() error { return unix.Close(d.socket) }
 
 // missing implements listeners. A port has a listener if a connection to it at
 // one of the addresses would be accepted.
@@ -75,17 +91,22 @@ func (d *diag) missing(addresses []netip.Addr, ports []uint16) ([]uint16, error)
 // including dual-stack sockets (inet_diag_find_one_icsk in
 // net/ipv4/inet_diag.c).
 func (d *diag) listens(a netip.Addr, port uint16) (bool, error) {
-	found, err := d.request(a, port, 0)
+	state, err := d.request(a, port, 0)
 	if errors.Is(err, unix.ENOENT) {
 		return false, nil
 	}
-	return len(found) > 0 && len(found[0].Data) > 1 && found[0].Data[1] == tcpListen, err
+	return state == tcpListen, err
 }
 
-// request sends an inet_diag request. Addresses and ports are in network byte
-// order, everything else in host byte order.
-func (d *diag) request(local netip.Addr, port uint16, flags netlink.HeaderFlags) ([]netlink.Message, error) {
-	b := make([]byte, diagRequest)
+// request sends an inet_diag request, and returns the state of the first socket in the answer,
+// or 0. Addresses and ports are in network byte order, everything else in host byte order.
+func (d *diag) request(local netip.Addr, port, flags uint16) (state byte, err error) {
+	var message [unix.NLMSG_HDRLEN + diagRequest]byte
+	header, b := message[:unix.NLMSG_HDRLEN], message[unix.NLMSG_HDRLEN:]
+	binary.NativeEndian.PutUint32(header, uint32(len(message)))
+	binary.NativeEndian.PutUint16(header[4:], sockDiagByFamily)
+	binary.NativeEndian.PutUint16(header[6:], unix.NLM_F_REQUEST|flags)
+
 	b[0], b[1] = unix.AF_INET, unix.IPPROTO_TCP
 	if local.Is6() {
 		b[0] = unix.AF_INET6
@@ -95,5 +116,19 @@ func (d *diag) request(local netip.Addr, port uint16, flags netlink.HeaderFlags)
 	copy(b[12:], local.AsSlice())
 	binary.NativeEndian.PutUint32(b[44:], d.device)
 	binary.NativeEndian.PutUint64(b[48:], ^uint64(0)) // INET_DIAG_NOCOOKIE in both words
-	return d.Execute(netlink.Message{Header: netlink.Header{Type: sockDiagByFamily, Flags: netlink.Request | flags}, Data: b})
+
+	if _, err := unix.Write(d.socket, message[:]); err != nil {
+		return 0, err
+	}
+	if _, err := unix.Read(d.socket, message[:]); err != nil { // the kernel discards what does not fit
+		return 0, err
+	}
+
+	if binary.NativeEndian.Uint16(header[4:]) == sockDiagByFamily {
+		return b[1], nil
+	}
+	if code := int32(binary.NativeEndian.Uint32(b)); code < 0 { // of NLMSG_ERROR or NLMSG_DONE
+		return 0, unix.Errno(-code)
+	}
+	return 0, nil
 }
