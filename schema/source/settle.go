@@ -65,7 +65,12 @@ func (d *debouncer) decide(s *scan, now time.Time, first bool) decision {
 
 // isDeclaredComplete reports whether nothing was written since the operator declared the tree complete.
 func (d *debouncer) isDeclaredComplete(s *scan) bool {
-	return !d.completeAt.IsZero() && s.err == nil && s.newest.stamp.ctime <= d.completeAt.UnixNano()
+	written := s.newest.stamp.ctime
+	if written%int64(time.Second) == 0 { // some file systems round down to seconds
+		written += int64(time.Second)
+	}
+
+	return !d.completeAt.IsZero() && s.err == nil && written <= d.completeAt.UnixNano()
 }
 
 // remainingQuiet returns the rest of the quiet period, based on the newest ctime.

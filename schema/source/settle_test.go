@@ -73,6 +73,16 @@ func TestDeclaredComplete(t *testing.T) {
 	}
 }
 
+func TestDeclaredCompleteWithWholeSeconds(t *testing.T) {
+	second := time.Unix(1_800_000_000, 0)
+	e := entry{path: "a.yaml", stamp: stamp{ctime: second.UnixNano()}}
+	d := debouncer{quiet: time.Second, completeAt: second.Add(300 * time.Millisecond)}
+
+	if got := d.decide(&scan{entries: []entry{e}, newest: e}, second.Add(400*time.Millisecond), false); got.kind != scanAgain {
+		t.Errorf("decision %v for a file that may be newer than the declaration, want %v", got.kind, scanAgain)
+	}
+}
+
 func TestMissingIsReportedLater(t *testing.T) {
 	d := debouncer{quiet: time.Second}
 	now := time.Now()

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/fsnotify/fsnotify"
+	"golang.org/x/sys/unix"
 
 	"github.com/poplin-net/poplin/schema"
 )
@@ -87,15 +88,31 @@ func (w *Watcher) Reload() {
 
 // ReadNow is like Reload, but the caller declares the tree complete. The quiet period
 // applies only if something is written afterwards. Locks of other tools still count.
+// It returns within a few milliseconds, when later writes are sure to have a later ctime.
 func (w *Watcher) ReadNow() {
 	w.mu.Lock()
-	defer w.mu.Unlock()
-
+	now := time.Now()
 	select {
 	case <-w.readNow: // an earlier call covers fewer writes
 	default:
 	}
-	w.readNow <- time.Now()
+	w.readNow <- now
+	w.mu.Unlock()
+
+	awaitFileClock(now)
+}
+
+// awaitFileClock waits until the clock of ctimes has passed t. That clock advances only with the kernel's
+// tick, so the file that `poplin reload; render >b.yaml` truncates could seem older than the reload.
+func awaitFileClock(t time.Time) {
+	for time.Since(t) < racyAge { // the clock may be set back
+		var now unix.Timespec
+		if unix.ClockGettime(unix.CLOCK_REALTIME_COARSE, &now) == nil && now.Nano() > t.UnixNano() {
+			return
+		}
+
+		time.Sleep(time.Millisecond)
+	}
 }
 
 // Share makes the trees use the memory of files that the caller has already, where

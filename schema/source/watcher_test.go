@@ -11,9 +11,10 @@ import (
 	"time"
 
 	"github.com/fsnotify/fsnotify"
+	"go.uber.org/goleak"
+	"golang.org/x/sys/unix"
 
 	"github.com/poplin-net/poplin/schema"
-	"go.uber.org/goleak"
 )
 
 func TestMain(m *testing.M) {
@@ -141,6 +142,24 @@ func TestReadNowSkipsTheQuietPeriod(t *testing.T) {
 	write(t, "b: 1\n", root, "b.yaml")
 	w.ReadNow()
 	waitForFiles(t, w, files{"a.yaml": "a: 2\n", "b.yaml": "b: 1\n"})
+}
+
+// TestWriteAfterReadNow checks the clock from which Linux takes the ctime of the next write.
+// A real write would not fail reliably: since Linux 6.13, some get an exact ctime.
+func TestWriteAfterReadNow(t *testing.T) {
+	t.Parallel()
+	w := New(Options{Root: t.TempDir()})
+
+	for range 5 {
+		w.ReadNow()
+		var now unix.Timespec
+		must(t, unix.ClockGettime(unix.CLOCK_REALTIME_COARSE, &now))
+
+		d := debouncer{completeAt: <-w.readNow}
+		if d.isDeclaredComplete(&scan{newest: entry{stamp: stamp{ctime: now.Nano()}}}) {
+			t.Fatal("a write after ReadNow counts as a part of the complete tree")
+		}
+	}
 }
 
 func TestEqualFilesShareMemory(t *testing.T) {
