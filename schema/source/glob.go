@@ -79,6 +79,9 @@ func parseGlob(pattern string) (glob, error) {
 		switch {
 		case pattern[0] == '/' || strings.HasPrefix(pattern, `\/`):
 			_, pattern, _ = strings.Cut(pattern, "/")
+			if len(g) > 1 && last.anyNames && g[len(g)-2].anyNames {
+				g = g[:len(g)-1] // **/**/ is **/
+			}
 			g = append(g, nameGlob{})
 			continue
 		case pattern[0] == '*':
@@ -131,11 +134,17 @@ func parseClass(pattern string) (item globItem, rest string, err error) {
 		pattern = pattern[1:]
 	}
 
+	fromBracket := pattern // from the next ] on; searching it for each member would take quadratic time
 	for first := true; first || !strings.HasPrefix(pattern, "]"); first = false {
-		if pattern == "" {
-			return item, "", errors.New("a [ is not closed")
+		if first || len(fromBracket) > len(pattern) {
+			i := strings.IndexByte(pattern, ']')
+			if i < 0 {
+				return item, "", errors.New("a [ is not closed")
+			}
+			fromBracket = pattern[i:]
 		}
-		if pattern, err = item.addMember(pattern); err != nil {
+
+		if pattern, err = item.addMember(pattern, len(pattern)-len(fromBracket)); err != nil {
 			return item, "", err
 		}
 	}
@@ -148,10 +157,10 @@ func parseClass(pattern string) (item globItem, rest string, err error) {
 	return item, pattern[1:], nil
 }
 
-// addMember adds the byte, range or named class at the start of a pattern.
-func (i *globItem) addMember(pattern string) (rest string, err error) {
-	member, rest, closed := strings.Cut(pattern, "]")
-	if closed && len(member) > 2 && strings.HasPrefix(member, "[:") && strings.HasSuffix(member, ":") {
+// addMember adds the byte, range or named class at the start of a pattern. bracket is the index of its first ].
+func (i *globItem) addMember(pattern string, bracket int) (rest string, err error) {
+	member, rest := pattern[:bracket], pattern[bracket+1:]
+	if len(member) > 2 && strings.HasPrefix(member, "[:") && strings.HasSuffix(member, ":") {
 		ranges, known := namedClasses[member[2:len(member)-1]]
 		if !known {
 			return "", fmt.Errorf("there is no class %.40q", member+"]")

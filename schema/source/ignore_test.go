@@ -89,6 +89,21 @@ func TestManyWildcards(t *testing.T) {
 	}
 }
 
+// TestLongPatterns would take minutes if the time grew with the square of the length, or with length times paths.
+func TestLongPatterns(t *testing.T) {
+	for _, member := range []string{"a", "[:a"} {
+		g, err := parseGlob("[" + strings.Repeat(member, 4<<20/len(member)) + "]")
+		if err != nil || !g.matches([]string{"a"}) {
+			t.Errorf("a class of %q does not match: %v", member, err)
+		}
+	}
+
+	g, err := parseGlob(strings.Repeat("**/", 100_000) + "a")
+	if err != nil || len(g) != 2 || !g.matches([]string{"b", "a"}) {
+		t.Errorf("repeated ** has %d elements, want 2 that match: %v", len(g), err)
+	}
+}
+
 // TestSavedText reads trees as editors and other systems save them.
 func TestSavedText(t *testing.T) {
 	wide := func(s string) string { return strings.Join(strings.Split(s, ""), "\x00") + "\x00" }
