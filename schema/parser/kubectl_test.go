@@ -247,6 +247,19 @@ func TestIgnorePodsWithoutNode(t *testing.T) {
 	}
 }
 
+// TestPodsForPoplinAreNotIgnored has Pods without a usable node, but with a sign of being written for Poplin.
+func TestPodsForPoplinAreNotIgnored(t *testing.T) {
+	annotated := func(value string) string {
+		return strings.Replace(podWith("", ""), "{name: a}", "{name: a, annotations: {poplin/netns: "+value+"}}", 1)
+	}
+
+	for _, pod := range []string{annotated("no"), annotated("010"), podWith(`nodeName: "", `+onNode, "")} {
+		if config, found := newParser(t).Parse(one(pod)); config != nil {
+			t.Errorf("accepted with %v:\n%s", found, pod)
+		}
+	}
+}
+
 // TestEncodings checks that the encoding changes neither documents nor diagnostics.
 func TestEncodings(t *testing.T) {
 	inUTF16 := func(s string, order binary.AppendByteOrder) (out []byte) {

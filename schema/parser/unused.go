@@ -1,6 +1,9 @@
 package parser
 
-import "strings"
+import (
+	"slices"
+	"strings"
+)
 
 // The reasons why a document of a supported kind is ignored.
 const (
@@ -28,10 +31,9 @@ func isForPodman(pod *node) bool {
 		return false
 	}
 
-	for key := range pod.get("metadata").strings("annotations") {
-		if strings.HasPrefix(key, annotationPrefix) {
-			return false
-		}
+	isOwn := func(key *node) bool { return strings.HasPrefix(key.text, annotationPrefix) }
+	if annotations := pod.get("metadata").get("annotations"); annotations != nil && slices.ContainsFunc(annotations.keys, isOwn) {
+		return false
 	}
 
 	// A misspelled or misplaced node must stay an error: the pod would lose its network.
@@ -46,13 +48,18 @@ func isForPodman(pod *node) bool {
 
 // isWritten reports whether a field has a value other than an empty one. n may be nil.
 func isWritten(n *node, name string) bool {
-	i := n.field(name)
-	if i < 0 {
+	if n == nil {
 		return false
 	}
 
-	value := n.items[i]
-	return value.doubtful || value.kind != kindNull && (value.text != "" || len(value.items) > 0)
+	for i, key := range n.keys { // the field may be there twice
+		value := n.items[i]
+		if key.text == name && (value.doubtful || value.kind != kindNull && (value.text != "" || len(value.items) > 0)) {
+			return true
+		}
+	}
+
+	return false
 }
 
 // hasStrayNodeField reports whether a map has a field such as nodename or node. No other field of a Pod starts like that.
