@@ -215,6 +215,7 @@ func TestTypedLists(t *testing.T) {
 
 	file := func(path, content string) schema.File { return schema.File{Path: path, Content: []byte(content)} }
 	valid := file("a.yaml", list("ServiceList", item))
+	other := file("c.yaml", list("ServiceList", "{metadata: {name: other}, spec: {ports: [{port: 80}]}}"))
 	p := newParser(t)
 
 	for name, test := range map[string]struct {
@@ -223,6 +224,7 @@ func TestTypedLists(t *testing.T) {
 	}{
 		"error in another list":  {[]schema.File{file("0.yaml", base), valid, file("b.yaml", list("PodList", "{}"))}, 1},
 		"duplicate after a list": {[]schema.File{file("0.yaml", base), valid, file("b.yaml", plain)}, 1},
+		"unrelated list stays":   {[]schema.File{file("0.yaml", base), valid, file("b.yaml", plain), other}, 2},
 		"error outside of lists": {[]schema.File{file("0.yaml", base), valid, file("b.yaml", "a: b")}, -1},
 		"named in ignoreKinds":   {[]schema.File{file("0.yaml", clusterWith("ignoreKinds: [ServiceList]")), valid}, 0},
 	} {

@@ -2,6 +2,7 @@ package parser
 
 import (
 	"bytes"
+	"regexp"
 	"slices"
 
 	"github.com/poplin-net/poplin/schema"
@@ -37,11 +38,12 @@ func (p *Parser) reconsiderLists(c *checker) *checker {
 		return c
 	}
 
-	// A conflict between a list and another document may be reported at either of them.
-	withErrors := slices.DeleteFunc(slices.Clone(withLists), func(path string) bool {
-		return !slices.ContainsFunc(c.diagnostics, func(d schema.Diagnostic) bool { return d.File == path && d.Severity == schema.Error })
-	})
-	for _, paths := range slices.CompactFunc([][]string{withErrors, withLists}, slices.Equal) {
+	// As few lists as possible are dropped. A conflict is reported at one document, and names the other.
+	located, involved := filesOfErrors(c.diagnostics)
+	among := func(files map[string]bool) []string {
+		return slices.DeleteFunc(slices.Clone(withLists), func(path string) bool { return !files[path] })
+	}
+	for _, paths := range slices.CompactFunc([][]string{among(located), among(involved), withLists}, slices.Equal) {
 		if len(paths) == 0 {
 			continue
 		}
@@ -57,6 +59,27 @@ func (p *Parser) reconsiderLists(c *checker) *checker {
 	}
 
 	return c
+}
+
+// namedPlace matches the file of a schema.Place in a message.
+var namedPlace = regexp.MustCompile(` at (.+?):[0-9]+`)
+
+// filesOfErrors returns the files that have errors, and these together with the files that the errors name.
+func filesOfErrors(diagnostics schema.Diagnostics) (located, involved map[string]bool) {
+	located, involved = map[string]bool{}, map[string]bool{}
+	for _, d := range diagnostics {
+		if d.Severity != schema.Error {
+			continue
+		}
+
+		located[d.File] = true
+		involved[d.File] = true
+		if match := namedPlace.FindStringSubmatch(d.Message); match != nil {
+			involved[match[1]] = true
+		}
+	}
+
+	return located, involved
 }
 
 func (f *parsedFile) mentionsLists() bool {
@@ -85,7 +108,7 @@ func asListWarnings(diagnostics schema.Diagnostics) schema.Diagnostics {
 	for _, d := range diagnostics {
 		if d.Severity == schema.Error {
 			d.Severity = schema.Warning
-			d.Message += "; " + listIgnored
+			d.Message += "; until this is corrected, a whole ServiceList or PodList is ignored"
 			out = append(out, d)
 		}
 	}
