@@ -57,6 +57,8 @@ type finding struct {
 	missing bool // about a field that is not there
 	unknown bool // about a field that the schema does not have
 	message string
+
+	unapplied bool // a warning for Config.Unapplied
 }
 
 // findings collects what is wrong with one document.

@@ -18,6 +18,7 @@ type parsedFile struct {
 	content     []byte // as saved, see text.Decode
 	documents   []*document
 	diagnostics schema.Diagnostics
+	unapplied   []string // see addUnapplied
 	ignored     map[ignoredKey]*ignoredFound
 
 	reads         kindFilter
@@ -237,7 +238,11 @@ func (f *fileParser) kind(n *node) (documentKind, bool) {
 		object := strings.TrimSpace(kind + " " + n.get("metadata").string("name"))
 		f.add(schema.Error, located{position: at, object: object}, mistake)
 	} else {
-		f.ignoreKind(foreignName(apiVersion, kind), at)
+		name := foreignName(apiVersion, kind)
+		f.ignoreKind(name, at)
+		if name == kustomization {
+			f.checkParsedKustomization(n)
+		}
 	}
 	return documentKind{}, false
 }
@@ -264,7 +269,11 @@ func (f *fileParser) addFindings(doc *document, n *node, found findings) {
 		f.add(schema.Error, locate(n, object, x), x.message)
 	}
 	for _, x := range found.warnings {
-		f.add(schema.Warning, locate(n, object, x), x.message)
+		if x.unapplied {
+			f.addUnapplied(locate(n, object, x), x.message)
+		} else {
+			f.add(schema.Warning, locate(n, object, x), x.message)
+		}
 	}
 }
 

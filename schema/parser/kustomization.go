@@ -2,12 +2,15 @@ package parser
 
 import (
 	"bytes"
+	"cmp"
+	"encoding/json"
+	"path"
+	"regexp"
 	"slices"
 	"strings"
 
 	"go.yaml.in/yaml/v4"
 
-	"github.com/poplin-net/poplin/schema"
 	"github.com/poplin-net/poplin/schema/text"
 )
 
@@ -26,27 +29,41 @@ const useKustomizeOutput = "give Poplin the output of 'kustomize build', or list
 func (f *fileParser) checkKustomization(content []byte, firstLine int) {
 	fields, ok := kustomizationFields(content)
 	if !ok {
-		f.add(schema.Warning, located{position: position{firstLine, 1, 1}},
-			kustomizeUnreadable+"; "+useKustomizeOutput)
+		f.addUnapplied(located{position: position{firstLine, 1, 1}},
+			"this kustomization cannot be read, and is not applied; "+useKustomizeOutput)
 		return
 	}
 
+	f.warnOfChanges(fields, func(key *yaml.Node) position {
+		return position{firstLine - 1 + key.Line, key.Column, scalarWidth(key)}
+	})
+}
+
+// checkParsedKustomization checks a kustomization that cutForeign does not find, such as an item of a List.
+func (f *fileParser) checkParsedKustomization(n *node) {
+	content, _ := json.Marshal(n.json()) // the readers refuse what JSON cannot express
+	fields, _ := kustomizationFields(content)
+	f.warnOfChanges(fields, func(key *yaml.Node) position { return cmp.Or(n.key(key.Value), n).position() })
+}
+
+// warnOfChanges adds one warning for the fields that change documents, at the first of them.
+func (f *fileParser) warnOfChanges(fields []yamlField, place func(key *yaml.Node) position) {
 	var names []string
 	var first position
 	for _, field := range fields {
 		name := field.key.Value
-		if !changesDocuments(name, field.value) || slices.Contains(names, name) {
+		if slices.Contains(names, name) || !changesDocuments(name, field.value) && !f.addsOutsideResources(name, field.value) {
 			continue
 		}
 
 		if names = append(names, name); len(names) == 1 {
-			first = position{firstLine - 1 + field.key.Line, field.key.Column, scalarWidth(field.key)}
+			first = place(field.key)
 		}
 	}
 
 	if len(names) > 0 {
-		f.add(schema.Warning, located{position: first},
-			kustomizeNotRun+": "+strings.Join(names, ", ")+"; "+useKustomizeOutput)
+		f.addUnapplied(located{position: first},
+			"Poplin does not run kustomize, so these fields are not applied: "+strings.Join(names, ", ")+"; "+useKustomizeOutput)
 	}
 }
 
@@ -86,7 +103,7 @@ func fieldsOf(n *yaml.Node) []yamlField {
 func valueOf(n *yaml.Node, name string) *yaml.Node {
 	for _, field := range fieldsOf(n) {
 		if field.key.Value == name {
-			return field.value
+			return cmp.Or(field.value.Alias, field.value)
 		}
 	}
 
@@ -106,6 +123,21 @@ func changesDocuments(name string, value *yaml.Node) bool {
 	}
 
 	return true
+}
+
+// remoteResource matches the URLs and the short forms of git repositories that kustomize fetches.
+var remoteResource = regexp.MustCompile(`://|^[^/]+@[^/]+:|^github\.com[/:]|\?(ref|version)=`)
+
+// addsOutsideResources reports whether a field lists resources that are not in the tree. They may be policies.
+func (f *fileParser) addsOutsideResources(name string, value *yaml.Node) bool {
+	if !strings.EqualFold(name, "resources") && !strings.EqualFold(name, "bases") {
+		return false
+	}
+
+	return slices.ContainsFunc(value.Content, func(resource *yaml.Node) bool {
+		top, _, _ := strings.Cut(path.Join(path.Dir(f.file.path), resource.Value), "/")
+		return top == ".." || path.IsAbs(resource.Value) || remoteResource.MatchString(resource.Value)
+	})
 }
 
 // mayPatchSupportedKind reports false for a patch whose target or text names only a foreign kind, such as Deployment.

@@ -60,7 +60,9 @@ func (c *conversion) annotatedRanges(annotation string) []netip.Prefix {
 	const form = "write ranges such as 192.0.2.0/24 in spec.loadBalancerSourceRanges"
 	switch {
 	case len(ranges) == 0:
-		c.warn(sourceRangesAnnotation, "%.60q "+noValidRange+"; "+form, annotation)
+		c.warn(sourceRangesAnnotation, "%.60q has no valid range, so all clients of the load balancer and its node ports are dropped; "+
+			form, annotation)
+		c.warnings[len(c.warnings)-1].unapplied = true
 		return []netip.Prefix{noClients}
 	case len(invalid) > 0:
 		c.warn(sourceRangesAnnotation, "%q is not a range, and allows no client; "+form, strings.Join(invalid, ","))

@@ -7,22 +7,19 @@ import (
 	"github.com/poplin-net/poplin/schema"
 )
 
-// These phrases are in the warnings about documents that do not work as they are written.
-const (
-	listIgnored         = "until this is corrected, a whole ServiceList or PodList is ignored"
-	noValidRange        = "has no valid range, so all clients of the load balancer and its node ports are dropped"
-	kustomizeNotRun     = "Poplin does not run kustomize, so these fields are not applied"
-	kustomizeUnreadable = "this kustomization cannot be read, and is not applied"
-)
+// addUnapplied adds a warning about a document that does not work as it is written. It is also
+// kept for Config.Unapplied, because the diagnostics of a file are limited.
+func (f *fileParser) addUnapplied(l located, message string) {
+	d := f.file.diagnostic(schema.Warning, l, message)
+	f.file.diagnostics = append(f.file.diagnostics, d)
+	f.file.unapplied = append(f.file.unapplied, withoutSeverity(d))
+}
 
-// unapplied returns the warnings for Config.Unapplied, apart from those about lists.
+// unapplied returns the warnings for Config.Unapplied.
 func (c *checker) unapplied() []string {
 	var out []string
-	for _, d := range c.diagnostics {
-		has := func(phrase string) bool { return strings.Contains(d.Message, phrase) }
-		if has(noValidRange) || has(kustomizeNotRun) || has(kustomizeUnreadable) {
-			out = append(out, withoutSeverity(d))
-		}
+	for _, f := range c.reporting {
+		out = append(out, f.unapplied...)
 	}
 
 	slices.Sort(out)

@@ -37,6 +37,11 @@ func isDocument(name string) bool {
 // skipFile warns if a file that is not read seems to be a document: web.YAML, or web.yaml.txt from Notepad.
 // Reading it would give this node other documents than nodes with release 0.1.0, and could make the tree invalid.
 func (s *scan) skipFile(name string) {
+	if path.Base(name) == "Kustomization" { // the third name that kustomize accepts
+		s.warn(name, 0, "Poplin does not run kustomize; give it the output of 'kustomize build', "+
+			"rename this file to kustomization.yaml to have it checked, or list it in %s", ignoreFile)
+	}
+
 	if isDocument(strings.TrimSuffix(strings.TrimRight(strings.ToLower(name), " ."), ".txt")) {
 		s.warn(name, 0, "this file is not read, because its name does not end in .yaml, .yml or .json in lower case; "+
 			"rename it, or list it in %s", ignoreFile)
