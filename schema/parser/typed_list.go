@@ -54,6 +54,7 @@ func (p *Parser) reconsiderLists(c *checker) *checker {
 			for _, d := range warnings {
 				without.config.ListErrors = append(without.config.ListErrors, withoutSeverity(d))
 			}
+			slices.Sort(without.config.ListErrors) // some rules iterate over maps
 			return without
 		}
 	}
