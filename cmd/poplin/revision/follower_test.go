@@ -256,6 +256,29 @@ func TestHeldRevisionIsSuperseded(t *testing.T) {
 	s.wantRevisions("r6", "", "")
 }
 
+func TestTypoInListIsHeldBack(t *testing.T) {
+	s := newFixture(t)
+	push := func(revision string, pods int, port string) {
+		tree := files(pods)
+		tree["list.yaml"] = "apiVersion: v1\nkind: ServiceList\nitems: [{metadata: {name: a}, spec: {ports: [{port: " + port + "}]}}]\n"
+		s.writeFiles(tree)
+		s.offer(revision)
+	}
+
+	// A list that was never in use restricts nothing.
+	push("r1", 2, "99999")
+	push("r2", 1, "99999")
+	push("r3", 1, "88888")
+	s.wantRevisions("r3", "", "")
+
+	push("r4", 1, "80")
+	push("r5", 1, "77777")
+	s.wantRevisions("r4", "", "r5")
+	if reason := s.follower.State().Held.Reason; !strings.Contains(reason, "Service default/a") || !strings.Contains(reason, "list.yaml:3") {
+		t.Errorf("the reason is %q", reason)
+	}
+}
+
 func TestRejectAnotherCluster(t *testing.T) {
 	s := newFixture(t)
 	s.writeFiles(files(1))

@@ -16,7 +16,38 @@ const minRemovalLimit = 5
 // Check returns why a revision must be acknowledged before it is followed, or
 // "".
 func Check(before, after *schema.Config) string {
-	return cmp.Or(checkRemovals(before, after), checkRoster(before, after), checkNumbers(before, after))
+	return cmp.Or(checkLists(before, after), checkRemovals(before, after), checkRoster(before, after), checkNumbers(before, after))
+}
+
+// checkLists returns a reason if a Service or Pod disappears together with a new error in a list.
+// The parser ignores such a list instead of refusing the tree, which release 0.1.0 accepted.
+func checkLists(before, after *schema.Config) string {
+	i := slices.IndexFunc(after.ListErrors, func(e string) bool { return !slices.Contains(before.ListErrors, e) })
+	if i < 0 {
+		return ""
+	}
+
+	kept := map[string]bool{}
+	for _, name := range listable(after) {
+		kept[name] = true
+	}
+	for _, name := range listable(before) {
+		if !kept[name] {
+			return fmt.Sprintf("it removes %s, and a list has an error: %s", name, after.ListErrors[i])
+		}
+	}
+	return ""
+}
+
+// listable names the documents that a ServiceList or PodList can have.
+func listable(c *schema.Config) (names []string) {
+	for _, s := range c.Services {
+		names = append(names, "Service "+s.Name.String())
+	}
+	for _, p := range c.Pods {
+		names = append(names, "Pod "+p.Name.String())
+	}
+	return names
 }
 
 // checkRoster returns a reason if a revision removes the last Node document.

@@ -86,7 +86,7 @@ func CheckAfter(log history.Log, current *Revision, next *schema.Config, nextDig
 	case log.Returns(current.Digest, nextDigest):
 		return checkRoster(current.Config, next)
 	case log.Reverts(changes.Between(current.Config, next)):
-		return cmp.Or(checkRoster(current.Config, next), checkNumbers(current.Config, next))
+		return cmp.Or(checkLists(current.Config, next), checkRoster(current.Config, next), checkNumbers(current.Config, next))
 	}
 	return reason
 }
