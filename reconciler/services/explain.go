@@ -248,7 +248,33 @@ func (x *explainer) reason(c candidate, out Candidate, terminating string, notRe
 	return "duplicate" // a duplicate of an earlier candidate
 }
 
+// precedence orders the candidates with one target: the highest is the reason why it gets connections.
+func (x *explainer) precedence(c candidate) int {
+	switch {
+	case c.isReady(x.service):
+		return 2
+	case c.isDraining():
+		return 1
+	}
+	return 0
+}
+
+// bestPrecedences returns the highest precedence of each target. Several slices may have the same one.
+func (x *explainer) bestPrecedences(e *Explanation) map[netip.AddrPort]int {
+	list := x.portlessCandidates(x.service, e.Family)
+	if !x.portless {
+		list = x.candidates(x.service, e.Port, e.Family)
+	}
+
+	best := map[netip.AddrPort]int{}
+	for _, c := range list {
+		best[x.target(c)] = max(best[x.target(c)], x.precedence(c))
+	}
+	return best
+}
+
 func (x *explainer) addSlices(e *Explanation, all, local slotCounts) {
+	best := x.bestPrecedences(e)
 	for _, slice := range x.Resolver.slices[x.service.Meta.Name] {
 		if slice.Family != e.Family {
 			continue
@@ -268,7 +294,9 @@ func (x *explainer) addSlices(e *Explanation, all, local slotCounts) {
 			for i, c := range x.sliceCandidates(slice, port) {
 				document := slice.Endpoints[i]
 				out := Candidate{Slice: slice.Meta.Name, Place: document.Place, Node: document.NodeName, Local: c.local, To: x.target(c)}
-				out.Slots, out.LocalSlots = all.take(out.To), local.take(out.To)
+				if x.precedence(c) == best[out.To] {
+					out.Slots, out.LocalSlots = all.take(out.To), local.take(out.To)
+				}
 				out.Reason = x.reason(c, out, "terminating", func() string { return "not ready, according to the EndpointSlice" })
 				e.Candidates = append(e.Candidates, out)
 			}
