@@ -43,6 +43,7 @@ func (x *bridgedEndpoints) count(s *compiledService, delta int) {
 	for _, f := range s.frontends {
 		x.countList(f.Endpoints, delta)
 		x.countList(f.Local, delta)
+		x.countList(f.Standby, delta)
 	}
 }
 
