@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"go.uber.org/goleak"
@@ -268,11 +269,16 @@ func TestRelease(t *testing.T) {
 
 // TestReleaseWhileAway checks that a node whose subnet was released while it
 // was stopped or cut off claims the same subnet again if its pods use it.
+// It runs in simulated time: on a busy machine an exchange of states can time out,
+// and memberlist starts the next one after 30 s.
 func TestReleaseWhileAway(t *testing.T) {
-	if testing.Short() {
-		t.Skip("-short: takes seconds")
-	}
 	t.Parallel()
+	synctest.Test(t, testReleaseWhileAway)
+}
+
+func testReleaseWhileAway(t *testing.T) {
+	t.Cleanup(func() { time.Sleep(time.Minute) }) // memberlist does not wait for its goroutines
+
 	c := newCluster(t, 3)
 	c.startAll(3)
 	c.wait("three nodes settle", c.settled(1))

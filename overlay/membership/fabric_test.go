@@ -105,7 +105,7 @@ func (w *wire) PacketCh() <-chan *memberlist.Packet { return w.packets }
 func (w *wire) StreamCh() <-chan net.Conn           { return w.streams }
 
 func (w *wire) DialTimeout(to string, timeout time.Duration) (net.Conn, error) {
-	time.Sleep(3 * w.fabric.latency) // the handshake, and the way of the first data
+	time.Sleep(3 * w.fabric.latency) // the handshake and the first data
 
 	other, passes := w.fabric.reach(w.addr.Addr(), to)
 	if !passes {

@@ -316,6 +316,7 @@ func TestRealNetworkAndRebind(t *testing.T) {
 	c.settings.Roster = nil
 	c.change = func(o *Options) {
 		o.Transport = nil
+		o.Timing.GiveUp = time.Minute // after the rebind, node-2 must find node-1 within this time
 		o.Address, o.Join = binds[0], binds[1:]
 		if o.Node == "node-2" {
 			o.Address, o.Join = binds[1], binds[:1]
