@@ -114,8 +114,8 @@ type adopter interface {
 	Adopt(desired State)
 }
 
-// offerGroups passes their groups to the targets that have nothing left to do. After a restart
-// there is no plan to apply, and every round would compare all objects until there is one.
+// offerGroups passes the desired groups to each target that has no operations left. Otherwise a target
+// learns them only with a plan, and after a restart without one every round would compare all objects.
 func (e *Engine) offerGroups(remaining Plan, desired State) {
 	for i, t := range e.targets {
 		differs := func(op Op) bool { return e.shares[i].includes(op.Object()) }

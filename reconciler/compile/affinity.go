@@ -33,7 +33,7 @@ func newAffinityPort(frontends []services.Frontend, before Slots, numbers portNu
 			targets = append(targets, e.Target)
 		}
 
-		// The lists disagree if a frontend belonged to another port before. Then the first one wins.
+		// Frontends disagree about ids if one belonged to another port before. Then the first frontend wins.
 		all, local := frontendKeys(f)
 		for _, key := range []FrontendKey{all, local} {
 			for target, id := range before.IDs[key] {

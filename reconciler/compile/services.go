@@ -100,7 +100,7 @@ func (c *compiledServices) compile(b *builder, resolved []*services.Service) (re
 			remove(old)
 			slots = old.previousSlots()
 			if old.beforeGossip && len(old.affinity) > 0 {
-				slots = inKernel()
+				slots = inKernel() // only the kernel has the ids of the missing endpoints
 			}
 		}
 		out[n] = b.service(s, slots, c.portNumbers)
@@ -154,6 +154,7 @@ func sameService(c *compiledService, s *services.Service) bool {
 }
 
 // service returns the elements of one service. before has the previous slots of its endpoints.
+// Each port with session affinity claims a number in numbers.
 func (b *builder) service(s *services.Service, before Slots, numbers portNumbers) *compiledService {
 	out := &compiledService{document: s.Document, frontends: s.Frontends, slots: newSlots(), beforeGossip: b.NoGossipYet}
 	out.group = &reconciler.Group{Name: "service " + s.Document.Meta.Name.String(), Origin: b.origin(s.Document.Place)}
