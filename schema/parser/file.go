@@ -95,7 +95,7 @@ func (f *parsedFile) diagnostic(s schema.Severity, l located, message string) sc
 }
 
 // read parses the file's text in the syntax that its name says, except for the
-// documents of foreign kinds.
+// documents of foreign kinds. Like kubectl, it accepts JSON objects in a row under any name.
 func (f *parsedFile) read() ([]*node, []foreignDocument, []syntaxError) {
 	content, err := text.Decode(f.content)
 	if err != nil {
@@ -109,6 +109,9 @@ func (f *parsedFile) read() ([]*node, []foreignDocument, []syntaxError) {
 	}
 
 	documents, errs := read(content)
+	if len(errs) > 0 && isJSONStream(content) {
+		documents, errs = readJSON(content)
+	}
 	if len(errs) > 0 {
 		errs = f.settleDoubts(documents, errs)
 	}

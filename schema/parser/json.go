@@ -36,6 +36,17 @@ func readJSON(content []byte) (documents []*node, errs []syntaxError) {
 	return documents, r.errs
 }
 
+// isJSONStream reports whether content starts with a JSON object that another one follows. That is never valid YAML.
+func isJSONStream(content []byte) bool {
+	startsObject := func(text []byte) bool { return bytes.HasPrefix(bytes.TrimLeft(text, " \t\r\n"), []byte("{")) }
+	if !startsObject(content) {
+		return false
+	}
+
+	decoder := json.NewDecoder(bytes.NewReader(content))
+	return decoder.Decode(new(json.RawMessage)) == nil && startsObject(content[decoder.InputOffset():])
+}
+
 // jsonReader converts the tokens of a decoder to nodes.
 type jsonReader struct {
 	content  []byte

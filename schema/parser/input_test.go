@@ -1,0 +1,33 @@
+package parser_test
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/poplin-net/poplin/schema"
+)
+
+// parseBeside parses a file together with the base Cluster.
+func parseBeside(t *testing.T, path, content string) (*schema.Config, schema.Diagnostics) {
+	t.Helper()
+
+	return newParser(t).Parse([]schema.File{{Path: "cluster.yaml", Content: []byte(base)}, {Path: path, Content: []byte(content)}})
+}
+
+func TestJSONObjectsInARow(t *testing.T) {
+	const service = `{"apiVersion": "v1", "kind": "Service", "metadata": {"name": %q}, "spec": {"ports": [{"port": 80}]}}`
+	a, b := fmt.Sprintf(service, "a"), fmt.Sprintf(service, "b")
+
+	for _, path := range []string{"stdin", "a.yaml"} {
+		for _, between := range []string{"", "\n", "\r\n\t", "\n---\n"} {
+			if config, found := parseBeside(t, path, "\n"+a+between+b); config == nil || len(config.Services) != 2 {
+				t.Errorf("%s with %q between the objects: %v", path, between, found)
+			}
+		}
+
+		if config, found := parseBeside(t, path, a+"\n"+b[:20]); config != nil || !strings.Contains(fmt.Sprint(found), "inside a JSON value") {
+			t.Errorf("%s with an incomplete object: %v", path, found)
+		}
+	}
+}
