@@ -26,8 +26,27 @@ func TestJSONObjectsInARow(t *testing.T) {
 			}
 		}
 
-		if config, found := parseBeside(t, path, a+"\n"+b[:20]); config != nil || !strings.Contains(fmt.Sprint(found), "inside a JSON value") {
+		config, found := parseBeside(t, path, a+"\n"+b[:20])
+		if config != nil || !strings.Contains(fmt.Sprint(found), "inside a JSON value") {
 			t.Errorf("%s with an incomplete object: %v", path, found)
+		}
+	}
+}
+
+func TestListWithNullItems(t *testing.T) {
+	for _, test := range []struct {
+		path, content string
+		valid         bool
+	}{
+		{"a.yaml", "apiVersion: v1\nkind: List\nitems:\n", true},
+		{"a.yaml", "apiVersion: v1\nkind: List\nitems: null\n", true},
+		{"a.json", `{"apiVersion": "v1", "kind": "List", "items": null}`, true},
+		{"a.yaml", "apiVersion: v1\nkind: List\n", true},
+		{"a.yaml", "apiVersion: v1\nkind: List\nitems: no\n", false},
+		{"a.yaml", "apiVersion: v1\nkind: List\nitems:\nspec: {}\n", false},
+	} {
+		if config, found := parseBeside(t, test.path, test.content); (config != nil) != test.valid || test.valid && len(found) > 0 {
+			t.Errorf("%q: want valid %v, got %v", test.content, test.valid, found)
 		}
 	}
 }
