@@ -219,7 +219,11 @@ func (f *fileParser) parse(n *node, index int, at pointer) {
 // kind returns the kind of a document, if it is supported.
 func (f *fileParser) kind(n *node) (documentKind, bool) {
 	if n.kind != kindMapping {
-		f.refuse(n, "a document is a map with apiVersion and kind, but this is "+n.kind.String())
+		message := "a document is a map with apiVersion and kind, but this is " + n.kind.String()
+		if isJSONPatch(n) {
+			message = jsonPatchIsNoDocument
+		}
+		f.refuse(n, message)
 		return documentKind{}, false
 	}
 	apiVersion, kind := n.string("apiVersion"), n.string("kind")

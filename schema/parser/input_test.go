@@ -50,3 +50,18 @@ func TestListWithNullItems(t *testing.T) {
 		}
 	}
 }
+
+// TestAdvice checks that messages give advice that works.
+func TestAdvice(t *testing.T) {
+	for _, test := range []struct{ path, content, want string }{
+		{"patch.yaml", "- {op: replace, path: /spec/replicas, value: 2}", "this is a patch of kustomize"},
+		{"patch.json", `[{"op": "remove", "path": "/spec/replicas"}]`, "list this file in .poplinignore"},
+		{"a.yaml", "- {path: /}", "but this is a list"},
+		{"a.yaml", "[]", "but this is a list"},
+		{"kustomization.yaml", "patches: [{path: patch.yaml}]", "list this file and any patch files in .poplinignore"},
+	} {
+		if _, found := parseBeside(t, test.path, test.content); !strings.Contains(fmt.Sprint(found), test.want) {
+			t.Errorf("%s with %s: want %q, got %v", test.path, test.content, test.want, found)
+		}
+	}
+}

@@ -22,7 +22,15 @@ var kustomizeChanges = []string{
 	"components", "transformers", "generators", "helmCharts", "helmChartInflationGenerator",
 }
 
-const useKustomizeOutput = "give Poplin the output of 'kustomize build', or list this file in .poplinignore"
+const useKustomizeOutput = "give Poplin the output of 'kustomize build', or list this file and any patch files in .poplinignore"
+
+const jsonPatchIsNoDocument = "this is a patch of kustomize, not a document; " +
+	"list this file in .poplinignore, or give Poplin the output of 'kustomize build'"
+
+// isJSONPatch reports whether a value is a list of operations, as in RFC 6902.
+func isJSONPatch(n *node) bool {
+	return n.kind == kindSequence && len(n.items) > 0 && n.items[0].get("op") != nil && n.items[0].get("path") != nil
+}
 
 // checkKustomization warns if kustomize would change the documents, which Poplin reads as they are.
 // A patch may be what restricts a Service. The content starts in firstLine of the file.
