@@ -95,9 +95,12 @@ func (w *fieldWalk) annotations(n *node, properties map[string]any) {
 		}
 	}
 	if foreign {
-		w.harmless = append(w.harmless, harmlessUse{at, name, "only annotations that start with poplin/ are used"})
+		w.harmless = append(w.harmless, harmlessUse{at, name, usedAnnotations})
 	}
 }
+
+const usedAnnotations = "only annotations that start with poplin/ are used, " +
+	"and on Services also load-balancer-source-ranges and MetalLB's loadBalancerIPs"
 
 // annotationPrefix is the prefix of the annotations that poplin uses.
 const annotationPrefix = "poplin/"

@@ -59,6 +59,10 @@ func TestAdvice(t *testing.T) {
 		{"a.yaml", "- {path: /}", "but this is a list"},
 		{"a.yaml", "[]", "but this is a list"},
 		{"kustomization.yaml", "patches: [{path: patch.yaml}]", "list this file and any patch files in .poplinignore"},
+		{"a.yaml", serviceWith("", "ports: [{port: 080}]"), "write a plain decimal number, and use quotes only for text"},
+		{"a.yaml", serviceWith("annotations: {a: b}", port80), "load-balancer-source-ranges and MetalLB's loadBalancerIPs"},
+		{"a.yaml", serviceWith("annotations: {service.beta.kubernetes.io/load-balancer-source-ranges: '192.0.2.0/24,bad'}", loadBalancer),
+			`"bad" is not a range, and is skipped`},
 	} {
 		if _, found := parseBeside(t, test.path, test.content); !strings.Contains(fmt.Sprint(found), test.want) {
 			t.Errorf("%s with %s: want %q, got %v", test.path, test.content, test.want, found)

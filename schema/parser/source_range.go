@@ -65,7 +65,7 @@ func (c *conversion) annotatedRanges(annotation string) []netip.Prefix {
 		c.warnings[len(c.warnings)-1].unapplied = true
 		return []netip.Prefix{noClients}
 	case len(invalid) > 0:
-		c.warn(sourceRangesAnnotation, "%q is not a range, and allows no client; "+form, strings.Join(invalid, ","))
+		c.warn(sourceRangesAnnotation, "%q is not a range, and is skipped; "+form, strings.Join(invalid, ","))
 	default:
 		c.warn(sourceRangesAnnotation, "this annotation restricts the load balancer and its node ports, "+
 			"but not on nodes with release 0.1.0; move the ranges to spec.loadBalancerSourceRanges")

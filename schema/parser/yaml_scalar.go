@@ -50,7 +50,8 @@ func (r *yamlReader) convertScalar(n *yaml.Node, out *node) *node {
 
 func (r *yamlReader) convertNumber(n *yaml.Node, out *node, tag string) *node {
 	if ambiguousNumber.MatchString(n.Value) {
-		return r.doubt(n, "%s is read differently by YAML 1.1 and 1.2; write a plain decimal number or put it in quotes", n.Value)
+		return r.doubt(n, "%s is read differently by YAML 1.1 and 1.2; "+
+			"write a plain decimal number, and use quotes only for text, such as a label", n.Value)
 	}
 	out.kind = kindInt
 	if tag == "!!float" {
