@@ -67,3 +67,9 @@ func TestNextStepsInShell(t *testing.T) {
 		t.Errorf("%s\ngot %s, %v", commands, got, err)
 	}
 }
+
+func TestValidateHelpAsksForWholeTree(t *testing.T) {
+	if _, out, _ := command(t, "validate", "--help"); !strings.Contains(out, "whole tree") {
+		t.Error(out)
+	}
+}

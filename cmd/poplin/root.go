@@ -1,6 +1,7 @@
 package main
 
 import (
+	"errors"
 	"fmt"
 	"os"
 	"strings"
@@ -59,8 +60,21 @@ exec and lab exec return the exit code of the command that they run.`,
 		newCleanupCommand(),
 		newLabCommand(),
 		newVersionCommand(),
+		newDrainHint(),
 	)
 	return root
+}
+
+// newDrainHint returns a hidden command that tells users of kubectl how to drain a node.
+func newDrainHint() *cobra.Command {
+	return &cobra.Command{
+		Use:                "drain",
+		Hidden:             true,
+		DisableFlagParsing: true,
+		RunE: func(*cobra.Command, []string) error {
+			return errors.New(`unknown command "drain"; set "drain: true" in the spec of the Node document`)
+		},
+	}
 }
 
 // wrapFlags returns a usage function that breaks the descriptions of flags at

@@ -42,7 +42,7 @@ func TestInvalidVariable(t *testing.T) {
 
 // TestEveryCommandHasHelp checks that every command has a short help text, and
 // an example unless it only has subcommands, in lines of up to 80 characters.
-// Hidden commands are only used by poplin itself.
+// Hidden commands are only used by poplin itself, or print a hint.
 func TestEveryCommandHasHelp(t *testing.T) {
 	var check func(c *cobra.Command)
 	check = func(c *cobra.Command) {
@@ -65,4 +65,11 @@ func TestEveryCommandHasHelp(t *testing.T) {
 		}
 	}
 	check(newRootCommand())
+}
+
+func TestDrainPointsToNode(t *testing.T) {
+	code, _, text := command(t, "drain", "node-1", "--ignore-daemonsets")
+	if code != exitUsage || !strings.Contains(text, "drain: true") {
+		t.Errorf("%d %q", code, text)
+	}
 }

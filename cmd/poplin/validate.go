@@ -33,7 +33,8 @@ func newValidateCommand() *cobra.Command {
 		Use:   "validate DIR",
 		Short: "Check the documents of a directory",
 		Long: "Check all documents below DIR, and print errors and warnings with file, line and\n" +
-			"column. This needs no daemon and no privileges.\n" + stdinUsage + "\n\n" +
+			"column. This needs no daemon and no privileges.\n" + stdinUsage + "\n" +
+			"The input must be the whole tree, including the Cluster document.\n\n" +
 			"The exit code is 3 if there are errors: a node would reject the documents.",
 		Example: "  poplin validate examples/quickstart\n  poplin validate --strict -o json .\n  kustomize build . | poplin validate -",
 		Args:    cobra.ExactArgs(1),
