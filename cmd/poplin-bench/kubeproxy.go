@@ -20,6 +20,8 @@ const (
 	// maxNftables is the largest number of services for kube-proxy's nftables mode. The time
 	// of its start grows with their square.
 	maxNftables = 5000
+	// startBudget is the processor time after which the starts of a contestant are not repeated.
+	startBudget = 9 * time.Second
 	// idlePods is the number of pods on the node without services.
 	idlePods = 250
 )
@@ -36,6 +38,8 @@ type proxy interface {
 	start(n *node) (*process, error)
 	// update delivers the new documents of a service.
 	update(ctx context.Context, n *node, service int, documents string) error
+	// longestPause is a little more than the longest time for which the program postpones work after a change.
+	longestPause() time.Duration
 }
 
 // contestant is a proxy that runs on a node of its own.
@@ -45,7 +49,9 @@ type contestant struct {
 	size    size
 	node    *node
 	process *process
-	peak    float64 // most memory of a start, in MiB
+
+	peak     float64       // most memory of a start, in MiB
+	starting time.Duration // processor time of all starts
 }
 
 // comparison measures Poplin and the real kube-proxy with the same documents. It runs in
@@ -118,6 +124,9 @@ func (c *comparison) contestants(ctx context.Context, s size) ([]*contestant, er
 func (c *comparison) compare(ctx context.Context, all []*contestant) error {
 	for range min(c.rounds, 3) {
 		for _, i := range rand.Perm(len(all)) {
+			if all[i].starting > startBudget {
+				continue
+			}
 			if err := c.start(ctx, all[i]); err != nil {
 				return fmt.Errorf("%s: %w", all[i].column, err)
 			}
@@ -125,11 +134,10 @@ func (c *comparison) compare(ctx context.Context, all []*contestant) error {
 	}
 	c.addRatio(all[0].size, rowStart)
 
-	err := c.inTurns(len(all), func(i int) error {
-		return c.alone(ctx, all, all[i], func() error { return c.change(ctx, all[i], rowChange, all[i].update) })
-	})
-	if err != nil {
-		return err
+	for _, p := range all {
+		if err := c.changesAlone(ctx, p, all[1:]); err != nil {
+			return fmt.Errorf("%s: %w", p.column, err)
+		}
 	}
 	c.addRatio(all[0].size, rowChange)
 
@@ -138,7 +146,6 @@ func (c *comparison) compare(ctx context.Context, all []*contestant) error {
 
 // start measures a start on a new node, which replaces the contestant's last one.
 func (c *comparison) start(ctx context.Context, p *contestant) (err error) {
-	progress("%s: start of %s", p.size, p.column)
 	if p.node != nil {
 		p.process.stop()
 		p.node.close()
@@ -162,8 +169,9 @@ func (c *comparison) start(ctx context.Context, p *contestant) (err error) {
 	}
 	c.add(p, "from the start until the services answer (s)", time.Since(p.process.started).Seconds())
 
-	err = p.process.awaitIdle(ctx)
+	err = p.awaitIdle(ctx)
 	c.add(p, rowStart, p.process.processorTime().Seconds())
+	p.starting += p.process.processorTime()
 	p.peak = p.process.memory("VmHWM")
 	return err
 }
@@ -178,21 +186,27 @@ func (p *contestant) awaitServices(ctx context.Context) error {
 	return nil
 }
 
-// alone calls measure while the other contestants are paused, because they may share the API server.
-func (c *comparison) alone(ctx context.Context, all []*contestant, p *contestant, measure func() error) error {
-	others := slices.DeleteFunc(slices.Clone(all), func(o *contestant) bool {
-		return o == p || o.column == ownColumn || p.column == ownColumn
-	})
+// changesAlone measures changes while the other modes of kube-proxy are paused, because they share the API server.
+func (c *comparison) changesAlone(ctx context.Context, p *contestant, modes []*contestant) (err error) {
+	others := slices.DeleteFunc(slices.Clone(modes), func(o *contestant) bool { return o == p || p.column == ownColumn })
 	for _, o := range others {
 		o.process.signal(syscall.SIGSTOP)
 	}
 
-	err := measure()
+	for i := 0; i < c.rounds && err == nil; i++ {
+		err = c.change(ctx, p, rowChange, p.update)
+	}
+
 	for _, o := range others {
 		o.process.signal(syscall.SIGCONT)
-		err = errors.Join(err, o.process.awaitIdle(ctx))
+		err = errors.Join(err, o.awaitIdle(ctx))
 	}
 	return err
+}
+
+// awaitIdle waits until the contestant has done the work that it postpones.
+func (p *contestant) awaitIdle(ctx context.Context) error {
+	return p.process.awaitIdle(ctx, p.longestPause())
 }
 
 // change replaces an endpoint of a service, and measures the time until the new one gets a connection.
@@ -214,7 +228,7 @@ func (c *comparison) change(ctx context.Context, p *contestant, row string, upda
 	})
 	c.add(p, row, float64(time.Since(started))/float64(time.Millisecond))
 
-	return errors.Join(<-updated, err, p.process.awaitIdle(ctx))
+	return errors.Join(<-updated, err, p.awaitIdle(ctx))
 }
 
 // onlyPoplin measures a change without `poplin reload`, and the first one after a restart.
@@ -224,12 +238,11 @@ func (c *comparison) onlyPoplin(ctx context.Context, p *contestant) (err error) 
 		return err
 	}
 
-	progress("%s: restart of %s", p.size, p.column)
 	p.process.stop()
 	if p.process, err = p.start(p.node); err != nil {
 		return err
 	}
-	if err := p.process.awaitIdle(ctx); err != nil {
+	if err := p.awaitIdle(ctx); err != nil {
 		return err
 	}
 	return c.change(ctx, p, "the first change after a restart (ms)", p.update)
@@ -281,6 +294,7 @@ func idleDocuments(count int) map[string]string {
 }
 
 func (c *comparison) add(p *contestant, row string, sample float64) {
+	progress("%s: %s: %s: %s", p.size, p.column, row, number(sample))
 	c.report.add(p.column, fmt.Sprintf("%s: %s", p.size, row), sample)
 }
 

@@ -81,18 +81,19 @@ func (p *process) failure(what string) error {
 	return fmt.Errorf("%s; %s ends with:\n%s", what, filepath.Base(p.log), log[max(len(log)-2000, 0):])
 }
 
-// awaitIdle waits until the process has hardly worked for longer than kube-proxy's minSyncPeriod,
-// and than the pause before Poplin returns memory. So work that either postpones is counted.
-func (p *process) awaitIdle(ctx context.Context) error {
-	const step, steps = 250 * time.Millisecond, 14
-	quiet := 0
+// awaitIdle waits until the process has hardly worked for some time.
+func (p *process) awaitIdle(ctx context.Context, quiet time.Duration) error {
+	const step = 100 * time.Millisecond
+	busy := time.Now()
+	last := p.processorTime()
 	return p.await(ctx, func() bool {
-		before := p.processorTime()
 		pause(ctx, step)
-		if quiet++; (p.processorTime() - before).Abs() > step/20 {
-			quiet = 0
+		now := p.processorTime()
+		if (now - last).Abs() > step/10 {
+			busy = time.Now()
 		}
-		return quiet == steps
+		last = now
+		return time.Since(busy) > quiet
 	})
 }
 

@@ -48,6 +48,9 @@ func (p *poplinProxy) start(n *node) (*process, error) {
 		"--key-file="+n.path("key"), "--state-dir="+n.path("state"), "--run-dir="+n.path("run"))
 }
 
+// longestPause covers the time after which the daemon returns memory.
+func (*poplinProxy) longestPause() time.Duration { return 3200 * time.Millisecond }
+
 // write changes a file, and leaves it to the daemon to notice that.
 func (p *poplinProxy) write(_ context.Context, n *node, service int, documents string) error {
 	return os.WriteFile(n.path("documents", serviceFile(service)), []byte(documents), 0o644)
@@ -114,6 +117,9 @@ func (k *kubeProxy) start(n *node) (*process, error) {
 		"--kubeconfig="+k.api.kubeconfig, "--hostname-override=node-1", "--cluster-cidr=10.244.0.0/16", "--proxy-mode="+mode,
 		"--oom-score-adj=0", "--conntrack-max-per-core=0", "--conntrack-tcp-timeout-established=0", "--conntrack-tcp-timeout-close-wait=0")
 }
+
+// longestPause covers minSyncPeriod.
+func (*kubeProxy) longestPause() time.Duration { return 1200 * time.Millisecond }
 
 // linkIptables links the commands of a variant of iptables, legacy or nft, into a directory.
 func linkIptables(dir, variant string) error {
