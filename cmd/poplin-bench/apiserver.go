@@ -36,7 +36,8 @@ func startAPIServer(ctx context.Context, w *network, programs string) (*apiServe
 
 	port := w.ports(3)
 	clients, peers := fmt.Sprint("http://127.0.0.1:", port+1), fmt.Sprint("http://127.0.0.1:", port+2)
-	a := &apiServer{programs: programs, kubeconfig: in("kubeconfig"), url: fmt.Sprintf("https://%s:%d", serverAddress, port), token: rand.Text()}
+	url := fmt.Sprintf("https://%s:%d", serverAddress, port)
+	a := &apiServer{programs: programs, kubeconfig: in("kubeconfig"), url: url, token: rand.Text()}
 	if err := a.writeCredentials(dir); err != nil {
 		return nil, err
 	}
@@ -65,7 +66,8 @@ func startAPIServer(ctx context.Context, w *network, programs string) (*apiServe
 
 // writeCredentials writes the files with which server and clients trust each other, and creates a client.
 func (a *apiServer) writeCredentials(dir string) error {
-	err := shell(dir, "openssl req -x509 -newkey rsa:2048 -nodes -keyout key -out cert -subj /CN=bench -addext subjectAltName=IP:"+serverAddress)
+	err := shell(dir, "openssl req -x509 -newkey rsa:2048 -nodes -keyout key -out cert -subj /CN=bench "+
+		"-addext subjectAltName=IP:"+serverAddress)
 	if err != nil {
 		return err
 	}

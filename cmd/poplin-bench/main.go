@@ -70,7 +70,8 @@ func run(ctx context.Context, args []string, out io.Writer) error {
 	flags.StringVar(&b.poplin, "poplin", "", "`program` to measure (default: built from this checkout)")
 	flags.IntVar(&b.rounds, "rounds", 5, "measure each column `N` times")
 	flags.BoolVar(&b.quick, "quick", false, "small clusters and one short round, to see that it works")
-	flags.StringVar(&b.kubernetes, "kubernetes", "", "`directory` with etcd, kube-apiserver and kube-proxy (default: that of kube-proxy in PATH)")
+	flags.StringVar(&b.kubernetes, "kubernetes", "",
+		"`directory` with etcd, kube-apiserver and kube-proxy (default: that of kube-proxy in PATH)")
 	flags.Func("modes", "modes of kube-proxy, of iptables-legacy, iptables-nft and nftables (default: the first and the last)", b.setModes)
 	measure := map[string]func(context.Context, []string) error{
 		"services": b.services, "overlay": b.overlay, "dns": b.dns, "sync": b.sync, "policy": b.policy, "kube-proxy": b.kubeProxy,

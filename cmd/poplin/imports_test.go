@@ -145,7 +145,10 @@ var libraryRules = []libraryRule{
 }
 
 // pure are the packages without side effects.
-var pure = []string{"schema", "schema/allocator", "schema/text", "schema/parser", "overlay/ledger", "overlay/internal/unknown", "overlay/record", "reconciler", "reconciler/object", "reconciler/view", "reconciler/services", "reconciler/compile", "reconciler/discovery"}
+var pure = []string{
+	"schema", "schema/allocator", "schema/text", "schema/parser", "overlay/ledger", "overlay/internal/unknown", "overlay/record",
+	"reconciler", "reconciler/object", "reconciler/view", "reconciler/services", "reconciler/compile", "reconciler/discovery",
+}
 
 // notIn returns all packages that are not in some.
 func notIn(some []string) []string {

@@ -126,7 +126,8 @@ func (c *core) addOwnProblems(p *problems, now time.Time) {
 	if where := c.findClone(now); where != "" {
 		p.critical("node-cloned", "host",
 			"this node has the same ID as "+where+": one host is a copy of the other",
-			text.Command("on the copy: systemctl stop poplin; rm -- %s %s", durable.Identity.In(c.store.dir), durable.Claims.In(c.store.dir)))
+			text.Command("on the copy: systemctl stop poplin; rm -- %s %s",
+				durable.Identity.In(c.store.dir), durable.Claims.In(c.store.dir)))
 	}
 	if a := c.network.Source; a.IsValid() && !c.roster.accepts(a, c.settings.AllowedCIDRs) && !c.roster.onlyHas(c.self.Node) {
 		p.critical("gossip-source", "host",

@@ -16,7 +16,8 @@ import (
 
 func TestReloadSkipsTheQuietPeriod(t *testing.T) {
 	dir := t.TempDir()
-	cluster := "{apiVersion: poplin/v1alpha1, kind: Cluster, metadata: {name: a}, spec: {podCIDRs: [10.1.0.0/16], serviceCIDRs: [10.2.0.0/16]}}"
+	cluster := "{apiVersion: poplin/v1alpha1, kind: Cluster, metadata: {name: a}, " +
+		"spec: {podCIDRs: [10.1.0.0/16], serviceCIDRs: [10.2.0.0/16]}}"
 	if err := os.WriteFile(filepath.Join(dir, "cluster.yaml"), []byte(cluster), 0o644); err != nil {
 		t.Fatal(err)
 	}

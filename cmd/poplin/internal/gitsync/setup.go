@@ -156,7 +156,8 @@ func (s *Setup) fetch(ctx context.Context) (Outcome, error) {
 		case err == nil:
 			return outcome, nil
 		case outcome.Error == "" && strings.HasPrefix(outcome.Refused.Reason, notDescending):
-			outcome.Refused.Remedy = text.Command("if you mean to follow this history, add --accept-rewrite %s", Label(outcome.Refused.Revision))
+			outcome.Refused.Remedy = text.Command("if you mean to follow this history, add --accept-rewrite %s",
+				Label(outcome.Refused.Revision))
 			return outcome, outcome.Err()
 		case strings.Contains(outcome.Error, "couldn't find remote ref"):
 			return outcome, fmt.Errorf("%w\nRemedy: push the branch %s, or name another one with --branch", err, s.branch())
