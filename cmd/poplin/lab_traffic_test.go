@@ -161,13 +161,26 @@ func forEachClient(protocols, addresses string, places []string, f func(protocol
 	}
 }
 
+// newFlows returns a command that sends datagrams from source ports that the script has not used. From a
+// random port, a datagram may continue an earlier flow, which stays with an endpoint that gets no new ones.
+func newFlows(ts *testscript.TestScript, count int, address string) []string {
+	const first, end = 10000, 30000 // below node ports and ephemeral ports
+	used, _ := strconv.Atoi(ts.Getenv("USED_PORTS"))
+	if first+used+count > end {
+		ts.Fatalf("no source ports are left")
+	}
+
+	ts.Setenv("USED_PORTS", strconv.Itoa(used+count))
+	return []string{"talk", "datagrams", strconv.Itoa(count), address, strconv.Itoa(first + used)}
+}
+
 // countAnswers makes count connections, which must all be answered, and counts
 // the answers of each pod.
 func countAnswers(ts *testscript.TestScript, protocol, address string, count int, from string) map[string]int {
 	// Each request has a new source port.
 	command := []string{"curl", "-sS", "-m", "60", "-H", "Connection: close", fmt.Sprintf("http://%s/[1-%d]", address, count)}
 	if protocol == "udp" {
-		command = []string{"talk", "datagrams", strconv.Itoa(count), address}
+		command = newFlows(ts, count, address)
 	}
 	out, text, err := run(ts, from, command...)
 	if err != nil {
@@ -215,11 +228,11 @@ func answersCommand(ts *testscript.TestScript, neg bool, args []string) {
 	want, err := regexp.Compile("^(?:" + args[2] + ")\n$")
 	ts.Check(err)
 	forEachClient(args[0], args[1], args[3:], func(protocol, address, from string) {
-		ask := askTCP
+		ask := fillIn(askTCP, address)
 		if protocol == "udp" {
-			ask = askUDP
+			ask = newFlows(ts, 1, address)
 		}
-		out, text, err := run(ts, from, fillIn(ask, address)...)
+		out, text, err := run(ts, from, ask...)
 		if err != nil || !want.MatchString(out) {
 			ts.Fatalf("%s %s from %s: %q %s%v", protocol, address, from, out, text, err)
 		}

@@ -24,7 +24,8 @@ const talkUsage = `usage:
   talk new N ADDRESS         N connections, one after another, a request each; how many were answered, and by whom
   talk hold N ADDRESS FILE   N connections at once, requests on each of them until FILE exists; who answered, and
                              whether each connection lasted
-  talk datagrams N ADDRESS   N datagrams, one after another, each from a new port; prints the answers
+  talk datagrams N ADDRESS   N datagrams, one after another, each from a new port; prints the answers. A
+                             further argument is the first of consecutive source ports
   talk pinned ADDRESS        connects until one connection hangs, and waits for that one; when its SYN was sent again
                              and when it was answered (milliseconds since 1970), and by whom
   talk same ADDRESS FILE     datagrams from one port until FILE.end exists; each change of who answers is a line in
@@ -41,7 +42,9 @@ func talk() {
 	case len(args) == 4 && args[0] == "hold":
 		err = talkHold(number(args[1]), args[2], args[3])
 	case len(args) == 3 && args[0] == "datagrams":
-		err = talkDatagrams(number(args[1]), args[2])
+		err = talkDatagrams(number(args[1]), args[2], 0)
+	case len(args) == 4 && args[0] == "datagrams":
+		err = talkDatagrams(number(args[1]), args[2], number(args[3]))
 	case len(args) == 2 && args[0] == "pinned":
 		err = talkPinned(args[1])
 	case len(args) == 3 && args[0] == "same":
@@ -138,9 +141,14 @@ func talkNew(n int, address string) error {
 	return errors.Join(failures[:min(len(failures), 5)]...)
 }
 
-func talkDatagrams(n int, address string) error {
-	for range n {
-		conn, err := net.Dial("udp", address)
+// talkDatagrams lets the kernel choose the source ports if firstPort is 0.
+func talkDatagrams(n int, address string, firstPort int) error {
+	for i := range n {
+		var dialer net.Dialer
+		if firstPort != 0 {
+			dialer.LocalAddr = &net.UDPAddr{Port: firstPort + i}
+		}
+		conn, err := dialer.Dial("udp", address)
 		if err != nil {
 			return err
 		}
