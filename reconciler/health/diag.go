@@ -22,9 +22,8 @@ var errNoDiag = errors.New("the kernel has no inet_diag")
 // diag queries the sockets of a network namespace: the one of the thread that
 // opened it, wherever it is used.
 //
-// The kernel answers while a request is sent, so diag does without Go's poller. A netlink
-// library takes twice as long, and these checks are a third of the work of an idle node
-// with 250 containers.
+// The kernel answers while a request is sent, so diag does without Go's poller. With a
+// netlink library, these checks were a third of the work of an idle node with 250 containers.
 type diag struct {
 	socket int
 	device uint32 // index of the link on which connections arrive

@@ -152,7 +152,7 @@ var wordValue = regexp.MustCompile(`^\s*["']?([` + wordCharacters + `]+)["']?\s*
 // plainWord returns a value that is one word, with or without quotes, or "".
 func plainWord(value []byte) string {
 	if word := bytes.TrimPrefix(value, []byte(" ")); len(word) > 0 && len(bytes.TrimLeft(word, wordCharacters)) == 0 {
-		return string(word) // the usual form, in a tenth of the time
+		return string(word) // the usual form needs no regular expression
 	}
 	if match := wordValue.FindSubmatch(value); match != nil {
 		return string(match[1])

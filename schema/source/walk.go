@@ -112,7 +112,7 @@ func (w *walker) list(dir *os.Root, name, real string) error {
 	return nil
 }
 
-// child is path.Join for a clean folder and a name in it, in a fraction of the time.
+// child is path.Join for a clean folder and a name in it, without cleaning the result.
 func child(folder, name string) string {
 	if folder == "." {
 		return name

@@ -30,7 +30,7 @@ const (
 
 // deferCollection makes the garbage collector run less often until tidy begins its work. Parsing leaves
 // ten times more garbage than data, so a small heap would be collected all the time: with 1,000 services
-// that is a fifth of the processor time of a start. Memory that is never written to costs nothing.
+// that was 15 % of the processor time of a start. Memory that is never written to costs nothing.
 func (d *documents) deferCollection() { d.ballast = make([]byte, 16<<20) }
 
 // tidy collects garbage and saves a copy of the documents after rounds. With
