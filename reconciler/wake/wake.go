@@ -1,4 +1,5 @@
-// Package wake lets one goroutine tell another that there is work.
+// Package wake lets one goroutine tell another that there is work, and lets
+// loops that poll wake up together.
 package wake
 
 import (

@@ -8,7 +8,8 @@
 // The ctime is compared, not the mtime, because rsync, cp -p and touch set mtimes.
 //
 // Replacing a symbolic link on the root's path is atomic. It needs no quiet
-// period, because the link's new target was complete before.
+// period, because the link's new target was complete before. Neither does a tree
+// that the caller declares complete with Watcher.ReadNow.
 package source
 
 import (
