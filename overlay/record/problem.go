@@ -18,6 +18,14 @@ type Problem struct {
 	Subject string `json:"subject,omitempty"`
 }
 
+// Health sums up the problems of a node for the other nodes.
+type Health struct {
+	Critical int `json:"critical,omitempty"`
+	Warnings int `json:"warnings,omitempty"`
+	// Worst is the first problem of the node's status, with shortened texts.
+	Worst Problem `json:"worst,omitzero"`
+}
+
 // ProblemCode names a kind of problem, such as "peer-failed". docs/problems.md lists all codes.
 type ProblemCode string
 

@@ -171,6 +171,12 @@ type Peer struct {
 
 	Rollout  record.Verdict  `json:"rollout,omitzero"`
 	Delivery record.Delivery `json:"delivery,omitzero"`
+
+	// Version and Health are missing for release 0.1.0, which does not publish them.
+	Version string        `json:"version,omitempty"`
+	Health  record.Health `json:"health,omitzero"`
+	// Broken are the live nodes to which the peer has lost the overlay, or "*" for most nodes.
+	Broken []string `json:"broken,omitempty"`
 }
 
 // Pod is a pod of this node.

@@ -38,6 +38,14 @@ type Status struct {
 	Error string `json:"error,omitempty"`
 	// Refused is set while the newest revision of the source is refused.
 	Refused *Refusal `json:"refused,omitempty"`
+	// Commits are the last commits that were fetched from git, the newest first.
+	Commits []Commit `json:"commits,omitempty"`
+}
+
+// Commit describes a commit for people.
+type Commit struct {
+	ID      string `json:"id"`
+	Subject string `json:"subject"` // the first line of its message, shortened
 }
 
 // Refusal is a revision that `poplin sync` does not pass on to the daemon.
