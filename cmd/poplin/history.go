@@ -32,7 +32,7 @@ To undo a revision, revert its commit.`,
 				return withCode(exitRuntime, writeJSON(c.OutOrStdout(), h))
 			}
 
-			writeHistory(c.OutOrStdout(), h.Revisions)
+			writeHistory(c.OutOrStdout(), h)
 			return nil
 		},
 	}
@@ -41,12 +41,12 @@ To undo a revision, revert its commit.`,
 	return c
 }
 
-func writeHistory(w io.Writer, log history.Log) {
-	if len(log) == 0 {
+func writeHistory(w io.Writer, h api.History) {
+	if len(h.Revisions) == 0 {
 		fmt.Fprintln(w, "No revision has reached this node yet.")
 	}
 
-	for _, e := range log {
+	for _, e := range h.Revisions {
 		outcome := strings.ReplaceAll(string(e.Outcome), "-", " ")
 		if e.Outcome == history.Probation {
 			outcome = "on probation"
@@ -55,6 +55,9 @@ func writeHistory(w io.Writer, log history.Log) {
 			outcome += ": " + e.Reason
 		}
 		printf(w, "%s  %s  %s\n", e.Time.Local().Format(time.DateTime), e.Revision, outcome)
+		if subject := h.Subjects[e.Revision]; subject != "" {
+			printf(w, "    commit: %s\n", subject)
+		}
 
 		for _, change := range e.Changes {
 			names := strings.Join(change.Names, ", ")

@@ -32,6 +32,8 @@ type History struct {
 	Kind       string      `json:"kind"` // History
 	Node       string      `json:"node"`
 	Revisions  history.Log `json:"revisions"`
+	// Subjects has the subjects of the commits that `poplin sync` knows, by revision.
+	Subjects map[string]string `json:"subjects,omitempty"`
 }
 
 // Historian is a Backend that keeps a history.

@@ -35,7 +35,15 @@ func (d *Daemon) Ack(revision string) error {
 // History implements api.Historian.
 func (d *Daemon) History() api.History {
 	revisions := append(history.Log{}, d.documents.History()...) // not null in JSON
-	return api.History{APIVersion: api.APIVersion, Kind: "History", Node: d.o.Node, Revisions: revisions}
+	h := api.History{APIVersion: api.APIVersion, Kind: "History", Node: d.o.Node, Revisions: revisions, Subjects: map[string]string{}}
+
+	agent := d.sync.status()
+	for _, e := range revisions {
+		if subject := agent.Subject(e.Revision); subject != "" {
+			h.Subjects[e.Revision] = subject
+		}
+	}
+	return h
 }
 
 // Release implements api.Backend.

@@ -36,6 +36,8 @@ const (
 type fetcher interface {
 	// fetch returns the newest revision, or a *RefusedError. It returns the same pointer for as long as that is installed.
 	fetch(ctx context.Context, from position) (*revision, error)
+	// lastCommit describes the commit that fetch has seen last, even if it was refused. It is zero if there is none.
+	lastCommit() syncstate.Commit
 	// endpoints returns the host:port that fetch connects to.
 	endpoints(ctx context.Context) ([]string, error)
 	// repair looks for local damage that can make fetch fail, and reports whether it has removed any.
@@ -210,7 +212,7 @@ func (a *Agent) sync(ctx context.Context, request Request) Outcome {
 	if ctx.Err() != nil {
 		return Outcome{Status: syncstate.Status{Source: a.reporter.current().Source, Error: "`poplin sync run` was stopped"}}
 	}
-	return a.reporter.record(a.store.linkedID(), switched, err)
+	return a.reporter.record(a.store.linkedID(), a.source.lastCommit(), switched, err)
 }
 
 func (a *Agent) attempt(ctx context.Context, request Request) (switched bool, err error) {

@@ -45,6 +45,30 @@ func TestFollows(t *testing.T) {
 	}
 }
 
+func TestSubjects(t *testing.T) {
+	o := newOrigin(t)
+	a := start(t, Options{Settings: o.settings()})
+
+	accepted := o.commit(":", `-m 'body'`)
+	a.accepts(accepted)
+	refused := o.commit("echo '[' >bad.yaml")
+	for range 15 {
+		refused = shell(t, o.dir, `git commit -q --allow-empty -m "$(printf '<b>\033[2J %0999d' 0)"; git rev-parse HEAD`)
+		a.refuses(refused, "bad.yaml")
+	}
+
+	status := a.status()
+	if got := status.Subject("main@" + accepted[:7]); got != "change" {
+		t.Errorf("subject of the installed commit: %q", got)
+	}
+	if got := status.Subject(refused[:7]); !strings.HasPrefix(got, "<b>") || strings.Contains(got, "\033") || len(got) > 200 {
+		t.Errorf("subject of the refused commit: %q", got)
+	}
+	if len(status.Commits) >= 15 {
+		t.Errorf("the status keeps all of %d commits", len(status.Commits))
+	}
+}
+
 // TestRandomChanges compares the recycled checkouts with git's, also after refused revisions.
 func TestRandomChanges(t *testing.T) {
 	o := newOrigin(t)

@@ -10,6 +10,8 @@ import (
 	"path/filepath"
 	"regexp"
 	"time"
+
+	"github.com/poplin-net/poplin/cmd/poplin/internal/syncstate"
 )
 
 const (
@@ -154,6 +156,9 @@ func (f *fluxSource) nameRevision(r *revision) error {
 	}
 	return root.WriteFile(file, []byte(r.id+"\n"), 0o644)
 }
+
+// lastCommit knows none, because an artifact has no commit message.
+func (f *fluxSource) lastCommit() syncstate.Commit { return syncstate.Commit{} }
 
 // repair finds nothing to repair, because each pull starts from nothing.
 func (f *fluxSource) repair(context.Context) bool { return false }

@@ -16,6 +16,8 @@ import (
 	"strings"
 	"sync"
 	"time"
+
+	"github.com/poplin-net/poplin/cmd/poplin/internal/syncstate"
 )
 
 // The clone and its only reference, named as in examples/sync/git.
@@ -32,6 +34,7 @@ type gitSource struct {
 	patience time.Duration
 
 	trusted *revision // the last tip that has passed all checks
+	tip     syncstate.Commit
 }
 
 var commitID = regexp.MustCompile(`^([0-9a-f]{40}|[0-9a-f]{64})$`)
@@ -57,6 +60,7 @@ func (g *gitSource) fetch(ctx context.Context, from position) (*revision, error)
 	var checks sync.WaitGroup
 	checks.Go(func() { unsigned = g.checkSignature(ctx, tip) })
 	checks.Go(func() { rewritten = g.checkDescent(ctx, tip, from) })
+	checks.Go(func() { g.describeTip(ctx, tip) })
 	r, err := g.list(ctx, tip)
 	checks.Wait()
 
@@ -66,6 +70,20 @@ func (g *gitSource) fetch(ctx context.Context, from position) (*revision, error)
 	g.trusted = r
 	return r, nil
 }
+
+// describeTip reads the subject of a commit. Without it, the commit is as good.
+func (g *gitSource) describeTip(ctx context.Context, tip string) {
+	if g.tip.ID == tip {
+		return
+	}
+
+	subject, err := g.git("log", "-1", "--no-show-signature", "--encoding=UTF-8", "--format=%<(120,trunc)%s", tip, "--").output(ctx)
+	if err == nil {
+		g.tip = syncstate.Commit{ID: tip, Subject: strings.TrimSpace(subject)}
+	}
+}
+
+func (g *gitSource) lastCommit() syncstate.Commit { return g.tip }
 
 // fetchTip fetches the branch, and returns its newest commit.
 func (g *gitSource) fetchTip(ctx context.Context) (string, error) {

@@ -100,10 +100,14 @@ func (r *reporter) update(change func(*syncstate.Status)) {
 }
 
 // record reports the result of a fetch. linked is the revision behind the link. A refusal stays while the source is unreachable.
-func (r *reporter) record(linked string, switched bool, err error) Outcome {
+func (r *reporter) record(linked string, tip syncstate.Commit, switched bool, err error) Outcome {
 	refused, isRefusal := errors.AsType[*RefusedError](err)
 	r.update(func(s *syncstate.Status) {
 		s.Revision = linked
+		if tip.ID != "" {
+			s.AddCommit(syncstate.Commit{ID: tip.ID, Subject: r.clean(tip.Subject)})
+		}
+
 		if err != nil && !isRefusal {
 			s.Error = r.clean(err.Error())
 			return

@@ -12,6 +12,7 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"strings"
 	"syscall"
 	"time"
 )
@@ -46,6 +47,37 @@ type Status struct {
 type Commit struct {
 	ID      string `json:"id"`
 	Subject string `json:"subject"` // the first line of its message, shortened
+}
+
+// maxCommits is more than the history of a node has.
+const maxCommits = 12
+
+// AddCommit makes c the newest of the commits. That of Revision stays, however old it is.
+func (s *Status) AddCommit(c Commit) {
+	commits := []Commit{c}
+	for _, older := range s.Commits {
+		if older.ID != c.ID && (len(commits) < maxCommits || older.ID == s.Revision) {
+			commits = append(commits, older)
+		}
+	}
+	s.Commits = commits
+}
+
+// Subject returns the subject of the commit with a label such as 4f2c9e1 or main@4f2c9e1, or "". s may be nil.
+func (s *Status) Subject(label string) string {
+	const shortID = 7
+
+	id := label[strings.LastIndexByte(label, '@')+1:]
+	if s == nil || len(id) < shortID {
+		return ""
+	}
+
+	for _, c := range s.Commits {
+		if strings.HasPrefix(c.ID, id) {
+			return c.Subject
+		}
+	}
+	return ""
 }
 
 // Refusal is a revision that `poplin sync` does not pass on to the daemon.
