@@ -93,6 +93,8 @@ var importRules = []importRule{
 		"cmd/poplin/internal/history", "cmd/poplin/internal/syncstate"}, "types, client and server of the API socket"},
 	{"cmd/poplin/internal/containers", []string{"schema", "overlay/durable", "overlay/record", "reconciler/object", "reconciler/view",
 		"reconciler/docker", "reconciler/linux", "cmd/poplin/api", "cmd/poplin/planner"}, "one source for each container engine"},
+	{"cmd/poplin/internal/ui", []string{"schema", "schema/source", "overlay/record", "cmd/poplin/api"},
+		"the page is a client of the socket; the daemon never imports it"},
 	{"cmd/poplin/plugin", []string{"schema", "reconciler/linux", "cmd/poplin/api", "cmd/poplin/internal/containers", "cmd/poplin/planner"},
 		"translates requests of container engines; the daemon does the rest"},
 	{"cmd/poplin/report", []string{"schema/...", "overlay/...", "reconciler/...", "cmd/poplin/api", "cmd/poplin/planner",

@@ -15,6 +15,7 @@ import (
 func newLabUpCommand(name *string) *cobra.Command {
 	var o lab.Options
 	var timeout time.Duration
+	var withPage bool
 	cmd := &cobra.Command{
 		Use:   "up DIR",
 		Short: "Start a lab",
@@ -28,7 +29,7 @@ and then removes the lab.
 
 The lab starts a test server on each containerPort of the pods. Exec readiness
 probes run as the user who starts the lab.`,
-		Example: "  poplin lab up examples/quickstart\n  poplin lab up --detach --nodes 5 --backend host-gw DIR",
+		Example: "  poplin lab up --ui examples/quickstart\n  poplin lab up --detach --nodes 5 --backend host-gw DIR",
 		Args:    cobra.MaximumNArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			o.Name = *name
@@ -37,7 +38,7 @@ probes run as the user who starts the lab.`,
 			} else if !o.NoDaemon {
 				return errors.New("usage: poplin lab up DIR")
 			}
-			return labError(cmd, up(cmd, o, timeout))
+			return labError(cmd, up(cmd, o, timeout, withPage))
 		},
 	}
 	flags := cmd.Flags()
@@ -45,6 +46,7 @@ probes run as the user who starts the lab.`,
 	flags.Var(&choice{value: &o.Backend, allowed: []string{"udp", "vxlan", "host-gw", "wireguard", "none"}}, "backend",
 		"overlay backend: udp, vxlan, host-gw, wireguard or none (default: the backend of the Cluster document); the nodes then use a copy of DIR, and ignore later edits")
 	flags.BoolVar(&o.Detached, "detach", false, "return when the nodes are in sync, and keep the lab running")
+	flags.BoolVar(&withPage, "ui", false, "serve the web page of the first node, and print its address")
 	flags.StringToStringVar(&o.Trees, "tree", nil, "another directory of documents for one node, as NODE=DIR")
 	flags.BoolVar(&o.NoServers, "no-servers", false, "do not start the test servers")
 	flags.DurationVar(&timeout, "timeout", time.Minute, "maximum time until all nodes are in sync")
@@ -55,7 +57,7 @@ probes run as the user who starts the lab.`,
 
 // up starts a lab and waits until it is in sync. Without --detach it then
 // prints changes until Ctrl-C, and removes the lab.
-func up(cmd *cobra.Command, o lab.Options, timeout time.Duration) error {
+func up(cmd *cobra.Command, o lab.Options, timeout time.Duration, withPage bool) error {
 	started := time.Now()
 	spec, config, err := lab.Plan(o)
 	if err != nil {
@@ -74,6 +76,9 @@ func up(cmd *cobra.Command, o lab.Options, timeout time.Duration) error {
 	if !errors.Is(err, context.Canceled) {
 		err = errors.Join(err, writeLab(cmd.OutOrStdout(), w))
 		writeLabHints(cmd.OutOrStdout(), o, w.hosts, config)
+		if withPage {
+			err = errors.Join(err, startLabPage(o.Name, cmd.OutOrStdout()))
+		}
 		if o.Detached {
 			return err
 		}

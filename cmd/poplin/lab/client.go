@@ -83,6 +83,12 @@ func (d Directory) Client() (*Client, error) {
 	return &Client{d, keeper.PID}, err
 }
 
+// Running reports whether the lab still runs. Another lab of the same name does not count.
+func (c *Client) Running() bool {
+	keeper, err := c.directory.keeper()
+	return err == nil && keeper.PID == c.keeper
+}
+
 // Hosts returns the hosts of the lab.
 func (c *Client) Hosts(ctx context.Context) ([]HostInfo, error) {
 	r, err := c.ask(ctx, Request{Action: List}, nil)

@@ -1,0 +1,155 @@
+// The form of `poplin explain packet`, and the picture of the packet's paths.
+
+import { ask, orRefusal, Refusal } from "./daemon.js";
+import { h } from "./dom.js";
+import { addressAndPort, clock, count, percent, place } from "./format.js";
+import { badge, code, failure, field, local, nodeLink, note, podLink, prose, section, table } from "./parts.js";
+
+/** @typedef {import("./dom.js").Child} Child */
+
+const maxPaths = 20;
+
+/**
+ * The daemon traces a packet between two rounds, so the answer is kept until the user asks again.
+ * @type {{trace: ApiPacketExplanation | Refusal, query: string, time: Date} | undefined}
+ */
+let last;
+
+/** forgetTrace makes the next update trace the packet again. */
+export function forgetTrace() {
+  last = undefined;
+}
+
+/** @type {import("./parts.js").View} */
+export async function showPacket({ from, to }, overview) {
+  const query = `${from} ${to}`;
+  let answer = last;
+  if (to && answer?.query !== query) {
+    answer = { trace: await orRefusal(ask("packet", { from, to })), query, time: new Date() };
+    last = answer;
+  }
+
+  const [pods, services] = await Promise.all([ask("pods", { node: overview.node }), ask("services")]);
+  const senders = (pods.pods ?? []).map((p) => h("option", { value: `${p.namespace}/${p.name}` }));
+
+  const content = [
+    h("div", { class: "heading" }, h("h1", {}, "Trace a packet"), local(overview.node)),
+    note("Follows the first packet of a connection through the rules and routes of this node. Nothing is sent."),
+    h(
+      "form",
+      { class: "fields", "data-key": "form", "data-view": "packet" },
+      field("from", "From: a pod, a node or an address", from, { list: "senders", placeholder: "this host" }),
+      field("to", "To: ADDRESS:PORT, also with /udp", to, { list: "targets", required: true }),
+      h("button", {}, "Trace"),
+      h("datalist", { id: "senders" }, senders),
+      h("datalist", { id: "targets" }, (services.services ?? []).flatMap(targets)),
+    ),
+    to && answer && (answer.trace instanceof Refusal ? failure(answer.trace) : result(answer.trace, answer.time)),
+  ];
+  return { title: "Trace a packet", content };
+}
+
+/**
+ * @param {ApiService} service
+ * @returns {Child[]}
+ */
+function targets(service) {
+  return (service.frontends ?? []).map((f) => {
+    const value = f.address && `${addressAndPort(f.address, f.port)}/${f.protocol.toLowerCase()}`;
+    return value && h("option", { value }, `${service.namespace}/${service.name}`);
+  });
+}
+
+/**
+ * @param {ApiPacketExplanation} trace
+ * @param {Date} time
+ * @returns {Child}
+ */
+function result(trace, time) {
+  const paths = trace.paths ?? [];
+  const steps = (trace.steps ?? []).map((step, i) => ({ ...step, key: String(i) }));
+  const groups = new Set(steps.flatMap((s) => (s.verdict?.startsWith("goto ") ? [s.elements?.at(-1)?.group] : [])));
+  const service = [...groups].find((group) => group?.startsWith("service "));
+
+  const picture = h(
+    "div",
+    { class: "trace" },
+    stop("From", owner(trace.from), code(trace.from.address)),
+    hop(null),
+    stop(`Rules of ${trace.node}`, service, code(trace.to)),
+    h("ul", { class: "branches" }, paths.slice(0, maxPaths).map(branch)),
+  );
+
+  const rules = table(steps, (s) => s.key, [
+    { title: "Hook", cell: (s) => s.hook },
+    { title: "Chain", cell: (s) => s.chain },
+    { title: "Rule", cell: (s) => code(s.rule) },
+    { title: "Element", cell: (s) => (s.elements ?? []).map((e) => h("div", {}, code(e.key), " ", place(e.origin))) },
+  ]);
+
+  return section(
+    paths.length === 1 ? "Path" : `${count(paths.length)} possible paths`,
+    note("at " + clock(time)),
+    picture,
+    paths.length > maxPaths && note(`and ${count(paths.length - maxPaths)} more`),
+    (trace.notes ?? []).map((text) => note(prose(text))),
+    steps.length > 0 && h("details", {}, h("summary", {}, "Rules that match on all paths"), rules),
+  );
+}
+
+/**
+ * @param {ApiPacketEnd} end
+ * @returns {Child}
+ */
+function owner(end) {
+  return end.pod ? [podLink(end.pod), end.node && [" on ", nodeLink(end.node)]] : nodeLink(end.node) || "outside of the cluster";
+}
+
+/**
+ * @param {Child} title
+ * @param {...Child} lines
+ * @returns {HTMLElement}
+ */
+function stop(title, ...lines) {
+  return h("div", { class: "stop" }, h("small", {}, title), lines.map((line) => line && h("div", {}, line)));
+}
+
+/**
+ * @param {Child} label
+ * @returns {HTMLElement}
+ */
+function hop(label) {
+  return h("div", { class: "hop" }, h("small", {}, label));
+}
+
+/**
+ * @param {ApiPacketPath} path
+ * @returns {HTMLElement}
+ */
+function branch(path) {
+  const arrives = path.outcome === "forwarded" || path.outcome === "delivered";
+  const checks = path.policies ?? [];
+  const isDenied = checks.some((c) => c.verdict === "denied");
+  const level = !arrives || isDenied ? "critical" : path.reason || checks.some((c) => c.verdict === "audited") ? "warning" : "good";
+
+  const check = (/** @type {ApiPolicyCheck} */ c) => [
+    badge(c.verdict === "allowed" ? "good" : c.verdict === "denied" ? "critical" : "warning", `${c.direction} ${c.verdict}`),
+    [" ", prose(c.message)],
+    c.fromDocuments && note(`${c.end.node} checks this. The answer comes from the documents.`),
+    c.remedy && h("p", { class: "remedy" }, h("b", {}, "Remedy: "), prose(c.remedy)),
+  ];
+
+  const hasEnd = arrives || path.translated || checks.length > 0;
+  return h(
+    "li",
+    { class: level },
+    hop([h("b", {}, percent(path.share)), arrives && path.link && ` via ${path.link}`]),
+    stop(
+      badge(level, arrives && isDenied ? `${path.outcome}, then denied` : path.outcome),
+      hasEnd && [owner(path.endpoint), " ", code(path.destination.replace(/:0$/, ""))],
+      path.masqueraded && note(["the source becomes ", code(path.source)]),
+      path.reason && prose(path.reason),
+      ...checks.map(check),
+    ),
+  );
+}

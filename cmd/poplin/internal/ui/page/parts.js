@@ -1,0 +1,223 @@
+// The parts that several views use.
+
+import { encode } from "./daemon.js";
+import { h } from "./dom.js";
+import { count } from "./format.js";
+
+/** @typedef {import("./dom.js").Child} Child */
+/** @typedef {import("./daemon.js").Query} Query */
+
+/** @typedef {{title: string, content: Child}} Screen */
+/** @typedef {(query: Record<string, string>, overview: ApiOverview) => Promise<Screen>} View */
+
+/** pageSize is the number of rows of a list that are shown at once. */
+export const pageSize = 50;
+
+/**
+ * address returns the link to a view.
+ * @param {string} view
+ * @param {Query} query
+ * @returns {string}
+ */
+export function address(view, query = {}) {
+  return "#/" + view + encode(query);
+}
+
+/**
+ * @param {string} view
+ * @param {Query} query
+ * @param {Child} text
+ * @returns {HTMLElement}
+ */
+export function link(view, query, text) {
+  return h("a", { href: address(view, query) }, text);
+}
+
+/**
+ * @param {string | undefined} name
+ * @returns {Child}
+ */
+export function nodeLink(name) {
+  return name && link("node", { name }, name);
+}
+
+/**
+ * @param {string} name NAMESPACE/NAME
+ * @returns {HTMLElement}
+ */
+export function podLink(name) {
+  const [namespace, search] = name.split("/");
+  return link("pods", { namespace, search }, name);
+}
+
+/**
+ * nodeList names the first nodes of a list, and counts the others.
+ * @param {string[]} names
+ * @param {number} total the nodes of the cluster
+ * @returns {Child}
+ */
+export function nodeList(names, total) {
+  const shown = 4;
+  const links = (/** @type {string[]} */ part) => part.map((name, i) => [i > 0 && ", ", nodeLink(name)]);
+
+  if (names.length <= shown) {
+    return links(names);
+  }
+  if (names.length === total) {
+    return `all ${total} nodes`;
+  }
+  return h("details", { class: "inline" }, h("summary", {}, `${names.length} nodes`), links(names));
+}
+
+/**
+ * mark shows a level by a shape as well as by a colour.
+ * @param {string} level good, pending, warning or critical
+ * @returns {HTMLElement}
+ */
+export function mark(level) {
+  return h("span", { class: "mark " + level, role: "img", "aria-label": level });
+}
+
+/**
+ * @param {string} level
+ * @param {Child} text
+ * @returns {HTMLElement}
+ */
+export function badge(level, text) {
+  return h("span", { class: "badge " + level }, text);
+}
+
+/**
+ * local marks figures that are not those of the cluster.
+ * @param {string} node
+ * @returns {HTMLElement}
+ */
+export function local(node) {
+  return h("span", { class: "local" }, `${node} only`);
+}
+
+/**
+ * @param {Child} text
+ * @returns {HTMLElement}
+ */
+export function code(text) {
+  return h("code", {}, text);
+}
+
+/**
+ * @param {Child} text
+ * @returns {HTMLElement}
+ */
+export function note(text) {
+  return h("p", { class: "note" }, text);
+}
+
+/**
+ * @param {Error} error
+ * @returns {HTMLElement}
+ */
+export function failure(error) {
+  return h("p", { class: "failure", role: "alert" }, prose(error.message));
+}
+
+/**
+ * prose shows the commands of a message, which stand between backticks, as code.
+ * @param {string} text
+ * @returns {Child}
+ */
+export function prose(text) {
+  const parts = text.split("`");
+  return parts.length % 2 === 0 ? text : parts.map((part, i) => (i % 2 === 1 ? code(part) : part));
+}
+
+/**
+ * @param {string} title
+ * @param {Child} aside stands beside the title
+ * @param {...Child} content
+ * @returns {HTMLElement}
+ */
+export function section(title, aside, ...content) {
+  return h("section", { "data-key": title }, h("div", { class: "heading" }, h("h2", {}, title), aside), content);
+}
+
+/**
+ * facts lists the names and values of an object, without empty values.
+ * @param {Record<string, Child>} values
+ * @returns {HTMLElement}
+ */
+export function facts(values) {
+  const rows = Object.entries(values).filter(([, value]) => (Array.isArray(value) ? value.length > 0 : value));
+  return h("dl", { class: "facts" }, rows.map(([name, value]) => [h("dt", {}, name), h("dd", {}, value)]));
+}
+
+/**
+ * @template Row
+ * @typedef {{title: string, cell: (row: Row) => Child, isNumber?: boolean}} Column
+ */
+
+/**
+ * table leaves out columns that are empty. On a phone each row becomes a block, with the titles beside the cells.
+ * @template Row
+ * @param {Row[]} rows
+ * @param {(row: Row) => string} key identifies a row, so that it keeps the focus when others come and go
+ * @param {Column<Row>[]} columns
+ * @returns {HTMLElement}
+ */
+export function table(rows, key, columns) {
+  const cells = rows.map((row) => columns.map((c) => h("td", { "data-title": c.title, class: c.isNumber && "number" }, c.cell(row))));
+  const isUsed = (/** @type {unknown} */ _, /** @type {number} */ i) => cells.some((row) => row[i].hasChildNodes());
+
+  const titles = columns.filter(isUsed).map((c) => h("th", { scope: "col", class: c.isNumber && "number" }, c.title));
+  const used = cells.map((row) => row.filter(isUsed));
+  const lines = rows.map((row, i) => h("tr", { "data-key": key(row) }, used[i]));
+  return h("div", { class: "table" }, h("table", {}, h("thead", {}, h("tr", {}, titles)), h("tbody", {}, lines)));
+}
+
+/**
+ * field returns an input of a form, whose value becomes a part of the view's link.
+ * @param {string} name
+ * @param {string} label
+ * @param {string | undefined} value
+ * @param {import("./dom.js").Attributes} attributes
+ * @returns {HTMLElement}
+ */
+export function field(name, label, value, attributes = {}) {
+  const plain = { autocomplete: "off", autocapitalize: "off", spellcheck: "false" };
+  return h("label", {}, label, h("input", { name, value: value ?? "", ...plain, ...attributes }));
+}
+
+/**
+ * filters returns a form that narrows a list while the user types.
+ * @param {string} view
+ * @param {...Child} fields
+ * @returns {HTMLElement}
+ */
+export function filters(view, ...fields) {
+  return h("form", { class: "fields", "data-key": "filters", "data-view": view, "data-live": true }, fields);
+}
+
+/**
+ * pager says which rows of a long list are shown, with links to the others.
+ * @param {string} view
+ * @param {Record<string, string>} query
+ * @param {number} total
+ * @returns {Child}
+ */
+export function pager(view, query, total) {
+  const offset = Number(query.offset) || 0;
+  if (offset === 0 && total <= pageSize) {
+    return null;
+  }
+
+  const end = Math.min(offset + pageSize, total);
+  const step = (/** @type {string} */ text, /** @type {number} */ to) =>
+    h("a", { "data-key": text, href: address(view, { ...query, offset: to }) }, text);
+
+  return h(
+    "nav",
+    { class: "pager", "data-key": "pager", "aria-label": "Pages" },
+    h("span", {}, offset < total ? `${count(offset + 1)} to ${count(end)} of ${count(total)}` : `There are only ${count(total)}`),
+    offset > 0 && step("Previous", Math.max(0, Math.min(offset, total) - pageSize)),
+    end < total && step("Next", end),
+  );
+}
