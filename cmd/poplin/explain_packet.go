@@ -33,7 +33,7 @@ each end, or the policies that isolate the pod.
 If the firewall of this host drops the packet, the output names the chain, and
 the command that adds a rule to accept the packet. Rules of iptables-legacy are
 not checked.`,
-		Example: `  poplin explain packet --from default/client --to 10.96.0.10:80
+		Example: `  poplin explain packet --from default/client --to 10.96.0.20:80
   poplin explain packet --to 10.96.0.10:53/udp             # from this host
   poplin explain packet --from 198.51.100.7 --to 192.0.2.1:30080 -o json`,
 		Args: cobra.NoArgs,

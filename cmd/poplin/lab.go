@@ -120,7 +120,7 @@ The exit code is that of the command, or:
   125  exec itself failed
   126  the command cannot be executed
   127  the command was not found`,
-		Example: "  poplin lab exec node-1 -- ip route\n  poplin lab exec node-1 --pod default/web-1 -- curl -s http://10.96.0.10",
+		Example: "  poplin lab exec node-1 -- ip route\n  poplin lab exec node-1 --pod default/web-1 -- curl -s http://web/",
 		Args: func(cmd *cobra.Command, args []string) error {
 			if cmd.ArgsLenAtDash() != 1 || len(args) < 2 {
 				return withCode(exitExec, errors.New("usage: poplin lab "+cmd.Use))

@@ -38,7 +38,7 @@ func writeServices(w io.Writer, s api.Status) {
 }
 
 // frontendText formats a frontend's address and port with the port's name:
-// 10.96.0.10:80/TCP http, node port 30080/TCP.
+// 10.96.0.20:80/TCP http, node port 30080/TCP.
 func frontendText(f api.Frontend) string {
 	port := fmt.Sprint(f.Port)
 	text := fmt.Sprintf("node port %s/%s", port, f.Protocol)
