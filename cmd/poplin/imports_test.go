@@ -108,7 +108,8 @@ var importRules = []importRule{
 	{"cmd/poplin/daemon", []string{"schema/...", "overlay/...", "reconciler/...", "cmd/poplin/..."}, "connects all parts; only the command imports it"},
 	{"cmd/poplin", []string{"schema/...", "overlay/record", "reconciler", "reconciler/object", "reconciler/view",
 		"reconciler/discovery", "cmd/poplin/..."}, "flags and output only"},
-	{"cmd/poplin-bench", []string{"cmd/poplin/lab", "overlay/gossip", "overlay/membership", "overlay/record"},
+	{"cmd/internal/browser", nil, "drives Chromium for the tests and benchmarks of the page"},
+	{"cmd/poplin-bench", []string{"cmd/poplin/lab", "cmd/internal/browser", "overlay/gossip", "overlay/membership", "overlay/record"},
 		"measures the real binary; it simulates only peers with thousands of pods"},
 }
 

@@ -54,7 +54,7 @@ func timeoutOf(figure time.Duration) time.Duration { return max(timeoutFactor*fi
 //	needs PROGRAM|/DEVICE...       skips the script where one is missing
 //	requires REASON PROGRAM ARG... skips the script where the program fails
 //
-// and the commands of lab_traffic_test.go, lab_connection_test.go and lab_policy_test.go. The
+// and the commands of lab_traffic_test.go, lab_connection_test.go, lab_policy_test.go and lab_page_test.go. The
 // variables EXAMPLES, TREES and RELEASES are the paths of examples, testdata/trees
 // and the fixtures of releases. The
 // condition [long] is true with POPLIN_TEST_LONG=1, and [newest-nft] if
@@ -99,6 +99,7 @@ func TestLab(t *testing.T) {
 			"sticks":     sticksCommand,
 			"policies":   policiesCommand,
 			"planned":    plannedCommand,
+			"page":       pageCommand,
 		},
 	})
 }
@@ -151,6 +152,7 @@ func setUpLab(env *testscript.Env) error {
 	env.Setenv("GORACE", "atexit_sleep_ms=0 log_path="+filepath.Join(dir, "race"))
 	setUpConnections(env)
 	env.Values[testingKey{}] = t
+	env.Values[pageKey{}] = new(page)
 	env.Setenv("POPLIN_TEST_NFT", os.Getenv("POPLIN_TEST_NFT"))
 	for name, path := range map[string]string{"EXAMPLES": "../../examples", "TREES": "testdata/trees", "RELEASES": "internal/compat/testdata"} {
 		path, err := filepath.Abs(path)

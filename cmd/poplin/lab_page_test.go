@@ -1,0 +1,157 @@
+//go:build linux
+
+package main
+
+import (
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/rogpeppe/go-internal/testscript"
+
+	"github.com/poplin-net/poplin/cmd/internal/browser"
+)
+
+// maxPageUpdates is how many of its updates, one a second, the page may need to show something.
+// Unlike a time, their number does not grow on a busy machine.
+const maxPageUpdates = 5
+
+// pageKey is the key of the script's page in its values.
+type pageKey struct{}
+
+// pageCommand drives a headless Chromium in a node:
+//
+//	page open NODE URL   starts the browser; the script fails if anything reaches its console
+//	page go LINK         follows a link such as #/pods
+//	page shows RE        the text matches within maxPageUpdates; negated, it does not match
+//	page holds JS        the expression becomes true
+//	page press KEY...    Tab, Enter, or characters to type
+//	page fits NAME       the view is not wider than a desktop or a phone; saves screenshots
+//	                     in the directory POPLIN_TEST_SCREENSHOTS, if that is set
+func pageCommand(ts *testscript.TestScript, neg bool, args []string) {
+	if len(args) < 2 || neg && args[0] != "shows" {
+		ts.Fatalf("usage: page open|go|shows|holds|press|fits ARG...")
+	}
+
+	current := ts.Value(pageKey{}).(*page)
+	p := *current
+	switch args[0] {
+	case "open":
+		*current = page{ts, openPage(ts, args[1], args[2])}
+	case "go":
+		evaluate[string](p, fmt.Sprintf("location.hash = %q", args[1]))
+	case "shows":
+		p.shows(regexp.MustCompile("(?m)"+args[1]), !neg)
+	case "holds":
+		p.await(args[1], func() bool { return evaluate[bool](p, args[1]) })
+	case "press":
+		p.press(args[1:])
+	case "fits":
+		p.fits(args[1])
+	default:
+		ts.Fatalf("unknown command page %s", args[0])
+	}
+}
+
+func openPage(ts *testscript.TestScript, node, url string) *browser.Tab {
+	enter := exec.Command("poplin", "lab", "exec", node, "--")
+	enter.Env = ts.Value(variablesKey{}).([]string)
+	tab, err := browser.Start(enter)
+	ts.Check(err)
+
+	t := ts.Value(testingKey{}).(testing.TB)
+	ts.Defer(func() {
+		if lines, err := tab.Console(); err != nil || len(lines) > 0 {
+			t.Errorf("console of the page: %v\n%s", err, strings.Join(lines, "\n"))
+		}
+		if err := tab.Close(); err != nil {
+			t.Errorf("%v", err)
+		}
+	})
+
+	ts.Check(tab.Open(url))
+	evaluate[bool](page{ts, tab}, "performance.setResourceTimingBufferSize(1e5), true")
+	return tab
+}
+
+type page struct {
+	ts  *testscript.TestScript
+	tab *browser.Tab
+}
+
+func evaluate[Value any](p page, expression string) Value {
+	value, err := browser.Evaluate[Value](p.tab, expression)
+	p.ts.Check(err)
+	return value
+}
+
+// text returns what a user reads, with single spaces between the cells of a row.
+func (p page) text() string {
+	return strings.ReplaceAll(evaluate[string](p, "document.body?.innerText ?? ''"), "\t", " ")
+}
+
+func (p page) await(what string, condition func() bool) {
+	start := time.Now()
+	for !condition() {
+		if time.Since(start) > minTimeout {
+			p.ts.Fatalf("not within %s: %s\n%s", minTimeout, what, p.text())
+		}
+		time.Sleep(retryPause)
+	}
+	p.ts.Logf("took %s: %s", time.Since(start).Round(10*time.Millisecond), what)
+}
+
+func (p page) shows(pattern *regexp.Regexp, want bool) {
+	updates := func() int {
+		return evaluate[int](p, "performance.getEntriesByType('resource').filter(e => e.name.endsWith('/api/overview')).length")
+	}
+
+	first := updates()
+	p.await(fmt.Sprintf("%s is %t", pattern, want), func() bool {
+		done, text := updates()-first, p.text()
+		if done > maxPageUpdates && pattern.MatchString(text) != want {
+			p.ts.Fatalf("after %d updates, %s is not %t:\n%s", done, pattern, want, text)
+		}
+		return pattern.MatchString(text) == want
+	})
+}
+
+func (p page) press(words []string) {
+	for _, word := range words {
+		keys := []string{word}
+		if word != "Tab" && word != "Enter" {
+			keys = strings.Split(word, "")
+		}
+
+		for _, key := range keys {
+			p.ts.Check(p.tab.Press(key))
+		}
+	}
+}
+
+func (p page) fits(name string) {
+	for _, s := range []struct {
+		suffix string
+		browser.Screen
+	}{
+		{"-phone", browser.Screen{Width: 360, Height: 1500, IsMobile: true}},
+		{"-dark", browser.Screen{Width: 1280, Height: 800, IsDark: true}},
+		{"", browser.Screen{Width: 1280, Height: 800}},
+	} {
+		p.ts.Check(p.tab.Imitate(s.Screen))
+		if width := evaluate[int](p, "document.documentElement.scrollWidth"); width > s.Width {
+			p.ts.Fatalf("%s is %d pixels wide on a screen of %d", name, width, s.Width)
+		}
+
+		if dir := os.Getenv("POPLIN_TEST_SCREENSHOTS"); dir != "" {
+			picture, err := p.tab.Screenshot()
+			p.ts.Check(err)
+			p.ts.Check(os.WriteFile(filepath.Join(dir, name+s.suffix+".png"), picture, 0o644))
+		}
+	}
+}
