@@ -32,8 +32,8 @@ type Options struct {
 	BuildTime time.Time
 	// MachineIDFile is the path of the machine-id; "": /etc/machine-id.
 	MachineIDFile string
-	// Changed is called when the snapshot has changed in more than LastSeen and
-	// Counters. It must not block; nil: nothing is called.
+	// Changed is called when the snapshot has changed; see SameSnapshot. It must
+	// not block; nil: nothing is called.
 	Changed func()
 	Timing  Timing           // zero fields get their defaults
 	Now     func() time.Time // nil: time.Now

@@ -59,7 +59,8 @@ func (s Snapshot) Peer(name string) *Peer {
 	return nil
 }
 
-// SameSnapshot compares snapshots except for LastSeen and Counters.
+// SameSnapshot compares snapshots except for what no desired state depends on: LastSeen,
+// Counters, and the Release and Health of peers.
 func SameSnapshot(a, b Snapshot) bool {
 	// Most changes are those of a revision, which are found without reflection.
 	sameRevision := func(p, o Peer) bool { return p.Revision == o.Revision && p.Delivery == o.Delivery }
@@ -72,6 +73,7 @@ func SameSnapshot(a, b Snapshot) bool {
 		s.Peers = slices.Clone(s.Peers)
 		for i := range s.Peers {
 			s.Peers[i].LastSeen = time.Time{}
+			s.Peers[i].Release, s.Peers[i].Health = "", record.Health{}
 		}
 		return s
 	}

@@ -15,6 +15,12 @@ type Delta struct {
 	Head    *Head    `json:"h,omitempty"` // nil if Jump
 	Set     []Pod    `json:"s,omitempty"` // added or changed
 	Removed []string `json:"d,omitempty"` // NAMESPACE/NAME
+
+	// SameHealth and NewHealth say that Head omits its Health, which can take most of a packet.
+	// With SameHealth it has not changed. With NewHealth it did not fit: receivers apply the
+	// rest at once, and request the whole record. Release 0.1.0 needs neither.
+	SameHealth bool `json:"k,omitempty"`
+	NewHealth  bool `json:"m,omitempty"`
 }
 
 // Diff returns the change from one state of a record to the next, and the next
@@ -23,6 +29,14 @@ func Diff(before, next Record) (Delta, Record) {
 	next.Version = before.Version + 1
 	d := Delta{State: next.State, Head: &next.Head}
 	d.Set, d.Removed = diffPods(before.Pods, next.Pods)
+
+	isSame := next.Health == before.Health
+	if next.Health != (Health{}) && (isSame || len(Encode(d)) > MaxGossip) {
+		d.Head = new(next.Head)
+		d.Head.Health = Health{}
+		d.SameHealth, d.NewHealth = isSame, !isSame
+	}
+
 	if len(Encode(d)) > MaxGossip {
 		d = Delta{State: next.State, Jump: true}
 	}
@@ -50,7 +64,13 @@ func diffPods(before, next []Pod) (set []Pod, removed []string) {
 
 // apply returns the record after the delta, which must be the next change.
 func (r Record) apply(d Delta) Record {
+	health := r.Health
 	r.Head = *d.Head
+	if d.SameHealth || d.NewHealth {
+		r.Health = health
+	}
+	r.Partial = r.Partial || d.NewHealth
+
 	if len(d.Set) == 0 && len(d.Removed) == 0 {
 		return r
 	}

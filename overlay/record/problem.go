@@ -1,6 +1,9 @@
 package record
 
-import "encoding/json"
+import (
+	"encoding/json"
+	"errors"
+)
 
 // Problem is something that an operator has to solve. Programs read Code, Subject and
 // Severity. What and Remedy are for people, and may change in any release.
@@ -24,6 +27,64 @@ type Health struct {
 	Warnings int `json:"warnings,omitempty"`
 	// Worst is the first problem of the node's status, with shortened texts.
 	Worst Problem `json:"worst,omitzero"`
+}
+
+// HealthOf sums up problems, of which the first is the worst.
+func HealthOf(problems []Problem) Health {
+	var h Health
+	for _, p := range problems {
+		if p.Critical {
+			h.Critical++
+		} else {
+			h.Warnings++
+		}
+	}
+
+	if len(problems) > 0 {
+		h.Worst = problems[0]
+	}
+	return h.normalize()
+}
+
+// maxProblems limits the counts of a Health, so that sums of them do not overflow.
+const maxProblems = 1 << 20
+
+func (h Health) normalize() Health {
+	h.Critical = min(max(h.Critical, 0), maxProblems)
+	h.Warnings = min(max(h.Warnings, 0), maxProblems)
+
+	h.Worst.Code = ProblemCode(truncate(string(h.Worst.Code), maxRevision))
+	h.Worst.Subject = shorten(h.Worst.Subject, maxRejected)
+	h.Worst.What = shorten(h.Worst.What, maxText)
+	h.Worst.Remedy = shorten(h.Worst.Remedy, maxText)
+	return h
+}
+
+// shorten is truncate with an ellipsis, so that nobody takes a part of a command for the whole.
+func shorten(s string, n int) string {
+	const ellipsis = "…"
+	if len(s) <= n {
+		return truncate(s, n)
+	}
+	return truncate(s, n-len(ellipsis)) + ellipsis
+}
+
+func (h Health) check() error {
+	if min(h.Critical, h.Warnings) < 0 || max(h.Critical, h.Warnings) > maxProblems {
+		return errors.New("invalid number of problems")
+	}
+	if p := h.Worst; max(len(p.Code), len(p.Subject), len(p.What), len(p.Remedy)) > maxText {
+		return errors.New("text of a problem is too long")
+	}
+	return nil
+}
+
+// UnmarshalJSON drops unknown fields, so that the severity of Worst does not count as the field
+// of a newer release. Most deltas omit Health, so new fields of a head belong beside it.
+func (h *Health) UnmarshalJSON(data []byte) error {
+	type fields Health // without this method
+
+	return json.Unmarshal(data, (*fields)(h))
 }
 
 // ProblemCode names a kind of problem, such as "peer-failed". docs/problems.md lists all codes.

@@ -39,7 +39,8 @@ import (
 type Record struct {
 	Head
 	Pods []Pod `json:"pods,omitempty"` // sorted by namespace and name
-	// Partial says that a relay may have dropped the fields that are newer than release 0.1.0.
+	// Partial says that a relay may have dropped the fields that are newer than release 0.1.0,
+	// or that Health is out of date; see Delta.NewHealth.
 	Partial bool `json:"-"`
 }
 
@@ -82,6 +83,11 @@ type Info struct {
 
 	Rollout  Verdict  `json:"rollout,omitzero"`
 	Delivery Delivery `json:"delivery,omitzero"`
+
+	// Release is the version of the daemon; Version is that of the record. Release and Health
+	// are only shown to people, and release 0.1.0 publishes neither.
+	Release string `json:"release,omitempty"`
+	Health  Health `json:"health,omitzero"`
 }
 
 // MaxPools limits the entries of Info.Pools.
@@ -193,6 +199,8 @@ func (i Info) Normalize() Info {
 	i.Broken = slices.Clone(i.Broken[:min(len(i.Broken), maxList)])
 	i.Rollout = i.Rollout.normalize()
 	i.Delivery = i.Delivery.normalize()
+	i.Release = truncate(i.Release, maxRevision)
+	i.Health = i.Health.normalize()
 	if i.Rejected != nil {
 		i.Rejected = &Rejection{truncate(i.Rejected.Revision, maxRevision), truncate(i.Rejected.Error, maxRejected)}
 	}
@@ -274,7 +282,7 @@ func (h Head) check() error {
 	if len(h.Keys) > maxList {
 		return fmt.Errorf("too many key digests: %d", len(h.Keys))
 	}
-	for _, text := range slices.Concat([]string{h.Revision, h.Digest, h.Ledger, h.Unapplied}, h.Keys, h.Broken) {
+	for _, text := range slices.Concat([]string{h.Revision, h.Digest, h.Ledger, h.Unapplied, h.Release}, h.Keys, h.Broken) {
 		if len(text) > maxText {
 			return fmt.Errorf("text too long: %d bytes", len(text))
 		}
@@ -306,7 +314,7 @@ func (i Info) check() error {
 			return errors.New("invalid public key")
 		}
 	}
-	return cmp.Or(i.Rollout.check(), i.Delivery.check())
+	return cmp.Or(i.Rollout.check(), i.Delivery.check(), i.Health.check())
 }
 
 // Check returns an error for a pod that no correct node publishes.
