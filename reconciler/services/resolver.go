@@ -39,6 +39,28 @@ func NewResolver(c *schema.Config) *Resolver {
 	return r
 }
 
+// NewResolverFor returns a resolver only for Explain and NearMisses of one service. It indexes
+// no other service, and none of their pods and slices.
+func NewResolverFor(c *schema.Config, s *schema.Service) *Resolver {
+	part := *c
+	part.Services, part.Pods, part.Slices = []*schema.Service{s}, nil, nil
+
+	for _, p := range c.Pods {
+		if len(s.Selector) > 0 && p.Namespace == s.Namespace && p.HasLabels(s.Selector) {
+			part.Pods = append(part.Pods, p)
+		}
+	}
+	for _, slice := range c.Slices {
+		if serviceOf(slice) == s.Meta.Name {
+			part.Slices = append(part.Slices, slice)
+		}
+	}
+
+	r := NewResolver(&part)
+	r.config = c
+	return r
+}
+
 // fewChanges limits incremental updates: if more than one in fewChanges documents changed,
 // Update rebuilds all indexes.
 const fewChanges = 16

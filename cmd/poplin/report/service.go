@@ -36,7 +36,7 @@ func Service(snap Snapshot, name schema.Name, observed reconciler.State, counts 
 	for _, p := range snap.Result.View.Self.Pods {
 		reasons[schema.Name{Namespace: p.Namespace, Name: p.Name}] = podStatus(p, snap).Reason
 	}
-	r := services.NewResolver(c)
+	r := services.NewResolverFor(c, s)
 	for _, e := range r.Explain(s, snap.Result.View, services.Host{Node: snap.Inputs.Node, Underlay: snap.Result.Host.Underlay.Addresses}, reasons) {
 		out.Ports = append(out.Ports, snap.explainedPort(s, e, counts))
 	}
