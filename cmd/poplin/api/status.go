@@ -172,7 +172,8 @@ type Peer struct {
 	Rollout  record.Verdict  `json:"rollout,omitzero"`
 	Delivery record.Delivery `json:"delivery,omitzero"`
 
-	// Version and Health are missing for release 0.1.0, which does not publish them.
+	// Version and Health are missing for release 0.1.0, which does not publish them. Health and
+	// Broken are also missing while the peer's daemon does not answer, because they would be out of date.
 	Version string        `json:"version,omitempty"`
 	Health  record.Health `json:"health,omitzero"`
 	// Broken are the live nodes to which the peer has lost the overlay, or "*" for most nodes.

@@ -20,12 +20,15 @@ import (
 
 // collectProblems returns the problems of the documents and of the last round. Causes come
 // before their effects.
-func collectProblems(docs revision.State, snap Snapshot) []view.Problem {
+func collectProblems(docs revision.State, snap Snapshot, summary Summary) []view.Problem {
+	return slices.Concat(documentProblems(docs), roundProblems(snap.LastRound), snap.Inputs.Members.Problems, snap.Result.Problems,
+		unenforcedPolicies(docs.Current), unknownKinds(docs.Current), unappliedDocuments(docs), failedPeers(snap), summary.problems)
+}
+
+// serviceProblems returns the problems for which all services or pods have to be read.
+func serviceProblems(snap Snapshot) []view.Problem {
 	r := snap.Result
-	return slices.Concat(documentProblems(docs), roundProblems(snap.LastRound), snap.Inputs.Members.Problems, r.Problems,
-		unenforcedPolicies(docs.Current), unknownKinds(docs.Current), unappliedDocuments(docs),
-		failedPeers(snap), podsOutsideSubnets(r.View.Peers),
-		unreadyServices(r.Services, snap.LostEndpoints...), oversizedServices(r.Services),
+	return slices.Concat(podsOutsideSubnets(r.View.Peers), unreadyServices(r.Services, snap.LostEndpoints...), oversizedServices(r.Services),
 		unannouncedAddresses(r.Outside.LoadBalancerAddresses), hiddenClients(snap.Inputs.Revision))
 }
 

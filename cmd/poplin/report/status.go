@@ -24,12 +24,38 @@ import (
 
 // Status returns a node's status as known from its documents and its last round.
 func Status(node string, docs revision.State, snap Snapshot) api.Status {
+	s := BriefStatus(node, docs, snap, Summarize(snap))
+	s.ServiceList = ServiceList(snap.Result.Services, snap.Result.Outside.LoadBalancerAddresses)
+	return s
+}
+
+// Summary is the part of a status that takes long with many services. Only rounds change it.
+type Summary struct {
+	endpoints, endpointsReady int
+	policies                  *api.PolicySummary
+	problems                  []view.Problem
+}
+
+// Summarize reads all services and pods of a round.
+func Summarize(snap Snapshot) Summary {
+	out := Summary{policies: summarizePolicies(snap), problems: serviceProblems(snap)}
+	for _, s := range snap.Result.Services {
+		ready, total := s.Counts()
+		out.endpoints += total
+		out.endpointsReady += ready
+	}
+	return out
+}
+
+// BriefStatus is Status without ServiceList. Its cost does not depend on the number of services.
+func BriefStatus(node string, docs revision.State, snap Snapshot, summary Summary) api.Status {
 	s := api.Status{
 		APIVersion: api.APIVersion, Kind: "Status", Node: node,
 		Waiting: snap.Waiting, Updating: snap.Updating, Rejected: docs.Rejected, HeldBack: docs.Held,
 		Source: api.Source{State: string(docs.Source.State), Target: docs.Source.Tree.Resolved, Problem: docs.Source.Problem, Polling: docs.Source.Polling},
 		Drift:  snap.Drift, LastDrift: snap.LastDrift, LastApply: snap.LastApply, Applied: snap.Applied, Rounds: snap.Rounds,
-		Dropped: map[string]int{}, Problems: collectProblems(docs, snap),
+		Dropped: map[string]int{}, Problems: collectProblems(docs, snap, summary),
+		Services: len(snap.Result.Services), Endpoints: summary.endpoints, EndpointsReady: summary.endpointsReady,
 	}
 	s.Source.Revision = docs.Source.Tree.Label()
 	if docs.Current == nil {
@@ -43,9 +69,9 @@ func Status(node string, docs revision.State, snap Snapshot) api.Status {
 	}
 	fillNode(&s, snap)
 	fillMembers(&s, snap)
-	s.Policies = summarizePolicies(snap)
-	fillServices(&s, snap.Result.Services)
-	fillAnnounced(&s, snap.Result.Outside.LoadBalancerAddresses)
+	if summary.policies != nil {
+		s.Policies = new(*summary.policies)
+	}
 	return s
 }
 
@@ -68,17 +94,24 @@ func fillNode(s *api.Status, snap Snapshot) {
 		}
 		s.Subnets = append(s.Subnets, out)
 	}
+	s.Pods = LocalPods(snap)
+}
+
+// LocalPods returns the pods of this node that have an address, once a round has computed them.
+func LocalPods(snap Snapshot) (pods []api.Pod) {
 	documents := map[schema.Name]*schema.Pod{}
-	for _, p := range c.PodsOn(s.Node) {
+	for _, p := range snap.Inputs.Revision.Config.PodsOn(snap.Inputs.Node) {
 		documents[p.Meta.Name] = p
 	}
-	for _, p := range result.View.Self.Pods {
+
+	for _, p := range snap.Result.View.Self.Pods {
 		out := podStatus(p, snap)
 		if document := documents[schema.Name{Namespace: p.Namespace, Name: p.Name}]; document != nil {
 			out.Probed, out.Origin = len(document.Probes) > 0, document.Place.String()
 		}
-		s.Pods = append(s.Pods, out)
+		pods = append(pods, out)
 	}
+	return pods
 }
 
 func podStatus(p record.Pod, snap Snapshot) api.Pod {
@@ -131,7 +164,7 @@ func fillMembers(s *api.Status, snap Snapshot) {
 		out := api.Peer{
 			Name: p.Name, State: string(p.State), Subnets: p.Subnets, Backend: p.Backend.Kind, VTEP: vtepText(compile.BackendOf(snap.Inputs.Revision.Config.Cluster, p)), MTU: p.MTU,
 			Revision: p.Revision, Digest: p.Digest, Rejected: p.Rejected, Unapplied: p.Unapplied, Rollout: p.Rollout, Delivery: p.Delivery,
-			External: planner.IsExternal(snap.Inputs.Revision.Config, p.Name),
+			External: planner.IsExternal(snap.Inputs.Revision.Config, p.Name), Version: p.Release,
 		}
 		if len(p.Underlay) > 0 {
 			out.Address = p.Underlay[0].String()
@@ -151,6 +184,9 @@ func fillMembers(s *api.Status, snap Snapshot) {
 		if !members.Joined && out.Seen == nil && !out.External {
 			out.State = "unknown"
 		}
+		if out.State == "alive" { // the last words of another node are out of date
+			out.Health, out.Broken = p.Health, p.Broken
+		}
 		s.Peers = append(s.Peers, out)
 	}
 }
@@ -163,12 +199,21 @@ func vtepText(b view.Backend) string {
 	return object.MAC(b.MAC).String()
 }
 
-func fillServices(s *api.Status, all []*services.Service) {
-	s.Services, s.ServiceList = len(all), slices.Grow(s.ServiceList, len(all))
+// ServiceList returns the status of some services, without their frontends.
+func ServiceList(all []*services.Service, balancers []services.LoadBalancerAddress) []api.Service {
+	announced := map[schema.Name][]api.Announced{}
+	for _, b := range balancers {
+		for _, service := range b.Services {
+			name := service.Meta.Name
+			announced[name] = append(announced[name], api.Announced{Address: b.Address, Node: b.Node})
+		}
+	}
+
+	list := slices.Grow([]api.Service(nil), len(all))
 	for _, svc := range all {
 		d := svc.Document
 		out := api.Service{Namespace: d.Namespace, Name: d.Meta.Name.Name, Type: string(d.Type), ClusterIPs: d.ClusterIPs,
-			ExternalIPs: slices.Concat(d.LoadBalancerIPs, d.ExternalIPs)}
+			ExternalIPs: slices.Concat(d.LoadBalancerIPs, d.ExternalIPs), Announced: announced[d.Meta.Name]}
 		for _, p := range d.Ports {
 			text := fmt.Sprintf("%d/%s", p.Port, p.Protocol)
 			if p.NodePort != 0 {
@@ -177,25 +222,9 @@ func fillServices(s *api.Status, all []*services.Service) {
 			out.Ports = append(out.Ports, text)
 		}
 		out.EndpointsReady, out.Endpoints = svc.Counts()
-		s.Endpoints += out.Endpoints
-		s.EndpointsReady += out.EndpointsReady
-		s.ServiceList = append(s.ServiceList, out)
+		list = append(list, out)
 	}
-}
-
-// fillAnnounced adds to services which nodes announce their addresses.
-func fillAnnounced(s *api.Status, balancers []services.LoadBalancerAddress) {
-	announced := map[schema.Name][]api.Announced{}
-	for _, b := range balancers {
-		for _, service := range b.Services {
-			name := service.Meta.Name
-			announced[name] = append(announced[name], api.Announced{Address: b.Address, Node: b.Node})
-		}
-	}
-	for i := range s.ServiceList {
-		service := &s.ServiceList[i]
-		service.Announced = announced[schema.Name{Namespace: service.Namespace, Name: service.Name}]
-	}
+	return list
 }
 
 // Snapshot is the state of the daemon between two rounds.
