@@ -204,7 +204,7 @@ func (r *Rules) matchesNamespace(selector schema.LabelSelector, name string) boo
 			value, exists = r.namespaces[name][requirement.Key]
 		}
 
-		if !meets(requirement, value, exists) {
+		if !Meets(requirement, value, exists) {
 			return false
 		}
 	}
@@ -216,14 +216,15 @@ func (r *Rules) matchesNamespace(selector schema.LabelSelector, name string) boo
 func matchesPod(selector schema.LabelSelector, pod *schema.Pod) bool {
 	for _, requirement := range selector {
 		value, exists := pod.Labels[requirement.Key]
-		if !exists && pod.LabelsPartial || !meets(requirement, value, exists) {
+		if !exists && pod.LabelsPartial || !Meets(requirement, value, exists) {
 			return false
 		}
 	}
 	return true
 }
 
-func meets(r schema.LabelRequirement, value string, exists bool) bool {
+// Meets reports whether a label, or its absence, meets a requirement.
+func Meets(r schema.LabelRequirement, value string, exists bool) bool {
 	switch r.Operator {
 	case schema.LabelIn:
 		return exists && slices.Contains(r.Values, value)
