@@ -13,7 +13,8 @@ type ListQuery struct {
 	// Node and Selector apply only to pods. Selector has the syntax of `kubectl get -l`.
 	Node     string
 	Selector string
-	// Search has words that must all occur in the name, the node, an address or a port, in any case.
+	// Search has words that must all occur in NAMESPACE/NAME, the node, an address, a port, a type or a
+	// label as KEY=VALUE, in any case. The labels of a service are its own and those of its selector.
 	Search string
 	// Offset is the number of matches to skip, and Limit the most to return, or 0 for all.
 	Offset int

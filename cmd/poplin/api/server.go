@@ -166,6 +166,10 @@ func handler(b Backend) http.Handler {
 	}
 	mux.Handle("GET /metrics", b.Metrics())
 	handle("GET /v1/status", func(r *http.Request) (any, error) {
+		if o, ok := b.(Observer); ok && r.URL.Query().Has("brief") {
+			return o.BriefStatus(), nil
+		}
+
 		status := b.Status()
 		if r.URL.Query().Has("counters") {
 			return &status, b.AddCounters(r.Context(), &status)
@@ -183,6 +187,9 @@ func handler(b Backend) http.Handler {
 	})
 	handle("GET /v1/state", func(r *http.Request) (any, error) { return b.State(r.Context()) })
 	handle("GET /v1/explain/service/{namespace}/{name}", func(r *http.Request) (any, error) {
+		if o, ok := b.(Observer); ok && r.URL.Query().Has("brief") {
+			return o.BriefExplainService(r.Context(), r.PathValue("namespace"), r.PathValue("name"))
+		}
 		return b.ExplainService(r.Context(), r.PathValue("namespace"), r.PathValue("name"))
 	})
 	handle("GET /v1/explain/packet", func(r *http.Request) (any, error) {
@@ -204,7 +211,28 @@ func handler(b Backend) http.Handler {
 	handle("POST /v1/ack", func(r *http.Request) (any, error) { return nil, b.Ack(r.URL.Query().Get("revision")) })
 	handle("POST /v1/release", func(r *http.Request) (any, error) { return nil, b.Release(r.URL.Query().Get("what")) })
 	handleContainers(b, handle)
+	if o, ok := b.(Observer); ok {
+		handleLists(o, handle)
+	}
 	return http.MaxBytesHandler(mux, maxRequest)
+}
+
+// handleLists adds the lists of the whole cluster.
+func handleLists(o Observer, handle func(pattern string, answer func(r *http.Request) (any, error))) {
+	handle("GET /v1/pods", func(r *http.Request) (any, error) {
+		q, err := ParseListQuery(r.URL.Query())
+		if err != nil {
+			return nil, err
+		}
+		return o.Pods(q)
+	})
+	handle("GET /v1/services", func(r *http.Request) (any, error) {
+		q, err := ParseListQuery(r.URL.Query())
+		if err != nil {
+			return nil, err
+		}
+		return o.Services(r.Context(), q)
+	})
 }
 
 // handleContainers adds the routes that plugins use.
@@ -250,6 +278,9 @@ func reply(w http.ResponseWriter, value any, err error) {
 		}
 		if errors.As(err, new(*UnknownError)) {
 			code = http.StatusNotFound
+		}
+		if errors.As(err, new(*QueryError)) {
+			code = http.StatusBadRequest
 		}
 		w.WriteHeader(code)
 		value = f

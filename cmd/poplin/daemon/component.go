@@ -29,7 +29,16 @@ type preparer interface {
 // finisher gets the outcome of each round.
 type finisher interface{ Finish(snap report.Snapshot) }
 
-// describer adds to the status. It is called like Problems.
+// costly marks a component whose Problems reads the host or all documents. See problemCache.
+type costly interface{ costly() }
+
+func (*hostCheck) costly()        {}
+func (*connectionTables) costly() {}
+func (*dockerNetwork) costly()    {}
+func (*pluginContainers) costly() {}
+func (*probes) costly()           {}
+
+// describer adds to the status. It is called like Problems, and must not wait for a round.
 type describer interface {
 	Describe(s *api.Status, snap report.Snapshot)
 }

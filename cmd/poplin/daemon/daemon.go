@@ -32,6 +32,7 @@ var (
 type Daemon struct {
 	*process
 	started time.Time
+	summary atomic.Pointer[roundSummary]
 	// node is nil until there is a revision: the targets need the name of its cluster.
 	node atomic.Pointer[node]
 	// newEngine is reconciler.NewEngine, except in tests that make operations fail.
@@ -118,7 +119,7 @@ func (d *Daemon) runNode(ctx context.Context) error {
 
 	n.connect(d.newEngine(n.targets.all()...))
 	d.node.Store(n)
-	return n.run(ctx)
+	return runAll(ctx, n.run, func(ctx context.Context) error { return d.publishHealth(ctx, n) })
 }
 
 // Once applies the documents without gossip and returns. It needs pinned subnets

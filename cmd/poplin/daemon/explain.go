@@ -13,7 +13,6 @@ import (
 	"github.com/poplin-net/poplin/reconciler/nft"
 	"github.com/poplin-net/poplin/reconciler/nft/ruleset"
 	"github.com/poplin-net/poplin/reconciler/object"
-	"github.com/poplin-net/poplin/reconciler/services"
 	"github.com/poplin-net/poplin/schema"
 )
 
@@ -98,7 +97,7 @@ func (d *Daemon) AddCounters(ctx context.Context, s *api.Status) error {
 		out := &s.ServiceList[i]
 		name := schema.Name{Namespace: out.Namespace, Name: out.Name}
 		// A round may have removed the service since Status returned.
-		index, found := slices.BinarySearchFunc(resolved, name, func(r *services.Service, n schema.Name) int { return r.Document.Meta.Name.Compare(n) })
+		index, found := slices.BinarySearchFunc(resolved, name, compareServiceName)
 		if !found {
 			continue
 		}

@@ -5,6 +5,7 @@ import (
 	"log/slog"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
@@ -26,6 +27,9 @@ type firewall struct {
 	targets targets
 	log     *slog.Logger
 
+	// dropsPods sums up cached. Reading it does not wait for mu, whose holder may wait for a round.
+	dropsPods atomic.Bool
+
 	mu       sync.Mutex
 	cached   []report.DroppingChain
 	changes  uint64     // change counter of other programs' tables at the last read
@@ -43,8 +47,8 @@ func (f *firewall) Problems(snap report.Snapshot) []view.Problem {
 }
 
 // Describe implements describer.
-func (f *firewall) Describe(s *api.Status, snap report.Snapshot) {
-	s.InSync = s.InSync && !slices.ContainsFunc(f.drops(snap), report.DroppingChain.DropsPodTraffic)
+func (f *firewall) Describe(s *api.Status, _ report.Snapshot) {
+	s.InSync = s.InSync && !f.dropsPods.Load()
 }
 
 // drops returns the chains that drop packets that this node needs. It reads them only if they or
@@ -66,6 +70,7 @@ func (f *firewall) drops(snap report.Snapshot) []report.DroppingChain {
 	}
 
 	f.cached = drops
+	f.dropsPods.Store(slices.ContainsFunc(drops, report.DroppingChain.DropsPodTraffic))
 	f.changes = changes
 	f.applied = snap.Applied
 	f.nextRead = time.Now().Add(time.Duration(float64(time.Since(start)) / maxFirewallShare))

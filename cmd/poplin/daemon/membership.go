@@ -28,6 +28,9 @@ type gossipAgent struct {
 	agent    *membership.Agent
 	stop     func()
 	deferral deferral
+	// announced is the last announcement of a round, or nil. health changes between rounds, too.
+	announced *membership.Announcement
+	health    record.Health
 }
 
 // configure passes the settings of the documents to the agent, and starts it if
@@ -45,6 +48,7 @@ func (m *gossipAgent) configure(ctx context.Context, r *revision.Revision, under
 			return err
 		}
 		m.restored(m.agent.Restored())
+		m.health = m.agent.Restored().Health
 	}
 	m.agent.Rebind(bind)
 	m.agent.Configure(membershipSettings(r, m.o.Node))
@@ -103,7 +107,21 @@ func (m *gossipAgent) announce(a membership.Announcement) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.agent != nil {
+		a.Health = m.health
+		m.announced = &a
 		m.agent.Announce(a)
+	}
+}
+
+// announceHealth publishes the problems of this node, without a round.
+func (m *gossipAgent) announceHealth(h record.Health) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+
+	m.health = h
+	if m.announced != nil && m.announced.Health != h {
+		m.announced.Health = h
+		m.agent.Announce(*m.announced)
 	}
 }
 

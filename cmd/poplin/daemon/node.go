@@ -28,6 +28,7 @@ type node struct {
 	live       liveCluster
 	components []component
 	denials    *denialWatcher
+	problems   problemCache
 
 	// The fields below belong to rounds. Others use them in loop.BetweenRounds.
 	gatherer gatherer

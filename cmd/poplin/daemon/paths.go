@@ -14,6 +14,7 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/report"
 	"github.com/poplin-net/poplin/overlay/membership"
 	"github.com/poplin-net/poplin/overlay/probe"
+	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler"
 	"github.com/poplin-net/poplin/reconciler/object"
 	"github.com/poplin-net/poplin/reconciler/view"
@@ -65,7 +66,12 @@ func (ps *paths) members(c *schema.Config) membership.Snapshot {
 	}
 	ps.prober.SetSuspects(failed)
 	for i := range s.Peers {
-		if p := &s.Peers[i]; p.State == view.Failed && ps.prober.Reachable(p.Name) {
+		p := &s.Peers[i]
+		if p.State == view.Failed || p.Stopping {
+			p.Health = record.Health{} // it is out of date, even if the node counts as alive
+		}
+
+		if p.State == view.Failed && ps.prober.Reachable(p.Name) {
 			p.State = view.Alive
 			if !p.OtherKey { // which is a problem of its own
 				reachable = append(reachable, p.Name)

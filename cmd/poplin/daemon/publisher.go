@@ -44,7 +44,7 @@ func (p *publisher) publish(in planner.Inputs, result planner.Result) {
 			Backend:  backend, PublicKey: p.backend.publicKey, MTU: result.MTU, Broken: record.ListBroken(in.Broken, len(result.View.Peers)),
 			Revision: tried.ID, Digest: tried.Digest, Unapplied: unapplied, HasHostPods: true,
 			Pools: result.View.Self.Pools, Unserved: result.View.Self.Unserved,
-			Rollout: p.rollouts.verdict(), Delivery: report.SyncDelivery(p.sync.status(), time.Now()),
+			Rollout: p.rollouts.verdict(), Delivery: report.SyncDelivery(p.sync.status(), time.Now()), Release: p.o.Version,
 		},
 		NeedsDaemon: planner.NeedsDaemon(backend, result.Host),
 		Pods:        planner.PublishedPods(in, result.View.Self.Pods),

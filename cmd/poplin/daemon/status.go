@@ -7,6 +7,7 @@ import (
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
 	"github.com/poplin-net/poplin/cmd/poplin/report"
+	"github.com/poplin-net/poplin/cmd/poplin/revision"
 	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler/compile"
 	"github.com/poplin-net/poplin/reconciler/view"
@@ -24,17 +25,32 @@ const (
 )
 
 // Status implements api.Backend.
-func (d *Daemon) Status() api.Status {
+func (d *Daemon) Status() api.Status { return d.readStatus(statusFull) }
+
+// BriefStatus implements api.Observer.
+func (d *Daemon) BriefStatus() api.Status { return d.readStatus(statusBrief) }
+
+// statusDepth says how much work goes into a status.
+type statusDepth int
+
+const (
+	statusFull     statusDepth = iota // asks each component for its problems
+	statusBrief                       // has no ServiceList, and the problems that the components last reported
+	statusProblems                    // is like statusBrief, but valid only in Problems
+)
+
+func (d *Daemon) readStatus(depth statusDepth) api.Status {
 	tried, unapplied := d.status.appliedRevision()
 	docs, snap := d.documents.State(), d.status.snapshot()
+	summary := d.summarize(snap)
 
-	var components []component
-	if n := d.node.Load(); n != nil && snap.Inputs.Revision != nil {
-		components = n.components
+	n := d.node.Load()
+	isConfigured := n != nil && snap.Inputs.Revision != nil
+	if isConfigured {
 		n.live.refresh(&snap)
 	}
 
-	s := report.Status(d.o.Node, docs, snap)
+	s := report.BriefStatus(d.o.Node, docs, snap, summary)
 	s.Version = d.o.Version
 	s.Started = d.started
 	s.InsecureFlags = d.o.insecureFlags()
@@ -48,11 +64,11 @@ func (d *Daemon) Status() api.Status {
 		}
 	}
 
-	for _, c := range components {
-		s.Problems = append(s.Problems, c.Problems(snap)...)
+	if isConfigured {
+		n.addComponents(&s, snap, depth)
 	}
-	for _, c := range implementing[describer](components) {
-		c.Describe(&s, snap)
+	if depth == statusFull {
+		s.ServiceList = report.ServiceList(snap.Result.Services, snap.Result.Outside.LoadBalancerAddresses)
 	}
 
 	report.AddSync(&s, d.sync.status(), time.Now())
@@ -64,6 +80,39 @@ func (d *Daemon) Status() api.Status {
 	s.Problems = rankProblems(s.Problems)
 	s.Healthy = s.InSync && !slices.ContainsFunc(s.Problems, func(p view.Problem) bool { return p.Critical })
 	return s
+}
+
+// addComponents adds the problems and descriptions of the components.
+func (n *node) addComponents(s *api.Status, snap report.Snapshot, depth statusDepth) {
+	if depth == statusFull {
+		s.Problems = append(s.Problems, n.problems.read(n.components, snap, 0)...)
+	} else {
+		s.Problems = append(s.Problems, n.problems.last()...)
+	}
+
+	if depth != statusProblems {
+		for _, c := range implementing[describer](n.components) {
+			c.Describe(s, snap)
+		}
+	}
+}
+
+// roundSummary is the summary of the snapshot of one half of a round.
+type roundSummary struct {
+	report.Summary
+	rounds   int
+	revision *revision.Revision
+	updating bool
+}
+
+// summarize reuses the summary until the next round; see BenchmarkSummarize in package listing.
+func (d *Daemon) summarize(snap report.Snapshot) report.Summary {
+	last := d.summary.Load()
+	if last == nil || last.rounds != snap.Rounds || last.revision != snap.Inputs.Revision || last.updating || snap.Updating {
+		last = &roundSummary{report.Summarize(snap), snap.Rounds, snap.Inputs.Revision, snap.Updating}
+		d.summary.Store(last)
+	}
+	return last.Summary
 }
 
 // rankProblems sorts causes on this host first and warnings last. It omits that the overlay is

@@ -122,6 +122,8 @@ var jsonTypes = map[string]string{
 	"container": "cmd/poplin/api.Container", "container-network": "cmd/poplin/api.ContainerNetwork",
 	"policies":     "cmd/poplin/api.Policies",
 	"history":      "cmd/poplin/api.History",
+	"pods":         "cmd/poplin/api.Pods",
+	"services":     "cmd/poplin/api.Services",
 	"state-group":  "reconciler/object.encodedGroup",
 	"gossip-delta": "overlay/record.Delta", "gossip-request": "overlay/record.Request", "gossip-records": "overlay/record.Records",
 	"gossip-proposal": "overlay/record.Proposal", "gossip-ack": "overlay/record.Ack", "gossip-summary": "overlay/record.Summary",

@@ -1,0 +1,101 @@
+package daemon
+
+import (
+	"context"
+	"slices"
+
+	"github.com/poplin-net/poplin/cmd/poplin/api"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/listing"
+	"github.com/poplin-net/poplin/cmd/poplin/report"
+	"github.com/poplin-net/poplin/reconciler"
+	"github.com/poplin-net/poplin/reconciler/nft"
+	"github.com/poplin-net/poplin/reconciler/object"
+	"github.com/poplin-net/poplin/reconciler/services"
+	"github.com/poplin-net/poplin/schema"
+)
+
+var _ api.Observer = (*Daemon)(nil)
+
+// Pods implements api.Observer.
+func (d *Daemon) Pods(q api.ListQuery) (api.Pods, error) {
+	snap := d.status.snapshot()
+	snap.Inputs.Node = d.o.Node
+
+	labels := map[schema.Name]map[string]string{}
+	if n := d.node.Load(); n != nil && snap.Inputs.Revision != nil {
+		n.live.refresh(&snap)
+		for _, c := range n.engines.Last() {
+			labels[c.Pod] = c.Labels
+		}
+	}
+	return listing.Pods(snap, labels, q)
+}
+
+// Services implements api.Observer.
+func (d *Daemon) Services(ctx context.Context, q api.ListQuery) (api.Services, error) {
+	snap := d.status.snapshot()
+	snap.Inputs.Node = d.o.Node
+
+	list, page := listing.Services(snap, q)
+	counts, err := d.readCountersOf(ctx, page)
+	if err != nil {
+		return api.Services{}, err
+	}
+
+	for i, s := range page {
+		for _, f := range s.Frontends {
+			list.Services[i].Frontends = append(list.Services[i].Frontends, report.Frontend(f, counts))
+		}
+	}
+	return list, nil
+}
+
+// BriefExplainService implements api.Observer.
+func (d *Daemon) BriefExplainService(ctx context.Context, namespace, name string) (api.ServiceExplanation, error) {
+	n, err := d.configured()
+	if err != nil {
+		return api.ServiceExplanation{}, err
+	}
+
+	snap := d.status.snapshot()
+	n.live.refresh(&snap)
+	snap.Result.State = reconciler.State{} // so that there are no elements
+
+	wanted := schema.Name{Namespace: namespace, Name: name}
+	var own []*services.Service
+	if i, found := slices.BinarySearchFunc(snap.Result.Services, wanted, compareServiceName); found {
+		own = snap.Result.Services[i : i+1]
+	}
+
+	counts, err := d.readCountersOf(ctx, own)
+	if err != nil {
+		return api.ServiceExplanation{}, err
+	}
+	return report.Service(snap, wanted, reconciler.State{}, counts)
+}
+
+func compareServiceName(s *services.Service, name schema.Name) int {
+	return s.Document.Meta.Name.Compare(name)
+}
+
+// maxSingleCounters is the number of counters above which all are read in one dump.
+const maxSingleCounters = 4096
+
+// readCountersOf returns at least the counters of some services.
+func (d *Daemon) readCountersOf(ctx context.Context, list []*services.Service) (map[object.Element]nft.Count, error) {
+	var keys []object.Element
+	for _, s := range list {
+		for _, f := range s.Frontends {
+			keys = append(keys, report.CounterKey(f, object.SetConnections), report.CounterKey(f, object.SetTraffic))
+		}
+	}
+
+	n := d.node.Load()
+	switch {
+	case n == nil || len(keys) == 0:
+		return nil, nil
+	case len(keys) > maxSingleCounters:
+		return n.targets.nft.Counters(ctx, object.SetConnections, object.SetTraffic)
+	}
+	return n.targets.nft.CountersOf(keys)
+}
