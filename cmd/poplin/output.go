@@ -100,7 +100,7 @@ func daemonError(err error) error {
 	if err == nil || errors.As(err, &coded) {
 		return err
 	}
-	if errors.As(err, new(*api.UnknownError)) {
+	if errors.As(err, new(*api.UnknownError)) || errors.As(err, new(*api.QueryError)) {
 		return withCode(exitUsage, err)
 	}
 	if errors.As(err, new(*api.InvalidError)) {

@@ -49,6 +49,11 @@ func TestTextIsEscaped(t *testing.T) {
 	status("the name of a peer", "peers", func(s *api.Status) { s.Peers[0].Name = hostile })
 	status("the zone of an address", "pods", func(s *api.Status) { s.Pods[1].Addresses[0] = netip.MustParseAddr("fe80::1%" + hostile) })
 	status("an error of a peer", "", func(s *api.Status) { s.Peers[2].Rejected.Error = hostile })
+	status("the version of a peer", "peers", func(s *api.Status) { s.Peers[0].Version = hostile })
+	status("a problem of a peer", "peers", func(s *api.Status) { s.Peers[0].Health.Worst.What = hostile })
+	attack("a pod of a peer", func(w io.Writer) error {
+		return writeClusterPods(w, api.Pods{Pods: []api.ClusterPod{{Engine: hostile}}})
+	})
 	status("a problem", "", func(s *api.Status) { s.Problems[0].What = hostile })
 
 	plan := samplePlan()

@@ -16,77 +16,120 @@ import (
 
 const statusHelp = `Show the status of this node, its peers, and the problems that need attention.
 
-  status peers     the other nodes: subnets, revision, ready pods
+  status peers     all nodes: subnets, revision, version, worst problem
   status pods      the pods of this node, and why one is not ready
   status services  the addresses and ports of all services
   status overlay   the packets sent to and received from each peer
   status dns       the DNS server: queries, cache and upstreams
   status policies  the NetworkPolicies, and the connections that they denied
 
+With --all, status pods lists the pods of all nodes and namespaces, as this node
+knows them by gossip. -n and -l select pods as in kubectl, with or without
+--all. These three flags are not read from environment variables.
+
 The counters of a service count what has passed through this node since the
 address and port were configured. CONNECTIONS counts only connections that were
 sent to an endpoint. PACKETS and BYTES count both directions. With -o json, the
 numbers are exact: see serviceList[].frontends[].counters.`
 
+const statusExample = `  poplin status
+  poplin status services
+  poplin status pods --all -n shop -l 'app in (web,db),!canary'
+  poplin status --check   # the exit code is 0 if the node works`
+
+// statusOptions are the flags of status.
+type statusOptions struct {
+	output, runDir string
+	watch, check   bool
+	pods           podFilter
+}
+
 func newStatusCommand() *cobra.Command {
-	var output, runDir string
-	var watch, check bool
+	var o statusOptions
 	c := &cobra.Command{
-		Use:       "status [peers|pods|services|overlay|dns|policies]",
-		Short:     "Show the status of this node",
-		Long:      statusHelp,
-		Example:   "  poplin status\n  poplin status services\n  poplin status --check   # the exit code is 0 if the node works",
-		Args:      cobra.MatchAll(cobra.MaximumNArgs(1), cobra.OnlyValidArgs),
-		ValidArgs: []string{"peers", "pods", "services", "overlay", "dns", "policies"},
+		Use:               "status [peers|pods|services|overlay|dns|policies]",
+		Short:             "Show the status of this node",
+		Long:              statusHelp,
+		Example:           statusExample,
+		Args:              cobra.MatchAll(cobra.MaximumNArgs(1), cobra.OnlyValidArgs),
+		ValidArgs:         []string{"peers", "pods", "services", "overlay", "dns", "policies"},
+		PersistentPreRunE: func(c *cobra.Command, _ []string) error { return flagsFromEnvironment(withoutPodFlags(c.Flags())) },
 		RunE: func(c *cobra.Command, args []string) error {
 			part := ""
 			if len(args) == 1 {
 				part = args[0]
 			}
+			if err := o.pods.check(c.Flags(), part); err != nil {
+				return withCode(exitUsage, err)
+			}
+
+			client := api.NewClient(o.runDir)
 			if part == "policies" {
-				return showPolicies(c, api.NewClient(runDir), output, watch, check)
+				return showPolicies(c, client, o.output, o.watch, o.check)
 			}
-			show := func(s api.Status) error {
-				if output == "json" {
-					return writeJSON(c.OutOrStdout(), s)
-				}
-				return writeStatus(c.OutOrStdout(), s, part, time.Now())
-			}
-			client := api.NewClient(runDir)
-			ask := client.Status
-			if part == "services" {
-				ask = client.StatusCounted
-			}
-			if watch {
-				return daemonError(watchStatus(c.Context(), client, c.OutOrStdout(), func(api.Status) error {
-					s, err := ask(c.Context())
-					if err == nil {
-						err = show(s)
-					}
-					return err
-				}))
-			}
-			s, err := ask(c.Context())
-			for end := time.Now().Add(roundGrace); check && err == nil && isInRound(s) && time.Now().Before(end); {
-				time.Sleep(watchInterval)
-				s, err = ask(c.Context())
-			}
-			if err == nil {
-				err = show(s)
-			}
-			if err != nil || !check {
-				return daemonError(err)
-			}
-			return checkStatus(s)
+			return daemonError(o.run(c, client, part))
 		},
 	}
-	outputFlag(c, &output)
-	c.Flags().StringVar(&runDir, "run-dir", defaultRunDir, runDirUsage)
-	c.Flags().BoolVar(&watch, "watch", false, "print the status again whenever it changes")
-	c.Flags().BoolVar(&check, "check", false,
+
+	outputFlag(c, &o.output)
+	o.pods.register(c)
+	c.Flags().StringVar(&o.runDir, "run-dir", defaultRunDir, runDirUsage)
+	c.Flags().BoolVar(&o.watch, "watch", false, "print the status again whenever it changes")
+	c.Flags().BoolVar(&o.check, "check", false,
 		"exit with code 1 if the node is not in sync or has a critical problem, 3 if a revision is rejected or refused, "+
 			"7 if one is held back or rolled back")
 	return c
+}
+
+// run shows the status, or a part of it other than policies.
+func (o statusOptions) run(c *cobra.Command, client *api.Client, part string) error {
+	ctx := c.Context()
+	if o.pods != (podFilter{}) {
+		return o.showPods(c, client)
+	}
+
+	show := func(s api.Status) error {
+		if o.output == "json" {
+			return writeJSON(c.OutOrStdout(), s)
+		}
+		return writeStatus(c.OutOrStdout(), s, part, time.Now())
+	}
+	ask := client.Status
+	if part == "services" {
+		ask = client.StatusCounted
+	}
+
+	if o.watch {
+		return watchScreens(ctx, c.OutOrStdout(), watchInterval, func() (screen, error) {
+			s, err := client.Status(ctx)
+			return screen{statusSummary(s), func() error {
+				s, err := ask(ctx)
+				if err != nil {
+					return err
+				}
+				return show(s)
+			}}, err
+		})
+	}
+
+	s, err := o.askSettled(ctx, ask)
+	if err == nil {
+		err = show(s)
+	}
+	if err != nil || !o.check {
+		return err
+	}
+	return checkStatus(s)
+}
+
+// askSettled returns the status. With --check, it waits for the end of an update.
+func (o statusOptions) askSettled(ctx context.Context, ask func(context.Context) (api.Status, error)) (api.Status, error) {
+	s, err := ask(ctx)
+	for end := time.Now().Add(roundGrace); o.check && err == nil && isInRound(s) && time.Now().Before(end); {
+		time.Sleep(watchInterval)
+		s, err = ask(ctx)
+	}
+	return s, err
 }
 
 // roundGrace is how long --check waits for a round or for other nodes, so that a healthy node passes during a push.
@@ -121,25 +164,32 @@ func checkStatus(s api.Status) error {
 // watchInterval is the polling interval of status --watch and wait.
 const watchInterval = 100 * time.Millisecond
 
-// watchStatus calls show whenever the status has changed.
-func watchStatus(ctx context.Context, client *api.Client, w io.Writer, show func(api.Status) error) error {
+// screen is one output of status.
+type screen struct {
+	summary string // equal for screens that --watch need not print again
+	show    func() error
+}
+
+// watchScreens reads screens, and shows those that have changed.
+func watchScreens(ctx context.Context, w io.Writer, interval time.Duration, read func() (screen, error)) error {
 	last := ""
 	for {
-		s, err := client.Status(ctx)
+		s, err := read()
 		if ctx.Err() != nil {
 			return nil
 		}
 		if err != nil {
 			return err
 		}
-		if now := statusSummary(s); now != last {
-			last = now
+
+		if s.summary != last {
+			last = s.summary
 			printf(w, "── %s\n", time.Now().Format(time.TimeOnly))
-			if err := show(s); err != nil {
+			if err := s.show(); err != nil {
 				return err
 			}
 		}
-		if !wake.Wait(ctx, time.After(watchInterval)) {
+		if !wake.Wait(ctx, time.After(interval)) {
 			return nil
 		}
 	}

@@ -22,6 +22,7 @@ func writeStatus(w io.Writer, s api.Status, part string, now time.Time) error {
 	t := tabwriter.NewWriter(w, 0, 8, 2, ' ', 0)
 	switch part {
 	case "peers":
+		s.Peers = append([]api.Peer{selfAsPeer(s)}, s.Peers...)
 		writePeers(t, s, now)
 	case "pods":
 		writePods(t, s)
@@ -204,46 +205,6 @@ func sourceText(s api.Source) string {
 		text += " (polled)"
 	}
 	return text
-}
-
-func writePeers(w io.Writer, s api.Status, now time.Time) {
-	fmt.Fprintln(w, "PEER\tSTATE\tADDRESS\tSUBNETS\tMTU\tREVISION\tPODS READY\tLAST SEEN\tMESSAGE")
-	for _, p := range s.Peers {
-		seen, mtu := "-", "-"
-		if p.Seen != nil {
-			seen = ago(now, *p.Seen) + " ago"
-		}
-		if p.MTU > 0 {
-			mtu = fmt.Sprint(p.MTU)
-		}
-		state := p.State
-		if p.External {
-			state = "external" // nobody checks whether it is alive
-		}
-		printf(w, "%s\t%s\t%s\t%s\t%s\t%s\t%d/%d\t%s\t%s\n", p.Name, state, orDash(p.Address), orDash(joinText(p.Subnets)), mtu,
-			orDash(p.Revision), p.PodsReady, p.Pods, seen, peerMessage(s, p))
-	}
-}
-
-// peerMessage says what is special about a peer.
-func peerMessage(s api.Status, p api.Peer) string {
-	switch {
-	case p.Rejected != nil:
-		return fmt.Sprintf("rejected revision %s: %s", p.Rejected.Revision, p.Rejected.Error)
-	case p.State == "failed":
-		return "its endpoints are not used"
-	case p.External:
-		return "does not run poplin"
-	case deliveryMessage(p) != "":
-		return deliveryMessage(p)
-	case p.Revision != "" && p.Digest != s.Digest:
-		return "follows another revision"
-	case p.Unapplied != "":
-		return "has not applied its revision: " + p.Unapplied
-	case p.Silent:
-		return "does not answer through the overlay"
-	}
-	return ""
 }
 
 func writePods(w io.Writer, s api.Status) {

@@ -37,6 +37,10 @@ func sampleStatus() api.Status {
 			{Name: "node-2", State: "alive", Address: "192.0.2.2", Subnets: []netip.Prefix{prefix("10.244.2.0/24")}, MTU: 1472, Revision: "main@4f2c9e1", Digest: "sha256:1", Pods: 4, PodsReady: 4, Seen: before(400 * time.Millisecond)},
 			{Name: "node-3", State: "failed", Address: "192.0.2.3", Subnets: []netip.Prefix{prefix("10.244.3.0/24")}, MTU: 1472, Revision: "main@a01bb3c", Digest: "sha256:0", Pods: 3, Seen: before(41 * time.Second)},
 			{Name: "node-4", State: "alive", Address: "192.0.2.4", MTU: 1472, Revision: "main@4f2c9e1", Digest: "sha256:1", Rejected: &record.Rejection{Revision: "main@bad", Error: "web.yaml:3: unknown field"}, Seen: before(time.Second)},
+			{Name: "node-5", State: "alive", Address: "192.0.2.5", Revision: "main@a01bb3c", Digest: "sha256:0", Version: "v0.3.0",
+				Health: record.Health{Critical: 1, Warnings: 2, Worst: view.Problem{Critical: true, What: "link eth0 is down"}}},
+			{Name: "node-6", State: "alive", Address: "192.0.2.6", Revision: "main@4f2c9e1", Digest: "sha256:1", Version: "v0.2.0",
+				Health: record.Health{Warnings: 1, Worst: view.Problem{What: "no answer from node-3: services do not use endpoints there"}}},
 			{Name: "router", State: "alive", Address: "192.0.2.9", Subnets: []netip.Prefix{prefix("10.244.9.0/24")}, External: true},
 		},
 		Pods: []api.Pod{
