@@ -5,6 +5,7 @@ import (
 	"context"
 	"net/netip"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
@@ -149,8 +150,8 @@ func ownNode(s api.Status) Node {
 		}
 	}
 
-	if len(s.Problems) > 0 {
-		n.Level = levelOf(s.Problems[0])
+	if i := slices.IndexFunc(s.Problems, marksNode); i >= 0 {
+		n.Level = levelOf(s.Problems[i])
 	}
 	return n
 }
@@ -166,11 +167,23 @@ func peerNode(p api.Peer) Node {
 		n.Level = Critical
 	case n.State != Alive:
 		n.Level = Pending
-	case p.Health.Worst != record.Problem{}:
+	case p.Health.Critical > 1:
+		n.Level = Critical
+	case p.Health.Worst != record.Problem{} && marksNode(p.Health.Worst):
 		n.Level = levelOf(p.Health.Worst)
+	}
+
+	if n.State == Alive {
 		n.Problems = p.Health.Critical + p.Health.Warnings
 	}
 	return n
+}
+
+// marksNode reports whether a problem colours the node that reports it. All nodes report a bad revision
+// or a failed peer, and a picture in which all are marked would hide the one that needs help.
+func marksNode(p record.Problem) bool {
+	kind, _, _ := strings.Cut(p.Subject, " ")
+	return kind != "revision" && (p.Critical || kind != "peers")
 }
 
 func stateOf(p api.Peer) NodeState {

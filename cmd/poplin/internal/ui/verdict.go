@@ -100,10 +100,12 @@ func judge(s api.Status, o Overview) Verdict {
 	outages := listOutages(o)
 	causes := slices.Concat(stopped, outages, faults, changes)
 	switch {
-	case s.Revision == "" && len(stopped) == 0:
+	case s.Revision == "" && len(stopped)+len(faults) == 0:
 		return Verdict{Pending, "This node has no documents yet", []string{"it waits for " + s.Waiting}}
-	case len(stopped) > 0 || len(faults) > 0:
+	case len(faults) > 0:
 		return Verdict{Critical, "The cluster needs attention", causes}
+	case len(stopped) > 0 || slices.ContainsFunc(o.Problems, func(p Problem) bool { return p.Level == Critical }):
+		return Verdict{Critical, "The newest revision is not in force", causes}
 	case len(outages) > 0:
 		return Verdict{Warning, "The cluster works in part", causes}
 	}
@@ -126,7 +128,7 @@ func listOutages(o Overview) (outages []string) {
 // judgeWorking judges a cluster without a known fault.
 func judgeWorking(s api.Status, o Overview, changes []string) Verdict {
 	unknown := nodesWith(o, func(n Node) bool { return n.State == Unknown })
-	running := slices.DeleteFunc(slices.Clone(o.Revisions), func(r Revision) bool { return r.State != Running })
+	differs := slices.ContainsFunc(livePeers(s), func(p api.Peer) bool { return p.Digest != "" && p.Digest != s.Digest })
 
 	switch {
 	case s.Waiting != "":
@@ -135,7 +137,7 @@ func judgeWorking(s api.Status, o Overview, changes []string) Verdict {
 		return Verdict{Pending, "This node is joining the cluster", []string{"it has not heard of " + record.JoinNames(unknown) + " yet"}}
 	case len(changes) > 0:
 		return Verdict{Pending, "A change is under way", changes}
-	case len(running) > 1:
+	case differs:
 		return Verdict{Warning, "The nodes run different revisions", nil}
 	case !s.InSync:
 		return Verdict{Pending, "A change is under way", []string{s.Node + " is not in sync yet"}}

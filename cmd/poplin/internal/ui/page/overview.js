@@ -28,8 +28,8 @@ export async function showOverview(_, overview) {
         section("Problems", null, problems.length > 0 ? problemList(problems, overview) : note("No node reports a problem.")),
       ),
       section("Overlay", null, ring(overview), brokenPaths(overview.paths ?? [])),
+      section("Nodes", link("pods", {}, "All pods"), cards(overview)),
     ),
-    section("Nodes", link("pods", {}, "All pods"), cards(overview)),
   ];
   return { title: "Overview", content };
 }
@@ -65,7 +65,7 @@ function verdict(overview) {
       { class: "figures" },
       figure(nodes.filter((n) => n.state === "alive").length, nodes.length, "nodes alive"),
       figure(sum("podsReady"), sum("pods"), link("pods", {}, "pods ready")),
-      figure(overview.services - overview.unavailable, overview.services, link("services", {}, "services served")),
+      figure(overview.services - overview.unavailable, overview.services, link("services", {}, "services ready")),
     ),
   );
 }

@@ -133,7 +133,7 @@ function branch(path) {
   const level = !arrives || isDenied ? "critical" : path.reason || checks.some((c) => c.verdict === "audited") ? "warning" : "good";
 
   const check = (/** @type {ApiPolicyCheck} */ c) => [
-    badge(c.verdict === "allowed" ? "good" : c.verdict === "denied" ? "critical" : "warning", `${c.direction} ${c.verdict}`),
+    badge(c.verdict === "allowed" ? "good" : c.verdict === "denied" ? "critical" : "warning", c.direction),
     [" ", prose(c.message)],
     c.fromDocuments && note(`${c.end.node} checks this. The answer comes from the documents.`),
     c.remedy && h("p", { class: "remedy" }, h("b", {}, "Remedy: "), prose(c.remedy)),

@@ -38,7 +38,7 @@ export function link(view, query, text) {
  * @returns {Child}
  */
 export function nodeLink(name) {
-  return name && link("node", { name }, name);
+  return name && h("a", { class: "node", href: address("node", { name }) }, name);
 }
 
 /**

@@ -24,7 +24,6 @@ export function ring(overview) {
   const isDetailed = nodes.length <= maxDetailed;
 
   const radius = nodes.length === 1 ? 0 : isDetailed ? 88 : 136;
-  const height = isDetailed ? 270 : width;
   const start = nodes.length === 2 ? -180 : -90;
 
   /** @type {Map<string, Point>} */
@@ -44,11 +43,16 @@ export function ring(overview) {
     ? alive.flatMap((a) => alive.filter((b) => works(a, b)).map((b) => line(a, b, "working")))
     : svg("circle", { class: "working", r: radius });
 
+  // A label above or below a node needs more space than one beside it.
+  const edges = [...points.values()].flatMap(({ x, y }) => (x === 0 ? [y - 60, y + 56] : [y - 34, y + 34]));
+  const top = isDetailed ? Math.min(...edges) : -width / 2;
+  const bottom = isDetailed ? Math.max(...edges) : width / 2;
+
   return svg(
     "svg",
     {
       class: "ring",
-      viewBox: `${-width / 2} ${-height / 2} ${width} ${height}`,
+      viewBox: `${-width / 2} ${top} ${width} ${bottom - top}`,
       role: "img",
       "aria-label": `${plural(nodes.length, "node")}, ${plural(paths.length, "broken path")}`,
     },

@@ -48,7 +48,7 @@ export function serviceTable(list) {
 
   const addresses = (/** @type {ApiService} */ s) => [...(s.clusterIPs ?? []), ...(s.externalIPs ?? [])].map((a) => h("div", {}, code(a)));
   return [
-    note([local(list.node), " Rates count the connections that this node sends to an endpoint."]),
+    note(["Rates: ", local(list.node)]),
     table(rows, (s) => s.name, [
       { title: "Service", cell: (s) => h("b", {}, link("service", { name: s.name }, s.name)) },
       { title: "Type", cell: (s) => s.type },
@@ -131,7 +131,7 @@ function frontendTable(service, port, overview) {
   });
 
   return rows.length > 0 && [
-    note([local(overview.node), " Rates and shares are those of this node."]),
+    note(["Rates and shares: ", local(overview.node)]),
     table(rows, (f) => f.key, [
       { title: "Frontend", cell: (f) => f.title },
       { title: "Sends to", cell: destination },

@@ -1,0 +1,154 @@
+package ui
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/google/go-cmp/cmp"
+
+	"github.com/poplin-net/poplin/cmd/poplin/api"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/syncstate"
+	"github.com/poplin-net/poplin/cmd/poplin/revision"
+	"github.com/poplin-net/poplin/overlay/record"
+)
+
+// healthy returns the status of the node a, whose peers b and c work too.
+func healthy() api.Status {
+	return api.Status{
+		Node: "a", Revision: "1111111", Digest: "one", InSync: true,
+		Peers: []api.Peer{
+			{Name: "b", State: "alive", Revision: "1111111", Digest: "one"},
+			{Name: "c", State: "alive", Revision: "1111111", Digest: "one"},
+		},
+	}
+}
+
+// report gives a problem to this node and to peers.
+func report(s *api.Status, p record.Problem, peers ...int) {
+	s.Problems = append(s.Problems, p)
+	for _, i := range peers {
+		s.Peers[i].Health = healthWith(p)
+	}
+}
+
+func healthWith(p record.Problem) record.Health {
+	if p.Critical {
+		return record.Health{Critical: 1, Worst: p}
+	}
+	return record.Health{Warnings: 1, Worst: p}
+}
+
+var verdicts = []struct {
+	change func(*api.Status)
+	want   string // level: title; causes; the nodes that are not good
+}{
+	{func(*api.Status) {}, "good: The cluster works"},
+	{func(s *api.Status) { s.Peers[0] = api.Peer{Name: "b", State: "alive", External: true} }, "good: The cluster works; b pending"},
+	{func(s *api.Status) { report(s, record.Problem{Subject: "host", What: "x"}) }, "good: The cluster works, with 1 warning; a warning"},
+	{func(s *api.Status) {
+		s.Peers[1].State = "failed"
+		s.Peers[1].Health = healthWith(record.Problem{What: "stale", Critical: true})
+		report(s, record.Problem{Subject: "peers", What: "no answer from c"}, 0)
+	}, "warning: The cluster works in part; c does not answer; c critical"},
+	{func(s *api.Status) {
+		s.Peers[0].Health = healthWith(record.Problem{Subject: "host", What: "a firewall drops", Critical: true})
+	}, "critical: The cluster needs attention; b has a critical problem; b critical"},
+	{func(s *api.Status) {
+		s.Peers[0].Health = record.Health{Critical: 2, Worst: record.Problem{Subject: "revision 2", What: "rejected", Critical: true}}
+	}, "critical: The cluster needs attention; b has a critical problem; b critical"},
+	{func(s *api.Status) {
+		s.Peers[0].Broken = []string{"c"}
+	}, "critical: The cluster needs attention; 1 path between nodes is broken"},
+	{func(s *api.Status) {
+		s.Rejected = &revision.Rejected{Revision: "2222222"}
+		s.Peers[0].Rejected = &record.Rejection{Revision: "2222222"}
+		report(s, record.Problem{Subject: "revision 2222222", What: "rejected", Critical: true}, 0)
+	}, "critical: The newest revision is not in force; revision 2222222 is rejected on a, b"},
+	{func(s *api.Status) {
+		s.Peers[1].Rollout.Phase = record.PhaseFailed
+		s.Peers[1].Delivery.Offered = "2222222"
+	}, "critical: The newest revision is not in force; revision 2222222 is rolled back on c"},
+	{func(s *api.Status) {
+		s.HeldBack = &revision.HeldBack{Revision: "2222222", Reason: "it removes all"}
+	}, "critical: The newest revision is not in force; revision 2222222 is held back on a"},
+	{func(s *api.Status) {
+		s.Peers[1].Revision, s.Peers[1].Rollout.Phase = "2222222", record.PhaseTrying
+	}, "pending: A change is under way; revision 2222222 is on probation on c"},
+	{func(s *api.Status) { s.Peers[1].Revision, s.Peers[1].Digest = "2222222", "two" }, "warning: The nodes run different revisions"},
+	{func(s *api.Status) { s.Peers[1].Digest = "edited" }, "warning: The nodes run different revisions"},
+	{func(s *api.Status) { s.Peers[1].Revision = "main@1111111" }, "good: The cluster works"},
+	{func(s *api.Status) { s.InSync = false }, "pending: A change is under way; a is not in sync yet"},
+	{func(s *api.Status) {
+		s.Peers[0] = api.Peer{Name: "b", State: "unknown"}
+	}, "pending: This node is joining the cluster; it has not heard of b yet; b pending"},
+	{func(s *api.Status) {
+		*s = api.Status{Node: "a", Waiting: "documents"}
+	}, "pending: This node has no documents yet; it waits for documents"},
+}
+
+func TestVerdict(t *testing.T) {
+	for i, c := range verdicts {
+		s := healthy()
+		c.change(&s)
+		o := newOverview(s, api.Services{}, nil)
+
+		parts := append([]string{fmt.Sprintf("%s: %s", o.Verdict.Level, o.Verdict.Title)}, o.Verdict.Causes...)
+		for _, n := range o.Nodes {
+			if n.Level != Good {
+				parts = append(parts, n.Name+" "+string(n.Level))
+			}
+		}
+		if got := strings.Join(parts, "; "); got != c.want {
+			t.Errorf("case %d:\n got %s\nwant %s", i, got, c.want)
+		}
+	}
+}
+
+func TestUnavailableServices(t *testing.T) {
+	services := api.Services{Total: 9, Unavailable: 1, Services: []api.Service{{Namespace: "n", Name: "down"}, {Namespace: "n", Name: "up"}}}
+	o := newOverview(healthy(), services, nil)
+
+	want := Verdict{Warning, "The cluster works in part", []string{"1 service has no ready endpoint"}}
+	if diff := cmp.Diff(want, o.Verdict) + cmp.Diff([]string{"n/down"}, o.UnavailableNames); diff != "" {
+		t.Error(diff)
+	}
+}
+
+func TestBrokenPaths(t *testing.T) {
+	s := healthy()
+	s.Peers = append(s.Peers, api.Peer{Name: "d", State: "alive"}, api.Peer{Name: "e", State: "failed", Broken: []string{"a"}})
+	s.Peers[0].Silent = true
+	s.Peers[0].Broken = []string{"a", "unknown"}
+	s.Peers[2].Broken = []string{"*"}
+
+	if diff := cmp.Diff([]Path{{"a", "b"}, {"a", "d"}, {"b", "d"}, {"c", "d"}}, listBrokenPaths(s)); diff != "" {
+		t.Error(diff)
+	}
+}
+
+func TestMergedProblems(t *testing.T) {
+	s := healthy()
+	report(&s, record.Problem{Code: "w", What: "a long warning", Remedy: "its remedy"})
+	s.Peers[0].Health = healthWith(record.Problem{Code: "w", What: "a long…", Remedy: "its…"})
+	s.Peers[1].Health = healthWith(record.Problem{Code: "c", What: "worse", Critical: true})
+
+	want := []Problem{{Critical, "c", "worse", "", []string{"c"}}, {Warning, "w", "a long warning", "its remedy", []string{"a", "b"}}}
+	if diff := cmp.Diff(want, mergeProblems(s)); diff != "" {
+		t.Error(diff)
+	}
+}
+
+func TestRevisionsHaveSubjects(t *testing.T) {
+	s := healthy()
+	refused := strings.Repeat("2", 40)
+	s.Sync = &syncstate.Status{
+		Refused: &syncstate.Refusal{Revision: refused},
+		Commits: []syncstate.Commit{{ID: refused, Subject: "second"}, {ID: strings.Repeat("1", 40), Subject: "first"}},
+	}
+
+	want := []Revision{{"1111111", "first", Running, Good, []string{"a", "b", "c"}}, {"2222222", "second", Refused, Critical, []string{"a"}}}
+	if diff := cmp.Diff(want, listRevisions(s)); diff != "" {
+		t.Error(diff)
+	}
+}
