@@ -6,7 +6,6 @@ import (
 	"bufio"
 	"context"
 	"errors"
-	"fmt"
 	"io"
 	"net"
 	"os"
@@ -79,7 +78,7 @@ func cancelWithLab(ctx context.Context, client *lab.Client, cancel func()) {
 }
 
 // startLabPage starts `poplin lab ui` as a process of its own, so that the page lasts as long as
-// the lab, even a detached one. It copies the line with the address to out.
+// the lab, even a detached one. It copies the output up to the address of the page to out.
 func startLabPage(name string, out io.Writer) error {
 	self, err := os.Executable()
 	if err != nil {
@@ -102,13 +101,11 @@ func startLabPage(name string, out io.Writer) error {
 		return err
 	}
 
-	var said strings.Builder
 	for lines := bufio.NewScanner(output); lines.Scan(); {
-		fmt.Fprintln(&said, lines.Text())
+		printf(out, "%s\n", lines.Text())
 		if strings.HasPrefix(lines.Text(), pageAnnouncement) {
-			fmt.Fprint(out, said.String())
 			return page.Process.Release()
 		}
 	}
-	return fmt.Errorf("the page has ended (%w): %s", page.Wait(), strings.TrimSpace(said.String()))
+	return errors.Join(errors.New("the page has not started"), page.Wait())
 }
