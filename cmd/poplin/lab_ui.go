@@ -80,18 +80,14 @@ func cancelWithLab(ctx context.Context, client *lab.Client, cancel func()) {
 // startLabPage starts `poplin lab ui` as a process of its own, so that the page lasts as long as
 // the lab, even a detached one. It copies the output up to the address of the page to out.
 func startLabPage(name string, out io.Writer) error {
-	self, err := os.Executable()
-	if err != nil {
-		return err
-	}
-
 	output, input, err := os.Pipe()
 	if err != nil {
 		return err
 	}
 	defer output.Close()
 
-	page := exec.Command(self, "lab", "ui", "--name", name)
+	page := exec.Command("/proc/self/exe", "lab", "ui", "--name", name)
+	page.Args[0] = "poplin"
 	page.Stdout = input
 	page.Stderr = input
 	page.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
