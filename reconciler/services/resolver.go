@@ -45,8 +45,9 @@ func NewResolverFor(c *schema.Config, s *schema.Service) *Resolver {
 	part := *c
 	part.Services, part.Pods, part.Slices = []*schema.Service{s}, nil, nil
 
+	first, hasSelector := selectorKey(s)
 	for _, p := range c.Pods {
-		if len(s.Selector) > 0 && p.Namespace == s.Namespace && p.HasLabels(s.Selector) {
+		if hasSelector && p.Namespace == s.Namespace && p.Labels[first.key] == first.value && p.HasLabels(s.Selector) {
 			part.Pods = append(part.Pods, p)
 		}
 	}

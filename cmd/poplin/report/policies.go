@@ -79,6 +79,9 @@ func selectedPods(c *schema.Config, s *schema.Service) []*schema.Pod {
 
 // isolationNotes says that ready endpoints of a service may not accept a client.
 func isolationNotes(c *schema.Config, s *schema.Service) []string {
+	if len(c.Policies) == 0 {
+		return nil
+	}
 	rules := policy.NewRules(c)
 
 	var names []string
