@@ -105,7 +105,8 @@ type roundSummary struct {
 	updating bool
 }
 
-// summarize reuses the summary until the next round; see BenchmarkSummarize in package listing.
+// summarize reuses the summary until the next round. It takes 2 ms with 10,000 services, and would be
+// computed every second; see BenchmarkPage in package listing.
 func (d *Daemon) summarize(snap report.Snapshot) report.Summary {
 	last := d.summary.Load()
 	if last == nil || last.rounds != snap.Rounds || last.revision != snap.Inputs.Revision || last.updating || snap.Updating {

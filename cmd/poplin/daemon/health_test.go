@@ -1,0 +1,90 @@
+package daemon
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/poplin-net/poplin/cmd/poplin/report"
+	"github.com/poplin-net/poplin/cmd/poplin/revision"
+	"github.com/poplin-net/poplin/overlay/record"
+	"github.com/poplin-net/poplin/reconciler/view"
+)
+
+func healthWith(code record.ProblemCode, what string) record.Health {
+	return record.HealthOf([]view.Problem{{Code: code, What: what}})
+}
+
+func TestChangingTextCausesNoSteadyGossip(t *testing.T) {
+	for _, period := range []time.Duration{time.Second, time.Minute} {
+		var d healthDamper
+		var published, last record.Health
+		now, changes := time.Now(), 0
+		for age := time.Duration(0); age < 2*time.Hour; age += healthInterval {
+			now = now.Add(healthInterval)
+			last = healthWith("old", fmt.Sprint(age.Truncate(period)))
+			if h := d.update(last, now); h != published {
+				published = h
+				changes++
+			}
+		}
+
+		if changes > 15 {
+			t.Errorf("a text that changes every %v is published %d times in two hours", period, changes)
+		}
+		if got := d.update(last, now.Add(textSettled)); got != last {
+			t.Errorf("the text has settled, but %+v is published", got)
+		}
+	}
+}
+
+func TestNewProblemIsPublishedAtOnce(t *testing.T) {
+	var d healthDamper
+	now := time.Now()
+	for i := range 100 {
+		now = now.Add(healthInterval)
+		d.update(healthWith("old", fmt.Sprint(i)), now)
+	}
+
+	for _, h := range []record.Health{healthWith("new", "node-2"), healthWith("new", "node-2, node-3"), {}} {
+		now = now.Add(healthInterval)
+		if got := d.update(h, now); got != h {
+			t.Errorf("published %+v, want %+v", got, h)
+		}
+	}
+}
+
+// countingComponent has a problem that says how often it was asked.
+type countingComponent struct {
+	passive
+	calls int
+}
+
+func (c *countingComponent) Problems(report.Snapshot) []view.Problem {
+	c.calls++
+	return []view.Problem{{What: fmt.Sprint(c.calls)}}
+}
+
+type costlyComponent struct{ countingComponent }
+
+func (*costlyComponent) costly() {}
+
+func TestProblemCache(t *testing.T) {
+	var cache problemCache
+	var snap report.Snapshot
+	components := []component{&costlyComponent{}, &countingComponent{}}
+	check := func(what string, got []view.Problem, want string) {
+		t.Helper()
+		if text := got[0].What + " " + got[1].What; text != want {
+			t.Errorf("%s: %s, want %s", what, text, want)
+		}
+	}
+
+	check("first poll", cache.read(components, snap, time.Hour), "1 1")
+	check("second poll", cache.read(components, snap, time.Hour), "1 2")
+	check("full status", cache.read(components, snap, 0), "2 3")
+	check("brief status", cache.last(), "2 3")
+
+	snap.Inputs.Revision = &revision.Revision{}
+	check("new revision", cache.read(components, snap, time.Hour), "3 4")
+}

@@ -1,0 +1,81 @@
+package daemon
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/netip"
+	"testing"
+	"time"
+
+	"github.com/google/go-cmp/cmp"
+	"github.com/google/go-cmp/cmp/cmpopts"
+
+	"github.com/poplin-net/poplin/cmd/poplin/api"
+	"github.com/poplin-net/poplin/reconciler"
+	"github.com/poplin-net/poplin/reconciler/hosttest"
+)
+
+// TestObserverDoesNotWaitForRounds asks a daemon while a round has its lock. Components that
+// report problems may wait for the locks of targets, so one of them is locked, too.
+func TestObserverDoesNotWaitForRounds(t *testing.T) {
+	hosttest.NeedTUN(t)
+	if !hosttest.Fresh(t) {
+		return
+	}
+
+	n := startFaultyNode(t, &fault{})
+	if list, err := n.Pods(api.ListQuery{}); err != nil || len(list.Incomplete) != 1 {
+		t.Errorf("without documents: %v, %+v", err, list)
+	}
+
+	n.push("vxlan", "")
+	n.await("pods", func(s api.Status) bool { return s.InSync && !s.Updating && s.EndpointsReady == 4 })
+	full, err := n.ExplainService(t.Context(), "default", "old")
+	n.check(err)
+
+	running := n.node.Load()
+	running.loop.BetweenRounds(func(*reconciler.Engine) {
+		filters := implementing[*firewall](running.components)[0]
+		filters.mu.Lock()
+		defer filters.mu.Unlock()
+
+		answered := make(chan error, 1)
+		go func() { answered <- askObserver(t.Context(), n.Daemon, full) }()
+
+		select {
+		case err := <-answered:
+			n.check(err)
+		case <-time.After(30 * time.Second):
+			t.Error("no answer during a round")
+		}
+	})
+}
+
+// askObserver checks the answers for faultDocuments.
+func askObserver(ctx context.Context, o api.Observer, full api.ServiceExplanation) error {
+	if s := o.BriefStatus(); s.ServiceList != nil || s.Services != 2 || s.EndpointsReady != 4 || s.DNS == nil {
+		return fmt.Errorf("status: %+v", s)
+	}
+
+	pods, err := o.Pods(api.ListQuery{Selector: "app=old", Limit: 1})
+	if err != nil || pods.Total != 2 || len(pods.Pods) != 1 || !pods.Pods[0].Ready {
+		return fmt.Errorf("pods: %v, %+v", err, pods)
+	}
+
+	list, err := o.Services(ctx, api.ListQuery{Search: "loadbalancer"})
+	if err != nil || len(list.Services) != 1 || list.Services[0].Frontends[0].Counters == nil {
+		return fmt.Errorf("services: %v, %+v", err, list)
+	}
+
+	if _, err := o.BriefExplainService(ctx, "default", "none"); !errors.As(err, new(*api.UnknownError)) {
+		return fmt.Errorf("unknown service: %v", err)
+	}
+
+	brief, err := o.BriefExplainService(ctx, "default", "old")
+	full.Elements = []api.ExplainedElement{}
+	if diff := cmp.Diff(full, brief, cmpopts.EquateComparable(netip.Addr{}, netip.Prefix{})); err != nil || diff != "" {
+		return fmt.Errorf("explanation: %v (-full +brief):\n%s", err, diff)
+	}
+	return nil
+}
