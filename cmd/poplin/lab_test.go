@@ -337,7 +337,7 @@ func unhealthyCommand(ts *testscript.TestScript, neg bool, args []string) {
 		ts.Fatalf("usage: unhealthy NODE CODE")
 	}
 	eventuallyCommand(ts, neg, []string{
-		"15s", "-stdout", `"critical": true,\s+"code": "` + args[1] + `"`,
+		"15s", "-stdout", `^ {6}"critical": true,\s+"code": "` + args[1] + `"`, // the problems of peers are indented more
 		"--", "lab", "exec", args[0], "--", "sh", "-c", "poplin status --check -o json; test $? = 1",
 	})
 }
