@@ -181,7 +181,8 @@ func writeClusterPods(w io.Writer, list api.Pods) error {
 		if origin == "" {
 			origin = p.Engine
 		}
-		printf(t, "%s/%s\t%s\t%t\t%s\t%s\t%s\n", p.Namespace, p.Name, orDash(joinText(p.Addresses)), p.Ready, p.Node, orDash(origin), p.Reason)
+		printf(t, "%s/%s\t%s\t%t\t%s\t%s\t%s\n",
+			p.Namespace, p.Name, orDash(joinText(p.Addresses)), p.Ready, p.Node, orDash(origin), p.Reason)
 	}
 	return t.Flush()
 }

@@ -9,7 +9,8 @@ import (
 )
 
 func validHead() Head {
-	return Head{Entry: ledger.Entry{State: ledger.State{Node: "node-1", ID: strings.Repeat("f", ledger.IDLength), Generation: 1, Version: 1}}}
+	state := ledger.State{Node: "node-1", ID: strings.Repeat("f", ledger.IDLength), Generation: 1, Version: 1}
+	return Head{Entry: ledger.Entry{State: state}}
 }
 
 func longProblem() Problem {
@@ -88,7 +89,8 @@ func TestHealthNeverDelaysPods(t *testing.T) {
 		}
 
 		received = received.apply(message.(Delta))
-		if received.Health != step.want || received.Partial != step.partial || !received.Pods[0].Equal(sent.Pods[0]) || received.Unknown != "" {
+		if received.Health != step.want || received.Partial != step.partial ||
+			!received.Pods[0].Equal(sent.Pods[0]) || received.Unknown != "" {
 			t.Errorf("step %d: %+v", i, received)
 		}
 		if sent.Health != step.health {

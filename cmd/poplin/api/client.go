@@ -172,7 +172,8 @@ func (c *Client) call(ctx context.Context, method, path string, body, answer any
 	var f failure
 	if err := json.NewDecoder(response.Body).Decode(&f); err != nil {
 		if response.StatusCode == http.StatusNotFound {
-			return fmt.Errorf("the daemon does not know %s, so it is older than this program; restart it with the new version", request.URL.Path)
+			return fmt.Errorf("the daemon does not know %s, so it is older than this program; restart it with the new version",
+				request.URL.Path)
 		}
 		return fmt.Errorf("the daemon answered %s", response.Status)
 	}

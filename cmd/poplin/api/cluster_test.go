@@ -39,7 +39,8 @@ func TestObserverRoutes(t *testing.T) {
 	if s, err := client.Status(ctx); err != nil || s.Node != "" {
 		t.Errorf("status: %v, %+v", err, s)
 	}
-	if e, err := client.BriefExplainService(ctx, "shop", "web"); err != nil || e.Node != "brief" || e.Namespace != "shop" || e.Name != "web" {
+	e, err := client.BriefExplainService(ctx, "shop", "web")
+	if err != nil || e.Node != "brief" || e.Namespace != "shop" || e.Name != "web" {
 		t.Errorf("explanation: %v, %+v", err, e)
 	}
 

@@ -38,7 +38,8 @@ func addresses(text string) []netip.Addr { return []netip.Addr{netip.MustParseAd
 
 func peer(number int, state record.Liveness, pods ...record.Pod) membership.Peer {
 	info := record.Info{Underlay: addresses(fmt.Sprint("192.0.2.", number)), HasHostPods: true}
-	return membership.Peer{ID: "1", Peer: record.Peer{Name: fmt.Sprint("node-", number), State: state, Info: info, Pods: record.NormalizePods(pods)}}
+	name := fmt.Sprint("node-", number)
+	return membership.Peer{ID: "1", Peer: record.Peer{Name: name, State: state, Info: info, Pods: record.NormalizePods(pods)}}
 }
 
 // round returns the snapshot of node-1 in a cluster with some nodes and more documents.
@@ -99,7 +100,8 @@ func listPods(t *testing.T, q api.ListQuery) api.Pods {
 func TestPodsOfAllNodes(t *testing.T) {
 	var got []string
 	for _, p := range listPods(t, api.ListQuery{}).Pods {
-		got = append(got, fmt.Sprintf("%s/%s %s %v %t %q %v: %s", p.Namespace, p.Name, p.Node, p.Addresses, p.Ready, p.Origin, p.Labels, p.Reason))
+		got = append(got, fmt.Sprintf("%s/%s %s %v %t %q %v: %s",
+			p.Namespace, p.Name, p.Node, p.Addresses, p.Ready, p.Origin, p.Labels, p.Reason))
 	}
 
 	want := []string{
@@ -192,7 +194,8 @@ func BenchmarkPage(b *testing.B) {
 		node := 2 + i%49
 		fmt.Fprintf(&text, `--- {apiVersion: v1, kind: Service, metadata: {name: s%d},
   spec: {clusterIP: 10.96.%d.%d, selector: {app: s%[1]d}, ports: [{port: 80}]}}
---- {apiVersion: v1, kind: Pod, metadata: {name: s%[1]d, labels: {app: s%[1]d}}, spec: {nodeName: node-%[4]d}}`+"\f", i, 1+i/200, 1+i%200, node)
+--- {apiVersion: v1, kind: Pod, metadata: {name: s%[1]d, labels: {app: s%[1]d}},
+  spec: {nodeName: node-%[4]d}}`+"\f", i, 1+i/200, 1+i%200, node)
 
 		address := addresses(fmt.Sprintf("10.244.%d.%d", node, 2+i/49))
 		pods[node] = append(pods[node], record.Pod{Namespace: "default", Name: fmt.Sprint("s", i), Addresses: address, Ready: true})

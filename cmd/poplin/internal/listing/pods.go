@@ -164,7 +164,8 @@ func (l *podList) addRemote(n remoteNode) {
 		}
 
 		var published *record.Pod
-		if i, found := slices.BinarySearchFunc(n.Pods, record.Pod{Namespace: d.Namespace, Name: d.Meta.Name.Name}, record.ComparePods); found {
+		wanted := record.Pod{Namespace: d.Namespace, Name: d.Meta.Name.Name}
+		if i, found := slices.BinarySearchFunc(n.Pods, wanted, record.ComparePods); found {
 			published, hasDocument[i] = &n.Pods[i], true
 		}
 		l.add(n.withState(documented(d), published))
@@ -248,7 +249,8 @@ func (l *podList) incomplete(snap report.Snapshot) []string {
 	}
 
 	if len(l.undecided) > 0 {
-		out = append(out, "the selector needs labels that are not known for some pods on "+view.JoinNames(slices.Sorted(maps.Keys(l.undecided))))
+		nodes := slices.Sorted(maps.Keys(l.undecided))
+		out = append(out, "the selector needs labels that are not known for some pods on "+view.JoinNames(nodes))
 	}
 	return out
 }

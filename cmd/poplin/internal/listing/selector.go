@@ -18,12 +18,13 @@ import (
 const (
 	keyPattern   = `([\w./:@+-]+)`
 	valuePattern = `[\w./:@+-]*`
+	listPattern  = `\s*` + valuePattern + `\s*(?:,\s*` + valuePattern + `\s*)*`
 )
 
 var (
 	existsSyntax   = regexp.MustCompile(`^(!?)\s*` + keyPattern + `$`)
 	equalitySyntax = regexp.MustCompile(`^` + keyPattern + `\s*(==|=|!=)\s*(` + valuePattern + `)$`)
-	setSyntax      = regexp.MustCompile(`^` + keyPattern + `\s+(in|notin)\s*\((\s*` + valuePattern + `\s*(?:,\s*` + valuePattern + `\s*)*)\)$`)
+	setSyntax      = regexp.MustCompile(`^` + keyPattern + `\s+(in|notin)\s*\((` + listPattern + `)\)$`)
 )
 
 // ParseSelector parses a label selector in the syntax of `kubectl get -l`. The error is an *api.QueryError.

@@ -63,9 +63,11 @@ func TestSelectorWithoutDigests(t *testing.T) {
 
 func TestInvalidSelector(t *testing.T) {
 	for want, selectors := range map[string][]string{
-		"a comma needs":    {",", "a,", ",a", "a,,b"},
-		"unbalanced":       {"a in (b", "a in b)", "a in (b,c=d"},
-		"is not KEY=VALUE": {"=b", "!", "a b", "a=b c", "a===b", "!a=b", "a in", "a in b", "a in (b c)", "a in (b)c", "a=*", "a>1", "a=\x1b"},
+		"a comma needs": {",", "a,", ",a", "a,,b"},
+		"unbalanced":    {"a in (b", "a in b)", "a in (b,c=d"},
+		"is not KEY=VALUE": {
+			"=b", "!", "a b", "a=b c", "a===b", "!a=b", "a in", "a in b", "a in (b c)", "a in (b)c", "a=*", "a>1", "a=\x1b",
+		},
 	} {
 		for _, text := range selectors {
 			_, err := ParseSelector(text)
