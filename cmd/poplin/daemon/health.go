@@ -26,11 +26,13 @@ const (
 // begin and end without a round, so it polls.
 func (d *Daemon) publishHealth(ctx context.Context, n *node) error {
 	var damper healthDamper
+	var budget healthBudget
 	publish := func() error {
 		if snap := d.status.snapshot(); snap.Inputs.Revision != nil {
 			n.problems.read(n.components, snap, costlyInterval)
-			health := record.HealthOf(d.readStatus(statusProblems).Problems)
-			n.gossip.announceHealth(damper.update(health, time.Now()))
+			s := d.readStatus(statusProblems)
+			health := damper.update(record.HealthOf(s.Problems), time.Now())
+			n.gossip.announceHealth(budget.admit(health, len(s.Peers), time.Now()))
 		}
 		return nil
 	}
@@ -129,6 +131,33 @@ func (d *healthDamper) update(h record.Health, now time.Time) record.Health {
 
 	d.published, d.publishedAt = h, now
 	return h
+}
+
+const (
+	// healthBurst is the number of changes that a node can publish in a row.
+	healthBurst = 3
+	// healthCost is the pause after that, for each peer.
+	healthCost = 500 * time.Millisecond
+)
+
+// healthBudget limits how often a node publishes its problems. Each change goes to all peers. In an
+// overloaded cluster the problems of all nodes change all the time, and news of them would add to the
+// load. With the budget, a node receives about two changes a second, whatever the size of the cluster.
+type healthBudget struct {
+	published record.Health
+	full      time.Time // when the budget has recovered from all changes
+}
+
+// admit returns h, or the last published health while the budget is spent.
+func (b *healthBudget) admit(h record.Health, peers int, now time.Time) record.Health {
+	cost := time.Duration(peers) * healthCost
+	debt := max(b.full.Sub(now), 0)
+
+	if h != b.published && debt <= (healthBurst-1)*cost {
+		b.published = h
+		b.full = now.Add(debt + cost)
+	}
+	return b.published
 }
 
 func withoutTexts(h record.Health) record.Health {

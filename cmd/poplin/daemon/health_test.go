@@ -54,6 +54,35 @@ func TestNewProblemIsPublishedAtOnce(t *testing.T) {
 	}
 }
 
+func TestFlappingProblemsAreLimited(t *testing.T) {
+	const seconds = 600
+	for _, peers := range []int{0, 2, 49, 199} {
+		var b healthBudget
+		var published, last record.Health
+		now, changes := time.Now(), 0
+
+		for i := range seconds {
+			now = now.Add(time.Second)
+			last = healthWith(record.ProblemCode(fmt.Sprint(i)), "")
+			h := b.admit(last, peers, now)
+			if h != published {
+				published = h
+				changes++
+			}
+			if h != last && (i < healthBurst || peers <= 2) {
+				t.Fatalf("%d peers: change %d is delayed", peers, i)
+			}
+		}
+
+		if received := (changes - healthBurst) * peers; received > 2*seconds {
+			t.Errorf("%d peers: a node receives %d changes in %d seconds", peers, received, seconds)
+		}
+		if got := b.admit(last, peers, now.Add(time.Duration(peers)*healthCost)); got != last {
+			t.Errorf("%d peers: the last change is never published", peers)
+		}
+	}
+}
+
 // countingComponent has a problem that says how often it was asked.
 type countingComponent struct {
 	passive

@@ -36,7 +36,7 @@ type statusDepth int
 const (
 	statusFull     statusDepth = iota // asks each component for its problems
 	statusBrief                       // has no ServiceList, and the problems that the components last reported
-	statusProblems                    // is like statusBrief, but valid only in Problems
+	statusProblems                    // is like statusBrief, but valid only in Problems and in the names of Peers
 )
 
 func (d *Daemon) readStatus(depth statusDepth) api.Status {
