@@ -18,8 +18,9 @@ func newRootCommand() *cobra.Command {
 network, Services and DNS. The configuration is a directory of files, and each
 version of it is called a revision.
 
-Every flag can also be set by an environment variable: --state-dir is
-POPLIN_STATE_DIR. A flag on the command line takes precedence.
+Flags can also be set by environment variables: --state-dir is POPLIN_STATE_DIR.
+A flag on the command line takes precedence. The filters of status pods have no
+variables.
 
 Exit codes:
   0  success

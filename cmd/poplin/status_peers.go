@@ -61,6 +61,8 @@ func peerMessage(s api.Status, p api.Peer) string {
 		return "its endpoints are not used"
 	case p.External:
 		return "does not run poplin"
+	case p.Stopped:
+		return "its daemon does not answer; its endpoints are still used"
 	case deliveryMessage(p) != "":
 		return deliveryMessage(p)
 	case p.Health.Critical > 0 && p.Unapplied == "":

@@ -176,6 +176,8 @@ type Peer struct {
 	// Broken are also missing while the peer's daemon does not answer, because they would be out of date.
 	Version string        `json:"version,omitempty"`
 	Health  record.Health `json:"health,omitzero"`
+	// Stopped says that the peer is alive only for its pods: its daemon is stopped, or gossip does not reach it.
+	Stopped bool `json:"stopped,omitempty"`
 	// Broken are the live nodes to which the peer has lost the overlay, or "*" for most nodes.
 	Broken []string `json:"broken,omitempty"`
 }

@@ -91,8 +91,12 @@ func (ps *paths) members(c *schema.Config) membership.Snapshot {
 // Describe implements describer. It adds the results of probes to the peers.
 func (ps *paths) Describe(s *api.Status, _ report.Snapshot) {
 	silent, sizes := ps.prober.Silent(), ps.prober.PathMTUs()
+	members := ps.gossip.snapshot()
 	for i, p := range s.Peers {
 		s.Peers[i].Silent, s.Peers[i].PathMTU = slices.Contains(silent, p.Name), sizes[p.Name]
+		if m := members.Peer(p.Name); m != nil && p.State == string(view.Alive) && !p.External {
+			s.Peers[i].Stopped = m.Stopping || m.State == view.Failed
+		}
 	}
 	s.InSync = s.InSync && len(silent) == 0
 }

@@ -40,6 +40,7 @@ type NodeState string
 // The states of a node.
 const (
 	Alive    NodeState = "alive"
+	Stopped  NodeState = "stopped" // its daemon does not answer, but its pods do
 	Failed   NodeState = "failed"
 	Unknown  NodeState = "unknown"  // gossip is not joined yet
 	External NodeState = "external" // runs no daemon
@@ -165,6 +166,8 @@ func peerNode(p api.Peer) Node {
 	switch {
 	case n.State == Failed:
 		n.Level = Critical
+	case n.State == Stopped:
+		n.Level = Warning
 	case n.State != Alive:
 		n.Level = Pending
 	case p.Health.Critical > 1:
@@ -187,8 +190,11 @@ func marksNode(p record.Problem) bool {
 }
 
 func stateOf(p api.Peer) NodeState {
-	if p.External {
+	switch {
+	case p.External:
 		return External
+	case p.Stopped:
+		return Stopped
 	}
 	return NodeState(p.State)
 }

@@ -52,6 +52,9 @@ var verdicts = []struct {
 		report(s, record.Problem{Subject: "peers", What: "no answer from c"}, 0)
 	}, "warning: The cluster works in part; c does not answer; c critical"},
 	{func(s *api.Status) {
+		s.Peers[1].Stopped = true
+	}, "warning: The cluster works in part; the daemon on c does not answer, but pods there are still used; c warning"},
+	{func(s *api.Status) {
 		s.Peers[0].Health = healthWith(record.Problem{Subject: "host", What: "a firewall drops", Critical: true})
 	}, "critical: The cluster needs attention; b has a critical problem; b critical"},
 	{func(s *api.Status) {

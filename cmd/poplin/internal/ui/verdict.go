@@ -118,6 +118,10 @@ func listOutages(o Overview) (outages []string) {
 		outages = append(outages, countText(len(names), "%s does not answer", "%s do not answer", record.JoinNames(names)))
 	}
 
+	if names := nodesWith(o, func(n Node) bool { return n.State == Stopped }); len(names) > 0 {
+		outages = append(outages, fmt.Sprintf("the daemon on %s does not answer, but pods there are still used", record.JoinNames(names)))
+	}
+
 	if o.Unavailable > 0 {
 		services := schema.Plural(o.Unavailable, "service")
 		outages = append(outages, countText(o.Unavailable, "%s has no ready endpoint", "%s have no ready endpoint", services))

@@ -170,7 +170,12 @@ function cards(overview) {
  * @returns {HTMLElement}
  */
 function stateBadge(node) {
-  const texts = new Map([["failed", "does not answer"], ["unknown", "not heard of yet"], ["external", "does not run Poplin"]]);
+  const texts = new Map([
+    ["stopped", "daemon is away"],
+    ["failed", "does not answer"],
+    ["unknown", "not heard of yet"],
+    ["external", "does not run Poplin"],
+  ]);
   return badge(node.state === "alive" ? "good" : node.level, texts.get(node.state) ?? node.state);
 }
 

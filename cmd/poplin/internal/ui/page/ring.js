@@ -37,7 +37,7 @@ export function ring(overview) {
   const line = (/** @type {string} */ from, /** @type {string} */ to, /** @type {string} */ kind) =>
     svg("line", { class: kind, x1: points.get(from)?.x, y1: points.get(from)?.y, x2: points.get(to)?.x, y2: points.get(to)?.y });
 
-  const alive = nodes.filter((n) => n.state === "alive").map((n) => n.name);
+  const alive = nodes.filter((n) => n.state === "alive" || n.state === "stopped").map((n) => n.name);
   const works = (/** @type {string} */ a, /** @type {string} */ b) => a < b && !paths.some((p) => p.from === a && p.to === b);
   const working = isDetailed
     ? alive.flatMap((a) => alive.filter((b) => works(a, b)).map((b) => line(a, b, "working")))
