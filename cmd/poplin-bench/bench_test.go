@@ -46,6 +46,15 @@ func TestBenchmarks(t *testing.T) {
 		hosttest.Need(t, "nft")
 		runBenchmark(t, "policy", 4, 2) // the mode off has no cells for remote pods and ratios
 	})
+	t.Run("page", func(t *testing.T) {
+		hosttest.Need(t, "chromium", "nft", "curl")
+		hosttest.NeedTUN(t)
+		dir := t.TempDir()
+		runBenchmark(t, "page", 7, 2, "--screenshots", dir)
+		if pictures, _ := os.ReadDir(dir); len(pictures) != 2*8 {
+			t.Errorf("%d screenshots, want 8 of each column", len(pictures))
+		}
+	})
 	t.Run("dns", func(t *testing.T) {
 		hosttest.Need(t, "dnsperf")
 		columns := 2
@@ -56,9 +65,9 @@ func TestBenchmarks(t *testing.T) {
 	})
 }
 
-func runBenchmark(t *testing.T, name string, rows, columns int) {
+func runBenchmark(t *testing.T, name string, rows, columns int, flags ...string) {
 	runtime := t.TempDir()
-	cmd := exec.Command("poplin-bench", name, "--quick")
+	cmd := exec.Command("poplin-bench", append([]string{name, "--quick"}, flags...)...)
 	cmd.Env = append(os.Environ(), "XDG_RUNTIME_DIR="+runtime)
 	table, err := cmd.Output()
 	if err != nil {
@@ -84,6 +93,20 @@ func TestDocuments(t *testing.T) {
 	}
 	config, diagnostics := p.Parse(files)
 	if config == nil || len(diagnostics) > 0 || len(config.Services) != s.services {
+		t.Errorf("%v", diagnostics)
+	}
+}
+
+// TestShopDocuments checks that the documents of node-1 are valid and have all services and pods.
+func TestShopDocuments(t *testing.T) {
+	s := shop{nodes: 50, services: 700}
+	var files []schema.File
+	for name, text := range s.allDocuments() {
+		files = append(files, schema.File{Path: name, Content: []byte(text)})
+	}
+
+	config, diagnostics := parser.New().Parse(files)
+	if config == nil || len(config.Services) != s.services || len(config.Pods) != s.nodes*len(shopApps) {
 		t.Errorf("%v", diagnostics)
 	}
 }

@@ -9,9 +9,11 @@
 //	go run ./cmd/poplin-bench dns [SERVICES]...
 //	go run ./cmd/poplin-bench sync
 //	go run ./cmd/poplin-bench policy
+//	go run ./cmd/poplin-bench page [--screenshots DIR] [NODESxSERVICES]...
 //	go run ./cmd/poplin-bench kube-proxy --kubernetes DIR [SERVICESxENDPOINTS]...
 //
 // kube-proxy compares Poplin with that program. It needs root, and builds its own network.
+// page measures the web page of poplin ui in Chromium, in one cluster at a time.
 //
 // Each column of the table is a separate cluster. The compared clusters run at
 // the same time and are measured alternately, in random order, so that other
@@ -56,6 +58,8 @@ type bench struct {
 	kubernetes string   // directory with etcd, kube-apiserver and kube-proxy
 	modes      []string // of kube-proxy
 
+	screenshots string // directory for pictures of the page
+
 	clusters   []*cluster
 	report     report
 	background sync.WaitGroup // processes that write to dir
@@ -66,19 +70,21 @@ func run(ctx context.Context, args []string, out io.Writer) error {
 		return agent(args[1:], out)
 	}
 	b := &bench{while: time.Second, modes: []string{"iptables-legacy", "nftables"}}
-	flags := flag.NewFlagSet("poplin-bench services|overlay|dns|sync|policy|kube-proxy [flags] [COLUMN]...", flag.ContinueOnError)
+	flags := flag.NewFlagSet("poplin-bench services|overlay|dns|sync|policy|page|kube-proxy [flags] [COLUMN]...", flag.ContinueOnError)
 	flags.StringVar(&b.poplin, "poplin", "", "`program` to measure (default: built from this checkout)")
 	flags.IntVar(&b.rounds, "rounds", 5, "measure each column `N` times")
 	flags.BoolVar(&b.quick, "quick", false, "small clusters and one short round, to see that it works")
 	flags.StringVar(&b.kubernetes, "kubernetes", "",
 		"`directory` with etcd, kube-apiserver and kube-proxy (default: that of kube-proxy in PATH)")
 	flags.Func("modes", "modes of kube-proxy, of iptables-legacy, iptables-nft and nftables (default: the first and the last)", b.setModes)
+	flags.StringVar(&b.screenshots, "screenshots", "", "save pictures of the page in `directory`")
 	measure := map[string]func(context.Context, []string) error{
-		"services": b.services, "overlay": b.overlay, "dns": b.dns, "sync": b.sync, "policy": b.policy, "kube-proxy": b.kubeProxy,
+		"services": b.services, "overlay": b.overlay, "dns": b.dns, "sync": b.sync, "policy": b.policy,
+		"page": b.page, "kube-proxy": b.kubeProxy,
 	}
 	if len(args) == 0 || measure[args[0]] == nil {
 		flags.Usage()
-		return errors.New("want services, overlay, dns, sync, policy or kube-proxy")
+		return errors.New("want services, overlay, dns, sync, policy, page or kube-proxy")
 	}
 	if err := flags.Parse(args[1:]); err != nil {
 		return err
