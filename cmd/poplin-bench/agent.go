@@ -25,7 +25,7 @@ type sample struct {
 }
 
 // agent runs in the hosts and pods of the measured clusters. It is a server
-// ("serve", "names ADDRESS", "peer NODE FILE"), or a client that prints one sample
+// ("serve", "names ADDRESS", "peer NODE FILE", "copies NODES"), or a client that prints one sample
 // ("connect|tcp|udp|trip ADDRESS NUMBER WHILE").
 func agent(args []string, out io.Writer) error {
 	switch {
@@ -33,6 +33,8 @@ func agent(args []string, out io.Writer) error {
 		return serve()
 	case args[0] == "peer" && len(args) == 3:
 		return simulatePeer(args[1], args[2])
+	case args[0] == "copies" && len(args) == 2:
+		return serveCopies(args[1])
 	case args[0] == "names" && len(args) == 2:
 		return dns.ListenAndServe(args[1], "udp", dns.HandlerFunc(answerName))
 	}

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"os/exec"
+	"strconv"
 	"strings"
 	"time"
 
@@ -127,7 +128,13 @@ func (r *pageRun) startCluster(ctx context.Context) error {
 		return err
 	}
 
-	c.serve(ctx, "node-1", "", r.poplin, "ui")
+	page := []string{r.poplin, "ui"}
+	if r.shop.nodes > maxDaemons {
+		c.serve(ctx, "node-1", "", r.self, "agent", "copies", strconv.Itoa(r.shop.nodes))
+		page = append(page, "--run-dir", copiesDir)
+	}
+
+	c.serve(ctx, "node-1", "", page...)
 	return waitFor(ctx, func() error {
 		_, err := c.exec(ctx, "node-1", "", "curl", "-sSf", "--noproxy", "*", pageURL)
 		return err

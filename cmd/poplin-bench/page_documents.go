@@ -14,6 +14,9 @@ import (
 // shop is the size of a cluster for the web page.
 type shop struct{ nodes, services int }
 
+// daemons returns the number of real nodes. The others are copies; see serveCopies.
+func (s shop) daemons() int { return min(s.nodes, maxDaemons) }
+
 // shopApps are the pods of every node. A service selects each app.
 var shopApps = []string{"storefront", "checkout", "catalog"}
 
@@ -41,7 +44,7 @@ func parseShop(text string) (shop, error) {
 // The Pods declare no ports, so they are ready without servers.
 func (s shop) commonDocuments() map[string]string {
 	var nodes, pods strings.Builder
-	for n := 1; n <= s.nodes; n++ {
+	for n := 1; n <= s.daemons(); n++ {
 		fmt.Fprintf(&nodes, `---
 apiVersion: poplin/v1alpha1
 kind: Node

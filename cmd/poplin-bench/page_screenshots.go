@@ -60,7 +60,7 @@ func (r *pageRun) saveScreenshot(name string) error {
 
 // trouble returns the nodes to cut and the pairs of other nodes whose tunnel to break. A small cluster gets fewer.
 func (s shop) trouble() (cut []int, pairs [][2]int) {
-	n := s.nodes
+	n := s.daemons()
 	switch {
 	case n < 5:
 		return []int{n}, [][2]int{{1, 2}}

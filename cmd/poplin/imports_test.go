@@ -112,8 +112,8 @@ var importRules = []importRule{
 	{"cmd/poplin", []string{"schema/...", "overlay/record", "reconciler", "reconciler/object", "reconciler/view",
 		"reconciler/discovery", "cmd/poplin/..."}, "flags and output only"},
 	{"cmd/internal/browser", nil, "drives Chromium for the tests and benchmarks of the page"},
-	{"cmd/poplin-bench", []string{"cmd/poplin/lab", "cmd/internal/browser", "overlay/gossip", "overlay/membership", "overlay/record"},
-		"measures the real binary; it simulates only peers with thousands of pods"},
+	{"cmd/poplin-bench", []string{"cmd/poplin/lab", "cmd/poplin/api", "cmd/internal/browser",
+		"overlay/gossip", "overlay/membership", "overlay/record"}, "measures the real binary; it simulates only peers"},
 }
 
 // libraryRule lists the packages that may import a library or a part of the
