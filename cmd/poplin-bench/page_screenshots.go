@@ -91,7 +91,7 @@ func (r *pageRun) makeTrouble(ctx context.Context) error {
 		}
 
 		a, b := nodeName(pair[0]), nodeName(pair[1])
-		texts = append(texts, min(a, b)+" ↮ "+max(a, b))
+		texts = append(texts, "Broken between "+min(a, b)+" and "+max(a, b))
 	}
 	return r.awaitText(ctx, texts...)
 }

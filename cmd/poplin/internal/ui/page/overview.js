@@ -134,8 +134,8 @@ function brokenPaths(paths) {
     return note("No node knows of a broken path.");
   }
 
-  const pairs = paths.slice(0, shown).map((p, i) => [i > 0 && ", ", nodeLink(p.from), " ↮ ", nodeLink(p.to)]);
-  return note([h("b", {}, "Broken: "), pairs, paths.length > shown && ` and ${count(paths.length - shown)} more`]);
+  const pairs = paths.slice(0, shown).map((p) => note(["Broken between ", nodeLink(p.from), " and ", nodeLink(p.to)]));
+  return [pairs, paths.length > shown && note(`and ${count(paths.length - shown)} more`)];
 }
 
 /**

@@ -34,8 +34,10 @@ export function ring(overview) {
     points.set(node.name, { x: Math.round(radius * Math.cos(radians)), y: Math.round(radius * Math.sin(radians)), angle });
   });
 
+  // On a full ring, a path bends through the centre. A straight one between neighbours would be hidden by the nodes.
+  const at = (/** @type {string} */ name) => `${points.get(name)?.x} ${points.get(name)?.y}`;
   const line = (/** @type {string} */ from, /** @type {string} */ to, /** @type {string} */ kind) =>
-    svg("line", { class: kind, x1: points.get(from)?.x, y1: points.get(from)?.y, x2: points.get(to)?.x, y2: points.get(to)?.y });
+    svg("path", { class: kind, d: `M ${at(from)} ${isDetailed ? "L" : "Q 0 0"} ${at(to)}` });
 
   const alive = nodes.filter((n) => n.state === "alive" || n.state === "stopped").map((n) => n.name);
   const works = (/** @type {string} */ a, /** @type {string} */ b) => a < b && !paths.some((p) => p.from === a && p.to === b);
