@@ -21,8 +21,9 @@ import (
 const patience = 2 * time.Minute
 
 // launch runs Chromium with the standard input and output as the pipes of the protocol. Root cannot use the sandbox.
-const launch = `HOME=$0 exec chromium --headless --remote-debugging-pipe --user-data-dir="$0" --no-sandbox --disable-gpu ` +
-	`--disable-dev-shm-usage --no-first-run --no-proxy-server --disable-background-networking --disable-component-update ` +
+// TMPDIR is relative, because Chromium creates a socket there, whose path must be short.
+const launch = `cd "$0" && HOME=$0 TMPDIR=. exec chromium --headless --remote-debugging-pipe --user-data-dir="$0" --no-sandbox ` +
+	`--disable-gpu --disable-dev-shm-usage --no-first-run --no-proxy-server --disable-background-networking --disable-component-update ` +
 	`--host-resolver-rules='MAP * ~NOTFOUND, EXCLUDE 127.0.0.1' about:blank 3<&0 4>&1 </dev/null >/dev/null`
 
 // Tab is the only tab of a browser. It is not safe for concurrent use.
