@@ -84,7 +84,8 @@ function patchChildren(shown, wanted) {
   const children = [...wanted.childNodes];
   children.forEach((child, i) => {
     const key = keyOf(child);
-    const old = key ? [...shown.childNodes].find((each) => keyOf(each) === key) : shown.childNodes[i];
+    // The nodes before i are done, even if one has the same key.
+    const old = key ? [...shown.childNodes].slice(i).find((each) => keyOf(each) === key) : shown.childNodes[i];
 
     if (old && old.nodeName === child.nodeName && keyOf(old) === key) {
       if (old !== shown.childNodes[i]) {

@@ -6,12 +6,14 @@ import { addressAndPort, clock, count, percent, place } from "./format.js";
 import { badge, code, failure, field, local, nodeLink, note, podLink, prose, section, table } from "./parts.js";
 
 /** @typedef {import("./dom.js").Child} Child */
+/** @typedef {{trace: ApiPacketExplanation | Refusal, time: Date}} Answer */
 
 const maxPaths = 20;
 
 /**
  * The daemon traces a packet between two rounds, so the answer is kept until the user asks again.
- * @type {{trace: ApiPacketExplanation | Refusal, query: string, time: Date} | undefined}
+ * Updates that start while it is awaited share it.
+ * @type {{query: string, answer: Promise<Answer>} | undefined}
  */
 let last;
 
@@ -20,15 +22,31 @@ export function forgetTrace() {
   last = undefined;
 }
 
-/** @type {import("./parts.js").View} */
-export async function showPacket({ from, to }, overview) {
+/**
+ * @param {string | undefined} from
+ * @param {string} to
+ * @returns {Promise<Answer>}
+ */
+async function traceOnce(from, to) {
   const query = `${from} ${to}`;
-  let answer = last;
-  if (to && answer?.query !== query) {
-    answer = { trace: await orRefusal(ask("packet", { from, to })), query, time: new Date() };
-    last = answer;
+  if (last?.query !== query) {
+    last = { query, answer: orRefusal(ask("packet", { from, to })).then((trace) => ({ trace, time: new Date() })) };
   }
 
+  const own = last;
+  try {
+    return await own.answer;
+  } catch (error) {
+    if (last === own) {
+      forgetTrace(); // the daemon is away
+    }
+    throw error;
+  }
+}
+
+/** @type {import("./parts.js").View} */
+export async function showPacket({ from, to }, overview) {
+  const answer = to && (await traceOnce(from, to));
   const [pods, services] = await Promise.all([ask("pods", { node: overview.node }), ask("services")]);
   const senders = (pods.pods ?? []).map((p) => h("option", { value: `${p.namespace}/${p.name}` }));
 
@@ -44,7 +62,7 @@ export async function showPacket({ from, to }, overview) {
       h("datalist", { id: "senders" }, senders),
       h("datalist", { id: "targets" }, (services.services ?? []).flatMap(targets)),
     ),
-    to && answer && (answer.trace instanceof Refusal ? failure(answer.trace) : result(answer.trace, answer.time)),
+    answer && (answer.trace instanceof Refusal ? failure(answer.trace) : result(answer.trace, answer.time)),
   ];
   return { title: "Trace a packet", content };
 }
