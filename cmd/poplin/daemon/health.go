@@ -88,12 +88,12 @@ func (c *problemCache) read(components []component, snap report.Snapshot, maxAge
 	return slices.Concat(next.byComponent...)
 }
 
-// last returns the result of the last read.
-func (c *problemCache) last() []view.Problem {
+// last returns the result of the last read, and whether there was one.
+func (c *problemCache) last() ([]view.Problem, bool) {
 	if last := c.latest.Load(); last != nil {
-		return slices.Concat(last.byComponent...)
+		return slices.Concat(last.byComponent...), true
 	}
-	return nil
+	return nil, false
 }
 
 const (
@@ -148,12 +148,14 @@ type healthBudget struct {
 	full      time.Time // when the budget has recovered from all changes
 }
 
-// admit returns h, or the last published health while the budget is spent.
+// admit returns h, or the last published health while the budget is spent. The first critical problem
+// always passes, because peers would show the node as working. Its end waits that much longer.
 func (b *healthBudget) admit(h record.Health, peers int, now time.Time) record.Health {
 	cost := time.Duration(peers) * healthCost
 	debt := max(b.full.Sub(now), 0)
 
-	if h != b.published && debt <= (healthBurst-1)*cost {
+	isUrgent := h.Critical > 0 && b.published.Critical == 0
+	if h != b.published && (isUrgent || debt <= (healthBurst-1)*cost) {
 		b.published = h
 		b.full = now.Add(debt + cost)
 	}

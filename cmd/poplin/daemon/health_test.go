@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/poplin-net/poplin/cmd/poplin/api"
 	"github.com/poplin-net/poplin/cmd/poplin/report"
 	"github.com/poplin-net/poplin/cmd/poplin/revision"
 	"github.com/poplin-net/poplin/overlay/record"
@@ -83,6 +84,52 @@ func TestFlappingProblemsAreLimited(t *testing.T) {
 	}
 }
 
+func TestCriticalProblemDoesNotWaitForTheBudget(t *testing.T) {
+	const peers, seconds = 49, 600
+	critical := record.HealthOf([]view.Problem{{Code: "conflict", Critical: true}})
+
+	var b healthBudget
+	var published record.Health
+	now, changes := time.Now(), 0
+	for i := range healthBurst {
+		b.admit(healthWith(record.ProblemCode(fmt.Sprint(i)), ""), peers, now)
+	}
+
+	for i := range seconds {
+		now = now.Add(time.Second)
+		h := []record.Health{critical, {}}[i%2]
+		got := b.admit(h, peers, now)
+		if h == critical && got != critical {
+			t.Fatalf("second %d: %+v hides a critical problem", i, got)
+		}
+
+		if got != published {
+			published = got
+			changes++
+		}
+	}
+
+	if received := (changes - healthBurst) * peers; received > 2*seconds {
+		t.Errorf("a node receives %d changes in %d seconds", received, seconds)
+	}
+}
+
+func TestBriefStatusWaitsForTheFirstReading(t *testing.T) {
+	n := &node{components: []component{&countingComponent{}}}
+	isInSync := func() bool {
+		s := api.Status{InSync: true}
+		n.addComponents(&s, report.Snapshot{}, statusBrief)
+		return s.InSync
+	}
+
+	if isInSync() {
+		t.Error("in sync before any component was asked")
+	}
+	if n.problems.read(n.components, report.Snapshot{}, 0); !isInSync() {
+		t.Error("not in sync after the components were asked")
+	}
+}
+
 // countingComponent has a problem that says how often it was asked.
 type countingComponent struct {
 	passive
@@ -112,7 +159,8 @@ func TestProblemCache(t *testing.T) {
 	check("first poll", cache.read(components, snap, time.Hour), "1 1")
 	check("second poll", cache.read(components, snap, time.Hour), "1 2")
 	check("full status", cache.read(components, snap, 0), "2 3")
-	check("brief status", cache.last(), "2 3")
+	last, _ := cache.last()
+	check("brief status", last, "2 3")
 
 	snap.Inputs.Revision = &revision.Revision{}
 	check("new revision", cache.read(components, snap, time.Hour), "3 4")

@@ -87,7 +87,9 @@ func (n *node) addComponents(s *api.Status, snap report.Snapshot, depth statusDe
 	if depth == statusFull {
 		s.Problems = append(s.Problems, n.problems.read(n.components, snap, 0)...)
 	} else {
-		s.Problems = append(s.Problems, n.problems.last()...)
+		problems, isKnown := n.problems.last()
+		s.Problems = append(s.Problems, problems...)
+		s.InSync = s.InSync && isKnown // a firewall may drop all packets of pods
 	}
 
 	if depth != statusProblems {
