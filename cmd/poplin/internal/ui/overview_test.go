@@ -88,6 +88,10 @@ var verdicts = []struct {
 	{func(s *api.Status) {
 		*s = api.Status{Node: "a", Waiting: "documents"}
 	}, "pending: This node has no documents yet; it waits for documents"},
+	{func(s *api.Status) {
+		*s = api.Status{Node: "a", Waiting: "documents"}
+		report(s, record.Problem{Subject: "documents", What: "empty directory", Critical: true})
+	}, "critical: This node has no documents yet; it waits for documents; a critical"},
 }
 
 func TestVerdict(t *testing.T) {

@@ -100,8 +100,12 @@ func judge(s api.Status, o Overview) Verdict {
 	outages := listOutages(o)
 	causes := slices.Concat(stopped, outages, faults, changes)
 	switch {
-	case s.Revision == "" && len(stopped)+len(faults) == 0:
-		return Verdict{Pending, "This node has no documents yet", []string{"it waits for " + s.Waiting}}
+	case s.Revision == "" && len(stopped) == 0: // it knows nothing about the cluster
+		level := Pending
+		if len(faults) > 0 {
+			level = Critical
+		}
+		return Verdict{level, "This node has no documents yet", []string{"it waits for " + s.Waiting}}
 	case len(faults) > 0:
 		return Verdict{Critical, "The cluster needs attention", causes}
 	case len(stopped) > 0 || slices.ContainsFunc(o.Problems, func(p Problem) bool { return p.Level == Critical }):
