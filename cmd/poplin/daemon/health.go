@@ -18,7 +18,6 @@ const (
 	// healthInterval is how often the problems of this node are read for its peers.
 	healthInterval = time.Second
 	// costlyInterval is how often costly components are asked, unless somebody reads the full status.
-	// Together they take 3 ms with 10,000 services.
 	costlyInterval = 10 * time.Second
 )
 

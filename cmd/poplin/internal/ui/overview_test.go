@@ -16,10 +16,10 @@ import (
 // healthy returns the status of the node a, whose peers b and c work too.
 func healthy() api.Status {
 	return api.Status{
-		Node: "a", Revision: "1111111", Digest: "one", InSync: true,
+		Node: "a", Revision: "1111111", Digest: "one", Version: "0.2.0", InSync: true,
 		Peers: []api.Peer{
-			{Name: "b", State: "alive", Revision: "1111111", Digest: "one"},
-			{Name: "c", State: "alive", Revision: "1111111", Digest: "one"},
+			{Name: "b", State: "alive", Revision: "1111111", Digest: "one", Version: "0.2.0"},
+			{Name: "c", State: "alive", Revision: "1111111", Digest: "one", Version: "0.2.0"},
 		},
 	}
 }
@@ -81,6 +81,9 @@ var verdicts = []struct {
 	{func(s *api.Status) { s.Peers[1].Revision, s.Peers[1].Digest = "2222222", "two" }, "warning: The nodes run different revisions"},
 	{func(s *api.Status) { s.Peers[1].Digest = "edited" }, "warning: The nodes run different revisions"},
 	{func(s *api.Status) { s.Peers[1].Revision = "main@1111111" }, "good: The cluster works"},
+	{func(s *api.Status) {
+		s.Peers[1].Version = ""
+	}, "good: The cluster works; problems of c are not known: release 0.1.0 does not tell them"},
 	{func(s *api.Status) { s.InSync = false }, "pending: A change is under way; a is not in sync yet"},
 	{func(s *api.Status) {
 		s.Peers[0] = api.Peer{Name: "b", State: "unknown"}

@@ -32,7 +32,7 @@ const (
 	// maxRows limits the lists of one answer.
 	maxRows = 100
 	// pollTimeout is how long the daemon may be silent until the page says that it is away.
-	pollTimeout = 3 * time.Second
+	pollTimeout = 4 * time.Second
 	// traceTimeout is longer, because a trace waits for the end of a round.
 	traceTimeout = 30 * time.Second
 )
@@ -75,7 +75,12 @@ func handleAPI(mux *http.ServeMux, d Daemon) {
 		if err != nil {
 			return api.PacketExplanation{}, err
 		}
-		return d.ExplainPacket(ctx, api.PacketQuery{From: strings.TrimSpace(query.Get("from")), To: to})
+
+		trace, err := d.ExplainPacket(ctx, api.PacketQuery{From: strings.TrimSpace(query.Get("from")), To: to})
+		if errors.Is(err, context.DeadlineExceeded) {
+			err = errors.New("the daemon is busy; try again later") // unlike a daemon that is away, the page does not retry this
+		}
+		return trace, err
 	}))
 }
 
@@ -96,13 +101,15 @@ func list[T any](read func(context.Context, api.ListQuery) (T, error)) func(cont
 
 func route[T any](q queue, read func(context.Context, url.Values) (T, error)) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if q.turn.Acquire(r.Context(), 1) != nil {
-			return // the browser has gone
-		}
 		ctx, cancel := context.WithTimeout(r.Context(), q.timeout)
-		value, err := read(ctx, r.URL.Query())
-		cancel()
-		q.turn.Release(1)
+		defer cancel()
+
+		var value T
+		err := q.turn.Acquire(ctx, 1)
+		if err == nil {
+			value, err = read(ctx, r.URL.Query())
+			q.turn.Release(1)
+		}
 
 		var a answer[T]
 		switch {

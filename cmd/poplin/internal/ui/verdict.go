@@ -149,10 +149,16 @@ func judgeWorking(s api.Status, o Overview, changes []string) Verdict {
 		return Verdict{Warning, "The nodes run different revisions", nil}
 	case !s.InSync:
 		return Verdict{Pending, "A change is under way", []string{s.Node + " is not in sync yet"}}
-	case len(o.Problems) > 0:
-		return Verdict{Good, "The cluster works, with " + schema.Plural(len(o.Problems), "warning"), nil}
 	}
-	return Verdict{Good, "The cluster works", nil}
+
+	v := Verdict{Level: Good, Title: "The cluster works"}
+	if len(o.Problems) > 0 {
+		v.Title += ", with " + schema.Plural(len(o.Problems), "warning")
+	}
+	if old := nodesWith(o, func(n Node) bool { return n.State == Alive && n.Version == "" }); len(old) > 0 {
+		v.Causes = []string{"problems of " + record.JoinNames(old) + " are not known: release 0.1.0 does not tell them"}
+	}
+	return v
 }
 
 func nodesWith(o Overview, matches func(Node) bool) (names []string) {

@@ -67,11 +67,11 @@ async function refresh() {
       show(screen, overview);
     }
   } catch (error) {
-    if (!(error instanceof Away || error instanceof Refusal)) {
-      throw error;
-    }
     if (own === generation) {
-      showAbsence(error);
+      showAbsence(/** @type {Error} */ (error));
+    }
+    if (!(error instanceof Away || error instanceof Refusal)) {
+      throw error; // for the console
     }
   } finally {
     if (own === generation) {
@@ -118,11 +118,11 @@ function show(screen, overview) {
 
 /**
  * showAbsence keeps the last answer on the screen, but says that it is old.
- * @param {Away | Refusal} error
+ * @param {Error} error
  */
 function showAbsence(error) {
   const daemon = lastAnswer ? `The daemon on ${lastAnswer.overview.node}` : "The daemon";
-  let text = [h("strong", {}, `${daemon} answers with an error. `), error.message, ". "];
+  let text = [h("strong", {}, "The page cannot update itself: "), error.message, ". "];
   if (error instanceof Away && error.who === "server") {
     text = [h("strong", {}, "This page has lost its server. "), "Check that ", code("poplin ui"), " still runs. "];
   } else if (error instanceof Away) {
