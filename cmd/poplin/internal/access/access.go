@@ -88,7 +88,8 @@ func Compare(before, after Revision) []Change {
 // newComparison returns nil if no access can change.
 func newComparison(before, after Revision) *comparison {
 	was, will := before.Config.Cluster.NetworkPolicy, after.Config.Cluster.NetworkPolicy
-	c := &comparison{ports: newPortSets(), audit: will == schema.PolicyAudit && was != schema.PolicyEnforce}
+	restricted := was == schema.PolicyEnforce && len(before.Config.Policies) > 0 // poplin init writes enforce, and no policies
+	c := &comparison{ports: newPortSets(), audit: will == schema.PolicyAudit && !restricted}
 
 	// While one revision enforces its policies, those that the other only audits restrict nothing.
 	inEffect := func(r Revision) *schema.Config {
