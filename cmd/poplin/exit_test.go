@@ -39,6 +39,10 @@ func TestExitStatus(t *testing.T) {
 	if code, text := exitStatus(unreachable); code != 4 || !strings.Contains(text, "systemctl status poplin") {
 		t.Errorf("an unreachable daemon: %d %q", code, text)
 	}
+	denied := daemonError(fmt.Errorf("%w: %w", api.ErrUnreachable, &net.OpError{Op: "dial", Err: os.ErrPermission}))
+	if code, text := exitStatus(denied); code != 4 || !strings.Contains(text, "group poplin") {
+		t.Errorf("a user who may not ask the daemon: %d %q", code, text)
+	}
 }
 
 // TestExitCodes runs commands as a shell would.

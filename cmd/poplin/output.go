@@ -107,7 +107,11 @@ func daemonError(err error) error {
 		return withCode(exitInvalid, err)
 	}
 	if errors.Is(err, api.ErrUnreachable) {
-		err = fmt.Errorf("%w; check `systemctl status poplin`", err)
+		remedy := "check `systemctl status poplin`"
+		if errors.Is(err, os.ErrPermission) {
+			remedy = "add your user to the group poplin, and log in again"
+		}
+		err = fmt.Errorf("%w; %s", err, remedy)
 	}
 	return withCode(exitRuntime, err)
 }

@@ -158,7 +158,7 @@ func (c *Client) call(ctx context.Context, method, path string, body, answer any
 	response, err := c.http.Do(request)
 	if err != nil {
 		if dial, ok := errors.AsType[*net.OpError](err); ok && dial.Op == "dial" {
-			return fmt.Errorf("%w: %v", ErrUnreachable, dial)
+			return fmt.Errorf("%w: %w", ErrUnreachable, dial)
 		}
 		return err
 	}
