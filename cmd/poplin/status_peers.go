@@ -31,27 +31,6 @@ func writePeers(w io.Writer, s api.Status, now time.Time) {
 	}
 }
 
-// selfAsPeer returns the row of this node in the table of peers.
-func selfAsPeer(s api.Status) api.Peer {
-	p := api.Peer{
-		Name: s.Node, State: "self", MTU: s.Overlay.MTU, Revision: s.Revision, Digest: s.Digest, Unapplied: s.Unapplied,
-		Pods: len(s.Pods), Version: s.Version, Health: record.HealthOf(s.Problems),
-	}
-	if len(s.Underlay.Addresses) > 0 {
-		p.Address = s.Underlay.Addresses[0].String()
-	}
-
-	for _, subnet := range s.Subnets {
-		p.Subnets = append(p.Subnets, subnet.CIDRs...)
-	}
-	for _, pod := range s.Pods {
-		if pod.Ready {
-			p.PodsReady++
-		}
-	}
-	return p
-}
-
 // peerMessage says the most important thing about a peer.
 func peerMessage(s api.Status, p api.Peer) string {
 	switch {

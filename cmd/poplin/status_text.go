@@ -22,7 +22,9 @@ func writeStatus(w io.Writer, s api.Status, part string, now time.Time) error {
 	t := tabwriter.NewWriter(w, 0, 8, 2, ' ', 0)
 	switch part {
 	case "peers":
-		s.Peers = append([]api.Peer{selfAsPeer(s)}, s.Peers...)
+		self := s.Self()
+		self.State = "self"
+		s.Peers = append([]api.Peer{self}, s.Peers...)
 		writePeers(t, s, now)
 	case "pods":
 		writePods(t, s)

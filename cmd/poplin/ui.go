@@ -48,7 +48,7 @@ everybody who can connect to its port can read it, until you press Ctrl-C.`,
 		Args:    cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
 			if err := checkSocketAccess(runDir); err != nil {
-				return withCode(exitRuntime, err)
+				return err
 			}
 			return o.serve(c, api.NewClient(runDir))
 		},
@@ -62,7 +62,7 @@ everybody who can connect to its port can read it, until you press Ctrl-C.`,
 func checkSocketAccess(runDir string) error {
 	conn, err := net.Dial("unix", filepath.Join(runDir, api.SocketName))
 	if errors.Is(err, os.ErrPermission) {
-		return fmt.Errorf("%w; add your user to the group poplin, and log in again", err)
+		return daemonError(fmt.Errorf("%w: %w", api.ErrUnreachable, err))
 	}
 	if err == nil {
 		conn.Close()

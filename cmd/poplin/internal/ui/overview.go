@@ -133,24 +133,11 @@ func listNodes(s api.Status, pods []api.ClusterPod) []Node {
 	return nodes
 }
 
+// ownNode knows all problems of the node, not only the worst.
 func ownNode(s api.Status) Node {
-	n := Node{
-		Name: s.Node, State: Alive, Level: Good, Backend: s.Overlay.Backend, MTU: s.Overlay.MTU,
-		Version: s.Version, Revision: s.Revision, Pods: len(s.Pods), Problems: len(s.Problems),
-	}
-	if len(s.Underlay.Addresses) > 0 {
-		n.Address = s.Underlay.Addresses[0].String()
-	}
+	n := peerNode(s.Self())
 
-	for _, subnet := range s.Subnets {
-		n.Subnets = append(n.Subnets, subnet.CIDRs...)
-	}
-	for _, pod := range s.Pods {
-		if pod.Ready {
-			n.PodsReady++
-		}
-	}
-
+	n.Level = Good
 	if i := slices.IndexFunc(s.Problems, marksNode); i >= 0 {
 		n.Level = levelOf(s.Problems[i])
 	}

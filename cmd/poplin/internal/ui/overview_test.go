@@ -2,6 +2,7 @@ package ui
 
 import (
 	"fmt"
+	"net/netip"
 	"strings"
 	"testing"
 
@@ -122,6 +123,18 @@ func TestUnavailableServices(t *testing.T) {
 	want := Verdict{Warning, "The cluster works in part", []string{"1 service has no ready endpoint"}}
 	if diff := cmp.Diff(want, o.Verdict) + cmp.Diff([]string{"n/down"}, o.UnavailableNames); diff != "" {
 		t.Error(diff)
+	}
+}
+
+func TestSubnetSharedWithDocker(t *testing.T) {
+	s := healthy()
+	s.Claims = []api.Claim{{Subnet: netip.MustParsePrefix("10.244.1.0/24"), Class: "confirmed"}}
+	for _, cidr := range []string{"10.244.1.0/25", "10.244.1.128/25", "10.244.9.0/24"} {
+		s.Subnets = append(s.Subnets, api.Subnet{CIDRs: []netip.Prefix{netip.MustParsePrefix(cidr)}})
+	}
+
+	if got := fmt.Sprint(ownNode(s).Subnets); got != "[10.244.1.0/24 10.244.9.0/24]" {
+		t.Errorf("subnets of this node: %s", got)
 	}
 }
 

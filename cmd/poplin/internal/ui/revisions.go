@@ -96,9 +96,9 @@ func revisionsOf(p api.Peer) map[RevisionState]string {
 	return labels
 }
 
-// asPeer returns what this node publishes about its revisions.
+// asPeer returns this node with the revisions that it does not follow.
 func asPeer(s api.Status) api.Peer {
-	p := api.Peer{Name: s.Node, Revision: s.Revision, Unapplied: s.Unapplied}
+	p := s.Self()
 	p.Delivery.Offered = s.Source.Revision
 
 	if s.Rejected != nil {
