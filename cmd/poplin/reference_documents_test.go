@@ -36,7 +36,7 @@ type fieldSchema struct {
 const documentsPreface = `
 # Documents
 
-'poplin schema KIND' describes one kind, and 'poplin schema' prints the JSON Schema. The tables omit defaults that are empty, 0 or false.
+The tables omit defaults that are empty, 0 or false.
 
 Every document has 'apiVersion', 'kind' and, except for lists, 'metadata' with a 'name' and optional 'labels' and 'annotations'. Only the
 annotations in the tables are used. A Cluster, Subnet, Node or Namespace has no namespace. For the other kinds, 'metadata.namespace' is
@@ -59,7 +59,7 @@ var (
 	standardDescription = regexp.MustCompile(`^(Name[a-z, ]*|Namespace of the document|Labels|The \w+|[^.]*[Aa]nnotations [^.]*)\.$`)
 )
 
-// maxCaption is the number of words up to which the description of an object only repeats its name.
+// maxCaption is the number of words up to which the description of an object, or of a list of objects, only repeats its name.
 // The rows of its fields are enough then.
 const maxCaption = 6
 
@@ -79,16 +79,22 @@ func documentReference(t *testing.T) string {
 		}
 	}
 
-	common := slices.DeleteFunc(slices.Clone(kinds[0].harmless), func(field string) bool {
-		return slices.ContainsFunc(kinds, func(k *fieldReference) bool { return !slices.Contains(k.harmless, field) })
-	})
+	var own, kubernetes []*fieldReference
+	for _, k := range kinds {
+		if strings.Contains(k.summary, "`apiVersion: poplin/") {
+			own = append(own, k)
+		} else {
+			kubernetes = append(kubernetes, k)
+		}
+	}
 
 	var b strings.Builder
 	b.WriteString(generated + strings.ReplaceAll(documentsPreface, "'", "`"))
-	b.WriteString("All kinds but lists accept these fields without effect:\n\n" + groupByParent(common))
+	b.WriteString("All kinds but lists accept these fields without effect:\n\n" + groupByParent(takeCommonHarmless(kinds)))
+	b.WriteString("\nCluster, Subnet and Node also accept:\n\n" + groupByParent(takeCommonHarmless(own)))
+	b.WriteString("\nThe other kinds but lists also accept:\n\n" + groupByParent(takeCommonHarmless(kubernetes)))
 
 	for _, k := range kinds {
-		k.harmless = slices.DeleteFunc(k.harmless, func(field string) bool { return slices.Contains(common, field) })
 		k.write(&b)
 	}
 
@@ -97,6 +103,18 @@ func documentReference(t *testing.T) string {
 		newFieldReference(root.Defs, name, sharedTypes[name]).write(&b)
 	}
 	return b.String()
+}
+
+// takeCommonHarmless removes the fields without effect that all of kinds have, and returns them.
+func takeCommonHarmless(kinds []*fieldReference) []string {
+	common := slices.DeleteFunc(slices.Clone(kinds[0].harmless), func(field string) bool {
+		return slices.ContainsFunc(kinds, func(k *fieldReference) bool { return !slices.Contains(k.harmless, field) })
+	})
+
+	for _, k := range kinds {
+		k.harmless = slices.DeleteFunc(k.harmless, func(field string) bool { return slices.Contains(common, field) })
+	}
+	return common
 }
 
 // writeLists describes List and the typed lists, which all have the same fields.
@@ -202,7 +220,7 @@ func (r *fieldReference) addFields(path string, parent fieldSchema) {
 			continue
 		case field == "apiVersion" || field == "kind":
 		case standardFields.MatchString(field) && standardDescription.MatchString(s.Description):
-		case s.Properties != nil && len(strings.Fields(s.Description)) <= maxCaption:
+		case r.hasFields(s) && len(strings.Fields(s.Description)) <= maxCaption:
 		default:
 			r.addRow(field, s, slices.Contains(parent.Required, name))
 		}
@@ -212,6 +230,11 @@ func (r *fieldReference) addFields(path string, parent fieldSchema) {
 			r.addFields(field+"[]", r.resolve(*s.Items))
 		}
 	}
+}
+
+// hasFields reports whether s, or each of its items, has fields that get rows of their own.
+func (r *fieldReference) hasFields(s fieldSchema) bool {
+	return s.Properties != nil || s.Items != nil && r.resolve(*s.Items).Properties != nil
 }
 
 func (r *fieldReference) addRow(field string, s fieldSchema, required bool) {
