@@ -17,7 +17,7 @@ import (
 )
 
 const (
-	pageURL  = "http://127.0.0.1:8287/" // in node-1
+	pageURL  = "http://127.0.0.1:8288/" // in node-1
 	blankURL = "about:blank"
 )
 

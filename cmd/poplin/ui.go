@@ -16,8 +16,8 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/internal/ui"
 )
 
-// defaultPageAddress is where the page listens, next to the ports of the overlay and of gossip.
-const defaultPageAddress = "127.0.0.1:8287"
+// defaultPageAddress is where the page listens. The manual suggests the port before it for metrics.
+const defaultPageAddress = "127.0.0.1:8288"
 
 // pageAnnouncement starts the line with the address of the page.
 const pageAnnouncement = "The page is at"
@@ -44,7 +44,7 @@ revisions, problems, pods, services, history and denied connections.
 
 The command needs no root, only the group poplin. The page has no login:
 everybody who can connect to its port can read it, until you press Ctrl-C.`,
-		Example: "  poplin ui\n  ssh -t -L 8287:127.0.0.1:8287 HOST poplin ui   # from another machine",
+		Example: "  poplin ui\n  ssh -t -L 8288:127.0.0.1:8288 HOST poplin ui   # from another machine",
 		Args:    cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
 			if err := checkSocketAccess(runDir); err != nil {

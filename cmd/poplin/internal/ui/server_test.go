@@ -63,9 +63,9 @@ func send(h http.Handler, method, host, target string, header ...string) *httpte
 func TestHostHeader(t *testing.T) {
 	page, daemon := newPage(t, "poplin.example.com")
 	for host, allowed := range map[string]bool{
-		"127.0.0.1:8287": true, "[::1]:9000": true, "[::1]": true, "192.0.2.1": true, "localhost:1": true, "LOCALHOST.": true,
+		"127.0.0.1:8288": true, "[::1]:9000": true, "[::1]": true, "192.0.2.1": true, "localhost:1": true, "LOCALHOST.": true,
 		"poplin.example.com": true, "Poplin.Example.com:443": true,
-		"": false, "example.com": false, "localhost.example.com": false, "127.0.0.1.example.com:8287": false,
+		"": false, "example.com": false, "localhost.example.com": false, "127.0.0.1.example.com:8288": false,
 		"a.poplin.example.com": false, "example.com:localhost": false,
 	} {
 		for _, path := range []string{"/", "/api/overview"} {
