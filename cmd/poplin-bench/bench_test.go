@@ -106,7 +106,7 @@ func TestShopDocuments(t *testing.T) {
 	}
 
 	config, diagnostics := parser.New().Parse(files)
-	if config == nil || len(config.Services) != s.services || len(config.Pods) != s.nodes*len(shopApps) {
+	if config == nil || len(config.Services) != s.services || len(config.Pods) != maxDaemons*len(shopApps) {
 		t.Errorf("%v", diagnostics)
 	}
 }
