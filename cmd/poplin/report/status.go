@@ -184,7 +184,7 @@ func fillMembers(s *api.Status, snap Snapshot) {
 		if !members.Joined && out.Seen == nil && !out.External {
 			out.State = "unknown"
 		}
-		if out.State == "alive" { // the last words of another node are out of date
+		if out.State == "alive" { // what a failed node has published is out of date
 			out.Health, out.Broken = p.Health, p.Broken
 		}
 		s.Peers = append(s.Peers, out)
