@@ -3,7 +3,7 @@ package api
 import (
 	"context"
 
-	"github.com/poplin-net/poplin/cmd/poplin/internal/history"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/admission/history"
 	"github.com/poplin-net/poplin/overlay/record"
 )
 

@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"github.com/poplin-net/poplin/cmd/poplin/internal/access"
-	"github.com/poplin-net/poplin/cmd/poplin/internal/changes"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/admission/changes"
 	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler/view"
 	"github.com/poplin-net/poplin/schema"

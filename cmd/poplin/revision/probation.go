@@ -4,7 +4,7 @@ import (
 	"maps"
 	"time"
 
-	"github.com/poplin-net/poplin/cmd/poplin/internal/history"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/admission/history"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/rollout"
 	"github.com/poplin-net/poplin/schema"
 	"github.com/poplin-net/poplin/schema/source"

@@ -174,7 +174,7 @@
 // The rules are constant. Each looks up a list of ports by the address of the local pod and,
 // in some, by the identity or the address of the peer. A connection that no list allows is
 // recorded, and dropped unless the mode is audit. So an unknown local address is closed.
-// Package cmd/poplin/internal/policy fills the maps.
+// Package reconciler/policy fills the maps.
 //
 // The packet's priority carries the numbers from one lookup to the next, as for services. The
 // kernel only compares their bytes, so they are never converted. nft therefore lists an identity

@@ -17,7 +17,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/poplin-net/poplin/cmd/poplin/internal/syncstate"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/delivery/syncstate"
 )
 
 // The clone and its only reference, named as in examples/sync/git.

@@ -11,7 +11,7 @@ import (
 	"regexp"
 	"time"
 
-	"github.com/poplin-net/poplin/cmd/poplin/internal/syncstate"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/delivery/syncstate"
 )
 
 const (

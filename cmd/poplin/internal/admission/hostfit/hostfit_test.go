@@ -213,7 +213,7 @@ func TestFreeRange(t *testing.T) {
 // frontend of the compiler's test cases takes. A new field with an address fails here until Check knows it.
 func TestEveryCompiledAddressIsChecked(t *testing.T) {
 	checked := 0
-	paths, _ := filepath.Glob("../../../../reconciler/compile/testdata/*.txtar")
+	paths, _ := filepath.Glob("../../../../../reconciler/compile/testdata/*.txtar")
 	for _, path := range paths {
 		archive, err := txtar.ParseFile(path)
 		if err != nil {

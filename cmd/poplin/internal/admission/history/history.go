@@ -9,7 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/poplin-net/poplin/cmd/poplin/internal/changes"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/admission/changes"
 )
 
 const (

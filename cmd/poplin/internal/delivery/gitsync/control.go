@@ -13,7 +13,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/poplin-net/poplin/cmd/poplin/internal/syncstate"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/delivery/syncstate"
 )
 
 // controlSocket takes one Request on each connection, and answers with an Outcome. Only the agent's user and root can connect.
