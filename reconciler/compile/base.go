@@ -31,8 +31,9 @@ type sharedInputs struct {
 	poolAddresses []netip.Addr
 	bridged       []netip.Addr // see bridgedEndpoints
 	// announced are the load-balancer addresses that this node announces.
-	announced []services.LoadBalancerAddress
-	hostPorts []services.HostPorts
+	announced   []services.LoadBalancerAddress
+	hostPorts   []services.HostPorts
+	dockerDrops []schema.Family
 
 	problems []view.Problem // that the compilation reported
 }
@@ -41,7 +42,7 @@ func newSharedInputs(b *builder, s *compiledServices) sharedInputs {
 	return sharedInputs{
 		cluster: b.cluster, nodes: b.Config.Nodes, subnets: b.Config.Subnets, localPods: b.localPods, owned: b.View.Self.Subnets, lost: b.View.Self.Lost, former: b.View.Self.Former, formerDNS: b.View.Self.FormerDNS,
 		peers: b.View.Peers, host: b.Host, chainChanges: s.chainChanges, poolAddresses: s.pools(b), announced: b.announced,
-		confirmed: b.Confirmed, hostPorts: b.hostPorts, bridged: s.bridged.addresses(),
+		confirmed: b.Confirmed, hostPorts: b.hostPorts, bridged: s.bridged.addresses(), dockerDrops: b.DockerDrops,
 	}
 }
 
@@ -50,7 +51,8 @@ func (x sharedInputs) equal(y sharedInputs) bool {
 		slices.Equal(x.localPods, y.localPods) && slices.Equal(x.owned, y.owned) && slices.Equal(x.lost, y.lost) && slices.Equal(x.former, y.former) && slices.Equal(x.formerDNS, y.formerDNS) && x.chainChanges == y.chainChanges &&
 		slices.Equal(x.poolAddresses, y.poolAddresses) && x.host.equal(y.host) && slices.EqualFunc(x.peers, y.peers, view.Peer.SameNode) &&
 		slices.EqualFunc(x.announced, y.announced, services.LoadBalancerAddress.Equal) &&
-		slices.EqualFunc(x.hostPorts, y.hostPorts, services.HostPorts.Equal) && slices.Equal(x.bridged, y.bridged)
+		slices.EqualFunc(x.hostPorts, y.hostPorts, services.HostPorts.Equal) && slices.Equal(x.bridged, y.bridged) &&
+		slices.Equal(x.dockerDrops, y.dockerDrops)
 }
 
 func (h Host) equal(o Host) bool {

@@ -1,12 +1,12 @@
 // Package compile computes the desired state of a host from documents, the view and the
-// properties of the host. It is pure: the same inputs give the same state. Groups whose
-// inputs did not change keep their pointers.
+// properties of the host. It is pure: the same inputs give the same state. No other package adds
+// objects to that state. Groups whose inputs did not change keep their pointers.
 //
 // Links, routes and settings: host.go (bridges), pods.go, tunnel.go, vxlan.go, wireguard.go,
 // mtu.go, peers.go (routes to peers) and balancers.go (load-balancer addresses). Files:
 // resolv_conf.go, environment.go and subnet_file.go. nftables: tables.go, chains.go, guard.go,
-// services.go, affinity.go, hairpin.go and host_ports.go. Addresses of this node and its pods:
-// subnets.go and ipam.go.
+// services.go, affinity.go, hairpin.go and host_ports.go. NetworkPolicy: policies.go, bypass.go and
+// bypass_docker.go. Addresses of this node and its pods: subnets.go and ipam.go.
 package compile
 
 import (
@@ -16,6 +16,7 @@ import (
 
 	"github.com/poplin-net/poplin/reconciler"
 	"github.com/poplin-net/poplin/reconciler/object"
+	"github.com/poplin-net/poplin/reconciler/policy"
 	"github.com/poplin-net/poplin/reconciler/services"
 	"github.com/poplin-net/poplin/reconciler/view"
 	"github.com/poplin-net/poplin/schema"
@@ -38,6 +39,13 @@ type Input struct {
 	// Confirmed is the Cluster to which the node may still return, or nil. It decides the
 	// resolv.conf of pods, because a process may read that only once.
 	Confirmed *schema.Cluster
+
+	// DockerDrops has the families in which Docker has set the policy of the chain FORWARD to DROP.
+	DockerDrops []schema.Family
+	// DockerPorts are the ports of Docker's bridge. They are needed only if the documents isolate pods.
+	DockerPorts []DockerPort
+	// HasIPv6 says that the host has IPv6. It is needed only with DockerPorts.
+	HasIPv6 bool
 }
 
 // Host has the properties of the host that the desired state depends on.
@@ -115,7 +123,8 @@ type Compiler struct {
 	environments environments
 	sharedInputs sharedInputs
 	groups       map[string]*reconciler.Group // all groups except those in services and environments
-	state        reconciler.State
+	state        reconciler.State             // of the fields above
+	policies     policy.Compiler
 }
 
 // New returns an empty compiler.
@@ -125,7 +134,8 @@ func New() *Compiler { return &Compiler{} }
 // computed while the daemon runs.
 func (c *Compiler) Fork() *Compiler {
 	f := *c
-	f.resolver = nil // a resolver follows one sequence of Configs and cannot be shared
+	f.resolver = nil               // a resolver follows one sequence of Configs and cannot be shared
+	f.policies = policy.Compiler{} // it changes the groups that it has cached
 	f.services.uses = maps.Clone(c.services.uses)
 	f.services.portNumbers = maps.Clone(c.services.portNumbers)
 	f.services.bridged.uses = maps.Clone(c.services.bridged.uses)
@@ -161,8 +171,11 @@ func (c *Compiler) Compile(in Input) Result {
 	before, after = c.replaceSharedGroups(c.sharedGroups(b))
 	removed, added = append(removed, before...), append(added, after...)
 	c.state = c.state.Replace(removed, added)
+
+	policies, policyProblems := c.policyGroups(b)
 	return Result{
-		State: c.state, Services: resolved, Outside: outside, Problems: slices.Concat(c.sharedInputs.problems, refusedPorts),
+		State: c.state.Replace(nil, policies), Services: resolved, Outside: outside,
+		Problems:  slices.Concat(policyProblems, c.sharedInputs.problems, refusedPorts),
 		Announced: addressesOf(b.announced), HostPorts: hostPorts,
 		MTU: b.mtu, Subnets: b.subnets,
 	}
@@ -182,7 +195,7 @@ func (c *Compiler) sharedGroups(b *builder) []*reconciler.Group {
 	groups = append(groups, b.peers()...)
 	groups = append(groups, b.loadBalancers()...)
 	groups = append(groups, b.dnsAddresses(), b.tableElements(inputs.poolAddresses), b.guard(), b.subnetFile(), b.chains(chains))
-	groups = append(groups, b.linkChains(), b.hairpinEndpoints(inputs.bridged), b.dockerExemptions())
+	groups = append(groups, b.linkChains(), b.hairpinEndpoints(inputs.bridged), b.dockerExemptions(), b.dockerAdditions())
 	b.removeUnfitIPv6(groups)
 
 	inputs.problems = b.problems

@@ -99,6 +99,21 @@ func (b *builder) bridgeRules() []reconciler.Object {
 	return out
 }
 
+// dockerAdditions returns what Poplin adds to Docker's bridge and to its chain FORWARD.
+func (b *builder) dockerAdditions() *reconciler.Group {
+	g := &reconciler.Group{Name: "docker", Origin: b.origin(b.cluster.Place)}
+
+	if b.cluster.DockerHas(b.cluster.DockerBridge) {
+		g.Objects = append(g.Objects, object.Hairpin{Bridge: b.cluster.DockerBridge})
+	}
+	for _, p := range b.cluster.PodCIDRs {
+		if slices.Contains(b.DockerDrops, schema.FamilyOf(p.Addr())) {
+			g.Objects = append(g.Objects, object.ForwardRule{Range: p}, object.ForwardRule{Range: p, To: true})
+		}
+	}
+	return g
+}
+
 // dockerExemptions returns the rules that let other nodes reach containers although Docker has closed
 // their bridge. The guard keeps hosts outside the cluster away, as from all pods.
 func (b *builder) dockerExemptions() *reconciler.Group {

@@ -154,9 +154,9 @@ func (w *grantWriter) access(d Direction, pod *schema.Pod, policies []*schema.Ne
 }
 
 func (w *grantWriter) addRule(a *access, d Direction, pod *schema.Pod, rule *schema.PolicyRule) {
-	ports := portsOf(rule, pod)
+	ports := RulePorts(rule, pod)
 	if d == Egress {
-		ports = portsOf(rule, nil)
+		ports = RulePorts(rule, nil)
 	}
 
 	if len(rule.Peers) == 0 {
@@ -175,7 +175,7 @@ func (w *grantWriter) addRule(a *access, d Direction, pod *schema.Pod, rule *sch
 	for _, s := range w.byRule[rule] {
 		for _, id := range w.members[s] {
 			if named {
-				ports = portsOf(rule, id.pod)
+				ports = RulePorts(rule, id.pod)
 			}
 			a.pods[id] = a.pods[id].Union(ports)
 		}

@@ -140,9 +140,9 @@ func (r PortRange) String() string {
 	return text
 }
 
-// portsOf returns the ports that a rule allows. Names are those of the destination, which is nil
+// RulePorts returns the ports that a rule allows. Names are those of the destination, which is nil
 // if it is no pod.
-func portsOf(rule *schema.PolicyRule, destination *schema.Pod) Ports {
+func RulePorts(rule *schema.PolicyRule, destination *schema.Pod) Ports {
 	if len(rule.Ports) == 0 {
 		return AllPorts()
 	}

@@ -166,14 +166,14 @@ func (r *Rules) granted(d Direction, namespace string, rule *schema.PolicyRule, 
 
 	var out Ports
 	if len(rule.Peers) == 0 {
-		out = portsOf(rule, destination)
+		out = RulePorts(rule, destination)
 	}
 	for _, p := range rule.Peers {
 		if !r.matchesPeer(namespace, p, peer) {
 			continue
 		}
 
-		ports := portsOf(rule, destination)
+		ports := RulePorts(rule, destination)
 		if p.Block != nil || peer.Pod != resolverPod {
 			return ports
 		}
@@ -244,9 +244,4 @@ func (r *Rules) Admits(p *schema.NetworkPolicy, rule *schema.PolicyRule, peer En
 
 	matches := func(entry schema.PolicyPeer) bool { return r.matchesPeer(p.Namespace, entry, peer) }
 	return len(rule.Peers) == 0 || slices.ContainsFunc(rule.Peers, matches)
-}
-
-// RulePorts returns the ports that a rule allows. destination is nil if it is no pod.
-func RulePorts(rule *schema.PolicyRule, destination *schema.Pod) Ports {
-	return portsOf(rule, destination)
 }

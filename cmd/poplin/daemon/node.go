@@ -13,7 +13,6 @@ import (
 	"github.com/poplin-net/poplin/reconciler/compile"
 	"github.com/poplin-net/poplin/reconciler/health"
 	"github.com/poplin-net/poplin/reconciler/listen"
-	"github.com/poplin-net/poplin/reconciler/policy"
 	"github.com/poplin-net/poplin/reconciler/wireguard"
 )
 
@@ -33,7 +32,6 @@ type node struct {
 	// The fields below belong to rounds. Others use them in loop.BetweenRounds.
 	gatherer gatherer
 	compiler *compile.Compiler
-	policies policy.Compiler
 }
 
 // openNode opens the targets for the current revision.

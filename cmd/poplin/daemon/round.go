@@ -88,7 +88,7 @@ func (n *node) ensureKey(in *planner.Inputs) []view.Problem {
 // computeAndSaveAddresses computes the desired state. It saves addresses before they are used,
 // so that pods keep them after a restart.
 func (n *node) computeAndSaveAddresses(in *planner.Inputs) planner.Result {
-	result := planner.ComputeRound(*in, n.compiler, &n.policies)
+	result := planner.Compute(*in, n.compiler)
 	if len(result.Subnets) == 0 || planner.SameAddresses(result.PodAddresses, n.saved.addresses) {
 		return result
 	}
@@ -100,7 +100,7 @@ func (n *node) computeAndSaveAddresses(in *planner.Inputs) planner.Result {
 	}
 
 	in.NoNewAddresses = true
-	result = planner.ComputeRound(*in, n.compiler, &n.policies)
+	result = planner.Compute(*in, n.compiler)
 	result.Problems = append(result.Problems, n.retrySaving("cannot save pod addresses, so new pods get none", err))
 	return result
 }

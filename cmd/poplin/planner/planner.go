@@ -14,7 +14,6 @@ import (
 	"github.com/poplin-net/poplin/reconciler/compile"
 	"github.com/poplin-net/poplin/reconciler/health"
 	"github.com/poplin-net/poplin/reconciler/object"
-	"github.com/poplin-net/poplin/reconciler/policy"
 	"github.com/poplin-net/poplin/reconciler/view"
 	"github.com/poplin-net/poplin/schema"
 )
@@ -43,11 +42,6 @@ type Result struct {
 // Compute returns the desired state for inputs. It is pure except for the
 // compiler's cache.
 func Compute(in Inputs, compiler *compile.Compiler) Result {
-	return ComputeRound(in, compiler, new(policy.Compiler))
-}
-
-// ComputeRound is Compute with a cache for policies, too.
-func ComputeRound(in Inputs, compiler *compile.Compiler, policies *policy.Compiler) Result {
 	c := in.Revision.Config
 	owned, lost, unsettled := classifySubnets(in)
 	subnets := compile.OwnSubnets(c, in.Node, slices.Concat(owned, lost))
@@ -80,12 +74,8 @@ func ComputeRound(in Inputs, compiler *compile.Compiler, policies *policy.Compil
 	result.Result = compiler.Compile(compile.Input{
 		Config: c, View: result.View, Host: result.Host, Revision: in.Revision.ID, Observed: in.Observed,
 		NoGossipYet: in.Gossip && !in.Members.Joined, Confirmed: confirmedCluster(in),
+		DockerDrops: in.DockerDrops, DockerPorts: in.DockerPorts, HasIPv6: in.HasIPv6,
 	})
-	if g := dockerGroup(in); len(g.Objects) > 0 {
-		result.State = result.State.Replace(nil, []*reconciler.Group{g})
-	}
-	addPolicies(&result, in, policies)
-	closeBypasses(&result, in)
 	if in.NoDaemon {
 		whole := result.State
 		result.State = whole.Only(func(o reconciler.Object) bool { return !onlyDaemonApplies(o) })
@@ -118,22 +108,6 @@ func ComputeNext(in Inputs, first Result, compiler *compile.Compiler) Result {
 		}
 	}
 	return Compute(in, compiler)
-}
-
-// dockerGroup returns what Poplin adds to Docker's bridge and chain.
-func dockerGroup(in Inputs) *reconciler.Group {
-	c := in.Revision.Config.Cluster
-	g := &reconciler.Group{Name: "docker", Origin: reconciler.Origin{File: c.Place.File, Line: c.Place.Line, Revision: in.Revision.ID}}
-
-	if c.DockerHas(c.DockerBridge) {
-		g.Objects = append(g.Objects, object.Hairpin{Bridge: c.DockerBridge})
-	}
-	for _, p := range c.PodCIDRs {
-		if slices.Contains(in.DockerDrops, schema.FamilyOf(p.Addr())) {
-			g.Objects = append(g.Objects, object.ForwardRule{Range: p}, object.ForwardRule{Range: p, To: true})
-		}
-	}
-	return g
 }
 
 // formerBackends returns the backends that peers may still use besides the
@@ -235,6 +209,27 @@ func ownPods(in Inputs, result Result) []record.Pod {
 		out = append(out, pod)
 	}
 	return out
+}
+
+// PublishedPods returns those of this node's pods that other nodes may know. With policies, these would take
+// a container whose labels are pending for one without labels.
+func PublishedPods(in Inputs, own []record.Pod) []record.Pod {
+	if !compile.Isolates(in.Revision.Config) {
+		return own
+	}
+
+	pending := map[schema.Name]bool{}
+	for _, p := range in.Revision.Config.PodsOn(in.Node) {
+		if p.LabelsPending {
+			pending[p.Meta.Name] = true
+		}
+	}
+	if len(pending) == 0 {
+		return own
+	}
+
+	isPending := func(p record.Pod) bool { return pending[schema.Name{Namespace: p.Namespace, Name: p.Name}] }
+	return slices.DeleteFunc(slices.Clone(own), isPending)
 }
 
 // SameAddresses reports whether two assignments are equal.

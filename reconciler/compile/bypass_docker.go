@@ -1,11 +1,10 @@
-package planner
+package compile
 
 import (
 	"net/netip"
 	"slices"
 
 	"github.com/poplin-net/poplin/reconciler"
-	"github.com/poplin-net/poplin/reconciler/compile"
 	"github.com/poplin-net/poplin/reconciler/object"
 	"github.com/poplin-net/poplin/reconciler/policy"
 	"github.com/poplin-net/poplin/schema"
@@ -62,7 +61,7 @@ func ObservedDockerPorts(observed reconciler.State) []DockerPort {
 // guardDocker adds the objects for Docker's bridge and containers.
 func (b *bypasses) guardDocker() {
 	var subnets []netip.Prefix
-	for _, s := range b.result.Subnets {
+	for _, s := range b.subnets {
 		if s.Docker {
 			subnets = append(subnets, s.Prefixes...)
 		}
@@ -72,19 +71,19 @@ func (b *bypasses) guardDocker() {
 	}
 
 	pods := map[netip.Addr]*schema.Pod{}
-	for _, p := range b.in.Revision.Config.PodsOn(b.in.Node) {
-		if addresses := b.result.PodAddresses[p.Meta.Name]; p.OnDockerBridge() && len(addresses) > 0 {
+	for _, p := range b.localPods {
+		if addresses := b.Host.PodAddresses[p.Meta.Name]; p.OnDockerBridge() && len(addresses) > 0 {
 			pods[addresses[0]] = p
 		}
 	}
 
-	holds := b.enforced() && !b.in.NoBridgeRules
+	holds := b.enforced() && !b.Host.NoBridgeRules
 	b.addDockerChains(holds)
 	if holds {
 		b.closeDockerBridge(subnets)
 	}
 
-	for _, port := range b.in.DockerPorts {
+	for _, port := range b.DockerPorts {
 		if len(port.Addresses) == 0 {
 			continue
 		}
@@ -101,20 +100,19 @@ func (b *bypasses) guardDocker() {
 	}
 }
 
-func (b *bypasses) dockerBridge() string { return b.in.Revision.Config.Cluster.DockerBridge }
+func (b *bypasses) dockerBridge() string { return b.cluster.DockerBridge }
 
 // addDockerChains adds the chains of the families ip and ip6.
 func (b *bypasses) addDockerChains(holds bool) {
-	if b.enforced() && b.in.HasIPv6 && !slices.Contains(b.families, schema.IPv6) {
-		b.families = append(b.families, schema.IPv6)
+	if b.enforced() && b.HasIPv6 && !slices.Contains(b.guarded, schema.IPv6) {
+		b.guarded = append(b.guarded, schema.IPv6)
 
-		tables := b.result.State.Group(compile.TablesGroup)
-		if table := reconciler.Object(object.NewTable(schema.IPv6)); !slices.Contains(tables.Objects, table) {
+		if table := reconciler.Object(object.NewTable(schema.IPv6)); !slices.Contains(b.tables.Objects, table) {
 			b.add(table)
 		}
 	}
 
-	for _, f := range b.families {
+	for _, f := range b.guarded {
 		b.add(object.Chain{Family: f, Method: object.MethodPublishedPorts, Link: b.dockerBridge()})
 		if b.enforced() {
 			b.add(object.Chain{Family: f, Method: object.MethodProxiedPorts, Link: b.dockerBridge()})
@@ -138,7 +136,7 @@ func (b *bypasses) closeDockerBridge(subnets []netip.Prefix) {
 			object.Element{Family: schema.Bridge, Set: set, Address: p.Masked().Addr()})
 	}
 
-	if !b.in.BridgeNetfilter {
+	if !b.Host.BridgeNetfilter {
 		b.add(object.Chain{Family: schema.Bridge, Method: object.MethodDockerRouted, Link: bridge})
 	}
 }
@@ -154,7 +152,7 @@ func (b *bypasses) hold(port DockerPort) {
 	}
 
 	// Only a port shows that the bridge exists.
-	if bridge := b.dockerBridge(); !b.in.BridgeNetfilter {
+	if bridge := b.dockerBridge(); !b.Host.BridgeNetfilter {
 		b.add(object.Sysctl{Name: "net/ipv4/conf/" + bridge + "/proxy_arp_pvlan", Value: "1"},
 			object.Sysctl{Name: "net/ipv4/neigh/" + bridge + "/proxy_delay", Value: "0"})
 	}
@@ -164,7 +162,7 @@ func (b *bypasses) hold(port DockerPort) {
 func (b *bypasses) publish(port DockerPort, pod *schema.Pod) {
 	for _, p := range port.Published {
 		family := schema.FamilyOf(p.Address)
-		if p.Address.IsLoopback() || !slices.Contains(b.families, family) {
+		if p.Address.IsLoopback() || !slices.Contains(b.guarded, family) {
 			continue
 		}
 

@@ -1,77 +1,47 @@
-package planner
+package compile
 
 import (
 	"cmp"
 	"net"
 	"net/netip"
-	"slices"
 
-	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler"
-	"github.com/poplin-net/poplin/reconciler/compile"
 	"github.com/poplin-net/poplin/reconciler/object"
 	"github.com/poplin-net/poplin/reconciler/policy"
 	"github.com/poplin-net/poplin/reconciler/view"
 	"github.com/poplin-net/poplin/schema"
 )
 
-// Isolates reports whether a revision has a policy that isolates pods. Only then can anything bypass one.
-func Isolates(c *schema.Config) bool {
-	return slices.ContainsFunc(c.Policies, func(p *schema.NetworkPolicy) bool { return p.Ingress.Isolates || p.Egress.Isolates })
-}
-
-// PublishedPods returns those of this node's pods that other nodes may know. With policies, these would take
-// a container whose labels are pending for one without labels.
-func PublishedPods(in Inputs, own []record.Pod) []record.Pod {
-	if !Isolates(in.Revision.Config) {
-		return own
-	}
-
-	pending := map[schema.Name]bool{}
-	for _, p := range in.Revision.Config.PodsOn(in.Node) {
-		if p.LabelsPending {
-			pending[p.Meta.Name] = true
-		}
-	}
-	if len(pending) == 0 {
-		return own
-	}
-
-	isPending := func(p record.Pod) bool { return pending[schema.Name{Namespace: p.Namespace, Name: p.Name}] }
-	return slices.DeleteFunc(slices.Clone(own), isPending)
-}
-
 // bypasses collects the objects that close the ways around policies; package ruleset explains them.
 type bypasses struct {
-	in      Inputs
-	result  *Result
+	*builder
 	rules   *policy.Rules
+	tables  *reconciler.Group // the tables that the node has anyway
 	objects []reconciler.Object
 	added   map[reconciler.Key]bool
-	// families are those of the cluster.
-	families []schema.Family
+	// guarded has the families of the pod ranges, and IPv6 if containers could use that to avoid policies.
+	guarded []schema.Family
 }
 
-// closeBypasses adds to a result what keeps packets from avoiding the checks of policies.
-func closeBypasses(result *Result, in Inputs) {
-	c := in.Revision.Config
-	if !Isolates(c) || len(result.Subnets) == 0 {
-		return
+// closeBypasses returns what keeps packets from avoiding the checks of policies. tables is the group TablesGroup.
+func closeBypasses(base *builder, tables *reconciler.Group) (_ *reconciler.Group, problems []view.Problem) {
+	if !Isolates(base.Config) || len(base.subnets) == 0 {
+		return nil, nil
 	}
 
-	b := &bypasses{in: in, result: result, rules: policy.NewRules(c), added: map[reconciler.Key]bool{}}
-	for _, p := range c.Cluster.PodCIDRs {
-		b.families = append(b.families, schema.FamilyOf(p.Addr()))
+	b := &bypasses{builder: base, rules: policy.NewRules(base.Config), tables: tables, added: map[reconciler.Key]bool{}}
+	for _, p := range b.cluster.PodCIDRs {
+		b.guarded = append(b.guarded, schema.FamilyOf(p.Addr()))
 	}
 
 	if b.enforced() {
 		b.guardPodSources()
 	}
-	if b.enforced() && !in.NoBridgeRules {
+	if b.enforced() && !b.Host.NoBridgeRules {
 		b.isolatePods()
 	}
-	if b.enforced() && in.NoBridgeRules {
-		result.Problems = append(result.Problems, view.Problem{
+	if b.enforced() && b.Host.NoBridgeRules {
+		problems = append(problems, view.Problem{
 			Code: "policy-bypass", Subject: "host",
 			What: "pods and containers of this node can bypass NetworkPolicy by forged addresses, link-local addresses and " +
 				"multicast, because the kernel has no nftables rules for bridges",
@@ -81,14 +51,11 @@ func closeBypasses(result *Result, in Inputs) {
 	b.guardDocker()
 	b.keepBroadcasts()
 
-	if len(b.objects) > 0 {
-		origin := reconciler.Origin{File: c.Cluster.Place.File, Line: c.Cluster.Place.Line, Revision: in.Revision.ID}
-		result.State = result.State.Replace(nil, []*reconciler.Group{{Name: "policies at ports", Origin: origin, Objects: b.objects}})
-	}
+	return &reconciler.Group{Name: "policies at ports", Origin: b.origin(b.cluster.Place), Objects: b.objects}, problems
 }
 
 func (b *bypasses) enforced() bool {
-	return b.in.Revision.Config.Cluster.NetworkPolicy == schema.PolicyEnforce
+	return b.cluster.NetworkPolicy == schema.PolicyEnforce
 }
 
 // add adds objects. Of those with the same key, the first counts.
@@ -103,19 +70,19 @@ func (b *bypasses) add(objects ...reconciler.Object) {
 
 // guardPodSources keeps containers of other networks from using the addresses of pods.
 func (b *bypasses) guardPodSources() {
-	for _, f := range b.families {
-		b.add(object.Chain{Family: f, Method: object.MethodPodSources, Link: cmp.Or(b.in.Underlay.Link, "lo")})
+	for _, f := range b.guarded {
+		b.add(object.Chain{Family: f, Method: object.MethodPodSources, Link: cmp.Or(b.Host.Underlay.Link, "lo")})
 	}
 }
 
 // keepBroadcasts exempts the broadcast addresses of subnets, which policies would take for unknown pods. The ports
 // of isolated pods get no broadcasts.
 func (b *bypasses) keepBroadcasts() {
-	if b.in.NoBridgeRules || !b.rules.Closes(policy.Ingress) {
+	if b.Host.NoBridgeRules || !b.rules.Closes(policy.Ingress) {
 		return
 	}
 
-	for _, s := range b.result.Subnets {
+	for _, s := range b.subnets {
 		for _, p := range s.Prefixes {
 			if !p.Addr().Is4() || p.Bits() > 30 {
 				continue
@@ -132,9 +99,9 @@ func (b *bypasses) isolatePods() {
 		b.add(object.Chain{Family: schema.Bridge, Method: object.MethodIsolatedIngress})
 	}
 
-	for _, p := range b.in.Revision.Config.PodsOn(b.in.Node) {
-		if addresses := b.result.PodAddresses[p.Meta.Name]; len(addresses) > 0 && !p.HostNetwork && !p.OnDockerBridge() {
-			b.isolatePort(compile.HostLink(p.Meta.Name), addresses, p)
+	for _, p := range b.localPods {
+		if addresses := b.Host.PodAddresses[p.Meta.Name]; len(addresses) > 0 && !p.HostNetwork && !p.OnDockerBridge() {
+			b.isolatePort(HostLink(p.Meta.Name), addresses, p)
 		}
 	}
 }
@@ -151,7 +118,7 @@ func (b *bypasses) isolatePort(link string, addresses []netip.Addr, pod *schema.
 
 	b.add(object.Element{Family: schema.Bridge, Set: object.SetIsolatedIngress, Link: link})
 	for _, a := range addresses {
-		if view.Owns(b.result.View.Self.Subnets, a) || view.Owns(b.result.View.Self.Lost, a) { // policies check no others
+		if view.Owns(b.View.Self.Subnets, a) || view.Owns(b.View.Self.Lost, a) { // policies check no others
 			set := setFor(a, object.SetIsolatedIPv4, object.SetIsolatedIPv6)
 			b.add(object.Element{Family: schema.Bridge, Set: set, Link: link, Address: a})
 		}
