@@ -44,6 +44,16 @@ type Config struct {
 	PodsByNode map[string][]*Pod // nil: PodsOn searches Pods
 }
 
+// Node returns the Node document with a name, or nil.
+func (c *Config) Node(name string) *Node {
+	for _, n := range c.Nodes {
+		if n.Meta.Name.Name == name {
+			return n
+		}
+	}
+	return nil
+}
+
 // PodsOn returns the pods on a node, sorted by namespace and name.
 func (c *Config) PodsOn(node string) []*Pod {
 	if c.PodsByNode != nil {

@@ -42,29 +42,13 @@ func (s size) problems() []view.Problem {
 	return nil
 }
 
-// MayGrow reports whether HoldBack needs to be asked. The parser keeps the pointers of unchanged documents.
-func MayGrow(current, next *schema.Config) bool {
-	if current == nil || len(next.Policies) == 0 {
-		return false
+// CheckSize returns an error for users if the policies would exceed the limits of a node while all pods
+// run. c has the containers of all nodes among its pods.
+func CheckSize(c *schema.Config, node string) error {
+	if estimate(c, node).tooLarge() {
+		return fmt.Errorf("%s (%s)", beyondLimits, sizeRemedy)
 	}
-	return current.Cluster != next.Cluster || !slices.Equal(current.Policies, next.Policies) ||
-		!slices.Equal(current.Namespaces, next.Namespaces) || !slices.Equal(current.Pods, next.Pods)
-}
-
-// HoldBack returns why a node must not go from one revision to the next, or "". current is nil if it has
-// none. Both have the containers of all nodes among their pods.
-func HoldBack(current, next *schema.Config, node string) string {
-	if !MayGrow(current, next) || !estimate(next, node).tooLarge() {
-		return ""
-	}
-
-	// A node that is beyond the limits already may follow a revision that is a step back. The
-	// step from audit to enforce is none: it would close the isolated pods.
-	closesPods := next.Cluster.NetworkPolicy == schema.PolicyEnforce && current.Cluster.NetworkPolicy != schema.PolicyEnforce
-	if !closesPods && estimate(current, node).tooLarge() {
-		return ""
-	}
-	return beyondLimits + " (" + sizeRemedy + ")"
+	return nil
 }
 
 // estimate returns the size on a node if all pods of a revision run.

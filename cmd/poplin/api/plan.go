@@ -23,6 +23,7 @@ type Plan struct {
 	// HeldBack says why the revision must be acknowledged first.
 	HeldBack string `json:"heldBack,omitempty"`
 	// Rollout says how nodes apply a change in a cluster with spec.rollout: "at once", "on probation" or "forced".
+	// It is "rolled back" if the change has failed its probation, so that nodes wait for an acknowledgement.
 	Rollout string `json:"rollout,omitempty"`
 	// Waiting says what the node waits for before it deletes anything. Withheld
 	// counts the operations that are not in the plan for that reason.
@@ -88,4 +89,8 @@ type State struct {
 	Observed  object.Saved   `json:"observed"`
 	// History lets a plan recognize reverts.
 	History history.Log `json:"history,omitempty"`
+	// Confirmed is set while Documents are on probation. Candidate is a revision that waits for its
+	// probation, or has failed it.
+	Confirmed *Tree `json:"confirmed,omitempty"`
+	Candidate *Tree `json:"candidate,omitempty"`
 }

@@ -70,7 +70,7 @@ func New(o Options) (*Daemon, error) {
 	d.sync = &syncAgent{configDir: o.ConfigDir}
 	d.documents = newDocuments(o, d.kick, d.notifier.Ready)
 	d.rollouts = &rollouts{o: o, documents: d.documents, wake: d.documents.changes}
-	d.documents.SetHostCheck(d.holdBack)
+	d.documents.SetHostCheck(d.newHostCheck().HoldBack)
 	d.metrics = metrics.New(d.readMetrics)
 	return d, nil
 }

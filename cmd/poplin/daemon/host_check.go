@@ -3,12 +3,12 @@ package daemon
 import (
 	"context"
 
+	"github.com/poplin-net/poplin/cmd/poplin/internal/admission/hostcheck"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/admission/hostfacts"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/admission/hostfit"
 	"github.com/poplin-net/poplin/cmd/poplin/planner"
 	"github.com/poplin-net/poplin/cmd/poplin/report"
 	"github.com/poplin-net/poplin/cmd/poplin/revision"
-	"github.com/poplin-net/poplin/reconciler/policy"
 	"github.com/poplin-net/poplin/reconciler/view"
 	"github.com/poplin-net/poplin/schema"
 )
@@ -47,51 +47,33 @@ func (h *hostCheck) check(c *schema.Config) []view.Problem {
 	return out
 }
 
-// holdBack is the follower's revision.HostCheck.
-func (d *Daemon) holdBack(current, next *schema.Config) string {
-	if reason := d.checkPolicySize(current, next); reason != "" {
-		return reason
-	}
-
-	if !hostfit.MayTake(current, next) {
-		return ""
-	}
-	return hostfit.HoldBack(current, next, d.o.Node, d.factsFor(next))
+// newHostCheck returns the check by which the follower holds back what would harm this host.
+func (d *Daemon) newHostCheck() *hostcheck.Check {
+	return &hostcheck.Check{Node: d.o.Node, Facts: d.factsFor, Containers: d.containersFor}
 }
 
-// checkPolicySize returns why the policies of a revision are too large for the pods and containers of this node, or "".
-func (d *Daemon) checkPolicySize(current, next *schema.Config) string {
-	if !policy.MayGrow(current, next) {
-		return ""
+// containersFor returns inputs with the containers of all nodes.
+func (d *Daemon) containersFor(next *schema.Config) planner.Inputs {
+	if in := d.status.snapshot().Inputs; in.Revision != nil || len(next.Cluster.RuntimePods) == 0 {
+		return in
 	}
 
-	in := d.status.snapshot().Inputs
-	if in.Revision == nil && len(next.Cluster.RuntimePods) > 0 { // no round has seen the containers yet
-		local, err := readLocalState(context.Background(), d.o, &revision.Revision{Config: next})
-		if err != nil { // the revision may be the one that repairs this
-			d.o.Log.Warn("the size of the policies is checked without containers", "error", err)
-		}
-		in = local.inputs
+	// No round has seen the containers yet.
+	local, err := readLocalState(context.Background(), d.o, &revision.Revision{Config: next})
+	if err != nil { // the revision may be the one that repairs this
+		d.o.Log.Warn("the size of the policies is checked without containers", "error", err)
 	}
-
-	return policy.HoldBack(withContainers(current, in), withContainers(next, in), d.o.Node)
-}
-
-// withContainers returns documents with the containers of inputs that were gathered for any revision.
-func withContainers(c *schema.Config, in planner.Inputs) *schema.Config {
-	in.Revision = &revision.Revision{Config: c}
-	in.Containers = planner.RestoreLabels(in.Containers, c)
-	return new(planner.RuntimePods).AddTo(in.Revision, in).Config
+	return local.inputs
 }
 
 // factsFor returns the facts of the host, with what its firewall does to the new ports of a revision.
-func (d *Daemon) factsFor(next *schema.Config) hostfit.Facts {
+func (d *Daemon) factsFor(next *schema.Config) *hostfit.Facts {
 	facts := d.host.facts()
 	facts.Protected = d.sync.resolve(append(d.knownConfigs(), next)...)
 	if n, snap := d.node.Load(), d.status.snapshot(); n != nil && snap.Inputs.Revision != nil {
 		facts.Blocked = blockedPorts(n.targets, snap, next)
 	}
-	return facts
+	return &facts
 }
 
 // knownConfigs returns the confirmed revision and the pending one, as far as they exist.

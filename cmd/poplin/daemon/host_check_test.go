@@ -47,7 +47,7 @@ func TestPolicySizeBeforeFirstRound(t *testing.T) {
 	})
 	must(err)
 
-	if reason := d.holdBack(current, next); reason != "" {
+	if reason := d.newHostCheck().HoldBack(current, next); reason != "" {
 		t.Errorf("without containers: %s", reason)
 	}
 
@@ -66,7 +66,7 @@ func TestPolicySizeBeforeFirstRound(t *testing.T) {
 		}))
 	}
 
-	if reason := d.holdBack(current, next); !strings.Contains(reason, "need more than") {
+	if reason := d.newHostCheck().HoldBack(current, next); !strings.Contains(reason, "need more than") {
 		t.Errorf("with containers: %q", reason)
 	}
 }

@@ -42,7 +42,7 @@ func (d *Daemon) Plan(ctx context.Context, tree *api.Tree) (api.Plan, error) {
 
 	var plan api.Plan
 	facts := d.factsFor(next.Config)
-	n.loop.BetweenRounds(func(e *reconciler.Engine) { plan, err = n.plan(ctx, e, next, facts) })
+	n.loop.BetweenRounds(func(e *reconciler.Engine) { plan, err = n.plan(ctx, e, next, *facts) })
 	return plan, err
 }
 

@@ -92,7 +92,12 @@ func (in Inputs) forecastPeer(before *schema.Config, p view.Peer) view.Peer {
 	for _, pod := range c.PodsOn(p.Name) {
 		if name := pod.Meta.Name; pod.HostNetwork || len(addresses[name]) > 0 {
 			published, exists := known[name]
-			p.Pods = append(p.Pods, record.Pod{Namespace: name.Namespace, Name: name.Name, Addresses: addresses[name], Ready: published.Ready || !exists})
+			if !exists || published.Engine != pod.Engine {
+				published = record.Pod{Namespace: name.Namespace, Name: name.Name, Ready: true}
+			}
+
+			published.Addresses = addresses[name]
+			p.Pods = append(p.Pods, published)
 		}
 	}
 	return p

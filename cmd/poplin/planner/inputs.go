@@ -92,16 +92,6 @@ func (in Inputs) EngineHealth(name schema.Name) string {
 	return ""
 }
 
-// FindNode returns the Node document with a name, or nil.
-func FindNode(c *schema.Config, name string) *schema.Node {
-	for _, n := range c.Nodes {
-		if n.Meta.Name.Name == name {
-			return n
-		}
-	}
-	return nil
-}
-
 // UnderlayAddresses returns the addresses at which other nodes reach n. An
 // advertised address (1:1 NAT) replaces the address of the same family.
 func UnderlayAddresses(n *schema.Node) []netip.Addr {

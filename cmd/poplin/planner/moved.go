@@ -9,7 +9,7 @@ import (
 	"github.com/poplin-net/poplin/schema"
 )
 
-// The names in this file are released, and package compile implements them.
+// The names in this file are released, and other packages implement them.
 
 // DockerPort is the connection of a container to Docker's bridge.
 type DockerPort = compile.DockerPort
@@ -31,3 +31,6 @@ func ObservedDockerPorts(observed reconciler.State) []DockerPort {
 func (r Result) Nameservers(c *schema.Cluster) []netip.Addr {
 	return compile.Nameservers(c, r.View.Self, r.Subnets)
 }
+
+// FindNode returns the Node document with a name, or nil.
+func FindNode(c *schema.Config, name string) *schema.Node { return c.Node(name) }

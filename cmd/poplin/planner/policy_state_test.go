@@ -298,10 +298,9 @@ func TestTooManyGrants(t *testing.T) {
 
 	pods := []record.Pod{remoteApp(5, "web"), remoteApp(6, "job")}
 	in := withRemotePods(t, large, pods...)
-	current := goldentest.Config(t, small)
 	next := in.Revision.Config
-	if policy.HoldBack(current, next, "node-1") == "" || policy.HoldBack(current, next, "node-2") != "" ||
-		policy.HoldBack(next, current, "node-1") != "" {
+	if policy.CheckSize(next, "node-1") == nil || policy.CheckSize(next, "node-2") != nil ||
+		policy.CheckSize(goldentest.Config(t, small), "node-1") != nil {
 		t.Error("the revision must be held back on node-1, and only that")
 	}
 

@@ -7,7 +7,9 @@ import (
 	"strings"
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/admission"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/admission/history"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/admission/hostcheck"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/admission/hostfit"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/rollout"
 	"github.com/poplin-net/poplin/cmd/poplin/planner"
@@ -15,7 +17,6 @@ import (
 	"github.com/poplin-net/poplin/reconciler"
 	"github.com/poplin-net/poplin/reconciler/compile"
 	"github.com/poplin-net/poplin/reconciler/object"
-	"github.com/poplin-net/poplin/reconciler/policy"
 	"github.com/poplin-net/poplin/reconciler/view"
 	"github.com/poplin-net/poplin/schema"
 )
@@ -35,21 +36,31 @@ type PlanInput struct {
 	// Confirmed is the revision to which the node can return; nil stands for Current. History may be nil.
 	Confirmed *schema.Config
 	History   history.Log
+	// Parsed is the planned revision, and Accepted the result of Follower.Accepted. Both are as parsed.
+	// Without Parsed, they are derived from Next, Current and Confirmed.
+	Parsed   *revision.Revision
+	Accepted []*revision.Revision
 }
 
 // Plan computes what would change if all nodes followed a revision. The daemon,
 // plan without a daemon and offline plans all use it.
 func Plan(in PlanInput) (api.Plan, error) {
 	next := in.Next.Revision
-	misfits, hostReason := checkHost(in)
-	pace := rolloutOf(in)
+	node, documents := admissionOf(in)
+	decision := node.Decide(documents)
+	if len(decision.Errors) > 0 {
+		return api.Plan{}, &api.InvalidError{Diagnostics: decision.Errors}
+	}
+
 	if in.Current == nil {
 		in.Current = &revision.Revision{Config: &schema.Config{Cluster: next.Config.Cluster}}
 	}
-	if rejected := revision.CheckCluster(in.Current.Config, next.Config); len(rejected) > 0 {
-		return api.Plan{}, &api.InvalidError{Diagnostics: rejected}
+	before := in.Current.Config
+	if next.Digest != "" && next.Digest == in.Current.Digest {
+		before = next.Config // the same documents, although they were parsed or got their containers twice
 	}
-	inputs := planner.Forecast(in.Current.Config, in.Next)
+
+	inputs := planner.Forecast(before, in.Next)
 	result := planner.Compute(inputs, in.Compiler)
 	ops := in.Diff(result)
 	conflicts := reconciler.Blocking(ops, in.Conflicts)
@@ -62,9 +73,8 @@ func Plan(in PlanInput) (api.Plan, error) {
 		APIVersion: api.APIVersion, Kind: "Plan", Node: inputs.Node, Revision: next.ID, From: in.Current.ID,
 		Consequences: planner.Consequences(in.Current.Config, next.Config, in.Result, result),
 		Operations:   api.Operations(ops), Summary: ops.Summary(result.State),
-		HeldBack: strings.Trim(hostReason+"; "+revision.CheckAfter(in.History, in.Current, next.Config, next.Digest), "; "),
-		Rollout:  pace,
-		Withheld: withheld, Problems: append(misfits, result.Problems...), Notes: planNotes(in.Current, inputs, result),
+		HeldBack: decision.HeldBack(), Rollout: rolloutOf(node, documents, decision),
+		Withheld: withheld, Problems: append(misfits(in.Next), result.Problems...), Notes: planNotes(in.Current, inputs, result),
 	}
 	p.Problems = slices.Concat(p.Problems, unenforcedPolicies(next), unappliedDocuments(revision.State{Current: next}), hiddenClients(next))
 	for _, c := range conflicts {
@@ -76,37 +86,64 @@ func Plan(in PlanInput) (api.Plan, error) {
 	return p, nil
 }
 
+// admissionOf returns the node and the documents as the daemon would pass them to admission.
+func admissionOf(in PlanInput) (admission.Node, admission.Documents) {
+	if in.Parsed == nil {
+		in.Parsed = withoutContainers(in.Next.Revision)
+		if in.Current != nil {
+			in.Accepted = []*revision.Revision{withoutContainers(in.Current)}
+		}
+		if in.Current != nil && in.Confirmed != nil {
+			in.Accepted = append(in.Accepted, &revision.Revision{Config: in.Confirmed})
+		}
+	}
+
+	host := &hostcheck.Check{
+		Node:       in.Next.Node,
+		Facts:      func(*schema.Config) *hostfit.Facts { return in.Next.Facts },
+		Containers: func(*schema.Config) planner.Inputs { return in.Next },
+	}
+
+	node := admission.Node{Name: in.Next.Node, History: in.History, CheckHost: host.HoldBack}
+	for _, r := range in.Accepted {
+		node.Accepted = append(node.Accepted, admission.Documents{Config: r.Config, Digest: r.Digest})
+	}
+	return node, admission.Documents{Config: in.Parsed.Config, Digest: in.Parsed.Digest}
+}
+
+// withoutContainers undoes planner.RuntimePods.AddTo.
+func withoutContainers(r *revision.Revision) *revision.Revision {
+	c := *r.Config
+	c.Pods = slices.DeleteFunc(slices.Clone(c.Pods), func(p *schema.Pod) bool { return p.Engine != "" })
+	c.PodsByNode = nil
+	return &revision.Revision{Config: &c, Digest: r.Digest}
+}
+
 // rolloutOf returns api.Plan.Rollout.
-func rolloutOf(in PlanInput) string {
-	if in.Current == nil {
+func rolloutOf(node admission.Node, next admission.Documents, decision admission.Decision) string {
+	if len(node.Accepted) == 0 {
 		return ""
 	}
 
-	switch confirmed, next := cmp.Or(in.Confirmed, in.Current.Config), in.Next.Revision.Config; {
-	case rollout.Needed(confirmed, next, in.Next.Node) && rollout.Forced(confirmed, next):
+	switch confirmed := node.Accepted[len(node.Accepted)-1].Config; {
+	case decision.Network != "" && rollout.Forced(confirmed, next.Config):
 		return "forced"
-	case rollout.Needed(confirmed, next, in.Next.Node):
+	case decision.Network != "" && history.IsRolledBack(node.History, decision.Network):
+		return "rolled back"
+	case decision.Network != "":
 		return "on probation"
-	case rollout.Enabled(confirmed, next) && in.Current.Digest != in.Next.Revision.Digest:
+	case rollout.Enabled(confirmed, next.Config) && node.Accepted[0].Digest != next.Digest:
 		return "at once"
 	}
 	return ""
 }
 
-// checkHost returns how the planned revision does not fit the host, and why that holds it back.
-func checkHost(in PlanInput) (problems []view.Problem, heldBack string) {
-	facts, next := in.Next.Facts, in.Next.Revision.Config
-	if facts == nil {
-		return nil, "" // a state of release 0.1.0
+// misfits returns how the planned revision does not fit the host.
+func misfits(in planner.Inputs) []view.Problem {
+	if in.Facts == nil { // a state of release 0.1.0
+		return nil
 	}
-
-	var current *schema.Config
-	if in.Current != nil {
-		current = in.Current.Config
-	}
-
-	heldBack = cmp.Or(policy.HoldBack(current, next, in.Next.Node), hostfit.HoldBack(current, next, in.Next.Node, *facts))
-	return hostfit.Problems(hostfit.Check(next, in.Next.Node, *facts)), heldBack
+	return hostfit.Problems(hostfit.Check(in.Revision.Config, in.Node, *in.Facts))
 }
 
 // planNotes says what a plan does not include.

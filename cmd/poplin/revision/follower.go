@@ -10,8 +10,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/poplin-net/poplin/cmd/poplin/internal/admission"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/admission/history"
-	"github.com/poplin-net/poplin/cmd/poplin/internal/panics"
 	"github.com/poplin-net/poplin/schema"
 	"github.com/poplin-net/poplin/schema/parser"
 	"github.com/poplin-net/poplin/schema/source"
@@ -45,12 +45,10 @@ type Follower struct {
 
 // heldRevision is a revision that waits for an acknowledgement.
 type heldRevision struct {
-	next       *Revision
-	tree       source.Tree
-	reason     string // of the guards
-	hostReason string
-	network    string // its network digest, if it needs probation
-	since      string // the first revision that was held back for the same reasons
+	admission.Decision
+	next  *Revision
+	tree  source.Tree
+	since string // the first revision that was held back for the same reasons
 }
 
 // NewFollower returns a follower that keeps the last good copy in stateDir.
@@ -69,7 +67,6 @@ func (f *Follower) Offer(s source.Snapshot) bool {
 	}
 	// Parsing a large tree takes seconds. Do not block status meanwhile.
 	config, diagnostics := f.parser.Parse(tree.Files)
-	hostReason := f.hostReason(config)
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if s.State == source.StateOK && f.parser.Counts().Documents == 0 && !anyInFile(diagnostics) {
@@ -77,26 +74,19 @@ func (f *Follower) Offer(s source.Snapshot) bool {
 		f.source.Problem = fmt.Sprintf("%v: there are no documents in %s", source.ErrEmpty, tree.Resolved)
 		return false
 	}
-	var reason string
-	if config != nil && f.current != nil {
-		err := panics.Catch(func() error {
-			diagnostics = append(diagnostics, CheckCluster(f.current.Config, config)...)
-			reason = f.guardReason(config, tree.Digest)
-			return nil
-		})
-		if err != nil {
-			diagnostics = diagnosticsOf(err)
-		}
-	}
 	if diagnostics.Errors() > 0 {
 		return f.reject(tree, diagnostics)
 	}
+
 	next := &Revision{Config: config, ID: tree.Label(), Digest: tree.Digest, Files: tree.Files, Accepted: time.Now(), Offered: started}
-	if reason != "" || hostReason != "" {
-		f.hold(&heldRevision{next: next, tree: tree, reason: reason, hostReason: hostReason})
-		return true
+	switch decision := f.decide(next); {
+	case len(decision.Errors) > 0:
+		f.reject(tree, append(diagnostics, decision.Errors...))
+	case decision.HeldBack() != "":
+		f.hold(&heldRevision{Decision: decision, next: next, tree: tree})
+	default:
+		f.accept(next, tree, decision.Network)
 	}
-	f.accept(next, tree)
 	return true
 }
 
@@ -104,19 +94,18 @@ func (f *Follower) hold(h *heldRevision) {
 	entry := f.describe(h.next)
 
 	h.since = h.next.ID
-	if f.held != nil && f.held.reasons() == h.reasons() {
+	if f.held != nil && f.held.HeldBack() == h.HeldBack() {
 		h.since = f.held.since
 	}
 
-	h.network = f.networkOnProbation(h.next.Config)
-	f.withdrawUnless(h.network)
-	if h.reason == "" {
+	f.withdrawUnless(h.Network)
+	if h.ByGuard == "" {
 		f.revoke(h.next.Config)
 	}
 
 	f.held, f.rejected = h, nil
-	f.record(entry, history.HeldBack, h.reasons())
-	f.log.Warn("revision held back", "revision", h.next.ID, "reason", h.reasons())
+	f.record(entry, history.HeldBack, h.HeldBack())
+	f.log.Warn("revision held back", "revision", h.next.ID, "reason", h.HeldBack())
 }
 
 // handleKnown handles a snapshot without a tree or with a known one.
@@ -199,10 +188,10 @@ func (f *Follower) keep(next *Revision, tree source.Tree) {
 	f.fallback.tree = tree
 }
 
-// accept takes a revision that nothing holds back.
-func (f *Follower) accept(next *Revision, tree source.Tree) {
+// accept takes a revision that nothing holds back. network is that of its admission.Decision.
+func (f *Follower) accept(next *Revision, tree source.Tree, network string) {
 	entry := f.describe(next)
-	if entry.Network = f.networkOnProbation(next.Config); entry.Network != "" {
+	if entry.Network = network; entry.Network != "" {
 		f.stage(next, tree, entry.Network)
 		f.record(entry, history.Probation, "")
 		return
@@ -240,7 +229,7 @@ func (f *Follower) acceptHeld(id string) error {
 	case id != f.held.next.ID && id != f.held.since && id != f.held.next.Digest && id != f.held.tree.Revision:
 		return fmt.Errorf("revision %s is held back, not %s", f.held.next.ID, id)
 	}
-	f.accept(f.held.next, f.held.tree)
+	f.accept(f.held.next, f.held.tree, f.held.Network)
 	return nil
 }
 
@@ -250,7 +239,7 @@ func (f *Follower) acceptHeld(id string) error {
 func (f *Follower) CatchUp(digests []string) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if f.held == nil || f.upToDate || f.held.hostReason != "" {
+	if f.held == nil || f.upToDate || f.held.ByHost != "" {
 		return
 	}
 	same := 0
@@ -261,7 +250,7 @@ func (f *Follower) CatchUp(digests []string) {
 	}
 	if 2*same > len(digests) {
 		f.log.Info("most peers follow the revision that was held back", "revision", f.held.next.ID)
-		f.accept(f.held.next, f.held.tree)
+		f.accept(f.held.next, f.held.tree, f.held.Network)
 	}
 }
 
@@ -305,7 +294,7 @@ func (f *Follower) State() State {
 	defer f.mu.Unlock()
 	s := State{Current: f.running(), Rejected: f.rejected, Source: f.source, Problem: f.copyProblem}
 	if f.held != nil {
-		s.Held = &HeldBack{Revision: f.held.next.ID, Reason: f.held.reasons(), ByHost: f.held.hostReason != ""}
+		s.Held = &HeldBack{Revision: f.held.next.ID, Reason: f.held.HeldBack(), ByHost: f.held.ByHost != ""}
 		if f.held.since != f.held.next.ID {
 			s.Held.Since = f.held.since
 		}
@@ -349,7 +338,9 @@ type HeldBack struct {
 	Since string `json:"since,omitempty"`
 }
 
-// Revision is an accepted state of the documents.
+// Revision is a valid state of the documents. Its Config is as parsed, with two exceptions: the revision
+// that Follower.Current returns has the revocations of a pending change, and that of planner.Inputs has
+// the containers of all nodes among its pods.
 type Revision struct {
 	Config   *schema.Config
 	ID       string // for display: main@4f2c9e1
@@ -361,4 +352,9 @@ type Revision struct {
 	// Fallback has the confirmed documents while this revision is on probation, or is nil. The node
 	// may still return to them, so it must do nothing that it cannot undo.
 	Fallback *schema.Config
+}
+
+// documents returns a revision as parsed in the form that admission takes.
+func (r *Revision) documents() admission.Documents {
+	return admission.Documents{Config: r.Config, Digest: r.Digest}
 }

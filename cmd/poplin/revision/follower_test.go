@@ -399,13 +399,13 @@ func TestGuard(t *testing.T) {
 		{"allowed by annotation", 20, 1, "", `poplin/allow-removal: "19"`, false},
 		{"more than the annotation allows", 20, 1, "", `poplin/allow-removal: "18"`, true},
 	} {
-		reason := checkRemovals(parse(c.before, c.spec, ""), parse(c.after, c.spec, c.annotation))
+		reason := Check(parse(c.before, c.spec, ""), parse(c.after, c.spec, c.annotation))
 		if (reason != "") != c.held {
 			t.Errorf("%s: %q", c.name, reason)
 		}
 	}
 	same := `poplin/allow-removal: "19"`
-	if checkRemovals(parse(20, "", same), parse(1, "", same)) == "" {
+	if Check(parse(20, "", same), parse(1, "", same)) == "" {
 		t.Error("an annotation from an earlier revision still allows removals")
 	}
 }
@@ -444,9 +444,9 @@ addressType: IPv4
 ports: [{port: 80}]
 endpoints: [{addresses: [198.51.100.1]}]
 `})
-	removed, total := countRemoved(before, configOf(t, map[string]string{"all.yaml": fmt.Sprintf(clusterText, "")}))
-	if removed != 7 || total != 7 {
-		t.Errorf("%d of %d documents", removed, total)
+	reason := Check(before, configOf(t, map[string]string{"all.yaml": fmt.Sprintf(clusterText, "")}))
+	if !strings.Contains(reason, "removes 7 of 7 documents") {
+		t.Errorf("held back: %q", reason)
 	}
 }
 
@@ -524,4 +524,28 @@ func TestCatchUp(t *testing.T) {
 	s.offer("r4")
 	s.follower.CatchUp([]string{s.follower.held.next.Digest})
 	s.wantRevisions("r3", "", "r4")
+}
+
+// TestHistoryIsSavedAfterAFailure checks that a revert is recognized after a restart, although one write has failed.
+func TestHistoryIsSavedAfterAFailure(t *testing.T) {
+	s := newFixture(t)
+	s.push("small", files(1))
+
+	path := durable.History.In(s.state)
+	if err := errors.Join(os.Remove(path), os.MkdirAll(filepath.Join(path, "in the way"), 0o700)); err != nil {
+		t.Fatal(err)
+	}
+	s.push("large", files(20))
+	if !s.follower.Unsaved() {
+		t.Error("the history counts as saved")
+	}
+
+	if err := os.RemoveAll(path); err != nil {
+		t.Fatal(err)
+	}
+	s.follower.Save()
+
+	s.restart()
+	s.push("revert", files(1))
+	s.wantRevisions("revert", "", "")
 }

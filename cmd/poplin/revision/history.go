@@ -1,14 +1,12 @@
 package revision
 
 import (
-	"cmp"
 	"slices"
 	"time"
 
 	"github.com/poplin-net/poplin/cmd/poplin/internal/admission/changes"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/admission/history"
 	"github.com/poplin-net/poplin/overlay/durable"
-	"github.com/poplin-net/poplin/schema"
 )
 
 // savedHistory is the history, with whether the state directory has it.
@@ -73,30 +71,9 @@ func (f *Follower) saveHistory() {
 	}
 	if err := durable.Save(f.stateDir, durable.History, h.log); err != nil {
 		f.log.Warn("cannot save the history of revisions", "error", err)
-	}
-}
 
-// CheckAfter is Check for a node with a history. Undoing its last step needs no acknowledgement, and
-// neither does removing just what a recent revision has added.
-func CheckAfter(log history.Log, current *Revision, next *schema.Config, nextDigest string) string {
-	reason := Check(current.Config, next)
-	switch {
-	case reason == "":
-		return ""
-	case log.Returns(current.Digest, nextDigest):
-		return checkRoster(current.Config, next)
-	case log.Reverts(changes.Between(current.Config, next)):
-		return cmp.Or(checkLists(current.Config, next), checkRoster(current.Config, next), checkNumbers(current.Config, next))
+		f.mu.Lock()
+		defer f.mu.Unlock()
+		f.history.unsaved = true
 	}
-	return reason
-}
-
-// guardReason returns why the guards hold a revision back, or "".
-func (f *Follower) guardReason(next *schema.Config, digest string) (reason string) {
-	for _, base := range f.accepted() {
-		if reason = CheckAfter(f.history.log, base, next, digest); reason == "" {
-			break
-		}
-	}
-	return reason
 }

@@ -1,9 +1,9 @@
 package revision
 
 import (
-	"strings"
+	"slices"
 
-	"github.com/poplin-net/poplin/cmd/poplin/internal/panics"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/admission"
 	"github.com/poplin-net/poplin/schema"
 )
 
@@ -14,28 +14,30 @@ type HostCheck func(current, next *schema.Config) string
 // SetHostCheck adds a check to the guards. It must be called before Offer.
 func (f *Follower) SetHostCheck(check HostCheck) { f.checkHost = check }
 
-// hostReason runs the check of the host. The caller must not hold f.mu.
-func (f *Follower) hostReason(next *schema.Config) (reason string) {
-	if f.checkHost == nil || next == nil {
-		return ""
+// node returns what admission needs to know about the follower. The caller must hold f.mu.
+func (f *Follower) node() admission.Node {
+	n := admission.Node{Name: f.probation.node, History: f.history.log, CheckHost: f.checkHost}
+	for _, r := range f.accepted() {
+		n.Accepted = append(n.Accepted, r.documents())
 	}
+	return n
+}
 
-	f.mu.Lock()
-	bases := f.accepted()
-	f.mu.Unlock()
-	if len(bases) == 0 {
-		bases = []*Revision{{}}
-	}
+// decide returns the decision on a revision. The caller must hold f.mu, which decide releases while it
+// waits: the check of the host is slow, and may call the follower. It starts again if a revision was
+// accepted or confirmed meanwhile.
+func (f *Follower) decide(next *Revision) admission.Decision {
+	for {
+		n := f.node()
 
-	for _, base := range bases {
-		if err := panics.Catch(func() error { reason = f.checkHost(base.Config, next); return nil }); err != nil {
-			return err.Error()
-		}
-		if reason == "" {
-			break
+		f.mu.Unlock()
+		decision := n.Decide(next.documents())
+		f.mu.Lock()
+
+		if slices.Equal(n.Accepted, f.node().Accepted) {
+			return decision
 		}
 	}
-	return reason
 }
 
 // Recheck checks the host again for the revision that is held back, and accepts the revision if
@@ -47,20 +49,20 @@ func (f *Follower) Recheck() bool {
 		f.mu.Unlock()
 		return false
 	}
-	next := held.next.Config
+	n, next := f.node(), held.next.Config
 	f.mu.Unlock()
 
-	reason := f.hostReason(next)
+	reason := n.HostReason(next)
 
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if f.held != held || held.hostReason == reason {
+	if f.held != held || held.ByHost == reason {
 		return false
 	}
 
-	held.hostReason = reason
-	if held.reasons() == "" {
-		f.accept(held.next, held.tree)
+	held.ByHost = reason
+	if held.HeldBack() == "" {
+		f.accept(held.next, held.tree, held.Network)
 	}
 	return true
 }
@@ -75,6 +77,3 @@ func (f *Follower) HeldConfig() *schema.Config {
 	}
 	return f.held.next.Config
 }
-
-// reasons returns all reasons, because one acknowledgement overrides them all.
-func (h *heldRevision) reasons() string { return strings.Trim(h.hostReason+"; "+h.reason, "; ") }

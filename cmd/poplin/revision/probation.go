@@ -59,8 +59,8 @@ func (f *Follower) Progress() Progress {
 	out := Progress{Confirmed: f.current, Revoked: f.probation.revoked, Known: f.upToDate || f.held != nil}
 	if r := f.probation.candidate.revision; r != nil {
 		out.Pending = &Pending{Revision: r.ID, Digest: r.Digest, Network: f.probation.network, Config: r.Config}
-	} else if h := f.held; h != nil && h.network != "" {
-		out.Pending = &Pending{Revision: h.next.ID, Digest: h.next.Digest, Network: h.network, Config: h.next.Config, Refusal: h.reasons()}
+	} else if h := f.held; h != nil && h.Network != "" {
+		out.Pending = &Pending{Revision: h.next.ID, Digest: h.next.Digest, Network: h.Network, Config: h.next.Config, Refusal: h.HeldBack()}
 	}
 
 	if out.Pending != nil {
@@ -101,7 +101,7 @@ func (f *Follower) Confirm(network string) {
 	f.log.Info("revision confirmed", "revision", c.revision.ID)
 
 	if h := f.held; h != nil { // it is newer, and has the same network
-		h.network = ""
+		h.Network = ""
 	}
 }
 
@@ -130,14 +130,6 @@ func (f *Follower) selectRunning() {
 		p.running = new(*f.current)
 		p.running.Config = confirmed
 	}
-}
-
-// networkOnProbation returns the network digest of a revision that needs probation, or "".
-func (f *Follower) networkOnProbation(next *schema.Config) string {
-	if f.probation.node == "" || f.current == nil || !rollout.Needed(f.current.Config, next, f.probation.node) {
-		return ""
-	}
-	return rollout.Digest(next)
 }
 
 // stage makes a revision the candidate. If it has the network of the last one, it joins its attempt.
@@ -181,8 +173,14 @@ func (f *Follower) revoke(next *schema.Config) {
 	}
 }
 
-// accepted returns the revisions that have passed the guards, the newest first. A change that either
-// has made needs no second acknowledgement.
+// Accepted returns the revisions that have passed admission, as parsed: the candidate of a probation, if
+// there is one, and then the confirmed revision.
+func (f *Follower) Accepted() []*Revision {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.accepted()
+}
+
 func (f *Follower) accepted() []*Revision {
 	switch {
 	case f.current == nil:

@@ -137,7 +137,7 @@ func (m *model) apply(n *modelNode) {
 	}
 
 	for _, p := range m.nodes {
-		n.admits[p.index] = findNode(n.running, p.name) != nil
+		n.admits[p.index] = n.running.Node(p.name) != nil
 	}
 	if n.harm = m.harms[n.running.Cluster.Overlay.MTU]; n.harm.victim != n.name {
 		n.harm = harm{}
@@ -251,9 +251,9 @@ func (m *model) step(n *modelNode) {
 
 // checkNode checks what must hold at every moment.
 func (m *model) checkNode(n *modelNode, in Input) {
-	isMember := findNode(n.latest, n.name) != nil
+	isMember := n.latest.Node(n.name) != nil
 	for _, other := range m.nodes {
-		if isMember && findNode(n.latest, other.name) == nil && n.admits[other.index] {
+		if isMember && n.latest.Node(other.name) == nil && n.admits[other.index] {
 			m.fatalf("%s admits %s, which its source has removed", n.name, other.name)
 		}
 	}

@@ -37,14 +37,7 @@ func Forced(confirmed, next *schema.Config) bool {
 }
 
 func isMember(c *schema.Config, node string) bool {
-	return len(c.Nodes) == 0 || findNode(c, node) != nil
-}
-
-func findNode(c *schema.Config, name string) *schema.Node {
-	if i := slices.IndexFunc(c.Nodes, func(n *schema.Node) bool { return n.Meta.Name.Name == name }); i >= 0 {
-		return c.Nodes[i]
-	}
-	return nil
+	return len(c.Nodes) == 0 || c.Node(node) != nil
 }
 
 // SameNetwork reports whether two revisions have the same Digest. The parser keeps the pointers of
@@ -125,7 +118,7 @@ func Revoked(confirmed, next *schema.Config) Revocations {
 	out := Revocations{}
 	for _, before := range confirmed.Nodes {
 		name := before.Meta.Name.Name
-		switch after := findNode(next, name); {
+		switch after := next.Node(name); {
 		case after == nil:
 			out[name] = Revocation{Removed: true}
 		case after.PublicKey != "" && after.PublicKey != before.PublicKey:
@@ -138,7 +131,7 @@ func Revoked(confirmed, next *schema.Config) Revocations {
 // For returns the revocations that a node applies to its confirmed revision: those of the others.
 // A node that is no member applies none, because without Node documents it would admit every host.
 func (r Revocations) For(confirmed *schema.Config, node string) Revocations {
-	if findNode(confirmed, node) == nil {
+	if confirmed.Node(node) == nil {
 		return nil
 	}
 

@@ -4,6 +4,7 @@ package changes
 import (
 	"cmp"
 	"fmt"
+	"iter"
 	"reflect"
 	"slices"
 	"strings"
@@ -78,29 +79,46 @@ func Policies(before, after *schema.Config) []string {
 	return out
 }
 
-// compare merges two sorted lists. The parser keeps the pointers of unchanged documents.
+// compare names the documents that differ between two sorted lists.
 func compare[T any](kind string, before, after []*T, name func(*T) schema.Name) Kind {
 	out := Kind{Kind: kind}
 	text := func(d *T) string { return strings.TrimPrefix(name(d).String(), "/") }
 
-	for len(before) > 0 || len(after) > 0 {
+	for was, now := range Pairs(before, after, name) {
 		switch {
-		case len(before) > 0 && len(after) > 0 && before[0] == after[0]:
-			before, after = before[1:], after[1:]
-		case len(after) == 0 || len(before) > 0 && name(before[0]).Compare(name(after[0])) < 0:
-			out.Removed = append(out.Removed, text(before[0]))
-			before = before[1:]
-		case len(before) == 0 || name(before[0]) != name(after[0]):
-			out.Added = append(out.Added, text(after[0]))
-			after = after[1:]
-		default:
-			if !reflect.DeepEqual(before[0], after[0]) && !sameExceptPlaces(reflect.ValueOf(*before[0]), reflect.ValueOf(*after[0])) {
-				out.Changed = append(out.Changed, text(after[0]))
-			}
-			before, after = before[1:], after[1:]
+		case now == nil:
+			out.Removed = append(out.Removed, text(was))
+		case was == nil:
+			out.Added = append(out.Added, text(now))
+		case !reflect.DeepEqual(was, now) && !sameExceptPlaces(reflect.ValueOf(*was), reflect.ValueOf(*now)):
+			out.Changed = append(out.Changed, text(now))
 		}
 	}
 	return out
+}
+
+// Pairs yields the old and the new document of each name in two sorted lists, with nil for one that is
+// missing. It skips a pair with equal pointers, which the parser keeps for unchanged documents.
+func Pairs[T any](before, after []*T, name func(*T) schema.Name) iter.Seq2[*T, *T] {
+	return func(yield func(was, now *T) bool) {
+		before, after := before, after
+		for len(before) > 0 || len(after) > 0 {
+			var was, now *T
+			switch {
+			case len(before) > 0 && len(after) > 0 && (before[0] == after[0] || name(before[0]) == name(after[0])):
+				was, before = before[0], before[1:]
+				now, after = after[0], after[1:]
+			case len(after) == 0 || len(before) > 0 && name(before[0]).Compare(name(after[0])) < 0:
+				was, before = before[0], before[1:]
+			default:
+				now, after = after[0], after[1:]
+			}
+
+			if was != now && !yield(was, now) {
+				return
+			}
+		}
+	}
 }
 
 var placeType = reflect.TypeFor[schema.Place]()

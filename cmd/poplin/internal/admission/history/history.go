@@ -147,6 +147,13 @@ func (l Log) Reverts(kinds []changes.Kind) bool {
 	return removed != "" && slices.ContainsFunc(l, addedThem)
 }
 
+// IsRolledBack reports whether the last accepted revision has a network digest, and was rolled back. A
+// revision with the same digest is not tried again either.
+func IsRolledBack(l Log, network string) bool {
+	i := slices.IndexFunc(l, Entry.wasAccepted)
+	return i >= 0 && l[i].Network == network && l[i].Outcome == RolledBack
+}
+
 func (e Entry) wasAccepted() bool {
 	return e.Outcome != HeldBack && e.Outcome != Rejected && e.Outcome != Refused
 }

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/poplin-net/poplin/cmd/poplin/internal/admission/changes"
 	"github.com/poplin-net/poplin/reconciler/view"
 	"github.com/poplin-net/poplin/schema"
 	"github.com/poplin-net/poplin/schema/text"
@@ -114,19 +115,17 @@ func MayTake(current, next *schema.Config) bool {
 		return true
 	}
 
-	return slices.ContainsFunc(changed(current.Services, next.Services), leavesServiceRanges) ||
-		slices.ContainsFunc(changed(current.Pods, next.Pods), func(p *schema.Pod) bool { return len(p.HostPorts) > 0 })
-}
-
-// changed returns the part of a list of documents from the first to the last one that is new.
-func changed[T any](before, after []*T) []*T {
-	for len(before) > 0 && len(after) > 0 && before[0] == after[0] {
-		before, after = before[1:], after[1:]
+	for _, s := range changes.Pairs(current.Services, next.Services, func(s *schema.Service) schema.Name { return s.Meta.Name }) {
+		if s != nil && leavesServiceRanges(s) {
+			return true
+		}
 	}
-	for len(before) > 0 && len(after) > 0 && before[len(before)-1] == after[len(after)-1] {
-		before, after = before[:len(before)-1], after[:len(after)-1]
+	for _, p := range changes.Pairs(current.Pods, next.Pods, func(p *schema.Pod) schema.Name { return p.Meta.Name }) {
+		if p != nil && len(p.HostPorts) > 0 {
+			return true
+		}
 	}
-	return after
+	return false
 }
 
 // leavesServiceRanges reports whether a Service has other frontends than its cluster IPs.

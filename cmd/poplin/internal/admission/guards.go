@@ -1,4 +1,4 @@
-package revision
+package admission
 
 import (
 	"cmp"
@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/poplin-net/poplin/cmd/poplin/internal/admission/changes"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/admission/history"
 	"github.com/poplin-net/poplin/schema"
 )
 
@@ -17,6 +19,21 @@ const minRemovalLimit = 5
 // "".
 func Check(before, after *schema.Config) string {
 	return cmp.Or(checkLists(before, after), checkRemovals(before, after), checkRoster(before, after), checkNumbers(before, after))
+}
+
+// CheckAfter is Check for a node with a history. Undoing its last step needs no acknowledgement, and
+// neither does removing just what a recent revision has added.
+func CheckAfter(log history.Log, current, next Documents) string {
+	reason := Check(current.Config, next.Config)
+	switch {
+	case reason == "":
+		return ""
+	case log.Returns(current.Digest, next.Digest):
+		return checkRoster(current.Config, next.Config)
+	case log.Reverts(changes.Between(current.Config, next.Config)):
+		return cmp.Or(checkLists(current.Config, next.Config), checkRoster(current.Config, next.Config), checkNumbers(current.Config, next.Config))
+	}
+	return reason
 }
 
 // checkLists returns a reason if a Service or Pod disappears together with a new error in a list.
@@ -65,21 +82,10 @@ const maxMovedNumbers = 3
 // checkNumbers returns a reason if clients of a service would no longer find it,
 // because an automatic address or node port changes.
 func checkNumbers(before, after *schema.Config) string {
-	was, is := before.Services, after.Services
-	for len(was) > 0 && len(is) > 0 && was[0] == is[0] { // most services are unchanged
-		was, is = was[1:], is[1:]
-	}
-	for len(was) > 0 && len(is) > 0 && was[len(was)-1] == is[len(is)-1] {
-		was, is = was[:len(was)-1], is[:len(is)-1]
-	}
-	old := make(map[schema.Name]*schema.Service, len(was))
-	for _, s := range was {
-		old[s.Name] = s
-	}
 	var moved []string
-	for _, s := range is {
-		if o := old[s.Name]; o != nil && o != s && len(s.Automatic) > 0 {
-			moved = append(moved, movedNumbers(o, s, after.Cluster)...)
+	for was, now := range changes.Pairs(before.Services, after.Services, serviceName) {
+		if was != nil && now != nil && len(now.Automatic) > 0 {
+			moved = append(moved, movedNumbers(was, now, after.Cluster)...)
 		}
 	}
 	if len(moved) == 0 {
@@ -163,7 +169,7 @@ func countRemoved(before, after *schema.Config) (removed, total int) {
 	removed = len(removedNames(before.Nodes, after.Nodes, func(n *schema.Node) schema.Name { return n.Meta.Name })) +
 		len(removedNames(before.Subnets, after.Subnets, func(s *schema.Subnet) schema.Name { return s.Meta.Name })) +
 		len(removedNames(before.Pods, after.Pods, func(p *schema.Pod) schema.Name { return p.Meta.Name })) +
-		len(removedNames(before.Services, after.Services, func(s *schema.Service) schema.Name { return s.Meta.Name }))
+		len(removedNames(before.Services, after.Services, serviceName))
 	if after.Cluster.NetworkPolicy.Active() { // turning policies off removes no document
 		removed += len(removedNames(before.Policies, after.Policies, func(p *schema.NetworkPolicy) schema.Name { return p.Meta.Name })) +
 			len(removedNames(before.Namespaces, after.Namespaces, func(n *schema.Namespace) schema.Name { return n.Meta.Name }))
@@ -176,6 +182,8 @@ func countRemoved(before, after *schema.Config) (removed, total int) {
 	}
 	return removed + len(documents), total
 }
+
+func serviceName(s *schema.Service) schema.Name { return s.Meta.Name }
 
 func sliceName(s *schema.EndpointSlice) schema.Name { return s.Meta.Name }
 
@@ -201,20 +209,11 @@ func hasSlice(list []*schema.EndpointSlice, document schema.Name) bool {
 
 // removedNames returns the names in before that are not in after. Both are
 // sorted.
-func removedNames[T comparable](before, after []T, name func(T) schema.Name) []schema.Name {
+func removedNames[T any](before, after []*T, name func(*T) schema.Name) []schema.Name {
 	var removed []schema.Name
-	for _, d := range before {
-		if len(after) > 0 && after[0] == d {
-			after = after[1:]
-			continue
-		}
-		for len(after) > 0 && name(after[0]).Compare(name(d)) < 0 {
-			after = after[1:]
-		}
-		if len(after) == 0 || name(after[0]) != name(d) {
-			removed = append(removed, name(d))
-		} else {
-			after = after[1:]
+	for was, now := range changes.Pairs(before, after, name) {
+		if now == nil {
+			removed = append(removed, name(was))
 		}
 	}
 	return removed

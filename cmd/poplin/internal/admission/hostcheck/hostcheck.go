@@ -1,0 +1,99 @@
+// Package hostcheck is the part of admission that differs from node to node. It is pure: the daemon and
+// `poplin plan` tell it about the host and its containers.
+package hostcheck
+
+import (
+	"slices"
+
+	"github.com/poplin-net/poplin/cmd/poplin/internal/admission/hostfit"
+	"github.com/poplin-net/poplin/cmd/poplin/planner"
+	"github.com/poplin-net/poplin/cmd/poplin/revision"
+	"github.com/poplin-net/poplin/reconciler/policy"
+	"github.com/poplin-net/poplin/schema"
+)
+
+// Check holds back revisions that would harm one host. It must not be used concurrently.
+type Check struct {
+	Node string
+	// Facts returns the facts of the host for a revision, or nil if they are unknown.
+	Facts func(next *schema.Config) *hostfit.Facts
+	// Containers returns inputs with the containers of all nodes. They may be for another revision.
+	Containers func(next *schema.Config) planner.Inputs
+
+	// sizes has the results for the revision last, and for those that it was compared with.
+	last  *schema.Config
+	sizes map[*schema.Config]*policySize
+}
+
+// HoldBack returns why the node must not go from one revision to the next, or "". Both are as parsed,
+// and current is nil at the first start. It asks for facts and containers only if the change can need them.
+func (c *Check) HoldBack(current, next *schema.Config) string {
+	if next != c.last {
+		c.last = next
+		c.sizes = map[*schema.Config]*policySize{}
+	}
+
+	if err := c.checkPolicies(current, next); err != nil {
+		return err.Error()
+	}
+
+	if hostfit.MayTake(current, next) {
+		if facts := c.Facts(next); facts != nil {
+			return hostfit.HoldBack(current, next, c.Node, *facts)
+		}
+	}
+	return ""
+}
+
+// checkPolicies returns an error if the policies of the next revision outgrow the limits of the node.
+func (c *Check) checkPolicies(current, next *schema.Config) error {
+	if !mayGrow(current, next) {
+		return nil
+	}
+
+	in := c.Containers(next)
+	err := c.checkSize(next, in)
+
+	// A node that is beyond the limits already may follow a revision that is a step back. The
+	// step from audit to enforce is none: it would close the isolated pods.
+	closesPods := next.Cluster.NetworkPolicy == schema.PolicyEnforce && current.Cluster.NetworkPolicy != schema.PolicyEnforce
+	if err != nil && !closesPods && c.checkSize(current, in) != nil {
+		return nil
+	}
+	return err
+}
+
+// mayGrow reports whether a change can add grants. The parser keeps the pointers of unchanged documents.
+func mayGrow(current, next *schema.Config) bool {
+	if current == nil || len(next.Policies) == 0 {
+		return false
+	}
+	return current.Cluster != next.Cluster || !slices.Equal(current.Policies, next.Policies) ||
+		!slices.Equal(current.Namespaces, next.Namespaces) || !slices.Equal(current.Pods, next.Pods)
+}
+
+// policySize is the last result of policy.CheckSize for a revision. That takes 0.1 s with 250,000 grants, and
+// the daemon asks every two seconds while it holds a revision back. See BenchmarkRecheck.
+type policySize struct {
+	documents *revision.Revision
+	pods      planner.RuntimePods
+	checked   *revision.Revision // documents, with the containers that err is about
+	err       error
+}
+
+// checkSize is policy.CheckSize for documents and the containers of the inputs.
+func (c *Check) checkSize(documents *schema.Config, in planner.Inputs) error {
+	s := c.sizes[documents]
+	if s == nil {
+		s = &policySize{documents: &revision.Revision{Config: documents}}
+		c.sizes[documents] = s
+	}
+
+	in.Revision = s.documents
+	in.Containers = planner.RestoreLabels(in.Containers, documents)
+	if all := s.pods.AddTo(s.documents, in); all != s.checked {
+		s.err = policy.CheckSize(all.Config, c.Node)
+		s.checked = all
+	}
+	return s.err
+}
