@@ -45,6 +45,11 @@ type Round struct {
 // Settled reports whether the host matches the desired state completely.
 func (r Round) Settled() bool { return r.Err == nil && r.Withheld == 0 && len(r.Conflicts) == 0 }
 
+// Finished reports whether the round has left no operation on objects of a kind undone.
+func (r Round) Finished(kind Kind) bool {
+	return r.Verified && !slices.ContainsFunc(r.Pending, func(op Op) bool { return op.Object().Kind() == kind })
+}
+
 // Engine brings targets to a desired state. It remembers the last desired state
 // that was reached, only to explain why an operation is needed. An Engine must
 // not be used concurrently.
@@ -69,6 +74,9 @@ func NewEngine(targets ...Target) *Engine {
 	}
 	return e
 }
+
+// Fork returns a copy of e whose Plan can be called while e goes on with its rounds. The copy has no targets.
+func (e *Engine) Fork() *Engine { return &Engine{last: e.last, ran: e.ran, pending: e.pending} }
 
 // Observe reads all targets.
 func (e *Engine) Observe(ctx context.Context) (Observation, error) {

@@ -113,16 +113,12 @@ func (b *backendHistory) save() error { return durable.Save(b.dir, durable.Backe
 // overlayBackend is the component that decides which backend and key peers are to use: those
 // that are set up, whatever else has failed.
 type overlayBackend struct {
-	passive
 	o         Options
 	history   *backendHistory
 	publicKey string      // that the WireGuard device uses
 	expiry    *time.Timer // fires when the next former backend expires
 	kick      func()
 }
-
-// Problems implements component. The round reports a backend that cannot be set up.
-func (*overlayBackend) Problems(report.Snapshot) []view.Problem { return nil }
 
 // announced returns the last backend that was set up, or that of the documents if there is none.
 func (b *overlayBackend) announced(c *schema.Cluster) view.Backend {
@@ -132,12 +128,13 @@ func (b *overlayBackend) announced(c *schema.Cluster) view.Backend {
 	return planner.ConfiguredBackend(c, b.o.Node)
 }
 
-// Finish implements finisher.
+// Finish notes the backend and the key that a round has set up.
 func (b *overlayBackend) Finish(snap report.Snapshot) {
 	r, in := snap.LastRound, snap.Inputs
 	cluster, accepted := in.Revision.Config.Cluster, b.history.all()
 
-	if i := slices.IndexFunc(r.Pending, ofKind(reconciler.KindWireGuard)); i >= 0 {
+	isDevice := func(op reconciler.Op) bool { return op.Object().Kind() == reconciler.KindWireGuard }
+	if i := slices.IndexFunc(r.Pending, isDevice); i >= 0 {
 		if device, exists := r.Pending[i].Before.(object.WireGuard); exists {
 			b.publicKey = device.PublicKey // the key may have changed although the port has not
 		}

@@ -184,10 +184,8 @@ func (h *policyHost) apply(t *testing.T, mode schema.PolicyMode, bridgeNF bool) 
 	h.inputs.Revision = next
 	h.inputs.Revision = new(planner.RuntimePods).AddTo(next, h.inputs)
 
-	in := inputs{Inputs: h.inputs, containers: h.containers}
-	in.DockerPorts = nil
-	(&engines{ports: containers.NewPorts()}).addDockerPorts(&in)
-	h.inputs = in.Inputs
+	h.inputs.DockerPorts = nil
+	containers.NewPorts().AddTo(&h.inputs, h.containers)
 	h.converge(t, bridgeNF)
 }
 

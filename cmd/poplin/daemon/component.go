@@ -1,66 +1,125 @@
 package daemon
 
 import (
+	"cmp"
 	"context"
+	"time"
 
 	"golang.org/x/sync/errgroup"
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/containers"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/delivery"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/monitor"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/rollout/runner"
 	"github.com/poplin-net/poplin/cmd/poplin/planner"
 	"github.com/poplin-net/poplin/cmd/poplin/report"
+	"github.com/poplin-net/poplin/reconciler"
+	"github.com/poplin-net/poplin/reconciler/announce"
+	"github.com/poplin-net/poplin/reconciler/listen"
 	"github.com/poplin-net/poplin/reconciler/view"
 )
 
-// component is a part of a node that runs beside the rounds. It may also be a preparer, a
-// finisher or a describer.
-type component interface {
-	// Run works until ctx ends or nothing is left to do. An error stops the daemon.
-	Run(ctx context.Context) error
-	// Problems returns the current problems. Any goroutine may call it, once a round has
-	// computed a desired state.
-	Problems(snap report.Snapshot) []view.Problem
+// component is a part of a node that works beside the rounds. Each of its functions may be nil.
+type component struct {
+	// run works until the context ends or nothing is left to do. An error stops the daemon.
+	run task
+	// prepare gets the desired state of each round before it is applied, and finish its outcome.
+	prepare func(planner.Inputs, planner.Result)
+	finish  func(report.Snapshot)
+
+	// problems and costly are those of a monitor.Source.
+	problems func(report.Snapshot) []view.Problem
+	costly   bool
+	// describe adds to the status. It is called like problems, and must not wait for a round.
+	describe func(*api.Status, report.Snapshot)
 }
 
-// preparer gets the desired state of each round before it is applied.
-type preparer interface {
-	Prepare(in inputs, result planner.Result)
-}
+// connect adds the loop and the components of a running daemon.
+func (n *node) connect(engine *reconciler.Engine) {
+	n.loop = reconciler.NewLoop(engine, n.computeDesired, func(r reconciler.Round) {
+		n.loop.BetweenRounds(func(*reconciler.Engine) { n.finishRound(r) })
+	})
 
-// finisher gets the outcome of each round.
-type finisher interface{ Finish(snap report.Snapshot) }
+	o, t := n.o, n.targets
+	n.gossip = &gossipAgent{o: o, kick: n.kick, restored: n.status.restoreOutcome}
+	n.backend = &overlayBackend{o: o, history: n.saved.backends, publicKey: n.saved.keys.Public(), kick: n.kick}
+	n.firewall = &monitor.Firewall{NFT: t.nft, Linux: t.linux, Log: o.Log}
+	n.denials = monitor.NewDenials(t.nft, o.Log)
 
-// costly marks a component whose Problems reads the host or all documents. See problemCache.
-type costly interface{ costly() }
+	n.live = liveCluster{
+		paths: monitor.NewPaths(n.gossip.snapshot, o.Log, n.kick),
+		readiness: containers.OpenReadiness(containers.ReadinessOptions{
+			Node: o.Node, StateDir: o.StateDir, ExecProbes: o.ExecProbes, Enter: n.engines.Enter, Kick: n.kick, Log: o.Log,
+		}),
+		unserved: &monitor.Unserved{
+			Firewall: n.firewall, LastRound: n.status.snapshot, Held: n.documents.HeldConfig, Kick: n.kick, Log: o.Log,
+		},
+	}
+	n.gatherer.cluster = n.live
+	n.gatherer.noDaemon = false
 
-func (*hostCheck) costly()        {}
-func (*connectionTables) costly() {}
-func (*dockerNetwork) costly()    {}
-func (*pluginContainers) costly() {}
-func (*probes) costly()           {}
-
-// describer adds to the status. It is called like Problems, and must not wait for a round.
-type describer interface {
-	Describe(s *api.Status, snap report.Snapshot)
-}
-
-// implementing returns the components that implement an interface, in order.
-func implementing[T any](components []component) []T {
-	var out []T
-	for _, c := range components {
-		if t, ok := c.(T); ok {
-			out = append(out, t)
+	n.components = n.newComponents()
+	for _, c := range n.components {
+		if c.problems != nil {
+			n.problems.Sources = append(n.problems.Sources, monitor.Source{Problems: c.problems, Costly: c.costly})
 		}
 	}
-	return out
+}
+
+// newComponents returns all components. Status lists problems of one severity in this order, so causes come first.
+func (n *node) newComponents() []component {
+	o, t := n.o, n.targets
+	paths, readiness := n.live.paths, n.live.readiness
+
+	publisher := &publisher{
+		o: o, gossip: n.gossip, backend: n.backend,
+		applied: n.status.appliedRevision, documents: n.documents.State, verdict: n.rollouts.Verdict,
+	}
+	tables := &monitor.ConnectionTables{NFT: t.nft, LastRound: n.status.snapshot, Log: o.Log}
+	owners := monitor.NewAddressOwners(t.nft, o.Log)
+	forged := &monitor.ForgedPackets{NFT: t.nft, LastRound: n.status.snapshot, Log: o.Log}
+
+	outside := &externalAccess{announcer: announce.New(announce.Options{Log: o.Log}), listeners: listen.New(o.Log)}
+	resolver := newResolver(o, n.descriptors)
+	resolver.server.SetIdentifier(n.docker)
+
+	docker := containers.NewDockerNetwork(n.engines, t.nft, n.kick)
+	plugins := containers.NewPluginWatcher(n.engines, n.kick)
+
+	probation := runner.Node{
+		Tick: cmp.Or(o.RolloutTick, time.Second), Kick: n.kick, LastRound: n.status.snapshot, Applied: n.status.appliedRevision,
+		Members: n.gossip.snapshot, PingGossip: n.gossip.ping, PingOverlay: paths.Ping, Upstreams: resolver.upstreams,
+	}
+	relay := delivery.NewRelay(delivery.Options{
+		ConfigDir: o.ConfigDir, Documents: n.documents.Follower, Members: n.gossip.snapshot, Kick: n.kick, Log: o.Log,
+	})
+
+	return []component{
+		{problems: n.host.Problems, costly: true},
+		{problems: n.firewall.Problems, describe: n.firewall.Describe},
+		{run: t.Run, problems: t.Problems, describe: t.Describe},
+		{finish: n.backend.Finish},
+		{prepare: publisher.Prepare, finish: publisher.Finish, problems: publisher.Problems},
+		{run: paths.Run, prepare: paths.Prepare, problems: paths.Problems, describe: paths.Describe},
+		{run: tables.Run, problems: tables.Problems, costly: true},
+		{run: owners.Run, finish: owners.Finish, problems: owners.Problems},
+		{run: forged.Run, describe: forged.Describe},
+		{run: n.denials.Run, prepare: n.denials.Prepare, describe: n.denials.Describe},
+		{run: outside.Run, finish: outside.Finish, problems: outside.Problems},
+		{run: n.live.unserved.Run},
+		{run: resolver.Run, prepare: resolver.Prepare, finish: resolver.Finish, problems: resolver.Problems, describe: resolver.Describe},
+		{run: readiness.Run, problems: readiness.Problems, costly: true},
+		{run: n.engines.Run, problems: func(report.Snapshot) []view.Problem { return n.engines.Problems() }},
+		{prepare: docker.Prepare, finish: docker.Finish, problems: docker.Problems, costly: true},
+		{run: plugins.Run, prepare: plugins.Prepare, problems: plugins.Problems, costly: true},
+		{run: func(ctx context.Context) error { return n.rollouts.Run(ctx, probation) }, finish: n.rollouts.Finish},
+		{run: relay.Run, prepare: relay.Prepare},
+	}
 }
 
 // task runs until the context ends.
 type task func(context.Context) error
-
-// passive is embedded by components that need no goroutine.
-type passive struct{}
-
-func (passive) Run(context.Context) error { return nil }
 
 // runAll runs tasks until ctx ends or one of them fails, and returns the error of that task.
 func runAll(ctx context.Context, tasks ...task) error {

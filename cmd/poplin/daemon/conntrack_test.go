@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/poplin-net/poplin/cmd/poplin/internal/monitor"
 	"github.com/poplin-net/poplin/cmd/poplin/planner"
 	"github.com/poplin-net/poplin/cmd/poplin/report"
 	"github.com/poplin-net/poplin/reconciler/compile"
@@ -44,7 +45,7 @@ func TestLinkLocalFlood(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer target.Close()
-	pods := podNames(report.Snapshot{Inputs: h.inputs, Result: planner.Compute(h.inputs, h.compiler)})
+	pods := monitor.PodNames(report.Snapshot{Inputs: h.inputs, Result: planner.Compute(h.inputs, h.compiler)})
 	for end := time.Now().Add(trafficTimeout); ; { // until the packets have arrived
 		limited, err := target.LimitClients(t.Context(), size, size, func(a netip.Addr) bool { return pods[a] == "default/a" })
 		if limited[from] > 0 {

@@ -1,106 +1,54 @@
 package daemon
 
 import (
-	"maps"
-	"slices"
+	"context"
 
+	"github.com/poplin-net/poplin/cmd/poplin/api"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/containers"
-	"github.com/poplin-net/poplin/cmd/poplin/planner"
-	"github.com/poplin-net/poplin/cmd/poplin/report"
-	"github.com/poplin-net/poplin/overlay/record"
-	"github.com/poplin-net/poplin/reconciler/linux"
-	"github.com/poplin-net/poplin/reconciler/policy"
-	"github.com/poplin-net/poplin/reconciler/view"
-	"github.com/poplin-net/poplin/schema"
+	"github.com/poplin-net/poplin/reconciler"
 )
 
-// engines is the component that follows the containers of all engines.
-type engines struct {
-	*containers.Set
-	plugins *containers.Plugins
-	ports   *containers.Ports
+// newEngines returns the attached containers and those of Docker.
+func newEngines(o Options, saved *savedState, t targets, docker *containers.Docker) *containers.Engines {
+	return containers.NewEngines(containers.Options{
+		Node: o.Node, RunDir: o.RunDir, Attached: saved.attached, Docker: docker, Addresses: saved.addresses, Linux: t.linux, Log: o.Log,
+	})
 }
 
-// newEngines returns the attached containers, and those of other sources.
-func newEngines(o Options, saved *savedState, t targets, others ...containers.Source) *engines {
-	plugins := containers.NewPlugins(saved.attached, t.linux.Inodes, o.RunDir, o.Log)
-	sources := append([]containers.Source{plugins}, others...)
-	return &engines{Set: containers.NewSet(o.Node, saved.addresses, sources...), plugins: plugins, ports: containers.NewPorts()}
-}
-
-// Problems implements component.
-func (e *engines) Problems(report.Snapshot) []view.Problem { return e.Set.Problems() }
-
-// addContainers adds the containers and their network namespaces.
-func (e *engines) addContainers(in *inputs) {
-	in.containers = e.Refresh()
-	e.addDockerPorts(in)
-
-	for _, c := range in.containers {
-		in.Containers = append(in.Containers, c.Input())
-
-		// An attached container stays ready while its namespace is bound again.
-		netns := c.NetnsName()
-		rebinding := in.PodsUp[netns] && in.namespaces[netns] == 0
-		if c.Inode != 0 && (c.Engine == schema.Docker || rebinding) {
-			in.namespaces[netns] = c.Inode
-		}
+// newAttacher connects the requests of plugins to the rounds.
+func (d *Daemon) newAttacher() *containers.Attacher {
+	return &containers.Attacher{
+		Attached: d.saved.attached, Current: d.documents.Current, LastRound: d.status.snapshot, Kick: d.kick,
+		Engines: func() *containers.Engines {
+			if n := d.node.Load(); n != nil {
+				return n.engines
+			}
+			return nil
+		},
+		BetweenRounds: func(f func()) { d.node.Load().loop.BetweenRounds(func(*reconciler.Engine) { f() }) },
 	}
 }
 
-// enterFunc runs fn in the network namespace with a name.
-type enterFunc = func(netns string, fn func() error) error
-
-// enterOr returns a function that enters the namespaces of Docker's containers, and leaves others to enterPod.
-func (e *engines) enterOr(enterPod enterFunc) enterFunc {
-	return func(netns string, fn func() error) error {
-		for _, c := range e.Last() {
-			if c.Engine == schema.Docker && c.NetnsName() == netns {
-				return linux.EnterPath(c.Netns, fn)
-			}
-		}
-		return enterPod(netns, fn)
-	}
+// AttachContainer implements api.Backend.
+func (d *Daemon) AttachContainer(ctx context.Context, c api.Container) (api.ContainerNetwork, error) {
+	return d.attacher.Attach(ctx, c)
 }
 
-// labelFilter selects the labels of containers that other nodes need to know: those by which a
-// Service or a policy selects pods, and those that describe the pod.
-type labelFilter struct {
-	configs  []*schema.Config
-	selected map[string]bool            // the keys in the selectors of Services
-	tested   map[string]map[string]bool // the keys in policies, with their values
+// DetachContainer implements api.Backend.
+func (d *Daemon) DetachContainer(id string) error { return d.attacher.Detach(id) }
+
+// LabelContainer implements api.Backend.
+func (d *Daemon) LabelContainer(id string, labels map[string]string) error {
+	return d.attacher.Label(id, labels)
 }
 
-// apply replaces the labels of the containers by those that one of the revisions needs. Nodes with
-// another revision go by the digests.
-func (f *labelFilter) apply(containers []planner.Container, configs ...*schema.Config) {
-	if len(containers) > 0 && !slices.Equal(configs, f.configs) {
-		f.configs = configs
-		f.selected = map[string]bool{}
-		f.tested = map[string]map[string]bool{}
-		for _, c := range slices.Compact(slices.Clone(configs)) {
-			for key, values := range policy.TestedLabels(c) {
-				maps.Copy(values, f.tested[key])
-				f.tested[key] = values
-			}
-			for _, service := range c.Services {
-				for key := range service.Selector {
-					f.selected[key] = true
-				}
-			}
-		}
-	}
+// LabelsFailed implements api.LabelFailures.
+func (d *Daemon) LabelsFailed(id, cause string) { d.attacher.LabelsFailed(id, cause) }
 
-	for i, c := range containers {
-		needed := map[string]string{}
-		for key, value := range c.Labels {
-			switch {
-			case f.selected[key], planner.DescribesPod(key), f.tested[key][value]:
-				needed[key] = value
-			case f.tested[key] != nil: // a pod with too many bytes of labels would not be published
-				needed[key] = policy.OtherValue
-			}
-		}
-		containers[i].Labels, containers[i].Digests = needed, record.DigestLabels(c.Labels)
-	}
+// Containers implements api.Backend.
+func (d *Daemon) Containers(engine string) ([]api.Container, error) { return d.attacher.List(engine) }
+
+// ContainerNetwork implements api.Backend.
+func (d *Daemon) ContainerNetwork(id string) (api.ContainerNetwork, error) {
+	return d.attacher.Network(id)
 }

@@ -9,7 +9,7 @@ import (
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/admission/history"
-	"github.com/poplin-net/poplin/cmd/poplin/planner"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/delivery"
 	"github.com/poplin-net/poplin/reconciler/discovery"
 	"github.com/poplin-net/poplin/schema"
 )
@@ -22,7 +22,7 @@ func (d *Daemon) Reload(context.Context) error {
 
 // Ack implements api.Backend.
 func (d *Daemon) Ack(revision string) error {
-	if d.rollouts.retry(revision) {
+	if d.rollouts.Retry(revision) {
 		return nil
 	}
 	if err := d.documents.Acknowledge(revision); err != nil {
@@ -37,7 +37,7 @@ func (d *Daemon) History() api.History {
 	revisions := append(history.Log{}, d.documents.History()...) // not null in JSON
 	h := api.History{APIVersion: api.APIVersion, Kind: "History", Node: d.o.Node, Revisions: revisions, Subjects: map[string]string{}}
 
-	agent := d.sync.status()
+	agent := delivery.Status(d.o.ConfigDir)
 	for _, e := range revisions {
 		if subject := agent.Subject(e.Revision); subject != "" {
 			h.Subjects[e.Revision] = subject
@@ -64,7 +64,7 @@ func (d *Daemon) Rekey() error {
 	case d.saved.keys.Public() == "":
 		return errors.New("this node has no WireGuard key: neither it nor a peer uses the backend wireguard")
 	}
-	if n := planner.FindNode(revision.Config, d.o.Node); n != nil && n.PublicKey != "" {
+	if n := revision.Config.Node(d.o.Node); n != nil && n.PublicKey != "" {
 		return fmt.Errorf("%s sets the publicKey of this node: peers would reject another one", n.Place)
 	}
 	if err := d.saved.keys.Renew(); err != nil {

@@ -8,11 +8,15 @@ import (
 	"os/user"
 	"runtime"
 	"strconv"
+	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/containers"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/monitor"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/panics"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/rollout/runner"
 	"github.com/poplin-net/poplin/cmd/poplin/metrics"
 	"github.com/poplin-net/poplin/cmd/poplin/supervisor"
 	"github.com/poplin-net/poplin/overlay/durable"
@@ -25,14 +29,15 @@ var (
 	errNoRevision    = errors.New("the node has no valid revision yet")
 	errNoGossip      = errors.New("gossip has not started yet")
 	errNotConfigured = errors.New("the node is not configured yet")
-	errNoSubnet      = errors.New("the node has no subnet yet; `poplin status` says why")
 )
 
 // Daemon runs Poplin on one node.
 type Daemon struct {
 	*process
-	started time.Time
-	summary atomic.Pointer[roundSummary]
+	started  time.Time
+	attacher *containers.Attacher
+	planning sync.Mutex // one plan at a time, because each takes as much memory as a start
+	summary  atomic.Pointer[roundSummary]
 	// node is nil until there is a revision: the targets need the name of its cluster.
 	node atomic.Pointer[node]
 	// newEngine is reconciler.NewEngine, except in tests that make operations fail.
@@ -45,8 +50,7 @@ type process struct {
 	documents   *documents
 	saved       *savedState
 	host        *hostCheck
-	sync        *syncAgent
-	rollouts    *rollouts
+	rollouts    *runner.Runner
 	status      statusRecorder
 	notifier    supervisor.Notifier
 	descriptors *supervisor.Descriptors
@@ -67,10 +71,12 @@ func New(o Options) (*Daemon, error) {
 		process: &process{o: o, saved: saved, host: &hostCheck{o: o}, descriptors: supervisor.OpenDescriptors(o.Log)},
 		started: time.Now(), newEngine: reconciler.NewEngine,
 	}
-	d.sync = &syncAgent{configDir: o.ConfigDir}
 	d.documents = newDocuments(o, d.kick, d.notifier.Ready)
-	d.rollouts = &rollouts{o: o, documents: d.documents, wake: d.documents.changes}
+	d.rollouts = runner.New(runner.Options{
+		Node: o.Node, StateDir: o.StateDir, ConfigDir: o.ConfigDir, Documents: d.documents.Follower, Wake: d.documents.changes, Log: o.Log,
+	})
 	d.documents.SetHostCheck(d.newHostCheck().HoldBack)
+	d.attacher = d.newAttacher()
 	d.metrics = metrics.New(d.readMetrics)
 	return d, nil
 }
@@ -89,7 +95,7 @@ func (d *Daemon) Run(ctx context.Context) error {
 	}
 	d.documents.deferCollection()
 	d.documents.Restore()
-	if err := d.rollouts.restore(); err != nil {
+	if err := d.rollouts.Restore(); err != nil {
 		return errors.Join(err, listener.Close())
 	}
 	defer d.documents.Save()
@@ -119,7 +125,9 @@ func (d *Daemon) runNode(ctx context.Context) error {
 
 	n.connect(d.newEngine(n.targets.all()...))
 	d.node.Store(n)
-	return runAll(ctx, n.run, func(ctx context.Context) error { return d.publishHealth(ctx, n) })
+
+	health := monitor.Health{Status: d.pollProblems, Announce: n.gossip.announceHealth, Log: d.o.Log}
+	return runAll(ctx, n.run, health.Run)
 }
 
 // Once applies the documents without gossip and returns. It needs pinned subnets

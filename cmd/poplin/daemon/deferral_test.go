@@ -156,10 +156,10 @@ func TestRuntimePodsKeepFallback(t *testing.T) {
 	in.Node = "node-1"
 	in.Containers[0].Namespace, in.Containers[0].Name, in.Containers[0].Engine = "default", "app-node-1", "podman"
 
-	var caches inputCaches
+	var caches caches
 	for _, next := range []*revision.Revision{r, {Config: r.Config, Digest: r.Digest}} {
-		in.Revision = caches.deferral.apply(next, in.Node)
-		got := caches.runtimePods.AddTo(in.Revision, in)
+		in.Revision = caches.deferral.Apply(next, in.Node).Revision
+		got := caches.pods.AddTo(in).Revision
 		if got.Fallback != next.Fallback || len(got.Config.Pods) != len(r.Config.Pods)+1 {
 			t.Errorf("fallback %p, want %p; %d pods", got.Fallback, next.Fallback, len(got.Config.Pods))
 		}

@@ -177,7 +177,7 @@ func (n faultyNode) awaitUnserved() {
 func (n faultyNode) published() (backend, key string) {
 	running := n.node.Load()
 	running.loop.BetweenRounds(func(*reconciler.Engine) {
-		b := implementing[*overlayBackend](running.components)[0]
+		b := running.backend
 		if key = b.publicKey; b.history.Announced != nil {
 			backend = b.history.Announced.Kind
 		}

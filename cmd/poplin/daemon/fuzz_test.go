@@ -6,9 +6,10 @@ import (
 	"testing"
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/containers"
 	"github.com/poplin-net/poplin/cmd/poplin/planner"
+	"github.com/poplin-net/poplin/cmd/poplin/revision"
 	"github.com/poplin-net/poplin/overlay/durable"
-	"github.com/poplin-net/poplin/reconciler"
 	"github.com/poplin-net/poplin/reconciler/compile"
 	"github.com/poplin-net/poplin/schema"
 )
@@ -65,9 +66,9 @@ spec: {clusterIP: 10.96.0.20, selector: {app: web}, ports: [{port: 80}]}
 				Node: "node-1", PodAddresses: addresses, RunDir: "/run/poplin",
 				Underlay: compile.Underlay{Link: "eth0", Addresses: []netip.Addr{netip.MustParseAddr("192.0.2.1")}, MTU: 1500},
 			},
-			Revision: next, Backends: backends.all(), DNSAddresses: history.addresses(), Health: lastHealth(Options{Node: "node-1", StateDir: dir}, nil, next),
+			Revision: next, Backends: backends.all(), DNSAddresses: history.addresses(), Health: containers.LastHealth(dir, next.Config.Pods, nil),
 		}
-		plan, err := planWithoutDaemon(localState{lastGood: next, inputs: in, observed: reconciler.Observation{}})
+		plan, err := savedNode{current: in, next: in, parsed: next, accepted: []*revision.Revision{next}}.plan()
 		if err != nil || len(plan.Operations) == 0 {
 			t.Fatalf("%+v: %v", plan, err)
 		}

@@ -41,7 +41,7 @@ func readHost(ctx context.Context, t targets, o Options, r *revision.Revision) (
 // findUnderlay returns this node's underlay link and addresses. --underlay takes
 // precedence, then the Node document's addresses, then the default route.
 func findUnderlay(ctx context.Context, t *linux.Target, o Options, r *revision.Revision) (compile.Underlay, error) {
-	node := cmp.Or(planner.FindNode(r.Config, o.Node), &schema.Node{})
+	node := cmp.Or(r.Config.Node(o.Node), &schema.Node{})
 	choice := o.Underlay
 	if choice == "" && len(node.Addresses) > 0 {
 		choice = node.Addresses[0].String()

@@ -15,7 +15,6 @@ import (
 
 // hostCheck is the component that compares the documents with the host.
 type hostCheck struct {
-	passive
 	o      Options
 	reader hostfacts.Reader
 }
@@ -29,7 +28,7 @@ func (h *hostCheck) facts() hostfit.Facts {
 	return facts
 }
 
-// Problems implements component.
+// Problems implements component.problems.
 func (h *hostCheck) Problems(snap report.Snapshot) []view.Problem {
 	return h.check(snap.Inputs.Revision.Config)
 }
@@ -63,28 +62,15 @@ func (d *Daemon) containersFor(next *schema.Config) planner.Inputs {
 	if err != nil { // the revision may be the one that repairs this
 		d.o.Log.Warn("the size of the policies is checked without containers", "error", err)
 	}
-	return local.inputs
+	return local.next
 }
 
 // factsFor returns the facts of the host, with what its firewall does to the new ports of a revision.
 func (d *Daemon) factsFor(next *schema.Config) *hostfit.Facts {
 	facts := d.host.facts()
-	facts.Protected = d.sync.resolve(append(d.knownConfigs(), next)...)
+	facts.Protected = d.rollouts.Protected(next)
 	if n, snap := d.node.Load(), d.status.snapshot(); n != nil && snap.Inputs.Revision != nil {
-		facts.Blocked = blockedPorts(n.targets, snap, next)
+		facts.Blocked = n.firewall.BlockedPorts(snap, next)
 	}
 	return &facts
-}
-
-// knownConfigs returns the confirmed revision and the pending one, as far as they exist.
-func (d *Daemon) knownConfigs() []*schema.Config {
-	var out []*schema.Config
-	progress := d.documents.Progress()
-	if progress.Confirmed != nil {
-		out = append(out, progress.Confirmed.Config)
-	}
-	if progress.Pending != nil {
-		out = append(out, progress.Pending.Config)
-	}
-	return out
 }

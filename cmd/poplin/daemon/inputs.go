@@ -5,9 +5,10 @@ import (
 	"net/netip"
 
 	"github.com/poplin-net/poplin/cmd/poplin/internal/containers"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/monitor"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/rollout/runner"
 	"github.com/poplin-net/poplin/cmd/poplin/planner"
 	"github.com/poplin-net/poplin/cmd/poplin/report"
-	"github.com/poplin-net/poplin/cmd/poplin/revision"
 	"github.com/poplin-net/poplin/overlay/durable"
 	"github.com/poplin-net/poplin/overlay/membership"
 	"github.com/poplin-net/poplin/reconciler"
@@ -57,15 +58,15 @@ func loadState(o Options) (*savedState, error) {
 }
 
 // addAddresses adds the addresses that pods and the DNS server have and had.
-func (s *savedState) addAddresses(in *inputs) {
+func (s *savedState) addAddresses(in *inputs, r runner.Allowed) {
 	in.PodAddresses = s.addresses
 	in.AddressHistory = s.addressHistory
 	in.Released = s.released
 
-	confirmed := confirmedCluster(in.Revision).DNS.Addresses
+	confirmed := r.ConfirmedCluster().DNS.Addresses
 	in.dns = s.dns.update(in.namespaces, confirmed)
 	in.DNSAddresses = in.dns.addresses()
-	if in.Revision.Fallback != nil { // a container that starts now gets them, too
+	if r.Fallback != nil { // a container that starts now gets them, too
 		in.DNSAddresses = sortedAddresses(in.DNSAddresses, confirmed)
 	}
 }
@@ -75,7 +76,6 @@ type inputs struct {
 	planner.Inputs
 	// namespaces has the inodes of the network namespaces of pods and containers, by name.
 	namespaces map[string]uint64
-	containers []containers.Container
 	dns        dnsHistory
 }
 
@@ -83,7 +83,7 @@ type inputs struct {
 type cluster interface {
 	// addPeers adds what is known about the other nodes.
 	addPeers(in *planner.Inputs)
-	// addHealth adds what is known about the health of this node and its pods.
+	// addHealth adds what is known about the health of this node and its pods. It may run during a round.
 	addHealth(in *inputs)
 }
 
@@ -93,93 +93,89 @@ type gatherer struct {
 	o       Options
 	targets targets
 	saved   *savedState
-	engines *engines
+	engines *containers.Engines
 	// cluster is nil for --once, where only the documents describe the cluster.
 	cluster  cluster
 	noDaemon bool
 
-	pods   podOutcome // of the last round
-	caches inputCaches
+	pods  podOutcome // of the last round
+	links *reconciler.Share
 }
 
-// inputCaches keep the cost of a round in proportion to the change.
-type inputCaches struct {
-	links       *reconciler.Share
-	labels      labelFilter
-	deferral    deferral
-	runtimePods planner.RuntimePods
+// reading has inputs in which documents and containers are still apart.
+type reading struct {
+	apart   inputs
+	cluster cluster
 }
 
-// gather returns the inputs for the revision next, on a node that follows current. It changes
-// neither the host nor the state directory.
-func (g *gatherer) gather(ctx context.Context, current, next *revision.Revision, observed reconciler.State) (inputs, error) {
-	next = g.caches.deferral.apply(next, g.o.Node)
-
-	host, err := readHost(ctx, g.targets, g.o, next)
+// read returns all that rounds change, for a revision. It changes neither the host nor the state directory.
+func (g *gatherer) read(ctx context.Context, r runner.Allowed, observed reconciler.State) (reading, error) {
+	host, err := readHost(ctx, g.targets, g.o, r.Revision)
 	if err != nil {
-		return inputs{}, err
+		return reading{}, err
 	}
 	host.PublicKey = g.saved.keys.Public()
 
-	if g.caches.links == nil {
-		g.caches.links = reconciler.NewShare(reconciler.KindLink)
+	if g.links == nil {
+		g.links = reconciler.NewShare(reconciler.KindLink)
 	}
-	in := inputs{
-		Inputs: planner.Inputs{
-			Host: host, Revision: next, Observed: observed, Links: g.caches.links.Select(observed),
-			Gossip: g.cluster != nil, NoDaemon: g.noDaemon, DockerDrops: g.targets.forward.Dropping(),
-			PodsUp: g.pods.up, PodsFailed: g.pods.failed,
-		},
-		namespaces: g.targets.linux.Namespaces(),
-	}
+	in := inputs{Inputs: planner.Inputs{
+		Host: host, Revision: r.Revision, Observed: observed, Links: g.links.Select(observed),
+		Gossip: g.cluster != nil, NoDaemon: g.noDaemon, DockerDrops: g.targets.forward.Dropping(),
+		PodsUp: g.pods.up, PodsFailed: g.pods.failed,
+	}}
 
-	g.engines.addContainers(&in)
-	g.saved.addAddresses(&in)
+	in.namespaces = g.engines.AddTo(&in.Inputs)
+	g.saved.addAddresses(&in, r)
 
 	if in.Gossip {
 		g.cluster.addPeers(&in.Inputs)
 		in.Backends = g.saved.backends.all()
 	}
-	g.caches.labels.apply(in.Containers, current.Config, next.Config)
+	return reading{in, g.cluster}, nil
+}
 
-	in.Revision = g.caches.runtimePods.AddTo(next, in.Inputs)
+// complete turns the containers of all nodes into pods, and adds the health of those of this node. That takes
+// long in a large cluster, so a plan does it while rounds go on.
+func (r reading) complete(pods *containers.Pods) inputs {
+	in := r.apart
+	in.Inputs = pods.AddTo(in.Inputs)
 	if in.Gossip {
-		g.cluster.addHealth(&in)
+		r.cluster.addHealth(&in)
 	}
-	return in, nil
+	return in
 }
 
 // liveCluster is the cluster as a running daemon sees it.
 type liveCluster struct {
-	paths     *paths
-	readiness *readiness
-	unserved  *unservedAddresses
+	paths     *monitor.Paths
+	readiness *containers.Readiness
+	unserved  *monitor.Unserved
 }
 
-func (c liveCluster) addPeers(in *planner.Inputs) { c.paths.addPeers(in) }
+func (c liveCluster) addPeers(in *planner.Inputs) { c.paths.AddPeers(in) }
 
 func (c liveCluster) addHealth(in *inputs) {
-	c.readiness.addHealth(in)
-	in.Unserved = c.unserved.list()
+	in.Health = c.readiness.Health(in.Revision.Config.PodsOn(in.Node), in.namespaces)
+	in.Unserved = c.unserved.List()
 }
 
 // refresh updates the snapshot of a round for reports: gossip and probes continue between rounds.
 func (c liveCluster) refresh(snap *report.Snapshot) {
-	members := c.paths.members(snap.Inputs.Revision.Config)
+	members := c.paths.Members(snap.Inputs.Revision.Config)
 	snap.Updating = snap.Updating || !membership.SameSnapshot(members, snap.Inputs.Members)
 	snap.Inputs.Members = members
-	snap.Inputs.Health = c.readiness.prober.Results()
+	snap.Inputs.Health = c.readiness.Probed()
 }
 
 // savedCluster is the cluster as the state directory has it.
 type savedCluster struct {
-	o       Options
-	members membership.Snapshot
-	current *revision.Revision
+	stateDir string
+	members  membership.Snapshot
 }
 
 func (c savedCluster) addPeers(in *planner.Inputs) { in.Members = c.members }
 
 func (c savedCluster) addHealth(in *inputs) {
-	in.Health = lastHealth(c.o, in.namespaces, new(planner.RuntimePods).AddTo(c.current, in.Inputs), in.Revision)
+	in.Health = containers.LastHealth(c.stateDir, in.Revision.Config.PodsOn(in.Node), in.namespaces)
 }

@@ -6,8 +6,8 @@ import (
 	"slices"
 	"sync"
 
+	"github.com/poplin-net/poplin/cmd/poplin/internal/rollout/runner"
 	"github.com/poplin-net/poplin/cmd/poplin/planner"
-	"github.com/poplin-net/poplin/cmd/poplin/revision"
 	"github.com/poplin-net/poplin/overlay/gossip"
 	"github.com/poplin-net/poplin/overlay/ledger"
 	"github.com/poplin-net/poplin/overlay/membership"
@@ -24,10 +24,9 @@ type gossipAgent struct {
 	// restored gets what the node published before the daemon started.
 	restored func(record.Info)
 
-	mu       sync.Mutex
-	agent    *membership.Agent
-	stop     func()
-	deferral deferral
+	mu    sync.Mutex
+	agent *membership.Agent
+	stop  func()
 	// announced is the last announcement of a round, or nil. health changes between rounds, too.
 	announced *membership.Announcement
 	health    record.Health
@@ -35,11 +34,10 @@ type gossipAgent struct {
 
 // configure passes the settings of the documents to the agent, and starts it if
 // necessary.
-func (m *gossipAgent) configure(ctx context.Context, r *revision.Revision, underlay []netip.Addr) error {
+func (m *gossipAgent) configure(ctx context.Context, r runner.Allowed, underlay []netip.Addr) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 
-	r = m.deferral.apply(r, m.o.Node)
 	bind := gossipBinding(r.Config, m.o, underlay)
 	isNew := m.agent == nil
 	if isNew {
@@ -148,7 +146,7 @@ func gossipBinding(c *schema.Config, o Options, underlay []netip.Addr) gossip.Bi
 		Address:   netip.AddrPortFrom(underlay[0], c.Cluster.Gossip.Port),
 		Encrypted: c.Cluster.Gossip.Encrypted || !o.UnencryptedGossip, Profile: c.Cluster.Gossip.Profile,
 	}
-	if n := planner.FindNode(c, o.Node); n != nil {
+	if n := c.Node(o.Node); n != nil {
 		b.Advertise = n.Advertise
 		// The first underlay address has the family of the tunnels.
 		for _, a := range underlay {
@@ -176,8 +174,8 @@ func encryptionProblems(o Options, c *schema.Cluster) []view.Problem {
 
 // membershipSettings returns the documents' settings for the membership agent. On probation
 // the node claims nothing in new pod ranges, but accepts the claims of nodes that do.
-func membershipSettings(r *revision.Revision, self string) membership.Settings {
-	c, confirmed := r.Config, confirmedCluster(r)
+func membershipSettings(r runner.Allowed, self string) membership.Settings {
+	c, confirmed := r.Config, r.ConfirmedCluster()
 	s := membership.Settings{
 		Policy: ledger.Policy{
 			PodCIDRs:         confirmed.PodCIDRs,

@@ -28,7 +28,7 @@ func (d *Daemon) serveMetrics(ctx context.Context) error {
 // readMetrics returns the state of this node for a scrape.
 func (d *Daemon) readMetrics() metrics.Node {
 	if n := d.node.Load(); n != nil {
-		n.denials.refresh(context.Background())
+		n.denials.Refresh(context.Background())
 	}
 
 	snap := d.status.snapshot()

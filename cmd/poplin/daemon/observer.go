@@ -74,6 +74,18 @@ func (d *Daemon) BriefExplainService(ctx context.Context, namespace, name string
 	return report.Service(snap, wanted, reconciler.State{}, counts)
 }
 
+// Policies implements api.PolicyReporter.
+func (d *Daemon) Policies(ctx context.Context) (api.Policies, error) {
+	n, err := d.configured()
+	if err != nil {
+		return api.Policies{}, err
+	}
+
+	p := report.Policies(d.status.snapshot())
+	n.denials.List(ctx, &p)
+	return p, nil
+}
+
 func compareServiceName(s *services.Service, name schema.Name) int {
 	return s.Document.Meta.Name.Compare(name)
 }

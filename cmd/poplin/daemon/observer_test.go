@@ -12,12 +12,15 @@ import (
 	"github.com/google/go-cmp/cmp/cmpopts"
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/monitor"
+	"github.com/poplin-net/poplin/cmd/poplin/report"
 	"github.com/poplin-net/poplin/reconciler"
 	"github.com/poplin-net/poplin/reconciler/hosttest"
+	"github.com/poplin-net/poplin/reconciler/view"
 )
 
 // TestObserverDoesNotWaitForRounds asks a daemon while a round has its lock. Components that
-// report problems may wait for the locks of targets, so one of them is locked, too.
+// report problems may wait for the locks of targets, so the next test checks that they are not asked.
 func TestObserverDoesNotWaitForRounds(t *testing.T) {
 	hosttest.NeedTUN(t)
 	if !hosttest.Fresh(t) {
@@ -36,10 +39,6 @@ func TestObserverDoesNotWaitForRounds(t *testing.T) {
 
 	running := n.node.Load()
 	running.loop.BetweenRounds(func(*reconciler.Engine) {
-		filters := implementing[*firewall](running.components)[0]
-		filters.mu.Lock()
-		defer filters.mu.Unlock()
-
 		answered := make(chan error, 1)
 		go func() { answered <- askObserver(t.Context(), n.Daemon, full) }()
 
@@ -78,4 +77,21 @@ func askObserver(ctx context.Context, o api.Observer, full api.ServiceExplanatio
 		return fmt.Errorf("explanation: %v (-full +brief):\n%s", err, diff)
 	}
 	return nil
+}
+
+func TestBriefStatusWaitsForTheFirstReading(t *testing.T) {
+	n := new(node)
+	n.problems.Sources = []monitor.Source{{Problems: func(report.Snapshot) []view.Problem { return nil }}}
+	isInSync := func() bool {
+		s := api.Status{InSync: true}
+		n.addComponents(&s, report.Snapshot{}, statusBrief)
+		return s.InSync
+	}
+
+	if isInSync() {
+		t.Error("in sync before any component was asked")
+	}
+	if n.problems.Read(report.Snapshot{}, 0); !isInSync() {
+		t.Error("not in sync after the components were asked")
+	}
 }

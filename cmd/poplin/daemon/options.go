@@ -4,9 +4,10 @@
 // A Daemon has what exists without documents. With the first revision it opens a node,
 // which has three parts:
 //
-//   - a gatherer (inputs.go), whose one function reads the inputs of rounds and plans;
+//   - a gatherer (inputs.go), which reads the inputs of rounds and plans;
 //   - the round (round.go), which computes the desired state for the reconciler;
-//   - a list of components (node.go), which run beside the rounds and report problems.
+//   - a list of components (component.go), which run beside the rounds and report problems. Most are
+//     in the folders of their stages, below cmd/poplin/internal.
 //
 // explain.go, plan.go and status.go answer API requests with the help of package report.
 package daemon

@@ -15,15 +15,16 @@ import (
 	"github.com/poplin-net/poplin/schema"
 )
 
-const codePeerKeyMismatch record.ProblemCode = "peer-key-mismatch"
+// The codes of problems that the outcome of a revision depends on.
+const (
+	codePeerKeyMismatch   record.ProblemCode = "peer-key-mismatch"
+	codePodSubnetMissing  record.ProblemCode = "pod-subnet-missing"
+	codePodAddressOutside record.ProblemCode = "pod-address-outside-subnets"
+)
 
 // applied reports whether a round has left none of the matching operations undone.
 func applied(r reconciler.Round, matches func(reconciler.Op) bool) bool {
 	return r.Verified && !slices.ContainsFunc(r.Pending, matches)
-}
-
-func ofKind(kind reconciler.Kind) func(reconciler.Op) bool {
-	return func(op reconciler.Op) bool { return op.Object().Kind() == kind }
 }
 
 // podOutcome says which pods have their interface after a round, by their network namespaces.

@@ -26,17 +26,17 @@ type externalAccess struct {
 	neighbourChanges int // number of rounds that added or changed proxy neighbour entries
 }
 
-// Run implements component.
+// Run implements component.run.
 func (e *externalAccess) Run(ctx context.Context) error {
 	return runAll(ctx, e.announcer.Run, e.listeners.Run)
 }
 
-// Problems implements component.
+// Problems implements component.problems.
 func (e *externalAccess) Problems(report.Snapshot) []view.Problem {
 	return closedSocketProblems(e.listeners.Problems())
 }
 
-// Finish implements finisher. It announces and listens as the result of a round says.
+// Finish implements component.finish. It announces and listens as the result of a round says.
 func (e *externalAccess) Finish(snap report.Snapshot) {
 	r, in, result := snap.LastRound, snap.Inputs, snap.Result
 	for _, op := range r.Done {

@@ -81,17 +81,3 @@ func TestAddressesToAnnounce(t *testing.T) {
 		t.Error("with a failed peer the addresses are not contested")
 	}
 }
-
-func TestDisabledProbeProblems(t *testing.T) {
-	config := &schema.Config{Pods: []*schema.Pod{
-		{Meta: schema.Meta{Name: schema.Name{Namespace: "default", Name: "here"}}, NodeName: "node-1", Probes: []schema.Probe{{Exec: []string{"true"}}}},
-		{Meta: schema.Meta{Name: schema.Name{Namespace: "default", Name: "there"}}, NodeName: "node-2", Probes: []schema.Probe{{Exec: []string{"true"}}}},
-	}}
-	got := disabledProbeProblems(Options{Node: "node-1"}, config)
-	if len(got) != 1 || !strings.Contains(got[0].What, "default/here") || !strings.Contains(got[0].Remedy, "POPLIN_EXEC_PROBES=true") {
-		t.Errorf("got %v", got)
-	}
-	if got := disabledProbeProblems(Options{Node: "node-1", ExecProbes: true}, config); len(got) > 0 {
-		t.Errorf("with --exec-probes: %v", got)
-	}
-}

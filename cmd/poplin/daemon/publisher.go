@@ -3,6 +3,7 @@ package daemon
 import (
 	"time"
 
+	"github.com/poplin-net/poplin/cmd/poplin/internal/delivery"
 	"github.com/poplin-net/poplin/cmd/poplin/planner"
 	"github.com/poplin-net/poplin/cmd/poplin/report"
 	"github.com/poplin-net/poplin/cmd/poplin/revision"
@@ -13,25 +14,28 @@ import (
 
 // publisher is the component that tells the other nodes about this one.
 type publisher struct {
-	passive
-	*process
+	o       Options
 	gossip  *gossipAgent
 	backend *overlayBackend
+
+	applied   func() (_ *revision.Revision, unapplied string)
+	documents func() revision.State
+	verdict   func() record.Verdict
 }
 
-// Problems implements component.
+// Problems implements component.problems.
 func (p *publisher) Problems(snap report.Snapshot) []view.Problem {
 	return encryptionProblems(p.o, snap.Inputs.Revision.Config.Cluster)
 }
 
-// Prepare implements preparer. Peers learn of a pod's end before it loses its network.
-func (p *publisher) Prepare(in inputs, result planner.Result) { p.publish(in.Inputs, result) }
+// Prepare implements component.prepare. Peers learn of a pod's end before it loses its network.
+func (p *publisher) Prepare(in planner.Inputs, result planner.Result) { p.publish(in, result) }
 
-// Finish implements finisher. Peers learn of a revision, a backend and a key after they are applied.
+// Finish implements component.finish. Peers learn of a revision, a backend and a key after they are applied.
 func (p *publisher) Finish(snap report.Snapshot) { p.publish(snap.Inputs, snap.Result) }
 
 func (p *publisher) publish(in planner.Inputs, result planner.Result) {
-	tried, unapplied := p.status.appliedRevision()
+	tried, unapplied := p.applied()
 	if tried == nil {
 		tried, unapplied = in.Revision, "its daemon is starting"
 	}
@@ -44,13 +48,13 @@ func (p *publisher) publish(in planner.Inputs, result planner.Result) {
 			Backend:  backend, PublicKey: p.backend.publicKey, MTU: result.MTU, Broken: record.ListBroken(in.Broken, len(result.View.Peers)),
 			Revision: tried.ID, Digest: tried.Digest, Unapplied: unapplied, HasHostPods: true,
 			Pools: result.View.Self.Pools, Unserved: result.View.Self.Unserved,
-			Rollout: p.rollouts.verdict(), Delivery: report.SyncDelivery(p.sync.status(), time.Now()), Release: p.o.Version,
+			Rollout: p.verdict(), Delivery: report.SyncDelivery(delivery.Status(p.o.ConfigDir), time.Now()), Release: p.o.Version,
 		},
 		NeedsDaemon: planner.NeedsDaemon(backend, result.Host),
 		Pods:        planner.PublishedPods(in, result.View.Self.Pods),
 	}
 
-	docs := p.documents.State()
+	docs := p.documents()
 	if offered := docs.Source.Tree.Label(); offered != tried.ID {
 		a.Delivery.Offered = offered
 	}

@@ -7,7 +7,6 @@ import (
 
 	"github.com/poplin-net/poplin/cmd/poplin/internal/panics"
 	"github.com/poplin-net/poplin/reconciler"
-	"github.com/poplin-net/poplin/reconciler/compile"
 	"github.com/poplin-net/poplin/reconciler/wake"
 )
 
@@ -25,10 +24,7 @@ func (n *node) runRounds(ctx context.Context) error {
 			return err
 		}
 
-		n.loop.BetweenRounds(func(*reconciler.Engine) { // the caches may be updated in part
-			n.compiler = compile.New()
-			n.gatherer.caches = inputCaches{}
-		})
+		n.loop.BetweenRounds(func(*reconciler.Engine) { n.caches = caches{} }) // they may be updated in part
 
 		failed := reconciler.Round{Err: err, Started: time.Now()}
 		n.status.recordRound(failed)

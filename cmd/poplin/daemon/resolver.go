@@ -11,6 +11,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/monitor"
 	"github.com/poplin-net/poplin/cmd/poplin/planner"
 	"github.com/poplin-net/poplin/cmd/poplin/report"
 	"github.com/poplin-net/poplin/reconciler/compile"
@@ -41,7 +42,7 @@ func newResolver(o Options, store listen.Store) *resolver {
 	return r
 }
 
-// Run implements component. It serves until ctx ends.
+// Run implements component.run. It serves until ctx ends.
 func (r *resolver) Run(ctx context.Context) error {
 	var group errgroup.Group
 	group.Go(func() error { return r.resolved.Run(ctx) })
@@ -49,28 +50,37 @@ func (r *resolver) Run(ctx context.Context) error {
 	return group.Wait()
 }
 
-// Prepare implements preparer.
-func (r *resolver) Prepare(in inputs, result planner.Result) {
+// Prepare implements component.prepare.
+func (r *resolver) Prepare(in planner.Inputs, result planner.Result) {
 	r.configure(in.Revision.Config.Cluster, result)
 }
 
-// Finish implements finisher.
+// Finish implements component.finish.
 func (r *resolver) Finish(snap report.Snapshot) { r.update(snap.Inputs, snap.Result) }
 
-// Describe implements describer.
+// upstreams returns the nameservers to which the server forwards.
+func (r *resolver) upstreams() []netip.AddrPort {
+	var out []netip.AddrPort
+	for _, u := range r.server.Stats().Upstreams {
+		out = append(out, u.Address)
+	}
+	return out
+}
+
+// Describe implements component.describe.
 func (r *resolver) Describe(s *api.Status, snap report.Snapshot) {
 	status, _ := r.status(snap.Inputs.Revision.Config.Cluster)
 	s.DNS = &status
 }
 
-// Problems implements component.
+// Problems implements component.problems.
 func (r *resolver) Problems(snap report.Snapshot) []view.Problem {
 	status, out := r.status(snap.Inputs.Revision.Config.Cluster)
 	for _, a := range status.Ignored {
 		out = append(out, view.Problem{
 			Code: "dns-client-ignored", Subject: "address " + a.String(),
 			What: fmt.Sprintf("DNS queries of %s are ignored for up to %s: they arrived faster than the server could read them",
-				describeClient(snap, a), dns.FloodPause),
+				monitor.DescribeClient(snap, a), dns.FloodPause),
 			Remedy: "poplin run --dns-rate limits the queries of each client",
 		})
 	}

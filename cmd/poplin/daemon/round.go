@@ -7,9 +7,9 @@ import (
 	"slices"
 	"time"
 
+	"github.com/poplin-net/poplin/cmd/poplin/internal/rollout/runner"
 	"github.com/poplin-net/poplin/cmd/poplin/planner"
 	"github.com/poplin-net/poplin/cmd/poplin/report"
-	"github.com/poplin-net/poplin/cmd/poplin/revision"
 	"github.com/poplin-net/poplin/overlay/durable"
 	"github.com/poplin-net/poplin/overlay/membership"
 	"github.com/poplin-net/poplin/reconciler"
@@ -23,17 +23,19 @@ const saveRetryDelay = 5 * time.Second
 
 // computeDesired is the first half of a round. The reconciler applies its result.
 func (n *node) computeDesired(ctx context.Context, observed reconciler.Observation) (reconciler.Desired, error) {
-	current, err := n.beginRound(ctx)
+	allowed, err := n.beginRound(ctx)
 	if err != nil {
 		return reconciler.Desired{}, err
 	}
 
-	in, err := n.gatherer.gather(ctx, current, current, observed.State)
+	read, err := n.gatherer.read(ctx, allowed, observed.State)
 	if err != nil {
 		return reconciler.Desired{}, err
 	}
 
-	n.setContainerNamespaces(in.containers)
+	in := read.complete(&n.caches.pods)
+
+	n.engines.Bind()
 	n.saveDNSHistory(in.dns)
 	keyProblems := n.ensureKey(&in.Inputs)
 	result := n.computeAndSaveAddresses(&in.Inputs)
@@ -41,8 +43,13 @@ func (n *node) computeDesired(ctx context.Context, observed reconciler.Observati
 	n.saved.released = result.Released
 	result.Problems = append(result.Problems, keyProblems...)
 
-	for _, c := range implementing[preparer](n.components) {
-		c.Prepare(in, result)
+	for _, c := range n.components {
+		if c.prepare != nil {
+			c.prepare(in.Inputs, result)
+		}
+	}
+	if in.Gossip {
+		n.live.readiness.Prepare(in.Inputs, result, in.namespaces)
 	}
 
 	last := n.status.snapshot()
@@ -52,23 +59,24 @@ func (n *node) computeDesired(ctx context.Context, observed reconciler.Observati
 }
 
 // beginRound selects the revision of a round, and passes its settings to the sources of inputs.
-func (n *node) beginRound(ctx context.Context) (*revision.Revision, error) {
+func (n *node) beginRound(ctx context.Context) (runner.Allowed, error) {
 	if n.gossip == nil {
-		return n.documents.BeginRound(), nil
+		return n.caches.deferral.Apply(n.documents.BeginRound(), n.o.Node), nil
 	}
 
 	n.documents.CatchUp(planner.LiveDigests(n.gossip.snapshot()))
 	current := n.documents.BeginRound()
+	allowed := n.caches.deferral.Apply(current, n.o.Node)
 
 	underlay, err := findUnderlay(ctx, n.targets.linux, n.o, current)
 	if err != nil {
 		n.status.setWaiting("an underlay address: " + err.Error())
-		return nil, err
+		return allowed, err
 	}
 
-	err = n.gossip.configure(ctx, current, underlay.Addresses)
-	n.docker.awaitFirstList(current.Config.Cluster)
-	return current, err
+	err = n.gossip.configure(ctx, allowed, underlay.Addresses)
+	n.docker.AwaitCluster(current.Config.Cluster)
+	return allowed, err
 }
 
 // ensureKey creates the node's WireGuard key once this node or a peer uses that backend.
@@ -88,7 +96,7 @@ func (n *node) ensureKey(in *planner.Inputs) []view.Problem {
 // computeAndSaveAddresses computes the desired state. It saves addresses before they are used,
 // so that pods keep them after a restart.
 func (n *node) computeAndSaveAddresses(in *planner.Inputs) planner.Result {
-	result := planner.Compute(*in, n.compiler)
+	result := planner.Compute(*in, &n.caches.compiler)
 	if len(result.Subnets) == 0 || planner.SameAddresses(result.PodAddresses, n.saved.addresses) {
 		return result
 	}
@@ -100,7 +108,7 @@ func (n *node) computeAndSaveAddresses(in *planner.Inputs) planner.Result {
 	}
 
 	in.NoNewAddresses = true
-	result = planner.Compute(*in, n.compiler)
+	result = planner.Compute(*in, &n.caches.compiler)
 	result.Problems = append(result.Problems, n.retrySaving("cannot save pod addresses, so new pods get none", err))
 	return result
 }
@@ -121,13 +129,13 @@ func (n *node) finishRound(r reconciler.Round) {
 	n.metrics.RecordRound(r, n.targets.names())
 	n.logRound(r, last.Err)
 
-	if snap.Inputs.Revision != nil {
-		for _, c := range implementing[finisher](n.components) {
-			c.Finish(snap)
+	for _, c := range n.components {
+		if c.finish != nil && snap.Inputs.Revision != nil {
+			c.finish(snap)
 		}
 	}
 
-	if r.Desired.Complete && applied(r, ofKind(reconciler.KindTunnel)) {
+	if r.Desired.Complete && r.Finished(reconciler.KindTunnel) {
 		n.descriptors.Discard() // the tunnel and the DNS server have taken theirs
 	}
 	if isFirst := last.Started.IsZero(); isFirst || len(r.Done) > 0 || n.documents.Unsaved() {

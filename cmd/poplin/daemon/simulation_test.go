@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/poplin-net/poplin/cmd/poplin/internal/rollout/runner"
 	"github.com/poplin-net/poplin/cmd/poplin/planner"
 	"github.com/poplin-net/poplin/cmd/poplin/revision"
 	"github.com/poplin-net/poplin/overlay/ledger"
@@ -38,7 +39,6 @@ type simulation struct {
 
 type simulatedNode struct {
 	*node
-	deferral   deferral
 	claimer    ledger.Claimer
 	version    uint64
 	namespaces map[string]uint64
@@ -64,7 +64,7 @@ func (s *simulation) restart() {
 		if err != nil {
 			s.t.Fatal(err)
 		}
-		n.saved, n.compiler = saved, compile.New()
+		n.saved, n.caches = saved, caches{}
 	}
 }
 
@@ -73,7 +73,7 @@ func (s *simulation) follow(r *revision.Revision) {
 	for range 8 {
 		s.now = s.now.Add(5 * time.Second)
 		for _, n := range s.nodes {
-			allowed := n.deferral.apply(r, n.o.Node)
+			allowed := n.caches.deferral.Apply(r, n.o.Node)
 			s.round(n, allowed, s.stepClaims(n, allowed))
 		}
 	}
@@ -85,7 +85,7 @@ func (s *simulation) follow(r *revision.Revision) {
 	}
 }
 
-func (s *simulation) stepClaims(n *simulatedNode, r *revision.Revision) membership.Snapshot {
+func (s *simulation) stepClaims(n *simulatedNode, r runner.Allowed) membership.Snapshot {
 	settings := membershipSettings(r, n.o.Node)
 	s.ranges = schema.Outermost(slices.Concat(s.ranges, settings.PodCIDRs, settings.FormerCIDRs))
 	settings.FormerCIDRs, settings.Nodes = s.ranges, map[string]bool{n.o.Node: true}
@@ -112,16 +112,16 @@ func (s *simulation) stepClaims(n *simulatedNode, r *revision.Revision) membersh
 	return members
 }
 
-func (s *simulation) round(n *simulatedNode, r *revision.Revision, members membership.Snapshot) {
+func (s *simulation) round(n *simulatedNode, r runner.Allowed, members membership.Snapshot) {
 	in := inputs{namespaces: n.namespaces, Inputs: planner.Inputs{
-		Host: simulatedHost(r.Config, n.o.Node), Revision: r, Members: members, Gossip: true,
+		Host: simulatedHost(r.Config, n.o.Node), Revision: r.Revision, Members: members, Gossip: true,
 		Backends: n.saved.backends.all(), PodsUp: map[string]bool{},
 	}}
 	for name := range n.namespaces {
 		in.PodsUp[name] = true
 	}
 
-	n.saved.addAddresses(&in)
+	n.saved.addAddresses(&in, r)
 	n.saveDNSHistory(in.dns)
 	n.result = n.computeAndSaveAddresses(&in.Inputs)
 	n.saveAddressHistory(n.result.AddressHistory)

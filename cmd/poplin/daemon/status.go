@@ -1,34 +1,36 @@
 package daemon
 
 import (
-	"cmp"
 	"slices"
 	"time"
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/delivery"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/monitor"
 	"github.com/poplin-net/poplin/cmd/poplin/report"
 	"github.com/poplin-net/poplin/cmd/poplin/revision"
-	"github.com/poplin-net/poplin/overlay/record"
-	"github.com/poplin-net/poplin/reconciler/compile"
 	"github.com/poplin-net/poplin/reconciler/view"
 )
 
-// The codes of problems that the daemon itself reads.
-const (
-	codeOverlaySilent record.ProblemCode = "overlay-silent"
-	codeFirewallDrops record.ProblemCode = "firewall-drops"
-	codeRoutingRule   record.ProblemCode = "routing-rule"
-	codeUnderlayDown  record.ProblemCode = "underlay-down"
-
-	codePodSubnetMissing  record.ProblemCode = "pod-subnet-missing"
-	codePodAddressOutside record.ProblemCode = "pod-address-outside-subnets"
-)
+// costlyInterval is how often costly components are asked for problems, unless somebody reads the full status.
+const costlyInterval = 10 * time.Second
 
 // Status implements api.Backend.
 func (d *Daemon) Status() api.Status { return d.readStatus(statusFull) }
 
 // BriefStatus implements api.Observer.
 func (d *Daemon) BriefStatus() api.Status { return d.readStatus(statusBrief) }
+
+// pollProblems implements monitor.Health.Status.
+func (d *Daemon) pollProblems() (_ api.Status, known bool) {
+	n, err := d.configured()
+	if err != nil {
+		return api.Status{}, false
+	}
+
+	n.problems.Read(d.status.snapshot(), costlyInterval)
+	return d.readStatus(statusProblems), true
+}
 
 // statusDepth says how much work goes into a status.
 type statusDepth int
@@ -71,13 +73,12 @@ func (d *Daemon) readStatus(depth statusDepth) api.Status {
 		s.ServiceList = report.ServiceList(snap.Result.Services, snap.Result.Outside.LoadBalancerAddresses)
 	}
 
-	report.AddSync(&s, d.sync.status(), time.Now())
-	if r := d.rollouts.describe(); r != nil {
-		r.Protected = d.sync.protected(d.knownConfigs()...).names()
+	report.AddSync(&s, delivery.Status(d.o.ConfigDir), time.Now())
+	if r := d.rollouts.Describe(); r != nil {
 		report.AddRollout(&s, r)
 	}
 
-	s.Problems = rankProblems(s.Problems)
+	s.Problems = monitor.Rank(s.Problems)
 	s.Healthy = s.InSync && !slices.ContainsFunc(s.Problems, func(p view.Problem) bool { return p.Critical })
 	return s
 }
@@ -85,16 +86,16 @@ func (d *Daemon) readStatus(depth statusDepth) api.Status {
 // addComponents adds the problems and descriptions of the components.
 func (n *node) addComponents(s *api.Status, snap report.Snapshot, depth statusDepth) {
 	if depth == statusFull {
-		s.Problems = append(s.Problems, n.problems.read(n.components, snap, 0)...)
+		s.Problems = append(s.Problems, n.problems.Read(snap, 0)...)
 	} else {
-		problems, isKnown := n.problems.last()
+		problems, isKnown := n.problems.Last()
 		s.Problems = append(s.Problems, problems...)
 		s.InSync = s.InSync && isKnown // a firewall may drop all packets of pods
 	}
 
-	if depth != statusProblems {
-		for _, c := range implementing[describer](n.components) {
-			c.Describe(s, snap)
+	for _, c := range n.components {
+		if c.describe != nil && depth != statusProblems {
+			c.describe(s, snap)
 		}
 	}
 }
@@ -116,20 +117,4 @@ func (d *Daemon) summarize(snap report.Snapshot) report.Summary {
 		d.summary.Store(last)
 	}
 	return last.Summary
-}
-
-// rankProblems sorts causes on this host first and warnings last. It omits that the overlay is
-// silent if such a cause is known.
-func rankProblems(problems []view.Problem) []view.Problem {
-	isCause := func(p view.Problem) bool {
-		return p.Critical && (p.Code == codeFirewallDrops || p.Code == codeRoutingRule || p.Code == codeUnderlayDown)
-	}
-	if slices.ContainsFunc(problems, isCause) {
-		problems = slices.DeleteFunc(problems, func(p view.Problem) bool { return p.Code == codeOverlaySilent })
-	}
-
-	slices.SortStableFunc(problems, func(a, b view.Problem) int {
-		return cmp.Or(compile.CompareTrueFirst(a.Critical, b.Critical), compile.CompareTrueFirst(isCause(a), isCause(b)))
-	})
-	return problems
 }

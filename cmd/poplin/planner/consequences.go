@@ -208,14 +208,14 @@ func (c *comparison) compareNodes(before, after *schema.Config, losing []*servic
 		c.found = append(c.found, leaving)
 	}
 	d.Changed = slices.DeleteFunc(d.Changed, func(name string) bool {
-		was, now := UnderlayAddresses(FindNode(before, name)), UnderlayAddresses(FindNode(after, name))
+		was, now := UnderlayAddresses(before.Node(name)), UnderlayAddresses(after.Node(name))
 		moves := !slices.Equal(was, now)
 		if moves {
 			c.add(topology, "%s moves from %v to %v", name, was, now)
 		}
 
-		drain := FindNode(after, name).Drain
-		drains := drain != FindNode(before, name).Drain
+		drain := after.Node(name).Drain
+		drains := drain != before.Node(name).Drain
 		if drains {
 			c.add(topology, "%s %s", name, either(drain, "is drained: new connections go to other nodes", "is no longer drained"))
 		}

@@ -59,7 +59,7 @@ func Forecast(before *schema.Config, in Inputs) Inputs {
 
 // isMember reports whether the documents allow a node to be a member.
 func isMember(c *schema.Config, node string) bool {
-	return len(c.Nodes) == 0 || FindNode(c, node) != nil
+	return len(c.Nodes) == 0 || c.Node(node) != nil
 }
 
 // forecastPeer returns what a live peer will publish.
@@ -67,7 +67,7 @@ func (in Inputs) forecastPeer(before *schema.Config, p view.Peer) view.Peer {
 	c := in.Revision.Config
 	p.MTU = in.forecastMTU(before, p)
 	p.Underlay = PublishedAddresses(c, p.Name, p.Underlay)
-	if n := FindNode(c, p.Name); n != nil {
+	if n := c.Node(p.Name); n != nil {
 		p.PublicKey = cmp.Or(p.PublicKey, n.PublicKey)
 	}
 	// The peer will publish a WireGuard key if it has none yet, but which one is not
@@ -108,7 +108,7 @@ func (in Inputs) forecastPeer(before *schema.Config, p view.Peer) view.Peer {
 // --underlay, so they are kept.
 func ForecastUnderlay(before, after *schema.Config, node string, addresses []netip.Addr) []netip.Addr {
 	usesAddressOf := func(n *schema.Node) bool { return n != nil && slices.Contains(addresses, n.Addresses[0]) }
-	was, will := FindNode(before, node), FindNode(after, node)
+	was, will := before.Node(node), after.Node(node)
 	if will != nil && !usesAddressOf(will) && (was == nil || usesAddressOf(was)) {
 		found := addresses
 		addresses = slices.Clone(will.Addresses)
@@ -133,7 +133,7 @@ func (in Inputs) forecastMTU(before *schema.Config, p view.Peer) int {
 	if now.MTU == 0 || p.MTU < now.MTU {
 		underlay = p.MTU + compile.OuterHeaders(schema.Backend(p.Backend.Kind), v6)
 	}
-	if n := FindNode(in.Revision.Config, p.Name); n != nil && n.MTU > 0 {
+	if n := in.Revision.Config.Node(p.Name); n != nil && n.MTU > 0 {
 		underlay = min(underlay, n.MTU)
 	}
 	return compile.PodMTU(next, underlay, v6)

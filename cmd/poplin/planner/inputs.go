@@ -107,7 +107,7 @@ func UnderlayAddresses(n *schema.Node) []netip.Addr {
 // PublishedAddresses returns the underlay addresses that a node publishes: those
 // of its document, or else those that it found on its host.
 func PublishedAddresses(c *schema.Config, node string, found []netip.Addr) []netip.Addr {
-	if n := FindNode(c, node); n != nil {
+	if n := c.Node(node); n != nil {
 		return UnderlayAddresses(n)
 	}
 	return found
@@ -134,7 +134,7 @@ func NetnsName(p *schema.Pod) string {
 
 // IsExternal reports whether a node does not run Poplin.
 func IsExternal(c *schema.Config, node string) bool {
-	n := FindNode(c, node)
+	n := c.Node(node)
 	return n != nil && n.External
 }
 

@@ -42,7 +42,7 @@ func RequiredPackets(snap Snapshot) []RequiredPacket {
 	connect := func(from, to netip.Addr) { add("connections of pods", schema.TCP, from, netip.AddrPortFrom(to, 0)) }
 	var peer view.Peer // with subnets if possible; a node whose firewall drops gossip knows none
 	for _, p := range result.View.Peers {
-		if n := planner.FindNode(snap.Inputs.Revision.Config, p.Name); len(peer.Subnets) == 0 && len(p.Underlay) > 0 && (n == nil || !n.External) {
+		if n := snap.Inputs.Revision.Config.Node(p.Name); len(peer.Subnets) == 0 && len(p.Underlay) > 0 && (n == nil || !n.External) {
 			peer = p
 		}
 	}

@@ -7,12 +7,17 @@
 // Events and calls of plugins only make a source fast. It also compares its whole state with the engine
 // or the kernel, ends each request at a deadline, and reports what it could not find out as a problem.
 //
+//	engines.go, pods.go        the containers as inputs of a round, and as its pods
 //	names.go                   the names of pods
+//	readiness.go               which pods and containers are ready
 //	docker.go                  Docker's source, which also identifies the senders of DNS queries
+//	docker_network.go          the network that Docker keeps for Poplin
 //	routes.go                  routes in containers of Docker that have several networks
 //	ports.go, introduce.go     the ports of Docker's bridge that may use an address while policies are enforced
 //	aliases.go, mistakes.go    problems in the way that containers of Docker were started
 //	plugins.go                 the source of podman and CNI
+//	attach.go                  the requests of their plugins
+//	plugin_watcher.go          their containers that end, or run without a network
 //	attached.go, detached.go   their containers in the state directory, and those that ended without a daemon
 package containers
 
@@ -59,7 +64,7 @@ type Container struct {
 	// LabelsPending says that the engine has not reported the labels yet.
 	LabelsPending bool
 
-	// The fields below are for Docker; see planner.DockerPort.
+	// The fields below are for Docker; see compile.DockerPort.
 	Endpoint      string // changes whenever the container is connected
 	MAC           object.MAC
 	Published     []schema.HostPort

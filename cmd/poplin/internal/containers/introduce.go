@@ -9,14 +9,14 @@ import (
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 
-	"github.com/poplin-net/poplin/cmd/poplin/planner"
+	"github.com/poplin-net/poplin/reconciler/compile"
 	"github.com/poplin-net/poplin/reconciler/object"
 )
 
 // Introduce makes up for the frames that a port of a bridge sent before it was allowed to. Others may still have
 // the MAC address of an earlier container, since Docker 28 selects one at random. bridged says that neighbours
 // reach the port directly, and not through the host.
-func Introduce(bridge string, port planner.DockerPort, bridged bool) error {
+func Introduce(bridge string, port compile.DockerPort, bridged bool) error {
 	link, err := netlink.LinkByName(bridge)
 	if err != nil {
 		return err

@@ -13,7 +13,7 @@ import (
 
 	"github.com/vishvananda/netlink"
 
-	"github.com/poplin-net/poplin/cmd/poplin/planner"
+	"github.com/poplin-net/poplin/reconciler/compile"
 	"github.com/poplin-net/poplin/reconciler/view"
 	"github.com/poplin-net/poplin/schema"
 	"github.com/poplin-net/poplin/schema/text"
@@ -45,7 +45,7 @@ type Ports struct {
 
 // owner is the last port that was allowed to use an address.
 type owner struct {
-	planner.DockerPort
+	compile.DockerPort
 	left time.Time // when it lost the address; zero while it has it
 }
 
@@ -66,8 +66,8 @@ type bridgeReader interface {
 func NewPorts() *Ports { return &Ports{bridge: kernelBridge{}, now: time.Now} }
 
 // Unheld returns the ports of Docker's containers without their links.
-func Unheld(all []Container) []planner.DockerPort {
-	var out []planner.DockerPort
+func Unheld(all []Container) []compile.DockerPort {
+	var out []compile.DockerPort
 	for _, c := range all {
 		if c.Engine == schema.Docker {
 			out = append(out, c.port())
@@ -76,13 +76,13 @@ func Unheld(all []Container) []planner.DockerPort {
 	return out
 }
 
-func (c Container) port() planner.DockerPort {
-	return planner.DockerPort{MAC: c.MAC, Addresses: c.Addresses, Published: c.Published, OtherNetworks: c.OtherNetworks}
+func (c Container) port() compile.DockerPort {
+	return compile.DockerPort{MAC: c.MAC, Addresses: c.Addresses, Published: c.Published, OtherNetworks: c.OtherNetworks}
 }
 
 // List returns the ports of Docker's containers. A port that has had its addresses keeps them while it exists,
 // even if Docker does not list the container. observed returns the ports that an earlier process has allowed.
-func (p *Ports) List(bridge string, all []Container, observed func() []planner.DockerPort) []planner.DockerPort {
+func (p *Ports) List(bridge string, all []Container, observed func() []compile.DockerPort) []compile.DockerPort {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 
@@ -95,7 +95,7 @@ func (p *Ports) List(bridge string, all []Container, observed func() []planner.D
 	read := sync.OnceValues(func() (map[string]int, error) { return p.bridge.ports(bridge) })
 	p.findLinks(all, read)
 
-	var out []planner.DockerPort
+	var out []compile.DockerPort
 	claims, listed := map[netip.Addr]int{}, map[string]bool{}
 	for _, c := range all {
 		listed[p.links[c.Endpoint]] = true
@@ -179,7 +179,7 @@ func (p *Ports) findLink(c Container, read func() (map[string]int, error)) (stri
 }
 
 // own makes ports the owners of their addresses. It returns the ports that did not have them.
-func (p *Ports) own(ports []planner.DockerPort) (admitted []planner.DockerPort) {
+func (p *Ports) own(ports []compile.DockerPort) (admitted []compile.DockerPort) {
 	for _, port := range ports {
 		if port.Link == "" || len(port.Addresses) == 0 {
 			continue
@@ -198,7 +198,7 @@ func (p *Ports) own(ports []planner.DockerPort) (admitted []planner.DockerPort) 
 // Record takes note of the ports of a round. complete says that the round has removed all others from the kernel,
 // and that other nodes learn of it. Record returns the ports that are newly allowed, and when List may have
 // another result, or 0.
-func (p *Ports) Record(ports []planner.DockerPort, complete bool) (admitted []planner.DockerPort, retry time.Duration) {
+func (p *Ports) Record(ports []compile.DockerPort, complete bool) (admitted []compile.DockerPort, retry time.Duration) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 
@@ -226,7 +226,7 @@ func (p *Ports) Record(ports []planner.DockerPort, complete bool) (admitted []pl
 
 // nextLook returns when the ports that wait for something should be looked at again, or 0 if there are none.
 // No event starts a round when Docker deletes a port, which is usually just after its container has ended.
-func (p *Ports) nextLook(ports []planner.DockerPort) time.Duration {
+func (p *Ports) nextLook(ports []compile.DockerPort) time.Duration {
 	listed := map[string]bool{}
 	for _, link := range p.links {
 		listed[link] = true
@@ -253,7 +253,7 @@ func (p *Ports) nextLook(ports []planner.DockerPort) time.Duration {
 }
 
 // wait returns how long it takes until a port that is not allowed should be looked at again.
-func (p *Ports) wait(port planner.DockerPort) time.Duration {
+func (p *Ports) wait(port compile.DockerPort) time.Duration {
 	for _, a := range port.Addresses {
 		// The quarantine may have ended during the round.
 		if o := p.owners[a]; !o.left.IsZero() {

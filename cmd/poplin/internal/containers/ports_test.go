@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/poplin-net/poplin/cmd/poplin/planner"
+	"github.com/poplin-net/poplin/reconciler/compile"
 	"github.com/poplin-net/poplin/schema"
 )
 
@@ -30,7 +30,7 @@ type portsFixture struct {
 	t        *testing.T
 	kernel   fakeBridge
 	time     time.Time
-	observed []planner.DockerPort
+	observed []compile.DockerPort
 	retry    time.Duration
 }
 
@@ -48,7 +48,7 @@ func (f *portsFixture) round(complete bool, want string, containers ...string) {
 	for _, name := range containers {
 		all = append(all, Container{Engine: schema.Docker, Name: name, Endpoint: name, Netns: name, Addresses: sharedAddress})
 	}
-	ports := f.List("docker0", all, func() []planner.DockerPort { return f.observed })
+	ports := f.List("docker0", all, func() []compile.DockerPort { return f.observed })
 	_, f.retry = f.Record(ports, complete)
 
 	got := ""
@@ -85,7 +85,7 @@ func TestPortWaitsForReusedAddress(t *testing.T) {
 
 func TestPortWaitsForPeersAfterRestart(t *testing.T) {
 	f := newPortsFixture(t, fakeBridge{"new": 0})
-	f.observed = []planner.DockerPort{{Link: "old", Addresses: sharedAddress}}
+	f.observed = []compile.DockerPort{{Link: "old", Addresses: sharedAddress}}
 
 	f.round(false, "", "new")
 	f.time = f.time.Add(time.Hour)
@@ -98,7 +98,7 @@ func TestPortWaitsForPeersAfterRestart(t *testing.T) {
 // Docker does not list a container that is paused, and none at all while it does not answer.
 func TestPortKeepsAddressWhileItExists(t *testing.T) {
 	f := newPortsFixture(t, fakeBridge{"old": 0})
-	f.observed = []planner.DockerPort{{Link: "old", Addresses: sharedAddress}}
+	f.observed = []compile.DockerPort{{Link: "old", Addresses: sharedAddress}}
 
 	f.round(false, "old")
 	f.round(true, "old", "old")

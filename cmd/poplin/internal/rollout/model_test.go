@@ -327,7 +327,7 @@ func (m *model) settle() {
 }
 
 func (m *model) members() []*modelNode {
-	return slices.DeleteFunc(slices.Clone(m.nodes), func(n *modelNode) bool { return !n.up || findNode(m.tip(), n.name) == nil })
+	return slices.DeleteFunc(slices.Clone(m.nodes), func(n *modelNode) bool { return !n.up || m.tip().Node(n.name) == nil })
 }
 
 // checkOutcome checks that connected nodes have one revision, or that all of them name those that stay

@@ -1,0 +1,177 @@
+package daemon
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"os"
+
+	"github.com/poplin-net/poplin/cmd/poplin/api"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/admission/history"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/containers"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/monitor"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/rollout/runner"
+	"github.com/poplin-net/poplin/cmd/poplin/planner"
+	"github.com/poplin-net/poplin/cmd/poplin/report"
+	"github.com/poplin-net/poplin/cmd/poplin/revision"
+	"github.com/poplin-net/poplin/overlay/durable"
+	"github.com/poplin-net/poplin/overlay/membership"
+	"github.com/poplin-net/poplin/reconciler"
+	"github.com/poplin-net/poplin/reconciler/compile"
+	"github.com/poplin-net/poplin/reconciler/view"
+)
+
+// savedNode is a node as it is known without its daemon: from the state directory and the kernel, or from
+// the output of `poplin state`.
+type savedNode struct {
+	// current and next are the inputs for the revision that the node follows and for the planned one.
+	// current has no Revision if the node has never had one.
+	current, next planner.Inputs
+	parsed        *revision.Revision // the planned revision
+	accepted      []*revision.Revision
+	history       history.Log
+	observed      reconciler.Observation
+}
+
+// readLocalState reads the state of this host. It changes nothing. If next is nil, the last good copy of
+// the documents stands for it.
+func readLocalState(ctx context.Context, o Options, next *revision.Revision) (savedNode, error) {
+	if err := durable.CheckVersions(o.StateDir); err != nil {
+		return savedNode{}, err
+	}
+
+	docs := revision.NewFollower(slog.New(slog.DiscardHandler), o.StateDir)
+	docs.Restore()
+	lastGood := docs.Current()
+
+	s := savedNode{parsed: cmp.Or(next, lastGood), accepted: docs.Accepted(), history: docs.History()}
+	if s.parsed == nil {
+		return s, fmt.Errorf("no documents: there is neither a directory nor a saved copy in %s", o.StateDir)
+	}
+
+	g, err := openSaved(ctx, o, lastGood, s.parsed)
+	if err != nil {
+		return s, err
+	}
+	defer g.targets.close()
+
+	if s.observed, err = reconciler.Observe(ctx, g.targets.inKernel()...); err != nil {
+		return s, err
+	}
+	read, err := g.read(ctx, runner.Allowed{Revision: s.parsed}, s.observed.State)
+	if err != nil {
+		return s, err
+	}
+
+	read.apart.Facts = new((&hostCheck{o: o}).facts())
+	read.apart.Facts.Protected = (&runner.Servers{ConfigDir: o.ConfigDir}).Resolve(cmp.Or(lastGood, next).Config, s.parsed.Config)
+
+	s.next = read.complete(new(containers.Pods)).Inputs
+	if lastGood != nil {
+		read.apart.Revision = lastGood
+		s.current = read.complete(new(containers.Pods)).Inputs
+	}
+	return s, nil
+}
+
+// openSaved returns a gatherer that needs no daemon. lastGood may be nil. The caller must close the targets.
+func openSaved(ctx context.Context, o Options, lastGood, next *revision.Revision) (*gatherer, error) {
+	current := cmp.Or(lastGood, next)
+
+	saved, err := loadState(o)
+	if err != nil {
+		return nil, err
+	}
+	members, err := membership.ReadState(o.StateDir, membershipSettings(runner.Allowed{Revision: current}, o.Node))
+	if err != nil {
+		return nil, err
+	}
+
+	// Without gossip, the saved ledger counts as complete. A node that never had
+	// documents has none, and deletes nothing until it has joined.
+	members.Joined = lastGood != nil
+	for i := range members.Peers {
+		members.Peers[i].State = view.Alive
+	}
+
+	with := targetOptionsFor(current.Config.Cluster)
+	with.readOnly = true
+	t, err := openTargets(o, with)
+	if err != nil {
+		return nil, err
+	}
+
+	engines := newEngines(o, saved, t, containers.ListDocker(ctx, current.Config.Cluster, o.Log))
+	return &gatherer{o: o, targets: t, saved: saved, engines: engines, cluster: savedCluster{o.StateDir, members}, noDaemon: true}, nil
+}
+
+// plan returns the plan, with notes on the inputs that every plan without a daemon lacks.
+func (s savedNode) plan() (api.Plan, error) {
+	p := report.PlanInput{
+		Current: s.current.Revision, Next: s.next, Compiler: compile.New(), Conflicts: s.observed.Conflicts,
+		Parsed: s.parsed, Accepted: s.accepted, History: s.history,
+	}
+	if p.Current != nil {
+		p.Result = planner.Compute(s.current, p.Compiler)
+	}
+	p.Diff = func(result planner.Result) reconciler.Plan {
+		ops := reconciler.Diff(s.observed.State, result.State)
+		return reconciler.Attribute(ops, p.Result.State, result.State, reconciler.CauseConfig, p.Current == nil)
+	}
+
+	plan, err := report.Plan(p)
+	if err == nil && p.Current != nil && len(monitor.AddedPorts(p.Current.Config.Cluster, s.parsed.Config.Cluster)) > 0 {
+		plan.Notes = append(plan.Notes, "only a running daemon checks the host's firewall, which may hold back the new port")
+	}
+	return plan, err
+}
+
+// PlanLocal plans the documents of tree for this host, without a running daemon.
+func PlanLocal(ctx context.Context, o Options, tree api.Tree) (api.Plan, error) {
+	next, err := parseTree(tree)
+	if err != nil {
+		return api.Plan{}, err
+	}
+	return planLocal(ctx, o, next)
+}
+
+func planLocal(ctx context.Context, o Options, next *revision.Revision) (api.Plan, error) {
+	s, err := readLocalState(ctx, o, next)
+	if err != nil {
+		return api.Plan{}, err
+	}
+
+	plan, err := s.plan()
+	if err != nil || len(s.next.Members.Peers) == 0 {
+		return plan, err
+	}
+
+	plan.Notes = append(plan.Notes, "the daemon is not running, so other nodes and their pods are as it last saved them")
+	if plan.HeldBack != "" {
+		plan.Notes = append(plan.Notes, "a starting daemon accepts a removal if most other nodes follow the revision already")
+	}
+	return plan, nil
+}
+
+// StateLocal returns the state of this host, without a running daemon.
+func StateLocal(ctx context.Context, o Options, dir string) (api.State, error) {
+	next, err := readRevision(dir)
+	if err != nil && !errors.Is(err, os.ErrNotExist) {
+		return api.State{}, err
+	}
+	s, err := readLocalState(ctx, o, next)
+	if err != nil {
+		return api.State{}, err
+	}
+
+	in := s.current
+	if in.Revision == nil {
+		in = s.next
+	}
+
+	state := report.State(in, s.observed.State)
+	state.History = s.history
+	return state, nil
+}

@@ -1,0 +1,142 @@
+package monitor
+
+import (
+	"context"
+	"log/slog"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/poplin-net/poplin/cmd/poplin/api"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/admission/hostfit"
+	"github.com/poplin-net/poplin/cmd/poplin/report"
+	"github.com/poplin-net/poplin/cmd/poplin/revision"
+	"github.com/poplin-net/poplin/reconciler/linux"
+	"github.com/poplin-net/poplin/reconciler/nft"
+	"github.com/poplin-net/poplin/reconciler/nft/ruleset"
+	"github.com/poplin-net/poplin/reconciler/view"
+	"github.com/poplin-net/poplin/schema"
+)
+
+// maxFirewallShare limits the time that is spent on reading the rules of other
+// programs to 5 %. Reading 10,000 rules takes 0.3 s.
+const maxFirewallShare = 1.0 / 20
+
+// Firewall finds rules of other programs that drop packets of this node.
+type Firewall struct {
+	NFT   *nft.Target
+	Linux *linux.Target
+	Log   *slog.Logger
+
+	// dropsPods sums up cached. Reading it does not wait for mu, whose holder may wait for a round.
+	dropsPods atomic.Bool
+
+	mu       sync.Mutex
+	cached   []report.DroppingChain
+	changes  uint64     // change counter of other programs' tables at the last read
+	applied  *time.Time // when the last plan before that read was applied
+	nextRead time.Time  // earliest time of the next read
+}
+
+// Problems reports each chain that drops packets.
+func (f *Firewall) Problems(snap report.Snapshot) []view.Problem {
+	var out []view.Problem
+	for _, drop := range f.drops(snap) {
+		out = append(out, drop.Problem(snap.Inputs.Revision.Config.Cluster.PodCIDRs))
+	}
+	return out
+}
+
+// Describe marks a node as not in sync if a chain drops the packets of pods.
+func (f *Firewall) Describe(s *api.Status, _ report.Snapshot) {
+	s.InSync = s.InSync && !f.dropsPods.Load()
+}
+
+// drops returns the chains that drop packets that this node needs. It reads them only if they or
+// this node's own objects have changed.
+func (f *Firewall) drops(snap report.Snapshot) []report.DroppingChain {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+
+	changes, err := f.NFT.OtherChanges()
+	start := time.Now()
+	if err != nil || start.Before(f.nextRead) || changes == f.changes && snap.Applied == f.applied {
+		return f.cached
+	}
+
+	drops, err := f.findDrops(report.RequiredPackets(snap))
+	if err != nil {
+		f.Log.Debug("cannot read the rules of other programs", "error", err)
+		return f.cached
+	}
+
+	f.cached = drops
+	f.dropsPods.Store(slices.ContainsFunc(drops, report.DroppingChain.DropsPodTraffic))
+	f.changes = changes
+	f.applied = snap.Applied
+	f.nextRead = time.Now().Add(time.Duration(float64(time.Since(start)) / maxFirewallShare))
+	return drops
+}
+
+// findDrops returns the chains of other programs that are certain to drop some of the packets.
+func (f *Firewall) findDrops(packets []report.RequiredPacket) ([]report.DroppingChain, error) {
+	filters, err := f.NFT.Filters()
+	if err != nil {
+		return nil, err
+	}
+	defer func() { _ = filters.Close() }()
+
+	var out []report.DroppingChain
+	for _, p := range packets {
+		if p.Link == "" {
+			from, _ := f.Linux.NextHop(context.Background(), p.Source) // without a route it has no link
+			p.Link = from.Link
+		}
+		to, err := f.Linux.NextHop(context.Background(), p.Destination.Addr())
+		if err != nil || p.Link == "" || to.Refused != "" {
+			continue // there is no route yet
+		}
+
+		path := ruleset.Path{Destination: p.Destination, Translated: p.AnySource, Hop: ruleset.Hop{Local: to.Local, Link: to.Link}}
+		for _, c := range filters.Drops(p.Packet, path) {
+			if c.Certain {
+				out = addDrop(out, c, p)
+			}
+		}
+	}
+	return out, nil
+}
+
+func addDrop(drops []report.DroppingChain, c ruleset.Filtered, p report.RequiredPacket) []report.DroppingChain {
+	i := slices.IndexFunc(drops, func(d report.DroppingChain) bool { return report.ChainName(d.Filtered) == report.ChainName(c) })
+	if i < 0 {
+		return append(drops, report.DroppingChain{Filtered: c, Packets: []report.RequiredPacket{p}})
+	}
+
+	drops[i].Packets = append(drops[i].Packets, p)
+	return drops
+}
+
+// BlockedPorts returns the ports for other nodes that are new in a revision, and that a firewall drops.
+func (f *Firewall) BlockedPorts(snap report.Snapshot, next *schema.Config) []hostfit.BlockedPort {
+	current := snap.Inputs.Revision.Config.Cluster
+	snap.Inputs.Revision = &revision.Revision{Config: next}
+
+	var out []hostfit.BlockedPort
+	for _, port := range AddedPorts(current, next.Cluster) {
+		packets := slices.DeleteFunc(report.RequiredPackets(snap), func(p report.RequiredPacket) bool { return p.Destination.Port() != port })
+		drops, _ := f.findDrops(packets) // rules that cannot be read hold nothing back
+		for _, drop := range drops {
+			out = append(out, hostfit.BlockedPort{Port: port, Problem: drop.Problem(next.Cluster.PodCIDRs)})
+		}
+	}
+	return out
+}
+
+// AddedPorts returns the ports to which other nodes send only with the next Cluster.
+func AddedPorts(current, next *schema.Cluster) []uint16 {
+	return slices.DeleteFunc([]uint16{next.Overlay.Port, next.Gossip.Port}, func(port uint16) bool {
+		return port == 0 || port == current.Overlay.Port || port == current.Gossip.Port
+	})
+}

@@ -1,0 +1,118 @@
+package monitor
+
+import (
+	"context"
+	"log/slog"
+	"time"
+
+	"github.com/poplin-net/poplin/cmd/poplin/api"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/panics"
+	"github.com/poplin-net/poplin/overlay/record"
+	"github.com/poplin-net/poplin/reconciler/wake"
+)
+
+// healthInterval is how often the problems of this node are read for its peers.
+const healthInterval = time.Second
+
+// Health tells the peers about the problems of this node.
+type Health struct {
+	// Status returns a status of which Problems and the number of Peers are valid, or false before the first round.
+	Status func() (_ api.Status, known bool)
+	// Announce publishes without a round.
+	Announce func(record.Health)
+	Log      *slog.Logger
+}
+
+// Run publishes until ctx ends. Many problems begin and end without a round, so it polls.
+func (h Health) Run(ctx context.Context) error {
+	var damper healthDamper
+	var budget healthBudget
+	publish := func() error {
+		if s, known := h.Status(); known {
+			health := damper.update(record.HealthOf(s.Problems), time.Now())
+			h.Announce(budget.admit(health, len(s.Peers), time.Now()))
+		}
+		return nil
+	}
+
+	hasFailed := false
+	for wake.Wait(ctx, wake.NextTick(healthInterval)) {
+		err := panics.Catch(publish)
+		if err != nil && !hasFailed {
+			h.Log.Error("cannot read the status", "error", err)
+		}
+		hasFailed = err != nil
+	}
+	return nil
+}
+
+const (
+	// maxTextPause limits the pause between two publications of the same problem with another text.
+	maxTextPause = time.Hour
+	// textSettled is how long a text must stay the same to end the pause. An age in minutes never does.
+	textSettled = 2 * time.Minute
+)
+
+// healthDamper keeps texts with ages or counts from causing steady gossip. Another problem passes
+// at once. Each new text of the same problem doubles the pause before the next one passes.
+type healthDamper struct {
+	published, seen     record.Health
+	publishedAt, seenAt time.Time // of their last change
+	pause               time.Duration
+}
+
+// update returns what to publish.
+func (d *healthDamper) update(h record.Health, now time.Time) record.Health {
+	if now.Sub(d.seenAt) >= textSettled {
+		d.pause = 0
+	}
+	if h != d.seen {
+		d.seen, d.seenAt = h, now
+	}
+
+	switch {
+	case withoutTexts(h) != withoutTexts(d.published):
+		d.pause = 0
+	case h == d.published, now.Sub(d.publishedAt) < d.pause:
+		return d.published
+	default:
+		d.pause = min(max(2*d.pause, healthInterval), maxTextPause)
+	}
+
+	d.published, d.publishedAt = h, now
+	return h
+}
+
+const (
+	// healthBurst is the number of changes that a node can publish in a row.
+	healthBurst = 3
+	// healthCost is the pause after that, for each peer.
+	healthCost = 500 * time.Millisecond
+)
+
+// healthBudget limits how often a node publishes its problems. Each change goes to all peers. In an
+// overloaded cluster the problems of all nodes change all the time, and news of them would add to the
+// load. With the budget, a node receives about two changes a second, whatever the size of the cluster.
+type healthBudget struct {
+	published record.Health
+	full      time.Time // when the budget has recovered from all changes
+}
+
+// admit returns h, or the last published health while the budget is spent. The first critical problem
+// always passes, because peers would show the node as working. Its end waits that much longer.
+func (b *healthBudget) admit(h record.Health, peers int, now time.Time) record.Health {
+	cost := time.Duration(peers) * healthCost
+	debt := max(b.full.Sub(now), 0)
+
+	isUrgent := h.Critical > 0 && b.published.Critical == 0
+	if h != b.published && (isUrgent || debt <= (healthBurst-1)*cost) {
+		b.published = h
+		b.full = now.Add(debt + cost)
+	}
+	return b.published
+}
+
+func withoutTexts(h record.Health) record.Health {
+	h.Worst.What, h.Worst.Remedy = "", ""
+	return h
+}

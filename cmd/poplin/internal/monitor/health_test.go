@@ -1,0 +1,157 @@
+package monitor
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/poplin-net/poplin/cmd/poplin/api"
+	"github.com/poplin-net/poplin/cmd/poplin/report"
+	"github.com/poplin-net/poplin/cmd/poplin/revision"
+	"github.com/poplin-net/poplin/overlay/record"
+	"github.com/poplin-net/poplin/reconciler/view"
+)
+
+func healthWith(code record.ProblemCode, what string) record.Health {
+	return record.HealthOf([]view.Problem{{Code: code, What: what}})
+}
+
+func TestChangingTextCausesNoSteadyGossip(t *testing.T) {
+	for _, period := range []time.Duration{time.Second, time.Minute} {
+		var d healthDamper
+		var published, last record.Health
+		now, changes := time.Now(), 0
+		for age := time.Duration(0); age < 2*time.Hour; age += healthInterval {
+			now = now.Add(healthInterval)
+			last = healthWith("old", fmt.Sprint(age.Truncate(period)))
+			if h := d.update(last, now); h != published {
+				published = h
+				changes++
+			}
+		}
+
+		if changes > 15 {
+			t.Errorf("a text that changes every %v is published %d times in two hours", period, changes)
+		}
+		if got := d.update(last, now.Add(textSettled)); got != last {
+			t.Errorf("the text has settled, but %+v is published", got)
+		}
+	}
+}
+
+func TestNewProblemIsPublishedAtOnce(t *testing.T) {
+	var d healthDamper
+	now := time.Now()
+	for i := range 100 {
+		now = now.Add(healthInterval)
+		d.update(healthWith("old", fmt.Sprint(i)), now)
+	}
+
+	for _, h := range []record.Health{healthWith("new", "node-2"), healthWith("new", "node-2, node-3"), {}} {
+		now = now.Add(healthInterval)
+		if got := d.update(h, now); got != h {
+			t.Errorf("published %+v, want %+v", got, h)
+		}
+	}
+}
+
+func TestFlappingProblemsAreLimited(t *testing.T) {
+	const seconds = 600
+	for _, peers := range []int{0, 2, 49, 199} {
+		var b healthBudget
+		var published, last record.Health
+		now, changes := time.Now(), 0
+
+		for i := range seconds {
+			now = now.Add(time.Second)
+			last = healthWith(record.ProblemCode(fmt.Sprint(i)), "")
+			h := b.admit(last, peers, now)
+			if h != published {
+				published = h
+				changes++
+			}
+			if h != last && (i < healthBurst || peers <= 2) {
+				t.Fatalf("%d peers: change %d is delayed", peers, i)
+			}
+		}
+
+		if received := (changes - healthBurst) * peers; received > 2*seconds {
+			t.Errorf("%d peers: a node receives %d changes in %d seconds", peers, received, seconds)
+		}
+		if got := b.admit(last, peers, now.Add(time.Duration(peers)*healthCost)); got != last {
+			t.Errorf("%d peers: the last change is never published", peers)
+		}
+	}
+}
+
+func TestCriticalProblemDoesNotWaitForTheBudget(t *testing.T) {
+	const peers, seconds = 49, 600
+	critical := record.HealthOf([]view.Problem{{Code: "conflict", Critical: true}})
+
+	var b healthBudget
+	var published record.Health
+	now, changes := time.Now(), 0
+	for i := range healthBurst {
+		b.admit(healthWith(record.ProblemCode(fmt.Sprint(i)), ""), peers, now)
+	}
+
+	for i := range seconds {
+		now = now.Add(time.Second)
+		h := []record.Health{critical, {}}[i%2]
+		got := b.admit(h, peers, now)
+		if h == critical && got != critical {
+			t.Fatalf("second %d: %+v hides a critical problem", i, got)
+		}
+
+		if got != published {
+			published = got
+			changes++
+		}
+	}
+
+	if received := (changes - healthBurst) * peers; received > 2*seconds {
+		t.Errorf("a node receives %d changes in %d seconds", received, seconds)
+	}
+}
+
+// countingSource has a problem that says how often it was asked.
+func countingSource(costly bool) Source {
+	calls := 0
+	return Source{Costly: costly, Problems: func(report.Snapshot) []view.Problem {
+		calls++
+		return []view.Problem{{What: fmt.Sprint(calls)}}
+	}}
+}
+
+// TestFirewallDescribesDuringARead checks that a brief status does not wait for a read, which may wait for a round.
+func TestFirewallDescribesDuringARead(t *testing.T) {
+	var f Firewall
+	f.dropsPods.Store(true)
+	f.mu.Lock()
+	defer f.mu.Unlock()
+
+	s := api.Status{InSync: true}
+	if f.Describe(&s, report.Snapshot{}); s.InSync {
+		t.Error("in sync although a chain drops the packets of pods")
+	}
+}
+
+func TestProblemCache(t *testing.T) {
+	cache := Problems{Sources: []Source{countingSource(true), countingSource(false)}}
+	var snap report.Snapshot
+	check := func(what string, got []view.Problem, want string) {
+		t.Helper()
+		if text := got[0].What + " " + got[1].What; text != want {
+			t.Errorf("%s: %s, want %s", what, text, want)
+		}
+	}
+
+	check("first poll", cache.Read(snap, time.Hour), "1 1")
+	check("second poll", cache.Read(snap, time.Hour), "1 2")
+	check("full status", cache.Read(snap, 0), "2 3")
+	last, _ := cache.Last()
+	check("brief status", last, "2 3")
+
+	snap.Inputs.Revision = &revision.Revision{}
+	check("new revision", cache.Read(snap, time.Hour), "3 4")
+}

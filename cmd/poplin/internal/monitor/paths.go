@@ -1,0 +1,191 @@
+package monitor
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"maps"
+	"net/netip"
+	"slices"
+	"time"
+
+	"github.com/poplin-net/poplin/cmd/poplin/api"
+	"github.com/poplin-net/poplin/cmd/poplin/planner"
+	"github.com/poplin-net/poplin/cmd/poplin/report"
+	"github.com/poplin-net/poplin/overlay/membership"
+	"github.com/poplin-net/poplin/overlay/probe"
+	"github.com/poplin-net/poplin/overlay/record"
+	"github.com/poplin-net/poplin/reconciler"
+	"github.com/poplin-net/poplin/reconciler/object"
+	"github.com/poplin-net/poplin/reconciler/view"
+	"github.com/poplin-net/poplin/schema"
+)
+
+// largeReplyTimeout is how long each of the three tries of a full-size ping takes. The search
+// for the MTU of a black hole loses about eight pings.
+const largeReplyTimeout = 250 * time.Millisecond
+
+// Paths tests whether the overlay works.
+type Paths struct {
+	prober *probe.Prober
+	gossip func() membership.Snapshot
+}
+
+// NewPaths returns Paths that call changed when a peer starts or stops answering.
+func NewPaths(gossip func() membership.Snapshot, log *slog.Logger, changed func()) *Paths {
+	return &Paths{probe.New(probe.Options{ReplyTimeout: largeReplyTimeout, Changed: changed, Log: log}), gossip}
+}
+
+// Run probes until ctx ends.
+func (ps *Paths) Run(ctx context.Context) error { return ps.prober.Run(ctx) }
+
+// Problems reports peers that do not answer, and path MTU black holes.
+func (ps *Paths) Problems(snap report.Snapshot) []view.Problem {
+	return append(ps.silentProblems(snap), ps.blackHoleProblems()...)
+}
+
+// Prepare probes the peers of a round from now on.
+func (ps *Paths) Prepare(in planner.Inputs, result planner.Result) {
+	ps.prober.SetTargets(probeTargets(in, result))
+}
+
+// Ping reports whether a peer answers through the overlay of a round, to a small or to a full-size packet.
+func (ps *Paths) Ping(ctx context.Context, snap report.Snapshot, peer string, fullSize bool) bool {
+	for _, t := range probeTargets(snap.Inputs, snap.Result) {
+		if !fullSize {
+			t.Size = 0
+		}
+		if t.Node == peer && ps.prober.Ping(ctx, t.Address, t.Size) {
+			return true
+		}
+	}
+	return false
+}
+
+// AddPeers adds what gossip and the probes know about the other nodes.
+func (ps *Paths) AddPeers(in *planner.Inputs) {
+	in.Members = ps.Members(in.Revision.Config)
+	in.Broken = ps.prober.Broken()
+}
+
+// Members returns what this node knows about the others. One that gossip has lost
+// is alive as long as it answers through the overlay, because then its pods are
+// reachable, too.
+func (ps *Paths) Members(c *schema.Config) membership.Snapshot {
+	s := ps.gossip()
+	var failed, reachable []string
+	for _, p := range s.Peers {
+		if p.State == view.Failed {
+			failed = append(failed, p.Name)
+		}
+	}
+	ps.prober.SetSuspects(failed)
+	for i := range s.Peers {
+		p := &s.Peers[i]
+		if p.State == view.Failed || p.Stopping {
+			p.Health = record.Health{} // it is out of date, even if the node counts as alive
+		}
+
+		if p.State == view.Failed && ps.prober.Reachable(p.Name) {
+			p.State = view.Alive
+			if !p.OtherKey { // which is a problem of its own
+				reachable = append(reachable, p.Name)
+			}
+		}
+	}
+	if len(reachable) > 0 {
+		s.Problems = append(slices.Clip(s.Problems), view.Problem{
+			Code: "gossip-lost", Subject: "peers",
+			What:   fmt.Sprintf("gossip with %s is lost, but pods there are reachable", view.JoinNames(reachable)),
+			Remedy: fmt.Sprintf("start the daemon there, or let port %d (TCP and UDP) through the firewalls on and between the nodes", c.Cluster.Gossip.Port),
+		})
+	}
+	return s
+}
+
+// Describe adds the results of probes to the peers.
+func (ps *Paths) Describe(s *api.Status, _ report.Snapshot) {
+	silent, sizes := ps.prober.Silent(), ps.prober.PathMTUs()
+	members := ps.gossip()
+	for i, p := range s.Peers {
+		s.Peers[i].Silent, s.Peers[i].PathMTU = slices.Contains(silent, p.Name), sizes[p.Name]
+		if m := members.Peer(p.Name); m != nil && p.State == string(view.Alive) && !p.External {
+			s.Peers[i].Stopped = m.Stopping || m.State == view.Failed
+		}
+	}
+	s.InSync = s.InSync && len(silent) == 0
+}
+
+// silentProblems reports nodes that gossip finds alive and that do not answer
+// through the overlay, by backend.
+func (ps *Paths) silentProblems(snap report.Snapshot) []view.Problem {
+	nodes := map[string][]string{}
+	remedies := map[string]string{}
+	for _, name := range ps.prober.Silent() {
+		p := snap.Result.View.Peer(name)
+		if p == nil || slices.ContainsFunc(snap.LastRound.Pending, func(op reconciler.Op) bool { return op.Group == "peer "+name }) {
+			continue // the round reports the cause
+		}
+		what := "the " + p.Backend.Kind + " routes"
+		remedies[what] = "let packets from and to the pod ranges, also pings, through the firewalls on and between the nodes"
+		if p.Backend.Port != 0 {
+			what = fmt.Sprintf("the %s tunnel (port %d)", p.Backend.Kind, p.Backend.Port)
+			remedies[what] = fmt.Sprintf("let UDP port %d, and pings from the pod ranges, through the firewalls on and between the nodes", p.Backend.Port)
+		}
+		nodes[what] = append(nodes[what], name)
+	}
+	var out []view.Problem
+	for _, what := range slices.Sorted(maps.Keys(nodes)) {
+		out = append(out, view.Problem{
+			Code: codeOverlaySilent, Subject: "peers", Critical: true,
+			What:   fmt.Sprintf("packets to %s through %s get no answer", view.JoinNames(nodes[what]), what),
+			Remedy: remedies[what],
+		})
+	}
+	return out
+}
+
+// probeTargets returns a path to probe for each peer that runs Poplin. It leads
+// to the gateway address of the peer's subnet, which the peer itself has. Its
+// size is the MTU of the first route there.
+func probeTargets(in planner.Inputs, result planner.Result) []probe.Target {
+	gateways := map[netip.Prefix]netip.Addr{}
+	for _, s := range in.Revision.Config.Subnets {
+		for i, p := range s.CIDRs {
+			gateways[p] = s.Gateways[i]
+		}
+	}
+	var out []probe.Target
+	for _, p := range result.View.Peers {
+		group := result.State.Group("peer " + p.Name)
+		if planner.IsExternal(in.Revision.Config, p.Name) || group == nil {
+			continue
+		}
+		for _, o := range group.Objects {
+			r, ok := o.(object.Route)
+			if !ok || r.MTU == 0 {
+				continue
+			}
+			gateway, ok := gateways[r.Destination]
+			if !ok {
+				gateway = r.Destination.Addr().Next()
+			}
+			out = append(out, probe.Target{Node: p.Name, Address: gateway, Size: r.MTU})
+			break
+		}
+	}
+	return out
+}
+
+// blackHoleProblems reports path MTU black holes.
+func (ps *Paths) blackHoleProblems() []view.Problem {
+	var out []view.Problem
+	for _, l := range ps.prober.BlackHoles() {
+		out = append(out, view.Problem{
+			Code: "mtu-black-hole", Subject: "peer " + l.Node, Critical: true,
+			What:   fmt.Sprintf("packets of %d bytes to %s are lost without an ICMP error; %d bytes arrive", l.Size, l.Node, l.PathMTU),
+			Remedy: fmt.Sprintf("correct the MTU between the nodes, or set spec.overlay.mtu: %d in the Cluster", l.PathMTU),
+		})
+	}
+	return out
+}

@@ -1,0 +1,125 @@
+package monitor
+
+import (
+	"context"
+	"log/slog"
+	"net/netip"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/poplin-net/poplin/cmd/poplin/internal/panics"
+	"github.com/poplin-net/poplin/cmd/poplin/report"
+	"github.com/poplin-net/poplin/reconciler/wake"
+	"github.com/poplin-net/poplin/schema"
+)
+
+// unservedInterval is how often Unserved looks at its sources, which have the results ready.
+const unservedInterval = time.Second
+
+// Unserved finds the load-balancer addresses which other nodes
+// should announce, because this one cannot serve them.
+type Unserved struct {
+	Firewall  *Firewall
+	LastRound func() report.Snapshot
+	// Held returns the documents that are held back, or nil.
+	Held func() *schema.Config
+	// Kick requests a round.
+	Kick func()
+	Log  *slog.Logger
+
+	mu    sync.Mutex
+	found []netip.Prefix
+}
+
+// Run looks for such addresses until ctx ends.
+func (u *Unserved) Run(ctx context.Context) error {
+	for wake.Wait(ctx, wake.NextTick(unservedInterval)) {
+		// It evaluates rules of other programs, which must not end the daemon.
+		if err := panics.Catch(func() error { u.update(); return nil }); err != nil {
+			u.Log.Debug("cannot find the addresses that this node cannot serve", "error", err)
+		}
+	}
+	return nil
+}
+
+// update starts a round if the addresses have changed.
+func (u *Unserved) update() {
+	snap := u.LastRound()
+	if snap.Inputs.Revision == nil {
+		return
+	}
+
+	found := slices.Concat(u.behindFirewall(snap), ofFailedServices(snap), onlyInHeld(snap, u.Held()))
+	if !slices.Equal(found, u.List()) {
+		u.mu.Lock()
+		u.found = found
+		u.mu.Unlock()
+		u.Kick()
+	}
+}
+
+// List returns the addresses that were found last.
+func (u *Unserved) List() []netip.Prefix {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	return u.found
+}
+
+// behindFirewall returns all addresses of the families in which a firewall drops what load balancers need.
+func (u *Unserved) behindFirewall(snap report.Snapshot) []netip.Prefix {
+	if len(snap.Result.Outside.LoadBalancerAddresses) == 0 {
+		return nil
+	}
+
+	var out []netip.Prefix
+	for _, chain := range u.Firewall.drops(snap) {
+		for _, p := range chain.Packets {
+			if p.ServesLoadBalancers() {
+				out = append(out, netip.PrefixFrom(schema.FamilyOf(p.Source).Wildcard(), 0))
+			}
+		}
+	}
+	return out
+}
+
+// ofFailedServices returns the addresses of the services that the last round could not apply.
+func ofFailedServices(snap report.Snapshot) []netip.Prefix {
+	failed := map[string]bool{}
+	for _, op := range snap.LastRound.Pending {
+		failed[op.Group] = true
+	}
+	if len(failed) == 0 {
+		return nil
+	}
+
+	var out []netip.Prefix
+	for _, a := range snap.Result.Outside.LoadBalancerAddresses {
+		if slices.ContainsFunc(a.Services, func(s *schema.Service) bool { return failed["service "+s.Meta.Name.String()] }) {
+			out = append(out, netip.PrefixFrom(a.Address, a.Address.BitLen()))
+		}
+	}
+	return out
+}
+
+// onlyInHeld returns the addresses that are new in the revision that is held back, which may be nil.
+func onlyInHeld(snap report.Snapshot, held *schema.Config) []netip.Prefix {
+	if held == nil {
+		return nil
+	}
+
+	known := map[netip.Addr]bool{}
+	for _, a := range snap.Result.Outside.LoadBalancerAddresses {
+		known[a.Address] = true
+	}
+
+	var out []netip.Prefix
+	for _, s := range held.Services {
+		for _, a := range s.PoolIPs {
+			if !known[a] {
+				out = append(out, netip.PrefixFrom(a, a.BitLen()))
+			}
+		}
+	}
+	return out
+}

@@ -1,0 +1,206 @@
+package runner
+
+import (
+	"context"
+	"errors"
+	"maps"
+	"net/netip"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/poplin-net/poplin/cmd/poplin/internal/admission/hostfit"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/rollout"
+	"github.com/poplin-net/poplin/cmd/poplin/report"
+	"github.com/poplin-net/poplin/reconciler/wake"
+	"github.com/poplin-net/poplin/schema"
+)
+
+const (
+	// timeoutTicks is how long one probe may take.
+	timeoutTicks = 3
+	// serverTicks is the pause after a server outside of the cluster has answered. SSH servers
+	// penalize a client that connects every second without logging in.
+	serverTicks = 5
+)
+
+var (
+	errNoReply = errors.New("no reply")
+	errNoRound = errors.New("the node is not configured yet")
+)
+
+// checkRunner repeats the checks of a rollout, each in its own goroutine. Only the driver may call its methods.
+type checkRunner struct {
+	Node
+
+	onProbation bool
+	running     map[rollout.Check]*runningCheck
+	goroutines  sync.WaitGroup
+}
+
+type runningCheck struct {
+	cancel func()
+
+	mu    sync.Mutex
+	known bool
+	err   error
+}
+
+// run starts and stops checks. On probation they start when the change is in the kernel, so that no
+// result is older than the change.
+func (r *checkRunner) run(ctx context.Context, checks []rollout.Check, onProbation bool) {
+	r.onProbation = onProbation
+	if known, _ := r.applied(); !known {
+		checks = nil
+	}
+
+	maps.DeleteFunc(r.running, func(c rollout.Check, running *runningCheck) bool {
+		isOver := !slices.Contains(checks, c)
+		if isOver {
+			running.cancel()
+		}
+		return isOver
+	})
+
+	for _, c := range checks {
+		if r.running[c] == nil && c.Kind != rollout.Applied {
+			ctx, cancel := context.WithCancel(ctx)
+			running := &runningCheck{cancel: cancel}
+			r.running[c] = running
+			r.goroutines.Go(func() { r.repeat(ctx, c, running) })
+		}
+	}
+}
+
+func (r *checkRunner) stop() {
+	for _, running := range r.running {
+		running.cancel()
+	}
+	r.goroutines.Wait()
+}
+
+// results returns the last result of each check that has one.
+func (r *checkRunner) results() map[rollout.Check]error {
+	out := map[rollout.Check]error{}
+	for c, running := range r.running {
+		running.mu.Lock()
+		if running.known {
+			out[c] = running.err
+		}
+		running.mu.Unlock()
+	}
+
+	if known, err := r.applied(); known {
+		out[rollout.Check{Kind: rollout.Applied}] = err
+	}
+	return out
+}
+
+// applied is the check rollout.Applied. Before the change, it asks only that rounds work.
+func (r *checkRunner) applied() (known bool, _ error) {
+	tried, unapplied := r.Applied()
+	snap := r.LastRound()
+
+	switch {
+	case snap.Waiting != "":
+		return true, errors.New("waiting for " + snap.Waiting)
+	case !snap.LastRound.Verified && snap.LastRound.Err != nil:
+		return true, errors.New(report.FirstLines(snap.LastRound.Err))
+	case tried == nil || r.onProbation != (tried.Fallback != nil):
+		return false, nil
+	case r.onProbation && unapplied != "":
+		return true, errors.New(unapplied)
+	}
+	return true, nil
+}
+
+func (r *checkRunner) repeat(ctx context.Context, c rollout.Check, running *runningCheck) {
+	for {
+		limited, cancel := context.WithTimeout(ctx, timeoutTicks*r.Tick)
+		err := r.probe(limited, c)
+		cancel()
+
+		running.mu.Lock()
+		running.known, running.err = true, err
+		running.mu.Unlock()
+
+		pause := r.Tick
+		if err == nil && (c.Kind == rollout.Protected || c.Kind == rollout.Upstream) {
+			pause *= serverTicks
+		}
+		if !wake.Wait(ctx, time.After(pause)) {
+			return
+		}
+	}
+}
+
+func (r *checkRunner) probe(ctx context.Context, c rollout.Check) error {
+	switch c.Kind {
+	case rollout.Protected:
+		return r.connect(ctx, c.Target)
+	case rollout.Upstream:
+		return r.askUpstreams(ctx)
+	}
+
+	snap := r.LastRound()
+	if snap.Inputs.Revision == nil {
+		return errNoRound
+	}
+	if c.Kind == rollout.GossipPing {
+		return r.pingGossip(ctx, snap, c.Target)
+	}
+
+	if r.PingOverlay(ctx, snap, c.Target, c.Kind != rollout.Ping) {
+		return nil
+	}
+	return errNoReply
+}
+
+// pingGossip tries each address at which a peer may listen, with the change or without it. Gossip itself
+// takes seconds to learn that a peer has moved.
+func (r *checkRunner) pingGossip(ctx context.Context, snap report.Snapshot, name string) error {
+	var tried []netip.AddrPort
+	try := func(at netip.AddrPort) bool {
+		if !at.IsValid() || ctx.Err() != nil || slices.Contains(tried, at) {
+			return false
+		}
+		tried = append(tried, at)
+		return r.PingGossip(name, at)
+	}
+
+	running, peer := snap.Inputs.Revision, snap.Result.View.Peer(name)
+	for _, c := range []*schema.Config{running.Config, running.Fallback} {
+		if c == nil || peer == nil {
+			continue
+		}
+		if n := c.Node(name); n != nil && n.Advertise.Port() != 0 && try(n.Advertise) {
+			return nil
+		}
+		if slices.ContainsFunc(peer.Underlay, func(a netip.Addr) bool { return try(netip.AddrPortFrom(a, c.Cluster.Gossip.Port)) }) {
+			return nil
+		}
+	}
+	return errNoReply
+}
+
+// connect fails also if a pod may have answered in the server's place.
+func (r *checkRunner) connect(ctx context.Context, server string) error {
+	address, err := Connect(ctx, server)
+	if running := r.LastRound().Inputs.Revision; err == nil && running != nil && running.Fallback != nil {
+		if taker := hostfit.Diverts(running.Fallback, running.Config, address); taker != "" {
+			return errors.New(taker + " takes its packets")
+		}
+	}
+	return err
+}
+
+func (r *checkRunner) askUpstreams(ctx context.Context) error {
+	if running := r.LastRound().Inputs.Revision; running == nil || !running.Config.Cluster.DNS.Enabled {
+		if running != nil && running.Fallback != nil {
+			return nil // the change switches DNS off
+		}
+		return errors.New("DNS is off")
+	}
+
+	return AskAny(ctx, r.Upstreams())
+}
