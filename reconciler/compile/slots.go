@@ -41,37 +41,82 @@ func newSlots() Slots {
 // SlotsOf reads the slots and ids from the map elements in a state.
 func SlotsOf(s reconciler.State) Slots {
 	out := newSlots()
+	var sticky []object.Element
+	stickIDs := map[string]int{} // by the name of the chain
+
 	for _, o := range s.Objects() {
-		e, ok := o.(object.Element)
-		if !ok || e.Set != object.SetEndpoints {
-			continue
-		}
-		key := FrontendKey{e.Family, e.Address, e.Protocol, e.Port, false}
-		if e.Slot >= object.FirstID {
-			id := e.Slot - object.FirstID
-			if e.Slot >= object.FirstLocalID {
-				key.Local, id = true, e.Slot-object.FirstLocalID
+		switch o := o.(type) {
+		case object.Chain:
+			if o.Method == object.MethodStick {
+				stickIDs[o.Name()] = o.ID
 			}
-			if out.IDs[key] == nil {
-				out.IDs[key] = map[netip.AddrPort]int{}
+		case object.Element:
+			switch {
+			case o.Set == object.SetSticky:
+				sticky = append(sticky, o)
+			case o.Set == object.SetEndpoints && o.Slot >= object.FirstID:
+				out.readID(o)
+			case o.Set == object.SetEndpoints:
+				out.readSlot(o)
 			}
-			if id < maxID { // otherwise another program wrote it
-				out.IDs[key][e.Target] = int(id)
-			}
-			continue
 		}
-		slot := e.Slot
-		if slot >= object.LocalSlots {
-			key.Local, slot = true, slot-object.LocalSlots
+	}
+
+	// With session affinity, a slot names the chain of an id instead of an endpoint.
+	targets := out.targetsByID()
+	for _, e := range sticky {
+		if id, known := stickIDs[e.Chain]; known {
+			key, _ := slotOf(e)
+			e.Target = targets[key][id]
+			out.readSlot(e)
 		}
-		list := out.Order[key]
-		for int(slot) >= len(list) && slot < object.LocalSlots {
-			list = append(list, netip.AddrPort{})
+	}
+	return out
+}
+
+// slotOf returns the list and the position of an element that is a slot.
+func slotOf(e object.Element) (key FrontendKey, slot uint32) {
+	key = FrontendKey{e.Family, e.Address, e.Protocol, e.Port, e.Slot >= object.LocalSlots}
+	if key.Local {
+		return key, e.Slot - object.LocalSlots
+	}
+	return key, e.Slot
+}
+
+func (s Slots) readSlot(e object.Element) {
+	key, slot := slotOf(e)
+	if slot >= object.LocalSlots { // another program wrote it
+		return
+	}
+
+	for int(slot) >= len(s.Order[key]) {
+		s.Order[key] = append(s.Order[key], netip.AddrPort{})
+	}
+	s.Order[key][slot] = e.Target
+}
+
+func (s Slots) readID(e object.Element) {
+	key, id := FrontendKey{e.Family, e.Address, e.Protocol, e.Port, false}, e.Slot-object.FirstID
+	if e.Slot >= object.FirstLocalID {
+		key.Local, id = true, e.Slot-object.FirstLocalID
+	}
+
+	if s.IDs[key] == nil {
+		s.IDs[key] = map[netip.AddrPort]int{}
+	}
+	if id < maxID { // otherwise another program wrote it
+		s.IDs[key][e.Target] = int(id)
+	}
+}
+
+// targetsByID inverts IDs.
+func (s Slots) targetsByID() map[FrontendKey]map[int]netip.AddrPort {
+	out := map[FrontendKey]map[int]netip.AddrPort{}
+	for key, ids := range s.IDs {
+		out[key] = map[int]netip.AddrPort{}
+		for target, id := range ids {
+			out[key][id] = target
 		}
-		if slot < object.LocalSlots {
-			list[slot] = e.Target
-		}
-		out.Order[key] = list
 	}
 	return out
 }
