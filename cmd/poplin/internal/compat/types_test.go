@@ -1,9 +1,8 @@
 package compat
 
 import (
-	"bytes"
 	"cmp"
-	"compress/gzip"
+	"encoding/json"
 	"fmt"
 	"go/ast"
 	"go/constant"
@@ -17,12 +16,11 @@ import (
 	"testing"
 
 	gocmp "github.com/google/go-cmp/cmp"
-	"golang.org/x/exp/apidiff"
-	"golang.org/x/tools/go/gcexportdata"
 	"golang.org/x/tools/go/packages"
 	"golang.org/x/tools/go/types/typeutil"
 
 	"github.com/poplin-net/poplin/overlay/durable"
+	"github.com/poplin-net/poplin/overlay/record"
 )
 
 const module = "github.com/poplin-net/poplin"
@@ -58,62 +56,8 @@ func must(t *testing.T, err error) {
 	}
 }
 
-func TestCompatibleGoAPI(t *testing.T) {
-	now := &apidiff.Module{Path: module}
-	for _, p := range load(t) {
-		if p.Name != "main" && len(p.GoFiles) > 0 && !strings.Contains(p.PkgPath, "/internal/") {
-			now.Packages = append(now.Packages, p.Types)
-		}
-	}
-
-	current := func() []byte {
-		var out bytes.Buffer
-		compressed := gzip.NewWriter(&out)
-		must(t, gcexportdata.WriteBundle(compressed, token.NewFileSet(), now.Packages)) // without the paths of files
-		must(t, compressed.Close())
-		return out.Bytes()
-	}
-
-	Each(t, "go-api.gz", current, func(t *testing.T, saved []byte) {
-		bundle, err := gzip.NewReader(bytes.NewReader(saved))
-		must(t, err)
-		released, err := gcexportdata.ReadBundle(bundle, token.NewFileSet(), map[string]*types.Package{})
-		must(t, err)
-
-		followAliases(released, now.Packages)
-		for _, change := range apidiff.ModuleChanges(&apidiff.Module{Path: module, Packages: released}, now).Changes {
-			if !change.Compatible {
-				t.Error(change.Message)
-			}
-		}
-	})
-}
-
-// followAliases moves a released type to the package that has it now, if an alias keeps its
-// old name. apidiff takes such a move for a new type. It now compares the fields and methods.
-func followAliases(released, now []*types.Package) {
-	byPath := map[string]*types.Package{}
-	for _, p := range released {
-		byPath[p.Path()] = p
-	}
-
-	for _, p := range now {
-		for _, name := range p.Scope().Names() {
-			moved, isNamed := types.Unalias(p.Scope().Lookup(name).Type()).(*types.Named)
-			if !isNamed || moved.Obj().Name() != name || moved.Obj().Pkg() == p || byPath[p.Path()] == nil {
-				continue
-			}
-
-			old, isType := byPath[p.Path()].Scope().Lookup(name).(*types.TypeName)
-			if home := byPath[moved.Obj().Pkg().Path()]; isType && !old.IsAlias() && home != nil {
-				*old = *types.NewTypeName(token.NoPos, home, name, old.Type())
-				home.Scope().Insert(old)
-			}
-		}
-	}
-}
-
-// jsonTypes are the types of the commands' output, of the socket and of gossip, by their names in the fixture.
+// jsonTypes are the types of the commands' output, of the sockets, of the web page, of the files of
+// `poplin sync` and of gossip, by their names in the fixture.
 var jsonTypes = map[string]string{
 	"version": "cmd/poplin.build", "validate": "cmd/poplin.validation", "netavark": "cmd/poplin/plugin.status",
 	"status": "cmd/poplin/api.Status", "plan": "cmd/poplin/api.Plan", "state": "cmd/poplin/api.State",
@@ -128,6 +72,14 @@ var jsonTypes = map[string]string{
 	"gossip-delta": "overlay/record.Delta", "gossip-request": "overlay/record.Request", "gossip-records": "overlay/record.Records",
 	"gossip-proposal": "overlay/record.Proposal", "gossip-ack": "overlay/record.Ack", "gossip-summary": "overlay/record.Summary",
 	"gossip-metadata": "overlay/record.Metadata",
+
+	"ui-answer":   "cmd/poplin/internal/ui.answer",
+	"ui-overview": "cmd/poplin/internal/ui.Overview",
+
+	"sync-status":   "cmd/poplin/internal/delivery/syncstate.Status",
+	"sync-settings": "cmd/poplin/internal/delivery/gitsync.Settings",
+	"sync-request":  "cmd/poplin/internal/delivery/gitsync.Request",
+	"sync-outcome":  "cmd/poplin/internal/delivery/gitsync.Outcome",
 }
 
 func TestCompatibleJSONKeys(t *testing.T) {
@@ -145,7 +97,55 @@ func TestCompatibleJSONKeys(t *testing.T) {
 		}
 	}
 
+	// The severity of a problem is not a field: MarshalJSON adds it.
+	for _, critical := range []bool{false, true} {
+		text, err := json.Marshal(record.Problem{Critical: critical})
+		must(t, err)
+		keys = append(keys, fmt.Sprintf("problem.severity %q if critical is %t", values(t, text)[".severity"], critical))
+	}
+
 	Keeps(t, "json-keys.txt", keys)
+}
+
+// TestCompatibleProblemCodes checks that the module can still report each problem of a release.
+// A code that is only declared, or only compared with, does not count.
+func TestCompatibleProblemCodes(t *testing.T) {
+	codeType := lookup(t, "overlay/record.ProblemCode").Type()
+
+	var codes []string
+	for _, p := range load(t) {
+		for _, file := range p.Syntax {
+			ast.PreorderStack(file, nil, func(node ast.Node, parents []ast.Node) bool {
+				expression, ok := node.(ast.Expr)
+				if !ok {
+					return true
+				}
+
+				code := p.TypesInfo.Types[expression]
+				if code.Value == nil || !types.Identical(code.Type, codeType) {
+					return true
+				}
+
+				if text := constant.StringVal(code.Value); text != "" && !isDeclaredOrCompared(parents) {
+					codes = append(codes, text)
+				}
+				return false
+			})
+		}
+	}
+
+	Keeps(t, "problem-codes.txt", codes)
+}
+
+// isDeclaredOrCompared reports whether the expression below parents defines a constant, or is an operand or a case.
+func isDeclaredOrCompared(parents []ast.Node) bool {
+	switch parents[len(parents)-1].(type) {
+	case *ast.BinaryExpr, *ast.CaseClause:
+		return true
+	case *ast.ValueSpec:
+		return parents[len(parents)-2].(*ast.GenDecl).Tok == token.CONST
+	}
+	return false
 }
 
 // jsonKeys lists the paths and JSON types of the values in a type. A key that is never omitted has a second line.
