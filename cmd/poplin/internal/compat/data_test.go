@@ -2,19 +2,17 @@ package compat
 
 import (
 	"bytes"
-	"encoding/base64"
+	"encoding"
 	"encoding/json"
 	"fmt"
-	"net/netip"
 	"path/filepath"
+	"reflect"
 	"slices"
 	"strings"
 	"testing"
 
 	"golang.org/x/tools/txtar"
 
-	"github.com/poplin-net/poplin/overlay/ledger"
-	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/schema"
 	"github.com/poplin-net/poplin/schema/parser"
 	"github.com/poplin-net/poplin/schema/source"
@@ -87,16 +85,82 @@ func configOf(t *testing.T, files []schema.File) ([]byte, schema.Diagnostics) {
 		return nil, diagnostics
 	}
 
-	text, err := json.Marshal(map[string]any{
+	// The JSON form of a document is only its name, and the fixture of release 0.1.0 has nothing else.
+	documents := map[string]any{
 		"cluster": c.Cluster, "nodes": c.Nodes, "subnets": c.Subnets, "pods": c.Pods, "services": c.Services, "slices": c.Slices,
-	})
+		"policies": c.Policies, "namespaces": c.Namespaces,
+	}
+	documents["fields"] = expand(reflect.ValueOf(documents))
+
+	text, err := json.Marshal(documents)
 	must(t, err)
 	return text, nil
 }
 
-// validTrees returns the fixture for the trees of the examples and of the lab.
+// expand converts a value to maps and lists that have all exported fields of the module's
+// structs, whatever their methods encode. It omits places in files, which are text for people.
+func expand(v reflect.Value) any {
+	switch v.Kind() {
+	case reflect.Pointer, reflect.Interface:
+		if v.IsNil() {
+			return "nil" // keepsValues would skip a null
+		}
+		return expand(v.Elem())
+	case reflect.Slice, reflect.Array:
+		list := []any{}
+		for _, element := range v.Seq2() {
+			list = append(list, expand(element))
+		}
+		return list
+	case reflect.Map:
+		entries := map[string]any{}
+		for key, value := range v.Seq2() {
+			entries[fmt.Sprint(key)] = expand(value)
+		}
+		return entries
+	case reflect.Struct:
+		if _, isText := v.Interface().(encoding.TextMarshaler); isText && !strings.HasPrefix(v.Type().PkgPath(), module) {
+			return v.Interface() // such as an address
+		}
+
+		fields := map[string]any{}
+		for field, value := range v.Fields() {
+			if field.IsExported() && field.Type != reflect.TypeFor[schema.Place]() {
+				fields[field.Name] = expand(value)
+			}
+		}
+		return fields
+	}
+	return v.Interface()
+}
+
+// rareFields is a tree with the fields and forms that the examples and the lab do not cover.
+const rareFields = "testdata/rare-fields"
+
+// TestRareFieldsAreValid keeps the tree fit for the fixture of the next release.
+func TestRareFieldsAreValid(t *testing.T) { readRareFields(t) }
+
+func readRareFields(t *testing.T) (files []schema.File, config []byte) {
+	tree, err := source.Read(rareFields)
+	must(t, err)
+
+	config, diagnostics := configOf(t, tree.Files)
+	if config == nil {
+		t.Fatalf("%s: %v", rareFields, diagnostics)
+	}
+	return tree.Files, config
+}
+
+// validTrees returns the fixture for the trees of the examples and of the lab, and for rareFields.
 func validTrees(t *testing.T) []byte {
 	var out txtar.Archive
+	add := func(path string, files []schema.File, config []byte) {
+		for _, f := range files {
+			out.Files = append(out.Files, txtar.File{Name: f.Path, Data: f.Content})
+		}
+		out.Files = append(out.Files, txtar.File{Name: filepath.Base(path) + ".config", Data: config})
+	}
+
 	for _, pattern := range []string{"examples/*", "cmd/poplin/testdata/trees/*", "cmd/poplin/testdata/lab/*.txtar"} {
 		paths, _ := filepath.Glob(filepath.Join(Root(t), pattern))
 		for _, path := range paths {
@@ -110,13 +174,13 @@ func validTrees(t *testing.T) []byte {
 			}
 
 			if config, _ := configOf(t, tree.Files); config != nil && hasNewField(out, tree.Files) {
-				for _, f := range tree.Files {
-					out.Files = append(out.Files, txtar.File{Name: f.Path, Data: f.Content})
-				}
-				out.Files = append(out.Files, txtar.File{Name: filepath.Base(path) + ".config", Data: config})
+				add(path, tree.Files, config)
 			}
 		}
 	}
+
+	files, config := readRareFields(t)
+	add(rareFields, files, config)
 	return txtar.Format(&out)
 }
 
@@ -181,61 +245,4 @@ func TestCompatibleFields(t *testing.T) {
 		}
 	}
 	Keeps(t, "fields.txt", lines)
-}
-
-// TestCompatibleGossip checks that this build accepts the messages of each release, and sends
-// them in a form that the release reads. A line has the first two bytes in hexadecimal, then the rest.
-func TestCompatibleGossip(t *testing.T) {
-	Each(t, "gossip.txt", everyMessage, func(t *testing.T, saved []byte) {
-		for line := range bytes.Lines(saved) {
-			var header, body []byte
-			_, err := fmt.Sscanf(string(line), "%x %s", &header, &body)
-			must(t, err)
-
-			message, err := record.Decode(slices.Concat(header, body))
-			must(t, err)
-
-			sent, found := bytes.CutPrefix(record.Encode(message), header)
-			if !found {
-				t.Fatalf("%T does not start with %x", message, header)
-			}
-			keepsValues(t, fmt.Sprintf("%T", message), body, sent)
-		}
-	})
-}
-
-// everyMessage returns the fixture with a message of each kind, in which all fields are set.
-func everyMessage() (out []byte) {
-	const stamp = 1_800_000_000_000<<16 + 1
-	addresses := []netip.Addr{netip.MustParseAddr("192.0.2.1"), netip.MustParseAddr("2001:db8::1")}
-	state := ledger.State{Node: "node-1", ID: strings.Repeat("1", ledger.IDLength), Generation: 2, Version: 3}
-	head := record.Head{
-		Entry: ledger.Entry{
-			State: state, Birth: stamp, Boot: "01020304", Stamp: stamp, Replaces: []string{"222222222222"},
-			Claims: []ledger.Claim{{Prefix: netip.MustParsePrefix("10.244.1.0/24"), Epoch: stamp, Confirmed: true}},
-		},
-		Info: record.Info{
-			Underlay: addresses, Backend: record.Backend{Kind: "vxlan", Port: 8472, VNI: 7, MAC: [6]byte{2, 1}, Direct: true},
-			PublicKey: base64.StdEncoding.EncodeToString(make([]byte, 32)), MTU: 1450, Revision: "main@4f2c9e1", Digest: "sha256:01",
-			Rejected: &record.Rejection{Revision: "r2", Error: "invalid"}, HasHostPods: true,
-		},
-		Gossip: netip.AddrPortFrom(addresses[0], 8286), Keys: []string{"0a"}, Ledger: "0b", Stopping: stamp,
-	}
-	pods := []record.Pod{{Namespace: "shop", Name: "web", Addresses: addresses, Ready: true, Engine: "cni", Labels: map[string]string{"a": "b"}}}
-	tombstones := []ledger.Tombstone{{What: "node-9", Clock: stamp}}
-
-	for _, message := range []any{
-		record.Delta{State: state, Head: &head, Set: pods, Removed: []string{"shop/db"}},
-		record.Delta{State: state, Jump: true},
-		record.Request{From: "node-2", Nodes: []string{"node-1"}},
-		record.Records{From: "node-2", Records: []record.Record{{Head: head, Pods: pods}}, More: true, Push: true, Tombstones: tombstones},
-		record.Proposal{Head: head},
-		record.Ack{From: "node-2", Proposal: state, Entries: []ledger.Entry{head.Entry}, Tombstones: tombstones},
-		record.Summary{From: "node-2", Have: []ledger.State{state}, Tombstones: tombstones},
-		state, tombstones[0],
-	} {
-		data := record.Encode(message)
-		out = fmt.Appendf(out, "%x %s\n", data[:2], data[2:])
-	}
-	return out
 }

@@ -1,0 +1,32 @@
+apiVersion: poplin/v1alpha1
+kind: Cluster
+metadata:
+  name: rare
+  annotations: {poplin/force: "2026-12-01"}
+spec:
+  podCIDRs: [10.244.0.0/16]
+  serviceCIDRs: [10.96.0.0/16]
+  guardedLinks: uplinks
+  networkPolicy: enforce
+  rollout: {protect: ["vpn.example.com:443", "192.0.2.9:22"]}
+---
+apiVersion: poplin/v1alpha1
+kind: Node
+metadata: {name: node-1}
+spec: {addresses: [192.0.2.1]}
+---
+apiVersion: v1
+kind: Pod
+metadata: {name: web, namespace: shop, labels: {app: web}}
+spec:
+  nodeName: node-1
+  containers:
+    - name: web
+      ports:
+        - {name: http, containerPort: 8080, hostPort: 80}
+        - {containerPort: 5353, protocol: UDP, hostPort: 5353, hostIP: 192.0.2.1}
+---
+apiVersion: v1
+kind: Pod
+metadata: {name: without-node, namespace: shop}
+spec: {containers: [{name: web}]}
