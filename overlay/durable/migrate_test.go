@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 
@@ -98,6 +99,36 @@ func TestMigrateFirstLayout(t *testing.T) {
 	must(t, durable.Migrate(dir))
 	if diff := cmp.Diff(after, contents(t, dir)) + cmp.Diff(before, contents(t, untouched)); diff != "" {
 		t.Error(diff)
+	}
+}
+
+// TestReleasedStateOpens loads each file that a release has written, before and after a migration.
+func TestReleasedStateOpens(t *testing.T) {
+	states, err := filepath.Glob(filepath.Join(releases, "[0-9]*", "state"))
+	if len(states) < 2 {
+		t.Fatalf("found only %q: %v", states, err)
+	}
+
+	for _, state := range states {
+		dir := stateOf(t, filepath.Base(filepath.Dir(state)))
+		must(t, durable.Migrate(dir))
+
+		for name := range contents(t, state) {
+			name := durable.Name(name)
+			if name != durable.Sysctls && !slices.Contains(durable.Names(), name) { // Names omits Sysctls
+				t.Errorf("%s: %s is no longer a state file", state, name)
+			}
+			if name == durable.WireGuardKey {
+				continue // not JSON
+			}
+
+			var before, after json.RawMessage
+			must(t, durable.Load(state, name, &before))
+			must(t, durable.Load(dir, name, &after))
+			if len(before) == 0 || string(before) != string(after) {
+				t.Errorf("%s: %s has %s, and after the migration %s", state, name, before, after)
+			}
+		}
 	}
 }
 
