@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/cli"
 	"github.com/poplin-net/poplin/cmd/poplin/lab"
 	"github.com/poplin-net/poplin/reconciler"
 	"github.com/poplin-net/poplin/schema/source"
@@ -186,7 +187,7 @@ func (c *changer) unsettled(ctx context.Context, digest string) string {
 		}
 		all = append(all, status)
 	}
-	return cmp.Or(labDisagreement(all), describeUnservedPod(all))
+	return cmp.Or(cli.LabDisagreement(all), cli.DescribeUnservedPod(all))
 }
 
 // slot is the slot of an endpoint, which depends on the order of changes.
@@ -198,7 +199,7 @@ func comparePlan(planned, happened []api.Operation) error {
 	count := func(list []api.Operation, n int) {
 		for _, op := range list {
 			if !slot.MatchString(op.Before + op.After) {
-				difference[operationText(op)] += n
+				difference[fmt.Sprintf("%s %q → %q", op.Verb, op.Before, op.After)] += n
 				continue
 			}
 			difference["+ "+slot.ReplaceAllString(op.After, "$1 : ")] += n

@@ -13,7 +13,7 @@ import (
 	"testing"
 )
 
-var update = flag.Bool("update", false, "rewrite the goldens, and the tables in CONTRIBUTING.md")
+var update = flag.Bool("update", false, "rewrite the tables in CONTRIBUTING.md")
 
 // Maximum lengths in lines. Tests may be longer.
 const (
@@ -105,7 +105,7 @@ func checkFile(t *testing.T, p listedPackage, name string, limit int) {
 			if what := strayPrint(n); what != "" && !strings.HasSuffix(name, "_test.go") {
 				t.Errorf("%s: %s writes to standard output or error: use an io.Writer or the log", where(n), what)
 			}
-			if limit > 0 && p.name() == "cmd/poplin" && name != "output.go" && printsValues(n) {
+			if limit > 0 && p.name() == "cmd/poplin/internal/cli" && name != "output.go" && printsValues(n) {
 				t.Errorf("%s: use printf, which escapes control characters", where(n))
 			}
 		case *ast.ImportSpec:

@@ -3,25 +3,14 @@
 package main
 
 import (
-	"context"
 	"os"
-	"os/signal"
-	"syscall"
 
-	"github.com/poplin-net/poplin/cmd/poplin/internal/panics"
-	"github.com/poplin-net/poplin/cmd/poplin/plugin"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/cli"
 )
 
+// release is set by the build of a package: -ldflags "-X main.release=1.2.3".
+var release string
+
 func main() {
-	if plugin.Run(version()) {
-		return
-	}
-	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
-	err := panics.Catch(func() error { return newRootCommand().ExecuteContext(ctx) })
-	stop()
-	code, text := exitStatus(err)
-	if text != "" {
-		printError(os.Stderr, text)
-	}
-	os.Exit(code)
+	os.Exit(cli.Main(cli.Options{Release: release}))
 }

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/poplin-net/poplin/cmd/poplin/internal/cli"
 	"github.com/poplin-net/poplin/reconciler/hosttest"
 )
 
@@ -28,15 +29,24 @@ func TestMain(m *testing.M) {
 // mainWithClock is main with a wrong clock: it is ahead by the duration in the file
 // /run/clock of a host, if there is one. The variable ROLLOUT_TICK shortens probations.
 func mainWithClock() {
+	o := cli.Options{Release: release}
 	if text, err := os.ReadFile("/run/clock"); err == nil {
 		ahead, err := time.ParseDuration(string(text))
 		if err != nil {
 			panic(err)
 		}
-		clock = func() time.Time { return time.Now().Add(ahead) }
+		o.Now = func() time.Time { return time.Now().Add(ahead) }
 	}
 	if tick, err := time.ParseDuration(os.Getenv("ROLLOUT_TICK")); err == nil {
-		rolloutTick = tick
+		o.RolloutTick = tick
 	}
-	main()
+
+	os.Exit(cli.Main(o))
+}
+
+func must(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
 }

@@ -59,7 +59,7 @@ func must(t *testing.T, err error) {
 // jsonTypes are the types of the commands' output, of the sockets, of the web page, of the files of
 // `poplin sync` and of gossip, by their names in the fixture.
 var jsonTypes = map[string]string{
-	"version": "cmd/poplin.build", "validate": "cmd/poplin.validation", "netavark": "cmd/poplin/plugin.status",
+	"version": "cmd/poplin/internal/cli.build", "validate": "cmd/poplin/internal/cli.validation", "netavark": "cmd/poplin/plugin.status",
 	"status": "cmd/poplin/api.Status", "plan": "cmd/poplin/api.Plan", "state": "cmd/poplin/api.State",
 	"explain-service": "cmd/poplin/api.ServiceExplanation", "explain-packet": "cmd/poplin/api.PacketExplanation",
 	"env": "cmd/poplin/api.Environment", "tree": "cmd/poplin/api.Tree", "error": "cmd/poplin/api.failure",

@@ -1,0 +1,43 @@
+// Package cli implements the commands of poplin: their flags, their output and their exit codes.
+package cli
+
+import (
+	"context"
+	"os"
+	"os/signal"
+	"syscall"
+	"time"
+
+	"github.com/poplin-net/poplin/cmd/poplin/internal/panics"
+	"github.com/poplin-net/poplin/cmd/poplin/plugin"
+)
+
+// Options are the settings of the program that have no flag. The zero value is valid.
+type Options struct {
+	// Release is the version of a packaged build. Other builds are named by their commit or module version.
+	Release string
+
+	// Now is the daemon's clock; nil is time.Now. Lab tests set a wrong clock.
+	Now func() time.Time
+
+	// RolloutTick is the unit of the times of a probation; 0 is a second. Lab tests shorten it.
+	RolloutTick time.Duration
+}
+
+// Main runs the command in os.Args, or answers a container engine that calls
+// poplin as its network plugin. It returns the exit code.
+func Main(program Options) int {
+	if plugin.Run(readBuild(program.Release).Version) {
+		return exitDone
+	}
+
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+	err := panics.Catch(func() error { return newRootCommand(program).ExecuteContext(ctx) })
+	stop()
+
+	code, text := exitStatus(err)
+	if text != "" {
+		printError(os.Stderr, text)
+	}
+	return code
+}

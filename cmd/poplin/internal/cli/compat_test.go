@@ -1,0 +1,57 @@
+package cli
+
+import (
+	"fmt"
+	"testing"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"github.com/poplin-net/poplin/cmd/poplin/internal/compat"
+)
+
+// TestCompatibleCommands checks commands, aliases, and flags with their variables, defaults and
+// choices. The lab script compat has the exit codes and the routes of the socket.
+func TestCompatibleCommands(t *testing.T) {
+	var lines []string
+	var walk func(*cobra.Command)
+	walk = func(c *cobra.Command) {
+		add := func(format string, args ...any) { lines = append(lines, c.CommandPath()+fmt.Sprintf(format, args...)) }
+		add("")
+		for _, alias := range c.Aliases {
+			add(" alias %s", alias)
+		}
+		for _, argument := range c.ValidArgs {
+			add(" argument %s", argument)
+		}
+
+		addFlag := func(f *pflag.Flag) {
+			add(" --%s %s", f.Name, variableOf(f.Name))
+			if f.Name != "node" { // its default is the hostname
+				add(" --%s default %q", f.Name, f.DefValue)
+			}
+			if f.Shorthand != "" {
+				add(" --%s short -%s", f.Name, f.Shorthand)
+			}
+
+			if choices, ok := f.Value.(*choice); ok {
+				for _, value := range choices.allowed {
+					add(" --%s value %s", f.Name, value)
+				}
+			} else {
+				add(" --%s type %s", f.Name, f.Value.Type())
+			}
+		}
+		c.LocalFlags().VisitAll(addFlag)
+		c.InheritedFlags().VisitAll(addFlag)
+
+		for _, sub := range c.Commands() {
+			walk(sub)
+		}
+	}
+
+	root := newRootCommand(Options{})
+	root.InitDefaultCompletionCmd()
+	walk(root)
+	compat.Keeps(t, "commands.txt", lines)
+}

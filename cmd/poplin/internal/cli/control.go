@@ -1,0 +1,161 @@
+package cli
+
+import (
+	"bufio"
+	"context"
+	"fmt"
+	"net/netip"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/poplin-net/poplin/cmd/poplin/api"
+	"github.com/poplin-net/poplin/cmd/poplin/daemon"
+)
+
+// newControlCommand returns a command that sends one request to the daemon.
+func newControlCommand(use, short, example string, args cobra.PositionalArgs, ask func(context.Context, *api.Client, []string) error) *cobra.Command {
+	var runDir string
+	c := &cobra.Command{
+		Use: use, Short: short, Example: "  " + example, Args: args,
+		RunE: func(c *cobra.Command, args []string) error {
+			return daemonError(ask(c.Context(), api.NewClient(runDir), args))
+		},
+	}
+	c.Flags().StringVar(&runDir, "run-dir", defaultRunDir, runDirUsage)
+	return c
+}
+
+func newReloadCommand() *cobra.Command {
+	c := newControlCommand("reload", "Make the daemon read the documents now", "poplin reload", cobra.NoArgs,
+		func(ctx context.Context, c *api.Client, _ []string) error { return c.Reload(ctx) })
+
+	c.Long = `Make the daemon read the documents now, without waiting until the directory has
+been quiet for a second. Run it when all files are written. The daemon still
+waits while git or rsync is writing.
+
+The command returns before the change is applied; "poplin wait" waits for that.`
+	return c
+}
+
+func newAckCommand() *cobra.Command {
+	var c *cobra.Command
+	c = newControlCommand("ack REVISION", "Accept a revision that is held back", "poplin ack main@4f2c9e1", cobra.ExactArgs(1),
+		func(ctx context.Context, client *api.Client, args []string) error {
+			before, statusErr := client.Status(ctx)
+			err := client.Ack(ctx, args[0])
+
+			switch {
+			case err != nil || statusErr != nil:
+			case before.HeldBack != nil:
+				printf(c.ErrOrStderr(), "Accepted on %s. Other nodes that hold it back need the same command.\n", before.Node)
+			default:
+				printf(c.ErrOrStderr(), "All nodes make one more attempt.\n")
+			}
+			return err
+		})
+	c.Long = `Accept a revision that this node holds back because it looks like a mistake. For
+example, it removes most of the documents. 'poplin status' shows the revision
+and the reason. The command accepts it on this node only. A change of the
+network still goes on probation.
+
+For a revision that was rolled back, all nodes make one more attempt.`
+	return c
+}
+
+func newReleaseCommand() *cobra.Command {
+	var yes bool
+	var c *cobra.Command
+	c = newControlCommand("release NODE|SUBNET", "Release the subnets that a node has claimed", "poplin release node-9", cobra.ExactArgs(1),
+		func(ctx context.Context, client *api.Client, args []string) error {
+			status, err := client.Status(ctx)
+			if err != nil {
+				return err
+			}
+			if node := aliveOwner(status, args[0]); node != "" && !yes {
+				if !confirmed(c, node+" is alive. The other nodes will no longer reach its pods. Release its subnets?") {
+					return fmt.Errorf("nothing was released: %s is alive (use --yes to release anyway)", node)
+				}
+			}
+			return client.Release(ctx, args[0])
+		})
+	c.Long = `Release the subnets that a node has claimed, or one of them, so that other nodes
+can claim them. Use it for a node that is gone, or to give a node another
+subnet. If a node that is gone has a Node document, delete that instead.
+
+If the node is alive, the command asks for confirmation: the pods keep their old
+addresses, at which the other nodes no longer reach them. To give the pods new
+addresses, remove their documents and add them again.`
+	c.ValidArgsFunction = completeNames("node")
+	c.Flags().BoolVar(&yes, "yes", false, "do not ask for confirmation")
+	return c
+}
+
+// aliveOwner returns the alive node that has this name or subnet, or "".
+func aliveOwner(s api.Status, nameOrSubnet string) (node string) {
+	subnet, _ := netip.ParsePrefix(nameOrSubnet)
+	contains := func(p netip.Prefix) bool { return p == subnet.Masked() }
+	if s.Node == nameOrSubnet || slices.ContainsFunc(s.Claims, func(c api.Claim) bool { return contains(c.Subnet) }) {
+		return s.Node
+	}
+	for _, p := range s.Peers {
+		if p.State == "alive" && (p.Name == nameOrSubnet || slices.ContainsFunc(p.Subnets, contains)) {
+			return p.Name
+		}
+	}
+	return ""
+}
+
+func newRekeyCommand() *cobra.Command {
+	c := newControlCommand("rekey", "Replace the WireGuard key of this node", "poplin rekey", cobra.NoArgs,
+		func(ctx context.Context, c *api.Client, _ []string) error { return c.Rekey(ctx) })
+	c.Long = `Replace the WireGuard key of this node. The other nodes receive the new public
+key within a second. Packets are delayed or retransmitted until then.
+
+The command fails if the Node document has a publicKey. Remove it first.`
+	return c
+}
+
+func newCleanupCommand(program Options) *cobra.Command {
+	host := hostFlags{program: program}
+	var yes, sysctls bool
+	c := &cobra.Command{
+		Use:   "cleanup",
+		Short: "Remove everything that poplin created on this host",
+		Long: `Remove everything that poplin created on this host: links, the network
+namespaces of pods, routes, nftables tables, and its files in the state and
+runtime directories. Stop the daemon first.
+
+Sysctls are restored, except those that another program has changed since. Those
+for IP forwarding, accept_ra and the limits of neighbour tables stay as they
+are, because other software may need them. To restore them as well, use
+--restore-sysctls, now or in a later cleanup.`,
+		Example: "  systemctl stop poplin && poplin cleanup --yes",
+		Args:    cobra.NoArgs,
+		RunE: func(c *cobra.Command, _ []string) error {
+			o, err := host.options()
+			if err != nil {
+				return err
+			}
+			if _, err := api.NewClient(o.RunDir).Status(c.Context()); err == nil {
+				return withCode(exitRuntime, fmt.Errorf("the daemon is running: stop it first"))
+			}
+			if !yes && !confirmed(c, "Remove the pods, links, routes and nftables tables that poplin created on this host?") {
+				return withCode(exitRuntime, fmt.Errorf("nothing was removed"))
+			}
+			return withCode(exitRuntime, daemon.Cleanup(c.Context(), o, sysctls))
+		},
+	}
+	host.register(c.Flags())
+	c.Flags().BoolVar(&yes, "yes", false, "do not ask for confirmation")
+	c.Flags().BoolVar(&sysctls, "restore-sysctls", false, "also restore IP forwarding, accept_ra and the limits of neighbour tables")
+	return c
+}
+
+func confirmed(c *cobra.Command, question string) bool {
+	printf(c.ErrOrStderr(), "%s [y/N] ", question)
+	line, _ := bufio.NewReader(c.InOrStdin()).ReadString('\n')
+	answer := strings.ToLower(strings.TrimSpace(line))
+	return answer == "y" || answer == "yes"
+}

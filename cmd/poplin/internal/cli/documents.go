@@ -1,0 +1,102 @@
+package cli
+
+import (
+	"bufio"
+	"bytes"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+
+	"github.com/spf13/cobra"
+
+	"github.com/poplin-net/poplin/cmd/poplin/api"
+	"github.com/poplin-net/poplin/schema"
+	"github.com/poplin-net/poplin/schema/source"
+	"github.com/poplin-net/poplin/schema/text"
+)
+
+// stdinUsage describes the argument DIR of commands that call readTree.
+const stdinUsage = "If DIR is -, the documents are read from standard input."
+
+// readTree returns the documents of readSource, and prints its warnings.
+func readTree(c *cobra.Command, dir string) (api.Tree, error) {
+	tree, err := readSource(c, dir)
+	if err != nil {
+		return api.Tree{}, err
+	}
+
+	for _, d := range tree.Warnings {
+		printf(c.ErrOrStderr(), "%s\n", d)
+	}
+	return api.Tree{Revision: tree.Label(), Digest: tree.Digest, Files: tree.Files}, nil
+}
+
+// readSource reads the documents below a directory or, if dir is "-", from standard
+// input. An empty directory is no error here: the parser reports what is missing. A
+// directory that source.Read refuses (too large, a link out of it) counts as
+// invalid documents.
+func readSource(c *cobra.Command, dir string) (source.Tree, error) {
+	if dir == "-" {
+		return readStdin(c.InOrStdin())
+	}
+
+	tree, err := source.Read(dir)
+	switch {
+	case errors.Is(err, source.ErrEmpty):
+		return tree, nil
+	case errors.Is(err, source.ErrRefused):
+		return tree, withCode(exitInvalid, err)
+	}
+	return tree, withCode(exitRuntime, err)
+}
+
+// readStdin reads a tree of one file. The input may be several files that were joined,
+// so only the limit of a tree is an error.
+func readStdin(in io.Reader) (source.Tree, error) {
+	const name = "stdin"
+	content, err := io.ReadAll(io.LimitReader(in, source.MaxTree+1))
+	if err != nil {
+		return source.Tree{}, withCode(exitRuntime, err)
+	}
+	if len(content) > source.MaxTree {
+		return source.Tree{}, withCode(exitInvalid, fmt.Errorf("standard input has more than %d bytes, the limit of a tree", source.MaxTree))
+	}
+
+	files := []schema.File{{Path: name, Content: content}}
+	tree := source.Tree{Revision: name, Digest: source.Digest(files), Files: files}
+	if len(content) > source.MaxFile {
+		tree.Warnings = schema.Diagnostics{{
+			Severity: schema.Warning, File: name, Width: 1,
+			Message: fmt.Sprintf("%d bytes; a node refuses a file of more than %d, so split it", len(content), source.MaxFile),
+		}}
+	}
+	return tree, nil
+}
+
+// readText reads a file that a person may have saved, see text.Decode.
+func readText(path string) ([]byte, error) {
+	content, err := os.ReadFile(path)
+	if err != nil {
+		return nil, err
+	}
+
+	if content, err = text.Decode(content); err != nil {
+		return nil, fmt.Errorf("%s: %w", path, err)
+	}
+	return content, nil
+}
+
+// readLine returns the first line of standard input, without waiting for more.
+func readLine(in io.Reader) (string, error) {
+	line, _ := bufio.NewReader(io.LimitReader(in, source.MaxFile)).ReadBytes('\n') // the line may have no end
+	if len(line)%2 == 1 && bytes.HasPrefix(line, []byte("\xff\xfe")) {
+		line = append(line, 0) // the second byte of the newline in UTF-16
+	}
+
+	line, err := text.Decode(line)
+	if err != nil {
+		return "", fmt.Errorf("standard input: %w", err)
+	}
+	return string(bytes.TrimSpace(line)), nil
+}

@@ -1,0 +1,211 @@
+package cli
+
+import (
+	"cmp"
+	"fmt"
+	"io"
+	"maps"
+	"slices"
+	"strings"
+	"text/tabwriter"
+	"time"
+
+	"github.com/poplin-net/poplin/cmd/poplin/api"
+	"github.com/poplin-net/poplin/schema"
+)
+
+// writeServiceExplanation prints a service's settings, its ports with their
+// frontends and endpoints, and its nftables elements.
+func writeServiceExplanation(w io.Writer, e api.ServiceExplanation) error {
+	t := tabwriter.NewWriter(w, 0, 8, 2, ' ', 0)
+	endpoints := "EndpointSlices"
+	if len(e.Selector) > 0 {
+		endpoints = "pods with " + labelsText(e.Selector)
+	}
+	printf(t, "Service:\t%s/%s\n", e.Namespace, e.Name)
+	printf(t, "Type:\t%s\n", e.Type)
+	printf(t, "Defined in:\t%s\n", originText(e.Origin))
+	printf(t, "Endpoints:\t%s\n", endpoints)
+	for _, note := range e.Notes {
+		printf(t, "Note:\t%s\n", note)
+	}
+	printf(t, "Node:\t%s\n", e.Node)
+	printf(t, "Revision:\t%s\n", e.Revision)
+	for _, p := range e.Ports {
+		printf(t, "\n%s\n", portTitle(p))
+		if err := t.Flush(); err != nil {
+			return err
+		}
+		writeExplainedFrontends(t, p)
+		if err := t.Flush(); err != nil {
+			return err
+		}
+		writeExplainedEndpoints(t, p)
+		if err := t.Flush(); err != nil {
+			return err
+		}
+	}
+	if len(e.NotSelected) > 0 {
+		fmt.Fprintln(t, "\nPods that match only a part of the selector\n  POD\tDEFINED IN\tREASON")
+	}
+	for _, n := range e.NotSelected {
+		printf(t, "  %s\t%s\t%s\n", n.Pod, originText(n.Origin), n.Reason)
+	}
+	if err := t.Flush(); err != nil {
+		return err
+	}
+	return writeElements(w, e.Elements)
+}
+
+func labelsText(labels map[string]string) string {
+	var out []string
+	for _, k := range slices.Sorted(maps.Keys(labels)) {
+		out = append(out, k+"="+labels[k])
+	}
+	return strings.Join(out, ",")
+}
+
+// originText formats an origin as FILE:LINE.
+func originText(o api.Origin) string {
+	return cmp.Or(schema.Place{File: o.File, Line: o.Line}.String(), "-")
+}
+
+// portTitle returns a heading such as "Port http 80/TCP, target port 8080, IPv4".
+func portTitle(p api.ExplainedPort) string {
+	if p.Port == 0 {
+		return "All ports, " + p.Family
+	}
+	text := "Port"
+	if p.Name != "" {
+		text += " " + p.Name
+	}
+	return fmt.Sprintf("%s %d/%s, target port %s, %s", text, p.Port, p.Protocol, p.TargetPort, p.Family)
+}
+
+func writeExplainedFrontends(w io.Writer, p api.ExplainedPort) {
+	if len(p.Frontends) == 0 {
+		return
+	}
+	fmt.Fprintln(w, "  FRONTEND\tENDPOINTS\tCONNECTIONS")
+	for _, f := range p.Frontends {
+		connections := "-"
+		if f.Counters != nil {
+			connections = amount(f.Counters.Connections)
+		}
+		printf(w, "  %s\t%s\t%s\n", explainedFrontendText(f), destinationText(f), connections)
+	}
+}
+
+func explainedFrontendText(f api.ExplainedFrontend) string {
+	f.PortName = ""
+	text := frontendText(f.Frontend)
+	switch f.Kind {
+	case "clusterIP":
+		return "cluster IP " + text
+	case "loadBalancer":
+		return "load balancer " + text
+	case "externalIP":
+		return "external IP " + text
+	}
+	return text
+}
+
+// destinationText describes the endpoints behind a frontend, and for which clients.
+func destinationText(f api.ExplainedFrontend) string {
+	words := map[string]string{
+		"all": "all", "local": "only on this node", "refused": "none: connections are refused",
+		"dropped": "none on this node: packets are dropped",
+	}
+	text := words[f.To]
+	switch f.Outside {
+	case "local":
+		text += "; external clients: only on this node"
+	case "dropped":
+		text += "; external clients: none on this node, packets are dropped"
+	}
+	switch {
+	case len(f.Sources) > 0:
+		text += "; allowed clients: " + joinText(f.Sources)
+	case f.Restricted:
+		text += "; allowed clients: none, because no source range is " + f.Family
+	}
+	if f.HashSlots > 0 {
+		text += fmt.Sprintf("; consistent hash with %d slots", f.HashSlots)
+	}
+	if f.Affinity > 0 {
+		text += fmt.Sprintf("; session affinity %s", time.Duration(f.Affinity)*time.Second)
+	}
+	return text
+}
+
+func writeExplainedEndpoints(w io.Writer, p api.ExplainedPort) {
+	if len(p.Endpoints) == 0 {
+		fmt.Fprintln(w, "  no endpoints")
+		return
+	}
+	local := p.LocalSlots > 0
+	fmt.Fprint(w, "  ENDPOINT\tSHARE\t")
+	if local {
+		fmt.Fprint(w, "SHARE (POLICY LOCAL)\t")
+	}
+	fmt.Fprintln(w, "SOURCE\tNODE\tDEFINED IN\tSTATUS")
+	for _, e := range p.Endpoints {
+		from := "pod " + e.Pod
+		if e.Pod == "" {
+			from = "slice " + e.Slice
+		}
+		printf(w, "  %s\t%s\t", orDash(e.Address), shareText(e.Slots, p.Slots))
+		if local {
+			printf(w, "%s\t", shareText(e.LocalSlots, p.LocalSlots))
+		}
+		printf(w, "%s\t%s\t%s\t%s\n", from, orDash(e.Node), originText(e.Origin), e.Reason)
+	}
+}
+
+// shareText formats an endpoint's share of the slots: "33 % (1 of 3)" or "0 %".
+func shareText(slots, total int) string {
+	if slots == 0 {
+		return "0 %"
+	}
+	return fmt.Sprintf("%.0f %% (%d of %d)", 100*float64(slots)/float64(total), slots, total)
+}
+
+// shownElements limits how many objects are listed that the kernel has: a hash
+// alone has thousands of slots.
+const shownElements = 64
+
+func writeElements(w io.Writer, list []api.ExplainedElement) error {
+	missing := 0
+	for _, e := range list {
+		if !e.InKernel {
+			missing++
+		}
+	}
+	title := fmt.Sprintf("%d nftables objects", len(list))
+	if missing > 0 {
+		title += fmt.Sprintf(", %d missing in the kernel (marked with !)", missing)
+	}
+	if _, err := printf(w, "\n%s\n", title); err != nil {
+		return err
+	}
+	shown := 0
+	for _, e := range list {
+		mark := " "
+		switch {
+		case !e.InKernel:
+			mark = "!"
+		case shown == shownElements:
+			continue // missing objects are always listed
+		default:
+			shown++
+		}
+		if _, err := printf(w, "%s %s\n", mark, e.Text); err != nil {
+			return err
+		}
+	}
+	if rest := len(list) - missing - shown; rest > 0 {
+		_, err := printf(w, "  and %d more (use -o json to list all)\n", rest)
+		return err
+	}
+	return nil
+}

@@ -1,0 +1,211 @@
+package cli
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"net/netip"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/poplin-net/poplin/cmd/poplin/internal/admission/hostfacts"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/admission/hostfit"
+	"github.com/poplin-net/poplin/schema"
+	"github.com/poplin-net/poplin/schema/parser"
+	"github.com/poplin-net/poplin/schema/source"
+	"github.com/poplin-net/poplin/schema/text"
+)
+
+// The first documents of a cluster, as formats.
+const (
+	initCluster = `# The settings that all nodes share. 'poplin schema cluster' describes them.
+apiVersion: poplin/v1alpha1
+kind: Cluster
+metadata: {name: %q}
+spec:
+  podCIDRs: [%q]
+  serviceCIDRs: [%q]
+  guardedLinks: uplinks
+  networkPolicy: enforce # without NetworkPolicy documents, all pods reach each other
+  rollout:
+    protect: [] # HOST:PORT that every host must keep reaching
+`
+	initNode = `---
+apiVersion: poplin/v1alpha1
+kind: Node
+metadata: {name: %q}
+spec: {addresses: [%q]}
+`
+	initHello = `# A first service, which you can delete. poplin-hello.service runs its server.
+apiVersion: v1
+kind: Service
+metadata: {name: hello}
+spec:
+  type: NodePort
+  selector: {app: hello}
+  ports: [{port: 80, targetPort: 8080, nodePort: 30000}]
+---
+apiVersion: v1
+kind: Pod
+metadata: {name: hello, labels: {app: hello}}
+spec:
+  nodeName: %q
+  containers: [{name: hello, ports: [{containerPort: 8080}]}]
+`
+)
+
+// initFlags are the flags of init.
+type initFlags struct {
+	nodes                   []string
+	cluster, pods, services string
+	program                 Options
+}
+
+func newInitCommand(program Options) *cobra.Command {
+	f := initFlags{program: program}
+	c := &cobra.Command{
+		Use:   "init --node NAME=ADDRESS... [DIR]",
+		Short: "Write the first documents of a new cluster",
+		Long: `Write the first documents of a new cluster: a Cluster, its Nodes, and the
+service hello to try the network. No file is overwritten.
+
+Without DIR, run it as root on one of the nodes. It writes the documents to
+/etc/poplin/config, creates a gossip key, and prints the next steps. With DIR,
+it writes only the documents, for example into a git repository.
+
+If this host uses a part of a default range, another range is chosen.`,
+		Example: "  poplin init --node alpha=192.168.1.10 --node beta=192.168.1.11",
+		Args:    cobra.MaximumNArgs(1),
+		RunE:    f.run,
+	}
+	c.Flags().StringSliceVar(&f.nodes, "node", nil,
+		"a node as NAME=ADDRESS, where NAME is its hostname in lower case, without the domain; repeat it for each node")
+	c.Flags().StringVar(&f.cluster, "cluster", "poplin", "name of the cluster, which cannot change later")
+	c.Flags().StringVar(&f.pods, "pod-cidr", "10.244.0.0/16", "range of the addresses of pods")
+	c.Flags().StringVar(&f.services, "service-cidr", "10.96.0.0/16", "range of cluster IPs")
+	return c
+}
+
+func (f *initFlags) run(c *cobra.Command, args []string) error {
+	var roster []byte
+	var names []string
+	var addresses []netip.Addr
+	for _, n := range f.nodes {
+		name, rest, _ := strings.Cut(n, "=")
+		address, err := netip.ParseAddr(rest)
+		if err != nil {
+			return fmt.Errorf("--node %s: must be NAME=ADDRESS, such as alpha=192.168.1.10", n)
+		}
+		names = append(names, name)
+		addresses = append(addresses, address)
+		roster = fmt.Appendf(roster, initNode, name, address)
+	}
+
+	self := slices.Index(names, defaultNode())
+	switch {
+	case len(names) == 0 || len(args) == 1 && strings.Contains(args[0], "="):
+		return errors.New("each node needs its own --node NAME=ADDRESS")
+	case self < 0 && len(args) == 0:
+		return fmt.Errorf("this host is not among the nodes: one of them must have the name %q", defaultNode())
+	}
+
+	facts, err := hostfacts.Read()
+	if err != nil {
+		printf(c.ErrOrStderr(), "Warning: cannot read all networks of this host: %v\n", err)
+	}
+	f.chooseRanges(c, facts, addresses)
+
+	files := []schema.File{
+		{Path: "cluster.yaml", Content: append(fmt.Appendf(nil, initCluster, f.cluster, f.pods, f.services), roster...)},
+		{Path: "hello.yaml", Content: fmt.Appendf(nil, initHello, names[max(self, 0)])},
+	}
+	config, diagnostics := parser.New().Parse(files)
+	if config == nil {
+		diagnostics.WriteText(c.ErrOrStderr(), isColourTerminal(c.ErrOrStderr()))
+		return errors.New("nothing was written, because the flags give invalid documents")
+	}
+	if self >= 0 {
+		for _, finding := range hostfit.Check(config, names[self], facts) {
+			printf(c.ErrOrStderr(), "Warning: %s\n  Remedy: %s\n", finding.What, finding.Remedy)
+		}
+	}
+
+	version := readBuild(f.program.Release).Version
+	if len(args) == 1 {
+		return withCode(exitRuntime, writeDocuments(c.OutOrStdout(), args[0], version, files))
+	}
+	if err := writeDocuments(c.OutOrStdout(), defaultConfig, version, files); err != nil {
+		return withCode(exitRuntime, err)
+	}
+	if err := createFile(defaultKeyFile, newKey(), 0o600); err != nil && !errors.Is(err, fs.ErrExist) {
+		return withCode(exitRuntime, err)
+	}
+	writeNextSteps(c.OutOrStdout(), addresses, self)
+	return nil
+}
+
+// chooseRanges replaces the default ranges that this host or a node uses.
+func (f *initFlags) chooseRanges(c *cobra.Command, facts hostfit.Facts, nodes []netip.Addr) {
+	choose := func(flag string, value *string, otherRange string) {
+		if given := c.Flags().Lookup(flag); given.Changed || *value != given.DefValue {
+			return
+		}
+
+		other, _ := netip.ParsePrefix(otherRange) // the parser reports an invalid one
+		avoid := []netip.Prefix{other}
+		for _, a := range nodes {
+			avoid = append(avoid, netip.PrefixFrom(a, a.BitLen()))
+		}
+
+		if free := hostfit.FreeRange(netip.MustParsePrefix(*value), facts, avoid).String(); free != *value {
+			printf(c.OutOrStdout(), "Chose --%s %s, because a part of %s is in use\n", flag, free, *value)
+			*value = free
+		}
+	}
+
+	choose("pod-cidr", &f.pods, f.services)
+	choose("service-cidr", &f.services, f.pods)
+}
+
+// writeDocuments writes files into a directory that has no documents yet.
+func writeDocuments(out io.Writer, dir, version string, files []schema.File) error {
+	if err := os.MkdirAll(dir, 0o755); err != nil {
+		return err
+	}
+	if _, err := source.Read(dir); !errors.Is(err, source.ErrEmpty) {
+		return cmp.Or(err, fmt.Errorf("%s already has documents: edit them, or remove them to start again", dir))
+	}
+	for _, f := range files {
+		if err := createFile(filepath.Join(dir, f.Path), f.Content, 0o644); err != nil {
+			return err
+		}
+		printf(out, "Created %s\n", filepath.Join(dir, f.Path))
+	}
+
+	printf(out, "Every node needs a release of Poplin after 0.1.0, such as this one (%s).\n", version)
+	printf(out, "Release 0.1.0 rejects guardedLinks, networkPolicy and rollout in the Cluster.\n")
+	return nil
+}
+
+// writeNextSteps prints the commands that start the cluster from the node with the
+// index self.
+func writeNextSteps(out io.Writer, addresses []netip.Addr, self int) {
+	printf(out, "The gossip key is in %s. Keep it secret, and out of git.\n", defaultKeyFile)
+	printf(out, "\nInstall Poplin on all nodes, and open the ports 8286 (TCP and UDP) and 8472 (UDP)\nbetween them. Then run these commands here:\n\n")
+	var urls []string
+	for i, a := range addresses {
+		host := strings.TrimSuffix(netip.AddrPortFrom(a, 0).String(), ":0") // IPv6 in brackets
+		if i != self {
+			printf(out, "  %s && %s\n", text.Command("scp -rp /etc/poplin/config /etc/poplin/gossip.key %s", "root@"+host+":/etc/poplin/"),
+				text.Command("ssh -n %s systemctl enable --now poplin", "root@"+a.String()))
+		}
+		urls = append(urls, text.Command("%s", "http://"+host+":30000"))
+	}
+	printf(out, "  systemctl enable --now poplin poplin-hello\n  curl -sS --retry 5 --retry-all-errors %s\n", strings.Join(urls, " "))
+}

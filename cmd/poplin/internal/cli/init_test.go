@@ -1,0 +1,61 @@
+package cli
+
+import (
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/poplin-net/poplin/schema"
+	"github.com/poplin-net/poplin/schema/parser"
+	"github.com/poplin-net/poplin/schema/source"
+)
+
+func TestInit(t *testing.T) {
+	dir := t.TempDir()
+	must(t, os.WriteFile(filepath.Join(dir, "README.md"), nil, 0o644))
+	args := []string{"init", dir, "--node", "no=192.168.1.10", "--node", "123=192.168.1.11", "--pod-cidr", "10.8.0.0/14"}
+	if code, out, errs := command(t, args...); code != exitDone || !strings.Contains(out, "needs a release of Poplin after 0.1.0") {
+		t.Fatalf("code %d\n%s%s", code, out, errs)
+	}
+
+	tree, err := source.Read(dir)
+	must(t, err)
+	c, diagnostics := parser.New().Parse(tree.Files)
+	if c == nil || len(diagnostics) > 0 {
+		t.Fatalf("%+v", diagnostics)
+	}
+
+	if len(c.Nodes) != 2 || c.Pods[0].NodeName != "no" || c.Cluster.PodCIDRs[0].String() != "10.8.0.0/14" || c.Cluster.Overlay.Backend != schema.BackendVXLAN {
+		t.Errorf("%+v", c)
+	}
+	if c.Cluster.NetworkPolicy != schema.PolicyEnforce {
+		t.Errorf("networkPolicy is %q", c.Cluster.NetworkPolicy)
+	}
+	if code, _, errs := command(t, args...); code != exitRuntime || !strings.Contains(errs, "already has documents") {
+		t.Errorf("a second time: code %d: %s", code, errs)
+	}
+}
+
+func TestInitWritesNothingInvalid(t *testing.T) {
+	for args, want := range map[string]string{
+		"":                                      "needs its own --node",
+		"--node alpha":                          "NAME=ADDRESS",
+		"--node Alpha=192.0.2.1":                "Alpha",
+		"--node a=192.0.2.1 --node b=192.0.2.1": "192.0.2.1",
+		"--node a=10.244.0.1 --pod-cidr 10.244.0.0/16": "10.244.0.0/16",
+	} {
+		dir := filepath.Join(t.TempDir(), "new")
+		code, _, errs := command(t, append([]string{"init", dir}, strings.Fields(args)...)...)
+		if _, err := os.Stat(dir); err == nil || code == exitDone || !strings.Contains(errs, want) {
+			t.Errorf("%s: code %d, %v: %s", args, code, err, errs)
+		}
+	}
+}
+
+func TestInitWithoutSecondFlag(t *testing.T) {
+	t.Chdir(t.TempDir())
+	if code, out, _ := command(t, "init", "--node", "a=192.0.2.1", "b=192.0.2.2"); code != exitUsage {
+		t.Errorf("code %d: %s", code, out)
+	}
+}

@@ -1,0 +1,75 @@
+package cli
+
+import (
+	"bytes"
+	"net/netip"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/poplin-net/poplin/schema/source"
+)
+
+// asUTF16 returns ASCII text as PowerShell saves it.
+func asUTF16(s string) []byte {
+	return []byte("\xff\xfe" + strings.Join(strings.Split(strings.ReplaceAll(s, "\n", "\r\n"), ""), "\x00") + "\x00")
+}
+
+// endless is a reader without an end.
+type endless struct{}
+
+func (endless) Read(p []byte) (int, error) { return len(p), nil }
+
+func TestStandardInputLimits(t *testing.T) {
+	_, err := readStdin(endless{})
+	if code, text := exitStatus(err); code != exitInvalid || !strings.Contains(text, "limit of a tree") {
+		t.Errorf("exit code %d: %s", code, text)
+	}
+
+	if tree, err := readStdin(bytes.NewReader(make([]byte, source.MaxFile+1))); err != nil || len(tree.Warnings) != 1 {
+		t.Errorf("larger than a file: warnings %v, error %v", tree.Warnings, err)
+	}
+}
+
+func TestReadLine(t *testing.T) {
+	for _, in := range []string{"a:b", "\ufeffa:b\r\nc", string(asUTF16("a:b\nc")), string(asUTF16("a:b"))} {
+		if got, err := readLine(strings.NewReader(in)); got != "a:b" || err != nil {
+			t.Errorf("%q: got %q, %v", in, got, err)
+		}
+	}
+}
+
+func TestValidateNamesSkippedFile(t *testing.T) {
+	dir := documents(t, "")
+	if err := os.WriteFile(filepath.Join(dir, "db.YML"), nil, 0o644); err != nil {
+		t.Fatal(err)
+	}
+
+	for flag, want := range map[string]int{"--strict=false": 0, "--strict": exitInvalid} {
+		if code, out, _ := command(t, "validate", flag, dir); code != want || !strings.Contains(out, "db.YML") {
+			t.Errorf("%s: exit code %d\n%s", flag, code, out)
+		}
+	}
+}
+
+// TestNextStepsInShell runs the commands of init where a file matches the brackets of an IPv6 address as a pattern.
+func TestNextStepsInShell(t *testing.T) {
+	var out strings.Builder
+	writeNextSteps(&out, []netip.Addr{netip.MustParseAddr("fd00::1"), netip.MustParseAddr("fd00::2")}, 0)
+	_, commands, _ := strings.Cut(out.String(), "here:\n")
+
+	sh := exec.Command("sh", "-c", `mkdir -p root@f:/etc/poplin http:/f:30000
+		scp() { echo "$4"; }; ssh() { :; }; systemctl() { :; }; curl() { echo "$5"; }`+commands)
+	sh.Dir = t.TempDir()
+	if got, err := sh.CombinedOutput(); err != nil || string(got) != "root@[fd00::2]:/etc/poplin/\nhttp://[fd00::1]:30000\n" {
+		t.Errorf("%s\ngot %s, %v", commands, got, err)
+	}
+}
+
+func TestValidateHelpAsksForWholeTree(t *testing.T) {
+	if _, out, _ := command(t, "validate", "--help"); !strings.Contains(out, "whole tree") {
+		t.Error(out)
+	}
+}

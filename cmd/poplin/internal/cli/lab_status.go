@@ -1,0 +1,93 @@
+//go:build linux
+
+package cli
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/poplin-net/poplin/cmd/poplin/api"
+	"github.com/poplin-net/poplin/cmd/poplin/lab"
+	"github.com/poplin-net/poplin/reconciler/view"
+	"github.com/poplin-net/poplin/schema/text"
+)
+
+func newLabStatusCommand(name *string) *cobra.Command {
+	var output string
+	cmd := &cobra.Command{
+		Use:     "status",
+		Short:   "Show the status of all nodes",
+		Example: "  poplin lab status\n  poplin lab status -o json",
+		Args:    cobra.NoArgs,
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			client, err := lab.Open(*name)
+			if err != nil {
+				return withCode(exitRuntime, err)
+			}
+			hosts, err := client.Hosts(cmd.Context())
+			if err != nil {
+				return withCode(exitRuntime, err)
+			}
+			if output == "json" {
+				return withCode(exitRuntime, labStatusJSON(cmd, client, hosts))
+			}
+			return withCode(exitRuntime, labStatusText(cmd, client, hosts))
+		},
+	}
+	outputFlag(cmd, &output)
+	return cmd
+}
+
+// labStatusJSON prints a list of the nodes' Status documents. A node that does
+// not answer has a document with the error as its only problem.
+func labStatusJSON(cmd *cobra.Command, client *lab.Client, hosts []lab.HostInfo) error {
+	list := []api.Status{}
+	for _, h := range hosts {
+		if len(h.Daemon) == 0 {
+			continue
+		}
+		status, err := client.Status(cmd.Context(), h)
+		if err != nil {
+			status = api.Status{APIVersion: api.APIVersion, Kind: "Status", Node: h.Name, Problems: []view.Problem{
+				{
+					Code: "daemon-unreachable", Subject: "host", Critical: true,
+					What: fmt.Sprintf("daemon %s: %v", h.DaemonState, err), Remedy: text.Command("poplin lab start -- %s", h.Name),
+				},
+			}}
+		}
+		list = append(list, status)
+	}
+	return writeJSON(cmd.OutOrStdout(), list)
+}
+
+// labStatusText prints what `poplin status` prints on each node.
+func labStatusText(cmd *cobra.Command, client *lab.Client, hosts []lab.HostInfo) error {
+	for i, h := range hosts {
+		if i > 0 {
+			fmt.Fprintln(cmd.OutOrStdout())
+		}
+		if err := labHostText(cmd, client, h); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func labHostText(cmd *cobra.Command, client *lab.Client, h lab.HostInfo) error {
+	out := cmd.OutOrStdout()
+	if h.Cut {
+		printf(out, "%s is disconnected from the other hosts\n", h.Name)
+	}
+	if len(h.Daemon) == 0 {
+		_, err := printf(out, "%s (%s) has no daemon\n", h.Name, joinText(h.Addresses))
+		return err
+	}
+	status, err := client.Status(cmd.Context(), h)
+	if err != nil {
+		_, err = printf(out, "%s: daemon %s: %v\n", h.Name, h.DaemonState, err)
+		return err
+	}
+	return writeStatus(out, status, "", time.Now())
+}

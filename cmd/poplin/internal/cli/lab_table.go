@@ -1,0 +1,132 @@
+//go:build linux
+
+package cli
+
+import (
+	"fmt"
+	"io"
+	"net/netip"
+	"slices"
+	"strings"
+	"text/tabwriter"
+	"time"
+
+	"github.com/poplin-net/poplin/cmd/poplin/api"
+	"github.com/poplin-net/poplin/cmd/poplin/lab"
+	"github.com/poplin-net/poplin/schema"
+	"github.com/poplin-net/poplin/schema/text"
+)
+
+// writeLab prints a table of the nodes, and a table of the services as the
+// first node in sync reports them.
+func writeLab(out io.Writer, w *labWatcher) error {
+	table := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
+	fmt.Fprintln(table, "NODE\tUNDERLAY\tSUBNET\tPODS\tSTATE\tSYNCED AFTER")
+	var services []api.Service
+	for _, n := range w.hosts {
+		if n.Name == lab.ClientName {
+			continue
+		}
+		row := w.rows[n.Name]
+		state := row.state
+		switch {
+		case len(n.Daemon) == 0:
+			state = "no daemon"
+		case state == stateInSync:
+			state = "ready"
+			if services == nil {
+				services = row.status.ServiceList
+			}
+		}
+		printf(table, "%s\t%s\t%s\t%s\t%s\t%s\n", n.Name, orDash(joinText(n.Addresses[:min(1, len(n.Addresses))])),
+			subnetsText(row.status), podsText(row.status.Pods), state, secondsText(row.inSync))
+	}
+	if err := table.Flush(); err != nil || len(services) == 0 {
+		return err
+	}
+	fmt.Fprintln(table, "SERVICE\tCLUSTER IP\tPORTS\tENDPOINTS")
+	for _, s := range services {
+		ip := joinText(s.ClusterIPs)
+		if ip == "" {
+			ip = "None"
+		}
+		printf(table, "%s/%s\t%s\t%s\t%d\n", s.Namespace, s.Name, ip, strings.Join(s.Ports, ", "), s.EndpointsReady)
+	}
+	return table.Flush()
+}
+
+func secondsText(d time.Duration) string {
+	if d == 0 {
+		return "-"
+	}
+	return fmt.Sprintf("%.1f s", d.Seconds())
+}
+
+// podsText names the first pods and their addresses.
+func podsText(pods []api.Pod) string {
+	const shown = 3
+	var text []string
+	for i, p := range pods {
+		if i == shown {
+			text = append(text, fmt.Sprintf("and %d more", len(pods)-shown))
+			break
+		}
+		name := p.Name
+		if p.Namespace != "default" {
+			name = p.Namespace + "/" + p.Name
+		}
+		text = append(text, strings.TrimSpace(name+" "+joinText(p.Addresses)))
+	}
+	return orDash(strings.Join(text, ", "))
+}
+
+// writeLabHints prints commands to try next.
+func writeLabHints(out io.Writer, o lab.Options, hosts []lab.HostInfo, config *schema.Config) {
+	nameFlag := ""
+	if o.Name != lab.DefaultName {
+		nameFlag = text.Command(" --name %s", o.Name)
+	}
+	hints := serviceHints("poplin lab exec"+nameFlag, hosts, config)
+	watch := ""
+	if o.Detached {
+		watch = " `poplin lab status" + nameFlag + "`"
+	}
+	if o.Backend != "" && o.Tree != "" {
+		hints = append(hints, fmt.Sprintf("edit %s, which is a copy of %s with backend %s", hosts[0].Tree, o.Tree, o.Backend))
+	} else if o.Tree != "" {
+		hints = append(hints, "edit "+o.Tree+" and watch"+watch)
+	}
+	if o.Detached {
+		hints = append(hints, "`poplin lab down"+nameFlag+"` removes everything")
+	} else {
+		hints = append(hints, "Ctrl-C removes everything")
+	}
+	title := "Try:"
+	for _, hint := range hints {
+		printf(out, "%-4s  %s\n", title, hint)
+		title = ""
+	}
+}
+
+func curlCommand(address string) string { return text.Command("curl -s %s", "http://"+address+"/") }
+
+// serviceHints returns commands that use the first service with a node port: from
+// outside at that port, and from a pod at the cluster IP.
+func serviceHints(exec string, hosts []lab.HostInfo, config *schema.Config) []string {
+	for _, service := range config.Services {
+		for _, p := range service.Ports {
+			if p.NodePort == 0 || p.Protocol != schema.TCP || len(hosts[0].Addresses) == 0 {
+				continue
+			}
+			hints := []string{exec + " client -- " + curlCommand(netip.AddrPortFrom(hosts[0].Addresses[0], p.NodePort).String())}
+			i := slices.IndexFunc(config.Pods, func(pod *schema.Pod) bool { return !pod.HostNetwork })
+			if i >= 0 && len(service.ClusterIPs) > 0 {
+				pod, address := config.Pods[i], netip.AddrPortFrom(service.ClusterIPs[0], p.Port).String()
+				inPod := text.Command("%s --pod %s", pod.NodeName, pod.Name.String())
+				hints = append(hints, exec+" "+inPod+" -- "+curlCommand(strings.TrimSuffix(address, ":80")))
+			}
+			return hints
+		}
+	}
+	return nil
+}

@@ -1,0 +1,186 @@
+//go:build linux
+
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net/netip"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/poplin-net/poplin/cmd/poplin/api"
+	"github.com/poplin-net/poplin/cmd/poplin/lab"
+	"github.com/poplin-net/poplin/cmd/poplin/revision"
+	"github.com/poplin-net/poplin/schema"
+)
+
+const (
+	syncPoll   = 100 * time.Millisecond // while waiting for nodes
+	followPoll = time.Second            // afterwards
+)
+
+// errLabEnded reports that the keeper exited or that the lab was removed.
+var errLabEnded = errors.New("the lab has ended")
+
+// stateInSync is the result of labState for a node that is in sync.
+const stateInSync = "in sync"
+
+// nodeRow is the last known state of a node's daemon.
+type nodeRow struct {
+	status api.Status
+	state  string
+	inSync time.Duration // from the start until the node was first in sync; 0: not yet
+}
+
+// labWatcher follows the daemons of a lab.
+type labWatcher struct {
+	client  *lab.Client
+	hosts   []lab.HostInfo
+	servers bool // the lab answers on the ports of pods
+	started time.Time
+	rows    map[string]nodeRow // by host
+}
+
+func newLabWatcher(ctx context.Context, o lab.Options, started time.Time) (*labWatcher, error) {
+	client, err := lab.Open(o.Name)
+	if err != nil {
+		return nil, err
+	}
+	hosts, err := client.Hosts(ctx)
+	return &labWatcher{client, hosts, !o.NoServers, started, map[string]nodeRow{}}, err
+}
+
+// waitInSync waits until every daemon is in sync and all agree about the
+// cluster. After the timeout it returns an error that lists what is missing.
+func (w *labWatcher) waitInSync(ctx context.Context, ended <-chan struct{}, timeout time.Duration) error {
+	deadline := time.After(timeout)
+	for {
+		waiting := w.poll(ctx, nil)
+		if len(waiting) == 0 {
+			return nil
+		}
+		select {
+		case <-ctx.Done():
+			return ctx.Err()
+		case <-ended:
+			return errLabEnded
+		case <-deadline:
+			return fmt.Errorf("not in sync after %s: %s; see `poplin lab logs NODE`", timeout, strings.Join(waiting, "; "))
+		case <-time.After(syncPoll):
+		}
+	}
+}
+
+// follow prints a line whenever the state of a node changes, until the
+// context or the lab ends.
+func (w *labWatcher) follow(ctx context.Context, ended <-chan struct{}, out io.Writer) error {
+	for {
+		select {
+		case <-ctx.Done():
+			return ctx.Err()
+		case <-ended:
+			return errLabEnded
+		case <-time.After(followPoll):
+		}
+		w.poll(ctx, func(node string, row nodeRow) {
+			printf(out, "%s  %s  %s\n", time.Now().Format(time.TimeOnly), node, rowText(row))
+		})
+	}
+}
+
+// poll queries all daemons and returns what is still missing. It calls changed,
+// if not nil, for every node whose rowText has changed.
+func (w *labWatcher) poll(ctx context.Context, changed func(string, nodeRow)) []string {
+	var waiting []string
+	var statuses []api.Status
+	daemons := slices.DeleteFunc(slices.Clone(w.hosts), func(h lab.HostInfo) bool { return len(h.Daemon) == 0 })
+	for _, h := range daemons {
+		node, before := h.Name, w.rows[h.Name]
+		row := nodeRow{inSync: before.inSync}
+		var err error
+		row.status, err = w.client.Status(ctx, h)
+		row.state = labState(row.status, err, len(daemons)-1)
+		if row.state == stateInSync && row.inSync == 0 {
+			row.inSync = time.Since(w.started)
+		}
+		w.rows[node] = row
+		statuses = append(statuses, row.status)
+		if row.state != stateInSync {
+			waiting = append(waiting, node+" "+row.state)
+		}
+		if changed != nil && ctx.Err() == nil && rowText(before) != rowText(row) {
+			changed(node, row)
+		}
+	}
+	if len(waiting) == 0 {
+		if text := LabDisagreement(statuses); text != "" {
+			waiting = append(waiting, text)
+		}
+		if text := DescribeUnservedPod(statuses); text != "" && w.servers {
+			waiting = append(waiting, text)
+		}
+	}
+	return waiting
+}
+
+// labState describes a node's state in a few words. peers is the number of
+// other nodes that it should see.
+func labState(s api.Status, err error, peers int) string {
+	alive := 0
+	for _, p := range s.Peers {
+		if p.State == "alive" && !p.External {
+			alive++
+		}
+	}
+	switch {
+	case err != nil:
+		return "not reachable"
+	case s.Rejected != nil && len(s.Rejected.Diagnostics) > 0:
+		return fmt.Sprintf("rejected revision %s: %s", s.Rejected.Revision, revision.FirstError(s.Rejected.Diagnostics))
+	case s.HeldBack != nil:
+		return fmt.Sprintf("revision %s is held back: %s", s.HeldBack.Revision, s.HeldBack.Reason)
+	case s.Waiting != "":
+		return "waiting for " + s.Waiting
+	case !s.Ready:
+		return "starting"
+	case !s.InSync && s.LastApply != nil && s.LastApply.Error != "":
+		return "not in sync: " + shorten(s.LastApply.Error)
+	case !s.InSync:
+		return "not in sync"
+	case alive < peers:
+		return fmt.Sprintf("sees %d of %d peers", alive, peers)
+	}
+	return stateInSync
+}
+
+// shorten truncates an error message to fit on a line.
+func shorten(text string) string {
+	const maxLength = 160
+	if runes := []rune(text); len(runes) > maxLength {
+		return string(runes[:maxLength]) + "…"
+	}
+	return text
+}
+
+// rowText formats the state of a node for follow.
+func rowText(row nodeRow) string {
+	text := row.state
+	if s := row.status; row.state == stateInSync {
+		text = fmt.Sprintf("in sync with %s  %s  %s, %s, %d of %s", s.Revision,
+			subnetsText(s), schema.Plural(len(s.Pods), "pod"), schema.Plural(s.Services, "service"), s.EndpointsReady, schema.Plural(s.Endpoints, "endpoint"))
+	}
+	return text
+}
+
+func subnetsText(s api.Status) string {
+	var all []netip.Prefix
+	for _, sub := range s.Subnets {
+		all = append(all, sub.CIDRs...)
+	}
+	slices.SortFunc(all, netip.Prefix.Compare)
+	return orDash(joinText(all))
+}

@@ -1,0 +1,19 @@
+package cli
+
+import (
+	"flag"
+	"os"
+	"testing"
+
+	"github.com/poplin-net/poplin/reconciler/hosttest"
+)
+
+// repository is the root of the repository, relative to this package.
+const repository = "../../../.."
+
+var update = flag.Bool("update", false, "rewrite the goldens, docs/commands.md and docs/documents.md")
+
+// TestMain lets the test binary run as poplin, for tests that start it again.
+func TestMain(m *testing.M) {
+	hosttest.Main(m, map[string]func(){"poplin": func() { os.Exit(Main(Options{})) }})
+}

@@ -1,0 +1,75 @@
+package cli
+
+import (
+	"strings"
+	"testing"
+	"unicode/utf8"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+)
+
+func TestFlagsFromEnvironment(t *testing.T) {
+	t.Setenv("POPLIN_STATE_DIR", "/from/environment")
+	t.Setenv("POPLIN_NODE", "from-environment")
+	t.Setenv("POPLIN_VERBOSE", "true")
+	flags := pflag.NewFlagSet("test", pflag.ContinueOnError)
+	dir := flags.String("state-dir", "/default", "")
+	node := flags.String("node", "default", "")
+	underlay := flags.String("underlay", "default", "")
+	verbose := flags.Bool("verbose", false, "")
+	must(t, flags.Parse([]string{"--node=given"}))
+	must(t, flagsFromEnvironment(flags))
+	if *dir != "/from/environment" || *node != "given" || *underlay != "default" || !*verbose {
+		t.Errorf("state-dir %q, node %q, underlay %q, verbose %v", *dir, *node, *underlay, *verbose)
+	}
+	t.Setenv("POPLIN_UNDERLAY", "")
+	must(t, flagsFromEnvironment(flags))
+	if *underlay != "" {
+		t.Errorf("an empty variable was ignored: %q", *underlay)
+	}
+}
+
+func TestInvalidVariable(t *testing.T) {
+	t.Setenv("POPLIN_VERBOSE", "perhaps")
+	flags := pflag.NewFlagSet("test", pflag.ContinueOnError)
+	flags.Bool("verbose", false, "")
+	code, text := exitStatus(flagsFromEnvironment(flags))
+	if code != exitUsage || !strings.Contains(text, "POPLIN_VERBOSE") {
+		t.Errorf("%d %q", code, text)
+	}
+}
+
+// TestEveryCommandHasHelp checks that every command has a short help text, and
+// an example unless it only has subcommands, in lines of up to 80 characters.
+// Hidden commands are only used by poplin itself, or print a hint.
+func TestEveryCommandHasHelp(t *testing.T) {
+	var check func(c *cobra.Command)
+	check = func(c *cobra.Command) {
+		if c.Hidden {
+			return
+		}
+		if c.Short == "" || strings.HasSuffix(c.Short, ".") {
+			t.Errorf("%s: short help %q", c.CommandPath(), c.Short)
+		}
+		if c.Runnable() && c.Example == "" {
+			t.Errorf("%s has no example", c.CommandPath())
+		}
+		for line := range strings.Lines(c.Long + "\n" + c.UsageString()) {
+			if utf8.RuneCountInString(strings.TrimRight(line, "\n")) > 80 {
+				t.Errorf("%s --help has a line of more than 80 characters: %s", c.CommandPath(), line)
+			}
+		}
+		for _, sub := range c.Commands() {
+			check(sub)
+		}
+	}
+	check(newRootCommand(Options{}))
+}
+
+func TestDrainPointsToNode(t *testing.T) {
+	code, _, text := command(t, "drain", "node-1", "--ignore-daemonsets")
+	if code != exitUsage || !strings.Contains(text, "drain: true") {
+		t.Errorf("%d %q", code, text)
+	}
+}

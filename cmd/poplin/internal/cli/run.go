@@ -1,0 +1,151 @@
+package cli
+
+import (
+	"errors"
+	"fmt"
+	"net"
+	"net/netip"
+	"os"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"github.com/poplin-net/poplin/cmd/poplin/daemon"
+	"github.com/poplin-net/poplin/schema/source"
+)
+
+// Default paths of a node's files.
+const (
+	defaultConfig   = "/etc/poplin/config"
+	defaultKeyFile  = "/etc/poplin/gossip.key"
+	defaultStateDir = "/var/lib/poplin"
+	defaultRunDir   = "/run/poplin"
+)
+
+// runDirUsage describes the flag --run-dir.
+const runDirUsage = "runtime directory, with the daemon's socket"
+
+// hostFlags are the flags of all commands that read or change this host.
+type hostFlags struct {
+	daemon.Options
+	program             Options
+	logLevel, logFormat string
+}
+
+func (f *hostFlags) register(flags *pflag.FlagSet) {
+	flags.StringVar(&f.ConfigDir, "config", defaultConfig, "directory of the documents, or a symlink to it")
+	flags.StringVar(&f.Node, "node", defaultNode(), "name of this node")
+	flags.StringVar(&f.Underlay, "underlay", "", "this node's address on the network between the nodes: ADDRESS, INTERFACE, or can-reach:ADDRESS for the interface that leads there (default: that of the Node document, or of the default route)")
+	flags.StringVar(&f.StateDir, "state-dir", defaultStateDir, "directory for persistent state")
+	flags.StringVar(&f.RunDir, "run-dir", defaultRunDir, runDirUsage)
+	flags.StringVar(&f.MountNS, "mount-ns", "", "path of the mount namespace where poplin creates the files in /run/netns; set it to /proc/1/ns/mnt if poplin has a mount namespace of its own")
+	flags.StringVar(&f.logLevel, "log-level", "info", "log level: debug, info, warn or error")
+	flags.StringVar(&f.logFormat, "log-format", "auto", "log format: text, json, or auto (text, with priorities for the systemd journal)")
+}
+
+func (f *hostFlags) options() (o daemon.Options, err error) {
+	o = f.Options
+	b := readBuild(f.program.Release)
+	o.Version, o.Built = b.Version, b.Time
+	o.Now, o.RolloutTick = f.program.Now, f.program.RolloutTick
+	if o.Log, err = newLogger(os.Stderr, f.logLevel, f.logFormat); err != nil {
+		return o, withCode(exitUsage, err)
+	}
+	o.RunDir, err = filepath.Abs(o.RunDir)
+	return o, withCode(exitRuntime, err)
+}
+
+// defaultNode returns the hostname in lower case, up to the first dot.
+func defaultNode() string {
+	name, err := os.Hostname()
+	if err != nil {
+		return ""
+	}
+	name, _, _ = strings.Cut(strings.ToLower(name), ".")
+	return name
+}
+
+func newRunCommand(program Options) *cobra.Command {
+	host := hostFlags{program: program}
+	var join []string
+	var mode string
+	c := &cobra.Command{
+		Use:   "run",
+		Short: "Run the daemon of a node",
+		Long: `Run the daemon of a node. It watches the directory of the documents, exchanges
+state with the other nodes by gossip, and configures the kernel to match.
+
+When the daemon stops, pods, routes and services stay, but DNS does not answer,
+and with the backend udp nothing is sent to other nodes. 'poplin cleanup'
+removes everything.`,
+		Example: `  poplin run --config /etc/poplin/config --node node-1
+  poplin run --once --config ./examples/pinned   # apply once, without gossip`,
+		Args: cobra.NoArgs,
+		RunE: func(c *cobra.Command, _ []string) error {
+			o, err := host.options()
+			if err != nil {
+				return err
+			}
+			if o.DNSRate < 0 || o.MetricsServices < 0 {
+				return errors.New("--dns-rate and --metrics-services must not be negative")
+			}
+			if _, _, err := net.SplitHostPort(o.MetricsAddress); err != nil && o.MetricsAddress != "" {
+				return fmt.Errorf("--metrics-address: %w", err)
+			}
+			if o.Join, err = parseJoin(join); err != nil {
+				return withCode(exitUsage, err)
+			}
+			if o.SourceMode, err = source.ParseMode(mode); err != nil {
+				return withCode(exitUsage, err)
+			}
+			return runDaemon(c, o)
+		},
+	}
+	host.register(c.Flags())
+	c.Flags().StringSliceVar(&join, "join", nil, "nodes to contact first, as ADDRESS or ADDRESS:PORT (default: those of the Node documents)")
+	c.Flags().BoolVar(&host.Bootstrap, "bootstrap", false, "claim a subnet without waiting for another node; set it on one node only, to start a new cluster with that node alone")
+	c.Flags().StringVar(&host.KeyFile, "key-file", defaultKeyFile, "file of gossip keys, one per line")
+	c.Flags().DurationVar(&host.SourceQuiet, "source-quiet", time.Second, "time without changes after which the directory is read")
+	c.Flags().StringVar(&mode, "source", "auto", "method to watch the directory: auto, inotify or poll")
+	c.Flags().BoolVar(&host.ExecProbes, "exec-probes", false, "run exec readiness probes, as the daemon's user; whoever writes the documents can then run commands on this node")
+	c.Flags().BoolVar(&host.UnencryptedGossip, "unencrypted-gossip", false, "let the documents disable the encryption of gossip; whoever reaches the gossip port can then join the cluster")
+	c.Flags().BoolVar(&host.Offloads, "overlay-offloads", true, "use segmentation offloads (GSO, GRO) in the udp backend; false works around bugs in kernels and network cards")
+	c.Flags().IntVar(&host.DNSRate, "dns-rate", 0, "maximum number of DNS queries per second per client; 0 is unlimited")
+	c.Flags().StringVar(&host.MetricsAddress, "metrics-address", "", "[ADDRESS]:PORT on which to serve /metrics for Prometheus, without authentication (default: only on the daemon's socket)")
+	c.Flags().IntVar(&host.MetricsServices, "metrics-services", 500, "maximum number of services that have metrics of their own")
+	c.Flags().BoolVar(&host.Once, "once", false, "apply the documents once, without gossip, and exit; requires Subnet documents that name their node")
+	return c
+}
+
+func runDaemon(c *cobra.Command, o daemon.Options) error {
+	if o.Node == "" {
+		return withCode(exitUsage, fmt.Errorf("--node is required, because this host has no hostname"))
+	}
+	d, err := daemon.New(o)
+	if err != nil {
+		return withCode(exitRuntime, err)
+	}
+	if o.Once {
+		return daemonError(d.Once(c.Context()))
+	}
+	return withCode(exitRuntime, d.Run(c.Context()))
+}
+
+func parseJoin(list []string) ([]netip.AddrPort, error) {
+	out := make([]netip.AddrPort, len(list))
+	for i, text := range list {
+		if a, err := netip.ParseAddr(text); err == nil {
+			out[i] = netip.AddrPortFrom(a, 0)
+			continue
+		}
+		ap, err := netip.ParseAddrPort(text)
+		if err != nil {
+			return nil, fmt.Errorf("--join: %q is neither ADDRESS nor ADDRESS:PORT", text)
+		}
+		out[i] = ap
+	}
+	return out, nil
+}

@@ -1,0 +1,73 @@
+package cli
+
+import (
+	"fmt"
+	"io"
+	"time"
+
+	"github.com/poplin-net/poplin/cmd/poplin/api"
+	"github.com/poplin-net/poplin/overlay/record"
+)
+
+// maxProblemWidth limits the characters of a problem in the table of peers. JSON has the rest.
+const maxProblemWidth = 100
+
+func writePeers(w io.Writer, s api.Status, now time.Time) {
+	fmt.Fprintln(w, "PEER\tSTATE\tADDRESS\tSUBNETS\tMTU\tREVISION\tPODS READY\tLAST SEEN\tVERSION\tMESSAGE")
+	for _, p := range s.Peers {
+		seen, mtu := "-", "-"
+		if p.Seen != nil {
+			seen = ago(now, *p.Seen) + " ago"
+		}
+		if p.MTU > 0 {
+			mtu = fmt.Sprint(p.MTU)
+		}
+		state := p.State
+		if p.External {
+			state = "external" // nobody checks whether it is alive
+		}
+		printf(w, "%s\t%s\t%s\t%s\t%s\t%s\t%d/%d\t%s\t%s\t%s\n", p.Name, state, orDash(p.Address), orDash(joinText(p.Subnets)), mtu,
+			orDash(p.Revision), p.PodsReady, p.Pods, seen, orDash(p.Version), peerMessage(s, p))
+	}
+}
+
+// peerMessage says the most important thing about a peer.
+func peerMessage(s api.Status, p api.Peer) string {
+	switch {
+	case p.Rejected != nil:
+		return fmt.Sprintf("rejected revision %s: %s", p.Rejected.Revision, p.Rejected.Error)
+	case p.State == "failed":
+		return "its endpoints are not used"
+	case p.External:
+		return "does not run poplin"
+	case p.Stopped:
+		return "its daemon does not answer; its endpoints are still used"
+	case deliveryMessage(p) != "":
+		return deliveryMessage(p)
+	case p.Health.Critical > 0 && p.Unapplied == "":
+		return healthMessage(p.Health)
+	case p.Revision != "" && p.Digest != s.Digest:
+		return "follows another revision"
+	case p.Unapplied != "":
+		return "has not applied its revision: " + p.Unapplied
+	case p.Silent:
+		return "does not answer through the overlay"
+	}
+	return healthMessage(p.Health)
+}
+
+// healthMessage returns the worst problem of a node and the number of the others, or "".
+func healthMessage(h record.Health) string {
+	text := h.Worst.What
+	if characters := []rune(text); len(characters) > maxProblemWidth {
+		text = string(characters[:maxProblemWidth-1]) + "…"
+	}
+
+	if text != "" && !h.Worst.Critical {
+		text = "warning: " + text
+	}
+	if more := h.Critical + h.Warnings - 1; more > 0 {
+		text += fmt.Sprintf(" (and %d more)", more)
+	}
+	return text
+}

@@ -1,0 +1,59 @@
+package cli
+
+import (
+	"net/netip"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/poplin-net/poplin/cmd/poplin/api"
+	"github.com/poplin-net/poplin/cmd/poplin/planner"
+	"github.com/poplin-net/poplin/schema"
+)
+
+func TestPoliciesText(t *testing.T) {
+	now := time.Date(2026, 3, 2, 8, 0, 0, 0, time.UTC)
+	end := func(address, pod, node string) api.PacketEnd {
+		return api.PacketEnd{Address: netip.MustParseAddr(address), Pod: pod, Node: node}
+	}
+	policy := func(name string, pods ...string) api.Policy {
+		reference := api.PolicyReference{Namespace: "shop", Name: name, Origin: api.Origin{File: name + ".yaml", Line: 1}}
+		return api.Policy{PolicyReference: reference, Directions: []string{"ingress"}, Pods: pods}
+	}
+
+	db := end("10.244.1.3", "shop/db", "alpha")
+	p := api.Policies{
+		Node: "alpha", Mode: schema.PolicyEnforce, Policies: []api.Policy{policy("cache"), policy("db", "shop/db")},
+		Denials: []api.Denial{
+			{
+				From: end("10.244.2.0", "", "beta"), To: db, Protocol: "icmp",
+				Direction: "ingress", Action: "dropped", Packets: 1, Last: now,
+			},
+			{
+				From: db, To: end("203.0.113.9", "", ""), Protocol: "tcp", Port: 443, Direction: "egress", Action: "audited", Packets: 12,
+				Last: now.Add(-5 * time.Hour),
+			},
+		},
+		Incomplete: []string{"the kernel's set of denials was full, last at 2026-03-02 03:00:00"},
+	}
+
+	var out strings.Builder
+	must(t, writePolicies(&out, p, now))
+	golden(t, "status-policies", out.String())
+}
+
+// TestLossesHideNoGains checks that each kind of access has its own limit in a plan.
+func TestLossesHideNoGains(t *testing.T) {
+	var list []planner.Consequence
+	for range maxConsequences + 2 {
+		list = append(list, planner.Consequence{What: "loss", Access: "lost"})
+	}
+	list = append(list, planner.Consequence{What: "40 more", Access: "lost", Omitted: 40})
+	list = append(list, planner.Consequence{What: "gain", Access: "gained"})
+
+	var out strings.Builder
+	writeConsequences(&out, list, false)
+	if want := strings.Repeat("loss\n", maxConsequences) + "and 42 more\ngain\n"; out.String() != want {
+		t.Errorf("got\n%swant\n%s", &out, want)
+	}
+}

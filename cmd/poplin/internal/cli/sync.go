@@ -1,0 +1,163 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"github.com/poplin-net/poplin/cmd/poplin/internal/delivery/gitsync"
+	"github.com/poplin-net/poplin/cmd/poplin/supervisor"
+)
+
+const (
+	syncDirUsage       = "directory of the clone, the documents and the link to them"
+	acceptRewriteUsage = "accept this `commit` although it does not descend from the installed one"
+)
+
+func newSyncCommand() *cobra.Command {
+	c := &cobra.Command{
+		Use:   "sync",
+		Short: "Fetch the documents from git or from a Flux artifact",
+		Long: `Fetch the documents from git or from a Flux artifact. An agent without
+privileges fetches and validates each revision, and passes it to the daemon.`,
+		Example: `  poplin sync setup git@git.example.com:network.git --ssh-signers signers
+  poplin sync now`,
+		Args: cobra.NoArgs,
+	}
+	c.AddCommand(newSyncSetupCommand(), newSyncNowCommand(), newSyncRunCommand())
+	return c
+}
+
+// sourceFlags registers the flags that describe a source.
+func sourceFlags(flags *pflag.FlagSet, s *gitsync.Settings) {
+	flags.StringVar(&s.Branch, "branch", "", "branch to follow (default: main)")
+	flags.StringVar(&s.Path, "path", "", "`directory` of the documents in the source (default: the top)")
+	flags.StringVar(&s.SSHSigners, "ssh-signers", "", "trust commits that are signed by an SSH key in this `file`, with lines of NAME KEY")
+	flags.StringVar(&s.GPGKeys, "gpg-keys", "", "trust commits that are signed by a GPG key in this `file`, as gpg --export writes it")
+	flags.BoolVar(&s.NoSignatures, "no-signatures", false, "trust whoever can write to the source")
+	flags.StringVar(&s.SSHKey, "ssh-key", "", "`file` of the private deploy key, without a passphrase")
+	flags.StringVar(&s.KnownHosts, "known-hosts", "", "`file` with the host key of the SSH server")
+}
+
+func newSyncRunCommand() *cobra.Command {
+	var o gitsync.Options
+	var settingsFile, logLevel, logFormat string
+	c := &cobra.Command{
+		Use:   "run [URL]",
+		Short: "Run the agent that fetches the documents",
+		Long: `Run the agent that fetches the documents. It points the link "current" in
+--sync-dir to the newest revision that is trusted and valid.
+
+The unit ` + gitsync.Unit + ` runs it without a URL, so that it reads the
+file that "poplin sync setup" has written. With a URL, flags describe the
+source.`,
+		Example: "  poplin sync run /srv/network.git --no-signatures --sync-dir /tmp/sync",
+		Args:    cobra.MaximumNArgs(1),
+		RunE: func(c *cobra.Command, args []string) (err error) {
+			if o.Log, err = newLogger(c.ErrOrStderr(), logLevel, logFormat); err != nil {
+				return err
+			}
+			if o.Interval <= 0 {
+				return errors.New("--interval must be positive")
+			}
+			if o.Settings, err = chooseSettings(o.Settings, args, settingsFile); err != nil {
+				return err
+			}
+
+			agent, err := gitsync.Open(o)
+			if err != nil {
+				return withCode(exitRuntime, err)
+			}
+			new(supervisor.Notifier).Ready("fetching every " + o.Interval.String())
+			return withCode(exitRuntime, agent.Run(c.Context()))
+		},
+	}
+
+	sourceFlags(c.Flags(), &o.Settings)
+	c.Flags().StringVar(&settingsFile, "settings", gitsync.DefaultSettings, "`file` that describes the source if no URL is given")
+	c.Flags().StringVar(&o.Dir, "sync-dir", gitsync.DefaultDir, syncDirUsage)
+	c.Flags().DurationVar(&o.Interval, "interval", gitsync.DefaultInterval, "time between fetches")
+	c.Flags().StringVar(&logLevel, "log-level", "info", "log level: debug, info, warn or error")
+	c.Flags().StringVar(&logFormat, "log-format", "auto", "log format: text, json, or auto (text, with priorities for the journal)")
+	return c
+}
+
+// chooseSettings returns the settings of the flags if args has a URL, and otherwise those of the file.
+func chooseSettings(flags gitsync.Settings, args []string, file string) (gitsync.Settings, error) {
+	if len(args) == 1 {
+		flags.URL = args[0]
+		if flags.HasCredentials() {
+			return flags, errors.New("all users can read the arguments: put a URL with credentials into the file of --settings")
+		}
+		return flags, flags.Check()
+	}
+
+	if flags != (gitsync.Settings{}) {
+		return flags, errors.New("flags that describe the source need a URL")
+	}
+
+	settings, err := gitsync.LoadSettings(file)
+	if err != nil {
+		return settings, withCode(exitRuntime, err)
+	}
+	if err := settings.Check(); err != nil {
+		return settings, withCode(exitRuntime, fmt.Errorf("%s: %w", file, err))
+	}
+	return settings, nil
+}
+
+func newSyncNowCommand() *cobra.Command {
+	var request gitsync.Request
+	var dir string
+	var timeout time.Duration
+	c := &cobra.Command{
+		Use:   "now",
+		Short: "Fetch the documents at once",
+		Long: `Make the agent of this host fetch at once, and print the outcome. The other
+nodes fetch as soon as they see that this one has a new revision.
+
+The exit code is 3 if the newest revision is refused, and 4 if the fetch fails.`,
+		Example: `  poplin sync now && poplin wait revision "$(git rev-parse HEAD)" --all
+  poplin sync now --accept-rewrite 4f2c9e1`,
+		Args: cobra.NoArgs,
+		RunE: func(c *cobra.Command, _ []string) error {
+			if err := request.Check(); err != nil {
+				return err
+			}
+
+			ctx, cancel := context.WithTimeout(c.Context(), timeout)
+			defer cancel()
+			outcome, err := gitsync.Now(ctx, dir, request)
+			if err == nil {
+				err = outcome.Err()
+			}
+			if err != nil {
+				return withSyncCode(err)
+			}
+
+			verb := "Already at"
+			if outcome.Switched {
+				verb = "Switched to"
+			}
+			_, err = printf(c.OutOrStdout(), "%s %s of %s\n", verb, gitsync.Label(outcome.Revision), outcome.Source)
+			return withCode(exitRuntime, err)
+		},
+	}
+
+	c.Flags().StringVar(&dir, "sync-dir", gitsync.DefaultDir, syncDirUsage)
+	c.Flags().StringVar(&request.AcceptRewrite, "accept-rewrite", "", acceptRewriteUsage)
+	c.Flags().DurationVar(&timeout, "timeout", 2*time.Minute, "maximum time to wait")
+	return c
+}
+
+// withSyncCode gives a refusal the exit code of invalid documents.
+func withSyncCode(err error) error {
+	if _, ok := errors.AsType[*gitsync.RefusedError](err); ok {
+		return withCode(exitInvalid, err)
+	}
+	return withCode(exitRuntime, err)
+}

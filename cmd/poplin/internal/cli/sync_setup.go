@@ -1,0 +1,200 @@
+package cli
+
+import (
+	"bufio"
+	"bytes"
+	"cmp"
+	"context"
+	"encoding/base64"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+	"golang.org/x/sys/unix"
+
+	"github.com/poplin-net/poplin/cmd/poplin/api"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/delivery/gitsync"
+)
+
+// syncSetupFlags are the flags of sync setup.
+type syncSetupFlags struct {
+	gitsync.Setup
+	gossipKey string
+	timeout   time.Duration
+}
+
+func newSyncSetupCommand() *cobra.Command {
+	var f syncSetupFlags
+	c := &cobra.Command{
+		Use:   "setup URL",
+		Short: "Make this host follow a git repository or a Flux artifact",
+		Long: `Make this host follow a git repository or a Flux artifact (oci://). Run it as
+root, on a new host or on a running one. It can be repeated with other settings.
+
+It copies the files that the flags name to /etc/poplin/sync, and has the agent
+fetch. Only if that succeeds, it replaces /etc/poplin/config by a link, keeps
+the former directory, starts the daemon, and waits until that has the revision.
+
+One of --ssh-signers, --gpg-keys and --no-signatures is required. Without
+--ssh-key, it creates a deploy key for an SSH server. If URL is -, it is read
+from standard input, which keeps credentials out of the list of processes.
+
+The exit code is 3 if the newest revision is refused, and 7 if it is held back.`,
+		Example: `  poplin sync setup git@git.example.com:network.git --ssh-signers signers \
+    --accept-host-key --gossip-key gossip.key
+  poplin sync setup - --path network --gpg-keys keys.asc <url-with-token
+  poplin sync setup oci://oci.example.com/network:main --no-signatures`,
+		Args: cobra.ExactArgs(1),
+		RunE: f.run,
+	}
+
+	sourceFlags(c.Flags(), &f.Settings)
+	c.Flags().BoolVar(&f.AcceptHostKey, "accept-host-key", false, "trust the host key that the SSH server presents now, and print it")
+	c.Flags().StringVar(&f.AcceptRewrite, "accept-rewrite", "", acceptRewriteUsage)
+	c.Flags().StringVar(&f.gossipKey, "gossip-key", "", "`file` to install as "+defaultKeyFile+" on a new host")
+	c.Flags().DurationVar(&f.timeout, "timeout", time.Minute, "maximum time to wait for the daemon")
+	c.MarkFlagsMutuallyExclusive("accept-host-key", "known-hosts")
+	return c
+}
+
+func (f *syncSetupFlags) run(c *cobra.Command, args []string) (err error) {
+	if f.URL = args[0]; f.URL == "-" {
+		if f.URL, err = readLine(c.InOrStdin()); err != nil { // Check rejects an empty URL
+			return err
+		}
+	}
+	if err := errors.Join(f.Settings.Check(), f.Request.Check()); err != nil {
+		return err
+	}
+
+	if f.Host, err = gitsync.ThisHost(defaultConfig); err != nil {
+		return withCode(exitRuntime, err)
+	}
+	f.Out = c.OutOrStdout()
+	f.Confirm = func() bool { return confirmAccess(c) }
+
+	// A daemon that runs without a key has unencrypted gossip.
+	daemon := api.NewClient(defaultRunDir)
+	if _, err := daemon.Status(c.Context()); err != nil || f.gossipKey != "" {
+		if err := installGossipKey(f.gossipKey, defaultKeyFile); err != nil {
+			return withCode(exitRuntime, err)
+		}
+	}
+
+	revision, err := f.Run(c.Context())
+	if err != nil {
+		return withSyncCode(err)
+	}
+
+	ctx, cancel := context.WithTimeout(c.Context(), f.timeout)
+	defer cancel()
+	return awaitFollowing(ctx, f.Out, daemon, gitsync.Label(revision))
+}
+
+// installGossipKey copies the file from to the key file, which it never replaces. If from is "", the key file must exist.
+func installGossipKey(from, keyFile string) error {
+	installed, err := readText(keyFile)
+	missing := errors.Is(err, fs.ErrNotExist)
+	switch {
+	case missing && from == "":
+		return fmt.Errorf("%s is missing: pass the key of the cluster with --gossip-key FILE; `poplin key new FILE` creates one", keyFile)
+	case err != nil && !missing || from == "":
+		return err
+	}
+
+	key, err := readText(from)
+	switch {
+	case err != nil:
+		return err
+	case !isGossipKey(key):
+		return fmt.Errorf("%s is not a gossip key; `poplin key new FILE` creates one", from)
+	case missing:
+		return createFile(keyFile, key, 0o600)
+	case !bytes.Equal(bytes.TrimSpace(key), bytes.TrimSpace(installed)):
+		return fmt.Errorf("%s differs from %s: leave out --gossip-key, or see `poplin key new --help` to replace the key", from, keyFile)
+	}
+	return nil
+}
+
+// isGossipKey reports whether a file has a line with a key. The daemon checks all lines.
+func isGossipKey(content []byte) bool {
+	for line := range strings.Lines(string(content)) {
+		if key, err := base64.StdEncoding.DecodeString(strings.TrimSpace(line)); err == nil && len(key) == keySize {
+			return true
+		}
+	}
+	return false
+}
+
+// confirmAccess waits for the operator if standard input is a terminal.
+func confirmAccess(c *cobra.Command) bool {
+	if _, err := unix.IoctlGetTermios(unix.Stdin, unix.TCGETS); err != nil {
+		printf(c.OutOrStdout(), "Then run this command again.\n")
+		return false
+	}
+
+	printf(c.OutOrStdout(), "Then press Enter, or Ctrl-C to give up. ")
+	pressed := make(chan error, 1)
+	go func() {
+		_, err := bufio.NewReader(os.Stdin).ReadString('\n')
+		pressed <- err
+	}()
+
+	select {
+	case err := <-pressed:
+		return err == nil
+	case <-c.Context().Done():
+		return false
+	}
+}
+
+// settleTime is how long setup waits for a daemon that has the revision to apply it.
+const settleTime = 3 * time.Second
+
+// awaitFollowing waits until the daemon has taken a revision. It does not insist that the revision is applied,
+// because a first node needs a second one for that, and probation needs all nodes.
+func awaitFollowing(ctx context.Context, out io.Writer, daemon *api.Client, label string) error {
+	var verdict error
+	var pending string
+	var taken time.Time
+
+	err := waitFor(ctx, daemon, func(s api.Status) (bool, string) {
+		var applied bool
+		applied, pending = follows(s, label, false)
+		if verdict = turnedDown(s, label); applied || verdict != nil {
+			return true, ""
+		}
+
+		if taken.IsZero() && (s.Revision == label || s.Rollout != nil && s.Rollout.Revision == label) {
+			taken = time.Now()
+		}
+		return !taken.IsZero() && time.Since(taken) >= settleTime, pending + "; see `poplin status`"
+	})
+	if err != nil || verdict != nil {
+		return cmp.Or(verdict, withCode(exitRuntime, err))
+	}
+
+	if pending != "" {
+		pending = ", but " + pending
+	}
+	printf(out, "The daemon follows %s%s\n", label, pending)
+	return nil
+}
+
+// turnedDown returns an error if the daemon has read a revision, and does not follow it.
+func turnedDown(s api.Status, label string) error {
+	switch {
+	case s.HeldBack != nil && s.HeldBack.Revision == label:
+		return withCode(exitHeldBack, fmt.Errorf("the daemon holds %s back: %s; see `poplin status`", label, s.HeldBack.Reason))
+	case s.Rejected != nil && s.Rejected.Revision == label:
+		return withCode(exitInvalid, fmt.Errorf("the daemon has rejected %s; `poplin status` shows the errors", label))
+	case s.Rollout != nil && s.Rollout.Revision == label && s.Rollout.Stopped != "":
+		return withCode(exitHeldBack, fmt.Errorf("%s is %s; see `poplin status`", label, s.Rollout.Stopped))
+	}
+	return nil
+}

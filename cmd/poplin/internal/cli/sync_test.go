@@ -1,0 +1,115 @@
+package cli
+
+import (
+	"context"
+	"io"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+)
+
+func TestSyncUsage(t *testing.T) {
+	for args, want := range map[string]string{
+		"run /srv/net": "choose whose commits to trust",
+		"run https://ada:s3cret@127.0.0.1/net --no-signatures": "put a URL with credentials into the file",
+		"run --branch main":                       "need a URL",
+		"run --interval 0":                        "must be positive",
+		"setup https://ada:s3cret@127.0.0.1/net":  "choose whose commits to trust",
+		"setup https://ada:s3cret/@127.0.0.1/net": "percent-encoded",
+		"setup -":                   "the URL must have",
+		"now --accept-rewrite HEAD": "is not a commit",
+	} {
+		code, out, errs := command(t, strings.Fields("sync "+args)...)
+		if code != exitUsage || !strings.Contains(errs, want) || strings.Contains(out+errs, "s3cret") {
+			t.Errorf("%s: code %d, want %q in:\n%s%s", args, code, want, out, errs)
+		}
+	}
+}
+
+func TestSyncNow(t *testing.T) {
+	t.Setenv("GIT_CONFIG_GLOBAL", os.DevNull)
+	origin := documents(t, podDocument)
+	commit := func(change string) {
+		cmd := exec.Command("sh", "-ec", change+"; git add --all; git -c user.name=Ada -c user.email=ada@example.com commit -qm change")
+		cmd.Dir = origin
+		if out, err := cmd.CombinedOutput(); err != nil {
+			t.Fatalf("%v\n%s", err, out)
+		}
+	}
+	commit("git init -q -b main")
+
+	dir := t.TempDir()
+	now := func(wantCode int, want string) {
+		t.Helper()
+		if code, out, errs := command(t, "sync", "now", "--sync-dir", dir); code != wantCode || !strings.Contains(out+errs, want) {
+			t.Fatalf("code %d, want %d and %q in:\n%s%s", code, wantCode, want, out, errs)
+		}
+	}
+	now(exitRuntime, "is not running")
+
+	runSyncAgent(t, origin, dir)
+	now(exitDone, "Already at")
+	commit("echo '# more' >b.yaml")
+	now(exitDone, "Switched to")
+	commit("echo '[' >b.yaml")
+	now(exitInvalid, "b.yaml:1")
+	commit("git branch -m other; rm b.yaml")
+	now(exitRuntime, "cannot fetch")
+}
+
+// runSyncAgent runs `poplin sync run` in this process until the test ends, and waits for its first revision.
+func runSyncAgent(t *testing.T, origin, dir string) {
+	root := newRootCommand(Options{})
+	root.SetArgs([]string{"sync", "run", origin, "--no-signatures", "--sync-dir", dir, "--interval", "1h"})
+	root.SetErr(io.Discard)
+
+	done := make(chan error, 1)
+	go func() { done <- root.ExecuteContext(t.Context()) }()
+	t.Cleanup(func() {
+		if err := <-done; err != nil {
+			t.Error(err)
+		}
+	})
+
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	for ticks := time.Tick(5 * time.Millisecond); ctx.Err() == nil; <-ticks {
+		if _, err := os.Stat(filepath.Join(dir, "current")); err == nil {
+			return
+		}
+	}
+	t.Fatal("the agent has installed no revision")
+}
+
+func TestInstallGossipKey(t *testing.T) {
+	t.Chdir(t.TempDir())
+	key := newKey()
+	files := map[string][]byte{"first": key, "windows": asUTF16(string(key)), "second": newKey(), "text": []byte("text\n")}
+	for name, content := range files {
+		if err := createFile(name, content, 0o644); err != nil {
+			t.Fatal(err)
+		}
+	}
+
+	for _, step := range []struct{ from, want string }{
+		{"", "pass the key of the cluster"},
+		{"text", "is not a gossip key"},
+		{"first", ""},
+		{"second", "differs from"},
+		{"first", ""},
+		{"windows", ""},
+		{"", ""},
+	} {
+		err := installGossipKey(step.from, "installed")
+		if (err == nil) != (step.want == "") || err != nil && !strings.Contains(err.Error(), step.want) {
+			t.Errorf("from %q: %v, want %q", step.from, err, step.want)
+		}
+	}
+
+	if info, err := os.Stat("installed"); err != nil || info.Mode().Perm() != 0o600 {
+		t.Errorf("%v, %v", info, err)
+	}
+}

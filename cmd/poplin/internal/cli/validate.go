@@ -1,0 +1,90 @@
+package cli
+
+import (
+	"io"
+
+	"github.com/spf13/cobra"
+
+	"github.com/poplin-net/poplin/cmd/poplin/internal/admission/hostfit"
+	"github.com/poplin-net/poplin/schema"
+	"github.com/poplin-net/poplin/schema/parser"
+	"github.com/poplin-net/poplin/schema/source"
+)
+
+// validation is the JSON output of validate.
+type validation struct {
+	APIVersion  string             `json:"apiVersion"`
+	Kind        string             `json:"kind"`
+	Valid       bool               `json:"valid"`
+	Diagnostics schema.Diagnostics `json:"diagnostics"`
+	Summary     validationSummary  `json:"summary"`
+}
+
+type validationSummary struct {
+	schema.Counts
+	Errors   int `json:"errors"`
+	Warnings int `json:"warnings"`
+}
+
+func newValidateCommand() *cobra.Command {
+	var output string
+	var strict bool
+	cmd := &cobra.Command{
+		Use:   "validate DIR",
+		Short: "Check the documents of a directory",
+		Long: "Check all documents below DIR, and print errors and warnings with file, line and\n" +
+			"column. This needs no daemon and no privileges.\n" + stdinUsage + "\n" +
+			"The input must be the whole tree, including the Cluster document.\n\n" +
+			"The exit code is 3 if there are errors: a node would reject the documents.",
+		Example: "  poplin validate examples/quickstart\n  poplin validate --strict -o json .\n  kustomize build . | poplin validate -",
+		Args:    cobra.ExactArgs(1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			tree, err := readSource(cmd, args[0])
+			if err != nil {
+				return err
+			}
+			return validate(cmd.OutOrStdout(), tree, output == "json", strict)
+		},
+	}
+	outputFlag(cmd, &output)
+	cmd.Flags().BoolVar(&strict, "strict", false, "treat warnings as errors (exit code 3)")
+	return cmd
+}
+
+func validate(out io.Writer, tree source.Tree, asJSON, strict bool) error {
+	parser := parser.New()
+	config, diagnostics := parser.Parse(tree.Files)
+	diagnostics = append(diagnostics, tree.Warnings...)
+	if config != nil {
+		diagnostics = append(diagnostics, hostfit.Warnings(config)...)
+	}
+
+	valid := diagnostics.Errors() == 0 && (!strict || diagnostics.Warnings() == 0)
+	var err error
+	if asJSON {
+		err = writeValidation(out, parser.Counts(), diagnostics, valid)
+	} else {
+		diagnostics.WriteText(out, isColourTerminal(out))
+		_, err = printf(out, "%s\n", parser.Counts().Summary(diagnostics))
+	}
+	if err != nil {
+		return withCode(exitRuntime, err)
+	}
+	if !valid {
+		return &exitError{code: exitInvalid}
+	}
+	return nil
+}
+
+func writeValidation(out io.Writer, counts schema.Counts, diagnostics schema.Diagnostics, valid bool) error {
+	if diagnostics == nil {
+		diagnostics = schema.Diagnostics{}
+	}
+	return writeJSON(out, validation{
+		APIVersion:  "poplin/v1alpha1",
+		Kind:        "Validation",
+		Valid:       valid,
+		Diagnostics: diagnostics,
+		Summary:     validationSummary{counts, diagnostics.Errors(), diagnostics.Warnings()},
+	})
+}

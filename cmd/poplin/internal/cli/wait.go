@@ -1,0 +1,149 @@
+package cli
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/poplin-net/poplin/cmd/poplin/api"
+	"github.com/poplin-net/poplin/reconciler/wake"
+	"github.com/poplin-net/poplin/schema"
+)
+
+func newWaitCommand() *cobra.Command {
+	var runDir string
+	var timeout time.Duration
+	var all bool
+	c := &cobra.Command{
+		Use:   "wait ready | revision REVISION | pod NAMESPACE/NAME",
+		Short: "Wait until this node has reached a state",
+		Long: `Wait until this node has reached a state:
+
+  wait ready               the node is in sync with its documents
+  wait revision REVISION   the node has applied REVISION, such as 4f2c9e1
+  wait pod NAMESPACE/NAME  the pod has its network, so that processes can start
+
+The exit code is 4 if that takes longer than --timeout. A revision on probation
+must also be confirmed. Waiting ends early, with code 4 and the reason, if the
+revision cannot arrive: it is refused, rejected or rolled back, or the source
+cannot be fetched.`,
+		Example: `  poplin wait ready
+  poplin wait revision 4f2c9e1 --all --timeout 2m
+  poplin wait pod default/web-1`,
+		Args: cobra.RangeArgs(1, 2),
+		RunE: func(c *cobra.Command, args []string) error {
+			condition, err := waitCondition(args, all)
+			if err != nil {
+				return withCode(exitUsage, err)
+			}
+			ctx, cancel := context.WithTimeout(c.Context(), timeout)
+			defer cancel()
+
+			client := api.NewClient(runDir)
+			if kind, revision := splitCondition(args); kind == "revision" {
+				hopeless := func(s api.Status) string { return obstacle(s, revision, all) }
+				return withCode(exitRuntime, waitUnless(ctx, client, condition, hopeless))
+			}
+			return withCode(exitRuntime, waitFor(ctx, client, condition))
+		},
+	}
+	c.ValidArgsFunction = completeWait
+	c.Flags().StringVar(&runDir, "run-dir", defaultRunDir, runDirUsage)
+	c.Flags().DurationVar(&timeout, "timeout", time.Minute, "maximum time to wait")
+	c.Flags().BoolVar(&all, "all", false, "with revision: wait for all live nodes, not only this one")
+	return c
+}
+
+// statusCondition reports whether a status is the desired one, or else what is missing.
+type statusCondition = func(api.Status) (bool, string)
+
+// obstacleGrace is how long an obstacle must last. Gossip may still show one that was just removed.
+const obstacleGrace = 2 * time.Second
+
+// waitFor polls the daemon until the condition holds. A daemon that does not
+// answer may still be starting, so that is no error.
+func waitFor(ctx context.Context, client *api.Client, condition func(api.Status) (bool, string)) error {
+	return waitUnless(ctx, client, condition, func(api.Status) string { return "" })
+}
+
+// waitUnless is waitFor, but gives up when hopeless says why the condition will not hold.
+func waitUnless(ctx context.Context, client *api.Client, condition statusCondition, hopeless func(api.Status) string) error {
+	missing := "the daemon is not reachable"
+	lastHope := time.Now()
+	for {
+		s, err := client.Status(ctx)
+		if err == nil {
+			var done bool
+			if done, missing = condition(s); done {
+				return nil
+			}
+
+			reason := hopeless(s)
+			missing = cmp.Or(reason, missing)
+			if reason == "" {
+				lastHope = time.Now()
+			} else if time.Since(lastHope) >= obstacleGrace {
+				return errors.New("the revision does not arrive: " + reason)
+			}
+		}
+		if !wake.Wait(ctx, time.After(watchInterval)) {
+			return fmt.Errorf("timed out: %s", missing)
+		}
+	}
+}
+
+// waitCondition parses what to wait for. The condition also returns what is
+// missing. A pod may be written NS_NAME, as in names of systemd units.
+func waitCondition(args []string, all bool) (func(api.Status) (bool, string), error) {
+	kind, rest := splitCondition(args)
+	switch {
+	case args[0] == "ready" && len(args) == 1:
+		return inSync, nil
+	case kind == "revision" && rest != "":
+		return func(s api.Status) (bool, string) { return follows(s, rest, all) }, nil
+	case kind == "pod" && rest != "":
+		if namespace, pod, ok := strings.Cut(rest, "_"); ok && !strings.Contains(rest, "/") {
+			rest = namespace + "/" + pod
+		}
+		name, err := schema.ParseName(rest)
+		if err != nil {
+			return nil, err
+		}
+		return func(s api.Status) (bool, string) { return hasPod(s, name) }, nil
+	}
+	return nil, fmt.Errorf("%q is not a condition: must be ready, revision REVISION or pod NAMESPACE/NAME", strings.Join(args, " "))
+}
+
+// splitCondition accepts KIND ARGUMENT and KIND/ARGUMENT.
+func splitCondition(args []string) (kind, argument string) {
+	kind, argument, slash := strings.Cut(args[0], "/")
+	if !slash && len(args) == 2 {
+		argument = args[1]
+	}
+	return kind, argument
+}
+
+func inSync(s api.Status) (bool, string) {
+	if s.Waiting != "" {
+		return false, "the node is waiting for " + s.Waiting
+	}
+	return s.InSync, "the node is not in sync"
+}
+
+func hasPod(s api.Status, name schema.Name) (bool, string) {
+	for _, p := range s.Pods {
+		if p.Namespace == name.Namespace && p.Name == name.Name {
+			// An interface is enough: what makes the pod ready may wait for this.
+			return p.Up || p.Ready, fmt.Sprintf("pod %s has no interface yet", name)
+		}
+	}
+	if s.Waiting != "" {
+		return inSync(s)
+	}
+	return false, fmt.Sprintf("pod %s is not on this node", name)
+}
