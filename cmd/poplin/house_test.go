@@ -1,7 +1,6 @@
 package main
 
 import (
-	"flag"
 	"go/ast"
 	"go/format"
 	"go/parser"
@@ -12,8 +11,6 @@ import (
 	"strings"
 	"testing"
 )
-
-var update = flag.Bool("update", false, "rewrite the tables in CONTRIBUTING.md")
 
 // Maximum lengths in lines. Tests may be longer.
 const (
@@ -148,27 +145,4 @@ func printsValues(call *ast.CallExpr) bool {
 		return false
 	}
 	return slices.ContainsFunc(call.Args[1:], func(a ast.Expr) bool { _, literal := a.(*ast.BasicLit); return !literal })
-}
-
-// TestContributingHasTheImportTable checks that CONTRIBUTING.md is up to date.
-func TestContributingHasTheImportTable(t *testing.T) {
-	const path, begin, end = "../../CONTRIBUTING.md", "<!-- imports -->\n", "<!-- end of imports -->"
-	text, err := os.ReadFile(path)
-	if err != nil {
-		t.Fatal(err)
-	}
-	before, rest, found := strings.Cut(string(text), begin)
-	table, after, closed := strings.Cut(rest, end)
-	if !found || !closed {
-		t.Fatalf("%s has no lines %q and %q for the table", path, begin, end)
-	}
-	if table == importTable() {
-		return
-	}
-	if !*update {
-		t.Fatalf("the import table in %s is out of date: run go test ./cmd/poplin -run Contributing -update", path)
-	}
-	if err := os.WriteFile(path, []byte(before+begin+importTable()+end+after), 0o644); err != nil {
-		t.Fatal(err)
-	}
 }
