@@ -97,7 +97,9 @@ var importRules = []importRule{
 		"cmd/poplin/internal/admission/history", "cmd/poplin/internal/delivery/syncstate"}, "types, client and server of the API socket"},
 	{"cmd/poplin/internal/containers", []string{"schema", "overlay/durable", "overlay/record", "reconciler/object", "reconciler/view",
 		"reconciler/docker", "reconciler/linux", "cmd/poplin/api", "cmd/poplin/planner"}, "one source for each container engine"},
-	{"cmd/poplin/internal/ui", []string{"schema", "schema/source", "overlay/record", "cmd/poplin/api"},
+	{"cmd/poplin/internal/rollout/progress", []string{"overlay/record", "cmd/poplin/api", "cmd/poplin/report", "cmd/poplin/revision"},
+		"pure: the commands and the page share one answer to what a node does with a revision"},
+	{"cmd/poplin/internal/ui", []string{"schema", "overlay/record", "cmd/poplin/api", "cmd/poplin/internal/rollout/progress"},
 		"the page is a client of the socket; the daemon never imports it"},
 	{"cmd/poplin/plugin", []string{"schema", "reconciler/linux", "cmd/poplin/api", "cmd/poplin/internal/containers", "cmd/poplin/planner"},
 		"translates requests of container engines; the daemon does the rest"},
@@ -276,8 +278,8 @@ tests. To add a package or an import, change the rules in ` + "`cmd/poplin/impor
 
 ## Imports within the module
 
-` + "`overlay/...` means that folder and all below it. Every package may also import `schema/text`, and every package outside `schema` and\n" +
-	"`overlay` may import `reconciler/wake`.\n\n"
+` + "`overlay/...` means that folder and all below it. Every package may also import `schema/text`.\n" +
+	"Every package outside `schema` and `overlay` may import `reconciler/wake`.\n\n"
 
 // packagesPage formats the rules for docs/packages.md.
 func packagesPage() string {
@@ -293,7 +295,7 @@ func packagesPage() string {
 	}
 
 	b.WriteString("\n## Libraries\n\n")
-	b.WriteString("A rule also covers the packages below its path. Libraries without a rule are allowed everywhere, and so is `net/netip`.\n")
+	b.WriteString("A rule also covers the packages below its path. Libraries without a rule are allowed everywhere, as is `net/netip`.\n")
 	b.WriteString("\n| import | only in | why |\n|---|---|---|\n")
 	for _, r := range libraryRules {
 		if others := notIn(r.only); len(others) < len(r.only) { // the shorter list

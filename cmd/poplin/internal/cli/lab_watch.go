@@ -13,8 +13,8 @@ import (
 	"time"
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/rollout/progress"
 	"github.com/poplin-net/poplin/cmd/poplin/lab"
-	"github.com/poplin-net/poplin/cmd/poplin/revision"
 	"github.com/poplin-net/poplin/schema"
 )
 
@@ -136,13 +136,15 @@ func labState(s api.Status, err error, peers int) string {
 			alive++
 		}
 	}
-	switch {
+
+	isRefused := func(o progress.Outcome) bool { return o.State == progress.Refused } // the lab follows only daemons
+	switch o := slices.DeleteFunc(progress.Of(progress.Self(s, time.Now())), isRefused)[0]; {
 	case err != nil:
 		return "not reachable"
-	case s.Rejected != nil && len(s.Rejected.Diagnostics) > 0:
-		return fmt.Sprintf("rejected revision %s: %s", s.Rejected.Revision, revision.FirstError(s.Rejected.Diagnostics))
-	case s.HeldBack != nil:
-		return fmt.Sprintf("revision %s is held back: %s", s.HeldBack.Revision, s.HeldBack.Reason)
+	case o.State == progress.Rejected:
+		return fmt.Sprintf("rejected revision %s: %s", o.Revision, o.Reason)
+	case o.State == progress.HeldBack:
+		return fmt.Sprintf("revision %s is held back: %s", o.Revision, o.Reason)
 	case s.Waiting != "":
 		return "waiting for " + s.Waiting
 	case !s.Ready:

@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/rollout/progress"
 	"github.com/poplin-net/poplin/reconciler/view"
 	"github.com/poplin-net/poplin/reconciler/wake"
 )
@@ -150,10 +151,10 @@ func countCritical(problems []view.Problem) (n int) {
 }
 
 func checkStatus(s api.Status) error {
-	switch {
-	case s.Rejected != nil || s.Sync != nil && s.Sync.Refused != nil:
+	switch o := progress.Of(progress.Self(s, time.Now()))[0]; {
+	case o.State == progress.Rejected || o.State == progress.Refused:
 		return exitSilently(exitInvalid)
-	case s.HeldBack != nil || s.Rollout != nil && s.Rollout.Stopped != "":
+	case o.State == progress.HeldBack || s.Rollout != nil && s.Rollout.Stopped != "":
 		return exitSilently(exitHeldBack)
 	case !s.InSync || countCritical(s.Problems) > 0:
 		return exitSilently(exitDifferences)

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/rollout/progress"
 	"github.com/poplin-net/poplin/overlay/record"
 )
 
@@ -33,23 +34,31 @@ func writePeers(w io.Writer, s api.Status, now time.Time) {
 
 // peerMessage says the most important thing about a peer.
 func peerMessage(s api.Status, p api.Peer) string {
-	switch {
-	case p.Rejected != nil:
-		return fmt.Sprintf("rejected revision %s: %s", p.Rejected.Revision, p.Rejected.Error)
+	switch o := progress.Of(p)[0]; {
+	case o.State == progress.Rejected:
+		return fmt.Sprintf("rejected revision %s: %s", o.Revision, o.Reason)
 	case p.State == "failed":
 		return "its endpoints are not used"
 	case p.External:
 		return "does not run poplin"
 	case p.Stopped:
 		return "its daemon does not answer; its endpoints are still used"
-	case deliveryMessage(p) != "":
-		return deliveryMessage(p)
-	case p.Health.Critical > 0 && p.Unapplied == "":
+	case o.State == progress.Refused:
+		return fmt.Sprintf("poplin sync refuses revision %s: %s", o.Revision, o.Reason)
+	case p.Delivery.Failure != "":
+		return p.Delivery.Failure
+	case o.State == progress.HeldBack:
+		return fmt.Sprintf("holds back revision %s: %s", o.Revision, o.Reason)
+	case o.State == progress.RolledBack:
+		return "rolled back: " + o.Reason
+	case o.State == progress.OnProbation:
+		return "probation: " + o.Reason
+	case p.Health.Critical > 0 && o.State != progress.Unapplied:
 		return healthMessage(p.Health)
 	case p.Revision != "" && p.Digest != s.Digest:
 		return "follows another revision"
-	case p.Unapplied != "":
-		return "has not applied its revision: " + p.Unapplied
+	case o.State == progress.Unapplied:
+		return "has not applied its revision: " + o.Reason
 	case p.Silent:
 		return "does not answer through the overlay"
 	}

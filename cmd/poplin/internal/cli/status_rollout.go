@@ -51,20 +51,3 @@ func syncText(s *syncstate.Status, now time.Time) string {
 	}
 	return s.Source + " (fetched " + ago(now, s.Fetched) + " ago)"
 }
-
-// deliveryMessage says why a peer does not follow the newest revision, or returns "".
-func deliveryMessage(p api.Peer) string {
-	switch d, v := p.Delivery, p.Rollout; {
-	case d.Refused.Revision != "":
-		return fmt.Sprintf("poplin sync refuses revision %s: %s", d.Refused.Revision, d.Refused.Error)
-	case d.Failure != "":
-		return d.Failure
-	case d.Held != "":
-		return fmt.Sprintf("holds back revision %s: %s", d.Offered, d.Held)
-	case v.Phase == record.PhaseFailed:
-		return "rolled back: " + v.Reason
-	case v.Phase != "" && !v.Phase.Settled():
-		return "probation: " + string(v.Phase)
-	}
-	return ""
-}

@@ -11,10 +11,10 @@ import (
 	"time"
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/rollout/progress"
 	"github.com/poplin-net/poplin/cmd/poplin/revision"
 	"github.com/poplin-net/poplin/reconciler/view"
 	"github.com/poplin-net/poplin/schema"
-	"github.com/poplin-net/poplin/schema/source"
 )
 
 // writeStatus prints a status, or one part of it.
@@ -22,7 +22,7 @@ func writeStatus(w io.Writer, s api.Status, part string, now time.Time) error {
 	t := tabwriter.NewWriter(w, 0, 8, 2, ' ', 0)
 	switch part {
 	case "peers":
-		self := s.Self()
+		self := progress.Self(s, now)
 		self.State = "self"
 		s.Peers = append([]api.Peer{self}, s.Peers...)
 		writePeers(t, s, now)
@@ -52,7 +52,7 @@ func writeNode(w io.Writer, s api.Status, now time.Time) {
 	row := func(title, format string, args ...any) { printf(w, title+":\t"+format+"\n", args...) }
 	row("Node", "%s", s.Node)
 	row("Cluster", "%s", orDash(s.Cluster))
-	row("Status", "%s", nodeState(s))
+	row("Status", "%s", nodeState(s, now))
 	if s.Revision != "" {
 		var times []string
 		if s.Accepted != nil {
@@ -116,19 +116,17 @@ func claimStateText(class string) string {
 	return class + ": another node owns it, or it was released"
 }
 
-func nodeState(s api.Status) string {
-	switch {
+func nodeState(s api.Status, now time.Time) string {
+	switch o := progress.Of(progress.Self(s, now))[0]; {
 	case s.Rollout != nil && s.Rollout.Stopped != "":
 		return "revision " + s.Rollout.Since + " is " + s.Rollout.Stopped + "; later commits wait"
 	case s.Waiting != "":
 		return "waiting for " + s.Waiting
-	case s.Rejected != nil:
-		return "revision " + s.Rejected.Revision + " is rejected"
-	case s.HeldBack != nil:
-		return "revision " + s.HeldBack.Revision + " is held back"
-	case s.Sync != nil && s.Sync.Refused != nil:
-		return "revision " + source.Tree{Revision: s.Sync.Refused.Revision}.Label() + " is refused by poplin sync"
-	case s.Rollout != nil && s.Rollout.Revision != "":
+	case o.State == progress.Rejected || o.State == progress.HeldBack:
+		return "revision " + o.Revision + " is " + string(o.State)
+	case o.State == progress.Refused:
+		return "revision " + o.Revision + " is refused by poplin sync"
+	case o.State == progress.OnProbation:
 		return "revision " + s.Rollout.Revision + " is " + probationText(s.Rollout)
 	case !s.InSync:
 		return "not in sync"

@@ -19,6 +19,7 @@ import (
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/delivery/gitsync"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/rollout/progress"
 )
 
 // syncSetupFlags are the flags of sync setup.
@@ -188,10 +189,10 @@ func awaitFollowing(ctx context.Context, out io.Writer, daemon *api.Client, labe
 
 // turnedDown returns an error if the daemon has read a revision, and does not follow it.
 func turnedDown(s api.Status, label string) error {
-	switch {
-	case s.HeldBack != nil && s.HeldBack.Revision == label:
-		return withCode(exitHeldBack, fmt.Errorf("the daemon holds %s back: %s; see `poplin status`", label, s.HeldBack.Reason))
-	case s.Rejected != nil && s.Rejected.Revision == label:
+	switch o := wantedRevision(label).on(progress.Self(s, time.Now())); {
+	case o.State == progress.HeldBack:
+		return withCode(exitHeldBack, fmt.Errorf("the daemon holds %s back: %s; see `poplin status`", label, o.Reason))
+	case o.State == progress.Rejected:
 		return withCode(exitInvalid, fmt.Errorf("the daemon has rejected %s; `poplin status` shows the errors", label))
 	case s.Rollout != nil && s.Rollout.Revision == label && s.Rollout.Stopped != "":
 		return withCode(exitHeldBack, fmt.Errorf("%s is %s; see `poplin status`", label, s.Rollout.Stopped))

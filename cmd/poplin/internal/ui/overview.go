@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/rollout/progress"
 	"github.com/poplin-net/poplin/overlay/record"
 )
 
@@ -135,7 +136,7 @@ func listNodes(s api.Status, pods []api.ClusterPod) []Node {
 
 // ownNode knows all problems of the node, not only the worst.
 func ownNode(s api.Status) Node {
-	n := peerNode(s.Self())
+	n := peerNode(progress.Self(s, time.Now()))
 
 	n.Level = Good
 	if i := slices.IndexFunc(s.Problems, marksNode); i >= 0 {

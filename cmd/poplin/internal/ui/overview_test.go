@@ -10,6 +10,7 @@ import (
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/delivery/syncstate"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/rollout/progress"
 	"github.com/poplin-net/poplin/cmd/poplin/revision"
 	"github.com/poplin-net/poplin/overlay/record"
 )
@@ -170,7 +171,10 @@ func TestRevisionsHaveSubjects(t *testing.T) {
 		Commits: []syncstate.Commit{{ID: refused, Subject: "second"}, {ID: strings.Repeat("1", 40), Subject: "first"}},
 	}
 
-	want := []Revision{{"1111111", "first", Running, Good, []string{"a", "b", "c"}}, {"2222222", "second", Refused, Critical, []string{"a"}}}
+	want := []Revision{
+		{"1111111", "first", progress.Running, Good, []string{"a", "b", "c"}},
+		{"2222222", "second", progress.Refused, Critical, []string{"a"}},
+	}
 	if diff := cmp.Diff(want, listRevisions(s)); diff != "" {
 		t.Error(diff)
 	}
