@@ -1,40 +1,183 @@
 package main
 
 import (
-	"io/fs"
+	"go/ast"
+	"go/constant"
+	"go/types"
 	"os"
 	"path/filepath"
 	"regexp"
 	"strings"
 	"testing"
+
+	"github.com/google/go-cmp/cmp"
+	"golang.org/x/tools/go/packages"
+
+	"github.com/poplin-net/poplin/overlay/record"
 )
 
-// TestProblemsAreDocumented compares the problems in the source with docs/problems.md.
-func TestProblemsAreDocumented(t *testing.T) {
+const recordPackage = "github.com/poplin-net/poplin/overlay/record"
+
+// TestProblemTable compares the table in overlay/record/severity.go with the source and the docs.
+func TestProblemTable(t *testing.T) {
+	all, err := packages.Load(&packages.Config{Mode: packages.LoadSyntax, Dir: "../.."}, "./...")
+	if err != nil || packages.PrintErrors(all) > 0 {
+		t.Fatalf("cannot load the module: %v", err)
+	}
+	declared, used := findProblemCodes(all)
+
+	t.Run("used codes are declared", func(t *testing.T) {
+		for code, place := range used {
+			if declared[code] == "" {
+				t.Errorf("%s: %s is not declared in overlay/record/severity.go", place, code)
+			}
+		}
+	})
+
+	t.Run("declared codes are used", func(t *testing.T) {
+		for code := range declared {
+			if used[code] == "" {
+				t.Errorf("no problem has the code %s", code)
+			}
+		}
+	})
+
+	t.Run("the table sets the severity", func(t *testing.T) {
+		for _, p := range all {
+			if p.PkgPath != recordPackage {
+				checkProblemSites(t, p)
+			}
+		}
+	})
+
+	t.Run("the docs have each severity", func(t *testing.T) {
+		if diff := cmp.Diff(declared, documentedSeverities(t)); diff != "" {
+			t.Errorf("docs/problems.md differs (-table +page):\n%s", diff)
+		}
+	})
+}
+
+// findProblemCodes returns the severity of each code in the table, and a place of each code outside of it.
+func findProblemCodes(all []*packages.Package) (declared, used map[record.ProblemCode]string) {
+	declared = map[record.ProblemCode]string{}
+	used = map[record.ProblemCode]string{}
+
+	for _, p := range all {
+		for expr, value := range p.TypesInfo.Types {
+			code := constantCode(value)
+			if code == "" {
+				continue
+			}
+
+			place := p.Fset.Position(expr.Pos())
+			if p.PkgPath == recordPackage && filepath.Base(place.Filename) == "severity.go" {
+				declared[code] = declaredSeverity(code)
+			} else {
+				used[code] = place.String()
+			}
+		}
+	}
+	return declared, used
+}
+
+// constantCode returns the value of a constant of type ProblemCode, or "" for other expressions.
+func constantCode(v types.TypeAndValue) record.ProblemCode {
+	if v.Value == nil || !isRecordType(v.Type, "ProblemCode") {
+		return ""
+	}
+	return record.ProblemCode(constant.StringVal(v.Value))
+}
+
+func isRecordType(t types.Type, name string) bool {
+	return t != nil && strings.TrimPrefix(types.Unalias(t).String(), "*") == recordPackage+"."+name
+}
+
+// declaredSeverity returns the severity of a code as docs/problems.md spells it.
+func declaredSeverity(code record.ProblemCode) string {
+	low := record.Problem{Code: code}.WithSeverity()
+	high := record.Problem{Code: code, Critical: true}.WithSeverity()
+	if low != high {
+		return "either"
+	}
+	return string(low.Severity())
+}
+
+// checkProblemSites checks that a package takes the severity of each of its problems from the table.
+func checkProblemSites(t *testing.T, p *packages.Package) {
+	receivers := map[ast.Expr]bool{} // of WithSeverity; a selector is visited before its operand
+
+	for _, file := range p.Syntax {
+		for node := range ast.Preorder(file) {
+			place := p.Fset.Position(node.Pos())
+
+			switch n := node.(type) {
+			case *ast.SelectorExpr:
+				receivers[n.X] = n.Sel.Name == "WithSeverity"
+			case *ast.CompositeLit:
+				if len(n.Elts) > 0 && isRecordType(p.TypesInfo.TypeOf(n), "Problem") {
+					if fault := problemLiteralFault(p.TypesInfo, n, receivers[n]); fault != "" {
+						t.Errorf("%s: the problem %s", place, fault)
+					}
+				}
+			case *ast.AssignStmt:
+				for _, target := range n.Lhs {
+					if s, ok := target.(*ast.SelectorExpr); ok && decidesSeverity(p.TypesInfo.ObjectOf(s.Sel)) {
+						t.Errorf("%s: set %s in the literal of the problem, before WithSeverity", place, s.Sel.Name)
+					}
+				}
+			}
+		}
+	}
+}
+
+// problemLiteralFault says what is wrong with the literal of a problem, or returns "".
+func problemLiteralFault(info *types.Info, literal *ast.CompositeLit, callsWithSeverity bool) string {
+	fields := map[string]ast.Expr{}
+	for _, element := range literal.Elts {
+		if field, ok := element.(*ast.KeyValueExpr); ok {
+			fields[types.ExprString(field.Key)] = field.Value
+		}
+	}
+	code := constantCode(info.Types[fields["Code"]])
+
+	switch {
+	case fields["Code"] == nil:
+		return "has no code"
+	case code == "daemon-unreachable":
+		return "" // `poplin lab status` still sets this severity itself
+	case !callsWithSeverity:
+		return "does not call WithSeverity"
+	case fields["Critical"] != nil && (code == "" || declaredSeverity(code) != "either"):
+		return "sets Critical, although the table does not leave that to it"
+	}
+	return ""
+}
+
+// decidesSeverity reports whether an object is the field Code or Critical of a problem.
+func decidesSeverity(o types.Object) bool {
+	if o.Pkg().Path() != recordPackage {
+		return false
+	}
+
+	isHealthCount := o.Type() == types.Typ[types.Int]
+	return o.Name() == "Code" || o.Name() == "Critical" && !isHealthCount
+}
+
+// documentedSeverities returns the severity of each code in docs/problems.md. A row may have several codes.
+func documentedSeverities(t *testing.T) map[record.ProblemCode]string {
 	page, err := os.ReadFile("../../docs/problems.md")
 	must(t, err)
 
-	codes := regexp.MustCompile(`(?:Code: +|\.warning\(|\.critical\(|ProblemCode = )"([a-z0-9-]+)"`)
-	withoutCode := regexp.MustCompile(`(view|record)\.Problem\{+\s*(What|Remedy|Subject):`)
-	found := 0
-
-	must(t, filepath.WalkDir("../..", func(path string, _ fs.DirEntry, err error) error {
-		if err != nil || !strings.HasSuffix(path, ".go") || strings.HasSuffix(path, "_test.go") {
-			return err
-		}
-
-		text, err := os.ReadFile(path)
-		if withoutCode.Match(text) {
-			t.Errorf("%s has a problem that does not start with its code", path)
-		}
-		for _, m := range codes.FindAllStringSubmatch(string(text), -1) {
-			if found++; !strings.Contains(string(page), "`"+m[1]+"`") {
-				t.Errorf("%s: %s is not documented", path, m[1])
+	severities := map[record.ProblemCode]string{}
+	rows := regexp.MustCompile("(?m)^\\| `([^|]+)` \\| (\\w+) \\|")
+	for _, row := range rows.FindAllStringSubmatch(string(page), -1) {
+		for name := range strings.SplitSeq(row[1], "`, `") {
+			code := record.ProblemCode(name)
+			if severities[code] != "" {
+				t.Errorf("docs/problems.md lists %s twice", code)
 			}
+			severities[code] = row[2]
 		}
-		return err
-	}))
-	if found < 50 {
-		t.Errorf("found only %d codes", found)
 	}
+	return severities
 }

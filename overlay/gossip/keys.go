@@ -62,7 +62,9 @@ func readKeys(path string) ([][]byte, error) {
 func keyProblem(path string, err error) *record.Problem {
 	private := text.Command("chown -- root: %s; chmod -- 600 %s", path, path)
 	unusable := func(what, remedy string) *record.Problem {
-		return &record.Problem{Code: "gossip-key-unusable", Subject: "gossip", Critical: true, What: what + ": " + err.Error(), Remedy: remedy}
+		return new(record.Problem{
+			Code: "gossip-key-unusable", Subject: "gossip", What: what + ": " + err.Error(), Remedy: remedy,
+		}.WithSeverity())
 	}
 
 	switch {
@@ -76,10 +78,10 @@ func keyProblem(path string, err error) *record.Problem {
 	}
 
 	if info, err := os.Stat(path); err == nil && !isPrivate(info) {
-		return &record.Problem{
+		return new(record.Problem{
 			Code: "gossip-key-readable", Subject: "gossip",
 			What: fmt.Sprintf("users other than root can read %s, and join the cluster with this key", path), Remedy: private,
-		}
+		}.WithSeverity())
 	}
 	return nil
 }

@@ -255,22 +255,22 @@ func bindFailure(at netip.AddrPort, err error) Status {
 	switch text := err.Error(); {
 	case strings.Contains(text, syscall.EADDRINUSE.Error()):
 		port := fmt.Sprintf("the gossip port %d", at.Port())
-		return Status{Waiting: port, Problem: &record.Problem{
-			Code: "gossip-not-started", Subject: "gossip", Critical: true,
+		return Status{Waiting: port, Problem: new(record.Problem{
+			Code: "gossip-not-started", Subject: "gossip",
 			What:   "another program uses " + port,
 			Remedy: fmt.Sprintf("stop it (ss -lntup 'sport = :%d' names it), or set another spec.gossip.port in the Cluster", at.Port()),
-		}}
+		}.WithSeverity())}
 	case strings.Contains(text, syscall.EADDRNOTAVAIL.Error()):
 		address := "the underlay address " + at.Addr().String()
-		return Status{Waiting: address, Problem: &record.Problem{
-			Code: "gossip-not-started", Subject: "gossip", Critical: true,
+		return Status{Waiting: address, Problem: new(record.Problem{
+			Code: "gossip-not-started", Subject: "gossip",
 			What:   "no interface of this host has " + address,
 			Remedy: "correct spec.addresses of the Node, or --underlay; `ip address` lists the addresses",
-		}}
+		}.WithSeverity())}
 	default:
-		return Status{Waiting: "gossip to start", Problem: &record.Problem{
-			Code: "gossip-not-started", Subject: "gossip", Critical: true,
+		return Status{Waiting: "gossip to start", Problem: new(record.Problem{
+			Code: "gossip-not-started", Subject: "gossip",
 			What: "gossip does not start: " + text, Remedy: "the daemon tries again every " + retryEvery.String(),
-		}}
+		}.WithSeverity())}
 	}
 }

@@ -100,12 +100,8 @@ func (c *core) waiting(now time.Time) string {
 // problems is a list of problems.
 type problems []record.Problem
 
-func (p *problems) warning(code record.ProblemCode, subject, what, remedy string) {
-	*p = append(*p, record.Problem{Code: code, Subject: subject, What: what, Remedy: remedy})
-}
-
-func (p *problems) critical(code record.ProblemCode, subject, what, remedy string) {
-	*p = append(*p, record.Problem{Code: code, Subject: subject, Critical: true, What: what, Remedy: remedy})
+func (p *problems) add(code record.ProblemCode, subject, what, remedy string) {
+	*p = append(*p, record.Problem{Code: code, Subject: subject, What: what, Remedy: remedy}.WithSeverity())
 }
 
 // addOwnProblems adds the problems of this node and of its network.
@@ -114,23 +110,23 @@ func (c *core) addOwnProblems(p *problems, now time.Time) {
 		*p = append(*p, *c.network.Problem)
 	}
 	if c.store.err != nil {
-		p.critical("state-unsaved", "host",
+		p.add("state-unsaved", "host",
 			"the state directory cannot be written: "+c.store.err.Error(), text.Command("df -- %s", c.store.dir))
 	}
 	damaged := durable.DamagedLedger.In(c.store.dir)
 	if _, err := os.Stat(damaged); err == nil {
-		p.warning("state-damaged", "host",
+		p.add("state-damaged", "host",
 			"the state file "+durable.Ledger.In(c.store.dir)+" was damaged; this node asked the others for its content",
 			text.Command("check the disk, then rm -- %s", damaged))
 	}
 	if where := c.findClone(now); where != "" {
-		p.critical("node-cloned", "host",
+		p.add("node-cloned", "host",
 			"this node has the same ID as "+where+": one host is a copy of the other",
 			text.Command("on the copy: systemctl stop poplin; rm -- %s %s",
 				durable.Identity.In(c.store.dir), durable.Claims.In(c.store.dir)))
 	}
 	if a := c.network.Source; a.IsValid() && !c.roster.accepts(a, c.settings.AllowedCIDRs) && !c.roster.onlyHas(c.self.Node) {
-		p.critical("gossip-source", "host",
+		p.add("gossip-source", "host",
 			fmt.Sprintf("other nodes refuse gossip from this node: neither a Node document nor spec.gossip.allowedCIDRs has its address %s", a),
 			fmt.Sprintf("correct spec.addresses of Node %s, or add the address to spec.gossip.allowedCIDRs of the Cluster", c.self.Node))
 	}
@@ -140,12 +136,12 @@ func (c *core) addOwnProblems(p *problems, now time.Time) {
 			if e.Address == e.Other {
 				where = "both have the address " + e.Address.Addr().String()
 			}
-			p.critical("node-name-conflict", "peer "+name,
+			p.add("node-name-conflict", "peer "+name,
 				fmt.Sprintf("two nodes have the name %s: %s", name, where), "start one of them with another --node")
 		}
 	}
 	if c.roster.known && !c.joining.exchanged() && len(c.settings.Roster) == 0 && len(c.opts.Join) == 0 && !c.mayStartAlone() {
-		p.critical("no-peers-known", "peers",
+		p.add("no-peers-known", "peers",
 			"this node cannot claim a subnet, because it knows no other node",
 			"start it with --join ADDRESS of another node, or add Node documents; start the first node of a cluster with --bootstrap")
 	}
@@ -162,14 +158,14 @@ func (c *core) addClaimProblems(p *problems) {
 			if c.settings.CanClaim(own.Prefix, c.claims.ledger) {
 				remedy = "systemctl restart poplin, which claims the subnet again"
 			}
-			p.critical("subnet-lost", "subnet "+own.Prefix.String(),
+			p.add("subnet-lost", "subnet "+own.Prefix.String(),
 				fmt.Sprintf("this node has lost subnet %s, so pods with its addresses are not endpoints", own.Prefix),
 				remedy)
 		} else if pods := c.self.announcement.podsIn(own.Prefix); c.roster.known && len(pods) > 0 && !c.settings.InPodRanges(own.Prefix) {
 			if n := len(pods) - maxListedPods; n > 0 {
 				pods = append(pods[:maxListedPods], fmt.Sprintf("and %d more", n))
 			}
-			p.warning("subnet-former", "subnet "+own.Prefix.String(),
+			p.add("subnet-former", "subnet "+own.Prefix.String(),
 				fmt.Sprintf("subnet %s is outside the pod ranges, but pods still use it: %s", own.Prefix, strings.Join(pods, ", ")),
 				"delete the Pod documents and add them again, to give the pods new addresses; until then both ranges work")
 		}
@@ -193,13 +189,13 @@ func (c *core) addPeerProblems(p *problems, peers []Peer) {
 		}
 		// If another node has this one's name, it gets the answers over UDP.
 		if peer.TCPOnly && !c.conflicts.has(c.self.Node, now) {
-			p.warning("gossip-tcp-only", "peer "+peer.Name,
+			p.add("gossip-tcp-only", "peer "+peer.Name,
 				peer.Name+" answers over TCP only",
 				fmt.Sprintf("accept UDP port %d between the nodes", c.network.Address.Port()))
 		}
 		for _, a := range peer.Underlay {
 			if other, taken := users[a]; taken {
-				p.critical("node-address-conflict", "peer "+peer.Name,
+				p.add("node-address-conflict", "peer "+peer.Name,
 					fmt.Sprintf("%s and %s both have the underlay address %s", other, peer.Name, a),
 					"correct spec.addresses of one Node, or its --underlay")
 			}
@@ -210,17 +206,17 @@ func (c *core) addPeerProblems(p *problems, peers []Peer) {
 	// none of them is a node.
 	refused := c.members.refused.list(now)
 	if len(refused) > 0 && slices.ContainsFunc(peers, func(p Peer) bool { return p.State == record.Failed }) {
-		p.warning("gossip-refused", "peers",
+		p.add("gossip-refused", "peers",
 			"gossip from "+record.JoinNames(refused)+" is refused: neither a Node document nor spec.gossip.allowedCIDRs has the address",
 			"if that is a node, correct spec.addresses of its Node document, or add the address to spec.gossip.allowedCIDRs of the Cluster")
 	}
 	if len(otherKey) > 0 {
-		p.critical("gossip-key-differs", "peers",
+		p.add("gossip-key-differs", "peers",
 			record.JoinNames(otherKey)+" and this node have different gossip keys",
 			fmt.Sprintf("copy %s from a node that sees most others to those that do not", c.opts.KeyFile))
 	}
 	if len(otherClock) > 0 {
-		p.critical("clock-differs", "peers",
+		p.add("clock-differs", "peers",
 			fmt.Sprintf("the clocks of %s and of this node differ by more than a day, so one ignores the other's subnet and pods",
 				record.JoinNames(otherClock)),
 			"correct the clock that is wrong, then systemctl restart poplin there")
@@ -229,7 +225,7 @@ func (c *core) addPeerProblems(p *problems, peers []Peer) {
 	for _, o := range c.claims.ledger.Claims() {
 		if !c.roster.includes(o.Node) && !c.roster.removed[o.Node] && !reported[o.Node] {
 			reported[o.Node] = true
-			p.warning("claim-without-node", "peer "+o.Node,
+			p.add("claim-without-node", "peer "+o.Node,
 				fmt.Sprintf("%s claims %s, but has no Node document", o.Node, o.Prefix), text.Command("poplin release -- %s", o.Node))
 		}
 	}

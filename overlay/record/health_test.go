@@ -98,3 +98,25 @@ func TestHealthNeverDelaysPods(t *testing.T) {
 		}
 	}
 }
+
+func TestWithSeverity(t *testing.T) {
+	for _, c := range []struct {
+		code           ProblemCode
+		critical, want bool
+	}{
+		{"cut-off", false, true},
+		{"peer-failed", true, false},
+		{"sync-failed", false, false},
+		{"sync-failed", true, true},
+		{"of-another-release", false, false},
+		{"of-another-release", true, true},
+	} {
+		p := Problem{Code: c.code, Subject: "host", What: "what", Remedy: "remedy", Critical: c.critical}
+		want := p
+		want.Critical = c.want
+
+		if got := p.WithSeverity(); got != want {
+			t.Errorf("%+v became %+v", p, got)
+		}
+	}
+}

@@ -12,7 +12,7 @@ type Problem struct {
 	// Remedy is the command or the edit that solves it.
 	Remedy string `json:"remedy"`
 	// Critical says that the node does not follow the newest documents, or that traffic fails
-	// because of the node or its network. All other problems are warnings.
+	// because of the node or its network. All other problems are warnings. See WithSeverity.
 	Critical bool `json:"critical,omitempty"`
 
 	Code ProblemCode `json:"code,omitempty"`

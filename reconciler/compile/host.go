@@ -47,7 +47,7 @@ func (b *builder) reportUnusedAddress() {
 				Code: "node-address-unused", Subject: "host",
 				What:   fmt.Sprintf("Node %s lists the address %s, which is not an underlay address of this host", b.Host.Node, a),
 				Remedy: fmt.Sprintf("add the address to the link %s, or correct spec.addresses of the Node", b.Host.Underlay.Link),
-			})
+			}.WithSeverity())
 		}
 	}
 }

@@ -127,22 +127,22 @@ func missingAddress(p *schema.Pod, have []netip.Addr, candidates []Subnet) view.
 	switch {
 	case len(candidates) > 0:
 		return view.Problem{
-			Code: "pod-subnets-full", Subject: subject, Critical: true,
+			Code: "pod-subnets-full", Subject: subject,
 			What:   what + "the subnets of its node are full",
 			Remedy: "pin another Subnet to the node, or move the pod to another node",
-		}
+		}.WithSeverity()
 	case p.Subnet != "":
 		return view.Problem{
 			Code: "pod-subnet-missing", Subject: subject,
 			What:   what + "its node does not have the Subnet " + p.Subnet,
 			Remedy: "pin that Subnet to the node, or set another one in the pod's annotation poplin/subnet",
-		}
+		}.WithSeverity()
 	}
 	return view.Problem{
 		Code: "pod-subnet-pending", Subject: subject,
 		What:   what + "its node has no subnet in the current pod ranges yet",
 		Remedy: "wait until `poplin status` shows one",
-	}
+	}.WithSeverity()
 }
 
 func (a *assigner) assign(p *schema.Pod, addresses []netip.Addr) {

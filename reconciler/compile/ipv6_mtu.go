@@ -65,12 +65,12 @@ func (b *builder) removeUnfitIPv6(groups []*reconciler.Group) {
 func (b *builder) reportUnfitIPv6(mtu int) {
 	if u := b.Host.Underlay; tooSmallForIPv6(mtu) {
 		b.report(view.Problem{
-			Code: "ipv6-mtu", Subject: "link " + u.Link, Critical: true,
+			Code: "ipv6-mtu", Subject: "link " + u.Link,
 			What: fmt.Sprintf("IPv6 does not work for pods: the MTU %d of the link %s leaves them %d bytes, and IPv6 needs %d",
 				u.MTU, u.Link, mtu, minMTUIPv6),
 			Remedy: fmt.Sprintf("raise the MTU of %s, and spec.mtu of the Node if it is set, to %d; "+
 				"or remove the IPv6 ranges from the Cluster", u.Link, u.MTU+minMTUIPv6-mtu),
-		})
+		}.WithSeverity())
 		return
 	}
 
@@ -80,7 +80,7 @@ func (b *builder) reportUnfitIPv6(mtu int) {
 				Code: "peer-ipv6-mtu", Subject: "peer " + p.Name,
 				What:   fmt.Sprintf("the pods of %s have no IPv6: their MTU is %d, and IPv6 needs %d", p.Name, p.MTU, minMTUIPv6),
 				Remedy: "see `poplin status` on " + p.Name,
-			})
+			}.WithSeverity())
 		}
 	}
 }

@@ -88,27 +88,27 @@ func (b *builder) peerSubnetObjects(p view.Peer, subnet netip.Prefix, key string
 		return append(out, b.directRoute(p, subnet, gateway))
 	case kind == schema.BackendHostGW:
 		b.report(view.Problem{
-			Code: "peer-off-link", Subject: "peer " + p.Name, Critical: true,
+			Code: "peer-off-link", Subject: "peer " + p.Name,
 			What: fmt.Sprintf("no route to %s of %s: backend host-gw needs an underlay address of the same family on the link %s",
 				subnet, p.Name, b.Host.Underlay.Link),
 			Remedy: "connect the nodes to one link, or use another spec.overlay.backend in the Cluster",
-		})
+		}.WithSeverity())
 	case kind == schema.BackendWireGuard && key == "":
 		return out // the key will arrive by gossip, or publicKey reported a problem
 	case !tunnelled && kind != schema.BackendWireGuard:
 		b.report(view.Problem{
-			Code: "peer-backend-unknown", Subject: "peer " + p.Name, Critical: true,
+			Code: "peer-backend-unknown", Subject: "peer " + p.Name,
 			What:   fmt.Sprintf("no route to %s of %s: its backend %q is unknown to this version", subnet, p.Name, kind),
 			Remedy: "install the same version of poplin on all nodes",
-		})
+		}.WithSeverity())
 	case !endpoint.IsValid():
 		family := schema.FamilyOf(b.tunnelEndpoint())
 		b.report(view.Problem{
-			Code: "peer-underlay-family", Subject: "peer " + p.Name, Critical: true,
+			Code: "peer-underlay-family", Subject: "peer " + p.Name,
 			What: fmt.Sprintf("no tunnel to %s: tunnels of this node use %s, and %s has only the underlay addresses %v",
 				p.Name, family, p.Name, p.Underlay),
 			Remedy: fmt.Sprintf("give Node %s an %s address, or set spec.overlay.underlayFamily in the Cluster", p.Name, family),
-		})
+		}.WithSeverity())
 	case kind == schema.BackendVXLAN:
 		return append(out, b.vxlanRoute(p, subnet))
 	case kind == schema.BackendWireGuard:

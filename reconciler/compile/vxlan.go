@@ -83,11 +83,11 @@ func (b *builder) vtepEntries(p view.Peer) []reconciler.Object {
 	key := object.FDBEntry{MAC: mac, Link: link}
 	if other, taken := b.vteps[key]; taken || mac == VTEP(b.cluster, b.Host.Node) {
 		b.report(view.Problem{
-			Code: "peer-mac-duplicate", Subject: "peer " + p.Name, Critical: true,
+			Code: "peer-mac-duplicate", Subject: "peer " + p.Name,
 			What: fmt.Sprintf("%s announces the MAC address %s for its VXLAN device, which %s has",
 				p.Name, mac, cmp.Or(other, "this node")),
 			Remedy: "start one of them with another --node",
-		})
+		}.WithSeverity())
 		return nil
 	}
 	b.vteps[key] = p.Name

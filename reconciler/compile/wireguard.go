@@ -48,10 +48,10 @@ func (b *builder) publicKey(p view.Peer) string {
 	if n := b.node(p.Name); n != nil && n.PublicKey != "" {
 		if key != "" && key != n.PublicKey {
 			b.report(view.Problem{
-				Code: "peer-key-mismatch", Subject: "peer " + p.Name, Critical: true,
+				Code: "peer-key-mismatch", Subject: "peer " + p.Name,
 				What:   fmt.Sprintf("%s announces the public key %s, but its Node document has %s", p.Name, key, n.PublicKey),
 				Remedy: "find out who uses the key; if it is that node, correct spec.publicKey or remove it",
-			})
+			}.WithSeverity())
 		}
 		key = n.PublicKey
 	}
@@ -60,10 +60,10 @@ func (b *builder) publicKey(p view.Peer) string {
 	}
 	if owner := b.keys[key]; owner != "" && owner != p.Name {
 		b.report(view.Problem{
-			Code: "peer-key-duplicate", Subject: "peer " + p.Name, Critical: true,
+			Code: "peer-key-duplicate", Subject: "peer " + p.Name,
 			What:   fmt.Sprintf("%s announces the public key of %s", p.Name, owner),
 			Remedy: "on the host that is a copy: systemctl stop poplin; rm /var/lib/poplin/wireguard.key",
-		})
+		}.WithSeverity())
 		return ""
 	}
 	b.keys[key] = p.Name

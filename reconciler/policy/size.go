@@ -29,15 +29,15 @@ var beyondLimits = fmt.Sprintf("the policies of this node's pods need more than 
 func (s size) problems() []view.Problem {
 	switch {
 	case s.tooLarge():
-		return []view.Problem{{
-			Code: "policies-too-large", Subject: "policies", Critical: true, Remedy: sizeRemedy,
+		return []view.Problem{view.Problem{
+			Code: "policies-too-large", Subject: "policies", Remedy: sizeRemedy,
 			What: beyondLimits + ", so they allow isolated pods nothing",
-		}}
+		}.WithSeverity()}
 	case s.grants > manyGrants || s.ranges > manyRanges:
-		return []view.Problem{{
+		return []view.Problem{view.Problem{
 			Code: "policies-large", Subject: "policies", Remedy: sizeRemedy,
 			What: fmt.Sprintf("changes of policies take seconds: this node's pods need %d grants and %d ranges", s.grants, s.ranges),
-		}}
+		}.WithSeverity()}
 	}
 	return nil
 }

@@ -118,8 +118,8 @@ func (n *node) retrySaving(what string, err error) view.Problem {
 	time.AfterFunc(saveRetryDelay, n.kick)
 
 	return view.Problem{
-		Code: "state-unsaved", Subject: "host", Critical: true, What: what + ": " + err.Error(), Remedy: "free space in " + n.o.StateDir,
-	}
+		Code: "state-unsaved", Subject: "host", What: what + ": " + err.Error(), Remedy: "free space in " + n.o.StateDir,
+	}.WithSeverity()
 }
 
 // finishRound is the second half of a round. It passes the outcome to all that depend on it.

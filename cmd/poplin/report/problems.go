@@ -38,10 +38,10 @@ func documentProblems(docs revision.State) []view.Problem {
 
 	if r := docs.Rejected; r != nil {
 		out = append(out, view.Problem{
-			Code: "revision-rejected", Subject: "revision " + r.Revision, Critical: true,
+			Code: "revision-rejected", Subject: "revision " + r.Revision,
 			What:   fmt.Sprintf("revision %s is rejected: %s", r.Revision, revision.FirstError(r.Diagnostics)),
 			Remedy: "correct the documents; `poplin validate DIR` shows all errors",
-		})
+		}.WithSeverity())
 	}
 	if h := docs.Held; h != nil {
 		remedy := text.Command("poplin ack -- %s", h.Revision)
@@ -52,10 +52,10 @@ func documentProblems(docs revision.State) []view.Problem {
 			remedy = "the change is in revision " + h.Since + ": revert that, or " + remedy
 		}
 		out = append(out, view.Problem{
-			Code: "revision-held-back", Subject: "revision " + h.Revision, Critical: true,
+			Code: "revision-held-back", Subject: "revision " + h.Revision,
 			What:   fmt.Sprintf("revision %s is held back: %s", h.Revision, h.Reason),
 			Remedy: remedy,
-		})
+		}.WithSeverity())
 	}
 
 	if docs.Source.Problem != "" {
@@ -66,12 +66,12 @@ func documentProblems(docs revision.State) []view.Problem {
 		out = append(out, view.Problem{
 			Code: "documents-unreadable", Subject: "documents", Critical: docs.Current == nil || docs.Source.State != source.StateWaiting,
 			What: "documents: " + docs.Source.Problem, Remedy: remedy,
-		})
+		}.WithSeverity())
 	}
 	if docs.Problem != "" {
 		out = append(out, view.Problem{
-			Code: "state-unsaved", Subject: "documents", Critical: true, What: docs.Problem, Remedy: "free space in the state directory",
-		})
+			Code: "state-unsaved", Subject: "documents", What: docs.Problem, Remedy: "free space in the state directory",
+		}.WithSeverity())
 	}
 	return out
 }
@@ -88,12 +88,12 @@ func unenforcedPolicies(r *revision.Revision) []view.Problem {
 		next = "check the denials in `poplin status policies`, then set it to enforce"
 	}
 
-	return []view.Problem{{
+	return []view.Problem{view.Problem{
 		Code: "policies-not-enforced", Subject: "documents",
 		What: fmt.Sprintf("spec.networkPolicy of the Cluster is %s, so nothing is restricted by %s",
 			mode, schema.Plural(r.Config.Unenforced, "NetworkPolicy document")),
 		Remedy: next + "; or add NetworkPolicy to spec.ignoreKinds",
-	}}
+	}.WithSeverity()}
 }
 
 // unknownKinds reports documents that may be those of a newer release. r may be nil.
@@ -102,11 +102,11 @@ func unknownKinds(r *revision.Revision) []view.Problem {
 		return nil
 	}
 
-	return []view.Problem{{
+	return []view.Problem{view.Problem{
 		Code: "kinds-unknown", Subject: "documents",
 		What:   "documents are ignored, because this release does not know their kind: " + strings.Join(r.Config.UnknownKinds, ", "),
 		Remedy: "upgrade Poplin on this node, correct the kind, or add it to spec.ignoreKinds",
-	}}
+	}.WithSeverity()}
 }
 
 // unappliedDocuments reports what a valid revision has lost, because it is no error in release 0.1.0.
@@ -123,7 +123,7 @@ func unappliedDocuments(docs revision.State) []view.Problem {
 		}
 		out = append(out, view.Problem{
 			Code: code, Subject: "documents", What: what, Remedy: "correct the files; `poplin validate DIR` shows all warnings",
-		})
+		}.WithSeverity())
 	}
 
 	if r := docs.Current; r != nil {
@@ -148,8 +148,8 @@ func roundProblems(r reconciler.Round) []view.Problem {
 	var out []view.Problem
 	if r.Err != nil && len(r.Failures) == 0 {
 		out = append(out, view.Problem{
-			Code: "update-failed", Subject: "host", Critical: true, What: "the last update failed: " + FirstLines(r.Err), Remedy: retryRemedy,
-		})
+			Code: "update-failed", Subject: "host", What: "the last update failed: " + FirstLines(r.Err), Remedy: retryRemedy,
+		}.WithSeverity())
 	}
 
 	for _, c := range r.Conflicts {
@@ -163,7 +163,7 @@ func roundProblems(r reconciler.Round) []view.Problem {
 			continue // the round that finds a conflict has it in both lists
 		}
 
-		p := view.Problem{Code: "apply-failed", Subject: cmp.Or(f.Op.Group, "host"), Critical: true, Remedy: retryRemedy}
+		p := view.Problem{Code: "apply-failed", Subject: cmp.Or(f.Op.Group, "host"), Remedy: retryRemedy}.WithSeverity()
 		if conflict, ok := errors.AsType[*reconciler.ConflictError](f.Err); ok {
 			p = conflictProblem(conflict.Conflict, r.Pending)
 		}
@@ -179,7 +179,7 @@ func roundProblems(r reconciler.Round) []view.Problem {
 }
 
 func conflictProblem(c reconciler.Conflict, plan reconciler.Plan) view.Problem {
-	p := view.Problem{Code: "conflict", Subject: "host", Critical: true, What: c.What, Remedy: c.Remedy}
+	p := view.Problem{Code: "conflict", Subject: "host", What: c.What, Remedy: c.Remedy}.WithSeverity()
 	if i := slices.IndexFunc(plan, func(op reconciler.Op) bool { return op.Object().Key() == c.Key }); i >= 0 {
 		p.Subject = cmp.Or(plan[i].Group, p.Subject)
 	}
@@ -234,14 +234,14 @@ func failedPeers(snap Snapshot) []view.Problem {
 	case len(failed) == 0:
 		return nil
 	case lead <= 0:
-		return []view.Problem{{
-			Code: "cut-off", Subject: "peers", Critical: true, What: what + ", and this node may be cut off",
+		return []view.Problem{view.Problem{
+			Code: "cut-off", Subject: "peers", What: what + ", and this node may be cut off",
 			Remedy: "check the host and its network, here and there, and run `systemctl status poplin` there",
-		}}
+		}.WithSeverity()}
 	}
-	return []view.Problem{{
+	return []view.Problem{view.Problem{
 		Code: "peer-failed", Subject: "peers", What: what, Remedy: "check the host and its network, and run `systemctl status poplin` there",
-	}}
+	}.WithSeverity()}
 }
 
 // unreadyServices reports services without an endpoint that takes connections on any node, if they
@@ -264,10 +264,10 @@ func unreadyServices(all []*services.Service, lost ...schema.Name) []view.Proble
 		subject = "service " + names[0]
 		what = subject + " has"
 	}
-	return []view.Problem{{
+	return []view.Problem{view.Problem{
 		Code: "no-endpoints", Subject: subject,
 		What: what + " no ready endpoint: connections are refused", Remedy: text.Command("poplin explain service -- %s", names[0]),
-	}}
+	}.WithSeverity()}
 }
 
 // addressOutsideSubnets returns an address of a pod that is in none of its node's
@@ -293,7 +293,7 @@ func podsOutsideSubnets(peers []view.Peer) []view.Problem {
 				What: fmt.Sprintf("pods of %s are not endpoints: %s is in no subnet of that node",
 					p.Name, addressOutsideSubnets(p.Pods[i], p.Subnets)),
 				Remedy: "run `poplin status` on " + p.Name,
-			})
+			}.WithSeverity())
 		}
 	}
 	return out
@@ -314,7 +314,7 @@ func oversizedServices(all []*services.Service) []view.Problem {
 				What: fmt.Sprintf("service %s has %d endpoints, of which only %d get connections",
 					s.Document.Meta.Name, largest, services.MaxSlots),
 				Remedy: "split the service",
-			})
+			}.WithSeverity())
 		}
 	}
 	return out
@@ -326,10 +326,10 @@ func unannouncedAddresses(balancers []services.LoadBalancerAddress) []view.Probl
 	if first < 0 {
 		return nil
 	}
-	return []view.Problem{{
+	return []view.Problem{view.Problem{
 		Code: "address-unannounced", Subject: "address " + balancers[first].Address.String(),
 		What: fmt.Sprintf("load-balancer addresses are not announced (the first is %s), because no node can announce them: "+
 			"it must be alive, own a subnet, reach an endpoint and not be drained", balancers[first].Address),
 		Remedy: "remove spec.drain from a Node, or check the nodes with `poplin status peers`",
-	}}
+	}.WithSeverity()}
 }

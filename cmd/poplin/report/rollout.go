@@ -43,7 +43,7 @@ func AddRollout(s *api.Status, r *api.Rollout) {
 			Code: "nodes-unprotected", Subject: "peers",
 			What:   "Poplin on " + view.JoinNames(unprotected) + " is too old: it rejects spec.rollout, and rolls nothing back",
 			Remedy: "upgrade Poplin there",
-		})
+		}.WithSeverity())
 	}
 	s.Problems = append(problems, s.Problems...)
 }
@@ -60,7 +60,7 @@ func nodesBehind(behind []rollout.Peer) view.Problem {
 		Code: "nodes-behind", Subject: "peers",
 		What:   "the nodes run different revisions; the newest is not applied on " + view.JoinNames(names) + ": " + reason,
 		Remedy: "`poplin status` on " + names[0] + " says how to go on",
-	}
+	}.WithSeverity()
 }
 
 // stoppedRollout sets r.Stopped, and returns the problem of a change that needs an operator. A change
@@ -74,29 +74,28 @@ func stoppedRollout(r *api.Rollout, peers []rollout.Peer) []view.Problem {
 			Code: "revision-rolled-back",
 			Remedy: fmt.Sprintf("revert %s; or remove the cause, and try again with `%s` on one node",
 				r.Since, text.Command("poplin ack -- %s", r.Since)),
-		}
+		}.WithSeverity()
 	case blocker != nil:
 		r.Stopped = "held back by " + blocker.Name + ": " + blocker.Verdict.Reason
 		p = view.Problem{
 			Code:   "revision-blocked",
 			Remedy: fmt.Sprintf("revert %s, or do what `poplin status` on %s says", r.Since, blocker.Name),
-		}
+		}.WithSeverity()
 	default:
 		return nil
 	}
 
 	p.Subject = "revision " + r.Since
-	p.Critical = true
 	p.What = fmt.Sprintf("revision %s is %s; later commits wait", r.Since, r.Stopped)
 	if len(r.PolicyChanges) == 0 {
 		return []view.Problem{p}
 	}
 
-	return []view.Problem{p, {
+	return []view.Problem{p, view.Problem{
 		Code: "policy-rolled-back", Subject: "revision " + r.Revision,
 		What:   "the former network policies still apply; not in force: " + view.JoinNames(r.PolicyChanges),
 		Remedy: "revert only the change of the network in " + r.Since + "; changes of NetworkPolicy documents alone apply at once",
-	}}
+	}.WithSeverity()}
 }
 
 // longOutage is how long the source may be unreachable before that is critical.
@@ -112,23 +111,23 @@ func AddSync(s *api.Status, agent *syncstate.Status, now time.Time) {
 	delivery := SyncDelivery(agent, now)
 	if r := delivery.Refused; r.Revision != "" {
 		problems = append(problems, view.Problem{
-			Code: "sync-refused", Subject: "revision " + r.Revision, Critical: true,
+			Code: "sync-refused", Subject: "revision " + r.Revision,
 			What:   fmt.Sprintf("poplin sync refuses revision %s: %s", r.Revision, agent.Refused.Reason),
 			Remedy: cmp.Or(agent.Refused.Remedy, "push a commit that corrects it"),
-		})
+		}.WithSeverity())
 	}
 
 	switch {
 	case isStale(agent, now):
 		problems = append(problems, view.Problem{
-			Code: "sync-stale", Subject: "documents", Critical: true, What: delivery.Failure,
+			Code: "sync-stale", Subject: "documents", What: delivery.Failure,
 			Remedy: "systemctl restart " + syncUnit,
-		})
+		}.WithSeverity())
 	case agent.Error != "":
 		problems = append(problems, view.Problem{
 			Code: "sync-failed", Subject: "documents", Critical: now.Sub(agent.Fetched) > longOutage, What: delivery.Failure,
 			Remedy: "check the server and the way to it; `poplin sync now` tries again",
-		})
+		}.WithSeverity())
 	}
 	s.Problems = append(problems, s.Problems...)
 }

@@ -222,7 +222,7 @@ func (d *Docker) Problems() []view.Problem {
 		out = append(out, withoutDocker(network)...)
 	}
 	if p := d.client.Problem(); p.What != "" {
-		out = append(out, view.Problem{Code: "docker-network", Subject: "docker", What: p.What, Remedy: p.Remedy})
+		out = append(out, view.Problem{Code: "docker-network", Subject: "docker", What: p.What, Remedy: p.Remedy}.WithSeverity())
 	}
 	return append(out, routing...)
 }

@@ -40,7 +40,7 @@ func (d *Docker) Mistakes(c *schema.Config) []view.Problem {
 				What: fmt.Sprintf("container %s cannot resolve short names of Services: Docker sends its queries from the host",
 					container.Name),
 				Remedy: fmt.Sprintf("start it with `--dns %s`, or `dns: %[1]s` in compose", dns.Addresses[0]),
-			})
+			}.WithSeverity())
 		}
 	}
 	return out
@@ -48,7 +48,7 @@ func (d *Docker) Mistakes(c *schema.Config) []view.Problem {
 
 // wrongNetwork reports a container that is not on the network, but is meant to be a pod.
 func wrongNetwork(c docker.Container, network string) []view.Problem {
-	p := view.Problem{Code: "container-not-joined", Subject: "container " + c.Name}
+	p := view.Problem{Code: "container-not-joined", Subject: "container " + c.Name}.WithSeverity()
 	own := c.Labels[composeProject] + "_" + network
 	isOurs := func(key string) bool { return strings.HasPrefix(key, "poplin/") }
 
@@ -101,9 +101,9 @@ func withoutDocker(network *docker.Network) []view.Problem {
 		return nil
 	}
 
-	return []view.Problem{{
+	return []view.Problem{view.Problem{
 		Code: "docker-not-answering", Subject: "docker",
 		What:   "Docker does not run, but has left containers on " + name + ": they resolve no names, and may be out of their Services",
 		Remedy: "systemctl start docker",
-	}}
+	}.WithSeverity()}
 }

@@ -98,7 +98,7 @@ func (ps *Paths) Members(c *schema.Config) membership.Snapshot {
 			Code: "gossip-lost", Subject: "peers",
 			What:   fmt.Sprintf("gossip with %s is lost, but pods there are reachable", view.JoinNames(reachable)),
 			Remedy: fmt.Sprintf("start the daemon there, or let port %d (TCP and UDP) through the firewalls on and between the nodes", c.Cluster.Gossip.Port),
-		})
+		}.WithSeverity())
 	}
 	return s
 }
@@ -137,10 +137,10 @@ func (ps *Paths) silentProblems(snap report.Snapshot) []view.Problem {
 	var out []view.Problem
 	for _, what := range slices.Sorted(maps.Keys(nodes)) {
 		out = append(out, view.Problem{
-			Code: codeOverlaySilent, Subject: "peers", Critical: true,
+			Code: codeOverlaySilent, Subject: "peers",
 			What:   fmt.Sprintf("packets to %s through %s get no answer", view.JoinNames(nodes[what]), what),
 			Remedy: remedies[what],
-		})
+		}.WithSeverity())
 	}
 	return out
 }
@@ -182,10 +182,10 @@ func (ps *Paths) blackHoleProblems() []view.Problem {
 	var out []view.Problem
 	for _, l := range ps.prober.BlackHoles() {
 		out = append(out, view.Problem{
-			Code: "mtu-black-hole", Subject: "peer " + l.Node, Critical: true,
+			Code: "mtu-black-hole", Subject: "peer " + l.Node,
 			What:   fmt.Sprintf("packets of %d bytes to %s are lost without an ICMP error; %d bytes arrive", l.Size, l.Node, l.PathMTU),
 			Remedy: fmt.Sprintf("correct the MTU between the nodes, or set spec.overlay.mtu: %d in the Cluster", l.PathMTU),
-		})
+		}.WithSeverity())
 	}
 	return out
 }

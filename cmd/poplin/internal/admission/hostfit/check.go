@@ -155,17 +155,17 @@ func (c *checker) checkUnderlay() {
 
 		if l.Down || l.NoCarrier && len(c.config.Nodes) > 1 {
 			c.report(view.Problem{
-				Code: "underlay-down", Subject: "link " + l.Name, Critical: true,
+				Code: "underlay-down", Subject: "link " + l.Name,
 				What:   fmt.Sprintf("link %s, which has the address of this node, is down", l.Name),
 				Remedy: text.Command("ip link set %s up  # or check its cable or VPN", l.Name),
-			})
+			}.WithSeverity())
 		}
 		if l.NoForwarding && hasIPv4 {
 			c.report(view.Problem{
-				Code: "forwarding-off", Subject: "link " + l.Name, Critical: true,
+				Code: "forwarding-off", Subject: "link " + l.Name,
 				What:   fmt.Sprintf("link %s does not forward packets to pods", l.Name),
 				Remedy: text.Command("sysctl -w net/ipv4/conf/%s/forwarding=1  # and correct the program that switched it off", l.Name),
-			})
+			}.WithSeverity())
 		}
 	}
 }
@@ -177,17 +177,17 @@ func (c *checker) checkLimits() {
 			Code: "pings-ignored", Subject: "host",
 			What:   "this host ignores pings, so other nodes take its overlay for broken",
 			Remedy: "sysctl -w net.ipv4.icmp_echo_ignore_all=0  # a firewall may drop pings from outside the pod ranges",
-		})
+		}.WithSeverity())
 	}
 
 	for _, t := range c.NeighbourTables {
 		if t.Max > 0 && t.Entries >= t.Max-t.Max/20 {
 			c.report(view.Problem{
-				Code: "neighbour-table-full", Subject: "host", Critical: true,
+				Code: "neighbour-table-full", Subject: "host",
 				What: fmt.Sprintf("the %s neighbour table is full (%d entries): packets to further neighbours are dropped", t.Family, t.Max),
 				Remedy: fmt.Sprintf("sysctl -w net.%s.neigh.default.gc_thresh3=%d  # outside of any container",
 					strings.ToLower(t.Family.String()), 8*t.Max),
-			})
+			}.WithSeverity())
 		}
 	}
 }
@@ -212,11 +212,11 @@ func (c *checker) checkRules() {
 
 			commands := append([]string{ruleToMain(pods, rule)}, c.rulesForNodes()...)
 			c.report(view.Problem{
-				Code: "routing-rule", Subject: "range " + pods.String(), Critical: true,
+				Code: "routing-rule", Subject: "range " + pods.String(),
 				What: fmt.Sprintf("routing rule %d sends packets from %s to the pod range %s to table %d, past Poplin's routes",
 					rule.Priority, from, pods, rule.Table),
 				Remedy: strings.Join(commands, " && ") + "  # also in the network configuration of the host",
-			})
+			}.WithSeverity())
 			break
 		}
 	}

@@ -76,7 +76,7 @@ func (c *checker) checkAddress(s *schema.Service, n network) {
 		Code: "address-taken", Subject: "service " + s.Meta.Name.String(), Critical: taken.port == 0,
 		What:   fmt.Sprintf("service %s takes the packets for %s", s.Meta.Name, n),
 		Remedy: "give it another address in " + s.Place.String(),
-	}})
+	}.WithSeverity()})
 }
 
 func servesDNS(s *schema.Service) bool {
@@ -98,7 +98,7 @@ func (c *checker) checkListeners(s *schema.Service, port schema.ServicePort, fro
 		problem := view.Problem{
 			Code: "port-taken", Subject: "service " + s.Meta.Name.String(), Critical: l.SSH,
 			Remedy: "give it another port in " + s.Place.String(),
-		}
+		}.WithSeverity()
 		switch {
 		case l.SSH:
 			problem.What = fmt.Sprintf("service %s takes %s from the host's SSH server", s.Meta.Name, frontend)
@@ -147,7 +147,7 @@ func (c *checker) checkHostPort(pod *schema.Pod, protocol schema.Protocol, front
 		problem := view.Problem{
 			Code: "port-taken", Subject: "pod " + pod.Meta.Name.String(), Critical: l.SSH,
 			Remedy: "give it another host port in " + pod.Place.String(),
-		}
+		}.WithSeverity()
 		switch {
 		case l.SSH:
 			problem.What = fmt.Sprintf("pod %s takes %s from the host's SSH server", pod.Meta.Name, frontend)
@@ -190,10 +190,10 @@ func (c *checker) checkPorts() {
 	taken := int(min(reserved.Last, ephemeral.Last)) - int(max(reserved.First, ephemeral.First)) + 1
 	if left := int(ephemeral.Last) - int(ephemeral.First) + 1 - taken; taken > 0 && left < minEphemeralPorts {
 		c.reportTaking(resource{port: ephemeral.First}, view.Problem{
-			Code: "ephemeral-ports", Subject: "host", Critical: true,
+			Code: "ephemeral-ports", Subject: "host",
 			What:   fmt.Sprintf("the node ports %d-%d leave the host %d source ports for its own connections", reserved.First, reserved.Last, left),
 			Remedy: "narrow spec.nodePortRange of the Cluster, or widen net.ipv4.ip_local_port_range",
-		})
+		}.WithSeverity())
 	}
 
 	for _, b := range c.Blocked {
@@ -207,6 +207,6 @@ func (c *checker) checkPorts() {
 			Code: "no-node-port-address", Subject: "host",
 			What:   "node ports answer on no address of this host: none is in spec.nodePortAddresses of the Cluster",
 			Remedy: "add primary or a network of this host to the list",
-		})
+		}.WithSeverity())
 	}
 }

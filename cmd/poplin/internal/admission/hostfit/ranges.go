@@ -103,7 +103,7 @@ func (c *checker) checkRange(kind string, taken netip.Prefix, networks []network
 		c.reportTaking(resource{addresses: overlap}, view.Problem{
 			Code: "range-overlap", Subject: "range " + taken.String(), Critical: inside && !c.mayLeadToCluster(n, taken), What: what,
 			Remedy: fmt.Sprintf("choose other spec.%sCIDRs in the Cluster, or renumber that network", kind),
-		})
+		}.WithSeverity())
 	}
 }
 
@@ -122,13 +122,13 @@ func (c *checker) checkDNSAddresses() {
 			}
 		}
 
-		finding := Finding{takes: resource{addresses: single(a)}, Problem: view.Problem{
-			Code: "address-taken", Subject: "address " + a.String(), Remedy: "choose other spec.dns.addresses in the Cluster",
-		}}
 		gatewayAt := slices.IndexFunc(found, func(n network) bool { return n.role == gateway })
+		finding := Finding{takes: resource{addresses: single(a)}, Problem: view.Problem{
+			Code: "address-taken", Subject: "address " + a.String(), Critical: gatewayAt >= 0,
+			Remedy: "choose other spec.dns.addresses in the Cluster",
+		}.WithSeverity()}
 		switch {
 		case gatewayAt >= 0:
-			finding.Critical = true
 			finding.What = fmt.Sprintf("the cluster's DNS takes the packets for %s", found[gatewayAt])
 		case len(found) > 0: // the address may be unused, or the host may be meant to ask the cluster
 			finding.onlyIfNew = true
