@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"slices"
 	"time"
+
+	"github.com/poplin-net/poplin/reconciler/wake"
 )
 
 const (
@@ -43,7 +45,7 @@ func (e *Engine) Converge(ctx context.Context, computeDesired func(Observation) 
 	if err == nil && len(a.failures.list) > 0 && e.retry.isDue(a.remaining) {
 		a = &attempt{engine: e, round: &round, observed: a.observed, failures: newFailures(a.failures.newConflicts(e.failures))}
 		err = a.run(ctx)
-		e.retry = retry{plan: a.remaining, started: a.started, took: time.Since(a.started)}
+		e.retry = retry{plan: a.remaining, took: time.Since(a.started), next: wake.NextRun(a.started)}
 	}
 
 	round.Err = errors.Join(err, a.err, a.failures.join())
@@ -62,15 +64,15 @@ func (e *Engine) Converge(ctx context.Context, computeDesired func(Observation) 
 
 // retry is the last attempt at operations that had failed.
 type retry struct {
-	plan    Plan // what it has left
-	started time.Time
-	took    time.Duration
+	plan Plan // what it has left
+	took time.Duration
+	next time.Time // earliest time of the next attempt, if this one was slow
 }
 
 // isDue reports whether to try operations again. With 10,000 services, reading nftables after a
 // failure takes seconds. Such retries get at most 5 % of the time, unless the operations have changed.
 func (r retry) isDue(plan Plan) bool {
-	return r.took < slowRetry || time.Since(r.started) > 20*r.took ||
+	return r.took < slowRetry || time.Now().After(r.next) ||
 		!slices.EqualFunc(plan, r.plan, func(a, b Op) bool { return a.Before == b.Before && a.After == b.After })
 }
 

@@ -61,7 +61,7 @@ func (r *ForwardRules) Run(ctx context.Context) error {
 	for wake.Wait(ctx, r.tables.monitor.otherChanged) {
 		start := time.Now()
 		r.read()
-		wake.Wait(ctx, time.After(19*time.Since(start)))
+		wake.Wait(ctx, time.After(time.Until(wake.NextRun(start))))
 	}
 	return nil
 }

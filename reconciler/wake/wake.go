@@ -1,5 +1,5 @@
-// Package wake lets one goroutine tell another that there is work, and lets
-// loops that poll wake up together.
+// Package wake lets one goroutine tell another that there is work, lets loops
+// that poll wake up together, and limits how often expensive work runs.
 package wake
 
 import (
@@ -30,4 +30,10 @@ func Wait[T any](ctx context.Context, c <-chan T) bool {
 // with it run at the same moments. Waking an idle process costs more than most polls do.
 func NextTick(interval time.Duration) <-chan time.Time {
 	return time.After(interval - time.Duration(time.Now().UnixNano())%interval)
+}
+
+// NextRun returns the earliest time at which to repeat work that began at start and has just
+// ended. Work that waits until then takes at most 5 % of the time.
+func NextRun(start time.Time) time.Time {
+	return start.Add(20 * time.Since(start))
 }

@@ -21,3 +21,14 @@ func TestTicksCoincide(t *testing.T) {
 		}
 	})
 }
+
+func TestNextRun(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		start := time.Now()
+		time.Sleep(time.Second)
+
+		if pause := time.Until(NextRun(start)); pause != 19*time.Second {
+			t.Errorf("the pause after a second of work is %v", pause)
+		}
+	})
+}

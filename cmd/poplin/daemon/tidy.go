@@ -6,12 +6,11 @@ import (
 	"runtime/debug"
 	"runtime/metrics"
 	"time"
+
+	"github.com/poplin-net/poplin/reconciler/wake"
 )
 
 const (
-	// maxCopyShare is the largest share of time spent on saving the documents, even
-	// if they change all the time.
-	maxCopyShare = 1.0 / 20
 	// copyRetryDelay is the extra delay of a copy that was postponed.
 	copyRetryDelay = time.Second
 	// collectThreshold is the part of the heap's growth to the next collection after
@@ -64,8 +63,7 @@ func (d *documents) tidy(ctx context.Context) error {
 		}
 		started := time.Now()
 		d.Save()
-		took := time.Since(started)
-		nextCopy = started.Add(time.Duration(float64(took) / maxCopyShare))
+		nextCopy = wake.NextRun(started) // the documents may change all the time
 	}
 }
 

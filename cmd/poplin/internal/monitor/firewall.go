@@ -16,12 +16,9 @@ import (
 	"github.com/poplin-net/poplin/reconciler/nft"
 	"github.com/poplin-net/poplin/reconciler/nft/ruleset"
 	"github.com/poplin-net/poplin/reconciler/view"
+	"github.com/poplin-net/poplin/reconciler/wake"
 	"github.com/poplin-net/poplin/schema"
 )
-
-// maxFirewallShare limits the time that is spent on reading the rules of other
-// programs to 5 %. Reading 10,000 rules takes 0.3 s.
-const maxFirewallShare = 1.0 / 20
 
 // Firewall finds rules of other programs that drop packets of this node.
 type Firewall struct {
@@ -75,7 +72,7 @@ func (f *Firewall) drops(snap report.Snapshot) []report.DroppingChain {
 	f.dropsPods.Store(slices.ContainsFunc(drops, report.DroppingChain.DropsPodTraffic))
 	f.changes = changes
 	f.applied = snap.Applied
-	f.nextRead = time.Now().Add(time.Duration(float64(time.Since(start)) / maxFirewallShare))
+	f.nextRead = wake.NextRun(start) // reading 10,000 rules takes 0.3 s
 	return drops
 }
 

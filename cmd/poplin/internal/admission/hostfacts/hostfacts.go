@@ -22,6 +22,7 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/internal/admission/hostfit"
 	"github.com/poplin-net/poplin/reconciler/discovery/resolved"
 	"github.com/poplin-net/poplin/reconciler/object"
+	"github.com/poplin-net/poplin/reconciler/wake"
 	"github.com/poplin-net/poplin/schema"
 )
 
@@ -54,7 +55,7 @@ func (r *Reader) Read() (hostfit.Facts, error) {
 	facts, err := Read()
 	if err == nil && len(facts.Routes)+len(facts.Listeners) >= largeHost {
 		r.facts = facts
-		r.expires = start.Add(20 * time.Since(start))
+		r.expires = wake.NextRun(start)
 	}
 	return facts, err
 }
