@@ -13,7 +13,8 @@ import (
 )
 
 // recheckInterval is how often the host is checked again for a revision that is held back. The
-// kernel has no events for listening sockets and for most settings.
+// kernel has no events for listening sockets and for most settings. A slow check runs less often,
+// so that it takes at most 5 % of the time.
 const recheckInterval = 2 * time.Second
 
 // documents follows the synced directory.
@@ -49,10 +50,11 @@ func (d *documents) follow(ctx context.Context) error {
 	signal.Notify(hangup, syscall.SIGHUP)
 	defer signal.Stop(hangup)
 
+	var nextRecheck time.Time // earliest time of the next check
 	for {
 		var recheck <-chan time.Time
 		if d.State().Held != nil {
-			recheck = time.After(recheckInterval)
+			recheck = time.After(max(recheckInterval, time.Until(nextRecheck)))
 		}
 
 		changed := false
@@ -63,7 +65,9 @@ func (d *documents) follow(ctx context.Context) error {
 			d.watcher.Reload() // unlike `poplin reload`, a signal does not say that the tree is complete
 			d.kick()
 		case <-recheck:
+			start := time.Now()
 			changed = d.Recheck()
+			nextRecheck = wake.NextRun(start)
 		case <-d.watcher.Changes():
 			changed = d.Offer(d.watcher.Latest())
 		}
