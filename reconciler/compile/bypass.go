@@ -2,7 +2,6 @@ package compile
 
 import (
 	"cmp"
-	"net"
 	"net/netip"
 
 	"github.com/poplin-net/poplin/reconciler"
@@ -142,6 +141,6 @@ func setFor(a netip.Addr, ipv4, ipv6 object.SetName) object.SetName {
 
 // maskOf returns the mask of a prefix as an address.
 func maskOf(p netip.Prefix) netip.Addr {
-	mask, _ := netip.AddrFromSlice(net.CIDRMask(p.Bits(), p.Addr().BitLen()))
-	return mask
+	allOnes := schema.RangeOf(netip.PrefixFrom(schema.FamilyOf(p.Addr()).Wildcard(), 0)).Last
+	return netip.PrefixFrom(allOnes, p.Bits()).Masked().Addr()
 }

@@ -53,7 +53,7 @@ func kernel() *reconciler.Engine {
 		reconciler.NewMemory(reconciler.KindWireGuard, reconciler.KindWireGuardPeer),
 		reconciler.NewMemory(reconciler.KindNeighbour, reconciler.KindFDBEntry, reconciler.KindRoute, reconciler.KindProxyNeighbour, reconciler.KindFile),
 		reconciler.NewMemory(reconciler.KindTable, reconciler.KindChain, reconciler.KindElement),
-		reconciler.NewMemory(reconciler.KindForwardRule),
+		reconciler.NewMemory(reconciler.KindHairpin, reconciler.KindForwardRule),
 	)
 }
 
