@@ -143,8 +143,6 @@ func problemLiteralFault(info *types.Info, literal *ast.CompositeLit, callsWithS
 	switch {
 	case fields["Code"] == nil:
 		return "has no code"
-	case code == "daemon-unreachable":
-		return "" // `poplin lab status` still sets this severity itself
 	case !callsWithSeverity:
 		return "does not call WithSeverity"
 	case fields["Critical"] != nil && (code == "" || declaredSeverity(code) != "either"):

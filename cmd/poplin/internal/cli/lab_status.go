@@ -51,10 +51,10 @@ func labStatusJSON(cmd *cobra.Command, client *lab.Client, hosts []lab.HostInfo)
 		status, err := client.Status(cmd.Context(), h)
 		if err != nil {
 			status = api.Status{APIVersion: api.APIVersion, Kind: "Status", Node: h.Name, Problems: []view.Problem{
-				{
-					Code: "daemon-unreachable", Subject: "host", Critical: true,
+				view.Problem{
+					Code: "daemon-unreachable", Subject: "host",
 					What: fmt.Sprintf("daemon %s: %v", h.DaemonState, err), Remedy: text.Command("poplin lab start -- %s", h.Name),
-				},
+				}.WithSeverity(),
 			}}
 		}
 		list = append(list, status)
