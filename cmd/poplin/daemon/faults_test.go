@@ -13,6 +13,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -52,11 +53,20 @@ type fault struct {
 	random *rand.Rand
 	named  bool // the error names the operation
 	victim reconciler.Key
+
+	panics atomic.Bool // the next round panics
 }
 
 type faultyTarget struct {
 	reconciler.Target
 	*fault
+}
+
+func (f faultyTarget) Observe(ctx context.Context) (reconciler.Observation, error) {
+	if f.panics.Swap(false) {
+		panic("defect")
+	}
+	return f.Target.Observe(ctx)
 }
 
 func (f faultyTarget) Apply(ctx context.Context, plan reconciler.Plan, desired reconciler.State) error {
@@ -136,8 +146,12 @@ ip link set port master poplin-docker`).Run())
 }
 
 func (n faultyNode) push(backend, more string) {
+	n.pushText(fmt.Sprintf(faultDocuments, backend) + more)
+}
+
+func (n faultyNode) pushText(documents string) {
 	dir := n.t.TempDir()
-	n.check(os.WriteFile(filepath.Join(dir, "all.yaml"), []byte(fmt.Sprintf(faultDocuments, backend)+more), 0o644))
+	n.check(os.WriteFile(filepath.Join(dir, "all.yaml"), []byte(documents), 0o644))
 	n.check(os.Symlink(dir, "/run/next"))
 	n.check(os.Rename("/run/next", n.o.ConfigDir))
 }

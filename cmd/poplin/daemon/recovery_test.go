@@ -2,6 +2,7 @@ package daemon
 
 import (
 	"context"
+	"fmt"
 	"log/slog"
 	"os"
 	"os/exec"
@@ -13,8 +14,10 @@ import (
 	"time"
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
+	"github.com/poplin-net/poplin/reconciler"
 	"github.com/poplin-net/poplin/reconciler/hosttest"
 	"github.com/poplin-net/poplin/reconciler/view"
+	"github.com/poplin-net/poplin/schema"
 )
 
 // defect is the output of a log. It panics in a round, when that logs the text.
@@ -103,4 +106,35 @@ func TestPanicInARound(t *testing.T) {
 	log.text.Store(new("revision=82 add=0 change=1"))
 	check(exec.Command("ip", "link", "set", "poplin-br0", "mtu", "1300").Run())
 	await(func(s api.Status) bool { return !s.InSync && s.Revision == "82" && names(s, "logRound") })
+}
+
+// TestPanicResetsPolicies checks that no cached grant survives a panic, which may have left the cache
+// updated in part. To make the cache wrong, the test changes a policy in place.
+func TestPanicResetsPolicies(t *testing.T) {
+	if !hosttest.Fresh(t) {
+		return
+	}
+
+	n := startFaultyNode(t, &fault{})
+	n.pushText(strings.Replace(fmt.Sprintf(faultDocuments, "none"), "runtimePods: [docker]", "networkPolicy: enforce", 1) + `
+--- {apiVersion: networking.k8s.io/v1, kind: NetworkPolicy, metadata: {name: p}, spec: {podSelector: {}, ingress: [{ports: [{port: 7080}]}]}}`)
+
+	allows := func(port string) func(api.Status) bool {
+		return func(s api.Status) bool {
+			for _, o := range n.status.snapshot().Result.State.Objects() {
+				if s.InSync && strings.Contains(o.String(), " "+port) {
+					return true
+				}
+			}
+			return false
+		}
+	}
+	n.await("the first port", allows("7080"))
+
+	n.node.Load().loop.BetweenRounds(func(*reconciler.Engine) {
+		n.documents.Current().Config.Policies[0].Ingress.Rules[0].Ports[0].Range = schema.PortRange{First: 7081, Last: 7081}
+		n.fault.panics.Store(true)
+	})
+	n.kick()
+	n.await("the second port", allows("7081"))
 }
