@@ -68,7 +68,7 @@ spec: {clusterIP: 10.96.0.20, selector: {app: web}, ports: [{port: 80}]}
 			},
 			Revision: next, Backends: backends.all(), DNSAddresses: history.addresses(), Health: containers.LastHealth(dir, next.Config.Pods, nil),
 		}
-		plan, err := savedNode{current: in, next: in, parsed: next, accepted: []*revision.Revision{next}}.plan()
+		plan, err := (&savedNode{current: in, next: in, parsed: next, accepted: []*revision.Revision{next}}).plan()
 		if err != nil || len(plan.Operations) == 0 {
 			t.Fatalf("%+v: %v", plan, err)
 		}

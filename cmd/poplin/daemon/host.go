@@ -7,12 +7,30 @@ import (
 	"net/netip"
 	"slices"
 
+	"github.com/poplin-net/poplin/cmd/poplin/internal/containers"
 	"github.com/poplin-net/poplin/cmd/poplin/planner"
 	"github.com/poplin-net/poplin/cmd/poplin/revision"
 	"github.com/poplin-net/poplin/reconciler/compile"
 	"github.com/poplin-net/poplin/reconciler/linux"
 	"github.com/poplin-net/poplin/schema"
 )
+
+// thisHost is the machine on which the process runs.
+type thisHost struct {
+	o       Options
+	targets targets
+	engines *containers.Engines
+}
+
+func (h thisHost) addHost(ctx context.Context, in *inputs) (err error) {
+	if in.Host, err = readHost(ctx, h.targets, h.o, in.Revision); err != nil {
+		return err
+	}
+
+	in.DockerDrops = h.targets.forward.Dropping()
+	in.namespaces = h.engines.AddTo(&in.Inputs)
+	return nil
+}
 
 // readHost returns the properties of this host, except those in the state
 // directory.

@@ -61,6 +61,7 @@ func (d *Daemon) containersFor(next *schema.Config) planner.Inputs {
 	local, err := readLocalState(context.Background(), d.o, &revision.Revision{Config: next})
 	if err != nil { // the revision may be the one that repairs this
 		d.o.Log.Warn("the size of the policies is checked without containers", "error", err)
+		return planner.Inputs{}
 	}
 	return local.next
 }

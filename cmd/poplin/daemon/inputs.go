@@ -79,6 +79,12 @@ type inputs struct {
 	dns        dnsHistory
 }
 
+// machine is the source of the inputs that the kernel and the container engines deliver.
+type machine interface {
+	// addHost adds the properties of the host, its containers and its network namespaces.
+	addHost(ctx context.Context, in *inputs) error
+}
+
 // cluster is the source of the inputs that gossip and probes deliver.
 type cluster interface {
 	// addPeers adds what is known about the other nodes.
@@ -90,10 +96,8 @@ type cluster interface {
 // gatherer reads the inputs of rounds and of plans, with or without a daemon. It must not be
 // used concurrently.
 type gatherer struct {
-	o       Options
-	targets targets
 	saved   *savedState
-	engines *containers.Engines
+	machine machine
 	// cluster is nil for --once, where only the documents describe the cluster.
 	cluster  cluster
 	noDaemon bool
@@ -110,22 +114,18 @@ type reading struct {
 
 // read returns all that rounds change, for a revision. It changes neither the host nor the state directory.
 func (g *gatherer) read(ctx context.Context, r runner.Allowed, observed reconciler.State) (reading, error) {
-	host, err := readHost(ctx, g.targets, g.o, r.Revision)
-	if err != nil {
-		return reading{}, err
-	}
-	host.PublicKey = g.saved.keys.Public()
-
 	if g.links == nil {
 		g.links = reconciler.NewShare(reconciler.KindLink)
 	}
 	in := inputs{Inputs: planner.Inputs{
-		Host: host, Revision: r.Revision, Observed: observed, Links: g.links.Select(observed),
-		Gossip: g.cluster != nil, NoDaemon: g.noDaemon, DockerDrops: g.targets.forward.Dropping(),
-		PodsUp: g.pods.up, PodsFailed: g.pods.failed,
+		Revision: r.Revision, Observed: observed, Links: g.links.Select(observed),
+		Gossip: g.cluster != nil, NoDaemon: g.noDaemon, PodsUp: g.pods.up, PodsFailed: g.pods.failed,
 	}}
 
-	in.namespaces = g.engines.AddTo(&in.Inputs)
+	if err := g.machine.addHost(ctx, &in); err != nil {
+		return reading{}, err
+	}
+	in.PublicKey = g.saved.keys.Public()
 	g.saved.addAddresses(&in, r)
 
 	if in.Gossip {

@@ -55,7 +55,7 @@ func openNode(p *process) (*node, error) {
 	n := &node{process: p, targets: t}
 	n.docker = containers.NewDocker(containers.DockerSocket, p.o.Log, n.kick)
 	n.engines = newEngines(p.o, p.saved, t, n.docker)
-	n.gatherer = gatherer{o: p.o, targets: t, saved: p.saved, engines: n.engines, noDaemon: true}
+	n.gatherer = gatherer{saved: p.saved, machine: thisHost{p.o, t, n.engines}, noDaemon: true}
 
 	n.engines.Refresh()
 	n.engines.Bind()

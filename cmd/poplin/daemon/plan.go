@@ -134,17 +134,28 @@ func (d *Daemon) State(ctx context.Context) (api.State, error) {
 		return api.State{}, err
 	}
 
-	snap, observed, err := n.observe(ctx, n.targets.all()...)
+	facts := d.host.facts()
+	facts.Protected = d.rollouts.Protected()
+	return n.state(ctx, &facts)
+}
+
+// state returns all that PlanOffline needs.
+func (n *node) state(ctx context.Context, facts *hostfit.Facts) (_ api.State, err error) {
+	var in planner.Inputs
+	var observed reconciler.Observation
+	n.loop.BetweenRounds(func(e *reconciler.Engine) {
+		in = n.status.snapshot().Inputs
+		observed, err = e.Observe(ctx)
+	})
 	if err != nil {
 		return api.State{}, err
 	}
-	snap.Inputs.Facts = new(d.host.facts())
-	snap.Inputs.Facts.Protected = d.rollouts.Protected()
 
-	state := report.State(snap.Inputs, observed.State)
-	state.History = d.documents.History()
+	in.Facts = facts
+	state := report.State(in, observed.State)
+	state.History = n.documents.History()
 
-	accepted := d.documents.Accepted()
+	accepted := n.documents.Accepted()
 	if confirmed := accepted[len(accepted)-1]; confirmed.Digest != state.Documents.Digest {
 		state.Confirmed = treeOf(confirmed)
 	}

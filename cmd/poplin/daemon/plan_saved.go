@@ -10,6 +10,7 @@ import (
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/admission/history"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/admission/hostfit"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/containers"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/monitor"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/rollout/runner"
@@ -37,48 +38,12 @@ type savedNode struct {
 
 // readLocalState reads the state of this host. It changes nothing. If next is nil, the last good copy of
 // the documents stands for it.
-func readLocalState(ctx context.Context, o Options, next *revision.Revision) (savedNode, error) {
-	if err := durable.CheckVersions(o.StateDir); err != nil {
-		return savedNode{}, err
-	}
-
-	docs := revision.NewFollower(slog.New(slog.DiscardHandler), o.StateDir)
-	docs.Restore()
-	lastGood := docs.Current()
-
-	s := savedNode{parsed: cmp.Or(next, lastGood), accepted: docs.Accepted(), history: docs.History()}
-	if s.parsed == nil {
-		return s, fmt.Errorf("no documents: there is neither a directory nor a saved copy in %s", o.StateDir)
-	}
-
-	g, err := openSaved(ctx, o, lastGood, s.parsed)
+func readLocalState(ctx context.Context, o Options, next *revision.Revision) (*savedNode, error) {
+	s, err := restoreDocuments(o.StateDir, next)
 	if err != nil {
-		return s, err
+		return nil, err
 	}
-	defer g.targets.close()
-
-	if s.observed, err = reconciler.Observe(ctx, g.targets.inKernel()...); err != nil {
-		return s, err
-	}
-	read, err := g.read(ctx, runner.Allowed{Revision: s.parsed}, s.observed.State)
-	if err != nil {
-		return s, err
-	}
-
-	read.apart.Facts = new((&hostCheck{o: o}).facts())
-	read.apart.Facts.Protected = (&runner.Servers{ConfigDir: o.ConfigDir}).Resolve(cmp.Or(lastGood, next).Config, s.parsed.Config)
-
-	s.next = read.complete(new(containers.Pods)).Inputs
-	if lastGood != nil {
-		read.apart.Revision = lastGood
-		s.current = read.complete(new(containers.Pods)).Inputs
-	}
-	return s, nil
-}
-
-// openSaved returns a gatherer that needs no daemon. lastGood may be nil. The caller must close the targets.
-func openSaved(ctx context.Context, o Options, lastGood, next *revision.Revision) (*gatherer, error) {
-	current := cmp.Or(lastGood, next)
+	current := cmp.Or(s.current.Revision, s.parsed)
 
 	saved, err := loadState(o)
 	if err != nil {
@@ -91,7 +56,7 @@ func openSaved(ctx context.Context, o Options, lastGood, next *revision.Revision
 
 	// Without gossip, the saved ledger counts as complete. A node that never had
 	// documents has none, and deletes nothing until it has joined.
-	members.Joined = lastGood != nil
+	members.Joined = s.current.Revision != nil
 	for i := range members.Peers {
 		members.Peers[i].State = view.Alive
 	}
@@ -102,13 +67,54 @@ func openSaved(ctx context.Context, o Options, lastGood, next *revision.Revision
 	if err != nil {
 		return nil, err
 	}
+	defer t.close()
 
-	engines := newEngines(o, saved, t, containers.ListDocker(ctx, current.Config.Cluster, o.Log))
-	return &gatherer{o: o, targets: t, saved: saved, engines: engines, cluster: savedCluster{o.StateDir, members}, noDaemon: true}, nil
+	if s.observed, err = reconciler.Observe(ctx, t.inKernel()...); err != nil {
+		return nil, err
+	}
+
+	facts := (&hostCheck{o: o}).facts()
+	facts.Protected = (&runner.Servers{ConfigDir: o.ConfigDir}).Resolve(current.Config, s.parsed.Config)
+
+	host := thisHost{o, t, newEngines(o, saved, t, containers.ListDocker(ctx, current.Config.Cluster, o.Log))}
+	return s, s.gather(ctx, gatherer{saved: saved, machine: host, cluster: savedCluster{o.StateDir, members}, noDaemon: true}, &facts)
+}
+
+// restoreDocuments returns a node with the revision and the history that a starting daemon has.
+func restoreDocuments(stateDir string, next *revision.Revision) (*savedNode, error) {
+	if err := durable.CheckVersions(stateDir); err != nil {
+		return nil, err
+	}
+
+	docs := revision.NewFollower(slog.New(slog.DiscardHandler), stateDir)
+	docs.Restore()
+
+	s := &savedNode{parsed: cmp.Or(next, docs.Current()), accepted: docs.Accepted(), history: docs.History()}
+	if s.parsed == nil {
+		return nil, fmt.Errorf("no documents: there is neither a directory nor a saved copy in %s", stateDir)
+	}
+	s.current.Revision = docs.Current()
+	return s, nil
+}
+
+// gather reads the inputs for both revisions.
+func (s *savedNode) gather(ctx context.Context, g gatherer, facts *hostfit.Facts) error {
+	read, err := g.read(ctx, runner.Allowed{Revision: s.parsed}, s.observed.State)
+	if err != nil {
+		return err
+	}
+	read.apart.Facts = facts
+	s.next = read.complete(new(containers.Pods)).Inputs
+
+	if s.current.Revision != nil {
+		read.apart.Revision = s.current.Revision
+		s.current = read.complete(new(containers.Pods)).Inputs
+	}
+	return nil
 }
 
 // plan returns the plan, with notes on the inputs that every plan without a daemon lacks.
-func (s savedNode) plan() (api.Plan, error) {
+func (s *savedNode) plan() (api.Plan, error) {
 	p := report.PlanInput{
 		Current: s.current.Revision, Next: s.next, Compiler: compile.New(), Conflicts: s.observed.Conflicts,
 		Parsed: s.parsed, Accepted: s.accepted, History: s.history,

@@ -33,9 +33,14 @@ func (n *node) computeDesired(ctx context.Context, observed reconciler.Observati
 		return reconciler.Desired{}, err
 	}
 
+	n.engines.Bind()
+	return n.desiredFor(read), nil
+}
+
+// desiredFor computes the desired state, saves what it depends on, and passes it to the components.
+func (n *node) desiredFor(read reading) reconciler.Desired {
 	in := read.complete(&n.caches.pods)
 
-	n.engines.Bind()
 	n.saveDNSHistory(in.dns)
 	keyProblems := n.ensureKey(&in.Inputs)
 	result := n.computeAndSaveAddresses(&in.Inputs)
@@ -48,14 +53,14 @@ func (n *node) computeDesired(ctx context.Context, observed reconciler.Observati
 			c.prepare(in.Inputs, result)
 		}
 	}
-	if in.Gossip {
+	if n.live.readiness != nil {
 		n.live.readiness.Prepare(in.Inputs, result, in.namespaces)
 	}
 
 	last := n.status.snapshot()
 	cause := planner.Cause(last.Inputs, in.Inputs, last.Result, result)
 	n.status.recordResult(in.Inputs, result)
-	return reconciler.Desired{State: result.State, Cause: cause, Complete: result.Complete}, nil
+	return reconciler.Desired{State: result.State, Cause: cause, Complete: result.Complete}
 }
 
 // beginRound selects the revision of a round, and passes its settings to the sources of inputs.

@@ -87,7 +87,7 @@ func (in Inputs) forecastPeer(before *schema.Config, p view.Peer) view.Peer {
 			claims = append(claims, o.Prefix)
 		}
 	}
-	addresses, _ = compile.Assign(c, p.Name, compile.OwnSubnets(c, p.Name, claims), addresses)
+	addresses, _ = compile.AssignAvoiding(c, p.Name, compile.OwnSubnets(c, p.Name, claims), addresses, usedAddresses(c, nil, addresses))
 	p.Pods = nil
 	for _, pod := range c.PodsOn(p.Name) {
 		if name := pod.Meta.Name; pod.HostNetwork || len(addresses[name]) > 0 {

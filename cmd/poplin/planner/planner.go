@@ -46,7 +46,7 @@ func Compute(in Inputs, compiler *compile.Compiler) Result {
 	owned, lost, unsettled := classifySubnets(in)
 	subnets := compile.OwnSubnets(c, in.Node, slices.Concat(owned, lost))
 	before, history := in.AddressHistory.restore(c.PodsOn(in.Node), subnets, in.PodAddresses)
-	used := usedAddresses(in)
+	used := usedAddresses(c, in.Released, in.PodAddresses)
 	assigned, problems := compile.AssignAvoiding(c, in.Node, subnets, before, used)
 	if in.NoNewAddresses {
 		for pod := range assigned {

@@ -13,14 +13,14 @@ const maxReleased = 1024
 
 // usedAddresses returns the addresses that new pods should avoid, the longest unused first. Other nodes
 // give a reused address the rights of its last pod until gossip arrives. Without policies there are none.
-func usedAddresses(in Inputs) []netip.Addr {
-	if len(in.Revision.Config.Policies) == 0 {
+func usedAddresses(c *schema.Config, released []netip.Addr, assigned map[schema.Name][]netip.Addr) []netip.Addr {
+	if len(c.Policies) == 0 {
 		return nil
 	}
 
-	current := slices.Concat(slices.Collect(maps.Values(in.PodAddresses))...)
+	current := slices.Concat(slices.Collect(maps.Values(assigned))...)
 	slices.SortFunc(current, netip.Addr.Compare)
-	return slices.Concat(in.Released, current)
+	return slices.Concat(released, current)
 }
 
 // released returns those of the formerly used addresses that are not assigned now.

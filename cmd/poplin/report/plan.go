@@ -2,9 +2,7 @@ package report
 
 import (
 	"cmp"
-	"fmt"
 	"slices"
-	"strings"
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/admission"
@@ -74,7 +72,8 @@ func Plan(in PlanInput) (api.Plan, error) {
 		Consequences: planner.Consequences(in.Current.Config, next.Config, in.Result, result),
 		Operations:   api.Operations(ops), Summary: ops.Summary(result.State),
 		HeldBack: decision.HeldBack(), Rollout: rolloutOf(node, documents, decision),
-		Withheld: withheld, Problems: append(misfits(in.Next), result.Problems...), Notes: planNotes(in.Current, inputs, result),
+		Withheld: withheld, Problems: append(misfits(in.Next), result.Problems...),
+		Notes: append(planNotes(in.Current, inputs, result), unknownOfPeers(in.Current, in.Next, result)...),
 	}
 	p.Problems = slices.Concat(p.Problems, unenforcedPolicies(next), unappliedDocuments(revision.State{Current: next}), hiddenClients(next))
 	for _, c := range conflicts {
@@ -144,41 +143,6 @@ func misfits(in planner.Inputs) []view.Problem {
 		return nil
 	}
 	return hostfit.Problems(hostfit.Check(in.Revision.Config, in.Node, *in.Facts))
-}
-
-// planNotes says what a plan does not include.
-func planNotes(current *revision.Revision, in planner.Inputs, result planner.Result) []string {
-	var late, withoutKey []string
-	for _, p := range in.Members.Peers {
-		if p.External || p.State != view.Alive || p.Digest == in.Revision.Digest {
-			continue
-		}
-		late = append(late, p.Name)
-		if p.PublicKey == "" {
-			withoutKey = append(withoutKey, p.Name)
-		}
-	}
-	var notes []string
-	add := func(format string, names []string) {
-		const shown = 5
-		notes = append(notes, fmt.Sprintf(format, len(names), strings.Join(names[:min(len(names), shown)], ", ")))
-	}
-	if len(late) > 0 && current.Digest == in.Revision.Digest {
-		add("nodes that do not follow this revision yet: %d (%s)", late)
-	}
-	if len(withoutKey) > 0 && in.Revision.Config.Cluster.Overlay.Backend == schema.BackendWireGuard {
-		add("nodes without a WireGuard key yet, whose new routes are not shown: %d (%s)", withoutKey)
-	}
-	if !slices.Equal(current.Config.Cluster.PodCIDRs, in.Revision.Config.Cluster.PodCIDRs) {
-		notes = append(notes, "the plan does not have the subnets that nodes will claim in the new pod ranges")
-	}
-	if in.Revision.Fallback != nil {
-		notes = append(notes, "the revision is on probation, so the plan does not have its changes of pods, subnets and resolv.conf")
-	}
-	if result.WithoutTunnel {
-		notes = append(notes, "the daemon is not running, so changes to the tunnel are not shown")
-	}
-	return notes
 }
 
 // State returns the state of a node, to plan for it elsewhere.

@@ -18,9 +18,13 @@ func writePlan(w io.Writer, p api.Plan, verbose bool) error {
 	if p.HeldBack != "" {
 		printf(w, "This revision will be held back: %s. `poplin status` will then say how to go on.\n", p.HeldBack)
 	}
-	if p.Rollout == "forced" {
+	switch p.Rollout {
+	case "":
+	case "forced":
 		fmt.Fprintln(w, "Nodes apply this change of the network at once, and never roll it back, because poplin/force has a new value.")
-	} else if p.Rollout != "" {
+	case "rolled back":
+		fmt.Fprintln(w, "This revision has a change of the network that was rolled back. Nodes try it again only after `poplin ack`.")
+	default:
 		printf(w, "Nodes apply this revision %s.\n", p.Rollout)
 	}
 	if p.Waiting != "" {
