@@ -53,20 +53,47 @@ func DescribesPod(key string) bool {
 // does.
 type RuntimePods struct {
 	before, after *revision.Revision
-	pods          []*schema.Pod
+	pods          []*schema.Pod // of all nodes, sorted
+	own           []*schema.Pod
+	peers         map[string]peerPods
 	selectors     selectorIndex
+}
+
+// peerPods has the pods that the containers of a peer stand for. Converting 10,000 containers in each round
+// took 45 ms; see BenchmarkRoundDuringPlan in package daemon.
+type peerPods struct {
+	from view.Peer
+	pods []*schema.Pod
+}
+
+// isFor reports whether the pods are those of a peer's record. Gossip replaces the list of pods if one changes.
+func (p peerPods) isFor(peer view.Peer) bool {
+	was, now := p.from.Pods, peer.Pods
+	return len(was) == len(now) && (len(now) == 0 || &was[0] == &now[0]) &&
+		p.from.Digest == peer.Digest && slices.Equal(p.from.Subnets, peer.Subnets)
 }
 
 // AddTo returns the revision with the pods that container engines run on all nodes.
 func (r *RuntimePods) AddTo(next *revision.Revision, in Inputs) *revision.Revision {
-	pods := r.collect(next, in)
-	if next == r.before && slices.Equal(pods, r.pods) {
+	if len(next.Config.Cluster.RuntimePods) == 0 {
+		*r = RuntimePods{}
+		return next
+	}
+	if changed := r.convert(next, in); !changed {
 		return r.after
 	}
-	r.before, r.after, r.pods = next, next, pods
-	if len(pods) > 0 {
+
+	pods := slices.Clone(r.own)
+	for _, name := range slices.Sorted(maps.Keys(r.peers)) {
+		pods = append(pods, r.peers[name].pods...)
+	}
+	slices.SortStableFunc(pods, comparePods)
+	r.pods = slices.CompactFunc(pods, func(a, b *schema.Pod) bool { return a.Meta.Name == b.Meta.Name })
+
+	r.before, r.after = next, next
+	if len(r.pods) > 0 {
 		c, copied := *next.Config, *next
-		c.Pods = slices.SortedFunc(slices.Values(slices.Concat(c.Pods, pods)), comparePods)
+		c.Pods = slices.SortedFunc(slices.Values(slices.Concat(c.Pods, r.pods)), comparePods)
 		c.PodsByNode = map[string][]*schema.Pod{}
 		for _, p := range c.Pods {
 			c.PodsByNode[p.NodeName] = append(c.PodsByNode[p.NodeName], p)
@@ -77,61 +104,91 @@ func (r *RuntimePods) AddTo(next *revision.Revision, in Inputs) *revision.Revisi
 	return r.after
 }
 
-// collect returns the pods that the Cluster allows, sorted. A pod counts only if its
-// node owns its addresses and no document has its name.
-func (r *RuntimePods) collect(next *revision.Revision, in Inputs) []*schema.Pod {
-	c := next.Config
-	if len(c.Cluster.RuntimePods) == 0 {
-		return nil
-	}
-	var out []*schema.Pod
-	add := func(node view.Peer, p Container) {
-		if !slices.Contains(c.Cluster.RuntimePods, p.Engine) || !strings.HasSuffix(p.Name, "-"+node.Name) || p.Check() != nil {
-			return
+// convert updates the pods of this node, and of the peers whose records have changed. It reports whether
+// they or the revision differ from the last call.
+func (r *RuntimePods) convert(next *revision.Revision, in Inputs) (changed bool) {
+	own := r.convertOwn(next, in)
+	changed = next != r.before || !slices.Equal(own, r.own)
+
+	peers := map[string]peerPods{}
+	for _, peer := range MergePeers(next.Config, in.Node, in.Members) {
+		last := r.peers[peer.Name]
+		if next == r.before && last.isFor(peer) {
+			peers[peer.Name] = last
+			continue
 		}
-		for _, a := range p.Addresses {
-			if !view.Owns(node.Subnets, a) {
-				return
+
+		now := peerPods{from: peer}
+		for _, p := range peer.Pods {
+			if len(p.Addresses) > 0 {
+				now.pods = r.appendPod(now.pods, next, containerNode{peer, false}, Container{Pod: p})
 			}
 		}
-		if node.Name != in.Node && (p.Digests != "" || len(c.Policies) > 0) {
-			r.selectors.update(c)
-			p.Labels = r.selectors.labelsOf(p.Pod, node.Digest == next.Digest)
-		}
-		pod := runtimePod(node.Name, p)
-		// A node with the same documents publishes all labels that their policies test.
-		pod.LabelsPartial = len(c.Policies) > 0 && node.Name != in.Node && node.Digest != next.Digest && !p.Digests.Complete()
-		if _, documented := slices.BinarySearchFunc(c.Pods, pod, comparePods); documented {
-			return
-		}
-		if i, found := slices.BinarySearchFunc(r.pods, pod, comparePods); found && sameRuntimePod(r.pods[i], pod) {
-			pod = r.pods[i]
-		}
-		out = append(out, pod)
+		peers[peer.Name] = now
+		changed = changed || !slices.Equal(now.pods, last.pods)
 	}
+
+	for name, last := range r.peers {
+		changed = changed || len(last.pods) > 0 && len(peers[name].pods) == 0
+	}
+
+	r.own, r.peers = own, peers
+	return changed
+}
+
+// convertOwn returns the pods that the containers of this node stand for.
+func (r *RuntimePods) convertOwn(next *revision.Revision, in Inputs) (pods []*schema.Pod) {
 	self := view.Peer{Name: in.Node}
 	self.Subnets, _, _ = classifySubnets(in)
+
 	for _, p := range in.Containers { // Poplin selects the addresses of those that Docker does not connect
 		if p.Engine != schema.Docker && slices.ContainsFunc(p.Addresses, func(a netip.Addr) bool { return !view.Owns(self.Subnets, a) }) {
 			p.Addresses = nil // the node has another subnet now
 		}
+
 		if p.Health != "" {
 			p.Ports = nil // the engine's check replaces that for listeners
 		} else if len(p.Ports) == 0 {
-			r.selectors.update(c)
+			r.selectors.update(next.Config)
 			p.Ports = r.selectors.targetPorts(p.Pod)
 		}
-		add(self, p)
+		pods = r.appendPod(pods, next, containerNode{self, true}, p)
 	}
-	for _, peer := range MergePeers(c, in.Node, in.Members) {
-		for _, p := range peer.Pods {
-			if p.Engine != "" && len(p.Addresses) > 0 {
-				add(peer, Container{Pod: p})
-			}
-		}
+	return pods
+}
+
+// containerNode is the node on which a container runs.
+type containerNode struct {
+	view.Peer
+	isSelf bool
+}
+
+// appendPod appends the pod that a container stands for, if the Cluster allows its engine, its node owns
+// its addresses, and no document has its name. A pod that has not changed keeps its pointer.
+func (r *RuntimePods) appendPod(pods []*schema.Pod, next *revision.Revision, node containerNode, p Container) []*schema.Pod {
+	c := next.Config
+	if !slices.Contains(c.Cluster.RuntimePods, p.Engine) || !strings.HasSuffix(p.Name, "-"+node.Name) || p.Check() != nil {
+		return pods
 	}
-	slices.SortStableFunc(out, comparePods)
-	return slices.CompactFunc(out, func(a, b *schema.Pod) bool { return a.Meta.Name == b.Meta.Name })
+	if slices.ContainsFunc(p.Addresses, func(a netip.Addr) bool { return !view.Owns(node.Subnets, a) }) {
+		return pods
+	}
+
+	if !node.isSelf && (p.Digests != "" || len(c.Policies) > 0) {
+		r.selectors.update(c)
+		p.Labels = r.selectors.labelsOf(p.Pod, node.Digest == next.Digest)
+	}
+	pod := runtimePod(node.Name, p)
+	// A node with the same documents publishes all labels that their policies test.
+	pod.LabelsPartial = len(c.Policies) > 0 && !node.isSelf && node.Digest != next.Digest && !p.Digests.Complete()
+
+	if _, documented := slices.BinarySearchFunc(c.Pods, pod, comparePods); documented {
+		return pods
+	}
+	if i, found := slices.BinarySearchFunc(r.pods, pod, comparePods); found && sameRuntimePod(r.pods[i], pod) {
+		pod = r.pods[i]
+	}
+	return append(pods, pod)
 }
 
 func comparePods(a, b *schema.Pod) int { return a.Meta.Name.Compare(b.Meta.Name) }
