@@ -153,9 +153,10 @@ func (a *Attacher) checkPorts(c api.Container, name schema.Name) error {
 		return nil
 	}
 
+	config, node := *a.Current().Config, a.Engines().o.Node
 	in := a.LastRound().Inputs
-	in.Node = a.Engines().o.Node
-	in.Revision = a.Current()
+	in.Node = node
+	in.Revision = &revision.Revision{Config: &schema.Config{Cluster: config.Cluster, Subnets: config.Subnets, Pods: config.PodsOn(node)}}
 	in.Members.Peers = nil
 	in.Containers = nil
 	for _, other := range a.Engines().Refresh() {
@@ -164,7 +165,8 @@ func (a *Attacher) checkPorts(c api.Container, name schema.Name) error {
 		}
 	}
 
-	return planner.CheckHostPorts(new(Pods).AddTo(in).Revision.Config, in.Node, name, FromPlugin(c).HostPorts)
+	config.PodsByNode = map[string][]*schema.Pod{node: new(Pods).AddTo(in).Revision.Config.PodsOn(node)}
+	return planner.CheckHostPorts(&config, node, name, FromPlugin(c).HostPorts)
 }
 
 // checkIP returns an error if a container cannot have an address.
