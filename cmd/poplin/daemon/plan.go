@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
@@ -24,6 +25,10 @@ import (
 func (d *Daemon) Plan(ctx context.Context, tree *api.Tree) (api.Plan, error) {
 	d.planning.Lock()
 	defer d.planning.Unlock()
+
+	if err := ctx.Err(); err != nil { // the client has given up while other plans ran
+		return api.Plan{}, err
+	}
 
 	next, err := d.revisionToPlan(tree)
 	if err != nil {
@@ -69,7 +74,7 @@ type fork struct {
 	engine   *reconciler.Engine
 }
 
-// fork reads the inputs for a revision between two rounds.
+// fork reads the inputs for a revision between two rounds. A plan is for the end of a probation, so all of it is allowed.
 func (n *node) fork(ctx context.Context, next *revision.Revision) (f fork, err error) {
 	n.loop.BetweenRounds(func(e *reconciler.Engine) {
 		f = fork{last: n.status.snapshot(), compiler: n.caches.compiler.Fork(), engine: e.Fork()}
@@ -77,20 +82,11 @@ func (n *node) fork(ctx context.Context, next *revision.Revision) (f fork, err e
 			return
 		}
 
-		if f.reading, err = n.gatherer.read(ctx, allowedOf(next, f.last.Inputs.Revision, n.o.Node), f.observed.State); err != nil {
+		if f.reading, err = n.gatherer.read(ctx, runner.Allowed{Revision: next}, f.observed.State); err != nil {
 			err = fmt.Errorf("this node cannot follow the revision: %w", err)
 		}
 	})
 	return f, err
-}
-
-// allowedOf returns what is planned of a revision: all of it, unless it is the running one and on probation.
-func allowedOf(next, running *revision.Revision, node string) runner.Allowed {
-	if running.Digest == next.Digest {
-		next = new(*next)
-		next.Fallback = running.Fallback
-	}
-	return new(runner.Deferral).Apply(next, node)
 }
 
 // revisionToPlan returns the revision to plan for, as parsed.
@@ -156,7 +152,12 @@ func (n *node) state(ctx context.Context, facts *hostfit.Facts) (_ api.State, er
 	state.History = n.documents.History()
 
 	accepted := n.documents.Accepted()
-	if confirmed := accepted[len(accepted)-1]; confirmed.Digest != state.Documents.Digest {
+	confirmed := accepted[len(accepted)-1]
+	if !slices.ContainsFunc(accepted, func(r *revision.Revision) bool { return r.Digest == state.Documents.Digest }) {
+		state.Documents = *treeOf(confirmed) // no round has used it yet
+	}
+
+	if confirmed.Digest != state.Documents.Digest {
 		state.Confirmed = treeOf(confirmed)
 	}
 	if len(accepted) > 1 && accepted[0].Digest != state.Documents.Digest {

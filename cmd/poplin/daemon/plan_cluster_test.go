@@ -175,6 +175,9 @@ func (n *fakeNode) publish(snap report.Snapshot) {
 			MTU: snap.Result.MTU, Revision: in.Revision.ID, Digest: in.Revision.Digest, HasHostPods: true, Pools: snap.Result.View.Self.Pools,
 		},
 	}
+	if in.Revision.Fallback != nil {
+		n.published.Rollout.Phase = record.PhaseTrying
+	}
 }
 
 // settle runs the rounds of some nodes until their kernels stay as they are.

@@ -33,13 +33,11 @@ func PlanOffline(state api.State, tree api.Tree, node string) (api.Plan, error) 
 	in.Observed = state.Observed.State
 	s := savedNode{parsed: next, accepted: accepted, history: state.History, observed: reconciler.Observation{State: in.Observed}}
 
-	allowed := runner.Allowed{Revision: next}
 	if running != nil {
 		s.current = withContainers(in, new(runner.Deferral).Apply(running, in.Node))
-		allowed = allowedOf(next, running, in.Node)
 		in.Underlay.Addresses = planner.ForecastUnderlay(running.Config, next.Config, in.Node, in.Underlay.Addresses)
 	}
-	s.next = withContainers(in, allowed)
+	s.next = withContainers(in, runner.Allowed{Revision: next})
 
 	plan, err := s.plan()
 	if err == nil && running != nil && running.Digest != next.Digest {

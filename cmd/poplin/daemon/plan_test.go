@@ -65,7 +65,7 @@ func pushRandomCommits(t *testing.T, r *rand.Rand, seen map[string]int) {
 		switch r.IntN(16) {
 		case 0, 1: // a revert
 			next = pushed[max(0, i-1)]
-		case 2: // the same files
+		case 2, 3: // the same files
 			next = pushed[i]
 		}
 		pushed = append(pushed, next)
@@ -82,7 +82,6 @@ func (c *fakeCluster) push(r *rand.Rand, tree api.Tree, seen map[string]int) {
 	self := c.nodes[0]
 	self.documents.Save()
 	before, wasTrying := self.observe().State, self.documents.Current().Fallback != nil
-	isRunning := self.documents.Current().Digest == tree.Digest
 
 	plans := map[string]api.Plan{}
 	decisions := map[string]string{}
@@ -109,7 +108,7 @@ func (c *fakeCluster) push(r *rand.Rand, tree api.Tree, seen map[string]int) {
 	seen[kind]++
 
 	// A plan is for the end, so the operations of a change that stops halfway are compared with the next commit.
-	if kind == "rejected" || wasTrying && isRunning || !c.follow(r, tree, kind) {
+	if kind == "rejected" || !c.follow(r, tree, kind) {
 		settle(c.nodes...)
 		return
 	}
@@ -288,4 +287,21 @@ func compareLines(want, got []string) (diff string) {
 		}
 	}
 	return diff
+}
+
+// TestStateBeforeTheRound saves a state after a revision was accepted, but before a round has used it.
+func TestStateBeforeTheRound(t *testing.T) {
+	c, tree := &fakeCluster{t: t}, newRandomTree(rand.New(rand.NewPCG(1, 0)))
+	n := c.addNode("node-1")
+	offer(n.documents.Follower, treeWith("first", tree.String()))
+	settle(n)
+
+	tree.comment++
+	offer(n.documents.Follower, treeWith("second", tree.String()))
+	state, err := n.state(t.Context(), &n.facts)
+	c.check(err)
+
+	if state.Documents.Revision != "second" || state.Confirmed != nil || state.Candidate != nil {
+		t.Errorf("documents %s, on probation: %t", state.Documents.Revision, state.Confirmed != nil || state.Candidate != nil)
+	}
 }

@@ -117,7 +117,8 @@ func TestPanicResetsPolicies(t *testing.T) {
 
 	n := startFaultyNode(t, &fault{})
 	n.pushText(strings.Replace(fmt.Sprintf(faultDocuments, "none"), "runtimePods: [docker]", "networkPolicy: enforce", 1) + `
---- {apiVersion: networking.k8s.io/v1, kind: NetworkPolicy, metadata: {name: p}, spec: {podSelector: {}, ingress: [{ports: [{port: 7080}]}]}}`)
+--- {apiVersion: networking.k8s.io/v1, kind: NetworkPolicy, metadata: {name: p},
+  spec: {podSelector: {}, ingress: [{ports: [{port: 7080}]}]}}`)
 
 	allows := func(port string) func(api.Status) bool {
 		return func(s api.Status) bool {

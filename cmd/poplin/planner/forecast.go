@@ -13,8 +13,8 @@ import (
 )
 
 // Forecast returns the inputs as they will be once all live nodes follow
-// in.Revision. Nodes that follow it already, or that have failed, keep what they
-// publish. before are the documents that the others follow now.
+// in.Revision. Nodes that have failed, or that follow it already and not on
+// probation, keep what they publish. before are the documents that the others follow now.
 func Forecast(before *schema.Config, in Inputs) Inputs {
 	c := in.Revision.Config
 	if before != c {
@@ -49,7 +49,7 @@ func Forecast(before *schema.Config, in Inputs) Inputs {
 			continue
 		case p.Backend.Kind == "":
 			p.Info = record.Info{} // it has published nothing: the documents describe it
-		case p.Digest != in.Revision.Digest && p.State == view.Alive:
+		case p.State == view.Alive && (p.Digest != in.Revision.Digest || p.Rollout.Phase.Applied() && in.Revision.Fallback == nil):
 			p.Peer = in.forecastPeer(before, p.Peer)
 		}
 		members.Peers = append(members.Peers, p)

@@ -54,7 +54,7 @@ func unknownOfPeers(current *revision.Revision, in planner.Inputs, result planne
 
 	for _, p := range in.Members.Peers {
 		expected := result.View.Peer(p.Name)
-		if p.External || p.State != view.Alive || p.Digest == in.Revision.Digest || expected == nil {
+		if p.External || p.State != view.Alive || p.Digest == in.Revision.Digest && !p.Rollout.Phase.Applied() || expected == nil {
 			continue
 		}
 
