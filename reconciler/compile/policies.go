@@ -27,7 +27,10 @@ func (c *Compiler) policyGroups(b *builder) ([]*reconciler.Group, []view.Problem
 
 	grants := c.policies.Compile(in)
 	ports, problems := closeBypasses(b, c.state.Group(TablesGroup))
-	return append(grants.Groups, ports), append(grants.Problems, problems...)
+	if ports != nil { // adding even a nil group copies the list of all groups
+		grants.Groups = append(grants.Groups, ports)
+	}
+	return grants.Groups, append(grants.Problems, problems...)
 }
 
 // Nameservers returns the addresses at which pods reach the DNS server of a node. They use a gateway if the
