@@ -36,6 +36,8 @@ var severities = map[ProblemCode]Severity{
 	"nodes-unprotected":     SeverityWarning,
 	"sync-refused":          SeverityCritical,
 	"sync-failed":           severityEither,
+	"sync-incomplete":       SeverityWarning,
+	"sync-unencrypted":      SeverityWarning,
 	"sync-stale":            SeverityCritical,
 	"documents-unreadable":  severityEither,
 	"conflict":              SeverityCritical,

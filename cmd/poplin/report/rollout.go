@@ -129,6 +129,14 @@ func AddSync(s *api.Status, agent *syncstate.Status, now time.Time) {
 			Remedy: "check the server and the way to it; `poplin sync now` tries again",
 		}.WithSeverity())
 	}
+
+	for _, w := range agent.Warnings {
+		if w.Code == syncstate.Incomplete || w.Code == syncstate.Unencrypted { // the file is untrusted
+			problems = append(problems, view.Problem{
+				Code: record.ProblemCode(w.Code), Subject: "documents", What: w.What, Remedy: w.Remedy,
+			}.WithSeverity())
+		}
+	}
 	s.Problems = append(problems, s.Problems...)
 }
 

@@ -212,7 +212,7 @@ func (a *Agent) sync(ctx context.Context, request Request) Outcome {
 	if ctx.Err() != nil {
 		return Outcome{Status: syncstate.Status{Source: a.reporter.current().Source, Error: "`poplin sync run` was stopped"}}
 	}
-	return a.reporter.record(a.store.linkedID(), a.source.lastCommit(), switched, err)
+	return a.reporter.record(a.store.linkedID(), a.source.lastCommit(), a.installed, switched, err)
 }
 
 func (a *Agent) attempt(ctx context.Context, request Request) (switched bool, err error) {

@@ -17,6 +17,8 @@ import (
 
 	"golang.org/x/sync/errgroup"
 	"golang.org/x/sys/unix"
+
+	"github.com/poplin-net/poplin/cmd/poplin/internal/delivery/syncstate"
 )
 
 // blob identifies the content of a file or the target of a symbolic link.
@@ -31,6 +33,8 @@ type revision struct {
 	name   string // of its directory
 	files  map[string]blob
 	sha256 bool // the IDs of the blobs are SHA-256, not SHA-1
+	// warnings are in the status for as long as the revision is installed.
+	warnings []syncstate.Warning
 	// read calls write for each of the files, in order.
 	read func(ctx context.Context, files []string, write writeFunc) error
 }

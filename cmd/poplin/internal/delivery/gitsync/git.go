@@ -1,12 +1,9 @@
 package gitsync
 
 import (
-	"bufio"
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
-	"io"
 	"io/fs"
 	"net/url"
 	"os"
@@ -174,68 +171,6 @@ func (g *gitSource) checkDescent(ctx context.Context, tip string, from position)
 	}
 	remedy := "restore the branch, or run `poplin sync now --accept-rewrite " + tip[:12] + "` on each host"
 	return refuse(tip, notDescending+Label(from.name), remedy)
-}
-
-// list returns the files of a commit below the path. It leaves out submodules.
-func (g *gitSource) list(ctx context.Context, commit string) (*revision, error) {
-	prefix := strings.TrimPrefix(g.settings.subdirectory()+"/", "./")
-	c := g.git("--literal-pathspecs", "ls-tree", "-r", "-z", "--full-tree", commit, "--", "./"+prefix)
-	listing, err := c.output(ctx)
-	if err != nil {
-		return nil, err
-	}
-
-	r := &revision{id: commit, name: commit, files: make(map[string]blob), sha256: len(commit) == 64}
-	for entry := range strings.SplitSeq(listing, "\x00") {
-		head, file, _ := strings.Cut(entry, "\t")
-		if mode, id, ok := strings.Cut(head, " blob "); ok {
-			r.files[strings.TrimPrefix(file, prefix)] = blob{id, mode == "120000"}
-		}
-	}
-	if len(r.files) == 0 && prefix != "" {
-		return nil, refuseMissingPath(commit, g.settings)
-	}
-
-	r.read = func(ctx context.Context, files []string, write writeFunc) error {
-		return g.readBlobs(ctx, r, files, write)
-	}
-	return r, nil
-}
-
-// readBlobs streams files of a revision from one process. Unlike a checkout, it applies no attributes or filters.
-func (g *gitSource) readBlobs(ctx context.Context, r *revision, files []string, write writeFunc) error {
-	var ids strings.Builder
-	for _, file := range files {
-		ids.WriteString(r.files[file].id + "\n")
-	}
-
-	pipe, stdout := io.Pipe()
-	c := g.git("cat-file", "--batch=%(objectsize)", "--buffer")
-	c.stdin = strings.NewReader(ids.String())
-	c.stdout = stdout
-
-	var process sync.WaitGroup
-	defer process.Wait()
-	defer pipe.Close()
-	process.Go(func() {
-		_, err := c.run(ctx)
-		stdout.CloseWithError(err)
-	})
-
-	batch := bufio.NewReader(pipe)
-	for _, file := range files {
-		content := &io.LimitedReader{R: batch}
-		if _, err := fmt.Fscanf(batch, "%d\n", &content.N); err != nil {
-			return fmt.Errorf("read %s from the clone: %w", file, err)
-		}
-		if err := write(file, content); err != nil {
-			return err
-		}
-		if _, err := batch.Discard(1); err != nil || content.N > 0 {
-			return fmt.Errorf("read %s from the clone: %w", file, io.ErrUnexpectedEOF)
-		}
-	}
-	return nil
 }
 
 // repair removes the locks that a killed git has left, and the whole clone if it is damaged. No git is running,

@@ -99,13 +99,21 @@ func (r *reporter) update(change func(*syncstate.Status)) {
 	r.failing = err != nil
 }
 
-// record reports the result of a fetch. linked is the revision behind the link. A refusal stays while the source is unreachable.
-func (r *reporter) record(linked string, tip syncstate.Commit, switched bool, err error) Outcome {
+// record reports the result of a fetch. linked is the revision behind the link, and installed is nil unless the fetch has
+// succeeded. A refusal stays while the source is unreachable.
+func (r *reporter) record(linked string, tip syncstate.Commit, installed *revision, switched bool, err error) Outcome {
 	refused, isRefusal := errors.AsType[*RefusedError](err)
 	r.update(func(s *syncstate.Status) {
 		s.Revision = linked
 		if tip.ID != "" {
 			s.AddCommit(syncstate.Commit{ID: tip.ID, Subject: r.clean(tip.Subject)})
+		}
+
+		if installed != nil {
+			s.Warnings = nil
+			for _, w := range installed.warnings {
+				s.Warnings = append(s.Warnings, syncstate.Warning{Code: w.Code, What: r.clean(w.What), Remedy: r.clean(w.Remedy)})
+			}
 		}
 
 		if err != nil && !isRefusal {

@@ -41,6 +41,24 @@ type Status struct {
 	Refused *Refusal `json:"refused,omitempty"`
 	// Commits are the last commits that were fetched from git, the newest first.
 	Commits []Commit `json:"commits,omitempty"`
+	// Warnings are about Revision, and about how it has arrived.
+	Warnings []Warning `json:"warnings,omitempty"`
+}
+
+// WarningCode is the code of the problem as which the daemon reports a Warning.
+type WarningCode string
+
+// The codes of warnings.
+const (
+	Incomplete  WarningCode = "sync-incomplete"  // a clone has files that this host does not get
+	Unencrypted WarningCode = "sync-unencrypted" // the source is reached with plain HTTP
+)
+
+// Warning is a flaw that does not stop a revision.
+type Warning struct {
+	Code   WarningCode `json:"code"`
+	What   string      `json:"what"`
+	Remedy string      `json:"remedy"`
 }
 
 // Commit describes a commit for people.
