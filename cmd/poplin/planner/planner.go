@@ -139,7 +139,7 @@ func formerDNSAddresses(in Inputs) []netip.Addr {
 // classifySubnets returns the subnets whose addresses this node uses. owned has the
 // pinned subnets and the confirmed claims. lost has claims that were lost, and
 // claims that are proposed again while pods use their addresses. unsettled says
-// that a claim is still proposed.
+// that a claim is still proposed. That of a removed node does not count, because no peer will confirm it.
 func classifySubnets(in Inputs) (owned, lost []netip.Prefix, unsettled bool) {
 	for _, s := range in.Revision.Config.Subnets {
 		if s.Node == in.Node {
@@ -147,7 +147,7 @@ func classifySubnets(in Inputs) (owned, lost []netip.Prefix, unsettled bool) {
 		}
 	}
 	for _, c := range in.Members.Claims {
-		unsettled = unsettled || c.Stage == ledger.Proposed
+		unsettled = unsettled || c.Stage == ledger.Proposed && isMember(in.Revision.Config, in.Node)
 		switch {
 		case c.Stage == ledger.Confirmed:
 			owned = append(owned, c.Prefix)

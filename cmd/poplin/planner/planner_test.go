@@ -164,3 +164,20 @@ func TestSameAddresses(t *testing.T) {
 		t.Error("wrong")
 	}
 }
+
+// TestRemovedNodeDeletesItsPods covers a node whose peers remove it just before it reads that commit.
+// It has then proposed its subnet again, and nobody will answer.
+func TestRemovedNodeDeletesItsPods(t *testing.T) {
+	claims := []ledger.ClaimStatus{{Prefix: netip.MustParsePrefix("10.244.7.0/24"), Stage: ledger.Proposed}}
+	in := testInputs(t, goldentest.RosterText, membership.Snapshot{Joined: true, Claims: claims})
+	in.PodAddresses = map[schema.Name][]netip.Addr{{Namespace: "default", Name: "web"}: goldentest.Addresses("10.244.7.2")}
+
+	if Compute(in, compile.New()).Complete {
+		t.Error("a member deletes while its claim is proposed")
+	}
+
+	in.Node = "removed"
+	if !Compute(in, compile.New()).Complete {
+		t.Error("the removed node keeps its pods")
+	}
+}
