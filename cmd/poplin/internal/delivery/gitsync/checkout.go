@@ -12,7 +12,6 @@ import (
 	"os"
 	"path"
 	"path/filepath"
-	"slices"
 	"strings"
 
 	"golang.org/x/sync/errgroup"
@@ -23,8 +22,9 @@ import (
 
 // blob identifies the content of a file or the target of a symbolic link.
 type blob struct {
-	id     string // as git computes it
-	isLink bool
+	id           string // as git computes it
+	isLink       bool
+	isExecutable bool
 }
 
 // revision is a version of the source that may be installed.
@@ -95,7 +95,9 @@ func (c *checkout) scanDir(dir string, known map[string]checkedFile) error {
 		switch {
 		case st.Mode&unix.S_IFMT == unix.S_IFDIR:
 			c.dirs = append(c.dirs, file)
-			if err := c.scanDir(file, known); err != nil {
+			if err := c.scanDir(file, known); errors.Is(err, fs.ErrPermission) {
+				c.files[file] = checkedFile{} // a container has created it, and it must not hide the other files
+			} else if err != nil {
 				return err
 			}
 		case known[file].stamp == now:
@@ -127,7 +129,7 @@ func (c *checkout) identify(file string, st *unix.Stat_t) blob {
 	if err != nil {
 		return blob{}
 	}
-	return blob{fmt.Sprintf("%x", hash.Sum(nil)), isLink}
+	return blob{fmt.Sprintf("%x", hash.Sum(nil)), isLink, !isLink && st.Mode&unix.S_IXUSR != 0}
 }
 
 // read passes the content of a file, or the target of a symbolic link, to use.
@@ -153,102 +155,18 @@ func (c *checkout) equals(r *revision) bool {
 	return c.scan(r.sha256) == nil && maps.EqualFunc(c.files, r.files, func(f checkedFile, b blob) bool { return f.blob == b })
 }
 
-// update makes the directory equal to a revision. It returns the files and directories that it has changed.
-func (c *checkout) update(ctx context.Context, r *revision) ([]string, error) {
-	if err := c.scan(r.sha256); err != nil {
-		return nil, err
-	}
-
-	// The names come from the source. A Root keeps them, and symbolic links among them, inside the directory.
-	root, err := os.OpenRoot(c.dir)
-	if err != nil {
-		return nil, err
-	}
-	defer root.Close()
-
-	changed := make(map[string]bool)
-	if err := c.removeOthers(root, r, changed); err != nil {
-		return nil, err
-	}
-
-	var missing []string
-	for file, want := range r.files {
-		if c.files[file].blob != want {
-			missing = append(missing, file)
-		}
-	}
-	if len(missing) > 0 {
-		slices.Sort(missing)
-		err = r.read(ctx, missing, func(file string, content io.Reader) error {
-			for dir := file; dir != "."; {
-				dir = path.Dir(dir)
-				changed[dir] = true
+// copyOf returns a revision like r that reads its files from the directory.
+func (c *checkout) copyOf(r *revision) *revision {
+	copied := *r
+	copied.read = func(_ context.Context, files []string, write writeFunc) error {
+		for _, file := range files {
+			if err := c.read(file, r.files[file].isLink, func(content io.Reader) error { return write(file, content) }); err != nil {
+				return err
 			}
-
-			if r.files[file].isLink {
-				return writeLink(root, file, content)
-			}
-			changed[file] = true
-			return writeFile(root, file, content)
-		})
-	}
-	return slices.Collect(maps.Keys(changed)), err
-}
-
-// removeOthers removes the files that differ from a revision, and the directories that are empty then.
-// It adds their parents to changed.
-func (c *checkout) removeOthers(root *os.Root, r *revision, changed map[string]bool) error {
-	used := make(map[string]bool)
-	for file, have := range c.files {
-		if want, ok := r.files[file]; ok && want == have.blob {
-			used[path.Dir(file)] = true
-			continue
 		}
-
-		if err := root.Remove(file); err != nil {
-			return err
-		}
-		changed[path.Dir(file)] = true
+		return nil
 	}
-
-	for _, dir := range slices.Backward(c.dirs) {
-		if used[dir] {
-			used[path.Dir(dir)] = true
-			continue
-		}
-
-		if err := root.Remove(dir); err != nil {
-			return err
-		}
-		delete(changed, dir)
-		changed[path.Dir(dir)] = true
-	}
-	return nil
-}
-
-func writeFile(root *os.Root, file string, content io.Reader) error {
-	if err := root.MkdirAll(path.Dir(file), 0o755); err != nil {
-		return err
-	}
-
-	f, err := root.OpenFile(file, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o644)
-	if err != nil {
-		return err
-	}
-	_, err = io.Copy(f, content)
-	return errors.Join(err, f.Close())
-}
-
-func writeLink(root *os.Root, file string, content io.Reader) error {
-	if err := root.MkdirAll(path.Dir(file), 0o755); err != nil {
-		return err
-	}
-
-	target, err := io.ReadAll(io.LimitReader(content, unix.PathMax))
-	if err != nil {
-		return err
-	}
-	return root.Symlink(string(target), file)
+	return &copied
 }
 
 // flush writes files and directories below dir to the disk. Concurrent calls of fsync share the commits of a journal.

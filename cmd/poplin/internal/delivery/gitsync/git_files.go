@@ -22,7 +22,7 @@ func (g *gitSource) list(ctx context.Context, commit string) (*revision, error) 
 	for entry := range strings.SplitSeq(listing, "\x00") {
 		head, file, _ := strings.Cut(entry, "\t")
 		if mode, id, ok := strings.Cut(head, " blob "); ok {
-			r.files[strings.TrimPrefix(file, prefix)] = blob{id, mode == "120000"}
+			r.files[strings.TrimPrefix(file, prefix)] = blob{id: id, isLink: mode == "120000", isExecutable: mode == "100755"}
 		}
 	}
 	if len(r.files) == 0 && prefix != "" {

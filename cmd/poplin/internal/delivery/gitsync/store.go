@@ -1,15 +1,18 @@
 package gitsync
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
 	"fmt"
 	"io/fs"
+	"maps"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
 
 	"golang.org/x/sys/unix"
 
@@ -19,18 +22,34 @@ import (
 	"github.com/poplin-net/poplin/schema/source"
 )
 
-// revisionsDir has the checkouts. The scripts in examples/sync use the same layout.
-const revisionsDir = "revisions"
+// The entries of the directory that belong to the store.
+const (
+	// revisionsDir has the published checkouts. The scripts in examples/sync use the same layout.
+	revisionsDir = "revisions"
+	// stagingDir is private. It has the checkout that is validated, and new files before they are renamed.
+	stagingDir = "staging"
+	// removedDir has the directories that revisions have removed; see changeSet.retire.
+	removedDir = "removed"
+	// switchingFile exists while a spare may be newer than the checkout behind the link.
+	switchingFile = "switching"
+	// deliveredFile has the ID of the revision that all published checkouts have. docs/files.md describes it.
+	deliveredFile = "delivered"
+)
 
-// store has two checkouts: the one behind the link, and a spare one. A new revision is written into
-// the spare, and the two change places. Only files that differ are written, and unlike hard links,
-// that leaves the files behind the link untouched. A reader that is still in the spare notices
-// the change, because package source resolves the link again after it has read a tree.
+// store validates a revision in a private checkout, copies it into a spare one, and points the link to that.
+// The former checkout becomes a spare, and gets the revision too, because a container may have mounted a part of it.
+//
+// Only files that differ are written, and unlike hard links, that leaves the files behind the link untouched. A reader
+// that is still in a spare notices the change, because package source resolves the link again after it has read a tree.
 type store struct {
-	dir            string
-	current, spare *checkout // nil if there is none
-	parser         *parser.Parser
-	validated      *revision // the last revision that was valid
+	dir       string
+	staged    *checkout   // nil if there is none
+	current   *checkout   // behind the link; nil if there is none
+	spares    []*checkout // usually one; the one that was behind the link last is the last
+	delivered bool        // the spares were updated after the last switch
+	parser    *parser.Parser
+	validated *revision // the last revision that was valid
+	refused   string    // the name of the last revision that was not
 }
 
 // linked returns the name of the directory behind the link, or "".
@@ -57,14 +76,19 @@ func (s *store) linkedID() string {
 
 func (s *store) path(name string) string { return filepath.Join(s.dir, revisionsDir, name) }
 
-// install validates a revision, and points the link to it. It reports whether that has changed anything.
-func (s *store) install(ctx context.Context, r *revision) (bool, error) {
+// findCurrent follows the link, which a person may have changed.
+func (s *store) findCurrent() {
 	if name := s.linked(); name == "" {
 		s.current = nil
 	} else if s.current == nil || s.current.dir != s.path(name) {
 		s.current = &checkout{dir: s.path(name)}
+		s.delivered = false
 	}
+}
 
+// install validates a revision, and points the link to it. It reports whether that has changed anything.
+func (s *store) install(ctx context.Context, r *revision) (bool, error) {
+	s.findCurrent()
 	if s.linked() == r.name && s.current.equals(r) {
 		return false, s.validate(r, s.current.dir)
 	}
@@ -72,49 +96,115 @@ func (s *store) install(ctx context.Context, r *revision) (bool, error) {
 	if err := checkNames(r); err != nil {
 		return false, err
 	}
-	if err := s.fillSpare(ctx, r, func() error { return s.validate(r, s.spare.dir) }); err != nil {
+	if err := s.stage(ctx, r); err != nil {
 		return false, err
 	}
-	return true, s.switchTo(r.name)
-}
 
-// fillSpare makes the spare equal to a revision. It calls check while it waits for the disk.
-func (s *store) fillSpare(ctx context.Context, r *revision, check func() error) error {
-	changed, err := s.updateSpare(ctx, r)
+	// Each fetch brings a refused revision again, and must not write its files again.
+	validate := sync.OnceValue(func() error { return s.validate(r, s.staged.dir) })
+	if s.refused == r.name && validate() != nil {
+		return false, validate()
+	}
+
+	// Validation needs the processor, and the preparation of a spare needs the disk.
+	var validation sync.WaitGroup
+	defer validation.Wait()
+	validation.Go(func() { _ = validate() }) // fillSpare gets the result
+
+	next, changed, err := s.fillSpare(ctx, s.staged.copyOf(r), validate)
+	if validate() != nil {
+		s.refused = r.name
+	}
 	if err != nil {
-		s.dropSpare()
-		return err
+		return false, cmp.Or(validate(), err)
 	}
-
-	flushed := make(chan error, 1)
-	go func() { flushed <- flush(s.spare.dir, changed...) }()
-	invalid := check()
-
-	if err := <-flushed; err != nil {
-		s.dropSpare()
-		return err
-	}
-	return invalid
+	return true, s.switchTo(next, r.name, changed)
 }
 
-// updateSpare gives the spare a random name first: a symbolic link that leaves the tree must not find a way back.
-func (s *store) updateSpare(ctx context.Context, r *revision) ([]string, error) {
-	dir := s.path("spare-" + rand.Text())
-	if s.spare == nil || os.Rename(s.spare.dir, dir) != nil {
-		s.spare = &checkout{}
-	}
-	s.spare.dir = dir
+// stage makes the private checkout equal to a revision. It is not flushed, because no later agent uses it.
+// It gets a random name first: a symbolic link that leaves the tree must not find a way back.
+func (s *store) stage(ctx context.Context, r *revision) error {
+	parent := filepath.Join(s.dir, stagingDir)
+	dir := filepath.Join(parent, rand.Text())
 
-	if err := os.MkdirAll(dir, 0o755); err != nil {
+	staged := s.staged
+	s.staged = nil
+	if staged == nil || os.Rename(staged.dir, dir) != nil {
+		staged = &checkout{}
+		if err := errors.Join(os.RemoveAll(parent), os.MkdirAll(dir, 0o700)); err != nil {
+			return err
+		}
+	}
+	staged.dir = dir
+
+	changes, err := staged.prepare(ctx, r, parent)
+	if err == nil {
+		defer changes.close()
+		err = changes.apply()
+	}
+	if err != nil {
+		return errors.Join(err, os.RemoveAll(dir)) // the disk may be full
+	}
+
+	s.staged = staged
+	return nil
+}
+
+// fillSpare makes a spare equal to a revision, unless validate fails. It returns the spare, and its directories that
+// are not flushed yet. It creates a spare if no other can be updated, as when a container has left files of root in it.
+func (s *store) fillSpare(ctx context.Context, r *revision, validate func() error) (*checkout, []string, error) {
+	if err := s.findSpares(); err != nil {
+		return nil, nil, err
+	}
+
+	begin := func() error {
+		if err := validate(); err != nil {
+			return err
+		}
+		s.delivered = false
+		return os.WriteFile(filepath.Join(s.dir, switchingFile), nil, 0o644)
+	}
+
+	for _, spare := range s.spares {
+		changed, err := s.publish(ctx, spare, r, begin)
+		if err == nil {
+			return spare, changed, nil
+		}
+		if validate() != nil || ctx.Err() != nil {
+			return nil, nil, err
+		}
+	}
+
+	spare, err := s.addSpare()
+	if err != nil {
+		return nil, nil, err
+	}
+	changed, err := s.publish(ctx, spare, r, begin)
+	if err != nil {
+		return nil, nil, errors.Join(err, os.RemoveAll(spare.dir))
+	}
+	return spare, changed, nil
+}
+
+// publish makes a published checkout equal to a revision. It changes nothing until all new files are on the disk
+// and begin has succeeded. It returns the directories of the checkout that it has changed.
+func (s *store) publish(ctx context.Context, c *checkout, r *revision, begin func() error) ([]string, error) {
+	changes, err := c.prepare(ctx, r, filepath.Join(s.dir, stagingDir))
+	if err != nil {
 		return nil, err
 	}
-	return s.spare.update(ctx, r)
-}
+	defer changes.close()
 
-// dropSpare gives up a spare in an unknown state.
-func (s *store) dropSpare() {
-	_ = os.RemoveAll(s.spare.dir) // tidy tries again
-	s.spare = nil
+	if err := changes.flushFiles(); err != nil {
+		return nil, err
+	}
+	if err := begin(); err != nil {
+		return nil, err
+	}
+
+	changes.removedDir = filepath.Join(s.dir, removedDir)
+	err = changes.apply()
+	return slices.Collect(maps.Keys(changes.changed)), err
 }
 
 // validate refuses a revision that the daemon could not read or parse. dir has its files.
@@ -150,39 +240,52 @@ func (s *store) validate(r *revision, dir string) error {
 	return refuse(r.id, reason, remedy)
 }
 
-// switchTo names the spare after its revision, and points the link to it.
-func (s *store) switchTo(name string) error {
+// switchTo names a spare after its revision, and points the link to it. changed are its directories that are not flushed.
+func (s *store) switchTo(next *checkout, name string, changed []string) error {
 	dir := s.path(name)
-	former := s.spare.dir
+	previous := s.current
 
-	// The directory exists if it is damaged, or if the revision was installed before.
-	err := unix.Renameat2(unix.AT_FDCWD, former, unix.AT_FDCWD, dir, unix.RENAME_EXCHANGE)
-	if err != nil {
-		err = errors.Join(os.RemoveAll(dir), os.Rename(former, dir))
+	// The directory exists if it is behind the link, and was edited or damaged.
+	if previous != nil && previous.dir == dir {
+		if err := flush(next.dir, changed...); err != nil {
+			return err
+		}
+		if unix.Renameat2(unix.AT_FDCWD, next.dir, unix.AT_FDCWD, dir, unix.RENAME_EXCHANGE) == nil {
+			previous.dir, next.dir = next.dir, dir
+		} else if err := s.rename(previous, spareName()); err != nil && !errors.Is(err, fs.ErrNotExist) {
+			return err
+		}
 	}
-	if err != nil {
+
+	if err := s.rename(next, name); err != nil {
 		return err
 	}
-
-	next := s.spare
-	next.dir = dir
-	s.spare = nil
-	if err := flush(s.dir, revisionsDir); err != nil {
+	if err := flush(dir, append(changed, "..")...); err != nil {
 		return err
 	}
 	if err := replaceLink(filepath.Join(revisionsDir, name), filepath.Join(s.dir, syncstate.Link)); err != nil {
 		return err
 	}
 
-	// The former checkout may be changed only when no power failure can bring back the link to it.
-	previous := s.current
 	s.current = next
-	if err := flush(s.dir, "."); err != nil {
+	if previous != nil {
+		s.spares = append(s.spares, previous)
+	}
+
+	// The former checkout may be changed only when no power failure can bring back the link to it.
+	return errors.Join(os.Remove(filepath.Join(s.dir, switchingFile)), flush(s.dir, "."))
+}
+
+// rename gives a published checkout another name.
+func (s *store) rename(c *checkout, name string) error {
+	if c.dir == s.path(name) {
+		return nil
+	}
+
+	if err := os.Rename(c.dir, s.path(name)); err != nil {
 		return err
 	}
-	if previous != nil && previous.dir != dir && previous.files != nil {
-		s.spare = previous
-	}
+	c.dir = s.path(name)
 	return nil
 }
 
@@ -196,21 +299,4 @@ func replaceLink(target, link string) error {
 		return err
 	}
 	return os.Rename(temporary, link)
-}
-
-// tidy prepares for the revision after r, which is installed: it creates a spare, and removes other directories.
-func (s *store) tidy(ctx context.Context, r *revision) error {
-	if s.spare == nil {
-		if err := s.fillSpare(ctx, r, func() error { return nil }); err != nil {
-			return err
-		}
-	}
-
-	entries, err := os.ReadDir(s.path(""))
-	for _, entry := range entries {
-		if dir := s.path(entry.Name()); dir != s.current.dir && dir != s.spare.dir {
-			err = errors.Join(err, os.RemoveAll(dir))
-		}
-	}
-	return err
 }

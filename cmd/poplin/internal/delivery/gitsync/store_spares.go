@@ -1,0 +1,193 @@
+package gitsync
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+)
+
+const (
+	sparePrefix = "spare-"
+	// maxSpares limits the disk space. There is more than one spare only after the scripts in examples/sync,
+	// or if other users have written into the checkouts.
+	maxSpares = 8
+	// maxRemoved limits the directories in removedDir.
+	maxRemoved = 1000
+)
+
+func spareName() string { return sparePrefix + rand.Text() }
+
+// findSpares takes each published checkout but the current one for a spare, because any of them may be mounted.
+// It renames those that are named after a revision, which they will not keep.
+func (s *store) findSpares() error {
+	entries, err := os.ReadDir(s.path(""))
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+
+	found := make(map[string]bool)
+	for _, entry := range entries {
+		dir := s.path(entry.Name())
+		if s.current != nil && dir == s.current.dir {
+			continue
+		}
+		if !entry.IsDir() {
+			_ = os.Remove(dir) // it matters only if it has the name of a revision, and switchTo reports that
+			continue
+		}
+
+		found[dir] = true
+		if !slices.ContainsFunc(s.spares, func(c *checkout) bool { return c.dir == dir }) {
+			s.spares = slices.Insert(s.spares, 0, &checkout{dir: dir})
+		}
+	}
+	s.spares = slices.DeleteFunc(s.spares, func(c *checkout) bool { return !found[c.dir] })
+
+	for _, spare := range s.spares {
+		if strings.HasPrefix(filepath.Base(spare.dir), sparePrefix) {
+			continue
+		}
+		if err := s.rename(spare, spareName()); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// addSpare creates an empty spare.
+func (s *store) addSpare() (*checkout, error) {
+	spare := &checkout{dir: s.path(spareName())}
+	if err := os.MkdirAll(spare.dir, 0o755); err != nil {
+		return nil, err
+	}
+
+	s.spares = append(s.spares, spare)
+	return spare, nil
+}
+
+// tidy gives the installed revision to the spares, and prepares for the next one. r is nil if the last fetch has installed
+// none. The spares then get the files behind the link: release 0.2.0 has left older and refused revisions in them.
+func (s *store) tidy(ctx context.Context, r *revision) error {
+	s.findCurrent()
+	if s.delivered || s.current == nil {
+		return nil
+	}
+
+	if r == nil {
+		if r = s.linkedRevision(); r == nil {
+			return nil
+		}
+	}
+	r = s.current.copyOf(r)
+
+	if s.staged == nil {
+		if err := s.stage(ctx, r); err != nil {
+			return err
+		}
+	}
+	if err := s.findSpares(); err != nil {
+		return err
+	}
+	if len(s.spares) == 0 {
+		if _, err := s.addSpare(); err != nil {
+			return err
+		}
+	}
+
+	return errors.Join(s.pruneSpares(), s.deliver(ctx, r), s.pruneRemoved())
+}
+
+// linkedRevision describes the files behind the link. It returns nil if they are invalid, or may be older than those of a spare.
+func (s *store) linkedRevision() *revision {
+	if _, err := os.Lstat(filepath.Join(s.dir, switchingFile)); err == nil || s.current.scan(s.current.sha256) != nil {
+		return nil
+	}
+
+	r := &revision{id: s.linkedID(), files: make(map[string]blob), sha256: s.current.sha256}
+	for name, file := range s.current.files {
+		if file.id != "" {
+			r.files[name] = file.blob
+		}
+	}
+
+	if s.validate(r, s.current.dir) != nil {
+		return nil
+	}
+	return r
+}
+
+// deliver updates the spares, and then deliveredFile. Files of other users do not hold that up, because no retry removes them.
+func (s *store) deliver(ctx context.Context, r *revision) error {
+	var errs error
+	complete := true
+	for _, spare := range s.spares {
+		err := s.update(ctx, spare, r)
+		errs = errors.Join(errs, err)
+		complete = complete && (err == nil || errors.Is(err, fs.ErrPermission))
+	}
+	if !complete {
+		return errs
+	}
+
+	err := errors.Join(os.RemoveAll(filepath.Join(s.dir, switchingFile)), s.writeDelivered(r.id))
+	s.delivered = err == nil
+	return errors.Join(errs, err)
+}
+
+// update makes a spare equal to a revision that is valid.
+func (s *store) update(ctx context.Context, spare *checkout, r *revision) error {
+	changed, err := s.publish(ctx, spare, r, func() error { return nil })
+	return errors.Join(err, flush(spare.dir, changed...))
+}
+
+// writeDelivered replaces deliveredFile, unless it has the ID already.
+func (s *store) writeDelivered(id string) error {
+	file := filepath.Join(s.dir, deliveredFile)
+	if content, _ := os.ReadFile(file); string(content) == id+"\n" {
+		return nil
+	}
+
+	if err := os.WriteFile(file+".new", []byte(id+"\n"), 0o644); err != nil {
+		return err
+	}
+	return os.Rename(file+".new", file)
+}
+
+// pruneSpares removes the spares beyond maxSpares that were behind the link longest ago.
+func (s *store) pruneSpares() error {
+	var err error
+	for len(s.spares) > maxSpares {
+		err = errors.Join(err, os.RemoveAll(s.spares[0].dir))
+		s.spares = s.spares[1:]
+	}
+	return err
+}
+
+// pruneRemoved removes the oldest directories in removedDir beyond maxRemoved.
+func (s *store) pruneRemoved() error {
+	dir := filepath.Join(s.dir, removedDir)
+	entries, _ := os.ReadDir(dir) // it may not exist
+	if len(entries) <= maxRemoved {
+		return nil
+	}
+
+	emptied := make(map[string]time.Time)
+	for _, entry := range entries {
+		if info, err := entry.Info(); err == nil {
+			emptied[entry.Name()] = info.ModTime()
+		}
+	}
+	slices.SortFunc(entries, func(a, b fs.DirEntry) int { return emptied[b.Name()].Compare(emptied[a.Name()]) })
+
+	var err error
+	for _, entry := range entries[maxRemoved:] {
+		err = errors.Join(err, os.RemoveAll(filepath.Join(dir, entry.Name())))
+	}
+	return err
+}
