@@ -57,7 +57,7 @@ func (w *walker) folder(name, real string) error {
 	}
 	st := stampOf(info)
 	if slices.Contains(w.open, st.id) {
-		return fmt.Errorf("%w: %s: symbolic link to a folder above it", ErrRefused, name)
+		return refuseEntry(name, "symbolic link to a folder above it")
 	}
 	w.open = append(w.open, st.id)
 	defer func() { w.open = w.open[:len(w.open)-1] }()
@@ -126,7 +126,7 @@ func (w *walker) inode(name, real string, st stamp) error {
 	case st.isDir():
 		return w.folder(name, real)
 	case !st.isFile():
-		return fmt.Errorf("%w: %s: %s", ErrRefused, name, kindOf(st.mode))
+		return refuseEntry(name, kindOf(st.mode))
 	case !isDocument(name):
 		w.scan.skipFile(name)
 		return nil
@@ -154,23 +154,41 @@ func (w *walker) link(name, real string) error {
 		return fmt.Errorf("%w: %s changed while it was read", ErrUnstable, name)
 	}
 	target := lookups[0].link
-	if err != nil {
-		return fmt.Errorf("%w: %s: symbolic link to %s: %w", ErrRefused, name, target, rootCause(err))
+	leadsNowhere := errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.ENOTDIR) || errors.Is(err, syscall.ELOOP)
+	if leadsNowhere && !isDocument(name) {
+		// It may have been a folder of documents.
+		w.scan.warn(name, 0, "this symbolic link to %.80q leads nowhere, and is skipped; %s", target, entryRemedy)
+		return nil
 	}
+	if err != nil {
+		return fmt.Errorf("%w: %s: symbolic link to %s: %w; %s", ErrRefused, name, target, rootCause(err), entryRemedy)
+	}
+
 	inside, ok := relativeTo(w.scan.resolved, end)
-	last := lookups[len(lookups)-1].stamp
-	if !ok && last.isFile() && !isDocument(name) {
+	if !ok && !isDocument(name) && !namesFolder(end) {
 		w.scan.skipFile(name)
 		return nil
 	}
 	if !ok {
-		return fmt.Errorf("%w: %s: symbolic link out of the root, to %s", ErrRefused, name, target)
+		return refuseEntry(name, "symbolic link out of the root, to "+target)
 	}
 	info, err := w.root.Lstat(inside)
 	if err != nil {
 		return walkError(name, err)
 	}
 	return w.inode(name, inside, stampOf(info))
+}
+
+func namesFolder(name string) bool {
+	info, err := os.Lstat(name)
+	return err == nil && info.IsDir()
+}
+
+const entryRemedy = "remove it, or list it in " + ignoreFile
+
+// refuseEntry returns the error for an entry that a tree must not have.
+func refuseEntry(name, what string) error {
+	return fmt.Errorf("%w: %s: %s; %s", ErrRefused, name, what, entryRemedy)
 }
 
 // kindOf names the type of an entry that is neither a file nor a folder.
