@@ -25,6 +25,7 @@ type checker struct {
 	// The valid documents of each kind, sorted by name.
 	nodes, subnets, pods, services, slices []*document
 	policies, namespaces                   []*document
+	hasRepeats                             bool // distinct has left out documents that repeat others
 	index
 	selecting []*document        // documents with a nodeSelector
 	selected  map[*document]bool // the pods that selectNodes created for them
@@ -268,7 +269,7 @@ func find(list []*document, name schema.Name) *document {
 }
 
 // distinct sorts documents by name, and refuses the second of one kind and
-// name.
+// name, unless it only repeats the first.
 func (c *checker) distinct(list []*document) []*document {
 	slices.SortFunc(list, compareDocuments)
 	var first *document
@@ -277,7 +278,18 @@ func (c *checker) distinct(list []*document) []*document {
 			first = doc
 			return false
 		}
-		c.refuse(doc, "/metadata/name", "duplicate %s (first defined at %s)", doc.object(), first.meta.Place)
+
+		switch {
+		case doc.repeats(first):
+			c.hasRepeats = true
+			c.config.Documents--
+			c.config.ByKind[doc.kind.name]--
+		case doc.kind.forPolicies():
+			c.refuse(doc, "/metadata/name", "duplicate %s (first defined at %s); make the two equal, or remove one",
+				doc.object(), first.meta.Place)
+		default:
+			c.refuse(doc, "/metadata/name", "duplicate %s (first defined at %s)", doc.object(), first.meta.Place)
+		}
 		return true
 	})
 }

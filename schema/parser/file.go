@@ -150,6 +150,9 @@ func (p *Parser) parseFile(file *parsedFile) {
 			f.checkKustomization(d.text, d.firstLine)
 		}
 	}
+	if len(foreign) == 0 && f.refuseOtherFile(documents, errs) {
+		return
+	}
 	for _, e := range errs {
 		f.add(cmp.Or(e.severity, schema.Error), located{position: e.position}, e.message)
 	}
@@ -219,7 +222,7 @@ func (f *fileParser) parse(n *node, index int, at pointer) {
 // kind returns the kind of a document, if it is supported.
 func (f *fileParser) kind(n *node) (documentKind, bool) {
 	if n.kind != kindMapping {
-		message := "a document is a map with apiVersion and kind, but this is " + n.kind.String()
+		message := isNoMap + n.kind.String()
 		if isJSONPatch(n) {
 			message = jsonPatchIsNoDocument
 		}
@@ -261,7 +264,7 @@ func (f *fileParser) refuse(n *node, message string) {
 func explainMissing(apiVersion, kind string) string {
 	switch {
 	case apiVersion == "" && kind == "":
-		return "apiVersion and kind are missing; if this file has no documents, list it in .poplinignore"
+		return "apiVersion and kind are missing; " + ignoreIfNoDocuments
 	case apiVersion == "":
 		return `field "apiVersion" is missing`
 	case kind == "":

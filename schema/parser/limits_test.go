@@ -25,7 +25,7 @@ func TestLimits(t *testing.T) {
 		"abyss":   {strings.Repeat("[", 500_000), ""},
 		"indent":  {deepBlock(400), "nested deeper than 64 levels"},
 		"size":    {strings.Repeat("# comment\n", 200_000), "at most 1048576 (1 MiB) are read"},
-		"utf-8":   {"a: \xff\n", "the text is not UTF-8"},
+		"utf-8":   {"kind: Pod\na: \xff\n", "the text is not UTF-8"},
 		"control": {"a: \x07\n", "control character"},
 		"anchors": {"a: &x {b: *x}\n", "nested deeper"},
 		"aliases": {"a: &a " + strings.Repeat("x", 400_000) + "\nb: [" + strings.Repeat("*a,", 90_000) + "]\n", "more than 2097152 bytes of text"},
@@ -59,8 +59,8 @@ func TestManyErrors(t *testing.T) {
 	for name, text := range map[string]string{
 		"one line": node + fields(", ") + "}}",
 		"lines":    node + fields(",\n") + "}}",
-		"twice":    "{a: 1" + strings.Repeat(", a: 1", count) + "}",
-		"documents": strings.Repeat(`{"a": `+strings.Repeat("0", length)+`}
+		"twice":    "{kind: Pod, a: 1" + strings.Repeat(", a: 1", count) + "}",
+		"documents": strings.Repeat(`{"kind": "Pod", "a": `+strings.Repeat("0", length)+`}
 --- `, count),
 		"kinds": strings.Repeat("{apiVersion: v1, kind: Servic}\n--- ", count),
 	} {

@@ -1,6 +1,8 @@
 package parser
 
 import (
+	"maps"
+	"reflect"
 	"slices"
 	"strings"
 
@@ -168,4 +170,25 @@ func (c *checker) enforcementRule() {
 		c.warn(c.cluster, "/spec/networkPolicy", "spec.networkPolicy is audit, so connections that the policies deny still pass "+
 			"(%s); check 'poplin status policies', then set it to enforce", schema.Plural(len(c.policies), "NetworkPolicy document"))
 	}
+}
+
+// repeats reports whether a Namespace or NetworkPolicy says the same as another one. Applications that share a namespace
+// often each bring these. Such a tree is valid while policies are off, and must stay valid when they are turned on.
+func (doc *document) repeats(other *document) bool {
+	if doc.namespace != nil {
+		return maps.Equal(doc.namespace.Labels, other.namespace.Labels)
+	}
+	if doc.policy == nil || !maps.Equal(doc.meta.Labels, other.meta.Labels) {
+		return false
+	}
+
+	sameRule := func(a, b schema.PolicyRule) bool {
+		return reflect.DeepEqual(a.Peers, b.Peers) && slices.Equal(a.Ports, b.Ports)
+	}
+	sameRules := func(a, b schema.PolicyRules) bool {
+		return a.Isolates == b.Isolates && slices.EqualFunc(a.Rules, b.Rules, sameRule)
+	}
+
+	a, b := doc.policy, other.policy
+	return reflect.DeepEqual(a.Pods, b.Pods) && sameRules(a.Ingress, b.Ingress) && sameRules(a.Egress, b.Egress)
 }

@@ -35,6 +35,10 @@ func (c *checker) update(files []*parsedFile, changed change[*parsedFile]) bool 
 		ofKind("Node"), ofKind("Subnet"), ofKind("Pod"), ofKind("Service"), ofKind("EndpointSlice", "Endpoints"),
 		ofKind("NetworkPolicy"), ofKind("Namespace"),
 	}
+	if c.hasRepeats && (d.policies.any() || d.namespaces.any()) {
+		return false // the lists lack the repeated documents
+	}
+
 	config := *c.config
 	config.ByKind, config.Ignored = maps.Clone(config.ByKind), maps.Clone(config.Ignored)
 	c.config, c.files, c.diagnostics = &config, files, nil

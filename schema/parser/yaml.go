@@ -33,6 +33,7 @@ type syntaxError struct {
 	severity schema.Severity // "": an error
 	// about is set for a doubt: a value whose meaning depends on the parser. See settleDoubts.
 	about *node
+	isTag bool // about a tag such as !Ref, which other programs define
 }
 
 func errorAt(at position, message string) syntaxError {
@@ -180,6 +181,11 @@ func (r *yamlReader) refuse(n *yaml.Node, format string, args ...any) {
 	r.errs = append(r.errs, errorAt(position{n.Line, n.Column, max(1, scalarWidth(n))}, fmt.Sprintf(format, args...)))
 }
 
+func (r *yamlReader) refuseTag(n *yaml.Node, tag string) {
+	r.refuse(n, "tag %s is not supported", tag)
+	r.errs[len(r.errs)-1].isTag = true
+}
+
 // doubt records a value whose meaning depends on the parser. It returns a placeholder for settleDoubts.
 func (r *yamlReader) doubt(n *yaml.Node, format string, args ...any) *node {
 	placeholder := &node{doubtful: true, text: n.Value, line: n.Line, column: n.Column, width: scalarWidth(n)}
@@ -231,7 +237,7 @@ func (r *yamlReader) convert(n *yaml.Node, depth int) *node {
 		return r.convertScalar(n, out)
 	}
 	if tag := n.ShortTag(); tag != "!!map" && tag != "!!seq" {
-		r.refuse(n, "tag %s is not supported", tag)
+		r.refuseTag(n, tag)
 	}
 	return out
 }

@@ -40,7 +40,8 @@ The tables omit defaults that are empty, 0 or false.
 
 Every document has 'apiVersion', 'kind' and, except for lists, 'metadata' with a 'name' and optional 'labels' and 'annotations'. Only the
 annotations in the tables are used. A Cluster, Subnet, Node or Namespace has no namespace. For the other kinds, 'metadata.namespace' is
-'default' if it is missing. A name is unique among the documents of its kind in the namespace.
+'default' if it is missing. A name is unique among the documents of its kind in the namespace. Only a Namespace or a NetworkPolicy
+may be repeated, with the same labels and spec.
 
 `
 
