@@ -218,7 +218,16 @@ func (q policyQuestion) lack(others policy.Ports) string {
 	if len(others) == 0 {
 		return "no rule allows connections " + q.peerText()
 	}
-	return fmt.Sprintf("connections %s are allowed only on port %s", q.peerText(), others)
+
+	// The question may be about the same number with another protocol, so TCP is not implied.
+	ports := make([]string, len(others))
+	for i, r := range others {
+		ports[i] = r.String()
+		if r.Protocol == schema.TCP {
+			ports[i] += "/tcp"
+		}
+	}
+	return fmt.Sprintf("connections %s are allowed only on port %s", q.peerText(), strings.Join(ports, ","))
 }
 
 func (q policyQuestion) remedy(protocol string) string {
