@@ -33,6 +33,8 @@ type revision struct {
 	name   string // of its directory
 	files  map[string]blob
 	sha256 bool // the IDs of the blobs are SHA-256, not SHA-1
+	// submodules are the paths of those below the synced path. They are not among the files.
+	submodules []string
 	// warnings are in the status for as long as the revision is installed.
 	warnings []syncstate.Warning
 	// read calls write for each of the files, in order.

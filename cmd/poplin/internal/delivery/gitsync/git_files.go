@@ -9,7 +9,7 @@ import (
 	"sync"
 )
 
-// list returns the files of a commit below the path. It leaves out submodules.
+// list returns the files of a commit below the path.
 func (g *gitSource) list(ctx context.Context, commit string) (*revision, error) {
 	prefix := strings.TrimPrefix(g.settings.subdirectory()+"/", "./")
 	c := g.git("--literal-pathspecs", "ls-tree", "-r", "-z", "--full-tree", commit, "--", "./"+prefix)
@@ -23,9 +23,11 @@ func (g *gitSource) list(ctx context.Context, commit string) (*revision, error) 
 		head, file, _ := strings.Cut(entry, "\t")
 		if mode, id, ok := strings.Cut(head, " blob "); ok {
 			r.files[strings.TrimPrefix(file, prefix)] = blob{id: id, isLink: mode == "120000", isExecutable: mode == "100755"}
+		} else if strings.Contains(head, " commit ") {
+			r.submodules = append(r.submodules, strings.TrimPrefix(file, prefix))
 		}
 	}
-	if len(r.files) == 0 && prefix != "" {
+	if len(r.files)+len(r.submodules) == 0 && prefix != "" {
 		return nil, refuseMissingPath(commit, g.settings)
 	}
 

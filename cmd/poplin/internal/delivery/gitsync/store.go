@@ -47,6 +47,7 @@ type store struct {
 	current   *checkout   // behind the link; nil if there is none
 	spares    []*checkout // usually one; the one that was behind the link last is the last
 	delivered bool        // the spares were updated after the last switch
+	inspector inspector
 	parser    *parser.Parser
 	validated *revision // the last revision that was valid
 	refused   string    // the name of the last revision that was not
@@ -88,6 +89,20 @@ func (s *store) findCurrent() {
 
 // install validates a revision, and points the link to it. It reports whether that has changed anything.
 func (s *store) install(ctx context.Context, r *revision) (bool, error) {
+	switched, err := s.link(ctx, r)
+	if err == nil {
+		s.inspector.inspect(r, s.current.dir)
+	}
+
+	// The documents may be invalid only because some are missing.
+	if refused, ok := errors.AsType[*RefusedError](err); ok && len(r.submodules) > 0 {
+		refused.Reason += "; " + submodulesAreMissing + countAndList(r.submodules, "submodule")
+	}
+	return switched, err
+}
+
+// link is the part of install for which the daemon waits.
+func (s *store) link(ctx context.Context, r *revision) (bool, error) {
 	s.findCurrent()
 	if s.linked() == r.name && s.current.equals(r) {
 		return false, s.validate(r, s.current.dir)
