@@ -207,3 +207,19 @@ func TestSyntaxErrorComesFirst(t *testing.T) {
 		t.Error(errs)
 	}
 }
+
+func TestValidatePrintsJSONForUnreadableDirectories(t *testing.T) {
+	refused := documents(t, podDocument)
+	if err := os.Symlink("gone", filepath.Join(refused, "b.yaml")); err != nil {
+		t.Fatal(err)
+	}
+
+	for dir, want := range map[string]int{refused: exitInvalid, filepath.Join(refused, "none"): exitRuntime} {
+		code, out, _ := command(t, "validate", "-o", "json", dir)
+
+		var got validation
+		if err := json.Unmarshal([]byte(out), &got); err != nil || code != want || got.Valid || got.Summary.Errors != 1 {
+			t.Errorf("%s: code %d, want %d; %v; output:\n%s", dir, code, want, err, out)
+		}
+	}
+}

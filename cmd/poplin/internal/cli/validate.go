@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"errors"
 	"io"
 
 	"github.com/spf13/cobra"
@@ -40,6 +41,11 @@ func newValidateCommand() *cobra.Command {
 		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			tree, err := readSource(cmd, args[0])
+			if err != nil && output == "json" {
+				unreadable := schema.Diagnostics{{Severity: schema.Error, Width: 1, Message: err.Error()}}
+				none := schema.Counts{ByKind: map[string]int{}, Ignored: map[string]int{}}
+				return errors.Join(err, writeValidation(cmd.OutOrStdout(), none, unreadable, false))
+			}
 			if err != nil {
 				return err
 			}
