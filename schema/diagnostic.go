@@ -41,6 +41,9 @@ type Diagnostic struct {
 	Source   string   `json:"source,omitempty"`  // the line of the file; an excerpt around the column if it is long
 	Skipped  int      `json:"skipped,omitempty"` // characters of the line before Source
 	More     int      `json:"more,omitempty"`    // number of further findings of this severity that are not listed
+
+	// Advisory marks a warning that `poplin validate --strict` accepts, because hosts still get the documents.
+	Advisory bool `json:"advisory,omitempty"`
 }
 
 // Diagnostics is a list of findings, sorted by place. The number of errors and

@@ -75,6 +75,8 @@ var importRules = []importRule{
 	{"cmd/poplin/internal/delivery", []string{"overlay/membership", "overlay/record", "reconciler/view", "cmd/poplin/planner",
 		"cmd/poplin/report", "cmd/poplin/revision", "cmd/poplin/internal/admission/history",
 		"cmd/poplin/internal/delivery/syncstate"}, "the daemon's side of `poplin sync`; it fetches nothing"},
+	{"cmd/poplin/internal/delivery/clone", []string{"schema", "schema/source"},
+		"asks git what hosts will not get; the daemon never imports it"},
 	{"cmd/poplin/internal/delivery/syncstate", nil, "all that the daemon knows of `poplin sync`"},
 	{"cmd/poplin/internal/delivery/gitsync", []string{"schema/...", "overlay/durable", "cmd/poplin/internal/delivery/syncstate",
 		"cmd/poplin/internal/panics"}, "runs without privileges, and fetches; the daemon never imports it"},

@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/delivery/clone"
 	"github.com/poplin-net/poplin/schema"
 	"github.com/poplin-net/poplin/schema/source"
 	"github.com/poplin-net/poplin/schema/text"
@@ -28,6 +29,9 @@ func readTree(c *cobra.Command, dir string) (api.Tree, error) {
 
 	for _, d := range tree.Warnings {
 		printf(c.ErrOrStderr(), "%s\n", d)
+		if d.More > 0 {
+			printf(c.ErrOrStderr(), "... and %s\n", schema.Plural(d.More, "more warning"))
+		}
 	}
 	return api.Tree{Revision: tree.Label(), Digest: tree.Digest, Files: tree.Files}, nil
 }
@@ -35,7 +39,7 @@ func readTree(c *cobra.Command, dir string) (api.Tree, error) {
 // readSource reads the documents below a directory or, if dir is "-", from standard
 // input. An empty directory is no error here: the parser reports what is missing. A
 // directory that source.Read refuses (too large, a link out of it) counts as
-// invalid documents.
+// invalid documents. In a git clone, the warnings include what hosts will not get.
 func readSource(c *cobra.Command, dir string) (source.Tree, error) {
 	if dir == "-" {
 		return readStdin(c.InOrStdin())
@@ -43,6 +47,8 @@ func readSource(c *cobra.Command, dir string) (source.Tree, error) {
 
 	tree, err := source.Read(dir)
 	switch {
+	case err == nil:
+		tree.Warnings = append(tree.Warnings, clone.Warnings(c.Context(), tree)...)
 	case errors.Is(err, source.ErrEmpty):
 		return tree, nil
 	case errors.Is(err, source.ErrRefused):

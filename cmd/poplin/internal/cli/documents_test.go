@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/json"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -220,6 +221,33 @@ func TestValidatePrintsJSONForUnreadableDirectories(t *testing.T) {
 		var got validation
 		if err := json.Unmarshal([]byte(out), &got); err != nil || code != want || got.Valid || got.Summary.Errors != 1 {
 			t.Errorf("%s: code %d, want %d; %v; output:\n%s", dir, code, want, err, out)
+		}
+	}
+}
+
+func TestValidateInAClone(t *testing.T) {
+	const commit = "git add --all; git -c user.name=Ada -c user.email=ada@example.com commit -qm change"
+	t.Setenv("GIT_CONFIG_GLOBAL", os.DevNull)
+
+	for script, test := range map[string]struct {
+		strictCode int
+		want       string
+	}{
+		"touch new.yaml":                         {exitInvalid, "git does not track this file"},
+		"mv sub .sub; ln -s .sub sub; " + commit: {exitDone, "'flux push artifact' skips it"},
+	} {
+		dir := documents(t, podDocument)
+		setup := exec.Command("sh", "-ec", "unset GIT_DIR GIT_INDEX_FILE GIT_WORK_TREE; git init -q; "+commit+"; "+script)
+		setup.Dir = dir
+		if out, err := setup.CombinedOutput(); err != nil {
+			t.Fatalf("%v\n%s", err, out)
+		}
+
+		if code, out, _ := command(t, "validate", dir); code != exitDone || !strings.Contains(out, test.want) {
+			t.Errorf("%s: code %d, output:\n%s", script, code, out)
+		}
+		if code, _, _ := command(t, "validate", "--strict", dir); code != test.strictCode {
+			t.Errorf("%s: code %d with --strict, want %d", script, code, test.strictCode)
 		}
 	}
 }

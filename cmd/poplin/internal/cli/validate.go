@@ -3,6 +3,7 @@ package cli
 import (
 	"errors"
 	"io"
+	"slices"
 
 	"github.com/spf13/cobra"
 
@@ -65,7 +66,8 @@ func validate(out io.Writer, tree source.Tree, asJSON, strict bool) error {
 		diagnostics = append(diagnostics, hostfit.Warnings(config)...)
 	}
 
-	valid := diagnostics.Errors() == 0 && (!strict || diagnostics.Warnings() == 0)
+	failsStrict := func(d schema.Diagnostic) bool { return !d.Advisory }
+	valid := diagnostics.Errors() == 0 && (!strict || !slices.ContainsFunc(diagnostics, failsStrict))
 	var err error
 	if asJSON {
 		err = writeValidation(out, parser.Counts(), diagnostics, valid)

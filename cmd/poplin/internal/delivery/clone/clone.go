@@ -1,0 +1,179 @@
+// Package clone compares a directory in a git work tree with what hosts get from it through `poplin sync`.
+package clone
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"maps"
+	"os"
+	"path"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/poplin-net/poplin/schema"
+	"github.com/poplin-net/poplin/schema/source"
+)
+
+const (
+	// patience limits the time for git. The configuration of a repository can make it wait forever.
+	patience = 10 * time.Second
+	// maxListed limits the warnings with the same message.
+	maxListed = 5
+	// maxLinks is the kernel's limit on symbolic links in one path.
+	maxLinks = 40
+
+	ignoreFile = ".poplinignore"
+)
+
+// The messages.
+const (
+	isSubmodule = "hosts do not get the files of this submodule from git; commit the files themselves, for example with 'git subtree'"
+	isUntracked = "git does not track this file, so hosts do not get it; run 'git add'"
+	isIgnored   = "git ignores this file, so hosts do not get it; run 'git add --force', or list it in " + ignoreFile
+	isInLFS     = "hosts get a pointer of Git LFS from git, not this file; run 'git lfs untrack' and 'git add --renormalize'"
+	isFiltered  = "hosts get this file as git stores it, after the filter %.40q; remove the filter from .gitattributes if it changes the file"
+	isLink      = "hosts get this symbolic link from git, but 'flux push artifact' skips it; with Flux, replace it by its target"
+	leavesTree  = "this symbolic link is absolute or passes outside of the tree, so it leads elsewhere on hosts; " +
+		"make it relative, and keep it inside"
+)
+
+// Warnings returns what a tree has and hosts will not get. A warning is advisory unless hosts that fetch with git read
+// other documents than those of the tree.
+//
+// There are none if git is missing or distrusts the owner of the repository, or if the tree is not delivered by git:
+// it is in no work tree, the repository has no commit, or git tracks nothing in it.
+func Warnings(ctx context.Context, tree source.Tree) schema.Diagnostics {
+	ctx, cancel := context.WithTimeout(ctx, patience)
+	defer cancel()
+
+	repo := repository{dir: tree.Resolved}
+	c := comparison{dir: repo.dir, index: repo.index(ctx), found: make(map[finding]bool), untracked: make(map[string]bool)}
+	if len(c.index) == 0 {
+		return nil
+	}
+
+	documents := make(map[string][]byte)
+	for _, file := range tree.Files {
+		documents[c.follow(file.Path)] = file.Content
+	}
+	c.follow(ignoreFile)
+
+	ignored := repo.ignored(ctx, slices.Collect(maps.Keys(c.untracked)))
+	for name := range c.untracked {
+		if ignored[name] {
+			c.add(name, isIgnored, true)
+		} else {
+			c.add(name, isUntracked, true)
+		}
+	}
+
+	for name, e := range c.index {
+		if e.mode == submoduleMode {
+			c.add(name, isSubmodule, false)
+		}
+	}
+
+	for name, filter := range repo.filters(ctx, slices.Collect(maps.Keys(c.index))) {
+		content, isDocument := documents[name]
+		differs := isDocument && !c.index[name].hasContent(content)
+		if filter == "lfs" {
+			c.add(name, isInLFS, differs)
+		} else if differs { // by the filter, or by an edit that is not staged
+			c.add(name, fmt.Sprintf(isFiltered, filter), false)
+		}
+	}
+	return c.diagnostics()
+}
+
+// comparison collects the differences between a directory and git's index.
+type comparison struct {
+	dir       string
+	index     map[string]entry
+	found     map[finding]bool // whether hosts read other documents because of it
+	untracked map[string]bool
+}
+
+type finding struct{ name, message string }
+
+func (c *comparison) add(name, message string, changesDocuments bool) {
+	f := finding{name, message}
+	c.found[f] = c.found[f] || changesDocuments
+}
+
+// follow resolves the path of a file that hosts need, and checks each symbolic link on the way. It returns the path
+// without links, or "" if there is none in the tree.
+func (c *comparison) follow(name string) string {
+	resolved, link := ".", ""
+	pending := strings.Split(name, "/")
+
+	for links := 0; len(pending) > 0; {
+		next := path.Join(resolved, pending[0])
+		pending = pending[1:]
+		if next == ".." {
+			c.add(link, leavesTree, true)
+			return ""
+		}
+
+		info, err := os.Lstat(filepath.Join(c.dir, next))
+		if err != nil || links > maxLinks {
+			return ""
+		}
+		if c.index[next].mode == submoduleMode {
+			c.add(next, isSubmodule, true)
+			return ""
+		}
+		if info.IsDir() {
+			resolved = next
+			continue
+		}
+
+		_, tracked := c.index[next]
+		if !tracked {
+			c.untracked[next] = true
+		}
+
+		target, err := os.Readlink(filepath.Join(c.dir, next))
+		switch {
+		case err != nil:
+			return next
+		case path.IsAbs(target):
+			c.add(next, leavesTree, true)
+			return ""
+		case tracked:
+			c.add(next, isLink, false)
+		}
+
+		link = next
+		links++
+		pending = append(strings.Split(target, "/"), pending...)
+	}
+	return ""
+}
+
+// diagnostics returns the findings by path. Of those with the same message it lists a few, and counts the others.
+func (c *comparison) diagnostics() schema.Diagnostics {
+	type group struct {
+		message  string
+		advisory bool
+	}
+	byName := func(a, b finding) int { return cmp.Or(cmp.Compare(a.name, b.name), cmp.Compare(a.message, b.message)) }
+
+	var out schema.Diagnostics
+	listed := make(map[group][]int) // indices in out
+	for _, f := range slices.SortedFunc(maps.Keys(c.found), byName) {
+		g := group{f.message, !c.found[f]}
+		if len(listed[g]) == maxListed {
+			out[listed[g][maxListed-1]].More++
+			continue
+		}
+
+		listed[g] = append(listed[g], len(out))
+		out = append(out, schema.Diagnostic{
+			Severity: schema.Warning, File: schema.Printable(f.name), Width: 1, Message: f.message, Advisory: g.advisory,
+		})
+	}
+	return out
+}
