@@ -54,8 +54,8 @@ func timeoutOf(figure time.Duration) time.Duration { return max(timeoutFactor*fi
 //	needs PROGRAM|/DEVICE...       skips the script where one is missing
 //	requires REASON PROGRAM ARG... skips the script where the program fails
 //
-// and the commands of lab_traffic_test.go, lab_connection_test.go, lab_policy_test.go and lab_page_test.go. The
-// variables EXAMPLES, TREES and RELEASES are the paths of examples, testdata/trees
+// and the commands of lab_traffic_test.go, lab_connection_test.go, lab_policy_test.go, lab_page_test.go and
+// reviewed_test.go. The variables EXAMPLES, TREES and RELEASES are the paths of examples, testdata/trees
 // and the fixtures of releases. The
 // condition [long] is true with POPLIN_TEST_LONG=1, and [newest-nft] if
 // POPLIN_TEST_NFT has the path of an nft other than the system's.
@@ -99,6 +99,7 @@ func TestLab(t *testing.T) {
 			"sticks":     sticksCommand,
 			"policies":   policiesCommand,
 			"planned":    plannedCommand,
+			"reviewed":   reviewedCommand,
 			"page":       pageCommand,
 		},
 	})
@@ -153,6 +154,7 @@ func setUpLab(env *testscript.Env) error {
 	setUpConnections(env)
 	env.Values[testingKey{}] = t
 	env.Values[pageKey{}] = new(page)
+	env.Values[reviewLabKey{}] = new(reviewLab)
 	env.Setenv("POPLIN_TEST_NFT", os.Getenv("POPLIN_TEST_NFT"))
 	for name, path := range map[string]string{"EXAMPLES": "../../examples", "TREES": "testdata/trees", "RELEASES": "internal/compat/testdata"} {
 		path, err := filepath.Abs(path)

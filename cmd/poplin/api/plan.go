@@ -1,6 +1,8 @@
 package api
 
 import (
+	"time"
+
 	"github.com/poplin-net/poplin/cmd/poplin/internal/admission/history"
 	"github.com/poplin-net/poplin/cmd/poplin/planner"
 	"github.com/poplin-net/poplin/reconciler"
@@ -12,7 +14,7 @@ import (
 type Plan struct {
 	APIVersion string `json:"apiVersion"`
 	Kind       string `json:"kind"` // Plan
-	Node       string `json:"node"`
+	Node       string `json:"node"` // "" if only two revisions are compared
 	// Revision is the planned revision, From the current one.
 	Revision string `json:"revision"`
 	From     string `json:"from,omitempty"`
@@ -23,7 +25,8 @@ type Plan struct {
 	// HeldBack says why the revision must be acknowledged first.
 	HeldBack string `json:"heldBack,omitempty"`
 	// Rollout says how nodes apply a change in a cluster with spec.rollout: "at once", "on probation" or "forced".
-	// It is "rolled back" if the change has failed its probation, so that nodes wait for an acknowledgement.
+	// A plan against a base has it in every cluster. It is "rolled back" if the change has failed its probation,
+	// so that nodes wait for an acknowledgement.
 	Rollout string `json:"rollout,omitempty"`
 	// Waiting says what the node waits for before it deletes anything. Withheld
 	// counts the operations that are not in the plan for that reason.
@@ -83,6 +86,8 @@ func text(o reconciler.Object) string {
 type State struct {
 	APIVersion string `json:"apiVersion"`
 	Kind       string `json:"kind"` // State
+	// Time is when `poplin state` wrote the file. Releases before 0.3.0 leave it out.
+	Time time.Time `json:"time,omitzero"`
 	// Documents are those that the node follows.
 	Documents Tree           `json:"documents"`
 	Inputs    planner.Inputs `json:"inputs"`

@@ -20,18 +20,25 @@ func (c *comparison) compareAccess(before, after *schema.Config) {
 		}
 	}
 
-	found := access.Compare(
-		access.Revision{Config: before, Addresses: addressesByPod(c.before.View)},
-		access.Revision{Config: after, Addresses: addressesByPod(c.after.View)})
+	first := access.Revision{Config: before, Addresses: addressesByPod(c.before.View)}
+	second := access.Revision{Config: after, Addresses: addressesByPod(c.after.View)}
+	if c.documentsOnly {
+		first.Addresses, second.Addresses = documentedAddresses(before), documentedAddresses(after)
+	}
+	if c.hidesContainers {
+		first.Config, second.Config = access.WithContainers(before, after)
+	}
+
+	found := access.Compare(first, second)
 	for _, k := range changes.Between(before, after) {
 		if k.Kind == "NetworkPolicy" {
-			found = append(access.FindUnmatched(after, slices.Concat(k.Added, k.Changed)), found...)
+			found = append(access.FindUnmatched(second.Config, slices.Concat(k.Added, k.Changed)), found...)
 		}
 	}
 
 	for _, change := range found {
 		level := topology
-		if change.Kind == access.DNS || change.Kind == access.Lost {
+		if change.IsLoss {
 			level = outage
 		}
 		c.found = append(c.found, Consequence{What: change.What, Access: string(change.Kind), Omitted: change.Omitted, importance: level})

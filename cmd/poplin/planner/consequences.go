@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"github.com/poplin-net/poplin/cmd/poplin/internal/admission/changes"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/rollout"
 	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler/services"
 	"github.com/poplin-net/poplin/reconciler/view"
@@ -26,9 +27,21 @@ type Consequence struct {
 	// Access is set for effects of NetworkPolicy: "dns", "lost", "gained", "isolation" or "unmatched".
 	Access string `json:"access,omitempty"`
 	// Omitted is the number of consequences that this one stands for, or 0.
-	Omitted    int `json:"omitted,omitempty"`
+	Omitted int `json:"omitted,omitempty"`
+	// Severity is "" if the daemon is of release 0.2.0 or older.
+	Severity   Severity `json:"severity,omitempty"`
 	importance importance
 }
+
+// Severity says how much attention a Consequence needs.
+type Severity string
+
+// The severities, the worst first.
+const (
+	Harmful Severity = "harmful" // an address, a port, access, a pod or a node goes away
+	Warning Severity = "warning" // traffic takes another path, has fewer endpoints, or is newly allowed
+	Info    Severity = "info"
+)
 
 // importance orders consequences.
 type importance int
@@ -40,24 +53,47 @@ const (
 	other
 )
 
+func (i importance) severity() Severity {
+	switch i {
+	case outage:
+		return Harmful
+	case other:
+		return Info
+	}
+	return Warning
+}
+
 // comparison collects the consequences of a change.
 type comparison struct {
 	before, after Result
-	found         []Consequence
+	// documentsOnly says that no node has computed the results; see CompareDocuments. hidesContainers
+	// says that the cluster then has containers, which the results lack.
+	documentsOnly, hidesContainers bool
+	found                          []Consequence
 }
 
 // Consequences compares the cluster before and after a change, as seen from one
 // node. The most important consequences come first.
 func Consequences(oldConfig, newConfig *schema.Config, before, after Result) []Consequence {
 	c := comparison{before: before, after: after}
-	c.compareAccess(oldConfig, newConfig)
+	return c.compare(oldConfig, newConfig)
+}
+
+func (c *comparison) compare(before, after *schema.Config) []Consequence {
+	c.compareAccess(before, after)
 	c.compareFrontends()
-	c.compareHostPorts(newConfig)
-	c.compareNodes(oldConfig, newConfig, c.compareEndpoints())
-	c.compareTargets(oldConfig, newConfig)
-	c.compareCluster(oldConfig.Cluster, newConfig.Cluster)
-	c.comparePodAddresses()
-	c.addDocuments(changedDocuments(oldConfig, newConfig))
+	c.compareServices(before, after)
+	c.compareHostPorts(before, after)
+	c.compareNodes(before, after, c.compareEndpoints())
+	c.compareTargets(before, after)
+	c.compareCluster(before.Cluster, after.Cluster)
+	c.comparePodAddresses(before, after)
+	c.addDocuments(changedDocuments(before, after))
+	c.listAddresses()
+
+	for i, found := range c.found {
+		c.found[i].Severity = found.importance.severity()
+	}
 	slices.SortStableFunc(c.found, func(a, b Consequence) int { return cmp.Compare(a.importance, b.importance) })
 	return c.found
 }
@@ -86,69 +122,10 @@ func (c *comparison) addDocuments(kinds []changes.Kind) {
 
 	add("Service", outage)
 	add("Subnet", topology)
-	add("Pod", degraded)
+	add("Pod", outage)
 	add("EndpointSlice", degraded)
 	add("NetworkPolicy", topology)
 	add("Namespace", other)
-}
-
-// frontend is a frontend with its service.
-type frontend struct {
-	services.Frontend
-	service string
-}
-
-// indexFrontends returns the frontends by address, and the names of the services.
-func indexFrontends(r Result) (frontends map[string]frontend, names map[string]bool) {
-	frontends, names = map[string]frontend{}, map[string]bool{}
-	for _, s := range r.Services {
-		name := s.Document.Meta.Name.String()
-		names[name] = true
-		for _, f := range s.Frontends {
-			frontends[frontendText(f)] = frontend{f, name}
-		}
-	}
-	return frontends, names
-}
-
-// frontendText returns the address of a frontend. For a node port it returns only
-// the port, which is the same for IPv4 and IPv6.
-func frontendText(f services.Frontend) string {
-	text := netip.AddrPortFrom(f.Address, f.Port).String()
-	if f.Kind == services.NodePort {
-		text = fmt.Sprintf("node port %d", f.Port)
-	}
-	if f.Protocol != schema.TCP {
-		text += "/" + f.Protocol.String()
-	}
-	return text
-}
-
-// compareFrontends finds addresses that no longer answer, or lead to another
-// service.
-func (c *comparison) compareFrontends() {
-	before, _ := indexFrontends(c.before)
-	after, kept := indexFrontends(c.after)
-	for _, address := range slices.Sorted(maps.Keys(before)) {
-		was, now := before[address], after[address]
-		switch {
-		case now.service == "" && kept[was.service]:
-			c.add(outage, "%s no longer answers on %s", was.service, address)
-		case now.service == "": // the service was removed, which addDocuments reports
-		case now.service != was.service:
-			c.add(outage, "%s now leads to %s", address, now.service)
-		case now.NoLocalEndpoints && !was.NoLocalEndpoints:
-			c.add(outage, "%s drops connections from %s, where %s has no endpoint", address, c.after.Host.Node, now.service)
-		case now.dropsExternal() && !was.dropsExternal():
-			c.add(outage, "%s drops external connections on %s, where %s has no endpoint", address, c.after.Host.Node, now.service)
-		}
-	}
-}
-
-// dropsExternal reports whether connections of external clients are dropped only
-// because all endpoints are on other nodes.
-func (f frontend) dropsExternal() bool {
-	return f.ExternalLocal && len(f.Local) == 0 && len(f.Endpoints) > 0
 }
 
 // compareEndpoints finds services whose number of endpoints changes. It returns
@@ -158,6 +135,8 @@ func (c *comparison) compareEndpoints() []*services.Service {
 	for _, s := range c.after.Services {
 		after[s.Document.Meta.Name] = s
 	}
+	endpoints := either(c.hidesContainers, "documented endpoints", "endpoints")
+
 	var losing []*services.Service
 	for _, s := range c.before.Services {
 		name := s.Document.Meta.Name
@@ -168,11 +147,11 @@ func (c *comparison) compareEndpoints() []*services.Service {
 		now, _ := after[name].Counts()
 		switch {
 		case now == 0 && was > 0:
-			c.add(outage, "%s loses all its endpoints", name)
+			c.add(outage, "%s loses all its %s", name, endpoints)
 		case now < was:
-			c.add(degraded, "%s has %d endpoints instead of %d", name, now, was)
+			c.add(degraded, "%s has %d %s instead of %d", name, now, endpoints, was)
 		case now > was:
-			c.add(other, "%s has %d endpoints instead of %d", name, now, was)
+			c.add(other, "%s has %d %s instead of %d", name, now, endpoints, was)
 		}
 		if now < was {
 			losing = append(losing, s)
@@ -180,6 +159,9 @@ func (c *comparison) compareEndpoints() []*services.Service {
 		delete(after, name)
 	}
 	for _, s := range c.after.Services {
+		if c.hidesContainers && len(s.Document.Selector) > 0 {
+			continue
+		}
 		if now, _ := s.Counts(); now == 0 && after[s.Document.Meta.Name] != nil && s.Document.Type != schema.ExternalName {
 			c.add(degraded, "%s is new and has no endpoints", s.Document.Meta.Name)
 		}
@@ -192,7 +174,7 @@ func (c *comparison) compareEndpoints() []*services.Service {
 func (c *comparison) compareNodes(before, after *schema.Config, losing []*services.Service) {
 	d := changes.Nodes(before, after)
 	for _, name := range c.leavingNodes(before, after) {
-		leaving := Consequence{What: name + " leaves", importance: topology}
+		leaving := Consequence{What: name + " leaves", importance: outage}
 		for _, s := range losing {
 			if c.hadEndpointOn(s, name) {
 				leaving.Names = append(leaving.Names, s.Document.Meta.Name.String())
@@ -207,6 +189,7 @@ func (c *comparison) compareNodes(before, after *schema.Config, losing []*servic
 		}
 		c.found = append(c.found, leaving)
 	}
+	c.compareTrust(before, after)
 	d.Changed = slices.DeleteFunc(d.Changed, func(name string) bool {
 		was, now := UnderlayAddresses(before.Node(name)), UnderlayAddresses(after.Node(name))
 		moves := !slices.Equal(was, now)
@@ -226,14 +209,59 @@ func (c *comparison) compareNodes(before, after *schema.Config, losing []*servic
 	}
 	c.addNames(topology, "Nodes: %d added", d.Added)
 	c.addNames(topology, "Nodes: %d changed", d.Changed)
-	for _, p := range c.before.View.Peers {
-		if now := c.after.View.Peer(p.Name); now != nil && len(now.Subnets) == 0 && len(p.Subnets) > 0 {
-			c.add(topology, "%s loses its subnets %v", p.Name, p.Subnets)
+	c.compareSubnets(before, after)
+}
+
+// compareTrust finds the nodes and keys that a revision revokes.
+func (c *comparison) compareTrust(before, after *schema.Config) {
+	const final = "at once, and no rollback undoes that"
+
+	revoked := rollout.Revoked(before, after)
+	for _, name := range slices.Sorted(maps.Keys(revoked)) {
+		switch {
+		case revoked[name].Removed:
+			c.add(outage, "%s is revoked: other nodes refuse its gossip and packets %s", name, final)
+		case before.Node(name).PublicKey != "":
+			c.add(outage, "the WireGuard key of %s is revoked: other nodes refuse it %s", name, final)
+		default:
+			c.add(topology, "every WireGuard key of %s but that of its document is revoked %s", name, final)
 		}
 	}
-	if own := c.before.View.Self; len(own.Subnets) > 0 && len(c.after.View.Self.Subnets) == 0 {
-		c.add(topology, "%s loses its subnets %v", own.Name, own.Subnets)
+}
+
+// compareSubnets finds the nodes that stay, but lose all their subnets or a pinned one.
+func (c *comparison) compareSubnets(before, after *schema.Config) {
+	reported := map[string]bool{}
+	compare := func(node string, was, now []netip.Prefix) {
+		if reported[node] = len(was) > 0 && len(now) == 0; reported[node] {
+			c.add(outage, "%s loses its subnets %v", node, was)
+		}
 	}
+
+	for _, p := range c.before.View.Peers {
+		if now := c.after.View.Peer(p.Name); now != nil {
+			compare(p.Name, p.Subnets, now.Subnets)
+		}
+	}
+	compare(c.before.View.Self.Name, c.before.View.Self.Subnets, c.after.View.Self.Subnets)
+
+	pinned := pinnedSubnets(after)
+	for _, s := range before.Subnets {
+		if s.Node != "" && isMember(after, s.Node) && !reported[s.Node] && !covers(pinned[s.Node], s.CIDRs) {
+			c.add(outage, "%s no longer has the subnet %s, so pods there get other addresses", s.Node, listText(s.CIDRs))
+		}
+	}
+}
+
+// pinnedSubnets returns the subnets that the documents give to each node.
+func pinnedSubnets(c *schema.Config) map[string][]netip.Prefix {
+	out := map[string][]netip.Prefix{}
+	for _, s := range c.Subnets {
+		if s.Node != "" {
+			out[s.Node] = append(out[s.Node], s.CIDRs...)
+		}
+	}
+	return out
 }
 
 // leavingNodes returns the nodes that are members before the change only. Without
@@ -263,8 +291,20 @@ func (c *comparison) hadEndpointOn(s *services.Service, node string) bool {
 	}) || slices.ContainsFunc(s.Headless, func(e services.HeadlessEndpoint) bool { return isThere(e.Address) })
 }
 
-// comparePodAddresses finds pods that get another address.
-func (c *comparison) comparePodAddresses() {
+// comparePodAddresses finds pods that get another address. Clients may depend on a static one.
+func (c *comparison) comparePodAddresses(oldConfig, newConfig *schema.Config) {
+	for was, now := range changes.Pairs(oldConfig.Pods, newConfig.Pods, func(p *schema.Pod) schema.Name { return p.Meta.Name }) {
+		if was == nil || now == nil || was.Engine != "" || len(now.StaticIPs) == 0 && was.NodeName == now.NodeName && !now.HostNetwork {
+			continue // a pod keeps an address that is no longer static
+		}
+
+		for _, a := range was.StaticIPs {
+			if !slices.Contains(now.StaticIPs, a) {
+				c.add(outage, "pod %s no longer has the address %s", was.Meta.Name, a)
+			}
+		}
+	}
+
 	before := podAddresses(c.before.View)
 	var names []string
 	for name, now := range podAddresses(c.after.View) {

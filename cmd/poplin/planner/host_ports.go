@@ -1,6 +1,7 @@
 package planner
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 
@@ -15,34 +16,58 @@ func CheckHostPorts(c *schema.Config, node string, pod schema.Name, ports []sche
 	return services.CheckHostPorts(c, node, pod, ports)
 }
 
-// compareHostPorts finds host ports of this node that no longer answer, or lead to another pod.
-func (c *comparison) compareHostPorts(next *schema.Config) {
-	before, after := hostPortOwners(c.before), hostPortOwners(c.after)
-	for _, port := range slices.Sorted(maps.Keys(before)) {
+// hostPort is a host port of a node.
+type hostPort struct{ node, port string }
+
+// compareHostPorts finds host ports that appear, no longer answer, or lead to another pod.
+func (c *comparison) compareHostPorts(oldConfig, newConfig *schema.Config) {
+	before, after := hostPortOwners(oldConfig, c.before), hostPortOwners(newConfig, c.after)
+	order := func(a, b hostPort) int { return cmp.Or(cmp.Compare(a.node, b.node), cmp.Compare(a.port, b.port)) }
+	text := func(h hostPort) string { return h.port + either(h.node == c.after.Host.Node, "", " of "+h.node) }
+
+	for _, port := range slices.SortedFunc(maps.Keys(before), order) {
 		was, now := before[port], after[port]
-		_, kept := slices.BinarySearchFunc(next.Pods, was, comparePods)
+		_, kept := slices.BinarySearchFunc(newConfig.Pods, was, comparePods)
 
 		switch {
 		case now == nil && kept:
-			c.add(outage, "pod %s no longer answers on %s", was.Meta.Name, port)
+			c.add(outage, "pod %s no longer answers on %s", was.Meta.Name, text(port))
 		case now == nil:
-			c.add(outage, "%s of %s no longer answers: pod %s is gone", port, c.before.Host.Node, was.Meta.Name)
+			c.add(outage, "%s of %s no longer answers: pod %s is gone", port.port, port.node, was.Meta.Name)
 		case now.Meta.Name != was.Meta.Name:
-			c.add(outage, "%s now leads to pod %s", port, now.Meta.Name)
+			c.add(outage, "%s now leads to pod %s", text(port), now.Meta.Name)
+		}
+	}
+
+	for _, port := range slices.SortedFunc(maps.Keys(after), order) {
+		if before[port] == nil {
+			c.add(other, "pod %s now answers on %s", after[port].Meta.Name, text(port))
 		}
 	}
 }
 
-// hostPortOwners returns the pods of this node by their host ports.
-func hostPortOwners(r Result) map[string]*schema.Pod {
-	out := map[string]*schema.Pod{}
+// hostPortOwners returns the pods by their host ports: those that this node has published, and those in
+// the documents of other nodes' pods.
+func hostPortOwners(c *schema.Config, r Result) map[hostPort]*schema.Pod {
+	out := map[hostPort]*schema.Pod{}
+	add := func(pod *schema.Pod, port schema.HostPort) {
+		if !port.HasAddress() {
+			port = schema.HostPort{Port: port.Port, Protocol: port.Protocol}
+		}
+		out[hostPort{pod.NodeName, "host port " + port.String()}] = pod
+	}
+
 	for _, h := range r.HostPorts {
 		for _, f := range h.Frontends {
-			port := schema.HostPort{Port: f.Port, Protocol: f.Protocol}
-			if f.Kind != services.NodePort {
-				port.Address = f.Address
+			add(h.Pod, schema.HostPort{Address: f.Address, Port: f.Port, Protocol: f.Protocol})
+		}
+	}
+
+	for _, pod := range c.Pods {
+		if pod.NodeName != r.Host.Node {
+			for _, port := range pod.HostPorts {
+				add(pod, port)
 			}
-			out["host port "+port.String()] = h.Pod
 		}
 	}
 	return out

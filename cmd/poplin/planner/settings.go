@@ -27,6 +27,10 @@ func (c *comparison) compareCluster(before, after *schema.Cluster) {
 		if s.value == old[i].value || followsBackend(s.name, before.Overlay, after.Overlay) {
 			continue
 		}
+		if takesAway(s.name, before, after) {
+			s.importance = outage
+		}
+
 		c.found = append(c.found, Consequence{
 			What:    fmt.Sprintf("%s: %s → %s: %s", s.name, old[i].value, s.value, s.effect),
 			Setting: s.name, Before: old[i].value, After: s.value, importance: s.importance,
@@ -37,6 +41,39 @@ func (c *comparison) compareCluster(before, after *schema.Cluster) {
 	if len(c.found) == found && !sameMetadata {
 		c.add(other, "labels or annotations of the Cluster change, without an effect on the network")
 	}
+}
+
+// takesAway reports whether the change of a setting ends connections by itself. What becomes of services
+// and policies has consequences of its own.
+func takesAway(name string, before, after *schema.Cluster) bool {
+	switch name {
+	case "overlay.backend":
+		return after.Overlay.Backend == schema.BackendNone
+	case "dns.enabled":
+		return !after.DNS.Enabled
+	case "dns.domain":
+		return before.DNS.Enabled
+	case "dns.allowFrom":
+		return before.DNS.Enabled && !covers(after.DNS.AllowFrom, before.DNS.AllowFrom)
+	case "masquerade.enabled":
+		return !after.Masquerade.Enabled
+	case "nodePortAddresses":
+		was, now := before.NodePortAddresses, after.NodePortAddresses
+		return !now.All && (was.All || was.Primary && !now.Primary || !covers(now.CIDRs, was.CIDRs))
+	case "localhostNodePorts":
+		return !after.LocalhostNodePorts
+	case "clientCIDRs":
+		return !covers(after.ClientCIDRs, before.ClientCIDRs)
+	case "guardedLinks":
+		return after.GuardedLinks == schema.GuardUplinks
+	case "metadataAccess":
+		return !after.MetadataAccess
+	case "runtimePods":
+		return slices.ContainsFunc(before.RuntimePods, func(engine string) bool { return !slices.Contains(after.RuntimePods, engine) })
+	case "dockerBridge":
+		return slices.Contains(before.RuntimePods, schema.Docker)
+	}
+	return false
 }
 
 // followsBackend reports whether a setting changes only because its default depends on the backend.

@@ -1,6 +1,7 @@
 package planner
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -9,50 +10,73 @@ import (
 	"github.com/poplin-net/poplin/schema"
 )
 
-// compareTargets finds services whose changed selector or targetPort leads to no pod. The number of
+// compareTargets finds services whose selector or targetPort no longer leads to a pod. The number of
 // endpoints does not show that if the pods are not ready, or if the port is a number.
 func (c *comparison) compareTargets(before, after *schema.Config) {
-	old := make(map[schema.Name]*schema.Service, len(before.Services))
-	for _, s := range before.Services {
-		old[s.Meta.Name] = s
-	}
 	oldPods, newPods := podSelector{pods: before.Pods}, podSelector{pods: after.Pods}
+	samePods := slices.Equal(before.Pods, after.Pods)
 
-	for _, s := range after.Services {
-		was := old[s.Meta.Name]
-		if was == nil || len(s.Selector) == 0 || s.Type == schema.ExternalName {
-			continue
-		}
-
+	for was, s := range keptServices(before, after) {
 		sameSelector := maps.Equal(was.Selector, s.Selector)
-		if sameSelector && slices.EqualFunc(was.Ports, s.Ports, sameTarget) {
+		unchanged := samePods && sameSelector && slices.EqualFunc(was.Ports, s.Ports, sameTarget)
+		if unchanged || len(s.Selector) == 0 || s.Type == schema.ExternalName {
 			continue
 		}
 
 		selected := newPods.selectFor(s)
-		if len(selected) == 0 && !sameSelector {
+		switch {
+		case len(selected) > 0:
+		case c.hidesContainers:
+			c.compareUnknownTargets(was, s)
+			continue
+		case !sameSelector:
 			c.add(outage, "%s has no endpoints: its new selector %s matches no pod", s.Meta.Name, selectorText(s.Selector))
-		}
-		if len(selected) == 0 {
+			continue
+		default:
 			continue
 		}
 
 		for _, port := range s.Ports {
 			isNew := !slices.ContainsFunc(was.Ports, func(p schema.ServicePort) bool { return sameTarget(p, port) })
 			if !declares(selected, port) && (isNew || declares(oldPods.selectFor(was), port)) {
-				c.addMissingTarget(s, port)
+				c.addMissingTarget(s, port, hasPort(was, port))
 			}
 		}
 	}
 }
 
-func (c *comparison) addMissingTarget(s *schema.Service, port schema.ServicePort) {
+// compareUnknownTargets describes the changes of a service that can only select containers, which are not known.
+func (c *comparison) compareUnknownTargets(was, s *schema.Service) {
+	if !maps.Equal(was.Selector, s.Selector) {
+		c.add(topology, "%s has endpoints only if containers match its new selector %s", s.Meta.Name, selectorText(s.Selector))
+	}
+
+	for _, port := range s.Ports {
+		if hasPort(was, port) && !slices.ContainsFunc(was.Ports, func(p schema.ServicePort) bool { return sameTarget(p, port) }) {
+			target := cmp.Or(port.Target.Name, fmt.Sprintf("%d/%s", port.Target.Number, port.Protocol))
+			c.add(topology, "%s now sends port %d to %s, on which its containers must listen", s.Meta.Name, port.Port, target)
+		}
+	}
+}
+
+// hasPort reports whether a service answers on the number of a port.
+func hasPort(s *schema.Service, port schema.ServicePort) bool {
+	return slices.ContainsFunc(s.Ports, func(p schema.ServicePort) bool { return p.Port == port.Port && p.Protocol == port.Protocol })
+}
+
+// addMissingTarget reports a port without endpoints. A new port takes nothing away.
+func (c *comparison) addMissingTarget(s *schema.Service, port schema.ServicePort, existed bool) {
+	level := degraded
+	if existed {
+		level = outage
+	}
+
 	if port.Target.Number == 0 {
-		c.add(outage, "%s has no endpoints for port %d: no selected pod has a %s port named %s",
+		c.add(level, "%s has no endpoints for port %d: no selected pod has a %s port named %s",
 			s.Meta.Name, port.Port, port.Protocol, port.Target.Name)
 		return
 	}
-	c.add(outage, "%s sends port %d to %d/%s, which no selected pod declares", s.Meta.Name, port.Port, port.Target.Number, port.Protocol)
+	c.add(level, "%s sends port %d to %d/%s, which no selected pod declares", s.Meta.Name, port.Port, port.Target.Number, port.Protocol)
 }
 
 func sameTarget(a, b schema.ServicePort) bool {

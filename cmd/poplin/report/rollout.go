@@ -131,9 +131,14 @@ func AddSync(s *api.Status, agent *syncstate.Status, now time.Time) {
 	}
 
 	for _, w := range agent.Warnings {
-		if w.Code == syncstate.Incomplete || w.Code == syncstate.Unencrypted { // the file is untrusted
+		switch w.Code { // the file is untrusted, so it cannot name other problems
+		case syncstate.Incomplete:
 			problems = append(problems, view.Problem{
-				Code: record.ProblemCode(w.Code), Subject: "documents", What: w.What, Remedy: w.Remedy,
+				Code: "sync-incomplete", Subject: "documents", What: w.What, Remedy: w.Remedy,
+			}.WithSeverity())
+		case syncstate.Unencrypted:
+			problems = append(problems, view.Problem{
+				Code: "sync-unencrypted", Subject: "documents", What: w.What, Remedy: w.Remedy,
 			}.WithSeverity())
 		}
 	}

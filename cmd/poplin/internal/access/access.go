@@ -1,11 +1,12 @@
 // Package access says in words who gains and who loses access when NetworkPolicy documents, labels or
 // the mode change. It is pure.
 //
-//	ends.go    groups the pods and addresses that no policy tells apart
-//	table.go   computes what one revision allows between these groups
-//	access.go  compares two tables
-//	words.go   names groups and ports
-//	typos.go   finds selectors that match nothing
+//	ends.go        groups the pods and addresses that no policy tells apart
+//	table.go       computes what one revision allows between these groups
+//	access.go      compares two tables
+//	words.go       names groups and ports
+//	typos.go       finds selectors that match nothing
+//	containers.go  derives the kinds of containers from the documents, for a plan without a node
 package access
 
 import (
@@ -44,6 +45,8 @@ type Change struct {
 	What string
 	// Omitted is the number of sentences that this one stands for, or 0.
 	Omitted int
+	// IsLoss says that connections which work now will fail.
+	IsLoss bool
 }
 
 const (
@@ -78,7 +81,7 @@ func Compare(before, after Revision) []Change {
 	if len(c.groups)*len(c.list) > maxPairs {
 		what := fmt.Sprintf("who gains or loses access is not known: the policies tell too many groups of pods (%d) and "+
 			"of addresses (%d) apart", len(c.groups), len(c.list)-len(c.groups))
-		return slices.Concat(out, []Change{{Kind: Lost, What: what}}, c.compareIsolation())
+		return slices.Concat(out, []Change{{Kind: Lost, What: what, IsLoss: !c.audit}}, c.compareIsolation())
 	}
 
 	lost, gained := c.comparePairs()
@@ -134,6 +137,7 @@ func (c *comparison) compareDNS() []Change {
 	var out []Change
 	if len(lost) > 0 {
 		out = append(out, c.sentence(DNS, "%s can no longer reach the cluster's DNS"+remedy, c.podNames(lost)))
+		out[0].IsLoss = !c.audit
 	}
 	if len(lacking) > 0 {
 		out = append(out, c.sentence(DNS, "%s cannot reach the cluster's DNS"+remedy, c.podNames(lacking)))
@@ -324,7 +328,8 @@ func (c *comparison) describe(kind Kind, merged []*difference) []Change {
 		out = append(out, c.describePair(kind, d))
 	}
 	if n := len(list) - maxSentences; n > 0 {
-		out = append(out, Change{Kind: kind, What: fmt.Sprintf("access is %s in %d more cases", kind, n), Omitted: n})
+		what := fmt.Sprintf("access is %s in %d more cases", kind, n)
+		out = append(out, Change{Kind: kind, What: what, Omitted: n, IsLoss: kind == Lost && !c.audit})
 	}
 	return out
 }

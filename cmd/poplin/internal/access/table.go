@@ -94,15 +94,25 @@ type table struct {
 	rows      [2][][]portsID               // by direction, group and peer; computed when needed
 	shared    map[string][]portsID         // rows by what they depend on
 	peers     map[*schema.PolicyRule][]match
+
+	all     []int               // the numbers of the ends
+	byLabel map[[2]string][]int // ends by key and value; halves the time for 1,000 policies in BenchmarkPlanBase
 }
 
 func newTable(rules *policy.Rules, e *ends, ports *portSets, stateOf func(*end) state) *table {
 	t := &table{
 		rules: rules, ports: ports, resolvers: e.resolvers,
-		shared: map[string][]portsID{}, peers: map[*schema.PolicyRule][]match{},
+		shared: map[string][]portsID{}, peers: map[*schema.PolicyRule][]match{}, byLabel: map[[2]string][]int{},
 	}
-	for _, end := range e.list {
-		t.states = append(t.states, stateOf(end))
+	for i, end := range e.list {
+		s := stateOf(end)
+		t.states, t.all = append(t.states, s), append(t.all, i)
+
+		if s.pod != nil {
+			for key, value := range s.pod.Labels {
+				t.byLabel[[2]string{key, value}] = append(t.byLabel[[2]string{key, value}], i)
+			}
+		}
 	}
 
 	for _, d := range policy.Directions() {
@@ -188,7 +198,8 @@ func (t *table) peersOf(d policy.Direction, p *schema.NetworkPolicy, rule *schem
 	}
 
 	hasPorts := d == policy.Egress && slices.ContainsFunc(rule.Ports, func(p schema.PolicyPort) bool { return p.Name != "" })
-	for i, s := range t.states {
+	for _, i := range t.candidates(rule) {
+		s := t.states[i]
 		admits := func(a netip.Addr) bool { return t.rules.Admits(p, rule, policy.End{Pod: s.pod, Address: a}) }
 		if !slices.ContainsFunc(s.addresses, admits) {
 			continue
@@ -203,6 +214,32 @@ func (t *table) peersOf(d policy.Direction, p *schema.NetworkPolicy, rule *schem
 
 	t.peers[rule] = list
 	return list
+}
+
+// candidates returns the ends that a rule may match. If each of its peers asks for a label, only those with one of these can.
+func (t *table) candidates(rule *schema.PolicyRule) (ends []int) {
+	if len(rule.Peers) == 0 {
+		return t.all
+	}
+
+	for _, peer := range rule.Peers {
+		if peer.Pods == nil {
+			return t.all
+		}
+
+		i := slices.IndexFunc(*peer.Pods, func(r schema.LabelRequirement) bool { return r.Operator == schema.LabelIn })
+		if i < 0 {
+			return t.all
+		}
+
+		requirement := (*peer.Pods)[i]
+		for _, value := range requirement.Values {
+			ends = append(ends, t.byLabel[[2]string{requirement.Key, value}]...)
+		}
+	}
+
+	slices.Sort(ends)
+	return slices.Compact(ends)
 }
 
 // known returns the pod, unless its labels and the names of its ports are still to come.

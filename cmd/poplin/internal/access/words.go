@@ -21,7 +21,7 @@ func (c *comparison) sentence(kind Kind, format string, args ...any) Change {
 	if c.audit {
 		format = "once enforced, " + format
 	}
-	return Change{Kind: kind, What: fmt.Sprintf(format, args...)}
+	return Change{Kind: kind, What: fmt.Sprintf(format, args...), IsLoss: kind == Lost && !c.audit}
 }
 
 // describePair returns a sentence such as "shop/web can no longer reach shop/db:5432".

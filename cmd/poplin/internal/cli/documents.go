@@ -26,14 +26,18 @@ func readTree(c *cobra.Command, dir string) (api.Tree, error) {
 	if err != nil {
 		return api.Tree{}, err
 	}
+	return withoutWarnings(c, tree), nil
+}
 
+// withoutWarnings prints the warnings of a tree, and returns its documents.
+func withoutWarnings(c *cobra.Command, tree source.Tree) api.Tree {
 	for _, d := range tree.Warnings {
 		printf(c.ErrOrStderr(), "%s\n", d)
 		if d.More > 0 {
 			printf(c.ErrOrStderr(), "... and %s\n", schema.Plural(d.More, "more warning"))
 		}
 	}
-	return api.Tree{Revision: tree.Label(), Digest: tree.Digest, Files: tree.Files}, nil
+	return api.Tree{Revision: tree.Label(), Digest: tree.Digest, Files: tree.Files}
 }
 
 // readSource reads the documents below a directory or, if dir is "-", from standard

@@ -5,29 +5,37 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
+	"os"
+	"slices"
+	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
 	"github.com/poplin-net/poplin/cmd/poplin/daemon"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/review"
+	"github.com/poplin-net/poplin/cmd/poplin/planner"
 	"github.com/poplin-net/poplin/schema"
+	"github.com/poplin-net/poplin/schema/parser"
 )
 
-func newPlanCommand(program Options) *cobra.Command {
-	host := hostFlags{program: program}
-	var output, stateFile string
-	var verbose, code bool
-	c := &cobra.Command{
-		Use:     "plan [DIR]",
-		Aliases: []string{"diff"},
-		Short:   "Show what the documents would change",
-		Long: `Show what would change if all nodes followed the documents in DIR: first the
+const planUsage = `Show what would change if all nodes followed the documents in DIR: first the
 consequences for the cluster, then the changes on this host. Nothing is changed.
 
 Without DIR, the documents are those in the directory of the daemon. If the
 daemon is not running, the kernel and the state directory are read directly.
 With --state, the plan is for the host on which 'poplin state' wrote that file.
 ` + stdinUsage + `
+
+With --base, DIR is compared with another directory, or with a commit of its
+repository. That needs no node and no privileges, and shows the consequences.
+--state then adds the containers of the cluster, and one host.
+
+Each consequence has a severity:
+  harmful  an address, a port, access, a pod or a node goes away
+  warning  traffic takes another path, has fewer endpoints, or is newly allowed
+  info     anything else
 
 Each change on this host has a cause:
   config      the documents changed
@@ -38,80 +46,231 @@ Each change on this host has a cause:
   start       the daemon has just started
 
 The exit code is 1 if anything would change, and 3 if nodes would reject the
-documents.`,
+documents. With --fail-on, it is 1 only if a consequence has that severity or a
+worse one, or if nodes would not apply the revision.`
+
+// planCommand has the flags and the argument of plan.
+type planCommand struct {
+	host                            hostFlags
+	output, stateFile, base, failOn string
+	verbose, exitCode               bool
+
+	dir  string
+	node string // "" unless --node is given
+}
+
+func newPlanCommand(program Options) *cobra.Command {
+	p := planCommand{host: hostFlags{program: program}, output: "text", failOn: "any"}
+	c := &cobra.Command{
+		Use:     "plan [DIR]",
+		Aliases: []string{"diff"},
+		Short:   "Show what the documents would change",
+		Long:    planUsage,
 		Example: `  poplin plan
   poplin plan ~/checkout -v
-  poplin plan --state node-2.json ~/checkout     # for another host`,
+  poplin plan --state node-2.json ~/checkout     # for another host
+  poplin plan --base origin/main --fail-on harmful -o markdown .`,
 		Args: cobra.MaximumNArgs(1),
-		RunE: func(c *cobra.Command, args []string) error {
-			dir := ""
-			if len(args) == 1 {
-				dir = args[0]
-			}
-			node := ""
-			if c.Flags().Changed("node") {
-				node = host.Node
-			}
-			plan, err := makePlan(c, &host, dir, stateFile, node)
-			if err != nil {
-				return planError(c.OutOrStdout(), err)
-			}
-			if output == "json" {
-				err = writeJSON(c.OutOrStdout(), plan)
-			} else {
-				err = writePlan(c.OutOrStdout(), plan, verbose)
-			}
-			if err == nil && code && !plan.InSync() {
-				return exitSilently(exitDifferences)
-			}
-			return withCode(exitRuntime, err)
-		},
+		RunE: p.run,
 	}
-	host.register(c.Flags())
-	outputFlag(c, &output)
-	c.Flags().StringVar(&stateFile, "state", "", "plan for the host whose state is in this file (written by 'poplin state')")
-	c.Flags().BoolVarP(&verbose, "verbose", "v", false, "list every consequence and object")
-	c.Flags().BoolVar(&code, "exit-code", true, "exit with code 1 if there are changes")
+
+	flags := c.Flags()
+	p.host.register(flags)
+	flags.VarP(&choice{&p.output, "text", []string{"text", "json", "markdown"}}, "output", "o", "output format: text, json or markdown")
+	flags.StringVar(&p.stateFile, "state", "", "plan for the host whose state is in this file (written by 'poplin state')")
+	flags.StringVar(&p.base, "base", "", "compare with this commit or directory, instead of with a host")
+	flags.BoolVarP(&p.verbose, "verbose", "v", false, "list every consequence and object")
+	flags.BoolVar(&p.exitCode, "exit-code", true, "exit with code 1 if there are changes")
+	flags.Var(&choice{&p.failOn, "any", []string{"any", string(planner.Warning), string(planner.Harmful)}}, "fail-on",
+		"changes that give exit code 1: any, warning or harmful")
 	return c
 }
 
-// makePlan plans from the state file, else by the daemon, else locally.
-func makePlan(c *cobra.Command, host *hostFlags, dir, stateFile, node string) (api.Plan, error) {
-	if stateFile != "" {
-		state, err := readState(stateFile)
-		if err != nil {
-			return api.Plan{}, err
-		}
-		tree, err := readTree(c, cmp.Or(dir, host.ConfigDir))
-		if err != nil {
-			return api.Plan{}, err
-		}
-		return daemon.PlanOffline(state, tree, node)
+func (p *planCommand) run(c *cobra.Command, args []string) error {
+	if len(args) == 1 {
+		p.dir = args[0]
 	}
-	var tree *api.Tree
-	if dir != "" {
-		read, err := readTree(c, dir)
-		if err != nil {
-			return api.Plan{}, err
-		}
-		tree = &read
+	if c.Flags().Changed("node") {
+		p.node = p.host.Node
 	}
-	plan, err := api.NewClient(host.RunDir).Plan(c.Context(), tree)
-	if !errors.Is(err, api.ErrUnreachable) {
+	if c.Flags().Changed("base") && (p.base == "" || p.dir == "") {
+		return errors.New("--base needs a commit or a directory, and DIR, as in `poplin plan --base origin/main .`")
+	}
+
+	out := c.OutOrStdout()
+	plan, err := p.plan(c)
+	if invalid, ok := errors.AsType[*api.InvalidError](err); ok && p.output == "markdown" {
+		writeInvalidMarkdown(out, invalid.Diagnostics, p.verbose)
+		return planError(io.Discard, err)
+	}
+	if err != nil {
+		return planError(out, err)
+	}
+
+	switch {
+	case p.output == "json":
+		err = writeJSON(out, plan)
+	case p.output == "markdown":
+		err = writeMarkdown(out, plan, p.verbose)
+	case p.base != "" && (plan.Node == "" || !p.verbose):
+		err = writeReview(out, plan, p.verbose)
+	default:
+		err = writePlan(out, plan, p.verbose)
+	}
+
+	if err == nil && p.exitCode && fails(plan, p.failOn) {
+		return exitSilently(exitDifferences)
+	}
+	return withCode(exitRuntime, err)
+}
+
+// fails reports whether a plan has changes that --fail-on names. An older daemon gives no severities, so
+// each of its consequences may be harmful.
+func fails(p api.Plan, failOn string) bool {
+	if failOn == "any" {
+		return !p.InSync()
+	}
+
+	return p.HeldBack != "" || p.Rollout == "rolled back" || slices.ContainsFunc(p.Consequences, func(c planner.Consequence) bool {
+		return c.Severity == "" || c.Severity == planner.Harmful || c.Severity == planner.Severity(failOn)
+	})
+}
+
+// plan reads the inputs, and plans from the base or the state file, else for this host.
+func (p *planCommand) plan(c *cobra.Command) (plan api.Plan, err error) {
+	var state *api.State
+	if p.stateFile != "" {
+		read, err := readState(p.stateFile)
+		if err != nil {
+			return plan, err
+		}
+		state, p.dir = &read, cmp.Or(p.dir, p.host.ConfigDir)
+	}
+
+	if p.dir == "" {
+		return p.planHere(c, nil)
+	}
+
+	read, err := readSource(c, p.dir)
+	if err != nil {
 		return plan, err
 	}
-	o, err := host.options()
+	tree := withoutWarnings(c, read)
+
+	switch {
+	case p.base != "":
+		plan, err = p.planFromBase(c, tree, state)
+	case state != nil:
+		plan, err = daemon.PlanOffline(*state, tree, p.node)
+	default:
+		plan, err = p.planHere(c, &tree)
+	}
+	if err != nil {
+		return plan, err
+	}
+
+	if state != nil {
+		p.noteAge(c, &plan, *state)
+	}
+	if p.output == "markdown" { // a comment has no standard error
+		for _, d := range read.Warnings {
+			if !d.Advisory {
+				plan.Notes = append(plan.Notes, withoutSeverity(d))
+			}
+		}
+	}
+	return plan, nil
+}
+
+func (p *planCommand) planFromBase(c *cobra.Command, tree api.Tree, state *api.State) (api.Plan, error) {
+	base, err := review.OpenBase(c.Context(), p.base, p.dir)
+	if err != nil {
+		return api.Plan{}, fmt.Errorf("--base %s: %w", p.base, err)
+	}
+
+	change, err := review.New(base, tree)
+	if err != nil {
+		return api.Plan{}, fmt.Errorf("--base %s: %w", p.base, err)
+	}
+
+	if state == nil {
+		return change.Plan(), nil
+	}
+	return change.PlanWith(*state, func(s api.State) (api.Plan, error) { return daemon.PlanOffline(s, tree, p.node) })
+}
+
+// freshState is the age up to which a plan for a state counts as that of its node.
+const freshState = 10 * time.Minute
+
+// noteAge says how old a state is. With a fresh one, the plan itself stays equal to that of the node.
+func (p *planCommand) noteAge(c *cobra.Command, plan *api.Plan, state api.State) {
+	now := time.Now()
+	text := fmt.Sprintf("the state of %s does not say how old it is, because a release before 0.3.0 wrote it", state.Inputs.Node)
+	if !state.Time.IsZero() {
+		age := ago(slices.MaxFunc([]time.Time{now, state.Time}, time.Time.Compare), state.Time)
+		text = fmt.Sprintf("the state of %s is %s old (%s)", state.Inputs.Node, age, state.Time.UTC().Format(time.RFC3339))
+	}
+
+	switch {
+	case now.Sub(state.Time) > freshState:
+		plan.Notes = append(plan.Notes, text+"; containers and the host may have changed since")
+	case p.base != "" || p.output == "markdown":
+		plan.Notes = append(plan.Notes, text)
+	default:
+		printf(c.ErrOrStderr(), "%s\n", text)
+	}
+}
+
+// planHere plans by the daemon, else locally. tree is nil for the directory of the daemon.
+func (p *planCommand) planHere(c *cobra.Command, tree *api.Tree) (api.Plan, error) {
+	plan, err := api.NewClient(p.host.RunDir).Plan(c.Context(), tree)
+	if !errors.Is(err, api.ErrUnreachable) {
+		if err == nil && plan.From == "" && tree != nil {
+			err = p.checkIsNode(plan.Node, *tree)
+		}
+		return plan, err
+	}
+
+	o, err := p.host.options()
 	if err != nil {
 		return api.Plan{}, err
 	}
+
 	if tree == nil {
-		read, err := readTree(c, host.ConfigDir)
+		if _, err := os.Stat(p.host.ConfigDir); errors.Is(err, fs.ErrNotExist) {
+			return api.Plan{}, fmt.Errorf("no daemon runs here, and %s does not exist\n%s", p.host.ConfigDir, elsewhere)
+		}
+
+		read, err := readTree(c, p.host.ConfigDir)
 		if err != nil {
 			return api.Plan{}, err
 		}
 		tree = &read
 	}
-	return daemon.PlanLocal(c.Context(), o, *tree)
+
+	// A node that the documents remove has a revision, and keeps its plan. Other users may be unable to read that.
+	plan, err = daemon.PlanLocal(c.Context(), o, *tree)
+	if entries, dirErr := os.ReadDir(o.StateDir); plan.From == "" && (err == nil || len(entries) == 0 && !os.IsPermission(dirErr)) {
+		err = cmp.Or(p.checkIsNode(o.Node, *tree), err)
+	}
+	return plan, err
+}
+
+const elsewhere = "To see what a change means: poplin plan --base origin/main DIR\n" +
+	"To plan for a node: run `poplin state >node.json` there, and poplin plan --state node.json DIR"
+
+// checkIsNode returns an error if the documents name their nodes, and this machine is none of them.
+func (p *planCommand) checkIsNode(name string, tree api.Tree) error {
+	if p.node != "" {
+		return nil
+	}
+
+	config, _ := parser.New().Parse(tree.Files)
+	if config == nil || len(config.Nodes) == 0 || config.Node(name) != nil {
+		return nil
+	}
+	return withCode(exitUsage, fmt.Errorf("this machine (%s) is no node of these documents, so it has nothing to compare them with\n%s\n"+
+		"If it is to become a node with another name, add --node NAME", name, elsewhere))
 }
 
 // planError prints the diagnostics of invalid documents.

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"fmt"
 	"io"
 	"slices"
@@ -12,24 +13,67 @@ import (
 	"github.com/poplin-net/poplin/schema"
 )
 
-// writePlan prints the consequences of a plan, then its operations grouped by the
-// objects' group.
-func writePlan(w io.Writer, p api.Plan, verbose bool) error {
+// writeReview prints a plan against a base. Of the operations, it prints only the numbers.
+func writeReview(w io.Writer, p api.Plan, verbose bool) error {
+	writeFindings(w, p, verbose)
+
+	if p.Node != "" && len(p.Operations) > 0 {
+		printf(w, "On %s: %d to add, %d to change, %d to delete. Use -v to list them.\n",
+			p.Node, p.Summary.Add, p.Summary.Change, p.Summary.Delete)
+	}
+	_, err := printf(w, "%s from %s to %s.\n", cmp.Or(countConsequences(p), "No changes"), cmp.Or(p.From, "no documents"), p.Revision)
+	return err
+}
+
+// countConsequences returns a text such as "1 harmful change, 2 warnings", or "" if nothing changes.
+func countConsequences(p api.Plan) string {
+	counts := map[planner.Severity]int{}
+	for _, c := range p.Consequences {
+		counts[c.Severity] += max(c.Omitted, 1)
+	}
+
+	var parts []string
+	for _, s := range severities {
+		if n := counts[s.severity]; n > 0 {
+			parts = append(parts, schema.Plural(n, s.noun))
+		}
+	}
+
+	if len(parts) == 0 && !p.InSync() {
+		return "Changes of the host only"
+	}
+	return strings.Join(parts, ", ")
+}
+
+// howApplied explains api.Plan.Rollout.
+func howApplied(rollout string) string {
+	switch rollout {
+	case "":
+		return ""
+	case "forced":
+		return "Nodes apply this change of the network at once, and never roll it back, because poplin/force has a new value."
+	case "rolled back":
+		return "This revision has a change of the network that was rolled back. Nodes try it again only after `poplin ack`."
+	}
+	return "Nodes apply this revision " + rollout + "."
+}
+
+// writeFindings prints all of a plan but its operations.
+func writeFindings(w io.Writer, p api.Plan, verbose bool) {
 	if p.HeldBack != "" {
 		printf(w, "This revision will be held back: %s. `poplin status` will then say how to go on.\n", p.HeldBack)
 	}
-	switch p.Rollout {
-	case "":
-	case "forced":
-		fmt.Fprintln(w, "Nodes apply this change of the network at once, and never roll it back, because poplin/force has a new value.")
-	case "rolled back":
-		fmt.Fprintln(w, "This revision has a change of the network that was rolled back. Nodes try it again only after `poplin ack`.")
-	default:
-		printf(w, "Nodes apply this revision %s.\n", p.Rollout)
+	if text := howApplied(p.Rollout); text != "" {
+		printf(w, "%s\n", text)
 	}
 	if p.Waiting != "" {
-		printf(w, "This node is waiting for %s. Up to %d changes are postponed until then and are not listed here.\n", p.Waiting, p.Withheld)
+		printf(w, "This node is waiting for %s.", p.Waiting)
+		if p.Withheld > 0 {
+			printf(w, " Up to %d changes are postponed until then and are not listed here.", p.Withheld)
+		}
+		fmt.Fprintln(w)
 	}
+
 	writeConsequences(w, p.Consequences, verbose)
 	for _, n := range p.Notes {
 		printf(w, "Note: %s\n", n)
@@ -40,6 +84,12 @@ func writePlan(w io.Writer, p api.Plan, verbose bool) error {
 	for _, problem := range p.Problems {
 		printf(w, "Problem: %s\n  Remedy: %s\n", problem.What, problem.Remedy)
 	}
+}
+
+// writePlan prints the consequences of a plan, then its operations grouped by the
+// objects' group.
+func writePlan(w io.Writer, p api.Plan, verbose bool) error {
+	writeFindings(w, p, verbose)
 	if p.InSync() {
 		_, err := printf(w, "No changes. This host matches revision %s.\n", p.Revision)
 		return err
@@ -71,7 +121,49 @@ const (
 	maxNames        = 3
 )
 
+// severities are in the order of the output. Consequences from an older daemon have none.
+var severities = []struct {
+	severity    planner.Severity
+	title, noun string
+}{
+	{planner.Harmful, "Harmful", "harmful change"},
+	{"", "", "change"},
+	{planner.Warning, "Warnings", "warning"},
+	{planner.Info, "Info", "minor change"},
+}
+
+// section has the lines for the consequences of one severity.
+type section struct {
+	title string
+	lines []string
+}
+
+func sectionsOf(list []planner.Consequence, verbose bool) []section {
+	var out []section
+	for _, s := range severities {
+		own := slices.DeleteFunc(slices.Clone(list), func(c planner.Consequence) bool { return c.Severity != s.severity })
+		if len(own) > 0 {
+			out = append(out, section{s.title, consequenceLines(own, verbose)})
+		}
+	}
+	return out
+}
+
 func writeConsequences(w io.Writer, list []planner.Consequence, verbose bool) {
+	for _, s := range sectionsOf(list, verbose) {
+		if s.title != "" {
+			printf(w, "%s:\n", s.title)
+		}
+		for _, line := range s.lines {
+			printf(w, "%s\n", line)
+		}
+		if s.title != "" {
+			fmt.Fprintln(w)
+		}
+	}
+}
+
+func consequenceLines(list []planner.Consequence, verbose bool) (lines []string) {
 	// Each kind of access has its own limit, so that losses do not hide gains.
 	var shown []planner.Consequence
 	seen, omitted, last := map[string]int{}, map[string]int{}, map[string]int{}
@@ -91,16 +183,16 @@ func writeConsequences(w io.Writer, list []planner.Consequence, verbose bool) {
 		if len(names) > maxNames && !verbose {
 			names = append(slices.Clone(names[:maxNames]), "…")
 		}
-		printf(w, "%s", c.What)
 		if len(names) > 0 {
-			printf(w, " (%s)", strings.Join(names, ", "))
+			c.What += " (" + strings.Join(names, ", ") + ")"
 		}
-		fmt.Fprintln(w)
+		lines = append(lines, c.What)
 
 		if n := omitted[c.Access]; n > 0 && i == last[c.Access] {
-			printf(w, "and %d more\n", n)
+			lines = append(lines, fmt.Sprintf("and %d more", n))
 		}
 	}
+	return lines
 }
 
 // policyGroup is the group of all elements of policies, without --verbose.

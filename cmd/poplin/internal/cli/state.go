@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -30,6 +31,7 @@ func newStateCommand(program Options) *cobra.Command {
 			if err != nil {
 				return daemonError(err)
 			}
+			state.Time = time.Now().UTC().Truncate(time.Second)
 			return withCode(exitRuntime, writeJSON(c.OutOrStdout(), state))
 		},
 	}

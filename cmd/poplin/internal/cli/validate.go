@@ -29,7 +29,7 @@ type validationSummary struct {
 }
 
 func newValidateCommand() *cobra.Command {
-	var output string
+	output := "text"
 	var strict bool
 	cmd := &cobra.Command{
 		Use:   "validate DIR",
@@ -42,23 +42,28 @@ func newValidateCommand() *cobra.Command {
 		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			tree, err := readSource(cmd, args[0])
-			if err != nil && output == "json" {
-				unreadable := schema.Diagnostics{{Severity: schema.Error, Width: 1, Message: err.Error()}}
+			if err == nil {
+				return validate(cmd.OutOrStdout(), args[0], tree, output, strict)
+			}
+
+			unreadable := schema.Diagnostics{{Severity: schema.Error, Width: 1, Message: err.Error()}}
+			switch output {
+			case "json":
 				none := schema.Counts{ByKind: map[string]int{}, Ignored: map[string]int{}}
 				return errors.Join(err, writeValidation(cmd.OutOrStdout(), none, unreadable, false))
+			case "github":
+				writeAnnotations(cmd.OutOrStdout(), args[0], unreadable)
 			}
-			if err != nil {
-				return err
-			}
-			return validate(cmd.OutOrStdout(), tree, output == "json", strict)
+			return err
 		},
 	}
-	outputFlag(cmd, &output)
+	cmd.Flags().VarP(&choice{&output, "text", []string{"text", "json", "github"}}, "output", "o",
+		"output format: text, json, or github (annotations for GitHub Actions)")
 	cmd.Flags().BoolVar(&strict, "strict", false, "treat warnings as errors (exit code 3)")
 	return cmd
 }
 
-func validate(out io.Writer, tree source.Tree, asJSON, strict bool) error {
+func validate(out io.Writer, dir string, tree source.Tree, output string, strict bool) error {
 	parser := parser.New()
 	config, diagnostics := parser.Parse(tree.Files)
 	diagnostics = append(diagnostics, tree.Warnings...)
@@ -69,9 +74,13 @@ func validate(out io.Writer, tree source.Tree, asJSON, strict bool) error {
 	failsStrict := func(d schema.Diagnostic) bool { return !d.Advisory }
 	valid := diagnostics.Errors() == 0 && (!strict || !slices.ContainsFunc(diagnostics, failsStrict))
 	var err error
-	if asJSON {
+	switch output {
+	case "json":
 		err = writeValidation(out, parser.Counts(), diagnostics, valid)
-	} else {
+	case "github":
+		writeAnnotations(out, dir, diagnostics)
+		_, err = printf(out, "%s\n", parser.Counts().Summary(diagnostics))
+	default:
 		diagnostics.WriteText(out, isColourTerminal(out))
 		_, err = printf(out, "%s\n", parser.Counts().Summary(diagnostics))
 	}

@@ -48,6 +48,11 @@ func (r repository) git(ctx context.Context, input []string, args ...string) (st
 	return string(out), err
 }
 
+// Git runs a command that only reads in a directory of a work tree, and returns its output.
+func Git(ctx context.Context, dir string, args ...string) (string, error) {
+	return repository{dir}.git(ctx, nil, args...)
+}
+
 // index returns what git tracks below the directory. It returns nothing if the repository has no commit,
 // or is that of / or /etc (etckeeper), from which no host fetches.
 func (r repository) index(ctx context.Context) map[string]entry {

@@ -1,0 +1,97 @@
+package review
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"iter"
+	"os"
+	"os/exec"
+	"strings"
+
+	"github.com/poplin-net/poplin/cmd/poplin/internal/delivery/clone"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/delivery/gitsync"
+	"github.com/poplin-net/poplin/schema/source"
+)
+
+// maxAncestors is as many revisions as the history of a node has.
+const maxAncestors = 10
+
+// Base is the revision that nodes follow before the change.
+type Base struct {
+	// trees yields the documents of the base and, if that is a commit, those of the commits before it.
+	trees iter.Seq2[source.Tree, error]
+	notes []string
+}
+
+// OpenBase finds a directory, or a commit of the repository that has dir. In a commit, the documents are
+// at the same path as dir.
+func OpenBase(ctx context.Context, name, dir string) (Base, error) {
+	info, err := os.Stat(name)
+	isDir := err == nil && info.IsDir()
+
+	commit, err := git(ctx, dir, "rev-parse", "--verify", "--quiet", "--end-of-options", name+"^{commit}")
+	switch {
+	case isDir && err == nil:
+		return Base{}, fmt.Errorf("it is both a directory and a commit; write ./%s or %[1]s^0", name)
+	case isDir:
+		return Base{trees: func(yield func(source.Tree, error) bool) { yield(source.Read(name)) }}, nil
+	case errors.Is(err, errGitSaysNo):
+		return Base{}, errors.New("there is no such directory or commit; a shallow clone may need `git fetch` first")
+	case err != nil:
+		return Base{}, fmt.Errorf("there is no such directory, and git cannot look for a commit: %w", err)
+	}
+	return openCommit(ctx, name, commit, dir)
+}
+
+func openCommit(ctx context.Context, name, commit, dir string) (Base, error) {
+	gitDir, err := git(ctx, dir, "rev-parse", "--absolute-git-dir")
+	if err != nil {
+		return Base{}, err
+	}
+	path, err := git(ctx, dir, "rev-parse", "--show-prefix")
+	if err != nil {
+		return Base{}, err
+	}
+
+	var b Base
+	b.trees = func(yield func(source.Tree, error) bool) {
+		if !yield(gitsync.ReadCommit(ctx, gitDir, commit, path)) {
+			return
+		}
+
+		// The first of these has the same documents as the base. Without them, the base is as good.
+		earlier, _ := git(ctx, dir, "rev-list", "--first-parent", fmt.Sprint("--max-count=", maxAncestors+1), commit, "--", ".")
+		for i, id := range strings.Fields(earlier) {
+			if i > 0 && !yield(gitsync.ReadCommit(ctx, gitDir, id, path)) {
+				return
+			}
+		}
+	}
+
+	// A shallow clone cannot tell which commits two branches share.
+	if shallow, _ := git(ctx, dir, "rev-parse", "--is-shallow-repository"); shallow == "false" {
+		if lacking, _ := git(ctx, dir, "rev-list", "--max-count=1", "HEAD.."+commit, "--", "."); lacking != "" {
+			b.notes = append(b.notes, name+" has commits that the checkout lacks, so the plan undoes them; merge or rebase first")
+		}
+	}
+	return b, nil
+}
+
+// errGitSaysNo is the error of a git that has failed without a message.
+var errGitSaysNo = errors.New("git has failed")
+
+// git runs git in a directory, and returns its output without the last newline.
+func git(ctx context.Context, dir string, args ...string) (string, error) {
+	if dir == "-" {
+		return "", errors.New("the documents are from standard input")
+	}
+
+	out, err := clone.Git(ctx, dir, args...)
+	if exit, ok := errors.AsType[*exec.ExitError](err); ok {
+		if err = errGitSaysNo; len(exit.Stderr) > 0 {
+			err = errors.New(strings.TrimSpace(string(exit.Stderr)))
+		}
+	}
+	return strings.TrimSuffix(out, "\n"), err
+}

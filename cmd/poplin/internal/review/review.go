@@ -1,0 +1,201 @@
+// Package review is `poplin plan --base`: it says what a change of the documents means, without a node.
+// It takes the consequences from package planner and the decision from package admission, as the plan of a node does.
+//
+//	base.go     finds the earlier documents in a directory or a commit
+//	review.go   compares the two revisions
+//	state.go    moves the state of a node to the base, which adds containers and a host
+package review
+
+import (
+	"errors"
+	"fmt"
+	"iter"
+	"slices"
+	"strings"
+
+	"github.com/poplin-net/poplin/cmd/poplin/api"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/admission"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/admission/changes"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/admission/history"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/admission/hostfit"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/rollout"
+	"github.com/poplin-net/poplin/cmd/poplin/planner"
+	"github.com/poplin-net/poplin/cmd/poplin/revision"
+	"github.com/poplin-net/poplin/schema"
+	"github.com/poplin-net/poplin/schema/parser"
+	"github.com/poplin-net/poplin/schema/source"
+)
+
+// Change is a pair of valid revisions.
+type Change struct {
+	base, next *revision.Revision // base is nil if the change adds the first documents
+	history    history.Log        // that of a node which has followed each commit; only read if it matters
+	notes      []string
+}
+
+// New parses both revisions. If nodes would reject the next one, the error is an *api.InvalidError.
+func New(base Base, next api.Tree) (*Change, error) {
+	p := parser.New() // unchanged documents keep their pointers, which makes comparisons cheap
+
+	config, warnings := p.Parse(next.Files)
+	if config == nil {
+		return nil, &api.InvalidError{Diagnostics: warnings}
+	}
+	c := &Change{next: &revision.Revision{Config: config, ID: next.Revision, Digest: next.Digest, Files: next.Files}, notes: base.notes}
+
+	pull, stop := iter.Pull2(base.trees)
+	defer stop()
+	earlier := reader{p, pull}
+
+	first, err := earlier.next()
+	if err != nil {
+		return nil, err
+	}
+	if c.base = first.Revision; first.skipped != "" {
+		c.notes = append(c.notes, fmt.Sprintf("nodes reject %s, so the plan starts from the last valid commit", first.skipped))
+	}
+	c.noteWarnings(first.warnings, append(warnings, hostfit.Warnings(config)...))
+
+	if c.base == nil {
+		return c, nil
+	}
+	if strings.HasSuffix(next.Revision, c.base.ID) && next.Digest != c.base.Digest {
+		c.next.ID += "+edits" // they are not committed yet
+	}
+
+	if errs := admission.CheckCluster(c.base.Config, config); len(errs) > 0 {
+		return nil, &api.InvalidError{Diagnostics: errs}
+	}
+	if admission.Check(c.base.Config, config) != "" {
+		c.history = earlier.history(c.base)
+	}
+	return c, nil
+}
+
+// reader parses the trees of a Base.
+type reader struct {
+	parser *parser.Parser
+	pull   func() (source.Tree, error, bool)
+}
+
+type parsed struct {
+	*revision.Revision // nil if the tree has no documents
+	warnings           schema.Diagnostics
+	skipped            string // the first of the invalid revisions that came before it, or ""
+}
+
+// next returns the next revision that nodes do not reject.
+func (r reader) next() (out parsed, invalid error) {
+	for {
+		tree, err, ok := r.pull()
+		switch {
+		case !ok:
+			return parsed{}, invalid
+		case errors.Is(err, source.ErrEmpty):
+			return out, nil
+		case err != nil && !errors.Is(err, source.ErrRefused):
+			return parsed{}, err
+		case err == nil:
+			config, diagnostics := r.parser.Parse(tree.Files)
+			if config != nil {
+				out.Revision = &revision.Revision{Config: config, ID: tree.Label(), Digest: tree.Digest, Files: tree.Files}
+				out.warnings = append(diagnostics, hostfit.Warnings(config)...)
+				return out, nil
+			}
+			err = errors.New(revision.FirstError(diagnostics))
+		}
+
+		if invalid == nil {
+			out.skipped = tree.Label()
+			invalid = fmt.Errorf("nodes reject these documents, so name the revision that they follow: %w", err)
+		}
+	}
+}
+
+// history describes the commits up to the newest one, as a node would have.
+func (r reader) history(newest *revision.Revision) (log history.Log) {
+	for {
+		previous, err := r.next()
+		if err != nil || previous.Revision == nil {
+			return log
+		}
+
+		e := history.Entry{Revision: newest.ID, Digest: newest.Digest, Outcome: history.Applied}
+		log = append(log, e.Describe(previous.Digest, changes.Between(previous.Config, newest.Config)))
+		newest = previous.Revision
+	}
+}
+
+// noteWarnings notes the warnings of `poplin validate` that the change adds. Their lines may have moved.
+func (c *Change) noteWarnings(before, after schema.Diagnostics) {
+	const maxWarnings = 5
+	type key struct{ object, message string }
+
+	known := map[key]bool{}
+	for _, d := range before {
+		known[key{d.Object, d.Message}] = true
+	}
+
+	added := slices.DeleteFunc(after, func(d schema.Diagnostic) bool { return known[key{d.Object, d.Message}] })
+	for _, d := range added[:min(len(added), maxWarnings)] {
+		c.notes = append(c.notes, strings.Replace(d.String(), "warning: ", "", 1))
+	}
+	if n := len(added) - maxWarnings; n > 0 {
+		c.notes = append(c.notes, fmt.Sprintf("`poplin validate` lists %s", schema.Plural(n, "more new warning")))
+	}
+}
+
+// Plan returns what follows from the documents alone. It has no node, and no operations.
+func (c *Change) Plan() api.Plan {
+	p := api.Plan{APIVersion: api.APIVersion, Kind: "Plan", Revision: c.next.ID, Operations: []api.Operation{}}
+
+	before := &schema.Config{Cluster: c.next.Config.Cluster}
+	if c.base != nil {
+		before, p.From = c.base.Config, c.base.ID
+		c.decide(&p)
+	}
+
+	p.Consequences = planner.CompareDocuments(before, c.next.Config)
+	c.complete(&p)
+	p.Notes = append(p.Notes, "without --state, containers and the hosts are not known; a host may still hold the revision back")
+	return p
+}
+
+// decide says what a node does that is a member before and after the change.
+func (c *Change) decide(p *api.Plan) {
+	before, after := c.base.Config, c.next.Config
+	node := admission.Node{Name: "any", Accepted: []admission.Documents{{Config: before, Digest: c.base.Digest}}, History: c.history}
+
+	isMember := func(c *schema.Config, name string) bool { return len(c.Nodes) == 0 || c.Node(name) != nil }
+	for _, n := range slices.Concat(before.Nodes, after.Nodes) {
+		if name := n.Meta.Name.Name; isMember(before, name) && isMember(after, name) {
+			node.Name = name
+			break
+		}
+	}
+
+	decision := node.Decide(admission.Documents{Config: after, Digest: c.next.Digest})
+	p.HeldBack = decision.HeldBack()
+
+	switch {
+	case decision.Network != "" && rollout.Forced(before, after):
+		p.Rollout = "forced"
+	case decision.Network != "":
+		p.Rollout = "on probation"
+	}
+}
+
+// complete adds what every plan against a base has.
+func (c *Change) complete(p *api.Plan) {
+	switch {
+	case p.HeldBack != "" && p.Rollout == "at once":
+		p.Rollout = ""
+	case p.HeldBack == "" && p.Rollout == "" && !p.InSync():
+		p.Rollout = "at once"
+	}
+
+	if p.HeldBack == "" && len(c.history) > 0 {
+		p.Notes = append(p.Notes, "the change undoes a recent commit, so only nodes that have not followed that commit hold it back")
+	}
+	p.Notes = append(p.Notes, c.notes...)
+}

@@ -1,0 +1,90 @@
+package review
+
+import (
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/poplin-net/poplin/cmd/poplin/api"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/admission"
+	"github.com/poplin-net/poplin/cmd/poplin/planner"
+	"github.com/poplin-net/poplin/reconciler/compile"
+	"github.com/poplin-net/poplin/reconciler/health"
+	"github.com/poplin-net/poplin/reconciler/object"
+	"github.com/poplin-net/poplin/schema"
+	"github.com/poplin-net/poplin/schema/parser"
+)
+
+// PlanWith returns the plan for the node of a state, from the base on. The state may be older or newer than
+// the base. planOffline plans the next revision for a state.
+func (c *Change) PlanWith(state api.State, planOffline func(api.State) (api.Plan, error)) (api.Plan, error) {
+	state, err := c.rebase(state)
+	if err != nil {
+		return api.Plan{}, err
+	}
+
+	p, err := planOffline(state)
+	if err == nil {
+		p.Revision = c.next.ID
+		c.complete(&p)
+	}
+	return p, err
+}
+
+// rebase returns the state that a node has once all nodes have confirmed the base, with the same containers and host.
+func (c *Change) rebase(state api.State) (api.State, error) {
+	if c.base == nil {
+		return state, errors.New("the base has no documents, so no node has a state for it")
+	}
+
+	followed := c.base.Config
+	if len(state.Documents.Files) > 0 {
+		if followed, _ = parser.New().Parse(state.Documents.Files); followed == nil {
+			return state, errors.New("the documents of the state are invalid")
+		}
+	}
+	if len(admission.CheckCluster(followed, c.base.Config)) > 0 {
+		return state, fmt.Errorf("the state is of another cluster, %s", followed.Cluster.Meta.Name.Name)
+	}
+
+	saved := state.Inputs
+	saved.Underlay.Addresses = planner.ForecastUnderlay(followed, c.base.Config, saved.Node, saved.Underlay.Addresses)
+	saved.Health = withNewPods(saved.Health, c.base.Config.PodsOn(saved.Node))
+
+	in := saved
+	in.Revision, in.Observed = c.base, state.Observed.State
+	in.Containers = planner.RestoreLabels(in.Containers, c.base.Config)
+	in.Revision = new(planner.RuntimePods).AddTo(c.base, in)
+	in = planner.Forecast(followed, in)
+
+	compiler := compile.New()
+	result := planner.ComputeNext(in, planner.Compute(in, compiler), compiler)
+
+	saved.Members, saved.Backends, saved.PodAddresses = in.Members, in.Backends, result.PodAddresses
+	saved.Members.Peers = slices.Clone(saved.Members.Peers)
+	for i, p := range saved.Members.Peers {
+		if p.Digest != c.base.Digest {
+			saved.Members.Peers[i].Digest = "" // they publish what is forecast now, but not the labels that the base needs
+		}
+	}
+
+	if state.Documents.Digest != c.base.Digest && len(c.history) > 0 {
+		state.History = c.history
+	}
+	state.Inputs, state.Observed = saved, object.Saved{State: result.State}
+	state.Documents = api.Tree{Revision: c.base.ID, Digest: c.base.Digest, Files: c.base.Files}
+	state.Confirmed, state.Candidate = nil, nil
+	return state, nil
+}
+
+// withNewPods returns the readiness of a node's pods, in which those that it has not had yet are ready.
+func withNewPods(known map[schema.Name]health.Result, pods []*schema.Pod) map[schema.Name]health.Result {
+	out := maps.Clone(known)
+	for _, p := range pods {
+		if _, found := out[p.Meta.Name]; !found && out != nil {
+			out[p.Meta.Name] = health.Result{Ready: true}
+		}
+	}
+	return out
+}

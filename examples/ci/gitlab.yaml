@@ -1,0 +1,32 @@
+# Shows the plan of each merge request, and fails if the change is invalid or harmful. Add it to .gitlab-ci.yml.
+# To get the plan as a comment, set the variable COMMENT_TOKEN to an access token with the scope api.
+poplin:
+  image: golang:latest
+  rules:
+    - if: $CI_PIPELINE_SOURCE == "merge_request_event"
+  variables:
+    DOCUMENTS: network # the directory that the hosts follow; . for the whole repository
+    RELEASE: main # replace it by the tag or commit that your nodes run
+    GIT_DEPTH: "0"
+  script:
+    - go install "github.com/poplin-net/poplin/cmd/poplin@$RELEASE"
+    - poplin validate "$DOCUMENTS"
+    # The first variable is set if the pipeline runs on the result of the merge.
+    - base=${CI_MERGE_REQUEST_TARGET_BRANCH_SHA:-$CI_MERGE_REQUEST_DIFF_BASE_SHA}
+    - poplin plan --base "$base" --exit-code=false -o markdown "$DOCUMENTS" >plan.md
+    - |
+      if [ -n "${COMMENT_TOKEN:-}" ]; then
+        curl --fail --silent --show-error --output /dev/null --data-urlencode body@plan.md \
+          --header "PRIVATE-TOKEN: $COMMENT_TOKEN" \
+          "$CI_API_V4_URL/projects/$CI_MERGE_REQUEST_PROJECT_ID/merge_requests/$CI_MERGE_REQUEST_IID/notes"
+      fi
+    # A harmful change passes with the label harmful-ok, in the next pipeline.
+    - |
+      case ",${CI_MERGE_REQUEST_LABELS:-}," in
+      *,harmful-ok,*) ;;
+      *) poplin plan --base "$base" --fail-on harmful "$DOCUMENTS" ;;
+      esac
+  artifacts:
+    when: always
+    expose_as: Poplin plan
+    paths: [plan.md]
