@@ -99,12 +99,8 @@ func (p *planCommand) run(c *cobra.Command, args []string) error {
 
 	out := c.OutOrStdout()
 	plan, err := p.plan(c)
-	if invalid, ok := errors.AsType[*api.InvalidError](err); ok && p.output == "markdown" {
-		writeInvalidMarkdown(out, invalid.Diagnostics, p.verbose)
-		return planError(io.Discard, err)
-	}
 	if err != nil {
-		return planError(out, err)
+		return p.fail(out, err)
 	}
 
 	switch {
@@ -271,6 +267,20 @@ func (p *planCommand) checkIsNode(name string, tree api.Tree) error {
 	}
 	return withCode(exitUsage, fmt.Errorf("this machine (%s) is no node of these documents, so it has nothing to compare them with\n%s\n"+
 		"If it is to become a node with another name, add --node NAME", name, elsewhere))
+}
+
+// fail is planError in the format of --output. JSON is that of validate.
+func (p *planCommand) fail(w io.Writer, err error) error {
+	invalid, ok := errors.AsType[*api.InvalidError](err)
+	switch {
+	case !ok || p.output == "text":
+		return planError(w, err)
+	case p.output == "markdown":
+		writeInvalidMarkdown(w, invalid.Diagnostics, p.verbose)
+	default:
+		_ = writeRefusal(w, invalid.Diagnostics) // the command fails anyway
+	}
+	return planError(io.Discard, err)
 }
 
 // planError prints the diagnostics of invalid documents.

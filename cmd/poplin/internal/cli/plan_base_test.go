@@ -83,6 +83,7 @@ func TestPlanBaseExitCodes(t *testing.T) {
 
 	sh(t, "echo 'kind: [' >network/web.yaml")
 	expect(t, "plan --base HEAD -o markdown network", 3, "^### Poplin: nodes would reject", "^- `web.yaml:")
+	expect(t, "plan --base HEAD -o json network", 3, `\A{\s+"apiVersion": .*\s+"kind": "Validation",\s+"valid": false`)
 }
 
 func TestFailOnWithOlderDaemon(t *testing.T) {

@@ -49,8 +49,7 @@ func newValidateCommand() *cobra.Command {
 			unreadable := schema.Diagnostics{{Severity: schema.Error, Width: 1, Message: err.Error()}}
 			switch output {
 			case "json":
-				none := schema.Counts{ByKind: map[string]int{}, Ignored: map[string]int{}}
-				return errors.Join(err, writeValidation(cmd.OutOrStdout(), none, unreadable, false))
+				return errors.Join(err, writeRefusal(cmd.OutOrStdout(), unreadable))
 			case "github":
 				writeAnnotations(cmd.OutOrStdout(), args[0], unreadable)
 			}
@@ -59,7 +58,7 @@ func newValidateCommand() *cobra.Command {
 	}
 	cmd.Flags().VarP(&choice{&output, "text", []string{"text", "json", "github"}}, "output", "o",
 		"output format: text, json, or github (annotations for GitHub Actions)")
-	cmd.Flags().BoolVar(&strict, "strict", false, "treat warnings as errors (exit code 3)")
+	cmd.Flags().BoolVar(&strict, "strict", false, "treat warnings as errors (exit code 3), except those about files that do not change the documents on hosts")
 	return cmd
 }
 
@@ -91,6 +90,11 @@ func validate(out io.Writer, dir string, tree source.Tree, output string, strict
 		return &exitError{code: exitInvalid}
 	}
 	return nil
+}
+
+// writeRefusal prints a validation that has failed, without counts of documents.
+func writeRefusal(out io.Writer, diagnostics schema.Diagnostics) error {
+	return writeValidation(out, schema.Counts{ByKind: map[string]int{}, Ignored: map[string]int{}}, diagnostics, false)
 }
 
 func writeValidation(out io.Writer, counts schema.Counts, diagnostics schema.Diagnostics, valid bool) error {
