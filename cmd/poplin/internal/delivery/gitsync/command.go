@@ -8,7 +8,6 @@ import (
 	"io"
 	"os"
 	"os/exec"
-	"regexp"
 	"strings"
 	"sync/atomic"
 	"syscall"
@@ -18,7 +17,7 @@ import (
 const (
 	// commandLimit ends a command that makes progress, but never finishes.
 	commandLimit = 30 * time.Minute
-	// maxStderr is the size above which the messages of a command are dropped.
+	// maxStderr is the size above which the older messages of a command are dropped.
 	maxStderr = 1 << 20
 )
 
@@ -39,8 +38,9 @@ type command struct {
 // commandError is the failure of a command. Its text may contain credentials.
 type commandError struct {
 	program string
-	code    int // -1 if the command did not exit
-	message string
+	code    int    // -1 if the command did not exit
+	message string // the summary of output
+	output  string // standard error
 }
 
 func (e *commandError) Error() string { return e.program + ": " + e.message }
@@ -89,7 +89,8 @@ func (c command) run(ctx context.Context) (string, error) {
 		return "", fmt.Errorf("%s: %w", c.args[0], context.Cause(ctx))
 	}
 
-	failure := &commandError{program: c.args[0], code: cmd.ProcessState.ExitCode(), message: summarize(stderr.text.String())}
+	failure := &commandError{program: c.args[0], code: cmd.ProcessState.ExitCode(), output: stderr.text.String()}
+	failure.message = summarize(failure.output)
 	if failure.message == "" {
 		failure.message = err.Error()
 	}
@@ -139,31 +140,24 @@ func bytesRead(pid int) (n int64) {
 type messages struct {
 	text  bytes.Buffer
 	total atomic.Int64
+	cut   bool // the start of the current line was dropped
 }
 
-// Write keeps only whole lines at the limit, because a part of a password could not be redacted.
+// Write keeps the last messages, which have the cause of a failure. It drops only whole lines, because
+// a part of a password could not be redacted.
 func (m *messages) Write(p []byte) (int, error) {
-	if m.total.Add(int64(len(p))) <= maxStderr {
-		return m.text.Write(p)
-	}
+	m.total.Add(int64(len(p)))
+	m.text.Write(p)
 
-	m.text.Truncate(bytes.LastIndexByte(m.text.Bytes(), '\n') + 1)
+	if m.text.Len() > maxStderr {
+		m.text.Next(m.text.Len() - maxStderr/2)
+		m.cut = true
+	}
+	if m.cut {
+		_, err := m.text.ReadBytes('\n')
+		m.cut = err != nil
+	}
 	return len(p), nil
-}
-
-// noise matches the lines of git, ssh and flux that say nothing about the cause of a failure.
-var noise = regexp.MustCompile(`^(remote: )?((Enumerating|Counting|Compressing|Receiving|Unpacking) objects|Resolving deltas|Total \d)` +
-	`|^(►|@@@@|hint:|fatal: Could not read from remote repository|Please make sure you have|and the repository exists)`)
-
-// summarize returns the first messages of a command as one line.
-func summarize(stderr string) string {
-	var lines []string
-	for line := range strings.FieldsFuncSeq(stderr, func(r rune) bool { return r == '\n' || r == '\r' }) {
-		if line = strings.TrimSpace(line); line != "" && !noise.MatchString(line) && len(lines) < 3 {
-			lines = append(lines, strings.TrimRight(strings.TrimPrefix(strings.TrimPrefix(line, "fatal: "), "✗ "), ".:"))
-		}
-	}
-	return strings.Join(lines, "; ")
 }
 
 func errNotInstalled(program string) error {

@@ -36,7 +36,8 @@ func (r Request) Check() error {
 // Outcome is the result of a fetch.
 type Outcome struct {
 	syncstate.Status
-	Switched bool `json:"switched"` // the documents behind the link have changed
+	Switched bool  `json:"switched"`        // the documents behind the link have changed
+	Cause    cause `json:"cause,omitempty"` // of Error
 }
 
 // Err returns why the fetch has not installed the newest revision, or nil. That is a *RefusedError for a refusal.

@@ -159,17 +159,17 @@ func (s *Setup) fetch(ctx context.Context) (Outcome, error) {
 			outcome.Refused.Remedy = text.Command("if you mean to follow this history, add --accept-rewrite %s",
 				Label(outcome.Refused.Revision))
 			return outcome, outcome.Err()
-		case strings.Contains(outcome.Error, "couldn't find remote ref"):
+		case outcome.Cause == missingBranch:
 			return outcome, fmt.Errorf("%w\nRemedy: push the branch %s, or name another one with --branch", err, s.branch())
 		case outcome.Error == "" && s.Path == "" && strings.HasPrefix(outcome.Refused.Reason, "the documents are invalid"):
 			outcome.Refused.Remedy += ". If the repository has other files, too, name the directory of the documents with --path"
 			return outcome, outcome.Err()
 		case s.remote.scheme != "ssh":
 			return outcome, err
-		case unknownHostKey.MatchString(outcome.Error):
+		case outcome.Cause == unknownHostKey:
 			return outcome, fmt.Errorf("%w\nRemedy: pass the key of the server with --known-hosts FILE, or trust it with --accept-host-key",
 				err)
-		case !accessDenied.MatchString(outcome.Error) || !s.askForAccess(ctx):
+		case outcome.Cause != loginFailed && outcome.Cause != accessDenied || !s.askForAccess(ctx):
 			return outcome, err
 		}
 	}

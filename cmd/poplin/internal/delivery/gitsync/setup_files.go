@@ -16,12 +16,8 @@ import (
 	"github.com/poplin-net/poplin/overlay/durable"
 )
 
-// Messages of ssh, and of servers that know a key but not for this repository.
-var (
-	unknownHostKey = regexp.MustCompile(`(?i)host key|HOST IDENTIFICATION`)
-	accessDenied   = regexp.MustCompile(`(?i)permission denied|not found|not authorized|access denied`)
-	signerLine     = regexp.MustCompile(`(?m)^[ \t]*[^#\s].*[ \t](ssh|ecdsa|sk)-\S+[ \t]+AAAA`)
-)
+// signerLine matches a line of a file of allowed signers.
+var signerLine = regexp.MustCompile(`(?m)^[ \t]*[^#\s].*[ \t](ssh|ecdsa|sk)-\S+[ \t]+AAAA`)
 
 func (s *Setup) settingsDir() string { return filepath.Dir(s.SettingsFile) }
 func (s *Setup) stagedDir() string   { return s.settingsDir() + ".new" }

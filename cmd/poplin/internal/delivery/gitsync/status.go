@@ -129,7 +129,7 @@ func (r *reporter) record(linked string, tip syncstate.Commit, installed *revisi
 		}
 	})
 
-	outcome := Outcome{Status: r.current(), Switched: switched}
+	outcome := Outcome{Status: r.current(), Switched: switched, Cause: causeOf(err)}
 	r.logChange(outcome)
 	return outcome
 }
