@@ -154,6 +154,9 @@ func (a *Agent) Run(ctx context.Context) error {
 }
 
 func (a *Agent) loop(ctx context.Context, calls <-chan call, hints <-chan string) {
+	if err := removeScratch(a.store.dir); err != nil {
+		a.log.Warn("cannot tidy the directory", "error", err)
+	}
 	a.lookUpEndpoints(ctx)
 	a.reporter.update(func(s *syncstate.Status) { s.Revision = a.store.linkedID() })
 

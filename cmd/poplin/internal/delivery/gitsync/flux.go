@@ -98,7 +98,7 @@ func (f *fluxSource) pull(ctx context.Context) (string, error) {
 	}
 
 	// The flag --creds would show the password to all users.
-	private, err := os.MkdirTemp("", "poplin-flux-")
+	private, err := os.MkdirTemp(filepath.Dir(f.dir), scratchPattern)
 	if err != nil {
 		return "", err
 	}

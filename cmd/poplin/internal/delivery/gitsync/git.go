@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"io/fs"
 	"net/url"
 	"os"
 	"path/filepath"
@@ -32,6 +31,8 @@ type gitSource struct {
 
 	trusted *revision // the last tip that has passed all checks
 	tip     syncstate.Commit
+	swept   bool // nothing is left of an earlier agent
+	deepen  bool // the next fetch asks for all history that the source has
 }
 
 var commitID = regexp.MustCompile(`^([0-9a-f]{40}|[0-9a-f]{64})$`)
@@ -90,12 +91,17 @@ func (g *gitSource) fetchTip(ctx context.Context) (string, error) {
 		}
 	}
 
-	stderr, err := g.fetchCommand().run(ctx)
-	if match := otherHash.FindStringSubmatch(stderr); err != nil && match != nil {
-		if err := g.create(ctx, match[1]); err != nil {
+	if !g.swept {
+		g.sweep(ctx, time.Time{})
+		g.swept = true
+	}
+
+	stderr, err := g.download(ctx)
+	if err != nil && otherHash.MatchString(stderr) {
+		if err := g.changeHash(ctx); err != nil {
 			return "", err
 		}
-		_, err = g.fetchCommand().run(ctx)
+		_, err = g.download(ctx)
 	}
 	if err != nil {
 		return "", err
@@ -112,8 +118,38 @@ func (g *gitSource) fetchTip(ctx context.Context) (string, error) {
 	return tip, nil
 }
 
-// otherHash matches the error of a fetch from a repository with another object format.
-var otherHash = regexp.MustCompile(`mismatched algorithms: client \w+; server (sha1|sha256)`)
+// download runs git fetch, and returns its messages. It leaves nothing behind if that fails.
+func (g *gitSource) download(ctx context.Context) (string, error) {
+	for again := false; ; again = true {
+		began := time.Now()
+		stderr, err := g.fetchCommand().run(ctx)
+		if err == nil {
+			g.deepen = false
+			return stderr, nil
+		}
+
+		// A git that exits removes its own locks, so this one may have failed because of an older lock.
+		if unlocked := g.sweep(ctx, began); again || !unlocked || exitCode(err) <= 0 {
+			return stderr, err
+		}
+	}
+}
+
+// otherHash matches the errors of a fetch from a repository with another object format, in protocol 2 and 0.
+var otherHash = regexp.MustCompile(`mismatched algorithms: client|does not support this repository's object format`)
+
+// changeHash replaces the clone by an empty one with the other object format.
+func (g *gitSource) changeHash(ctx context.Context) error {
+	format, err := g.git("rev-parse", "--show-object-format").output(ctx)
+	if err != nil {
+		return err
+	}
+
+	if strings.TrimSpace(format) == "sha1" {
+		return g.create(ctx, "sha256")
+	}
+	return g.create(ctx, "sha1")
+}
 
 // create replaces the clone by an empty one. It is private, because the repository may have more than the documents.
 func (g *gitSource) create(ctx context.Context, objectFormat string) error {
@@ -133,7 +169,10 @@ const credentialHelper = `!f() { printf 'username=%s\npassword=%s\n' "$SYNC_USER
 
 func (g *gitSource) fetchCommand() command {
 	var options []string
-	args := []string{"fetch", "--progress", "--no-tags", "--no-auto-gc", "--no-recurse-submodules"}
+	args := []string{"fetch", "--progress", "--no-tags", "--no-auto-gc", "--no-recurse-submodules", "--update-shallow"}
+	if g.deepen && exists(filepath.Join(g.dir, shallowFile)) {
+		args = append(args, "--unshallow")
+	}
 
 	if g.remote.credentials != nil {
 		// The empty value disables other helpers, which might store the password. A redirect to another host gets none.
@@ -155,46 +194,21 @@ func (g *gitSource) fetchCommand() command {
 	return c
 }
 
-const notDescending = "it does not descend from "
-
-// checkDescent refuses a tip that does not descend from the installed commit. The name of the directory
-// behind the link is the only record of that commit, so the check also holds for a new clone.
-func (g *gitSource) checkDescent(ctx context.Context, tip string, from position) error {
-	if !isCommit(from.name) || from.name == tip || from.rewrite != "" && strings.HasPrefix(tip, from.rewrite) {
-		return nil
-	}
-
-	// git exits with 128 if the clone lacks the installed commit, which is then no ancestor either.
-	_, err := g.git("merge-base", "--is-ancestor", from.name, tip).run(ctx)
-	if exitCode(err) <= 0 {
-		return err
-	}
-	remedy := "restore the branch, or run `poplin sync now --accept-rewrite " + tip[:12] + "` on each host"
-	return refuse(tip, notDescending+Label(from.name), remedy)
-}
-
-// repair removes the locks that a killed git has left, and the whole clone if it is damaged. No git is running,
-// because the agent has locked the directory.
+// repair removes the clone if it is damaged.
 func (g *gitSource) repair(ctx context.Context) bool {
-	repaired := false
-	err := filepath.WalkDir(g.dir, func(file string, _ fs.DirEntry, err error) error {
-		if err == nil && strings.HasSuffix(file, ".lock") && os.Remove(file) == nil {
-			repaired = true
-		}
-		return err
-	})
-	if errors.Is(err, fs.ErrNotExist) {
+	if !exists(g.dir) {
 		return false
 	}
 
-	if _, err := g.git("fsck", "--no-dangling", "--no-progress").run(ctx); exitCode(err) > 0 {
-		return os.RemoveAll(g.dir) == nil
-	}
-	return repaired
+	_, err := g.git("fsck", "--no-dangling", "--no-progress").run(ctx)
+	return exitCode(err) > 0 && os.RemoveAll(g.dir) == nil
 }
 
 // tidy packs the clone when git thinks that it is time. A fetch would do that before the documents are installed.
 func (g *gitSource) tidy(ctx context.Context) error {
 	_, err := g.git("-c", "gc.autoDetach=false", "gc", "--auto", "--quiet").run(ctx)
+	if err != nil {
+		g.sweep(ctx, time.Now())
+	}
 	return err
 }

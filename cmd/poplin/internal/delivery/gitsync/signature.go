@@ -21,14 +21,15 @@ func (g *gitSource) checkSignature(ctx context.Context, commit string) error {
 	sshProgram := "false"
 	gpgProgram := "false"
 	signers := os.DevNull
-	var env, files []string
+	var files []string
 
 	// The programs get decoded copies of the files.
-	home, err := os.MkdirTemp("", "poplin-keys-")
+	home, err := os.MkdirTemp(filepath.Dir(g.dir), scratchPattern)
 	if err != nil {
 		return err
 	}
 	defer os.RemoveAll(home)
+	env := []string{"TMPDIR=" + home}
 
 	if s.SSHSigners != "" {
 		signers = filepath.Join(home, sshSignersFile)
