@@ -24,8 +24,6 @@ import (
 const (
 	// DefaultInterval is the time between fetches.
 	DefaultInterval = 10 * time.Second
-	// defaultPatience is longer than the ConnectTimeout of ssh, whose message is more precise.
-	defaultPatience = 12 * time.Second
 	// repairInterval is the time between checks of the clone while fetches keep failing.
 	repairInterval = 10 * time.Minute
 	// endpointsInterval is the time after which a change of the configuration of git or ssh is noticed.
@@ -35,7 +33,8 @@ const (
 // fetcher is a kind of source.
 type fetcher interface {
 	// fetch returns the newest revision, or a *RefusedError. It returns the same pointer for as long as that is installed.
-	fetch(ctx context.Context, from position) (*revision, error)
+	// It gives up when it has made no progress for the time of patience.
+	fetch(ctx context.Context, from position, patience time.Duration) (*revision, error)
 	// lastCommit describes the commit that fetch has seen last, even if it was refused. It is zero if there is none.
 	lastCommit() syncstate.Commit
 	// endpoints returns the host:port that fetch connects to.
@@ -74,6 +73,8 @@ type Agent struct {
 	sockets *sockets
 
 	limiter   hintLimiter
+	backoff   backoff
+	patience  patience
 	installed *revision // set if the last fetch has succeeded
 	checked   time.Time // when repair last ran; zero after a success
 	resolved  time.Time // when the endpoints were last looked up
@@ -92,11 +93,11 @@ func Open(o Options) (*Agent, error) {
 	}
 	a := &Agent{store: store{dir: dir, parser: parser.New()}, interval: cmp.Or(o.Interval, DefaultInterval), log: o.Log}
 
-	patience := cmp.Or(o.patience, defaultPatience)
+	a.patience = newPatience(cmp.Or(o.patience, defaultPatience))
 	if r.scheme == "oci" {
-		a.source = &fluxSource{settings: o.Settings, remote: r, dir: filepath.Join(dir, pulledDir), patience: patience}
+		a.source = &fluxSource{settings: o.Settings, remote: r, dir: filepath.Join(dir, pulledDir)}
 	} else {
-		a.source = &gitSource{settings: o.Settings, remote: r, dir: filepath.Join(dir, cloneDir), patience: patience}
+		a.source = &gitSource{settings: o.Settings, remote: r, dir: filepath.Join(dir, cloneDir)}
 	}
 
 	if a.lock, err = lockDir(dir); err != nil {
@@ -160,67 +161,101 @@ func (a *Agent) loop(ctx context.Context, calls <-chan call, hints <-chan string
 	a.lookUpEndpoints(ctx)
 	a.reporter.update(func(s *syncstate.Status) { s.Revision = a.store.linkedID() })
 
+	var outcome Outcome
 	var hinted <-chan time.Time // nil unless a hint is waiting
+	var fresh <-chan time.Time  // nil unless a back-off is longer than the interval
 	for due := time.After(0); ctx.Err() == nil; {
 		var caller call
 		select {
 		case <-ctx.Done():
 			return
+		case <-fresh:
+			a.reporter.update(func(*syncstate.Status) {})
+			continue
 		case hint := <-hints:
-			if a.limiter.admit(hint, time.Now()) && hinted == nil {
-				hinted = time.After(a.limiter.delay(time.Now()))
+			if now := time.Now(); a.limiter.admit(hint, now) && hinted == nil {
+				hinted = time.After(max(a.limiter.delay(now), a.backoff.hintDelay(now)))
 			}
 			continue
 		case caller = <-calls:
+			if caller.UnlessRefused && a.backoff.refusing {
+				caller.answer(outcome)
+				continue
+			}
 			a.checked = time.Time{} // an operator should not wait for the next repair
 		case <-hinted:
 		case <-due:
 		}
 
 		before := a.reporter.newest()
-		outcome := a.sync(ctx, caller.Request)
+		outcome = a.sync(ctx, caller)
 		if caller.conn != nil {
 			caller.answer(outcome)
 		}
+		a.recordFetch(outcome, before, hinted != nil)
 
-		newest := a.reporter.newest()
-		a.limiter.remember(outcome.Revision, time.Now())
-		a.limiter.remember(newest, time.Now())
-		if hinted != nil && newest == before {
-			a.limiter.charge(time.Now())
-		}
-
+		wait := max(a.interval, a.backoff.pause())
+		due = time.After(wait)
 		hinted = nil
-		due = time.After(a.interval)
+		fresh = nil
+		if wait > a.interval {
+			fresh = time.Tick(a.interval)
+		}
 		a.maintain(ctx, outcome)
 	}
 }
 
-// sync fetches and installs the newest revision, and reports the outcome.
-func (a *Agent) sync(ctx context.Context, request Request) Outcome {
-	defer a.keepFresh()()
+// recordFetch updates the limits on later fetches. before is the newest revision before this fetch.
+func (a *Agent) recordFetch(outcome Outcome, before string, hinted bool) {
+	now := time.Now()
+	newest := a.reporter.newest()
+	a.limiter.remember(outcome.Revision, now)
+	a.limiter.remember(newest, now)
+	if hinted && newest == before {
+		a.limiter.charge(now)
+	}
 
-	// Damage to the clone can look like any error, and like a refusal.
-	switched, err := a.attempt(ctx, request)
+	if outcome.Error == "" {
+		a.backoff = backoff{}
+	} else {
+		a.backoff.record(outcome.Cause, hinted, now)
+	}
+}
+
+// sync fetches and installs the newest revision, and reports the outcome. caller is zero unless an operator waits.
+func (a *Agent) sync(ctx context.Context, caller call) Outcome {
+	defer a.keepFresh()()
+	began := time.Now()
+	before := a.reporter.newest()
+
+	// Damage to the clone can look like a refused revision, and like any error but the refusal of a server.
+	switched, err := a.attempt(ctx, caller)
 	if err == nil {
 		a.checked = time.Time{}
-	} else if time.Since(a.checked) >= repairInterval {
+	} else if !causeOf(err).isRefusal() && time.Since(a.checked) >= repairInterval {
 		a.checked = time.Now()
 		if a.source.repair(ctx) {
 			a.log.Warn("repaired the clone", "cause", a.reporter.clean(err.Error()))
-			switched, err = a.attempt(ctx, request)
+			switched, err = a.attempt(ctx, caller)
 		}
 	}
 
 	if ctx.Err() != nil {
 		return Outcome{Status: syncstate.Status{Source: a.reporter.current().Source, Error: "`poplin sync run` was stopped"}}
 	}
-	return a.reporter.record(a.store.linkedID(), a.source.lastCommit(), a.installed, switched, err)
+
+	outcome := a.reporter.record(a.store.linkedID(), a.source.lastCommit(), a.installed, switched, err)
+	if outcome.Error == "" {
+		a.patience.succeed(time.Since(began), a.reporter.newest() != before)
+	} else if outcome.Cause == stalled {
+		outcome.MorePatience = a.extendPatience(ctx)
+	}
+	return outcome
 }
 
-func (a *Agent) attempt(ctx context.Context, request Request) (switched bool, err error) {
+func (a *Agent) attempt(ctx context.Context, caller call) (switched bool, err error) {
 	a.installed = nil
-	r, err := a.source.fetch(ctx, position{name: a.store.linked(), rewrite: request.AcceptRewrite})
+	r, err := a.source.fetch(ctx, position{name: a.store.linked(), rewrite: caller.AcceptRewrite}, a.patience.limit)
 	if err != nil {
 		return false, err
 	}

@@ -23,6 +23,8 @@ const controlSocket = "control.sock"
 type Request struct {
 	// AcceptRewrite is a commit, or a prefix of one, that need not descend from the installed commit.
 	AcceptRewrite string `json:"acceptRewrite,omitempty"`
+	// UnlessRefused asks for the last outcome instead of a fetch if that was a refusal by the server.
+	UnlessRefused bool `json:"unlessRefused,omitempty"`
 }
 
 // Check returns an error if the request is malformed.
@@ -38,6 +40,8 @@ type Outcome struct {
 	syncstate.Status
 	Switched bool  `json:"switched"`        // the documents behind the link have changed
 	Cause    cause `json:"cause,omitempty"` // of Error
+	// MorePatience is set if the fetch has stalled, and the next one will wait longer.
+	MorePatience bool `json:"morePatience,omitempty"`
 }
 
 // Err returns why the fetch has not installed the newest revision, or nil. That is a *RefusedError for a refusal.

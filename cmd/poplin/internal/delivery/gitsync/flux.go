@@ -26,7 +26,6 @@ type fluxSource struct {
 	settings Settings
 	remote   remote
 	dir      string // for the unpacked artifact
-	patience time.Duration
 
 	last *revision
 }
@@ -37,8 +36,8 @@ var (
 	artifactCommit = regexp.MustCompile(`(?m)^\S+ revision .*(?:sha1:([0-9a-f]{40})|sha256:([0-9a-f]{64}))$`)
 )
 
-func (f *fluxSource) fetch(ctx context.Context, _ position) (*revision, error) {
-	messages, err := f.pull(ctx)
+func (f *fluxSource) fetch(ctx context.Context, _ position, patience time.Duration) (*revision, error) {
+	messages, err := f.pull(ctx, patience)
 	if err != nil {
 		return nil, err
 	}
@@ -83,7 +82,7 @@ func (f *fluxSource) fetch(ctx context.Context, _ position) (*revision, error) {
 }
 
 // pull unpacks the artifact into an empty directory, because flux deletes no files. It returns the messages of flux.
-func (f *fluxSource) pull(ctx context.Context) (string, error) {
+func (f *fluxSource) pull(ctx context.Context, patience time.Duration) (string, error) {
 	if err := os.RemoveAll(f.dir); err != nil {
 		return "", err
 	}
@@ -92,7 +91,7 @@ func (f *fluxSource) pull(ctx context.Context) (string, error) {
 	}
 
 	c := command{args: []string{"flux", "pull", "artifact", f.remote.url, "--output", f.dir, "--timeout", commandLimit.String()}}
-	c.patience = f.patience
+	c.patience = patience
 	if f.remote.credentials == nil {
 		return c.run(ctx)
 	}

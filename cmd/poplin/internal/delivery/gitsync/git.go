@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"net/url"
 	"os"
 	"path/filepath"
@@ -26,8 +27,8 @@ const (
 type gitSource struct {
 	settings Settings
 	remote   remote
-	dir      string // of the clone
-	patience time.Duration
+	dir      string        // of the clone
+	patience time.Duration // of the current fetch
 
 	trusted *revision // the last tip that has passed all checks
 	tip     syncstate.Commit
@@ -44,7 +45,8 @@ func (g *gitSource) git(args ...string) command {
 	return command{args: append([]string{"git"}, args...), env: []string{"GIT_DIR=" + g.dir, "GIT_TERMINAL_PROMPT=0"}}
 }
 
-func (g *gitSource) fetch(ctx context.Context, from position) (*revision, error) {
+func (g *gitSource) fetch(ctx context.Context, from position, patience time.Duration) (*revision, error) {
+	g.patience = patience
 	tip, err := g.fetchTip(ctx)
 	if err != nil {
 		return nil, err
@@ -186,7 +188,10 @@ func (g *gitSource) fetchCommand() command {
 
 	c := g.git(slices.Concat(options, args, []string{"--", g.remote.url, "+refs/heads/" + g.settings.branch() + ":" + tipRef})...)
 	c.patience = g.patience
-	c.env = append(c.env, "GIT_SSH_COMMAND="+sshCommand(g.settings), "GIT_SSH_VARIANT=ssh")
+
+	// ssh gives up a little earlier, because its message is more precise.
+	timeout := fmt.Sprint("ConnectTimeout=", int(max(g.patience, defaultPatience).Seconds())-2)
+	c.env = append(c.env, "GIT_SSH_COMMAND="+sshCommand(g.settings, timeout), "GIT_SSH_VARIANT=ssh")
 	if g.remote.credentials != nil {
 		password, _ := g.remote.credentials.Password()
 		c.env = append(c.env, "SYNC_USERNAME="+g.remote.credentials.Username(), "SYNC_PASSWORD="+password)

@@ -146,8 +146,10 @@ func (s *Setup) fetch(ctx context.Context) (Outcome, error) {
 		return Outcome{}, err
 	}
 
-	for {
-		outcome, err := Now(ctx, s.Dir, s.Request)
+	// The agent fetches at its start. A second failed login right after that one could get the address blocked.
+	request := s.Request
+	for request.UnlessRefused = true; ; request.UnlessRefused = false {
+		outcome, err := Now(ctx, s.Dir, request)
 		if err != nil {
 			return outcome, err
 		}
@@ -155,6 +157,8 @@ func (s *Setup) fetch(ctx context.Context) (Outcome, error) {
 		switch err := outcome.Err(); {
 		case err == nil:
 			return outcome, nil
+		case outcome.MorePatience:
+			s.say("The server is slow; trying again with a longer time limit")
 		case outcome.Error == "" && strings.HasPrefix(outcome.Refused.Reason, notDescending):
 			outcome.Refused.Remedy = text.Command("if you mean to follow this history, add --accept-rewrite %s",
 				Label(outcome.Refused.Revision))

@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/google/go-cmp/cmp"
 
@@ -22,6 +23,7 @@ type fakeHost struct {
 	agent           *running
 	active, enabled map[string]bool
 	out             strings.Builder
+	patience        time.Duration // of the agent
 }
 
 func newFakeHost(t *testing.T) *fakeHost {
@@ -62,7 +64,7 @@ func (h *fakeHost) switchUnit(unit string, on bool) {
 	if h.active[Unit] {
 		settings, err := LoadSettings(h.SettingsFile)
 		check(h.t, err)
-		h.agent = start(h.t, Options{Settings: settings, Dir: h.Dir})
+		h.agent = start(h.t, Options{Settings: settings, Dir: h.Dir, patience: h.patience})
 	}
 }
 
