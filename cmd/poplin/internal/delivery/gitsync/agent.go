@@ -39,6 +39,8 @@ type fetcher interface {
 	lastCommit() syncstate.Commit
 	// endpoints returns the host:port that fetch connects to.
 	endpoints(ctx context.Context) ([]string, error)
+	// hasMoved reports whether a fetch has found the source at other endpoints than were last returned.
+	hasMoved() bool
 	// repair looks for local damage that can make fetch fail, and reports whether it has removed any.
 	repair(ctx context.Context) bool
 	// tidy frees disk space after a revision was installed.
@@ -47,8 +49,9 @@ type fetcher interface {
 
 // position is the revision from which a fetch moves on.
 type position struct {
-	name    string // of the directory behind the link, or ""
-	rewrite string // Request.AcceptRewrite
+	name      string // of the directory behind the link, or ""
+	rewrite   string // Request.AcceptRewrite
+	requested bool   // an operator waits for the fetch
 }
 
 // Options configure an Agent.
@@ -95,7 +98,7 @@ func Open(o Options) (*Agent, error) {
 
 	a.patience = newPatience(cmp.Or(o.patience, defaultPatience))
 	if r.scheme == "oci" {
-		a.source = &fluxSource{settings: o.Settings, remote: r, dir: filepath.Join(dir, pulledDir)}
+		a.source = newFluxSource(o, r, dir)
 	} else {
 		a.source = &gitSource{settings: o.Settings, remote: r, dir: filepath.Join(dir, cloneDir)}
 	}
@@ -244,6 +247,10 @@ func (a *Agent) sync(ctx context.Context, caller call) Outcome {
 		return Outcome{Status: syncstate.Status{Source: a.reporter.current().Source, Error: "`poplin sync run` was stopped"}}
 	}
 
+	if a.source.hasMoved() {
+		a.lookUpEndpoints(ctx)
+	}
+
 	outcome := a.reporter.record(a.store.linkedID(), a.source.lastCommit(), a.installed, switched, err)
 	if outcome.Error == "" {
 		a.patience.succeed(time.Since(began), a.reporter.newest() != before)
@@ -255,7 +262,8 @@ func (a *Agent) sync(ctx context.Context, caller call) Outcome {
 
 func (a *Agent) attempt(ctx context.Context, caller call) (switched bool, err error) {
 	a.installed = nil
-	r, err := a.source.fetch(ctx, position{name: a.store.linked(), rewrite: caller.AcceptRewrite}, a.patience.limit)
+	from := position{name: a.store.linked(), rewrite: caller.AcceptRewrite, requested: caller.conn != nil}
+	r, err := a.source.fetch(ctx, from, a.patience.limit)
 	if err != nil {
 		return false, err
 	}

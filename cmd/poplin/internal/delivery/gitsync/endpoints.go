@@ -51,9 +51,18 @@ func (g *gitSource) endpoints(ctx context.Context) ([]string, error) {
 
 // endpoints returns the registry. It cannot know the servers to which the registry redirects.
 func (f *fluxSource) endpoints(context.Context) ([]string, error) {
-	direct := net.JoinHostPort(f.registryHost(), cmp.Or(f.remote.port, defaultPorts["https"]))
-	return httpEndpoints(direct, firstVariable("HTTPS_PROXY", "https_proxy"), defaultPorts["http"])
+	f.reportedScheme = f.registry.scheme()
+	proxy := firstVariable("HTTPS_PROXY", "https_proxy")
+	if f.registry.plainHTTP {
+		proxy = firstVariable("HTTP_PROXY", "http_proxy")
+	}
+	return httpEndpoints(f.registryAddress(), proxy, defaultPorts["http"])
 }
+
+func (f *fluxSource) hasMoved() bool { return f.registry.scheme() != f.reportedScheme }
+
+// hasMoved is false, because the configuration alone decides where git connects to.
+func (g *gitSource) hasMoved() bool { return false }
 
 // httpEndpoints returns the proxy, or direct if there is none or no_proxy exempts it.
 func httpEndpoints(direct, proxy, defaultPort string) ([]string, error) {

@@ -46,7 +46,7 @@ func causeOf(err error) cause {
 	}
 	failure, ok := errors.AsType[*commandError](err)
 	if !ok {
-		return ""
+		return registryCause(err)
 	}
 
 	output := withoutBanner(failure.output)

@@ -1,113 +1,189 @@
 package gitsync
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
-	"io"
+	"log/slog"
 	"net"
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
+	"strings"
 	"time"
 
 	"github.com/poplin-net/poplin/cmd/poplin/internal/delivery/syncstate"
-)
-
-const (
-	// pulledDir has the artifact that flux has unpacked last.
-	pulledDir = "pulled"
-	// revisionFile tells the daemon the commit of an artifact; see package source.
-	revisionFile = ".revision"
 )
 
 // fluxSource pulls an OCI artifact of Flux. Artifacts have no order, so any may follow any other.
 type fluxSource struct {
 	settings Settings
 	remote   remote
-	dir      string // for the unpacked artifact
+	log      *slog.Logger
+	registry registry
+	pulled   *pulledArtifact
 
-	last *revision
+	last           *revision
+	broken         brokenArtifact
+	blind          bool   // the last pull has worked although the registry has told no digest
+	reportedScheme string // of the endpoints
+}
+
+// brokenArtifact is an artifact that flux has failed to unpack.
+type brokenArtifact struct {
+	digest   string
+	err      error
+	failures int
+	retry    time.Time
+}
+
+// newFluxSource returns a source that keeps its files in the directory of an agent.
+func newFluxSource(o Options, r remote, dir string) *fluxSource {
+	pulled := openPulled(dir, r.url, o.subdirectory())
+	return &fluxSource{settings: o.Settings, remote: r, log: o.Log, pulled: pulled, registry: registry{remote: r, plainHTTP: pulled.PlainHTTP}}
 }
 
 // The lines in which flux prints the digest of an artifact, and the commit from which it was built.
 var (
-	artifactDigest = regexp.MustCompile(`(?m)^\S+ digest \S+@sha256:([0-9a-f]{64})$`)
+	artifactDigest = regexp.MustCompile(`(?m)^\S+ digest \S+@(sha256:[0-9a-f]{64})$`)
 	artifactCommit = regexp.MustCompile(`(?m)^\S+ revision .*(?:sha1:([0-9a-f]{40})|sha256:([0-9a-f]{64}))$`)
 )
 
-func (f *fluxSource) fetch(ctx context.Context, _ position, patience time.Duration) (*revision, error) {
-	messages, err := f.pull(ctx, patience)
+func (f *fluxSource) fetch(ctx context.Context, from position, patience time.Duration) (*revision, error) {
+	if from.requested {
+		f.registry.logOut()
+		f.broken = brokenArtifact{}
+	}
+
+	err := f.update(ctx, patience)
+	f.pulled.PlainHTTP = f.registry.plainHTTP
+	_ = f.pulled.save() // the next fetch tries again
 	if err != nil {
 		return nil, err
+	}
+
+	if f.pulled.Files == "" {
+		return nil, refuseMissingPath(f.pulled.ID, f.settings)
+	}
+	if name := strings.Replace(f.pulled.Digest, ":", "-", 1); f.last == nil || f.last.name != name {
+		f.last = f.pulled.revision(name)
+	}
+	f.warnOfPlainHTTP(f.last)
+	return f.last, nil
+}
+
+// update pulls the artifact, unless the registry offers the one that is unpacked.
+func (f *fluxSource) update(ctx context.Context, patience time.Duration) error {
+	offered, err := f.registry.digest(ctx, patience)
+	switch {
+	case causeOf(err) != "":
+		return err
+	case err != nil:
+		return f.pullBlindly(ctx, patience, err)
+	case f.pulled.has(offered):
+		return nil
+	case offered == f.broken.digest && time.Now().Before(f.broken.retry):
+		return f.broken.err
+	}
+
+	f.blind = false
+	if err := f.pull(ctx, patience); err != nil {
+		f.noteFailure(offered, err)
+		return err
+	}
+
+	// The digests differ for an index, and if the tag has moved in between.
+	f.pulled.Offered = f.pulled.Digest
+	if offered != f.pulled.Digest {
+		if again, _ := f.registry.digest(ctx, patience); again == offered {
+			f.pulled.Offered = offered
+		}
+	}
+	return nil
+}
+
+// pullBlindly pulls without a digest. flux may succeed where the agent has failed, or explain the failure.
+func (f *fluxSource) pullBlindly(ctx context.Context, patience time.Duration, why error) error {
+	if err := f.pull(ctx, patience); err != nil {
+		return err
+	}
+
+	if !f.blind {
+		f.log.Warn("cannot get the digest; each fetch pulls the artifact", "error", cleanText(f.remote, why.Error()))
+	}
+	f.blind = true
+	f.pulled.Offered = f.pulled.Digest
+	return nil
+}
+
+// noteFailure delays the next pull of a digest if the fault seems to be in the artifact. Another digest is pulled at once.
+func (f *fluxSource) noteFailure(digest string, err error) {
+	if causeOf(err) != "" || exitCode(err) <= 0 {
+		return
+	}
+
+	if f.broken.digest != digest {
+		f.broken = brokenArtifact{digest: digest}
+	}
+	f.broken.err = err
+	f.broken.failures++
+	f.broken.retry = time.Now().Add(jitter(shortestPause(f.broken.failures)))
+}
+
+// warnOfPlainHTTP adds or removes the warning of a revision.
+func (f *fluxSource) warnOfPlainHTTP(r *revision) {
+	r.warnings = slices.DeleteFunc(r.warnings, func(w syncstate.Warning) bool { return w.Code == syncstate.Unencrypted })
+	if f.registry.plainHTTP {
+		r.warnings = append(r.warnings, syncstate.Warning{
+			Code:   syncstate.Unencrypted,
+			What:   "the registry " + f.registryAddress() + " is reached with plain HTTP; others can read passwords and change documents",
+			Remedy: "serve the registry with HTTPS, with a certificate that this host trusts",
+		})
+	}
+}
+
+// pull has flux unpack the artifact into an empty directory, because flux deletes no files.
+func (f *fluxSource) pull(ctx context.Context, patience time.Duration) error {
+	private, err := os.MkdirTemp(f.pulled.dir, scratchPattern)
+	if err != nil {
+		return err
+	}
+	defer os.RemoveAll(private)
+
+	unpacked := filepath.Join(private, pulledDir)
+	if err := os.Mkdir(unpacked, 0o700); err != nil {
+		return err
+	}
+	c := command{args: []string{"flux", "pull", "artifact", f.remote.url, "--output", unpacked, "--timeout", commandLimit.String()}}
+	c.patience = patience
+
+	// The flag --creds would show the password to all users.
+	if f.remote.credentials != nil {
+		if err := os.WriteFile(filepath.Join(private, "config.json"), f.dockerConfig(), 0o600); err != nil {
+			return err
+		}
+		c.env = []string{"DOCKER_CONFIG=" + private}
+	}
+
+	messages, err := c.run(ctx)
+	if err != nil {
+		return err
 	}
 
 	// The digest is the last that flux prints. What precedes it comes from the artifact's annotations.
 	digests := artifactDigest.FindAllStringSubmatch(messages, -1)
 	if digests == nil {
-		return nil, errors.New("flux has printed no digest")
+		return errors.New("flux has printed no digest")
 	}
 	digest := digests[len(digests)-1][1]
 
-	r := &revision{id: "sha256:" + digest, name: "sha256-" + digest, files: make(map[string]blob), sha256: true}
+	id := digest
 	if match := artifactCommit.FindStringSubmatch(messages); match != nil {
-		r.id = match[1] + match[2]
+		id = match[1] + match[2]
 	}
-
-	pulled := &checkout{dir: filepath.Join(f.dir, f.settings.subdirectory())}
-	if err := f.nameRevision(r); err != nil {
-		return nil, err
-	}
-	if f.last != nil && f.last.name == r.name {
-		return f.last, nil
-	}
-
-	if err := pulled.scan(r.sha256); err != nil {
-		return nil, err
-	}
-	for name, file := range pulled.files {
-		r.files[name] = file.blob
-	}
-
-	r.read = func(_ context.Context, files []string, write writeFunc) error {
-		for _, file := range files {
-			if err := pulled.read(file, r.files[file].isLink, func(content io.Reader) error { return write(file, content) }); err != nil {
-				return err
-			}
-		}
-		return nil
-	}
-	f.last = r
-	return r, nil
-}
-
-// pull unpacks the artifact into an empty directory, because flux deletes no files. It returns the messages of flux.
-func (f *fluxSource) pull(ctx context.Context, patience time.Duration) (string, error) {
-	if err := os.RemoveAll(f.dir); err != nil {
-		return "", err
-	}
-	if err := os.Mkdir(f.dir, 0o700); err != nil {
-		return "", err
-	}
-
-	c := command{args: []string{"flux", "pull", "artifact", f.remote.url, "--output", f.dir, "--timeout", commandLimit.String()}}
-	c.patience = patience
-	if f.remote.credentials == nil {
-		return c.run(ctx)
-	}
-
-	// The flag --creds would show the password to all users.
-	private, err := os.MkdirTemp(filepath.Dir(f.dir), scratchPattern)
-	if err != nil {
-		return "", err
-	}
-	defer os.RemoveAll(private)
-
-	if err := os.WriteFile(filepath.Join(private, "config.json"), f.dockerConfig(), 0o600); err != nil {
-		return "", err
-	}
-	c.env = []string{"DOCKER_CONFIG=" + private}
-	return c.run(ctx)
+	return f.pulled.replace(unpacked, digest, id)
 }
 
 // dockerConfig returns the credentials in the format of ~/.docker/config.json.
@@ -137,30 +213,16 @@ func (f *fluxSource) registryHost() string {
 	return f.remote.host
 }
 
-// nameRevision writes the ID of a revision beside its documents.
-func (f *fluxSource) nameRevision(r *revision) error {
-	root, err := os.OpenRoot(f.dir)
-	if err != nil {
-		return err
-	}
-	defer root.Close()
-
-	if info, err := root.Lstat(f.settings.subdirectory()); err != nil || !info.IsDir() {
-		return refuseMissingPath(r.id, f.settings)
-	}
-
-	file := filepath.Join(f.settings.subdirectory(), revisionFile)
-	if err := root.RemoveAll(file); err != nil {
-		return err
-	}
-	return root.WriteFile(file, []byte(r.id+"\n"), 0o644)
+// registryAddress returns the host:port that flux connects to, unless it uses a proxy.
+func (f *fluxSource) registryAddress() string {
+	return net.JoinHostPort(f.registryHost(), cmp.Or(f.remote.port, defaultPorts[f.registry.scheme()]))
 }
 
 // lastCommit knows none, because an artifact has no commit message.
 func (f *fluxSource) lastCommit() syncstate.Commit { return syncstate.Commit{} }
 
-// repair finds nothing to repair, because each pull starts from nothing.
+// repair finds nothing to repair, because each fetch checks the unpacked artifact.
 func (f *fluxSource) repair(context.Context) bool { return false }
 
-// tidy removes the unpacked artifact.
-func (f *fluxSource) tidy(context.Context) error { return os.RemoveAll(f.dir) }
+// tidy has nothing to free, because only the newest artifact is unpacked.
+func (f *fluxSource) tidy(context.Context) error { return nil }

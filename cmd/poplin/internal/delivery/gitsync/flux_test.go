@@ -1,6 +1,8 @@
 package gitsync
 
 import (
+	"net/http"
+	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"strings"
@@ -11,15 +13,26 @@ import (
 const fakeFlux = `#!/bin/sh
 cd "$(dirname "$0")"
 echo "$*" >args
+echo >>pulls
 [ -z "$DOCKER_CONFIG" ] || cat "$DOCKER_CONFIG/config.json" >config.json
 cat messages >&2
 cp -R artifact/. "$5"
 `
 
-func TestFlux(t *testing.T) {
+// useFakeFlux returns the directory of the program.
+func useFakeFlux(t *testing.T) string {
 	bin := shortDir(t)
 	check(t, os.WriteFile(filepath.Join(bin, "flux"), []byte(fakeFlux), 0o755))
 	t.Setenv("PATH", bin+":"+os.Getenv("PATH"))
+	return bin
+}
+
+// TestFlux has a registry that tells the agent no digest.
+func TestFlux(t *testing.T) {
+	bin := useFakeFlux(t)
+	server := httptest.NewServer(http.NotFoundHandler())
+	defer server.Close()
+	host := server.Listener.Addr().String()
 
 	documents := filepath.Join(bin, "artifact", "net")
 	push := func(digit, revision string) {
@@ -31,11 +44,11 @@ func TestFlux(t *testing.T) {
 	write(t, filepath.Join(documents, "cluster.yaml"), clusterDocument)
 	write(t, filepath.Join(documents, "old.yaml"), "")
 	push("1", "main@sha1:"+commit)
-	a := start(t, Options{Settings: Settings{URL: "oci://ada:s3cret@r:5000/n:main", Path: "net", NoSignatures: true}})
+	a := start(t, Options{Settings: Settings{URL: "oci://ada:s3cret@" + host + "/net:main", Path: "net", NoSignatures: true}})
 	a.accepts(commit)
 
-	const want = `{"auths":{"r:5000":{"auth":"YWRhOnMzY3JldA=="}}}`
-	if got := contents(t, bin); got["config.json"] != want || !strings.HasPrefix(got["args"], "pull artifact oci://r:5000/n:main ") {
+	want := `{"auths":{"` + host + `":{"auth":"YWRhOnMzY3JldA=="}}}`
+	if got := contents(t, bin); got["config.json"] != want || !strings.HasPrefix(got["args"], "pull artifact oci://"+host+"/net:main ") {
 		t.Errorf("flux got the arguments %s and the credentials %s", got["args"], got["config.json"])
 	}
 

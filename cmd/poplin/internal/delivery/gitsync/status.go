@@ -156,8 +156,10 @@ func (r *reporter) logChange(o Outcome) {
 }
 
 // clean returns text as one short line, without credentials or control characters.
-func (r *reporter) clean(text string) string {
-	text = schema.Printable(strings.ReplaceAll(r.remote.redact(text), "\n", "; "))
+func (r *reporter) clean(text string) string { return cleanText(r.remote, text) }
+
+func cleanText(source remote, text string) string {
+	text = schema.Printable(strings.ReplaceAll(source.redact(text), "\n", "; "))
 	if len(text) > maxMessage {
 		return strings.ToValidUTF8(text[:maxMessage], "") + "…"
 	}
