@@ -31,6 +31,7 @@ type gitSource struct {
 	patience time.Duration // of the current fetch
 
 	trusted *revision // the last tip that has passed all checks
+	signers signers   // with which trusted was checked
 	tip     syncstate.Commit
 	swept   bool // nothing is left of an earlier agent
 	deepen  bool // the next fetch asks for all history that the source has
@@ -51,14 +52,18 @@ func (g *gitSource) fetch(ctx context.Context, from position, patience time.Dura
 	if err != nil {
 		return nil, err
 	}
-	if g.trusted != nil && g.trusted.id == tip && from.name == tip {
+	keys, err := readSigners(g.settings)
+	if err != nil {
+		return nil, err
+	}
+	if g.trusted != nil && g.trusted.id == tip && from.name == tip && keys == g.signers {
 		return g.trusted, nil
 	}
 
 	// Each of these is a process or three, and none needs the result of another.
 	var unsigned, rewritten error
 	var checks sync.WaitGroup
-	checks.Go(func() { unsigned = g.checkSignature(ctx, tip) })
+	checks.Go(func() { unsigned = g.checkSignature(ctx, tip, keys, from.name == tip) })
 	checks.Go(func() { rewritten = g.checkDescent(ctx, tip, from) })
 	checks.Go(func() { g.describeTip(ctx, tip) })
 	r, err := g.list(ctx, tip)
@@ -68,6 +73,7 @@ func (g *gitSource) fetch(ctx context.Context, from position, patience time.Dura
 		return nil, err
 	}
 	g.trusted = r
+	g.signers = keys
 	return r, nil
 }
 

@@ -2,102 +2,123 @@ package gitsync
 
 import (
 	"context"
-	"fmt"
+	"errors"
 	"os"
-	"os/exec"
 	"path/filepath"
+	"regexp"
 	"strings"
+	"time"
 )
 
-// checkSignature refuses a commit that none of the trusted keys has signed. It reads the keys each
-// time, so that a key that is added takes effect without a restart.
-func (g *gitSource) checkSignature(ctx context.Context, commit string) error {
-	s := g.settings
-	if s.NoSignatures {
+// The status lines of gpg (doc/DETAILS of GnuPG) for a correct signature by a key that no longer counts.
+var (
+	revokedKey = regexp.MustCompile(`(?m)^\[GNUPG:\] (REVKEYSIG|KEYREVOKED)`)
+	expiredKey = regexp.MustCompile(`(?m)^\[GNUPG:\] EXPKEYSIG (\w+)`)
+)
+
+// checkSignature refuses a commit that none of the signers has signed. A key that expires does not
+// count for new commits, whatever their date, but still vouches for the commit that is installed.
+func (g *gitSource) checkSignature(ctx context.Context, commit string, keys signers, installed bool) error {
+	if g.settings.NoSignatures {
 		return nil
 	}
 
-	// The program false rejects the formats for which there are no keys, whatever keyring the user has.
-	sshProgram := "false"
-	gpgProgram := "false"
-	signers := os.DevNull
-	var files []string
-
-	// The programs get decoded copies of the files.
 	home, err := os.MkdirTemp(filepath.Dir(g.dir), scratchPattern)
 	if err != nil {
 		return err
 	}
 	defer os.RemoveAll(home)
-	env := []string{"TMPDIR=" + home}
+	v := verifier{source: g, home: home, commit: commit}
 
-	if s.SSHSigners != "" {
-		signers = filepath.Join(home, sshSignersFile)
-		if err := copySSHSigners(s.SSHSigners, signers); err != nil {
+	if g.settings.GPGKeys != "" {
+		if err := importGPGKeys(ctx, home, g.settings.GPGKeys, keys.gpg); err != nil {
 			return err
 		}
+	}
+
+	// git accepts an expired key of gpg since 2.54, so its exit code is not enough.
+	current, extended := retireSigners(keys.ssh, time.Now())
+	status, err := v.run(ctx, current, "--raw")
+	switch expired := expiredKey.FindStringSubmatch(status); {
+	case err != nil && exitCode(err) <= 0:
+		return err
+	case revokedKey.MatchString(status):
+		return refuse(commit, "it is signed by a key that is revoked in "+g.settings.GPGKeys, signAgain)
+	case expired != nil && installed:
+		return nil
+	case expired != nil:
+		return refuse(commit, "it is signed by the key "+expired[1]+", which has expired in "+g.settings.GPGKeys,
+			"renew the key, and replace that file on each host with a new `gpg --export`; or push a commit that another key has signed")
+	case err == nil:
+		return nil
+	}
+
+	if extended != current {
+		if _, err := v.run(ctx, extended); err == nil && installed {
+			return nil
+		} else if err == nil {
+			return refuse(commit, "it is signed by a key whose valid-before in "+g.settings.SSHSigners+" has passed",
+				"review the commit, and push one that another key has signed on top of it; or change the date on each host")
+		}
+	}
+	return v.explain(ctx, current)
+}
+
+const signAgain = "review the commit, and push a signed one on top of it"
+
+// verifier checks the signature of a commit with copies of the keys.
+type verifier struct {
+	source *gitSource
+	home   string // a temporary directory with the keyring of gpg
+	commit string
+}
+
+// run runs git verify-commit with a list of SSH signers, and returns its messages.
+func (v verifier) run(ctx context.Context, sshSigners string, flags ...string) (string, error) {
+	file := filepath.Join(v.home, sshSignersFile)
+	if err := os.WriteFile(file, []byte(sshSigners), 0o600); err != nil {
+		return "", err
+	}
+
+	// The program false rejects the formats for which there are no keys, whatever keyring the user has.
+	sshProgram := "false"
+	gpgProgram := "false"
+	if v.source.settings.SSHSigners != "" {
 		sshProgram = "ssh-keygen"
-		files = append(files, s.SSHSigners)
 	}
-
-	if s.GPGKeys != "" {
-		if err := importGPGKeys(ctx, home, s.GPGKeys); err != nil {
-			return err
-		}
+	if v.source.settings.GPGKeys != "" {
 		gpgProgram = "gpg"
-		env = append(env, "GNUPGHOME="+home)
-		files = append(files, s.GPGKeys)
 	}
 
-	c := g.git("-c", "gpg.ssh.program="+sshProgram, "-c", "gpg.openpgp.program="+gpgProgram, "-c", "gpg.x509.program=false",
-		"-c", "gpg.ssh.allowedSignersFile="+signers, "verify-commit", commit)
-	c.env = append(c.env, env...)
-	if _, err := c.run(ctx); exitCode(err) <= 0 {
-		return err
-	}
-	return refuse(commit, "it is not signed by a key in "+strings.Join(files, " or "),
-		"review the commit, and push a signed one on top of it")
+	c := v.source.git("-c", "gpg.ssh.program="+sshProgram, "-c", "gpg.openpgp.program="+gpgProgram, "-c", "gpg.x509.program=false",
+		"-c", "gpg.ssh.allowedSignersFile="+file, "verify-commit", v.commit)
+	c.args = append(c.args, flags...)
+	c.env = append(c.env, "GNUPGHOME="+v.home, "TMPDIR="+v.home)
+	return c.run(ctx)
 }
 
-// copySSHSigners writes a decoded copy. It finds the faults of this host that git would
-// report like a bad signature.
-func copySSHSigners(file, target string) error {
-	if _, err := exec.LookPath("ssh-keygen"); err != nil {
-		return errNotInstalled("ssh-keygen")
+// explain returns the refusal of a commit that has failed the check. It adds what gpg or ssh-keygen has
+// said, which names the key, or a fault of this host.
+func (v verifier) explain(ctx context.Context, sshSigners string) error {
+	s := v.source.settings
+	reason := "it is not signed by a key in " + s.SSHSigners + s.GPGKeys
+	if s.SSHSigners != "" && s.GPGKeys != "" {
+		reason = "it is not signed by a key in " + s.SSHSigners + " or " + s.GPGKeys
 	}
 
-	content, err := readText(file)
+	object, err := v.source.git("cat-file", "commit", v.commit).output(ctx)
 	if err != nil {
 		return err
 	}
+	if header, _, _ := strings.Cut(object, "\n\n"); !strings.Contains(header, "\ngpgsig") {
+		return refuse(v.commit, reason, signAgain+`. GitHub's "Rebase and merge" removes signatures; merge in another way`)
+	}
 
-	// ssh-keygen would take the type of a bare public key for its principal.
-	for line := range strings.Lines(string(content)) {
-		if fields := strings.Fields(line); len(fields) > 1 && fields[0][0] != '#' && strings.HasPrefix(fields[1], "AAAA") {
-			return fmt.Errorf("%s: each line must start with a name, as in: ada@example.com %s AAAA…", file, fields[0])
+	_, err = v.run(ctx, sshSigners)
+	if failure, ok := errors.AsType[*commandError](err); ok {
+		if details := summarize(strings.ReplaceAll(failure.output, filepath.Join(v.home, sshSignersFile), s.SSHSigners)); details != "" {
+			reason += " (" + details + ")"
 		}
 	}
-	return os.WriteFile(target, content, 0o600)
-}
-
-// importGPGKeys creates a keyring in a new directory. gpg starts no agent and fetches no keys with it.
-func importGPGKeys(ctx context.Context, home, file string) error {
-	if err := os.WriteFile(filepath.Join(home, "gpg.conf"), []byte("no-autostart\ntrust-model always\n"), 0o600); err != nil {
-		return err
-	}
-
-	content, err := readText(file)
-	if err != nil {
-		return err
-	}
-	decoded := filepath.Join(home, gpgKeysFile)
-	if err := os.WriteFile(decoded, content, 0o600); err != nil {
-		return err
-	}
-
-	c := command{args: []string{"gpg", "--homedir", home, "--batch", "--quiet", "--import", "--", decoded}}
-	if _, err := c.run(ctx); err != nil {
-		return fmt.Errorf("%s: %w", file, err)
-	}
-	return nil
+	return refuse(v.commit, reason, signAgain+"; or, if you trust its key, add that on each host")
 }
