@@ -86,7 +86,7 @@ func (c command) run(ctx context.Context) (string, error) {
 	case err == nil || errors.Is(err, exec.ErrWaitDelay):
 		return stderr.text.String(), nil
 	case ctx.Err() != nil:
-		return "", fmt.Errorf("%s: %w", c.args[0], context.Cause(ctx))
+		return "", errKilled(c.args[0], context.Cause(ctx), stderr.text.String())
 	}
 
 	failure := &commandError{program: c.args[0], code: cmd.ProcessState.ExitCode(), output: stderr.text.String()}
@@ -162,4 +162,12 @@ func (m *messages) Write(p []byte) (int, error) {
 
 func errNotInstalled(program string) error {
 	return fmt.Errorf("the program %s is not installed", program)
+}
+
+// errKilled adds the last words of a program, which may say what it was waiting for. An unfinished line may end within a password.
+func errKilled(program string, why error, stderr string) error {
+	if summary := summarize(stderr[:strings.LastIndexByte(stderr, '\n')+1]); summary != "" {
+		return fmt.Errorf("%s: %w after: %s", program, why, summary)
+	}
+	return fmt.Errorf("%s: %w", program, why)
 }

@@ -4,6 +4,7 @@ import (
 	"os"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/poplin-net/poplin/reconciler/hosttest"
 )
@@ -42,7 +43,7 @@ var failures = []struct {
 	{"Gitea: Unauthorized\n" + gitTrailer, "Gitea: Unauthorized", accessDenied},
 	{"remote: Token expired\nfatal: Authentication failed for 'https://server/n/'\n", "Token expired", accessDenied},
 	{"fatal: could not read Username for 'https://server': terminal prompts disabled\n", "could not read Username", accessDenied},
-	{strings.Repeat("remote: Ask for help.\n", 40) + "fatal: unable to access 'https://server/n/': The requested URL returned error: 403\n",
+	{strings.Repeat("remote: Ask us.\n", 40) + "fatal: unable to access 'https://server/n/': The requested URL returned error: 403\n",
 		"403", accessDenied},
 	{"error: RPC failed; HTTP 429 curl 22 The requested URL returned error: 429\nfatal: expected flush\n", "429", rateLimited},
 	{"► pulling artifact from r/n\n✗ GET https://r/v2/n/manifests/main: TOOMANYREQUESTS: wait\n", "TOOMANYREQUESTS", rateLimited},
@@ -122,4 +123,13 @@ func TestSetupFindsTheRemedyInNoise(t *testing.T) {
 	if _, err := newFakeHost(t).setUp(s); err == nil || !strings.Contains(err.Error(), "with --branch") {
 		t.Errorf("without the branch: %v", err)
 	}
+}
+
+func TestStalledCommandKeepsItsMessages(t *testing.T) {
+	c := command{args: []string{"sh", "-c", "printf 'Approve this login\\nhalf a pass' >&2; exec sleep 600"}}
+	eventually(t, "a command that prints before it stalls", func() bool {
+		c.patience += 50 * time.Millisecond
+		_, err := c.run(t.Context())
+		return causeOf(err) == stalled && strings.HasSuffix(err.Error(), "Approve this login")
+	})
 }

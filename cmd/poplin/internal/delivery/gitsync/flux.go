@@ -42,7 +42,8 @@ type brokenArtifact struct {
 // newFluxSource returns a source that keeps its files in the directory of an agent.
 func newFluxSource(o Options, r remote, dir string) *fluxSource {
 	pulled := openPulled(dir, r.url, o.subdirectory())
-	return &fluxSource{settings: o.Settings, remote: r, log: o.Log, pulled: pulled, registry: registry{remote: r, plainHTTP: pulled.PlainHTTP}}
+	server := registry{remote: r, plainHTTP: pulled.PlainHTTP, allowHTTP: pulled.PlainHTTP && localForFlux.MatchString(r.host)}
+	return &fluxSource{settings: o.Settings, remote: r, log: o.Log, registry: server, pulled: pulled}
 }
 
 // The lines in which flux prints the digest of an artifact, and the commit from which it was built.
@@ -109,12 +110,15 @@ func (f *fluxSource) pullBlindly(ctx context.Context, patience time.Duration, wh
 	if err := f.pull(ctx, patience); err != nil {
 		return err
 	}
+	f.pulled.Offered = f.pulled.Digest
 
-	if !f.blind {
+	if f.registry.followFlux() {
+		_, why = f.registry.digest(ctx, patience)
+	}
+	if why != nil && !f.blind {
 		f.log.Warn("cannot get the digest; each fetch pulls the artifact", "error", cleanText(f.remote, why.Error()))
 	}
-	f.blind = true
-	f.pulled.Offered = f.pulled.Digest
+	f.blind = why != nil
 	return nil
 }
 

@@ -33,6 +33,7 @@ var manifestDigest = regexp.MustCompile(`^sha256:[0-9a-f]{64}$`)
 type registry struct {
 	remote    remote
 	plainHTTP bool // the registry has last answered without TLS
+	allowHTTP bool // although the library would not fall back to it
 
 	client   *http.Client // has a token
 	manifest string       // the URL
@@ -98,7 +99,11 @@ func (r *registry) request(ctx context.Context, method string) (*http.Response, 
 
 // logIn finds the scheme of the registry, and gets a token if it wants one.
 func (r *registry) logIn(ctx context.Context) error {
-	reference, err := name.ParseReference(strings.TrimPrefix(r.remote.url, "oci://"))
+	var options []name.Option
+	if r.allowHTTP {
+		options = append(options, name.Insecure)
+	}
+	reference, err := name.ParseReference(strings.TrimPrefix(r.remote.url, "oci://"), options...)
 	if err != nil {
 		return err
 	}
@@ -128,6 +133,19 @@ func (r *registry) logIn(ctx context.Context) error {
 	return nil
 }
 
+// localForFlux matches the further hosts for which flux 2.8, with an older version of the library, falls back to plain HTTP.
+var localForFlux = regexp.MustCompile(`\.local$|::1|127\.0\.0\.1`)
+
+// followFlux allows plain HTTP if flux, which has just pulled, may have used it. Before that, the agent must not
+// send a password in a way that flux would not. It reports whether that has changed anything.
+func (r *registry) followFlux() bool {
+	if r.allowHTTP || !localForFlux.MatchString(r.remote.host) {
+		return false
+	}
+	r.allowHTTP = true
+	return true
+}
+
 // logOut makes the next request log in again.
 func (r *registry) logOut() { r.expires = time.Time{} }
 
@@ -145,7 +163,8 @@ func (r *registry) credentials(ctx context.Context, repository name.Repository) 
 	}
 
 	password, _ := r.remote.credentials.Password()
-	return authn.FromConfig(authn.AuthConfig{Username: r.remote.credentials.Username(), Password: password, Auth: r.remote.basicAuth()}), nil
+	login := authn.AuthConfig{Username: r.remote.credentials.Username(), Password: password, Auth: r.remote.basicAuth()}
+	return authn.FromConfig(login), nil
 }
 
 // registryCause returns the kind of a registry's answer after which flux would fail, too, or "".

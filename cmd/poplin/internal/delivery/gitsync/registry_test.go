@@ -3,6 +3,7 @@ package gitsync
 import (
 	"crypto/sha256"
 	"fmt"
+	"net"
 	"net/http"
 	"net/http/httptest"
 	"os"
@@ -219,5 +220,26 @@ func TestEndpointOfPlainHTTP(t *testing.T) {
 		if got, err := newFluxSource(Options{}, r, dir).endpoints(t.Context()); err != nil || !slices.Equal(got, []string{want}) {
 			t.Errorf("%s: %q, %v; want %s", url, got, err, want)
 		}
+	}
+}
+
+// TestPlainHTTPThatOnlyFluxTries has an address for which the library of the agent insists on HTTPS.
+func TestPlainHTTPThatOnlyFluxTries(t *testing.T) {
+	r := newFakeRegistry(t)
+	listener, err := net.Listen("tcp", "127.0.0.10:0")
+	check(t, err)
+	server := &httptest.Server{Listener: listener, Config: &http.Server{Handler: r}}
+	server.Start()
+	defer server.Close()
+	r.host = listener.Addr().String()
+
+	first := r.push(":")
+	a := start(t, r.options(""))
+	a.stop()
+	a = start(t, r.options(a.dir))
+	a.accepts(first)
+	r.pulled(1, "idle")
+	if len(a.status().Warnings) != 1 {
+		t.Errorf("warnings: %v", a.status().Warnings)
 	}
 }

@@ -171,8 +171,8 @@ func (s *Setup) fetch(ctx context.Context) (Outcome, error) {
 		case s.remote.scheme != "ssh":
 			return outcome, err
 		case outcome.Cause == unknownHostKey:
-			return outcome, fmt.Errorf("%w\nRemedy: pass the key of the server with --known-hosts FILE, or trust it with --accept-host-key",
-				err)
+			return outcome, fmt.Errorf("%w\nRemedy: pass the key of the server with --known-hosts FILE, "+
+				"or trust it with --accept-host-key", err)
 		case outcome.Cause != loginFailed && outcome.Cause != accessDenied || !s.askForAccess(ctx):
 			return outcome, err
 		}

@@ -150,7 +150,9 @@ func TestValidBefore(t *testing.T) {
 	a.accepts(installed)
 
 	late := backdated("ada")
-	for _, retired := range []string{`valid-before="20210101"`, `namespaces="git",Valid-Before="202101011200"`, `valid-before="20210231120000"`} {
+	for _, retired := range []string{
+		`valid-before="20210101"`, `namespaces="git",Valid-Before="202101011200"`, `valid-before="20210231120000"`,
+	} {
 		limit(retired)
 		a.refuses(late, "valid-before")
 	}
