@@ -62,6 +62,7 @@ type Options struct {
 	Log      *slog.Logger
 
 	patience time.Duration // default defaultPatience
+	grace    time.Duration // before a fetch gives way to a call; default defaultPatience
 }
 
 // Agent keeps the link in its directory on the newest acceptable revision of a source.
@@ -70,6 +71,7 @@ type Agent struct {
 	store    store
 	reporter *reporter
 	interval time.Duration
+	grace    time.Duration
 	log      *slog.Logger
 
 	lock    dirLock
@@ -96,6 +98,7 @@ func Open(o Options) (*Agent, error) {
 	}
 	a := &Agent{store: store{dir: dir, parser: parser.New()}, interval: cmp.Or(o.Interval, DefaultInterval), log: o.Log}
 
+	a.grace = cmp.Or(o.grace, defaultPatience)
 	a.patience = newPatience(cmp.Or(o.patience, defaultPatience))
 	if r.scheme == "oci" {
 		a.source = newFluxSource(o, r, dir)
@@ -181,6 +184,7 @@ func (a *Agent) loop(ctx context.Context, calls <-chan call, hints <-chan string
 			}
 			continue
 		case caller = <-calls:
+			a.sockets.noteCall()
 			if caller.UnlessRefused && a.backoff.refusing {
 				caller.answer(outcome)
 				continue
@@ -191,7 +195,14 @@ func (a *Agent) loop(ctx context.Context, calls <-chan call, hints <-chan string
 		}
 
 		before := a.reporter.newest()
-		outcome = a.sync(ctx, caller)
+		result, finished := a.sync(ctx, caller)
+		if !finished {
+			due = time.After(a.interval)
+			hinted = nil
+			continue
+		}
+
+		outcome = result
 		if caller.conn != nil {
 			caller.answer(outcome)
 		}
@@ -226,7 +237,8 @@ func (a *Agent) recordFetch(outcome Outcome, before string, hinted bool) {
 }
 
 // sync fetches and installs the newest revision, and reports the outcome. caller is zero unless an operator waits.
-func (a *Agent) sync(ctx context.Context, caller call) Outcome {
+// It reports false if the fetch has given way to a call.
+func (a *Agent) sync(ctx context.Context, caller call) (Outcome, bool) {
 	defer a.keepFresh()()
 	began := time.Now()
 	before := a.reporter.newest()
@@ -235,7 +247,7 @@ func (a *Agent) sync(ctx context.Context, caller call) Outcome {
 	switched, err := a.attempt(ctx, caller)
 	if err == nil {
 		a.checked = time.Time{}
-	} else if !causeOf(err).isRefusal() && time.Since(a.checked) >= repairInterval {
+	} else if !errors.Is(err, errGaveWay) && !causeOf(err).isRefusal() && time.Since(a.checked) >= repairInterval {
 		a.checked = time.Now()
 		if a.source.repair(ctx) {
 			a.log.Warn("repaired the clone", "cause", a.reporter.clean(err.Error()))
@@ -244,7 +256,10 @@ func (a *Agent) sync(ctx context.Context, caller call) Outcome {
 	}
 
 	if ctx.Err() != nil {
-		return Outcome{Status: syncstate.Status{Source: a.reporter.current().Source, Error: "`poplin sync run` was stopped"}}
+		return Outcome{Status: syncstate.Status{Source: a.reporter.current().Source, Error: "`poplin sync run` was stopped"}}, true
+	}
+	if errors.Is(err, errGaveWay) {
+		return Outcome{}, false
 	}
 
 	if a.source.hasMoved() {
@@ -257,13 +272,12 @@ func (a *Agent) sync(ctx context.Context, caller call) Outcome {
 	} else if outcome.Cause == stalled {
 		outcome.MorePatience = a.extendPatience(ctx)
 	}
-	return outcome
+	return outcome, true
 }
 
 func (a *Agent) attempt(ctx context.Context, caller call) (switched bool, err error) {
 	a.installed = nil
-	from := position{name: a.store.linked(), rewrite: caller.AcceptRewrite, requested: caller.conn != nil}
-	r, err := a.source.fetch(ctx, from, a.patience.limit)
+	r, err := a.fetch(ctx, caller)
 	if err != nil {
 		return false, err
 	}
@@ -273,6 +287,17 @@ func (a *Agent) attempt(ctx context.Context, caller call) (switched bool, err er
 	}
 	a.installed = r
 	return switched, nil
+}
+
+// fetch gives way to a call if the patience has grown, because a dead connection could then block an operator for minutes.
+func (a *Agent) fetch(ctx context.Context, caller call) (*revision, error) {
+	from := position{name: a.store.linked(), rewrite: caller.AcceptRewrite, requested: caller.conn != nil}
+	if !from.requested && a.patience.limit > defaultPatience {
+		var stop func()
+		ctx, stop = a.sockets.untilCall(ctx, a.grace)
+		defer stop()
+	}
+	return a.source.fetch(ctx, from, a.patience.limit)
 }
 
 // keepFresh keeps the status from becoming stale during a long fetch, until the returned function is called.

@@ -2,6 +2,7 @@ package gitsync
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -73,7 +74,7 @@ func (c command) run(ctx context.Context) (string, error) {
 	if err := cmd.Start(); errors.Is(err, exec.ErrNotFound) {
 		return "", errNotInstalled(c.args[0])
 	} else if err != nil {
-		return "", err
+		return "", cmp.Or(context.Cause(ctx), err)
 	}
 	if c.patience > 0 {
 		pid := cmd.Process.Pid

@@ -10,10 +10,12 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"sync"
 	"syscall"
 	"time"
 
 	"github.com/poplin-net/poplin/cmd/poplin/internal/delivery/syncstate"
+	"github.com/poplin-net/poplin/reconciler/wake"
 )
 
 // controlSocket takes one Request on each connection, and answers with an Outcome. Only the agent's user and root can connect.
@@ -99,6 +101,7 @@ func (c call) answer(outcome Outcome) {
 type sockets struct {
 	control net.Listener
 	hints   net.PacketConn
+	waiting chan struct{} // has a value while a call waits for the agent
 }
 
 // listen replaces the sockets that an earlier agent has left in the directory.
@@ -116,7 +119,7 @@ func listen(dir string) (*sockets, error) {
 	if err != nil {
 		return nil, errors.Join(err, control.Close())
 	}
-	s := &sockets{control, hints}
+	s := &sockets{control, hints, make(chan struct{}, 1)}
 
 	// The daemon is root without CAP_DAC_OVERRIDE, so the mode for other users applies to it.
 	if err := errors.Join(os.Chmod(controlPath, 0o600), os.Chmod(hintPath, 0o666)); err != nil {
@@ -146,11 +149,47 @@ func (s *sockets) acceptCalls(ctx context.Context, calls chan<- call) error {
 			continue
 		}
 
+		wake.Signal(s.waiting)
 		select {
 		case calls <- c:
 		case <-ctx.Done():
 			return conn.Close()
 		}
+	}
+}
+
+// errGaveWay is the error of a fetch that was ended for the fetch of an operator.
+var errGaveWay = errors.New("ended for `poplin sync now`")
+
+// untilCall returns a context that ends with errGaveWay when a call waits, but not within grace. stop releases it.
+func (s *sockets) untilCall(ctx context.Context, grace time.Duration) (_ context.Context, stop func()) {
+	ctx, cancel := context.WithCancelCause(ctx)
+	var watcher sync.WaitGroup
+	watcher.Go(func() {
+		select {
+		case <-time.After(grace):
+		case <-ctx.Done():
+			return
+		}
+
+		select {
+		case <-s.waiting:
+			cancel(errGaveWay)
+		case <-ctx.Done():
+		}
+	})
+
+	return ctx, func() {
+		cancel(nil)
+		watcher.Wait()
+	}
+}
+
+// noteCall records that the agent has taken the call that was waiting.
+func (s *sockets) noteCall() {
+	select {
+	case <-s.waiting:
+	default:
 	}
 }
 

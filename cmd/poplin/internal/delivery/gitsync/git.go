@@ -169,7 +169,10 @@ func (g *gitSource) create(ctx context.Context, objectFormat string) error {
 	}
 
 	_, err := g.git("init", "--quiet", "--bare", "--template=", "--object-format="+objectFormat).run(ctx)
-	return err
+	if err != nil {
+		return errors.Join(err, os.RemoveAll(g.dir))
+	}
+	return nil
 }
 
 // credentialHelper answers git's request for credentials from the environment, which other users cannot read.

@@ -222,3 +222,29 @@ func TestSSHSharesThePatience(t *testing.T) {
 		t.Error(env)
 	}
 }
+
+func TestRequestEndsALongWait(t *testing.T) {
+	o := newOrigin(t)
+	backend := gitServer(t, o)
+	var hang, hanging atomic.Bool
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if hang.Swap(false) {
+			hanging.Store(true)
+			<-r.Context().Done()
+			return
+		}
+		backend.ServeHTTP(w, r)
+	}))
+	t.Cleanup(server.Close)
+
+	settings := Settings{URL: server.URL + "/.git", NoSignatures: true}
+	a := start(t, Options{Settings: settings, Interval: time.Millisecond, patience: time.Hour, grace: time.Millisecond})
+	hang.Store(true)
+	eventually(t, "a fetch that hangs", hanging.Load)
+
+	a.accepts(o.commit(":"))
+	a.stop()
+	if strings.Contains(a.log.String(), "cannot fetch") {
+		t.Errorf("log:\n%s", &a.log)
+	}
+}
