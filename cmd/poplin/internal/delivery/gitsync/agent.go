@@ -325,10 +325,7 @@ func (a *Agent) keepFresh() (stop func()) {
 func (a *Agent) maintain(ctx context.Context, outcome Outcome) {
 	defer a.keepFresh()()
 
-	var err error
-	if a.installed != nil {
-		err = a.store.tidy(ctx, a.installed)
-	}
+	err := a.store.tidy(ctx, a.installed)
 	if outcome.Switched {
 		err = errors.Join(err, a.source.tidy(ctx))
 	}
