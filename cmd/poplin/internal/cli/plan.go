@@ -147,6 +147,12 @@ func (p *planCommand) plan(c *cobra.Command) (plan api.Plan, err error) {
 		return p.planHere(c, nil)
 	}
 
+	var base *review.Base
+	if p.base != "" {
+		base = review.OpenBase(c.Context(), p.base, p.dir)
+		defer base.Close()
+	}
+
 	read, err := readSource(c, p.dir)
 	if err != nil {
 		return plan, err
@@ -154,8 +160,8 @@ func (p *planCommand) plan(c *cobra.Command) (plan api.Plan, err error) {
 	tree := withoutWarnings(c, read)
 
 	switch {
-	case p.base != "":
-		plan, err = p.planFromBase(c, tree, state)
+	case base != nil:
+		plan, err = p.planFromBase(base, tree, state)
 	case state != nil:
 		plan, err = daemon.PlanOffline(*state, tree, p.node)
 	default:
@@ -178,12 +184,7 @@ func (p *planCommand) plan(c *cobra.Command) (plan api.Plan, err error) {
 	return plan, nil
 }
 
-func (p *planCommand) planFromBase(c *cobra.Command, tree api.Tree, state *api.State) (api.Plan, error) {
-	base, err := review.OpenBase(c.Context(), p.base, p.dir)
-	if err != nil {
-		return api.Plan{}, fmt.Errorf("--base %s: %w", p.base, err)
-	}
-
+func (p *planCommand) planFromBase(base *review.Base, tree api.Tree, state *api.State) (api.Plan, error) {
 	change, err := review.New(base, tree)
 	if err != nil {
 		return api.Plan{}, fmt.Errorf("--base %s: %w", p.base, err)

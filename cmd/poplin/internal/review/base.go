@@ -8,6 +8,7 @@ import (
 	"os"
 	"os/exec"
 	"strings"
+	"sync"
 
 	"github.com/poplin-net/poplin/cmd/poplin/internal/delivery/clone"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/delivery/gitsync"
@@ -17,49 +18,65 @@ import (
 // maxAncestors is as many revisions as the history of a node has.
 const maxAncestors = 10
 
-// Base is the revision that nodes follow before the change.
+// Base is the revision that nodes follow before the change. It is read in the background, because copying
+// a commit to the disk takes about as long as parsing the other revision.
 type Base struct {
-	// trees yields the documents of the base and, if that is a commit, those of the commits before it.
-	trees iter.Seq2[source.Tree, error]
-	notes []string
+	reading sync.WaitGroup
+
+	first source.Tree
+	err   error // source.ErrEmpty if it has no documents
+	// earlier yields the documents of the commits before the base. It is empty for a directory.
+	earlier iter.Seq2[source.Tree, error]
+	notes   []string
 }
 
-// OpenBase finds a directory, or a commit of the repository that has dir. In a commit, the documents are
-// at the same path as dir.
-func OpenBase(ctx context.Context, name, dir string) (Base, error) {
+// OpenBase begins to read a directory, or a commit of the repository that has dir. In a commit, the documents are
+// at the same path as dir. The caller must call Close.
+func OpenBase(ctx context.Context, name, dir string) *Base {
+	b := &Base{earlier: func(func(source.Tree, error) bool) {}}
+	b.reading.Go(func() { b.first, b.err = b.read(ctx, name, dir) })
+	return b
+}
+
+// Close waits until the temporary files are gone.
+func (b *Base) Close() { b.reading.Wait() }
+
+// trees yields the documents of the base, and then those of the commits before it.
+func (b *Base) trees(yield func(source.Tree, error) bool) {
+	if b.reading.Wait(); yield(b.first, b.err) {
+		b.earlier(yield)
+	}
+}
+
+func (b *Base) read(ctx context.Context, name, dir string) (source.Tree, error) {
 	info, err := os.Stat(name)
 	isDir := err == nil && info.IsDir()
 
 	commit, err := git(ctx, dir, "rev-parse", "--verify", "--quiet", "--end-of-options", name+"^{commit}")
 	switch {
 	case isDir && err == nil:
-		return Base{}, fmt.Errorf("it is both a directory and a commit; write ./%s or %[1]s^0", name)
+		return source.Tree{}, fmt.Errorf("it is both a directory and a commit; write ./%s or %[1]s^0", name)
 	case isDir:
-		return Base{trees: func(yield func(source.Tree, error) bool) { yield(source.Read(name)) }}, nil
+		return source.Read(name)
 	case errors.Is(err, errGitSaysNo):
-		return Base{}, errors.New("there is no such directory or commit; a shallow clone may need `git fetch` first")
+		return source.Tree{}, errors.New("there is no such directory or commit; a shallow clone may need `git fetch` first")
 	case err != nil:
-		return Base{}, fmt.Errorf("there is no such directory, and git cannot look for a commit: %w", err)
+		return source.Tree{}, fmt.Errorf("there is no such directory, and git cannot look for a commit: %w", err)
 	}
-	return openCommit(ctx, name, commit, dir)
+	return b.readCommit(ctx, name, commit, dir)
 }
 
-func openCommit(ctx context.Context, name, commit, dir string) (Base, error) {
+func (b *Base) readCommit(ctx context.Context, name, commit, dir string) (source.Tree, error) {
 	gitDir, err := git(ctx, dir, "rev-parse", "--absolute-git-dir")
 	if err != nil {
-		return Base{}, err
+		return source.Tree{}, err
 	}
 	path, err := git(ctx, dir, "rev-parse", "--show-prefix")
 	if err != nil {
-		return Base{}, err
+		return source.Tree{}, err
 	}
 
-	var b Base
-	b.trees = func(yield func(source.Tree, error) bool) {
-		if !yield(gitsync.ReadCommit(ctx, gitDir, commit, path)) {
-			return
-		}
-
+	b.earlier = func(yield func(source.Tree, error) bool) {
 		// The first of these has the same documents as the base. Without them, the base is as good.
 		earlier, _ := git(ctx, dir, "rev-list", "--first-parent", fmt.Sprint("--max-count=", maxAncestors+1), commit, "--", ".")
 		for i, id := range strings.Fields(earlier) {
@@ -75,7 +92,7 @@ func openCommit(ctx context.Context, name, commit, dir string) (Base, error) {
 			b.notes = append(b.notes, name+" has commits that the checkout lacks, so the plan undoes them; merge or rebase first")
 		}
 	}
-	return b, nil
+	return gitsync.ReadCommit(ctx, gitDir, commit, path)
 }
 
 // errGitSaysNo is the error of a git that has failed without a message.

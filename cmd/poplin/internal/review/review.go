@@ -34,14 +34,14 @@ type Change struct {
 }
 
 // New parses both revisions. If nodes would reject the next one, the error is an *api.InvalidError.
-func New(base Base, next api.Tree) (*Change, error) {
+func New(base *Base, next api.Tree) (*Change, error) {
 	p := parser.New() // unchanged documents keep their pointers, which makes comparisons cheap
 
 	config, warnings := p.Parse(next.Files)
 	if config == nil {
 		return nil, &api.InvalidError{Diagnostics: warnings}
 	}
-	c := &Change{next: &revision.Revision{Config: config, ID: next.Revision, Digest: next.Digest, Files: next.Files}, notes: base.notes}
+	c := &Change{next: &revision.Revision{Config: config, ID: next.Revision, Digest: next.Digest, Files: next.Files}}
 
 	pull, stop := iter.Pull2(base.trees)
 	defer stop()
@@ -51,6 +51,8 @@ func New(base Base, next api.Tree) (*Change, error) {
 	if err != nil {
 		return nil, err
 	}
+
+	c.notes = base.notes
 	if c.base = first.Revision; first.skipped != "" {
 		c.notes = append(c.notes, fmt.Sprintf("nodes reject %s, so the plan starts from the last valid commit", first.skipped))
 	}
