@@ -42,7 +42,7 @@ type Diagnostic struct {
 	Skipped  int      `json:"skipped,omitempty"` // characters of the line before Source
 	More     int      `json:"more,omitempty"`    // number of further findings of this severity that are not listed
 
-	// Advisory marks a warning that `poplin validate --strict` accepts, because hosts still get the documents.
+	// Advisory marks a warning that `poplin validate --strict` accepts, because it depends on how the files reach the hosts.
 	Advisory bool `json:"advisory,omitempty"`
 }
 

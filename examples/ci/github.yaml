@@ -1,5 +1,5 @@
 # Comments on each pull request with its plan, and fails if the change is invalid or harmful.
-# Save it as .github/workflows/poplin.yaml. Gitea and Forgejo read it there, too.
+# Save it as .github/workflows/poplin.yaml. Gitea and Forgejo read it too; see docs/review.md.
 name: Poplin
 
 on:
@@ -35,11 +35,12 @@ jobs:
       - name: Validate
         run: poplin validate -o github "$DOCUMENTS"
 
+      # Exit code 3 says that nodes would reject the change. The comment has the reason, and the last step fails.
       - name: Plan
         run: |
           base=$(git merge-base "origin/$GITHUB_BASE_REF" HEAD)
           echo "BASE=$base" >>"$GITHUB_ENV"
-          poplin plan --base "$base" --exit-code=false -o markdown "$DOCUMENTS" >"$RUNNER_TEMP/plan.md"
+          poplin plan --base "$base" --exit-code=false -o markdown "$DOCUMENTS" >"$RUNNER_TEMP/plan.md" || [ $? = 3 ]
           cat "$RUNNER_TEMP/plan.md" >>"$GITHUB_STEP_SUMMARY"
 
       # The token of a fork's pull request cannot comment. Its plan is in the summary of the job.
@@ -55,5 +56,6 @@ jobs:
               "$GITHUB_API_URL/repos/$GITHUB_REPOSITORY/issues/$NUMBER/comments"
 
       - name: Stop a harmful change, unless it has the label harmful-ok
-        if: ${{ !contains(github.event.pull_request.labels.*.name, 'harmful-ok') }}
-        run: poplin plan --base "$BASE" --fail-on harmful "$DOCUMENTS"
+        env:
+          STOP: ${{ !contains(github.event.pull_request.labels.*.name, 'harmful-ok') }}
+        run: poplin plan --base "$BASE" --fail-on harmful --exit-code="$STOP" "$DOCUMENTS"

@@ -13,7 +13,8 @@ poplin:
     - poplin validate "$DOCUMENTS"
     # The first variable is set if the pipeline runs on the result of the merge.
     - base=${CI_MERGE_REQUEST_TARGET_BRANCH_SHA:-$CI_MERGE_REQUEST_DIFF_BASE_SHA}
-    - poplin plan --base "$base" --exit-code=false -o markdown "$DOCUMENTS" >plan.md
+    # Exit code 3 says that nodes would reject the change. The comment has the reason, and the last command fails.
+    - poplin plan --base "$base" --exit-code=false -o markdown "$DOCUMENTS" >plan.md || [ $? = 3 ]
     - |
       if [ -n "${COMMENT_TOKEN:-}" ]; then
         curl --fail --silent --show-error --output /dev/null --data-urlencode body@plan.md \
@@ -23,9 +24,10 @@ poplin:
     # A harmful change passes with the label harmful-ok, in the next pipeline.
     - |
       case ",${CI_MERGE_REQUEST_LABELS:-}," in
-      *,harmful-ok,*) ;;
-      *) poplin plan --base "$base" --fail-on harmful "$DOCUMENTS" ;;
+      *,harmful-ok,*) stop=false ;;
+      *) stop=true ;;
       esac
+    - poplin plan --base "$base" --fail-on harmful --exit-code="$stop" "$DOCUMENTS"
   artifacts:
     when: always
     expose_as: Poplin plan

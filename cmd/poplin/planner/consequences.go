@@ -3,12 +3,10 @@ package planner
 import (
 	"cmp"
 	"fmt"
-	"maps"
 	"net/netip"
 	"slices"
 
 	"github.com/poplin-net/poplin/cmd/poplin/internal/admission/changes"
-	"github.com/poplin-net/poplin/cmd/poplin/internal/rollout"
 	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler/services"
 	"github.com/poplin-net/poplin/reconciler/view"
@@ -63,13 +61,23 @@ func (i importance) severity() Severity {
 	return Warning
 }
 
+// harmfulIf returns the importance of a change that may or may not take something away.
+func harmfulIf(takesAway bool) importance {
+	if takesAway {
+		return outage
+	}
+	return topology
+}
+
 // comparison collects the consequences of a change.
 type comparison struct {
 	before, after Result
 	// documentsOnly says that no node has computed the results; see CompareDocuments. hidesContainers
 	// says that the cluster then has containers, which the results lack.
 	documentsOnly, hidesContainers bool
-	found                          []Consequence
+	// emptied has the services that are known to lose all their endpoints.
+	emptied map[schema.Name]bool
+	found   []Consequence
 }
 
 // Consequences compares the cluster before and after a change, as seen from one
@@ -80,13 +88,15 @@ func Consequences(oldConfig, newConfig *schema.Config, before, after Result) []C
 }
 
 func (c *comparison) compare(before, after *schema.Config) []Consequence {
+	c.emptied = map[schema.Name]bool{}
+
 	c.compareAccess(before, after)
 	c.compareFrontends()
 	c.compareServices(before, after)
 	c.compareHostPorts(before, after)
 	c.compareNodes(before, after, c.compareEndpoints())
 	c.compareTargets(before, after)
-	c.compareCluster(before.Cluster, after.Cluster)
+	c.compareCluster(before, after)
 	c.comparePodAddresses(before, after)
 	c.addDocuments(changedDocuments(before, after))
 	c.listAddresses()
@@ -148,10 +158,14 @@ func (c *comparison) compareEndpoints() []*services.Service {
 		switch {
 		case now == 0 && was > 0:
 			c.add(outage, "%s loses all its %s", name, endpoints)
+			c.emptied[name] = true
 		case now < was:
 			c.add(degraded, "%s has %d %s instead of %d", name, now, endpoints, was)
 		case now > was:
 			c.add(other, "%s has %d %s instead of %d", name, now, endpoints, was)
+		}
+		if now > 0 {
+			c.comparePorts(s, after[name], endpoints)
 		}
 		if now < was {
 			losing = append(losing, s)
@@ -169,132 +183,64 @@ func (c *comparison) compareEndpoints() []*services.Service {
 	return losing
 }
 
-// compareNodes finds changes of the Node documents. losing are the services that
-// lose endpoints.
-func (c *comparison) compareNodes(before, after *schema.Config, losing []*services.Service) {
-	d := changes.Nodes(before, after)
-	for _, name := range c.leavingNodes(before, after) {
-		leaving := Consequence{What: name + " leaves", importance: outage}
-		for _, s := range losing {
-			if c.hadEndpointOn(s, name) {
-				leaving.Names = append(leaving.Names, s.Document.Meta.Name.String())
-			}
-		}
-		switch len(leaving.Names) {
-		case 0:
-		case 1:
-			leaving.What += ": 1 service loses an endpoint"
-		default:
-			leaving.What += fmt.Sprintf(": %d services lose an endpoint", len(leaving.Names))
-		}
-		c.found = append(c.found, leaving)
-	}
-	c.compareTrust(before, after)
-	d.Changed = slices.DeleteFunc(d.Changed, func(name string) bool {
-		was, now := UnderlayAddresses(before.Node(name)), UnderlayAddresses(after.Node(name))
-		moves := !slices.Equal(was, now)
-		if moves {
-			c.add(topology, "%s moves from %v to %v", name, was, now)
+// comparePorts finds the ports and families of a service that lose all endpoints while others keep some, and those whose
+// connections go to other ports or to other addresses of EndpointSlices.
+func (c *comparison) comparePorts(before, after *services.Service, endpoints string) {
+	name := after.Document.Meta.Name
+
+	for _, was := range before.Frontends {
+		i := slices.IndexFunc(after.Frontends, func(f services.Frontend) bool {
+			return f.Address == was.Address && f.Port == was.Port && f.Protocol == was.Protocol
+		})
+		if i < 0 || was.Kind != services.ClusterIP || was.Ready == 0 {
+			continue
 		}
 
-		drain := after.Node(name).Drain
-		drains := drain != before.Node(name).Drain
-		if drains {
-			c.add(topology, "%s %s", name, either(drain, "is drained: new connections go to other nodes", "is no longer drained"))
+		target := func(e services.Endpoint) string { return fmt.Sprint("port ", e.Target.Port()) }
+		if len(before.Document.Selector)+len(after.Document.Selector) == 0 {
+			target = func(e services.Endpoint) string { return e.Target.String() }
 		}
-		return moves || drains
-	})
-	if len(after.Nodes) == 0 {
-		c.addNames(topology, "Nodes: %d removed", d.Removed)
-	}
-	c.addNames(topology, "Nodes: %d added", d.Added)
-	c.addNames(topology, "Nodes: %d changed", d.Changed)
-	c.compareSubnets(before, after)
-}
 
-// compareTrust finds the nodes and keys that a revision revokes.
-func (c *comparison) compareTrust(before, after *schema.Config) {
-	const final = "at once, and no rollback undoes that"
-
-	revoked := rollout.Revoked(before, after)
-	for _, name := range slices.Sorted(maps.Keys(revoked)) {
+		now := after.Frontends[i]
+		gone, added := targetsNotIn(was, now, target), targetsNotIn(now, was, target)
 		switch {
-		case revoked[name].Removed:
-			c.add(outage, "%s is revoked: other nodes refuse its gossip and packets %s", name, final)
-		case before.Node(name).PublicKey != "":
-			c.add(outage, "the WireGuard key of %s is revoked: other nodes refuse it %s", name, final)
-		default:
-			c.add(topology, "every WireGuard key of %s but that of its document is revoked %s", name, final)
+		case now.Ready == 0:
+			c.add(outage, "%s loses all its %s on %s", name, endpoints, frontendText(now))
+		case len(gone) > 0 && len(added) > 0:
+			c.add(topology, "%s sends %s to %s instead of %s", name, frontendText(now), view.JoinNames(added), view.JoinNames(gone))
 		}
 	}
 }
 
-// compareSubnets finds the nodes that stay, but lose all their subnets or a pinned one.
-func (c *comparison) compareSubnets(before, after *schema.Config) {
-	reported := map[string]bool{}
-	compare := func(node string, was, now []netip.Prefix) {
-		if reported[node] = len(was) > 0 && len(now) == 0; reported[node] {
-			c.add(outage, "%s loses its subnets %v", node, was)
-		}
+// targetsNotIn returns the texts for the endpoints of a frontend that another one lacks.
+func targetsNotIn(f, other services.Frontend, text func(services.Endpoint) string) (out []string) {
+	if slices.Equal(f.Endpoints, other.Endpoints) {
+		return nil
 	}
 
-	for _, p := range c.before.View.Peers {
-		if now := c.after.View.Peer(p.Name); now != nil {
-			compare(p.Name, p.Subnets, now.Subnets)
-		}
+	seen := map[string]bool{}
+	for _, e := range other.Endpoints {
+		seen[text(e)] = true
 	}
-	compare(c.before.View.Self.Name, c.before.View.Self.Subnets, c.after.View.Self.Subnets)
-
-	pinned := pinnedSubnets(after)
-	for _, s := range before.Subnets {
-		if s.Node != "" && isMember(after, s.Node) && !reported[s.Node] && !covers(pinned[s.Node], s.CIDRs) {
-			c.add(outage, "%s no longer has the subnet %s, so pods there get other addresses", s.Node, listText(s.CIDRs))
-		}
-	}
-}
-
-// pinnedSubnets returns the subnets that the documents give to each node.
-func pinnedSubnets(c *schema.Config) map[string][]netip.Prefix {
-	out := map[string][]netip.Prefix{}
-	for _, s := range c.Subnets {
-		if s.Node != "" {
-			out[s.Node] = append(out[s.Node], s.CIDRs...)
+	for _, e := range f.Endpoints {
+		if t := text(e); !seen[t] {
+			out, seen[t] = append(out, t), true
 		}
 	}
 	return out
 }
 
-// leavingNodes returns the nodes that are members before the change only. Without
-// any Node document, every node may be a member.
-func (c *comparison) leavingNodes(before, after *schema.Config) []string {
-	names := map[string]bool{c.before.View.Self.Name: true}
-	delete(names, "") // there is no view without a current revision
-	for _, n := range before.Nodes {
-		names[n.Meta.Name.Name] = true
-	}
-	for _, p := range c.before.View.Peers {
-		names[p.Name] = true
-	}
-	maps.DeleteFunc(names, func(name string, _ bool) bool { return !isMember(before, name) || isMember(after, name) })
-	return slices.Sorted(maps.Keys(names))
-}
-
-// hadEndpointOn reports whether a service had an endpoint on a node.
-func (c *comparison) hadEndpointOn(s *services.Service, node string) bool {
-	subnets, underlay := c.before.View.Self.Subnets, c.before.Host.Underlay.Addresses
-	if p := c.before.View.Peer(node); p != nil {
-		subnets, underlay = p.Subnets, p.Underlay
-	}
-	isThere := func(a netip.Addr) bool { return view.Owns(subnets, a) || slices.Contains(underlay, a) }
-	return slices.ContainsFunc(s.Frontends, func(f services.Frontend) bool {
-		return slices.ContainsFunc(f.Endpoints, func(e services.Endpoint) bool { return isThere(e.Target.Addr()) })
-	}) || slices.ContainsFunc(s.Headless, func(e services.HeadlessEndpoint) bool { return isThere(e.Address) })
-}
-
-// comparePodAddresses finds pods that get another address. Clients may depend on a static one.
+// comparePodAddresses finds pods that get another address or name. Clients may depend on a static address.
 func (c *comparison) comparePodAddresses(oldConfig, newConfig *schema.Config) {
 	for was, now := range changes.Pairs(oldConfig.Pods, newConfig.Pods, func(p *schema.Pod) schema.Name { return p.Meta.Name }) {
-		if was == nil || now == nil || was.Engine != "" || len(now.StaticIPs) == 0 && was.NodeName == now.NodeName && !now.HostNetwork {
+		if was == nil || now == nil || was.Engine != "" {
+			continue
+		}
+
+		if was.Subdomain != "" && (was.Subdomain != now.Subdomain || was.Hostname != now.Hostname) {
+			c.add(outage, "pod %s no longer has the DNS name %s.%s", was.Meta.Name, cmp.Or(was.Hostname, was.Meta.Name.Name), was.Subdomain)
+		}
+		if len(now.StaticIPs) == 0 && was.NodeName == now.NodeName && !now.HostNetwork {
 			continue // a pod keeps an address that is no longer static
 		}
 

@@ -16,8 +16,16 @@ import (
 func CompareDocuments(before, after *schema.Config) []Consequence {
 	placeholders := placeholders{nodes: map[string]int{}, pods: map[podPlace]placeholder{}, used: map[string]int{}}
 
+	names := map[string]bool{}
+	for _, n := range slices.Concat(before.Nodes, after.Nodes) {
+		names[n.Meta.Name.Name] = true
+	}
+	for _, pod := range slices.Concat(before.Pods, after.Pods) {
+		names[pod.NodeName] = true
+	}
+
 	c := comparison{
-		before: placeholders.resolve(before), after: placeholders.resolve(after),
+		before: placeholders.resolve(before, names), after: placeholders.resolve(after, names),
 		documentsOnly: true, hidesContainers: len(after.Cluster.RuntimePods) > 0,
 	}
 	return c.compare(before, after)
@@ -41,20 +49,14 @@ type podPlace struct {
 	node, subnet string
 }
 
-// resolve returns a result with the services of a revision, and a view in which all nodes are peers.
-func (p placeholders) resolve(c *schema.Config) Result {
-	names := map[string]bool{}
-	for _, n := range c.Nodes {
-		names[n.Meta.Name.Name] = true
-	}
-	for _, pod := range c.Pods {
-		names[pod.NodeName] = true
-	}
-
+// resolve returns a result with the services of a revision. Its peers are those of some nodes that are members.
+func (p placeholders) resolve(c *schema.Config, nodes map[string]bool) Result {
 	var r Result
 	pinned := pinnedSubnets(c)
-	for _, name := range slices.Sorted(maps.Keys(names)) {
-		r.View.Peers = append(r.View.Peers, p.peer(c, name, pinned[name]))
+	for _, name := range slices.Sorted(maps.Keys(nodes)) {
+		if isMember(c, name) {
+			r.View.Peers = append(r.View.Peers, p.peer(c, name, pinned[name]))
+		}
 	}
 
 	r.Services = services.NewResolver(c).Resolve(r.View, services.Host{})

@@ -27,9 +27,10 @@ func (c *comparison) compareHostPorts(oldConfig, newConfig *schema.Config) {
 
 	for _, port := range slices.SortedFunc(maps.Keys(before), order) {
 		was, now := before[port], after[port]
-		_, kept := slices.BinarySearchFunc(newConfig.Pods, was, comparePods)
+		i, kept := slices.BinarySearchFunc(newConfig.Pods, was, comparePods)
 
 		switch {
+		case now == nil && kept && listensOn(newConfig.Pods[i], port):
 		case now == nil && kept:
 			c.add(outage, "pod %s no longer answers on %s", was.Meta.Name, text(port))
 		case now == nil:
@@ -46,6 +47,15 @@ func (c *comparison) compareHostPorts(oldConfig, newConfig *schema.Config) {
 	}
 }
 
+// listensOn reports whether a pod in the host's network declares a port of a node.
+func listensOn(pod *schema.Pod, h hostPort) bool {
+	return pod.HostNetwork && pod.NodeName == h.node && slices.ContainsFunc(pod.Ports, func(p schema.ContainerPort) bool {
+		return h.port == hostPortText(schema.HostPort{Port: p.Port, Protocol: p.Protocol})
+	})
+}
+
+func hostPortText(p schema.HostPort) string { return "host port " + p.String() }
+
 // hostPortOwners returns the pods by their host ports: those that this node has published, and those in
 // the documents of other nodes' pods.
 func hostPortOwners(c *schema.Config, r Result) map[hostPort]*schema.Pod {
@@ -54,7 +64,7 @@ func hostPortOwners(c *schema.Config, r Result) map[hostPort]*schema.Pod {
 		if !port.HasAddress() {
 			port = schema.HostPort{Port: port.Port, Protocol: port.Protocol}
 		}
-		out[hostPort{pod.NodeName, "host port " + port.String()}] = pod
+		out[hostPort{pod.NodeName, hostPortText(port)}] = pod
 	}
 
 	for _, h := range r.HostPorts {

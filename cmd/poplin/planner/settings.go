@@ -19,7 +19,8 @@ type setting struct {
 }
 
 // compareCluster says what each changed setting of the Cluster means.
-func (c *comparison) compareCluster(before, after *schema.Cluster) {
+func (c *comparison) compareCluster(oldConfig, newConfig *schema.Config) {
+	before, after := oldConfig.Cluster, newConfig.Cluster
 	found := len(c.found)
 	old := settingsOf(before)
 
@@ -27,7 +28,7 @@ func (c *comparison) compareCluster(before, after *schema.Cluster) {
 		if s.value == old[i].value || followsBackend(s.name, before.Overlay, after.Overlay) {
 			continue
 		}
-		if takesAway(s.name, before, after) {
+		if takesAway(s.name, before, after, len(newConfig.Nodes) > 0) {
 			s.importance = outage
 		}
 
@@ -45,7 +46,7 @@ func (c *comparison) compareCluster(before, after *schema.Cluster) {
 
 // takesAway reports whether the change of a setting ends connections by itself. What becomes of services
 // and policies has consequences of its own.
-func takesAway(name string, before, after *schema.Cluster) bool {
+func takesAway(name string, before, after *schema.Cluster, hasNodes bool) bool {
 	switch name {
 	case "overlay.backend":
 		return after.Overlay.Backend == schema.BackendNone
@@ -59,7 +60,11 @@ func takesAway(name string, before, after *schema.Cluster) bool {
 		return !after.Masquerade.Enabled
 	case "nodePortAddresses":
 		was, now := before.NodePortAddresses, after.NodePortAddresses
-		return !now.All && (was.All || was.Primary && !now.Primary || !covers(now.CIDRs, was.CIDRs))
+		var families []schema.Family
+		for _, r := range after.ServiceCIDRs {
+			families = append(families, schema.FamilyOf(r.Addr()))
+		}
+		return !now.All && !coversAll(now.CIDRs, families) && (was.All || was.Primary && !now.Primary || !covers(now.CIDRs, was.CIDRs))
 	case "localhostNodePorts":
 		return !after.LocalhostNodePorts
 	case "clientCIDRs":
@@ -70,6 +75,9 @@ func takesAway(name string, before, after *schema.Cluster) bool {
 		return !after.MetadataAccess
 	case "runtimePods":
 		return slices.ContainsFunc(before.RuntimePods, func(engine string) bool { return !slices.Contains(after.RuntimePods, engine) })
+	case "gossip.allowedCIDRs":
+		was, now := before.Gossip.AllowedCIDRs, after.Gossip.AllowedCIDRs
+		return !hasNodes && len(now) > 0 && (len(was) == 0 || !covers(now, was))
 	case "dockerBridge":
 		return slices.Contains(before.RuntimePods, schema.Docker)
 	}
@@ -156,7 +164,7 @@ func dnsSettings(c *schema.Cluster) []setting {
 			"names outside of the cluster resolve only if nodes reach these servers",
 			"each node forwards to the servers in its resolv.conf")},
 		{"dns.ndots", fmt.Sprint(d.NDots), other, "pods look up names with fewer dots in the search domains first"},
-		{"dns.allowFrom", listText(d.AllowFrom), other, either(len(d.AllowFrom) > 0,
+		{"dns.allowFrom", listText(d.AllowFrom), topology, either(len(d.AllowFrom) > 0,
 			"besides pods and the node, only these clients may use the DNS server", "only pods and the node may use the DNS server")},
 	}
 }

@@ -1,7 +1,6 @@
 package planner
 
 import (
-	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -19,28 +18,45 @@ func (c *comparison) compareTargets(before, after *schema.Config) {
 	for was, s := range keptServices(before, after) {
 		sameSelector := maps.Equal(was.Selector, s.Selector)
 		unchanged := samePods && sameSelector && slices.EqualFunc(was.Ports, s.Ports, sameTarget)
-		if unchanged || len(s.Selector) == 0 || s.Type == schema.ExternalName {
+		if unchanged || len(was.Selector)+len(s.Selector) == 0 || s.Type == schema.ExternalName {
 			continue
 		}
 
-		selected := newPods.selectFor(s)
+		name, former, selected := s.Meta.Name, oldPods.selectFor(was), newPods.selectFor(s)
 		switch {
+		case len(s.Selector) == 0 && hasSlices(after, s):
+			c.add(topology, "%s takes its endpoints from EndpointSlices, and no longer selects pods", name)
+		case len(s.Selector) == 0:
+			c.add(outage, "%s has no endpoints: it has neither a selector nor EndpointSlices", name)
 		case len(selected) > 0:
+			c.compareSelected(was, s, former, selected)
 		case c.hidesContainers:
 			c.compareUnknownTargets(was, s)
-			continue
 		case !sameSelector:
-			c.add(outage, "%s has no endpoints: its new selector %s matches no pod", s.Meta.Name, selectorText(s.Selector))
-			continue
-		default:
-			continue
+			c.add(outage, "%s has no endpoints: its new selector %s matches no pod", name, selectorText(s.Selector))
+		case len(former) > 0 && !c.emptied[name]:
+			c.add(outage, "%s has no endpoints: its selector %s no longer matches a pod", name, selectorText(s.Selector))
 		}
+	}
+}
 
-		for _, port := range s.Ports {
-			isNew := !slices.ContainsFunc(was.Ports, func(p schema.ServicePort) bool { return sameTarget(p, port) })
-			if !declares(selected, port) && (isNew || declares(oldPods.selectFor(was), port)) {
-				c.addMissingTarget(s, port, hasPort(was, port))
-			}
+// compareSelected describes the changes of a service that selects some pods, and has selected the former ones.
+func (c *comparison) compareSelected(was, s *schema.Service, former, selected []*schema.Pod) {
+	isDropped := func(p *schema.Pod) bool { return !p.HasLabels(s.Selector) }
+	if slices.ContainsFunc(former, isDropped) {
+		c.add(topology, "%s selects other pods: %s instead of %s", s.Meta.Name, selectorText(s.Selector), selectorText(was.Selector))
+	}
+
+	// Pods need not declare their ports, and other nodes do not publish the unnamed ones of containers.
+	hasPorts := slices.ContainsFunc(selected, func(p *schema.Pod) bool { return len(p.Ports) > 0 })
+	hasContainers := slices.ContainsFunc(selected, func(p *schema.Pod) bool { return p.Engine != "" })
+
+	for _, port := range s.Ports {
+		isNew := !slices.ContainsFunc(was.Ports, func(p schema.ServicePort) bool { return sameTarget(p, port) })
+		isNamed := port.Target.Number == 0
+
+		if !declares(selected, port) && (isNew || declares(former, port) && (hasPorts || isNamed)) {
+			c.addMissingTarget(s, port, hasPort(was, port) && (isNamed || !hasContainers))
 		}
 	}
 }
@@ -53,7 +69,10 @@ func (c *comparison) compareUnknownTargets(was, s *schema.Service) {
 
 	for _, port := range s.Ports {
 		if hasPort(was, port) && !slices.ContainsFunc(was.Ports, func(p schema.ServicePort) bool { return sameTarget(p, port) }) {
-			target := cmp.Or(port.Target.Name, fmt.Sprintf("%d/%s", port.Target.Number, port.Protocol))
+			target := fmt.Sprintf("%d/%s", port.Target.Number, port.Protocol)
+			if port.Target.Number == 0 {
+				target = "the port named " + port.Target.Name
+			}
 			c.add(topology, "%s now sends port %d to %s, on which its containers must listen", s.Meta.Name, port.Port, target)
 		}
 	}
@@ -64,13 +83,9 @@ func hasPort(s *schema.Service, port schema.ServicePort) bool {
 	return slices.ContainsFunc(s.Ports, func(p schema.ServicePort) bool { return p.Port == port.Port && p.Protocol == port.Protocol })
 }
 
-// addMissingTarget reports a port without endpoints. A new port takes nothing away.
-func (c *comparison) addMissingTarget(s *schema.Service, port schema.ServicePort, existed bool) {
-	level := degraded
-	if existed {
-		level = outage
-	}
-
+// addMissingTarget reports a port that no selected pod declares.
+func (c *comparison) addMissingTarget(s *schema.Service, port schema.ServicePort, takesAway bool) {
+	level := harmfulIf(takesAway)
 	if port.Target.Number == 0 {
 		c.add(level, "%s has no endpoints for port %d: no selected pod has a %s port named %s",
 			s.Meta.Name, port.Port, port.Protocol, port.Target.Name)

@@ -6,14 +6,16 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/poplin-net/poplin/reconciler/policy"
 	"github.com/poplin-net/poplin/schema"
 )
 
 // WithContainers returns two revisions with pods that stand for unknown containers, such as shop/{app=db}: one for
 // the labels that each Service or policy selects, and one for the other containers of each namespace.
-// Those that only a new Service selects are new as well, so they lose no access.
+// Those of a new Service, and of its namespace if that is new, are new as well, so they lose no access.
 func WithContainers(before, after *schema.Config) (first, second *schema.Config) {
 	s := standIns{byName: map[schema.Name]*schema.Pod{}, known: map[label][]*schema.Pod{}, isNew: map[*schema.Pod]bool{}}
+	s.findNamespaces(before, after)
 	for _, p := range slices.Concat(before.Pods, after.Pods) {
 		s.index(p)
 	}
@@ -23,14 +25,21 @@ func WithContainers(before, after *schema.Config) (first, second *schema.Config)
 		existing[service.Meta.Name] = true
 		s.addService(service, false)
 	}
+
+	// A selector that exists has containers with just its labels. A new one may be meant for those of a Service.
+	for _, p := range before.Policies {
+		s.addPolicy(p, func(namespace string, labels map[string]string) { s.add(namespace, labels, false) })
+	}
 	for _, service := range after.Services {
 		s.addService(service, !existing[service.Meta.Name])
 	}
-
-	for _, p := range slices.Concat(before.Policies, after.Policies) {
-		s.addPolicy(p)
+	for _, p := range after.Policies {
+		s.addPolicy(p, func(namespace string, labels map[string]string) { s.addUnlessKnown(namespace, labels, false) })
 	}
-	s.addOthers(before, after)
+
+	for namespace := range s.namespaces {
+		s.add(namespace, nil, false)
+	}
 
 	first, second = new(*before), new(*after)
 	first.Pods, second.Pods = slices.Clone(before.Pods), slices.Clone(after.Pods)
@@ -48,9 +57,42 @@ type standIns struct {
 	byName map[schema.Name]*schema.Pod
 	known  map[label][]*schema.Pod // the documented pods, too
 	isNew  map[*schema.Pod]bool
+
+	namespaces map[string]*namespace
 }
 
 type label struct{ namespace, key, value string }
+
+// namespace is one that the documents use.
+type namespace struct {
+	labels [2]map[string]string // in each revision
+	isNew  bool                 // only the second revision uses it, and has a Service in it
+}
+
+func (s *standIns) findNamespaces(before, after *schema.Config) {
+	s.namespaces = map[string]*namespace{"default": {}}
+	add := func(name string, isNew bool) *namespace {
+		if s.namespaces[name] == nil {
+			s.namespaces[name] = &namespace{isNew: isNew}
+		}
+		return s.namespaces[name]
+	}
+
+	for i, c := range []*schema.Config{before, after} {
+		for _, service := range c.Services {
+			add(service.Namespace, i > 0)
+		}
+		for _, p := range c.Pods {
+			add(p.Namespace, false)
+		}
+		for _, p := range c.Policies {
+			add(p.Namespace, false)
+		}
+		for _, n := range c.Namespaces {
+			add(n.Meta.Name.Name, false).labels[i] = n.Labels
+		}
+	}
+}
 
 func (s standIns) index(p *schema.Pod) {
 	for key, value := range p.Labels {
@@ -59,24 +101,47 @@ func (s standIns) index(p *schema.Pod) {
 	}
 }
 
-// add returns the stand-in with some labels. It returns nil if another pod has these labels among its own.
-func (s standIns) add(namespace string, labels map[string]string, isNew bool) *schema.Pod {
-	var pairs []string
-	var candidates []*schema.Pod
-	for _, key := range slices.Sorted(maps.Keys(labels)) {
-		pairs = append(pairs, key+"="+labels[key])
-		candidates = s.known[label{namespace, key, labels[key]}]
+// find returns a pod of a namespace that has some labels among its own, and passes a test. There is none for no labels.
+func (s standIns) find(namespace string, labels map[string]string, test func(*schema.Pod) bool) *schema.Pod {
+	for key, value := range labels { // any of the labels narrows the search
+		for _, p := range s.known[label{namespace, key, value}] {
+			if p.HasLabels(labels) && test(p) {
+				return p
+			}
+		}
+		break
 	}
+	return nil
+}
 
-	name := schema.Name{Namespace: namespace, Name: "{" + cmp.Or(strings.Join(pairs, ","), "other containers") + "}"}
-	if p := s.byName[name]; p != nil || slices.ContainsFunc(candidates, func(p *schema.Pod) bool { return p.HasLabels(labels) }) {
+// add returns the stand-in with some labels. It returns nil if a documented pod has just these.
+func (s standIns) add(namespace string, labels map[string]string, isNew bool) *schema.Pod {
+	name := standInName(namespace, labels)
+	isEqual := func(p *schema.Pod) bool { return len(p.Labels) == len(labels) }
+	if p := s.byName[name]; p != nil || s.find(namespace, labels, isEqual) != nil {
 		return p
 	}
 
 	p := &schema.Pod{Meta: schema.Meta{Name: name, Labels: labels}}
-	s.byName[name], s.isNew[p] = p, isNew
+	s.byName[name], s.isNew[p] = p, isNew || s.namespaces[namespace] != nil && s.namespaces[namespace].isNew
 	s.index(p)
 	return p
+}
+
+// addUnlessKnown is add, but also adds none if a pod has more than the labels.
+func (s standIns) addUnlessKnown(namespace string, labels map[string]string, isNew bool) *schema.Pod {
+	if s.find(namespace, labels, func(*schema.Pod) bool { return true }) != nil {
+		return s.byName[standInName(namespace, labels)]
+	}
+	return s.add(namespace, labels, isNew)
+}
+
+func standInName(namespace string, labels map[string]string) schema.Name {
+	var pairs []string
+	for _, key := range slices.Sorted(maps.Keys(labels)) {
+		pairs = append(pairs, key+"="+labels[key])
+	}
+	return schema.Name{Namespace: namespace, Name: "{" + cmp.Or(strings.Join(pairs, ","), "other containers") + "}"}
 }
 
 // addService adds the containers of a service, which listen on its target ports. The number of a named one
@@ -86,7 +151,7 @@ func (s standIns) addService(service *schema.Service, isNew bool) {
 		return
 	}
 
-	p := s.add(service.Namespace, service.Selector, isNew)
+	p := s.addUnlessKnown(service.Namespace, service.Selector, isNew)
 	if p == nil {
 		return
 	}
@@ -99,52 +164,80 @@ func (s standIns) addService(service *schema.Service, isNew bool) {
 	}
 }
 
-// addPolicy adds the containers that a policy selects, and its peers in namespaces that it names.
-func (s standIns) addPolicy(p *schema.NetworkPolicy) {
-	s.add(p.Namespace, exampleLabels(p.Pods), false)
+// addPolicy calls add for the containers that a policy selects, and for its peers.
+func (s standIns) addPolicy(p *schema.NetworkPolicy, add func(namespace string, labels map[string]string)) {
+	for _, labels := range examples(p.Pods) {
+		add(p.Namespace, labels)
+	}
 
 	for _, rule := range slices.Concat(p.Ingress.Rules, p.Egress.Rules) {
 		for _, peer := range rule.Peers {
-			namespace := p.Namespace
-			if peer.Namespaces != nil {
-				namespace = exampleLabels(*peer.Namespaces)[schema.NamespaceNameLabel]
+			if peer.Block != nil {
+				continue
 			}
 
-			// kube-system has only the DNS server, which is no container.
-			if peer.Pods != nil && namespace != "" && namespace != "kube-system" {
-				s.add(namespace, exampleLabels(*peer.Pods), false)
+			for _, namespace := range s.namespacesOf(p, peer) {
+				for _, labels := range examples(*cmp.Or(peer.Pods, &schema.LabelSelector{})) {
+					add(namespace, labels)
+				}
 			}
 		}
 	}
 }
 
-// addOthers adds a container without labels to the default namespace, and to each that the documents use.
-// A namespace is new if only the second revision uses it.
-func (s standIns) addOthers(before, after *schema.Config) {
-	s.add("default", nil, false)
+// namespacesOf returns the namespaces that a peer of a policy names, or matches in one of the revisions. Two stand
+// for all. kube-system has only the DNS server, which is no container.
+func (s standIns) namespacesOf(p *schema.NetworkPolicy, peer schema.PolicyPeer) (names []string) {
+	switch {
+	case peer.Namespaces == nil:
+		return []string{p.Namespace}
+	case len(*peer.Namespaces) == 0:
+		return []string{p.Namespace, "default"}
+	}
 
-	for _, c := range []*schema.Config{before, after} {
-		for _, n := range c.Namespaces {
-			s.add(n.Meta.Name.Name, nil, c == after)
+	for _, labels := range examples(*peer.Namespaces) {
+		names = append(names, labels[schema.NamespaceNameLabel])
+	}
+
+	for name, n := range s.namespaces {
+		matches := func(labels map[string]string) bool {
+			return !slices.ContainsFunc(*peer.Namespaces, func(r schema.LabelRequirement) bool {
+				value, exists := labels[r.Key]
+				if r.Key == schema.NamespaceNameLabel {
+					value, exists = name, true
+				}
+				return !policy.Meets(r, value, exists)
+			})
 		}
-		for _, service := range c.Services {
-			s.add(service.Namespace, nil, c == after)
-		}
-		for _, p := range c.Policies {
-			s.add(p.Namespace, nil, c == after)
+		if slices.ContainsFunc(n.labels[:], matches) {
+			names = append(names, name)
 		}
 	}
+	return slices.DeleteFunc(names, func(name string) bool { return name == "" || name == "kube-system" })
 }
 
-// exampleLabels returns labels that have a value which each requirement of a selector asks for.
-func exampleLabels(selector schema.LabelSelector) map[string]string {
-	out := map[string]string{}
+// examples returns sets of labels that a selector asks for. Each value of a requirement is in one of them.
+func examples(selector schema.LabelSelector) []map[string]string {
+	first := map[string]string{}
 	for _, r := range selector {
 		switch r.Operator {
 		case schema.LabelIn:
-			out[r.Key] = r.Values[0]
+			first[r.Key] = r.Values[0]
 		case schema.LabelExists:
-			out[r.Key] = cmp.Or(out[r.Key], "…")
+			first[r.Key] = cmp.Or(first[r.Key], "…")
+		}
+	}
+
+	out := []map[string]string{first}
+	for _, r := range selector {
+		if r.Operator != schema.LabelIn {
+			continue
+		}
+
+		for _, value := range r.Values[1:] {
+			labels := maps.Clone(first)
+			labels[r.Key] = value
+			out = append(out, labels)
 		}
 	}
 	return out

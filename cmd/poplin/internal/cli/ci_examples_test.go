@@ -2,11 +2,13 @@ package cli
 
 import (
 	"encoding/json"
+	"fmt"
 	"net/http"
 	"net/http/httptest"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
@@ -79,7 +81,8 @@ func (j ciJob) run(t *testing.T, labels string) (output, comment string, err err
 		"GITHUB_BASE_REF=main", "RUNNER_TEMP="+temp, "GITHUB_ENV="+temp+"/env", "GITHUB_STEP_SUMMARY="+temp+"/summary",
 		"GITHUB_API_URL="+forge.URL, "GITHUB_REPOSITORY=team/network", "NUMBER=7", "TOKEN=secret",
 		"CI_API_V4_URL="+forge.URL, "CI_MERGE_REQUEST_PROJECT_ID=3", "CI_MERGE_REQUEST_IID=7", "COMMENT_TOKEN=secret",
-		"CI_MERGE_REQUEST_TARGET_BRANCH_SHA=", "CI_MERGE_REQUEST_LABELS="+labels)
+		"CI_MERGE_REQUEST_TARGET_BRANCH_SHA=", "CI_MERGE_REQUEST_LABELS="+labels,
+		fmt.Sprint("STOP=", !slices.Contains(strings.Split(labels, ","), "harmful-ok")))
 	for name, value := range j.env {
 		cmd.Env = append(cmd.Env, name+"="+value)
 	}
@@ -105,9 +108,10 @@ func TestCIExamples(t *testing.T) {
 		passes               bool
 		output, comment      string
 	}{
-		{"github gitlab", addPort, "", true, "2 minor changes", "- `default/web now answers on 10.96.0.80:81`"},
-		{"github gitlab", changePort, "harmful-okay", false, "1 harmful change", "**Harmful**\n\n- `default/web no longer answers"},
-		{"gitlab", changePort, "urgent,harmful-ok", true, "", "**Harmful**"},
+		{"github gitlab", addPort, "", true, "2 minor effects", "- `default/web now answers on 10.96.0.80:81`"},
+		{"github gitlab", changePort, "harmful-okay", false, "1 harmful effect", "**Harmful**\n\n- `default/web no longer answers"},
+		{"github gitlab", changePort, "urgent,harmful-ok", true, "", "**Harmful**"},
+		{"github gitlab", "sed -i s/reviewed/other/ network/cluster.yaml", "harmful-ok", false, "belongs to cluster", "would reject"},
 		{"github", "sed -i s/8080/80800/ network/web.yaml", "", false, "::error title=Poplin,file=network/web.yaml,line=6,", ""},
 		{"gitlab", "sed -i s/8080/80800/ network/web.yaml", "", false, "web.yaml:6:", ""},
 	} {

@@ -229,12 +229,9 @@ func TestValidateInAClone(t *testing.T) {
 	const commit = "git add --all; git -c user.name=Ada -c user.email=ada@example.com commit -qm change"
 	t.Setenv("GIT_CONFIG_GLOBAL", os.DevNull)
 
-	for script, test := range map[string]struct {
-		strictCode int
-		want       string
-	}{
-		"touch new.yaml":                         {exitInvalid, "git does not track this file"},
-		"mv sub .sub; ln -s .sub sub; " + commit: {exitDone, "'flux push artifact' skips it"},
+	for script, want := range map[string]string{
+		"touch new.yaml":                         "git does not track this file",
+		"mv sub .sub; ln -s .sub sub; " + commit: "'flux push artifact' skips it",
 	} {
 		dir := documents(t, podDocument)
 		setup := exec.Command("sh", "-ec", "unset GIT_DIR GIT_INDEX_FILE GIT_WORK_TREE; git init -q; "+commit+"; "+script)
@@ -243,11 +240,11 @@ func TestValidateInAClone(t *testing.T) {
 			t.Fatalf("%v\n%s", err, out)
 		}
 
-		if code, out, _ := command(t, "validate", dir); code != exitDone || !strings.Contains(out, test.want) {
+		if code, out, _ := command(t, "validate", dir); code != exitDone || !strings.Contains(out, want) {
 			t.Errorf("%s: code %d, output:\n%s", script, code, out)
 		}
-		if code, _, _ := command(t, "validate", "--strict", dir); code != test.strictCode {
-			t.Errorf("%s: code %d with --strict, want %d", script, code, test.strictCode)
+		if code, _, _ := command(t, "validate", "--strict", dir); code != exitDone {
+			t.Errorf("%s: code %d with --strict", script, code)
 		}
 	}
 }

@@ -14,6 +14,7 @@ import (
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
 	"github.com/poplin-net/poplin/cmd/poplin/daemon"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/delivery/clone"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/review"
 	"github.com/poplin-net/poplin/cmd/poplin/planner"
 	"github.com/poplin-net/poplin/schema"
@@ -94,7 +95,7 @@ func (p *planCommand) run(c *cobra.Command, args []string) error {
 		p.node = p.host.Node
 	}
 	if c.Flags().Changed("base") && (p.base == "" || p.dir == "") {
-		return errors.New("--base needs a commit or a directory, and DIR, as in `poplin plan --base origin/main .`")
+		return errors.New("--base needs a commit or a directory, and DIR with the new documents, as in `poplin plan --base origin/main .`")
 	}
 
 	out := c.OutOrStdout()
@@ -157,6 +158,9 @@ func (p *planCommand) plan(c *cobra.Command) (plan api.Plan, err error) {
 	if err != nil {
 		return plan, err
 	}
+	if base != nil && len(read.Warnings) > 0 && base.IsCommit() {
+		read = clone.Committable(c.Context(), read)
+	}
 	tree := withoutWarnings(c, read)
 
 	switch {
@@ -174,11 +178,9 @@ func (p *planCommand) plan(c *cobra.Command) (plan api.Plan, err error) {
 	if state != nil {
 		p.noteAge(c, &plan, *state)
 	}
-	if p.output == "markdown" { // a comment has no standard error
+	if p.output == "markdown" || p.output == "json" && base != nil { // a job passes on only the standard output
 		for _, d := range read.Warnings {
-			if !d.Advisory {
-				plan.Notes = append(plan.Notes, withoutSeverity(d))
-			}
+			plan.Notes = append(plan.Notes, withoutSeverity(d))
 		}
 	}
 	return plan, nil
@@ -273,6 +275,10 @@ func (p *planCommand) checkIsNode(name string, tree api.Tree) error {
 // fail is planError in the format of --output. JSON is that of validate.
 func (p *planCommand) fail(w io.Writer, err error) error {
 	invalid, ok := errors.AsType[*api.InvalidError](err)
+	if code, message := exitStatus(err); !ok && code == exitInvalid { // the directory is refused
+		invalid, ok = &api.InvalidError{Diagnostics: schema.Diagnostics{{Severity: schema.Error, Width: 1, Message: message}}}, true
+	}
+
 	switch {
 	case !ok || p.output == "text":
 		return planError(w, err)
@@ -281,7 +287,7 @@ func (p *planCommand) fail(w io.Writer, err error) error {
 	default:
 		_ = writeRefusal(w, invalid.Diagnostics) // the command fails anyway
 	}
-	return planError(io.Discard, err)
+	return planError(io.Discard, invalid)
 }
 
 // planError prints the diagnostics of invalid documents.

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/admission/history"
 	"github.com/poplin-net/poplin/cmd/poplin/planner"
 	"github.com/poplin-net/poplin/overlay/ledger"
 	"github.com/poplin-net/poplin/overlay/record"
@@ -107,7 +108,7 @@ func TestPlanBaseFindsTheBase(t *testing.T) {
 
 	// The first documents take nothing away.
 	expect(t, "plan network --base empty --fail-on harmful", 0, "^Services: 1 added", "from no documents to ")
-	expect(t, "plan copy --base HEAD --fail-on harmful", 0, "^Services: 1 added")
+	expect(t, "plan copy --base HEAD --fail-on warning", 1, "^the base has no documents at this path")
 
 	// The commit is read as hosts get it, without the attributes of git.
 	sh(t, "rm -r copy main; echo 'web.yaml export-ignore' >network/.gitattributes"+commitEdits)
@@ -123,8 +124,40 @@ func TestPlanBaseThatNodesReject(t *testing.T) {
 	inClone(t)
 	sh(t, "echo 'kind: [' >network/bad.yaml; cp -r network ../invalid"+commitEdits+"; rm network/bad.yaml; "+changePort)
 
-	expect(t, "plan --base HEAD network", 1, "no longer answers", `^Note: nodes reject \w{7}, so the plan starts from the last valid commit`)
+	expect(t, "plan --base HEAD network", 1, "no longer answers", `^Note: nodes reject \w{7}, so the plan starts from the last commit`)
 	expect(t, "plan --base ../invalid network", 4, "nodes reject these documents, .*bad.yaml")
+}
+
+func TestPlanBaseAfterRenamedCluster(t *testing.T) {
+	inClone(t)
+	sh(t, "sed -i 's/name: reviewed/name: typo/' network/cluster.yaml"+commitEdits+"; git revert --no-edit HEAD")
+
+	expect(t, "plan --base HEAD^ network", 0, "^No changes", "^Note: nodes reject ")
+}
+
+// TestPlanBaseOmitsWhatHostsLack checks that documents which stay in the clone, but leave the commit, count as removed.
+func TestPlanBaseOmitsWhatHostsLack(t *testing.T) {
+	for name, script := range map[string]string{
+		"ignored": "git rm -q --cached network/web.yaml; echo web.yaml >.gitignore",
+		"submodule": `git init -q network/shared; mv network/web.yaml network/shared; git -C network/shared add --all
+			git -C network/shared -c user.name=test -c user.email=test@example.com commit -qm first`,
+	} {
+		t.Run(name, func(t *testing.T) {
+			inClone(t)
+			sh(t, script+commitEdits)
+
+			expect(t, "plan --base HEAD^ --fail-on harmful -o json network", 1, "Services: 1 removed", `^ +"\S+: .*hosts do not get`)
+			expect(t, "plan --base HEAD network", 0)
+		})
+	}
+}
+
+func TestPlanOfRefusedDirectory(t *testing.T) {
+	inClone(t)
+	sh(t, "ln -s nowhere network/link.yaml")
+
+	expect(t, "plan --base HEAD -o json network", 3, `"valid": false`, `"message": ".*link.yaml`)
+	expect(t, "plan --base HEAD -o markdown network", 3, "^- `.*link.yaml")
 }
 
 func TestPlanBaseKnowsReverts(t *testing.T) {
@@ -185,7 +218,7 @@ func TestPlanOnOtherMachine(t *testing.T) {
 }
 
 // writeState saves the state of alpha, which follows the documents in network and has a container with the label app=db.
-func writeState(t *testing.T, written time.Time) {
+func writeState(t *testing.T, written time.Time, log ...history.Entry) {
 	t.Helper()
 	tree, err := source.Read("network")
 	must(t, err)
@@ -199,7 +232,7 @@ func writeState(t *testing.T, written time.Time) {
 	}}}
 
 	text, err := json.Marshal(api.State{
-		APIVersion: api.APIVersion, Kind: "State", Time: written, Inputs: in,
+		APIVersion: api.APIVersion, Kind: "State", Time: written, Inputs: in, History: log,
 		Documents: api.Tree{Revision: tree.Label(), Digest: tree.Digest, Files: tree.Files},
 	})
 	must(t, err)
@@ -221,6 +254,22 @@ func TestPlanBaseWithState(t *testing.T) {
 	expect(t, "plan --base HEAD --fail-on harmful --state state.json network", 1,
 		"^Nodes apply this revision at once", "^default/db loses all its endpoints", `^On alpha: 0 to add, 1 to change, \d to delete`)
 	expect(t, "plan --base HEAD --state state.json -v network", 1, `^  - element .* 5432 `)
+
+	// No node publishes the pods of beta in the state.
+	sh(t, "git checkout network; sed -i s/alpha/beta/ network/web.yaml"+commitEdits)
+	sh(t, "sed -i '/^metadata/s/app: web/app: wbe/' network/web.yaml")
+	expect(t, "plan --base HEAD --fail-on harmful --state state.json network", 1, "^default/web has no endpoints: its selector")
+}
+
+func TestPlanBaseThatIsHeldBack(t *testing.T) {
+	inClone(t)
+	sh(t, `for i in $(seq 9); do echo "--- {apiVersion: v1, kind: Service, metadata: {name: s$i}, spec: {ports: [{port: 80}]}}"; done \
+		>network/more.yaml`)
+	writeState(t, time.Now(), history.Entry{Revision: "4f2c9e1", Outcome: history.HeldBack, Reason: "it removes 9"})
+
+	sh(t, "rm network/more.yaml; "+addPort)
+	expect(t, "plan --base HEAD --fail-on harmful --state state.json network", 1,
+		"^This revision will be held back: it removes 9 of 13", "^Note: alpha holds back 4f2c9e1")
 }
 
 func TestPlanSaysAgeOfState(t *testing.T) {

@@ -25,7 +25,7 @@ func writeReview(w io.Writer, p api.Plan, verbose bool) error {
 	return err
 }
 
-// countConsequences returns a text such as "1 harmful change, 2 warnings", or "" if nothing changes.
+// countConsequences returns a text such as "1 harmful effect, 2 warnings", or "" if nothing changes.
 func countConsequences(p api.Plan) string {
 	counts := map[planner.Severity]int{}
 	for _, c := range p.Consequences {
@@ -126,10 +126,10 @@ var severities = []struct {
 	severity    planner.Severity
 	title, noun string
 }{
-	{planner.Harmful, "Harmful", "harmful change"},
-	{"", "", "change"},
+	{planner.Harmful, "Harmful", "harmful effect"},
+	{"", "", "effect"},
 	{planner.Warning, "Warnings", "warning"},
-	{planner.Info, "Info", "minor change"},
+	{planner.Info, "Info", "minor effect"},
 }
 
 // section has the lines for the consequences of one severity.

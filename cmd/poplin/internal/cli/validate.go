@@ -52,13 +52,15 @@ func newValidateCommand() *cobra.Command {
 				return errors.Join(err, writeRefusal(cmd.OutOrStdout(), unreadable))
 			case "github":
 				writeAnnotations(cmd.OutOrStdout(), args[0], unreadable)
+				code, _ := exitStatus(err)
+				return exitSilently(code) // a line of the message could be another command
 			}
 			return err
 		},
 	}
 	cmd.Flags().VarP(&choice{&output, "text", []string{"text", "json", "github"}}, "output", "o",
 		"output format: text, json, or github (annotations for GitHub Actions)")
-	cmd.Flags().BoolVar(&strict, "strict", false, "treat warnings as errors (exit code 3), except those about files that do not change the documents on hosts")
+	cmd.Flags().BoolVar(&strict, "strict", false, "treat warnings as errors (exit code 3), except those about files that hosts may not get")
 	return cmd
 }
 

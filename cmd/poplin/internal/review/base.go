@@ -25,7 +25,7 @@ type Base struct {
 
 	first source.Tree
 	err   error // source.ErrEmpty if it has no documents
-	// earlier yields the documents of the commits before the base. It is empty for a directory.
+	// earlier yields the documents of the commits before the base. It is nil for a directory.
 	earlier iter.Seq2[source.Tree, error]
 	notes   []string
 }
@@ -33,7 +33,7 @@ type Base struct {
 // OpenBase begins to read a directory, or a commit of the repository that has dir. In a commit, the documents are
 // at the same path as dir. The caller must call Close.
 func OpenBase(ctx context.Context, name, dir string) *Base {
-	b := &Base{earlier: func(func(source.Tree, error) bool) {}}
+	b := new(Base)
 	b.reading.Go(func() { b.first, b.err = b.read(ctx, name, dir) })
 	return b
 }
@@ -41,9 +41,15 @@ func OpenBase(ctx context.Context, name, dir string) *Base {
 // Close waits until the temporary files are gone.
 func (b *Base) Close() { b.reading.Wait() }
 
+// IsCommit reports whether the base is a commit. Hosts then get the other revision from git, too.
+func (b *Base) IsCommit() bool {
+	b.reading.Wait()
+	return b.earlier != nil
+}
+
 // trees yields the documents of the base, and then those of the commits before it.
 func (b *Base) trees(yield func(source.Tree, error) bool) {
-	if b.reading.Wait(); yield(b.first, b.err) {
+	if b.reading.Wait(); yield(b.first, b.err) && b.earlier != nil {
 		b.earlier(yield)
 	}
 }
@@ -58,8 +64,10 @@ func (b *Base) read(ctx context.Context, name, dir string) (source.Tree, error) 
 		return source.Tree{}, fmt.Errorf("it is both a directory and a commit; write ./%s or %[1]s^0", name)
 	case isDir:
 		return source.Read(name)
+	case errors.Is(err, errGitSaysNo) && isShallow(ctx, dir):
+		return source.Tree{}, errors.New("there is no such directory or commit; the clone is shallow, so try `git fetch --unshallow`")
 	case errors.Is(err, errGitSaysNo):
-		return source.Tree{}, errors.New("there is no such directory or commit; a shallow clone may need `git fetch` first")
+		return source.Tree{}, errors.New("there is no such directory or commit")
 	case err != nil:
 		return source.Tree{}, fmt.Errorf("there is no such directory, and git cannot look for a commit: %w", err)
 	}
@@ -87,12 +95,17 @@ func (b *Base) readCommit(ctx context.Context, name, commit, dir string) (source
 	}
 
 	// A shallow clone cannot tell which commits two branches share.
-	if shallow, _ := git(ctx, dir, "rev-parse", "--is-shallow-repository"); shallow == "false" {
+	if !isShallow(ctx, dir) {
 		if lacking, _ := git(ctx, dir, "rev-list", "--max-count=1", "HEAD.."+commit, "--", "."); lacking != "" {
 			b.notes = append(b.notes, name+" has commits that the checkout lacks, so the plan undoes them; merge or rebase first")
 		}
 	}
 	return gitsync.ReadCommit(ctx, gitDir, commit, path)
+}
+
+func isShallow(ctx context.Context, dir string) bool {
+	answer, _ := git(ctx, dir, "rev-parse", "--is-shallow-repository")
+	return answer == "true"
 }
 
 // errGitSaysNo is the error of a git that has failed without a message.

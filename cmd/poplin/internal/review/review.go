@@ -45,7 +45,7 @@ func New(base *Base, next api.Tree) (*Change, error) {
 
 	pull, stop := iter.Pull2(base.trees)
 	defer stop()
-	earlier := reader{p, pull}
+	earlier := reader{p, pull, config}
 
 	first, err := earlier.next()
 	if err != nil {
@@ -54,7 +54,7 @@ func New(base *Base, next api.Tree) (*Change, error) {
 
 	c.notes = base.notes
 	if c.base = first.Revision; first.skipped != "" {
-		c.notes = append(c.notes, fmt.Sprintf("nodes reject %s, so the plan starts from the last valid commit", first.skipped))
+		c.notes = append(c.notes, fmt.Sprintf("nodes reject %s, so the plan starts from the last commit that they accept", first.skipped))
 	}
 	c.noteWarnings(first.warnings, append(warnings, hostfit.Warnings(config)...))
 
@@ -65,9 +65,6 @@ func New(base *Base, next api.Tree) (*Change, error) {
 		c.next.ID += "+edits" // they are not committed yet
 	}
 
-	if errs := admission.CheckCluster(c.base.Config, config); len(errs) > 0 {
-		return nil, &api.InvalidError{Diagnostics: errs}
-	}
 	if admission.Check(c.base.Config, config) != "" {
 		c.history = earlier.history(c.base)
 	}
@@ -78,6 +75,7 @@ func New(base *Base, next api.Tree) (*Change, error) {
 type reader struct {
 	parser *parser.Parser
 	pull   func() (source.Tree, error, bool)
+	target *schema.Config // the new revision. Nodes that can follow it reject those of another cluster.
 }
 
 type parsed struct {
@@ -86,32 +84,47 @@ type parsed struct {
 	skipped            string // the first of the invalid revisions that came before it, or ""
 }
 
-// next returns the next revision that nodes do not reject.
-func (r reader) next() (out parsed, invalid error) {
+// next returns the next revision that nodes do not reject. If there is none, the error is about the first.
+func (r reader) next() (out parsed, first error) {
 	for {
 		tree, err, ok := r.pull()
 		switch {
-		case !ok:
-			return parsed{}, invalid
+		case !ok, errors.As(first, new(*api.InvalidError)) && errors.Is(err, source.ErrEmpty):
+			return parsed{}, first
 		case errors.Is(err, source.ErrEmpty):
 			return out, nil
-		case err != nil && !errors.Is(err, source.ErrRefused):
+		case errors.Is(err, source.ErrRefused):
+			err = rejected(err.Error())
+		case err != nil:
 			return parsed{}, err
-		case err == nil:
-			config, diagnostics := r.parser.Parse(tree.Files)
-			if config != nil {
-				out.Revision = &revision.Revision{Config: config, ID: tree.Label(), Digest: tree.Digest, Files: tree.Files}
-				out.warnings = append(diagnostics, hostfit.Warnings(config)...)
+		default:
+			if out.Revision, out.warnings, err = r.parse(tree); err == nil {
 				return out, nil
 			}
-			err = errors.New(revision.FirstError(diagnostics))
 		}
 
-		if invalid == nil {
-			out.skipped = tree.Label()
-			invalid = fmt.Errorf("nodes reject these documents, so name the revision that they follow: %w", err)
+		if first == nil {
+			out.skipped, first = tree.Label(), err
 		}
 	}
+}
+
+// parse returns a revision with its warnings. For one of another cluster, the error is that of the target.
+func (r reader) parse(tree source.Tree) (*revision.Revision, schema.Diagnostics, error) {
+	config, diagnostics := r.parser.Parse(tree.Files)
+	if config == nil {
+		return nil, nil, rejected(revision.FirstError(diagnostics))
+	}
+	if errs := admission.CheckCluster(config, r.target); len(errs) > 0 {
+		return nil, nil, &api.InvalidError{Diagnostics: errs}
+	}
+
+	diagnostics = append(diagnostics, hostfit.Warnings(config)...)
+	return &revision.Revision{Config: config, ID: tree.Label(), Digest: tree.Digest, Files: tree.Files}, diagnostics, nil
+}
+
+func rejected(reason string) error {
+	return errors.New("nodes reject these documents, so name the revision that they follow: " + reason)
 }
 
 // history describes the commits up to the newest one, as a node would have.
@@ -151,16 +164,27 @@ func (c *Change) noteWarnings(before, after schema.Diagnostics) {
 func (c *Change) Plan() api.Plan {
 	p := api.Plan{APIVersion: api.APIVersion, Kind: "Plan", Revision: c.next.ID, Operations: []api.Operation{}}
 
-	before := &schema.Config{Cluster: c.next.Config.Cluster}
-	if c.base != nil {
-		before, p.From = c.base.Config, c.base.ID
+	if c.base == nil {
+		p.Consequences = firstConsequences(c.next.Config)
+		p.Notes = c.notes
+	} else {
+		p.From, p.Consequences = c.base.ID, planner.CompareDocuments(c.base.Config, c.next.Config)
 		c.decide(&p)
+		c.complete(&p)
 	}
 
-	p.Consequences = planner.CompareDocuments(before, c.next.Config)
-	c.complete(&p)
 	p.Notes = append(p.Notes, "without --state, containers and the hosts are not known; a host may still hold the revision back")
 	return p
+}
+
+// firstConsequences describes documents that replace none, and so take nothing away.
+func firstConsequences(c *schema.Config) []planner.Consequence {
+	const warning = "the base has no documents at this path, so all count as new; " +
+		"if the directory has moved, give a copy of the former one as the base"
+
+	list := planner.CompareDocuments(&schema.Config{Cluster: c.Cluster}, c)
+	list = slices.DeleteFunc(list, func(c planner.Consequence) bool { return c.Severity == planner.Harmful })
+	return slices.Insert(list, 0, planner.Consequence{What: warning, Severity: planner.Warning})
 }
 
 // decide says what a node does that is a member before and after the change.
@@ -190,7 +214,7 @@ func (c *Change) decide(p *api.Plan) {
 // complete adds what every plan against a base has.
 func (c *Change) complete(p *api.Plan) {
 	switch {
-	case p.HeldBack != "" && p.Rollout == "at once":
+	case p.Rollout == "at once" && (p.HeldBack != "" || p.InSync()):
 		p.Rollout = ""
 	case p.HeldBack == "" && p.Rollout == "" && !p.InSync():
 		p.Rollout = "at once"

@@ -1,6 +1,7 @@
 package review
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"maps"
@@ -8,6 +9,7 @@ import (
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/admission"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/admission/history"
 	"github.com/poplin-net/poplin/cmd/poplin/planner"
 	"github.com/poplin-net/poplin/reconciler/compile"
 	"github.com/poplin-net/poplin/reconciler/health"
@@ -19,35 +21,40 @@ import (
 // PlanWith returns the plan for the node of a state, from the base on. The state may be older or newer than
 // the base. planOffline plans the next revision for a state.
 func (c *Change) PlanWith(state api.State, planOffline func(api.State) (api.Plan, error)) (api.Plan, error) {
-	state, err := c.rebase(state)
+	if c.base == nil {
+		return api.Plan{}, errors.New("the base has no documents, so no node has a state for it")
+	}
+
+	followed := admission.Documents{Config: c.base.Config, Digest: state.Documents.Digest}
+	if len(state.Documents.Files) > 0 {
+		if followed.Config, _ = parser.New().Parse(state.Documents.Files); followed.Config == nil {
+			return api.Plan{}, errors.New("the documents of the state are invalid")
+		}
+	}
+	if len(admission.CheckCluster(followed.Config, c.base.Config)) > 0 {
+		return api.Plan{}, fmt.Errorf("the state is of another cluster, %s", followed.Config.Cluster.Meta.Name.Name)
+	}
+
+	p, err := planOffline(c.rebase(state, followed.Config))
 	if err != nil {
 		return api.Plan{}, err
 	}
+	p.Revision = c.next.ID
 
-	p, err := planOffline(state)
-	if err == nil {
-		p.Revision = c.next.ID
-		c.complete(&p)
+	// A node that holds a revision back has not reached the base, and compares the next one with what it follows.
+	if len(state.History) > 0 && state.History[0].Outcome == history.HeldBack {
+		next := admission.Documents{Config: c.next.Config, Digest: c.next.Digest}
+		p.HeldBack = cmp.Or(p.HeldBack, admission.CheckAfter(state.History, followed, next))
+		p.Notes = append(p.Notes, fmt.Sprintf("%s holds back %s in the state: %s", p.Node, state.History[0].Revision, state.History[0].Reason))
 	}
-	return p, err
+
+	c.complete(&p)
+	return p, nil
 }
 
-// rebase returns the state that a node has once all nodes have confirmed the base, with the same containers and host.
-func (c *Change) rebase(state api.State) (api.State, error) {
-	if c.base == nil {
-		return state, errors.New("the base has no documents, so no node has a state for it")
-	}
-
-	followed := c.base.Config
-	if len(state.Documents.Files) > 0 {
-		if followed, _ = parser.New().Parse(state.Documents.Files); followed == nil {
-			return state, errors.New("the documents of the state are invalid")
-		}
-	}
-	if len(admission.CheckCluster(followed, c.base.Config)) > 0 {
-		return state, fmt.Errorf("the state is of another cluster, %s", followed.Cluster.Meta.Name.Name)
-	}
-
+// rebase returns the state that a node has once all nodes have gone from the followed documents to the base, with
+// the same containers and host.
+func (c *Change) rebase(state api.State, followed *schema.Config) api.State {
 	saved := state.Inputs
 	saved.Underlay.Addresses = planner.ForecastUnderlay(followed, c.base.Config, saved.Node, saved.Underlay.Addresses)
 	saved.Health = withNewPods(saved.Health, c.base.Config.PodsOn(saved.Node))
@@ -64,7 +71,9 @@ func (c *Change) rebase(state api.State) (api.State, error) {
 	saved.Members, saved.Backends, saved.PodAddresses = in.Members, in.Backends, result.PodAddresses
 	saved.Members.Peers = slices.Clone(saved.Members.Peers)
 	for i, p := range saved.Members.Peers {
-		if p.Digest != c.base.Digest {
+		if c.next.Digest == c.base.Digest {
+			saved.Members.Peers[i].Digest = c.base.Digest
+		} else if p.Digest != c.base.Digest {
 			saved.Members.Peers[i].Digest = "" // they publish what is forecast now, but not the labels that the base needs
 		}
 	}
@@ -75,7 +84,7 @@ func (c *Change) rebase(state api.State) (api.State, error) {
 	state.Inputs, state.Observed = saved, object.Saved{State: result.State}
 	state.Documents = api.Tree{Revision: c.base.ID, Digest: c.base.Digest, Files: c.base.Files}
 	state.Confirmed, state.Candidate = nil, nil
-	return state, nil
+	return state
 }
 
 // withNewPods returns the readiness of a node's pods, in which those that it has not had yet are ready.

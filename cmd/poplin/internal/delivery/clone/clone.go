@@ -40,71 +40,86 @@ const (
 		"make it relative, and keep it inside"
 )
 
-// Warnings returns what a tree has and hosts will not get. A warning is advisory unless hosts that fetch with git read
-// other documents than those of the tree.
+// Warnings returns what a tree has and hosts will not get. The warnings are advisory, because
+// Flux and rsync deliver files that git does not.
 //
 // There are none if git is missing or distrusts the owner of the repository, or if the tree is not delivered by git:
 // it is in no work tree, the repository has no commit, or git tracks nothing in it.
 func Warnings(ctx context.Context, tree source.Tree) schema.Diagnostics {
+	return compare(ctx, tree).diagnostics()
+}
+
+// Committable returns a tree without the documents that no commit can have: those in submodules, and those that git ignores.
+func Committable(ctx context.Context, tree source.Tree) source.Tree {
+	c := compare(ctx, tree)
+
+	tree.Files = slices.DeleteFunc(slices.Clone(tree.Files), func(f schema.File) bool {
+		end := c.ends[f.Path]
+		return c.index[end].mode == submoduleMode || c.found[finding{end, isIgnored}]
+	})
+	tree.Digest = source.Digest(tree.Files)
+	return tree
+}
+
+func compare(ctx context.Context, tree source.Tree) *comparison {
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
 
 	repo := repository{dir: tree.Resolved}
-	c := comparison{dir: repo.dir, index: repo.index(ctx), found: make(map[finding]bool), untracked: make(map[string]bool)}
+	c := &comparison{dir: repo.dir, index: repo.index(ctx)}
+	c.found, c.untracked, c.ends = map[finding]bool{}, map[string]bool{}, map[string]string{}
 	if len(c.index) == 0 {
-		return nil
+		return c
 	}
 
 	documents := make(map[string][]byte)
 	for _, file := range tree.Files {
-		documents[c.follow(file.Path)] = file.Content
+		c.ends[file.Path] = c.follow(file.Path)
+		documents[c.ends[file.Path]] = file.Content
 	}
 	c.follow(ignoreFile)
 
 	ignored := repo.ignored(ctx, slices.Collect(maps.Keys(c.untracked)))
 	for name := range c.untracked {
 		if ignored[name] {
-			c.add(name, isIgnored, true)
+			c.add(name, isIgnored)
 		} else {
-			c.add(name, isUntracked, true)
+			c.add(name, isUntracked)
 		}
 	}
 
 	for name, e := range c.index {
 		if e.mode == submoduleMode {
-			c.add(name, isSubmodule, false)
+			c.add(name, isSubmodule)
 		}
 	}
 
 	for name, filter := range repo.filters(ctx, slices.Collect(maps.Keys(c.index))) {
 		content, isDocument := documents[name]
-		differs := isDocument && !c.index[name].hasContent(content)
 		if filter == "lfs" {
-			c.add(name, isInLFS, differs)
-		} else if differs { // by the filter, or by an edit that is not staged
-			c.add(name, fmt.Sprintf(isFiltered, filter), false)
+			c.add(name, isInLFS)
+		} else if isDocument && !c.index[name].hasContent(content) { // by the filter, or by an edit that is not staged
+			c.add(name, fmt.Sprintf(isFiltered, filter))
 		}
 	}
-	return c.diagnostics()
+	return c
 }
 
 // comparison collects the differences between a directory and git's index.
 type comparison struct {
 	dir       string
 	index     map[string]entry
-	found     map[finding]bool // whether hosts read other documents because of it
+	found     map[finding]bool
 	untracked map[string]bool
+	ends      map[string]string // the result of follow for each document
 }
 
 type finding struct{ name, message string }
 
-func (c *comparison) add(name, message string, changesDocuments bool) {
-	f := finding{name, message}
-	c.found[f] = c.found[f] || changesDocuments
-}
+func (c *comparison) add(name, message string) { c.found[finding{name, message}] = true }
 
 // follow resolves the path of a file that hosts need, and checks each symbolic link on the way. It returns the path
-// without links, or "" if there is none in the tree.
+// without links, that of its submodule, or "" if there is none in the tree.
 func (c *comparison) follow(name string) string {
 	resolved, link := ".", ""
 	pending := strings.Split(name, "/")
@@ -113,7 +128,7 @@ func (c *comparison) follow(name string) string {
 		next := path.Join(resolved, pending[0])
 		pending = pending[1:]
 		if next == ".." {
-			c.add(link, leavesTree, true)
+			c.add(link, leavesTree)
 			return ""
 		}
 
@@ -122,8 +137,7 @@ func (c *comparison) follow(name string) string {
 			return ""
 		}
 		if c.index[next].mode == submoduleMode {
-			c.add(next, isSubmodule, true)
-			return ""
+			return next
 		}
 		if info.IsDir() {
 			resolved = next
@@ -140,10 +154,10 @@ func (c *comparison) follow(name string) string {
 		case err != nil:
 			return next
 		case path.IsAbs(target):
-			c.add(next, leavesTree, true)
+			c.add(next, leavesTree)
 			return ""
 		case tracked:
-			c.add(next, isLink, false)
+			c.add(next, isLink)
 		}
 
 		link = next
@@ -155,24 +169,19 @@ func (c *comparison) follow(name string) string {
 
 // diagnostics returns the findings by path. Of those with the same message it lists a few, and counts the others.
 func (c *comparison) diagnostics() schema.Diagnostics {
-	type group struct {
-		message  string
-		advisory bool
-	}
 	byName := func(a, b finding) int { return cmp.Or(cmp.Compare(a.name, b.name), cmp.Compare(a.message, b.message)) }
 
 	var out schema.Diagnostics
-	listed := make(map[group][]int) // indices in out
+	listed := make(map[string][]int) // indices in out, by message
 	for _, f := range slices.SortedFunc(maps.Keys(c.found), byName) {
-		g := group{f.message, !c.found[f]}
-		if len(listed[g]) == maxListed {
-			out[listed[g][maxListed-1]].More++
+		if len(listed[f.message]) == maxListed {
+			out[listed[f.message][maxListed-1]].More++
 			continue
 		}
 
-		listed[g] = append(listed[g], len(out))
+		listed[f.message] = append(listed[f.message], len(out))
 		out = append(out, schema.Diagnostic{
-			Severity: schema.Warning, File: schema.Printable(f.name), Width: 1, Message: f.message, Advisory: g.advisory,
+			Severity: schema.Warning, File: schema.Printable(f.name), Width: 1, Message: f.message, Advisory: true,
 		})
 	}
 	return out

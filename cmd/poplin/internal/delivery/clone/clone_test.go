@@ -51,13 +51,8 @@ func newClone(t *testing.T, script string) source.Tree {
 }
 
 func TestWarnings(t *testing.T) {
-	strict := func(file, message string) schema.Diagnostic {
-		return schema.Diagnostic{Severity: schema.Warning, File: file, Width: 1, Message: message}
-	}
 	advice := func(file, message string) schema.Diagnostic {
-		d := strict(file, message)
-		d.Advisory = true
-		return d
+		return schema.Diagnostic{Severity: schema.Warning, File: file, Width: 1, Message: message, Advisory: true}
 	}
 	list := func(all ...schema.Diagnostic) schema.Diagnostics { return all }
 	const lfs = "echo '*.png filter=lfs\nb.yaml filter=lfs' >../.gitattributes; touch b.yaml c.png ../d.png; commit"
@@ -72,23 +67,23 @@ func TestWarnings(t *testing.T) {
 		"rm -rf ../.git; git init -q; git add .; >b.yaml":      nil,
 		"git rm -q --cached a.yaml":                            nil,
 		"echo '* filter=format' >.gitattributes; commit":       nil,
-		"mkdir d; touch d/b.yaml":                              list(strict("d/b.yaml", isUntracked)),
-		"echo b.yaml >.poplinignore":                           list(strict(".poplinignore", isUntracked)),
-		"git init -q d; touch d/b.yaml":                        list(strict("d/b.yaml", isUntracked)),
-		"echo '*b.yaml' >../.gitignore; >:b.yaml; >c.yaml":     list(strict(":b.yaml", isIgnored), strict("c.yaml", isUntracked)),
-		"submodule shared x.yaml":                              list(strict("shared", isSubmodule)),
-		"submodule .s x.yaml; ln -s .s/x.yaml .; commit":       list(strict(".s", isSubmodule), advice("x.yaml", isLink)),
+		"mkdir d; touch d/b.yaml":                              list(advice("d/b.yaml", isUntracked)),
+		"echo b.yaml >.poplinignore":                           list(advice(".poplinignore", isUntracked)),
+		"git init -q d; touch d/b.yaml":                        list(advice("d/b.yaml", isUntracked)),
+		"echo '*b.yaml' >../.gitignore; >:b.yaml; >c.yaml":     list(advice(":b.yaml", isIgnored), advice("c.yaml", isUntracked)),
+		"submodule shared x.yaml":                              list(advice("shared", isSubmodule)),
+		"submodule .s x.yaml; ln -s .s/x.yaml .; commit":       list(advice(".s", isSubmodule), advice("x.yaml", isLink)),
 		"submodule theme style.css":                            list(advice("theme", isSubmodule)),
 		"submodule shared x.yaml; rm -rf shared/* shared/.g*":  list(advice("shared", isSubmodule)),
 		"ln -s a.yaml b.yaml; commit":                          list(advice("b.yaml", isLink)),
-		"ln -s a.yaml b.yaml":                                  list(strict("b.yaml", isUntracked)),
+		"ln -s a.yaml b.yaml":                                  list(advice("b.yaml", isUntracked)),
 		"mkdir .d; >.d/b.yaml; >.d/c.yaml; ln -s .d d; commit": list(advice("d", isLink)),
-		"ln -s b.txt b.yaml; commit; >b.txt":                   list(strict("b.txt", isUntracked), advice("b.yaml", isLink)),
-		"ln -s $PWD/a.yaml b.yaml; commit":                     list(strict("b.yaml", leavesTree)),
-		"ln -s ../net/a.yaml b.yaml; commit":                   list(advice("b.yaml", isLink), strict("b.yaml", leavesTree)),
+		"ln -s b.txt b.yaml; commit; >b.txt":                   list(advice("b.txt", isUntracked), advice("b.yaml", isLink)),
+		"ln -s $PWD/a.yaml b.yaml; commit":                     list(advice("b.yaml", leavesTree)),
+		"ln -s ../net/a.yaml b.yaml; commit":                   list(advice("b.yaml", isLink), advice("b.yaml", leavesTree)),
 
 		lfs:                            list(advice("b.yaml", isInLFS), advice("c.png", isInLFS)),
-		lfs + "; echo content >b.yaml": list(strict("b.yaml", isInLFS), advice("c.png", isInLFS)),
+		lfs + "; echo content >b.yaml": list(advice("b.yaml", isInLFS), advice("c.png", isInLFS)),
 
 		"git config filter.crypt.clean 'tr a x'; echo 'b.* filter=crypt' >.gitattributes; echo ab >b.yaml; commit": list(
 			advice("b.yaml", fmt.Sprintf(isFiltered, "crypt"))),

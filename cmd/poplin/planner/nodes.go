@@ -1,0 +1,150 @@
+package planner
+
+import (
+	"fmt"
+	"maps"
+	"net/netip"
+	"slices"
+
+	"github.com/poplin-net/poplin/cmd/poplin/internal/admission/changes"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/rollout"
+	"github.com/poplin-net/poplin/reconciler/services"
+	"github.com/poplin-net/poplin/reconciler/view"
+	"github.com/poplin-net/poplin/schema"
+)
+
+// compareNodes finds changes of the Node documents. losing are the services that
+// lose endpoints.
+func (c *comparison) compareNodes(before, after *schema.Config, losing []*services.Service) {
+	d := changes.Nodes(before, after)
+	for _, name := range c.leavingNodes(before, after) {
+		leaving := Consequence{What: name + " leaves", importance: outage}
+		for _, s := range losing {
+			if c.hadEndpointOn(s, name) {
+				leaving.Names = append(leaving.Names, s.Document.Meta.Name.String())
+			}
+		}
+		switch len(leaving.Names) {
+		case 0:
+		case 1:
+			leaving.What += ": 1 service loses an endpoint"
+		default:
+			leaving.What += fmt.Sprintf(": %d services lose an endpoint", len(leaving.Names))
+		}
+		c.found = append(c.found, leaving)
+	}
+	c.compareTrust(before, after)
+	d.Changed = slices.DeleteFunc(d.Changed, func(name string) bool { return c.compareNode(before.Node(name), after.Node(name)) })
+	if c.documentsOnly && len(before.Nodes) == 0 && len(after.Nodes) > 0 && before.Documents > 0 {
+		c.add(topology, "every host without a Node document leaves the cluster")
+	}
+	if len(after.Nodes) == 0 {
+		c.addNames(topology, "Nodes: %d removed", d.Removed)
+	}
+	c.addNames(topology, "Nodes: %d added", d.Added)
+	c.addNames(topology, "Nodes: %d changed", d.Changed)
+	c.compareSubnets(before, after)
+}
+
+// compareNode describes the change of a Node document, and reports whether it has found words for it.
+func (c *comparison) compareNode(before, after *schema.Node) bool {
+	name, found := after.Meta.Name.Name, len(c.found)
+
+	was, now := UnderlayAddresses(before), UnderlayAddresses(after)
+	if !slices.Equal(was, now) {
+		c.add(harmfulIf(len(now) < len(was)), "%s moves from %v to %v", name, was, now)
+	}
+
+	if after.Drain != before.Drain {
+		c.add(topology, "%s %s", name, either(after.Drain, "is drained: new connections go to other nodes", "is no longer drained"))
+	}
+	if after.External && !before.External {
+		c.add(outage, "%s becomes external: other nodes no longer gossip with it", name)
+	}
+	return len(c.found) > found
+}
+
+// compareTrust finds the nodes and keys that a revision revokes.
+func (c *comparison) compareTrust(before, after *schema.Config) {
+	const final = "at once, and no rollback undoes that"
+
+	revoked := rollout.Revoked(before, after)
+	for _, name := range slices.Sorted(maps.Keys(revoked)) {
+		switch {
+		case revoked[name].Removed:
+			c.add(outage, "%s is revoked: other nodes refuse its gossip and packets %s", name, final)
+		case before.Node(name).PublicKey != "":
+			c.add(outage, "the WireGuard key of %s is revoked: other nodes refuse it %s", name, final)
+		default:
+			c.add(topology, "every WireGuard key of %s but that of its document is revoked %s", name, final)
+		}
+	}
+}
+
+// compareSubnets finds the nodes that stay, but lose all their subnets or a pinned one.
+func (c *comparison) compareSubnets(before, after *schema.Config) {
+	reported := map[string]bool{}
+	compare := func(node string, was, now []netip.Prefix) {
+		if reported[node] = len(was) > 0 && len(now) == 0; reported[node] {
+			c.add(outage, "%s loses its subnets %v", node, was)
+		}
+	}
+
+	for _, p := range c.before.View.Peers {
+		if now := c.after.View.Peer(p.Name); now != nil {
+			compare(p.Name, p.Subnets, now.Subnets)
+		}
+	}
+	compare(c.before.View.Self.Name, c.before.View.Self.Subnets, c.after.View.Self.Subnets)
+
+	pinned := pinnedSubnets(after)
+	for _, s := range before.Subnets {
+		if s.Node != "" && isMember(after, s.Node) && !reported[s.Node] && !covers(pinned[s.Node], s.CIDRs) {
+			c.add(outage, "%s no longer has the subnet %s, so pods there get other addresses", s.Node, listText(s.CIDRs))
+		}
+	}
+
+	for was, now := range changes.Pairs(before.Subnets, after.Subnets, func(s *schema.Subnet) schema.Name { return s.Meta.Name }) {
+		if was != nil && now != nil && was.Masquerade && !now.Masquerade && after.Cluster.Masquerade.Enabled {
+			c.add(outage, "Subnet %s is no longer masqueraded: hosts outside of the cluster need routes to its pods", now.Meta.Name.Name)
+		}
+	}
+}
+
+// pinnedSubnets returns the subnets that the documents give to each node.
+func pinnedSubnets(c *schema.Config) map[string][]netip.Prefix {
+	out := map[string][]netip.Prefix{}
+	for _, s := range c.Subnets {
+		if s.Node != "" {
+			out[s.Node] = append(out[s.Node], s.CIDRs...)
+		}
+	}
+	return out
+}
+
+// leavingNodes returns the nodes that are members before the change only. Without
+// any Node document, every node may be a member.
+func (c *comparison) leavingNodes(before, after *schema.Config) []string {
+	names := map[string]bool{c.before.View.Self.Name: true}
+	delete(names, "") // there is no view without a current revision
+	for _, n := range before.Nodes {
+		names[n.Meta.Name.Name] = true
+	}
+	for _, p := range c.before.View.Peers {
+		names[p.Name] = true
+	}
+	maps.DeleteFunc(names, func(name string, _ bool) bool { return !isMember(before, name) || isMember(after, name) })
+	return slices.Sorted(maps.Keys(names))
+}
+
+// hadEndpointOn reports whether a service had an endpoint on a node.
+func (c *comparison) hadEndpointOn(s *services.Service, node string) bool {
+	subnets, underlay := c.before.View.Self.Subnets, c.before.Host.Underlay.Addresses
+	if p := c.before.View.Peer(node); p != nil {
+		subnets, underlay = p.Subnets, p.Underlay
+	}
+	isThere := func(a netip.Addr) bool { return view.Owns(subnets, a) || slices.Contains(underlay, a) }
+	return slices.ContainsFunc(s.Frontends, func(f services.Frontend) bool {
+		return slices.ContainsFunc(f.Endpoints, func(e services.Endpoint) bool { return isThere(e.Target.Addr()) })
+	}) || slices.ContainsFunc(s.Headless, func(e services.HeadlessEndpoint) bool { return isThere(e.Address) })
+}
