@@ -33,6 +33,7 @@ type revision struct {
 	name   string // of its directory
 	files  map[string]blob
 	sha256 bool // the IDs of the blobs are SHA-256, not SHA-1
+	signed bool // a trusted key has signed it
 	// submodules are the paths of those below the synced path. They are not among the files.
 	submodules []string
 	// warnings are in the status for as long as the revision is installed.

@@ -72,6 +72,7 @@ func (g *gitSource) fetch(ctx context.Context, from position, patience time.Dura
 	if err := cmp.Or(unsigned, rewritten, err); err != nil {
 		return nil, err
 	}
+	r.signed = !g.settings.NoSignatures
 	g.trusted = r
 	g.signers = keys
 	return r, nil

@@ -215,3 +215,44 @@ func TestBrokenVerifier(t *testing.T) {
 
 	start(t, Options{Settings: Settings{URL: o.dir, SSHSigners: keys + "/signers"}}).refuses(o.head(), "cannot load libcrypto")
 }
+
+// TestDeliveredTellsOfSignatures has the file on which examples/files/poplin-compose relies.
+func TestDeliveredTellsOfSignatures(t *testing.T) {
+	o, keys := newSignedOrigin(t)
+	signed := Settings{URL: o.dir, SSHSigners: keys + "/signers"}
+	offline := Settings{URL: o.dir + "/missing", SSHSigners: signed.SSHSigners}
+
+	a := start(t, Options{Settings: o.settings()})
+	delivers := func(want string) {
+		t.Helper()
+		a.settle()
+		if got := shell(t, a.dir, "cat "+deliveredFile); got != want {
+			t.Fatalf("delivered %q, want %q", got, want)
+		}
+	}
+	restart := func(s Settings) {
+		a.stop()
+		a = start(t, Options{Settings: s, Dir: a.dir})
+	}
+
+	unsigned := o.commit(":")
+	a.accepts(unsigned)
+	restart(signed)
+	delivers(unsigned)
+
+	commit := o.commit(":", "-S"+keys+"/ada")
+	a.accepts(commit)
+	delivers(commit + " signed")
+	restart(offline)
+	delivers(commit + " signed")
+	restart(o.settings())
+	delivers(commit)
+
+	// The installed commit passes the check only after the agent has delivered it.
+	shell(t, keys, "mv signers all; grep ^bob all >signers")
+	restart(signed)
+	delivers(commit)
+	shell(t, keys, "mv all signers")
+	a.accepts(commit)
+	delivers(commit + " signed")
+}

@@ -75,6 +75,9 @@ func (s *store) addSpare() (*checkout, error) {
 // none. The spares then get the files behind the link: release 0.2.0 has left older and refused revisions in them.
 func (s *store) tidy(ctx context.Context, r *revision) error {
 	s.findCurrent()
+	if s.delivered && r != nil {
+		return s.writeDelivered(r) // its signature may have been verified since
+	}
 	if s.delivered || s.current == nil {
 		return nil
 	}
@@ -110,6 +113,7 @@ func (s *store) linkedRevision() *revision {
 	}
 
 	r := &revision{id: s.linkedID(), files: make(map[string]blob), sha256: s.current.sha256}
+	r.signed = s.readDelivered() == deliveredLine(r.id, true)
 	for name, file := range s.current.files {
 		if file.id != "" {
 			r.files[name] = file.blob
@@ -135,7 +139,7 @@ func (s *store) deliver(ctx context.Context, r *revision) error {
 		return errs
 	}
 
-	err := errors.Join(os.RemoveAll(filepath.Join(s.dir, switchingFile)), s.writeDelivered(r.id))
+	err := errors.Join(os.RemoveAll(filepath.Join(s.dir, switchingFile)), s.writeDelivered(r))
 	s.delivered = err == nil
 	return errors.Join(errs, err)
 }
@@ -146,14 +150,29 @@ func (s *store) update(ctx context.Context, spare *checkout, r *revision) error 
 	return errors.Join(err, flush(spare.dir, changed...))
 }
 
-// writeDelivered replaces deliveredFile, unless it has the ID already.
-func (s *store) writeDelivered(id string) error {
-	file := filepath.Join(s.dir, deliveredFile)
-	if content, _ := os.ReadFile(file); string(content) == id+"\n" {
+// deliveredLine returns the content of deliveredFile. Scripts take the second word as proof of a verified signature.
+func deliveredLine(id string, signed bool) string {
+	if signed {
+		return id + " signed\n"
+	}
+	return id + "\n"
+}
+
+// readDelivered returns the content of deliveredFile, or "".
+func (s *store) readDelivered() string {
+	content, _ := os.ReadFile(filepath.Join(s.dir, deliveredFile))
+	return string(content)
+}
+
+// writeDelivered replaces deliveredFile, unless it is up to date.
+func (s *store) writeDelivered(r *revision) error {
+	line := deliveredLine(r.id, r.signed)
+	if s.readDelivered() == line {
 		return nil
 	}
 
-	if err := os.WriteFile(file+".new", []byte(id+"\n"), 0o644); err != nil {
+	file := filepath.Join(s.dir, deliveredFile)
+	if err := os.WriteFile(file+".new", []byte(line), 0o644); err != nil {
 		return err
 	}
 	return os.Rename(file+".new", file)
