@@ -90,24 +90,20 @@ func (f *fluxSource) update(ctx context.Context, patience time.Duration) error {
 	}
 
 	f.blind = false
-	if err := f.pull(ctx, patience); err != nil {
+
+	// The tag may move in between, and a cache may still have its former artifact.
+	tagged, _, _ := strings.Cut(f.remote.url, "@")
+	if err := f.pull(ctx, tagged+"@"+offered, patience); err != nil {
 		f.noteFailure(offered, err)
 		return err
 	}
-
-	// The digests differ for an index, and if the tag has moved in between.
-	f.pulled.Offered = f.pulled.Digest
-	if offered != f.pulled.Digest {
-		if again, _ := f.registry.digest(ctx, patience); again == offered {
-			f.pulled.Offered = offered
-		}
-	}
+	f.pulled.Offered = offered
 	return nil
 }
 
 // pullBlindly pulls without a digest. flux may succeed where the agent has failed, or explain the failure.
 func (f *fluxSource) pullBlindly(ctx context.Context, patience time.Duration, why error) error {
-	if err := f.pull(ctx, patience); err != nil {
+	if err := f.pull(ctx, f.remote.url, patience); err != nil {
 		return err
 	}
 	f.pulled.Offered = f.pulled.Digest
@@ -149,7 +145,7 @@ func (f *fluxSource) warnOfPlainHTTP(r *revision) {
 }
 
 // pull has flux unpack the artifact into an empty directory, because flux deletes no files.
-func (f *fluxSource) pull(ctx context.Context, patience time.Duration) error {
+func (f *fluxSource) pull(ctx context.Context, url string, patience time.Duration) error {
 	private, err := os.MkdirTemp(f.pulled.dir, scratchPattern)
 	if err != nil {
 		return err
@@ -160,7 +156,7 @@ func (f *fluxSource) pull(ctx context.Context, patience time.Duration) error {
 	if err := os.Mkdir(unpacked, 0o700); err != nil {
 		return err
 	}
-	c := command{args: []string{"flux", "pull", "artifact", f.remote.url, "--output", unpacked, "--timeout", commandLimit.String()}}
+	c := command{args: []string{"flux", "pull", "artifact", url, "--output", unpacked, "--timeout", commandLimit.String()}}
 	c.patience = patience
 
 	// The flag --creds would show the password to all users.

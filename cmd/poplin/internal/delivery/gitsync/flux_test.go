@@ -9,12 +9,14 @@ import (
 	"testing"
 )
 
-// fakeFlux unpacks the directory artifact beside it, and prints the file messages. .ci/test-sync runs the real flux.
+// fakeFlux unpacks the directory artifact beside it, and prints the file messages. For a tag, it prefers
+// those in the directory cached. .ci/test-sync runs the real flux.
 const fakeFlux = `#!/bin/sh
 cd "$(dirname "$0")"
 echo "$*" >args
 echo >>pulls
 [ -z "$DOCKER_CONFIG" ] || cat "$DOCKER_CONFIG/config.json" >config.json
+case $3 in *@sha256:*) ;; *) [ ! -d cached ] || cd cached ;; esac
 cat messages >&2
 cp -R artifact/. "$5"
 `

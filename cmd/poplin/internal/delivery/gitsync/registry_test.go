@@ -243,3 +243,13 @@ func TestPlainHTTPThatOnlyFluxTries(t *testing.T) {
 		t.Errorf("warnings: %v", a.status().Warnings)
 	}
 }
+
+// TestCachedTag has a cache that answers flux with the former artifact of the tag.
+func TestCachedTag(t *testing.T) {
+	r := newFakeRegistry(t)
+	r.push(":")
+	a := start(t, r.options(""))
+
+	shell(t, r.bin, "mkdir cached; cp -R artifact messages cached")
+	a.accepts(r.push("touch net/x.yaml"))
+}
