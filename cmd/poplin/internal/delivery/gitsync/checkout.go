@@ -12,6 +12,7 @@ import (
 	"os"
 	"path"
 	"path/filepath"
+	"slices"
 	"strings"
 
 	"golang.org/x/sync/errgroup"
@@ -156,6 +157,30 @@ func (c *checkout) read(file string, isLink bool, use func(io.Reader) error) err
 // equals reports whether the directory has exactly the files of a revision.
 func (c *checkout) equals(r *revision) bool {
 	return c.scan(r.sha256) == nil && maps.EqualFunc(c.files, r.files, func(f checkedFile, b blob) bool { return f.blob == b })
+}
+
+// isForeign reports whether the agent cannot remove an entry that the last scan has found, as when a container has created it.
+func (c *checkout) isForeign(file string) bool {
+	return slices.Contains(c.dirs, file) || unix.Access(filepath.Join(c.dir, path.Dir(file)), unix.W_OK) == unix.EACCES
+}
+
+// equalsButForForeign reports whether the directory has all files of a revision, and besides them only foreign ones.
+func (c *checkout) equalsButForForeign(r *revision) bool {
+	if c.scan(r.sha256) != nil {
+		return false
+	}
+
+	for file, want := range r.files {
+		if c.files[file].blob != want {
+			return false
+		}
+	}
+	for file := range c.files {
+		if _, wanted := r.files[file]; !wanted && !c.isForeign(file) {
+			return false
+		}
+	}
+	return true
 }
 
 // copyOf returns a revision like r that reads its files from the directory.

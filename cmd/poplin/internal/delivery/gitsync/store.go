@@ -45,7 +45,7 @@ type store struct {
 	dir       string
 	staged    *checkout   // nil if there is none
 	current   *checkout   // behind the link; nil if there is none
-	spares    []*checkout // usually one; the one that was behind the link last is the last
+	spares    []*checkout // usually one
 	delivered bool        // the spares were updated after the last switch
 	inspector inspector
 	parser    *parser.Parser
@@ -115,6 +115,10 @@ func (s *store) link(ctx context.Context, r *revision) (bool, error) {
 		return false, err
 	}
 
+	if s.linked() == r.name && s.canServe(s.current, r) {
+		return false, s.validate(r, s.staged.dir)
+	}
+
 	// Each fetch brings a refused revision again, and must not write its files again.
 	validate := sync.OnceValue(func() error { return s.validate(r, s.staged.dir) })
 	if s.refused == r.name && validate() != nil {
@@ -134,6 +138,17 @@ func (s *store) link(ctx context.Context, r *revision) (bool, error) {
 		return false, cmp.Or(validate(), err)
 	}
 	return true, s.switchTo(next, r.name, changed)
+}
+
+// canServe reports whether a checkout differs from the staged revision only by foreign files that do not change the documents.
+func (s *store) canServe(c *checkout, r *revision) bool {
+	if !c.equalsButForForeign(r) {
+		return false
+	}
+
+	want, wantErr := source.Read(s.staged.dir)
+	got, err := source.Read(c.dir)
+	return wantErr == nil && err == nil && got.Digest == want.Digest
 }
 
 // stage makes the private checkout equal to a revision. It is not flushed, because no later agent uses it.
@@ -166,7 +181,7 @@ func (s *store) stage(ctx context.Context, r *revision) error {
 }
 
 // fillSpare makes a spare equal to a revision, unless validate fails. It returns the spare, and its directories that
-// are not flushed yet. It creates a spare if no other can be updated, as when a container has left files of root in it.
+// are not flushed yet. It creates a spare if no other can be updated, as when a container has left documents of root in it.
 func (s *store) fillSpare(ctx context.Context, r *revision, validate func() error) (*checkout, []string, error) {
 	if err := s.findSpares(); err != nil {
 		return nil, nil, err
@@ -187,6 +202,9 @@ func (s *store) fillSpare(ctx context.Context, r *revision, validate func() erro
 		}
 		if validate() != nil || ctx.Err() != nil {
 			return nil, nil, err
+		}
+		if s.canServe(spare, r) {
+			return spare, changed, begin()
 		}
 	}
 

@@ -14,9 +14,6 @@ import (
 
 const (
 	sparePrefix = "spare-"
-	// maxSpares limits the disk space. There is more than one spare only after the scripts in examples/sync,
-	// or if other users have written into the checkouts.
-	maxSpares = 8
 	// maxRemoved limits the directories in removedDir.
 	maxRemoved = 1000
 )
@@ -24,6 +21,7 @@ const (
 func spareName() string { return sparePrefix + rand.Text() }
 
 // findSpares takes each published checkout but the current one for a spare, because any of them may be mounted.
+// For the same reason, no spare is ever removed.
 // It renames those that are named after a revision, which they will not keep.
 func (s *store) findSpares() error {
 	entries, err := os.ReadDir(s.path(""))
@@ -103,7 +101,7 @@ func (s *store) tidy(ctx context.Context, r *revision) error {
 		}
 	}
 
-	return errors.Join(s.pruneSpares(), s.deliver(ctx, r), s.pruneRemoved())
+	return errors.Join(s.deliver(ctx, r), s.pruneRemoved())
 }
 
 // linkedRevision describes the files behind the link. It returns nil if they are invalid, or may be older than those of a spare.
@@ -115,7 +113,7 @@ func (s *store) linkedRevision() *revision {
 	r := &revision{id: s.linkedID(), files: make(map[string]blob), sha256: s.current.sha256}
 	r.signed = s.readDelivered() == deliveredLine(r.id, true)
 	for name, file := range s.current.files {
-		if file.id != "" {
+		if file.id != "" && !s.current.isForeign(name) {
 			r.files[name] = file.blob
 		}
 	}
@@ -133,7 +131,7 @@ func (s *store) deliver(ctx context.Context, r *revision) error {
 	for _, spare := range s.spares {
 		err := s.update(ctx, spare, r)
 		errs = errors.Join(errs, err)
-		complete = complete && (err == nil || errors.Is(err, fs.ErrPermission))
+		complete = complete && (err == nil || errors.Is(err, fs.ErrPermission) || spare.equalsButForForeign(r))
 	}
 	if !complete {
 		return errs
@@ -176,16 +174,6 @@ func (s *store) writeDelivered(r *revision) error {
 		return err
 	}
 	return os.Rename(file+".new", file)
-}
-
-// pruneSpares removes the spares beyond maxSpares that were behind the link longest ago.
-func (s *store) pruneSpares() error {
-	var err error
-	for len(s.spares) > maxSpares {
-		err = errors.Join(err, os.RemoveAll(s.spares[0].dir))
-		s.spares = s.spares[1:]
-	}
-	return err
 }
 
 // pruneRemoved removes the oldest directories in removedDir beyond maxRemoved.

@@ -237,3 +237,48 @@ func TestFailedReadChangesNoFile(t *testing.T) {
 	m.shows("first", "old")
 	m.shows("gone", "old")
 }
+
+// TestRecurringForeignFiles has a directory that returns behind the link, as Docker creates it for ./data:/data.
+func TestRecurringForeignFiles(t *testing.T) {
+	if os.Getuid() == 0 {
+		t.Skip("needs an ordinary user: root can remove any file")
+	}
+
+	for name, test := range map[string]struct {
+		file, mode string
+		reused     bool
+	}{
+		"readable":   {"data/db", "555", true},
+		"ignored":    {"compose/data/db.json", "0", true},
+		"a document": {"data/db.yaml", "555", false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			o := newOrigin(t)
+			o.commit("mkdir site compose; echo 0 >site/page; touch compose/x; echo /compose/ >.poplinignore")
+			a := start(t, Options{Settings: o.settings()})
+			t.Cleanup(func() { a.stop(); shell(t, a.dir, "chmod -R u+rwx .") })
+			m := newMount(t, a.link(), "site")
+
+			for range 10 {
+				shell(t, a.link(), fmt.Sprintf("[ -e %[1]s ] || { mkdir %[1]s; echo '#' >%[2]s; chmod %[3]s %[1]s; }",
+					filepath.Dir(test.file), test.file, test.mode))
+				if a.now(Request{}).Switched == test.reused {
+					t.Fatalf("switched: %t", test.reused)
+				}
+				a.accepts(o.commit(":"))
+			}
+
+			a.accepts(o.commit("echo 1 >site/page"))
+			a.settle()
+			m.shows("page", "1")
+			if got := shell(t, a.dir, "cat "+deliveredFile); got != o.head() {
+				t.Errorf("delivered %s, want %s", got, o.head())
+			}
+			if entries, _ := os.ReadDir(filepath.Join(a.dir, revisionsDir)); test.reused && len(entries) != 2 {
+				t.Errorf("checkouts: %v", entries)
+			} else if !test.reused {
+				a.mirrors(o.dir)
+			}
+		})
+	}
+}
