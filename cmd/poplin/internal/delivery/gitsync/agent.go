@@ -37,6 +37,8 @@ type fetcher interface {
 	fetch(ctx context.Context, from position, patience time.Duration) (*revision, error)
 	// lastCommit describes the commit that fetch has seen last, even if it was refused. It is zero if there is none.
 	lastCommit() syncstate.Commit
+	// warnings returns the flaws of the connection to the source. Their code is syncstate.Unencrypted.
+	warnings() []syncstate.Warning
 	// endpoints returns the host:port that fetch connects to.
 	endpoints(ctx context.Context) ([]string, error)
 	// hasMoved reports whether a fetch has found the source at other endpoints than were last returned.
@@ -266,7 +268,7 @@ func (a *Agent) sync(ctx context.Context, caller call) (Outcome, bool) {
 		a.lookUpEndpoints(ctx)
 	}
 
-	outcome := a.reporter.record(a.store.linkedID(), a.source.lastCommit(), a.installed, switched, err)
+	outcome := a.reporter.record(a.store.linkedID(), a.source, a.installed, switched, err)
 	if outcome.Error == "" {
 		a.patience.succeed(time.Since(began), a.reporter.newest() != before)
 	} else if outcome.Cause == stalled {

@@ -10,7 +10,6 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
-	"slices"
 	"strings"
 	"time"
 
@@ -71,7 +70,6 @@ func (f *fluxSource) fetch(ctx context.Context, from position, patience time.Dur
 	if name := strings.Replace(f.pulled.Digest, ":", "-", 1); f.last == nil || f.last.name != name {
 		f.last = f.pulled.revision(name)
 	}
-	f.warnOfPlainHTTP(f.last)
 	return f.last, nil
 }
 
@@ -132,16 +130,15 @@ func (f *fluxSource) noteFailure(digest string, err error) {
 	f.broken.retry = time.Now().Add(jitter(shortestPause(f.broken.failures)))
 }
 
-// warnOfPlainHTTP adds or removes the warning of a revision.
-func (f *fluxSource) warnOfPlainHTTP(r *revision) {
-	r.warnings = slices.DeleteFunc(r.warnings, func(w syncstate.Warning) bool { return w.Code == syncstate.Unencrypted })
+func (f *fluxSource) warnings() []syncstate.Warning {
 	if f.registry.plainHTTP {
-		r.warnings = append(r.warnings, syncstate.Warning{
+		return []syncstate.Warning{{
 			Code:   syncstate.Unencrypted,
 			What:   "the registry " + f.registryAddress() + " is reached with plain HTTP; others can read passwords and change documents",
 			Remedy: "serve the registry with HTTPS, with a certificate that this host trusts",
-		})
+		}}
 	}
+	return nil
 }
 
 // pull has flux unpack the artifact into an empty directory, because flux deletes no files.

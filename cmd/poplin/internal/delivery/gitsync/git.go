@@ -92,6 +92,8 @@ func (g *gitSource) describeTip(ctx context.Context, tip string) {
 
 func (g *gitSource) lastCommit() syncstate.Commit { return g.tip }
 
+func (g *gitSource) warnings() []syncstate.Warning { return nil }
+
 // fetchTip fetches the branch, and returns its newest commit.
 func (g *gitSource) fetchTip(ctx context.Context) (string, error) {
 	if _, err := os.Stat(g.dir); err != nil {

@@ -3,6 +3,7 @@ package gitsync
 import (
 	"bytes"
 	"context"
+	"crypto/x509"
 	"io/fs"
 	"log/slog"
 	"os"
@@ -36,6 +37,7 @@ func TestMain(m *testing.M) {
 
 	os.Setenv("GIT_CONFIG_GLOBAL", os.DevNull)
 	os.Setenv("GIT_CONFIG_NOSYSTEM", "1")
+	_, _ = x509.SystemCertPool() // Go must not cache the SSL_CERT_FILE of a test
 	os.Exit(m.Run())
 }
 

@@ -3,10 +3,13 @@ package gitsync
 import (
 	"context"
 	"crypto/sha256"
+	"crypto/tls"
+	"crypto/x509"
 	"errors"
 	"fmt"
 	"io"
 	"net/http"
+	"os"
 	"regexp"
 	"strings"
 	"time"
@@ -110,7 +113,8 @@ func (r *registry) logIn(ctx context.Context) error {
 	repository := reference.Context()
 
 	// A connection that outlives a change of the network would stall the next request.
-	base := &http.Transport{Proxy: http.ProxyFromEnvironment, DisableKeepAlives: true}
+	base := &http.Transport{Proxy: http.ProxyFromEnvironment, DisableKeepAlives: true, ForceAttemptHTTP2: true}
+	base.TLSClientConfig = &tls.Config{RootCAs: currentRoots()}
 	challenge, err := transport.Ping(ctx, repository.Registry, base)
 	if err != nil {
 		return err
@@ -131,6 +135,29 @@ func (r *registry) logIn(ctx context.Context) error {
 		r.scheme(), repository.RegistryStr(), repository.RepositoryStr(), reference.Identifier())
 	r.expires = time.Now().Add(sessionLifetime)
 	return nil
+}
+
+// caBundles are the files in which distributions collect the certificate authorities.
+var caBundles = []string{"/etc/ssl/certs/ca-certificates.crt", "/etc/pki/tls/certs/ca-bundle.crt", "/etc/ssl/ca-bundle.pem"}
+
+// currentRoots returns the system's certificate authorities, including those that were installed after Go has cached them.
+func currentRoots() *x509.CertPool {
+	roots, err := x509.SystemCertPool()
+	if err != nil {
+		roots = x509.NewCertPool()
+	}
+
+	files := caBundles
+	if file := os.Getenv("SSL_CERT_FILE"); file != "" {
+		files = []string{file}
+	}
+	for _, file := range files {
+		if content, err := os.ReadFile(file); err == nil {
+			roots.AppendCertsFromPEM(content)
+			break
+		}
+	}
+	return roots
 }
 
 // localForFlux matches the further hosts for which flux 2.8, with an older version of the library, falls back to plain HTTP.

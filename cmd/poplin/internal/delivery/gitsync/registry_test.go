@@ -1,6 +1,7 @@
 package gitsync
 
 import (
+	"cmp"
 	"crypto/sha256"
 	"fmt"
 	"net"
@@ -21,9 +22,11 @@ import (
 type fakeRegistry struct {
 	t        *testing.T
 	bin      string // of fakeFlux
+	server   *httptest.Server
 	host     string
 	manifest atomic.Value
 	status   atomic.Int64 // replaces the answer for a manifest, if not zero
+	realm    atomic.Value // replaces the URL of the token server, if set
 	noHead   atomic.Bool
 	tokens   atomic.Int64
 	gets     atomic.Int64 // of the manifest, which a registry counts as pulls
@@ -31,9 +34,9 @@ type fakeRegistry struct {
 
 func newFakeRegistry(t *testing.T) *fakeRegistry {
 	r := &fakeRegistry{t: t, bin: useFakeFlux(t)}
-	server := httptest.NewServer(r)
-	t.Cleanup(server.Close)
-	r.host = server.Listener.Addr().String()
+	r.server = httptest.NewServer(r)
+	t.Cleanup(r.server.Close)
+	r.host = r.server.Listener.Addr().String()
 
 	write(t, r.bin+"/artifact/net/cluster.yaml", clusterDocument)
 	return r
@@ -46,7 +49,8 @@ func (r *fakeRegistry) ServeHTTP(w http.ResponseWriter, request *http.Request) {
 		r.tokens.Add(1)
 		fmt.Fprint(w, `{"token": "t"}`)
 	case request.Header.Get("Authorization") != "Bearer t":
-		w.Header().Set("WWW-Authenticate", `Bearer realm="http://`+request.Host+`/token",service="registry"`)
+		realm, _ := r.realm.Load().(string)
+		w.Header().Set("WWW-Authenticate", `Bearer realm="`+cmp.Or(realm, "http://"+request.Host+"/token")+`",service="registry"`)
 		w.WriteHeader(http.StatusUnauthorized)
 	case request.URL.Path != "/v2/net/manifests/main" || !strings.Contains(request.Header.Get("Accept"), "oci.image.manifest"):
 		w.WriteHeader(http.StatusNotFound)

@@ -8,6 +8,7 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -101,20 +102,20 @@ func (r *reporter) update(change func(*syncstate.Status)) {
 
 // record reports the result of a fetch. linked is the revision behind the link, and installed is nil unless the fetch has
 // succeeded. A refusal stays while the source is unreachable.
-func (r *reporter) record(linked string, tip syncstate.Commit, installed *revision, switched bool, err error) Outcome {
+func (r *reporter) record(linked string, source fetcher, installed *revision, switched bool, err error) Outcome {
 	refused, isRefusal := errors.AsType[*RefusedError](err)
 	r.update(func(s *syncstate.Status) {
 		s.Revision = linked
-		if tip.ID != "" {
+		if tip := source.lastCommit(); tip.ID != "" {
 			s.AddCommit(syncstate.Commit{ID: tip.ID, Subject: r.clean(tip.Subject)})
 		}
 
+		// The warnings about the linked revision stay until another one is installed.
+		s.Warnings = slices.DeleteFunc(slices.Clone(s.Warnings), func(w syncstate.Warning) bool { return w.Code == syncstate.Unencrypted })
 		if installed != nil {
-			s.Warnings = nil
-			for _, w := range installed.warnings {
-				s.Warnings = append(s.Warnings, syncstate.Warning{Code: w.Code, What: r.clean(w.What), Remedy: r.clean(w.Remedy)})
-			}
+			s.Warnings = r.cleanWarnings(installed.warnings)
 		}
+		s.Warnings = append(s.Warnings, r.cleanWarnings(source.warnings())...)
 
 		if err != nil && !isRefusal {
 			s.Error = r.clean(err.Error())
@@ -157,6 +158,15 @@ func (r *reporter) logChange(o Outcome) {
 
 // clean returns text as one short line, without credentials or control characters.
 func (r *reporter) clean(text string) string { return cleanText(r.remote, text) }
+
+// cleanWarnings returns a copy of warnings with clean text.
+func (r *reporter) cleanWarnings(warnings []syncstate.Warning) []syncstate.Warning {
+	var cleaned []syncstate.Warning
+	for _, w := range warnings {
+		cleaned = append(cleaned, syncstate.Warning{Code: w.Code, What: r.clean(w.What), Remedy: r.clean(w.Remedy)})
+	}
+	return cleaned
+}
 
 func cleanText(source remote, text string) string {
 	text = schema.Printable(strings.ReplaceAll(source.redact(text), "\n", "; "))

@@ -41,7 +41,7 @@ type Status struct {
 	Refused *Refusal `json:"refused,omitempty"`
 	// Commits are the last commits that were fetched from git, the newest first.
 	Commits []Commit `json:"commits,omitempty"`
-	// Warnings are about Revision, and about how it has arrived.
+	// Warnings are about Revision, and about the connection to Source.
 	Warnings []Warning `json:"warnings,omitempty"`
 }
 

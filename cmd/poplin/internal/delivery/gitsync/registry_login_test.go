@@ -1,0 +1,78 @@
+package gitsync
+
+import (
+	"encoding/pem"
+	"io"
+	"log"
+	"net"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"testing"
+
+	"github.com/poplin-net/poplin/cmd/poplin/internal/delivery/syncstate"
+)
+
+// serveTLS starts a server of the registry with HTTPS, and has the agent trust it. It returns its address.
+func (r *fakeRegistry) serveTLS(address string) string {
+	listener, err := net.Listen("tcp", address)
+	check(r.t, err)
+	server := &httptest.Server{Listener: listener, Config: &http.Server{Handler: r, ErrorLog: log.New(io.Discard, "", 0)}}
+	server.StartTLS()
+	r.t.Cleanup(server.Close)
+
+	write(r.t, r.bin+"/ca.pem", string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: server.Certificate().Raw})))
+	r.t.Setenv("SSL_CERT_FILE", r.bin+"/ca.pem")
+	return listener.Addr().String()
+}
+
+// moveToTLS replaces the server by one with HTTPS at the same address.
+func (r *fakeRegistry) moveToTLS() {
+	r.server.Close()
+	r.realm.Store("https://" + r.serveTLS(r.host) + "/token")
+}
+
+// unencrypted returns the text of the warning about plain HTTP, or "".
+func (r *running) unencrypted() string {
+	var texts []string
+	for _, w := range r.status().Warnings {
+		if w.Code == syncstate.Unencrypted {
+			texts = append(texts, w.What)
+		}
+	}
+	return strings.Join(texts, "\n")
+}
+
+func TestPlainHTTPBelongsToTheSource(t *testing.T) {
+	r := newFakeRegistry(t)
+	refused := r.push("echo '[' >net/bad.yaml")
+	a := start(t, r.options(""))
+	a.refuses(refused, "bad.yaml")
+	if a.unencrypted() == "" {
+		t.Error("no warning without a revision")
+	}
+
+	a.accepts(r.push("rm net/bad.yaml"))
+	r.moveToTLS()
+	a.refuses(r.push("echo '[' >net/bad.yaml"), "bad.yaml")
+	if got := a.unencrypted(); got != "" {
+		t.Errorf("with HTTPS: %s", got)
+	}
+}
+
+func TestAuthorityInstalledLater(t *testing.T) {
+	r := newFakeRegistry(t)
+	first := r.push(":")
+	a := start(t, r.options(""))
+
+	r.moveToTLS()
+	shell(t, r.bin, "mv ca.pem later.pem")
+	a.accepts(first)
+	shell(t, r.bin, "mv later.pem ca.pem; : >pulls")
+	a.accepts(first)
+
+	r.pulled(0, "idle")
+	if got := a.unencrypted(); got != "" {
+		t.Errorf("with HTTPS: %s", got)
+	}
+}
