@@ -138,6 +138,14 @@ func (f *fluxSource) warnings() []syncstate.Warning {
 			Remedy: "serve the registry with HTTPS, with a certificate that this host trusts",
 		}}
 	}
+
+	if f.registry.plainRealm != "" {
+		return []syncstate.Warning{{
+			Code:   syncstate.Unencrypted,
+			What:   "the registry's token server " + f.registry.plainRealm + " is reached with plain HTTP; others can read the password",
+			Remedy: "give the registry a token realm with https://, and change the password",
+		}}
+	}
 	return nil
 }
 

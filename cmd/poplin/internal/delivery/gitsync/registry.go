@@ -1,6 +1,7 @@
 package gitsync
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"crypto/tls"
@@ -8,7 +9,9 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net"
 	"net/http"
+	"net/url"
 	"os"
 	"regexp"
 	"strings"
@@ -22,6 +25,8 @@ import (
 const (
 	// sessionLifetime is the time after which a change of the registry's scheme or of the stored credentials is noticed.
 	sessionLifetime = 5 * time.Minute
+	// minTokenLifetime is the time for which each token is valid, by the token specification of Docker's registry.
+	minTokenLifetime = time.Minute
 	// maxManifest is the size of a manifest that clients must support, by the OCI distribution specification.
 	maxManifest = 4 << 20
 
@@ -34,9 +39,10 @@ var manifestDigest = regexp.MustCompile(`^sha256:[0-9a-f]{64}$`)
 // registry asks an OCI registry for the digest of an artifact. It uses the library that flux uses, so that
 // both choose the same scheme and find the same credentials.
 type registry struct {
-	remote    remote
-	plainHTTP bool // the registry has last answered without TLS
-	allowHTTP bool // although the library would not fall back to it
+	remote     remote
+	plainHTTP  bool   // the registry has last answered without TLS
+	allowHTTP  bool   // although the library would not fall back to it
+	plainRealm string // the token server, if it wants the password without TLS
 
 	client   *http.Client // has a token
 	manifest string       // the URL
@@ -125,7 +131,21 @@ func (r *registry) logIn(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	authorized, err := transport.NewWithContext(ctx, repository.Registry, login, base, []string{repository.Scope(transport.PullScope)})
+
+	realm := tokenServer(challenge)
+	r.plainRealm = ""
+	if realm.Scheme == "http" && login != authn.Anonymous {
+		r.plainRealm = realm.Host
+	}
+
+	var authorized http.RoundTripper
+	lifetime := sessionLifetime
+	if net.ParseIP(r.remote.host) != nil && realm.Hostname() == r.remote.host && realm.Host != repository.RegistryStr() {
+		authorized, err = authorizeAtOtherPort(ctx, repository, login, base, challenge)
+		lifetime = minTokenLifetime / 2
+	} else {
+		authorized, err = transport.NewWithContext(ctx, repository.Registry, login, base, pullScopes(repository))
+	}
 	if err != nil {
 		return err
 	}
@@ -133,8 +153,39 @@ func (r *registry) logIn(ctx context.Context) error {
 	r.client = &http.Client{Transport: authorized}
 	r.manifest = fmt.Sprintf("%s://%s/v2/%s/manifests/%s",
 		r.scheme(), repository.RegistryStr(), repository.RepositoryStr(), reference.Identifier())
-	r.expires = time.Now().Add(sessionLifetime)
+	r.expires = time.Now().Add(lifetime)
 	return nil
+}
+
+func pullScopes(repository name.Repository) []string {
+	return []string{repository.Scope(transport.PullScope)}
+}
+
+// tokenServer returns the URL at which a registry wants clients to log in. It is empty if there is none.
+func tokenServer(challenge *transport.Challenge) url.URL {
+	realm, err := url.Parse(challenge.Parameters["realm"])
+	if err != nil || !strings.EqualFold(challenge.Scheme, "bearer") {
+		return url.URL{}
+	}
+	return *realm
+}
+
+// authorizeAtOtherPort gets a token from another port of the registry's own address, as a self-hosted GitLab needs it. The library
+// accepts a private address only with the registry's port, so it gets the token server as the registry. The result renews no token.
+func authorizeAtOtherPort(
+	ctx context.Context, repository name.Repository, login authn.Authenticator, base http.RoundTripper, challenge *transport.Challenge,
+) (http.RoundTripper, error) {
+	server, err := name.NewRegistry(tokenServer(challenge).Host)
+	if err != nil {
+		return nil, err
+	}
+	token, err := transport.Exchange(ctx, server, login, base, pullScopes(repository), challenge)
+	if err != nil {
+		return nil, err
+	}
+
+	bearer := &authn.Bearer{Token: cmp.Or(token.AccessToken, token.Token)}
+	return transport.FromToken(repository.Registry, bearer, base, &transport.Challenge{}, nil)
 }
 
 // caBundles are the files in which distributions collect the certificate authorities.

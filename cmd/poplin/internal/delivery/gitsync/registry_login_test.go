@@ -76,3 +76,34 @@ func TestAuthorityInstalledLater(t *testing.T) {
 		t.Errorf("with HTTPS: %s", got)
 	}
 }
+
+func TestTokenServerWithPlainHTTP(t *testing.T) {
+	r := newFakeRegistry(t)
+	tokenServer := r.host
+	r.realm.Store("http://" + tokenServer + "/token")
+	r.host = r.serveTLS("127.0.0.1:0")
+	first := r.push(":")
+
+	a := start(t, r.options(""))
+	a.accepts(first)
+	if got := a.unencrypted(); !strings.Contains(got, "token server "+tokenServer) || r.tokens.Load() != 0 {
+		t.Errorf("warning %q; the agent has sent the password %d times", got, r.tokens.Load())
+	}
+
+	r.realm.Store("https://" + r.host + "/token")
+	a.accepts(first)
+	a.stop()
+	if got := a.unencrypted(); got != "" || strings.Count(a.log.String(), "each fetch pulls the artifact") != 1 {
+		t.Errorf("with HTTPS: warning %q, and the log:\n%s", got, &a.log)
+	}
+}
+
+func TestTokenServerAtAnotherPort(t *testing.T) {
+	r := newFakeRegistry(t)
+	r.realm.Store("https://" + r.serveTLS("127.0.0.1:0") + "/token")
+	r.host = r.serveTLS("127.0.0.1:0")
+	first := r.push(":")
+
+	start(t, r.options("")).accepts(first)
+	r.pulled(1, "idle")
+}
