@@ -102,6 +102,9 @@ func (f *fluxSource) update(ctx context.Context, patience time.Duration) error {
 // pullBlindly pulls without a digest. flux may succeed where the agent has failed, or explain the failure.
 func (f *fluxSource) pullBlindly(ctx context.Context, patience time.Duration, why error) error {
 	if err := f.pull(ctx, f.remote.url, patience); err != nil {
+		if errors.Is(why, errHelperHangs) {
+			return errors.Join(why, err) // flux does not say what it has waited for
+		}
 		return err
 	}
 	f.pulled.Offered = f.pulled.Digest

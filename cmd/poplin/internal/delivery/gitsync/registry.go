@@ -47,6 +47,8 @@ type registry struct {
 	client   *http.Client // has a token
 	manifest string       // the URL
 	expires  time.Time    // of client and manifest
+
+	lookup chan storedLogin // nil unless a lookup of credentials is unfinished
 }
 
 // digest returns the digest that the artifact has now.
@@ -60,7 +62,7 @@ func (r *registry) digest(ctx context.Context, patience time.Duration) (string, 
 	}
 
 	r.logOut()
-	if ctx.Err() != nil {
+	if ctx.Err() != nil && !errors.Is(err, errHelperHangs) {
 		err = context.Cause(ctx)
 	}
 	return "", fmt.Errorf("registry: %w", err)
@@ -237,12 +239,42 @@ func (r *registry) scheme() string {
 // credentials returns those of the URL, or else those of ~/.docker/config.json.
 func (r *registry) credentials(ctx context.Context, repository name.Repository) (authn.Authenticator, error) {
 	if r.remote.credentials == nil {
-		return authn.Resolve(ctx, authn.DefaultKeychain, repository)
+		return r.storedCredentials(ctx, repository)
 	}
 
 	password, _ := r.remote.credentials.Password()
 	login := authn.AuthConfig{Username: r.remote.credentials.Username(), Password: password, Auth: r.remote.basicAuth()}
 	return authn.FromConfig(login), nil
+}
+
+// errHelperHangs does not end a fetch, because flux runs the helper again and may get an answer.
+var errHelperHangs = errors.New("the credential helper in Docker's config.json does not answer")
+
+// storedLogin is the result of a lookup in ~/.docker/config.json.
+type storedLogin struct {
+	login authn.Authenticator
+	err   error
+}
+
+// storedCredentials returns when ctx ends, although the library cannot stop a credential helper. The next call
+// waits for the same helper, so that helpers do not pile up.
+func (r *registry) storedCredentials(ctx context.Context, repository name.Repository) (authn.Authenticator, error) {
+	if r.lookup == nil {
+		lookup := make(chan storedLogin, 1)
+		r.lookup = lookup
+		go func() {
+			login, err := authn.DefaultKeychain.Resolve(repository)
+			lookup <- storedLogin{login, err}
+		}()
+	}
+
+	select {
+	case stored := <-r.lookup:
+		r.lookup = nil
+		return stored.login, stored.err
+	case <-ctx.Done():
+		return nil, errHelperHangs
+	}
 }
 
 // registryCause returns the kind of a registry's answer after which flux would fail, too, or "".

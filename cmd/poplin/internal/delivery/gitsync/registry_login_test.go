@@ -7,8 +7,10 @@ import (
 	"net"
 	"net/http"
 	"net/http/httptest"
+	"os"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/poplin-net/poplin/cmd/poplin/internal/delivery/syncstate"
 )
@@ -106,4 +108,31 @@ func TestTokenServerAtAnotherPort(t *testing.T) {
 
 	start(t, r.options("")).accepts(first)
 	r.pulled(1, "idle")
+}
+
+// hangingHelper is a credential helper that counts its calls, and ends only when it is deleted.
+const hangingHelper = `#!/bin/sh
+echo >>"$(dirname "$0")/helpers"
+while [ -e "$0" ]; do sleep 0.05; done
+`
+
+func TestHangingCredentialHelper(t *testing.T) {
+	r := newFakeRegistry(t)
+	first := r.push(":")
+	write(t, r.bin+"/docker/config.json", `{"credsStore": "slow"}`)
+	t.Setenv("DOCKER_CONFIG", r.bin+"/docker")
+	check(t, os.WriteFile(r.bin+"/docker-credential-slow", []byte(hangingHelper), 0o755))
+
+	o := r.options("")
+	o.URL = "oci://" + r.host + "/net:main"
+	o.Interval = time.Millisecond
+	o.patience = 120 * time.Millisecond
+	a := start(t, o)
+	eventually(t, "a pull without the helper", func() bool { return a.status().Revision == first && exists(r.bin+"/helpers") })
+
+	a.settle()
+	a.stop()
+	if helpers := contents(t, r.bin)["helpers"]; helpers != "\n" || !strings.Contains(a.log.String(), "credential helper") {
+		t.Errorf("%d helpers, and the log:\n%s", len(helpers), &a.log)
+	}
 }
