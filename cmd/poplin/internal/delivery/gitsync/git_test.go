@@ -54,6 +54,16 @@ func TestShallowSource(t *testing.T) {
 	o.commit("rm x.yaml")
 	a.accepts(mirror(1))
 
+	// No reference leads to the older of two refused commits, and the next agent needs it.
+	for range 2 {
+		o.commit("echo '[' >>x.yaml")
+		a.refuses(mirror(1), "x.yaml")
+	}
+	a.stop()
+	a = start(t, Options{Settings: Settings{URL: dir + "/mirror", NoSignatures: true}, Dir: a.dir})
+	o.commit("rm x.yaml")
+	a.accepts(mirror(1))
+
 	// The commit in between is unknown until the source has it.
 	o.commit(":")
 	o.commit(":")

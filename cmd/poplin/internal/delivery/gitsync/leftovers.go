@@ -55,7 +55,8 @@ func (g *gitSource) sweep(ctx context.Context, since time.Time) bool {
 		return nil
 	})
 
-	if unpacked {
+	// In a shallow clone, checkDescent needs commits to which no reference leads.
+	if unpacked && !exists(filepath.Join(g.dir, shallowFile)) {
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), pruneLimit)
 		defer cancel()
 		_, _ = g.git("prune", "--expire=now").run(ctx) // repair finds a damaged clone
