@@ -54,6 +54,7 @@ type position struct {
 	name      string // of the directory behind the link, or ""
 	rewrite   string // Request.AcceptRewrite
 	requested bool   // an operator waits for the fetch
+	hinted    bool   // a peer has another revision
 }
 
 // Options configure an Agent.
@@ -197,7 +198,7 @@ func (a *Agent) loop(ctx context.Context, calls <-chan call, hints <-chan string
 		}
 
 		before := a.reporter.newest()
-		result, finished := a.sync(ctx, caller)
+		result, finished := a.sync(ctx, caller, hinted != nil)
 		if !finished {
 			due = time.After(a.interval)
 			hinted = nil
@@ -240,20 +241,21 @@ func (a *Agent) recordFetch(outcome Outcome, before string, hinted bool) {
 
 // sync fetches and installs the newest revision, and reports the outcome. caller is zero unless an operator waits.
 // It reports false if the fetch has given way to a call.
-func (a *Agent) sync(ctx context.Context, caller call) (Outcome, bool) {
+func (a *Agent) sync(ctx context.Context, caller call, hinted bool) (Outcome, bool) {
 	defer a.keepFresh()()
 	began := time.Now()
 	before := a.reporter.newest()
+	from := position{name: a.store.linked(), rewrite: caller.AcceptRewrite, requested: caller.conn != nil, hinted: hinted}
 
 	// Damage to the clone can look like a refused revision, and like any error but the refusal of a server.
-	switched, err := a.attempt(ctx, caller)
+	switched, err := a.attempt(ctx, from)
 	if err == nil {
 		a.checked = time.Time{}
 	} else if !errors.Is(err, errGaveWay) && !causeOf(err).isRefusal() && time.Since(a.checked) >= repairInterval {
 		a.checked = time.Now()
 		if a.source.repair(ctx) {
 			a.log.Warn("repaired the clone", "cause", a.reporter.clean(err.Error()))
-			switched, err = a.attempt(ctx, caller)
+			switched, err = a.attempt(ctx, from)
 		}
 	}
 
@@ -277,9 +279,9 @@ func (a *Agent) sync(ctx context.Context, caller call) (Outcome, bool) {
 	return outcome, true
 }
 
-func (a *Agent) attempt(ctx context.Context, caller call) (switched bool, err error) {
+func (a *Agent) attempt(ctx context.Context, from position) (switched bool, err error) {
 	a.installed = nil
-	r, err := a.fetch(ctx, caller)
+	r, err := a.fetch(ctx, from)
 	if err != nil {
 		return false, err
 	}
@@ -292,8 +294,7 @@ func (a *Agent) attempt(ctx context.Context, caller call) (switched bool, err er
 }
 
 // fetch gives way to a call if the patience has grown, because a dead connection could then block an operator for minutes.
-func (a *Agent) fetch(ctx context.Context, caller call) (*revision, error) {
-	from := position{name: a.store.linked(), rewrite: caller.AcceptRewrite, requested: caller.conn != nil}
+func (a *Agent) fetch(ctx context.Context, from position) (*revision, error) {
 	if !from.requested && a.patience.limit > defaultPatience {
 		var stop func()
 		ctx, stop = a.sockets.untilCall(ctx, a.grace)

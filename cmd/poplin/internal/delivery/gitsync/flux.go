@@ -56,6 +56,9 @@ func (f *fluxSource) fetch(ctx context.Context, from position, patience time.Dur
 		f.registry.logOut()
 		f.broken = brokenArtifact{}
 	}
+	if from.hinted {
+		f.broken.retry = time.Time{}
+	}
 
 	err := f.update(ctx, patience)
 	f.pulled.PlainHTTP = f.registry.plainHTTP
@@ -119,9 +122,13 @@ func (f *fluxSource) pullBlindly(ctx context.Context, patience time.Duration, wh
 	return nil
 }
 
+// networkRetries is how often a pull is repeated without a pause after an error of the network. A cut-off layer gives such errors, too.
+const networkRetries = 2
+
 // noteFailure delays the next pull of a digest if the fault seems to be in the artifact. Another digest is pulled at once.
 func (f *fluxSource) noteFailure(digest string, err error) {
-	if causeOf(err) != "" || exitCode(err) <= 0 {
+	kind := causeOf(err)
+	if kind != "" && kind != unreachable || exitCode(err) <= 0 {
 		return
 	}
 
@@ -130,7 +137,14 @@ func (f *fluxSource) noteFailure(digest string, err error) {
 	}
 	f.broken.err = err
 	f.broken.failures++
-	f.broken.retry = time.Now().Add(jitter(shortestPause(f.broken.failures)))
+
+	failures := f.broken.failures
+	if kind == unreachable {
+		failures -= networkRetries
+	}
+	if failures > 0 {
+		f.broken.retry = time.Now().Add(jitter(shortestPause(failures)))
+	}
 }
 
 func (f *fluxSource) warnings() []syncstate.Warning {

@@ -257,3 +257,29 @@ func TestCachedTag(t *testing.T) {
 	shell(t, r.bin, "mkdir cached; cp -R artifact messages cached")
 	a.accepts(r.push("touch net/x.yaml"))
 }
+
+// TestCutOffLayer has an error that looks like one of the network, but recurs.
+func TestCutOffLayer(t *testing.T) {
+	r := newFakeRegistry(t)
+	r.push(":")
+	shell(t, r.bin, "echo 'echo ✗ error copying buffer: unexpected EOF >&2; exit 1' >>flux")
+	o := r.options("")
+	o.Interval = time.Millisecond
+	a := start(t, o)
+
+	a.refreshes(t, 10)
+	shell(t, r.bin, ": >pulls")
+	a.refreshes(t, 20)
+	r.pulled(0, "idle")
+}
+
+func TestHintEndsThePauseOfABrokenArtifact(t *testing.T) {
+	r := newFakeRegistry(t)
+	first := r.push(":")
+	shell(t, r.bin, "echo 'echo ✗ invalid checksum >&2; exit 1' >>flux")
+	a := start(t, r.options(""))
+
+	shell(t, r.bin, "sed -i '$d' flux")
+	check(t, syncstate.Hint(a.dir, Label(first)))
+	eventually(t, "the artifact", func() bool { return a.status().Revision == first })
+}
