@@ -97,6 +97,13 @@ func (v verifier) run(ctx context.Context, sshSigners string, flags ...string) (
 	return c.run(ctx)
 }
 
+var (
+	// rewording replaces the words of ssh-keygen for an unknown key, which read as if it were trusted.
+	rewording = strings.NewReplacer(`Good "git" signature with `, "it is signed by the ", "No principal matched.", "")
+	// malformedSigner matches the message of ssh-keygen about a line of allowed signers that it cannot parse.
+	malformedSigner = regexp.MustCompile(`:(\d+): (bad options|invalid (key|line|options)|missing key)`)
+)
+
 // explain returns the refusal of a commit that has failed the check. It adds what gpg or ssh-keygen has
 // said, which names the key, or a fault of this host.
 func (v verifier) explain(ctx context.Context, sshSigners string) error {
@@ -115,10 +122,17 @@ func (v verifier) explain(ctx context.Context, sshSigners string) error {
 	}
 
 	_, err = v.run(ctx, sshSigners)
+	var output string
 	if failure, ok := errors.AsType[*commandError](err); ok {
-		if details := summarize(strings.ReplaceAll(failure.output, filepath.Join(v.home, sshSignersFile), s.SSHSigners)); details != "" {
-			reason += " (" + details + ")"
-		}
+		output = strings.ReplaceAll(failure.output, filepath.Join(v.home, sshSignersFile), s.SSHSigners)
+	}
+	if details := summarize(rewording.Replace(output)); details != "" {
+		reason += " (" + details + ")"
+	}
+
+	if line := malformedSigner.FindStringSubmatch(output); line != nil {
+		return refuse(v.commit, reason, "correct line "+line[1]+" of "+s.SSHSigners+
+			` on each host; the format is: ada@example.com [valid-before="YYYYMMDD"] ssh-ed25519 AAAA…`)
 	}
 	return refuse(v.commit, reason, signAgain+"; or, if you trust its key, add that on each host")
 }

@@ -256,3 +256,25 @@ func TestDeliveredTellsOfSignatures(t *testing.T) {
 	a.accepts(commit)
 	delivers(commit + " signed")
 }
+
+func TestMistakesInSigners(t *testing.T) {
+	o, keys := newSignedOrigin(t)
+	a := start(t, Options{Settings: Settings{URL: o.dir, SSHSigners: keys + "/signers"}})
+	commit := o.commit(":", "-S"+keys+"/ada")
+	ada := shell(t, keys, "cat ada.pub")
+	bob := shell(t, keys, "cat bob.pub")
+
+	correct := "correct line 2 of " + keys + "/signers"
+	for line, remedy := range map[string]string{
+		`valid-before="2030-01-01" ` + ada: correct,
+		"valid-before=20300101 " + ada:     correct,
+		ada[:50]:                           correct,
+		bob:                                signAgain,
+	} {
+		write(t, keys+"/signers", "bob "+bob+"\nada "+line+"\n")
+		a.refuses(commit, "it is not signed by a key in")
+		if got := a.status().Refused; !strings.HasPrefix(got.Remedy, remedy) || strings.Contains(got.Reason, "Good") {
+			t.Errorf("%.30s: %s\nRemedy: %s", line, got.Reason, got.Remedy)
+		}
+	}
+}
