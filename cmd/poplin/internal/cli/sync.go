@@ -132,6 +132,9 @@ The exit code is 3 if the newest revision is refused, and 4 if the fetch fails.`
 			ctx, cancel := context.WithTimeout(c.Context(), timeout)
 			defer cancel()
 			outcome, err := gitsync.Now(ctx, dir, request)
+			for _, w := range outcome.Warnings {
+				printf(c.ErrOrStderr(), "Warning: %s\n  Remedy: %s\n", w.What, w.Remedy)
+			}
 			if err == nil {
 				err = outcome.Err()
 			}

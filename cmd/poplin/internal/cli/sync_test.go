@@ -54,6 +54,8 @@ func TestSyncNow(t *testing.T) {
 	now(exitDone, "Already at")
 	commit("echo '# more' >b.yaml")
 	now(exitDone, "Switched to")
+	commit("ln -s nowhere gone")
+	now(exitDone, "Warning: this host lacks the target of 1 symbolic link: gone\n  Remedy: ")
 	commit("echo '[' >b.yaml")
 	now(exitInvalid, "b.yaml:1")
 	commit("git branch -m other; rm b.yaml")

@@ -64,3 +64,17 @@ func TestRefusalsOfIncompleteRevisions(t *testing.T) {
 	a.refuses(o.commit(writePointer+"pointer web.yaml"), "Git LFS")
 	a.refuses(o.commit(addSubmodule+"rm *.yaml; submodule all"), "1 submodule: all")
 }
+
+func TestLogsNewWarnings(t *testing.T) {
+	o := newOrigin(t)
+	a := start(t, Options{Settings: o.settings()})
+	for _, change := range []string{"ln -s nowhere gone", ":", "rm gone", "ln -s nowhere gone"} {
+		a.accepts(o.commit(change))
+		a.settle()
+	}
+
+	a.stop()
+	if strings.Count(a.log.String(), "1 symbolic link: gone") != 2 {
+		t.Errorf("want the warning twice in:\n%s", &a.log)
+	}
+}

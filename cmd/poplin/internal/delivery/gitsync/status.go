@@ -48,8 +48,9 @@ type reporter struct {
 
 	mu      sync.Mutex
 	status  syncstate.Status
-	logged  string // the last problem
-	failing bool   // the file cannot be written
+	logged  string              // the last problem
+	warned  []syncstate.Warning // those of the last fetch
+	failing bool                // the file cannot be written
 }
 
 // newReporter continues with the status of an earlier agent for the same source, if that is readable.
@@ -135,7 +136,7 @@ func (r *reporter) record(linked string, source fetcher, installed *revision, sw
 	return outcome
 }
 
-// logChange logs a switch, and a problem unless the previous fetch had the same one.
+// logChange logs a switch, and each problem or warning unless the previous fetch had the same one.
 func (r *reporter) logChange(o Outcome) {
 	problem := ""
 	if err := o.Err(); err != nil {
@@ -154,6 +155,13 @@ func (r *reporter) logChange(o Outcome) {
 		r.log.Info("up to date again", "revision", o.Revision)
 	}
 	r.logged = problem
+
+	for _, w := range o.Warnings {
+		if !slices.Contains(r.warned, w) {
+			r.log.Warn(w.What, "code", w.Code, "remedy", w.Remedy)
+		}
+	}
+	r.warned = o.Warnings
 }
 
 // clean returns text as one short line, without credentials or control characters.
