@@ -6,11 +6,16 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"os/exec"
 	"path/filepath"
+	"runtime"
 	"strings"
 	"sync"
 	"testing"
 
+	"golang.org/x/sys/unix"
+
+	"github.com/poplin-net/poplin/reconciler/hosttest"
 	"github.com/poplin-net/poplin/schema/parser"
 )
 
@@ -144,10 +149,33 @@ func TestMountsSurviveEdits(t *testing.T) {
 	m.shows("page", "1")
 }
 
+// obeysPermissions reports whether the modes of files bind the test. For root, it runs the test again without
+// the capabilities that override them, and adopts its result.
+func obeysPermissions(t *testing.T) bool {
+	const variable = "POPLIN_TEST_OBEYS_PERMISSIONS"
+	if os.Getuid() != 0 || os.Getenv(variable) != "" {
+		return true
+	}
+
+	runtime.LockOSThread() // the bounding set belongs to the thread, which ends with the test
+	for _, capability := range []uintptr{unix.CAP_DAC_OVERRIDE, unix.CAP_DAC_READ_SEARCH} {
+		if err := unix.Prctl(unix.PR_CAPBSET_DROP, capability, 0, 0, 0); err != nil {
+			hosttest.Skip(t, fmt.Errorf("cannot drop capabilities: %w", err))
+		}
+	}
+
+	cmd := exec.Command("/proc/self/exe", "-test.run=^"+t.Name()+"$", "-test.v")
+	cmd.Env = append(os.Environ(), variable+"=1")
+	if out, err := cmd.CombinedOutput(); err != nil || !strings.Contains(string(out), "--- PASS: "+t.Name()+" ") {
+		t.Fatalf("%v\n%s", err, out)
+	}
+	return false
+}
+
 // TestForeignFiles has a directory that the agent cannot remove, as a container can leave it in a writable mount.
 func TestForeignFiles(t *testing.T) {
-	if os.Getuid() == 0 {
-		t.Skip("needs an ordinary user: root can remove any file")
+	if !obeysPermissions(t) {
+		return
 	}
 
 	o := newOrigin(t)
@@ -240,8 +268,8 @@ func TestFailedReadChangesNoFile(t *testing.T) {
 
 // TestRecurringForeignFiles has a directory that returns behind the link, as Docker creates it for ./data:/data.
 func TestRecurringForeignFiles(t *testing.T) {
-	if os.Getuid() == 0 {
-		t.Skip("needs an ordinary user: root can remove any file")
+	if !obeysPermissions(t) {
+		return
 	}
 
 	for name, test := range map[string]struct {
