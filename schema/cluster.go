@@ -130,6 +130,7 @@ type Cluster struct {
 	// AllowRemoval is the annotation poplin/allow-removal, 0 if absent.
 	AllowRemoval int
 	Rollout      Rollout
+	Ingress      IngressSettings
 }
 
 // Rollout says how nodes take over changes of the Cluster, Node and Subnet documents.

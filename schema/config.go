@@ -29,6 +29,10 @@ type Config struct {
 	// Policies and Namespaces are sorted by namespace and name. They are empty unless Cluster.NetworkPolicy is active.
 	Policies   []*NetworkPolicy
 	Namespaces []*Namespace
+	// Routes are the HTTP routes of the Cluster's ingress classes, sorted by class, host, path and match. No two agree in all four.
+	Routes []*Route
+	// Certificates are those that the routes need, sorted by class and name, without duplicates.
+	Certificates []RouteCertificate
 	// Unenforced is the number of NetworkPolicy documents that restrict nothing, because of Cluster.NetworkPolicy.
 	// It is 0 if ignoreKinds names the kind.
 	Unenforced int

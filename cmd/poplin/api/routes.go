@@ -1,0 +1,76 @@
+package api
+
+import (
+	"context"
+	"net/http"
+	"net/netip"
+	"time"
+)
+
+// RouteReporter is a Backend that knows the HTTP routes of the cluster.
+type RouteReporter interface {
+	// Routes does not wait for a round.
+	Routes(ctx context.Context) (Routes, error)
+}
+
+// Routes are the HTTP routes of all ingress classes, as one node sees them.
+type Routes struct {
+	APIVersion string `json:"apiVersion"`
+	Kind       string `json:"kind"`
+	Node       string `json:"node"`
+	// Classes is empty if the Cluster has no spec.ingress.
+	Classes []RouteClass `json:"classes"`
+}
+
+// RouteClass is an ingress class.
+type RouteClass struct {
+	Name         string        `json:"name"`
+	Proxies      []Proxy       `json:"proxies"`
+	Routes       []Route       `json:"routes"`
+	Certificates []Certificate `json:"certificates"`
+}
+
+// Proxy is a pod that serves the routes of a class.
+type Proxy struct {
+	Pod  string `json:"pod"` // NAMESPACE/NAME
+	Node string `json:"node"`
+	// Running says that the proxy reports to its daemon, and that its node is alive.
+	Running bool `json:"running"`
+}
+
+// Route sends the requests for a URL to a Service.
+type Route struct {
+	// URL has an asterisk for any host, and for the rest of a path.
+	URL      string `json:"url"`
+	Document string `json:"document"` // the kind and NAMESPACE/NAME
+	Place    string `json:"place"`    // FILE:LINE
+	Backend  string `json:"backend"`  // NAMESPACE/NAME:PORT of the Service
+	// Endpoints take the requests.
+	Endpoints []netip.AddrPort `json:"endpoints"`
+	// Allow and Deny are source ranges.
+	Allow []netip.Prefix `json:"allow,omitempty"`
+	Deny  []netip.Prefix `json:"deny,omitempty"`
+	// Failure says why requests fail: the route is not served, or has no endpoints. It is "" otherwise.
+	Failure string `json:"failure,omitempty"`
+}
+
+// Certificate is a name that needs a certificate, and what the proxy of this node has for it.
+type Certificate struct {
+	Name string `json:"name"`
+	// State is "valid", "expiring", "expired", "pending" or "failed". It is "unknown" if no proxy of the class runs on this node.
+	State string `json:"state"`
+	// Origin is "files", "ordered", "copied", or "" without a certificate.
+	Origin   string    `json:"origin,omitempty"`
+	Issuer   string    `json:"issuer,omitempty"`
+	NotAfter time.Time `json:"notAfter,omitzero"`
+	// Failure says why the certificate cannot be had or renewed, and Retry when it is ordered again.
+	Failure string    `json:"failure,omitempty"`
+	Retry   time.Time `json:"retry,omitzero"`
+}
+
+// Routes implements RouteReporter.
+func (c *Client) Routes(ctx context.Context) (Routes, error) {
+	var routes Routes
+	err := c.call(ctx, http.MethodGet, "/v1/routes", nil, &routes)
+	return routes, err
+}
