@@ -143,6 +143,8 @@ var importRules = []importRule{
 	{"cmd/poplin", []string{"cmd/poplin/internal/cli"}, "only starts the commands; it has the lab tests, and the tests of the repository"},
 	{"cmd/internal/companion", nil, "the restricted sockets of the programs beside the daemon"},
 	{"cmd/internal/ingress", []string{"cmd/internal/companion"}, "all that the daemon and its proxies know of each other"},
+	{"cmd/poplin-ingress/internal/certificates", []string{"cmd/internal/ingress", "overlay/durable"},
+		"gets certificates for the names that it is given; it knows no routes"},
 	{"cmd/internal/browser", nil, "drives Chromium for the tests and benchmarks of the page"},
 	{"cmd/poplin-bench", []string{"cmd/poplin/lab", "cmd/poplin/api", "cmd/internal/browser",
 		"overlay/gossip", "overlay/membership", "overlay/record"}, "measures the real binary; it simulates only peers"},
