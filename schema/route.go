@@ -1,6 +1,7 @@
 package schema
 
 import (
+	"cmp"
 	"net/netip"
 	"slices"
 )
@@ -77,6 +78,11 @@ type Route struct {
 	// Refusal says why the route is not served, or is "". Such a route still takes its requests, and answers them
 	// with an error. Otherwise a wider route would get them.
 	Refusal string
+}
+
+// Compare orders routes by class, host, path and match. It is 0 for two routes that take the same requests.
+func (r *Route) Compare(o *Route) int {
+	return cmp.Or(cmp.Compare(r.Class, o.Class), cmp.Compare(r.Host, o.Host), cmp.Compare(r.Path, o.Path), cmp.Compare(r.Match, o.Match))
 }
 
 // URL returns the scheme, host and path of the route. An asterisk stands for any host, and for the rest of a path.

@@ -27,6 +27,7 @@ type checker struct {
 	policies, namespaces                   []*document
 	hasRepeats                             bool // distinct has left out documents that repeat others
 	index
+	routing
 	selecting []*document        // documents with a nodeSelector
 	selected  map[*document]bool // the pods that selectNodes created for them
 
@@ -46,9 +47,9 @@ func (c *checker) check() {
 	}
 	all := changes{
 		added(c.nodes), added(c.subnets), added(c.pods), added(c.services), added(c.slices),
-		added(c.policies), added(c.namespaces),
+		added(c.policies), added(c.namespaces), added(c.ingresses),
 	}
-	c.policies, c.namespaces = nil, nil
+	c.policies, c.namespaces, c.ingresses = nil, nil, nil
 	c.nodes, c.subnets, c.pods, c.services, c.slices = nil, nil, nil, nil, nil
 	c.apply(&all)
 	c.pods = c.distinct(c.pods) // a pod of a nodeSelector can have the name of another one
@@ -88,6 +89,8 @@ func (c *checker) rules(services []*document, names []schema.Name) {
 	c.serviceRules(names)
 	c.environmentRule()
 	c.entriesRule()
+	c.proxyRules()
+	c.routeRules()
 }
 
 func (c *checker) refuse(doc *document, at pointer, format string, args ...any) {
@@ -215,6 +218,8 @@ func (c *checker) add(doc *document) {
 		c.policies = append(c.policies, doc)
 	case doc.namespace != nil:
 		c.namespaces = append(c.namespaces, doc)
+	case doc.ingress != nil:
+		c.ingresses = append(c.ingresses, doc)
 	default:
 		c.slices = append(c.slices, doc)
 	}

@@ -41,6 +41,7 @@ func (c *conversion) cluster(spec *node) (*schema.Cluster, []addressUse) {
 		AllowRemoval:       atoi(c.meta.Annotations["poplin/allow-removal"]),
 	}
 	out.Rollout = c.rollout(spec)
+	out.Ingress = c.ingressSettings(spec.get("ingress"))
 	out.SubnetLength.IPv4 = spec.get("subnetLength").int("ipv4", defaultLengthIPv4)
 	out.SubnetLength.IPv6 = spec.get("subnetLength").int("ipv6", defaultLengthIPv6)
 	out.SubnetRetention, _ = time.ParseDuration(cmp.Or(spec.string("subnetRetention"), defaultRetention))

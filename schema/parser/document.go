@@ -29,8 +29,9 @@ type document struct {
 	repeated   []int                   // with slices: indices of the endpoints that are left out
 	policy     *schema.NetworkPolicy
 	namespace  *schema.Namespace
+	ingress    *ingressDraft
 
-	mode schema.PolicyMode // of a Cluster, also of an invalid one
+	enables features // of a Cluster, also of an invalid one
 
 	nodeSelector map[string]string    // with pod, instead of its NodeName
 	podsByNode   map[string]*document // with nodeSelector, see selectNodes

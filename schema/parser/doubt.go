@@ -3,12 +3,14 @@ package parser
 import (
 	"slices"
 	"strings"
+
+	"github.com/poplin-net/poplin/schema"
 )
 
 // settleDoubts returns errs without the doubts that cannot change the network, such as
 // defaultMode: 0644 in a volume. It removes the placeholders from the documents.
 func (f *parsedFile) settleDoubts(documents []*node, errs []syntaxError) []syntaxError {
-	s := doubtSettler{file: f, settled: map[*node]bool{}}
+	s := doubtSettler{file: f, settled: map[*node]bool{}, tolerated: map[*node]bool{}}
 	for _, n := range documents {
 		s.document(n)
 		if s.prune(n) {
@@ -16,13 +18,20 @@ func (f *parsedFile) settleDoubts(documents []*node, errs []syntaxError) []synta
 		}
 	}
 
-	return slices.DeleteFunc(errs, func(e syntaxError) bool { return s.settled[e.about] })
+	for i, e := range errs {
+		if s.tolerated[e.about] {
+			errs[i].severity = schema.Warning
+		}
+	}
+
+	return slices.DeleteFunc(errs, func(e syntaxError) bool { return s.settled[e.about] && !s.tolerated[e.about] })
 }
 
 // doubtSettler finds the nodes that Poplin does not read, or that have only one valid meaning.
 type doubtSettler struct {
-	file    *parsedFile
-	settled map[*node]bool
+	file      *parsedFile
+	settled   map[*node]bool
+	tolerated map[*node]bool // of the settled nodes, those that remain a warning
 }
 
 func (s *doubtSettler) document(n *node) {
@@ -30,6 +39,10 @@ func (s *doubtSettler) document(n *node) {
 	k, supported := kindOf(apiVersion, kind, s.file.reads)
 
 	switch {
+	case k == ingressKind:
+		s.annotations(n.get("metadata").get("annotations"))
+		s.value(n, sharedValidator().lookup("/$defs/"+k.name))
+		n.damaged = s.tolerate(n) || n.damaged
 	case apiVersion == "" || kind == "":
 	case !supported || whyUnused(n, k) != "":
 		for _, value := range n.items { // not the names: a second kind may be a supported one
@@ -93,6 +106,27 @@ func (s *doubtSettler) accept(n *node, kind nodeKind) {
 	s.settled[n] = true
 	n.doubtful = false
 	n.kind = kind
+}
+
+// tolerate settles the remaining doubts in a value, but keeps their messages as warnings. It reports whether there were any.
+func (s *doubtSettler) tolerate(n *node) (found bool) {
+	for _, child := range slices.Concat(n.keys, n.items) {
+		if child.doubtful && !s.settled[child] {
+			s.settled[child] = true
+			s.tolerated[child] = true
+			found = true
+		}
+		found = s.tolerate(child) || found
+	}
+
+	// A value stays, as text: a rule without its host or path would match more requests.
+	for _, value := range n.items {
+		if s.tolerated[value] {
+			s.accept(value, kindString)
+		}
+	}
+
+	return found
 }
 
 // unread settles a value and everything in it. n may be nil.

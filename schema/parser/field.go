@@ -135,9 +135,12 @@ func omitEmpty(n *node, schema map[string]any) (changed bool) {
 // fillNullLabels gives the empty value to labels that are null, as the Kubernetes
 // API server does. If they were absent like other fields, a selector would match
 // more pods than it names.
-func fillNullLabels(document *node) {
+func fillNullLabels(document *node, k documentKind) {
 	spec := document.get("spec")
 	all := []*node{document.get("metadata").get("labels"), spec.get("selector"), spec.get("nodeSelector")}
+	if k == ingressKind { // a template may have left a restriction empty
+		all = append(all, document.get("metadata").get("annotations"))
+	}
 	for _, labels := range append(all, matchLabelsOf(spec)...) {
 		if labels == nil {
 			continue

@@ -22,7 +22,7 @@ type parsedFile struct {
 	ignored     map[ignoredKey]*ignoredFound
 
 	reads         kindFilter
-	dependsOnMode bool // the result may differ with the other value of reads.policies
+	dependsOnMode bool // the result may differ with other reads.features
 }
 
 // ignoredKeys returns what has no effect, each as often as the file has it.
@@ -177,13 +177,13 @@ func (f *fileParser) parse(n *node, index int, at pointer) {
 		f.ignore(ignoredKey{k.name, reason, true}, func() located { return located{position: n.key("kind").position()} })
 		return
 	}
-	fillNullLabels(n)
+	fillNullLabels(n, k)
 	doc := &document{kind: k, meta: metaOf(n, k, f.file.path), file: f.file, index: index, at: at}
-	if k.forPolicies() {
+	if k.feature() != 0 {
 		f.file.dependsOnMode = true
 	}
 	if k.name == "Cluster" {
-		doc.mode = schema.PolicyMode(n.get("spec").string("networkPolicy"))
+		doc.enables = featuresOf(n.get("spec"))
 	}
 	if !k.isList() {
 		f.file.documents = append(f.file.documents, doc)
@@ -203,6 +203,10 @@ func (f *fileParser) parse(n *node, index int, at pointer) {
 	}
 	if n.damaged {
 		errors = slices.DeleteFunc(errors, func(x finding) bool { return x.missing })
+	}
+	if k.feature() == ingressFeature {
+		f.parseIngress(doc, n, errors)
+		return
 	}
 	f.addFindings(doc, n, findings{errors: errors})
 	f.addHarmless(doc, n, walk.harmless)
@@ -230,18 +234,17 @@ func (f *fileParser) kind(n *node) (documentKind, bool) {
 		return documentKind{}, false
 	}
 	apiVersion, kind := n.string("apiVersion"), n.string("kind")
+	if k, ok := kindOf(apiVersion, kind, f.file.reads); ok {
+		return k, true
+	}
 	if missing := explainMissing(apiVersion, kind); missing != "" {
 		if !n.damaged {
 			f.refuse(n, missing)
 		}
 		return documentKind{}, false
 	}
-	k, ok := kindOf(apiVersion, kind, f.file.reads)
-	if ok {
-		return k, true
-	}
 	at := cmp.Or(n.key("kind"), n).position()
-	if mistake := explainKind(apiVersion, kind, f.file.reads.policies); mistake != "" {
+	if mistake := explainKind(apiVersion, kind, f.file.reads.features); mistake != "" {
 		if groupOf(apiVersion) == ownGroup {
 			mistake = withUpgradeHint(mistake)
 		}

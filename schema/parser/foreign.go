@@ -44,8 +44,10 @@ var silentKinds = map[string]bool{"Namespace": true, kustomization: true}
 
 const runsNoContainers = "Poplin runs no containers. To make its pods endpoints of Services, run it with podman (docs/from-kubernetes.md), or write Pod documents with labels and a nodeName or nodeSelector"
 
-const hasNoProxy = "Poplin has no HTTP proxy. Run Caddy on ports 80 and 443 of every host, in front of the Services " +
-	"(examples/https, docs/compose.md#https)"
+const (
+	ingressIsOff = "it is served only if spec.ingress of the Cluster has a class (docs/ingress.md)"
+	onlyIngress  = "Poplin's HTTP proxy reads only Ingress documents; write one, and set spec.ingress of the Cluster (docs/ingress.md)"
+)
 
 // foreignReasons explain why a kind has no effect, if users may expect one.
 var foreignReasons = map[string]string{
@@ -55,8 +57,9 @@ var foreignReasons = map[string]string{
 	policyKind:                            policiesAreOff,
 	"NetworkPolicy.extensions":            policiesAreOff,
 	policyListKind:                        policiesAreOff,
-	"Ingress.networking.k8s.io":           hasNoProxy,
-	"HTTPRoute.gateway.networking.k8s.io": hasNoProxy,
+	"Ingress.networking.k8s.io":           ingressIsOff,
+	"IngressList.networking.k8s.io":       ingressIsOff,
+	"HTTPRoute.gateway.networking.k8s.io": onlyIngress,
 	chart:                                 "the files in its folder are templates. Add the output of 'helm template' instead",
 }
 
@@ -126,7 +129,7 @@ func foreignKind(document []byte, reads kindFilter) (name string, at int) {
 		kind, at = topField(document, "kind:")
 	}
 	_, supported := kindOf(apiVersion, kind, reads)
-	if supported || apiVersion == "" || kind == "" || explainKind(apiVersion, kind, reads.policies) != "" {
+	if supported || apiVersion == "" || kind == "" || explainKind(apiVersion, kind, reads.features) != "" {
 		return "", 0
 	}
 	return foreignName(apiVersion, kind), at

@@ -79,6 +79,10 @@ func formats() map[string]format {
 		"url-path":           ok("a path such as /healthz?full=1, without spaces", isURLPath),
 		"header-name":        ok("the name of an HTTP header (A-Z, a-z, 0-9 and -)", headerName.MatchString),
 		"one-line":           ok("one line", func(s string) bool { return !strings.ContainsAny(s, "\n\r\x00") }),
+		"class-name":         ok("a DNS name of at most 63 characters", func(s string) bool { return isDNSName(s) && isLabelValue(s) }),
+		"http-host":          ok("a DNS name in lower case, or a wildcard such as *.example.com, without a port", isHTTPHost),
+		"https-url":          ok("a URL that starts with https://, without a user or password", isHTTPSURL),
+		"email-address":      ok("an email address such as admin@example.com", isEmailAddress),
 		"weight":             ok("a whole number from 1 to 100 in quotes", func(s string) bool { return wholeNumber.MatchString(s) && atoi(s) >= 1 && atoi(s) <= 100 }),
 	}
 }

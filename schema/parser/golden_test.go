@@ -48,7 +48,7 @@ func readCase(t testing.TB, path string) ([]schema.File, *archive) {
 			files = files[1:]
 		case "cluster.yaml":
 			files[0].Content = f.data
-		case expected, missingFile:
+		case expected, missingFile, routesFile:
 		default:
 			files = append(files, schema.File{Path: f.name, Content: f.data})
 		}
@@ -94,6 +94,7 @@ func TestGolden(t *testing.T) {
 			diagnostics.WriteText(&out, false)
 			out.WriteString(p.Counts().Summary(diagnostics) + "\n")
 			compare(t, path, archive, expected, out.Bytes())
+			compare(t, path, archive, routesFile, routesText(config))
 		})
 	}
 }

@@ -34,6 +34,7 @@ var documentKinds = []documentKind{
 	{"v1", "Pod", true},
 	{policyGroup + "/v1", "NetworkPolicy", true},
 	{"v1", "Namespace", false},
+	ingressKind,
 	{"v1", "List", false},
 	{"v1", "ServiceList", false},
 	{"v1", "EndpointsList", false},
@@ -41,6 +42,7 @@ var documentKinds = []documentKind{
 	{"v1", "PodList", false},
 	{policyGroup + "/v1", "NetworkPolicyList", false},
 	{"v1", "NamespaceList", false},
+	ingressListKind,
 }
 
 // isList reports whether a document of the kind only holds other documents.
@@ -48,21 +50,24 @@ func (k documentKind) isList() bool { return strings.HasSuffix(k.name, "List") }
 
 // canBeIgnored reports whether ignoreKinds may name the kind, because some of its documents are not read.
 func (k documentKind) canBeIgnored() bool {
-	return k.forPolicies() || k.name == "Pod" || k.isList() && k.name != "List"
+	return k.feature() != 0 || k.name == "Pod" || k.isList() && k.name != "List"
 }
 
 // kindFilter selects the kinds that are read. The others count as foreign.
 type kindFilter struct {
-	policies bool     // NetworkPolicy and Namespace documents are read
+	features features // that are on
 	skipped  []string // kinds of lists, see reconsiderLists
 }
 
 // kindOf finds a kind that is read, by apiVersion and name.
 func kindOf(apiVersion, name string, reads kindFilter) (documentKind, bool) {
 	for _, k := range documentKinds {
-		if k.apiVersion == apiVersion && k.name == name && (reads.policies || !k.forPolicies()) && !slices.Contains(reads.skipped, name) {
+		if k.apiVersion == apiVersion && k.name == name && reads.features.has(k.feature()) && !slices.Contains(reads.skipped, name) {
 			return k, true
 		}
+	}
+	if reads.features.has(ingressFeature) {
+		return mistakenIngress(apiVersion, name)
 	}
 	return documentKind{}, false
 }
@@ -78,8 +83,8 @@ func groupOf(apiVersion string) string {
 
 // explainKind returns the message for an unsupported kind that is a mistake for
 // a supported one, or "" for a foreign kind.
-func explainKind(apiVersion, kind string, policies bool) string {
-	if policies {
+func explainKind(apiVersion, kind string, on features) string {
+	if on.has(policyFeature) {
 		if mistake := explainPolicyKind(apiVersion, kind); mistake != "" {
 			return mistake
 		}
@@ -92,7 +97,7 @@ func explainKind(apiVersion, kind string, policies bool) string {
 	names := make([]string, 0, len(documentKinds))
 	for _, k := range documentKinds {
 		// Release 0.1.0 ignored kinds that are similar to typed lists, such as NodeList.
-		if k.forPolicies() || k.isList() && k.name != "List" {
+		if k.feature() != 0 || k.isList() && k.name != "List" {
 			continue
 		}
 		if k.name == kind {

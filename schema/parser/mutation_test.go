@@ -29,7 +29,7 @@ type absent struct{}
 // TestEveryPosition puts null, empty values and wrong types into every position of valid
 // documents, including the fields of the schema that they leave out. The tree must be
 // refused with a reason, or be planned. A null field means the same as an absent one, and
-// a null label the same as an empty one.
+// a null label or annotation of an Ingress the same as an empty one.
 func TestEveryPosition(t *testing.T) {
 	var root map[string]any
 	if err := json.Unmarshal(schema.Schema(), &root); err != nil {
@@ -39,16 +39,23 @@ func TestEveryPosition(t *testing.T) {
 
 	random := rand.New(rand.NewPCG(1, 2))
 	wrong := []any{0, -1, 1.5, 1 << 40, true, "x", []any{nil}, []any{[]any{}}, map[string]any{"x": nil}}
-	isLabel := regexp.MustCompile(`/(metadata/labels|spec/selector|spec/nodeSelector)/`)
+	isLabel := regexp.MustCompile(`/(metadata/labels|spec/selector|spec/nodeSelector)/|^Ingress.*/metadata/annotations/`)
 	// An element cannot be absent. The kind null is a foreign one, as in release 0.1.0.
 	notComparable := regexp.MustCompile(`\[\]$|^[^/]*/kind$`)
 	seen := map[string]bool{}
 
 	for _, tree := range validTrees(t) {
 		m := newMutator(t, tree)
+		m.outcome(0)
+		readsIngresses := m.parser.Counts().ByKind["Ingress"] > 0
+
 		for i, document := range tree {
 			kind, _ := document["kind"].(string)
 			spec, _ := document["spec"].(map[string]any)
+
+			if kind == "Ingress" && !readsIngresses { // another tree has these positions
+				continue
+			}
 
 			// Some fields are read only for one type of Service.
 			eachPosition(definitions, definitions[kind], document, fmt.Sprint(kind, spec["type"]), func(path string, set func(any)) {
@@ -75,7 +82,8 @@ func TestEveryPosition(t *testing.T) {
 	}
 
 	t.Logf("%d positions", len(seen))
-	if !seen["ServiceLoadBalancer/metadata/annotations/metallb.io/loadBalancerIPs"] || len(seen) < 500 {
+	if !seen["ServiceLoadBalancer/metadata/annotations/metallb.io/loadBalancerIPs"] || !seen["Ingress<nil>/spec/tls[]/hosts"] ||
+		len(seen) < 500 {
 		t.Error("positions are missing")
 	}
 }

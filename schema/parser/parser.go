@@ -27,7 +27,7 @@ type Parser struct {
 	parsed    []*parsedFile // in the same order
 	checker   *checker      // of the last tree, if that had no errors
 	counts    schema.Counts
-	policies  bool // the files are parsed with their NetworkPolicy and Namespace documents
+	features  features // the files are parsed with the documents of these
 }
 
 // New returns a parser without a last tree.
@@ -94,7 +94,7 @@ func (p *Parser) check(files []schema.File) *checker {
 
 // checkAll checks the parsed files with a new checker.
 func (p *Parser) checkAll() *checker {
-	p.followMode()
+	p.followFeatures()
 	c := &checker{files: p.parsed, config: &schema.Config{}}
 	c.check()
 
@@ -124,7 +124,7 @@ func (p *Parser) parseFiles(files []schema.File) change[*parsedFile] {
 			old++
 			continue
 		}
-		file := &parsedFile{path: f.Path, content: f.Content, reads: kindFilter{policies: p.policies}}
+		file := &parsedFile{path: f.Path, content: f.Content, reads: kindFilter{features: p.features}}
 		parsed, changed.added = append(parsed, file), append(changed.added, file)
 	}
 	changed.removed = append(changed.removed, p.parsed[old:oldEnd]...)

@@ -31,47 +31,11 @@ func (k documentKind) forPolicies() bool {
 	return item == "NetworkPolicy" || item == "Namespace"
 }
 
-// followMode parses files again if the Cluster has turned policies on or off.
-//
-// A syntax error in a policy can hide a Cluster in the same file. So policies are read if
-// the tree without them says so, and the result does not depend on the last tree.
-func (p *Parser) followMode() {
-	if p.policies && !p.wantsPolicies() {
-		p.readPolicies(false)
-	}
-	if !p.policies && p.wantsPolicies() {
-		p.readPolicies(true)
-	}
-}
-
-// wantsPolicies reports whether a Cluster of the parsed files has an active mode.
-func (p *Parser) wantsPolicies() bool {
-	return slices.ContainsFunc(p.parsed, func(f *parsedFile) bool {
-		return slices.ContainsFunc(f.documents, func(doc *document) bool { return doc.mode.Active() })
-	})
-}
-
-// readPolicies parses the files again whose result depends on the mode.
-func (p *Parser) readPolicies(on bool) {
-	p.policies = on
-
-	var again []*parsedFile
-	for i, f := range p.parsed {
-		if f.dependsOnMode {
-			p.parsed[i] = &parsedFile{path: f.path, content: f.content, reads: kindFilter{on, f.reads.skipped}}
-			again = append(again, p.parsed[i])
-		}
-	}
-
-	p.parseAll(again)
-}
-
 // explainPolicyKind returns the message for an unsupported kind that is a mistake for NetworkPolicy or Namespace, or "".
 func explainPolicyKind(apiVersion, kind string) string {
 	// Other projects have kinds of the same names, in groups of their own.
 	group := groupOf(apiVersion)
-	isBuiltIn := !strings.Contains(group, ".") || strings.HasSuffix(group, ".k8s.io") || strings.HasPrefix(group, "networking.k8s")
-	if !isBuiltIn && nearest(group, []string{policyGroup}) == "" {
+	if !mayMeanNetworking(group) {
 		return ""
 	}
 
@@ -94,6 +58,12 @@ func explainPolicyKind(apiVersion, kind string) string {
 	}
 
 	return ""
+}
+
+// mayMeanNetworking reports whether an API group is networking.k8s.io, or may be a mistake for it.
+func mayMeanNetworking(group string) bool {
+	isBuiltIn := !strings.Contains(group, ".") || strings.HasSuffix(group, ".k8s.io") || strings.HasPrefix(group, "networking.k8s")
+	return isBuiltIn || nearest(group, []string{policyGroup}) != ""
 }
 
 // isOtherPolicy reports whether a foreign kind is a network policy of another project, such as

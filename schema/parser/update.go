@@ -8,7 +8,7 @@ import (
 )
 
 // changes are the changes of documents by kind.
-type changes struct{ nodes, subnets, pods, services, slices, policies, namespaces change[*document] }
+type changes struct{ nodes, subnets, pods, services, slices, policies, namespaces, ingresses change[*document] }
 
 // changesReserved reports whether the result of reservedFrontends may change.
 func (d *changes) changesReserved() bool {
@@ -33,7 +33,7 @@ func (c *checker) update(files []*parsedFile, changed change[*parsedFile]) bool 
 	}
 	d := changes{
 		ofKind("Node"), ofKind("Subnet"), ofKind("Pod"), ofKind("Service"), ofKind("EndpointSlice", "Endpoints"),
-		ofKind("NetworkPolicy"), ofKind("Namespace"),
+		ofKind("NetworkPolicy"), ofKind("Namespace"), ofKind("Ingress"),
 	}
 	if c.hasRepeats && (d.policies.any() || d.namespaces.any()) {
 		return false // the lists lack the repeated documents
@@ -85,6 +85,7 @@ func (c *checker) apply(d *changes) (moved []*document) {
 	c.slices = d.slices.applyInPlace(c.slices, compareDocuments)
 	c.index.apply(*d)
 	c.applyPolicies(d)
+	c.routing.apply(d)
 	if d.nodes.any() || c.daemon == nil {
 		c.daemon = c.daemonPorts()
 	}

@@ -63,6 +63,16 @@ func (n *node) entries(yield func(name string, value *node) bool) {
 	}
 }
 
+// hasOnly reports whether a map has no fields but the named ones.
+func (n *node) hasOnly(names ...string) bool {
+	for name := range n.entries {
+		if !slices.Contains(names, name) {
+			return false
+		}
+	}
+	return true
+}
+
 // key returns the node of a field's name, or nil.
 func (n *node) key(name string) *node {
 	if i := n.field(name); i >= 0 {

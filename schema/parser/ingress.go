@@ -1,0 +1,337 @@
+package parser
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/poplin-net/poplin/schema"
+)
+
+var (
+	ingressKind     = documentKind{policyGroup + "/v1", "Ingress", true}
+	ingressListKind = documentKind{policyGroup + "/v1", "IngressList", false}
+)
+
+// mistakenIngress recognizes an Ingress with an old apiVersion or a typo. If it were ignored, a wider route would get its requests.
+func mistakenIngress(apiVersion, name string) (documentKind, bool) {
+	switch {
+	case !mayMeanNetworking(groupOf(apiVersion)) || groupOf(apiVersion) == ownGroup:
+	case name == ingressListKind.name:
+		return ingressListKind, true
+	case name == ingressKind.name || editDistance(strings.ToLower(abbreviate(name)), "ingress") <= 1:
+		return ingressKind, true
+	}
+
+	return documentKind{}, false
+}
+
+// ingressDraft is an Ingress before it is compared with the Cluster, the Services and the other Ingresses.
+type ingressDraft struct {
+	class    string // "": the default class
+	classAt  pointer
+	hasRules bool
+	options  routeOptions
+
+	routes       []routeDraft
+	certificates map[string]certificateDraft // by name
+
+	// diagnostics are reported only if the class is served.
+	diagnostics schema.Diagnostics
+}
+
+// routeDraft is a route without its class.
+type routeDraft struct {
+	schema.Route
+	at        pointer
+	backendAt pointer
+	// standIn says that the path only approximates one that is not supported or not readable.
+	standIn bool
+}
+
+type certificateDraft struct {
+	secret string
+	at     pointer
+	place  schema.Place
+}
+
+// parseIngress reads an Ingress or an IngressList. violations are those of the JSON Schema. Each mistake is only a warning,
+// because one site must not hold back the changes of all others.
+func (f *fileParser) parseIngress(doc *document, n *node, violations []finding) {
+	if doc.kind.isList() {
+		f.addFindings(doc, n, findings{warnings: violations})
+		for i, item := range n.list("items") {
+			if item.kind == kindMapping && n.get("items").kind == kindSequence {
+				fillItemKind(item, doc.kind)
+				f.parse(item, doc.index, doc.at.field("items").item(i))
+			}
+		}
+		return
+	}
+
+	// The name is shown in many places, also if it is invalid.
+	printable := func(s string) string { return strings.ReplaceAll(abbreviate(s), "/", "?") }
+	doc.meta.Name = schema.Name{Namespace: printable(doc.meta.Namespace), Name: cmp.Or(printable(doc.meta.Name.Name), "?")}
+
+	c := &conversion{root: n, meta: doc.meta}
+	c.errors = essential(n, violations)
+	doc.ingress = c.ingress(n.get("spec"))
+
+	var list schema.Diagnostics
+	for _, x := range c.errors {
+		list = append(list, f.file.diagnostic(schema.Warning, locate(n, doc.object(), x), notServed(scopeOf(x.at))+x.message))
+	}
+	for _, x := range c.warnings {
+		list = append(list, f.file.diagnostic(schema.Warning, locate(n, doc.object(), x), x.message))
+	}
+	doc.ingress.diagnostics = limit(list)
+}
+
+// essential returns the violations of the schema without those that only follow from others.
+func essential(n *node, violations []finding) []finding {
+	if version := n.string("apiVersion"); strings.HasSuffix(version, "/v1beta1") {
+		return []finding{{at: "/apiVersion", message: fmt.Sprintf("apiVersion %s was removed from Kubernetes; "+
+			"write %s, with pathType and backend.service", version, ingressKind.apiVersion)}}
+	}
+
+	violations = slices.DeleteFunc(violations, func(x finding) bool { return x.missing && n.at(x.at).get("resource") != nil })
+	if n.damaged {
+		violations = append(violations, finding{at: "/kind", message: "its YAML is ambiguous; correct the other findings in this document"})
+	}
+
+	return violations
+}
+
+// scopeOf returns the part of an Ingress that a mistake concerns: a path, a rule, the default backend, or "" for all.
+func scopeOf(at pointer) pointer {
+	parts := at.parts()
+
+	switch text := string(at); {
+	case strings.HasPrefix(text, "/spec/defaultBackend"):
+		if parts[1] == "defaultBackend" {
+			return "/spec/defaultBackend"
+		}
+	case !strings.HasPrefix(text, "/spec/rules/") || !wholeNumber.MatchString(parts[2]):
+	case len(parts) >= 6 && parts[3] == "http" && parts[4] == "paths" && wholeNumber.MatchString(parts[5]):
+		return pointer("").field(parts[:6]...)
+	default:
+		return pointer("").field(parts[:3]...)
+	}
+
+	return ""
+}
+
+// notServed starts the warning about a mistake in a scope.
+func notServed(scope pointer) string {
+	switch {
+	case scope == "":
+		return "this Ingress is not served: "
+	case scope.parent() == "/spec/rules":
+		return "this rule is not served: "
+	}
+
+	return "this route is not served: "
+}
+
+// ingress converts an Ingress, which may violate the schema in any way. c.errors has the violations.
+func (c *conversion) ingress(spec *node) *ingressDraft {
+	out := &ingressDraft{options: c.routeOptions(), certificates: map[string]certificateDraft{}}
+	c.ingressClass(spec, out)
+
+	rules := elements(spec.get("rules"))
+	out.hasRules = len(rules) > 0
+	hosts := map[string]bool{}
+	for i, rule := range rules {
+		if host, ok := hostOf(rule); ok {
+			hosts[host] = true
+			c.rule(rule, pointer("/spec/rules").item(i), host, out)
+		}
+	}
+
+	c.certificates(elements(spec.get("tls")), hosts, out)
+	c.defaultBackend(spec, hosts, out)
+	if len(out.routes) == 0 && len(c.errors) == 0 {
+		c.warn("/spec", "this Ingress has no routes; write rules with http.paths, or a defaultBackend")
+	}
+
+	c.finishRoutes(out)
+	return out
+}
+
+// elements returns the items of a list. A map counts as one item, whose dash was forgotten. n may be nil.
+func elements(n *node) []*node {
+	switch {
+	case n == nil:
+		return nil
+	case n.kind == kindSequence:
+		return n.items
+	}
+
+	return []*node{n}
+}
+
+const classAnnotation = "kubernetes.io/ingress.class"
+
+func (c *conversion) ingressClass(spec *node, out *ingressDraft) {
+	out.class = spec.string("ingressClassName")
+	out.classAt = "/spec/ingressClassName"
+
+	switch annotated := c.root.get("metadata").strings("annotations")[classAnnotation]; {
+	case annotated == "":
+	case out.class == "":
+		out.class = annotated
+		out.classAt = annotationsAt.field(classAnnotation)
+	case out.class != annotated:
+		c.refuse(out.classAt, "ingressClassName is %q, but the annotation %s is %q; remove one", out.class, classAnnotation, annotated)
+	}
+}
+
+// rule adds the routes of a rule.
+func (c *conversion) rule(rule *node, at pointer, host string, out *ingressDraft) {
+	paths := elements(rule.get("http").get("paths"))
+	isComplete := !c.root.damaged && (len(paths) > 0 || rule.hasOnly("host"))
+
+	for i, n := range paths {
+		route := routeDraft{at: at.field("http", "paths").item(i)}
+		route.Host = host
+		route.Place = c.place(n)
+		route.backendAt = route.at.field("backend")
+		route.Backend = c.backend(n.get("backend"), route.backendAt)
+		c.path(n, &route, &out.options)
+		out.routes = append(out.routes, route)
+	}
+
+	// The restriction may be meant for any path of the host.
+	if !isComplete && out.options.restricts() && len(c.errors) > 0 {
+		route := schema.Route{Place: c.place(rule), Host: host, Match: schema.MatchPrefix, Path: "/", Refusal: "its paths cannot be read"}
+		out.routes = append(out.routes, routeDraft{Route: route, at: at, standIn: true})
+	}
+}
+
+// defaultBackend adds the default routes for the hosts of the rules, and for all others.
+func (c *conversion) defaultBackend(spec *node, hosts map[string]bool, out *ingressDraft) {
+	n := cmp.Or(spec.get("defaultBackend"), spec.get("backend")) // the second is its name in v1beta1
+	if n == nil {
+		return
+	}
+
+	const at = "/spec/defaultBackend"
+	route := routeDraft{at: at, backendAt: at}
+	route.Match = schema.MatchDefault
+	route.Place = c.place(n)
+	route.Backend = c.backend(n, at)
+
+	hosts[""] = true
+	if !out.hasRules { // only the route of a host can redirect to HTTPS
+		for name := range out.certificates {
+			hosts[name] = true
+		}
+	}
+
+	for _, route.Host = range slices.Sorted(maps.Keys(hosts)) {
+		out.routes = append(out.routes, route)
+	}
+}
+
+// backend converts a backend. n may be nil.
+func (c *conversion) backend(n *node, at pointer) schema.RouteBackend {
+	service := n.get("service")
+	port := service.get("port")
+
+	var out schema.RouteBackend
+	if name := service.string("name"); isDNSLabel(name) {
+		out.Service = schema.Name{Namespace: c.meta.Namespace, Name: name}
+	}
+	if number := port.int("number", 0); number == int(uint16(number)) {
+		out.Port.Number = uint16(number)
+	}
+	if name := port.string("name"); isDNSLabel(name) && out.Port.Number == 0 {
+		out.Port.Name = name
+	}
+
+	if port != nil && port.kind == kindMapping && (port.get("number") == nil) == (port.string("name") == "") {
+		c.refuse(at.field("service", "port"), "port needs either a number or a name")
+	}
+
+	return out
+}
+
+// certificates reads spec.tls. hosts are those of the rules.
+func (c *conversion) certificates(entries []*node, hosts map[string]bool, out *ingressDraft) {
+	var forAll *certificateDraft
+
+	for i, entry := range entries {
+		draft := certificateDraft{at: pointer("/spec/tls").item(i), place: c.place(entry)}
+		if secret := entry.string("secretName"); isDNSName(secret) {
+			draft.secret = secret
+		}
+
+		names := elements(entry.get("hosts"))
+		if len(names) == 0 && forAll == nil {
+			forAll = &draft
+		}
+		for _, name := range names {
+			if _, seen := out.certificates[name.text]; !seen && isHTTPHost(name.text) {
+				out.certificates[name.text] = draft
+			}
+		}
+	}
+
+	for host := range hosts {
+		if forAll != nil && host != "" && isHTTPHost(host) && !out.covers(host) {
+			out.certificates[host] = *forAll
+		}
+	}
+
+	switch {
+	case len(entries) == 0 || len(c.errors) > 0:
+	case len(out.certificates) == 0:
+		c.refuse("/spec/tls", "a certificate needs a name, but neither tls nor a rule has a host; add one, or remove tls")
+	case hosts[""]:
+		c.warn("/spec/tls", "the rules without a host are not redirected to HTTPS; give each rule a host")
+	}
+}
+
+// covers reports whether the Ingress has a certificate for a host.
+func (d *ingressDraft) covers(host string) bool {
+	_, parent, _ := strings.Cut(host, ".")
+	_, exact := d.certificates[host]
+	_, wildcard := d.certificates["*."+parent]
+
+	return exact || wildcard
+}
+
+// finishRoutes gives each route the options of the document, and the first mistake that concerns it.
+func (c *conversion) finishRoutes(out *ingressDraft) {
+	slices.SortStableFunc(c.errors, func(a, b finding) int { return cmp.Or(cmp.Compare(a.at, b.at), cmp.Compare(a.message, b.message)) })
+	faults := map[pointer]string{} // by scope
+	for _, x := range slices.Backward(c.errors) {
+		faults[scopeOf(x.at)] = x.message
+	}
+
+	o := &out.options
+	for i := range out.routes {
+		r := &out.routes[i]
+		r.Kind = ingressKind.name
+		r.Document = c.meta.Name
+		r.Backend.Protocol = cmp.Or(o.protocol, schema.BackendHTTP)
+		r.Allow = o.allow
+		r.Deny = o.deny
+		r.MaxBody = o.maxBody
+		r.TLS = out.covers(r.Host)
+		r.Redirect = o.redirects(r.TLS)
+
+		refusal := faults[""]
+		for scope := r.at; scope != "" && refusal == ""; scope = scope.parent() {
+			refusal = faults[scope]
+		}
+		r.Refusal = abbreviate(cmp.Or(o.lacking, refusal, r.Refusal))
+
+		if o.onlyTLS != "" && !r.Redirect && r.Refusal == "" {
+			r.Refusal = o.onlyTLS + " forbids plain HTTP, but there is no redirect to HTTPS; list the host in spec.tls, and keep the redirect on"
+			c.warn(r.at, "%s%s", notServed(r.at), r.Refusal)
+		}
+	}
+}

@@ -1,0 +1,156 @@
+package parser
+
+import (
+	"cmp"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/poplin-net/poplin/schema"
+)
+
+var (
+	httpsURL     = regexp.MustCompile(`^https://([^/?#@]+)(/[!-~]*)?$`)
+	emailAddress = regexp.MustCompile(`^[-A-Za-z0-9!#$%&'*+/=?^_{|}~.]{1,64}@(.+)$`)
+)
+
+func isHTTPSURL(s string) bool {
+	match := httpsURL.FindStringSubmatch(s)
+	return match != nil && (isHostPort(match[1]) || isHostPort(match[1]+":443"))
+}
+
+func isEmailAddress(s string) bool {
+	match := emailAddress.FindStringSubmatch(s)
+	return match != nil && isDNSName(strings.ToLower(match[1]))
+}
+
+// ingressSettings converts spec.ingress of a Cluster. n may be nil.
+func (c *conversion) ingressSettings(n *node) schema.IngressSettings {
+	acme := n.get("acme")
+	out := schema.IngressSettings{ACMEServer: acme.string("server"), ACMEEmail: acme.string("email")}
+
+	for i, item := range n.list("classes") {
+		at := pointer("/spec/ingress/classes").item(i)
+		class := schema.IngressClass{
+			Name:           item.string("name"),
+			Default:        item.bool("default", false),
+			Challenge:      schema.Challenge(cmp.Or(item.string("challenge"), string(schema.ChallengeHTTP))),
+			TrustedProxies: prefixes(item.texts("trustedProxies")),
+			AccessLog:      item.bool("accessLog", false),
+		}
+
+		if out.Class(class.Name) != nil {
+			c.refuse(at.field("name"), "duplicate class %q", class.Name)
+		}
+		if first := defaultClass(&out); class.Default && first != "" {
+			c.refuse(at.field("default"), "the class %s is already the default; at most one class can be", first)
+		}
+		for j, trusted := range class.TrustedProxies {
+			if trusted.Bits() == 0 {
+				c.warn(at.field("trustedProxies").item(j), "%s lets every client choose its address, and so pass all source ranges; "+
+					"list only the addresses of your load balancer", trusted)
+			}
+		}
+
+		out.Classes = append(out.Classes, class)
+	}
+
+	if n != nil && len(out.Classes) == 0 {
+		c.warn("/spec/ingress", "spec.ingress has no class, so Ingress documents are not read; write classes: [{name: poplin}]")
+	}
+
+	return out
+}
+
+// defaultClass returns the name of the class for Ingresses that name none, or "".
+func defaultClass(s *schema.IngressSettings) string {
+	if i := slices.IndexFunc(s.Classes, func(c schema.IngressClass) bool { return c.Default }); i >= 0 {
+		return s.Classes[i].Name
+	}
+
+	return ""
+}
+
+func classNames(s *schema.IngressSettings) []string {
+	var out []string
+	for _, class := range s.Classes {
+		out = append(out, class.Name)
+	}
+
+	return out
+}
+
+// isProxy reports whether a Pod has the label of a proxy.
+func (doc *document) isProxy() bool {
+	_, ok := doc.meta.Labels[schema.ProxyLabel]
+	return ok
+}
+
+var proxyLabel = pointer("/metadata/labels").field(schema.ProxyLabel)
+
+// proxyPorts are the TCP ports on which a proxy listens: for HTTP, HTTPS and the other proxies of its class.
+var proxyPorts = []uint16{80, 443, 7443}
+
+// proxyRules checks the Pods with the label of a proxy, and that each class has one.
+func (c *checker) proxyRules() {
+	settings := &c.config.Cluster.Ingress
+	if len(settings.Classes) == 0 {
+		return
+	}
+
+	type slot struct{ class, node string }
+	proxies := map[slot]*document{}
+	served := map[string]bool{}
+
+	for _, doc := range c.proxies {
+		if !c.selected[doc] { // the pods of a nodeSelector would repeat the warnings of their document
+			c.checkProxy(doc)
+		}
+
+		class := settings.ClassOf(doc.pod)
+		if class == nil || doc.pod.NodeName == "" {
+			continue
+		}
+
+		key := slot{class.Name, doc.pod.NodeName}
+		if first := proxies[key]; first != nil {
+			c.refuse(doc, proxyLabel, "%s already has a proxy of the class %s: %s at %s; a node can have one for each class",
+				key.node, key.class, first.object(), first.meta.Place)
+			continue
+		}
+		proxies[key] = doc
+		served[class.Name] = true
+	}
+
+	for i, class := range settings.Classes {
+		if !served[class.Name] {
+			c.warn(c.cluster, pointer("/spec/ingress/classes").item(i).field("name"),
+				"the class %s has no proxy, so its routes are not served; add a Pod with the label %s: %[1]s (docs/ingress.md)",
+				class.Name, schema.ProxyLabel)
+		}
+	}
+}
+
+// checkProxy warns of a Pod with the label of a proxy that cannot work as one.
+func (c *checker) checkProxy(doc *document) {
+	settings := &c.config.Cluster.Ingress
+	name := doc.meta.Labels[schema.ProxyLabel]
+	isSilent := func(p schema.ContainerPort) bool {
+		return p.Protocol == schema.TCP && !slices.Contains(proxyPorts, p.Port)
+	}
+
+	switch i := slices.IndexFunc(doc.pod.Ports, isSilent); {
+	case settings.Class(name) == nil:
+		c.warn(doc, proxyLabel, "no proxy runs in this pod: spec.ingress of the Cluster has no class %q%s",
+			name, DidYouMean(name, classNames(settings)))
+	case doc.pod.HostNetwork:
+		c.warn(doc, "/spec/hostNetwork", "no proxy runs in a pod with hostNetwork; remove it, and give the ports 80 and 443 a hostPort")
+	case i >= 0:
+		effect := "so the pod never becomes ready"
+		if len(doc.pod.Probes) > 0 {
+			effect = "so connections to it fail"
+		}
+		c.warn(doc, "/spec/containers", "nothing listens on containerPort %d, %s: a proxy has the ports 80, 443 and 7443; "+
+			"for another port of the node, change hostPort", doc.pod.Ports[i].Port, effect)
+	}
+}

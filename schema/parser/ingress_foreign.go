@@ -1,0 +1,109 @@
+package parser
+
+import (
+	"regexp"
+	"strings"
+)
+
+// anyOf returns an expression for alternatives, which are separated by spaces. format has the verb %s for their group.
+func anyOf(format, alternatives string) *regexp.Regexp {
+	return regexp.MustCompile(strings.Replace(format, "%s", "(?:"+strings.Join(strings.Fields(alternatives), "|")+")", 1))
+}
+
+// These match the prefix of an annotation.
+var (
+	// toolPrefix is for programs that are not in the path of a request: certificates, DNS, deployment, dashboards and monitoring.
+	toolPrefix = anyOf(`(^|\.)%s$`, `cert-manager\.io certmanager\.k8s\.io external-dns\.alpha\.kubernetes\.io external-dns\.kubernetes\.io
+		helm\.sh kubectl\.kubernetes\.io app\.kubernetes\.io config\.kubernetes\.io argoproj\.io fluxcd\.io kapp\.k14s\.io cattle\.io
+		gethomepage\.dev hajimari\.io stakater\.com pawelmalak gatus\.io gatus\.home-operations\.com prometheus\.io datadoghq\.com`)
+	controllerPrefix = anyOf(`%s`, `ingres nginx traefik haproxy konghq contour apisix ambassador skipper zalando\.org tailscale ngrok
+		pomerium higress istio cilium envoy caddy citrix f5\.com voyager appscode gloo solo\.io bunkerweb cloudflare openshift
+		gke\.io cloud\.google\.com azure aws oraclecloud alibabacloud`)
+)
+
+// These match the name of an annotation after its prefix.
+var (
+	// tuningName is for settings that users hardly notice.
+	tuningName = anyOf(`^%s$`, `(proxy-|client-body-|client-header-|large-client-header-)?(busy-)?buffer(s|ing|-size|s-size|s-number)?
+		proxy-request-buffering proxy-max-temp-file-size proxy-http-version proxy-next-upstream(-tries|-timeout)? service-upstream
+		http2-push-preload websocket-(services|routes) server-tokens keepalive service\.passhostheader service\.nativelb
+		enable-(access-log|rewrite-log|opentracing|opentelemetry) preserve-trailing-slash use-port-in-redirects
+		backends forwarding-rule target-proxy url-map https-forwarding-rule https-target-proxy`)
+	timeoutName = anyOf(`^%s$`, `(proxy-)?(connect|read|send|response|request|idle|keepalive|client-body)-timeout timeout-[a-z-]+`)
+	// comfortName is for features whose absence users notice, but that let no further request through.
+	comfortName = anyOf(`^%s$`, `affinity(-mode|-canary-behavior)? session-cookie-[a-z-]+ service\.sticky\.[a-z.]+ cookie-persistence
+		load-balance lb-method balance-algorithm upstream-hash-by[a-z-]* enable-cors cors-[a-z-]+ hsts[a-z-]* app-root server-alias
+		from-to-www-redirect custom-http-errors default-backend proxy-cookie-(domain|path) proxy-redirect-(from|to)
+		router\.priority router\.tls\.certresolver router\.tls\.domains\.[a-z0-9.]+ ssl-redirect-code healthcheck-[a-z-]+`)
+	// switchName is for features that the value false or off turns off.
+	switchName = anyOf(`^%s$`, `use-regex canary ssl-passthrough enable-cors enable-modsecurity enable-owasp-core-rules
+		auth-tls-verify-client proxy-ssl-verify from-to-www-redirect hsts`)
+
+	loginName = anyOf(`(^|[^a-z])%s([^a-z]|$)`, `(basic|forward|o)?auth[nz2]? authentication authorization authelia authentik
+		oidc jwt sso saml ldap login password htpasswd`)
+	certificateName = anyOf(`%s`, `auth-tls client-ca client-cert mtls mutual verify-client tls\.options`)
+	rangeName       = anyOf(`%s`, `source-?range white-?list allow-?list black-?list deny-?list cidr ip-?(allow|filter|restrict)`)
+	programName     = anyOf(`%s`, `snippet middleware plugin`)
+	guardName       = anyOf(`(^|[^a-z])%s`, `waf modsecurity owasp rate-?limit limit-(rps|rpm|connections|rate|burst)`)
+	networkName     = anyOf(`%s`, `entry-?points ^scheme$ internal private`)
+	rewriteName     = anyOf(`%s`, `rewrite strip-?path strip-?prefix path-prefix regex pathmatcher`)
+)
+
+// judgeAnnotation handles an annotation of an Ingress that Poplin does not follow. Controllers restrict access in too many
+// ways to list them, so each of their annotations refuses the Ingress unless it is known to be harmless.
+func (c *conversion) judgeAnnotation(a annotation, out *routeOptions) {
+	key, value := strings.ToLower(a.key), strings.ToLower(a.value)
+	prefix, name, _ := strings.Cut(key, "/")
+	if name == "" {
+		name = key
+	}
+
+	isOfController := controllerPrefix.MatchString(prefix) || strings.HasPrefix(key, "kubernetes.io/ingress") ||
+		prefix == ownGroup || nearest(prefix, []string{ownGroup}) != ""
+	restriction := explainRestriction(name)
+
+	switch {
+	case toolPrefix.MatchString(prefix) || key == "kubernetes.io/tls-acme":
+	case switchName.MatchString(name) && (value == "false" || value == "off"):
+	case tuningName.MatchString(name) || name == "scheme" && value == "internet-facing":
+	case !isOfController && restriction == "" && !restrictsAccess(key, value):
+	case timeoutName.MatchString(name):
+		c.warn(a.at(), "the annotation %s has no effect: the proxy has fixed timeouts (docs/ingress.md)", a.key)
+	case comfortName.MatchString(name):
+		c.warn(a.at(), "the annotation %s has no effect: Poplin's proxy lacks this feature, and serves the routes without it", a.key)
+	case restriction != "":
+		c.lack(a, out, restriction)
+	case rewriteName.MatchString(name):
+		out.patterns = true
+		c.refuse(a.at(), "the annotation %s rewrites paths or makes them patterns, but Poplin passes paths on unchanged; "+
+			"remove it, and let the backend serve the whole path", a.key)
+	case strings.HasPrefix(name, "canary"):
+		out.isCanary = true
+		c.refuse(a.at(), "the annotation %s splits requests between Ingresses, which Poplin does not do; "+
+			"put the pods into one Service, and give them a poplin/weight", a.key)
+	default:
+		c.lack(a, out, "is unknown, and may restrict access; remove it if the routes are safe without it")
+	}
+}
+
+// explainRestriction says what the name of an annotation asks for and what to do instead, or returns "".
+func explainRestriction(name string) string {
+	const ranges = "poplin/source-ranges"
+
+	switch {
+	case certificateName.MatchString(name):
+		return "asks for client certificates or TLS options, which Poplin lacks; give the backend a Service of its own, or use " + ranges
+	case loginName.MatchString(name):
+		return "asks for a login, which Poplin lacks; move the login into the backend, or use " + ranges
+	case rangeName.MatchString(name):
+		return "seems to restrict the clients, but Poplin does not know it; write the allowed ranges in " + ranges
+	case programName.MatchString(name):
+		return "adds configuration of another proxy, which may restrict access; remove it if the routes are safe without it"
+	case guardName.MatchString(name):
+		return "asks for a firewall or a rate limit, which Poplin lacks; move that into the backend, and remove the annotation"
+	case networkName.MatchString(name):
+		return "selects the network of the routes; remove it, and use a class whose proxies are on that network"
+	}
+
+	return ""
+}

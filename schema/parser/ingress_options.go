@@ -1,0 +1,192 @@
+package parser
+
+import (
+	"cmp"
+	"fmt"
+	"math"
+	"net/netip"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/poplin-net/poplin/schema"
+)
+
+const annotationsAt = pointer("/metadata/annotations")
+
+// maxSourceRanges limits the ranges of one annotation, because each route of the Ingress gets a copy.
+const maxSourceRanges = 1000
+
+// routeOptions is what the annotations of an Ingress ask of all its routes.
+type routeOptions struct {
+	allow, deny []netip.Prefix
+	maxBody     int64
+	protocol    schema.BackendProtocol
+
+	noRedirect, forceRedirect bool
+	onlyTLS                   string // the annotation that forbids plain HTTP, or ""
+	patterns                  bool   // paths of all types are regular expressions
+	isCanary                  bool   // the routes repeat those of another Ingress, for a part of the requests
+
+	// lacking explains the first annotation that may restrict access, and that Poplin cannot follow.
+	lacking string
+}
+
+// restricts reports whether the routes are not meant for all clients.
+func (o *routeOptions) restricts() bool { return o.lacking != "" || len(o.allow)+len(o.deny) > 0 }
+
+func (o *routeOptions) redirects(hasTLS bool) bool { return o.forceRedirect || hasTLS && !o.noRedirect }
+
+// annotation is an annotation of an Ingress. The value is "" unless it is a scalar.
+type annotation struct{ key, value string }
+
+func (a annotation) at() pointer { return annotationsAt.field(a.key) }
+
+// routeOptions reads the annotations of an Ingress.
+func (c *conversion) routeOptions() routeOptions {
+	var list []annotation
+	if n := c.root.get("metadata").get("annotations"); n != nil {
+		for _, key := range n.keys {
+			list = append(list, annotation{key.text, strings.TrimSpace(n.string(key.text))})
+		}
+	}
+	slices.SortFunc(list, func(a, b annotation) int { return cmp.Compare(a.key, b.key) })
+
+	var out routeOptions
+	for _, a := range list {
+		if !c.useAnnotation(a, &out) {
+			c.judgeAnnotation(a, &out)
+		}
+	}
+
+	out.deny = schema.Outermost(out.deny)
+	return out
+}
+
+// compatiblePrefixes are those of the controllers whose annotations of one name mean the same.
+var compatiblePrefixes = []string{
+	"nginx.ingress.kubernetes.io", "ingress.kubernetes.io", "traefik.ingress.kubernetes.io",
+	"haproxy.org", "haproxy.com", "haproxy-ingress.github.io", "nginx.org",
+}
+
+// useAnnotation follows an annotation, and reports whether Poplin has what it asks for.
+func (c *conversion) useAnnotation(a annotation, out *routeOptions) bool {
+	name := a.key
+	if prefix, rest, _ := strings.Cut(a.key, "/"); slices.Contains(compatiblePrefixes, prefix) {
+		name = "*/" + rest
+	}
+
+	switch name {
+	case classAnnotation:
+	case "poplin/source-ranges", "*/whitelist-source-range", "*/allowlist-source-range", "*/whitelist", "*/allow-list":
+		ranges := c.clientRanges(a, out)
+		if out.allow != nil && ranges != nil && !slices.Equal(out.allow, ranges) {
+			c.lack(a, out, "differs from another list of allowed clients; keep one of them")
+		}
+		out.allow = ranges
+	case "*/denylist-source-range", "*/blacklist", "*/deny-list":
+		out.deny = append(out.deny, c.clientRanges(a, out)...)
+	case "*/proxy-body-size", "*/client-max-body-size":
+		out.maxBody = c.bodySize(a)
+	case "*/backend-protocol":
+		out.protocol = c.backendProtocol(a)
+	case "*/ssl-redirect":
+		out.noRedirect = out.noRedirect || !c.isOn(a)
+	case "*/force-ssl-redirect":
+		out.forceRedirect = c.isOn(a) || out.forceRedirect
+	case "kubernetes.io/ingress.allow-http":
+		if !c.isOn(a) {
+			out.onlyTLS = a.key
+		}
+	case "*/router.tls":
+		if c.isOn(a) {
+			out.onlyTLS = a.key
+		}
+	default:
+		return false
+	}
+
+	return true
+}
+
+// lack refuses an Ingress because of an annotation that may restrict access. The reason continues its name.
+func (c *conversion) lack(a annotation, out *routeOptions, reason string) {
+	message := fmt.Sprintf("the annotation %s %s", a.key, reason)
+	out.lacking = cmp.Or(out.lacking, message)
+
+	// The schema has already reported an unknown annotation of Poplin.
+	if !strings.HasPrefix(a.key, annotationPrefix) || !slices.ContainsFunc(c.errors, func(x finding) bool { return x.at == a.at() }) {
+		c.errors = append(c.errors, finding{at: a.at(), onKey: true, message: message})
+	}
+}
+
+// clientRanges reads a list of ranges and addresses. The result is nil if one of them is invalid.
+func (c *conversion) clientRanges(a annotation, out *routeOptions) []netip.Prefix {
+	const form = "write ranges such as 192.0.2.0/24, separated by commas"
+
+	var ranges []netip.Prefix
+	for text := range strings.SplitSeq(a.value, ",") {
+		switch text = strings.TrimSpace(text); {
+		case text == "":
+		case len(ranges) == maxSourceRanges:
+			c.lack(a, out, fmt.Sprintf("has more than %d ranges; combine them", maxSourceRanges))
+			return nil
+		case isBlock(text):
+			ranges = append(ranges, c.maskedPrefix(text, a.at()))
+		case isIP(text):
+			address := netip.MustParseAddr(text)
+			ranges = append(ranges, netip.PrefixFrom(address, address.BitLen()))
+		default:
+			c.lack(a, out, fmt.Sprintf("has %.60q, which is not a range; %s", text, form))
+			return nil
+		}
+	}
+
+	if len(ranges) == 0 {
+		c.lack(a, out, "has no range; "+form+", or remove it")
+		return nil
+	}
+
+	return schema.Outermost(ranges)
+}
+
+var sizeWithUnit = regexp.MustCompile(`^([0-9]{1,18})([kmg]?)$`)
+
+// bodySize reads a size in the form of nginx.
+func (c *conversion) bodySize(a annotation) int64 {
+	match := sizeWithUnit.FindStringSubmatch(strings.ToLower(a.value))
+	if match == nil {
+		c.refuse(a.at(), "the body size %q must be a number with an optional k, m or g, such as 8m; 0 is no limit", a.value)
+		return 0
+	}
+
+	size, _ := strconv.ParseInt(match[1], 10, 64) // 18 digits fit
+	shift := map[string]int{"k": 10, "m": 20, "g": 30}[match[2]]
+
+	return min(size, math.MaxInt64>>shift) << shift
+}
+
+func (c *conversion) backendProtocol(a annotation) schema.BackendProtocol {
+	switch strings.ToUpper(a.value) {
+	case "HTTP", "AUTO_HTTP", "H1":
+		return schema.BackendHTTP
+	case "GRPC", "H2":
+		return schema.BackendH2C
+	case "HTTPS", "GRPCS", "H1-SSL", "H2-SSL":
+		return schema.BackendHTTPS
+	}
+
+	c.refuse(a.at(), "the backend protocol must be HTTP, HTTPS, GRPC or GRPCS, but is %q", a.value)
+	return ""
+}
+
+// isOn reads an annotation that is true or false.
+func (c *conversion) isOn(a annotation) bool {
+	value := strings.ToLower(a.value)
+	if value != "true" && value != "false" {
+		c.refuse(a.at(), `the annotation %s must be "true" or "false", but is %q`, a.key, a.value)
+	}
+
+	return value != "false"
+}

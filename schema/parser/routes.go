@@ -1,0 +1,298 @@
+package parser
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"reflect"
+	"slices"
+	"strings"
+
+	"github.com/poplin-net/poplin/schema"
+)
+
+// routing is what the checker knows about HTTP routes.
+type routing struct {
+	ingresses []*document // sorted by name; a name may be there twice
+	proxies   []*document // the Pods with the label of a proxy
+
+	// The routes are computed again only if an Ingress or one of its backends has changed.
+	routesAreStale bool
+	backends       map[schema.Name]bool
+	routeWarnings  schema.Diagnostics
+}
+
+// apply follows a change of the documents.
+func (r *routing) apply(d *changes) {
+	r.ingresses = d.ingresses.apply(r.ingresses, compareIngresses)
+	r.proxies = d.pods.filter((*document).isProxy).apply(r.proxies, compareDocuments)
+
+	isBackend := func(doc *document) bool { return r.backends[doc.meta.Name] }
+	r.routesAreStale = d.ingresses.any() || d.services.filter(isBackend).any()
+}
+
+// compareIngresses also tells apart the items of a list that are aliases of one document.
+func compareIngresses(a, b *document) int {
+	return cmp.Or(compareDocuments(a, b), cmp.Compare(a.at, b.at))
+}
+
+// routeRules sets the routes and certificates of the Config, and warns of those that are not served.
+func (c *checker) routeRules() {
+	if c.routesAreStale {
+		others := c.diagnostics
+		c.diagnostics = nil
+
+		served := c.servedIngresses()
+		certificates := c.certificatesOf(served)
+		c.config.Routes = keepUnchanged(c.config.Routes, c.winners(c.candidates(served, certificates)))
+		if !slices.Equal(c.config.Certificates, certificates) {
+			c.config.Certificates = certificates
+		}
+
+		c.routeWarnings = limit(c.diagnostics)
+		c.diagnostics = others
+	}
+
+	c.diagnostics = append(c.diagnostics, c.routeWarnings...)
+}
+
+// classOf returns the name of the class that an Ingress asks for, or "".
+func (c *checker) classOf(doc *document) string {
+	return cmp.Or(doc.ingress.class, defaultClass(&c.config.Cluster.Ingress))
+}
+
+// servedIngresses returns the Ingresses of the Cluster's classes, and reports their mistakes. Each other class gets one warning.
+func (c *checker) servedIngresses() []*document {
+	settings := &c.config.Cluster.Ingress
+	others := map[string][]*document{}
+
+	var served []*document
+	for _, doc := range c.ingresses {
+		if class := c.classOf(doc); settings.Class(class) == nil {
+			others[class] = append(others[class], doc)
+		} else {
+			served = append(served, doc)
+			c.diagnostics = append(c.diagnostics, doc.ingress.diagnostics...)
+		}
+	}
+
+	if c.silent[ingressKind.name] || c.silent[foreignName(ingressKind.apiVersion, ingressKind.name)] {
+		return served
+	}
+
+	for class, docs := range others {
+		subject := "this Ingress is"
+		if len(docs) > 1 {
+			subject = fmt.Sprintf("this Ingress and %d more are", len(docs)-1)
+		}
+
+		reason := fmt.Sprintf("spec.ingress of the Cluster has no class %q%s", class, DidYouMean(class, classNames(settings)))
+		if class == "" {
+			reason = "ingressClassName is missing, and no class has default: true; write " + joinOr(classNames(settings))
+		}
+		c.warn(docs[0], docs[0].ingress.classAt, "%s not served: %s", subject, reason)
+	}
+
+	return served
+}
+
+func compareCertificates(a, b schema.RouteCertificate) int {
+	return cmp.Or(strings.Compare(a.Class, b.Class), strings.Compare(a.Name, b.Name))
+}
+
+// certificatesOf returns the certificates of some Ingresses. For each name, the first secretName counts.
+func (c *checker) certificatesOf(served []*document) []schema.RouteCertificate {
+	type key struct{ class, name string }
+	found := map[key]schema.RouteCertificate{}
+	users := map[key]*document{}
+
+	for _, doc := range served {
+		for name, draft := range doc.ingress.certificates {
+			k := key{c.classOf(doc), name}
+
+			switch first, seen := found[k]; {
+			case !seen || first.Secret == "" && draft.secret != "":
+				found[k] = schema.RouteCertificate{Class: k.class, Name: name, Secret: draft.secret, Place: draft.place}
+				users[k] = doc
+			case draft.secret != "" && draft.secret != first.Secret:
+				c.warn(doc, draft.at.field("secretName"), "this secretName is not used for %s, which has %s from %s at %s",
+					name, first.Secret, users[k].object(), first.Place)
+			}
+		}
+	}
+
+	settings := &c.config.Cluster.Ingress
+	for k, certificate := range found {
+		if certificate.Secret == "" && (settings.ACMEServer == "" || settings.Class(k.class).Challenge == schema.ChallengeNone) {
+			c.warn(users[k], users[k].ingress.certificates[k.name].at, "%s gets no certificate, because the class %s orders none; "+
+				"write a secretName for files of the hosts, or give the Cluster spec.ingress.acme and a challenge", k.name, k.class)
+		}
+	}
+
+	return slices.SortedFunc(maps.Values(found), compareCertificates)
+}
+
+// candidate is a route that may lose against another one for the same requests.
+type candidate struct {
+	route *schema.Route
+	draft *routeDraft
+	doc   *document
+}
+
+// candidates returns the routes of some Ingresses, in the order of the documents.
+func (c *checker) candidates(served []*document, certificates []schema.RouteCertificate) []candidate {
+	c.backends = map[schema.Name]bool{}
+
+	var out []candidate
+	var first *document // of those with one name
+	for _, doc := range served {
+		duplicate := ""
+		if first == nil || !first.sameObject(doc) {
+			first = doc
+		} else {
+			duplicate = fmt.Sprintf("duplicate %s (first defined at %s); rename or remove one", doc.object(), first.meta.Place)
+			c.warn(doc, "/metadata/name", "%s%s", notServed(""), duplicate)
+		}
+
+		for i := range doc.ingress.routes {
+			draft := &doc.ingress.routes[i]
+			route := draft.Route
+			route.Class = c.classOf(doc)
+			route.Refusal = cmp.Or(route.Refusal, abbreviate(duplicate))
+
+			// One Ingress with tls is enough for a host that several share.
+			name := schema.RouteCertificate{Class: route.Class, Name: route.Host}
+			if _, found := slices.BinarySearchFunc(certificates, name, compareCertificates); found {
+				route.TLS = true
+				route.Redirect = doc.ingress.options.redirects(true)
+			}
+
+			if route.Refusal == "" {
+				route.Refusal = c.checkBackend(doc, draft)
+			}
+			out = append(out, candidate{&route, draft, doc})
+		}
+	}
+
+	return out
+}
+
+// checkBackend warns of a route whose Service cannot take its requests. It returns the reason, or "".
+func (c *checker) checkBackend(doc *document, route *routeDraft) string {
+	name, wanted := route.Backend.Service, route.Backend.Port
+	c.backends[name] = true
+
+	refuse := func(field, format string, args ...any) string {
+		reason := abbreviate(fmt.Sprintf(format, args...))
+		c.warn(doc, route.backendAt.field("service", field), "%s%s", notServed(route.at), reason)
+		return reason
+	}
+
+	found := find(c.services, name)
+	if found == nil {
+		return refuse("name", "there is no Service %s; add it, or correct the name", name)
+	}
+	service := &found.draft.service
+	if service.Type == schema.ExternalName {
+		return refuse("name", "Service %s has the type ExternalName; write its addresses in an EndpointSlice", name)
+	}
+
+	var usable []string
+	lack := "no port"
+	for _, port := range service.Ports {
+		matches := wanted.Number == port.Port || wanted.Name != "" && wanted.Name == port.Name
+
+		switch {
+		case matches && port.Protocol == schema.TCP:
+			return ""
+		case matches:
+			lack = "no TCP port"
+		case port.Protocol == schema.TCP && port.Name != "":
+			usable = append(usable, fmt.Sprintf("%d (%s)", port.Port, port.Name))
+		case port.Protocol == schema.TCP:
+			usable = append(usable, itoa(port.Port))
+		}
+	}
+
+	remedy := "add it"
+	if len(usable) > 0 {
+		remedy = "write " + joinOr(usable)
+	}
+	return refuse("port", "Service %s has %s %s; %s", name, lack, cmp.Or(wanted.Name, itoa(wanted.Number)), remedy)
+}
+
+// yields reports whether the route is the default for all hosts of an Ingress that is about certain hosts.
+func (x candidate) yields() bool {
+	return x.route.Match == schema.MatchDefault && x.route.Host == "" && x.doc.ingress.hasRules
+}
+
+// rank orders the routes for the same requests. The most restricted one wins, so that a copy cannot open a route.
+func (x candidate) rank() int {
+	rank := 2
+	switch options := &x.doc.ingress.options; {
+	case options.isCanary:
+		rank = 3
+	case options.lacking != "":
+		rank = 0
+	case options.restricts():
+		rank = 1
+	case x.draft.standIn:
+		rank = 3
+	}
+
+	if x.yields() {
+		rank += 4
+	}
+	return rank
+}
+
+// winners returns one route for each class, host, path and match. Of equal ranks, the first document wins.
+func (c *checker) winners(all []candidate) []*schema.Route {
+	slices.SortStableFunc(all, func(a, b candidate) int {
+		if order := a.route.Compare(b.route); order != 0 {
+			return order
+		}
+		return cmp.Compare(a.rank(), b.rank())
+	})
+
+	var out []*schema.Route
+	var winner candidate
+	for _, x := range all {
+		switch {
+		case len(out) == 0 || winner.route.Compare(x.route) != 0:
+			winner = x
+			out = append(out, x.route)
+		case x.yields() && !winner.yields():
+		case x.route.Refusal != "" && x.doc.sameObject(winner.doc): // it has a warning already
+		default:
+			c.warn(x.doc, x.draft.at, "%s is defined twice: %s at %s wins over %s%s; remove one of the routes",
+				x.route.URL(), winner.doc.object(), winner.route.Place, x.doc.object(), winner.advantage(x))
+		}
+	}
+
+	return out
+}
+
+// advantage completes the warning about the loser of a conflict.
+func (x candidate) advantage(loser candidate) string {
+	if x.rank() < loser.rank() && x.doc.ingress.options.restricts() {
+		return ", because it restricts access"
+	}
+
+	return ""
+}
+
+// keepUnchanged returns a new list of routes with the pointers of an old one, where the routes are equal. It is the
+// old list if all are.
+func keepUnchanged(old, routes []*schema.Route) []*schema.Route {
+	for i, route := range routes {
+		if k, found := slices.BinarySearchFunc(old, route, (*schema.Route).Compare); found && reflect.DeepEqual(old[k], route) {
+			routes[i] = old[k]
+		}
+	}
+
+	if slices.Equal(old, routes) {
+		return old
+	}
+	return routes
+}
