@@ -82,6 +82,8 @@ type Info struct {
 	Unserved []netip.Prefix `json:"unserved,omitempty"`
 	// Leaving says that the host is shutting down. Its endpoints still serve, but are the last choice.
 	Leaving bool `json:"leaving,omitempty"`
+	// Sources are the addresses of the underlay link. A node publishes them if HTTP proxies may see one in place of a client's.
+	Sources []netip.Addr `json:"sources,omitempty"`
 
 	Rollout  Verdict  `json:"rollout,omitzero"`
 	Delivery Delivery `json:"delivery,omitzero"`
@@ -166,16 +168,21 @@ type Pod struct {
 	Labels map[string]string `json:"l,omitempty"`
 	// Digests stands for all its labels. Release 0.1.0 does not publish it.
 	Digests LabelDigests `json:"h,omitempty"`
+	// ProxyKey is the fingerprint with which an HTTP proxy in the pod identifies itself to the others, while it runs.
+	ProxyKey string `json:"k,omitempty"`
 	// Unknown has the fields of a newer release.
 	Unknown unknown.Fields `json:"-"`
 }
+
+// MaxProxyKey limits Pod.ProxyKey, in bytes.
+const MaxProxyKey = 64
 
 func (p Pod) key() string { return p.Namespace + "/" + p.Name }
 
 // Equal reports whether two pods are the same in all fields.
 func (p Pod) Equal(o Pod) bool {
 	return p.Namespace == o.Namespace && p.Name == o.Name && p.Ready == o.Ready && slices.Equal(p.Addresses, o.Addresses) &&
-		p.Engine == o.Engine && maps.Equal(p.Labels, o.Labels) && p.Digests == o.Digests && p.Unknown == o.Unknown
+		p.Engine == o.Engine && maps.Equal(p.Labels, o.Labels) && p.Digests == o.Digests && p.ProxyKey == o.ProxyKey && p.Unknown == o.Unknown
 }
 
 // ComparePods orders pods by namespace and name.
@@ -197,6 +204,7 @@ func (i Info) Normalize() Info {
 	i.Revision, i.Digest = truncate(i.Revision, maxRevision), truncate(i.Digest, maxRevision)
 	i.Pools = maps.Clone(i.Pools)
 	i.Unserved = ListUnserved(i.Unserved)
+	i.Sources = slices.Clone(i.Sources[:min(len(i.Sources), maxList)])
 	i.Unapplied = truncate(i.Unapplied, maxRejected)
 	i.Broken = slices.Clone(i.Broken[:min(len(i.Broken), maxList)])
 	i.Rollout = i.Rollout.normalize()
@@ -239,7 +247,7 @@ func truncate(s string, n int) string {
 func (r Record) EstimatedSize() int {
 	size := MaxGossip + len(r.Unknown)
 	for i := range r.Pods {
-		size += 120 + len(r.Pods[i].Digests) + len(r.Pods[i].Unknown)
+		size += 120 + len(r.Pods[i].Digests) + len(r.Pods[i].ProxyKey) + len(r.Pods[i].Unknown)
 	}
 	return size
 }
@@ -300,6 +308,8 @@ func (i Info) check() error {
 		return fmt.Errorf("too many pools: %d", len(i.Pools))
 	case len(i.Unserved) > maxUnserved:
 		return fmt.Errorf("too many unserved addresses: %d", len(i.Unserved))
+	case len(i.Sources) > maxList || !validAddrs(i.Sources):
+		return errors.New("too many or invalid source addresses")
 	case len(i.Broken) > maxList:
 		return fmt.Errorf("too many broken paths: %d", len(i.Broken))
 	case !validAddrs(i.Underlay):
@@ -332,6 +342,9 @@ func (p Pod) Check() error {
 	}
 	if len(p.Digests) > maxDigestBytes {
 		return fmt.Errorf("pod %s: digests of labels too long: %d bytes", p.key(), len(p.Digests))
+	}
+	if len(p.ProxyKey) > MaxProxyKey {
+		return fmt.Errorf("pod %s: key of its proxy too long: %d bytes", p.key(), len(p.ProxyKey))
 	}
 	size := len(p.Engine)
 	for key, value := range p.Labels {

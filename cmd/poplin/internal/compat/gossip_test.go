@@ -109,6 +109,7 @@ func everyMessage() []any {
 	head.Unapplied = "busy"
 	head.Broken = []string{"node-3"}
 	head.Leaving = true
+	head.Sources = addresses
 	head.Pools = map[netip.Addr]bool{netip.MustParseAddr("192.0.2.128"): true, netip.MustParseAddr("2001:db8:1::"): false}
 	head.Unserved = []netip.Prefix{netip.MustParsePrefix("192.0.2.129/32")}
 	head.Rollout = record.Verdict{Network: "sha256:02", Phase: record.PhaseFailed, Attempt: 2, Reason: "unreachable", IsCause: true}
@@ -124,6 +125,7 @@ func everyMessage() []any {
 	labels := map[string]string{"a": "b"}
 	pods := []record.Pod{{
 		Namespace: "shop", Name: "web", Addresses: addresses, Ready: true, Engine: "cni", Labels: labels, Digests: record.DigestLabels(labels),
+		ProxyKey: "a2V5",
 	}}
 	tombstones := []ledger.Tombstone{{What: "node-9", Clock: stamp}}
 
