@@ -90,6 +90,11 @@ func (h *initHost) mountAll(log *slog.Logger) error {
 		return err
 	}
 	defer binary.Close()
+	proxy, err := openProxy()
+	if err != nil {
+		return err
+	}
+	defer proxy.Close()
 	tree, err := h.openTreeParent()
 	if err != nil {
 		return err
@@ -99,13 +104,7 @@ func (h *initHost) mountAll(log *slog.Logger) error {
 			return fmt.Errorf("mount tmpfs on %s: %w", dir, err)
 		}
 	}
-	if err := os.MkdirAll(binFolder, 0o755); err != nil {
-		return err
-	}
-	if err := os.WriteFile(binaryPath, nil, 0o755); err != nil {
-		return err
-	}
-	if err := bind(binary, binaryPath); err != nil {
+	if err := errors.Join(install(binary, binaryPath), install(proxy, proxyPath)); err != nil {
 		return err
 	}
 	if tree != nil {
@@ -146,6 +145,21 @@ func (h *initHost) openTreeParent() (*os.File, error) {
 		return os.OpenFile(parent, unix.O_PATH|unix.O_DIRECTORY, 0)
 	}
 	return nil, nil
+}
+
+// install makes an open program appear at a path. It does nothing with nil.
+func install(program *os.File, path string) error {
+	if program == nil {
+		return nil
+	}
+
+	if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
+		return err
+	}
+	if err := os.WriteFile(path, nil, 0o755); err != nil {
+		return err
+	}
+	return bind(program, path)
 }
 
 // bind bind-mounts an open file or directory to a path that exists.

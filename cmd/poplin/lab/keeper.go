@@ -105,9 +105,9 @@ func (k *keeper) run(ctx context.Context, listener net.Listener) error {
 	tasks.Go(func() error { return k.serve(ctx, listener) })
 	for _, h := range k.hosts {
 		log := k.log.With("host", h.Name)
-		if k.lab.Servers && h.Tree != "" {
+		if h.Tree != "" && (k.lab.Servers || hasProxy(h)) {
 			tasks.Go(func() error {
-				if err := newServers(h, log).run(ctx); err != nil {
+				if err := newServers(&k.lab, h, log).run(ctx); err != nil {
 					log.Error("cannot start servers for the pods of this host", "error", err)
 				}
 				return nil

@@ -5,6 +5,7 @@ package lab
 import (
 	"crypto/rand"
 	"encoding/base64"
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -73,7 +74,7 @@ func Plan(o Options) (*Lab, *schema.Config, error) {
 		}
 	}
 	if !o.NoDaemon {
-		err = checkTun(config, o.Backend)
+		err = errors.Join(checkTun(config, o.Backend), checkProxy(config))
 	}
 	return lab, config, err
 }

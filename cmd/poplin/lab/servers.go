@@ -30,10 +30,11 @@ const treeQuiet = 200 * time.Millisecond
 // end of the lab has to wait for it.
 const mountsPoll = time.Second
 
-// endpoint is one port of a pod that the lab answers on.
+// endpoint is one port of a pod that the lab answers on, or the whole pod of a proxy.
 type endpoint struct {
 	pod         schema.Name
 	hostNetwork bool
+	isProxy     bool
 	protocol    schema.Protocol
 	port        uint16
 	// inode is that of the network namespace. A new namespace with the same name
@@ -45,16 +46,22 @@ type endpoint struct {
 // owns the sockets: a socket stays in the network namespace of the thread that
 // opened it, and any thread can use it.
 type servers struct {
+	lab    *Lab
 	host   *host
 	log    *slog.Logger
 	config *schema.Config // the last valid documents, as for the daemon
 	open   map[endpoint]io.Closer
 	// failed has the last logged error of each endpoint.
 	failed map[endpoint]string
+	// exited signals that a proxy has ended a moment ago.
+	exited chan struct{}
 }
 
-func newServers(h *host, log *slog.Logger) *servers {
-	return &servers{host: h, log: log, config: &schema.Config{}, open: map[endpoint]io.Closer{}, failed: map[endpoint]string{}}
+func newServers(lab *Lab, h *host, log *slog.Logger) *servers {
+	return &servers{
+		lab: lab, host: h, log: log, config: &schema.Config{},
+		open: map[endpoint]io.Closer{}, failed: map[endpoint]string{}, exited: make(chan struct{}, 1),
+	}
 }
 
 // run opens and closes sockets as the documents and the host's /run/netns
@@ -81,6 +88,7 @@ func (s *servers) run(ctx context.Context) error {
 				return nil
 			case <-mounted:
 			case <-documents.Changes():
+			case <-s.exited:
 			case <-retry:
 			}
 		}
@@ -93,7 +101,7 @@ func (s *servers) run(ctx context.Context) error {
 func (s *servers) syncSockets() <-chan time.Time {
 	desired := s.desired()
 	for e, c := range s.open {
-		if !desired[e] {
+		if p, isProxy := c.(proxy); !desired[e] || isProxy && p.ended() {
 			c.Close()
 			delete(s.open, e)
 		}
@@ -136,7 +144,14 @@ func (s *servers) desired() map[endpoint]bool {
 			}
 			e.inode = inode
 		}
+		if e.isProxy = s.config.Cluster.Ingress.ClassOf(pod) != nil; e.isProxy {
+			desired[e] = true
+			continue
+		}
 		for _, p := range pod.Ports {
+			if !s.lab.Servers {
+				break
+			}
 			e.protocol, e.port = p.Protocol, p.Port
 			desired[e] = true
 		}
@@ -159,6 +174,10 @@ func (e endpoint) answer(client string) string { return e.pod.String() + " " + c
 
 // listen opens the socket of an endpoint in its network namespace.
 func (s *servers) listen(e endpoint) (c io.Closer, err error) {
+	if e.isProxy {
+		return s.startProxy(e)
+	}
+
 	path := s.host.path("/run/netns/" + e.namespace())
 	if e.hostNetwork {
 		path = fmt.Sprintf("/proc/%d/ns/net", s.host.pid)

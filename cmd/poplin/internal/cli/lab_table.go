@@ -3,6 +3,7 @@
 package cli
 
 import (
+	"cmp"
 	"fmt"
 	"io"
 	"net/netip"
@@ -87,6 +88,7 @@ func writeLabHints(out io.Writer, o lab.Options, hosts []lab.HostInfo, config *s
 		nameFlag = text.Command(" --name %s", o.Name)
 	}
 	hints := serviceHints("poplin lab exec"+nameFlag, hosts, config)
+	hints = append(hints, routeHints("poplin lab exec"+nameFlag, hosts, config)...)
 	watch := ""
 	if o.Detached {
 		watch = " `poplin lab status" + nameFlag + "`"
@@ -126,6 +128,32 @@ func serviceHints(exec string, hosts []lab.HostInfo, config *schema.Config) []st
 				hints = append(hints, exec+" "+inPod+" -- "+curlCommand(strings.TrimSuffix(address, ":80")))
 			}
 			return hints
+		}
+	}
+	return nil
+}
+
+// routeHints returns commands that request the first site without TLS from a proxy on port 80, and list the routes.
+func routeHints(exec string, hosts []lab.HostInfo, config *schema.Config) []string {
+	for _, route := range config.Routes {
+		if route.Host == "" || strings.HasPrefix(route.Host, "*") || route.TLS || route.Refusal != "" {
+			continue
+		}
+
+		for _, host := range hosts {
+			isProxy := func(pod *schema.Pod) bool {
+				return pod.Labels[schema.ProxyLabel] == route.Class &&
+					slices.ContainsFunc(pod.HostPorts, func(p schema.HostPort) bool { return p.Port == 80 })
+			}
+			if len(host.Addresses) == 0 || !slices.ContainsFunc(config.PodsOn(host.Name), isProxy) {
+				continue
+			}
+
+			url := "http://" + strings.TrimSuffix(netip.AddrPortFrom(host.Addresses[0], 80).String(), ":80") + cmp.Or(route.Path, "/")
+			return []string{
+				exec + text.Command(" client -- curl -s -H %s %s", "Host: "+route.Host, url),
+				exec + text.Command(" %s -- poplin status routes", host.Name),
+			}
 		}
 	}
 	return nil
