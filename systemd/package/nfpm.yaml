@@ -12,7 +12,8 @@ description: |
   pod and service network for hosts without Kubernetes
   Poplin gives plain Linux hosts the network that Kubernetes gives its nodes:
   pods with addresses of their own, an overlay between the hosts, Services,
-  load-balancer addresses and DNS. The configuration is a directory of files.
+  load-balancer addresses, DNS and Ingresses. The configuration is a directory
+  of files.
 depends: [systemd]
 overrides: # for poplin sync
   deb: {depends: [systemd], recommends: [git, openssh-client, ca-certificates], suggests: [gpg]}
@@ -25,6 +26,7 @@ scripts:
   postremove: systemd/package/postremove
 contents:
 - {src: dist/.stage/poplin, dst: /usr/bin/poplin}
+- {src: dist/.stage/poplin-ingress, dst: /usr/bin/poplin-ingress}
 - {src: ../../bin/poplin, dst: /usr/libexec/netavark/poplin, type: symlink}
 - {src: systemd/poplin.env, dst: /etc/poplin/poplin.env, type: config|noreplace}
 - {src: systemd/rt_protos.d/*, dst: /etc/iproute2/rt_protos.d/, type: config|noreplace}
