@@ -145,4 +145,12 @@ var severities = map[ProblemCode]Severity{
 	"dns-resolved-failed":             SeverityWarning,
 	"dns-no-nameserver":               SeverityWarning,
 	"dns-client-ignored":              SeverityWarning,
+
+	// HTTP routes.
+	"proxy-down":           SeverityCritical,
+	"certificate-missing":  SeverityCritical,
+	"certificate-expiring": SeverityWarning,
+	"route-refused":        SeverityWarning,
+	"route-no-endpoints":   SeverityWarning,
+	"route-client-hidden":  SeverityWarning,
 }

@@ -34,6 +34,9 @@ func socketPath(runDir, program string) string { return filepath.Join(runDir, pr
 
 // Serve answers the requests of a program until ctx ends. The caller must be the only daemon of the run directory.
 func Serve(ctx context.Context, runDir, program string, handler http.Handler) error {
+	if err := Remove(runDir, program); err != nil {
+		return err
+	}
 	listener, err := listen(socketPath(runDir, program), program)
 	if err != nil {
 		return fmt.Errorf("socket for %s: %w", program, err)
@@ -51,11 +54,16 @@ func Serve(ctx context.Context, runDir, program string, handler http.Handler) er
 	return nil
 }
 
+// Remove removes the socket that a daemon has left behind, if there is one.
+func Remove(runDir, program string) error {
+	if err := os.Remove(socketPath(runDir, program)); !errors.Is(err, os.ErrNotExist) {
+		return err
+	}
+	return nil
+}
+
 // listen opens a socket for its owner, and for a group if that exists.
 func listen(path, group string) (net.Listener, error) {
-	if err := os.Remove(path); err != nil && !errors.Is(err, os.ErrNotExist) {
-		return nil, err
-	}
 	listener, err := net.Listen("unix", path)
 	if err != nil {
 		return nil, err

@@ -203,12 +203,7 @@ func handler(b Backend) http.Handler {
 		return b.ExplainPacket(r.Context(), PacketQuery{From: r.URL.Query().Get("from"), To: to})
 	})
 	handle("GET /v1/environment/{namespace}", func(r *http.Request) (any, error) { return b.Environment(r.PathValue("namespace")) })
-	if h, ok := b.(Historian); ok {
-		handle("GET /v1/history", func(*http.Request) (any, error) { return h.History(), nil })
-	}
-	if p, ok := b.(PolicyReporter); ok {
-		handle("GET /v1/policies", func(r *http.Request) (any, error) { return p.Policies(r.Context()) })
-	}
+	handleReports(b, handle)
 	handle("POST /v1/reload", func(r *http.Request) (any, error) { return nil, b.Reload(r.Context()) })
 	handle("POST /v1/rekey", func(*http.Request) (any, error) { return nil, b.Rekey() })
 	handle("POST /v1/ack", func(r *http.Request) (any, error) { return nil, b.Ack(r.URL.Query().Get("revision")) })
@@ -221,6 +216,19 @@ func handler(b Backend) http.Handler {
 		handleLists(o, handle)
 	}
 	return http.MaxBytesHandler(mux, maxRequest)
+}
+
+// handleReports adds the reports that a backend may have.
+func handleReports(b Backend, handle func(pattern string, answer func(r *http.Request) (any, error))) {
+	if h, ok := b.(Historian); ok {
+		handle("GET /v1/history", func(*http.Request) (any, error) { return h.History(), nil })
+	}
+	if p, ok := b.(PolicyReporter); ok {
+		handle("GET /v1/policies", func(r *http.Request) (any, error) { return p.Policies(r.Context()) })
+	}
+	if routes, ok := b.(RouteReporter); ok {
+		handle("GET /v1/routes", func(r *http.Request) (any, error) { return routes.Routes(r.Context()) })
+	}
 }
 
 // handleLists adds the lists of the whole cluster.

@@ -11,6 +11,7 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/internal/containers"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/delivery"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/monitor"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/proxies"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/rollout/runner"
 	"github.com/poplin-net/poplin/cmd/poplin/planner"
 	"github.com/poplin-net/poplin/cmd/poplin/report"
@@ -46,6 +47,8 @@ func (n *node) connect(engine *reconciler.Engine) {
 	n.backend = &overlayBackend{o: o, history: n.saved.backends, publicKey: n.saved.keys.Public(), kick: n.kick}
 	n.firewall = &monitor.Firewall{NFT: t.nft, Linux: t.linux, Log: o.Log}
 	n.denials = monitor.NewDenials(t.nft, o.Log)
+	n.proxies = proxies.New(proxies.Options{RunDir: o.RunDir, Kick: n.kick, Log: o.Log})
+	n.metrics.Register(n.proxies.Collector(n.status.snapshot))
 
 	n.live = liveCluster{
 		paths: monitor.NewPaths(n.gossip.snapshot, o.Log, n.kick),
@@ -74,7 +77,7 @@ func (n *node) newComponents() []component {
 	paths, readiness := n.live.paths, n.live.readiness
 
 	publisher := &publisher{
-		o: o, gossip: n.gossip, backend: n.backend,
+		o: o, gossip: n.gossip, backend: n.backend, proxies: n.proxies,
 		applied: n.status.appliedRevision, documents: n.documents.State, verdict: n.rollouts.Verdict,
 	}
 	disk := monitor.Disk{Spool: n.saved.spool, StateDir: o.StateDir}
@@ -115,6 +118,8 @@ func (n *node) newComponents() []component {
 		{problems: n.live.departure.Problems},
 		{run: resolver.Run, prepare: resolver.Prepare, finish: resolver.Finish, problems: resolver.Problems, describe: resolver.Describe},
 		{run: readiness.Run, problems: readiness.Problems, costly: true},
+		{run: n.proxies.Run, problems: n.proxies.Problems},
+		{problems: proxies.RouteProblems, costly: true},
 		{run: n.engines.Run, problems: func(report.Snapshot) []view.Problem { return n.engines.Problems() }},
 		{prepare: docker.Prepare, finish: docker.Finish, problems: docker.Problems, costly: true},
 		{run: plugins.Run, prepare: plugins.Prepare, problems: plugins.Problems, costly: true},

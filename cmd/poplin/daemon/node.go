@@ -6,6 +6,7 @@ import (
 
 	"github.com/poplin-net/poplin/cmd/poplin/internal/containers"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/monitor"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/proxies"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/rollout/runner"
 	"github.com/poplin-net/poplin/reconciler"
 	"github.com/poplin-net/poplin/reconciler/compile"
@@ -27,6 +28,7 @@ type node struct {
 	firewall   *monitor.Firewall
 	denials    *monitor.Denials
 	resolver   *resolver
+	proxies    *proxies.Proxies
 	components []component
 	problems   monitor.Problems
 

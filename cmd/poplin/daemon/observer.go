@@ -86,6 +86,15 @@ func (d *Daemon) Policies(ctx context.Context) (api.Policies, error) {
 	return p, nil
 }
 
+// Routes implements api.RouteReporter.
+func (d *Daemon) Routes(context.Context) (api.Routes, error) {
+	n, err := d.configured()
+	if err != nil {
+		return api.Routes{}, err
+	}
+	return n.proxies.Routes(d.status.snapshot()), nil
+}
+
 func compareServiceName(s *services.Service, name schema.Name) int {
 	return s.Document.Meta.Name.Compare(name)
 }

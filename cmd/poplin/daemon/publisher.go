@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/poplin-net/poplin/cmd/poplin/internal/delivery"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/proxies"
 	"github.com/poplin-net/poplin/cmd/poplin/planner"
 	"github.com/poplin-net/poplin/cmd/poplin/report"
 	"github.com/poplin-net/poplin/cmd/poplin/revision"
@@ -17,6 +18,7 @@ type publisher struct {
 	o       Options
 	gossip  *gossipAgent
 	backend *overlayBackend
+	proxies *proxies.Proxies
 
 	applied   func() (_ *revision.Revision, unapplied string)
 	documents func() revision.State
@@ -47,11 +49,11 @@ func (p *publisher) publish(in planner.Inputs, result planner.Result) {
 			Underlay: planner.PublishedAddresses(c, in.Node, in.Underlay.Addresses),
 			Backend:  backend, PublicKey: p.backend.publicKey, MTU: result.MTU, Broken: record.ListBroken(in.Broken, len(result.View.Peers)),
 			Revision: tried.ID, Digest: tried.Digest, Unapplied: unapplied, HasHostPods: true,
-			Pools: result.View.Self.Pools, Unserved: result.View.Self.Unserved, Leaving: in.Leaving,
+			Pools: result.View.Self.Pools, Unserved: result.View.Self.Unserved, Leaving: in.Leaving, Sources: proxies.Sources(in),
 			Rollout: p.verdict(), Delivery: report.SyncDelivery(delivery.Status(p.o.ConfigDir), time.Now()), Release: p.o.Version,
 		},
 		NeedsDaemon: planner.NeedsDaemon(backend, result.Host),
-		Pods:        planner.PublishedPods(in, result.View.Self.Pods),
+		Pods:        p.proxies.WithKeys(planner.PublishedPods(in, result.View.Self.Pods)),
 	}
 
 	docs := p.documents()

@@ -64,6 +64,7 @@ func (n *node) desiredFor(read reading) reconciler.Desired {
 	}
 	if n.live.readiness != nil {
 		n.live.readiness.Prepare(in.Inputs, result, in.namespaces)
+		n.proxies.Prepare(in.Inputs, result, in.namespaces)
 	}
 
 	last := n.status.snapshot()

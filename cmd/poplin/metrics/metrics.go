@@ -22,6 +22,7 @@ import (
 // Metrics counts what rounds do, and answers scrapes.
 type Metrics struct {
 	http.Handler
+	registry        *prometheus.Registry
 	duration        prometheus.Histogram
 	failures, drift *prometheus.CounterVec
 }
@@ -32,7 +33,8 @@ func New(read func() Node) *Metrics {
 	registry.MustRegister(collector(read), collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	with := promauto.With(registry)
 	return &Metrics{
-		Handler: promhttp.HandlerFor(registry, promhttp.HandlerOpts{MaxRequestsInFlight: 4}),
+		Handler:  promhttp.HandlerFor(registry, promhttp.HandlerOpts{MaxRequestsInFlight: 4}),
+		registry: registry,
 		duration: with.NewHistogram(prometheus.HistogramOpts{
 			Name: "poplin_apply_duration_seconds", Help: "Duration of updates that changed the host.", Buckets: prometheus.ExponentialBuckets(0.001, 4, 9),
 		}),
@@ -40,6 +42,9 @@ func New(read func() Node) *Metrics {
 		drift:    with.NewCounterVec(prometheus.CounterOpts{Name: "poplin_drift_repaired_total", Help: "Objects repaired after others changed them."}, []string{"kind"}),
 	}
 }
+
+// Register adds the metrics of a part of the daemon.
+func (m *Metrics) Register(c prometheus.Collector) { m.registry.MustRegister(c) }
 
 // RecordRound counts a round. names has the names of all targets.
 func (m *Metrics) RecordRound(r reconciler.Round, names map[reconciler.Target]string) {
