@@ -24,6 +24,7 @@ import (
 // hardening. poplin-pod-retry@.service only starts units.
 var exposures = map[string]float64{
 	"poplin.service": 5.3, "poplin-pod@.service": 1.5, "poplin-leave.service": 1.5, "poplin-sync-agent.service": 2.0,
+	"poplin-ingress@.service": 2.0,
 }
 
 // units returns the names of the unit files.
@@ -50,7 +51,7 @@ func installed(t *testing.T) string {
 		t.Fatal(err)
 	}
 	for _, name := range units(t) {
-		content := strings.ReplaceAll(read(t, name), "/usr/bin/poplin", program)
+		content := strings.NewReplacer("/usr/bin/poplin-ingress", program, "/usr/bin/poplin", program).Replace(read(t, name))
 		if err := os.WriteFile(filepath.Join(dir, name), []byte(content), 0o644); err != nil {
 			t.Fatal(err)
 		}
