@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"flag"
@@ -46,6 +47,7 @@ func curl() {
 
 	c := &curlClient{include: *include, fail: *fail, write: *write, header: *header, method: *method, data: *data, body: os.Stdout}
 	c.http.Timeout = time.Duration(*timeout * float64(time.Second))
+	c.http.CheckRedirect = func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }
 	if *output != "" {
 		file, err := os.Create(*output)
 		if err != nil {
@@ -138,6 +140,7 @@ func (c *curlClient) get(url string) (int, error) {
 	}
 	if name, value, ok := strings.Cut(c.header, ": "); ok {
 		request.Header.Set(name, value)
+		request.Host = cmp.Or(request.Header.Get("Host"), request.Host)
 		request.Close = strings.EqualFold(c.header, "Connection: close")
 	}
 	c.connects = 0

@@ -1,0 +1,50 @@
+package main
+
+import (
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"strings"
+
+	"github.com/rogpeppe/go-internal/testscript"
+)
+
+// buildProxyCommand is the command
+//
+//	buildproxy
+//
+// It builds poplin-ingress, and puts it into the PATH of the script.
+func buildProxyCommand(ts *testscript.TestScript, _ bool, _ []string) {
+	dir := ts.MkAbs("programs")
+
+	if out, err := exec.Command("go", "build", "-buildvcs=false", "-o", dir+"/", "../poplin-ingress").CombinedOutput(); err != nil {
+		ts.Fatalf("go build: %v\n%s", err, out)
+	}
+	ts.Setenv("PATH", dir+string(filepath.ListSeparator)+ts.Getenv("PATH"))
+}
+
+// routedCommand is the command
+//
+//	routed ADDRESS FILE
+//
+// Each line of FILE is a host, a path, and what the client gets for them from ADDRESS: the name of a pod, or a status.
+func routedCommand(ts *testscript.TestScript, _ bool, args []string) {
+	if len(args) != 2 {
+		ts.Fatalf("usage: routed ADDRESS FILE")
+	}
+
+	for line := range strings.Lines(ts.ReadFile(args[1])) {
+		fields := strings.Fields(line)
+		if len(fields) == 0 || fields[0] == "#" {
+			continue
+		}
+		host, path, want := fields[0], fields[1], fields[2]
+
+		labCommand(ts, false, []string{
+			"exec", "client", "--", "curl", "-sS", "-m", "30", "-H", "Host: " + host, "-w", `\nstatus %{http_code}`, "http://" + args[0] + path,
+		})
+		if got := ts.ReadFile("stdout"); !regexp.MustCompile(`^\w+/` + want + ` |status ` + want + `$`).MatchString(got) {
+			ts.Fatalf("%s%s: got %q, want %s", host, path, got, want)
+		}
+	}
+}
