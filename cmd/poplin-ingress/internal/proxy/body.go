@@ -1,0 +1,123 @@
+package proxy
+
+import (
+	"io"
+	"net/http"
+	"sync"
+	"sync/atomic"
+	"time"
+)
+
+// lingerTimeout is how long the server may read the unused rest of a request body. Closing a connection with unread data
+// resets it, and the client might lose the response.
+const lingerTimeout = 2 * time.Second
+
+// requestBody is the body of a client's request, with a deadline for each read. A transport reads it in a goroutine of
+// its own, which may outlive the handler.
+type requestBody struct {
+	source   io.ReadCloser
+	control  *http.ResponseController
+	stall    time.Duration // 0: no deadline
+	complete atomic.Bool
+
+	reading sync.Mutex // held during Read
+
+	mu       sync.Mutex
+	released bool  // control and source must not be used any more
+	err      error // of a read, other than io.EOF
+}
+
+func (b *requestBody) Read(data []byte) (int, error) {
+	b.reading.Lock()
+	defer b.reading.Unlock()
+
+	if b.complete.Load() {
+		return 0, io.EOF
+	}
+	if !b.setDeadline(time.Now().Add(b.stall)) {
+		return 0, http.ErrBodyReadAfterClose
+	}
+
+	n, err := b.source.Read(data)
+	b.setDeadline(time.Time{}) // the time that the endpoint takes is not the client's fault
+
+	if err == io.EOF {
+		b.complete.Store(true)
+	} else if err != nil {
+		b.mu.Lock()
+		b.err = err
+		b.mu.Unlock()
+	}
+	return n, err
+}
+
+// Close does nothing: the server closes the source.
+func (b *requestBody) Close() error { return nil }
+
+// setDeadline sets the deadline for reading, or reports that the body is released.
+func (b *requestBody) setDeadline(deadline time.Time) bool {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+
+	if !b.released && b.stall > 0 {
+		_ = b.control.SetReadDeadline(deadline) // it fails only on a closed connection
+	}
+	return !b.released
+}
+
+// failure returns why the body could not be read, or nil. b may be nil.
+func (b *requestBody) failure() error {
+	if b == nil {
+		return nil
+	}
+
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.err
+}
+
+// release gives the body back to the server. With HTTP/1, the server reads on, and needs a deadline for that.
+func (b *requestBody) release(isHTTP1 bool) {
+	b.mu.Lock()
+	b.released = true
+	b.mu.Unlock()
+
+	if !isHTTP1 || b.complete.Load() {
+		return
+	}
+
+	// If the server had to interrupt a read itself, it would clear the deadline.
+	if !b.reading.TryLock() {
+		_ = b.control.SetReadDeadline(time.Now())
+		b.reading.Lock()
+	}
+	defer b.reading.Unlock()
+	_ = b.control.SetReadDeadline(time.Now().Add(lingerTimeout))
+}
+
+// lentBody lends a request body to one attempt. If that has not begun to read it, the next attempt can have it.
+type lentBody struct {
+	source io.Reader
+	state  atomic.Int32
+}
+
+// The states of a lentBody.
+const (
+	bodyUnread = iota
+	bodyConsumed
+	bodyReclaimed
+)
+
+func (b *lentBody) Read(data []byte) (int, error) {
+	if b.state.CompareAndSwap(bodyUnread, bodyConsumed); b.state.Load() == bodyReclaimed {
+		return 0, http.ErrBodyReadAfterClose
+	}
+	return b.source.Read(data)
+}
+
+func (b *lentBody) Close() error { return nil }
+
+// reclaim takes the body back, and reports whether it is unread. b is nil for a request without a body.
+func (b *lentBody) reclaim() bool {
+	return b == nil || b.state.CompareAndSwap(bodyUnread, bodyReclaimed)
+}

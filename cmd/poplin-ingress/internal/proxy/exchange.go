@@ -1,0 +1,281 @@
+package proxy
+
+import (
+	"bufio"
+	"context"
+	"errors"
+	"net"
+	"net/http"
+	"net/http/httputil"
+	"net/netip"
+	"net/url"
+	"os"
+	"strconv"
+	"strings"
+	"sync"
+	"time"
+)
+
+// statusClientClosed is nginx's status for a request whose client has left. Only counters and the access log have it.
+const statusClientClosed = 499
+
+// exchange is one request and its response. As an http.ResponseWriter it passes each write on at once, and gives up
+// on a client that stops reading.
+type exchange struct {
+	proxy   *Proxy
+	state   *state
+	request *http.Request
+	start   time.Time
+	origin  origin
+
+	host, port string
+	path       cleanPath
+	route      *route         // or nil
+	body       *requestBody   // or nil
+	endpoint   netip.AddrPort // of the last attempt
+
+	response
+}
+
+// response is what an exchange has sent to the client.
+type response struct {
+	writer  http.ResponseWriter
+	control *http.ResponseController
+
+	status          int   // 0 before the final header
+	length, written int64 // of the body; length is -1 if it is not known
+	flushed         bool  // nothing is buffered
+	hasDeadline     bool
+}
+
+type exchangeKey struct{}
+
+func exchangeOf(r *http.Request) *exchange { return r.Context().Value(exchangeKey{}).(*exchange) }
+
+func newExchange(p *Proxy, s *state, w http.ResponseWriter, r *http.Request) *exchange {
+	x := &exchange{proxy: p, state: s, request: r, start: time.Now(), origin: s.originOf(r)}
+	x.response = response{writer: w, control: http.NewResponseController(w), length: -1}
+
+	if r.ContentLength != 0 {
+		x.body = &requestBody{source: r.Body, control: x.control, stall: p.limits.stall}
+		if isGRPC(r) && r.ProtoMajor == 2 {
+			x.body.stall = 0 // a stream may have no message for hours
+		}
+	}
+	return x
+}
+
+// isGRPC reports whether a request needs HTTP/2 to the endpoint. gRPC-Web does not.
+func isGRPC(r *http.Request) bool {
+	rest, ok := strings.CutPrefix(strings.ToLower(r.Header.Get("Content-Type")), "application/grpc")
+	return ok && (rest == "" || rest[0] == '+' || rest[0] == ';')
+}
+
+// forwardedRequest returns the request for httputil.ReverseProxy.
+func (x *exchange) forwardedRequest() *http.Request {
+	r := x.request.WithContext(context.WithValue(x.request.Context(), exchangeKey{}, x))
+
+	if upgrade := r.Header["Upgrade"]; upgrade != nil && (x.body != nil || len(upgrade) > 1 || !isSafeUpgrade(upgrade[0])) {
+		r.Header = r.Header.Clone()
+		r.Header.Del("Upgrade")
+		r.Header.Del("Http2-Settings")
+	}
+
+	if x.body != nil {
+		_ = x.control.EnableFullDuplex() // both versions of HTTP support it
+		if x.route.MaxBody > 0 {
+			x.body.source = http.MaxBytesReader(nil, x.body.source, x.route.MaxBody)
+		}
+		r.Body = x.body
+	}
+	return r
+}
+
+// isSafeUpgrade reports whether an Upgrade header names one protocol that is not a form of HTTP. After an upgrade to
+// HTTP, the client could send requests that no route has checked.
+func isSafeUpgrade(protocol string) bool {
+	name, _, _ := strings.Cut(strings.ToLower(protocol), "/")
+	if strings.HasPrefix(name, "h2") || name == "http" || name == "tls" {
+		return false
+	}
+	return !strings.ContainsFunc(protocol, func(c rune) bool { return c <= ' ' || c > '~' || c == ',' })
+}
+
+// rewrite sets the target and the headers of the request to the endpoint. Each attempt adds the endpoint's address.
+func (x *exchange) rewrite(r *httputil.ProxyRequest) {
+	path, _ := url.PathUnescape(x.path.escaped) // newCleanPath has checked it
+	*r.Out.URL = url.URL{Path: path, RawPath: x.path.escaped, RawQuery: r.In.URL.RawQuery, ForceQuery: r.In.URL.ForceQuery}
+
+	x.origin.setHeaders(r.Out.Header, r.In, x.port)
+}
+
+// answer sends a response of the proxy itself. It tells nothing but the status.
+func (x *exchange) answer(status int) {
+	text := strconv.Itoa(status) + " " + http.StatusText(status) + "\n"
+
+	x.Header().Set("Content-Type", "text/plain; charset=utf-8")
+	x.Header().Set("Content-Length", strconv.Itoa(len(text)))
+	x.WriteHeader(status)
+	_, _ = x.Write([]byte(text)) // an error means that the client has left
+}
+
+func (x *exchange) redirect() {
+	if x.host == "" {
+		x.answer(http.StatusBadRequest)
+		return
+	}
+
+	location := "https://" + x.host + x.path.escaped
+	if query := x.request.URL.RawQuery; query != "" {
+		location += "?" + query
+	}
+	x.Header().Set("Location", location)
+	x.answer(http.StatusPermanentRedirect)
+}
+
+// fail answers a request that got no response from an endpoint.
+func (x *exchange) fail(err error) {
+	if x.status != 0 {
+		return // the connection is hijacked
+	}
+
+	bodyErr := x.body.failure()
+	_, isTooLarge := errors.AsType[*http.MaxBytesError](bodyErr)
+
+	switch {
+	case isTooLarge:
+		x.answer(http.StatusRequestEntityTooLarge)
+	case errors.Is(bodyErr, os.ErrDeadlineExceeded):
+		x.answer(http.StatusRequestTimeout)
+	case x.request.Context().Err() != nil:
+		x.count(statusClientClosed)
+		panic(http.ErrAbortHandler) // after a return, a client that has only closed its sending half would get 200
+	case bodyErr != nil, errors.Is(err, errInvalidRequest):
+		x.answer(http.StatusBadRequest)
+	case errors.Is(err, errNoEndpoints):
+		x.answer(http.StatusServiceUnavailable)
+	default:
+		x.answer(http.StatusBadGateway)
+	}
+}
+
+// finish ends the exchange. The server then sends what is buffered, and reads the rest of a short request body.
+func (x *exchange) finish() {
+	if x.status != http.StatusSwitchingProtocols {
+		x.setWriteDeadline()
+	}
+	if x.body != nil {
+		x.body.release(x.request.ProtoMajor == 1)
+	}
+	if x.state.table.AccessLog {
+		x.proxy.accessLog.add(x)
+	}
+}
+
+func (x *exchange) traffic() *traffic {
+	if x.route == nil {
+		return x.state.traffic[""]
+	}
+	return x.route.traffic
+}
+
+func (x *exchange) count(status int) {
+	x.status = status
+	x.traffic().count(status, time.Since(x.start))
+}
+
+// Header implements http.ResponseWriter.
+func (x *exchange) Header() http.Header { return x.writer.Header() }
+
+// WriteHeader implements http.ResponseWriter.
+func (x *exchange) WriteHeader(status int) {
+	if status < http.StatusOK {
+		x.setWriteDeadline()
+		x.writer.WriteHeader(status)
+		x.clearWriteDeadline()
+		return
+	}
+
+	header := x.Header()
+	if header["Content-Type"] == nil {
+		header["Content-Type"] = nil // keeps the server from guessing one
+	}
+	if length := header["Content-Length"]; len(length) == 1 {
+		x.length, _ = strconv.ParseInt(length[0], 10, 64)
+	}
+
+	// HTTP/1 has no other way to abandon a request body. With HTTP/2, the server sends GOAWAY in place of this header.
+	if x.proxy.draining.Load() || x.request.ProtoMajor == 1 && x.body != nil && !x.body.complete.Load() {
+		header.Set("Connection", "close")
+	}
+
+	x.count(status)
+	x.writer.WriteHeader(status)
+}
+
+// Write implements http.ResponseWriter.
+func (x *exchange) Write(data []byte) (int, error) {
+	if x.status == 0 {
+		x.WriteHeader(http.StatusOK)
+	}
+
+	x.setWriteDeadline()
+	n, err := x.writer.Write(data)
+	x.written += int64(n)
+	x.flushed = false
+
+	// The server sends the last bytes together with the end of the response.
+	if err != nil || x.written == x.length {
+		return n, err
+	}
+	return n, x.FlushError()
+}
+
+// FlushError is for http.ResponseController.
+func (x *exchange) FlushError() error {
+	if x.flushed {
+		return nil
+	}
+	x.flushed = true
+
+	x.setWriteDeadline()
+	defer x.clearWriteDeadline()
+	return x.control.Flush()
+}
+
+// Hijack implements http.Hijacker.
+func (x *exchange) Hijack() (net.Conn, *bufio.ReadWriter, error) {
+	conn, buffers, err := x.control.Hijack()
+	if err == nil {
+		x.count(http.StatusSwitchingProtocols)
+	}
+	return conn, buffers, err
+}
+
+func (x *exchange) setWriteDeadline() {
+	if !x.hasDeadline {
+		x.hasDeadline = true
+		_ = x.control.SetWriteDeadline(time.Now().Add(x.proxy.limits.stall)) // it fails only on a closed connection
+	}
+}
+
+// clearWriteDeadline must follow each write but the last: with HTTP/2, a deadline also ends a stream that is not writing.
+func (x *exchange) clearWriteDeadline() {
+	x.hasDeadline = false
+	_ = x.control.SetWriteDeadline(time.Time{})
+}
+
+// bufferSize is the largest payload of a TLS record, and of an HTTP/2 frame by default.
+const bufferSize = 16 << 10
+
+// bufferPool implements httputil.BufferPool.
+type bufferPool struct{ pool sync.Pool }
+
+func (p *bufferPool) Get() []byte {
+	if buffer, ok := p.pool.Get().(*[bufferSize]byte); ok {
+		return buffer[:]
+	}
+	return make([]byte, bufferSize)
+}
+
+func (p *bufferPool) Put(buffer []byte) { p.pool.Put((*[bufferSize]byte)(buffer)) }

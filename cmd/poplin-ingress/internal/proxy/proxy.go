@@ -1,0 +1,205 @@
+// Package proxy serves the routes of an ingress.Table over HTTP and HTTPS.
+//
+// A request is matched with its cleaned path, checked against its route, and forwarded by httputil.ReverseProxy to one of
+// the route's endpoints. A new table takes effect for the next request, and closes no connection that is in use.
+package proxy
+
+import (
+	"crypto/tls"
+	"io"
+	"log"
+	"log/slog"
+	"net/http"
+	"net/http/httputil"
+	"net/netip"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"github.com/poplin-net/poplin/cmd/internal/ingress"
+)
+
+// Certificates provides the certificates of a proxy.
+type Certificates interface {
+	GetCertificate(*tls.ClientHelloInfo) (*tls.Certificate, error)
+	// AnswerChallenge answers a request of an ACME server. It returns false for all other requests.
+	AnswerChallenge(http.ResponseWriter, *http.Request) bool
+}
+
+// Options configure a Proxy.
+type Options struct {
+	Certificates Certificates
+	Log          *slog.Logger
+	// AccessLog gets a line of JSON for each request while the table asks for that.
+	AccessLog io.Writer
+}
+
+// limits bound what clients and endpoints can make a proxy wait for or hold. None limits the total time of a request.
+type limits struct {
+	header time.Duration // for a TLS handshake, and for the header of a request
+	stall  time.Duration // for the next bytes of a body, from or to a client
+	idle   time.Duration // for the next request on a client's connection
+	drain  time.Duration // for the running requests when the proxy stops
+
+	dial  time.Duration // for a connection to an endpoint
+	retry time.Duration // after which no further endpoint is tried
+	avoid time.Duration // for which a failed endpoint gets no request
+
+	connections int
+	// clientConnections limits the connections of one client while more than half of all are taken.
+	clientConnections int
+}
+
+var defaultLimits = limits{
+	header: 10 * time.Second,
+	stall:  time.Minute,
+	idle:   2 * time.Minute,
+	drain:  5 * time.Second,
+
+	dial:  1500 * time.Millisecond, // TCP repeats a lost SYN after one second
+	retry: 10 * time.Second,
+	avoid: 5 * time.Second,
+
+	connections:       16384,
+	clientConnections: 128,
+}
+
+// Limits of sizes, in bytes.
+const (
+	maxHeader = 64 << 10
+	maxPath   = 8 << 10
+)
+
+// Proxy is an HTTP reverse proxy.
+type Proxy struct {
+	certificates Certificates
+	log          *slog.Logger
+	limits       limits
+	accessLog    *accessLog
+	reverse      httputil.ReverseProxy
+
+	state    atomic.Pointer[state]
+	draining atomic.Bool
+}
+
+// state is a table in the form in which requests use it. Its maps do not change.
+type state struct {
+	table     *ingress.Table
+	routes    router
+	hidden    map[netip.Addr]bool
+	backends  map[string]*backend
+	endpoints map[netip.AddrPort]*endpoint
+	traffic   map[string]*traffic // by document
+}
+
+// New returns a proxy without routes.
+func New(o Options) *Proxy {
+	p := &Proxy{certificates: o.Certificates, log: o.Log, limits: defaultLimits, accessLog: newAccessLog(o.AccessLog, o.Log)}
+	p.reverse = httputil.ReverseProxy{
+		Rewrite:      func(r *httputil.ProxyRequest) { exchangeOf(r.In).rewrite(r) },
+		Transport:    balancer{p},
+		BufferPool:   new(bufferPool),
+		ErrorHandler: func(_ http.ResponseWriter, r *http.Request, err error) { exchangeOf(r).fail(err) },
+		ErrorLog:     log.New(io.Discard, "", 0), // it would get a line for each response that breaks off
+	}
+
+	p.state.Store(new(state))
+	p.SetTable(new(ingress.Table))
+	return p
+}
+
+// SetTable replaces the routes. Endpoints and documents that stay keep their connections and counters.
+// Calls must not overlap.
+func (p *Proxy) SetTable(t *ingress.Table) {
+	old := p.state.Load()
+	s := &state{table: t, routes: router{}, hidden: map[netip.Addr]bool{}, traffic: map[string]*traffic{}}
+	s.setBackends(old, p.limits.dial)
+
+	for _, address := range t.Hidden {
+		s.hidden[address.Unmap()] = true
+	}
+
+	keepTraffic := func(document string) *traffic {
+		if s.traffic[document] == nil {
+			s.traffic[document] = old.traffic[document]
+		}
+		if s.traffic[document] == nil {
+			s.traffic[document] = new(traffic)
+		}
+		return s.traffic[document]
+	}
+	keepTraffic("")
+	for i := range t.Routes {
+		s.routes.add(&route{&t.Routes[i], keepTraffic(t.Routes[i].Document)})
+	}
+
+	p.state.Store(s)
+
+	for address, e := range old.endpoints {
+		if s.endpoints[address] == nil {
+			e.closeIdleConnections()
+		}
+	}
+}
+
+// ServeHTTP answers a request itself, or forwards it to an endpoint.
+func (p *Proxy) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	s := p.state.Load()
+	x := newExchange(p, s, w, r)
+	defer x.finish()
+
+	if p.certificates.AnswerChallenge(x, r) {
+		return
+	}
+	if status := x.match(); status != 0 {
+		x.answer(status)
+		return
+	}
+
+	client := x.origin.client
+	if s.hidden[client] {
+		client = netip.Addr{}
+	}
+
+	switch route := x.route; {
+	case route.Refused:
+		x.answer(http.StatusServiceUnavailable)
+	case !route.admits(client):
+		x.answer(http.StatusForbidden)
+	case route.Redirect && !x.origin.secure:
+		x.redirect()
+	case route.MaxBody > 0 && r.ContentLength > route.MaxBody:
+		x.answer(http.StatusRequestEntityTooLarge)
+	default:
+		p.reverse.ServeHTTP(x, x.forwardedRequest())
+	}
+}
+
+// match finds the route of the request and returns 0, or returns the status of an error.
+func (x *exchange) match() (status int) {
+	r := x.request
+	switch {
+	case r.Method == http.MethodConnect:
+		return http.StatusMethodNotAllowed
+	case len(r.URL.Path) > maxPath:
+		return http.StatusRequestURITooLong
+	case strings.Contains(r.URL.RawQuery, " "):
+		return http.StatusBadRequest // HTTP/2 can carry it, but it would split the request line of HTTP/1
+	}
+
+	var ok bool
+	if x.host, x.port, ok = hostName(r.Host); !ok {
+		return http.StatusBadRequest
+	}
+	if x.path, ok = newCleanPath(r.URL); !ok {
+		return http.StatusBadRequest
+	}
+
+	if x.route = x.state.routes.find(x.host, x.path.decoded); x.route == nil {
+		return http.StatusNotFound
+	}
+	if x.state.routes.isAmbiguous(x.host, x.path, x.route) {
+		return http.StatusBadRequest
+	}
+	return 0
+}

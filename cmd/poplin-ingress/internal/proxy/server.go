@@ -1,0 +1,211 @@
+package proxy
+
+import (
+	"context"
+	"crypto/tls"
+	"fmt"
+	"log"
+	"log/slog"
+	"net"
+	"net/http"
+	"net/netip"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+)
+
+// idleGrace is how long a proxy that stops keeps idle connections. A request that is on its way gets its response, which
+// tells the client to use a new connection.
+const idleGrace = 250 * time.Millisecond
+
+// Serve serves HTTP and HTTPS on two TCP listeners until ctx ends. It then closes them, and finishes the running requests
+// for at most five seconds. It does not wait for websockets.
+func (p *Proxy) Serve(ctx context.Context, plain, secure net.Listener) error {
+	clients := &clients{proxy: p, counts: map[netip.Prefix]int{}}
+	server := p.newServer(clients)
+
+	stopLog := p.accessLog.start()
+	defer stopLog()
+
+	group, ctx := errgroup.WithContext(ctx)
+	for _, listener := range []net.Listener{
+		limitedListener{plain, clients},
+		tls.NewListener(limitedListener{secure, clients}, server.TLSConfig.Clone()),
+	} {
+		context.AfterFunc(ctx, func() { listener.Close() })
+		group.Go(func() error {
+			if err := server.Serve(listener); ctx.Err() == nil {
+				return fmt.Errorf("serve %s: %w", listener.Addr(), err)
+			}
+			return nil
+		})
+	}
+	err := group.Wait()
+
+	p.drain(server, clients)
+	for _, e := range p.state.Load().endpoints {
+		e.closeIdleConnections()
+	}
+	return err
+}
+
+func (p *Proxy) newServer(clients *clients) *http.Server {
+	server := &http.Server{
+		Handler:           p,
+		Protocols:         new(http.Protocols),
+		TLSConfig:         &tls.Config{GetCertificate: p.certificates.GetCertificate, NextProtos: []string{"h2", "http/1.1"}},
+		ReadHeaderTimeout: p.limits.header,
+		IdleTimeout:       p.limits.idle,
+		MaxHeaderBytes:    maxHeader,
+		ConnState:         clients.noteState,
+		ErrorLog:          log.New(&serverLog{log: p.log}, "", 0),
+		HTTP2: &http.HTTP2Config{
+			MaxConcurrentStreams: 128,
+			MaxReadFrameSize:     bufferSize,
+			WriteByteTimeout:     p.limits.stall,
+		},
+	}
+
+	server.Protocols.SetHTTP1(true)
+	server.Protocols.SetHTTP2(true)
+	server.Protocols.SetUnencryptedHTTP2(true)
+	return server
+}
+
+// drain finishes the requests of the accepted connections. Server.Shutdown alone drops those that it has not read yet.
+func (p *Proxy) drain(server *http.Server, clients *clients) {
+	p.draining.Store(true)
+	start := time.Now()
+
+	for range time.Tick(5 * time.Millisecond) {
+		open, busy := clients.count()
+		if waited := time.Since(start); open == 0 || busy == 0 && waited > idleGrace || waited > p.limits.drain {
+			break
+		}
+	}
+
+	// This sends GOAWAY to the clients of HTTP/2. The errors are about closed listeners, and about the timeout.
+	ctx, cancel := context.WithTimeout(context.Background(), min(idleGrace, p.limits.drain-time.Since(start)))
+	defer cancel()
+	_ = server.Shutdown(ctx)
+	_ = server.Close()
+}
+
+// serverLog takes the messages of an http.Server. Nearly all are about what a client did wrong, and anybody can be one.
+type serverLog struct {
+	log      *slog.Logger
+	throttle throttle
+}
+
+func (l *serverLog) Write(line []byte) (int, error) {
+	message := strings.TrimSpace(string(line))
+	isOurs := strings.HasPrefix(message, "http: Accept error") ||
+		strings.HasPrefix(message, "http: panic") || strings.HasPrefix(message, "http2: panic")
+
+	if isOurs && l.throttle.allow() {
+		l.log.Error("the HTTP server reports an error", "error", message)
+	}
+	return len(line), nil
+}
+
+// clients counts the connections of clients.
+type clients struct {
+	proxy    *Proxy
+	warnings throttle
+	busy     atomic.Int64 // connections that have a request, or wait for their first
+
+	mu     sync.Mutex
+	open   int
+	counts map[netip.Prefix]int
+}
+
+func (c *clients) count() (open, busy int) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.open, int(c.busy.Load())
+}
+
+// admit counts a connection and returns it, or returns nil if it exceeds a limit.
+func (c *clients) admit(conn *net.TCPConn) *clientConn {
+	address := parseAddress(conn.RemoteAddr().String())
+	network, _ := address.Prefix(min(address.BitLen(), 64)) // a host with IPv6 has a whole /64
+
+	s, limits := c.proxy.state.Load(), c.proxy.limits
+	isShared := s.hidden[address] || s.isTrusted(address) // many clients have this address
+
+	c.mu.Lock()
+	defer c.mu.Unlock()
+
+	if c.open >= limits.connections || c.open >= limits.connections/2 && c.counts[network] >= limits.clientConnections && !isShared {
+		return nil
+	}
+	c.open++
+	c.counts[network]++
+	return &clientConn{TCPConn: conn, clients: c, network: network}
+}
+
+func (c *clients) release(network netip.Prefix) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+
+	c.open--
+	if c.counts[network]--; c.counts[network] == 0 {
+		delete(c.counts, network)
+	}
+}
+
+func (c *clients) noteState(conn net.Conn, state http.ConnState) {
+	client, ok := withoutTLS(conn).(*clientConn)
+	if !ok {
+		return
+	}
+
+	switch isBusy := state == http.StateNew || state == http.StateActive; {
+	case client.busy.Swap(isBusy) == isBusy:
+	case isBusy:
+		c.busy.Add(1)
+	default:
+		c.busy.Add(-1)
+	}
+}
+
+// clientConn is a connection that counts until it is closed.
+type clientConn struct {
+	*net.TCPConn
+	clients      *clients
+	network      netip.Prefix
+	busy, closed atomic.Bool
+}
+
+func (c *clientConn) Close() error {
+	if !c.closed.Swap(true) {
+		defer c.clients.release(c.network)
+	}
+	return c.TCPConn.Close()
+}
+
+// limitedListener closes the connections that exceed a limit.
+type limitedListener struct {
+	net.Listener
+	clients *clients
+}
+
+func (l limitedListener) Accept() (net.Conn, error) {
+	for {
+		conn, err := l.Listener.Accept()
+		if err != nil {
+			return nil, err
+		}
+		if client := l.clients.admit(conn.(*net.TCPConn)); client != nil {
+			return client, nil
+		}
+
+		conn.Close()
+		if l.clients.warnings.allow() {
+			l.clients.proxy.log.Warn("too many connections: closed a new one", "client", conn.RemoteAddr().String())
+		}
+	}
+}
