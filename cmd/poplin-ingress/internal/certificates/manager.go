@@ -1,4 +1,3 @@
-// Package certificates gets the TLS certificates of a proxy, and selects one for each handshake.
 package certificates
 
 import (
@@ -6,11 +5,9 @@ import (
 	"context"
 	"crypto/tls"
 	"crypto/x509"
-	"fmt"
 	"log/slog"
 	"maps"
 	"net"
-	"net/http"
 	"os"
 	"path/filepath"
 	"slices"
@@ -34,75 +31,143 @@ type Options struct {
 
 // Manager has the certificates of one proxy. Its methods may be called concurrently.
 type Manager struct {
-	configDir string
-	log       *slog.Logger
-	identity  tls.Certificate
-	changes   chan struct{}
-	served    atomic.Pointer[map[string]*tls.Certificate]
+	environment
+	identity tls.Certificate
+	work     chan struct{} // wakes the scheduler
+	changes  chan struct{}
+	served   atomic.Pointer[map[string]*tls.Certificate]
 
-	mu      sync.Mutex
-	table   *ingress.Table
-	entries map[string]*entry
-	secrets map[string]*secret
-	states  []ingress.CertificateState
+	mu sync.Mutex
+	inputs
+	progress
+	states []ingress.CertificateState
+	index  *index
+	// indexChanged is closed and replaced when the index or the table changes.
+	indexChanged chan struct{}
 }
 
+// environment is what a Manager uses of its host. It does not change while the Manager runs.
+type environment struct {
+	stateDir, configDir string
+	log                 *slog.Logger
+
+	roots *x509.CertPool // nil: those of the system
+	dial  func(ctx context.Context, network, address string) (net.Conn, error)
+	issue func(context.Context, request) outcome
+	// listener is the address at which the proxy listens for peers.
+	listener net.Addr
+}
+
+// inputs are what the daemon and the host's owner provide.
+type inputs struct {
+	table   *ingress.Table
+	entries map[string]*entry
+	peers   map[ingress.Peer]*peer
+	secrets map[string]*secret
+	hasHook bool
+}
+
+// progress is what the Manager has done and is doing. The maps are by name.
+type progress struct {
+	records map[string]record
+	unsaved map[string]error
+	tasks   map[string]*task
+	// challenges has the key authorizations of the running orders.
+	challenges map[string]string
+	// outage keeps this proxy from ordering any name. It is nil after the ACME server has answered.
+	outage *failure
+}
+
+// entry is a name of the table.
 type entry struct {
 	name    string
 	secrets []string
-}
 
-// trouble is the part of an ingress.CertificateState that is meant for people.
-type trouble struct {
-	Failure, Remedy string
+	// managed says that the name gets its certificate by ACME.
+	managed bool
+	// due is the time since which the name needs an order, or zero. yielded is when it last stepped back for a peer.
+	due, yielded time.Time
 }
 
 // Open reads the state directory.
 func Open(o Options) (*Manager, error) {
-	m := &Manager{configDir: o.ConfigDir, log: cmp.Or(o.Log, slog.Default()), changes: make(chan struct{}, 1), table: &ingress.Table{}}
-	if err := os.MkdirAll(o.StateDir, 0o700); err != nil {
-		return nil, err
+	m := &Manager{work: make(chan struct{}, 1), changes: make(chan struct{}, 1), index: &index{}, indexChanged: make(chan struct{})}
+	m.environment = environment{
+		stateDir: o.StateDir, configDir: o.ConfigDir, log: cmp.Or(o.Log, slog.Default()),
+		dial: (&net.Dialer{Timeout: requestTimeout}).DialContext, issue: m.issueByACME,
+	}
+	m.inputs = inputs{table: &ingress.Table{}, peers: map[ingress.Peer]*peer{}}
+	m.progress = progress{
+		records: map[string]record{}, unsaved: map[string]error{}, tasks: map[string]*task{}, challenges: map[string]string{},
 	}
 
-	var err error
+	err := os.MkdirAll(m.recordDir(), 0o700)
+	if err != nil {
+		return nil, err
+	}
 	if m.identity, err = loadIdentity(filepath.Join(o.StateDir, "peer.key"), m.log); err != nil {
 		return nil, err
 	}
-	m.publish()
+	if err := m.loadRecords(); err != nil {
+		return nil, err
+	}
+
+	m.publish(time.Now())
 	return m, nil
 }
 
 // Fingerprint identifies the key that the proxy shows to its peers.
 func (m *Manager) Fingerprint() string { return fingerprint(m.identity.Leaf) }
 
-// SetTable sets the names. When it returns, the certificates that the host has for them are served.
+// SetTable sets the names and the peers. When it returns, the certificates that the host has for the names are served,
+// and removed peers have no access. It does not wait for the network.
 func (m *Manager) SetTable(t *ingress.Table) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 
+	old := m.table
 	m.table = t
-	m.entries = map[string]*entry{}
-	for _, c := range t.Certificates {
-		name := strings.ToLower(c.Name)
-		if m.entries[name] == nil {
-			m.entries[name] = &entry{name: name}
-		}
-		if c.Secret != "" {
-			m.entries[name].secrets = append(m.entries[name].secrets, c.Secret)
+	if t.ACME == old.ACME && slices.Equal(t.Certificates, old.Certificates) && slices.Equal(t.Peers, old.Peers) {
+		return // most tables only change endpoints
+	}
+
+	if t.ACME != old.ACME {
+		m.entries = nil // the waits start again
+		for _, running := range m.tasks {
+			running.cancel()
 		}
 	}
-	m.publish()
+
+	now := time.Now()
+	m.setEntries()
+	m.setPeers(now, t.ACME != old.ACME)
+	m.readHost()
+	m.publish(now)
+	m.wakeFollowers()
+	wake.Signal(m.work)
 }
 
-// Run keeps the certificates current until ctx ends, and then returns nil. It closes the listener.
-func (m *Manager) Run(ctx context.Context, peers net.Listener) error {
-	defer peers.Close()
-	for wake.Wait(ctx, wake.NextTick(2*time.Second)) {
-		m.mu.Lock()
-		m.publish()
-		m.mu.Unlock()
+func (m *Manager) setEntries() {
+	entries := map[string]*entry{}
+	for _, c := range m.table.Certificates {
+		name := strings.ToLower(c.Name)
+		if entries[name] == nil {
+			entries[name] = cmp.Or(m.entries[name], &entry{name: name})
+			entries[name].secrets = nil
+		}
+		if filepath.IsLocal(c.Secret) {
+			entries[name].secrets = append(entries[name].secrets, c.Secret)
+		}
 	}
-	return nil
+	m.entries = entries
+}
+
+// readHost reads the files of the host's owner, and reports whether they have changed.
+func (m *Manager) readHost() bool {
+	secrets, hasHook := m.readSecrets(m.table.Certificates, m.secrets), m.findHook()
+	changed := hasHook != m.hasHook || !maps.Equal(secrets, m.secrets)
+	m.secrets, m.hasHook = secrets, hasHook
+	return changed
 }
 
 // GetCertificate is for tls.Config. It returns nil for an unknown name. A server without Config.Certificates then
@@ -110,11 +175,13 @@ func (m *Manager) Run(ctx context.Context, peers net.Listener) error {
 func (m *Manager) GetCertificate(hello *tls.ClientHelloInfo) (*tls.Certificate, error) {
 	served := *m.served.Load()
 	name := strings.ToLower(hello.ServerName)
-	return cmp.Or(served[name], served[wildcardOf(name)]), nil
-}
 
-// AnswerChallenge answers the request if it belongs to an HTTP-01 challenge of the class, and reports whether it has.
-func (m *Manager) AnswerChallenge(http.ResponseWriter, *http.Request) bool { return false }
+	exact := served[name]
+	if exact != nil && time.Now().Before(exact.Leaf.NotAfter) {
+		return exact, nil
+	}
+	return cmp.Or(served[wildcardOf(name)], exact), nil
+}
 
 // States returns the state of each name of the table, sorted by name.
 func (m *Manager) States() []ingress.CertificateState {
@@ -125,34 +192,3 @@ func (m *Manager) States() []ingress.CertificateState {
 
 // Changes receives after States has changed. It is for one receiver.
 func (m *Manager) Changes() <-chan struct{} { return m.changes }
-
-func (m *Manager) publish() {
-	m.secrets = m.readSecrets(m.table.Certificates, m.secrets)
-
-	served := map[string]*tls.Certificate{}
-	var states []ingress.CertificateState
-	for _, name := range slices.Sorted(maps.Keys(m.entries)) {
-		c, t := m.fromFiles(m.entries[name], time.Now())
-		state := ingress.CertificateState{Name: name, Failure: t.Failure, Remedy: t.Remedy}
-		if c != nil {
-			served[name] = c
-			state.Origin, state.Issuer = ingress.FromFiles, c.Leaf.Issuer.CommonName
-			state.NotBefore, state.NotAfter = c.Leaf.NotBefore, c.Leaf.NotAfter
-		}
-		states = append(states, state)
-	}
-
-	m.served.Store(&served)
-	if !slices.Equal(states, m.states) {
-		m.states = states
-		wake.Signal(m.changes)
-	}
-}
-
-func validAt(c *x509.Certificate, now time.Time) bool {
-	return !now.Before(c.NotBefore) && !now.After(c.NotAfter)
-}
-
-func validity(c *x509.Certificate) string {
-	return fmt.Sprintf("from %s to %s", c.NotBefore.Format(time.RFC3339), c.NotAfter.Format(time.RFC3339))
-}

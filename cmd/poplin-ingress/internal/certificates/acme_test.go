@@ -1,0 +1,119 @@
+package certificates
+
+import (
+	"crypto/x509"
+	"fmt"
+	"io"
+	"log"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/mholt/acmez/v3/acme"
+
+	"github.com/poplin-net/poplin/cmd/internal/ingress"
+)
+
+// refusingServer is an ACME server that answers one path with an error. It knows the requests up to the authorization.
+func refusingServer(t *testing.T, path string, status int, problem, retryAfter string) *httptest.Server {
+	server := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		base := "https://" + r.Host
+		w.Header().Set("Replay-Nonce", "nonce")
+		w.Header().Set("Content-Type", "application/json")
+		w.Header().Set("Location", base+r.URL.Path+"/1")
+
+		switch r.URL.Path {
+		case path:
+			w.Header().Set("Content-Type", "application/problem+json")
+			w.Header().Set("Retry-After", retryAfter)
+			w.WriteHeader(status)
+			fmt.Fprintf(w, `{"type": "urn:ietf:params:acme:error:%s", "detail": "not today"}`, problem)
+		case "/dir":
+			fmt.Fprintf(w, `{"newNonce": "%[1]s/nonce", "newAccount": "%[1]s/account", "newOrder": "%[1]s/order"}`, base)
+		case "/account":
+			w.WriteHeader(http.StatusCreated)
+			io.WriteString(w, `{"status": "valid"}`)
+		case "/order":
+			w.WriteHeader(http.StatusCreated)
+			fmt.Fprintf(w, `{"status": "pending", "identifiers": [{"type": "dns", "value": %q}],
+				"authorizations": ["%[2]s/authorization"], "finalize": "%[2]s/finalize"}`, site, base)
+		case "/authorization":
+			io.WriteString(w, `{"status": "valid"}`)
+		}
+	}))
+	server.Config.ErrorLog = log.New(t.Output(), "", 0)
+	server.StartTLS()
+	t.Cleanup(server.Close)
+	return server
+}
+
+func TestErrorsOfTheServer(t *testing.T) {
+	for name, test := range map[string]struct {
+		path, problem, header string
+		status                int
+		unknownRoot           bool
+
+		words      string
+		outage     bool
+		retryAfter time.Duration
+	}{
+		"limit":              {path: "/order", status: 429, problem: "rateLimited", header: "7200", words: "limits", retryAfter: 2 * time.Hour},
+		"limit without time": {path: "/order", status: 429, problem: "rateLimited", words: "not today", retryAfter: time.Hour},
+		"absurd time":        {path: "/order", status: 429, header: "Fri, 01 Jan 2500 00:00:00 GMT", retryAfter: maxBackoff},
+		"bad name":           {path: "/order", status: 400, problem: "rejectedIdentifier", words: "check the host name"},
+		"bad address":        {path: "/account", status: 400, problem: "invalidContact", words: "invalidContact"},
+		"maintenance":        {path: "/order", status: 503, header: "600", outage: true, retryAfter: 10 * time.Minute},
+		"perhaps issued":     {path: "/finalize", status: 500, problem: "serverInternal", words: "not today"},
+		"wrong URL":          {path: "/dir", status: 404, words: "spec.ingress.acme"},
+		"unknown root":       {unknownRoot: true, words: "unknown authority", outage: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			server := refusingServer(t, test.path, test.status, test.problem, test.header)
+			m, err := Open(Options{StateDir: t.TempDir()})
+			must(t, err)
+			m.roots = x509.NewCertPool()
+			if !test.unknownRoot {
+				m.roots.AddCert(server.Certificate())
+			}
+
+			c, got := m.obtain(t.Context(), site, ingress.ACME{Server: server.URL + "/dir"})
+			text := got.trouble.Failure + " " + got.trouble.Remedy
+			if c != nil || !strings.Contains(text, test.words) || got.outage != test.outage || got.retryAfter != test.retryAfter {
+				t.Errorf("got %+v, want %+v", got, test)
+			}
+		})
+	}
+}
+
+func TestHook(t *testing.T) {
+	c := newClass(t, 1)
+	h := c.hosts[0]
+	h.Manager = c.open(h)
+	program := hook{path: h.hookPath()}
+	challenge := acme.Challenge{Identifier: acme.Identifier{Value: "example.com"}, KeyAuthorization: "token.thumbprint"}
+
+	c.put(h, "dns-hook", "#!/bin/sh\necho \"$# $*\" >>\"$0.log\"\n")
+	must(t, program.Present(t.Context(), challenge))
+	must(t, program.CleanUp(t.Context(), challenge))
+	calls, err := os.ReadFile(h.hookPath() + ".log")
+	must(t, err)
+	want := fmt.Sprintf("3 present %[1]s\n3 cleanup %[1]s\n", "_acme-challenge.example.com. "+challenge.DNS01KeyAuthorization())
+	if string(calls) != want {
+		t.Errorf("the hook was called with %q, want %q", calls, want)
+	}
+
+	c.put(h, "dns-hook", "#!/bin/sh\nseq 100000\necho bad credentials >&2\nexit 3\n")
+	text := fmt.Sprint(program.Present(t.Context(), challenge))
+	if !strings.Contains(text, "exit status 3") || !strings.HasSuffix(text, "bad credentials") || len(text) > maxText {
+		t.Errorf("a failing hook gives %q", text)
+	}
+
+	c.put(h, "dns-hook", "#!/bin/sh\nsleep 1000\n")
+	if err := program.run(t.Context(), "present", challenge, 50*time.Millisecond); !strings.Contains(fmt.Sprint(err), "no result after") {
+		t.Errorf("a hanging hook gives %v", err)
+	}
+}

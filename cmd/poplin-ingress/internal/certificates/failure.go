@@ -1,0 +1,88 @@
+package certificates
+
+import (
+	"strings"
+	"time"
+	"unicode"
+
+	"github.com/poplin-net/poplin/cmd/internal/ingress"
+)
+
+const (
+	// maxBackoff bounds the delay that the ACME server or a peer can ask for. It is Let's Encrypt's longest period.
+	maxBackoff = 7 * 24 * time.Hour
+	// wastedBackoff follows a certificate that was issued but is unusable. Let's Encrypt issues 5 a week for a name.
+	wastedBackoff = 36 * time.Hour
+	// maxText bounds the texts of a failure, in bytes.
+	maxText = 1000
+)
+
+// trouble is the part of an ingress.CertificateState that is meant for people. The zero value is no trouble.
+type trouble struct {
+	Failure string `json:"failure,omitempty"`
+	Remedy  string `json:"remedy,omitempty"`
+}
+
+// and returns both troubles as one.
+func (t trouble) and(other trouble) trouble {
+	switch {
+	case t.Failure == "":
+		return other
+	case other.Failure == "":
+		return t
+	}
+	return trouble{Failure: t.Failure + "; " + other.Failure, Remedy: t.Remedy + "; " + other.Remedy}
+}
+
+// cleaned returns short, printable lines. The texts may come from a server, a hook or a peer.
+func (t trouble) cleaned() trouble {
+	clean := func(s string) string {
+		words := strings.FieldsFunc(s, func(r rune) bool { return r == ' ' || !unicode.IsPrint(r) })
+		s = strings.Join(words, " ")
+		return strings.ToValidUTF8(s[:min(len(s), maxText)], "")
+	}
+	return trouble{Failure: clean(t.Failure), Remedy: clean(t.Remedy)}
+}
+
+// failure is the last of a series of failed orders.
+type failure struct {
+	trouble
+	// ACME has the settings of the order. A change of them ends the back-off.
+	ACME  ingress.ACME `json:"acme"`
+	Count uint16       `json:"count"`
+	At    time.Time    `json:"at"`
+	Retry time.Time    `json:"retry"`
+}
+
+// under returns the failure if it happened under the given settings, and otherwise the zero value. f may be nil.
+func (f *failure) under(acme ingress.ACME) failure {
+	if f == nil || f.ACME != acme {
+		return failure{}
+	}
+	return *f
+}
+
+// next returns the failure that follows f.
+func (f failure) next(acme ingress.ACME, t trouble, backoff func(count uint16) time.Duration) *failure {
+	count := min(f.Count, 1000) + 1
+	now := time.Now().Round(0)
+	return &failure{trouble: t.cleaned(), ACME: acme, Count: count, At: now, Retry: now.Add(backoff(count))}
+}
+
+// orderBackoff allows at most 4 failures in any hour for the whole class; Let's Encrypt allows 5 for each account.
+// It also suspends names that fail for months, so the attempts become rarer after a day.
+func orderBackoff(count uint16) time.Duration {
+	first := [...]time.Duration{time.Minute, 5 * time.Minute, 15 * time.Minute, 45 * time.Minute}
+	switch {
+	case int(count) <= len(first):
+		return first[count-1]
+	case count < 28:
+		return time.Hour
+	}
+	return 6 * time.Hour
+}
+
+// outageBackoff is for attempts that count against no limit, such as those at a server that cannot be reached.
+func outageBackoff(count uint16) time.Duration {
+	return 5 * time.Second << min(count-1, 5)
+}
