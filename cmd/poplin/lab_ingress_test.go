@@ -40,9 +40,8 @@ func routedCommand(ts *testscript.TestScript, _ bool, args []string) {
 		}
 		host, path, want := fields[0], fields[1], fields[2]
 
-		labCommand(ts, false, []string{
-			"exec", "client", "--", "curl", "-sS", "-m", "30", "-H", "Host: " + host, "-w", `\nstatus %{http_code}`, "http://" + args[0] + path,
-		})
+		url := "http://" + args[0] + path
+		ts.Check(ts.Exec("poplin", "lab", "exec", "client", "--", "curl", "-sSm30", "-H", "Host: "+host, "-w", `\nstatus %{http_code}`, url))
 		if got := ts.ReadFile("stdout"); !regexp.MustCompile(`^\w+/` + want + ` |status ` + want + `$`).MatchString(got) {
 			ts.Fatalf("%s%s: got %q, want %s", host, path, got, want)
 		}

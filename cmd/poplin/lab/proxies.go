@@ -83,6 +83,13 @@ func (s *servers) startProxy(e endpoint) (proxy, error) {
 		return proxy{}, errNoProxy
 	}
 
+	// The daemon writes this file a moment after it has mounted the namespace.
+	for end := time.Now().Add(time.Second); time.Now().Before(end); time.Sleep(10 * time.Millisecond) {
+		if _, err := os.Stat(s.host.path(resolvConf(e.namespace()))); err == nil {
+			break
+		}
+	}
+
 	log, err := os.OpenFile(logPath(s.lab.Dir, s.host.Name), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o644)
 	if err != nil {
 		return proxy{}, err
@@ -120,6 +127,8 @@ func (s *servers) startProxy(e endpoint) (proxy, error) {
 	return started, nil
 }
 
+func resolvConf(namespace string) string { return filepath.Join(daemonRun, "pods", namespace, "resolv.conf") }
+
 // enterPod gives a thread in a host the network and the resolv.conf of a pod.
 func enterPod(namespace string) error {
 	netns, err := os.Open("/run/netns/" + namespace)
@@ -137,7 +146,7 @@ func enterPod(namespace string) error {
 	if err := unix.Mount("", "/", "", unix.MS_REC|unix.MS_SLAVE, ""); err != nil {
 		return fmt.Errorf("make mounts slaves: %w", err)
 	}
-	if err := unix.Mount(filepath.Join(daemonRun, "pods", namespace, "resolv.conf"), "/etc/resolv.conf", "", unix.MS_BIND, ""); err != nil {
+	if err := unix.Mount(resolvConf(namespace), "/etc/resolv.conf", "", unix.MS_BIND, ""); err != nil {
 		return fmt.Errorf("resolv.conf of the pod: %w", err)
 	}
 	return nil

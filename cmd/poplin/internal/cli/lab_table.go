@@ -151,8 +151,8 @@ func routeHints(exec string, hosts []lab.HostInfo, config *schema.Config) []stri
 
 			url := "http://" + strings.TrimSuffix(netip.AddrPortFrom(host.Addresses[0], 80).String(), ":80") + cmp.Or(route.Path, "/")
 			return []string{
-				exec + text.Command(" client -- curl -s -H %s %s", "Host: "+route.Host, url),
-				exec + text.Command(" %s -- poplin status routes", host.Name),
+				exec + " client -- " + text.Command("curl -s -H %s %s", "Host: "+route.Host, url),
+				exec + text.Command(" %s", host.Name) + " -- poplin status routes",
 			}
 		}
 	}
