@@ -82,7 +82,7 @@ type Info struct {
 	Unserved []netip.Prefix `json:"unserved,omitempty"`
 	// Leaving says that the host is shutting down. Its endpoints still serve, but are the last choice.
 	Leaving bool `json:"leaving,omitempty"`
-	// Sources are the addresses of the underlay link. A node publishes them if HTTP proxies may see one in place of a client's.
+	// Sources are the addresses with which the node may masquerade its pods. It publishes them only for the source ranges of routes.
 	Sources []netip.Addr `json:"sources,omitempty"`
 
 	Rollout  Verdict  `json:"rollout,omitzero"`

@@ -1,12 +1,14 @@
 package proxies
 
 import (
+	"cmp"
 	"net"
 	"net/netip"
 	"slices"
 
 	"github.com/poplin-net/poplin/cmd/poplin/planner"
 	"github.com/poplin-net/poplin/reconciler/compile"
+	"github.com/poplin-net/poplin/reconciler/view"
 	"github.com/poplin-net/poplin/schema"
 )
 
@@ -17,8 +19,8 @@ func testsClients(c *schema.Config, class *schema.IngressClass) bool {
 	})
 }
 
-// hiddenAddresses returns the addresses that a connection can get when a node masquerades it. The kernel takes one of the
-// link by which the connection leaves: a tunnel, a bridge or the underlay.
+// hiddenAddresses returns the addresses that a connection can get when a node masquerades it: that of its tunnel
+// or bridge on the way to a pod, and one of the host on the way to another node.
 func (r round) hiddenAddresses() []netip.Addr {
 	c, v := r.config(), r.result.View
 	out := slices.Clone(r.in.Underlay.Addresses)
@@ -46,30 +48,31 @@ func (r round) hiddenAddresses() []netip.Addr {
 	return slices.Compact(out)
 }
 
-// Sources returns record.Info.Sources: the addresses of the underlay link, if proxies may see them in place of a client's.
-// Without a tunnel, the kernel may prefer any of them to the address of the Node.
+// Sources returns record.Info.Sources, if a proxy tests the addresses of clients. A pod that connects to another node's
+// port gets any address of its host, not only that of the Node. Those that match the underlay come first.
 func Sources(in planner.Inputs) []netip.Addr {
-	cluster := in.Revision.Config.Cluster
-	overlay := cluster.Overlay
-	isDirect := overlay.DirectRouting || overlay.Backend == schema.BackendHostGW || overlay.Backend == schema.BackendNone
-	if len(cluster.Ingress.Classes) == 0 || !isDirect {
+	c := in.Revision.Config
+	if !slices.ContainsFunc(c.Cluster.Ingress.Classes, func(class schema.IngressClass) bool { return testsClients(c, &class) }) {
 		return nil
 	}
 
-	// A link that cannot be read is gone, and sends nothing.
-	link, err := net.InterfaceByName(in.Underlay.Link)
-	if err != nil {
-		return nil
-	}
-	addresses, _ := link.Addrs()
+	addresses, _ := net.InterfaceAddrs() // after an error, the next round tries again
 
 	var out []netip.Addr
 	for _, address := range addresses {
-		if network, ok := address.(*net.IPNet); ok {
-			if a, _ := netip.AddrFromSlice(network.IP); a.Unmap().IsGlobalUnicast() {
-				out = append(out, a.Unmap())
-			}
+		network, isIP := address.(*net.IPNet)
+		if !isIP {
+			continue
+		}
+
+		a, _ := netip.AddrFromSlice(network.IP)
+		if a = a.Unmap(); a.IsGlobalUnicast() && !view.Owns(c.Cluster.PodCIDRs, a) && !view.Owns(c.Cluster.ServiceCIDRs, a) {
+			out = append(out, a)
 		}
 	}
+
+	slices.SortFunc(out, func(a, b netip.Addr) int {
+		return cmp.Or(compile.CompareTrueFirst(view.Owns(in.Underlay.OnLink, a), view.Owns(in.Underlay.OnLink, b)), a.Compare(b))
+	})
 	return out
 }
