@@ -149,6 +149,9 @@ func literalPrefix(pattern string, restricts bool) string {
 	literal, _ := unescapePath(pattern[:end])
 	rest := pattern[end:]
 	endsSegment := rest == "$" || strings.HasPrefix(rest, "(/|$)") || strings.HasPrefix(rest, "($|/)") || rest == "(/.*)?" || rest == "(/.*)"
+	if restricts && literal != "" && len(rest) > 1 && strings.ContainsAny(rest[:1], "?*{") {
+		literal = literal[:len(literal)-1] // optional, and it may be a slash
+	}
 
 	if parent := cleanPath(literal[:strings.LastIndexByte(literal, '/')+1]); !endsSegment && (restricts || parent != "/") {
 		return parent

@@ -4,6 +4,13 @@ import (
 	"bytes"
 	"cmp"
 	"fmt"
+	"math/rand/v2"
+	"reflect"
+	"slices"
+	"strings"
+	"testing"
+
+	gocmp "github.com/google/go-cmp/cmp"
 
 	"github.com/poplin-net/poplin/schema"
 )
@@ -48,4 +55,219 @@ func routeEffect(r *schema.Route) string {
 	}
 
 	return text
+}
+
+// routedTree returns a tree with a class, its proxy and the Service web.
+func routedTree() map[string]string {
+	return map[string]string{
+		"cluster.yaml": strings.Replace(base, "overlay:", "ingress: {classes: [{name: poplin, default: true}]}, overlay:", 1),
+		"web.yaml": `--- {apiVersion: v1, kind: Pod, metadata: {name: proxy, labels: {poplin/ingress-class: poplin}}, spec: {nodeName: a}}
+--- {apiVersion: v1, kind: Service, metadata: {name: web}, spec: {selector: {poplin/ingress-class: poplin}, ports: [{port: 80}]}}
+`,
+	}
+}
+
+// site is an Ingress with one route.
+type site struct{ name, annotations, host, path, service, spec string }
+
+func (s site) String() string {
+	return fmt.Sprintf(`--- {apiVersion: networking.k8s.io/v1, kind: Ingress, metadata: {name: %s, annotations: {%s}}, spec: {%s
+  rules: [{host: %s, http: {paths: [{path: '%s', pathType: ImplementationSpecific, backend: {service: {name: %s, port: {number: 80}}}}]}}]}}
+`, cmp.Or(s.name, "site"), s.annotations, s.spec, cmp.Or(s.host, "a.test"), cmp.Or(s.path, "/"), cmp.Or(s.service, "web"))
+}
+
+// onlyRoute parses a site, and returns its route and the warnings.
+func onlyRoute(t *testing.T, s site) (*schema.Route, schema.Diagnostics) {
+	t.Helper()
+	tree := routedTree()
+	tree["site.yaml"] = s.String()
+
+	config, diagnostics := newParser(t).Parse(filesOf(tree))
+	if config == nil || len(config.Routes) != 1 {
+		t.Fatalf("%s: want one route: %v", s, diagnostics)
+	}
+	return config.Routes[0], diagnostics
+}
+
+const nginx = "nginx.ingress.kubernetes.io/"
+
+func TestAnnotationsThatRefuse(t *testing.T) {
+	for want, annotations := range map[string][]string{
+		"a login": {
+			nginx + "auth-url: x", nginx + "auth-secret: x", nginx + `enable-global-auth: "true"`, nginx + "auth-type: null",
+			"nginx.org/basic-auth-secret: x", "nginx.com/jwt-key: x", "haproxy-ingress.github.io/oauth: x", "example.com/forward-auth: x",
+			"alb.ingress.kubernetes.io/auth-type: oidc", "ingress.kubernetes.io/auth-type: basic", "auth: basic",
+		},
+		"client certificates": {nginx + "auth-tls-secret: x", "haproxy.org/client-ca: x", "traefik.ingress.kubernetes.io/router.tls.options: x"},
+		"another proxy": {
+			nginx + "configuration-snippet: deny all;", nginx + "server-snippet: x", "konghq.com/plugins: x",
+			"traefik.ingress.kubernetes.io/router.middlewares: x",
+		},
+		"a firewall or a rate limit": {
+			nginx + `limit-rps: "5"`, nginx + `enable-modsecurity: "true"`, "alb.ingress.kubernetes.io/wafv2-acl-arn: x",
+		},
+		"selects the network": {"traefik.ingress.kubernetes.io/router.entrypoints: lan", "alb.ingress.kubernetes.io/scheme: internal"},
+		"seems to restrict": {
+			nginx + "whitelist-source-ranges: 10.0.0.0/8", "nginx.ingres.kubernetes.io/whitelist-source-range: 10.0.0.0/8",
+			"whitelist-source-range: 10.0.0.0/8", "alb.ingress.kubernetes.io/inbound-cidrs: 10.0.0.0/8", "poplin.io/source-ranges: 10.0.0.0/8",
+			"poplin/source-range: 10.0.0.0/8", nginx + "limit-whitelist: 10.0.0.0/8",
+		},
+		"has no range": {`poplin/source-ranges: ""`, `poplin/source-ranges: " , "`, nginx + "allowlist-source-range: null"},
+		"is not a range": {
+			`poplin/source-ranges: "10.0.0.0/8, 10.0.0.256"`, nginx + "denylist-source-range: all", "haproxy.org/allow-list: patterns/ips",
+		},
+		"differs from another": {"poplin/source-ranges: 10.0.0.0/8, haproxy.org/whitelist: 192.0.2.0/24"},
+		"forbids plain HTTP":   {`kubernetes.io/ingress.allow-http: "false"`, `traefik.ingress.kubernetes.io/router.tls: "true"`},
+		"paths on unchanged":   {nginx + "rewrite-target: /x", nginx + `use-regex: "true"`, `konghq.com/strip-path: "true"`},
+		"is unknown": {
+			nginx + "satisfy: any", nginx + `ssl-passthrough: "true"`, nginx + "permanent-redirect: x", "ingress.pomerium.io/policy: x",
+			"networking.gke.io/v1beta1.FrontendConfig: x", "zalando.org/skipper-filter: x", "example.com/firewall: x",
+		},
+		"the body size":        {nginx + "proxy-body-size: lots", nginx + `proxy-body-size: "-1"`},
+		"the backend protocol": {nginx + "backend-protocol: FCGI"},
+		`must be "true" or`:    {nginx + "ssl-redirect: never"},
+	} {
+		for _, annotation := range annotations {
+			route, diagnostics := onlyRoute(t, site{annotations: annotation})
+			saysSo := func(d schema.Diagnostic) bool {
+				return strings.Contains(d.Message, " is not served: ") && d.File == "site.yaml"
+			}
+			if !strings.Contains(route.Refusal, want) || !slices.ContainsFunc(diagnostics, saysSo) {
+				t.Errorf("%s: refusal %q, want %q; %v", annotation, route.Refusal, want, diagnostics)
+			}
+		}
+	}
+}
+
+func TestAnnotationsThatAreServed(t *testing.T) {
+	for annotation, c := range map[string]struct{ effect, warning string }{
+		"cert-manager.io/private-key-size: x":                   {},
+		"external-dns.alpha.kubernetes.io/internal-hostname: x": {},
+		"gethomepage.dev/widget.password: x":                    {},
+		"meta.helm.sh/release-name: x":                          {},
+		"example.com/author: x":                                 {},
+		"description: x":                                        {},
+		`kubernetes.io/tls-acme: "true"`:                        {},
+		nginx + "proxy-buffer-size: 8k":                         {},
+		nginx + `use-regex: "false"`:                            {},
+		nginx + `proxy-body-size: "0"`:                          {},
+
+		nginx + `proxy-read-timeout: "3600"`: {warning: "has no effect"},
+		nginx + "affinity: cookie":           {warning: "has no effect"},
+		nginx + `enable-cors: "true"`:        {warning: "has no effect"},
+
+		"poplin/source-ranges: 10.0.0.1/8":                              {" allow [10.0.0.0/8]", "has host bits"},
+		`haproxy.org/allow-list: "2001:db8::1,"`:                        {effect: " allow [2001:db8::1/128]"},
+		"haproxy.org/deny-list: 10.0.0.0/8":                             {effect: " deny [10.0.0.0/8]"},
+		"traefik.ingress.kubernetes.io/whitelist-source-range: 1.2.3.4": {effect: " allow [1.2.3.4/32]"},
+		"nginx.org/client-max-body-size: 1g":                            {effect: " body 1073741824"},
+		nginx + `force-ssl-redirect: "true"`:                            {effect: " redirect"},
+	} {
+		route, diagnostics := onlyRoute(t, site{annotations: annotation})
+		if got, want := routeEffect(route), "http default/web:80"+c.effect; got != want {
+			t.Errorf("%s: %q, want %q", annotation, got, want)
+		}
+		if (len(diagnostics) > 0) != (c.warning != "") || !strings.Contains(fmt.Sprint(diagnostics), c.warning) {
+			t.Errorf("%s: %v, want the warning %q", annotation, diagnostics, c.warning)
+		}
+	}
+
+	route, _ := onlyRoute(t, site{annotations: `kubernetes.io/ingress.allow-http: "false"`, spec: "tls: [{secretName: a}],"})
+	if route.Refusal != "" || !route.Redirect {
+		t.Errorf("allow-http with a redirect: %+v", route)
+	}
+}
+
+// A refused pattern with a restriction must take all the requests that it matches.
+func TestRestrictedPatternsAreBlocked(t *testing.T) {
+	for pattern, want := range map[string]string{
+		"/admin(/|$)(.*)": "/admin", "^/admin/.*": "/admin", "/admin/*": "/admin", "/admin$": "/admin", "/admin(/.*)?": "/admin",
+		"/api/v[12]/users": "/api", "/a/b/(x|y)": "/a/b", "/a/b/?": "/a/b", "/a/b/?c": "/a", "/a/b/*c": "/a", "/v1.0/admin/*": "/",
+		"/admin.*": "/", "/a/b|/c": "/", "/(a|b)": "/", `.*\.php`: "/", "(?i)/admin": "/",
+	} {
+		route, _ := onlyRoute(t, site{path: pattern, annotations: "poplin/source-ranges: 10.0.0.0/8"})
+		if route.Refusal == "" || route.Match != schema.MatchPrefix || route.Path != want {
+			t.Errorf("%s: %+v, want a refusal of %s", pattern, route, want)
+		}
+	}
+}
+
+// TestRoutesAfterUpdates compares a parser that follows random changes with a new one.
+func TestRoutesAfterUpdates(t *testing.T) {
+	g := generator{rand.New(rand.NewPCG(1, 2))}
+	tree, p := routedTree(), newParser(t)
+	before := &schema.Config{}
+
+	for step := range 250 {
+		g.changeRoutes(tree)
+		got, gotDiagnostics := p.Parse(filesOf(tree))
+		want, wantDiagnostics := newParser(t).Parse(filesOf(tree))
+
+		if got == nil || !slices.Equal(wantDiagnostics, gotDiagnostics) || !reflect.DeepEqual(want, got) {
+			diff := gocmp.Diff(wantDiagnostics, gotDiagnostics) + gocmp.Diff(want, got, compareNetip)
+			t.Fatalf("step %d: %v (-fresh +updated):\n%s", step, gotDiagnostics, diff)
+		}
+
+		isSame := reflect.DeepEqual(before.Routes, got.Routes)
+		if got.Cluster == before.Cluster && (isSame && len(got.Routes) > 0 && &before.Routes[0] != &got.Routes[0] ||
+			!keeps(before.Certificates, got.Certificates) || !keeps(before.Ingresses, got.Ingresses)) {
+			t.Fatalf("step %d: an unchanged list is another slice", step)
+		}
+		before = got
+	}
+}
+
+func (g generator) changeRoutes(tree map[string]string) {
+	i := g.IntN(6)
+	name := fmt.Sprint("s", i)
+
+	switch g.IntN(12) {
+	case 0:
+		tree["cluster.yaml"] = g.one(routedTree()["cluster.yaml"], routedTree()["cluster.yaml"], routedTree()["cluster.yaml"], base)
+		tree["cluster.yaml"] = strings.Replace(tree["cluster.yaml"], "overlay:", g.one("", "networkPolicy: enforce, ")+"overlay:", 1)
+	case 1:
+		delete(tree, g.one("site-", "service-", "proxy-")+name+".yaml")
+	case 2, 3:
+		tree["service-"+name+".yaml"] = fmt.Sprintf("{apiVersion: v1, kind: Service, metadata: {name: %s}, spec: {ports: [{port: %s}]}}",
+			name, g.one("80", "81"))
+	case 4:
+		tree["proxy-"+name+".yaml"] = fmt.Sprintf("{apiVersion: v1, kind: Pod, metadata: {name: %s, labels: {poplin/ingress-class: %s}}, "+
+			"spec: {nodeName: %[1]s}}", name, g.one("poplin", "other"))
+	default:
+		tree["site-"+name+".yaml"] = site{
+			name: g.one(name, name, "s0"), host: g.one("a.test", "b.test"), path: g.one("/", "/a", "/a/*"), service: g.one("web", "s1", "s2"),
+			annotations: g.one("", "", "poplin/source-ranges: 10.0.0.0/8", nginx+"auth-url: x"),
+			spec:        g.one("", "", "tls: [{secretName: "+name+"}],", "ingressClassName: other,", "unknown: 1,"),
+		}.String()
+	}
+}
+
+func TestWinnerDoesNotDependOnFiles(t *testing.T) {
+	for _, order := range [][]string{{"a", "b"}, {"b", "a"}} {
+		tree := routedTree()
+		tree["1.yaml"] = site{name: order[0]}.String()
+		tree["2.yaml"] = site{name: order[1]}.String()
+
+		if config, _ := newParser(t).Parse(filesOf(tree)); len(config.Routes) != 1 || config.Routes[0].Document.Name != "a" {
+			t.Errorf("files %v: %s", order, routesText(config))
+		}
+	}
+}
+
+// BenchmarkRoutes changes one of 1,000 Ingresses.
+func BenchmarkRoutes(b *testing.B) {
+	tree := routedTree()
+	for i := range 1000 {
+		name := fmt.Sprint("s", i)
+		tree[name+".yaml"] = site{name: name, host: name + ".test", spec: "tls: [{secretName: a}],"}.String()
+	}
+
+	files := slices.SortedFunc(slices.Values(filesOf(tree)), func(a, b schema.File) int { return cmp.Compare(a.Path, b.Path) })
+	p := newParser(b)
+	p.Parse(files)
+
+	for i := 0; b.Loop(); i++ {
+		files[1].Content = []byte(site{name: "s0", path: fmt.Sprint("/", i)}.String())
+		p.Parse(files)
+	}
 }
