@@ -29,6 +29,8 @@ type Config struct {
 	// Policies and Namespaces are sorted by namespace and name. They are empty unless Cluster.NetworkPolicy is active.
 	Policies   []*NetworkPolicy
 	Namespaces []*Namespace
+	// Ingresses are sorted by namespace and name, and include those of other classes. They are empty without Cluster.Ingress.Classes.
+	Ingresses []*Ingress
 	// Routes are the HTTP routes of the Cluster's ingress classes, sorted by class, host, path and match. No two agree in all four.
 	Routes []*Route
 	// Certificates are those that the routes need, sorted by class and name, without duplicates.

@@ -54,6 +54,15 @@ const (
 	ChallengeNone Challenge = "none" // the class orders no certificates
 )
 
+// Ingress is an Ingress document as it is written, for the comparison of revisions. Config.Routes has what is served.
+type Ingress struct {
+	Meta
+	Class string // "": the default class
+	// Routes and Certificates have no Class.
+	Routes       []Route
+	Certificates []RouteCertificate
+}
+
 // Route sends the HTTP requests for a host and a path to a Service. It does not depend on the kind of its document.
 type Route struct {
 	Kind     string // of the document
@@ -143,4 +152,9 @@ type RouteCertificate struct {
 	// Secret names a directory on each host that may have the certificate's files, or is "".
 	Secret string
 	Place  Place
+}
+
+// Compare orders certificates by class and name.
+func (c RouteCertificate) Compare(o RouteCertificate) int {
+	return cmp.Or(cmp.Compare(c.Class, o.Class), cmp.Compare(c.Name, o.Name))
 }

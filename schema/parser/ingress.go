@@ -30,6 +30,8 @@ func mistakenIngress(apiVersion, name string) (documentKind, bool) {
 
 // ingressDraft is an Ingress before it is compared with the Cluster, the Services and the other Ingresses.
 type ingressDraft struct {
+	written *schema.Ingress
+
 	class    string // "": the default class
 	classAt  pointer
 	hasRules bool
@@ -157,6 +159,20 @@ func (c *conversion) ingress(spec *node) *ingressDraft {
 	}
 
 	c.finishRoutes(out)
+	out.written = out.asWritten(c.meta)
+	return out
+}
+
+func (d *ingressDraft) asWritten(meta schema.Meta) *schema.Ingress {
+	out := &schema.Ingress{Meta: meta, Class: d.class}
+	for _, route := range d.routes {
+		out.Routes = append(out.Routes, route.Route)
+	}
+	for _, name := range slices.Sorted(maps.Keys(d.certificates)) {
+		draft := d.certificates[name]
+		out.Certificates = append(out.Certificates, schema.RouteCertificate{Name: name, Secret: draft.secret, Place: draft.place})
+	}
+
 	return out
 }
 

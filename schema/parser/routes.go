@@ -6,7 +6,6 @@ import (
 	"maps"
 	"reflect"
 	"slices"
-	"strings"
 
 	"github.com/poplin-net/poplin/schema"
 )
@@ -42,6 +41,7 @@ func (c *checker) routeRules() {
 		others := c.diagnostics
 		c.diagnostics = nil
 
+		c.listIngresses()
 		served := c.servedIngresses()
 		certificates := c.certificatesOf(served)
 		c.config.Routes = keepUnchanged(c.config.Routes, c.winners(c.candidates(served, certificates)))
@@ -54,6 +54,20 @@ func (c *checker) routeRules() {
 	}
 
 	c.diagnostics = append(c.diagnostics, c.routeWarnings...)
+}
+
+// listIngresses sets the Ingresses of the Config, with the first document of each name.
+func (c *checker) listIngresses() {
+	var list []*schema.Ingress
+	for i, doc := range c.ingresses {
+		if i == 0 || !doc.sameObject(c.ingresses[i-1]) {
+			list = append(list, doc.ingress.written)
+		}
+	}
+
+	if !slices.Equal(c.config.Ingresses, list) {
+		c.config.Ingresses = list
+	}
 }
 
 // classOf returns the name of the class that an Ingress asks for, or "".
@@ -96,10 +110,6 @@ func (c *checker) servedIngresses() []*document {
 	return served
 }
 
-func compareCertificates(a, b schema.RouteCertificate) int {
-	return cmp.Or(strings.Compare(a.Class, b.Class), strings.Compare(a.Name, b.Name))
-}
-
 // certificatesOf returns the certificates of some Ingresses. For each name, the first secretName counts.
 func (c *checker) certificatesOf(served []*document) []schema.RouteCertificate {
 	type key struct{ class, name string }
@@ -129,7 +139,7 @@ func (c *checker) certificatesOf(served []*document) []schema.RouteCertificate {
 		}
 	}
 
-	return slices.SortedFunc(maps.Values(found), compareCertificates)
+	return slices.SortedFunc(maps.Values(found), schema.RouteCertificate.Compare)
 }
 
 // candidate is a route that may lose against another one for the same requests.
@@ -162,7 +172,7 @@ func (c *checker) candidates(served []*document, certificates []schema.RouteCert
 
 			// One Ingress with tls is enough for a host that several share.
 			name := schema.RouteCertificate{Class: route.Class, Name: route.Host}
-			if _, found := slices.BinarySearchFunc(certificates, name, compareCertificates); found {
+			if _, found := slices.BinarySearchFunc(certificates, name, schema.RouteCertificate.Compare); found {
 				route.TLS = true
 				route.Redirect = doc.ingress.options.redirects(true)
 			}

@@ -174,6 +174,9 @@ func countRemoved(before, after *schema.Config) (removed, total int) {
 		removed += len(removedNames(before.Policies, after.Policies, func(p *schema.NetworkPolicy) schema.Name { return p.Meta.Name })) +
 			len(removedNames(before.Namespaces, after.Namespaces, func(n *schema.Namespace) schema.Name { return n.Meta.Name }))
 	}
+	if len(after.Cluster.Ingress.Classes) > 0 { // nor does removing the last class
+		removed += len(removedNames(before.Ingresses, after.Ingresses, func(i *schema.Ingress) schema.Name { return i.Meta.Name }))
+	}
 	documents := map[schema.Name]bool{}
 	for _, name := range removedNames(before.Slices, after.Slices, sliceName) {
 		if document := documentName(name); !hasSlice(after.Slices, document) {

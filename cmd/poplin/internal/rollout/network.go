@@ -47,7 +47,7 @@ func SameNetwork(a, b *schema.Config) bool {
 }
 
 // Digest returns the network digest of a revision. It covers the parsed Cluster, Node and Subnet
-// documents, without their metadata, drain, and the settings that only guard changes. It also covers
+// documents, without their metadata, drain, spec.ingress, and the settings that only guard changes. It also covers
 // poplin/force, so that the verdicts on a change do not apply to the commit that forces it.
 func Digest(c *schema.Config) string { return digest(c, c.Cluster.Rollout.Force) }
 
@@ -57,6 +57,7 @@ func digest(c *schema.Config, force string) string {
 	cluster := *c.Cluster
 	cluster.Meta = schema.Meta{}
 	cluster.Rollout = schema.Rollout{Force: force}
+	cluster.Ingress = schema.IngressSettings{}
 	cluster.AllowRemoval = 0
 	cluster.RemovalLimit.Count, cluster.RemovalLimit.Percent = 0, 0
 	writeFields(h, "Cluster", reflect.ValueOf(cluster))

@@ -68,6 +68,7 @@ func TestNeeded(t *testing.T) {
 		"labels":             {after: edit("{name: a}", "{name: a, labels: {zone: x}}")},
 		"guards":             {after: edit("rollout: {}", `rollout: {protect: ["git:22"]}, removalLimit: 7`)},
 		"a default, spelled": {after: edit("rollout", "overlay: {backend: vxlan}, rollout")},
+		"ingress":            {after: edit("rollout", "ingress: {classes: [{name: poplin}]}, rollout")},
 		"moved":              {after: "\n\n" + documents},
 		"workload":           {after: without(documents, "kind: Pod")},
 	} {

@@ -1,0 +1,62 @@
+package revision
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+)
+
+const ingressOn = "ingress: {classes: [{name: poplin, default: true}]}, "
+
+// ingressFiles is a tree with further settings of the Cluster, and count Ingresses whose Service is missing.
+func ingressFiles(settings string, count int) map[string]string {
+	out := files(1)
+	out["cluster.yaml"] = strings.Replace(out["cluster.yaml"], "spec: {", "spec: {"+settings, 1)
+
+	for i := range count {
+		out["routes.yaml"] += fmt.Sprintf(`--- {apiVersion: networking.k8s.io/v1, kind: Ingress, metadata: {name: s%d},
+  spec: {rules: [{host: s%[1]d.test}], defaultBackend: {service: {name: missing, port: {number: 80}}}}}
+`, i)
+	}
+
+	return out
+}
+
+func TestRemovalLimitCountsIngresses(t *testing.T) {
+	s := newFixture(t)
+	s.push("a", ingressFiles(ingressOn, 8))
+	s.push("b", ingressFiles(ingressOn, 0))
+
+	s.wantRevisions("a", "", "b")
+	if held := s.follower.State().Held; held == nil || !strings.Contains(held.Reason, "removes 8 of 9 documents") {
+		t.Errorf("held back: %+v", held)
+	}
+
+	s.push("c", ingressFiles("", 8))
+	s.wantRevisions("c", "", "")
+}
+
+func TestSavedCopyHasItsRoutes(t *testing.T) {
+	s := newFixture(t)
+	s.push("a", ingressFiles(ingressOn, 2))
+	s.push("b", map[string]string{"cluster.yaml": "{"})
+	s.restart()
+
+	if current := s.follower.State().Current; current.ID != "a" || len(current.Config.Routes) != 3 {
+		t.Errorf("revision %s has %d routes, want those of two hosts and the default", current.ID, len(current.Config.Routes))
+	}
+}
+
+func TestHistoryNamesIngresses(t *testing.T) {
+	s := newFixture(t)
+	s.push("a", ingressFiles(ingressOn, 2))
+
+	tree := ingressFiles(ingressOn, 3)
+	tree["routes.yaml"] = "\n\n" + strings.Replace(tree["routes.yaml"], "s1.test", "other.test", 1)
+	s.push("b", tree)
+
+	const want = "[{Ingress added 1 [default/s2]} {Ingress changed 1 [default/s1]}]"
+	if got := fmt.Sprint(s.follower.History()[0].Changes); got != want {
+		t.Errorf("got %s, want %s", got, want)
+	}
+}
