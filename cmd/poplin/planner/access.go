@@ -66,9 +66,12 @@ func (c *comparison) compareUnreadPolicies(before, after *schema.Config) {
 	}
 }
 
-// changedDocuments is changes.Between. Policies that only one of the revisions reads are neither added nor removed.
+// changedDocuments is changes.Between. Documents that only one of the revisions reads are neither added nor removed.
 func changedDocuments(before, after *schema.Config) []changes.Kind {
 	kinds := changes.Between(before, after)
+	if (len(before.Cluster.Ingress.Classes) == 0) != (len(after.Cluster.Ingress.Classes) == 0) {
+		kinds = slices.DeleteFunc(kinds, func(k changes.Kind) bool { return k.Kind == "Ingress" })
+	}
 	if before.Cluster.NetworkPolicy.Active() == after.Cluster.NetworkPolicy.Active() {
 		return kinds
 	}

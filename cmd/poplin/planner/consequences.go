@@ -91,6 +91,7 @@ func (c *comparison) compare(before, after *schema.Config) []Consequence {
 	c.emptied = map[schema.Name]bool{}
 
 	c.compareAccess(before, after)
+	c.compareRoutes(before, after)
 	c.compareFrontends()
 	c.compareServices(before, after)
 	c.compareHostPorts(before, after)
@@ -123,7 +124,7 @@ func (c *comparison) addNames(i importance, format string, names []string) {
 func (c *comparison) addDocuments(kinds []changes.Kind) {
 	add := func(kind string, removal importance) {
 		if i := slices.IndexFunc(kinds, func(k changes.Kind) bool { return k.Kind == kind }); i >= 0 {
-			plural := either(kind == "NetworkPolicy", "NetworkPolicies", kind+"s")
+			plural := either(kind == "NetworkPolicy", "NetworkPolicies", kind+either(kind == "Ingress", "es", "s"))
 			c.addNames(removal, plural+": %d removed", kinds[i].Removed)
 			c.addNames(other, plural+": %d added", kinds[i].Added)
 			c.addNames(other, plural+": %d changed", kinds[i].Changed)
@@ -136,6 +137,7 @@ func (c *comparison) addDocuments(kinds []changes.Kind) {
 	add("EndpointSlice", degraded)
 	add("NetworkPolicy", topology)
 	add("Namespace", other)
+	add("Ingress", other) // compareRoutes has the effects
 }
 
 // compareEndpoints finds services whose number of endpoints changes. It returns

@@ -22,9 +22,9 @@ type setting struct {
 func (c *comparison) compareCluster(oldConfig, newConfig *schema.Config) {
 	before, after := oldConfig.Cluster, newConfig.Cluster
 	found := len(c.found)
-	old := settingsOf(before)
+	old := append(settingsOf(before), ingressSettings(&before.Ingress, &after.Ingress)...)
 
-	for i, s := range settingsOf(after) {
+	for i, s := range append(settingsOf(after), ingressSettings(&after.Ingress, &before.Ingress)...) {
 		if s.value == old[i].value || followsBackend(s.name, before.Overlay, after.Overlay) {
 			continue
 		}

@@ -1,0 +1,137 @@
+package planner
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/poplin-net/poplin/reconciler/view"
+	"github.com/poplin-net/poplin/schema"
+)
+
+// ingressSettings lists the settings in spec.ingress. Of the classes, it has those that another revision has too, by name.
+func ingressSettings(s, another *schema.IngressSettings) []setting {
+	var names []string
+	defaultClass := unset
+	for _, class := range s.Classes {
+		names = append(names, class.Name)
+		if class.Default {
+			defaultClass = class.Name
+		}
+	}
+	slices.Sort(names)
+
+	out := []setting{
+		{"ingress.classes", cmp.Or(strings.Join(names, ", "), unset), topology, either(len(names) > 0,
+			"the Ingresses of these classes are served; nodes of release 0.2.0 or older reject this field", "no Ingress is served")},
+		{"ingress.classes.default", defaultClass, topology, either(defaultClass != unset,
+			"this class serves the Ingresses that name none", "Ingresses that name no class are not served")},
+		{"ingress.acme.server", cmp.Or(s.ACMEServer, unset), topology, either(s.ACMEServer != "",
+			"proxies order certificates from this server", "certificates are neither ordered nor renewed")},
+		{"ingress.acme.email", cmp.Or(s.ACMEEmail, unset), other, either(s.ACMEEmail != "",
+			"the certificate authority gets this contact address", "the certificate authority gets no contact address")},
+	}
+
+	for _, name := range names {
+		if another.Class(name) != nil {
+			out = append(out, classSettings(s.Class(name))...)
+		}
+	}
+	return out
+}
+
+func classSettings(class *schema.IngressClass) []setting {
+	prefix := "ingress.classes[" + class.Name + "]."
+	challenges := map[schema.Challenge]string{
+		schema.ChallengeHTTP: "the ACME server must reach port 80 of the proxies",
+		schema.ChallengeDNS:  "the hosts of the proxies need the DNS hook",
+		schema.ChallengeNone: "certificates of this class are neither ordered nor renewed",
+	}
+
+	return []setting{
+		{prefix + "challenge", string(class.Challenge), topology, challenges[class.Challenge]},
+		{prefix + "trustedProxies", listText(class.TrustedProxies), topology, either(len(class.TrustedProxies) > 0,
+			"these clients may name another client's address, also for source ranges", "no client's X-Forwarded-* headers are believed")},
+		{prefix + "accessLog", fmt.Sprint(class.AccessLog), other, either(class.AccessLog,
+			"proxies log each request with the client's address", "proxies log no requests")},
+	}
+}
+
+// compareProxies finds the nodes that gain or lose the proxy of a class.
+func (c *comparison) compareProxies(before, after *schema.Config) {
+	was, now := proxyNodes(before), proxyNodes(after)
+	notIn := func(list, others []string) []string {
+		return slices.DeleteFunc(slices.Clone(list), func(node string) bool { return slices.Contains(others, node) })
+	}
+
+	for _, class := range after.Cluster.Ingress.Classes {
+		name := class.Name
+		if lost := notIn(was[name], now[name]); len(lost) > 0 {
+			c.add(outage, "the routes of the class %s are no longer served on %s", name, view.JoinNames(lost))
+		}
+		if gained := notIn(now[name], was[name]); len(gained) > 0 {
+			c.add(topology, "the routes of the class %s are now served on %s", name, view.JoinNames(gained))
+		}
+
+		if len(now[name]) == 0 && before.Cluster.Ingress.Class(name) == nil {
+			c.add(topology, "the class %s has no proxy, so its routes are not served", name)
+		}
+	}
+}
+
+// proxyNodes returns the nodes with a proxy, by class.
+func proxyNodes(c *schema.Config) map[string][]string {
+	if len(c.Cluster.Ingress.Classes) == 0 {
+		return nil
+	}
+
+	out := map[string][]string{}
+	for _, pod := range c.Pods {
+		if class := c.Cluster.Ingress.ClassOf(pod); class != nil {
+			out[class.Name] = append(out[class.Name], pod.NodeName)
+		}
+	}
+	return out
+}
+
+// compareCertificates finds the names that get a certificate, get it in another way, or no longer need one.
+func (c *comparison) compareCertificates(before, after *schema.Config) {
+	for _, now := range after.Certificates {
+		source := certificateSource(after, now)
+
+		switch i, found := slices.BinarySearchFunc(before.Certificates, now, schema.RouteCertificate.Compare); {
+		case found && certificateSource(before, before.Certificates[i]) == source:
+		case source == "":
+			c.add(degraded, "%s (class %s) gets no certificate: none is ordered, and it has no secretName", now.Name, now.Class)
+		case found:
+			c.add(topology, "the certificate for %s (class %s) is now %s", now.Name, now.Class, source)
+		default:
+			c.add(other, "a certificate for %s (class %s) is %s", now.Name, now.Class, source)
+		}
+	}
+
+	for _, was := range before.Certificates {
+		if _, found := slices.BinarySearchFunc(after.Certificates, was, schema.RouteCertificate.Compare); !found {
+			c.add(other, "the certificate for %s (class %s) is no longer used", was.Name, was.Class)
+		}
+	}
+}
+
+// certificateSource says where a certificate comes from, or returns "".
+func certificateSource(c *schema.Config, certificate schema.RouteCertificate) string {
+	settings := &c.Cluster.Ingress
+
+	var sources []string
+	if certificate.Secret != "" {
+		sources = append(sources, "read from each host's directory "+certificate.Secret)
+	}
+	if challenge := settings.Class(certificate.Class).Challenge; settings.ACMEServer != "" && challenge != schema.ChallengeNone {
+		if strings.HasPrefix(certificate.Name, "*.") {
+			challenge = schema.ChallengeDNS
+		}
+		sources = append(sources, "ordered with "+string(challenge))
+	}
+
+	return strings.Join(sources, ", or else ")
+}

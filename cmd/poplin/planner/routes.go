@@ -1,0 +1,251 @@
+package planner
+
+import (
+	"cmp"
+	"fmt"
+	"path"
+	"slices"
+	"strings"
+
+	"github.com/poplin-net/poplin/reconciler/services"
+	"github.com/poplin-net/poplin/reconciler/view"
+	"github.com/poplin-net/poplin/schema"
+)
+
+// maxRouteConsequences is how many consequences of each importance a plan has for routes and certificates.
+const maxRouteConsequences = 100
+
+// compareRoutes finds the URLs that appear, change or go, and the changes of their proxies and certificates.
+func (c *comparison) compareRoutes(before, after *schema.Config) {
+	first := len(c.found)
+	c.compareProxies(before, after)
+
+	for _, now := range after.Routes {
+		if was := findRoute(before.Routes, *now); was != nil {
+			c.compareRoute(was, now)
+		} else if was := movedRoute(now, before, after); was != nil {
+			c.add(harmfulIf(was.Refusal == ""), "%s moves from the class %s to %s", now.URL(), was.Class, now.Class)
+			c.compareRoute(was, now)
+		} else {
+			c.addRoute(now, widerRoute(before.Routes, now))
+		}
+	}
+	for _, was := range before.Routes {
+		if findRoute(after.Routes, *was) == nil && movedRoute(was, after, before) == nil {
+			c.removeRoute(was, widerRoute(after.Routes, was))
+		}
+	}
+
+	c.compareCertificates(before, after)
+	c.found = append(c.found[:first], shorten(c.found[first:])...)
+}
+
+// shorten replaces the consequences beyond maxRouteConsequences by one that counts them.
+func shorten(list []Consequence) []Consequence {
+	var out []Consequence
+	var counts [other + 1]int
+	for _, found := range list {
+		if counts[found.importance]++; counts[found.importance] <= maxRouteConsequences {
+			out = append(out, found)
+		}
+	}
+
+	for i, count := range counts {
+		if n := count - maxRouteConsequences; n > 0 {
+			out = append(out, Consequence{What: fmt.Sprintf("and %d more changes of routes", n), Omitted: n, importance: importance(i)})
+		}
+	}
+	return out
+}
+
+// findRoute returns the route with the class, host, path and match of key, or nil.
+func findRoute(routes []*schema.Route, key schema.Route) *schema.Route {
+	if i, found := slices.BinarySearchFunc(routes, &key, (*schema.Route).Compare); found {
+		return routes[i]
+	}
+	return nil
+}
+
+// movedRoute returns a route for the same URL in another class that only the first revision has, or nil.
+func movedRoute(r *schema.Route, with, without *schema.Config) *schema.Route {
+	key := *r
+	for _, class := range with.Cluster.Ingress.Classes {
+		key.Class = class.Name
+		if found := findRoute(with.Routes, key); found != nil && findRoute(without.Routes, key) == nil {
+			return found
+		}
+	}
+	return nil
+}
+
+// widerRoute returns the route that gets the requests of r in a table without r, or nil.
+func widerRoute(routes []*schema.Route, r *schema.Route) *schema.Route {
+	hosts := []string{r.Host, ""}
+	if _, parent, found := strings.Cut(r.Host, "."); found {
+		hosts = []string{r.Host, "*." + parent, ""}
+	}
+
+	var keys, defaults []schema.Route
+	for _, host := range hosts {
+		defaults = append(defaults, schema.Route{Class: r.Class, Host: host, Match: schema.MatchDefault})
+		if r.Match == schema.MatchDefault {
+			continue
+		}
+
+		if r.Match == schema.MatchExact {
+			keys = append(keys, schema.Route{Class: r.Class, Host: host, Match: schema.MatchExact, Path: r.Path})
+		}
+		for prefix, last := path.Clean(r.Path), ""; prefix != last; prefix, last = path.Dir(prefix), prefix {
+			keys = append(keys, schema.Route{Class: r.Class, Host: host, Match: schema.MatchPrefix, Path: prefix})
+		}
+	}
+
+	for _, key := range append(keys, defaults...) {
+		if found := findRoute(routes, key); found != nil {
+			return found
+		}
+	}
+	return nil
+}
+
+// routeText names a route. It has the class, because a private and a public one may have the same URL.
+func routeText(r *schema.Route) string { return fmt.Sprintf("%s (class %s)", r.URL(), r.Class) }
+
+func backendText(b schema.RouteBackend) string {
+	text := fmt.Sprintf("%s:%s", b.Service, cmp.Or(b.Port.Name, fmt.Sprint(b.Port.Number)))
+	return text + either(b.Protocol == schema.BackendHTTP, "", " with "+string(b.Protocol))
+}
+
+// clientsText describes the source ranges of a route.
+func clientsText(r *schema.Route) string {
+	names := func(list string) string { return view.JoinNames(strings.Split(list, ", ")) }
+
+	text := either(len(r.Allow) > 0, names(listText(r.Allow)), "all clients")
+	return text + either(len(r.Deny) > 0, " except "+names(listText(r.Deny)), "")
+}
+
+// admitsAll reports whether a route admits all the clients that another one does. If in doubt, it does not.
+func admitsAll(r, other *schema.Route) bool {
+	return (len(r.Allow) == 0 || len(other.Allow) > 0 && covers(r.Allow, other.Allow)) && covers(other.Deny, r.Deny)
+}
+
+// addRoute describes a new route. wider got its requests before, and may be nil.
+func (c *comparison) addRoute(r, wider *schema.Route) {
+	wasServed := wider != nil && wider.Refusal == ""
+	clients := either(len(r.Allow)+len(r.Deny) > 0, ", for "+clientsText(r), "")
+
+	switch {
+	case r.Refusal != "" && wasServed && wider.Host == r.Host:
+		c.add(outage, "%s is new and takes requests from %s, but is not served: %s", routeText(r), wider.URL(), r.Refusal)
+	case r.Refusal != "":
+		c.add(topology, "%s is new, but is not served: %s", routeText(r), r.Refusal)
+	case wider != nil && (wider.Host == r.Host || !admitsAll(wider, r)):
+		c.add(topology, "%s is new and goes to %s%s; it takes requests from %s%s", routeText(r), backendText(r.Backend), clients, wider.URL(),
+			either(admitsAll(wider, r), "", ", which admits only "+clientsText(wider)))
+	default:
+		c.add(topology, "%s is new and goes to %s%s", routeText(r), backendText(r.Backend), clients)
+	}
+
+	if r.Refusal == "" && c.lacksEndpoints(r.Backend) {
+		c.add(degraded, "%s has no endpoints", routeText(r))
+	}
+}
+
+// removeRoute describes a route that goes. wider gets its requests, and may be nil.
+func (c *comparison) removeRoute(r, wider *schema.Route) {
+	if wider == nil || wider.Refusal != "" {
+		if r.Refusal == "" {
+			c.add(outage, "%s is no longer served", routeText(r))
+		} else {
+			c.add(other, "%s, which was not served, is removed", routeText(r))
+		}
+		return
+	}
+
+	staysAvailable := r.Refusal != "" || r.Backend == wider.Backend && admitsAll(wider, r) && (wider.TLS || !r.TLS)
+	c.add(harmfulIf(!staysAvailable), "%s is removed; %s gets its requests, and sends them to %s%s", routeText(r), wider.URL(),
+		backendText(wider.Backend), either(r.Refusal == "" && admitsAll(r, wider), "", " for "+clientsText(wider)))
+}
+
+// compareRoute compares the two versions of a route.
+func (c *comparison) compareRoute(was, now *schema.Route) {
+	name := routeText(now)
+
+	switch {
+	case was.Refusal == "" && now.Refusal != "":
+		c.add(outage, "%s is no longer served: %s", routeText(was), now.Refusal)
+		return
+	case was.Refusal != "" && now.Refusal == "":
+		c.add(topology, "%s is now served, and goes to %s for %s", name, backendText(now.Backend), clientsText(now))
+		if c.lacksEndpoints(now.Backend) {
+			c.add(degraded, "%s has no endpoints", name)
+		}
+		return
+	case now.Refusal != "":
+		return
+	}
+
+	if was.Backend != now.Backend {
+		c.add(topology, "%s goes to %s instead of %s", name, backendText(now.Backend), backendText(was.Backend))
+	}
+	if hasEndpoints(c.before, was.Backend) && !hasEndpoints(c.after, now.Backend) {
+		if was.Backend.Service == now.Backend.Service || c.lacksEndpoints(now.Backend) {
+			c.add(outage, "%s loses all its %s", name, either(c.hidesContainers, "documented endpoints", "endpoints"))
+		}
+	}
+
+	if !slices.Equal(was.Allow, now.Allow) || !slices.Equal(was.Deny, now.Deny) {
+		c.add(harmfulIf(!admitsAll(now, was)), "%s admits %s instead of %s", name, clientsText(now), clientsText(was))
+	}
+	if was.MaxBody != now.MaxBody {
+		c.add(harmfulIf(now.MaxBody != 0 && (was.MaxBody == 0 || now.MaxBody < was.MaxBody)), "%s accepts %s", name,
+			either(now.MaxBody == 0, "bodies of any size", fmt.Sprintf("bodies of up to %d bytes", now.MaxBody)))
+	}
+
+	switch {
+	case was.TLS && !now.TLS:
+		c.add(outage, "%s is no longer served with HTTPS", routeText(was))
+	case !was.TLS && now.TLS:
+		c.add(topology, "%s is now served with HTTPS%s", name, either(now.Redirect, ", and redirects plain HTTP", ", too"))
+	case was.Redirect != now.Redirect:
+		c.add(topology, "%s %s plain HTTP to HTTPS", name, either(now.Redirect, "now redirects", "no longer redirects"))
+	}
+}
+
+// lacksEndpoints reports whether a backend is known to have no endpoints after the change.
+func (c *comparison) lacksEndpoints(b schema.RouteBackend) bool {
+	s := serviceNamed(c.after, b.Service)
+	return s != nil && !hasEndpoints(c.after, b) && !(c.hidesContainers && len(s.Document.Selector) > 0)
+}
+
+func serviceNamed(r Result, name schema.Name) *services.Service {
+	compare := func(s *services.Service, name schema.Name) int { return s.Document.Meta.Name.Compare(name) }
+	if i, found := slices.BinarySearchFunc(r.Services, name, compare); found {
+		return r.Services[i]
+	}
+	return nil
+}
+
+// hasEndpoints reports whether a backend has a ready endpoint.
+func hasEndpoints(r Result, b schema.RouteBackend) bool {
+	s := serviceNamed(r, b.Service)
+	if s == nil {
+		return false
+	}
+
+	i := slices.IndexFunc(s.Document.Ports, func(p schema.ServicePort) bool {
+		return p.Protocol == schema.TCP && (p.Port == b.Port.Number || b.Port.Name != "" && p.Name == b.Port.Name)
+	})
+	if i < 0 {
+		return false
+	}
+
+	name := s.Document.Ports[i].Name
+	isReady := func(f services.Frontend) bool {
+		return f.Kind == services.ClusterIP && f.PortName == name && f.Ready > 0
+	}
+	hasPort := func(e services.HeadlessEndpoint) bool {
+		return slices.ContainsFunc(e.Ports, func(p services.HeadlessPort) bool { return p.Name == name })
+	}
+	return slices.ContainsFunc(s.Frontends, isReady) || slices.ContainsFunc(s.Headless, hasPort)
+}
