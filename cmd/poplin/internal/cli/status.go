@@ -23,6 +23,7 @@ const statusHelp = `Show the status of this node, its peers, and the problems th
   status overlay   the packets sent to and received from each peer
   status dns       the DNS server: queries, cache and upstreams
   status policies  the NetworkPolicies, and the connections that they denied
+  status routes    the URLs of Ingresses, their endpoints, proxies and certificates
 
 With --all, status pods lists the pods of all nodes and namespaces, as this node
 knows them by gossip. -n and -l select pods as in kubectl, with or without
@@ -48,12 +49,12 @@ type statusOptions struct {
 func newStatusCommand() *cobra.Command {
 	var o statusOptions
 	c := &cobra.Command{
-		Use:               "status [peers|pods|services|overlay|dns|policies]",
+		Use:               "status [peers|pods|services|overlay|dns|policies|routes]",
 		Short:             "Show the status of this node",
 		Long:              statusHelp,
 		Example:           statusExample,
 		Args:              cobra.MatchAll(cobra.MaximumNArgs(1), cobra.OnlyValidArgs),
-		ValidArgs:         []string{"peers", "pods", "services", "overlay", "dns", "policies"},
+		ValidArgs:         []string{"peers", "pods", "services", "overlay", "dns", "policies", "routes"},
 		PersistentPreRunE: func(c *cobra.Command, _ []string) error { return flagsFromEnvironment(withoutPodFlags(c.Flags())) },
 		RunE: func(c *cobra.Command, args []string) error {
 			part := ""
@@ -67,6 +68,9 @@ func newStatusCommand() *cobra.Command {
 			client := api.NewClient(o.runDir)
 			if part == "policies" {
 				return showPolicies(c, client, o.output, o.watch, o.check)
+			}
+			if part == "routes" {
+				return daemonError(o.showRoutes(c, client))
 			}
 			return daemonError(o.run(c, client, part))
 		},
@@ -82,7 +86,7 @@ func newStatusCommand() *cobra.Command {
 	return c
 }
 
-// run shows the status, or a part of it other than policies.
+// run shows the status, or a part of it other than policies and routes.
 func (o statusOptions) run(c *cobra.Command, client *api.Client, part string) error {
 	ctx := c.Context()
 	if o.pods != (podFilter{}) {

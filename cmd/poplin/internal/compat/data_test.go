@@ -88,7 +88,7 @@ func configOf(t *testing.T, files []schema.File) ([]byte, schema.Diagnostics) {
 	// The JSON form of a document is only its name, and the fixture of release 0.1.0 has nothing else.
 	documents := map[string]any{
 		"cluster": c.Cluster, "nodes": c.Nodes, "subnets": c.Subnets, "pods": c.Pods, "services": c.Services, "slices": c.Slices,
-		"policies": c.Policies, "namespaces": c.Namespaces,
+		"policies": c.Policies, "namespaces": c.Namespaces, "routes": c.Routes, "certificates": c.Certificates,
 	}
 	documents["fields"] = expand(reflect.ValueOf(documents))
 

@@ -65,6 +65,7 @@ var jsonTypes = map[string]string{
 	"env": "cmd/poplin/api.Environment", "tree": "cmd/poplin/api.Tree", "error": "cmd/poplin/api.failure",
 	"container": "cmd/poplin/api.Container", "container-network": "cmd/poplin/api.ContainerNetwork",
 	"policies":     "cmd/poplin/api.Policies",
+	"routes":       "cmd/poplin/api.Routes",
 	"history":      "cmd/poplin/api.History",
 	"pods":         "cmd/poplin/api.Pods",
 	"services":     "cmd/poplin/api.Services",

@@ -5,6 +5,16 @@ interface ApiAnnounced {
   node: string;
 }
 
+interface ApiCertificate {
+  name: string;
+  state: string;
+  origin?: string;
+  issuer?: string;
+  notAfter?: string;
+  failure?: string;
+  retry?: string;
+}
+
 interface ApiChange {
   kind: string;
   action: string;
@@ -261,12 +271,43 @@ interface ApiProblem {
   nodes: string[] | null;
 }
 
+interface ApiProxy {
+  pod: string;
+  node: string;
+  running: boolean;
+}
+
 interface ApiRevision {
   revision: string;
   subject: string;
   state: string;
   level: string;
   nodes: string[] | null;
+}
+
+interface ApiRoute {
+  url: string;
+  document: string;
+  place: string;
+  backend: string;
+  endpoints: string[] | null;
+  allow?: string[];
+  deny?: string[];
+  failure?: string;
+}
+
+interface ApiRouteClass {
+  name: string;
+  proxies: ApiProxy[] | null;
+  routes: ApiRoute[] | null;
+  certificates: ApiCertificate[] | null;
+}
+
+interface ApiRoutes {
+  apiVersion: string;
+  kind: string;
+  node: string;
+  classes: ApiRouteClass[] | null;
 }
 
 interface ApiService {

@@ -8,6 +8,7 @@
  * @property {ApiServiceExplanation} service
  * @property {ApiHistory} history
  * @property {ApiPolicies} policies
+ * @property {ApiRoutes} routes
  * @property {ApiPacketExplanation} packet
  */
 

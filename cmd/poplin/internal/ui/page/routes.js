@@ -1,0 +1,115 @@
+// The HTTP routes of each ingress class, with their endpoints, proxies and certificates.
+
+import { ask } from "./daemon.js";
+import { h } from "./dom.js";
+import { badge, code, field, filters, link, local, mark, nodeLink, note, pager, pageSize, prose, section, table } from "./parts.js";
+
+const certificateLevels = new Map([["valid", "good"], ["pending", "pending"], ["unknown", "pending"], ["expiring", "warning"]]);
+
+/**
+ * @template T
+ * @typedef {T & {className: string}} OfClass
+ */
+
+/** @type {import("./parts.js").View} */
+export async function showRoutes(query) {
+  const report = await ask("routes");
+  const classes = report.classes ?? [];
+  const heading = h("h1", {}, "Routes");
+  if (classes.length === 0) {
+    const text = "There are no routes. Ingress documents are served only if `spec.ingress` of the Cluster has a class.";
+    return { title: "Routes", content: [heading, note(prose(text))] };
+  }
+
+  const words = (query.search ?? "").toLowerCase().split(/\s+/);
+  const matches = (/** @type {string[]} */ ...texts) => words.every((word) => texts.join(" ").toLowerCase().includes(word));
+  const offset = Number(query.offset) || 0;
+
+  // What fails comes first, so that it is on the first page.
+  const routes = classes
+    .flatMap((c) => (c.routes ?? []).map((r) => ({ ...r, className: c.name })))
+    .filter((r) => matches(r.url, r.backend, r.document, r.className))
+    .sort((a, b) => Number(!a.failure) - Number(!b.failure));
+  const certificates = classes
+    .flatMap((c) => (c.certificates ?? []).map((certificate) => ({ ...certificate, className: c.name })))
+    .filter((c) => matches(c.name, c.className))
+    .sort((a, b) => Number(a.state === "valid") - Number(b.state === "valid"));
+
+  const content = [
+    heading,
+    filters("routes", field("search", "Host, path, service or class", query.search, { type: "search" })),
+    routes.length > 0 ? routeTable(routes.slice(offset, offset + pageSize)) : note("No route was found."),
+    pager("routes", query, routes.length),
+    section("Proxies", null, proxyTable(classes)),
+    certificates.length > 0 && section("Certificates", local(report.node), certificateTable(certificates)),
+  ];
+  return { title: "Routes", content };
+}
+
+/**
+ * shortList names the first values of a list, and counts the others.
+ * @param {string[]} values
+ * @returns {string}
+ */
+function shortList(values) {
+  const shown = 3;
+  return values.slice(0, shown).join(", ") + (values.length > shown ? ` and ${values.length - shown} more` : "");
+}
+
+/**
+ * @param {OfClass<ApiRoute>[]} routes
+ * @returns {HTMLElement}
+ */
+function routeTable(routes) {
+  const clients = (/** @type {ApiRoute} */ r) =>
+    (r.allow || r.deny) && (r.allow ? shortList(r.allow) : "all") + (r.deny ? ` except ${shortList(r.deny)}` : "");
+
+  return table(routes, (r) => `${r.className} ${r.url}`, [
+    { title: "URL", cell: (r) => [mark(r.failure ? "critical" : "good"), h("b", {}, r.url)] },
+    { title: "Class", cell: (r) => r.className },
+    { title: "Backend", cell: (r) => r.backend && link("service", { name: r.backend.split(":")[0] }, r.backend) },
+    { title: "Endpoints", cell: (r) => (r.failure ? prose(r.failure) : shortList(r.endpoints ?? [])) },
+    { title: "Clients", cell: clients },
+    { title: "Defined in", cell: (r) => h("span", { title: r.document }, r.place) },
+  ]);
+}
+
+/**
+ * @param {ApiRouteClass[]} classes
+ * @returns {HTMLElement}
+ */
+function proxyTable(classes) {
+  const nodes = (/** @type {ApiRouteClass} */ c, /** @type {boolean} */ running) =>
+    (c.proxies ?? []).filter((p) => p.running === running).map((p, i) => [i > 0 && ", ", nodeLink(p.node)]);
+  const advice = ["none; add a Pod with the label ", code("poplin/ingress-class")];
+  const level = (/** @type {ApiRouteClass} */ c) => (c.proxies?.length && c.proxies.every((p) => p.running) ? "good" : "critical");
+
+  return table(classes, (c) => c.name, [
+    { title: "Class", cell: (c) => [mark(level(c)), h("b", {}, c.name)] },
+    { title: "Running on", cell: (c) => (c.proxies?.length ? nodes(c, true) : advice) },
+    { title: "Not running on", cell: (c) => nodes(c, false) },
+  ]);
+}
+
+/**
+ * @param {OfClass<ApiCertificate>[]} certificates
+ * @returns {import("./dom.js").Child}
+ */
+function certificateTable(certificates) {
+  const date = (/** @type {string | undefined} */ time) => time && new Date(time).toLocaleString();
+
+  return [
+    table(certificates.slice(0, pageSize), (c) => `${c.className} ${c.name}`, [
+      { title: "Name", cell: (c) => h("b", {}, c.name) },
+      { title: "Class", cell: (c) => c.className },
+      { title: "State", cell: (c) => badge(certificateLevels.get(c.state) ?? "critical", c.state) },
+      { title: "Origin", cell: (c) => c.origin },
+      { title: "Issuer", cell: (c) => c.issuer },
+      { title: "Expires", cell: (c) => date(c.notAfter) },
+      { title: "Failure", cell: (c) => c.failure && prose(c.failure) },
+      { title: "Next attempt", cell: (c) => date(c.retry) },
+    ]),
+    certificates.length > pageSize && note([`and ${certificates.length - pageSize} more: `, code("poplin status routes")]),
+    certificates.some((c) => c.state === "unknown") && note("Only a node with a running proxy of the class knows their state."),
+  ];
+}
