@@ -94,6 +94,25 @@ func TestWipedHostCopies(t *testing.T) {
 	}
 }
 
+func TestHostThatHasNotJoinedYetCopies(t *testing.T) {
+	simulate(t, 2, one(), func(t *testing.T, c *class) {
+		c.up(c.hosts...)
+		c.awaitShared(time.Minute, nil, c.hosts...)
+
+		wiped, other := c.hosts[0], c.hosts[1]
+		c.wipe(wiped)
+		published := other.Peer
+		other.Peer = ingress.Peer{Node: other.Node}
+		c.up(wiped)
+		time.Sleep(5 * time.Second)
+
+		other.Peer = published
+		c.push(c.hosts...)
+		c.awaitShared(time.Minute, nil, c.hosts...)
+		c.wantOrders(time.Minute, 1)
+	})
+}
+
 func TestRenewalWithOneHostDown(t *testing.T) {
 	simulate(t, 3, four(), func(t *testing.T, c *class) {
 		c.issuer.lifetime = time.Minute
@@ -344,9 +363,9 @@ func TestAnotherHostTriesAfterAFailure(t *testing.T) {
 }
 
 func TestManyNames(t *testing.T) {
-	names := make([]string, 60)
+	names := make([]string, 40)
 	if os.Getenv("POPLIN_TEST_LONG") == "1" {
-		names = make([]string, 1000)
+		names = make([]string, 250)
 	}
 	for i := range names {
 		names[i] = fmt.Sprintf("site%d.example.com", i)

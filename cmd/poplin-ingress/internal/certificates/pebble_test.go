@@ -12,6 +12,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"syscall"
 	"testing"
@@ -28,6 +29,8 @@ type pebble struct {
 	roots *x509.CertPool
 	// front has the proxies that answer on port 80.
 	front atomic.Pointer[[]*Manager]
+	// stop ends the ACME server.
+	stop func()
 }
 
 // withPebble runs a test with three proxies. Each request of the server goes to a random one of p.front.
@@ -81,9 +84,19 @@ func startPebble(t *testing.T, lifetime time.Duration) *pebble {
 	}
 
 	p.run("pebble-challtestsrv", "-dns01=127.0.0.1:8053", "-management=127.0.0.1:8055", "-defaultIPv6=", "-http01=", "-https01=", "-tlsalpn01=")
-	p.run("pebble", "-config=pebble.json", "-dnsserver=127.0.0.1:8053")
+	p.restart()
+	return p
+}
+
+// restart replaces the ACME server with one that has a new root, and knows no account.
+func (p *pebble) restart() {
+	if p.stop != nil {
+		p.stop()
+	}
+
+	p.stop = p.run("pebble", "-config=pebble.json", "-dnsserver=127.0.0.1:8053")
 	for _, port := range []string{"8053", "8055", "14000", "15000"} {
-		newClass(t, 0).await(30*time.Second, func() error {
+		newClass(p.t, 0).await(30*time.Second, func() error {
 			conn, err := net.Dial("tcp", "127.0.0.1:"+port)
 			if err == nil {
 				conn.Close()
@@ -91,10 +104,9 @@ func startPebble(t *testing.T, lifetime time.Duration) *pebble {
 			return err
 		})
 	}
-	return p
 }
 
-func (p *pebble) run(program string, arguments ...string) {
+func (p *pebble) run(program string, arguments ...string) (stop func()) {
 	log, err := os.Create(filepath.Join(p.dir, program+".log"))
 	must(p.t, err)
 	defer log.Close()
@@ -104,10 +116,13 @@ func (p *pebble) run(program string, arguments ...string) {
 	command.Env = append(os.Environ(), "PEBBLE_VA_NOSLEEP=1", "PEBBLE_AUTHZREUSE=0")
 	command.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 	must(p.t, command.Start())
-	p.t.Cleanup(func() {
+
+	stop = sync.OnceFunc(func() {
 		command.Process.Kill()
 		command.Wait()
 	})
+	p.t.Cleanup(stop)
+	return stop
 }
 
 func (p *pebble) sendTo(hosts ...*host) {
@@ -217,6 +232,22 @@ esac
 	})
 }
 
+func TestPebbleForgetsTheAccounts(t *testing.T) {
+	withPebble(t, 90*day, four(), func(c *class, p *pebble) {
+		c.start(c.hosts...)
+		p.sendTo(c.hosts...)
+		c.push(c.hosts...)
+		first := c.awaitShared(30*time.Second, nil, c.hosts...)
+
+		p.restart()
+		c.acme.Reissue = "1"
+		c.push(c.hosts...)
+		c.awaitShared(55*time.Second, first, c.hosts...)
+		p.verify(c, c.hosts...)
+		p.want(4, 0)
+	})
+}
+
 func TestPebbleWithNameThatLeadsElsewhere(t *testing.T) {
 	withPebble(t, 90*day, one(), func(c *class, p *pebble) {
 		elsewhere := &host{dir: t.TempDir()}
@@ -225,7 +256,6 @@ func TestPebbleWithNameThatLeadsElsewhere(t *testing.T) {
 
 		c.up(c.hosts...)
 		c.awaitFailure(30*time.Second, site, "lead to port 80", c.hosts...)
-		t.Logf("%+v", c.hosts[0].state(site))
 		p.want(0, 1)
 	})
 }

@@ -20,6 +20,9 @@ import (
 const (
 	// patience is the longest wait for a live peer that does not answer, or that has another table.
 	patience = time.Minute
+	// joinTime is the wait for a peer that has only just been reported as dead. A daemon that has started reports all
+	// nodes as dead until it has joined them.
+	joinTime = 10 * time.Second
 	// turnLength is the time between the turns of two proxies.
 	turnLength = 2 * time.Second
 
@@ -231,15 +234,18 @@ func (m *Manager) turn(e *entry) time.Time {
 func (m *Manager) awaitPeers(e *entry) time.Time {
 	var until time.Time
 	for _, p := range m.peers {
-		if _, knows := p.summary(e.name, m.table.ACME); knows || !p.Alive {
+		if _, knows := p.summary(e.name, m.table.ACME); knows {
 			continue
 		}
 
-		since := e.due
+		since, wait := e.due, patience
 		if p.index == nil && p.lost.Before(since) {
 			since = p.lost
 		}
-		until = latest(until, since.Add(patience))
+		if !p.Alive {
+			wait = joinTime
+		}
+		until = latest(until, since.Add(wait))
 	}
 	return until
 }
