@@ -15,6 +15,8 @@ type IngressSettings struct {
 	// ACMEServer is the URL of an ACME directory. If it is "", no certificate is ordered.
 	ACMEServer string
 	ACMEEmail  string
+	// ACMEReissue is any text. A change of it replaces all ordered certificates and their keys.
+	ACMEReissue string
 }
 
 // Class returns the class with a name, or nil.

@@ -27,7 +27,7 @@ func isEmailAddress(s string) bool {
 // ingressSettings converts spec.ingress of a Cluster. n may be nil.
 func (c *conversion) ingressSettings(n *node) schema.IngressSettings {
 	acme := n.get("acme")
-	out := schema.IngressSettings{ACMEServer: acme.string("server"), ACMEEmail: acme.string("email")}
+	out := schema.IngressSettings{ACMEServer: acme.string("server"), ACMEEmail: acme.string("email"), ACMEReissue: acme.string("reissue")}
 
 	for i, item := range n.list("classes") {
 		at := pointer("/spec/ingress/classes").item(i)

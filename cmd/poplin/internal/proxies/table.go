@@ -55,7 +55,10 @@ func (r round) table(pod *schema.Pod, class *schema.IngressClass) *ingress.Table
 		t.Certificates = append(t.Certificates, ingress.Certificate{Name: certificate.Name, Secret: certificate.Secret})
 	}
 	if settings := c.Cluster.Ingress; settings.ACMEServer != "" && class.Challenge != schema.ChallengeNone {
-		t.ACME = ingress.ACME{Server: settings.ACMEServer, Email: settings.ACMEEmail, DNS: class.Challenge == schema.ChallengeDNS}
+		t.ACME = ingress.ACME{
+			Server: settings.ACMEServer, Email: settings.ACMEEmail, Reissue: settings.ACMEReissue,
+			DNS: class.Challenge == schema.ChallengeDNS,
+		}
 	}
 
 	return withVersion(t)
