@@ -103,10 +103,14 @@ func isSafeUpgrade(protocol string) bool {
 
 // rewrite sets the target and the headers of the request to the endpoint. Each attempt adds the endpoint's address.
 func (x *exchange) rewrite(r *httputil.ProxyRequest) {
-	path, _ := url.PathUnescape(x.path.escaped) // newCleanPath has checked it
-	*r.Out.URL = url.URL{Path: path, RawPath: x.path.escaped, RawQuery: r.In.URL.RawQuery, ForceQuery: r.In.URL.ForceQuery}
-
+	r.Out.URL = x.target()
 	x.origin.setHeaders(r.Out.Header, r.In, x.port)
+}
+
+// target returns the path that was matched, with the client's query.
+func (x *exchange) target() *url.URL {
+	path, _ := url.PathUnescape(x.path.escaped) // newCleanPath has checked it
+	return &url.URL{Path: path, RawPath: x.path.escaped, RawQuery: x.request.URL.RawQuery, ForceQuery: x.request.URL.ForceQuery}
 }
 
 // answer sends a response of the proxy itself. It tells nothing but the status.
@@ -125,11 +129,7 @@ func (x *exchange) redirect() {
 		return
 	}
 
-	location := "https://" + x.host + x.path.escaped
-	if query := x.request.URL.RawQuery; query != "" {
-		location += "?" + query
-	}
-	x.Header().Set("Location", location)
+	x.Header().Set("Location", "https://"+x.host+x.target().RequestURI())
 	x.answer(http.StatusPermanentRedirect)
 }
 
