@@ -46,6 +46,13 @@ func TestBenchmarks(t *testing.T) {
 		hosttest.Need(t, "nft")
 		runBenchmark(t, "policy", 4, 2) // the mode off has no cells for remote pods and ratios
 	})
+	t.Run("ingress", func(t *testing.T) {
+		if os.Geteuid() != 0 {
+			hosttest.Skip(t, errors.New("needs root"))
+		}
+		hosttest.Need(t, "caddy", "nginx", "wrk", "openssl")
+		runBenchmark(t, "ingress", 10, 3) // the rows about changes have only Poplin's cell
+	})
 	t.Run("page", func(t *testing.T) {
 		hosttest.Need(t, "chromium", "nft", "curl")
 		hosttest.NeedTUN(t)

@@ -9,10 +9,12 @@
 //	go run ./cmd/poplin-bench dns [SERVICES]...
 //	go run ./cmd/poplin-bench sync
 //	go run ./cmd/poplin-bench policy
+//	go run ./cmd/poplin-bench ingress
 //	go run ./cmd/poplin-bench page [--screenshots DIR] [NODESxSERVICES]...
 //	go run ./cmd/poplin-bench kube-proxy --kubernetes DIR [SERVICESxENDPOINTS]...
 //
 // kube-proxy compares Poplin with that program. It needs root, and builds its own network.
+// ingress compares poplin-ingress with Caddy and nginx. It needs root, and runs in a network namespace of its own.
 // page measures the web page of poplin ui in Chromium, in one cluster at a time.
 //
 // Each column of the table is a separate cluster. The compared clusters run at
@@ -70,7 +72,7 @@ func run(ctx context.Context, args []string, out io.Writer) error {
 		return agent(args[1:], out)
 	}
 	b := &bench{while: time.Second, modes: []string{"iptables-legacy", "nftables"}}
-	flags := flag.NewFlagSet("poplin-bench services|overlay|dns|sync|policy|page|kube-proxy [flags] [COLUMN]...", flag.ContinueOnError)
+	flags := flag.NewFlagSet("poplin-bench services|overlay|dns|sync|policy|ingress|page|kube-proxy [flags] [COLUMN]...", flag.ContinueOnError)
 	flags.StringVar(&b.poplin, "poplin", "", "`program` to measure (default: built from this checkout)")
 	flags.IntVar(&b.rounds, "rounds", 5, "measure each column `N` times")
 	flags.BoolVar(&b.quick, "quick", false, "small clusters and one short round, to see that it works")
@@ -80,11 +82,11 @@ func run(ctx context.Context, args []string, out io.Writer) error {
 	flags.StringVar(&b.screenshots, "screenshots", "", "save pictures of the page in `directory`")
 	measure := map[string]func(context.Context, []string) error{
 		"services": b.services, "overlay": b.overlay, "dns": b.dns, "sync": b.sync, "policy": b.policy,
-		"page": b.page, "kube-proxy": b.kubeProxy,
+		"ingress": b.ingress, "page": b.page, "kube-proxy": b.kubeProxy,
 	}
 	if len(args) == 0 || measure[args[0]] == nil {
 		flags.Usage()
-		return errors.New("want services, overlay, dns, sync, policy, page or kube-proxy")
+		return errors.New("want services, overlay, dns, sync, policy, ingress, page or kube-proxy")
 	}
 	if err := flags.Parse(args[1:]); err != nil {
 		return err
@@ -92,10 +94,16 @@ func run(ctx context.Context, args []string, out io.Writer) error {
 	if b.quick {
 		b.rounds, b.while = 1, 200*time.Millisecond
 	}
+	needsProxy := args[0] == "ingress" && b.poplin == ""
 	if err := b.prepare(ctx); err != nil {
 		return err
 	}
-	if args[0] == "kube-proxy" && !isIsolated() {
+	if needsProxy {
+		if err := b.buildProxy(ctx); err != nil {
+			return errors.Join(err, b.remove())
+		}
+	}
+	if (args[0] == "kube-proxy" || args[0] == "ingress") && !isIsolated() {
 		return errors.Join(b.isolate(ctx, args, out), b.remove())
 	}
 	ctx, cancel := context.WithCancel(ctx)

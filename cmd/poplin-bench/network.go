@@ -29,7 +29,7 @@ func isIsolated() bool { return os.Getenv(isolatedVariable) != "" && os.Getpid()
 // removes everything that it has started.
 func (b *bench) isolate(ctx context.Context, args []string, out io.Writer) error {
 	if os.Geteuid() != 0 {
-		return errors.New("kube-proxy needs root")
+		return errors.New(args[0] + " needs root")
 	}
 
 	cmd := exec.CommandContext(ctx, b.self, slices.Concat(args[:1], []string{"--poplin", b.poplin}, args[1:])...)

@@ -1,0 +1,172 @@
+//go:build linux
+
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"strconv"
+	"time"
+
+	"github.com/poplin-net/poplin/cmd/internal/ingress"
+)
+
+// ingressColumn is the column of Poplin's proxy.
+const ingressColumn = "poplin"
+
+// webServer is a program that serves the site localhost on two ports.
+type webServer struct {
+	name        string
+	http, https int
+	command     []string
+	*process
+}
+
+// ingress compares poplin-ingress with Caddy and nginx, and measures how soon a change of the routes is served.
+// Each proxy has the last processor for itself. The endpoints and wrk share the first.
+func (b *bench) ingress(ctx context.Context, args []string) error {
+	if len(args) > 0 {
+		return errors.New("ingress has no columns to select")
+	}
+	for _, program := range []string{"caddy", "nginx", "wrk", "openssl"} {
+		if _, err := exec.LookPath(program); err != nil {
+			return fmt.Errorf("%s is not installed (Debian package %[1]s)", program)
+		}
+	}
+
+	if err := shell(b.dir, "mount -t proc none /proc; mount -t tmpfs none /run; ip link set lo up"); err != nil {
+		return err
+	}
+	if err := b.compareProxies(ctx); err != nil {
+		return err
+	}
+	return b.changeRoutes(ctx)
+}
+
+// buildProxy builds poplin-ingress beside poplin, with the options of the package.
+func (b *bench) buildProxy(ctx context.Context) error {
+	build := exec.CommandContext(ctx, "go", "build", "-o", b.proxyProgram(), "github.com/poplin-net/poplin/cmd/poplin-ingress")
+	build.Env = append(os.Environ(), "CGO_ENABLED=0")
+
+	if text, err := build.CombinedOutput(); err != nil {
+		return fmt.Errorf("build %s: %w\n%s", ingress.Program, err, text)
+	}
+	return nil
+}
+
+func (b *bench) proxyProgram() string { return filepath.Join(filepath.Dir(b.poplin), ingress.Program) }
+
+func (b *bench) compareProxies(ctx context.Context) error {
+	first, last, err := processors()
+	if err != nil {
+		return err
+	}
+	if err := b.configureProxies(ctx); err != nil {
+		return err
+	}
+
+	endpoints := &webServer{name: "endpoints", http: 9000, command: nginxCommand(b.dir, "endpoints")}
+	if err := b.startWebServer(ctx, endpoints, first); err != nil {
+		return err
+	}
+	defer endpoints.stop()
+
+	proxies := []*webServer{
+		{name: ingressColumn, http: ingress.HTTPPort, https: ingress.HTTPSPort, command: []string{
+			b.proxyProgram(), "--pod", "ingress_proxy", "--run-dir", b.dir, "--state-dir", b.dir, "--config-dir", b.dir,
+		}},
+		{name: "caddy", http: 8080, https: 8443, command: []string{"caddy", "run", "--config", filepath.Join(b.dir, "Caddyfile")}},
+		{name: "nginx", http: 9080, https: 9443, command: nginxCommand(b.dir, "proxy")},
+	}
+	for _, p := range proxies {
+		if err := b.startWebServer(ctx, p, last); err != nil {
+			return err
+		}
+		defer p.stop()
+		b.report.columns = append(b.report.columns, p.name)
+	}
+
+	progress("requests")
+	if err := b.inTurns(len(proxies), func(i int) error { return b.loadProxy(ctx, proxies[i], first) }); err != nil {
+		return err
+	}
+
+	for _, p := range proxies {
+		b.report.add(p.name, "peak memory under load (MiB)", p.memory("VmHWM"))
+	}
+	return nil
+}
+
+// startWebServer starts a server on a processor, and waits until it serves the site.
+func (b *bench) startWebServer(ctx context.Context, s *webServer, processor string) error {
+	dir, err := os.MkdirTemp(b.dir, s.name)
+	if err != nil {
+		return err
+	}
+
+	env := []string{"PATH=" + os.Getenv("PATH"), "HOME=" + dir}
+	if s.process, err = startProcess(dir, env, "taskset", append([]string{"-c", processor}, s.command...)...); err != nil {
+		return err
+	}
+	return s.await(ctx, func() bool { return isServed(fmt.Sprint("127.0.0.1:", s.http), "localhost") })
+}
+
+// loadProxy takes one sample of each row.
+func (b *bench) loadProxy(ctx context.Context, p *webServer, processor string) error {
+	plain, secure := fmt.Sprint("http://localhost:", p.http), fmt.Sprint("https://localhost:", p.https)
+
+	for _, m := range []struct{ name, url string }{{"HTTP", plain}, {"HTTPS", secure}} {
+		before := p.processorTime()
+		r, err := runWrk(ctx, processor, m.url, 64)
+		if err != nil {
+			return p.failure(err.Error())
+		}
+
+		b.report.add(p.name, m.name+", 64 connections (requests/s)", r.rate)
+		b.report.add(p.name, m.name+", processor time for a request (µs)", float64((p.processorTime()-before).Microseconds())/r.requests)
+		b.report.add(p.name, m.name+", median latency (ms)", r.median.Seconds()*1000)
+		b.report.add(p.name, m.name+", 99th percentile of latency (ms)", r.slow.Seconds()*1000)
+	}
+
+	r, err := runWrk(ctx, processor, plain, 1)
+	if err != nil {
+		return p.failure(err.Error())
+	}
+	b.report.add(p.name, "HTTP, median latency of 1 connection (ms)", r.median.Seconds()*1000)
+	return nil
+}
+
+// wrkResult is the summary of a run of wrk.
+type wrkResult struct {
+	requests, rate float64
+	median, slow   time.Duration // slow is the 99th percentile
+}
+
+var (
+	wrkSummary  = regexp.MustCompile(`(?s) 50% +(\S+).* 99% +(\S+)\s+([1-9]\d*) requests in .*Requests/sec: +([0-9.]+)`)
+	wrkFailures = regexp.MustCompile(`Socket errors|Non-2xx`)
+)
+
+// runWrk sends requests for a second. A failed request is an error.
+func runWrk(ctx context.Context, processor, url string, connections int) (wrkResult, error) {
+	text, err := exec.CommandContext(ctx, "taskset", "-c", processor,
+		"wrk", "--latency", "-t1", "-d1s", "-c", strconv.Itoa(connections), url).CombinedOutput()
+	if err != nil {
+		return wrkResult{}, fmt.Errorf("wrk: %w: %s", err, text)
+	}
+
+	found := wrkSummary.FindStringSubmatch(string(text))
+	if found == nil || wrkFailures.Match(text) {
+		return wrkResult{}, fmt.Errorf("wrk: requests have failed: %s", text)
+	}
+
+	median, medianErr := time.ParseDuration(found[1])
+	slow, slowErr := time.ParseDuration(found[2])
+	rate, rateErr := strconv.ParseFloat(found[4], 64)
+	return wrkResult{float64(integer(found[3])), rate, median, slow}, errors.Join(medianErr, slowErr, rateErr)
+}
