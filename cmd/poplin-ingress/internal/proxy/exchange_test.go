@@ -94,9 +94,9 @@ func TestStreamsInBothDirections(t *testing.T) {
 }
 
 // shortLimit replaces limits in tests that need them to pass.
-const shortLimit = 300 * time.Millisecond
+const shortLimit = time.Second
 
-func outlastLimits() { <-time.After(2 * shortLimit) }
+func outlastLimits() { <-time.After(shortLimit * 5 / 4) }
 
 func TestQuietGRPCStream(t *testing.T) {
 	forProtocols(t, []string{"h2c", "h2"}, func(t *testing.T, protocol string) {
@@ -132,7 +132,7 @@ func TestLongResponses(t *testing.T) {
 				io.WriteString(w, "second")
 			case <-r.Context().Done():
 			}
-		}).Endpoint), func(p *Proxy) { p.limits.stall, p.limits.idle, p.limits.header = shortLimit, shortLimit, 3*shortLimit }).client(protocol)
+		}).Endpoint), func(p *Proxy) { p.limits.stall, p.limits.idle, p.limits.header = shortLimit, shortLimit, 2*shortLimit }).client(protocol)
 
 		response, err := c.open("POST", "/", strings.NewReader("poll"))
 		must(t, err)

@@ -6,6 +6,7 @@ import (
 	"context"
 	"crypto/tls"
 	"encoding/json"
+	"flag"
 	"io"
 	"log/slog"
 	"net"
@@ -20,6 +21,14 @@ import (
 
 	"github.com/poplin-net/poplin/cmd/internal/ingress"
 )
+
+// TestMain runs all tests at once, because they mostly wait for timeouts.
+func TestMain(m *testing.M) {
+	if err := flag.Set("test.parallel", "32"); err != nil {
+		panic(err)
+	}
+	m.Run()
+}
 
 const patience = 30 * time.Second
 

@@ -97,6 +97,7 @@ func TestAnswersOfTheProxy(t *testing.T) {
 	}
 
 	p.SetTable(tableOf([]ingress.Route{{Match: ingress.Default, Redirect: true}}, table.Backends[""]...))
+	equal(t, "redirect of h2c", p.client("h2c").do("GET", "/", nil).StatusCode, 308)
 	equal(t, "no redirect with TLS", p.client("h2").do("GET", "/", nil).seen.Header.Get("X-Forwarded-Proto"), "https")
 }
 

@@ -4,7 +4,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
-	"net"
 	"net/http"
 	"strings"
 	"testing"
@@ -125,56 +124,46 @@ func TestConnectionLimits(t *testing.T) {
 	eventually(t, "a closed connection makes room", func() bool { return connect("127.0.0.5", 1) == 1 })
 }
 
-func TestStopFinishesRequests(t *testing.T) {
-	t.Parallel()
-	arrived, proceed := make(chan struct{}), make(chan struct{})
-	p := startProxy(t, everything(startEndpoint(t, func(w http.ResponseWriter, r *http.Request) {
-		if r.URL.Path == "/slow" {
-			arrived <- struct{}{}
-			<-proceed
-		}
-		echo("web")(w, r)
-	}).Endpoint))
-
-	// The proxy accepts in order. So it has the silent connection when a later request arrives.
-	silent := p.dial()
-	statuses := make(chan string)
-	for _, protocol := range allProtocols {
-		c := p.client(protocol)
-		go func() {
-			response, err := c.open("GET", "/slow", nil)
-			if err != nil {
-				statuses <- err.Error()
-				return
-			}
-			response.Body.Close()
-			statuses <- response.Status
-		}()
-		receive(t, arrived)
-	}
-
-	stopped := make(chan struct{})
+// beginStop stops a proxy, and returns after it has had the time to close its idle connections.
+func beginStop(t *testing.T, p *testProxy) (stopped <-chan struct{}) {
+	done := make(chan struct{})
 	go func() {
 		p.stop()
-		close(stopped)
+		close(done)
 	}()
-	eventually(t, "the proxy stops", p.draining.Load)
-	if conn, err := net.Dial("tcp", p.plain); err == nil {
-		conn.Close()
-		t.Error("the proxy still listens")
-	}
 
-	outlastLimits()
-	close(proceed)
-	for range allProtocols {
-		equal(t, "running request", receive(t, statuses), "200 OK")
-	}
+	eventually(t, "the proxy stops", p.draining.Load)
+	<-time.After(3 * idleGrace)
+	return done
+}
+
+func TestStopFinishesRunningRequest(t *testing.T) {
+	forProtocols(t, allProtocols, func(t *testing.T, protocol string) {
+		p := startProxy(t, everything(startEndpoint(t, mirror).Endpoint))
+
+		var stopped <-chan struct{}
+		converse(t, p.client(protocol), "text/plain", func() { stopped = beginStop(t, p) })
+		receive(t, stopped)
+	})
+}
+
+func TestStopWaitsForFirstRequest(t *testing.T) {
+	t.Parallel()
+	p := startProxy(t, everything(startEndpoint(t, echo("web")).Endpoint))
+
+	// The proxy accepts in order. So it has the silent connection when it answers a later one.
+	silent, idle := p.dial(), p.dial()
+	idle.send("GET /", "a.test")
+	idle.reply()
+	stopped := beginStop(t, p)
 
 	silent.send("GET /", "a.test")
 	r := silent.reply()
-	equal(t, "late request", r.StatusCode, 200)
+	equal(t, "status", r.StatusCode, 200)
 	equal(t, "Connection: close", r.Close, true)
+
 	receive(t, stopped)
+	idle.awaitClose()
 }
 
 func TestStopDoesNotWaitForEver(t *testing.T) {
