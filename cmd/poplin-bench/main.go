@@ -72,7 +72,8 @@ func run(ctx context.Context, args []string, out io.Writer) error {
 		return agent(args[1:], out)
 	}
 	b := &bench{while: time.Second, modes: []string{"iptables-legacy", "nftables"}}
-	flags := flag.NewFlagSet("poplin-bench services|overlay|dns|sync|policy|ingress|page|kube-proxy [flags] [COLUMN]...", flag.ContinueOnError)
+	const usage = "poplin-bench services|overlay|dns|sync|policy|ingress|page|kube-proxy [flags] [COLUMN]..."
+	flags := flag.NewFlagSet(usage, flag.ContinueOnError)
 	flags.StringVar(&b.poplin, "poplin", "", "`program` to measure (default: built from this checkout)")
 	flags.IntVar(&b.rounds, "rounds", 5, "measure each column `N` times")
 	flags.BoolVar(&b.quick, "quick", false, "small clusters and one short round, to see that it works")

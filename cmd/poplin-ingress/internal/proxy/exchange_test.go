@@ -132,7 +132,9 @@ func TestLongResponses(t *testing.T) {
 				io.WriteString(w, "second")
 			case <-r.Context().Done():
 			}
-		}).Endpoint), func(p *Proxy) { p.limits.stall, p.limits.idle, p.limits.header = shortLimit, shortLimit, 2*shortLimit }).client(protocol)
+		}).Endpoint), func(p *Proxy) {
+			p.limits.stall, p.limits.idle, p.limits.header = shortLimit, shortLimit, 2*shortLimit
+		}).client(protocol)
 
 		response, err := c.open("POST", "/", strings.NewReader("poll"))
 		must(t, err)

@@ -17,8 +17,8 @@ func TestMatchingOrder(t *testing.T) {
 	t.Parallel()
 	table := &ingress.Table{Backends: map[string][]ingress.Endpoint{}}
 	for _, text := range []string{
-		"a.test prefix /app", "a.test prefix /app/v2", "a.test exact /app/v2", "a.test exact /dir/", "a.test prefix /ü x", "a.test default ",
-		"*.test prefix /app/v2/long", "*.test prefix /wild", "*.test default ", "root.test prefix /",
+		"a.test prefix /app", "a.test prefix /app/v2", "a.test exact /app/v2", "a.test exact /dir/", "a.test prefix /ü x",
+		"a.test default ", "*.test prefix /app/v2/long", "*.test prefix /wild", "*.test default ", "root.test prefix /",
 		" prefix /wild/long", " prefix /all", " default ",
 	} {
 		parts := strings.SplitN(text, " ", 3)
