@@ -53,7 +53,7 @@ func TestKeysAreDocumented(t *testing.T) {
 	for kind, document := range map[string]any{
 		"Status": api.Status{}, "Pods": api.Pods{}, "Services": api.Services{}, "Policies": api.Policies{}, "History": api.History{},
 		"ServiceExplanation": api.ServiceExplanation{}, "PacketExplanation": api.PacketExplanation{}, "Environment": api.Environment{},
-		"Plan": api.Plan{}, "Validation": validation{}, "Version": build{},
+		"Plan": api.Plan{}, "Validation": validation{}, "Version": build{}, "Routes": api.Routes{},
 	} {
 		var keys []string
 		for field := range reflect.TypeOf(document).Fields() {

@@ -8,6 +8,9 @@ spec:
   serviceCIDRs: [10.96.0.0/16]
   guardedLinks: uplinks
   networkPolicy: enforce
+  ingress:
+    acme: {server: "https://acme.example/directory", email: admin@example.com}
+    classes: [{name: private, default: true, challenge: dns-01, trustedProxies: [192.0.2.9/32], accessLog: true}]
   rollout: {protect: ["vpn.example.com:443", "192.0.2.9:22"]}
 ---
 apiVersion: poplin/v1alpha1
@@ -25,6 +28,11 @@ spec:
       ports:
         - {name: http, containerPort: 8080, hostPort: 80}
         - {containerPort: 5353, protocol: UDP, hostPort: 5353, hostIP: 192.0.2.1}
+---
+apiVersion: v1
+kind: Pod
+metadata: {name: proxy, labels: {poplin/ingress-class: private}}
+spec: {nodeName: node-1}
 ---
 apiVersion: v1
 kind: Pod
