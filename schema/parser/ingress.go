@@ -321,13 +321,20 @@ func (d *ingressDraft) covers(host string) bool {
 
 // finishRoutes gives each route the options of the document, and the first mistake that concerns it.
 func (c *conversion) finishRoutes(out *ingressDraft) {
+	o := &out.options
+	if ranges := len(o.allow) + len(o.deny); ranges*len(out.routes) > maxRouteRanges {
+		o.lacking = fmt.Sprintf("%d routes with %d source ranges each are more than %d in all; combine the routes or the ranges",
+			len(out.routes), ranges, maxRouteRanges)
+		o.allow, o.deny = nil, nil
+		c.refuse(annotationsAt, "%s", o.lacking)
+	}
+
 	slices.SortStableFunc(c.errors, func(a, b finding) int { return cmp.Or(cmp.Compare(a.at, b.at), cmp.Compare(a.message, b.message)) })
 	faults := map[pointer]string{} // by scope
 	for _, x := range slices.Backward(c.errors) {
 		faults[scopeOf(x.at)] = x.message
 	}
 
-	o := &out.options
 	for i := range out.routes {
 		r := &out.routes[i]
 		r.Kind = ingressKind.name
@@ -346,7 +353,8 @@ func (c *conversion) finishRoutes(out *ingressDraft) {
 		r.Refusal = abbreviate(cmp.Or(o.lacking, refusal, r.Refusal))
 
 		if o.onlyTLS != "" && !r.Redirect && r.Refusal == "" {
-			r.Refusal = o.onlyTLS + " forbids plain HTTP, but there is no redirect to HTTPS; list the host in spec.tls, and keep the redirect on"
+			r.Refusal = o.onlyTLS + " forbids plain HTTP, but there is no redirect to HTTPS; " +
+				"list the host in spec.tls, and keep the redirect on"
 			c.warn(r.at, "%s%s", notServed(r.at), r.Refusal)
 		}
 	}

@@ -88,7 +88,7 @@ func (c *conversion) judgeAnnotation(a annotation, out *routeOptions) {
 
 // explainRestriction says what the name of an annotation asks for and what to do instead, or returns "".
 func explainRestriction(name string) string {
-	const ranges = "poplin/source-ranges"
+	const ranges = ownRangesAnnotation
 
 	switch {
 	case certificateName.MatchString(name):

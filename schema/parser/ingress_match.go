@@ -51,6 +51,9 @@ func hostOf(rule *node) (host string, ok bool) {
 	return match[1], true
 }
 
+// maxPath is the maximum length of a path in bytes.
+const maxPath = 1024
+
 // patternCharacters make a path a regular expression or a glob. A dot alone is taken literally.
 const patternCharacters = `*+?()[]{}|^$\`
 
@@ -61,6 +64,12 @@ func (c *conversion) path(n *node, route *routeDraft, options *routeOptions) {
 	isLiteral := pathType == "Exact" || pathType == "Prefix"
 
 	route.Match = schema.MatchPrefix
+	if len(text) > maxPath {
+		c.refuse(at, "the path has %d bytes; the limit is %d", len(text), maxPath)
+		route.Path = literalPrefix(text[:maxPath], true)
+		route.standIn = true
+		return
+	}
 	if strings.ContainsAny(text, patternCharacters) && (!isLiteral || options.patterns) {
 		c.refuse(at, "the path %q is a regular expression or a glob; write its fixed start, with pathType: Prefix", text)
 		route.Path = literalPrefix(text, options.restricts())
@@ -148,7 +157,8 @@ func literalPrefix(pattern string, restricts bool) string {
 
 	literal, _ := unescapePath(pattern[:end])
 	rest := pattern[end:]
-	endsSegment := rest == "$" || strings.HasPrefix(rest, "(/|$)") || strings.HasPrefix(rest, "($|/)") || rest == "(/.*)?" || rest == "(/.*)"
+	endsSegment := rest == "$" || rest == "(/.*)?" || rest == "(/.*)" ||
+		strings.HasPrefix(rest, "(/|$)") || strings.HasPrefix(rest, "($|/)")
 	if restricts && literal != "" && len(rest) > 1 && strings.ContainsAny(rest[:1], "?*{") {
 		literal = literal[:len(literal)-1] // optional, and it may be a slash
 	}

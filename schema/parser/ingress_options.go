@@ -15,8 +15,13 @@ import (
 
 const annotationsAt = pointer("/metadata/annotations")
 
-// maxSourceRanges limits the ranges of one annotation, because each route of the Ingress gets a copy.
-const maxSourceRanges = 1000
+const ownRangesAnnotation = "poplin/source-ranges"
+
+// Limits of the source ranges of one Ingress. The proxy gets a copy for each route.
+const (
+	maxSourceRanges = 1000    // of one annotation
+	maxRouteRanges  = 100_000 // of all routes together
+)
 
 // routeOptions is what the annotations of an Ingress ask of all its routes.
 type routeOptions struct {
@@ -79,7 +84,7 @@ func (c *conversion) useAnnotation(a annotation, out *routeOptions) bool {
 
 	switch name {
 	case classAnnotation:
-	case "poplin/source-ranges", "*/whitelist-source-range", "*/allowlist-source-range", "*/whitelist", "*/allow-list":
+	case ownRangesAnnotation, "*/whitelist-source-range", "*/allowlist-source-range", "*/whitelist", "*/allow-list":
 		ranges := c.clientRanges(a, out)
 		if out.allow != nil && ranges != nil && !slices.Equal(out.allow, ranges) {
 			c.lack(a, out, "differs from another list of allowed clients; keep one of them")
@@ -116,7 +121,7 @@ func (c *conversion) lack(a annotation, out *routeOptions, reason string) {
 	out.lacking = cmp.Or(out.lacking, message)
 
 	// The schema has already reported an unknown annotation of Poplin.
-	if !strings.HasPrefix(a.key, annotationPrefix) || !slices.ContainsFunc(c.errors, func(x finding) bool { return x.at == a.at() }) {
+	if !strings.HasPrefix(a.key, annotationPrefix) || a.key == ownRangesAnnotation {
 		c.errors = append(c.errors, finding{at: a.at(), onKey: true, message: message})
 	}
 }

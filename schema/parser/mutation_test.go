@@ -28,8 +28,8 @@ type absent struct{}
 
 // TestEveryPosition puts null, empty values and wrong types into every position of valid
 // documents, including the fields of the schema that they leave out. The tree must be
-// refused with a reason, or be planned. A null field means the same as an absent one, and
-// a null label or annotation of an Ingress the same as an empty one.
+// refused with a reason, or be planned; an Ingress is no such reason. A null field means the same as an
+// absent one, and a null label or annotation of an Ingress the same as an empty one.
 func TestEveryPosition(t *testing.T) {
 	var root map[string]any
 	if err := json.Unmarshal(schema.Schema(), &root); err != nil {
@@ -66,7 +66,9 @@ func TestEveryPosition(t *testing.T) {
 				try := func(value any) string { set(value); return m.outcome(i) }
 
 				for _, value := range []any{"", []any{}, map[string]any{}, wrong[random.IntN(len(wrong))], wrong[random.IntN(len(wrong))]} {
-					try(value)
+					if try(value) == "refused" && kind == "Ingress" && !strings.HasSuffix(path, "/kind") {
+						t.Errorf("%s: %#v rejects the tree", path, value)
+					}
 				}
 
 				var same any = absent{}

@@ -187,6 +187,8 @@ func (c *checker) candidates(served []*document, certificates []schema.RouteCert
 	return out
 }
 
+const maxSuggestedPorts = 5
+
 // checkBackend warns of a route whose Service cannot take its requests. It returns the reason, or "".
 func (c *checker) checkBackend(doc *document, route *routeDraft) string {
 	name, wanted := route.Backend.Service, route.Backend.Port
@@ -217,6 +219,7 @@ func (c *checker) checkBackend(doc *document, route *routeDraft) string {
 			return ""
 		case matches:
 			lack = "no TCP port"
+		case len(usable) == maxSuggestedPorts:
 		case port.Protocol == schema.TCP && port.Name != "":
 			usable = append(usable, fmt.Sprintf("%d (%s)", port.Port, port.Name))
 		case port.Protocol == schema.TCP:

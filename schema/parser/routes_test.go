@@ -72,7 +72,8 @@ type site struct{ name, annotations, host, path, service, spec string }
 
 func (s site) String() string {
 	return fmt.Sprintf(`--- {apiVersion: networking.k8s.io/v1, kind: Ingress, metadata: {name: %s, annotations: {%s}}, spec: {%s
-  rules: [{host: %s, http: {paths: [{path: '%s', pathType: ImplementationSpecific, backend: {service: {name: %s, port: {number: 80}}}}]}}]}}
+  rules: [{host: %s, http: {paths: [{path: '%s', pathType: ImplementationSpecific,
+    backend: {service: {name: %s, port: {number: 80}}}}]}}]}}
 `, cmp.Or(s.name, "site"), s.annotations, s.spec, cmp.Or(s.host, "a.test"), cmp.Or(s.path, "/"), cmp.Or(s.service, "web"))
 }
 
@@ -98,7 +99,9 @@ func TestAnnotationsThatRefuse(t *testing.T) {
 			"nginx.org/basic-auth-secret: x", "nginx.com/jwt-key: x", "haproxy-ingress.github.io/oauth: x", "example.com/forward-auth: x",
 			"alb.ingress.kubernetes.io/auth-type: oidc", "ingress.kubernetes.io/auth-type: basic", "auth: basic",
 		},
-		"client certificates": {nginx + "auth-tls-secret: x", "haproxy.org/client-ca: x", "traefik.ingress.kubernetes.io/router.tls.options: x"},
+		"client certificates": {
+			nginx + "auth-tls-secret: x", "haproxy.org/client-ca: x", "traefik.ingress.kubernetes.io/router.tls.options: x",
+		},
 		"another proxy": {
 			nginx + "configuration-snippet: deny all;", nginx + "server-snippet: x", "konghq.com/plugins: x",
 			"traefik.ingress.kubernetes.io/router.middlewares: x",
@@ -109,8 +112,8 @@ func TestAnnotationsThatRefuse(t *testing.T) {
 		"selects the network": {"traefik.ingress.kubernetes.io/router.entrypoints: lan", "alb.ingress.kubernetes.io/scheme: internal"},
 		"seems to restrict": {
 			nginx + "whitelist-source-ranges: 10.0.0.0/8", "nginx.ingres.kubernetes.io/whitelist-source-range: 10.0.0.0/8",
-			"whitelist-source-range: 10.0.0.0/8", "alb.ingress.kubernetes.io/inbound-cidrs: 10.0.0.0/8", "poplin.io/source-ranges: 10.0.0.0/8",
-			"poplin/source-range: 10.0.0.0/8", nginx + "limit-whitelist: 10.0.0.0/8",
+			"whitelist-source-range: 10.0.0.0/8", "alb.ingress.kubernetes.io/inbound-cidrs: 10.0.0.0/8",
+			"poplin.io/source-ranges: 10.0.0.0/8", "poplin/source-range: 10.0.0.0/8", nginx + "limit-whitelist: 10.0.0.0/8",
 		},
 		"has no range": {`poplin/source-ranges: ""`, `poplin/source-ranges: " , "`, nginx + "allowlist-source-range: null"},
 		"is not a range": {
@@ -235,7 +238,8 @@ func (g generator) changeRoutes(tree map[string]string) {
 			"spec: {nodeName: %[1]s}}", name, g.one("poplin", "other"))
 	default:
 		tree["site-"+name+".yaml"] = site{
-			name: g.one(name, name, "s0"), host: g.one("a.test", "b.test"), path: g.one("/", "/a", "/a/*"), service: g.one("web", "s1", "s2"),
+			name: g.one(name, name, "s0"), host: g.one("a.test", "b.test"), path: g.one("/", "/a", "/a/*"),
+			service:     g.one("web", "s1", "s2"),
 			annotations: g.one("", "", "poplin/source-ranges: 10.0.0.0/8", nginx+"auth-url: x"),
 			spec:        g.one("", "", "tls: [{secretName: "+name+"}],", "ingressClassName: other,", "unknown: 1,"),
 		}.String()
@@ -269,5 +273,33 @@ func BenchmarkRoutes(b *testing.B) {
 	for i := 0; b.Loop(); i++ {
 		files[1].Content = []byte(site{name: "s0", path: fmt.Sprint("/", i)}.String())
 		p.Parse(files)
+	}
+}
+
+func TestLargeIngressIsRefused(t *testing.T) {
+	route, _ := onlyRoute(t, site{path: "/a/" + strings.Repeat("b", 2000)})
+	if route.Path != "/a" || !strings.Contains(route.Refusal, "the limit is 1024") {
+		t.Errorf("a long path: %+v", route)
+	}
+
+	var ranges, hosts []string
+	for i := range 1001 {
+		ranges = append(ranges, fmt.Sprintf("10.%d.%d.1", i/256, i%256))
+		hosts = append(hosts, fmt.Sprintf("{host: h%d.test}", i))
+	}
+	route, _ = onlyRoute(t, site{annotations: fmt.Sprintf("poplin/source-ranges: %q", strings.Join(ranges, ","))})
+	if !strings.Contains(route.Refusal, "more than 1000 ranges") {
+		t.Errorf("many ranges: %+v", route)
+	}
+
+	tree := routedTree()
+	tree["site.yaml"] = fmt.Sprintf(`{apiVersion: networking.k8s.io/v1, kind: Ingress,
+  metadata: {name: a, annotations: {poplin/source-ranges: %q}},
+  spec: {defaultBackend: {service: {name: web, port: {number: 80}}}, rules: [%s]}}`,
+		strings.Join(ranges[:200], ","), strings.Join(hosts, ","))
+
+	config, _ := newParser(t).Parse(filesOf(tree))
+	if len(config.Routes) != 1002 || slices.ContainsFunc(config.Routes, func(r *schema.Route) bool { return r.Refusal == "" }) {
+		t.Errorf("many routes with ranges: %d routes, the first is %+v", len(config.Routes), config.Routes[0])
 	}
 }

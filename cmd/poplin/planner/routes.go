@@ -140,8 +140,8 @@ func (c *comparison) addRoute(r, wider *schema.Route) {
 	case r.Refusal != "":
 		c.add(topology, "%s is new, but is not served: %s", routeText(r), r.Refusal)
 	case wider != nil && (wider.Host == r.Host || !admitsAll(wider, r)):
-		c.add(topology, "%s is new and goes to %s%s; it takes requests from %s%s", routeText(r), backendText(r.Backend), clients, wider.URL(),
-			either(admitsAll(wider, r), "", ", which admits only "+clientsText(wider)))
+		c.add(topology, "%s is new and goes to %s%s; it takes requests from %s%s", routeText(r), backendText(r.Backend), clients,
+			wider.URL(), either(admitsAll(wider, r), "", ", which admits only "+clientsText(wider)))
 	default:
 		c.add(topology, "%s is new and goes to %s%s", routeText(r), backendText(r.Backend), clients)
 	}

@@ -39,9 +39,11 @@ func TestRouteConsequencesAreBounded(t *testing.T) {
 }
 
 func TestRouteConsequencesOnANode(t *testing.T) {
+	typo := strings.Replace(sites(1), "selector: {app: web}", "selector: {app: wbe}", 1)
+
 	for after, want := range map[string]string{
 		sites(2): "http://s1.test/* (class poplin) is new and goes to default/web:80",
-		strings.Replace(sites(1), "selector: {app: web}", "selector: {app: wbe}", 1): "http://s0.test/* (class poplin) loses all its endpoints",
+		typo:     "http://s0.test/* (class poplin) loses all its endpoints",
 	} {
 		in := liveCluster(t, sites(1))
 		next := in

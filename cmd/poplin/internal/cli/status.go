@@ -23,7 +23,7 @@ const statusHelp = `Show the status of this node, its peers, and the problems th
   status overlay   the packets sent to and received from each peer
   status dns       the DNS server: queries, cache and upstreams
   status policies  the NetworkPolicies, and the connections that they denied
-  status routes    the URLs of Ingresses, their endpoints, proxies and certificates
+  status routes    URLs of Ingresses, with endpoints, proxies and certificates
 
 With --all, status pods lists the pods of all nodes and namespaces, as this node
 knows them by gossip. -n and -l select pods as in kubectl, with or without
