@@ -60,15 +60,15 @@ func TestErrorsOfTheServer(t *testing.T) {
 		outage     bool
 		retryAfter time.Duration
 	}{
-		"limit":              {path: "/order", status: 429, problem: "rateLimited", header: "7200", words: "limits", retryAfter: 2 * time.Hour},
-		"limit without time": {path: "/order", status: 429, problem: "rateLimited", words: "not today", retryAfter: time.Hour},
-		"absurd time":        {path: "/order", status: 429, header: "Fri, 01 Jan 2500 00:00:00 GMT", retryAfter: maxBackoff},
-		"bad name":           {path: "/order", status: 400, problem: "rejectedIdentifier", words: "check the host name"},
-		"bad address":        {path: "/account", status: 400, problem: "invalidContact", words: "invalidContact"},
-		"maintenance":        {path: "/order", status: 503, header: "600", outage: true, retryAfter: 10 * time.Minute},
-		"perhaps issued":     {path: "/finalize", status: 500, problem: "serverInternal", words: "not today"},
-		"wrong URL":          {path: "/dir", status: 404, words: "spec.ingress.acme"},
-		"unknown root":       {unknownRoot: true, words: "unknown authority", outage: true},
+		"limit":          {path: "/order", status: 429, problem: "rateLimited", header: "7200", retryAfter: 2 * time.Hour},
+		"limit, no time": {path: "/order", status: 429, problem: "rateLimited", words: "limits orders", retryAfter: time.Hour},
+		"absurd time":    {path: "/order", status: 429, header: "Fri, 01 Jan 2500 00:00:00 GMT", retryAfter: maxBackoff},
+		"bad name":       {path: "/order", status: 400, problem: "rejectedIdentifier", words: "check the host name"},
+		"bad address":    {path: "/account", status: 400, problem: "invalidContact", words: "invalidContact"},
+		"maintenance":    {path: "/order", status: 503, header: "600", outage: true, retryAfter: 10 * time.Minute},
+		"perhaps issued": {path: "/finalize", status: 500, problem: "serverInternal", words: "not today"},
+		"wrong URL":      {path: "/dir", status: 404, words: "spec.ingress.acme"},
+		"unknown root":   {unknownRoot: true, words: "unknown authority", outage: true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

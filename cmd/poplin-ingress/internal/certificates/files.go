@@ -131,7 +131,9 @@ func (m *Manager) fromFiles(e *entry, now time.Time) (*tls.Certificate, trouble)
 			}
 			return s.certificate, t
 		case t.Failure == "":
-			t.Failure = fmt.Sprintf("the certificate in %s is not for %s, but for %q", m.secretDir(name), e.name, s.certificate.Leaf.DNSNames)
+			names := s.certificate.Leaf.DNSNames
+			names = names[:min(len(names), 5)]
+			t.Failure = fmt.Sprintf("the certificate in %s is not for %s, but for %q", m.secretDir(name), e.name, names)
 			t.Remedy = "replace the files, or give this host another secretName"
 		}
 

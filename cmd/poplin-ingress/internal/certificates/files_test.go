@@ -116,7 +116,8 @@ func TestHandshakes(t *testing.T) {
 		const refused = "unrecognized name"
 		for name, want := range map[string]string{
 			site: "exact", "WWW.Example.COM": "exact", "a.example.com": "wildcard", "waiting.example.com": "wildcard",
-			"a.b.example.com": refused, "example.com": refused, "unlisted.example.org": refused, "outside.example.org": refused, "": refused,
+			"a.b.example.com": refused, "example.com": refused, "unlisted.example.org": refused,
+			"outside.example.org": refused, "": refused,
 		} {
 			go func() {
 				conn, _ := server.Accept()

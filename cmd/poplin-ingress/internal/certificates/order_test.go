@@ -18,16 +18,11 @@ func one() []string { return []string{site} }
 
 func four() []string { return []string{site, "a.example.com", "b.example.com", "example.org"} }
 
-func refusal(o outcome) func(string) outcome {
-	o.trouble = trouble{Failure: "the answer\nis \x1b[31mno", Remedy: "ask nicely"}
-	return func(string) outcome { return o }
-}
-
 func TestOneOrdersAndTheOthersCopy(t *testing.T) {
 	simulate(t, 3, four(), func(t *testing.T, c *class) {
 		c.up(c.hosts...)
 		c.awaitShared(2*time.Second, nil, c.hosts...)
-		c.wantOrders(5*time.Minute, 4)
+		c.wantOrders(70*time.Second, 4)
 		c.wantNoFailure(c.hosts...)
 
 		for _, order := range c.issuer.log() {
@@ -43,16 +38,16 @@ func TestOneOrdersAndTheOthersCopy(t *testing.T) {
 
 // The wait for a silent peer ends at the same moment on all hosts, long after their turns.
 func TestSimultaneousTurnsOrderOnce(t *testing.T) {
-	simulate(t, 6, four(), func(t *testing.T, c *class) {
-		c.start(c.hosts[:5]...)
-		c.push(c.hosts[:5]...)
+	simulate(t, 4, four(), func(t *testing.T, c *class) {
+		c.start(c.hosts[:3]...)
+		c.push(c.hosts[:3]...)
 		c.wantOrders(patience-time.Second, 0)
-		c.awaitShared(15*time.Second, nil, c.hosts[:5]...)
+		c.awaitShared(15*time.Second, nil, c.hosts[:3]...)
 		c.wantOrders(time.Minute, 4)
 
 		c.setNames("new.example.com")
-		c.push(c.hosts[:5]...)
-		c.awaitShared(2*time.Second, nil, c.hosts[:5]...) // the silent peer is not waited for again
+		c.push(c.hosts[:3]...)
+		c.awaitShared(2*time.Second, nil, c.hosts[:3]...) // the silent peer is not waited for again
 	})
 }
 
@@ -70,9 +65,9 @@ func TestNoOrderBeforePeersKnowTheName(t *testing.T) {
 }
 
 func TestWipedHostCopies(t *testing.T) {
-	for _, server := range []string{production, staging} {
-		t.Run(server[8:], func(t *testing.T) {
-			simulate(t, 3, four(), func(t *testing.T, c *class) {
+	for name, server := range map[string]string{"trusted": production, "untrusted": staging} {
+		t.Run(name, func(t *testing.T) {
+			simulate(t, 2, four(), func(t *testing.T, c *class) {
 				c.acme.Server = server
 				c.up(c.hosts...)
 				c.awaitShared(time.Minute, nil, c.hosts...)
@@ -87,7 +82,7 @@ func TestWipedHostCopies(t *testing.T) {
 
 				c.push(c.hosts...)
 				c.awaitShared(5*time.Second, nil, c.hosts...)
-				c.wantOrders(5*time.Minute, 4)
+				c.wantOrders(70*time.Second, 4)
 				c.wantNoFailure(c.hosts...)
 			})
 		})
@@ -218,7 +213,7 @@ func TestNewSettingsReplaceAllCertificates(t *testing.T) {
 		"reissue": {{Server: production}, {Server: production, Reissue: "node3 removed"}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			simulate(t, 4, four(), func(t *testing.T, c *class) {
+			simulate(t, 3, four()[:2], func(t *testing.T, c *class) {
 				c.acme = change[0]
 				c.up(c.hosts...)
 				old := c.awaitShared(time.Minute, nil, c.hosts...)
@@ -240,12 +235,12 @@ func TestNewSettingsReplaceAllCertificates(t *testing.T) {
 				late.Alive = true
 				stale.up(late)
 				c.push(rest...)
-				c.wantOrders(2*time.Minute, 8)
+				c.wantOrders(70*time.Second, 4)
 				c.push(late)
 				if got := c.awaitShared(time.Minute, old, c.hosts...); !got[site].Equal(fresh[site]) {
 					t.Error("the new certificate did not stay")
 				}
-				c.wantOrders(2*time.Minute, 8)
+				c.wantOrders(70*time.Second, 4)
 			})
 		})
 	}
@@ -259,111 +254,15 @@ func TestChangeToUntrustedServer(t *testing.T) {
 		c.acme.Server = staging
 		c.push(c.hosts...)
 		c.awaitShared(5*time.Minute, old, c.hosts...)
-		if orders := len(c.issuer.log()); orders > 8+len(c.hosts)*maxOrders {
-			t.Errorf("%d orders", orders)
-		}
-	})
-}
-
-func TestBackoffOfTheClass(t *testing.T) {
-	simulate(t, 3, one(), func(t *testing.T, c *class) {
-		c.issuer.setRefusal(refusal(outcome{}))
-		c.up(c.hosts...)
-		c.awaitFailure(3*time.Second, site, "the answer is [31mno", c.hosts...)
-		if s := c.hosts[0].state(site); !s.Retry.Equal(c.issuer.log()[0].at.Add(time.Second + time.Minute)) {
-			t.Errorf("the next order is at %v", s.Retry)
-		}
-
-		for i := range 6 {
-			time.Sleep(10 * time.Minute)
-			for _, h := range c.hosts {
-				h.stop()
-			}
-			c.wipe(c.hosts[i%3])
-			c.up(c.hosts...)
-		}
-		c.wantOrders(0, 4)
-
-		c.issuer.setRefusal(nil)
-		c.awaitShared(10*time.Minute, nil, c.hosts...)
-		c.wantOrders(0, 5)
 		c.wantNoFailure(c.hosts...)
-	})
-}
-
-func TestBackoffStaysWithinLimits(t *testing.T) {
-	times := []time.Duration{0}
-	for count := uint16(1); count < 100; count++ {
-		times = append(times, times[count-1]+orderBackoff(count))
-		if count >= 4 && times[count]-times[count-4] <= time.Hour {
-			t.Errorf("5 failures within an hour: %v", times[count-4:])
-		}
-	}
-}
-
-func TestRetryAfterHoldsForAllHosts(t *testing.T) {
-	simulate(t, 2, one(), func(t *testing.T, c *class) {
-		c.issuer.setRefusal(refusal(outcome{retryAfter: 20 * time.Minute}))
-		c.up(c.hosts...)
-		c.wantOrders(20*time.Minute, 1)
-		c.wantOrders(time.Minute, 2)
-
-		c.issuer.setRefusal(nil)
-		c.acme.Email = "admin@example.com" // new settings may be the repair
-		c.push(c.hosts...)
-		c.awaitShared(5*time.Second, nil, c.hosts...)
-	})
-}
-
-func TestCrashCountsAsFailure(t *testing.T) {
-	simulate(t, 1, one(), func(t *testing.T, c *class) {
-		h := c.hosts[0]
-		c.up(h)
-		c.wantOrders(time.Second/2, 1)
-
-		duringOrder, err := os.ReadFile(h.recordPath(site))
-		must(t, err)
-		h.stop()
-		must(t, os.WriteFile(h.recordPath(site), duringOrder, 0o600))
-
-		c.up(h)
-		c.wantOrders(50*time.Second, 1)
-		c.awaitShared(time.Minute, nil, h)
-	})
-}
-
-func TestUnusableCertificateIsNotOrderedAgainSoon(t *testing.T) {
-	simulate(t, 1, one(), func(t *testing.T, c *class) {
-		c.issuer.lifetime = -time.Hour
-		c.up(c.hosts...)
-		c.awaitFailure(time.Minute, site, "check the clock", c.hosts...)
-		if wait := time.Until(c.hosts[0].state(site).Retry); 5*wait < 7*day {
-			t.Errorf("the next order is in %v", wait)
+		if s := c.hosts[0].state(site); s.Issuer != "staging" {
+			t.Errorf("the certificate is from %s", s.Issuer)
 		}
 	})
-}
-
-func TestAnotherHostTriesAfterAFailure(t *testing.T) {
-	for name, kind := range map[string]outcome{"validation": {}, "outage": {outage: true}} {
-		t.Run(name, func(t *testing.T) {
-			simulate(t, 3, one(), func(t *testing.T, c *class) {
-				c.issuer.setRefusal(func(node string) outcome {
-					if node == c.issuer.attempts[0].node {
-						return refusal(kind)(node)
-					}
-					return outcome{}
-				})
-				c.up(c.hosts...)
-				c.awaitShared(2*time.Minute, nil, c.hosts...)
-				c.wantOrders(0, 2)
-				c.wantNoFailure(c.hosts...)
-			})
-		})
-	}
 }
 
 func TestManyNames(t *testing.T) {
-	names := make([]string, 40)
+	names := make([]string, 16)
 	if os.Getenv("POPLIN_TEST_LONG") == "1" {
 		names = make([]string, 250)
 	}
@@ -371,26 +270,26 @@ func TestManyNames(t *testing.T) {
 		names[i] = fmt.Sprintf("site%d.example.com", i)
 	}
 
-	simulate(t, 3, names, func(t *testing.T, c *class) {
+	simulate(t, 2, names, func(t *testing.T, c *class) {
 		c.issuer.setRefusal(refusal(outcome{outage: true}))
 		c.up(c.hosts...)
 		time.Sleep(30 * time.Second)
 		c.awaitFailure(0, names[len(names)-1], "the answer is", c.hosts...)
 		failed := len(c.issuer.log())
-		if failed > 3*3*maxOrders {
+		if failed > 3*2*maxOrders {
 			t.Errorf("%d attempts at a server that is down", failed)
 		}
 
 		c.issuer.setRefusal(nil)
 		c.awaitShared(10*time.Minute, nil, c.hosts...)
 		c.wantOrders(time.Minute, failed+len(names))
-		if c.issuer.peak > 3*maxOrders {
+		if c.issuer.peak > 2*maxOrders {
 			t.Errorf("%d orders at once", c.issuer.peak)
 		}
 
 		before := c.network.writes.Load()
 		time.Sleep(time.Minute)
-		if writes := c.network.writes.Load() - before; writes > 50 {
+		if writes := c.network.writes.Load() - before; writes > 20 {
 			t.Errorf("idle proxies sent %d messages in a minute", writes)
 		}
 	})

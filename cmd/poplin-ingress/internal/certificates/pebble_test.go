@@ -83,7 +83,8 @@ func startPebble(t *testing.T, lifetime time.Duration) *pebble {
 		must(t, os.WriteFile(filepath.Join(p.dir, name), []byte(content), 0o600))
 	}
 
-	p.run("pebble-challtestsrv", "-dns01=127.0.0.1:8053", "-management=127.0.0.1:8055", "-defaultIPv6=", "-http01=", "-https01=", "-tlsalpn01=")
+	p.run("pebble-challtestsrv", "-dns01=127.0.0.1:8053", "-management=127.0.0.1:8055",
+		"-defaultIPv6=", "-http01=", "-https01=", "-tlsalpn01=")
 	p.restart()
 	return p
 }

@@ -142,8 +142,10 @@ func (m *Manager) peerTrouble(now time.Time) trouble {
 	if nodes == nil {
 		return trouble{}
 	}
+
+	nodes = nodes[:min(len(nodes), 5)]
 	return trouble{
-		Failure: fmt.Sprintf("cannot share certificates with the proxy on %s: %v", strings.Join(nodes[:min(len(nodes), 5)], ", "), first),
-		Remedy:  fmt.Sprintf("allow TCP %d between the proxies of the class in your NetworkPolicies, and check that they run", ingress.PeerPort),
+		Failure: fmt.Sprintf("cannot share certificates with the proxy on %s: %v", strings.Join(nodes, ", "), first),
+		Remedy:  fmt.Sprintf("allow TCP %d between the proxies in your NetworkPolicies, and check that they run", ingress.PeerPort),
 	}.cleaned()
 }

@@ -24,6 +24,7 @@ func TestCopiesAreChecked(t *testing.T) {
 		block, _ := pem.Decode([]byte(c.Chain))
 		c.Chain = string(pem.EncodeToMemory(block))
 	}
+	publicIssuer := func(c *issued) { c.Chain += encodeChain(public.intermediate) }
 	otherServer := func(c *issued) { c.Server = staging }
 
 	for _, test := range []struct {
@@ -46,7 +47,7 @@ func TestCopiesAreChecked(t *testing.T) {
 		{name: "more names", offer: certificate(public, 0, day, site, "example.com")},
 		{name: "wildcard for a host", offer: certificate(public, 0, day, "*.example.com")},
 		{name: "no chain", offer: with(aged(private, 0), leafOnly)},
-		{name: "wrong chain", offer: with(with(aged(private, 0), leafOnly), func(c *issued) { c.Chain += encodeChain(public.intermediate) })},
+		{name: "wrong chain", offer: with(with(aged(private, 0), leafOnly), publicIssuer)},
 		{name: "untrusted for trusted", own: aged(public, day), offer: aged(private, 0)},
 		{name: "untrusted for expired trusted", own: aged(public, 100*day), offer: aged(private, 0)},
 		{name: "untrusted from a trusted server", other: certificate(public, 0, day, "example.com"), offer: aged(private, 0)},
