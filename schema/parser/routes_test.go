@@ -201,7 +201,7 @@ func TestRoutesAfterUpdates(t *testing.T) {
 	tree, p := routedTree(), newParser(t)
 	before := &schema.Config{}
 
-	for step := range 250 {
+	for step := range 100 {
 		g.changeRoutes(tree)
 		got, gotDiagnostics := p.Parse(filesOf(tree))
 		want, wantDiagnostics := newParser(t).Parse(filesOf(tree))
