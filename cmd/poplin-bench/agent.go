@@ -27,7 +27,8 @@ type sample struct {
 
 // agent runs in the hosts and pods of the measured clusters. It is a server
 // ("serve", "names ADDRESS", "peer NODE FILE", "copies NODES", "web ADDRESS"), or a client that prints one sample
-// ("connect|tcp|udp|trip ADDRESS NUMBER WHILE") or the times of a change ("route FROM TO HOST").
+// ("connect|tcp|udp|trip ADDRESS NUMBER WHILE"), a load ("requests URL NUMBER WHILE") or the times of a change
+// ("route FROM TO HOST").
 func agent(args []string, out io.Writer) error {
 	switch {
 	case args[0] == "serve":
@@ -38,6 +39,8 @@ func agent(args []string, out io.Writer) error {
 		return serveCopies(args[1])
 	case args[0] == "web" && len(args) == 2:
 		return http.ListenAndServe(args[1], http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
+	case args[0] == "requests" && len(args) == 4:
+		return sendRequests(args[1], args[2], args[3], out)
 	case args[0] == "route" && len(args) == 4:
 		return awaitRoute(args[1], args[2], args[3], out)
 	case args[0] == "names" && len(args) == 2:

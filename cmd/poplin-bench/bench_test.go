@@ -50,7 +50,7 @@ func TestBenchmarks(t *testing.T) {
 		if os.Geteuid() != 0 {
 			hosttest.Skip(t, errors.New("needs root"))
 		}
-		hosttest.Need(t, "caddy", "nginx", "wrk", "openssl")
+		hosttest.Need(t, "caddy", "nginx", "openssl")
 		runBenchmark(t, "ingress", 10, 3) // the rows about changes have only Poplin's cell
 	})
 	t.Run("page", func(t *testing.T) {

@@ -4,14 +4,13 @@ package main
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
-	"regexp"
 	"strconv"
-	"time"
 
 	"github.com/poplin-net/poplin/cmd/internal/ingress"
 )
@@ -28,12 +27,12 @@ type webServer struct {
 }
 
 // ingress compares poplin-ingress with Caddy and nginx, and measures how soon a change of the routes is served.
-// Each proxy has the last processor for itself. The endpoints and wrk share the first.
+// Each proxy has the last processor for itself. The endpoints and the client share the first.
 func (b *bench) ingress(ctx context.Context, args []string) error {
 	if len(args) > 0 {
 		return errors.New("ingress has no columns to select")
 	}
-	for _, program := range []string{"caddy", "nginx", "wrk", "openssl"} {
+	for _, program := range []string{"caddy", "nginx", "openssl"} {
 		if _, err := exec.LookPath(program); err != nil {
 			return fmt.Errorf("%s is not installed (Debian package %[1]s)", program)
 		}
@@ -97,6 +96,12 @@ func (b *bench) compareProxies(ctx context.Context) error {
 	}
 
 	for _, p := range proxies {
+		r, err := b.sendLoad(ctx, first, fmt.Sprint("http://localhost:", p.http), 1)
+		if err != nil {
+			return p.failure(err.Error())
+		}
+
+		b.report.add(p.name, "HTTP, median latency of 1 connection (ms)", r.Median)
 		b.report.add(p.name, "peak memory under load (MiB)", p.memory("VmHWM"))
 	}
 	return nil
@@ -116,57 +121,31 @@ func (b *bench) startWebServer(ctx context.Context, s *webServer, processor stri
 	return s.await(ctx, func() bool { return isServed(fmt.Sprint("127.0.0.1:", s.http), "localhost") })
 }
 
-// loadProxy takes one sample of each row.
+// loadProxy takes one sample of each row with 64 connections.
 func (b *bench) loadProxy(ctx context.Context, p *webServer, processor string) error {
 	plain, secure := fmt.Sprint("http://localhost:", p.http), fmt.Sprint("https://localhost:", p.https)
 
 	for _, m := range []struct{ name, url string }{{"HTTP", plain}, {"HTTPS", secure}} {
 		before := p.processorTime()
-		r, err := runWrk(ctx, processor, m.url, 64)
+		r, err := b.sendLoad(ctx, processor, m.url, 64)
 		if err != nil {
 			return p.failure(err.Error())
 		}
 
-		b.report.add(p.name, m.name+", 64 connections (requests/s)", r.rate)
-		b.report.add(p.name, m.name+", processor time for a request (µs)", float64((p.processorTime()-before).Microseconds())/r.requests)
-		b.report.add(p.name, m.name+", median latency (ms)", r.median.Seconds()*1000)
-		b.report.add(p.name, m.name+", 99th percentile of latency (ms)", r.slow.Seconds()*1000)
+		b.report.add(p.name, m.name+", 64 connections (requests/s)", r.Rate)
+		b.report.add(p.name, m.name+", processor time for a request (µs)", (p.processorTime()-before).Seconds()*1e6/float64(r.Requests))
+		b.report.add(p.name, m.name+", median latency (ms)", r.Median)
+		b.report.add(p.name, m.name+", 99th percentile of latency (ms)", r.Slow)
 	}
-
-	r, err := runWrk(ctx, processor, plain, 1)
-	if err != nil {
-		return p.failure(err.Error())
-	}
-	b.report.add(p.name, "HTTP, median latency of 1 connection (ms)", r.median.Seconds()*1000)
 	return nil
 }
 
-// wrkResult is the summary of a run of wrk.
-type wrkResult struct {
-	requests, rate float64
-	median, slow   time.Duration // slow is the 99th percentile
-}
-
-var (
-	wrkSummary  = regexp.MustCompile(`(?s) 50% +(\S+).* 99% +(\S+)\s+([1-9]\d*) requests in .*Requests/sec: +([0-9.]+)`)
-	wrkFailures = regexp.MustCompile(`Socket errors|Non-2xx`)
-)
-
-// runWrk sends requests for a second. A failed request is an error.
-func runWrk(ctx context.Context, processor, url string, connections int) (wrkResult, error) {
+// sendLoad runs sendRequests on a processor.
+func (b *bench) sendLoad(ctx context.Context, processor, url string, connections int) (result load, err error) {
 	text, err := exec.CommandContext(ctx, "taskset", "-c", processor,
-		"wrk", "--latency", "-t1", "-d1s", "-c", strconv.Itoa(connections), url).CombinedOutput()
+		b.self, "agent", "requests", url, strconv.Itoa(connections), (b.while * 3 / 2).String()).CombinedOutput()
 	if err != nil {
-		return wrkResult{}, fmt.Errorf("wrk: %w: %s", err, text)
+		return result, fmt.Errorf("%s: %w: %s", url, err, text)
 	}
-
-	found := wrkSummary.FindStringSubmatch(string(text))
-	if found == nil || wrkFailures.Match(text) {
-		return wrkResult{}, fmt.Errorf("wrk: requests have failed: %s", text)
-	}
-
-	median, medianErr := time.ParseDuration(found[1])
-	slow, slowErr := time.ParseDuration(found[2])
-	rate, rateErr := strconv.ParseFloat(found[4], 64)
-	return wrkResult{float64(integer(found[3])), rate, median, slow}, errors.Join(medianErr, slowErr, rateErr)
+	return result, json.Unmarshal(text, &result)
 }

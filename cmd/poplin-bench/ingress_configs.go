@@ -82,7 +82,9 @@ const nginxProxy = nginxStart + `
 }
 `
 
-// nginxEndpoints answers each request with PAGE, which has 1 KiB.
+const pageSize = 1024
+
+// nginxEndpoints answers each request with PAGE, which has pageSize bytes.
 const nginxEndpoints = nginxStart + `
 	server { listen 127.0.0.1:9000; listen 127.0.0.1:9001; return 200 PAGE; }
 }
@@ -95,7 +97,7 @@ func nginxCommand(dir, name string) []string {
 
 // configureProxies writes the certificate and the configurations. It plays the daemon of poplin-ingress until ctx ends.
 func (b *bench) configureProxies(ctx context.Context) error {
-	variables := strings.NewReplacer("DIR", b.dir, "PAGE", strings.Repeat("x", 1024))
+	variables := strings.NewReplacer("DIR", b.dir, "PAGE", strings.Repeat("x", pageSize))
 	for name, text := range map[string]string{"Caddyfile": caddyfile, "proxy.conf": nginxProxy, "endpoints.conf": nginxEndpoints} {
 		if err := os.WriteFile(filepath.Join(b.dir, name), []byte(variables.Replace(text)), 0o644); err != nil {
 			return err

@@ -154,8 +154,8 @@ var importRules = []importRule{
 		"overlay/durable"}, "faces the internet and stays small: it links neither the daemon nor the parser"},
 	{"cmd/internal/journal", nil, "one format of log lines for all programs"},
 	{"cmd/internal/browser", nil, "drives Chromium for the tests and benchmarks of the page"},
-	{"cmd/poplin-bench", []string{"cmd/poplin/lab", "cmd/poplin/api", "cmd/internal/browser", "cmd/internal/companion", "cmd/internal/ingress",
-		"overlay/gossip", "overlay/membership", "overlay/record"}, "measures the real binary; it simulates only peers"},
+	{"cmd/poplin-bench", []string{"cmd/poplin/lab", "cmd/poplin/api", "cmd/internal/browser", "cmd/internal/companion",
+		"cmd/internal/ingress", "overlay/gossip", "overlay/membership", "overlay/record"}, "measures the real binary; it simulates only peers"},
 }
 
 // libraryRule lists the packages that may import a library or a part of the

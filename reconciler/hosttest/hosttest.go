@@ -131,7 +131,7 @@ var debianPackages = map[string]string{
 	"gpg": "gnupg", "gpg-agent": "gpg-agent", "gpgconf": "gpgconf", "ssh": "openssh-client", "ssh-keygen": "openssh-client",
 	"systemd-analyze": "systemd", "systemd-sysusers": "systemd", "systemd-tmpfiles": "systemd",
 	"iptables-legacy": "iptables", "iptables-restore": "iptables", "openssl": "openssl", "chromium": "chromium", "jq": "jq",
-	"pebble": "pebble", "pebble-challtestsrv": "pebble", "caddy": "caddy", "nginx": "nginx-light", "wrk": "wrk",
+	"pebble": "pebble", "pebble-challtestsrv": "pebble", "caddy": "caddy", "nginx": "nginx-light",
 }
 
 // Need skips the test if a program is not installed.

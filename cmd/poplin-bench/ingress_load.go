@@ -1,0 +1,98 @@
+//go:build linux
+
+package main
+
+import (
+	"bufio"
+	"crypto/tls"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"net/url"
+	"slices"
+	"strconv"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+)
+
+// load is the result of sendRequests.
+type load struct {
+	Requests     int
+	Rate         float64 // requests a second
+	Median, Slow float64 // of the latency, in ms; Slow is the 99th percentile
+}
+
+// sendRequests keeps one request of HTTP/1.1 running on each connection to a port of loopback, and prints a load. The
+// clock starts after the handshakes. wrk counts those, and needs much of a short run for them.
+func sendRequests(target, connections, while string, out io.Writer) error {
+	address, addressErr := url.Parse(target)
+	count, countErr := strconv.Atoi(connections)
+	duration, durationErr := time.ParseDuration(while)
+	if err := errors.Join(addressErr, countErr, durationErr); err != nil {
+		return err
+	}
+
+	conns := make([]net.Conn, count)
+	for i := range conns {
+		var err error
+		if conns[i], err = connectTo(address); err != nil {
+			return err
+		}
+		defer conns[i].Close()
+	}
+
+	var group errgroup.Group
+	latencies := make([][]float64, count)
+	start := time.Now()
+	for i, conn := range conns {
+		group.Go(func() (err error) {
+			latencies[i], err = repeatRequest(conn, address.Host, start.Add(duration))
+			return err
+		})
+	}
+	if err := group.Wait(); err != nil {
+		return err
+	}
+
+	took, all := time.Since(start), slices.Concat(latencies...)
+	return json.NewEncoder(out).Encode(load{len(all), float64(len(all)) / took.Seconds(), quantile(all, 0.5), quantile(all, 0.99)})
+}
+
+func connectTo(address *url.URL) (net.Conn, error) {
+	if address.Scheme == "http" {
+		return net.Dial("tcp", "127.0.0.1:"+address.Port())
+	}
+	return tls.Dial("tcp", "127.0.0.1:"+address.Port(), &tls.Config{ServerName: address.Hostname(), InsecureSkipVerify: true})
+}
+
+// repeatRequest returns the latency of each request in ms. A request that fails is an error.
+func repeatRequest(conn net.Conn, host string, end time.Time) (latencies []float64, err error) {
+	request, reader := []byte("GET / HTTP/1.1\r\nHost: "+host+"\r\n\r\n"), bufio.NewReader(conn)
+	if err := conn.SetDeadline(end.Add(time.Minute)); err != nil {
+		return nil, err
+	}
+
+	for start := time.Now(); start.Before(end) || latencies == nil; start = time.Now() {
+		if _, err := conn.Write(request); err != nil {
+			return nil, err
+		}
+		response, err := http.ReadResponse(reader, nil)
+		if err != nil {
+			return nil, err
+		}
+
+		size, err := io.Copy(io.Discard, response.Body)
+		if err != nil {
+			return nil, err
+		}
+		if response.StatusCode != http.StatusOK || size != pageSize {
+			return nil, fmt.Errorf("the response is %s with %d bytes", response.Status, size)
+		}
+		latencies = append(latencies, time.Since(start).Seconds()*1000)
+	}
+	return latencies, nil
+}
