@@ -127,7 +127,9 @@ func (s *servers) startProxy(e endpoint) (proxy, error) {
 	return started, nil
 }
 
-func resolvConf(namespace string) string { return filepath.Join(daemonRun, "pods", namespace, "resolv.conf") }
+func resolvConf(namespace string) string {
+	return filepath.Join(daemonRun, "pods", namespace, "resolv.conf")
+}
 
 // enterPod gives a thread in a host the network and the resolv.conf of a pod.
 func enterPod(namespace string) error {

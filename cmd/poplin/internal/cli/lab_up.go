@@ -27,9 +27,9 @@ The nodes follow DIR itself, so you can edit the documents while the lab runs.
 Without --detach, the command prints changes of the nodes' status until Ctrl-C,
 and then removes the lab.
 
-The lab starts a test server on each containerPort of the pods, and the program
-poplin-ingress in the proxy pods of ingress classes. Exec readiness probes run as
-the user who starts the lab.`,
+The lab starts a test server on each containerPort of the pods, and the
+program poplin-ingress in the proxy pods of ingress classes. Exec readiness
+probes run as the user who starts the lab.`,
 		Example: "  poplin lab up --ui examples/quickstart\n  poplin lab up --detach --nodes 5 --backend host-gw DIR",
 		Args:    cobra.MaximumNArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
