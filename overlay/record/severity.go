@@ -148,7 +148,7 @@ var severities = map[ProblemCode]Severity{
 
 	// HTTP routes.
 	"proxy-down":           SeverityCritical,
-	"certificate-missing":  SeverityCritical,
+	"certificate-missing":  SeverityWarning,
 	"certificate-expiring": SeverityWarning,
 	"route-refused":        SeverityWarning,
 	"route-no-endpoints":   SeverityWarning,

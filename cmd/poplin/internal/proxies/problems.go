@@ -37,7 +37,8 @@ func (p *Proxies) Problems(report.Snapshot) []view.Problem {
 		}
 	}
 
-	slices.SortStableFunc(certificates, func(a, b view.Problem) int { return compile.CompareTrueFirst(a.Critical, b.Critical) })
+	isMissing := func(p view.Problem) bool { return p.Code == "certificate-missing" }
+	slices.SortStableFunc(certificates, func(a, b view.Problem) int { return compile.CompareTrueFirst(isMissing(a), isMissing(b)) })
 	return append(down, firstOf(certificates, "certificate")...)
 }
 
