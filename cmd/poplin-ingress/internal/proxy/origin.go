@@ -63,10 +63,20 @@ func parseAddress(text string) netip.Addr {
 	return address.Unmap().WithZone("")
 }
 
-// isForwardingHeader reports whether a header describes the client. CGI and its heirs read "_" as "-".
+// withHyphens returns the name of a header as CGI and its heirs may read it. All of them confuse "_" with "-". PHP does
+// so with ".", too, and lighttpd with all punctuation.
+func withHyphens(name string) string {
+	return strings.Map(func(c rune) rune {
+		if isAlphanumeric(byte(c)) {
+			return c
+		}
+		return '-'
+	}, name)
+}
+
+// isForwardingHeader reports whether a header describes the client.
 func isForwardingHeader(name string) bool {
 	const prefix = "X-Forwarded-"
-	name = strings.ReplaceAll(name, "_", "-")
 
 	return strings.EqualFold(name[:min(len(name), len(prefix))], prefix) ||
 		strings.EqualFold(name, "Forwarded") || strings.EqualFold(name, "X-Real-Ip")
@@ -76,7 +86,7 @@ func isForwardingHeader(name string) bool {
 func (o origin) setHeaders(out http.Header, in *http.Request, port string) {
 	for name := range out {
 		// A trusted proxy sets the usual spellings, and may pass the others on from its client.
-		if isForwardingHeader(name) && (!o.trusted || strings.Contains(name, "_")) {
+		if usual := withHyphens(name); isForwardingHeader(usual) && (!o.trusted || name != usual) {
 			delete(out, name)
 		}
 	}

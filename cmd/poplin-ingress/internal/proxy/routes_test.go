@@ -226,6 +226,7 @@ var forgedHeaders = []string{
 	"X-Forwarded-For: 10.9.9.9, 192.0.2.1", "X-Forwarded-For: 127.0.0.7", "X-Forwarded-Proto: https", "X-Forwarded-Host: b.test",
 	"X-Forwarded-Port: 8443", "X-Forwarded-User: root", "X-Real-IP: 10.9.9.9", "Forwarded: for=192.0.2.1",
 	"X_Forwarded_For: 10.9.9.9", "x-forwarded_ssl: on", "X_REAL_IP: 10.9.9.9", "Proxy: http://b.test",
+	"X.Forwarded.For: 10.9.9.9", "X-Real~IP: 10.9.9.9",
 	"Connection: X-Forwarded-For, X-Real-IP, X-Forwarded-Proto",
 }
 
