@@ -57,6 +57,7 @@ func newExchange(p *Proxy, s *state, w http.ResponseWriter, r *http.Request) *ex
 	x.response = response{writer: w, control: http.NewResponseController(w), length: -1}
 
 	if r.ContentLength != 0 {
+		_ = x.control.SetReadDeadline(time.Time{}) // each read sets its own, in place of the server's for the whole body
 		x.body = &requestBody{source: r.Body, control: x.control, stall: p.limits.stall}
 		if isGRPC(r) && r.ProtoMajor == 2 {
 			x.body.stall = 0 // a stream may have no message for hours

@@ -146,6 +146,27 @@ func TestLongResponses(t *testing.T) {
 	})
 }
 
+// TestNoLimitForWholeRequests checks that the server's ReadTimeout ends no request that is forwarded.
+func TestNoLimitForWholeRequests(t *testing.T) {
+	shorten := func(p *Proxy) { p.limits.header, p.limits.stall = shortLimit, shortLimit }
+	outlastBoth := func() {
+		outlastLimits()
+		outlastLimits()
+	}
+
+	forProtocols(t, []string{"http1", "h2c"}, func(t *testing.T, protocol string) {
+		p := startProxy(t, everything(startEndpoint(t, func(w http.ResponseWriter, _ *http.Request) {
+			outlastBoth()
+			io.WriteString(w, "news")
+		}).Endpoint), shorten)
+		equal(t, "long poll", p.client(protocol).do("GET", "/", nil).body, "news")
+	})
+	t.Run("grpc", func(t *testing.T) {
+		t.Parallel()
+		converse(t, startProxy(t, everything(startEndpoint(t, mirror).Endpoint), shorten).client("h2c"), "application/grpc", outlastBoth)
+	})
+}
+
 // switchProtocols accepts any upgrade, and then sends all bytes back.
 func switchProtocols(w http.ResponseWriter, r *http.Request) {
 	if r.Header.Get("Upgrade") == "" && r.URL.Path != "/unasked" {

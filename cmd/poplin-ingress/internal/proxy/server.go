@@ -58,6 +58,7 @@ func (p *Proxy) newServer(clients *clients) *http.Server {
 		Protocols:         new(http.Protocols),
 		TLSConfig:         &tls.Config{GetCertificate: p.certificates.GetCertificate, NextProtos: []string{"h2", "http/1.1"}},
 		ReadHeaderTimeout: p.limits.header,
+		ReadTimeout:       p.limits.header + p.limits.stall, // for requests that reach no handler; an exchange lifts it
 		IdleTimeout:       p.limits.idle,
 		MaxHeaderBytes:    maxHeader,
 		ConnState:         clients.noteState,

@@ -72,6 +72,18 @@ func TestStalledBodyAfterResponse(t *testing.T) {
 	equal(t, "log", p.messages.String(), "")
 }
 
+// TestStalledBodyWithoutHandler has the requests that http.Server answers itself.
+func TestStalledBodyWithoutHandler(t *testing.T) {
+	t.Parallel()
+	p := startProxy(t, new(ingress.Table), func(p *Proxy) { p.limits.header, p.limits.stall = shortLimit, time.Millisecond })
+
+	options, expect := p.dial(), p.dial()
+	options.send("OPTIONS *", "a.test", "Content-Length: 10")
+	expect.send("POST /", "a.test", "Content-Length: 10", "Expect: nothing")
+	options.awaitClose()
+	expect.awaitClose()
+}
+
 func refuseBody(w http.ResponseWriter, _ *http.Request) {
 	w.Header().Set("Connection", "close")
 	w.WriteHeader(http.StatusUnauthorized)
