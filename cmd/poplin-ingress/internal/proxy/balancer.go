@@ -133,7 +133,14 @@ func (a *attempt) update(change func()) {
 func (a *attempt) send(r *http.Request, e *endpoint, w wire) (*http.Response, error) {
 	// A transport starts over by itself if a kept connection breaks and that is safe. It then calls GetConn again.
 	out := r.WithContext(httptrace.WithClientTrace(r.Context(), &httptrace.ClientTrace{
-		GetConn: func(string) { a.update(func() { a.reached = progress{started: true} }) },
+		GetConn: func(string) {
+			// Otherwise a request that makes the endpoint close its connection is repeated on each idle one. HTTP/2 has
+			// few connections, and calls this with its pool locked.
+			if !w.http2 && a.progress().conn != nil {
+				e.closeIdleConnections()
+			}
+			a.update(func() { a.reached = progress{started: true} })
+		},
 		GotConn: func(c httptrace.GotConnInfo) {
 			a.update(func() { a.reached = progress{started: true, conn: c.Conn, reused: c.Reused} })
 		},

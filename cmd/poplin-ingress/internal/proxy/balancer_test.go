@@ -106,6 +106,33 @@ func TestEndpointThatBreaksOff(t *testing.T) {
 	equal(t, "crashed endpoints", deliveries.Load(), maxDeliveries)
 }
 
+func TestBrokenRequestSparesKeptConnections(t *testing.T) {
+	t.Parallel()
+	const kept = 8
+	var deliveries atomic.Int32
+	var arrived, answered sync.WaitGroup
+	arrived.Add(kept)
+
+	c := startProxy(t, everything(startEndpoint(t, func(_ http.ResponseWriter, r *http.Request) {
+		if r.URL.Path == "/crash" {
+			deliveries.Add(1)
+			panic(http.ErrAbortHandler)
+		}
+		arrived.Done()
+		arrived.Wait()
+	}).Endpoint)).client("http1")
+
+	for range kept {
+		answered.Go(func() { c.do("GET", "/", nil) })
+	}
+	answered.Wait()
+
+	equal(t, "status", c.do("GET", "/crash", nil).StatusCode, http.StatusBadGateway)
+	if n := deliveries.Load(); n > 2 {
+		t.Errorf("the endpoint got the request %d times", n)
+	}
+}
+
 // TestEndpointThatVanishes drops all packets to an endpoint, as happens when its container is removed.
 func TestEndpointThatVanishes(t *testing.T) {
 	if !hosttest.Fresh(t) {
