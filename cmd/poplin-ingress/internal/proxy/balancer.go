@@ -49,8 +49,8 @@ func (b balancer) RoundTrip(r *http.Request) (*http.Response, error) {
 		}
 		x.endpoint = e.address
 
-		a := new(attempt)
-		response, err := a.send(r, e, wireFor(r, x.route.Protocol))
+		a, w := new(attempt), wireFor(r, x.route.Protocol)
+		response, err := a.send(r, e, w)
 		if err == nil {
 			e.nextTrial.Store(nil)
 			return response, nil
@@ -60,7 +60,7 @@ func (b balancer) RoundTrip(r *http.Request) (*http.Response, error) {
 		}
 
 		progress := a.progress()
-		b.noteFailure(e, progress, err)
+		b.noteFailure(e, progress, w == wireOf(x.route.Protocol), err)
 		if !progress.allowsRetry(r.Method) || !a.body.reclaim() || time.Since(x.start) > b.limits.retry {
 			return nil, err
 		}
@@ -76,14 +76,18 @@ func (b balancer) RoundTrip(r *http.Request) (*http.Response, error) {
 	return nil, lastErr
 }
 
-func (b balancer) noteFailure(e *endpoint, p progress, err error) {
+// noteFailure logs a failed attempt, and avoids an endpoint that is at fault. isRouteWire says that the client has not
+// chosen the wire.
+func (b balancer) noteFailure(e *endpoint, p progress, isRouteWire bool, err error) {
 	if p.vanished {
 		err = errVanished
 		e.closeIdleConnections()
 	}
 
-	// An endpoint that works may close a kept connection at any time.
-	if p.vanished || !p.reused && !p.answered {
+	// An endpoint that works may close a kept connection at any time, and need not speak what a client asks for.
+	dialErr, ok := errors.AsType[*net.OpError](err)
+	isUnreachable := ok && dialErr.Op == "dial"
+	if p.vanished || isUnreachable || isRouteWire && !p.reused && !p.answered {
 		e.avoidFor(b.limits.avoid)
 	}
 	if e.warnings.allow() {

@@ -5,6 +5,7 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"net/http/httptest"
 	"net/netip"
 	"os/exec"
 	"strings"
@@ -69,6 +70,18 @@ func TestFailedEndpointReturns(t *testing.T) {
 	must(t, err)
 	serveEndpoint(t, listener, echo("late"))
 	eventually(t, "the endpoint gets requests", func() bool { return c.do("GET", "/", nil).seen.Endpoint == "late" })
+}
+
+// TestGRPCToOtherEndpoint checks that a client cannot take an endpoint without HTTP/2 out of the rotation.
+func TestGRPCToOtherEndpoint(t *testing.T) {
+	t.Parallel()
+	server := httptest.NewServer(echo("web"))
+	defer server.Close()
+	address := netip.MustParseAddrPort(server.Listener.Addr().String())
+	p := startProxy(t, everything(ingress.Endpoint{Address: address, Weight: 1}), avoidForEver)
+
+	equal(t, "status", p.ask("POST /", "a.test", "Content-Type: application/grpc").StatusCode, http.StatusBadGateway)
+	equal(t, "avoided", p.state.Load().endpoints[address].isAvoided(), false)
 }
 
 func TestEndpointThatBreaksOff(t *testing.T) {

@@ -24,10 +24,18 @@ const (
 // wire is how a request travels to an endpoint.
 type wire struct{ tls, http2 bool }
 
+// wireOf returns the wire of a route's ordinary requests.
+func wireOf(protocol ingress.Protocol) wire {
+	return wire{tls: protocol == ingress.HTTPS, http2: protocol == ingress.H2C}
+}
+
 // wireFor returns the wire of a request to an endpoint of a route.
 func wireFor(r *http.Request, protocol ingress.Protocol) wire {
 	isUpgrade := r.Header["Upgrade"] != nil // only HTTP/1 has them
-	return wire{tls: protocol == ingress.HTTPS, http2: !isUpgrade && (protocol == ingress.H2C || isGRPC(r))}
+
+	w := wireOf(protocol)
+	w.http2 = !isUpgrade && (w.http2 || isGRPC(r))
+	return w
 }
 
 // endpoint has the connections to one address, and knows whether that has failed. All backends with the address share it.
