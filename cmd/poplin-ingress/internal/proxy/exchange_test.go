@@ -6,6 +6,7 @@ import (
 	"io"
 	"net/http"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -103,6 +104,40 @@ func TestQuietGRPCStream(t *testing.T) {
 		p := startProxy(t, everything(startEndpoint(t, mirror).Endpoint), func(p *Proxy) { p.limits.stall = shortLimit })
 		converse(t, p.client(protocol), "application/grpc", outlastLimits)
 	})
+}
+
+// endlessBody notes when it was last read.
+type endlessBody struct{ lastRead atomic.Pointer[time.Time] }
+
+func (b *endlessBody) Read(data []byte) (int, error) {
+	b.lastRead.Store(new(time.Now()))
+	return len(data), nil
+}
+
+// TestSlowUploadLeavesRoom checks that one stream cannot take the whole flow-control window of a client's connection.
+func TestSlowUploadLeavesRoom(t *testing.T) {
+	t.Parallel()
+	done := make(chan struct{})
+	defer close(done)
+
+	c := startProxy(t, everything(startEndpoint(t, func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Path == "/slow" {
+			<-done
+			panic(http.ErrAbortHandler)
+		}
+		echo("web")(w, r)
+	}).Endpoint)).client("h2c")
+
+	upload := new(endlessBody)
+	go c.open("POST", "/slow", upload)
+	eventually(t, "all buffers are full", func() bool {
+		last := upload.lastRead.Load()
+		return last != nil && time.Since(*last) > shortLimit/4
+	})
+
+	defer time.AfterFunc(patience/2, func() { t.Error("the slow upload blocks the other") }).Stop() // before the client gives it up
+	body := strings.Repeat("x", 64<<10)
+	equal(t, "the other body has arrived", c.do("POST", "/", strings.NewReader(body)).seen.Body == body, true)
 }
 
 // TestGRPCError checks a response of only trailers. Clients need it as one HEADERS frame that ends the stream.

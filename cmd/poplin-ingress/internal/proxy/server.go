@@ -67,6 +67,10 @@ func (p *Proxy) newServer(clients *clients) *http.Server {
 			MaxConcurrentStreams: 128,
 			MaxReadFrameSize:     bufferSize,
 			WriteByteTimeout:     p.limits.stall,
+
+			// By default they are equal, and an upload that its endpoint does not read blocks all others of the connection.
+			MaxReceiveBufferPerStream:     512 << 10,
+			MaxReceiveBufferPerConnection: 3 << 20,
 		},
 	}
 
