@@ -45,9 +45,8 @@ type limits struct {
 	retry time.Duration // after which no further endpoint is tried
 	avoid time.Duration // for which a failed endpoint gets no request
 
-	connections int
-	// clientConnections limits the connections of one client while more than half of all are taken.
-	clientConnections int
+	// connections also limits the running requests of HTTP/2, since each may need a connection to an endpoint.
+	connections capacity
 }
 
 var defaultLimits = limits{
@@ -60,8 +59,7 @@ var defaultLimits = limits{
 	retry: 10 * time.Second,
 	avoid: 5 * time.Second,
 
-	connections:       16384,
-	clientConnections: 128,
+	connections: capacity{total: 16384, perClient: 128},
 }
 
 // Limits of sizes, in bytes.
@@ -80,6 +78,7 @@ type Proxy struct {
 
 	state    atomic.Pointer[state]
 	draining atomic.Bool
+	streams  quota // running requests of HTTP/2
 }
 
 // state is a table in the form in which requests use it. Its maps do not change.
@@ -147,6 +146,17 @@ func (p *Proxy) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	s := p.state.Load()
 	x := newExchange(p, s, w, r)
 	defer x.finish()
+
+	if r.ProtoMajor == 2 {
+		if !p.streams.take(x.origin.peer, s, p.limits.connections) {
+			if p.streams.warnings.allow() {
+				p.log.Warn("too many running requests: refused a new one", "client", r.RemoteAddr)
+			}
+			x.answer(http.StatusServiceUnavailable)
+			return
+		}
+		defer p.streams.release(x.origin.peer)
+	}
 
 	if p.certificates.AnswerChallenge(x, r) {
 		return

@@ -10,7 +10,6 @@ import (
 	"net/http"
 	"net/netip"
 	"strings"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -24,7 +23,7 @@ const idleGrace = 250 * time.Millisecond
 // Serve serves HTTP and HTTPS on two TCP listeners until ctx ends. It then closes them, and finishes the running requests
 // for at most five seconds. It does not wait for websockets.
 func (p *Proxy) Serve(ctx context.Context, plain, secure net.Listener) error {
-	clients := &clients{proxy: p, counts: map[netip.Prefix]int{}}
+	clients := &clients{proxy: p}
 	server := p.newServer(clients)
 
 	stopLog := p.accessLog.start()
@@ -118,48 +117,20 @@ func (l *serverLog) Write(line []byte) (int, error) {
 
 // clients counts the connections of clients.
 type clients struct {
-	proxy    *Proxy
-	warnings throttle
-	busy     atomic.Int64 // connections that have a request, or wait for their first
-
-	mu     sync.Mutex
-	open   int
-	counts map[netip.Prefix]int
+	proxy       *Proxy
+	connections quota
+	busy        atomic.Int64 // connections that have a request, or wait for their first
 }
 
-func (c *clients) count() (open, busy int) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return c.open, int(c.busy.Load())
-}
+func (c *clients) count() (open, busy int) { return c.connections.count(), int(c.busy.Load()) }
 
 // admit counts a connection and returns it, or returns nil if it exceeds a limit.
 func (c *clients) admit(conn *net.TCPConn) *clientConn {
 	address := parseAddress(conn.RemoteAddr().String())
-	network, _ := address.Prefix(min(address.BitLen(), 64)) // a host with IPv6 has a whole /64
-
-	s, limits := c.proxy.state.Load(), c.proxy.limits
-	isShared := s.hidden[address] || s.isTrusted(address) // many clients have this address
-
-	c.mu.Lock()
-	defer c.mu.Unlock()
-
-	if c.open >= limits.connections || c.open >= limits.connections/2 && c.counts[network] >= limits.clientConnections && !isShared {
+	if !c.connections.take(address, c.proxy.state.Load(), c.proxy.limits.connections) {
 		return nil
 	}
-	c.open++
-	c.counts[network]++
-	return &clientConn{TCPConn: conn, clients: c, network: network}
-}
-
-func (c *clients) release(network netip.Prefix) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-
-	c.open--
-	if c.counts[network]--; c.counts[network] == 0 {
-		delete(c.counts, network)
-	}
+	return &clientConn{TCPConn: conn, clients: c, address: address}
 }
 
 func (c *clients) noteState(conn net.Conn, state http.ConnState) {
@@ -181,13 +152,13 @@ func (c *clients) noteState(conn net.Conn, state http.ConnState) {
 type clientConn struct {
 	*net.TCPConn
 	clients      *clients
-	network      netip.Prefix
+	address      netip.Addr
 	busy, closed atomic.Bool
 }
 
 func (c *clientConn) Close() error {
 	if !c.closed.Swap(true) {
-		defer c.clients.release(c.network)
+		defer c.clients.connections.release(c.address)
 	}
 	return c.TCPConn.Close()
 }
@@ -209,7 +180,7 @@ func (l limitedListener) Accept() (net.Conn, error) {
 		}
 
 		conn.Close()
-		if l.clients.warnings.allow() {
+		if l.clients.connections.warnings.allow() {
 			l.clients.proxy.log.Warn("too many connections: closed a new one", "client", conn.RemoteAddr().String())
 		}
 	}

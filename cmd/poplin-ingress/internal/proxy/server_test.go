@@ -113,7 +113,7 @@ func TestStalledReader(t *testing.T) {
 
 func TestConnectionLimits(t *testing.T) {
 	t.Parallel()
-	p := startProxy(t, new(ingress.Table), func(p *Proxy) { p.limits.connections, p.limits.clientConnections = 6, 2 })
+	p := startProxy(t, new(ingress.Table), func(p *Proxy) { p.limits.connections = capacity{6, 2} })
 
 	var last *rawConn
 	connect := func(source string, attempts int) (served int) {
@@ -134,6 +134,31 @@ func TestConnectionLimits(t *testing.T) {
 
 	last.Close()
 	eventually(t, "a closed connection makes room", func() bool { return connect("127.0.0.5", 1) == 1 })
+}
+
+func TestStreamLimits(t *testing.T) {
+	t.Parallel()
+	table := everything(startEndpoint(t, func(w http.ResponseWriter, r *http.Request) {
+		http.NewResponseController(w).Flush()
+		<-r.Context().Done()
+	}).Endpoint)
+	c := startProxy(t, table, func(p *Proxy) { p.limits.connections = capacity{6, 2} }).client("h2c")
+
+	var running []io.Closer
+	isServed := func() bool {
+		response, err := c.open("GET", "/", nil)
+		must(t, err)
+		t.Cleanup(func() { response.Body.Close() })
+
+		running = append(running, response.Body)
+		return response.StatusCode == http.StatusOK
+	}
+	for i := range 5 {
+		equal(t, fmt.Sprint("request ", i, " is served"), isServed(), i < 3)
+	}
+
+	running[0].Close()
+	eventually(t, "a finished request makes room", isServed)
 }
 
 // beginStop stops a proxy, and returns after it has had the time to close its idle connections.
