@@ -62,6 +62,9 @@ func (f *failure) under(acme ingress.ACME) failure {
 	return *f
 }
 
+// isInFuture reports whether the clock has been set back since the failure. f may be nil.
+func (f *failure) isInFuture(now time.Time) bool { return f != nil && f.At.After(now.Add(clockSkew)) }
+
 // next returns the failure that follows f.
 func (f failure) next(acme ingress.ACME, t trouble, backoff func(count uint16) time.Duration) *failure {
 	count := min(f.Count, 1000) + 1

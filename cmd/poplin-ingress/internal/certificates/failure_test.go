@@ -78,6 +78,18 @@ func TestCrashCountsAsFailure(t *testing.T) {
 	})
 }
 
+// The host's clock was a month ahead during the failure.
+func TestFailureInTheFutureIsForgotten(t *testing.T) {
+	simulate(t, 1, one(), func(t *testing.T, c *class) {
+		at := time.Now().Add(30 * day)
+		f := &failure{ACME: c.acme, Count: 1, At: at, Retry: at.Add(time.Minute)}
+		must(t, c.open(c.hosts[0]).write(record{Version: recordVersion, Name: site, Failure: f}))
+
+		c.up(c.hosts...)
+		c.awaitShared(5*time.Minute, nil, c.hosts...)
+	})
+}
+
 func TestUnusableCertificateIsNotOrderedAgainSoon(t *testing.T) {
 	simulate(t, 1, one(), func(t *testing.T, c *class) {
 		c.issuer.lifetime = -time.Hour

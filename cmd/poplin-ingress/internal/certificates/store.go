@@ -109,8 +109,13 @@ func (m *Manager) keep(r record) {
 }
 
 // tidy saves what keep could not. It forgets a name that has left the table only when its certificate has expired and
-// its back-off is over, because a revert may bring the name back. The caller holds m.mu.
+// its back-off is over, because a revert may bring the name back. It drops failures from a time when the clock was
+// ahead. The caller holds m.mu.
 func (m *Manager) tidy(now time.Time) {
+	if m.outage.isInFuture(now) {
+		m.outage = nil
+	}
+
 	for name, r := range m.records {
 		expired := r.Certificate == nil || now.After(r.Certificate.end())
 		retryOver := r.Failure == nil || now.After(r.Failure.Retry.Add(time.Hour))
@@ -122,6 +127,10 @@ func (m *Manager) tidy(now time.Time) {
 				delete(m.records, name)
 				delete(m.unsaved, name)
 			}
+		case r.Failure.isInFuture(now):
+			r.Failure = nil
+			m.records[name] = r
+			_ = m.write(r) // the next process would drop it again
 		case m.unsaved[name] != nil && m.write(r) == nil:
 			delete(m.unsaved, name)
 		}
