@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"maps"
+	"net/netip"
 	"reflect"
 	"slices"
 
@@ -241,20 +242,24 @@ func (x candidate) yields() bool {
 
 // rank orders the routes for the same requests. The most restricted one wins, so that a copy cannot open a route.
 func (x candidate) rank() int {
-	rank := 2
+	isEverything := func(p netip.Prefix) bool { return p.Bits() == 0 }
+
+	rank := 3
 	switch options := &x.doc.ingress.options; {
 	case options.isCanary:
-		rank = 3
+		rank = 4
 	case options.lacking != "":
 		rank = 0
-	case options.restricts():
+	case len(options.allow) > 0 && !slices.ContainsFunc(options.allow, isEverything):
 		rank = 1
+	case options.restricts():
+		rank = 2
 	case x.draft.standIn:
-		rank = 3
+		rank = 4
 	}
 
 	if x.yields() {
-		rank += 4
+		rank += 5
 	}
 	return rank
 }

@@ -1,0 +1,32 @@
+package parser_test
+
+import (
+	"strings"
+	"testing"
+)
+
+// wantRoutes adds documents to routedTree, and compares the routes and certificates. Each line has to start with the wanted text.
+func wantRoutes(t *testing.T, tree map[string]string, documents string, want ...string) {
+	t.Helper()
+	tree["sites.yaml"] = documents
+
+	config, diagnostics := newParser(t).Parse(filesOf(tree))
+	got := strings.Split(strings.TrimSpace(string(routesText(config))), "\n")
+
+	isRight := len(got) == len(want)
+	for i := 0; isRight && i < len(got); i++ {
+		isRight = strings.HasPrefix(got[i], want[i])
+	}
+	if !isRight {
+		t.Errorf("got:\n%s\nwant:\n%s\n%v", strings.Join(got, "\n"), strings.Join(want, "\n"), diagnostics)
+	}
+}
+
+const privateRange = "poplin/source-ranges: 10.0.0.0/8"
+
+func TestAllowedRangesWinOverDeniedOnes(t *testing.T) {
+	for _, annotation := range []string{nginx + "denylist-source-range: 192.0.2.1", `poplin/source-ranges: "0.0.0.0/0, ::/0"`} {
+		wantRoutes(t, routedTree(), site{name: "a", annotations: annotation}.String()+site{name: "b", annotations: privateRange}.String(),
+			"poplin http://a.test/* by default/b: http default/web:80 allow [10.0.0.0/8]")
+	}
+}
