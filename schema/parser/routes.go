@@ -153,6 +153,7 @@ type candidate struct {
 // candidates returns the routes of some Ingresses, in the order of the documents.
 func (c *checker) candidates(served []*document, certificates []schema.RouteCertificate) []candidate {
 	c.backends = map[schema.Name]bool{}
+	secured := c.securedHosts(served, certificates)
 
 	var out []candidate
 	var first *document // of those with one name
@@ -172,8 +173,7 @@ func (c *checker) candidates(served []*document, certificates []schema.RouteCert
 			route.Refusal = cmp.Or(route.Refusal, abbreviate(duplicate))
 
 			// One Ingress with tls is enough for a host that several share.
-			name := schema.RouteCertificate{Class: route.Class, Name: route.Host}
-			if _, found := slices.BinarySearchFunc(certificates, name, schema.RouteCertificate.Compare); found {
+			if secured[classHost{route.Class, route.Host}] {
 				route.TLS = true
 				route.Redirect = doc.ingress.options.redirects(true)
 			}
@@ -182,6 +182,26 @@ func (c *checker) candidates(served []*document, certificates []schema.RouteCert
 				route.Refusal = c.checkBackend(doc, draft)
 			}
 			out = append(out, candidate{&route, draft, doc})
+		}
+	}
+
+	return out
+}
+
+type classHost struct{ class, host string }
+
+// securedHosts returns the names of the certificates, and the hosts that an Ingress covers with a wildcard of its own.
+func (c *checker) securedHosts(served []*document, certificates []schema.RouteCertificate) map[classHost]bool {
+	out := map[classHost]bool{}
+	for _, certificate := range certificates {
+		out[classHost{certificate.Class, certificate.Name}] = true
+	}
+
+	for _, doc := range served {
+		for i := range doc.ingress.routes {
+			if route := &doc.ingress.routes[i]; route.TLS {
+				out[classHost{c.classOf(doc), route.Host}] = true
+			}
 		}
 	}
 

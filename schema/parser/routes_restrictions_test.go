@@ -30,3 +30,12 @@ func TestAllowedRangesWinOverDeniedOnes(t *testing.T) {
 			"poplin http://a.test/* by default/b: http default/web:80 allow [10.0.0.0/8]")
 	}
 }
+
+func TestWildcardCertificateAppliesToSharedHost(t *testing.T) {
+	first := site{name: "a", host: "shop.a.test", spec: `tls: [{hosts: ["*.a.test"], secretName: a}],`}
+	wantRoutes(t, routedTree(), first.String()+site{name: "b", host: "shop.a.test", path: "/b"}.String()+site{host: "www.a.test"}.String(),
+		"poplin https://shop.a.test/* by default/a: http default/web:80 redirect",
+		"poplin https://shop.a.test/b/* by default/b: http default/web:80 redirect",
+		"poplin http://www.a.test/* by default/site",
+		"poplin certificate *.a.test")
+}
