@@ -31,6 +31,8 @@ func ingressSettings(s, another *schema.IngressSettings) []setting {
 			"proxies order certificates from this server", "certificates are neither ordered nor renewed")},
 		{"ingress.acme.email", cmp.Or(s.ACMEEmail, unset), other, either(s.ACMEEmail != "",
 			"the certificate authority gets this contact address", "the certificate authority gets no contact address")},
+		{"ingress.acme.reissue", cmp.Or(schema.Printable(s.ACMEReissue), unset), topology, either(s.ACMEServer != "",
+			"proxies replace all ordered certificates and their keys", "no certificate is ordered")},
 	}
 
 	for _, name := range names {
