@@ -191,8 +191,21 @@ func elements(n *node) []*node {
 const classAnnotation = "kubernetes.io/ingress.class"
 
 func (c *conversion) ingressClass(spec *node, out *ingressDraft) {
-	out.class = spec.string("ingressClassName")
 	out.classAt = "/spec/ingressClassName"
+
+	// A mistake in the field must not move a private site into the default class.
+	n := spec.get("ingressClassName")
+	if n == nil && spec != nil {
+		for key, value := range spec.entries {
+			if nearest(key, []string{"ingressClassName"}) != "" {
+				n = value
+				out.classAt = pointer("/spec").field(key)
+			}
+		}
+	}
+	if names := elements(n); len(names) > 0 {
+		out.class = names[0].text
+	}
 
 	switch annotated := c.root.get("metadata").strings("annotations")[classAnnotation]; {
 	case annotated == "":

@@ -39,3 +39,15 @@ func TestWildcardCertificateAppliesToSharedHost(t *testing.T) {
 		"poplin http://www.a.test/* by default/site",
 		"poplin certificate *.a.test")
 }
+
+func TestMistakenClassIsNotTheDefault(t *testing.T) {
+	tree := routedTree()
+	tree["cluster.yaml"] = strings.Replace(tree["cluster.yaml"], "default: true}", "default: true}, {name: private}", 1)
+
+	for _, class := range []string{"ingressClassname: private", "ingressClass: private", "ingressClassName: [private]"} {
+		wantRoutes(t, tree, site{name: "a", spec: class + ", tls: [{secretName: a}],"}.String()+site{name: "b"}.String(),
+			"poplin http://a.test/* by default/b: http default/web:80",
+			"private https://a.test/* by default/a: refused",
+			"private certificate a.test")
+	}
+}
