@@ -42,7 +42,7 @@ func (s *doubtSettler) document(n *node) {
 	case k == ingressKind:
 		s.annotations(n.get("metadata").get("annotations"))
 		s.value(n, sharedValidator().lookup("/$defs/"+k.name))
-		n.damaged = s.tolerate(n) || n.damaged
+		s.tolerateIngress(n)
 	case apiVersion == "" || kind == "":
 	case !supported || whyUnused(n, k) != "":
 		for _, value := range n.items { // not the names: a second kind may be a supported one
@@ -106,6 +106,18 @@ func (s *doubtSettler) accept(n *node, kind nodeKind) {
 	s.settled[n] = true
 	n.doubtful = false
 	n.kind = kind
+}
+
+// tolerateIngress marks an Ingress with doubts as damaged. It marks the spec too, unless all doubts are in the metadata.
+func (s *doubtSettler) tolerateIngress(n *node) {
+	metadata := n.get("metadata")
+	inMetadata := metadata != nil && s.tolerate(metadata)
+	elsewhere := s.tolerate(n) || n.damaged
+
+	n.damaged = inMetadata || elsewhere
+	if spec := n.get("spec"); spec != nil {
+		spec.damaged = elsewhere
+	}
 }
 
 // tolerate settles the remaining doubts in a value, but keeps their messages as warnings. It reports whether there were any.

@@ -220,7 +220,7 @@ func (c *conversion) ingressClass(spec *node, out *ingressDraft) {
 // rule adds the routes of a rule.
 func (c *conversion) rule(rule *node, at pointer, host string, out *ingressDraft) {
 	paths := elements(rule.get("http").get("paths"))
-	isComplete := !c.root.damaged && (len(paths) > 0 || rule.hasOnly("host"))
+	isComplete := !c.root.get("spec").damaged && (len(paths) > 0 || rule.hasOnly("host"))
 
 	for i, n := range paths {
 		route := routeDraft{at: at.field("http", "paths").item(i)}

@@ -51,3 +51,17 @@ func TestMistakenClassIsNotTheDefault(t *testing.T) {
 			"private certificate a.test")
 	}
 }
+
+func TestAmbiguousMetadataSparesOtherPaths(t *testing.T) {
+	for _, annotations := range []string{privateRange + ", " + privateRange, "poplin/source-ranges: !env RANGES"} {
+		wantRoutes(t, routedTree(), site{name: "a", path: "/admin", annotations: annotations}.String()+site{name: "b"}.String(),
+			"poplin http://a.test/* by default/b: http default/web:80",
+			"poplin http://a.test/admin/* by default/a: refused")
+	}
+
+	// Here a path is lost, so the restriction may be meant for any.
+	twice := strings.Replace(site{name: "a", path: "/admin", annotations: privateRange}.String(), "pathType:", "path: /x, pathType:", 1)
+	wantRoutes(t, routedTree(), twice+site{name: "b"}.String(),
+		"poplin http://a.test/* by default/a: refused",
+		"poplin http://a.test/admin/* by default/a: refused")
+}
