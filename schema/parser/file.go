@@ -353,6 +353,7 @@ func (c *conversion) convert(doc *document) {
 		doc.pod, doc.nodeSelector = c.pod(spec)
 	case "Service":
 		doc.draft = c.service(spec)
+		doc.draft.routeRestriction = c.routeRestriction()
 	case "EndpointSlice":
 		doc.slices = listOf(c.slice())
 		doc.repeated = c.repeated

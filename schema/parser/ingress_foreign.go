@@ -1,7 +1,9 @@
 package parser
 
 import (
+	"maps"
 	"regexp"
+	"slices"
 	"strings"
 )
 
@@ -84,6 +86,23 @@ func (c *conversion) judgeAnnotation(a annotation, out *routeOptions) {
 	default:
 		c.lack(a, out, "is unknown, and may restrict access; remove it if the routes are safe without it")
 	}
+}
+
+// backendPrefix is for the controllers that also read annotations of the Services behind an Ingress.
+var backendPrefix = anyOf(`%s`, `ingress haproxy konghq`)
+
+// routeRestriction returns the first annotation of a Service with which a controller restricts the routes to it, or "".
+func (c *conversion) routeRestriction() string {
+	annotations := c.root.get("metadata").strings("annotations")
+
+	for _, key := range slices.Sorted(maps.Keys(annotations)) {
+		prefix, name, _ := strings.Cut(strings.ToLower(key), "/")
+		if backendPrefix.MatchString(prefix) && explainRestriction(name) != "" && !networkName.MatchString(name) {
+			return key
+		}
+	}
+
+	return ""
 }
 
 // explainRestriction says what the name of an annotation asks for and what to do instead, or returns "".

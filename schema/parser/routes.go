@@ -229,6 +229,10 @@ func (c *checker) checkBackend(doc *document, route *routeDraft) string {
 	if service.Type == schema.ExternalName {
 		return refuse("name", "Service %s has the type ExternalName; write its addresses in an EndpointSlice", name)
 	}
+	if key := found.draft.routeRestriction; key != "" {
+		return refuse("name", "the annotation %s of Service %s may restrict access, but Poplin does not follow it; "+
+			"remove it if the route is safe without it, or with %s in the Ingress", key, name, ownRangesAnnotation)
+	}
 
 	var usable []string
 	lack := "no port"

@@ -65,3 +65,19 @@ func TestAmbiguousMetadataSparesOtherPaths(t *testing.T) {
 		"poplin http://a.test/* by default/a: refused",
 		"poplin http://a.test/admin/* by default/a: refused")
 }
+
+func TestRestrictionsOfBackends(t *testing.T) {
+	for annotation, want := range map[string]string{
+		"haproxy.org/auth-type: basic-auth":                            "refused: the annotation haproxy.org/auth-type of Service",
+		"haproxy.org/allow-list: 10.0.0.0/8":                           "refused",
+		"konghq.com/plugins: key-auth":                                 "refused",
+		"alb.ingress.kubernetes.io/auth-type: oidc":                    "refused",
+		"haproxy.org/load-balance: leastconn":                          "http",
+		"traefik.ingress.kubernetes.io/service.serversscheme: http":    "http",
+		"service.beta.kubernetes.io/load-balancer-source-ranges: ::/0": "http",
+	} {
+		service := "--- {apiVersion: v1, kind: Service, metadata: {name: app, annotations: {" + annotation + "}},\n" +
+			"  spec: {ports: [{port: 80}]}}\n"
+		wantRoutes(t, routedTree(), service+site{service: "app"}.String(), "poplin http://a.test/* by default/site: "+want)
+	}
+}

@@ -22,7 +22,8 @@ type serviceDraft struct {
 	externalIPs     []specifiedAddress
 	loadBalancerIPs []specifiedAddress
 
-	sourceRangesAt pointer // the field or the annotation
+	sourceRangesAt   pointer // the field or the annotation
+	routeRestriction string  // an annotation that restricts the routes of Ingresses to the Service, or ""
 
 	policy          string // ipFamilyPolicy; "" if the document has none
 	ownLoadBalancer bool   // poplin makes the load balancer
