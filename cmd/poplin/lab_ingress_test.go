@@ -41,9 +41,13 @@ func routedCommand(ts *testscript.TestScript, _ bool, args []string) {
 		host, path, want := fields[0], fields[1], fields[2]
 
 		url := "http://" + args[0] + path
-		ts.Check(ts.Exec("poplin", "lab", "exec", "client", "--", "curl", "-sSm30", "-H", "Host: "+host, "-w", `\nstatus %{http_code}`, url))
-		if got := ts.ReadFile("stdout"); !regexp.MustCompile(`^\w+/` + want + ` |status ` + want + `$`).MatchString(got) {
-			ts.Fatalf("%s%s: got %q, want %s", host, path, got, want)
+		place, command, _ := parseLabExec([]string{
+			"lab", "exec", "client", "--", "curl", "-sSm30", "-H", "Host: " + host, "-w", `\nstatus %{http_code}`, url,
+		})
+
+		got, errText, err := run(ts, place, command...)
+		if err != nil || !regexp.MustCompile(`^\w+/`+want+` |status `+want+`$`).MatchString(got) {
+			ts.Fatalf("%s%s: got %q, want %s\n%s", host, path, got, want, errText)
 		}
 	}
 }
