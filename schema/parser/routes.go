@@ -265,6 +265,7 @@ func (x candidate) yields() bool {
 }
 
 // rank orders the routes for the same requests. The most restricted one wins, so that a copy cannot open a route.
+// Among the unrestricted, one that works wins, so that a faulty copy cannot close it.
 func (x candidate) rank() int {
 	isEverything := func(p netip.Prefix) bool { return p.Bits() == 0 }
 
@@ -278,7 +279,7 @@ func (x candidate) rank() int {
 		rank = 1
 	case options.restricts():
 		rank = 2
-	case x.draft.standIn:
+	case x.draft.standIn, x.route.Refusal != "":
 		rank = 4
 	}
 

@@ -258,6 +258,17 @@ func TestWinnerDoesNotDependOnFiles(t *testing.T) {
 	}
 }
 
+func TestFaultyCopyWinsOnlyIfItRestricts(t *testing.T) {
+	for annotations, winner := range map[string]string{"": "b", "poplin/source-ranges: 10.0.0.0/8": "a"} {
+		tree := routedTree()
+		tree["sites.yaml"] = site{name: "a", service: "missing", annotations: annotations}.String() + site{name: "b"}.String()
+
+		if config, _ := newParser(t).Parse(filesOf(tree)); len(config.Routes) != 1 || config.Routes[0].Document.Name != winner {
+			t.Errorf("with the annotations %q: %s", annotations, routesText(config))
+		}
+	}
+}
+
 // BenchmarkRoutes changes one of 1,000 Ingresses.
 func BenchmarkRoutes(b *testing.B) {
 	tree := routedTree()
