@@ -2,7 +2,7 @@
 //
 //	table.go, backends.go   what a proxy gets: routes, their endpoints, and its peers
 //	hidden.go               the addresses behind which nodes hide clients
-//	socket.go               the socket on which proxies read their tables and report
+//	socket.go, report.go    the socket on which proxies read their tables and report
 //	units.go                starting and stopping them with systemd
 //	status.go, problems.go  what people see
 //	metrics.go              what Prometheus sees
@@ -44,6 +44,7 @@ type Proxies struct {
 	units *units
 	// prepared signals a new round. Tables are computed beside the rounds, so that many routes do not delay the kernel.
 	prepared chan struct{}
+	reading  sync.Mutex // held while a report is read
 
 	mu    sync.Mutex
 	round round
@@ -69,6 +70,8 @@ type proxy struct {
 	// report is the last one. heard is its time, or else when the pod appeared.
 	report ingress.Report
 	heard  time.Time
+	// nextRound is the time of the last round that was scheduled for a new key.
+	nextRound time.Time
 	// expiry requests the round that withdraws the key of a silent proxy.
 	expiry *time.Timer
 }

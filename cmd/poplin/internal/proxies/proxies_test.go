@@ -2,6 +2,8 @@ package proxies
 
 import (
 	"context"
+	"encoding/json"
+	"fmt"
 	"log/slog"
 	"net/http/httptest"
 	"net/netip"
@@ -167,6 +169,7 @@ func TestSilentProxy(t *testing.T) {
 
 		p.receive(own, ingress.Report{Fingerprint: "key"})
 		p.receive(own, ingress.Report{Fingerprint: "key"})
+		synctest.Wait()
 		if published() != "key" || kicks.Load() != 1 || slices.ContainsFunc(p.Problems(snap), isDown) {
 			t.Errorf("after two reports: key %q, %d rounds, problems %v", published(), kicks.Load(), p.Problems(snap))
 		}
@@ -174,6 +177,40 @@ func TestSilentProxy(t *testing.T) {
 		time.Sleep(2 * silence) // of the simulated clock
 		if published() != "" || kicks.Load() != 2 || !slices.ContainsFunc(p.Problems(snap), isDown) {
 			t.Errorf("after silence: key %q, %d rounds, problems %v", published(), kicks.Load(), p.Problems(snap))
+		}
+	})
+}
+
+func put(p *Proxies, report string) int {
+	response := httptest.NewRecorder()
+	p.handler().ServeHTTP(response, httptest.NewRequest("PUT", "/v1/proxies/"+own+"/report", strings.NewReader(report)))
+	return response.Code
+}
+
+// TestProxyCannotLoadTheDaemon matters because a proxy faces the internet, and the daemon runs the network.
+func TestProxyCannotLoadTheDaemon(t *testing.T) {
+	snap := testRound(t)
+
+	synctest.Test(t, func(t *testing.T) {
+		p, kicks := prepared(t, snap)
+
+		put(p, `{"fingerprint": "key", "certificates": [`+strings.Repeat("{},", 10_000)+`{"name": "site.example"}]}`)
+		if kept := p.snapshot()[own].report.Certificates; len(kept) != 1 || cap(kept) > 2 {
+			t.Errorf("the daemon keeps %d certificates, with room for %d", len(kept), cap(kept))
+		}
+
+		for _, invalid := range []string{`{"certificates": {}}`, `{"traffic": [1]}`, `{"fingerprint": "` + strings.Repeat("x", 100) + `"}`} {
+			if code := put(p, invalid); code != 400 {
+				t.Errorf("%s: status %d", invalid, code)
+			}
+		}
+
+		for i := range 200 {
+			put(p, fmt.Sprintf(`{"fingerprint": "key-%d"}`, i))
+			time.Sleep(10 * time.Millisecond) // of the simulated clock
+		}
+		if rounds := kicks.Load(); rounds < 2 || rounds > 4 {
+			t.Errorf("200 keys in two seconds cause %d rounds", rounds)
 		}
 	})
 }
@@ -211,11 +248,13 @@ func TestMetrics(t *testing.T) {
 	p, _ := prepared(t, snap)
 
 	traffic := ingress.Traffic{Document: "default/site", Responses: [5]uint64{1: 3}}
-	p.receive(own, ingress.Report{
+	body, _ := json.Marshal(ingress.Report{
 		Fingerprint:  "key",
 		Traffic:      []ingress.Traffic{traffic, traffic, {Document: "invented"}},
 		Certificates: []ingress.CertificateState{{Name: "site.example", Failure: "timeout"}, {Name: "invented", Failure: "timeout"}},
 	})
+
+	put(p, string(body))
 
 	m := metrics.New(func() metrics.Node { return metrics.Node{} })
 	m.Register(p.Collector(func() report.Snapshot { return snap }))

@@ -4,12 +4,9 @@ import (
 	"context"
 	"encoding/json"
 	"net/http"
-	"slices"
-	"strings"
 	"time"
 
 	"github.com/poplin-net/poplin/cmd/internal/ingress"
-	"github.com/poplin-net/poplin/overlay/record"
 )
 
 // handler has all that a proxy can ask of the daemon.
@@ -23,12 +20,23 @@ func (p *Proxies) handler() http.Handler {
 	})
 
 	mux.HandleFunc("PUT /v1/proxies/{pod}/report", func(w http.ResponseWriter, r *http.Request) {
-		var report ingress.Report
-		if err := json.NewDecoder(r.Body).Decode(&report); err != nil || len(report.Fingerprint) > record.MaxProxyKey {
-			http.Error(w, "invalid report", http.StatusBadRequest)
+		pod := r.PathValue("pod")
+		local, found := p.snapshot()[pod]
+		if !found {
 			return
 		}
-		p.receive(r.PathValue("pod"), report)
+
+		// One report at a time, so that many connections do not multiply the memory.
+		p.reading.Lock()
+		defer p.reading.Unlock()
+		_ = http.NewResponseController(w).SetReadDeadline(time.Now().Add(ingress.ReportInterval)) // fails only on a closed connection
+
+		report, err := readReport(r.Body, local.table)
+		if err != nil {
+			http.Error(w, err.Error(), http.StatusBadRequest)
+			return
+		}
+		p.receive(pod, report)
 	})
 
 	return mux
@@ -69,10 +77,13 @@ func (p *Proxies) receive(pod string, report ingress.Report) {
 		return
 	}
 
-	if !local.isRunning() || local.report.Fingerprint != report.Fingerprint {
-		p.o.Kick()
+	// A proxy that keeps changing its key gets one round in each keyInterval.
+	if isNews := !local.isRunning() || local.report.Fingerprint != report.Fingerprint; isNews && time.Now().After(local.nextRound) {
+		delay := max(time.Until(local.nextRound.Add(keyInterval)), 0)
+		local.nextRound = time.Now().Add(delay)
+		time.AfterFunc(delay, p.o.Kick)
 	}
-	local.report, local.heard = withinTable(report, local.table), time.Now()
+	local.report, local.heard = report, time.Now()
 
 	if local.expiry != nil {
 		local.expiry.Stop()
@@ -80,33 +91,4 @@ func (p *Proxies) receive(pod string, report ingress.Report) {
 	local.expiry = time.AfterFunc(silence+time.Second, p.o.Kick)
 }
 
-// maxText limits the texts of a report, in bytes.
-const maxText = 1000
-
-// withinTable removes from a report what the table does not name, or what is there twice. A proxy faces the internet, so
-// it must not be able to invent problems or series of metrics.
-func withinTable(r ingress.Report, t *ingress.Table) ingress.Report {
-	names := map[string]bool{}
-	for _, c := range t.Certificates {
-		names[c.Name] = true
-	}
-	documents := map[string]bool{"": true}
-	for _, route := range t.Routes {
-		documents[route.Document] = true
-	}
-
-	take := func(set map[string]bool, key string) bool {
-		defer delete(set, key)
-		return set[key]
-	}
-	r.Certificates = slices.DeleteFunc(r.Certificates, func(c ingress.CertificateState) bool { return !take(names, c.Name) })
-	r.Traffic = slices.DeleteFunc(r.Traffic, func(t ingress.Traffic) bool { return !take(documents, t.Document) })
-
-	cut := func(text string) string { return strings.ToValidUTF8(text[:min(len(text), maxText)], "") }
-	for i := range r.Certificates {
-		c := &r.Certificates[i]
-		c.Origin, c.Issuer = ingress.Origin(cut(string(c.Origin))), cut(c.Issuer)
-		c.Failure, c.Remedy = cut(c.Failure), cut(c.Remedy)
-	}
-	return r
-}
+const keyInterval = time.Second

@@ -36,8 +36,8 @@ func usesSystemd(runDir string) bool {
 	return err == nil && runDir == unitRunDir
 }
 
-// units has systemd run a unit for each proxy pod, so that a new class needs no command on any host. It acts only when
-// the pods change: systemd restarts a proxy that fails, and one that the host's owner has stopped stays so.
+// units has systemd run a unit for each proxy pod, so that a new class needs no command on any host. It acts only at
+// the start and when the pods change: systemd restarts a proxy that fails.
 type units struct {
 	runDir  string
 	log     *slog.Logger

@@ -1,0 +1,83 @@
+package proxies
+
+import (
+	"bytes"
+	"encoding/json"
+	"errors"
+	"io"
+	"strings"
+
+	"github.com/poplin-net/poplin/cmd/internal/ingress"
+	"github.com/poplin-net/poplin/overlay/record"
+)
+
+// maxText limits the texts of a report, in bytes.
+const maxText = 1000
+
+// readReport decodes a report without what the table does not name, and without what is there twice. A proxy faces the
+// internet, so it must not be able to invent problems or series of metrics, or to fill the daemon's memory.
+func readReport(body io.Reader, t *ingress.Table) (ingress.Report, error) {
+	var raw struct {
+		ingress.Report
+		Certificates json.RawMessage `json:"certificates"`
+		Traffic      json.RawMessage `json:"traffic"`
+	}
+	if err := json.NewDecoder(body).Decode(&raw); err != nil {
+		return ingress.Report{}, err
+	}
+	if len(raw.Fingerprint) > record.MaxProxyKey {
+		return ingress.Report{}, errors.New("the fingerprint is too long")
+	}
+
+	names := map[string]bool{}
+	for _, c := range t.Certificates {
+		names[c.Name] = true
+	}
+	documents := map[string]bool{"": true}
+	for _, route := range t.Routes {
+		documents[route.Document] = true
+	}
+
+	certificates, certificatesErr := readKnown(raw.Certificates, names, func(c ingress.CertificateState) string { return c.Name })
+	traffic, trafficErr := readKnown(raw.Traffic, documents, func(t ingress.Traffic) string { return t.Document })
+
+	for i := range certificates {
+		c := &certificates[i]
+		c.Origin, c.Issuer = ingress.Origin(cut(string(c.Origin))), cut(c.Issuer)
+		c.Failure, c.Remedy = cut(c.Failure), cut(c.Remedy)
+	}
+
+	report := ingress.Report{Version: cut(raw.Version), Fingerprint: raw.Fingerprint, Certificates: certificates, Traffic: traffic}
+	return report, errors.Join(certificatesErr, trafficErr)
+}
+
+// readKnown decodes a JSON array one element at a time. It keeps those whose keys are known, and removes their keys.
+func readKnown[T any](array json.RawMessage, known map[string]bool, keyOf func(T) string) ([]T, error) {
+	if len(array) == 0 {
+		return nil, nil
+	}
+
+	decoder := json.NewDecoder(bytes.NewReader(array))
+	if first, err := decoder.Token(); err != nil || first != json.Delim('[') {
+		return nil, errors.New("an array is expected")
+	}
+
+	var out []T
+	for decoder.More() {
+		var element T
+		if err := decoder.Decode(&element); err != nil {
+			return nil, err
+		}
+
+		if key := keyOf(element); known[key] {
+			delete(known, key)
+			out = append(out, element)
+		}
+	}
+	return out, nil
+}
+
+// cut returns a copy of the start of a text, which keeps none of the rest in memory.
+func cut(text string) string {
+	return strings.Clone(strings.ToValidUTF8(text[:min(len(text), maxText)], ""))
+}
