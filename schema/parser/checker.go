@@ -89,8 +89,8 @@ func (c *checker) rules(services []*document, names []schema.Name) {
 	c.serviceRules(names)
 	c.environmentRule()
 	c.entriesRule()
-	c.proxyRules()
 	c.routeRules()
+	c.proxyRules()
 }
 
 func (c *checker) refuse(doc *document, at pointer, format string, args ...any) {

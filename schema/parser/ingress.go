@@ -320,6 +320,29 @@ func (c *conversion) certificates(entries []*node, hosts map[string]bool, out *i
 		c.refuse("/spec/tls", "a certificate needs a name, but neither tls nor a rule has a host; add one, or remove tls")
 	case hosts[""]:
 		c.warn("/spec/tls", "the rules without a host are not redirected to HTTPS; give each rule a host")
+	default:
+		c.checkSpelling(hosts, out)
+	}
+}
+
+// checkSpelling warns of a host with plain HTTP beside a certificate that no rule uses.
+func (c *conversion) checkSpelling(hosts map[string]bool, d *ingressDraft) {
+	plain := slices.DeleteFunc(slices.Sorted(maps.Keys(hosts)), d.covers)
+	if len(plain) == 0 {
+		return
+	}
+
+	used := map[string]bool{}
+	for host := range hosts {
+		_, parent, _ := strings.Cut(host, ".")
+		used[host], used["*."+parent] = true, true
+	}
+
+	for _, name := range slices.Sorted(maps.Keys(d.certificates)) {
+		if !used[name] {
+			c.warn(d.certificates[name].at, "no rule has the host %s, and tls lacks %s, which gets plain HTTP; correct one of them", name, plain[0])
+			return
+		}
 	}
 }
 

@@ -125,7 +125,7 @@ func (c *checker) proxyRules() {
 	for i, class := range settings.Classes {
 		if !served[class.Name] {
 			c.warn(c.cluster, pointer("/spec/ingress/classes").item(i).field("name"),
-				"the class %s has no proxy, so its routes are not served; add a Pod with the label %s: %[1]s (docs/ingress.md)",
+				"the class %s has no proxy, so its routes are not served; a node needs a Pod with the label %s: %[1]s (docs/ingress.md)",
 				class.Name, schema.ProxyLabel)
 		}
 	}
@@ -138,6 +138,11 @@ func (c *checker) checkProxy(doc *document) {
 	isSilent := func(p schema.ContainerPort) bool {
 		return p.Protocol == schema.TCP && !slices.Contains(proxyPorts, p.Port)
 	}
+
+	hasHostPort := func(port uint16) bool {
+		return slices.ContainsFunc(doc.pod.HostPorts, func(p schema.HostPort) bool { return p.ContainerPort == port })
+	}
+	isOfClass := func(certificate schema.RouteCertificate) bool { return certificate.Class == name }
 
 	switch i := slices.IndexFunc(doc.pod.Ports, isSilent); {
 	case settings.Class(name) == nil:
@@ -152,5 +157,17 @@ func (c *checker) checkProxy(doc *document) {
 		}
 		c.warn(doc, "/spec/containers", "nothing listens on containerPort %d, %s: a proxy has the ports 80, 443 and 7443; "+
 			"for another port of the node, change hostPort", doc.pod.Ports[i].Port, effect)
+	case len(doc.pod.HostPorts) == 0 && !c.isSelected(doc):
+		c.warn(doc, proxyLabel, "no visitor reaches this proxy; give its ports 80 and 443 a hostPort, or select it with a Service")
+	case !hasHostPort(443) && slices.ContainsFunc(c.config.Certificates, isOfClass) && !c.isSelected(doc):
+		c.warn(doc, proxyLabel, "the class %s has sites with tls, but no visitor reaches port 443 of this proxy; give it a hostPort", name)
 	}
+}
+
+// isSelected reports whether a Service selects a Pod.
+func (c *checker) isSelected(pod *document) bool {
+	return slices.ContainsFunc(c.services, func(doc *document) bool {
+		selector := doc.draft.service.Selector
+		return doc.meta.Namespace == pod.meta.Namespace && len(selector) > 0 && pod.meta.HasLabels(selector)
+	})
 }

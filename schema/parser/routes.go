@@ -101,7 +101,7 @@ func (c *checker) servedIngresses() []*document {
 			subject = fmt.Sprintf("this Ingress and %d more are", len(docs)-1)
 		}
 
-		reason := fmt.Sprintf("spec.ingress of the Cluster has no class %q%s", class, DidYouMean(class, classNames(settings)))
+		reason := fmt.Sprintf("spec.ingress of the Cluster has no class %q; write %s, or add the class", class, joinOr(classNames(settings)))
 		if class == "" {
 			reason = "ingressClassName is missing, and no class has default: true; write " + joinOr(classNames(settings))
 		}

@@ -269,6 +269,28 @@ func TestFaultyCopyWinsOnlyIfItRestricts(t *testing.T) {
 	}
 }
 
+func TestWarningsAboutUnreachableSites(t *testing.T) {
+	const proxy = "--- {apiVersion: v1, kind: Pod, metadata: {name: b, labels: {poplin/ingress-class: poplin}, namespace: edge}, " +
+		"spec: {nodeName: b, containers: [{ports: [%s]}]}}\n"
+	const http, https = "{containerPort: 80, hostPort: 80}", "{containerPort: 443, hostPort: 443}"
+
+	for _, c := range []struct{ ports, tlsHost, want string }{
+		{http + "," + https, "a.test", ""},
+		{http + "," + https, "'*.test'", ""},
+		{http + "," + https, "b.test", "no rule has the host b.test, and tls lacks a.test"},
+		{http, "a.test", "no visitor reaches port 443"},
+		{"", "a.test", "no visitor reaches this proxy"},
+	} {
+		tree := routedTree()
+		tree["site.yaml"] = fmt.Sprintf(proxy, c.ports) + site{spec: "tls: [{secretName: s, hosts: [" + c.tlsHost + "]}],"}.String()
+
+		_, diagnostics := newParser(t).Parse(filesOf(tree))
+		if got := fmt.Sprint(diagnostics); (len(diagnostics) == 0) != (c.want == "") || !strings.Contains(got, c.want) {
+			t.Errorf("%+v: %s", c, got)
+		}
+	}
+}
+
 // BenchmarkRoutes changes one of 1,000 Ingresses.
 func BenchmarkRoutes(b *testing.B) {
 	tree := routedTree()
