@@ -73,7 +73,7 @@ func proxiesText(proxies []api.Proxy) string {
 		parts = append(parts, "the proxy does not run on "+view.JoinNames(nodes[false]))
 	}
 	if len(parts) == 0 {
-		return "no proxy; add a Pod with the label poplin/ingress-class"
+		return "no proxy yet; a node needs a Pod with the label poplin/ingress-class"
 	}
 	return strings.Join(parts, "; ")
 }

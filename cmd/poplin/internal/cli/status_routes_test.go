@@ -52,7 +52,7 @@ c.test       failed          -       -         -
 d.test       expired         files   CA        3 h ago
 c.test: no such?host (next attempt in 5 min)
 
-Class private: no proxy; add a Pod with the label poplin/ingress-class
+Class private: no proxy yet; a node needs a Pod with the label poplin/ingress-class
 No routes.
 
 CERTIFICATE  STATE ON alpha  ORIGIN  ISSUER  EXPIRES

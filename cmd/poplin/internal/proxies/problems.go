@@ -49,6 +49,7 @@ func (p *Proxies) downProblem(netns, class string) view.Problem {
 	switch err := p.units.failure(); {
 	case err != nil:
 		what += ": " + err.Error()
+		remedy = "if the unit is masked, run `systemctl unmask poplin-ingress@`, or take the proxy's Pod off this node"
 	case !usesSystemd(p.o.RunDir):
 		remedy = "run `" + text.Command("poplin-ingress --pod %s --run-dir %s", netns, p.o.RunDir) + "` in the network namespace of that name"
 	}
