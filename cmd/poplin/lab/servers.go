@@ -146,14 +146,11 @@ func (s *servers) desired() map[endpoint]bool {
 		}
 		if e.isProxy = s.config.Cluster.Ingress.ClassOf(pod) != nil; e.isProxy {
 			desired[e] = true
-			continue
-		}
-		for _, p := range pod.Ports {
-			if !s.lab.Servers {
-				break
+		} else if s.lab.Servers {
+			for _, p := range pod.Ports {
+				e.protocol, e.port = p.Protocol, p.Port
+				desired[e] = true
 			}
-			e.protocol, e.port = p.Protocol, p.Port
-			desired[e] = true
 		}
 	}
 	for e := range s.open {
