@@ -1,6 +1,7 @@
 package main
 
 import (
+	"os"
 	"os/exec"
 	"path/filepath"
 	"regexp"
@@ -13,13 +14,17 @@ import (
 //
 //	buildproxy
 //
-// It builds poplin-ingress, and puts it into the PATH of the script.
+// It builds poplin-ingress, and puts it into the PATH of the script. On a machine without Go, POPLIN_TEST_PROGRAMS names
+// a directory that has the program.
 func buildProxyCommand(ts *testscript.TestScript, _ bool, _ []string) {
-	dir := ts.MkAbs("programs")
-
-	if out, err := exec.Command("go", "build", "-buildvcs=false", "-o", dir+"/", "../poplin-ingress").CombinedOutput(); err != nil {
-		ts.Fatalf("go build: %v\n%s", err, out)
+	dir := os.Getenv("POPLIN_TEST_PROGRAMS")
+	if dir == "" {
+		dir = ts.MkAbs("programs")
+		if out, err := exec.Command("go", "build", "-buildvcs=false", "-o", dir+"/", "../poplin-ingress").CombinedOutput(); err != nil {
+			ts.Fatalf("go build: %v\n%s", err, out)
+		}
 	}
+
 	ts.Setenv("PATH", dir+string(filepath.ListSeparator)+ts.Getenv("PATH"))
 }
 
