@@ -214,33 +214,36 @@ func (c *comparison) compareRoute(was, now *schema.Route) {
 
 // lacksEndpoints reports whether a backend is known to have no endpoints after the change.
 func (c *comparison) lacksEndpoints(b schema.RouteBackend) bool {
-	s := serviceNamed(c.after, b.Service)
+	s, _ := c.after.Backend(b)
 	return s != nil && !hasEndpoints(c.after, b) && !(c.hidesContainers && len(s.Document.Selector) > 0)
 }
 
-func serviceNamed(r Result, name schema.Name) *services.Service {
-	compare := func(s *services.Service, name schema.Name) int { return s.Document.Meta.Name.Compare(name) }
-	if i, found := slices.BinarySearchFunc(r.Services, name, compare); found {
-		return r.Services[i]
-	}
-	return nil
-}
-
-// hasEndpoints reports whether a backend has a ready endpoint.
-func hasEndpoints(r Result, b schema.RouteBackend) bool {
-	s := serviceNamed(r, b.Service)
-	if s == nil {
-		return false
+// Backend returns the Service of a route's backend, and its TCP port. Each is nil if it does not exist.
+func (r Result) Backend(b schema.RouteBackend) (*services.Service, *schema.ServicePort) {
+	byName := func(s *services.Service, name schema.Name) int { return s.Document.Meta.Name.Compare(name) }
+	i, found := slices.BinarySearchFunc(r.Services, b.Service, byName)
+	if !found {
+		return nil, nil
 	}
 
-	i := slices.IndexFunc(s.Document.Ports, func(p schema.ServicePort) bool {
+	s := r.Services[i]
+	i = slices.IndexFunc(s.Document.Ports, func(p schema.ServicePort) bool {
 		return p.Protocol == schema.TCP && (p.Port == b.Port.Number || b.Port.Name != "" && p.Name == b.Port.Name)
 	})
 	if i < 0 {
+		return s, nil
+	}
+	return s, &s.Document.Ports[i]
+}
+
+// hasEndpoints reports whether a backend has a ready endpoint on any node.
+func hasEndpoints(r Result, b schema.RouteBackend) bool {
+	s, port := r.Backend(b)
+	if port == nil {
 		return false
 	}
 
-	name := s.Document.Ports[i].Name
+	name := port.Name
 	isReady := func(f services.Frontend) bool {
 		return f.Kind == services.ClusterIP && f.PortName == name && f.Ready > 0
 	}

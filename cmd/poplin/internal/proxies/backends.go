@@ -23,22 +23,13 @@ func backendName(b schema.RouteBackend) string {
 // that the cluster IP has on this node, in the first family of the Service that has any and that the client can reach.
 // Without addresses, all families count.
 func (r round) endpoints(b schema.RouteBackend, client []netip.Addr) []ingress.Endpoint {
-	byName := func(s *services.Service, name schema.Name) int { return s.Document.Meta.Name.Compare(name) }
-	i, found := slices.BinarySearchFunc(r.result.Services, b.Service, byName)
-	if !found {
-		return nil
-	}
-	service := r.result.Services[i]
-
-	i = slices.IndexFunc(service.Document.Ports, func(p schema.ServicePort) bool {
-		return p.Protocol == schema.TCP && (p.Port == b.Port.Number || p.Name != "" && p.Name == b.Port.Name)
-	})
-	if i < 0 {
+	service, port := r.result.Backend(b)
+	if port == nil {
 		return nil
 	}
 
 	for _, family := range service.Document.Families {
-		list := portEndpoints(service, service.Document.Ports[i], family)
+		list := portEndpoints(service, *port, family)
 		if len(list) > 0 && (len(client) == 0 || hasFamilyOf(client, list[0].Address.Addr())) {
 			return list
 		}
