@@ -1,0 +1,79 @@
+package targets
+
+import (
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"syscall"
+)
+
+// failure is an error whose text this package wrote. It contains nothing from
+// a URL, and nothing from a server but numbers.
+type failure string
+
+func (f failure) Error() string { return string(f) }
+
+// explain replaces the error of an attempt by one that names only its cause.
+func explain(ctx context.Context, err error) error {
+	if err == nil {
+		return nil
+	}
+	if own, ok := errors.AsType[failure](err); ok {
+		return own
+	}
+	if errors.Is(ctx.Err(), context.Canceled) {
+		return context.Canceled
+	}
+
+	if dns, ok := errors.AsType[*net.DNSError](err); ok {
+		if dns.IsNotFound {
+			return failure("DNS: the host name does not exist")
+		}
+		return failure("DNS: the lookup of the host name failed")
+	}
+	if ctx.Err() != nil {
+		return fmt.Errorf("timeout: the server did not answer in time (%w)", ctx.Err())
+	}
+	if cause := tlsCause(err); cause != "" {
+		return failure("TLS: " + cause)
+	}
+	if errno, ok := errors.AsType[syscall.Errno](err); ok {
+		return errno // such as "connection refused"
+	}
+	if network, ok := errors.AsType[net.Error](err); ok && network.Timeout() {
+		return failure("timeout: the server did not answer in time")
+	}
+	if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
+		return failure("the server closed the connection without an answer")
+	}
+	return failure("the answer of the server or proxy is not valid: check the scheme and the port of the URL")
+}
+
+// tlsCause says why a TLS handshake failed, or returns "" for other errors.
+func tlsCause(err error) string {
+	if _, ok := errors.AsType[x509.UnknownAuthorityError](err); ok {
+		return "the certificate is signed by an unknown authority"
+	}
+	if _, ok := errors.AsType[x509.HostnameError](err); ok {
+		return "the certificate is for another host name"
+	}
+	if invalid, ok := errors.AsType[x509.CertificateInvalidError](err); ok && invalid.Reason == x509.Expired {
+		return "the certificate has expired or is not yet valid"
+	}
+	if _, ok := errors.AsType[*tls.CertificateVerificationError](err); ok {
+		return "the certificate is not valid"
+	}
+	if _, ok := errors.AsType[tls.RecordHeaderError](err); ok || errors.Is(err, http.ErrSchemeMismatch) {
+		return "the server does not speak TLS on this port"
+	}
+	// crypto/tls reports the alerts of its peer with this operation.
+	if operation, ok := errors.AsType[*net.OpError](err); ok && operation.Op == "remote error" {
+		return "the server refused the handshake"
+	}
+	return ""
+}

@@ -1,0 +1,247 @@
+package targets
+
+import (
+	"bytes"
+	"context"
+	"crypto/rand"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"io"
+	"mime/quotedprintable"
+	"net"
+	"net/http"
+	"net/mail"
+	"net/smtp"
+	"net/textproto"
+	"net/url"
+	"os"
+	"strconv"
+	"strings"
+	"time"
+	"unicode"
+
+	email "github.com/nicholas-fedor/shoutrrr/pkg/services/email/smtp"
+)
+
+// mailer sends through a mail server.
+type mailer struct {
+	config *email.Config
+	tls    *tls.Config
+}
+
+// parseMail parses smtp://[USER:PASSWORD@]HOST[:PORT]/?from=ADDRESS&to=ADDRESS,….
+func parseMail(u *url.URL) (*Target, error) {
+	err := checkOptions(u, &email.Config{}, "from", "fromaddress", "fromname", "to", "toaddresses", "subject", "auth", "encryption",
+		"starttls", "usestarttls", "requirestarttls", "skiptlsverify", "clienthost")
+	if err != nil {
+		return nil, err
+	}
+
+	var service email.Service
+	if service.Initialize(u, nil) != nil || len(service.Config.ToAddresses) == 0 {
+		return nil, errors.New("the URL needs a sender and a recipient, as in smtp://HOST:587/?from=ADDRESS&to=ADDRESS")
+	}
+	config := service.Config
+	config.FixEmailTags()
+	config.RequireStartTLS = config.RequireStartTLS || config.Encryption == email.EncExplicitTLS
+	config.UseStartTLS = config.UseStartTLS && config.Encryption != email.EncNone
+	if config.ClientHost == "auto" {
+		config.ClientHost, _ = os.Hostname() // checkMail refuses an empty name
+	}
+	if err := checkMail(config); err != nil {
+		return nil, err
+	}
+
+	m := mailer{config, &tls.Config{ServerName: config.Host, InsecureSkipVerify: config.SkipTLSVerify}}
+	return &Target{kind: "mail", deliver: m.deliver}, nil
+}
+
+// checkMail checks what shoutrrr leaves to the server.
+func checkMail(config *email.Config) error {
+	if !isAddress(config.FromAddress) {
+		return errors.New("the option from must be one address, such as poplin@example.com")
+	}
+	for i, to := range config.ToAddresses {
+		if !isAddress(to) {
+			return fmt.Errorf("recipient %d is not an address: the option to takes a list such as a@example.com,b@example.com", i+1)
+		}
+	}
+
+	switch {
+	case config.ClientHost == "" || strings.ContainsFunc(config.ClientHost, func(r rune) bool { return r <= ' ' || r > '~' }):
+		return errors.New("the option clienthost must be a host name, or auto")
+	case strings.ContainsFunc(config.FromName+config.Subject, unicode.IsControl):
+		return errors.New("an option of the URL contains a control character")
+	case config.RequireStartTLS && !config.UseStartTLS:
+		return errors.New("the options of the URL both require STARTTLS and switch it off")
+	case config.Auth != email.AuthNone && config.Username == "":
+		return errors.New("the option auth needs a user, as in smtp://USER:PASSWORD@HOST")
+	}
+	return nil
+}
+
+// isAddress reports whether s is a mail address without a name or brackets.
+func isAddress(s string) bool {
+	address, err := mail.ParseAddress(s)
+	return err == nil && address.Address == s
+}
+
+func (m mailer) deliver(ctx context.Context, _ http.RoundTripper, message Message) error {
+	var dialer net.Dialer
+	conn, err := dialer.DialContext(ctx, "tcp", net.JoinHostPort(m.config.Host, strconv.Itoa(int(m.config.Port))))
+	if err != nil {
+		return err
+	}
+	defer conn.Close()
+	defer context.AfterFunc(ctx, func() { conn.Close() })()
+
+	client, err := m.open(&limitedConn{conn, 4 * maxResponse})
+	if err != nil {
+		return err
+	}
+	refused, err := m.addressMail(client)
+	if err != nil {
+		return err
+	}
+
+	message.Text += refused
+	data, err := client.Data()
+	if err == nil {
+		_, err = data.Write(m.format(message))
+	}
+	if err == nil {
+		err = data.Close()
+	}
+	if err != nil {
+		return refusal("the message", err)
+	}
+
+	// The server has accepted the mail. An error now would only cause a duplicate.
+	_ = conn.SetDeadline(time.Now().Add(time.Second))
+	_ = client.Quit()
+	return nil
+}
+
+// limitedConn is a connection that limits how much is read, since net/smtp
+// reads replies of any size.
+type limitedConn struct {
+	net.Conn
+	remaining int // bytes
+}
+
+func (c *limitedConn) Read(p []byte) (int, error) {
+	if c.remaining <= 0 {
+		return 0, failure("the answer of the mail server is too long")
+	}
+
+	n, err := c.Conn.Read(p)
+	c.remaining -= n
+	return n, err
+}
+
+// open greets the server, starts TLS and logs in.
+func (m mailer) open(conn net.Conn) (*smtp.Client, error) {
+	c := m.config
+	encrypted := c.Encryption == email.EncImplicitTLS || c.Encryption == email.EncAuto && c.Port == email.ImplicitTLSPort
+	if encrypted {
+		conn = tls.Client(conn, m.tls)
+	}
+
+	client, err := smtp.NewClient(conn, c.Host)
+	if err == nil {
+		err = client.Hello(c.ClientHost)
+	}
+	if err != nil {
+		return nil, refusal("the connection", err)
+	}
+
+	if offered, _ := client.Extension("STARTTLS"); offered && c.UseStartTLS && !encrypted {
+		if err := client.StartTLS(m.tls); err != nil {
+			return nil, refusal("STARTTLS", err)
+		}
+		encrypted = true
+	}
+	if !encrypted && c.RequireStartTLS {
+		return nil, failure("TLS: the mail server does not offer STARTTLS")
+	}
+	return client, m.logIn(client, encrypted)
+}
+
+// logIn authenticates, if the URL has a user.
+func (m mailer) logIn(client *smtp.Client, encrypted bool) error {
+	c := m.config
+	var auth smtp.Auth
+	switch c.Auth {
+	case email.AuthPlain:
+		auth = smtp.PlainAuth("", c.Username, c.Password, c.Host)
+	case email.AuthCRAMMD5:
+		auth = smtp.CRAMMD5Auth(c.Username, c.Password)
+	case email.AuthOAuth2:
+		auth = email.OAuth2Auth(c.Username, c.Password)
+	default:
+		return nil
+	}
+
+	if !encrypted && c.Host != "localhost" && c.Host != "127.0.0.1" && c.Host != "::1" {
+		return failure("TLS: the connection to the mail server is not encrypted, so the password was not sent")
+	}
+	return refusal("the login", client.Auth(auth))
+}
+
+// addressMail sends the envelope. It fails if the server accepts no recipient.
+// One deleted mailbox must not silence the others, so it returns a note for
+// them about those that were refused.
+func (m mailer) addressMail(client *smtp.Client) (note string, err error) {
+	if err := client.Mail(m.config.FromAddress); err != nil {
+		return "", refusal("the sender", err)
+	}
+
+	accepted := false
+	for _, to := range m.config.ToAddresses {
+		err = client.Rcpt(to)
+		if reply, ok := errors.AsType[*textproto.Error](err); ok {
+			note += fmt.Sprintf("\n\nThe mail server refused to send this message to %s (SMTP code %d).", to, reply.Code)
+		} else if err != nil {
+			return "", err
+		}
+		accepted = accepted || err == nil
+	}
+
+	if !accepted {
+		return "", refusal("the recipients", err)
+	}
+	return note, nil
+}
+
+// refusal turns a negative reply into a failure with its code. It returns
+// other errors, and nil, unchanged.
+func refusal(what string, err error) error {
+	if reply, ok := errors.AsType[*textproto.Error](err); ok {
+		return failure(fmt.Sprintf("the mail server refused %s: SMTP code %d", what, reply.Code))
+	}
+	return err
+}
+
+// format returns the mail, in lines of ASCII.
+func (m mailer) format(message Message) []byte {
+	from := mail.Address{Name: m.config.FromName, Address: m.config.FromAddress}
+	domain := from.Address[strings.LastIndex(from.Address, "@")+1:]
+	subject := plainTitle(m.config.Subject + " " + message.Title)
+
+	var b bytes.Buffer
+	fmt.Fprintf(&b, "From: %s\r\n", &from)
+	fmt.Fprintf(&b, "To: %s\r\n", strings.Join(m.config.ToAddresses, ",\r\n "))
+	fmt.Fprintf(&b, "Subject: %s\r\n", encodeHeader(subject, "\r\n "))
+	fmt.Fprintf(&b, "Date: %s\r\n", time.Now().Format(time.RFC1123Z))
+	fmt.Fprintf(&b, "Message-ID: <%s@%s>\r\n", rand.Text(), domain)
+	b.WriteString("Auto-Submitted: auto-generated\r\n")
+	b.WriteString("MIME-Version: 1.0\r\n")
+	b.WriteString("Content-Type: text/plain; charset=utf-8\r\n")
+	b.WriteString("Content-Transfer-Encoding: quoted-printable\r\n\r\n")
+
+	body := quotedprintable.NewWriter(&b)
+	_, _ = io.WriteString(body, message.Text) // a buffer cannot fail
+	_ = body.Close()
+	return b.Bytes()
+}

@@ -1,0 +1,232 @@
+package targets
+
+import (
+	"context"
+	"crypto/tls"
+	"encoding/base64"
+	"io"
+	"mime"
+	"mime/quotedprintable"
+	"net"
+	"net/http/httptest"
+	"net/mail"
+	"net/textproto"
+	"strings"
+	"testing"
+	"time"
+)
+
+const envelope = "/?from=poplin@a.invalid&to=ann+ops@b.invalid,bob@b.invalid"
+
+// mailServer is a mock for one connection.
+type mailServer struct {
+	replies  map[string]string // by the start of a command; "." is the end of the data
+	startTLS *tls.Config
+	fullTLS  *tls.Config
+}
+
+// session is what a mailServer has received. Encrypted commands start with "TLS ".
+type session struct {
+	commands []string
+	data     string
+}
+
+// listen serves one connection on loopback, and returns the address.
+func listen(t *testing.T, handle func(net.Conn)) string {
+	listener, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { listener.Close() })
+
+	go func() {
+		if conn, err := listener.Accept(); err == nil {
+			defer conn.Close()
+			handle(conn)
+		}
+	}()
+	return listener.Addr().String()
+}
+
+// send sends m to the mock, with a URL in which HOST stands for its address.
+func (s mailServer) send(t *testing.T, url string, m Message) (session, error) {
+	done := make(chan session, 1)
+	address := listen(t, func(conn net.Conn) { done <- s.serve(conn) })
+	err := mustParse(t, strings.Replace(url, "HOST", address, 1)).Send(t.Context(), m)
+	return <-done, err
+}
+
+func (s mailServer) serve(conn net.Conn) (got session) {
+	mark := ""
+	if s.fullTLS != nil {
+		conn, mark = tls.Server(conn, s.fullTLS), "TLS "
+	}
+	text := textproto.NewConn(conn)
+	reply := func(command, usual string) {
+		for start, other := range s.replies {
+			if strings.HasPrefix(command, start) {
+				usual = other
+			}
+		}
+		text.PrintfLine("%s", usual)
+	}
+
+	reply("greeting", "220 mock")
+	for {
+		line, err := text.ReadLine()
+		if err != nil {
+			return got
+		}
+		got.commands = append(got.commands, mark+line)
+
+		switch verb, _, _ := strings.Cut(line, " "); {
+		case verb == "EHLO" && s.startTLS != nil:
+			reply(line, "250-mock\r\n250 STARTTLS")
+		case verb == "STARTTLS":
+			reply(line, "220 go on")
+			text, mark = textproto.NewConn(tls.Server(conn, s.startTLS)), "TLS "
+		case verb == "AUTH":
+			reply(line, "235 ok")
+		case verb == "DATA":
+			reply(line, "354 go on")
+			data, _ := text.ReadDotBytes()
+			got.data = string(data)
+			reply(".", "250 ok")
+		default:
+			reply(line, "250 ok") // wrong for QUIT, which must not matter
+		}
+	}
+}
+
+// read returns the header, the subject and the text of the mail.
+func (s session) read(t *testing.T) (header mail.Header, subject, text string) {
+	t.Helper()
+	message, err := mail.ReadMessage(strings.NewReader(s.data))
+	if err != nil {
+		t.Fatal(err)
+	}
+	subject, _ = new(mime.WordDecoder).DecodeHeader(message.Header.Get("Subject"))
+	body, _ := io.ReadAll(quotedprintable.NewReader(message.Body))
+	return message.Header, subject, strings.TrimSuffix(string(body), "\n")
+}
+
+func TestMail(t *testing.T) {
+	got, err := mailServer{}.send(t, "smtp://ann:p%40ss@HOST"+envelope+"&fromname=Poplin,+prod&subject=[prod]", example)
+	equal(t, nil, err)
+	equal(t, []string{"EHLO localhost", "AUTH PLAIN " + base64.StdEncoding.EncodeToString([]byte("\x00ann\x00p@ss")),
+		"MAIL FROM:<poplin@a.invalid>", "RCPT TO:<ann+ops@b.invalid>", "RCPT TO:<bob@b.invalid>", "DATA", "QUIT"}, got.commands)
+
+	header, subject, text := got.read(t)
+	equal(t, []string{`"Poplin, prod" <poplin@a.invalid>`, "ann+ops@b.invalid, bob@b.invalid", "[prod] beta failed", example.Text},
+		[]string{header.Get("From"), header.Get("To"), subject, text})
+	if _, err := header.Date(); err != nil || !strings.HasSuffix(header.Get("Message-ID"), "@a.invalid>") {
+		t.Errorf("the mail lacks a date or an ID: %v", header)
+	}
+}
+
+func TestMailKeepsText(t *testing.T) {
+	want := "Bcc: x@b.invalid\n.\nQUIT\n..\n<b>=41</b> Grüße\n" + strings.Repeat("x", 2000)
+	for title, wantSubject := range awkwardTitles {
+		got, err := mailServer{}.send(t, "smtp://HOST"+envelope, Message{Title: title, Text: want})
+		equal(t, nil, err)
+
+		header, subject, text := got.read(t)
+		equal(t, []string{wantSubject, want, "", "text/plain; charset=utf-8"},
+			[]string{subject, text, header.Get("Bcc"), header.Get("Content-Type")})
+		for line := range strings.Lines(got.data) {
+			if len(line) > 998 || strings.ContainsFunc(line, func(r rune) bool { return r > '~' || r < ' ' && r != '\n' }) {
+				t.Errorf("not a valid line of a mail: %q", line)
+			}
+		}
+	}
+}
+
+func TestMailRefused(t *testing.T) {
+	for command, want := range map[string]string{
+		"greeting": "the connection", "AUTH": "the login", "MAIL": "the sender", "RCPT": "the recipients", ".": "the message",
+	} {
+		server := mailServer{replies: map[string]string{command: "554 SECRET"}}
+		_, err := server.send(t, "smtp://SECRET:SECRET@HOST"+envelope, example)
+		wantError(t, err, "refused "+want+": SMTP code 554")
+	}
+
+	_, err := mailServer{replies: map[string]string{"greeting": "SECRET"}}.send(t, "smtp://HOST"+envelope, example)
+	wantError(t, err, "is not valid")
+	wantError(t, mustParse(t, "smtp://"+closedPort(t)+envelope).Send(t.Context(), example), "connection refused")
+}
+
+func TestMailToSomeRecipients(t *testing.T) {
+	got, err := mailServer{replies: map[string]string{"RCPT TO:<bob": "550 unknown"}}.send(t, "smtp://HOST"+envelope, example)
+	equal(t, nil, err)
+	_, _, text := got.read(t)
+	equal(t, example.Text+"\n\nThe mail server refused to send this message to bob@b.invalid (SMTP code 550).", text)
+}
+
+func TestMailEncryption(t *testing.T) {
+	certified := httptest.NewTLSServer(nil)
+	certified.Close()
+	config := &tls.Config{Certificates: certified.TLS.Certificates}
+
+	for _, c := range []struct {
+		server             mailServer
+		options, wantError string
+		wantLogin          string
+	}{
+		{mailServer{startTLS: config}, "&skiptlsverify=yes", "", "TLS AUTH"},
+		{mailServer{fullTLS: config}, "&skiptlsverify=yes&encryption=ImplicitTLS", "", "TLS AUTH"},
+		{mailServer{startTLS: config}, "&encryption=None", "", "AUTH"},
+		{mailServer{startTLS: config}, "", "unknown authority", ""},
+		{mailServer{fullTLS: config}, "&encryption=ImplicitTLS", "unknown authority", ""},
+		{mailServer{}, "&encryption=ImplicitTLS", "does not speak TLS", ""},
+		{mailServer{}, "&encryption=ExplicitTLS", "does not offer STARTTLS", ""},
+	} {
+		got, err := c.server.send(t, "smtp://SECRET:SECRET@HOST"+envelope+c.options, example)
+		if c.wantError == "" {
+			equal(t, nil, err)
+		} else {
+			wantError(t, err, c.wantError)
+		}
+
+		login := ""
+		for _, command := range got.commands {
+			if before, _, found := strings.Cut(command, " PLAIN"); found {
+				login = before
+			}
+		}
+		equal(t, c.wantLogin, login)
+	}
+}
+
+func TestMailPasswordNeedsTLS(t *testing.T) {
+	// The mapped address reaches the mock, but is not one of the names of localhost.
+	done := make(chan session, 1)
+	_, port, _ := net.SplitHostPort(listen(t, func(conn net.Conn) { done <- mailServer{}.serve(conn) }))
+	target := mustParse(t, "smtp://SECRET:SECRET@[::ffff:127.0.0.1]:"+port+envelope+"&auth=OAuth2")
+
+	wantError(t, target.Send(t.Context(), example), "the password was not sent")
+	equal(t, []string{"EHLO localhost"}, (<-done).commands)
+}
+
+func TestMailServerNeverFinishes(t *testing.T) {
+	ctx, cancel := context.WithCancel(t.Context())
+	closed := make(chan struct{})
+	silent := listen(t, func(conn net.Conn) {
+		cancel()
+		io.Copy(io.Discard, conn)
+		close(closed)
+	})
+	wantError(t, mustParse(t, "smtp://"+silent+envelope).Send(ctx, example), "canceled")
+	<-closed
+
+	ctx, cancel = context.WithTimeout(t.Context(), 5*time.Millisecond)
+	defer cancel()
+	silent = listen(t, func(conn net.Conn) { io.Copy(io.Discard, conn) })
+	wantError(t, mustParse(t, "smtp://"+silent+envelope).Send(ctx, example), "timeout")
+
+	endless := listen(t, func(conn net.Conn) {
+		for err := error(nil); err == nil; {
+			_, err = conn.Write(make([]byte, 4096))
+		}
+	})
+	wantError(t, mustParse(t, "smtp://"+endless+envelope).Send(t.Context(), example), "the answer of the")
+}

@@ -1,0 +1,187 @@
+// Package targets delivers one message to one URL: a webhook, ntfy, Slack or
+// a mail server.
+//
+// URLs are secrets. Libraries and servers repeat them in their errors, so this
+// package passes on no such text: it writes each error itself.
+//
+// The URL formats are those of shoutrrr, which parses them and sends to ntfy.
+// Its senders for webhooks, Slack and mail cannot be cancelled in v0.13, the
+// last version for Go 1.26, and its Slack messages are always markup. These
+// three use shoutrrr's settings with net/http and net/smtp.
+package targets
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net/http"
+	"net/url"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+	"unicode"
+
+	"github.com/nicholas-fedor/shoutrrr/pkg/format"
+	"github.com/nicholas-fedor/shoutrrr/pkg/types"
+)
+
+// timeout limits one attempt, from the DNS query to the end of the response.
+const timeout = 15 * time.Second
+
+// Message is one notification. Its title and text may contain what other
+// people wrote: targets show them as plain text.
+type Message struct {
+	Title  string          // one line
+	Text   string          // plain text, several lines, at most about 3,000 bytes
+	Urgent bool            // a problem; not a recovery, notice or test
+	JSON   json.RawMessage // an object: the whole body for a webhook. It has "title" and "text" too
+}
+
+// Target is a receiver of messages. It is safe for concurrent use, and
+// printing it shows no part of its URL.
+type Target struct {
+	kind      string
+	transport http.RoundTripper // nil for mail
+	deliver   func(context.Context, http.RoundTripper, Message) error
+}
+
+// Parse checks the URL of a target, without using the network.
+func Parse(text string) (*Target, error) {
+	u, err := parseURL(text)
+	if err != nil {
+		return nil, err
+	}
+
+	switch u.Scheme {
+	case "http", "https":
+		return parsePlain(u)
+	case "generic", "generic+http", "generic+https":
+		return parseGeneric(u)
+	case "ntfy":
+		return parseNtfy(u)
+	case "slack":
+		return parseSlack(u)
+	case "smtp":
+		return parseMail(u)
+	}
+	return nil, errors.New("unknown kind of URL: it must start with https://, http://, generic://, ntfy://, slack:// or smtp://")
+}
+
+// parsePlain returns the target of an HTTP URL. Slack and ntfy show such URLs
+// to their users; all others are webhooks.
+func parsePlain(u *url.URL) (*Target, error) {
+	switch {
+	case isSlackHost(u):
+		return parseSlackWebhook(u)
+	case hostOf(u) == "ntfy.sh":
+		asNtfy := *u
+		asNtfy.Scheme = "ntfy"
+		return parseNtfy(&asNtfy)
+	}
+	return webhook{method: http.MethodPost, url: u.String()}.target(), nil
+}
+
+// Kind returns "webhook", "ntfy", "slack" or "mail".
+func (t *Target) Kind() string { return t.kind }
+
+// Send makes one attempt to deliver m. It returns when ctx ends, or after 15
+// seconds at most.
+func (t *Target) Send(ctx context.Context, m Message) error {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+
+	m.Title = plainTitle(m.Title)
+	m.Text = plainText(m.Text)
+	return explain(ctx, t.deliver(ctx, t.transport, m))
+}
+
+// CheckHeartbeat checks a URL for Ping, without using the network.
+func CheckHeartbeat(text string) error {
+	u, err := parseURL(text)
+	if err != nil {
+		return err
+	}
+	if u.Scheme != "http" && u.Scheme != "https" {
+		return errors.New("a heartbeat URL must start with https:// or http://")
+	}
+	return nil
+}
+
+// Ping requests a heartbeat URL with GET, within the limits of Send.
+func Ping(ctx context.Context, url string) error {
+	if err := CheckHeartbeat(url); err != nil {
+		return err
+	}
+
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+
+	request, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
+	if err == nil {
+		err = exchange(newTransport(), request)
+	}
+	return explain(ctx, err)
+}
+
+// parseURL makes the checks that all kinds of URL share.
+func parseURL(text string) (*url.URL, error) {
+	switch {
+	case text == "":
+		return nil, errors.New("the URL is empty")
+	case strings.ContainsFunc(text, func(r rune) bool { return unicode.IsSpace(r) || unicode.IsControl(r) }):
+		return nil, errors.New("the URL contains a space or a control character: write a space as %20")
+	case strings.Contains(text, "#"):
+		return nil, errors.New("the URL contains #, which would cut it off: write it as %23")
+	case !strings.Contains(text, "://"):
+		return nil, errors.New("not a URL: it must start with a scheme, such as https://")
+	}
+
+	u, err := url.Parse(text)
+	if err != nil {
+		return nil, errors.New("the URL is malformed: check its host and port, and percent-encode characters such as / ? % in a password")
+	}
+	if u.Hostname() == "" {
+		return nil, errors.New("the URL has no host")
+	}
+	if port, err := strconv.ParseUint(u.Port(), 10, 16); u.Port() != "" && (err != nil || port == 0) {
+		return nil, errors.New("the port of the URL must be between 1 and 65535")
+	}
+	return u, nil
+}
+
+// hostOf returns the host name of u in its canonical form.
+func hostOf(u *url.URL) string { return strings.TrimSuffix(strings.ToLower(u.Hostname()), ".") }
+
+// parseQuery returns the query of u. Unlike u.Query, it drops nothing silently.
+func parseQuery(u *url.URL) (url.Values, error) {
+	query, err := url.ParseQuery(u.RawQuery)
+	if err != nil {
+		return nil, errors.New("the options of the URL are malformed: separate them with &, and write % as %25 and ; as %3B")
+	}
+	return query, nil
+}
+
+// checkOptions checks that the query of u has only the given options, each at
+// most once, and that config accepts their values. It changes config.
+func checkOptions(u *url.URL, config types.ServiceConfig, options ...string) error {
+	query, err := parseQuery(u)
+	if err != nil {
+		return err
+	}
+
+	resolver := format.NewPropKeyResolver(config)
+	for key, values := range query {
+		key = strings.ToLower(key)
+		switch {
+		case !slices.Contains(options, key):
+			return fmt.Errorf("the URL has an unknown option: %s:// takes %s", u.Scheme, strings.Join(options, ", "))
+		case len(values) > 1:
+			return fmt.Errorf("the option %s is given more than once", key)
+		case resolver.Set(key, values[0]) != nil:
+			return fmt.Errorf("the option %s has an invalid value", key)
+		}
+	}
+	return nil
+}
