@@ -35,8 +35,10 @@ type Options struct {
 	// Changed is called when the snapshot has changed; see SameSnapshot. It must
 	// not block; nil: nothing is called.
 	Changed func()
-	Timing  Timing           // zero fields get their defaults
-	Now     func() time.Time // nil: time.Now
+	// Answer answers the questions of peers; nil: they get no answer.
+	Answer Answerer
+	Timing Timing           // zero fields get their defaults
+	Now    func() time.Time // nil: time.Now
 }
 
 // Timing holds the intervals of an agent.
@@ -156,6 +158,9 @@ func (a *Agent) Run(ctx context.Context) error {
 	var wg sync.WaitGroup
 	networkCtx, stop := context.WithCancel(context.Background())
 	wg.Go(func() { a.network.Run(networkCtx) })
+	if answer := a.core.opts.Answer; answer != nil {
+		wg.Go(func() { a.answerQuestions(ctx, a.core.questions, answer) })
+	}
 	defer wg.Wait()
 	defer stop()
 	for a.sleep(ctx, wait) {

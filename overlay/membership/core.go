@@ -37,6 +37,9 @@ type core struct {
 	claims    claims
 	store     store
 
+	asked     map[string]*openQuestion // by ID
+	questions chan record.Question     // of peers
+
 	duplicates int // counts the deltas that arrived again
 }
 
@@ -51,6 +54,7 @@ func newCore(o Options, f files) *core {
 		joining: joining{timing: o.Timing, started: o.Now(), hadPeers: f.ledger.Peers, dialed: map[netip.AddrPort]bool{}, requested: map[string]time.Time{}},
 		claims:  newClaims(f),
 		store:   store{dir: o.StateDir},
+		asked:   map[string]*openQuestion{}, questions: make(chan record.Question, maxQuestions),
 	}
 	c.claims.claimer.ProposedAt = c.joining.started
 	c.settings.FormerCIDRs = f.ledger.PodRanges

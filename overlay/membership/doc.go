@@ -44,6 +44,11 @@
 // record. Everything that arrives is untrusted: what is malformed or exceeds a limit
 // is counted and dropped.
 //
+// # Questions
+//
+// What is large, changes all the time and is rarely needed does not belong into a record. A node
+// asks its peers for it with Agent.Ask, over one stream to each.
+//
 // # Stopping
 //
 // A daemon that is stopped marks its record, if the data plane works without it.

@@ -51,6 +51,14 @@ func (c *core) onMessage(data []byte) {
 		} else if c.isMember(m.From, now) {
 			c.onSummary(m, now)
 		}
+	case record.Question:
+		if c.isMember(m.From, now) {
+			c.onQuestion(m)
+		}
+	case record.Answer:
+		if c.isMember(m.From, now) {
+			c.onAnswer(m)
+		}
 	case ledger.State:
 		if c.members.isAlive(m.Node) && !m.TooFarAhead(now) {
 			c.records.Expect(m, now)

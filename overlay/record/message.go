@@ -21,6 +21,8 @@ const (
 	kindAck       = 'k'
 	kindSummary   = 'v' // in push/pull
 	kindState     = 's' // with answers to probes
+	kindQuestion  = 'q' // only to nodes with Info.Answers
+	kindAnswer    = 'a'
 )
 
 // Sizes of messages, in bytes and in number.
@@ -73,6 +75,28 @@ type Summary struct {
 	Tombstones []ledger.Tombstone `json:"t,omitempty"`
 }
 
+// Question asks a node for something that it does not publish. The daemon defines Body.
+type Question struct {
+	From string          `json:"f"`
+	ID   string          `json:"i"`
+	Body json.RawMessage `json:"b"`
+}
+
+// Answer answers the Question with the same ID.
+type Answer Question
+
+// maxQuestion limits the body of a Question, in bytes.
+const maxQuestion = 4 << 10
+
+func (q Question) check() error {
+	if q.From == "" || len(q.ID) > maxText || len(q.Body) > maxQuestion {
+		return fmt.Errorf("invalid question of %.40q with %d bytes", q.From, len(q.Body))
+	}
+	return nil
+}
+
+func (a Answer) check() error { return Question{From: a.From, ID: a.ID}.check() }
+
 // Metadata is what memberlist sends with each alive message. It must be shorter
 // than 512 bytes.
 type Metadata struct {
@@ -98,7 +122,7 @@ func DecodeMetadata(data []byte) (m Metadata, err error) {
 // ErrVersion is the error of Decode for a message of an unknown version.
 var ErrVersion = errors.New("unknown version")
 
-// Encode encodes a Delta, Request, Records, Proposal, Ack, Summary,
+// Encode encodes a Delta, Request, Records, Proposal, Ack, Summary, Question, Answer,
 // ledger.State or ledger.Tombstone.
 func Encode(message any) []byte {
 	var kind byte
@@ -119,6 +143,10 @@ func Encode(message any) []byte {
 		kind = kindSummary
 	case ledger.State:
 		kind = kindState
+	case Question:
+		kind = kindQuestion
+	case Answer:
+		kind = kindAnswer
 	}
 	data, _ := json.Marshal(message) // never fails for these types
 	return append([]byte{wireVersion, kind}, data...)
@@ -153,6 +181,10 @@ func Decode(data []byte) (any, error) {
 		return decode(data[2:], Summary.check)
 	case kindState:
 		return decode(data[2:], ledger.State.Check)
+	case kindQuestion:
+		return decode(data[2:], Question.check)
+	case kindAnswer:
+		return decode(data[2:], Answer.check)
 	}
 	return nil, fmt.Errorf("unknown kind %d", data[1])
 }

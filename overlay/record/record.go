@@ -84,6 +84,8 @@ type Info struct {
 	Leaving bool `json:"leaving,omitempty"`
 	// Sources are the addresses with which the node may masquerade its pods. It publishes them only for the source ranges of routes.
 	Sources []netip.Addr `json:"sources,omitempty"`
+	// Answers says that the node answers a Question. Releases before 0.3.0 would count one as malformed.
+	Answers bool `json:"answers,omitempty"`
 
 	Rollout  Verdict  `json:"rollout,omitzero"`
 	Delivery Delivery `json:"delivery,omitzero"`

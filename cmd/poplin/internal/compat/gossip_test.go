@@ -109,6 +109,7 @@ func everyMessage() []any {
 	head.Unapplied = "busy"
 	head.Broken = []string{"node-3"}
 	head.Leaving = true
+	head.Answers = true
 	head.Sources = addresses
 	head.Pools = map[netip.Addr]bool{netip.MustParseAddr("192.0.2.128"): true, netip.MustParseAddr("2001:db8:1::"): false}
 	head.Unserved = []netip.Prefix{netip.MustParsePrefix("192.0.2.129/32")}
@@ -139,6 +140,8 @@ func everyMessage() []any {
 		record.Proposal{Head: head},
 		record.Ack{From: "node-2", Proposal: state, Entries: []ledger.Entry{head.Entry}, Tombstones: tombstones},
 		record.Summary{From: "node-2", Have: []ledger.State{state}, Tombstones: tombstones},
+		record.Question{From: "node-2", ID: "1", Body: []byte("{}")},
+		record.Answer{From: "node-1", ID: "1", Body: []byte("{}")},
 		state, tombstones[0],
 	}
 }
