@@ -31,8 +31,8 @@ type pageKey struct{}
 //	page shows RE        the text matches within maxPageUpdates; negated, it does not match
 //	page holds JS        the expression becomes true
 //	page press KEY...    Tab, Enter, or characters to type
-//	page fits NAME       the view is not wider than a desktop or a phone; saves screenshots
-//	                     in the directory POPLIN_TEST_SCREENSHOTS, if that is set
+//	page fits NAME       the view is not wider than a desktop or a phone, and breaks no address inside
+//	                     a number; saves screenshots in the directory POPLIN_TEST_SCREENSHOTS, if that is set
 func pageCommand(ts *testscript.TestScript, neg bool, args []string) {
 	if len(args) < 2 || neg && args[0] != "shows" {
 		ts.Fatalf("usage: page open|go|shows|holds|press|fits ARG...")
@@ -134,18 +134,39 @@ func (p page) press(words []string) {
 	}
 }
 
+// brokenAddresses is an expression for the IPv4 addresses, and the numbers of IPv6 addresses, that take more than one line.
+const brokenAddresses = `(() => {
+	const broken = [], texts = document.createTreeWalker(document.body, NodeFilter.SHOW_TEXT);
+	while (texts.nextNode()) {
+		for (const match of texts.currentNode.data.matchAll(/\d+(\.\d+){3}(\/\d+)?|\b[\da-f]{2,4}(?=:)|(?<=:)[\da-f]{2,4}\b/g)) {
+			const range = new Range();
+			range.setStart(texts.currentNode, match.index);
+			range.setEnd(texts.currentNode, match.index + match[0].length);
+			if (new Set([...range.getClientRects()].map(r => r.top)).size > 1) {
+				broken.push(match[0]);
+			}
+		}
+	}
+	return broken;
+})()`
+
 func (p page) fits(name string) {
 	for _, s := range []struct {
 		suffix string
 		browser.Screen
 	}{
 		{"-phone", browser.Screen{Width: 360, Height: 1500, IsMobile: true}},
+		{"-tablet", browser.Screen{Width: 760, Height: 1000}},
+		{"-wide", browser.Screen{Width: 1300, Height: 800}},
 		{"-dark", browser.Screen{Width: 1280, Height: 800, IsDark: true}},
 		{"", browser.Screen{Width: 1280, Height: 800}},
 	} {
 		p.ts.Check(p.tab.Imitate(s.Screen))
 		if width := evaluate[int](p, "document.documentElement.scrollWidth"); width > s.Width {
 			p.ts.Fatalf("%s is %d pixels wide on a screen of %d", name, width, s.Width)
+		}
+		if broken := evaluate[[]string](p, brokenAddresses); len(broken) > 0 {
+			p.ts.Fatalf("%s breaks %q on a screen of %d", name, broken, s.Width)
 		}
 
 		if dir := os.Getenv("POPLIN_TEST_SCREENSHOTS"); dir != "" {

@@ -55,8 +55,34 @@ function append(parent, child) {
   } else if (child instanceof Node) {
     parent.append(child);
   } else if (child || child === 0) {
-    parent.append(String(child));
+    parent.append(...keepAddressesWhole(parent, String(child)));
   }
+}
+
+/** An IPv4 or IPv6 address, with its port or the length of its prefix. */
+const addressPattern = /(?<![\w.:])((?:\d{1,3}(?:\.\d{1,3}){3}|\[?(?:[\da-f]{0,4}:){2,7}[\da-f]{0,4}\]?)(?:[:/]\d+)?)(?!\w)/;
+
+/**
+ * keepAddressesWhole gives each address in a text an element of its own, which moves to the next line as a
+ * whole. An address that is wider than its box breaks after a colon, never inside a number.
+ * @param {Element} parent
+ * @param {string} text
+ * @returns {(Node | string)[]}
+ */
+function keepAddressesWhole(parent, text) {
+  if (!(parent instanceof HTMLElement) || parent instanceof HTMLOptionElement) {
+    return [text];
+  }
+
+  const wrap = (/** @type {string} */ address) => {
+    const element = document.createElement("span");
+    element.className = "address";
+    address.split(/(?<=:)(?!:)/).forEach((part, i) => element.append(...(i > 0 ? [document.createElement("wbr"), part] : [part])));
+    return element;
+  };
+
+  const parts = text.split(addressPattern).map((part, i) => (i % 2 === 1 ? wrap(part) : part));
+  return parts.filter((part) => part !== "");
 }
 
 /**
