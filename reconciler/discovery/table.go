@@ -157,6 +157,17 @@ func (t *Table) Search(name, namespace string) string {
 	return ""
 }
 
+// Addresses returns those of a name that Search has returned.
+func (t *Table) Addresses(name string) []netip.Addr {
+	var out []netip.Addr
+	for _, e := range t.names[name] {
+		if e.address.IsValid() {
+			out = append(out, e.address)
+		}
+	}
+	return out
+}
+
 // Lookup returns the answer to a question of class IN, or nil if the name is
 // outside of the cluster's zones. If the name is an alias, the answer has only its
 // CNAME record.

@@ -80,9 +80,9 @@ func (c *Client) ExplainService(ctx context.Context, namespace, name string) (Se
 }
 
 // ExplainPacket traces a packet through the node. The error is an *UnknownError
-// if the sender is unknown.
+// if the sender or the name of the destination is unknown.
 func (c *Client) ExplainPacket(ctx context.Context, q PacketQuery) (PacketExplanation, error) {
-	query := url.Values{"from": {q.From}, "to": {q.To.String()}}
+	query := url.Values{"from": {q.From}, "to": {q.destination()}}
 	return getSlow[PacketExplanation](ctx, c, "/v1/explain/packet?"+query.Encode())
 }
 

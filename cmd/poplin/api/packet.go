@@ -13,6 +13,8 @@ type PacketQuery struct {
 	// address, or "" for the node that answers.
 	From string
 	To   PacketTarget
+	// ToName replaces To if its Name is set.
+	ToName PacketName
 }
 
 // PacketTarget is the destination of a packet.

@@ -41,7 +41,7 @@ type Backend interface {
 	// error is an *UnknownError if the service does not exist.
 	ExplainService(ctx context.Context, namespace, name string) (ServiceExplanation, error)
 	// ExplainPacket traces a packet through the node. The error is an
-	// *UnknownError if the sender is unknown.
+	// *UnknownError if the sender or the name of the destination is unknown.
 	ExplainPacket(ctx context.Context, q PacketQuery) (PacketExplanation, error)
 	// Environment returns the service environment variables of a namespace.
 	Environment(namespace string) (Environment, error)
@@ -196,11 +196,11 @@ func handler(b Backend) http.Handler {
 		return b.ExplainService(r.Context(), r.PathValue("namespace"), r.PathValue("name"))
 	})
 	handle("GET /v1/explain/packet", func(r *http.Request) (any, error) {
-		to, err := ParsePacketTarget(r.URL.Query().Get("to"))
+		q, err := ParsePacketQuery(r.URL.Query().Get("from"), r.URL.Query().Get("to"))
 		if err != nil {
 			return nil, err
 		}
-		return b.ExplainPacket(r.Context(), PacketQuery{From: r.URL.Query().Get("from"), To: to})
+		return b.ExplainPacket(r.Context(), q)
 	})
 	handle("GET /v1/environment/{namespace}", func(r *http.Request) (any, error) { return b.Environment(r.PathValue("namespace")) })
 	handleReports(b, handle)

@@ -10,6 +10,7 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/api"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/admission/hostfit"
 	"github.com/poplin-net/poplin/reconciler"
+	"github.com/poplin-net/poplin/reconciler/discovery"
 	"github.com/poplin-net/poplin/reconciler/linux"
 	"github.com/poplin-net/poplin/reconciler/nft/ruleset"
 	"github.com/poplin-net/poplin/reconciler/object"
@@ -23,6 +24,7 @@ type PacketExplainer struct {
 	Query  api.PacketQuery
 	Tables reconciler.State // as observed
 	Facts  hostfit.Facts    // for the routing rules of the host
+	Zone   *discovery.Table // for DNS names; may be nil
 	Hop    func(netip.Addr) linux.NextHop
 	// Clients returns the session affinity entries of a client.
 	Clients func(netip.Addr) (ruleset.AffinityKeys, error)
@@ -32,6 +34,23 @@ type PacketExplainer struct {
 
 // Explain traces the packet. It is pure if Hop, Clients and Filter are.
 func (p PacketExplainer) Explain() (api.PacketExplanation, error) {
+	if p.Query.ToName.Name == "" {
+		return p.trace()
+	}
+
+	to, notes, err := p.resolveName()
+	if err != nil {
+		return api.PacketExplanation{}, err
+	}
+
+	p.Query.To = to
+	out, err := p.trace()
+	out.Notes = append(notes, out.Notes...)
+	return out, err
+}
+
+// trace follows the packet to the address of the query.
+func (p PacketExplainer) trace() (api.PacketExplanation, error) {
 	to := p.Query.To
 	from, packet, err := p.sender()
 	if err != nil {

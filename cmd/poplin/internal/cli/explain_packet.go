@@ -27,6 +27,12 @@ the reason why the packet is refused, dropped or lost.
 Run the command on the node that the packet reaches first: the node of the pod
 that sends it, or the one to which a client outside of the cluster connects.
 
+The destination is an address, or the name of a Service, a pod or a node: NAME,
+NAMESPACE/NAME, or a DNS name of the cluster such as web.shop. NAME alone is in
+the namespace of the sender, or else in default. A Service goes before a pod of
+the same name, which is pod/NAMESPACE/NAME. The port is a number or a name.
+Without it, a Service must have only one port, and a pod or node gets a ping.
+
 With NetworkPolicy, the output names the rule that allows the connection at
 each end, or the policies that isolate the pod.
 
@@ -34,15 +40,16 @@ If the firewall of this host drops the packet, the output names the chain, and
 the command that adds a rule to accept the packet. Rules of iptables-legacy are
 not checked.`,
 		Example: `  poplin explain packet --from default/client --to 10.96.0.20:80
+  poplin explain packet --from shop/web --to db:postgres
   poplin explain packet --to 10.96.0.10:53/udp             # from this host
   poplin explain packet --from 198.51.100.7 --to 192.0.2.1:30080 -o json`,
 		Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
-			target, err := api.ParsePacketTarget(to)
+			query, err := api.ParsePacketQuery(from, to)
 			if err != nil {
 				return withCode(exitUsage, fmt.Errorf("--to: %w", err))
 			}
-			trace, err := api.NewClient(runDir).ExplainPacket(c.Context(), api.PacketQuery{From: from, To: target})
+			trace, err := api.NewClient(runDir).ExplainPacket(c.Context(), query)
 			if err != nil {
 				return daemonError(err)
 			}
@@ -55,7 +62,8 @@ not checked.`,
 	outputFlag(c, &output)
 	c.Flags().StringVar(&from, "from", "", "sender: a pod (NAMESPACE/NAME), a node or an address (default: this host)")
 	_ = c.RegisterFlagCompletionFunc("from", completeNames("pod")) // the flag exists
-	c.Flags().StringVar(&to, "to", "", "destination: ADDRESS:PORT with optional /udp or /sctp, or ADDRESS for a ping")
+	c.Flags().StringVar(&to, "to", "", "destination: ADDRESS:PORT or NAME:PORT with optional /udp or /sctp, or ADDRESS for a ping")
+	_ = c.RegisterFlagCompletionFunc("to", completeNames("service")) // the flag exists
 	c.Flags().StringVar(&runDir, "run-dir", defaultRunDir, runDirUsage)
 	if err := c.MarkFlagRequired("to"); err != nil {
 		panic(err)

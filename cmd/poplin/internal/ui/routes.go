@@ -18,7 +18,7 @@ import (
 )
 
 // Daemon is all that the page can ask of the daemon. Only ExplainPacket waits for the end of a
-// round, so the page calls it only when somebody asks.
+// round, so the page calls it only when somebody asks. Policies asks all nodes, so the page calls it less often.
 type Daemon interface {
 	BriefStatus(ctx context.Context) (api.Status, error)
 	Pods(ctx context.Context, q api.ListQuery) (api.Pods, error)
@@ -57,12 +57,13 @@ type queue struct {
 func handleAPI(mux *http.ServeMux, d Daemon) {
 	polls := queue{semaphore.NewWeighted(1), pollTimeout}
 	traces := queue{semaphore.NewWeighted(1), traceTimeout}
+	surveys := queue{semaphore.NewWeighted(1), traceTimeout} // they wait for other nodes
 
 	mux.Handle("GET /api/overview", route(polls, func(ctx context.Context, _ url.Values) (Overview, error) { return readOverview(ctx, d) }))
 	mux.Handle("GET /api/pods", route(polls, list(d.Pods)))
 	mux.Handle("GET /api/services", route(polls, list(d.Services)))
 	mux.Handle("GET /api/history", route(polls, func(ctx context.Context, _ url.Values) (api.History, error) { return d.History(ctx) }))
-	mux.Handle("GET /api/policies", route(polls, func(ctx context.Context, _ url.Values) (api.Policies, error) { return d.Policies(ctx) }))
+	mux.Handle("GET /api/policies", route(surveys, func(ctx context.Context, _ url.Values) (api.Policies, error) { return d.Policies(ctx) }))
 	mux.Handle("GET /api/routes", route(polls, func(ctx context.Context, _ url.Values) (api.Routes, error) { return d.Routes(ctx) }))
 
 	mux.Handle("GET /api/service", route(polls, func(ctx context.Context, query url.Values) (api.ServiceExplanation, error) {
@@ -74,12 +75,12 @@ func handleAPI(mux *http.ServeMux, d Daemon) {
 	}))
 
 	mux.Handle("GET /api/packet", route(traces, func(ctx context.Context, query url.Values) (api.PacketExplanation, error) {
-		to, err := api.ParsePacketTarget(strings.TrimSpace(query.Get("to")))
+		q, err := api.ParsePacketQuery(strings.TrimSpace(query.Get("from")), strings.TrimSpace(query.Get("to")))
 		if err != nil {
 			return api.PacketExplanation{}, err
 		}
 
-		trace, err := d.ExplainPacket(ctx, api.PacketQuery{From: strings.TrimSpace(query.Get("from")), To: to})
+		trace, err := d.ExplainPacket(ctx, q)
 		if errors.Is(err, context.DeadlineExceeded) {
 			err = errors.New("the daemon is busy; try again later") // unlike a daemon that is away, the page does not retry this
 		}

@@ -57,7 +57,7 @@ export async function showPacket({ from, to }, overview) {
       "form",
       { class: "fields", "data-key": "form", "data-view": "packet" },
       field("from", "From: a pod, a node or an address", from, { list: "senders", placeholder: "this host" }),
-      field("to", "To: ADDRESS:PORT, also with /udp", to, { list: "targets", required: true }),
+      field("to", "To: NAME:PORT or ADDRESS:PORT", to, { list: "targets", required: true }),
       h("button", {}, "Trace"),
       h("datalist", { id: "senders" }, senders),
       h("datalist", { id: "targets" }, (services.services ?? []).flatMap(targets)),
