@@ -131,6 +131,13 @@ type Cluster struct {
 	AllowRemoval int
 	Rollout      Rollout
 	Ingress      IngressSettings
+	Alerts       Alerts
+}
+
+// Alerts switches on problems that not every cluster wants.
+type Alerts struct {
+	// DeniedFor is how long NetworkPolicy must keep denying a pod until that is a problem; 0: it never is.
+	DeniedFor time.Duration
 }
 
 // Rollout says how nodes take over changes of the Cluster, Node and Subnet documents.

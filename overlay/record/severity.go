@@ -110,6 +110,7 @@ var severities = map[ProblemCode]Severity{
 	"pod-address-outside-subnets": SeverityWarning,
 	"policies-too-large":          SeverityCritical,
 	"policies-large":              SeverityWarning,
+	"policy-denials":              SeverityWarning,
 	"policy-connections-kept":     SeverityWarning,
 	"pod-unreadable":              SeverityWarning,
 	"exec-probes-off":             SeverityWarning,

@@ -41,6 +41,7 @@ func (c *conversion) cluster(spec *node) (*schema.Cluster, []addressUse) {
 		AllowRemoval:       atoi(c.meta.Annotations["poplin/allow-removal"]),
 	}
 	out.Rollout = c.rollout(spec)
+	out.Alerts = c.alerts(spec.get("alerts"), out.NetworkPolicy)
 	out.Ingress = c.ingressSettings(spec.get("ingress"))
 	out.SubnetLength.IPv4 = spec.get("subnetLength").int("ipv4", defaultLengthIPv4)
 	out.SubnetLength.IPv6 = spec.get("subnetLength").int("ipv6", defaultLengthIPv6)
@@ -81,6 +82,14 @@ func (c *conversion) rollout(spec *node) schema.Rollout {
 		c.warn("/spec/rollout", "rollout without a value is absent, so changes get no probation; write rollout: {}")
 	}
 	return schema.Rollout{Probation: rollout != nil, Protect: rollout.texts("protect"), Force: c.meta.Annotations["poplin/force"]}
+}
+
+func (c *conversion) alerts(alerts *node, mode schema.PolicyMode) (out schema.Alerts) {
+	out.DeniedFor, _ = time.ParseDuration(cmp.Or(alerts.string("deniedFor"), "0s"))
+	if out.DeniedFor > 0 && !mode.Active() {
+		c.warn("/spec/alerts/deniedFor", "deniedFor has no effect until spec.networkPolicy is audit or enforce")
+	}
+	return out
 }
 
 func (c *conversion) overlay(overlay *node, out *schema.Cluster) {

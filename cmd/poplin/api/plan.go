@@ -35,6 +35,9 @@ type Plan struct {
 	Conflicts []view.Problem `json:"conflicts,omitempty"`
 	Problems  []view.Problem `json:"problems,omitempty"`
 	Notes     []string       `json:"notes,omitempty"`
+	// OpenConnections are those of all nodes that the policies of the revision would deny if they were
+	// made again. Only a running daemon knows them.
+	OpenConnections []OpenConnection `json:"openConnections,omitempty"`
 }
 
 // InSync reports whether it is known that nothing changes, on this node or on

@@ -35,6 +35,31 @@ type Policies struct {
 	Denials []Denial `json:"denials"`
 	// Incomplete has the reasons why denials may be missing.
 	Incomplete []string `json:"incomplete,omitempty"`
+	// Cluster is missing while policies are off, and before release 0.3.0.
+	Cluster *ClusterDenials `json:"cluster,omitempty"`
+}
+
+// ClusterDenials has what NetworkPolicy denies on all nodes.
+type ClusterDenials struct {
+	// Nodes are those that have answered, including the one that has asked.
+	Nodes []string `json:"nodes"`
+	// Denials are those of the last day, the latest first.
+	Denials []Denial `json:"denials"`
+	// Open are the connections that the policies would deny if they were made again.
+	Open []OpenConnection `json:"openConnections"`
+	// Incomplete has the reasons why denials or connections may be missing, each with its nodes.
+	Incomplete []string `json:"incomplete,omitempty"`
+}
+
+// OpenConnection sums up the open connections from one address to one port.
+type OpenConnection struct {
+	From     PacketEnd `json:"from"`
+	To       PacketEnd `json:"to"`       // behind the Service, if any
+	Protocol string    `json:"protocol"` // tcp, udp or sctp
+	Port     uint16    `json:"port"`
+	// Directions are those that deny it: egress of From, ingress of To, or both.
+	Directions  []string `json:"directions"`
+	Connections int      `json:"connections"`
 }
 
 // Policy is a NetworkPolicy, as it concerns one node.
@@ -64,6 +89,8 @@ type Denial struct {
 	// Packets counts those that would open a connection, including retransmissions.
 	Packets uint64    `json:"packets"`
 	Last    time.Time `json:"last"`
+	// Node is the one that has denied them. It is set only in ClusterDenials.
+	Node string `json:"node,omitempty"`
 }
 
 // PolicyCheck is what NetworkPolicy says about a packet at one end of its connection.
@@ -84,7 +111,7 @@ type PolicyReporter interface {
 	Policies(ctx context.Context) (Policies, error)
 }
 
-// Policies returns the node's policies and its recent denials.
+// Policies returns the node's policies and its recent denials, and those of the cluster.
 func (c *Client) Policies(ctx context.Context) (Policies, error) {
 	return getSlow[Policies](ctx, c, "/v1/policies")
 }

@@ -47,6 +47,8 @@ func (n *node) connect(engine *reconciler.Engine) {
 	n.backend = &overlayBackend{o: o, history: n.saved.backends, publicKey: n.saved.keys.Public(), kick: n.kick}
 	n.firewall = &monitor.Firewall{NFT: t.nft, Linux: t.linux, Log: o.Log}
 	n.denials = monitor.NewDenials(t.nft, o.Log)
+	n.survey = &monitor.Survey{Denials: n.denials, Kernel: t.nft, LastRound: n.status.snapshot, Members: n.gossip.snapshot, Ask: n.gossip.ask}
+	n.gossip.answer = n.survey.Answer
 	n.proxies = proxies.New(proxies.Options{RunDir: o.RunDir, Kick: n.kick, Log: o.Log})
 	n.metrics.Register(n.proxies.Collector(n.status.snapshot))
 
@@ -112,7 +114,7 @@ func (n *node) newComponents() []component {
 		{run: tables.Run, problems: tables.Problems, costly: true},
 		{run: owners.Run, finish: owners.Finish, problems: owners.Problems},
 		{run: forged.Run, describe: forged.Describe},
-		{run: n.denials.Run, prepare: n.denials.Prepare, describe: n.denials.Describe},
+		{run: n.denials.Run, prepare: n.denials.Prepare, describe: n.denials.Describe, problems: n.denials.Problems},
 		{run: outside.Run, finish: outside.Finish, problems: outside.Problems},
 		{run: n.live.unserved.Run},
 		{problems: n.live.departure.Problems},

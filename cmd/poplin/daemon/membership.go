@@ -2,6 +2,7 @@ package daemon
 
 import (
 	"context"
+	"encoding/json"
 	"net/netip"
 	"slices"
 	"sync"
@@ -23,6 +24,7 @@ type gossipAgent struct {
 	kick func()
 	// restored gets what the node published before the daemon started.
 	restored func(record.Info)
+	answer   membership.Answerer
 
 	mu    sync.Mutex
 	agent *membership.Agent
@@ -67,6 +69,7 @@ func (m *gossipAgent) open(c *schema.Config, bind gossip.Binding) (*membership.A
 	return membership.Open(membership.Options{
 		Config:   gossip.Config{Cluster: c.Cluster.Meta.Name.Name, Node: m.o.Node, Binding: bind, KeyFile: m.o.KeyFile, Log: m.o.Log},
 		StateDir: m.o.StateDir, Bootstrap: m.o.Bootstrap, Join: join, BuildTime: m.o.Built, Now: m.o.Now, Changed: m.kick,
+		Answer: m.answer,
 	})
 }
 
@@ -128,6 +131,16 @@ func (m *gossipAgent) ping(name string, at netip.AddrPort) bool {
 	agent := m.agent
 	m.mu.Unlock()
 	return agent != nil && agent.Ping(name, at)
+}
+
+func (m *gossipAgent) ask(ctx context.Context, peers []string, question json.RawMessage) map[string]json.RawMessage {
+	m.mu.Lock()
+	agent := m.agent
+	m.mu.Unlock()
+	if agent == nil {
+		return nil
+	}
+	return agent.Ask(ctx, peers, question)
 }
 
 func (m *gossipAgent) release(what string) error {

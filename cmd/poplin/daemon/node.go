@@ -27,6 +27,7 @@ type node struct {
 	live       liveCluster
 	firewall   *monitor.Firewall
 	denials    *monitor.Denials
+	survey     *monitor.Survey
 	resolver   *resolver
 	proxies    *proxies.Proxies
 	components []component

@@ -83,6 +83,9 @@ func (d *Daemon) Policies(ctx context.Context) (api.Policies, error) {
 
 	p := report.Policies(d.status.snapshot())
 	n.denials.List(ctx, &p)
+	if p.Mode.Active() {
+		p.Cluster = n.survey.Cluster(ctx)
+	}
 	return p, nil
 }
 

@@ -58,7 +58,7 @@ func (n *node) plan(ctx context.Context, next *revision.Revision, facts *hostfit
 	in := f.reading.complete(new(containers.Pods)).Inputs
 	in.Facts = facts
 
-	return report.Plan(report.PlanInput{
+	plan, err := report.Plan(report.PlanInput{
 		Current: f.last.Inputs.Revision, Result: f.last.Result, Next: in, Compiler: f.compiler, Conflicts: f.observed.Conflicts,
 		Parsed: next, Accepted: n.documents.Accepted(), History: n.documents.History(),
 		Diff: func(result planner.Result) reconciler.Plan {
@@ -66,6 +66,10 @@ func (n *node) plan(ctx context.Context, next *revision.Revision, facts *hostfit
 			return f.engine.Plan(f.observed, reconciler.Desired{State: result.State, Cause: cause})
 		},
 	})
+	if err == nil && n.survey != nil {
+		n.survey.AddToPlan(ctx, &plan, in.Revision.Config)
+	}
+	return plan, err
 }
 
 // fork has what the next round would start from. Rounds do not change it.

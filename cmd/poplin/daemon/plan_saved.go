@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"log/slog"
 	"os"
+	"slices"
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/admission/history"
@@ -130,6 +131,9 @@ func (s *savedNode) plan() (api.Plan, error) {
 	plan, err := report.Plan(p)
 	if err == nil && p.Current != nil && len(monitor.AddedPorts(p.Current.Config.Cluster, s.parsed.Config.Cluster)) > 0 {
 		plan.Notes = append(plan.Notes, "only a running daemon checks the host's firewall, which may hold back the new port")
+	}
+	if slices.ContainsFunc(plan.Consequences, func(c planner.Consequence) bool { return c.Access == "lost" }) {
+		plan.Notes = append(plan.Notes, "only a running daemon lists the open connections that the policies would deny")
 	}
 	return plan, err
 }

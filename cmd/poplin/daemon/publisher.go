@@ -48,7 +48,7 @@ func (p *publisher) publish(in planner.Inputs, result planner.Result) {
 		Info: record.Info{
 			Underlay: planner.PublishedAddresses(c, in.Node, in.Underlay.Addresses),
 			Backend:  backend, PublicKey: p.backend.publicKey, MTU: result.MTU, Broken: record.ListBroken(in.Broken, len(result.View.Peers)),
-			Revision: tried.ID, Digest: tried.Digest, Unapplied: unapplied, HasHostPods: true,
+			Revision: tried.ID, Digest: tried.Digest, Unapplied: unapplied, HasHostPods: true, Answers: true,
 			Pools: result.View.Self.Pools, Unserved: result.View.Self.Unserved, Leaving: in.Leaving, Sources: proxies.Sources(in),
 			Rollout: p.verdict(), Delivery: report.SyncDelivery(delivery.Status(p.o.ConfigDir), time.Now()), Release: p.o.Version,
 		},

@@ -33,6 +33,7 @@ func writeMarkdown(w io.Writer, p api.Plan, verbose bool) error {
 	for _, s := range sectionsOf(p.Consequences, verbose) {
 		writeList(&b, cmp.Or(s.title, "Changes"), s.lines, true)
 	}
+	writeList(&b, "Open connections that the policies would deny", connectionLines(p.OpenConnections), verbose)
 	writeList(&b, "Problems", problems, verbose)
 	writeList(&b, "Notes", p.Notes, verbose)
 

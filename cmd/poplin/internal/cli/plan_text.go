@@ -75,6 +75,7 @@ func writeFindings(w io.Writer, p api.Plan, verbose bool) {
 	}
 
 	writeConsequences(w, p.Consequences, verbose)
+	writePlannedConnections(w, p.OpenConnections, verbose)
 	for _, n := range p.Notes {
 		printf(w, "Note: %s\n", n)
 	}

@@ -22,7 +22,8 @@ const statusHelp = `Show the status of this node, its peers, and the problems th
   status services  the addresses and ports of all services
   status overlay   the packets sent to and received from each peer
   status dns       the DNS server: queries, cache and upstreams
-  status policies  the NetworkPolicies, and the connections that they denied
+  status policies  the NetworkPolicies, what they denied on all nodes, and the
+                   open connections that they would deny
   status routes    URLs of Ingresses, with endpoints, proxies and certificates
 
 With --all, status pods lists the pods of all nodes and namespaces, as this node

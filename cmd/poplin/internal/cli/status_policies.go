@@ -53,12 +53,35 @@ func writePolicies(w io.Writer, p api.Policies, now time.Time) error {
 			orDash(view.JoinNames(policy.Pods)))
 	}
 
-	if len(p.Denials) > 0 {
-		fmt.Fprintln(t, "\nSOURCE\tDESTINATION\tPORT\tDENIED AT\tACTION\tPACKETS\tLAST")
-	} else if p.Mode.Active() {
-		printf(t, "\nNo denials on %s.\n", p.Node)
+	all := api.ClusterDenials{Nodes: []string{p.Node}, Denials: p.Denials, Incomplete: p.Incomplete}
+	if p.Cluster != nil {
+		all = *p.Cluster
 	}
-	for _, d := range p.Denials[:min(len(p.Denials), shownDenials)] {
+
+	writeDenials(t, all.Denials, now)
+	if len(all.Denials) == 0 && p.Mode.Active() {
+		printf(t, "\nNo denials on %s.\n", view.JoinNames(all.Nodes))
+	}
+
+	if len(all.Open) > 0 {
+		fmt.Fprintln(t, "\nOpen connections that the policies would deny if they were made again:")
+		writeOpenConnections(t, all.Open, shownDenials)
+	} else if p.Cluster != nil {
+		fmt.Fprintln(t, "\nNo open connection was found that the policies would deny.")
+	}
+
+	for _, reason := range all.Incomplete {
+		printf(t, "The list is incomplete: %s.\n", reason)
+	}
+	return t.Flush()
+}
+
+func writeDenials(t *tabwriter.Writer, list []api.Denial, now time.Time) {
+	if len(list) > 0 {
+		fmt.Fprintln(t, "\nSOURCE\tDESTINATION\tPORT\tDENIED AT\tACTION\tPACKETS\tLAST")
+	}
+
+	for _, d := range list[:min(len(list), shownDenials)] {
 		port := d.Protocol
 		if d.Port != 0 {
 			port = fmt.Sprintf("%d/%s", d.Port, d.Protocol)
@@ -67,13 +90,48 @@ func writePolicies(w io.Writer, p api.Policies, now time.Time) error {
 			endText(d.From), endText(d.To), port, d.Direction, d.Action, amount(d.Packets), ago(now, d.Last))
 	}
 
-	if n := len(p.Denials) - shownDenials; n > 0 {
+	if n := len(list) - shownDenials; n > 0 {
 		printf(t, "and %d more (use -o json to list all)\n", n)
 	}
-	for _, reason := range p.Incomplete {
-		printf(t, "The list is incomplete: %s.\n", reason)
+}
+
+// writeOpenConnections prints a table with at most limit rows.
+func writeOpenConnections(t *tabwriter.Writer, list []api.OpenConnection, limit int) {
+	fmt.Fprintln(t, "SOURCE\tDESTINATION\tPORT\tDENIED AT\tOPEN")
+	for _, c := range list[:min(len(list), limit)] {
+		printf(t, "%s\t%s\t%d/%s\t%s\t%d\n", endText(c.From), endText(c.To), c.Port, c.Protocol, strings.Join(c.Directions, ", "), c.Connections)
 	}
-	return t.Flush()
+
+	if n := len(list) - limit; n > 0 {
+		printf(t, "and %d more (use -o json to list all)\n", n)
+	}
+}
+
+// writePlannedConnections prints the open connections of a plan.
+func writePlannedConnections(w io.Writer, list []api.OpenConnection, verbose bool) {
+	if len(list) == 0 {
+		return
+	}
+
+	limit := maxConsequences
+	if verbose {
+		limit = len(list)
+	}
+
+	t := tabwriter.NewWriter(w, 0, 8, 2, ' ', 0)
+	fmt.Fprintln(t, "Open connections that the policies of this revision would deny if they were made again:")
+	writeOpenConnections(t, list, limit)
+	fmt.Fprintln(t)
+	_ = t.Flush() // the last line of the plan reports an error
+}
+
+// connectionLines returns a sentence for each row of writeOpenConnections.
+func connectionLines(list []api.OpenConnection) (lines []string) {
+	for _, c := range list {
+		lines = append(lines, fmt.Sprintf("%s to %s, port %d/%s, at %s: %d open",
+			endText(c.From), endText(c.To), c.Port, c.Protocol, strings.Join(c.Directions, " and "), c.Connections))
+	}
+	return lines
 }
 
 // endText returns the name of a pod, or else an address with the node that has it or its subnet.

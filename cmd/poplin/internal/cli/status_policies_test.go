@@ -57,3 +57,19 @@ func TestLossesHideNoGains(t *testing.T) {
 		t.Errorf("got\n%swant\n%s", &out, want)
 	}
 }
+
+func TestOpenConnectionsText(t *testing.T) {
+	now := time.Date(2026, 3, 2, 8, 0, 0, 0, time.UTC)
+	from, to := api.PacketEnd{Pod: "shop/replica", Node: "alpha"}, api.PacketEnd{Pod: "shop/db", Node: "beta"}
+	open := []api.OpenConnection{{From: from, To: to, Protocol: "tcp", Port: 5432, Directions: []string{"egress", "ingress"}, Connections: 2}}
+	p := api.Policies{Node: "gamma", Mode: schema.PolicyAudit, Cluster: &api.ClusterDenials{
+		Nodes: []string{"alpha", "beta", "gamma"}, Open: open, Incomplete: []string{"delta: the node has failed"},
+		Denials: []api.Denial{{From: from, To: to, Protocol: "tcp", Port: 22, Direction: "ingress", Action: "audited", Packets: 1, Last: now}},
+	}}
+
+	var out strings.Builder
+	must(t, writePolicies(&out, p, now))
+	must(t, writePlan(&out, api.Plan{Revision: "r1", OpenConnections: open}, false))
+	must(t, writeMarkdown(&out, api.Plan{Revision: "r1", OpenConnections: open}, false))
+	golden(t, "open-connections", out.String())
+}

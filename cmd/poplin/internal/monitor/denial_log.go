@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
+	"github.com/poplin-net/poplin/cmd/poplin/planner"
 	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler/nft"
 	"github.com/poplin-net/poplin/reconciler/nft/ruleset"
@@ -78,8 +79,8 @@ func (l *denialLog) addTotals(totals map[nft.DenialCounter]uint64, mode schema.P
 	return changed
 }
 
-// addFlows records the flows whose counters have grown since the last read.
-func (l *denialLog) addFlows(read nft.Denied, mode schema.PolicyMode, owners ownerHistory, now time.Time) {
+// addFlows records the flows whose counters have grown since the last read, and returns their entries.
+func (l *denialLog) addFlows(read nft.Denied, mode schema.PolicyMode, owners ownerHistory, now time.Time) (fresh []api.Denial) {
 	if l.entries == nil {
 		l.entries = map[api.Denial]api.Denial{}
 	}
@@ -108,10 +109,12 @@ func (l *denialLog) addFlows(read nft.Denied, mode schema.PolicyMode, owners own
 		entry.Packets = l.entries[key].Packets + packets
 		entry.Last = at
 		l.entries[key] = entry
+		fresh = append(fresh, entry)
 	}
 
 	l.counters = counters
 	l.trim(now)
+	return fresh
 }
 
 // actionOf returns what happens to denied packets in a mode. The mode is "" if it is not known.
@@ -180,6 +183,13 @@ type roundOwners struct {
 	index    map[netip.Addr]api.PacketEnd // computed when needed
 }
 
+func newRoundOwners(c *schema.Cluster, result planner.Result) *roundOwners {
+	return &roundOwners{
+		since: time.Now(), view: result.View, underlay: result.Host.Underlay.Addresses,
+		dns: slices.Concat(c.DNS.Addresses, result.View.Self.FormerDNS),
+	}
+}
+
 // ownerHistory has the recent rounds, the oldest first.
 type ownerHistory []*roundOwners
 
@@ -216,7 +226,7 @@ func (o *roundOwners) lookUp(a netip.Addr) (api.PacketEnd, bool) {
 			o.addNode(p.Name, p.Underlay, p.Pods)
 		}
 		for _, a := range o.dns {
-			o.index[a] = api.PacketEnd{Address: a, Pod: "kube-system/kube-dns", Node: o.view.Self.Name}
+			o.index[a] = api.PacketEnd{Address: a, Pod: resolverName, Node: o.view.Self.Name}
 		}
 	}
 

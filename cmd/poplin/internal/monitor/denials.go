@@ -39,6 +39,8 @@ type Denials struct {
 	mode             schema.PolicyMode // changes only under reading, too
 	owners           ownerHistory
 	dropped, audited api.DenialCounts
+	deniedFor        time.Duration // spec.alerts.deniedFor
+	streaks          streaks
 
 	reading sync.Mutex
 	denials denialLog
@@ -51,7 +53,7 @@ type Denials struct {
 
 // NewDenials returns Denials that read the sets of nftables.
 func NewDenials(kernel denialSource, log *slog.Logger) *Denials {
-	return &Denials{kernel: kernel, log: log, activated: make(chan struct{}, 1)}
+	return &Denials{kernel: kernel, log: log, activated: make(chan struct{}, 1), streaks: streaks{}}
 }
 
 // Prepare notes the mode of a round, and who has which address in it.
@@ -64,18 +66,17 @@ func (w *Denials) Prepare(in planner.Inputs, result planner.Result) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 
+	w.deniedFor = cluster.Alerts.DeniedFor
 	if !w.mode.Active() {
 		w.owners = nil
+		clear(w.streaks)
 		return
 	}
 
 	if len(w.owners) == maxOwnerRounds {
 		w.owners = slices.Delete(w.owners, 1, 2)
 	}
-	w.owners = append(w.owners, &roundOwners{
-		since: time.Now(), view: result.View, underlay: result.Host.Underlay.Addresses,
-		dns: slices.Concat(cluster.DNS.Addresses, result.View.Self.FormerDNS),
-	})
+	w.owners = append(w.owners, newRoundOwners(cluster, result))
 }
 
 func (w *Denials) currentMode() schema.PolicyMode {
@@ -142,7 +143,7 @@ func (w *Denials) Refresh(ctx context.Context) {
 	}
 
 	started := time.Now()
-	err := w.read(ctx, mode)
+	fresh, err := w.read(ctx, mode)
 	if err != nil && w.err == nil && ctx.Err() == nil {
 		w.log.Warn("cannot read the denials of policies", "error", err)
 	}
@@ -152,25 +153,26 @@ func (w *Denials) Refresh(ctx context.Context) {
 	defer w.mu.Unlock()
 
 	w.dropped, w.audited = w.denials.dropped, w.denials.audited
+	w.streaks.update(fresh, w.deniedFor, time.Now())
 	for err == nil && len(w.owners) > 1 && w.owners[1].since.Before(started) {
 		w.owners = slices.Delete(w.owners, 0, 1)
 	}
 }
 
-// read lists the flows, of which there can be thousands, only if a total has changed.
-func (w *Denials) read(ctx context.Context, mode schema.PolicyMode) error {
+// read lists the flows, of which there can be thousands, only if a total has changed. It returns the new denials.
+func (w *Denials) read(ctx context.Context, mode schema.PolicyMode) ([]api.Denial, error) {
 	totals, err := w.kernel.DenialTotals(ctx)
 	if err != nil {
-		return err
+		return nil, err
 	}
 
 	if w.stale = w.denials.addTotals(totals, mode) || w.stale; !w.stale {
-		return nil
+		return nil, nil
 	}
 
 	flows, err := w.kernel.Denied(ctx)
 	if err != nil {
-		return err
+		return nil, err
 	}
 
 	w.mu.Lock()
@@ -182,9 +184,8 @@ func (w *Denials) read(ctx context.Context, mode schema.PolicyMode) error {
 		w.inherited = nft.Denied{}
 	}
 
-	w.denials.addFlows(flows, mode, owners, time.Now())
 	w.stale = false
-	return nil
+	return w.denials.addFlows(flows, mode, owners, time.Now()), nil
 }
 
 // Describe adds the totals to a status.

@@ -22,6 +22,13 @@ interface ApiChange {
   names: string[] | null;
 }
 
+interface ApiClusterDenials {
+  nodes: string[] | null;
+  denials: ApiDenial[] | null;
+  openConnections: ApiOpenConnection[] | null;
+  incomplete?: string[];
+}
+
 interface ApiClusterPod {
   namespace: string;
   name: string;
@@ -50,6 +57,7 @@ interface ApiDenial {
   action: string;
   packets: number;
   last: string;
+  node?: string;
 }
 
 interface ApiEntry {
@@ -149,6 +157,15 @@ interface ApiNode {
   namedPods: ApiClusterPod[] | null;
 }
 
+interface ApiOpenConnection {
+  from: ApiPacketEnd;
+  to: ApiPacketEnd;
+  protocol: string;
+  port: number;
+  directions: string[] | null;
+  connections: number;
+}
+
 interface ApiOrigin {
   file?: string;
   line?: number;
@@ -237,6 +254,7 @@ interface ApiPolicies {
   policies: ApiPolicy[] | null;
   denials: ApiDenial[] | null;
   incomplete?: string[];
+  cluster?: ApiClusterDenials;
 }
 
 interface ApiPolicy {

@@ -1,9 +1,9 @@
-// The connections that NetworkPolicy has denied on this node, and the policies.
+// The connections that NetworkPolicy has denied on all nodes, the open ones that it would deny, and the policies.
 
 import { ask } from "./daemon.js";
 import { h } from "./dom.js";
 import { addressAndPort, amount, clock, place } from "./format.js";
-import { badge, code, field, filters, link, local, note, pager, pageSize, podLink, prose, section, table } from "./parts.js";
+import { badge, code, field, filters, link, local, nodeLink, note, pager, pageSize, podLink, prose, section, table } from "./parts.js";
 
 const modes = new Map([
   ["off", "Policies are off. Set `spec.networkPolicy` of the Cluster to `audit` or `enforce`."],
@@ -11,23 +11,53 @@ const modes = new Map([
   ["enforce", "Policies are enforced: denied connections are dropped."],
 ]);
 
+/** The daemon asks all nodes for a report, so one is kept for this many milliseconds. */
+const reportLifetime = 3000;
+
+/** @type {{report: ApiPolicies, expires: number} | undefined} */
+let last;
+
+/** @returns {Promise<ApiPolicies>} */
+async function recentReport() {
+  if (!last || performance.now() > last.expires) {
+    const report = await ask("policies");
+    const nodes = report.cluster?.nodes?.length ?? 1;
+    last = { report, expires: performance.now() + Math.max(reportLifetime, 100 * nodes) };
+  }
+  return last.report;
+}
+
 /** @type {import("./parts.js").View} */
 export async function showDenials(query) {
-  const report = await ask("policies");
+  const report = await recentReport();
+  const all = report.cluster ?? report;
   const words = (query.search ?? "").toLowerCase().split(/\s+/);
-  const denials = (report.denials ?? []).filter((d) => words.every((word) => describe(d).includes(word)));
+  const matches = (/** @type {string} */ text) => words.every((word) => text.includes(word));
+  const denials = (all.denials ?? []).filter((d) => matches(describe(d)));
+  const open = (report.cluster?.openConnections ?? []).filter((c) => matches(describeOpen(c)));
   const offset = Number(query.offset) || 0;
 
   const content = [
-    h("div", { class: "heading" }, h("h1", {}, "Denied connections"), local(report.node)),
-    note([prose(modes.get(report.mode) ?? report.mode), " Each node lists the last day's denials for its own pods."]),
+    h("div", { class: "heading" }, h("h1", {}, "Denied connections"), !report.cluster && local(report.node)),
+    note([prose(modes.get(report.mode) ?? report.mode), " Denials are listed for a day."]),
     filters("denials", field("search", "Pod, address or port", query.search, { type: "search" })),
+    (all.incomplete ?? []).map((reason) => note(prose(`The list is incomplete: ${reason}.`))),
     denials.length > 0 ? denialTable(denials.slice(offset, offset + pageSize)) : note("No denial was found."),
     pager("denials", query, denials.length),
-    (report.incomplete ?? []).map((reason) => note(`The list is incomplete: ${reason}.`)),
+    report.cluster && section("Open connections", note("that the policies would deny if they were made again"), openTable(open)),
     !!report.policies?.length && section("Policies", null, policyTable(report.policies, report.node)),
   ];
   return { title: "Denied connections", content };
+}
+
+/** @typedef {ApiDenial | ApiOpenConnection} Flow */
+
+/**
+ * @param {Flow} f
+ * @returns {string}
+ */
+function describeFlow(f) {
+  return [f.from.pod, f.from.address, f.to.pod, f.to.address, `${f.port}/${f.protocol}`].join(" ");
 }
 
 /**
@@ -36,27 +66,65 @@ export async function showDenials(query) {
  * @returns {string}
  */
 function describe(d) {
-  return [d.from.pod, d.from.address, d.to.pod, d.to.address, `${d.port}/${d.protocol}`, d.direction, d.action].join(" ").toLowerCase();
+  return [describeFlow(d), d.direction, d.action, d.node].join(" ").toLowerCase();
 }
+
+/**
+ * describeOpen is describe for an open connection.
+ * @param {ApiOpenConnection} c
+ * @returns {string}
+ */
+function describeOpen(c) {
+  return [describeFlow(c), ...(c.directions ?? [])].join(" ").toLowerCase();
+}
+
+const end = (/** @type {ApiPacketEnd} */ e) => (e.pod ? podLink(e.pod) : [code(e.address), e.node && ` (${e.node})`]);
+const target = (/** @type {Flow} */ f) => (f.port ? `${addressAndPort(f.to.address, f.port)}/${f.protocol}` : f.to.address);
+
+/** @type {import("./parts.js").Column<Flow>[]} */
+const endColumns = [
+  { title: "Source", cell: (f) => end(f.from) },
+  { title: "Destination", cell: (f) => end(f.to) },
+  { title: "Port", cell: (f) => (f.port ? `${f.port}/${f.protocol}` : f.protocol) },
+];
+
+/** @type {import("./parts.js").Column<Flow>} */
+const reasonColumn = { title: "Reason", cell: (f) => link("packet", { from: f.from.address, to: target(f) }, "Trace") };
 
 /**
  * @param {ApiDenial[]} denials
  * @returns {HTMLElement}
  */
 function denialTable(denials) {
-  const end = (/** @type {ApiPacketEnd} */ e) => (e.pod ? podLink(e.pod) : [code(e.address), e.node && ` (${e.node})`]);
-  const target = (/** @type {ApiDenial} */ d) => (d.port ? `${addressAndPort(d.to.address, d.port)}/${d.protocol}` : d.to.address);
-
   return table(denials, describe, [
-    { title: "Source", cell: (d) => end(d.from) },
-    { title: "Destination", cell: (d) => end(d.to) },
-    { title: "Port", cell: (d) => (d.port ? `${d.port}/${d.protocol}` : d.protocol) },
+    ...endColumns,
     { title: "Denied at", cell: (d) => d.direction },
     { title: "Action", cell: (d) => badge(d.action === "dropped" ? "critical" : "warning", d.action) },
+    { title: "Node", cell: (d) => nodeLink(d.node) },
     { title: "Packets", isNumber: true, cell: (d) => amount(d.packets) },
     { title: "Last", cell: (d) => clock(d.last) },
-    { title: "Reason", cell: (d) => link("packet", { from: d.from.address, to: target(d) }, "Trace") },
+    reasonColumn,
   ]);
+}
+
+/**
+ * @param {ApiOpenConnection[]} open
+ * @returns {import("./dom.js").Child}
+ */
+function openTable(open) {
+  if (open.length === 0) {
+    return note("None was found.");
+  }
+
+  return [
+    table(open.slice(0, pageSize), describeOpen, [
+      ...endColumns,
+      { title: "Denied at", cell: (c) => c.directions?.join(", ") },
+      { title: "Open", isNumber: true, cell: (c) => amount(c.connections) },
+      reasonColumn,
+    ]),
+    open.length > pageSize && note(`and ${open.length - pageSize} more; use the filter to find them`),
+  ];
 }
 
 /**

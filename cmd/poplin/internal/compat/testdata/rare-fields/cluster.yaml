@@ -8,6 +8,7 @@ spec:
   serviceCIDRs: [10.96.0.0/16]
   guardedLinks: uplinks
   networkPolicy: enforce
+  alerts: {deniedFor: 10m}
   ingress:
     acme: {server: "https://acme.example/directory", email: admin@example.com}
     classes: [{name: private, default: true, challenge: dns-01, trustedProxies: [192.0.2.9/32], accessLog: true}]
