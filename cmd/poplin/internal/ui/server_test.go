@@ -149,7 +149,7 @@ func TestRoutes(t *testing.T) {
 
 func TestDaemonAway(t *testing.T) {
 	page := Handler(api.NewClient(filepath.Join(t.TempDir(), "none")), nil)
-	for target, isAway := range map[string]bool{"/api/overview": true, "/api/packet?to=nonsense": false} {
+	for target, isAway := range map[string]bool{"/api/overview": true, "/api/packet?to=no:such:port": false} {
 		response := send(page, "GET", "localhost", target)
 
 		var a answer[Overview]
