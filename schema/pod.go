@@ -1,6 +1,7 @@
 package schema
 
 import (
+	"iter"
 	"net/netip"
 	"time"
 )
@@ -49,6 +50,47 @@ func (p *Pod) OnDockerBridge() bool { return p.Engine == Docker }
 func (m *Meta) HasLabels(selector map[string]string) bool {
 	for key, value := range selector {
 		if m.Labels[key] != value {
+			return false
+		}
+	}
+	return true
+}
+
+// NodeLabel is the key by which selectors name the node of a pod. Its value is the pod's NodeName,
+// whatever the pod's own labels say.
+const NodeLabel = "poplin/node"
+
+// Label returns a label as selectors see it. Only a pod without a node, which stands for
+// containers that are not known, takes NodeLabel from its Labels.
+func (p *Pod) Label(key string) (value string, exists bool) {
+	if key == NodeLabel && p.NodeName != "" {
+		return p.NodeName, true
+	}
+
+	value, exists = p.Labels[key]
+	return value, exists
+}
+
+// AllLabels yields all labels as selectors see them, in no particular order.
+func (p *Pod) AllLabels() iter.Seq2[string, string] {
+	return func(yield func(key, value string) bool) {
+		hasNode := p.NodeName != ""
+		if hasNode && !yield(NodeLabel, p.NodeName) {
+			return
+		}
+
+		for key, value := range p.Labels {
+			if (key != NodeLabel || !hasNode) && !yield(key, value) {
+				return
+			}
+		}
+	}
+}
+
+// HasLabels reports whether a selector matches the pod, whose node counts as the label NodeLabel.
+func (p *Pod) HasLabels(selector map[string]string) bool {
+	for key, value := range selector {
+		if have, _ := p.Label(key); have != value {
 			return false
 		}
 	}

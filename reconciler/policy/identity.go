@@ -4,7 +4,6 @@ import (
 	"crypto/sha256"
 	"encoding/binary"
 	"fmt"
-	"maps"
 	"net/netip"
 	"slices"
 	"strings"
@@ -199,14 +198,17 @@ func (x *identities) profile(pod *schema.Pod) string {
 	var text strings.Builder
 	fmt.Fprintln(&text, pod.Namespace, pod.LabelsPartial)
 
-	for _, key := range slices.Sorted(maps.Keys(pod.Labels)) {
-		values, tested := x.labels[key]
-		if !tested {
-			continue
+	var tested []string
+	for key := range pod.AllLabels() {
+		if _, found := x.labels[key]; found {
+			tested = append(tested, key)
 		}
+	}
+	slices.Sort(tested)
 
+	for _, key := range tested {
 		text.WriteString(key)
-		if value := pod.Labels[key]; values[value] || value == UnknownValue {
+		if value, _ := pod.Label(key); x.labels[key][value] || value == UnknownValue {
 			text.WriteString("=" + value)
 		}
 		text.WriteByte('\n')

@@ -215,7 +215,7 @@ func (r *Rules) matchesNamespace(selector schema.LabelSelector, name string) boo
 // the pod's node has published meets no requirement, not even NotIn or DoesNotExist.
 func matchesPod(selector schema.LabelSelector, pod *schema.Pod) bool {
 	for _, requirement := range selector {
-		value, exists := pod.Labels[requirement.Key]
+		value, exists := pod.Label(requirement.Key)
 		if !exists && pod.LabelsPartial || !Meets(requirement, value, exists) {
 			return false
 		}

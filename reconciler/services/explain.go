@@ -326,10 +326,12 @@ func (r *Resolver) NearMisses(s *schema.Service, limit int) []Candidate {
 		}
 		near, reason := false, ""
 		for _, k := range keys {
-			have, labelled := pod.Labels[k]
+			have, labelled := pod.Label(k)
 			switch {
 			case have == s.Selector[k] && labelled:
-				near = true
+				near = near || k != schema.NodeLabel // sharing a node does not make a pod similar
+			case reason == "" && k == schema.NodeLabel:
+				near, reason = near || len(keys) == 1, fmt.Sprintf("it runs on %s, not on %s", have, s.Selector[k])
 			case reason == "" && labelled:
 				near, reason = near || len(keys) == 1, fmt.Sprintf("its label %s is %q, not %q", k, have, s.Selector[k])
 			case reason == "":

@@ -12,14 +12,14 @@ type podIndex map[labelKey][]*schema.Pod
 type labelKey struct{ namespace, key, value string }
 
 func (x podIndex) add(p *schema.Pod) {
-	for k, v := range p.Labels {
+	for k, v := range p.AllLabels() {
 		key := labelKey{p.Namespace, k, v}
 		x[key] = append(x[key], p)
 	}
 }
 
 func (x podIndex) remove(p *schema.Pod) {
-	for k, v := range p.Labels {
+	for k, v := range p.AllLabels() {
 		key := labelKey{p.Namespace, k, v}
 		removeValue(x, key, p)
 	}

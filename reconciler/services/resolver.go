@@ -47,7 +47,7 @@ func NewResolverFor(c *schema.Config, s *schema.Service) *Resolver {
 
 	first, hasSelector := selectorKey(s)
 	for _, p := range c.Pods {
-		if hasSelector && p.Namespace == s.Namespace && p.Labels[first.key] == first.value && p.HasLabels(s.Selector) {
+		if value, _ := p.Label(first.key); hasSelector && p.Namespace == s.Namespace && value == first.value && p.HasLabels(s.Selector) {
 			part.Pods = append(part.Pods, p)
 		}
 	}
@@ -255,7 +255,7 @@ func (r *Resolver) markPodDirty(p *schema.Pod) {
 	if r.allDirty {
 		return
 	}
-	for k, v := range p.Labels {
+	for k, v := range p.AllLabels() {
 		for _, s := range r.servicesByLabel[labelKey{p.Namespace, k, v}] {
 			if p.HasLabels(s.Selector) {
 				r.dirty[s.Meta.Name] = true

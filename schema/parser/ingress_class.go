@@ -168,6 +168,12 @@ func (c *checker) checkProxy(doc *document) {
 func (c *checker) isSelected(pod *document) bool {
 	return slices.ContainsFunc(c.services, func(doc *document) bool {
 		selector := doc.draft.service.Selector
-		return doc.meta.Namespace == pod.meta.Namespace && len(selector) > 0 && pod.meta.HasLabels(selector)
+		if doc.meta.Namespace != pod.meta.Namespace || len(selector) == 0 {
+			return false
+		}
+		if onNode := pod.podsByNode[selector[schema.NodeLabel]]; onNode != nil {
+			return onNode.pod.HasLabels(selector)
+		}
+		return pod.pod.HasLabels(selector)
 	})
 }

@@ -29,6 +29,7 @@ func (c *conversion) pod(spec *node) (*schema.Pod, map[string]string) {
 	if text := c.meta.Annotations["poplin/ip"]; text != "" {
 		out.StaticIPs, _ = parseIPList(text)
 	}
+	c.ownNodeLabel(out)
 	c.containers(spec.list("containers"), out)
 	c.hostPorts(spec.list("containers"), out)
 	c.sysctls(spec.get("securityContext").list("sysctls"), out)

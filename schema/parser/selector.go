@@ -20,8 +20,8 @@ type labelIndex[T any] map[label][]T
 
 // labelsOf returns the labels of a pod.
 func labelsOf(p *schema.Pod) []label {
-	out := make([]label, 0, len(p.Labels))
-	for key, value := range p.Labels {
+	out := make([]label, 0, len(p.Labels)+1)
+	for key, value := range p.AllLabels() {
 		out = append(out, label{p.Namespace, key, value})
 	}
 	return out
@@ -35,6 +35,9 @@ func (c *checker) selectorRule(doc *document, hints *selectorHints) {
 		return
 	}
 	matched, missing := c.selectPods(doc)
+	if c.nodeKeyRule(doc, matched) {
+		return
+	}
 	if len(c.config.Cluster.RuntimePods) > 0 {
 		return // containers may match
 	}
@@ -60,7 +63,7 @@ func (c *checker) selectPods(doc *document) (matched bool, missing []int) {
 	}
 	weights := 0
 	for _, pod := range c.podsByLabel.candidates(service.Namespace, service.Selector) {
-		if len(service.Selector) > 1 && !selects(service.Selector, pod.Labels) {
+		if len(service.Selector) > 1 && !selectsPod(service.Selector, pod) {
 			continue
 		}
 		matched = true
@@ -103,6 +106,16 @@ func selects(selector, labels map[string]string) bool {
 	return true
 }
 
+// selectsPod is selects for the labels of a pod, which include its node.
+func selectsPod(selector map[string]string, p *schema.Pod) bool {
+	for key, value := range selector {
+		if have, ok := p.Label(key); !ok || have != value {
+			return false
+		}
+	}
+	return true
+}
+
 func selectorText(selector map[string]string) string {
 	words := make([]string, 0, len(selector))
 	for _, key := range slices.Sorted(maps.Keys(selector)) {
@@ -132,6 +145,9 @@ func (h *selectorHints) text(service *schema.Service) string {
 		if len(h.pods[label{namespace, key, value}]) > 0 {
 			continue
 		}
+		if key == schema.NodeLabel {
+			return fmt.Sprintf("; no Pod of the namespace is on %s", value)
+		}
 		if near := nearest(value, here[key]); near != "" {
 			return fmt.Sprintf("; %s %s=%s", podsHave(len(h.pods[label{namespace, key, near}])), key, near)
 		}
@@ -159,7 +175,7 @@ func (h *selectorHints) elsewhere(service *schema.Service) string {
 	for _, namespace := range slices.Sorted(maps.Keys(h.values)) {
 		n := 0
 		for _, p := range h.pods.candidates(namespace, service.Selector) {
-			if selects(service.Selector, p.Labels) {
+			if selectsPod(service.Selector, p) {
 				n++
 			}
 		}

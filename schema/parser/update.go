@@ -143,7 +143,16 @@ func (c *checker) concerned(d changes) []schema.Name {
 			}
 		}
 	}
-	sameLabels := func(a, b *document) bool { return a.sameObject(b) && maps.Equal(a.pod.Labels, b.pod.Labels) }
+	if d.nodes.any() {
+		for _, doc := range c.services {
+			if _, found := doc.draft.service.Selector[schema.NodeLabel]; found {
+				names[doc.meta.Name] = true
+			}
+		}
+	}
+	sameLabels := func(a, b *document) bool {
+		return a.sameObject(b) && maps.Equal(a.pod.Labels, b.pod.Labels) && a.pod.NodeName == b.pod.NodeName
+	}
 	if len(names)+len(c.warnings) > maxHints || !slices.EqualFunc(d.pods.removed, d.pods.added, sameLabels) ||
 		!slices.EqualFunc(d.services.removed, d.services.added, (*document).sameObject) {
 		for name := range c.warnings {

@@ -150,7 +150,7 @@ func (r *RuntimePods) convertOwn(next *revision.Revision, in Inputs) (pods []*sc
 			p.Ports = nil // the engine's check replaces that for listeners
 		} else if len(p.Ports) == 0 {
 			r.selectors.update(next.Config)
-			p.Ports = r.selectors.targetPorts(p.Pod)
+			p.Ports = r.selectors.targetPorts(in.Node, p.Pod)
 		}
 		pods = r.appendPod(pods, next, containerNode{self, true}, p)
 	}
@@ -262,10 +262,15 @@ func LabelProblems(container string, labels map[string]string) []view.Problem {
 	var out []view.Problem
 	pod := &schema.Pod{Meta: schema.Meta{Labels: labels}}
 	for _, label := range readLabels(pod) {
+		remedy := fmt.Sprintf("use %s, %s (1 to 100) or %sNAME (a port, such as 80 or 53/udp)", LabelNamespace, labelWeight, labelPortPrefix)
+		if strings.HasPrefix(label, schema.NodeLabel+"=") {
+			remedy = "remove it: for selectors, " + schema.NodeLabel + " is always the name of the container's node"
+		}
+
 		out = append(out, view.Problem{
 			Code: "container-label", Subject: "container " + container,
 			What:   fmt.Sprintf("the label %s of container %s is ignored", label, container),
-			Remedy: fmt.Sprintf("use %s, %s (1 to 100) or %sNAME (a port, such as 80 or 53/udp)", LabelNamespace, labelWeight, labelPortPrefix),
+			Remedy: remedy,
 		}.WithSeverity())
 	}
 

@@ -114,7 +114,7 @@ spec: {selector: {app: web}, ports: [{port: 1}]}
 		var got []uint16
 		var index selectorIndex
 		index.update(c)
-		for _, p := range index.targetPorts(record.Pod{Namespace: "default", Labels: test.labels}) {
+		for _, p := range index.targetPorts("node-1", record.Pod{Namespace: "default", Labels: test.labels}) {
 			got = append(got, p.Port)
 		}
 		if !slices.Equal(got, test.want) {

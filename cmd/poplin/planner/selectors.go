@@ -131,12 +131,12 @@ func RestoreLabels(containers []Container, c *schema.Config) []Container {
 }
 
 // targetPorts returns the TCP ports of a pod to which Services send connections, without their names.
-func (x *selectorIndex) targetPorts(p record.Pod) []schema.ContainerPort {
-	pod := &schema.Pod{Meta: schema.Meta{Labels: p.Labels}}
+func (x *selectorIndex) targetPorts(node string, p record.Pod) []schema.ContainerPort {
+	pod := &schema.Pod{Meta: schema.Meta{Labels: p.Labels}, NodeName: node}
 	readLabels(pod)
 
 	var numbers []uint16
-	for key, value := range p.Labels {
+	for key, value := range pod.AllLabels() {
 		for _, s := range x.services[selectorKey{p.Namespace, label{key, value}}] {
 			if pod.HasLabels(s.Selector) {
 				numbers = append(numbers, tcpTargets(s, pod.Ports)...)

@@ -126,7 +126,7 @@ func (x *podSelector) selectFor(s *schema.Service) []*schema.Pod {
 	if x.byLabel == nil {
 		x.byLabel = map[podLabel][]*schema.Pod{}
 		for _, p := range x.pods {
-			for key, value := range p.Labels {
+			for key, value := range p.AllLabels() {
 				label := podLabel{p.Namespace, key, value}
 				x.byLabel[label] = append(x.byLabel[label], p)
 			}

@@ -95,7 +95,7 @@ func (s *standIns) findNamespaces(before, after *schema.Config) {
 }
 
 func (s standIns) index(p *schema.Pod) {
-	for key, value := range p.Labels {
+	for key, value := range p.AllLabels() {
 		l := label{p.Namespace, key, value}
 		s.known[l] = append(s.known[l], p)
 	}
@@ -117,7 +117,7 @@ func (s standIns) find(namespace string, labels map[string]string, test func(*sc
 // add returns the stand-in with some labels. It returns nil if a documented pod has just these.
 func (s standIns) add(namespace string, labels map[string]string, isNew bool) *schema.Pod {
 	name := standInName(namespace, labels)
-	isEqual := func(p *schema.Pod) bool { return len(p.Labels) == len(labels) }
+	isEqual := func(p *schema.Pod) bool { return countOwnLabels(p.Labels) == countOwnLabels(labels) }
 	if p := s.byName[name]; p != nil || s.find(namespace, labels, isEqual) != nil {
 		return p
 	}
@@ -126,6 +126,14 @@ func (s standIns) add(namespace string, labels map[string]string, isNew bool) *s
 	s.byName[name], s.isNew[p] = p, isNew || s.namespaces[namespace] != nil && s.namespaces[namespace].isNew
 	s.index(p)
 	return p
+}
+
+// countOwnLabels counts the labels that a pod does not get from its node.
+func countOwnLabels(labels map[string]string) int {
+	if _, found := labels[schema.NodeLabel]; found {
+		return len(labels) - 1
+	}
+	return len(labels)
 }
 
 // addUnlessKnown is add, but also adds none if a pod has more than the labels.

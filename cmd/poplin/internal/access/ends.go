@@ -221,7 +221,7 @@ func (t tests) addPrefix(p netip.Prefix) {
 // key is equal for pods that give the same answers.
 func (t tests) key(s state) string {
 	var labels []string
-	for key, value := range s.pod.Labels {
+	for key, value := range s.pod.AllLabels() {
 		if t.labels[key] {
 			labels = append(labels, key+"="+value)
 		}

@@ -109,7 +109,7 @@ func newTable(rules *policy.Rules, e *ends, ports *portSets, stateOf func(*end) 
 		t.states, t.all = append(t.states, s), append(t.all, i)
 
 		if s.pod != nil {
-			for key, value := range s.pod.Labels {
+			for key, value := range s.pod.AllLabels() {
 				t.byLabel[[2]string{key, value}] = append(t.byLabel[[2]string{key, value}], i)
 			}
 		}

@@ -75,6 +75,12 @@ func (l *podList) add(p pod) {
 		return
 	}
 
+	p.known.node = p.Node
+	if value, isSet := p.Labels[schema.NodeLabel]; isSet && value != p.Node {
+		p.Labels = maps.Clone(p.Labels)
+		delete(p.Labels, schema.NodeLabel)
+	}
+
 	v := l.selector.judge(p.known)
 	switch {
 	case v == fails || !p.hasWords(l.words):

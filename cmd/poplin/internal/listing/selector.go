@@ -91,6 +91,7 @@ func parseRequirement(text string) (schema.LabelRequirement, error) {
 
 // labels is what this node knows about the labels of a pod.
 type labels struct {
+	node    string // the value of schema.NodeLabel, whatever the others say
 	clear   map[string]string
 	digests record.LabelDigests
 	// complete says that the pod has no label that is in neither of them.
@@ -149,6 +150,10 @@ func (r requirement) judge(l labels) verdict {
 // lookUp returns the value of the requirement's label. A digest reveals only the values that the
 // requirement names.
 func (r requirement) lookUp(l labels) (value string, exists bool) {
+	if r.Key == schema.NodeLabel {
+		return l.node, true
+	}
+
 	value, exists = l.clear[r.Key]
 	if exists && value != policy.OtherValue {
 		return value, true
