@@ -25,6 +25,12 @@ type Service struct {
 	// ConsistentHash selects endpoints by a hash of the client's address,
 	// equally on every node (annotation poplin/load-balancing).
 	ConsistentHash bool
+	// ResetsConnections is the annotation poplin/open-connections: reset. Connections end when
+	// their endpoint no longer belongs to the service.
+	ResetsConnections bool
+	// NamesContainers is the annotation poplin/dns-targets: names. SRV and PTR records of a
+	// headless service lead to the names of containers, not to those made of their addresses.
+	NamesContainers bool
 	// TrafficDistribution is "" if no endpoints are preferred.
 	TrafficDistribution TrafficDistribution
 	// ExternalName is the DNS name to which type ExternalName refers, without a final dot.

@@ -22,9 +22,7 @@ func (t *Table) addService(s *services.Service) {
 	case d.Type == schema.ExternalName:
 		t.add(base, entry{rrType: dns.TypeCNAME, target: dns.CanonicalName(d.ExternalName)})
 	case d.Headless:
-		for _, e := range s.Headless {
-			t.addEndpoint(d, e, base)
-		}
+		t.addEndpoints(d, s.Headless, base)
 	default:
 		t.addAddresses(base, d.ClusterIPs...)
 		for _, p := range d.Ports {
@@ -40,16 +38,43 @@ func (t *Table) serviceName(s *schema.Service) string {
 	return s.Name.Name + "." + s.Namespace + ".svc." + t.domain
 }
 
-// addEndpoint adds the records of an endpoint of a headless service: its address
-// for the name of the service, and its own name. That is its hostname, which other
-// endpoints may share, or its address with dashes.
-func (t *Table) addEndpoint(s *schema.Service, e services.HeadlessEndpoint, base string) {
-	t.addAddresses(base, e.Address)
-	name := cmp.Or(e.Hostname, addressLabel(e.Address)) + "." + base
-	if len(name) > maxNameLength {
-		return
+// addEndpoints adds the records of the endpoints of a headless service: their addresses
+// for the name of the service, and their own names. That is the hostname, which
+// endpoints may share, or the address with dashes. A container also has the name of its pod.
+func (t *Table) addEndpoints(s *schema.Service, all []services.HeadlessEndpoint, base string) {
+	labels := make([]string, len(all))
+	taken := make(map[string]bool, len(all)) // a container must not answer for another endpoint
+	for i, e := range all {
+		labels[i] = cmp.Or(e.Hostname, addressLabel(e.Address))
+		taken[labels[i]] = true
 	}
-	t.addAddresses(name, e.Address)
+
+	for i, e := range all {
+		target := labels[i] + "." + base
+		t.addAddresses(base, e.Address)
+		t.addAddresses(target, e.Address)
+
+		if name := e.Container + "." + base; e.Container != "" && !taken[e.Container] && isName(name) {
+			t.addAddresses(name, e.Address)
+			if s.NamesContainers {
+				target = name
+			}
+		}
+
+		if len(target) <= maxNameLength {
+			t.addReferences(s, e, target, base)
+		}
+	}
+}
+
+// isName reports whether a name fits into a message. That of a pod may have a label that is too long.
+func isName(name string) bool {
+	_, ok := dns.IsDomainName(name)
+	return ok && len(name) <= maxNameLength
+}
+
+// addReferences adds the PTR and SRV records that lead to the name of an endpoint.
+func (t *Table) addReferences(s *schema.Service, e services.HeadlessEndpoint, name, base string) {
 	t.add(reverseName(e.Address), entry{rrType: dns.TypePTR, target: name})
 	for _, p := range s.Ports {
 		for _, own := range e.Ports {

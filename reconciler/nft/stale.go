@@ -33,14 +33,21 @@ func frontendOf(e object.Element) (f frontend, ok bool) {
 type frontendChanges struct {
 	// removed contains the endpoints that a frontend no longer has.
 	removed map[frontend]map[netip.AddrPort]bool
+	// reset contains the endpoints that lose even their established connections: a part of removed.
+	reset map[frontendEndpoint]bool
 	// activated contains frontends that had no endpoints before: all UDP
 	// frontends, and others only if their table was created. An existing table
 	// rejected nearly all connections to the latter.
 	activated map[frontend]bool
 }
 
+type frontendEndpoint struct {
+	frontend
+	target netip.AddrPort
+}
+
 func newFrontendChanges() frontendChanges {
-	return frontendChanges{map[frontend]map[netip.AddrPort]bool{}, map[frontend]bool{}}
+	return frontendChanges{map[frontend]map[netip.AddrPort]bool{}, map[frontendEndpoint]bool{}, map[frontend]bool{}}
 }
 
 // add records the operations of a plan that led to desired.
@@ -67,6 +74,9 @@ func (t *frontendChanges) add(plan reconciler.Plan, desired reconciler.State) {
 			}
 			t.removed[f][before.Target] = true
 		}
+		if before.Set == object.SetStandby && f.protocol != schema.UDP && !isPausedID(before) {
+			t.reset[frontendEndpoint{f, before.Target}] = true
+		}
 		if selectsEndpoint(after) && !selectsEndpoint(before) && (f.protocol == schema.UDP || created[f.family]) {
 			t.activated[f] = true
 		}
@@ -86,6 +96,7 @@ func (t *frontendChanges) add(plan reconciler.Plan, desired reconciler.State) {
 		if e, ok := o.(object.Element); ok && e.Target.IsValid() && !isPausedID(e) {
 			f, _ := frontendOf(e)
 			delete(t.removed[f], e.Target)
+			delete(t.reset, frontendEndpoint{f, e.Target})
 		}
 	}
 	maps.DeleteFunc(t.removed, func(_ frontend, list map[netip.AddrPort]bool) bool { return len(list) == 0 })
@@ -101,7 +112,7 @@ func selectsEndpoint(e object.Element) bool {
 // is translated like the first one, or not at all.
 func (t *frontendChanges) stale(c connection, local addressTest) bool {
 	if c.protocol != schema.UDP && c.replied {
-		return false
+		return c.translated && t.resets(c, local)
 	}
 	if c.translated {
 		return t.hasRemoved(c, local)
@@ -115,6 +126,13 @@ func (t *frontendChanges) stale(c connection, local addressTest) bool {
 func (t *frontendChanges) hasRemoved(c connection, local addressTest) bool {
 	f, nodePort := frontendsOf(c)
 	return t.removed[f][c.endpoint] || t.removed[nodePort][c.endpoint] && local(c.to.Addr())
+}
+
+// resets reports whether a translated connection leads to an endpoint that must lose its connections.
+// Without the entry, the client's next packet goes to another endpoint, which answers with a reset.
+func (t *frontendChanges) resets(c connection, local addressTest) bool {
+	f, nodePort := frontendsOf(c)
+	return t.reset[frontendEndpoint{f, c.endpoint}] || t.reset[frontendEndpoint{nodePort, c.endpoint}] && local(c.to.Addr())
 }
 
 // frontendsOf returns the frontends that a connection may be for.

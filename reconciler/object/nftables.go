@@ -74,6 +74,8 @@ const (
 	SetEndpoints SetName = "endpoints"
 	// SetStandby: the same for the UDP endpoints that serve, but get no new flows. No
 	// rule looks it up: when an endpoint is in neither map any more, its flows move.
+	// For TCP and SCTP, it has all endpoints of a service that resets connections:
+	// those of an endpoint end when it was in this map, and is in neither any more.
 	// From FirstID on, it has the ids of paused endpoints, whose affinity entries stay.
 	SetStandby SetName = "standby"
 	// SetOutsideServices: daddr . l4proto . dport → verdict for clients outside the

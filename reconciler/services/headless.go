@@ -15,7 +15,9 @@ type HeadlessEndpoint struct {
 	// Hostname is the endpoint's DNS name below the service's, or "". A pod has one if
 	// its subdomain is the service's name.
 	Hostname string
-	Weight   int // at least 1
+	// Container is the name of the pod if it is a container, or "". It is a further name below the service's.
+	Container string
+	Weight    int // at least 1
 	// Ports are the service's ports that the endpoint has, with the endpoint's numbers.
 	Ports []HeadlessPort
 }
@@ -33,6 +35,7 @@ func (e HeadlessEndpoint) Equal(o HeadlessEndpoint) bool { return e.Compare(o) =
 // Compare orders endpoints by address, then by their other fields.
 func (e HeadlessEndpoint) Compare(o HeadlessEndpoint) int {
 	return cmp.Or(e.Address.Compare(o.Address), cmp.Compare(e.Hostname, o.Hostname), cmp.Compare(e.Weight, o.Weight),
+		cmp.Compare(e.Container, o.Container),
 		slices.CompareFunc(e.Ports, o.Ports, func(a, b HeadlessPort) int {
 			return cmp.Or(cmp.Compare(a.Name, b.Name), cmp.Compare(a.Protocol, b.Protocol), cmp.Compare(a.Port, b.Port))
 		}))
@@ -100,6 +103,9 @@ func (c candidate) headless(s *schema.Service) HeadlessEndpoint {
 	}
 	if c.pod.Subdomain == s.Name.Name {
 		e.Hostname = c.pod.Hostname
+	}
+	if c.pod.Engine != "" {
+		e.Container = c.pod.Name.Name
 	}
 	for _, p := range s.Ports {
 		if number, ok := targetPort(c.pod, p); ok {

@@ -74,8 +74,9 @@ type Frontend struct {
 	// and this host use only the endpoints in Local, which are on this node.
 	ExternalLocal bool
 	Local         []Endpoint
-	// Standby are the endpoints that get no new connections, but keep their flows. Only
-	// UDP frontends have them: other connections never move.
+	// Standby are the endpoints that get no new connections, but keep their UDP flows.
+	// Other frontends have them only if the service resets connections. They are then all of its
+	// endpoints in any state, and one that leaves this list loses its connections.
 	Standby []Endpoint
 	// Paused are the endpoints that get no new connections, but keep the affinity of their
 	// clients for their return. Only frontends with session affinity have them.
@@ -144,7 +145,11 @@ func (r *Resolver) portFrontends(s *schema.Service, port schema.ServicePort, add
 	var out []Frontend
 	add := func(kind FrontendKind, address netip.Addr, number uint16) {
 		f := Frontend{Kind: kind, Family: family, Address: address, Protocol: port.Protocol, Port: number, PortName: port.Name, Affinity: s.Affinity, Total: b.total}
-		out = append(out, b.fillFrontend(s, f))
+		f = b.fillFrontend(s, f)
+		if s.ResetsConnections && port.Protocol != schema.UDP {
+			f.Standby = endpointsOf(candidates)
+		}
+		out = append(out, f)
 	}
 	add(ClusterIP, address, port.Port)
 	if port.NodePort != 0 {

@@ -46,6 +46,8 @@ func (c *conversion) service(spec *node) *serviceDraft {
 			TrafficDistribution:      schema.TrafficDistribution(spec.string("trafficDistribution")),
 			ExternalName:             strings.TrimSuffix(spec.string("externalName"), "."),
 			ConsistentHash:           c.meta.Annotations["poplin/load-balancing"] == "consistent-hash",
+			ResetsConnections:        c.meta.Annotations[connectionsAnnotation] == "reset",
+			NamesContainers:          c.meta.Annotations[dnsTargetsAnnotation] == "names",
 			PublishNotReadyAddresses: spec.bool("publishNotReadyAddresses", false),
 			InternalLocal:            spec.string("internalTrafficPolicy") == policyLocal,
 			ExternalLocal:            spec.string("externalTrafficPolicy") == policyLocal,
@@ -70,7 +72,26 @@ func (c *conversion) service(spec *node) *serviceDraft {
 	c.external(spec, out)
 	c.affinity(spec, out)
 	c.otherProxy()
+	c.idleAnnotations(&out.service)
 	return out
+}
+
+const (
+	connectionsAnnotation = "poplin/open-connections"
+	dnsTargetsAnnotation  = "poplin/dns-targets"
+)
+
+// idleAnnotations warns of annotations that have no effect on this type of Service.
+func (c *conversion) idleAnnotations(s *schema.Service) {
+	at := pointer("/metadata/annotations")
+
+	if s.ResetsConnections && (s.Headless || s.Type == schema.ExternalName) {
+		c.warn(at.field(connectionsAnnotation), "%s has no effect without a cluster IP: clients connect to the endpoints directly",
+			connectionsAnnotation)
+	}
+	if s.NamesContainers && !s.Headless {
+		c.warn(at.field(dnsTargetsAnnotation), "%s has no effect without clusterIP: None", dnsTargetsAnnotation)
+	}
 }
 
 // proxyNameLabel makes kube-proxy leave a Service or an EndpointSlice to another proxy.

@@ -55,6 +55,13 @@ func (c *comparison) compareNames(after *schema.Config, was, now *schema.Service
 		return
 	}
 
+	switch {
+	case now.NamesContainers && !was.NamesContainers:
+		c.add(topology, "the SRV and PTR records of %s now have the names of containers, not their addresses", name)
+	case was.NamesContainers && !now.NamesContainers:
+		c.add(topology, "the SRV and PTR records of %s now have the addresses of containers, not their names", name)
+	}
+
 	for _, family := range was.Families {
 		if !slices.Contains(now.Families, family) {
 			c.add(outage, "%s no longer resolves to %s addresses", name, family)

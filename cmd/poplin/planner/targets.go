@@ -22,6 +22,10 @@ func (c *comparison) compareTargets(before, after *schema.Config) {
 			continue
 		}
 
+		if was.ResetsConnections && !was.Headless && !sameSelector {
+			c.add(topology, "%s resets its open connections to the endpoints that it no longer selects", s.Meta.Name)
+		}
+
 		name, former, selected := s.Meta.Name, oldPods.selectFor(was), newPods.selectFor(s)
 		switch {
 		case len(s.Selector) == 0 && hasSlices(after, s):

@@ -77,6 +77,7 @@ func serviceNotes(s *schema.Service) []string {
 	add(s.InternalLocal, "internalTrafficPolicy Local")
 	add(s.ExternalLocal, "externalTrafficPolicy Local")
 	add(s.TrafficDistribution != "", "trafficDistribution "+string(s.TrafficDistribution))
+	add(s.ResetsConnections, "resets the connections of endpoints that it no longer has")
 	add(s.ConsistentHash, "consistent hashing of client addresses")
 	add(s.Affinity > 0, "session affinity "+s.Affinity.String())
 	add(s.PublishNotReadyAddresses, "publishNotReadyAddresses: endpoints are used even if they are not ready")
