@@ -73,6 +73,7 @@ var severities = map[ProblemCode]Severity{
 	"client-route":          SeverityWarning,
 
 	// Other nodes.
+	"node-unlisted":             SeverityCritical,
 	"cut-off":                   SeverityCritical,
 	"peer-failed":               SeverityWarning,
 	"overlay-silent":            SeverityCritical,

@@ -21,7 +21,8 @@ import (
 // collectProblems returns the problems of the documents and of the last round. Causes come
 // before their effects.
 func collectProblems(docs revision.State, snap Snapshot, summary Summary) []view.Problem {
-	return slices.Concat(documentProblems(docs), roundProblems(snap.LastRound), snap.Inputs.Members.Problems, snap.Result.Problems,
+	return slices.Concat(unlistedNode(docs.Current, snap), documentProblems(docs), roundProblems(snap.LastRound),
+		snap.Inputs.Members.Problems, snap.Result.Problems,
 		unenforcedPolicies(docs.Current), unknownKinds(docs.Current), unappliedDocuments(docs), failedPeers(snap), summary.problems)
 }
 

@@ -118,6 +118,8 @@ func claimStateText(class string) string {
 
 func nodeState(s api.Status, now time.Time) string {
 	switch o := progress.Of(progress.Self(s, now))[0]; {
+	case len(s.Problems) > 0 && s.Problems[0].Code == "node-unlisted":
+		return "not a member: waiting for a Node document with the name " + s.Node
 	case s.Rollout != nil && s.Rollout.Stopped != "":
 		return "revision " + s.Rollout.Since + " is " + s.Rollout.Stopped + "; later commits wait"
 	case s.Waiting != "":

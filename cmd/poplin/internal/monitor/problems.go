@@ -36,6 +36,7 @@ const (
 	codeUnderlayDown  record.ProblemCode = "underlay-down"
 	codeUnderlayInVRF record.ProblemCode = "underlay-in-vrf"
 	codeModuleMissing record.ProblemCode = "kernel-module-missing"
+	codeNodeUnlisted  record.ProblemCode = "node-unlisted"
 )
 
 // Source is a part of the daemon that has problems.
@@ -95,10 +96,23 @@ func (c *Problems) Last() ([]view.Problem, bool) {
 	return nil, false
 }
 
+// followsFromRemoval reports whether a node has a problem because the others no longer talk to it.
+// The remedy of such a problem would mislead.
+func followsFromRemoval(p view.Problem) bool {
+	return slices.Contains([]record.ProblemCode{
+		"gossip-source", "gossip-lost", "cut-off", "peer-failed", "nodes-behind", "subnet-lost", "claim-without-node", "container-not-joined",
+		"no-endpoints", "route-no-endpoints", "address-unannounced",
+	}, p.Code)
+}
+
 // Rank sorts causes on this host first and warnings last. It omits that the overlay is
-// silent if such a cause is known.
+// silent if such a cause is known, and what follows from a missing Node document.
 func Rank(problems []view.Problem) []view.Problem {
-	causes := []record.ProblemCode{codeFirewallDrops, codeRoutingRule, codeUnderlayDown, codeUnderlayInVRF, codeModuleMissing}
+	if slices.ContainsFunc(problems, func(p view.Problem) bool { return p.Code == codeNodeUnlisted }) {
+		problems = slices.DeleteFunc(problems, followsFromRemoval)
+	}
+
+	causes := []record.ProblemCode{codeNodeUnlisted, codeFirewallDrops, codeRoutingRule, codeUnderlayDown, codeUnderlayInVRF, codeModuleMissing}
 	isCause := func(p view.Problem) bool {
 		return p.Critical && slices.Contains(causes, p.Code)
 	}
