@@ -9,6 +9,7 @@ import (
 	"net/netip"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -30,7 +31,7 @@ metadata: {name: %q}
 spec:
   podCIDRs: [%s]
   serviceCIDRs: [%s]
-  guardedLinks: uplinks
+%s  guardedLinks: uplinks
   networkPolicy: enforce # without NetworkPolicy documents, all pods reach each other
   rollout:
     protect: [] # HOST:PORT that every host must keep reaching
@@ -62,7 +63,7 @@ spec:
 
 // initFlags are the flags of init.
 type initFlags struct {
-	nodes                   []string
+	nodes, engines          []string
 	cluster, pods, services string
 	program                 Options
 }
@@ -82,20 +83,49 @@ it writes only the documents, for example into a git repository.
 The ranges have the families that all nodes have. Those for IPv6 are
 fd00:244::/48 and fd00:96::/112. For both families, name each node twice. If
 this host uses a part of a default range, another range is chosen.`,
-		Example: "  poplin init --node alpha=192.168.1.10 --node beta=192.168.1.11",
-		Args:    cobra.MaximumNArgs(1),
-		RunE:    f.run,
+		Example: `  poplin init --node alpha=192.168.1.10 --node beta=192.168.1.11
+  poplin init --node alpha=192.168.1.10 --runtime-pods docker`,
+		Args: cobra.MaximumNArgs(1),
+		RunE: f.run,
 	}
 	c.Flags().StringSliceVar(&f.nodes, "node", nil,
 		"a node as NAME=ADDRESS, where NAME is its hostname in lower case, without the domain; repeat it for each node")
 	c.Flags().StringVar(&f.cluster, "cluster", "poplin", "name of the cluster, which cannot change later")
 	c.Flags().StringVar(&f.pods, "pod-cidr", "10.244.0.0/16", "range of the addresses of pods")
 	c.Flags().StringVar(&f.services, "service-cidr", "10.96.0.0/16", "range of cluster IPs")
+	c.Flags().StringSliceVar(&f.engines, "runtime-pods", nil,
+		"`engine` whose containers become pods: docker, podman or cni; repeat it for several. Whoever starts a container can join any Service")
+	_ = c.RegisterFlagCompletionFunc("runtime-pods", cobra.FixedCompletions(initEngines(), cobra.ShellCompDirectiveNoFileComp)) // it exists
 	return c
+}
+
+func initEngines() []string { return []string{"docker", "podman", "cni"} }
+
+// runtimePodsLine returns the line of the Cluster that allows some engines, or "" for none.
+func runtimePodsLine(engines []string) (string, error) {
+	var distinct []string
+	for _, engine := range engines {
+		if !slices.Contains(initEngines(), engine) {
+			return "", fmt.Errorf("--runtime-pods %q: must be docker, podman or cni", engine)
+		}
+		if !slices.Contains(distinct, engine) {
+			distinct = append(distinct, engine)
+		}
+	}
+
+	if len(distinct) == 0 {
+		return "", nil
+	}
+	return "  runtimePods: [" + strings.Join(distinct, ", ") + "]\n", nil
 }
 
 func (f *initFlags) run(c *cobra.Command, args []string) error {
 	nodes, err := parseInitNodes(f.nodes)
+	if err != nil {
+		return err
+	}
+
+	engines, err := runtimePodsLine(f.engines)
 	if err != nil {
 		return err
 	}
@@ -125,8 +155,9 @@ func (f *initFlags) run(c *cobra.Command, args []string) error {
 	}
 	pods, services := f.chooseRanges(c, facts, nodes)
 
+	cluster := fmt.Appendf(nil, initCluster, f.cluster, quoteAll(pods), quoteAll(services), engines)
 	files := []schema.File{
-		{Path: "cluster.yaml", Content: append(fmt.Appendf(nil, initCluster, f.cluster, quoteAll(pods), quoteAll(services)), roster...)},
+		{Path: "cluster.yaml", Content: append(cluster, roster...)},
 		{Path: "hello.yaml", Content: fmt.Appendf(nil, initHello, nodes[max(self, 0)].Meta.Name.Name)},
 	}
 	config, diagnostics := parser.New().Parse(files)

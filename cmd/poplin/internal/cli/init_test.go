@@ -39,9 +39,24 @@ func TestInit(t *testing.T) {
 	}
 }
 
+func TestInitAllowsEngines(t *testing.T) {
+	dir := t.TempDir()
+	code, _, errs := command(t, "init", dir, "--node", "a=192.0.2.1", "--runtime-pods", "docker,podman", "--runtime-pods", "docker")
+	if code != exitDone {
+		t.Fatalf("code %d: %s", code, errs)
+	}
+
+	tree, err := source.Read(dir)
+	must(t, err)
+	if c, diagnostics := parser.New().Parse(tree.Files); c == nil || fmt.Sprint(c.Cluster.RuntimePods) != "[docker podman]" {
+		t.Errorf("%+v %+v", c, diagnostics)
+	}
+}
+
 func TestInitWritesNothingInvalid(t *testing.T) {
 	for args, want := range map[string]string{
 		"":                                      "needs its own --node",
+		"--node a=192.0.2.1 --runtime-pods lxc": "must be docker, podman or cni",
 		"--node alpha":                          "NAME=ADDRESS",
 		"--node Alpha=192.0.2.1":                "Alpha",
 		"--node a=192.0.2.1 --node b=192.0.2.1": "192.0.2.1",

@@ -11,40 +11,50 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/delivery/gitsync"
 	"github.com/poplin-net/poplin/reconciler/wake"
 	"github.com/poplin-net/poplin/schema"
 )
 
 func newWaitCommand() *cobra.Command {
-	var runDir string
+	var runDir, syncDir string
 	var timeout time.Duration
 	var all bool
 	c := &cobra.Command{
-		Use:   "wait ready | revision REVISION | pod NAMESPACE/NAME",
+		Use:   "wait ready | synced | revision REVISION | pod NAMESPACE/NAME",
 		Short: "Wait until this node has reached a state",
 		Long: `Wait until this node has reached a state:
 
   wait ready               the node is in sync with its documents
+  wait synced              the node has applied the newest commit of its source
   wait revision REVISION   the node has applied REVISION, such as 4f2c9e1
   wait pod NAMESPACE/NAME  the pod has its network, so that processes can start
 
 The exit code is 4 if that takes longer than --timeout. A revision on probation
 must also be confirmed. Waiting ends early, with code 4 and the reason, if the
 revision cannot arrive: it is refused, rejected or rolled back, or the source
-cannot be fetched.`,
+cannot be fetched.
+
+After a boot, a node is ready with the revision that it has saved. "wait synced"
+makes "poplin sync" fetch, and tries until --timeout whatever goes wrong. It
+needs root.`,
 		Example: `  poplin wait ready
   poplin wait revision 4f2c9e1 --all --timeout 2m
   poplin wait pod default/web-1`,
 		Args: cobra.RangeArgs(1, 2),
 		RunE: func(c *cobra.Command, args []string) error {
-			condition, err := waitCondition(args, all)
-			if err != nil {
-				return withCode(exitUsage, err)
-			}
 			ctx, cancel := context.WithTimeout(c.Context(), timeout)
 			defer cancel()
 
 			client := api.NewClient(runDir)
+			if args[0] == "synced" && len(args) == 1 {
+				return withCode(exitRuntime, waitSynced(ctx, client, syncDir, all))
+			}
+
+			condition, err := waitCondition(args, all)
+			if err != nil {
+				return withCode(exitUsage, err)
+			}
 			if kind, revision := splitCondition(args); kind == "revision" {
 				hopeless := func(s api.Status) string { return obstacle(s, revision, all) }
 				return withCode(exitRuntime, waitUnless(ctx, client, condition, hopeless))
@@ -54,8 +64,9 @@ cannot be fetched.`,
 	}
 	c.ValidArgsFunction = completeWait
 	c.Flags().StringVar(&runDir, "run-dir", defaultRunDir, runDirUsage)
+	c.Flags().StringVar(&syncDir, "sync-dir", gitsync.DefaultDir, "with synced: "+syncDirUsage)
 	c.Flags().DurationVar(&timeout, "timeout", time.Minute, "maximum time to wait")
-	c.Flags().BoolVar(&all, "all", false, "with revision: wait for all live nodes, not only this one")
+	c.Flags().BoolVar(&all, "all", false, "with revision or synced: wait for all live nodes, not only this one")
 	return c
 }
 
@@ -120,7 +131,7 @@ func waitCondition(args []string, all bool) (func(api.Status) (bool, string), er
 		}
 		return func(s api.Status) (bool, string) { return hasPod(s, name) }, nil
 	}
-	return nil, fmt.Errorf("%q is not a condition: must be ready, revision REVISION or pod NAMESPACE/NAME", strings.Join(args, " "))
+	return nil, fmt.Errorf("%q is not a condition: must be ready, revision REVISION, synced or pod NAMESPACE/NAME", strings.Join(args, " "))
 }
 
 // splitCondition accepts KIND ARGUMENT and KIND/ARGUMENT.
