@@ -23,7 +23,8 @@ func TestNamesOfContainers(t *testing.T) {
 	}
 	all := []services.HeadlessEndpoint{
 		endpoint("10.244.1.9", "", "pg-alpha"), endpoint("10.244.2.9", "", "pg-beta"), endpoint("fd00::9", "", "pg-beta"),
-		endpoint("10.244.2.2", "main-beta", ""), endpoint("10.244.2.3", "", "main-beta"), endpoint("10.244.3.3", "", strings.Repeat("x", 64)),
+		endpoint("10.244.2.2", "main-beta", ""), endpoint("10.244.2.3", "", "main-beta"),
+		endpoint("10.244.3.3", "", strings.Repeat("x", 64)),
 	}
 	all[0].Ports = []services.HeadlessPort{{Name: "sql", Protocol: schema.TCP, Port: 5432}}
 

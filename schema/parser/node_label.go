@@ -32,7 +32,8 @@ func (c *checker) nodeKeyRule(doc *document, matched bool) (warned bool) {
 		return false
 	}
 
-	c.warn(doc, at.field(hostnameLabel), "pods and containers do not get the label %s from their node; to select those on a node, write %s: %s",
+	c.warn(doc, at.field(hostnameLabel),
+		"pods and containers do not get the label %s from their node; to select those on a node, write %s: %s",
 		hostnameLabel, schema.NodeLabel, node)
 	return true
 }

@@ -94,7 +94,8 @@ this host uses a part of a default range, another range is chosen.`,
 	c.Flags().StringVar(&f.pods, "pod-cidr", "10.244.0.0/16", "range of the addresses of pods")
 	c.Flags().StringVar(&f.services, "service-cidr", "10.96.0.0/16", "range of cluster IPs")
 	c.Flags().StringSliceVar(&f.engines, "runtime-pods", nil,
-		"`engine` whose containers become pods: docker, podman or cni; repeat it for several. Whoever starts a container can join any Service")
+		"`engine` whose containers become pods: docker, podman or cni; repeat it for several. "+
+			"Whoever starts a container can join any Service")
 	_ = c.RegisterFlagCompletionFunc("runtime-pods", cobra.FixedCompletions(initEngines(), cobra.ShellCompDirectiveNoFileComp)) // it exists
 	return c
 }

@@ -100,8 +100,8 @@ func (c *Problems) Last() ([]view.Problem, bool) {
 // The remedy of such a problem would mislead.
 func followsFromRemoval(p view.Problem) bool {
 	return slices.Contains([]record.ProblemCode{
-		"gossip-source", "gossip-lost", "cut-off", "peer-failed", "nodes-behind", "subnet-lost", "claim-without-node", "container-not-joined",
-		"no-endpoints", "route-no-endpoints", "address-unannounced",
+		"gossip-source", "gossip-lost", "cut-off", "peer-failed", "nodes-behind", "subnet-lost",
+		"claim-without-node", "container-not-joined", "no-endpoints", "route-no-endpoints", "address-unannounced",
 	}, p.Code)
 }
 
@@ -112,7 +112,9 @@ func Rank(problems []view.Problem) []view.Problem {
 		problems = slices.DeleteFunc(problems, followsFromRemoval)
 	}
 
-	causes := []record.ProblemCode{codeNodeUnlisted, codeFirewallDrops, codeRoutingRule, codeUnderlayDown, codeUnderlayInVRF, codeModuleMissing}
+	causes := []record.ProblemCode{
+		codeNodeUnlisted, codeFirewallDrops, codeRoutingRule, codeUnderlayDown, codeUnderlayInVRF, codeModuleMissing,
+	}
 	isCause := func(p view.Problem) bool {
 		return p.Critical && slices.Contains(causes, p.Code)
 	}
