@@ -36,7 +36,8 @@ func TestOnlyExpectedAnswersCount(t *testing.T) {
 	question := &openQuestion{waiting: map[string]bool{}, answers: make(chan record.Answer, 1)}
 	c.ask("1", question, []string{r.Node}, json.RawMessage("0"))
 
-	for i, a := range []record.Answer{{From: "stranger", ID: "1"}, {From: r.Node, ID: "2"}, {From: r.Node, ID: "1"}, {From: r.Node, ID: "1"}} {
+	sent := []record.Answer{{From: "stranger", ID: "1"}, {From: r.Node, ID: "2"}, {From: r.Node, ID: "1"}, {From: r.Node, ID: "1"}}
+	for i, a := range sent {
 		a.Body = fmt.Append(nil, i)
 		c.receive(string(record.Encode(a)))
 	}

@@ -47,7 +47,9 @@ func (n *node) connect(engine *reconciler.Engine) {
 	n.backend = &overlayBackend{o: o, history: n.saved.backends, publicKey: n.saved.keys.Public(), kick: n.kick}
 	n.firewall = &monitor.Firewall{NFT: t.nft, Linux: t.linux, Log: o.Log}
 	n.denials = monitor.NewDenials(t.nft, o.Log)
-	n.survey = &monitor.Survey{Denials: n.denials, Kernel: t.nft, LastRound: n.status.snapshot, Members: n.gossip.snapshot, Ask: n.gossip.ask}
+	n.survey = &monitor.Survey{
+		Denials: n.denials, Kernel: t.nft, LastRound: n.status.snapshot, Members: n.gossip.snapshot, Ask: n.gossip.ask,
+	}
 	n.gossip.answer = n.survey.Answer
 	n.proxies = proxies.New(proxies.Options{RunDir: o.RunDir, Kick: n.kick, Log: o.Log})
 	n.metrics.Register(n.proxies.Collector(n.status.snapshot))

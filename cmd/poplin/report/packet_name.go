@@ -121,7 +121,8 @@ func (p PacketExplainer) findObject(kind string, name schema.Name) (d destinatio
 		return destination{}, false, nil
 	}
 
-	d = destination{title: "pod " + name.String(), isHost: true, ports: func(netip.Addr) []schema.ContainerPort { return portsOf(documented) }}
+	d = destination{title: "pod " + name.String(), isHost: true}
+	d.ports = func(netip.Addr) []schema.ContainerPort { return portsOf(documented) }
 	if i >= 0 {
 		d.addresses = pods[i].Addresses
 	}

@@ -99,7 +99,8 @@ func writeDenials(t *tabwriter.Writer, list []api.Denial, now time.Time) {
 func writeOpenConnections(t *tabwriter.Writer, list []api.OpenConnection, limit int) {
 	fmt.Fprintln(t, "SOURCE\tDESTINATION\tPORT\tDENIED AT\tOPEN")
 	for _, c := range list[:min(len(list), limit)] {
-		printf(t, "%s\t%s\t%d/%s\t%s\t%d\n", endText(c.From), endText(c.To), c.Port, c.Protocol, strings.Join(c.Directions, ", "), c.Connections)
+		printf(t, "%s\t%s\t%d/%s\t%s\t%d\n",
+			endText(c.From), endText(c.To), c.Port, c.Protocol, strings.Join(c.Directions, ", "), c.Connections)
 	}
 
 	if n := len(list) - limit; n > 0 {

@@ -61,10 +61,14 @@ func TestLossesHideNoGains(t *testing.T) {
 func TestOpenConnectionsText(t *testing.T) {
 	now := time.Date(2026, 3, 2, 8, 0, 0, 0, time.UTC)
 	from, to := api.PacketEnd{Pod: "shop/replica", Node: "alpha"}, api.PacketEnd{Pod: "shop/db", Node: "beta"}
-	open := []api.OpenConnection{{From: from, To: to, Protocol: "tcp", Port: 5432, Directions: []string{"egress", "ingress"}, Connections: 2}}
+	open := []api.OpenConnection{
+		{From: from, To: to, Protocol: "tcp", Port: 5432, Directions: []string{"egress", "ingress"}, Connections: 2},
+	}
 	p := api.Policies{Node: "gamma", Mode: schema.PolicyAudit, Cluster: &api.ClusterDenials{
 		Nodes: []string{"alpha", "beta", "gamma"}, Open: open, Incomplete: []string{"delta: the node has failed"},
-		Denials: []api.Denial{{From: from, To: to, Protocol: "tcp", Port: 22, Direction: "ingress", Action: "audited", Packets: 1, Last: now}},
+		Denials: []api.Denial{
+			{From: from, To: to, Protocol: "tcp", Port: 22, Direction: "ingress", Action: "audited", Packets: 1, Last: now},
+		},
 	}}
 
 	var out strings.Builder

@@ -45,7 +45,8 @@ func TestLastingDenials(t *testing.T) {
 		}
 
 		p := b.watcher.Problems(snap)[0]
-		if p.Code != "policy-denials" || p.Subject != "pod shop/replica" || p.Critical || !strings.Contains(p.What, "shop/db (port 5432/tcp") ||
+		if p.Code != "policy-denials" || p.Subject != "pod shop/replica" || p.Critical ||
+			!strings.Contains(p.What, "shop/db (port 5432/tcp") ||
 			!strings.Contains(p.Remedy, "--from shop/replica --to 10.244.1.3:5432/tcp") {
 			b.t.Errorf("%+v", p)
 		}

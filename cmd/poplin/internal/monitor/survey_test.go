@@ -88,7 +88,8 @@ func newSurveyBench(t *testing.T) *surveyBench {
 		})
 	}
 
-	b := &surveyBench{nodes: map[string]*Survey{}, tables: map[string]*trackedFlows{}, peers: []membership.Peer{{Peer: all[0]}, {Peer: all[1]}}}
+	b := &surveyBench{nodes: map[string]*Survey{}, tables: map[string]*trackedFlows{}}
+	b.peers = []membership.Peer{{Peer: all[0]}, {Peer: all[1]}}
 	current := &revision.Revision{Config: goldentest.Config(t, surveyText), Digest: "1"}
 	for i, n := range all {
 		var snap report.Snapshot
