@@ -123,6 +123,7 @@ type Cluster struct {
 		Encrypted    bool
 		AllowedCIDRs []netip.Prefix
 	}
+	Metrics      Metrics
 	RemovalLimit struct {
 		Count   int // documents; used if Percent is 0
 		Percent int // of the documents
@@ -148,6 +149,12 @@ type Rollout struct {
 	Protect []string
 	// Force is the annotation poplin/force. A revision with a new value skips the probation.
 	Force string
+}
+
+// Metrics says where nodes answer Prometheus.
+type Metrics struct {
+	Port      uint16         // TCP; 0: nodes open none
+	AllowFrom []netip.Prefix // clients in addition to nodes and pods
 }
 
 // DockerHas reports whether the bridge belongs to Docker.

@@ -103,6 +103,8 @@ func (p HostPort) daemonUse(c *Config, node string) string {
 		return "the overlay"
 	case p.Port == cluster.Gossip.Port || p.Port == advertised:
 		return "gossip"
+	case p.Port == cluster.Metrics.Port && p.Protocol == TCP:
+		return "the metrics"
 	case p.Port == dnsPort && cluster.DNS.Enabled && onDNSAddresses:
 		return "the cluster's DNS, whose addresses are in nodePortAddresses"
 	}

@@ -71,6 +71,7 @@ var severities = map[ProblemCode]Severity{
 	"host-unreadable":       SeverityWarning,
 	"shutting-down":         SeverityWarning,
 	"client-route":          SeverityWarning,
+	"metrics-not-listening": SeverityWarning,
 
 	// Other nodes.
 	"node-unlisted":             SeverityCritical,

@@ -55,6 +55,7 @@ func (c *conversion) cluster(spec *node) (*schema.Cluster, []addressUse) {
 		c.warn("/spec/gossip/encryption", "gossip stays encrypted on nodes whose daemon runs without --unencrypted-gossip")
 	}
 	out.Gossip.AllowedCIDRs = prefixes(gossip.texts("allowedCIDRs"))
+	c.metrics(spec.get("metrics"), out)
 	c.overlay(spec.get("overlay"), out)
 	c.dns(spec.get("dns"), out)
 	c.upstreams(spec.get("dns").texts("upstreams"), out)
@@ -131,6 +132,13 @@ func (c *conversion) overlay(overlay *node, out *schema.Cluster) {
 	}
 	if o.MTU != 0 && o.MTU < minMTUIPv6 && hasFamily(out.PodCIDRs, schema.IPv6) {
 		c.refuse(at.field("mtu"), "%d is too small for IPv6, which needs %d", o.MTU, minMTUIPv6)
+	}
+}
+
+func (c *conversion) metrics(metrics *node, out *schema.Cluster) {
+	out.Metrics = schema.Metrics{Port: uint16(metrics.int("port", 0)), AllowFrom: prefixes(metrics.texts("allowFrom"))}
+	if out.Metrics.Port == out.Gossip.Port {
+		c.refuse("/spec/metrics/port", "port %d is also the gossip port", out.Metrics.Port)
 	}
 }
 

@@ -96,6 +96,9 @@ func (c *checker) daemonPorts() map[frontend]string {
 			if cluster.Overlay.Port != 0 {
 				out[frontend{a, schema.UDP, cluster.Overlay.Port}] = "the overlay of " + doc.object()
 			}
+			if cluster.Metrics.Port != 0 && !node.External {
+				out[frontend{a, schema.TCP, cluster.Metrics.Port}] = "the metrics of " + doc.object()
+			}
 			for _, protocol := range []schema.Protocol{schema.TCP, schema.UDP} {
 				if !node.External {
 					out[frontend{a, protocol, cluster.Gossip.Port}] = "gossip of " + doc.object()
@@ -118,6 +121,9 @@ func daemonNodePorts(c *schema.Cluster) map[frontend]string {
 	out := map[frontend]string{}
 	if c.Overlay.Port != 0 {
 		out[frontend{protocol: schema.UDP, port: c.Overlay.Port}] = "the overlay on every node"
+	}
+	if c.Metrics.Port != 0 {
+		out[frontend{protocol: schema.TCP, port: c.Metrics.Port}] = "the metrics on every node"
 	}
 	includesDNS := func(p netip.Prefix) bool {
 		return slices.ContainsFunc(c.PodCIDRs, p.Overlaps) || slices.ContainsFunc(c.DNS.Addresses, p.Contains)

@@ -64,6 +64,12 @@ type Backend interface {
 	ContainerNetwork(id string) (ContainerNetwork, error)
 }
 
+// Discoverer is a Backend that lists targets for Prometheus.
+type Discoverer interface {
+	// Discovery returns the handler of /discovery/pods and /discovery/nodes.
+	Discovery() http.Handler
+}
+
 // Tree is a tree of documents that a client sends.
 type Tree struct {
 	Revision string        `json:"revision"`
@@ -210,6 +216,11 @@ func handler(b Backend) http.Handler {
 	handle("POST /v1/release", func(r *http.Request) (any, error) { return nil, b.Release(r.URL.Query().Get("what")) })
 	if l, ok := b.(Leaver); ok {
 		handleLeave(l, handle)
+	}
+	if d, ok := b.(Discoverer); ok {
+		discovery := d.Discovery()
+		mux.Handle("GET /discovery/pods", discovery)
+		mux.Handle("GET /discovery/nodes", discovery)
 	}
 	handleContainers(b, handle)
 	if o, ok := b.(Observer); ok {

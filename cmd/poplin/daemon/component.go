@@ -128,6 +128,7 @@ func (n *node) newComponents() []component {
 		{prepare: docker.Prepare, finish: docker.Finish, problems: docker.Problems, costly: true},
 		{run: plugins.Run, prepare: plugins.Prepare, problems: plugins.Problems, costly: true},
 		{run: func(ctx context.Context) error { return n.rollouts.Run(ctx, probation) }, finish: n.rollouts.Finish},
+		{prepare: n.metricsPort.Prepare, problems: n.metricsPort.Problems}, // it runs before there is a revision
 		{run: relay.Run, prepare: relay.Prepare},
 	}
 }

@@ -17,6 +17,7 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/internal/monitor"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/panics"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/rollout/runner"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/scraping"
 	"github.com/poplin-net/poplin/cmd/poplin/metrics"
 	"github.com/poplin-net/poplin/cmd/poplin/supervisor"
 	"github.com/poplin-net/poplin/overlay/durable"
@@ -55,6 +56,7 @@ type process struct {
 	notifier    supervisor.Notifier
 	descriptors *supervisor.Descriptors
 	metrics     *metrics.Metrics
+	metricsPort *scraping.Port
 }
 
 // New returns a Daemon that continues from the state directory. Run starts it.
@@ -78,6 +80,7 @@ func New(o Options) (*Daemon, error) {
 	d.documents.SetHostCheck(d.newHostCheck().HoldBack)
 	d.attacher = d.newAttacher()
 	d.metrics = metrics.New(d.readMetrics)
+	d.metricsPort = scraping.NewPort(scraping.Options{Address: o.MetricsAddress, Metrics: d.metrics, Discovery: d.Discovery(), Log: o.Log})
 	return d, nil
 }
 
@@ -104,7 +107,7 @@ func (d *Daemon) Run(ctx context.Context) error {
 		runtime.GOMAXPROCS(runtime.NumCPU() + udp.Threads + 1)
 	}
 
-	return runAll(ctx, d.documents.Run, d.runNode, d.serveMetrics,
+	return runAll(ctx, d.documents.Run, d.runNode, d.metricsPort.Run,
 		func(ctx context.Context) error { return api.Serve(ctx, listener, d) },
 		func(ctx context.Context) error { return d.notifier.Run(ctx, d.checkAlive) })
 }

@@ -4,6 +4,8 @@ import (
 	"context"
 	"net/http"
 
+	"github.com/poplin-net/poplin/cmd/poplin/api"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/scraping"
 	"github.com/poplin-net/poplin/cmd/poplin/metrics"
 	"github.com/poplin-net/poplin/cmd/poplin/report"
 	"github.com/poplin-net/poplin/reconciler/compile"
@@ -13,16 +15,11 @@ import (
 // Metrics implements api.Backend.
 func (d *Daemon) Metrics() http.Handler { return d.metrics }
 
-// serveMetrics answers scrapes on --metrics-address. The network must work without
-// them, so a failure is only logged.
-func (d *Daemon) serveMetrics(ctx context.Context) error {
-	if d.o.MetricsAddress == "" {
-		return nil
-	}
-	if err := d.metrics.Serve(ctx, d.o.MetricsAddress); ctx.Err() == nil {
-		d.o.Log.Error("cannot serve metrics; correct --metrics-address and restart the daemon", "error", err)
-	}
-	return nil
+var _ api.Discoverer = (*Daemon)(nil)
+
+// Discovery implements api.Discoverer.
+func (d *Daemon) Discovery() http.Handler {
+	return scraping.NewDiscovery(scraping.Source{LastRound: d.status.snapshot, Pods: d.Pods, Started: d.started, Address: d.o.MetricsAddress})
 }
 
 // readMetrics returns the state of this node for a scrape.

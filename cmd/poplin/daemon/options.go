@@ -42,7 +42,7 @@ type Options struct {
 	// DNSRate is the maximum number of DNS queries per second from one client; 0
 	// is unlimited.
 	DNSRate int
-	// MetricsAddress is the TCP address for scrapes, or "". MetricsServices is the
+	// MetricsAddress is the TCP address for scrapes, "off" or "". MetricsServices is the
 	// number of services that get series.
 	MetricsAddress  string
 	MetricsServices int

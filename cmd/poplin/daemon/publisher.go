@@ -5,6 +5,7 @@ import (
 
 	"github.com/poplin-net/poplin/cmd/poplin/internal/delivery"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/proxies"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/scraping"
 	"github.com/poplin-net/poplin/cmd/poplin/planner"
 	"github.com/poplin-net/poplin/cmd/poplin/report"
 	"github.com/poplin-net/poplin/cmd/poplin/revision"
@@ -55,6 +56,8 @@ func (p *publisher) publish(in planner.Inputs, result planner.Result) {
 		NeedsDaemon: planner.NeedsDaemon(backend, result.Host),
 		Pods:        p.proxies.WithKeys(planner.PublishedPods(in, result.View.Self.Pods)),
 	}
+
+	a.MetricsPort = scraping.Published(p.o.MetricsAddress, a.Underlay)
 
 	docs := p.documents()
 	if offered := docs.Source.Tree.Label(); offered != tried.ID {

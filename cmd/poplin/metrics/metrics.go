@@ -5,18 +5,15 @@ package metrics
 
 import (
 	"context"
-	"net"
 	"net/http"
-	"syscall"
-	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/collectors"
 	"github.com/prometheus/client_golang/prometheus/promauto"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 
+	"github.com/poplin-net/poplin/cmd/poplin/internal/scraping"
 	"github.com/poplin-net/poplin/reconciler"
-	"github.com/poplin-net/poplin/reconciler/listen"
 )
 
 // Metrics counts what rounds do, and answers scrapes.
@@ -70,18 +67,12 @@ func (m *Metrics) RecordRound(r reconciler.Round, names map[reconciler.Target]st
 
 // Serve answers scrapes on a TCP address until ctx ends.
 func (m *Metrics) Serve(ctx context.Context, address string) error {
-	// The host may get the address after the daemon has started.
-	config := net.ListenConfig{Control: func(_, _ string, c syscall.RawConn) error {
-		return c.Control(func(fd uintptr) { _ = syscall.SetsockoptInt(int(fd), syscall.SOL_IP, syscall.IP_FREEBIND, 1) })
-	}}
-	listener, err := config.Listen(ctx, "tcp", address)
+	listener, err := scraping.Listen(ctx, address)
 	if err != nil {
 		return err
 	}
+
 	mux := http.NewServeMux()
 	mux.Handle("GET /metrics", m)
-	server := &http.Server{Handler: mux, ReadTimeout: 10 * time.Second, WriteTimeout: 10 * time.Second, MaxHeaderBytes: 8 << 10}
-	defer context.AfterFunc(ctx, func() { server.Close() })()
-	limit := listen.Limit{Total: 64, PerClient: 16}
-	return server.Serve(limit.Listener(listener))
+	return scraping.Serve(ctx, listener, mux)
 }

@@ -92,7 +92,7 @@ func TestNames(t *testing.T) {
 			t.Errorf("%s is not documented", m[1])
 		}
 	}
-	for _, name := range regexp.MustCompile(`poplin_\w+`).FindAllString(string(page)+string(rules), -1) {
+	for _, name := range regexp.MustCompile(`\bpoplin_\w+`).FindAllString(string(page)+string(rules), -1) { // not __meta_poplin_…
 		if !strings.Contains(text, "# TYPE "+name+" ") {
 			t.Errorf("%s does not exist", name)
 		}

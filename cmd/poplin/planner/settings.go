@@ -97,7 +97,8 @@ func followsBackend(name string, before, after schema.Overlay) bool {
 
 // settingsOf lists the settings of a Cluster, always in the same order.
 func settingsOf(c *schema.Cluster) []setting {
-	return slices.Concat(rangeSettings(c), overlaySettings(c.Overlay), dnsSettings(c), accessSettings(c), nodeSettings(c))
+	return slices.Concat(rangeSettings(c), overlaySettings(c.Overlay), dnsSettings(c), accessSettings(c), nodeSettings(c),
+		metricsSettings(c.Metrics))
 }
 
 func rangeSettings(c *schema.Cluster) []setting {
@@ -240,6 +241,18 @@ func nodeSettings(c *schema.Cluster) []setting {
 			"later changes of the network are never rolled back")},
 		{"rollout.protect", cmp.Or(strings.Join(c.Rollout.Protect, ", "), unset), other, either(len(c.Rollout.Protect) > 0,
 			"changes that cut a host off from these servers are stopped", "only the source of poplin sync is protected")},
+	}
+}
+
+func metricsSettings(m schema.Metrics) []setting {
+	return []setting{
+		{"metrics.port", numberText(int(m.Port)), other, either(m.Port > 0,
+			"nodes serve their metrics and a list of all pods on this TCP port, unless they have --metrics-address; "+
+				"nodes before release 0.3.0 reject this field",
+			"only nodes with --metrics-address have a metrics port, and it lists no targets")},
+		{"metrics.allowFrom", listText(m.AllowFrom), other, either(len(m.AllowFrom) > 0,
+			"besides nodes and pods, these clients may use the metrics port, without authentication",
+			"only nodes and pods may use the metrics port")},
 	}
 }
 

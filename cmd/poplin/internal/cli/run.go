@@ -14,6 +14,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/poplin-net/poplin/cmd/poplin/daemon"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/scraping"
 	"github.com/poplin-net/poplin/schema/source"
 )
 
@@ -92,7 +93,7 @@ removes everything.`,
 			if o.DNSRate < 0 || o.MetricsServices < 0 {
 				return errors.New("--dns-rate and --metrics-services must not be negative")
 			}
-			if _, _, err := net.SplitHostPort(o.MetricsAddress); err != nil && o.MetricsAddress != "" {
+			if _, _, err := net.SplitHostPort(o.MetricsAddress); err != nil && o.MetricsAddress != "" && o.MetricsAddress != scraping.Off {
 				return fmt.Errorf("--metrics-address: %w", err)
 			}
 			if o.Join, err = parseJoin(join); err != nil {
@@ -114,7 +115,8 @@ removes everything.`,
 	c.Flags().BoolVar(&host.UnencryptedGossip, "unencrypted-gossip", false, "let the documents disable the encryption of gossip; whoever reaches the gossip port can then join the cluster")
 	c.Flags().BoolVar(&host.Offloads, "overlay-offloads", true, "use segmentation offloads (GSO, GRO) in the udp backend; false works around bugs in kernels and network cards")
 	c.Flags().IntVar(&host.DNSRate, "dns-rate", 0, "maximum number of DNS queries per second per client; 0 is unlimited")
-	c.Flags().StringVar(&host.MetricsAddress, "metrics-address", "", "[ADDRESS]:PORT on which to serve /metrics for Prometheus, without authentication (default: only on the daemon's socket)")
+	c.Flags().StringVar(&host.MetricsAddress, "metrics-address", "", "[ADDRESS]:PORT on which to serve /metrics to everybody, "+
+		"without authentication, or off (default: as spec.metrics of the Cluster says)")
 	c.Flags().IntVar(&host.MetricsServices, "metrics-services", 500, "maximum number of services that have metrics of their own")
 	c.Flags().BoolVar(&host.Once, "once", false, "apply the documents once, without gossip, and exit; requires Subnet documents that name their node")
 	return c

@@ -111,6 +111,7 @@ func everyMessage() []any {
 	head.Leaving = true
 	head.Answers = true
 	head.Sources = addresses
+	head.MetricsPort = 8287
 	head.Pools = map[netip.Addr]bool{netip.MustParseAddr("192.0.2.128"): true, netip.MustParseAddr("2001:db8:1::"): false}
 	head.Unserved = []netip.Prefix{netip.MustParsePrefix("192.0.2.129/32")}
 	head.Rollout = record.Verdict{Network: "sha256:02", Phase: record.PhaseFailed, Attempt: 2, Reason: "unreachable", IsCause: true}

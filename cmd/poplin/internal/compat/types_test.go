@@ -76,6 +76,8 @@ var jsonTypes = map[string]string{
 	"gossip-proposal": "overlay/record.Proposal", "gossip-ack": "overlay/record.Ack", "gossip-summary": "overlay/record.Summary",
 	"gossip-metadata": "overlay/record.Metadata",
 
+	"discovery": "cmd/poplin/internal/scraping.group",
+
 	"ui-answer":   "cmd/poplin/internal/ui.answer",
 	"ui-overview": "cmd/poplin/internal/ui.Overview",
 

@@ -47,8 +47,8 @@ func SameNetwork(a, b *schema.Config) bool {
 }
 
 // Digest returns the network digest of a revision. It covers the parsed Cluster, Node and Subnet
-// documents, without their metadata, drain, spec.ingress, spec.alerts, and the settings that only guard changes. It also
-// covers poplin/force, so that the verdicts on a change do not apply to the commit that forces it.
+// documents, without their metadata, drain, spec.ingress, spec.alerts, spec.metrics, and the settings that only guard
+// changes. It also covers poplin/force, so that the verdicts on a change do not apply to the commit that forces it.
 func Digest(c *schema.Config) string { return digest(c, c.Cluster.Rollout.Force) }
 
 func digest(c *schema.Config, force string) string {
@@ -60,6 +60,7 @@ func digest(c *schema.Config, force string) string {
 	cluster.Ingress = schema.IngressSettings{}
 	cluster.Alerts = schema.Alerts{}
 	cluster.AllowRemoval = 0
+	cluster.Metrics = schema.Metrics{}
 	cluster.RemovalLimit.Count, cluster.RemovalLimit.Percent = 0, 0
 	writeFields(h, "Cluster", reflect.ValueOf(cluster))
 

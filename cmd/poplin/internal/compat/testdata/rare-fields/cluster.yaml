@@ -6,6 +6,7 @@ metadata:
 spec:
   podCIDRs: [10.244.0.0/16]
   serviceCIDRs: [10.96.0.0/16]
+  metrics: {port: 8287, allowFrom: [192.0.2.9/32]}
   guardedLinks: uplinks
   networkPolicy: enforce
   alerts: {deniedFor: 10m}
