@@ -27,6 +27,9 @@ type Health struct {
 	Warnings int `json:"warnings,omitempty"`
 	// Worst is the first problem of the node's status, with shortened texts.
 	Worst Problem `json:"worst,omitzero"`
+	// Alerting is here because it is large and seldom changes, so most deltas must omit it. It is a pointer to keep Health
+	// comparable: a node keeps the pointer until the content changes. Release 0.2.0 neither publishes nor relays it.
+	Alerting *Alerting `json:"alerting,omitempty"`
 }
 
 // HealthOf sums up problems, of which the first is the worst.
@@ -53,11 +56,21 @@ func (h Health) normalize() Health {
 	h.Critical = min(max(h.Critical, 0), maxProblems)
 	h.Warnings = min(max(h.Warnings, 0), maxProblems)
 
-	h.Worst.Code = ProblemCode(truncate(string(h.Worst.Code), maxRevision))
-	h.Worst.Subject = shorten(h.Worst.Subject, maxRejected)
-	h.Worst.What = shorten(h.Worst.What, maxText)
-	h.Worst.Remedy = shorten(h.Worst.Remedy, maxText)
+	h.Worst = h.Worst.shortened()
+	h.Alerting = h.Alerting.Normalize()
 	return h
+}
+
+func (p Problem) shortened() Problem {
+	p.Code = ProblemCode(truncate(string(p.Code), maxRevision))
+	p.Subject = shorten(p.Subject, maxRejected)
+	p.What = shorten(p.What, maxText)
+	p.Remedy = shorten(p.Remedy, maxText)
+	return p
+}
+
+func (p Problem) isTooLong() bool {
+	return max(len(p.Code), len(p.Subject), len(p.What), len(p.Remedy)) > maxText
 }
 
 // shorten is truncate with an ellipsis, so that nobody takes a part of a command for the whole.
@@ -73,10 +86,10 @@ func (h Health) check() error {
 	if min(h.Critical, h.Warnings) < 0 || max(h.Critical, h.Warnings) > maxProblems {
 		return errors.New("invalid number of problems")
 	}
-	if p := h.Worst; max(len(p.Code), len(p.Subject), len(p.What), len(p.Remedy)) > maxText {
+	if h.Worst.isTooLong() {
 		return errors.New("text of a problem is too long")
 	}
-	return nil
+	return h.Alerting.check()
 }
 
 // UnmarshalJSON drops unknown fields, so that the severity of Worst does not count as the field

@@ -156,4 +156,7 @@ var severities = map[ProblemCode]Severity{
 	"route-refused":        SeverityWarning,
 	"route-no-endpoints":   SeverityWarning,
 	"route-client-hidden":  SeverityWarning,
+
+	// Notifications.
+	"notify-failed": SeverityWarning,
 }

@@ -36,8 +36,14 @@ groups:
   - alert: PoplinRevisionRejected
     expr: count by (job) (poplin_revision_rejected == 1)
     for: 5m
-    labels: {severity: warning}
+    labels: {severity: critical}
     annotations: {summary: "The newest revision is invalid. Run poplin status on a node."}
+  # All that poplin status --check --strict fails for, except what the rules above cover.
+  - alert: PoplinAlert
+    expr: max by (job, code) (poplin_alerts{code!~"critical|peer-failed|no-endpoints"}) > 0
+    for: 2m
+    labels: {severity: critical}
+    annotations: {summary: "The cluster has the problem {{ $labels.code }}. Run poplin status alerts on a node."}
   - alert: PoplinRevisionsDiffer
     expr: count by (job) (count by (job, digest) (poplin_revision_info)) > 1
     for: 15m

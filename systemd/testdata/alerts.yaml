@@ -13,6 +13,9 @@ tests:
   - {series: 'poplin_drift_repaired_total{job="poplin"}', values: 0x64 500x5}
   - {series: 'poplin_dns_requests_total{job="poplin",rcode="SERVFAIL"}', values: 0+1x70}
   - {series: 'poplin_dns_requests_total{job="poplin",rcode="NOERROR"}', values: 0+100x70}
+  - {series: 'poplin_alerts{job="poplin",code="certificate-missing"}', values: 0x70}
+  - {series: 'poplin_alerts{job="poplin-bad",code="certificate-missing"}', values: 1x70}
+  - {series: 'poplin_alerts{job="poplin-bad",code="peer-failed"}', values: 1x70}
   - {series: 'up{job="poplin-bad"}', values: 0x70}
   - {series: 'poplin_in_sync{job="poplin-bad"}', values: 0x70}
   - {series: 'poplin_peer_up{job="poplin-bad",node="a"}', values: 0x70}
@@ -28,4 +31,4 @@ tests:
   promql_expr_test:
   - expr: count by (job) (ALERTS{alertstate="firing"})
     eval_time: 70m
-    exp_samples: [{labels: '{job="poplin-bad"}', value: 10}]
+    exp_samples: [{labels: '{job="poplin-bad"}', value: 11}]

@@ -10,6 +10,7 @@ import (
 	"slices"
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/alerts"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/containers"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/proxies"
 	"github.com/poplin-net/poplin/cmd/poplin/revision"
@@ -44,7 +45,7 @@ func Cleanup(ctx context.Context, o Options, sysctls bool) error {
 		return err
 	}
 	errs := []error{durable.Remove(filepath.Join(o.RunDir, api.SocketName)), containers.DetachedIn(o.RunDir).Clear()}
-	errs = append(errs, proxies.Cleanup(ctx, o.RunDir))
+	errs = append(errs, proxies.Cleanup(ctx, o.RunDir), alerts.Cleanup(o.RunDir))
 	for _, name := range durable.Names() {
 		errs = append(errs, spool.Remove(name))
 	}

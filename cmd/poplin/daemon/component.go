@@ -8,6 +8,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/alerts"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/containers"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/delivery"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/monitor"
@@ -37,7 +38,7 @@ type component struct {
 }
 
 // connect adds the loop and the components of a running daemon.
-func (n *node) connect(engine *reconciler.Engine) {
+func (n *node) connect(engine *reconciler.Engine, status func() api.Status) {
 	n.loop = reconciler.NewLoop(engine, n.computeDesired, func(r reconciler.Round) {
 		n.loop.BetweenRounds(func(*reconciler.Engine) { n.finishRound(r) })
 	})
@@ -53,6 +54,10 @@ func (n *node) connect(engine *reconciler.Engine) {
 	n.gossip.answer = n.survey.Answer
 	n.proxies = proxies.New(proxies.Options{RunDir: o.RunDir, Kick: n.kick, Log: o.Log})
 	n.metrics.Register(n.proxies.Collector(n.status.snapshot))
+	n.alerts = alerts.New(alerts.Options{
+		RunDir: o.RunDir, ConfigDir: o.ConfigDir, Status: status, LastRound: n.status.snapshot, Members: n.gossip.snapshot,
+		Certificates: n.proxies.CertificateProblems, Log: o.Log,
+	})
 
 	n.live = liveCluster{
 		paths: monitor.NewPaths(n.gossip.snapshot, o.Log, n.kick),
@@ -124,6 +129,7 @@ func (n *node) newComponents() []component {
 		{run: readiness.Run, problems: readiness.Problems, costly: true},
 		{run: n.proxies.Run, problems: n.proxies.Problems},
 		{problems: proxies.RouteProblems, costly: true},
+		{run: n.alerts.Run, problems: n.alerts.Problems},
 		{run: n.engines.Run, problems: func(report.Snapshot) []view.Problem { return n.engines.Problems() }},
 		{prepare: docker.Prepare, finish: docker.Finish, problems: docker.Problems, costly: true},
 		{run: plugins.Run, prepare: plugins.Prepare, problems: plugins.Problems, costly: true},

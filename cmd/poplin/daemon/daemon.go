@@ -126,10 +126,10 @@ func (d *Daemon) runNode(ctx context.Context) error {
 	}
 	defer n.close()
 
-	n.connect(d.newEngine(n.targets.all()...))
+	n.connect(d.newEngine(n.targets.all()...), d.BriefStatus)
 	d.node.Store(n)
 
-	health := monitor.Health{Status: d.pollProblems, Announce: n.gossip.announceHealth, Log: d.o.Log}
+	health := monitor.Health{Status: d.pollProblems, Alerting: n.alerts.Publish, Announce: n.gossip.announceHealth, Log: d.o.Log}
 	return runAll(ctx, n.run, health.Run)
 }
 

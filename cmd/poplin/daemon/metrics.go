@@ -34,6 +34,8 @@ func (d *Daemon) readMetrics() metrics.Node {
 	if running == nil {
 		return n
 	}
+	n.Alerts = running.alerts.Counts()
+
 	var keys []object.Element
 	for _, s := range n.Selected {
 		for _, f := range s.Frontends {

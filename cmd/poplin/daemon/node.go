@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 
+	"github.com/poplin-net/poplin/cmd/poplin/internal/alerts"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/containers"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/monitor"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/proxies"
@@ -30,6 +31,7 @@ type node struct {
 	survey     *monitor.Survey
 	resolver   *resolver
 	proxies    *proxies.Proxies
+	alerts     *alerts.Alerts
 	components []component
 	problems   monitor.Problems
 

@@ -123,3 +123,12 @@ func (d *Daemon) readCountersOf(ctx context.Context, list []*services.Service) (
 	}
 	return n.targets.nft.CountersOf(keys)
 }
+
+// Alerts implements api.AlertReporter.
+func (d *Daemon) Alerts(context.Context) (api.Alerts, error) {
+	n, err := d.configured()
+	if err != nil {
+		return api.Alerts{}, err
+	}
+	return n.alerts.List(), nil
+}

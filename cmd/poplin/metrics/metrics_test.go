@@ -40,6 +40,7 @@ func troubled() string {
 			Dropped:  map[string]int{"pod shop/a foreign-source": 1, "tunnel foreign-source": 2},
 			DNS:      &api.DNS{Stats: dns.Stats{Replies: map[dns.Outcome]uint64{{Type: "A", Rcode: "SERVFAIL"}: 4}}},
 		},
+		Alerts:   map[string]int{"peer-failed": 1},
 		Selected: SelectServices([]*services.Service{service("a", 1, 2), service("b", 2, 2), service("down", 3, 0)}, 2),
 	}
 	n.Counters = map[object.Element]nft.Count{report.CounterKey(n.Selected[1].Frontends[0], object.SetConnections): {Packets: 7}}

@@ -25,6 +25,8 @@ type Node struct {
 	Counters map[object.Element]nft.Count
 	// Tunnels are the links of the overlay that do not count bytes by peer.
 	Tunnels []string
+	// Alerts counts the serious problems of the whole cluster, by the value of the label code.
+	Alerts map[string]int
 }
 
 // collector implements prometheus.Collector.
@@ -42,6 +44,11 @@ func (read collector) Collect(out chan<- prometheus.Metric) {
 	s.traffic(n)
 	s.policies(n)
 	s.services(n)
+
+	alerts := s.metric("poplin_alerts", "Serious problems of the whole cluster.", "code")
+	for code, count := range n.Alerts {
+		alerts(float64(count), code)
+	}
 }
 
 // scrape receives the samples of one scrape.

@@ -275,6 +275,15 @@ func unreadyServices(all []*services.Service, lost ...schema.Name) []view.Proble
 	}.WithSeverity()}
 }
 
+// UnreadyService returns the problem of one service, if it has no endpoint that takes connections. Status sums up these
+// problems in one. hadEndpoints is asked only about a service without any endpoint.
+func UnreadyService(s *services.Service, hadEndpoints func(schema.Name) bool) []view.Problem {
+	if ready, total := s.Counts(); ready > 0 || total == 0 && !hadEndpoints(s.Document.Meta.Name) {
+		return nil
+	}
+	return unreadyServices([]*services.Service{s}, s.Document.Meta.Name)
+}
+
 // addressOutsideSubnets returns an address of a pod that is in none of its node's
 // subnets, if there is one.
 func addressOutsideSubnets(p record.Pod, subnets []netip.Prefix) netip.Addr {

@@ -186,6 +186,7 @@ func fillMembers(s *api.Status, snap Snapshot) {
 		}
 		if out.State == "alive" { // what a failed node has published is out of date
 			out.Health, out.Broken = p.Health, p.Broken
+			out.Health.Alerting = nil // only notifiers read it
 		}
 		s.Peers = append(s.Peers, out)
 	}

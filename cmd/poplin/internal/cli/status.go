@@ -3,6 +3,7 @@ package cli
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"io"
 	"slices"
 	"time"
@@ -25,6 +26,10 @@ const statusHelp = `Show the status of this node, its peers, and the problems th
   status policies  the NetworkPolicies, what they denied on all nodes, and the
                    open connections that they would deny
   status routes    URLs of Ingresses, with endpoints, proxies and certificates
+  status alerts    the serious problems of the whole cluster, and who is told
+
+--check judges this node. With --strict it also fails for any alert, such as a
+node that has failed or a Service that has lost its endpoints.
 
 With --all, status pods lists the pods of all nodes and namespaces, as this node
 knows them by gossip. -n and -l select pods as in kubectl, with or without
@@ -38,24 +43,26 @@ numbers are exact: see serviceList[].frontends[].counters.`
 const statusExample = `  poplin status
   poplin status services
   poplin status pods --all -n shop -l 'app in (web,db),!canary'
-  poplin status --check   # the exit code is 0 if the node works`
+  poplin status --check            # the exit code is 0 if the node works
+  poplin status --check --strict   # and if the whole cluster does`
 
 // statusOptions are the flags of status.
 type statusOptions struct {
 	output, runDir string
 	watch, check   bool
+	strict         bool
 	pods           podFilter
 }
 
 func newStatusCommand() *cobra.Command {
 	var o statusOptions
 	c := &cobra.Command{
-		Use:               "status [peers|pods|services|overlay|dns|policies|routes]",
+		Use:               "status [peers|pods|services|overlay|dns|policies|routes|alerts]",
 		Short:             "Show the status of this node",
 		Long:              statusHelp,
 		Example:           statusExample,
 		Args:              cobra.MatchAll(cobra.MaximumNArgs(1), cobra.OnlyValidArgs),
-		ValidArgs:         []string{"peers", "pods", "services", "overlay", "dns", "policies", "routes"},
+		ValidArgs:         []string{"peers", "pods", "services", "overlay", "dns", "policies", "routes", "alerts"},
 		PersistentPreRunE: func(c *cobra.Command, _ []string) error { return flagsFromEnvironment(withoutPodFlags(c.Flags())) },
 		RunE: func(c *cobra.Command, args []string) error {
 			part := ""
@@ -66,7 +73,14 @@ func newStatusCommand() *cobra.Command {
 				return withCode(exitUsage, err)
 			}
 
+			if o.strict && !o.check && c.Flags().Changed("strict") {
+				return withCode(exitUsage, errors.New("--strict needs --check"))
+			}
+
 			client := api.NewClient(o.runDir)
+			if part == "alerts" {
+				return daemonError(o.showAlerts(c, client))
+			}
 			if part == "policies" {
 				return showPolicies(c, client, o.output, o.watch, o.check)
 			}
@@ -84,10 +98,11 @@ func newStatusCommand() *cobra.Command {
 	c.Flags().BoolVar(&o.check, "check", false,
 		"exit with code 1 if the node is not in sync or has a critical problem, 3 if a revision is rejected or refused, "+
 			"7 if one is held back or rolled back")
+	c.Flags().BoolVar(&o.strict, "strict", false, "with --check, also exit with code 1 if the cluster has an alert")
 	return c
 }
 
-// run shows the status, or a part of it other than policies and routes.
+// run shows the status, or a part of it other than policies, routes and alerts.
 func (o statusOptions) run(c *cobra.Command, client *api.Client, part string) error {
 	ctx := c.Context()
 	if o.pods != (podFilter{}) {
@@ -125,7 +140,7 @@ func (o statusOptions) run(c *cobra.Command, client *api.Client, part string) er
 	if err != nil || !o.check {
 		return err
 	}
-	return checkStatus(s)
+	return o.verdict(c, client, s)
 }
 
 // askSettled returns the status. With --check, it waits for the end of an update.

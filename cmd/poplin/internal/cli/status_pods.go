@@ -82,7 +82,7 @@ func (o statusOptions) showPods(c *cobra.Command, client *api.Client) error {
 		if err != nil {
 			return err
 		}
-		verdict = checkStatus(s)
+		verdict = o.verdict(c, client, s)
 	}
 
 	s, err := read()

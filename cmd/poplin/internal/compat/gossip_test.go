@@ -123,6 +123,10 @@ func everyMessage() []any {
 		Critical: 1, Warnings: 2,
 		Worst: record.Problem{Code: "sync-failed", Subject: "documents", Critical: true, What: "timeout", Remedy: "retry"},
 	}
+	head.Health.Alerting = &record.Alerting{
+		Problems: []record.Problem{head.Health.Worst},
+		Senders:  []record.Sender{{Target: "ntfy", Down: true, Failing: true, Delivered: []record.AlertID{1}, Queued: []record.AlertID{2}}},
+	}
 
 	labels := map[string]string{"a": "b"}
 	pods := []record.Pod{{

@@ -66,6 +66,7 @@ var jsonTypes = map[string]string{
 	"container": "cmd/poplin/api.Container", "container-network": "cmd/poplin/api.ContainerNetwork",
 	"policies":        "cmd/poplin/api.Policies",
 	"routes":          "cmd/poplin/api.Routes",
+	"alerts":          "cmd/poplin/api.Alerts",
 	"history":         "cmd/poplin/api.History",
 	"pods":            "cmd/poplin/api.Pods",
 	"services":        "cmd/poplin/api.Services",

@@ -3,6 +3,7 @@ package monitor
 import (
 	"context"
 	"log/slog"
+	"reflect"
 	"time"
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
@@ -18,6 +19,8 @@ const healthInterval = time.Second
 type Health struct {
 	// Status returns a status of which Problems and the number of Peers are valid, or false before the first round.
 	Status func() (_ api.Status, known bool)
+	// Alerting returns what notifiers need of these problems. It returns the same pointer until that changes.
+	Alerting func([]record.Problem) *record.Alerting
 	// Announce publishes without a round.
 	Announce func(record.Health)
 	Log      *slog.Logger
@@ -30,6 +33,7 @@ func (h Health) Run(ctx context.Context) error {
 	publish := func() error {
 		if s, known := h.Status(); known {
 			health := damper.update(record.HealthOf(s.Problems), time.Now())
+			health.Alerting = h.Alerting(s.Problems)
 			h.Announce(budget.admit(health, len(s.Peers), time.Now()))
 		}
 		return nil
@@ -99,17 +103,25 @@ type healthBudget struct {
 }
 
 // admit returns h, or the last published health while the budget is spent. The first critical problem
-// always passes, because peers would show the node as working. Its end waits that much longer.
+// always passes, because peers would show the node as working. Its end waits that much longer. So does
+// the state of a notifier, because others would repeat its messages.
 func (b *healthBudget) admit(h record.Health, peers int, now time.Time) record.Health {
 	cost := time.Duration(peers) * healthCost
 	debt := max(b.full.Sub(now), 0)
 
-	isUrgent := h.Critical > 0 && b.published.Critical == 0
+	isUrgent := h.Critical > 0 && b.published.Critical == 0 || !reflect.DeepEqual(senders(h), senders(b.published))
 	if h != b.published && (isUrgent || debt <= (healthBurst-1)*cost) {
 		b.published = h
 		b.full = now.Add(debt + cost)
 	}
 	return b.published
+}
+
+func senders(h record.Health) []record.Sender {
+	if h.Alerting == nil {
+		return nil
+	}
+	return h.Alerting.Senders
 }
 
 func withoutTexts(h record.Health) record.Health {

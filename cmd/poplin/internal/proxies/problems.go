@@ -20,8 +20,17 @@ const maxListed = 5
 
 // Problems reports the proxies of this node that are down, and their certificates.
 func (p *Proxies) Problems(report.Snapshot) []view.Problem {
-	var down, certificates []view.Problem
+	down, certificates := p.localProblems()
+	return append(down, firstOf(certificates, "certificate")...)
+}
 
+// CertificateProblems returns the problems of all certificates, of which Problems has only the first.
+func (p *Proxies) CertificateProblems() []view.Problem {
+	_, certificates := p.localProblems()
+	return certificates
+}
+
+func (p *Proxies) localProblems() (down, certificates []view.Problem) {
 	all := p.snapshot()
 	for _, netns := range slices.Sorted(maps.Keys(all)) {
 		local := all[netns]
@@ -39,7 +48,7 @@ func (p *Proxies) Problems(report.Snapshot) []view.Problem {
 
 	isMissing := func(p view.Problem) bool { return p.Code == "certificate-missing" }
 	slices.SortStableFunc(certificates, func(a, b view.Problem) int { return compile.CompareTrueFirst(isMissing(a), isMissing(b)) })
-	return append(down, firstOf(certificates, "certificate")...)
+	return down, certificates
 }
 
 func (p *Proxies) downProblem(netns, class string) view.Problem {
@@ -92,8 +101,17 @@ func certificateProblem(s ingress.CertificateState, now time.Time) (_ view.Probl
 // RouteProblems reports the routes whose requests fail, once for each document.
 func RouteProblems(snap report.Snapshot) []view.Problem {
 	r := round{in: snap.Inputs, result: snap.Result}
+	refused, empty := r.failingRoutes()
+	return slices.Concat(firstOf(refused, "route"), firstOf(empty, "route"), hiddenClientProblems(r.config()))
+}
 
-	var refused, empty []view.Problem
+// FailingRoutes returns the problems of all routes whose requests fail, of which RouteProblems has only the first.
+func FailingRoutes(snap report.Snapshot) []view.Problem {
+	refused, empty := round{in: snap.Inputs, result: snap.Result}.failingRoutes()
+	return append(refused, empty...)
+}
+
+func (r round) failingRoutes() (refused, empty []view.Problem) {
 	reported := map[schema.Name]bool{}
 	for _, route := range r.config().Routes {
 		if reported[route.Document] {
@@ -119,8 +137,7 @@ func RouteProblems(snap report.Snapshot) []view.Problem {
 		}
 		reported[route.Document] = true
 	}
-
-	return slices.Concat(firstOf(refused, "route"), firstOf(empty, "route"), hiddenClientProblems(r.config()))
+	return refused, empty
 }
 
 // hiddenClientProblems reports the Services that hide their clients from proxies that test addresses.

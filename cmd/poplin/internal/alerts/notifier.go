@@ -1,0 +1,138 @@
+package alerts
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net/http"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/poplin-net/poplin/cmd/internal/companion"
+	"github.com/poplin-net/poplin/cmd/internal/notify"
+	"github.com/poplin-net/poplin/cmd/poplin/report"
+	"github.com/poplin-net/poplin/overlay/record"
+)
+
+const (
+	// silence is the time without a report after which the notifier is down, and others take over.
+	silence = 10 * notify.Interval
+	// memory is how long the last report stays published, for them to see what it has told.
+	memory = 10 * time.Minute
+
+	maxReport  = 64 << 10
+	maxFailure = 200
+)
+
+// notifier is what the daemon knows of the poplin-notify on its host.
+type notifier struct {
+	mu     sync.Mutex
+	report notify.Report
+	heard  time.Time
+}
+
+func (n *notifier) receive(r notify.Report) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+
+	n.report, n.heard = r, time.Now()
+}
+
+func (n *notifier) last() (r notify.Report, age time.Duration) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+
+	return n.report, time.Since(n.heard)
+}
+
+func (n *notifier) senders() []record.Sender {
+	r, age := n.last()
+	if age > memory {
+		return nil
+	}
+
+	senders := slices.Clone(r.Senders)
+	for i := range senders {
+		senders[i].Down = age > silence
+	}
+	return senders
+}
+
+// Problems reports the targets that do not take the messages of this node.
+func (a *Alerts) Problems(report.Snapshot) []record.Problem {
+	r, age := a.notifier.last()
+
+	var out []record.Problem
+	for _, s := range r.Senders {
+		if s.Failing && age <= silence {
+			out = append(out, record.Problem{
+				Code: "notify-failed", Subject: notify.TargetSubject(s.Target),
+				What:   fmt.Sprintf("messages for the target %s wait in a queue: %.*s", s.Target, maxFailure, r.Failures[s.Target]),
+				Remedy: "run `poplin-notify test` on that node, and `poplin status alerts` to see what they are about",
+			}.WithSeverity())
+		}
+	}
+	return out
+}
+
+// Run serves the notifier until ctx ends. The network must work without it, so a failure is only logged.
+func (a *Alerts) Run(ctx context.Context) error {
+	if err := companion.Serve(ctx, a.o.RunDir, notify.Program, a.handler()); err != nil {
+		a.o.Log.Error("cannot serve poplin-notify", "error", err)
+	}
+	return nil
+}
+
+// Cleanup removes the socket that a daemon has left behind.
+func Cleanup(runDir string) error { return companion.Remove(runDir, notify.Program) }
+
+// handler has all that a notifier can ask of the daemon.
+func (a *Alerts) handler() http.Handler {
+	mux := http.NewServeMux()
+
+	// One feed at a time, so that many connections do not take all processors.
+	var reading sync.Mutex
+	mux.HandleFunc("GET "+notify.FeedPath, func(w http.ResponseWriter, _ *http.Request) {
+		feed, isKnown := func() (notify.Feed, bool) {
+			reading.Lock()
+			defer reading.Unlock()
+
+			c, isTold := a.read()
+			return c.feed(isTold), c.status.Ready || len(c.own) > 0
+		}()
+
+		if !isKnown {
+			http.Error(w, "it is still starting", http.StatusServiceUnavailable)
+			return
+		}
+		_ = json.NewEncoder(w).Encode(feed) // fails only if the notifier has disconnected
+	})
+
+	mux.HandleFunc("PUT "+notify.ReportPath, func(w http.ResponseWriter, r *http.Request) {
+		var report notify.Report
+		err := json.NewDecoder(http.MaxBytesReader(w, r.Body, maxReport)).Decode(&report)
+		if err == nil {
+			err = checkReport(report)
+		}
+
+		if err != nil {
+			http.Error(w, err.Error(), http.StatusBadRequest)
+			return
+		}
+		a.notifier.receive(report)
+	})
+
+	return mux
+}
+
+func checkReport(r notify.Report) error {
+	if len(r.Senders) > record.MaxSenders {
+		return errors.New("too many targets")
+	}
+	if slices.ContainsFunc(r.Senders, func(s record.Sender) bool { return !notify.IsTargetName(s.Target) }) {
+		return errors.New("invalid name of a target")
+	}
+	return nil
+}
