@@ -24,7 +24,7 @@ import (
 // hardening. poplin-pod-retry@.service only starts units.
 var exposures = map[string]float64{
 	"poplin.service": 5.3, "poplin-pod@.service": 1.5, "poplin-leave.service": 1.5, "poplin-sync-agent.service": 2.0,
-	"poplin-ingress@.service": 2.0,
+	"poplin-ingress@.service": 2.0, "poplin-notify.service": 2.0,
 }
 
 // units returns the names of the unit files.
@@ -50,8 +50,9 @@ func installed(t *testing.T) string {
 	if err := os.WriteFile(program, []byte("#!/bin/sh\n"), 0o755); err != nil {
 		t.Fatal(err)
 	}
+	programs := strings.NewReplacer("/usr/bin/poplin-ingress", program, "/usr/bin/poplin-notify", program, "/usr/bin/poplin", program)
 	for _, name := range units(t) {
-		content := strings.NewReplacer("/usr/bin/poplin-ingress", program, "/usr/bin/poplin", program).Replace(read(t, name))
+		content := programs.Replace(read(t, name))
 		if err := os.WriteFile(filepath.Join(dir, name), []byte(content), 0o644); err != nil {
 			t.Fatal(err)
 		}

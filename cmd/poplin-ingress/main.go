@@ -3,7 +3,6 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"flag"
@@ -14,9 +13,9 @@ import (
 	"os/signal"
 	"regexp"
 	"runtime"
-	"runtime/debug"
 	"syscall"
 
+	"github.com/poplin-net/poplin/cmd/internal/build"
 	"github.com/poplin-net/poplin/cmd/internal/ingress"
 	"github.com/poplin-net/poplin/cmd/internal/journal"
 )
@@ -121,16 +120,4 @@ func printHelp(w io.Writer, flags *flag.FlagSet) {
 	})
 }
 
-// version returns the version as `poplin version` prints it.
-func version() string {
-	built := ""
-	if info, ok := debug.ReadBuildInfo(); ok {
-		built = info.Main.Version
-		for _, s := range info.Settings {
-			if s.Key == "vcs.revision" && len(s.Value) >= 7 {
-				built = "dev-" + s.Value[:7]
-			}
-		}
-	}
-	return cmp.Or(release, built, "unknown")
-}
+func version() string { return build.Version(release) }

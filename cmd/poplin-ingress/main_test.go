@@ -53,7 +53,7 @@ func TestCommandLine(t *testing.T) {
 func TestLinkedPackages(t *testing.T) {
 	t.Parallel()
 	for program, banned := range map[string][]string{
-		"../poplin": {"certmagic", "acmez", "cmd/poplin-ingress"},
+		"../poplin": {"certmagic", "acmez", "cmd/poplin-ingress", "shoutrrr", "cmd/poplin-notify"},
 		".":         {"cmd/poplin/daemon", "schema/parser", "prometheus", "cobra"},
 	} {
 		linked, err := exec.Command("go", "list", "-deps", program).Output()

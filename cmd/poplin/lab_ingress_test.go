@@ -10,17 +10,17 @@ import (
 	"github.com/rogpeppe/go-internal/testscript"
 )
 
-// buildProxyCommand is the command
+// buildCommand is the command
 //
-//	buildproxy
+//	build PROGRAM
 //
-// It builds poplin-ingress, and puts it into the PATH of the script. On a machine without Go, POPLIN_TEST_PROGRAMS names
+// It builds a program in cmd, and puts it into the PATH of the script. On a machine without Go, POPLIN_TEST_PROGRAMS names
 // a directory that has the program.
-func buildProxyCommand(ts *testscript.TestScript, _ bool, _ []string) {
+func buildCommand(ts *testscript.TestScript, _ bool, args []string) {
 	dir := os.Getenv("POPLIN_TEST_PROGRAMS")
 	if dir == "" {
 		dir = ts.MkAbs("programs")
-		if out, err := exec.Command("go", "build", "-buildvcs=false", "-o", dir+"/", "../poplin-ingress").CombinedOutput(); err != nil {
+		if out, err := exec.Command("go", "build", "-buildvcs=false", "-o", dir+"/", "../"+args[0]).CombinedOutput(); err != nil {
 			ts.Fatalf("go build: %v\n%s", err, out)
 		}
 	}

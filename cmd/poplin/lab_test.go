@@ -55,7 +55,8 @@ func timeoutOf(figure time.Duration) time.Duration { return max(timeoutFactor*fi
 //	requires REASON PROGRAM ARG... skips the script where the program fails
 //
 // and the commands of lab_traffic_test.go, lab_connection_test.go, lab_policy_test.go, lab_page_test.go,
-// lab_ingress_test.go and reviewed_test.go. The variables EXAMPLES, TREES and RELEASES are the paths of examples, testdata/trees
+// lab_ingress_test.go, lab_notify_test.go and reviewed_test.go.
+// The variables EXAMPLES, TREES and RELEASES are the paths of examples, testdata/trees
 // and the fixtures of releases. The
 // condition [long] is true with POPLIN_TEST_LONG=1, and [newest-nft] if
 // POPLIN_TEST_NFT has the path of an nft other than the system's.
@@ -101,7 +102,8 @@ func TestLab(t *testing.T) {
 			"planned":    plannedCommand,
 			"reviewed":   reviewedCommand,
 			"page":       pageCommand,
-			"buildproxy": buildProxyCommand,
+			"build":      buildCommand,
+			"told":       toldCommand,
 			"routed":     routedCommand,
 		},
 	})

@@ -22,7 +22,7 @@ func TestMain(m *testing.M) {
 	hosttest.Main(m, map[string]func(){
 		"poplin": mainWithClock, "answer": answer, "talk": talk, "forge": forge, "notified": notified, "harm": harm, "names": names,
 		"churn": churn, "changes": changes, "flood": flood, "firewall": firewall, "curl": curl, "dig": dig, "jq": jq, "ncat": ncat, "sniff": sniff, "tables": tables,
-		"advertise": advertise, "arp-probe": arpProbe, "mesh": mesh, "probes": probes, "knock": knock,
+		"advertise": advertise, "arp-probe": arpProbe, "mesh": mesh, "probes": probes, "knock": knock, "receiver": receiver,
 	})
 }
 

@@ -1,0 +1,329 @@
+// Package tracker decides what one target is told, and when. It is pure.
+//
+// Every notifier of the cluster follows all alerts, and publishes the open ones that it has told. An alert belongs to the
+// notifier that told it, which also tells its end. There is no election and no lock:
+//
+//   - The notifiers stand in the order of their nodes' names. The first one tells an alert that has lasted for settle and
+//     belongs to nobody. Each further one waits a turn longer, in case those before it do not see the alert.
+//   - If a notifier is down, the others inherit what it has delivered. What it had only queued belongs to nobody.
+//   - If an alert belongs to two notifiers, the later one in the order gives it up.
+//
+// So the two sides of a partition both tell, and a notifier that dies right after a message causes a second one.
+package tracker
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/poplin-net/poplin/cmd/internal/notify"
+	"github.com/poplin-net/poplin/overlay/record"
+)
+
+const (
+	// settle is how long an alert or its end must last. Restarts and redeployments are shorter.
+	settle = 15 * time.Second
+	// reboot replaces settle for a node that was shut down.
+	reboot = 3 * time.Minute
+	// gather is how much sooner an alert is told if a message leaves anyway.
+	gather = 10 * time.Second
+	turn   = 20 * time.Second
+
+	// An alert is flapping if it is told for the flapCount-th time, or if its short appearances add up to flapTotal.
+	// It has ended, and is forgotten, when it has stayed away for calm.
+	flapCount = 3
+	flapTotal = time.Minute
+	calm      = 10 * time.Minute
+)
+
+// State is what a Tracker keeps across restarts.
+type State struct {
+	Cluster string `json:"cluster,omitempty"`
+	Node    string `json:"node,omitempty"`
+	// Others are the nodes with a notifier that runs, sorted.
+	Others []string `json:"others,omitempty"`
+
+	Watches []*watch `json:"watches,omitempty"`
+	// Inherited are the alerts of notifiers that are down. Each is inherited once, so that it can end.
+	Inherited []record.AlertID `json:"inherited,omitempty"`
+	Queue     queue            `json:"queue,omitzero"`
+}
+
+// watch is an alert that is active, or has been lately.
+type watch struct {
+	Alert notify.Alert `json:"alert"`
+	// Open says that the alert belongs to this notifier.
+	Open     bool      `json:"open,omitempty"`
+	Began    time.Time `json:"began"`
+	Affected []string  `json:"affected,omitempty"`
+	Times    int       `json:"times,omitempty"` // how often it was told
+	Flapping bool      `json:"flapping,omitempty"`
+
+	isActive bool
+	changed  time.Time     // when isActive last changed, or the alert's end was last in doubt
+	waiting  time.Time     // since when it could be told
+	brief    time.Duration // the sum of the appearances that nobody told
+}
+
+// Tracker follows the alerts for one target.
+type Tracker struct {
+	State
+	target       string
+	wantsNotices bool
+
+	peers    peers
+	delivery delivery
+}
+
+// New returns the tracker of a target, which continues from a saved state or from the zero State.
+func New(target string, wantsNotices bool, saved State, now time.Time) *Tracker {
+	saved.Watches = slices.DeleteFunc(saved.Watches, func(w *watch) bool { return w == nil })
+	for _, w := range saved.Watches {
+		w.changed = now
+	}
+	return &Tracker{State: saved, target: target, wantsNotices: wantsNotices, delivery: newDelivery()}
+}
+
+// Saved returns the state to keep. It leaves out the alerts that this notifier has never told, whose texts change often.
+func (t *Tracker) Saved() State {
+	s := t.State
+	s.Watches = slices.DeleteFunc(slices.Clone(s.Watches), func(w *watch) bool { return !w.Open && w.Times == 0 })
+	return s
+}
+
+// Observe takes the feed of the daemon, and queues what is due.
+func (t *Tracker) Observe(f notify.Feed, now time.Time) {
+	t.Cluster, t.Node = f.Cluster, f.Node
+	t.peers.update(f.Senders, t.target, now)
+	t.Others = slices.Sorted(maps.Keys(t.peers.running))
+
+	// The end of an alert is in doubt while none of its nodes is heard.
+	isHeard := func(node string) bool { return !slices.Contains(f.Unheard, node) }
+	t.follow(f.Alerts, now, func(a notify.Alert) bool { return len(a.Nodes) > 0 && !slices.ContainsFunc(a.Nodes, isHeard) })
+
+	t.share(now)
+	t.tell(time.Duration(t.peers.rank(t.Node, t.delivery.isFailing(now)))*turn, now)
+}
+
+// Delays of the alert about the node's own daemon, beyond settle.
+const (
+	daemonAlone  = 10 * time.Second
+	daemonShared = 5 * time.Minute
+)
+
+// ObserveSilence takes the place of Observe while the daemon does not answer. Other notifiers will tell that. In case
+// their daemons are down too, the first one in the order tells it much later.
+func (t *Tracker) ObserveSilence(hostname string, cause error, now time.Time) {
+	t.Node = cmp.Or(t.Node, hostname)
+	lost := notify.NodeAlert(t.Node, record.Problem{
+		Code: notify.CodeDaemonLost, What: "the daemon on " + t.Node + " does not answer: " + cause.Error(),
+		Remedy: "run `systemctl status poplin` and `poplin status` on " + t.Node,
+	}.WithSeverity())
+	t.follow([]notify.Alert{lost}, now, func(notify.Alert) bool { return true })
+
+	switch {
+	case len(t.Others) == 0:
+		t.tell(daemonAlone, now)
+	case t.Node < t.Others[0]:
+		t.tell(daemonShared, now)
+	}
+}
+
+// follow notes which alerts are active.
+func (t *Tracker) follow(alerts []notify.Alert, now time.Time, isInDoubt func(notify.Alert) bool) {
+	active := map[record.AlertID]bool{}
+	for _, a := range alerts {
+		if a.Notice && !t.wantsNotices {
+			continue
+		}
+		active[a.ID] = true
+
+		w := t.find(a.ID)
+		if w == nil {
+			w = &watch{}
+			t.Watches = append(t.Watches, w)
+		}
+		w.appear(a, now)
+	}
+
+	for _, w := range t.Watches {
+		if !active[w.Alert.ID] {
+			w.disappear(now)
+			if w.Open && isInDoubt(w.Alert) {
+				w.changed = now
+			}
+		}
+	}
+
+	t.Watches = slices.DeleteFunc(t.Watches, func(w *watch) bool { return !w.Open && !w.isActive && now.Sub(w.changed) >= calm })
+}
+
+func (t *Tracker) find(id record.AlertID) *watch {
+	if i := slices.IndexFunc(t.Watches, func(w *watch) bool { return w.Alert.ID == id }); i >= 0 {
+		return t.Watches[i]
+	}
+	return nil
+}
+
+func (w *watch) appear(a notify.Alert, now time.Time) {
+	// The end of an alert repeats the words of its message, and names all nodes that have had it.
+	if w.Open {
+		a.Problem = w.Alert.Problem
+	}
+	if !w.isActive && !w.Open {
+		w.Affected = nil
+	}
+	w.Alert, w.Affected = a, slices.Compact(slices.Sorted(slices.Values(slices.Concat(w.Affected, a.Nodes))))
+
+	if w.isActive {
+		return
+	}
+
+	w.isActive, w.changed = true, now
+	if !w.Open && !w.Flapping {
+		w.Began, w.waiting = now, now
+	}
+}
+
+func (w *watch) disappear(now time.Time) {
+	if !w.isActive {
+		return
+	}
+
+	if !w.Open && !w.Flapping && !w.Alert.Planned && !w.Alert.Notice {
+		w.brief += now.Sub(w.waiting)
+		w.Flapping, w.waiting = w.brief >= flapTotal, now
+	}
+	w.isActive, w.changed = false, now
+}
+
+// share settles which alerts belong to this notifier.
+func (t *Tracker) share(now time.Time) {
+	orphans := t.peers.orphans(now)
+	for _, id := range orphans {
+		if w := t.find(id); w != nil && !w.Open && !slices.Contains(t.Inherited, id) {
+			// All heirs take it. Before they can tell its end, all but one give it up.
+			w.Open, w.changed = true, now
+		}
+	}
+	t.Inherited = slices.DeleteFunc(t.Inherited, func(id record.AlertID) bool { return !t.peers.downHas(id) })
+	t.Inherited = slices.Compact(slices.Sorted(slices.Values(append(t.Inherited, orphans...))))
+
+	for _, w := range t.Watches {
+		if owner, isOwned := t.peers.owner(w.Alert.ID, now); isOwned {
+			w.waiting, w.brief = now, 0
+			w.Open = w.Open && (t.Node < owner || !t.peers.isRunning(owner))
+			w.Flapping = w.Flapping && w.Open
+		}
+	}
+}
+
+// tell queues one message if an alert or an end is due. delay is the time that this notifier leaves to those before it.
+func (t *Tracker) tell(delay time.Duration, now time.Time) {
+	remaining := map[*watch]time.Duration{}
+	for _, w := range t.Watches {
+		if left, isNews := t.remaining(w, delay, now); isNews {
+			remaining[w] = left
+		}
+	}
+	if len(remaining) == 0 || slices.Min(slices.Collect(maps.Values(remaining))) > 0 {
+		return
+	}
+
+	var events []Event
+	for _, w := range t.Watches {
+		if left, isNews := remaining[w]; isNews && left <= gather {
+			events = append(events, w.toggle(now))
+		}
+	}
+	t.Queue.add(events)
+}
+
+// remaining returns the time until an alert or its end is due. It closes an alert that another one has replaced.
+func (t *Tracker) remaining(w *watch, delay time.Duration, now time.Time) (_ time.Duration, isNews bool) {
+	switch {
+	case !w.Open && (w.isActive || w.Flapping):
+		if t.delivery.isFailing(now) && t.isAboutTarget(w.Alert.Problem) {
+			w.waiting = now
+			return 0, false
+		}
+		if w.Alert.Planned {
+			return reboot + delay - now.Sub(w.waiting), true
+		}
+		return settle + delay - now.Sub(w.waiting), true
+
+	case w.Open && !w.isActive:
+		if next := t.successor(w); next != nil {
+			_, isOwned := t.peers.owner(next.Alert.ID, now)
+			w.Open, w.changed = !next.Open && !isOwned, now
+			return 0, false
+		}
+		if w.Flapping {
+			return calm - now.Sub(w.changed), true
+		}
+		return settle - now.Sub(w.changed), !w.Alert.Notice
+	}
+	return 0, false
+}
+
+// successor returns an active alert of the same topic, or nil.
+func (t *Tracker) successor(w *watch) *watch {
+	if i := slices.IndexFunc(t.Watches, func(o *watch) bool { return o.isActive && o.Alert.Topic == w.Alert.Topic }); i >= 0 {
+		return t.Watches[i]
+	}
+	return nil
+}
+
+func (t *Tracker) isAboutTarget(p record.Problem) bool {
+	return p.Code == notify.CodeUndelivered && p.Subject == notify.TargetSubject(t.target)
+}
+
+// toggle opens or closes an alert, and returns the event.
+func (w *watch) toggle(now time.Time) Event {
+	e := Event{ID: w.Alert.ID, State: Firing, Problem: w.Alert.Problem, Nodes: w.Alert.Nodes, Began: w.Began}
+
+	switch w.Open, w.brief = !w.Open, 0; {
+	case w.Alert.Notice:
+		e.State = Notice
+	case w.Open:
+		w.Times++
+		w.Flapping = w.Flapping || w.Times >= flapCount
+		e.Flapping = w.Flapping
+	default:
+		e.State, e.Nodes, e.Ended, e.Flapping = Resolved, w.Affected, w.changed, w.Flapping
+		if w.Flapping {
+			w.Times, w.Flapping = 0, false
+		}
+		w.changed = now
+	}
+	return e
+}
+
+// Sender returns what the other notifiers must know of this one.
+func (t *Tracker) Sender(now time.Time) record.Sender {
+	s := record.Sender{Target: t.target, Failing: t.delivery.isFailing(now)}
+
+	// An alert whose end is still queued counts as delivered, so that an heir tells the end.
+	for _, e := range t.Queue.Events {
+		switch {
+		case s.Has(e.ID):
+		case e.State == Resolved:
+			s.Delivered = append(s.Delivered, e.ID)
+		default:
+			s.Queued = append(s.Queued, e.ID)
+		}
+	}
+
+	// The open ones come first, in case the lists are cut.
+	var delivered []record.AlertID
+	for _, w := range t.Watches {
+		if w.Open && !s.Has(w.Alert.ID) {
+			delivered = append(delivered, w.Alert.ID)
+		}
+	}
+	s.Delivered = append(delivered, s.Delivered...)
+	slices.Reverse(s.Queued)
+
+	return (&record.Alerting{Senders: []record.Sender{s}}).Normalize().Senders[0]
+}

@@ -1,0 +1,206 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"net"
+	"os"
+	"sync"
+	"time"
+
+	"github.com/poplin-net/poplin/cmd/internal/companion"
+	"github.com/poplin-net/poplin/cmd/internal/notify"
+	"github.com/poplin-net/poplin/cmd/poplin-notify/internal/targets"
+	"github.com/poplin-net/poplin/cmd/poplin-notify/internal/tracker"
+)
+
+const (
+	daemonTimeout     = 5 * time.Second
+	heartbeatInterval = time.Minute
+	// stopGrace is how long a message that is on its way may take at the end. If it were cut off, it might arrive twice.
+	stopGrace = 10 * time.Second
+)
+
+// service follows the daemon, and sends the messages.
+type service struct {
+	log    *slog.Logger
+	daemon *companion.Client
+	file   *stateFile
+
+	// attempts has the goroutines that wait for a target, and background their context.
+	attempts   sync.WaitGroup
+	background context.Context
+
+	mu      sync.Mutex
+	outlets []*outlet
+	// daemonError is the result of the last call of the daemon.
+	daemonError error
+}
+
+// outlet is a target with its state.
+type outlet struct {
+	name    string
+	target  *targets.Target
+	tracker *tracker.Tracker
+}
+
+// run runs the service until ctx ends.
+func run(ctx context.Context, o options, log *slog.Logger) error {
+	settings, err := loadSettings(o.configDir)
+	if err != nil {
+		return err
+	}
+	if settings.isEmpty() {
+		return errNoSettings
+	}
+
+	background, cancel := context.WithCancel(context.WithoutCancel(ctx))
+	defer cancel()
+
+	s := &service{
+		log: log, daemon: companion.NewClient(o.runDir, notify.Program), file: newStateFile(o.stateDir, log), background: background,
+	}
+	saved := s.file.load()
+	for _, t := range settings.Targets {
+		target, _ := targets.Parse(t.URL) // loadSettings has parsed it
+		s.outlets = append(s.outlets, &outlet{t.Name, target, tracker.New(t.Name, t.Commits, saved[t.Name], time.Now())})
+	}
+	log.Info("started", "version", version(), "targets", len(s.outlets), "heartbeat", settings.Heartbeat != "")
+
+	s.step(ctx)
+	if settings.Heartbeat != "" {
+		s.attempts.Go(func() { s.beat(ctx, settings.Heartbeat) })
+	}
+	for wait(ctx, notify.Interval) {
+		s.step(ctx)
+	}
+
+	defer time.AfterFunc(stopGrace, cancel).Stop()
+	s.attempts.Wait()
+
+	// The other notifiers must not repeat the last message.
+	_, _ = s.exchange(background) // without a daemon, they cannot be told
+	return nil
+}
+
+// wait reports whether the time has passed before ctx ended.
+func wait(ctx context.Context, d time.Duration) bool {
+	select {
+	case <-ctx.Done():
+		return false
+	case <-time.After(d):
+		return true
+	}
+}
+
+// step reads the alerts once, and starts the messages that are due.
+func (s *service) step(ctx context.Context) {
+	feed, err := s.exchange(ctx)
+	if ctx.Err() != nil {
+		return
+	}
+
+	s.mu.Lock()
+	defer s.mu.Unlock()
+
+	switch {
+	case err != nil && s.daemonError == nil:
+		s.log.Warn("the daemon does not answer", "error", err)
+	case err == nil && s.daemonError != nil:
+		s.log.Info("the daemon answers")
+	}
+	s.daemonError = err
+
+	now := time.Now()
+	for _, o := range s.outlets {
+		if err == nil {
+			o.tracker.Observe(*feed, now)
+		} else {
+			o.tracker.ObserveSilence(hostname(), err, now)
+		}
+		s.sendNext(o)
+	}
+	s.save()
+}
+
+func (s *service) exchange(ctx context.Context) (*notify.Feed, error) {
+	report := notify.Report{Failures: map[string]string{}}
+
+	s.mu.Lock()
+	for _, o := range s.outlets {
+		report.Senders = append(report.Senders, o.tracker.Sender(time.Now()))
+		report.Failures[o.name] = o.tracker.Failure()
+	}
+	s.mu.Unlock()
+
+	ctx, cancel := context.WithTimeout(ctx, daemonTimeout)
+	defer cancel()
+
+	feed, err := notify.Exchange(ctx, s.daemon, report)
+	if cause, found := errors.AsType[*net.OpError](err); found {
+		err = cause // without the made-up URL of the socket
+	}
+	return feed, err
+}
+
+// sendNext starts the next message of a target, if one is due. The caller holds mu.
+func (s *service) sendNext(o *outlet) {
+	batch, found := o.tracker.Next(time.Now())
+	if !found {
+		return
+	}
+
+	s.attempts.Go(func() {
+		message := compose(batch)
+		err := o.target.Send(s.background, message)
+
+		s.mu.Lock()
+		defer s.mu.Unlock()
+
+		if err == nil {
+			s.log.Info("sent a message", "target", o.name, "title", message.Title)
+		} else if o.tracker.Failure() == "" {
+			s.log.Warn("cannot send a message; it waits in the queue", "target", o.name, "error", err)
+		}
+		o.tracker.Done(batch, err, time.Now())
+		s.save()
+	})
+}
+
+// save writes the state. The caller holds mu.
+func (s *service) save() {
+	states := map[string]tracker.State{}
+	for _, o := range s.outlets {
+		states[o.name] = o.tracker.Saved()
+	}
+	s.file.save(states)
+}
+
+// beat calls the heartbeat URL as long as the daemon answers.
+func (s *service) beat(ctx context.Context, url string) {
+	hasFailed := false
+	for pause := time.Duration(0); wait(ctx, pause); {
+		s.mu.Lock()
+		isUp := s.daemonError == nil
+		s.mu.Unlock()
+
+		if pause = notify.Interval; !isUp {
+			continue
+		}
+
+		err := targets.Ping(ctx, url)
+		if err != nil && !hasFailed && ctx.Err() == nil {
+			s.log.Warn("cannot send the heartbeat", "error", err)
+		}
+		pause, hasFailed = heartbeatInterval, err != nil
+	}
+}
+
+func hostname() string {
+	name, err := os.Hostname()
+	if err != nil {
+		return "this host"
+	}
+	return name
+}

@@ -1,0 +1,82 @@
+package main
+
+import (
+	"bytes"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"log/slog"
+	"os"
+	"path/filepath"
+
+	"github.com/poplin-net/poplin/cmd/poplin-notify/internal/tracker"
+	"github.com/poplin-net/poplin/overlay/durable"
+)
+
+const stateVersion = 1
+
+// savedState is the content of state.json. It has no URL.
+type savedState struct {
+	Version int                      `json:"version"`
+	Targets map[string]tracker.State `json:"targets"`
+}
+
+// stateFile keeps the open alerts and the queues across restarts. Messages must leave without it, since a full disk
+// is one of the things that they tell.
+type stateFile struct {
+	path string
+	log  *slog.Logger
+
+	written   []byte
+	hasFailed bool
+}
+
+func newStateFile(dir string, log *slog.Logger) *stateFile {
+	return &stateFile{path: filepath.Join(dir, "state.json"), log: log}
+}
+
+// load returns the states by target. It moves a file aside that it cannot use.
+func (f *stateFile) load() map[string]tracker.State {
+	var saved savedState
+	content, err := os.ReadFile(f.path)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+
+	if err == nil {
+		err = json.Unmarshal(content, &saved)
+	}
+	if err == nil && saved.Version != stateVersion {
+		err = fmt.Errorf("this release does not know version %d", saved.Version)
+	}
+
+	if err != nil {
+		aside := f.path + ".unused"
+		f.log.Warn("cannot use the saved state, so open alerts are told again", "kept", aside, "error", errors.Join(err, os.Rename(f.path, aside)))
+		return nil
+	}
+	return saved.Targets
+}
+
+// save writes the states if they have changed.
+func (f *stateFile) save(states map[string]tracker.State) {
+	content, err := json.Marshal(savedState{Version: stateVersion, Targets: states})
+	if err == nil && bytes.Equal(content, f.written) {
+		return
+	}
+
+	if err == nil {
+		err = os.MkdirAll(filepath.Dir(f.path), 0o700)
+	}
+	if err == nil {
+		err = durable.Replace(f.path, content)
+	}
+
+	if err == nil {
+		f.written = content
+	} else if !f.hasFailed {
+		f.log.Warn("cannot save the state; after a restart, messages may be repeated or lost", "error", err)
+	}
+	f.hasFailed = err != nil
+}
