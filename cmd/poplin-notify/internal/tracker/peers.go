@@ -22,14 +22,26 @@ type downSender struct {
 	since time.Time
 }
 
+// update takes the senders of a feed. One that is no longer there, because its target or its node was removed, counts as
+// down for a while, so that its alerts find an heir.
 func (p *peers) update(senders map[string][]record.Sender, target string, now time.Time) {
 	next := peers{running: map[string]record.Sender{}, down: map[string]downSender{}}
+	for node, s := range p.running {
+		next.down[node] = downSender{s, now}
+	}
+	for node, s := range p.down {
+		if now.Sub(s.since) < calm {
+			next.down[node] = s
+		}
+	}
+
 	for node, all := range senders {
 		i := slices.IndexFunc(all, func(s record.Sender) bool { return s.Target == target })
 		switch before, wasDown := p.down[node]; {
 		case i < 0:
 		case !all[i].Down:
 			next.running[node] = all[i]
+			delete(next.down, node)
 		case wasDown:
 			next.down[node] = downSender{all[i], before.since}
 		default:

@@ -54,6 +54,12 @@ type queue struct {
 	// Dropped counts the older events for which there was no room.
 	Dropped int    `json:"dropped,omitempty"`
 	Batches uint64 `json:"batches,omitempty"`
+	// FailingSince is the time of the first failed attempt since the last success.
+	FailingSince time.Time `json:"failingSince,omitzero"`
+}
+
+func (q *queue) isFailing(now time.Time) bool {
+	return !q.FailingSince.IsZero() && now.Sub(q.FailingSince) >= outage
 }
 
 func (q *queue) add(events []Event) {
@@ -74,16 +80,11 @@ type delivery struct {
 	limit     *rate.Limiter
 	isSending bool
 
-	failingSince time.Time // zero after a success
-	failure      string
-	retryAt      time.Time
+	failure string
+	retryAt time.Time
 }
 
 func newDelivery() delivery { return delivery{limit: rate.NewLimiter(rate.Every(pace), burst)} }
-
-func (d delivery) isFailing(now time.Time) bool {
-	return !d.failingSince.IsZero() && now.Sub(d.failingSince) >= outage
-}
 
 // Batch is the content of one message.
 type Batch struct {
@@ -126,15 +127,15 @@ func (t *Tracker) Done(b Batch, err error, now time.Time) {
 	}
 
 	if err == nil || len(q.Events) == 0 {
-		d.failingSince, d.failure = time.Time{}, ""
+		q.FailingSince, d.failure = time.Time{}, ""
 		return
 	}
 
-	if d.failingSince.IsZero() {
-		d.failingSince = now
+	if q.FailingSince.IsZero() || q.FailingSince.After(now) { // the clock may have been set back since it was saved
+		q.FailingSince = now
 	}
 	d.failure = err.Error()
-	d.retryAt = now.Add(min(max(now.Sub(d.failingSince), firstRetry), lastRetry))
+	d.retryAt = now.Add(min(max(now.Sub(q.FailingSince), firstRetry), lastRetry))
 }
 
 // withdrawAlertAboutTarget takes back the news that another node cannot reach the target. This one cannot either, and

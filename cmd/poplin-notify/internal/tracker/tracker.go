@@ -80,7 +80,7 @@ type Tracker struct {
 func New(target string, wantsNotices bool, saved State, now time.Time) *Tracker {
 	saved.Watches = slices.DeleteFunc(saved.Watches, func(w *watch) bool { return w == nil })
 	for _, w := range saved.Watches {
-		w.changed = now
+		w.changed, w.waiting = now, now
 	}
 	return &Tracker{State: saved, target: target, wantsNotices: wantsNotices, delivery: newDelivery()}
 }
@@ -103,7 +103,7 @@ func (t *Tracker) Observe(f notify.Feed, now time.Time) {
 	t.follow(f.Alerts, now, func(a notify.Alert) bool { return len(a.Nodes) > 0 && !slices.ContainsFunc(a.Nodes, isHeard) })
 
 	t.share(now)
-	t.tell(time.Duration(t.peers.rank(t.Node, t.delivery.isFailing(now)))*turn, now)
+	t.tell(time.Duration(t.peers.rank(t.Node, t.Queue.isFailing(now)))*turn, now)
 }
 
 // Delays of the alert about the node's own daemon, beyond settle.
@@ -192,7 +192,8 @@ func (w *watch) disappear(now time.Time) {
 	}
 
 	if !w.Open && !w.Flapping && !w.Alert.Planned && !w.Alert.Notice {
-		w.brief += now.Sub(w.waiting)
+		// One long appearance is no flapping. It goes untold if this notifier has left it to others.
+		w.brief += min(now.Sub(w.waiting), settle)
 		w.Flapping, w.waiting = w.brief >= flapTotal, now
 	}
 	w.isActive, w.changed = false, now
@@ -212,6 +213,9 @@ func (t *Tracker) share(now time.Time) {
 
 	for _, w := range t.Watches {
 		if owner, isOwned := t.peers.owner(w.Alert.ID, now); isOwned {
+			if !w.Open && !w.isActive {
+				w.changed = now // an heir must still know the alert
+			}
 			w.waiting, w.brief = now, 0
 			w.Open = w.Open && (t.Node < owner || !t.peers.isRunning(owner))
 			w.Flapping = w.Flapping && w.Open
@@ -244,7 +248,7 @@ func (t *Tracker) tell(delay time.Duration, now time.Time) {
 func (t *Tracker) remaining(w *watch, delay time.Duration, now time.Time) (_ time.Duration, isNews bool) {
 	switch {
 	case !w.Open && (w.isActive || w.Flapping):
-		if t.delivery.isFailing(now) && t.isAboutTarget(w.Alert.Problem) {
+		if t.Queue.isFailing(now) && t.isAboutTarget(w.Alert.Problem) {
 			w.waiting = now
 			return 0, false
 		}
@@ -267,9 +271,10 @@ func (t *Tracker) remaining(w *watch, delay time.Duration, now time.Time) (_ tim
 	return 0, false
 }
 
-// successor returns an active alert of the same topic, or nil.
+// successor returns an active alert of the same topic that has appeared later, or nil.
 func (t *Tracker) successor(w *watch) *watch {
-	if i := slices.IndexFunc(t.Watches, func(o *watch) bool { return o.isActive && o.Alert.Topic == w.Alert.Topic }); i >= 0 {
+	isNext := func(o *watch) bool { return o.isActive && o.Alert.Topic == w.Alert.Topic && o.changed.After(w.Began) }
+	if i := slices.IndexFunc(t.Watches, isNext); i >= 0 {
 		return t.Watches[i]
 	}
 	return nil
@@ -302,7 +307,7 @@ func (w *watch) toggle(now time.Time) Event {
 
 // Sender returns what the other notifiers must know of this one.
 func (t *Tracker) Sender(now time.Time) record.Sender {
-	s := record.Sender{Target: t.target, Failing: t.delivery.isFailing(now)}
+	s := record.Sender{Target: t.target, Failing: t.Queue.isFailing(now)}
 
 	// An alert whose end is still queued counts as delivered, so that an heir tells the end.
 	for _, e := range t.Queue.Events {
