@@ -6,10 +6,12 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
+	"log/slog"
 	"net/http"
 	"net/http/httptest"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -182,5 +184,27 @@ func TestStormFitsIntoAMessage(t *testing.T) {
 	}
 	if len(got.Title) > maxTitle || len(got.Text) > 3000 || !strings.Contains(got.Text, "And 496 more") {
 		t.Errorf("%s\n%s", got.Title, got.Text)
+	}
+}
+
+func TestEveryUnusableStateIsKept(t *testing.T) {
+	dir := t.TempDir()
+	contents := []string{`{"version": 2}`, `{"version": 1, "targ`}
+	for _, content := range contents {
+		f := newStateFile(dir, slog.New(slog.DiscardHandler))
+		if err := os.WriteFile(f.path, []byte(content), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		f.save(f.load())
+	}
+
+	var kept []string
+	paths, _ := filepath.Glob(filepath.Join(dir, "state.json.unused*"))
+	for _, path := range paths {
+		content, _ := os.ReadFile(path)
+		kept = append(kept, string(content))
+	}
+	if !slices.Equal(kept, contents) {
+		t.Errorf("kept %q", kept)
 	}
 }

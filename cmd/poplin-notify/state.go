@@ -9,6 +9,7 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
+	"time"
 
 	"github.com/poplin-net/poplin/cmd/poplin-notify/internal/tracker"
 	"github.com/poplin-net/poplin/overlay/durable"
@@ -52,8 +53,9 @@ func (f *stateFile) load() map[string]tracker.State {
 	}
 
 	if err != nil {
-		aside := f.path + ".unused"
-		f.log.Warn("cannot use the saved state, so open alerts are told again", "kept", aside, "error", errors.Join(err, os.Rename(f.path, aside)))
+		aside := fmt.Sprint(f.path, ".unused-", time.Now().UnixNano())
+		err = errors.Join(err, os.Rename(f.path, aside))
+		f.log.Warn("cannot use the saved state, so open alerts are told again", "kept", aside, "error", err)
 		return nil
 	}
 	return saved.Targets
