@@ -103,13 +103,19 @@ type healthBudget struct {
 }
 
 // admit returns h, or the last published health while the budget is spent. The first critical problem
-// always passes, because peers would show the node as working. Its end waits that much longer. So does
-// the state of a notifier, because others would repeat its messages.
+// always passes, because peers would show the node as working. Its end waits that much longer.
+//
+// The state of a notifier always passes too, because others would repeat its messages. It costs nothing,
+// or a busy notifier would keep the problems of its node from being published.
 func (b *healthBudget) admit(h record.Health, peers int, now time.Time) record.Health {
+	if !reflect.DeepEqual(senders(h), senders(b.published)) {
+		b.published = h
+	}
+
 	cost := time.Duration(peers) * healthCost
 	debt := max(b.full.Sub(now), 0)
 
-	isUrgent := h.Critical > 0 && b.published.Critical == 0 || !reflect.DeepEqual(senders(h), senders(b.published))
+	isUrgent := h.Critical > 0 && b.published.Critical == 0
 	if h != b.published && (isUrgent || debt <= (healthBurst-1)*cost) {
 		b.published = h
 		b.full = now.Add(debt + cost)

@@ -114,6 +114,25 @@ func TestCriticalProblemDoesNotWaitForTheBudget(t *testing.T) {
 	}
 }
 
+func TestNotifierDoesNotSpendTheBudget(t *testing.T) {
+	const peers = 49
+	var b healthBudget
+	var h record.Health
+	now := time.Now()
+
+	for i := range 100 {
+		now = now.Add(time.Second)
+		h.Alerting = &record.Alerting{Senders: []record.Sender{{Target: "ntfy", Delivered: []record.AlertID{record.AlertID(i)}}}}
+		if b.admit(h, peers, now) != h {
+			t.Fatalf("change %d of the notifier is delayed", i)
+		}
+	}
+
+	if h.Warnings = 1; b.admit(h, peers, now) != h {
+		t.Error("a problem of the node waits because of its notifier")
+	}
+}
+
 // countingSource has a problem that says how often it was asked.
 func countingSource(costly bool) Source {
 	calls := 0
