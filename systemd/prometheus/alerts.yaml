@@ -39,8 +39,11 @@ groups:
     labels: {severity: critical}
     annotations: {summary: "The newest revision is invalid. Run poplin status on a node."}
   # All that poplin status --check --strict fails for, except what the rules above cover.
+  # PoplinServiceDown ends after a day, and misses the services beyond --metrics-services.
   - alert: PoplinAlert
-    expr: max by (job, code) (poplin_alerts{code!~"critical|peer-failed|no-endpoints"}) > 0
+    expr: |
+      max by (job, code) (poplin_alerts{code!~"critical|peer-failed"}) > 0
+      unless on (job, code) label_replace(ALERTS{alertname="PoplinServiceDown"}, "code", "no-endpoints", "", "")
     for: 2m
     labels: {severity: critical}
     annotations: {summary: "The cluster has the problem {{ $labels.code }}. Run poplin status alerts on a node."}

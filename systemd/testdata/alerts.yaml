@@ -16,6 +16,7 @@ tests:
   - {series: 'poplin_alerts{job="poplin",code="certificate-missing"}', values: 0x70}
   - {series: 'poplin_alerts{job="poplin-bad",code="certificate-missing"}', values: 1x70}
   - {series: 'poplin_alerts{job="poplin-bad",code="peer-failed"}', values: 1x70}
+  - {series: 'poplin_alerts{job="poplin-bad",code="no-endpoints"}', values: 1x70}
   - {series: 'up{job="poplin-bad"}', values: 0x70}
   - {series: 'poplin_in_sync{job="poplin-bad"}', values: 0x70}
   - {series: 'poplin_peer_up{job="poplin-bad",node="a"}', values: 0x70}
@@ -32,3 +33,11 @@ tests:
   - expr: count by (job) (ALERTS{alertstate="firing"})
     eval_time: 70m
     exp_samples: [{labels: '{job="poplin-bad"}', value: 11}]
+# A Service that has no series of its own, or has been down for more than a day.
+- interval: 1m
+  input_series:
+  - {series: 'poplin_alerts{job="poplin-bad",code="no-endpoints"}', values: 1x10}
+  promql_expr_test:
+  - expr: count by (alertname) (ALERTS{alertstate="firing"})
+    eval_time: 10m
+    exp_samples: [{labels: '{alertname="PoplinAlert"}', value: 1}]
