@@ -97,16 +97,16 @@ func (a *Alerts) ownProblems(status []record.Problem) []record.Problem {
 	return own
 }
 
-// read returns what this node knows now, and a function that reports whether any notifier is responsible for an alert.
-func (a *Alerts) read() (c cluster, isTold func(record.AlertID) bool) {
-	c = cluster{status: a.o.Status(), members: a.o.Members(), commitSubject: delivery.Status(a.o.ConfigDir).Subject}
+// read returns what this node knows now.
+func (a *Alerts) read() cluster {
+	c := cluster{status: a.o.Status(), members: a.o.Members(), commitSubject: delivery.Status(a.o.ConfigDir).Subject}
 	c.own = a.ownProblems(c.status.Problems)
 
-	told := map[record.AlertID]bool{}
+	c.told = map[record.AlertID]bool{}
 	for _, senders := range c.senders(a.notifier.senders()) {
 		for _, s := range senders {
 			for _, id := range slices.Concat(s.Delivered, s.Queued) {
-				told[id] = true
+				c.told[id] = true
 			}
 		}
 	}
@@ -115,10 +115,10 @@ func (a *Alerts) read() (c cluster, isTold func(record.AlertID) bool) {
 	if snap.Inputs.Revision != nil {
 		// A daemon forgets at its start which services had endpoints. The notifiers remember.
 		hadEndpoints := func(name schema.Name) bool {
-			if _, isLost := slices.BinarySearchFunc(snap.LostEndpoints, name, schema.Name.Compare); isLost || len(told) == 0 {
+			if _, isLost := slices.BinarySearchFunc(snap.LostEndpoints, name, schema.Name.Compare); isLost || len(c.told) == 0 {
 				return isLost
 			}
-			return told[c.alertOf(record.Problem{Code: codeNoEndpoints, Subject: "service " + name.String()}.WithSeverity()).ID]
+			return c.told[c.alertOf(record.Problem{Code: codeNoEndpoints, Subject: "service " + name.String()}.WithSeverity()).ID]
 		}
 		for _, s := range snap.Result.Services {
 			c.shared = append(c.shared, report.UnreadyService(s, hadEndpoints)...)
@@ -126,12 +126,12 @@ func (a *Alerts) read() (c cluster, isTold func(record.AlertID) bool) {
 		c.shared = append(c.shared, proxies.FailingRoutes(snap)...)
 	}
 
-	return c, func(id record.AlertID) bool { return told[id] }
+	return c
 }
 
 // List returns the serious problems of the cluster.
 func (a *Alerts) List() api.Alerts {
-	c, _ := a.read()
+	c := a.read()
 	out := api.Alerts{APIVersion: api.APIVersion, Kind: "Alerts", Node: c.status.Node, Alerts: []api.Alert{}}
 	for _, alert := range c.alerts() {
 		out.Alerts = append(out.Alerts, api.Alert{Problem: alert.Problem, Nodes: alert.Nodes})

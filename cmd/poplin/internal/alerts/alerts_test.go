@@ -47,10 +47,7 @@ func (f *fixture) addPeer(t *testing.T, name string, problems ...record.Problem)
 	return &f.status.Peers[len(f.status.Peers)-1], &f.members.Peers[len(f.members.Peers)-1]
 }
 
-func (f *fixture) feed() notify.Feed {
-	c, isTold := f.read()
-	return c.feed(isTold)
-}
+func (f *fixture) feed() notify.Feed { return f.read().feed() }
 
 func (f *fixture) expect(t *testing.T, want ...string) {
 	t.Helper()
@@ -192,7 +189,8 @@ func TestSocket(t *testing.T) {
 		}
 	}
 
-	if got := f.Problems(report.Snapshot{}); len(got) != 1 || got[0].Code != notify.CodeUndelivered || !strings.HasSuffix(got[0].What, "refused") {
+	got := f.Problems(report.Snapshot{})
+	if len(got) != 1 || got[0].Code != notify.CodeUndelivered || !strings.HasSuffix(got[0].What, "refused") {
 		t.Errorf("problems %+v", got)
 	}
 }
@@ -223,7 +221,7 @@ func TestManualAndRulesAgree(t *testing.T) {
 
 	// The rule for all codes leaves out only those that have critical rules of their own.
 	rules := read("systemd/prometheus/alerts.yaml")
-	if !strings.Contains(rules, `poplin_alerts{code!~"critical|peer-failed|no-endpoints"}`) {
+	if !strings.Contains(rules, `poplin_alerts{code!~"critical|peer-failed"}`) {
 		t.Error("PoplinAlert leaves out other codes")
 	}
 	for _, rule := range []string{"Alert", "NotInSync", "Degraded", "RevisionRejected", "PeerDown", "ServiceDown"} {
@@ -231,5 +229,31 @@ func TestManualAndRulesAgree(t *testing.T) {
 		if severity == nil || severity[1] != "critical" {
 			t.Errorf("Poplin%s is not critical", rule)
 		}
+	}
+}
+
+func TestPartsOfTwoHostsAreTwoAlerts(t *testing.T) {
+	f := newFixture(t)
+	drops := record.Problem{Code: "firewall-drops", Subject: "chain in", Critical: true}
+	for _, node := range []string{"beta", "gamma"} {
+		f.addPeer(t, node, problem("forwarding-off", "link eth0"), drops)
+	}
+	f.expect(t, "forwarding-off link eth0 [beta]", "firewall-drops chain in [beta]",
+		"forwarding-off link eth0 [gamma]", "firewall-drops chain in [gamma]")
+}
+
+func TestRemovedNodeDoesNotAccuseTheOthers(t *testing.T) {
+	f := newFixture(t)
+	f.status.Problems = []record.Problem{problem("node-unlisted", "host")}
+	peer, member := f.addPeer(t, "beta")
+	peer.State, member.State = "failed", record.Failed
+	f.expect(t, "node-unlisted host [alpha]")
+
+	// It no longer knows the endpoints of the others, so it neither begins nor ends an alert about a Service.
+	c := f.read()
+	told, untold := problem("no-endpoints", "service default/db"), problem("no-endpoints", "service default/web")
+	c.shared, c.told = []record.Problem{told, untold}, map[record.AlertID]bool{c.alertOf(told).ID: true}
+	if got := c.alerts(); len(got) != 2 || got[1].Problem != told {
+		t.Errorf("alerts %+v", got)
 	}
 }

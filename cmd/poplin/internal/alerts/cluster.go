@@ -21,6 +21,8 @@ type cluster struct {
 	members membership.Snapshot
 	// own are the problems that this node publishes, and shared those that every node finds by itself.
 	own, shared []record.Problem
+	// told has the alerts for which any notifier is responsible.
+	told map[record.AlertID]bool
 	// commitSubject returns the first line of the message of a revision, or "".
 	commitSubject func(revision string) string
 }
@@ -42,8 +44,13 @@ func (c cluster) alerts() []notify.Alert {
 		}
 	}
 
+	// Nobody talks to a node that is removed, so all other nodes and their endpoints seem to have failed. What is
+	// told already stays, or it would seem to have ended.
+	isMember := !slices.ContainsFunc(c.own, func(p record.Problem) bool { return p.Code == codeUnlisted })
 	for _, p := range c.shared {
-		found = append(found, c.alertOf(p))
+		if a := c.alertOf(p); isMember || c.told[a.ID] {
+			found = append(found, a)
+		}
 	}
 
 	// A node that is blocked by another one knows less of the cause.
@@ -52,6 +59,10 @@ func (c cluster) alerts() []notify.Alert {
 			compile.CompareTrueFirst(a.Problem.Critical, b.Problem.Critical),
 			compile.CompareTrueFirst(a.Problem.Code != codeBlocked, b.Problem.Code != codeBlocked))
 	})
+
+	if !isMember {
+		return merge(found)
+	}
 	return append(c.lostNodes(), merge(found)...)
 }
 
@@ -74,7 +85,7 @@ func (c cluster) alertOf(p record.Problem, nodes ...string) notify.Alert {
 		return notify.NewAlert(kind, name, p, nodes...)
 	case "certificate", "route":
 		return notify.NewAlert(p.Subject, string(p.Code), p, nodes...)
-	case "host", "class":
+	case "host", "class", "link", "module", "chain":
 		return notify.NewAlert(fmt.Sprint(p.Code, " ", p.Subject, " ", nodes), "", p, nodes...)
 	}
 	return notify.NewAlert(fmt.Sprint(p.Code, " ", p.Subject), "", p, nodes...)

@@ -14,11 +14,11 @@ import (
 // maxFeed limits the alerts in a feed, so that a sender can publish all that it has told.
 const maxFeed = record.MaxSenderAlerts / 2
 
-// feed returns the input of this node's notifier. isTold reports whether any notifier is responsible for an alert.
-func (c cluster) feed(isTold func(record.AlertID) bool) notify.Feed {
+// feed returns the input of this node's notifier.
+func (c cluster) feed() notify.Feed {
 	f := notify.Feed{Cluster: c.status.Cluster, Node: c.status.Node, Senders: c.senders(nil)}
 
-	kept, omitted := limit(c.alerts(), maxFeed, func(a notify.Alert) bool { return isTold(a.ID) })
+	kept, omitted := limit(c.alerts(), maxFeed, func(a notify.Alert) bool { return c.told[a.ID] })
 	if f.Alerts = kept; omitted > 0 {
 		what := fmt.Sprintf("there are too many alerts to list: %d more", omitted)
 		f.Alerts = append(f.Alerts, notify.NewAlert("more", "", notify.Remark("cluster", what, "poplin status alerts")))

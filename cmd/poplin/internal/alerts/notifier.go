@@ -99,8 +99,8 @@ func (a *Alerts) handler() http.Handler {
 			reading.Lock()
 			defer reading.Unlock()
 
-			c, isTold := a.read()
-			return c.feed(isTold), c.status.Ready || len(c.own) > 0
+			c := a.read()
+			return c.feed(), c.status.Ready || len(c.own) > 0
 		}()
 
 		if !isKnown {

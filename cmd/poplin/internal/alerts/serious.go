@@ -9,6 +9,7 @@ const (
 	codeBlocked     record.ProblemCode = "revision-blocked"
 	codeCutOff      record.ProblemCode = "cut-off"
 	codeNoEndpoints record.ProblemCode = "no-endpoints"
+	codeUnlisted    record.ProblemCode = "node-unlisted"
 )
 
 // origin says how a node learns of the problems with one code.
