@@ -22,7 +22,7 @@ const (
 	// dumpTimeout limits one read of the connection tracking table. 262,144 entries take half a second.
 	dumpTimeout = 1500 * time.Millisecond
 	// A read that has taken longer than slowDump is reused for dumpPause times as long, so that
-	// questions cannot keep a core busy.
+	// frequent questions do not keep reading a large table.
 	slowDump  = 100 * time.Millisecond
 	dumpPause = 10
 	// maxFlows limits the flows between pods, and again those with other addresses. So the clients
@@ -123,7 +123,8 @@ func readFlows(ctx context.Context, kernel connectionSource, snap report.Snapsho
 // ruleset do. The host reaches all pods, and a pod reaches itself.
 func checksOf(f nft.Flow, subnets []netip.Prefix) (directions []string) {
 	to := f.Destination.Addr()
-	if f.FromHost || f.Source == to || !to.IsGlobalUnicast() {
+	isRouted := to.IsGlobalUnicast() || to.Is4() && to.IsLinkLocalUnicast() // such as the metadata service of a cloud
+	if f.FromHost || f.Source == to || !isRouted {
 		return nil
 	}
 

@@ -10,6 +10,8 @@ import (
 	"sync"
 	"time"
 
+	"golang.org/x/sync/singleflight"
+
 	"github.com/poplin-net/poplin/cmd/poplin/api"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/panics"
 	"github.com/poplin-net/poplin/cmd/poplin/report"
@@ -22,10 +24,13 @@ const (
 	// surveyTimeout is how long peers may take. It covers dumpTimeout and verdictTimeout.
 	surveyTimeout = 3 * time.Second
 	// The nodes share surveyEntries for each list, but each gets between minEntries and maxEntries.
-	// With the longest names, two lists of maxEntries still fit into one message.
 	surveyEntries = 20_000
 	minEntries    = 20
 	maxEntries    = 2000
+	// maxAnswer limits an encoded answer, in bytes. Gossip drops streams of more than 1 MiB.
+	maxAnswer = 1_000_000
+	// maxReasons limits surveyAnswer.Incomplete. A node has fewer than half as many.
+	maxReasons = 16
 )
 
 // Survey asks all nodes what NetworkPolicy denies, and answers their questions. It works only when a
@@ -38,7 +43,8 @@ type Survey struct {
 	// Ask is that of membership.Agent.
 	Ask func(ctx context.Context, peers []string, question json.RawMessage) map[string]json.RawMessage
 
-	open openConnections
+	open    openConnections
+	running singleflight.Group
 }
 
 // The topics of a question.
@@ -70,7 +76,7 @@ func (s *Survey) Answer(ctx context.Context, question json.RawMessage) (answer j
 
 	q.Limit = min(max(q.Limit, minEntries), maxEntries)
 	err := panics.Catch(func() (err error) {
-		answer, err = json.Marshal(s.answer(ctx, q))
+		answer, err = s.answer(ctx, q.Topic).encode(q.Limit)
 		return err
 	})
 	if err != nil {
@@ -79,37 +85,54 @@ func (s *Survey) Answer(ctx context.Context, question json.RawMessage) (answer j
 	return answer
 }
 
-func (s *Survey) answer(ctx context.Context, q surveyQuestion) (a surveyAnswer) {
+// answer returns all that this node knows about a topic.
+func (s *Survey) answer(ctx context.Context, topic string) (a surveyAnswer) {
 	snap := s.LastRound()
 	if snap.Inputs.Revision == nil {
 		return surveyAnswer{Incomplete: []string{"the daemon is starting"}}
 	}
 
 	c := snap.Inputs.Revision.Config
-	if q.Topic == topicConnections || len(c.Policies) > 0 {
+	if topic == topicConnections || len(c.Policies) > 0 {
 		a.Open, a.Incomplete = s.open.list(ctx, s.Kernel, snap)
 	}
 
-	if q.Topic == topicDenials {
+	if topic == topicDenials {
 		logged := api.Policies{Mode: c.Cluster.NetworkPolicy}
 		s.Denials.List(ctx, &logged)
 
 		denied, unchecked := newVerdicts(c).keepDenied(a.Open)
 		a = surveyAnswer{Denials: logged.Denials, Open: denied, Incomplete: slices.Concat(logged.Incomplete, a.Incomplete, unchecked)}
 	}
-
-	a.cut(q.Limit)
 	return a
 }
 
-// cut limits the lists. It keeps the denials of pods before those of other clients, such as a port scanner.
-func (a *surveyAnswer) cut(limit int) {
-	const maxReasons = 8
+// encode returns at most limit entries of each list, and fewer if their names are long.
+func (a surveyAnswer) encode(limit int) ([]byte, error) {
+	for ; ; limit = limit * 3 / 4 {
+		encoded, err := json.Marshal(a.cut(limit))
+		if len(encoded) <= maxAnswer || limit == 0 {
+			return encoded, err
+		}
+	}
+}
 
-	a.Incomplete = a.Incomplete[:min(len(a.Incomplete), maxReasons)]
+// decodeAnswer decodes the answer of a peer. ok is false if it is malformed or exceeds a limit.
+func decodeAnswer(encoded []byte, limit int) (a surveyAnswer, ok bool) {
+	if len(encoded) > maxAnswer || json.Unmarshal(encoded, &a) != nil {
+		return surveyAnswer{}, false
+	}
+
+	isInvalid := func(c api.OpenConnection) bool { return len(c.Directions) > 2 }
+	return a, max(len(a.Denials), len(a.Open)) <= limit && len(a.Incomplete) <= maxReasons && !slices.ContainsFunc(a.Open, isInvalid)
+}
+
+// cut limits the lists. It keeps the denials of pods before those of other clients, such as a port scanner.
+func (a surveyAnswer) cut(limit int) surveyAnswer {
+	a.Incomplete = slices.Clip(a.Incomplete)
 	if len(a.Denials) > limit {
-		a.Incomplete = append(a.Incomplete, fmt.Sprintf("only %d of %d denials are included; there, the key denials of "+
-			"`poplin status policies -o json` has all", limit, len(a.Denials)))
+		a.Incomplete = append(a.Incomplete, fmt.Sprintf("only %d of %d denials are included; on that node, "+
+			"`poplin status policies -o json` has all under the key denials", limit, len(a.Denials)))
 
 		slices.SortStableFunc(a.Denials, func(x, y api.Denial) int { return cmp.Compare(min(len(y.From.Pod), 1), min(len(x.From.Pod), 1)) })
 		a.Denials = a.Denials[:limit]
@@ -119,14 +142,20 @@ func (a *surveyAnswer) cut(limit int) {
 		a.Incomplete = append(a.Incomplete, fmt.Sprintf("only %d of %d groups of open connections are included", limit, len(a.Open)))
 		a.Open = a.Open[:limit]
 	}
+	return a
 }
 
-// Cluster returns what the policies deny on all nodes.
+// Cluster returns what the policies deny on all nodes. The result must not be changed.
+//
+// Concurrent calls share one question, because a peer accepts only a few streams from this node, and gossip needs them, too.
 func (s *Survey) Cluster(ctx context.Context) *api.ClusterDenials {
-	out := s.collect(ctx, topicDenials)
-	out.Open = mergeConnections(out.Open)
-	slices.SortStableFunc(out.Denials, func(a, b api.Denial) int { return b.Last.Compare(a.Last) })
-	return &out
+	shared, _, _ := s.running.Do(topicDenials, func() (any, error) {
+		out := s.collect(context.WithoutCancel(ctx), topicDenials)
+		out.Open = mergeConnections(out.Open)
+		slices.SortStableFunc(out.Denials, func(a, b api.Denial) int { return b.Last.Compare(a.Last) })
+		return &out, nil
+	})
+	return shared.(*api.ClusterDenials)
 }
 
 // AddToPlan adds the open connections of all nodes that a revision denies. c has the containers among its pods.
@@ -161,19 +190,21 @@ func (s *Survey) collect(ctx context.Context, topic string) api.ClusterDenials {
 		question, _ := json.Marshal(q) // never fails for this type
 		encoded = s.Ask(ctx, slices.Sorted(maps.Keys(peers)), question)
 	})
-	answers := map[string]surveyAnswer{snap.Inputs.Node: s.answer(ctx, q)}
+	answers := map[string]surveyAnswer{snap.Inputs.Node: s.answer(ctx, topic).cut(q.Limit)}
 	asking.Wait()
 
 	for name, digest := range peers {
-		var a surveyAnswer
-		if json.Unmarshal(encoded[name], &a) != nil {
+		if encoded[name] == nil {
 			missing.add("no answer", name)
 			continue
 		}
 
-		if len(a.Denials) > q.Limit || len(a.Open) > q.Limit {
-			a.cut(q.Limit)
+		a, ok := decodeAnswer(encoded[name], q.Limit)
+		if !ok {
+			missing.add("an invalid answer", name)
+			continue
 		}
+
 		if topic == topicDenials && digest != snap.Inputs.Revision.Digest {
 			missing.add("the answer is for the policies of another revision", name)
 		}

@@ -9,7 +9,9 @@ import (
 	"os"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
@@ -226,4 +228,90 @@ func TestOutsideClientsHideNoPod(t *testing.T) {
 	if len(got) != maxEntries || !slices.ContainsFunc(got, func(d api.Denial) bool { return d.From.Pod != "" && d.Node == "node-2" }) {
 		t.Errorf("%d denials, or that of the pod is missing", len(got))
 	}
+}
+
+func TestConnectionsToLinkLocalServicesAreListed(t *testing.T) {
+	b := newSurveyBench(t)
+	b.connect(tcpFlow("10.244.1.2", "169.254.169.254:80"))
+	b.connect(tcpFlow("10.244.1.2", "224.0.0.251:5353"))
+
+	wantConnections(t, b.nodes["node-3"].Cluster(t.Context()).Open, "shop/web@node-1 :80 [egress] 1")
+}
+
+func TestAnswerWithLongNamesFitsIntoAStream(t *testing.T) {
+	n := newSurveyBench(t).nodes["node-2"]
+	end := api.PacketEnd{Pod: "shop/" + strings.Repeat("p", 250), Node: "node-2"}
+	n.Denials.denials.entries = map[api.Denial]api.Denial{}
+	for port := range uint16(maxEntries) {
+		d := api.Denial{From: end, To: end, Port: port, Last: time.Now()}
+		n.Denials.denials.entries[d] = d
+	}
+
+	encoded := n.Answer(t.Context(), fmt.Appendf(nil, `{"topic": "denials", "limit": %d}`, maxEntries))
+	var a surveyAnswer
+	if err := json.Unmarshal(encoded, &a); err != nil || len(encoded) > 1<<20 {
+		t.Fatalf("%d bytes, %v", len(encoded), err)
+	}
+	if want := fmt.Sprintf("only %d of 2000 denials", len(a.Denials)); len(a.Incomplete) != 1 || !strings.HasPrefix(a.Incomplete[0], want) {
+		t.Errorf("%d denials, incomplete: %q", len(a.Denials), a.Incomplete)
+	}
+}
+
+func TestAnswersBeyondTheLimitsAreRefused(t *testing.T) {
+	for name, a := range map[string]surveyAnswer{
+		"rows":       {Open: make([]api.OpenConnection, maxEntries+1)},
+		"reasons":    {Incomplete: make([]string, 100)},
+		"directions": {Open: []api.OpenConnection{{Directions: make([]string, 3)}}},
+		"bytes":      {Incomplete: []string{strings.Repeat("x", 1<<20)}},
+	} {
+		n := newSurveyBench(t).nodes["node-3"]
+		n.Ask = func(context.Context, []string, json.RawMessage) map[string]json.RawMessage {
+			encoded, _ := json.Marshal(a)
+			return map[string]json.RawMessage{"node-1": encoded, "node-2": json.RawMessage("{}")}
+		}
+
+		got := n.Cluster(t.Context())
+		if !slices.Equal(got.Nodes, []string{"node-2", "node-3"}) || !slices.Equal(got.Incomplete, []string{"node-1: an invalid answer"}) {
+			t.Errorf("too many %s: nodes %q, %d reasons", name, got.Nodes, len(got.Incomplete))
+		}
+	}
+}
+
+func TestConcurrentRequestsShareOneQuestion(t *testing.T) {
+	b := newSurveyBench(t)
+	b.connect(tcpFlow("10.244.1.3", "10.244.2.2:5432"))
+
+	synctest.Test(t, func(t *testing.T) {
+		var questions atomic.Int32
+		n, answered := b.nodes["node-3"], make(chan struct{})
+		n.Ask = func(ctx context.Context, peers []string, question json.RawMessage) map[string]json.RawMessage {
+			questions.Add(1)
+			select {
+			case <-answered:
+				return b.ask(ctx, peers, question)
+			case <-ctx.Done():
+				return nil
+			}
+		}
+
+		first, giveUp := context.WithCancel(t.Context())
+		go n.Cluster(first)
+		synctest.Wait()
+
+		for range 20 {
+			go func() {
+				wantConnections(t, n.Cluster(t.Context()).Open, "shop/replica@node-1 shop/db:5432 [ingress] 1")
+			}()
+		}
+		synctest.Wait()
+
+		giveUp()
+		synctest.Wait()
+		close(answered)
+		synctest.Wait()
+
+		if got := questions.Load(); got != 1 {
+			t.Errorf("the peers got %d questions", got)
+		}
+	})
 }
