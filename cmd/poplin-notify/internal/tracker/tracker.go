@@ -47,7 +47,9 @@ type State struct {
 	Watches []*watch `json:"watches,omitempty"`
 	// Inherited are the alerts of notifiers that are down. Each is inherited once, so that it can end.
 	Inherited []record.AlertID `json:"inherited,omitempty"`
-	Queue     queue            `json:"queue,omitzero"`
+	// Ended are the inherited alerts whose end this notifier has told. Their former owner does not know that when it returns.
+	Ended []record.AlertID `json:"ended,omitempty"`
+	Queue queue            `json:"queue,omitzero"`
 }
 
 // watch is an alert that is active, or has been lately.
@@ -210,9 +212,14 @@ func (t *Tracker) share(now time.Time) {
 	}
 	t.Inherited = slices.DeleteFunc(t.Inherited, func(id record.AlertID) bool { return !t.peers.downHas(id) })
 	t.Inherited = slices.Compact(slices.Sorted(slices.Values(append(t.Inherited, orphans...))))
+	t.Ended = slices.DeleteFunc(t.Ended, func(id record.AlertID) bool {
+		_, isOwned := t.peers.owner(id, now)
+		w := t.find(id)
+		return !isOwned && !t.peers.downHas(id) || w != nil && w.Open
+	})
 
 	for _, w := range t.Watches {
-		if owner, isOwned := t.peers.owner(w.Alert.ID, now); isOwned {
+		if owner, isOwned := t.peers.owner(w.Alert.ID, now); isOwned && !slices.Contains(t.Ended, w.Alert.ID) {
 			if !w.Open && !w.isActive {
 				w.changed = now // an heir must still know the alert
 			}
@@ -239,6 +246,9 @@ func (t *Tracker) tell(delay time.Duration, now time.Time) {
 	for _, w := range t.Watches {
 		if left, isNews := remaining[w]; isNews && left <= gather {
 			events = append(events, w.toggle(now))
+			if !w.Open && slices.Contains(t.Inherited, w.Alert.ID) {
+				t.Ended = append(t.Ended, w.Alert.ID)
+			}
 		}
 	}
 	t.Queue.add(events)
