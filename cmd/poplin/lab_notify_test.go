@@ -45,37 +45,49 @@ func receiver() {
 //	told RE
 //
 // It waits for the next message of receiver, which must match as "SENDER: STATE CODE SUBJECT, …", and prints its text.
-// So a message too many fails the next call.
+// So a message too many fails the next call. Only the event in $MAY_REPEAT does not count.
 func toldCommand(ts *testscript.TestScript, _ bool, args []string) {
+	started := time.Now()
+
+	var message webhookMessage
+	var events []string
+	for len(events) == 0 {
+		message = nextMessage(ts, started.Add(timeoutOf(30*time.Second)))
+		for _, e := range message.Events {
+			if event := strings.Join(strings.Fields(e.State+" "+e.Code+" "+e.Subject), " "); event != ts.Getenv("MAY_REPEAT") {
+				events = append(events, event)
+			}
+		}
+	}
+
+	got := message.Sender + ": " + strings.Join(events, ", ")
+	ts.Logf("after %.0f s: %s", time.Since(started).Seconds(), got)
+	if !regexp.MustCompile("^" + args[0] + "$").MatchString(got) {
+		ts.Fatalf("want %s\n%s", args[0], message.Text)
+	}
+	fmt.Fprintln(ts.Stdout(), message.Text)
+}
+
+type webhookMessage struct {
+	Sender, Text string
+	Events       []struct{ State, Code, Subject string }
+}
+
+// nextMessage waits for the first message that the script has not read yet.
+func nextMessage(ts *testscript.TestScript, deadline time.Time) (message webhookMessage) {
 	const counter = "MESSAGES_READ"
 	read, _ := strconv.Atoi(ts.Getenv(counter))
 	ts.Setenv(counter, strconv.Itoa(read+1))
 
-	started := time.Now()
 	var lines []string
 	for ; len(lines) <= read+1; time.Sleep(retryPause) {
-		if time.Since(started) > timeoutOf(30*time.Second) {
+		if time.Now().After(deadline) {
 			ts.Fatalf("no message")
 		}
 		content, _ := os.ReadFile(ts.MkAbs("messages")) // it is missing before the first one
 		lines = strings.Split(string(content), "\n")
 	}
 
-	var message struct {
-		Sender, Text string
-		Events       []struct{ State, Code, Subject string }
-	}
 	ts.Check(json.Unmarshal([]byte(lines[read]), &message))
-
-	var events []string
-	for _, e := range message.Events {
-		events = append(events, strings.Join(strings.Fields(e.State+" "+e.Code+" "+e.Subject), " "))
-	}
-	got := message.Sender + ": " + strings.Join(events, ", ")
-
-	ts.Logf("after %.0f s: %s", time.Since(started).Seconds(), got)
-	if !regexp.MustCompile("^" + args[0] + "$").MatchString(got) {
-		ts.Fatalf("want %s\n%s", args[0], message.Text)
-	}
-	fmt.Fprintln(ts.Stdout(), message.Text)
+	return message
 }
