@@ -66,15 +66,20 @@ func (p *peers) rank(self string, isFailing bool) (n int) {
 	return n
 }
 
-// owner returns the first other node to which an alert belongs.
-func (p *peers) owner(id record.AlertID, now time.Time) (node string, isOwned bool) {
+// claims are alerts by the node whose notifier lists them.
+type claims map[string][]record.AlertID
+
+// owner returns the first other node to which an alert belongs. The claims in void do not count.
+func (p *peers) owner(id record.AlertID, void claims, now time.Time) (node string, isOwned bool) {
+	owns := func(node string) bool { return p.sender(node).Has(id) && !slices.Contains(void[node], id) }
+
 	for _, node := range slices.Sorted(maps.Keys(p.running)) {
-		if p.running[node].Has(id) {
+		if owns(node) {
 			return node, true
 		}
 	}
 	for node, s := range p.down {
-		if now.Sub(s.since) < restart && s.Has(id) {
+		if now.Sub(s.since) < restart && owns(node) {
 			return node, true
 		}
 	}
@@ -82,15 +87,20 @@ func (p *peers) owner(id record.AlertID, now time.Time) (node string, isOwned bo
 }
 
 // orphans returns what the notifiers that stay down have delivered.
-func (p *peers) orphans(now time.Time) (ids []record.AlertID) {
-	for _, s := range p.down {
+func (p *peers) orphans(now time.Time) claims {
+	found := claims{}
+	for node, s := range p.down {
 		if now.Sub(s.since) >= restart {
-			ids = append(ids, s.Delivered...)
+			found[node] = s.Delivered
 		}
 	}
-	return ids
+	return found
 }
 
-func (p *peers) downHas(id record.AlertID) bool {
-	return slices.ContainsFunc(slices.Collect(maps.Values(p.down)), func(s downSender) bool { return s.Has(id) })
+// sender returns the last state of a node's notifier, or the zero Sender.
+func (p *peers) sender(node string) record.Sender {
+	if s, isRunning := p.running[node]; isRunning {
+		return s
+	}
+	return p.down[node].Sender
 }

@@ -45,11 +45,9 @@ type State struct {
 	Others []string `json:"others,omitempty"`
 
 	Watches []*watch `json:"watches,omitempty"`
-	// Inherited are the alerts of notifiers that are down. Each is inherited once, so that it can end.
-	Inherited []record.AlertID `json:"inherited,omitempty"`
-	// Ended are the inherited alerts whose end this notifier has told. Their former owner does not know that when it returns.
-	Ended []record.AlertID `json:"ended,omitempty"`
-	Queue queue            `json:"queue,omitzero"`
+	// Inherited are the alerts that were taken from notifiers that were down, by node. Those still list them.
+	Inherited claims `json:"inherited,omitempty"`
+	Queue     queue  `json:"queue,omitzero"`
 }
 
 // watch is an alert that is active, or has been lately.
@@ -63,6 +61,7 @@ type watch struct {
 	Flapping bool      `json:"flapping,omitempty"`
 
 	isActive bool
+	isTold   bool          // another notifier has told this appearance
 	changed  time.Time     // when isActive last changed, or the alert's end was last in doubt
 	waiting  time.Time     // since when it could be told
 	brief    time.Duration // the sum of the appearances that nobody told
@@ -198,36 +197,53 @@ func (w *watch) disappear(now time.Time) {
 		w.brief += min(now.Sub(w.waiting), settle)
 		w.Flapping, w.waiting = w.brief >= flapTotal, now
 	}
-	w.isActive, w.changed = false, now
+	w.isActive, w.isTold, w.changed = false, false, now
 }
 
 // share settles which alerts belong to this notifier.
 func (t *Tracker) share(now time.Time) {
-	orphans := t.peers.orphans(now)
-	for _, id := range orphans {
-		if w := t.find(id); w != nil && !w.Open && !slices.Contains(t.Inherited, id) {
-			// All heirs take it. Before they can tell its end, all but one give it up.
-			w.Open, w.changed = true, now
-		}
-	}
-	t.Inherited = slices.DeleteFunc(t.Inherited, func(id record.AlertID) bool { return !t.peers.downHas(id) })
-	t.Inherited = slices.Compact(slices.Sorted(slices.Values(append(t.Inherited, orphans...))))
-	t.Ended = slices.DeleteFunc(t.Ended, func(id record.AlertID) bool {
-		_, isOwned := t.peers.owner(id, now)
-		w := t.find(id)
-		return !isOwned && !t.peers.downHas(id) || w != nil && w.Open
-	})
+	t.inherit(now)
 
 	for _, w := range t.Watches {
-		if owner, isOwned := t.peers.owner(w.Alert.ID, now); isOwned && !slices.Contains(t.Ended, w.Alert.ID) {
+		if owner, isOwned := t.peers.owner(w.Alert.ID, t.Inherited, now); isOwned {
 			if !w.Open && !w.isActive {
 				w.changed = now // an heir must still know the alert
 			}
-			w.waiting, w.brief = now, 0
+			w.waiting, w.brief, w.isTold = now, 0, w.isActive
 			w.Open = w.Open && (t.Node < owner || !t.peers.isRunning(owner))
 			w.Flapping = w.Flapping && w.Open
 		}
 	}
+}
+
+// inherit takes the alerts of notifiers that are down, each once. One that returns gets those back that are still open.
+// It does not know that the others have ended, so its claim to them stays void.
+func (t *Tracker) inherit(now time.Time) {
+	next := claims{}
+	for node, ids := range t.Inherited {
+		for _, id := range ids {
+			w := t.find(id)
+			goesBack := t.peers.isRunning(node) && w != nil && (w.Open || w.isTold)
+			if t.peers.sender(node).Has(id) && !goesBack {
+				next[node] = append(next[node], id)
+			}
+		}
+	}
+
+	for node, ids := range t.peers.orphans(now) {
+		for _, id := range ids {
+			if slices.Contains(next[node], id) {
+				continue
+			}
+
+			// All heirs take it. Before they can tell its end, all but one give it up.
+			next[node] = append(next[node], id)
+			if w := t.find(id); w != nil && !w.Open {
+				w.Open, w.changed = true, now
+			}
+		}
+	}
+	t.Inherited = next
 }
 
 // tell queues one message if an alert or an end is due. delay is the time that this notifier leaves to those before it.
@@ -246,9 +262,6 @@ func (t *Tracker) tell(delay time.Duration, now time.Time) {
 	for _, w := range t.Watches {
 		if left, isNews := remaining[w]; isNews && left <= gather {
 			events = append(events, w.toggle(now))
-			if !w.Open && slices.Contains(t.Inherited, w.Alert.ID) {
-				t.Ended = append(t.Ended, w.Alert.ID)
-			}
 		}
 	}
 	t.Queue.add(events)
@@ -269,7 +282,7 @@ func (t *Tracker) remaining(w *watch, delay time.Duration, now time.Time) (_ tim
 
 	case w.Open && !w.isActive:
 		if next := t.successor(w); next != nil {
-			_, isOwned := t.peers.owner(next.Alert.ID, now)
+			_, isOwned := t.peers.owner(next.Alert.ID, t.Inherited, now)
 			w.Open, w.changed = !next.Open && !isOwned, now
 			return 0, false
 		}

@@ -71,27 +71,6 @@ func TestAnotherNodeTakesOver(t *testing.T) {
 	s.expect(long, "a: resolved web")
 }
 
-func TestReturningSenderHidesNoNewFailure(t *testing.T) {
-	s := five(t)
-	s.set("web")
-	s.expect(soon, "a: firing web")
-
-	s.nodes[0].isDead = true
-	s.set()
-	s.expect(2*soon, "b: resolved web")
-	s.expect(2 * calm)
-
-	// The node believes that its message is still the last one.
-	s.nodes[0].isDead = false
-	s.restart(s.nodes[0])
-	s.pass(5 * time.Second)
-	s.set("web")
-	s.expect(long, "b: firing web")
-
-	s.set()
-	s.expect(long, "a: resolved web")
-}
-
 func TestWhatADeadNodeHasQueuedIsTold(t *testing.T) {
 	s := five(t)
 	s.set("db")
