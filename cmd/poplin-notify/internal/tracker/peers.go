@@ -23,8 +23,8 @@ type downSender struct {
 }
 
 // update takes the senders of a feed. One that is no longer there, because its target or its node was removed, counts as
-// down for a while, so that its alerts find an heir.
-func (p *peers) update(senders map[string][]record.Sender, target string, now time.Time) {
+// down for a while, so that its alerts find an heir. If the target is known to work, a sender that cannot deliver is down, too.
+func (p *peers) update(senders map[string][]record.Sender, target string, isTargetUp bool, now time.Time) {
 	next := peers{running: map[string]record.Sender{}, down: map[string]downSender{}}
 	for node, s := range p.running {
 		next.down[node] = downSender{s, now}
@@ -39,7 +39,7 @@ func (p *peers) update(senders map[string][]record.Sender, target string, now ti
 		i := slices.IndexFunc(all, func(s record.Sender) bool { return s.Target == target })
 		switch before, wasDown := p.down[node]; {
 		case i < 0:
-		case !all[i].Down:
+		case !all[i].Down && (!all[i].Failing || !isTargetUp):
 			next.running[node] = all[i]
 			delete(next.down, node)
 		case wasDown:

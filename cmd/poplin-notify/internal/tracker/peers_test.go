@@ -55,3 +55,52 @@ func TestSenderFailsTwice(t *testing.T) {
 	s.set()
 	s.expect(long, "b: resolved web")
 }
+
+func TestNodeWithoutAWayOutIsPassedOver(t *testing.T) {
+	s := five(t)
+	s.set("disk")
+	s.expect(soon, "a: firing disk")
+
+	s.nodes[0].isIsolated = true
+	s.set("web")
+	s.expect(3*time.Minute, "b: firing target ntfy", "b: resolved disk, firing web")
+
+	s.set("web", "db")
+	s.expect(long, "b: firing db")
+
+	s.nodes[0].isIsolated = false
+	s.expect(long, "a: resolved disk, firing web", "b: resolved target ntfy")
+	s.set("db")
+	s.expect(long, "a: resolved web")
+}
+
+func TestLateMessageIsFollowedByItsEnd(t *testing.T) {
+	s := simulate(t, "a", "b")
+	s.nodes[0].isDead, s.nodes[1].isIsolated = true, true
+	s.set("web")
+	s.expect(2 * time.Minute)
+
+	s.nodes[0].isDead = false
+	s.restart(s.nodes[0])
+	s.expect(long, "a: firing target ntfy", "a: firing web")
+	s.set()
+	s.expect(long, "a: resolved web")
+
+	s.nodes[1].isIsolated = false
+	s.expect(long, "b: firing web", "b: resolved web", "a: resolved target ntfy")
+}
+
+func TestLateEndIsCorrected(t *testing.T) {
+	s := simulate(t, "a", "b")
+	s.set("web")
+	s.expect(soon, "a: firing web")
+
+	s.nodes[0].isIsolated = true
+	s.set()
+	s.expect(long, "b: firing target ntfy", "b: resolved web")
+	s.set("web")
+	s.expect(long, "b: firing web")
+
+	s.nodes[0].isIsolated = false
+	s.expect(long, "a: resolved web", "a: firing web", "b: resolved target ntfy")
+}

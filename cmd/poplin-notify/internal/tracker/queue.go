@@ -62,6 +62,10 @@ func (q *queue) isFailing(now time.Time) bool {
 	return !q.FailingSince.IsZero() && now.Sub(q.FailingSince) >= outage
 }
 
+func (q *queue) has(id record.AlertID) bool {
+	return slices.ContainsFunc(q.Events, func(e Event) bool { return e.ID == id })
+}
+
 func (q *queue) add(events []Event) {
 	q.Batches++
 	for _, e := range events {
@@ -136,6 +140,13 @@ func (t *Tracker) Done(b Batch, err error, now time.Time) {
 	}
 	d.failure = err.Error()
 	d.retryAt = now.Add(min(max(now.Sub(q.FailingSince), firstRetry), lastRetry))
+}
+
+// isOnlyDownForOthers reports whether the target has taken the news that another node cannot reach it.
+func (t *Tracker) isOnlyDownForOthers() bool {
+	return slices.ContainsFunc(t.Watches, func(w *watch) bool {
+		return w.Open && t.isAboutTarget(w.Alert.Problem) && !t.Queue.has(w.Alert.ID)
+	})
 }
 
 // withdrawAlertAboutTarget takes back the news that another node cannot reach the target. This one cannot either, and

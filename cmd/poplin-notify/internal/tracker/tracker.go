@@ -6,6 +6,8 @@
 //   - The notifiers stand in the order of their nodes' names. The first one tells an alert that has lasted for settle and
 //     belongs to nobody. Each further one waits a turn longer, in case those before it do not see the alert.
 //   - If a notifier is down, the others inherit what it has delivered. What it had only queued belongs to nobody.
+//   - A notifier that cannot deliver is down for the one that has told the target so. If the target is down for all, nobody
+//     can tell it, and each message stays in one queue.
 //   - If an alert belongs to two notifiers, the later one in the order gives it up.
 //
 // So the two sides of a partition both tell, and a notifier that dies right after a message causes a second one.
@@ -65,6 +67,10 @@ type watch struct {
 	changed  time.Time     // when isActive last changed, or the alert's end was last in doubt
 	waiting  time.Time     // since when it could be told
 	brief    time.Duration // the sum of the appearances that nobody told
+
+	// hasLastWord says that a message of this notifier may arrive after those of others. It then keeps telling the alert
+	// until what it has sent is true, whoever else does so.
+	hasLastWord bool
 }
 
 // Tracker follows the alerts for one target.
@@ -96,7 +102,7 @@ func (t *Tracker) Saved() State {
 // Observe takes the feed of the daemon, and queues what is due.
 func (t *Tracker) Observe(f notify.Feed, now time.Time) {
 	t.Cluster, t.Node = f.Cluster, f.Node
-	t.peers.update(f.Senders, t.target, now)
+	t.peers.update(f.Senders, t.target, t.isOnlyDownForOthers(), now)
 	t.Others = slices.Sorted(maps.Keys(t.peers.running))
 
 	// The end of an alert is in doubt while none of its nodes is heard.
@@ -205,7 +211,8 @@ func (t *Tracker) share(now time.Time) {
 	t.inherit(now)
 
 	for _, w := range t.Watches {
-		if owner, isOwned := t.peers.owner(w.Alert.ID, t.Inherited, now); isOwned {
+		w.hasLastWord = t.Queue.has(w.Alert.ID) || w.hasLastWord && w.Open != w.isActive
+		if owner, isOwned := t.peers.owner(w.Alert.ID, t.Inherited, now); isOwned && !w.hasLastWord {
 			if !w.Open && !w.isActive {
 				w.changed = now // an heir must still know the alert
 			}

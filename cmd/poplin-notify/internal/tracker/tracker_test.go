@@ -200,19 +200,6 @@ func TestQueueIsBounded(t *testing.T) {
 	}
 }
 
-func TestNodeWithoutAWayOutIsPassedOver(t *testing.T) {
-	s := five(t)
-	s.nodes[0].isIsolated = true
-	s.set("web")
-	s.expect(2*time.Minute, "b: firing target ntfy")
-
-	s.set("web", "db")
-	s.expect(soon, "b: firing db")
-
-	s.nodes[0].isIsolated = false
-	s.expect(long, "a: firing web", "b: resolved target ntfy")
-}
-
 func TestNextRevisionReplacesTheAlert(t *testing.T) {
 	s := five(t)
 	s.set("revision/1")
@@ -354,7 +341,7 @@ func TestRestartDoesNotEndAnOutage(t *testing.T) {
 	s := simulate(t, "a", "b")
 	s.nodes[0].isIsolated = true
 	s.set("web")
-	s.expect(2*time.Minute, "b: firing target ntfy")
+	s.expect(3*time.Minute, "b: firing target ntfy", "b: firing web")
 
 	s.restart(s.nodes[0])
 	s.expect(5 * time.Minute)
