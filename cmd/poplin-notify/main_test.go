@@ -101,6 +101,19 @@ func TestSetUp(t *testing.T) {
 	m.execute(ctx, "", 1, "no target", "list")
 }
 
+func TestVariablesThatTheUnitLacks(t *testing.T) {
+	shell := map[string]string{"SSL_CERT_FILE": "/etc/ca.pem", "https_proxy": "http://proxy", "HTTP_PROXY": "", "HOME": "/root"}
+	for assignments, want := range map[string][]string{
+		"":                         {"SSL_CERT_FILE", "https_proxy"},
+		"HTTPS_PROXY=http://proxy": {"SSL_CERT_FILE"},
+		`"SSL_CERT_FILE=/etc/my ca.pem" https_proxy=http://proxy`: nil,
+	} {
+		if got := missingVariables(func(name string) string { return shell[name] }, assignments); !slices.Equal(got, want) {
+			t.Errorf("%s: got %q, want %q", assignments, got, want)
+		}
+	}
+}
+
 func TestBadSettingsAreKeptAndNotQuoted(t *testing.T) {
 	for _, content := range []string{
 		secret, `{"` + secret + `": 1}`, `{"targets": "` + secret + `"}`, `{} {}`, `{"heartbeat": "` + secret + `"}`,

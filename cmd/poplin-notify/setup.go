@@ -123,8 +123,31 @@ func (h host) setUp(ctx context.Context, added settings) error {
 		return err
 	}
 
-	fmt.Fprintln(h.out, "Do the same on at least one more host, so that you also hear of a failure of this one.")
+	fmt.Fprintln(h.out, "At least two hosts need these settings, so that you also hear of a failure of one of them.")
 	return nil
+}
+
+// warnOfEnvironment warns if a test has used variables of the shell that the unit lacks: the real messages might fail.
+func (h host) warnOfEnvironment(ctx context.Context) {
+	ofUnit, err := exec.CommandContext(ctx, "systemctl", "show", "--value", "--property=Environment", unit).Output()
+	if err != nil {
+		return // there is no unit
+	}
+
+	if missing := missingVariables(os.Getenv, string(ofUnit)); len(missing) > 0 {
+		fmt.Fprintf(h.out, "Warning: this shell sets %s, and %s does not. If messages need that, run `systemctl edit %s`, "+
+			"add Environment=NAME=VALUE below [Service], and restart the unit.\n", strings.Join(missing, " and "), unit, notify.Program)
+	}
+}
+
+// missingVariables returns the names of the variables that affect sending, and are set in the shell but not among a unit's assignments.
+func missingVariables(getenv func(string) string, assignments string) (names []string) {
+	for _, name := range []string{"SSL_CERT_FILE", "SSL_CERT_DIR", "HTTPS_PROXY", "https_proxy", "HTTP_PROXY", "http_proxy"} {
+		if getenv(name) != "" && !strings.Contains(strings.ToUpper(assignments), strings.ToUpper(name)+"=") {
+			names = append(names, name)
+		}
+	}
+	return names
 }
 
 // remove removes a target or the heartbeat.
@@ -216,6 +239,8 @@ func (h host) test(ctx context.Context, s settings) error {
 	if err := child.Run(); err != nil {
 		return errors.New(cmp.Or(strings.TrimPrefix(strings.TrimSpace(failure.String()), notify.Program+": "), err.Error()))
 	}
+
+	h.warnOfEnvironment(ctx)
 	return nil
 }
 

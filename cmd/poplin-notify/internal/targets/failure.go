@@ -57,7 +57,7 @@ func explain(ctx context.Context, err error) error {
 // tlsCause says why a TLS handshake failed, or returns "" for other errors.
 func tlsCause(err error) string {
 	if _, ok := errors.AsType[x509.UnknownAuthorityError](err); ok {
-		return "the certificate is signed by an unknown authority"
+		return "the certificate is signed by an unknown authority; add that to the host's trust store"
 	}
 	if _, ok := errors.AsType[x509.HostnameError](err); ok {
 		return "the certificate is for another host name"

@@ -218,9 +218,16 @@ func (m mailer) addressMail(client *smtp.Client) (note string, err error) {
 // other errors, and nil, unchanged.
 func refusal(what string, err error) error {
 	if reply, ok := errors.AsType[*textproto.Error](err); ok {
-		return failure(fmt.Sprintf("the mail server refused %s: SMTP code %d", what, reply.Code))
+		return failure(fmt.Sprintf("the mail server refused %s: SMTP code %d%s", what, reply.Code, replyHints[reply.Code]))
 	}
 	return err
+}
+
+// replyHints explain the codes of RFC 4954. The server's own text is never shown, because it may repeat a secret.
+var replyHints = map[int]string{
+	504: "; it does not offer this method of authentication, and the method LOGIN is not supported",
+	530: "; it wants TLS or a login, as in smtp://USER:PASSWORD@HOST:587",
+	535: "; check the user and the password",
 }
 
 // format returns the mail, in lines of ASCII.

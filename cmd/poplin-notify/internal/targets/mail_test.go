@@ -150,7 +150,10 @@ func TestMailRefused(t *testing.T) {
 		wantError(t, err, "refused "+want+": SMTP code 554")
 	}
 
-	_, err := mailServer{replies: map[string]string{"greeting": "SECRET"}}.send(t, "smtp://HOST"+envelope, example)
+	_, err := mailServer{replies: map[string]string{"MAIL": "530 SECRET"}}.send(t, "smtp://HOST"+envelope, example)
+	wantError(t, err, "SMTP code 530; it wants TLS or a login")
+
+	_, err = mailServer{replies: map[string]string{"greeting": "SECRET"}}.send(t, "smtp://HOST"+envelope, example)
 	wantError(t, err, "is not valid")
 	wantError(t, mustParse(t, "smtp://"+closedPort(t)+envelope).Send(t.Context(), example), "connection refused")
 }

@@ -63,6 +63,8 @@ func Parse(text string) (*Target, error) {
 		return parseNtfy(u)
 	case "slack":
 		return parseSlack(u)
+	case "smtps":
+		return nil, errors.New("write smtp:// instead of smtps://: port 465 uses TLS, and others with the option encryption=ImplicitTLS")
 	case "smtp":
 		return parseMail(u)
 	}

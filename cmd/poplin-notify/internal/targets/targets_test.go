@@ -50,6 +50,7 @@ var validURLs = map[string]string{
 var invalidURLs = map[string]string{
 	"":                                     "empty",
 	"SECRET":                               "not a URL",
+	"smtps://SECRET":                       "write smtp://",
 	"SECRET://SECRET":                      "unknown kind",
 	"https:///SECRET":                      "no host",
 	"https://host.invalid/SECRET\n":        "control character",
