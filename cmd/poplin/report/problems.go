@@ -278,10 +278,21 @@ func unreadyServices(all []*services.Service, lost ...schema.Name) []view.Proble
 // UnreadyService returns the problem of one service, if it has no endpoint that takes connections. Status sums up these
 // problems in one. hadEndpoints is asked only about a service without any endpoint.
 func UnreadyService(s *services.Service, hadEndpoints func(schema.Name) bool) []view.Problem {
-	if ready, total := s.Counts(); ready > 0 || total == 0 && !hadEndpoints(s.Document.Meta.Name) {
+	ready, total := s.Counts()
+	if ready > 0 || total == 0 && !hadEndpoints(s.Document.Meta.Name) {
 		return nil
 	}
-	return unreadyServices([]*services.Service{s}, s.Document.Meta.Name)
+
+	cause := "its pods or containers have stopped, or it no longer selects them"
+	if total > 0 {
+		cause = "its pods or containers fail their checks, are stopping, or are on a node that is down or drained"
+	}
+
+	problems := unreadyServices([]*services.Service{s}, s.Document.Meta.Name)
+	for i := range problems {
+		problems[i].What += "; " + cause
+	}
+	return problems
 }
 
 // addressOutsideSubnets returns an address of a pod that is in none of its node's

@@ -70,7 +70,7 @@ func (a *Alerts) Problems(report.Snapshot) []record.Problem {
 			out = append(out, record.Problem{
 				Code: "notify-failed", Subject: notify.TargetSubject(s.Target),
 				What:   fmt.Sprintf("messages for the target %s wait in a queue: %.*s", s.Target, maxFailure, r.Failures[s.Target]),
-				Remedy: "run `poplin-notify test` on that node, and `poplin status alerts` to see what they are about",
+				Remedy: "let that node reach the target, or change its URL with `poplin-notify setup`; `poplin-notify test` tries it",
 			}.WithSeverity())
 		}
 	}

@@ -151,7 +151,7 @@ func describeStreak(d api.Denial, since time.Time, mode schema.PolicyMode) view.
 	return view.Problem{
 		Code: "policy-denials", Subject: "pod " + d.From.Pod,
 		What: fmt.Sprintf("NetworkPolicy %s connections of pod %s since %s, such as to %s (%s, at %s)",
-			verb, d.From.Pod, since.Format(time.DateTime), destination, port, d.Direction),
+			verb, d.From.Pod, since.UTC().Format(time.DateTime+" MST"), destination, port, d.Direction),
 		Remedy: fmt.Sprintf("allow them or stop the client; `poplin explain packet --from %s --to %s` names the rule to add, "+
 			"and `poplin status policies` lists all denials", d.From.Pod, target),
 	}.WithSeverity()
