@@ -249,19 +249,28 @@ func failedPeers(snap Snapshot) []view.Problem {
 // have other endpoints or are in the sorted list lost. `poplin validate` warns of those that never had any.
 func unreadyServices(all []*services.Service, lost ...schema.Name) []view.Problem {
 	var names []string
-	effect := "connections wait for a node that may only be paused"
+	var hasAddress, refuses bool
 	for _, s := range all {
 		ready := len(s.Headless) > 0 || slices.ContainsFunc(s.Frontends, func(f services.Frontend) bool { return f.Ready > 0 })
 		has := s.HeadlessTotal > 0 || slices.ContainsFunc(s.Frontends, func(f services.Frontend) bool { return f.Total > 0 })
 		if _, had := slices.BinarySearchFunc(lost, s.Document.Meta.Name, schema.Name.Compare); !ready && (has || had) {
 			names = append(names, s.Document.Meta.Name.String())
-			if !slices.ContainsFunc(s.Frontends, func(f services.Frontend) bool { return len(f.Endpoints) > 0 }) {
-				effect = "connections are refused"
+			if !s.Document.Headless {
+				hasAddress = true
+				refuses = refuses || !slices.ContainsFunc(s.Frontends, func(f services.Frontend) bool { return len(f.Endpoints) > 0 })
 			}
 		}
 	}
 	if len(names) == 0 {
 		return nil
+	}
+
+	effect := "DNS gives no address"
+	switch {
+	case refuses:
+		effect = "connections are refused"
+	case hasAddress:
+		effect = "connections wait for a node that may only be paused"
 	}
 
 	subject, what := "services", "services "+view.JoinNames(names)+" have"

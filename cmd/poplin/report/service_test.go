@@ -192,6 +192,17 @@ func TestUnreadyServices(t *testing.T) {
 	}
 }
 
+// A headless service has no address that could refuse connections.
+func TestUnreadyHeadlessService(t *testing.T) {
+	s := &services.Service{Document: &schema.Service{Headless: true}, HeadlessTotal: 1}
+	s.Document.Meta.Name = schema.Name{Namespace: "default", Name: "db"}
+
+	got := unreadyServices([]*services.Service{s})
+	if len(got) != 1 || got[0].What != "service default/db has no ready endpoint: DNS gives no address" {
+		t.Errorf("%+v", got)
+	}
+}
+
 // TestOversizedServices checks the problem of more endpoints than slots.
 func TestOversizedServices(t *testing.T) {
 	service := func(name string, endpoints int) *services.Service {
