@@ -123,6 +123,8 @@ type Cluster struct {
 		Encrypted    bool
 		AllowedCIDRs []netip.Prefix
 	}
+	// NodeKeys is spec.gossip.nodeKeys: nodes prove the keys of their Node documents, and claim no subnets.
+	NodeKeys     bool
 	Metrics      Metrics
 	RemovalLimit struct {
 		Count   int // documents; used if Percent is 0

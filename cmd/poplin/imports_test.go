@@ -36,6 +36,7 @@ var importRules = []importRule{
 	{"schema/source", []string{"schema"}, "reads files; what they mean is the parser's job"},
 	{"overlay/internal/firstlayout", nil, "a migration must not change with the types of later layouts"},
 	{"overlay/internal/unknown", nil, "pure: knows only JSON"},
+	{"overlay/internal/seal", nil, "pure: knows only keys and bytes"},
 	{"overlay/internal/wake", nil, "two channel operations"},
 	{"overlay/durable", []string{"overlay/internal/firstlayout"}, "one format and one way of writing for all state files"},
 	{"overlay/ledger", nil, "pure: all nodes must compute the same owners; tested against a model"},
@@ -111,6 +112,9 @@ var importRules = []importRule{
 	{"cmd/poplin/internal/alerts", []string{"schema", "overlay/membership", "overlay/record", "reconciler/compile", "reconciler/view",
 		"cmd/internal/companion", "cmd/internal/notify", "cmd/poplin/api", "cmd/poplin/report", "cmd/poplin/internal/delivery",
 		"cmd/poplin/internal/proxies", "cmd/poplin/internal/rollout/progress"}, "says what is serious; it sends no message"},
+	{"cmd/poplin/internal/nodekeys", []string{"schema/...", "overlay/ledger", "overlay/membership", "overlay/record", "reconciler/linux",
+		"reconciler/view", "reconciler/wireguard", "cmd/poplin/api", "cmd/poplin/revision", "cmd/poplin/internal/rollout"},
+		"the daemon and `enroll` share one idea of which key a host has to commit"},
 	{"cmd/poplin/internal/access", []string{"schema", "reconciler/policy"}, "pure: compares what two revisions allow, for `plan`"},
 	{"cmd/poplin/internal/review", []string{"schema/...", "reconciler/compile", "reconciler/health", "reconciler/object", "cmd/poplin/api",
 		"cmd/poplin/planner", "cmd/poplin/revision", "cmd/poplin/internal/admission/...", "cmd/poplin/internal/rollout",
@@ -146,7 +150,7 @@ var importRules = []importRule{
 		"cmd/poplin/internal/scraping"},
 		"exports the state that it is given"},
 	{"cmd/poplin/supervisor", nil, "what a process tells systemd"},
-	{"cmd/poplin/lab", []string{"schema", "schema/parser", "schema/source", "reconciler/linux", "cmd/poplin/api",
+	{"cmd/poplin/lab", []string{"schema", "schema/parser", "schema/source", "overlay/durable", "reconciler/linux", "cmd/poplin/api",
 		"cmd/internal/ingress"}, "the lab runs the real binary instead of importing the daemon"},
 	{"cmd/poplin/daemon", []string{"schema/...", "overlay/...", "reconciler/...", "cmd/poplin/..."}, "connects all parts; only the command imports it"},
 	{"cmd/poplin/internal/cli", []string{"schema/...", "overlay/record", "reconciler", "reconciler/object", "reconciler/view",
@@ -217,7 +221,7 @@ var libraryRules = []libraryRule{
 var pure = []string{
 	"schema", "schema/allocator", "schema/text", "schema/parser", "overlay/ledger", "overlay/internal/unknown", "overlay/record",
 	"reconciler", "reconciler/object", "reconciler/view", "reconciler/services", "reconciler/compile", "reconciler/discovery",
-	"reconciler/policy",
+	"reconciler/policy", "overlay/internal/seal",
 }
 
 // notIn returns all packages that are not in some.

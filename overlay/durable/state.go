@@ -43,6 +43,9 @@ const (
 
 	ContainerLinks   Name = "container-links.json"
 	ContainerOptions Name = "container-options.json"
+
+	// NextKey is the private key that replaces WireGuardKey as soon as the node's document has its public key.
+	NextKey Name = "next-key.json"
 )
 
 // Names returns the files that `poplin cleanup` removes. Sysctls is not among them:
@@ -50,7 +53,7 @@ const (
 func Names() []Name {
 	return []Name{
 		Identity, Claims, Ledger, DamagedLedger, Namespaces, Files, Addresses, PodHistory, Backends, Readiness, DNSAddresses,
-		Containers, Documents, DroppedClaims, Rollout, History, WireGuardKey, ContainerLinks, ContainerOptions,
+		Containers, Documents, DroppedClaims, Rollout, History, WireGuardKey, ContainerLinks, ContainerOptions, NextKey,
 	}
 }
 
@@ -59,14 +62,16 @@ func (n Name) In(dir string) string { return filepath.Join(dir, string(n)) }
 
 // version is the version of the layout of the directory. A changed layout needs the next
 // version, a migration in read, and a fixture: see CONTRIBUTING.md.
-const version = 3
+const version = 4
 
 // version returns the version that gave a file its layout. The file is written with that one, so
 // that older releases still read the files that have not changed.
 func (n Name) version() int {
 	switch n {
-	case ContainerLinks, ContainerOptions:
+	case NextKey:
 		return version
+	case ContainerLinks, ContainerOptions:
+		return 3
 	case Rollout, History, PodHistory, DroppedClaims:
 		return 2
 	case DNSAddresses: // it only gained an optional key, so version 1 needs no migration

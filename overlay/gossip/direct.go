@@ -27,6 +27,22 @@ const maxDirect = 64
 func (n *Network) Publish(message []byte) {
 	n.Broadcast(message)
 
+	n.queueDirect(directMessage{forAll: message})
+}
+
+// PublishEach is like Publish for messages that differ by the name of their receiver. They cannot be gossiped,
+// so they are repeated in a cluster of any size.
+func (n *Network) PublishEach(messages map[string][]byte) {
+	n.queueDirect(directMessage{byName: messages})
+}
+
+// directMessage has one of its fields.
+type directMessage struct {
+	forAll []byte
+	byName map[string][]byte
+}
+
+func (n *Network) queueDirect(message directMessage) {
 	select {
 	case n.direct <- message:
 	default:
@@ -35,7 +51,7 @@ func (n *Network) Publish(message []byte) {
 
 // sendDirect sends and repeats the published messages until the context ends.
 func (i *instance) sendDirect(ctx context.Context) {
-	var message []byte
+	var message directMessage
 	var pauses []time.Duration
 	var repeat <-chan time.Time
 
@@ -52,16 +68,20 @@ func (i *instance) sendDirect(ctx context.Context) {
 		i.sendToMembers(message)
 
 		repeat = nil
-		if len(pauses) > 0 && i.n.alive.Load() > smallCluster {
+		if len(pauses) > 0 && (message.byName != nil || i.n.alive.Load() > smallCluster) {
 			repeat = time.After(pauses[0])
 		}
 	}
 }
 
 // sendToMembers sends one packet to each other member.
-func (i *instance) sendToMembers(message []byte) {
+func (i *instance) sendToMembers(direct directMessage) {
 	for name, address := range i.members.Range {
-		if name == i.n.config.Node {
+		message := direct.forAll
+		if direct.byName != nil {
+			message = direct.byName[name.(string)]
+		}
+		if name == i.n.config.Node || message == nil {
 			continue
 		}
 

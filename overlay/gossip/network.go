@@ -5,8 +5,9 @@
 // it runs memberlist, dials absent nodes, and restarts memberlist when it must
 // listen elsewhere. What happens is put into an Inbox.
 //
-// There are three ways to send: Send streams messages to one node, Broadcast gossips
-// one to all nodes, and Publish also sends it to each of them directly.
+// There are four ways to send: Send streams messages to one node, Broadcast gossips
+// one to all nodes, Publish also sends it to each of them directly, and PublishEach
+// sends each node a message of its own.
 package gossip
 
 import (
@@ -96,7 +97,7 @@ type Network struct {
 	redialInterval time.Duration
 	inbox          *Inbox
 	queue          *memberlist.TransmitLimitedQueue
-	direct         chan []byte  // messages of Publish
+	direct         chan directMessage
 	alive          atomic.Int32 // number of alive nodes, including this one
 	acks           acks
 
@@ -122,7 +123,7 @@ const (
 func NewNetwork(c Config, meta []byte, redialInterval time.Duration, inbox *Inbox) *Network {
 	n := &Network{
 		config: c, meta: meta, redialInterval: redialInterval, inbox: inbox, binding: c.Binding,
-		absentChanged: make(chan struct{}, 1), bindingChanged: make(chan struct{}, 1), direct: make(chan []byte, maxDirect),
+		absentChanged: make(chan struct{}, 1), bindingChanged: make(chan struct{}, 1), direct: make(chan directMessage, maxDirect),
 	}
 	n.streams.SetLimit(maxStreams)
 	n.queue = &memberlist.TransmitLimitedQueue{RetransmitMult: 4, NumNodes: func() int { return max(1, int(n.alive.Load())) }}

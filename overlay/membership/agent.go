@@ -146,6 +146,9 @@ func ReadState(dir string, s Settings) (Snapshot, error) {
 	c := newCore(Options{StateDir: dir, Now: time.Now}, f)
 	s.FormerCIDRs = c.formerCIDRs(s.Policy)
 	c.settings, c.roster.known = s, true
+	if s.NodeKeys && s.PinnedOnly {
+		c.claims.ledger, c.claims.claimer.Claims = ledger.New(), nil
+	}
 	return c.snapshot(), nil
 }
 

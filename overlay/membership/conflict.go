@@ -155,7 +155,10 @@ func (c *core) findClone(now time.Time) string {
 }
 
 // mustNotPublish reports whether this node is a clone, or an older node with its
-// name is alive.
+// name is alive. Any member can make it look so, so with node keys only the key decides.
 func (c *core) mustNotPublish(now time.Time) bool {
+	if c.settings.NodeKeys {
+		return false
+	}
 	return c.findClone(now) != "" || c.conflicts.has(c.self.Node, now) && c.conflicts[c.self.Node].meta.Birth < c.self.Birth
 }

@@ -14,6 +14,7 @@ import (
 // sender sends messages to other nodes. Its methods do not block.
 type sender interface {
 	Publish(message []byte) // a change of this node's record
+	PublishEach(messages map[string][]byte)
 	Broadcast(message []byte)
 	Send(name string, to netip.AddrPort, messages ...[]byte)
 	LastAck(name string) time.Time // over UDP; zero if there was none
@@ -34,6 +35,7 @@ type core struct {
 	conflicts conflicts
 	joining   joining
 	records   *record.Set // of all nodes, including this one
+	firstHand firstHand
 	claims    claims
 	store     store
 
@@ -146,6 +148,7 @@ func (c *core) configure(s Settings) {
 		return
 	}
 	rangesChanged := !slices.Equal(c.settings.PodCIDRs, s.PodCIDRs)
+	before := c.settings
 	c.settings = s
 	left, changed := c.roster.update(s.Roster, c.self.Node)
 	for _, name := range left {
@@ -154,6 +157,11 @@ func (c *core) configure(s Settings) {
 	c.store.ledgerChanged = c.store.ledgerChanged || changed || rangesChanged
 	c.claims.changed = c.now()
 	c.buryRemoved()
+
+	c.configureKeys(before)
+	if s.NodeKeys && s.PinnedOnly {
+		c.dropClaims()
+	}
 }
 
 // formerCIDRs lists the pod ranges of earlier documents that claims still use,
@@ -190,16 +198,24 @@ func (c *core) settle() time.Duration {
 	}
 	c.sendToTCPOnly(now)
 	c.expire(now)
-	c.stepClaims(now)
-	if !c.joining.done {
-		c.joining.update(now, c.roster.known && c.mayStartAlone(), c.absent())
+
+	if c.settings.NodeKeys {
+		c.publish(now)
+		c.requestFirstHand(now)
+	} else {
+		c.stepClaims(now)
+		c.publish(now)
+		c.requestAcks(now)
+		c.requestRecords(now)
 	}
-	c.publish(now)
-	c.requestAcks(now)
-	c.requestRecords(now)
+
+	if !c.joining.done {
+		c.joining.update(now, c.roster.known && c.mayStartAlone(), c.awaitsAnswer(), c.absent())
+	}
 	c.saveIfDue(now)
+
 	switch {
-	case !c.records.Complete(), len(c.joining.requested) > 0, c.claims.unsettled():
+	case !c.records.Complete(), len(c.joining.requested) > 0, c.claims.unsettled(), c.awaitsAnswer():
 		return unsettledWait
 	case !c.joining.done, c.store.ledgerChanged, c.joining.isEarly(now):
 		return joinWait
@@ -256,7 +272,9 @@ func (c *core) local() *gossip.Local {
 	summary := record.Summary{From: c.self.Node, Tombstones: c.claims.ledger.Tombstones()}
 	summary.Have = slices.Grow(summary.Have, len(c.members.byName)+1)
 	for r := range c.records.All() {
-		summary.Have = append(summary.Have, r.State)
+		if !c.settings.NodeKeys || r.Key() == c.self.key() { // with node keys, it passes on no other record
+			summary.Have = append(summary.Have, r.State)
+		}
 	}
 	roster, allowed := c.roster, c.settings.AllowedCIDRs
 	var state []byte

@@ -481,6 +481,7 @@ func TestNoPeers(t *testing.T) {
 type discard struct{}
 
 func (discard) Publish([]byte)                         {}
+func (discard) PublishEach(map[string][]byte)          {}
 func (discard) Broadcast([]byte)                       {}
 func (discard) Send(string, netip.AddrPort, ...[]byte) {}
 func (discard) LastAck(string) time.Time               { return time.Date(9999, 1, 1, 0, 0, 0, 0, time.UTC) }

@@ -44,6 +44,15 @@
 // record. Everything that arrives is untrusted: what is malformed or exceeds a limit
 // is counted and dropped.
 //
+// # Node keys
+//
+// With Settings.NodeKeys no node speaks for another. Each message has a seal for its receiver, nothing
+// is relayed, and a node requests each record from its owner; see firsthand.go. The documents pin all
+// subnets, so claims and tombstones are ignored. Only memberlist's verdicts on liveness remain hearsay.
+//
+// Nodes switch at different times. Those without the setting can read sealed messages, and seal their
+// own for each peer whose record asks for it.
+//
 // # Questions
 //
 // What is large, changes all the time and is rarely needed does not belong into a record. A node

@@ -231,10 +231,10 @@ func (j *joining) setExchanged(now time.Time) bool {
 
 // update decides whether the node has joined, which it does once. The peer that
 // answers first may not know yet which other nodes are alive, so absent nodes get
-// some time to answer.
-func (j *joining) update(now time.Time, alone bool, absent []netip.AddrPort) {
+// some time to answer. incomplete says that an alive peer has not sent its record yet.
+func (j *joining) update(now time.Time, alone, incomplete bool, absent []netip.AddrPort) {
 	j.done = alone || now.Sub(j.started) >= j.timing.GiveUp ||
-		j.exchanged() && (j.dialedAll(absent) || now.Sub(j.exchangedAt) >= joinWait)
+		j.exchanged() && !incomplete && (j.dialedAll(absent) || now.Sub(j.exchangedAt) >= joinWait)
 }
 
 // dialedAll reports whether each address was dialled at least once.

@@ -77,7 +77,7 @@ func TestJoining(t *testing.T) {
 		if test.exchanged {
 			j.setExchanged(start)
 		}
-		if j.update(start.Add(test.after), test.alone, absent); j.done != test.want {
+		if j.update(start.Add(test.after), test.alone, false, absent); j.done != test.want {
 			t.Errorf("%s: joined %t", name, j.done)
 		}
 	}

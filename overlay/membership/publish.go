@@ -84,10 +84,15 @@ func (c *core) publish(now time.Time) {
 	c.storeEntry(next.Entry)
 	c.store.recordsChanged = true
 	message := record.Encode(delta)
-	c.out.Publish(message) // Diff keeps it within MaxGossip
+	if c.settings.NodeKeys {
+		c.publishSealed(message)
+	} else {
+		c.out.Publish(message) // Diff keeps it within MaxGossip
+	}
+
 	for name, m := range c.members.byName {
-		if m.tcpOnly {
-			c.out.Send(name, m.address, message)
+		if m.tcpOnly || m.alive && !c.settings.NodeKeys && c.checksSeals(name) {
+			c.out.Send(name, m.address, c.sealFor(name, message))
 		}
 	}
 }
@@ -98,6 +103,7 @@ func (c *core) head() record.Head {
 		Entry: c.ownEntry(), Info: c.self.announcement.Info,
 		Gossip: c.network.Address, Keys: c.network.Keys, Ledger: c.claims.published,
 	}
+	h.NodeKeys = c.settings.NodeKeys
 	if c.self.stopping && !c.self.announcement.NeedsDaemon {
 		h.Stopping = c.claims.clock.Last()
 	}
@@ -143,6 +149,9 @@ func (c *core) stop() {
 
 // broadcast gossips a message to all nodes.
 func (c *core) broadcast(message []byte) {
+	if c.settings.NodeKeys {
+		return // no peer believes what another passes on
+	}
 	if len(message) > record.MaxGossip {
 		c.count("unsent: too big to gossip")
 		return
@@ -154,7 +163,7 @@ func (c *core) broadcast(message []byte) {
 func (c *core) send(name string, messages ...any) {
 	encoded := make([][]byte, len(messages))
 	for i, message := range messages {
-		encoded[i] = record.Encode(message)
+		encoded[i] = c.sealFor(name, record.Encode(message))
 	}
 	c.out.Send(name, c.members.byName[name].address, encoded...)
 }

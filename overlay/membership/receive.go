@@ -5,12 +5,14 @@ import (
 	"slices"
 	"time"
 
+	"github.com/poplin-net/poplin/overlay/internal/seal"
 	"github.com/poplin-net/poplin/overlay/ledger"
 	"github.com/poplin-net/poplin/overlay/record"
 )
 
 // onMessage handles a message of another node.
 func (c *core) onMessage(data []byte) {
+	data, claimed := seal.Cut(data)
 	message, err := record.Decode(data)
 	if errors.Is(err, record.ErrVersion) {
 		c.drop("version", err)
@@ -19,7 +21,13 @@ func (c *core) onMessage(data []byte) {
 		c.drop("malformed", err)
 		return
 	}
+
 	now := c.now()
+	if c.settings.NodeKeys {
+		c.onFirstHand(message, data, claimed, now)
+		return
+	}
+
 	switch m := message.(type) {
 	case record.Delta:
 		c.onDelta(m, data, now)
@@ -89,11 +97,7 @@ func (c *core) isMember(name string, now time.Time) bool {
 
 // accepts reports whether an entry of another node may be stored.
 func (c *core) accepts(e ledger.Entry, now time.Time) bool {
-	if e.Latest().TooFarAhead(now) || e.TooFarAhead(now) {
-		c.drop("clock", errors.New(e.Node))
-		if m := c.members.byName[e.Node]; m != nil && m.meta.ID == e.ID && m.meta.Boot == e.Boot {
-			m.ahead = now
-		}
+	if c.dropIfAhead(e, now) {
 		return false
 	}
 	if e.Key() == c.self.key() {
@@ -105,6 +109,19 @@ func (c *core) accepts(e ledger.Entry, now time.Time) bool {
 		return false
 	}
 	return !c.isObsolete(e, now)
+}
+
+// dropIfAhead reports whether an entry is refused because the clock of its node is too far ahead.
+func (c *core) dropIfAhead(e ledger.Entry, now time.Time) bool {
+	if !e.Latest().TooFarAhead(now) && !e.TooFarAhead(now) {
+		return false
+	}
+
+	c.drop("clock", errors.New(e.Node))
+	if m := c.members.byName[e.Node]; m != nil && m.meta.ID == e.ID && m.meta.Boot == e.Boot {
+		m.ahead = now
+	}
+	return true
 }
 
 // Limits for the installations that no alive node has: those of failed nodes, and
@@ -198,18 +215,21 @@ const maxRecords = 256 << 10
 
 // onRequest sends the requested records, in several messages if they are large.
 func (c *core) onRequest(r record.Request) {
-	message := record.Records{From: c.self.Node}
+	message := record.Records{From: c.self.Node, Nonce: r.Nonce}
 	var messages []any
 	size := 0
 	for _, known := range c.records.Sorted() {
 		if len(r.Nodes) > 0 && !slices.Contains(r.Nodes, known.Node) {
 			continue
 		}
+		if r.Nonce != "" && (known.Key() != c.self.key() || c.self.record.Version == 0) {
+			continue // a peer with node keys wants only what this run has published
+		}
 		n := known.EstimatedSize()
 		if size > 0 && size+n > maxRecords {
 			message.More = true
 			messages = append(messages, message)
-			message, size = record.Records{From: c.self.Node}, 0
+			message, size = record.Records{From: c.self.Node, Nonce: r.Nonce}, 0
 		}
 		message.Records = append(message.Records, known)
 		size += n

@@ -23,6 +23,15 @@ type Settings struct {
 	// AllowedCIDRs are the addresses from which gossip is accepted, in addition to
 	// those of the roster. Without both, all are.
 	AllowedCIDRs []netip.Prefix
+
+	// NodeKeys says that a record counts only if its own node has sealed it with the key
+	// that the roster has. The claims that are known then stay as they are.
+	NodeKeys bool
+	// PinnedOnly drops all claims. It has an effect only with NodeKeys.
+	PinnedOnly bool
+	// PrivateKeys are this node's X25519 keys, of which peers may expect any: at most three.
+	// Without NodeKeys, they are used only for peers that have it.
+	PrivateKeys [][32]byte
 }
 
 // RosterNode is a node that the documents name.
@@ -35,6 +44,8 @@ type RosterNode struct {
 	// at this node's own port.
 	Gossip   netip.AddrPort
 	External bool // runs no daemon and counts as alive
+	// PublicKey is the node's X25519 key in base64, or "".
+	PublicKey string
 }
 
 // Announcement is what this node publishes about itself.

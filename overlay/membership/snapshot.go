@@ -47,6 +47,8 @@ type Peer struct {
 	OtherKey     bool      `json:"otherKey,omitempty"`   // it has failed because its gossip key differs
 	KeyDigests   []string  `json:"keyDigests,omitempty"` // the key that encrypts first
 	LedgerDigest string    `json:"ledgerDigest,omitempty"`
+	// Unverified says that it has not proved the key of its Node document, so that its changes are ignored.
+	Unverified bool `json:"unverified,omitempty"`
 }
 
 // Peer returns the peer of that name, or nil.

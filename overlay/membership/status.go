@@ -34,6 +34,7 @@ func (c *core) snapshot() Snapshot {
 	var p problems
 	c.addOwnProblems(&p, now)
 	c.addClaimProblems(&p)
+	c.addKeyProblems(&p, now)
 	c.addPeerProblems(&p, s.Peers)
 	s.Problems = p
 	slices.SortFunc(s.Problems, func(a, b record.Problem) int { return strings.Compare(a.What, b.What) })
@@ -54,7 +55,7 @@ func (c *core) peer(name string, now time.Time) Peer {
 	}
 	p := Peer{
 		Peer:     record.Peer{Name: name, Info: r.Info, Pods: r.Pods},
-		External: node.External, ID: r.ID, KeyDigests: r.Keys, LedgerDigest: r.Ledger,
+		External: node.External, ID: r.ID, KeyDigests: r.Keys, LedgerDigest: r.Ledger, Unverified: c.isUnverified(name),
 	}
 	p.State, p.Stopping = c.peerState(name, now)
 	if len(node.Addresses) > 0 {
@@ -78,7 +79,7 @@ func (c *core) waiting(now time.Time) string {
 		return why
 	}
 	switch {
-	case c.claims.claimer.Has(ledger.Proposed):
+	case c.claims.claimer.Has(ledger.Proposed) && !c.settings.NodeKeys:
 		alive, _ := c.members.alive(c.roster)
 		if len(alive) == 0 && !c.mayStartAlone() {
 			return "another node to acknowledge its claim"

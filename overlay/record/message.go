@@ -35,12 +35,15 @@ const (
 	MaxTombstones = 20000
 	MaxRequested  = 4096
 	MaxConflicts  = 64 // entries in an Ack
+	MaxNonce      = 32
 )
 
 // Request asks for the records of some nodes, or of all if Nodes is empty.
 type Request struct {
 	From  string   `json:"f"`
 	Nodes []string `json:"n"`
+	// Nonce is set by a node with node keys. The answer repeats it, which shows that it is no replay.
+	Nonce string `json:"o,omitempty"`
 }
 
 // Records carries whole records.
@@ -49,6 +52,7 @@ type Records struct {
 	Records []Record `json:"r"`
 	More    bool     `json:"m,omitempty"` // another message follows
 	Push    bool     `json:"p,omitempty"` // not an answer to a request
+	Nonce   string   `json:"o,omitempty"` // of the request
 	// Tombstones are in the last message if all records were requested.
 	Tombstones []ledger.Tombstone `json:"t,omitempty"`
 }
@@ -219,7 +223,7 @@ func (d Delta) check() error {
 }
 
 func (r Request) check() error {
-	if r.From == "" || len(r.Nodes) > MaxRequested {
+	if r.From == "" || len(r.Nodes) > MaxRequested || len(r.Nonce) > MaxNonce {
 		return fmt.Errorf("invalid request of %.40q for %d records", r.From, len(r.Nodes))
 	}
 	return nil

@@ -90,6 +90,11 @@ type Info struct {
 	// the Cluster, and -1 if it serves none on its first underlay address.
 	MetricsPort int `json:"metricsPort,omitempty"`
 
+	// NodeKeys says that the node ignores messages without a seal of their sender.
+	NodeKeys bool `json:"nodeKeys,omitempty"`
+	// NextKey is the public key to which the node changes as soon as its Node document has it.
+	NextKey string `json:"nextKey,omitempty"`
+
 	Rollout  Verdict  `json:"rollout,omitzero"`
 	Delivery Delivery `json:"delivery,omitzero"`
 
@@ -326,8 +331,8 @@ func (i Info) check() error {
 	case i.Rejected != nil && (len(i.Rejected.Revision) > maxText || len(i.Rejected.Error) > maxRejected):
 		return fmt.Errorf("rejection too long: %d bytes", len(i.Rejected.Error))
 	}
-	if i.PublicKey != "" {
-		if key, err := base64.StdEncoding.DecodeString(i.PublicKey); err != nil || len(key) != publicKeyLength {
+	for _, text := range []string{i.PublicKey, i.NextKey} {
+		if key, err := base64.StdEncoding.DecodeString(text); text != "" && (err != nil || len(key) != publicKeyLength) {
 			return errors.New("invalid public key")
 		}
 	}

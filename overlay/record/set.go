@@ -89,8 +89,11 @@ func (s *Set) Put(r Record) Record {
 	return r
 }
 
-// Remove deletes the record of an installation.
+// Remove deletes the record of an installation, and its pending deltas.
 func (s *Set) Remove(key ledger.Key) {
+	delete(s.pending, key)
+	delete(s.incomplete, key)
+
 	s.byNode[key.Node] = slices.DeleteFunc(s.byNode[key.Node], func(r Record) bool { return r.ID == key.ID })
 	if len(s.byNode[key.Node]) == 0 {
 		delete(s.byNode, key.Node)

@@ -83,6 +83,8 @@ var severities = map[ProblemCode]Severity{
 	"peer-underlay-family":      SeverityCritical,
 	"peer-backend-unknown":      SeverityCritical,
 	"peer-key-mismatch":         SeverityCritical,
+	"peer-unverified":           SeverityCritical,
+	"node-key-differs":          SeverityCritical,
 	"peer-key-duplicate":        SeverityCritical,
 	"peer-mac-duplicate":        SeverityCritical,
 	"node-name-conflict":        SeverityCritical,

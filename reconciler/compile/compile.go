@@ -72,6 +72,8 @@ type Host struct {
 	// this node, in base64.
 	KernelWireGuard bool
 	PublicKey       string
+	// NextKey replaces PublicKey as soon as the Node document has it; "": there is none.
+	NextKey string `json:",omitempty"`
 	// PodAddresses are the addresses that Assign gave to this node's pods.
 	PodAddresses map[schema.Name][]netip.Addr
 	// RunDir is the directory for files that other programs read. If it is "", there

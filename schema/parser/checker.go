@@ -79,6 +79,7 @@ func (c *checker) rules(services []*document, names []schema.Name) {
 		return
 	}
 	c.rosterRules()
+	c.nodeKeyRules()
 	c.policyNodeRule()
 	c.subnetChoiceRules()
 	if c.diagnostics.Errors() > 0 {

@@ -55,6 +55,7 @@ func (c *conversion) cluster(spec *node) (*schema.Cluster, []addressUse) {
 		c.warn("/spec/gossip/encryption", "gossip stays encrypted on nodes whose daemon runs without --unencrypted-gossip")
 	}
 	out.Gossip.AllowedCIDRs = prefixes(gossip.texts("allowedCIDRs"))
+	out.NodeKeys = gossip.bool("nodeKeys", false)
 	c.metrics(spec.get("metrics"), out)
 	c.overlay(spec.get("overlay"), out)
 	c.dns(spec.get("dns"), out)

@@ -101,7 +101,7 @@ func (c *Client) Reload(ctx context.Context) error {
 	return c.call(ctx, http.MethodPost, "/v1/reload", nil, nil)
 }
 
-// Rekey replaces the node's WireGuard key.
+// Rekey replaces the node's WireGuard key. With node keys it only creates Status.NextKey.
 func (c *Client) Rekey(ctx context.Context) error {
 	return c.call(ctx, http.MethodPost, "/v1/rekey", nil, nil)
 }

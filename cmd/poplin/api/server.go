@@ -48,7 +48,7 @@ type Backend interface {
 	Reload(ctx context.Context) error
 	Ack(revision string) error
 	Release(what string) error
-	// Rekey replaces the node's WireGuard key.
+	// Rekey replaces the node's WireGuard key. With node keys it only creates Status.NextKey.
 	Rekey() error
 	// AttachContainer connects a container, and returns when its network is there.
 	AttachContainer(ctx context.Context, c Container) (ContainerNetwork, error)

@@ -27,6 +27,9 @@ type Status struct {
 	// InsecureFlags lists the daemon's flags that give more power to others, such
 	// as --exec-probes.
 	InsecureFlags []string `json:"insecureFlags,omitempty"`
+	// PublicKey is the node's WireGuard key, if it has one. NextKey replaces it as soon as the Node document has that.
+	PublicKey string `json:"publicKey,omitempty"`
+	NextKey   string `json:"nextKey,omitempty"`
 	// Ready says that a round is done, or that there are no documents yet.
 	Ready bool `json:"ready"`
 	// InSync says that the host matches the accepted revision, and that no firewall

@@ -44,7 +44,7 @@ func (n *node) connect(engine *reconciler.Engine, status func() api.Status) {
 	})
 
 	o, t := n.o, n.targets
-	n.gossip = &gossipAgent{o: o, kick: n.kick, restored: n.status.restoreOutcome}
+	n.gossip = &gossipAgent{o: o, kick: n.kick, keys: n.saved.keys, restored: n.status.restoreOutcome}
 	n.backend = &overlayBackend{o: o, history: n.saved.backends, publicKey: n.saved.keys.Public(), kick: n.kick}
 	n.firewall = &monitor.Firewall{NFT: t.nft, Linux: t.linux, Log: o.Log}
 	n.denials = monitor.NewDenials(t.nft, o.Log)

@@ -69,6 +69,9 @@ func (d *Daemon) Rekey() error {
 	switch {
 	case revision == nil:
 		return errNoRevision
+	case revision.Config.Cluster.NodeKeys:
+		defer d.kick()
+		return d.saved.keys.Prepare()
 	case d.saved.keys.Public() == "":
 		return errors.New("this node has no WireGuard key: neither it nor a peer uses the backend wireguard")
 	}

@@ -15,7 +15,9 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/api"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/containers"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/monitor"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/nodekeys"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/panics"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/rollout"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/rollout/runner"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/scraping"
 	"github.com/poplin-net/poplin/cmd/poplin/metrics"
@@ -52,6 +54,7 @@ type process struct {
 	saved       *savedState
 	host        *hostCheck
 	rollouts    *runner.Runner
+	nodeKey     nodekeys.Keeper
 	status      statusRecorder
 	notifier    supervisor.Notifier
 	descriptors *supervisor.Descriptors
@@ -77,6 +80,10 @@ func New(o Options) (*Daemon, error) {
 	d.rollouts = runner.New(runner.Options{
 		Node: o.Node, StateDir: o.StateDir, ConfigDir: o.ConfigDir, Documents: d.documents.Follower, Wake: d.documents.changes, Log: o.Log,
 	})
+	d.nodeKey = nodekeys.Keeper{
+		Node: o.Node, Keys: saved.keys, Kick: d.kick, Log: o.Log,
+		Revoked: func() rollout.Revocations { return d.documents.Progress().Revoked },
+	}
 	d.documents.SetHostCheck(d.newHostCheck().HoldBack)
 	d.attacher = d.newAttacher()
 	d.metrics = metrics.New(d.readMetrics)

@@ -127,6 +127,7 @@ func (g *gatherer) read(ctx context.Context, r runner.Allowed, observed reconcil
 		return reading{}, err
 	}
 	in.PublicKey = g.saved.keys.Public()
+	in.NextKey = g.saved.keys.Next()
 	g.saved.addAddresses(&in, r)
 
 	if in.Gossip {

@@ -6,6 +6,7 @@ import (
 	"net/netip"
 	"slices"
 	"sync"
+	"time"
 
 	"github.com/poplin-net/poplin/cmd/poplin/internal/rollout/runner"
 	"github.com/poplin-net/poplin/cmd/poplin/planner"
@@ -14,6 +15,7 @@ import (
 	"github.com/poplin-net/poplin/overlay/membership"
 	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler/view"
+	"github.com/poplin-net/poplin/reconciler/wireguard"
 	"github.com/poplin-net/poplin/schema"
 )
 
@@ -22,6 +24,7 @@ import (
 type gossipAgent struct {
 	o    Options
 	kick func()
+	keys *wireguard.Keys
 	// restored gets what the node published before the daemon started.
 	restored func(record.Info)
 	answer   membership.Answerer
@@ -51,7 +54,11 @@ func (m *gossipAgent) configure(ctx context.Context, r runner.Allowed, underlay 
 		m.health = m.agent.Restored().Health
 	}
 	m.agent.Rebind(bind)
-	m.agent.Configure(membershipSettings(r, m.o.Node))
+
+	settings := membershipSettings(r, m.o.Node)
+	settings.PrivateKeys = m.keys.Private(time.Now())
+	m.agent.Configure(settings)
+
 	if isNew {
 		m.start(ctx)
 	}
@@ -126,11 +133,17 @@ func (m *gossipAgent) announceHealth(h record.Health) {
 	}
 }
 
+// ping reports whether a peer answers a probe, and whether this node believes what the peer publishes.
 func (m *gossipAgent) ping(name string, at netip.AddrPort) bool {
 	m.mu.Lock()
 	agent := m.agent
 	m.mu.Unlock()
-	return agent != nil && agent.Ping(name, at)
+	if agent == nil || !agent.Ping(name, at) {
+		return false
+	}
+
+	peer := agent.Snapshot().Peer(name)
+	return peer == nil || !peer.Unverified
 }
 
 func (m *gossipAgent) ask(ctx context.Context, peers []string, question json.RawMessage) map[string]json.RawMessage {
@@ -199,10 +212,13 @@ func membershipSettings(r runner.Allowed, self string) membership.Settings {
 		},
 		Retention:    c.Cluster.SubnetRetention,
 		AllowedCIDRs: c.Cluster.Gossip.AllowedCIDRs,
+		NodeKeys:     c.Cluster.NodeKeys,
+		PinnedOnly:   confirmed.NodeKeys, // before that, the Subnets may be among the changes that wait
 	}
 	for _, n := range c.Nodes {
 		s.Roster = append(s.Roster, membership.RosterNode{
 			Name: n.Meta.Name.Name, Addresses: planner.UnderlayAddresses(n), Local: n.Addresses, Gossip: n.Advertise, External: n.External,
+			PublicKey: n.PublicKey,
 		})
 	}
 	for _, sub := range c.Subnets {

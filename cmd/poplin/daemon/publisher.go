@@ -57,6 +57,7 @@ func (p *publisher) publish(in planner.Inputs, result planner.Result) {
 		Pods:        p.proxies.WithKeys(planner.PublishedPods(in, result.View.Self.Pods)),
 	}
 
+	a.NextKey = in.NextKey
 	a.MetricsPort = scraping.Published(p.o.MetricsAddress, a.Underlay)
 
 	docs := p.documents()

@@ -91,13 +91,21 @@ func (n *node) beginRound(ctx context.Context) (runner.Allowed, error) {
 		return allowed, err
 	}
 
+	// A host that has never been a member stays away, so that its peers do not take it for the one that it
+	// replaces. A member goes on with its rounds: the documents may be wrong.
+	if err := n.nodeKey.Follow(allowed.Config); err != nil && n.saved.backends.Announced == nil {
+		n.status.setWaiting("its key in the documents")
+		return allowed, err
+	}
+
 	return allowed, n.gossip.configure(ctx, allowed, underlay.Addresses)
 }
 
-// ensureKey creates the node's WireGuard key once this node or a peer uses that backend.
+// ensureKey creates the node's WireGuard key once this node or a peer uses that backend, or gossip needs it.
 func (n *node) ensureKey(in *planner.Inputs) []view.Problem {
 	usesWireGuard := func(p membership.Peer) bool { return p.Backend.Kind == string(schema.BackendWireGuard) }
-	if in.Revision.Config.Cluster.Overlay.Backend != schema.BackendWireGuard && !slices.ContainsFunc(in.Members.Peers, usesWireGuard) {
+	cluster := in.Revision.Config.Cluster
+	if cluster.Overlay.Backend != schema.BackendWireGuard && !cluster.NodeKeys && !slices.ContainsFunc(in.Members.Peers, usesWireGuard) {
 		return nil
 	}
 

@@ -1,12 +1,14 @@
 package daemon
 
 import (
+	"errors"
 	"slices"
 	"time"
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/delivery"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/monitor"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/nodekeys"
 	"github.com/poplin-net/poplin/cmd/poplin/report"
 	"github.com/poplin-net/poplin/cmd/poplin/revision"
 	"github.com/poplin-net/poplin/reconciler/view"
@@ -52,6 +54,10 @@ func (d *Daemon) readStatus(depth statusDepth) api.Status {
 		n.live.refresh(&snap)
 	}
 
+	if errors.Is(snap.LastRound.Err, nodekeys.ErrKeyDiffers) {
+		snap.LastRound.Err = nil // it has a problem of its own, and trying again does not help
+	}
+
 	s := report.BriefStatus(d.o.Node, docs, snap, summary)
 	s.Version = d.o.Version
 	s.Started = d.started
@@ -64,6 +70,11 @@ func (d *Daemon) readStatus(depth statusDepth) api.Status {
 		if s.Unapplied = unapplied; unapplied == "" {
 			s.AppliedDigest = s.Digest
 		}
+	}
+
+	s.PublicKey, s.NextKey = d.saved.keys.Public(), d.saved.keys.Next()
+	if docs.Current != nil {
+		s.Problems = append(s.Problems, d.nodeKey.Problems(docs.Current.Config)...)
 	}
 
 	if isConfigured {

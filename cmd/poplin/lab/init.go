@@ -121,6 +121,9 @@ func (h *initHost) mountAll(log *slog.Logger) error {
 			return err
 		}
 	}
+	if err := h.installKey(); err != nil {
+		return err
+	}
 	if err := mountEtc(); err != nil {
 		log.Warn("the hosts share the machine's /etc", "error", err)
 	}

@@ -44,6 +44,9 @@ type Lab struct {
 	// Backend, if not empty, replaces the overlay backend of the documents. The
 	// hosts then use copies of their trees.
 	Backend string
+	// KeyChanges has pairs of a public key in the documents and the one that replaces it. With
+	// them, too, the hosts use copies of their trees.
+	KeyChanges []string
 	// Servers tells the keeper to answer on the ports that pods declare.
 	Servers bool
 	// Detached makes the keeper outlive the process that started it.
@@ -63,6 +66,8 @@ type Host struct {
 	// Daemon has the daemon's arguments, without --config, which is Tree. If it is
 	// empty, the host runs no daemon.
 	Daemon []string
+	// PrivateKey is the node key in base64 that the host starts with, or "".
+	PrivateKey string
 }
 
 var validName = regexp.MustCompile(`^[a-z0-9]([-a-z0-9]{0,30}[a-z0-9])?$`)

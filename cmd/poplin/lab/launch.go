@@ -76,7 +76,7 @@ func launch(d Directory, lab *Lab) (keeper *child, err error) {
 		}
 	}()
 	lab.Dir = d.Path()
-	if lab.Backend != "" {
+	if lab.Backend != "" || len(lab.KeyChanges) > 0 {
 		if err := lab.override(); err != nil {
 			return nil, err
 		}

@@ -73,8 +73,11 @@ func Plan(o Options) (*Lab, *schema.Config, error) {
 			return nil, nil, err
 		}
 	}
+	if !o.NoDaemon && config.Cluster != nil && config.Cluster.NodeKeys {
+		err = lab.giveKeys(nodes)
+	}
 	if !o.NoDaemon {
-		err = errors.Join(checkTun(config, o.Backend), checkProxy(config))
+		err = errors.Join(err, checkTun(config, o.Backend), checkProxy(config))
 	}
 	return lab, config, err
 }

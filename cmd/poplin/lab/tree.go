@@ -43,7 +43,7 @@ func readTree(dir string) (*schema.Config, error) {
 }
 
 // override copies the hosts' trees into the lab's directory and sets the
-// backend of the Cluster there. Hosts that share a tree share its copy.
+// backend of the Cluster and the keys of the Nodes there. Hosts that share a tree share its copy.
 func (l *Lab) override() error {
 	copies := map[string]string{"": ""}
 	for i := range l.Hosts {
@@ -52,7 +52,7 @@ func (l *Lab) override() error {
 		if !done {
 			// openTreeParent mounts the parent directory, so each copy needs its own.
 			target = filepath.Join(l.Dir, "tree-"+strconv.Itoa(len(copies)), "config")
-			if err := copyTree(tree, target, l.Backend); err != nil {
+			if err := l.copyTree(tree, target); err != nil {
 				return fmt.Errorf("copy %s: %w", tree, err)
 			}
 			copies[tree] = target
@@ -62,8 +62,8 @@ func (l *Lab) override() error {
 	return nil
 }
 
-// copyTree copies the documents of a tree with another backend.
-func copyTree(from, to, backend string) error {
+// copyTree copies the documents of a tree with the lab's backend and keys.
+func (l *Lab) copyTree(from, to string) error {
 	tree, err := source.Read(from)
 	if err != nil && !errors.Is(err, source.ErrEmpty) {
 		return err
@@ -72,7 +72,10 @@ func copyTree(from, to, backend string) error {
 		return err
 	}
 	for _, f := range tree.Files {
-		content, err := setBackend(f.Path, f.Content, backend)
+		content, err := text.Decode(f.Content)
+		if content = l.replaceKeys(content); err == nil && l.Backend != "" {
+			content, err = setBackend(f.Path, content, l.Backend)
+		}
 		if err != nil {
 			return fmt.Errorf("%s: %w", f.Path, err)
 		}

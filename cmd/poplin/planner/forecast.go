@@ -41,6 +41,13 @@ func Forecast(before *schema.Config, in Inputs) Inputs {
 	members.Claims = slices.DeleteFunc(members.Claims, func(claim ledger.ClaimStatus) bool {
 		return (claim.Stage == ledger.Lost || !needsClaim) && !in.hasPodIn(claim.Prefix)
 	})
+	if c.Cluster.NodeKeys && in.Revision.Fallback == nil {
+		members.Owners, members.Claims = nil, nil
+	}
+	if n := c.Node(in.Node); n != nil && in.NextKey != "" && n.PublicKey == in.NextKey {
+		in.PublicKey = in.NextKey
+	}
+
 	peers := members.Peers
 	members.Peers = nil
 	for _, p := range peers {
@@ -67,7 +74,9 @@ func (in Inputs) forecastPeer(before *schema.Config, p view.Peer) view.Peer {
 	c := in.Revision.Config
 	p.MTU = in.forecastMTU(before, p)
 	p.Underlay = PublishedAddresses(c, p.Name, p.Underlay)
-	if n := c.Node(p.Name); n != nil {
+	if n := c.Node(p.Name); n != nil && p.NextKey != "" && n.PublicKey == p.NextKey {
+		p.PublicKey = p.NextKey
+	} else if n != nil {
 		p.PublicKey = cmp.Or(p.PublicKey, n.PublicKey)
 	}
 	// The peer will publish a WireGuard key if it has none yet, but which one is not

@@ -7,7 +7,6 @@ import (
 	"slices"
 
 	"github.com/poplin-net/poplin/cmd/poplin/internal/admission/changes"
-	"github.com/poplin-net/poplin/cmd/poplin/internal/rollout"
 	"github.com/poplin-net/poplin/reconciler/services"
 	"github.com/poplin-net/poplin/reconciler/view"
 	"github.com/poplin-net/poplin/schema"
@@ -62,23 +61,6 @@ func (c *comparison) compareNode(before, after *schema.Node) bool {
 		c.add(outage, "%s becomes external: other nodes no longer gossip with it", name)
 	}
 	return len(c.found) > found
-}
-
-// compareTrust finds the nodes and keys that a revision revokes.
-func (c *comparison) compareTrust(before, after *schema.Config) {
-	const final = "at once, and no rollback undoes that"
-
-	revoked := rollout.Revoked(before, after)
-	for _, name := range slices.Sorted(maps.Keys(revoked)) {
-		switch {
-		case revoked[name].Removed:
-			c.add(outage, "%s is revoked: other nodes refuse its gossip and packets %s", name, final)
-		case before.Node(name).PublicKey != "":
-			c.add(outage, "the WireGuard key of %s is revoked: other nodes refuse it %s", name, final)
-		default:
-			c.add(topology, "every WireGuard key of %s but that of its document is revoked %s", name, final)
-		}
-	}
 }
 
 // compareSubnets finds the nodes that stay, but lose all their subnets or a pinned one.

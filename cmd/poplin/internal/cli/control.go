@@ -109,12 +109,27 @@ func aliveOwner(s api.Status, nameOrSubnet string) (node string) {
 }
 
 func newRekeyCommand() *cobra.Command {
-	c := newControlCommand("rekey", "Replace the WireGuard key of this node", "poplin rekey", cobra.NoArgs,
-		func(ctx context.Context, c *api.Client, _ []string) error { return c.Rekey(ctx) })
+	var c *cobra.Command
+	c = newControlCommand("rekey", "Replace the WireGuard key of this node", "poplin rekey", cobra.NoArgs,
+		func(ctx context.Context, client *api.Client, _ []string) error {
+			if err := client.Rekey(ctx); err != nil {
+				return err
+			}
+
+			status, err := client.Status(ctx)
+			if err == nil && status.NextKey != "" {
+				printf(c.ErrOrStderr(), "Commit this as spec.publicKey of Node %s. The node switches when it gets the commit.\n", status.Node)
+				_, err = printf(c.OutOrStdout(), "%s\n", status.NextKey)
+			}
+			return err
+		})
 	c.Long = `Replace the WireGuard key of this node. The other nodes receive the new public
 key within a second. Packets are delayed or retransmitted until then.
 
-The command fails if the Node document has a publicKey. Remove it first.`
+With spec.gossip.nodeKeys, the command only prints the next key, and the same one
+each time. The node switches to it when its Node document has it as publicKey.
+
+Otherwise the command fails if the Node document has a publicKey. Remove it first.`
 	return c
 }
 

@@ -25,7 +25,8 @@ on.
 
 The nodes follow DIR itself, so you can edit the documents while the lab runs.
 Without --detach, the command prints changes of the nodes' status until Ctrl-C,
-and then removes the lab.
+and then removes the lab. With spec.gossip.nodeKeys, the nodes follow a copy of
+DIR, in which their own keys replace those of the Node documents.
 
 The lab starts a test server on each containerPort of the pods, and the
 program poplin-ingress in the proxy pods of ingress classes. Exec readiness

@@ -110,6 +110,8 @@ func everyMessage() []any {
 	head.Broken = []string{"node-3"}
 	head.Leaving = true
 	head.Answers = true
+	head.NodeKeys = true
+	head.NextKey = head.PublicKey
 	head.Sources = addresses
 	head.MetricsPort = 8287
 	head.Pools = map[netip.Addr]bool{netip.MustParseAddr("192.0.2.128"): true, netip.MustParseAddr("2001:db8:1::"): false}
@@ -140,8 +142,10 @@ func everyMessage() []any {
 		record.Delta{State: state, Head: &short, SameHealth: true},
 		record.Delta{State: state, Head: &short, NewHealth: true},
 		record.Delta{State: state, Jump: true},
-		record.Request{From: "node-2", Nodes: []string{"node-1"}},
-		record.Records{From: "node-2", Records: []record.Record{{Head: head, Pods: pods}}, More: true, Push: true, Tombstones: tombstones},
+		record.Request{From: "node-2", Nodes: []string{"node-1"}, Nonce: "0c"},
+		record.Records{
+			From: "node-2", Records: []record.Record{{Head: head, Pods: pods}}, More: true, Push: true, Nonce: "0c", Tombstones: tombstones,
+		},
 		record.Proposal{Head: head},
 		record.Ack{From: "node-2", Proposal: state, Entries: []ledger.Entry{head.Entry}, Tombstones: tombstones},
 		record.Summary{From: "node-2", Have: []ledger.State{state}, Tombstones: tombstones},

@@ -37,6 +37,7 @@ const (
 	codeUnderlayInVRF record.ProblemCode = "underlay-in-vrf"
 	codeModuleMissing record.ProblemCode = "kernel-module-missing"
 	codeNodeUnlisted  record.ProblemCode = "node-unlisted"
+	codeKeyDiffers    record.ProblemCode = "node-key-differs"
 )
 
 // Source is a part of the daemon that has problems.
@@ -101,19 +102,23 @@ func (c *Problems) Last() ([]view.Problem, bool) {
 func followsFromRemoval(p view.Problem) bool {
 	return slices.Contains([]record.ProblemCode{
 		"gossip-source", "gossip-lost", "cut-off", "peer-failed", "nodes-behind", "subnet-lost",
-		"claim-without-node", "container-not-joined", "no-endpoints", "route-no-endpoints", "address-unannounced",
+		"peer-unverified", "claim-without-node", "container-not-joined", "no-endpoints", "route-no-endpoints", "address-unannounced",
 	}, p.Code)
 }
 
 // Rank sorts causes on this host first and warnings last. It omits that the overlay is
-// silent if such a cause is known, and what follows from a missing Node document.
+// silent if such a cause is known, and what follows from a missing Node document or a wrong key.
 func Rank(problems []view.Problem) []view.Problem {
 	if slices.ContainsFunc(problems, func(p view.Problem) bool { return p.Code == codeNodeUnlisted }) {
 		problems = slices.DeleteFunc(problems, followsFromRemoval)
 	}
 
+	if slices.ContainsFunc(problems, func(p view.Problem) bool { return p.Code == codeKeyDiffers }) {
+		problems = slices.DeleteFunc(problems, func(p view.Problem) bool { return p.Code == "peer-unverified" })
+	}
+
 	causes := []record.ProblemCode{
-		codeNodeUnlisted, codeFirewallDrops, codeRoutingRule, codeUnderlayDown, codeUnderlayInVRF, codeModuleMissing,
+		codeNodeUnlisted, codeKeyDiffers, codeFirewallDrops, codeRoutingRule, codeUnderlayDown, codeUnderlayInVRF, codeModuleMissing,
 	}
 	isCause := func(p view.Problem) bool {
 		return p.Critical && slices.Contains(causes, p.Code)

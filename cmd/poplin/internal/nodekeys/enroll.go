@@ -1,0 +1,239 @@
+package nodekeys
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"net/netip"
+	"os"
+	"slices"
+	"time"
+
+	"github.com/poplin-net/poplin/overlay/ledger"
+	"github.com/poplin-net/poplin/overlay/membership"
+	"github.com/poplin-net/poplin/overlay/record"
+	"github.com/poplin-net/poplin/reconciler/wireguard"
+	"github.com/poplin-net/poplin/schema"
+)
+
+// Host is a host to enroll.
+type Host struct {
+	Node     string
+	StateDir string
+	// Config is nil if the host has no documents yet.
+	Config *schema.Config
+	// Subnets replace the choice of a subnet if there are any.
+	Subnets []netip.Prefix
+	// Addresses returns the host's underlay addresses. It is called only if there is no Node document.
+	Addresses func() ([]netip.Addr, error)
+}
+
+// Enrollment has the documents that a host needs for node keys. Those with a Place replace the document there.
+type Enrollment struct {
+	Node schema.Node
+	// Subnets are those that the documents do not pin yet.
+	Subnets  []schema.Subnet
+	Warnings []string
+}
+
+// ErrNoDocuments is the error of Enroll for a host that cannot know the pod ranges.
+var ErrNoDocuments = errors.New("this host has no documents, so it knows no free subnet; run `poplin sync setup` first, or use --subnet")
+
+// Enroll creates the key of a host if it has none, and returns its documents. It may run beside the daemon.
+func Enroll(h Host) (Enrollment, error) {
+	if h.Config == nil && len(h.Subnets) == 0 {
+		return Enrollment{}, ErrNoDocuments
+	}
+	if h.Config == nil {
+		h.Config = &schema.Config{Cluster: &schema.Cluster{PodCIDRs: h.Subnets}}
+	}
+
+	var e Enrollment
+	if err := e.addNode(h); err != nil {
+		return Enrollment{}, err
+	}
+	if err := e.addSubnets(h); err != nil {
+		return Enrollment{}, err
+	}
+
+	key, err := ensureKey(h.StateDir, e.Node.PublicKey)
+	e.Node.PublicKey = key
+	return e, err
+}
+
+// ensureKey returns the key to commit: the current one, unless the Node has the next one already.
+func ensureKey(stateDir, pinned string) (string, error) {
+	if err := os.MkdirAll(stateDir, 0o700); err != nil {
+		return "", fmt.Errorf("state directory: %w", err)
+	}
+
+	keys, err := wireguard.OpenKeys(stateDir)
+	if err != nil {
+		return "", err
+	}
+	if pinned != "" && pinned == keys.Next() {
+		return pinned, nil
+	}
+
+	err = keys.Ensure()
+	return keys.Public(), err
+}
+
+func (e *Enrollment) addNode(h Host) (err error) {
+	if n := h.Config.Node(h.Node); n != nil {
+		if e.Node = *n; n.External {
+			return fmt.Errorf("%s: Node %s is external, so it runs no daemon; correct --node if this host is another one", n.Place, h.Node)
+		}
+		return nil
+	}
+
+	if len(h.Config.Nodes) == 0 && h.Config.Documents > 0 {
+		e.Warnings = append(e.Warnings, "the first Node document makes all hosts without one leave: commit those of all hosts together")
+	}
+
+	e.Node.Meta.Name.Name = h.Node
+	e.Node.Addresses, err = h.Addresses()
+	return err
+}
+
+// addSubnets pins the subnets that the host has claimed, so that its pods keep their addresses, or else a free one.
+func (e *Enrollment) addSubnets(h Host) error {
+	policy := policyOf(h.Config, h.Node)
+	known, err := membership.ReadState(h.StateDir, membership.Settings{
+		Policy: policy, NodeKeys: h.Config.Cluster.NodeKeys, PinnedOnly: true,
+	})
+	if err != nil {
+		return err
+	}
+
+	var own []netip.Prefix
+	for _, o := range known.Owners {
+		switch {
+		case o.Node != h.Node:
+			policy.Pinned = append(policy.Pinned, o.Prefix)
+		case !policy.InPodRanges(o.Prefix):
+			e.Warnings = append(e.Warnings, fmt.Sprintf("%s is outside of the pod ranges: its pods get new addresses with node keys", o.Prefix))
+		default:
+			own = append(own, o.Prefix)
+		}
+	}
+
+	switch {
+	case len(h.Subnets) > 0:
+		if err := checkFree(policy, h.Subnets); err != nil {
+			return err
+		}
+		own = h.Subnets
+	case len(own) == 0 && policy.NeedsClaim:
+		if own = chooseFree(policy, h.Node); len(own) == 0 {
+			return errors.New("the pod ranges have no free subnet; add a range to spec.podCIDRs of the Cluster, or use --subnet")
+		}
+		e.warnOfUnknownClaims(h, known)
+	}
+
+	e.Subnets = subnetDocuments(h.Config, h.Node, own)
+	return nil
+}
+
+// warnOfUnknownClaims names the nodes whose subnets this host may have chosen, because it has never heard of them.
+func (e *Enrollment) warnOfUnknownClaims(h Host, known membership.Snapshot) {
+	var unknown []string
+	for _, n := range h.Config.Nodes {
+		name := n.Meta.Name.Name
+		isKnown := slices.ContainsFunc(known.Owners, func(o ledger.Owner) bool { return o.Node == name })
+		if name != h.Node && !n.External && !isKnown && policyOf(h.Config, name).NeedsClaim {
+			unknown = append(unknown, name)
+		}
+	}
+
+	if len(unknown) > 0 {
+		e.Warnings = append(e.Warnings, fmt.Sprintf("this host does not know which subnets %s may have claimed: "+
+			"if they run already, enroll them first, or check the commit with `poplin plan` on one of them", record.JoinNames(unknown)))
+	}
+}
+
+// policyOf returns the rules by which a node would claim a subnet.
+func policyOf(c *schema.Config, node string) ledger.Policy {
+	p := ledger.Policy{
+		PodCIDRs: c.Cluster.PodCIDRs, SubnetLengthIPv4: c.Cluster.SubnetLength.IPv4, SubnetLengthIPv6: c.Cluster.SubnetLength.IPv6,
+		NeedsClaim: true,
+	}
+
+	for _, s := range c.Subnets {
+		if s.Node == "" {
+			p.Free = append(p.Free, s.CIDRs)
+			continue
+		}
+
+		p.Pinned = append(p.Pinned, s.CIDRs...)
+		if s.Node == node && !c.Cluster.DockerHas(s.Bridge) {
+			p.NeedsClaim = false
+		}
+	}
+	return p
+}
+
+func checkFree(p ledger.Policy, subnets []netip.Prefix) error {
+	for _, s := range subnets {
+		if !p.InPodRanges(s) {
+			return fmt.Errorf("subnet %s is not inside the pod ranges %v", s, p.PodCIDRs)
+		}
+		if i := slices.IndexFunc(p.Pinned, s.Overlaps); i >= 0 {
+			return fmt.Errorf("subnet %s overlaps %s, which a node has already", s, p.Pinned[i])
+		}
+	}
+	return nil
+}
+
+// chooseFree chooses as a claim would, but by the name of the node: the result is the same each time,
+// and hosts that enroll before each other's commit rarely choose the same.
+func chooseFree(p ledger.Policy, node string) []netip.Prefix {
+	claimer, _ := ledger.Claimer{Node: node, ID: node}.Step(
+		ledger.Inputs{Now: time.Now(), Policy: p, Ledger: ledger.New(), MayPropose: true}, new(ledger.Clock))
+
+	var out []netip.Prefix
+	for _, c := range claimer.Claims {
+		out = append(out, c.Prefix)
+	}
+	return out
+}
+
+// subnetDocuments pins prefixes to a node. A Subnet without a node keeps its settings. The other prefixes form
+// pairs of one IPv4 and one IPv6 prefix, as claims do.
+func subnetDocuments(c *schema.Config, node string, prefixes []netip.Prefix) []schema.Subnet {
+	var out []schema.Subnet
+	isTaken := map[string]bool{}
+
+	for _, s := range c.Subnets {
+		isTaken[s.Meta.Name.Name] = true
+
+		inDocument := func(p netip.Prefix) bool { return slices.Contains(s.CIDRs, p) }
+		if s.Node == "" && slices.ContainsFunc(prefixes, inDocument) {
+			pinned := *s
+			pinned.Node = node
+			out = append(out, pinned)
+			prefixes = slices.DeleteFunc(slices.Clone(prefixes), inDocument)
+		}
+	}
+
+	v4 := slices.DeleteFunc(slices.Clone(prefixes), func(p netip.Prefix) bool { return !p.Addr().Is4() })
+	v6 := slices.DeleteFunc(slices.Clone(prefixes), func(p netip.Prefix) bool { return p.Addr().Is4() })
+
+	for i := range max(len(v4), len(v6)) {
+		s := schema.Subnet{Node: node, Masquerade: c.Cluster.Masquerade.Enabled}
+		for _, family := range [][]netip.Prefix{v4, v6} {
+			if i < len(family) {
+				s.CIDRs = append(s.CIDRs, family[i])
+			}
+		}
+
+		name := ""
+		for n := 2; isTaken[cmp.Or(name, node)]; n++ {
+			name = fmt.Sprintf("%s-%d", node, n)
+		}
+		s.Meta.Name.Name = cmp.Or(name, node)
+		isTaken[s.Meta.Name.Name] = true
+		out = append(out, s)
+	}
+	return out
+}

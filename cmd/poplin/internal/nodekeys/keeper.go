@@ -1,0 +1,94 @@
+// Package nodekeys keeps the key of a host and its Node document in step, for spec.gossip.nodeKeys.
+//
+//	keeper.go   the daemon compares its key with the documents, and changes to the next one
+//	enroll.go   the documents that make a host a member
+//
+// The node key is the WireGuard key, also with other backends. Package membership seals gossip with it.
+package nodekeys
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"log/slog"
+	"time"
+
+	"github.com/poplin-net/poplin/cmd/poplin/internal/rollout"
+	"github.com/poplin-net/poplin/reconciler/view"
+	"github.com/poplin-net/poplin/reconciler/wireguard"
+	"github.com/poplin-net/poplin/schema"
+)
+
+// formerLifetime is how long gossip also uses the former key. Peers need it until they have the commit with
+// the new one, and it is by gossip that they learn of that commit before their next poll.
+const formerLifetime = 10 * time.Minute
+
+// ErrKeyDiffers says that the Node document of this host has a key that the host lacks.
+var ErrKeyDiffers = errors.New("its Node document has another key")
+
+// Keeper makes a daemon use the key of its Node document. It is safe for concurrent use.
+type Keeper struct {
+	Node string
+	Keys *wireguard.Keys
+	// Revoked returns the keys and nodes that the newest revision revokes, whether or not that runs.
+	Revoked func() rollout.Revocations
+	// Kick requests a round.
+	Kick func()
+	Log  *slog.Logger
+}
+
+// expected returns the key that the other nodes expect of this one, or "".
+func (k Keeper) expected(c *schema.Config) string {
+	if n := c.Node(k.Node); n != nil {
+		return cmp.Or(k.Revoked()[k.Node].PublicKey, n.PublicKey)
+	}
+	return ""
+}
+
+// Follow creates the key if the documents need one, and changes to the next key if they have it.
+// It returns ErrKeyDiffers if they need a key that this host does not have.
+func (k Keeper) Follow(c *schema.Config) error {
+	if next := k.Keys.Next(); next != "" && next == k.expected(c) {
+		if err := k.Keys.Adopt(time.Now().Add(formerLifetime)); err != nil {
+			k.Log.Warn("the former node key stays on disk", "error", err)
+		}
+
+		k.Log.Info("node key replaced", "public", next)
+		time.AfterFunc(formerLifetime, k.Kick)
+	}
+
+	if !c.Cluster.NodeKeys {
+		return nil
+	}
+	if err := k.Keys.Ensure(); err != nil {
+		return err
+	}
+	if k.differs(c) {
+		return ErrKeyDiffers
+	}
+	return nil
+}
+
+func (k Keeper) differs(c *schema.Config) bool {
+	if !c.Cluster.NodeKeys {
+		return false
+	}
+
+	want, have := k.expected(c), k.Keys.Public()
+	return want != "" && have != "" && want != have && want != k.Keys.Next()
+}
+
+// Problems says what to commit if the other nodes expect another key.
+func (k Keeper) Problems(c *schema.Config) []view.Problem {
+	if !k.differs(c) {
+		return nil
+	}
+
+	key := cmp.Or(k.Keys.Next(), k.Keys.Public())
+	return []view.Problem{view.Problem{
+		Code: "node-key-differs", Subject: "host",
+		What: fmt.Sprintf("other nodes ignore this one: Node %s has another key than this host, as after a new installation", k.Node),
+		Remedy: fmt.Sprintf("commit `publicKey: %s` in the spec of that Node at %s, or correct --node if this host is another one",
+			key, c.Node(k.Node).Place),
+	}.WithSeverity()}
+}

@@ -1,0 +1,94 @@
+package nodekeys
+
+import (
+	"fmt"
+	"maps"
+	"net/netip"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/poplin-net/poplin/schema"
+)
+
+// YAML returns the documents. Each begins with a separator, so that the output of several hosts can be joined.
+// A document that replaces another one keeps its settings. c may be nil.
+func (e Enrollment) YAML(c *schema.Config) string {
+	cluster := &schema.Cluster{}
+	if c != nil {
+		cluster = c.Cluster
+	}
+
+	var out strings.Builder
+	writeNode(&out, e.Node, cluster)
+	for _, s := range e.Subnets {
+		writeSubnet(&out, s, cluster)
+	}
+	return out.String()
+}
+
+func writeNode(out *strings.Builder, n schema.Node, c *schema.Cluster) {
+	writeHeader(out, "Node", n.Meta)
+	fmt.Fprintf(out, "  addresses: %s\n", list(n.Addresses))
+
+	switch a := n.Advertise; {
+	case a.IsValid() && a.Port() != c.Gossip.Port:
+		fmt.Fprintf(out, "  advertise: %q\n", a)
+	case a.IsValid() && a.Addr() != n.Addresses[0]:
+		fmt.Fprintf(out, "  advertise: %q\n", a.Addr())
+	}
+
+	if n.MTU > 0 {
+		fmt.Fprintf(out, "  mtu: %d\n", n.MTU)
+	}
+	if n.Drain {
+		out.WriteString("  drain: true\n")
+	}
+	fmt.Fprintf(out, "  publicKey: %s\n", n.PublicKey)
+}
+
+func writeSubnet(out *strings.Builder, s schema.Subnet, c *schema.Cluster) {
+	writeHeader(out, "Subnet", s.Meta)
+	fmt.Fprintf(out, "  node: %q\n  cidrs: %s\n", s.Node, list(s.CIDRs))
+
+	isDefault := func(gateway netip.Addr, p netip.Prefix) bool { return gateway == p.Addr().Next() }
+	if len(s.Gateways) > 0 && !slices.EqualFunc(s.Gateways, s.CIDRs, isDefault) {
+		fmt.Fprintf(out, "  gateways: %s\n", list(s.Gateways))
+	}
+	if len(s.Reserved) > 0 {
+		fmt.Fprintf(out, "  reserved: %s\n", list(s.Reserved))
+	}
+	if s.Bridge != "" {
+		fmt.Fprintf(out, "  bridge: %q\n", s.Bridge)
+	}
+	if s.MTU > 0 {
+		fmt.Fprintf(out, "  mtu: %d\n", s.MTU)
+	}
+	if s.Place != (schema.Place{}) && s.Masquerade != c.Masquerade.Enabled {
+		fmt.Fprintf(out, "  masquerade: %t\n", s.Masquerade)
+	}
+}
+
+func writeHeader(out *strings.Builder, kind string, m schema.Meta) {
+	out.WriteString("---\n")
+	if m.Place != (schema.Place{}) {
+		fmt.Fprintf(out, "# This replaces the %s at %q.\n", kind, m.Place.String())
+	}
+
+	fmt.Fprintf(out, "apiVersion: poplin/v1alpha1\nkind: %s\nmetadata:\n  name: %q\n", kind, m.Name.Name)
+	if len(m.Labels) > 0 {
+		out.WriteString("  labels:\n")
+	}
+	for _, key := range slices.Sorted(maps.Keys(m.Labels)) {
+		fmt.Fprintf(out, "    %q: %q\n", key, m.Labels[key])
+	}
+	out.WriteString("spec:\n")
+}
+
+func list[T fmt.Stringer](values []T) string {
+	var quoted []string
+	for _, v := range values {
+		quoted = append(quoted, strconv.Quote(v.String()))
+	}
+	return "[" + strings.Join(quoted, ", ") + "]"
+}

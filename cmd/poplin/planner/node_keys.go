@@ -1,0 +1,77 @@
+package planner
+
+import (
+	"maps"
+	"slices"
+
+	"github.com/poplin-net/poplin/cmd/poplin/internal/rollout"
+	"github.com/poplin-net/poplin/overlay/record"
+	"github.com/poplin-net/poplin/schema"
+)
+
+// compareTrust finds the nodes and keys that a revision revokes.
+func (c *comparison) compareTrust(before, after *schema.Config) {
+	const final = "at once, and no rollback undoes that"
+
+	revoked := rollout.Revoked(before, after)
+	for _, name := range slices.Sorted(maps.Keys(revoked)) {
+		switch host, _ := c.published(name); {
+		case revoked[name].Removed:
+			c.add(outage, "%s is revoked: other nodes refuse its gossip and packets %s", name, final)
+		case revoked[name].PublicKey == host.NextKey:
+			c.add(topology, "%s changes to its next key; the former one is revoked %s", name, final)
+		case revoked[name].PublicKey == host.PublicKey && after.Cluster.NodeKeys:
+			c.add(topology, "every key of %s but the one that it uses is revoked %s", name, final)
+		case before.Node(name).PublicKey != "":
+			c.add(outage, "the WireGuard key of %s is revoked: other nodes refuse it %s", name, final)
+		default:
+			c.add(topology, "every WireGuard key of %s but that of its document is revoked %s", name, final)
+		}
+	}
+
+	if after.Cluster.NodeKeys && !before.Cluster.NodeKeys {
+		c.checkNodeKeys(after)
+	}
+}
+
+// published returns what a node has told the others, and whether that is known.
+func (c *comparison) published(node string) (record.Info, bool) {
+	if c.documentsOnly {
+		return record.Info{}, false
+	}
+	if host := c.before.Host; node == host.Node {
+		return record.Info{PublicKey: host.PublicKey, NextKey: host.NextKey, Answers: true}, true
+	}
+	if p := c.before.View.Peer(node); p != nil && p.Digest != "" {
+		return p.Info, true
+	}
+	return record.Info{}, false
+}
+
+// checkNodeKeys finds the nodes that lose something when node keys are switched on.
+func (c *comparison) checkNodeKeys(after *schema.Config) {
+	pinned := pinnedSubnets(after)
+
+	for _, n := range after.Nodes {
+		name := n.Meta.Name.Name
+		host, isKnown := c.published(name)
+		if !isKnown || n.External {
+			continue
+		}
+
+		switch {
+		case !host.Answers:
+			c.add(outage, "%s runs a release before 0.3.0, which rejects gossip.nodeKeys: other nodes will ignore its changes", name)
+		case n.PublicKey != host.PublicKey && n.PublicKey != host.NextKey:
+			c.add(outage, "%s does not have the key of its Node: other nodes will ignore its changes; run `poplin enroll` there", name)
+		}
+
+		subnets := c.before.View.Self.Subnets
+		if p := c.before.View.Peer(name); p != nil {
+			subnets = p.Subnets
+		}
+		if !covers(pinned[name], subnets) {
+			c.add(outage, "%s keeps only its pinned subnets of %s, so pods in the others get new addresses", name, listText(subnets))
+		}
+	}
+}

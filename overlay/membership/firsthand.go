@@ -1,0 +1,301 @@
+package membership
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/poplin-net/poplin/overlay/internal/seal"
+	"github.com/poplin-net/poplin/overlay/ledger"
+	"github.com/poplin-net/poplin/overlay/record"
+)
+
+// firstHand is what a node with Settings.NodeKeys knows about the sources of its records.
+//
+// A seal proves who made a message, but not when. So each run of a peer's daemon must first answer a
+// request with a random number. Its answer replaces all that was known about the peer, which may be
+// hearsay from the time without node keys. Later messages of that run are ordered by their versions.
+type firstHand struct {
+	keyring *seal.Keyring
+	sources map[string]*source
+}
+
+// source is a peer as the source of its record.
+type source struct {
+	publicKey string
+	since     time.Time // when it got that key, or node keys were switched on
+	verified  bool      // it has answered a request since then
+
+	nonce     string // of the request that waits for its answer; "": none does
+	requested time.Time
+	attempts  int       // requests since its last answer
+	wrongSeal time.Time // when a message in its name last had one
+}
+
+// configureKeys follows a change of the settings.
+func (c *core) configureKeys(before Settings) {
+	s, known := c.settings, c.firstHand.sources
+	peers, sources := map[string]string{}, map[string]*source{}
+
+	for _, n := range s.Roster {
+		if n.External || n.Name == c.self.Node {
+			continue
+		}
+
+		peers[n.Name] = n.PublicKey
+		if old := known[n.Name]; s.NodeKeys && old != nil && old.publicKey == n.PublicKey {
+			sources[n.Name] = old
+		} else if s.NodeKeys {
+			sources[n.Name] = &source{publicKey: n.PublicKey, since: c.now()}
+		}
+	}
+	c.firstHand = firstHand{seal.NewKeyring(c.opts.Cluster, c.self.Node, s.PrivateKeys, peers), sources}
+
+	switch {
+	case s.NodeKeys:
+		clear(c.joining.requested) // no peer sends all records any more
+		c.claims.readySince = time.Time{}
+	case before.NodeKeys: // the ledger has stood still
+		for _, r := range c.records.Sorted() {
+			c.storeEntry(r.Entry)
+		}
+	}
+}
+
+// checksSeals reports whether a peer, as far as is known, ignores messages without a seal.
+func (c *core) checksSeals(peer string) bool {
+	return c.settings.NodeKeys || c.recordOf(peer).NodeKeys
+}
+
+// sealFor returns an encoded message in the form that a peer needs.
+func (c *core) sealFor(peer string, message []byte) []byte {
+	if c.firstHand.keyring == nil || !c.checksSeals(peer) {
+		return message
+	}
+	return c.firstHand.keyring.Seal(peer, message)
+}
+
+// publishSealed sends a delta to each peer, with a seal for that peer.
+func (c *core) publishSealed(delta []byte) {
+	messages := make(map[string][]byte, len(c.firstHand.sources))
+	for name := range c.firstHand.sources {
+		messages[name] = c.sealFor(name, delta)
+	}
+	c.out.PublishEach(messages)
+}
+
+// onFirstHand handles a message if the node has node keys. It ignores all messages about claims.
+func (c *core) onFirstHand(message any, data []byte, s seal.Seal, now time.Time) {
+	if s.Sender == "" {
+		c.onHint(message, now)
+		return
+	}
+
+	from := c.firstHand.sources[s.Sender]
+	if from == nil {
+		c.drop("unauthorized", errors.New("not a member"))
+		return
+	}
+	if !c.firstHand.keyring.Verify(data, s) {
+		from.wrongSeal = now
+		c.drop("seal", errors.New(s.Sender))
+		return
+	}
+
+	// The sender may write any name into a message, so only that of the seal counts.
+	switch m := message.(type) {
+	case record.Delta:
+		if m.Node == s.Sender && (m.Head == nil || !c.dropIfAhead(m.Head.Entry, now)) {
+			c.onSealedDelta(from, m, now)
+		}
+	case record.Records:
+		i := slices.IndexFunc(m.Records, func(r record.Record) bool { return r.Node == s.Sender })
+		if i >= 0 && !c.dropIfAhead(m.Records[i].Entry, now) {
+			c.onSealedRecord(from, m.Records[i], m.Nonce, now)
+		}
+	case record.Request:
+		if c.isMember(s.Sender, now) && c.self.record.Version > 0 {
+			c.send(s.Sender, record.Records{From: c.self.Node, Records: []record.Record{c.self.record}, Nonce: m.Nonce})
+		}
+	case record.Question:
+		if m.From == s.Sender && c.isMember(m.From, now) {
+			c.onQuestion(m)
+		}
+	case record.Answer:
+		if m.From == s.Sender && c.isMember(m.From, now) {
+			c.onAnswer(m)
+		}
+	}
+}
+
+// onHint handles a message without a seal. At most, it makes this node ask a peer for its record.
+func (c *core) onHint(message any, now time.Time) {
+	switch m := message.(type) {
+	case ledger.State:
+		c.expect(m, now)
+	case record.Summary:
+		for _, state := range m.Have {
+			if state.Node == m.From {
+				c.expect(state, now)
+			}
+		}
+	}
+}
+
+// expect has a record requested if its node may have published a state that this node lacks.
+func (c *core) expect(state ledger.State, now time.Time) {
+	from := c.firstHand.sources[state.Node]
+	switch {
+	case from == nil:
+	case c.isVerifiedRun(from, state, ""):
+		c.records.Expect(state, now)
+	default:
+		from.challenge()
+	}
+}
+
+// challenge has the record requested, unless a request waits for its answer.
+func (s *source) challenge() {
+	if s.nonce == "" {
+		s.nonce = randomHex(record.MaxNonce / 2)
+	}
+}
+
+// isVerifiedRun reports whether a state is from the run of a daemon that has answered a request. boot may be unknown.
+func (c *core) isVerifiedRun(from *source, state ledger.State, boot string) bool {
+	known, found := c.records.Get(state.Key())
+	return from.verified && found && known.Generation == state.Generation && (boot == "" || boot == known.Boot)
+}
+
+func (c *core) onSealedDelta(from *source, d record.Delta, now time.Time) {
+	boot := ""
+	if d.Head != nil {
+		boot = d.Head.Boot
+	}
+
+	switch {
+	case !c.isVerifiedRun(from, d.State, boot):
+		from.challenge()
+	case !c.records.IsNew(d):
+		c.duplicates++
+	default:
+		if _, changed := c.records.Apply(d, now); changed {
+			c.sealedRecordChanged(d.Node, now)
+		}
+	}
+}
+
+func (c *core) onSealedRecord(from *source, r record.Record, nonce string, now time.Time) {
+	isFresh := nonce != "" && nonce == from.nonce
+	r.Partial = false // a node knows all fields of its own record
+
+	switch known, _ := c.records.Get(r.Key()); {
+	case c.isVerifiedRun(from, r.State, r.Boot):
+		if r.Before(known.State) {
+			r = known // a delta has overtaken the answer
+		}
+	case isFresh:
+		for _, old := range slices.Clone(c.records.OfNode(r.Node)) {
+			c.records.Remove(old.Key())
+		}
+	default:
+		from.challenge()
+		return
+	}
+
+	if isFresh {
+		from.verified, from.nonce, from.attempts = true, "", 0
+		c.setExchanged(r.Node, now)
+	}
+	c.records.Put(r)
+	c.sealedRecordChanged(r.Node, now)
+}
+
+func (c *core) sealedRecordChanged(peer string, now time.Time) {
+	c.store.recordsChanged = true
+	if m := c.members.byName[peer]; m != nil {
+		m.lastSeen = now
+	}
+}
+
+// requestFirstHand asks the alive peers whose records are not verified or not complete.
+func (c *core) requestFirstHand(now time.Time) {
+	isAlive := func(key ledger.Key) bool { return c.firstHand.sources[key.Node] != nil && c.members.isAlive(key.Node) }
+	for _, name := range c.records.DueRequests(now, isAlive) {
+		c.firstHand.sources[name].challenge()
+	}
+
+	for name, from := range c.firstHand.sources {
+		if !from.verified {
+			from.challenge()
+		}
+
+		if !c.members.isAlive(name) {
+			from.attempts = 0
+		} else if from.nonce != "" && now.Sub(from.requested) >= firstHandEvery {
+			from.requested = now
+			from.attempts++
+			c.send(name, record.Request{From: c.self.Node, Nodes: []string{name}, Nonce: from.nonce})
+		}
+	}
+}
+
+// firstHandEvery is how often a peer is asked. It is shorter than requestEvery, because the first request
+// often arrives before the peer finds its sender alive, and no other node can answer in its place.
+const firstHandEvery = 400 * time.Millisecond
+
+// quickAttempts is how many requests follow each other at that pace. Later ones wait until something else wakes the core.
+const quickAttempts = 25
+
+// awaitsAnswer reports whether an alive peer is expected to answer a request soon.
+func (c *core) awaitsAnswer() bool {
+	for name, from := range c.firstHand.sources {
+		if from.nonce != "" && from.attempts < quickAttempts && c.members.isAlive(name) {
+			return true
+		}
+	}
+	return false
+}
+
+// isUnverified reports whether a peer has not proved the key of its Node document.
+func (c *core) isUnverified(peer string) bool {
+	from := c.firstHand.sources[peer]
+	return from != nil && !from.verified
+}
+
+// addKeyProblems adds the alive peers that have had the time to prove their keys, and have not.
+func (c *core) addKeyProblems(p *problems, now time.Time) {
+	for name, from := range c.firstHand.sources {
+		m, limit := c.members.byName[name], c.opts.Timing.GiveUp
+		if from.verified || m == nil || !m.alive || now.Sub(m.since) < limit || now.Sub(from.since) < limit {
+			continue
+		}
+
+		what := fmt.Sprintf("changes of %s are ignored: it does not answer with the key of its Node document", name)
+		remedy := fmt.Sprintf("run `poplin status` on %s: it needs release 0.3.0 or later, and documents with the keys of both nodes", name)
+		if now.Sub(from.wrongSeal) <= refusedTimeout {
+			what = fmt.Sprintf("changes of %s are ignored: it or this node has another key than the Node documents say", name)
+			remedy = "run `poplin status` on both hosts; it names the key to commit"
+		}
+		p.add("peer-unverified", "peer "+name, what, remedy)
+	}
+}
+
+// dropClaims forgets the claims of all nodes, because the documents pin all subnets.
+func (c *core) dropClaims() {
+	if entries, tombstones := c.claims.ledger.Len(); entries+tombstones > 0 {
+		c.claims.ledger = ledger.New()
+		c.ledgerChanged()
+	}
+
+	if next := c.claims.claimer; len(next.Claims) > 0 {
+		for _, own := range next.Claims {
+			c.opts.Log.Info("claim dropped", "subnet", own.Prefix.String(), "was", string(own.Stage))
+		}
+
+		next.Claims = nil
+		c.store.err = c.saveClaims(next) // if that fails, the next start drops them again
+		c.claims.claimer = next
+	}
+}

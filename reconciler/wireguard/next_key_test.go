@@ -1,0 +1,78 @@
+package wireguard
+
+import (
+	"os"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/poplin-net/poplin/overlay/durable"
+)
+
+func mustOpenKeys(t *testing.T, dir string) *Keys {
+	t.Helper()
+	k, err := OpenKeys(dir)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return k
+}
+
+// Both `poplin enroll` and a starting daemon create the key.
+func TestOneKeyForAllProcesses(t *testing.T) {
+	dir := t.TempDir()
+	idle, all := mustOpenKeys(t, dir), []*Keys{mustOpenKeys(t, dir), mustOpenKeys(t, dir), mustOpenKeys(t, dir)}
+
+	var running sync.WaitGroup
+	for _, k := range all {
+		running.Go(func() {
+			if err := k.Ensure(); err != nil {
+				t.Error(err)
+			}
+		})
+	}
+	running.Wait()
+
+	for _, k := range all {
+		if k.Public() == "" || k.Public() != idle.Public() {
+			t.Errorf("keys %q and %q", k.Public(), idle.Public())
+		}
+	}
+}
+
+func TestNextKey(t *testing.T) {
+	dir, now := t.TempDir(), time.Now()
+	k := mustOpenKeys(t, dir)
+	if err := k.Ensure(); err != nil || k.Prepare() != nil {
+		t.Fatal(err)
+	}
+	first, next := k.Public(), k.Next()
+
+	k = mustOpenKeys(t, dir)
+	if err := k.Prepare(); err != nil || k.Public() != first || k.Next() != next || next == "" {
+		t.Fatalf("after a restart: %q, next %q, %v", k.Public(), k.Next(), err)
+	}
+	saved, _ := os.ReadFile(durable.NextKey.In(dir))
+
+	if err := k.Adopt(now.Add(time.Minute)); err != nil || k.Public() != next || k.Next() != "" {
+		t.Fatalf("after Adopt: %q, next %q, %v", k.Public(), k.Next(), err)
+	}
+	if during, after := len(k.Private(now)), len(k.Private(now.Add(time.Minute))); during != 2 || after != 1 {
+		t.Errorf("%d private keys, and later %d", during, after)
+	}
+
+	// A power cut has left the file of the next key.
+	if err := os.WriteFile(durable.NextKey.In(dir), saved, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	if k = mustOpenKeys(t, dir); k.Public() != next || k.Next() != "" {
+		t.Errorf("after a power cut: %q, next %q", k.Public(), k.Next())
+	}
+}
+
+func TestCompatibleStateVersion4(t *testing.T) {
+	k := mustOpenKeys(t, "../../cmd/poplin/internal/compat/testdata/state-4")
+	if got := k.Private(time.Now()); len(got) != 2 || got[0][0] != 0x40 || got[1][0] != 0x48 {
+		t.Errorf("private keys: %x", got)
+	}
+}
