@@ -161,6 +161,7 @@ func (c *core) configure(s Settings) {
 	c.configureKeys(before)
 	if s.NodeKeys && s.PinnedOnly {
 		c.dropClaims()
+		c.dropRemovedRecords()
 	}
 }
 

@@ -38,6 +38,11 @@ func (c *core) configureKeys(before Settings) {
 	s, known := c.settings, c.firstHand.sources
 	peers, sources := map[string]string{}, map[string]*source{}
 
+	// The holder of a key that this node retires could seal in the name of any peer, so all peers must answer again.
+	if slices.ContainsFunc(before.PrivateKeys, func(key [32]byte) bool { return !slices.Contains(s.PrivateKeys, key) }) {
+		known = nil
+	}
+
 	for _, n := range s.Roster {
 		if n.External || n.Name == c.self.Node {
 			continue
@@ -65,7 +70,8 @@ func (c *core) configureKeys(before Settings) {
 
 // checksSeals reports whether a peer, as far as is known, ignores messages without a seal.
 func (c *core) checksSeals(peer string) bool {
-	return c.settings.NodeKeys || c.recordOf(peer).NodeKeys
+	m := c.members.byName[peer]
+	return c.settings.NodeKeys || c.recordOf(peer).NodeKeys || m != nil && m.sentNonce
 }
 
 // sealFor returns an encoded message in the form that a peer needs.
@@ -106,6 +112,9 @@ func (c *core) onFirstHand(message any, data []byte, s seal.Seal, now time.Time)
 	// The sender may write any name into a message, so only that of the seal counts.
 	switch m := message.(type) {
 	case record.Delta:
+		if m.Jump {
+			m.Head = nil // it is not validated, and may name another node
+		}
 		if m.Node == s.Sender && (m.Head == nil || !c.dropIfAhead(m.Head.Entry, now)) {
 			c.onSealedDelta(from, m, now)
 		}
@@ -196,6 +205,7 @@ func (c *core) onSealedRecord(from *source, r record.Record, nonce string, now t
 			r = known // a delta has overtaken the answer
 		}
 	case isFresh:
+		c.records.Remove(r.Key()) // deltas can be pending without a record
 		for _, old := range slices.Clone(c.records.OfNode(r.Node)) {
 			c.records.Remove(old.Key())
 		}
@@ -258,17 +268,18 @@ func (c *core) awaitsAnswer() bool {
 	return false
 }
 
-// isUnverified reports whether a peer has not proved the key of its Node document.
+// isUnverified reports whether a peer has not proved the key of its Node document, or has stopped
+// answering since, as after a restart with another key or release.
 func (c *core) isUnverified(peer string) bool {
 	from := c.firstHand.sources[peer]
-	return from != nil && !from.verified
+	return from != nil && (!from.verified || from.attempts >= quickAttempts)
 }
 
 // addKeyProblems adds the alive peers that have had the time to prove their keys, and have not.
 func (c *core) addKeyProblems(p *problems, now time.Time) {
 	for name, from := range c.firstHand.sources {
 		m, limit := c.members.byName[name], c.opts.Timing.GiveUp
-		if from.verified || m == nil || !m.alive || now.Sub(m.since) < limit || now.Sub(from.since) < limit {
+		if !c.isUnverified(name) || m == nil || !m.alive || now.Sub(m.since) < limit || now.Sub(from.since) < limit {
 			continue
 		}
 
@@ -279,6 +290,17 @@ func (c *core) addKeyProblems(p *problems, now time.Time) {
 			remedy = "run `poplin status` on both hosts; it names the key to commit"
 		}
 		p.add("peer-unverified", "peer "+name, what, remedy)
+	}
+}
+
+// dropRemovedRecords forgets the records of nodes without a Node document. expire finds records only through the
+// ledger, which dropClaims empties.
+func (c *core) dropRemovedRecords() {
+	for _, r := range c.records.Sorted() {
+		if r.Node != c.self.Node && !c.roster.includes(r.Node) {
+			c.records.Remove(r.Key())
+			c.store.ledgerChanged = true
+		}
 	}
 }
 

@@ -29,6 +29,9 @@ type member struct {
 	// ahead is when it last sent a record that was refused because its clock is
 	// ahead.
 	ahead time.Time
+	// sentNonce says that it has made a request as only a node with node keys does. A node without them needs
+	// a seal to get the record that says so. That record then resets the field.
+	sentNonce bool
 }
 
 // members tracks which nodes are alive.

@@ -183,6 +183,11 @@ func (c *core) recordChanged(r record.Record) {
 	c.joining.hadPeers = true
 	c.store.recordsChanged = true
 	c.storeEntry(r.Entry)
+
+	if m := c.members.byName[r.Node]; m != nil && r.NodeKeys {
+		m.sentNonce = false
+	}
+
 	// A peer with the same digest knows the same claims, including this node's.
 	if r.Ledger == c.claims.digest && c.claims.claimer.Has(ledger.Proposed) {
 		c.claims.ack(r.Node, c.self.record.Version)
@@ -215,6 +220,10 @@ const maxRecords = 256 << 10
 
 // onRequest sends the requested records, in several messages if they are large.
 func (c *core) onRequest(r record.Request) {
+	if r.Nonce != "" && !c.recordOf(r.From).NodeKeys {
+		c.members.byName[r.From].sentNonce = true
+	}
+
 	message := record.Records{From: c.self.Node, Nonce: r.Nonce}
 	var messages []any
 	size := 0
