@@ -26,6 +26,8 @@ type Keys struct {
 	// next and former are set during a change of a key that the documents pin.
 	next, former *wgtypes.Key
 	formerUntil  time.Time
+	// unsaved says that Adopt could not write key, so that only the file of the next key has it.
+	unsaved bool
 }
 
 // OpenKeys reads the key if there is one.

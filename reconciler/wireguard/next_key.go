@@ -49,6 +49,13 @@ func (k *Keys) Prepare() error {
 		return nil
 	}
 
+	if k.unsaved {
+		if err := k.write(*k.key); err != nil {
+			return err
+		}
+		k.unsaved = false
+	}
+
 	key, err := wgtypes.GeneratePrivateKey()
 	if err == nil {
 		err = durable.Save(k.dir, durable.NextKey, nextKeyFile{key.String()})
@@ -74,6 +81,7 @@ func (k *Keys) Adopt(keepFormer time.Time) error {
 	k.formerUntil = keepFormer
 
 	if err := k.write(*k.key); err != nil {
+		k.unsaved = true
 		return err
 	}
 	return durable.Remove(durable.NextKey.In(k.dir))

@@ -1,6 +1,7 @@
 package wireguard
 
 import (
+	"errors"
 	"os"
 	"sync"
 	"testing"
@@ -67,6 +68,26 @@ func TestNextKey(t *testing.T) {
 	}
 	if k = mustOpenKeys(t, dir); k.Public() != next || k.Next() != "" {
 		t.Errorf("after a power cut: %q, next %q", k.Public(), k.Next())
+	}
+}
+
+// A key that Adopt could not save is only in the file of the next key, which Prepare overwrites.
+func TestPrepareAfterFailedAdopt(t *testing.T) {
+	dir := t.TempDir()
+	k, path := mustOpenKeys(t, dir), durable.WireGuardKey.In(dir)
+	if err := errors.Join(k.Ensure(), k.Prepare(), os.Rename(path, path+".aside"), os.Mkdir(path, 0o700)); err != nil {
+		t.Fatal(err)
+	}
+
+	if k.Adopt(time.Now()) == nil {
+		t.Fatal("Adopt has replaced a directory")
+	}
+	if err := errors.Join(os.Remove(path), os.Rename(path+".aside", path), k.Prepare()); err != nil {
+		t.Fatal(err)
+	}
+
+	if after := mustOpenKeys(t, dir); after.Public() != k.Public() || after.Next() != k.Next() {
+		t.Errorf("after a restart: %q, next %q; want %q, next %q", after.Public(), after.Next(), k.Public(), k.Next())
 	}
 }
 
