@@ -7,6 +7,7 @@ import (
 
 	"github.com/poplin-net/poplin/overlay/membership"
 	"github.com/poplin-net/poplin/overlay/record"
+	"github.com/poplin-net/poplin/reconciler/compile"
 	"github.com/poplin-net/poplin/reconciler/view"
 	"github.com/poplin-net/poplin/schema"
 )
@@ -48,6 +49,9 @@ func MergePeers(c *schema.Config, self string, members membership.Snapshot) []vi
 			configured := p.Backend
 			p.Info, p.Pods = m.Info, m.Pods
 			p.Backend = cmp.Or(m.Backend, configured)
+		}
+		if c.Cluster.NodeKeys && !m.External && p.Backend.MAC != [6]byte{} {
+			p.Backend.MAC = compile.VTEP(c.Cluster, m.Name) // the address of another node would cut that one off
 		}
 	}
 	for _, s := range c.Subnets {

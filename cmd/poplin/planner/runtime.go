@@ -87,6 +87,10 @@ func (r *RuntimePods) AddTo(next *revision.Revision, in Inputs) *revision.Revisi
 	for _, name := range slices.Sorted(maps.Keys(r.peers)) {
 		pods = append(pods, r.peers[name].pods...)
 	}
+	if next.Config.Cluster.NodeKeys {
+		// Both node-1 and a node named 1 may publish web-node-1. The longer name has the better right to it.
+		slices.SortStableFunc(pods, func(a, b *schema.Pod) int { return len(b.NodeName) - len(a.NodeName) })
+	}
 	slices.SortStableFunc(pods, comparePods)
 	r.pods = slices.CompactFunc(pods, func(a, b *schema.Pod) bool { return a.Meta.Name == b.Meta.Name })
 

@@ -112,12 +112,13 @@ func newRekeyCommand() *cobra.Command {
 	var c *cobra.Command
 	c = newControlCommand("rekey", "Replace the WireGuard key of this node", "poplin rekey", cobra.NoArgs,
 		func(ctx context.Context, client *api.Client, _ []string) error {
+			before, _ := client.Status(ctx) // Rekey has the same errors
 			if err := client.Rekey(ctx); err != nil {
 				return err
 			}
 
 			status, err := client.Status(ctx)
-			if err == nil && status.NextKey != "" {
+			if err == nil && status.NextKey != "" && status.PublicKey == before.PublicKey {
 				printf(c.ErrOrStderr(), "Commit this as spec.publicKey of Node %s. The node switches when it gets the commit.\n", status.Node)
 				_, err = printf(c.OutOrStdout(), "%s\n", status.NextKey)
 			}
