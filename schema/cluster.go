@@ -28,6 +28,8 @@ type Overlay struct {
 	UnderlayFamily  string        // auto, ipv4, ipv6
 	ChecksumOffload string        // auto, on, off
 	Keepalive       time.Duration // wireguard; 0: none
+	// Mesh says that gossip runs inside the tunnels, and that relays connect nodes without a direct path.
+	Mesh bool
 }
 
 // DefaultPort returns the default UDP port of a backend: that of flannel, or
@@ -167,9 +169,9 @@ func (c *Cluster) DockerHas(bridge string) bool {
 // Node is a node of the cluster.
 type Node struct {
 	Meta
-	Addresses []netip.Addr // underlay, one per family, in order of preference
-	Advertise netip.AddrPort
-	MTU       int // of the underlay in bytes; 0: that of the interface
+	Addresses []netip.Addr   // underlay, one per family, in order of preference; optional in a mesh
+	Advertise netip.AddrPort // has no address if Addresses is empty and the document sets none
+	MTU       int            // of the underlay in bytes; 0: that of the interface
 	Drain     bool
 	// External nodes run no daemon. They are always considered alive, and their
 	// subnets are pinned.
@@ -178,6 +180,8 @@ type Node struct {
 	// PublicKey is the WireGuard key in base64; "": the one that the node
 	// announces.
 	PublicKey string
+	// Relay says that all nodes of a mesh reach this one, and each other through it.
+	Relay bool
 }
 
 // Subnet is a range of pod addresses that is pinned to a node, or that any node

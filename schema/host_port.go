@@ -99,7 +99,7 @@ func (p HostPort) daemonUse(c *Config, node string) string {
 	onDNSAddresses := !p.HasAddress() && (choice.All || slices.ContainsFunc(choice.CIDRs, includesDNS))
 
 	switch {
-	case p.Port == cluster.Overlay.Port && p.Protocol == UDP:
+	case (p.Port == cluster.Overlay.Port || p.Port == cluster.Overlay.RelayPort()) && p.Protocol == UDP:
 		return "the overlay"
 	case p.Port == cluster.Gossip.Port || p.Port == advertised:
 		return "gossip"

@@ -100,6 +100,9 @@ func (i *instance) config() (*memberlist.Config, error) {
 	open := n.config.Transport
 	if open == nil {
 		open = n.listen
+		if i.binding.Tunnelled {
+			open = n.listenEarly
+		}
 	}
 	var err error
 	config.Transport, err = open(i.binding.Address)

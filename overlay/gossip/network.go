@@ -54,6 +54,8 @@ type Binding struct {
 	Advertise netip.AddrPort
 	Encrypted bool
 	Profile   string // lan (default) or wan
+	// Tunnelled says that Address belongs to a tunnel, which may not exist yet.
+	Tunnelled bool
 }
 
 // reachableAt returns the address at which other nodes reach this one.

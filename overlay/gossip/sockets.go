@@ -2,10 +2,12 @@ package gossip
 
 import (
 	"bytes"
+	"context"
 	"errors"
 	"fmt"
 	"net"
 	"net/netip"
+	"syscall"
 	"time"
 
 	"github.com/hashicorp/memberlist"
@@ -27,20 +29,32 @@ type sockets struct {
 }
 
 func openSockets(bind netip.AddrPort) (sockets, error) {
-	tcp, err := net.ListenTCP("tcp", net.TCPAddrFromAddrPort(bind))
+	return openSocketsWith(net.ListenConfig{}, bind)
+}
+
+func openSocketsWith(config net.ListenConfig, bind netip.AddrPort) (sockets, error) {
+	tcp, err := config.Listen(context.Background(), "tcp", bind.String())
 	if err != nil {
 		return sockets{}, err
 	}
 
-	udp, err := net.ListenUDP("udp", net.UDPAddrFromAddrPort(tcp.Addr().(*net.TCPAddr).AddrPort()))
+	udp, err := config.ListenPacket(context.Background(), "udp", tcp.Addr().String())
 	if err != nil {
 		tcp.Close()
 		return sockets{}, err
 	}
 
-	growBuffer(udp, receiveBuffer)
+	opened := sockets{tcp.(*net.TCPListener), udp.(*net.UDPConn)}
+	growBuffer(opened.udp, receiveBuffer)
 
-	return sockets{tcp, udp}, nil
+	return opened, nil
+}
+
+// freeBind lets a socket bind to an address that the host does not have.
+func freeBind(_, _ string, raw syscall.RawConn) error {
+	var err error
+	controlErr := raw.Control(func(fd uintptr) { err = unix.SetsockoptInt(int(fd), unix.IPPROTO_IP, unix.IP_FREEBIND, 1) })
+	return errors.Join(controlErr, err)
 }
 
 // growBuffer sets the size of the receive buffer. In a user namespace, rmem_max still limits it.

@@ -36,7 +36,19 @@ func (n *Network) listen(bind netip.AddrPort) (memberlist.Transport, error) {
 	if err != nil {
 		return nil, err
 	}
+	return n.newTransport(opened), nil
+}
 
+// listenEarly is like listen for an IPv4 address that the host may get only later.
+func (n *Network) listenEarly(bind netip.AddrPort) (memberlist.Transport, error) {
+	opened, err := openSocketsWith(net.ListenConfig{Control: freeBind}, bind)
+	if err != nil {
+		return nil, err
+	}
+	return n.newTransport(opened), nil
+}
+
+func (n *Network) newTransport(opened sockets) *transport {
 	t := &transport{
 		sockets: opened, inbox: n.inbox, acks: &n.acks,
 		accepts: func(a netip.Addr) bool { return n.local.Load().Accepts(a) },
@@ -45,7 +57,7 @@ func (n *Network) listen(bind netip.AddrPort) (memberlist.Transport, error) {
 	t.readers.Go(func() { t.receive(t.forwardPacket) })
 	t.readers.Go(func() { t.accept(t.forwardStream) })
 
-	return t, nil
+	return t
 }
 
 // PacketCh implements memberlist.Transport.

@@ -314,6 +314,11 @@ func (c *core) absent() []netip.AddrPort {
 		if m != nil && m.alive && m.unconfirmed.IsZero() || node.External {
 			continue
 		}
+		if node.Tunnelled {
+			found[node.Gossip] = true
+			continue
+		}
+
 		found[c.recordOf(name).Gossip] = true
 		if m != nil {
 			found[m.address] = true

@@ -46,6 +46,17 @@ type RosterNode struct {
 	External bool // runs no daemon and counts as alive
 	// PublicKey is the node's X25519 key in base64, or "".
 	PublicKey string
+	// Tunnelled says that its gossip uses only the address in Gossip, which is inside a tunnel.
+	// Its other addresses may then be those of other nodes, too.
+	Tunnelled bool
+}
+
+// gossipAddresses returns the addresses at which the node may be a member.
+func (n RosterNode) gossipAddresses() []netip.Addr {
+	if n.Tunnelled {
+		return []netip.Addr{n.Gossip.Addr()}
+	}
+	return n.Addresses
 }
 
 // Announcement is what this node publishes about itself.
@@ -86,7 +97,7 @@ func (r *roster) update(nodes []RosterNode, self string) (left []string, changed
 	var names []string
 	for _, n := range nodes {
 		r.nodes[n.Name] = n
-		for _, a := range slices.Concat(n.Addresses, n.Local) {
+		for _, a := range slices.Concat(n.gossipAddresses(), n.Local) {
 			r.addresses[a] = !n.External
 		}
 		names = append(names, n.Name)
@@ -135,7 +146,7 @@ func (r roster) admit(name string, address netip.Addr, allowed []netip.Prefix) e
 	switch {
 	case !r.includes(name):
 		return errors.New("no Node document")
-	case found && !slices.Contains(node.Addresses, address):
+	case found && !slices.Contains(node.gossipAddresses(), address):
 		return errors.New("another address than in its Node document")
 	case !found && !r.accepts(address, allowed):
 		return errors.New("address not allowed")

@@ -61,8 +61,13 @@ func (c *core) peer(name string, now time.Time) Peer {
 	if len(node.Addresses) > 0 {
 		p.Underlay = node.Addresses
 	}
+
+	senders := p.Underlay
+	if node.Tunnelled {
+		senders = node.gossipAddresses()
+	}
 	p.OtherKey = p.State == record.Failed &&
-		slices.ContainsFunc(p.Underlay, func(a netip.Addr) bool { return c.members.undecryptable.has(a, now) })
+		slices.ContainsFunc(senders, func(a netip.Addr) bool { return c.members.undecryptable.has(a, now) })
 	if m := c.members.byName[name]; m != nil {
 		p.LastSeen, p.TCPOnly = m.lastSeen, m.tcpOnly
 		if m.tcpOnly {
@@ -195,7 +200,7 @@ func (c *core) addPeerProblems(p *problems, peers []Peer) {
 				fmt.Sprintf("accept UDP port %d between the nodes", c.network.Address.Port()))
 		}
 		for _, a := range peer.Underlay {
-			if other, taken := users[a]; taken {
+			if other, taken := users[a]; taken && !c.roster.nodes[peer.Name].Tunnelled {
 				p.add("node-address-conflict", "peer "+peer.Name,
 					fmt.Sprintf("%s and %s both have the underlay address %s", other, peer.Name, a),
 					"correct spec.addresses of one Node, or its --underlay")

@@ -24,6 +24,17 @@ type Peer struct {
 	Info
 	Subnets []netip.Prefix `json:"subnets,omitempty"` // sorted
 	Pods    []Pod          `json:"pods,omitempty"`    // sorted by namespace and name
+	// Inner are the addresses of its host in its subnets. They are set only in a mesh.
+	Inner []netip.Addr `json:"inner,omitempty"`
+}
+
+// HostAddresses returns the addresses at which programs of the peer's host are reached. In a mesh, those of the
+// underlay may be behind NAT or a firewall.
+func (p Peer) HostAddresses() []netip.Addr {
+	if len(p.Inner) > 0 {
+		return p.Inner
+	}
+	return p.Underlay
 }
 
 // SameNode reports whether two peers are equal in everything that routes to them

@@ -84,6 +84,7 @@ var severities = map[ProblemCode]Severity{
 	"peer-backend-unknown":      SeverityCritical,
 	"peer-key-mismatch":         SeverityCritical,
 	"peer-unverified":           SeverityCritical,
+	"relay-unreachable":         severityEither,
 	"node-key-differs":          SeverityCritical,
 	"peer-key-duplicate":        SeverityCritical,
 	"peer-mac-duplicate":        SeverityCritical,

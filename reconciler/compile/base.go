@@ -35,6 +35,7 @@ type sharedInputs struct {
 	hostPorts   []services.HostPorts
 	dockerDrops []schema.Family
 	anyPaused   bool
+	relayed     []string
 
 	problems []view.Problem // that the compilation reported
 }
@@ -44,7 +45,7 @@ func newSharedInputs(b *builder, s *compiledServices) sharedInputs {
 		cluster: b.cluster, nodes: b.Config.Nodes, subnets: b.Config.Subnets, localPods: b.localPods, owned: b.View.Self.Subnets, lost: b.View.Self.Lost, former: b.View.Self.Former, formerDNS: b.View.Self.FormerDNS,
 		peers: b.View.Peers, host: b.Host, chainChanges: s.chainChanges, poolAddresses: s.pools(b), announced: b.announced,
 		confirmed: b.Confirmed, hostPorts: b.hostPorts, bridged: s.bridged.addresses(), dockerDrops: b.DockerDrops,
-		anyPaused: len(b.View.Self.Paused) > 0,
+		anyPaused: len(b.View.Self.Paused) > 0, relayed: b.View.Self.Relayed,
 	}
 }
 
@@ -54,7 +55,7 @@ func (x sharedInputs) equal(y sharedInputs) bool {
 		slices.Equal(x.poolAddresses, y.poolAddresses) && x.host.equal(y.host) && slices.EqualFunc(x.peers, y.peers, view.Peer.SameNode) &&
 		slices.EqualFunc(x.announced, y.announced, services.LoadBalancerAddress.Equal) &&
 		slices.EqualFunc(x.hostPorts, y.hostPorts, services.HostPorts.Equal) && slices.Equal(x.bridged, y.bridged) &&
-		slices.Equal(x.dockerDrops, y.dockerDrops) && x.anyPaused == y.anyPaused
+		slices.Equal(x.dockerDrops, y.dockerDrops) && x.anyPaused == y.anyPaused && slices.Equal(x.relayed, y.relayed)
 }
 
 func (h Host) equal(o Host) bool {

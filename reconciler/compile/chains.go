@@ -90,6 +90,10 @@ func (b *builder) linkChains() *reconciler.Group {
 	}
 
 	g := &reconciler.Group{Name: "nftables links", Origin: b.origin(b.cluster.Place)}
+	if b.mesh != nil {
+		g.Objects = append(g.Objects, object.Chain{Family: schema.IPv4, Method: object.MethodGuardMesh, Link: WireGuardDevice})
+	}
+
 	tunnels, direct := b.tunnelLinks(), b.cluster.Overlay.DirectRouting || b.needsBackend(schema.BackendHostGW)
 	for _, f := range b.families {
 		for _, link := range tunnels {

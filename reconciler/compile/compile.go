@@ -3,7 +3,7 @@
 // objects to that state. Groups whose inputs did not change keep their pointers.
 //
 // Links, routes and settings: host.go (bridges), pods.go, tunnel.go, vxlan.go, wireguard.go,
-// mtu.go, peers.go (routes to peers) and balancers.go (load-balancer addresses). Files:
+// mesh.go, mtu.go, peers.go (routes to peers) and balancers.go (load-balancer addresses). Files:
 // resolv_conf.go, environment.go and subnet_file.go. nftables: tables.go, chains.go, guard.go,
 // services.go, affinity.go, hairpin.go and host_ports.go. NetworkPolicy: policies.go, bypass.go and
 // bypass_docker.go. Addresses of this node and its pods: subnets.go and ipam.go.
@@ -192,6 +192,7 @@ func (c *Compiler) sharedGroups(b *builder) []*reconciler.Group {
 	if c.groups != nil && c.sharedInputs.equal(inputs) {
 		return nil
 	}
+	b.mesh = b.layOutMesh()
 	hostPorts, chains := b.hostPortGroups(c.services.uses)
 	groups := b.host()
 	groups = append(groups, hostPorts...)
@@ -249,6 +250,8 @@ type builder struct {
 	announced []services.LoadBalancerAddress
 	hostPorts []services.HostPorts
 	problems  []view.Problem
+
+	mesh *meshLayout // nil without a mesh
 
 	usesWireGuard bool                       // this node has a WireGuard device
 	keys          map[string]string          // node names by public key

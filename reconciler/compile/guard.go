@@ -64,13 +64,16 @@ func (b *builder) leadsToPeers(l object.HostLink) bool {
 }
 
 // tableFamilies returns the families that need a table: those of the cluster's ranges, and
-// that of the underlay, whose ports must be guarded.
+// those of the underlay and of a mesh, whose ports must be guarded.
 func (b *builder) tableFamilies() []schema.Family {
-	outer := schema.FamilyOf(b.tunnelEndpoint())
-	if b.hasFamily(outer) || !b.tunnelEndpoint().IsValid() {
-		return b.families
+	out := slices.Clone(b.families)
+	if outer := schema.FamilyOf(b.tunnelEndpoint()); !b.hasFamily(outer) && b.tunnelEndpoint().IsValid() {
+		out = append(out, outer)
 	}
-	return append(slices.Clone(b.families), outer)
+	if b.cluster.Overlay.Mesh && !slices.Contains(out, schema.IPv4) {
+		out = append(out, schema.IPv4)
+	}
+	return out
 }
 
 // tunnelPorts returns the UDP ports of tunnels that do not authenticate peers.
@@ -109,7 +112,12 @@ func (b *builder) guardPorts(g *reconciler.Group) {
 	}
 	seen := map[netip.Addr]bool{} // peers may announce the same address
 	for _, p := range b.View.Peers {
-		for _, a := range p.Underlay {
+		addresses := p.Underlay
+		if b.inMesh(p) { // its private address may be that of a stranger at this site
+			addresses = []netip.Addr{schema.MeshAddress(p.Name, "")}
+		}
+
+		for _, a := range addresses {
 			if f := schema.FamilyOf(a); !seen[a] && slices.Contains(families, f) {
 				seen[a] = true
 				g.Objects = append(g.Objects, object.Element{Family: f, Set: object.SetPeers, Address: a})

@@ -28,8 +28,14 @@ func (b *builder) peers() []*reconciler.Group {
 	b.keys[b.Host.PublicKey] = "this node"
 	for _, p := range b.View.Peers {
 		g := &reconciler.Group{Name: "peer " + p.Name, Origin: b.peerOrigin(p.Name)}
-		g.Objects = append(g.Objects, b.vtepEntries(p)...)
 		key := b.publicKey(p)
+		if b.inMesh(p) && key != "" {
+			g.Objects = b.meshPeer(p, key)
+			groups = append(groups, g)
+			continue
+		}
+
+		g.Objects = append(g.Objects, b.vtepEntries(p)...)
 		for _, subnet := range p.Subnets {
 			if !b.usesSubnet(subnet) {
 				g.Objects = append(g.Objects, b.peerSubnetObjects(p, subnet, key)...)

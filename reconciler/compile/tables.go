@@ -106,7 +106,12 @@ func (b *builder) dockerAdditions() *reconciler.Group {
 	if b.cluster.DockerHas(b.cluster.DockerBridge) {
 		g.Objects = append(g.Objects, object.Hairpin{Bridge: b.cluster.DockerBridge})
 	}
-	for _, p := range b.cluster.PodCIDRs {
+
+	forwarded := slices.Clone(b.cluster.PodCIDRs)
+	if b.mesh != nil && b.node(b.Host.Node).Relay {
+		forwarded = append(forwarded, schema.MeshRange())
+	}
+	for _, p := range forwarded {
 		if slices.Contains(b.DockerDrops, schema.FamilyOf(p.Addr())) {
 			g.Objects = append(g.Objects, object.ForwardRule{Range: p}, object.ForwardRule{Range: p, To: true})
 		}

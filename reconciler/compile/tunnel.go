@@ -17,7 +17,7 @@ func (b *builder) tunnels() []*reconciler.Group {
 	if !b.tunnelEndpoint().IsValid() {
 		return nil
 	}
-	return append(b.vxlans(), b.tunnel(), b.wireguard())
+	return append(append(b.vxlans(), b.tunnel(), b.wireguard()), b.meshGroups()...)
 }
 
 // tunnelLinks returns the names of the devices that tunnels returns.
@@ -31,6 +31,9 @@ func (b *builder) tunnelLinks() []string {
 	}
 	if b.needsBackend(schema.BackendWireGuard) {
 		out = append(out, WireGuardDevice)
+	}
+	if b.hasRelayDevice() {
+		out = append(out, object.RelayDevice)
 	}
 	return out
 }

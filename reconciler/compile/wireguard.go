@@ -20,10 +20,6 @@ func (b *builder) wireguard() *reconciler.Group {
 	if !b.needsBackend(schema.BackendWireGuard) {
 		return nil
 	}
-	link := object.Link{Name: WireGuardDevice, Type: object.LinkWireGuard, MTU: b.wireguardMTU()}
-	if !b.Host.KernelWireGuard {
-		link.Type, link.QueueLength = object.LinkTUN, tunnelQueue
-	}
 	port := schema.BackendWireGuard.DefaultPort()
 	for _, a := range b.acceptedBackends() {
 		if a.Kind == string(schema.BackendWireGuard) {
@@ -31,9 +27,21 @@ func (b *builder) wireguard() *reconciler.Group {
 			break
 		}
 	}
-	g := b.device("tunnel "+WireGuardDevice, link)
+	return b.wireguardDevice(WireGuardDevice, b.wireguardMTU(), port)
+}
+
+func (b *builder) wireguardDevice(name string, mtu int, port uint16) *reconciler.Group {
+	link := object.Link{Name: name, Type: object.LinkWireGuard, MTU: mtu}
+	if !b.Host.KernelWireGuard {
+		link.Type, link.QueueLength = object.LinkTUN, tunnelQueue
+	}
+
+	g := b.device("tunnel "+name, link)
+	if b.mesh != nil && !b.hasFamily(schema.IPv4) {
+		g.Objects = append(g.Objects, ipv4Settings(name)...) // for the addresses of the mesh
+	}
 	g.Objects = append(g.Objects, object.WireGuard{
-		Device: WireGuardDevice, PublicKey: b.Host.PublicKey, Port: port, Userspace: !b.Host.KernelWireGuard,
+		Device: name, PublicKey: b.Host.PublicKey, Port: port, Userspace: !b.Host.KernelWireGuard,
 	})
 	return g
 }
@@ -85,14 +93,18 @@ func (b *builder) wireguardPeer(p view.Peer, subnet netip.Prefix, endpoint netip
 // multiple of 16 bytes, limited by the MTU of the device but not by that of the route
 // (calculatePaddingSize in golang.zx2c4.com/wireguard/device).
 func (b *builder) wireguardRoute(p view.Peer, subnet netip.Prefix) reconciler.Object {
+	return object.Route{
+		Destination: subnet, Link: WireGuardDevice,
+		Source: b.tunnelSource(schema.FamilyOf(subnet.Addr())), MTU: b.wireguardRouteMTU(p),
+	}
+}
+
+func (b *builder) wireguardRouteMTU(p view.Peer) int {
 	mtu := b.pathMTU(p, schema.BackendWireGuard)
 	if mtu < b.wireguardMTU() {
 		mtu &^= 15
 	}
-	return object.Route{
-		Destination: subnet, Link: WireGuardDevice,
-		Source: b.tunnelSource(schema.FamilyOf(subnet.Addr())), MTU: mtu,
-	}
+	return mtu
 }
 
 // wireguardMTU returns the MTU of the WireGuard device.

@@ -61,7 +61,7 @@ func newTable(in Input, serial uint32) *Table {
 	}
 	t.addPods(in.View.Self.Pods, in.Underlay)
 	for _, p := range in.View.Peers {
-		t.addPods(p.Pods, p.Underlay)
+		t.addPods(p.Pods, p.HostAddresses())
 	}
 	if in.Partial {
 		t.markIncomplete(in)

@@ -82,7 +82,7 @@ func (z *Zone) Update(in Input) bool {
 func (in Input) sameRecords(o Input) bool {
 	return slices.Equal(in.Underlay, o.Underlay) && samePods(in.View.Self.Pods, o.View.Self.Pods) &&
 		slices.EqualFunc(in.View.Peers, o.View.Peers, func(a, b view.Peer) bool {
-			return slices.Equal(a.Underlay, b.Underlay) && samePods(a.Pods, b.Pods)
+			return slices.Equal(a.HostAddresses(), b.HostAddresses()) && samePods(a.Pods, b.Pods)
 		}) &&
 		slices.EqualFunc(in.Services, o.Services, func(a, b *services.Service) bool {
 			return a == b || a.Document == b.Document && slices.EqualFunc(a.Headless, b.Headless, services.HeadlessEndpoint.Equal)

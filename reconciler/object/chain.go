@@ -49,6 +49,8 @@ const (
 	MethodRestoreHairpin Method = "restore-hairpin"
 	// MethodAwaitPaused drops the packets of unknown TCP connections to load-balancer addresses on Link.
 	MethodAwaitPaused Method = "await-paused"
+	// MethodGuardMesh drops packets from or to the addresses of a mesh, except those between nodes on Link and on RelayDevice.
+	MethodGuardMesh Method = "guard-mesh"
 )
 
 // LocalSlots is the first slot for endpoints of this node. Frontends with

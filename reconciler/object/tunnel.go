@@ -9,6 +9,12 @@ import (
 // TunnelDevice is the name of the udp backend's TUN device.
 const TunnelDevice = "poplin0"
 
+// RelayDevice is the second WireGuard device of a mesh. Its packets travel inside those of the first one, to
+// addresses that a relay routes like any other. So the relay keeps no state for them, and cannot read them.
+//
+// Both devices accept a peer's subnets, and a route selects one. The two ends need not agree.
+const RelayDevice = "poplin-relay"
+
 // Tunnel is the process of the udp backend, which forwards packets between a TUN
 // device and a UDP socket.
 type Tunnel struct {

@@ -52,12 +52,12 @@ func (l *live) getOrCreate(name string) *node {
 // affects all endpoints on the node.
 func (n *node) setAnnounced(p view.Peer) bool {
 	failed := p.State == view.Failed
-	if slices.Equal(n.announcedAddresses, p.Underlay) && slices.Equal(n.subnets, p.Subnets) &&
+	if slices.Equal(n.announcedAddresses, p.HostAddresses()) && slices.Equal(n.subnets, p.Subnets) &&
 		n.failed == failed && n.leaving == p.Leaving && n.announcesHostPods == p.HasHostPods {
 		return false
 	}
 	n.leaving = p.Leaving
-	n.announcedAddresses, n.subnets, n.failed, n.announcesHostPods = p.Underlay, p.Subnets, failed, p.HasHostPods
+	n.announcedAddresses, n.subnets, n.failed, n.announcesHostPods = p.HostAddresses(), p.Subnets, failed, p.HasHostPods
 	return true
 }
 

@@ -46,6 +46,8 @@ type Self struct {
 	// Paused are the peers that fell silent so recently that they may be paused virtual machines. Their
 	// endpoints get no new connections, but keep their clients. A peer stays in the list for a while after its return.
 	Paused []string
+	// Relayed are the peers of a mesh that this node reaches through a relay, sorted.
+	Relayed []string
 	// Pools, Unserved and Leaving are as in record.Info.
 	Pools    map[netip.Addr]bool
 	Unserved []netip.Prefix

@@ -61,6 +61,7 @@ func (c *checker) check() {
 func (c *checker) checkNodes() {
 	c.subnetRules()
 	c.nodeRules()
+	c.meshRules()
 }
 
 // rules runs the rules across documents: those about frontends for some

@@ -58,6 +58,7 @@ func (c *conversion) cluster(spec *node) (*schema.Cluster, []addressUse) {
 	out.NodeKeys = gossip.bool("nodeKeys", false)
 	c.metrics(spec.get("metrics"), out)
 	c.overlay(spec.get("overlay"), out)
+	c.mesh(spec, out)
 	c.dns(spec.get("dns"), out)
 	c.upstreams(spec.get("dns").texts("upstreams"), out)
 	c.nodePortAddresses(spec.texts("nodePortAddresses"), out)

@@ -92,6 +92,9 @@ func (c *checker) daemonPorts() map[frontend]string {
 	for _, doc := range c.nodes {
 		node := doc.completed.node
 		for _, a := range append(slices.Clone(node.Addresses), node.Advertise.Addr()) {
+			if !a.IsValid() {
+				continue
+			}
 			out[wholeAddress(a)] = doc.object()
 			if cluster.Overlay.Port != 0 {
 				out[frontend{a, schema.UDP, cluster.Overlay.Port}] = "the overlay of " + doc.object()
@@ -106,7 +109,7 @@ func (c *checker) daemonPorts() map[frontend]string {
 			}
 		}
 		for _, protocol := range []schema.Protocol{schema.TCP, schema.UDP} {
-			if !node.External {
+			if !node.External && node.Advertise.IsValid() {
 				out[frontend{node.Advertise.Addr(), protocol, node.Advertise.Port()}] = "gossip of " + doc.object()
 			}
 		}
@@ -121,6 +124,9 @@ func daemonNodePorts(c *schema.Cluster) map[frontend]string {
 	out := map[frontend]string{}
 	if c.Overlay.Port != 0 {
 		out[frontend{protocol: schema.UDP, port: c.Overlay.Port}] = "the overlay on every node"
+	}
+	if c.Overlay.Mesh {
+		out[frontend{protocol: schema.UDP, port: c.Overlay.RelayPort()}] = "the mesh on every node"
 	}
 	if c.Metrics.Port != 0 {
 		out[frontend{protocol: schema.TCP, port: c.Metrics.Port}] = "the metrics on every node"

@@ -17,6 +17,7 @@ func (c *conversion) node(spec *node) *schema.Node {
 		Drain:     spec.bool("drain", false),
 		External:  spec.bool("external", false),
 		PublicKey: spec.string("publicKey"),
+		Relay:     spec.bool("relay", false),
 	}
 	if mac := spec.string("vtepMAC"); mac != "" {
 		out.VTEPMAC = parseMAC(mac)
@@ -29,7 +30,9 @@ func (c *conversion) node(spec *node) *schema.Node {
 	for i, a := range out.Addresses {
 		c.unicast(at.item(i), a)
 	}
-	out.Advertise = netip.AddrPortFrom(out.Addresses[0], 0)
+	if len(out.Addresses) > 0 {
+		out.Advertise = netip.AddrPortFrom(out.Addresses[0], 0)
+	}
 	if text := spec.string("advertise"); text != "" {
 		out.Advertise, _ = parseIPPort(text)
 		c.unicast("/spec/advertise", out.Advertise.Addr())
@@ -51,7 +54,7 @@ func (c *checker) nodeRules() {
 		}
 		for i, a := range doc.node.Addresses {
 			at := pointer("/spec/addresses").item(i)
-			if other := seen[a]; other != nil {
+			if other := seen[a]; other != nil && !mayRepeat(cluster, a) {
 				c.refuse(doc, at, "underlay address %s is already used by %s at %s", a, other.object(), other.meta.Place)
 			} else {
 				seen[a] = doc

@@ -12,15 +12,20 @@ func (c *checker) nodeKeyRules() {
 		return
 	}
 
+	at, field := pointer("/spec/gossip/nodeKeys"), "spec.gossip.nodeKeys"
+	if cluster.Overlay.Mesh {
+		at, field = "/spec/overlay/mesh", "spec.overlay.mesh"
+	}
+
 	if len(c.nodes) == 0 {
-		c.refuse(c.cluster, "/spec/gossip/nodeKeys", "nodeKeys requires Node documents; run `poplin enroll` on each host, which prints them")
+		c.refuse(c.cluster, at, "%s requires Node documents; run `poplin enroll` on each host, which prints them", field)
 		return
 	}
 
 	pinned := map[string]bool{}
 	for _, doc := range c.subnets {
 		if doc.subnet.Node == "" {
-			c.warn(doc, "/spec", "with spec.gossip.nodeKeys of the Cluster no node claims this Subnet; set spec.node, or remove it")
+			c.warn(doc, "/spec", "with %s of the Cluster no node claims this Subnet; set spec.node, or remove it", field)
 		} else if !cluster.DockerHas(doc.subnet.Bridge) {
 			pinned[doc.subnet.Node] = true
 		}
@@ -32,7 +37,7 @@ func (c *checker) nodeKeyRules() {
 
 		switch other := owners[key]; {
 		case key == "" && !doc.node.External:
-			c.refuse(doc, "/spec", "spec.gossip.nodeKeys of the Cluster requires a publicKey; run `poplin enroll` on %s, which prints it", name)
+			c.refuse(doc, "/spec", "%s of the Cluster requires a publicKey; run `poplin enroll` on %s, which prints it", field, name)
 		case key == "":
 		case other != nil:
 			c.refuse(doc, "/spec/publicKey", "the key is already used by %s at %s", other.object(), other.meta.Place)
@@ -43,7 +48,7 @@ func (c *checker) nodeKeyRules() {
 		}
 
 		if !pinned[name] && !doc.node.External {
-			c.refuse(doc, "/spec", "spec.gossip.nodeKeys of the Cluster requires a pinned Subnet; run `poplin enroll` on %s, which prints it", name)
+			c.refuse(doc, "/spec", "%s of the Cluster requires a pinned Subnet; run `poplin enroll` on %s, which prints it", field, name)
 		}
 	}
 }

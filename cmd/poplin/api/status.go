@@ -184,6 +184,26 @@ type Peer struct {
 	// Broken are the live nodes to which the peer has lost the overlay, or "*" for most nodes.
 	// It is missing for a failed peer, and may be out of date for a Stopped one.
 	Broken []string `json:"broken,omitempty"`
+	// Path is how this node reaches the peer. It is set only in a mesh.
+	Path *Path `json:"path,omitempty"`
+}
+
+// Path is the way to a peer in a mesh.
+type Path struct {
+	Kind  string `json:"kind"` // direct, relayed, none
+	Relay string `json:"relay,omitempty"`
+	// Endpoint is where this node sends the packets: to the peer, or to the relay.
+	Endpoint netip.AddrPort `json:"endpoint,omitzero"`
+	// RoundTrip is that of the last ping, in seconds.
+	RoundTrip float64 `json:"roundTrip,omitempty"`
+}
+
+// String returns "direct", "through RELAY" or "none".
+func (p Path) String() string {
+	if p.Relay != "" {
+		return "through " + p.Relay
+	}
+	return p.Kind
 }
 
 // Pod is a pod of this node.

@@ -11,6 +11,7 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/internal/alerts"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/containers"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/delivery"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/mesh"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/monitor"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/proxies"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/rollout/runner"
@@ -61,6 +62,7 @@ func (n *node) connect(engine *reconciler.Engine, status func() api.Status) {
 
 	n.live = liveCluster{
 		paths: monitor.NewPaths(n.gossip.snapshot, o.Log, n.kick),
+		mesh:  mesh.New(t.wireguard, o.Log, n.kick),
 		readiness: containers.OpenReadiness(containers.ReadinessOptions{
 			Node: o.Node, StateDir: o.StateDir, ExecProbes: o.ExecProbes, Enter: n.engines.Enter, Kick: n.kick, Log: o.Log,
 		}),
@@ -117,6 +119,7 @@ func (n *node) newComponents() []component {
 		{run: t.Run, problems: t.Problems, describe: t.Describe},
 		{finish: n.backend.Finish},
 		{prepare: publisher.Prepare, finish: publisher.Finish, problems: publisher.Problems},
+		{run: n.live.mesh.Run, prepare: n.live.mesh.Prepare, problems: n.live.mesh.Problems, describe: n.live.mesh.Describe},
 		{run: paths.Run, prepare: paths.Prepare, problems: paths.Problems, describe: paths.Describe},
 		{run: tables.Run, problems: tables.Problems, costly: true},
 		{run: owners.Run, finish: owners.Finish, problems: owners.Problems},

@@ -5,6 +5,7 @@ import (
 	"net/netip"
 
 	"github.com/poplin-net/poplin/cmd/poplin/internal/containers"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/mesh"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/monitor"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/rollout/runner"
 	"github.com/poplin-net/poplin/cmd/poplin/planner"
@@ -151,12 +152,16 @@ func (r reading) complete(pods *containers.Pods) inputs {
 // liveCluster is the cluster as a running daemon sees it.
 type liveCluster struct {
 	paths     *monitor.Paths
+	mesh      *mesh.Mesh
 	readiness *containers.Readiness
 	unserved  *monitor.Unserved
 	departure *monitor.Departure
 }
 
-func (c liveCluster) addPeers(in *planner.Inputs) { c.paths.AddPeers(in) }
+func (c liveCluster) addPeers(in *planner.Inputs) {
+	c.paths.AddPeers(in)
+	in.Relayed = c.mesh.Relayed()
+}
 
 func (c liveCluster) addHealth(in *inputs) {
 	in.Health = c.readiness.Health(in.Revision.Config.PodsOn(in.Node), in.namespaces)

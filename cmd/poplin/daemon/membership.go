@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/poplin-net/poplin/cmd/poplin/internal/mesh"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/rollout/runner"
 	"github.com/poplin-net/poplin/cmd/poplin/planner"
 	"github.com/poplin-net/poplin/overlay/gossip"
@@ -172,7 +173,9 @@ func gossipBinding(c *schema.Config, o Options, underlay []netip.Addr) gossip.Bi
 		Address:   netip.AddrPortFrom(underlay[0], c.Cluster.Gossip.Port),
 		Encrypted: c.Cluster.Gossip.Encrypted || !o.UnencryptedGossip, Profile: c.Cluster.Gossip.Profile,
 	}
-	if n := c.Node(o.Node); n != nil {
+	if c.Cluster.Overlay.Mesh {
+		b.Address, b.Tunnelled = mesh.GossipAddress(c.Cluster, o.Node), true
+	} else if n := c.Node(o.Node); n != nil {
 		b.Advertise = n.Advertise
 		// The first underlay address has the family of the tunnels.
 		for _, a := range underlay {
@@ -216,10 +219,14 @@ func membershipSettings(r runner.Allowed, self string) membership.Settings {
 		PinnedOnly:   confirmed.NodeKeys, // before that, the Subnets may be among the changes that wait
 	}
 	for _, n := range c.Nodes {
-		s.Roster = append(s.Roster, membership.RosterNode{
+		node := membership.RosterNode{
 			Name: n.Meta.Name.Name, Addresses: planner.UnderlayAddresses(n), Local: n.Addresses, Gossip: n.Advertise, External: n.External,
 			PublicKey: n.PublicKey,
-		})
+		}
+		if c.Cluster.Overlay.Mesh {
+			node.Gossip, node.Local, node.Tunnelled = mesh.GossipAddress(c.Cluster, node.Name), nil, true
+		}
+		s.Roster = append(s.Roster, node)
 	}
 	for _, sub := range c.Subnets {
 		if sub.Node == "" {

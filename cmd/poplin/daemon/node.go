@@ -11,6 +11,7 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/internal/rollout/runner"
 	"github.com/poplin-net/poplin/reconciler"
 	"github.com/poplin-net/poplin/reconciler/compile"
+	"github.com/poplin-net/poplin/reconciler/object"
 	"github.com/poplin-net/poplin/reconciler/wireguard"
 )
 
@@ -56,7 +57,9 @@ func openNode(p *process) (*node, error) {
 	if err != nil {
 		return nil, err
 	}
-	t.wireguard = wireguard.New(wireguard.Options{Device: compile.WireGuardDevice, Keys: p.saved.keys, Log: p.o.Log})
+	t.wireguard = wireguard.New(wireguard.Options{
+		Device: compile.WireGuardDevice, RelayDevice: object.RelayDevice, Keys: p.saved.keys, Log: p.o.Log,
+	})
 
 	n := &node{process: p, targets: t}
 	n.docker = containers.NewDocker(containers.DockerSocket, p.o.Log, n.kick)

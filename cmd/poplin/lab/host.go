@@ -20,9 +20,10 @@ import (
 // host is the keeper's state of one host.
 type host struct {
 	Host
-	port   string  // of the underlay
-	pid    int     // process 1 of the host, in the keeper's PID namespace
-	daemon *daemon // nil: none
+	network underlay
+	port    string  // of the network
+	pid     int     // process 1 of the host, in the keeper's PID namespace
+	daemon  *daemon // nil: none
 }
 
 // path returns the path of a host's file for the keeper.

@@ -67,7 +67,10 @@ func (h *initHost) setUp(log *slog.Logger) error {
 	if err := mountProc(); err != nil {
 		return err
 	}
-	return h.connect()
+	if err := h.connect(); err != nil || h.Routes == "" {
+		return err
+	}
+	return h.connectSite()
 }
 
 // mountProc mounts /proc for the PID namespace of the calling process.

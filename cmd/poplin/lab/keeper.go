@@ -24,7 +24,7 @@ import (
 type keeper struct {
 	lab      Lab
 	log      *slog.Logger
-	underlay underlay
+	networks map[string]underlay // by site
 	hosts    []*host
 }
 
@@ -34,7 +34,7 @@ type keeper struct {
 // its standard input is closed. The process must exit after RunKeeper returns,
 // which removes the rest of the lab.
 func RunKeeper(ctx context.Context, log *slog.Logger) error {
-	k := &keeper{log: log}
+	k := &keeper{log: log, networks: map[string]underlay{}}
 	if err := json.NewDecoder(os.Stdin).Decode(&k.lab); err != nil {
 		return fmt.Errorf("keeper: no lab to keep: %w", err)
 	}
@@ -64,8 +64,7 @@ func (k *keeper) build() (net.Listener, error) {
 	if err := mountProc(); err != nil {
 		return nil, err
 	}
-	var err error
-	if k.underlay, err = makeUnderlay(); err != nil {
+	if _, err := k.network(""); err != nil {
 		return nil, err
 	}
 	for _, spec := range k.lab.Hosts {
@@ -84,7 +83,7 @@ func (k *keeper) buildHost(h *host) error {
 		return err
 	}
 	h.pid = child.Process.Pid
-	if err := k.underlay.connect(h.port, h.pid); err != nil {
+	if err := k.connect(h); err != nil {
 		return err
 	}
 	if err := child.setUp(initHost{h.Host, k.lab.Key}); err != nil {
@@ -96,6 +95,22 @@ func (k *keeper) buildHost(h *host) error {
 	store, err := openDescriptorStore(h, k.log.With("host", h.Name))
 	h.daemon = &daemon{host: h, store: store, env: environment(k.lab.Env), log: logPath(k.lab.Dir, h.Name)}
 	return err
+}
+
+// connect gives a host its link, and a router that to its site, too.
+func (k *keeper) connect(h *host) (err error) {
+	if h.network, err = k.network(h.Site); err != nil {
+		return err
+	}
+	if err := h.network.connect(h.port, hostLink, h.pid); err != nil || h.Routes == "" {
+		return err
+	}
+
+	site, err := k.network(h.Routes)
+	if err != nil {
+		return err
+	}
+	return site.connect(h.port+"-lan", siteLink, h.pid)
 }
 
 // run starts the daemons and serves until the context ends.

@@ -36,7 +36,7 @@ var ErrNotRunning = errors.New("not running")
 type Lab struct {
 	Name  string
 	Dir   string // the lab's own directory: socket, logs, state
-	Hosts []Host // nodes in order, then the client
+	Hosts []Host // nodes in order, then the routers of sites, then the client
 	// Env is the environment of the daemons.
 	Env []string
 	// Key is the content of the gossip key file of every node.
@@ -61,6 +61,11 @@ type Host struct {
 	Gateways []netip.Addr
 	// Forwards makes the host a router between underlay networks.
 	Forwards bool
+	// Site is the private network that the host is in, or "" for the underlay.
+	Site string
+	// Routes is the site whose NAT router the host is, or "". SiteAddresses are its addresses there.
+	Routes        string
+	SiteAddresses []netip.Addr
 	// Tree is the directory of documents, an absolute path.
 	Tree string
 	// Daemon has the daemon's arguments, without --config, which is Tree. If it is

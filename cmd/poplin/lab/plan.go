@@ -52,7 +52,11 @@ func Plan(o Options) (*Lab, *schema.Config, error) {
 		}
 	}
 	lab := &Lab{Name: o.Name, Servers: !o.NoServers, Backend: o.Backend, Detached: o.Detached, Env: os.Environ(), Key: newKey()}
-	if lab.Hosts, err = Topology(nodes); err != nil {
+	topology := Topology
+	if config.Cluster != nil && config.Cluster.Overlay.Mesh {
+		topology = siteTopology
+	}
+	if lab.Hosts, err = topology(nodes); err != nil {
 		return nil, nil, err
 	}
 	for i, n := range nodes {

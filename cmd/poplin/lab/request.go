@@ -89,7 +89,7 @@ func (k *keeper) find(name string) (*host, error) {
 func (k *keeper) list() []HostInfo {
 	var list []HostInfo
 	for _, h := range k.hosts {
-		info := HostInfo{Host: h.Host, PID: h.pid, Cut: k.underlay.isCut(h.port)}
+		info := HostInfo{Host: h.Host, PID: h.pid, Cut: h.network.isCut(h.port)}
 		if h.daemon != nil {
 			info.DaemonState = h.daemon.state()
 		}
@@ -105,9 +105,9 @@ func (k *keeper) change(ctx context.Context, r Request) error {
 	case err != nil:
 		return err
 	case r.Action == Cut:
-		return k.underlay.cut(h.port)
+		return h.network.cut(h.port)
 	case r.Action == Reconnect:
-		return k.underlay.reconnect(h.port)
+		return h.network.reconnect(h.port)
 	case h.daemon == nil:
 		return fmt.Errorf("%s runs no daemon", h.Name)
 	}

@@ -19,14 +19,14 @@ const (
 // keeper's namespace never answers.
 type underlay struct{ bridge *netlink.Bridge }
 
-func makeUnderlay() (underlay, error) {
+func makeUnderlay(name string) (underlay, error) {
 	attrs := netlink.NewLinkAttrs()
-	attrs.Name, attrs.MTU = bridgeName, underlayMTU
+	attrs.Name, attrs.MTU = name, underlayMTU
 	snooping := false
 	u := underlay{&netlink.Bridge{LinkAttrs: attrs, MulticastSnooping: &snooping}}
 	err := netlink.LinkAdd(u.bridge) // sets the index
 	if err != nil {
-		return u, fmt.Errorf("link %s: %w", bridgeName, err)
+		return u, fmt.Errorf("link %s: %w", name, err)
 	}
 	err = writeSysctls([][2]string{
 		// The keeper must not filter the hosts' frames.
@@ -34,7 +34,7 @@ func makeUnderlay() (underlay, error) {
 		{"net/bridge/bridge-nf-call-ip6tables", "0"},
 		{"net/bridge/bridge-nf-call-arptables", "0"},
 		// The bridge must not get a link-local address.
-		{"net/ipv6/conf/" + bridgeName + "/disable_ipv6", "1"},
+		{"net/ipv6/conf/" + name + "/disable_ipv6", "1"},
 	})
 	if err != nil {
 		return u, err
@@ -43,10 +43,10 @@ func makeUnderlay() (underlay, error) {
 }
 
 // connect gives a host its link, in the network namespace of a process.
-func (u underlay) connect(port string, pid int) error {
+func (u underlay) connect(port, link string, pid int) error {
 	attrs := netlink.NewLinkAttrs()
 	attrs.Name, attrs.MTU, attrs.MasterIndex = port, underlayMTU, u.bridge.Index
-	err := netlink.LinkAdd(&netlink.Veth{LinkAttrs: attrs, PeerName: hostLink, PeerNamespace: netlink.NsPid(pid)})
+	err := netlink.LinkAdd(&netlink.Veth{LinkAttrs: attrs, PeerName: link, PeerNamespace: netlink.NsPid(pid)})
 	if err != nil {
 		return fmt.Errorf("link %s: %w", port, err)
 	}

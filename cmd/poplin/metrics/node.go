@@ -109,10 +109,18 @@ func (s scrape) rollout(n Node) {
 func (s scrape) peers(n Node) {
 	up := s.metric("poplin_peer_up", "Whether a peer is alive and answers through the overlay.", "node")
 	mtu := s.metric("poplin_peer_path_mtu_bytes", "Size of the largest packet that reaches the pods of a peer.", "node")
+	path := s.metric("poplin_peer_path", "The path to a peer in a mesh; always 1.", "node", "kind", "relay")
+	roundTrip := s.metric("poplin_peer_round_trip_seconds", "Round trip of the last ping to a peer in a mesh.", "node")
 	members := map[string]float64{"alive": 1, "failed": 0, "unknown": 0}
 	for _, p := range n.Peers {
 		members[p.State]++
 		up(oneIf(p.State == "alive" && !p.Silent), p.Name)
+		if p.Path != nil {
+			path(1, p.Name, p.Path.Kind, p.Path.Relay)
+		}
+		if p.Path != nil && p.Path.RoundTrip > 0 {
+			roundTrip(p.Path.RoundTrip, p.Name)
+		}
 		if p.PathMTU > 0 {
 			mtu(float64(p.PathMTU), p.Name)
 		}

@@ -116,7 +116,9 @@ func (in Inputs) forecastPeer(before *schema.Config, p view.Peer) view.Peer {
 // other documents. Addresses that differ from its current document were set with
 // --underlay, so they are kept.
 func ForecastUnderlay(before, after *schema.Config, node string, addresses []netip.Addr) []netip.Addr {
-	usesAddressOf := func(n *schema.Node) bool { return n != nil && slices.Contains(addresses, n.Addresses[0]) }
+	usesAddressOf := func(n *schema.Node) bool {
+		return n != nil && (len(n.Addresses) == 0 || slices.Contains(addresses, n.Addresses[0]))
+	}
 	was, will := before.Node(node), after.Node(node)
 	if will != nil && !usesAddressOf(will) && (was == nil || usesAddressOf(was)) {
 		found := addresses

@@ -42,6 +42,8 @@ type Inputs struct {
 	Broken []string
 	// Paused are the peers that may be paused virtual machines; see view.Self.
 	Paused []string `json:",omitempty"`
+	// Relayed says of the peers of a mesh whether their path leads through a relay. A missing one keeps the route that it has.
+	Relayed map[string]bool `json:",omitempty"`
 	// Leaving says that this host is shutting down.
 	Leaving bool `json:",omitempty"`
 	// Unserved has the load-balancer addresses that the daemon has found it cannot serve.
@@ -99,6 +101,10 @@ func (in Inputs) EngineHealth(name schema.Name) string {
 // UnderlayAddresses returns the addresses at which other nodes reach n. An
 // advertised address (1:1 NAT) replaces the address of the same family.
 func UnderlayAddresses(n *schema.Node) []netip.Addr {
+	if !n.Advertise.Addr().IsValid() {
+		return nil
+	}
+
 	out := []netip.Addr{n.Advertise.Addr()}
 	for _, a := range n.Addresses {
 		if a.Is4() != n.Advertise.Addr().Is4() {
@@ -111,7 +117,7 @@ func UnderlayAddresses(n *schema.Node) []netip.Addr {
 // PublishedAddresses returns the underlay addresses that a node publishes: those
 // of its document, or else those that it found on its host.
 func PublishedAddresses(c *schema.Config, node string, found []netip.Addr) []netip.Addr {
-	if n := c.Node(node); n != nil {
+	if n := c.Node(node); n != nil && n.Advertise.Addr().IsValid() {
 		return UnderlayAddresses(n)
 	}
 	return found
@@ -154,7 +160,8 @@ func Cause(oldInputs, newInputs Inputs, oldResult, newResult Result) reconciler.
 		!slices.Equal(oldInputs.ClosedBridges, newInputs.ClosedBridges),
 		!slices.EqualFunc(oldInputs.HostLinks, newInputs.HostLinks, object.HostLink.Equal):
 		return reconciler.CauseHost
-	case !slices.Equal(oldInputs.Backends, newInputs.Backends), !slices.Equal(oldInputs.DNSAddresses, newInputs.DNSAddresses),
+	case !slices.Equal(oldResult.View.Self.Relayed, newResult.View.Self.Relayed),
+		!slices.Equal(oldInputs.Backends, newInputs.Backends), !slices.Equal(oldInputs.DNSAddresses, newInputs.DNSAddresses),
 		oldInputs.Members.Joined != newInputs.Members.Joined, !slices.Equal(oldInputs.Members.Claims, newInputs.Members.Claims),
 		!slices.Equal(oldInputs.Members.Owners, newInputs.Members.Owners), !slices.EqualFunc(oldResult.View.Peers, newResult.View.Peers, equalExceptReadiness):
 		return reconciler.CauseMembership

@@ -33,6 +33,7 @@ func (c *comparison) compareNodes(before, after *schema.Config, losing []*servic
 		c.found = append(c.found, leaving)
 	}
 	c.compareTrust(before, after)
+	c.compareRelays(before, after)
 	d.Changed = slices.DeleteFunc(d.Changed, func(name string) bool { return c.compareNode(before.Node(name), after.Node(name)) })
 	if c.documentsOnly && len(before.Nodes) == 0 && len(after.Nodes) > 0 && before.Documents > 0 {
 		c.add(topology, "every host without a Node document leaves the cluster")
@@ -51,7 +52,7 @@ func (c *comparison) compareNode(before, after *schema.Node) bool {
 
 	was, now := UnderlayAddresses(before), UnderlayAddresses(after)
 	if !slices.Equal(was, now) {
-		c.add(harmfulIf(len(now) < len(was)), "%s moves from %v to %v", name, was, now)
+		c.add(harmfulIf(len(now) < len(was) && len(now) > 0), "%s moves from %v to %v", name, was, now)
 	}
 
 	if after.Drain != before.Drain {
@@ -123,7 +124,7 @@ func (c *comparison) leavingNodes(before, after *schema.Config) []string {
 func (c *comparison) hadEndpointOn(s *services.Service, node string) bool {
 	subnets, underlay := c.before.View.Self.Subnets, c.before.Host.Underlay.Addresses
 	if p := c.before.View.Peer(node); p != nil {
-		subnets, underlay = p.Subnets, p.Underlay
+		subnets, underlay = p.Subnets, p.HostAddresses()
 	}
 	isThere := func(a netip.Addr) bool { return view.Owns(subnets, a) || slices.Contains(underlay, a) }
 	return slices.ContainsFunc(s.Frontends, func(f services.Frontend) bool {

@@ -70,6 +70,9 @@ func MergePeers(c *schema.Config, self string, members membership.Snapshot) []vi
 	out := make([]view.Peer, 0, len(peers))
 	for _, p := range peers {
 		slices.SortFunc(p.Subnets, netip.Prefix.Compare)
+		if c.Cluster.Overlay.Mesh && !IsExternal(c, p.Name) {
+			joinMesh(c, p)
+		}
 		out = append(out, *p)
 	}
 	slices.SortFunc(out, func(a, b view.Peer) int { return cmp.Compare(a.Name, b.Name) })

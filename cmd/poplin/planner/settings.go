@@ -50,6 +50,8 @@ func takesAway(name string, before, after *schema.Cluster, hasNodes bool) bool {
 	switch name {
 	case "overlay.backend":
 		return after.Overlay.Backend == schema.BackendNone
+	case "overlay.mesh":
+		return !after.Overlay.Mesh
 	case "dns.enabled":
 		return !after.DNS.Enabled
 	case "dns.domain":
@@ -146,6 +148,9 @@ func overlaySettings(o schema.Overlay) []setting {
 		{"overlay.checksumOffload", o.ChecksumOffload, other, either(o.ChecksumOffload == "on",
 			"the VXLAN device offloads checksums, which kernels before Linux 5.7 get wrong",
 			either(o.ChecksumOffload == "off", "the VXLAN device needs more CPU time", "checksums are offloaded with Linux 5.7 or newer"))},
+		{"overlay.mesh", fmt.Sprint(o.Mesh), topology, either(o.Mesh,
+			"gossip restarts inside the tunnels, and nodes without a direct path use a relay; nodes before release 0.3.0 reject this field",
+			"gossip restarts outside of the tunnels; every node must reach every other on the ports of gossip and the overlay")},
 		{"overlay.keepalive", o.Keepalive.String(), other, either(o.Keepalive > 0,
 			"nodes keep idle WireGuard tunnels open through NAT", "NAT and firewalls may close idle WireGuard tunnels")},
 	}

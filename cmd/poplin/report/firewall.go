@@ -42,7 +42,7 @@ func RequiredPackets(snap Snapshot) []RequiredPacket {
 	connect := func(from, to netip.Addr) { add("connections of pods", schema.TCP, from, netip.AddrPortFrom(to, 0)) }
 	var peer view.Peer // with subnets if possible; a node whose firewall drops gossip knows none
 	for _, p := range result.View.Peers {
-		if n := snap.Inputs.Revision.Config.Node(p.Name); len(peer.Subnets) == 0 && len(p.Underlay) > 0 && (n == nil || !n.External) {
+		if n := snap.Inputs.Revision.Config.Node(p.Name); len(peer.Subnets) == 0 && len(p.HostAddresses()) > 0 && (n == nil || !n.External) {
 			peer = p
 		}
 	}
@@ -67,6 +67,10 @@ func RequiredPackets(snap Snapshot) []RequiredPacket {
 		}
 	}
 	out = append(out, outsidePackets(snap)...)
+	if cluster.Overlay.Mesh {
+		return append(out, meshPackets(snap)...)
+	}
+
 	for _, own := range result.Host.Underlay.Addresses {
 		for _, from := range peer.Underlay[:min(1, len(peer.Underlay))] { // only its first address is used
 			if port := cluster.Overlay.Port; port != 0 {
@@ -75,6 +79,53 @@ func RequiredPackets(snap Snapshot) []RequiredPacket {
 			add("gossip", schema.UDP, from, netip.AddrPortFrom(own, cluster.Gossip.Port))
 			add("gossip", schema.TCP, from, netip.AddrPortFrom(own, cluster.Gossip.Port))
 		}
+	}
+	return out
+}
+
+// meshPackets returns the packets between nodes inside the tunnels of a mesh. Only a relay must accept the tunnels
+// themselves from outside.
+func meshPackets(snap Snapshot) []RequiredPacket {
+	c, self := snap.Inputs.Revision.Config, snap.Inputs.Node
+	relays := c.Relays()
+
+	var peers []string
+	for _, p := range snap.Result.View.Peers {
+		if len(p.Inner) > 0 {
+			peers = append(peers, p.Name)
+		}
+	}
+	if len(peers) == 0 || c.Node(self) == nil {
+		return nil
+	}
+
+	var out []RequiredPacket
+	add := func(purpose string, protocol schema.Protocol, from, to netip.Addr, port uint16) {
+		out = append(out, RequiredPacket{ruleset.Packet{Protocol: protocol, Source: from, Destination: netip.AddrPortFrom(to, port)}, purpose})
+	}
+
+	peer, at := peers[0], schema.MeshAddress
+	add("gossip", schema.UDP, at(peer, ""), at(self, ""), c.Cluster.Gossip.Port)
+	add("gossip", schema.TCP, at(peer, ""), at(self, ""), c.Cluster.Gossip.Port)
+	add("pings of other nodes", unix.IPPROTO_ICMP, at(peer, peer), at(self, self), 0)
+
+	for _, relay := range relays {
+		i := slices.IndexFunc(peers, func(name string) bool { return name != relay })
+		if relay != self && i >= 0 {
+			add("relayed packets", schema.UDP, at(peers[i], relay), at(self, relay), c.Cluster.Overlay.RelayPort())
+		}
+	}
+
+	if own := snap.Result.Host.Underlay.Addresses; slices.Contains(relays, self) && len(own) > 0 {
+		from := netip.MustParseAddr("240.0.0.1") // only a default route leads there
+		if own[0].Is6() {
+			from = netip.MustParseAddr("4000::1")
+		}
+		add("the overlay", schema.UDP, from, own[0], c.Cluster.Overlay.Port)
+		out[len(out)-1].Link, out[len(out)-1].AnySource = snap.Result.Host.Underlay.Link, true
+	}
+	if slices.Contains(relays, self) && len(peers) > 1 {
+		add("relayed packets", schema.UDP, at(peer, self), at(peers[1], self), c.Cluster.Overlay.RelayPort())
 	}
 	return out
 }

@@ -26,7 +26,7 @@ func (p PacketExplainer) sender() (api.PacketEnd, ruleset.Packet, error) {
 	}
 	for _, peer := range p.Result.View.Peers {
 		if peer.Name == from {
-			a, err := p.firstOfFamily(peer.Underlay, "node "+from)
+			a, err := p.firstOfFamily(peer.HostAddresses(), "node "+from)
 			return api.PacketEnd{Address: a, Node: from}, ruleset.Packet{Source: a}, err
 		}
 	}
@@ -44,7 +44,7 @@ func (p PacketExplainer) sender() (api.PacketEnd, ruleset.Packet, error) {
 			return end, packet, err
 		}
 		if len(pod.Addresses) == 0 {
-			pod.Addresses = p.Result.View.Peer(pod.node).Underlay
+			pod.Addresses = p.Result.View.Peer(pod.node).HostAddresses()
 		}
 		a, err := p.firstOfFamily(pod.Addresses, "pod "+name.String())
 		return api.PacketEnd{Address: a, Pod: name.String(), Node: pod.node}, ruleset.Packet{Source: a}, err

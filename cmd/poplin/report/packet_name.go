@@ -164,7 +164,7 @@ func (p PacketExplainer) podPorts(a netip.Addr) []schema.ContainerPort {
 
 func (p PacketExplainer) nodeAddresses(name string) (_ []netip.Addr, found bool) {
 	if peer := p.Result.View.Peer(name); peer != nil {
-		return peer.Underlay, true
+		return peer.HostAddresses(), true
 	}
 	if name == p.Inputs.Node {
 		return p.Result.Host.Underlay.Addresses, true

@@ -28,6 +28,8 @@ func ChainHook(c object.Chain) *Hook {
 		return &Hook{nftables.ChainTypeFilter, nftables.ChainHookPrerouting, nftables.ChainPriorityRef(math.MaxInt32)}
 	case object.MethodRestoreDNAT, object.MethodRestoreHairpin:
 		return &Hook{nftables.ChainTypeFilter, nftables.ChainHookPrerouting, nftables.ChainPriorityRef(math.MinInt32)}
+	case object.MethodGuardMesh:
+		return &Hook{nftables.ChainTypeFilter, nftables.ChainHookPrerouting, nftables.ChainPriorityRaw}
 	case object.MethodAwaitPaused:
 		return &Hook{nftables.ChainTypeFilter, nftables.ChainHookPrerouting, nftables.ChainPriorityMangle}
 	}

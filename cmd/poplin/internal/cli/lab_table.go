@@ -25,7 +25,7 @@ func writeLab(out io.Writer, w *labWatcher) error {
 	fmt.Fprintln(table, "NODE\tUNDERLAY\tSUBNET\tPODS\tSTATE\tSYNCED AFTER")
 	var services []api.Service
 	for _, n := range w.hosts {
-		if n.Name == lab.ClientName {
+		if n.Name == lab.ClientName || n.Routes != "" {
 			continue
 		}
 		row := w.rows[n.Name]
@@ -117,12 +117,14 @@ func curlCommand(address string) string { return text.Command("curl -s %s", "htt
 // serviceHints returns commands that use the first service with a node port: from
 // outside at that port, and from a pod at the cluster IP.
 func serviceHints(exec string, hosts []lab.HostInfo, config *schema.Config) []string {
+	public := hosts[max(0, slices.IndexFunc(hosts, func(h lab.HostInfo) bool { return h.Site == "" }))]
+
 	for _, service := range config.Services {
 		for _, p := range service.Ports {
-			if p.NodePort == 0 || p.Protocol != schema.TCP || len(hosts[0].Addresses) == 0 {
+			if p.NodePort == 0 || p.Protocol != schema.TCP || len(public.Addresses) == 0 {
 				continue
 			}
-			hints := []string{exec + " client -- " + curlCommand(netip.AddrPortFrom(hosts[0].Addresses[0], p.NodePort).String())}
+			hints := []string{exec + " client -- " + curlCommand(netip.AddrPortFrom(public.Addresses[0], p.NodePort).String())}
 			i := slices.IndexFunc(config.Pods, func(pod *schema.Pod) bool { return !pod.HostNetwork })
 			if i >= 0 && len(service.ClusterIPs) > 0 {
 				pod, address := config.Pods[i], netip.AddrPortFrom(service.ClusterIPs[0], p.Port).String()
@@ -147,7 +149,7 @@ func routeHints(exec string, hosts []lab.HostInfo, config *schema.Config) []stri
 				return pod.Labels[schema.ProxyLabel] == route.Class &&
 					slices.ContainsFunc(pod.HostPorts, func(p schema.HostPort) bool { return p.Port == 80 })
 			}
-			if len(host.Addresses) == 0 || !slices.ContainsFunc(config.PodsOn(host.Name), isProxy) {
+			if len(host.Addresses) == 0 || host.Site != "" || !slices.ContainsFunc(config.PodsOn(host.Name), isProxy) {
 				continue
 			}
 

@@ -221,6 +221,9 @@ func statusSummary(s api.Status) string {
 	s.Peers = slices.Clone(s.Peers)
 	for i := range s.Peers {
 		s.Peers[i].Seen = nil
+		if path := s.Peers[i].Path; path != nil {
+			s.Peers[i].Path = &api.Path{Kind: path.Kind, Relay: path.Relay}
+		}
 	}
 	if s.Sync != nil {
 		s.Sync = new(*s.Sync)

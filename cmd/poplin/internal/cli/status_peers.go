@@ -3,6 +3,7 @@ package cli
 import (
 	"fmt"
 	"io"
+	"slices"
 	"time"
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
@@ -14,7 +15,14 @@ import (
 const maxProblemWidth = 100
 
 func writePeers(w io.Writer, s api.Status, now time.Time) {
-	fmt.Fprintln(w, "PEER\tSTATE\tADDRESS\tSUBNETS\tMTU\tREVISION\tPODS READY\tLAST SEEN\tVERSION\tMESSAGE")
+	isMesh := slices.ContainsFunc(s.Peers, func(p api.Peer) bool { return p.Path != nil })
+	if isMesh {
+		fmt.Fprint(w, "PEER\tSTATE\tPATH\tENDPOINT\tROUND TRIP\t")
+	} else {
+		fmt.Fprint(w, "PEER\tSTATE\t")
+	}
+
+	fmt.Fprintln(w, "ADDRESS\tSUBNETS\tMTU\tREVISION\tPODS READY\tLAST SEEN\tVERSION\tMESSAGE")
 	for _, p := range s.Peers {
 		seen, mtu := "-", "-"
 		if p.Seen != nil {
@@ -27,9 +35,30 @@ func writePeers(w io.Writer, s api.Status, now time.Time) {
 		if p.External {
 			state = "external" // nobody checks whether it is alive
 		}
-		printf(w, "%s\t%s\t%s\t%s\t%s\t%s\t%d/%d\t%s\t%s\t%s\n", p.Name, state, orDash(p.Address), orDash(joinText(p.Subnets)), mtu,
+
+		printf(w, "%s\t%s\t", p.Name, state)
+		if isMesh {
+			writeMeshPath(w, p.Path)
+		}
+		printf(w, "%s\t%s\t%s\t%s\t%d/%d\t%s\t%s\t%s\n", orDash(p.Address), orDash(joinText(p.Subnets)), mtu,
 			orDash(p.Revision), p.PodsReady, p.Pods, seen, orDash(p.Version), peerMessage(s, p))
 	}
+}
+
+// writeMeshPath writes the columns of a path, which may be nil.
+func writeMeshPath(w io.Writer, p *api.Path) {
+	path, endpoint, roundTrip := "-", "-", "-"
+	if p != nil {
+		path = p.String()
+	}
+	if p != nil && p.Endpoint.IsValid() {
+		endpoint = p.Endpoint.String()
+	}
+	if p != nil && p.RoundTrip > 0 {
+		roundTrip = fmt.Sprintf("%.1f ms", p.RoundTrip*1000)
+	}
+
+	printf(w, "%s\t%s\t%s\t", path, endpoint, roundTrip)
 }
 
 // peerMessage says the most important thing about a peer.

@@ -197,7 +197,7 @@ func (l *podList) addRemote(n remoteNode) {
 // withState adds the addresses and the readiness of a pod. published may be nil.
 func (n remoteNode) withState(p pod, published *record.Pod) pod {
 	if p.HostNetwork {
-		p.Addresses = n.Underlay
+		p.Addresses = n.HostAddresses()
 	} else if published != nil {
 		p.Addresses = published.Addresses
 	}

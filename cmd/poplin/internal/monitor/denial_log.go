@@ -223,7 +223,7 @@ func (o *roundOwners) lookUp(a netip.Addr) (api.PacketEnd, bool) {
 		o.index = map[netip.Addr]api.PacketEnd{}
 		o.addNode(o.view.Self.Name, o.underlay, o.view.Self.Pods)
 		for _, p := range o.view.Peers {
-			o.addNode(p.Name, p.Underlay, p.Pods)
+			o.addNode(p.Name, p.HostAddresses(), p.Pods)
 		}
 		for _, a := range o.dns {
 			o.index[a] = api.PacketEnd{Address: a, Pod: resolverName, Node: o.view.Self.Name}

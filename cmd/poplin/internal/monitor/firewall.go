@@ -3,6 +3,7 @@ package monitor
 import (
 	"context"
 	"log/slog"
+	"net/netip"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -40,7 +41,7 @@ type Firewall struct {
 func (f *Firewall) Problems(snap report.Snapshot) []view.Problem {
 	var out []view.Problem
 	for _, drop := range f.drops(snap) {
-		out = append(out, drop.Problem(snap.Inputs.Revision.Config.Cluster.PodCIDRs))
+		out = append(out, drop.Problem(innerRanges(snap.Inputs.Revision.Config.Cluster)))
 	}
 	return out
 }
@@ -125,7 +126,7 @@ func (f *Firewall) BlockedPorts(snap report.Snapshot, next *schema.Config) []hos
 		packets := slices.DeleteFunc(report.RequiredPackets(snap), func(p report.RequiredPacket) bool { return p.Destination.Port() != port })
 		drops, _ := f.findDrops(packets) // rules that cannot be read hold nothing back
 		for _, drop := range drops {
-			out = append(out, hostfit.BlockedPort{Port: port, Problem: drop.Problem(next.Cluster.PodCIDRs)})
+			out = append(out, hostfit.BlockedPort{Port: port, Problem: drop.Problem(innerRanges(next.Cluster))})
 		}
 	}
 	return out
@@ -136,4 +137,12 @@ func AddedPorts(current, next *schema.Cluster) []uint16 {
 	return slices.DeleteFunc([]uint16{next.Overlay.Port, next.Gossip.Port}, func(port uint16) bool {
 		return port == 0 || port == current.Overlay.Port || port == current.Gossip.Port
 	})
+}
+
+// innerRanges returns the addresses that occur only inside the cluster.
+func innerRanges(c *schema.Cluster) []netip.Prefix {
+	if !c.Overlay.Mesh {
+		return c.PodCIDRs
+	}
+	return append(slices.Clone(c.PodCIDRs), schema.MeshRange())
 }

@@ -29,17 +29,22 @@ func (e Enrollment) YAML(c *schema.Config) string {
 
 func writeNode(out *strings.Builder, n schema.Node, c *schema.Cluster) {
 	writeHeader(out, "Node", n.Meta)
-	fmt.Fprintf(out, "  addresses: %s\n", list(n.Addresses))
+	if len(n.Addresses) > 0 {
+		fmt.Fprintf(out, "  addresses: %s\n", list(n.Addresses))
+	}
 
 	switch a := n.Advertise; {
 	case a.IsValid() && a.Port() != c.Gossip.Port:
 		fmt.Fprintf(out, "  advertise: %q\n", a)
-	case a.IsValid() && a.Addr() != n.Addresses[0]:
+	case a.IsValid() && (len(n.Addresses) == 0 || a.Addr() != n.Addresses[0]):
 		fmt.Fprintf(out, "  advertise: %q\n", a.Addr())
 	}
 
 	if n.MTU > 0 {
 		fmt.Fprintf(out, "  mtu: %d\n", n.MTU)
+	}
+	if n.Relay {
+		out.WriteString("  relay: true\n")
 	}
 	if n.Drain {
 		out.WriteString("  drain: true\n")

@@ -72,7 +72,7 @@ func (p *Port) Prepare(in planner.Inputs, result planner.Result) {
 
 		addNode(in.Underlay.Addresses)
 		for _, peer := range result.View.Peers {
-			addNode(peer.Underlay)
+			addNode(peer.HostAddresses())
 		}
 	}
 

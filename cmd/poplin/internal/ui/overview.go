@@ -61,6 +61,9 @@ type Node struct {
 	Seen      *time.Time     `json:"seen,omitempty"`
 	Pods      int            `json:"pods"`
 	PodsReady int            `json:"podsReady"`
+	// Path is how the node that serves the page reaches this one in a mesh, or "". RoundTrip is in seconds.
+	Path      string  `json:"path"`
+	RoundTrip float64 `json:"roundTrip"`
 	// Problems counts its problems, of which a peer publishes only the worst.
 	Problems int `json:"problems"`
 	// NamedPods is empty in a large cluster.
@@ -149,6 +152,9 @@ func peerNode(p api.Peer) Node {
 	n := Node{
 		Name: p.Name, State: stateOf(p), Level: Good, Address: p.Address, Subnets: p.Subnets, Backend: p.Backend, MTU: p.MTU,
 		Version: p.Version, Revision: p.Revision, Seen: p.Seen, Pods: p.Pods, PodsReady: p.PodsReady,
+	}
+	if p.Path != nil {
+		n.Path, n.RoundTrip = p.Path.String(), p.Path.RoundTrip
 	}
 
 	switch {

@@ -50,8 +50,10 @@ func newChecker(config *schema.Config, node string, facts Facts) *checker {
 			c.nodes[a] = n.Meta.Name.Name
 		}
 		if n.Meta.Name.Name == node {
-			c.underlay = n.Addresses
 			c.inRoster = true
+		}
+		if n.Meta.Name.Name == node && len(n.Addresses) > 0 {
+			c.underlay = n.Addresses
 		}
 	}
 	return c

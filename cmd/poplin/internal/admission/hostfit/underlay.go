@@ -88,7 +88,7 @@ func (c *checker) checkVRF() {
 
 // hasFirstAddress reports whether a link has the address of this node that gossip uses.
 func (c *checker) hasFirstAddress(l Link) bool {
-	return slices.ContainsFunc(l.Addresses, func(p netip.Prefix) bool { return p.Addr() == c.underlay[0] })
+	return slices.ContainsFunc(l.Addresses, func(p netip.Prefix) bool { return len(c.underlay) > 0 && p.Addr() == c.underlay[0] })
 }
 
 func hasFamily(ranges []netip.Prefix, f schema.Family) bool {

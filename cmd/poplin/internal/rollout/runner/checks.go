@@ -173,6 +173,12 @@ func (r *checkRunner) pingGossip(ctx context.Context, snap report.Snapshot, name
 		if c == nil || peer == nil {
 			continue
 		}
+		if c.Cluster.Overlay.Mesh {
+			if try(netip.AddrPortFrom(schema.MeshAddress(name, ""), c.Cluster.Gossip.Port)) {
+				return nil
+			}
+			continue
+		}
 		if n := c.Node(name); n != nil && n.Advertise.Port() != 0 && try(n.Advertise) {
 			return nil
 		}

@@ -159,10 +159,19 @@ function cards(overview) {
       h("h3", {}, mark(n.level), n.name, n.name === overview.node && h("small", {}, "this node")),
       (n.subnets ?? []).map((subnet) => h("div", {}, code(subnet))),
       !isLarge && h("div", { class: "note" }, [n.address, n.version, n.revision].filter(Boolean).join(" · ")),
+      n.path && h("div", { class: "note" }, "path: " + pathText(n)),
       n.state === "alive" ? h("div", { class: "note" }, `${count(n.podsReady)} of ${plural(n.pods, "pod")} ready`) : stateBadge(n),
       n.namedPods && h("ul", {}, n.namedPods.map(pod)),
     );
   return h("div", { class: isLarge ? "cards small" : "cards" }, nodes.map(card));
+}
+
+/**
+ * @param {ApiNode} node
+ * @returns {string}
+ */
+function pathText(node) {
+  return node.path + (node.roundTrip > 0 ? `, ${Math.ceil(node.roundTrip * 1000)} ms` : "");
 }
 
 /**
@@ -197,6 +206,7 @@ export async function showNode(query, overview) {
       Address: node.address && code(node.address),
       Subnets: (node.subnets ?? []).map((subnet) => [code(subnet), " "]),
       Overlay: node.backend && node.backend + (node.mtu > 0 ? `, MTU ${node.mtu}` : ""),
+      Path: node.path && `${pathText(node)} (from ${overview.node})`,
       "Broken paths to": nodeList(broken, 0),
       Revision: node.revision && code(node.revision),
       Version: node.version || (node.state === "alive" && "0.1.0, which does not tell its problems"),

@@ -1,0 +1,255 @@
+// Package mesh chooses the path to each peer of a mesh: direct, or through a relay.
+//
+// Package compile creates a session and an address for every path, from the documents alone. This package pings
+// those addresses, and decides by the answers:
+//
+//	pings ──▶ choose ──▶ direct or relayed ──▶ a round changes the routes
+//	                └──▶ which relay ────────▶ the endpoint of the second session moves
+//
+// The peer's kernel answers the pings, so a path stays up while its daemon is stopped. They also keep the mappings
+// of NAT routers open. Each end chooses for itself, because both sessions are always accepted.
+package mesh
+
+import (
+	"context"
+	"log/slog"
+	"maps"
+	"net/netip"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/poplin-net/poplin/cmd/poplin/planner"
+	"github.com/poplin-net/poplin/reconciler/compile"
+	"github.com/poplin-net/poplin/reconciler/object"
+	"github.com/poplin-net/poplin/reconciler/wake"
+	"github.com/poplin-net/poplin/reconciler/wireguard"
+	"github.com/poplin-net/poplin/schema"
+)
+
+// GossipAddress returns where a node of a mesh listens for gossip.
+func GossipAddress(c *schema.Cluster, node string) netip.AddrPort {
+	return netip.AddrPortFrom(schema.MeshAddress(node, ""), c.Gossip.Port)
+}
+
+// Mesh follows the paths to all peers. Without a mesh in the documents it is idle. It is safe for concurrent use.
+type Mesh struct {
+	devices *wireguard.Target
+	log     *slog.Logger
+	kick    func()
+	wake    chan struct{}
+
+	mu    sync.Mutex
+	peers map[string]*peer
+	port  uint16 // of the sessions through relays
+}
+
+// peer is another node with a daemon.
+type peer struct {
+	name, key string
+	isRelay   bool
+	relays    []string // between the two nodes, in the order of paths.relays
+	// goesFirst says that this node restarts a silent session before the peer does, so that their handshakes do not cross.
+	goesFirst bool
+
+	addresses map[string]netip.Addr // see address
+
+	paths  paths
+	choice choice
+	// route is the last kind of path other than none, or "".
+	route pathKind
+
+	endpoint                      netip.AddrPort // of the direct session
+	directSilence, relayedSilence silence
+}
+
+// New returns a Mesh that calls kick when a route has to change.
+func New(devices *wireguard.Target, log *slog.Logger, kick func()) *Mesh {
+	return &Mesh{devices: devices, log: log, kick: kick, wake: make(chan struct{}, 1)}
+}
+
+// Prepare takes the peers from the documents of a round.
+func (m *Mesh) Prepare(in planner.Inputs, _ planner.Result) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+
+	c, before := in.Revision.Config, m.peers
+	self := c.Node(in.Node)
+	if m.peers = nil; !c.Cluster.Overlay.Mesh || self == nil {
+		return
+	}
+
+	m.peers, m.port = map[string]*peer{}, c.Cluster.Overlay.RelayPort()
+	all := c.Relays()
+	for _, n := range c.Nodes {
+		name := n.Meta.Name.Name
+		if n == self || n.External {
+			continue
+		}
+
+		p := before[name]
+		if p == nil {
+			p = &peer{name: name, choice: choice{kind: noPath, since: time.Now()}}
+		}
+
+		p.key, p.isRelay = n.PublicKey, n.Relay
+		p.goesFirst = n.Relay && !self.Relay || n.Relay == self.Relay && in.PublicKey < n.PublicKey
+		p.setRelays(slices.DeleteFunc(slices.Clone(all), func(relay string) bool { return relay == name || relay == in.Node }))
+		m.peers[name] = p
+	}
+	wake.Signal(m.wake)
+}
+
+// setRelays keeps what is known about the relays that stay.
+func (p *peer) setRelays(relays []string) {
+	histories, chosen := make([]pings, len(relays)), 0
+	for i, name := range relays {
+		if old := slices.Index(p.relays, name); old >= 0 {
+			histories[i] = p.paths.relays[old]
+			if old == p.choice.relay {
+				chosen = i
+			}
+		}
+	}
+	p.relays, p.paths.relays, p.choice.relay = relays, histories, chosen
+}
+
+// Relayed returns planner.Inputs.Relayed. A peer without a path keeps its route.
+func (m *Mesh) Relayed() map[string]bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+
+	var out map[string]bool
+	for name, p := range m.peers {
+		if out == nil {
+			out = map[string]bool{}
+		}
+		if p.route != "" {
+			out[name] = p.route == relayed
+		}
+	}
+	return out
+}
+
+func (m *Mesh) isIdle() bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return len(m.peers) == 0
+}
+
+// Run pings and chooses until ctx ends.
+func (m *Mesh) Run(ctx context.Context) error {
+	for {
+		for m.isIdle() {
+			if !wake.Wait(ctx, m.wake) {
+				return nil
+			}
+		}
+
+		if err := m.serve(ctx); err != nil {
+			m.log.Error("cannot ping the paths of the mesh, so no route changes", "error", err)
+		}
+		if !wake.Wait(ctx, time.After(activeInterval)) {
+			return nil
+		}
+	}
+}
+
+// serve works as long as there is a mesh.
+func (m *Mesh) serve(ctx context.Context) error {
+	pinger, err := openPinger()
+	if err != nil {
+		return err
+	}
+
+	var listening sync.WaitGroup
+	listening.Go(func() { pinger.listen(m.onAnswer) })
+	defer listening.Wait()
+	defer pinger.close()
+
+	for ticks := time.Tick(hurriedInterval); !m.isIdle() && wake.Wait(ctx, ticks); {
+		// The devices have their own lock, which a round may hold for a while.
+		first, errFirst := m.devices.Sessions(compile.WireGuardDevice)
+		second, errSecond := m.devices.Sessions(object.RelayDevice)
+		if errFirst != nil || errSecond != nil {
+			continue // the rounds report that
+		}
+
+		todo := m.step(first, second, time.Now())
+		for _, r := range todo.redirects {
+			if err := m.devices.Redirect(r.device, r.key, r.to, r.restart); err != nil {
+				m.log.Warn("cannot move a session of the mesh", "error", err)
+			}
+		}
+		for _, to := range todo.pings {
+			pinger.send(to)
+		}
+	}
+	return nil
+}
+
+func (m *Mesh) onAnswer(from netip.Addr, trip time.Duration) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+
+	now := time.Now()
+	for _, p := range m.peers {
+		if from == p.address(p.name) {
+			p.paths.direct = p.paths.direct.afterAnswer(now, trip)
+		}
+		for i, relay := range p.relays {
+			if from == p.address(relay) {
+				p.paths.relays[i] = p.paths.relays[i].afterAnswer(now, trip)
+			}
+		}
+	}
+}
+
+// actions are the effects of a step.
+type actions struct {
+	redirects []redirect
+	pings     []netip.Addr
+}
+
+// redirect has the arguments of wireguard.Target.Redirect.
+type redirect struct {
+	device, key string
+	to          netip.AddrPort
+	restart     bool
+}
+
+// step chooses all paths. first and second are the sessions of the two devices.
+func (m *Mesh) step(first, second map[string]wireguard.Session, now time.Time) actions {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+
+	var todo actions
+	for _, name := range slices.Sorted(maps.Keys(m.peers)) {
+		p := m.peers[name]
+		before := p.choice
+
+		// The peer's packets move the second session to the relay that the peer has chosen.
+		session, hasSession := second[p.key]
+		if i := slices.IndexFunc(p.relays, func(r string) bool { return p.address(r) == session.Endpoint.Addr() }); i >= 0 {
+			p.choice.relay = i
+		}
+
+		p.choice = choose(p.choice, p.paths, now)
+		if p.choice.kind != before.kind {
+			m.log.Info("path changed", "node", name, "path", p.describe().String())
+		}
+		if p.choice.kind != noPath && p.choice.kind != p.route {
+			p.route = p.choice.kind
+			m.kick()
+		}
+
+		if s, found := first[p.key]; found {
+			p.tendDirect(s, &todo, now)
+		}
+		if hasSession && len(p.relays) > 0 {
+			p.tendRelayed(session, m.port, &todo, now)
+		}
+		p.ping(&todo, now)
+	}
+	return todo
+}

@@ -1,0 +1,88 @@
+package mesh
+
+import (
+	"net/netip"
+	"time"
+
+	"github.com/poplin-net/poplin/reconciler/compile"
+	"github.com/poplin-net/poplin/reconciler/object"
+	"github.com/poplin-net/poplin/reconciler/wireguard"
+	"github.com/poplin-net/poplin/schema"
+)
+
+const (
+	// silentAfter is how long a session that is needed may receive nothing. The end that goes second waits secondDelay more.
+	silentAfter = 2 * time.Second
+	secondDelay = 1250 * time.Millisecond
+	// unreachableRestart is the pause between further restarts. Most peers at other sites never answer directly,
+	// and WireGuard repeats its handshake every five seconds by itself.
+	unreachableRestart = time.Minute
+)
+
+// address returns the peer's address on a path; see schema.MeshAddress.
+func (p *peer) address(via string) netip.Addr {
+	if p.addresses == nil {
+		p.addresses = map[string]netip.Addr{}
+	}
+	if !p.addresses[via].IsValid() {
+		p.addresses[via] = schema.MeshAddress(p.name, via)
+	}
+	return p.addresses[via]
+}
+
+func (p *peer) silenceLimit() time.Duration {
+	if p.goesFirst {
+		return silentAfter
+	}
+	return silentAfter + secondDelay
+}
+
+// tendDirect restarts the direct session if it is silent. That also takes it back to the peer's own address.
+func (p *peer) tendDirect(s wireguard.Session, todo *actions, now time.Time) {
+	p.endpoint = s.Endpoint
+
+	limit := p.silenceLimit()
+	if p.directSilence.restarts > 0 && !p.isRelay {
+		limit = unreachableRestart
+	}
+
+	var restart bool
+	isFine := p.paths.direct.isUp(now) && !p.paths.direct.isLate(now)
+	if p.directSilence, restart = p.directSilence.update(s.Received, isFine, limit, now); restart {
+		todo.redirects = append(todo.redirects, redirect{device: compile.WireGuardDevice, key: p.key, restart: true})
+		p.paths.direct.sent = time.Time{} // the next ping starts the handshake
+	}
+}
+
+// tendRelayed moves the second session to the chosen relay, and restarts it if it is silent although that relay works.
+func (p *peer) tendRelayed(s wireguard.Session, port uint16, todo *actions, now time.Time) {
+	to := netip.AddrPortFrom(p.address(p.relays[p.choice.relay]), port)
+	isNeeded := p.choice.kind == relayed && !p.paths.inUse(p.choice).isLate(now)
+
+	var restart bool
+	p.relayedSilence, restart = p.relayedSilence.update(s.Received, !isNeeded, p.silenceLimit(), now)
+
+	// A handshake that went to another relay would be repeated only after five seconds.
+	restart = restart || to != s.Endpoint && !s.Established
+	if restart || to != s.Endpoint {
+		todo.redirects = append(todo.redirects, redirect{object.RelayDevice, p.key, to, restart})
+	}
+}
+
+// ping adds the pings that are due.
+func (p *peer) ping(todo *actions, now time.Time) {
+	pingDirect, relays := p.paths.due(p.choice, now)
+	if pingDirect {
+		p.paths.direct = p.paths.direct.afterPing(now)
+		todo.pings = append(todo.pings, p.address(p.name))
+	}
+
+	for _, i := range relays {
+		p.paths.relays[i] = p.paths.relays[i].afterPing(now)
+		todo.pings = append(todo.pings, p.address(p.relays[i]))
+
+		if p.choice.kind == relayed && i == p.choice.relay {
+			todo.pings = append(todo.pings, p.address("")) // its answer shows that the second session is not silent
+		}
+	}
+}

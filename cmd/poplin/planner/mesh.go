@@ -1,0 +1,94 @@
+package planner
+
+import (
+	"net/netip"
+	"slices"
+
+	"github.com/poplin-net/poplin/reconciler"
+	"github.com/poplin-net/poplin/reconciler/compile"
+	"github.com/poplin-net/poplin/reconciler/object"
+	"github.com/poplin-net/poplin/reconciler/view"
+	"github.com/poplin-net/poplin/schema"
+)
+
+// joinMesh describes a peer as a member of a mesh. Its record may be older than the mesh, and no newer one
+// arrives before the tunnel works. So the documents decide its backend.
+func joinMesh(c *schema.Config, p *view.Peer) {
+	p.Backend = ConfiguredBackend(c.Cluster, p.Name)
+
+	for _, s := range compile.OwnSubnets(c, p.Name, p.Subnets) {
+		for _, gateway := range s.Gateways {
+			if !s.Docker && !slices.ContainsFunc(p.Inner, func(a netip.Addr) bool { return a.Is4() == gateway.Is4() }) {
+				p.Inner = append(p.Inner, gateway)
+			}
+		}
+	}
+}
+
+// relayedPeers returns view.Self.Relayed. A starting daemon and a plan without one adopt the paths in the kernel.
+func relayedPeers(in Inputs) []string {
+	c := in.Revision.Config
+	if !c.Cluster.Overlay.Mesh {
+		return nil
+	}
+
+	var out []string
+	var observed map[netip.Addr]bool
+	for _, n := range c.Nodes {
+		name := n.Meta.Name.Name
+
+		isRelayed, isKnown := in.Relayed[name]
+		if !isKnown && name != in.Node && !n.External {
+			if observed == nil {
+				observed = relayedRoutes(in.Observed)
+			}
+			isRelayed = observed[schema.MeshAddress(name, "")]
+		}
+
+		if isRelayed {
+			out = append(out, name)
+		}
+	}
+	return out
+}
+
+// relayedRoutes returns the destinations of the routes through relays.
+func relayedRoutes(state reconciler.State) map[netip.Addr]bool {
+	out := map[netip.Addr]bool{}
+	for g := range state.Groups() {
+		if g.Objects[0].Kind() >= reconciler.KindTable {
+			continue // objects of nftables are no routes, and there are many
+		}
+
+		for _, o := range g.Objects {
+			if r, isRoute := o.(object.Route); isRoute && r.Link == object.RelayDevice {
+				out[r.Destination.Addr()] = true
+			}
+		}
+	}
+	return out
+}
+
+// compareRelays finds changes of the relays of a mesh.
+func (c *comparison) compareRelays(before, after *schema.Config) {
+	was, now := before.Relays(), after.Relays()
+	if !after.Cluster.Overlay.Mesh {
+		return
+	}
+
+	if len(was) > 0 && len(now) == 0 {
+		c.add(outage, "the last relay goes (%s): nodes without a direct path lose each other", view.JoinNames(was))
+		return
+	}
+
+	for _, name := range now {
+		if !slices.Contains(was, name) {
+			c.add(topology, "%s becomes a relay: all nodes must reach its UDP port %d", name, after.Cluster.Overlay.Port)
+		}
+	}
+	for _, name := range was {
+		if !slices.Contains(now, name) {
+			c.add(topology, "%s is no longer a relay: its paths move to %s", name, view.JoinNames(now))
+		}
+	}
+}

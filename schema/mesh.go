@@ -1,0 +1,44 @@
+package schema
+
+import (
+	"crypto/sha256"
+	"encoding/binary"
+	"net/netip"
+)
+
+// MeshRange has the addresses by which the nodes of a mesh reach each other inside their tunnels. It is a part
+// of a reserved range (RFC 1112), so no network of a host has it.
+func MeshRange() netip.Prefix { return netip.PrefixFrom(netip.AddrFrom4([4]byte{248}), 6) }
+
+// MeshAddress returns the address of a node in a mesh. Each path to a node has its own:
+//
+//   - via "": the path in use, whichever that is. Gossip listens there;
+//   - via the node itself: the direct path;
+//   - via a relay: the path through that relay.
+//
+// An address depends on the two names alone, so adding a node renumbers no other. The parser refuses
+// documents in which two addresses are equal.
+func MeshAddress(node, via string) netip.Addr {
+	sum := sha256.Sum256([]byte("mesh " + node + " " + via))
+	return RangeOf(MeshRange()).At(uint64(binary.BigEndian.Uint32(sum[:])) % RangeOf(MeshRange()).Size())
+}
+
+// Relays returns the names of the nodes that relay packets, sorted. Without a mesh there are none.
+func (c *Config) Relays() []string {
+	var out []string
+	for _, n := range c.Nodes {
+		if n.Relay && c.Cluster.Overlay.Mesh {
+			out = append(out, n.Meta.Name.Name)
+		}
+	}
+	return out
+}
+
+// RelayPort returns the UDP port of the sessions through relays, or 0 without a mesh. Their packets travel
+// inside the tunnels, so no firewall between the nodes sees it.
+func (o Overlay) RelayPort() uint16 {
+	if !o.Mesh {
+		return 0
+	}
+	return o.Port + 1
+}

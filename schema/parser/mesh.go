@@ -1,0 +1,92 @@
+package parser
+
+import (
+	"math"
+	"net/netip"
+
+	"github.com/poplin-net/poplin/schema"
+)
+
+// mesh reads spec.overlay.mesh, after the other settings of the overlay and of gossip.
+func (c *conversion) mesh(spec *node, out *schema.Cluster) {
+	o, gossip := &out.Overlay, spec.get("gossip")
+	if o.Mesh = spec.get("overlay").bool("mesh", false); !o.Mesh {
+		return
+	}
+
+	switch {
+	case o.Backend != schema.BackendWireGuard:
+		c.refuse("/spec/overlay/mesh", "mesh requires the backend wireguard, not %s", o.Backend)
+	case o.Port == math.MaxUint16 || o.RelayPort() == out.Gossip.Port:
+		c.refuse("/spec/overlay/port", "mesh also needs the port after %d; choose another one", o.Port)
+	}
+
+	if !gossip.bool("nodeKeys", true) {
+		c.refuse("/spec/gossip/nodeKeys", "spec.overlay.mesh requires node keys; remove this field")
+	}
+	out.NodeKeys = true
+
+	if gossip.string("profile") == "" {
+		out.Gossip.Profile = "wan"
+	}
+}
+
+// mayRepeat reports whether several nodes may have an address, because they can be at different sites.
+func mayRepeat(cluster *schema.Cluster, a netip.Addr) bool {
+	carrierNAT := netip.MustParsePrefix("100.64.0.0/10") // RFC 6598
+	return cluster.Overlay.Mesh && (a.IsPrivate() || carrierNAT.Contains(a))
+}
+
+// meshRules checks that each node can be found: by its address, or through a relay.
+func (c *checker) meshRules() {
+	isMesh, relays := c.config.Cluster.Overlay.Mesh, c.config.Relays()
+	relayAt := map[netip.Addr]*document{}
+
+	for _, doc := range c.nodes {
+		n := doc.node
+		address := n.Advertise.Addr()
+
+		switch other := relayAt[address]; {
+		case len(n.Addresses) == 0 && (!isMesh || n.External):
+			c.refuse(doc, "/spec", "missing field %q; only nodes with a daemon in a mesh can do without it", "addresses")
+		case n.Relay && n.External:
+			c.refuse(doc, "/spec/relay", "an external node cannot be a relay")
+		case n.Relay && !isMesh:
+			c.warn(doc, "/spec/relay", "relay has no effect without spec.overlay.mesh of the Cluster")
+		case n.Relay && !address.IsValid():
+			c.refuse(doc, "/spec/relay", "a relay requires addresses or advertise, at which all nodes reach it")
+		case n.Relay && other != nil:
+			c.refuse(doc, "/spec/relay", "the relay's address %s is already used by %s at %s", address, other.object(), other.meta.Place)
+		case n.Relay:
+			relayAt[address] = doc
+		case !address.IsValid() && len(relays) == 0:
+			c.refuse(doc, "/spec", "a Node without addresses needs a relay; set relay: true in a Node that all others reach")
+		}
+	}
+
+	if isMesh {
+		c.meshAddressRule(relays)
+	}
+}
+
+// meshAddressRule refuses names that give two paths one address. One mesh of 50 nodes in 2,000 has such a pair.
+func (c *checker) meshAddressRule(relays []string) {
+	owners := map[netip.Addr]*document{}
+
+	for _, doc := range c.nodes {
+		name := doc.meta.Name.Name
+		paths := map[string]bool{"": true, name: true}
+		for _, relay := range relays {
+			paths[relay] = true
+		}
+
+		for via := range paths {
+			a := schema.MeshAddress(name, via)
+			if other := owners[a]; other != nil {
+				c.refuse(doc, "/metadata/name", "this name gives the mesh address %s, as does %s at %s; rename the newer node",
+					a, other.object(), other.meta.Place)
+			}
+			owners[a] = doc
+		}
+	}
+}
