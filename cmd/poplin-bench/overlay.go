@@ -19,7 +19,7 @@ const (
 // overlay measures the path from pod default/a on node-1 to pod default/b on
 // node-2, with each backend and with the paths configured by hand.
 func (b *bench) overlay(ctx context.Context, paths []string) error {
-	all := []string{plainRoutes, kernelVXLAN, "host-gw", "vxlan", "udp", "wireguard"}
+	all := []string{plainRoutes, kernelVXLAN, "host-gw", "vxlan", "udp", "wireguard", meshDirect, meshRelayed}
 	if len(paths) == 0 {
 		paths = all
 		if b.quick {
@@ -36,7 +36,11 @@ func (b *bench) overlay(ctx context.Context, paths []string) error {
 		if byHand {
 			backend = "host-gw"
 		}
-		c, err := b.start(ctx, overlayDocuments(backend))
+		documents := overlayDocuments(backend)
+		if path == meshDirect || path == meshRelayed {
+			documents = meshDocuments(path == meshRelayed)
+		}
+		c, err := b.start(ctx, documents)
 		if err == nil && byHand {
 			err = c.connectByHand(ctx, path)
 		}
@@ -117,6 +121,30 @@ spec: {nodeName: node-%[1]d}
 `, i+1, pod)
 	}
 	return map[string]string{"cluster.yaml": b.String()}
+}
+
+// The paths of a mesh.
+const (
+	meshDirect  = "mesh-direct"
+	meshRelayed = "mesh-relayed"
+)
+
+// meshDocuments adds a relay to overlayDocuments. With behindNAT, each of the two nodes is behind a router.
+func meshDocuments(behindNAT bool) map[string]string {
+	text := overlayDocuments("wireguard, mesh: true")["cluster.yaml"] + `---
+{apiVersion: poplin/v1alpha1, kind: Node, metadata: {name: node-3}, spec: {relay: true, addresses: [192.0.2.3]}}
+---
+{apiVersion: poplin/v1alpha1, kind: Subnet, metadata: {name: node-3}, spec: {cidrs: [10.244.3.0/24], node: node-3}}
+`
+	for i := 1; i <= 3; i++ {
+		address := fmt.Sprintf("[192.0.2.%d]", i)
+		next := address
+		if behindNAT && i < 3 {
+			next = "[192.168.1.10]"
+		}
+		text = strings.Replace(text, address, fmt.Sprintf("%s, publicKey: %s=", next, strings.Repeat(strconv.Itoa(i), 42)+"A"), 1) // the lab replaces it
+	}
+	return map[string]string{"cluster.yaml": text}
 }
 
 // connectByHand stops the daemons and replaces their routes, as an

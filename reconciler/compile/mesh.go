@@ -35,12 +35,19 @@ func (b *builder) layOutMesh() *meshLayout {
 		}
 	}
 
-	m.mtu = relayedMTU(outer)
+	m.mtu = b.relayedMTU(outer)
 	return m
 }
 
 // relayedMTU returns what a second session leaves of a path. wireguardRoute says why it is a multiple of 16.
-func relayedMTU(outer int) int { return (outer - OuterHeaders(schema.BackendWireGuard, false)) &^ 15 }
+// IPv6 keeps its minimum: the packets of the second session are then fragmented inside the tunnel.
+func (b *builder) relayedMTU(outer int) int {
+	mtu := (outer - OuterHeaders(schema.BackendWireGuard, false)) &^ 15
+	if b.hasFamily(schema.IPv6) && !tooSmallForIPv6(b.mtu) {
+		return max(mtu, minMTUIPv6)
+	}
+	return mtu
+}
 
 // relaysTo returns the relays between this node and a peer, which may be "" for any.
 func (b *builder) relaysTo(peer string) []string {
@@ -92,7 +99,7 @@ func (b *builder) meshPeer(p view.Peer, key string) []reconciler.Object {
 	// The route to the peer's gossip and pods follows the path in use.
 	link, mtu := WireGuardDevice, b.wireguardRouteMTU(p)
 	if len(relays) > 0 && slices.Contains(b.View.Self.Relayed, p.Name) {
-		link, mtu = object.RelayDevice, min(b.mesh.mtu, relayedMTU(mtu))
+		link, mtu = object.RelayDevice, min(b.mesh.mtu, b.relayedMTU(mtu))
 	}
 
 	var out []reconciler.Object

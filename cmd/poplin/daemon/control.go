@@ -75,7 +75,7 @@ func (d *Daemon) Rekey() error {
 	case d.saved.keys.Public() == "":
 		return errors.New("this node has no WireGuard key: neither it nor a peer uses the backend wireguard")
 	}
-	if n := revision.Config.Node(d.o.Node); n != nil && n.PublicKey != "" {
+	if n := revision.Config.Node(d.o.Node); n != nil && d.nodeKey.Expected(revision.Config) != "" {
 		return fmt.Errorf("%s sets the publicKey of this node: peers would reject another one", n.Place)
 	}
 	if err := d.saved.keys.Renew(); err != nil {

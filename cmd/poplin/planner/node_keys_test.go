@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/poplin-net/poplin/cmd/poplin/revision"
+	"github.com/poplin-net/poplin/overlay/ledger"
 	"github.com/poplin-net/poplin/overlay/membership"
 	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler/compile"
@@ -36,5 +37,15 @@ func TestOwnRecordHarmsNoOtherNode(t *testing.T) {
 
 	if pods := new(RuntimePods).AddTo(in.Revision, in).Config.Pods; len(pods) != 1 || pods[0].NodeName != "node-1" {
 		t.Errorf("pods: %+v", pods[0])
+	}
+}
+
+func TestPinnedClaimIsOneSubnet(t *testing.T) {
+	subnet := netip.MustParsePrefix("10.244.2.0/24")
+	c := &schema.Config{Cluster: &schema.Cluster{}, Subnets: []*schema.Subnet{{Node: "node-2", CIDRs: []netip.Prefix{subnet}}}}
+
+	peers := MergePeers(c, "node-1", membership.Snapshot{Owners: []ledger.Owner{{Prefix: subnet, Node: "node-2"}}})
+	if len(peers[0].Subnets) != 1 {
+		t.Errorf("subnets: %v", peers[0].Subnets)
 	}
 }

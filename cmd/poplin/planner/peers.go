@@ -70,6 +70,7 @@ func MergePeers(c *schema.Config, self string, members membership.Snapshot) []vi
 	out := make([]view.Peer, 0, len(peers))
 	for _, p := range peers {
 		slices.SortFunc(p.Subnets, netip.Prefix.Compare)
+		p.Subnets = slices.Compact(p.Subnets) // gossip may not have noticed yet that a claim is pinned
 		if c.Cluster.Overlay.Mesh && !IsExternal(c, p.Name) {
 			joinMesh(c, p)
 		}

@@ -29,11 +29,10 @@ with its public key, and a pinned Subnet. Run the command as root, before or
 after the first start of the daemon, and commit its output.
 
 It creates the host's key if there is none. The Subnet is the one that the host
-has claimed, so that its pods keep their addresses, or else a free one. No
-Subnet is printed if the documents pin one already.
+has claimed, so that its pods keep their addresses, or else a free one.
 
-If the documents have the Node, the output keeps its settings, and a comment
-says which document to replace.`,
+If the documents have the Node or a pinned Subnet already, the output keeps their
+settings, and comments say which documents to replace.`,
 		Example: "  ssh root@nas poplin enroll >network/nas.yaml",
 		Args:    cobra.NoArgs,
 		RunE:    func(c *cobra.Command, _ []string) error { return f.run(c) },
@@ -87,6 +86,8 @@ func (f *enrollFlags) host(c *cobra.Command) (nodekeys.Host, error) {
 	if status, err := api.NewClient(f.runDir).Status(c.Context()); err == nil {
 		if !c.Flags().Changed("node") {
 			host.Node = status.Node
+		} else if host.Node != status.Node {
+			printf(c.ErrOrStderr(), "Warning: the key is that of this host, whose daemon runs as %s\n", status.Node)
 		}
 		if !c.Flags().Changed("config") {
 			f.config = status.Source.Path

@@ -89,7 +89,11 @@ type paths struct {
 func choose(before choice, p paths, now time.Time) choice {
 	next := before
 
+	// A relay that is about to be needed must have answered recently.
 	hasRelay := before.relay < len(p.relays) && p.relays[before.relay].isUp(now)
+	if hasRelay && before.kind != relayed && !p.direct.isUp(now) {
+		hasRelay = p.relays[before.relay].answers(now)
+	}
 	if i := slices.IndexFunc(p.relays, func(r pings) bool { return r.answers(now) }); !hasRelay && i >= 0 {
 		next.relay, hasRelay = i, true
 	}

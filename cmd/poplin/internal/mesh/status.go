@@ -13,7 +13,14 @@ import (
 // reportAfter is how long a relay must not answer to be a problem. A restart of its daemon takes less.
 const reportAfter = 5 * time.Second
 
+// maxRestarts is how often a second session is restarted in vain until its path counts as missing, although the relay answers.
+const maxRestarts = 3
+
 func (p *peer) describe() *api.Path {
+	if p.choice.kind == relayed && p.relayedSilence.restarts >= maxRestarts {
+		return &api.Path{Kind: string(noPath)}
+	}
+
 	path := &api.Path{Kind: string(p.choice.kind), RoundTrip: p.paths.inUse(p.choice).trip.Seconds()}
 	if p.choice.kind == relayed && p.choice.relay < len(p.relays) {
 		path.Relay = p.relays[p.choice.relay]
@@ -56,17 +63,26 @@ func (m *Mesh) Problems(snap report.Snapshot) []view.Problem {
 			lost = append(lost, name)
 		case p.isRelay:
 			hasRelay = true
-		case p.choice.kind == noPath:
+		case p.choice.kind == noPath && isLost:
 			cutOff = append(cutOff, name)
 		}
-	}
-	if len(lost) == 0 {
-		return nil
 	}
 
 	slices.Sort(lost)
 	slices.Sort(cutOff)
 	c := snap.Inputs.Revision.Config
+
+	if len(cutOff) > 0 && len(c.Relays()) == 0 {
+		return []view.Problem{view.Problem{
+			Code: "relay-unreachable", Subject: "peers",
+			What:   fmt.Sprintf("there is no direct path to %s, and the mesh has no relay", view.JoinNames(cutOff)),
+			Remedy: "if such a node runs behind NAT, set relay: true in a Node that all others reach",
+		}.WithSeverity()}
+	}
+	if len(lost) == 0 {
+		return nil
+	}
+
 	isCritical := !hasRelay && !slices.Contains(c.Relays(), snap.Inputs.Node)
 
 	what := fmt.Sprintf("the relay %s does not answer", view.JoinNames(lost))

@@ -100,10 +100,18 @@ func (ps *Paths) Members(c *schema.Config) membership.Snapshot {
 		s.Problems = append(slices.Clip(s.Problems), view.Problem{
 			Code: "gossip-lost", Subject: "peers",
 			What:   fmt.Sprintf("gossip with %s is lost, but pods there are reachable", view.JoinNames(reachable)),
-			Remedy: fmt.Sprintf("start the daemon there, or let port %d (TCP and UDP) through the firewalls on and between the nodes", c.Cluster.Gossip.Port),
+			Remedy: fmt.Sprintf("start the daemon there, or let port %d (TCP and UDP) %s", c.Cluster.Gossip.Port, gossipWay(c.Cluster)),
 		}.WithSeverity())
 	}
 	return s
+}
+
+// gossipWay says which firewalls must let gossip pass.
+func gossipWay(c *schema.Cluster) string {
+	if c.Overlay.Mesh {
+		return fmt.Sprintf("from %s through the firewalls of the hosts", schema.MeshRange())
+	}
+	return "through the firewalls on and between the nodes"
 }
 
 // Describe adds the results of probes to the peers.
@@ -134,6 +142,11 @@ func (ps *Paths) silentProblems(snap report.Snapshot) []view.Problem {
 		if p.Backend.Port != 0 {
 			what = fmt.Sprintf("the %s tunnel (port %d)", p.Backend.Kind, p.Backend.Port)
 			remedies[what] = fmt.Sprintf("let UDP port %d, and pings from the pod ranges, through the firewalls on and between the nodes", p.Backend.Port)
+		}
+		if o := snap.Inputs.Revision.Config.Cluster.Overlay; o.Mesh && slices.Contains(snap.Result.View.Self.Relayed, name) {
+			what = "a relay"
+			remedies[what] = fmt.Sprintf("let packets from %s (also to UDP port %d), and pings from the pod ranges, "+
+				"through the firewalls of both hosts and of the relay", schema.MeshRange(), o.RelayPort())
 		}
 		nodes[what] = append(nodes[what], name)
 	}

@@ -7,6 +7,7 @@ import (
 	"net/netip"
 	"os"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/poplin-net/poplin/overlay/ledger"
@@ -31,7 +32,7 @@ type Host struct {
 // Enrollment has the documents that a host needs for node keys. Those with a Place replace the document there.
 type Enrollment struct {
 	Node schema.Node
-	// Subnets are those that the documents do not pin yet.
+	// Subnets are all that are pinned to the node from now on.
 	Subnets  []schema.Subnet
 	Warnings []string
 }
@@ -41,6 +42,9 @@ var ErrNoDocuments = errors.New("this host has no documents, so it knows no free
 
 // Enroll creates the key of a host if it has none, and returns its documents. It may run beside the daemon.
 func Enroll(h Host) (Enrollment, error) {
+	if !ledger.ValidName(h.Node) || h.Node != strings.ToLower(h.Node) || strings.Contains(h.Node, "_") {
+		return Enrollment{}, fmt.Errorf("node name %q: lower-case letters, digits, dots and dashes are allowed", h.Node)
+	}
 	if h.Config == nil && len(h.Subnets) == 0 {
 		return Enrollment{}, ErrNoDocuments
 	}
@@ -120,7 +124,7 @@ func (e *Enrollment) addSubnets(h Host) error {
 
 	switch {
 	case len(h.Subnets) > 0:
-		if err := checkFree(policy, h.Subnets); err != nil {
+		if err := checkFree(h, policy); err != nil {
 			return err
 		}
 		own = h.Subnets
@@ -131,7 +135,17 @@ func (e *Enrollment) addSubnets(h Host) error {
 		e.warnOfUnknownClaims(h, known)
 	}
 
-	e.Subnets = subnetDocuments(h.Config, h.Node, own)
+	// The output often replaces the file that has the pinned Subnets.
+	for _, s := range h.Config.Subnets {
+		if s.Node == h.Node {
+			e.Subnets = append(e.Subnets, *s)
+		}
+	}
+	if len(e.Subnets) > 0 && len(h.Subnets) > 0 {
+		e.Warnings = append(e.Warnings, "the node has a pinned Subnet already, so --subnet adds another one")
+	}
+
+	e.Subnets = append(e.Subnets, subnetDocuments(h.Config, h.Node, own)...)
 	return nil
 }
 
@@ -173,13 +187,19 @@ func policyOf(c *schema.Config, node string) ledger.Policy {
 	return p
 }
 
-func checkFree(p ledger.Policy, subnets []netip.Prefix) error {
-	for _, s := range subnets {
+func checkFree(h Host, p ledger.Policy) error {
+	for _, s := range h.Subnets {
+		for _, other := range h.Config.Subnets {
+			if other.Node != "" && slices.ContainsFunc(other.CIDRs, s.Overlaps) {
+				return fmt.Errorf("subnet %s overlaps the Subnet of %s at %s", s, other.Node, other.Place)
+			}
+		}
+
 		if !p.InPodRanges(s) {
 			return fmt.Errorf("subnet %s is not inside the pod ranges %v", s, p.PodCIDRs)
 		}
 		if i := slices.IndexFunc(p.Pinned, s.Overlaps); i >= 0 {
-			return fmt.Errorf("subnet %s overlaps %s, which a node has already", s, p.Pinned[i])
+			return fmt.Errorf("subnet %s overlaps %s, which a node has claimed", s, p.Pinned[i])
 		}
 	}
 	return nil

@@ -3,6 +3,7 @@ package nodekeys
 import (
 	"net/netip"
 	"reflect"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -64,8 +65,8 @@ func TestEnrollNewHost(t *testing.T) {
 	}
 
 	h.Config = config
-	if text := enroll(t, h); strings.Contains(text, "Subnet") || !strings.Contains(text, config.Node("nas").PublicKey) {
-		t.Errorf("after the commit:\n%s", text)
+	if again := regexp.MustCompile("# This replaces.*\n").ReplaceAllString(enroll(t, h), ""); again != text {
+		t.Errorf("after the commit:\n%s", again)
 	}
 }
 
@@ -97,11 +98,12 @@ func TestEnrollRefuses(t *testing.T) {
 	external := document("Node", "nas", "addresses: [192.0.2.1], external: true, vtepMAC: '02:00:00:00:00:01'")
 
 	for want, h := range map[string]Host{
-		"has no documents":       newHost(t, ""),
-		"have no free subnet":    newHost(t, cluster+full),
-		"overlaps 10.244.0.0/23": newHost(t, cluster+full, "10.244.1.0/24"),
-		"not inside the pod":     newHost(t, cluster, "10.9.0.0/24"),
-		"is external":            newHost(t, cluster+external),
+		"has no documents":           newHost(t, ""),
+		"have no free subnet":        newHost(t, cluster+full),
+		"overlaps the Subnet of vps": newHost(t, cluster+full, "10.244.1.0/24"),
+		"not inside the pod":         newHost(t, cluster, "10.9.0.0/24"),
+		"node name":                  {Node: "NAS_x"},
+		"is external":                newHost(t, cluster+external),
 	} {
 		if _, err := Enroll(h); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("error %v, want %q", err, want)
@@ -120,5 +122,11 @@ func TestEnrollWarnsOfUnknownClaims(t *testing.T) {
 	e, err := Enroll(newHost(t, cluster+document("Node", "vps", "addresses: [192.0.2.1]")))
 	if err != nil || len(e.Warnings) != 1 || !strings.Contains(e.Warnings[0], "which subnets vps may have claimed") {
 		t.Errorf("warnings %q, %v", e.Warnings, err)
+	}
+}
+
+func TestMissingDirectoryHasNoDocuments(t *testing.T) {
+	if config, err := ReadDocuments(t.TempDir()+"/config", t.TempDir()); config != nil || err != nil {
+		t.Errorf("documents %v, %v", config, err)
 	}
 }

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io/fs"
 	"log/slog"
 	"net/netip"
 
@@ -34,7 +33,7 @@ func ReadDocuments(dir, stateDir string) (*schema.Config, error) {
 	switch {
 	case saved.Current() != nil:
 		return saved.Current().Config, nil
-	case errors.Is(err, fs.ErrNotExist), errors.Is(err, source.ErrEmpty):
+	case errors.Is(err, source.ErrMissing), errors.Is(err, source.ErrEmpty):
 		return nil, nil
 	}
 	return nil, err

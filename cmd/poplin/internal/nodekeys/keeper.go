@@ -37,8 +37,8 @@ type Keeper struct {
 	Log  *slog.Logger
 }
 
-// expected returns the key that the other nodes expect of this one, or "".
-func (k Keeper) expected(c *schema.Config) string {
+// Expected returns the key that the other nodes expect of this one, or "".
+func (k Keeper) Expected(c *schema.Config) string {
 	if n := c.Node(k.Node); n != nil {
 		return cmp.Or(k.Revoked()[k.Node].PublicKey, n.PublicKey)
 	}
@@ -48,7 +48,7 @@ func (k Keeper) expected(c *schema.Config) string {
 // Follow creates the key if the documents need one, and changes to the next key if they have it.
 // It returns ErrKeyDiffers if they need a key that this host does not have.
 func (k Keeper) Follow(c *schema.Config) error {
-	if next := k.Keys.Next(); next != "" && next == k.expected(c) {
+	if next := k.Keys.Next(); next != "" && next == k.Expected(c) {
 		if err := k.Keys.Adopt(time.Now().Add(formerLifetime)); err != nil {
 			k.Log.Warn("the former node key stays on disk", "error", err)
 		}
@@ -74,7 +74,7 @@ func (k Keeper) differs(c *schema.Config) bool {
 		return false
 	}
 
-	want, have := k.expected(c), k.Keys.Public()
+	want, have := k.Expected(c), k.Keys.Public()
 	return want != "" && have != "" && want != have && want != k.Keys.Next()
 }
 
@@ -87,7 +87,7 @@ func (k Keeper) Problems(c *schema.Config) []view.Problem {
 	key := cmp.Or(k.Keys.Next(), k.Keys.Public())
 	return []view.Problem{view.Problem{
 		Code: "node-key-differs", Subject: "host",
-		What: fmt.Sprintf("other nodes ignore this one: Node %s has another key than this host, as after a new installation", k.Node),
+		What: fmt.Sprintf("other nodes ignore this one: Node %s has another key than this host", k.Node),
 		Remedy: fmt.Sprintf("commit `publicKey: %s` in the spec of that Node at %s, or correct --node if this host is another one",
 			key, c.Node(k.Node).Place),
 	}.WithSeverity()}

@@ -8,6 +8,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/poplin-net/poplin/reconciler/compile"
 	"github.com/poplin-net/poplin/schema"
 )
 
@@ -63,7 +64,7 @@ func writeSubnet(out *strings.Builder, s schema.Subnet, c *schema.Cluster) {
 	if len(s.Reserved) > 0 {
 		fmt.Fprintf(out, "  reserved: %s\n", list(s.Reserved))
 	}
-	if s.Bridge != "" {
+	if s.Bridge != "" && s.Bridge != compile.DefaultBridge {
 		fmt.Fprintf(out, "  bridge: %q\n", s.Bridge)
 	}
 	if s.MTU > 0 {

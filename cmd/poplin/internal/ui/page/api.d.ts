@@ -153,6 +153,8 @@ interface ApiNode {
   seen?: string;
   pods: number;
   podsReady: number;
+  path: string;
+  roundTrip: number;
   problems: number;
   namedPods: ApiClusterPod[] | null;
 }

@@ -1,0 +1,130 @@
+#!/bin/sh
+# Commands for the lab scripts that use this tree: sh sites.sh COMMAND ARG...
+set -eu
+
+nodes='vps-1 vps-2 home-1 home-2 office-1 office-2'
+
+inside() {
+	host=$1
+	shift
+	poplin lab exec "$host" -- "$@"
+}
+
+number() { echo "$nodes" | awk -v node="$1" '{ for (i = 1; i <= NF; i++) if ($i == node) print i }'; }
+
+# paths NODE prints the path to each peer.
+paths() { inside "$1" sh -c 'poplin status -o json | jq -r ".peers[] | [.name, .path.kind, .path.relay // empty] | join(\" \")"'; }
+
+# reaches FROM TO sends a large packet between the pods of two nodes, several times if it is lost.
+reaches() {
+	for _ in 1 2 3 4; do
+		inside "$1" ip netns exec "default_$1" ping -c1 -W1 -s 1300 "10.244.$(number "$2").10" >/dev/null 2>&1 && return
+	done
+	return 1
+}
+
+everyone() {
+	for from in $nodes; do
+		for to in $nodes; do reaches "$from" "$to" || { echo "$from does not reach $to" && return 1; }; done
+	done
+}
+
+# watch FROM TO starts pings between two pods, and gap FROM fails if they have paused for more than five seconds.
+watch() { inside "$1" sh -c "ip netns exec default_$1 ping -D -i 0.05 10.244.$(number "$2").10 >pings 2>&1 & echo \$! >/run/ping"; }
+
+gap() {
+	answers=$(grep -c ' bytes from ' pings)
+	tries=600
+	until [ "$(grep -c ' bytes from ' pings)" -gt $((answers + 10)) ] || [ $((tries -= 1)) = 0 ]; do sleep 0.1; done
+
+	inside "$1" sh -c "kill -INT \$(cat /run/ping)"
+	awk -v limit="${GAP_LIMIT:-5}" -v tries="$tries" '/ bytes from / { at = substr($1, 2) + 0; if (n++ && at - last > gap) gap = at - last; last = at }
+		END { printf "%d answers, longest gap %.1f s\n", n, gap; exit !(tries > 0 && gap <= limit) }' pings
+}
+
+# readdress SITE N gives a router the public address that ends in N. The kernel forgets its mappings.
+readdress() {
+	inside "$1-router" sh -ec "gateway=\$(ip -4 route show default | cut -d' ' -f3)
+		ip -4 address flush dev eth0
+		ip address add \${gateway%.*}.$2/24 dev eth0
+		ip route replace default via \$gateway"
+}
+
+# The functions below are the model of the command chaos. Each fault is a file.
+is_up() { [ ! -e "faults/cut-$1" ] && [ ! -e "faults/stop-$1" ]; }
+is_online() { is_up "$1" && [ ! -e "faults/cut-${1%-*}-router" ]; }
+
+has_path() {
+	is_up "$1" && is_up "$2" || return 1
+	[ "${1%-*}" != "${2%-*}" ] || return 0
+	is_online "$1" && is_online "$2" && { is_up vps-1 || is_up vps-2; }
+}
+
+# toggle FAULT HOST begins or ends a fault.
+toggle() {
+	file=faults/$1-$2
+	if [ -e "$file" ]; then rm "$file"; else touch "$file"; fi
+
+	case $1-$([ -e "$file" ] && echo on) in
+	cut-on) poplin lab cut "$2" ;;
+	cut-) poplin lab reconnect "$2" ;;
+	stop-on) poplin lab kill "$2" ;;
+	stop-) poplin lab start "$2" ;;
+	loss-on) inside "$2" nft 'add table ip loss; add chain ip loss in { type filter hook prerouting priority -400; };
+		add rule ip loss in iifname eth0 numgen random mod 100 < 4 drop' ;;
+	loss-) inside "$2" nft delete table ip loss ;;
+	esac
+}
+
+# check NODE compares its traffic and its status with the model. Without a daemon, the kernel's WireGuard may go on.
+check() {
+	known=$(paths "$1")
+	for peer in $nodes; do
+		if [ "$peer" = "$1" ]; then
+			continue
+		elif has_path "$1" "$peer"; then
+			reaches "$1" "$peer" || echo "$1 does not reach $peer: $known"
+		elif ! echo "$known" | grep -qx "$peer none" && ! reaches "$1" "$peer"; then
+			echo "$1 does not say that it has no path to $peer: $known"
+		fi
+	done
+}
+
+# chaos SEED SECONDS changes two faults at a time. Fifteen seconds later, each pair works or is named.
+chaos() {
+	mkdir faults
+	end=$(($(date +%s) + $2))
+	awk -v seed="$1" -v nodes="$nodes home-router office-router" 'BEGIN {
+		split(nodes, host); srand(seed)
+		for (i = 0; i < 1000; i++) print int(rand() * 7), host[1 + int(rand() * 6)], host[1 + int(rand() * 8)], 3 + int(rand() * 200)
+	}' >schedule
+
+	step=0
+	while [ "$(date +%s)" -lt "$end" ]; do
+		for _ in 1 2; do
+			read -r kind node any n <<-END
+				$(sed -n "$((step + 1))p" schedule)
+			END
+			step=$((step + 1))
+			old=$(find faults -type f | sort | awk -v n="$n" '{ all[NR] = $0 } END { if (NR) print all[1 + n % NR] }')
+			old=${old#faults/}
+
+			case $kind in
+			0) toggle cut "$any" ;;
+			1) toggle stop "$node" ;;
+			2) toggle loss "$any" ;;
+			3) toggle stop "$node" && toggle stop "$node" ;;
+			4) readdress "$([ $((n % 2)) = 0 ] && echo home || echo office)" "$n" ;;
+			*) [ -z "$old" ] || toggle "${old%%-*}" "${old#*-}" ;;
+			esac >/dev/null
+			echo "fault $kind $node $any $n: $(find faults -type f | xargs)"
+		done
+
+		sleep 15 # the promise is about this time
+		for node in $nodes; do [ -e "faults/stop-$node" ] || check "$node" & done >failures
+		wait
+		[ ! -s failures ] || { cat failures && return 1; }
+	done
+}
+
+"$@"
