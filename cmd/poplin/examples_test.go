@@ -67,6 +67,9 @@ func stateOfExample(config *schema.Config, self *schema.Node) api.State {
 	in := planner.Inputs{Gossip: true, Host: compile.Host{Node: self.Name.Name, RunDir: "/run/poplin", BridgeNetfilter: true, Underlay: compile.Underlay{
 		Link: "eth0", Addresses: self.Addresses, MTU: 1500, OnLink: []netip.Prefix{netip.MustParsePrefix("192.0.2.0/24")},
 	}}}
+	if len(self.Addresses) == 0 {
+		in.Underlay.Addresses = []netip.Addr{netip.MustParseAddr("192.168.1.10")}
+	}
 	in.Members.Joined = true
 	for i, n := range config.Nodes {
 		if n != self {
@@ -124,7 +127,18 @@ func checkExample(t *testing.T, config *schema.Config, n *schema.Node, plan api.
 		}
 	}
 	for _, peer := range config.Nodes {
-		if want := max(1, pinned(config, peer)); peer != n && groups["peer "+peer.Name.Name]["route"] != want {
+		want := max(1, pinned(config, peer))
+		if config.Cluster.Overlay.Mesh {
+			want += 2 // to its gossip, and for the pings of the direct path
+		}
+		if n.Relay {
+			want++ // for the packets that this node passes on to it
+		}
+		if peer.Relay {
+			want += len(config.Nodes) - 2 // to the other nodes through it
+		}
+
+		if peer != n && groups["peer "+peer.Name.Name]["route"] != want {
 			t.Errorf("%s: routes to %s: %v", n.Name, peer.Name, groups["peer "+peer.Name.Name])
 		}
 	}

@@ -160,6 +160,7 @@ func setUpLab(env *testscript.Env) error {
 	env.Values[pageKey{}] = new(page)
 	env.Values[reviewLabKey{}] = new(reviewLab)
 	env.Setenv("POPLIN_TEST_NFT", os.Getenv("POPLIN_TEST_NFT"))
+	env.Setenv("POPLIN_TEST_USERSPACE", os.Getenv("POPLIN_TEST_USERSPACE"))
 	for name, path := range map[string]string{"EXAMPLES": "../../examples", "TREES": "testdata/trees", "RELEASES": "internal/compat/testdata"} {
 		path, err := filepath.Abs(path)
 		if err != nil {

@@ -4,7 +4,9 @@ import (
 	"flag"
 	"os"
 	"runtime"
+	"slices"
 	"strconv"
+	"strings"
 	"testing"
 	"time"
 
@@ -27,7 +29,8 @@ func TestMain(m *testing.M) {
 }
 
 // mainWithClock is main with a wrong clock: it is ahead by the duration in the file
-// /run/clock of a host, if there is one. The variable ROLLOUT_TICK shortens probations.
+// /run/clock of a host, if there is one. The variable ROLLOUT_TICK shortens probations,
+// and POPLIN_TEST_USERSPACE names the hosts that ignore the kernel's WireGuard.
 func mainWithClock() {
 	o := cli.Options{Release: release}
 	if text, err := os.ReadFile("/run/clock"); err == nil {
@@ -40,6 +43,9 @@ func mainWithClock() {
 	if tick, err := time.ParseDuration(os.Getenv("ROLLOUT_TICK")); err == nil {
 		o.RolloutTick = tick
 	}
+
+	host, _ := os.Hostname()
+	o.UserspaceWireGuard = slices.Contains(strings.Fields(os.Getenv("POPLIN_TEST_USERSPACE")), host)
 
 	os.Exit(cli.Main(o))
 }

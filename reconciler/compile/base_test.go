@@ -14,10 +14,10 @@ import (
 // TestSharedInputsCompareEveryField checks that sharedInputs compares all
 // fields. Otherwise groups would be reused although a field changed.
 func TestSharedInputsCompareEveryField(t *testing.T) {
-	checkAllCompared(t, Host.equal)
-	checkAllCompared(t, func(a, b view.Peer) bool { return a.SameNode(b) }, "Pods") // only services use them
+	checkAllCompared(t, Host.equal, "NextKey")                                               // only plans read it
+	checkAllCompared(t, func(a, b view.Peer) bool { return a.SameNode(b) }, "Pods", "Inner") // only services use them
 	checkAllCompared(t, func(a, b record.Info) bool { return view.Peer{Info: a}.SameNode(view.Peer{Info: b}) },
-		"Rollout", "Delivery", "Release", "Health", "Leaving", "Sources", "Answers", "MetricsPort",
+		"Rollout", "Delivery", "Release", "Health", "Leaving", "Sources", "Answers", "MetricsPort", "NodeKeys", "NextKey",
 		"HasHostPods", "Revision", "Digest", "Rejected", "Unapplied", "Broken", "Pools", "Unserved") // the last three select announcers
 	checkAllCompared(t, func(a, b view.Self) bool {
 		inputs := func(s view.Self) sharedInputs {

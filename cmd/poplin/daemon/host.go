@@ -50,8 +50,9 @@ func readHost(ctx context.Context, t targets, o Options, r *revision.Revision) (
 
 	return compile.Host{
 		Node: o.Node, RunDir: o.RunDir, Resolver: hostDNSConfig(), Resolved: hostUsesResolved(), Underlay: underlay,
-		BridgeNetfilter: features.BridgeNetfilter, KernelWireGuard: features.WireGuard, NoBridgeRules: !t.nft.SupportsBridges(),
-		ForwardsIPv4: features.ForwardsIPv4, ForwardsIPv6: features.ForwardsIPv6, Conntrack: features.Conntrack,
+		BridgeNetfilter: features.BridgeNetfilter, NoBridgeRules: !t.nft.SupportsBridges(),
+		KernelWireGuard: features.WireGuard && !o.UserspaceWireGuard,
+		ForwardsIPv4:    features.ForwardsIPv4, ForwardsIPv6: features.ForwardsIPv6, Conntrack: features.Conntrack,
 		HostLinks: links, NeighbourTables: linux.NeighbourTables(), ClosedBridges: t.forward.ClosedBridges(),
 	}, nil
 }

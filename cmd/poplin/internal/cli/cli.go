@@ -22,6 +22,9 @@ type Options struct {
 
 	// RolloutTick is the unit of the times of a probation; 0 is a second. Lab tests shorten it.
 	RolloutTick time.Duration
+
+	// UserspaceWireGuard makes the daemon ignore the kernel's WireGuard. Lab tests mix both kinds on one kernel.
+	UserspaceWireGuard bool
 }
 
 // Main runs the command in os.Args, or answers a container engine that calls

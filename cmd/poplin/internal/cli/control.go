@@ -127,10 +127,10 @@ func newRekeyCommand() *cobra.Command {
 	c.Long = `Replace the WireGuard key of this node. The other nodes receive the new public
 key within a second. Packets are delayed or retransmitted until then.
 
-With spec.gossip.nodeKeys, the command only prints the next key, and the same one
-each time. The node switches to it when its Node document has it as publicKey.
+With spec.gossip.nodeKeys, the command only prints the next key, and the same
+one each time. The node switches when its Node document has it as publicKey.
 
-Otherwise the command fails if the Node document has a publicKey. Remove it first.`
+Otherwise the command fails if the Node has a publicKey. Remove that first.`
 	return c
 }
 

@@ -31,8 +31,8 @@ after the first start of the daemon, and commit its output.
 It creates the host's key if there is none. The Subnet is the one that the host
 has claimed, so that its pods keep their addresses, or else a free one.
 
-If the documents have the Node or a pinned Subnet already, the output keeps their
-settings, and comments say which documents to replace.`,
+If the documents have the Node or a pinned Subnet already, the output keeps
+their settings, and comments say which documents to replace.`,
 		Example: "  ssh root@nas poplin enroll >network/nas.yaml",
 		Args:    cobra.NoArgs,
 		RunE:    func(c *cobra.Command, _ []string) error { return f.run(c) },

@@ -29,7 +29,8 @@ and then removes the lab. With spec.gossip.nodeKeys, the nodes follow a copy of
 DIR, in which their own keys replace those of the Node documents.
 
 With spec.overlay.mesh, a node without a public address is behind a NAT router.
-Nodes with the same label topology.kubernetes.io/zone share the host ZONE-router.
+Nodes with the same label topology.kubernetes.io/zone share one, which is the
+host ZONE-router.
 
 The lab starts a test server on each containerPort of the pods, and the
 program poplin-ingress in the proxy pods of ingress classes. Exec readiness

@@ -52,6 +52,7 @@ func (f *hostFlags) options() (o daemon.Options, err error) {
 	b := readBuild(f.program.Release)
 	o.Version, o.Built = b.Version, b.Time
 	o.Now, o.RolloutTick = f.program.Now, f.program.RolloutTick
+	o.UserspaceWireGuard = f.program.UserspaceWireGuard
 	if o.Log, err = newLogger(os.Stderr, f.logLevel, f.logFormat); err != nil {
 		return o, withCode(exitUsage, err)
 	}

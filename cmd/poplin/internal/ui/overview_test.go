@@ -179,3 +179,10 @@ func TestRevisionsHaveSubjects(t *testing.T) {
 		t.Error(diff)
 	}
 }
+
+func TestPathOfMesh(t *testing.T) {
+	n := peerNode(api.Peer{Name: "nas", State: "alive", Path: &api.Path{Kind: "relayed", Relay: "vps", RoundTrip: 0.04}})
+	if n.Path != "through vps" || n.RoundTrip != 0.04 {
+		t.Errorf("path %q, round trip %v", n.Path, n.RoundTrip)
+	}
+}
