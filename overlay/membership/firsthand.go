@@ -284,7 +284,8 @@ func (c *core) addKeyProblems(p *problems, now time.Time) {
 		}
 
 		what := fmt.Sprintf("changes of %s are ignored: it does not answer with the key of its Node document", name)
-		remedy := fmt.Sprintf("run `poplin status` on %s: it needs release 0.3.0 or later, and documents with the keys of both nodes", name)
+		remedy := fmt.Sprintf("run `poplin status` on %s: it needs release 0.3.0 or later, documents with the keys of both nodes, "+
+			"and no firewall against gossip over TCP", name)
 		if now.Sub(from.wrongSeal) <= refusedTimeout {
 			what = fmt.Sprintf("changes of %s are ignored: it or this node has another key than the Node documents say", name)
 			remedy = "run `poplin status` on both hosts; it names the key to commit"

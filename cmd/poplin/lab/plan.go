@@ -45,6 +45,9 @@ func Plan(o Options) (*Lab, *schema.Config, error) {
 	if err != nil {
 		return nil, nil, err
 	}
+	if config.Cluster != nil && config.Cluster.Overlay.Mesh && o.Backend != "" && o.Backend != string(schema.BackendWireGuard) {
+		return nil, nil, fmt.Errorf("--backend %s: spec.overlay.mesh of the Cluster requires wireguard", o.Backend)
+	}
 	nodes := config.Nodes
 	if len(nodes) == 0 {
 		if nodes, err = DefaultNodes(o.Count); err != nil {
@@ -123,8 +126,12 @@ func checkTun(config *schema.Config, backend string) error {
 		return nil
 	}
 	if err := unix.Access(tunDevice, unix.R_OK|unix.W_OK); err != nil {
-		return fmt.Errorf("%s: %w: backend %s needs it: run with sudo, or: sudo modprobe tun; sudo chmod 0666 %s; or take --backend %s",
-			tunDevice, err, backend, tunDevice, schema.BackendHostGW)
+		other := "; or take --backend " + string(schema.BackendHostGW)
+		if config.Cluster != nil && config.Cluster.Overlay.Mesh {
+			other = ""
+		}
+		return fmt.Errorf("%s: %w: backend %s needs it: run with sudo, or: sudo modprobe tun; sudo chmod 0666 %s%s",
+			tunDevice, err, backend, tunDevice, other)
 	}
 	return nil
 }

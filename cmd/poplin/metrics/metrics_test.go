@@ -34,7 +34,7 @@ func troubled() string {
 			Policies: &api.PolicySummary{Dropped: api.DenialCounts{Egress: 5}},
 			Sync:     &syncstate.Status{Error: "no route to host"},
 			Revision: "caf\xe9@4f2c9e1",
-			Peers:    []api.Peer{{Name: "beta", State: "alive", Silent: true, PathMTU: 1300}},
+			Peers:    []api.Peer{{Name: "beta", State: "alive", Silent: true, PathMTU: 1300, Path: &api.Path{Kind: "direct", RoundTrip: 0.02}}},
 			Pods:     []api.Pod{{Namespace: "shop", Name: "a"}},
 			Overlay:  api.Overlay{Peers: []api.TunnelPeer{{Node: "beta", SentBytes: 1}, {Node: "beta", SentBytes: 2}}},
 			Dropped:  map[string]int{"pod shop/a foreign-source": 1, "tunnel foreign-source": 2},

@@ -155,6 +155,7 @@ func (p PacketExplainer) lossReason(to netip.Addr) string {
 	switch {
 	case inPods && end.Node == "":
 		return fmt.Sprintf("no node has a subnet with %s", to)
+	case peer != nil && slices.Contains(peer.Inner, to): // the address of its host
 	case inPods && end.Pod == "" && (peer == nil || peer.HasHostPods): // an external node does not publish its pods
 		return fmt.Sprintf("no pod has the address %s", to)
 	}
