@@ -142,7 +142,9 @@ func meshDocuments(behindNAT bool) map[string]string {
 		if behindNAT && i < 3 {
 			next = "[192.168.1.10]"
 		}
-		text = strings.Replace(text, address, fmt.Sprintf("%s, publicKey: %s=", next, strings.Repeat(strconv.Itoa(i), 42)+"A"), 1) // the lab replaces it
+
+		key := strings.Repeat(strconv.Itoa(i), 42) + "A=" // the lab replaces it
+		text = strings.Replace(text, address, fmt.Sprintf("%s, publicKey: %s", next, key), 1)
 	}
 	return map[string]string{"cluster.yaml": text}
 }

@@ -60,7 +60,7 @@ func (c *checker) meshRules() {
 		case n.Relay:
 			relayAt[address] = doc
 			if mayRepeat(c.config.Cluster, address) {
-				c.warn(doc, "/spec/relay", "other sites cannot reach the private address %s; write the relay's public one into advertise", address)
+				c.warn(doc, "/spec/relay", "other sites cannot reach the private address %s; write the public one into advertise", address)
 			}
 		case !address.IsValid() && len(relays) == 0:
 			c.refuse(doc, "/spec", "a Node without addresses needs a relay; set relay: true in a Node that all others reach")

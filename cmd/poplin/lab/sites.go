@@ -143,10 +143,12 @@ func (h *initHost) connectSite() error {
 		conn.AddRule(&nftables.Rule{Table: table, Chain: conn.AddChain(&chain), Exprs: append(outside, rest...)})
 	}
 
-	add(nftables.Chain{Name: "out", Type: nftables.ChainTypeNAT, Hooknum: nftables.ChainHookPostrouting, Priority: nftables.ChainPriorityNATSource},
-		expr.MetaKeyOIFNAME, &expr.Masq{})
-	add(nftables.Chain{Name: "in", Type: nftables.ChainTypeFilter, Hooknum: nftables.ChainHookPrerouting, Priority: nftables.ChainPriorityFilter},
-		expr.MetaKeyIIFNAME, &expr.Ct{Key: expr.CtKeyDIRECTION, Register: 1}, &expr.Cmp{Register: 1, Data: []byte{expr.CtDirOriginal}},
+	add(nftables.Chain{
+		Name: "out", Type: nftables.ChainTypeNAT, Hooknum: nftables.ChainHookPostrouting, Priority: nftables.ChainPriorityNATSource,
+	}, expr.MetaKeyOIFNAME, &expr.Masq{})
+	add(nftables.Chain{
+		Name: "in", Type: nftables.ChainTypeFilter, Hooknum: nftables.ChainHookPrerouting, Priority: nftables.ChainPriorityFilter,
+	}, expr.MetaKeyIIFNAME, &expr.Ct{Key: expr.CtKeyDIRECTION, Register: 1}, &expr.Cmp{Register: 1, Data: []byte{expr.CtDirOriginal}},
 		&expr.Verdict{Kind: expr.VerdictDrop})
 
 	return conn.Flush()

@@ -101,7 +101,8 @@ func meshPackets(snap Snapshot) []RequiredPacket {
 
 	var out []RequiredPacket
 	add := func(purpose string, protocol schema.Protocol, from, to netip.Addr, port uint16) {
-		out = append(out, RequiredPacket{ruleset.Packet{Protocol: protocol, Source: from, Destination: netip.AddrPortFrom(to, port)}, purpose})
+		packet := ruleset.Packet{Protocol: protocol, Source: from, Destination: netip.AddrPortFrom(to, port)}
+		out = append(out, RequiredPacket{packet, purpose})
 	}
 
 	peer, at := peers[0], schema.MeshAddress

@@ -119,7 +119,8 @@ func newRekeyCommand() *cobra.Command {
 
 			status, err := client.Status(ctx)
 			if err == nil && status.NextKey != "" && status.PublicKey == before.PublicKey {
-				printf(c.ErrOrStderr(), "Commit this as spec.publicKey of Node %s. The node switches when it gets the commit.\n", status.Node)
+				printf(c.ErrOrStderr(), "Commit this as spec.publicKey of Node %s. The node switches when it gets the commit.\n",
+					status.Node)
 				_, err = printf(c.OutOrStdout(), "%s\n", status.NextKey)
 			}
 			return err

@@ -95,7 +95,7 @@ func (m *Mesh) Problems(snap report.Snapshot) []view.Problem {
 
 	return []view.Problem{view.Problem{
 		Code: "relay-unreachable", Subject: "peers", Critical: isCritical, What: what,
-		Remedy: fmt.Sprintf("check that the relay runs at the address of its Node, that its UDP port %d is open, and that it has this node's key",
-			c.Cluster.Overlay.Port),
+		Remedy: fmt.Sprintf("check that the relay runs at the address of its Node, that its UDP port %d is open, "+
+			"and that it has this node's key", c.Cluster.Overlay.Port),
 	}.WithSeverity()}
 }

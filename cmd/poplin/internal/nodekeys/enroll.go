@@ -116,7 +116,8 @@ func (e *Enrollment) addSubnets(h Host) error {
 		case o.Node != h.Node:
 			policy.Pinned = append(policy.Pinned, o.Prefix)
 		case !policy.InPodRanges(o.Prefix):
-			e.Warnings = append(e.Warnings, fmt.Sprintf("%s is outside of the pod ranges: its pods get new addresses with node keys", o.Prefix))
+			e.Warnings = append(e.Warnings,
+				fmt.Sprintf("%s is outside of the pod ranges: its pods get new addresses with node keys", o.Prefix))
 		default:
 			own = append(own, o.Prefix)
 		}

@@ -74,7 +74,8 @@ func TestEnrollNewHost(t *testing.T) {
 func TestEnrollKeepsSettings(t *testing.T) {
 	for _, advertise := range []string{"203.0.113.7", `"[2001:db8::9]:9000"`} {
 		h := newHost(t, cluster+
-			document("Node", `nas, labels: {disk: "true"}`, "addresses: [192.0.2.7], mtu: 1400, drain: true, relay: true, advertise: "+advertise)+
+			document("Node", `nas, labels: {disk: "true"}`,
+				"addresses: [192.0.2.7], mtu: 1400, drain: true, relay: true, advertise: "+advertise)+
 			document("Subnet", "rack", `cidrs: [10.244.1.0/24, "fd00:244::/64"], gateways: [10.244.1.254], bridge: br7, mtu: 1300,
 			  reserved: [10.244.1.2-10.244.1.9, 10.244.1.20], masquerade: false`))
 		got := parse(t, cluster+enroll(t, h))

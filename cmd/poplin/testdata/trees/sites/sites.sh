@@ -38,8 +38,8 @@ gap() {
 	until [ "$(grep -c ' bytes from ' pings)" -gt $((answers + 10)) ] || [ $((tries -= 1)) = 0 ]; do sleep 0.1; done
 
 	inside "$1" sh -c "kill -INT \$(cat /run/ping)"
-	awk -v limit="${GAP_LIMIT:-5}" -v tries="$tries" '/ bytes from / { at = substr($1, 2) + 0; if (n++ && at - last > gap) gap = at - last; last = at }
-		END { printf "%d answers, longest gap %.1f s\n", n, gap; exit !(tries > 0 && gap <= limit) }' pings
+	awk -v tries="$tries" '/ bytes from / { at = substr($1, 2) + 0; if (n++ && at - last > gap) gap = at - last; last = at }
+		END { printf "%d answers, longest gap %.1f s\n", n, gap; exit !(tries > 0 && gap <= 5) }' pings
 }
 
 # readdress SITE N gives a router the public address that ends in N. The kernel forgets its mappings.
@@ -117,7 +117,7 @@ chaos() {
 			4) readdress "$([ $((n % 2)) = 0 ] && echo home || echo office)" "$n" ;;
 			*) [ -z "$old" ] || toggle "${old%%-*}" "${old#*-}" ;;
 			esac >/dev/null
-			echo "fault $kind $node $any $n: $(find faults -type f | xargs)"
+			echo "fault $kind $node $any $n: $(find faults -type f | tr '\n' ' ')"
 		done
 
 		sleep 15 # the promise is about this time
