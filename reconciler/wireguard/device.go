@@ -49,7 +49,9 @@ func (t *deviceState) observe() (*reconciler.Group, error) {
 	name := t.name
 	g := &reconciler.Group{Name: "wireguard " + name}
 	if key := publicKey(current); key != "" { // without a key it is not configured yet
-		g.Objects = append(g.Objects, object.WireGuard{Device: name, PublicKey: key, Port: uint16(current.ListenPort), Userspace: t.userspace != nil})
+		g.Objects = append(g.Objects, object.WireGuard{
+			Device: name, PublicKey: key, Port: uint16(current.ListenPort), Userspace: t.userspace != nil,
+		})
 	}
 	for _, p := range current.Peers {
 		public := p.PublicKey.String()
@@ -303,7 +305,8 @@ func (t *deviceState) peerConfig(public string) (c wgtypes.PeerConfig, endpoint 
 	for _, o := range t.peers {
 		if o.PublicKey == public {
 			endpoint, keepalive = o.Endpoint, time.Duration(o.Keepalive)*time.Second
-			c.AllowedIPs = append(c.AllowedIPs, net.IPNet{IP: o.Subnet.Addr().AsSlice(), Mask: net.CIDRMask(o.Subnet.Bits(), o.Subnet.Addr().BitLen())})
+			mask := net.CIDRMask(o.Subnet.Bits(), o.Subnet.Addr().BitLen())
+			c.AllowedIPs = append(c.AllowedIPs, net.IPNet{IP: o.Subnet.Addr().AsSlice(), Mask: mask})
 		}
 	}
 	if endpoint.IsValid() && endpoint != t.endpoints[public] {
