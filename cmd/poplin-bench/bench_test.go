@@ -126,3 +126,12 @@ func TestParseSize(t *testing.T) {
 		}
 	}
 }
+
+func TestPairedRatio(t *testing.T) {
+	if ratio, spread := pairedRatio([]float64{1, 4, 2}, []float64{2, 8, 4}); ratio != 0.5 || spread != 0 {
+		t.Errorf("on a machine whose speed changes: %v ± %v, want 0.5 ± 0", ratio, spread)
+	}
+	if ratio, spread := pairedRatio([]float64{1, 3}, []float64{2, 2}); ratio != 1 || spread != 0.5 {
+		t.Errorf("with samples that scatter: %v ± %v, want 1 ± 0.5", ratio, spread)
+	}
+}

@@ -21,7 +21,7 @@ const (
 func (b *bench) overlay(ctx context.Context, paths []string) error {
 	all := []string{plainRoutes, kernelVXLAN, "host-gw", "vxlan", "udp", "wireguard", meshDirect, meshRelayed}
 	if len(paths) == 0 {
-		paths = all
+		paths = all[:slices.Index(all, meshDirect)] // a mesh adds ten minutes
 		if b.quick {
 			paths = []string{plainRoutes, kernelVXLAN, "udp"}
 		}
@@ -78,7 +78,7 @@ func (b *bench) overlay(ctx context.Context, paths []string) error {
 			return err
 		}
 	}
-	return nil
+	return b.compareMesh(ctx, paths)
 }
 
 // daemons returns the CPU time of both daemons in seconds.
@@ -121,32 +121,6 @@ spec: {nodeName: node-%[1]d}
 `, i+1, pod)
 	}
 	return map[string]string{"cluster.yaml": b.String()}
-}
-
-// The paths of a mesh.
-const (
-	meshDirect  = "mesh-direct"
-	meshRelayed = "mesh-relayed"
-)
-
-// meshDocuments adds a relay to overlayDocuments. With behindNAT, each of the two nodes is behind a router.
-func meshDocuments(behindNAT bool) map[string]string {
-	text := overlayDocuments("wireguard, mesh: true")["cluster.yaml"] + `---
-{apiVersion: poplin/v1alpha1, kind: Node, metadata: {name: node-3}, spec: {relay: true, addresses: [192.0.2.3]}}
----
-{apiVersion: poplin/v1alpha1, kind: Subnet, metadata: {name: node-3}, spec: {cidrs: [10.244.3.0/24], node: node-3}}
-`
-	for i := 1; i <= 3; i++ {
-		address := fmt.Sprintf("[192.0.2.%d]", i)
-		next := address
-		if behindNAT && i < 3 {
-			next = "[192.168.1.10]"
-		}
-
-		key := strings.Repeat(strconv.Itoa(i), 42) + "A=" // the lab replaces it
-		text = strings.Replace(text, address, fmt.Sprintf("%s, publicKey: %s", next, key), 1)
-	}
-	return map[string]string{"cluster.yaml": text}
 }
 
 // connectByHand stops the daemons and replaces their routes, as an
