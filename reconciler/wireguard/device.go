@@ -210,7 +210,13 @@ func (t *deviceState) applyChanges(device *object.WireGuard, changedKeys map[str
 			return err
 		}
 		endpoints[public] = endpoint
-		known := slices.ContainsFunc(current.Peers, func(o wgtypes.Peer) bool { return o.PublicKey == p.PublicKey })
+
+		i := slices.IndexFunc(current.Peers, func(o wgtypes.Peer) bool { return o.PublicKey == p.PublicKey })
+		known := i >= 0
+		if known && t.inheritsEndpoint(current.Peers[i], p) {
+			p.Endpoint = nil
+		}
+
 		switch {
 		case len(p.AllowedIPs) > 0:
 			set = append(set, p)
@@ -234,6 +240,19 @@ func (t *deviceState) applyChanges(device *object.WireGuard, changedKeys map[str
 		return t.greet(newPeers, 0)
 	}
 	return t.greetInTurn(newPeers, current.PrivateKey.PublicKey())
+}
+
+// inheritsEndpoint reports whether a peer keeps the endpoint that an earlier process has left in the kernel. In a mesh that
+// is often the only one that works: the desired one is a private address, or a relay that has failed. If the inherited
+// one is silent, the daemon calls Redirect. Nothing would do that outside of a mesh.
+func (t *deviceState) inheritsEndpoint(current wgtypes.Peer, desired wgtypes.PeerConfig) bool {
+	_, wasSet := t.endpoints[current.PublicKey.String()]
+	inMesh := slices.ContainsFunc(desired.AllowedIPs, func(n net.IPNet) bool {
+		address, _ := netip.AddrFromSlice(n.IP)
+		return t.options.MeshRange.Contains(address)
+	})
+
+	return inMesh && !wasSet && current.Endpoint != nil
 }
 
 // greetInTurn greets the peers with larger keys than own at once, and the others after greetingDelay.

@@ -31,8 +31,10 @@ type Options struct {
 	Device string
 	// RelayDevice is the name of a second device with the same key, or "".
 	RelayDevice string
-	Keys        *Keys
-	Log         *slog.Logger
+	// MeshRange has an allowed address of each peer for which the caller calls Redirect if it is silent. It may be zero.
+	MeshRange netip.Prefix
+	Keys      *Keys
+	Log       *slog.Logger
 }
 
 // Target configures the WireGuard devices. Apply starts a userspace device if

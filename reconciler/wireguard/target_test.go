@@ -56,7 +56,9 @@ func newNode(t *testing.T) *node {
 	keys, err := wireguard.OpenKeys(t.TempDir())
 	must(t, err)
 	must(t, keys.Ensure())
-	n := &node{wireguard.New(wireguard.Options{Device: device, Keys: keys, Log: slog.New(slog.DiscardHandler)}), keys}
+	n := &node{wireguard.New(wireguard.Options{
+		Device: device, MeshRange: netip.MustParsePrefix("248.0.0.0/6"), Keys: keys, Log: slog.New(slog.DiscardHandler),
+	}), keys}
 	t.Cleanup(func() { must(t, n.Close()) })
 	return n
 }
@@ -199,6 +201,32 @@ func TestLostPeerGetsItsEndpoint(t *testing.T) {
 		if now := endpoints(t)[a.PublicKey]; now != a.Endpoint.String() {
 			t.Errorf("%s: the endpoint is %s after the repair", name, now)
 		}
+	}
+}
+
+// The second target finds the device of the first one, as a restarted daemon finds that of the kernel.
+func TestRestartKeepsEndpointsOfMesh(t *testing.T) {
+	if !onFreshHost(t) {
+		return
+	}
+	ip(t, "tuntap add dev "+device+" mode tun")
+	first := newNode(t)
+	inMesh, plain := peer("248.0.0.2/32", newKey(t), "127.0.0.2:51820"), peer("10.244.3.0/24", newKey(t), "127.0.0.3:51820")
+	first.settle(t, 3, first.device(51820), inMesh, plain)
+	roam(t, inMesh.PublicKey, "127.0.0.77:1234")
+	roam(t, plain.PublicKey, "127.0.0.78:1234")
+
+	second, inKernel := newNode(t), first.device(51820)
+	inKernel.Userspace = false
+	second.settle(t, 2, inKernel, inMesh, plain)
+	want := map[string]string{inMesh.PublicKey: "127.0.0.77:1234", plain.PublicKey: "127.0.0.3:51820"}
+	if diff := cmp.Diff(want, endpoints(t)); diff != "" {
+		t.Error(diff)
+	}
+
+	must(t, second.Redirect(device, inMesh.PublicKey, netip.AddrPort{}, true))
+	if now := endpoints(t)[inMesh.PublicKey]; now != "127.0.0.2:51820" {
+		t.Errorf("a silent session starts again at %s", now)
 	}
 }
 

@@ -13,6 +13,7 @@ import (
 	"github.com/poplin-net/poplin/reconciler/compile"
 	"github.com/poplin-net/poplin/reconciler/object"
 	"github.com/poplin-net/poplin/reconciler/wireguard"
+	"github.com/poplin-net/poplin/schema"
 )
 
 // node has the parts that exist once there is a revision.
@@ -58,7 +59,7 @@ func openNode(p *process) (*node, error) {
 		return nil, err
 	}
 	t.wireguard = wireguard.New(wireguard.Options{
-		Device: compile.WireGuardDevice, RelayDevice: object.RelayDevice, Keys: p.saved.keys, Log: p.o.Log,
+		Device: compile.WireGuardDevice, RelayDevice: object.RelayDevice, MeshRange: schema.MeshRange(), Keys: p.saved.keys, Log: p.o.Log,
 	})
 
 	n := &node{process: p, targets: t}
