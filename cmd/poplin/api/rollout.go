@@ -18,6 +18,8 @@ type Rollout struct {
 	Since    string `json:"since,omitempty"`
 	// Stopped says why the change does not go on by itself, or is "".
 	Stopped string `json:"stopped,omitempty"`
+	// Awaited lists the nodes that are late to receive a change which all nodes must apply together.
+	Awaited []string `json:"awaited,omitempty"`
 	// Protected lists the HOST:PORT that the host must keep reaching.
 	Protected []string `json:"protected,omitempty"`
 	// Revoked lists the nodes that are removed, or have another key, although the change is pending.

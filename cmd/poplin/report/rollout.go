@@ -81,6 +81,13 @@ func stoppedRollout(r *api.Rollout, peers []rollout.Peer) []view.Problem {
 			Code:   "revision-blocked",
 			Remedy: fmt.Sprintf("revert %s, or do what `poplin status` on %s says", r.Since, blocker.Name),
 		}.WithSeverity()
+	case len(r.Awaited) > 0:
+		r.Stopped = "missing on " + view.JoinNames(r.Awaited) + ", and all nodes must change the mesh together"
+		p = view.Problem{
+			Code: "revision-blocked",
+			Remedy: fmt.Sprintf("run `poplin status` on %s: it needs this revision, and release 0.3.0 or later; or revert %s",
+				r.Awaited[0], r.Since),
+		}.WithSeverity()
 	default:
 		return nil
 	}

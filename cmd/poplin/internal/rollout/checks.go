@@ -69,7 +69,7 @@ func (s State) Checks(in Input) []Check {
 	switch {
 	case s.Phase.Applied():
 		out = slices.Clone(s.Baseline)
-	case s.Phase == record.PhasePreparing && s.rest == 0 && Blocker(s.Verdict, in.Peers) == nil:
+	case s.Phase == record.PhasePreparing && s.rest == 0 && !survey(s.Network, in.Peers).mustWait(in):
 		out = s.candidates(in)
 	}
 	return slices.DeleteFunc(out, func(c Check) bool { return c.Kind == Gossip })

@@ -53,6 +53,9 @@ type State struct {
 	streak   int   // ticks in which all checks passed
 	refusals int   // ticks in a row in which a peer refused the applied change
 	losses   []int // ticks in a row in which each check of the baseline failed
+
+	awaited []string // peers that lack a change which all must apply together
+	waited  int      // ticks in a row with such peers
 }
 
 // Input is what a node knows at one moment.
@@ -65,6 +68,8 @@ type Input struct {
 	Refusal string
 	// Forced says that the candidate asks to skip its probation.
 	Forced bool
+	// Together says that nodes with and without the candidate cannot gossip, so that none may start without the others.
+	Together bool
 	// Joined says that Peers is complete.
 	Joined bool
 	// Peers are the other nodes that run a daemon and are not revoked, sorted by name.
@@ -104,7 +109,7 @@ func Step(s State, in Input) State {
 	}
 
 	others := survey(s.Network, in.Peers)
-	s = s.follow(others).refuse(in.Refusal)
+	s = s.follow(others).refuse(in.Refusal).await(in, others)
 	if s.mayForce(in, others) {
 		return State{Verdict: record.Verdict{Network: s.Network, Phase: record.PhaseAdopted}}
 	}
@@ -167,6 +172,7 @@ func (s State) enter(phase record.Phase) State {
 func (s State) begin(in Input) State {
 	s = s.enter(record.PhasePreparing)
 	s.Alone = false
+	s.waited = 0
 
 	s.Verdict = record.Verdict{Network: in.Candidate, Phase: record.PhasePreparing, Attempt: 1}
 	if in.Candidate == "" {
@@ -225,7 +231,7 @@ func (s State) mayForce(in Input, others participants) bool {
 
 // prepare takes the baseline.
 func (s State) prepare(in Input, others participants) State {
-	if s.rest > 0 || others.refuser() != nil {
+	if s.rest > 0 || others.mustWait(in) {
 		s.ticks = 0
 		return s
 	}
@@ -257,11 +263,11 @@ func (s State) prepare(in Input, others participants) State {
 // start applies the change when the other nodes are ready. It waits for at least one tick, so
 // that they learn that this node is ready before the change can cut it off.
 func (s State) start(in Input, others participants) State {
-	if others.refuser() != nil {
+	if others.mustWait(in) {
 		return s.enter(record.PhasePreparing)
 	}
 
-	allReady := others.lacking == 0 && !slices.ContainsFunc(others.undecided, func(p Peer) bool {
+	allReady := len(others.lacking) == 0 && !slices.ContainsFunc(others.undecided, func(p Peer) bool {
 		return p.Verdict.Attempt != s.Attempt || p.Verdict.Phase != record.PhaseReady
 	})
 	started := slices.ContainsFunc(others.undecided, func(p Peer) bool {

@@ -180,3 +180,36 @@ func TestOutdatedRefusalFailsNoAttempt(t *testing.T) {
 		t.Errorf("after a lasting refusal: %+v", s.Verdict)
 	}
 }
+
+func TestMeshWaitsForLateNode(t *testing.T) {
+	for seed := range uint64(200) {
+		m := newModel(t, seed)
+		late := m.anyNode()
+		late.late = true
+		m.push(harm{})
+		m.tip().Cluster.Overlay.Mesh = true
+
+		for range 100 {
+			m.run(1)
+			if slices.ContainsFunc(m.nodes, func(n *modelNode) bool { return !m.connected(n, late) }) {
+				m.fatalf("%s is cut off", late.name)
+			}
+		}
+		for _, n := range m.nodes {
+			if n != late && !slices.Equal(n.state.Overdue(), []string{late.name}) {
+				m.fatalf("%s waits for %v", n.name, n.state.Overdue())
+			}
+		}
+
+		// Nobody waits for a node that is off. It follows by itself.
+		if seed%2 == 0 {
+			m.stop(late)
+			m.settle()
+			m.wantConfirmed(m.tip())
+		}
+
+		late.up, late.late = true, false
+		m.settle()
+		m.wantConfirmed(m.tip())
+	}
+}

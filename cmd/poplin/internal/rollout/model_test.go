@@ -27,7 +27,8 @@ type harm struct {
 type modelNode struct {
 	name      string
 	up        bool
-	side      int // of a partition
+	late      bool // it fetches nothing
+	side      int  // of a partition
 	confirmed *schema.Config
 	latest    *schema.Config // from the source; nil after a restart, until the next fetch
 	fetched   int            // index of the last commit that it has read
@@ -147,7 +148,8 @@ func (m *model) apply(n *modelNode) {
 func (m *model) suffers(n *modelNode, kind Kind) bool { return n.harm.kind == kind }
 
 func (m *model) connected(a, b *modelNode) bool {
-	return a.up && b.up && a.side == b.side && !m.suffers(a, Gossip) && !m.suffers(b, Gossip) && a.admits[b.index] && b.admits[a.index]
+	return a.up && b.up && a.side == b.side && !m.suffers(a, Gossip) && !m.suffers(b, Gossip) && a.admits[b.index] && b.admits[a.index] &&
+		a.running.Cluster.Overlay.Mesh == b.running.Cluster.Overlay.Mesh
 }
 
 func (m *model) passes(n *modelNode, c Check) bool {
@@ -170,7 +172,7 @@ func (m *model) run(ticks int) {
 func (m *model) fetch(n *modelNode) {
 	switch {
 	case n.latest == nil: // the directory has the last commit that was fetched
-	case n.latest == m.tip() || m.suffers(n, Protected) || m.random.IntN(3) > 0:
+	case n.late || n.latest == m.tip() || m.suffers(n, Protected) || m.random.IntN(3) > 0:
 		return
 	default:
 		n.fetched = len(m.commits) - 1
@@ -225,6 +227,7 @@ func (m *model) step(n *modelNode) {
 	if n.latest != n.confirmed {
 		in.Candidate, in.Peers, in.Protected = m.digest(n.latest), m.peers(n), []string{source}
 		in.Forced = Forced(n.confirmed, n.latest)
+		in.Together = Together(n.confirmed, n.latest)
 		in.Peers = slices.DeleteFunc(in.Peers, func(p Peer) bool { return n.revoked[p.Name].Removed })
 		if h := m.harms[n.latest.Cluster.Overlay.MTU]; h.held && h.victim == n.name {
 			in.Refusal = "it does not fit"

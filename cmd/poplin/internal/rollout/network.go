@@ -36,6 +36,14 @@ func Forced(confirmed, next *schema.Config) bool {
 	return force != "" && force != confirmed.Cluster.Rollout.Force
 }
 
+// Together reports whether all nodes must apply the next revision at the same time. A mesh has its gossip inside the tunnels,
+// at addresses and ports that only the documents tell. A node that is minutes late would be cut off, and fail the probation.
+func Together(confirmed, next *schema.Config) bool {
+	a, b := confirmed.Cluster, next.Cluster
+	movesPorts := a.Overlay.Port != b.Overlay.Port || a.Gossip.Port != b.Gossip.Port
+	return a.Overlay.Mesh != b.Overlay.Mesh || b.Overlay.Mesh && movesPorts
+}
+
 func isMember(c *schema.Config, node string) bool {
 	return len(c.Nodes) == 0 || c.Node(node) != nil
 }

@@ -9,9 +9,9 @@ import (
 // participants is what the live peers say about one change. Those of release 0.1.0 say nothing,
 // and nobody waits for them.
 type participants struct {
-	undecided []Peer // have the change, and do not keep it yet
-	lacking   int    // have not received it
-	confirmed bool   // one has confirmed it
+	undecided []Peer   // have the change, and do not keep it yet
+	lacking   []string // have not received it
+	confirmed bool     // one has confirmed it
 }
 
 func survey(network string, peers []Peer) participants {
@@ -20,7 +20,7 @@ func survey(network string, peers []Peer) participants {
 		switch v := p.Verdict; {
 		case !p.Alive || v.Phase == "":
 		case v.Network != network:
-			out.lacking++
+			out.lacking = append(out.lacking, p.Name)
 		case v.Phase.Settled():
 			out.confirmed = out.confirmed || v.Phase == record.PhaseConfirmed
 		default:
@@ -37,6 +37,38 @@ func (ps participants) refuser() *Peer {
 		return nil
 	}
 	return &ps.undecided[i]
+}
+
+// awaited returns the peers that must receive the candidate before any node may apply it.
+func (ps participants) awaited(in Input) []string {
+	if !in.Together || ps.confirmed {
+		return nil
+	}
+	return ps.lacking
+}
+
+// mustWait reports whether a peer keeps this node from starting.
+func (ps participants) mustWait(in Input) bool { return ps.refuser() != nil || len(ps.awaited(in)) > 0 }
+
+// await counts how long this node has been waiting for peers to receive the candidate.
+func (s State) await(in Input, others participants) State {
+	s.awaited = others.awaited(in)
+
+	switch {
+	case len(s.awaited) == 0 || s.Phase != record.PhasePreparing:
+		s.waited = 0
+	case in.Tick:
+		s.waited++
+	}
+	return s
+}
+
+// Overdue returns the peers for which this node has waited so long that an operator should know.
+func (s State) Overdue() []string {
+	if s.waited < startAfter {
+		return nil
+	}
+	return s.awaited
 }
 
 // Blocker returns the peer whose refusal a node waits for, or nil.

@@ -91,6 +91,7 @@ func (r *Runner) step(in rollout.Input) (_ rollout.State, changed bool) {
 
 	pending := cmp.Or(progress.Pending, &revision.Pending{})
 	in.Candidate, in.Refusal, in.Forced = pending.Network, pending.Refusal, pending.Forced
+	in.Together = progress.Pending != nil && rollout.Together(progress.Confirmed.Config, pending.Config)
 
 	before := r.current.State
 	next := savedRollout{rollout.Step(before, in), r.current.Since, progress.Revoked}
@@ -226,6 +227,7 @@ func (r *Runner) Describe() *api.Rollout {
 	if s := r.current.State; s.Network == out.Network && s.Phase.Settled() == out.Phase.Settled() {
 		out.Verdict = s.Verdict
 		out.Since = r.current.Since
+		out.Awaited = s.Overdue()
 	}
 	return out
 }
