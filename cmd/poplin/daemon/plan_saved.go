@@ -129,7 +129,7 @@ func (s *savedNode) plan() (api.Plan, error) {
 	}
 
 	plan, err := report.Plan(p)
-	if err == nil && p.Current != nil && len(monitor.AddedPorts(p.Current.Config.Cluster, s.parsed.Config.Cluster)) > 0 {
+	if err == nil && p.Current != nil && monitor.AddsPackets(p.Current.Config, s.parsed.Config, s.next.Node) {
 		plan.Notes = append(plan.Notes, "only a running daemon checks the host's firewall, which may hold back the new port")
 	}
 	if slices.ContainsFunc(plan.Consequences, func(c planner.Consequence) bool { return c.Access == "lost" }) {

@@ -90,9 +90,9 @@ func meshPackets(snap Snapshot) []RequiredPacket {
 	relays := c.Relays()
 
 	var peers []string
-	for _, p := range snap.Result.View.Peers {
-		if len(p.Inner) > 0 {
-			peers = append(peers, p.Name)
+	for _, n := range c.Nodes {
+		if name := n.Meta.Name.Name; name != self && !n.External {
+			peers = append(peers, name)
 		}
 	}
 	if len(peers) == 0 || c.Node(self) == nil {

@@ -10,9 +10,7 @@ import (
 	"time"
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
-	"github.com/poplin-net/poplin/cmd/poplin/internal/admission/hostfit"
 	"github.com/poplin-net/poplin/cmd/poplin/report"
-	"github.com/poplin-net/poplin/cmd/poplin/revision"
 	"github.com/poplin-net/poplin/reconciler/linux"
 	"github.com/poplin-net/poplin/reconciler/nft"
 	"github.com/poplin-net/poplin/reconciler/nft/ruleset"
@@ -63,7 +61,7 @@ func (f *Firewall) drops(snap report.Snapshot) []report.DroppingChain {
 		return f.cached
 	}
 
-	drops, err := f.findDrops(report.RequiredPackets(snap))
+	drops, err := f.findDrops(report.RequiredPackets(snap), f.Linux.NextHop)
 	if err != nil {
 		f.Log.Debug("cannot read the rules of other programs", "error", err)
 		return f.cached
@@ -77,8 +75,11 @@ func (f *Firewall) drops(snap report.Snapshot) []report.DroppingChain {
 	return drops
 }
 
+// router looks up the route to an address.
+type router func(context.Context, netip.Addr) (linux.NextHop, error)
+
 // findDrops returns the chains of other programs that are certain to drop some of the packets.
-func (f *Firewall) findDrops(packets []report.RequiredPacket) ([]report.DroppingChain, error) {
+func (f *Firewall) findDrops(packets []report.RequiredPacket, nextHop router) ([]report.DroppingChain, error) {
 	filters, err := f.NFT.Filters()
 	if err != nil {
 		return nil, err
@@ -88,10 +89,10 @@ func (f *Firewall) findDrops(packets []report.RequiredPacket) ([]report.Dropping
 	var out []report.DroppingChain
 	for _, p := range packets {
 		if p.Link == "" {
-			from, _ := f.Linux.NextHop(context.Background(), p.Source) // without a route it has no link
+			from, _ := nextHop(context.Background(), p.Source) // without a route it has no link
 			p.Link = from.Link
 		}
-		to, err := f.Linux.NextHop(context.Background(), p.Destination.Addr())
+		to, err := nextHop(context.Background(), p.Destination.Addr())
 		if err != nil || p.Link == "" || to.Refused != "" {
 			continue // there is no route yet
 		}
@@ -114,29 +115,6 @@ func addDrop(drops []report.DroppingChain, c ruleset.Filtered, p report.Required
 
 	drops[i].Packets = append(drops[i].Packets, p)
 	return drops
-}
-
-// BlockedPorts returns the ports for other nodes that are new in a revision, and that a firewall drops.
-func (f *Firewall) BlockedPorts(snap report.Snapshot, next *schema.Config) []hostfit.BlockedPort {
-	current := snap.Inputs.Revision.Config.Cluster
-	snap.Inputs.Revision = &revision.Revision{Config: next}
-
-	var out []hostfit.BlockedPort
-	for _, port := range AddedPorts(current, next.Cluster) {
-		packets := slices.DeleteFunc(report.RequiredPackets(snap), func(p report.RequiredPacket) bool { return p.Destination.Port() != port })
-		drops, _ := f.findDrops(packets) // rules that cannot be read hold nothing back
-		for _, drop := range drops {
-			out = append(out, hostfit.BlockedPort{Port: port, Problem: drop.Problem(innerRanges(next.Cluster))})
-		}
-	}
-	return out
-}
-
-// AddedPorts returns the ports to which other nodes send only with the next Cluster.
-func AddedPorts(current, next *schema.Cluster) []uint16 {
-	return slices.DeleteFunc([]uint16{next.Overlay.Port, next.Gossip.Port}, func(port uint16) bool {
-		return port == 0 || port == current.Overlay.Port || port == current.Gossip.Port
-	})
 }
 
 // innerRanges returns the addresses that occur only inside the cluster.

@@ -95,8 +95,30 @@ type Listener struct {
 
 // BlockedPort is a port on which the host does not receive packets of other nodes.
 type BlockedPort struct {
-	Port    uint16       `json:"port"`
+	Port uint16 `json:"port"`
+	// Role replaces Port if the node needs the packets because it gets another role.
+	Role    Role         `json:"role,omitempty"`
 	Problem view.Problem `json:"problem"`
+}
+
+// Role decides which packets of other nodes a host must accept.
+type Role string
+
+const (
+	rolePlain Role = "plain" // in a cluster without a mesh
+	roleMesh  Role = "mesh"
+	roleRelay Role = "relay"
+)
+
+// RoleOf returns the role that documents give a node.
+func RoleOf(c *schema.Config, node string) Role {
+	switch n := c.Node(node); {
+	case !c.Cluster.Overlay.Mesh:
+		return rolePlain
+	case n != nil && n.Relay:
+		return roleRelay
+	}
+	return roleMesh
 }
 
 // NeighbourTable is the usage of the table that all network namespaces of a host share.

@@ -202,7 +202,10 @@ func (c *checker) checkPorts() {
 	}
 
 	for _, b := range c.Blocked {
-		if b.Port == c.cluster.Overlay.Port || b.Port == c.cluster.Gossip.Port {
+		switch {
+		case b.Role == RoleOf(c.config, c.node):
+			c.reportTaking(resource{missing: "rules of the firewall"}, b.Problem)
+		case b.Role == "" && slices.Contains([]uint16{c.cluster.Overlay.Port, c.cluster.Overlay.RelayPort(), c.cluster.Gossip.Port}, b.Port):
 			c.reportTaking(resource{port: b.Port}, b.Problem)
 		}
 	}

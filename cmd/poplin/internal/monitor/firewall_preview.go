@@ -1,0 +1,76 @@
+package monitor
+
+import (
+	"context"
+	"net/netip"
+	"slices"
+
+	"github.com/poplin-net/poplin/cmd/poplin/internal/admission/hostfit"
+	"github.com/poplin-net/poplin/cmd/poplin/report"
+	"github.com/poplin-net/poplin/cmd/poplin/revision"
+	"github.com/poplin-net/poplin/reconciler/compile"
+	"github.com/poplin-net/poplin/reconciler/linux"
+	"github.com/poplin-net/poplin/schema"
+)
+
+// AddsPackets reports whether a node may need other rules in its firewall for the next documents.
+func AddsPackets(current, next *schema.Config, node string) bool {
+	return len(addedPorts(current.Cluster, next.Cluster)) > 0 || hostfit.RoleOf(current, node) != hostfit.RoleOf(next, node)
+}
+
+// BlockedPorts returns the packets of other nodes that are new in a revision, and that a firewall drops.
+func (f *Firewall) BlockedPorts(snap report.Snapshot, next *schema.Config) []hostfit.BlockedPort {
+	current, node := snap.Inputs.Revision.Config, snap.Inputs.Node
+	if !AddsPackets(current, next, node) {
+		return nil
+	}
+
+	before := report.RequiredPackets(snap)
+	snap.Inputs.Revision = &revision.Revision{Config: next}
+
+	var out []hostfit.BlockedPort
+	check := func(blocked hostfit.BlockedPort, isNew func(report.RequiredPacket) bool) {
+		packets := slices.DeleteFunc(report.RequiredPackets(snap), func(p report.RequiredPacket) bool { return !isNew(p) })
+		drops, _ := f.findDrops(packets, f.futureRoutes(next, node)) // rules that cannot be read hold nothing back
+
+		for _, drop := range drops {
+			blocked.Problem = drop.Problem(innerRanges(next.Cluster))
+			out = append(out, blocked)
+		}
+	}
+
+	if role := hostfit.RoleOf(next, node); role != hostfit.RoleOf(current, node) {
+		check(hostfit.BlockedPort{Role: role}, func(p report.RequiredPacket) bool {
+			isForNode := slices.Contains(portsOf(next.Cluster), p.Destination.Port()) || schema.MeshRange().Contains(p.Source)
+			return isForNode && !slices.Contains(before, p)
+		})
+		return out
+	}
+
+	for _, port := range addedPorts(current.Cluster, next.Cluster) {
+		check(hostfit.BlockedPort{Port: port}, func(p report.RequiredPacket) bool { return p.Destination.Port() == port })
+	}
+	return out
+}
+
+// futureRoutes adds the routes that the mesh of the next documents will have to those of the kernel.
+func (f *Firewall) futureRoutes(next *schema.Config, node string) router {
+	return func(ctx context.Context, to netip.Addr) (linux.NextHop, error) {
+		if !next.Cluster.Overlay.Mesh || !schema.MeshRange().Contains(to) {
+			return f.Linux.NextHop(ctx, to)
+		}
+
+		isOwn := func(via string) bool { return schema.MeshAddress(node, via) == to }
+		return linux.NextHop{Local: slices.ContainsFunc(append(next.Relays(), "", node), isOwn), Link: compile.WireGuardDevice}, nil
+	}
+}
+
+// portsOf returns the ports to which other nodes send.
+func portsOf(c *schema.Cluster) []uint16 {
+	return slices.DeleteFunc([]uint16{c.Overlay.Port, c.Overlay.RelayPort(), c.Gossip.Port}, func(port uint16) bool { return port == 0 })
+}
+
+// addedPorts returns the ports to which other nodes send only with the next Cluster.
+func addedPorts(current, next *schema.Cluster) []uint16 {
+	return slices.DeleteFunc(portsOf(next), func(port uint16) bool { return slices.Contains(portsOf(current), port) })
+}
