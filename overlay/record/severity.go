@@ -84,6 +84,7 @@ var severities = map[ProblemCode]Severity{
 	"peer-backend-unknown":      SeverityCritical,
 	"peer-key-mismatch":         SeverityCritical,
 	"peer-unverified":           SeverityCritical,
+	"paths-untested":            SeverityCritical,
 	"relay-unreachable":         severityEither,
 	"node-key-differs":          SeverityCritical,
 	"peer-key-duplicate":        SeverityCritical,

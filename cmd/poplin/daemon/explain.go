@@ -84,6 +84,7 @@ func (d *Daemon) ExplainPacket(ctx context.Context, q api.PacketQuery) (api.Pack
 		return hop
 	}
 	trace, err := p.Explain()
+	n.live.mesh.Explain(&trace)
 	return trace, errors.Join(err, hopErr)
 }
 

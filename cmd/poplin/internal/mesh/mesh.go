@@ -42,6 +42,8 @@ type Mesh struct {
 	mu    sync.Mutex
 	peers map[string]*peer
 	port  uint16 // of the sessions through relays
+	// pingErr says why this node cannot send pings. All paths are then unknown.
+	pingErr error
 }
 
 // peer is another node with a daemon.
@@ -146,22 +148,29 @@ func (m *Mesh) Run(ctx context.Context) error {
 			}
 		}
 
-		if err := m.serve(ctx); err != nil {
-			m.log.Error("cannot ping the paths of the mesh, so no route changes", "error", err)
+		pinger, err := openPinger()
+		if m.setPingError(err); err == nil {
+			m.serve(ctx, pinger)
 		}
+
 		if !wake.Wait(ctx, time.After(activeInterval)) {
 			return nil
 		}
 	}
 }
 
-// serve works as long as there is a mesh.
-func (m *Mesh) serve(ctx context.Context) error {
-	pinger, err := openPinger()
-	if err != nil {
-		return err
-	}
+func (m *Mesh) setPingError(err error) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
 
+	if err != nil && m.pingErr == nil {
+		m.log.Error("cannot ping the paths of the mesh, so no route changes", "error", err)
+	}
+	m.pingErr = err
+}
+
+// serve works as long as there is a mesh, and then closes the pinger.
+func (m *Mesh) serve(ctx context.Context, pinger *pinger) {
 	var listening sync.WaitGroup
 	listening.Go(func() { pinger.listen(m.onAnswer) })
 	defer listening.Wait()
@@ -185,7 +194,6 @@ func (m *Mesh) serve(ctx context.Context) error {
 			pinger.send(to)
 		}
 	}
-	return nil
 }
 
 func (m *Mesh) onAnswer(from netip.Addr, trip time.Duration) {

@@ -2,12 +2,16 @@ package mesh
 
 import (
 	"fmt"
+	"net/netip"
 	"slices"
 	"time"
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
 	"github.com/poplin-net/poplin/cmd/poplin/report"
+	"github.com/poplin-net/poplin/reconciler/compile"
+	"github.com/poplin-net/poplin/reconciler/object"
 	"github.com/poplin-net/poplin/reconciler/view"
+	"github.com/poplin-net/poplin/schema"
 )
 
 // reportAfter is how long a relay must not answer to be a problem. A restart of its daemon takes less.
@@ -38,7 +42,7 @@ func (m *Mesh) Describe(s *api.Status, _ report.Snapshot) {
 
 	for i := range s.Peers {
 		p := m.peers[s.Peers[i].Name]
-		if p == nil {
+		if p == nil || m.pingErr != nil {
 			continue
 		}
 
@@ -49,11 +53,49 @@ func (m *Mesh) Describe(s *api.Status, _ report.Snapshot) {
 	}
 }
 
-// Problems reports the relays that this node does not reach directly, and so cannot use. That is critical if none is left.
+// Explain adds a note for each node that the packet would reach through a relay, or not at all.
+func (m *Mesh) Explain(trace *api.PacketExplanation) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+
+	for _, way := range trace.Paths {
+		p := m.peers[way.Endpoint.Node]
+		if p == nil || m.pingErr != nil || way.Link != compile.WireGuardDevice && way.Link != object.RelayDevice {
+			continue
+		}
+
+		var note string
+		switch path := p.describe(); pathKind(path.Kind) {
+		case relayed:
+			note = fmt.Sprintf("packets to %s go through the relay %s", p.name, path.Relay)
+		case noPath:
+			note = fmt.Sprintf("no path to %s answers; see `poplin status peers`", p.name)
+		}
+
+		if note != "" && !slices.Contains(trace.Notes, note) {
+			trace.Notes = append(trace.Notes, note)
+		}
+	}
+}
+
+// Problems reports why paths are missing.
 func (m *Mesh) Problems(snap report.Snapshot) []view.Problem {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 
+	if m.pingErr == nil || len(m.peers) == 0 {
+		return m.relayProblems(snap)
+	}
+
+	return []view.Problem{view.Problem{
+		Code: "paths-untested", Subject: "host",
+		What:   "this node cannot ping the paths of the mesh, so it never changes to another one: " + m.pingErr.Error(),
+		Remedy: "let the daemon open raw sockets (CAP_NET_RAW)",
+	}.WithSeverity()}
+}
+
+// relayProblems reports the relays that this node does not reach directly, and so cannot use. That is critical if none is left.
+func (m *Mesh) relayProblems(snap report.Snapshot) []view.Problem {
 	var lost, cutOff []string
 	hasRelay := false
 	for name, p := range m.peers {
@@ -94,8 +136,22 @@ func (m *Mesh) Problems(snap report.Snapshot) []view.Problem {
 	}
 
 	return []view.Problem{view.Problem{
-		Code: "relay-unreachable", Subject: "peers", Critical: isCritical, What: what,
-		Remedy: fmt.Sprintf("check that the relay runs at the address of its Node, that its UDP port %d is open, "+
-			"and that it has this node's key", c.Cluster.Overlay.Port),
+		Code: "relay-unreachable", Subject: "peers", Critical: isCritical, What: what, Remedy: relayRemedy(snap, lost),
 	}.WithSeverity()}
+}
+
+// relayRemedy says how to reach lost relays. A node cannot even call one that has no address in the family of its tunnels.
+func relayRemedy(snap report.Snapshot, lost []string) string {
+	own := snap.Result.Host.Underlay.Addresses
+	isUsable := func(a netip.Addr) bool { return a.Is4() == own[0].Is4() }
+
+	for _, name := range lost {
+		if p := snap.Result.View.Peer(name); p != nil && len(own) > 0 && !slices.ContainsFunc(p.Underlay, isUsable) {
+			return fmt.Sprintf("tunnels of this node use %s: give Node %s such an address, "+
+				"or set spec.overlay.underlayFamily in the Cluster", schema.FamilyOf(own[0]), name)
+		}
+	}
+
+	return fmt.Sprintf("check that the relay runs at the address of its Node, that its UDP port %d is open, "+
+		"and that it has this node's key", snap.Inputs.Revision.Config.Cluster.Overlay.Port)
 }
