@@ -30,7 +30,11 @@ everyone() {
 }
 
 # watch FROM TO starts pings between two pods, and gap FROM fails if they have paused for more than five seconds.
-watch() { inside "$1" sh -c "ip netns exec default_$1 ping -D -i 0.05 10.244.$(number "$2").10 >pings 2>&1 & echo \$! >/run/ping"; }
+watch() {
+	rm -f pings
+	inside "$1" sh -c "ip netns exec default_$1 ping -D -i 0.05 10.244.$(number "$2").10 >pings 2>&1 & echo \$! >/run/ping"
+	timeout 60 sh -c "until grep -qs ' bytes from ' pings; do sleep 0.1; done" # a gap counts only after an answer
+}
 
 gap() {
 	answers=$(grep -c ' bytes from ' pings)
@@ -41,6 +45,22 @@ gap() {
 	awk -v tries="$tries" '/ bytes from / { at = substr($1, 2) + 0; if (n++ && at - last > gap) gap = at - last; last = at }
 		END { printf "%d answers, longest gap %.1f s\n", n, gap; exit !(tries > 0 && gap <= 5) }' pings
 }
+
+# transfer FROM TO sends full-size packets over one TCP connection between two pods, until the file enough exists.
+transfer() {
+	port=900$(number "$1")
+	inside "$2" sh -c "(ip netns exec default_$2 ncat -l $port --recv-only >got-$1; echo \$? >received-$1) >/dev/null 2>&1 &"
+	inside "$2" timeout 60 sh -c "until ip netns exec default_$2 ss -ltn | grep -q :$port; do sleep 0.1; done"
+
+	inside "$1" sh -c "(until [ -e enough ]; do head -c 200000 /dev/urandom && sleep 0.5; done | tee sent-$1 |
+		ip netns exec default_$1 ncat 10.244.$(number "$2").10 $port) >/dev/null 2>&1 &"
+	progress "$1"
+}
+
+# progress FROM waits until another megabyte of its transfer has arrived.
+progress() { timeout 120 sh -c "until [ \$(wc -c <got-$1) -gt $(($(wc -c <"got-$1") + 1000000)) ]; do sleep 0.2; done"; }
+
+compare() { [ "$(cat "received-$1")" = 0 ] && cmp "sent-$1" "got-$1" && wc -c "got-$1"; }
 
 # readdress SITE N gives a router the public address that ends in N. The kernel forgets its mappings.
 readdress() {
