@@ -122,6 +122,7 @@ func (t *deviceState) stopUserspace() {
 // changes only peers that the plan contains.
 func (t *deviceState) apply(ctx context.Context, plan reconciler.Plan) error {
 	changedKeys := map[string]bool{} // public keys
+	revised := map[string]bool{}     // those whose desired state differs from that of the last round
 	var device *object.WireGuard
 	err := reconciler.Each(ctx, plan, func(_ context.Context, op reconciler.Op) error {
 		switch o := op.Object().(type) {
@@ -137,6 +138,9 @@ func (t *deviceState) apply(ctx context.Context, plan reconciler.Plan) error {
 		case object.WireGuardPeer:
 			key := o.Key().(object.WireGuardPeer)
 			changedKeys[t.peers[key].PublicKey], changedKeys[o.PublicKey] = true, true
+			if op.Cause != reconciler.CauseStart && op.Cause != reconciler.CauseDrift {
+				revised[o.PublicKey] = true
+			}
 			t.peers[key] = o
 			if op.Verb == reconciler.Delete {
 				delete(t.peers, key)
@@ -149,7 +153,7 @@ func (t *deviceState) apply(ctx context.Context, plan reconciler.Plan) error {
 		return err
 	}
 	delete(changedKeys, "")
-	return t.applyChanges(device, changedKeys)
+	return t.applyChanges(device, changedKeys, revised)
 }
 
 // startUserspace starts a userspace device if want needs one, and stops it
@@ -193,7 +197,7 @@ const greetingDelay = 70 * time.Millisecond
 // Otherwise the first packet to a peer would start it. If the peer does not
 // know this node's key yet, the next attempt comes only five seconds later
 // (REKEY_TIMEOUT in the WireGuard paper, section 6.1).
-func (t *deviceState) applyChanges(device *object.WireGuard, changedKeys map[string]bool) error {
+func (t *deviceState) applyChanges(device *object.WireGuard, changedKeys, revised map[string]bool) error {
 	current, err := t.read()
 	if err != nil || current == nil {
 		return err // without a device there are no peers
@@ -213,7 +217,7 @@ func (t *deviceState) applyChanges(device *object.WireGuard, changedKeys map[str
 
 		i := slices.IndexFunc(current.Peers, func(o wgtypes.Peer) bool { return o.PublicKey == p.PublicKey })
 		known := i >= 0
-		if known && t.inheritsEndpoint(current.Peers[i], p) {
+		if known && !revised[public] && t.inheritsEndpoint(current.Peers[i], p) {
 			p.Endpoint = nil
 		}
 

@@ -228,6 +228,20 @@ func TestRestartKeepsEndpointsOfMesh(t *testing.T) {
 	if now := endpoints(t)[inMesh.PublicKey]; now != "127.0.0.2:51820" {
 		t.Errorf("a silent session starts again at %s", now)
 	}
+
+	// A later change of the documents applies, although this target has never set the endpoint.
+	engine := reconciler.NewEngine(newNode(t))
+	for _, endpoint := range []string{"127.0.0.2:51820", "127.0.0.9:51900"} {
+		inMesh.Endpoint = netip.MustParseAddrPort(endpoint)
+		state := reconciler.NewState(&reconciler.Group{Name: "test", Objects: []reconciler.Object{inKernel, inMesh}})
+		must(t, engine.Converge(t.Context(), func(reconciler.Observation) (reconciler.Desired, error) {
+			return reconciler.Desired{State: state, Cause: reconciler.CauseConfig, Complete: true}, nil
+		}).Err)
+
+		if now := endpoints(t)[inMesh.PublicKey]; now != endpoint {
+			t.Errorf("the endpoint is %s, want %s", now, endpoint)
+		}
+	}
 }
 
 // configure changes the device as wg(8) would.
