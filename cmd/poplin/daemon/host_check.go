@@ -2,10 +2,12 @@ package daemon
 
 import (
 	"context"
+	"time"
 
 	"github.com/poplin-net/poplin/cmd/poplin/internal/admission/hostcheck"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/admission/hostfacts"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/admission/hostfit"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/monitor"
 	"github.com/poplin-net/poplin/cmd/poplin/planner"
 	"github.com/poplin-net/poplin/cmd/poplin/report"
 	"github.com/poplin-net/poplin/cmd/poplin/revision"
@@ -70,10 +72,28 @@ func (d *Daemon) containersFor(next *schema.Config) planner.Inputs {
 
 // factsFor returns the facts of the host, with what its firewall does to the new ports of a revision.
 func (d *Daemon) factsFor(next *schema.Config) *hostfit.Facts {
+	if current := d.documents.Current(); current != nil && monitor.AddsPackets(current.Config, next, d.o.Node) {
+		d.awaitFirstRound()
+	}
+
 	facts := d.host.facts()
 	facts.Protected = d.rollouts.Protected(next)
 	if n, snap := d.node.Load(), d.status.snapshot(); n != nil && snap.Inputs.Revision != nil {
 		facts.Blocked = n.firewall.BlockedPorts(snap, next)
 	}
 	return &facts
+}
+
+// firstRoundLimit ends the wait for the first round after a start: the next revision may be the one that lets rounds work.
+const firstRoundLimit = 10 * time.Second
+
+// awaitFirstRound waits until the addresses of this node and its peers are known, which the check of the firewall needs.
+// Otherwise a restart would let a revision pass that the firewall holds back.
+func (d *Daemon) awaitFirstRound() {
+	for time.Since(d.started) < firstRoundLimit {
+		if snap := d.status.snapshot(); snap.Inputs.Revision != nil || snap.Waiting != "" {
+			return
+		}
+		time.Sleep(10 * time.Millisecond)
+	}
 }
