@@ -56,7 +56,7 @@ func (m *gossipAgent) configure(ctx context.Context, r runner.Allowed, underlay 
 	}
 	m.agent.Rebind(bind)
 
-	settings := membershipSettings(r, m.o.Node)
+	settings := membershipSettings(keepClaims(r, m.o.Node, m.agent.Snapshot()), m.o.Node)
 	settings.PrivateKeys = m.keys.Private(time.Now())
 	m.agent.Configure(settings)
 
@@ -199,6 +199,30 @@ func encryptionProblems(o Options, c *schema.Cluster) []view.Problem {
 		Remedy: "remove the field, or start the daemons of all nodes with --unencrypted-gossip (POPLIN_UNENCRYPTED_GOSSIP=true); " +
 			"whoever reaches the gossip port can then join the cluster",
 	}.WithSeverity()}
+}
+
+// keepClaims omits the Subnets that pin what this node has claimed, until all live peers have confirmed its revision.
+// A pin ends the claim, and a peer that knows neither would delete its route to this node.
+func keepClaims(r runner.Allowed, self string, members membership.Snapshot) runner.Allowed {
+	isUnclaimed := func(p netip.Prefix) bool {
+		return !slices.ContainsFunc(members.Claims, func(c ledger.ClaimStatus) bool { return c.Prefix == p && c.Stage == ledger.Confirmed })
+	}
+	pinsClaim := func(s *schema.Subnet) bool { return s.Node == self && !slices.ContainsFunc(s.CIDRs, isUnclaimed) }
+	if !slices.ContainsFunc(r.Config.Subnets, pinsClaim) {
+		return r
+	}
+
+	onProbation := func(p membership.Peer) bool {
+		return p.State == view.Alive && p.Rollout.Phase != "" && !p.Rollout.Phase.Settled()
+	}
+	if planner.AllNodesFollow(members, r.Digest) && !slices.ContainsFunc(members.Peers, onProbation) {
+		return r
+	}
+
+	r.Revision = new(*r.Revision)
+	r.Config = new(*r.Config)
+	r.Config.Subnets = slices.DeleteFunc(slices.Clone(r.Config.Subnets), pinsClaim)
+	return r
 }
 
 // membershipSettings returns the documents' settings for the membership agent. On probation

@@ -169,6 +169,7 @@ func classifySubnets(in Inputs) (owned, lost []netip.Prefix, unsettled bool) {
 	for _, c := range in.Members.Claims {
 		unsettled = unsettled || c.Stage == ledger.Proposed && isMember(in.Revision.Config, in.Node)
 		switch {
+		case slices.Contains(owned, c.Prefix): // it is pinned, too
 		case c.Stage == ledger.Confirmed:
 			owned = append(owned, c.Prefix)
 		case c.Stage == ledger.Lost || in.hasPodIn(c.Prefix):
