@@ -85,8 +85,8 @@ func stoppedRollout(r *api.Rollout, peers []rollout.Peer) []view.Problem {
 		r.Stopped = "missing on " + view.JoinNames(r.Awaited) + ", and all nodes must change the mesh together"
 		p = view.Problem{
 			Code: "revision-blocked",
-			Remedy: fmt.Sprintf("run `poplin status` on %s: it needs this revision, and release 0.3.0 or later; or revert %s",
-				r.Awaited[0], r.Since),
+			Remedy: fmt.Sprintf("bring this node and %s to the same revision, and to release 0.3.0 or later; "+
+				"`poplin status peers` shows both. Nobody waits for a node whose daemon is stopped", r.Awaited[0]),
 		}.WithSeverity()
 	default:
 		return nil

@@ -127,7 +127,7 @@ func (m *Mesh) relayProblems(snap report.Snapshot) []view.Problem {
 
 	isCritical := !hasRelay && !slices.Contains(c.Relays(), snap.Inputs.Node)
 
-	what := fmt.Sprintf("the relay %s does not answer", view.JoinNames(lost))
+	what := fmt.Sprintf("the relay %s does not answer directly", view.JoinNames(lost))
 	if isCritical {
 		what = fmt.Sprintf("no relay answers (%s)", view.JoinNames(lost))
 	}
