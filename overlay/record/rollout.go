@@ -52,7 +52,7 @@ const maxAttempt = 1 << 20
 
 func (v Verdict) normalize() Verdict {
 	v.Attempt = min(v.Attempt, maxAttempt)
-	v.Reason = truncate(v.Reason, maxRejected)
+	v.Reason = shorten(v.Reason, maxRejected)
 	return v
 }
 

@@ -17,6 +17,7 @@ type acceptCommands struct {
 	port     string // packets to a port of this host
 	podPort  string // packets from a pod CIDR to a port of this host
 	ping     string // ICMP from a pod CIDR to this host; "" if the program always accepts echo requests
+	all      string // all packets from a range to this host
 }
 
 // The templates, by the program that manages the chain.
@@ -25,19 +26,21 @@ var (
 		"nft insert rule FAMILY TABLE CHAIN IP saddr RANGE accept", "nft insert rule FAMILY TABLE CHAIN IP daddr RANGE accept",
 		"nft insert rule FAMILY TABLE CHAIN PROTOCOL dport PORT accept", "nft insert rule FAMILY TABLE CHAIN IP saddr RANGE PROTOCOL dport PORT accept",
 		"nft insert rule FAMILY TABLE CHAIN IP saddr RANGE meta l4proto PROTOCOL accept",
+		"nft insert rule FAMILY TABLE CHAIN IP saddr RANGE accept",
 	}
 	iptablesCommands = acceptCommands{
 		"IPTABLES -I CHAIN -s RANGE -j ACCEPT", "IPTABLES -I CHAIN -d RANGE -j ACCEPT",
 		"IPTABLES -I CHAIN -p PROTOCOL --dport PORT -j ACCEPT", "IPTABLES -I CHAIN -s RANGE -p PROTOCOL --dport PORT -j ACCEPT",
-		"IPTABLES -I CHAIN -s RANGE -p PROTOCOL -j ACCEPT",
+		"IPTABLES -I CHAIN -s RANGE -p PROTOCOL -j ACCEPT", "IPTABLES -I CHAIN -s RANGE -j ACCEPT",
 	}
 	ufwCommands = acceptCommands{
 		"ufw route allow from RANGE", "ufw route allow to RANGE",
-		"ufw allow PORT/PROTOCOL", "ufw allow from RANGE to any port PORT proto PROTOCOL", "",
+		"ufw allow PORT/PROTOCOL", "ufw allow from RANGE to any port PORT proto PROTOCOL", "", "ufw allow from RANGE",
 	}
 	firewalldCommands = acceptCommands{
 		"firewall-cmd --permanent --zone=trusted --add-source=RANGE", "",
 		"firewall-cmd --permanent --add-port=PORT/PROTOCOL", "firewall-cmd --permanent --zone=trusted --add-source=RANGE", "",
+		"firewall-cmd --permanent --zone=trusted --add-source=RANGE",
 	}
 )
 
@@ -88,6 +91,9 @@ func remedy(f ruleset.Filtered, packets []ruleset.Packet, podRanges []netip.Pref
 			case f.Hook == "prerouting" && r.Contains(p.Source):
 				byRange = true
 				add(commands.from, r, 0)
+			case r == schema.MeshRange() && r.Contains(p.Source): // also gossip, whose own rule the operator may remove later
+				byRange = true
+				add(commands.all, r, 0)
 			case r.Contains(p.Source) && isPing:
 				add(commands.ping, r, p.Protocol)
 			case r.Contains(p.Source):

@@ -121,6 +121,12 @@ func (m *Mesh) relayProblems(snap report.Snapshot) []view.Problem {
 			Remedy: "if such a node runs behind NAT, set relay: true in a Node that all others reach",
 		}.WithSeverity()}
 	}
+	if len(m.peers) > 0 && len(cutOff)+len(lost) == len(m.peers) && slices.Contains(c.Relays(), snap.Inputs.Node) {
+		return []view.Problem{view.Problem{
+			Code: "relay-unreachable", Subject: "peers", What: "this node is a relay, and no other node reaches it",
+			Remedy: fmt.Sprintf("open UDP port %d in front of this host, and check the address in its Node", c.Cluster.Overlay.Port),
+		}.WithSeverity()}
+	}
 	if len(lost) == 0 {
 		return nil
 	}

@@ -10,6 +10,7 @@ spec:
   podCIDRs: [10.244.0.0/16, "fd00:244::/48"]
   serviceCIDRs: [10.96.0.0/16]
   overlay: {backend: wireguard, mesh: true}
+  guardedLinks: uplinks
   networkPolicy: enforce
 ---
 apiVersion: poplin/v1alpha1
