@@ -1,7 +1,6 @@
 package wireguard
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -181,14 +180,6 @@ func (t *deviceState) startUserspace(want object.WireGuard) error {
 	return nil
 }
 
-// maxHandshakes is the largest number of new peers that get a keepalive at
-// once.
-const maxHandshakes = 32
-
-// greetingDelay is how long the node with the larger key waits before its keepalive. Two nodes
-// often learn each other's keys at the same time, and handshakes that cross fail for 5 to 15 s.
-const greetingDelay = 70 * time.Millisecond
-
 // applyChanges configures the device: its key and port if device is not nil,
 // and the peers with the public keys in changedKeys. Sessions with other peers
 // continue unless the key changes.
@@ -208,6 +199,7 @@ func (t *deviceState) applyChanges(device *object.WireGuard, changedKeys, revise
 	}
 	var remove, set, newPeers []wgtypes.PeerConfig
 	endpoints := map[string]netip.AddrPort{}
+	hasAdded := false
 	for _, public := range slices.Sorted(maps.Keys(changedKeys)) {
 		p, endpoint, err := t.peerConfig(public)
 		if err != nil {
@@ -224,6 +216,7 @@ func (t *deviceState) applyChanges(device *object.WireGuard, changedKeys, revise
 		switch {
 		case len(p.AllowedIPs) > 0:
 			set = append(set, p)
+			hasAdded = hasAdded || !known
 			if !known && p.Endpoint != nil && *p.PersistentKeepaliveInterval == 0 {
 				newPeers = append(newPeers, p)
 			}
@@ -236,6 +229,11 @@ func (t *deviceState) applyChanges(device *object.WireGuard, changedKeys, revise
 		return err
 	}
 	maps.Copy(t.endpoints, endpoints)
+
+	if hasAdded {
+		time.AfterFunc(crossedAfter, func() { t.retryCrossed(false) })
+		time.AfterFunc(3*crossedAfter, func() { t.retryCrossed(true) })
+	}
 
 	if len(newPeers) > maxHandshakes {
 		return nil
@@ -257,38 +255,6 @@ func (t *deviceState) inheritsEndpoint(current wgtypes.Peer, desired wgtypes.Pee
 	})
 
 	return inMesh && !wasSet && current.Endpoint != nil
-}
-
-// greetInTurn greets the peers with larger keys than own at once, and the others after greetingDelay.
-func (t *deviceState) greetInTurn(peers []wgtypes.PeerConfig, own wgtypes.Key) error {
-	var larger, smaller []wgtypes.PeerConfig
-	for _, p := range peers {
-		if bytes.Compare(p.PublicKey[:], own[:]) > 0 {
-			larger = append(larger, p)
-		} else {
-			smaller = append(smaller, p)
-		}
-	}
-	return errors.Join(t.greet(larger, 0), t.greet(smaller, greetingDelay))
-}
-
-// greet sends a keepalive to peers that have no persistent one. Turning that on sends it.
-func (t *deviceState) greet(peers []wgtypes.PeerConfig, delay time.Duration) error {
-	if len(peers) == 0 {
-		return nil
-	}
-	time.Sleep(delay)
-
-	for _, interval := range []time.Duration{time.Second, 0} {
-		var config wgtypes.Config
-		for _, p := range peers {
-			config.Peers = append(config.Peers, wgtypes.PeerConfig{PublicKey: p.PublicKey, PersistentKeepaliveInterval: &interval})
-		}
-		if err := t.configure(config); err != nil {
-			return err
-		}
-	}
-	return nil
 }
 
 func (t *deviceState) configure(c wgtypes.Config) error {
