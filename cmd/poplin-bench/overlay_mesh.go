@@ -17,13 +17,16 @@ const (
 	meshRelayed = "mesh-relayed"
 )
 
-// meshDocuments adds a relay to overlayDocuments. With behindNAT, each of the two nodes is behind a router.
+// meshDocuments adds a relay to overlayDocuments. With behindNAT, each of the two nodes is behind a router,
+// and one of those allows no direct path.
 func meshDocuments(behindNAT bool) map[string]string {
 	text := overlayDocuments("wireguard, mesh: true")["cluster.yaml"] + `---
 {apiVersion: poplin/v1alpha1, kind: Node, metadata: {name: node-3}, spec: {relay: true, addresses: [192.0.2.3]}}
 ---
 {apiVersion: poplin/v1alpha1, kind: Subnet, metadata: {name: node-3}, spec: {cidrs: [10.244.3.0/24], node: node-3}}
 `
+	text = strings.Replace(text, "{name: node-1}", "{name: node-1, labels: {lab.poplin/router: random-ports}}", 1)
+
 	for i := 1; i <= 3; i++ {
 		address := fmt.Sprintf("[192.0.2.%d]", i)
 		next := address

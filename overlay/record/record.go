@@ -94,6 +94,8 @@ type Info struct {
 	NodeKeys bool `json:"nodeKeys,omitempty"`
 	// NextKey is the public key to which the node changes as soon as its Node document has it.
 	NextKey string `json:"nextKey,omitempty"`
+	// Seen has the public endpoints of nodes behind NAT, by their names. Only the relays of a mesh publish it.
+	Seen map[string]netip.AddrPort `json:"seen,omitempty"`
 
 	Rollout  Verdict  `json:"rollout,omitzero"`
 	Delivery Delivery `json:"delivery,omitzero"`
@@ -213,6 +215,7 @@ func (i Info) Normalize() Info {
 	i.Underlay = slices.Clone(i.Underlay[:min(len(i.Underlay), maxUnderlay)])
 	i.Revision, i.Digest = truncate(i.Revision, maxRevision), truncate(i.Digest, maxRevision)
 	i.Pools = maps.Clone(i.Pools)
+	i.Seen = limitSeen(i.Seen)
 	i.Unserved = ListUnserved(i.Unserved)
 	i.Sources = slices.Clone(i.Sources[:min(len(i.Sources), maxList)])
 	i.Unapplied = truncate(i.Unapplied, maxRejected)
@@ -336,7 +339,7 @@ func (i Info) check() error {
 			return errors.New("invalid public key")
 		}
 	}
-	return cmp.Or(i.Rollout.check(), i.Delivery.check(), i.Health.check())
+	return cmp.Or(i.Rollout.check(), i.Delivery.check(), i.Health.check(), checkSeen(i.Seen))
 }
 
 // Check returns an error for a pod that no correct node publishes.

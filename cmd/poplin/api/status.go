@@ -196,6 +196,8 @@ type Path struct {
 	Endpoint netip.AddrPort `json:"endpoint,omitzero"`
 	// RoundTrip is that of the last ping, in seconds.
 	RoundTrip float64 `json:"roundTrip,omitempty"`
+	// Reason says why a relayed path is not direct.
+	Reason string `json:"reason,omitempty"`
 }
 
 // String returns "direct", "through RELAY" or "none".

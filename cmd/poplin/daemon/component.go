@@ -88,7 +88,7 @@ func (n *node) newComponents() []component {
 	paths, readiness := n.live.paths, n.live.readiness
 
 	publisher := &publisher{
-		o: o, gossip: n.gossip, backend: n.backend, proxies: n.proxies,
+		o: o, gossip: n.gossip, backend: n.backend, proxies: n.proxies, mesh: n.live.mesh,
 		applied: n.status.appliedRevision, documents: n.documents.State, verdict: n.rollouts.Verdict,
 	}
 	disk := monitor.Disk{Spool: n.saved.spool, StateDir: o.StateDir}

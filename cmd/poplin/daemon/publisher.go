@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/poplin-net/poplin/cmd/poplin/internal/delivery"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/mesh"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/proxies"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/scraping"
 	"github.com/poplin-net/poplin/cmd/poplin/planner"
@@ -20,6 +21,7 @@ type publisher struct {
 	gossip  *gossipAgent
 	backend *overlayBackend
 	proxies *proxies.Proxies
+	mesh    *mesh.Mesh
 
 	applied   func() (_ *revision.Revision, unapplied string)
 	documents func() revision.State
@@ -58,6 +60,7 @@ func (p *publisher) publish(in planner.Inputs, result planner.Result) {
 	}
 
 	a.NextKey = in.NextKey
+	a.Seen = p.mesh.Seen()
 	a.MetricsPort = scraping.Published(p.o.MetricsAddress, a.Underlay)
 
 	docs := p.documents()

@@ -66,6 +66,8 @@ type Host struct {
 	// Routes is the site whose NAT router the host is, or "". SiteAddresses are its addresses there.
 	Routes        string
 	SiteAddresses []netip.Addr
+	// RandomPorts and NoFirewall make a router differ from most of those at home.
+	RandomPorts, NoFirewall bool
 	// Tree is the directory of documents, an absolute path.
 	Tree string
 	// Daemon has the daemon's arguments, without --config, which is Tree. If it is

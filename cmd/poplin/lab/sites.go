@@ -18,6 +18,9 @@ import (
 // siteLink is the link of a router to its site.
 const siteLink = "lan"
 
+// routerLabel is the label of a Node that selects another kind of router for its site.
+const routerLabel = "lab.poplin/router"
+
 // siteOf returns the site of a node in a mesh, or "" for a public node. A node without a public address is
 // behind the router of its zone, or behind one of its own.
 func siteOf(n *schema.Node) string {
@@ -69,6 +72,16 @@ func siteTopology(nodes []*schema.Node) ([]Host, error) {
 		routers[i].Routes, routers[i].Forwards = sites[i], true
 		if !slices.Contains(routers[i].SiteAddresses, host.Gateways[0]) {
 			routers[i].SiteAddresses = append(routers[i].SiteAddresses, host.Gateways[0])
+		}
+
+		switch kind := n.Labels[routerLabel]; kind {
+		case "":
+		case "random-ports":
+			routers[i].RandomPorts = true
+		case "no-firewall":
+			routers[i].NoFirewall = true
+		default:
+			return nil, fmt.Errorf("node %s: the label %s must be random-ports or no-firewall, not %q", n.Name.Name, routerLabel, kind)
 		}
 	}
 	return slices.Concat(hosts, routers, outside[len(public):]), nil
@@ -145,7 +158,11 @@ func (h *initHost) connectSite() error {
 
 	add(nftables.Chain{
 		Name: "out", Type: nftables.ChainTypeNAT, Hooknum: nftables.ChainHookPostrouting, Priority: nftables.ChainPriorityNATSource,
-	}, expr.MetaKeyOIFNAME, &expr.Masq{})
+	}, expr.MetaKeyOIFNAME, &expr.Masq{FullyRandom: h.RandomPorts})
+	if h.NoFirewall {
+		return conn.Flush()
+	}
+
 	add(nftables.Chain{
 		Name: "in", Type: nftables.ChainTypeFilter, Hooknum: nftables.ChainHookPrerouting, Priority: nftables.ChainPriorityFilter,
 	}, expr.MetaKeyIIFNAME, &expr.Ct{Key: expr.CtKeyDIRECTION, Register: 1}, &expr.Cmp{Register: 1, Data: []byte{expr.CtDirOriginal}},

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"io"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
@@ -41,8 +42,16 @@ func writePeers(w io.Writer, s api.Status, now time.Time) {
 			writeMeshPath(w, p.Path)
 		}
 		printf(w, "%s\t%s\t%s\t%s\t%d/%d\t%s\t%s\t%s\n", orDash(p.Address), orDash(joinText(p.Subnets)), mtu,
-			orDash(p.Revision), p.PodsReady, p.Pods, seen, orDash(p.Version), peerMessage(s, p))
+			orDash(p.Revision), p.PodsReady, p.Pods, seen, orDash(p.Version), withPathReason(peerMessage(s, p), p.Path))
 	}
+}
+
+// withPathReason adds to a message why a path, which may be nil, is relayed.
+func withPathReason(message string, p *api.Path) string {
+	if p == nil || p.Reason == "" {
+		return message
+	}
+	return strings.TrimPrefix(message+"; not direct: "+p.Reason, "; ")
 }
 
 // writeMeshPath writes the columns of a path, which may be nil.

@@ -112,6 +112,7 @@ func everyMessage() []any {
 	head.Answers = true
 	head.NodeKeys = true
 	head.NextKey = head.PublicKey
+	head.Seen = map[string]netip.AddrPort{"b": netip.MustParseAddrPort("192.0.2.9:7")}
 	head.Sources = addresses
 	head.MetricsPort = 8287
 	head.Pools = map[netip.Addr]bool{netip.MustParseAddr("192.0.2.128"): true, netip.MustParseAddr("2001:db8:1::"): false}

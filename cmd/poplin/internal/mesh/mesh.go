@@ -8,6 +8,9 @@
 //
 // The peer's kernel answers the pings, so a path stays up while its daemon is stopped. They also keep the mappings
 // of NAT routers open. Each end chooses for itself, because both sessions are always accepted.
+//
+// While a direct path is down, punch.go tries the endpoints at which relays see the peer. That touches only the
+// direct session, so relayed traffic goes on.
 package mesh
 
 import (
@@ -42,6 +45,8 @@ type Mesh struct {
 	mu    sync.Mutex
 	peers map[string]*peer
 	port  uint16 // of the sessions through relays
+	// isRelay says that this node is a relay.
+	isRelay bool
 	// pingErr says why this node cannot send pings. All paths are then unknown.
 	pingErr error
 }
@@ -63,6 +68,9 @@ type peer struct {
 
 	endpoint                      netip.AddrPort // of the direct session
 	directSilence, relayedSilence silence
+
+	punch     punch
+	published netip.AddrPort // see Mesh.Seen
 }
 
 // New returns a Mesh that calls kick when a route has to change.
@@ -71,7 +79,7 @@ func New(devices *wireguard.Target, log *slog.Logger, kick func()) *Mesh {
 }
 
 // Prepare takes the peers from the documents of a round.
-func (m *Mesh) Prepare(in planner.Inputs, _ planner.Result) {
+func (m *Mesh) Prepare(in planner.Inputs, result planner.Result) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 
@@ -82,7 +90,9 @@ func (m *Mesh) Prepare(in planner.Inputs, _ planner.Result) {
 	}
 
 	m.peers, m.port = map[string]*peer{}, c.Cluster.Overlay.RelayPort()
-	all := c.Relays()
+	m.isRelay = self.Relay
+
+	all, here := c.Relays(), sight(c, result, in.Node)
 	for _, n := range c.Nodes {
 		name := n.Meta.Name.Name
 		if n == self || n.External {
@@ -98,6 +108,13 @@ func (m *Mesh) Prepare(in planner.Inputs, _ planner.Result) {
 		p.goesFirst = n.Relay && !self.Relay || n.Relay == self.Relay && in.PublicKey < n.PublicKey
 		p.setRelays(slices.DeleteFunc(slices.Clone(all), func(relay string) bool { return relay == name || relay == in.Node }))
 		m.peers[name] = p
+
+		there := sight(c, result, name)
+		if self.Relay || n.Relay { // a relay has an open port, and its sessions carry the traffic of others
+			p.punch, there.public = punch{}, nil
+		}
+		p.punch.leadsEven = p.goesFirst
+		p.punch.locate(here, there, time.Now())
 	}
 	wake.Signal(m.wake)
 }
@@ -245,6 +262,9 @@ func (m *Mesh) step(first, second map[string]wireguard.Session, now time.Time) a
 		p.choice = choose(p.choice, p.paths, now)
 		if p.choice.kind != before.kind {
 			m.log.Info("path changed", "node", name, "path", p.describe().String())
+			if p.choice.kind == relayed || before.kind == direct {
+				p.punch.begin(now)
+			}
 		}
 		if p.choice.kind != noPath && p.choice.kind != p.route {
 			p.route = p.choice.kind
@@ -258,6 +278,7 @@ func (m *Mesh) step(first, second map[string]wireguard.Session, now time.Time) a
 			p.tendRelayed(session, m.port, &todo, now)
 		}
 		p.ping(&todo, now)
+		m.publish(p, now)
 	}
 	return todo
 }

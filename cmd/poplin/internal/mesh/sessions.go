@@ -14,7 +14,7 @@ const (
 	// silentAfter is how long a session that is needed may receive nothing. The end that goes second waits secondDelay more.
 	silentAfter = 2 * time.Second
 	secondDelay = 1250 * time.Millisecond
-	// unreachableRestart is the pause between further restarts. Most peers at other sites never answer directly,
+	// unreachableRestart is the pause between further restarts. Peers at other sites never answer at their private addresses,
 	// and WireGuard repeats its handshake every five seconds by itself.
 	unreachableRestart = time.Minute
 )
@@ -37,7 +37,8 @@ func (p *peer) silenceLimit() time.Duration {
 	return silentAfter + secondDelay
 }
 
-// tendDirect restarts the direct session if it is silent. That also takes it back to the peer's own address.
+// tendDirect restarts the direct session if it is silent. That also takes it back to the peer's own address, which ends an
+// attempt at its public endpoint: WireGuard would repeat that handshake for 90 s.
 func (p *peer) tendDirect(s wireguard.Session, todo *actions, now time.Time) {
 	p.endpoint = s.Endpoint
 
@@ -48,8 +49,15 @@ func (p *peer) tendDirect(s wireguard.Session, todo *actions, now time.Time) {
 
 	var restart bool
 	isFine := p.paths.direct.isUp(now) && !p.paths.direct.isLate(now)
-	if p.directSilence, restart = p.directSilence.update(s.Received, isFine, limit, now); restart {
-		todo.redirects = append(todo.redirects, redirect{device: compile.WireGuardDevice, key: p.key, restart: true})
+	p.directSilence, restart = p.directSilence.update(s.Received, isFine, limit, now)
+
+	to := p.punch.next(p.directSilence, now)
+	if to.IsValid() {
+		p.directSilence = silence{since: now}
+	}
+
+	if restart || to.IsValid() {
+		todo.redirects = append(todo.redirects, redirect{device: compile.WireGuardDevice, key: p.key, to: to, restart: true})
 		p.paths.direct.sent = time.Time{} // the next ping starts the handshake
 	}
 }

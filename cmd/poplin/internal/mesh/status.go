@@ -28,6 +28,7 @@ func (p *peer) describe() *api.Path {
 	path := &api.Path{Kind: string(p.choice.kind), RoundTrip: p.paths.inUse(p.choice).trip.Seconds()}
 	if p.choice.kind == relayed && p.choice.relay < len(p.relays) {
 		path.Relay = p.relays[p.choice.relay]
+		path.Reason = p.punch.reason(p.name)
 	}
 	if p.choice.kind == direct {
 		path.Endpoint = p.endpoint

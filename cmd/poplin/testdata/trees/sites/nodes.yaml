@@ -3,6 +3,7 @@
 #   vps-2 192.0.2.70 ────┘            └── office-router ── office-1 192.168.1.10, office-2 192.168.1.11
 #
 # Node N has the subnet 10.244.N.0/24, and a pod with its own name at 10.244.N.10.
+# The office's router has random ports, so the two sites need a relay.
 apiVersion: poplin/v1alpha1
 kind: Cluster
 metadata: {name: sites}
@@ -75,7 +76,7 @@ spec: {nodeName: home-2, containers: [{name: web, ports: [{containerPort: 8080}]
 ---
 apiVersion: poplin/v1alpha1
 kind: Node
-metadata: {name: office-1, labels: {topology.kubernetes.io/zone: office}}
+metadata: {name: office-1, labels: {topology.kubernetes.io/zone: office, lab.poplin/router: random-ports}}
 spec: {addresses: [192.168.1.10], publicKey: s4XRI8d96shTgQvQRsnoZAaLS/v1EbUlejTLEeL0axE=}
 ---
 apiVersion: poplin/v1alpha1

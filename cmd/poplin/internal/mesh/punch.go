@@ -1,0 +1,207 @@
+package mesh
+
+import (
+	"fmt"
+	"net/netip"
+	"slices"
+	"time"
+
+	"github.com/poplin-net/poplin/cmd/poplin/planner"
+	"github.com/poplin-net/poplin/reconciler/object"
+	"github.com/poplin-net/poplin/reconciler/view"
+	"github.com/poplin-net/poplin/schema"
+)
+
+const (
+	// punchPeriod is the time between attempts. The silence between them must outlast the 30 s for which Linux remembers a packet.
+	punchPeriod = 40 * time.Second
+	// An attempt tries up to maxCandidates endpoints, each for punchStep. A router can map one port to several if hosts compete for it.
+	maxCandidates = 3
+	punchStep     = 500 * time.Millisecond
+	// followDelay is how much later the second end begins.
+	followDelay = maxCandidates * punchStep
+	// patience is the number of attempts after which each end has begun once after a full silence.
+	patience = 4
+)
+
+// sighting is what is known about the place of a node.
+type sighting struct {
+	// own is the endpoint that the node has by its own account, or the zero value.
+	own netip.AddrPort
+	// public has the other endpoints at which relays see it.
+	public []netip.AddrPort
+}
+
+// punch opens a direct path through NAT routers (UDP hole punching, RFC 5128). Each end sends a handshake to the other's
+// public endpoint. The first one is dropped, but opens its sender's router for the second.
+//
+// A router without a firewall remembers a packet that comes too early, and then gives its own host another port. That
+// host must begin, after the router has forgotten. So attempts are rare, follow the wall clock, and the ends take turns.
+type punch struct {
+	here, there sighting
+	// leadsEven says that this end begins in the periods with even numbers.
+	leadsEven bool
+
+	due      time.Time // of the next handshake
+	position int       // of the next candidate
+	attempts int       // since the path was last up, or an end has moved
+}
+
+// candidates returns the endpoints to try. Two nodes behind one router do not try it: a path through
+// the router would stay in use when their LAN works again.
+func (p *punch) candidates() []netip.AddrPort {
+	out := slices.DeleteFunc(slices.Clone(p.there.public), func(there netip.AddrPort) bool {
+		return slices.ContainsFunc(p.here.public, func(here netip.AddrPort) bool { return here.Addr() == there.Addr() })
+	})
+	return out[:min(len(out), maxCandidates)]
+}
+
+// locate takes new sightings. If no relay sees a node, its last endpoints stay: a direct path may be the only one then.
+func (p *punch) locate(here, there sighting, now time.Time) {
+	movedHere, movedThere := p.here.update(here), p.there.update(there)
+	if movedHere || movedThere {
+		p.begin(now)
+	}
+}
+
+func (s *sighting) update(next sighting) (hasMoved bool) {
+	hasMoved = slices.ContainsFunc(next.public, func(at netip.AddrPort) bool { return !slices.Contains(s.public, at) })
+
+	s.own = next.own
+	if len(next.public) > 0 {
+		s.public = next.public
+	}
+	return hasMoved
+}
+
+// begin schedules an attempt outside of the periods, for an event that both ends notice at about the same time.
+func (p *punch) begin(now time.Time) {
+	p.due = now.Add(p.delay(now))
+	p.position, p.attempts = 0, 0
+}
+
+// delay returns how long this end waits for the other in the period of a time.
+func (p *punch) delay(at time.Time) time.Duration {
+	if isEven := at.Truncate(2 * punchPeriod).Equal(at.Truncate(punchPeriod)); isEven == p.leadsEven {
+		return 0
+	}
+	return followDelay
+}
+
+// next returns the endpoint for a handshake that is due, or the zero value. s is the state of the direct session.
+func (p *punch) next(s silence, now time.Time) netip.AddrPort {
+	if s.received > 0 { // a handshake has arrived, and another one would end its session
+		p.position = 0
+		return netip.AddrPort{}
+	}
+
+	isWaiting := p.position == 0 && s.restarts == 0 // the present endpoint may still answer
+	candidates := p.candidates()
+	if isWaiting || now.Before(p.due) || len(candidates) == 0 {
+		return netip.AddrPort{}
+	}
+
+	to := candidates[min(p.position, len(candidates)-1)]
+	p.position++
+	p.due = now.Add(punchStep - hurriedInterval/2) // the ticks are not exact
+
+	if p.position >= len(candidates) {
+		period := now.Truncate(punchPeriod).Add(punchPeriod)
+		p.due = now.Add(period.Sub(now) + p.delay(period)) // keeps the monotonic clock
+		p.position = 0
+		p.attempts++
+	}
+	return to
+}
+
+// reason says why there is no direct path to a peer.
+func (p *punch) reason(peer string) string {
+	candidates := p.candidates()
+
+	switch {
+	case len(candidates) == 0 && !p.there.own.IsValid():
+		return "its address is not known yet"
+	case len(candidates) == 0 && len(p.there.public) > 0:
+		return fmt.Sprintf("it shares this node's public address, but %s does not answer", p.there.own)
+	case len(candidates) == 0:
+		return fmt.Sprintf("%s does not answer; check the firewalls for that UDP port", p.there.own)
+	case p.attempts < patience:
+		return fmt.Sprintf("still trying %s", candidates[0])
+	case p.there.hasSeveralPorts():
+		return fmt.Sprintf("the router of %s uses another port for each destination", peer)
+	case p.here.hasSeveralPorts():
+		return "the router of this node uses another port for each destination"
+	}
+	return fmt.Sprintf("%s does not answer: a router changes ports, or a firewall drops UDP", candidates[0])
+}
+
+// hasSeveralPorts reports whether the node's router gives it several ports, and never its own. It takes two relays to see that.
+func (s sighting) hasSeveralPorts() bool {
+	isOwnPort := func(at netip.AddrPort) bool { return at.Port() == s.own.Port() }
+	return len(s.public) > 1 && s.public[0].Addr() == s.public[1].Addr() && !slices.ContainsFunc(s.public, isOwnPort)
+}
+
+// sight returns the place of a node. Only live relays are believed.
+func sight(c *schema.Config, result planner.Result, node string) sighting {
+	own := result.Host.Underlay.Addresses
+	addresses := own
+	if p := result.View.Peer(node); p != nil {
+		addresses = p.Underlay
+	}
+
+	var s sighting
+	if i := slices.IndexFunc(addresses, func(a netip.Addr) bool { return len(own) > 0 && a.Is4() == own[0].Is4() }); i >= 0 {
+		s.own = netip.AddrPortFrom(addresses[i], c.Cluster.Overlay.Port)
+	}
+
+	for _, name := range c.Relays() {
+		relay := result.View.Peer(name)
+		if relay == nil || relay.State != view.Alive {
+			continue
+		}
+
+		if at := relay.Seen[node]; leavesHost(c.Cluster, result, at.Addr()) && !slices.Contains(s.public, at) {
+			s.public = append(s.public, at)
+		}
+	}
+	return s
+}
+
+// leavesHost reports whether an address can be an endpoint. One that leads into a tunnel would make packets circle.
+func leavesHost(c *schema.Cluster, result planner.Result, a netip.Addr) bool {
+	isOwn := slices.Contains(result.Host.Underlay.Addresses, a) ||
+		slices.ContainsFunc(result.Host.HostLinks, func(l object.HostLink) bool { return slices.Contains(l.Addresses, a) })
+	if isOwn || !a.IsGlobalUnicast() {
+		return false
+	}
+
+	inside := slices.Concat(result.View.PodRanges(c.PodCIDRs), c.ServiceCIDRs, []netip.Prefix{schema.MeshRange()})
+	return !view.Owns(inside, a)
+}
+
+// Seen returns record.Info.Seen.
+func (m *Mesh) Seen() map[string]netip.AddrPort {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+
+	out := map[string]netip.AddrPort{}
+	for name, p := range m.peers {
+		if p.published.IsValid() {
+			out[name] = p.published
+		}
+	}
+	return out
+}
+
+// publish requests a round if this node is a relay, and has something new to say about the public endpoint of a peer.
+func (m *Mesh) publish(p *peer, now time.Time) {
+	var at netip.AddrPort
+	if m.isRelay && p.paths.direct.isUp(now) && p.endpoint != p.punch.there.own {
+		at = p.endpoint
+	}
+
+	if at != p.published {
+		p.published = at
+		m.kick()
+	}
+}
