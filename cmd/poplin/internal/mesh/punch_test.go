@@ -1,0 +1,106 @@
+package mesh
+
+import (
+	"fmt"
+	"net/netip"
+	"testing"
+	"time"
+
+	"pgregory.net/rapid"
+
+	"github.com/poplin-net/poplin/cmd/poplin/planner"
+	"github.com/poplin-net/poplin/overlay/record"
+	"github.com/poplin-net/poplin/reconciler/view"
+	"github.com/poplin-net/poplin/reconciler/wireguard"
+	"github.com/poplin-net/poplin/schema"
+)
+
+func seenAt(address string, ports int) (s sighting) {
+	for port := range ports {
+		s.public = append(s.public, netip.AddrPortFrom(netip.MustParseAddr(address), uint16(1000+port)))
+	}
+	return s
+}
+
+// A router without a firewall needs its own host to begin, after 30 s without a packet. Either end may be behind it.
+func TestEachEndBeginsAfterSilence(t *testing.T) {
+	rapid.Check(t, func(t *rapid.T) {
+		start := time.Unix(rapid.Int64Range(0, 200).Draw(t, "start"), 0)
+		ports := rapid.IntRange(1, 4)
+		places := []sighting{seenAt("192.0.2.1", ports.Draw(t, "ports")), seenAt("192.0.2.2", ports.Draw(t, "ports"))}
+
+		ends := []*peer{{goesFirst: true, punch: punch{leadsEven: true}}, {}}
+		for i, p := range ends {
+			p.punch.locate(places[i], places[1-i], start)
+		}
+
+		var hasBegun [2]bool
+		var pointsSince [2]time.Time
+		last := start
+
+		for now := start; now.Sub(start) < 130*time.Second; now = now.Add(hurriedInterval) {
+			for i, p := range ends {
+				var todo actions
+				p.tendDirect(wireguard.Session{}, &todo, now)
+
+				for _, r := range todo.redirects {
+					pointsSince[i] = time.Time{}
+					if r.to.IsValid() {
+						hasBegun[i] = hasBegun[i] || now.Sub(last) > 30*time.Second
+						pointsSince[i], last = now, now
+					}
+				}
+
+				if !pointsSince[i].IsZero() && now.Sub(pointsSince[i]) >= 5*time.Second {
+					t.Fatal("WireGuard would repeat its handshake")
+				}
+			}
+		}
+
+		if hasBegun != [2]bool{true, true} {
+			t.Fatalf("the ends have begun: %v", hasBegun)
+		}
+	})
+}
+
+func TestAttemptSparesSessionThatIsHeard(t *testing.T) {
+	now, p := time.Unix(0, 0), &peer{}
+	p.punch.locate(seenAt("192.0.2.1", 1), seenAt("192.0.2.2", 2), now)
+
+	var todo actions
+	for second := range int64(200) {
+		p.tendDirect(wireguard.Session{Received: 1 + second}, &todo, now.Add(time.Duration(second)*time.Second))
+	}
+	if len(todo.redirects) > 0 {
+		t.Error(todo.redirects)
+	}
+}
+
+func TestOnlyUsableEndpointsOfRelaysCount(t *testing.T) {
+	c := &schema.Config{Cluster: &schema.Cluster{
+		Overlay:      schema.Overlay{Mesh: true},
+		PodCIDRs:     []netip.Prefix{netip.MustParsePrefix("10.244.0.0/16")},
+		ServiceCIDRs: []netip.Prefix{netip.MustParsePrefix("10.96.0.0/16")},
+	}}
+	var result planner.Result
+	result.Host.Underlay.Addresses = []netip.Addr{netip.MustParseAddr("192.168.1.10")}
+
+	add := func(isRelay bool, state view.Liveness, address string) {
+		n := &schema.Node{Relay: isRelay}
+		n.Name.Name = fmt.Sprint(len(c.Nodes))
+		seen := map[string]netip.AddrPort{"office": netip.MustParseAddrPort(address + ":7")}
+
+		c.Nodes = append(c.Nodes, n)
+		result.View.Peers = append(result.View.Peers, view.Peer{Name: n.Name.Name, State: state, Info: record.Info{Seen: seen}})
+	}
+
+	add(false, view.Alive, "192.0.2.1")
+	add(true, view.Failed, "192.0.2.2")
+	for _, address := range []string{"192.168.1.10", "127.0.0.1", "10.244.1.1", "10.96.0.1", "248.0.0.1", "192.0.2.3", "192.0.2.3"} {
+		add(true, view.Alive, address)
+	}
+
+	if got := fmt.Sprint(sight(c, result, "office").public); got != "[192.0.2.3:7]" {
+		t.Error(got)
+	}
+}
