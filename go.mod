@@ -3,6 +3,7 @@ module github.com/poplin-net/poplin
 go 1.26.0
 
 require (
+	github.com/boombuler/barcode v1.2.0
 	github.com/caddyserver/certmagic v0.25.6
 	github.com/containernetworking/cni v1.3.1
 	github.com/coreos/go-systemd/v22 v22.7.0

@@ -57,7 +57,27 @@ func Diff(observed, desired State) Plan {
 		plan = append(plan, Op{Verb: Delete, Before: o})
 	}
 	sortDeletions(plan[additions:])
+
+	if slices.ContainsFunc(plan, func(op Op) bool { return turnOf(op) != 0 }) {
+		slices.SortStableFunc(plan, func(a, b Op) int { return cmp.Compare(turnOf(a), turnOf(b)) })
+	}
 	return plan
+}
+
+// turnOf returns -1 for an operation that comes before all others, 1 for one that comes after them, and otherwise 0.
+// A WireGuard client goes first and comes last, so that none of its packets meets the host without its rules.
+func turnOf(op Op) int {
+	if op.Verb == Change || op.Object().Kind() != KindWireGuardPeer {
+		return 0
+	}
+
+	switch g, ok := op.Object().(grant); {
+	case !ok || !g.Grants():
+		return 0
+	case op.Verb == Delete:
+		return -1
+	}
+	return 1
 }
 
 // difference is an object that is missing or has another value.

@@ -60,7 +60,8 @@ func (o Op) String() string {
 }
 
 // Plan is a list of operations in the order in which they can be applied: adds
-// and changes in dependency order, then deletes in reverse.
+// and changes in dependency order, then deletes in reverse. WireGuard clients are
+// deleted before all that, and added after it.
 type Plan []Op
 
 // Summary has the number of operations in a plan by verb.

@@ -30,6 +30,8 @@ type Overlay struct {
 	Keepalive       time.Duration // wireguard; 0: none
 	// Mesh says that gossip runs inside the tunnels, and that relays connect nodes without a direct path.
 	Mesh bool
+	// ClientPort is 0 unless the document sets it; see WireGuardPort.
+	ClientPort uint16
 }
 
 // DefaultPort returns the default UDP port of a backend: that of flannel, or

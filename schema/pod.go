@@ -31,6 +31,8 @@ type Pod struct {
 	Sysctls map[string]string
 	// StaticIPs is the annotation poplin/ip, at most one per family.
 	StaticIPs []netip.Addr
+	// ClientKey is the annotation poplin/wireguard-key: the public key of a WireGuard client in base64, or "".
+	ClientKey string
 	// Subnet is the annotation poplin/subnet: the Subnet to take an address
 	// from.
 	Subnet string

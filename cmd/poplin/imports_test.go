@@ -118,6 +118,8 @@ var importRules = []importRule{
 		"the daemon and `enroll` share one idea of which key a host has to commit"},
 	{"cmd/poplin/internal/mesh", []string{"schema", "reconciler/compile", "reconciler/object", "reconciler/view", "reconciler/wireguard",
 		"cmd/poplin/api", "cmd/poplin/planner", "cmd/poplin/report"}, "chooses among the paths that the compiler has laid out"},
+	{"cmd/poplin/internal/clients", []string{"schema", "schema/parser", "reconciler/compile", "reconciler/wireguard", "cmd/poplin/api",
+		"cmd/poplin/report"}, "writes the Pod and the file of a WireGuard client; the compiler connects it"},
 	{"cmd/poplin/internal/access", []string{"schema", "reconciler/policy"}, "pure: compares what two revisions allow, for `plan`"},
 	{"cmd/poplin/internal/review", []string{"schema/...", "reconciler/compile", "reconciler/health", "reconciler/object", "cmd/poplin/api",
 		"cmd/poplin/planner", "cmd/poplin/revision", "cmd/poplin/internal/admission/...", "cmd/poplin/internal/rollout",

@@ -99,7 +99,7 @@ func (b *bypasses) isolatePods() {
 	}
 
 	for _, p := range b.localPods {
-		if addresses := b.Host.PodAddresses[p.Meta.Name]; len(addresses) > 0 && !p.HostNetwork && !p.OnDockerBridge() {
+		if addresses := b.Host.PodAddresses[p.Meta.Name]; len(addresses) > 0 && hasVeth(p) {
 			b.isolatePort(HostLink(p.Meta.Name), addresses, p)
 		}
 	}

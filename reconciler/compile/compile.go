@@ -3,7 +3,7 @@
 // objects to that state. Groups whose inputs did not change keep their pointers.
 //
 // Links, routes and settings: host.go (bridges), pods.go, tunnel.go, vxlan.go, wireguard.go,
-// mesh.go, mtu.go, peers.go (routes to peers) and balancers.go (load-balancer addresses). Files:
+// mesh.go, clients.go, mtu.go, peers.go (routes to peers) and balancers.go (load-balancer addresses). Files:
 // resolv_conf.go, environment.go and subnet_file.go. nftables: tables.go, chains.go, guard.go,
 // services.go, affinity.go, hairpin.go and host_ports.go. NetworkPolicy: policies.go, bypass.go and
 // bypass_docker.go. Addresses of this node and its pods: subnets.go and ipam.go.
@@ -202,6 +202,7 @@ func (c *Compiler) sharedGroups(b *builder) []*reconciler.Group {
 	groups = append(groups, b.awaitPaused(inputs.poolAddresses))
 	groups = append(groups, b.dnsAddresses(), b.tableElements(inputs.poolAddresses), b.guard(), b.subnetFile(), b.chains(chains))
 	groups = append(groups, b.linkChains(), b.hairpinEndpoints(inputs.bridged), b.dockerExemptions(), b.dockerAdditions())
+	groups = append(groups, b.clientGuard(), b.clientSettings(groups))
 	b.removeUnfitIPv6(groups)
 
 	inputs.problems = b.problems

@@ -176,7 +176,7 @@ func (b *builder) guardLinks(g *reconciler.Group, outside []object.HostLink) {
 			links = append(links, object.Element{Link: l.Name, Chain: chain})
 		}
 	}
-	if len(links) == 0 {
+	if len(links) == 0 && !b.hasClients() {
 		return
 	}
 	for _, f := range b.families {

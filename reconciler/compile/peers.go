@@ -25,6 +25,11 @@ func (b *builder) peers() []*reconciler.Group {
 	for _, n := range b.Config.Nodes {
 		b.keys[n.PublicKey] = n.Meta.Name.Name
 	}
+	for _, p := range b.localPods {
+		if p.IsClient() {
+			b.keys[p.ClientKey] = "client " + p.Meta.Name.String()
+		}
+	}
 	b.keys[b.Host.PublicKey] = "this node"
 	for _, p := range b.View.Peers {
 		g := &reconciler.Group{Name: "peer " + p.Name, Origin: b.peerOrigin(p.Name)}

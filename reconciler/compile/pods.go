@@ -41,10 +41,17 @@ func (b *builder) pods() []*reconciler.Group {
 			}.WithSeverity())
 			continue
 		}
+		if p.IsClient() {
+			groups = append(groups, b.client(p, addresses))
+			continue
+		}
 		groups = append(groups, b.pod(p, b.subnets[i], addresses))
 	}
 	return groups
 }
+
+// hasVeth reports whether Poplin connects a pod to a bridge.
+func hasVeth(p *schema.Pod) bool { return !p.HostNetwork && !p.OnDockerBridge() && !p.IsClient() }
 
 func (b *builder) pod(p *schema.Pod, s Subnet, addresses []netip.Addr) *reconciler.Group {
 	netns := object.NamespaceName(p.Namespace, p.Meta.Name.Name)

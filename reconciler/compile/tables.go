@@ -82,7 +82,7 @@ func (b *builder) bridgeRules() []reconciler.Object {
 	out := []reconciler.Object{object.NewTable(schema.Bridge)}
 	for _, p := range b.localPods {
 		addresses := b.Host.PodAddresses[p.Meta.Name]
-		if p.HostNetwork || len(addresses) == 0 || p.OnDockerBridge() {
+		if len(addresses) == 0 || !hasVeth(p) {
 			continue
 		}
 		e := object.Element{Family: schema.Bridge, Set: object.SetSpoofed, Link: HostLink(p.Meta.Name)}

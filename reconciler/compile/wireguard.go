@@ -11,16 +11,16 @@ import (
 	"github.com/poplin-net/poplin/schema"
 )
 
-// WireGuardDevice is the name of the wireguard backend's device.
+// WireGuardDevice is the name of the device for the wireguard backend and for clients.
 const WireGuardDevice = "poplin-wg"
 
 // wireguard returns the WireGuard device. If the kernel does not support WireGuard, it is a
 // TUN device for the implementation in the daemon.
 func (b *builder) wireguard() *reconciler.Group {
-	if !b.needsBackend(schema.BackendWireGuard) {
+	if !b.needsBackend(schema.BackendWireGuard) && !b.hasClients() {
 		return nil
 	}
-	port := schema.BackendWireGuard.DefaultPort()
+	port := b.cluster.Overlay.WireGuardPort()
 	for _, a := range b.acceptedBackends() {
 		if a.Kind == string(schema.BackendWireGuard) {
 			port = a.Port

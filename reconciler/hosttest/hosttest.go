@@ -132,6 +132,8 @@ var debianPackages = map[string]string{
 	"systemd-analyze": "systemd", "systemd-sysusers": "systemd", "systemd-tmpfiles": "systemd",
 	"iptables-legacy": "iptables", "iptables-restore": "iptables", "openssl": "openssl", "chromium": "chromium", "jq": "jq",
 	"pebble": "pebble", "pebble-challtestsrv": "pebble", "caddy": "caddy", "nginx": "nginx-light",
+	"wg": "wireguard-tools", "wg-quick": "wireguard-tools", "wireguard-go": "wireguard-go", "resolvconf": "openresolv",
+	"zbarimg": "zbar-tools",
 }
 
 // Need skips the test if a program is not installed.

@@ -51,6 +51,8 @@ const (
 	MethodAwaitPaused Method = "await-paused"
 	// MethodGuardMesh drops packets from or to the addresses of a mesh, except those between nodes on Link and on RelayDevice.
 	MethodGuardMesh Method = "guard-mesh"
+	// MethodGuardClients lets the WireGuard clients on Link reach only pods, and the DNS server at Address if that is valid.
+	MethodGuardClients Method = "guard-clients"
 )
 
 // LocalSlots is the first slot for endpoints of this node. Frontends with

@@ -4,6 +4,7 @@ import (
 	"net/netip"
 
 	"github.com/poplin-net/poplin/reconciler"
+	"github.com/poplin-net/poplin/schema"
 )
 
 // TunnelDevice is the name of the udp backend's TUN device.
@@ -83,9 +84,22 @@ type WireGuardPeer struct {
 	Keepalive int // seconds; 0: none
 }
 
-func (p WireGuardPeer) Kind() reconciler.Kind   { return reconciler.KindWireGuardPeer }
-func (p WireGuardPeer) Key() reconciler.Key     { return WireGuardPeer{Device: p.Device, Subnet: p.Subnet} }
-func (p WireGuardPeer) Needs() []reconciler.Key { return []reconciler.Key{WireGuard{Device: p.Device}} }
+func (p WireGuardPeer) Kind() reconciler.Kind { return reconciler.KindWireGuardPeer }
+func (p WireGuardPeer) Key() reconciler.Key   { return WireGuardPeer{Device: p.Device, Subnet: p.Subnet} }
+
+func (p WireGuardPeer) Needs() []reconciler.Key {
+	needs := []reconciler.Key{WireGuard{Device: p.Device}}
+	if p.Grants() {
+		needs = append(needs, Table{Family: schema.FamilyOf(p.Subnet.Addr())})
+	}
+	return needs
+}
+
+// Grants reports whether the peer is a client, which has single addresses. Its removal is never withheld, and it
+// exists only while the rules that restrict it do.
+func (p WireGuardPeer) Grants() bool {
+	return p.Subnet.IsSingleIP() && !schema.MeshRange().Contains(p.Subnet.Addr())
+}
 
 func (p WireGuardPeer) String() string {
 	return "wireguard-peer " + p.Subnet.String() + " dev " + p.Device + option("peer", p.PublicKey) +

@@ -59,6 +59,9 @@ func (t *deviceState) observe() (*reconciler.Group, error) {
 			e := p.Endpoint.AddrPort()
 			endpoint = netip.AddrPortFrom(e.Addr().Unmap(), e.Port())
 		}
+		if !known && p.Endpoint == nil {
+			t.endpoints[public] = endpoint // so that its first call is no drift
+		}
 		for _, n := range p.AllowedIPs {
 			address, _ := netip.AddrFromSlice(n.IP)
 			bits, _ := n.Mask.Size()
@@ -258,7 +261,12 @@ func (t *deviceState) inheritsEndpoint(current wgtypes.Peer, desired wgtypes.Pee
 }
 
 func (t *deviceState) configure(c wgtypes.Config) error {
-	if err := t.client.ConfigureDevice(t.name, c); err != nil {
+	err := t.client.ConfigureDevice(t.name, c)
+	if err != nil && c.ListenPort != nil {
+		return fmt.Errorf("WireGuard device %s: %w; if another program has UDP port %d, set spec.overlay.port in the Cluster, "+
+			"or spec.overlay.clientPort with another backend", t.name, err, *c.ListenPort)
+	}
+	if err != nil {
 		return fmt.Errorf("WireGuard device %s: %w", t.name, err)
 	}
 	return nil

@@ -72,7 +72,8 @@ func (t *deviceState) retryCrossed(smallerKeys bool) {
 	own := current.PrivateKey.PublicKey()
 	for _, p := range current.Peers {
 		isSmaller := bytes.Compare(p.PublicKey[:], own[:]) < 0
-		if !hasCrossed(p) || isSmaller != smallerKeys {
+		isCalled := t.endpoints[p.PublicKey.String()].IsValid() // a client is not, and may be in the middle of its handshake
+		if !isCalled || !hasCrossed(p) || isSmaller != smallerKeys {
 			continue
 		}
 

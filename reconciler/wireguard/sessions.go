@@ -5,6 +5,7 @@ import (
 	"net"
 	"net/netip"
 	"slices"
+	"time"
 
 	"golang.zx2c4.com/wireguard/wgctrl/wgtypes"
 )
@@ -14,6 +15,7 @@ type Session struct {
 	Endpoint    netip.AddrPort // to which the peer has roamed
 	Received    int64          // bytes, also of handshakes
 	Established bool           // a handshake has succeeded at some time
+	Handshake   time.Time      // the last one, if Established
 }
 
 func (t *Target) device(name string) (*deviceState, error) {
@@ -40,7 +42,7 @@ func (t *Target) Sessions(device string) (map[string]Session, error) {
 
 	out := map[string]Session{}
 	for _, p := range current.Peers {
-		s := Session{Received: p.ReceiveBytes, Established: p.LastHandshakeTime.Unix() > 0}
+		s := Session{Received: p.ReceiveBytes, Established: p.LastHandshakeTime.Unix() > 0, Handshake: p.LastHandshakeTime}
 		if p.Endpoint != nil {
 			s.Endpoint = netip.AddrPortFrom(p.Endpoint.AddrPort().Addr().Unmap(), uint16(p.Endpoint.Port))
 		}

@@ -86,6 +86,7 @@ func (c *checker) rules(services []*document, names []schema.Name) {
 	if c.diagnostics.Errors() > 0 {
 		return
 	}
+	c.clientRules()
 	c.capacityRules()
 	c.lengthRule()
 	c.hostPortRules()

@@ -115,6 +115,7 @@ func (c *conversion) overlay(overlay *node, out *schema.Cluster) {
 	case o.DirectRouting && o.Backend == schema.BackendWireGuard:
 		c.refuse(at.field("directRouting"), "the backend wireguard does not support directRouting: packets would not be encrypted")
 	}
+	c.clientPort(overlay, o)
 	o.Keepalive, _ = time.ParseDuration(cmp.Or(overlay.string("keepalive"), "0s"))
 	if o.Keepalive != 0 && o.Backend != schema.BackendWireGuard {
 		c.refuse(at.field("keepalive"), "the backend %s sends no keepalive packets", o.Backend)

@@ -34,6 +34,7 @@ func (c *conversion) pod(spec *node) (*schema.Pod, map[string]string) {
 	c.hostPorts(spec.list("containers"), out)
 	c.sysctls(spec.get("securityContext").list("sysctls"), out)
 	c.podDNS(spec.get("dnsConfig"), out)
+	c.client(out)
 	if length := len(out.Namespace) + 1 + len(out.Name.Name); length > maxNamespaceFile {
 		c.refuse("/metadata/name", "namespace and name together have %d characters; the limit is %d", length-1, maxNamespaceFile-1)
 	}

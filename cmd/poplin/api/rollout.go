@@ -22,7 +22,7 @@ type Rollout struct {
 	Awaited []string `json:"awaited,omitempty"`
 	// Protected lists the HOST:PORT that the host must keep reaching.
 	Protected []string `json:"protected,omitempty"`
-	// Revoked lists the nodes that are removed, or have another key, although the change is pending.
+	// Revoked lists the nodes and clients that are removed, or have another key, although the change is pending.
 	Revoked []string `json:"revoked,omitempty"`
 	// PolicyChanges describes the changes of NetworkPolicy documents and of their mode that wait with Revision.
 	PolicyChanges []string `json:"policyChanges,omitempty"`

@@ -224,6 +224,15 @@ type Pod struct {
 	HostNetwork bool   `json:"hostNetwork,omitempty"`
 	Netns       string `json:"netns,omitempty"`
 	Origin      string `json:"origin"` // FILE:LINE, or ENGINE:CONTAINER
+	// Client is set if the pod is a WireGuard client.
+	Client *ClientSession `json:"client,omitempty"`
+}
+
+// ClientSession is the state of a WireGuard client. It is empty until the client connects to the node's present device.
+type ClientSession struct {
+	// LastHandshake is at most about two minutes ago while the client is connected.
+	LastHandshake time.Time      `json:"lastHandshake,omitzero"`
+	Endpoint      netip.AddrPort `json:"endpoint,omitzero"`
 }
 
 // Service is the status of a service.

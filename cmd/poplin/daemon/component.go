@@ -9,6 +9,7 @@ import (
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/alerts"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/clients"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/containers"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/delivery"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/mesh"
@@ -120,6 +121,7 @@ func (n *node) newComponents() []component {
 		{finish: n.backend.Finish},
 		{prepare: publisher.Prepare, finish: publisher.Finish, problems: publisher.Problems},
 		{run: n.live.mesh.Run, prepare: n.live.mesh.Prepare, problems: n.live.mesh.Problems, describe: n.live.mesh.Describe},
+		{describe: clients.Sessions{Devices: t.wireguard}.Describe},
 		{run: paths.Run, prepare: paths.Prepare, problems: paths.Problems, describe: paths.Describe},
 		{run: tables.Run, problems: tables.Problems, costly: true},
 		{run: owners.Run, finish: owners.Finish, problems: owners.Problems},

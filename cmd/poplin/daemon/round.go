@@ -101,11 +101,12 @@ func (n *node) beginRound(ctx context.Context) (runner.Allowed, error) {
 	return allowed, n.gossip.configure(ctx, allowed, underlay.Addresses)
 }
 
-// ensureKey creates the node's WireGuard key once this node or a peer uses that backend, or gossip needs it.
+// ensureKey creates the node's WireGuard key once this node or a peer uses that backend, or gossip or clients need it.
 func (n *node) ensureKey(in *planner.Inputs) []view.Problem {
 	usesWireGuard := func(p membership.Peer) bool { return p.Backend.Kind == string(schema.BackendWireGuard) }
 	cluster := in.Revision.Config.Cluster
-	if cluster.Overlay.Backend != schema.BackendWireGuard && !cluster.NodeKeys && !slices.ContainsFunc(in.Members.Peers, usesWireGuard) {
+	isNeeded := cluster.Overlay.Backend == schema.BackendWireGuard || cluster.NodeKeys || in.Revision.Config.HasClients(in.Node)
+	if !isNeeded && !slices.ContainsFunc(in.Members.Peers, usesWireGuard) {
 		return nil
 	}
 

@@ -20,7 +20,7 @@ const stateDir = "/var/lib/poplin"
 // so the lab has to replace their public keys.
 func (l *Lab) giveKeys(nodes []*schema.Node) error {
 	for i, n := range nodes {
-		if n.External {
+		if n.External || n.PublicKey == "" {
 			continue
 		}
 

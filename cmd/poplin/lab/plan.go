@@ -80,7 +80,7 @@ func Plan(o Options) (*Lab, *schema.Config, error) {
 			return nil, nil, err
 		}
 	}
-	if !o.NoDaemon && config.Cluster != nil && config.Cluster.NodeKeys {
+	if !o.NoDaemon && config.Cluster != nil && (config.Cluster.NodeKeys || slices.ContainsFunc(config.Pods, (*schema.Pod).IsClient)) {
 		err = lab.giveKeys(nodes)
 	}
 	if !o.NoDaemon {

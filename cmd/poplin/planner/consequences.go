@@ -99,6 +99,7 @@ func (c *comparison) compare(before, after *schema.Config) []Consequence {
 	c.compareTargets(before, after)
 	c.compareCluster(before, after)
 	c.comparePodAddresses(before, after)
+	c.compareClients(before, after)
 	c.addDocuments(changedDocuments(before, after))
 	c.listAddresses()
 

@@ -210,7 +210,7 @@ func podsUp(in Inputs) map[string]bool {
 }
 
 // ownPods returns this node's pods that have an address or use the host network.
-// A pod is ready if its interface is up and its probes succeed.
+// A pod is ready if its interface is up and its probes succeed. A client has neither, and is always ready.
 func ownPods(in Inputs, result Result) []record.Pod {
 	var out []record.Pod
 	for _, p := range in.Revision.Config.PodsOn(in.Node) {
@@ -222,7 +222,7 @@ func ownPods(in Inputs, result Result) []record.Pod {
 		}
 		if !p.HostNetwork {
 			pod.Addresses = in.UsableAddresses(in.Revision.Config.Cluster.Overlay, result.PodAddresses[p.Meta.Name])
-			pod.Ready = pod.Ready && result.PodsUp[NetnsName(p)]
+			pod.Ready = pod.Ready && result.PodsUp[NetnsName(p)] || p.IsClient()
 			if len(pod.Addresses) == 0 {
 				continue
 			}

@@ -136,6 +136,8 @@ func overlaySettings(o schema.Overlay) []setting {
 	return []setting{
 		{"overlay.backend", string(o.Backend), topology, backend[o.Backend]},
 		{"overlay.port", numberText(int(o.Port)), topology, either(o.Port > 0, firewall, "the backend needs no port")},
+		{"overlay.clientPort", numberText(int(o.ClientPort)), topology,
+			fmt.Sprintf("nodes accept their WireGuard clients on UDP port %d", o.WireGuardPort())},
 		{"overlay.vni", numberText(int(o.VNI)), topology, either(o.VNI > 0,
 			"nodes create another VXLAN device; external nodes need the same identifier", "the backend needs no identifier")},
 		{"overlay.directRouting", fmt.Sprint(o.DirectRouting), topology, either(o.DirectRouting,

@@ -67,6 +67,9 @@ func RequiredPackets(snap Snapshot) []RequiredPacket {
 		}
 	}
 	out = append(out, outsidePackets(snap)...)
+	if snap.Inputs.Revision.Config.HasClients(snap.Inputs.Node) {
+		out = append(out, wireGuardPackets(snap, "WireGuard clients")...)
+	}
 	if cluster.Overlay.Mesh {
 		return append(out, meshPackets(snap)...)
 	}
@@ -117,18 +120,30 @@ func meshPackets(snap Snapshot) []RequiredPacket {
 		}
 	}
 
-	if own := snap.Result.Host.Underlay.Addresses; slices.Contains(relays, self) && len(own) > 0 {
-		from := netip.MustParseAddr("240.0.0.1") // only a default route leads there
-		if own[0].Is6() {
-			from = netip.MustParseAddr("4000::1")
-		}
-		add("the overlay", schema.UDP, from, own[0], c.Cluster.Overlay.Port)
-		out[len(out)-1].Link, out[len(out)-1].AnySource = snap.Result.Host.Underlay.Link, true
+	if slices.Contains(relays, self) {
+		out = append(out, wireGuardPackets(snap, "the overlay")...)
 	}
 	if slices.Contains(relays, self) && len(peers) > 1 {
 		add("relayed packets", schema.UDP, at(peer, self), at(peers[1], self), c.Cluster.Overlay.RelayPort())
 	}
 	return out
+}
+
+// wireGuardPackets returns a packet from anywhere to the node's WireGuard device, if the node has an address.
+func wireGuardPackets(snap Snapshot, purpose string) []RequiredPacket {
+	underlay := snap.Result.Host.Underlay
+	if len(underlay.Addresses) == 0 {
+		return nil
+	}
+
+	to := netip.AddrPortFrom(underlay.Addresses[0], snap.Inputs.Revision.Config.Cluster.Overlay.WireGuardPort())
+	from := netip.MustParseAddr("240.0.0.1") // only a default route leads there
+	if to.Addr().Is6() {
+		from = netip.MustParseAddr("4000::1")
+	}
+
+	packet := ruleset.Packet{Protocol: schema.UDP, Source: from, Destination: to, Link: underlay.Link, AnySource: true}
+	return []RequiredPacket{{packet, purpose}}
 }
 
 // containerAddress returns an address of a container of Docker in the family of the gateway, if there is

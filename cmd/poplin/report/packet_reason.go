@@ -44,6 +44,13 @@ func (p PacketExplainer) refusalReason(w ruleset.Path) string {
 	if _, ok := lastElementTo(w, object.ChainNoFrontend); ok {
 		return p.noFrontendReason(w.Destination)
 	}
+	isClientGuard := func(s ruleset.Step) bool {
+		return strings.HasPrefix(s.Chain, string(object.MethodGuardClients)) && s.Verdict == "goto "+object.ChainRefuse
+	}
+	if slices.ContainsFunc(w.Steps, isClientGuard) {
+		return fmt.Sprintf("a WireGuard client reaches only pods and DNS, and %s is not a pod's address", w.Destination.Addr())
+	}
+
 	f, ok := lastElementTo(w, object.ChainRefuse)
 	if !ok {
 		return "rejected by a rule"

@@ -108,6 +108,9 @@ func LocalPods(snap Snapshot) (pods []api.Pod) {
 		out := podStatus(p, snap)
 		if document := documents[schema.Name{Namespace: p.Namespace, Name: p.Name}]; document != nil {
 			out.Probed, out.Origin = len(document.Probes) > 0, document.Place.String()
+			if document.IsClient() {
+				out.Netns, out.Client = "", &api.ClientSession{}
+			}
 		}
 		pods = append(pods, out)
 	}

@@ -99,9 +99,7 @@ func (f *Follower) hold(h *heldRevision) {
 	}
 
 	f.withdrawUnless(h.Network)
-	if h.ByGuard == "" {
-		f.revoke(h.next.Config)
-	}
+	f.revoke(h.next.Config, h.ByGuard != "")
 
 	f.held, f.rejected = h, nil
 	f.record(entry, history.HeldBack, h.HeldBack())

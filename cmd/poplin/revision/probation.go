@@ -18,7 +18,8 @@ type probation struct {
 	network   string  // the network digest of the candidate
 	trying    bool
 	revoked   rollout.Revocations
-	running   *Revision // the revision to run, or nil if that is the confirmed one
+	newest    *schema.Config // the revision that made the revocations
+	running   *Revision      // the revision to run, or nil if that is the confirmed one
 }
 
 // Pending is a change of the network that a node has not confirmed.
@@ -97,7 +98,10 @@ func (f *Follower) Confirm(network string) {
 	}
 
 	f.history.set(f.history.log.Conclude(network, history.Confirmed, ""))
+
+	newest := f.probation.newest
 	f.keep(c.revision, c.tree)
+	f.revoke(newest, true) // one that is held back may lack clients that the candidate has
 	f.log.Info("revision confirmed", "revision", c.revision.ID)
 
 	if h := f.held; h != nil { // it is newer, and has the same network
@@ -139,7 +143,7 @@ func (f *Follower) stage(next *Revision, tree source.Tree, network string) {
 	f.probation.network = network
 
 	f.rejected, f.held, f.upToDate = nil, nil, true
-	f.revoke(next.Config)
+	f.revoke(next.Config, false)
 	f.selectRunning()
 	f.log.Info("revision needs probation", "revision", next.ID)
 }
@@ -156,17 +160,24 @@ func (f *Follower) withdrawUnless(network string) {
 	f.selectRunning()
 }
 
-// revoke replaces the revocations by those of a revision that the guards accept.
-func (f *Follower) revoke(next *schema.Config) {
+// revoke replaces the revocations by those of a revision. One that a guard holds back may be an accident, and
+// revokes only clients: the cluster does not depend on them.
+func (f *Follower) revoke(next *schema.Config, onlyClients bool) {
 	p := &f.probation
 	if p.node == "" || f.current == nil {
 		return
 	}
 
 	var revoked rollout.Revocations
-	if rollout.Enabled(f.current.Config, next) {
+	switch {
+	case onlyClients:
+		revoked = p.revoked
+	case rollout.Enabled(f.current.Config, next):
 		revoked = rollout.Revoked(f.current.Config, next)
 	}
+
+	p.newest = next
+	revoked = revoked.WithClients(f.current.Config, next)
 	if !maps.Equal(revoked, p.revoked) {
 		p.revoked = revoked
 		f.selectRunning()

@@ -211,3 +211,67 @@ func TestHistoryKeepsTenRevisions(t *testing.T) {
 		t.Errorf("changes: %+v", c)
 	}
 }
+
+func TestClientsAreRevokedWhateverHoldsTheRevision(t *testing.T) {
+	const key = "B3Jz8tFXxUn/G2UnUPRIiiZiNFsA4Iwuw62SidyCBE="
+
+	// tree has a client unless keyPrefix is "".
+	tree := func(services string, pods int, keyPrefix, rollout string) map[string]string {
+		out := network(services, pods)
+		out["cluster.yaml"] = strings.Replace(out["cluster.yaml"], ", rollout: {}", rollout, 1)
+		out["node-1.yaml"] = strings.Replace(out["node-1.yaml"], "spec: {", "spec: {publicKey: n"+key+", ", 1)
+		out["subnet.yaml"] = "{apiVersion: poplin/v1alpha1, kind: Subnet, metadata: {name: a}, " +
+			"spec: {node: node-1, cidrs: [10.244.1.0/24]}}"
+
+		if keyPrefix != "" {
+			out["ada.yaml"] = "{apiVersion: v1, kind: Pod, spec: {nodeName: node-1}, " +
+				"metadata: {name: ada, annotations: {poplin/ip: 10.244.1.99, poplin/wireguard-key: " + keyPrefix + key + "}}}"
+		}
+		return out
+	}
+
+	for name, c := range map[string]struct {
+		services, keyPrefix, rollout string
+		pods                         int
+	}{
+		"probation":                {"10.97", "", ", rollout: {}", 30},
+		"probation, another key":   {"10.97", "b", ", rollout: {}", 30},
+		"removal limit":            {"10.96", "", ", rollout: {}", 2},
+		"the host, and no rollout": {"10.99", "", "", 30},
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := newFixture(t)
+			s.follower.EnableProbation("node-1", nil)
+			s.follower.SetHostCheck(func(_, next *schema.Config) string {
+				return map[string]string{"10.99.0.0/16": "overlap"}[next.Cluster.ServiceCIDRs[0].String()]
+			})
+
+			want := func(hasClient bool) {
+				t.Helper()
+				if r := s.follower.Current(); r.ID != "a" || r.Config.HasClients("node-1") != hasClient {
+					t.Errorf("revision %s runs; want a, with the client: %t", r.ID, hasClient)
+				}
+			}
+
+			s.push("a", tree("10.96", 30, "a", c.rollout))
+			want(true)
+			s.push("b", tree(c.services, c.pods, c.keyPrefix, c.rollout))
+			want(false)
+			s.push("c", tree(c.services, c.pods, "a", c.rollout))
+			want(true)
+		})
+	}
+
+	s := newFixture(t)
+	s.follower.EnableProbation("node-1", nil)
+	s.push("a", tree("10.96", 30, "a", ", rollout: {}"))
+	s.push("b", tree("10.97", 30, "a", ", rollout: {}"))
+	digest := s.try()
+
+	s.push("held", tree("10.97", 2, "", ", rollout: {}"))
+	s.follower.Confirm(digest)
+	s.wantRevisions("b", "", "held")
+	if s.follower.Current().Config.HasClients("node-1") {
+		t.Error("the confirmation of an older revision has let the client in again")
+	}
+}

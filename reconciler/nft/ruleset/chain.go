@@ -61,6 +61,8 @@ func ChainRules(c object.Chain) []Rule {
 		return policyRules(c)
 	case object.MethodGuardMesh:
 		return guardMeshRules(c)
+	case object.MethodGuardClients:
+		return guardClientsRules(c)
 	case object.MethodAwaitPaused:
 		return awaitPausedRules(c)
 	case object.MethodHideDNAT:

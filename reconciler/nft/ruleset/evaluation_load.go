@@ -158,6 +158,9 @@ func (e *evaluation) loadConnection(x *expr.Ct) error {
 	case expr.CtKeySTATE:
 		e.storeNumber(x.Register, expr.CtStateBitNEW)
 		return nil
+	case expr.CtKeyDIRECTION:
+		e.store(x.Register, []byte{expr.CtDirOriginal})
+		return nil
 	case expr.CtKeyDSTIP, expr.CtKeyDSTIP6:
 		e.store(x.Register, to.Addr().AsSlice())
 	case expr.CtKeyPROTODST:

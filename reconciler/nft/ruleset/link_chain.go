@@ -30,6 +30,8 @@ func ChainHook(c object.Chain) *Hook {
 		return &Hook{nftables.ChainTypeFilter, nftables.ChainHookPrerouting, nftables.ChainPriorityRef(math.MinInt32)}
 	case object.MethodGuardMesh:
 		return &Hook{nftables.ChainTypeFilter, nftables.ChainHookPrerouting, nftables.ChainPriorityRaw}
+	case object.MethodGuardClients:
+		return &Hook{nftables.ChainTypeFilter, nftables.ChainHookPrerouting, nftables.ChainPriorityFilter}
 	case object.MethodAwaitPaused:
 		return &Hook{nftables.ChainTypeFilter, nftables.ChainHookPrerouting, nftables.ChainPriorityMangle}
 	}
@@ -46,7 +48,7 @@ func parseLinkChain(f schema.Family, name string) (c object.Chain, ok bool) {
 	switch {
 	case c.Method == object.MethodHideDNAT || c.Method == object.MethodHideHairpin:
 		copy(c.MAC[:], address)
-	case c.Method == object.MethodHostSource && len(address) == addressLength(f):
+	case (c.Method == object.MethodHostSource || c.Method == object.MethodGuardClients) && len(address) == addressLength(f):
 		c.Address, _ = netip.AddrFromSlice(address)
 	}
 

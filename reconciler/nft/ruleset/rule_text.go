@@ -173,11 +173,11 @@ func (p *ruleWriter) compare(what string, x *expr.Cmp) {
 		text = "host"
 	case what == "meta skuid": // the skeleton compares it with root only
 		text = "0"
-	case what == "oifname":
+	case what == "oifname" || what == "iifname":
 		text = fmt.Sprintf("%q", unix.ByteSliceToString(x.Data))
 	case what == "ip6 hoplimit":
 		text = fmt.Sprint(x.Data[0])
-	case what == "th sport":
+	case what == "th sport" || what == "th dport":
 		text = fmt.Sprint(binary.BigEndian.Uint16(x.Data))
 	case len(x.Data) == 1:
 		text = fmt.Sprintf("%d.0.0.0/8", x.Data[0])

@@ -13,6 +13,7 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/api"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/delivery/clone"
 	"github.com/poplin-net/poplin/schema"
+	"github.com/poplin-net/poplin/schema/parser"
 	"github.com/poplin-net/poplin/schema/source"
 	"github.com/poplin-net/poplin/schema/text"
 )
@@ -59,6 +60,15 @@ func readSource(c *cobra.Command, dir string) (source.Tree, error) {
 		return tree, withCode(exitInvalid, err)
 	}
 	return tree, withCode(exitRuntime, err)
+}
+
+// parseFiles returns valid documents, or an error with their diagnostics.
+func parseFiles(files []schema.File) (*schema.Config, error) {
+	config, diagnostics := parser.New().Parse(files)
+	if config == nil {
+		return nil, daemonError(&api.InvalidError{Diagnostics: diagnostics})
+	}
+	return config, nil
 }
 
 // readStdin reads a tree of one file. The input may be several files that were joined,

@@ -8,7 +8,6 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/api"
 	"github.com/poplin-net/poplin/cmd/poplin/daemon"
 	"github.com/poplin-net/poplin/reconciler/discovery"
-	"github.com/poplin-net/poplin/schema/parser"
 )
 
 func newEnvCommand() *cobra.Command {
@@ -59,9 +58,9 @@ func environment(c *cobra.Command, namespace, runDir string, args []string) (api
 	if err != nil {
 		return api.Environment{}, err
 	}
-	config, diagnostics := parser.New().Parse(tree.Files)
-	if config == nil {
-		return api.Environment{}, daemonError(&api.InvalidError{Diagnostics: diagnostics})
+	config, err := parseFiles(tree.Files)
+	if err != nil {
+		return api.Environment{}, err
 	}
 	return daemon.ServiceEnvironment(config, namespace), nil
 }

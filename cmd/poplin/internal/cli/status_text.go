@@ -216,6 +216,9 @@ func writePods(w io.Writer, s api.Status) {
 		if p.HostNetwork {
 			netns = "(host network)"
 		}
+		if p.Client != nil {
+			netns, p.Reason = "(client)", cmp.Or(p.Reason, sessionText(*p.Client, time.Now()))
+		}
 		printf(w, "%s/%s\t%s\t%t\t%s\t%s\t%s\n", p.Namespace, p.Name, joinText(p.Addresses), p.Ready, netns, p.Origin, p.Reason)
 	}
 }

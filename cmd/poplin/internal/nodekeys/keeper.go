@@ -70,7 +70,7 @@ func (k Keeper) Follow(c *schema.Config) error {
 }
 
 func (k Keeper) differs(c *schema.Config) bool {
-	if !c.Cluster.NodeKeys {
+	if !c.Cluster.NodeKeys && !c.HasClients(k.Node) {
 		return false
 	}
 
@@ -78,16 +78,21 @@ func (k Keeper) differs(c *schema.Config) bool {
 	return want != "" && have != "" && want != have && want != k.Keys.Next()
 }
 
-// Problems says what to commit if the other nodes expect another key.
+// Problems says what to commit if the other nodes or clients expect another key.
 func (k Keeper) Problems(c *schema.Config) []view.Problem {
 	if !k.differs(c) {
 		return nil
 	}
 
+	effect := "other nodes ignore this one"
+	if !c.Cluster.NodeKeys {
+		effect = "clients cannot connect"
+	}
+
 	key := cmp.Or(k.Keys.Next(), k.Keys.Public())
 	return []view.Problem{view.Problem{
 		Code: "node-key-differs", Subject: "host",
-		What: fmt.Sprintf("other nodes ignore this one: Node %s has another key than this host", k.Node),
+		What: fmt.Sprintf("%s: Node %s has another key than this host", effect, k.Node),
 		Remedy: fmt.Sprintf("commit `publicKey: %s` in the spec of that Node at %s, or correct --node if this host is another one",
 			key, c.Node(k.Node).Place),
 	}.WithSeverity()}

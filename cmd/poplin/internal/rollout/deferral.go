@@ -21,10 +21,7 @@ func Defer(confirmed, candidate *schema.Config, self string) *schema.Config {
 	c.Cluster = t.cluster()
 	c.Subnets = t.subnets()
 	c.Pods = t.pods()
-	c.PodsByNode = map[string][]*schema.Pod{}
-	for _, p := range c.Pods {
-		c.PodsByNode[p.NodeName] = append(c.PodsByNode[p.NodeName], p)
-	}
+	c.PodsByNode = byNode(c.Pods)
 	return &c
 }
 
@@ -134,6 +131,9 @@ func (t *transition) pods() []*schema.Pod {
 // keepNetwork returns the next version of a pod, which may be nil, with the place, addresses and resolv.conf of the old one.
 func keepNetwork(old, next *schema.Pod) *schema.Pod {
 	if next == nil || next == old || next.NodeName != old.NodeName || next.HostNetwork != old.HostNetwork {
+		return old
+	}
+	if next.IsClient() != old.IsClient() {
 		return old
 	}
 

@@ -105,7 +105,7 @@ func writeFields(w io.Writer, path string, v reflect.Value) {
 	}
 }
 
-// Revocation withdraws the trust in a node. No rollback undoes it.
+// Revocation withdraws the trust in a node or a WireGuard client. No rollback undoes it.
 type Revocation struct {
 	Removed   bool   `json:"removed,omitempty"`
 	PublicKey string `json:"publicKey,omitempty"` // the only one that is accepted from now on
@@ -117,10 +117,10 @@ func (r Revocation) Excludes(publicKey string) bool {
 	return r.Removed || r.PublicKey != "" && publicKey != "" && r.PublicKey != publicKey
 }
 
-// Revocations are by the names of nodes.
+// Revocations are by the names of nodes, and by NAMESPACE/NAME of clients.
 type Revocations map[string]Revocation
 
-// Revoked returns what the next revision revokes. One without Node documents admits every host.
+// Revoked returns the nodes that the next revision revokes. One without Node documents admits every host.
 func Revoked(confirmed, next *schema.Config) Revocations {
 	if len(next.Nodes) == 0 || slices.Equal(confirmed.Nodes, next.Nodes) {
 		return nil
@@ -139,6 +139,31 @@ func Revoked(confirmed, next *schema.Config) Revocations {
 	return out
 }
 
+// WithClients returns the revocations of nodes in r, and those of the clients whose keys the next revision lacks.
+// A client's new key waits for its revision, because the confirmed one may give that client more access.
+func (r Revocations) WithClients(confirmed, next *schema.Config) Revocations {
+	keys := map[schema.Name]string{}
+	for _, p := range next.Pods {
+		if p.IsClient() {
+			keys[p.Meta.Name] = p.ClientKey
+		}
+	}
+
+	out := Revocations{}
+	maps.Copy(out, r)
+
+	for _, p := range confirmed.Pods {
+		switch {
+		case !p.IsClient():
+		case p.ClientKey == keys[p.Meta.Name]:
+			delete(out, p.Meta.Name.String())
+		default:
+			out[p.Meta.Name.String()] = Revocation{Removed: true}
+		}
+	}
+	return out
+}
+
 // For returns the revocations that a node applies to its confirmed revision: those of the others.
 // A node that is no member applies none, because without Node documents it would admit every host.
 func (r Revocations) For(confirmed *schema.Config, node string) Revocations {
@@ -151,7 +176,7 @@ func (r Revocations) For(confirmed *schema.Config, node string) Revocations {
 	return out
 }
 
-// ApplyTo returns a revision with the new keys, and without the removed nodes, their subnets and their pods.
+// ApplyTo returns a revision with the new keys, and without the removed clients and nodes, their subnets and their pods.
 func (r Revocations) ApplyTo(c *schema.Config) *schema.Config {
 	if len(r) == 0 {
 		return c
@@ -172,8 +197,17 @@ func (r Revocations) ApplyTo(c *schema.Config) *schema.Config {
 	}
 
 	out.Subnets = slices.DeleteFunc(slices.Clone(c.Subnets), func(s *schema.Subnet) bool { return r[s.Node].Removed })
-	out.Pods = slices.DeleteFunc(slices.Clone(c.Pods), func(p *schema.Pod) bool { return r[p.NodeName].Removed })
-	out.PodsByNode = maps.Clone(c.PodsByNode)
-	maps.DeleteFunc(out.PodsByNode, func(node string, _ []*schema.Pod) bool { return r[node].Removed })
+	out.Pods = slices.DeleteFunc(slices.Clone(c.Pods), func(p *schema.Pod) bool {
+		return r[p.NodeName].Removed || p.IsClient() && r[p.Meta.Name.String()].Removed
+	})
+	out.PodsByNode = byNode(out.Pods)
 	return &out
+}
+
+func byNode(pods []*schema.Pod) map[string][]*schema.Pod {
+	out := map[string][]*schema.Pod{}
+	for _, p := range pods {
+		out[p.NodeName] = append(out[p.NodeName], p)
+	}
+	return out
 }

@@ -131,7 +131,7 @@ func MayTake(current, next *schema.Config) bool {
 		}
 	}
 	for _, p := range changes.Pairs(current.Pods, next.Pods, func(p *schema.Pod) schema.Name { return p.Meta.Name }) {
-		if p != nil && (len(p.HostPorts) > 0 || len(current.PodsOn(p.NodeName)) == 0) { // so does the first pod
+		if p != nil && (len(p.HostPorts) > 0 || len(current.PodsOn(p.NodeName)) == 0 || p.IsClient()) { // so do the first pod and a client
 			return true
 		}
 	}

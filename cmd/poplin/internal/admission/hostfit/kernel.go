@@ -68,6 +68,8 @@ func (c *checker) needs(f Feature) (purpose string, fails bool) {
 		return "the backend " + string(backend), true
 	case f.Module == ModuleWireGuard && backend == schema.BackendWireGuard && lacks(ModuleTUN):
 		return "the backend wireguard, which could also use the module tun (CONFIG_TUN)", true
+	case f.Module == ModuleWireGuard && c.config.HasClients(c.node) && lacks(ModuleTUN):
+		return "WireGuard clients, which could also use the module tun (CONFIG_TUN)", true
 	case f.Module == ModuleHash && slices.ContainsFunc(c.config.Services, func(s *schema.Service) bool { return s.ConsistentHash }):
 		return "consistent hashing", true
 	case slices.Contains([]string{ModuleVXLAN, ModuleTUN, ModuleWireGuard, ModuleHash}, f.Module):

@@ -7,6 +7,7 @@ spec:
   podCIDRs: [10.244.0.0/16]
   serviceCIDRs: [10.96.0.0/16]
   metrics: {port: 8287, allowFrom: [192.0.2.9/32]}
+  overlay: {clientPort: 4500}
   guardedLinks: uplinks
   networkPolicy: enforce
   alerts: {deniedFor: 10m}
@@ -18,7 +19,19 @@ spec:
 apiVersion: poplin/v1alpha1
 kind: Node
 metadata: {name: node-1}
-spec: {addresses: [192.0.2.1]}
+spec: {addresses: [192.0.2.1], publicKey: "222222222222222222222222222222222222222222A="}
+---
+apiVersion: poplin/v1alpha1
+kind: Subnet
+metadata: {name: node-1}
+spec: {node: node-1, cidrs: [10.244.1.0/24]}
+---
+apiVersion: v1
+kind: Pod
+metadata:
+  name: laptop
+  annotations: {poplin/ip: 10.244.1.126, poplin/wireguard-key: "333333333333333333333333333333333333333333A="}
+spec: {nodeName: node-1}
 ---
 apiVersion: v1
 kind: Pod

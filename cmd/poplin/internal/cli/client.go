@@ -1,0 +1,254 @@
+package cli
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/poplin-net/poplin/cmd/poplin/api"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/clients"
+	"github.com/poplin-net/poplin/schema"
+	"github.com/poplin-net/poplin/schema/parser"
+	"github.com/poplin-net/poplin/schema/source"
+)
+
+const endpointUsage = "where the client reaches its node (default: the address of the Node, and the port of the Cluster)"
+
+type clientFlags struct {
+	request  clients.Request
+	endpoint clients.Endpoint
+	qr       bool
+}
+
+func newClientCommand() *cobra.Command {
+	c := &cobra.Command{
+		Use:     "client",
+		Short:   "Let a laptop or phone into the cluster",
+		Example: "  poplin client add ada --node vps network >ada.conf",
+		Args:    cobra.NoArgs,
+	}
+	c.AddCommand(newClientAddCommand(), newClientShowCommand())
+	return c
+}
+
+func newClientAddCommand() *cobra.Command {
+	var f clientFlags
+	c := &cobra.Command{
+		Use:   "add [NAMESPACE/]NAME --node NODE DIR",
+		Short: "Write the Pod of a WireGuard client, and print its file",
+		Long: `Write the Pod of a new WireGuard client into DIR/clients, and print the file
+for wg-quick or a WireGuard app. Only that file has the private key. Commit the
+Pod to let the client in, and delete it to revoke the client.
+
+The client reaches pods, Services and DNS through its node. NetworkPolicy
+selects it by the label client=NAME, and by those of --label.
+
+The node needs its key and a pinned Subnet in the documents, which poplin enroll
+prints, and an open UDP port: 51820 by default.`,
+		Example: `  poplin client add ada --node vps --label team=dev network >ada.conf
+  poplin client add ada-phone --node vps --qr network`,
+		Args: cobra.ExactArgs(2),
+		RunE: f.add,
+	}
+
+	flags := c.Flags()
+	flags.StringVar(&f.request.Node, "node", "", "node to which the client connects")
+	flags.StringToStringVarP(&f.request.Labels, "label", "l", nil, "a label of the Pod as `KEY=VALUE`; repeat it for several")
+	flags.StringVar(&f.request.PublicKey, "public-key", "", "the client's own public key; the file then lacks the private one")
+	flags.Var(&f.endpoint, "endpoint", endpointUsage)
+	flags.BoolVar(&f.qr, "qr", false, "print the file as a QR code for a phone")
+	return c
+}
+
+func newClientShowCommand() *cobra.Command {
+	var f clientFlags
+	c := &cobra.Command{
+		Use:   "show [NAMESPACE/]NAME DIR",
+		Short: "Print the file of a client again, without its private key",
+		Long: `Print the file of a WireGuard client as the documents in DIR need it, for
+example after its node got another key. Copy PrivateKey from the former file.`,
+		Example: "  poplin client show ada network",
+		Args:    cobra.ExactArgs(2),
+		RunE:    f.show,
+	}
+	c.Flags().Var(&f.endpoint, "endpoint", endpointUsage)
+	return c
+}
+
+func (f *clientFlags) add(c *cobra.Command, args []string) (err error) {
+	dir, hasOwnKey := args[1], f.request.PublicKey != ""
+
+	switch {
+	case f.request.Node == "":
+		return errors.New("--node is required: the node to which the client connects")
+	case dir == "-":
+		return errors.New("DIR must be a directory, because the Pod is written there")
+	case hasOwnKey && f.qr:
+		return errors.New("--qr needs the private key, so it cannot be used with --public-key")
+	case !hasOwnKey && c.Flags().Changed("public-key"):
+		return errors.New("--public-key is empty")
+	}
+	if f.request.Name, err = schema.ParseName(args[0]); err != nil {
+		return err
+	}
+
+	var privateKey string
+	if !hasOwnKey {
+		if err := protectOutput(c, dir); err != nil {
+			return err
+		}
+		if privateKey, f.request.PublicKey, err = clients.NewKey(); err != nil {
+			return withCode(exitRuntime, err)
+		}
+	}
+
+	document, config, err := f.newDocument(c, dir)
+	if err != nil {
+		return err
+	}
+
+	output, err := clients.File(config, clients.Find(config, f.request.Name), f.endpoint, privateKey)
+	if err == nil && f.qr {
+		output, err = clients.QRCode(output)
+	}
+	if err != nil {
+		return err
+	}
+
+	if err := writeClient(c.OutOrStdout(), dir, document, output); err != nil {
+		return withCode(exitRuntime, err)
+	}
+	f.writeNextSteps(c.ErrOrStderr(), config, filepath.Join(dir, document.Path))
+	return nil
+}
+
+// newDocument returns the file with the Pod, and the documents of a directory as they are with it.
+func (f *clientFlags) newDocument(c *cobra.Command, dir string) (schema.File, *schema.Config, error) {
+	tree, err := readSource(c, dir)
+	if err != nil {
+		return schema.File{}, nil, err
+	}
+	config, err := parseFiles(tree.Files)
+	if err != nil {
+		return schema.File{}, nil, err
+	}
+
+	document, err := f.request.Document(config)
+	if err != nil {
+		return schema.File{}, nil, err
+	}
+
+	config, diagnostics := parser.New().Parse(append(tree.Files, schema.File{Path: "(new client)", Content: document.Content}))
+	if config == nil {
+		diagnostics.WriteText(c.ErrOrStderr(), isColourTerminal(c.ErrOrStderr()))
+		return schema.File{}, nil, errors.New("nothing was written, because the arguments give an invalid Pod")
+	}
+	if clients.Find(config, f.request.Name) == nil {
+		return schema.File{}, nil, errors.New("nothing was written, because nodes would ignore the Pod")
+	}
+	return document, config, nil
+}
+
+func (f *clientFlags) writeNextSteps(w io.Writer, config *schema.Config, path string) {
+	node := f.request.Node
+	printf(w, "Created %s. Commit it, and open UDP port %d of %s.\n", path, config.Cluster.Overlay.WireGuardPort(), node)
+
+	if a := config.Node(node).Advertise.Addr(); a.IsPrivate() && f.endpoint == (clients.Endpoint{}) {
+		printf(w, "Warning: the client reaches %s only in its private network; --endpoint sets a public address\n", a)
+	}
+}
+
+func (f *clientFlags) show(c *cobra.Command, args []string) error {
+	name, err := schema.ParseName(args[0])
+	if err != nil {
+		return err
+	}
+
+	tree, err := readSource(c, args[1])
+	if err != nil {
+		return err
+	}
+	config, err := parseFiles(tree.Files)
+	if err != nil {
+		return err
+	}
+
+	pod := clients.Find(config, name)
+	if pod == nil || !pod.IsClient() {
+		return fmt.Errorf("the documents have no client %s", name)
+	}
+
+	output, err := clients.File(config, pod, f.endpoint, "")
+	if err != nil {
+		return err
+	}
+	_, err = io.WriteString(c.OutOrStdout(), output)
+	return withCode(exitRuntime, err)
+}
+
+// writeClient creates the document and prints the output. If either fails, no document stays.
+func writeClient(out io.Writer, dir string, document schema.File, output string) error {
+	path := filepath.Join(dir, document.Path)
+	if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
+		return err
+	}
+	if err := createFile(path, document.Content, 0o644); err != nil {
+		return err
+	}
+
+	tree, err := source.Read(dir)
+	if err == nil && !slices.ContainsFunc(tree.Files, func(f schema.File) bool { return bytes.Equal(f.Content, document.Content) }) {
+		err = fmt.Errorf("nothing was written, because nodes would not read %s; see .poplinignore", path)
+	}
+	if err == nil {
+		_, err = io.WriteString(out, output)
+	}
+
+	if err != nil {
+		return errors.Join(err, os.Remove(path))
+	}
+	return nil
+}
+
+// protectOutput keeps a private key away from git and from other users, if standard output is a file.
+func protectOutput(c *cobra.Command, dir string) error {
+	const stdout = "/proc/self/fd/1"
+
+	path, _ := os.Readlink(stdout)
+	if info, err := os.Stat(stdout); err != nil || !info.Mode().IsRegular() || !filepath.IsAbs(path) {
+		return nil
+	}
+
+	documents, _ := os.Stat(dir) // reading the documents reports the error
+	isInClone := false
+
+	for parent := filepath.Dir(path); parent != "/"; parent = filepath.Dir(parent) {
+		if info, _ := os.Stat(parent); os.SameFile(info, documents) {
+			return fmt.Errorf("%s would put the private key among the documents; delete it, and write the output elsewhere", path)
+		}
+		if _, err := os.Stat(filepath.Join(parent, ".git")); err == nil {
+			isInClone = true
+		}
+	}
+
+	if isInClone {
+		printf(c.ErrOrStderr(), "Warning: %s gets the private key; move it out of the git repository\n", path)
+	}
+	_ = os.Chmod(stdout, 0o600) // not every file system has modes
+	return nil
+}
+
+// sessionText describes the session of a client.
+func sessionText(s api.ClientSession, now time.Time) string {
+	if s.LastHandshake.IsZero() {
+		return "no handshake yet"
+	}
+	return fmt.Sprintf("last handshake %s ago, from %s", ago(now, s.LastHandshake), s.Endpoint)
+}

@@ -1,0 +1,159 @@
+package cli
+
+import (
+	"crypto/ecdh"
+	"encoding/base64"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+
+	"github.com/poplin-net/poplin/reconciler/hosttest"
+)
+
+const (
+	keyOfNode   = "uB3Jz8tFXxUn/G2UnUPRIiiZiNFsA4Iwuw62SidyCBE="
+	keyOfClient = "izS9kWupCF5JzirAykfmqQ3LvoGB8t1BwgQMUouVjhE="
+)
+
+// clientTree returns a directory in which the node vps can have clients, and nas cannot.
+func clientTree(t *testing.T, subnet string) string {
+	dir := t.TempDir()
+	must(t, os.WriteFile(filepath.Join(dir, "all.yaml"), []byte(`
+--- {apiVersion: poplin/v1alpha1, kind: Cluster, metadata: {name: c}, spec: {podCIDRs: [10.244.0.0/16], serviceCIDRs: [10.96.0.0/16]}}
+--- {apiVersion: poplin/v1alpha1, kind: Node, metadata: {name: vps}, spec: {addresses: [203.0.113.10], publicKey: `+keyOfNode+`}}
+--- {apiVersion: poplin/v1alpha1, kind: Node, metadata: {name: nas}, spec: {addresses: [203.0.113.11]}}
+--- {apiVersion: poplin/v1alpha1, kind: Subnet, metadata: {name: vps}, spec: {node: vps, cidrs: [`+subnet+`]}}
+--- {apiVersion: v1, kind: Pod, metadata: {name: web}, spec: {nodeName: nas}}
+`), 0o644))
+	return dir
+}
+
+func addClient(t *testing.T, dir string, args ...string) string {
+	t.Helper()
+	code, out, errs := command(t, append(append([]string{"client", "add", "--node", "vps"}, args...), dir)...)
+	if code != exitDone {
+		t.Fatalf("code %d: %s", code, errs)
+	}
+	return out
+}
+
+// wantKeyPair checks that a document has the public key of a client's file, and not the private one.
+func wantKeyPair(t *testing.T, file, path string) {
+	t.Helper()
+	private := regexp.MustCompile(`PrivateKey = (.*)`).FindStringSubmatch(file)[1]
+	raw, _ := base64.StdEncoding.DecodeString(private)
+	key, err := ecdh.X25519().NewPrivateKey(raw)
+	must(t, err)
+
+	content, err := os.ReadFile(path)
+	must(t, err)
+	if text := string(content); strings.Contains(text, private) ||
+		!strings.Contains(text, base64.StdEncoding.EncodeToString(key.PublicKey().Bytes())) {
+		t.Errorf("%s\n%s", file, text)
+	}
+}
+
+func TestClientAdd(t *testing.T) {
+	dir := clientTree(t, "10.244.1.0/24")
+	wantKeyPair(t, addClient(t, dir, "ada"), filepath.Join(dir, "clients/ada.yaml"))
+
+	want := `[Interface]
+# Add the private key of ` + keyOfClient + `:
+PrivateKey =
+Address = 10.244.1.125/32
+MTU = 1280
+DNS = 10.96.0.10, shop.svc.cluster.local, svc.cluster.local
+
+[Peer]
+PublicKey = ` + keyOfNode + `
+Endpoint = [2001:db8::1]:51820
+AllowedIPs = 10.96.0.0/16, 10.244.0.0/16
+PersistentKeepalive = 25
+`
+	if got := addClient(t, dir, "shop/ada", "--public-key", keyOfClient, "--endpoint", "2001:db8::1"); got != want {
+		t.Errorf("add:\n%s", got)
+	}
+	if _, got, errs := command(t, "client", "show", "shop/ada", dir, "--endpoint", "[2001:db8::1]:51820"); got != want {
+		t.Errorf("show:\n%s%s", got, errs)
+	}
+}
+
+func TestClientsFillTheirSubnet(t *testing.T) {
+	dir := clientTree(t, "10.244.1.0/28")
+	for i := range 13 {
+		addClient(t, dir, fmt.Sprint(i))
+	}
+
+	if _, _, errs := command(t, "client", "add", "more", "--node", "vps", dir); !strings.Contains(errs, "are full") {
+		t.Error(errs)
+	}
+}
+
+func TestClientAddWritesNothingInvalid(t *testing.T) {
+	for args, want := range map[string]string{
+		"ada":                               "--node is required",
+		"ada --node nas":                    "run `poplin enroll` on nas",
+		"ada --node vpss":                   "no Node vpss",
+		"web --node vps":                    "already exists at all.yaml",
+		"../ada --node vps":                 "nothing was written",
+		"ada --node vps -l a=?":             "nothing was written",
+		"ada --node vps --public-key x":     "32 bytes in base64",
+		"ada --node vps --public-key=":      "is empty",
+		"ada --node vps --endpoint a:70000": "not a port",
+		"ada --node vps --endpoint 1.2.3":   "neither an address",
+		"hidden --node vps":                 ".poplinignore",
+
+		"ada --node vps --public-key " + keyOfNode:        "already used by Node vps",
+		"ada --node vps --qr --public-key " + keyOfClient: "needs the private key",
+	} {
+		dir := clientTree(t, "10.244.1.0/24")
+		must(t, os.WriteFile(filepath.Join(dir, ".poplinignore"), []byte("hidden.yaml\n"), 0o644))
+
+		code, out, errs := command(t, append(strings.Fields("client add "+args), dir)...)
+		written, _ := filepath.Glob(dir + "/*/*")
+		if code == exitDone || out != "" || len(written) > 0 || !strings.Contains(errs, want) {
+			t.Errorf("%s: code %d, %v: %s%s", args, code, written, out, errs)
+		}
+	}
+}
+
+func TestPlanNamesClients(t *testing.T) {
+	empty, with, moved := clientTree(t, "10.244.1.0/24"), clientTree(t, "10.244.1.0/24"), clientTree(t, "10.244.2.0/24")
+	addClient(t, with, "ada", "--public-key", keyOfClient)
+	addClient(t, moved, "ada", "--public-key", keyOfClient)
+
+	for want, trees := range map[string][2]string{
+		"client default/ada may connect to UDP port 51820 of vps": {empty, with},
+		"the key of client default/ada is revoked":                {with, empty},
+		"the file of client default/ada needs another Address;":   {with, moved},
+	} {
+		if _, out, errs := command(t, "plan", "--base", trees[0], trees[1]); !strings.Contains(out, want) {
+			t.Errorf("want %q:\n%s%s", want, out, errs)
+		}
+	}
+}
+
+func TestClientQRCode(t *testing.T) {
+	hosttest.Need(t, "zbarimg")
+	dir := clientTree(t, "10.244.1.0/24")
+	drawn := regexp.MustCompile("\x1b[^m]*m").ReplaceAllString(addClient(t, dir, "phone", "--qr"), "")
+
+	// The picture is a portable bitmap with four pixels for each module.
+	lines := strings.Split(strings.TrimSuffix(drawn, "\n"), "\n")
+	picture := fmt.Sprintf("P1 %d %d\n", 4*len([]rune(lines[0])), 8*len(lines))
+	const dark, light = "1 1 1 1 ", "0 0 0 0 "
+	for _, line := range lines {
+		picture += strings.Repeat(strings.NewReplacer(" ", dark, "▄", dark, "▀", light, "█", light).Replace(line)+"\n", 4)
+		picture += strings.Repeat(strings.NewReplacer(" ", dark, "▀", dark, "▄", light, "█", light).Replace(line)+"\n", 4)
+	}
+
+	path := filepath.Join(t.TempDir(), "code.pbm")
+	must(t, os.WriteFile(path, []byte(picture), 0o600))
+	file, err := exec.Command("zbarimg", "--nodbus", "--raw", path).Output()
+	must(t, err)
+	wantKeyPair(t, string(file), filepath.Join(dir, "clients/phone.yaml"))
+}

@@ -1,0 +1,68 @@
+package planner
+
+import (
+	"net/netip"
+	"slices"
+
+	"github.com/poplin-net/poplin/cmd/poplin/internal/admission/changes"
+	"github.com/poplin-net/poplin/reconciler/compile"
+	"github.com/poplin-net/poplin/reconciler/view"
+	"github.com/poplin-net/poplin/schema"
+)
+
+// compareClients finds WireGuard clients that gain or lose access. A commit does not reach the files that they have.
+func (c *comparison) compareClients(before, after *schema.Config) {
+	for was, now := range changes.Pairs(before.Pods, after.Pods, func(p *schema.Pod) schema.Name { return p.Meta.Name }) {
+		if was != nil && now != nil && was.ClientKey == now.ClientKey {
+			continue
+		}
+
+		if was != nil && was.IsClient() {
+			c.add(outage, "the key of client %s is revoked at once, and no rollback undoes that", was.Meta.Name)
+		}
+		if now != nil && now.IsClient() {
+			c.add(topology, "client %s may connect to UDP port %d of %s, and reaches all pods that no NetworkPolicy closes to it",
+				now.Meta.Name, after.Cluster.Overlay.WireGuardPort(), now.NodeName)
+		}
+	}
+
+	earlier := map[string]*schema.Pod{}
+	for _, p := range before.Pods {
+		if p.IsClient() {
+			earlier[p.ClientKey] = p
+		}
+	}
+
+	for _, p := range after.Pods {
+		if was := earlier[p.ClientKey]; was != nil {
+			if lines := outdatedLines(before, after, was, p); len(lines) > 0 {
+				c.add(outage, "the file of client %s needs another %s; `poplin client show` prints it", p.Meta.Name, view.JoinNames(lines))
+			}
+		}
+	}
+}
+
+// outdatedLines returns the settings in the file of a client that a change makes wrong.
+func outdatedLines(before, after *schema.Config, was, now *schema.Pod) []string {
+	oldNode, newNode := before.Node(was.NodeName), after.Node(now.NodeName)
+	if oldNode == nil || newNode == nil {
+		return nil
+	}
+
+	var lines []string
+	note := func(line string, differs bool) {
+		if differs {
+			lines = append(lines, line)
+		}
+	}
+
+	a, b := before.Cluster, after.Cluster
+	isGone := func(server netip.Addr) bool { return !b.DNS.Enabled || !slices.Contains(b.DNS.Addresses, server) }
+
+	note("Address", !slices.Equal(was.StaticIPs, now.StaticIPs))
+	note("DNS", a.DNS.Enabled && (slices.ContainsFunc(a.DNS.Addresses, isGone) || a.DNS.Domain != b.DNS.Domain))
+	note("PublicKey", oldNode.PublicKey != newNode.PublicKey)
+	note("Endpoint", oldNode.Advertise.Addr() != newNode.Advertise.Addr() || a.Overlay.WireGuardPort() != b.Overlay.WireGuardPort())
+	note("AllowedIPs", !covers(compile.ClusterRanges(a, nil), compile.ClusterRanges(b, nil)))
+	return lines
+}
