@@ -65,6 +65,8 @@ spec:
 type initFlags struct {
 	nodes, engines          []string
 	cluster, pods, services string
+	mesh                    bool
+	stateDir                string
 	program                 Options
 }
 
@@ -82,9 +84,14 @@ it writes only the documents, for example into a git repository.
 
 The ranges have the families that all nodes have. Those for IPv6 are
 fd00:244::/48 and fd00:96::/112. For both families, name each node twice. If
-this host uses a part of a default range, another range is chosen.`,
+this host uses a part of a default range, another range is chosen.
+
+With --mesh, hosts behind NAT can join. Run it as root on a host with a public
+address, also with DIR, and name only that node. It gets its key, and becomes
+the relay. Other hosts join with poplin enroll.`,
 		Example: `  poplin init --node alpha=192.168.1.10 --node beta=192.168.1.11
-  poplin init --node alpha=192.168.1.10 --runtime-pods docker`,
+  poplin init --node alpha=192.168.1.10 --runtime-pods docker
+  poplin init --mesh --node vps=203.0.113.10`,
 		Args: cobra.MaximumNArgs(1),
 		RunE: f.run,
 	}
@@ -96,6 +103,8 @@ this host uses a part of a default range, another range is chosen.`,
 	c.Flags().StringSliceVar(&f.engines, "runtime-pods", nil,
 		"`engine` whose containers become pods: docker, podman or cni; repeat it for several. "+
 			"Whoever starts a container can join any Service")
+	c.Flags().BoolVar(&f.mesh, "mesh", false, "start a mesh across sites, with this host as its relay")
+	c.Flags().StringVar(&f.stateDir, "state-dir", defaultStateDir, "directory for persistent state, in which --mesh creates the host's key")
 	_ = c.RegisterFlagCompletionFunc("runtime-pods", cobra.FixedCompletions(initEngines(), cobra.ShellCompDirectiveNoFileComp)) // it exists
 	return c
 }
@@ -132,18 +141,13 @@ func (f *initFlags) run(c *cobra.Command, args []string) error {
 	}
 
 	var roster []byte
-	var addresses []netip.Addr
 	for _, n := range nodes {
-		addresses = append(addresses, n.Addresses[0])
 		roster = fmt.Appendf(roster, initNode, n.Meta.Name.Name, quoteAll(n.Addresses))
 	}
 
-	self := nodes.index(defaultNode())
-	switch {
-	case len(nodes) == 0 || len(args) == 1 && strings.Contains(args[0], "="):
-		return errors.New("each node needs its own --node NAME=ADDRESS")
-	case self < 0 && len(args) == 0:
-		return fmt.Errorf("this host is not among the nodes: one of them must have the name %q", defaultNode())
+	self, err := f.findSelf(nodes, args)
+	if err != nil {
+		return err
 	}
 
 	read := hostfacts.Read
@@ -162,8 +166,20 @@ func (f *initFlags) run(c *cobra.Command, args []string) error {
 		{Path: "hello.yaml", Content: fmt.Appendf(nil, initHello, nodes[max(self, 0)].Meta.Name.Name)},
 	}
 	config, diagnostics := parser.New().Parse(files)
-	if config == nil {
+	if config != nil && f.mesh {
+		relay, err := enrollRelay(config, f.stateDir)
+		if err != nil {
+			return err
+		}
+
+		files[0].Content = fmt.Appendf(nil, initCluster, f.cluster, quoteAll(pods), quoteAll(services), initMeshLine+engines)
+		files = append(files, relay)
+		config, diagnostics = parser.New().Parse(files)
+	}
+	if config == nil || f.mesh { // the address of a relay may be private
 		diagnostics.WriteText(c.ErrOrStderr(), isColourTerminal(c.ErrOrStderr()))
+	}
+	if config == nil {
 		return errors.New("nothing was written, because the flags give invalid documents")
 	}
 	if self >= 0 {
@@ -173,33 +189,70 @@ func (f *initFlags) run(c *cobra.Command, args []string) error {
 		}
 	}
 
-	version := readBuild(f.program.Release).Version
 	if len(args) == 1 {
-		return withCode(exitRuntime, writeDocuments(c.OutOrStdout(), args[0], version, files))
+		return withCode(exitRuntime, f.writeDocuments(c.OutOrStdout(), args[0], files))
 	}
-	if err := writeDocuments(c.OutOrStdout(), defaultConfig, version, files); err != nil {
-		return withCode(exitRuntime, err)
+	return withCode(exitRuntime, f.setUpHost(c.OutOrStdout(), files, nodes, self))
+}
+
+// findSelf returns the index of this host among the nodes, or -1 if it need not be one.
+func (f *initFlags) findSelf(nodes initNodes, args []string) (int, error) {
+	self := nodes.index(defaultNode())
+	switch {
+	case len(nodes) == 0 || len(args) == 1 && strings.Contains(args[0], "="):
+		return 0, errors.New("each node needs its own --node NAME=ADDRESS")
+	case f.mesh && len(nodes) > 1:
+		return 0, errors.New("--mesh takes only this node, because each host makes its own key; add the others with `poplin enroll`")
+	case f.mesh && self < 0:
+		return 0, fmt.Errorf("--mesh creates the key of this host, %q: run it on the public host, with its hostname as NAME", defaultNode())
+	case self < 0 && len(args) == 0:
+		return 0, fmt.Errorf("this host is not among the nodes: one of them must have the name %q", defaultNode())
+	}
+	return self, nil
+}
+
+// setUpHost writes the documents and a gossip key to their places on the node with the index self.
+func (f *initFlags) setUpHost(out io.Writer, files []schema.File, nodes initNodes, self int) error {
+	if err := f.writeDocuments(out, defaultConfig, files); err != nil {
+		return err
 	}
 	if err := createFile(defaultKeyFile, newKey(), 0o600); err != nil && !errors.Is(err, fs.ErrExist) {
-		return withCode(exitRuntime, err)
+		return err
 	}
-	writeNextSteps(c.OutOrStdout(), addresses, self)
+
+	var addresses []netip.Addr
+	for _, n := range nodes {
+		addresses = append(addresses, n.Addresses[0])
+	}
+
+	if f.mesh {
+		writeMeshSteps(out, addresses[self])
+	} else {
+		writeNextSteps(out, addresses, self)
+	}
 	return nil
 }
 
 // writeDocuments writes files into a directory that has no documents yet.
-func writeDocuments(out io.Writer, dir, version string, files []schema.File) error {
+func (f *initFlags) writeDocuments(out io.Writer, dir string, files []schema.File) error {
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return err
 	}
 	if _, err := source.Read(dir); !errors.Is(err, source.ErrEmpty) {
 		return cmp.Or(err, fmt.Errorf("%s already has documents: edit them, or remove them to start again", dir))
 	}
-	for _, f := range files {
-		if err := createFile(filepath.Join(dir, f.Path), f.Content, 0o644); err != nil {
+	for _, file := range files {
+		path := filepath.Join(dir, file.Path)
+		if err := cmp.Or(os.MkdirAll(filepath.Dir(path), 0o755), createFile(path, file.Content, 0o644)); err != nil {
 			return err
 		}
-		printf(out, "Created %s\n", filepath.Join(dir, f.Path))
+		printf(out, "Created %s\n", path)
+	}
+
+	version := readBuild(f.program.Release).Version
+	if f.mesh {
+		printf(out, "Every node needs a release of Poplin after 0.2.0, such as this one (%s).\n", version)
+		return nil
 	}
 
 	printf(out, "Every node needs a release of Poplin after 0.1.0, such as this one (%s).\n", version)

@@ -114,3 +114,30 @@ func TestInitChoosesFamilies(t *testing.T) {
 		}
 	}
 }
+
+func TestInitMesh(t *testing.T) {
+	dir, state := t.TempDir(), t.TempDir()
+	args := []string{"init", dir, "--mesh", "--state-dir", state, "--node"}
+	self := defaultNode() + "=203.0.113.10"
+
+	for nodes, want := range map[string]string{self + ",other=192.0.2.2": "poplin enroll", "other=192.0.2.2": "on the public host"} {
+		if code, _, errs := command(t, append(args, nodes)...); code == exitDone || !strings.Contains(errs, want) {
+			t.Errorf("%s: code %d: %s", nodes, code, errs)
+		}
+	}
+	if code, _, errs := command(t, append(args, self)...); code != exitDone {
+		t.Fatalf("code %d: %s", code, errs)
+	}
+
+	tree, err := source.Read(dir)
+	must(t, err)
+	c, diagnostics := parser.New().Parse(tree.Files)
+	if c == nil || len(diagnostics) > 0 || len(c.Relays()) != 1 {
+		t.Fatalf("%+v %+v", c, diagnostics)
+	}
+
+	_, out, errs := command(t, "enroll", "--config", dir, "--state-dir", state, "--run-dir", state)
+	if !strings.Contains(out, c.Nodes[0].PublicKey) {
+		t.Errorf("the host does not have the key %s:\n%s%s", c.Nodes[0].PublicKey, out, errs)
+	}
+}
