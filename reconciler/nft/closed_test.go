@@ -3,6 +3,7 @@ package nft
 import (
 	"bytes"
 	"net/netip"
+	"strings"
 	"testing"
 
 	"github.com/mdlayher/netlink"
@@ -74,5 +75,20 @@ func TestReusedPort(t *testing.T) {
 
 	if err := deleteConnection(conn, old); err != nil || !w.hasConntrackEntry("4001") {
 		t.Errorf("the new connection is deleted; %v", err)
+	}
+}
+
+func TestDeleteConnectionsWithoutPorts(t *testing.T) {
+	hosttest.Need(t, "conntrack")
+	w := newNetwork(t)
+	for _, from := range []string{podsB[0], podsC[0]} {
+		w.node.run("conntrack -I -t 300 -p icmp --icmp-type 8 --icmp-code 0 --icmp-id 77 -s " + from + " -d " + podsA[0])
+	}
+
+	if err := w.target.DeleteConnections(t.Context(), map[netip.Addr]bool{address(podsC[0]): true}); err != nil {
+		t.Fatal(err)
+	}
+	if left := w.node.run("conntrack -L -p icmp"); strings.Contains(left, podsC[0]) || !strings.Contains(left, podsB[0]) {
+		t.Error(left)
 	}
 }

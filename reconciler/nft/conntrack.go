@@ -195,7 +195,7 @@ func (t *Target) DeleteConnections(ctx context.Context, addresses map[netip.Addr
 	return withConn(t.netns, unix.NETLINK_NETFILTER, func(reader *netlink.Conn) error {
 		return withConn(t.netns, unix.NETLINK_NETFILTER, func(writer *netlink.Conn) error {
 			for m, err := range request(reader, conntrackGet, netlink.Dump, unix.AF_UNSPEC) {
-				if c, ok := parseConnection(m); ok && (addresses[c.from] || addresses[c.endpoint.Addr()]) {
+				if c, _ := parseConnection(m); addresses[c.from] || addresses[c.endpoint.Addr()] { // also those without ports
 					err = deleteConnection(writer, c)
 				}
 				if err = errors.Join(err, ctx.Err()); err != nil {
