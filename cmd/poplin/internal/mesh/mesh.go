@@ -113,7 +113,7 @@ func (m *Mesh) Prepare(in planner.Inputs, result planner.Result) {
 		if self.Relay || n.Relay { // a relay has an open port, and its sessions carry the traffic of others
 			p.punch, there.public = punch{}, nil
 		}
-		p.punch.leadsEven = p.goesFirst
+		p.punch.goesFirst = p.goesFirst
 		p.punch.locate(here, there, time.Now())
 	}
 	wake.Signal(m.wake)

@@ -39,8 +39,8 @@ type sighting struct {
 // host must begin, after the router has forgotten. So attempts are rare, follow the wall clock, and the ends take turns.
 type punch struct {
 	here, there sighting
-	// leadsEven says that this end begins in the periods with even numbers.
-	leadsEven bool
+	// goesFirst is that of the peer. That end also begins in the periods with even numbers.
+	goesFirst bool
 
 	due      time.Time // of the next handshake
 	position int       // of the next candidate
@@ -67,22 +67,26 @@ func (p *punch) locate(here, there sighting, now time.Time) {
 func (s *sighting) update(next sighting) (hasMoved bool) {
 	hasMoved = slices.ContainsFunc(next.public, func(at netip.AddrPort) bool { return !slices.Contains(s.public, at) })
 
-	s.own = next.own
-	if len(next.public) > 0 {
-		s.public = next.public
+	if len(next.public) > 0 || next.own != s.own {
+		*s = next
 	}
 	return hasMoved
 }
 
 // begin schedules an attempt outside of the periods, for an event that both ends notice at about the same time.
+// Its order is that in which the ends give up a silent session, because the attempt waits for that.
 func (p *punch) begin(now time.Time) {
-	p.due = now.Add(p.delay(now))
 	p.position, p.attempts = 0, 0
+
+	p.due = now
+	if !p.goesFirst {
+		p.due = now.Add(followDelay)
+	}
 }
 
 // delay returns how long this end waits for the other in the period of a time.
 func (p *punch) delay(at time.Time) time.Duration {
-	if isEven := at.Truncate(2 * punchPeriod).Equal(at.Truncate(punchPeriod)); isEven == p.leadsEven {
+	if isEven := at.Truncate(2 * punchPeriod).Equal(at.Truncate(punchPeriod)); isEven == p.goesFirst {
 		return 0
 	}
 	return followDelay

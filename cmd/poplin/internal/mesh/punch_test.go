@@ -29,7 +29,7 @@ func TestEachEndBeginsAfterSilence(t *testing.T) {
 		ports := rapid.IntRange(1, 4)
 		places := []sighting{seenAt("192.0.2.1", ports.Draw(t, "ports")), seenAt("192.0.2.2", ports.Draw(t, "ports"))}
 
-		ends := []*peer{{goesFirst: true, punch: punch{leadsEven: true}}, {}}
+		ends := []*peer{{goesFirst: true, punch: punch{goesFirst: true}}, {}}
 		for i, p := range ends {
 			p.punch.locate(places[i], places[1-i], start)
 		}
@@ -102,5 +102,29 @@ func TestOnlyUsableEndpointsOfRelaysCount(t *testing.T) {
 
 	if got := fmt.Sprint(sight(c, result, "office").public); got != "[192.0.2.3:7]" {
 		t.Error(got)
+	}
+}
+
+func TestEndsKeepTheirOrderAfterALoss(t *testing.T) {
+	for _, lost := range []time.Time{time.Unix(0, 0), time.Unix(0, 0).Add(punchPeriod)} {
+		for _, goesFirst := range []bool{true, false} {
+			p := punch{there: seenAt("192.0.2.2", 1), goesFirst: goesFirst}
+			p.begin(lost)
+
+			if sends := p.next(silence{restarts: 1}, lost).IsValid(); sends != goesFirst {
+				t.Errorf("at %s, goes first: %t, sends at once: %t", lost, goesFirst, sends)
+			}
+		}
+	}
+}
+
+func TestEndpointStaysUntilItsNodeMoves(t *testing.T) {
+	p := punch{there: seenAt("192.0.2.2", 1)}
+
+	if p.locate(sighting{}, sighting{}, time.Now()); len(p.candidates()) != 1 {
+		t.Error("the endpoint is gone with the relays")
+	}
+	if p.locate(sighting{}, sighting{own: netip.MustParseAddrPort("203.0.113.5:51820")}, time.Now()); len(p.candidates()) > 0 {
+		t.Error("the endpoint stays although the node has another address")
 	}
 }
