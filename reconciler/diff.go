@@ -58,15 +58,15 @@ func Diff(observed, desired State) Plan {
 	}
 	sortDeletions(plan[additions:])
 
-	if slices.ContainsFunc(plan, func(op Op) bool { return turnOf(op) != 0 }) {
-		slices.SortStableFunc(plan, func(a, b Op) int { return cmp.Compare(turnOf(a), turnOf(b)) })
+	if slices.ContainsFunc(plan, func(op Op) bool { return precedence(op) != 0 }) {
+		slices.SortStableFunc(plan, func(a, b Op) int { return cmp.Compare(precedence(a), precedence(b)) })
 	}
 	return plan
 }
 
-// turnOf returns -1 for an operation that comes before all others, 1 for one that comes after them, and otherwise 0.
+// precedence returns -1 for an operation that comes before all others, 1 for one that comes after them, and otherwise 0.
 // A WireGuard client goes first and comes last, so that none of its packets meets the host without its rules.
-func turnOf(op Op) int {
+func precedence(op Op) int {
 	if op.Verb == Change || op.Object().Kind() != KindWireGuardPeer {
 		return 0
 	}

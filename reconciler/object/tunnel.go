@@ -95,10 +95,26 @@ func (p WireGuardPeer) Needs() []reconciler.Key {
 	return needs
 }
 
-// Grants reports whether the peer is a client, which has single addresses. Its removal is never withheld, and it
-// exists only while the rules that restrict it do.
+// Grants reports whether the peer is a client, which has single addresses. Its removal is never withheld.
 func (p WireGuardPeer) Grants() bool {
 	return p.Subnet.IsSingleIP() && !schema.MeshRange().Contains(p.Subnet.Addr())
+}
+
+// RefersTo reports whether key is that of a rule that restricts a client. If one fails, the client is not added.
+func (p WireGuardPeer) RefersTo(key reconciler.Key) bool {
+	switch key := key.(type) {
+	case Chain:
+		return p.Grants() && (key.Method == MethodGuardClients || key.Method.IsPolicy())
+	case Element:
+		return p.Grants() && (key.Set == SetLocalSubnets || key.Set == SetHairpin)
+	}
+	return false
+}
+
+// Replaces reports whether another client gets the address. It must not come before its policies.
+func (p WireGuardPeer) Replaces(before reconciler.Object) bool {
+	b, ok := before.(WireGuardPeer)
+	return ok && p.Grants() && b.PublicKey != p.PublicKey
 }
 
 func (p WireGuardPeer) String() string {

@@ -37,10 +37,11 @@ func Cleanup(ctx context.Context, o Options, sysctls bool) error {
 	if err != nil {
 		return err
 	}
+	err = t.linux.Cleanup(ctx, linux.CleanupOptions{RestoreSysctls: sysctls}) // pods and clients go before the rules that restrict them
 	if cluster != "" {
-		err = errors.Join(t.nft.Cleanup(ctx), t.nft.ExemptFromDockerPolicy(nil))
+		err = errors.Join(err, t.nft.Cleanup(ctx), t.nft.ExemptFromDockerPolicy(nil))
 	}
-	err = errors.Join(err, t.linux.Cleanup(ctx, linux.CleanupOptions{RestoreSysctls: sysctls}), t.close())
+	err = errors.Join(err, t.close())
 	if err != nil {
 		return err
 	}

@@ -11,6 +11,7 @@ import (
 // destination after translation, so a Service does not lead a client to a host or to another network either.
 //
 // Clients share their device with other nodes. WireGuard accepts a source in this node's subnets only from a client.
+// In the subnets of peers, the set hairpin has the addresses of their hosts; see object.SetHairpin.
 func guardClientsRules(c object.Chain) []Rule {
 	f, to := c.Family, Destination(c.Family)
 
