@@ -5,7 +5,9 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
+	"net"
 	"net/netip"
+	"slices"
 
 	"github.com/poplin-net/poplin/cmd/poplin/internal/nodekeys"
 	"github.com/poplin-net/poplin/schema"
@@ -27,9 +29,20 @@ func enrollRelay(plain *schema.Config, stateDir string) (schema.File, error) {
 		return schema.File{}, withCode(exitRuntime, err)
 	}
 
+	if !isOnHost(enrollment.Node.Addresses[0]) {
+		enrollment.Node.Addresses = nil // a cloud translates it, so it stays only as advertise
+	}
 	enrollment.Node.Relay = true
 	enrollment.Node.Place = schema.Place{} // it replaces no document
 	return schema.File{Path: "nodes/" + name + ".yaml", Content: []byte(enrollment.YAML(plain))}, nil
+}
+
+func isOnHost(a netip.Addr) bool {
+	all, _ := net.InterfaceAddrs() // advertise works in any case
+	return slices.ContainsFunc(all, func(own net.Addr) bool {
+		network, ok := own.(*net.IPNet)
+		return ok && network.IP.Equal(a.AsSlice())
+	})
 }
 
 // writeMeshSteps prints the commands that start a mesh on its relay, and how other hosts join.

@@ -136,6 +136,10 @@ func TestInitMesh(t *testing.T) {
 		t.Fatalf("%+v %+v", c, diagnostics)
 	}
 
+	if n := c.Nodes[0]; len(n.Addresses) > 0 || n.Advertise.Addr().String() != "203.0.113.10" {
+		t.Errorf("an address that the host lacks must be advertised: %+v", n)
+	}
+
 	_, out, errs := command(t, "enroll", "--config", dir, "--state-dir", state, "--run-dir", state)
 	if !strings.Contains(out, c.Nodes[0].PublicKey) {
 		t.Errorf("the host does not have the key %s:\n%s%s", c.Nodes[0].PublicKey, out, errs)
