@@ -90,6 +90,8 @@ type ClusterPod struct {
 	Origin string `json:"origin,omitempty"`
 	// Labels of a container are only those that Services and policies name.
 	Labels map[string]string `json:"labels,omitempty"`
+	// IsClient says that the pod is a WireGuard client. The status of its node has its session.
+	IsClient bool `json:"isClient,omitempty"`
 }
 
 // Services lists services with their frontends and this node's counters. Those that lack a ready

@@ -101,4 +101,6 @@ type State struct {
 	// probation, or has failed it.
 	Confirmed *Tree `json:"confirmed,omitempty"`
 	Candidate *Tree `json:"candidate,omitempty"`
+	// RevokedClients are still in the confirmed documents, but a later revision has removed them.
+	RevokedClients []string `json:"revokedClients,omitempty"`
 }

@@ -164,6 +164,7 @@ func (n *node) state(ctx context.Context, facts *hostfit.Facts) (_ api.State, er
 		state.Documents = *treeOf(confirmed) // no round has used it yet
 	}
 
+	state.RevokedClients = n.documents.Progress().Revoked.Clients(confirmed.Config)
 	if confirmed.Digest != state.Documents.Digest {
 		state.Confirmed = treeOf(confirmed)
 	}

@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/rollout"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/rollout/runner"
 	"github.com/poplin-net/poplin/cmd/poplin/planner"
 	"github.com/poplin-net/poplin/cmd/poplin/revision"
@@ -66,8 +67,15 @@ func revisionsOf(state api.State) (running *revision.Revision, accepted []*revis
 		}
 	}
 
-	if state.Confirmed != nil {
-		running.Fallback = accepted[len(accepted)-1].Config
+	revoked := rollout.Revocations{}
+	for _, name := range state.RevokedClients {
+		revoked[name] = rollout.Revocation{Removed: true}
+	}
+
+	if confirmed := revoked.ApplyTo(accepted[len(accepted)-1].Config); state.Confirmed != nil {
+		running.Fallback = confirmed
+	} else {
+		running.Config = confirmed
 	}
 	return running, accepted, nil
 }

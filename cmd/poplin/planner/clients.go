@@ -21,7 +21,7 @@ func (c *comparison) compareClients(before, after *schema.Config) {
 			c.add(outage, "the key of client %s is revoked at once, and no rollback undoes that", was.Meta.Name)
 		}
 		if now != nil && now.IsClient() {
-			c.add(topology, "client %s may connect to UDP port %d of %s, and reaches all pods that no NetworkPolicy closes to it",
+			c.add(topology, "client %s may connect to UDP port %d of %s, and reaches pods unless a NetworkPolicy denies that",
 				now.Meta.Name, after.Cluster.Overlay.WireGuardPort(), now.NodeName)
 		}
 	}
@@ -65,4 +65,19 @@ func outdatedLines(before, after *schema.Config, was, now *schema.Pod) []string 
 	note("Endpoint", oldNode.Advertise.Addr() != newNode.Advertise.Addr() || a.Overlay.WireGuardPort() != b.Overlay.WireGuardPort())
 	note("AllowedIPs", !covers(compile.ClusterRanges(a, nil), compile.ClusterRanges(b, nil)))
 	return lines
+}
+
+// clientKeys returns the keys of this node's clients. A revocation changes them within one revision.
+func clientKeys(in Inputs) []string {
+	if in.Revision.Config == nil {
+		return nil
+	}
+
+	var out []string
+	for _, p := range in.Revision.Config.PodsOn(in.Node) {
+		if p.IsClient() {
+			out = append(out, p.ClientKey)
+		}
+	}
+	return out
 }

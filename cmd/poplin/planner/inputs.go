@@ -153,7 +153,8 @@ func Cause(oldInputs, newInputs Inputs, oldResult, newResult Result) reconciler.
 	switch {
 	case oldInputs.Revision == nil:
 		return reconciler.CauseStart
-	case oldInputs.Revision.Digest != newInputs.Revision.Digest, oldInputs.Revision.Fallback != newInputs.Revision.Fallback:
+	case oldInputs.Revision.Digest != newInputs.Revision.Digest, oldInputs.Revision.Fallback != newInputs.Revision.Fallback,
+		!slices.Equal(clientKeys(oldInputs), clientKeys(newInputs)):
 		return reconciler.CauseConfig
 	case !oldInputs.Underlay.Equal(newInputs.Underlay), !reflect.DeepEqual(oldInputs.Resolver, newInputs.Resolver),
 		!slices.Equal(oldInputs.DockerDrops, newInputs.DockerDrops), oldInputs.BridgeNetfilter != newInputs.BridgeNetfilter,

@@ -52,9 +52,14 @@ func documentProblems(docs revision.State) []view.Problem {
 		if h.Since != "" {
 			remedy = "the change is in revision " + h.Since + ": revert that, or " + remedy
 		}
+
+		what := fmt.Sprintf("revision %s is held back: %s", h.Revision, h.Reason)
+		if docs.RevokesClients {
+			what += "; the clients that it removes are revoked already"
+		}
 		out = append(out, view.Problem{
 			Code: "revision-held-back", Subject: "revision " + h.Revision,
-			What:   fmt.Sprintf("revision %s is held back: %s", h.Revision, h.Reason),
+			What:   what,
 			Remedy: remedy,
 		}.WithSeverity())
 	}

@@ -29,8 +29,8 @@ func unlistedNode(r *revision.Revision, snap Snapshot) []view.Problem {
 
 	return []view.Problem{view.Problem{
 		Code: "node-unlisted", Subject: "host", What: what,
-		Remedy: "to retire the host, take it out of public DNS and load balancers, stop its containers and proxies, and run " +
-			"`systemctl disable --now poplin-notify poplin poplin-sync-agent && poplin cleanup`; " +
-			"to keep it, restore or add its Node document (`poplin enroll` prints it), or correct --node",
+		Remedy: "to add the host, commit its Node document (`poplin enroll` prints it), or correct --node; " +
+			"to retire it, take it out of public DNS and load balancers, stop its containers and proxies, and run " +
+			"`systemctl disable --now poplin-notify poplin poplin-sync-agent && poplin cleanup`",
 	}.WithSeverity()}
 }

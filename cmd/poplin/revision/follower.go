@@ -99,7 +99,11 @@ func (f *Follower) hold(h *heldRevision) {
 	}
 
 	f.withdrawUnless(h.Network)
-	f.revoke(h.next.Config, h.ByGuard != "")
+	if h.ByGuard == "" {
+		f.revoke(h.next.Config)
+	} else {
+		f.revokeClients(h.next.Config, f.probation.revoked)
+	}
 
 	f.held, f.rejected = h, nil
 	f.record(entry, history.HeldBack, h.HeldBack())
@@ -273,6 +277,8 @@ type State struct {
 	Held     *HeldBack
 	Source   source.Snapshot
 	Problem  string
+	// RevokesClients says that a later revision than Current has removed clients, which are out already.
+	RevokesClients bool
 }
 
 // Waiting says which documents the node needs while there is no revision.
@@ -291,6 +297,7 @@ func (f *Follower) State() State {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	s := State{Current: f.running(), Rejected: f.rejected, Source: f.source, Problem: f.copyProblem}
+	s.RevokesClients = f.current != nil && len(f.probation.revoked.Clients(f.current.Config)) > 0
 	if f.held != nil {
 		s.Held = &HeldBack{Revision: f.held.next.ID, Reason: f.held.HeldBack(), ByHost: f.held.ByHost != ""}
 		if f.held.since != f.held.next.ID {

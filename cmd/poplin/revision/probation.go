@@ -101,7 +101,7 @@ func (f *Follower) Confirm(network string) {
 
 	newest := f.probation.newest
 	f.keep(c.revision, c.tree)
-	f.revoke(newest, true) // one that is held back may lack clients that the candidate has
+	f.revokeClients(newest, nil) // one that is held back may lack clients that the candidate has
 	f.log.Info("revision confirmed", "revision", c.revision.ID)
 
 	if h := f.held; h != nil { // it is newer, and has the same network
@@ -143,7 +143,7 @@ func (f *Follower) stage(next *Revision, tree source.Tree, network string) {
 	f.probation.network = network
 
 	f.rejected, f.held, f.upToDate = nil, nil, true
-	f.revoke(next.Config, false)
+	f.revoke(next.Config)
 	f.selectRunning()
 	f.log.Info("revision needs probation", "revision", next.ID)
 }
@@ -160,25 +160,25 @@ func (f *Follower) withdrawUnless(network string) {
 	f.selectRunning()
 }
 
-// revoke replaces the revocations by those of a revision. One that a guard holds back may be an accident, and
-// revokes only clients: the cluster does not depend on them.
-func (f *Follower) revoke(next *schema.Config, onlyClients bool) {
+// revoke replaces the revocations by those of a revision that the guards accept.
+func (f *Follower) revoke(next *schema.Config) {
+	var nodes rollout.Revocations
+	if f.current != nil && rollout.Enabled(f.current.Config, next) {
+		nodes = rollout.Revoked(f.current.Config, next)
+	}
+	f.revokeClients(next, nodes)
+}
+
+// revokeClients replaces the revocations by those of some nodes, and of the clients that a revision lacks.
+// Clients do not wait for the guards: if their removal is an accident, the cluster still works.
+func (f *Follower) revokeClients(next *schema.Config, nodes rollout.Revocations) {
 	p := &f.probation
 	if p.node == "" || f.current == nil {
 		return
 	}
 
-	var revoked rollout.Revocations
-	switch {
-	case onlyClients:
-		revoked = p.revoked
-	case rollout.Enabled(f.current.Config, next):
-		revoked = rollout.Revoked(f.current.Config, next)
-	}
-
 	p.newest = next
-	revoked = revoked.WithClients(f.current.Config, next)
-	if !maps.Equal(revoked, p.revoked) {
+	if revoked := nodes.WithClients(f.current.Config, next); !maps.Equal(revoked, p.revoked) {
 		p.revoked = revoked
 		f.selectRunning()
 	}

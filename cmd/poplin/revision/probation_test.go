@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/poplin-net/poplin/cmd/poplin/internal/rollout"
 	"github.com/poplin-net/poplin/schema"
 )
 
@@ -251,6 +252,9 @@ func TestClientsAreRevokedWhateverHoldsTheRevision(t *testing.T) {
 				if r := s.follower.Current(); r.ID != "a" || r.Config.HasClients("node-1") != hasClient {
 					t.Errorf("revision %s runs; want a, with the client: %t", r.ID, hasClient)
 				}
+				if s.follower.State().RevokesClients == hasClient {
+					t.Error("status is wrong about the revocation")
+				}
 			}
 
 			s.push("a", tree("10.96", 30, "a", c.rollout))
@@ -269,6 +273,10 @@ func TestClientsAreRevokedWhateverHoldsTheRevision(t *testing.T) {
 	digest := s.try()
 
 	s.push("held", tree("10.97", 2, "", ", rollout: {}"))
+	if r := s.follower.Current(); rollout.Defer(r.Fallback, r.Config, "node-1").HasClients("node-1") {
+		t.Error("the client is in during the probation")
+	}
+
 	s.follower.Confirm(digest)
 	s.wantRevisions("b", "", "held")
 	if s.follower.Current().Config.HasClients("node-1") {

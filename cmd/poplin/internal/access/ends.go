@@ -86,7 +86,7 @@ func (e *ends) addPods(before, after Revision, t tests) {
 			g.before, g.isNew = before.stateOf(was), false
 		}
 
-		key := fmt.Sprint(g.isNew, g.usesDNS, g.declared, t.key(g.before), t.key(g.after))
+		key := fmt.Sprint(g.isNew, g.usesDNS, p.IsClient(), g.declared, t.key(g.before), t.key(g.after))
 		if byKey[key] == nil {
 			byKey[key] = g
 			e.list = append(e.list, g)

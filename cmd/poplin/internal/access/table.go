@@ -139,6 +139,9 @@ func (t *table) resolves(group int) bool {
 
 // allowed returns the ports on which one end reaches another.
 func (t *table) allowed(from, to int) portsID {
+	if source := t.states[from].pod; source != nil && source.IsClient() && t.states[to].pod == nil {
+		return noPorts // whatever policies say
+	}
 	return t.ports.intersect(t.permits(policy.Egress, from, to), t.permits(policy.Ingress, to, from))
 }
 

@@ -29,10 +29,13 @@ type clientFlags struct {
 
 func newClientCommand() *cobra.Command {
 	c := &cobra.Command{
-		Use:     "client",
-		Short:   "Let a laptop or phone into the cluster",
+		Use:   "client",
+		Short: "Let a laptop or phone into the cluster",
+		Long: `Let a laptop or phone into the cluster, as a Pod with a WireGuard key. To revoke
+a client, delete its document. poplin status pods lists the clients of a node.`,
 		Example: "  poplin client add ada --node vps network >ada.conf",
 		Args:    cobra.NoArgs,
+		RunE:    func(c *cobra.Command, _ []string) error { return c.Help() }, // without it, unknown commands succeed
 	}
 	c.AddCommand(newClientAddCommand(), newClientShowCommand())
 	return c
@@ -54,7 +57,7 @@ The node needs its key and a pinned Subnet in the documents, which poplin enroll
 prints, and an open UDP port: 51820 by default.`,
 		Example: `  poplin client add ada --node vps --label team=dev network >ada.conf
   poplin client add ada-phone --node vps --qr network`,
-		Args: cobra.ExactArgs(2),
+		Args: nameAndDirectory,
 		RunE: f.add,
 	}
 
@@ -73,13 +76,21 @@ func newClientShowCommand() *cobra.Command {
 		Use:   "show [NAMESPACE/]NAME DIR",
 		Short: "Print the file of a client again, without its private key",
 		Long: `Print the file of a WireGuard client as the documents in DIR need it, for
-example after its node got another key. Copy PrivateKey from the former file.`,
+example after its node got another key. Copy PrivateKey from the former file,
+and repeat --endpoint if the client was added with it.`,
 		Example: "  poplin client show ada network",
-		Args:    cobra.ExactArgs(2),
+		Args:    nameAndDirectory,
 		RunE:    f.show,
 	}
 	c.Flags().Var(&f.endpoint, "endpoint", endpointUsage)
 	return c
+}
+
+func nameAndDirectory(_ *cobra.Command, args []string) error {
+	if len(args) != 2 {
+		return errors.New("two arguments are required: the NAME of the client, and the DIR of the documents")
+	}
+	return nil
 }
 
 func (f *clientFlags) add(c *cobra.Command, args []string) (err error) {
@@ -162,6 +173,13 @@ func (f *clientFlags) writeNextSteps(w io.Writer, config *schema.Config, path st
 
 	if a := config.Node(node).Advertise.Addr(); a.IsPrivate() && f.endpoint == (clients.Endpoint{}) {
 		printf(w, "Warning: the client reaches %s only in its private network; --endpoint sets a public address\n", a)
+	}
+
+	pod := clients.Find(config, f.request.Name)
+	for _, s := range config.Services {
+		if s.Namespace == pod.Namespace && len(s.Selector) > 0 && pod.HasLabels(s.Selector) {
+			printf(w, "Warning: Service %s selects these labels, and would send connections to the client\n", s.Meta.Name)
+		}
 	}
 }
 

@@ -23,7 +23,8 @@ const (
 func clientTree(t *testing.T, subnet string) string {
 	dir := t.TempDir()
 	must(t, os.WriteFile(filepath.Join(dir, "all.yaml"), []byte(`
---- {apiVersion: poplin/v1alpha1, kind: Cluster, metadata: {name: c}, spec: {podCIDRs: [10.244.0.0/16], serviceCIDRs: [10.96.0.0/16]}}
+--- {apiVersion: poplin/v1alpha1, kind: Cluster, metadata: {name: c},
+  spec: {networkPolicy: enforce, podCIDRs: [10.244.0.0/16], serviceCIDRs: [10.96.0.0/16]}}
 --- {apiVersion: poplin/v1alpha1, kind: Node, metadata: {name: vps}, spec: {addresses: [203.0.113.10], publicKey: `+keyOfNode+`}}
 --- {apiVersion: poplin/v1alpha1, kind: Node, metadata: {name: nas}, spec: {addresses: [203.0.113.11]}}
 --- {apiVersion: poplin/v1alpha1, kind: Subnet, metadata: {name: vps}, spec: {node: vps, cidrs: [`+subnet+`]}}
@@ -95,17 +96,18 @@ func TestClientsFillTheirSubnet(t *testing.T) {
 
 func TestClientAddWritesNothingInvalid(t *testing.T) {
 	for args, want := range map[string]string{
-		"ada":                               "--node is required",
-		"ada --node nas":                    "run `poplin enroll` on nas",
-		"ada --node vpss":                   "no Node vpss",
-		"web --node vps":                    "already exists at all.yaml",
-		"../ada --node vps":                 "nothing was written",
-		"ada --node vps -l a=?":             "nothing was written",
-		"ada --node vps --public-key x":     "32 bytes in base64",
-		"ada --node vps --public-key=":      "is empty",
-		"ada --node vps --endpoint a:70000": "not a port",
-		"ada --node vps --endpoint 1.2.3":   "neither an address",
-		"hidden --node vps":                 ".poplinignore",
+		"ada":                                  "--node is required",
+		"ada --node nas":                       "run `poplin enroll` on nas",
+		"ada --node vpss":                      "no Node vpss",
+		"web --node vps":                       "already exists at all.yaml",
+		"../ada --node vps":                    "nothing was written",
+		"ada --node vps -l a=?":                "nothing was written",
+		"ada --node vps --public-key x":        "32 bytes in base64",
+		"ada --node vps --public-key=":         "is empty",
+		"ada --node vps --endpoint a:70000":    "not a port",
+		"ada --node vps --endpoint 1.2.3":      "neither an address",
+		"ada --node vps --endpoint 10.244.1.1": "inside the cluster",
+		"hidden --node vps":                    ".poplinignore",
 
 		"ada --node vps --public-key " + keyOfNode:        "already used by Node vps",
 		"ada --node vps --qr --public-key " + keyOfClient: "needs the private key",
@@ -134,6 +136,25 @@ func TestPlanNamesClients(t *testing.T) {
 		if _, out, errs := command(t, "plan", "--base", trees[0], trees[1]); !strings.Contains(out, want) {
 			t.Errorf("want %q:\n%s%s", want, out, errs)
 		}
+	}
+}
+
+func TestPlanKnowsThatClientsReachOnlyPods(t *testing.T) {
+	before, after := clientTree(t, "10.244.1.0/24"), clientTree(t, "10.244.1.0/24")
+	addClient(t, before, "ada", "--public-key", keyOfClient)
+	addClient(t, after, "ada", "--public-key", keyOfClient)
+	must(t, os.WriteFile(filepath.Join(after, "policy.yaml"), []byte(`{apiVersion: networking.k8s.io/v1, kind: NetworkPolicy,
+  metadata: {name: ada}, spec: {podSelector: {matchLabels: {client: ada}}, policyTypes: [Egress]}}`), 0o644))
+
+	_, out, errs := command(t, "plan", "--base", before, after)
+	if !strings.Contains(out, "default/ada can no longer reach") || strings.Contains(out, "outside") {
+		t.Error(out, errs)
+	}
+}
+
+func TestUnknownClientCommandFails(t *testing.T) {
+	if code, _, errs := command(t, "client", "remove", "ada"); code == exitDone || !strings.Contains(errs, "unknown command") {
+		t.Errorf("code %d: %s", code, errs)
 	}
 }
 

@@ -95,7 +95,7 @@ func writeLabHints(out io.Writer, o lab.Options, hosts []lab.HostInfo, config *s
 	}
 	if o.Backend != "" && o.Tree != "" {
 		hints = append(hints, fmt.Sprintf("edit %s, which is a copy of %s with backend %s", hosts[0].Tree, o.Tree, o.Backend))
-	} else if config.Cluster != nil && config.Cluster.NodeKeys && !o.NoDaemon {
+	} else if !o.NoDaemon && config.Cluster != nil && (config.Cluster.NodeKeys || slices.ContainsFunc(config.Pods, (*schema.Pod).IsClient)) {
 		hints = append(hints, fmt.Sprintf("edit %s, which is a copy of %s with the keys of the lab's hosts", hosts[0].Tree, o.Tree))
 	} else if o.Tree != "" {
 		hints = append(hints, "edit "+o.Tree+" and watch"+watch)
@@ -125,7 +125,7 @@ func serviceHints(exec string, hosts []lab.HostInfo, config *schema.Config) []st
 				continue
 			}
 			hints := []string{exec + " client -- " + curlCommand(netip.AddrPortFrom(public.Addresses[0], p.NodePort).String())}
-			i := slices.IndexFunc(config.Pods, func(pod *schema.Pod) bool { return !pod.HostNetwork })
+			i := slices.IndexFunc(config.Pods, func(pod *schema.Pod) bool { return !pod.HostNetwork && !pod.IsClient() })
 			if i >= 0 && len(service.ClusterIPs) > 0 {
 				pod, address := config.Pods[i], netip.AddrPortFrom(service.ClusterIPs[0], p.Port).String()
 				inPod := text.Command("%s --pod %s", pod.NodeName, pod.Name.String())

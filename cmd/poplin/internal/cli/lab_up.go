@@ -25,8 +25,8 @@ on.
 
 The nodes follow DIR itself, so you can edit the documents while the lab runs.
 Without --detach, the command prints changes of the nodes' status until Ctrl-C,
-and then removes the lab. With node keys or a mesh, the nodes follow a copy of
-DIR, in which their own keys replace those of the Node documents.
+and then removes the lab. With node keys, a mesh or clients, the nodes follow a
+copy of DIR, in which their own keys replace those of the Node documents.
 
 With spec.overlay.mesh, a node without a public address is behind a NAT router.
 Nodes with the same label topology.kubernetes.io/zone share one, which is the

@@ -181,6 +181,9 @@ func writeClusterPods(w io.Writer, list api.Pods) error {
 		if origin == "" {
 			origin = p.Engine
 		}
+		if p.IsClient && p.Reason == "" {
+			p.Reason = "a client; `poplin status pods` on its node has its last handshake"
+		}
 		printf(t, "%s/%s\t%s\t%t\t%s\t%s\t%s\n",
 			p.Namespace, p.Name, orDash(joinText(p.Addresses)), p.Ready, p.Node, orDash(origin), p.Reason)
 	}

@@ -4,6 +4,7 @@ import (
 	"crypto/ecdh"
 	"crypto/rand"
 	"encoding/base64"
+	"errors"
 	"fmt"
 	"image"
 	"image/color"
@@ -42,6 +43,9 @@ var hostName = regexp.MustCompile(`^([a-zA-Z0-9-]+\.)*[a-zA-Z][a-zA-Z0-9-]*\.?$`
 
 // Set parses HOST or HOST:PORT.
 func (e *Endpoint) Set(text string) error {
+	if strings.Contains(text, "/") {
+		return errors.New("must be HOST or HOST:PORT, not a URL")
+	}
 	*e = Endpoint{host: strings.Trim(text, "[]")}
 
 	if host, digits, err := net.SplitHostPort(text); err == nil {
@@ -102,6 +106,9 @@ func File(c *schema.Config, client *schema.Pod, at Endpoint, privateKey string) 
 	endpoint, err := netip.ParseAddr(at.host)
 	if err != nil {
 		endpoint = node.Advertise.Addr()
+	}
+	if slices.ContainsFunc(compile.ClusterRanges(c.Cluster, nil), func(p netip.Prefix) bool { return p.Contains(endpoint) }) {
+		return "", fmt.Errorf("the endpoint %s is inside the cluster; use the address at which the client reaches the host", endpoint)
 	}
 	sites := slices.DeleteFunc(siteAddresses(c, client.NodeName), func(a netip.Addr) bool { return a == endpoint })
 

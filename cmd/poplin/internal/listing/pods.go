@@ -96,6 +96,7 @@ func documented(d *schema.Pod) pod {
 	return pod{
 		ClusterPod: api.ClusterPod{
 			Namespace: d.Namespace, Name: d.Meta.Name.Name, Node: d.NodeName, HostNetwork: d.HostNetwork, Engine: d.Engine, Labels: d.Labels,
+			IsClient: d.IsClient(),
 		},
 		place: d.Place, known: labels{clear: d.Labels, complete: true},
 	}

@@ -164,6 +164,21 @@ func (r Revocations) WithClients(confirmed, next *schema.Config) Revocations {
 	return out
 }
 
+// Clients returns the names of the clients of a revision that are revoked.
+func (r Revocations) Clients(c *schema.Config) []string {
+	if len(r) == 0 {
+		return nil
+	}
+
+	var out []string
+	for _, p := range c.Pods {
+		if p.IsClient() && r[p.Meta.Name.String()].Removed {
+			out = append(out, p.Meta.Name.String())
+		}
+	}
+	return out
+}
+
 // For returns the revocations that a node applies to its confirmed revision: those of the others.
 // A node that is no member applies none, because without Node documents it would admit every host.
 func (r Revocations) For(confirmed *schema.Config, node string) Revocations {

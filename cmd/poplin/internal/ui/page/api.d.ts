@@ -40,6 +40,7 @@ interface ApiClusterPod {
   engine?: string;
   origin?: string;
   labels?: Record<string, string>;
+  isClient?: boolean;
 }
 
 interface ApiCounters {
