@@ -81,8 +81,9 @@ func TestReusedPort(t *testing.T) {
 func TestDeleteConnectionsWithoutPorts(t *testing.T) {
 	hosttest.Need(t, "conntrack")
 	w := newNetwork(t)
-	for _, from := range []string{podsB[0], podsC[0]} {
-		w.node.run("conntrack -I -t 300 -p icmp --icmp-type 8 --icmp-code 0 --icmp-id 77 -s " + from + " -d " + podsA[0])
+	w.serve(nil)
+	for _, pod := range []*netns{w.podB, w.podC} {
+		pod.run("ping -c1 -W30 " + bridge[0])
 	}
 
 	if err := w.target.DeleteConnections(t.Context(), map[netip.Addr]bool{address(podsC[0]): true}); err != nil {
