@@ -210,6 +210,11 @@ func (m *Mesh) serve(ctx context.Context, pinger *pinger) {
 		for _, to := range todo.pings {
 			pinger.send(to)
 		}
+		for _, e := range todo.evictions {
+			if err := evict(e.port, e.to); err != nil {
+				m.log.Debug("cannot prepare the router for a direct path", "error", err)
+			}
+		}
 	}
 }
 
@@ -234,6 +239,13 @@ func (m *Mesh) onAnswer(from netip.Addr, trip time.Duration) {
 type actions struct {
 	redirects []redirect
 	pings     []netip.Addr
+	evictions []eviction
+}
+
+// eviction has the arguments of evict.
+type eviction struct {
+	port uint16
+	to   netip.AddrPort
 }
 
 // redirect has the arguments of wireguard.Target.Redirect.

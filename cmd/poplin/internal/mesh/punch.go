@@ -45,6 +45,7 @@ type punch struct {
 	due      time.Time // of the next handshake
 	position int       // of the next candidate
 	attempts int       // since the path was last up, or an end has moved
+	evicted  time.Time // the period for which evictions were last due
 }
 
 // candidates returns the endpoints to try. Two nodes behind one router do not try it: a path through
