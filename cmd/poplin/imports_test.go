@@ -197,7 +197,7 @@ var libraryRules = []libraryRule{
 	{"github.com/vishvananda/netns", []string{"reconciler/linux", "cmd/poplin/lab"}, "changing the namespace of a thread is error-prone"},
 	{"github.com/google/nftables", []string{"reconciler/nft", "reconciler/nft/ruleset", "cmd/poplin/lab"},
 		"its encodings have pitfalls that only these packages handle; the lab has two rules for its routers"},
-	{"github.com/mdlayher/netlink", []string{"reconciler/nft"}, "for nftables and conntrack only"},
+	{"github.com/mdlayher/netlink", []string{"reconciler/nft", "cmd/poplin/internal/mesh"}, "for nftables and conntrack only"},
 	{"github.com/google/go-containerregistry", []string{"cmd/poplin/internal/delivery/gitsync"}, "only the agent talks to registries"},
 	{"github.com/hashicorp/memberlist", []string{"overlay/gossip"}, "the gossip library can be replaced in one place"},
 	{"golang.zx2c4.com/wireguard", []string{"reconciler/wireguard"}, "kernel and userspace devices have one interface"},

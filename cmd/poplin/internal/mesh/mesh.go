@@ -9,8 +9,8 @@
 // The peer's kernel answers the pings, so a path stays up while its daemon is stopped. They also keep the mappings
 // of NAT routers open. Each end chooses for itself, because both sessions are always accepted.
 //
-// While a direct path is down, punch.go tries the endpoints at which relays see the peer. That touches only the
-// direct session, so relayed traffic goes on.
+// While a direct path is down, punch.go tries the endpoints at which relays see the peer, and a fresh port at that
+// address. That touches only the direct session, so relayed traffic goes on.
 package mesh
 
 import (
@@ -113,7 +113,7 @@ func (m *Mesh) Prepare(in planner.Inputs, result planner.Result) {
 		if self.Relay || n.Relay { // a relay has an open port, and its sessions carry the traffic of others
 			p.punch, there.public = punch{}, nil
 		}
-		p.punch.goesFirst = p.goesFirst
+		p.punch.nodes, p.punch.goesFirst = [2]string{in.Node, name}, p.goesFirst
 		p.punch.locate(here, there, time.Now())
 	}
 	wake.Signal(m.wake)
@@ -202,6 +202,11 @@ func (m *Mesh) serve(ctx context.Context, pinger *pinger) {
 		}
 
 		todo := m.step(first, second, time.Now())
+		for _, mirror := range todo.mirrors {
+			if err := mirrorPort(mirror.local, mirror.to); err != nil { // such as a lost route, which status reports
+				m.log.Debug("cannot use a fresh port for a direct path", "error", err)
+			}
+		}
 		for _, r := range todo.redirects {
 			if err := m.devices.Redirect(r.device, r.key, r.to, r.restart); err != nil {
 				m.log.Warn("cannot move a session of the mesh", "error", err)
@@ -209,11 +214,6 @@ func (m *Mesh) serve(ctx context.Context, pinger *pinger) {
 		}
 		for _, to := range todo.pings {
 			pinger.send(to)
-		}
-		for _, e := range todo.evictions {
-			if err := evict(e.port, e.to); err != nil {
-				m.log.Debug("cannot prepare the router for a direct path", "error", err)
-			}
 		}
 	}
 }
@@ -237,15 +237,15 @@ func (m *Mesh) onAnswer(from netip.Addr, trip time.Duration) {
 
 // actions are the effects of a step.
 type actions struct {
+	mirrors   []mirror
 	redirects []redirect
 	pings     []netip.Addr
-	evictions []eviction
 }
 
-// eviction has the arguments of evict.
-type eviction struct {
-	port uint16
-	to   netip.AddrPort
+// mirror has the arguments of mirrorPort.
+type mirror struct {
+	local uint16
+	to    netip.AddrPort
 }
 
 // redirect has the arguments of wireguard.Target.Redirect.

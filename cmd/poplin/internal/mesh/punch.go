@@ -15,11 +15,11 @@ import (
 const (
 	// punchPeriod is the time between attempts. The silence between them must outlast the 30 s for which Linux remembers a packet.
 	punchPeriod = 40 * time.Second
-	// An attempt tries up to maxCandidates endpoints, each for punchStep. A router can map one port to several if hosts compete for it.
-	maxCandidates = 3
+	// An attempt tries up to maxCandidates endpoints that relays see, and one with a fresh port, each for punchStep.
+	maxCandidates = 2
 	punchStep     = 500 * time.Millisecond
 	// followDelay is how much later the second end begins.
-	followDelay = maxCandidates * punchStep
+	followDelay = (maxCandidates + 1) * punchStep
 	// patience is the number of attempts after which each end has begun once after a full silence.
 	patience = 4
 )
@@ -38,6 +38,7 @@ type sighting struct {
 // A router without a firewall remembers a packet that comes too early, and then gives its own host another port. That
 // host must begin, after the router has forgotten. So attempts are rare, follow the wall clock, and the ends take turns.
 type punch struct {
+	nodes       [2]string
 	here, there sighting
 	// goesFirst is that of the peer. That end also begins in the periods with even numbers.
 	goesFirst bool
@@ -45,16 +46,24 @@ type punch struct {
 	due      time.Time // of the next handshake
 	position int       // of the next candidate
 	attempts int       // since the path was last up, or an end has moved
-	evicted  time.Time // the period for which evictions were last due
 }
 
-// candidates returns the endpoints to try. Two nodes behind one router do not try it: a path through
-// the router would stay in use when their LAN works again.
+// candidates returns the endpoints to try of those that relays see. Two nodes behind one router have none: a path
+// through the router would stay in use when their LAN works again.
 func (p *punch) candidates() []netip.AddrPort {
 	out := slices.DeleteFunc(slices.Clone(p.there.public), func(there netip.AddrPort) bool {
 		return slices.ContainsFunc(p.here.public, func(here netip.AddrPort) bool { return here.Addr() == there.Addr() })
 	})
 	return out[:min(len(out), maxCandidates)]
+}
+
+// freshEndpoint returns the peer's public address with a fresh port, or the zero value unless both ends are behind IPv4 NAT.
+func (p *punch) freshEndpoint(now time.Time) netip.AddrPort {
+	candidates := p.candidates()
+	if len(p.here.public) == 0 || len(candidates) == 0 || !candidates[0].Addr().Is4() {
+		return netip.AddrPort{}
+	}
+	return netip.AddrPortFrom(candidates[0].Addr(), freshPort(p.nodes, now))
 }
 
 // locate takes new sightings. If no relay sees a node, its last endpoints stay: a direct path may be the only one then.
@@ -106,7 +115,12 @@ func (p *punch) next(s silence, now time.Time) netip.AddrPort {
 		return netip.AddrPort{}
 	}
 
-	to := candidates[min(p.position, len(candidates)-1)]
+	if fresh := p.freshEndpoint(now); fresh.IsValid() {
+		candidates = append(candidates, fresh)
+	}
+
+	// On a slow link only the last endpoint has time for an answer. The order changes when each end has begun once.
+	to := candidates[(p.position+p.attempts/2)%len(candidates)]
 	p.position++
 	p.due = now.Add(punchStep - hurriedInterval/2) // the ticks are not exact
 

@@ -128,3 +128,32 @@ func TestEndpointStaysUntilItsNodeMoves(t *testing.T) {
 		t.Error("the endpoint stays although the node has another address")
 	}
 }
+
+// The session rests at the last endpoint of an attempt, so that one also works if the answer takes a second.
+func TestEachEndpointComesLast(t *testing.T) {
+	start, p := time.Unix(0, 0), &peer{}
+	p.punch.locate(seenAt("192.0.2.1", 1), seenAt("192.0.2.2", 1), start)
+
+	var last string
+	cameLast := map[string]bool{}
+
+	for now := start; p.punch.attempts < patience; now = now.Add(hurriedInterval) {
+		var todo actions
+		p.tendDirect(wireguard.Session{}, &todo, now)
+
+		for _, r := range todo.redirects {
+			switch {
+			case !r.to.IsValid():
+				cameLast[last] = true
+			case len(todo.mirrors) == 1 && todo.mirrors[0].to == r.to:
+				last = "fresh"
+			default:
+				last = r.to.String()
+			}
+		}
+	}
+
+	if !cameLast["fresh"] || !cameLast["192.0.2.2:1000"] {
+		t.Error(cameLast)
+	}
+}

@@ -51,15 +51,12 @@ func (p *peer) tendDirect(s wireguard.Session, todo *actions, now time.Time) {
 	isFine := p.paths.direct.isUp(now) && !p.paths.direct.isLate(now)
 	p.directSilence, restart = p.directSilence.update(s.Received, isFine, limit, now)
 
-	if p.choice.kind != direct {
-		for _, to := range p.punch.evictions(now) {
-			todo.evictions = append(todo.evictions, eviction{p.punch.here.own.Port(), to})
-		}
-	}
-
 	to := p.punch.next(p.directSilence, now)
 	if to.IsValid() {
 		p.directSilence = silence{since: now}
+		if to == p.punch.freshEndpoint(now) {
+			todo.mirrors = append(todo.mirrors, mirror{p.punch.here.own.Port(), to})
+		}
 	}
 
 	if restart || to.IsValid() {
