@@ -38,7 +38,7 @@ export function podTable(list) {
     labelTexts(p.labels).map((labelSelector) => [h("span", { class: "label" }, link("pods", { labelSelector }, labelSelector)), " "]);
 
   const rows = table(list.pods, (p) => `${p.namespace}/${p.name} ${p.node}`, [
-    { title: "Pod", cell: (p) => h("b", {}, `${p.namespace}/${p.name}`) },
+    { title: "Pod", cell: (p) => [h("b", {}, `${p.namespace}/${p.name}`), p.isClient && h("small", {}, " WireGuard client")] },
     { title: "Node", cell: (p) => nodeLink(p.node) },
     { title: "Addresses", cell: addresses },
     { title: "State", cell: (p) => (p.ready ? badge("good", "ready") : [badge("warning", "not ready"), " ", p.reason]) },
