@@ -79,7 +79,7 @@ func (d *Daemon) factsFor(next *schema.Config) *hostfit.Facts {
 	facts := d.host.facts()
 	facts.Protected = d.rollouts.Protected(next)
 	if n, snap := d.node.Load(), d.status.snapshot(); n != nil && snap.Inputs.Revision != nil {
-		facts.Blocked = n.firewall.BlockedPorts(snap, next)
+		facts.Blocked = append(n.firewall.BlockedPorts(snap, next), facts.TakenClientPort(snap.Inputs.Revision.Config, next, d.o.Node)...)
 	}
 	return &facts
 }

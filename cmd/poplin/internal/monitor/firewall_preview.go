@@ -18,10 +18,11 @@ func AddsPackets(current, next *schema.Config, node string) bool {
 	return len(addedPorts(current.Cluster, next.Cluster)) > 0 || hostfit.RoleOf(current, node) != hostfit.RoleOf(next, node)
 }
 
-// BlockedPorts returns the packets of other nodes that are new in a revision, and that a firewall drops.
+// BlockedPorts returns the packets of other nodes and of clients that are new in a revision, and that a firewall drops.
 func (f *Firewall) BlockedPorts(snap report.Snapshot, next *schema.Config) []hostfit.BlockedPort {
 	current, node := snap.Inputs.Revision.Config, snap.Inputs.Node
-	if !AddsPackets(current, next, node) {
+	clientPort := hostfit.AddedClientPort(current, next, node)
+	if !AddsPackets(current, next, node) && clientPort == 0 {
 		return nil
 	}
 
@@ -44,11 +45,16 @@ func (f *Firewall) BlockedPorts(snap report.Snapshot, next *schema.Config) []hos
 			isForNode := slices.Contains(portsOf(next.Cluster), p.Destination.Port()) || schema.MeshRange().Contains(p.Source)
 			return isForNode && !slices.Contains(before, p)
 		})
-		return out
+	} else {
+		for _, port := range addedPorts(current.Cluster, next.Cluster) {
+			check(hostfit.BlockedPort{Port: port}, func(p report.RequiredPacket) bool { return p.Destination.Port() == port })
+		}
 	}
 
-	for _, port := range addedPorts(current.Cluster, next.Cluster) {
-		check(hostfit.BlockedPort{Port: port}, func(p report.RequiredPacket) bool { return p.Destination.Port() == port })
+	if clientPort != 0 && len(out) == 0 { // otherwise the revision is held back, perhaps for the same port
+		check(hostfit.BlockedPort{Port: clientPort, ForClients: true}, func(p report.RequiredPacket) bool {
+			return p.AnySource && p.Destination.Port() == clientPort
+		})
 	}
 	return out
 }

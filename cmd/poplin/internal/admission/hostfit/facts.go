@@ -24,7 +24,7 @@ type Facts struct {
 	Cards []string `json:"cards,omitempty"`
 	// SpecialRules are the rules that also depend on the incoming link or on a mark.
 	SpecialRules []Rule `json:"specialRules,omitempty"`
-	// Blocked has new ports of Poplin that the host's firewall drops.
+	// Blocked has new ports of Poplin that the host's firewall drops, or that another program has.
 	Blocked []BlockedPort `json:"blocked,omitempty"`
 	// Missing has the features that the kernel is known to lack.
 	Missing []Feature `json:"missing,omitempty"`
@@ -93,12 +93,14 @@ type Listener struct {
 	SSH      bool            `json:"ssh,omitempty"`
 }
 
-// BlockedPort is a port on which the host does not receive packets of other nodes.
+// BlockedPort is a port on which the host does not receive packets of other nodes, or of clients.
 type BlockedPort struct {
 	Port uint16 `json:"port"`
 	// Role replaces Port if the node needs the packets because it gets another role.
 	Role    Role         `json:"role,omitempty"`
 	Problem view.Problem `json:"problem"`
+	// ForClients says that only WireGuard clients need the packets. That holds no revision back.
+	ForClients bool `json:"forClients,omitempty"`
 }
 
 // Role decides which packets of other nodes a host must accept.

@@ -203,6 +203,8 @@ func (c *checker) checkPorts() {
 
 	for _, b := range c.Blocked {
 		switch {
+		case b.ForClients:
+			c.report(b.Problem)
 		case b.Role == RoleOf(c.config, c.node):
 			c.reportTaking(resource{missing: "rules of the firewall"}, b.Problem)
 		case b.Role == "" && slices.Contains([]uint16{c.cluster.Overlay.Port, c.cluster.Overlay.RelayPort(), c.cluster.Gossip.Port}, b.Port):
