@@ -20,6 +20,10 @@ type referrer interface{ RefersTo(Key) bool }
 // frontend. The operations on a unit are applied or left out as a whole.
 type member interface{ Unit() Key }
 
+// restricted is implemented by objects that must not be added or changed while any operation on a unit fails,
+// such as a client and the policies. RestrictedBy returns the key of that unit, or nil.
+type restricted interface{ RestrictedBy() Key }
+
 func unitOf(op Op) Key {
 	if m, ok := op.Object().(member); ok {
 		return m.Unit()
@@ -161,6 +165,11 @@ func (f *failures) findCause(op Op) (cause int, found bool) {
 
 	for _, need := range append(op.After.Needs(), key) {
 		if cause, found = f.missing[need]; found {
+			return cause, true
+		}
+	}
+	if r, ok := op.After.(restricted); ok {
+		if cause, found = f.units[r.RestrictedBy()]; found {
 			return cause, true
 		}
 	}

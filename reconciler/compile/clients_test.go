@@ -5,6 +5,7 @@ import (
 	"errors"
 	"net/netip"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/poplin-net/poplin/reconciler"
@@ -13,10 +14,13 @@ import (
 	"github.com/poplin-net/poplin/schema"
 )
 
-func stateWithClient(t *testing.T) reconciler.State {
+func clientScenario(t *testing.T) scenario {
 	all := loadScenarios(t)
-	i := slices.IndexFunc(all, func(s scenario) bool { return s.name == "clients" })
-	return New().Compile(all[i].input(t, false)).State
+	return all[slices.IndexFunc(all, func(s scenario) bool { return s.name == "clients" })]
+}
+
+func stateWithClient(t *testing.T) reconciler.State {
+	return New().Compile(clientScenario(t).input(t, false)).State
 }
 
 func TestClientReachesOnlyPodsAndDNS(t *testing.T) {
@@ -48,31 +52,66 @@ func TestClientReachesOnlyPodsAndDNS(t *testing.T) {
 	}
 }
 
-// withoutGuard is a target that cannot add the chain that restricts clients.
-type withoutGuard struct{ reconciler.Target }
+// refusing is a target that fails the operations on some objects.
+type refusing struct {
+	reconciler.Target
+	refuses func(reconciler.Object) bool
+}
 
-func (w withoutGuard) Apply(ctx context.Context, plan reconciler.Plan, desired reconciler.State) error {
+func (r refusing) Apply(ctx context.Context, plan reconciler.Plan, desired reconciler.State) error {
 	for _, op := range plan {
-		if c, ok := op.After.(object.Chain); ok && c.Method == object.MethodGuardClients {
+		if r.refuses(op.Object()) {
 			return &reconciler.OpError{Op: op, Err: errors.New("refused")}
 		}
 	}
-	return w.Target.Apply(ctx, plan, desired)
+	return r.Target.Apply(ctx, plan, desired)
 }
 
-func TestNoClientWithoutItsGuard(t *testing.T) {
+// assertNoClient goes from one state to the next, and checks that no client is added while some objects fail.
+func assertNoClient(t *testing.T, before, after reconciler.State, refuses func(reconciler.Object) bool) {
+	t.Helper()
+
 	var kinds []reconciler.Kind
 	for kind := reconciler.KindNamespace; kind <= reconciler.KindElement; kind++ {
 		kinds = append(kinds, kind)
 	}
+	host := reconciler.NewMemory(kinds...)
 
-	engine := reconciler.NewEngine(withoutGuard{reconciler.NewMemory(kinds...)})
-	round := engine.Converge(t.Context(), func(reconciler.Observation) (reconciler.Desired, error) {
-		return reconciler.Desired{State: stateWithClient(t), Complete: true}, nil
-	})
+	converge := func(target reconciler.Target, state reconciler.State) reconciler.Round {
+		return reconciler.NewEngine(target).Converge(t.Context(), func(reconciler.Observation) (reconciler.Desired, error) {
+			return reconciler.Desired{State: state, Complete: true}, nil
+		})
+	}
+	converge(host, before)
+	round := converge(&refusing{host, refuses}, after)
 
-	isClient := func(op reconciler.Op) bool { return op.Object().Kind() == reconciler.KindWireGuardPeer }
-	if !round.Finished(reconciler.KindRoute) || slices.ContainsFunc(round.Done, isClient) {
+	addsClient := func(op reconciler.Op) bool { return op.After != nil && op.After.Kind() == reconciler.KindWireGuardPeer }
+	if !round.Finished(reconciler.KindRoute) || slices.ContainsFunc(round.Done, addsClient) {
 		t.Errorf("%v, pending: %v", round.Err, round.Pending)
 	}
+}
+
+func TestNoClientWithoutItsGuard(t *testing.T) {
+	assertNoClient(t, reconciler.State{}, stateWithClient(t), func(o reconciler.Object) bool {
+		c, ok := o.(object.Chain)
+		return ok && c.Method == object.MethodGuardClients
+	})
+}
+
+func TestNoClientWithoutItsPolicies(t *testing.T) {
+	isPolicy := func(o reconciler.Object) bool {
+		e, ok := o.(object.Element)
+		return ok && e.Set.IsPolicy()
+	}
+
+	// An isolated client gets the address of an open one.
+	s := clientScenario(t)
+	s.files["cluster.yaml"] = strings.Replace(s.files["cluster.yaml"], "spec: {", "spec: {networkPolicy: enforce, ", 1)
+	s.files["pods.yaml"] = strings.Replace(s.files["pods.yaml"], "name: ada", "name: ada\n  labels: {client: ada}", 1)
+	s.files["policy.yaml"] = `{apiVersion: networking.k8s.io/v1, kind: NetworkPolicy, metadata: {name: ada},
+  spec: {podSelector: {matchLabels: {client: ada}}, policyTypes: [Egress]}}`
+
+	before, after := New().Compile(s.input(t, true)).State, New().Compile(s.input(t, false)).State
+	assertNoClient(t, reconciler.State{}, after, isPolicy)
+	assertNoClient(t, before, after, isPolicy)
 }

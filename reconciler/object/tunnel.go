@@ -111,6 +111,14 @@ func (p WireGuardPeer) RefersTo(key reconciler.Key) bool {
 	return false
 }
 
+// RestrictedBy returns the unit of the policies' elements for a client, and nil for other peers.
+func (p WireGuardPeer) RestrictedBy() reconciler.Key {
+	if !p.Grants() {
+		return nil
+	}
+	return Element{Set: SetIdentities}.Unit()
+}
+
 // Replaces reports whether another client gets the address. It must not come before its policies.
 func (p WireGuardPeer) Replaces(before reconciler.Object) bool {
 	b, ok := before.(WireGuardPeer)
