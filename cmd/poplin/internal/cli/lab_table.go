@@ -95,8 +95,7 @@ func writeLabHints(out io.Writer, o lab.Options, hosts []lab.HostInfo, config *s
 	}
 	if o.Backend != "" && o.Tree != "" {
 		hints = append(hints, fmt.Sprintf("edit %s, which is a copy of %s with backend %s", hosts[0].Tree, o.Tree, o.Backend))
-	} else if !o.NoDaemon && config.Cluster != nil &&
-		(config.Cluster.NodeKeys || slices.ContainsFunc(config.Pods, (*schema.Pod).IsClient)) {
+	} else if slices.ContainsFunc(hosts, func(h lab.HostInfo) bool { return h.PrivateKey != "" }) {
 		hints = append(hints, fmt.Sprintf("edit %s, which is a copy of %s with the keys of the lab's hosts", hosts[0].Tree, o.Tree))
 	} else if o.Tree != "" {
 		hints = append(hints, "edit "+o.Tree+" and watch"+watch)
