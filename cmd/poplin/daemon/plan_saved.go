@@ -132,6 +132,9 @@ func (s *savedNode) plan() (api.Plan, error) {
 	if err == nil && p.Current != nil && monitor.AddsPackets(p.Current.Config, s.parsed.Config, s.next.Node) {
 		plan.Notes = append(plan.Notes, "only a running daemon checks the host's firewall, which may hold back the new port")
 	}
+	if err == nil && p.Current != nil && hostfit.AddedClientPort(p.Current.Config, s.parsed.Config, s.next.Node) != 0 {
+		plan.Notes = append(plan.Notes, "only a running daemon checks that the port for WireGuard clients is open and free")
+	}
 	if slices.ContainsFunc(plan.Consequences, func(c planner.Consequence) bool { return c.Access == "lost" }) {
 		plan.Notes = append(plan.Notes, "only a running daemon lists the open connections that the policies would deny")
 	}

@@ -21,7 +21,8 @@ func AddedClientPort(current, next *schema.Config, node string) uint16 {
 // With the backend wireguard, clients have no port of their own.
 func (f Facts) TakenClientPort(current, next *schema.Config, node string) []BlockedPort {
 	port := AddedClientPort(current, next, node)
-	if port == 0 || port == current.Cluster.Overlay.Port || next.Cluster.Overlay.Backend == schema.BackendWireGuard {
+	ownPorts := []uint16{current.Cluster.Overlay.Port, current.Cluster.Overlay.RelayPort(), current.Cluster.Gossip.Port}
+	if port == 0 || slices.Contains(ownPorts, port) || next.Cluster.Overlay.Backend == schema.BackendWireGuard {
 		return nil
 	}
 
