@@ -43,7 +43,7 @@ const (
 // mirrorPort makes UDP packets from a local port to an IPv4 endpoint leave this host from the port number of that endpoint.
 //
 // WireGuard has one port for all peers, so a conntrack entry translates it. The entry lives as long as packets use it.
-// The host's firewall sees WireGuard's own port.
+// For the host's firewall, the local port stays that of WireGuard.
 func mirrorPort(local uint16, to netip.AddrPort) error {
 	route, err := net.DialUDP("udp4", nil, net.UDPAddrFromAddrPort(to)) // sends nothing
 	if err != nil {
@@ -67,7 +67,10 @@ func mirrorPort(local uint16, to netip.AddrPort) error {
 		Header: netlink.Header{Type: conntrackNew, Flags: netlink.Request | netlink.Acknowledge | netlink.Create | netlink.Excl},
 		Data:   append([]byte{unix.AF_INET, unix.NFNETLINK_V0, 0, 0}, entry...),
 	})
-	if errors.Is(err, unix.EEXIST) { // from an earlier attempt of this period
+
+	// An earlier attempt of this period has made the entry. If a packet has made one without the translation
+	// instead, as after a flush, this attempt fails, and the next period has another port.
+	if errors.Is(err, unix.EEXIST) {
 		return nil
 	}
 	return err

@@ -38,7 +38,7 @@ type sighting struct {
 // A router without a firewall remembers a packet that comes too early, and then gives its own host another port. That
 // host must begin, after the router has forgotten. So attempts are rare, follow the wall clock, and the ends take turns.
 type punch struct {
-	nodes       [2]string
+	nodes       [2]string // the names of both ends
 	here, there sighting
 	// goesFirst is that of the peer. That end also begins in the periods with even numbers.
 	goesFirst bool
