@@ -98,7 +98,10 @@ func (c *core) conflictWitnesses(now time.Time) []netip.AddrPort {
 
 // isTwin reports whether an alive message of a member comes from a second machine
 // with its name and address. The two contradict each other's messages, so the
-// random number of a former start comes back, which a restart never causes.
+// random number of a former start comes back again and again.
+//
+// It can also come back after a restart, until the member has refuted what others
+// remember of it. So one return proves nothing, and a clone needs moveTimeout.
 func (c *core) isTwin(name string, address netip.AddrPort, meta record.Metadata) bool {
 	m := c.members.byName[name]
 	if m == nil || !m.alive || m.address != address || m.meta.Boot == meta.Boot {
@@ -109,7 +112,10 @@ func (c *core) isTwin(name string, address netip.AddrPort, meta record.Metadata)
 		if meta.Birth > twin.Birth {
 			twin = meta
 		}
-		c.addConflict(conflict{Conflict: gossip.Conflict{Name: name, Address: address, Other: address}, meta: twin, certain: true})
+
+		isRepeated := c.now().Sub(c.conflicts[name].last) <= conflictTimeout
+		certain := isRepeated && meta.ID != m.meta.ID
+		c.addConflict(conflict{Conflict: gossip.Conflict{Name: name, Address: address, Other: address}, meta: twin, certain: certain})
 	}
 	// The one that was installed first keeps the name.
 	return c.conflicts.has(name, c.now()) && c.conflicts[name].meta.Boot == meta.Boot
