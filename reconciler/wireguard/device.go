@@ -263,8 +263,8 @@ func (t *deviceState) inheritsEndpoint(current wgtypes.Peer, desired wgtypes.Pee
 func (t *deviceState) configure(c wgtypes.Config) error {
 	err := t.client.ConfigureDevice(t.name, c)
 	if err != nil && c.ListenPort != nil {
-		return fmt.Errorf("WireGuard device %s: %w; if another program has UDP port %d, set spec.overlay.port in the Cluster, "+
-			"or spec.overlay.clientPort with another backend", t.name, err, *c.ListenPort)
+		return fmt.Errorf("WireGuard device %s: %w; if another program has UDP port %d, set spec.overlay.port in the Cluster "+
+			"if the backend is wireguard, or else spec.overlay.clientPort", t.name, err, *c.ListenPort)
 	}
 	if err != nil {
 		return fmt.Errorf("WireGuard device %s: %w", t.name, err)
