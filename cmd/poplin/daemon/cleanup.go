@@ -38,7 +38,10 @@ func Cleanup(ctx context.Context, o Options, sysctls bool) error {
 		return err
 	}
 	err = t.linux.Cleanup(ctx, linux.CleanupOptions{RestoreSysctls: sysctls}) // pods and clients go before the rules that restrict them
-	if cluster != "" {
+	if _, linkErr := net.InterfaceByName(compile.WireGuardDevice); err != nil && linkErr == nil {
+		err = fmt.Errorf("%w\nthe nftables tables stay, because they restrict the peers of %s; "+
+			"fix the error or delete that link, and repeat the cleanup", err, compile.WireGuardDevice)
+	} else if cluster != "" {
 		err = errors.Join(err, t.nft.Cleanup(ctx), t.nft.ExemptFromDockerPolicy(nil))
 	}
 	err = errors.Join(err, t.close())

@@ -1,6 +1,7 @@
 package daemon
 
 import (
+	"fmt"
 	"io/fs"
 	"log/slog"
 	"os"
@@ -10,6 +11,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/google/nftables"
 	"golang.org/x/sys/unix"
 
 	"github.com/poplin-net/poplin/reconciler/hosttest"
@@ -97,6 +99,56 @@ func TestCleanupLeavesOthers(t *testing.T) {
 		if left := filesIn(t, dir); !slices.Equal(left, others) {
 			t.Errorf("%s has %v, want %v", dir, left, others)
 		}
+	}
+}
+
+// TestFailedCleanupKeepsRulesOfClients fails before any link is deleted. Forwarding stays on, so a client
+// would reach the host's networks without the rules.
+func TestFailedCleanupKeepsRulesOfClients(t *testing.T) {
+	hosttest.NeedTUN(t)
+	if !hosttest.Fresh(t) {
+		return
+	}
+
+	must := func(err error) {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	countTables := func() int {
+		tables, err := new(nftables.Conn).ListTables()
+		must(err)
+		return len(tables)
+	}
+
+	must(unix.Mount("tmpfs", "/etc", "tmpfs", 0, ""))
+	must(exec.Command("sh", "-ec", "ip link add up0 up type bridge; ip address add 192.0.2.1/24 dev up0").Run())
+
+	o := Options{
+		Node: "node-1", Underlay: "192.0.2.1", ConfigDir: t.TempDir(), StateDir: t.TempDir(), RunDir: t.TempDir(),
+		Once: true, Log: slog.New(slog.DiscardHandler),
+	}
+	must(os.WriteFile(filepath.Join(o.ConfigDir, "all.yaml"), []byte(strings.Replace(pairText, "none", "wireguard", 1)), 0o644))
+
+	d, err := New(o)
+	must(err)
+	must(d.Once(t.Context()))
+	before := countTables()
+
+	// The namespaces of pods cannot be listed.
+	must(unix.Mount("tmpfs", "/run", "tmpfs", 0, ""))
+	must(os.WriteFile("/run/netns", nil, 0o644))
+
+	err = Cleanup(t.Context(), o, false)
+	if left := countTables(); before == 0 || left != before || !strings.Contains(fmt.Sprint(err), "nftables tables stay") {
+		t.Errorf("%d of %d tables are left, with the error: %v", left, before, err)
+	}
+
+	must(unix.Unmount("/run", 0))
+	must(Cleanup(t.Context(), o, false))
+	if left := countTables(); left > 0 {
+		t.Errorf("the second cleanup has left %d tables", left)
 	}
 }
 
