@@ -186,6 +186,13 @@ func (m *Mesh) setPingError(err error) {
 	m.pingErr = err
 }
 
+func (m *Mesh) setMirrorError(p *peer, err error) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+
+	p.punch.mirrorErr = err
+}
+
 // serve works as long as there is a mesh, and then closes the pinger.
 func (m *Mesh) serve(ctx context.Context, pinger *pinger) {
 	var listening sync.WaitGroup
@@ -203,9 +210,7 @@ func (m *Mesh) serve(ctx context.Context, pinger *pinger) {
 
 		todo := m.step(first, second, time.Now())
 		for _, mirror := range todo.mirrors {
-			if err := mirrorPort(mirror.local, mirror.to); err != nil { // such as a lost route, which status reports
-				m.log.Debug("cannot use a fresh port for a direct path", "error", err)
-			}
+			m.setMirrorError(mirror.peer, mirrorPort(mirror.local, mirror.to))
 		}
 		for _, r := range todo.redirects {
 			if err := m.devices.Redirect(r.device, r.key, r.to, r.restart); err != nil {
@@ -242,8 +247,9 @@ type actions struct {
 	pings     []netip.Addr
 }
 
-// mirror has the arguments of mirrorPort.
+// mirror has the arguments of mirrorPort, and the peer that needs it.
 type mirror struct {
+	peer  *peer
 	local uint16
 	to    netip.AddrPort
 }

@@ -55,7 +55,7 @@ func (p *peer) tendDirect(s wireguard.Session, todo *actions, now time.Time) {
 	if to.IsValid() {
 		p.directSilence = silence{since: now}
 		if to == p.punch.freshEndpoint(now) {
-			todo.mirrors = append(todo.mirrors, mirror{p.punch.here.own.Port(), to})
+			todo.mirrors = append(todo.mirrors, mirror{p, p.punch.here.own.Port(), to})
 		}
 	}
 
