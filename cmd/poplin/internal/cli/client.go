@@ -35,7 +35,6 @@ func newClientCommand() *cobra.Command {
 a client, delete its document. poplin status pods lists the clients of a node.`,
 		Example: "  poplin client add ada --node vps network >ada.conf",
 		Args:    cobra.NoArgs,
-		RunE:    func(c *cobra.Command, _ []string) error { return c.Help() }, // without it, unknown commands succeed
 	}
 	c.AddCommand(newClientAddCommand(), newClientShowCommand())
 	return c

@@ -97,7 +97,8 @@ func execInPod(pod string, command []string) error {
 func enterPod(netns string) error {
 	f, err := os.Open(filepath.Join(netnsDir, netns))
 	if errors.Is(err, fs.ErrNotExist) {
-		return fmt.Errorf("not on this host: %s does not exist", filepath.Join(netnsDir, netns))
+		return fmt.Errorf("not on this host: %s does not exist; exec cannot enter containers or WireGuard clients",
+			filepath.Join(netnsDir, netns))
 	}
 	if err != nil {
 		return err

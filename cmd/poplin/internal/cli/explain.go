@@ -11,9 +11,10 @@ import (
 // newExplainCommand returns the parent of the explain commands.
 func newExplainCommand() *cobra.Command {
 	c := &cobra.Command{
-		Use:   "explain",
-		Short: "Explain services and the paths of packets",
-		Args:  cobra.NoArgs,
+		Use:     "explain",
+		Short:   "Explain services and the paths of packets",
+		Example: "  poplin explain service default/web",
+		Args:    cobra.NoArgs,
 	}
 	c.AddCommand(
 		// One command per line, in the order of the help text.

@@ -28,7 +28,6 @@ of the cluster. The network of this machine is not changed.
 The lab needs root, or user namespaces.`,
 		Example: "  poplin lab up examples/quickstart\n  poplin lab exec node-1 -- poplin status\n  poplin lab down",
 		Args:    cobra.NoArgs,
-		RunE:    func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
 	cmd.PersistentFlags().StringVar(&name, "name", name, "name of the lab")
 	cmd.AddCommand(

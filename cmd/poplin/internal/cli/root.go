@@ -67,6 +67,13 @@ exec and lab exec return the exit code of the command that they run.`,
 		newVersionCommand(program),
 		newDrainHint(),
 	)
+
+	// Cobra checks the arguments only of commands that can run. Otherwise an unknown subcommand would succeed.
+	for _, group := range root.Commands() {
+		if !group.Runnable() {
+			group.RunE = func(c *cobra.Command, _ []string) error { return c.Help() }
+		}
+	}
 	return root
 }
 

@@ -67,6 +67,17 @@ func TestEveryCommandHasHelp(t *testing.T) {
 	check(newRootCommand(Options{}))
 }
 
+func TestUnknownSubcommandFails(t *testing.T) {
+	for _, group := range []string{"client", "explain", "key", "lab", "sync"} {
+		if _, stderr, code := poplin(t, group, "bogus"); code != exitUsage || !strings.Contains(stderr, `unknown command "bogus"`) {
+			t.Errorf("poplin %s bogus: exit code %d: %s", group, code, stderr)
+		}
+		if stdout, _, code := poplin(t, group); code != exitDone || !strings.Contains(stdout, "Available Commands") {
+			t.Errorf("poplin %s: exit code %d: %s", group, code, stdout)
+		}
+	}
+}
+
 func TestDrainPointsToNode(t *testing.T) {
 	code, _, text := command(t, "drain", "node-1", "--ignore-daemonsets")
 	if code != exitUsage || !strings.Contains(text, "drain: true") {
