@@ -3,6 +3,7 @@ package hostfacts
 import (
 	"encoding/binary"
 	"errors"
+	"math"
 	"os"
 	"strings"
 	"syscall"
@@ -208,7 +209,9 @@ func probeBatch(f schema.Family, wanted []expression) []*nl.NetlinkRequest {
 		list := nl.NewRtAttr(unix.NLA_F_NESTED|unix.NFTA_RULE_EXPRESSIONS, nil)
 		item := list.AddRtAttr(unix.NLA_F_NESTED|unix.NFTA_LIST_ELEM, nil)
 		item.AddRtAttr(unix.NFTA_EXPR_NAME, nl.ZeroTerminated(e.name))
-		item.AddRtAttr(unix.NLA_F_NESTED|unix.NFTA_EXPR_DATA, nil).AddRtAttr(1, nil) // a number without a value
+
+		// No expression accepts this number. The kernel would log an attribute of a wrong length.
+		item.AddRtAttr(unix.NLA_F_NESTED|unix.NFTA_EXPR_DATA, nil).AddRtAttr(1, nl.BEUint32Attr(math.MaxUint32))
 
 		batch = append(batch, create(unix.NFT_MSG_NEWRULE, text(unix.NFTA_RULE_CHAIN, "rules"), list))
 	}
