@@ -14,6 +14,7 @@
 package mesh
 
 import (
+	"cmp"
 	"context"
 	"log/slog"
 	"maps"
@@ -71,6 +72,7 @@ type peer struct {
 
 	punch     punch
 	published netip.AddrPort // see Mesh.Seen
+	mismatch  string         // of either end; see advertiseMismatch
 }
 
 // New returns a Mesh that calls kick when a route has to change.
@@ -93,6 +95,8 @@ func (m *Mesh) Prepare(in planner.Inputs, result planner.Result) {
 	m.isRelay = self.Relay
 
 	all, here := c.Relays(), sight(c, result, in.Node)
+	ownMismatch := advertiseMismatch(c, result.View, self)
+
 	for _, n := range c.Nodes {
 		name := n.Meta.Name.Name
 		if n == self || n.External {
@@ -115,6 +119,7 @@ func (m *Mesh) Prepare(in planner.Inputs, result planner.Result) {
 		}
 		p.punch.nodes, p.punch.goesFirst = [2]string{in.Node, name}, p.goesFirst
 		p.punch.locate(here, there, time.Now())
+		p.mismatch = cmp.Or(advertiseMismatch(c, result.View, n), ownMismatch)
 	}
 	wake.Signal(m.wake)
 }
@@ -186,13 +191,6 @@ func (m *Mesh) setPingError(err error) {
 	m.pingErr = err
 }
 
-func (m *Mesh) setMirrorError(p *peer, err error) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-
-	p.punch.mirrorErr = err
-}
-
 // serve works as long as there is a mesh, and then closes the pinger.
 func (m *Mesh) serve(ctx context.Context, pinger *pinger) {
 	var listening sync.WaitGroup
@@ -210,7 +208,7 @@ func (m *Mesh) serve(ctx context.Context, pinger *pinger) {
 
 		todo := m.step(first, second, time.Now())
 		for _, mirror := range todo.mirrors {
-			m.setMirrorError(mirror.peer, mirrorPort(mirror.local, mirror.to))
+			m.openMirror(mirror)
 		}
 		for _, r := range todo.redirects {
 			if err := m.devices.Redirect(r.device, r.key, r.to, r.restart); err != nil {
@@ -221,6 +219,18 @@ func (m *Mesh) serve(ctx context.Context, pinger *pinger) {
 			pinger.send(to)
 		}
 	}
+}
+
+// openMirror calls mirrorPort, and keeps its error for status.
+func (m *Mesh) openMirror(mirror mirror) {
+	err := mirrorPort(mirror.local, mirror.to)
+	if err != nil {
+		m.log.Debug("cannot use a fresh port for a direct path", "error", err)
+	}
+
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	mirror.peer.punch.mirrorErr = err
 }
 
 func (m *Mesh) onAnswer(from netip.Addr, trip time.Duration) {

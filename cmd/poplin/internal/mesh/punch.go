@@ -30,8 +30,6 @@ type sighting struct {
 	own netip.AddrPort
 	// public has the other endpoints at which relays see it.
 	public []netip.AddrPort
-	// advertised is the address in advertise of its Node, unless that is a private one or one of the host.
-	advertised netip.Addr
 }
 
 // punch opens a direct path through NAT routers (UDP hole punching, RFC 5128). Each end sends a handshake to the other's
@@ -40,7 +38,7 @@ type sighting struct {
 // A router without a firewall remembers a packet that comes too early, and then gives its own host another port. That
 // host must begin, after the router has forgotten. So attempts are rare, follow the wall clock, and the ends take turns.
 type punch struct {
-	nodes       [2]string // the names of this node and the peer
+	nodes       [2]string // the names of both ends
 	here, there sighting
 	// goesFirst is that of the peer. That end also begins in the periods with even numbers.
 	goesFirst bool
@@ -49,7 +47,7 @@ type punch struct {
 	position int       // of the next candidate
 	attempts int       // since the path was last up, or an end has moved
 
-	// mirrorErr says why the last attempt had no fresh port.
+	// mirrorErr says why the last of those attempts had no fresh port.
 	mirrorErr error
 }
 
@@ -82,7 +80,7 @@ func (p *punch) locate(here, there sighting, now time.Time) {
 func (s *sighting) update(next sighting) (hasMoved bool) {
 	hasMoved = slices.ContainsFunc(next.public, func(at netip.AddrPort) bool { return !slices.Contains(s.public, at) })
 
-	if len(next.public) > 0 || next.own != s.own || next.advertised != s.advertised {
+	if len(next.public) > 0 || next.own != s.own {
 		*s = next
 	}
 	return hasMoved
@@ -92,6 +90,7 @@ func (s *sighting) update(next sighting) (hasMoved bool) {
 // Its order is that in which the ends give up a silent session, because the attempt waits for that.
 func (p *punch) begin(now time.Time) {
 	p.position, p.attempts = 0, 0
+	p.mirrorErr = nil
 
 	p.due = now
 	if !p.goesFirst {
@@ -149,32 +148,16 @@ func (p *punch) reason(peer string) string {
 		return fmt.Sprintf("it shares this node's public address, but %s does not answer", p.there.own)
 	case len(candidates) == 0:
 		return fmt.Sprintf("%s does not answer; check the firewalls for that UDP port", p.there.own)
-	case p.there.advertisesOtherAddress():
-		return p.there.describeMismatch(peer)
-	case p.here.advertisesOtherAddress():
-		return p.here.describeMismatch(p.nodes[0])
 	case p.attempts < patience:
 		return fmt.Sprintf("still trying %s", candidates[0])
 	case p.there.hasSeveralPorts():
 		return fmt.Sprintf("the router of %s uses another port for each destination", peer)
 	case p.here.hasSeveralPorts():
 		return "the router of this node uses another port for each destination"
-	case p.mirrorErr != nil:
+	case p.mirrorErr != nil && len(p.here.public) > 0:
 		return fmt.Sprintf("%s does not answer, and this host cannot try a fresh port: %v", candidates[0], p.mirrorErr)
 	}
 	return fmt.Sprintf("%s does not answer: a router changes ports, or a firewall drops UDP", candidates[0])
-}
-
-// advertisesOtherAddress reports whether relays see the node elsewhere than it advertises, as after a change of its public address.
-func (s sighting) advertisesOtherAddress() bool {
-	mayMatch := func(at netip.AddrPort) bool {
-		return at.Addr() == s.advertised || at.Addr().Is4() != s.advertised.Is4()
-	}
-	return s.advertised.IsValid() && len(s.public) > 0 && !slices.ContainsFunc(s.public, mayMatch)
-}
-
-func (s sighting) describeMismatch(node string) string {
-	return fmt.Sprintf("Node %s advertises %s, but relays see it at %s; correct its advertise", node, s.advertised, s.public[0].Addr())
 }
 
 // hasSeveralPorts reports whether the node's router gives it several ports, and never its own. It takes two relays to see that.
@@ -194,10 +177,6 @@ func sight(c *schema.Config, result planner.Result, node string) sighting {
 	var s sighting
 	if i := slices.IndexFunc(addresses, func(a netip.Addr) bool { return len(own) > 0 && a.Is4() == own[0].Is4() }); i >= 0 {
 		s.own = netip.AddrPortFrom(addresses[i], c.Cluster.Overlay.Port)
-	}
-
-	if n := c.Node(node); n != nil && !n.Advertise.Addr().IsPrivate() && !slices.Contains(n.Addresses, n.Advertise.Addr()) {
-		s.advertised = n.Advertise.Addr()
 	}
 
 	for _, name := range c.Relays() {

@@ -2,10 +2,7 @@ package mesh
 
 import (
 	"fmt"
-	"log/slog"
 	"net/netip"
-	"strings"
-	"syscall"
 	"testing"
 	"time"
 
@@ -158,62 +155,5 @@ func TestEachEndpointComesLast(t *testing.T) {
 
 	if !cameLast["fresh"] || !cameLast["192.0.2.2:1000"] {
 		t.Error(cameLast)
-	}
-}
-
-func TestReasonNamesOutdatedAdvertise(t *testing.T) {
-	const seen = "198.51.100.9"
-
-	for _, c := range []struct{ node, advertise, want string }{
-		{"office", "198.51.100.2", "Node office advertises 198.51.100.2, but relays see it at 198.51.100.9"},
-		{"home", "198.51.100.2", "Node home advertises 198.51.100.2, but relays see it at 192.0.2.9"},
-		{"office", seen, "still trying"},
-		{"office", "10.8.0.2", "still trying"}, // not meant for other sites
-		{"office", "2001:db8::2", "still trying"},
-	} {
-		config := &schema.Config{Cluster: &schema.Cluster{Overlay: schema.Overlay{Mesh: true}}}
-		for _, name := range []string{"home", "office", "vps"} {
-			n := &schema.Node{Relay: name == "vps"}
-			n.Name.Name = name
-			config.Nodes = append(config.Nodes, n)
-		}
-
-		var result planner.Result
-		result.View.Peers = []view.Peer{{Name: "vps", State: view.Alive, Info: record.Info{Seen: map[string]netip.AddrPort{
-			"home": netip.MustParseAddrPort("192.0.2.9:7"), "office": netip.MustParseAddrPort(seen + ":7"),
-		}}}}
-
-		p := punch{nodes: [2]string{"home", "office"}}
-		reason := func() string {
-			p.locate(sight(config, result, "home"), sight(config, result, "office"), time.Now())
-			return p.reason("office")
-		}
-
-		config.Node(c.node).Advertise = netip.AddrPortFrom(netip.MustParseAddr(c.advertise), 8286)
-		if got := reason(); !strings.Contains(got, c.want) {
-			t.Errorf("%+v: %s", c, got)
-		}
-
-		// Relays publish no endpoint that equals the advertised one.
-		delete(result.View.Peers[0].Seen, c.node)
-		config.Node(c.node).Advertise = netip.MustParseAddrPort("203.0.113.1:8286")
-		if got := reason(); strings.Contains(got, "advertises") {
-			t.Errorf("%+v, after the correction: %s", c, got)
-		}
-	}
-}
-
-func TestReasonNamesRefusedFreshPort(t *testing.T) {
-	m, p := New(nil, slog.New(slog.DiscardHandler), nil), &peer{name: "office"}
-	p.punch = punch{here: seenAt("192.0.2.1", 1), there: seenAt("192.0.2.2", 1), attempts: patience}
-
-	m.setMirrorError(p, syscall.ENOMEM)
-	if got := p.punch.reason(p.name); !strings.Contains(got, "cannot try a fresh port: cannot allocate memory") {
-		t.Error(got)
-	}
-
-	m.setMirrorError(p, nil)
-	if got := p.punch.reason(p.name); strings.Contains(got, "fresh port") {
-		t.Errorf("after a success: %s", got)
 	}
 }

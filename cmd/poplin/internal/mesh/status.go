@@ -29,11 +29,45 @@ func (p *peer) describe() *api.Path {
 	if p.choice.kind == relayed && p.choice.relay < len(p.relays) {
 		path.Relay = p.relays[p.choice.relay]
 		path.Reason = p.punch.reason(p.name)
+		if p.mismatch != "" {
+			path.Reason += "; " + p.mismatch
+		}
 	}
 	if p.choice.kind == direct {
 		path.Endpoint = p.endpoint
 	}
 	return path
+}
+
+// advertiseMismatch describes a node that the relays see at another public address than it advertises, or returns "".
+// That happens if the provider changes the address of a router with a forwarded port.
+//
+// A relay publishes nothing about a node that it sees at the advertised endpoint, so a silent one counts as agreeing.
+func advertiseMismatch(c *schema.Config, v view.View, n *schema.Node) string {
+	name, advertised := n.Meta.Name.Name, n.Advertise.Addr()
+	if !advertised.IsValid() || advertised.IsPrivate() || slices.Contains(n.Addresses, advertised) {
+		return ""
+	}
+
+	var other netip.Addr
+	for _, relayName := range c.Relays() {
+		relay := v.Peer(relayName)
+		if relay == nil || relay.State != view.Alive || relayName == name {
+			continue
+		}
+
+		switch seen := relay.Seen[name].Addr(); {
+		case !seen.IsValid() || seen == advertised:
+			return ""
+		case !seen.IsPrivate() && seen.Is4() == advertised.Is4():
+			other = seen
+		}
+	}
+
+	if !other.IsValid() {
+		return ""
+	}
+	return fmt.Sprintf("Node %s has %s in advertise, but relays see it at %s", name, advertised, other)
 }
 
 // Describe adds the paths to the peers.

@@ -1,15 +1,20 @@
 package mesh
 
 import (
+	"fmt"
 	"log/slog"
 	"net/netip"
 	"strings"
 	"syscall"
 	"testing"
+	"time"
 
+	"github.com/poplin-net/poplin/cmd/poplin/api"
+	"github.com/poplin-net/poplin/cmd/poplin/planner"
 	"github.com/poplin-net/poplin/cmd/poplin/report"
 	"github.com/poplin-net/poplin/cmd/poplin/revision"
 	"github.com/poplin-net/poplin/overlay/record"
+	"github.com/poplin-net/poplin/reconciler/hosttest"
 	"github.com/poplin-net/poplin/reconciler/view"
 	"github.com/poplin-net/poplin/schema"
 )
@@ -39,5 +44,93 @@ func TestCauseOfLostRelay(t *testing.T) {
 		if len(got) != 1 || got[0].Code != c.code || !got[0].Critical || !strings.Contains(got[0].Remedy, c.remedy) {
 			t.Errorf("%+v: got %+v", c, got)
 		}
+	}
+}
+
+// relayedReason returns what status on the node home says about the relayed path to office.
+func relayedReason(m *Mesh) string {
+	m.peers["office"].choice.kind = relayed
+
+	status := api.Status{Peers: []api.Peer{{Name: "office"}}}
+	m.Describe(&status, report.Snapshot{})
+	return status.Peers[0].Path.Reason
+}
+
+func TestReasonNamesOutdatedAdvertise(t *testing.T) {
+	const advertised, other = "198.51.100.2", "198.51.100.9"
+
+	for _, node := range []string{"home", "office"} {
+		m := New(nil, slog.New(slog.DiscardHandler), nil) // it remembers the endpoints of earlier cases
+
+		for _, c := range []struct {
+			name, advertise, address string
+			seen                     [2]string // by each relay
+			isNamed                  bool
+		}{
+			{name: "another address", advertise: advertised, seen: [2]string{other, other}, isNamed: true},
+			{name: "back at its address", advertise: advertised},
+			{name: "another port", advertise: advertised, seen: [2]string{advertised, advertised}},
+			{name: "two uplinks", advertise: advertised, seen: [2]string{other, ""}},
+			{name: "a relay in its LAN", advertise: advertised, seen: [2]string{"10.0.0.5", ""}},
+			{name: "only relays in its LAN", advertise: advertised, seen: [2]string{"10.0.0.5", "10.0.0.5"}},
+			{name: "another address, and a relay in its LAN", advertise: advertised, seen: [2]string{other, "10.0.0.5"}, isNamed: true},
+			{name: "an address of the host", advertise: advertised, address: advertised, seen: [2]string{other, other}},
+			{name: "a private address", advertise: "10.8.0.2", seen: [2]string{other, other}},
+			{name: "another family", advertise: "2001:db8::2", seen: [2]string{other, other}},
+		} {
+			config := &schema.Config{Cluster: &schema.Cluster{Overlay: schema.Overlay{Mesh: true}}}
+			for _, name := range []string{"home", "office", "vps-0", "vps-1"} {
+				n := &schema.Node{Relay: strings.HasPrefix(name, "vps")}
+				n.Name.Name = name
+				config.Nodes = append(config.Nodes, n)
+			}
+
+			config.Node(node).Advertise = netip.AddrPortFrom(netip.MustParseAddr(c.advertise), 8286)
+			if c.address != "" {
+				config.Node(node).Addresses = []netip.Addr{netip.MustParseAddr(c.address)}
+			}
+
+			var result planner.Result
+			for i, address := range c.seen {
+				seen := map[string]netip.AddrPort{}
+				if address != "" {
+					seen[node] = netip.AddrPortFrom(netip.MustParseAddr(address), 7)
+				}
+				result.View.Peers = append(result.View.Peers, view.Peer{Name: fmt.Sprint("vps-", i), State: view.Alive, Info: record.Info{Seen: seen}})
+			}
+
+			in := planner.Inputs{Revision: &revision.Revision{Config: config}}
+			in.Node = "home"
+			m.Prepare(in, result)
+
+			got := relayedReason(m)
+			want := fmt.Sprintf("; Node %s has %s in advertise, but relays see it at %s", node, advertised, other)
+			if c.isNamed && !strings.HasSuffix(got, want) || !c.isNamed && strings.Contains(got, "advertise") {
+				t.Errorf("%s, %s: %s", node, c.name, got)
+			}
+		}
+	}
+}
+
+func TestReasonNamesFailedFreshPort(t *testing.T) {
+	if !hosttest.FreshNetwork(t) { // it has no route
+		return
+	}
+
+	p := &peer{name: "office", relays: []string{"vps"}}
+	p.punch = punch{here: seenAt("192.0.2.1", 1), there: seenAt("192.0.2.2", 1), attempts: patience}
+
+	m := New(nil, slog.New(slog.DiscardHandler), nil)
+	m.peers = map[string]*peer{"office": p}
+
+	m.openMirror(mirror{p, 51820, p.punch.freshEndpoint(time.Now())})
+	if got := relayedReason(m); !strings.Contains(got, "cannot try a fresh port") || !strings.Contains(got, "network is unreachable") {
+		t.Error(got)
+	}
+
+	p.punch.begin(time.Now())
+	p.punch.attempts = patience
+	if got := relayedReason(m); strings.Contains(got, "fresh port") {
+		t.Errorf("after a new beginning: %s", got)
 	}
 }
