@@ -15,6 +15,7 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/internal/proxies"
 	"github.com/poplin-net/poplin/cmd/poplin/revision"
 	"github.com/poplin-net/poplin/overlay/durable"
+	"github.com/poplin-net/poplin/reconciler"
 	"github.com/poplin-net/poplin/reconciler/compile"
 	"github.com/poplin-net/poplin/reconciler/linux"
 )
@@ -38,10 +39,12 @@ func Cleanup(ctx context.Context, o Options, sysctls bool) error {
 		return err
 	}
 	err = t.linux.Cleanup(ctx, linux.CleanupOptions{RestoreSysctls: sysctls}) // pods and clients go before the rules that restrict them
-	if _, linkErr := net.InterfaceByName(compile.WireGuardDevice); err != nil && linkErr == nil {
-		err = fmt.Errorf("%w\nthe nftables tables stay, because they restrict the peers of %s; "+
-			"fix the error or delete that link, and repeat the cleanup", err, compile.WireGuardDevice)
-	} else if cluster != "" {
+	switch {
+	case cluster == "":
+	case err != nil && mayHaveLinks(ctx, t.linux):
+		err = fmt.Errorf("%w\nthe nftables tables stay, because they restrict the pods and tunnels that are left; "+
+			"fix the error and repeat the cleanup, or reboot", err)
+	default:
 		err = errors.Join(err, t.nft.Cleanup(ctx), t.nft.ExemptFromDockerPolicy(nil))
 	}
 	err = errors.Join(err, t.close())
@@ -58,6 +61,14 @@ func Cleanup(ctx context.Context, o Options, sysctls bool) error {
 		_ = os.Remove(dir) // fails if it is not empty, or if the service manager owns it
 	}
 	return errors.Join(errs...)
+}
+
+// mayHaveLinks reports whether managed links exist, or cannot be listed.
+func mayHaveLinks(ctx context.Context, host *linux.Target) bool {
+	observed, err := host.Observe(ctx)
+	isLink := func(o reconciler.Object) bool { return o.Kind() == reconciler.KindLink }
+
+	return err != nil || observed.State.Only(isLink).Len() > 0
 }
 
 // clusterName returns the cluster whose objects this host has, from the last

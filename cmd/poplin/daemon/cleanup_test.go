@@ -1,6 +1,7 @@
 package daemon
 
 import (
+	"errors"
 	"fmt"
 	"io/fs"
 	"log/slog"
@@ -102,10 +103,9 @@ func TestCleanupLeavesOthers(t *testing.T) {
 	}
 }
 
-// TestFailedCleanupKeepsRulesOfClients fails before any link is deleted. Forwarding stays on, so a client
-// would reach the host's networks without the rules.
-func TestFailedCleanupKeepsRulesOfClients(t *testing.T) {
-	hosttest.NeedTUN(t)
+// TestFailedCleanupKeepsRulesOfLinks checks that the tables stay exactly as long as links do. Forwarding stays on,
+// so pods and WireGuard clients would reach everything without them.
+func TestFailedCleanupKeepsRulesOfLinks(t *testing.T) {
 	if !hosttest.Fresh(t) {
 		return
 	}
@@ -129,7 +129,7 @@ func TestFailedCleanupKeepsRulesOfClients(t *testing.T) {
 		Node: "node-1", Underlay: "192.0.2.1", ConfigDir: t.TempDir(), StateDir: t.TempDir(), RunDir: t.TempDir(),
 		Once: true, Log: slog.New(slog.DiscardHandler),
 	}
-	must(os.WriteFile(filepath.Join(o.ConfigDir, "all.yaml"), []byte(strings.Replace(pairText, "none", "wireguard", 1)), 0o644))
+	must(os.WriteFile(filepath.Join(o.ConfigDir, "all.yaml"), []byte(pairText), 0o644))
 
 	d, err := New(o)
 	must(err)
@@ -145,10 +145,13 @@ func TestFailedCleanupKeepsRulesOfClients(t *testing.T) {
 		t.Errorf("%d of %d tables are left, with the error: %v", left, before, err)
 	}
 
+	// Only a file cannot be removed.
 	must(unix.Unmount("/run", 0))
-	must(Cleanup(t.Context(), o, false))
-	if left := countTables(); left > 0 {
-		t.Errorf("the second cleanup has left %d tables", left)
+	must(unix.Mount("", "/etc", "", unix.MS_REMOUNT|unix.MS_RDONLY, ""))
+
+	err = Cleanup(t.Context(), o, false)
+	if left := countTables(); left > 0 || !errors.Is(err, unix.EROFS) {
+		t.Errorf("the second cleanup has left %d tables, with the error: %v", left, err)
 	}
 }
 
