@@ -34,8 +34,11 @@ func Main(program Options) int {
 		return exitDone
 	}
 
+	root := newRootCommand(program)
+	rejectUnknownSubcommands(root)
+
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
-	err := panics.Catch(func() error { return newRootCommand(program).ExecuteContext(ctx) })
+	err := panics.Catch(func() error { return root.ExecuteContext(ctx) })
 	stop()
 
 	code, text := exitStatus(err)

@@ -22,6 +22,7 @@ func commandWithInput(t *testing.T, stdin []byte, args ...string) (code int, std
 	t.Helper()
 	var out, errs bytes.Buffer
 	root := newRootCommand(Options{})
+	rejectUnknownSubcommands(root)
 	root.SetArgs(args)
 	root.SetIn(bytes.NewReader(stdin))
 	root.SetOut(&out)

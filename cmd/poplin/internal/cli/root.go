@@ -67,14 +67,19 @@ exec and lab exec return the exit code of the command that they run.`,
 		newVersionCommand(program),
 		newDrainHint(),
 	)
+	return root
+}
 
-	// Cobra checks the arguments only of commands that can run. Otherwise an unknown subcommand would succeed.
+// rejectUnknownSubcommands makes each group of commands print its help as a command of its own.
+// Cobra checks the arguments only of commands that can run, so a misspelt subcommand would succeed.
+func rejectUnknownSubcommands(root *cobra.Command) {
+	root.InitDefaultCompletionCmd()
+
 	for _, group := range root.Commands() {
 		if !group.Runnable() {
 			group.RunE = func(c *cobra.Command, _ []string) error { return c.Help() }
 		}
 	}
-	return root
 }
 
 // newDrainHint returns a hidden command that tells users of kubectl how to drain a node.

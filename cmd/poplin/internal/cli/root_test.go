@@ -68,7 +68,7 @@ func TestEveryCommandHasHelp(t *testing.T) {
 }
 
 func TestUnknownSubcommandFails(t *testing.T) {
-	for _, group := range []string{"client", "explain", "key", "lab", "sync"} {
+	for _, group := range []string{"client", "completion", "explain", "key", "lab", "sync"} {
 		if _, stderr, code := poplin(t, group, "bogus"); code != exitUsage || !strings.Contains(stderr, `unknown command "bogus"`) {
 			t.Errorf("poplin %s bogus: exit code %d: %s", group, code, stderr)
 		}
