@@ -210,7 +210,7 @@ func probeBatch(f schema.Family, wanted []expression) []*nl.NetlinkRequest {
 		item := list.AddRtAttr(unix.NLA_F_NESTED|unix.NFTA_LIST_ELEM, nil)
 		item.AddRtAttr(unix.NFTA_EXPR_NAME, nl.ZeroTerminated(e.name))
 
-		// No expression accepts this number. The kernel would log an attribute of a wrong length.
+		// No expression accepts this number. It has four bytes, because the kernel logs attributes of a wrong length.
 		item.AddRtAttr(unix.NLA_F_NESTED|unix.NFTA_EXPR_DATA, nil).AddRtAttr(1, nl.BEUint32Attr(math.MaxUint32))
 
 		batch = append(batch, create(unix.NFT_MSG_NEWRULE, text(unix.NFTA_RULE_CHAIN, "rules"), list))
