@@ -143,7 +143,7 @@ func newCleanupCommand(program Options) *cobra.Command {
 		Short: "Remove everything that poplin created on this host",
 		Long: `Remove everything that poplin created on this host: links, the network
 namespaces of pods, routes, nftables tables, and its files in the state and
-runtime directories. Stop the daemon first.
+runtime directories, including the node's WireGuard key. Stop the daemon first.
 
 Sysctls are restored, except those that another program has changed since. Those
 for IP forwarding, accept_ra and the sizes of the neighbour and conntrack tables
