@@ -69,6 +69,19 @@ func (c *checker) meshRules() {
 
 	if isMesh {
 		c.meshAddressRule(relays)
+		c.advertisedPortRule()
+	}
+}
+
+// advertisedPortRule warns about a port in advertise. It is the port of gossip, which a mesh carries inside its tunnels.
+func (c *checker) advertisedPortRule() {
+	overlayPort := c.config.Cluster.Overlay.Port
+
+	for _, doc := range c.nodes {
+		if port := doc.node.Advertise.Port(); port != 0 && port != overlayPort {
+			c.warn(doc, "/spec/advertise", "the port %d has no effect in a mesh: other nodes call UDP port %d, so forward that one",
+				port, overlayPort)
+		}
 	}
 }
 
