@@ -245,11 +245,14 @@ func from(addrPort string) string {
 
 // dial connects from a namespace. UDP sockets are connected to receive ICMP
 // errors. Each has a new port, because a port that is reused within the
-// conntrack timeout follows the old entry.
+// conntrack timeout follows the old entry. So does a TCP port, for 10 s after
+// a server has reset the connection. Those ports stay below the node ports.
 func (n *netns) dial(proto, address string, port uint16) (c net.Conn, err error) {
 	dialer := net.Dialer{Timeout: 5 * time.Second}
 	if proto == "udp" {
 		dialer.LocalAddr = &net.UDPAddr{Port: 10000 + int(n.sockets.Add(1))%50000}
+	} else {
+		dialer.LocalAddr = &net.TCPAddr{Port: 10000 + int(n.sockets.Add(1))%20000}
 	}
 	err = n.do(func() error {
 		c, err = dialer.Dial(proto, net.JoinHostPort(address, fmt.Sprint(port)))
