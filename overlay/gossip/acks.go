@@ -1,9 +1,12 @@
 package gossip
 
 import (
+	"cmp"
 	"net/netip"
 	"sync"
 	"time"
+
+	"github.com/poplin-net/poplin/overlay/internal/lag"
 )
 
 // acks remembers when each node last answered a probe over UDP, and with which payload.
@@ -20,6 +23,7 @@ type acks struct {
 type ack struct {
 	at      time.Time
 	payload string
+	took    time.Duration // 0: not known
 
 	heard   time.Time // when the last packet arrived
 	overdue bool      // the last probe was not answered in time, but neither over TCP
@@ -59,6 +63,22 @@ func (a *acks) add(name string, payload []byte) bool {
 	return isNew
 }
 
+// setRoundTrip records how long an answer took.
+func (a *acks) setRoundTrip(name string, took time.Duration) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+
+	a.of(name).took = took
+}
+
+// roundTrip returns how long the last timely answer of a node took, or otherwise.
+func (a *acks) roundTrip(name string, otherwise time.Duration) time.Duration {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+
+	return cmp.Or(a.of(name).took, otherwise)
+}
+
 // addPacket records that a packet has arrived.
 func (a *acks) addPacket(from netip.AddrPort) {
 	a.mu.Lock()
@@ -81,8 +101,12 @@ func (a *acks) addOverdue(name string) {
 	last.overdue = true
 }
 
-// addTCPOnly records that the overdue probe was answered over TCP only.
+// addTCPOnly records that the overdue probe was answered over TCP only. An overloaded node cannot tell.
 func (a *acks) addTCPOnly(name string) {
+	if lag.Allowance() > 0 {
+		return
+	}
+
 	a.mu.Lock()
 	defer a.mu.Unlock()
 

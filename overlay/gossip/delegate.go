@@ -58,28 +58,16 @@ func (d *delegate) NotifyAlive(node *memberlist.Node) error {
 }
 
 // NotifyJoin implements memberlist.EventDelegate.
-func (d *delegate) NotifyJoin(node *memberlist.Node) { d.report(node, true, 1) }
+func (d *delegate) NotifyJoin(node *memberlist.Node) { d.reportAlive(memberOf(node, true)) }
 
 // NotifyLeave implements memberlist.EventDelegate.
-func (d *delegate) NotifyLeave(node *memberlist.Node) { d.report(node, false, -1) }
+func (d *delegate) NotifyLeave(node *memberlist.Node) { d.doubtFailure(memberOf(node, false)) }
 
 // NotifyUpdate implements memberlist.EventDelegate.
-func (d *delegate) NotifyUpdate(node *memberlist.Node) { d.report(node, true, 0) }
+func (d *delegate) NotifyUpdate(node *memberlist.Node) { d.reportAlive(memberOf(node, true)) }
 
-// report reports a node. change is the change of the number of alive nodes.
-func (d *delegate) report(node *memberlist.Node, alive bool, change int32) {
-	if d.ended.Load() {
-		return
-	}
-	address := addrPort(node.Addr, node.Port)
-	if alive {
-		d.members.Store(node.Name, address)
-	} else {
-		d.members.Delete(node.Name)
-	}
-	d.n.acks.setMember(node.Name, address, alive)
-	d.n.alive.Add(change)
-	d.n.inbox.Put(Member{node.Name, address, bytes.Clone(node.Meta), alive})
+func memberOf(node *memberlist.Node, alive bool) Member {
+	return Member{node.Name, addrPort(node.Addr, node.Port), bytes.Clone(node.Meta), alive}
 }
 
 // NotifyConflict implements memberlist.ConflictDelegate.
@@ -94,7 +82,8 @@ func (d *delegate) AckPayload() []byte { return d.n.local.Load().State }
 
 // NotifyPingComplete implements memberlist.PingDelegate. It is called only for
 // answers over UDP that arrive within ProbeTimeout.
-func (d *delegate) NotifyPingComplete(other *memberlist.Node, _ time.Duration, payload []byte) {
+func (d *delegate) NotifyPingComplete(other *memberlist.Node, roundTrip time.Duration, payload []byte) {
+	d.n.acks.setRoundTrip(other.Name, roundTrip)
 	if d.n.acks.add(other.Name, payload) && len(payload) > 0 {
 		d.NotifyMsg(payload)
 	}

@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/memberlist"
+
+	"github.com/poplin-net/poplin/overlay/internal/lag"
 )
 
 // A node sends its latest message directly again after each of these pauses, because packets get lost. The first
@@ -67,9 +69,14 @@ func (i *instance) sendDirect(ctx context.Context) {
 
 		i.sendToMembers(message)
 
+		// A packet that seems lost to an overloaded cluster only waits in a queue.
+		if len(pauses) > 1 && lag.Allowance() > 0 {
+			pauses = pauses[len(pauses)-1:]
+		}
+
 		repeat = nil
 		if len(pauses) > 0 && (message.byName != nil || i.n.alive.Load() > smallCluster) {
-			repeat = time.After(pauses[0])
+			repeat = time.After(pauses[0] + lag.Allowance())
 		}
 	}
 }

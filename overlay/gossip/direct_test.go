@@ -30,7 +30,8 @@ func (l *packetLog) WriteToAddress(packet []byte, to memberlist.Address) (time.T
 	defer l.mu.Unlock()
 
 	for _, message := range []string{"first", "second", "third"} {
-		if bytes.HasSuffix(packet, []byte(message)) {
+		// A ping has gossip appended, whereas a direct message has only a checksum and its type.
+		if header, found := bytes.CutSuffix(packet, []byte(message)); found && len(header) <= 6 {
 			l.sent[to.Addr] = append(l.sent[to.Addr], fmt.Sprint(message, " ", time.Since(l.start)))
 		}
 	}
@@ -66,11 +67,13 @@ func TestPublish(t *testing.T) {
 		}
 
 		n.Publish([]byte("first"))
-		time.Sleep(time.Second)
+		time.Sleep(500 * time.Millisecond)
 		d.NotifyLeave(node(6))
+		time.Sleep(500 * time.Millisecond)
 		n.Publish([]byte("second"))
-		time.Sleep(9 * time.Second)
+		time.Sleep(8 * time.Second)
 		d.NotifyLeave(node(5)) // now the cluster is small
+		time.Sleep(time.Second)
 		n.Publish([]byte("third"))
 		time.Sleep(time.Minute)
 

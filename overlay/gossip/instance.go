@@ -2,8 +2,8 @@ package gossip
 
 import (
 	"context"
+	"errors"
 	"fmt"
-	"math/rand/v2"
 	"net/netip"
 	"slices"
 	"sync"
@@ -23,10 +23,16 @@ type instance struct {
 	address netip.AddrPort
 	members sync.Map       // addresses of the alive nodes by name
 	dialing sync.Map       // of netip.AddrPort: attempts in progress
+	stalled sync.Map       // of netip.AddrPort: the last attempt got a connection, but no answer
 	dials   errgroup.Group // at most maxDials at a time
 	// ended is true after memberlist was shut down. Its timers may then still
 	// report that a node failed, although the next instance finds it alive.
 	ended atomic.Bool
+
+	compressor *memberlist.Memberlist // sends large messages
+
+	doubts                      doubts
+	probeInterval, probeTimeout time.Duration
 }
 
 // open starts memberlist. If that fails the status says what is missing.
@@ -42,7 +48,7 @@ func (n *Network) open(b Binding) (*instance, Status) {
 	config, err := i.config()
 	if err == nil {
 		n.alive.Store(0) // the instance reports all its members, itself first
-		i.list, err = memberlist.Create(config)
+		err = i.create(config)
 	}
 	if err != nil {
 		return i, bindFailure(b.Address, err)
@@ -50,6 +56,19 @@ func (n *Network) open(b Binding) (*instance, Status) {
 	self := i.list.LocalNode()
 	i.address = addrPort(self.Addr, self.Port)
 	return i, i.status(nil)
+}
+
+// create starts both memberlists, or none.
+func (i *instance) create(config *memberlist.Config) (err error) {
+	i.probeInterval, i.probeTimeout = config.ProbeInterval, config.ProbeTimeout
+	if i.list, err = memberlist.Create(config); err != nil {
+		return err
+	}
+
+	if i.compressor, err = newCompressor(config); err != nil {
+		return errors.Join(err, i.list.Shutdown())
+	}
+	return nil
 }
 
 // status returns the status of a network that is up. keyErr is why the current
@@ -87,6 +106,7 @@ func (i *instance) config() (*memberlist.Config, error) {
 		config.AdvertiseAddr, config.AdvertisePort = a.Addr().String(), int(a.Port())
 	}
 	config.DeadNodeReclaimTime = time.Second
+	config.EnableCompression = false // see compressAbove
 	if i.keys != nil {
 		ring, err := memberlist.NewKeyring(i.keys, i.keys[0])
 		if err != nil {
@@ -112,7 +132,7 @@ func (i *instance) config() (*memberlist.Config, error) {
 // run serves until the context ends, or the binding or the keys change.
 func (i *instance) run(ctx context.Context, keyChanges <-chan struct{}) {
 	ctx, cancel := context.WithCancel(ctx)
-	i.n.list.Store(i.list)
+	i.n.running.Store(i)
 	var loops sync.WaitGroup
 	loops.Go(func() { i.dialAbsent(ctx) })
 	loops.Go(func() { i.sendDirect(ctx) })
@@ -127,10 +147,10 @@ func (i *instance) run(ctx context.Context, keyChanges <-chan struct{}) {
 		}
 	}
 	cancel()
-	i.n.list.Store(nil)
+	i.n.running.Store(nil)
 	i.ended.Store(true)
 	// There is no Leave: to its peers a stopped daemon has failed, not left.
-	if err := i.list.Shutdown(); err != nil {
+	if err := errors.Join(i.list.Shutdown(), i.compressor.Shutdown()); err != nil {
 		i.n.config.Log.Debug("gossip shutdown", "error", err)
 	}
 	loops.Wait()
@@ -151,58 +171,4 @@ func (i *instance) hasNewKeys() bool {
 	}
 	i.n.inbox.Put(i.status(nil))
 	return !slices.EqualFunc(keys, i.keys, slices.Equal[[]byte])
-}
-
-// A node that has no peers yet dials a few addresses at a time. The first peer
-// that answers tells it about all others. So when all nodes start at the same
-// time, they do not all dial each other.
-const (
-	aloneBatch = 8
-	alonePause = 250 * time.Millisecond
-)
-
-// dialAbsent dials the absent nodes, forever and without back-off. After a
-// network partition, this is the only way for the two sides to join again.
-func (i *instance) dialAbsent(ctx context.Context) {
-	dialed := map[netip.AddrPort]time.Time{}
-	for {
-		alone := i.n.alive.Load() <= 1
-		absent := slices.Clone(i.n.local.Load().Absent)
-		rand.Shuffle(len(absent), func(a, b int) { absent[a], absent[b] = absent[b], absent[a] })
-		started := 0
-		for _, addr := range absent {
-			// Jitter spreads the attempts of nodes that were started together.
-			due := i.n.redialInterval/2 + time.Duration(rand.Int64N(int64(i.n.redialInterval)))
-			if _, busy := i.dialing.Load(addr); busy || time.Since(dialed[addr]) < due || alone && started == aloneBatch {
-				continue
-			}
-			started++
-			dialed[addr] = time.Now()
-			i.dialing.Store(addr, true)
-			i.dials.Go(func() error {
-				defer i.dialing.Delete(addr)
-				if ctx.Err() == nil {
-					_, err := i.list.Join([]string{addr.String()})
-					i.n.inbox.Put(Dialed{addr, err})
-				}
-				return nil
-			})
-		}
-
-		wait := i.n.redialInterval / 4
-		if alone {
-			wait = min(wait, alonePause)
-		}
-		var again <-chan time.Time
-		if len(absent) > 0 {
-			again = time.After(wait)
-		}
-
-		select {
-		case <-ctx.Done():
-			return
-		case <-i.n.absentChanged:
-		case <-again:
-		}
-	}
 }

@@ -110,8 +110,8 @@ type Network struct {
 	binding        Binding
 	bindingChanged chan struct{} // buffers one value
 
-	list    atomic.Pointer[memberlist.Memberlist] // nil while gossip is down
-	streams errgroup.Group                        // messages to single nodes, at most maxStreams
+	running atomic.Pointer[instance] // nil while gossip is down
+	streams errgroup.Group           // messages to single nodes, at most maxStreams
 }
 
 const (
@@ -177,13 +177,18 @@ func (b broadcast) UniqueBroadcast()                      {}
 // Send sends messages to one node, one after the other, over streams. It does not
 // block.
 func (n *Network) Send(name string, to netip.AddrPort, messages ...[]byte) {
-	list := n.list.Load()
-	if list == nil {
+	i := n.running.Load()
+	if i == nil {
 		return
 	}
 	started := n.streams.TryGo(func() error {
 		node := nodeAt(name, to)
 		for _, message := range messages {
+			list := i.list
+			if len(message) > compressAbove {
+				list = i.compressor
+			}
+
 			if err := list.SendReliable(node, message); err != nil {
 				n.config.Log.Debug("gossip message not sent", "to", name, "error", err)
 				break
@@ -214,12 +219,12 @@ func (n *Network) LastAck(name string) time.Time { return n.acks.when(name) }
 
 // Ping reports whether a node answers one probe over UDP at an address.
 func (n *Network) Ping(name string, at netip.AddrPort) bool {
-	list := n.list.Load()
-	if list == nil {
+	i := n.running.Load()
+	if i == nil {
 		return false
 	}
 
-	_, err := list.Ping(name, net.UDPAddrFromAddrPort(at))
+	_, err := i.list.Ping(name, net.UDPAddrFromAddrPort(at))
 	return err == nil
 }
 

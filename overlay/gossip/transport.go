@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/memberlist"
+
+	"github.com/poplin-net/poplin/overlay/internal/lag"
 )
 
 // transport is a memberlist.Transport over UDP and TCP, with protection against
@@ -66,6 +68,15 @@ func (t *transport) PacketCh() <-chan *memberlist.Packet { return t.packets }
 // StreamCh implements memberlist.Transport.
 func (t *transport) StreamCh() <-chan net.Conn { return t.conns }
 
+// DialTimeout implements memberlist.Transport.
+func (t *transport) DialTimeout(address string, timeout time.Duration) (net.Conn, error) {
+	conn, err := t.sockets.DialTimeout(address, timeout+lag.Allowance())
+	if err != nil {
+		return nil, err
+	}
+	return patientConn{conn}, nil
+}
+
 // Shutdown implements memberlist.Transport. memberlist reads from the channels
 // until Shutdown returns.
 func (t *transport) Shutdown() error {
@@ -89,7 +100,7 @@ func (t *transport) forwardStream(conn net.Conn) {
 	from := conn.RemoteAddr().(*net.TCPAddr).AddrPort().Addr().Unmap()
 	if !t.admit(from) {
 		conn.Close()
-	} else if s := t.streams.add(conn, from); s != nil {
+	} else if s := t.streams.add(patientConn{conn}, from); s != nil {
 		t.conns <- s
 	} else {
 		t.inbox.Count("too many streams")

@@ -50,7 +50,7 @@ func startNode(t *testing.T, name string, at, join netip.AddrPort) *Network {
 	stopped := make(chan struct{})
 	go func() { defer close(stopped); n.Run(ctx) }()
 	t.Cleanup(func() { cancel(); <-stopped })
-	waitFor(t, name+" listens", func() bool { return n.list.Load() != nil })
+	waitFor(t, name+" listens", func() bool { return n.running.Load() != nil })
 	return n
 }
 
@@ -165,7 +165,7 @@ func TestIdleStreams(t *testing.T) {
 func TestUnknownSender(t *testing.T) {
 	target := netip.MustParseAddrPort("127.0.0.1:0")
 	node := startNode(t, "node-1", target, netip.AddrPort{})
-	self := node.list.Load().LocalNode()
+	self := node.running.Load().list.LocalNode()
 	for from, counter := range map[string]string{"127.0.0.2": "undecryptable", "127.0.0." + unknown: "unknown-peer"} {
 		conn, err := net.DialUDP("udp", &net.UDPAddr{IP: net.ParseIP(from)}, &net.UDPAddr{IP: self.Addr, Port: int(self.Port)})
 		if err != nil {

@@ -1,0 +1,130 @@
+package gossip
+
+import (
+	"context"
+	"net"
+	"sync"
+	"time"
+
+	"github.com/poplin-net/poplin/overlay/internal/lag"
+	"github.com/poplin-net/poplin/overlay/internal/wake"
+)
+
+// memberlist declares a node failed when a timer expires, or when any other node says so. An overloaded node
+// reads answers too late, so its timers accuse healthy nodes, and all others would believe it. Therefore
+// each node doubts a failure until it has pinged the accused node itself.
+const (
+	// minDoubt is the time to answer that ping, in addition to two round trips and the allowance for lag.
+	minDoubt = 20 * time.Millisecond
+	// maxDoubt is how long a node that answers has to refute the failure. It cannot if this node refuses it as a member.
+	maxDoubt = time.Minute
+)
+
+// patientConn is a stream whose deadline an overloaded node extends. memberlist suspects a node only after
+// a probe over TCP has failed, too. So such a node probes less often, and accuses none that answers late.
+type patientConn struct{ net.Conn }
+
+// SetDeadline implements net.Conn.
+func (c patientConn) SetDeadline(t time.Time) error {
+	if t.IsZero() {
+		return c.Conn.SetDeadline(t)
+	}
+	return c.Conn.SetDeadline(t.Add(lag.Allowance()))
+}
+
+// doubts are the failures that are being checked.
+type doubts struct {
+	mu     sync.Mutex // also orders the reports of members
+	byName map[string]context.CancelFunc
+}
+
+// reportAlive reports a node that memberlist has found, and ends the doubt about it.
+func (i *instance) reportAlive(m Member) {
+	i.doubts.mu.Lock()
+	defer i.doubts.mu.Unlock()
+
+	if end := i.doubts.byName[m.Name]; end != nil {
+		end()
+		delete(i.doubts.byName, m.Name)
+	}
+	i.report(m)
+}
+
+// doubtFailure reports a node as failed, unless memberlist finds it alive again while it answers. It does not block.
+func (i *instance) doubtFailure(m Member) {
+	if i.ended.Load() {
+		return
+	}
+
+	i.doubts.mu.Lock()
+	defer i.doubts.mu.Unlock()
+
+	ctx, end := context.WithCancel(context.Background())
+	if i.doubts.byName == nil {
+		i.doubts.byName = map[string]context.CancelFunc{}
+	}
+	i.doubts.byName[m.Name] = end
+
+	go func() {
+		defer end()
+		i.waitWhileAnswering(ctx, m)
+
+		i.doubts.mu.Lock()
+		defer i.doubts.mu.Unlock()
+
+		if ctx.Err() == nil {
+			delete(i.doubts.byName, m.Name)
+			i.report(m)
+		}
+	}()
+}
+
+// waitWhileAnswering returns when a node has left a ping unanswered, after maxDoubt, or when the context ends.
+func (i *instance) waitWhileAnswering(ctx context.Context, m Member) {
+	ctx, cancel := context.WithTimeout(ctx, maxDoubt)
+	defer cancel()
+
+	answered := make(chan struct{}, 1)
+	go i.keepPinging(ctx, m, answered)
+
+	timeout := minDoubt + 2*i.n.acks.roundTrip(m.Name, i.probeTimeout/2)
+	for lag.Wait(ctx, answered, timeout) {
+		timeout = 3 * i.probeInterval // it has answered, so one lost ping proves nothing
+	}
+}
+
+// keepPinging pings a node until the context ends, and signals each answer.
+func (i *instance) keepPinging(ctx context.Context, m Member, answered chan<- struct{}) {
+	var dialed time.Time
+	for pings := 0; ctx.Err() == nil && i.n.running.Load() == i; pings++ {
+		pause := time.After(i.probeInterval)
+
+		if _, err := i.list.Ping(m.Name, net.UDPAddrFromAddrPort(m.Address)); err == nil {
+			wake.Signal(answered)
+
+			// Its refutation is overdue, so it has missed the accusation, or this node the refutation.
+			if pings > 0 && lag.Allowance() == 0 && time.Since(dialed) >= i.n.redialInterval {
+				dialed = time.Now()
+				go i.list.Join([]string{m.Address.String()})
+			}
+		}
+		wake.Wait(ctx, pause)
+	}
+}
+
+// report puts the state of a node into the inbox. The caller holds the lock of the doubts.
+func (i *instance) report(m Member) {
+	if i.ended.Load() {
+		return
+	}
+
+	if !m.Alive {
+		i.members.Delete(m.Name)
+		i.n.alive.Add(-1)
+	} else if _, wasAlive := i.members.Swap(m.Name, m.Address); !wasAlive {
+		i.n.alive.Add(1)
+	}
+
+	i.n.acks.setMember(m.Name, m.Address, m.Alive)
+	i.n.inbox.Put(m)
+}
