@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/poplin-net/poplin/overlay/gossip"
+	"github.com/poplin-net/poplin/overlay/internal/lag"
 	"github.com/poplin-net/poplin/overlay/internal/wake"
 	"github.com/poplin-net/poplin/overlay/ledger"
 	"github.com/poplin-net/poplin/overlay/record"
@@ -178,6 +179,8 @@ const (
 	// minRound is the shortest pause between two rounds. A round costs the same for
 	// one message as for a hundred.
 	minRound = 20 * time.Millisecond
+	// maxRound limits how much an overloaded node adds to that pause. Each round may cause one of the daemon.
+	maxRound = time.Second
 	// stopTimeout is how long a stopping daemon takes at most to tell its peers.
 	stopTimeout = time.Second
 	// releaseTimeout is how long Release waits. The answer takes long only if the
@@ -188,7 +191,12 @@ const (
 // sleep waits for events, at most for limit. It returns false once the context
 // has ended.
 func (a *Agent) sleep(ctx context.Context, limit time.Duration) bool {
-	wake.Wait(ctx, time.After(minRound))
+	pause := minRound + min(lag.Allowance()/2, maxRound)
+	due := time.Now().Add(pause)
+	if wake.Wait(ctx, time.After(pause)) {
+		lag.Observe(time.Since(due))
+	}
+
 	select {
 	case <-ctx.Done():
 	case <-a.inbox.Ready():

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/poplin-net/poplin/overlay/internal/lag"
 	"github.com/poplin-net/poplin/overlay/ledger"
 	"github.com/poplin-net/poplin/overlay/record"
 )
@@ -120,6 +121,8 @@ func (c *core) stepClaims(now time.Time) {
 	}
 	c.updateMayPropose(now)
 	alive, since := c.members.alive(c.roster)
+	c.ackByDigest(alive)
+
 	before, clock := c.claims.claimer, c.claims.clock
 	next, changed := before.Step(ledger.Inputs{
 		Now: now, Policy: c.settings.Policy, Ledger: c.claims.ledger,
@@ -154,10 +157,26 @@ func (c *core) stepClaims(now time.Time) {
 	}
 }
 
+// ackByDigest takes it as an acknowledgement that a peer has published the digest of this node's ledger.
+// That peer knows the same claims, including this node's.
+func (c *core) ackByDigest(peers []string) {
+	if !c.claims.claimer.Has(ledger.Proposed) {
+		return
+	}
+
+	for _, peer := range peers {
+		if !c.claims.hasAcked(peer) && c.recordOf(peer).Ledger == c.claims.digest {
+			c.claims.ack(peer, c.self.record.Version)
+		}
+	}
+}
+
 const (
 	// maxProposals is how many peers are asked to acknowledge at a time.
 	maxProposals = 8
 	proposeEvery = time.Second // to the same peer
+	// maxAckDelay is how long an overloaded node waits for a quiet ledger before it asks.
+	maxAckDelay = 30 * time.Second
 )
 
 // requestAcks asks the peers that have not acknowledged this node's claims yet. Most
@@ -168,11 +187,24 @@ func (c *core) requestAcks(now time.Time) {
 		now.Sub(c.claims.claimer.ProposedAt) < c.opts.Timing.Confirm/2 {
 		return
 	}
+
+	// While an overloaded cluster makes many claims at once, each would cost two streams to each peer.
+	allowance := lag.Allowance()
+	if allowance > 0 && now.Sub(c.claims.changed) < min(digestDelay+3*allowance, c.opts.Timing.QuietLimit) &&
+		now.Sub(c.claims.claimer.ProposedAt) < maxAckDelay {
+		return
+	}
+
 	alive, _ := c.members.alive(c.roster)
+	pause := proposeEvery
+	if allowance > 0 { // a slow peer is asked by all others
+		pause += allowance + time.Duration(len(alive))*proposeEvery/maxProposals
+	}
+
 	waiting := slices.DeleteFunc(alive, func(peer string) bool {
-		return c.claims.hasAcked(peer) || now.Sub(c.claims.asked[peer]) < proposeEvery
+		return c.claims.hasAcked(peer) || now.Sub(c.claims.asked[peer]) < pause
 	})
-	for _, peer := range waiting[:min(len(waiting), maxProposals)] {
+	for _, peer := range someOf(waiting, maxProposals) {
 		c.claims.asked[peer] = now
 		c.send(peer, record.Proposal{Head: c.self.record.Head})
 	}

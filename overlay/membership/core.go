@@ -218,7 +218,7 @@ func (c *core) settle() time.Duration {
 	switch {
 	case !c.records.Complete(), len(c.joining.requested) > 0, c.claims.unsettled(), c.awaitsAnswer():
 		return unsettledWait
-	case !c.joining.done, c.store.ledgerChanged, c.joining.isEarly(now):
+	case !c.joining.done, c.store.ledgerChanged, c.joining.isEarly(now), c.self.remarksWait:
 		return joinWait
 	}
 	return idleWait

@@ -216,6 +216,7 @@ type joining struct {
 	hadPeers    bool      // another node was known at some time, maybe in an earlier run
 	dialed      map[netip.AddrPort]bool
 	requested   map[string]time.Time // when peers were asked for records that this node lacks
+	postponed   *record.Summary      // the latest that an overloaded node got while a request was open
 	done        bool                 // all nodes and records are known
 }
 

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/poplin-net/poplin/overlay/internal/lag"
 	"github.com/poplin-net/poplin/overlay/ledger"
 	"github.com/poplin-net/poplin/overlay/record"
 )
@@ -16,6 +17,8 @@ type self struct {
 	announcement Announcement
 	record       record.Record  // as last published
 	stamps       []ledger.Stamp // of the last records that it published
+	remarked     time.Time      // when it last published new remarks; see holdBackRemarks
+	remarksWait  bool           // newer ones are not published yet
 	stopping     bool
 	stale        []time.Time // when a peer had a later record of this node, see checkGeneration
 }
@@ -29,6 +32,9 @@ const (
 	// digestDelay is how long the digest of the ledger must not change before it is
 	// published.
 	digestDelay = 500 * time.Millisecond
+	// remarkPause and overloadedRemarkPause are the time between two changes of the remarks in a record, for each peer.
+	remarkPause           = 100 * time.Millisecond
+	overloadedRemarkPause = 500 * time.Millisecond
 	// maxStamps is the length of self.stamps. A peer that removes this node has one
 	// of its last records.
 	maxStamps = 256
@@ -64,7 +70,7 @@ func (c *core) nextGeneration(after uint64) {
 
 // publish publishes this node's record if it has changed.
 func (c *core) publish(now time.Time) {
-	if now.Sub(c.claims.changed) >= digestDelay {
+	if now.Sub(c.claims.changed) >= digestDelay+lag.Allowance() {
 		c.claims.published = c.claims.digest
 	}
 	if c.mustNotPublish(now) || !c.roster.known {
@@ -72,6 +78,7 @@ func (c *core) publish(now time.Time) {
 	}
 	before := c.self.record
 	next := record.Record{Head: c.head(), Pods: c.self.announcement.Pods}
+	c.holdBackRemarks(&next.Head, now)
 	if before.Version > 0 && sameHead(before.Head, next.Head) && slices.EqualFunc(before.Pods, next.Pods, record.Pod.Equal) &&
 		now.Sub(before.Stamp.Time()) < refreshEvery {
 		return
@@ -94,6 +101,35 @@ func (c *core) publish(now time.Time) {
 		if m.tcpOnly || m.alive && !c.settings.NodeKeys && c.checksSeals(name) {
 			c.out.Send(name, m.address, c.sealFor(name, message))
 		}
+	}
+}
+
+// holdBackRemarks leaves the remarks for people in a head as they are published, if they changed a short time ago.
+// Each change goes to all peers, and in a large cluster they change with each of the peers that they name.
+//
+// One remark is why the revision is not applied, though not whether it is. The other is the health of an overloaded
+// node, which makes all peers request the record if it is long.
+func (c *core) holdBackRemarks(next *record.Head, now time.Time) {
+	before, wanted := c.self.record.Head, *next
+	isOverloaded := lag.Allowance() > 0
+
+	pause := remarkPause
+	if isOverloaded {
+		pause = overloadedRemarkPause
+	}
+
+	if now.Sub(c.self.remarked) < time.Duration(len(c.members.byName))*pause {
+		if before.Digest == next.Digest && before.Unapplied != "" && next.Unapplied != "" {
+			next.Unapplied = before.Unapplied
+		}
+		if isOverloaded && before.Version > 0 {
+			next.Health = before.Health
+		}
+	}
+
+	c.self.remarksWait = next.Unapplied != wanted.Unapplied || next.Health != wanted.Health
+	if next.Unapplied != before.Unapplied || next.Health != before.Health {
+		c.self.remarked = now
 	}
 }
 

@@ -2,9 +2,11 @@ package membership
 
 import (
 	"errors"
+	"math/rand/v2"
 	"slices"
 	"time"
 
+	"github.com/poplin-net/poplin/overlay/internal/lag"
 	"github.com/poplin-net/poplin/overlay/internal/seal"
 	"github.com/poplin-net/poplin/overlay/ledger"
 	"github.com/poplin-net/poplin/overlay/record"
@@ -172,7 +174,9 @@ func (c *core) onDelta(d record.Delta, raw []byte, now time.Time) {
 	if m := c.members.byName[d.Node]; m != nil {
 		m.lastSeen = now
 	}
-	c.broadcast(raw)
+	if lag.Allowance() == 0 { // its node has sent it to all that it reaches, and others relay it to the rest
+		c.broadcast(raw)
+	}
 	if r, changed := c.records.Apply(d, now); changed {
 		c.recordChanged(r)
 	}
@@ -227,10 +231,7 @@ func (c *core) onRequest(r record.Request) {
 	message := record.Records{From: c.self.Node, Nonce: r.Nonce}
 	var messages []any
 	size := 0
-	for _, known := range c.records.Sorted() {
-		if len(r.Nodes) > 0 && !slices.Contains(r.Nodes, known.Node) {
-			continue
-		}
+	for _, known := range c.requestedRecords(r) {
 		if r.Nonce != "" && (known.Key() != c.self.key() || c.self.record.Version == 0) {
 			continue // a peer with node keys wants only what this run has published
 		}
@@ -247,6 +248,19 @@ func (c *core) onRequest(r record.Request) {
 		message.Tombstones = c.claims.ledger.Tombstones()
 	}
 	c.send(r.From, append(messages, message)...)
+}
+
+// requestedRecords returns the records that a request names, sorted by node.
+func (c *core) requestedRecords(r record.Request) []record.Record {
+	if len(r.Nodes) == 0 {
+		return c.records.Sorted()
+	}
+
+	var out []record.Record
+	for _, name := range slices.Compact(slices.Sorted(slices.Values(r.Nodes))) {
+		out = append(out, c.records.OfNode(name)...)
+	}
+	return out
 }
 
 func (c *core) onRecords(m record.Records, now time.Time) {
@@ -317,6 +331,13 @@ func (c *core) onAck(a record.Ack, now time.Time) {
 // have arrived the two have exchanged all records.
 func (c *core) onSummary(s record.Summary, now time.Time) {
 	c.onTombstones(s.Tombstones, now)
+
+	// Most of what it offers is on its way from another peer.
+	if lag.Allowance() > 0 && len(c.joining.requested) > 0 {
+		c.joining.postponed = &s
+		return
+	}
+
 	var lacking []string
 	for _, state := range s.Have {
 		if state.TooFarAhead(now) {
@@ -353,24 +374,46 @@ const (
 // push/pull can fail halfway: then both nodes see each other alive and none
 // dials again.
 func (c *core) requestRecords(now time.Time) {
-	for _, name := range c.records.DueRequests(now, c.members.isRunning) {
-		if c.joining.exchanged() { // before, the answer would be mistaken for all records
+	if s := c.joining.postponed; s != nil && len(c.joining.requested) == 0 {
+		c.joining.postponed = nil
+		c.onSummary(*s, now)
+	}
+
+	allowance := lag.Allowance()
+	due := c.records.DueRequests(now.Add(-allowance), c.members.isRunning)
+	switch {
+	case len(due) == 0, !c.joining.exchanged(): // before, the answer would be mistaken for all records
+	case allowance > 0: // one stream instead of many; it likely has the records of the others, too
+		c.send(due[rand.N(len(due))], record.Request{From: c.self.Node, Nodes: due[:min(len(due), record.MaxRequested)]})
+	default:
+		for _, name := range due {
 			c.send(name, record.Request{From: c.self.Node, Nodes: []string{name}})
 		}
 	}
+
 	requested := c.joining.requested
 	if !c.joining.exchanged() && len(requested) == 0 {
 		alive, _ := c.members.alive(c.roster)
-		for _, name := range alive[:min(len(alive), maxRequests)] {
+		for _, name := range someOf(alive, maxRequests) {
 			requested[name] = time.Time{}
 		}
 	}
 	for name, at := range requested {
 		if !c.members.isAlive(name) {
 			delete(requested, name)
-		} else if now.Sub(at) >= requestEvery {
+		} else if now.Sub(at) >= requestEvery+allowance {
 			requested[name] = now
 			c.send(name, record.Request{From: c.self.Node})
 		}
 	}
+}
+
+// someOf returns at most n of the peers, and changes the slice. They are random, or all nodes would ask the same ones.
+func someOf(peers []string, n int) []string {
+	if len(peers) <= n {
+		return peers
+	}
+
+	rand.Shuffle(len(peers), func(a, b int) { peers[a], peers[b] = peers[b], peers[a] })
+	return peers[:n]
 }

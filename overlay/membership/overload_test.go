@@ -1,0 +1,137 @@
+package membership
+
+import (
+	"context"
+	"log/slog"
+	"net/netip"
+	"slices"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/poplin-net/poplin/overlay/internal/lag"
+	"github.com/poplin-net/poplin/overlay/record"
+)
+
+// failureLog is a log that keeps which nodes one node has taken for failed, also for a moment.
+type failureLog struct {
+	slog.Handler
+	mu     sync.Mutex
+	failed []string
+}
+
+func (*failureLog) Enabled(_ context.Context, level slog.Level) bool { return level >= slog.LevelInfo }
+
+func (l *failureLog) Handle(_ context.Context, r slog.Record) error {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+
+	r.Attrs(func(a slog.Attr) bool {
+		if r.Message == "peer failed" && a.Key == "node" {
+			l.failed = append(l.failed, a.Value.String())
+		}
+		return true
+	})
+	return nil
+}
+
+func (l *failureLog) list() []string {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+
+	return slices.Clone(l.failed)
+}
+
+// fiveNodes starts a settled cluster with the default timing in a bubble of testing/synctest.
+func fiveNodes(t *testing.T) (*cluster, map[string]*failureLog) {
+	t.Cleanup(func() { time.Sleep(5 * time.Minute) }) // memberlist does not wait for its goroutines
+
+	c, logs := newCluster(t, 5), map[string]*failureLog{}
+	c.fabric.latency = simulatedLatency
+	c.change = func(o *Options) {
+		logs[o.Node] = &failureLog{Handler: slog.DiscardHandler}
+		o.Log, o.Timing = slog.New(logs[o.Node]), Timing{}
+	}
+
+	c.startAll(5)
+	c.wait("the nodes settle", c.settled(1))
+	time.Sleep(10 * time.Second)
+	return c, logs
+}
+
+// TestAccusationsAreChecked cuts a node off until it has given up on a peer. It returns with that news.
+func TestAccusationsAreChecked(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, logs := fiveNodes(t)
+
+		for range 5 {
+			before := len(logs["node-5"].list())
+			c.fabric.split(map[netip.Addr]int{nodeAddr(5): 1})
+			c.wait("node-5 accuses a peer", func() bool { return len(logs["node-5"].list()) > before })
+
+			c.fabric.split(nil)
+			time.Sleep(time.Minute)
+		}
+
+		for name, log := range logs {
+			if wrong := slices.DeleteFunc(log.list(), func(n string) bool { return n == "node-5" }); name != "node-5" && len(wrong) > 0 {
+				t.Errorf("%s has believed that these have failed: %v", name, wrong)
+			}
+		}
+	})
+}
+
+// TestOverloadedNodeDoubtsItself has timers that fire a second late, and node-5 sees no packet for eight seconds.
+func TestOverloadedNodeDoubtsItself(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, logs := fiveNodes(t)
+		overloaded := func(d time.Duration) {
+			for range d / (100 * time.Millisecond) {
+				lag.Observe(time.Second)
+				time.Sleep(100 * time.Millisecond)
+			}
+		}
+
+		c.fabric.split(map[netip.Addr]int{nodeAddr(5): 1})
+		overloaded(8 * time.Second)
+		c.fabric.split(nil)
+		overloaded(30 * time.Second)
+		if failed := logs["node-5"].list(); len(failed) > 0 {
+			t.Errorf("node-5 has taken these for failed: %v", failed)
+		}
+
+		// It still notices a real failure.
+		c.fabric.split(map[netip.Addr]int{nodeAddr(4): 1})
+		overloaded(30 * time.Second)
+		if state := c.nodes["node-5"].Snapshot().Peer("node-4").State; state != record.Failed {
+			t.Errorf("a node that was cut off 30 s ago is %s", state)
+		}
+	})
+}
+
+// BenchmarkFailure cuts one of five nodes off 50 times. It reports the mean time until a peer knows that, in simulated seconds.
+func BenchmarkFailure(b *testing.B) {
+	const failures = 50
+	var sum time.Duration
+
+	for b.Loop() {
+		sum = 0
+		inBubble(b, func(t *testing.T) {
+			c, logs := fiveNodes(t)
+			for range failures {
+				before, start := len(logs["node-1"].list()), time.Now()
+				c.fabric.split(map[netip.Addr]int{nodeAddr(5): 1})
+				for !slices.Contains(logs["node-1"].list()[before:], "node-5") {
+					time.Sleep(time.Millisecond)
+				}
+				sum += time.Since(start)
+
+				c.fabric.split(nil)
+				time.Sleep(time.Minute + time.Since(start))
+			}
+		})
+	}
+
+	b.ReportMetric(sum.Seconds()/failures, "failure-s")
+}
