@@ -26,6 +26,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/poplin-net/poplin/overlay/internal/lag"
 	"github.com/poplin-net/poplin/overlay/internal/wake"
 )
 
@@ -96,7 +97,7 @@ func New(o Options) *Prober {
 	}
 }
 
-// SetTargets replaces the targets. If they changed, all are probed immediately.
+// SetTargets replaces the targets. New and changed ones are probed immediately.
 func (p *Prober) SetTargets(targets []Target) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -157,14 +158,16 @@ func (p *Prober) Run(ctx context.Context) error {
 	g.Go(func() error { return p.pingAll(ctx) })
 	g.Go(func() error {
 		ticks := time.Tick(probeInterval)
+		var probed []Target
 		for {
 			select {
 			case <-ctx.Done():
 				return nil
 			case <-p.wake:
 			case <-ticks:
+				probed = nil
 			}
-			p.probeAll(ctx)
+			probed = p.probeAllBut(ctx, probed)
 		}
 	})
 	return g.Wait()
@@ -190,20 +193,27 @@ func (p *Prober) listen(ctx context.Context, s *socket) error {
 	}
 }
 
-// probeAll probes every target once.
-func (p *Prober) probeAll(ctx context.Context) {
+// probeAllBut probes every target once, except for those that are probed. It returns all targets.
+func (p *Prober) probeAllBut(ctx context.Context, probed []Target) []Target {
 	p.mu.Lock()
 	targets := p.targets
 	p.mu.Unlock()
 	var g sync.WaitGroup
 	for _, t := range targets {
-		g.Go(func() { p.probeTarget(ctx, t) })
-		select {
-		case <-ctx.Done():
-		case <-time.After(targetInterval):
+		if slices.Contains(probed, t) {
+			continue
 		}
+
+		g.Go(func() { p.probeTarget(ctx, t) })
+		wake.Wait(ctx, time.After(slowed(targetInterval)))
 	}
 	g.Wait()
+	return targets
+}
+
+// slowed returns the pause between two peers. An overloaded node sends no bursts.
+func slowed(pause time.Duration) time.Duration {
+	return max(pause, min(lag.Allowance(), pingPause))
 }
 
 // probeTarget probes one target and records the result.
@@ -281,8 +291,12 @@ func (p *Prober) arrives(ctx context.Context, to netip.Addr, size int, timeout t
 		delete(p.waiting, cookie)
 		p.mu.Unlock()
 	}()
-	for range maxAttempts {
+	for attempt := 1; ; attempt++ {
 		_ = s.send(to, size, cookie) // a request that cannot be sent counts as lost
+		if attempt == maxAttempts {
+			return lag.Wait(ctx, answered, timeout) // an overloaded node may not have read the reply yet
+		}
+
 		select {
 		case <-answered:
 			return true
@@ -291,5 +305,4 @@ func (p *Prober) arrives(ctx context.Context, to netip.Addr, size int, timeout t
 		case <-time.After(timeout):
 		}
 	}
-	return false
 }

@@ -174,7 +174,7 @@ func (p *Prober) pingAll(ctx context.Context) error {
 			return nil
 		case <-p.hurry:
 		case <-replan:
-		case <-time.After(pause):
+		case <-time.After(slowed(pause)):
 		}
 	}
 }
