@@ -117,7 +117,7 @@ func (n *node) newComponents() []component {
 		{problems: n.host.Problems, costly: true},
 		{run: disk.Run, problems: disk.Problems},
 		{problems: n.firewall.Problems, describe: n.firewall.Describe},
-		{run: t.Run, problems: t.Problems, describe: t.Describe},
+		{run: t.Run, prepare: prepareForTunnels, problems: t.Problems, describe: t.Describe},
 		{finish: n.backend.Finish},
 		{prepare: publisher.Prepare, finish: publisher.Finish, problems: publisher.Problems},
 		{run: n.live.mesh.Run, prepare: n.live.mesh.Prepare, problems: n.live.mesh.Problems, describe: n.live.mesh.Describe},

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"os"
 	"os/user"
-	"runtime"
 	"strconv"
 	"sync"
 	"sync/atomic"
@@ -23,7 +22,6 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/metrics"
 	"github.com/poplin-net/poplin/cmd/poplin/supervisor"
 	"github.com/poplin-net/poplin/overlay/durable"
-	"github.com/poplin-net/poplin/overlay/udp"
 	"github.com/poplin-net/poplin/reconciler"
 	"github.com/poplin-net/poplin/reconciler/wake"
 )
@@ -109,10 +107,6 @@ func (d *Daemon) Run(ctx context.Context) error {
 		return errors.Join(err, listener.Close())
 	}
 	defer d.documents.Save()
-
-	if os.Getenv("GOMAXPROCS") == "" { // the operator's setting takes precedence
-		runtime.GOMAXPROCS(runtime.NumCPU() + udp.Threads + 1)
-	}
 
 	return runAll(ctx, d.documents.Run, d.runNode, d.metricsPort.Run,
 		func(ctx context.Context) error { return api.Serve(ctx, listener, d) },
