@@ -44,6 +44,9 @@ probes run as the user who starts the lab.`,
 			} else if !o.NoDaemon {
 				return errors.New("usage: poplin lab up DIR")
 			}
+			if !cmd.Flags().Changed("timeout") {
+				timeout = max(timeout, time.Duration(o.Count)*timeoutPerNode)
+			}
 			return labError(cmd, up(cmd, o, timeout, withPage))
 		},
 	}
@@ -55,11 +58,14 @@ probes run as the user who starts the lab.`,
 	flags.BoolVar(&withPage, "ui", false, "serve the web page of the first node, and print its address")
 	flags.StringToStringVar(&o.Trees, "tree", nil, "another directory of documents for one node, as NODE=DIR")
 	flags.BoolVar(&o.NoServers, "no-servers", false, "do not start the test servers")
-	flags.DurationVar(&timeout, "timeout", time.Minute, "maximum time until all nodes are in sync")
+	flags.DurationVar(&timeout, "timeout", time.Minute, "maximum time until all nodes are in sync; without the flag, 2s for each of more than 30 --nodes")
 	flags.BoolVar(&o.NoDaemon, "no-daemon", false, "hosts and underlay only")
 	_ = flags.MarkHidden("no-daemon") // fails for unknown names only
 	return cmd
 }
+
+// timeoutPerNode gives a large lab more time by default. Its daemons share the processors.
+const timeoutPerNode = 2 * time.Second
 
 // up starts a lab and waits until it is in sync. Without --detach it then
 // prints changes until Ctrl-C, and removes the lab.

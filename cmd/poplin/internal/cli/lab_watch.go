@@ -12,6 +12,8 @@ import (
 	"strings"
 	"time"
 
+	"golang.org/x/sync/errgroup"
+
 	"github.com/poplin-net/poplin/cmd/poplin/api"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/rollout/progress"
 	"github.com/poplin-net/poplin/cmd/poplin/lab"
@@ -21,6 +23,9 @@ import (
 const (
 	syncPoll   = 100 * time.Millisecond // while waiting for nodes
 	followPoll = time.Second            // afterwards
+	slowPoll   = 3 * time.Second        // while waiting for nodes that need long to answer, so that they can work
+
+	maxQueries = 32 // concurrent
 )
 
 // errLabEnded reports that the keeper exited or that the lab was removed.
@@ -59,6 +64,7 @@ func newLabWatcher(ctx context.Context, o lab.Options, started time.Time) (*labW
 func (w *labWatcher) waitInSync(ctx context.Context, ended <-chan struct{}, timeout time.Duration) error {
 	deadline := time.After(timeout)
 	for {
+		started := time.Now()
 		waiting := w.poll(ctx, nil)
 		if len(waiting) == 0 {
 			return nil
@@ -70,7 +76,7 @@ func (w *labWatcher) waitInSync(ctx context.Context, ended <-chan struct{}, time
 			return errLabEnded
 		case <-deadline:
 			return fmt.Errorf("not in sync after %s: %s; see `poplin lab logs NODE`", timeout, strings.Join(waiting, "; "))
-		case <-time.After(syncPoll):
+		case <-time.After(min(max(syncPoll, time.Since(started)), slowPoll)):
 		}
 	}
 }
@@ -98,12 +104,10 @@ func (w *labWatcher) poll(ctx context.Context, changed func(string, nodeRow)) []
 	var waiting []string
 	var statuses []api.Status
 	daemons := slices.DeleteFunc(slices.Clone(w.hosts), func(h lab.HostInfo) bool { return len(h.Daemon) == 0 })
-	for _, h := range daemons {
-		node, before := h.Name, w.rows[h.Name]
-		row := nodeRow{inSync: before.inSync}
-		var err error
-		row.status, err = w.client.Status(ctx, h)
-		row.state = labState(row.status, err, len(daemons)-1)
+	for i, row := range w.query(ctx, daemons) {
+		node := daemons[i].Name
+		before := w.rows[node]
+		row.inSync = before.inSync
 		if row.state == stateInSync && row.inSync == 0 {
 			row.inSync = time.Since(w.started)
 		}
@@ -125,6 +129,24 @@ func (w *labWatcher) poll(ctx context.Context, changed func(string, nodeRow)) []
 		}
 	}
 	return waiting
+}
+
+// query returns the state of each daemon. It asks many at once, because each needs long on an overloaded machine.
+func (w *labWatcher) query(ctx context.Context, daemons []lab.HostInfo) []nodeRow {
+	rows := make([]nodeRow, len(daemons))
+	var queries errgroup.Group
+	queries.SetLimit(maxQueries)
+
+	for i, h := range daemons {
+		queries.Go(func() error {
+			status, err := w.client.Status(ctx, h)
+			rows[i] = nodeRow{status: status, state: labState(status, err, len(daemons)-1)}
+			return nil
+		})
+	}
+
+	_ = queries.Wait() // no query returns an error
+	return rows
 }
 
 // labState describes a node's state in a few words. peers is the number of
