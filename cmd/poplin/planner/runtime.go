@@ -53,24 +53,27 @@ func DescribesPod(key string) bool {
 // does.
 type RuntimePods struct {
 	before, after *revision.Revision
-	pods          []*schema.Pod // of all nodes, sorted
 	own           []*schema.Pod
 	peers         map[string]peerPods
 	selectors     selectorIndex
+	shadowed      bool // after omits a container, because another has its name
 }
 
 // peerPods has the pods that the containers of a peer stand for. Converting 10,000 containers in each round
 // took 45 ms; see BenchmarkRoundDuringPlan in package daemon.
 type peerPods struct {
-	from view.Peer
+	published []record.Pod
+	digest    string
+	subnets   []netip.Prefix
+
 	pods []*schema.Pod
 }
 
 // isFor reports whether the pods are those of a peer's record. Gossip replaces the list of pods if one changes.
 func (p peerPods) isFor(peer view.Peer) bool {
-	was, now := p.from.Pods, peer.Pods
+	was, now := p.published, peer.Pods
 	return len(was) == len(now) && (len(now) == 0 || &was[0] == &now[0]) &&
-		p.from.Digest == peer.Digest && slices.Equal(p.from.Subnets, peer.Subnets)
+		p.digest == peer.Digest && slices.Equal(p.subnets, peer.Subnets)
 }
 
 // AddTo returns the revision with the pods that container engines run on all nodes.
@@ -79,42 +82,27 @@ func (r *RuntimePods) AddTo(next *revision.Revision, in Inputs) *revision.Revisi
 		*r = RuntimePods{}
 		return next
 	}
-	if changed := r.convert(next, in); !changed {
-		return r.after
-	}
 
-	pods := slices.Clone(r.own)
-	for _, name := range slices.Sorted(maps.Keys(r.peers)) {
-		pods = append(pods, r.peers[name].pods...)
-	}
-	if next.Config.Cluster.NodeKeys {
-		// Both node-1 and a node named 1 may publish web-node-1. The longer name has the better right to it.
-		slices.SortStableFunc(pods, func(a, b *schema.Pod) int { return len(b.NodeName) - len(a.NodeName) })
-	}
-	slices.SortStableFunc(pods, comparePods)
-	r.pods = slices.CompactFunc(pods, func(a, b *schema.Pod) bool { return a.Meta.Name == b.Meta.Name })
-
-	r.before, r.after = next, next
-	if len(r.pods) > 0 {
-		c, copied := *next.Config, *next
-		c.Pods = slices.SortedFunc(slices.Values(slices.Concat(c.Pods, r.pods)), comparePods)
-		c.PodsByNode = map[string][]*schema.Pod{}
-		for _, p := range c.Pods {
-			c.PodsByNode[p.NodeName] = append(c.PodsByNode[p.NodeName], p)
-		}
-		copied.Config = &c
-		r.after = &copied
+	changes := r.convert(next, in)
+	if next != r.before || len(changes) > 0 && !r.patch(changes) {
+		r.rebuild(next)
 	}
 	return r.after
 }
 
-// convert updates the pods of this node, and of the peers whose records have changed. It reports whether
-// they or the revision differ from the last call.
-func (r *RuntimePods) convert(next *revision.Revision, in Inputs) (changed bool) {
-	own := r.convertOwn(next, in)
-	changed = next != r.before || !slices.Equal(own, r.own)
+// convert updates the pods of this node, and of the peers whose records have changed. It returns the
+// nodes whose pods differ from the last call.
+func (r *RuntimePods) convert(next *revision.Revision, in Inputs) (changes []nodeChange) {
+	note := func(node string, before, after []*schema.Pod) {
+		if !slices.Equal(before, after) {
+			changes = append(changes, nodeChange{node, before, after})
+		}
+	}
 
-	peers := map[string]peerPods{}
+	own := r.convertOwn(next, in)
+	note(in.Node, r.own, own)
+
+	peers := make(map[string]peerPods, len(r.peers))
 	for _, peer := range MergePeers(next.Config, in.Node, in.Members) {
 		last := r.peers[peer.Name]
 		if next == r.before && last.isFor(peer) {
@@ -122,22 +110,24 @@ func (r *RuntimePods) convert(next *revision.Revision, in Inputs) (changed bool)
 			continue
 		}
 
-		now := peerPods{from: peer}
+		now := peerPods{published: peer.Pods, digest: peer.Digest, subnets: peer.Subnets}
 		for _, p := range peer.Pods {
 			if len(p.Addresses) > 0 {
 				now.pods = r.appendPod(now.pods, next, containerNode{peer, false}, Container{Pod: p})
 			}
 		}
 		peers[peer.Name] = now
-		changed = changed || !slices.Equal(now.pods, last.pods)
+		note(peer.Name, last.pods, now.pods)
 	}
 
 	for name, last := range r.peers {
-		changed = changed || len(last.pods) > 0 && len(peers[name].pods) == 0
+		if _, remains := peers[name]; !remains {
+			note(name, last.pods, nil)
+		}
 	}
 
 	r.own, r.peers = own, peers
-	return changed
+	return changes
 }
 
 // convertOwn returns the pods that the containers of this node stand for.
@@ -189,8 +179,11 @@ func (r *RuntimePods) appendPod(pods []*schema.Pod, next *revision.Revision, nod
 	if _, documented := slices.BinarySearchFunc(c.Pods, pod, comparePods); documented {
 		return pods
 	}
-	if i, found := slices.BinarySearchFunc(r.pods, pod, comparePods); found && sameRuntimePod(r.pods[i], pod) {
-		pod = r.pods[i]
+	if r.after != nil {
+		known := r.after.Config.Pods
+		if i, found := slices.BinarySearchFunc(known, pod, comparePods); found && sameRuntimePod(known[i], pod) {
+			pod = known[i]
+		}
 	}
 	return append(pods, pod)
 }
