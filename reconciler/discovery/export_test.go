@@ -17,12 +17,19 @@ func (t *Table) String() string {
 		slices.Reverse(labels)
 		return labels
 	}
+	names := maps.Clone(t.names)
+	for _, n := range t.nodes {
+		for name := range n.names {
+			names[name], _ = t.find(name)
+		}
+	}
+
 	var b strings.Builder
-	for _, name := range slices.SortedFunc(maps.Keys(t.names), func(a, b string) int { return slices.Compare(reversed(a), reversed(b)) }) {
-		if len(t.names[name]) == 0 && !t.apex[name] {
+	for _, name := range slices.SortedFunc(maps.Keys(names), func(a, b string) int { return slices.Compare(reversed(a), reversed(b)) }) {
+		if len(names[name]) == 0 && !t.apex[name] {
 			fmt.Fprintf(&b, "; %s\n", name)
 		}
-		for _, e := range t.names[name] {
+		for _, e := range names[name] {
 			fmt.Fprintln(&b, strings.Join(strings.Fields(t.record(name, e).String()), " "))
 		}
 	}

@@ -28,6 +28,8 @@ type Table struct {
 	count int             // number of names with records
 	// incomplete has the names at and below which records may be missing; see Input.Partial.
 	incomplete map[string]bool
+	// nodes has the names below "pod", which names and count omit. This node has the key "".
+	nodes map[string]nodeTable
 }
 
 // entry is a record without its owner. It has an address, or a target that is a
@@ -39,11 +41,11 @@ type entry struct {
 	port, weight uint16
 }
 
-// newTable returns the table for an input. Building the table of 10,000 services
-// takes less than 0.1 s, so nothing is kept from the previous one.
-func newTable(in Input, serial uint32) *Table {
+// newTable returns the table for an input, without the names of pods. Building the table of
+// 10,000 services takes less than 0.1 s, so nothing is kept from the previous one.
+func newTable(in Input) *Table {
 	c := in.Cluster
-	t := &Table{domain: dns.CanonicalName(c.DNS.Domain), serial: serial, names: map[string][]entry{}, apex: map[string]bool{}}
+	t := &Table{domain: dns.CanonicalName(c.DNS.Domain), names: map[string][]entry{}, apex: map[string]bool{}}
 	t.apex[t.domain] = true
 	for _, p := range slices.Concat(c.ServiceCIDRs, in.View.PodRanges(c.PodCIDRs)) {
 		for _, name := range reverseZones(p) {
@@ -58,10 +60,6 @@ func newTable(in Input, serial uint32) *Table {
 	t.addAddresses("ns.dns."+t.domain, c.DNS.Addresses...)
 	for _, s := range in.Services {
 		t.addService(s)
-	}
-	t.addPods(in.View.Self.Pods, in.Underlay)
-	for _, p := range in.View.Peers {
-		t.addPods(p.Pods, p.HostAddresses())
 	}
 	if in.Partial {
 		t.markIncomplete(in)
@@ -129,7 +127,13 @@ func (t *Table) addAddresses(name string, list ...netip.Addr) {
 }
 
 // Names returns the number of names with records.
-func (t *Table) Names() int { return t.count }
+func (t *Table) Names() int {
+	count := t.count
+	for _, n := range t.nodes {
+		count += n.count
+	}
+	return count
+}
 
 // zoneOf returns the zone that contains a name in lower case, or "" if no zone of
 // the cluster does.
@@ -150,7 +154,7 @@ func closestIn(set map[string]bool, name string) string {
 func (t *Table) Search(name, namespace string) string {
 	for _, domain := range []string{namespace + ".svc." + t.domain, "svc." + t.domain, t.domain} {
 		full := dns.CanonicalName(name) + domain
-		if len(t.names[full]) > 0 || t.incomplete[full] {
+		if list, _ := t.find(full); len(list) > 0 || t.incomplete[full] {
 			return full
 		}
 	}
@@ -160,7 +164,8 @@ func (t *Table) Search(name, namespace string) string {
 // Addresses returns those of a name that Search has returned.
 func (t *Table) Addresses(name string) []netip.Addr {
 	var out []netip.Addr
-	for _, e := range t.names[name] {
+	list, _ := t.find(name)
+	for _, e := range list {
 		if e.address.IsValid() {
 			out = append(out, e.address)
 		}
@@ -174,7 +179,7 @@ func (t *Table) Addresses(name string) []netip.Addr {
 func (t *Table) Lookup(name string, rrType uint16) *dns.Msg {
 	lower := dns.CanonicalName(name)
 	zone := t.zoneOf(lower)
-	list, exists := t.names[lower]
+	list, exists := t.find(lower)
 	m := &dns.Msg{MsgHdr: dns.MsgHdr{Authoritative: true}}
 	target := ""
 	for _, e := range list {

@@ -18,7 +18,6 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler/services"
 	"github.com/poplin-net/poplin/reconciler/view"
 	"github.com/poplin-net/poplin/schema"
@@ -64,33 +63,37 @@ func (z *Zone) Update(in Input) bool {
 	defer z.mu.Unlock()
 	c := in.Cluster
 	settings := fmt.Sprint(c.DNS.Domain, c.DNS.Addresses, c.ServiceCIDRs, in.View.PodRanges(c.PodCIDRs), in.Partial)
-	same := settings == z.settings && in.sameRecords(z.input)
-	if !same {
+
+	last := z.table.Load()
+	sameSettings := last != nil && settings == z.settings
+	changed := !sameSettings || !sameServices(in.Services, z.input.Services)
+
+	var next *Table
+	if changed {
+		next = newTable(in)
+	} else {
+		next = new(*last)
+	}
+	if sameSettings {
+		next.nodes = last.nodes
+	}
+
+	if changed = next.updatePods(in) || changed; changed {
 		z.serial++
-		if z.table.Swap(newTable(in, z.serial)) == nil {
+		next.serial = z.serial
+		if z.table.Swap(next) == nil {
 			close(z.loaded)
 		}
 	}
 
 	// Last, so that the next call tries again if this one has panicked.
 	z.settings, z.input = settings, in
-	return !same
+	return changed
 }
 
-// sameRecords reports whether the services and pods of two inputs certainly have
-// the same records.
-func (in Input) sameRecords(o Input) bool {
-	return slices.Equal(in.Underlay, o.Underlay) && samePods(in.View.Self.Pods, o.View.Self.Pods) &&
-		slices.EqualFunc(in.View.Peers, o.View.Peers, func(a, b view.Peer) bool {
-			return slices.Equal(a.HostAddresses(), b.HostAddresses()) && samePods(a.Pods, b.Pods)
-		}) &&
-		slices.EqualFunc(in.Services, o.Services, func(a, b *services.Service) bool {
-			return a == b || a.Document == b.Document && slices.EqualFunc(a.Headless, b.Headless, services.HeadlessEndpoint.Equal)
-		})
-}
-
-func samePods(a, b []record.Pod) bool {
-	return slices.EqualFunc(a, b, func(a, b record.Pod) bool {
-		return a.Namespace == b.Namespace && slices.Equal(a.Addresses, b.Addresses)
+// sameServices reports whether two lists of services certainly have the same records.
+func sameServices(before, after []*services.Service) bool {
+	return slices.EqualFunc(before, after, func(a, b *services.Service) bool {
+		return a == b || a.Document == b.Document && slices.EqualFunc(a.Headless, b.Headless, services.HeadlessEndpoint.Equal)
 	})
 }
