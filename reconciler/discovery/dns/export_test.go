@@ -9,7 +9,7 @@ import (
 
 // Reply returns the reply to a query that a client sends to 10.96.0.10.
 func Reply(s *Server, query *dns.Msg, client netip.Addr) *dns.Msg {
-	return s.reply(query, client, netip.AddrFrom4([4]byte{10, 96, 0, 10}), false)
+	return s.reply(query, request{client: client, server: netip.AddrFrom4([4]byte{10, 96, 0, 10})})
 }
 
 // SetLimits changes the limits of a server that does not run yet.

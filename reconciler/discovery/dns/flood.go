@@ -9,7 +9,6 @@ import (
 	"time"
 	"unsafe"
 
-	"github.com/miekg/dns"
 	"golang.org/x/net/bpf"
 	"golang.org/x/net/ipv4"
 	"golang.org/x/sys/unix"
@@ -58,24 +57,17 @@ func (s *Server) ignoreFloods() {
 	}
 }
 
-// countingReader counts the packets of each client, also those that are not queries,
+// countPackets counts the packets of each client, also those that are not queries,
 // while the queue of a UDP socket is full.
-type countingReader struct {
-	dns.Reader
-	server   *Server
-	listener *listener
-}
+func (s *Server) countPackets(l *listener, packets []ipv4.Message) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
 
-func (r countingReader) ReadUDP(c *net.UDPConn, timeout time.Duration) ([]byte, *dns.SessionUDP, error) {
-	b, session, err := r.Reader.ReadUDP(c, timeout)
-	if err == nil {
-		r.server.mu.Lock()
-		defer r.server.mu.Unlock()
-		if r.listener.packets != nil {
-			r.listener.packets[addressOf(session.RemoteAddr())]++
+	if l.packets != nil {
+		for _, p := range packets {
+			l.packets[addressOf(p.Addr)]++
 		}
 	}
-	return b, session, err
 }
 
 // overflows reports whether the socket's queue is more than half full, or has dropped

@@ -3,7 +3,6 @@ package dns
 import (
 	"context"
 	"fmt"
-	"net/netip"
 	"slices"
 	"time"
 
@@ -19,7 +18,7 @@ const (
 )
 
 // forward answers a question from the cache or by asking upstreams.
-func (s *Server) forward(q question, client netip.Addr) *dns.Msg {
+func (s *Server) forward(q question, r request) *dns.Msg {
 	now := time.Now()
 	s.mu.Lock()
 	cached := s.cache.get(q, now)
@@ -31,10 +30,12 @@ func (s *Server) forward(q question, client netip.Addr) *dns.Msg {
 	case cached != nil && now.Before(cached.retry):
 		s.count(func(c *Stats) { c.Stale++ })
 		return cached.answer(now)
-	case !s.startWaiting(client):
+	case !s.startWaiting(r.client):
 		return failure(dns.RcodeServerFailure)
 	}
-	defer s.stopWaiting(client)
+	defer s.stopWaiting(r.client)
+	r.beforeWaiting()
+
 	result := make(chan *entry, 1)
 	s.group.Go(func() {
 		e, _, _ := s.queries.Do(fmt.Sprint(q), func() (any, error) {

@@ -29,9 +29,9 @@ func (s *Server) acceptHeader(h dns.Header) dns.MsgAcceptAction {
 func (s *Server) ServeDNS(w dns.ResponseWriter, query *dns.Msg) {
 	client := addressOf(w.RemoteAddr())
 	_, tcp := w.RemoteAddr().(*net.TCPAddr)
-	if reply := s.reply(query, client, addressOf(w.LocalAddr()), tcp); reply != nil {
+	if reply := s.reply(query, request{client: client, server: addressOf(w.LocalAddr()), tcp: tcp}); reply != nil {
 		if err := w.WriteMsg(reply); err != nil {
-			s.log.Debug("cannot send DNS reply", "client", client, "error", err)
+			s.logUnsent(client, err)
 			w.Close() // closes a TCP connection whose client does not read
 		}
 	}
@@ -47,20 +47,34 @@ func (s *Settings) isAllowed(client, server netip.Addr) bool {
 	return client == server || client.IsLoopback() || slices.ContainsFunc(s.Allowed, func(p netip.Prefix) bool { return p.Contains(client) })
 }
 
+// request says how a query has arrived.
+type request struct {
+	client, server netip.Addr
+	tcp            bool
+	// willWait is called before the query waits for its sender or for upstreams. It may be nil.
+	willWait func()
+}
+
+func (r request) beforeWaiting() {
+	if r.willWait != nil {
+		r.willWait()
+	}
+}
+
 // reply returns the reply to a query, or nil if there is none.
-func (s *Server) reply(query *dns.Msg, client, server netip.Addr, tcp bool) *dns.Msg {
+func (s *Server) reply(query *dns.Msg, r request) *dns.Msg {
 	opt, limit := query.IsEdns0(), dns.MinMsgSize
 	switch {
-	case tcp:
+	case r.tcp:
 		limit = dns.MaxMsgSize
 	case opt != nil:
 		limit = min(max(int(opt.UDPSize()), dns.MinMsgSize), maxUDPSize)
 	}
 	m := failure(dns.RcodeRefused)
-	settings, from := s.settings.Load(), s.awaitSender(client, server)
+	settings, from := s.settings.Load(), s.awaitSender(r)
 	if !from.allowed {
 		s.count(func(c *Stats) { c.Refused++ })
-	} else if !s.withinRate(client, settings.Rate) {
+	} else if !s.withinRate(r.client, settings.Rate) {
 		s.count(func(c *Stats) { c.Limited++ })
 		return nil
 	} else {
@@ -68,12 +82,12 @@ func (s *Server) reply(query *dns.Msg, client, server netip.Addr, tcp bool) *dns
 			for _, q := range query.Question {
 				c.Queries[cmp.Or(dns.TypeToString[q.Qtype], "other")]++
 			}
-			if tcp {
+			if r.tcp {
 				c.TCP++
 			}
 		})
 		if m = failure(validate(query)); m.Rcode == dns.RcodeSuccess {
-			m = s.resolve(query, from)
+			m = s.resolve(query, from, r)
 		}
 	}
 	counted := Outcome{"other", cmp.Or(dns.RcodeToString[m.Rcode], "other")}

@@ -62,15 +62,8 @@ func (s *Server) listen() {
 		s.listeners = append(s.listeners, l)
 		if l.Error == "" {
 			s.log.Info("listening for DNS", "address", a)
-			// Closing the socket ends a pending read, so the timeout can be long.
-			s.serve(l, l.udp, &dns.Server{
-				PacketConn: l.udp, UDPSize: maxUDPSize, ReadTimeout: time.Hour,
-				DecorateReader: func(r dns.Reader) dns.Reader { return countingReader{r, s, l} },
-			})
-			s.serve(l, l.tcp, &dns.Server{
-				Listener: s.connections.Listener(allowedListener{l.tcp, s}), DecorateReader: s.newPipeline,
-				ReadTimeout: idleTimeout, IdleTimeout: func() time.Duration { return idleTimeout }, MaxTCPQueries: -1,
-			})
+			s.serve(l, l.udp, s.serveUDP)
+			s.serve(l, l.tcp, s.serveTCP)
 		} else if i := slices.IndexFunc(before, same); i < 0 || before[i].Error == "" {
 			s.log.Warn("cannot listen for DNS", "address", a, "error", l.Error)
 		} else {
@@ -81,9 +74,7 @@ func (s *Server) listen() {
 
 // serve starts a server on a socket of a listener. When Run ends, the server replies
 // to the queries that it has read, and then closes the socket.
-func (s *Server) serve(l *listener, socket io.Closer, server *dns.Server) {
-	server.Handler, server.MsgAcceptFunc = s, s.acceptHeader
-	server.MsgInvalidFunc = func([]byte, error) { s.count(func(c *Stats) { c.Dropped++ }) }
+func (s *Server) serve(l *listener, socket io.Closer, run func(context.Context, *listener) error) {
 	s.group.Go(func() {
 		defer socket.Close()
 		if l.inherited && !(wake.Wait(s.ctx, s.zone.Loaded()) && wake.Wait(s.ctx, s.upstreamsKnown)) {
@@ -91,14 +82,26 @@ func (s *Server) serve(l *listener, socket io.Closer, server *dns.Server) {
 		}
 		ctx, cancel := context.WithCancel(s.ctx)
 		defer cancel()
-		server.NotifyStartedFunc = func() { context.AfterFunc(ctx, func() { _ = server.Shutdown() }) }
-		if err := server.ActivateAndServe(); err != nil && !errors.Is(err, net.ErrClosed) {
+		if err := run(ctx, l); err != nil && !errors.Is(err, net.ErrClosed) {
 			s.log.Error("DNS socket failed", "address", l.Address, "error", err)
 			s.mu.Lock()
 			defer s.mu.Unlock()
 			l.Error = err.Error() // listen opens it again
 		}
 	})
+}
+
+// serveTCP answers queries until ctx ends or the socket fails.
+func (s *Server) serveTCP(ctx context.Context, l *listener) error {
+	server := &dns.Server{
+		Listener: s.connections.Listener(allowedListener{l.tcp, s}), DecorateReader: s.newPipeline,
+		ReadTimeout: idleTimeout, IdleTimeout: func() time.Duration { return idleTimeout }, MaxTCPQueries: -1,
+		Handler: s, MsgAcceptFunc: s.acceptHeader,
+		MsgInvalidFunc: func([]byte, error) { s.count(func(c *Stats) { c.Dropped++ }) },
+	}
+	server.NotifyStartedFunc = func() { context.AfterFunc(ctx, func() { _ = server.Shutdown() }) }
+
+	return server.ActivateAndServe()
 }
 
 // openListener opens the sockets of an address.

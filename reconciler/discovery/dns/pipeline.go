@@ -59,7 +59,7 @@ func (p *pipeline) mayWait(query *dns.Msg) bool {
 
 // answer sends the reply to a query. It is a single write, so replies do not interleave.
 func (p *pipeline) answer(conn net.Conn, query *dns.Msg) error {
-	reply := p.server.reply(query, addressOf(conn.RemoteAddr()), addressOf(conn.LocalAddr()), true)
+	reply := p.server.reply(query, request{client: addressOf(conn.RemoteAddr()), server: addressOf(conn.LocalAddr()), tcp: true})
 	if reply == nil {
 		return nil
 	}

@@ -26,7 +26,6 @@ const (
 
 // sender is the client that sent a query.
 type sender struct {
-	address   netip.Addr
 	allowed   bool
 	namespace string // in which its short names are looked up first, or ""
 	unknown   bool   // it may be a container whose namespace is not known
@@ -56,7 +55,7 @@ func (s *Server) SetIdentifier(i Identifier) {
 // identify returns what is known about a client now.
 func (s *Server) identify(client, server netip.Addr) (sender, <-chan struct{}) {
 	settings := s.settings.Load()
-	from := sender{address: client, allowed: settings.isAllowed(client, server), namespace: settings.Namespaces[client]}
+	from := sender{allowed: settings.isAllowed(client, server), namespace: settings.Namespaces[client]}
 	if s.senders.identifier == nil || client == server {
 		return from, nil
 	}
@@ -69,12 +68,14 @@ func (s *Server) identify(client, server netip.Addr) (sender, <-chan struct{}) {
 }
 
 // awaitSender waits until a client is known, but not longer than holdTime.
-func (s *Server) awaitSender(client, server netip.Addr) sender {
+func (s *Server) awaitSender(r request) sender {
+	client, server := r.client, r.server
 	from, pending := s.identify(client, server)
-	if pending == nil || !s.senders.hold(from, pending) {
+	if pending == nil || !s.senders.hold(client, from, pending) {
 		return from
 	}
 	defer s.senders.release(from)
+	r.beforeWaiting()
 
 	timeout := time.After(holdTime)
 	for pending != nil {
@@ -92,11 +93,11 @@ func (s *Server) awaitSender(client, server netip.Addr) sender {
 }
 
 // hold reports whether a query may wait. The caller then calls release.
-func (s *senders) hold(from sender, pending <-chan struct{}) bool {
+func (s *senders) hold(client netip.Addr, from sender, pending <-chan struct{}) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	last := s.expired[from.address]
+	last := s.expired[client]
 	if s.held[from.allowed] >= maxHeld || last.pending == pending && time.Since(last.at) < holdPause {
 		return false
 	}

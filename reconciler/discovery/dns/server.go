@@ -8,7 +8,8 @@
 //
 // A query passes through these files:
 //
-//	listen.go    sockets, and the DNS servers of github.com/miekg/dns on them
+//	listen.go    sockets, and the TCP server of github.com/miekg/dns
+//	udp.go       reads and writes packets in batches
 //	limits.go    limits for query rates, waiting queries and TCP connections
 //	flood.go     ignores clients that send more than the server can read
 //	pipeline.go  concurrent queries on one TCP connection

@@ -1,7 +1,6 @@
 package dns
 
 import (
-	"net/netip"
 	"slices"
 
 	"github.com/miekg/dns"
@@ -14,7 +13,7 @@ const maxAliases = 8
 
 // resolve answers a valid query from the zone, or from upstreams. It follows
 // aliases in the zone (type ExternalName).
-func (s *Server) resolve(query *dns.Msg, from sender) *dns.Msg {
+func (s *Server) resolve(query *dns.Msg, from sender, r request) *dns.Msg {
 	q := query.Question[0]
 	if q.Qtype == dns.TypeHINFO && s.detectLoop(q.Name) {
 		return failure(dns.RcodeServerFailure)
@@ -36,7 +35,7 @@ func (s *Server) resolve(query *dns.Msg, from sender) *dns.Msg {
 	for range maxAliases {
 		m := table.Lookup(q.Name, q.Qtype)
 		if m == nil {
-			return s.resolveOutside(query, newQuestion(q.Name, query), from.address, aliases)
+			return s.resolveOutside(query, newQuestion(q.Name, query), r, aliases)
 		}
 		if aliases == nil {
 			s.count(func(c *Stats) { c.Zone++ })
@@ -61,14 +60,14 @@ func (s *Server) resolve(query *dns.Msg, from sender) *dns.Msg {
 
 // resolveOutside answers a query for a name outside of the zone. The answer
 // starts with the aliases that led to the name.
-func (s *Server) resolveOutside(query *dns.Msg, q question, client netip.Addr, aliases []dns.RR) *dns.Msg {
+func (s *Server) resolveOutside(query *dns.Msg, q question, r request, aliases []dns.RR) *dns.Msg {
 	switch {
 	case !query.RecursionDesired:
 		return failure(dns.RcodeRefused)
 	case q.qtype == dns.TypeANY: // RFC 8482
 		return &dns.Msg{Answer: []dns.RR{discovery.AnyRecord(query.Question[0].Name)}}
 	}
-	m := s.forward(q, client)
+	m := s.forward(q, r)
 	if aliases != nil && m.Rcode != dns.RcodeServerFailure {
 		m.Answer, m.Authoritative, m.AuthenticatedData = append(aliases, m.Answer...), true, false
 	}
