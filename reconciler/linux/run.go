@@ -22,6 +22,9 @@ const (
 	auditInterval = 5 * time.Second
 	// podAudit is the number of audits between reads of all pods.
 	podAudit = 12
+	// A host skips one audit in a row for each podsPerAudit pods, and at most maxSkippedAudits.
+	podsPerAudit     = 50
+	maxSkippedAudits = 5
 	// maxPause limits the pause between two checks.
 	maxPause = 100 * time.Millisecond
 )
@@ -138,9 +141,10 @@ func (t *Target) runChecks(ctx context.Context) {
 			return
 		case <-tick:
 			tick = wake.NextTick(auditInterval)
-			t.markStale(hostNSID)
 			if ticks++; ticks%podAudit == 0 {
 				t.markStale(allNSIDs)
+			} else if t.needsAudit(ticks) {
+				t.markStale(hostNSID)
 			}
 			if now := readResolverFiles(); now != resolvers {
 				resolvers = now
@@ -160,6 +164,26 @@ func (t *Target) runChecks(ctx context.Context) {
 		case <-time.After(min(9*time.Since(start), maxPause)):
 		}
 	}
+}
+
+// needsAudit reports whether to read the host's namespace at a tick. That costs in proportion to the pods, whose
+// links it has. So a host with many is read less often, unless a setting has changed or events are missing.
+func (t *Target) needsAudit(ticks int) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+
+	every := 1 + min(len(t.pods)/podsPerAudit, maxSkippedAudits)
+	if ticks%podAudit%every == 0 || t.hostObjects == nil || t.watcher == nil || !t.receivingEvents.Load() {
+		return true
+	}
+
+	var before []reconciler.Object
+	for _, o := range t.hostObjects.Objects {
+		if o.Kind() == reconciler.KindSysctl {
+			before = append(before, o)
+		}
+	}
+	return !slices.Equal(before, t.readSysctls("")) || bridgeNetfilter() != t.bridgeNF || readConntrack() != t.conntrack
 }
 
 // readResolverFiles returns the host's DNS configuration, on which the desired state depends.

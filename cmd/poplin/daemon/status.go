@@ -51,6 +51,7 @@ func (d *Daemon) readStatus(depth statusDepth) api.Status {
 	n := d.node.Load()
 	isConfigured := n != nil && snap.Inputs.Revision != nil
 	if isConfigured {
+		snap.Updating = snap.Updating || depth == statusProblems // saves comparing all peers
 		n.live.refresh(&snap)
 	}
 

@@ -4,11 +4,12 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
-	"net"
 	"net/netip"
 	"os"
 	"slices"
 	"time"
+
+	"github.com/vishvananda/netlink"
 
 	"github.com/poplin-net/poplin/cmd/poplin/planner"
 	"github.com/poplin-net/poplin/cmd/poplin/report"
@@ -144,13 +145,13 @@ func (s *DockerNetwork) Finish(snap report.Snapshot) {
 // formerDockerNetwork reports whether Docker's bridge has an address in a subnet of pods.
 // Docker keeps the network when the Cluster does not allow its containers any more.
 func formerDockerNetwork(subnets []compile.Subnet) bool {
-	bridge, err := net.InterfaceByName(schema.DockerNetworkBridge)
+	bridge, err := netlink.LinkByName(schema.DockerNetworkBridge) // package net would list the links of all pods
 	if err != nil {
 		return false
 	}
-	addresses, _ := bridge.Addrs()
-	return slices.ContainsFunc(addresses, func(a net.Addr) bool {
-		p, err := netip.ParsePrefix(a.String())
+	addresses, _ := netlink.AddrList(bridge, netlink.FAMILY_ALL)
+	return slices.ContainsFunc(addresses, func(a netlink.Addr) bool {
+		p, err := netip.ParsePrefix(a.IPNet.String())
 		return err == nil && slices.ContainsFunc(subnets, func(s compile.Subnet) bool { return !s.Docker && s.Assignable(p.Addr()) })
 	})
 }

@@ -23,7 +23,7 @@ type Disk struct {
 func (d Disk) Run(ctx context.Context) error {
 	for {
 		_ = d.Spool.Flush() // Problems reports the error
-		if !wake.Wait(ctx, time.After(flushInterval)) {
+		if !wake.Wait(ctx, wake.NextTick(flushInterval)) {
 			return nil
 		}
 	}
