@@ -61,7 +61,7 @@ func newCluster(t *testing.T, nodes int) *cluster {
 }
 
 func nodeName(i int) string     { return fmt.Sprintf("node-%d", i) }
-func nodeAddr(i int) netip.Addr { return netip.AddrFrom4([4]byte{192, 0, 2, byte(i)}) }
+func nodeAddr(i int) netip.Addr { return netip.AddrFrom4([4]byte{192, 0, byte(2 + i/256), byte(i)}) }
 func nodePort(i int) netip.AddrPort {
 	return netip.AddrPortFrom(nodeAddr(i), 7946)
 }

@@ -26,12 +26,15 @@ import (
 func BenchmarkPush(b *testing.B) {
 	defer debug.SetGCPercent(debug.SetGCPercent(400)) // saves a third of the time
 
-	for _, nodes := range []int{50, 100, 200} {
-		b.Run(fmt.Sprintf("nodes=%d", nodes), func(b *testing.B) {
+	for _, size := range []struct {
+		nodes int
+		keys  bool
+	}{{100, false}, {300, false}, {100, true}} {
+		b.Run(fmt.Sprintf("nodes=%d/keys=%v", size.nodes, size.keys), func(b *testing.B) {
 			var readiness, push time.Duration
 			for b.Loop() {
 				inBubble(b, func(t *testing.T) {
-					r, p := simulate(t, nodes, 0.01).measurePush(t)
+					r, p := simulate(t, size.nodes, 0.01, size.keys).measurePush(t)
 					readiness, push = max(readiness, r), max(push, p)
 				})
 			}
@@ -45,14 +48,16 @@ func BenchmarkPush(b *testing.B) {
 // TestPushDoesNotWaitForGossip checks in simulated time that changes reach all nodes sooner than memberlist,
 // which gossips every 200 ms, would pass them on.
 func TestPushDoesNotWaitForGossip(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		const limit = 2*minRound + simulatedLatency + pushStep // a round of the sender and one of the receiver
+	for _, keys := range []bool{false, true} {
+		synctest.Test(t, func(t *testing.T) {
+			const limit = 2*minRound + simulatedLatency + pushStep // a round of the sender and one of the receiver
 
-		readiness, push := simulate(t, 6, 0).measurePush(t)
-		if readiness > limit || push > arrivalTime+applyTime+limit {
-			t.Errorf("a readiness change is known after %v, the push after %v", readiness, push)
-		}
-	})
+			readiness, push := simulate(t, 6, 0, keys).measurePush(t)
+			if readiness > limit || push > arrivalTime+applyTime+limit {
+				t.Errorf("node keys %v: a readiness change is known after %v, the push after %v", keys, readiness, push)
+			}
+		})
+	}
 }
 
 // inBubble runs f once in simulated time. Package synctest needs a testing.T, which a benchmark does not have.

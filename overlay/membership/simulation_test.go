@@ -29,10 +29,14 @@ const (
 
 // simulate starts an idle cluster whose nodes know each other's records. It forms the cluster without
 // gossiping them, which would take several times the processor time of what is measured afterwards.
-func simulate(t *testing.T, nodes int, loss float64) *simulation {
+func simulate(t *testing.T, nodes int, loss float64, nodeKeys bool) *simulation {
 	c := newCluster(t, nodes)
 	c.fabric.latency, c.fabric.loss = simulatedLatency, loss
 	c.change = func(o *Options) { o.Timing = Timing{} }
+	c.settings.PodCIDRs = []netip.Prefix{netip.MustParsePrefix("10.244.0.0/14")}
+	if nodeKeys {
+		c.settings = keyedSettings(0, nodes)
+	}
 
 	ctx, cancel := context.WithCancel(context.Background())
 	var running sync.WaitGroup
@@ -49,11 +53,15 @@ func simulate(t *testing.T, nodes int, loss float64) *simulation {
 			t.Fatal(err)
 		}
 		a.core.out = discard{}
+		if nodeKeys {
+			c.settings.PrivateKeys = [][32]byte{privateKey(i)}
+		} else {
+			a.core.claims.claimer.Claims = []ledger.ClaimStatus{
+				{Prefix: podSubnet(i), Epoch: a.core.claims.clock.Next(time.Now()), Stage: ledger.Confirmed},
+			}
+		}
 		a.core.configure(c.settings)
 		a.core.self.announcement = typicalAnnouncement(i)
-		a.core.claims.claimer.Claims = []ledger.ClaimStatus{
-			{Prefix: podSubnet(i), Epoch: a.core.claims.clock.Next(time.Now()), Stage: ledger.Confirmed},
-		}
 		s.agents = append(s.agents, a)
 		s.announced = append(s.announced, a.core.self.announcement)
 
@@ -119,6 +127,9 @@ func (s *simulation) copyRecords() {
 			for _, other := range s.agents {
 				a.core.claims.ledger.Put(a.core.records.Put(other.core.self.record).Entry)
 			}
+			for _, from := range a.core.firstHand.sources {
+				from.verified = true
+			}
 			a.core.claims.digest = a.core.claims.ledger.Digest()
 			a.core.store.saved, a.core.store.ledgerChanged = time.Now(), false
 		}
@@ -127,7 +138,7 @@ func (s *simulation) copyRecords() {
 }
 
 func podSubnet(i int) netip.Prefix {
-	return netip.PrefixFrom(netip.AddrFrom4([4]byte{10, 244, byte(i), 0}), 24)
+	return netip.PrefixFrom(netip.AddrFrom4([4]byte{10, byte(244 + i/256), byte(i), 0}), 24)
 }
 
 // hexDigits returns n digits that stand for a commit or a digest.
