@@ -58,6 +58,11 @@
 // What is large, changes all the time and is rarely needed does not belong into a record. A node
 // asks its peers for it with Agent.Ask, over one stream to each.
 //
+// # Overload
+//
+// A node whose timers fire late (package lag) must not add to the load. It runs fewer rounds, relays no deltas,
+// repeats requests later, and asks one peer for all the records that it lacks. Package gossip makes it doubt failures.
+//
 // # Stopping
 //
 // A daemon that is stopped marks its record, if the data plane works without it.
