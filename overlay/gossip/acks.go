@@ -103,7 +103,7 @@ func (a *acks) addOverdue(name string) {
 
 // addTCPOnly records that the overdue probe was answered over TCP only. An overloaded node cannot tell.
 func (a *acks) addTCPOnly(name string) {
-	if lag.Allowance() > 0 {
+	if lag.Overloaded() {
 		return
 	}
 

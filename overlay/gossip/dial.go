@@ -34,8 +34,7 @@ func (i *instance) dialAbsent(ctx context.Context) {
 		rand.Shuffle(len(absent), func(a, b int) { absent[a], absent[b] = absent[b], absent[a] })
 
 		batch := len(absent)
-		isOverloaded := lag.Allowance() > 0
-		if isOverloaded {
+		if lag.Overloaded() {
 			batch = 1
 		} else if alone {
 			batch = aloneBatch
@@ -49,8 +48,7 @@ func (i *instance) dialAbsent(ctx context.Context) {
 			}
 
 			dialed[addr] = time.Now()
-			_, hasStalled := i.stalled.Load(addr)
-			if !alone && (hasStalled || isOverloaded) && rand.N(int(alive)+len(absent)) >= dialersAtOnce {
+			if !alone && i.mayBeOverloaded(addr) && rand.N(int(alive)+len(absent)) >= dialersAtOnce {
 				continue // it is the turn of other nodes
 			}
 
@@ -74,6 +72,15 @@ func (i *instance) dialAbsent(ctx context.Context) {
 		case <-again:
 		}
 	}
+}
+
+// mayBeOverloaded reports whether a node has accepted the last dial without completing it, or may be starting
+// in an overloaded cluster. A former member is otherwise dialled by all, because that shows each whether its host is down.
+func (i *instance) mayBeOverloaded(addr netip.AddrPort) bool {
+	_, hasStalled := i.stalled.Load(addr)
+	_, wasMember := i.failed.Load(addr)
+
+	return hasStalled || !wasMember && lag.Overloaded()
 }
 
 // dial starts an attempt to join through an address.

@@ -14,6 +14,9 @@ import (
 // pause is short, so that a loss delays little. The last one outlasts a moment in which a receiver is overloaded.
 var repeatPauses = []time.Duration{250 * time.Millisecond, time.Second, 4 * time.Second}
 
+// overloadedPause replaces those pauses on an overloaded node.
+const overloadedPause = time.Second
+
 // smallCluster is the number of nodes up to which each round of gossip reaches all peers, and so repeats the message.
 const smallCluster = 4
 
@@ -70,8 +73,8 @@ func (i *instance) sendDirect(ctx context.Context) {
 		i.sendToMembers(message)
 
 		// A packet that seems lost to an overloaded cluster only waits in a queue.
-		if len(pauses) > 1 && lag.Allowance() > 0 {
-			pauses = pauses[len(pauses)-1:]
+		if len(pauses) == len(repeatPauses) && lag.Overloaded() {
+			pauses = []time.Duration{overloadedPause}
 		}
 
 		repeat = nil

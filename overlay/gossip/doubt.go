@@ -11,8 +11,8 @@ import (
 )
 
 // memberlist declares a node failed when a timer expires, or when any other node says so. An overloaded node
-// reads answers too late, so its timers accuse healthy nodes, and all others would believe it. Therefore
-// each node doubts a failure until it has pinged the accused node itself.
+// reads answers too late, so it declares healthy nodes failed, and all others would follow. Therefore
+// each node doubts a failure until it has pinged that node itself.
 const (
 	// minDoubt is the time to answer that ping, in addition to two round trips and the allowance for lag.
 	minDoubt = 20 * time.Millisecond
@@ -21,7 +21,7 @@ const (
 )
 
 // patientConn is a stream whose deadline an overloaded node extends. memberlist suspects a node only after
-// a probe over TCP has failed, too. So such a node probes less often, and accuses none that answers late.
+// a probe over TCP has failed, too. So such a node probes less often, and suspects none that answers late.
 type patientConn struct{ net.Conn }
 
 // SetDeadline implements net.Conn.
@@ -102,8 +102,8 @@ func (i *instance) keepPinging(ctx context.Context, m Member, answered chan<- st
 		if _, err := i.list.Ping(m.Name, net.UDPAddrFromAddrPort(m.Address)); err == nil {
 			wake.Signal(answered)
 
-			// Its refutation is overdue, so it has missed the accusation, or this node the refutation.
-			if pings > 0 && lag.Allowance() == 0 && time.Since(dialed) >= i.n.redialInterval {
+			// Its refutation is overdue, so it has missed the news of its failure, or this node the refutation.
+			if pings > 0 && time.Since(dialed) >= i.n.redialInterval {
 				dialed = time.Now()
 				go i.list.Join([]string{m.Address.String()})
 			}
@@ -120,6 +120,7 @@ func (i *instance) report(m Member) {
 
 	if !m.Alive {
 		i.members.Delete(m.Name)
+		i.failed.Store(m.Address, true)
 		i.n.alive.Add(-1)
 	} else if _, wasAlive := i.members.Swap(m.Name, m.Address); !wasAlive {
 		i.n.alive.Add(1)

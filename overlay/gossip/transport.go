@@ -128,7 +128,7 @@ func (t *transport) admit(from netip.Addr) bool {
 	return false
 }
 
-// Limits for incoming streams. The state of 1,000 nodes takes 100 KB. memberlist
+// Limits for incoming streams. The state of 1,000 nodes takes 300 KB. memberlist
 // closes a stream that takes longer than its TCPTimeout.
 const (
 	maxIncoming           = 128 // open streams

@@ -35,7 +35,7 @@ func startNode(t *testing.T, name string, at, join netip.AddrPort) *Network {
 	}
 	config := Config{Cluster: "test", Node: name, Binding: Binding{Address: at, Encrypted: true}, KeyFile: key, Log: slog.New(slog.DiscardHandler)}
 	n := NewNetwork(config, []byte(name), 100*time.Millisecond, NewInbox())
-	state := make([]byte, 256<<10) // more than that of 1,000 nodes
+	state := make([]byte, 256<<10) // about that of 1,000 nodes
 	_, _ = rand.Read(state)        // never fails
 	local := &Local{
 		Summary: func() []byte { return state },

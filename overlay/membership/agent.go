@@ -76,6 +76,8 @@ type Agent struct {
 	snapshot atomic.Pointer[Snapshot]
 	restored *record.Info // a pointer keeps Agent comparable
 	due      time.Time    // when the core must settle again if nothing happens
+
+	overloadLogged time.Time
 }
 
 // Open reads the state directory and starts a new generation there. If the directory cannot be
@@ -181,6 +183,8 @@ const (
 	minRound = 20 * time.Millisecond
 	// maxRound limits how much an overloaded node adds to that pause. Each round may cause one of the daemon.
 	maxRound = time.Second
+	// overloadLogPause is the shortest time between two log lines about that.
+	overloadLogPause = time.Minute
 	// stopTimeout is how long a stopping daemon takes at most to tell its peers.
 	stopTimeout = time.Second
 	// releaseTimeout is how long Release waits. The answer takes long only if the
@@ -196,6 +200,7 @@ func (a *Agent) sleep(ctx context.Context, limit time.Duration) bool {
 	if wake.Wait(ctx, time.After(pause)) {
 		lag.Observe(time.Since(due))
 	}
+	a.logOverload()
 
 	select {
 	case <-ctx.Done():
@@ -203,6 +208,14 @@ func (a *Agent) sleep(ctx context.Context, limit time.Duration) bool {
 	case <-time.After(limit):
 	}
 	return ctx.Err() == nil
+}
+
+// logOverload tells the operator now and then that the node waits notably longer for its peers.
+func (a *Agent) logOverload() {
+	if allowance := lag.Allowance(); allowance >= time.Second && time.Since(a.overloadLogged) >= overloadLogPause {
+		a.overloadLogged = time.Now()
+		a.core.opts.Log.Info("daemon overloaded: it waits longer for its peers", "by", allowance.Round(100*time.Millisecond))
+	}
 }
 
 // round handles all events and returns how long to wait for more.

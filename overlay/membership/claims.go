@@ -29,10 +29,11 @@ type claims struct {
 	proposal uint64               // version of this node's record that has the latest proposal
 	acked    map[string]uint64    // by peer: the latest version that it has acknowledged
 	asked    map[string]time.Time // by peer: when it was last asked to
+	digests  map[string]string    // by peer: that of its ledger, if a record has arrived since the peer was found alive
 }
 
 func newClaims(f files) claims {
-	c := claims{ledger: ledger.New(), acked: map[string]uint64{}, asked: map[string]time.Time{}}
+	c := claims{ledger: ledger.New(), acked: map[string]uint64{}, asked: map[string]time.Time{}, digests: map[string]string{}}
 	c.claimer = ledger.Claimer{Node: f.identity.Node, ID: f.identity.ID, Birth: f.identity.Birth}
 	if f.claims.ID == f.identity.ID {
 		c.claimer.Claims, c.claimer.Replaces = f.claims.Claims, f.claims.Replaces
@@ -67,6 +68,7 @@ func (c *claims) ack(peer string, version uint64) { c.acked[peer] = max(c.acked[
 func (c *claims) forgetAck(peer string) {
 	delete(c.acked, peer)
 	delete(c.asked, peer)
+	delete(c.digests, peer)
 }
 
 // unsettled reports whether this node is about to propose, confirm or publish
@@ -165,7 +167,7 @@ func (c *core) ackByDigest(peers []string) {
 	}
 
 	for _, peer := range peers {
-		if !c.claims.hasAcked(peer) && c.recordOf(peer).Ledger == c.claims.digest {
+		if !c.claims.hasAcked(peer) && c.claims.digests[peer] == c.claims.digest {
 			c.claims.ack(peer, c.self.record.Version)
 		}
 	}
@@ -190,21 +192,21 @@ func (c *core) requestAcks(now time.Time) {
 
 	// While an overloaded cluster makes many claims at once, each would cost two streams to each peer.
 	allowance := lag.Allowance()
-	if allowance > 0 && now.Sub(c.claims.changed) < min(digestDelay+3*allowance, c.opts.Timing.QuietLimit) &&
+	if lag.Overloaded() && now.Sub(c.claims.changed) < min(digestDelay+3*allowance, c.opts.Timing.QuietLimit) &&
 		now.Sub(c.claims.claimer.ProposedAt) < maxAckDelay {
 		return
 	}
 
 	alive, _ := c.members.alive(c.roster)
 	pause := proposeEvery
-	if allowance > 0 { // a slow peer is asked by all others
+	if lag.Overloaded() { // a slow peer is asked by all others
 		pause += allowance + time.Duration(len(alive))*proposeEvery/maxProposals
 	}
 
 	waiting := slices.DeleteFunc(alive, func(peer string) bool {
 		return c.claims.hasAcked(peer) || now.Sub(c.claims.asked[peer]) < pause
 	})
-	for _, peer := range someOf(waiting, maxProposals) {
+	for _, peer := range randomPeers(waiting, maxProposals) {
 		c.claims.asked[peer] = now
 		c.send(peer, record.Proposal{Head: c.self.record.Head})
 	}

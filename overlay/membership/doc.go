@@ -60,8 +60,8 @@
 //
 // # Overload
 //
-// A node whose timers fire late (package lag) must not add to the load. It runs fewer rounds, relays no deltas,
-// repeats requests later, and asks one peer for all the records that it lacks. Package gossip makes it doubt failures.
+// A node whose timers fire late (package lag) must not add to the load. It runs fewer rounds, relays few deltas,
+// waits longer before it requests anything, and asks one peer for all the records that it lacks. Package gossip makes it doubt failures.
 //
 // # Stopping
 //

@@ -10,7 +10,9 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/poplin-net/poplin/overlay/gossip"
 	"github.com/poplin-net/poplin/overlay/internal/lag"
+	"github.com/poplin-net/poplin/overlay/ledger"
 	"github.com/poplin-net/poplin/overlay/record"
 )
 
@@ -60,15 +62,15 @@ func fiveNodes(t *testing.T) (*cluster, map[string]*failureLog) {
 	return c, logs
 }
 
-// TestAccusationsAreChecked cuts a node off until it has given up on a peer. It returns with that news.
-func TestAccusationsAreChecked(t *testing.T) {
+// TestNewsOfFailuresIsChecked cuts a node off until it has given up on a peer. It returns with that news.
+func TestNewsOfFailuresIsChecked(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, logs := fiveNodes(t)
 
 		for range 5 {
 			before := len(logs["node-5"].list())
 			c.fabric.split(map[netip.Addr]int{nodeAddr(5): 1})
-			c.wait("node-5 accuses a peer", func() bool { return len(logs["node-5"].list()) > before })
+			c.wait("node-5 takes a peer for failed", func() bool { return len(logs["node-5"].list()) > before })
 
 			c.fabric.split(nil)
 			time.Sleep(time.Minute)
@@ -108,6 +110,108 @@ func TestOverloadedNodeDoubtsItself(t *testing.T) {
 			t.Errorf("a node that was cut off 30 s ago is %s", state)
 		}
 	})
+}
+
+// lateTimers makes all nodes overloaded until the test ends.
+func lateTimers(t *testing.T) {
+	go func() {
+		for t.Context().Err() == nil {
+			lag.Observe(50 * time.Millisecond)
+			time.Sleep(100 * time.Millisecond)
+		}
+	}()
+}
+
+// relayCounter counts the messages that a core gossips. No peer has answered over UDP.
+type relayCounter struct {
+	discard
+	relayed int
+}
+
+func (r *relayCounter) Broadcast([]byte) { r.relayed++ }
+
+func (*relayCounter) LastAck(string) time.Time { return time.Time{} }
+
+// TestOverloadedCore checks that an overloaded node of a small cluster relays each delta, since its sender may not reach
+// all nodes, and that it does not blame a firewall for the answers that it has read too late.
+func TestOverloadedCore(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		time.Sleep(time.Second)
+		lag.Observe(time.Second)
+
+		c, out := newTestCore(t, Settings{}), &relayCounter{}
+		r := c.record("node-2", "10.244.2.0/24")
+		c.meet(r)
+		c.out = out
+
+		for range 20 {
+			var delta record.Delta
+			delta, r = record.Diff(r, r)
+			c.handle(gossip.Message(record.Encode(delta)))
+		}
+		if out.relayed != 20 {
+			t.Errorf("relayed %d of 20 deltas", out.relayed)
+		}
+
+		c.at = c.at.Add(time.Minute)
+		if c.settle(); c.snapshot().Peer("node-2").TCPOnly {
+			t.Error("node-2 counts as reachable over TCP only")
+		}
+		time.Sleep(time.Minute)
+		if c.settle(); !c.snapshot().Peer("node-2").TCPOnly {
+			t.Error("after the overload, the missing answers over UDP are not reported")
+		}
+	})
+}
+
+// TestOverloadedNodesNoticeAShutdown checks that each node dials a stopped peer, which counts as alive while its host answers.
+func TestOverloadedNodesNoticeAShutdown(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		t.Cleanup(func() { time.Sleep(5 * time.Minute) }) // memberlist does not wait for its goroutines
+
+		const nodes = 24
+		c := newCluster(t, nodes)
+		c.change = func(o *Options) { o.Timing = Timing{} }
+		c.startAll(nodes)
+		c.wait("the nodes settle", c.settled(1))
+		lateTimers(t)
+
+		c.stop("node-5")
+		c.fabric.split(map[netip.Addr]int{nodeAddr(5): 1})
+		time.Sleep(15 * time.Second)
+		for name := range c.nodes {
+			if state := c.state(name, "node-5"); state != record.Failed {
+				t.Errorf("after 15 s, node-5 is %s for %s", state, name)
+			}
+		}
+	})
+}
+
+// TestOldDigestIsNoAck checks that a peer that returns must acknowledge a claim again. It may be another installation.
+func TestOldDigestIsNoAck(t *testing.T) {
+	c := newTestCore(t, Settings{Policy: ledger.Policy{SubnetLengthIPv4: 24, NeedsClaim: true}})
+	r := c.record("node-2", "10.244.2.0/24")
+	c.meet(r)
+	for i := 0; i < 100 && !c.claims.claimer.Has(ledger.Proposed); i++ {
+		c.at = c.at.Add(100 * time.Millisecond)
+		c.settle()
+	}
+
+	r.Version, r.Ledger = 2, c.claims.digest
+	c.handle(gossip.Message(record.Encode(record.Records{From: r.Node, Records: []record.Record{r}})))
+	if !c.claims.hasAcked("node-2") {
+		t.Fatal("the same digest is no acknowledgement")
+	}
+
+	peer := gossip.Member{Name: "node-2", Address: nodePort(2), Meta: record.Metadata{ID: r.ID, Boot: r.Boot}.Encode()}
+	for _, peer.Alive = range []bool{false, true} {
+		c.handle(peer)
+		c.at = c.at.Add(time.Minute)
+		c.settle()
+	}
+	if !c.claims.claimer.Has(ledger.Proposed) {
+		t.Errorf("claims without a word from the returned peer: %v", c.claims.claimer.Claims)
+	}
 }
 
 // BenchmarkFailure cuts one of five nodes off 50 times. It reports the mean time until a peer knows that, in simulated seconds.

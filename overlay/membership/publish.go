@@ -60,6 +60,7 @@ func (c *core) nextGeneration(after uint64) {
 	c.self.record = record.Record{}
 	clear(c.claims.acked)
 	clear(c.claims.asked)
+	clear(c.claims.digests)
 	c.claims.proposal = 1
 	// The claims on disk may be newer than the last record there.
 	own := c.ownEntry()
@@ -107,11 +108,11 @@ func (c *core) publish(now time.Time) {
 // holdBackRemarks leaves the remarks for people in a head as they are published, if they changed a short time ago.
 // Each change goes to all peers, and in a large cluster they change with each of the peers that they name.
 //
-// One remark is why the revision is not applied, though not whether it is. The other is the health of an overloaded
-// node, which makes all peers request the record if it is long.
+// This delays a new reason in Unapplied, but not its start or its end. On an overloaded node it also delays Health,
+// because a long one makes all peers request the record.
 func (c *core) holdBackRemarks(next *record.Head, now time.Time) {
 	before, wanted := c.self.record.Head, *next
-	isOverloaded := lag.Allowance() > 0
+	isOverloaded := lag.Overloaded()
 
 	pause := remarkPause
 	if isOverloaded {
@@ -156,6 +157,10 @@ func sameHead(a, b record.Head) bool {
 // sendToTCPOnly sends this node's record to members that were found to answer over
 // TCP only. From then on publish sends them every change.
 func (c *core) sendToTCPOnly(now time.Time) {
+	if lag.Overloaded() {
+		return // it reads the answers over UDP too late
+	}
+
 	for _, name := range c.members.findTCPOnly(now, c.out.LastAck) {
 		c.opts.Log.Warn("peer answers over TCP only", "node", name, "address", c.members.byName[name].address.String())
 		if c.self.record.Version > 0 {

@@ -148,6 +148,9 @@ func (c *core) isFull(key ledger.Key) bool {
 	return size >= maxAbsentSize
 }
 
+// overloadedRelays is how many nodes of an overloaded cluster relay a delta, on average.
+const overloadedRelays = 6
+
 func (c *core) onDelta(d record.Delta, raw []byte, now time.Time) {
 	if d.TooFarAhead(now) {
 		c.drop("clock", errors.New(d.Node))
@@ -174,9 +177,12 @@ func (c *core) onDelta(d record.Delta, raw []byte, now time.Time) {
 	if m := c.members.byName[d.Node]; m != nil {
 		m.lastSeen = now
 	}
-	if lag.Allowance() == 0 { // its node has sent it to all that it reaches, and others relay it to the rest
+
+	// Its node has sent it to all that it reaches. For the rest, a few relays are enough.
+	if !lag.Overloaded() || rand.N(len(c.members.byName)+1) < overloadedRelays {
 		c.broadcast(raw)
 	}
+
 	if r, changed := c.records.Apply(d, now); changed {
 		c.recordChanged(r)
 	}
@@ -192,9 +198,9 @@ func (c *core) recordChanged(r record.Record) {
 		m.sentNonce = false
 	}
 
-	// A peer with the same digest knows the same claims, including this node's.
-	if r.Ledger == c.claims.digest && c.claims.claimer.Has(ledger.Proposed) {
-		c.claims.ack(r.Node, c.self.record.Version)
+	if c.members.isRunning(r.Key()) {
+		c.claims.digests[r.Node] = r.Ledger
+		c.ackByDigest([]string{r.Node})
 	}
 }
 
@@ -333,7 +339,7 @@ func (c *core) onSummary(s record.Summary, now time.Time) {
 	c.onTombstones(s.Tombstones, now)
 
 	// Most of what it offers is on its way from another peer.
-	if lag.Allowance() > 0 && len(c.joining.requested) > 0 {
+	if lag.Overloaded() && len(c.joining.requested) > 0 {
 		c.joining.postponed = &s
 		return
 	}
@@ -383,7 +389,7 @@ func (c *core) requestRecords(now time.Time) {
 	due := c.records.DueRequests(now.Add(-allowance), c.members.isRunning)
 	switch {
 	case len(due) == 0, !c.joining.exchanged(): // before, the answer would be mistaken for all records
-	case allowance > 0: // one stream instead of many; it likely has the records of the others, too
+	case lag.Overloaded(): // one stream instead of many; it likely has the records of the others, too
 		c.send(due[rand.N(len(due))], record.Request{From: c.self.Node, Nodes: due[:min(len(due), record.MaxRequested)]})
 	default:
 		for _, name := range due {
@@ -394,7 +400,7 @@ func (c *core) requestRecords(now time.Time) {
 	requested := c.joining.requested
 	if !c.joining.exchanged() && len(requested) == 0 {
 		alive, _ := c.members.alive(c.roster)
-		for _, name := range someOf(alive, maxRequests) {
+		for _, name := range randomPeers(alive, maxRequests) {
 			requested[name] = time.Time{}
 		}
 	}
@@ -408,8 +414,8 @@ func (c *core) requestRecords(now time.Time) {
 	}
 }
 
-// someOf returns at most n of the peers, and changes the slice. They are random, or all nodes would ask the same ones.
-func someOf(peers []string, n int) []string {
+// randomPeers returns at most n of the peers, and changes the slice. They are random, or all nodes would ask the same ones.
+func randomPeers(peers []string, n int) []string {
 	if len(peers) <= n {
 		return peers
 	}

@@ -193,7 +193,7 @@ func (p *Prober) listen(ctx context.Context, s *socket) error {
 	}
 }
 
-// probeAllBut probes every target once, except for those that are probed. It returns all targets.
+// probeAllBut probes every target once that is not among the probed ones. It returns all targets.
 func (p *Prober) probeAllBut(ctx context.Context, probed []Target) []Target {
 	p.mu.Lock()
 	targets := p.targets

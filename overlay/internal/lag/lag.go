@@ -19,6 +19,8 @@ const (
 	normal = 10 * time.Millisecond
 	// factor is the allowance for each unit of lag. A request and its answer pass several goroutines, each of which can be late.
 	factor = 10
+	// overloaded is the allowance from which a process counts as overloaded.
+	overloaded = 200 * time.Millisecond
 	// maxAllowance limits how much later an overloaded node notices a failure.
 	maxAllowance = 20 * time.Second
 	// halfLife is how fast the allowance shrinks once timers are punctual again.
@@ -41,6 +43,10 @@ func Allowance() time.Duration {
 
 	return decayed(time.Now())
 }
+
+// Overloaded reports whether timers are so late that this process should do less. One hiccup of a
+// tenth of a second makes that true for four seconds.
+func Overloaded() bool { return Allowance() >= overloaded }
 
 // decayed returns what is left of the peak. The caller holds the lock.
 func decayed(now time.Time) time.Duration {

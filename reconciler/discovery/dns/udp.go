@@ -114,7 +114,8 @@ func (u *udpServer) answer(packet []byte, from request) []byte {
 		reply = u.reply(query, from)
 	} else {
 		u.count(func(c *Stats) { c.Dropped++ })
-		reply = new(dns.Msg).SetRcodeFormatError(query)
+		query.Answer, query.Ns, query.Extra, query.Zero = nil, nil, nil, false
+		reply = query.SetRcodeFormatError(query)
 	}
 	if reply == nil {
 		return nil

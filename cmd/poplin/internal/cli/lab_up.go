@@ -58,7 +58,7 @@ probes run as the user who starts the lab.`,
 	flags.BoolVar(&withPage, "ui", false, "serve the web page of the first node, and print its address")
 	flags.StringToStringVar(&o.Trees, "tree", nil, "another directory of documents for one node, as NODE=DIR")
 	flags.BoolVar(&o.NoServers, "no-servers", false, "do not start the test servers")
-	flags.DurationVar(&timeout, "timeout", time.Minute, "maximum time until all nodes are in sync; without the flag, 2s for each of more than 30 --nodes")
+	flags.DurationVar(&timeout, "timeout", time.Minute, "maximum time until all nodes are in sync; above 30 nodes, the default is 2s for each")
 	flags.BoolVar(&o.NoDaemon, "no-daemon", false, "hosts and underlay only")
 	_ = flags.MarkHidden("no-daemon") // fails for unknown names only
 	return cmd
