@@ -74,13 +74,10 @@ func (i *instance) dialAbsent(ctx context.Context) {
 	}
 }
 
-// mayBeOverloaded reports whether a node has accepted the last dial without completing it, or may be starting
-// in an overloaded cluster. A former member is otherwise dialled by all, because that shows each whether its host is down.
+// mayBeOverloaded reports whether a node has accepted the last dial without completing it, or may run in an overloaded cluster.
 func (i *instance) mayBeOverloaded(addr netip.AddrPort) bool {
 	_, hasStalled := i.stalled.Load(addr)
-	_, wasMember := i.failed.Load(addr)
-
-	return hasStalled || !wasMember && lag.Overloaded()
+	return hasStalled || lag.Overloaded() && !slices.Contains(i.n.local.Load().Stopped, addr)
 }
 
 // dial starts an attempt to join through an address.

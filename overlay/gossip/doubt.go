@@ -120,7 +120,6 @@ func (i *instance) report(m Member) {
 
 	if !m.Alive {
 		i.members.Delete(m.Name)
-		i.failed.Store(m.Address, true)
 		i.n.alive.Add(-1)
 	} else if _, wasAlive := i.members.Swap(m.Name, m.Address); !wasAlive {
 		i.n.alive.Add(1)

@@ -24,7 +24,6 @@ type instance struct {
 	members sync.Map       // addresses of the alive nodes by name
 	dialing sync.Map       // of netip.AddrPort: attempts in progress
 	stalled sync.Map       // of netip.AddrPort: the last attempt got a connection, but failed
-	failed  sync.Map       // of netip.AddrPort: a member has failed there
 	dials   errgroup.Group // at most maxDials at a time
 	// ended is true after memberlist was shut down. Its timers may then still
 	// report that a node failed, although the next instance finds it alive.

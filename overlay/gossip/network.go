@@ -81,6 +81,8 @@ type Local struct {
 	// Absent are the addresses to dial: those of nodes that belong to the cluster
 	// but are not alive.
 	Absent []netip.AddrPort
+	// Stopped are those of Absent whose daemons were stopped. Only a dial of this node shows it whether their hosts are down.
+	Stopped []netip.AddrPort
 }
 
 // Status says whether the network is up.

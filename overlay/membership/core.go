@@ -292,8 +292,19 @@ func (c *core) local() *gossip.Local {
 			}
 			return roster.admit(name, address, allowed)
 		},
-		Absent: append(c.absent(), c.conflictWitnesses(c.now())...),
+		Absent:  append(c.absent(), c.conflictWitnesses(c.now())...),
+		Stopped: c.stopped(),
 	}
+}
+
+// stopped lists the addresses of the members that memberlist has lost since they said that they would stop.
+func (c *core) stopped() (out []netip.AddrPort) {
+	for name, m := range c.members.byName {
+		if !m.alive && c.recordOf(name).Stopping != 0 {
+			out = append(out, m.address)
+		}
+	}
+	return out
 }
 
 // absent lists the addresses at which absent nodes may be reached: those of the

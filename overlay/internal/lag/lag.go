@@ -19,8 +19,9 @@ const (
 	normal = 10 * time.Millisecond
 	// factor is the allowance for each unit of lag. A request and its answer pass several goroutines, each of which can be late.
 	factor = 10
-	// overloaded is the allowance from which a process counts as overloaded.
-	overloaded = 200 * time.Millisecond
+	// tooLate is the lag from which a process counts as overloaded, for overloadedFor. Samples are rare, and not all are late.
+	tooLate       = 30 * time.Millisecond
+	overloadedFor = 10 * time.Second
 	// maxAllowance limits how much later an overloaded node notices a failure.
 	maxAllowance = 20 * time.Second
 	// halfLife is how fast the allowance shrinks once timers are punctual again.
@@ -34,6 +35,8 @@ var peak struct {
 	sync.Mutex
 	allowance time.Duration
 	at        time.Time
+
+	overloadedAt time.Time // when a timer was last tooLate
 }
 
 // Allowance returns how much longer than usual this process should wait for a peer.
@@ -44,15 +47,20 @@ func Allowance() time.Duration {
 	return decayed(time.Now())
 }
 
-// Overloaded reports whether timers are so late that this process should do less. One hiccup of a
-// tenth of a second makes that true for four seconds.
-func Overloaded() bool { return Allowance() >= overloaded }
+// Overloaded reports whether a timer has lately been so late that this process should do less.
+func Overloaded() bool {
+	peak.Lock()
+	defer peak.Unlock()
+
+	now := time.Now()
+	return decayed(now) > 0 && now.Sub(peak.overloadedAt) < overloadedFor
+}
 
 // decayed returns what is left of the peak. The caller holds the lock.
 func decayed(now time.Time) time.Duration {
 	age := now.Sub(peak.at)
 	if age < 0 { // a simulation has started, with a clock of its own
-		peak.allowance = 0
+		peak.allowance, peak.overloadedAt = 0, time.Time{}
 		return 0
 	}
 
@@ -69,6 +77,9 @@ func Observe(late time.Duration) {
 	if allowance := min(factor*(late-normal), maxAllowance); allowance > decayed(now) {
 		peak.allowance = allowance
 		peak.at = now
+	}
+	if late >= tooLate {
+		peak.overloadedAt = now
 	}
 }
 
