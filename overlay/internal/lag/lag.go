@@ -4,7 +4,7 @@
 // them for failed. If it repeats its requests, it adds to the load. So code that waits for a peer adds
 // Allowance to its timeout. On a host that keeps up, the allowance is zero.
 //
-// The package has no timer of its own, so it costs an idle process nothing: Wait takes the samples.
+// The package has no timer of its own, so it costs an idle process nothing. The samples come from Wait and Observe.
 package lag
 
 import (
