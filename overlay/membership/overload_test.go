@@ -239,3 +239,38 @@ func BenchmarkFailure(b *testing.B) {
 
 	b.ReportMetric(sum.Seconds()/failures, "failure-s")
 }
+
+// TestOverloadDelaysNoUrgentHealth changes the health of an overloaded node just after it has published a warning.
+func TestOverloadDelaysNoUrgentHealth(t *testing.T) {
+	sent := &record.Alerting{Senders: []record.Sender{{Target: "chat", Delivered: []record.AlertID{7}}}}
+
+	for name, test := range map[string]struct {
+		health record.Health
+		waits  bool
+	}{
+		"another warning":        {record.Health{Warnings: 2}, true},
+		"first critical problem": {record.Health{Warnings: 2, Critical: 1}, false},
+		"sent notification":      {record.Health{Warnings: 2, Alerting: sent}, false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				c, _ := fiveNodes(t)
+				peerHas := func(warnings int) bool {
+					lag.Observe(40 * time.Millisecond)
+					return c.nodes["node-2"].Snapshot().Peer("node-1").Health.Warnings == warnings
+				}
+
+				c.nodes["node-1"].Announce(Announcement{Info: record.Info{Health: record.Health{Warnings: 1}}})
+				c.wait("the first warning arrives", func() bool { return peerHas(1) })
+
+				start := time.Now()
+				c.nodes["node-1"].Announce(Announcement{Info: record.Info{Health: test.health}})
+				c.wait("the change arrives", func() bool { return peerHas(2) })
+
+				if took := time.Since(start); (took > time.Second) != test.waits {
+					t.Errorf("the change took %s of simulated time", took)
+				}
+			})
+		})
+	}
+}

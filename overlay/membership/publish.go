@@ -108,8 +108,8 @@ func (c *core) publish(now time.Time) {
 // holdBackRemarks leaves the remarks for people in a head as they are published, if they changed a short time ago.
 // Each change goes to all peers, and in a large cluster they change with each of the peers that they name.
 //
-// This delays a new reason in Unapplied, but not its start or its end. On an overloaded node it also delays Health,
-// because a long one makes all peers request the record.
+// This delays a new reason in Unapplied, but not its start or its end. On an overloaded node it also delays a Health
+// that is not urgent, because a long one makes all peers request the record.
 func (c *core) holdBackRemarks(next *record.Head, now time.Time) {
 	before, wanted := c.self.record.Head, *next
 	isOverloaded := lag.Overloaded()
@@ -123,7 +123,9 @@ func (c *core) holdBackRemarks(next *record.Head, now time.Time) {
 		if before.Digest == next.Digest && before.Unapplied != "" && next.Unapplied != "" {
 			next.Unapplied = before.Unapplied
 		}
-		if isOverloaded && before.Version > 0 {
+
+		firstCritical, sendersChanged := next.Health.Urgency(before.Health)
+		if isOverloaded && before.Version > 0 && !firstCritical && !sendersChanged {
 			next.Health = before.Health
 		}
 	}

@@ -3,6 +3,7 @@ package record
 import (
 	"encoding/json"
 	"errors"
+	"reflect"
 )
 
 // Problem is something that an operator has to solve. Programs read Code, Subject and
@@ -47,6 +48,19 @@ func HealthOf(problems []Problem) Health {
 		h.Worst = problems[0]
 	}
 	return h.normalize()
+}
+
+// Urgency reports the two changes since before that no rate limit may delay. Without the first critical problem,
+// peers would show the node as working. Without the state of its notifier, they would repeat its messages.
+func (h Health) Urgency(before Health) (firstCritical, sendersChanged bool) {
+	return h.Critical > 0 && before.Critical == 0, !reflect.DeepEqual(h.senders(), before.senders())
+}
+
+func (h Health) senders() []Sender {
+	if h.Alerting == nil {
+		return nil
+	}
+	return h.Alerting.Senders
 }
 
 // maxProblems limits the counts of a Health, so that sums of them do not overflow.

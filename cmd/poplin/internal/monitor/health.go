@@ -3,7 +3,6 @@ package monitor
 import (
 	"context"
 	"log/slog"
-	"reflect"
 	"time"
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
@@ -108,26 +107,19 @@ type healthBudget struct {
 // The state of a notifier always passes too, because others would repeat its messages. It costs nothing,
 // or a busy notifier would keep the problems of its node from being published.
 func (b *healthBudget) admit(h record.Health, peers int, now time.Time) record.Health {
-	if !reflect.DeepEqual(senders(h), senders(b.published)) {
+	firstCritical, sendersChanged := h.Urgency(b.published)
+	if sendersChanged {
 		b.published = h
 	}
 
 	cost := time.Duration(peers) * healthCost
 	debt := max(b.full.Sub(now), 0)
 
-	isUrgent := h.Critical > 0 && b.published.Critical == 0
-	if h != b.published && (isUrgent || debt <= (healthBurst-1)*cost) {
+	if h != b.published && (firstCritical || debt <= (healthBurst-1)*cost) {
 		b.published = h
 		b.full = now.Add(debt + cost)
 	}
 	return b.published
-}
-
-func senders(h record.Health) []record.Sender {
-	if h.Alerting == nil {
-		return nil
-	}
-	return h.Alerting.Senders
 }
 
 func withoutTexts(h record.Health) record.Health {
