@@ -86,6 +86,8 @@ type attempt struct {
 	err       error // errors of targets that belong to no operation
 	splits    int
 	started   time.Time
+
+	passFailed bool // a target has returned an error in this pass
 }
 
 // run runs passes until nothing is left to try. It fails only if the host cannot be observed.
@@ -116,9 +118,8 @@ func (a *attempt) run(ctx context.Context) (err error) {
 				allowed[i].Cause = round.Plan[0].Cause
 			}
 		}
-		round.Plan = append(round.Plan, allowed...)
 
-		a.apply(ctx, allowed)
+		round.Plan = append(round.Plan, a.applyPass(ctx, allowed)...)
 		if round.Applied.IsZero() {
 			round.Applied = time.Now()
 		}
@@ -127,6 +128,26 @@ func (a *attempt) run(ctx context.Context) (err error) {
 			return err
 		}
 	}
+}
+
+// applyPass applies a plan, and returns the part that it has tried.
+//
+// After an error, the operations that come last (see precedence) wait for the next pass. A failed transaction takes more
+// with it than its error names, and only the next observation shows whether the rules of a client are in place.
+func (a *attempt) applyPass(ctx context.Context, plan Plan) Plan {
+	last := len(plan)
+	for last > 0 && precedence(plan[last-1]) > 0 {
+		last--
+	}
+
+	a.passFailed = false
+	a.apply(ctx, plan[:last])
+	if a.passFailed {
+		return plan[:last]
+	}
+
+	a.apply(ctx, plan[last:])
+	return plan
 }
 
 // apply passes consecutive operations of the same target to it in one call.
@@ -155,8 +176,9 @@ func (a *attempt) applyBatch(ctx context.Context, target int, batch Plan) {
 	}
 
 	desired := a.engine.shares[target].Select(a.round.Desired.State)
-	err := a.failures.addNamed(a.engine.targets[target].Apply(ctx, batch, desired))
-	if err == nil {
+	err := a.engine.targets[target].Apply(ctx, batch, desired)
+	a.passFailed = a.passFailed || err != nil
+	if err = a.failures.addNamed(err); err == nil {
 		return
 	}
 

@@ -210,7 +210,7 @@ func dropConflicts(plan Plan, conflicts []Conflict) (Plan, []Conflict) {
 	kept := make(Plan, 0, len(plan))
 	for _, op := range plan {
 		o := op.Object()
-		if !blocked(o, affected) {
+		if !blocked(o, affected) || precedence(op) < 0 { // a client is revoked even if its table is foreign
 			kept = append(kept, op)
 			continue
 		}
