@@ -44,9 +44,6 @@ probes run as the user who starts the lab.`,
 			} else if !o.NoDaemon {
 				return errors.New("usage: poplin lab up DIR")
 			}
-			if !cmd.Flags().Changed("timeout") {
-				timeout = max(timeout, time.Duration(o.Count)*timeoutPerNode)
-			}
 			return labError(cmd, up(cmd, o, timeout, withPage))
 		},
 	}
@@ -64,8 +61,16 @@ probes run as the user who starts the lab.`,
 	return cmd
 }
 
-// timeoutPerNode gives a large lab more time by default. Its daemons share the processors.
-const timeoutPerNode = 2 * time.Second
+// defaultLabTimeout gives a large lab more time, because its daemons share the processors.
+func defaultLabTimeout(spec *lab.Lab) time.Duration {
+	var sum time.Duration
+	for _, h := range spec.Hosts {
+		if len(h.Daemon) > 0 {
+			sum += 2 * time.Second
+		}
+	}
+	return max(sum, time.Minute)
+}
 
 // up starts a lab and waits until it is in sync. Without --detach it then
 // prints changes until Ctrl-C, and removes the lab.
@@ -75,6 +80,10 @@ func up(cmd *cobra.Command, o lab.Options, timeout time.Duration, withPage bool)
 	if err != nil {
 		return err
 	}
+	if !cmd.Flags().Changed("timeout") {
+		timeout = defaultLabTimeout(spec)
+	}
+
 	launched, err := lab.Launch(cmd.Context(), spec)
 	if err != nil {
 		return err
