@@ -4,6 +4,7 @@ import (
 	"net/netip"
 	"slices"
 
+	"github.com/poplin-net/poplin/cmd/poplin/internal/access"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/admission/changes"
 	"github.com/poplin-net/poplin/reconciler/compile"
 	"github.com/poplin-net/poplin/reconciler/view"
@@ -21,8 +22,8 @@ func (c *comparison) compareClients(before, after *schema.Config) {
 			c.add(outage, "the key of client %s is revoked at once, and no rollback undoes that", was.Meta.Name)
 		}
 		if now != nil && now.IsClient() {
-			c.add(topology, "client %s may connect to UDP port %d of %s, and reaches pods unless a NetworkPolicy denies that",
-				now.Meta.Name, after.Cluster.Overlay.WireGuardPort(), now.NodeName)
+			c.add(topology, "client %s may connect to UDP port %d of %s; %s",
+				now.Meta.Name, after.Cluster.Overlay.WireGuardPort(), now.NodeName, access.EgressLimits(after, now))
 		}
 	}
 

@@ -4,7 +4,7 @@
 //	ends.go        groups the pods and addresses that no policy tells apart
 //	table.go       computes what one revision allows between these groups
 //	access.go      compares two tables
-//	words.go       names groups and ports
+//	words.go       names groups, ports and the policies of a pod
 //	typos.go       finds selectors that match nothing
 //	containers.go  derives the kinds of containers from the documents, for a plan without a node
 package access

@@ -207,3 +207,20 @@ func join(names []string) string {
 	}
 	return strings.Join(names, "")
 }
+
+// EgressLimits returns a clause that names the policies that limit the connections of a pod, or says why none does.
+func EgressLimits(c *schema.Config, pod *schema.Pod) string {
+	if c.Cluster.NetworkPolicy != schema.PolicyEnforce {
+		return "it reaches all pods, because the Cluster lacks networkPolicy: enforce"
+	}
+
+	var names []string
+	for _, p := range policy.NewRules(c).Isolating(policy.Egress, pod) {
+		names = append(names, p.Meta.Name.String())
+	}
+
+	if len(names) == 0 {
+		return "it reaches all pods that admit it, because no egress policy in the namespace " + pod.Namespace + " selects it"
+	}
+	return "its egress is limited by NetworkPolicy " + strings.Join(names, ", ")
+}

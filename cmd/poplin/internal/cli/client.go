@@ -13,6 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/access"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/clients"
 	"github.com/poplin-net/poplin/schema"
 	"github.com/poplin-net/poplin/schema/parser"
@@ -124,6 +125,10 @@ func (f *clientFlags) add(c *cobra.Command, args []string) (err error) {
 		return err
 	}
 
+	if clone := cloneBelow(dir, config.Cluster.Place.File); clone != "" {
+		return fmt.Errorf("nothing was written, because the Pod would be outside of the git repository %s; use that as DIR", clone)
+	}
+
 	output, err := clients.File(config, clients.Find(config, f.request.Name), f.endpoint, privateKey)
 	if err == nil && f.qr {
 		output, err = clients.QRCode(output)
@@ -166,15 +171,27 @@ func (f *clientFlags) newDocument(c *cobra.Command, dir string) (schema.File, *s
 	return document, config, nil
 }
 
+// cloneBelow returns the git clone below dir that has a file of the documents, or "". Submodules do not count.
+func cloneBelow(dir, file string) string {
+	for parent := filepath.Dir(file); parent != filepath.Dir(parent); parent = filepath.Dir(parent) {
+		if info, err := os.Stat(filepath.Join(dir, parent, ".git")); err == nil && info.IsDir() {
+			return filepath.Join(dir, parent)
+		}
+	}
+	return ""
+}
+
 func (f *clientFlags) writeNextSteps(w io.Writer, config *schema.Config, path string) {
 	node := f.request.Node
+	pod := clients.Find(config, f.request.Name)
+
 	printf(w, "Created %s. Commit it, and open UDP port %d of %s.\n", path, config.Cluster.Overlay.WireGuardPort(), node)
+	printf(w, "Client %s: %s.\n", pod.Meta.Name, access.EgressLimits(config, pod))
 
 	if a := config.Node(node).Advertise.Addr(); a.IsPrivate() && f.endpoint == (clients.Endpoint{}) {
 		printf(w, "Warning: the client reaches %s only in its private network; --endpoint sets a public address\n", a)
 	}
 
-	pod := clients.Find(config, f.request.Name)
 	for _, s := range config.Services {
 		if s.Namespace == pod.Namespace && len(s.Selector) > 0 && pod.HasLabels(s.Selector) {
 			printf(w, "Warning: Service %s selects these labels, and would send connections to the client\n", s.Meta.Name)

@@ -152,6 +152,43 @@ func TestPlanKnowsThatClientsReachOnlyPods(t *testing.T) {
 	}
 }
 
+func TestAddAndPlanNameThePoliciesOfAClient(t *testing.T) {
+	for _, test := range []struct{ mode, args, want string }{
+		{"enforce", "ada -l team=dev", "limited by NetworkPolicy default/developers"},
+		{"enforce", "ada -l team=dve", "no egress policy in the namespace default selects it"},
+		{"enforce", "shop/ada -l team=dev", "no egress policy in the namespace shop selects it"},
+		{"audit", "ada -l team=dev", "the Cluster lacks networkPolicy: enforce"},
+	} {
+		before, after := clientTree(t, "10.244.1.0/24"), t.TempDir()
+		content, err := os.ReadFile(filepath.Join(before, "all.yaml"))
+		must(t, err)
+
+		text := strings.Replace(string(content), "enforce", test.mode, 1) + `--- {apiVersion: networking.k8s.io/v1, kind: NetworkPolicy,
+  metadata: {name: developers}, spec: {podSelector: {matchLabels: {team: dev}}, policyTypes: [Egress]}}`
+		must(t, os.WriteFile(filepath.Join(after, "all.yaml"), []byte(text), 0o644))
+
+		if _, _, errs := command(t, append(strings.Fields("client add --node vps "+test.args), after)...); !strings.Contains(errs, test.want) {
+			t.Errorf("add %v: %s", test, errs)
+		}
+		if _, out, errs := command(t, "plan", "--base", before, after); !strings.Contains(out, test.want) {
+			t.Errorf("plan %v: %s%s", test, out, errs)
+		}
+	}
+}
+
+func TestClientAddStaysInTheClone(t *testing.T) {
+	beside := t.TempDir()
+	clone := filepath.Join(beside, "network")
+	must(t, os.Rename(clientTree(t, "10.244.1.0/24"), clone))
+	must(t, os.Mkdir(filepath.Join(clone, ".git"), 0o755))
+
+	code, out, errs := command(t, "client", "add", "ada", "--node", "vps", beside)
+	if _, err := os.Stat(filepath.Join(beside, "clients")); err == nil || code == exitDone || out != "" || !strings.Contains(errs, clone) {
+		t.Errorf("code %d: %s%s", code, out, errs)
+	}
+	addClient(t, clone, "ada")
+}
+
 func TestUnknownClientCommandFails(t *testing.T) {
 	if code, _, errs := command(t, "client", "remove", "ada"); code == exitDone || !strings.Contains(errs, "unknown command") {
 		t.Errorf("code %d: %s", code, errs)
