@@ -101,14 +101,11 @@ func (a *attempt) run(ctx context.Context) (err error) {
 		var allowed Plan
 		allowed, round.Withheld = Withhold(a.remaining, round.Desired.Complete)
 		allowed, round.Conflicts = dropConflicts(allowed, a.observed.Conflicts)
-		if allowed = a.failures.skipDependants(allowed); len(allowed) == 0 {
-			return nil
-		}
-
+		allowed = a.failures.skipDependants(allowed)
 		if pass > maxPasses {
-			for _, op := range allowed {
-				a.failures.add(op, fmt.Errorf("after %d passes the host still differs", maxPasses))
-			}
+			allowed = a.giveUp(allowed, pass)
+		}
+		if len(allowed) == 0 {
 			return nil
 		}
 
@@ -128,6 +125,17 @@ func (a *attempt) run(ctx context.Context) (err error) {
 			return err
 		}
 	}
+}
+
+// giveUp records the operations of a pass beyond maxPasses as failed, and returns the rest. Those that come last get one
+// more pass, because they may have waited in all others; see applyPass.
+func (a *attempt) giveUp(plan Plan, pass int) Plan {
+	for _, op := range plan {
+		if precedence(op) <= 0 || pass > maxPasses+1 {
+			a.failures.add(op, fmt.Errorf("after %d passes the host still differs", maxPasses))
+		}
+	}
+	return a.failures.skipDependants(plan)
 }
 
 // applyPass applies a plan, and returns the part that it has tried.

@@ -3,6 +3,7 @@ package compile
 import (
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"testing"
 
@@ -109,6 +110,20 @@ func TestClientComesAfterAnUnrelatedFailure(t *testing.T) {
 	if round := h.converge(t, reconciler.Join(stateWithClient(t), extra), 2); len(round.Failures) != 1 {
 		t.Errorf("failures: %v", round.Failures)
 	}
+}
+
+// TestClientComesAfterManyFailures has a target that names one failure in each pass.
+func TestClientComesAfterManyFailures(t *testing.T) {
+	h, state := newClientHost(t), stateWithClient(t)
+	h.converge(t, state.Only(func(o reconciler.Object) bool { return !isSession(o) }), 0)
+
+	bad := &reconciler.Group{Name: "bad"}
+	for i := range 6 {
+		bad.Objects = append(bad.Objects, object.File{Path: fmt.Sprint("/bad/", i)})
+	}
+	h.links.Target = refusing{h.links.Target, func(o reconciler.Object) bool { return slices.Contains(bad.Objects, o) }}
+
+	h.converge(t, reconciler.Join(state, reconciler.NewState(bad)), 2)
 }
 
 func TestClientComesOnceAfterATransientFailure(t *testing.T) {
