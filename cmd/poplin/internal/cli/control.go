@@ -140,10 +140,17 @@ func newCleanupCommand(program Options) *cobra.Command {
 	var yes, sysctls bool
 	c := &cobra.Command{
 		Use:   "cleanup",
-		Short: "Remove everything that poplin created on this host",
-		Long: `Remove everything that poplin created on this host: links, the network
+		Short: "Remove poplin's network and state from this host",
+		Long: `Remove poplin's network and state from this host: links, the network
 namespaces of pods, routes, nftables tables, and its files in the state and
 runtime directories, including the node's WireGuard key. Stop the daemon first.
+
+Cleanup leaves:
+  - Docker's network poplin; remove it with 'docker network rm poplin'
+  - the routes that poplin added in Docker's containers, until they restart
+  - the documents, keys and settings in /etc/poplin
+  - /var/lib/poplin-sync, /var/lib/poplin-ingress and /var/lib/poplin-notify
+  - the processes in pods, which lose their network
 
 Sysctls are restored, except those that another program has changed since. Those
 for IP forwarding, accept_ra and the sizes of the neighbour and conntrack tables

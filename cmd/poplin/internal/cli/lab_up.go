@@ -48,7 +48,7 @@ probes run as the user who starts the lab.`,
 		},
 	}
 	flags := cmd.Flags()
-	flags.IntVar(&o.Count, "nodes", 3, "number of nodes, if there are no Node documents")
+	flags.IntVar(&o.Count, "nodes", 3, "number of nodes; has no effect if there are Node documents")
 	flags.Var(&choice{value: &o.Backend, allowed: []string{"udp", "vxlan", "host-gw", "wireguard", "none"}}, "backend",
 		"overlay backend: udp, vxlan, host-gw, wireguard or none (default: the backend of the Cluster document); the nodes then use a copy of DIR, and ignore later edits")
 	flags.BoolVar(&o.Detached, "detach", false, "return when the nodes are in sync, and keep the lab running")

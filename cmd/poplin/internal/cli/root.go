@@ -25,12 +25,13 @@ variables.
 Exit codes:
   0  success
   1  plan: there are changes; allocate: there are lines to add;
-     status --check: the node is not in sync
+     status --check: the node is not in sync or has a critical problem;
+     status --check --strict: also if the cluster has an alert
   2  invalid command line
-  3  invalid documents; status --check: a revision is rejected;
+  3  invalid documents; status --check: a revision is rejected or refused;
      sync: a revision is refused
   4  runtime error, such as a timeout or no answer from the daemon
-  7  status --check: a revision is held back or rolled back
+  7  status --check: a revision is held back, blocked or rolled back
 exec and lab exec return the exit code of the command that they run.`,
 		SilenceErrors:     true,
 		SilenceUsage:      true,

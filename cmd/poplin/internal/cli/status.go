@@ -97,7 +97,7 @@ func newStatusCommand() *cobra.Command {
 	c.Flags().BoolVar(&o.watch, "watch", false, "print the status again whenever it changes")
 	c.Flags().BoolVar(&o.check, "check", false,
 		"exit with code 1 if the node is not in sync or has a critical problem, 3 if a revision is rejected or refused, "+
-			"7 if one is held back or rolled back")
+			"7 if one is held back, blocked or rolled back")
 	c.Flags().BoolVar(&o.strict, "strict", false, "with --check, also exit with code 1 if the cluster has an alert")
 	return c
 }
