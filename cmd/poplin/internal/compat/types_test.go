@@ -57,7 +57,7 @@ func must(t *testing.T, err error) {
 }
 
 // jsonTypes are the types of the commands' output, of the sockets, of the web page, of the files of
-// `poplin sync` and of gossip, by their names in the fixture.
+// `poplin sync`, the proxy and the notifier, and of gossip, by their names in the fixture.
 var jsonTypes = map[string]string{
 	"version": "cmd/poplin/internal/cli.build", "validate": "cmd/poplin/internal/cli.validation", "netavark": "cmd/poplin/plugin.status",
 	"status": "cmd/poplin/api.Status", "plan": "cmd/poplin/api.Plan", "state": "cmd/poplin/api.State",
@@ -86,6 +86,11 @@ var jsonTypes = map[string]string{
 	"sync-settings": "cmd/poplin/internal/delivery/gitsync.Settings",
 	"sync-request":  "cmd/poplin/internal/delivery/gitsync.Request",
 	"sync-outcome":  "cmd/poplin/internal/delivery/gitsync.Outcome",
+
+	"ingress-table":       "cmd/poplin-ingress.savedTable",
+	"ingress-report":      "cmd/internal/ingress.Report",
+	"ingress-certificate": "cmd/poplin-ingress/internal/certificates.record",
+	"notify-settings":     "cmd/poplin-notify.settings",
 }
 
 func TestCompatibleJSONKeys(t *testing.T) {
