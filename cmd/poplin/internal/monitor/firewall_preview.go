@@ -35,6 +35,10 @@ func (f *Firewall) BlockedPorts(snap report.Snapshot, next *schema.Config) []hos
 		drops, _ := f.findDrops(packets, f.futureRoutes(next, node)) // rules that cannot be read hold nothing back
 
 		for _, drop := range drops {
+			if isDockerPolicy(drop, snap.Inputs.DockerDrops) {
+				continue
+			}
+
 			blocked.Problem = drop.Problem(innerRanges(next.Cluster))
 			out = append(out, blocked)
 		}
@@ -57,6 +61,13 @@ func (f *Firewall) BlockedPorts(snap report.Snapshot, next *schema.Config) []hos
 		})
 	}
 	return out
+}
+
+// isDockerPolicy reports whether packets fall only to the policy that Docker has given the chain FORWARD in some families.
+// That blocks no revision: the only new forwarded packets are those of a relay, which exempts them from this policy itself.
+func isDockerPolicy(drop report.DroppingChain, families []schema.Family) bool {
+	isForward := drop.Family == "ip" && drop.Table == "filter" && drop.Chain == "FORWARD"
+	return isForward && drop.Cause == "policy drop" && slices.Contains(families, schema.IPv4)
 }
 
 // futureRoutes adds the routes that the mesh of the next documents will have to those of the kernel.
