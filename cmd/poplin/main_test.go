@@ -20,7 +20,7 @@ import (
 func TestMain(m *testing.M) {
 	// The scripts of the lab mostly wait, above all for the quiet period, so more
 	// of them can run in parallel. A flag on the command line overrides this.
-	_ = flag.Set("test.parallel", strconv.Itoa(min(3*runtime.NumCPU(), 12)))
+	_ = flag.Set("test.parallel", strconv.Itoa(min(4*runtime.NumCPU(), 12)))
 	hosttest.Main(m, map[string]func(){
 		"poplin": mainWithClock, "answer": answer, "talk": talk, "forge": forge, "notified": notified, "harm": harm, "names": names,
 		"churn": churn, "changes": changes, "flood": flood, "firewall": firewall, "curl": curl, "dig": dig, "jq": jq, "ncat": ncat, "sniff": sniff, "tables": tables,

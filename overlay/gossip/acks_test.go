@@ -65,6 +65,7 @@ func startSlowNode(t *testing.T, name string, at netip.AddrPort, delay time.Dura
 
 // TestLateAnswers checks that a round trip of 300 ms is not taken for a filter of UDP, but that one in either direction is.
 func TestLateAnswers(t *testing.T) {
+	t.Parallel()
 	if !hosttest.FreshNetwork(t) {
 		return
 	}

@@ -128,6 +128,7 @@ func (s *site) wait() error {
 }
 
 func TestKernelTraffic(t *testing.T) {
+	t.Parallel()
 	if !inFreshNamespace(t) {
 		return
 	}

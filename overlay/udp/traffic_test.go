@@ -18,6 +18,7 @@ import (
 // TestKernelOffloads sends all kinds of traffic between two hosts with offloads,
 // two without, and one of each.
 func TestKernelOffloads(t *testing.T) {
+	t.Parallel()
 	if !inFreshNamespace(t) {
 		return
 	}
@@ -120,6 +121,7 @@ func datagrams(t *testing.T, from, to *site, address string, size int) {
 // TestKernelNarrowUnderlay lowers the MTU of the underlay below what the tunnel
 // needs. Datagrams that the socket cannot segment must be fragmented.
 func TestKernelNarrowUnderlay(t *testing.T) {
+	t.Parallel()
 	if !inFreshNamespace(t) {
 		return
 	}
@@ -229,6 +231,7 @@ func (r *lossyConn) Write(d udp.Datagram) error {
 // TestKernelRoughPath transfers data over a path that loses, duplicates and
 // reorders packets.
 func TestKernelRoughPath(t *testing.T) {
+	t.Parallel()
 	if !inFreshNamespace(t) {
 		return
 	}

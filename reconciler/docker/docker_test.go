@@ -360,6 +360,7 @@ func TestFollow(t *testing.T) {
 // TestStoppedDocker checks that Docker is not started again. Systemd listens on
 // its socket, also while it stops its containers.
 func TestStoppedDocker(t *testing.T) {
+	t.Parallel()
 	if testing.Short() {
 		t.Skip("-short: takes seconds")
 	}
@@ -404,6 +405,7 @@ func TestStoppedDocker(t *testing.T) {
 
 // TestLiveRestore checks that containers stay while Docker restarts.
 func TestLiveRestore(t *testing.T) {
+	t.Parallel()
 	d := newFake(t, "testdata/docker-26.1.json")
 	d.start()
 	d.run(&poplin)

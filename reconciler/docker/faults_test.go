@@ -202,6 +202,7 @@ func TestOneHangingContainerDelaysNothing(t *testing.T) {
 }
 
 func TestRefusedEvents(t *testing.T) {
+	t.Parallel()
 	d := newFake(t, "testdata/docker-26.1.json")
 	d.setFault("/events", faults["error"])
 	d.start()
@@ -242,6 +243,7 @@ func TestSignals(t *testing.T) {
 }
 
 func TestSurvivorOfStopSignalComesBack(t *testing.T) {
+	t.Parallel()
 	d := newFake(t, "testdata/docker-26.1.json")
 	d.timing = quick
 	d.timing.grace = 2*time.Second - defaultStopTimeout

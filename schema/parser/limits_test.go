@@ -115,6 +115,7 @@ func deepBlock(levels int) string {
 // TestTruncated parses every golden truncated and with random bytes changed.
 // The parser must not panic, and must report places inside the text.
 func TestTruncated(t *testing.T) {
+	t.Parallel()
 	paths, _ := filepath.Glob("testdata/*.txtar")
 	random := rand.New(rand.NewPCG(1, 2))
 	p := newParser(t)

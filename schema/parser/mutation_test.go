@@ -31,6 +31,7 @@ type absent struct{}
 // refused with a reason, or be planned; an Ingress is no such reason. A null field means the same as an
 // absent one, and a null label or annotation of an Ingress the same as an empty one.
 func TestEveryPosition(t *testing.T) {
+	t.Parallel()
 	var root map[string]any
 	if err := json.Unmarshal(schema.Schema(), &root); err != nil {
 		t.Fatal(err)

@@ -8,8 +8,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/google/go-cmp/cmp"
-
 	"github.com/poplin-net/poplin/schema"
 )
 
@@ -17,6 +15,7 @@ import (
 // No tree is refused, no number is used twice, specified numbers stay, and the
 // result does not depend on the trees that the parser has seen before.
 func TestAutomaticNumbers(t *testing.T) {
+	t.Parallel()
 	if testing.Short() {
 		t.Skip("-short: takes seconds")
 	}
@@ -43,7 +42,7 @@ func TestAutomaticNumbers(t *testing.T) {
 		got, _ := p.Parse(filesOf(tree))
 		fresh.Parse(nil) // forgets the last tree
 		want, _ := fresh.Parse(filesOf(tree))
-		if diff := cmp.Diff(want, got, compareNetip); diff != "" {
+		if diff := diffConfigs(want, got); diff != "" {
 			t.Fatalf("seed %d: one file less (-fresh +updated):\n%s", seed, diff)
 		}
 	}

@@ -168,6 +168,7 @@ func TestPointers(t *testing.T) {
 
 // TestHistory checks that the result of Parse does not depend on earlier calls.
 func TestHistory(t *testing.T) {
+	t.Parallel()
 	if testing.Short() {
 		t.Skip("-short: takes seconds")
 	}
@@ -198,7 +199,7 @@ func TestHistory(t *testing.T) {
 			if diff := cmp.Diff(wantDiagnostics, gotDiagnostics); diff != "" {
 				t.Fatalf("seed %d, step %d: diagnostics (-fresh +cached):\n%s", seed, step, diff)
 			}
-			if diff := cmp.Diff(want, got, compareNetip); diff != "" {
+			if diff := diffConfigs(want, got); diff != "" {
 				t.Fatalf("seed %d, step %d: config (-fresh +cached):\n%s", seed, step, diff)
 			}
 		}

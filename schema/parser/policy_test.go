@@ -147,7 +147,7 @@ func TestPolicyUpdate(t *testing.T) {
 
 		got, gotDiagnostics := p.Parse(filesOf(tree))
 		want, wantDiagnostics := newParser(t).Parse(filesOf(tree))
-		if diff := cmp.Diff(wantDiagnostics, gotDiagnostics) + cmp.Diff(want, got, compareNetip); diff != "" {
+		if diff := cmp.Diff(wantDiagnostics, gotDiagnostics) + diffConfigs(want, got); diff != "" {
 			t.Fatalf("step %d (-fresh +updated):\n%s\n%v", step, diff, tree)
 		}
 		if got != nil && len(got.Policies) > 0 {

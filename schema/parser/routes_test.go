@@ -207,7 +207,7 @@ func TestRoutesAfterUpdates(t *testing.T) {
 		want, wantDiagnostics := newParser(t).Parse(filesOf(tree))
 
 		if got == nil || !slices.Equal(wantDiagnostics, gotDiagnostics) || !reflect.DeepEqual(want, got) {
-			diff := gocmp.Diff(wantDiagnostics, gotDiagnostics) + gocmp.Diff(want, got, compareNetip)
+			diff := gocmp.Diff(wantDiagnostics, gotDiagnostics) + diffConfigs(want, got)
 			t.Fatalf("step %d: %v (-fresh +updated):\n%s", step, gotDiagnostics, diff)
 		}
 

@@ -3,6 +3,7 @@ package parser_test
 import (
 	"fmt"
 	"math/rand/v2"
+	"reflect"
 	"slices"
 	"strings"
 	"testing"
@@ -16,6 +17,7 @@ import (
 // the results with those of a new parser. An unchanged list must be the same
 // slice.
 func TestUpdate(t *testing.T) {
+	t.Parallel()
 	if testing.Short() {
 		t.Skip("-short: takes seconds")
 	}
@@ -35,7 +37,7 @@ func TestUpdate(t *testing.T) {
 			if diff := cmp.Diff(wantDiagnostics, gotDiagnostics); diff != "" {
 				t.Fatalf("seed %d, step %d: diagnostics (-fresh +updated):\n%s", seed, step, diff)
 			}
-			if diff := cmp.Diff(want, got, compareNetip); diff != "" {
+			if diff := diffConfigs(want, got); diff != "" {
 				t.Fatalf("seed %d, step %d: config (-fresh +updated):\n%s", seed, step, diff)
 			}
 			if before != nil && got != nil && !cluster {
@@ -176,4 +178,12 @@ addressType: IPv4
 ports: [{name: http, port: 80, protocol: %s}]
 endpoints: [{addresses: [192.0.2.%d]}]
 `, i, g.IntN(11), g.one("TCP", "TCP", "UDP"), 10+g.IntN(100))
+}
+
+// diffConfigs calls cmp.Diff only for values that differ, because it takes longer than parsing them.
+func diffConfigs(want, got *schema.Config) string {
+	if reflect.DeepEqual(want, got) {
+		return ""
+	}
+	return cmp.Diff(want, got, compareNetip)
 }

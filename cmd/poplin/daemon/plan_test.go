@@ -26,6 +26,7 @@ import (
 // makes, and the operations that the rounds then apply. A commit may meet a held-back revision, a probation
 // or a rollback.
 func TestPlanTellsTheTruth(t *testing.T) {
+	t.Parallel()
 	seeds := 16
 	if os.Getenv("POPLIN_TEST_LONG") != "" {
 		seeds = 100

@@ -88,9 +88,12 @@ func TestWarnings(t *testing.T) {
 		"git config filter.crypt.clean 'tr a x'; echo 'b.* filter=crypt' >.gitattributes; echo ab >b.yaml; commit": list(
 			advice("b.yaml", fmt.Sprintf(isFiltered, "crypt"))),
 	} {
-		if diff := cmp.Diff(want, Warnings(t.Context(), newClone(t, script))); diff != "" {
-			t.Errorf("%s (-want +got):\n%s", script, diff)
-		}
+		t.Run("", func(t *testing.T) {
+			t.Parallel()
+			if diff := cmp.Diff(want, Warnings(t.Context(), newClone(t, script))); diff != "" {
+				t.Errorf("%s (-want +got):\n%s", script, diff)
+			}
+		})
 	}
 }
 

@@ -15,6 +15,7 @@ import (
 )
 
 func TestFollows(t *testing.T) {
+	t.Parallel()
 	for _, format := range []string{"sha1", "sha256"} {
 		t.Run(format, func(t *testing.T) {
 			o := newOrigin(t, "--object-format="+format)
@@ -46,6 +47,7 @@ func TestFollows(t *testing.T) {
 }
 
 func TestSubjects(t *testing.T) {
+	t.Parallel()
 	o := newOrigin(t)
 	a := start(t, Options{Settings: o.settings()})
 
@@ -71,6 +73,7 @@ func TestSubjects(t *testing.T) {
 
 // TestRandomChanges compares the recycled checkouts with git's, also after refused revisions.
 func TestRandomChanges(t *testing.T) {
+	t.Parallel()
 	o := newOrigin(t)
 	a := start(t, Options{Settings: o.settings()})
 	random := rand.New(rand.NewPCG(1, 2))
@@ -93,6 +96,7 @@ func TestRandomChanges(t *testing.T) {
 }
 
 func TestWritesOnlyWhatChanged(t *testing.T) {
+	t.Parallel()
 	o := newOrigin(t)
 	a := start(t, Options{Settings: o.settings()})
 	stamp := func() string { return shell(t, a.dir, "stat -c '%i %z' current/cluster.yaml") }
@@ -106,6 +110,7 @@ func TestWritesOnlyWhatChanged(t *testing.T) {
 }
 
 func TestBranchAndPath(t *testing.T) {
+	t.Parallel()
 	o := newOrigin(t)
 	o.commit("git switch -qc live/eu")
 	o.commit("mkdir -p 'hosts/n*t' hosts/net; mv cluster.yaml 'hosts/n*t'; echo '[' | tee x.yaml >hosts/net/x.yaml")
@@ -119,6 +124,7 @@ func TestBranchAndPath(t *testing.T) {
 }
 
 func TestRefusesDocuments(t *testing.T) {
+	t.Parallel()
 	o := newOrigin(t)
 	a := start(t, Options{Settings: o.settings()})
 	good := o.head()
@@ -143,6 +149,7 @@ func TestRefusesDocuments(t *testing.T) {
 }
 
 func TestRefusesNames(t *testing.T) {
+	t.Parallel()
 	o := newOrigin(t)
 	a := start(t, Options{Settings: o.settings()})
 
@@ -155,6 +162,7 @@ func TestRefusesNames(t *testing.T) {
 }
 
 func TestMovesOnlyForwards(t *testing.T) {
+	t.Parallel()
 	o := newOrigin(t)
 	first := o.head()
 	second := o.commit("echo '# 2' >x.yaml")
@@ -207,6 +215,7 @@ func TestRepairs(t *testing.T) {
 }
 
 func TestRepairsOnRequest(t *testing.T) {
+	t.Parallel()
 	o := newOrigin(t)
 	a := start(t, Options{Settings: o.settings()})
 	a.refuses(o.commit("echo '[' >x.yaml"), "x.yaml")
@@ -216,6 +225,7 @@ func TestRepairsOnRequest(t *testing.T) {
 }
 
 func TestUndoesEdits(t *testing.T) {
+	t.Parallel()
 	o := newOrigin(t)
 	a := start(t, Options{Settings: o.settings()})
 
@@ -232,6 +242,7 @@ func TestUndoesEdits(t *testing.T) {
 }
 
 func TestUnreachableSource(t *testing.T) {
+	t.Parallel()
 	o := newOrigin(t)
 	a := start(t, Options{Settings: o.settings()})
 	good := o.head()
@@ -255,6 +266,7 @@ func TestUnreachableSource(t *testing.T) {
 }
 
 func TestFetchesByItself(t *testing.T) {
+	t.Parallel()
 	o := newOrigin(t)
 	a := start(t, Options{Settings: o.settings(), Interval: 10 * time.Millisecond})
 	commit := o.commit(":")
@@ -262,6 +274,7 @@ func TestFetchesByItself(t *testing.T) {
 }
 
 func TestFetchesOnHints(t *testing.T) {
+	t.Parallel()
 	o := newOrigin(t)
 	a := start(t, Options{Settings: o.settings()})
 
@@ -276,6 +289,7 @@ func TestFetchesOnHints(t *testing.T) {
 }
 
 func TestOneAgentInADirectory(t *testing.T) {
+	t.Parallel()
 	o := newOrigin(t)
 	a := start(t, Options{Settings: o.settings()})
 	if _, err := Open(Options{Settings: o.settings(), Dir: a.dir}); err == nil || !strings.Contains(err.Error(), "another") {

@@ -35,6 +35,7 @@ func TestSHA256OverProtocol0(t *testing.T) {
 }
 
 func TestShallowSource(t *testing.T) {
+	t.Parallel()
 	o := newOrigin(t)
 	o.commit(":")
 	dir := shortDir(t)
@@ -75,6 +76,7 @@ func TestShallowSource(t *testing.T) {
 }
 
 func TestBrokenFetchesLeaveNothing(t *testing.T) {
+	t.Parallel()
 	// git unpacks few objects, and keeps many as a pack.
 	for _, files := range []int{20, 150} {
 		o := newOrigin(t)
@@ -113,6 +115,7 @@ func TestBrokenFetchesLeaveNothing(t *testing.T) {
 }
 
 func TestRemovesWhatAKilledAgentHasLeft(t *testing.T) {
+	t.Parallel()
 	o := newOrigin(t)
 	a := start(t, Options{Settings: o.settings()})
 	a.stop()

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"crypto/x509"
+	"flag"
 	"io/fs"
 	"log/slog"
 	"os"
@@ -38,6 +39,8 @@ func TestMain(m *testing.M) {
 	os.Setenv("GIT_CONFIG_GLOBAL", os.DevNull)
 	os.Setenv("GIT_CONFIG_NOSYSTEM", "1")
 	_, _ = x509.SystemCertPool() // Go must not cache the SSL_CERT_FILE of a test
+
+	_ = flag.Set("test.parallel", "4") // the tests mostly wait for the disk
 	os.Exit(m.Run())
 }
 

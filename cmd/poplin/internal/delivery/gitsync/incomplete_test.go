@@ -30,6 +30,7 @@ func (r *running) warns(texts ...string) {
 }
 
 func TestIncompleteRevisions(t *testing.T) {
+	t.Parallel()
 	o := newOrigin(t)
 	o.commit(addSubmodule + writePointer + "mkdir net; mv cluster.yaml net; submodule theme; pointer logo.png; ln -s nowhere gone")
 	options := Options{Settings: Settings{URL: o.dir, Path: "net", NoSignatures: true}}
@@ -58,6 +59,7 @@ func TestIncompleteRevisions(t *testing.T) {
 }
 
 func TestRefusalsOfIncompleteRevisions(t *testing.T) {
+	t.Parallel()
 	o := newOrigin(t)
 	a := start(t, Options{Settings: o.settings()})
 
@@ -66,6 +68,7 @@ func TestRefusalsOfIncompleteRevisions(t *testing.T) {
 }
 
 func TestLogsNewWarnings(t *testing.T) {
+	t.Parallel()
 	o := newOrigin(t)
 	a := start(t, Options{Settings: o.settings()})
 	for _, change := range []string{"ln -s nowhere gone", ":", "rm gone", "ln -s nowhere gone"} {

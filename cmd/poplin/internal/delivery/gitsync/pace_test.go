@@ -55,6 +55,7 @@ func TestRetriesAfterNetworkFailures(t *testing.T) {
 }
 
 func TestHintEndsABackoff(t *testing.T) {
+	t.Parallel()
 	o := newOrigin(t)
 	backend := gitServer(t, o)
 	var allowed atomic.Bool

@@ -94,6 +94,7 @@ func inArguments(secret string) (found []string) {
 }
 
 func TestCredentials(t *testing.T) {
+	t.Parallel()
 	secret := fmt.Sprint("s3cret", os.Getpid())
 	for name, user := range map[string]*url.Userinfo{"password": url.UserPassword("ada", secret+`/@ %s\'$`), "token": url.User(secret)} {
 		t.Run(name, func(t *testing.T) {

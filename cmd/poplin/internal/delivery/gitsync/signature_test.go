@@ -13,6 +13,7 @@ import (
 )
 
 func TestSSHSigners(t *testing.T) {
+	t.Parallel()
 	hosttest.Need(t, "ssh-keygen")
 	keys := shortDir(t)
 	shell(t, keys, `for name in ada bob; do ssh-keygen -q -t ed25519 -N '' -f $name; done; echo "ada $(cat ada.pub)" >signers`)
@@ -96,6 +97,7 @@ func TestGPGKeys(t *testing.T) {
 }
 
 func TestUnsignedCommit(t *testing.T) {
+	t.Parallel()
 	o, keys := newSignedOrigin(t)
 	a := start(t, Options{Settings: Settings{URL: o.dir, SSHSigners: keys + "/signers"}})
 	a.refuses(o.commit(":"), "it is not signed")
@@ -116,6 +118,7 @@ func newSignedOrigin(t *testing.T) (*origin, string) {
 }
 
 func TestWithdrawnSigner(t *testing.T) {
+	t.Parallel()
 	o, keys := newSignedOrigin(t)
 	a := start(t, Options{Settings: Settings{URL: o.dir, SSHSigners: keys + "/signers"}})
 	a.accepts(o.head())
@@ -130,6 +133,7 @@ func TestWithdrawnSigner(t *testing.T) {
 }
 
 func TestValidBefore(t *testing.T) {
+	t.Parallel()
 	o, keys := newSignedOrigin(t)
 	backdated := func(name string) string {
 		return o.commit("export GIT_COMMITTER_DATE=2020-01-01T00:00:00Z", "-S"+keys+"/"+name)
@@ -218,6 +222,7 @@ func TestBrokenVerifier(t *testing.T) {
 
 // TestDeliveredTellsOfSignatures has the file on which examples/files/poplin-compose relies.
 func TestDeliveredTellsOfSignatures(t *testing.T) {
+	t.Parallel()
 	o, keys := newSignedOrigin(t)
 	signed := Settings{URL: o.dir, SSHSigners: keys + "/signers"}
 	offline := Settings{URL: o.dir + "/missing", SSHSigners: signed.SSHSigners}
@@ -258,6 +263,7 @@ func TestDeliveredTellsOfSignatures(t *testing.T) {
 }
 
 func TestMistakesInSigners(t *testing.T) {
+	t.Parallel()
 	o, keys := newSignedOrigin(t)
 	a := start(t, Options{Settings: Settings{URL: o.dir, SSHSigners: keys + "/signers"}})
 	commit := o.commit(":", "-S"+keys+"/ada")

@@ -46,6 +46,7 @@ func (m mount) shows(file, want string) {
 func (r *running) settle() { r.now(Request{}) }
 
 func TestMountsFollow(t *testing.T) {
+	t.Parallel()
 	o := newOrigin(t)
 	o.commit("mkdir -p site/deep; echo 0 >site/deep/page")
 	a := start(t, Options{Settings: o.settings()})
@@ -76,6 +77,7 @@ func TestMountsFollow(t *testing.T) {
 }
 
 func TestMountsShowWholeFilesInOrder(t *testing.T) {
+	t.Parallel()
 	const lines = 20000
 	o := newOrigin(t)
 	version := func(n int) string {
@@ -106,6 +108,7 @@ func TestMountsShowWholeFilesInOrder(t *testing.T) {
 }
 
 func TestMountsOfChangingDirectories(t *testing.T) {
+	t.Parallel()
 	o := newOrigin(t)
 	o.commit("mkdir -p site/deep; echo 0 >site/deep/page")
 	a := start(t, Options{Settings: o.settings()})
@@ -134,6 +137,7 @@ func TestMountsOfChangingDirectories(t *testing.T) {
 }
 
 func TestMountsSurviveEdits(t *testing.T) {
+	t.Parallel()
 	o := newOrigin(t)
 	o.commit("mkdir site; echo 0 >site/page")
 	a := start(t, Options{Settings: o.settings()})
@@ -216,6 +220,7 @@ func leftByRelease020(t *testing.T, o *origin) (string, mount) {
 }
 
 func TestMountsOfRelease020(t *testing.T) {
+	t.Parallel()
 	o := newOrigin(t)
 	dir, spare := leftByRelease020(t, o)
 	linked := newMount(t, dir, "current/site")
@@ -231,6 +236,7 @@ func TestMountsOfRelease020(t *testing.T) {
 }
 
 func TestTidyWithoutAFetch(t *testing.T) {
+	t.Parallel()
 	for name, test := range map[string]struct{ before, want string }{
 		"good link":          {":", "good"},
 		"damaged link":       {"truncate -s0 current/cluster.yaml current/site/page", "refused"},
