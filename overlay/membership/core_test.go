@@ -395,6 +395,7 @@ func TestClaimsOfSeparatedNodes(t *testing.T) {
 // TestInventedNodes checks that messages about nodes that do not exist take a limited
 // amount of memory, do not displace alive nodes, and are forgotten.
 func TestInventedNodes(t *testing.T) {
+	t.Parallel()
 	if testing.Short() {
 		t.Skip("-short: takes seconds")
 	}

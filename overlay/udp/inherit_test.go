@@ -29,6 +29,7 @@ func duplicate(t *testing.T, v any) int {
 // TestInherited checks that packets that arrive between two tunnels wait for the
 // second one, with and without offloads.
 func TestInherited(t *testing.T) {
+	t.Parallel()
 	if !inFreshNamespace(t) {
 		return
 	}

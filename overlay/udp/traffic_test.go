@@ -25,6 +25,7 @@ func TestKernelOffloads(t *testing.T) {
 	for _, noOffloads := range [][2]bool{{false, false}, {true, true}, {true, false}} {
 		for _, ipv6 := range []bool{false, true} {
 			t.Run(fmt.Sprintf("plain %t, underlay IPv6 %t", noOffloads, ipv6), func(t *testing.T) {
+				t.Parallel()
 				sites := newSites(t)
 				a, b := sites[0], sites[1]
 				a.noOffloads, b.noOffloads = noOffloads[0], noOffloads[1]

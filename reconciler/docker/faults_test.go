@@ -157,6 +157,7 @@ func TestListsAreCheap(t *testing.T) {
 
 // TestFailingRequests checks that each fault is a problem while it lasts, and has no lasting effect.
 func TestFailingRequests(t *testing.T) {
+	t.Parallel()
 	for name, fault := range faults {
 		for _, request := range []string{"inspect", "list", "network"} {
 			t.Run(request+" "+name, func(t *testing.T) {

@@ -259,6 +259,7 @@ func TestDeleteExpiredAffinity(t *testing.T) {
 // TestFullAffinitySet checks that if the set is full, a new client's
 // connections are distributed.
 func TestFullAffinitySet(t *testing.T) {
+	t.Parallel()
 	w := newNetwork(t)
 	w.server(w.podA, "a", podsA)
 	w.server(w.podB, "b", podsB)

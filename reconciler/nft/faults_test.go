@@ -188,6 +188,7 @@ func TestConcurrentForeignChange(t *testing.T) {
 // is retried without another plan. Otherwise their clients would keep sending
 // to removed endpoints.
 func TestRetryStaleConnections(t *testing.T) {
+	t.Parallel()
 	w := newNetwork(t)
 	w.server(w.podB, "b", podsB)
 	w.server(w.podC, "c", podsC)

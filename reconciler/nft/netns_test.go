@@ -21,7 +21,7 @@ import (
 // where they may create network namespaces.
 func TestMain(m *testing.M) {
 	// The tests mostly wait. A flag on the command line overrides this.
-	_ = flag.Set("test.parallel", "4")
+	_ = flag.Set("test.parallel", "8")
 
 	const inside = "POPLIN_TEST_INSIDE"
 	if os.Geteuid() == 0 || os.Getenv(inside) != "" {

@@ -181,6 +181,7 @@ func TestDeadUpstreams(t *testing.T) {
 // TestNoUpstreamAnswers checks that clients get SERVFAIL, which should take
 // less than 5 s, and that each upstream receives only a few queries.
 func TestNoUpstreamAnswers(t *testing.T) {
+	t.Parallel()
 	if testing.Short() {
 		t.Skip("-short: takes seconds")
 	}

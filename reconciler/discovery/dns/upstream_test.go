@@ -95,6 +95,7 @@ func TestUpstreamWithErrors(t *testing.T) {
 // TestLateAnswer has an upstream that answers only when the server has repeated the query,
 // or has received NXDOMAIN from the next upstream.
 func TestLateAnswer(t *testing.T) {
+	t.Parallel()
 	for _, upstreams := range []int{1, 2} {
 		t.Run(fmt.Sprint(upstreams), func(t *testing.T) {
 			takesSeconds(t)

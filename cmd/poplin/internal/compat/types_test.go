@@ -10,6 +10,7 @@ import (
 	"go/types"
 	"os"
 	"reflect"
+	"runtime/debug"
 	"slices"
 	"strings"
 	"sync"
@@ -26,6 +27,8 @@ import (
 const module = "github.com/poplin-net/poplin"
 
 var loadOnce = sync.OnceValues(func() ([]*packages.Package, error) {
+	defer debug.SetGCPercent(debug.SetGCPercent(400)) // the syntax and the types stay in memory, so collections find little
+
 	return packages.Load(&packages.Config{Mode: packages.LoadSyntax}, module+"/...")
 })
 

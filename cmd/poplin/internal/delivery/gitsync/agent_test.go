@@ -187,6 +187,7 @@ func TestMovesOnlyForwards(t *testing.T) {
 }
 
 func TestRepairs(t *testing.T) {
+	t.Parallel()
 	for name, damage := range map[string]string{
 		"empty objects":     "chmod -R u+w repository.git; find repository.git/objects -type f -exec truncate -s0 {} +",
 		"missing objects":   "find repository.git/objects -type f -delete",

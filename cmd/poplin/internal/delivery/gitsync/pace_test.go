@@ -107,6 +107,7 @@ func late(delay time.Duration, next http.Handler) http.Handler {
 }
 
 func TestSlowServer(t *testing.T) {
+	t.Parallel()
 	o := newOrigin(t)
 	server := httptest.NewServer(late(150*time.Millisecond, gitServer(t, o)))
 	defer server.Close()

@@ -274,6 +274,7 @@ func TestFailedReadChangesNoFile(t *testing.T) {
 
 // TestRecurringForeignFiles has a directory that returns behind the link, as Docker creates it for ./data:/data.
 func TestRecurringForeignFiles(t *testing.T) {
+	t.Parallel()
 	if !obeysPermissions(t) {
 		return
 	}
