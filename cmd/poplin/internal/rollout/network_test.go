@@ -1,10 +1,12 @@
 package rollout
 
 import (
+	"encoding/json"
 	"strings"
 	"testing"
 
 	"github.com/poplin-net/poplin/reconciler/goldentest"
+	"github.com/poplin-net/poplin/schema"
 )
 
 const documents = `
@@ -109,5 +111,22 @@ func TestOnlyAnotherKeyExcludes(t *testing.T) {
 	}
 	if !pin.Excludes("old") || !(Revocation{Removed: true}).Excludes("") {
 		t.Error("a revoked node takes part")
+	}
+}
+
+// TestCompatibleRevokedClient reads a revocation as rollout.json stores it. If its key changed, an upgrade would let the client in again.
+func TestCompatibleRevokedClient(t *testing.T) {
+	var saved Revocations
+	if err := json.Unmarshal([]byte(`{"staff/ada":{"removed":true}}`), &saved); err != nil {
+		t.Fatal(err)
+	}
+
+	client := func(namespace string) *schema.Pod {
+		return &schema.Pod{Meta: schema.Meta{Name: schema.Name{Namespace: namespace, Name: "ada"}}, NodeName: "node-1", ClientKey: "key"}
+	}
+	revoked, other := client("staff"), client("guests")
+
+	if got := saved.ApplyTo(&schema.Config{Pods: []*schema.Pod{revoked, other}}).Pods; len(got) != 1 || got[0] != other {
+		t.Errorf("the clients are %v, want only %v", got, other)
 	}
 }
