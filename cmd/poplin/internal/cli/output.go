@@ -121,6 +121,16 @@ func isStopped(err error) bool {
 	return errors.Is(err, api.ErrUnreachable) && !errors.Is(err, api.ErrNoAnswer)
 }
 
+// localError returns the error of work that a command did itself because the daemon was unreachable. If the user lacks
+// the permission for that work, the remedy is to reach the daemon, not to open the state directory with its keys.
+func localError(err, unreachable error) error {
+	if !errors.Is(err, os.ErrPermission) {
+		return err
+	}
+
+	return fmt.Errorf("without the daemon, this needs root (%v); %w", err, unreachable)
+}
+
 // isColourTerminal reports whether output may be coloured: it is a terminal
 // (or another character device), and NO_COLOR (no-color.org) is not set.
 func isColourTerminal(out io.Writer) bool {

@@ -230,6 +230,7 @@ func (p *planCommand) planHere(c *cobra.Command, tree *api.Tree) (api.Plan, erro
 		return plan, err
 	}
 
+	unreachable := err
 	o, err := p.host.options()
 	if err != nil {
 		return api.Plan{}, err
@@ -252,7 +253,7 @@ func (p *planCommand) planHere(c *cobra.Command, tree *api.Tree) (api.Plan, erro
 	if entries, dirErr := os.ReadDir(o.StateDir); plan.From == "" && (err == nil || len(entries) == 0 && !os.IsPermission(dirErr)) {
 		err = cmp.Or(p.checkIsNode(o.Node, *tree), err)
 	}
-	return plan, err
+	return plan, localError(err, unreachable)
 }
 
 const elsewhere = "To see what a change means: poplin plan --base origin/main DIR\n" +

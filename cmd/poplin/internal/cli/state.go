@@ -21,10 +21,11 @@ func newStateCommand(program Options) *cobra.Command {
 		Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
 			state, err := api.NewClient(host.RunDir).State(c.Context())
-			if isStopped(err) {
+			if unreachable := err; isStopped(err) {
 				var o daemon.Options
 				if o, err = host.options(); err == nil {
 					state, err = daemon.StateLocal(c.Context(), o, host.ConfigDir)
+					err = localError(err, unreachable)
 				}
 			}
 			if err != nil {
