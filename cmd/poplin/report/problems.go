@@ -75,9 +75,11 @@ func documentProblems(docs revision.State) []view.Problem {
 		}.WithSeverity())
 	}
 	if docs.Problem != "" {
-		out = append(out, view.Problem{
-			Code: "state-unsaved", Subject: "documents", What: docs.Problem, Remedy: "free space in the state directory",
-		}.WithSeverity())
+		remedy := "free space in the state directory"
+		if docs.Current == nil { // nothing was to be saved, so the copy could not be restored
+			remedy = "give this host valid documents, which then replace the copy"
+		}
+		out = append(out, view.Problem{Code: "state-unsaved", Subject: "documents", What: docs.Problem, Remedy: remedy}.WithSeverity())
 	}
 	return out
 }

@@ -74,3 +74,14 @@ func TestUnappliedDocuments(t *testing.T) {
 		t.Errorf("problems %v", got)
 	}
 }
+
+func TestRemedyForTheSavedCopy(t *testing.T) {
+	for want, docs := range map[string]revision.State{
+		"free space":      {Problem: "cannot save a copy of the documents", Current: &revision.Revision{}},
+		"valid documents": {Problem: "the saved copy of the documents is no longer valid"},
+	} {
+		if got := documentProblems(docs)[0].Remedy; !strings.Contains(got, want) {
+			t.Errorf("%s: the remedy is %q, want %q", docs.Problem, got, want)
+		}
+	}
+}
