@@ -19,7 +19,7 @@ import (
 func duplicate(t *testing.T, v any) int {
 	t.Helper()
 	fd, _ := udp.Descriptor(v)
-	fd, err := unix.Dup(fd)
+	fd, err := unix.FcntlInt(uintptr(fd), unix.F_DUPFD_CLOEXEC, 0)
 	if err != nil {
 		t.Fatal(err)
 	}

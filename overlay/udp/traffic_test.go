@@ -56,8 +56,9 @@ func exchangeAll(t *testing.T, a, b *site) {
 		)
 	}
 	for _, size := range []int{1, 1300, 9000} { // the last one in fragments
-		datagrams(t, a, b, "10.244.2.1:7000", size)
-		datagrams(t, b, a, "[fd00:1::1]:7000", size)
+		port := 7000 + size // a child of a parallel test may keep the last port bound until its exec
+		datagrams(t, a, b, fmt.Sprint("10.244.2.1:", port), size)
+		datagrams(t, b, a, fmt.Sprint("[fd00:1::1]:", port), size)
 	}
 	transfer(t, a, b, "10.244.2.1:7000")
 	transfer(t, b, a, "10.244.1.1:7000")

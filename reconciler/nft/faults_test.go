@@ -221,7 +221,7 @@ func TestRetryStaleConnections(t *testing.T) {
 	if got, err := exchange(c, "udp"); err == nil && !strings.HasPrefix(got, "b") {
 		t.Errorf("%s answers", got)
 	}
-	if err := unix.Dup2(w.node.fd, int(file.Fd())); err != nil {
+	if err := unix.Dup3(w.node.fd, int(file.Fd()), unix.O_CLOEXEC); err != nil {
 		t.Fatal(err)
 	}
 	eventually(t, "an answer from c", func() bool {
