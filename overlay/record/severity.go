@@ -39,6 +39,7 @@ var severities = map[ProblemCode]Severity{
 	"sync-incomplete":       SeverityWarning,
 	"sync-unencrypted":      SeverityWarning,
 	"sync-stale":            SeverityCritical,
+	"sync-stray-files":      SeverityWarning,
 	"documents-unreadable":  severityEither,
 	"conflict":              SeverityCritical,
 	"apply-failed":          SeverityCritical,
