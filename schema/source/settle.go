@@ -3,6 +3,7 @@ package source
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 )
 
@@ -14,6 +15,7 @@ type debouncer struct {
 	seenAt   time.Time // when a scan first equaled seen
 	changed  bool      // seen differs from the scan before it
 	accepted *scan     // the last scan that was accepted, or whose error was reported
+	swap     *scan     // the first whole scan after a link was replaced, while isSwapped holds
 	// completeAt is when the operator declared the tree complete, or zero.
 	completeAt time.Time
 }
@@ -39,7 +41,7 @@ const (
 // ever accepted. In that case a missing or empty directory is reported at once,
 // because there is no version to keep.
 func (d *debouncer) decide(s *scan, now time.Time, first bool) decision {
-	swapped := d.seen != nil && s.linked && s.err == nil && !s.sameRoot(d.seen)
+	swapped := d.isSwapped(s)
 	if !s.same(d.seen) {
 		d.seenAt, d.changed = now, d.seen != nil
 	}
@@ -61,6 +63,27 @@ func (d *debouncer) decide(s *scan, now time.Time, first bool) decision {
 		return decision{kind: reportError}
 	}
 	return decision{kind: readFiles}
+}
+
+// isSwapped reports whether a replaced link has brought the documents of a scan, and they were not read yet. That holds
+// for more than one scan, because a container that keeps creating files in the tree spoils reads and leaves no quiet period.
+func (d *debouncer) isSwapped(s *scan) bool {
+	switch {
+	case d.seen != nil && s.linked && !s.sameRoot(d.seen):
+		d.swap = s
+	case d.swap == nil || errors.Is(s.err, ErrUnstable):
+	case d.accepted != nil && s.sameRoot(d.accepted):
+		d.swap = nil
+	case errors.Is(d.swap.err, ErrUnstable):
+		d.swap = s
+	case s.revision != d.swap.revision || !slices.Equal(s.files, d.swap.files):
+		d.swap = nil
+	}
+
+	if s.busy != "" {
+		d.swap = nil
+	}
+	return d.swap != nil && s.err == nil
 }
 
 // isDeclaredComplete reports whether nothing was written since the operator declared the tree complete.

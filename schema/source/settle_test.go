@@ -94,3 +94,31 @@ func TestMissingIsReportedLater(t *testing.T) {
 		t.Errorf("%v after the quiet time", v.kind)
 	}
 }
+
+// TestSwapWithABusyFolder has a container that keeps creating files which are no documents.
+func TestSwapWithABusyFolder(t *testing.T) {
+	now := time.Now()
+	old := &scan{resolved: "/old", linked: true}
+	d := debouncer{quiet: time.Second, seen: old, accepted: old}
+
+	for i, step := range []struct {
+		err      error
+		document string
+		want     decisionKind
+	}{
+		{ErrUnstable, "", scanAgain},
+		{nil, "a.yaml", readFiles},
+		{ErrUnstable, "", scanAgain},
+		{nil, "a.yaml", readFiles},
+		{nil, "b.yaml", scanAgain},
+	} {
+		now = now.Add(time.Millisecond)
+		busy := entry{path: "data", stamp: stamp{ctime: now.UnixNano()}}
+		s := &scan{resolved: "/new", linked: true, err: step.err, entries: []entry{busy}, newest: busy}
+		s.files = []document{{path: step.document}}
+
+		if got := d.decide(s, now, false); got.kind != step.want {
+			t.Errorf("step %d: %+v, want kind %d", i, got, step.want)
+		}
+	}
+}

@@ -100,16 +100,19 @@ func (w *walker) list(dir *os.Root, name, real string) error {
 		if w.ignores(inTree, st.isDir()) {
 			continue
 		}
-		if st.mode&unix.S_IFMT == unix.S_IFLNK {
-			err = w.link(inTree, inRoot)
-		} else {
-			err = w.inode(inTree, inRoot, st)
-		}
-		if err != nil {
+		if err := w.entry(inTree, inRoot, st); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+// entry records an entry that is not left out.
+func (w *walker) entry(name, real string, st stamp) error {
+	if st.mode&unix.S_IFMT == unix.S_IFLNK {
+		return w.link(name, real)
+	}
+	return w.inode(name, real, st)
 }
 
 // child is path.Join for a clean folder and a name in it, without cleaning the result.
