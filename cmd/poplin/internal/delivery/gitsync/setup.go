@@ -88,13 +88,19 @@ func (s Setup) Run(ctx context.Context) (string, error) {
 	}
 	defer lock.Close()
 
-	defer os.RemoveAll(s.stagedDir())
-	if err := s.stage(ctx); err != nil {
+	// A Setup that was killed may have left the former settings there.
+	if err := s.salvageStaged(); err != nil {
 		return "", err
+	}
+	if err := s.stage(ctx); err != nil {
+		return "", errors.Join(err, os.RemoveAll(s.stagedDir()))
 	}
 
 	outcome, err := s.try(ctx)
 	if err != nil {
+		return "", err
+	}
+	if err := s.salvageStaged(); err != nil {
 		return "", err
 	}
 	s.say("Fetched %s of %s", Label(outcome.Revision), outcome.Source)
@@ -182,6 +188,9 @@ func (s *Setup) fetch(ctx context.Context) (Outcome, error) {
 // undo restores the former settings, and starts the unit that was running, if any. former may be nil.
 func (s *Setup) undo(ctx context.Context, running string, former *syncstate.Status) error {
 	err := errors.Join(s.Systemctl(ctx, "stop", Unit), exchange(s.stagedDir(), s.settingsDir()))
+	if err == nil {
+		err = os.RemoveAll(s.stagedDir())
+	}
 
 	// The daemon would report the status of an agent that does not run as stale.
 	if removeErr := os.Remove(filepath.Join(s.Dir, syncstate.StatusFile)); !errors.Is(removeErr, fs.ErrNotExist) {

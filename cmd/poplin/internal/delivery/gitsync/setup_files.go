@@ -25,9 +25,6 @@ func (s *Setup) stagedDir() string   { return s.settingsDir() + ".new" }
 // stage writes the settings, and copies of the files that they name, into a new directory. The agent can read
 // it, but not change whom it trusts.
 func (s *Setup) stage(ctx context.Context) error {
-	if err := os.RemoveAll(s.stagedDir()); err != nil {
-		return err
-	}
 	for _, dir := range []string{s.settingsDir(), s.stagedDir()} {
 		if err := os.MkdirAll(dir, 0o750); err != nil {
 			return err
@@ -76,6 +73,39 @@ func (s *Setup) stage(ctx context.Context) error {
 		return err
 	}
 	return errors.Join(s.stageFile(filepath.Base(s.SettingsFile), append(content, '\n')), flush(s.stagedDir(), "."))
+}
+
+// salvageStaged removes the staged directory when it has the former settings. Their keys, and files that Setup has
+// not written, move to the current settings. A file whose name is taken there by other content gets a suffix.
+func (s *Setup) salvageStaged() error {
+	for _, name := range entryNames(s.stagedDir()) {
+		from := filepath.Join(s.stagedDir(), name)
+		to := filepath.Join(s.settingsDir(), name)
+		if name == filepath.Base(s.SettingsFile) || name == sshKeyFile+".pub" {
+			continue
+		}
+
+		for n := 1; exists(to) && !sameContent(from, to); n++ {
+			to = filepath.Join(s.settingsDir(), fmt.Sprintf("%s.replaced.%d", name, n))
+		}
+		if exists(to) {
+			continue
+		}
+
+		if err := errors.Join(os.MkdirAll(s.settingsDir(), 0o750), os.Rename(from, to)); err != nil {
+			return err
+		}
+		if filepath.Base(to) != name {
+			s.say("Kept the former %s as %s, which is not used", name, to)
+		}
+	}
+	return os.RemoveAll(s.stagedDir())
+}
+
+func sameContent(a, b string) bool {
+	first, firstErr := os.ReadFile(a)
+	second, secondErr := os.ReadFile(b)
+	return firstErr == nil && secondErr == nil && bytes.Equal(first, second)
 }
 
 func (s *Setup) stageFile(name string, content []byte) error {
