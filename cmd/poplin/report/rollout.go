@@ -143,6 +143,10 @@ func AddSync(s *api.Status, agent *syncstate.Status, now time.Time) {
 			problems = append(problems, view.Problem{
 				Code: "sync-incomplete", Subject: "documents", What: w.What, Remedy: w.Remedy,
 			}.WithSeverity())
+		case syncstate.StrayFiles:
+			problems = append(problems, view.Problem{
+				Code: "sync-stray-files", Subject: "documents", What: w.What, Remedy: w.Remedy,
+			}.WithSeverity())
 		case syncstate.Unencrypted:
 			problems = append(problems, view.Problem{
 				Code: "sync-unencrypted", Subject: "documents", What: w.What, Remedy: w.Remedy,

@@ -28,7 +28,7 @@ privileges fetches and validates each revision, and passes it to the daemon.`,
   poplin sync now`,
 		Args: cobra.NoArgs,
 	}
-	c.AddCommand(newSyncSetupCommand(), newSyncNowCommand(), newSyncRunCommand())
+	c.AddCommand(newSyncSetupCommand(), newSyncNowCommand(), newSyncRunCommand(), newSyncPurgeCommand())
 	return c
 }
 
@@ -155,6 +155,20 @@ The exit code is 3 if the newest revision is refused, and 4 if the fetch fails.`
 	c.Flags().StringVar(&request.AcceptRewrite, "accept-rewrite", "", acceptRewriteUsage)
 	c.Flags().DurationVar(&timeout, "timeout", 2*time.Minute, "maximum time to wait")
 	return c
+}
+
+// newSyncPurgeCommand returns the command with which a purge of the package empties the agent's directory.
+func newSyncPurgeCommand() *cobra.Command {
+	return &cobra.Command{
+		Use:     "purge",
+		Short:   "Delete the files that the agent has written",
+		Example: "  poplin sync purge",
+		Hidden:  true,
+		Args:    cobra.NoArgs,
+		RunE: func(c *cobra.Command, _ []string) error {
+			return withCode(exitRuntime, gitsync.Purge(c.Context(), gitsync.DefaultDir))
+		},
+	}
 }
 
 // withSyncCode gives a refusal the exit code of invalid documents.

@@ -35,6 +35,9 @@ type fetcher interface {
 	// fetch returns the newest revision, or a *RefusedError. It returns the same pointer for as long as that is installed.
 	// It gives up when it has made no progress for the time of patience.
 	fetch(ctx context.Context, from position, patience time.Duration) (*revision, error)
+	// fetchedEarlier returns the revisions that earlier agents may have installed, as far as this host still knows them.
+	// names are those of the checkouts.
+	fetchedEarlier(ctx context.Context, names []string) []*revision
 	// lastCommit describes the commit that fetch has seen last, even if it was refused. It is zero if there is none.
 	lastCommit() syncstate.Commit
 	// warnings returns the flaws of the connection to the source. Their code is syncstate.Unencrypted.
@@ -167,6 +170,7 @@ func (a *Agent) loop(ctx context.Context, calls <-chan call, hints <-chan string
 	if err := removeScratch(a.store.dir); err != nil {
 		a.log.Warn("cannot tidy the directory", "error", err)
 	}
+	a.store.recall(ctx, a.source)
 	a.lookUpEndpoints(ctx)
 	a.reporter.update(func(s *syncstate.Status) { s.Revision = a.store.linkedID() })
 
@@ -270,6 +274,7 @@ func (a *Agent) sync(ctx context.Context, caller call, hinted bool) (Outcome, bo
 		a.lookUpEndpoints(ctx)
 	}
 
+	a.reporter.strays = a.store.reportStrays(err == nil)
 	outcome := a.reporter.record(a.store.linkedID(), a.source, a.installed, switched, err)
 	if outcome.Error == "" {
 		a.patience.succeed(time.Since(began), a.reporter.newest() != before)

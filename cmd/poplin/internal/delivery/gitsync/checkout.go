@@ -12,7 +12,6 @@ import (
 	"os"
 	"path"
 	"path/filepath"
-	"slices"
 	"strings"
 
 	"golang.org/x/sync/errgroup"
@@ -51,6 +50,12 @@ type checkout struct {
 	files  map[string]checkedFile
 	dirs   []string // parents first
 	sha256 bool
+
+	// The other fields are zero for a private checkout, in which all files are the agent's.
+	written   *inventory
+	expected  map[string]bool // the paths that the revision of the last scanFor would add
+	unknown   []string        // entries whose paths are neither written nor expected; a scan does not look into them
+	spareName string          // its name whenever it is a spare, so that the paths in the status stay valid
 }
 
 type checkedFile struct {
@@ -63,7 +68,28 @@ type stamp struct {
 	inode uint64
 	size  int64
 	ctime unix.Timespec
+	owner int
 }
+
+func stampOf(st *unix.Stat_t) stamp { return stamp{st.Ino, st.Size, st.Ctim, int(st.Uid)} }
+
+// scanFor scans the directory for a comparison with a revision.
+func (c *checkout) scanFor(r *revision) error {
+	c.expected = make(map[string]bool)
+	for file := range r.files {
+		for name := file; c.isUnknown(name); name = path.Dir(name) {
+			c.expected[name] = true
+		}
+	}
+	return c.scan(r.sha256)
+}
+
+func (c *checkout) isUnknown(name string) bool {
+	return c.written != nil && !c.written.hasPath(name) && !c.expected[name]
+}
+
+// rescan repeats the last scan.
+func (c *checkout) rescan() error { return c.scan(c.sha256) }
 
 // scan updates what c knows of its directory, which a person or a power failure may have changed.
 func (c *checkout) scan(useSHA256 bool) error {
@@ -72,7 +98,10 @@ func (c *checkout) scan(useSHA256 bool) error {
 		known = nil
 	}
 
-	*c = checkout{dir: c.dir, files: make(map[string]checkedFile, len(known)), sha256: useSHA256}
+	c.files = make(map[string]checkedFile, len(known))
+	c.dirs = nil
+	c.unknown = nil
+	c.sha256 = useSHA256
 	return c.scanDir(".", known)
 }
 
@@ -90,12 +119,17 @@ func (c *checkout) scanDir(dir string, known map[string]checkedFile) error {
 
 	for _, name := range names {
 		file := path.Join(dir, name)
+		if c.isUnknown(file) {
+			c.unknown = append(c.unknown, file)
+			continue
+		}
+
 		var st unix.Stat_t
 		if err := unix.Fstatat(int(f.Fd()), name, &st, unix.AT_SYMLINK_NOFOLLOW); err != nil {
 			return fmt.Errorf("%s: %w", filepath.Join(c.dir, file), err)
 		}
 
-		now := stamp{st.Ino, st.Size, st.Ctim}
+		now := stampOf(&st)
 		switch {
 		case st.Mode&unix.S_IFMT == unix.S_IFDIR:
 			c.dirs = append(c.dirs, file)
@@ -156,39 +190,20 @@ func (c *checkout) read(file string, isLink bool, use func(io.Reader) error) err
 
 // equals reports whether the directory has exactly the files of a revision.
 func (c *checkout) equals(r *revision) bool {
-	return c.scan(r.sha256) == nil && maps.EqualFunc(c.files, r.files, func(f checkedFile, b blob) bool { return f.blob == b })
-}
-
-// isForeign reports whether the agent cannot remove an entry that the last scan has found, as when a container has created it.
-func (c *checkout) isForeign(file string) bool {
-	return slices.Contains(c.dirs, file) || unix.Access(filepath.Join(c.dir, path.Dir(file)), unix.W_OK) == unix.EACCES
-}
-
-// equalsButForForeign reports whether the directory has all files of a revision, and besides them only foreign ones.
-func (c *checkout) equalsButForForeign(r *revision) bool {
-	if c.scan(r.sha256) != nil {
-		return false
-	}
-
-	for file, want := range r.files {
-		if c.files[file].blob != want {
-			return false
-		}
-	}
-	for file := range c.files {
-		if _, wanted := r.files[file]; !wanted && !c.isForeign(file) {
-			return false
-		}
-	}
-	return true
+	isSame := func(f checkedFile, b blob) bool { return f.blob == b }
+	return c.scanFor(r) == nil && len(c.unknown) == 0 && maps.EqualFunc(c.files, r.files, isSame)
 }
 
 // copyOf returns a revision like r that reads its files from the directory.
 func (c *checkout) copyOf(r *revision) *revision {
 	copied := *r
-	copied.read = func(_ context.Context, files []string, write writeFunc) error {
-		for _, file := range files {
-			if err := c.read(file, r.files[file].isLink, func(content io.Reader) error { return write(file, content) }); err != nil {
+	copied.read = func(ctx context.Context, files []string, write writeFunc) error {
+		for i, file := range files {
+			err := c.read(file, r.files[file].isLink, func(content io.Reader) error { return write(file, content) })
+			if err != nil && r.read != nil && c.isReadOnly(path.Dir(file)) {
+				return r.read(ctx, files[i:], write) // a container has taken over the directory
+			}
+			if err != nil {
 				return err
 			}
 		}

@@ -28,6 +28,7 @@ type changeSet struct {
 	incoming   string // the directory with the new files
 	files      []newFile
 	removedDir string // see retire; "" if nobody reads the checkout
+	keptDir    string // see setAside
 
 	dirs    map[string]bool // that exist
 	changed map[string]bool // directories
@@ -42,7 +43,7 @@ type newFile struct {
 // prepare writes the files of a revision that the checkout lacks into a new directory below parent,
 // which must be on the same file system. The caller must close the result.
 func (c *checkout) prepare(ctx context.Context, r *revision, parent string) (*changeSet, error) {
-	if err := c.scan(r.sha256); err != nil {
+	if err := c.scanFor(r); err != nil {
 		return nil, err
 	}
 	root, err := os.OpenRoot(c.dir)
@@ -153,12 +154,23 @@ func (s *changeSet) apply() error {
 		}
 	}
 	for _, file := range s.files {
-		err = cmp.Or(err, s.makeDir(path.Dir(file.name)), s.moveIn(filepath.Join(s.incoming, file.temporary), file.name))
+		err = cmp.Or(err, s.place(file))
 	}
 	for _, name := range later {
 		err = cmp.Or(err, s.remove(name))
 	}
 	return err
+}
+
+// place moves a new file into the checkout.
+func (s *changeSet) place(file newFile) error {
+	if err := s.makeDir(path.Dir(file.name)); err != nil {
+		return err
+	}
+	if err := s.setAside(file.name); err != nil {
+		return err
+	}
+	return s.moveIn(filepath.Join(s.incoming, file.temporary), file.name)
 }
 
 // isReplacedByFile reports whether the revision has a file in place of name or of one of its parents.
@@ -171,10 +183,16 @@ func (s *changeSet) isReplacedByFile(name string) bool {
 	return false
 }
 
-// remove removes a file or an empty directory.
+// remove removes a file or a directory, unless it is or has a stray.
 func (s *changeSet) remove(name string) error {
+	if !s.dirs[name] && s.isStray(name) {
+		return nil
+	}
+
 	if !s.retire(name) {
-		if err := s.root.Remove(name); err != nil {
+		if err := s.root.Remove(name); errors.Is(err, unix.ENOTEMPTY) {
+			return nil
+		} else if err != nil {
 			return err
 		}
 	}
@@ -218,14 +236,26 @@ func (s *changeSet) makeDir(dir string) error {
 		return err
 	}
 
-	if s.removedDir == "" || s.moveIn(s.retiredPath(dir), dir) != nil {
-		if err := s.root.Mkdir(dir, 0o755); err != nil {
+	if info, err := s.root.Lstat(dir); err != nil || !info.IsDir() {
+		if err := s.createDir(dir); err != nil {
 			return err
 		}
 	}
 	s.dirs[dir] = true
 	s.changed[path.Dir(dir)] = true
 	return nil
+}
+
+// createDir is makeDir for a directory that is missing, and whose parent exists.
+func (s *changeSet) createDir(dir string) error {
+	if err := s.setAside(dir); err != nil {
+		return err
+	}
+
+	if s.removedDir == "" || s.moveIn(s.retiredPath(dir), dir) != nil {
+		return s.root.Mkdir(dir, 0o755)
+	}
+	return s.checkout.scanDir(dir, nil) // a container may have written to it while it was retired
 }
 
 // moveIn renames a path outside of the checkout to a name in it.

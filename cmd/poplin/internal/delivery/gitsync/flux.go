@@ -248,3 +248,11 @@ func (f *fluxSource) repair(context.Context) bool { return false }
 
 // tidy has nothing to free, because only the newest artifact is unpacked.
 func (f *fluxSource) tidy(context.Context) error { return nil }
+
+func (f *fluxSource) fetchedEarlier(context.Context, []string) []*revision {
+	former := openPulled(f.pulled.dir, f.pulled.saved.URL, f.pulled.saved.Path) // the settings may have changed since
+	if former.tree.scan(true) != nil || former.checksum() != former.Files {
+		return nil
+	}
+	return []*revision{former.revision("")}
+}

@@ -5,6 +5,8 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 )
@@ -35,6 +37,29 @@ func (g *gitSource) list(ctx context.Context, commit string) (*revision, error) 
 		return g.readBlobs(ctx, r, files, write)
 	}
 	return r, nil
+}
+
+func (g *gitSource) fetchedEarlier(ctx context.Context, names []string) []*revision {
+	if !exists(g.dir) {
+		return nil
+	}
+
+	commits := slices.DeleteFunc(slices.Clone(names), func(name string) bool { return !isCommit(name) })
+	commits = append(commits, tipRef)
+
+	// A spare can have an older commit: release 0.2.0 did not update it, and a later agent may have been killed.
+	if !exists(filepath.Join(filepath.Dir(g.dir), inventoryFile)) {
+		recent, _ := g.git("rev-list", "--max-count=10", commits[0], "--").output(ctx)
+		commits = append(commits, strings.Fields(recent)...)
+	}
+
+	var found []*revision
+	for _, commit := range commits {
+		if r, err := g.list(ctx, commit); err == nil {
+			found = append(found, r)
+		}
+	}
+	return found
 }
 
 // readBlobs streams files of a revision from one process. Unlike a checkout, it applies no attributes or filters.

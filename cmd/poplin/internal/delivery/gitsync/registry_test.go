@@ -103,6 +103,7 @@ func TestPullsOnlyWhatChanged(t *testing.T) {
 	if got := contents(t, a.link()); got["cluster.yaml"] != clusterDocument || len(got) != 2 {
 		t.Errorf("an edit has stayed: %v", got)
 	}
+	a.keeps(`'\['`)
 	r.pulled(1, "after an edit and a restart")
 
 	a.stop()

@@ -50,6 +50,7 @@ type reporter struct {
 	status  syncstate.Status
 	logged  string              // the last problem
 	warned  []syncstate.Warning // those of the last fetch
+	strays  []syncstate.Warning // for the next record
 	failing bool                // the file cannot be written
 }
 
@@ -112,11 +113,11 @@ func (r *reporter) record(linked string, source fetcher, installed *revision, sw
 		}
 
 		// The warnings about the linked revision stay until another one is installed.
-		s.Warnings = slices.DeleteFunc(slices.Clone(s.Warnings), func(w syncstate.Warning) bool { return w.Code == syncstate.Unencrypted })
+		s.Warnings = slices.DeleteFunc(slices.Clone(s.Warnings), func(w syncstate.Warning) bool { return w.Code != syncstate.Incomplete })
 		if installed != nil {
 			s.Warnings = r.cleanWarnings(installed.warnings)
 		}
-		s.Warnings = append(s.Warnings, r.cleanWarnings(source.warnings())...)
+		s.Warnings = slices.Concat(s.Warnings, r.cleanWarnings(source.warnings()), r.cleanWarnings(r.strays))
 
 		if err != nil && !isRefusal {
 			s.Error = r.clean(err.Error())

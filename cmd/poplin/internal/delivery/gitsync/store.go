@@ -38,6 +38,7 @@ const (
 
 // store validates a revision in a private checkout, copies it into a spare one, and points the link to that.
 // The former checkout becomes a spare, and gets the revision too, because a container may have mounted a part of it.
+// If it has strays, the link then returns to it.
 //
 // Only files that differ are written, and unlike hard links, that leaves the files behind the link untouched. A reader
 // that is still in a spare notices the change, because package source resolves the link again after it has read a tree.
@@ -47,10 +48,12 @@ type store struct {
 	current   *checkout   // behind the link; nil if there is none
 	spares    []*checkout // usually one
 	delivered bool        // the spares were updated after the last switch
+	written   inventory
 	inspector inspector
 	parser    *parser.Parser
 	validated *revision // the last revision that was valid
-	refused   string    // the name of the last revision that was not
+	digest    string    // of its documents
+	refused   string    // the name of the last revision that was not valid
 }
 
 // linked returns the name of the directory behind the link, or "".
@@ -82,15 +85,20 @@ func (s *store) findCurrent() {
 	if name := s.linked(); name == "" {
 		s.current = nil
 	} else if s.current == nil || s.current.dir != s.path(name) {
-		s.current = &checkout{dir: s.path(name)}
+		s.current = s.published(name)
 		s.delivered = false
 	}
 }
 
 // install validates a revision, and points the link to it. It reports whether that has changed anything.
 func (s *store) install(ctx context.Context, r *revision) (bool, error) {
+	s.findCurrent()
+	former := s.current
+
 	switched, err := s.link(ctx, r)
 	if err == nil {
+		s.written.addRevision(r)
+		err = s.followStrays(ctx, r, former)
 		s.inspector.inspect(r, s.current.dir)
 	}
 
@@ -103,7 +111,6 @@ func (s *store) install(ctx context.Context, r *revision) (bool, error) {
 
 // link is the part of install for which the daemon waits.
 func (s *store) link(ctx context.Context, r *revision) (bool, error) {
-	s.findCurrent()
 	if s.linked() == r.name && s.current.equals(r) {
 		return false, s.validate(r, s.current.dir)
 	}
@@ -115,8 +122,8 @@ func (s *store) link(ctx context.Context, r *revision) (bool, error) {
 		return false, err
 	}
 
-	if s.linked() == r.name && s.canServe(s.current, r) {
-		return false, s.validate(r, s.staged.dir)
+	if s.linked() == r.name && s.validate(r, s.staged.dir) == nil && s.canServe(s.current, r) {
+		return false, nil
 	}
 
 	// Each fetch brings a refused revision again, and must not write its files again.
@@ -140,15 +147,17 @@ func (s *store) link(ctx context.Context, r *revision) (bool, error) {
 	return true, s.switchTo(next, r.name, changed)
 }
 
-// canServe reports whether a checkout differs from the staged revision only by foreign files that do not change the documents.
+// canServe reports whether a checkout differs from the validated revision only by strays that do not change the documents.
 func (s *store) canServe(c *checkout, r *revision) bool {
-	if !c.equalsButForForeign(r) {
+	if !c.equalsButForStrays(r) {
 		return false
 	}
 
-	want, wantErr := source.Read(s.staged.dir)
-	got, err := source.Read(c.dir)
-	return wantErr == nil && err == nil && got.Digest == want.Digest
+	tree, err := source.Read(c.dir)
+	if errors.Is(err, source.ErrUnstable) { // a container keeps creating files
+		return !slices.ContainsFunc(c.strays(), func(name string) bool { return source.Affects(c.dir, name) })
+	}
+	return err == nil && tree.Digest == s.digest
 }
 
 // stage makes the private checkout equal to a revision. It is not flushed, because no later agent uses it.
@@ -192,19 +201,28 @@ func (s *store) fillSpare(ctx context.Context, r *revision, validate func() erro
 			return err
 		}
 		s.delivered = false
+		s.written.addRevision(r)
 		return os.WriteFile(filepath.Join(s.dir, switchingFile), nil, 0o644)
 	}
 
 	for _, spare := range s.spares {
 		changed, err := s.publish(ctx, spare, r, begin)
-		if err == nil {
+		if err == nil && len(spare.strays()) == 0 {
 			return spare, changed, nil
 		}
 		if validate() != nil || ctx.Err() != nil {
-			return nil, nil, err
+			return nil, nil, cmp.Or(err, ctx.Err())
 		}
 		if s.canServe(spare, r) {
 			return spare, changed, begin()
+		}
+	}
+
+	if len(s.checkouts()) >= maxCheckouts {
+		spare := s.spares[0]
+		spare.vacate()
+		if changed, err := s.publish(ctx, spare, r, begin); err == nil && s.canServe(spare, r) {
+			return spare, changed, nil
 		}
 	}
 
@@ -236,7 +254,8 @@ func (s *store) publish(ctx context.Context, c *checkout, r *revision, begin fun
 	}
 
 	changes.removedDir = filepath.Join(s.dir, removedDir)
-	err = changes.apply()
+	changes.keptDir = filepath.Join(s.dir, keptDir)
+	err = cmp.Or(changes.apply(), changes.setAsideDocuments())
 	return slices.Collect(maps.Keys(changes.changed)), err
 }
 
@@ -260,6 +279,7 @@ func (s *store) validate(r *revision, dir string) error {
 	config, diagnostics := s.parser.Parse(tree.Files)
 	if config != nil {
 		s.validated = r
+		s.digest = tree.Digest
 		return nil
 	}
 
@@ -278,14 +298,14 @@ func (s *store) switchTo(next *checkout, name string, changed []string) error {
 	dir := s.path(name)
 	previous := s.current
 
-	// The directory exists if it is behind the link, and was edited or damaged.
+	// The directory exists if it is behind the link, and was edited or damaged, or gives way to a checkout with strays.
 	if previous != nil && previous.dir == dir {
 		if err := flush(next.dir, changed...); err != nil {
 			return err
 		}
 		if unix.Renameat2(unix.AT_FDCWD, next.dir, unix.AT_FDCWD, dir, unix.RENAME_EXCHANGE) == nil {
 			previous.dir, next.dir = next.dir, dir
-		} else if err := s.rename(previous, spareName()); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		} else if err := s.rename(previous, previous.spareName); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return err
 		}
 	}
@@ -301,12 +321,13 @@ func (s *store) switchTo(next *checkout, name string, changed []string) error {
 	}
 
 	s.current = next
+	s.spares = slices.DeleteFunc(s.spares, func(c *checkout) bool { return c == next })
 	if previous != nil {
 		s.spares = append(s.spares, previous)
 	}
 
 	// The former checkout may be changed only when no power failure can bring back the link to it.
-	return errors.Join(os.Remove(filepath.Join(s.dir, switchingFile)), flush(s.dir, "."))
+	return errors.Join(os.RemoveAll(filepath.Join(s.dir, switchingFile)), flush(s.dir, "."))
 }
 
 // rename gives a published checkout another name.

@@ -10,6 +10,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"golang.org/x/sys/unix"
 )
 
 const (
@@ -19,6 +21,23 @@ const (
 )
 
 func spareName() string { return sparePrefix + rand.Text() }
+
+// published returns the published checkout with a name.
+func (s *store) published(name string) *checkout {
+	c := &checkout{dir: s.path(name), written: &s.written, spareName: name}
+	if !strings.HasPrefix(name, sparePrefix) {
+		c.spareName = spareName()
+	}
+	return c
+}
+
+// checkouts returns all published checkouts, the current one first.
+func (s *store) checkouts() []*checkout {
+	if s.current == nil {
+		return slices.Clone(s.spares)
+	}
+	return append([]*checkout{s.current}, s.spares...)
+}
 
 // findSpares takes each published checkout but the current one for a spare, because any of them may be mounted.
 // For the same reason, no spare is ever removed.
@@ -36,22 +55,18 @@ func (s *store) findSpares() error {
 			continue
 		}
 		if !entry.IsDir() {
-			_ = os.Remove(dir) // it matters only if it has the name of a revision, and switchTo reports that
-			continue
+			continue // it matters only if it has the name of a revision, and switchTo reports that
 		}
 
 		found[dir] = true
 		if !slices.ContainsFunc(s.spares, func(c *checkout) bool { return c.dir == dir }) {
-			s.spares = slices.Insert(s.spares, 0, &checkout{dir: dir})
+			s.spares = slices.Insert(s.spares, 0, s.published(entry.Name()))
 		}
 	}
 	s.spares = slices.DeleteFunc(s.spares, func(c *checkout) bool { return !found[c.dir] })
 
 	for _, spare := range s.spares {
-		if strings.HasPrefix(filepath.Base(spare.dir), sparePrefix) {
-			continue
-		}
-		if err := s.rename(spare, spareName()); err != nil {
+		if err := s.rename(spare, spare.spareName); err != nil {
 			return err
 		}
 	}
@@ -60,7 +75,7 @@ func (s *store) findSpares() error {
 
 // addSpare creates an empty spare.
 func (s *store) addSpare() (*checkout, error) {
-	spare := &checkout{dir: s.path(spareName())}
+	spare := s.published(spareName())
 	if err := os.MkdirAll(spare.dir, 0o755); err != nil {
 		return nil, err
 	}
@@ -101,19 +116,27 @@ func (s *store) tidy(ctx context.Context, r *revision) error {
 		}
 	}
 
-	return errors.Join(s.deliver(ctx, r), s.pruneRemoved())
+	return errors.Join(s.deliver(ctx, r), s.saveInventory(), s.pruneRemoved())
 }
 
-// linkedRevision describes the files behind the link. It returns nil if they are invalid, or may be older than those of a spare.
+// linkedRevision describes the agent's files behind the link. It returns nil if they are invalid or edited,
+// or may be older than those of a spare.
 func (s *store) linkedRevision() *revision {
-	if _, err := os.Lstat(filepath.Join(s.dir, switchingFile)); err == nil || s.current.scan(s.current.sha256) != nil {
+	c := s.current
+	if len(s.written.ids) == 0 {
+		c = &checkout{dir: c.dir} // only their owner tells the agent's files from others
+	}
+	if exists(filepath.Join(s.dir, switchingFile)) || c.rescan() != nil {
 		return nil
 	}
 
-	r := &revision{id: s.linkedID(), files: make(map[string]blob), sha256: s.current.sha256}
+	r := &revision{id: s.linkedID(), files: make(map[string]blob), sha256: c.sha256}
 	r.signed = s.readDelivered() == deliveredLine(r.id, true)
-	for name, file := range s.current.files {
-		if file.id != "" && !s.current.isForeign(name) {
+	for name, file := range c.files {
+		if !c.owns(name) {
+			return nil
+		}
+		if file.id != "" && (c.written != nil || file.stamp.owner == os.Geteuid()) {
 			r.files[name] = file.blob
 		}
 	}
@@ -124,14 +147,14 @@ func (s *store) linkedRevision() *revision {
 	return r
 }
 
-// deliver updates the spares, and then deliveredFile. Files of other users do not hold that up, because no retry removes them.
+// deliver updates the spares, and then deliveredFile. Strays do not hold that up, because no retry removes them.
 func (s *store) deliver(ctx context.Context, r *revision) error {
 	var errs error
 	complete := true
 	for _, spare := range s.spares {
 		err := s.update(ctx, spare, r)
 		errs = errors.Join(errs, err)
-		complete = complete && (err == nil || errors.Is(err, fs.ErrPermission) || spare.equalsButForForeign(r))
+		complete = complete && (err == nil || errors.Is(err, fs.ErrPermission) || errors.Is(err, errKeptFull) || spare.equalsButForStrays(r))
 	}
 	if !complete {
 		return errs
@@ -176,7 +199,7 @@ func (s *store) writeDelivered(r *revision) error {
 	return os.Rename(file+".new", file)
 }
 
-// pruneRemoved removes the oldest directories in removedDir beyond maxRemoved.
+// pruneRemoved removes the oldest directories in removedDir beyond maxRemoved, unless a container has written to them.
 func (s *store) pruneRemoved() error {
 	dir := filepath.Join(s.dir, removedDir)
 	entries, _ := os.ReadDir(dir) // it may not exist
@@ -194,7 +217,9 @@ func (s *store) pruneRemoved() error {
 
 	var err error
 	for _, entry := range entries[maxRemoved:] {
-		err = errors.Join(err, os.RemoveAll(filepath.Join(dir, entry.Name())))
+		if removeErr := unix.Rmdir(filepath.Join(dir, entry.Name())); removeErr != unix.ENOTEMPTY {
+			err = errors.Join(err, removeErr)
+		}
 	}
 	return err
 }

@@ -41,7 +41,7 @@ type Status struct {
 	Refused *Refusal `json:"refused,omitempty"`
 	// Commits are the last commits that were fetched from git, the newest first.
 	Commits []Commit `json:"commits,omitempty"`
-	// Warnings are about Revision, and about the connection to Source.
+	// Warnings are about Revision, the connection to Source, and the checkouts.
 	Warnings []Warning `json:"warnings,omitempty"`
 }
 
@@ -52,6 +52,7 @@ type WarningCode string
 const (
 	Incomplete  WarningCode = "sync-incomplete"  // a clone has files that this host does not get
 	Unencrypted WarningCode = "sync-unencrypted" // the source is reached with plain HTTP
+	StrayFiles  WarningCode = "sync-stray-files" // a checkout has files that the agent did not write
 )
 
 // Warning is a flaw that does not stop a revision.
