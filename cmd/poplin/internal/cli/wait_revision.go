@@ -12,15 +12,32 @@ import (
 // wantedRevision is a revision as the user names it: in full, or by a prefix of its commit.
 type wantedRevision string
 
-// is reports whether a label of status names the revision.
-func (w wantedRevision) is(label string) bool {
-	_, commit, found := strings.Cut(label, "@")
+// commitIn returns the abbreviated commit in a label of status, or "".
+func commitIn(label string) string {
 	if len(label) == 7 && strings.Trim(label, "0123456789abcdef") == "" {
-		commit, found = label, true // a commit without a branch
+		return label // a commit without a branch
 	}
 
+	_, commit, _ := strings.Cut(label, "@")
+	return commit
+}
+
+// is reports whether a label of status names the revision.
+func (w wantedRevision) is(label string) bool {
+	commit := commitIn(label)
 	revision := string(w)
-	return label == revision || found && commit != "" && (strings.HasPrefix(commit, revision) || strings.HasPrefix(revision, commit))
+	return label == revision || commit != "" && (strings.HasPrefix(commit, revision) || strings.HasPrefix(revision, commit))
+}
+
+// lacksRevision reports whether a peer that has the documents of this node has them from another revision.
+// A peer that names its revisions in another way never reports this one, so only its documents count.
+func lacksRevision(s api.Status, p api.Peer) bool {
+	if own, other := commitIn(s.Revision), commitIn(p.Revision); own != "" || other != "" {
+		return own != "" && other != "" && own != other
+	}
+
+	isNamed := func(label string) bool { return !strings.HasPrefix(s.Digest, label) }
+	return isNamed(s.Revision) && isNamed(p.Revision) && s.Revision != p.Revision
 }
 
 // on returns what a node does with the revision, or the zero value if the node does not report it.
@@ -66,6 +83,8 @@ func follows(s api.Status, revision string, all bool) (bool, string) {
 			return false, p.Name + " follows revision " + p.Revision
 		case w.on(p).State == progress.Refused: // it has the same documents, but would refuse later commits too
 			return false, p.Name + " refuses it"
+		case revision != s.Digest && lacksRevision(s, p):
+			return false, p.Name + " follows revision " + p.Revision
 		case p.Unapplied != "":
 			return false, p.Name + " has not applied it: " + p.Unapplied
 		case s.Rollout != nil && p.Rollout.Network == s.Rollout.Confirmed && !p.Rollout.Phase.Settled():

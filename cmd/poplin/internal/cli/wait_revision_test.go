@@ -133,3 +133,30 @@ func TestRolloutOutcomes(t *testing.T) {
 		})
 	}
 }
+
+func TestWaitForACommitWithTheSameDocuments(t *testing.T) {
+	const digest = "sha256:0123456789abcdef"
+
+	for _, c := range []struct {
+		wanted, own, peer string
+		done              bool
+	}{
+		{"bbbbbbb123", "bbbbbbb", "aaaaaaa", false},
+		{"bbbbbbb123", "main@bbbbbbb", "main@aaaaaaa", false},
+		{"v2", "v2", "v1", false},
+		{"sha256:222222222222", "sha256:222222222222", "sha256:111111111111", false}, // artifacts
+		{"main@bbbbbbb", "main@bbbbbbb", "bbbbbbb", true},
+		{"bbbbbbb", "bbbbbbb", "sha256:0123456789ab", true}, // a plain directory
+		{"v2", "v2", "sha256:0123456789ab", true},
+		{"v2", "v2", "", true},
+		{digest, "bbbbbbb", "aaaaaaa", true},
+	} {
+		s := api.Status{
+			InSync: true, Revision: c.own, Digest: digest,
+			Peers: []api.Peer{{Name: "b", State: "alive", Revision: c.peer, Digest: digest}},
+		}
+		if done, missing := follows(s, c.wanted, true); done != c.done {
+			t.Errorf("%+v: done is %t (%s)", c, done, missing)
+		}
+	}
+}
