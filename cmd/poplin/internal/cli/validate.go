@@ -8,6 +8,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/poplin-net/poplin/cmd/poplin/internal/admission/hostfit"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/delivery/compose"
 	"github.com/poplin-net/poplin/schema"
 	"github.com/poplin-net/poplin/schema/parser"
 	"github.com/poplin-net/poplin/schema/source"
@@ -68,6 +69,9 @@ func validate(out io.Writer, dir string, tree source.Tree, output string, strict
 	parser := parser.New()
 	config, diagnostics := parser.Parse(tree.Files)
 	diagnostics = append(diagnostics, tree.Warnings...)
+	if tree.Resolved != "" {
+		diagnostics = append(diagnostics, compose.Warnings(tree.Resolved)...)
+	}
 	if config != nil {
 		diagnostics = append(diagnostics, hostfit.Warnings(config)...)
 	}
