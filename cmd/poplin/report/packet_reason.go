@@ -95,6 +95,9 @@ func (p PacketExplainer) dropReason(w ruleset.Path) string {
 		return "by NetworkPolicy"
 	}
 	last, _ := w.Last()
+	if strings.HasPrefix(last.Chain, string(object.MethodGuardMesh)) {
+		return "the addresses of the mesh are only for nodes, inside their tunnels"
+	}
 	switch last.Chain {
 	case object.ChainRestricted, object.ChainNodePortRestricted:
 		f, _ := lastElementTo(w, last.Chain)

@@ -46,7 +46,7 @@ func New(s reconciler.State, f schema.Family) *Table {
 			r.chains[o.Name()] = ChainRules(o)
 			// The other chains of links cancel each other out.
 			if o.Method == object.MethodHostSource || o.Method == object.MethodSameBridge || o.Method.IsPolicy() ||
-				o.Method == object.MethodPublishedPorts || o.Method == object.MethodGuardClients {
+				o.Method == object.MethodPublishedPorts || o.Method == object.MethodGuardClients || o.Method == object.MethodGuardMesh {
 				r.hooks = append(r.hooks, Chain{Name: o.Name(), Hook: ChainHook(o)})
 			}
 		case object.Element:
