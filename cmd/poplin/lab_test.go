@@ -56,7 +56,7 @@ func timeoutOf(figure time.Duration) time.Duration { return max(timeoutFactor*fi
 //
 // and the commands of lab_traffic_test.go, lab_connection_test.go, lab_policy_test.go, lab_page_test.go,
 // lab_ingress_test.go, lab_notify_test.go and reviewed_test.go.
-// The variables EXAMPLES, TREES and RELEASES are the paths of examples, testdata/trees
+// The variables DOCS, EXAMPLES, TREES and RELEASES are the paths of docs, examples, testdata/trees
 // and the fixtures of releases. The
 // condition [long] is true with POPLIN_TEST_LONG=1, and [newest-nft] if
 // POPLIN_TEST_NFT has the path of an nft other than the system's.
@@ -161,7 +161,9 @@ func setUpLab(env *testscript.Env) error {
 	env.Values[reviewLabKey{}] = new(reviewLab)
 	env.Setenv("POPLIN_TEST_NFT", os.Getenv("POPLIN_TEST_NFT"))
 	env.Setenv("POPLIN_TEST_USERSPACE", os.Getenv("POPLIN_TEST_USERSPACE"))
-	for name, path := range map[string]string{"EXAMPLES": "../../examples", "TREES": "testdata/trees", "RELEASES": "internal/compat/testdata"} {
+	for name, path := range map[string]string{
+		"DOCS": "../../docs", "EXAMPLES": "../../examples", "TREES": "testdata/trees", "RELEASES": "internal/compat/testdata",
+	} {
 		path, err := filepath.Abs(path)
 		if err != nil {
 			return err

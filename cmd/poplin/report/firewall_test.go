@@ -134,12 +134,13 @@ func TestExplainPacketDroppedByFirewall(t *testing.T) {
 		return []ruleset.Filtered{f}
 	}
 	const local = "  192.0.2.77\n50% forwarded 10.244.1.11:80 default/a@node-1 poplin-br0 from 192.0.2.77\n"
-	want := local + "50% dropped: by chain forward of table ip f (policy drop); to accept it: nft insert rule ip f forward ip saddr 10.244.0.0/16 accept && nft insert rule ip f forward ip daddr 10.244.0.0/16 accept"
+	want := local + "50% dropped: by chain forward of table ip f (policy drop); to accept it: nft insert rule ip f forward ip saddr 10.244.0.0/16 accept && nft insert rule ip f forward ip daddr 10.244.0.0/16 accept" + inputNote
 	if got := packetLines(p.mustExplain(t, "192.0.2.77", "192.0.2.1:30080")); got != want {
 		t.Errorf("got\n%s", got)
 	}
 	f.Certain = false
-	want = local + "50% forwarded 10.244.2.11:80 default/b@node-2 poplin0 from 10.244.1.0\nnote: chain forward of table ip f may drop the packet: poplin cannot evaluate all of its rules"
+	want = local + "50% forwarded 10.244.2.11:80 default/b@node-2 poplin0 from 10.244.1.0" + inputNote +
+		"\nnote: chain forward of table ip f may drop the packet: poplin cannot evaluate all of its rules"
 	if got := packetLines(p.mustExplain(t, "192.0.2.77", "192.0.2.1:30080")); got != want {
 		t.Errorf("got\n%s", got)
 	}

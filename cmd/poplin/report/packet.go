@@ -103,6 +103,7 @@ func (p PacketExplainer) trace() (api.PacketExplanation, error) {
 		out.Notes = append(out.Notes, p.nodePortNotes(packet, w)...)
 		out.Notes = append(out.Notes, p.applyFilters(packet, w, &path)...)
 		out.Notes = append(out.Notes, p.applyRoutingRules(from, w, &path)...)
+		out.Notes = append(out.Notes, inputRuleNotes(from, packet, path)...)
 		out.Paths = append(out.Paths, path)
 	}
 	out.Notes = distinct(out.Notes)
@@ -136,6 +137,23 @@ func (p PacketExplainer) nodePortNotes(packet ruleset.Packet, w ruleset.Path) []
 			return []string{fmt.Sprintf("%s chooses the endpoint of this node port and sees the source %s, so run the command there, too",
 				peer.Name, w.Source)}
 		}
+	}
+	return nil
+}
+
+// inputRuleNotes warns that a firewall's rule for a port does not stop an outside client whose packet is translated.
+func inputRuleNotes(from api.PacketEnd, packet ruleset.Packet, path api.PacketPath) []string {
+	if packet.Sent || from.Pod != "" || !path.Translated {
+		return nil
+	}
+
+	const remedy = "docs/firewalls.md shows how to restrict the port"
+	switch {
+	case path.Outcome == string(ruleset.Forwarded):
+		return []string{"input rules of a firewall do not apply, because the packet is translated and forwarded; " + remedy}
+	case path.Outcome == string(ruleset.Delivered) && path.Destination != packet.Destination:
+		return []string{fmt.Sprintf("input rules for %s do not apply, because the packet is translated to %s first; %s",
+			packet.Destination, path.Destination, remedy)}
 	}
 	return nil
 }

@@ -130,11 +130,29 @@ func packetLines(trace api.PacketExplanation) string {
 	return strings.Join(out, "\n")
 }
 
+const inputNote = "\nnote: input rules of a firewall do not apply, because the packet is translated and forwarded; " +
+	"docs/firewalls.md shows how to restrict the port"
+
+// TestExplainPacketToProgramOfHost covers a node port whose packets do pass the input chain, but with another port.
+func TestExplainPacketToProgramOfHost(t *testing.T) {
+	p := explainerOf(t, packetText+`---
+{apiVersion: v1, kind: Service, metadata: {name: host}, spec: {type: NodePort, ports: [{port: 80, nodePort: 30099}]}}
+---
+{apiVersion: discovery.k8s.io/v1, kind: EndpointSlice, metadata: {name: host, labels: {kubernetes.io/service-name: host}},
+  addressType: IPv4, ports: [{port: 80}], endpoints: [{addresses: [192.0.2.1]}]}
+`, view.Alive)
+
+	const want = "input rules for 192.0.2.1:30099 do not apply, because the packet is translated to 192.0.2.1:80 first"
+	if got := packetLines(p.mustExplain(t, "192.0.2.77", "192.0.2.1:30099")); !strings.Contains(got, want) {
+		t.Error(got)
+	}
+}
+
 func TestExplainPacket(t *testing.T) {
 	for _, c := range []struct{ from, to, want string }{
 		{"default/a", "10.96.0.20:80/tcp", "default/a node-1 10.244.1.11\n50% forwarded 10.244.1.11:80 default/a@node-1 poplin-br0 from 10.244.1.1\n50% forwarded 10.244.2.11:80 default/b@node-2 poplin0 from 10.244.1.11"},
 		{"", "10.96.0.20:80", " node-1 10.244.1.1\n50% forwarded 10.244.1.11:80 default/a@node-1 poplin-br0 from 10.244.1.1\n50% forwarded 10.244.2.11:80 default/b@node-2 poplin0 from 10.244.1.1"},
-		{"192.0.2.77", "192.0.2.1:30080", "  192.0.2.77\n50% forwarded 10.244.1.11:80 default/a@node-1 poplin-br0 from 192.0.2.77\n50% forwarded 10.244.2.11:80 default/b@node-2 poplin0 from 10.244.1.0"},
+		{"192.0.2.77", "192.0.2.1:30080", "  192.0.2.77\n50% forwarded 10.244.1.11:80 default/a@node-1 poplin-br0 from 192.0.2.77\n50% forwarded 10.244.2.11:80 default/b@node-2 poplin0 from 10.244.1.0" + inputNote},
 		{"a", "10.96.0.20:80/udp", "default/a node-1 10.244.1.11\n100% refused: no service has port 80/udp at this address; default/web has 80/tcp"},
 		{"a", "10.96.0.99:80", "default/a node-1 10.244.1.11\n100% refused: no service has the address 10.96.0.99"},
 		{"a", "10.96.0.21:80", "default/a node-1 10.244.1.11\n100% refused: service default/nobody has no ready endpoints"},
