@@ -18,6 +18,7 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/api"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/cli"
 	"github.com/poplin-net/poplin/cmd/poplin/lab"
+	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler"
 	"github.com/poplin-net/poplin/schema/source"
 )
@@ -172,10 +173,12 @@ func (c *changer) unsettled(ctx context.Context, digest string) string {
 	for name, node := range c.nodes {
 		status, err := node.Status(ctx)
 		late := func(p api.Peer) bool { return p.Digest != "" && (p.State != "alive" || p.Digest != digest) }
+		// A removed node waits for something else if it has proposed a new claim before it got the revision.
+		unlisted := func(p record.Problem) bool { return p.Code == "node-unlisted" }
 		switch {
 		case err != nil || status.Digest != digest:
 			return fmt.Sprintf("%s does not follow: %v", name, err)
-		case strings.Contains(status.Waiting, "a Node document"):
+		case strings.Contains(status.Waiting, "a Node document") || slices.ContainsFunc(status.Problems, unlisted):
 			delete(c.nodes, name)
 			continue
 		case !status.InSync || len(status.Overlay.Former) > 0 || slices.ContainsFunc(status.Peers, late):
