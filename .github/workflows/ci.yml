@@ -15,7 +15,7 @@ concurrency:
 jobs:
   gate:
     runs-on: ubuntu-24.04
-    timeout-minutes: 45
+    timeout-minutes: 60
     # .ci/run needs root on Debian, and creates namespaces and cgroups.
     container:
       image: golang:1.26-bookworm
@@ -25,5 +25,5 @@ jobs:
         with:
           fetch-depth: 0 # the upgrade test builds the last release
           persist-credentials: false
-      - run: git config --global --add safe.directory '*'
+      - run: .github/prepare-runner
       - run: .ci/run

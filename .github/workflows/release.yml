@@ -9,6 +9,9 @@ permissions:
   contents: read
 
 jobs:
+  full:
+    uses: ./.github/workflows/full.yml
+
   build:
     runs-on: ubuntu-24.04
     timeout-minutes: 30
@@ -31,7 +34,7 @@ jobs:
 
   # Only this job may write to the repository, and it runs no code of the dependencies.
   publish:
-    needs: build
+    needs: [full, build]
     runs-on: ubuntu-24.04
     timeout-minutes: 10
     permissions:

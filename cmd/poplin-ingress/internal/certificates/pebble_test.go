@@ -3,6 +3,7 @@ package certificates
 import (
 	"crypto/tls"
 	"crypto/x509"
+	"flag"
 	"fmt"
 	"io"
 	"math/rand/v2"
@@ -35,8 +36,9 @@ type pebble struct {
 
 // withPebble runs a test with three proxies. Each request of the server goes to a random one of p.front.
 func withPebble(t *testing.T, lifetime time.Duration, names []string, test func(*class, *pebble)) {
-	if os.Getenv("POPLIN_TEST_LONG") != "1" {
-		t.Skip("waits for a real ACME server: set POPLIN_TEST_LONG=1")
+	byName := strings.Contains(flag.Lookup("test.run").Value.String(), "Pebble")
+	if !byName && os.Getenv("POPLIN_TEST_REQUIRE") != "1" && os.Getenv("POPLIN_TEST_LONG") != "1" {
+		t.Skipf("slow: run it with -run %s", t.Name())
 	}
 	hosttest.Need(t, "pebble", "pebble-challtestsrv", "curl")
 	if !hosttest.Fresh(t) {

@@ -1,0 +1,35 @@
+# `.ci/run full`, each night and before a release. Each step has its own job, because a job may take six hours at most.
+name: Full
+
+on:
+  schedule:
+    - cron: "17 2 * * *"
+  workflow_call:
+  workflow_dispatch:
+
+permissions:
+  contents: read
+
+jobs:
+  full:
+    strategy:
+      fail-fast: false
+      matrix:
+        step: [gate, long, fuzz, upgrades, release, all-hosts, kernels, govulncheck]
+    runs-on: ubuntu-24.04
+    timeout-minutes: 350
+    container:
+      image: golang:1.26-bookworm
+      options: --privileged --init --cgroupns=host
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          fetch-depth: 0 # the upgrade tests build the earlier releases
+          persist-credentials: false
+      - run: .github/prepare-runner
+      - if: matrix.step == 'long' || matrix.step == 'all-hosts' # they install kube-proxy and flux
+        uses: mamba-org/setup-micromamba@v2
+        with:
+          micromamba-binary-path: /usr/local/bin/micromamba
+          init-shell: none
+      - run: .ci/run ${{ matrix.step }}
