@@ -103,7 +103,7 @@ type ACME struct {
 	Email  string `json:"email,omitempty"`
 	// DNS selects the challenge DNS-01 for all names. Otherwise only wildcards use it, and the others HTTP-01.
 	DNS bool `json:"dns,omitempty"`
-	// Reissue is any text. Like a change of Server, a change of it replaces all certificates and their keys.
+	// Reissue is any text. A text that was not in use before replaces all certificates and their keys.
 	Reissue string `json:"reissue,omitempty"`
 }
 

@@ -1,10 +1,12 @@
 package certificates
 
 import (
+	"bytes"
 	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io/fs"
 	"net"
 	"net/http"
 	"path"
@@ -95,6 +97,9 @@ func isChallenge(key string) bool { return path.Base(path.Dir(key)) == "challeng
 
 func (s *accountStorage) Store(ctx context.Context, key string, value []byte) error {
 	if !isChallenge(key) {
+		if err := s.keepPrivateKey(key, value); err != nil {
+			return err
+		}
 		return s.FileStorage.Store(ctx, key, value)
 	}
 
@@ -108,10 +113,27 @@ func (s *accountStorage) Store(ctx context.Context, key string, value []byte) er
 
 func (s *accountStorage) Delete(ctx context.Context, key string) error {
 	if !isChallenge(key) {
+		if err := s.keepPrivateKey(key, nil); err != nil {
+			return err
+		}
 		return s.FileStorage.Delete(ctx, key)
 	}
 	s.setChallenge("")
 	return nil
+}
+
+// keepPrivateKey sets the private key of an account aside before it is replaced by next, or deleted. certmagic does so
+// if the account's other file is missing, or if the server once denies the account. A CAA record may admit only this account.
+func (s *accountStorage) keepPrivateKey(key string, next []byte) error {
+	if path.Ext(key) != ".key" {
+		return nil
+	}
+
+	old, err := readRegular(s.Filename(key))
+	if errors.Is(err, fs.ErrNotExist) || (err == nil && bytes.Equal(old, next)) {
+		return nil
+	}
+	return setAside(s.Filename(key))
 }
 
 // responses collects facts about the HTTP responses of one order. It is a log, because certmagic shows them nowhere else.

@@ -9,6 +9,11 @@
 //  3. It marks the name as being ordered, and only then asks all peers about it. Of two proxies that do so at once,
 //     at least one sees the other's mark and steps back. Only a partition can cause a duplicate.
 //
+// # Changes of the settings
+//
+// A name has one certificate for each ACME server, so a return to a server needs no order. A new value of reissue replaces
+// the certificate for good, because its key may be stolen. After a return to an earlier value, the new certificate stays.
+//
 // # Trust in copies
 //
 // A copy must match its key, be for exactly the name, and be valid now. It is trusted if its chain leads to a root of the

@@ -73,7 +73,8 @@ func (m *Manager) order(ctx context.Context, e *entry) {
 	c, result := m.obtain(ctx, e.name, acme)
 	if c != nil {
 		m.log.Info("got a certificate", "name", e.name, "expires", c.pair.Leaf.NotAfter)
-		r.Certificate, r.Failure = c, nil
+		r = r.with(c)
+		r.Failure = nil
 	} else {
 		m.log.Warn("cannot get a certificate", "name", e.name, "error", result.trouble.cleaned().Failure)
 		result.trouble.Failure = fmt.Sprintf("the order on %s failed: %s", node, result.trouble.Failure)

@@ -254,6 +254,7 @@ func (m *Manager) merge(p *peer, name string, offer record) {
 	r, now := old, time.Now().Round(0)
 	if c := offer.Certificate; c != nil && (r.Certificate == nil || c.Chain != r.Certificate.Chain) {
 		c.Origin = ingress.Copied
+		c.Satisfies = nil
 		better, err := false, c.check(name, m.roots, now)
 		if err == nil {
 			better, err = trust.prefers(c, r.Certificate, now)
@@ -263,8 +264,10 @@ func (m *Manager) merge(p *peer, name string, offer record) {
 			m.log.Warn("refusing a certificate", "name", name, "node", p.Node, "error", err)
 		} else if better {
 			m.log.Info("copied a certificate", "name", name, "node", p.Node, "expires", c.pair.Leaf.NotAfter)
-			r.Certificate = c
+			r = r.with(c)
 		}
+	} else if c != nil && c.Reissue == trust.acme.Reissue {
+		r.Certificate = r.Certificate.forReissue(c.Reissue) // the peer knows a value from before this proxy had the name
 	}
 
 	if f := offer.Failure.under(trust.acme); f.At.After(r.Failure.under(trust.acme).At) && f.At.Before(now.Add(clockSkew)) {
@@ -278,7 +281,7 @@ func (m *Manager) merge(p *peer, name string, offer record) {
 		r.Failure = nil // a later order has succeeded
 	}
 
-	if r != old && p.removed.Err() == nil {
+	if (r.Certificate != old.Certificate || r.Failure != old.Failure) && p.removed.Err() == nil {
 		m.keep(r)
 	}
 }

@@ -71,7 +71,7 @@ func (m *Manager) peerServer() *http.Server {
 	mux.HandleFunc("GET "+indexPath, m.serveIndex)
 	mux.HandleFunc("GET "+namePath+"{name}", func(w http.ResponseWriter, r *http.Request) {
 		name := r.PathValue("name")
-		reply(m, w, r, func() answer { return answer{Record: m.recordOf(name), Ordering: m.ordering(name)} })
+		reply(m, w, r, func() answer { return answer{Record: m.recordOf(name).forPeers(), Ordering: m.ordering(name)} })
 	})
 	mux.HandleFunc("GET "+challengesPath, func(w http.ResponseWriter, r *http.Request) {
 		reply(m, w, r, func() map[string]string { return maps.Clone(m.challenges) })

@@ -17,6 +17,10 @@ import (
 // publish decides which names are due, and updates what clients, the daemon and peers see.
 // Like all methods in this file, it needs m.mu.
 func (m *Manager) publish(now time.Time) {
+	for name, r := range m.records {
+		m.records[name] = r.under(m.table.ACME, now)
+	}
+
 	trust, unreachable := m.trust(), m.peerTrouble(now)
 	served := make(map[string]*tls.Certificate, len(m.entries))
 	states := make([]ingress.CertificateState, 0, len(m.entries))

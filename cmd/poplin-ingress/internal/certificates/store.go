@@ -1,28 +1,19 @@
 package certificates
 
 import (
+	"crypto/rand"
 	"crypto/sha256"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"time"
 
 	"github.com/poplin-net/poplin/overlay/durable"
 )
-
-// recordVersion is the version of the format of records.
-const recordVersion = 1
-
-// record is all that a proxy remembers about a name. It is saved as one file, and sent to peers as one value.
-// What it points to is never changed.
-type record struct {
-	Version     int      `json:"version"`
-	Name        string   `json:"name"`
-	Certificate *issued  `json:"certificate,omitempty"`
-	Failure     *failure `json:"failure,omitempty"`
-}
 
 func (m *Manager) recordDir() string { return filepath.Join(m.stateDir, "names") }
 
@@ -33,25 +24,35 @@ func (m *Manager) recordPath(name string) string {
 	return filepath.Join(m.recordDir(), fmt.Sprintf("%s-%x.json", readable, sum[:8]))
 }
 
-// loadRecords skips damaged files. Their certificates are copied or ordered again.
+// asideMark follows the former name of a file that setAside has renamed.
+const asideMark = ".kept-"
+
+// setAside renames a file, so that nothing overwrites it.
+func setAside(path string) error { return os.Rename(path, path+asideMark+rand.Text()[:8]) }
+
+// loadRecords reads all records. It sets unreadable files aside: they may only have the wrong owner, or be of a later release.
+// Their certificates are copied or ordered again. Until that succeeds, each start tries these files again.
 func (m *Manager) loadRecords() error {
-	files, err := os.ReadDir(m.recordDir())
+	files, err := os.ReadDir(m.recordDir()) // sorted, so a record comes before its files that were set aside
 	if err != nil {
 		return err
 	}
 
 	for _, f := range files {
-		if filepath.Ext(f.Name()) != ".json" {
+		isAside := strings.HasPrefix(filepath.Ext(f.Name()), asideMark)
+		if !isAside && filepath.Ext(f.Name()) != ".json" {
 			continue
 		}
 
 		path := filepath.Join(m.recordDir(), f.Name())
-		r, err := readRecord(path)
-		if err != nil {
+		switch r, err := readRecord(path); {
+		case err != nil && !isAside:
+			m.log.Warn("setting an unreadable certificate aside", "file", path, "error", errors.Join(err, setAside(path)))
+		case err != nil:
 			m.log.Warn("ignoring a saved certificate", "file", path, "error", err)
-			continue
+		case !isAside || (r.Certificate != nil && m.records[r.Name].Certificate == nil):
+			m.records[r.Name] = r
 		}
-		m.records[r.Name] = r
 	}
 	return nil
 }
@@ -66,11 +67,15 @@ func readRecord(path string) (record, error) {
 		return r, err
 	}
 
-	if r.Version != recordVersion {
+	if r.Version != recordVersion && r.Version != historyVersion {
 		return r, fmt.Errorf("unknown format version %d", r.Version)
 	}
-	if r.Certificate != nil {
-		err = r.Certificate.parse(r.Name)
+	if slices.Contains(r.Spares, nil) {
+		return r, errors.New("a spare certificate is empty")
+	}
+
+	for _, c := range r.all() {
+		err = errors.Join(err, c.parse(r.Name))
 	}
 	return r, err
 }
@@ -84,6 +89,7 @@ func (m *Manager) recordOf(name string) record {
 
 // write saves a record. The caller is the task of its name, or holds m.mu while the name has no task.
 func (m *Manager) write(r record) error {
+	r.Version = r.layout()
 	text, err := json.Marshal(r)
 	if err != nil {
 		return err
@@ -108,16 +114,19 @@ func (m *Manager) keep(r record) {
 	}
 }
 
-// tidy saves what keep could not. It forgets a name that has left the table only when its certificate has expired and
-// its back-off is over, because a revert may bring the name back. It drops failures from a time when the clock was
-// ahead. The caller holds m.mu.
+// tidy saves what keep could not. It forgets a name that has left the table only when its certificates have expired and
+// its back-off is over, because a revert may bring the name back. It drops expired spares, and failures from a time when
+// the clock was ahead. The caller holds m.mu.
 func (m *Manager) tidy(now time.Time) {
 	if m.outage.isInFuture(now) {
 		m.outage = nil
 	}
 
+	proven := m.provenTime(now)
+	hasExpired := func(c *issued) bool { return proven.After(c.end()) }
+
 	for name, r := range m.records {
-		expired := r.Certificate == nil || now.After(r.Certificate.end())
+		expired := len(slices.DeleteFunc(r.all(), hasExpired)) == 0
 		retryOver := r.Failure == nil || now.After(r.Failure.Retry.Add(time.Hour))
 
 		switch {
@@ -127,6 +136,10 @@ func (m *Manager) tidy(now time.Time) {
 				delete(m.records, name)
 				delete(m.unsaved, name)
 			}
+		case slices.ContainsFunc(r.Spares, hasExpired):
+			r.Spares = slices.DeleteFunc(slices.Clone(r.Spares), hasExpired)
+			m.records[name] = r
+			_ = m.write(r) // the next process would drop them again
 		case r.Failure.isInFuture(now):
 			r.Failure = nil
 			m.records[name] = r
@@ -135,6 +148,22 @@ func (m *Manager) tidy(now time.Time) {
 			delete(m.unsaved, name)
 		}
 	}
+}
+
+// provenTime returns a time that has passed even if the host's clock is ahead: the start of a certificate, which its
+// server has dated, plus the time for which this process has had it. It is never after now. The caller holds m.mu.
+func (m *Manager) provenTime(now time.Time) time.Time {
+	var proven time.Time
+	for _, r := range m.records {
+		for _, c := range r.all() {
+			proven = latest(proven, c.pair.Leaf.NotBefore.Add(time.Since(c.parsed)))
+		}
+	}
+
+	if proven.After(now) {
+		return now
+	}
+	return proven
 }
 
 func (m *Manager) saveTrouble(err error) trouble {

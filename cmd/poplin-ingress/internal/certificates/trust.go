@@ -24,20 +24,23 @@ const (
 type issued struct {
 	Chain string `json:"chain"` // PEM
 	Key   string `json:"key"`   // PEM
-	// Server and Reissue are the settings under which it was ordered, and Obtained is the time of that.
+	// Server and Reissue are the settings that it serves, and Obtained is the time of its order.
 	Server   string    `json:"server"`
 	Reissue  string    `json:"reissue,omitempty"`
 	Obtained time.Time `json:"obtained"`
 
-	// Origin and Trusted are the findings of this proxy. Those of a peer are not believed.
+	// Origin, Trusted and Satisfies are the findings of this proxy. Those of a peer are not believed.
 	Origin  ingress.Origin `json:"origin"`
 	Trusted bool           `json:"trusted,omitempty"`
+	// Satisfies has other values of Reissue that were in use before the key was made. A return to one needs no order.
+	Satisfies []string `json:"satisfies,omitempty"`
 
+	parsed time.Time // with the monotonic clock
 	pair   tls.Certificate
 	digest string
 }
 
-// parse sets pair and digest. It checks that the key matches, and that the certificate is for exactly the name.
+// parse sets parsed, pair and digest. It checks that the key matches, and that the certificate is for exactly the name.
 func (c *issued) parse(name string) error {
 	var err error
 	if c.pair, err = tls.X509KeyPair([]byte(c.Chain), []byte(c.Key)); err != nil {
@@ -51,6 +54,7 @@ func (c *issued) parse(name string) error {
 
 	sum := sha256.Sum256(leaf.Raw)
 	c.digest = base64.RawStdEncoding.EncodeToString(sum[:12])
+	c.parsed = time.Now()
 	return nil
 }
 
