@@ -9,8 +9,8 @@ import (
 )
 
 // Defer leaves out of a revision on probation what a return to the confirmed one could not undo: all that
-// creates, deletes or renumbers pods, or moves subnets. The rest applies, so that the probation tests it.
-// That includes the routes and rules of new ranges, and a new address of the DNS server.
+// creates, deletes or renumbers pods, moves subnets, or replaces certificates. The rest applies, so that the probation
+// tests it. That includes the routes and rules of new ranges, and a new address of the DNS server.
 //
 // Nodes that the revision adds or removes are exempt. The former have no way back, and the latter are revoked.
 func Defer(confirmed, candidate *schema.Config, self string) *schema.Config {
@@ -69,6 +69,10 @@ func (t *transition) cluster() *schema.Cluster {
 	}
 	c.RuntimePods = old.RuntimePods
 	c.DockerBridge = old.DockerBridge
+
+	// Orders count against the limits of the ACME server.
+	c.Ingress = old.Ingress
+	c.Ingress.Classes = t.after.Cluster.Ingress.Classes
 
 	// The server has to answer what the resolv.conf of pods makes them ask.
 	switch {
