@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/poplin-net/poplin/cmd/poplin/internal/admission/history"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/admission/hostcheck"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/admission/hostfacts"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/admission/hostfit"
@@ -17,8 +18,9 @@ import (
 
 // hostCheck is the component that compares the documents with the host.
 type hostCheck struct {
-	o      Options
-	reader hostfacts.Reader
+	o        Options
+	reader   hostfacts.Reader
+	restarts hostfacts.Restarts
 }
 
 // facts returns as many facts as can be read.
@@ -51,7 +53,12 @@ func (h *hostCheck) check(c *schema.Config) []view.Problem {
 }
 
 // newHostCheck returns the check by which the follower holds back what would harm this host.
+// It must be called before the first round.
 func (d *Daemon) newHostCheck() *hostcheck.Check {
+	if facts, err := hostfacts.Read(); err == nil && !facts.Running {
+		d.host.restarts.Boot = d.started
+	}
+
 	return &hostcheck.Check{Node: d.o.Node, Facts: d.factsFor, Containers: d.containersFor}
 }
 
@@ -81,6 +88,12 @@ func (d *Daemon) factsFor(next *schema.Config) *hostfit.Facts {
 	if n, snap := d.node.Load(), d.status.snapshot(); n != nil && snap.Inputs.Revision != nil {
 		facts.Blocked = append(n.firewall.BlockedPorts(snap, next), facts.TakenClientPort(snap.Inputs.Revision.Config, next, d.o.Node)...)
 	}
+
+	var held time.Time
+	if log := d.documents.History(); len(log) > 0 && log[0].Outcome == history.HeldBack {
+		held = log[0].Time
+	}
+	d.host.restarts.Complete(&facts, held)
 	return &facts
 }
 

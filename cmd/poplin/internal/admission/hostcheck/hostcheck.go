@@ -3,6 +3,8 @@
 package hostcheck
 
 import (
+	"cmp"
+	"net/netip"
 	"slices"
 
 	"github.com/poplin-net/poplin/cmd/poplin/internal/admission/hostfit"
@@ -39,10 +41,26 @@ func (c *Check) HoldBack(current, next *schema.Config) string {
 
 	if hostfit.MayTake(current, next) {
 		if facts := c.Facts(next); facts != nil {
-			return hostfit.HoldBack(current, next, c.Node, *facts)
+			return hostfit.HoldBack(current, next, c.Node, c.withPublishedPorts(*facts, current, next))
 		}
 	}
 	return ""
+}
+
+// withPublishedPorts adds the host ports that the node publishes for the containers of the CNI plugin. They have no socket.
+func (c *Check) withPublishedPorts(facts hostfit.Facts, current, next *schema.Config) hostfit.Facts {
+	if current == nil || !slices.Contains(next.Cluster.RuntimePods, schema.CNI) {
+		return facts
+	}
+
+	facts.Listeners = slices.Clone(facts.Listeners)
+	for _, container := range c.Containers(next).Containers {
+		for _, p := range container.HostPorts {
+			at := netip.AddrPortFrom(cmp.Or(p.Address, netip.IPv6Unspecified()), p.Port)
+			facts.Listeners = append(facts.Listeners, hostfit.Listener{Protocol: p.Protocol, Address: at})
+		}
+	}
+	return facts
 }
 
 // checkPolicies returns an error if the policies of the next revision outgrow the limits of the node.

@@ -25,8 +25,15 @@ type Finding struct {
 type resource struct {
 	addresses netip.Prefix
 	port      uint16
+	protocol  schema.Protocol // of the port; 0: any
 	// missing names what the revision needs in vain. The node would lose its network.
 	missing string
+}
+
+// includes reports whether taking r also takes another resource.
+func (r resource) includes(o resource) bool {
+	isSamePort := r.port == o.port && (r.protocol == o.protocol || r.protocol == 0 || o.protocol == 0)
+	return r == o || (isSamePort && covers(r.addresses, o.addresses))
 }
 
 // checker collects the findings for one revision on one node.
@@ -40,6 +47,8 @@ type checker struct {
 	inRoster bool
 	nodes    map[netip.Addr]string // the names of all nodes, by address
 	findings []Finding
+
+	listenersByPort map[uint16][]Listener // see listenersOn
 }
 
 func newChecker(config *schema.Config, node string, facts Facts) *checker {
@@ -83,7 +92,7 @@ func Check(config *schema.Config, node string, facts Facts) []Finding {
 func Problems(findings []Finding) []view.Problem {
 	var out []view.Problem
 	for _, f := range findings {
-		if !f.onlyIfNew {
+		if !f.onlyIfNew && !slices.Contains(out, f.Problem) { // a port may be taken on several addresses
 			out = append(out, f.Problem)
 		}
 	}
@@ -95,18 +104,21 @@ func Problems(findings []Finding) []view.Problem {
 // current is nil at the first start. Then only certain damage counts, and none on a host that has
 // Poplin's network already.
 func HoldBack(current, next *schema.Config, node string, facts Facts) string {
+	if current != nil {
+		facts.Listeners = withoutDaemon(facts.Listeners, current)
+	}
+
 	taking := slices.DeleteFunc(Check(next, node, facts), func(f Finding) bool {
 		return f.takes == resource{} || current == nil && (facts.Running || !f.Critical || f.takes.missing != "")
 	})
 
 	if len(taking) > 0 && current != nil {
 		for _, old := range Check(current, node, facts) {
-			taking = slices.DeleteFunc(taking, func(f Finding) bool {
-				return f.takes == old.takes || f.takes.port == old.takes.port && covers(old.takes.addresses, f.takes.addresses)
-			})
+			taking = slices.DeleteFunc(taking, func(f Finding) bool { return old.takes.includes(f.takes) })
 		}
 	}
 
+	taking = slices.CompactFunc(taking, func(a, b Finding) bool { return a.Problem == b.Problem })
 	if len(taking) == 0 {
 		return ""
 	}
@@ -149,7 +161,7 @@ func (c *checker) report(p view.Problem) { c.reportTaking(resource{}, p) }
 func (c *checker) reportTaking(r resource, p view.Problem) { c.add(Finding{Problem: p, takes: r}) }
 
 func (c *checker) add(finding Finding) {
-	if !slices.ContainsFunc(c.findings, func(f Finding) bool { return f.Problem == finding.Problem }) {
+	if !slices.Contains(c.findings, finding) {
 		c.findings = append(c.findings, finding)
 	}
 }

@@ -37,6 +37,8 @@ type Facts struct {
 	NeighbourTables []NeighbourTable `json:"neighbourTables,omitempty"`
 	// Running says that the host has Poplin's routes.
 	Running bool `json:"running,omitempty"`
+	// Booting says that the node held a revision back before the host booted, and that programs may not have their ports yet.
+	Booting bool `json:"-"`
 	// AcceptsFromVRFs says that UDP sockets outside of a VRF get packets from inside (udp_l3mdev_accept).
 	AcceptsFromVRFs bool `json:"acceptsFromVRFs,omitempty"`
 	// Managed has the addresses of the links that are Poplin's, or are named like them.

@@ -91,24 +91,11 @@ func (c *checker) poolServesDNS(a netip.Addr) bool {
 
 // checkListeners finds programs of the host that a frontend hides.
 func (c *checker) checkListeners(s *schema.Service, port schema.ServicePort, frontend netip.AddrPort) {
-	for _, l := range c.Listeners {
-		if l.Protocol != port.Protocol || !l.accepts(frontend) {
-			continue
-		}
-
-		problem := view.Problem{
-			Code: "port-taken", Subject: "service " + s.Meta.Name.String(), Critical: l.SSH,
-			Remedy: "give it another port in " + s.Place.String(),
-		}.WithSeverity()
-		switch {
-		case l.SSH:
-			problem.What = fmt.Sprintf("service %s takes %s from the host's SSH server", s.Meta.Name, frontend)
-			c.reportTaking(resource{addresses: single(frontend.Addr()), port: frontend.Port()}, problem)
-		case !c.mayBeEndpoint(s, port, frontend):
-			problem.What = fmt.Sprintf("service %s takes port %d/%s from a program of the host", s.Meta.Name, frontend.Port(), l.Protocol)
-			problem.Remedy += fmt.Sprintf(", or move the program (ss -lntup sport = :%d)", frontend.Port())
-			c.report(problem)
-		}
+	if c.mayBeInUse(port.Protocol, frontend) {
+		c.checkClaim(portClaim{
+			protocol: port.Protocol, frontend: frontend, isOwn: c.mayBeEndpoint(s, port, frontend),
+			subject: "service " + s.Meta.Name.String(), remedy: "give it another port in " + s.Place.String(),
+		})
 	}
 }
 
@@ -117,11 +104,6 @@ func (c *checker) checkHostPorts() {
 	nodePortAddresses := slices.DeleteFunc(c.nodePortAddresses(), func(a netip.Addr) bool {
 		return !slices.ContainsFunc(c.cluster.PodCIDRs, func(p netip.Prefix) bool { return p.Addr().Is4() == a.Is4() })
 	})
-
-	listeners := map[uint16][]Listener{} // a container may publish thousands of ports, and podman listens on each
-	for _, l := range c.Listeners {
-		listeners[l.Address.Port()] = append(listeners[l.Address.Port()], l)
-	}
 
 	for _, pod := range c.config.PodsOn(c.node) {
 		for _, port := range pod.HostPorts {
@@ -132,32 +114,19 @@ func (c *checker) checkHostPorts() {
 
 			for _, a := range addresses {
 				if port.Overlaps(schema.HostPort{Address: a, Port: port.Port, Protocol: port.Protocol}) {
-					c.checkHostPort(pod, port.Protocol, netip.AddrPortFrom(a, port.Port), listeners[port.Port])
+					c.checkHostPort(pod, port.Protocol, netip.AddrPortFrom(a, port.Port))
 				}
 			}
 		}
 	}
 }
 
-func (c *checker) checkHostPort(pod *schema.Pod, protocol schema.Protocol, frontend netip.AddrPort, listeners []Listener) {
-	for _, l := range listeners {
-		if l.Protocol != protocol || !l.accepts(frontend) {
-			continue
-		}
-
-		problem := view.Problem{
-			Code: "port-taken", Subject: "pod " + pod.Meta.Name.String(), Critical: l.SSH,
-			Remedy: "give it another host port in " + pod.Place.String(),
-		}.WithSeverity()
-		switch {
-		case l.SSH:
-			problem.What = fmt.Sprintf("pod %s takes %s from the host's SSH server", pod.Meta.Name, frontend)
-			c.reportTaking(resource{addresses: single(frontend.Addr()), port: frontend.Port()}, problem)
-		case pod.Engine == "": // podman listens on the ports that it publishes, to reserve them
-			problem.What = fmt.Sprintf("pod %s takes port %d/%s from a program of the host", pod.Meta.Name, frontend.Port(), protocol)
-			problem.Remedy += fmt.Sprintf(", or move the program (ss -lntup sport = :%d)", frontend.Port())
-			c.report(problem)
-		}
+func (c *checker) checkHostPort(pod *schema.Pod, protocol schema.Protocol, frontend netip.AddrPort) {
+	if c.mayBeInUse(protocol, frontend) {
+		c.checkClaim(portClaim{
+			protocol: protocol, frontend: frontend, isOwn: pod.Engine != "", // podman listens on its ports, to reserve them
+			subject: "pod " + pod.Meta.Name.String(), remedy: "give it another host port in " + pod.Place.String(),
+		})
 	}
 }
 
@@ -166,7 +135,15 @@ func (c *checker) mayBeEndpoint(s *schema.Service, port schema.ServicePort, fron
 	if port.Target.Number != 0 && port.Target.Number != frontend.Port() {
 		return false
 	}
-	return len(s.Selector) == 0 || slices.ContainsFunc(c.config.Pods, func(p *schema.Pod) bool {
+
+	if len(s.Selector) == 0 {
+		own := c.addresses()
+		isOwn := func(e schema.SliceEndpoint) bool { return slices.Contains(own, e.Address) }
+		return slices.ContainsFunc(c.config.Slices, func(e *schema.EndpointSlice) bool {
+			return e.Namespace == s.Namespace && e.Service == s.Meta.Name.Name && slices.ContainsFunc(e.Endpoints, isOwn)
+		})
+	}
+	return slices.ContainsFunc(c.config.Pods, func(p *schema.Pod) bool {
 		return p.HostNetwork && p.Namespace == s.Namespace && p.HasLabels(s.Selector)
 	})
 }

@@ -25,7 +25,7 @@ func TestHostPorts(t *testing.T) {
 		{"a", "hostPort: 22, hostIP: 192.0.2.9", "", false},
 		{"a", "hostPort: 22, protocol: UDP", "", false},
 		{"b", "hostPort: 22", "", false},
-		{"a", "hostPort: 30080", "takes port 30080/TCP from a program of the host", false},
+		{"a", "hostPort: 30080", "takes port 30080/TCP from a program of the host", true},
 		{"b", "hostPort: 3000", "pod default/p", true},
 	} {
 		next := goldentest.Config(t, base+fmt.Sprintf(`

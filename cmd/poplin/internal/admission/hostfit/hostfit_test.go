@@ -119,7 +119,7 @@ var situations = map[string]struct {
 	"DNS frontend":   {service: "externalIPs: [192.0.2.253], ports: [{port: 53, protocol: UDP}]", want: "address-taken warning held"},
 	"beside DNS":     {service: "externalIPs: [192.0.2.253], ports: [{port: 80}]"},
 	"SSH frontend":   {service: "externalIPs: [192.0.2.1], ports: [{port: 22}]", want: "port-taken critical held"},
-	"other listener": {service: "type: NodePort, ports: [{port: 80, nodePort: 30080}]", want: "port-taken warning"},
+	"other listener": {service: "type: NodePort, ports: [{port: 80, nodePort: 30080}]", want: "port-taken warning held"},
 	"other protocol": {service: "type: NodePort, ports: [{port: 80, nodePort: 30080, protocol: UDP}]"},
 	"source ports":   {cluster: "nodePortRange: 30000-65535", want: "ephemeral-ports critical held"},
 	"no node port":   {cluster: "nodePortAddresses: [198.51.100.0/24]", want: "no-node-port-address warning"},
