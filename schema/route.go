@@ -15,7 +15,7 @@ type IngressSettings struct {
 	// ACMEServer is the URL of an ACME directory. If it is "", no certificate is ordered.
 	ACMEServer string
 	ACMEEmail  string
-	// ACMEReissue is any text. A change of it replaces all ordered certificates and their keys.
+	// ACMEReissue is any text. A new text replaces all ordered certificates and their keys.
 	ACMEReissue string
 }
 
@@ -63,6 +63,8 @@ type Ingress struct {
 	// Routes and Certificates have no Class.
 	Routes       []Route
 	Certificates []RouteCertificate
+	// Mistakes are the warnings that the document gets by itself, except those about harmless annotations.
+	Mistakes []string
 }
 
 // Route sends the HTTP requests for a host and a path to a Service. It does not depend on the kind of its document.
@@ -89,6 +91,8 @@ type Route struct {
 	// Refusal says why the route is not served, or is "". Such a route still takes its requests, and answers them
 	// with an error. Otherwise a wider route would get them.
 	Refusal string
+	// Guarded says that a refused route asks for a restriction that Allow and Deny lack, such as a login or an invalid range.
+	Guarded bool
 }
 
 // Compare orders routes by class, host, path and match. It is 0 for two routes that take the same requests.

@@ -85,62 +85,17 @@ func (f *fileParser) parseIngress(doc *document, n *node, violations []finding) 
 	for _, x := range c.errors {
 		list = append(list, f.file.diagnostic(schema.Warning, locate(n, doc.object(), x), notServed(scopeOf(x.at))+x.message))
 	}
-	for _, x := range c.warnings {
+	for _, x := range slices.Concat(c.warnings, doc.ingress.options.ignored) {
 		list = append(list, f.file.diagnostic(schema.Warning, locate(n, doc.object(), x), x.message))
 	}
 	doc.ingress.diagnostics = limit(list)
-}
-
-// essential returns the violations of the schema without those that only follow from others.
-func essential(n *node, violations []finding) []finding {
-	if version := n.string("apiVersion"); strings.HasSuffix(version, "/v1beta1") {
-		return []finding{{at: "/apiVersion", message: fmt.Sprintf("apiVersion %s was removed from Kubernetes; "+
-			"write %s, with pathType and backend.service", version, ingressKind.apiVersion)}}
-	}
-
-	violations = slices.DeleteFunc(violations, func(x finding) bool { return x.missing && n.at(x.at).get("resource") != nil })
-	if n.damaged {
-		violations = append(violations, finding{at: "/kind", message: "its YAML is ambiguous; correct the other findings in this document"})
-	}
-
-	return violations
-}
-
-// scopeOf returns the part of an Ingress that a mistake concerns: a path, a rule, the default backend, or "" for all.
-func scopeOf(at pointer) pointer {
-	parts := at.parts()
-
-	switch text := string(at); {
-	case strings.HasPrefix(text, "/spec/defaultBackend"):
-		if parts[1] == "defaultBackend" {
-			return "/spec/defaultBackend"
-		}
-	case !strings.HasPrefix(text, "/spec/rules/") || !wholeNumber.MatchString(parts[2]):
-	case len(parts) >= 6 && parts[3] == "http" && parts[4] == "paths" && wholeNumber.MatchString(parts[5]):
-		return pointer("").field(parts[:6]...)
-	default:
-		return pointer("").field(parts[:3]...)
-	}
-
-	return ""
-}
-
-// notServed starts the warning about a mistake in a scope.
-func notServed(scope pointer) string {
-	switch {
-	case scope == "":
-		return "this Ingress is not served: "
-	case scope.parent() == "/spec/rules":
-		return "this rule is not served: "
-	}
-
-	return "this route is not served: "
 }
 
 // ingress converts an Ingress, which may violate the schema in any way. c.errors has the violations.
 func (c *conversion) ingress(spec *node) *ingressDraft {
 	out := &ingressDraft{options: c.routeOptions(), certificates: map[string]certificateDraft{}}
 	c.ingressClass(spec, out)
+	c.checkIngressLabels()
 
 	rules := elements(spec.get("rules"))
 	out.hasRules = len(rules) > 0
@@ -160,6 +115,7 @@ func (c *conversion) ingress(spec *node) *ingressDraft {
 
 	c.finishRoutes(out)
 	out.written = out.asWritten(c.meta)
+	out.written.Mistakes = c.mistakes()
 	return out
 }
 
@@ -371,6 +327,7 @@ func (c *conversion) finishRoutes(out *ingressDraft) {
 		faults[scopeOf(x.at)] = x.message
 	}
 
+	isGuarded := o.lacking != "" || (len(c.errors) > 0 && c.hasStrayRestriction(c.root))
 	for i := range out.routes {
 		r := &out.routes[i]
 		r.Kind = ingressKind.name
@@ -387,6 +344,7 @@ func (c *conversion) finishRoutes(out *ingressDraft) {
 			refusal = faults[scope]
 		}
 		r.Refusal = abbreviate(cmp.Or(o.lacking, refusal, r.Refusal))
+		r.Guarded = isGuarded && r.Refusal != ""
 
 		if o.onlyTLS != "" && !r.Redirect && r.Refusal == "" {
 			r.Refusal = o.onlyTLS + " forbids plain HTTP, but there is no redirect to HTTPS; " +

@@ -69,10 +69,13 @@ func (c *conversion) judgeAnnotation(a annotation, out *routeOptions) {
 	case switchName.MatchString(name) && (value == "false" || value == "off"):
 	case tuningName.MatchString(name) || name == "scheme" && value == "internet-facing":
 	case !isOfController && restriction == "" && !restrictsAccess(key, value):
+		if editDistance(abbreviate(key), classAnnotation) <= 2 {
+			c.warn(a.at(), "the annotation %s has no effect; did you mean %q?", a.key, classAnnotation)
+		}
 	case timeoutName.MatchString(name):
-		c.warn(a.at(), "the annotation %s has no effect: the proxy has fixed timeouts (docs/ingress.md)", a.key)
+		out.ignore(a, "the proxy has fixed timeouts (docs/ingress.md)")
 	case comfortName.MatchString(name):
-		c.warn(a.at(), "the annotation %s has no effect: Poplin's proxy lacks this feature, and serves the routes without it", a.key)
+		out.ignore(a, "Poplin's proxy lacks this feature, and serves the routes without it")
 	case restriction != "":
 		c.lack(a, out, restriction)
 	case rewriteName.MatchString(name):

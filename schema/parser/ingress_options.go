@@ -36,12 +36,18 @@ type routeOptions struct {
 
 	// lacking explains the first annotation that may restrict access, and that Poplin cannot follow.
 	lacking string
+	// ignored has the warnings about annotations that have no effect, and do not concern access.
+	ignored []finding
 }
 
 // restricts reports whether the routes are not meant for all clients.
 func (o *routeOptions) restricts() bool { return o.lacking != "" || len(o.allow)+len(o.deny) > 0 }
 
 func (o *routeOptions) redirects(hasTLS bool) bool { return o.forceRedirect || hasTLS && !o.noRedirect }
+
+func (o *routeOptions) ignore(a annotation, reason string) {
+	o.ignored = append(o.ignored, finding{at: a.at(), message: fmt.Sprintf("the annotation %s has no effect: %s", a.key, reason)})
+}
 
 // annotation is an annotation of an Ingress. The value is "" unless it is a scalar.
 type annotation struct{ key, value string }

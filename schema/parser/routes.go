@@ -180,6 +180,8 @@ func (c *checker) candidates(served []*document, certificates []schema.RouteCert
 
 			if route.Refusal == "" {
 				route.Refusal = c.checkBackend(doc, draft)
+				service := find(c.services, route.Backend.Service)
+				route.Guarded = service != nil && service.draft.routeRestriction != ""
 			}
 			out = append(out, candidate{&route, draft, doc})
 		}

@@ -64,7 +64,7 @@ func outdatedLines(before, after *schema.Config, was, now *schema.Pod) []string 
 	note("DNS", a.DNS.Enabled && (slices.ContainsFunc(a.DNS.Addresses, isGone) || a.DNS.Domain != b.DNS.Domain))
 	note("PublicKey", oldNode.PublicKey != newNode.PublicKey)
 	note("Endpoint", oldNode.Advertise.Addr() != newNode.Advertise.Addr() || a.Overlay.WireGuardPort() != b.Overlay.WireGuardPort())
-	note("AllowedIPs", !covers(compile.ClusterRanges(a, nil), compile.ClusterRanges(b, nil)))
+	note("AllowedIPs", !changes.Covers(compile.ClusterRanges(a, nil), compile.ClusterRanges(b, nil)))
 	return lines
 }
 

@@ -4,6 +4,7 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/poplin-net/poplin/cmd/poplin/internal/admission/changes"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/rollout"
 	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/schema"
@@ -70,7 +71,7 @@ func (c *comparison) checkNodeKeys(after *schema.Config) {
 		if p := c.before.View.Peer(name); p != nil {
 			subnets = p.Subnets
 		}
-		if !covers(pinned[name], subnets) {
+		if !changes.Covers(pinned[name], subnets) {
 			c.add(outage, "%s keeps only its pinned subnets of %s, so pods in the others get new addresses", name, listText(subnets))
 		}
 	}

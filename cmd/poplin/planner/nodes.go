@@ -82,7 +82,7 @@ func (c *comparison) compareSubnets(before, after *schema.Config) {
 
 	pinned := pinnedSubnets(after)
 	for _, s := range before.Subnets {
-		if s.Node != "" && isMember(after, s.Node) && !reported[s.Node] && !covers(pinned[s.Node], s.CIDRs) {
+		if s.Node != "" && isMember(after, s.Node) && !reported[s.Node] && !changes.Covers(pinned[s.Node], s.CIDRs) {
 			c.add(outage, "%s no longer has the subnet %s, so pods there get other addresses", s.Node, listText(s.CIDRs))
 		}
 	}

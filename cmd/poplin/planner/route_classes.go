@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/poplin-net/poplin/cmd/poplin/internal/admission/changes"
 	"github.com/poplin-net/poplin/reconciler/view"
 	"github.com/poplin-net/poplin/schema"
 )
@@ -28,11 +29,12 @@ func ingressSettings(s, another *schema.IngressSettings) []setting {
 		{"ingress.classes.default", defaultClass, topology, either(defaultClass != unset,
 			"this class serves the Ingresses that name none", "Ingresses that name no class are not served")},
 		{"ingress.acme.server", cmp.Or(s.ACMEServer, unset), topology, either(s.ACMEServer != "",
-			"proxies order certificates from this server", "certificates are neither ordered nor renewed")},
+			"proxies order certificates from this server"+either(another.ACMEServer != "", ", which replace the present ones", ""),
+			"certificates are neither ordered nor renewed")},
 		{"ingress.acme.email", cmp.Or(s.ACMEEmail, unset), other, either(s.ACMEEmail != "",
 			"the certificate authority gets this contact address", "the certificate authority gets no contact address")},
 		{"ingress.acme.reissue", cmp.Or(schema.Printable(s.ACMEReissue), unset), topology, either(s.ACMEServer != "",
-			"proxies replace all ordered certificates and their keys", "no certificate is ordered")},
+			"proxies replace all ordered certificates and their keys, unless the value was in use before", "no certificate is ordered")},
 	}
 
 	for _, name := range names {
@@ -43,8 +45,29 @@ func ingressSettings(s, another *schema.IngressSettings) []setting {
 	return out
 }
 
+// harmsSites reports whether the change of a setting replaces certificates, or changes whose address source ranges test.
+func harmsSites(name string, before, after *schema.Config) bool {
+	if name == "ingress.acme.server" || name == "ingress.acme.reissue" {
+		return slices.ContainsFunc(before.Certificates, func(c schema.RouteCertificate) bool {
+			return ordersCertificates(before, c.Class) && ordersCertificates(after, c.Class)
+		})
+	}
+
+	return slices.ContainsFunc(before.Routes, func(r *schema.Route) bool {
+		return changes.IsRestricted(r) && name == classPrefix(r.Class)+"trustedProxies"
+	})
+}
+
+func ordersCertificates(c *schema.Config, className string) bool {
+	class := c.Cluster.Ingress.Class(className)
+	return c.Cluster.Ingress.ACMEServer != "" && class != nil && class.Challenge != schema.ChallengeNone
+}
+
+// classPrefix starts the names of the settings of a class.
+func classPrefix(class string) string { return "ingress.classes[" + class + "]." }
+
 func classSettings(class *schema.IngressClass) []setting {
-	prefix := "ingress.classes[" + class.Name + "]."
+	prefix := classPrefix(class.Name)
 	challenges := map[schema.Challenge]string{
 		schema.ChallengeHTTP: "the ACME server must reach port 80 of the proxies",
 		schema.ChallengeDNS:  "the hosts of the proxies need the DNS hook",
@@ -128,7 +151,7 @@ func certificateSource(c *schema.Config, certificate schema.RouteCertificate) st
 	if certificate.Secret != "" {
 		sources = append(sources, "read from each host's directory "+certificate.Secret)
 	}
-	if challenge := settings.Class(certificate.Class).Challenge; settings.ACMEServer != "" && challenge != schema.ChallengeNone {
+	if challenge := settings.Class(certificate.Class).Challenge; ordersCertificates(c, certificate.Class) {
 		if strings.HasPrefix(certificate.Name, "*.") {
 			challenge = schema.ChallengeDNS
 		}

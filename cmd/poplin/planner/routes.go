@@ -3,10 +3,10 @@ package planner
 import (
 	"cmp"
 	"fmt"
-	"path"
 	"slices"
 	"strings"
 
+	"github.com/poplin-net/poplin/cmd/poplin/internal/admission/changes"
 	"github.com/poplin-net/poplin/reconciler/services"
 	"github.com/poplin-net/poplin/reconciler/view"
 	"github.com/poplin-net/poplin/schema"
@@ -18,26 +18,35 @@ const maxRouteConsequences = 100
 // compareRoutes finds the URLs that appear, change or go, and the changes of their proxies and certificates.
 func (c *comparison) compareRoutes(before, after *schema.Config) {
 	first := len(c.found)
+	c.compareRestrictions(before, after)
 	c.compareProxies(before, after)
 
 	for _, now := range after.Routes {
-		if was := findRoute(before.Routes, *now); was != nil {
+		if was := changes.FindRoute(before.Routes, *now); was != nil {
 			c.compareRoute(was, now)
 		} else if was := movedRoute(now, before, after); was != nil {
 			c.add(harmfulIf(was.Refusal == ""), "%s moves from the class %s to %s", now.URL(), was.Class, now.Class)
 			c.compareRoute(was, now)
 		} else {
-			c.addRoute(now, widerRoute(before.Routes, now))
+			c.addRoute(now, changes.RouteFor(before.Routes, now))
 		}
 	}
 	for _, was := range before.Routes {
-		if findRoute(after.Routes, *was) == nil && movedRoute(was, after, before) == nil {
-			c.removeRoute(was, widerRoute(after.Routes, was))
+		if changes.FindRoute(after.Routes, *was) == nil && movedRoute(was, after, before) == nil {
+			c.removeRoute(was, changes.RouteFor(after.Routes, was))
 		}
 	}
 
 	c.compareCertificates(before, after)
 	c.found = append(c.found[:first], shorten(c.found[first:])...)
+}
+
+// compareRestrictions finds the URLs that more clients can reach.
+func (c *comparison) compareRestrictions(before, after *schema.Config) {
+	for _, o := range changes.Openings(before, after) {
+		c.add(outage, "%s admits %s instead of %s", routeText(&o.Requests), clientsText(o.Now),
+			either(o.Was.Guarded, "none", clientsText(o.Was)))
+	}
 }
 
 // shorten replaces the consequences beyond maxRouteConsequences by one that counts them.
@@ -58,50 +67,12 @@ func shorten(list []Consequence) []Consequence {
 	return out
 }
 
-// findRoute returns the route with the class, host, path and match of key, or nil.
-func findRoute(routes []*schema.Route, key schema.Route) *schema.Route {
-	if i, found := slices.BinarySearchFunc(routes, &key, (*schema.Route).Compare); found {
-		return routes[i]
-	}
-	return nil
-}
-
 // movedRoute returns a route for the same URL in another class that only the first revision has, or nil.
 func movedRoute(r *schema.Route, with, without *schema.Config) *schema.Route {
 	key := *r
 	for _, class := range with.Cluster.Ingress.Classes {
 		key.Class = class.Name
-		if found := findRoute(with.Routes, key); found != nil && findRoute(without.Routes, key) == nil {
-			return found
-		}
-	}
-	return nil
-}
-
-// widerRoute returns the route that gets the requests of r in a table without r, or nil.
-func widerRoute(routes []*schema.Route, r *schema.Route) *schema.Route {
-	hosts := []string{r.Host, ""}
-	if _, parent, found := strings.Cut(r.Host, "."); found {
-		hosts = []string{r.Host, "*." + parent, ""}
-	}
-
-	var keys, defaults []schema.Route
-	for _, host := range hosts {
-		defaults = append(defaults, schema.Route{Class: r.Class, Host: host, Match: schema.MatchDefault})
-		if r.Match == schema.MatchDefault {
-			continue
-		}
-
-		if r.Match == schema.MatchExact {
-			keys = append(keys, schema.Route{Class: r.Class, Host: host, Match: schema.MatchExact, Path: r.Path})
-		}
-		for prefix, last := path.Clean(r.Path), ""; prefix != last; prefix, last = path.Dir(prefix), prefix {
-			keys = append(keys, schema.Route{Class: r.Class, Host: host, Match: schema.MatchPrefix, Path: prefix})
-		}
-	}
-
-	for _, key := range append(keys, defaults...) {
-		if found := findRoute(routes, key); found != nil {
+		if found := changes.FindRoute(with.Routes, key); found != nil && changes.FindRoute(without.Routes, key) == nil {
 			return found
 		}
 	}
@@ -124,11 +95,6 @@ func clientsText(r *schema.Route) string {
 	return text + either(len(r.Deny) > 0, " except "+names(listText(r.Deny)), "")
 }
 
-// admitsAll reports whether a route admits all the clients that another one does. If in doubt, it does not.
-func admitsAll(r, other *schema.Route) bool {
-	return (len(r.Allow) == 0 || len(other.Allow) > 0 && covers(r.Allow, other.Allow)) && covers(other.Deny, r.Deny)
-}
-
 // addRoute describes a new route. wider got its requests before, and may be nil.
 func (c *comparison) addRoute(r, wider *schema.Route) {
 	wasServed := wider != nil && wider.Refusal == ""
@@ -139,9 +105,9 @@ func (c *comparison) addRoute(r, wider *schema.Route) {
 		c.add(outage, "%s is new and takes requests from %s, but is not served: %s", routeText(r), wider.URL(), r.Refusal)
 	case r.Refusal != "":
 		c.add(topology, "%s is new, but is not served: %s", routeText(r), r.Refusal)
-	case wider != nil && (wider.Host == r.Host || !admitsAll(wider, r)):
+	case wider != nil && (wider.Host == r.Host || !changes.AdmitsAll(wider, r)):
 		c.add(topology, "%s is new and goes to %s%s; it takes requests from %s%s", routeText(r), backendText(r.Backend), clients,
-			wider.URL(), either(admitsAll(wider, r), "", ", which admits only "+clientsText(wider)))
+			wider.URL(), either(changes.AdmitsAll(wider, r), "", ", which admits only "+clientsText(wider)))
 	default:
 		c.add(topology, "%s is new and goes to %s%s", routeText(r), backendText(r.Backend), clients)
 	}
@@ -162,9 +128,9 @@ func (c *comparison) removeRoute(r, wider *schema.Route) {
 		return
 	}
 
-	staysAvailable := r.Refusal != "" || r.Backend == wider.Backend && admitsAll(wider, r) && (wider.TLS || !r.TLS)
+	staysAvailable := r.Refusal != "" || r.Backend == wider.Backend && changes.AdmitsAll(wider, r) && (wider.TLS || !r.TLS)
 	c.add(harmfulIf(!staysAvailable), "%s is removed; %s gets its requests, and sends them to %s%s", routeText(r), wider.URL(),
-		backendText(wider.Backend), either(r.Refusal == "" && admitsAll(r, wider), "", " for "+clientsText(wider)))
+		backendText(wider.Backend), either(r.Refusal == "" && changes.AdmitsAll(r, wider), "", " for "+clientsText(wider)))
 }
 
 // compareRoute compares the two versions of a route.
@@ -194,8 +160,9 @@ func (c *comparison) compareRoute(was, now *schema.Route) {
 		}
 	}
 
-	if !slices.Equal(was.Allow, now.Allow) || !slices.Equal(was.Deny, now.Deny) {
-		c.add(harmfulIf(!admitsAll(now, was)), "%s admits %s instead of %s", name, clientsText(now), clientsText(was))
+	isOpening := was.Class == now.Class && !changes.AdmitsAll(was, now) // compareRestrictions has it
+	if !isOpening && (!slices.Equal(was.Allow, now.Allow) || !slices.Equal(was.Deny, now.Deny)) {
+		c.add(harmfulIf(!changes.AdmitsAll(now, was)), "%s admits %s instead of %s", name, clientsText(now), clientsText(was))
 	}
 	if was.MaxBody != now.MaxBody {
 		c.add(harmfulIf(now.MaxBody != 0 && (was.MaxBody == 0 || now.MaxBody < was.MaxBody)), "%s accepts %s", name,

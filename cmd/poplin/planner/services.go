@@ -5,6 +5,7 @@ import (
 	"net/netip"
 	"slices"
 
+	"github.com/poplin-net/poplin/cmd/poplin/internal/admission/changes"
 	"github.com/poplin-net/poplin/reconciler/view"
 	"github.com/poplin-net/poplin/schema"
 )
@@ -98,7 +99,7 @@ func (c *comparison) compareSourceRanges(was, now *schema.Service) {
 	case slices.Equal(was.SourceRanges, now.SourceRanges) || !hasOutsidePorts(was) || !hasOutsidePorts(now) || isOpen(was) && isOpen(now):
 	case isOpen(now):
 		c.add(topology, "%s now accepts all clients, not only those in %s", name, listText(was.SourceRanges))
-	case len(was.SourceRanges) == 0 || !covers(now.SourceRanges, was.SourceRanges):
+	case len(was.SourceRanges) == 0 || !changes.Covers(now.SourceRanges, was.SourceRanges):
 		c.add(outage, "%s now accepts only clients in %s on its node ports and load balancer", name, listText(now.SourceRanges))
 	default:
 		c.add(topology, "%s now accepts clients in %s, not only in %s", name, listText(now.SourceRanges), listText(was.SourceRanges))
@@ -107,13 +108,6 @@ func (c *comparison) compareSourceRanges(was, now *schema.Service) {
 
 func hasOutsidePorts(s *schema.Service) bool {
 	return s.Type == schema.NodePort || s.Type == schema.LoadBalancer
-}
-
-// covers reports whether each of the inner ranges is within one of the outer ones.
-func covers(outer, inner []netip.Prefix) bool {
-	return !slices.ContainsFunc(inner, func(p netip.Prefix) bool {
-		return !slices.ContainsFunc(outer, func(o netip.Prefix) bool { return o.Bits() <= p.Bits() && o.Contains(p.Addr()) })
-	})
 }
 
 // coversAll reports whether ranges have all addresses of some families.

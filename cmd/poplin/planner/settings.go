@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/poplin-net/poplin/cmd/poplin/internal/admission/changes"
 	"github.com/poplin-net/poplin/schema"
 )
 
@@ -28,7 +29,7 @@ func (c *comparison) compareCluster(oldConfig, newConfig *schema.Config) {
 		if s.value == old[i].value || followsBackend(s.name, before.Overlay, after.Overlay) {
 			continue
 		}
-		if takesAway(s.name, before, after, len(newConfig.Nodes) > 0) {
+		if takesAway(s.name, before, after, len(newConfig.Nodes) > 0) || harmsSites(s.name, oldConfig, newConfig) {
 			s.importance = outage
 		}
 
@@ -57,7 +58,7 @@ func takesAway(name string, before, after *schema.Cluster, hasNodes bool) bool {
 	case "dns.domain":
 		return before.DNS.Enabled
 	case "dns.allowFrom":
-		return before.DNS.Enabled && !covers(after.DNS.AllowFrom, before.DNS.AllowFrom)
+		return before.DNS.Enabled && !changes.Covers(after.DNS.AllowFrom, before.DNS.AllowFrom)
 	case "masquerade.enabled":
 		return !after.Masquerade.Enabled
 	case "nodePortAddresses":
@@ -66,11 +67,12 @@ func takesAway(name string, before, after *schema.Cluster, hasNodes bool) bool {
 		for _, r := range after.ServiceCIDRs {
 			families = append(families, schema.FamilyOf(r.Addr()))
 		}
-		return !now.All && !coversAll(now.CIDRs, families) && (was.All || was.Primary && !now.Primary || !covers(now.CIDRs, was.CIDRs))
+		return !now.All && !coversAll(now.CIDRs, families) &&
+			(was.All || (was.Primary && !now.Primary) || !changes.Covers(now.CIDRs, was.CIDRs))
 	case "localhostNodePorts":
 		return !after.LocalhostNodePorts
 	case "clientCIDRs":
-		return !covers(after.ClientCIDRs, before.ClientCIDRs)
+		return !changes.Covers(after.ClientCIDRs, before.ClientCIDRs)
 	case "guardedLinks":
 		return after.GuardedLinks == schema.GuardUplinks
 	case "metadataAccess":
@@ -79,7 +81,7 @@ func takesAway(name string, before, after *schema.Cluster, hasNodes bool) bool {
 		return slices.ContainsFunc(before.RuntimePods, func(engine string) bool { return !slices.Contains(after.RuntimePods, engine) })
 	case "gossip.allowedCIDRs":
 		was, now := before.Gossip.AllowedCIDRs, after.Gossip.AllowedCIDRs
-		return !hasNodes && len(now) > 0 && (len(was) == 0 || !covers(now, was))
+		return !hasNodes && len(now) > 0 && (len(was) == 0 || !changes.Covers(now, was))
 	case "dockerBridge":
 		return slices.Contains(before.RuntimePods, schema.Docker)
 	}

@@ -1,16 +1,15 @@
 // Package admission decides whether a node may take a revision. It is pure. The daemon and `poplin plan`
 // both call [Node.Decide], so they agree if they have the same inputs.
 //
-//	guards.go    changes of the documents that are usually accidents
-//	hostcheck/   what only this node can know: its sockets, routes and containers
-//	hostfit/     compares documents with the facts of a host, which hostfacts/ reads
-//	history/     the last revisions, whose reverts pass the guards
-//	changes/     the documents in which two revisions differ
+//	guards.go        changes of the documents that are usually accidents
+//	restrictions.go  mistakes that open a restricted route
+//	hostcheck/       what only this node can know: its sockets, routes and containers
+//	hostfit/         compares documents with the facts of a host, which hostfacts/ reads
+//	history/         the last revisions, whose reverts pass the guards
+//	changes/         the documents in which two revisions differ
 package admission
 
 import (
-	"strings"
-
 	"github.com/poplin-net/poplin/cmd/poplin/internal/admission/history"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/panics"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/rollout"
@@ -49,7 +48,7 @@ type Decision struct {
 }
 
 // HeldBack returns all reasons, because one acknowledgement overrides them all.
-func (d Decision) HeldBack() string { return strings.Trim(d.ByHost+"; "+d.ByGuard, "; ") }
+func (d Decision) HeldBack() string { return joinReasons(d.ByHost, d.ByGuard) }
 
 // Decide says whether the node rejects a revision, holds it back, puts it on probation or accepts it.
 func (n Node) Decide(next Documents) Decision {
@@ -72,10 +71,13 @@ func (n Node) compare(next Documents) Decision {
 	d := Decision{Errors: CheckCluster(confirmed, next.Config)}
 
 	for _, base := range n.Accepted {
-		if d.ByGuard = CheckAfter(n.History, base, next); d.ByGuard == "" {
+		if d.ByGuard = checkLossesAfter(n.History, base, next); d.ByGuard == "" {
 			break
 		}
 	}
+
+	// A restriction that is still on probation counts, although the confirmed revision lacks it.
+	d.ByGuard = joinReasons(checkRestrictions(n.Accepted[0].Config, next.Config), d.ByGuard)
 
 	if n.Name != "" && rollout.Needed(confirmed, next.Config, n.Name) {
 		d.Network = rollout.Digest(next.Config)

@@ -18,13 +18,25 @@ const minRemovalLimit = 5
 // Check returns why a revision must be acknowledged before it is followed, or
 // "".
 func Check(before, after *schema.Config) string {
+	return joinReasons(checkRestrictions(before, after), checkLosses(before, after))
+}
+
+// joinReasons returns both reasons, either of which may be "". One acknowledgement overrides both, so neither may hide the other.
+func joinReasons(a, b string) string { return strings.Trim(a+"; "+b, "; ") }
+
+// checkLosses returns a reason if documents or their numbers go in a way that is usually an accident.
+func checkLosses(before, after *schema.Config) string {
 	return cmp.Or(checkLists(before, after), checkRemovals(before, after), checkRoster(before, after), checkNumbers(before, after))
 }
 
 // CheckAfter is Check for a node with a history. Undoing its last step needs no acknowledgement, and
-// neither does removing just what a recent revision has added.
+// neither does removing just what a recent revision has added. No history lets a mistake open a route.
 func CheckAfter(log history.Log, current, next Documents) string {
-	reason := Check(current.Config, next.Config)
+	return joinReasons(checkRestrictions(current.Config, next.Config), checkLossesAfter(log, current, next))
+}
+
+func checkLossesAfter(log history.Log, current, next Documents) string {
+	reason := checkLosses(current.Config, next.Config)
 	switch {
 	case reason == "":
 		return ""
