@@ -83,6 +83,7 @@ func (c *checker) checkNodeOfClient(doc *document) {
 	switch n := c.config.Node(name); {
 	case n != nil && n.External:
 		c.refuse(doc, "/spec/nodeName", "%s is external, so it runs no daemon that could accept a WireGuard client", name)
+	case n == nil && len(c.nodes) > 0: // rosterRules reports it
 	case n == nil || n.PublicKey == "":
 		c.refuse(doc, "/spec/nodeName", "a WireGuard client requires a Node with a publicKey; run `poplin enroll` on %s", name)
 	case cluster.Overlay.Backend != schema.BackendWireGuard: // otherwise the port is reserved for the overlay

@@ -62,8 +62,8 @@ func (c *checker) meshRules() {
 			if mayRepeat(c.config.Cluster, address) {
 				c.warn(doc, "/spec/relay", "other sites cannot reach the private address %s; write the public one into advertise", address)
 			}
-		case !address.IsValid() && len(relays) == 0:
-			c.refuse(doc, "/spec", "a Node without addresses needs a relay; set relay: true in a Node that all others reach")
+		case !address.IsValid() && len(relays) == 0: // no error, or the last relay could not be revoked
+			c.warn(doc, "/spec", "a Node without addresses needs a relay; set relay: true in a Node that all others reach")
 		}
 	}
 

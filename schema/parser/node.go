@@ -91,7 +91,7 @@ func (c *checker) rosterRules() {
 		node := doc.subnet.Node
 		pinned[node] = true
 		if node != "" && roster[node] == nil {
-			c.refuse(doc, "/spec/node", "Node %s does not exist%s", node, DidYouMean(node, names))
+			c.refuse(doc, "/spec/node", "Node %s does not exist%s", node, missingNodeHint(node, names))
 		}
 	}
 	for name, pods := range c.config.PodsByNode {
@@ -103,7 +103,7 @@ func (c *checker) rosterRules() {
 			doc := find(c.pods, pod.Name)
 			switch {
 			case node == nil:
-				c.refuse(doc, "/spec/nodeName", "Node %s does not exist%s", name, DidYouMean(name, names))
+				c.refuse(doc, "/spec/nodeName", "Node %s does not exist%s", name, missingNodeHint(name, names))
 			case !pod.HostNetwork:
 				c.warn(doc, doc.nodeField(), "node %s is external: it has no daemon that could set up the pod", name)
 			}
@@ -114,4 +114,12 @@ func (c *checker) rosterRules() {
 			c.warn(doc, "/spec/external", "the external node has no pinned Subnet: no pods are reachable there")
 		}
 	}
+}
+
+// missingNodeHint ends the message about a reference to a Node that is mistyped or removed.
+func missingNodeHint(name string, names []string) string {
+	if suggestion := DidYouMean(name, names); suggestion != "" {
+		return suggestion
+	}
+	return "; a removed Node is not revoked until this document is deleted or moved"
 }
