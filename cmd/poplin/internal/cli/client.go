@@ -26,6 +26,7 @@ type clientFlags struct {
 	request  clients.Request
 	endpoint clients.Endpoint
 	qr       bool
+	file     string
 }
 
 func newClientCommand() *cobra.Command {
@@ -34,7 +35,7 @@ func newClientCommand() *cobra.Command {
 		Short: "Let a laptop or phone into the cluster",
 		Long: `Let a laptop or phone into the cluster, as a Pod with a WireGuard key. To revoke
 a client, delete its document. poplin status pods lists the clients of a node.`,
-		Example: "  poplin client add ada --node vps network >ada.conf",
+		Example: "  poplin client add ada --node vps --file ada.conf network",
 		Args:    cobra.NoArgs,
 	}
 	c.AddCommand(newClientAddCommand(), newClientShowCommand())
@@ -50,12 +51,15 @@ func newClientAddCommand() *cobra.Command {
 for wg-quick or a WireGuard app. Only that file has the private key. Commit the
 Pod to let the client in, and delete it to revoke the client.
 
+Prefer --file to a redirection: the shell empties an existing file, and with it
+the only copy of a key, before the command starts.
+
 The client reaches pods, Services and DNS through its node. NetworkPolicy
 selects it by the label client=NAME, and by those of --label.
 
 The node needs its key and a pinned Subnet in the documents, which poplin enroll
 prints, and an open UDP port: 51820 by default.`,
-		Example: `  poplin client add ada --node vps --label team=dev network >ada.conf
+		Example: `  poplin client add ada --node vps --label team=dev --file ada.conf network
   poplin client add ada-phone --node vps --qr network`,
 		Args: nameAndDirectory,
 		RunE: f.add,
@@ -66,6 +70,7 @@ prints, and an open UDP port: 51820 by default.`,
 	flags.StringToStringVarP(&f.request.Labels, "label", "l", nil, "a label of the Pod as `KEY=VALUE`; repeat it for several")
 	flags.StringVar(&f.request.PublicKey, "public-key", "", "the client's own public key; the file then lacks the private one")
 	flags.Var(&f.endpoint, "endpoint", endpointUsage)
+	flags.StringVar(&f.file, "file", "", "write the client's file to this `PATH`, which must not exist, instead of printing it")
 	flags.BoolVar(&f.qr, "qr", false, "print the file as a QR code for a phone")
 	return c
 }
@@ -105,6 +110,10 @@ func (f *clientFlags) add(c *cobra.Command, args []string) (err error) {
 		return errors.New("--qr needs the private key, so it cannot be used with --public-key")
 	case !hasOwnKey && c.Flags().Changed("public-key"):
 		return errors.New("--public-key is empty")
+	case f.file == "" && c.Flags().Changed("file"):
+		return errors.New("--file is empty")
+	case f.file != "" && f.qr:
+		return errors.New("--qr prints to the terminal, so it cannot be used with --file")
 	}
 	if f.request.Name, err = schema.ParseName(args[0]); err != nil {
 		return err
@@ -112,7 +121,7 @@ func (f *clientFlags) add(c *cobra.Command, args []string) (err error) {
 
 	var privateKey string
 	if !hasOwnKey {
-		if err := protectOutput(c, dir); err != nil {
+		if err := f.protectOutput(c, dir); err != nil {
 			return err
 		}
 		if privateKey, f.request.PublicKey, err = clients.NewKey(); err != nil {
@@ -137,7 +146,7 @@ func (f *clientFlags) add(c *cobra.Command, args []string) (err error) {
 		return err
 	}
 
-	if err := writeClient(c.OutOrStdout(), dir, document, output); err != nil {
+	if err := f.writeClient(c.OutOrStdout(), dir, document, output); err != nil {
 		return withCode(exitRuntime, err)
 	}
 	f.writeNextSteps(c.ErrOrStderr(), config, filepath.Join(dir, document.Path))
@@ -227,8 +236,8 @@ func (f *clientFlags) show(c *cobra.Command, args []string) error {
 	return withCode(exitRuntime, err)
 }
 
-// writeClient creates the document and prints the output. If either fails, no document stays.
-func writeClient(out io.Writer, dir string, document schema.File, output string) error {
+// writeClient creates the document, and prints or saves the output. If either fails, no document stays.
+func (f *clientFlags) writeClient(out io.Writer, dir string, document schema.File, output string) error {
 	path := filepath.Join(dir, document.Path)
 	if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
 		return err
@@ -241,7 +250,9 @@ func writeClient(out io.Writer, dir string, document schema.File, output string)
 	if err == nil && !slices.ContainsFunc(tree.Files, func(f schema.File) bool { return bytes.Equal(f.Content, document.Content) }) {
 		err = fmt.Errorf("nothing was written, because nodes would not read %s; see .poplinignore", path)
 	}
-	if err == nil {
+	if err == nil && f.file != "" {
+		err = createFile(f.file, []byte(output), 0o600)
+	} else if err == nil {
 		_, err = io.WriteString(out, output)
 	}
 
@@ -251,21 +262,38 @@ func writeClient(out io.Writer, dir string, document schema.File, output string)
 	return nil
 }
 
-// protectOutput keeps a private key away from git and from other users, if standard output is a file.
-func protectOutput(c *cobra.Command, dir string) error {
+// protectOutput keeps a private key away from git and from other users, if the output is a file.
+func (f *clientFlags) protectOutput(c *cobra.Command, dir string) error {
 	const stdout = "/proc/self/fd/1"
+
+	if f.file != "" {
+		parent, err := filepath.Abs(filepath.Dir(f.file))
+		if err == nil {
+			parent, err = filepath.EvalSymlinks(parent)
+		}
+		if err != nil {
+			return fmt.Errorf("--file: %w", err)
+		}
+		return checkKeyPath(c, filepath.Join(parent, filepath.Base(f.file)), dir)
+	}
 
 	path, _ := os.Readlink(stdout)
 	if info, err := os.Stat(stdout); err != nil || !info.Mode().IsRegular() || !filepath.IsAbs(path) {
 		return nil
 	}
 
+	_ = os.Chmod(stdout, 0o600) // not every file system has modes
+	return checkKeyPath(c, path, dir)
+}
+
+// checkKeyPath refuses an absolute path below the documents for a private key, and warns of one in any git repository.
+func checkKeyPath(c *cobra.Command, path, dir string) error {
 	documents, _ := os.Stat(dir) // reading the documents reports the error
 	isInClone := false
 
 	for parent := filepath.Dir(path); parent != "/"; parent = filepath.Dir(parent) {
 		if info, _ := os.Stat(parent); os.SameFile(info, documents) {
-			return fmt.Errorf("%s would put the private key among the documents; delete it, and write the output elsewhere", path)
+			return fmt.Errorf("%s would put the private key among the documents; write the output elsewhere", path)
 		}
 		if _, err := os.Stat(filepath.Join(parent, ".git")); err == nil {
 			isInClone = true
@@ -275,7 +303,6 @@ func protectOutput(c *cobra.Command, dir string) error {
 	if isInClone {
 		printf(c.ErrOrStderr(), "Warning: %s gets the private key; move it out of the git repository\n", path)
 	}
-	_ = os.Chmod(stdout, 0o600) // not every file system has modes
 	return nil
 }
 

@@ -58,6 +58,29 @@ func wantKeyPair(t *testing.T, file, path string) {
 	}
 }
 
+func TestClientFileIsNeverOverwritten(t *testing.T) {
+	dir, path := clientTree(t, "10.244.1.0/24"), filepath.Join(t.TempDir(), "ada.conf")
+	if out := addClient(t, dir, "ada", "--file", path); out != "" {
+		t.Errorf("printed %q", out)
+	}
+
+	for _, args := range [][]string{{"ada", path}, {"bob", path}, {"bob", filepath.Join(dir, "bob.conf")}, {"bob", ""}} {
+		if code, _, _ := command(t, "client", "add", "--node", "vps", args[0], "--file", args[1], dir); code == exitDone {
+			t.Errorf("%q succeeds", args)
+		}
+	}
+	if _, err := os.Stat(filepath.Join(dir, "clients/bob.yaml")); err == nil {
+		t.Error("a client without a file has a document")
+	}
+
+	file, err := os.ReadFile(path)
+	must(t, err)
+	wantKeyPair(t, string(file), filepath.Join(dir, "clients/ada.yaml"))
+	if info, _ := os.Stat(path); info.Mode() != 0o600 {
+		t.Errorf("mode %v", info.Mode())
+	}
+}
+
 func TestClientAdd(t *testing.T) {
 	dir := clientTree(t, "10.244.1.0/24")
 	wantKeyPair(t, addClient(t, dir, "ada"), filepath.Join(dir, "clients/ada.yaml"))
