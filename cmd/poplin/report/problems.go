@@ -41,7 +41,7 @@ func documentProblems(docs revision.State) []view.Problem {
 		out = append(out, view.Problem{
 			Code: "revision-rejected", Subject: "revision " + r.Revision,
 			What:   fmt.Sprintf("revision %s is rejected: %s", r.Revision, revision.FirstError(r.Diagnostics)),
-			Remedy: "correct the documents; `poplin validate DIR` shows all errors",
+			Remedy: "correct the documents; `poplin validate DIR` shows all errors; until then, no node or client that it removes is revoked",
 		}.WithSeverity())
 	}
 	if h := docs.Held; h != nil {
@@ -56,6 +56,9 @@ func documentProblems(docs revision.State) []view.Problem {
 		what := fmt.Sprintf("revision %s is held back: %s", h.Revision, h.Reason)
 		if docs.RevokesClients {
 			what += "; the clients that it removes are revoked already"
+		}
+		if len(docs.Unrevoked) > 0 {
+			what += "; not revoked yet: " + view.JoinNames(docs.Unrevoked)
 		}
 		out = append(out, view.Problem{
 			Code: "revision-held-back", Subject: "revision " + h.Revision,

@@ -35,6 +35,7 @@ func (f *Follower) BeginRound() *Revision {
 // EndRound notes that the round has ended. defect is the error of its panic, or nil. If the
 // first round of a revision panics, EndRound rejects that revision, returns to the one
 // before it, and reports true. Otherwise the node would have no DNS after its next start.
+// The revocations of the rejected revision stay.
 func (f *Follower) EndRound(defect error) (rejected bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -57,7 +58,9 @@ func (f *Follower) EndRound(defect error) (rejected bool) {
 		return false
 	}
 
+	admitted := f.running().Config
 	f.keep(last.revision, last.tree)
+	f.revoke(admitted)
 	f.reject(tried.tree, diagnosticsOf(defect))
 	return true
 }

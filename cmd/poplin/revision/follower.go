@@ -33,6 +33,7 @@ type Follower struct {
 	rejected       *Rejected
 	rejectedDigest string // digest of the rejected tree
 	held           *heldRevision
+	lastHeld       *Revision // the newest valid revision if that was held back; it outlasts invalid ones
 	source         source.Snapshot
 	copyProblem    string // problem with the last good copy, or ""
 	unsaved        *source.Tree
@@ -98,13 +99,10 @@ func (f *Follower) hold(h *heldRevision) {
 		h.since = f.held.since
 	}
 
+	f.revokeHeld(h.next)
 	f.withdrawUnless(h.Network)
-	if h.ByGuard == "" {
-		f.revoke(h.next.Config)
-	} else {
-		f.revokeClients(h.next.Config, f.probation.revoked)
-	}
 
+	f.lastHeld = h.next
 	f.held, f.rejected = h, nil
 	f.record(entry, history.HeldBack, h.HeldBack())
 	f.log.Warn("revision held back", "revision", h.next.ID, "reason", h.HeldBack())
@@ -149,6 +147,7 @@ func (f *Follower) relabel(tree source.Tree) bool {
 	}
 
 	f.rejected, f.held = nil, nil
+	f.lastHeld = nil
 	f.keep(next, tree)
 	return changed
 }
@@ -161,6 +160,7 @@ func (f *Follower) relabelCandidate(tree source.Tree) bool {
 		return false
 	}
 
+	f.lastHeld = nil
 	f.stage(next, tree, f.probation.network)
 	return true
 }
@@ -192,6 +192,8 @@ func (f *Follower) keep(next *Revision, tree source.Tree) {
 
 // accept takes a revision that nothing holds back. network is that of its admission.Decision.
 func (f *Follower) accept(next *Revision, tree source.Tree, network string) {
+	f.lastHeld = nil
+
 	entry := f.describe(next)
 	if entry.Network = network; entry.Network != "" {
 		f.stage(next, tree, entry.Network)
@@ -279,6 +281,8 @@ type State struct {
 	Problem  string
 	// RevokesClients says that a later revision than Current has removed clients, which are out already.
 	RevokesClients bool
+	// Unrevoked are the nodes that Held removes or gives another key, and that stay as they are until its acknowledgement.
+	Unrevoked []string
 }
 
 // Waiting says which documents the node needs while there is no revision.
@@ -299,6 +303,7 @@ func (f *Follower) State() State {
 	s := State{Current: f.running(), Rejected: f.rejected, Source: f.source, Problem: f.copyProblem}
 	s.RevokesClients = f.current != nil && len(f.probation.revoked.Clients(f.current.Config)) > 0
 	if f.held != nil {
+		s.Unrevoked = f.unrevoked()
 		s.Held = &HeldBack{Revision: f.held.next.ID, Reason: f.held.HeldBack(), ByHost: f.held.ByHost != ""}
 		if f.held.since != f.held.next.ID {
 			s.Held.Since = f.held.since

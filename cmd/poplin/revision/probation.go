@@ -1,7 +1,6 @@
 package revision
 
 import (
-	"maps"
 	"time"
 
 	"github.com/poplin-net/poplin/cmd/poplin/internal/admission/history"
@@ -101,7 +100,7 @@ func (f *Follower) Confirm(network string) {
 
 	newest := f.probation.newest
 	f.keep(c.revision, c.tree)
-	f.revokeClients(newest, nil) // one that is held back may lack clients that the candidate has
+	f.setRevoked(newest, nil) // one that is held back may lack clients that the candidate has
 	f.log.Info("revision confirmed", "revision", c.revision.ID)
 
 	if h := f.held; h != nil { // it is newer, and has the same network
@@ -158,30 +157,6 @@ func (f *Follower) withdrawUnless(network string) {
 	f.history.set(f.history.log.Conclude(p.network, history.Withdrawn, ""))
 	*p = probation{node: p.node, revoked: p.revoked}
 	f.selectRunning()
-}
-
-// revoke replaces the revocations by those of a revision that the guards accept.
-func (f *Follower) revoke(next *schema.Config) {
-	var nodes rollout.Revocations
-	if f.current != nil && rollout.Enabled(f.current.Config, next) {
-		nodes = rollout.Revoked(f.current.Config, next)
-	}
-	f.revokeClients(next, nodes)
-}
-
-// revokeClients replaces the revocations by those of some nodes, and of the clients that a revision lacks.
-// Clients do not wait for the guards: if their removal is an accident, the cluster still works.
-func (f *Follower) revokeClients(next *schema.Config, nodes rollout.Revocations) {
-	p := &f.probation
-	if p.node == "" || f.current == nil {
-		return
-	}
-
-	p.newest = next
-	if revoked := nodes.WithClients(f.current.Config, next); !maps.Equal(revoked, p.revoked) {
-		p.revoked = revoked
-		f.selectRunning()
-	}
 }
 
 // Accepted returns the revisions that have passed admission, as parsed: the candidate of a probation, if

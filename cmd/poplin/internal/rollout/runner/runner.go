@@ -142,7 +142,7 @@ func (r *Runner) publish(v record.Verdict) (changed bool) {
 	return changed
 }
 
-// save writes the state if it has changed. A cluster without spec.rollout needs the file only for revoked clients.
+// save writes the state if it has changed. A cluster without spec.rollout needs the file only for revocations.
 func (r *Runner) save(next savedRollout) error {
 	if next.State.Phase == record.PhaseAdopted {
 		next.State = rollout.State{}
