@@ -48,6 +48,10 @@ var severities = map[ProblemCode]Severity{
 	"state-damaged":         SeverityWarning,
 	"daemon-unreachable":    SeverityCritical,
 
+	// Removed nodes and clients.
+	"revocation-failed":      SeverityCritical,
+	"revocation-unconfirmed": SeverityWarning,
+
 	// The host.
 	"range-overlap":         severityEither,
 	"address-taken":         severityEither,
@@ -122,6 +126,8 @@ var severities = map[ProblemCode]Severity{
 	"pod-unreadable":              SeverityWarning,
 	"exec-probes-off":             SeverityWarning,
 	"orphan-process":              SeverityWarning,
+	"client-address-taken":        SeverityWarning,
+	"container-bypasses-policy":   SeverityWarning,
 	"client-limited":              SeverityWarning,
 	"container-not-joined":        SeverityWarning,
 	"container-label":             SeverityWarning,

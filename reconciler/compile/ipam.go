@@ -12,7 +12,7 @@ import (
 // Assign gives each pod of a node an address for each family of its subnet. Pods in the host's
 // network get none. A pod keeps its previous addresses while they are in a subnet of the node,
 // even if the subnet gains or loses a family. Missing addresses are the lowest free ones.
-// Assign reports pods for which no address is free.
+// Assign reports pods for which no address is free, and clients whose address a running pod has.
 func Assign(c *schema.Config, node string, subnets []Subnet, before map[schema.Name][]netip.Addr) (map[schema.Name][]netip.Addr, []view.Problem) {
 	return AssignAvoiding(c, node, subnets, before, nil)
 }
@@ -28,6 +28,7 @@ func AssignAvoiding(
 		assigned: map[schema.Name][]netip.Addr{}, keptSubnets: map[schema.Name]Subnet{},
 	}
 	pods := slices.DeleteFunc(slices.Clone(c.PodsOn(node)), func(p *schema.Pod) bool { return p.HostNetwork })
+	pods = a.withoutBlockedClients(pods, before)
 	for _, p := range pods {
 		for _, ip := range p.StaticIPs {
 			a.taken[ip] = true

@@ -20,6 +20,7 @@ const (
 	codePeerKeyMismatch   record.ProblemCode = "peer-key-mismatch"
 	codePodSubnetMissing  record.ProblemCode = "pod-subnet-missing"
 	codePodAddressOutside record.ProblemCode = "pod-address-outside-subnets"
+	codeClientBlocked     record.ProblemCode = "client-address-taken"
 )
 
 // applied reports whether a round has left none of the matching operations undone.
@@ -128,7 +129,7 @@ func findUnapplied(before planner.Result, snap report.Snapshot) string {
 
 	for _, p := range snap.Result.Problems { // about objects that could not even be computed
 		isSame := func(old view.Problem) bool { return old.Code == p.Code && old.Subject == p.Subject }
-		lacksPod := p.Code == codePodSubnetMissing || p.Code == codePodAddressOutside
+		lacksPod := p.Code == codePodSubnetMissing || p.Code == codePodAddressOutside || p.Code == codeClientBlocked
 		isRevocation := p.Code == codePeerKeyMismatch && snap.Inputs.Revision.Fallback != nil // the peer has no veto
 		if (p.Critical || lacksPod) && !isRevocation && !slices.ContainsFunc(before.Problems, isSame) {
 			return p.What

@@ -119,7 +119,7 @@ func freeAddresses(c *schema.Config, node string) []netip.Addr {
 }
 
 // highestFree returns a free address, or the zero value. The documents do not tell which addresses running pods
-// have, but nodes assign them from the lowest on.
+// have, but nodes assign the highest last. If a pod has it, the node reports that, and the client waits.
 func highestFree(s compile.Subnet, p netip.Prefix, taken map[netip.Addr]bool) netip.Addr {
 	all := schema.RangeOf(p)
 
