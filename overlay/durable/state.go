@@ -46,6 +46,10 @@ const (
 
 	// NextKey is the private key that replaces WireGuardKey as soon as the node's document has its public key.
 	NextKey Name = "next-key.json"
+	// FormerKeys are the private keys that WireGuardKey has had, for the revert of a commit with a new one.
+	FormerKeys Name = "former-keys.json"
+	// Revoked lists recently removed nodes and clients.
+	Revoked Name = "revoked.json"
 )
 
 // Names returns the files that `poplin cleanup` removes. Sysctls is not among them:
@@ -53,7 +57,7 @@ const (
 func Names() []Name {
 	return []Name{
 		Identity, Claims, Ledger, DamagedLedger, Namespaces, Files, Addresses, PodHistory, Backends, Readiness, DNSAddresses,
-		Containers, Documents, DroppedClaims, Rollout, History, WireGuardKey, ContainerLinks, ContainerOptions, NextKey,
+		Containers, Documents, DroppedClaims, Rollout, History, WireGuardKey, ContainerLinks, ContainerOptions, NextKey, FormerKeys, Revoked,
 	}
 }
 
@@ -62,14 +66,16 @@ func (n Name) In(dir string) string { return filepath.Join(dir, string(n)) }
 
 // version is the version of the layout of the directory. A changed layout needs the next
 // version, a migration in read, and a fixture: see CONTRIBUTING.md.
-const version = 4
+const version = 5
 
 // version returns the version that gave a file its layout. The file is written with that one, so
 // that older releases still read the files that have not changed.
 func (n Name) version() int {
 	switch n {
-	case NextKey:
+	case FormerKeys, Revoked:
 		return version
+	case NextKey:
+		return 4
 	case ContainerLinks, ContainerOptions:
 		return 3
 	case Rollout, History, PodHistory, DroppedClaims:

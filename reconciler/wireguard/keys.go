@@ -28,6 +28,8 @@ type Keys struct {
 	formerUntil  time.Time
 	// unsaved says that Adopt could not write key, so that only the file of the next key has it.
 	unsaved bool
+	// retired are the keys that this node has replaced, the newest first, and then zeros. A slice would make Keys incomparable.
+	retired [maxRetired]wgtypes.Key
 }
 
 // OpenKeys reads the key if there is one.
@@ -39,6 +41,7 @@ func OpenKeys(stateDir string) (*Keys, error) {
 	if err := k.readNext(); err != nil {
 		return nil, err
 	}
+	k.readRetired()
 	return k, nil
 }
 
@@ -115,6 +118,7 @@ func (k *Keys) renew() error {
 	if err != nil {
 		return fmt.Errorf("WireGuard key: %w", err)
 	}
+	k.retire(k.key)
 	if err := k.write(key); err != nil {
 		return err
 	}
@@ -122,7 +126,11 @@ func (k *Keys) renew() error {
 	return nil
 }
 
+// write replaces the key on disk, after it has saved the retired ones.
 func (k *Keys) write(key wgtypes.Key) error {
+	if err := k.saveRetired(); err != nil {
+		return fmt.Errorf("former WireGuard keys: %w", err)
+	}
 	if err := durable.Replace(durable.WireGuardKey.In(k.dir), []byte(key.String()+"\n")); err != nil {
 		return fmt.Errorf("WireGuard key: %w", err)
 	}

@@ -77,14 +77,25 @@ func (k *Keys) Adopt(keepFormer time.Time) error {
 	if k.next == nil {
 		return errors.New("there is no next WireGuard key")
 	}
-	k.former, k.key, k.next = k.key, k.next, nil
-	k.formerUntil = keepFormer
 
-	if err := k.write(*k.key); err != nil {
-		k.unsaved = true
+	next := *k.next
+	k.next = nil
+	if err := k.change(next, keepFormer); err != nil {
 		return err
 	}
 	return durable.Remove(durable.NextKey.In(k.dir))
+}
+
+// change makes a key the current one, even if that cannot be saved.
+func (k *Keys) change(key wgtypes.Key, keepFormer time.Time) error {
+	k.retire(k.key)
+	k.former = k.key
+	k.formerUntil = keepFormer
+	k.key = &key
+
+	err := k.write(key)
+	k.unsaved = err != nil
+	return err
 }
 
 // Private returns the private keys that peers may expect of this node: the current, the next and the former one.

@@ -97,3 +97,10 @@ func TestCompatibleStateVersion4(t *testing.T) {
 		t.Errorf("private keys: %x", got)
 	}
 }
+
+func TestCompatibleStateVersion5(t *testing.T) {
+	k := mustOpenKeys(t, "../../cmd/poplin/internal/compat/testdata/state-5")
+	if got := k.retiredKeys(); len(got) != 1 || got[0][0] != 0x48 {
+		t.Errorf("former keys: %x", got)
+	}
+}

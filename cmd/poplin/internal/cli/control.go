@@ -13,6 +13,7 @@ import (
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
 	"github.com/poplin-net/poplin/cmd/poplin/daemon"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/nodekeys"
 )
 
 // newControlCommand returns a command that sends one request to the daemon.
@@ -109,10 +110,18 @@ func aliveOwner(s api.Status, nameOrSubnet string) (node string) {
 }
 
 func newRekeyCommand() *cobra.Command {
+	var force bool
 	var c *cobra.Command
 	c = newControlCommand("rekey", "Replace the WireGuard key of this node", "poplin rekey", cobra.NoArgs,
 		func(ctx context.Context, client *api.Client, _ []string) error {
-			before, _ := client.Status(ctx) // Rekey has the same errors
+			before, err := client.Status(ctx)
+			if err == nil && !force {
+				err = checkRekey(before)
+			}
+			if err != nil {
+				return err
+			}
+
 			if err := client.Rekey(ctx); err != nil {
 				return err
 			}
@@ -129,10 +138,31 @@ func newRekeyCommand() *cobra.Command {
 key within a second. Packets are delayed or retransmitted until then.
 
 With spec.gossip.nodeKeys, the command only prints the next key, and the same
-one each time. The node switches when its Node document has it as publicKey.
+one each time. The node switches when its Node document has it as publicKey,
+and back if that commit is reverted. The command refuses if the commit would
+have to travel through the tunnels that it changes.
 
 Otherwise the command fails if the Node has a publicKey. Remove that first.`
+	c.Flags().BoolVar(&force, "force", false, "print the next key even if the git server is inside the cluster")
 	return c
+}
+
+// checkRekey returns an error if a new key would cut nodes off from the source of the documents.
+func checkRekey(s api.Status) error {
+	if s.Sync == nil {
+		return nil
+	}
+
+	config, _ := nodekeys.ReadDocuments(s.Source.Path, defaultStateDir) // status has the errors
+	if config == nil {
+		return errors.New("nothing was changed, because the documents cannot be read; see `poplin status`, or use --force")
+	}
+
+	if err := nodekeys.CheckRekey(config, s.Source.Path); err != nil {
+		return fmt.Errorf("nothing was changed, because %w; first point `poplin sync setup` on all nodes to a copy of the repository "+
+			"outside of the cluster, or use --force if all reach it without the overlay", err)
+	}
+	return nil
 }
 
 func newCleanupCommand(program Options) *cobra.Command {

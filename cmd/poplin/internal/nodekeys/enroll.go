@@ -25,7 +25,7 @@ type Host struct {
 	Config *schema.Config
 	// Subnets replace the choice of a subnet if there are any.
 	Subnets []netip.Prefix
-	// Addresses returns the host's underlay addresses. It is called only if there is no Node document.
+	// Addresses returns the host's underlay addresses. It may be nil if there is a Node document.
 	Addresses func() ([]netip.Addr, error)
 }
 
@@ -61,8 +61,33 @@ func Enroll(h Host) (Enrollment, error) {
 	}
 
 	key, err := ensureKey(h.StateDir, e.Node.PublicKey)
+	if err != nil {
+		return Enrollment{}, err
+	}
+
+	e.warnOfOtherHost(h, key)
 	e.Node.PublicKey = key
-	return e, err
+	return e, nil
+}
+
+// warnOfOtherHost warns if the Node that is about to get a key seems to be that of another host.
+func (e *Enrollment) warnOfOtherHost(h Host, key string) {
+	n := h.Config.Node(h.Node)
+	if n == nil || n.PublicKey == key || (n.PublicKey == "" && h.Addresses == nil) {
+		return
+	}
+
+	difference := "another key"
+	if n.PublicKey == "" {
+		own, err := h.Addresses()
+		if err != nil || slices.ContainsFunc(n.Addresses, func(a netip.Addr) bool { return slices.Contains(own, a) }) {
+			return
+		}
+		difference = "another address"
+	}
+
+	e.Warnings = append(e.Warnings, fmt.Sprintf("Node %s at %s already exists, with %s than this host: committing this output revokes "+
+		"the host that runs as %[1]s now; unless this host replaces it, choose another name with --node", h.Node, n.Place, difference))
 }
 
 // ensureKey returns the key to commit: the current one, unless the Node has the next one already.

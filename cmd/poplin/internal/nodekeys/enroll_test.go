@@ -131,3 +131,22 @@ func TestMissingDirectoryHasNoDocuments(t *testing.T) {
 		t.Errorf("documents %v, %v", config, err)
 	}
 }
+
+func TestEnrollWarnsOfAnotherHostWithTheName(t *testing.T) {
+	for spec, want := range map[string]bool{
+		`addresses: ["2001:db8::7"], publicKey: uB3Jz8tFXxUn/G2UnUPRIiiZiNFsA4Iwuw62SidyCBE=`: true,
+		`addresses: ["2001:db8::8"]`: true,
+		`addresses: ["2001:db8::7"]`: false,
+	} {
+		h := newHost(t, cluster+document("Node", "nas", spec))
+		e, err := Enroll(h)
+		if err != nil || strings.Contains(strings.Join(e.Warnings, ""), "revokes the host that runs as nas") != want {
+			t.Errorf("%s: %q, %v", spec, e.Warnings, err)
+		}
+
+		h.Config = parse(t, cluster+e.YAML(h.Config))
+		if e, err = Enroll(h); err != nil || len(e.Warnings) > 0 {
+			t.Errorf("%s, after the commit: %q, %v", spec, e.Warnings, err)
+		}
+	}
+}

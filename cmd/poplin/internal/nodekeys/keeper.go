@@ -2,6 +2,7 @@
 //
 //	keeper.go   the daemon compares its key with the documents, and changes to the next one
 //	enroll.go   the documents that make a host a member
+//	rekey.go    whether the commit with a new key can reach all nodes
 //
 // The node key is the WireGuard key, also with other backends. Package membership seals gossip with it.
 package nodekeys
@@ -45,17 +46,10 @@ func (k Keeper) Expected(c *schema.Config) string {
 	return ""
 }
 
-// Follow creates the key if the documents need one, and changes to the next key if they have it.
+// Follow creates the key if the documents need one, and changes to the next or a former key if they have it.
 // It returns ErrKeyDiffers if they need a key that this host does not have.
 func (k Keeper) Follow(c *schema.Config) error {
-	if next := k.Keys.Next(); next != "" && next == k.Expected(c) {
-		if err := k.Keys.Adopt(time.Now().Add(formerLifetime)); err != nil {
-			k.Log.Warn("the former node key stays on disk", "error", err)
-		}
-
-		k.Log.Info("node key replaced", "public", next)
-		time.AfterFunc(formerLifetime, k.Kick)
-	}
+	k.changeTo(k.Expected(c))
 
 	if !c.Cluster.NodeKeys {
 		return nil
@@ -67,6 +61,27 @@ func (k Keeper) Follow(c *schema.Config) error {
 		return ErrKeyDiffers
 	}
 	return nil
+}
+
+// changeTo changes to a key that this host has prepared, or has used before. It ignores any other.
+func (k Keeper) changeTo(key string) {
+	var err error
+	keepFormer := time.Now().Add(formerLifetime)
+
+	changed := key != "" && key == k.Keys.Next()
+	if changed {
+		err = k.Keys.Adopt(keepFormer)
+	} else {
+		changed, err = k.Keys.Revert(key, keepFormer)
+	}
+
+	if err != nil {
+		k.Log.Warn("cannot save the change of the node key", "error", err)
+	}
+	if changed {
+		k.Log.Info("node key replaced", "public", key)
+		time.AfterFunc(formerLifetime, k.Kick)
+	}
 }
 
 func (k Keeper) differs(c *schema.Config) bool {
