@@ -83,6 +83,23 @@ type Status struct {
 	// Rollout is missing if the Cluster has no spec.rollout, and Sync if `poplin sync` is not in use.
 	Rollout *Rollout          `json:"rollout,omitempty"`
 	Sync    *syncstate.Status `json:"sync,omitempty"`
+
+	// PartlyIsolated are the pods that a policy isolates, but that also have a network on which policies do not apply.
+	PartlyIsolated []string `json:"partlyIsolated,omitempty"`
+	// Revocations are the recently removed nodes, clients and keys, the oldest first.
+	Revocations []Revocation `json:"revocations,omitempty"`
+}
+
+// Revocation is a node, a client or a key that the documents no longer admit.
+type Revocation struct {
+	// Name is that of a node, or NAMESPACE/NAME of a client.
+	Name      string `json:"name"`
+	PublicKey string `json:"publicKey,omitempty"`
+	// Replaced says that the name is in use with another key.
+	Replaced bool      `json:"replaced,omitempty"`
+	Time     time.Time `json:"time"`
+	// Unconfirmed are the nodes that may still admit it.
+	Unconfirmed []string `json:"unconfirmed,omitempty"`
 }
 
 // DNS is the status of the node's DNS server. Counters start with the daemon.
