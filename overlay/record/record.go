@@ -94,6 +94,8 @@ type Info struct {
 	NodeKeys bool `json:"nodeKeys,omitempty"`
 	// NextKey is the public key to which the node changes as soon as its Node document has it.
 	NextKey string `json:"nextKey,omitempty"`
+	// Members is a digest of a list of nodes and clients. The node has verified that its host admits nobody else.
+	Members string `json:"members,omitempty"`
 	// Seen has the public endpoints of nodes behind NAT, by their names. Only the relays of a mesh publish it.
 	Seen map[string]netip.AddrPort `json:"seen,omitempty"`
 
@@ -305,7 +307,7 @@ func (h Head) check() error {
 	if len(h.Keys) > maxList {
 		return fmt.Errorf("too many key digests: %d", len(h.Keys))
 	}
-	for _, text := range slices.Concat([]string{h.Revision, h.Digest, h.Ledger, h.Unapplied, h.Release}, h.Keys, h.Broken) {
+	for _, text := range slices.Concat([]string{h.Revision, h.Digest, h.Ledger, h.Unapplied, h.Release, h.Members}, h.Keys, h.Broken) {
 		if len(text) > maxText {
 			return fmt.Errorf("text too long: %d bytes", len(text))
 		}

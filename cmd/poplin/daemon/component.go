@@ -15,9 +15,11 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/internal/mesh"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/monitor"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/proxies"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/revocation"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/rollout/runner"
 	"github.com/poplin-net/poplin/cmd/poplin/planner"
 	"github.com/poplin-net/poplin/cmd/poplin/report"
+	"github.com/poplin-net/poplin/overlay/membership"
 	"github.com/poplin-net/poplin/reconciler"
 	"github.com/poplin-net/poplin/reconciler/announce"
 	"github.com/poplin-net/poplin/reconciler/listen"
@@ -40,9 +42,17 @@ type component struct {
 }
 
 // connect adds the loop and the components of a running daemon.
-func (n *node) connect(engine *reconciler.Engine, status func() api.Status) {
-	n.loop = reconciler.NewLoop(engine, n.computeDesired, func(r reconciler.Round) {
-		n.loop.BetweenRounds(func(*reconciler.Engine) { n.finishRound(r) })
+func (n *node) connect(wrap func(reconciler.Target) reconciler.Target, status func() api.Status) {
+	var all []reconciler.Target
+	for _, t := range n.targets.all() {
+		all = append(all, wrap(t))
+	}
+
+	n.loop = reconciler.NewLoop(reconciler.NewEngine(all...), n.computeDesired, func(r reconciler.Round) {
+		n.loop.BetweenRounds(func(*reconciler.Engine) {
+			n.revocations.AfterRound(r)
+			n.finishRound(r)
+		})
 	})
 
 	o, t := n.o, n.targets
@@ -59,6 +69,13 @@ func (n *node) connect(engine *reconciler.Engine, status func() api.Status) {
 	n.alerts = alerts.New(alerts.Options{
 		RunDir: o.RunDir, ConfigDir: o.ConfigDir, Status: status, LastRound: n.status.snapshot, Members: n.gossip.snapshot,
 		Certificates: n.proxies.CertificateProblems, Log: o.Log,
+	})
+
+	n.revocations = revocation.New(revocation.Options{
+		Node: o.Node, Documents: n.documents.Follower, Changes: n.documents.revocations, Saved: n.revoked,
+		Targets: []reconciler.Target{wrap(t.wireguard), wrap(t.tunnel), wrap(t.nft)}, Spool: n.saved.spool, Log: o.Log,
+		Gossip:         func() membership.Snapshot { return n.gossip.lastKnown(n.documents.Current()) },
+		RestrictGossip: func() { n.gossip.restrict(n.documents.Current) },
 	})
 
 	n.live = liveCluster{
@@ -90,7 +107,7 @@ func (n *node) newComponents() []component {
 
 	publisher := &publisher{
 		o: o, gossip: n.gossip, backend: n.backend, proxies: n.proxies, mesh: n.live.mesh,
-		applied: n.status.appliedRevision, documents: n.documents.State, verdict: n.rollouts.Verdict,
+		applied: n.status.appliedRevision, documents: n.documents.State, verdict: n.rollouts.Verdict, members: n.revocations.Published,
 	}
 	disk := monitor.Disk{Spool: n.saved.spool, StateDir: o.StateDir}
 	tables := &monitor.ConnectionTables{NFT: t.nft, LastRound: n.status.snapshot, Log: o.Log}
@@ -104,6 +121,7 @@ func (n *node) newComponents() []component {
 
 	docker := containers.NewDockerNetwork(n.engines, t.nft, n.kick)
 	plugins := containers.NewPluginWatcher(n.engines, n.kick)
+	networks := &containers.OtherNetworks{Engines: n.engines}
 
 	probation := runner.Node{
 		Tick: cmp.Or(o.RolloutTick, time.Second), Kick: n.kick, LastRound: n.status.snapshot, Applied: n.status.appliedRevision,
@@ -138,8 +156,10 @@ func (n *node) newComponents() []component {
 		{run: n.engines.Run, problems: func(report.Snapshot) []view.Problem { return n.engines.Problems() }},
 		{prepare: docker.Prepare, finish: docker.Finish, problems: docker.Problems, costly: true},
 		{run: plugins.Run, prepare: plugins.Prepare, problems: plugins.Problems, costly: true},
+		{problems: networks.Problems, costly: true, describe: networks.Describe},
 		{run: func(ctx context.Context) error { return n.rollouts.Run(ctx, probation) }, finish: n.rollouts.Finish},
 		{prepare: n.metricsPort.Prepare, problems: n.metricsPort.Problems}, // it runs before there is a revision
+		{run: n.revocations.Run}, // status asks it also before the first round
 		{run: relay.Run, prepare: relay.Prepare},
 	}
 }

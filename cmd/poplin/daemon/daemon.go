@@ -16,6 +16,7 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/internal/monitor"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/nodekeys"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/panics"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/revocation"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/rollout"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/rollout/runner"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/scraping"
@@ -41,8 +42,8 @@ type Daemon struct {
 	summary  atomic.Pointer[roundSummary]
 	// node is nil until there is a revision: the targets need the name of its cluster.
 	node atomic.Pointer[node]
-	// newEngine is reconciler.NewEngine, except in tests that make operations fail.
-	newEngine func(...reconciler.Target) *reconciler.Engine
+	// wrapTarget returns its argument, except in tests that make operations fail.
+	wrapTarget func(reconciler.Target) reconciler.Target
 }
 
 // process has the parts that exist from the start, also without documents.
@@ -52,6 +53,7 @@ type process struct {
 	saved       *savedState
 	host        *hostCheck
 	rollouts    *runner.Runner
+	revoked     revocation.Saved
 	nodeKey     nodekeys.Keeper
 	status      statusRecorder
 	notifier    supervisor.Notifier
@@ -72,7 +74,7 @@ func New(o Options) (*Daemon, error) {
 
 	d := &Daemon{
 		process: &process{o: o, saved: saved, host: &hostCheck{o: o}, descriptors: supervisor.OpenDescriptors(o.Log)},
-		started: time.Now(), newEngine: reconciler.NewEngine,
+		started: time.Now(), wrapTarget: func(t reconciler.Target) reconciler.Target { return t },
 	}
 	d.documents = newDocuments(o, d.kick, d.notifier.Ready)
 	d.rollouts = runner.New(runner.Options{
@@ -106,6 +108,9 @@ func (d *Daemon) Run(ctx context.Context) error {
 	if err := d.rollouts.Restore(); err != nil {
 		return errors.Join(err, listener.Close())
 	}
+	if d.revoked, err = revocation.Restore(d.o.Node, d.documents.Follower, d.saved.spool); err != nil {
+		d.o.Log.Warn("the list of recent revocations is lost", "error", err)
+	}
 	defer d.documents.Save()
 
 	return runAll(ctx, d.documents.Run, d.runNode, d.metricsPort.Run,
@@ -127,7 +132,7 @@ func (d *Daemon) runNode(ctx context.Context) error {
 	}
 	defer n.close()
 
-	n.connect(d.newEngine(n.targets.all()...), d.BriefStatus)
+	n.connect(d.wrapTarget, d.BriefStatus)
 	d.node.Store(n)
 
 	health := monitor.Health{Status: d.pollProblems, Alerting: n.alerts.Publish, Announce: n.gossip.announceHealth, Log: d.o.Log}

@@ -22,6 +22,7 @@ type documents struct {
 	*revision.Follower
 	watcher      *source.Watcher
 	changes      chan struct{} // receives when the follower's state has changed; once there is a node, its rollout reads it
+	revocations  chan struct{} // is like changes, for the revocation.Enforcer
 	deferredWork chan struct{} // receives when a round left work for tidy
 	ballast      []byte        // see deferCollection
 	kick         func()
@@ -33,6 +34,7 @@ func newDocuments(o Options, kick func(), setStatus func(string)) *documents {
 		Follower: revision.NewFollower(o.Log, o.StateDir),
 		watcher:  source.New(source.Options{Root: o.ConfigDir, Quiet: o.SourceQuiet, Mode: o.SourceMode, Log: o.Log}),
 		changes:  make(chan struct{}, 1), deferredWork: make(chan struct{}, 1), kick: kick, setStatus: setStatus,
+		revocations: make(chan struct{}, 1),
 	}
 }
 
@@ -89,5 +91,6 @@ func (d *documents) reload() {
 // signalChange starts the node or a round.
 func (d *documents) signalChange() {
 	wake.Signal(d.changes)
+	wake.Signal(d.revocations)
 	d.kick()
 }

@@ -132,12 +132,7 @@ ip link set port master poplin-docker`).Run())
 	})
 	n.check(conn.Flush())
 
-	d.newEngine = func(targets ...reconciler.Target) *reconciler.Engine {
-		for i := range targets {
-			targets[i] = faultyTarget{targets[i], f}
-		}
-		return reconciler.NewEngine(targets...)
-	}
+	d.wrapTarget = func(t reconciler.Target) reconciler.Target { return faultyTarget{t, f} }
 
 	ended := make(chan error)
 	go func() { ended <- d.Run(t.Context()) }()

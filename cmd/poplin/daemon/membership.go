@@ -1,6 +1,7 @@
 package daemon
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"net/netip"
@@ -11,6 +12,7 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/internal/mesh"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/rollout/runner"
 	"github.com/poplin-net/poplin/cmd/poplin/planner"
+	"github.com/poplin-net/poplin/cmd/poplin/revision"
 	"github.com/poplin-net/poplin/overlay/gossip"
 	"github.com/poplin-net/poplin/overlay/ledger"
 	"github.com/poplin-net/poplin/overlay/membership"
@@ -30,9 +32,10 @@ type gossipAgent struct {
 	restored func(record.Info)
 	answer   membership.Answerer
 
-	mu    sync.Mutex
-	agent *membership.Agent
-	stop  func()
+	mu       sync.Mutex
+	agent    *membership.Agent
+	stop     func()
+	settings membership.Settings // the last that the agent got
 	// announced is the last announcement of a round, or nil. health changes between rounds, too.
 	announced *membership.Announcement
 	health    record.Health
@@ -56,14 +59,44 @@ func (m *gossipAgent) configure(ctx context.Context, r runner.Allowed, underlay 
 	}
 	m.agent.Rebind(bind)
 
-	settings := membershipSettings(keepClaims(r, m.o.Node, m.agent.Snapshot()), m.o.Node)
-	settings.PrivateKeys = m.keys.Private(time.Now())
-	m.agent.Configure(settings)
+	m.settings = membershipSettings(keepClaims(r, m.o.Node, m.agent.Snapshot()), m.o.Node)
+	m.settings.PrivateKeys = m.keys.Private(time.Now())
+	m.agent.Configure(m.settings)
 
 	if isNew {
 		m.start(ctx)
 	}
 	return nil
+}
+
+// restrict takes removed nodes and replaced keys out of the agent's roster, without a round. It calls current under
+// the lock, so that it cannot remove a node that a round has just added.
+func (m *gossipAgent) restrict(current func() *revision.Revision) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+
+	keys := map[string]string{}
+	for _, n := range current().Config.Nodes {
+		keys[n.Meta.Name.Name] = n.PublicKey
+	}
+
+	var roster []membership.RosterNode
+	changed := false
+	for _, n := range m.settings.Roster {
+		key, isMember := keys[n.Name]
+		key = cmp.Or(key, n.PublicKey)
+		changed = changed || !isMember || key != n.PublicKey
+
+		if isMember {
+			n.PublicKey = key
+			roster = append(roster, n)
+		}
+	}
+
+	if changed && len(roster) > 0 { // an empty roster admits every host
+		m.settings.Roster = roster
+		m.agent.Configure(m.settings)
+	}
 }
 
 func (m *gossipAgent) open(c *schema.Config, bind gossip.Binding) (*membership.Agent, error) {
@@ -110,6 +143,17 @@ func (m *gossipAgent) snapshot() membership.Snapshot {
 		return membership.Snapshot{}
 	}
 	return m.agent.Snapshot()
+}
+
+// lastKnown is like snapshot, but reads the state directory while no agent runs.
+func (m *gossipAgent) lastKnown(r *revision.Revision) membership.Snapshot {
+	if s := m.snapshot(); s.NodeID != "" {
+		return s
+	}
+
+	s, _ := membership.ReadState(m.o.StateDir, membershipSettings(runner.Allowed{Revision: r}, m.o.Node)) // rounds report the error
+	s.Joined = false
+	return s
 }
 
 func (m *gossipAgent) announce(a membership.Announcement) {

@@ -8,6 +8,7 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/internal/containers"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/monitor"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/proxies"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/revocation"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/rollout/runner"
 	"github.com/poplin-net/poplin/reconciler"
 	"github.com/poplin-net/poplin/reconciler/compile"
@@ -24,18 +25,19 @@ type node struct {
 	engines *containers.Engines
 
 	// connect sets the fields below, so they are zero for --once.
-	loop       *reconciler.Loop
-	gossip     *gossipAgent
-	backend    *overlayBackend
-	live       liveCluster
-	firewall   *monitor.Firewall
-	denials    *monitor.Denials
-	survey     *monitor.Survey
-	resolver   *resolver
-	proxies    *proxies.Proxies
-	alerts     *alerts.Alerts
-	components []component
-	problems   monitor.Problems
+	loop        *reconciler.Loop
+	gossip      *gossipAgent
+	backend     *overlayBackend
+	live        liveCluster
+	firewall    *monitor.Firewall
+	denials     *monitor.Denials
+	survey      *monitor.Survey
+	resolver    *resolver
+	proxies     *proxies.Proxies
+	alerts      *alerts.Alerts
+	revocations *revocation.Enforcer
+	components  []component
+	problems    monitor.Problems
 
 	// The fields below belong to rounds. Others use them in loop.BetweenRounds.
 	gatherer gatherer

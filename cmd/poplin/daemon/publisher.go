@@ -26,6 +26,7 @@ type publisher struct {
 	applied   func() (_ *revision.Revision, unapplied string)
 	documents func() revision.State
 	verdict   func() record.Verdict
+	members   func() string
 }
 
 // Problems implements component.problems.
@@ -60,6 +61,7 @@ func (p *publisher) publish(in planner.Inputs, result planner.Result) {
 	}
 
 	a.NextKey = in.NextKey
+	a.Members = p.members()
 	a.Seen = p.mesh.Seen()
 	a.MetricsPort = scraping.Published(p.o.MetricsAddress, a.Underlay)
 

@@ -27,6 +27,7 @@ func (n *node) runRounds(ctx context.Context) error {
 		n.loop.BetweenRounds(func(*reconciler.Engine) { n.caches = caches{} }) // they may be updated in part
 
 		failed := reconciler.Round{Err: err, Started: time.Now()}
+		n.revocations.AfterRound(failed)
 		n.status.recordRound(failed)
 		n.logRound(failed, nil)
 		n.notifier.Ready("not in sync; see `poplin status`")

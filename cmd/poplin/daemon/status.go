@@ -71,6 +71,8 @@ func (d *Daemon) readStatus(depth statusDepth) api.Status {
 		if s.Unapplied = unapplied; unapplied == "" {
 			s.AppliedDigest = s.Digest
 		}
+	} else if err := snap.LastRound.Err; err != nil && !snap.LastRound.Verified { // rounds end before they use the revision
+		s.Unapplied = report.FirstLines(err)
 	}
 
 	s.PublicKey, s.NextKey = d.saved.keys.Public(), d.saved.keys.Next()
@@ -78,6 +80,9 @@ func (d *Daemon) readStatus(depth statusDepth) api.Status {
 		s.Problems = append(s.Problems, d.nodeKey.Problems(docs.Current.Config)...)
 	}
 
+	if n != nil {
+		n.revocations.Describe(&s)
+	}
 	if isConfigured {
 		n.addComponents(&s, snap, depth)
 	} else if docs.Current != nil && depth == statusFull { // the host may be why no round gets that far

@@ -36,9 +36,12 @@ func MergePeers(c *schema.Config, self string, members membership.Snapshot) []vi
 			p.State, p.Backend.MAC = view.Alive, n.VTEPMAC
 		}
 	}
+	// Gossip learns of a removal a moment after the documents.
+	isRemoved := func(name string) bool { return len(c.Nodes) > 0 && peers[name] == nil }
+
 	for _, m := range members.Peers {
 		hasInfo := m.Underlay != nil || m.Backend.Kind != ""
-		if !hasInfo && peers[m.Name] == nil {
+		if isRemoved(m.Name) || (!hasInfo && peers[m.Name] == nil) {
 			continue
 		}
 		p := peer(m.Name)
@@ -61,7 +64,7 @@ func MergePeers(c *schema.Config, self string, members membership.Snapshot) []vi
 		}
 	}
 	for _, o := range members.Owners {
-		if o.Node != self {
+		if o.Node != self && !isRemoved(o.Node) {
 			p := peer(o.Node)
 			p.Subnets = append(p.Subnets, o.Prefix)
 		}

@@ -36,6 +36,8 @@ var seriousWarnings = map[record.ProblemCode]origin{
 	"certificate-expiring": fromProxies,
 	"policy-denials":       fromStatus,
 	notify.CodeUndelivered: fromStatus,
+
+	"revocation-unconfirmed": fromStatus,
 }
 
 // originOf returns 0 for a problem that is not serious.

@@ -58,7 +58,9 @@ func writeNode(w io.Writer, s api.Status, now time.Time) {
 		if s.Accepted != nil {
 			times = append(times, "accepted "+ago(now, *s.Accepted)+" ago")
 		}
-		if s.Applied != nil {
+		if s.Unapplied != "" {
+			times = append(times, "not fully applied")
+		} else if s.Applied != nil {
 			times = append(times, "applied "+ago(now, *s.Applied)+" ago")
 		}
 		row("Revision", "%s%s", s.Revision, inBrackets(times))
@@ -95,6 +97,9 @@ func writeNode(w io.Writer, s api.Status, now time.Time) {
 	row("Services", "%d (%d of %d endpoints ready)", s.Services, s.EndpointsReady, s.Endpoints)
 	if s.Policies != nil {
 		row("Policies", "%s", policySummaryText(s.Policies))
+	}
+	if len(s.PartlyIsolated) > 0 {
+		row("Not covered", "the other networks of %s", view.JoinNames(s.PartlyIsolated))
 	}
 	if s.LastDrift != nil {
 		row("Drift", "%d repaired (last: %s, %s ago)", s.Drift, s.LastDrift.What, ago(now, s.LastDrift.At))

@@ -21,14 +21,15 @@ func newWaitCommand() *cobra.Command {
 	var timeout time.Duration
 	var all bool
 	c := &cobra.Command{
-		Use:   "wait ready | synced | revision REVISION | pod NAMESPACE/NAME",
+		Use:   "wait ready | synced | revision ID | pod NAME | revoked NAME",
 		Short: "Wait until this node has reached a state",
 		Long: `Wait until this node has reached a state:
 
   wait ready               the node is in sync with its documents
   wait synced              the node has applied the newest commit of its source
-  wait revision REVISION   the node has applied REVISION, such as 4f2c9e1
+  wait revision ID         the node has applied a revision, such as 4f2c9e1
   wait pod NAMESPACE/NAME  the pod has its network, so that processes can start
+  wait revoked NAME        the node refuses a removed node, client or public key
 
 The exit code is 4 if that takes longer than --timeout. A revision on probation
 must also be confirmed. Waiting ends early, with code 4 and the reason, if the
@@ -37,7 +38,10 @@ cannot be fetched.
 
 After a boot, a node is ready with the revision that it has saved. "wait synced"
 makes "poplin sync" fetch, and tries until --timeout whatever goes wrong. It
-needs root.`,
+needs root.
+
+"wait revoked --all" also waits for nodes that do not answer. For a client, it
+always waits for the node to which the client connected.`,
 		Example: `  poplin wait ready
   poplin wait revision 4f2c9e1 --all --timeout 2m
   poplin wait pod default/web-1`,
@@ -66,7 +70,7 @@ needs root.`,
 	c.Flags().StringVar(&runDir, "run-dir", defaultRunDir, runDirUsage)
 	c.Flags().StringVar(&syncDir, "sync-dir", gitsync.DefaultDir, "with synced: "+syncDirUsage)
 	c.Flags().DurationVar(&timeout, "timeout", time.Minute, "maximum time to wait")
-	c.Flags().BoolVar(&all, "all", false, "with revision or synced: wait for all live nodes, not only this one")
+	c.Flags().BoolVar(&all, "all", false, "with revision, synced or revoked: wait for all live nodes, not only this one")
 	return c
 }
 
@@ -121,6 +125,8 @@ func waitCondition(args []string, all bool) (func(api.Status) (bool, string), er
 		return inSync, nil
 	case kind == "revision" && rest != "":
 		return func(s api.Status) (bool, string) { return follows(s, rest, all) }, nil
+	case kind == "revoked" && rest != "":
+		return func(s api.Status) (bool, string) { return refuses(s, rest, all) }, nil
 	case kind == "pod" && rest != "":
 		if namespace, pod, ok := strings.Cut(rest, "_"); ok && !strings.Contains(rest, "/") {
 			rest = namespace + "/" + pod
@@ -131,7 +137,8 @@ func waitCondition(args []string, all bool) (func(api.Status) (bool, string), er
 		}
 		return func(s api.Status) (bool, string) { return hasPod(s, name) }, nil
 	}
-	return nil, fmt.Errorf("%q is not a condition: must be ready, revision REVISION, synced or pod NAMESPACE/NAME", strings.Join(args, " "))
+	return nil, fmt.Errorf("%q is not a condition: must be ready, revision REVISION, synced, revoked NAME or pod NAMESPACE/NAME",
+		strings.Join(args, " "))
 }
 
 // splitCondition accepts KIND ARGUMENT and KIND/ARGUMENT.

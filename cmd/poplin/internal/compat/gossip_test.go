@@ -112,6 +112,7 @@ func everyMessage() []any {
 	head.Answers = true
 	head.NodeKeys = true
 	head.NextKey = head.PublicKey
+	head.Members = "0123456789ab"
 	head.Seen = map[string]netip.AddrPort{"b": netip.MustParseAddrPort("192.0.2.9:7")}
 	head.Sources = addresses
 	head.MetricsPort = 8287

@@ -1,0 +1,168 @@
+package revocation
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/poplin-net/poplin/cmd/poplin/revision"
+	"github.com/poplin-net/poplin/overlay/membership"
+	"github.com/poplin-net/poplin/reconciler/view"
+	"github.com/poplin-net/poplin/schema"
+)
+
+const (
+	// keepEntries is the length from which the record forgets its oldest revocations, once all nodes have confirmed them.
+	keepEntries = 64
+	// unverified is what a node publishes in place of a digest while its host may admit former members.
+	unverified = "?"
+)
+
+// documents are the members that the follower's revisions have at one moment.
+type documents struct {
+	// confirmed are the members of the confirmed revision without the revoked ones. running differs only on probation.
+	confirmed, running members
+	// newest are those of the newest valid revision, if all its revocations apply here. Otherwise they equal confirmed.
+	// Nodes that have the same commit agree on them, even if only some of them hold it back.
+	newest members
+
+	nodes []*schema.Node // of confirmed
+	// digest is that of the revision from which newest comes, or "" if the node has not accepted that.
+	digest string
+}
+
+func readDocuments(f *revision.Follower) documents {
+	current := f.Current()
+	accepted := f.Accepted()[0]
+	confirmed := cmp.Or(current.Fallback, current.Config)
+	newest := cmp.Or(f.HeldConfig(), accepted.Config)
+
+	all := membersOf(confirmed)
+	d := documents{confirmed: all, running: all, newest: all, nodes: confirmed.Nodes}
+	if current.Config != confirmed {
+		d.running = membersOf(current.Config)
+
+		// On probation, the clients are those of the confirmed revision.
+		maps.DeleteFunc(d.running, func(_ string, m member) bool { return m.isClient() && !all.admits(m) })
+	}
+
+	if newest != confirmed {
+		next := membersOf(newest)
+		if len(all.revokedBy(next)) > 0 || len(all) == 0 {
+			return d
+		}
+		d.newest = next
+	}
+
+	if newest == accepted.Config {
+		d.digest = accepted.Digest
+	}
+	return d
+}
+
+// record has the recent revocations, with the nodes that have yet to confirm them. It is pure.
+type record struct {
+	self    string
+	entries []entry // the oldest first
+
+	// confirmed and newest are those of the last documents, and digest is that of newest.
+	confirmed, newest members
+	digest            string
+	// failure says why this host may admit former members, or is nil.
+	failure error
+	// alive has the unconfirmed peers that answer. The others have a problem of their own.
+	alive map[string]bool
+}
+
+// follow adds the members that the documents have lost, and forgets those that have returned. It reports whether entries changed.
+func (r *record) follow(d documents, now time.Time) (changed bool) {
+	if r.digest == "" || !maps.Equal(r.newest, d.newest) {
+		r.newest = d.newest
+		r.digest = d.newest.digest()
+	}
+
+	known := len(r.entries)
+	r.entries = slices.DeleteFunc(r.entries, func(e entry) bool { return d.confirmed.admits(e.member) })
+	changed = len(r.entries) < known
+
+	if maps.Equal(r.confirmed, d.confirmed) {
+		return changed
+	}
+
+	for _, m := range r.confirmed.revokedBy(d.confirmed) {
+		if !slices.ContainsFunc(r.entries, func(e entry) bool { return e.member == m }) {
+			r.entries = append(r.entries, entry{member: m, NewKey: d.confirmed[m.Name].Key, Time: now, Unconfirmed: admitters(m, d.nodes)})
+			changed = true
+		}
+	}
+	r.confirmed = d.confirmed
+
+	for len(r.entries) > keepEntries {
+		i := slices.IndexFunc(r.entries, func(e entry) bool { return len(e.Unconfirmed) == 0 })
+		if i < 0 {
+			break
+		}
+		r.entries = slices.Delete(r.entries, i, i+1)
+	}
+	return changed
+}
+
+// admitters returns the nodes that must confirm a revocation. A client needs only its own node, unless that is revoked too.
+func admitters(m member, nodes []*schema.Node) []string {
+	var out []string
+	for _, n := range nodes {
+		if name := n.Meta.Name.Name; !n.External && name != m.Name {
+			out = append(out, name)
+		}
+	}
+
+	if slices.Contains(out, m.Gateway) {
+		return []string{m.Gateway}
+	}
+	return out
+}
+
+func (r *record) isWaiting() bool {
+	return slices.ContainsFunc(r.entries, func(e entry) bool { return len(e.Unconfirmed) > 0 })
+}
+
+// confirm removes the nodes that are known to refuse a member from its entry. It reports whether an entry is now complete.
+// Other progress is not worth a write: the same records confirm it again after a restart.
+func (r *record) confirm(d documents, gossip membership.Snapshot) (completed bool) {
+	confirmed := d.confirmed.digest()
+
+	// limits has for each node the members beyond which it admits nobody.
+	limits := map[string]members{}
+	if r.failure == nil {
+		limits[r.self] = d.running
+	}
+
+	r.alive = map[string]bool{}
+	for _, p := range gossip.Peers {
+		r.alive[p.Name] = p.State == view.Alive
+
+		// Releases up to 0.3.0 publish only their revision.
+		hasAppliedNewest := p.Members == "" && d.digest != "" && p.Digest == d.digest && p.Unapplied == ""
+
+		switch {
+		case p.State != view.Alive || p.Stopping || p.Unverified: // its record may be older than the member
+		case p.Members == confirmed:
+			limits[p.Name] = d.confirmed
+		case p.Members == r.digest || hasAppliedNewest:
+			limits[p.Name] = d.newest
+		}
+	}
+
+	for i := range r.entries {
+		e := &r.entries[i]
+		wasOpen := len(e.Unconfirmed) > 0
+
+		e.Unconfirmed = slices.DeleteFunc(slices.Clone(e.Unconfirmed), func(node string) bool {
+			limit, isKnown := limits[node]
+			return (isKnown && !limit.admits(e.member)) || !d.confirmed.admits(member{Name: node})
+		})
+		completed = completed || (wasOpen && len(e.Unconfirmed) == 0)
+	}
+	return completed
+}
