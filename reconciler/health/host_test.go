@@ -310,7 +310,7 @@ func BenchmarkListens(b *testing.B) {
 }
 
 func TestExecIsRefused(t *testing.T) {
-	h := &host{}
+	h := New(Options{}).checker
 	pod := Pod{Name: schema.Name{Namespace: "default", Name: "web"}}
 	marker := filepath.Join(t.TempDir(), "ran")
 	if err := h.probe(t.Context(), pod, schema.Probe{Exec: []string{"touch", marker}}); !errors.Is(err, errNoCommands) {
