@@ -3,6 +3,7 @@
 //
 //	guards.go        changes of the documents that are usually accidents
 //	restrictions.go  mistakes that open a restricted route
+//	revocations.go   which removals apply although their revision is held back
 //	hostcheck/       what only this node can know: its sockets, routes and containers
 //	hostfit/         compares documents with the facts of a host, which hostfacts/ reads
 //	history/         the last revisions, whose reverts pass the guards

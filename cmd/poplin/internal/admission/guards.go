@@ -26,7 +26,8 @@ func joinReasons(a, b string) string { return strings.Trim(a+"; "+b, "; ") }
 
 // checkLosses returns a reason if documents or their numbers go in a way that is usually an accident.
 func checkLosses(before, after *schema.Config) string {
-	return cmp.Or(checkLists(before, after), checkRemovals(before, after), checkRoster(before, after), checkNumbers(before, after))
+	return cmp.Or(checkLists(before, after), checkRemovals(before, after), checkRoster(before, after), checkNumbers(before, after),
+		checkRelays(before, after))
 }
 
 // CheckAfter is Check for a node with a history. Undoing its last step needs no acknowledgement, and

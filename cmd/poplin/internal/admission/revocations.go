@@ -1,8 +1,11 @@
 package admission
 
 import (
+	"slices"
+
 	"github.com/poplin-net/poplin/cmd/poplin/internal/admission/changes"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/admission/history"
+	"github.com/poplin-net/poplin/schema"
 )
 
 // MayRevoke reports whether the step from one revision to the next revokes the nodes that it removes, even if it is held back.
@@ -15,4 +18,24 @@ func MayRevoke(log history.Log, current, next Documents) bool {
 	return checkRemovals(current.Config, next.Config) == "" ||
 		log.Returns(current.Digest, next.Digest) ||
 		log.Reverts(changes.Between(current.Config, next.Config))
+}
+
+// checkRelays returns a reason if a revision leaves a node that nobody can find, unless it does so by revoking the last relay.
+func checkRelays(before, after *schema.Config) string {
+	if !after.Cluster.Overlay.Mesh || len(after.Relays()) > 0 {
+		return ""
+	}
+
+	hasDemoted := slices.ContainsFunc(before.Relays(), func(name string) bool { return after.Node(name) != nil })
+	for _, n := range after.Nodes {
+		if n.Advertise.Addr().IsValid() {
+			continue
+		}
+
+		name := n.Meta.Name.Name
+		if was := before.Node(name); hasDemoted || was == nil || was.Advertise.Addr().IsValid() {
+			return "Node " + name + " has no addresses, and no Node has relay: true"
+		}
+	}
+	return ""
 }
