@@ -48,6 +48,8 @@ func documentProblems(docs revision.State) []view.Problem {
 		remedy := text.Command("poplin ack -- %s", h.Revision)
 		if h.ByHost {
 			remedy = fmt.Sprintf("correct the documents or the host; `%s` applies the revision anyway, which may cut the host off", remedy)
+		} else {
+			remedy += "  # only if you mean the change; otherwise correct the documents"
 		}
 		if h.Since != "" {
 			remedy = "the change is in revision " + h.Since + ": revert that, or " + remedy
