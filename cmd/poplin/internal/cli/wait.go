@@ -40,8 +40,8 @@ After a boot, a node is ready with the revision that it has saved. "wait synced"
 makes "poplin sync" fetch, and tries until --timeout whatever goes wrong. It
 needs root.
 
-"wait revoked --all" also waits for nodes that do not answer. For a client, it
-always waits for the node to which the client connected.`,
+--all leaves out nodes that do not answer, except with "wait revoked". For a
+client, that always waits for the node to which the client connected.`,
 		Example: `  poplin wait ready
   poplin wait revision 4f2c9e1 --all --timeout 2m
   poplin wait pod default/web-1`,
@@ -66,12 +66,27 @@ always waits for the node to which the client connected.`,
 			return withCode(exitRuntime, waitFor(ctx, client, condition))
 		},
 	}
+	c.PostRun = func(c *cobra.Command, args []string) {
+		if kind, _ := splitCondition(args); all && (kind == "synced" || kind == "revision") {
+			warnOfSilentNodes(c, api.NewClient(runDir))
+		}
+	}
 	c.ValidArgsFunction = completeWait
 	c.Flags().StringVar(&runDir, "run-dir", defaultRunDir, runDirUsage)
 	c.Flags().StringVar(&syncDir, "sync-dir", gitsync.DefaultDir, "with synced: "+syncDirUsage)
 	c.Flags().DurationVar(&timeout, "timeout", time.Minute, "maximum time to wait")
-	c.Flags().BoolVar(&all, "all", false, "with revision, synced or revoked: wait for all live nodes, not only this one")
+	c.Flags().BoolVar(&all, "all", false, "with revision, synced or revoked: wait for the other nodes, too")
 	return c
+}
+
+// warnOfSilentNodes names the nodes that --all has left out. The revision itself may have cut them off.
+func warnOfSilentNodes(c *cobra.Command, client *api.Client) {
+	s, _ := client.Status(c.Context()) // the wait has succeeded
+	for _, p := range s.Peers {
+		if p.State != "alive" {
+			printf(c.ErrOrStderr(), "Warning: %s does not answer, and may lack the revision\n", p.Name)
+		}
+	}
 }
 
 // statusCondition reports whether a status is the desired one, or else what is missing.
