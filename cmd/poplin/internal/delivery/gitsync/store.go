@@ -48,6 +48,7 @@ type store struct {
 	current   *checkout   // behind the link; nil if there is none
 	spares    []*checkout // usually one
 	delivered bool        // the spares were updated after the last switch
+	outdated  []string    // the files behind the link that lack the installed revision; see canStay
 	written   inventory
 	inspector inspector
 	parser    *parser.Parser
@@ -99,6 +100,7 @@ func (s *store) install(ctx context.Context, r *revision) (bool, error) {
 	if err == nil {
 		s.written.addRevision(r)
 		err = s.followStrays(ctx, r, former)
+		s.outdated = s.current.outdated(r)
 		s.inspector.inspect(r, s.current.dir)
 	}
 
@@ -122,7 +124,7 @@ func (s *store) link(ctx context.Context, r *revision) (bool, error) {
 		return false, err
 	}
 
-	if s.linked() == r.name && s.validate(r, s.staged.dir) == nil && s.canServe(s.current, r) {
+	if s.linked() == r.name && s.validate(r, s.staged.dir) == nil && s.canStay(s.current, r) {
 		return false, nil
 	}
 
@@ -149,10 +151,11 @@ func (s *store) link(ctx context.Context, r *revision) (bool, error) {
 
 // canServe reports whether a checkout differs from the validated revision only by strays that do not change the documents.
 func (s *store) canServe(c *checkout, r *revision) bool {
-	if !c.equalsButForStrays(r) {
-		return false
-	}
+	return c.equalsButForStrays(r) && s.hasDocuments(c)
+}
 
+// hasDocuments reports whether the daemon would read the documents of the validated revision in a checkout.
+func (s *store) hasDocuments(c *checkout) bool {
 	tree, err := source.Read(c.dir)
 	if errors.Is(err, source.ErrUnstable) { // a container keeps creating files
 		return !slices.ContainsFunc(c.strays(), func(name string) bool { return source.Affects(c.dir, name) })

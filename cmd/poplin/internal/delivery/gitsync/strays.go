@@ -76,24 +76,56 @@ func (c *checkout) isReadOnly(dir string) bool {
 
 // equalsButForStrays reports whether the directory has all files of a revision, and no others that the agent should remove.
 func (c *checkout) equalsButForStrays(r *revision) bool {
-	if c.scanFor(r) != nil {
-		return false
-	}
+	return c.scanFor(r) == nil && len(c.outdated(r)) == 0
+}
 
+// outdated returns the files that the agent has yet to write or remove for a revision, by the last scan and in order.
+func (c *checkout) outdated(r *revision) []string {
+	var names []string
 	for file, want := range r.files {
 		// A database takes over its directory, and nobody needs the file that has made git create it.
 		isPlaceholder := slices.Contains([]string{".gitkeep", ".keep", ".gitignore"}, path.Base(file))
 		if c.files[file].blob != want && (!isPlaceholder || !c.isReadOnly(path.Dir(file))) {
-			return false
+			names = append(names, file)
 		}
 	}
 
 	for file := range c.files {
 		if _, wanted := r.files[file]; !wanted && c.owns(file) && !c.isReadOnly(path.Dir(file)) {
-			return false
+			names = append(names, file)
 		}
 	}
-	return true
+
+	slices.Sort(names)
+	return names
+}
+
+// isStuck reports whether the agent cannot replace a file until a person helps.
+func (s *store) isStuck(c *checkout, file string) bool {
+	for dir := path.Dir(file); dir != "."; dir = path.Dir(dir) {
+		if c.isReadOnly(dir) {
+			return true
+		}
+	}
+	return !c.owns(file) && exists(filepath.Join(s.dir, keptDir, strconv.Itoa(maxKept), file))
+}
+
+// canStay is like canServe for the checkout that has been behind the link. If that has data, it may also have outdated
+// files that are stuck and are no documents. Otherwise one such file would take the data of all projects from its path.
+func (s *store) canStay(c *checkout, r *revision) bool {
+	if c.scanFor(r) != nil {
+		return false
+	}
+
+	outdated := c.outdated(r)
+	if len(outdated) == 0 {
+		return s.hasDocuments(c)
+	}
+
+	mustChange := func(file string) bool { return !s.isStuck(c, file) || source.Affects(c.dir, file) }
+	data := slices.DeleteFunc(c.strays(), func(name string) bool { return slices.Contains(outdated, name) })
+
+	return !slices.ContainsFunc(outdated, mustChange) && len(describeStrays(c.dir, data)) > 0 && s.hasDocuments(c)
 }
 
 // isStray reports whether name exists, and is not a file of the agent. It notices changes since the last scan.
@@ -196,11 +228,14 @@ func (s *store) followStrays(ctx context.Context, r *revision, former *checkout)
 		candidates = slices.Insert(slices.Delete(candidates, i, i+1), 0, former)
 	}
 
-	// An empty directory may be mounted and get data later, but data that exists comes first.
+	// An empty directory may be mounted and get data later. It gives way only to a checkout with data that has it too.
 	var withData, withDirs []*checkout
 	for _, c := range candidates {
+		lacks := func(dir string) bool { return !exists(filepath.Join(c.dir, dir)) }
+
 		switch {
 		case c.scanFor(r) != nil:
+		case slices.Contains(withDirs, former) && slices.ContainsFunc(former.unknown, lacks):
 		case len(describeStrays(c.dir, c.strays())) > 0:
 			withData = append(withData, c)
 		case len(c.unknown) > 0:
@@ -216,7 +251,12 @@ func (s *store) followStrays(ctx context.Context, r *revision, former *checkout)
 		if !s.delivered {
 			_ = s.update(ctx, c, s.current.copyOf(r)) // tidy tries again, and reports the error
 		}
-		if s.canServe(c, r) && len(c.strays()) > 0 {
+
+		isUsable := s.canServe
+		if c == former {
+			isUsable = s.canStay
+		}
+		if isUsable(c, r) && len(c.strays()) > 0 {
 			return s.switchTo(c, r.name, nil)
 		}
 	}

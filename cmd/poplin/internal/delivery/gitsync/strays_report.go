@@ -117,12 +117,26 @@ func (s *store) findStrays(scanned bool) []strayPlace {
 func (s *store) reportStrays(scanned bool) []syncstate.Warning {
 	places := s.findStrays(scanned)
 	list := filepath.Join(s.dir, strayListFile)
-	_ = writeStrayList(list, places) // the warnings name the places, and the next fetch tries again
+
+	outdated := strayPlace{dir: filepath.Join(s.dir, syncstate.Link)}
+	for _, file := range s.outdated {
+		outdated.names = append(outdated.names, file+" (outdated)") // poplin-compose looks for this
+	}
+	_ = writeStrayList(list, append(slices.Clone(places), outdated)) // the warnings name the places, and the next fetch tries again
 
 	remedy := "stop the containers that use them, move what you need to a volume or a directory such as /srv/NAME, " +
 		"mount that instead, and delete the rest. " + list + " has the whole list"
 
 	var warnings []syncstate.Warning
+	if len(s.outdated) > 0 {
+		warnings = append(warnings, syncstate.Warning{
+			Code: syncstate.Incomplete,
+			What: fmt.Sprintf("in %s, poplin sync cannot update %s", outdated.dir, strings.Join(s.outdated, ", ")),
+			Remedy: fmt.Sprintf("mount them read-only, give their directories back to the user of poplin sync, and save and empty %s",
+				filepath.Join(s.dir, keptDir)),
+		})
+	}
+
 	for i, place := range places[:min(len(places), maxStrayWarnings)] {
 		what := place.dir + " has files that poplin sync did not write: " + strings.Join(place.names, ", ")
 		if i == maxStrayWarnings-1 && len(places) > maxStrayWarnings {

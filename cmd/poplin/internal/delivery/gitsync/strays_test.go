@@ -159,6 +159,58 @@ func TestKeptVersionsAreBounded(t *testing.T) {
 	}
 }
 
+func TestDataStaysBesideAFileThatIsStuck(t *testing.T) {
+	t.Parallel()
+	if !obeysPermissions(t) {
+		return
+	}
+
+	for file, steps := range map[string][2]string{
+		"app/data/settings": {"chmod 555 current/app/data", "chmod 755 current/app/data"},
+		"app/conf":          {"for n in $(seq 10); do mkdir -p kept/$n/app; touch kept/$n/app/conf; done; echo x >current/app/conf", "rm -r kept"},
+	} {
+		o, a := startProject(t)
+		shell(t, a.dir, "echo precious >current/app/db; "+steps[0])
+
+		for n := range 2 {
+			a.accepts(o.commit(fmt.Sprintf("echo new%d | tee app/other >%s", n, file)))
+			a.settle()
+
+			got := shell(t, a.dir, "cat current/app/db current/app/other; grep outdated "+strayListFile)
+			if want := fmt.Sprintf("precious\nnew%d\n%s/%s (outdated)", n, a.link(), file); got != want {
+				t.Fatalf("%q, want %q", got, want)
+			}
+			if warnings := fmt.Sprint(a.now(Request{}).Warnings); !strings.Contains(warnings, "cannot update "+file) {
+				t.Errorf("warnings: %s", warnings)
+			}
+		}
+
+		shell(t, a.dir, steps[1])
+		a.accepts(o.head())
+		a.settle()
+		if got := shell(t, a.dir, "cat current/app/db current/"+file+"; grep -c outdated "+strayListFile+" || :"); got != "precious\nnew1\n0" {
+			t.Errorf("after the remedy: %q", got)
+		}
+	}
+}
+
+func TestEmptyMountOutranksOtherLeftovers(t *testing.T) {
+	t.Parallel()
+	o, a := startProject(t)
+	a.stop()
+	shell(t, a.dir, "rm written; mkdir current/app/db; cd revisions/spare-*; echo x >app/log")
+	m := newMount(t, a.link(), "app/db")
+
+	a = start(t, Options{Settings: o.settings(), Dir: a.dir})
+	a.accepts(o.commit(":"))
+	a.settle()
+
+	check(t, m.root.WriteFile("rows", []byte("precious\n"), 0o644))
+	if got := a.keeps("precious"); got != "current/app/db/rows" {
+		t.Errorf("the data is in %s", got)
+	}
+}
+
 func TestCheckoutsAreBounded(t *testing.T) {
 	t.Parallel()
 	if !obeysPermissions(t) {
