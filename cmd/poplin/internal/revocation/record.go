@@ -91,6 +91,13 @@ func (r *record) follow(d documents, now time.Time) (changed bool) {
 	}
 
 	for _, m := range r.confirmed.revokedBy(d.confirmed) {
+		for i, e := range r.entries {
+			if e.isClient() && slices.Contains(e.Unconfirmed, m.Name) && !d.confirmed.admits(member{Name: m.Name}) {
+				r.entries[i].Gateway = m.Name
+				r.entries[i].Unconfirmed = admitters(e.member, d.nodes)
+			}
+		}
+
 		if !slices.ContainsFunc(r.entries, func(e entry) bool { return e.member == m }) {
 			r.entries = append(r.entries, entry{member: m, NewKey: d.confirmed[m.Name].Key, Time: now, Unconfirmed: admitters(m, d.nodes)})
 			changed = true
@@ -108,7 +115,7 @@ func (r *record) follow(d documents, now time.Time) (changed bool) {
 	return changed
 }
 
-// admitters returns the nodes that must confirm a revocation. A client needs only its own node, unless that is revoked too.
+// admitters returns the nodes that must confirm a revocation.
 func admitters(m member, nodes []*schema.Node) []string {
 	var out []string
 	for _, n := range nodes {
@@ -116,11 +123,24 @@ func admitters(m member, nodes []*schema.Node) []string {
 			out = append(out, name)
 		}
 	}
-
-	if slices.Contains(out, m.Gateway) {
-		return []string{m.Gateway}
-	}
 	return out
+}
+
+// isUninvolved reports whether a peer cannot admit a revoked client, whichever revision it has. A peer that is behind may
+// still be the client's node, and then publishes it as a pod. If that node is revoked too, each peer must refuse the node.
+func (e entry) isUninvolved(peer string, d documents, gossip membership.Snapshot) bool {
+	if !e.isClient() || peer == e.Gateway || !d.confirmed.admits(member{Name: e.Gateway}) {
+		return false
+	}
+
+	if p := gossip.Peer(peer); p != nil {
+		for _, pod := range p.Pods {
+			if pod.Namespace+"/"+pod.Name == e.Name {
+				return false
+			}
+		}
+	}
+	return true
 }
 
 func (r *record) isWaiting() bool {
@@ -160,7 +180,9 @@ func (r *record) confirm(d documents, gossip membership.Snapshot) (completed boo
 
 		e.Unconfirmed = slices.DeleteFunc(slices.Clone(e.Unconfirmed), func(node string) bool {
 			limit, isKnown := limits[node]
-			return (isKnown && !limit.admits(e.member)) || !d.confirmed.admits(member{Name: node})
+			isRemoved := !d.confirmed.admits(member{Name: node})
+
+			return (isKnown && !limit.admits(e.member)) || isRemoved || (node != r.self && e.isUninvolved(node, d, gossip))
 		})
 		completed = completed || (wasOpen && len(e.Unconfirmed) == 0)
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/poplin-net/poplin/overlay/durable"
 	"github.com/poplin-net/poplin/overlay/ledger"
 	"github.com/poplin-net/poplin/overlay/membership"
+	gossiped "github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler"
 	"github.com/poplin-net/poplin/reconciler/goldentest"
 	"github.com/poplin-net/poplin/reconciler/object"
@@ -99,6 +100,31 @@ func TestConfirmations(t *testing.T) {
 
 		if r.follow(documents{confirmed: before}, now); len(r.list()) > 0 {
 			t.Errorf("after a revert: %+v", r.list())
+		}
+	}
+}
+
+func TestWhoConfirmsAClient(t *testing.T) {
+	of := func(names ...string) documents {
+		c := roster(t, names...)
+		return documents{confirmed: membersOf(c), running: membersOf(c), newest: membersOf(c), nodes: c.Nodes}
+	}
+
+	// All peers are behind. The client has moved from c to b, and c lacks that commit too.
+	var gossip membership.Snapshot
+	for _, name := range []string{"b", "c", "d"} {
+		gossip.Peers = append(gossip.Peers, membership.Peer{Peer: view.Peer{Name: name, State: view.Alive}})
+	}
+	gossip.Peers[1].Pods = []gossiped.Pod{{Namespace: "default", Name: "ada"}}
+
+	r := record{self: "a", confirmed: of("a", "b", "c", "d").confirmed}
+	r.confirmed["default/ada"] = member{Name: "default/ada", Key: "k", Gateway: "b"}
+
+	for i, d := range []documents{of("a", "b", "c", "d"), of("a", "c", "d")} {
+		r.follow(d, time.Now())
+		r.confirm(d, gossip)
+		if got, want := fmt.Sprint(r.entries[0].Unconfirmed), []string{"[b c]", "[c d]"}[i]; got != want {
+			t.Errorf("commit %d: unconfirmed %s, want %s", i, got, want)
 		}
 	}
 }
