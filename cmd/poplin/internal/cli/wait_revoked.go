@@ -15,7 +15,7 @@ import (
 func refuses(s api.Status, who string, all bool) (bool, string) {
 	revocations := revocationsOf(s, who)
 	if len(revocations) == 0 {
-		return false, fmt.Sprintf("%s has not revoked %s: %s", s.Node, who, whyNotRevoked(s))
+		return false, fmt.Sprintf("%s has not revoked %s: %s", s.Node, who, whyNotRevoked(s, who))
 	}
 
 	for _, r := range revocations {
@@ -31,11 +31,9 @@ func refuses(s api.Status, who string, all bool) (bool, string) {
 
 // revocationsOf finds revocations by key or by name. A name that is in use with another key is not revoked.
 func revocationsOf(s api.Status, who string) []api.Revocation {
-	isNode := who == s.Node || slices.ContainsFunc(s.Peers, func(p api.Peer) bool { return p.Name == who })
-
 	var out []api.Revocation
 	for _, r := range s.Revocations {
-		hasName := r.Name == who || (r.Name == "default/"+who && !isNode)
+		hasName := r.Name == who || (r.Name == "default/"+who && !isNode(s, who))
 		if r.PublicKey == who || (hasName && !r.Replaced) {
 			out = append(out, r)
 		}
@@ -43,12 +41,18 @@ func revocationsOf(s api.Status, who string) []api.Revocation {
 	return out
 }
 
-func whyNotRevoked(s api.Status) string {
+func isNode(s api.Status, name string) bool {
+	return name == s.Node || slices.ContainsFunc(s.Peers, func(p api.Peer) bool { return p.Name == name })
+}
+
+func whyNotRevoked(s api.Status, who string) string {
 	switch {
 	case s.Rejected != nil:
 		return fmt.Sprintf("revision %s is rejected: %s", s.Rejected.Revision, revision.FirstError(s.Rejected.Diagnostics))
 	case s.HeldBack != nil:
 		return fmt.Sprintf("revision %s is held back: %s", s.HeldBack.Revision, s.HeldBack.Reason)
+	case isNode(s, who):
+		return fmt.Sprintf("it is a node in revision %s; for a replaced key, name the former public key", s.Revision)
 	}
-	return fmt.Sprintf("it is still in revision %s, or was no member recently; for a replaced key, name the former public key", s.Revision)
+	return fmt.Sprintf("check the name, and that no document of revision %s has its key", s.Revision)
 }

@@ -138,7 +138,7 @@ func (e *Enforcer) updateRecord(now documents, failure error) {
 
 	e.record.failure = failure
 	changed := e.record.follow(now, time.Now())
-	if e.record.isWaiting() {
+	if len(e.record.entries) > 0 {
 		changed = e.record.confirm(now, e.o.Gossip()) || changed
 	}
 

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/poplin-net/poplin/cmd/poplin/revision"
@@ -71,26 +72,38 @@ type record struct {
 	digest            string
 	// failure says why this host may admit former members, or is nil.
 	failure error
-	// alive has the unconfirmed peers that answer. The others have a problem of their own.
+	// alive has the peers that answer. The others have a problem of their own.
 	alive map[string]bool
+	// differing are the live peers with another list of members, which may have let a revoked one in again.
+	differing []membership.Peer
 }
 
 // follow adds the members that the documents have lost, and forgets those that have returned. It reports whether entries changed.
 func (r *record) follow(d documents, now time.Time) (changed bool) {
 	if r.digest == "" || !maps.Equal(r.newest, d.newest) {
+		// A member that returns on probation, or is removed again during that, needs new confirmations.
+		for i, e := range r.entries {
+			if d.newest.admits(e.member) || (r.digest != "" && r.newest.admits(e.member)) {
+				r.entries[i].Time = now
+				r.entries[i].Unconfirmed = admitters(e.member, d.nodes)
+				changed = true
+			}
+		}
+
 		r.newest = d.newest
 		r.digest = d.newest.digest()
 	}
 
 	known := len(r.entries)
 	r.entries = slices.DeleteFunc(r.entries, func(e entry) bool { return d.confirmed.admits(e.member) })
-	changed = len(r.entries) < known
+	changed = changed || len(r.entries) < known
 
 	if maps.Equal(r.confirmed, d.confirmed) {
 		return changed
 	}
 
 	for _, m := range r.confirmed.revokedBy(d.confirmed) {
+		// A removed node confirms nothing. Its former clients are out once all others refuse that node.
 		for i, e := range r.entries {
 			if e.isClient() && slices.Contains(e.Unconfirmed, m.Name) && !d.confirmed.admits(member{Name: m.Name}) {
 				r.entries[i].Gateway = m.Name
@@ -128,29 +141,27 @@ func admitters(m member, nodes []*schema.Node) []string {
 
 // isUninvolved reports whether a peer cannot admit a revoked client, whichever revision it has. A peer that is behind may
 // still be the client's node, and then publishes it as a pod. If that node is revoked too, each peer must refuse the node.
-func (e entry) isUninvolved(peer string, d documents, gossip membership.Snapshot) bool {
-	if !e.isClient() || peer == e.Gateway || !d.confirmed.admits(member{Name: e.Gateway}) {
+func (r *record) isUninvolved(peer membership.Peer, m member) bool {
+	if !m.isClient() || peer.Name == m.Gateway || !r.confirmed.admits(member{Name: m.Gateway}) {
 		return false
 	}
 
-	if p := gossip.Peer(peer); p != nil {
-		for _, pod := range p.Pods {
-			if pod.Namespace+"/"+pod.Name == e.Name {
-				return false
-			}
+	namespace, name, _ := strings.Cut(m.Name, "/")
+	for _, pod := range peer.Pods {
+		if pod.Name == name && pod.Namespace == namespace {
+			return false
 		}
 	}
 	return true
 }
 
-func (r *record) isWaiting() bool {
-	return slices.ContainsFunc(r.entries, func(e entry) bool { return len(e.Unconfirmed) > 0 })
-}
-
 // confirm removes the nodes that are known to refuse a member from its entry. It reports whether an entry is now complete.
 // Other progress is not worth a write: the same records confirm it again after a restart.
 func (r *record) confirm(d documents, gossip membership.Snapshot) (completed bool) {
-	confirmed := d.confirmed.digest()
+	confirmed := r.digest
+	if !maps.Equal(d.confirmed, d.newest) {
+		confirmed = d.confirmed.digest()
+	}
 
 	// limits has for each node the members beyond which it admits nobody.
 	limits := map[string]members{}
@@ -159,6 +170,7 @@ func (r *record) confirm(d documents, gossip membership.Snapshot) (completed boo
 	}
 
 	r.alive = map[string]bool{}
+	r.differing = nil
 	for _, p := range gossip.Peers {
 		r.alive[p.Name] = p.State == view.Alive
 
@@ -171,20 +183,25 @@ func (r *record) confirm(d documents, gossip membership.Snapshot) (completed boo
 			limits[p.Name] = d.confirmed
 		case p.Members == r.digest || hasAppliedNewest:
 			limits[p.Name] = d.newest
+		case !p.External && d.confirmed.admits(member{Name: p.Name}):
+			r.differing = append(r.differing, p)
 		}
 	}
 
 	for i := range r.entries {
 		e := &r.entries[i]
-		wasOpen := len(e.Unconfirmed) > 0
+		if len(e.Unconfirmed) == 0 || d.newest.admits(e.member) {
+			continue
+		}
 
 		e.Unconfirmed = slices.DeleteFunc(slices.Clone(e.Unconfirmed), func(node string) bool {
 			limit, isKnown := limits[node]
+			peer := gossip.Peer(node)
 			isRemoved := !d.confirmed.admits(member{Name: node})
 
-			return (isKnown && !limit.admits(e.member)) || isRemoved || (node != r.self && e.isUninvolved(node, d, gossip))
+			return (isKnown && !limit.admits(e.member)) || isRemoved || (peer != nil && r.isUninvolved(*peer, e.member))
 		})
-		completed = completed || (wasOpen && len(e.Unconfirmed) == 0)
+		completed = completed || len(e.Unconfirmed) == 0
 	}
 	return completed
 }

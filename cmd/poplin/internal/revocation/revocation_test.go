@@ -22,7 +22,8 @@ import (
 
 // roster returns documents with nodes that have neither keys nor pinned subnets.
 func roster(t *testing.T, names ...string) *schema.Config {
-	text := "{apiVersion: poplin/v1alpha1, kind: Cluster, metadata: {name: c}, spec: {podCIDRs: [10.244.0.0/16], serviceCIDRs: [10.96.0.0/16]}}"
+	text := "{apiVersion: poplin/v1alpha1, kind: Cluster, metadata: {name: c}, " +
+		"spec: {podCIDRs: [10.244.0.0/16], serviceCIDRs: [10.96.0.0/16]}}"
 	for i, name := range names {
 		text += fmt.Sprintf("\n--- {apiVersion: poplin/v1alpha1, kind: Node, metadata: {name: %s}, spec: {addresses: [192.0.2.%d]}}", name, i+1)
 	}
@@ -94,12 +95,44 @@ func TestConfirmations(t *testing.T) {
 		r.confirm(d, membership.Snapshot{Peers: []membership.Peer{peer}})
 
 		alerts := fmt.Sprint(r.problems(now.Add(deliveryTime)))
-		if r.isWaiting() == c.isConfirmed || strings.Contains(alerts, "b may still admit node c") != c.hasAlert || len(r.problems(now)) > 0 {
+		if (len(r.list()[0].Unconfirmed) == 0) != c.isConfirmed || strings.Contains(alerts, "b may still admit node c") != c.hasAlert ||
+			len(r.problems(now)) > 0 {
 			t.Errorf("b %s: %+v, %s", name, r.list(), alerts)
 		}
 
 		if r.follow(documents{confirmed: before}, now); len(r.list()) > 0 {
 			t.Errorf("after a revert: %+v", r.list())
+		}
+	}
+}
+
+func TestAReturnWithdrawsConfirmations(t *testing.T) {
+	config := roster(t, "a", "b")
+	with, without := membersOf(roster(t, "a", "b", "c")), membersOf(config)
+	r := record{self: "a", confirmed: with}
+
+	for _, step := range []struct {
+		name        string
+		here, there members
+		unconfirmed string
+		alerts      int
+	}{
+		{"removed", without, without, "[]", 0},
+		{"b has the revert", without, with, "[b]", 0},
+		{"the revert is on probation", with, with, "[a b]", 0},
+		{"a has a second removal", without, with, "[b]", 1},
+		{"both have it", without, without, "[]", 0},
+	} {
+		peer := membership.Peer{Peer: view.Peer{Name: "b", State: view.Alive}}
+		peer.Members = step.there.digest()
+
+		d := documents{confirmed: without, running: step.here, newest: step.here, nodes: config.Nodes}
+		r.follow(d, time.Now())
+		r.confirm(d, membership.Snapshot{Peers: []membership.Peer{peer}})
+
+		got, alerts := fmt.Sprint(r.list()[0].Unconfirmed), r.problems(time.Now().Add(deliveryTime))
+		if got != step.unconfirmed || len(alerts) != step.alerts {
+			t.Errorf("%s: unconfirmed %s, %v", step.name, got, alerts)
 		}
 	}
 }

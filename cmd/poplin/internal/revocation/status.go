@@ -35,11 +35,23 @@ func (e *Enforcer) Describe(s *api.Status) {
 	s.Problems = append(s.Problems, e.record.problems(time.Now())...)
 }
 
+// list counts a peer as unconfirmed again while its members differ. That is no problem: it may only be ahead of this node.
 func (r *record) list() []api.Revocation {
 	var out []api.Revocation
 	for _, e := range r.entries {
+		unconfirmed := slices.Clone(e.Unconfirmed)
+		if r.failure != nil {
+			unconfirmed = append(unconfirmed, r.self)
+		}
+		for _, p := range r.differing {
+			if p.Name != e.Name && !r.isUninvolved(p, e.member) {
+				unconfirmed = append(unconfirmed, p.Name)
+			}
+		}
+		slices.Sort(unconfirmed)
+
 		out = append(out, api.Revocation{
-			Name: e.Name, PublicKey: e.Key, Replaced: r.isReplaced(e.member), Time: e.Time, Unconfirmed: e.Unconfirmed,
+			Name: e.Name, PublicKey: e.Key, Replaced: r.isReplaced(e.member), Time: e.Time, Unconfirmed: slices.Compact(unconfirmed),
 		})
 	}
 	return out
@@ -66,6 +78,10 @@ func (r *record) label(m member) string {
 func (r *record) problems(now time.Time) []view.Problem {
 	admitted := map[string][]string{} // by node
 	for _, e := range r.entries {
+		if r.newest.admits(e.member) { // it is about to return
+			continue
+		}
+
 		isOverdue := now.Sub(e.Time).Abs() >= deliveryTime // the clock may have gone back
 		for _, node := range e.Unconfirmed {
 			if node == r.self || (r.alive[node] && isOverdue) {
@@ -98,7 +114,7 @@ func (r *record) problems(now time.Time) []view.Problem {
 		out = append(out, view.Problem{
 			Code: "revocation-unconfirmed", Subject: "peer " + node,
 			What:   fmt.Sprintf("%s may still admit %s: it has not confirmed the revocation", node, view.JoinNames(admitted[node])),
-			Remedy: fmt.Sprintf("give %s the same commit; `poplin status` there says what keeps it from following", node),
+			Remedy: fmt.Sprintf("run `poplin status` on %s: it lacks the commit, or cannot apply it", node),
 		}.WithSeverity())
 	}
 	return out
