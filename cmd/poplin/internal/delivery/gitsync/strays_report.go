@@ -124,8 +124,8 @@ func (s *store) reportStrays(scanned bool) []syncstate.Warning {
 	}
 	_ = writeStrayList(list, append(slices.Clone(places), outdated)) // the warnings name the places, and the next fetch tries again
 
-	remedy := "stop the containers that use them, move what you need to a volume or a directory such as /srv/NAME, " +
-		"mount that instead, and delete the rest. " + list + " has the whole list"
+	remedy := "before any restart, `grep -h /revisions/ /proc/*/mountinfo` shows the copies in use; then stop their containers, " +
+		"move the data to /srv/NAME, and mount that. " + list + " lists all files"
 
 	var warnings []syncstate.Warning
 	if len(s.outdated) > 0 {
@@ -139,6 +139,10 @@ func (s *store) reportStrays(scanned bool) []syncstate.Warning {
 
 	for i, place := range places[:min(len(places), maxStrayWarnings)] {
 		what := place.dir + " has files that poplin sync did not write: " + strings.Join(place.names, ", ")
+		if strings.HasPrefix(filepath.Base(place.dir), sparePrefix) {
+			what = place.dir + " has files that poplin sync did not write, and that a restarted container will not find: " +
+				strings.Join(place.names, ", ")
+		}
 		if i == maxStrayWarnings-1 && len(places) > maxStrayWarnings {
 			what = fmt.Sprintf("%d more checkouts in %s have files that poplin sync did not write", len(places)-i, s.path(""))
 		}

@@ -167,7 +167,8 @@ func TestDataStaysBesideAFileThatIsStuck(t *testing.T) {
 
 	for file, steps := range map[string][2]string{
 		"app/data/settings": {"chmod 555 current/app/data", "chmod 755 current/app/data"},
-		"app/conf":          {"for n in $(seq 10); do mkdir -p kept/$n/app; touch kept/$n/app/conf; done; echo x >current/app/conf", "rm -r kept"},
+		"app/conf": {"for n in $(seq 10); do mkdir -p kept/$n/app; touch kept/$n/app/conf; done; " +
+			"echo x >current/app/conf", "rm -r kept"},
 	} {
 		o, a := startProject(t)
 		shell(t, a.dir, "echo precious >current/app/db; "+steps[0])
