@@ -33,7 +33,12 @@ func showPolicies(c *cobra.Command, client *api.Client, output string, watch, ch
 	if output == "json" {
 		return withCode(exitRuntime, writeJSON(c.OutOrStdout(), p))
 	}
-	return withCode(exitRuntime, writePolicies(c.OutOrStdout(), p, time.Now()))
+
+	err = writePolicies(c.OutOrStdout(), p, time.Now())
+	if s, _ := client.Status(c.Context()); len(s.PartlyIsolated) > 0 {
+		printf(c.OutOrStdout(), "Policies do not apply on the other networks of %s.\n", view.JoinNames(s.PartlyIsolated))
+	}
+	return withCode(exitRuntime, err)
 }
 
 func writePolicies(w io.Writer, p api.Policies, now time.Time) error {
