@@ -11,7 +11,9 @@ import (
 
 func TestNewClientTakesNoAddressInUse(t *testing.T) {
 	address := []netip.Addr{netip.MustParseAddr("10.244.1.126")}
-	subnets := []Subnet{{Prefixes: []netip.Prefix{netip.MustParsePrefix("10.244.1.0/24")}, Gateways: []netip.Addr{netip.MustParseAddr("10.244.1.1")}}}
+	subnets := []Subnet{{
+		Prefixes: []netip.Prefix{netip.MustParsePrefix("10.244.1.0/24")}, Gateways: []netip.Addr{netip.MustParseAddr("10.244.1.1")},
+	}}
 	ada, db := schema.Name{Namespace: "default", Name: "ada"}, schema.Name{Namespace: "default", Name: "db"}
 	client := &schema.Pod{Meta: schema.Meta{Name: ada}, NodeName: "a", StaticIPs: address, ClientKey: "key"}
 

@@ -4,6 +4,7 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/poplin-net/poplin/cmd/poplin/internal/admission"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/admission/changes"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/rollout"
 	"github.com/poplin-net/poplin/overlay/record"
@@ -12,9 +13,13 @@ import (
 
 // compareTrust finds the nodes and keys that a revision revokes.
 func (c *comparison) compareTrust(before, after *schema.Config) {
-	const final = "at once, and no rollback undoes that"
-
 	revoked := rollout.Revoked(before, after)
+
+	final := "at once, and no rollback undoes that"
+	if len(revoked) > 0 && !admission.MayRevoke(nil, admission.Documents{Config: before}, admission.Documents{Config: after}) {
+		final = "only once the removal limit lets the revision pass"
+	}
+
 	for _, name := range slices.Sorted(maps.Keys(revoked)) {
 		switch host, _ := c.published(name); {
 		case revoked[name].Removed:

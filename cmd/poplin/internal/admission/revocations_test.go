@@ -18,7 +18,8 @@ func TestOnlyARevocationMayLeaveNodesWithoutARelay(t *testing.T) {
 
 		for n, spec := range map[string]string{"1": vps, "2": home} {
 			if spec != "" {
-				text += head + "Node, metadata: {name: n" + n + "}, spec: {" + spec + " publicKey: " + n + "B3Jz8tFXxUn/G2UnUPRIiiZiNFsA4Iwuw62SidyCBE=}}"
+				text += head + "Node, metadata: {name: n" + n + "}, spec: {" + spec +
+					" publicKey: " + n + "B3Jz8tFXxUn/G2UnUPRIiiZiNFsA4Iwuw62SidyCBE=}}"
 				text += head + "Subnet, metadata: {name: n" + n + "}, spec: {node: n" + n + ", cidrs: [10.244." + n + ".0/24]}}"
 			}
 		}
