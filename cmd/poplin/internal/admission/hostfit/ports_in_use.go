@@ -59,7 +59,7 @@ func (c *checker) checkClaim(claim portClaim) {
 		f.Remedy += fmt.Sprintf(", or stop or move the program or container; `ss -lntup sport = :%d` and `docker ps` show it", port)
 	default:
 		f.What = fmt.Sprintf("%s takes port %d/%s, which a program may need that has not started yet", claim.subject, port, claim.protocol)
-		f.Remedy = "wait: the host has just booted"
+		f.Remedy = "wait up to two minutes: the host has just booted"
 		f.onlyIfNew = true
 	}
 
