@@ -35,7 +35,8 @@ type documents struct {
 
 func readDocuments(f *revision.Follower) documents {
 	current := f.Current()
-	accepted := f.Accepted()[0]
+	revisions := f.Accepted()
+	accepted := revisions[0]
 	confirmed := cmp.Or(current.Fallback, current.Config)
 	newest := cmp.Or(f.HeldConfig(), accepted.Config)
 
@@ -50,7 +51,10 @@ func readDocuments(f *revision.Follower) documents {
 
 	if newest != confirmed {
 		next := membersOf(newest)
-		if len(all.revokedBy(next)) > 0 || len(all) == 0 {
+
+		// After a restart or an invalid commit, the follower has only revisions from before its revocations.
+		revoked := membersOf(revisions[len(revisions)-1].Config).revokedBy(all)
+		if len(all) == 0 || len(all.revokedBy(next)) > 0 || slices.ContainsFunc(revoked, next.admits) {
 			return d
 		}
 		d.newest = next
