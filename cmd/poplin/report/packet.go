@@ -9,6 +9,7 @@ import (
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/admission/hostfit"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/monitor/firewall"
 	"github.com/poplin-net/poplin/reconciler"
 	"github.com/poplin-net/poplin/reconciler/discovery"
 	"github.com/poplin-net/poplin/reconciler/linux"
@@ -60,7 +61,7 @@ func (p PacketExplainer) trace() (api.PacketExplanation, error) {
 	packet.Destination = to.Address
 	packet.Protocol = map[string]schema.Protocol{"tcp": schema.TCP, "udp": schema.UDP, "sctp": schema.SCTP}[to.Protocol]
 	if to.Protocol == "icmp" {
-		packet.Protocol = icmp(to.Address.Addr())
+		packet.Protocol = firewall.ICMP(to.Address.Addr())
 	}
 	client := packet.Source
 	packet.Source = p.arrivingSource(from)
@@ -189,7 +190,7 @@ func (p PacketExplainer) applyFilters(packet ruleset.Packet, w ruleset.Path, out
 		}
 		out.Outcome = string(ruleset.Dropped)
 		out.Reason = fmt.Sprintf("by %s (%s)", ChainName(f), f.Cause)
-		if commands := remedy(f, []ruleset.Packet{packet}, p.Inputs.Revision.Config.Cluster.PodCIDRs); commands != "" {
+		if commands := firewall.Remedy(f, []ruleset.Packet{packet}, p.Inputs.Revision.Config.Cluster.PodCIDRs); commands != "" {
 			out.Reason += "; to accept it: " + commands
 		}
 		return nil

@@ -189,7 +189,7 @@ func (p PacketExplainer) answer(rules *policy.Rules, q policyQuestion) api.Polic
 	for _, g := range rules.Grants(q.direction, pod, q.peer.policy) {
 		others = others.Union(g.Ports)
 		if g.Ports.Contains(q.protocol, q.port) {
-			out.Policies = append(out.Policies, p.policyReference(g.Policy, g.Rule.Place))
+			out.Policies = append(out.Policies, policyReference(p.Snapshot, g.Policy, g.Rule.Place))
 		}
 	}
 	if len(out.Policies) > 0 {
@@ -198,7 +198,7 @@ func (p PacketExplainer) answer(rules *policy.Rules, q policyQuestion) api.Polic
 	}
 
 	for _, isolator := range isolating {
-		out.Policies = append(out.Policies, p.policyReference(isolator, isolator.Place))
+		out.Policies = append(out.Policies, policyReference(p.Snapshot, isolator, isolator.Place))
 	}
 	out.Verdict = denied
 	out.Message = fmt.Sprintf("%s: isolated by %s; %s", words, referencesText(out.Policies), q.lack(others))

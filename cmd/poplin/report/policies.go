@@ -29,7 +29,7 @@ func Policies(snap Snapshot) api.Policies {
 	}
 
 	for _, p := range c.Policies {
-		entry := api.Policy{PolicyReference: snap.policyReference(p, p.Place), Pods: append([]string{}, slices.Compact(pods[p])...)}
+		entry := api.Policy{PolicyReference: policyReference(snap, p, p.Place), Pods: append([]string{}, slices.Compact(pods[p])...)}
 		for _, d := range policy.Directions() {
 			if d.Of(p).Isolates {
 				entry.Directions = append(entry.Directions, d.String())
@@ -40,8 +40,8 @@ func Policies(snap Snapshot) api.Policies {
 	return out
 }
 
-func (snap Snapshot) policyReference(p *schema.NetworkPolicy, place schema.Place) api.PolicyReference {
-	return api.PolicyReference{Namespace: p.Namespace, Name: p.Meta.Name.Name, Origin: snap.origin(place)}
+func policyReference(snap Snapshot, p *schema.NetworkPolicy, place schema.Place) api.PolicyReference {
+	return api.PolicyReference{Namespace: p.Namespace, Name: p.Meta.Name.Name, Origin: originOf(snap, place)}
 }
 
 // summarizePolicies returns nil unless policies are active.

@@ -10,7 +10,6 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/internal/rollout"
 	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler/view"
-	"github.com/poplin-net/poplin/schema/source"
 	"github.com/poplin-net/poplin/schema/text"
 )
 
@@ -125,7 +124,7 @@ func AddSync(s *api.Status, agent *syncstate.Status, now time.Time) {
 	}
 
 	switch {
-	case isStale(agent, now):
+	case syncstate.IsStale(agent, now):
 		problems = append(problems, view.Problem{
 			Code: "sync-stale", Subject: "documents", What: delivery.Failure,
 			Remedy: "systemctl restart " + syncUnit,
@@ -157,28 +156,3 @@ func AddSync(s *api.Status, agent *syncstate.Status, now time.Time) {
 }
 
 const syncUnit = "poplin-sync-agent"
-
-func isStale(agent *syncstate.Status, now time.Time) bool {
-	return !agent.StaleAfter.IsZero() && now.After(agent.StaleAfter)
-}
-
-// SyncDelivery returns what peers learn about `poplin sync`. agent may be nil.
-func SyncDelivery(agent *syncstate.Status, now time.Time) (out record.Delivery) {
-	if agent == nil {
-		return out
-	}
-
-	if r := agent.Refused; r != nil {
-		out.Refused = record.Rejection{Revision: source.Tree{Revision: r.Revision}.Label(), Error: r.Reason}
-	}
-
-	switch {
-	case isStale(agent, now) && agent.Fetched.IsZero():
-		out.Failure = "poplin sync has stopped before its first fetch"
-	case isStale(agent, now):
-		out.Failure = "poplin sync has stopped; its last fetch was at " + agent.Fetched.UTC().Format(time.RFC3339)
-	case agent.Error != "":
-		out.Failure = "poplin sync cannot fetch: " + agent.Error
-	}
-	return out
-}

@@ -28,7 +28,7 @@ func Service(snap Snapshot, name schema.Name, observed reconciler.State, counts 
 	s := c.Services[index]
 	out := api.ServiceExplanation{
 		APIVersion: api.APIVersion, Kind: "ServiceExplanation", Node: snap.Inputs.Node, Revision: snap.Inputs.Revision.ID,
-		Namespace: name.Namespace, Name: name.Name, Origin: snap.origin(s.Place), Type: string(s.Type), Selector: s.Selector,
+		Namespace: name.Namespace, Name: name.Name, Origin: originOf(snap, s.Place), Type: string(s.Type), Selector: s.Selector,
 		Notes: append(serviceNotes(s), isolationNotes(c, s)...), Ports: []api.ExplainedPort{},
 		Elements: explainedElements(snap.Result.State, observed, name),
 	}
@@ -38,10 +38,10 @@ func Service(snap Snapshot, name schema.Name, observed reconciler.State, counts 
 	}
 	r := services.NewResolverFor(c, s)
 	for _, e := range r.Explain(s, snap.Result.View, services.Host{Node: snap.Inputs.Node, Underlay: snap.Result.Host.Underlay.Addresses}, reasons) {
-		out.Ports = append(out.Ports, snap.explainedPort(s, e, counts))
+		out.Ports = append(out.Ports, explainedPort(snap, s, e, counts))
 	}
 	for _, m := range r.NearMisses(s, maxNearMisses) {
-		out.NotSelected = append(out.NotSelected, snap.explainedEndpoint(m))
+		out.NotSelected = append(out.NotSelected, explainedEndpoint(snap, m))
 	}
 	return out, nil
 }
@@ -84,9 +84,9 @@ func serviceNotes(s *schema.Service) []string {
 	return out
 }
 
-func (snap Snapshot) explainedPort(s *schema.Service, e services.Explanation, counts map[object.Element]nft.Count) api.ExplainedPort {
+func explainedPort(snap Snapshot, s *schema.Service, e services.Explanation, counts map[object.Element]nft.Count) api.ExplainedPort {
 	out := api.ExplainedPort{
-		Name: e.Port.Name, Port: e.Port.Port, Family: e.Family.String(), Origin: snap.origin(e.Port.Place),
+		Name: e.Port.Name, Port: e.Port.Port, Family: e.Family.String(), Origin: originOf(snap, e.Port.Place),
 		Frontends: []api.ExplainedFrontend{}, Endpoints: []api.ExplainedEndpoint{}, Slots: e.Slots, LocalSlots: e.LocalSlots,
 	}
 	if e.Port.Port != 0 {
@@ -99,7 +99,7 @@ func (snap Snapshot) explainedPort(s *schema.Service, e services.Explanation, co
 		out.Frontends = append(out.Frontends, explainedFrontend(s, f, counts))
 	}
 	for _, c := range e.Candidates {
-		out.Endpoints = append(out.Endpoints, snap.explainedEndpoint(c))
+		out.Endpoints = append(out.Endpoints, explainedEndpoint(snap, c))
 	}
 	return out
 }
@@ -133,9 +133,9 @@ func explainedFrontend(s *schema.Service, f services.Frontend, counts map[object
 	return out
 }
 
-func (snap Snapshot) explainedEndpoint(c services.Candidate) api.ExplainedEndpoint {
+func explainedEndpoint(snap Snapshot, c services.Candidate) api.ExplainedEndpoint {
 	out := api.ExplainedEndpoint{
-		Node: c.Node, Origin: snap.origin(c.Place), In: c.Slots+c.LocalSlots > 0, Slots: c.Slots, LocalSlots: c.LocalSlots, Reason: c.Reason,
+		Node: c.Node, Origin: originOf(snap, c.Place), In: c.Slots+c.LocalSlots > 0, Slots: c.Slots, LocalSlots: c.LocalSlots, Reason: c.Reason,
 	}
 	if c.Pod.Name != "" {
 		out.Pod = c.Pod.String()

@@ -7,8 +7,6 @@ import (
 	"fmt"
 	"net/netip"
 	"slices"
-	"strings"
-	"time"
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
 	"github.com/poplin-net/poplin/cmd/poplin/planner"
@@ -231,25 +229,7 @@ func ServiceList(all []*services.Service, balancers []services.LoadBalancerAddre
 	return list
 }
 
-// Snapshot is the state of the daemon between two rounds.
-type Snapshot struct {
-	Inputs        planner.Inputs
-	Result        planner.Result
-	Waiting       string
-	Updating      bool // Result or Inputs are newer than LastRound
-	Rounds        int
-	Drift         int
-	LastDrift     *api.Drift
-	LastApply     *api.Apply
-	Applied       *time.Time
-	LastRound     reconciler.Round
-	SyncedDigest  string // digest of the revision that the host matches
-	AppliedDigest string // digest of the last revision for which a plan was applied
-	// LostEndpoints are the services that have had endpoints since the daemon started, but have none now.
-	LostEndpoints []schema.Name
-}
-
-func (snap Snapshot) origin(p schema.Place) api.Origin {
+func originOf(snap Snapshot, p schema.Place) api.Origin {
 	if p == (schema.Place{}) {
 		return api.Origin{}
 	}
@@ -273,14 +253,4 @@ func SummarizeApply(r reconciler.Round, in planner.Inputs) *api.Apply {
 		out.Error = r.Err.Error()
 	}
 	return out
-}
-
-// FirstLines shortens a joined error to its first ten lines, without skipped operations.
-func FirstLines(err error) string {
-	skipped := func(line string) bool { return strings.HasSuffix(line, reconciler.ErrSkipped.Error()) }
-	lines := slices.DeleteFunc(strings.Split(err.Error(), "\n"), skipped)
-	if n := len(lines) - 10; n > 0 {
-		lines = append(lines[:10], fmt.Sprintf("and %d more", n))
-	}
-	return strings.Join(lines, "; ")
 }

@@ -20,6 +20,7 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/api"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/delivery"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/proxies"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds"
 	"github.com/poplin-net/poplin/cmd/poplin/report"
 	"github.com/poplin-net/poplin/overlay/membership"
 	"github.com/poplin-net/poplin/overlay/record"
@@ -31,7 +32,7 @@ type Options struct {
 	RunDir, ConfigDir string
 
 	Status       func() api.Status
-	LastRound    func() report.Snapshot
+	LastRound    func() rounds.Snapshot
 	Members      func() membership.Snapshot
 	Certificates func() []record.Problem
 	Log          *slog.Logger

@@ -12,7 +12,7 @@ import (
 
 	"github.com/poplin-net/poplin/cmd/internal/companion"
 	"github.com/poplin-net/poplin/cmd/internal/notify"
-	"github.com/poplin-net/poplin/cmd/poplin/report"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds"
 	"github.com/poplin-net/poplin/overlay/record"
 )
 
@@ -61,7 +61,7 @@ func (n *notifier) senders() []record.Sender {
 }
 
 // Problems reports the targets that do not take the messages of this node.
-func (a *Alerts) Problems(report.Snapshot) []record.Problem {
+func (a *Alerts) Problems(rounds.Snapshot) []record.Problem {
 	r, age := a.notifier.last()
 
 	var out []record.Problem

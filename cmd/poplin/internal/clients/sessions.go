@@ -2,7 +2,7 @@ package clients
 
 import (
 	"github.com/poplin-net/poplin/cmd/poplin/api"
-	"github.com/poplin-net/poplin/cmd/poplin/report"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds"
 	"github.com/poplin-net/poplin/reconciler/compile"
 	"github.com/poplin-net/poplin/reconciler/wireguard"
 	"github.com/poplin-net/poplin/schema"
@@ -12,7 +12,7 @@ import (
 type Sessions struct{ Devices *wireguard.Target }
 
 // Describe adds the last handshakes to the pods.
-func (s Sessions) Describe(status *api.Status, snap report.Snapshot) {
+func (s Sessions) Describe(status *api.Status, snap rounds.Snapshot) {
 	keys := map[schema.Name]string{}
 	for _, p := range snap.Inputs.Revision.Config.PodsOn(snap.Inputs.Node) {
 		if p.IsClient() {

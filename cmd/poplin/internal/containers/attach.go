@@ -13,8 +13,8 @@ import (
 	"time"
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds"
 	"github.com/poplin-net/poplin/cmd/poplin/planner"
-	"github.com/poplin-net/poplin/cmd/poplin/report"
 	"github.com/poplin-net/poplin/cmd/poplin/revision"
 	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler"
@@ -40,7 +40,7 @@ type Attacher struct {
 	Current func() *revision.Revision
 	Engines func() *Engines
 
-	LastRound func() report.Snapshot
+	LastRound func() rounds.Snapshot
 	// Kick requests a round.
 	Kick func()
 	// BetweenRounds calls a function while no round runs. It needs a revision.
@@ -320,7 +320,7 @@ func hasAddresses(want []netip.Prefix) error {
 }
 
 // attachProblem says why a pod has no network.
-func attachProblem(snap report.Snapshot, name schema.Name) error {
+func attachProblem(snap rounds.Snapshot, name schema.Name) error {
 	if len(snap.Result.Subnets) == 0 {
 		return errNoSubnet
 	}

@@ -11,8 +11,8 @@ import (
 
 	"github.com/vishvananda/netlink"
 
+	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds"
 	"github.com/poplin-net/poplin/cmd/poplin/planner"
-	"github.com/poplin-net/poplin/cmd/poplin/report"
 	"github.com/poplin-net/poplin/overlay/ledger"
 	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler"
@@ -120,7 +120,7 @@ func (p *Ports) AddTo(in *planner.Inputs, all []Container) {
 }
 
 // Finish tells the containers that may use their addresses from now on.
-func (s *DockerNetwork) Finish(snap report.Snapshot) {
+func (s *DockerNetwork) Finish(snap rounds.Snapshot) {
 	var ports []compile.DockerPort
 	if holdsDocker(snap.Inputs) {
 		ports = snap.Inputs.DockerPorts
@@ -157,7 +157,7 @@ func formerDockerNetwork(subnets []compile.Subnet) bool {
 }
 
 // Problems reports why containers cannot join, and names that mislead them.
-func (s *DockerNetwork) Problems(snap report.Snapshot) []view.Problem {
+func (s *DockerNetwork) Problems(snap rounds.Snapshot) []view.Problem {
 	result := snap.Result
 	out := s.source.Mistakes(snap.Inputs.Revision.Config)
 	if holdsDocker(snap.Inputs) {

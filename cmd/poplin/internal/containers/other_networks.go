@@ -11,8 +11,8 @@ import (
 	"github.com/vishvananda/netlink"
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds"
 	"github.com/poplin-net/poplin/cmd/poplin/planner"
-	"github.com/poplin-net/poplin/cmd/poplin/report"
 	"github.com/poplin-net/poplin/reconciler/policy"
 	"github.com/poplin-net/poplin/reconciler/view"
 	"github.com/poplin-net/poplin/schema"
@@ -34,7 +34,7 @@ type sideRoute struct {
 
 // Problems reports the containers that reach more than their other network, although a policy limits their egress.
 // A private network without a gateway is usually intended, so only Describe names it.
-func (o *OtherNetworks) Problems(snap report.Snapshot) []view.Problem {
+func (o *OtherNetworks) Problems(snap rounds.Snapshot) []view.Problem {
 	var pods []string
 	defer o.pods.Store(&pods)
 
@@ -72,7 +72,7 @@ func (o *OtherNetworks) Problems(snap report.Snapshot) []view.Problem {
 }
 
 // Describe adds the isolated pods that have other networks.
-func (o *OtherNetworks) Describe(s *api.Status, _ report.Snapshot) {
+func (o *OtherNetworks) Describe(s *api.Status, _ rounds.Snapshot) {
 	if pods := o.pods.Load(); pods != nil {
 		s.PartlyIsolated = *pods
 	}

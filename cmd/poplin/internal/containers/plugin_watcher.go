@@ -7,8 +7,8 @@ import (
 	"slices"
 	"sync"
 
+	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds"
 	"github.com/poplin-net/poplin/cmd/poplin/planner"
-	"github.com/poplin-net/poplin/cmd/poplin/report"
 	"github.com/poplin-net/poplin/reconciler/linux"
 	"github.com/poplin-net/poplin/reconciler/view"
 	"github.com/poplin-net/poplin/reconciler/wake"
@@ -95,7 +95,7 @@ func (a *PluginWatcher) orphans() []linux.Orphan {
 }
 
 // Problems reports processes and containers that run without a network.
-func (a *PluginWatcher) Problems(snap report.Snapshot) []view.Problem {
+func (a *PluginWatcher) Problems(snap rounds.Snapshot) []view.Problem {
 	var out []view.Problem
 	for _, o := range a.orphans() {
 		out = append(out, view.Problem{

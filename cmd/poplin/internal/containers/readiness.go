@@ -11,8 +11,8 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds"
 	"github.com/poplin-net/poplin/cmd/poplin/planner"
-	"github.com/poplin-net/poplin/cmd/poplin/report"
 	"github.com/poplin-net/poplin/overlay/durable"
 	"github.com/poplin-net/poplin/reconciler/health"
 	"github.com/poplin-net/poplin/reconciler/linux"
@@ -237,7 +237,7 @@ func (r *Readiness) Prepare(in planner.Inputs, result planner.Result, namespaces
 }
 
 // Problems reports pods that never become ready because exec probes are disabled on this node.
-func (r *Readiness) Problems(snap report.Snapshot) []view.Problem {
+func (r *Readiness) Problems(snap rounds.Snapshot) []view.Problem {
 	var out []view.Problem
 	for _, p := range snap.Inputs.Revision.Config.PodsOn(r.o.Node) {
 		if !r.o.ExecProbes && slices.ContainsFunc(p.Probes, func(probe schema.Probe) bool { return probe.Exec != nil }) {

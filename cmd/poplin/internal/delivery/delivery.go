@@ -14,7 +14,6 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/internal/admission/history"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/delivery/syncstate"
 	"github.com/poplin-net/poplin/cmd/poplin/planner"
-	"github.com/poplin-net/poplin/cmd/poplin/report"
 	"github.com/poplin-net/poplin/cmd/poplin/revision"
 	"github.com/poplin-net/poplin/overlay/membership"
 	"github.com/poplin-net/poplin/overlay/record"
@@ -82,7 +81,7 @@ func (s *Relay) Prepare(planner.Inputs, planner.Result) { wake.Signal(s.wake) }
 
 // watch starts a round if the peers are to learn something new about the agent.
 func (s *Relay) watch() {
-	now := report.SyncDelivery(Status(s.o.ConfigDir), time.Now())
+	now := syncstate.Delivery(Status(s.o.ConfigDir), time.Now())
 	if now == s.last {
 		return
 	}

@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds"
 	"github.com/poplin-net/poplin/cmd/poplin/report"
 	"github.com/poplin-net/poplin/reconciler/services"
 	"github.com/poplin-net/poplin/schema"
@@ -16,7 +17,7 @@ import (
 
 // Services returns a page of services without their frontends, and the same services as they
 // were resolved.
-func Services(snap report.Snapshot, q api.ListQuery) (api.Services, []*services.Service) {
+func Services(snap rounds.Snapshot, q api.ListQuery) (api.Services, []*services.Service) {
 	words := strings.Fields(strings.ToLower(q.Search))
 
 	var unavailable, others []*services.Service

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds"
 	"github.com/poplin-net/poplin/cmd/poplin/planner"
 	"github.com/poplin-net/poplin/cmd/poplin/report"
 	"github.com/poplin-net/poplin/overlay/record"
@@ -16,7 +17,7 @@ import (
 )
 
 // Pods returns a page of the pods of all nodes. ownLabels has all labels of this node's containers.
-func Pods(snap report.Snapshot, ownLabels map[schema.Name]map[string]string, q api.ListQuery) (api.Pods, error) {
+func Pods(snap rounds.Snapshot, ownLabels map[schema.Name]map[string]string, q api.ListQuery) (api.Pods, error) {
 	selector, err := ParseSelector(q.Selector)
 	if err != nil {
 		return api.Pods{}, err
@@ -103,7 +104,7 @@ func documented(d *schema.Pod) pod {
 }
 
 // addOwn adds the pods of this node. The revision has its containers as documents.
-func (l *podList) addOwn(snap report.Snapshot, ownLabels map[schema.Name]map[string]string) {
+func (l *podList) addOwn(snap rounds.Snapshot, ownLabels map[schema.Name]map[string]string) {
 	if !l.includes(snap.Inputs.Node) {
 		return
 	}
@@ -132,7 +133,7 @@ func (l *podList) addOwn(snap report.Snapshot, ownLabels map[schema.Name]map[str
 }
 
 // addPeers adds the pods of all other nodes, also of those that only a Pod document names.
-func (l *podList) addPeers(snap report.Snapshot) {
+func (l *podList) addPeers(snap rounds.Snapshot) {
 	peers := map[string]view.Peer{}
 	for name := range l.config.PodsByNode {
 		peers[name] = view.Peer{Name: name}
@@ -247,7 +248,7 @@ func shownLabels(published map[string]string) map[string]string {
 }
 
 // incomplete returns the reasons why pods may be missing.
-func (l *podList) incomplete(snap report.Snapshot) []string {
+func (l *podList) incomplete(snap rounds.Snapshot) []string {
 	var out []string
 	if !snap.Inputs.Members.Joined && l.query.Node != snap.Inputs.Node {
 		out = append(out, "this node has not joined gossip yet")

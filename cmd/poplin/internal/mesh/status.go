@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
-	"github.com/poplin-net/poplin/cmd/poplin/report"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds"
 	"github.com/poplin-net/poplin/reconciler/compile"
 	"github.com/poplin-net/poplin/reconciler/object"
 	"github.com/poplin-net/poplin/reconciler/view"
@@ -71,7 +71,7 @@ func advertiseMismatch(c *schema.Config, v view.View, n *schema.Node) string {
 }
 
 // Describe adds the paths to the peers.
-func (m *Mesh) Describe(s *api.Status, _ report.Snapshot) {
+func (m *Mesh) Describe(s *api.Status, _ rounds.Snapshot) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 
@@ -114,7 +114,7 @@ func (m *Mesh) Explain(trace *api.PacketExplanation) {
 }
 
 // Problems reports why paths are missing.
-func (m *Mesh) Problems(snap report.Snapshot) []view.Problem {
+func (m *Mesh) Problems(snap rounds.Snapshot) []view.Problem {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 
@@ -130,7 +130,7 @@ func (m *Mesh) Problems(snap report.Snapshot) []view.Problem {
 }
 
 // relayProblems reports the relays that this node does not reach directly, and so cannot use. That is critical if none is left.
-func (m *Mesh) relayProblems(snap report.Snapshot) []view.Problem {
+func (m *Mesh) relayProblems(snap rounds.Snapshot) []view.Problem {
 	var lost, cutOff []string
 	hasRelay := false
 	for name, p := range m.peers {
@@ -182,7 +182,7 @@ func (m *Mesh) relayProblems(snap report.Snapshot) []view.Problem {
 }
 
 // relayRemedy says how to reach lost relays. A node cannot even call one that has no address in the family of its tunnels.
-func relayRemedy(snap report.Snapshot, lost []string) string {
+func relayRemedy(snap rounds.Snapshot, lost []string) string {
 	own := snap.Result.Host.Underlay.Addresses
 	isUsable := func(a netip.Addr) bool { return a.Is4() == own[0].Is4() }
 

@@ -9,8 +9,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds"
 	"github.com/poplin-net/poplin/cmd/poplin/planner"
-	"github.com/poplin-net/poplin/cmd/poplin/report"
 	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler"
 	"github.com/poplin-net/poplin/reconciler/view"
@@ -54,7 +54,7 @@ func NewAddressOwners(conntrack connectionDeleter, log *slog.Logger) *AddressOwn
 }
 
 // Finish notes the pods of a round. It waits until the addresses have lost their rights, so that the entries cannot return.
-func (o *AddressOwners) Finish(snap report.Snapshot) {
+func (o *AddressOwners) Finish(snap rounds.Snapshot) {
 	if !snap.LastRound.Finished(reconciler.KindElement) {
 		o.mu.Lock()
 		defer o.mu.Unlock()
@@ -206,7 +206,7 @@ func (o *AddressOwners) take(now time.Time) map[netip.Addr]bool {
 }
 
 // Problems reports that connections cannot be deleted.
-func (o *AddressOwners) Problems(report.Snapshot) []view.Problem {
+func (o *AddressOwners) Problems(rounds.Snapshot) []view.Problem {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 
@@ -215,7 +215,7 @@ func (o *AddressOwners) Problems(report.Snapshot) []view.Problem {
 	}
 	return []view.Problem{view.Problem{
 		Code: "policy-connections-kept", Subject: "policies",
-		What:   "a new pod could continue the connections of one that has ended, because deleting them fails: " + report.FirstLines(o.err),
+		What:   "a new pod could continue the connections of one that has ended, because deleting them fails: " + rounds.FirstLines(o.err),
 		Remedy: "check that the kernel has the module nf_conntrack_netlink; the daemon keeps trying",
 	}.WithSeverity()}
 }

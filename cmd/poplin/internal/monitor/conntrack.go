@@ -9,7 +9,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/poplin-net/poplin/cmd/poplin/report"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds"
 	"github.com/poplin-net/poplin/reconciler/compile"
 	"github.com/poplin-net/poplin/reconciler/linux"
 	"github.com/poplin-net/poplin/reconciler/nft"
@@ -28,7 +28,7 @@ const (
 // ConnectionTables watches the kernel's tables of connections and clients.
 type ConnectionTables struct {
 	NFT       *nft.Target
-	LastRound func() report.Snapshot
+	LastRound func() rounds.Snapshot
 	Log       *slog.Logger
 }
 
@@ -57,7 +57,7 @@ func (c *ConnectionTables) Run(ctx context.Context) error {
 }
 
 // PodNames returns the names of all pods by the addresses that they may send from.
-func PodNames(s report.Snapshot) map[netip.Addr]string {
+func PodNames(s rounds.Snapshot) map[netip.Addr]string {
 	if s.Inputs.Revision == nil {
 		return nil
 	}
@@ -76,7 +76,7 @@ func PodNames(s report.Snapshot) map[netip.Addr]string {
 }
 
 // DescribeClient returns the address of a client, with the name of its pod if it has one.
-func DescribeClient(snap report.Snapshot, a netip.Addr) string {
+func DescribeClient(snap rounds.Snapshot, a netip.Addr) string {
 	if pod := PodNames(snap)[a]; pod != "" {
 		return fmt.Sprintf("pod %s (%s)", pod, a)
 	}
@@ -84,7 +84,7 @@ func DescribeClient(snap report.Snapshot, a netip.Addr) string {
 }
 
 // Problems reports full tables, and the pods that Run has limited.
-func (c *ConnectionTables) Problems(snap report.Snapshot) []view.Problem {
+func (c *ConnectionTables) Problems(snap rounds.Snapshot) []view.Problem {
 	tracked, trackedErr := linux.ReadConntrackUsage()
 	affinitySets, affinityErr := c.NFT.ReadAffinityUsage()
 	limited, limitedErr := c.NFT.LimitedClients()

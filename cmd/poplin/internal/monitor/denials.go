@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds"
 	"github.com/poplin-net/poplin/cmd/poplin/planner"
-	"github.com/poplin-net/poplin/cmd/poplin/report"
 	"github.com/poplin-net/poplin/reconciler/nft"
 	"github.com/poplin-net/poplin/reconciler/wake"
 	"github.com/poplin-net/poplin/schema"
@@ -189,7 +189,7 @@ func (w *Denials) read(ctx context.Context, mode schema.PolicyMode) ([]api.Denia
 }
 
 // Describe adds the totals to a status.
-func (w *Denials) Describe(s *api.Status, _ report.Snapshot) {
+func (w *Denials) Describe(s *api.Status, _ rounds.Snapshot) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 

@@ -6,7 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/poplin-net/poplin/cmd/poplin/report"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds"
 	"github.com/poplin-net/poplin/reconciler/view"
 	"github.com/poplin-net/poplin/reconciler/wake"
 )
@@ -21,7 +21,7 @@ const (
 
 // Departure knows whether this host is shutting down. That is not saved, so no node starts as one that leaves.
 type Departure struct {
-	LastRound func() report.Snapshot
+	LastRound func() rounds.Snapshot
 	// Kick requests a round.
 	Kick func()
 	Log  *slog.Logger
@@ -55,7 +55,7 @@ func (d *Departure) Set(ctx context.Context, leaving bool) error {
 }
 
 // Problems reports the shutdown, so that one that does not happen is noticed.
-func (d *Departure) Problems(report.Snapshot) []view.Problem {
+func (d *Departure) Problems(rounds.Snapshot) []view.Problem {
 	if !d.IsLeaving() {
 		return nil
 	}

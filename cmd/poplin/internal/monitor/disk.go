@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"github.com/poplin-net/poplin/cmd/poplin/report"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds"
 	"github.com/poplin-net/poplin/overlay/durable"
 	"github.com/poplin-net/poplin/reconciler/view"
 	"github.com/poplin-net/poplin/reconciler/wake"
@@ -30,7 +30,7 @@ func (d Disk) Run(ctx context.Context) error {
 }
 
 // Problems reports that state waits.
-func (d Disk) Problems(report.Snapshot) []view.Problem {
+func (d Disk) Problems(rounds.Snapshot) []view.Problem {
 	if err := d.Spool.Err(); err != nil {
 		return []view.Problem{d.Unsaved("changes of the state are lost at the next boot", err)}
 	}

@@ -10,7 +10,8 @@ import (
 	"time"
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
-	"github.com/poplin-net/poplin/cmd/poplin/report"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/monitor/firewall"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds"
 	"github.com/poplin-net/poplin/reconciler/linux"
 	"github.com/poplin-net/poplin/reconciler/nft"
 	"github.com/poplin-net/poplin/reconciler/nft/ruleset"
@@ -29,14 +30,14 @@ type Firewall struct {
 	dropsPods atomic.Bool
 
 	mu       sync.Mutex
-	cached   []report.DroppingChain
+	cached   []firewall.DroppingChain
 	changes  uint64     // change counter of other programs' tables at the last read
 	applied  *time.Time // when the last plan before that read was applied
 	nextRead time.Time  // earliest time of the next read
 }
 
 // Problems reports each chain that drops packets.
-func (f *Firewall) Problems(snap report.Snapshot) []view.Problem {
+func (f *Firewall) Problems(snap rounds.Snapshot) []view.Problem {
 	var out []view.Problem
 	for _, drop := range f.drops(snap) {
 		out = append(out, drop.Problem(innerRanges(snap.Inputs.Revision.Config.Cluster)))
@@ -45,13 +46,13 @@ func (f *Firewall) Problems(snap report.Snapshot) []view.Problem {
 }
 
 // Describe marks a node as not in sync if a chain drops the packets of pods.
-func (f *Firewall) Describe(s *api.Status, _ report.Snapshot) {
+func (f *Firewall) Describe(s *api.Status, _ rounds.Snapshot) {
 	s.InSync = s.InSync && !f.dropsPods.Load()
 }
 
 // drops returns the chains that drop packets that this node needs. It reads them only if they or
 // this node's own objects have changed.
-func (f *Firewall) drops(snap report.Snapshot) []report.DroppingChain {
+func (f *Firewall) drops(snap rounds.Snapshot) []firewall.DroppingChain {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 
@@ -61,14 +62,14 @@ func (f *Firewall) drops(snap report.Snapshot) []report.DroppingChain {
 		return f.cached
 	}
 
-	drops, err := f.findDrops(report.RequiredPackets(snap), f.Linux.NextHop)
+	drops, err := f.findDrops(firewall.RequiredPackets(snap), f.Linux.NextHop)
 	if err != nil {
 		f.Log.Debug("cannot read the rules of other programs", "error", err)
 		return f.cached
 	}
 
 	f.cached = drops
-	f.dropsPods.Store(slices.ContainsFunc(drops, report.DroppingChain.DropsPodTraffic))
+	f.dropsPods.Store(slices.ContainsFunc(drops, firewall.DroppingChain.DropsPodTraffic))
 	f.changes = changes
 	f.applied = snap.Applied
 	f.nextRead = wake.NextRun(start) // reading 10,000 rules takes 0.3 s
@@ -79,14 +80,14 @@ func (f *Firewall) drops(snap report.Snapshot) []report.DroppingChain {
 type router func(context.Context, netip.Addr) (linux.NextHop, error)
 
 // findDrops returns the chains of other programs that are certain to drop some of the packets.
-func (f *Firewall) findDrops(packets []report.RequiredPacket, nextHop router) ([]report.DroppingChain, error) {
+func (f *Firewall) findDrops(packets []firewall.RequiredPacket, nextHop router) ([]firewall.DroppingChain, error) {
 	filters, err := f.NFT.Filters()
 	if err != nil {
 		return nil, err
 	}
 	defer func() { _ = filters.Close() }()
 
-	var out []report.DroppingChain
+	var out []firewall.DroppingChain
 	for _, p := range packets {
 		if p.Link == "" {
 			from, _ := nextHop(context.Background(), p.Source) // without a route it has no link
@@ -107,10 +108,10 @@ func (f *Firewall) findDrops(packets []report.RequiredPacket, nextHop router) ([
 	return out, nil
 }
 
-func addDrop(drops []report.DroppingChain, c ruleset.Filtered, p report.RequiredPacket) []report.DroppingChain {
-	i := slices.IndexFunc(drops, func(d report.DroppingChain) bool { return report.ChainName(d.Filtered) == report.ChainName(c) })
+func addDrop(drops []firewall.DroppingChain, c ruleset.Filtered, p firewall.RequiredPacket) []firewall.DroppingChain {
+	i := slices.IndexFunc(drops, func(d firewall.DroppingChain) bool { return firewall.ChainName(d.Filtered) == firewall.ChainName(c) })
 	if i < 0 {
-		return append(drops, report.DroppingChain{Filtered: c, Packets: []report.RequiredPacket{p}})
+		return append(drops, firewall.DroppingChain{Filtered: c, Packets: []firewall.RequiredPacket{p}})
 	}
 
 	drops[i].Packets = append(drops[i].Packets, p)

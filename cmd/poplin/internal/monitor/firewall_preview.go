@@ -6,7 +6,8 @@ import (
 	"slices"
 
 	"github.com/poplin-net/poplin/cmd/poplin/internal/admission/hostfit"
-	"github.com/poplin-net/poplin/cmd/poplin/report"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/monitor/firewall"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds"
 	"github.com/poplin-net/poplin/cmd/poplin/revision"
 	"github.com/poplin-net/poplin/reconciler/compile"
 	"github.com/poplin-net/poplin/reconciler/linux"
@@ -19,19 +20,19 @@ func AddsPackets(current, next *schema.Config, node string) bool {
 }
 
 // BlockedPorts returns the packets of other nodes and of clients that are new in a revision, and that a firewall drops.
-func (f *Firewall) BlockedPorts(snap report.Snapshot, next *schema.Config) []hostfit.BlockedPort {
+func (f *Firewall) BlockedPorts(snap rounds.Snapshot, next *schema.Config) []hostfit.BlockedPort {
 	current, node := snap.Inputs.Revision.Config, snap.Inputs.Node
 	clientPort := hostfit.AddedClientPort(current, next, node)
 	if !AddsPackets(current, next, node) && clientPort == 0 {
 		return nil
 	}
 
-	before := report.RequiredPackets(snap)
+	before := firewall.RequiredPackets(snap)
 	snap.Inputs.Revision = &revision.Revision{Config: next}
 
 	var out []hostfit.BlockedPort
-	check := func(blocked hostfit.BlockedPort, isNew func(report.RequiredPacket) bool) {
-		packets := slices.DeleteFunc(report.RequiredPackets(snap), func(p report.RequiredPacket) bool { return !isNew(p) })
+	check := func(blocked hostfit.BlockedPort, isNew func(firewall.RequiredPacket) bool) {
+		packets := slices.DeleteFunc(firewall.RequiredPackets(snap), func(p firewall.RequiredPacket) bool { return !isNew(p) })
 		drops, _ := f.findDrops(packets, f.futureRoutes(next, node)) // rules that cannot be read hold nothing back
 
 		for _, drop := range drops {
@@ -45,18 +46,18 @@ func (f *Firewall) BlockedPorts(snap report.Snapshot, next *schema.Config) []hos
 	}
 
 	if role := hostfit.RoleOf(next, node); role != hostfit.RoleOf(current, node) {
-		check(hostfit.BlockedPort{Role: role}, func(p report.RequiredPacket) bool {
+		check(hostfit.BlockedPort{Role: role}, func(p firewall.RequiredPacket) bool {
 			isForNode := slices.Contains(portsOf(next.Cluster), p.Destination.Port()) || schema.MeshRange().Contains(p.Source)
 			return isForNode && !slices.Contains(before, p)
 		})
 	} else {
 		for _, port := range addedPorts(current.Cluster, next.Cluster) {
-			check(hostfit.BlockedPort{Port: port}, func(p report.RequiredPacket) bool { return p.Destination.Port() == port })
+			check(hostfit.BlockedPort{Port: port}, func(p firewall.RequiredPacket) bool { return p.Destination.Port() == port })
 		}
 	}
 
 	if clientPort != 0 && len(out) == 0 { // otherwise the revision is held back, perhaps for the same port
-		check(hostfit.BlockedPort{Port: clientPort, ForClients: true}, func(p report.RequiredPacket) bool {
+		check(hostfit.BlockedPort{Port: clientPort, ForClients: true}, func(p firewall.RequiredPacket) bool {
 			return p.AnySource && p.Destination.Port() == clientPort
 		})
 	}
@@ -65,7 +66,7 @@ func (f *Firewall) BlockedPorts(snap report.Snapshot, next *schema.Config) []hos
 
 // isDockerPolicy reports whether packets fall only to the policy that Docker has given the chain FORWARD in some families.
 // That blocks no revision: the only new forwarded packets are those of a relay, which exempts them from this policy itself.
-func isDockerPolicy(drop report.DroppingChain, families []schema.Family) bool {
+func isDockerPolicy(drop firewall.DroppingChain, families []schema.Family) bool {
 	isForward := drop.Family == "ip" && drop.Table == "filter" && drop.Chain == "FORWARD"
 	return isForward && drop.Cause == "policy drop" && slices.Contains(families, schema.IPv4)
 }

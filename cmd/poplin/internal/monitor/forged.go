@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
-	"github.com/poplin-net/poplin/cmd/poplin/report"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds"
 	"github.com/poplin-net/poplin/overlay/udp"
 	"github.com/poplin-net/poplin/reconciler/compile"
 	"github.com/poplin-net/poplin/reconciler/nft"
@@ -34,12 +34,12 @@ func (g dropPoint) String() string { return fmt.Sprintf("%s %s %s", g.kind, g.na
 // ForgedPackets reports the forged packets that nftables has dropped.
 type ForgedPackets struct {
 	NFT       *nft.Target
-	LastRound func() report.Snapshot
+	LastRound func() rounds.Snapshot
 	Log       *slog.Logger
 }
 
 // Describe adds the counters to a status.
-func (f *ForgedPackets) Describe(s *api.Status, _ report.Snapshot) {
+func (f *ForgedPackets) Describe(s *api.Status, _ rounds.Snapshot) {
 	counts, _ := f.countForged(context.Background()) // the next round reports an unreadable table
 	for g, n := range counts {
 		s.Dropped[g.String()] += int(n)

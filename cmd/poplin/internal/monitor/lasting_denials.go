@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
-	"github.com/poplin-net/poplin/cmd/poplin/report"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds"
 	"github.com/poplin-net/poplin/reconciler/view"
 	"github.com/poplin-net/poplin/schema"
 )
@@ -82,7 +82,7 @@ func (s *streak) add(d api.Denial, pause time.Duration) {
 
 // Problems reports the pods that have been denied for spec.alerts.deniedFor. A problem ends after a
 // pause, and at once if the pod is gone or the policies allow its connections.
-func (w *Denials) Problems(snap report.Snapshot) []view.Problem {
+func (w *Denials) Problems(snap rounds.Snapshot) []view.Problem {
 	c := snap.Inputs.Revision.Config
 	deniedFor := c.Cluster.Alerts.DeniedFor
 	if deniedFor == 0 || len(c.Policies) == 0 {

@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds"
 	"github.com/poplin-net/poplin/cmd/poplin/planner"
-	"github.com/poplin-net/poplin/cmd/poplin/report"
 	"github.com/poplin-net/poplin/overlay/membership"
 	"github.com/poplin-net/poplin/overlay/probe"
 	"github.com/poplin-net/poplin/overlay/record"
@@ -42,7 +42,7 @@ func NewPaths(gossip func() membership.Snapshot, log *slog.Logger, changed func(
 func (ps *Paths) Run(ctx context.Context) error { return ps.prober.Run(ctx) }
 
 // Problems reports peers that do not answer, and path MTU black holes.
-func (ps *Paths) Problems(snap report.Snapshot) []view.Problem {
+func (ps *Paths) Problems(snap rounds.Snapshot) []view.Problem {
 	return append(ps.silentProblems(snap), ps.blackHoleProblems()...)
 }
 
@@ -52,7 +52,7 @@ func (ps *Paths) Prepare(in planner.Inputs, result planner.Result) {
 }
 
 // Ping reports whether a peer answers through the overlay of a round, to a small or to a full-size packet.
-func (ps *Paths) Ping(ctx context.Context, snap report.Snapshot, peer string, fullSize bool) bool {
+func (ps *Paths) Ping(ctx context.Context, snap rounds.Snapshot, peer string, fullSize bool) bool {
 	for _, t := range probeTargets(snap.Inputs, snap.Result) {
 		if !fullSize {
 			t.Size = 0
@@ -115,7 +115,7 @@ func gossipWay(c *schema.Cluster) string {
 }
 
 // Describe adds the results of probes to the peers.
-func (ps *Paths) Describe(s *api.Status, _ report.Snapshot) {
+func (ps *Paths) Describe(s *api.Status, _ rounds.Snapshot) {
 	silent, sizes := ps.prober.Silent(), ps.prober.PathMTUs()
 	members := ps.gossip()
 	for i, p := range s.Peers {
@@ -129,7 +129,7 @@ func (ps *Paths) Describe(s *api.Status, _ report.Snapshot) {
 
 // silentProblems reports nodes that gossip finds alive and that do not answer
 // through the overlay, by backend.
-func (ps *Paths) silentProblems(snap report.Snapshot) []view.Problem {
+func (ps *Paths) silentProblems(snap rounds.Snapshot) []view.Problem {
 	nodes := map[string][]string{}
 	remedies := map[string]string{}
 	for _, name := range ps.prober.Silent() {

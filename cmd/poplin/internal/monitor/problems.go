@@ -21,7 +21,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/poplin-net/poplin/cmd/poplin/report"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds"
 	"github.com/poplin-net/poplin/cmd/poplin/revision"
 	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler/compile"
@@ -43,7 +43,7 @@ const (
 // Source is a part of the daemon that has problems.
 type Source struct {
 	// Problems returns the current ones. Any goroutine may call it, once a round has computed a desired state.
-	Problems func(report.Snapshot) []view.Problem
+	Problems func(rounds.Snapshot) []view.Problem
 	// Costly says that Problems reads the host or all documents.
 	Costly bool
 }
@@ -65,7 +65,7 @@ type problemReading struct {
 
 // Read asks the sources for their problems. It skips the costly ones if their last answers are
 // younger than maxAge, and are about the same documents and containers.
-func (c *Problems) Read(snap report.Snapshot, maxAge time.Duration) []view.Problem {
+func (c *Problems) Read(snap rounds.Snapshot, maxAge time.Duration) []view.Problem {
 	last := c.latest.Load()
 	next := &problemReading{costlyAt: time.Now(), revision: snap.Inputs.Revision}
 	reuses := last != nil && last.revision == next.revision && next.costlyAt.Sub(last.costlyAt) < maxAge

@@ -14,7 +14,7 @@ import (
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/panics"
-	"github.com/poplin-net/poplin/cmd/poplin/report"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds"
 	"github.com/poplin-net/poplin/overlay/membership"
 	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/schema"
@@ -38,7 +38,7 @@ const (
 type Survey struct {
 	Denials   *Denials
 	Kernel    connectionSource
-	LastRound func() report.Snapshot
+	LastRound func() rounds.Snapshot
 	Members   func() membership.Snapshot
 	// Ask is that of membership.Agent.
 	Ask func(ctx context.Context, peers []string, question json.RawMessage) map[string]json.RawMessage

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/poplin-net/poplin/cmd/poplin/internal/panics"
-	"github.com/poplin-net/poplin/cmd/poplin/report"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds"
 	"github.com/poplin-net/poplin/reconciler/wake"
 	"github.com/poplin-net/poplin/schema"
 )
@@ -21,7 +21,7 @@ const unservedInterval = time.Second
 // should announce, because this one cannot serve them.
 type Unserved struct {
 	Firewall  *Firewall
-	LastRound func() report.Snapshot
+	LastRound func() rounds.Snapshot
 	// Held returns the documents that are held back, or nil.
 	Held func() *schema.Config
 	// Kick requests a round.
@@ -67,7 +67,7 @@ func (u *Unserved) List() []netip.Prefix {
 }
 
 // behindFirewall returns all addresses of the families in which a firewall drops what load balancers need.
-func (u *Unserved) behindFirewall(snap report.Snapshot) []netip.Prefix {
+func (u *Unserved) behindFirewall(snap rounds.Snapshot) []netip.Prefix {
 	if len(snap.Result.Outside.LoadBalancerAddresses) == 0 {
 		return nil
 	}
@@ -84,7 +84,7 @@ func (u *Unserved) behindFirewall(snap report.Snapshot) []netip.Prefix {
 }
 
 // ofFailedServices returns the addresses of the services that the last round could not apply.
-func ofFailedServices(snap report.Snapshot) []netip.Prefix {
+func ofFailedServices(snap rounds.Snapshot) []netip.Prefix {
 	failed := map[string]bool{}
 	for _, op := range snap.LastRound.Pending {
 		failed[op.Group] = true
@@ -103,7 +103,7 @@ func ofFailedServices(snap report.Snapshot) []netip.Prefix {
 }
 
 // onlyInHeld returns the addresses that are new in the revision that is held back, which may be nil.
-func onlyInHeld(snap report.Snapshot, held *schema.Config) []netip.Prefix {
+func onlyInHeld(snap rounds.Snapshot, held *schema.Config) []netip.Prefix {
 	if held == nil {
 		return nil
 	}

@@ -6,7 +6,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/poplin-net/poplin/cmd/internal/ingress"
-	"github.com/poplin-net/poplin/cmd/poplin/report"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds"
 	"github.com/poplin-net/poplin/schema"
 )
 
@@ -24,13 +24,13 @@ var (
 )
 
 // Collector returns the metrics of this node's proxies. They come from their reports, so proxies need no port for scrapes.
-func (p *Proxies) Collector(lastRound func() report.Snapshot) prometheus.Collector {
+func (p *Proxies) Collector(lastRound func() rounds.Snapshot) prometheus.Collector {
 	return collector{p, lastRound}
 }
 
 type collector struct {
 	proxies   *Proxies
-	lastRound func() report.Snapshot
+	lastRound func() rounds.Snapshot
 }
 
 // Describe describes nothing, because a node without proxies has none of the metrics.

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/poplin-net/poplin/cmd/internal/ingress"
-	"github.com/poplin-net/poplin/cmd/poplin/report"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds"
 	"github.com/poplin-net/poplin/reconciler/compile"
 	"github.com/poplin-net/poplin/reconciler/view"
 	"github.com/poplin-net/poplin/schema"
@@ -19,7 +19,7 @@ import (
 const maxListed = 5
 
 // Problems reports the proxies of this node that are down, and their certificates.
-func (p *Proxies) Problems(report.Snapshot) []view.Problem {
+func (p *Proxies) Problems(rounds.Snapshot) []view.Problem {
 	down, certificates := p.localProblems()
 	return append(down, firstOf(certificates, "certificate")...)
 }
@@ -99,14 +99,14 @@ func certificateProblem(s ingress.CertificateState, now time.Time) (_ view.Probl
 }
 
 // RouteProblems reports the routes whose requests fail, once for each document.
-func RouteProblems(snap report.Snapshot) []view.Problem {
+func RouteProblems(snap rounds.Snapshot) []view.Problem {
 	r := round{in: snap.Inputs, result: snap.Result}
 	refused, empty := r.failingRoutes()
 	return slices.Concat(firstOf(refused, "route"), firstOf(empty, "route"), hiddenClientProblems(r.config()))
 }
 
 // FailingRoutes returns the problems of all routes whose requests fail, of which RouteProblems has only the first.
-func FailingRoutes(snap report.Snapshot) []view.Problem {
+func FailingRoutes(snap rounds.Snapshot) []view.Problem {
 	refused, empty := round{in: snap.Inputs, result: snap.Result}.failingRoutes()
 	return append(refused, empty...)
 }

@@ -6,14 +6,14 @@ import (
 
 	"github.com/poplin-net/poplin/cmd/internal/ingress"
 	"github.com/poplin-net/poplin/cmd/poplin/api"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds"
 	"github.com/poplin-net/poplin/cmd/poplin/planner"
-	"github.com/poplin-net/poplin/cmd/poplin/report"
 	"github.com/poplin-net/poplin/reconciler/view"
 	"github.com/poplin-net/poplin/schema"
 )
 
 // Routes returns the routes of all classes in a round, with what this node knows of their proxies and certificates.
-func (p *Proxies) Routes(snap report.Snapshot) api.Routes {
+func (p *Proxies) Routes(snap rounds.Snapshot) api.Routes {
 	r := round{in: snap.Inputs, result: snap.Result}
 	classes := r.config().Cluster.Ingress.Classes
 

@@ -14,8 +14,8 @@ import (
 	"time"
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds"
 	"github.com/poplin-net/poplin/cmd/poplin/planner"
-	"github.com/poplin-net/poplin/cmd/poplin/report"
 	"github.com/poplin-net/poplin/reconciler/view"
 	"github.com/poplin-net/poplin/schema"
 )
@@ -29,7 +29,7 @@ const maxLists = 4
 
 // Source is what a daemon knows about the cluster.
 type Source struct {
-	LastRound func() report.Snapshot
+	LastRound func() rounds.Snapshot
 	Pods      func(api.ListQuery) (api.Pods, error)
 	Started   time.Time
 	// Address is as in Options.
@@ -40,7 +40,7 @@ type Source struct {
 func NewDiscovery(s Source) http.Handler {
 	mux := http.NewServeMux()
 	slots := make(chan struct{}, maxLists)
-	handle := func(path string, list func(report.Snapshot, query) ([]group, error), parameters ...string) {
+	handle := func(path string, list func(rounds.Snapshot, query) ([]group, error), parameters ...string) {
 		mux.HandleFunc("GET "+path, func(w http.ResponseWriter, r *http.Request) {
 			select {
 			case slots <- struct{}{}:
@@ -73,7 +73,7 @@ func NewDiscovery(s Source) http.Handler {
 }
 
 // checkInformed returns an error while the daemon does not know the rest of the cluster.
-func (s Source) checkInformed(snap report.Snapshot) error {
+func (s Source) checkInformed(snap rounds.Snapshot) error {
 	in := snap.Inputs
 	if in.Revision == nil {
 		return errors.New("this node is not configured yet")

@@ -16,8 +16,8 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds"
 	"github.com/poplin-net/poplin/cmd/poplin/planner"
-	"github.com/poplin-net/poplin/cmd/poplin/report"
 	"github.com/poplin-net/poplin/reconciler/listen"
 	"github.com/poplin-net/poplin/reconciler/view"
 	"github.com/poplin-net/poplin/reconciler/wake"
@@ -82,7 +82,7 @@ func (p *Port) Prepare(in planner.Inputs, result planner.Result) {
 }
 
 // Problems reports a port that cannot be opened.
-func (p *Port) Problems(report.Snapshot) []view.Problem {
+func (p *Port) Problems(rounds.Snapshot) []view.Problem {
 	if problem := p.problem.Load(); problem != nil {
 		return []view.Problem{*problem}
 	}

@@ -13,8 +13,8 @@ import (
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/listing"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds"
 	"github.com/poplin-net/poplin/cmd/poplin/planner"
-	"github.com/poplin-net/poplin/cmd/poplin/report"
 	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler/policy"
 	"github.com/poplin-net/poplin/reconciler/view"
@@ -36,7 +36,7 @@ type group struct {
 
 // podTargets lists pods and containers. It includes those that are not ready and
 // those of failed nodes: Prometheus should report them as down.
-func (s Source) podTargets(snap report.Snapshot, q query) ([]group, error) {
+func (s Source) podTargets(snap rounds.Snapshot, q query) ([]group, error) {
 	config := snap.Inputs.Revision.Config
 	service, err := findService(config, q.service)
 	if err != nil {
@@ -153,7 +153,7 @@ func podLabels(p api.ClusterPod, service string) map[string]string {
 
 // nodeTargets lists the nodes that run a daemon, also those that have failed. They
 // get no label "node": in Poplin's own metrics, it names a peer.
-func (s Source) nodeTargets(snap report.Snapshot, q query) ([]group, error) {
+func (s Source) nodeTargets(snap rounds.Snapshot, q query) ([]group, error) {
 	selector, err := listing.ParseSelector(q.Selector)
 	if err != nil {
 		return nil, err

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
-	"github.com/poplin-net/poplin/cmd/poplin/report"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/delivery/syncstate"
 	"github.com/poplin-net/poplin/cmd/poplin/revision"
 	"github.com/poplin-net/poplin/overlay/record"
 )
@@ -65,7 +65,7 @@ func Of(p api.Peer) []Outcome {
 // Self returns the node of a status as a peer, with the revisions that it does not follow.
 func Self(s api.Status, now time.Time) api.Peer {
 	p := s.Self()
-	p.Delivery = report.SyncDelivery(s.Sync, now)
+	p.Delivery = syncstate.Delivery(s.Sync, now)
 	p.Delivery.Offered = s.Source.Revision
 
 	// The directory may already have a later revision than the one that is pending or held back.

@@ -11,7 +11,7 @@ import (
 
 	"github.com/poplin-net/poplin/cmd/poplin/internal/admission/hostfit"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/rollout"
-	"github.com/poplin-net/poplin/cmd/poplin/report"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds"
 	"github.com/poplin-net/poplin/reconciler/wake"
 	"github.com/poplin-net/poplin/schema"
 )
@@ -105,7 +105,7 @@ func (r *checkRunner) applied() (known bool, _ error) {
 	case snap.Waiting != "":
 		return true, errors.New("waiting for " + snap.Waiting)
 	case !snap.LastRound.Verified && snap.LastRound.Err != nil:
-		return true, errors.New(report.FirstLines(snap.LastRound.Err))
+		return true, errors.New(rounds.FirstLines(snap.LastRound.Err))
 	case tried == nil || r.onProbation != (tried.Fallback != nil):
 		return false, nil
 	case r.onProbation && unapplied != "":
@@ -158,7 +158,7 @@ func (r *checkRunner) probe(ctx context.Context, c rollout.Check) error {
 
 // pingGossip tries each address at which a peer may listen, with the change or without it. Gossip itself
 // takes seconds to learn that a peer has moved.
-func (r *checkRunner) pingGossip(ctx context.Context, snap report.Snapshot, name string) error {
+func (r *checkRunner) pingGossip(ctx context.Context, snap rounds.Snapshot, name string) error {
 	var tried []netip.AddrPort
 	try := func(at netip.AddrPort) bool {
 		if !at.IsValid() || ctx.Err() != nil || slices.Contains(tried, at) {

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/poplin-net/poplin/cmd/poplin/internal/rollout"
-	"github.com/poplin-net/poplin/cmd/poplin/report"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds"
 	"github.com/poplin-net/poplin/cmd/poplin/revision"
 	"github.com/poplin-net/poplin/overlay/membership"
 	"github.com/poplin-net/poplin/reconciler/view"
@@ -19,14 +19,14 @@ type Node struct {
 	Tick time.Duration
 	// Kick requests a round.
 	Kick      func()
-	LastRound func() report.Snapshot
+	LastRound func() rounds.Snapshot
 	// Applied returns the revision of the last round or nil, and why it is not applied or "".
 	Applied func() (_ *revision.Revision, unapplied string)
 
 	Members    func() membership.Snapshot
 	PingGossip func(peer string, at netip.AddrPort) bool
 	// PingOverlay reports whether a peer answers through the overlay, to a small or to a full-size packet.
-	PingOverlay func(ctx context.Context, snap report.Snapshot, peer string, fullSize bool) bool
+	PingOverlay func(ctx context.Context, snap rounds.Snapshot, peer string, fullSize bool) bool
 	// Upstreams returns the nameservers to which the node's DNS server forwards.
 	Upstreams func() []netip.AddrPort
 }
@@ -87,4 +87,4 @@ func (r *Runner) input(checks *checkRunner, isTick bool) rollout.Input {
 }
 
 // Finish is called after each round. Each change of the documents or of a peer causes one.
-func (r *Runner) Finish(report.Snapshot) { wake.Signal(r.o.Wake) }
+func (r *Runner) Finish(rounds.Snapshot) { wake.Signal(r.o.Wake) }

@@ -1,4 +1,5 @@
-package report
+// Package firewall knows the packets that the firewall of a host must pass, and the commands that allow them. It is pure.
+package firewall
 
 import (
 	"fmt"
@@ -8,6 +9,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds"
 	"github.com/poplin-net/poplin/cmd/poplin/planner"
 	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler/nft/ruleset"
@@ -19,7 +21,7 @@ import (
 // RequiredPacket is a packet that this host must not drop.
 type RequiredPacket struct {
 	ruleset.Packet
-	purpose string
+	Purpose string // such as "gossip"
 }
 
 // DroppingChain is a chain that drops required packets.
@@ -31,7 +33,7 @@ type DroppingChain struct {
 // RequiredPackets returns one packet of each kind that this host must not drop:
 // between its pods, to and from pods of a peer, to DNS, to and from other networks, and from the peer to
 // this node. Among these are pings, by which nodes test the overlay.
-func RequiredPackets(snap Snapshot) []RequiredPacket {
+func RequiredPackets(snap rounds.Snapshot) []RequiredPacket {
 	result, cluster := snap.Result, snap.Inputs.Revision.Config.Cluster
 	var out []RequiredPacket
 	add := func(purpose string, protocol schema.Protocol, from netip.Addr, to netip.AddrPort) {
@@ -57,7 +59,7 @@ func RequiredPackets(snap Snapshot) []RequiredPacket {
 				if container := containerAddress(result.View.Self.Pods, gateway); s.Docker && container.IsValid() && container != pod {
 					connect(remotePod, container)
 				}
-				add("pings of other nodes", icmp(gateway), p.Addr().Next(), netip.AddrPortFrom(gateway, 0))
+				add("pings of other nodes", ICMP(gateway), p.Addr().Next(), netip.AddrPortFrom(gateway, 0))
 			}
 			for _, server := range cluster.DNS.Addresses {
 				if cluster.DNS.Enabled {
@@ -88,7 +90,7 @@ func RequiredPackets(snap Snapshot) []RequiredPacket {
 
 // meshPackets returns the packets between nodes inside the tunnels of a mesh. Only a relay must accept the tunnels
 // themselves from outside.
-func meshPackets(snap Snapshot) []RequiredPacket {
+func meshPackets(snap rounds.Snapshot) []RequiredPacket {
 	c, self := snap.Inputs.Revision.Config, snap.Inputs.Node
 	relays := c.Relays()
 
@@ -130,7 +132,7 @@ func meshPackets(snap Snapshot) []RequiredPacket {
 }
 
 // wireGuardPackets returns a packet from anywhere to the node's WireGuard device, if the node has an address.
-func wireGuardPackets(snap Snapshot, purpose string) []RequiredPacket {
+func wireGuardPackets(snap rounds.Snapshot, purpose string) []RequiredPacket {
 	underlay := snap.Result.Host.Underlay
 	if len(underlay.Addresses) == 0 {
 		return nil
@@ -169,7 +171,7 @@ const (
 
 // outsidePackets returns packets between a pod and other networks. Each stands for all outside
 // addresses, because a firewall that admits only some is deliberate.
-func outsidePackets(snap Snapshot) []RequiredPacket {
+func outsidePackets(snap rounds.Snapshot) []RequiredPacket {
 	result, config := snap.Result, snap.Inputs.Revision.Config
 	if len(result.Subnets) == 0 {
 		return nil
@@ -233,7 +235,8 @@ func hostPortPackets(result planner.Result, client netip.Addr) []ruleset.Packet 
 }
 
 // icmp returns the protocol of pings to an address.
-func icmp(to netip.Addr) schema.Protocol {
+// ICMP returns the protocol of pings to an address.
+func ICMP(to netip.Addr) schema.Protocol {
 	if to.Is4() {
 		return unix.IPPROTO_ICMP
 	}
@@ -251,7 +254,7 @@ func (p RequiredPacket) isOutside() bool { return p.AnySource || p.AnyDestinatio
 
 // ServesLoadBalancers reports whether load-balancer addresses of this node need such packets.
 func (p RequiredPacket) ServesLoadBalancers() bool {
-	return p.connectsPods() || p.purpose == purposeLoadBalancers
+	return p.connectsPods() || p.Purpose == purposeLoadBalancers
 }
 
 // Problem reports what the chain drops, with commands to accept it.
@@ -260,13 +263,13 @@ func (d DroppingChain) Problem(podRanges []netip.Prefix) view.Problem {
 	var packets []ruleset.Packet
 	critical := false
 	for _, n := range d.Packets {
-		critical = critical || n.purpose != purposeEgress // keeping pods in may be the host's policy
+		critical = critical || n.Purpose != purposeEgress // keeping pods in may be the host's policy
 		if n.isOutside() && d.DropsPodTraffic() {
 			continue // it has the same cause and remedy
 		}
 
 		packets = append(packets, n.Packet)
-		text := n.purpose
+		text := n.Purpose
 		if port := n.Destination.Port(); port != 0 {
 			text += fmt.Sprintf(" (port %d)", port)
 		}
@@ -277,7 +280,7 @@ func (d DroppingChain) Problem(podRanges []netip.Prefix) view.Problem {
 	return view.Problem{
 		Code: "firewall-drops", Subject: ChainName(d.Filtered), Critical: critical,
 		What:   fmt.Sprintf("%s drops %s (%s)", ChainName(d.Filtered), strings.Join(what, ", "), d.Cause),
-		Remedy: remedy(d.Filtered, packets, podRanges),
+		Remedy: Remedy(d.Filtered, packets, podRanges),
 	}.WithSeverity()
 }
 

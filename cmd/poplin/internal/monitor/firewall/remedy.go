@@ -1,4 +1,4 @@
-package report
+package firewall
 
 import (
 	"net/netip"
@@ -44,10 +44,10 @@ var (
 	}
 )
 
-// remedy returns the commands that make a chain accept packets, or "" if there
+// Remedy returns the commands that make a chain accept packets, or "" if there
 // are none. They match pods by address rather than by link, because connections
 // to a node port may enter and leave through the underlay link.
-func remedy(f ruleset.Filtered, packets []ruleset.Packet, podRanges []netip.Prefix) string {
+func Remedy(f ruleset.Filtered, packets []ruleset.Packet, podRanges []netip.Prefix) string {
 	commands, chain := nftCommands, text.Command("%s", f.Chain)
 	switch {
 	case f.Table == "docker-bridges": // Docker rewrites these chains with each container

@@ -1,0 +1,35 @@
+package report
+
+import (
+	"time"
+
+	"github.com/poplin-net/poplin/cmd/poplin/internal/delivery/syncstate"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/monitor/firewall"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds"
+	"github.com/poplin-net/poplin/overlay/record"
+	"github.com/poplin-net/poplin/reconciler/nft/ruleset"
+)
+
+// Released names whose code is in internal packages, which the parts of the daemon import instead of this one.
+type (
+	// Snapshot is the state of the daemon between two rounds.
+	Snapshot = rounds.Snapshot
+	// RequiredPacket is a packet that this host must not drop.
+	RequiredPacket = firewall.RequiredPacket
+	// DroppingChain is a chain that drops required packets.
+	DroppingChain = firewall.DroppingChain
+)
+
+// FirstLines shortens a joined error to its first ten lines, without skipped operations.
+func FirstLines(err error) string { return rounds.FirstLines(err) }
+
+// RequiredPackets returns samples of the packets that this host must not drop.
+func RequiredPackets(snap Snapshot) []RequiredPacket { return firewall.RequiredPackets(snap) }
+
+// ChainName names the chain that has filtered a packet.
+func ChainName(f ruleset.Filtered) string { return firewall.ChainName(f) }
+
+// SyncDelivery returns what peers learn about `poplin sync`. agent may be nil.
+func SyncDelivery(agent *syncstate.Status, now time.Time) record.Delivery {
+	return syncstate.Delivery(agent, now)
+}
