@@ -50,6 +50,8 @@ const (
 	FormerKeys Name = "former-keys.json"
 	// Revoked lists recently removed nodes and clients.
 	Revoked Name = "revoked.json"
+	// Served lists the services that have had an endpoint.
+	Served Name = "served.json"
 )
 
 // Names returns the files that `poplin cleanup` removes. Sysctls is not among them:
@@ -58,6 +60,7 @@ func Names() []Name {
 	return []Name{
 		Identity, Claims, Ledger, DamagedLedger, Namespaces, Files, Addresses, PodHistory, Backends, Readiness, DNSAddresses,
 		Containers, Documents, DroppedClaims, Rollout, History, WireGuardKey, ContainerLinks, ContainerOptions, NextKey, FormerKeys, Revoked,
+		Served,
 	}
 }
 
@@ -66,14 +69,16 @@ func (n Name) In(dir string) string { return filepath.Join(dir, string(n)) }
 
 // version is the version of the layout of the directory. A changed layout needs the next
 // version, a migration in read, and a fixture: see CONTRIBUTING.md.
-const version = 5
+const version = 6
 
 // version returns the version that gave a file its layout. The file is written with that one, so
 // that older releases still read the files that have not changed.
 func (n Name) version() int {
 	switch n {
-	case FormerKeys, Revoked:
+	case Served:
 		return version
+	case FormerKeys, Revoked:
+		return 5
 	case NextKey:
 		return 4
 	case ContainerLinks, ContainerOptions:

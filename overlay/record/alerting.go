@@ -9,6 +9,8 @@ import (
 type Alerting struct {
 	// Problems are the serious problems that only this node can see, with shortened texts.
 	Problems []Problem `json:"problems,omitempty"`
+	// Omitted are the alerts for which Problems has no room. They have not ended.
+	Omitted []AlertID `json:"omitted,omitempty"`
 	// Senders has one entry for each target of the node's notifier.
 	Senders []Sender `json:"senders,omitempty"`
 }
@@ -31,7 +33,7 @@ type AlertID uint32
 const (
 	MaxAlertingProblems = 8
 	MaxSenders          = 8
-	MaxSenderAlerts     = 128 // in each of its lists
+	MaxSenderAlerts     = 128 // in each of its lists, and in Omitted
 )
 
 // Has reports whether the sender is responsible for an alert.
@@ -45,7 +47,7 @@ func (a *Alerting) Normalize() *Alerting {
 		return a
 	}
 
-	out := &Alerting{}
+	out := &Alerting{Omitted: a.Omitted[:min(len(a.Omitted), MaxSenderAlerts)]}
 	for _, p := range a.Problems[:min(len(a.Problems), MaxAlertingProblems)] {
 		out.Problems = append(out.Problems, p.shortened())
 	}
@@ -69,7 +71,7 @@ func (a *Alerting) check() error {
 	switch {
 	case len(a.Problems) > MaxAlertingProblems || slices.ContainsFunc(a.Problems, Problem.isTooLong):
 		return errors.New("too many or too long problems")
-	case len(a.Senders) > MaxSenders || slices.ContainsFunc(a.Senders, isLarge):
+	case len(a.Senders) > MaxSenders || len(a.Omitted) > MaxSenderAlerts || slices.ContainsFunc(a.Senders, isLarge):
 		return errors.New("too many senders or alerts")
 	}
 	return nil

@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"errors"
 	"reflect"
+	"strings"
 )
 
 // Problem is something that an operator has to solve. Programs read Code, Subject and
@@ -20,6 +21,19 @@ type Problem struct {
 	// Subject is what has the problem: a kind and a name, such as "pod default/web-1", or only a
 	// word, such as "host" or "peers".
 	Subject string `json:"subject,omitempty"`
+
+	// Unsure says that the node cannot judge the subject now, or that another problem explains this one.
+	// Such a problem is in no status, and neither begins nor ends an alert.
+	Unsure bool `json:"-"`
+}
+
+// SubjectKind is the kind of what has a problem, such as "pod" or "host".
+type SubjectKind string
+
+// About returns the parts of the subject. Gossip and JSON have them in one string, and only this method splits it.
+func (p Problem) About() (kind SubjectKind, name string) {
+	word, name, _ := strings.Cut(p.Subject, " ")
+	return SubjectKind(word), name
 }
 
 // Health sums up the problems of a node for the other nodes.

@@ -1,173 +1,212 @@
 package record
 
+import (
+	"maps"
+	"slices"
+)
+
 // WithSeverity returns p with the severity that is declared for its code. Every problem that a
 // node creates goes through it. It leaves Critical as it is if the severity depends on a condition,
 // or if the code is unknown, as that of another release may be.
 func (p Problem) WithSeverity() Problem {
-	switch severities[p.Code] {
-	case SeverityCritical:
-		p.Critical = true
-	case SeverityWarning:
-		p.Critical = false
+	if row, isDeclared := table[p.Code]; isDeclared && row.level != either {
+		p.Critical = row.level == critical || row.level == summary
 	}
-
 	return p
 }
 
-// severityEither marks a code that is critical only under a condition, which docs/problems.md
-// describes. Only problems with such a code set Critical themselves.
-const severityEither Severity = "either"
+// IsAlert reports whether a person must act on the problem.
+func (p Problem) IsAlert() bool {
+	level := table[p.Code].level
+	return level == serious || (p.Critical && level != summary)
+}
 
-// severities declares the code and the severity of each problem. Tests compare it with the source
-// and with docs/problems.md.
-var severities = map[ProblemCode]Severity{
+// IsShared reports whether each node finds such problems by itself. It learns the others from the node that has them.
+func (c ProblemCode) IsShared() bool { return table[c].shared }
+
+// Explains reports whether problems with the code effect follow from p, so that their remedies would mislead.
+func (p Problem) Explains(effect ProblemCode) bool {
+	return p.Critical && slices.Contains(table[effect].causes, p.Code)
+}
+
+// ProblemCodes returns all codes of this release, sorted.
+func ProblemCodes() []ProblemCode { return slices.Sorted(maps.Keys(table)) }
+
+// level is the severity of a code, and whether it alerts.
+type level int
+
+const (
+	warning  level = iota
+	serious        // a warning that is an alert
+	critical       // always an alert
+	either         // the producer sets Critical, under a condition that docs/problems.md describes
+	summary        // critical, but no alert, because it sums up alerts
+)
+
+// The causes that several rows have, or that do not fit into one.
+var (
+	removal    = []ProblemCode{"node-unlisted"}
+	hostFaults = []ProblemCode{
+		"node-unlisted", "node-key-differs", "firewall-drops", "routing-rule", "underlay-down", "underlay-in-vrf", "kernel-module-missing",
+	}
+)
+
+// table declares each code. Tests compare it with the source and with the manual.
+var table = map[ProblemCode]struct {
+	level  level
+	shared bool
+	causes []ProblemCode // if they include the code itself, its first problem stands for all
+}{
 	// Documents and updates.
-	"revision-rejected":     SeverityCritical,
-	"revision-held-back":    SeverityCritical,
-	"revision-rolled-back":  SeverityCritical,
-	"revision-blocked":      SeverityCritical,
-	"policy-rolled-back":    SeverityWarning,
-	"policies-not-enforced": SeverityWarning,
-	"kinds-unknown":         SeverityWarning,
-	"list-ignored":          SeverityWarning,
-	"documents-not-applied": SeverityWarning,
-	"file-ignored":          SeverityWarning,
-	"nodes-behind":          SeverityWarning,
-	"nodes-unprotected":     SeverityWarning,
-	"sync-refused":          SeverityCritical,
-	"sync-failed":           severityEither,
-	"sync-incomplete":       SeverityWarning,
-	"sync-unencrypted":      SeverityWarning,
-	"sync-stale":            SeverityCritical,
-	"sync-stray-files":      SeverityWarning,
-	"documents-unreadable":  severityEither,
-	"conflict":              SeverityCritical,
-	"apply-failed":          SeverityCritical,
-	"update-failed":         SeverityCritical,
-	"state-unsaved":         SeverityCritical,
-	"state-damaged":         SeverityWarning,
-	"daemon-unreachable":    SeverityCritical,
+	"revision-rejected":     {level: critical},
+	"revision-held-back":    {level: critical},
+	"revision-rolled-back":  {level: critical},
+	"revision-blocked":      {level: critical},
+	"policy-rolled-back":    {level: warning},
+	"policies-not-enforced": {level: warning},
+	"kinds-unknown":         {level: warning},
+	"list-ignored":          {level: warning},
+	"documents-not-applied": {level: warning},
+	"file-ignored":          {level: warning},
+	"nodes-behind":          {level: warning, causes: removal},
+	"nodes-unprotected":     {level: warning},
+	"sync-refused":          {level: critical},
+	"sync-failed":           {level: either},
+	"sync-incomplete":       {level: warning},
+	"sync-unencrypted":      {level: warning},
+	"sync-stale":            {level: critical},
+	"sync-stray-files":      {level: warning},
+	"documents-unreadable":  {level: either},
+	"conflict":              {level: critical},
+	"apply-failed":          {level: critical},
+	"update-failed":         {level: critical},
+	"state-unsaved":         {level: critical, causes: []ProblemCode{"state-unsaved"}},
+	"state-damaged":         {level: warning},
+	"daemon-unreachable":    {level: critical},
 
 	// Removed nodes and clients.
-	"revocation-failed":      SeverityCritical,
-	"revocation-unconfirmed": SeverityWarning,
+	"revocation-failed":      {level: critical},
+	"revocation-unconfirmed": {level: serious},
 
 	// The host.
-	"range-overlap":         severityEither,
-	"address-taken":         severityEither,
-	"port-taken":            severityEither,
-	"ephemeral-ports":       severityEither,
-	"kernel-module-missing": severityEither,
-	"routing-rule":          SeverityCritical,
-	"firewall-drops":        severityEither,
-	"underlay-down":         SeverityCritical,
-	"underlay-in-vrf":       severityEither,
-	"forwarding-off":        SeverityCritical,
-	"ipv6-mtu":              SeverityCritical,
-	"neighbour-table-full":  SeverityCritical,
-	"conntrack-full":        SeverityCritical,
-	"pings-ignored":         SeverityWarning,
-	"link-unguarded":        SeverityWarning,
-	"node-address-unused":   SeverityWarning,
-	"family-missing":        SeverityWarning,
-	"no-node-port-address":  SeverityWarning,
-	"no-bridge-rules":       SeverityWarning,
-	"policy-bypass":         SeverityWarning,
-	"host-unreadable":       SeverityWarning,
-	"shutting-down":         SeverityWarning,
-	"client-route":          SeverityWarning,
-	"metrics-not-listening": SeverityWarning,
+	"range-overlap":         {level: either},
+	"address-taken":         {level: either},
+	"port-taken":            {level: either},
+	"ephemeral-ports":       {level: either},
+	"kernel-module-missing": {level: either},
+	"routing-rule":          {level: critical},
+	"firewall-drops":        {level: either},
+	"underlay-down":         {level: critical},
+	"underlay-in-vrf":       {level: either},
+	"forwarding-off":        {level: critical},
+	"ipv6-mtu":              {level: critical},
+	"neighbour-table-full":  {level: critical},
+	"conntrack-full":        {level: critical},
+	"pings-ignored":         {level: warning},
+	"link-unguarded":        {level: warning},
+	"node-address-unused":   {level: warning},
+	"family-missing":        {level: warning},
+	"no-node-port-address":  {level: warning},
+	"no-bridge-rules":       {level: warning},
+	"policy-bypass":         {level: warning},
+	"host-unreadable":       {level: warning},
+	"shutting-down":         {level: warning},
+	"client-route":          {level: warning},
+	"metrics-not-listening": {level: warning},
 
 	// Other nodes.
-	"node-unlisted":             SeverityCritical,
-	"cut-off":                   SeverityCritical,
-	"peer-failed":               SeverityWarning,
-	"overlay-silent":            SeverityCritical,
-	"mtu-black-hole":            SeverityCritical,
-	"peer-off-link":             SeverityCritical,
-	"peer-underlay-family":      SeverityCritical,
-	"peer-backend-unknown":      SeverityCritical,
-	"peer-key-mismatch":         SeverityCritical,
-	"peer-unverified":           SeverityCritical,
-	"paths-untested":            SeverityCritical,
-	"relay-unreachable":         severityEither,
-	"node-key-differs":          SeverityCritical,
-	"peer-key-duplicate":        SeverityCritical,
-	"peer-mac-duplicate":        SeverityCritical,
-	"node-name-conflict":        SeverityCritical,
-	"node-address-conflict":     SeverityCritical,
-	"node-cloned":               SeverityCritical,
-	"peer-ipv6-mtu":             SeverityWarning,
-	"peer-pods-outside-subnets": SeverityWarning,
-	"gossip-not-started":        SeverityCritical,
-	"gossip-key-unusable":       SeverityCritical,
-	"gossip-key-differs":        SeverityCritical,
-	"clock-differs":             SeverityCritical,
-	"gossip-source":             SeverityCritical,
-	"no-peers-known":            SeverityCritical,
-	"gossip-lost":               SeverityWarning,
-	"gossip-tcp-only":           SeverityWarning,
-	"gossip-refused":            SeverityWarning,
-	"gossip-key-readable":       SeverityWarning,
-	"gossip-still-encrypted":    SeverityWarning,
-	"subnet-lost":               SeverityCritical,
-	"subnet-former":             SeverityWarning,
-	"claim-without-node":        SeverityWarning,
+	"node-unlisted":             {level: critical},
+	"cut-off":                   {level: summary, shared: true, causes: removal},
+	"peer-failed":               {level: serious, shared: true, causes: removal},
+	"peer-not-joined":           {level: warning, shared: true, causes: removal},
+	"overlay-silent":            {level: critical, causes: hostFaults},
+	"mtu-black-hole":            {level: critical},
+	"peer-off-link":             {level: critical},
+	"peer-underlay-family":      {level: critical},
+	"peer-backend-unknown":      {level: critical},
+	"peer-key-mismatch":         {level: critical},
+	"peer-unverified":           {level: critical, causes: []ProblemCode{"node-unlisted", "node-key-differs"}},
+	"paths-untested":            {level: critical},
+	"relay-unreachable":         {level: either},
+	"node-key-differs":          {level: critical},
+	"peer-key-duplicate":        {level: critical},
+	"peer-mac-duplicate":        {level: critical},
+	"node-name-conflict":        {level: critical},
+	"node-address-conflict":     {level: critical},
+	"node-cloned":               {level: critical},
+	"peer-ipv6-mtu":             {level: warning},
+	"peer-pods-outside-subnets": {level: warning},
+	"gossip-not-started":        {level: critical},
+	"gossip-key-unusable":       {level: critical},
+	"gossip-key-differs":        {level: critical},
+	"clock-differs":             {level: critical},
+	"gossip-source":             {level: critical, causes: removal},
+	"no-peers-known":            {level: critical},
+	"gossip-lost":               {level: serious, shared: true, causes: removal},
+	"gossip-tcp-only":           {level: warning},
+	"gossip-refused":            {level: warning},
+	"gossip-key-readable":       {level: warning},
+	"gossip-still-encrypted":    {level: warning},
+	"subnet-lost":               {level: critical, causes: removal},
+	"subnet-former":             {level: warning},
+	"claim-without-node":        {level: warning, causes: removal},
 
 	// Pods and containers.
-	"pod-subnets-full":            SeverityCritical,
-	"pod-subnet-missing":          SeverityWarning,
-	"pod-subnet-pending":          SeverityWarning,
-	"pod-address-outside-subnets": SeverityWarning,
-	"policies-too-large":          SeverityCritical,
-	"policies-large":              SeverityWarning,
-	"policy-denials":              SeverityWarning,
-	"policy-connections-kept":     SeverityWarning,
-	"pod-unreadable":              SeverityWarning,
-	"exec-probes-off":             SeverityWarning,
-	"orphan-process":              SeverityWarning,
-	"client-address-taken":        SeverityWarning,
-	"container-bypasses-policy":   SeverityWarning,
-	"client-limited":              SeverityWarning,
-	"container-not-joined":        SeverityWarning,
-	"container-label":             SeverityWarning,
-	"container-dns":               SeverityWarning,
-	"container-labels-missing":    SeverityWarning,
-	"container-mac-ignored":       SeverityWarning,
-	"containers-unreadable":       SeverityWarning,
-	"container-hides-service":     SeverityWarning,
-	"container-name-shared":       SeverityWarning,
-	"container-port-unknown":      SeverityWarning,
-	"container-routes":            SeverityWarning,
-	"docker-not-answering":        SeverityWarning,
-	"docker-rootless":             SeverityWarning,
-	"docker-network":              SeverityWarning,
-	"host-port-refused":           SeverityWarning,
+	"pod-subnets-full":            {level: critical},
+	"pod-subnet-missing":          {level: warning},
+	"pod-subnet-pending":          {level: warning},
+	"pod-address-outside-subnets": {level: warning},
+	"policies-too-large":          {level: critical},
+	"policies-large":              {level: warning},
+	"policy-denials":              {level: serious},
+	"policy-connections-kept":     {level: warning},
+	"pod-unreadable":              {level: warning},
+	"exec-probes-off":             {level: warning},
+	"orphan-process":              {level: warning},
+	"client-address-taken":        {level: warning},
+	"container-bypasses-policy":   {level: warning},
+	"client-limited":              {level: warning},
+	"container-not-joined":        {level: warning, causes: removal},
+	"container-label":             {level: warning},
+	"container-dns":               {level: warning},
+	"container-labels-missing":    {level: warning},
+	"container-mac-ignored":       {level: warning},
+	"containers-unreadable":       {level: warning},
+	"container-hides-service":     {level: warning},
+	"container-name-shared":       {level: warning},
+	"container-port-unknown":      {level: warning},
+	"container-routes":            {level: warning},
+	"docker-not-answering":        {level: warning},
+	"docker-rootless":             {level: warning},
+	"docker-network":              {level: warning},
+	"host-port-refused":           {level: warning},
 
 	// Services and DNS.
-	"no-endpoints":                    SeverityWarning,
-	"policy-client-hidden":            SeverityWarning,
-	"service-too-large":               SeverityWarning,
-	"affinity-full":                   SeverityWarning,
-	"socket-taken":                    SeverityCritical,
-	"address-unannounced":             SeverityWarning,
-	"load-balancer-off-link":          SeverityWarning,
-	"load-balancer-link-down":         severityEither,
-	"load-balancer-no-local-endpoint": SeverityWarning,
-	"dns-not-listening":               severityEither,
-	"dns-upstream-failed":             SeverityWarning,
-	"dns-resolved-failed":             SeverityWarning,
-	"dns-no-nameserver":               SeverityWarning,
-	"dns-client-ignored":              SeverityWarning,
+	"no-endpoints":                    {level: serious, shared: true, causes: removal},
+	"policy-client-hidden":            {level: warning},
+	"service-too-large":               {level: warning},
+	"affinity-full":                   {level: warning},
+	"socket-taken":                    {level: critical},
+	"address-unannounced":             {level: warning, causes: removal},
+	"load-balancer-off-link":          {level: warning},
+	"load-balancer-link-down":         {level: either},
+	"load-balancer-no-local-endpoint": {level: warning},
+	"dns-not-listening":               {level: either},
+	"dns-upstream-failed":             {level: warning},
+	"dns-resolved-failed":             {level: warning},
+	"dns-no-nameserver":               {level: warning},
+	"dns-client-ignored":              {level: warning},
 
 	// HTTP routes.
-	"proxy-down":           SeverityCritical,
-	"certificate-missing":  SeverityWarning,
-	"certificate-expiring": SeverityWarning,
-	"route-refused":        SeverityWarning,
-	"route-no-endpoints":   SeverityWarning,
-	"route-client-hidden":  SeverityWarning,
+	"proxy-down":           {level: critical},
+	"certificate-missing":  {level: serious},
+	"certificate-expiring": {level: serious},
+	"route-refused":        {level: serious, shared: true},
+	"route-no-endpoints":   {level: serious, shared: true, causes: removal},
+	"route-unreachable":    {level: serious, causes: removal},
+	"route-failing":        {level: serious},
+	"route-client-hidden":  {level: warning},
 
 	// Notifications.
-	"notify-failed": SeverityWarning,
+	"notify-failed": {level: serious},
 }

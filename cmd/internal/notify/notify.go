@@ -85,6 +85,8 @@ type Feed struct {
 	Alerts []Alert `json:"alerts,omitempty"`
 	// Unheard are the nodes whose problems are unknown at the moment. Their alerts are missing, but have not ended.
 	Unheard []string `json:"unheard,omitempty"`
+	// Omitted are the open alerts for which the lists have no room. They have not ended either.
+	Omitted []record.AlertID `json:"omitted,omitempty"`
 	// Senders are those of the other nodes, by node.
 	Senders map[string][]record.Sender `json:"senders,omitempty"`
 }

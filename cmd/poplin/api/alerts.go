@@ -19,6 +19,10 @@ type Alerts struct {
 	Kind       string  `json:"kind"`
 	Node       string  `json:"node"`
 	Alerts     []Alert `json:"alerts"`
+	// Omitted counts further alerts, which only their own nodes list.
+	Omitted int `json:"omitted,omitempty"`
+	// Others are the problems that are no alerts: all of this node, and the worst of each peer.
+	Others []Alert `json:"others,omitempty"`
 	// Notifiers lists the nodes whose poplin-notify runs, by the name of a target.
 	Notifiers map[string][]string `json:"notifiers,omitempty"`
 }

@@ -198,6 +198,8 @@ type Peer struct {
 	Health  record.Health `json:"health,omitzero"`
 	// Stopped says that the peer is alive only for its pods: its daemon is stopped, or gossip does not reach it.
 	Stopped bool `json:"stopped,omitempty"`
+	// NeverJoined says that the peer is failed only because its host has never been heard of.
+	NeverJoined bool `json:"neverJoined,omitempty"`
 	// Broken are the live nodes to which the peer has lost the overlay, or "*" for most nodes.
 	// It is missing for a failed peer, and may be out of date for a Stopped one.
 	Broken []string `json:"broken,omitempty"`

@@ -14,6 +14,7 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/internal/delivery"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/mesh"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/monitor"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/problems"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/proxies"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/revocation"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/rollout/runner"
@@ -34,7 +35,7 @@ type component struct {
 	prepare func(planner.Inputs, planner.Result)
 	finish  func(report.Snapshot)
 
-	// problems and costly are those of a monitor.Source.
+	// problems and costly are those of a problems.Source.
 	problems func(report.Snapshot) []view.Problem
 	costly   bool
 	// describe adds to the status. It is called like problems, and must not wait for a round.
@@ -66,10 +67,7 @@ func (n *node) connect(wrap func(reconciler.Target) reconciler.Target, status fu
 	n.gossip.answer = n.survey.Answer
 	n.proxies = proxies.New(proxies.Options{RunDir: o.RunDir, Kick: n.kick, Log: o.Log})
 	n.metrics.Register(n.proxies.Collector(n.status.snapshot))
-	n.alerts = alerts.New(alerts.Options{
-		RunDir: o.RunDir, ConfigDir: o.ConfigDir, Status: status, LastRound: n.status.snapshot, Members: n.gossip.snapshot,
-		Certificates: n.proxies.CertificateProblems, Log: o.Log,
-	})
+	n.alerts = alerts.New(alerts.Options{RunDir: o.RunDir, ConfigDir: o.ConfigDir, Status: status, Members: n.gossip.snapshot, Log: o.Log})
 
 	n.revocations = revocation.New(revocation.Options{
 		Node: o.Node, Documents: n.documents.Follower, Changes: n.documents.revocations, Saved: n.revoked,
@@ -95,7 +93,7 @@ func (n *node) connect(wrap func(reconciler.Target) reconciler.Target, status fu
 	n.components = n.newComponents()
 	for _, c := range n.components {
 		if c.problems != nil {
-			n.problems.Sources = append(n.problems.Sources, monitor.Source{Problems: c.problems, Costly: c.costly})
+			n.problems.Sources = append(n.problems.Sources, problems.Source{Problems: c.problems, Costly: c.costly})
 		}
 	}
 }
@@ -151,7 +149,8 @@ func (n *node) newComponents() []component {
 		{run: resolver.Run, prepare: resolver.Prepare, finish: resolver.Finish, problems: resolver.Problems, describe: resolver.Describe},
 		{run: readiness.Run, problems: readiness.Problems, costly: true},
 		{run: n.proxies.Run, problems: n.proxies.Problems},
-		{problems: proxies.RouteProblems, costly: true},
+		{problems: proxies.RouteProblems},
+		{problems: proxies.HiddenClientProblems, costly: true},
 		{run: n.alerts.Run, problems: n.alerts.Problems},
 		{run: n.engines.Run, problems: func(report.Snapshot) []view.Problem { return n.engines.Problems() }},
 		{prepare: docker.Prepare, finish: docker.Finish, problems: docker.Problems, costly: true},

@@ -132,7 +132,7 @@ func (d *Daemon) runNode(ctx context.Context) error {
 	}
 	defer n.close()
 
-	n.connect(d.wrapTarget, d.BriefStatus)
+	n.connect(d.wrapTarget, func() api.Status { return d.readStatus(statusBrief) })
 	d.node.Store(n)
 
 	health := monitor.Health{Status: d.pollProblems, Alerting: n.alerts.Publish, Announce: n.gossip.announceHealth, Log: d.o.Log}

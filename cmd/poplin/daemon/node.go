@@ -7,6 +7,7 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/internal/alerts"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/containers"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/monitor"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/problems"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/proxies"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/revocation"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/rollout/runner"
@@ -37,7 +38,7 @@ type node struct {
 	alerts      *alerts.Alerts
 	revocations *revocation.Enforcer
 	components  []component
-	problems    monitor.Problems
+	problems    problems.List
 
 	// The fields below belong to rounds. Others use them in loop.BetweenRounds.
 	gatherer gatherer
@@ -63,6 +64,10 @@ func openNode(p *process) (*node, error) {
 	t.wireguard = wireguard.New(wireguard.Options{
 		Device: compile.WireGuardDevice, RelayDevice: object.RelayDevice, MeshRange: schema.MeshRange(), Keys: p.saved.keys, Log: p.o.Log,
 	})
+
+	if err := p.status.endpoints.load(p.saved.spool); err != nil {
+		p.o.Log.Warn("it is not known which services have had endpoints", "error", err)
+	}
 
 	n := &node{process: p, targets: t}
 	n.docker = containers.NewDocker(containers.DockerSocket, p.o.Log, n.kick)

@@ -12,7 +12,7 @@ import (
 	"github.com/google/go-cmp/cmp/cmpopts"
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
-	"github.com/poplin-net/poplin/cmd/poplin/internal/monitor"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/problems"
 	"github.com/poplin-net/poplin/cmd/poplin/report"
 	"github.com/poplin-net/poplin/reconciler"
 	"github.com/poplin-net/poplin/reconciler/hosttest"
@@ -81,7 +81,7 @@ func askObserver(ctx context.Context, o api.Observer, full api.ServiceExplanatio
 
 func TestBriefStatusWaitsForTheFirstReading(t *testing.T) {
 	n := new(node)
-	n.problems.Sources = []monitor.Source{{Problems: func(report.Snapshot) []view.Problem { return nil }}}
+	n.problems.Sources = []problems.Source{{Problems: func(report.Snapshot) []view.Problem { return nil }}}
 	isInSync := func() bool {
 		s := api.Status{InSync: true}
 		n.addComponents(&s, report.Snapshot{}, statusBrief)

@@ -10,9 +10,7 @@ import (
 	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler"
 	"github.com/poplin-net/poplin/reconciler/object"
-	"github.com/poplin-net/poplin/reconciler/services"
 	"github.com/poplin-net/poplin/reconciler/view"
-	"github.com/poplin-net/poplin/schema"
 )
 
 // The codes of problems that the outcome of a revision depends on.
@@ -136,31 +134,4 @@ func findUnapplied(before planner.Result, snap report.Snapshot) string {
 		}
 	}
 	return ""
-}
-
-// endpointHistory tells services that have lost their endpoints from those that never had any.
-type endpointHistory struct {
-	documents []*schema.Service // of the last round, sorted
-	neverHad  map[schema.Name]bool
-}
-
-// record returns the services of a round that have lost all endpoints, sorted.
-func (h *endpointHistory) record(documents []*schema.Service, resolved []*services.Service) (lost []schema.Name) {
-	neverHad := map[schema.Name]bool{}
-	for _, s := range resolved {
-		if s.HeadlessTotal > 0 || slices.ContainsFunc(s.Frontends, func(f services.Frontend) bool { return f.Total > 0 }) {
-			continue
-		}
-
-		name := s.Document.Meta.Name
-		_, existed := slices.BinarySearchFunc(h.documents, name, func(s *schema.Service, n schema.Name) int { return s.Meta.Name.Compare(n) })
-		if existed && !h.neverHad[name] && s.Document.Type != schema.ExternalName {
-			lost = append(lost, name)
-		} else {
-			neverHad[name] = true
-		}
-	}
-
-	*h = endpointHistory{documents, neverHad}
-	return lost
 }

@@ -162,6 +162,9 @@ func (n *node) finishRound(r reconciler.Round) {
 		}
 	}
 
+	if err := n.status.endpoints.save(n.saved.spool); err != nil {
+		n.o.Log.Warn("the services that have had endpoints are not kept for the next start", "error", err)
+	}
 	if r.Desired.Complete && r.Finished(reconciler.KindTunnel) {
 		n.descriptors.Discard() // the tunnel and the DNS server have taken theirs
 	}

@@ -7,8 +7,8 @@ import (
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/delivery"
-	"github.com/poplin-net/poplin/cmd/poplin/internal/monitor"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/nodekeys"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/problems"
 	"github.com/poplin-net/poplin/cmd/poplin/report"
 	"github.com/poplin-net/poplin/cmd/poplin/revision"
 	"github.com/poplin-net/poplin/reconciler/view"
@@ -18,10 +18,15 @@ import (
 const costlyInterval = 10 * time.Second
 
 // Status implements api.Backend.
-func (d *Daemon) Status() api.Status { return d.readStatus(statusFull) }
+func (d *Daemon) Status() api.Status { return summedUp(d.readStatus(statusFull)) }
 
 // BriefStatus implements api.Observer.
-func (d *Daemon) BriefStatus() api.Status { return d.readStatus(statusBrief) }
+func (d *Daemon) BriefStatus() api.Status { return summedUp(d.readStatus(statusBrief)) }
+
+func summedUp(s api.Status) api.Status {
+	s.Problems = problems.SumUp(s.Problems)
+	return s
+}
 
 // pollProblems implements monitor.Health.Status.
 func (d *Daemon) pollProblems() (_ api.Status, known bool) {
@@ -43,6 +48,7 @@ const (
 	statusProblems                    // is like statusBrief, but valid only in Problems and in the names of Peers
 )
 
+// readStatus returns a status with the whole list of problems.
 func (d *Daemon) readStatus(depth statusDepth) api.Status {
 	tried, unapplied := d.status.appliedRevision()
 	docs, snap := d.documents.State(), d.status.snapshot()
@@ -59,7 +65,7 @@ func (d *Daemon) readStatus(depth statusDepth) api.Status {
 		snap.LastRound.Err = nil // it has a problem of its own, and trying again does not help
 	}
 
-	s := report.BriefStatus(d.o.Node, docs, snap, summary)
+	s := summary.Status(d.o.Node, docs, snap)
 	s.Version = d.o.Version
 	s.Started = d.started
 	s.InsecureFlags = d.o.insecureFlags()
@@ -97,7 +103,7 @@ func (d *Daemon) readStatus(depth statusDepth) api.Status {
 		report.AddRollout(&s, r)
 	}
 
-	s.Problems = monitor.Rank(s.Problems)
+	s.Problems = problems.Rank(s.Problems)
 	s.Healthy = s.InSync && !slices.ContainsFunc(s.Problems, func(p view.Problem) bool { return p.Critical })
 	return s
 }
@@ -107,8 +113,8 @@ func (n *node) addComponents(s *api.Status, snap report.Snapshot, depth statusDe
 	if depth == statusFull {
 		s.Problems = append(s.Problems, n.problems.Read(snap, 0)...)
 	} else {
-		problems, isKnown := n.problems.Last()
-		s.Problems = append(s.Problems, problems...)
+		last, isKnown := n.problems.Last()
+		s.Problems = append(s.Problems, last...)
 		s.InSync = s.InSync && isKnown // a firewall may drop all packets of pods
 	}
 

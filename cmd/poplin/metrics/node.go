@@ -114,7 +114,9 @@ func (s scrape) peers(n Node) {
 	members := map[string]float64{"alive": 1, "failed": 0, "unknown": 0}
 	for _, p := range n.Peers {
 		members[p.State]++
-		up(oneIf(p.State == "alive" && !p.Silent), p.Name)
+		if !p.NeverJoined {
+			up(oneIf(p.State == "alive" && !p.Silent), p.Name)
+		}
 		if p.Path != nil {
 			path(1, p.Name, p.Path.Kind, p.Path.Relay)
 		}

@@ -8,7 +8,10 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/poplin-net/poplin/cmd/poplin/api"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds"
 	"github.com/poplin-net/poplin/cmd/poplin/revision"
+	"github.com/poplin-net/poplin/overlay/membership"
 	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler"
 	"github.com/poplin-net/poplin/reconciler/services"
@@ -20,16 +23,16 @@ import (
 
 // collectProblems returns the problems of the documents and of the last round. Causes come
 // before their effects.
-func collectProblems(docs revision.State, snap Snapshot, summary Summary) []view.Problem {
+func collectProblems(docs revision.State, snap Snapshot, peers []api.Peer) []view.Problem {
 	return slices.Concat(unlistedNode(docs.Current, snap), documentProblems(docs), roundProblems(snap.LastRound),
 		snap.Inputs.Members.Problems, snap.Result.Problems,
-		unenforcedPolicies(docs.Current), unknownKinds(docs.Current), unappliedDocuments(docs), failedPeers(snap), summary.problems)
+		unenforcedPolicies(docs.Current), unknownKinds(docs.Current), unappliedDocuments(docs), failedPeers(peers, snap.Inputs.Members))
 }
 
 // serviceProblems returns the problems for which all services or pods have to be read.
 func serviceProblems(snap Snapshot) []view.Problem {
 	r := snap.Result
-	return slices.Concat(podsOutsideSubnets(r.View.Peers), unreadyServices(r.Services, snap.LostEndpoints...), oversizedServices(r.Services),
+	return slices.Concat(podsOutsideSubnets(r.View.Peers), unreadyServices(snap), oversizedServices(r.Services),
 		unannouncedAddresses(r.Outside.LoadBalancerAddresses), hiddenClients(snap.Inputs.Revision))
 }
 
@@ -80,11 +83,12 @@ func documentProblems(docs revision.State) []view.Problem {
 		}.WithSeverity())
 	}
 	if docs.Problem != "" {
-		remedy := "free space in the state directory"
+		p := view.Problem{Code: "state-unsaved", Subject: "host", What: docs.Problem, Remedy: "free space in the state directory"}.WithSeverity()
 		if docs.Current == nil { // nothing was to be saved, so the copy could not be restored
-			remedy = "give this host valid documents, which then replace the copy"
+			p.Subject = "documents"
+			p.Remedy = "give this host valid documents, which then replace the copy"
 		}
-		out = append(out, view.Problem{Code: "state-unsaved", Subject: "documents", What: docs.Problem, Remedy: remedy}.WithSeverity())
+		out = append(out, p)
 	}
 	return out
 }
@@ -220,100 +224,88 @@ func mergeFailures(all []reconciler.Failure) []reconciler.Failure {
 // failedPeers reports nodes that have failed. A node cannot tell their failure from that of its
 // own network. It takes the blame unless it is with the majority of the nodes that own a subnet,
 // so that one side of every partition has a critical problem. External nodes are on no side,
-// because they never count as failed.
-func failedPeers(snap Snapshot) []view.Problem {
-	external := map[string]bool{}
-	for _, p := range snap.Inputs.Members.Peers {
-		external[p.Name] = p.External
-	}
-
+// because they never count as failed. Nor are those that have never joined.
+func failedPeers(peers []api.Peer, members membership.Snapshot) (out []view.Problem) {
 	var failed []string
 	lead := 1 // of the nodes on this side
-	for _, p := range snap.Result.View.Peers {
-		if external[p.Name] {
+	for _, p := range peers {
+		switch weight := min(len(p.Subnets), 1); {
+		case p.NeverJoined:
+			out = append(out, view.Problem{
+				Code: "peer-not-joined", Subject: "node " + p.Name, What: "node " + p.Name + " has not joined yet",
+				Remedy: "set up the host; if its daemon runs, check the firewalls between the nodes, and run `poplin status` there",
+			}.WithSeverity())
+		case p.State == string(view.Failed):
+			failed = append(failed, p.Name)
+			lead -= weight
+			out = append(out, failedPeer(p.Name, members.Peer(p.Name)))
+		case !p.External:
+			lead += weight
+		}
+	}
+
+	if lead > 0 {
+		return out
+	}
+	return append(out, view.Problem{
+		Code: "cut-off", Subject: "peers",
+		What:   "no answer from " + view.JoinNames(failed) + ": services do not use endpoints there, and this node may be cut off",
+		Remedy: "check the host and its network, here and there, and run `systemctl status poplin` there",
+	}.WithSeverity())
+}
+
+func failedPeer(name string, member *membership.Peer) view.Problem {
+	what := "does not answer: services do not use its endpoints"
+	if member != nil && member.Leaving {
+		what = "was shut down, and has not come back"
+	}
+
+	return view.Problem{
+		Code: "peer-failed", Subject: "node " + name, What: "node " + name + " " + what,
+		Remedy: "check the host and its network, and run `systemctl status poplin` there",
+	}.WithSeverity()
+}
+
+// unreadyServices reports the services that are down, with their URLs. It is unsure of those that this node has
+// never seen with an endpoint: they may be new, or the node is.
+func unreadyServices(snap Snapshot) (out []view.Problem) {
+	urls := map[schema.Name][]string{}
+	if r := snap.Inputs.Revision; r != nil {
+		for _, route := range r.Config.Routes {
+			urls[route.Backend.Service] = append(urls[route.Backend.Service], route.URL())
+		}
+	}
+
+	for _, s := range snap.Result.Services {
+		_, total := s.Counts()
+		isDown := rounds.IsDown(snap, s)
+		if (total > 0 && !isDown) || s.Document.Type == schema.ExternalName {
 			continue
 		}
 
-		weight := min(len(p.Subnets), 1)
-		if p.State == view.Failed {
-			failed = append(failed, p.Name)
-			weight = -weight
+		name := s.Document.Meta.Name
+		effect := "connections are refused"
+		switch {
+		case slices.ContainsFunc(s.Frontends, func(f services.Frontend) bool { return len(f.Endpoints) > 0 }):
+			effect = "connections wait for a node that may only be paused"
+		case len(urls[name]) > 0:
+			effect = "visitors of " + view.JoinNames(urls[name]) + " get 503"
+		case s.Document.Headless:
+			effect = "DNS gives no address"
 		}
-		lead += weight
-	}
 
-	what := "no answer from " + view.JoinNames(failed) + ": services do not use endpoints there"
-	switch {
-	case len(failed) == 0:
-		return nil
-	case lead <= 0:
-		return []view.Problem{view.Problem{
-			Code: "cut-off", Subject: "peers", What: what + ", and this node may be cut off",
-			Remedy: "check the host and its network, here and there, and run `systemctl status poplin` there",
-		}.WithSeverity()}
-	}
-	return []view.Problem{view.Problem{
-		Code: "peer-failed", Subject: "peers", What: what, Remedy: "check the host and its network, and run `systemctl status poplin` there",
-	}.WithSeverity()}
-}
-
-// unreadyServices reports services without an endpoint that takes connections on any node, if they
-// have other endpoints or are in the sorted list lost. `poplin validate` warns of those that never had any.
-func unreadyServices(all []*services.Service, lost ...schema.Name) []view.Problem {
-	var names []string
-	var hasAddress, refuses bool
-	for _, s := range all {
-		ready := len(s.Headless) > 0 || slices.ContainsFunc(s.Frontends, func(f services.Frontend) bool { return f.Ready > 0 })
-		has := s.HeadlessTotal > 0 || slices.ContainsFunc(s.Frontends, func(f services.Frontend) bool { return f.Total > 0 })
-		if _, had := slices.BinarySearchFunc(lost, s.Document.Meta.Name, schema.Name.Compare); !ready && (has || had) {
-			names = append(names, s.Document.Meta.Name.String())
-			if !s.Document.Headless {
-				hasAddress = true
-				refuses = refuses || !slices.ContainsFunc(s.Frontends, func(f services.Frontend) bool { return len(f.Endpoints) > 0 })
-			}
+		cause := "its pods or containers have stopped, or it no longer selects them"
+		if total > 0 {
+			cause = "its pods or containers fail their checks, are stopping, or are on a node that is down or drained"
 		}
-	}
-	if len(names) == 0 {
-		return nil
-	}
 
-	effect := "DNS gives no address"
-	switch {
-	case refuses:
-		effect = "connections are refused"
-	case hasAddress:
-		effect = "connections wait for a node that may only be paused"
+		out = append(out, view.Problem{
+			Code: "no-endpoints", Subject: "service " + name.String(), Unsure: !isDown,
+			What:   fmt.Sprintf("service %s has no ready endpoint: %s; %s", name, effect, cause),
+			Remedy: text.Command("poplin explain service -- %s", name.String()),
+		}.WithSeverity())
 	}
-
-	subject, what := "services", "services "+view.JoinNames(names)+" have"
-	if len(names) == 1 {
-		subject = "service " + names[0]
-		what = subject + " has"
-	}
-	return []view.Problem{view.Problem{
-		Code: "no-endpoints", Subject: subject,
-		What: what + " no ready endpoint: " + effect, Remedy: text.Command("poplin explain service -- %s", names[0]),
-	}.WithSeverity()}
-}
-
-// UnreadyService returns the problem of one service, if it has no endpoint that takes connections. Status sums up these
-// problems in one. hadEndpoints is asked only about a service without any endpoint.
-func UnreadyService(s *services.Service, hadEndpoints func(schema.Name) bool) []view.Problem {
-	ready, total := s.Counts()
-	if ready > 0 || total == 0 && !hadEndpoints(s.Document.Meta.Name) {
-		return nil
-	}
-
-	cause := "its pods or containers have stopped, or it no longer selects them"
-	if total > 0 {
-		cause = "its pods or containers fail their checks, are stopping, or are on a node that is down or drained"
-	}
-
-	problems := unreadyServices([]*services.Service{s}, s.Document.Meta.Name)
-	for i := range problems {
-		problems[i].What += "; " + cause
-	}
-	return problems
+	return out
 }
 
 // addressOutsideSubnets returns an address of a pod that is in none of its node's

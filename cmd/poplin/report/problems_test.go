@@ -1,13 +1,19 @@
 package report
 
 import (
+	"net/netip"
 	"os/exec"
 	"strings"
 	"testing"
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/problems"
 	"github.com/poplin-net/poplin/cmd/poplin/revision"
+	"github.com/poplin-net/poplin/overlay/ledger"
+	"github.com/poplin-net/poplin/overlay/membership"
 	"github.com/poplin-net/poplin/overlay/record"
+	"github.com/poplin-net/poplin/reconciler/services"
+	"github.com/poplin-net/poplin/reconciler/view"
 	"github.com/poplin-net/poplin/schema"
 	"github.com/poplin-net/poplin/schema/parser"
 )
@@ -82,6 +88,29 @@ func TestRemedyForTheSavedCopy(t *testing.T) {
 	} {
 		if got := documentProblems(docs)[0].Remedy; !strings.Contains(got, want) {
 			t.Errorf("%s: the remedy is %q, want %q", docs.Problem, got, want)
+		}
+	}
+}
+
+// unreadyOf returns the problems of services as status has them.
+func unreadyOf(list []*services.Service) []view.Problem {
+	var snap Snapshot
+	snap.Result.Services = list
+	return problems.SumUp(unreadyServices(snap))
+}
+
+func TestHostThatHasNeverJoined(t *testing.T) {
+	snap := newPacketExplainer(t, view.Failed).Snapshot
+	for want, member := range map[string]membership.Peer{"peer-not-joined": {}, "cut-off": {ID: "saved before the reboot"}} {
+		member.Name, member.State = "node-2", view.Failed
+		snap.Inputs.Members = membership.Snapshot{Joined: true, Peers: []membership.Peer{member}}
+		if member.ID != "" {
+			snap.Inputs.Members.Owners = []ledger.Owner{{Node: "node-2", Prefix: netip.MustParsePrefix("10.244.2.0/24")}}
+		}
+
+		got := Status("node-1", revision.State{}, snap).Problems
+		if len(got) != 1 || string(got[0].Code) != want || (member.ID == "" && got[0].IsAlert()) {
+			t.Errorf("%+v, want %s", got, want)
 		}
 	}
 }

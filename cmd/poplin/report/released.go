@@ -5,9 +5,13 @@ import (
 
 	"github.com/poplin-net/poplin/cmd/poplin/internal/delivery/syncstate"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/monitor/firewall"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/problems"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds"
 	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler/nft/ruleset"
+	"github.com/poplin-net/poplin/reconciler/services"
+	"github.com/poplin-net/poplin/reconciler/view"
+	"github.com/poplin-net/poplin/schema"
 )
 
 // Released names whose code is in internal packages, which the parts of the daemon import instead of this one.
@@ -32,4 +36,15 @@ func ChainName(f ruleset.Filtered) string { return firewall.ChainName(f) }
 // SyncDelivery returns what peers learn about `poplin sync`. agent may be nil.
 func SyncDelivery(agent *syncstate.Status, now time.Time) record.Delivery {
 	return syncstate.Delivery(agent, now)
+}
+
+// UnreadyService returns the problem of one service, if it has no endpoint that takes connections. hadEndpoints is asked
+// only about a service without any endpoint.
+func UnreadyService(s *services.Service, hadEndpoints func(schema.Name) bool) []view.Problem {
+	snap := Snapshot{}
+	snap.Result.Services = []*services.Service{s}
+	if _, total := s.Counts(); total == 0 && hadEndpoints(s.Document.Meta.Name) {
+		snap.LostEndpoints = []schema.Name{s.Document.Meta.Name}
+	}
+	return problems.SumUp(unreadyServices(snap))
 }

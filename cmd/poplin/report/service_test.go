@@ -181,7 +181,7 @@ func TestUnreadyServices(t *testing.T) {
 		s.Document.Meta.Name = schema.Name{Namespace: "default", Name: name}
 		return s
 	}
-	got := unreadyServices([]*services.Service{
+	got := unreadyOf([]*services.Service{
 		service("good", services.Frontend{Ready: 0, Total: 2}, services.Frontend{Ready: 1, Total: 2}),
 		service("bad", services.Frontend{Ready: 0, Total: 2}, services.Frontend{Ready: 0, Total: 1}),
 		service("empty", services.Frontend{}),
@@ -197,8 +197,8 @@ func TestUnreadyHeadlessService(t *testing.T) {
 	s := &services.Service{Document: &schema.Service{Headless: true}, HeadlessTotal: 1}
 	s.Document.Meta.Name = schema.Name{Namespace: "default", Name: "db"}
 
-	got := unreadyServices([]*services.Service{s})
-	if len(got) != 1 || got[0].What != "service default/db has no ready endpoint: DNS gives no address" {
+	got := unreadyOf([]*services.Service{s})
+	if len(got) != 1 || !strings.HasPrefix(got[0].What, "service default/db has no ready endpoint: DNS gives no address;") {
 		t.Errorf("%+v", got)
 	}
 }

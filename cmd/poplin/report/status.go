@@ -9,6 +9,7 @@ import (
 	"slices"
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/problems"
 	"github.com/poplin-net/poplin/cmd/poplin/planner"
 	"github.com/poplin-net/poplin/cmd/poplin/revision"
 	"github.com/poplin-net/poplin/overlay/record"
@@ -47,12 +48,19 @@ func Summarize(snap Snapshot) Summary {
 
 // BriefStatus is Status without ServiceList. Its cost does not depend on the number of services.
 func BriefStatus(node string, docs revision.State, snap Snapshot, summary Summary) api.Status {
+	s := summary.Status(node, docs, snap)
+	s.Problems = problems.SumUp(s.Problems)
+	return s
+}
+
+// Status is BriefStatus with the whole list of problems: one for each subject, and also the unsure ones.
+func (summary Summary) Status(node string, docs revision.State, snap Snapshot) api.Status {
 	s := api.Status{
 		APIVersion: api.APIVersion, Kind: "Status", Node: node,
 		Waiting: snap.Waiting, Updating: snap.Updating, Rejected: docs.Rejected, HeldBack: docs.Held,
 		Source: api.Source{State: string(docs.Source.State), Target: docs.Source.Tree.Resolved, Problem: docs.Source.Problem, Polling: docs.Source.Polling},
 		Drift:  snap.Drift, LastDrift: snap.LastDrift, LastApply: snap.LastApply, Applied: snap.Applied, Rounds: snap.Rounds,
-		Dropped: map[string]int{}, Problems: collectProblems(docs, snap, summary),
+		Dropped:  map[string]int{},
 		Services: len(snap.Result.Services), Endpoints: summary.endpoints, EndpointsReady: summary.endpointsReady,
 	}
 	s.Source.Revision = docs.Source.Tree.Label()
@@ -67,6 +75,7 @@ func BriefStatus(node string, docs revision.State, snap Snapshot, summary Summar
 	}
 	fillNode(&s, snap)
 	fillMembers(&s, snap)
+	s.Problems = append(collectProblems(docs, snap, s.Peers), summary.problems...)
 	if summary.policies != nil {
 		s.Policies = new(*summary.policies)
 	}
@@ -161,6 +170,12 @@ func fillMembers(s *api.Status, snap Snapshot) {
 	for reason, n := range members.Counters {
 		s.Dropped["gossip "+reason] += int(n)
 	}
+
+	hasClaimed := map[string]bool{}
+	for _, owner := range members.Owners {
+		hasClaimed[owner.Node] = true
+	}
+
 	for _, p := range planner.MergePeers(snap.Inputs.Revision.Config, s.Node, members) {
 		out := api.Peer{
 			Name: p.Name, State: string(p.State), Subnets: p.Subnets, Backend: p.Backend.Kind, VTEP: vtepText(compile.BackendOf(snap.Inputs.Revision.Config.Cluster, p)), MTU: p.MTU,
@@ -176,7 +191,9 @@ func fillMembers(s *api.Status, snap Snapshot) {
 				out.PodsReady++
 			}
 		}
+		out.NeverJoined = p.State == view.Failed && !hasClaimed[p.Name]
 		if m := members.Peer(p.Name); m != nil {
+			out.NeverJoined = out.NeverJoined && m.ID == "" && m.LastSeen.IsZero()
 			out.TCPOnly = m.TCPOnly
 			if !m.LastSeen.IsZero() {
 				out.Seen = &m.LastSeen

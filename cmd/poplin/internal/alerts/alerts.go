@@ -1,8 +1,8 @@
-// Package alerts finds the serious problems of the whole cluster. `status --check --strict`, the metrics and
+// Package alerts finds the serious problems of the whole cluster. `status --check --strict`, the page, the metrics and
 // poplin-notify all read this list, so they agree.
 //
-//	serious.go    which problems are serious
 //	cluster.go    the problems of all nodes, each once
+//	paths.go      the cause of a broken path on its other end
 //	alerts.go     the component of the daemon, and what it publishes
 //	notifier.go   the socket of poplin-notify
 //	feed.go       what that program reads
@@ -17,25 +17,21 @@ import (
 	"sync"
 	"time"
 
+	"github.com/poplin-net/poplin/cmd/internal/notify"
 	"github.com/poplin-net/poplin/cmd/poplin/api"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/delivery"
-	"github.com/poplin-net/poplin/cmd/poplin/internal/proxies"
-	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds"
-	"github.com/poplin-net/poplin/cmd/poplin/report"
 	"github.com/poplin-net/poplin/overlay/membership"
 	"github.com/poplin-net/poplin/overlay/record"
-	"github.com/poplin-net/poplin/schema"
 )
 
 // Options connect the component with the daemon. None of the functions waits for a round.
 type Options struct {
 	RunDir, ConfigDir string
 
-	Status       func() api.Status
-	LastRound    func() rounds.Snapshot
-	Members      func() membership.Snapshot
-	Certificates func() []record.Problem
-	Log          *slog.Logger
+	// Status has the whole list of problems.
+	Status  func() api.Status
+	Members func() membership.Snapshot
+	Log     *slog.Logger
 }
 
 // Alerts is the component of the daemon. It is safe for concurrent use.
@@ -56,8 +52,18 @@ const textAge = 10 * time.Minute
 
 // Publish returns what the notifiers of other nodes need, for the problems of this node's status. It returns the same
 // pointer until that changes.
-func (a *Alerts) Publish(status []record.Problem) *record.Alerting {
-	next := (&record.Alerting{Problems: a.ownProblems(status), Senders: a.notifier.senders()}).Normalize()
+func (a *Alerts) Publish(status api.Status) *record.Alerting {
+	c := a.clusterOf(status)
+	c.commitSubject = func(string) string { return "" } // the node that tells adds it
+
+	own := slices.DeleteFunc(c.ownAlerts(), func(a notify.Alert) bool { return a.Problem.Code.IsShared() })
+	kept, omitted := c.limit(merge(own), record.MaxAlertingProblems)
+
+	next := &record.Alerting{Omitted: omitted, Senders: a.notifier.senders()}
+	for _, alert := range kept {
+		next.Problems = append(next.Problems, alert.Problem)
+	}
+	next = next.Normalize()
 
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -67,6 +73,7 @@ func (a *Alerts) Publish(status []record.Problem) *record.Alerting {
 	case len(next.Problems) == 0 && len(next.Senders) == 0:
 		next = nil
 	case last == nil || !reflect.DeepEqual(last.Senders, next.Senders) || !slices.EqualFunc(last.Problems, next.Problems, isSame):
+	case !slices.Equal(last.Omitted, next.Omitted):
 	case time.Since(a.publishedAt) < textAge || slices.Equal(last.Problems, next.Problems):
 		return last
 	}
@@ -77,33 +84,20 @@ func (a *Alerts) Publish(status []record.Problem) *record.Alerting {
 
 func isSame(a, b record.Problem) bool { return a.Code == b.Code && a.Subject == b.Subject }
 
-// ownProblems returns the serious problems that only this node can see, as many as it can publish.
-func (a *Alerts) ownProblems(status []record.Problem) []record.Problem {
-	var own []record.Problem
-	for _, p := range status {
-		if originOf(p) == fromStatus && !slices.ContainsFunc(own, func(o record.Problem) bool { return isSame(o, p) }) {
-			own = append(own, p)
-		}
-	}
-	own = append(own, a.o.Certificates()...)
-
-	a.mu.Lock()
-	last := a.published
-	a.mu.Unlock()
-
-	// A critical problem must get through, even if a warning then seems to have ended.
-	own, _ = limit(own, record.MaxAlertingProblems, func(p record.Problem) bool {
-		return p.Critical || last != nil && slices.ContainsFunc(last.Problems, func(o record.Problem) bool { return isSame(o, p) })
-	})
-	return own
-}
-
 // read returns what this node knows now.
 func (a *Alerts) read() cluster {
-	c := cluster{status: a.o.Status(), members: a.o.Members(), commitSubject: delivery.Status(a.o.ConfigDir).Subject}
-	c.own = a.ownProblems(c.status.Problems)
+	c := a.clusterOf(a.o.Status())
+	c.commitSubject = delivery.Status(a.o.ConfigDir).Subject
+	return c
+}
 
-	c.told = map[record.AlertID]bool{}
+func (a *Alerts) clusterOf(status api.Status) cluster {
+	c := cluster{status: status, members: map[string]*membership.Peer{}, told: map[record.AlertID]bool{}}
+	peers := a.o.Members().Peers
+	for i := range peers {
+		c.members[peers[i].Name] = &peers[i]
+	}
+
 	for _, senders := range c.senders(a.notifier.senders()) {
 		for _, s := range senders {
 			for _, id := range slices.Concat(s.Delivered, s.Queued) {
@@ -111,31 +105,15 @@ func (a *Alerts) read() cluster {
 			}
 		}
 	}
-
-	snap := a.o.LastRound()
-	if snap.Inputs.Revision != nil {
-		// A daemon forgets at its start which services had endpoints. The notifiers remember.
-		hadEndpoints := func(name schema.Name) bool {
-			if _, isLost := slices.BinarySearchFunc(snap.LostEndpoints, name, schema.Name.Compare); isLost || len(c.told) == 0 {
-				return isLost
-			}
-			return c.told[c.alertOf(record.Problem{Code: codeNoEndpoints, Subject: "service " + name.String()}.WithSeverity()).ID]
-		}
-		for _, s := range snap.Result.Services {
-			c.shared = append(c.shared, report.UnreadyService(s, hadEndpoints)...)
-		}
-		c.shared = append(c.shared, proxies.FailingRoutes(snap)...)
-	}
-
 	return c
 }
 
 // List returns the serious problems of the cluster.
 func (a *Alerts) List() api.Alerts {
 	c := a.read()
-	out := api.Alerts{APIVersion: api.APIVersion, Kind: "Alerts", Node: c.status.Node, Alerts: []api.Alert{}}
-	for _, alert := range c.alerts() {
-		out.Alerts = append(out.Alerts, api.Alert{Problem: alert.Problem, Nodes: alert.Nodes})
+	alerts, omitted := c.alerts()
+	out := api.Alerts{
+		APIVersion: api.APIVersion, Kind: "Alerts", Node: c.status.Node, Alerts: listed(alerts), Omitted: len(omitted), Others: listed(c.others()),
 	}
 
 	out.Notifiers = map[string][]string{}
@@ -150,20 +128,30 @@ func (a *Alerts) List() api.Alerts {
 	return out
 }
 
-// Counts returns the number of alerts by code, for a metric. Critical problems share the code "critical", because other
-// nodes must not create labels at will.
+func listed(alerts []notify.Alert) []api.Alert {
+	out := []api.Alert{}
+	for _, a := range alerts {
+		out = append(out, api.Alert{Problem: a.Problem, Nodes: a.Nodes})
+	}
+	return out
+}
+
+// Counts returns the number of alerts by code, for a metric. Critical problems and the codes of later releases share the
+// code "critical", because other nodes must not create labels at will.
 func (a *Alerts) Counts() map[string]int {
 	const anyCritical = string(record.SeverityCritical)
 	counts := map[string]int{anyCritical: 0}
-	for code := range seriousWarnings {
-		counts[string(code)] = 0
+	for _, code := range record.ProblemCodes() {
+		if p := (record.Problem{Code: code}.WithSeverity()); p.IsAlert() && !p.Critical {
+			counts[string(code)] = 0
+		}
 	}
 
 	for _, alert := range a.List().Alerts {
-		if alert.Problem.Critical {
-			counts[anyCritical]++
-		} else {
+		if _, hasLabel := counts[string(alert.Problem.Code)]; hasLabel {
 			counts[string(alert.Problem.Code)]++
+		} else {
+			counts[anyCritical]++
 		}
 	}
 	return counts

@@ -12,6 +12,7 @@ import (
 
 	"github.com/poplin-net/poplin/cmd/internal/notify"
 	"github.com/poplin-net/poplin/cmd/poplin/api"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/problems"
 	"github.com/poplin-net/poplin/cmd/poplin/report"
 	"github.com/poplin-net/poplin/overlay/membership"
 	"github.com/poplin-net/poplin/overlay/record"
@@ -20,19 +21,16 @@ import (
 // fixture is the node alpha. All nodes run the revision r1.
 type fixture struct {
 	*Alerts
-	status       api.Status
-	members      membership.Snapshot
-	certificates []record.Problem
+	status  api.Status
+	members membership.Snapshot
 }
 
 func newFixture(t *testing.T) *fixture {
 	f := &fixture{status: api.Status{Node: "alpha", Ready: true, Revision: "r1", Digest: "d1", AppliedDigest: "d1"}}
 	f.Alerts = New(Options{
-		ConfigDir:    t.TempDir(),
-		Status:       func() api.Status { return f.status },
-		LastRound:    func() report.Snapshot { return report.Snapshot{} },
-		Members:      func() membership.Snapshot { return f.members },
-		Certificates: func() []record.Problem { return f.certificates },
+		ConfigDir: t.TempDir(),
+		Status:    func() api.Status { return f.status },
+		Members:   func() membership.Snapshot { return f.members },
 	})
 	return f
 }
@@ -40,11 +38,25 @@ func newFixture(t *testing.T) *fixture {
 // addPeer adds a live peer that has published the problems of its status.
 func (f *fixture) addPeer(t *testing.T, name string, problems ...record.Problem) (*api.Peer, *membership.Peer) {
 	health := record.HealthOf(problems)
-	health.Alerting = newFixture(t).Publish(problems)
+	health.Alerting = newFixture(t).publish(problems...)
 
 	f.status.Peers = append(f.status.Peers, api.Peer{Name: name, State: "alive", Revision: "r1", Digest: "d1"})
 	f.members.Peers = append(f.members.Peers, membership.Peer{Peer: record.Peer{Name: name, Info: record.Info{Health: health}}})
 	return &f.status.Peers[len(f.status.Peers)-1], &f.members.Peers[len(f.members.Peers)-1]
+}
+
+func (f *fixture) publish(list ...record.Problem) *record.Alerting {
+	f.status.Problems = list
+	return f.Publish(f.status)
+}
+
+// tell makes the notifier of alpha responsible for all that its feed has.
+func (f *fixture) tell() (told []record.AlertID) {
+	for _, a := range f.feed().Alerts {
+		told = append(told, a.ID)
+	}
+	f.notifier.receive(notify.Report{Senders: []record.Sender{{Target: "ntfy", Delivered: told}}})
+	return told
 }
 
 func (f *fixture) feed() notify.Feed { return f.read().feed() }
@@ -103,6 +115,7 @@ func TestNodesThatDoNotAnswer(t *testing.T) {
 	peer, member = f.addPeer(t, "restarting", problem("conntrack-full", "host"))
 	peer.Stopped, member.State, member.Stopping = true, record.Alive, true
 
+	f.publish(problem("peer-failed", "node failed"), problem("gossip-lost", "node lost"), problem("peer-failed", "node rebooting"))
 	f.expect(t, "peer-failed node failed [failed]", "gossip-lost node lost [lost]", "peer-failed node rebooting [rebooting]")
 
 	feed := f.feed()
@@ -136,18 +149,17 @@ func TestNoticeWaitsForAllNodes(t *testing.T) {
 
 func TestToldAlertsKeepTheirPlace(t *testing.T) {
 	f := newFixture(t)
-	f.certificates = []record.Problem{problem("certificate-missing", "certificate z")}
-	f.Publish(nil)
+	f.publish(problem("certificate-missing", "certificate z"))
 	told := f.feed().Alerts[0].ID
 	f.notifier.receive(notify.Report{Senders: []record.Sender{{Target: "ntfy", Delivered: []record.AlertID{told}}}})
 
 	for i := range 2 * maxFeed {
-		f.certificates = slices.Insert(f.certificates, 0, problem("certificate-missing", fmt.Sprint("certificate ", i)))
+		f.status.Problems = slices.Insert(f.status.Problems, 0, problem("certificate-missing", fmt.Sprint("certificate ", i)))
 		f.addPeer(t, fmt.Sprint("node-", i), problem("conntrack-full", "host"))
 	}
 
 	alerts := slices.DeleteFunc(f.feed().Alerts, func(a notify.Alert) bool { return a.Notice })
-	if len(alerts) != maxFeed+1 || alerts[0].ID != told || !strings.Contains(alerts[maxFeed].Problem.What, "72 more") {
+	if len(alerts) != maxFeed+1 || alerts[1].ID != told || !strings.Contains(alerts[maxFeed].Problem.What, "193 more") {
 		t.Errorf("%d alerts from %+v to %+v", len(alerts), alerts[0], alerts[len(alerts)-1])
 	}
 }
@@ -155,16 +167,16 @@ func TestToldAlertsKeepTheirPlace(t *testing.T) {
 func TestNewTextsCauseNoGossip(t *testing.T) {
 	f := newFixture(t)
 	p := problem("sync-stale", "documents")
-	first := f.Publish([]record.Problem{p})
+	first := f.publish(p)
 
 	p.What = "it has been broken for two minutes"
-	if f.Publish([]record.Problem{p}) != first {
+	if f.publish(p) != first {
 		t.Error("a new text was published")
 	}
-	if next := f.Publish([]record.Problem{p, problem("conflict", "host")}); len(next.Problems) != 2 {
+	if next := f.publish(p, problem("conflict", "host")); len(next.Problems) != 2 {
 		t.Errorf("a new problem was not published: %+v", next)
 	}
-	if last := f.Publish([]record.Problem{problem("link-unguarded", "host")}); last != nil {
+	if last := f.publish(problem("link-unguarded", "host")); last != nil {
 		t.Errorf("a node without serious problems publishes %+v", last)
 	}
 }
@@ -244,16 +256,11 @@ func TestPartsOfTwoHostsAreTwoAlerts(t *testing.T) {
 
 func TestRemovedNodeDoesNotAccuseTheOthers(t *testing.T) {
 	f := newFixture(t)
-	f.status.Problems = []record.Problem{problem("node-unlisted", "host")}
-	peer, member := f.addPeer(t, "beta")
-	peer.State, member.State = "failed", record.Failed
-	f.expect(t, "node-unlisted host [alpha]")
+	told, untold := problem("no-endpoints", "service default/db"), problem("no-endpoints", "service default/web")
+	f.publish(told)
+	f.tell()
 
 	// It no longer knows the endpoints of the others, so it neither begins nor ends an alert about a Service.
-	c := f.read()
-	told, untold := problem("no-endpoints", "service default/db"), problem("no-endpoints", "service default/web")
-	c.shared, c.told = []record.Problem{told, untold}, map[record.AlertID]bool{c.alertOf(told).ID: true}
-	if got := c.alerts(); len(got) != 2 || got[1].Problem != told {
-		t.Errorf("alerts %+v", got)
-	}
+	f.publish(problems.Rank([]record.Problem{told, untold, problem("peer-failed", "node beta"), problem("node-unlisted", "host")})...)
+	f.expect(t, "node-unlisted host [alpha]", "no-endpoints service default/db []")
 }

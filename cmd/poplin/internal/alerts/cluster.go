@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
-	"strings"
 
 	"github.com/poplin-net/poplin/cmd/internal/notify"
 	"github.com/poplin-net/poplin/cmd/poplin/api"
@@ -18,71 +17,111 @@ import (
 type cluster struct {
 	status api.Status
 	// members has the last records of all peers, also of those that do not answer.
-	members membership.Snapshot
-	// own are the problems that this node publishes, and shared those that every node finds by itself.
-	own, shared []record.Problem
+	members map[string]*membership.Peer
 	// told has the alerts for which any notifier is responsible.
 	told map[record.AlertID]bool
 	// commitSubject returns the first line of the message of a revision, or "".
 	commitSubject func(revision string) string
 }
 
-// alerts returns the serious problems of all nodes, with causes before their effects.
-func (c cluster) alerts() []notify.Alert {
-	var found []notify.Alert
-	for _, p := range c.own {
-		found = append(found, c.alertOf(p, c.status.Node))
-	}
+// ownAlerts returns the alerts that this node finds. An unsure problem only keeps an alert that is told already.
+func (c cluster) ownAlerts() (out []notify.Alert) {
+	for _, p := range c.status.Problems {
+		if !p.IsAlert() || (p.Unsure && len(c.told) == 0) {
+			continue
+		}
 
-	members := c.membersByName()
+		if a := c.alertOf(p, c.status.Node); !p.Unsure || c.told[a.ID] {
+			a.Problem.Unsure = false
+			out = append(out, a)
+		}
+	}
+	return out
+}
+
+// alerts returns those of all nodes, with causes before their effects, and those for which peers had no room.
+func (c cluster) alerts() (found []notify.Alert, omitted []record.AlertID) {
+	found = c.ownAlerts()
 	for _, peer := range c.status.Peers {
 		if !isHeard(peer) {
 			continue
 		}
-		for _, p := range problemsOf(members[peer.Name].Health) {
-			found = append(found, c.alertOf(p, peer.Name))
-		}
-	}
 
-	// Nobody talks to a node that is removed, so all other nodes and their endpoints seem to have failed. What is
-	// told already stays, or it would seem to have ended.
-	isMember := !slices.ContainsFunc(c.own, func(p record.Problem) bool { return p.Code == codeUnlisted })
-	for _, p := range c.shared {
-		if a := c.alertOf(p); isMember || c.told[a.ID] {
-			found = append(found, a)
+		published := c.publishedBy(peer.Name)
+		omitted = append(omitted, published.Omitted...)
+		for _, p := range published.Problems {
+			found = append(found, c.alertOf(p, peer.Name))
 		}
 	}
 
 	// A node that is blocked by another one knows less of the cause.
 	slices.SortStableFunc(found, func(a, b notify.Alert) int {
 		return cmp.Or(
+			compile.CompareTrueFirst(isAboutNode(a), isAboutNode(b)),
 			compile.CompareTrueFirst(a.Problem.Critical, b.Problem.Critical),
-			compile.CompareTrueFirst(a.Problem.Code != codeBlocked, b.Problem.Code != codeBlocked))
+			compile.CompareTrueFirst(a.Problem.Code != "revision-blocked", b.Problem.Code != "revision-blocked"))
 	})
+	found = merge(c.withoutEffectsOnPeers(found))
 
-	if !isMember {
-		return merge(found)
+	slices.Sort(omitted)
+	isFound := func(id record.AlertID) bool {
+		return slices.ContainsFunc(found, func(a notify.Alert) bool { return a.ID == id })
 	}
-	return append(c.lostNodes(), merge(found)...)
+	return found, slices.DeleteFunc(slices.Compact(omitted), isFound)
 }
 
-// problemsOf returns the serious problems that a peer has published.
-func problemsOf(h record.Health) []record.Problem {
-	problems := []record.Problem{h.Worst} // all that release 0.2.0 publishes
-	if a := h.Alerting; a != nil && len(a.Problems) > 0 {
-		problems = slices.Clone(a.Problems)
+func isAboutNode(a notify.Alert) bool {
+	kind, _ := a.Problem.About()
+	return kind == "node"
+}
+
+// publishedBy returns what a peer has last published. Its codes may be those of a later release.
+func (c cluster) publishedBy(node string) record.Alerting {
+	switch m := c.members[node]; {
+	case m == nil:
+	case m.Health.Alerting != nil:
+		return *m.Health.Alerting
+	case m.Health.Worst.IsAlert() && !m.Health.Worst.Code.IsShared(): // all that release 0.2.0 publishes
+		return record.Alerting{Problems: []record.Problem{m.Health.Worst}}
 	}
-	return slices.DeleteFunc(problems, func(p record.Problem) bool { return !isPublished(p) })
+	return record.Alerting{}
+}
+
+// others returns the problems that are no alerts: all of this node, and the worst of each peer.
+func (c cluster) others() (found []notify.Alert) {
+	add := func(p record.Problem, node string) {
+		if p.What != "" && !p.IsAlert() && !p.Unsure {
+			published := record.HealthOf([]record.Problem{p}).Worst
+			found = append(found, notify.NewAlert(string(p.Code), published.What, p, node))
+		}
+	}
+
+	for _, p := range c.status.Problems {
+		add(p, c.status.Node)
+	}
+	for _, peer := range c.status.Peers {
+		if isHeard(peer) && !peer.Health.Worst.Code.IsShared() {
+			add(peer.Health.Worst, peer.Name)
+		}
+	}
+	return merge(found)
 }
 
 // alertOf decides which problems are the same alert: those with one code and one subject, unless that is a part of a host.
 func (c cluster) alertOf(p record.Problem, nodes ...string) notify.Alert {
-	kind, name, _ := strings.Cut(p.Subject, " ")
-	switch kind {
+	if p.Code.IsShared() {
+		nodes = nil
+	}
+
+	switch kind, name := p.About(); kind {
+	case "node":
+		alert := notify.NodeAlert(name, p)
+		alert.Planned = c.members[name] != nil && c.members[name].Leaving
+		return alert
 	case "revision":
 		// One commit can be held back on one node and blocked on the others.
 		p.What += c.commitNote(name)
-		return notify.NewAlert(kind, name, p, nodes...)
+		return notify.NewAlert(string(kind), name, p, nodes...)
 	case "certificate", "route":
 		return notify.NewAlert(p.Subject, string(p.Code), p, nodes...)
 	case "host", "class", "link", "module", "chain":
@@ -117,45 +156,6 @@ func merge(found []notify.Alert) []notify.Alert {
 		out[i].Nodes = slices.Compact(out[i].Nodes)
 	}
 	return out
-}
-
-// lostNodes returns one alert for each peer that has failed, or whose daemon is lost. Status sums them up in one problem.
-func (c cluster) lostNodes() []notify.Alert {
-	members := c.membersByName()
-
-	var out []notify.Alert
-	for _, peer := range c.status.Peers {
-		var p record.Problem
-		switch member := members[peer.Name]; {
-		case peer.State == string(view.Failed):
-			p = record.Problem{
-				Code: "peer-failed", What: fmt.Sprintf("node %s does not answer: services do not use its endpoints", peer.Name),
-				Remedy: fmt.Sprintf("check the host and its network, and run `systemctl status poplin` on %s", peer.Name),
-			}.WithSeverity()
-		case peer.Stopped && member.State == view.Failed:
-			p = record.Problem{
-				Code: notify.CodeDaemonLost, What: fmt.Sprintf("the daemon on %s does not answer, but pods there are reachable", peer.Name),
-				Remedy: fmt.Sprintf("run `systemctl status poplin` on %s; if it runs, let gossip through the firewalls", peer.Name),
-			}.WithSeverity()
-		default:
-			continue
-		}
-
-		alert := notify.NodeAlert(peer.Name, p)
-		if alert.Planned = members[peer.Name].Leaving; alert.Planned {
-			alert.Problem.What = fmt.Sprintf("node %s was shut down, and has not come back", peer.Name)
-		}
-		out = append(out, alert)
-	}
-	return out
-}
-
-func (c cluster) membersByName() map[string]membership.Peer {
-	members := make(map[string]membership.Peer, len(c.members.Peers))
-	for _, m := range c.members.Peers {
-		members[m.Name] = m
-	}
-	return members
 }
 
 // isHeard reports whether what a peer has published is current.

@@ -1,6 +1,7 @@
 package alerts
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"time"
@@ -9,6 +10,7 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/api"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/rollout/progress"
 	"github.com/poplin-net/poplin/overlay/record"
+	"github.com/poplin-net/poplin/reconciler/compile"
 )
 
 // maxFeed limits the alerts in a feed, so that a sender can publish all that it has told.
@@ -18,10 +20,14 @@ const maxFeed = record.MaxSenderAlerts / 2
 func (c cluster) feed() notify.Feed {
 	f := notify.Feed{Cluster: c.status.Cluster, Node: c.status.Node, Senders: c.senders(nil)}
 
-	kept, omitted := limit(c.alerts(), maxFeed, func(a notify.Alert) bool { return c.told[a.ID] })
-	if f.Alerts = kept; omitted > 0 {
-		what := fmt.Sprintf("there are too many alerts to list: %d more", omitted)
-		f.Alerts = append(f.Alerts, notify.NewAlert("more", "", notify.Remark("cluster", what, "poplin status alerts")))
+	all, unpublished := c.alerts()
+	f.Alerts, f.Omitted = c.limit(all, maxFeed)
+	f.Omitted = append(f.Omitted, unpublished...)
+
+	// Each number is another alert, so a problem that finds no room still causes a message.
+	if n := len(f.Omitted); n > 0 {
+		what := fmt.Sprintf("there are too many alerts to list: %d more", n)
+		f.Alerts = append(f.Alerts, notify.NewAlert("more", what, notify.Remark("cluster", what, "run `poplin status alerts` on each node")))
 	}
 	if notice, isDeployed := c.deployed(); isDeployed {
 		f.Alerts = append(f.Alerts, notice)
@@ -42,40 +48,50 @@ func (c cluster) senders(own []record.Sender) map[string][]record.Sender {
 		all[c.status.Node] = own
 	}
 
-	members := c.membersByName()
 	for _, peer := range c.status.Peers {
-		if a := members[peer.Name].Health.Alerting; a != nil {
-			for _, s := range a.Senders {
-				s.Down = s.Down || !isHeard(peer)
-				all[peer.Name] = append(all[peer.Name], s)
-			}
+		for _, s := range c.publishedBy(peer.Name).Senders {
+			s.Down = s.Down || !isHeard(peer)
+			all[peer.Name] = append(all[peer.Name], s)
 		}
 	}
 	return all
 }
 
-// limit returns the first n items, and the number of the others. Those that are told come first: an alert that gave way
-// to another one would seem to have ended.
-func limit[T notify.Alert | record.Problem](items []T, n int, isTold func(T) bool) (kept []T, omitted int) {
-	if len(items) <= n {
-		return items, 0
+// limit keeps n alerts of a list that has the worst first. It takes one of each code, so that many of one kind hide no
+// other kind; then the critical ones; then the codes take turns. Within a code, those that are told keep their place.
+func (c cluster) limit(alerts []notify.Alert, n int) (kept []notify.Alert, omitted []record.AlertID) {
+	if len(alerts) <= n {
+		return alerts, nil
 	}
 
-	var rest []T
-	for _, item := range items {
-		if isTold(item) {
-			kept = append(kept, item)
-		} else {
-			rest = append(rest, item)
+	turn := map[record.AlertID]int{}
+	counts := map[record.ProblemCode]int{}
+	for _, isTold := range []bool{true, false} {
+		for _, a := range alerts {
+			if c.told[a.ID] == isTold {
+				turn[a.ID] = counts[a.Problem.Code]
+				counts[a.Problem.Code]++
+			}
 		}
 	}
-	return append(kept, rest...)[:n], len(items) - n
+
+	slices.SortStableFunc(alerts, func(a, b notify.Alert) int {
+		return cmp.Or(
+			compile.CompareTrueFirst(turn[a.ID] == 0, turn[b.ID] == 0),
+			compile.CompareTrueFirst(a.Problem.Critical || isAboutNode(a), b.Problem.Critical || isAboutNode(b)),
+			turn[a.ID]-turn[b.ID])
+	})
+	for _, a := range alerts[n:] {
+		omitted = append(omitted, a.ID)
+	}
+	return alerts[:n], omitted
 }
 
-// deployed returns the notice that all nodes run the newest revision.
+// deployed returns the notice that all nodes have applied the newest revision. It says nothing about containers, which
+// others deploy.
 func (c cluster) deployed() (_ notify.Alert, isDeployed bool) {
 	s := c.status
-	nodes := slices.DeleteFunc(slices.Clone(s.Peers), func(p api.Peer) bool { return p.External })
+	nodes := slices.DeleteFunc(slices.Clone(s.Peers), func(p api.Peer) bool { return p.External || p.NeverJoined })
 	nodes = append(nodes, progress.Self(s, time.Now()))
 
 	lags := func(p api.Peer) bool {
@@ -85,7 +101,7 @@ func (c cluster) deployed() (_ notify.Alert, isDeployed bool) {
 		return notify.Alert{}, false
 	}
 
-	what := fmt.Sprintf("revision %s runs on all nodes%s", s.Revision, c.commitNote(s.Revision))
+	what := fmt.Sprintf("all nodes have applied the network documents of revision %s%s", s.Revision, c.commitNote(s.Revision))
 	notice := notify.NewAlert("deployed", s.Revision+" "+s.Digest, notify.Remark("revision "+s.Revision, what, ""))
 	notice.Notice = true
 	return notice, true

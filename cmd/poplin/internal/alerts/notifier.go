@@ -100,7 +100,7 @@ func (a *Alerts) handler() http.Handler {
 			defer reading.Unlock()
 
 			c := a.read()
-			return c.feed(), c.status.Ready || len(c.own) > 0
+			return c.feed(), c.status.Ready || len(c.ownAlerts()) > 0
 		}()
 
 		if !isKnown {

@@ -26,11 +26,11 @@ func (o statusOptions) showAlerts(c *cobra.Command, client *api.Client) error {
 
 	read := func() (screen, error) {
 		alerts, err := client.Alerts(c.Context())
-		return screen{fmt.Sprint(alerts), func() error {
+		return screen{fmt.Sprint(alerts.Alerts, alerts.Omitted, alerts.Notifiers), func() error {
 			if o.output == "json" {
 				return writeJSON(c.OutOrStdout(), alerts)
 			}
-			writeAlerts(c.OutOrStdout(), alerts.Alerts)
+			writeAlerts(c.OutOrStdout(), alerts)
 			writeNotifiers(c.OutOrStdout(), alerts.Notifiers)
 			return nil
 		}}, err
@@ -59,22 +59,25 @@ func (o statusOptions) verdict(c *cobra.Command, client *api.Client, s api.Statu
 
 	// The status of this node does not show the problems of the others.
 	fmt.Fprintln(c.ErrOrStderr())
-	writeAlerts(c.ErrOrStderr(), alerts.Alerts)
+	writeAlerts(c.ErrOrStderr(), alerts)
 	return exitSilently(exitDifferences)
 }
 
-func writeAlerts(w io.Writer, alerts []api.Alert) {
-	if len(alerts) == 0 {
+func writeAlerts(w io.Writer, alerts api.Alerts) {
+	if len(alerts.Alerts) == 0 {
 		fmt.Fprintln(w, "No alerts.")
 		return
 	}
 
 	fmt.Fprintln(w, "Alerts:")
-	for i, a := range alerts {
+	for i, a := range alerts.Alerts {
 		printf(w, "  %d. %s\n", i+1, notify.Describe(a.Problem, a.Nodes))
 		if a.Problem.Remedy != "" {
 			printf(w, "     Remedy: %s\n", a.Problem.Remedy)
 		}
+	}
+	if alerts.Omitted > 0 {
+		printf(w, "  and %d more, which `poplin status alerts` lists on the nodes that have them\n", alerts.Omitted)
 	}
 }
 

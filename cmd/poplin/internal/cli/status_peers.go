@@ -75,6 +75,8 @@ func peerMessage(s api.Status, p api.Peer) string {
 	switch o := progress.Of(p)[0]; {
 	case o.State == progress.Rejected:
 		return fmt.Sprintf("rejected revision %s: %s", o.Revision, o.Reason)
+	case p.NeverJoined:
+		return "has not joined yet"
 	case p.State == "failed":
 		return "its endpoints are not used"
 	case p.External:

@@ -128,6 +128,7 @@ func everyMessage() []any {
 		Worst: record.Problem{Code: "sync-failed", Subject: "documents", Critical: true, What: "timeout", Remedy: "retry"},
 	}
 	head.Health.Alerting = &record.Alerting{
+		Omitted:  []record.AlertID{7},
 		Problems: []record.Problem{head.Health.Worst},
 		Senders:  []record.Sender{{Target: "ntfy", Down: true, Failing: true, Delivered: []record.AlertID{1}, Queued: []record.AlertID{2}}},
 	}

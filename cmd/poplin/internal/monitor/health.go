@@ -1,3 +1,18 @@
+// Package monitor checks whether what the rounds have applied works.
+//
+//	health.go                   what peers learn of the problems of this node
+//	paths.go                    probes through the overlay
+//	firewall.go, unserved.go    rules of other programs, and the load-balancer addresses that they block
+//	conntrack.go                full tables of connections
+//	address_owners.go           connections of pods that have ended
+//	dns.go                      listeners and upstreams of the DNS server
+//	disk.go                     a state directory that cannot be written
+//	forged.go                   packets with a false source
+//	denials.go, denial_log.go   what NetworkPolicy denies
+//	lasting_denials.go          pods that it keeps denying
+//	open_connections.go         connections that it has not checked since they were made
+//	verdicts.go                 whether a revision would deny them
+//	survey.go                   the denials and open connections of all nodes
 package monitor
 
 import (
@@ -7,6 +22,7 @@ import (
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/panics"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/problems"
 	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler/wake"
 )
@@ -16,10 +32,10 @@ const healthInterval = time.Second
 
 // Health tells the peers about the problems of this node.
 type Health struct {
-	// Status returns a status of which Problems and the number of Peers are valid, or false before the first round.
+	// Status returns a status of which the whole list of Problems and the Peers are valid, or false before the first round.
 	Status func() (_ api.Status, known bool)
-	// Alerting returns what notifiers need of these problems. It returns the same pointer until that changes.
-	Alerting func([]record.Problem) *record.Alerting
+	// Alerting returns what notifiers need of that status. It returns the same pointer until that changes.
+	Alerting func(api.Status) *record.Alerting
 	// Announce publishes without a round.
 	Announce func(record.Health)
 	Log      *slog.Logger
@@ -31,8 +47,8 @@ func (h Health) Run(ctx context.Context) error {
 	var budget healthBudget
 	publish := func() error {
 		if s, known := h.Status(); known {
-			health := damper.update(record.HealthOf(s.Problems), time.Now())
-			health.Alerting = h.Alerting(s.Problems)
+			health := damper.update(record.HealthOf(problems.SumUp(s.Problems)), time.Now())
+			health.Alerting = h.Alerting(s)
 			h.Announce(budget.admit(health, len(s.Peers), time.Now()))
 		}
 		return nil

@@ -5,9 +5,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/poplin-net/poplin/cmd/poplin/api"
-	"github.com/poplin-net/poplin/cmd/poplin/report"
-	"github.com/poplin-net/poplin/cmd/poplin/revision"
 	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler/view"
 )
@@ -131,46 +128,4 @@ func TestNotifierDoesNotSpendTheBudget(t *testing.T) {
 	if h.Warnings = 1; b.admit(h, peers, now) != h {
 		t.Error("a problem of the node waits because of its notifier")
 	}
-}
-
-// countingSource has a problem that says how often it was asked.
-func countingSource(costly bool) Source {
-	calls := 0
-	return Source{Costly: costly, Problems: func(report.Snapshot) []view.Problem {
-		calls++
-		return []view.Problem{{What: fmt.Sprint(calls)}}
-	}}
-}
-
-// TestFirewallDescribesDuringARead checks that a brief status does not wait for a read, which may wait for a round.
-func TestFirewallDescribesDuringARead(t *testing.T) {
-	var f Firewall
-	f.dropsPods.Store(true)
-	f.mu.Lock()
-	defer f.mu.Unlock()
-
-	s := api.Status{InSync: true}
-	if f.Describe(&s, report.Snapshot{}); s.InSync {
-		t.Error("in sync although a chain drops the packets of pods")
-	}
-}
-
-func TestProblemCache(t *testing.T) {
-	cache := Problems{Sources: []Source{countingSource(true), countingSource(false)}}
-	var snap report.Snapshot
-	check := func(what string, got []view.Problem, want string) {
-		t.Helper()
-		if text := got[0].What + " " + got[1].What; text != want {
-			t.Errorf("%s: %s, want %s", what, text, want)
-		}
-	}
-
-	check("first poll", cache.Read(snap, time.Hour), "1 1")
-	check("second poll", cache.Read(snap, time.Hour), "1 2")
-	check("full status", cache.Read(snap, 0), "2 3")
-	last, _ := cache.Last()
-	check("brief status", last, "2 3")
-
-	snap.Inputs.Revision = &revision.Revision{}
-	check("new revision", cache.Read(snap, time.Hour), "3 4")
 }

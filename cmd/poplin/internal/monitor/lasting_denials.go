@@ -20,9 +20,8 @@ const (
 	minStreakPause = time.Minute
 	maxStreakPause = 15 * time.Minute
 
-	// maxStreakTargets limits the destinations that a streak keeps, and maxLasting the problems.
+	// maxStreakTargets limits the destinations that a streak keeps.
 	maxStreakTargets = 8
-	maxLasting       = 10
 )
 
 // streak has the denials of one pod without a long pause.
@@ -81,7 +80,8 @@ func (s *streak) add(d api.Denial, pause time.Duration) {
 }
 
 // Problems reports the pods that have been denied for spec.alerts.deniedFor. A problem ends after a
-// pause, and at once if the pod is gone or the policies allow its connections.
+// pause, and at once if the pod is gone or the policies allow its connections. A shorter streak is unsure,
+// because it may have begun before the daemon did.
 func (w *Denials) Problems(snap rounds.Snapshot) []view.Problem {
 	c := snap.Inputs.Revision.Config
 	deniedFor := c.Cluster.Alerts.DeniedFor
@@ -89,30 +89,30 @@ func (w *Denials) Problems(snap rounds.Snapshot) []view.Problem {
 		return nil
 	}
 
-	lasting := w.lastingStreaks(deniedFor)
-	if len(lasting) == 0 {
+	current := w.copyStreaks()
+	if len(current) == 0 {
 		return nil
 	}
 
 	v := newVerdicts(c)
 	var out []view.Problem
-	for _, s := range lasting {
-		if i := slices.IndexFunc(s.targets, v.stillDenies); i >= 0 && len(out) < maxLasting {
-			out = append(out, describeStreak(s.targets[i], s.first, c.Cluster.NetworkPolicy))
+	for _, s := range current {
+		if i := slices.IndexFunc(s.targets, v.stillDenies); i >= 0 {
+			p := describeStreak(s.targets[i], s.first, c.Cluster.NetworkPolicy)
+			p.Unsure = s.last.Sub(s.first) < deniedFor
+			out = append(out, p)
 		}
 	}
 	return out
 }
 
-// lastingStreaks returns copies of the streaks that are long enough, the oldest first.
-func (w *Denials) lastingStreaks(deniedFor time.Duration) (out []streak) {
+// copyStreaks returns copies of the streaks, the oldest first.
+func (w *Denials) copyStreaks() (out []streak) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 
 	for _, s := range w.streaks {
-		if s.last.Sub(s.first) >= deniedFor {
-			out = append(out, streak{s.first, s.last, slices.Clone(s.targets)})
-		}
+		out = append(out, streak{s.first, s.last, slices.Clone(s.targets)})
 	}
 
 	slices.SortFunc(out, func(a, b streak) int {

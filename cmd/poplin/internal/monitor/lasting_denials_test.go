@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/poplin-net/poplin/cmd/poplin/internal/problems"
 	"github.com/poplin-net/poplin/cmd/poplin/report"
 	"github.com/poplin-net/poplin/cmd/poplin/revision"
 	"github.com/poplin-net/poplin/overlay/record"
@@ -32,7 +33,7 @@ func (b *denialBench) retry(snap report.Snapshot, attempts int) (counts string) 
 	for range attempts {
 		b.deny(5432)
 		b.pass(3 * time.Minute)
-		counts += string(rune('0' + len(b.watcher.Problems(snap))))
+		counts += string(rune('0' + len(problems.SumUp(b.watcher.Problems(snap)))))
 	}
 	return counts
 }
@@ -44,7 +45,7 @@ func TestLastingDenials(t *testing.T) {
 			b.t.Fatalf("problems after each attempt: %s", got)
 		}
 
-		p := b.watcher.Problems(snap)[0]
+		p := problems.SumUp(b.watcher.Problems(snap))[0]
 		if p.Code != "policy-denials" || p.Subject != "pod shop/replica" || p.Critical ||
 			!strings.Contains(p.What, "shop/db (port 5432/tcp") ||
 			!strings.Contains(p.Remedy, "--from shop/replica --to 10.244.1.3:5432/tcp") {
@@ -52,7 +53,7 @@ func TestLastingDenials(t *testing.T) {
 		}
 
 		b.pass(8 * time.Minute)
-		if got := b.watcher.Problems(snap); len(got) > 0 {
+		if got := problems.SumUp(b.watcher.Problems(snap)); len(got) > 0 {
 			b.t.Errorf("after the last attempt: %+v", got)
 		}
 		if got := b.retry(snap, 5); got != "00001" {

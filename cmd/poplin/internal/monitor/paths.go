@@ -76,13 +76,15 @@ func (ps *Paths) AddPeers(in *planner.Inputs) {
 // reachable, too.
 func (ps *Paths) Members(c *schema.Config) membership.Snapshot {
 	s := ps.gossip()
-	var failed, reachable []string
+	var failed []string
 	for _, p := range s.Peers {
 		if p.State == view.Failed {
 			failed = append(failed, p.Name)
 		}
 	}
 	ps.prober.SetSuspects(failed)
+
+	s.Problems = slices.Clip(s.Problems)
 	for i := range s.Peers {
 		p := &s.Peers[i]
 		if p.State == view.Failed || p.Stopping {
@@ -91,17 +93,12 @@ func (ps *Paths) Members(c *schema.Config) membership.Snapshot {
 
 		if p.State == view.Failed && ps.prober.Reachable(p.Name) {
 			p.State = view.Alive
-			if !p.OtherKey { // which is a problem of its own
-				reachable = append(reachable, p.Name)
-			}
+			s.Problems = append(s.Problems, view.Problem{
+				Code: "gossip-lost", Subject: "node " + p.Name, Unsure: p.OtherKey, // which is a problem of its own
+				What:   fmt.Sprintf("the daemon on %s does not answer, but pods there are reachable", p.Name),
+				Remedy: fmt.Sprintf("start the daemon there, or let port %d (TCP and UDP) %s", c.Cluster.Gossip.Port, gossipWay(c.Cluster)),
+			}.WithSeverity())
 		}
-	}
-	if len(reachable) > 0 {
-		s.Problems = append(slices.Clip(s.Problems), view.Problem{
-			Code: "gossip-lost", Subject: "peers",
-			What:   fmt.Sprintf("gossip with %s is lost, but pods there are reachable", view.JoinNames(reachable)),
-			Remedy: fmt.Sprintf("start the daemon there, or let port %d (TCP and UDP) %s", c.Cluster.Gossip.Port, gossipWay(c.Cluster)),
-		}.WithSeverity())
 	}
 	return s
 }
@@ -153,7 +150,7 @@ func (ps *Paths) silentProblems(snap rounds.Snapshot) []view.Problem {
 	var out []view.Problem
 	for _, what := range slices.Sorted(maps.Keys(nodes)) {
 		out = append(out, view.Problem{
-			Code: codeOverlaySilent, Subject: "peers",
+			Code: "overlay-silent", Subject: "peers",
 			What:   fmt.Sprintf("packets to %s through %s get no answer", view.JoinNames(nodes[what]), what),
 			Remedy: remedies[what],
 		}.WithSeverity())

@@ -9,46 +9,53 @@ import (
 
 	"github.com/poplin-net/poplin/cmd/internal/ingress"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds"
-	"github.com/poplin-net/poplin/reconciler/compile"
+	"github.com/poplin-net/poplin/overlay/record"
+	"github.com/poplin-net/poplin/reconciler/services"
 	"github.com/poplin-net/poplin/reconciler/view"
 	"github.com/poplin-net/poplin/schema"
 	"github.com/poplin-net/poplin/schema/text"
 )
 
-// maxListed limits the problems of one kind. `poplin status routes` shows all routes and certificates.
-const maxListed = 5
-
-// Problems reports the proxies of this node that are down, and their certificates.
-func (p *Proxies) Problems(rounds.Snapshot) []view.Problem {
-	down, certificates := p.localProblems()
-	return append(down, firstOf(certificates, "certificate")...)
-}
-
-// CertificateProblems returns the problems of all certificates, of which Problems has only the first.
-func (p *Proxies) CertificateProblems() []view.Problem {
-	_, certificates := p.localProblems()
-	return certificates
-}
-
-func (p *Proxies) localProblems() (down, certificates []view.Problem) {
+// Problems reports the proxies of this node that are down, and their certificates as they last reported them.
+func (p *Proxies) Problems(rounds.Snapshot) (out []view.Problem) {
 	all := p.snapshot()
 	for _, netns := range slices.Sorted(maps.Keys(all)) {
 		local := all[netns]
 		if local.isSilent() {
-			down = append(down, p.downProblem(netns, local.table.Class))
-			continue
+			out = append(out, p.downProblem(netns, local.table.Class))
 		}
 
+		isJudged := map[string]bool{}
 		for _, s := range local.report.Certificates {
+			isJudged[s.Name] = judge(s, time.Now()) != statePending
 			if problem, found := certificateProblem(s, time.Now()); found {
-				certificates = append(certificates, problem)
+				out = append(out, problem)
+			}
+		}
+
+		for _, c := range local.table.Certificates {
+			if !isJudged[c.Name] {
+				out = append(out, unreported("certificate "+c.Name, "certificate-missing", "certificate-expiring")...)
+			}
+		}
+		if !local.isRunning() {
+			for _, route := range local.table.Routes {
+				out = append(out, unreported("route "+route.Document, "route-unreachable", "route-failing")...)
 			}
 		}
 	}
+	return out
+}
 
-	isMissing := func(p view.Problem) bool { return p.Code == "certificate-missing" }
-	slices.SortStableFunc(certificates, func(a, b view.Problem) int { return compile.CompareTrueFirst(isMissing(a), isMissing(b)) })
-	return down, certificates
+// unreported says that it is unknown whether a subject has the problems with some codes.
+func unreported(subject string, codes ...record.ProblemCode) (out []view.Problem) {
+	for _, code := range codes {
+		out = append(out, view.Problem{
+			Code: code, Subject: subject, Unsure: true,
+			What: "the proxy has not reported that " + subject + " works again", Remedy: "poplin status routes",
+		}.WithSeverity())
+	}
+	return out
 }
 
 func (p *Proxies) downProblem(netns, class string) view.Problem {
@@ -99,49 +106,55 @@ func certificateProblem(s ingress.CertificateState, now time.Time) (_ view.Probl
 }
 
 // RouteProblems reports the routes whose requests fail, once for each document.
-func RouteProblems(snap rounds.Snapshot) []view.Problem {
+func RouteProblems(snap rounds.Snapshot) (out []view.Problem) {
 	r := round{in: snap.Inputs, result: snap.Result}
-	refused, empty := r.failingRoutes()
-	return slices.Concat(firstOf(refused, "route"), firstOf(empty, "route"), hiddenClientProblems(r.config()))
-}
 
-// FailingRoutes returns the problems of all routes whose requests fail, of which RouteProblems has only the first.
-func FailingRoutes(snap rounds.Snapshot) []view.Problem {
-	refused, empty := round{in: snap.Inputs, result: snap.Result}.failingRoutes()
-	return append(refused, empty...)
-}
-
-func (r round) failingRoutes() (refused, empty []view.Problem) {
 	reported := map[schema.Name]bool{}
 	for _, route := range r.config().Routes {
-		if reported[route.Document] {
+		if reported[route.Document] || (route.Refusal == "" && len(r.endpoints(route.Backend, nil)) > 0) {
 			continue
 		}
-		subject := "route " + route.Document.String()
-
-		switch {
-		case route.Refusal != "":
-			refused = append(refused, view.Problem{
-				Code: "route-refused", Subject: subject,
-				What:   fmt.Sprintf("%s is not served: %s", route.URL(), route.Refusal),
-				Remedy: fmt.Sprintf("correct %s %s (%s)", route.Kind, route.Document, route.Place),
-			}.WithSeverity())
-		case len(r.endpoints(route.Backend, nil)) == 0:
-			empty = append(empty, view.Problem{
-				Code: "route-no-endpoints", Subject: subject,
-				What:   fmt.Sprintf("%s answers 503: %s has no ready endpoint", route.URL(), backendName(route.Backend)),
-				Remedy: text.Command("poplin explain service -- %s", route.Backend.Service.String()),
-			}.WithSeverity())
-		default:
-			continue
+		if problem, found := routeProblem(snap, route); found {
+			out = append(out, problem)
+			reported[route.Document] = !problem.Unsure
 		}
-		reported[route.Document] = true
 	}
-	return refused, empty
+	return out
 }
 
-// hiddenClientProblems reports the Services that hide their clients from proxies that test addresses.
-func hiddenClientProblems(c *schema.Config) []view.Problem {
+// routeProblem says why a route has no endpoints on this node. If only this node lacks them, that matters only to a proxy here.
+func routeProblem(snap rounds.Snapshot, route *schema.Route) (_ view.Problem, found bool) {
+	subject := "route " + route.Document.String()
+	if route.Refusal != "" {
+		return view.Problem{
+			Code: "route-refused", Subject: subject,
+			What:   fmt.Sprintf("%s is not served: %s", route.URL(), route.Refusal),
+			Remedy: fmt.Sprintf("correct %s %s (%s)", route.Kind, route.Document, route.Place),
+		}.WithSeverity(), true
+	}
+
+	service, port := snap.Result.Backend(route.Backend)
+	what := fmt.Sprintf("%s answers 503: %s has no ready endpoint", route.URL(), backendName(route.Backend))
+	remedy := text.Command("poplin explain service -- %s", route.Backend.Service.String())
+
+	isElsewhere := func(f services.Frontend) bool { return f.Port == port.Port && f.NoLocalEndpoints }
+	if c := snap.Inputs.Revision.Config; port != nil && slices.ContainsFunc(service.Frontends, isElsewhere) {
+		isLocal := func(p *schema.Pod) bool { return p.NodeName == snap.Inputs.Node }
+		return view.Problem{
+			Code: "route-unreachable", Subject: subject, What: what + " on the proxy's node, and internalTrafficPolicy is Local", Remedy: remedy,
+		}.WithSeverity(), slices.ContainsFunc(podsOf(c, c.Cluster.Ingress.Class(route.Class)), isLocal)
+	}
+
+	isExplained := port != nil && rounds.IsDown(snap, service)
+	return view.Problem{
+		Code: "route-no-endpoints", Subject: subject, What: what, Remedy: remedy, Unsure: isExplained || rounds.IsJoining(snap),
+	}.WithSeverity(), true
+}
+
+// HiddenClientProblems reports the Services that hide their clients from proxies that test addresses.
+func HiddenClientProblems(snap rounds.Snapshot) []view.Problem {
+	c := snap.Inputs.Revision.Config
+
 	var out []view.Problem
 	for i := range c.Cluster.Ingress.Classes {
 		class := &c.Cluster.Ingress.Classes[i]
@@ -166,15 +179,4 @@ func hiddenClientProblems(c *schema.Config) []view.Problem {
 		}
 	}
 	return out
-}
-
-// firstOf returns at most maxListed problems. The last one counts the others.
-func firstOf(problems []view.Problem, noun string) []view.Problem {
-	if len(problems) <= maxListed {
-		return problems
-	}
-
-	more := schema.Plural(len(problems)-maxListed, "more "+noun)
-	problems[maxListed-1].What += fmt.Sprintf(" (and %s; see `poplin status routes`)", more)
-	return problems[:maxListed]
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/api"
 	"github.com/poplin-net/poplin/cmd/poplin/planner"
 	"github.com/poplin-net/poplin/reconciler"
+	"github.com/poplin-net/poplin/reconciler/services"
 	"github.com/poplin-net/poplin/schema"
 )
 
@@ -27,8 +28,22 @@ type Snapshot struct {
 	LastRound     reconciler.Round
 	SyncedDigest  string // digest of the revision that the host matches
 	AppliedDigest string // digest of the last revision for which a plan was applied
-	// LostEndpoints are the services that have had endpoints since the daemon started, but have none now.
+	// LostEndpoints are the services that have had endpoints but have none now, sorted.
 	LostEndpoints []schema.Name
+}
+
+// IsJoining reports whether the node does not know the current pods of its peers yet.
+func IsJoining(snap Snapshot) bool { return snap.Inputs.Gossip && !snap.Inputs.Members.Joined }
+
+// IsDown reports whether a service has no ready endpoint on any node, although it has others or has had some.
+func IsDown(snap Snapshot, s *services.Service) bool {
+	if len(s.Headless) > 0 || slices.ContainsFunc(s.Frontends, func(f services.Frontend) bool { return f.Ready > 0 }) {
+		return false
+	}
+
+	hasAny := s.HeadlessTotal > 0 || slices.ContainsFunc(s.Frontends, func(f services.Frontend) bool { return f.Total > 0 })
+	_, isLost := slices.BinarySearchFunc(snap.LostEndpoints, s.Document.Meta.Name, schema.Name.Compare)
+	return hasAny || (isLost && !IsJoining(snap))
 }
 
 // FirstLines shortens a joined error to its first ten lines, without skipped operations.

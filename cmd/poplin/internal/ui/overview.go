@@ -5,7 +5,6 @@ import (
 	"context"
 	"net/netip"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
@@ -44,6 +43,7 @@ const (
 	Stopped  NodeState = "stopped" // its daemon does not answer, but its pods do
 	Failed   NodeState = "failed"
 	Unknown  NodeState = "unknown"  // gossip is not joined yet
+	Awaited  NodeState = "awaited"  // its host has never joined
 	External NodeState = "external" // runs no daemon
 )
 
@@ -82,6 +82,15 @@ func readOverview(ctx context.Context, d Daemon) (Overview, error) {
 		return Overview{}, err
 	}
 
+	alerts, err := d.Alerts(ctx)
+	if err != nil && status.Overlay.Backend != "" {
+		return Overview{}, err
+	} else if err != nil { // before its first round, a daemon knows only its own problems
+		for _, p := range status.Problems {
+			alerts.Alerts = append(alerts.Alerts, api.Alert{Problem: p, Nodes: []string{status.Node}})
+		}
+	}
+
 	services, err := d.Services(ctx, api.ListQuery{Limit: maxNamedServices})
 	if err != nil {
 		return Overview{}, err
@@ -98,17 +107,16 @@ func readOverview(ctx context.Context, d Daemon) (Overview, error) {
 			return Overview{}, err
 		}
 	}
-	return newOverview(status, services, pods.Pods), nil
+	return newOverview(status, alerts, services, pods.Pods), nil
 }
 
-func newOverview(s api.Status, services api.Services, pods []api.ClusterPod) Overview {
+func newOverview(s api.Status, alerts api.Alerts, services api.Services, pods []api.ClusterPod) Overview {
 	o := Overview{
 		Cluster:     s.Cluster,
 		Node:        s.Node,
 		Revisions:   listRevisions(s),
 		Nodes:       listNodes(s, pods),
 		Paths:       listBrokenPaths(s),
-		Problems:    mergeProblems(s),
 		Services:    services.Total,
 		Unavailable: services.Unavailable,
 	}
@@ -116,7 +124,12 @@ func newOverview(s api.Status, services api.Services, pods []api.ClusterPod) Ove
 		o.UnavailableNames = append(o.UnavailableNames, service.Namespace+"/"+service.Name)
 	}
 
-	o.Verdict = judge(s, o)
+	all := slices.Concat(alerts.Alerts, alerts.Others)
+	for _, a := range all[:min(len(all), maxRows)] {
+		o.Problems = append(o.Problems, Problem{levelOf(a.Problem), a.Problem.Code, a.Problem.What, a.Problem.Remedy, a.Nodes})
+	}
+
+	o.Verdict = verdictOf(s, alerts, o)
 	return o
 }
 
@@ -179,14 +192,16 @@ func peerNode(p api.Peer) Node {
 // marksNode reports whether a problem colours the node that reports it. All nodes report a bad revision
 // or a failed peer, and a picture in which all are marked would hide the one that needs help.
 func marksNode(p record.Problem) bool {
-	kind, _, _ := strings.Cut(p.Subject, " ")
-	return kind != "revision" && (p.Critical || kind != "peers")
+	kind, _ := p.About()
+	return kind != "revision" && (p.Critical || (kind != "peers" && !p.Code.IsShared()))
 }
 
 func stateOf(p api.Peer) NodeState {
 	switch {
 	case p.External:
 		return External
+	case p.NeverJoined:
+		return Awaited
 	case p.Stopped:
 		return Stopped
 	}

@@ -9,9 +9,11 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/alerts"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/delivery/syncstate"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/rollout/progress"
 	"github.com/poplin-net/poplin/cmd/poplin/revision"
+	"github.com/poplin-net/poplin/overlay/membership"
 	"github.com/poplin-net/poplin/overlay/record"
 )
 
@@ -41,6 +43,19 @@ func healthWith(p record.Problem) record.Health {
 	return record.Health{Warnings: 1, Worst: p}
 }
 
+// overviewOf returns the overview for a status that has the whole list of problems.
+func overviewOf(t *testing.T, s api.Status, services api.Services) Overview {
+	var members membership.Snapshot
+	for _, p := range s.Peers {
+		members.Peers = append(members.Peers, membership.Peer{Peer: record.Peer{Name: p.Name, Info: record.Info{Health: p.Health}}})
+	}
+
+	cluster := alerts.New(alerts.Options{
+		ConfigDir: t.TempDir(), Status: func() api.Status { return s }, Members: func() membership.Snapshot { return members },
+	})
+	return newOverview(s, cluster.List(), services, nil)
+}
+
 var verdicts = []struct {
 	change func(*api.Status)
 	want   string // level: title; causes; the nodes that are not good
@@ -51,37 +66,51 @@ var verdicts = []struct {
 	{func(s *api.Status) {
 		s.Peers[1].State = "failed"
 		s.Peers[1].Health = healthWith(record.Problem{What: "stale", Critical: true})
-		report(s, record.Problem{Subject: "peers", What: "no answer from c"}, 0)
+		report(s, record.Problem{Code: "peer-failed", Subject: "node c", What: "c does not answer"}, 0)
 	}, "warning: The cluster works in part; c does not answer; c critical"},
 	{func(s *api.Status) {
 		s.Peers[1].Stopped = true
-	}, "warning: The cluster works in part; the daemon on c does not answer, but pods there are still used; c warning"},
+	}, "pending: A daemon is stopped; pods on c are still used; c warning"},
+	{func(s *api.Status) {
+		s.Peers[1].Stopped = true
+		report(s, record.Problem{Code: "gossip-lost", Subject: "node c", What: "the daemon on c does not answer"})
+	}, "warning: The cluster works in part; the daemon on c does not answer; c warning"},
+	{func(s *api.Status) {
+		s.Peers[1] = api.Peer{Name: "c", State: "failed", NeverJoined: true}
+		report(s, record.Problem{Code: "peer-not-joined", Subject: "node c", What: "not yet"}, 0)
+	}, "good: The cluster works, with 1 warning; c pending"},
 	{func(s *api.Status) {
 		s.Peers[0].Health = healthWith(record.Problem{Subject: "host", What: "a firewall drops", Critical: true})
-	}, "critical: The cluster needs attention; b has a critical problem; b critical"},
+	}, "critical: The cluster needs attention; on b: a firewall drops; b critical"},
 	{func(s *api.Status) {
 		s.Peers[0].Health = record.Health{Critical: 2, Worst: record.Problem{Subject: "revision 2", What: "rejected", Critical: true}}
-	}, "critical: The cluster needs attention; b has a critical problem; b critical"},
+	}, "critical: The newest revision is not in force; on b: rejected; b critical"},
 	{func(s *api.Status) {
 		s.Peers[0].Broken = []string{"c"}
-	}, "critical: The cluster needs attention; 1 path between nodes is broken"},
+	}, "pending: A path between nodes is in doubt"},
+	{func(s *api.Status) {
+		s.Peers[0].Broken = []string{"c"}
+		s.Peers[0].Health = healthWith(record.Problem{Code: "overlay-silent", Subject: "peers", What: "c is silent", Critical: true})
+	}, "critical: The cluster needs attention; on b: c is silent; b critical"},
 	{func(s *api.Status) {
 		s.Rejected = &revision.Rejected{Revision: "2222222"}
 		s.Peers[0].Rejected = &record.Rejection{Revision: "2222222"}
 		report(s, record.Problem{Subject: "revision 2222222", What: "rejected", Critical: true}, 0)
-	}, "critical: The newest revision is not in force; revision 2222222 is rejected on a, b"},
+	}, "critical: The newest revision is not in force; on a, b: rejected; revision 2222222 is rejected on a, b"},
 	{func(s *api.Status) {
 		s.Peers[1].Rollout.Phase = record.PhaseFailed
 		s.Peers[1].Delivery.Offered = "2222222"
-	}, "critical: The newest revision is not in force; revision 2222222 is rolled back on c"},
+		s.Peers[1].Health = healthWith(record.Problem{Subject: "revision 2222222", What: "failed", Critical: true})
+	}, "critical: The newest revision is not in force; on c: failed; revision 2222222 is rolled back on c"},
 	{func(s *api.Status) {
 		s.HeldBack = &revision.HeldBack{Revision: "2222222", Reason: "it removes all"}
-	}, "critical: The newest revision is not in force; revision 2222222 is held back on a"},
+		report(s, record.Problem{Subject: "revision 2222222", What: "held", Critical: true})
+	}, "critical: The newest revision is not in force; on a: held; revision 2222222 is held back on a"},
 	{func(s *api.Status) {
 		s.Peers[1].Revision, s.Peers[1].Rollout.Phase = "2222222", record.PhaseTrying
 	}, "pending: A change is under way; revision 2222222 is on probation on c"},
-	{func(s *api.Status) { s.Peers[1].Revision, s.Peers[1].Digest = "2222222", "two" }, "warning: The nodes run different revisions"},
-	{func(s *api.Status) { s.Peers[1].Digest = "edited" }, "warning: The nodes run different revisions"},
+	{func(s *api.Status) { s.Peers[1].Revision, s.Peers[1].Digest = "2222222", "two" }, "pending: The nodes run different revisions"},
+	{func(s *api.Status) { s.Peers[1].Digest = "edited" }, "pending: The nodes run different revisions"},
 	{func(s *api.Status) { s.Peers[1].Revision = "main@1111111" }, "good: The cluster works"},
 	{func(s *api.Status) {
 		s.Peers[1].Version = ""
@@ -103,7 +132,7 @@ func TestVerdict(t *testing.T) {
 	for i, c := range verdicts {
 		s := healthy()
 		c.change(&s)
-		o := newOverview(s, api.Services{}, nil)
+		o := overviewOf(t, s, api.Services{})
 
 		parts := append([]string{fmt.Sprintf("%s: %s", o.Verdict.Level, o.Verdict.Title)}, o.Verdict.Causes...)
 		for _, n := range o.Nodes {
@@ -119,9 +148,11 @@ func TestVerdict(t *testing.T) {
 
 func TestUnavailableServices(t *testing.T) {
 	services := api.Services{Total: 9, Unavailable: 1, Services: []api.Service{{Namespace: "n", Name: "down"}, {Namespace: "n", Name: "up"}}}
-	o := newOverview(healthy(), services, nil)
+	s := healthy()
+	report(&s, record.Problem{Code: "no-endpoints", Subject: "service n/down", What: "n/down has no ready endpoint"})
+	o := overviewOf(t, s, services)
 
-	want := Verdict{Warning, "The cluster works in part", []string{"1 service has no ready endpoint"}}
+	want := Verdict{Warning, "The cluster works in part", []string{"n/down has no ready endpoint"}}
 	if diff := cmp.Diff(want, o.Verdict) + cmp.Diff([]string{"n/down"}, o.UnavailableNames); diff != "" {
 		t.Error(diff)
 	}
@@ -153,12 +184,13 @@ func TestBrokenPaths(t *testing.T) {
 
 func TestMergedProblems(t *testing.T) {
 	s := healthy()
-	report(&s, record.Problem{Code: "w", What: "a long warning", Remedy: "its remedy"})
-	s.Peers[0].Health = healthWith(record.Problem{Code: "w", What: "a long…", Remedy: "its…"})
+	long := strings.Repeat("a long warning ", 30)
+	report(&s, record.Problem{Code: "w", What: long, Remedy: "its remedy"})
+	s.Peers[0].Health = record.HealthOf(s.Problems)
 	s.Peers[1].Health = healthWith(record.Problem{Code: "c", What: "worse", Critical: true})
 
-	want := []Problem{{Critical, "c", "worse", "", []string{"c"}}, {Warning, "w", "a long warning", "its remedy", []string{"a", "b"}}}
-	if diff := cmp.Diff(want, mergeProblems(s)); diff != "" {
+	want := []Problem{{Critical, "c", "worse", "", []string{"c"}}, {Warning, "w", long, "its remedy", []string{"a", "b"}}}
+	if diff := cmp.Diff(want, overviewOf(t, s, api.Services{}).Problems); diff != "" {
 		t.Error(diff)
 	}
 }
@@ -184,5 +216,18 @@ func TestPathOfMesh(t *testing.T) {
 	n := peerNode(api.Peer{Name: "nas", State: "alive", Path: &api.Path{Kind: "relayed", Relay: "vps", RoundTrip: 0.04}})
 	if n.Path != "through vps" || n.RoundTrip != 0.04 {
 		t.Errorf("path %q, round trip %v", n.Path, n.RoundTrip)
+	}
+}
+
+func TestPageIsGreenOnlyWithoutAlerts(t *testing.T) {
+	for _, code := range record.ProblemCodes() {
+		s := healthy()
+		p := record.Problem{Code: code, Subject: "thing a", What: "it is broken"}.WithSeverity()
+		report(&s, p, 0, 1)
+
+		v := overviewOf(t, s, api.Services{}).Verdict
+		if (v.Level != Good) != p.IsAlert() || (p.IsAlert() && !strings.HasSuffix(v.Causes[0], p.What)) {
+			t.Errorf("%s: %+v", code, v)
+		}
 	}
 }

@@ -21,6 +21,7 @@ import (
 // round, so the page calls it only when somebody asks. Policies asks all nodes, so the page calls it less often.
 type Daemon interface {
 	BriefStatus(ctx context.Context) (api.Status, error)
+	Alerts(ctx context.Context) (api.Alerts, error)
 	Pods(ctx context.Context, q api.ListQuery) (api.Pods, error)
 	Services(ctx context.Context, q api.ListQuery) (api.Services, error)
 	BriefExplainService(ctx context.Context, namespace, name string) (api.ServiceExplanation, error)

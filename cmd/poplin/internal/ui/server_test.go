@@ -125,7 +125,7 @@ func TestOtherSitesOverPlainHTTP(t *testing.T) {
 func TestRoutes(t *testing.T) {
 	page, daemon := newPage(t)
 	for request, want := range map[string]string{
-		"GET /api/overview":                      "GET /v1/status?brief, GET /v1/services?limit=5, GET /v1/pods?limit=100",
+		"GET /api/overview":                      "GET /v1/status?brief, GET /v1/alerts, GET /v1/services?limit=5, GET /v1/pods?limit=100",
 		"GET /api/pods?limit=9999&node=a&other=": "GET /v1/pods?limit=100&node=a",
 		"GET /api/services?offset=50&limit=50":   "GET /v1/services?limit=50&offset=50",
 		"GET /api/service?name=shop/web":         "GET /v1/explain/service/shop/web?brief",

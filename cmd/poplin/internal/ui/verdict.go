@@ -3,8 +3,8 @@ package ui
 import (
 	"fmt"
 	"slices"
-	"strings"
 
+	"github.com/poplin-net/poplin/cmd/internal/notify"
 	"github.com/poplin-net/poplin/cmd/poplin/api"
 	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/schema"
@@ -45,97 +45,51 @@ type Problem struct {
 	Nodes  []string           `json:"nodes"`
 }
 
-// mergeProblems returns all problems of this node and the worst of each live peer, the critical ones first.
-func mergeProblems(s api.Status) []Problem {
-	var problems []Problem
-	add := func(node string, p record.Problem) {
-		start, isShortened := strings.CutSuffix(p.What, "…")
-		i := slices.IndexFunc(problems, func(known Problem) bool {
-			hasText := known.What == p.What || isShortened && strings.HasPrefix(known.What, start)
-			return hasText && known.Code == p.Code && known.Level == levelOf(p)
-		})
-		if i < 0 {
-			i = len(problems)
-			problems = append(problems, Problem{Level: levelOf(p), Code: p.Code, What: p.What, Remedy: p.Remedy})
-		}
-		problems[i].Nodes = append(problems[i].Nodes, node)
-	}
+// maxCauses limits the alerts that a verdict repeats.
+const maxCauses = 3
 
-	for _, p := range s.Problems {
-		add(s.Node, p)
-	}
-	for _, peer := range livePeers(s) {
-		if peer.Health.Worst != (record.Problem{}) {
-			add(peer.Name, peer.Health.Worst)
-		}
-	}
-
-	order := []Level{Critical, Warning}
-	slices.SortStableFunc(problems, func(a, b Problem) int { return slices.Index(order, a.Level) - slices.Index(order, b.Level) })
-	return problems
-}
-
-// judge says that the cluster works only if no node knows a reason against it.
-func judge(s api.Status, o Overview) Verdict {
-	var faults, changes []string
-	if names := nodesWith(o, func(n Node) bool { return n.State == Alive && n.Level == Critical }); len(names) > 0 {
-		faults = append(faults, countText(len(names), "%s has a critical problem", "%s have critical problems", record.JoinNames(names)))
-	}
-	if len(o.Paths) > 0 {
-		paths := schema.Plural(len(o.Paths), "path")
-		faults = append(faults, countText(len(o.Paths), "%s between nodes is broken", "%s between nodes are broken", paths))
-	}
-
-	var stopped []string
+// verdictOf puts the alerts of the cluster into words. It finds no fault itself, so it agrees with the checks and the messages.
+func verdictOf(s api.Status, alerts api.Alerts, o Overview) Verdict {
+	var causes []string
 	for _, r := range o.Revisions {
-		text := fmt.Sprintf("revision %s is %s on %s", r.Revision, r.State, record.JoinNames(r.Nodes))
-		switch r.Level {
-		case Critical:
-			stopped = append(stopped, text)
-		case Pending:
-			changes = append(changes, text)
+		if r.Level != Good {
+			causes = append(causes, fmt.Sprintf("revision %s is %s on %s", r.Revision, r.State, record.JoinNames(r.Nodes)))
 		}
 	}
 
-	outages := listOutages(o)
-	causes := slices.Concat(stopped, outages, faults, changes)
+	v := Verdict{Warning, "The cluster works in part", nil}
+	for _, a := range slices.Concat(alerts.Alerts, alerts.Others) {
+		if a.Problem.Critical && marksNode(a.Problem) {
+			v = Verdict{Critical, "The cluster needs attention", nil}
+		} else if a.Problem.Critical && v.Level != Critical {
+			v = Verdict{Critical, "The newest revision is not in force", nil}
+		}
+	}
+
 	switch {
-	case s.Revision == "" && len(stopped) == 0: // it knows nothing about the cluster
-		level := Pending
-		if len(faults) > 0 {
-			level = Critical
+	case s.Revision == "" && len(causes) == 0: // it knows nothing about the cluster
+		if v.Level != Critical {
+			v.Level = Pending
 		}
-		return Verdict{level, "This node has no documents yet", []string{"it waits for " + s.Waiting}}
-	case len(faults) > 0:
-		return Verdict{Critical, "The cluster needs attention", causes}
-	case len(stopped) > 0 || slices.ContainsFunc(o.Problems, func(p Problem) bool { return p.Level == Critical }):
-		return Verdict{Critical, "The newest revision is not in force", causes}
-	case len(outages) > 0:
-		return Verdict{Warning, "The cluster works in part", causes}
+		return Verdict{v.Level, "This node has no documents yet", []string{"it waits for " + s.Waiting}}
+	case len(alerts.Alerts) == 0:
+		return verdictWithoutAlerts(s, o, causes)
 	}
-	return judgeWorking(s, o, changes)
+
+	for _, a := range alerts.Alerts[:min(len(alerts.Alerts), maxCauses)] {
+		v.Causes = append(v.Causes, notify.Describe(a.Problem, a.Nodes))
+	}
+	if more := len(alerts.Alerts) + alerts.Omitted - len(v.Causes); more > 0 {
+		v.Causes = append(v.Causes, "and "+schema.Plural(more, "more alert"))
+	}
+	v.Causes = append(v.Causes, causes...)
+	return v
 }
 
-// listOutages returns the parts of the cluster that do not answer.
-func listOutages(o Overview) (outages []string) {
-	if names := nodesWith(o, func(n Node) bool { return n.State == Failed }); len(names) > 0 {
-		outages = append(outages, countText(len(names), "%s does not answer", "%s do not answer", record.JoinNames(names)))
-	}
-
-	if names := nodesWith(o, func(n Node) bool { return n.State == Stopped }); len(names) > 0 {
-		outages = append(outages, fmt.Sprintf("the daemon on %s does not answer, but pods there are still used", record.JoinNames(names)))
-	}
-
-	if o.Unavailable > 0 {
-		services := schema.Plural(o.Unavailable, "service")
-		outages = append(outages, countText(o.Unavailable, "%s has no ready endpoint", "%s have no ready endpoint", services))
-	}
-	return outages
-}
-
-// judgeWorking judges a cluster without a known fault.
-func judgeWorking(s api.Status, o Overview, changes []string) Verdict {
+// verdictWithoutAlerts says that the cluster works, unless a part of it is changing or unknown.
+func verdictWithoutAlerts(s api.Status, o Overview, changes []string) Verdict {
 	unknown := nodesWith(o, func(n Node) bool { return n.State == Unknown })
+	stopped := nodesWith(o, func(n Node) bool { return n.State == Stopped })
 	differs := slices.ContainsFunc(livePeers(s), func(p api.Peer) bool { return p.Digest != "" && p.Digest != s.Digest })
 
 	switch {
@@ -143,10 +97,14 @@ func judgeWorking(s api.Status, o Overview, changes []string) Verdict {
 		return Verdict{Pending, "This node is not ready", []string{"it waits for " + s.Waiting}}
 	case len(unknown) > 0:
 		return Verdict{Pending, "This node is joining the cluster", []string{"it has not heard of " + record.JoinNames(unknown) + " yet"}}
+	case len(stopped) > 0:
+		return Verdict{Pending, "A daemon is stopped", []string{"pods on " + record.JoinNames(stopped) + " are still used"}}
+	case len(o.Paths) > 0:
+		return Verdict{Pending, "A path between nodes is in doubt", nil}
 	case len(changes) > 0:
 		return Verdict{Pending, "A change is under way", changes}
 	case differs:
-		return Verdict{Warning, "The nodes run different revisions", nil}
+		return Verdict{Pending, "The nodes run different revisions", nil}
 	case !s.InSync:
 		return Verdict{Pending, "A change is under way", []string{s.Node + " is not in sync yet"}}
 	}
@@ -168,12 +126,4 @@ func nodesWith(o Overview, matches func(Node) bool) (names []string) {
 		}
 	}
 	return names
-}
-
-// countText formats the subject with the singular or the plural form of a sentence.
-func countText(n int, singular, plural, subject string) string {
-	if n == 1 {
-		return fmt.Sprintf(singular, subject)
-	}
-	return fmt.Sprintf(plural, subject)
 }

@@ -40,7 +40,7 @@ export async function showOverview(_, overview) {
  */
 function verdict(overview) {
   const { level, title, causes } = overview.verdict;
-  const nodes = (overview.nodes ?? []).filter((n) => n.state !== "external");
+  const nodes = (overview.nodes ?? []).filter((n) => n.state !== "external" && n.state !== "awaited");
   const sum = (/** @type {"pods" | "podsReady"} */ key) => nodes.reduce((total, n) => total + n[key], 0);
 
   const names = overview.unavailableNames ?? [];
@@ -108,10 +108,10 @@ function problemList(problems, overview) {
   const row = (/** @type {ApiProblem} */ p) =>
     h(
       "li",
-      { "data-key": p.what },
+      { "data-key": p.what + p.nodes },
       h("p", {}, mark(p.level), prose(p.what)),
       p.remedy && h("p", { class: "remedy" }, h("b", {}, "Remedy: "), prose(p.remedy)),
-      h("div", { class: "note" }, p.code, ", reported by ", nodeList(p.nodes ?? [], overview.nodes?.length ?? 0)),
+      h("div", { class: "note" }, p.code, p.nodes && [", on ", nodeList(p.nodes, overview.nodes?.length ?? 0)]),
     );
   const list = (/** @type {ApiProblem[]} */ part) => h("ul", { class: "rows problems" }, part.map(row));
 
@@ -120,7 +120,7 @@ function problemList(problems, overview) {
   return [
     list(problems.slice(0, maxOpenProblems)),
     rest.length > 0 && h("details", {}, h("summary", {}, plural(rest.length, "more problem")), list(rest)),
-    hasMore && note(["Other nodes tell only their worst problem. ", code("poplin status"), " there lists all."]),
+    hasMore && note(["Other nodes tell only their alerts and their worst problem. ", code("poplin status"), " there lists all."]),
   ];
 }
 
@@ -183,6 +183,7 @@ function stateBadge(node) {
     ["stopped", "daemon is away"],
     ["failed", "does not answer"],
     ["unknown", "not heard of yet"],
+    ["awaited", "has not joined yet"],
     ["external", "does not run Poplin"],
   ]);
   return badge(node.state === "alive" ? "good" : node.level, texts.get(node.state) ?? node.state);

@@ -1,0 +1,105 @@
+package alerts
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/poplin-net/poplin/cmd/internal/notify"
+	"github.com/poplin-net/poplin/overlay/record"
+)
+
+func many(n int, code record.ProblemCode, kind string) (list []record.Problem) {
+	for i := range n {
+		list = append(list, problem(code, fmt.Sprint(kind, " ", i)))
+	}
+	return list
+}
+
+func TestStandingAlertsHideNoFailure(t *testing.T) {
+	for want, fresh := range map[string]record.Problem{
+		"node beta": problem("peer-failed", "node beta"),
+		"host":      problem("conntrack-full", "host"),
+		"route new": problem("route-failing", "route new"),
+		"cluster":   problem("route-no-endpoints", "route new"), // only the number of the omitted ones changes
+	} {
+		f := newFixture(t)
+		f.publish(many(maxFeed+1, "route-no-endpoints", "route")...)
+		told := f.tell()
+		f.publish(append(f.status.Problems, fresh)...)
+
+		feed := f.feed()
+		if !slices.ContainsFunc(feed.Alerts, func(a notify.Alert) bool { return a.Problem.Subject == want && !slices.Contains(told, a.ID) }) {
+			t.Errorf("%s adds nothing about %s to the feed", fresh.Code, want)
+		}
+
+		for _, id := range told[:maxFeed] {
+			if !slices.Contains(feed.Omitted, id) && !slices.ContainsFunc(feed.Alerts, func(a notify.Alert) bool { return a.ID == id }) {
+				t.Errorf("%s ends another alert", fresh.Code)
+			}
+		}
+	}
+}
+
+func TestPeerWithManyAlerts(t *testing.T) {
+	f := newFixture(t)
+	f.addPeer(t, "beta", slices.Concat(
+		many(20, "certificate-missing", "certificate"), many(6, "peer-off-link", "peer"), many(1, "route-unreachable", "route"))...)
+
+	if n := f.Counts(); n["critical"] != 6 || n["certificate-missing"] != 1 || n["route-unreachable"] != 1 {
+		t.Errorf("counts %v", n)
+	}
+	if f.List().Omitted != 19 || len(f.feed().Omitted) != 19 {
+		t.Errorf("omitted: %d in the list, %d in the feed", f.List().Omitted, len(f.feed().Omitted))
+	}
+}
+
+func TestUnsureProblemNeitherBeginsNorEndsAnAlert(t *testing.T) {
+	f := newFixture(t)
+	list := many(2, "certificate-missing", "certificate")
+	f.publish(list[0])
+	f.tell()
+
+	list[0].Unsure, list[1].Unsure = true, true
+	if got := f.publish(list...).Problems; len(got) != 1 || got[0].Subject != "certificate 0" {
+		t.Errorf("published %+v", got)
+	}
+	f.expect(t, "certificate-missing certificate 0 [alpha]")
+}
+
+func TestCauseOnTheOtherEndOfAPath(t *testing.T) {
+	f := newFixture(t)
+	f.addPeer(t, "beta", problem("routing-rule", "host"))
+	peer, _ := f.addPeer(t, "gamma", problem("overlay-silent", "peers"))
+
+	peer.Broken = []string{"beta"}
+	f.expect(t, "routing-rule host [beta]")
+
+	peer.Broken = []string{"alpha", "beta"}
+	f.expect(t, "routing-rule host [beta]", "overlay-silent peers [gamma]")
+}
+
+func TestAlertOfALaterRelease(t *testing.T) {
+	f := newFixture(t)
+	_, member := f.addPeer(t, "beta")
+	member.Health.Alerting = &record.Alerting{Problems: []record.Problem{problem("invented", "thing a")}}
+
+	f.expect(t, "invented thing a [beta]")
+	if _, hasLabel := f.Counts()["invented"]; hasLabel {
+		t.Error("a peer has created a label")
+	}
+}
+
+func TestWarningOfSeveralNodesIsListedOnce(t *testing.T) {
+	f := newFixture(t)
+	long := problem("link-unguarded", "host")
+	long.What = strings.Repeat("long ", 100)
+	f.publish(long)
+	peer, member := f.addPeer(t, "beta", long)
+	peer.Health = member.Health
+
+	if got := f.List().Others; len(got) != 1 || got[0].Problem != long || !slices.Equal(got[0].Nodes, []string{"alpha", "beta"}) {
+		t.Errorf("%+v", got)
+	}
+}

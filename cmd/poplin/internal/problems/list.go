@@ -1,0 +1,143 @@
+// Package problems has the one list of a node's problems. Producers return one problem for each subject, and Rank
+// orders them by the table in overlay/record. Alerts read that list whole, and status shortens it last with SumUp.
+package problems
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds"
+	"github.com/poplin-net/poplin/cmd/poplin/revision"
+	"github.com/poplin-net/poplin/overlay/record"
+	"github.com/poplin-net/poplin/reconciler/compile"
+	"github.com/poplin-net/poplin/reconciler/view"
+)
+
+// Source is a part of the daemon that has problems.
+type Source struct {
+	// Problems returns the current ones. Any goroutine may call it, once a round has computed a desired state.
+	Problems func(rounds.Snapshot) []view.Problem
+	// Costly says that Problems reads the host or all documents.
+	Costly bool
+}
+
+// List has the problems that its sources last reported. Some sources wait for a round or read the
+// host, so a brief status takes their problems from here. It is safe for concurrent use.
+type List struct {
+	Sources []Source
+	latest  atomic.Pointer[problemReading]
+}
+
+// problemReading is immutable.
+type problemReading struct {
+	bySource [][]view.Problem
+	// costlyAt and revision say when the costly sources were asked.
+	costlyAt time.Time
+	revision *revision.Revision
+}
+
+// Read asks the sources for their problems. It skips the costly ones if their last answers are
+// younger than maxAge, and are about the same documents and containers.
+func (c *List) Read(snap rounds.Snapshot, maxAge time.Duration) []view.Problem {
+	last := c.latest.Load()
+	next := &problemReading{costlyAt: time.Now(), revision: snap.Inputs.Revision}
+	reuses := last != nil && last.revision == next.revision && next.costlyAt.Sub(last.costlyAt) < maxAge
+	if reuses {
+		next.costlyAt = last.costlyAt
+	}
+
+	for i, source := range c.Sources {
+		if source.Costly && reuses {
+			next.bySource = append(next.bySource, last.bySource[i])
+		} else {
+			next.bySource = append(next.bySource, source.Problems(snap))
+		}
+	}
+
+	if reuses {
+		c.latest.CompareAndSwap(last, next) // a full reading from the meantime is newer
+	} else {
+		c.latest.Store(next)
+	}
+	return slices.Concat(next.bySource...)
+}
+
+// Last returns the result of the last Read, and whether there was one.
+func (c *List) Last() ([]view.Problem, bool) {
+	if last := c.latest.Load(); last != nil {
+		return slices.Concat(last.bySource...), true
+	}
+	return nil, false
+}
+
+// Rank sorts the faults of the host first, and warnings last. It marks the problems that another one explains as unsure.
+func Rank(list []view.Problem) []view.Problem {
+	slices.SortStableFunc(list, func(a, b view.Problem) int {
+		return cmp.Or(
+			compile.CompareTrueFirst(!a.Unsure, !b.Unsure),
+			compile.CompareTrueFirst(a.Critical, b.Critical),
+			compile.CompareTrueFirst(a.Explains("overlay-silent"), b.Explains("overlay-silent")))
+	})
+
+	first := map[record.ProblemCode]int{}
+	for i, p := range slices.Backward(list) {
+		if p.Critical {
+			first[p.Code] = i
+		}
+	}
+
+	for _, cause := range first {
+		for i, p := range list {
+			list[i].Unsure = p.Unsure || (i != cause && list[cause].Explains(p.Code))
+		}
+	}
+	return list
+}
+
+// sums has the codes of which status has one problem. Each text takes the names of the subjects.
+var sums = map[record.ProblemCode]struct {
+	from          int // the number of problems
+	subject, what string
+}{
+	"peer-failed":     {1, "peers", "no answer from %s: services do not use endpoints there"},
+	"gossip-lost":     {1, "peers", "gossip with %s is lost, but pods there are reachable"},
+	"peer-not-joined": {2, "peers", "nodes %s have not joined yet"},
+	"no-endpoints":    {2, "services", "services %s have no ready endpoint: `poplin status alerts` lists each"},
+}
+
+// maxListed limits the warnings of one code in a status, if `poplin status alerts` lists all of them.
+const maxListed = 10
+
+// SumUp returns the problems as a status has them.
+func SumUp(list []view.Problem) (out []view.Problem) {
+	list = slices.DeleteFunc(slices.Clone(list), func(p view.Problem) bool { return p.Unsure })
+
+	names := map[record.ProblemCode][]string{}
+	for _, p := range list {
+		_, name := p.About()
+		names[p.Code] = append(names[p.Code], name)
+	}
+
+	seen := map[record.ProblemCode]int{}
+	for _, p := range list {
+		seen[p.Code]++
+		nth, all := seen[p.Code], names[p.Code]
+		sum, isSummed := sums[p.Code]
+		isLimited := p.IsAlert() && !p.Critical && len(all) > maxListed
+
+		switch {
+		case isSummed && nth > 1, isLimited && nth > maxListed, p.Code == "peer-failed" && len(names["cut-off"]) > 0:
+			continue
+		case isSummed && len(all) >= sum.from:
+			p.Subject = sum.subject
+			p.What = fmt.Sprintf(sum.what, view.JoinNames(all))
+		case isLimited && nth == maxListed:
+			p.What += fmt.Sprintf(" (and %d more; see `poplin status alerts`)", len(all)-maxListed)
+		}
+		out = append(out, p)
+	}
+	return out
+}

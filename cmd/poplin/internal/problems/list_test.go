@@ -1,0 +1,110 @@
+package problems
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/poplin-net/poplin/cmd/poplin/api"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds"
+	"github.com/poplin-net/poplin/cmd/poplin/revision"
+	"github.com/poplin-net/poplin/overlay/record"
+	"github.com/poplin-net/poplin/reconciler/view"
+)
+
+func problem(code record.ProblemCode, subject string) view.Problem {
+	return view.Problem{Code: code, Subject: subject, What: "broken"}.WithSeverity()
+}
+
+func TestRemovalHidesItsEffects(t *testing.T) {
+	got := SumUp(Rank([]view.Problem{
+		{Code: "gossip-source", Critical: true}, {Code: "cut-off", Critical: true}, {Code: "sync-refused", Critical: true},
+		{Code: "no-endpoints"}, {Code: "node-unlisted", Critical: true},
+	}))
+	if len(got) != 2 || got[0].Code != "node-unlisted" || got[1].Code != "sync-refused" {
+		t.Errorf("%+v", got)
+	}
+}
+
+func TestFullDiskIsOneProblem(t *testing.T) {
+	if got := SumUp(Rank(slices.Repeat([]view.Problem{problem("state-unsaved", "host")}, 3))); len(got) != 1 {
+		t.Errorf("%+v", got)
+	}
+}
+
+func TestWarningExplainsNothing(t *testing.T) {
+	if got := SumUp(Rank([]view.Problem{problem("firewall-drops", "chain a"), problem("overlay-silent", "peers")})); len(got) != 2 {
+		t.Errorf("%+v", got)
+	}
+}
+
+func TestSumUp(t *testing.T) {
+	list := []view.Problem{
+		problem("peer-failed", "node a"), problem("peer-failed", "node b"), problem("gossip-lost", "node c"),
+		problem("no-endpoints", "service n/a"), problem("no-endpoints", "service n/b"),
+	}
+	for i := range maxListed + 3 {
+		list = append(list, problem("certificate-missing", fmt.Sprint("certificate ", i)))
+	}
+
+	got := SumUp(list)
+	if len(got) != 3+maxListed {
+		t.Fatalf("%+v", got)
+	}
+	for i, want := range map[int]string{
+		0: "peers: no answer from a, b:", 1: "peers: gossip with c is lost", 2: "services: services n/a, n/b have",
+		2 + maxListed: "certificate 9: broken (and 3 more",
+	} {
+		if line := got[i].Subject + ": " + got[i].What; !strings.HasPrefix(line, want) {
+			t.Errorf("%q, want %q", line, want)
+		}
+	}
+
+	if got := SumUp([]view.Problem{problem("cut-off", "peers"), list[0]}); len(got) != 1 {
+		t.Errorf("cut-off does not sum up the failed nodes: %+v", got)
+	}
+}
+
+// countingSource has a problem that says how often it was asked.
+func countingSource(costly bool) Source {
+	calls := 0
+	return Source{Costly: costly, Problems: func(rounds.Snapshot) []view.Problem {
+		calls++
+		return []view.Problem{{What: fmt.Sprint(calls)}}
+	}}
+}
+
+// TestFirewallDescribesDuringARead checks that a brief status does not wait for a read, which may wait for a round.
+func TestFirewallDescribesDuringARead(t *testing.T) {
+	var f Firewall
+	f.dropsPods.Store(true)
+	f.mu.Lock()
+	defer f.mu.Unlock()
+
+	s := api.Status{InSync: true}
+	if f.Describe(&s, rounds.Snapshot{}); s.InSync {
+		t.Error("in sync although a chain drops the packets of pods")
+	}
+}
+
+func TestProblemCache(t *testing.T) {
+	cache := List{Sources: []Source{countingSource(true), countingSource(false)}}
+	var snap rounds.Snapshot
+	check := func(what string, got []view.Problem, want string) {
+		t.Helper()
+		if text := got[0].What + " " + got[1].What; text != want {
+			t.Errorf("%s: %s, want %s", what, text, want)
+		}
+	}
+
+	check("first poll", cache.Read(snap, time.Hour), "1 1")
+	check("second poll", cache.Read(snap, time.Hour), "1 2")
+	check("full status", cache.Read(snap, 0), "2 3")
+	last, _ := cache.Last()
+	check("brief status", last, "2 3")
+
+	snap.Inputs.Revision = &revision.Revision{}
+	check("new revision", cache.Read(snap, time.Hour), "3 4")
+}
