@@ -65,8 +65,13 @@ func timeoutOf(figure time.Duration) time.Duration { return max(timeoutFactor*fi
 // In code and eventually, lab is poplin lab too. TestLab/NAME runs one script.
 func TestLab(t *testing.T) {
 	needNamespaces(t)
-	testscript.Run(t, testscript.Params{
-		Dir:   "testdata/lab",
+	testscript.Run(t, labParams("testdata/lab"))
+}
+
+// labParams returns the settings for the scripts in a directory.
+func labParams(dir string) testscript.Params {
+	return testscript.Params{
+		Dir:   dir,
 		Setup: setUpLab,
 		Condition: func(name string) (bool, error) {
 			switch name {
@@ -106,7 +111,7 @@ func TestLab(t *testing.T) {
 			"told":       toldCommand,
 			"routed":     routedCommand,
 		},
-	})
+	}
 }
 
 func slowCommand(ts *testscript.TestScript, _ bool, _ []string) {

@@ -199,6 +199,7 @@ var table = map[ProblemCode]struct {
 
 	// HTTP routes.
 	"proxy-down":           {level: critical},
+	"proxy-unreachable":    {level: serious, shared: true},
 	"certificate-missing":  {level: serious},
 	"certificate-expiring": {level: serious},
 	"route-refused":        {level: serious, shared: true},

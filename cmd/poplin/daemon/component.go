@@ -150,6 +150,7 @@ func (n *node) newComponents() []component {
 		{run: readiness.Run, problems: readiness.Problems, costly: true},
 		{run: n.proxies.Run, problems: n.proxies.Problems},
 		{problems: proxies.RouteProblems},
+		{problems: proxies.ClassProblems, costly: true},
 		{problems: proxies.HiddenClientProblems, costly: true},
 		{run: n.alerts.Run, problems: n.alerts.Problems},
 		{run: n.engines.Run, problems: func(report.Snapshot) []view.Problem { return n.engines.Problems() }},

@@ -101,6 +101,7 @@ func unreadyOf(list []*services.Service) []view.Problem {
 
 func TestHostThatHasNeverJoined(t *testing.T) {
 	snap := newPacketExplainer(t, view.Failed).Snapshot
+	snap.Result.Services = nil
 	for want, member := range map[string]membership.Peer{"peer-not-joined": {}, "cut-off": {ID: "saved before the reboot"}} {
 		member.Name, member.State = "node-2", view.Failed
 		snap.Inputs.Members = membership.Snapshot{Joined: true, Peers: []membership.Peer{member}}

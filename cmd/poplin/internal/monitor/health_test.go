@@ -5,6 +5,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/poplin-net/poplin/cmd/poplin/api"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds"
 	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler/view"
 )
@@ -127,5 +129,18 @@ func TestNotifierDoesNotSpendTheBudget(t *testing.T) {
 
 	if h.Warnings = 1; b.admit(h, peers, now) != h {
 		t.Error("a problem of the node waits because of its notifier")
+	}
+}
+
+// TestFirewallDescribesDuringARead checks that a brief status does not wait for a read, which may wait for a round.
+func TestFirewallDescribesDuringARead(t *testing.T) {
+	var f Firewall
+	f.dropsPods.Store(true)
+	f.mu.Lock()
+	defer f.mu.Unlock()
+
+	s := api.Status{InSync: true}
+	if f.Describe(&s, rounds.Snapshot{}); s.InSync {
+		t.Error("in sync although a chain drops the packets of pods")
 	}
 }

@@ -7,7 +7,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/poplin-net/poplin/cmd/poplin/api"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds"
 	"github.com/poplin-net/poplin/cmd/poplin/revision"
 	"github.com/poplin-net/poplin/overlay/record"
@@ -74,19 +73,6 @@ func countingSource(costly bool) Source {
 		calls++
 		return []view.Problem{{What: fmt.Sprint(calls)}}
 	}}
-}
-
-// TestFirewallDescribesDuringARead checks that a brief status does not wait for a read, which may wait for a round.
-func TestFirewallDescribesDuringARead(t *testing.T) {
-	var f Firewall
-	f.dropsPods.Store(true)
-	f.mu.Lock()
-	defer f.mu.Unlock()
-
-	s := api.Status{InSync: true}
-	if f.Describe(&s, rounds.Snapshot{}); s.InSync {
-		t.Error("in sync although a chain drops the packets of pods")
-	}
 }
 
 func TestProblemCache(t *testing.T) {

@@ -234,7 +234,6 @@ func hostPortPackets(result planner.Result, client netip.Addr) []ruleset.Packet 
 	return out
 }
 
-// icmp returns the protocol of pings to an address.
 // ICMP returns the protocol of pings to an address.
 func ICMP(to netip.Addr) schema.Protocol {
 	if to.Is4() {

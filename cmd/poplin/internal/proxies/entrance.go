@@ -1,0 +1,76 @@
+package proxies
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds"
+	"github.com/poplin-net/poplin/reconciler/policy"
+	"github.com/poplin-net/poplin/reconciler/view"
+	"github.com/poplin-net/poplin/schema"
+)
+
+// ClassProblems reports the classes whose routes no visitor can reach. No proxy sees those requests fail.
+func ClassProblems(snap rounds.Snapshot) (out []view.Problem) {
+	c := snap.Inputs.Revision.Config
+	remains := func(pod *schema.Pod) bool {
+		node := snap.Result.View.Peer(pod.NodeName)
+		return node == nil || node.State != view.Failed || !node.Leaving
+	}
+
+	for i := range c.Cluster.Ingress.Classes {
+		class := &c.Cluster.Ingress.Classes[i]
+		if len(routesOf(c, class)) == 0 {
+			continue
+		}
+
+		port := uint16(80)
+		if len(certificatesOf(c, class)) > 0 {
+			port = 443
+		}
+
+		p := view.Problem{Code: "proxy-unreachable", Subject: "class " + class.Name}.WithSeverity()
+		switch closing := closingPolicy(c, class, port); {
+		case len(podsOf(c, class)) == 0:
+			p.What = fmt.Sprintf("the ingress class %s has no proxy, so its routes are not served", class.Name)
+			p.Remedy = "add the Pod of the proxy, or correct its nodeSelector or the labels of the Nodes"
+		case !slices.ContainsFunc(podsOf(c, class), remains): // the messages about those nodes wait for the end of a reboot
+			p.What = fmt.Sprintf("all hosts with a proxy of the ingress class %s are shut down, so its routes are not served", class.Name)
+			p.Remedy = "start one of them; with proxies on several hosts, one can reboot while the others serve"
+		case closing != nil:
+			p.What = fmt.Sprintf("NetworkPolicy %s lets no visitor reach port %d of the proxies of the ingress class %s",
+				closing.Meta.Name, port, class.Name)
+			p.Remedy = fmt.Sprintf("allow that port of the proxies for everybody, or for an ipBlock with the visitors (%s)", closing.Place)
+		default:
+			continue
+		}
+		out = append(out, p)
+	}
+	return out
+}
+
+// closingPolicy returns a policy that isolates the proxies of a class, unless visitors may reach a port of one of them.
+func closingPolicy(c *schema.Config, class *schema.IngressClass, port uint16) (closing *schema.NetworkPolicy) {
+	// A trusted proxy in front may run in a pod, or on the node, which always reaches its own pods.
+	if len(c.Policies) == 0 || c.Cluster.NetworkPolicy != schema.PolicyEnforce || len(class.TrustedProxies) > 0 {
+		return nil
+	}
+
+	rules := policy.NewRules(c)
+	for _, pod := range podsOf(c, class) {
+		// The visitors of a proxy without a host port may be pods, such as WireGuard clients.
+		isVisitor := func(peer schema.PolicyPeer) bool { return peer.Block != nil || len(pod.HostPorts) == 0 }
+		admits := func(rule schema.PolicyRule) bool {
+			hasPort := policy.RulePorts(&rule, pod).Contains(schema.TCP, port)
+			return hasPort && (len(rule.Peers) == 0 || slices.ContainsFunc(rule.Peers, isVisitor))
+		}
+		isOpen := func(p *schema.NetworkPolicy) bool { return slices.ContainsFunc(p.Ingress.Rules, admits) }
+
+		isolating := rules.Isolating(policy.Ingress, pod)
+		if len(isolating) == 0 || slices.ContainsFunc(isolating, isOpen) {
+			return nil
+		}
+		closing = isolating[0]
+	}
+	return closing
+}
