@@ -31,13 +31,14 @@ const (
 // service connects the daemon, the proxy and the certificates.
 type service struct {
 	options
-	log      *slog.Logger
-	group    *errgroup.Group
-	daemon   *ingress.Client
-	notifier supervisor.Notifier
-	saved    *tableFile
-	sockets  *sockets
-	proxy    *proxy.Proxy
+	log       *slog.Logger
+	group     *errgroup.Group
+	daemon    *ingress.Client
+	notifier  supervisor.Notifier
+	saved     *tableFile
+	histories *historyFile
+	sockets   *sockets
+	proxy     *proxy.Proxy
 
 	// class and manager are set by the first table with a class. Certificates and keys belong to one class.
 	class   string
@@ -56,7 +57,8 @@ func run(ctx context.Context, o options, log *slog.Logger, accessLog io.Writer) 
 
 	s := &service{options: o, log: log, daemon: ingress.NewClient(o.runDir, o.pod), reportSoon: make(chan struct{}, 1)}
 	s.saved = newTableFile(filepath.Join(o.stateDir, "tables", o.pod+".json"), place, log)
-	s.proxy = proxy.New(proxy.Options{Certificates: s, Log: log, AccessLog: accessLog})
+	s.histories = &historyFile{path: filepath.Join(o.stateDir, "routes", o.pod+".json"), log: log}
+	s.proxy = proxy.New(proxy.Options{Certificates: s, Log: log, AccessLog: accessLog, Histories: s.histories.load()})
 	if s.sockets, err = inheritSockets(place.Netns, log); err != nil {
 		return err
 	}
@@ -160,9 +162,24 @@ func (s *service) apply(ctx context.Context, table *ingress.Table) error {
 
 	if previous == nil {
 		s.group.Go(func() error { return s.proxy.Serve(ctx, s.sockets.http, s.sockets.https) })
+		s.group.Go(func() error { return s.watchRoutes(ctx) })
 		s.log.Info("serving", "pod", s.pod, "class", table.Class, "routes", len(table.Routes))
 	}
 	s.notifier.Ready(fmt.Sprintf("routes: %d", len(table.Routes)))
+	return nil
+}
+
+// watchRoutes has outages reported at once. It saves the histories of the routes at intervals, and when ctx ends.
+func (s *service) watchRoutes(ctx context.Context) error {
+	s.group.Go(func() error {
+		s.proxy.Watch(ctx, func() { wake.Signal(s.reportSoon) })
+		return nil
+	})
+
+	for isRunning := true; isRunning; {
+		isRunning = wake.Wait(ctx, wake.NextTick(ingress.ReportInterval))
+		s.histories.save(s.proxy.Histories())
+	}
 	return nil
 }
 
@@ -223,6 +240,8 @@ func (s *service) report(ctx context.Context) error {
 		}
 		if version != nil {
 			r.Version, r.Traffic = *version, s.proxy.Traffic()
+			r.Routes = s.proxy.RouteStates()
+			r.HasRoutes = true
 			_ = s.daemon.Report(ctx, r) // follow notices an outage, and asks for a report after it
 		}
 

@@ -22,6 +22,10 @@ type Report struct {
 	Fingerprint  string             `json:"fingerprint"`
 	Certificates []CertificateState `json:"certificates,omitempty"`
 	Traffic      []Traffic          `json:"traffic,omitempty"`
+
+	// Routes has the routes with recent requests or any error. HasRoutes is false for a release that does not report them.
+	Routes    []RouteState `json:"routes,omitempty"`
+	HasRoutes bool         `json:"hasRoutes,omitempty"`
 }
 
 // CertificateState is what a proxy has for one Certificate of its table.

@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/poplin-net/poplin/cmd/internal/ingress"
 )
 
 var (
@@ -49,10 +51,11 @@ func (b balancer) RoundTrip(r *http.Request) (*http.Response, error) {
 		}
 		x.endpoint = e.address
 
-		a, w := new(attempt), wireFor(r, x.route.Protocol)
+		a, w := &attempt{exchange: x}, wireFor(r, x.route.Protocol)
 		response, err := a.send(r, e, w)
 		if err == nil {
 			e.nextTrial.Store(nil)
+			x.answered = true
 			return response, nil
 		}
 		if r.Context().Err() != nil || x.body.failure() != nil || errors.Is(err, errInvalidRequest) {
@@ -60,6 +63,7 @@ func (b balancer) RoundTrip(r *http.Request) (*http.Response, error) {
 		}
 
 		progress := a.progress()
+		x.cause = progress.cause(err, w)
 		b.noteFailure(e, progress, w == wireOf(x.route.Protocol), err)
 		if !progress.allowsRetry(r.Method) || !a.body.reclaim() || time.Since(x.start) > b.limits.retry {
 			return nil, err
@@ -104,6 +108,14 @@ type progress struct {
 	vanished bool     // conn was closed because the endpoint is gone
 }
 
+// cause classifies the error of the attempt.
+func (p progress) cause(err error, w wire) ingress.Cause {
+	if p.vanished {
+		return ingress.ConnectTimeout
+	}
+	return causeOf(err, w.tls && p.conn == nil)
+}
+
 // allowsRetry reports whether the endpoint cannot have got the request, or whether a repetition does no harm.
 func (p progress) allowsRetry(method string) bool {
 	switch method {
@@ -115,11 +127,13 @@ func (p progress) allowsRetry(method string) bool {
 
 // attempt sends a request to one endpoint.
 type attempt struct {
-	body *lentBody // or nil
+	exchange *exchange
+	body     *lentBody // or nil
 
 	mu      sync.Mutex
 	reached progress
 	check   *time.Timer // nil after the attempt
+	isLate  bool        // the route knows that the request waits
 }
 
 func (a *attempt) progress() progress {
@@ -188,6 +202,11 @@ func (a *attempt) checkConnection(e *endpoint) {
 		return
 	}
 	a.check.Reset(checkInterval)
+
+	if x := a.exchange; !a.isLate && time.Since(x.start) >= x.proxy.limits.prompt {
+		a.isLate = true
+		x.route.health.recordWait(x)
+	}
 
 	if conn, ok := withoutTLS(a.reached.conn).(*net.TCPConn); ok && isUnacknowledged(conn) {
 		a.reached.vanished = true

@@ -56,10 +56,13 @@ func (e *endpoint) transport(w wire) *http.Transport {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 
-	if t := e.transports[w]; t != nil {
-		return t
+	if e.transports[w] == nil {
+		e.transports[w] = e.newTransport(w)
 	}
+	return e.transports[w]
+}
 
+func (e *endpoint) newTransport(w wire) *http.Transport {
 	dialer := &net.Dialer{
 		Timeout:         e.dialTimeout,
 		KeepAliveConfig: net.KeepAliveConfig{Enable: true, Idle: 10 * time.Second, Interval: 5 * time.Second, Count: 4},
@@ -80,8 +83,6 @@ func (e *endpoint) transport(w wire) *http.Transport {
 	t.Protocols.SetHTTP1(!w.http2)
 	t.Protocols.SetHTTP2(w.http2 && w.tls)
 	t.Protocols.SetUnencryptedHTTP2(w.http2 && !w.tls)
-
-	e.transports[w] = t
 	return t
 }
 

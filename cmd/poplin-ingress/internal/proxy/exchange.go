@@ -14,6 +14,8 @@ import (
 	"strings"
 	"sync"
 	"time"
+
+	"github.com/poplin-net/poplin/cmd/internal/ingress"
 )
 
 // statusClientClosed is nginx's status for a request whose client has left. Only counters and the access log have it.
@@ -33,6 +35,8 @@ type exchange struct {
 	route      *route         // or nil
 	body       *requestBody   // or nil
 	endpoint   netip.AddrPort // of the last attempt
+	cause      ingress.Cause  // of the last attempt that failed
+	answered   bool           // an endpoint has sent a response
 
 	response
 }
@@ -182,7 +186,12 @@ func (x *exchange) traffic() *traffic {
 
 func (x *exchange) count(status int) {
 	x.status = status
-	x.traffic().count(status, time.Since(x.start))
+	latency := time.Since(x.start)
+
+	x.traffic().count(status, latency)
+	if x.route != nil {
+		x.route.health.record(x, latency)
+	}
 }
 
 // Header implements http.ResponseWriter.

@@ -2,13 +2,17 @@
 //
 // A request is matched with its cleaned path, checked against its route, and forwarded by httputil.ReverseProxy to one of
 // the route's endpoints. A new table takes effect for the next request, and closes no connection that is in use.
+//
+// Each route records how its requests end (health.go). If they fail, outage.go decides whether the whole route does.
 package proxy
 
 import (
 	"crypto/tls"
+	"hash/maphash"
 	"io"
 	"log"
 	"log/slog"
+	"maps"
 	"net/http"
 	"net/http/httputil"
 	"net/netip"
@@ -17,6 +21,7 @@ import (
 	"time"
 
 	"github.com/poplin-net/poplin/cmd/internal/ingress"
+	"github.com/poplin-net/poplin/reconciler/wake"
 )
 
 // Certificates provides the certificates of a proxy.
@@ -32,6 +37,8 @@ type Options struct {
 	Log          *slog.Logger
 	// AccessLog gets a line of JSON for each request while the table asks for that.
 	AccessLog io.Writer
+	// Histories are those of the previous process.
+	Histories map[ingress.RouteKey]History
 }
 
 // limits bound what clients and endpoints can make a proxy wait for or hold. None limits the total time of a request.
@@ -44,6 +51,12 @@ type limits struct {
 	dial  time.Duration // for a connection to an endpoint
 	retry time.Duration // after which no further endpoint is tried
 	avoid time.Duration // for which a failed endpoint gets no request
+
+	prompt time.Duration // after which a request without a response raises a suspicion
+	probe  time.Duration // for the response to a probe
+	pause  time.Duration // between two probes of a route
+	outage time.Duration // for which a route must fail until that is reported
+	calm   time.Duration // after which a failed request is no longer recent
 
 	// connections also limits the running requests of HTTP/2, since each may need a connection to an endpoint.
 	connections capacity
@@ -58,6 +71,12 @@ var defaultLimits = limits{
 	dial:  1500 * time.Millisecond, // TCP repeats a lost SYN after one second
 	retry: 10 * time.Second,
 	avoid: 5 * time.Second,
+
+	prompt: time.Second,
+	probe:  6 * time.Second, // longer than the timeout of a TLS handshake
+	pause:  2 * time.Second,
+	outage: 6 * time.Second,
+	calm:   10 * time.Second,
 
 	connections: capacity{total: 16384, perClient: 128},
 }
@@ -79,12 +98,18 @@ type Proxy struct {
 	state    atomic.Pointer[state]
 	draining atomic.Bool
 	streams  quota // running requests of HTTP/2
+
+	seed      maphash.Seed
+	inherited map[ingress.RouteKey]History // of the routes that no table has had yet
+	suspected chan struct{}                // wakes Watch
+	probing   chan struct{}                // has an element for each running probe
 }
 
 // state is a table in the form in which requests use it. Its maps do not change.
 type state struct {
 	table     *ingress.Table
 	routes    router
+	byKey     map[ingress.RouteKey]*route
 	hidden    map[netip.Addr]bool
 	backends  map[string]*backend
 	endpoints map[netip.AddrPort]*endpoint
@@ -101,6 +126,11 @@ func New(o Options) *Proxy {
 		ErrorHandler: func(_ http.ResponseWriter, r *http.Request, err error) { exchangeOf(r).fail(err) },
 		ErrorLog:     log.New(io.Discard, "", 0), // it would get a line for each response that breaks off
 	}
+
+	p.seed = maphash.MakeSeed()
+	p.inherited = maps.Clone(o.Histories)
+	p.suspected = make(chan struct{}, 1)
+	p.probing = make(chan struct{}, maxProbedRoutes)
 
 	p.state.Store(new(state))
 	p.SetTable(new(ingress.Table))
@@ -128,11 +158,17 @@ func (p *Proxy) SetTable(t *ingress.Table) {
 		return s.traffic[document]
 	}
 	keepTraffic("")
+
+	s.byKey = make(map[ingress.RouteKey]*route, len(t.Routes))
 	for i := range t.Routes {
-		s.routes.add(&route{&t.Routes[i], keepTraffic(t.Routes[i].Document)})
+		if key := t.Routes[i].Key(); s.byKey[key] == nil {
+			s.byKey[key] = &route{&t.Routes[i], keepTraffic(key.Document), p.healthOf(key, old)}
+			s.routes.add(s.byKey[key])
+		}
 	}
 
 	p.state.Store(s)
+	wake.Signal(p.suspected) // a route may have inherited an outage
 
 	for address, e := range old.endpoints {
 		if s.endpoints[address] == nil {

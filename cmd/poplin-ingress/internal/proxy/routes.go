@@ -12,6 +12,7 @@ import (
 type route struct {
 	*ingress.Route
 	traffic *traffic
+	health  *health
 }
 
 // admits reports whether the source ranges let a client in. The zero address is a client that is not known.

@@ -1,0 +1,60 @@
+package ingress
+
+import (
+	"net/netip"
+	"time"
+)
+
+// RecentMinutes is how far back a RouteState counts requests. The current minute is one of them.
+const RecentMinutes = 5
+
+// RouteKey identifies a route of a class. It stays the same when the route gets another backend.
+type RouteKey struct {
+	Document string `json:"document"`
+	Host     string `json:"host,omitempty"`
+	Match    Match  `json:"match"`
+	Path     string `json:"path,omitempty"`
+}
+
+// Key returns the key of the route.
+func (r *Route) Key() RouteKey {
+	return RouteKey{Document: r.Document, Host: r.Host, Match: r.Match, Path: r.Path}
+}
+
+// RouteState is how the requests for a route end at one proxy. It has no text that a client or an endpoint has chosen.
+type RouteState struct {
+	RouteKey
+	// Requests counts those of the RecentMinutes, and Errors those of them that have failed.
+	Requests uint32 `json:"requests,omitempty"`
+	Errors   uint32 `json:"errors,omitempty"`
+
+	LastError     Fault     `json:"lastError,omitzero"`
+	LastErrorTime time.Time `json:"lastErrorTime,omitzero"`
+
+	// Outage says why the route as a whole fails. It is zero if the route works, or only single URLs fail.
+	Outage Fault `json:"outage,omitzero"`
+}
+
+// Fault is why a request has failed. The zero value is no fault.
+type Fault struct {
+	Cause    Cause          `json:"cause"`
+	Endpoint netip.AddrPort `json:"endpoint,omitzero"`
+	// Status is that of the endpoint's response, if the cause is ServerError.
+	Status int `json:"status,omitempty"`
+}
+
+// Cause is the kind of a Fault. Later releases may add values.
+type Cause string
+
+// The causes.
+const (
+	NotForwarded      Cause = "not-forwarded" // the route is refused, or has no endpoints
+	ConnectionRefused Cause = "refused"
+	ConnectTimeout    Cause = "timeout"
+	ConnectFailed     Cause = "unreachable" // any other error of connect(2)
+	HandshakeFailed   Cause = "handshake"
+	ConnectionClosed  Cause = "closed"
+	InvalidResponse   Cause = "invalid"
+	NoResponse        Cause = "hangs"
+	ServerError       Cause = "status"
+)

@@ -1,0 +1,96 @@
+package main
+
+import (
+	"encoding/json"
+	"errors"
+	"io/fs"
+	"log/slog"
+	"maps"
+	"os"
+	"path/filepath"
+
+	"github.com/poplin-net/poplin/cmd/internal/ingress"
+	"github.com/poplin-net/poplin/cmd/poplin-ingress/internal/proxy"
+	"github.com/poplin-net/poplin/overlay/durable"
+)
+
+// historyFormat is the version of savedHistories.
+const historyFormat = 1
+
+type savedHistories struct {
+	Format int            `json:"format"`
+	Routes []savedHistory `json:"routes"`
+}
+
+type savedHistory struct {
+	Route   ingress.RouteKey `json:"route"`
+	History proxy.History    `json:"history"`
+}
+
+// historyFile keeps which routes have worked and which fail, so that a restart neither ends nor hides an outage.
+type historyFile struct {
+	path string
+	log  *slog.Logger
+
+	saved   map[ingress.RouteKey]proxy.History
+	failing bool
+}
+
+// load returns the saved histories. Without a usable file, there are none.
+func (f *historyFile) load() map[ingress.RouteKey]proxy.History {
+	content, err := os.ReadFile(f.path)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+
+	var file savedHistories
+	if err == nil {
+		err = json.Unmarshal(content, &file)
+	}
+	if err != nil || file.Format != historyFormat {
+		f.log.Warn("cannot read which routes have worked", "file", f.path, "format", file.Format, "error", err)
+		return nil
+	}
+
+	f.saved = map[ingress.RouteKey]proxy.History{}
+	for _, r := range file.Routes {
+		f.saved[r.Route] = r.History
+	}
+	return f.saved
+}
+
+// save writes the histories if they have changed. The host and scheme of the last request alone are not worth a write.
+func (f *historyFile) save(histories map[ingress.RouteKey]proxy.History) {
+	isSame := func(a, b proxy.History) bool {
+		a.Host = b.Host
+		a.Secure = b.Secure
+		return a == b
+	}
+	if maps.EqualFunc(histories, f.saved, isSame) {
+		return
+	}
+
+	err := f.write(histories)
+	if err == nil {
+		f.saved = histories
+	} else if !f.failing {
+		f.log.Warn("cannot save which routes have worked", "file", f.path, "error", err)
+	}
+	f.failing = err != nil
+}
+
+func (f *historyFile) write(histories map[ingress.RouteKey]proxy.History) error {
+	file := savedHistories{Format: historyFormat}
+	for key, history := range histories {
+		file.Routes = append(file.Routes, savedHistory{key, history})
+	}
+
+	content, err := json.Marshal(file)
+	if err != nil {
+		return err
+	}
+	if err := os.MkdirAll(filepath.Dir(f.path), 0o700); err != nil {
+		return err
+	}
+	return durable.WriteFile(f.path, content, 0o600)
+}

@@ -1,0 +1,355 @@
+package proxy
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"os"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/poplin-net/poplin/cmd/internal/ingress"
+	"github.com/poplin-net/poplin/reconciler/hosttest"
+)
+
+// watched is a proxy that watches one application, whose handler a test replaces.
+type watched struct {
+	*testProxy
+	app     *testEndpoint
+	handler atomic.Pointer[http.HandlerFunc]
+	changes atomic.Int32
+}
+
+func startWatched(t *testing.T, handler http.HandlerFunc, changes ...func(*Proxy)) *watched {
+	s := new(watched)
+	s.deploy(handler)
+	s.app = startEndpoint(t, func(w http.ResponseWriter, r *http.Request) { (*s.handler.Load())(w, r) })
+
+	hurry := func(p *Proxy) {
+		p.limits.pause = 10 * time.Millisecond
+		p.limits.outage = 50 * time.Millisecond
+		p.limits.calm = 500 * time.Millisecond
+		p.limits.probe = 3 * time.Second
+	}
+	s.testProxy = startProxy(t, everything(s.app.Endpoint), append([]func(*Proxy){hurry}, changes...)...)
+
+	var watching sync.WaitGroup
+	watching.Go(func() { s.Watch(t.Context(), func() { s.changes.Add(1) }) })
+	t.Cleanup(watching.Wait)
+	return s
+}
+
+func (s *watched) deploy(handler http.HandlerFunc) { s.handler.Store(&handler) }
+
+// visit asks for paths, which are separated by spaces. A # stands for a number that differs each time.
+func (s *watched) visit(paths string) {
+	for path := range strings.FieldsSeq(paths) {
+		s.ask("GET "+strings.ReplaceAll(path, "#", fmt.Sprint(time.Now().UnixNano())), "site.example")
+	}
+}
+
+func (s *watched) outage() ingress.Fault {
+	if states := s.RouteStates(); len(states) > 0 {
+		return states[0].Outage
+	}
+	return ingress.Fault{}
+}
+
+// awaitOutage visits paths until the outage has a cause.
+func (s *watched) awaitOutage(cause ingress.Cause, paths string) {
+	s.t.Helper()
+	eventually(s.t, fmt.Sprintf("outage %q", cause), func() bool {
+		s.visit(paths)
+		return s.outage().Cause == cause
+	})
+}
+
+// awaitProbes visits paths until the application has got further probes.
+func (s *watched) awaitProbes(count int32, paths string) {
+	s.t.Helper()
+
+	var probes atomic.Int32
+	handler := *s.handler.Load()
+	s.deploy(func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Path == "/"+probeName {
+			probes.Add(1)
+		} else if r.UserAgent() == probeName && r.RequestURI != "/" {
+			s.t.Errorf("a probe repeats %s", r.RequestURI)
+		}
+		handler(w, r)
+	})
+
+	eventually(s.t, "probes", func() bool {
+		s.visit(paths)
+		return probes.Load() >= count
+	})
+}
+
+// expectNoOutage waits for the end of the examination, which must have found nothing.
+func (s *watched) expectNoOutage() {
+	s.t.Helper()
+
+	h := s.state.Load().routes.find("", "/").health
+	eventually(s.t, "the end of the suspicion", func() bool {
+		h.mu.Lock()
+		defer h.mu.Unlock()
+		return h.suspicion == nil || s.changes.Load() > 0
+	})
+	equal(s.t, "changes of the outage", s.changes.Load(), 0)
+}
+
+// statuses is an application with a status for each URL. "" stands for all others.
+type statuses map[string]int
+
+const hangs = -1
+
+func (s statuses) serve(w http.ResponseWriter, r *http.Request) {
+	status, found := s[r.RequestURI]
+	if !found {
+		status = s[""]
+	}
+
+	if status == hangs {
+		_, _ = io.Copy(io.Discard, r.Body)
+		<-r.Context().Done()
+		return
+	}
+	w.WriteHeader(status)
+}
+
+func works(http.ResponseWriter, *http.Request) {}
+
+func closedPort(t *testing.T) ingress.Endpoint {
+	return ingress.Endpoint{Address: hosttest.FreePort(t, "127.0.0.1"), Weight: 1}
+}
+
+func TestServerErrors(t *testing.T) {
+	t.Parallel()
+
+	for name, c := range map[string]struct {
+		before, after string // the paths that are visited
+		app           statuses
+		isOutage      bool
+	}{
+		"everything fails":            {"/", "/", statuses{"": 500}, true},
+		"with new queries":            {"/a?#", "/b?#", statuses{"": 503}, true},
+		"beside a scanner":            {"/", "/ /# /#", statuses{"/": 500, "": 404}, true},
+		"all but the start page":      {manyURLs, manyURLs, statuses{"/": 200, "": 500}, true},
+		"an API":                      {"/a", "/a", statuses{"/a": 500, "": 404}, true},
+		"has never worked":            {"", "/", statuses{"": 500}, false},
+		"one broken URL":              {"/", "/a", statuses{"/a": 500, "": 200}, false},
+		"one URL that has worked":     {"/a", "/a", statuses{"/a": 500, "": 200}, false},
+		"one broken URL of an API":    {manyURLs, "/h", statuses{"/h": 500, "": 404}, false},
+		"broken queries":              {"/", "/?#", statuses{"/": 200, "": 500}, false},
+		"a start page that never ran": {"/a", "/", statuses{"/": 500, "": 404}, false},
+		"a scanner":                   {"/", "/#", statuses{"/": 200, "": 500}, false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			s := startWatched(t, works)
+			s.visit(c.before)
+			s.deploy(c.app.serve)
+
+			if !c.isOutage {
+				s.awaitProbes(20, c.after)
+				s.expectNoOutage()
+				return
+			}
+
+			s.awaitOutage(ingress.ServerError, c.after)
+			s.awaitProbes(60, "")
+			equal(t, "changes after the clients have left", s.changes.Load(), 1)
+
+			s.SetTable(everything(startEndpoint(t, works).Endpoint))
+			s.awaitOutage("", "")
+		})
+	}
+}
+
+const manyURLs = "/a /b /c /d /e /f /g /h"
+
+// rawAnswer sends a text in place of a response, and closes the connection.
+func rawAnswer(text string) http.HandlerFunc {
+	return func(w http.ResponseWriter, _ *http.Request) {
+		if conn, _, err := http.NewResponseController(w).Hijack(); err == nil {
+			_, _ = io.WriteString(conn, text)
+			conn.Close()
+		}
+	}
+}
+
+func TestUnreachableRoute(t *testing.T) {
+	t.Parallel()
+
+	for cause, damage := range map[ingress.Cause]func(*watched){
+		ingress.ConnectionRefused: func(s *watched) { s.SetTable(everything(closedPort(s.t))) },
+		ingress.ConnectionClosed:  func(s *watched) { s.deploy(rawAnswer("")) },
+		ingress.InvalidResponse:   func(s *watched) { s.deploy(rawAnswer("-ERR unknown command\r\n")) },
+		ingress.HandshakeFailed: func(s *watched) {
+			table := everything(s.app.Endpoint)
+			table.Routes[0].Protocol = ingress.HTTPS
+			s.SetTable(table)
+		},
+	} {
+		t.Run(string(cause), func(t *testing.T) {
+			t.Parallel()
+			s := startWatched(t, works)
+
+			damage(s)
+			s.visit("/")
+			s.awaitOutage(cause, "")
+
+			state := s.RouteStates()[0]
+			equal(t, "last error", state.LastError, state.Outage)
+			equal(t, "requests and errors", [...]uint32{state.Requests, state.Errors}, [...]uint32{1, 1})
+
+			s.deploy(works)
+			s.SetTable(everything(s.app.Endpoint))
+			s.awaitOutage("", "")
+		})
+	}
+}
+
+func TestCauseOfDialErrors(t *testing.T) {
+	for err, want := range map[error]ingress.Cause{
+		os.ErrDeadlineExceeded: ingress.ConnectTimeout, context.DeadlineExceeded: ingress.ConnectTimeout,
+		syscall.EHOSTUNREACH: ingress.ConnectFailed,
+	} {
+		equal(t, err.Error(), causeOf(&net.OpError{Op: "dial", Err: err}, true), want)
+	}
+}
+
+func TestRequestsWithoutResponse(t *testing.T) {
+	t.Parallel()
+
+	for name, c := range map[string]struct {
+		before, request  string
+		app              statuses
+		leaves, isOutage bool
+	}{
+		"everything hangs":          {"/", "GET /a", statuses{"": hangs}, false, true},
+		"has always hung":           {"", "GET /a", statuses{"": hangs}, true, true},
+		"the start page hangs":      {"/", "GET /", statuses{"/": hangs, "": 404}, true, true},
+		"a long poll":               {"/", "GET /a", statuses{"/a": hangs, "": 404}, false, false},
+		"only long polls":           {"", "GET /a", statuses{"": hangs}, false, false},
+		"a slow URL":                {"/", "GET /a", statuses{"/a": hangs, "": 200}, true, false},
+		"a start page that is slow": {"/a", "GET /", statuses{"/": hangs, "": 404}, true, false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			s := startWatched(t, works)
+			s.visit(c.before)
+
+			var arrived atomic.Int32
+			s.deploy(func(w http.ResponseWriter, r *http.Request) {
+				arrived.Add(1)
+				c.app.serve(w, r)
+			})
+
+			client := s.dial()
+			client.send(c.request, "site.example")
+			eventually(t, "the request", func() bool { return arrived.Load() > 0 })
+			if c.leaves {
+				client.Close()
+			}
+
+			if !c.isOutage {
+				eventually(t, "a probe", func() bool { return arrived.Load() > 1 })
+				s.expectNoOutage()
+				return
+			}
+
+			s.awaitOutage(ingress.NoResponse, "")
+			s.deploy(works)
+			s.awaitOutage("", "")
+		})
+	}
+}
+
+func TestShortFailureIsNoOutage(t *testing.T) {
+	t.Parallel()
+	s := startWatched(t, works, func(p *Proxy) { p.limits.outage = patience })
+	s.visit(manyURLs)
+
+	s.deploy(statuses{"": 503}.serve)
+	s.awaitProbes(5, manyURLs)
+
+	s.deploy(works)
+	s.expectNoOutage()
+}
+
+func TestOneDeadEndpointIsNoOutage(t *testing.T) {
+	t.Parallel()
+	s := startWatched(t, statuses{"/a": 500, "": 200}.serve)
+	s.SetTable(everything(closedPort(t), s.app.Endpoint))
+
+	s.visit("/ / / /")
+	equal(t, "errors", s.RouteStates()[0].Errors, 0)
+
+	s.awaitProbes(20, "/a")
+	s.expectNoOutage()
+}
+
+func TestGRPCServerIsNoOutage(t *testing.T) {
+	t.Parallel()
+	s := startWatched(t, func(w http.ResponseWriter, r *http.Request) {
+		if r.ProtoMajor == 1 {
+			panic(http.ErrAbortHandler)
+		}
+		w.WriteHeader(http.StatusUnsupportedMediaType)
+	})
+
+	s.awaitProbes(40, "/")
+	s.expectNoOutage()
+}
+
+func TestOutageOfOnePath(t *testing.T) {
+	t.Parallel()
+	s := startWatched(t, works)
+
+	table := everything(s.app.Endpoint)
+	table.Routes = append(table.Routes, ingress.Route{Document: "default/web", Match: ingress.Prefix, Path: "/api", Backend: "api"})
+	table.Backends["api"] = []ingress.Endpoint{closedPort(t)}
+	s.SetTable(table)
+
+	s.awaitOutage(ingress.ConnectionRefused, manyURLs+" /api")
+	equal(t, "path", s.RouteStates()[0].Path, "/api")
+	equal(t, "the other route", s.RouteStates()[1].Outage, ingress.Fault{})
+}
+
+func TestOutageOutlivesProcess(t *testing.T) {
+	t.Parallel()
+	restart := func(old *watched) *watched {
+		return startWatched(t, statuses{"": 500}.serve, func(p *Proxy) { p.inherited = old.Histories() })
+	}
+
+	s := startWatched(t, works)
+	s.visit("/")
+
+	s = restart(s)
+	s.awaitOutage(ingress.ServerError, "/")
+
+	s = restart(s)
+	equal(t, "at the start", s.outage().Cause, ingress.ServerError)
+	s.awaitProbes(5, "")
+	equal(t, "after probes", s.outage().Cause, ingress.ServerError)
+
+	s.deploy(works)
+	s.awaitOutage("", "")
+}
+
+func TestOldRequestsAreNotCounted(t *testing.T) {
+	t.Parallel()
+	s := startWatched(t, statuses{"": 500}.serve)
+	s.visit("/")
+
+	later := s.state.Load().routes.find("", "/").health.state(time.Now().Add(ingress.RecentMinutes * time.Minute))
+	equal(t, "requests and errors", later.Requests+later.Errors, 0)
+	equal(t, "last error", later.LastError.Status, 500)
+}

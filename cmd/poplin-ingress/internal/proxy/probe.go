@@ -1,0 +1,194 @@
+package proxy
+
+import (
+	"cmp"
+	"context"
+	"crypto/tls"
+	"errors"
+	"io"
+	"net"
+	"net/http"
+	"net/http/httptrace"
+	"net/url"
+	"path"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"syscall"
+	"time"
+
+	"github.com/poplin-net/poplin/cmd/internal/ingress"
+)
+
+const (
+	// probeName is the User-Agent of probes, and the last segment of a path that no application has.
+	probeName = "poplin-ingress-probe"
+
+	maxProbedEndpoints = 4   // of one route
+	maxProbedRoutes    = 256 // at a time
+)
+
+// probe asks the endpoints of a route for an unknown path, and for the route's own. It never repeats the URL of a client,
+// which may have an effect or hold a secret.
+type probe struct {
+	route   *route
+	history History
+	limits  limits
+	// needsRoot asks for the route's own path even if the unknown one is answered.
+	needsRoot bool
+}
+
+// finding is what one endpoint has answered to a probe.
+type finding struct {
+	start         time.Time
+	unknown, root result // root is zero if it was not needed
+}
+
+// result is the outcome of one request of a probe.
+type result struct {
+	status int           // 0 without a response
+	fault  ingress.Fault // it has the endpoint even without a cause
+}
+
+func (r result) succeeded() bool { return r.status/100 == 2 }
+
+// rank is 0 for an endpoint that works, 1 for one that answers at all, and 2 for others.
+func (f finding) rank() int {
+	switch {
+	case f.root.fault.Cause == "":
+		return 0
+	case f.root.status != 0 || f.unknown.status != 0:
+		return 1
+	}
+	return 2
+}
+
+// root returns the shortest path of the route.
+func (r *route) root() string { return cmp.Or(r.Path, "/") }
+
+// run returns the finding of the best endpoint. The route must have one.
+func (q probe) run(ctx context.Context, s *state) finding {
+	var working, failed []*endpoint
+	for _, listed := range s.table.Backends[q.route.Backend] {
+		if e := s.endpoints[listed.Address]; e.nextTrial.Load() == nil {
+			working = append(working, e)
+		} else {
+			failed = append(failed, e)
+		}
+	}
+	endpoints := slices.Concat(working, failed)
+
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+
+	var group sync.WaitGroup
+	findings := make([]finding, min(len(endpoints), maxProbedEndpoints))
+	for i := range findings {
+		group.Go(func() {
+			if findings[i] = q.askEndpoint(ctx, endpoints[i]); findings[i].rank() == 0 {
+				cancel()
+			}
+		})
+	}
+	group.Wait()
+
+	return slices.MinFunc(findings, func(a, b finding) int { return cmp.Compare(a.rank(), b.rank()) })
+}
+
+func (q probe) askEndpoint(ctx context.Context, e *endpoint) finding {
+	f := finding{start: time.Now()}
+
+	done := make(chan struct{})
+	go func() {
+		defer close(done)
+		f.unknown = q.ask(ctx, e, path.Join(q.route.root(), probeName))
+	}()
+
+	if !q.needsRoot {
+		select {
+		case <-done:
+			if f.unknown.status != 0 {
+				return f
+			}
+		case <-time.After(q.limits.prompt):
+		}
+	}
+
+	f.root = q.ask(ctx, e, q.route.root())
+	<-done
+	return f
+}
+
+func (q probe) ask(ctx context.Context, e *endpoint, path string) result {
+	ctx, cancel := context.WithTimeout(ctx, q.limits.probe)
+	defer cancel()
+
+	w := wireOf(q.route.Protocol)
+	first := q.send(ctx, e, w, path)
+	mismatches := []ingress.Cause{ingress.HandshakeFailed, ingress.ConnectionClosed, ingress.InvalidResponse}
+	if w.http2 || !slices.Contains(mismatches, first.fault.Cause) {
+		return first
+	}
+
+	// No document says that an endpoint speaks only gRPC. Such a server answers other requests of HTTP/2 with 415.
+	w.http2 = true
+	if second := q.send(ctx, e, w, path); second.status == http.StatusUnsupportedMediaType || (q.history.GRPC && second.status != 0) {
+		return second
+	}
+	return first
+}
+
+// send uses a new connection, because a kept one may outlive a change of the policies or of the listener.
+func (q probe) send(ctx context.Context, e *endpoint, w wire, path string) result {
+	var handshakeFailed atomic.Bool
+	ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{
+		TLSHandshakeDone: func(_ tls.ConnectionState, err error) { handshakeFailed.Store(err != nil) },
+	})
+
+	request := &http.Request{
+		Method: http.MethodGet, URL: &url.URL{Scheme: "http", Host: e.host, Path: path}, Host: q.history.Host, Close: true,
+		Header: http.Header{"User-Agent": {probeName}, "X-Forwarded-Proto": {origin{secure: q.history.Secure}.scheme()}},
+	}
+	if w.tls {
+		request.URL.Scheme = "https"
+	}
+
+	transport := e.newTransport(w)
+	defer transport.CloseIdleConnections()
+
+	r := result{fault: ingress.Fault{Endpoint: e.address}}
+	response, err := transport.RoundTrip(request.WithContext(ctx))
+	if err != nil {
+		r.fault.Cause = causeOf(err, handshakeFailed.Load())
+		return r
+	}
+	response.Body.Close()
+
+	if r.status = response.StatusCode; isServerError(r.status) {
+		r.fault.Cause = ingress.ServerError
+		r.fault.Status = r.status
+	}
+	return r
+}
+
+// causeOf classifies the error of a transport. inHandshake says that TLS was needed, and has not been established.
+func causeOf(err error, inHandshake bool) ingress.Cause {
+	netErr, isNetErr := errors.AsType[*net.OpError](err)
+	isDial := isNetErr && netErr.Op == "dial"
+
+	switch {
+	case errors.Is(err, syscall.ECONNREFUSED):
+		return ingress.ConnectionRefused
+	case isDial && netErr.Timeout():
+		return ingress.ConnectTimeout
+	case isDial && !errors.Is(err, syscall.ECONNRESET):
+		return ingress.ConnectFailed
+	case inHandshake, isNetErr && netErr.Op == "remote error": // TLS 1.3 refuses a client after the handshake
+		return ingress.HandshakeFailed
+	case errors.Is(err, context.DeadlineExceeded):
+		return ingress.NoResponse
+	case isNetErr, errors.Is(err, io.EOF), errors.Is(err, io.ErrUnexpectedEOF):
+		return ingress.ConnectionClosed
+	}
+	return ingress.InvalidResponse
+}
