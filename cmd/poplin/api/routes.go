@@ -36,6 +36,8 @@ type Proxy struct {
 	Node string `json:"node"`
 	// Running says that the proxy reports to its daemon, and that its node is alive.
 	Running bool `json:"running"`
+	// Uncounted says why Route.Requests lacks requests of this proxy. It is "" if they are included.
+	Uncounted string `json:"uncounted,omitempty"`
 }
 
 // Route sends the requests for a URL to a Service.
@@ -50,8 +52,23 @@ type Route struct {
 	// Allow and Deny are source ranges.
 	Allow []netip.Prefix `json:"allow,omitempty"`
 	Deny  []netip.Prefix `json:"deny,omitempty"`
-	// Failure says why requests fail: the route is not served, or has no endpoints. It is "" otherwise.
-	Failure string `json:"failure,omitempty"`
+	// Failure says why requests fail: the route is not served, has no endpoints, or fails as a whole at a proxy.
+	// It is "" otherwise.
+	Failure  string        `json:"failure,omitempty"`
+	Requests RouteRequests `json:"requests,omitzero"`
+}
+
+// RouteRequests sums up the requests for a route at all proxies.
+type RouteRequests struct {
+	// Total counts the requests of the last five minutes. Errors counts those that got 5xx, or whose client left while the
+	// route was failing.
+	Total  uint64 `json:"total"`
+	Errors uint64 `json:"errors"`
+
+	// LastError is the cause of the latest error since the proxies started, and LastErrorNode the node of its proxy.
+	LastError     string    `json:"lastError,omitempty"`
+	LastErrorTime time.Time `json:"lastErrorTime,omitzero"`
+	LastErrorNode string    `json:"lastErrorNode,omitempty"`
 }
 
 // Certificate is a name that needs a certificate, and what the proxy of this node has for it.

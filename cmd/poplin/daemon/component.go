@@ -64,8 +64,8 @@ func (n *node) connect(wrap func(reconciler.Target) reconciler.Target, status fu
 	n.survey = &monitor.Survey{
 		Denials: n.denials, Kernel: t.nft, LastRound: n.status.snapshot, Members: n.gossip.snapshot, Ask: n.gossip.ask,
 	}
-	n.gossip.answer = n.survey.Answer
-	n.proxies = proxies.New(proxies.Options{RunDir: o.RunDir, Kick: n.kick, Log: o.Log})
+	n.gossip.answer = n.answerPeer
+	n.proxies = proxies.New(proxies.Options{RunDir: o.RunDir, Kick: n.kick, Ask: n.gossip.ask, Log: o.Log})
 	n.metrics.Register(n.proxies.Collector(n.status.snapshot))
 	n.alerts = alerts.New(alerts.Options{RunDir: o.RunDir, ConfigDir: o.ConfigDir, Status: status, Members: n.gossip.snapshot, Log: o.Log})
 
@@ -152,6 +152,7 @@ func (n *node) newComponents() []component {
 		{problems: proxies.RouteProblems},
 		{problems: proxies.ClassProblems, costly: true},
 		{problems: proxies.HiddenClientProblems, costly: true},
+		{problems: n.proxies.RequestProblems},
 		{run: n.alerts.Run, problems: n.alerts.Problems},
 		{run: n.engines.Run, problems: func(report.Snapshot) []view.Problem { return n.engines.Problems() }},
 		{prepare: docker.Prepare, finish: docker.Finish, problems: docker.Problems, costly: true},

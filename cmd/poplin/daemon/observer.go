@@ -2,6 +2,7 @@ package daemon
 
 import (
 	"context"
+	"encoding/json"
 	"slices"
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
@@ -89,13 +90,21 @@ func (d *Daemon) Policies(ctx context.Context) (api.Policies, error) {
 	return p, nil
 }
 
+// answerPeer implements membership.Answerer.
+func (n *node) answerPeer(ctx context.Context, question json.RawMessage) json.RawMessage {
+	if answer := n.proxies.Answer(question); answer != nil {
+		return answer
+	}
+	return n.survey.Answer(ctx, question)
+}
+
 // Routes implements api.RouteReporter.
-func (d *Daemon) Routes(context.Context) (api.Routes, error) {
+func (d *Daemon) Routes(ctx context.Context) (api.Routes, error) {
 	n, err := d.configured()
 	if err != nil {
 		return api.Routes{}, err
 	}
-	return n.proxies.Routes(d.status.snapshot()), nil
+	return n.proxies.Routes(ctx, d.status.snapshot()), nil
 }
 
 func compareServiceName(s *services.Service, name schema.Name) int {

@@ -30,7 +30,7 @@ func (o statusOptions) showRoutes(c *cobra.Command, client *api.Client) error {
 	if o.watch {
 		return watchScreens(c.Context(), c.OutOrStdout(), watchInterval, func() (screen, error) {
 			routes, err := client.Routes(c.Context())
-			return screen{fmt.Sprint(routes), func() error { return show(routes) }}, err
+			return screen{routesSummary(routes), func() error { return show(routes) }}, err
 		})
 	}
 
@@ -39,6 +39,20 @@ func (o statusOptions) showRoutes(c *cobra.Command, client *api.Client) error {
 		return err
 	}
 	return show(routes)
+}
+
+// routesSummary is what --watch compares. It leaves out what changes with each request.
+func routesSummary(routes api.Routes) string {
+	var summary strings.Builder
+	for _, class := range routes.Classes {
+		fmt.Fprint(&summary, class.Name, class.Proxies, class.Certificates)
+		for _, r := range class.Routes {
+			percent := errorPercent(r.Requests)
+			r.Requests = api.RouteRequests{LastError: r.Requests.LastError}
+			fmt.Fprint(&summary, r, percent)
+		}
+	}
+	return routes.Node + summary.String()
 }
 
 func writeRoutes(w io.Writer, routes api.Routes, now time.Time) error {
@@ -53,6 +67,7 @@ func writeRoutes(w io.Writer, routes api.Routes, now time.Time) error {
 		}
 		printf(t, "Class %s: %s\n", class.Name, proxiesText(class.Proxies))
 		writeRouteTable(t, class.Routes)
+		writeLastErrors(t, class, now)
 		writeCertificates(t, class.Certificates, routes.Node, now)
 	}
 	return t.Flush()
@@ -84,7 +99,7 @@ func writeRouteTable(w io.Writer, routes []api.Route) {
 		return
 	}
 
-	fmt.Fprintln(w, "\nURL\tBACKEND\tENDPOINTS\tCLIENTS\tDEFINED IN")
+	fmt.Fprintln(w, "\nURL\tBACKEND\tENDPOINTS\tCLIENTS\tDEFINED IN\tERRORS IN 5 MIN")
 	for _, r := range routes {
 		clients := "all"
 		if len(r.Allow) > 0 {
@@ -96,12 +111,43 @@ func writeRouteTable(w io.Writer, routes []api.Route) {
 		if r.Failure != "" && len(r.Endpoints) == 0 {
 			clients = "-"
 		}
-		printf(w, "%s\t%s\t%s\t%s\t%s (%s)\n", r.URL, orDash(r.Backend), orDash(shortList(r.Endpoints)), clients, r.Place, r.Document)
+		printf(w, "%s\t%s\t%s\t%s\t%s (%s)\t%s\n",
+			r.URL, orDash(r.Backend), orDash(shortList(r.Endpoints)), clients, r.Place, r.Document, errorShare(r.Requests))
 	}
 
 	for _, r := range routes {
 		if r.Failure != "" {
 			printf(w, "%s fails: %s\n", r.URL, r.Failure)
+		}
+	}
+}
+
+// errorPercent rounds up, so that 0 means no error.
+func errorPercent(r api.RouteRequests) uint64 {
+	if r.Total == 0 {
+		return 0
+	}
+	return (100*r.Errors + r.Total - 1) / r.Total
+}
+
+func errorShare(r api.RouteRequests) string {
+	if r.Total == 0 {
+		return "-"
+	}
+	return fmt.Sprintf("%d%% (%d of %d)", errorPercent(r), r.Errors, r.Total)
+}
+
+// writeLastErrors also names the proxies whose requests are missing.
+func writeLastErrors(w io.Writer, class api.RouteClass, now time.Time) {
+	for _, route := range class.Routes {
+		if r := route.Requests; r.LastError != "" {
+			printf(w, "%s: last error %s on %s: %s\n", route.URL, relativeTime(now, r.LastErrorTime), r.LastErrorNode, r.LastError)
+		}
+	}
+
+	for _, p := range class.Proxies {
+		if p.Uncounted != "" {
+			printf(w, "Requests of the proxy on %s are missing: %s.\n", p.Node, p.Uncounted)
 		}
 	}
 }

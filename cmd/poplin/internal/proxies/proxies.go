@@ -5,11 +5,13 @@
 //	socket.go, report.go    the socket on which proxies read their tables and report
 //	units.go                starting and stopping them with systemd
 //	status.go, problems.go  what people see
+//	outages.go, survey.go   why requests fail here, and how they end at all proxies
 //	metrics.go              what Prometheus sees
 package proxies
 
 import (
 	"context"
+	"encoding/json"
 	"log/slog"
 	"maps"
 	"slices"
@@ -35,7 +37,9 @@ type Options struct {
 	RunDir string
 	// Kick requests a round.
 	Kick func()
-	Log  *slog.Logger
+	// Ask is that of membership.Agent.
+	Ask func(ctx context.Context, peers []string, question json.RawMessage) map[string]json.RawMessage
+	Log *slog.Logger
 }
 
 // Proxies keeps the proxies of this node running and informed. It is safe for concurrent use.
@@ -45,6 +49,7 @@ type Proxies struct {
 	// prepared signals a new round. Tables are computed beside the rounds, so that many routes do not delay the kernel.
 	prepared chan struct{}
 	reading  sync.Mutex // held while a report is read
+	survey   survey
 
 	mu    sync.Mutex
 	round round

@@ -5,7 +5,9 @@ import (
 	"encoding/json"
 	"errors"
 	"io"
+	"net/netip"
 	"strings"
+	"time"
 
 	"github.com/poplin-net/poplin/cmd/internal/ingress"
 	"github.com/poplin-net/poplin/overlay/record"
@@ -21,6 +23,7 @@ func readReport(body io.Reader, t *ingress.Table) (ingress.Report, error) {
 		ingress.Report
 		Certificates json.RawMessage `json:"certificates"`
 		Traffic      json.RawMessage `json:"traffic"`
+		Routes       json.RawMessage `json:"routes"`
 	}
 	if err := json.NewDecoder(body).Decode(&raw); err != nil {
 		return ingress.Report{}, err
@@ -47,12 +50,43 @@ func readReport(body io.Reader, t *ingress.Table) (ingress.Report, error) {
 		c.Failure, c.Remedy = cut(c.Failure), cut(c.Remedy)
 	}
 
-	report := ingress.Report{Version: cut(raw.Version), Fingerprint: raw.Fingerprint, Certificates: certificates, Traffic: traffic}
-	return report, errors.Join(certificatesErr, trafficErr)
+	routes, routesErr := readRoutes(raw.Routes, t)
+	report := ingress.Report{
+		Version: cut(raw.Version), Fingerprint: raw.Fingerprint, Certificates: certificates, Traffic: traffic,
+		Routes: routes, HasRoutes: raw.HasRoutes,
+	}
+	return report, errors.Join(certificatesErr, trafficErr, routesErr)
+}
+
+func readRoutes(array json.RawMessage, t *ingress.Table) ([]ingress.RouteState, error) {
+	known := map[ingress.RouteKey]bool{}
+	for _, route := range t.Routes {
+		known[route.Key()] = true
+	}
+
+	routes, err := readKnown(array, known, func(s ingress.RouteState) ingress.RouteKey { return s.RouteKey })
+	for i := range routes {
+		s := &routes[i]
+		s.LastErrorTime = notInFuture(s.LastErrorTime)
+
+		for _, f := range []*ingress.Fault{&s.LastError, &s.Outage} {
+			f.Cause = ingress.Cause(cut(string(f.Cause)))
+			f.Endpoint = netip.AddrPortFrom(f.Endpoint.Addr().WithZone(""), f.Endpoint.Port()) // a zone is any text
+		}
+	}
+	return routes, err
+}
+
+// notInFuture returns a reported time in UTC, or the current one if that is earlier.
+func notInFuture(t time.Time) time.Time {
+	if now := time.Now(); t.After(now) {
+		return now.UTC()
+	}
+	return t.UTC()
 }
 
 // readKnown decodes a JSON array one element at a time. It keeps those whose keys are known, and removes their keys.
-func readKnown[T any](array json.RawMessage, known map[string]bool, keyOf func(T) string) ([]T, error) {
+func readKnown[K comparable, T any](array json.RawMessage, known map[K]bool, keyOf func(T) K) ([]T, error) {
 	if len(array) == 0 {
 		return nil, nil
 	}

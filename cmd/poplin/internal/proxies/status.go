@@ -1,6 +1,7 @@
 package proxies
 
 import (
+	"context"
 	"net/netip"
 	"time"
 
@@ -13,19 +14,21 @@ import (
 )
 
 // Routes returns the routes of all classes in a round, with what this node knows of their proxies and certificates.
-func (p *Proxies) Routes(snap rounds.Snapshot) api.Routes {
+// It asks the other nodes for the requests of their proxies.
+func (p *Proxies) Routes(ctx context.Context, snap rounds.Snapshot) api.Routes {
 	r := round{in: snap.Inputs, result: snap.Result}
 	classes := r.config().Cluster.Ingress.Classes
 
 	out := api.Routes{APIVersion: api.APIVersion, Kind: "Routes", Node: r.in.Node, Classes: []api.RouteClass{}}
+	sums := p.sumRequests(ctx, snap)
 	running := p.running()
 	for i := range classes {
-		out.Classes = append(out.Classes, r.describeClass(&classes[i], running))
+		out.Classes = append(out.Classes, r.describeClass(&classes[i], running, sums))
 	}
 	return out
 }
 
-func (r round) describeClass(class *schema.IngressClass, running map[string]proxy) api.RouteClass {
+func (r round) describeClass(class *schema.IngressClass, running map[string]proxy, sums requestSums) api.RouteClass {
 	c := r.config()
 	out := api.RouteClass{Name: class.Name, Proxies: []api.Proxy{}, Routes: []api.Route{}, Certificates: []api.Certificate{}}
 
@@ -41,11 +44,14 @@ func (r round) describeClass(class *schema.IngressClass, running map[string]prox
 				states[state.Name] = state
 			}
 		}
-		out.Proxies = append(out.Proxies, api.Proxy{Pod: pod.Meta.Name.String(), Node: pod.NodeName, Running: isRunning})
+
+		described := api.Proxy{Pod: pod.Meta.Name.String(), Node: pod.NodeName, Running: isRunning}
+		described.Uncounted = sums.uncounted(class.Name, described)
+		out.Proxies = append(out.Proxies, described)
 	}
 
 	for _, route := range routesOf(c, class) {
-		out.Routes = append(out.Routes, r.describeRoute(route))
+		out.Routes = append(out.Routes, sums.addTo(r.describeRoute(route), route))
 	}
 
 	for _, wanted := range certificatesOf(c, class) {

@@ -296,6 +296,7 @@ interface ApiProxy {
   pod: string;
   node: string;
   running: boolean;
+  uncounted?: string;
 }
 
 interface ApiRevision {
@@ -315,6 +316,7 @@ interface ApiRoute {
   allow?: string[];
   deny?: string[];
   failure?: string;
+  requests?: ApiRouteRequests;
 }
 
 interface ApiRouteClass {
@@ -322,6 +324,14 @@ interface ApiRouteClass {
   proxies: ApiProxy[] | null;
   routes: ApiRoute[] | null;
   certificates: ApiCertificate[] | null;
+}
+
+interface ApiRouteRequests {
+  total: number;
+  errors: number;
+  lastError?: string;
+  lastErrorTime?: string;
+  lastErrorNode?: string;
 }
 
 interface ApiRoutes {

@@ -40,6 +40,7 @@ export async function showRoutes(query) {
     filters("routes", field("search", "Host, path, service or class", query.search, { type: "search" })),
     routes.length > 0 ? routeTable(routes.slice(offset, offset + pageSize)) : note("No route was found."),
     pager("routes", query, routes.length),
+    classes.map(uncountedNotes),
     section("Proxies", null, proxyTable(classes)),
     certificates.length > 0 && section("Certificates", local(report.node), certificateTable(certificates)),
   ];
@@ -69,9 +70,38 @@ function routeTable(routes) {
     { title: "Class", cell: (r) => r.className },
     { title: "Backend", cell: (r) => r.backend && link("service", { name: r.backend.split(":")[0] }, r.backend) },
     { title: "Endpoints", cell: (r) => (r.failure ? prose(r.failure) : shortList(r.endpoints ?? [])) },
+    { title: "Errors in 5 min", cell: (r) => r.requests && errorShare(r.requests) },
+    { title: "Last error", cell: (r) => r.requests && lastError(r.requests) },
     { title: "Clients", cell: clients },
     { title: "Defined in", cell: (r) => h("span", { title: r.document }, r.place) },
   ]);
+}
+
+/**
+ * errorShare rounds up, so that 0% means no error.
+ * @param {ApiRouteRequests} requests
+ * @returns {string}
+ */
+function errorShare({ errors, total }) {
+  return total > 0 ? `${Math.ceil((100 * errors) / total)}% (${errors} of ${total})` : "";
+}
+
+/**
+ * @param {ApiRouteRequests} r
+ * @returns {string}
+ */
+function lastError(r) {
+  return r.lastErrorTime ? `${new Date(r.lastErrorTime).toLocaleString()} on ${r.lastErrorNode}: ${r.lastError}` : "";
+}
+
+/**
+ * @param {ApiRouteClass} c
+ * @returns {import("./dom.js").Child}
+ */
+function uncountedNotes(c) {
+  return (c.proxies ?? [])
+    .filter((p) => p.uncounted)
+    .map((p) => note(`Requests of the proxy of ${c.name} on ${p.node} are missing: ${p.uncounted}.`));
 }
 
 /**

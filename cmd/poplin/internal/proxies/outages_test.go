@@ -1,0 +1,133 @@
+package proxies
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"net/netip"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/poplin-net/poplin/cmd/internal/ingress"
+	"github.com/poplin-net/poplin/overlay/record"
+	"github.com/poplin-net/poplin/reconciler/goldentest"
+	"github.com/poplin-net/poplin/schema"
+)
+
+var siteKey = ingress.RouteKey{Document: "default/site", Host: "site.example", Match: ingress.Prefix, Path: "/"}
+
+func failingSite(cause ingress.Cause) ingress.RouteState {
+	fault := ingress.Fault{Cause: cause, Endpoint: netip.MustParseAddrPort("10.244.2.3:8080"), Status: 500}
+	return ingress.RouteState{RouteKey: siteKey, Requests: 4, Errors: 3, LastError: fault, LastErrorTime: time.Now(), Outage: fault}
+}
+
+func reportRoutes(t *testing.T, p *Proxies, routes ...ingress.RouteState) {
+	t.Helper()
+
+	body, _ := json.Marshal(ingress.Report{Fingerprint: "key", Routes: routes, HasRoutes: true})
+	if code := put(p, string(body)); code != 200 {
+		t.Fatalf("status %d", code)
+	}
+}
+
+func TestRequestProblems(t *testing.T) {
+	const policy = "---\n{apiVersion: networking.k8s.io/v1, kind: NetworkPolicy, metadata: {name: wall}, spec: {podSelector: {}, %s}}\n"
+
+	for _, c := range []struct {
+		cause  ingress.Cause
+		policy string
+		code   record.ProblemCode
+		words  string
+	}{
+		{ingress.ServerError, "", "route-failing", "nearly all requests with 500"},
+		{ingress.ConnectionRefused, "", "route-unreachable", "refused on port 8080"},
+		{ingress.HandshakeFailed, "", "route-unreachable", "TLS handshake"},
+		{ingress.NoResponse, "", "route-unreachable", "hangs"},
+		{"of-a-later-release", "", "route-unreachable", "requests to the endpoint 10.244.2.3:8080 fail"},
+		{ingress.ConnectTimeout, "ingress: [{ports: [{port: 8080}]}]", "route-unreachable", "timeout"},
+		{ingress.ConnectTimeout, "ingress: [{ports: [{port: 81}]}]", "route-unreachable", "NetworkPolicy default/wall denies"},
+		{ingress.ConnectTimeout, "policyTypes: [Egress]", "route-unreachable", "10.244.2.3:8080, at egress"},
+	} {
+		snap := testRound(t)
+		if c.policy != "" {
+			enforcing := strings.Replace(documents, "spec:\n", "spec:\n  networkPolicy: "+string(schema.PolicyEnforce)+"\n", 1)
+			snap.Inputs.Revision.Config = goldentest.Config(t, enforcing+fmt.Sprintf(policy, c.policy))
+		}
+
+		p, _ := prepared(t, snap)
+		reportRoutes(t, p, failingSite(c.cause))
+
+		got := p.RequestProblems(snap)
+		if len(got) != 1 || got[0].Code != c.code || got[0].Subject != "route default/site" || !strings.Contains(got[0].What, c.words) {
+			t.Errorf("%+v: got %+v", c, got)
+		}
+
+		snap.Result.Services = nil
+		if got := p.RequestProblems(snap); got != nil {
+			t.Errorf("without endpoints: %+v", got)
+		}
+	}
+}
+
+func TestProxyCannotWordProblems(t *testing.T) {
+	snap := testRound(t)
+	p, _ := prepared(t, snap)
+
+	known, unknown := failingSite("invented"), failingSite(ingress.NoResponse)
+	known.Outage.Endpoint = netip.MustParseAddrPort("[fe80::1%invented]:80")
+	unknown.Path = "/invented"
+	reportRoutes(t, p, unknown, known, known)
+
+	got := fmt.Sprintf("%+v %+v", p.RequestProblems(snap), p.ownAnswer())
+	if len(p.ownAnswer().Routes) != 1 || strings.Contains(got, "invented") {
+		t.Error(got)
+	}
+}
+
+func TestRequestsOfAllProxies(t *testing.T) {
+	snap := testRound(t)
+
+	synctest.Test(t, func(t *testing.T) {
+		p, _ := prepared(t, snap)
+		peer, _ := prepared(t, snap)
+		reportRoutes(t, p, ingress.RouteState{RouteKey: siteKey, Requests: 6})
+		reportRoutes(t, peer, failingSite(ingress.NoResponse))
+
+		// Node c sends nonsense, and node d nothing.
+		var questions atomic.Int32
+		p.o.Ask = func(ctx context.Context, _ []string, question json.RawMessage) map[string]json.RawMessage {
+			questions.Add(1)
+			<-ctx.Done()
+			return map[string]json.RawMessage{"b": peer.Answer(question), "c": json.RawMessage(`{"routes": 1}`)}
+		}
+
+		class := p.Routes(t.Context(), snap).Classes[0]
+		route := class.Routes[0]
+		if r := route.Requests; r.Total != 10 || r.Errors != 3 || r.LastErrorNode != "b" || !strings.Contains(route.Failure, "hangs") {
+			t.Errorf("got %+v", route)
+		}
+		for _, proxy := range class.Proxies {
+			if isCounted := proxy.Node == "a" || proxy.Node == "b"; isCounted != (proxy.Uncounted == "") {
+				t.Errorf("got %+v", proxy)
+			}
+		}
+
+		for range 20 {
+			start := <-time.After(200 * time.Millisecond) // of the simulated clock
+			if p.Routes(t.Context(), snap); time.Since(start) > briefWait {
+				t.Errorf("a poll takes %v", time.Since(start))
+			}
+		}
+		if questions.Load() != 2 {
+			t.Errorf("%d questions", questions.Load())
+		}
+
+		put(p, `{"fingerprint": "key"}`)
+		if got := p.Routes(t.Context(), snap).Classes[0].Proxies[0]; !strings.Contains(got.Uncounted, "older release") {
+			t.Errorf("a proxy that reports no routes: %+v", got)
+		}
+	})
+}
