@@ -64,6 +64,14 @@ groups:
     for: 10m
     labels: {severity: warning}
     annotations: {summary: "More than 5 % of the DNS queries on {{ $labels.instance }} fail. Run poplin status dns there."}
+  # PoplinAlert covers a route that fails as a whole. This also sees one bad replica, or one broken page.
+  - alert: PoplinRouteErrors
+    expr: |
+      (sum by (job, class, ingress) (rate(poplin_ingress_requests_total{code="5xx",ingress!=""}[5m])) > 0.1)
+      / sum by (job, class, ingress) (rate(poplin_ingress_requests_total[5m])) > 0.1
+    for: 10m
+    labels: {severity: warning}
+    annotations: {summary: "More than 10 % of the requests for {{ $labels.ingress }} get 5xx. Run poplin status routes on a node."}
   - alert: PoplinProblems
     expr: sum by (job, instance) (poplin_problems) > 0
     for: 1h

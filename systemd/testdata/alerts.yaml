@@ -41,3 +41,15 @@ tests:
   - expr: count by (alertname) (ALERTS{alertstate="firing"})
     eval_time: 10m
     exp_samples: [{labels: '{alertname="PoplinAlert"}', value: 1}]
+# Errors are summed over all proxies. A few errors of a quiet site, or a small share of a busy one, are no alert.
+- interval: 1m
+  input_series:
+  - {series: 'poplin_ingress_requests_total{job="poplin",ingress="broken",instance="a",code="5xx"}', values: 0+30x20}
+  - {series: 'poplin_ingress_requests_total{job="poplin",ingress="broken",instance="b",code="2xx"}', values: 0+30x20}
+  - {series: 'poplin_ingress_requests_total{job="poplin",ingress="quiet",code="5xx"}', values: 0+1x20}
+  - {series: 'poplin_ingress_requests_total{job="poplin",ingress="busy",instance="a",code="5xx"}', values: 0+30x20}
+  - {series: 'poplin_ingress_requests_total{job="poplin",ingress="busy",instance="b",code="2xx"}', values: 0+900x20}
+  promql_expr_test:
+  - expr: count by (alertname, ingress) (ALERTS{alertstate="firing"})
+    eval_time: 20m
+    exp_samples: [{labels: '{alertname="PoplinRouteErrors",ingress="broken"}', value: 1}]

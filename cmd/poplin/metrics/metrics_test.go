@@ -86,7 +86,8 @@ func TestScrape(t *testing.T) {
 func TestNames(t *testing.T) {
 	page, pageErr := os.ReadFile("../../../docs/monitoring.md")
 	rules, rulesErr := os.ReadFile("../../../systemd/prometheus/alerts.yaml")
-	if err := errors.Join(pageErr, rulesErr); err != nil {
+	ofProxies, proxiesErr := os.ReadFile("../../../docs/ingress.md") // a test of package proxies compares it with their metrics
+	if err := errors.Join(pageErr, rulesErr, proxiesErr); err != nil {
 		t.Fatal(err)
 	}
 	text := troubled()
@@ -96,7 +97,7 @@ func TestNames(t *testing.T) {
 		}
 	}
 	for _, name := range regexp.MustCompile(`\bpoplin_\w+`).FindAllString(string(page)+string(rules), -1) { // not __meta_poplin_…
-		if !strings.Contains(text, "# TYPE "+name+" ") {
+		if !strings.Contains(text, "# TYPE "+name+" ") && !strings.Contains(string(ofProxies), "| `"+name+"` |") {
 			t.Errorf("%s does not exist", name)
 		}
 	}
