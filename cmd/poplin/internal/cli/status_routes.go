@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 	"text/tabwriter"
 	"time"
@@ -45,11 +46,11 @@ func (o statusOptions) showRoutes(c *cobra.Command, client *api.Client) error {
 func routesSummary(routes api.Routes) string {
 	var summary strings.Builder
 	for _, class := range routes.Classes {
-		fmt.Fprint(&summary, class.Name, class.Proxies, class.Certificates)
+		printf(&summary, "%s %v %v\n", class.Name, class.Proxies, class.Certificates)
 		for _, r := range class.Routes {
 			percent := errorPercent(r.Requests)
 			r.Requests = api.RouteRequests{LastError: r.Requests.LastError}
-			fmt.Fprint(&summary, r, percent)
+			printf(&summary, "%v %d\n", r, percent)
 		}
 	}
 	return routes.Node + summary.String()
@@ -99,7 +100,16 @@ func writeRouteTable(w io.Writer, routes []api.Route) {
 		return
 	}
 
-	fmt.Fprintln(w, "\nURL\tBACKEND\tENDPOINTS\tCLIENTS\tDEFINED IN\tERRORS IN 5 MIN")
+	hasRequests := slices.ContainsFunc(routes, func(r api.Route) bool { return r.Requests.Total > 0 })
+	endRow := func(errors string) {
+		if hasRequests {
+			printf(w, "\t%s", errors)
+		}
+		fmt.Fprintln(w)
+	}
+
+	printf(w, "\nURL\tBACKEND\tENDPOINTS\tCLIENTS\tDEFINED IN")
+	endRow("ERRORS IN 5 MIN")
 	for _, r := range routes {
 		clients := "all"
 		if len(r.Allow) > 0 {
@@ -111,8 +121,8 @@ func writeRouteTable(w io.Writer, routes []api.Route) {
 		if r.Failure != "" && len(r.Endpoints) == 0 {
 			clients = "-"
 		}
-		printf(w, "%s\t%s\t%s\t%s\t%s (%s)\t%s\n",
-			r.URL, orDash(r.Backend), orDash(shortList(r.Endpoints)), clients, r.Place, r.Document, errorShare(r.Requests))
+		printf(w, "%s\t%s\t%s\t%s\t%s (%s)", r.URL, orDash(r.Backend), orDash(shortList(r.Endpoints)), clients, r.Place, r.Document)
+		endRow(errorShare(r.Requests))
 	}
 
 	for _, r := range routes {

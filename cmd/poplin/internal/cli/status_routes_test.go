@@ -71,3 +71,26 @@ Only a node with a running proxy of the class knows the state of its certificate
 		t.Errorf("without classes: %q", out.String())
 	}
 }
+
+func TestRequestsOfRoutes(t *testing.T) {
+	now := time.Now()
+	requests := api.RouteRequests{Total: 400, Errors: 1, LastError: "timeout", LastErrorTime: now.Add(-time.Hour), LastErrorNode: "a"}
+	routes := api.Routes{Classes: []api.RouteClass{{
+		Proxies: []api.Proxy{{Node: "b", Uncounted: "it does not run"}},
+		Routes:  []api.Route{{URL: "http://shop.example/*", Requests: requests}},
+	}}}
+
+	var out strings.Builder
+	must(t, writeRoutes(&out, routes, now))
+	for _, want := range []string{"ERRORS IN 5 MIN", "1% (1 of 400)", "ago on a: timeout", "proxy on b are missing: it does not run"} {
+		if !strings.Contains(out.String(), want) {
+			t.Errorf("%q is missing:\n%s", want, &out)
+		}
+	}
+
+	before := routesSummary(routes)
+	routes.Classes[0].Routes[0].Requests.Total++
+	if routesSummary(routes) != before {
+		t.Error("--watch prints the routes again for each request")
+	}
+}
