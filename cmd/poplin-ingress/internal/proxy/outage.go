@@ -137,13 +137,19 @@ func (e *examination) conclude(found finding, endpoints []ingress.Endpoint) bool
 	if e.since.IsZero() {
 		e.since = found.start
 	}
-	if fault.Cause == outage.Cause && hasEndpointOf(endpoints, outage) {
+	if areAlike(fault.Cause, outage.Cause) && hasEndpointOf(endpoints, outage) {
 		fault = outage // keeps the text of the alert
 	}
 	if outage.Cause != "" || passesProbes || time.Since(e.since) >= limits.outage {
 		e.setOutage(fault, passesProbes)
 	}
 	return true
+}
+
+// areAlike reports whether one defect can show as both causes, depending on the timing.
+func areAlike(a, b ingress.Cause) bool {
+	areAmong := func(causes ...ingress.Cause) bool { return slices.Contains(causes, a) && slices.Contains(causes, b) }
+	return a == b || areAmong(ingress.ConnectTimeout, ingress.ConnectFailed) || areAmong(ingress.ConnectionClosed, ingress.InvalidResponse)
 }
 
 // pass applies a finding without a fault, and reports whether the examination goes on.

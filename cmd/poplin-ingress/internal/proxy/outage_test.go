@@ -216,6 +216,37 @@ func TestUnreachableRoute(t *testing.T) {
 	}
 }
 
+func TestOutageKeepsItsCause(t *testing.T) {
+	t.Parallel()
+	s := startWatched(t, rawAnswer(""))
+	s.awaitOutage(ingress.ConnectionClosed, "/")
+
+	s.deploy(rawAnswer("goodbye\r\n"))
+	s.awaitProbes(10, "")
+	equal(t, "changes", s.changes.Load(), 1)
+}
+
+func TestAbortedUploadIsNoError(t *testing.T) {
+	t.Parallel()
+	arrived := make(chan struct{}, 1)
+	s := startWatched(t, func(_ http.ResponseWriter, r *http.Request) {
+		if r.Method == http.MethodPost {
+			arrived <- struct{}{}
+			_, _ = io.Copy(io.Discard, r.Body)
+		}
+	})
+
+	client := s.dial()
+	client.send("POST /", "site.example", "Content-Length: 100000")
+	client.write(strings.Repeat("x", 10000))
+	receive(t, arrived)
+	client.Close()
+
+	eventually(t, "the end of the request", func() bool { return len(s.RouteStates()) > 0 })
+	s.expectNoOutage()
+	equal(t, "errors", s.RouteStates()[0].Errors, 0)
+}
+
 func TestCauseOfDialErrors(t *testing.T) {
 	for err, want := range map[error]ingress.Cause{
 		os.ErrDeadlineExceeded: ingress.ConnectTimeout, context.DeadlineExceeded: ingress.ConnectTimeout,
