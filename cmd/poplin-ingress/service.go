@@ -237,6 +237,7 @@ func (s *service) report(ctx context.Context) error {
 		version := s.version.Load()
 		if manager := s.manager.Load(); manager != nil {
 			r.Fingerprint, r.Certificates, changes = manager.Fingerprint(), manager.States(), manager.Changes()
+			r.PeerFailure = manager.PeerFailure()
 		}
 		if version != nil {
 			r.Version, r.Traffic = *version, s.proxy.Traffic()

@@ -22,6 +22,8 @@ type Report struct {
 	Fingerprint  string             `json:"fingerprint"`
 	Certificates []CertificateState `json:"certificates,omitempty"`
 	Traffic      []Traffic          `json:"traffic,omitempty"`
+	// PeerFailure says with which peers the proxy cannot share certificates, and why.
+	PeerFailure string `json:"peerFailure,omitempty"`
 
 	// Routes has the routes with recent requests or any error. HasRoutes is false for a release that does not report them.
 	Routes    []RouteState `json:"routes,omitempty"`

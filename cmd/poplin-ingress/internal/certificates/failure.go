@@ -13,6 +13,8 @@ const (
 	maxBackoff = 7 * 24 * time.Hour
 	// wastedBackoff follows a certificate that was issued but is unusable. Let's Encrypt issues 5 a week for a name.
 	wastedBackoff = 36 * time.Hour
+	// wastedRemedy marks the failure of such an order in the records of all releases, so it must not change.
+	wastedRemedy = "check the clock of the host, then change spec.ingress.acme.reissue in the Cluster"
 	// maxText bounds the texts of a failure, in bytes.
 	maxText = 1000
 )
@@ -64,6 +66,9 @@ func (f *failure) under(acme ingress.ACME) failure {
 
 // isInFuture reports whether the clock has been set back since the failure. f may be nil.
 func (f *failure) isInFuture(now time.Time) bool { return f != nil && f.At.After(now.Add(clockSkew)) }
+
+// isWasted reports whether the order got a certificate that its proxy could not use.
+func (f failure) isWasted() bool { return f.Remedy == wastedRemedy }
 
 // next returns the failure that follows f.
 func (f failure) next(acme ingress.ACME, t trouble, backoff func(count uint16) time.Duration) *failure {

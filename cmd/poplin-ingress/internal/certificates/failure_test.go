@@ -119,3 +119,28 @@ func TestAnotherHostTriesAfterAFailure(t *testing.T) {
 		})
 	}
 }
+
+func TestOneWrongClockBlocksNoOtherHost(t *testing.T) {
+	simulate(t, 3, one(), func(t *testing.T, c *class) {
+		c.issuer.setRefusal(func(node string) outcome {
+			c.issuer.lifetime = 90 * day
+			if node == c.issuer.attempts[0].node {
+				c.issuer.lifetime = -time.Hour
+			}
+			return outcome{}
+		})
+
+		c.up(c.hosts...)
+		c.awaitShared(2*time.Minute, nil, c.hosts...)
+		c.wantOrders(0, 2)
+		c.wantNoFailure(c.hosts...)
+	})
+}
+
+func TestClassWastesOnlyTwoCertificates(t *testing.T) {
+	simulate(t, 4, one(), func(t *testing.T, c *class) {
+		c.issuer.lifetime = -time.Hour
+		c.up(c.hosts...)
+		c.wantOrders(time.Hour, 2)
+	})
+}

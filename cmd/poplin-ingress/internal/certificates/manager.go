@@ -190,5 +190,19 @@ func (m *Manager) States() []ingress.CertificateState {
 	return slices.Clone(m.states)
 }
 
+// PeerFailure names the peers with which the proxy cannot share its certificates. It is "" if there are none, or if the
+// proxy has nothing to share.
+func (m *Manager) PeerFailure() string {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+
+	for name, e := range m.entries {
+		if e.managed && m.records[name].Certificate != nil {
+			return m.peerTrouble(time.Now()).Failure
+		}
+	}
+	return ""
+}
+
 // Changes receives after States has changed. It is for one receiver.
 func (m *Manager) Changes() <-chan struct{} { return m.changes }

@@ -142,7 +142,7 @@ func (m *Manager) obtain(ctx context.Context, name string, acme ingress.ACME) (*
 	if err := c.check(name, m.roots, now); err != nil {
 		return nil, outcome{retryAfter: wastedBackoff, trouble: trouble{
 			Failure: fmt.Sprintf("the ACME server has issued an unusable certificate: %v", err),
-			Remedy:  "check the clock of the host, then change spec.ingress.acme.reissue in the Cluster",
+			Remedy:  wastedRemedy,
 		}}
 	}
 	return c, result

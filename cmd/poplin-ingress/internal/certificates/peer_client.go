@@ -275,6 +275,11 @@ func (m *Manager) merge(p *peer, name string, offer record) {
 			f.Retry = limit
 		}
 		f.trouble = f.cleaned()
+
+		// A certificate may be unusable only by the clock of that peer. So the class waits long only after a second one.
+		if f.isWasted() && !r.Failure.under(trust.acme).isWasted() {
+			f.Retry = f.At.Add(orderBackoff(max(f.Count, 1)))
+		}
 		r.Failure = &f
 	}
 	if r.Failure != nil && trust.current(r.Certificate) && r.Certificate.Obtained.After(r.Failure.At) {

@@ -7,6 +7,7 @@ import (
 	"io"
 	"net/http"
 	"net/http/httptest"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -21,7 +22,11 @@ func TestBlockedPeersAreAFailure(t *testing.T) {
 
 		// Each host helps itself, and they agree on one certificate later.
 		c.wantOrders(time.Minute, 2)
-		c.awaitFailure(0, site, "the proxy on node1", c.hosts[0])
+		c.wantNoFailure(c.hosts...)
+		if got := c.hosts[0].PeerFailure(); !strings.Contains(got, "the proxy on node1") {
+			t.Errorf("the failure of the class is %q", got)
+		}
+
 		c.network.blocked.Store(false)
 		c.awaitShared(time.Minute, nil, c.hosts...)
 		c.wantOrders(time.Minute, 2)

@@ -40,7 +40,12 @@ func (m *Manager) publish(now time.Time) {
 		switch {
 		case e.managed:
 			f := m.orderFailure(e, now)
-			t, state.Retry = t.and(f.trouble).and(unreachable), f.Retry
+			t, state.Retry = t.and(f.trouble), f.Retry
+
+			// A proxy can renew alone, so the peers matter only to a name that waits for them, or whose order has failed.
+			if own == nil || f.Failure != "" {
+				t = t.and(unreachable)
+			}
 		case c == nil && t.Failure == "" && (own == nil || !now.Before(own.renewal())):
 			t = m.noSourceTrouble(e)
 		}

@@ -131,3 +131,18 @@ func TestRequestsOfAllProxies(t *testing.T) {
 		}
 	})
 }
+
+func TestUnreachablePeerIsOneProblem(t *testing.T) {
+	snap := testRound(t)
+	p, _ := prepared(t, snap)
+
+	put(p, `{"fingerprint": "key", "peerFailure": "cannot share certificates with the proxy on b"}`)
+	if got := p.SharingProblems(snap); len(got) != 1 || got[0].Subject != "class public" || !strings.Contains(got[0].What, "proxy on b") {
+		t.Errorf("got %+v", got)
+	}
+
+	put(p, `{"fingerprint": "key"}`)
+	if got := p.SharingProblems(snap); got != nil {
+		t.Errorf("after the repair: %+v", got)
+	}
+}

@@ -53,7 +53,7 @@ func readReport(body io.Reader, t *ingress.Table) (ingress.Report, error) {
 	routes, routesErr := readRoutes(raw.Routes, t)
 	report := ingress.Report{
 		Version: cut(raw.Version), Fingerprint: raw.Fingerprint, Certificates: certificates, Traffic: traffic,
-		Routes: routes, HasRoutes: raw.HasRoutes,
+		Routes: routes, HasRoutes: raw.HasRoutes, PeerFailure: cut(raw.PeerFailure),
 	}
 	return report, errors.Join(certificatesErr, trafficErr, routesErr)
 }
