@@ -182,6 +182,7 @@ func steadyVisitor() {
 // moodySite is a program for scripts. It serves port 8080. The path of a request says how it answers, or for / the file mood.
 func moodySite() {
 	log.Fatal(http.ListenAndServe(":8080", http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		w.Header().Set("Connection", "close") // an open connection would outlast a new policy
 		saved, _ := os.ReadFile("mood")
 		mood := cmp.Or(r.URL.Path[1:], strings.TrimSpace(string(saved)))
 

@@ -2,7 +2,6 @@ package daemon
 
 import (
 	"errors"
-	"slices"
 	"time"
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
@@ -11,7 +10,7 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/internal/problems"
 	"github.com/poplin-net/poplin/cmd/poplin/report"
 	"github.com/poplin-net/poplin/cmd/poplin/revision"
-	"github.com/poplin-net/poplin/reconciler/view"
+	"github.com/poplin-net/poplin/overlay/record"
 )
 
 // costlyInterval is how often costly components are asked for problems, unless somebody reads the full status.
@@ -104,7 +103,7 @@ func (d *Daemon) readStatus(depth statusDepth) api.Status {
 	}
 
 	s.Problems = problems.Rank(s.Problems)
-	s.Healthy = s.InSync && !slices.ContainsFunc(s.Problems, func(p view.Problem) bool { return p.Critical })
+	s.Healthy = s.InSync && record.HealthOf(s.Problems).Critical == 0
 	return s
 }
 

@@ -296,7 +296,7 @@ func unreadyServices(snap Snapshot) (out []view.Problem) {
 
 		cause := "its pods or containers have stopped, or it no longer selects them"
 		if total > 0 {
-			cause = "its pods or containers fail their checks, are stopping, or are on a node that is down or drained"
+			cause = "its pods or containers fail their checks, are stopping, or are on a node that is down"
 		}
 
 		out = append(out, view.Problem{

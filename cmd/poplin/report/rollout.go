@@ -137,19 +137,10 @@ func AddSync(s *api.Status, agent *syncstate.Status, now time.Time) {
 	}
 
 	for _, w := range agent.Warnings {
-		switch w.Code { // the file is untrusted, so it cannot name other problems
-		case syncstate.Incomplete:
-			problems = append(problems, view.Problem{
-				Code: "sync-incomplete", Subject: "documents", What: w.What, Remedy: w.Remedy,
-			}.WithSeverity())
-		case syncstate.StrayFiles:
-			problems = append(problems, view.Problem{
-				Code: "sync-stray-files", Subject: "documents", What: w.What, Remedy: w.Remedy,
-			}.WithSeverity())
-		case syncstate.Unencrypted:
-			problems = append(problems, view.Problem{
-				Code: "sync-unencrypted", Subject: "documents", What: w.What, Remedy: w.Remedy,
-			}.WithSeverity())
+		// The file is untrusted, so it cannot name other problems.
+		switch code := record.ProblemCode(w.Code); code {
+		case "sync-incomplete", "sync-stray-files", "sync-unencrypted":
+			problems = append(problems, view.Problem{Code: code, Subject: "documents", What: w.What, Remedy: w.Remedy}.WithSeverity())
 		}
 	}
 	s.Problems = append(problems, s.Problems...)

@@ -12,10 +12,7 @@ package alerts
 
 import (
 	"log/slog"
-	"reflect"
 	"slices"
-	"sync"
-	"time"
 
 	"github.com/poplin-net/poplin/cmd/internal/notify"
 	"github.com/poplin-net/poplin/cmd/poplin/api"
@@ -38,20 +35,12 @@ type Options struct {
 type Alerts struct {
 	o        Options
 	notifier notifier
-
-	mu          sync.Mutex
-	published   *record.Alerting
-	publishedAt time.Time
 }
 
 // New returns the component.
 func New(o Options) *Alerts { return &Alerts{o: o} }
 
-// textAge is how long published texts stay while the problems are the same. Many texts have an age or a count.
-const textAge = 10 * time.Minute
-
-// Publish returns what the notifiers of other nodes need, for the problems of this node's status. It returns the same
-// pointer until that changes.
+// Publish returns what the other nodes need to know of this node's alerts and of its notifier, or nil.
 func (a *Alerts) Publish(status api.Status) *record.Alerting {
 	c := a.clusterOf(status)
 	c.commitSubject = func(string) string { return "" } // the node that tells adds it
@@ -63,26 +52,11 @@ func (a *Alerts) Publish(status api.Status) *record.Alerting {
 	for _, alert := range kept {
 		next.Problems = append(next.Problems, alert.Problem)
 	}
-	next = next.Normalize()
-
-	a.mu.Lock()
-	defer a.mu.Unlock()
-
-	last := a.published
-	switch {
-	case len(next.Problems) == 0 && len(next.Senders) == 0:
-		next = nil
-	case last == nil || !reflect.DeepEqual(last.Senders, next.Senders) || !slices.EqualFunc(last.Problems, next.Problems, isSame):
-	case !slices.Equal(last.Omitted, next.Omitted):
-	case time.Since(a.publishedAt) < textAge || slices.Equal(last.Problems, next.Problems):
-		return last
+	if len(next.Problems) == 0 && len(next.Senders) == 0 {
+		return nil
 	}
-
-	a.published, a.publishedAt = next, time.Now()
-	return next
+	return next.Normalize()
 }
-
-func isSame(a, b record.Problem) bool { return a.Code == b.Code && a.Subject == b.Subject }
 
 // read returns what this node knows now.
 func (a *Alerts) read() cluster {

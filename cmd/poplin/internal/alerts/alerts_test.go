@@ -164,15 +164,9 @@ func TestToldAlertsKeepTheirPlace(t *testing.T) {
 	}
 }
 
-func TestNewTextsCauseNoGossip(t *testing.T) {
+func TestOnlyAlertsArePublished(t *testing.T) {
 	f := newFixture(t)
 	p := problem("sync-stale", "documents")
-	first := f.publish(p)
-
-	p.What = "it has been broken for two minutes"
-	if f.publish(p) != first {
-		t.Error("a new text was published")
-	}
 	if next := f.publish(p, problem("conflict", "host")); len(next.Problems) != 2 {
 		t.Errorf("a new problem was not published: %+v", next)
 	}

@@ -12,7 +12,7 @@ import (
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/rollout/progress"
-	"github.com/poplin-net/poplin/reconciler/view"
+	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler/wake"
 )
 
@@ -161,14 +161,7 @@ func isInRound(s api.Status) bool {
 	return !s.InSync && countCritical(s.Problems) == 0
 }
 
-func countCritical(problems []view.Problem) (n int) {
-	for _, p := range problems {
-		if p.Critical {
-			n++
-		}
-	}
-	return n
-}
+func countCritical(problems []record.Problem) int { return record.HealthOf(problems).Critical }
 
 func checkStatus(s api.Status) error {
 	switch o := progress.Of(progress.Self(s, time.Now()))[0]; {

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -48,19 +49,20 @@ func (o statusOptions) showAlerts(c *cobra.Command, client *api.Client) error {
 
 // verdict returns the result of --check. With --strict, the exit code of a node that fails by itself stays the same.
 func (o statusOptions) verdict(c *cobra.Command, client *api.Client, s api.Status) error {
-	if err := checkStatus(s); err != nil || !o.strict {
-		return err
+	own := checkStatus(s)
+	if !o.strict {
+		return own
 	}
 
 	alerts, err := client.Alerts(c.Context())
 	if err != nil || len(alerts.Alerts) == 0 {
-		return err
+		return cmp.Or(own, err)
 	}
 
 	// The status of this node does not show the problems of the others.
 	fmt.Fprintln(c.ErrOrStderr())
 	writeAlerts(c.ErrOrStderr(), alerts)
-	return exitSilently(exitDifferences)
+	return cmp.Or(own, exitSilently(exitDifferences))
 }
 
 func writeAlerts(w io.Writer, alerts api.Alerts) {

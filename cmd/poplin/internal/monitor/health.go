@@ -18,6 +18,8 @@ package monitor
 import (
 	"context"
 	"log/slog"
+	"reflect"
+	"slices"
 	"time"
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
@@ -34,7 +36,7 @@ const healthInterval = time.Second
 type Health struct {
 	// Status returns a status of which the whole list of Problems and the Peers are valid, or false before the first round.
 	Status func() (_ api.Status, known bool)
-	// Alerting returns what notifiers need of that status. It returns the same pointer until that changes.
+	// Alerting returns what notifiers need of that status.
 	Alerting func(api.Status) *record.Alerting
 	// Announce publishes without a round.
 	Announce func(record.Health)
@@ -47,9 +49,9 @@ func (h Health) Run(ctx context.Context) error {
 	var budget healthBudget
 	publish := func() error {
 		if s, known := h.Status(); known {
-			health := damper.update(record.HealthOf(problems.SumUp(s.Problems)), time.Now())
+			health := record.HealthOf(problems.SumUp(s.Problems))
 			health.Alerting = h.Alerting(s)
-			h.Announce(budget.admit(health, len(s.Peers), time.Now()))
+			h.Announce(budget.admit(damper.update(health, time.Now()), len(s.Peers), time.Now()))
 		}
 		return nil
 	}
@@ -80,19 +82,19 @@ type healthDamper struct {
 	pause               time.Duration
 }
 
-// update returns what to publish.
+// update returns what to publish. Its Alerting is the same pointer until something changes.
 func (d *healthDamper) update(h record.Health, now time.Time) record.Health {
 	if now.Sub(d.seenAt) >= textSettled {
 		d.pause = 0
 	}
-	if h != d.seen {
+	if !reflect.DeepEqual(h, d.seen) {
 		d.seen, d.seenAt = h, now
 	}
 
 	switch {
-	case withoutTexts(h) != withoutTexts(d.published):
+	case !reflect.DeepEqual(withoutTexts(h), withoutTexts(d.published)):
 		d.pause = 0
-	case h == d.published, now.Sub(d.publishedAt) < d.pause:
+	case reflect.DeepEqual(h, d.published), now.Sub(d.publishedAt) < d.pause:
 		return d.published
 	default:
 		d.pause = min(max(2*d.pause, healthInterval), maxTextPause)
@@ -140,5 +142,13 @@ func (b *healthBudget) admit(h record.Health, peers int, now time.Time) record.H
 
 func withoutTexts(h record.Health) record.Health {
 	h.Worst.What, h.Worst.Remedy = "", ""
+	if h.Alerting != nil {
+		h.Alerting = new(*h.Alerting)
+		h.Alerting.Problems = slices.Clone(h.Alerting.Problems)
+		for i := range h.Alerting.Problems {
+			h.Alerting.Problems[i].What = ""
+			h.Alerting.Problems[i].Remedy = ""
+		}
+	}
 	return h
 }

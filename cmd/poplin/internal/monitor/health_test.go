@@ -2,6 +2,7 @@ package monitor
 
 import (
 	"fmt"
+	"reflect"
 	"testing"
 	"time"
 
@@ -12,7 +13,10 @@ import (
 )
 
 func healthWith(code record.ProblemCode, what string) record.Health {
-	return record.HealthOf([]view.Problem{{Code: code, What: what}})
+	list := []view.Problem{{Code: code, What: what}}
+	h := record.HealthOf(list)
+	h.Alerting = &record.Alerting{Problems: list}
+	return h
 }
 
 func TestChangingTextCausesNoSteadyGossip(t *testing.T) {
@@ -32,7 +36,7 @@ func TestChangingTextCausesNoSteadyGossip(t *testing.T) {
 		if changes > 15 {
 			t.Errorf("a text that changes every %v is published %d times in two hours", period, changes)
 		}
-		if got := d.update(last, now.Add(textSettled)); got != last {
+		if got := d.update(last, now.Add(textSettled)); !reflect.DeepEqual(got, last) {
 			t.Errorf("the text has settled, but %+v is published", got)
 		}
 	}

@@ -29,8 +29,8 @@ import (
 	"github.com/poplin-net/poplin/schema"
 )
 
-// silence is the time without a report after which a proxy counts as down.
-const silence = 3 * ingress.ReportInterval
+// silence is the time without a report after which a proxy counts as down: two reports are overdue.
+const silence = 2*ingress.ReportInterval + 2*time.Second
 
 // Options configure Proxies.
 type Options struct {

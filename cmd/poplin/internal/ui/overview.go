@@ -127,6 +127,11 @@ func newOverview(s api.Status, alerts api.Alerts, services api.Services, pods []
 	all := slices.Concat(alerts.Alerts, alerts.Others)
 	for _, a := range all[:min(len(all), maxRows)] {
 		o.Problems = append(o.Problems, Problem{levelOf(a.Problem), a.Problem.Code, a.Problem.What, a.Problem.Remedy, a.Nodes})
+		for i, n := range o.Nodes {
+			if n.Level != Critical && marksNode(a.Problem) && slices.Contains(a.Nodes, n.Name) {
+				o.Nodes[i].Level = levelOf(a.Problem)
+			}
+		}
 	}
 
 	o.Verdict = verdictOf(s, alerts, o)
@@ -134,7 +139,7 @@ func newOverview(s api.Status, alerts api.Alerts, services api.Services, pods []
 }
 
 func listNodes(s api.Status, pods []api.ClusterPod) []Node {
-	nodes := []Node{ownNode(s)}
+	nodes := []Node{peerNode(progress.Self(s, time.Now()))}
 	for _, p := range s.Peers {
 		nodes = append(nodes, peerNode(p))
 	}
@@ -148,17 +153,6 @@ func listNodes(s api.Status, pods []api.ClusterPod) []Node {
 		}
 	}
 	return nodes
-}
-
-// ownNode knows all problems of the node, not only the worst.
-func ownNode(s api.Status) Node {
-	n := peerNode(progress.Self(s, time.Now()))
-
-	n.Level = Good
-	if i := slices.IndexFunc(s.Problems, marksNode); i >= 0 {
-		n.Level = levelOf(s.Problems[i])
-	}
-	return n
 }
 
 func peerNode(p api.Peer) Node {
@@ -177,13 +171,7 @@ func peerNode(p api.Peer) Node {
 		n.Level = Warning
 	case n.State != Alive:
 		n.Level = Pending
-	case p.Health.Critical > 1:
-		n.Level = Critical
-	case p.Health.Worst != record.Problem{} && marksNode(p.Health.Worst):
-		n.Level = levelOf(p.Health.Worst)
-	}
-
-	if n.State == Alive {
+	default:
 		n.Problems = p.Health.Critical + p.Health.Warnings
 	}
 	return n

@@ -83,8 +83,9 @@ var verdicts = []struct {
 		s.Peers[0].Health = healthWith(record.Problem{Subject: "host", What: "a firewall drops", Critical: true})
 	}, "critical: The cluster needs attention; on b: a firewall drops; b critical"},
 	{func(s *api.Status) {
-		s.Peers[0].Health = record.Health{Critical: 2, Worst: record.Problem{Subject: "revision 2", What: "rejected", Critical: true}}
-	}, "critical: The newest revision is not in force; on b: rejected; b critical"},
+		list := []record.Problem{{Subject: "revision 2", What: "rejected", Critical: true}, {Subject: "host", What: "full", Critical: true}}
+		s.Peers[0].Health = record.Health{Critical: 2, Worst: list[0], Alerting: &record.Alerting{Problems: list}}
+	}, "critical: The cluster needs attention; on b: rejected; on b: full; b critical"},
 	{func(s *api.Status) {
 		s.Peers[0].Broken = []string{"c"}
 	}, "pending: A path between nodes is in doubt"},
@@ -165,7 +166,7 @@ func TestSubnetSharedWithDocker(t *testing.T) {
 		s.Subnets = append(s.Subnets, api.Subnet{CIDRs: []netip.Prefix{netip.MustParsePrefix(cidr)}})
 	}
 
-	if got := fmt.Sprint(ownNode(s).Subnets); got != "[10.244.1.0/24 10.244.9.0/24]" {
+	if got := fmt.Sprint(listNodes(s, nil)[0].Subnets); got != "[10.244.1.0/24 10.244.9.0/24]" {
 		t.Errorf("subnets of this node: %s", got)
 	}
 }
