@@ -384,3 +384,21 @@ func TestOldRequestsAreNotCounted(t *testing.T) {
 	equal(t, "requests and errors", later.Requests+later.Errors, 0)
 	equal(t, "last error", later.LastError.Status, 500)
 }
+
+func TestLostProbeIsNoOutage(t *testing.T) {
+	t.Parallel()
+	s := startWatched(t, works)
+	s.visit("/")
+
+	// The application loses a request and both of the first probe, and then works again.
+	var arrived atomic.Int32
+	s.deploy(func(_ http.ResponseWriter, r *http.Request) {
+		if arrived.Add(1) <= 3 {
+			<-r.Context().Done()
+		}
+	})
+
+	s.dial().send("GET /", "site.example")
+	eventually(t, "the probe", func() bool { return arrived.Load() >= 3 })
+	s.expectNoOutage()
+}

@@ -116,6 +116,14 @@ func (q probe) askEndpoint(ctx context.Context, e *endpoint) finding {
 
 	f.root = q.ask(ctx, e, q.route.root())
 	<-done
+
+	// An application that has restarted meanwhile never answers the requests from before.
+	if f.root.fault.Cause == ingress.NoResponse {
+		q.limits.probe = q.limits.prompt
+		if again := q.ask(ctx, e, q.route.root()); again.status != 0 {
+			f.root = again
+		}
+	}
 	return f
 }
 
