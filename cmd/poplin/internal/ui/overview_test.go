@@ -70,7 +70,7 @@ var verdicts = []struct {
 	}, "warning: The cluster works in part; c does not answer; c critical"},
 	{func(s *api.Status) {
 		s.Peers[1].Stopped = true
-	}, "pending: A daemon is stopped; pods on c are still used; c warning"},
+	}, "pending: A daemon is stopped; the daemon on c does not answer, but pods there are still used; c warning"},
 	{func(s *api.Status) {
 		s.Peers[1].Stopped = true
 		report(s, record.Problem{Code: "gossip-lost", Subject: "node c", What: "the daemon on c does not answer"})

@@ -98,7 +98,8 @@ func verdictWithoutAlerts(s api.Status, o Overview, changes []string) Verdict {
 	case len(unknown) > 0:
 		return Verdict{Pending, "This node is joining the cluster", []string{"it has not heard of " + record.JoinNames(unknown) + " yet"}}
 	case len(stopped) > 0:
-		return Verdict{Pending, "A daemon is stopped", []string{"pods on " + record.JoinNames(stopped) + " are still used"}}
+		cause := fmt.Sprintf("the daemon on %s does not answer, but pods there are still used", record.JoinNames(stopped))
+		return Verdict{Pending, "A daemon is stopped", []string{cause}}
 	case len(o.Paths) > 0:
 		return Verdict{Pending, "A path between nodes is in doubt", nil}
 	case len(changes) > 0:
