@@ -130,7 +130,7 @@ func (n *node) newComponents() []component {
 	})
 
 	return []component{
-		{problems: n.host.Problems, costly: true},
+		{prepare: n.host.Prepare, problems: n.host.Problems, costly: true},
 		{run: disk.Run, problems: disk.Problems},
 		{problems: n.firewall.Problems, describe: n.firewall.Describe},
 		{run: t.Run, prepare: prepareForTunnels, problems: t.Problems, describe: t.Describe},

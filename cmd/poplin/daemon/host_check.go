@@ -2,6 +2,8 @@ package daemon
 
 import (
 	"context"
+	"net/netip"
+	"sync/atomic"
 	"time"
 
 	"github.com/poplin-net/poplin/cmd/poplin/internal/admission/history"
@@ -21,16 +23,32 @@ type hostCheck struct {
 	o        Options
 	reader   hostfacts.Reader
 	restarts hostfacts.Restarts
+	underlay atomic.Pointer[[]netip.Addr] // of the last round
+}
+
+// Prepare implements component.prepare.
+func (h *hostCheck) Prepare(in planner.Inputs, _ planner.Result) {
+	addresses := in.Underlay.Addresses
+	h.underlay.Store(&addresses)
+}
+
+// read returns the facts of the host, with the daemon's choice of the underlay.
+func (h *hostCheck) read() (hostfit.Facts, error) {
+	facts, err := h.reader.Read()
+
+	facts.UnderlayFromNode = h.o.Underlay == ""
+	if addresses := h.underlay.Load(); addresses != nil {
+		facts.Underlay = *addresses
+	}
+	return facts, err
 }
 
 // facts returns as many facts as can be read.
 func (h *hostCheck) facts() hostfit.Facts {
-	facts, err := h.reader.Read()
+	facts, err := h.read()
 	if err != nil {
 		h.o.Log.Warn("the check of this host is incomplete", "error", err)
 	}
-
-	facts.UnderlayFromNode = h.o.Underlay == ""
 	return facts
 }
 
@@ -40,7 +58,7 @@ func (h *hostCheck) Problems(snap report.Snapshot) []view.Problem {
 }
 
 func (h *hostCheck) check(c *schema.Config) []view.Problem {
-	facts, err := h.reader.Read()
+	facts, err := h.read()
 	out := hostfit.Problems(hostfit.Check(c, h.o.Node, facts))
 	if err != nil {
 		out = append(out, view.Problem{

@@ -42,9 +42,11 @@ type checker struct {
 	node    string
 	config  *schema.Config
 	cluster *schema.Cluster
-	// underlay has the addresses of this node or, without a Node document, all of the host.
+	// underlay has the addresses of this node: those of its document, or else those in use, or else all of the host.
 	underlay []netip.Addr
-	inRoster bool
+	// hasUnderlay says that the node has a document, and that underlay has only addresses of the node.
+	hasUnderlay bool
+
 	nodes    map[netip.Addr]string // the names of all nodes, by address
 	findings []Finding
 
@@ -53,17 +55,21 @@ type checker struct {
 
 func newChecker(config *schema.Config, node string, facts Facts) *checker {
 	c := &checker{Facts: facts, node: node, config: config, cluster: config.Cluster, nodes: map[netip.Addr]string{}}
-	c.underlay = facts.addresses()
 	for _, n := range config.Nodes {
 		for _, a := range n.Addresses {
 			c.nodes[a] = n.Meta.Name.Name
 		}
-		if n.Meta.Name.Name == node {
-			c.inRoster = true
-		}
-		if n.Meta.Name.Name == node && len(n.Addresses) > 0 {
-			c.underlay = n.Addresses
-		}
+	}
+
+	switch self := config.Node(node); {
+	case self != nil && len(self.Addresses) > 0:
+		c.underlay = self.Addresses
+		c.hasUnderlay = true
+	case len(facts.Underlay) > 0:
+		c.underlay = facts.Underlay
+		c.hasUnderlay = self != nil
+	default:
+		c.underlay = facts.addresses()
 	}
 	return c
 }
@@ -166,12 +172,12 @@ func (c *checker) add(finding Finding) {
 	}
 }
 
-// checkUnderlay checks the links that have the addresses of the Node document.
+// checkUnderlay checks the links that have the addresses of this node.
 func (c *checker) checkUnderlay() {
 	hasIPv4 := slices.ContainsFunc(c.cluster.PodCIDRs, func(p netip.Prefix) bool { return p.Addr().Is4() })
 
 	for _, l := range c.Links {
-		if !c.inRoster || !c.isUnderlay(l.Name) {
+		if !c.hasUnderlay || !c.isUnderlay(l.Name) {
 			continue
 		}
 

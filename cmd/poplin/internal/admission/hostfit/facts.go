@@ -45,6 +45,8 @@ type Facts struct {
 	Managed []netip.Addr `json:"managed,omitempty"`
 	// UnderlayFromNode says that the daemon has no --underlay, so the Node's first address selects the link.
 	UnderlayFromNode bool `json:"underlayFromNode,omitempty"`
+	// Underlay has the addresses that the daemon uses for this node. It is empty before the first round.
+	Underlay []netip.Addr `json:"underlay,omitempty"`
 }
 
 // Link is a network interface with addresses.

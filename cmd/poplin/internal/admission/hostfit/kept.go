@@ -41,7 +41,7 @@ func (c *checker) isGuarded(link string) bool {
 	hasDefault := slices.ContainsFunc(c.Routes, func(r Route) bool { return r.Link == link && r.Destination.Bits() == 0 })
 	isUplink := hasDefault || slices.Contains(c.Cards, link)
 
-	if !c.inRoster { // any uplink may be the underlay
+	if !c.hasUnderlay { // any uplink may be the underlay
 		return isUplink
 	}
 	return c.isUnderlay(link) || isUplink && c.cluster.GuardedLinks == schema.GuardUplinks

@@ -85,7 +85,7 @@ func (c *checker) usesFamily(f schema.Family) bool {
 	if hasFamily(c.cluster.PodCIDRs, f) {
 		return true
 	}
-	return c.inRoster && containsFamily(c.underlay, f) && !containsFamily(c.underlay, otherFamily(f))
+	return c.hasUnderlay && containsFamily(c.underlay, f) && !containsFamily(c.underlay, otherFamily(f))
 }
 
 func (f Feature) remedy() string {

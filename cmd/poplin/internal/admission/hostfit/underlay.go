@@ -14,11 +14,11 @@ import (
 // host in vain. That only holds a change back. A node that starts without its address waits for it,
 // and the rounds report an address that goes away.
 func (c *checker) checkNodeAddresses() {
-	if !c.inRoster || len(c.Links) == 0 { // the links are unknown, or not yet configured
+	node := c.config.Node(c.node)
+	if node == nil || len(c.Links) == 0 { // the links are unknown, or not yet configured
 		return
 	}
 
-	node := c.config.Node(c.node)
 	for i, a := range node.Addresses {
 		if !a.IsGlobalUnicast() || slices.Contains(c.addresses(), a) || slices.Contains(c.Managed, a) {
 			continue
@@ -68,7 +68,7 @@ func (c *checker) mayBeTranslated(a netip.Addr) bool {
 // have connected the two with routes of their own, which also needs sockets that accept packets from the VRF.
 func (c *checker) checkVRF() {
 	for _, l := range c.Links {
-		if l.VRF == "" || !c.inRoster || !c.isUnderlay(l.Name) {
+		if l.VRF == "" || !c.hasUnderlay || !c.isUnderlay(l.Name) {
 			continue
 		}
 

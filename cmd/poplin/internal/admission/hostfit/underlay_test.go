@@ -1,6 +1,7 @@
 package hostfit
 
 import (
+	"net/netip"
 	"strings"
 	"testing"
 
@@ -78,5 +79,46 @@ func TestVRF(t *testing.T) {
 		if got := summarize(withNode(t, "addresses: [192.0.2.1]", ""), withNode(t, c.node, ""), facts); got != c.want {
 			t.Errorf("%s: got %q, want %q", name, got, c.want)
 		}
+	}
+}
+
+// TestNodeWithoutAddresses checks that only the link in use counts as the underlay.
+func TestNodeWithoutAddresses(t *testing.T) {
+	mesh := goldentest.Config(t, `
+--- {apiVersion: poplin/v1alpha1, kind: Cluster, metadata: {name: c}, spec: {podCIDRs: [10.244.0.0/16], serviceCIDRs: [10.96.0.0/16],
+  overlay: {backend: wireguard, mesh: true}}}
+--- {apiVersion: poplin/v1alpha1, kind: Node, metadata: {name: a}, spec: {publicKey: +x6802yesa//6P87/urczFpdEaZhahTMbL7SE0BrSBE=}}
+--- {apiVersion: poplin/v1alpha1, kind: Node, metadata: {name: b}, spec: {publicKey: uB3Jz8tFXxUn/G2UnUPRIiiZiNFsA4Iwuw62SidyCBE=,
+  addresses: [203.0.113.10], relay: true}}
+--- {apiVersion: poplin/v1alpha1, kind: Subnet, metadata: {name: a}, spec: {node: a, cidrs: [10.244.1.0/24]}}
+--- {apiVersion: poplin/v1alpha1, kind: Subnet, metadata: {name: b}, spec: {node: b, cidrs: [10.244.2.0/24]}}`)
+
+	codes := func(fault func(*Facts), inUse ...netip.Addr) (out string) {
+		facts := plainHost()
+		all(link("docker0", "172.17.0.1/16"), fault)(&facts)
+		facts.Underlay = inUse
+
+		for _, p := range Problems(Check(mesh, "a", facts)) {
+			out += string(p.Code)
+		}
+		return out
+	}
+
+	for code, fault := range map[string]func(*Facts){
+		"underlay-down":   func(f *Facts) { f.Links[1].NoCarrier = true },
+		"forwarding-off":  func(f *Facts) { f.Links[1].NoForwarding = true },
+		"underlay-in-vrf": func(f *Facts) { f.Links[1].VRF = "blue" },
+		"routing-rule":    vpn("172.17.0.0/16"),
+	} {
+		if got := codes(fault, addr("192.0.2.1")); got != "" {
+			t.Errorf("another link causes %s", got)
+		}
+		if got := codes(fault, addr("172.17.0.1")); got != code {
+			t.Errorf("the link in use causes %q, want %s", got, code)
+		}
+	}
+
+	if got := codes(func(f *Facts) { f.Links[1].Down = true }); got != "" {
+		t.Errorf("before the first round, an idle bridge causes %s", got)
 	}
 }
