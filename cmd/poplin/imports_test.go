@@ -38,7 +38,7 @@ var importRules = []importRule{
 	{"overlay/internal/unknown", nil, "pure: knows only JSON"},
 	{"overlay/internal/seal", nil, "pure: knows only keys and bytes"},
 	{"overlay/internal/wake", nil, "two channel operations"},
-	{"overlay/internal/lag", nil, "knows only how late the timers of this process fire"},
+	{"overlay/internal/lag", nil, "knows only how late timers fire and peers answer"},
 	{"overlay/durable", []string{"overlay/internal/firstlayout"}, "one format and one way of writing for all state files"},
 	{"overlay/ledger", nil, "pure: all nodes must compute the same owners; tested against a model"},
 	{"overlay/record", []string{"overlay/ledger", "overlay/internal/unknown"}, "pure: the data that nodes exchange"},

@@ -113,6 +113,18 @@ func (a *acks) addTCPOnly(name string) {
 	a.of(name).overdue = false
 }
 
+// slowTrip is the round trip from which answers may miss the timeout of a probe.
+const slowTrip = 200 * time.Millisecond
+
+// heardOnSlowLine reports whether a node is too far away to answer in time, but has lately sent a packet from an address.
+func (a *acks) heardOnSlowLine(name string, from netip.AddrPort, within time.Duration) bool {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+
+	trip := lag.RoundTrip(name)
+	return trip >= slowTrip && a.names[from] == name && time.Since(a.of(name).heard) < within+trip
+}
+
 func (a *acks) when(name string) time.Time {
 	a.mu.Lock()
 	defer a.mu.Unlock()

@@ -3,6 +3,7 @@ package gossip
 import (
 	"context"
 	"net"
+	"net/netip"
 	"sync"
 	"time"
 
@@ -22,14 +23,17 @@ const (
 
 // patientConn is a stream whose deadline an overloaded node extends. memberlist suspects a node only after
 // a probe over TCP has failed, too. So such a node probes less often, and suspects none that answers late.
-type patientConn struct{ net.Conn }
+type patientConn struct {
+	net.Conn
+	extra time.Duration // for a slow line
+}
 
 // SetDeadline implements net.Conn.
 func (c patientConn) SetDeadline(t time.Time) error {
 	if t.IsZero() {
 		return c.Conn.SetDeadline(t)
 	}
-	return c.Conn.SetDeadline(t.Add(lag.Allowance()))
+	return c.Conn.SetDeadline(t.Add(c.extra + lag.Allowance()))
 }
 
 // doubts are the failures that are being checked.
@@ -87,7 +91,7 @@ func (i *instance) waitWhileAnswering(ctx context.Context, m Member) {
 	answered := make(chan struct{}, 1)
 	go i.keepPinging(ctx, m, answered)
 
-	timeout := minDoubt + 2*i.n.acks.roundTrip(m.Name, i.probeTimeout/2)
+	timeout := minDoubt + 2*i.n.acks.roundTrip(m.Name, i.probeTimeout/2) + lag.RoundTrip(m.Name)
 	for lag.Wait(ctx, answered, timeout) {
 		timeout = 3 * i.probeInterval // it has answered, so one lost ping proves nothing
 	}
@@ -99,7 +103,7 @@ func (i *instance) keepPinging(ctx context.Context, m Member, answered chan<- st
 	for pings := 0; ctx.Err() == nil && i.n.running.Load() == i; pings++ {
 		pause := time.After(i.probeInterval)
 
-		if _, err := i.list.Ping(m.Name, net.UDPAddrFromAddrPort(m.Address)); err == nil {
+		if i.ping(m.Name, m.Address) {
 			wake.Signal(answered)
 
 			// Its refutation is overdue, so it has missed the news of its failure, or this node the refutation.
@@ -110,6 +114,12 @@ func (i *instance) keepPinging(ctx context.Context, m Member, answered chan<- st
 		}
 		wake.Wait(ctx, pause)
 	}
+}
+
+// ping reports whether a node answers a probe over UDP. memberlist discards late answers, so on a slow line any packet counts.
+func (i *instance) ping(name string, at netip.AddrPort) bool {
+	_, err := i.list.Ping(name, net.UDPAddrFromAddrPort(at))
+	return err == nil || i.n.acks.heardOnSlowLine(name, at, 2*i.probeInterval)
 }
 
 // report puts the state of a node into the inbox. The caller holds the lock of the doubts.

@@ -19,7 +19,7 @@ func TestLateAnswerOverTCP(t *testing.T) {
 
 			time.Sleep(late) // so the next simulation starts before this lag, and forgets it
 			lag.Observe(late)
-			conn := patientConn{near}
+			conn := patientConn{Conn: near}
 			_ = conn.SetDeadline(time.Now().Add(500 * time.Millisecond))
 
 			if _, err := conn.Read(make([]byte, 1)); (err == nil) != (late > 0) {

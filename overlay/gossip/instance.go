@@ -89,7 +89,7 @@ func (i *instance) config() (*memberlist.Config, error) {
 	// nodes fail at once, it is noticed after this many times the usual timeout.
 	config.SuspicionMaxTimeoutMult = 2
 	// Joining through an address that does not answer blocks for this long.
-	config.TCPTimeout = 3 * time.Second
+	config.TCPTimeout = lanStreamTimeout
 	if i.binding.Profile == ProfileWAN {
 		config = memberlist.DefaultWANConfig()
 		config.TCPTimeout = 10 * time.Second

@@ -14,7 +14,6 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
-	"net"
 	"net/netip"
 	"slices"
 	"strings"
@@ -222,12 +221,7 @@ func (n *Network) LastAck(name string) time.Time { return n.acks.when(name) }
 // Ping reports whether a node answers one probe over UDP at an address.
 func (n *Network) Ping(name string, at netip.AddrPort) bool {
 	i := n.running.Load()
-	if i == nil {
-		return false
-	}
-
-	_, err := i.list.Ping(name, net.UDPAddrFromAddrPort(at))
-	return err == nil
+	return i != nil && i.ping(name, at)
 }
 
 // retryEvery is how often a failed start is retried.

@@ -68,13 +68,22 @@ func (t *transport) PacketCh() <-chan *memberlist.Packet { return t.packets }
 // StreamCh implements memberlist.Transport.
 func (t *transport) StreamCh() <-chan net.Conn { return t.conns }
 
+// lanStreamTimeout is memberlist's TCPTimeout in the default profile.
+const lanStreamTimeout = 3 * time.Second
+
 // DialTimeout implements memberlist.Transport.
 func (t *transport) DialTimeout(address string, timeout time.Duration) (net.Conn, error) {
-	conn, err := t.sockets.DialTimeout(address, timeout+lag.Allowance())
+	// Probes have other timeouts, and must not wait for a slow peer: memberlist probes one node at a time.
+	var extra time.Duration
+	if timeout == lanStreamTimeout {
+		extra = lag.LongestRoundTrip()
+	}
+
+	conn, err := t.sockets.DialTimeout(address, timeout+extra+lag.Allowance())
 	if err != nil {
 		return nil, err
 	}
-	return patientConn{conn}, nil
+	return patientConn{conn, extra}, nil
 }
 
 // Shutdown implements memberlist.Transport. memberlist reads from the channels
@@ -100,7 +109,7 @@ func (t *transport) forwardStream(conn net.Conn) {
 	from := conn.RemoteAddr().(*net.TCPAddr).AddrPort().Addr().Unmap()
 	if !t.admit(from) {
 		conn.Close()
-	} else if s := t.streams.add(patientConn{conn}, from); s != nil {
+	} else if s := t.streams.add(patientConn{conn, lag.LongestRoundTrip()}, from); s != nil {
 		t.conns <- s
 	} else {
 		t.inbox.Count("too many streams")

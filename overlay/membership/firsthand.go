@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/poplin-net/poplin/overlay/internal/lag"
 	"github.com/poplin-net/poplin/overlay/internal/seal"
 	"github.com/poplin-net/poplin/overlay/ledger"
 	"github.com/poplin-net/poplin/overlay/record"
@@ -243,7 +244,7 @@ func (c *core) requestFirstHand(now time.Time) {
 
 		if !c.members.isAlive(name) {
 			from.attempts = 0
-		} else if from.nonce != "" && now.Sub(from.requested) >= firstHandEvery {
+		} else if from.nonce != "" && now.Sub(from.requested) >= firstHandEvery+lag.RoundTrip(name)/2 {
 			from.requested = now
 			from.attempts++
 			c.send(name, record.Request{From: c.self.Node, Nodes: []string{name}, Nonce: from.nonce})
@@ -278,7 +279,8 @@ func (c *core) isUnverified(peer string) bool {
 // addKeyProblems adds the alive peers that have had the time to prove their keys, and have not.
 func (c *core) addKeyProblems(p *problems, now time.Time) {
 	for name, from := range c.firstHand.sources {
-		m, limit := c.members.byName[name], c.opts.Timing.GiveUp
+		m := c.members.byName[name]
+		limit := c.opts.Timing.GiveUp + 3*lag.RoundTrip(name) // the request and the answer each open a stream
 		if !c.isUnverified(name) || m == nil || !m.alive || now.Sub(m.since) < limit || now.Sub(from.since) < limit {
 			continue
 		}

@@ -1,5 +1,5 @@
 // Package probe tests the paths to other nodes with ICMP echo requests through
-// the overlay. A request counts as lost after three tries.
+// the overlay. A request counts as lost after three tries and the recent round trip.
 //
 // Small requests, a few per second, show whether the nodes are reachable. Those
 // that gossip has lost are asked every second: their endpoints stay as long as
@@ -17,7 +17,6 @@ import (
 	"context"
 	"errors"
 	"log/slog"
-	"math/rand/v2"
 	"net"
 	"net/netip"
 	"slices"
@@ -81,8 +80,8 @@ type Prober struct {
 	peers      map[string]*reachability // of the targets, by node
 	suspects   []string
 	blackHoles map[Target]BlackHole
-	waiting    map[uint64]chan struct{} // by cookie; closed when the reply arrives
-	sockets    [2]*socket               // IPv4, IPv6; nil if it could not be opened
+	waiting    map[uint64]attempt // by cookie
+	sockets    [2]*socket         // IPv4, IPv6; nil if it could not be opened
 }
 
 // New returns a prober without targets.
@@ -93,7 +92,7 @@ func New(o Options) *Prober {
 	return &Prober{
 		options: o, wake: make(chan struct{}, 1), hurry: make(chan struct{}, 1), replan: make(chan struct{}, 1),
 		opened: make(chan struct{}),
-		peers:  map[string]*reachability{}, blackHoles: map[Target]BlackHole{}, waiting: map[uint64]chan struct{}{},
+		peers:  map[string]*reachability{}, blackHoles: map[Target]BlackHole{}, waiting: map[uint64]attempt{},
 	}
 }
 
@@ -166,6 +165,7 @@ func (p *Prober) Run(ctx context.Context) error {
 			case <-p.wake:
 			case <-ticks:
 				probed = nil
+				p.forgetLost()
 			}
 			probed = p.probeAllBut(ctx, probed)
 		}
@@ -184,12 +184,7 @@ func (p *Prober) listen(ctx context.Context, s *socket) error {
 		case err != nil:
 			continue // for example, the address was removed
 		}
-		p.mu.Lock()
-		if c := p.waiting[cookie]; c != nil {
-			close(c)
-			delete(p.waiting, cookie)
-		}
-		p.mu.Unlock()
+		p.recordAnswer(cookie)
 	}
 }
 
@@ -218,12 +213,14 @@ func slowed(pause time.Duration) time.Duration {
 
 // probeTarget probes one target and records the result.
 func (p *Prober) probeTarget(ctx context.Context, t Target) {
-	arrives := func(size int) bool { return p.arrives(ctx, t.Address, size, p.options.ReplyTimeout) }
+	arrives := func(size int) bool { return p.arrives(ctx, t, size, p.options.ReplyTimeout) }
 	isBlackHole := !arrives(t.Size) && arrives(smallSize) && !arrives(t.Size)
 	hole := BlackHole{Target: t}
 	if isBlackHole {
 		hole.PathMTU = p.findPathMTU(ctx, t, smallSize)
-		isBlackHole = !arrives(t.Size) && arrives(hole.PathMTU) // otherwise the path was down meanwhile
+
+		// The path may have been down or slow meanwhile.
+		isBlackHole = !p.arrivesAtAll(ctx, t, t.Size, p.options.ReplyTimeout) && arrives(hole.PathMTU) && !arrives(t.Size)
 	}
 	if ctx.Err() != nil {
 		return
@@ -247,7 +244,7 @@ func (p *Prober) findPathMTU(ctx context.Context, t Target, arrived int) int {
 	lost := t.Size
 	for lost-arrived > 1 && ctx.Err() == nil {
 		middle := (arrived + lost) / 2
-		if p.arrives(ctx, t.Address, middle, p.options.ReplyTimeout) {
+		if p.arrives(ctx, t, middle, p.options.ReplyTimeout) {
 			arrived = middle
 		} else {
 			lost = middle
@@ -261,10 +258,21 @@ func (p *Prober) findPathMTU(ctx context.Context, t Target, arrived int) int {
 func (p *Prober) Ping(ctx context.Context, to netip.Addr, size int) bool {
 	select {
 	case <-p.opened:
-		return p.arrives(ctx, to, cmp.Or(size, smallSize), pingTimeout)
+		return p.arrives(ctx, p.targetAt(to), cmp.Or(size, smallSize), pingTimeout)
 	case <-ctx.Done():
 		return false
 	}
+}
+
+// targetAt returns the target with an address, or one without a node.
+func (p *Prober) targetAt(address netip.Addr) Target {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+
+	if i := slices.IndexFunc(p.targets, func(t Target) bool { return t.Address == address }); i >= 0 {
+		return p.targets[i]
+	}
+	return Target{Address: address}
 }
 
 // socketFor returns the socket for an address, or nil if there is none.
@@ -273,36 +281,4 @@ func (p *Prober) socketFor(to netip.Addr) *socket {
 		return p.sockets[1]
 	}
 	return p.sockets[0]
-}
-
-// arrives reports whether an echo request of the given size is answered. It is
-// sent again after each timeout.
-func (p *Prober) arrives(ctx context.Context, to netip.Addr, size int, timeout time.Duration) bool {
-	s := p.socketFor(to)
-	if s == nil {
-		return true // cannot be probed, so assume that it arrives
-	}
-	cookie, answered := rand.Uint64(), make(chan struct{})
-	p.mu.Lock()
-	p.waiting[cookie] = answered
-	p.mu.Unlock()
-	defer func() {
-		p.mu.Lock()
-		delete(p.waiting, cookie)
-		p.mu.Unlock()
-	}()
-	for attempt := 1; ; attempt++ {
-		_ = s.send(to, size, cookie) // a request that cannot be sent counts as lost
-		if attempt == maxAttempts {
-			return lag.Wait(ctx, answered, timeout) // an overloaded node may not have read the reply yet
-		}
-
-		select {
-		case <-answered:
-			return true
-		case <-ctx.Done():
-			return false
-		case <-time.After(timeout):
-		}
-	}
 }

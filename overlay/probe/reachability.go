@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/poplin-net/poplin/overlay/internal/lag"
 	"github.com/poplin-net/poplin/overlay/internal/wake"
 )
 
@@ -32,6 +33,8 @@ const (
 	// silentLosses is how many pings in a row must be lost as well. In a large cluster, the
 	// last answer is always old.
 	silentLosses = 3
+	// lateAfterLoss is how long after the first of those losses its answer may still be queued on a slow line.
+	lateAfterLoss = 2500 * time.Millisecond
 	// largeInterval is the shortest time between two full-size pings of a peer, and largePause
 	// the mean time between those of any two peers.
 	largeInterval = 4 * time.Second
@@ -44,6 +47,10 @@ type reachability struct {
 	answered  time.Time // last answer, or when the peer became a target
 	lost      time.Time // last ping that was lost
 	reachable bool
+
+	// firstLoss is when the first ping since the last answer counted as lost, and wasReachable the state before.
+	firstLoss    time.Time
+	wasReachable bool
 
 	hasAnswered bool // since the daemon started
 	losses      int  // pings in a row that were lost while gossip found the peer alive
@@ -62,18 +69,32 @@ func (r *reachability) judge(answered, suspect bool, now time.Time) {
 		r.losses = 0
 	}
 
-	r.silent = r.losses >= silentLosses && now.Sub(r.answered) >= silentAfter
+	r.silent = r.losses >= silentLosses && now.Sub(r.answered) >= silentAfter && now.Sub(r.firstLoss) >= lateAfterLoss
 	r.broken = !suspect && (r.silent && r.hasAnswered || r.broken && !r.reachable)
 }
 
 func (r *reachability) record(answered bool, now time.Time) {
 	if answered {
 		r.answered = now
+		r.firstLoss = time.Time{}
 		r.reachable = r.reachable || now.Sub(r.lost) >= reachableAfter
 	} else {
+		if r.firstLoss.IsZero() {
+			r.firstLoss = now
+			r.wasReachable = r.reachable
+		}
+
 		r.lost = now
 		r.reachable = r.reachable && now.Sub(r.answered) < unreachableAfter
 	}
+}
+
+// recordLate records the answer to a ping that has timed out. If no earlier one is missing, the line was only slow.
+func (r *reachability) recordLate(timedOut, now time.Time) {
+	if !timedOut.After(r.firstLoss) {
+		r.reachable = r.wasReachable
+	}
+	r.record(true, now)
 }
 
 // updatePeers adds new targets to peers and removes former ones. A new target is
@@ -85,6 +106,12 @@ func (p *Prober) updatePeers() {
 		p.peers[t.Node] = before[t.Node]
 		if p.peers[t.Node] == nil {
 			p.peers[t.Node] = &reachability{answered: time.Now(), reachable: !slices.Contains(p.suspects, t.Node)}
+		}
+	}
+
+	for node := range before {
+		if p.peers[node] == nil {
+			lag.Forget(node)
 		}
 	}
 }
@@ -225,19 +252,30 @@ func (p *Prober) untilDue(now time.Time) time.Duration {
 }
 
 // ping pings a target and records the result. Now and then a full-size ping follows.
+//
+// A loss is recorded early, so that a dead path is avoided soon. A late answer takes it back.
 func (p *Prober) ping(ctx context.Context, t Target) {
-	answered := p.arrives(ctx, t.Address, smallSize, pingTimeout)
+	answered, late := p.request(ctx, t, smallSize, pingTimeout)
 	if ctx.Err() != nil {
 		return
 	}
 
+	ended := time.Now()
 	p.recordPing(t, answered)
+
 	if answered {
 		p.pingLarge(ctx, t)
+	} else if lag.Wait(ctx, late, lag.MaxRoundTrip-maxAttempts*pingTimeout) {
+		p.update(t, true, func(r *reachability, now time.Time) { r.recordLate(ended, now) })
 	}
 }
 
 func (p *Prober) recordPing(t Target, answered bool) {
+	p.update(t, answered, func(r *reachability, now time.Time) { r.record(answered, now) })
+}
+
+// update records the result of a ping, judges the path, and reports a change.
+func (p *Prober) update(t Target, answered bool, record func(*reachability, time.Time)) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 
@@ -251,7 +289,7 @@ func (p *Prober) recordPing(t Target, answered bool) {
 	}
 
 	before, suspect, now := *r, p.isSuspect(t.Node), time.Now()
-	r.record(answered, now)
+	record(r, now)
 	r.judge(answered, suspect, now)
 	if !answered {
 		wake.Signal(p.replan)
@@ -279,7 +317,7 @@ func (p *Prober) pingLarge(ctx context.Context, t Target) {
 	if !due {
 		return
 	}
-	if !known || p.arrives(ctx, t.Address, t.Size, p.options.ReplyTimeout) {
+	if !known || p.arrives(ctx, t, t.Size, p.options.ReplyTimeout) {
 		p.probeTarget(ctx, t)
 	}
 

@@ -1,4 +1,4 @@
-// Package lag measures how late the timers of this process fire.
+// Package lag measures how late the timers of this process fire, and keeps how late its peers answer.
 //
 // A process that gets too little processor time reads the answers of its peers late, and would take
 // them for failed. If it repeats its requests, it adds to the load. So code that waits for a peer adds

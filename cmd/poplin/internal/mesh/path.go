@@ -16,9 +16,11 @@ const (
 
 	// lateAfter is how much later than usual an answer may be until the path is in doubt.
 	lateAfter = 200 * time.Millisecond
-	// A path is down if it has not answered for downAfter, and has been asked in vain for lostAfter.
+	// A path is down if it has not answered for downAfter, and has been asked in vain for lostAfter more than its round trip.
 	downAfter = 2 * time.Second
 	lostAfter = time.Second
+	// maxTrip is the longest round trip of a path that works. An upload can queue the packets of a home line for three seconds.
+	maxTrip = 3500 * time.Millisecond
 	// steadyAfter is how long a direct path must answer until it replaces a relay that works.
 	steadyAfter = 3 * time.Second
 )
@@ -50,13 +52,13 @@ func (p pings) afterAnswer(now time.Time, trip time.Duration) pings {
 }
 
 func (p pings) isUp(now time.Time) bool {
-	isLost := !p.waiting.IsZero() && now.Sub(p.waiting) >= lostAfter && now.Sub(p.answered) >= downAfter
+	isLost := !p.waiting.IsZero() && now.Sub(p.waiting) >= lostAfter+p.trip && now.Sub(p.answered) >= downAfter
 	return !p.answered.IsZero() && !isLost
 }
 
 // isLate reports whether an answer is overdue.
 func (p pings) isLate(now time.Time) bool {
-	return !p.waiting.IsZero() && now.Sub(p.waiting) >= lateAfter+min(p.trip, lostAfter/2)
+	return !p.waiting.IsZero() && now.Sub(p.waiting) >= lateAfter+p.trip
 }
 
 // answers reports whether a path is up by recent evidence. One on standby may have failed since its last ping.

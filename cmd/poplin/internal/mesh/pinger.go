@@ -57,7 +57,7 @@ func (p *pinger) listen(answered func(from netip.Addr, trip time.Duration)) {
 		}
 
 		from, _ := netip.AddrFromSlice(sender.(*net.IPAddr).IP)
-		if trip := time.Since(p.opened) - time.Duration(binary.BigEndian.Uint64(sent)); trip > 0 && trip < downAfter {
+		if trip := time.Since(p.opened) - time.Duration(binary.BigEndian.Uint64(sent)); trip > 0 && trip < maxTrip {
 			answered(from.Unmap(), trip)
 		}
 	}

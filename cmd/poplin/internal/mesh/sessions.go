@@ -30,11 +30,12 @@ func (p *peer) address(via string) netip.Addr {
 	return p.addresses[via]
 }
 
-func (p *peer) silenceLimit() time.Duration {
+// silenceLimit returns how long a session on a path may receive nothing. A restart loses the packets that are under way.
+func (p *peer) silenceLimit(path pings) time.Duration {
 	if p.goesFirst {
-		return silentAfter
+		return silentAfter + path.trip
 	}
-	return silentAfter + secondDelay
+	return silentAfter + path.trip + secondDelay
 }
 
 // tendDirect restarts the direct session if it is silent. That also takes it back to the peer's own address, which ends an
@@ -42,7 +43,11 @@ func (p *peer) silenceLimit() time.Duration {
 func (p *peer) tendDirect(s wireguard.Session, todo *actions, now time.Time) {
 	p.endpoint = s.Endpoint
 
-	limit := p.silenceLimit()
+	// The line may have become slow since the last answer. At a start, only a relay gets that time: hole punching waits for a restart.
+	limit := p.silenceLimit(p.paths.direct)
+	if p.isRelay || s.Received > 0 {
+		limit += maxTrip - silentAfter
+	}
 	if p.directSilence.restarts > 0 && !p.isRelay {
 		limit = unreachableRestart
 	}
@@ -71,7 +76,7 @@ func (p *peer) tendRelayed(s wireguard.Session, port uint16, todo *actions, now 
 	isNeeded := p.choice.kind == relayed && !p.paths.inUse(p.choice).isLate(now)
 
 	var restart bool
-	p.relayedSilence, restart = p.relayedSilence.update(s.Received, !isNeeded, p.silenceLimit(), now)
+	p.relayedSilence, restart = p.relayedSilence.update(s.Received, !isNeeded, p.silenceLimit(p.paths.inUse(p.choice)), now)
 
 	// A handshake that went to another relay would be repeated only after five seconds.
 	restart = restart || to != s.Endpoint && !s.Established

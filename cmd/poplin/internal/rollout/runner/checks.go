@@ -19,6 +19,8 @@ import (
 const (
 	// timeoutTicks is how long one probe may take.
 	timeoutTicks = 3
+	// slowTicks replaces timeoutTicks once a probe has timed out. On a slow line, a lookup and a connection take three seconds each.
+	slowTicks = 7
 	// serverTicks is the pause after a server outside of the cluster has answered. SSH servers
 	// penalize a client that connects every second without logging in.
 	serverTicks = 5
@@ -115,10 +117,20 @@ func (r *checkRunner) applied() (known bool, _ error) {
 }
 
 func (r *checkRunner) repeat(ctx context.Context, c rollout.Check, running *runningCheck) {
+	timeout := timeoutTicks * r.Tick
+	if c.Kind == rollout.Ping || c.Kind == rollout.LargePing {
+		timeout = slowTicks * r.Tick // pings end earlier by themselves, unless the line is slow
+	}
+
 	for {
-		limited, cancel := context.WithTimeout(ctx, timeoutTicks*r.Tick)
+		deadline := time.Now().Add(timeout)
+		limited, cancel := context.WithDeadline(ctx, deadline)
 		err := r.probe(limited, c)
 		cancel()
+
+		if !time.Now().Before(deadline) {
+			timeout = slowTicks * r.Tick
+		}
 
 		running.mu.Lock()
 		running.known, running.err = true, err

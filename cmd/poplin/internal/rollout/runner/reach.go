@@ -42,13 +42,17 @@ func cause(err error) error {
 	return err
 }
 
+// queryTimeout is long enough for a line that an upload fills.
+const queryTimeout = 4 * time.Second
+
 // AskAny returns nil if one of the DNS servers answers a query. A server without a connection to the
 // internet reports a failure for most names, so only a refusal counts against it.
 func AskAny(ctx context.Context, servers []netip.AddrPort) error {
+	client := &dns.Client{Timeout: queryTimeout}
 	results := make(chan error, len(servers))
 	for _, server := range servers {
 		go func() {
-			reply, _, err := new(dns.Client).ExchangeContext(ctx, new(dns.Msg).SetQuestion("example.com.", dns.TypeA), server.String())
+			reply, _, err := client.ExchangeContext(ctx, new(dns.Msg).SetQuestion("example.com.", dns.TypeA), server.String())
 			switch {
 			case err != nil:
 				results <- fmt.Errorf("%s: %w", server, cause(err))
