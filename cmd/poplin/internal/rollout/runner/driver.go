@@ -75,8 +75,16 @@ func (r *Runner) input(checks *checkRunner, isTick bool) rollout.Input {
 	in.Protected = r.servers.protected(progress.Confirmed.Config, progress.Pending.Config).names()
 	in.Results = checks.results()
 
+	r.mu.Lock()
+	defer r.mu.Unlock()
+
+	r.excluded = nil
 	for _, p := range members.Peers {
-		if p.External || progress.Revoked[p.Name].Excludes(p.PublicKey) {
+		if progress.Revoked[p.Name].Excludes(p.PublicKey) {
+			r.excluded = append(r.excluded, p.Name)
+			continue
+		}
+		if p.External {
 			continue
 		}
 

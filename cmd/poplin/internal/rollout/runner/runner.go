@@ -54,6 +54,8 @@ type Runner struct {
 	current   savedRollout
 	written   savedRollout
 	published record.Verdict
+	// excluded has the peers that the pending change refuses, by the keys that they publish.
+	excluded []string
 	// network is the network digest of confirmed.
 	confirmed *schema.Config
 	network   string
@@ -215,7 +217,7 @@ func (r *Runner) Describe() *api.Rollout {
 		return nil
 	}
 
-	out := &api.Rollout{Confirmed: r.networkOf(progress.Confirmed.Config), Revoked: slices.Sorted(maps.Keys(progress.Revoked))}
+	out := &api.Rollout{Confirmed: r.networkOf(progress.Confirmed.Config), Revoked: r.revokedNames(progress)}
 	out.Protected = r.servers.protected(configsOf(progress)...).names()
 	out.Verdict = record.Verdict{Network: out.Confirmed, Phase: record.PhaseAdopted}
 	if p := progress.Pending; p != nil {
@@ -230,4 +232,13 @@ func (r *Runner) Describe() *api.Rollout {
 		out.Awaited = s.Overdue()
 	}
 	return out
+}
+
+// revokedNames returns the members that lose their membership or a key. A Node's first key takes nothing from the host that has it.
+func (r *Runner) revokedNames(progress revision.Progress) []string {
+	return slices.DeleteFunc(slices.Sorted(maps.Keys(progress.Revoked)), func(name string) bool {
+		before := progress.Confirmed.Config.Node(name)
+		isFirstKey := !progress.Revoked[name].Removed && before != nil && before.PublicKey == ""
+		return isFirstKey && !slices.Contains(r.excluded, name)
+	})
 }
