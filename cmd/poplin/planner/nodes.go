@@ -32,6 +32,7 @@ func (c *comparison) compareNodes(before, after *schema.Config, losing []*servic
 		}
 		c.found = append(c.found, leaving)
 	}
+	c.compareDrained(before, after)
 	c.compareTrust(before, after)
 	c.compareRelays(before, after)
 	d.Changed = slices.DeleteFunc(d.Changed, func(name string) bool { return c.compareNode(before.Node(name), after.Node(name)) })
