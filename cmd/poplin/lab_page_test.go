@@ -31,8 +31,8 @@ type pageKey struct{}
 //	page shows RE        the text matches within maxPageUpdates; negated, it does not match
 //	page holds JS        the expression becomes true
 //	page press KEY...    Tab, Enter, or characters to type
-//	page fits NAME       the view is not wider than a desktop or a phone, and breaks no address inside
-//	                     a number; saves screenshots in the directory POPLIN_TEST_SCREENSHOTS, if that is set
+//	page fits NAME       the view is not wider than a desktop or a phone, and breaks no word or
+//	                     address; saves screenshots in the directory POPLIN_TEST_SCREENSHOTS, if that is set
 func pageCommand(ts *testscript.TestScript, neg bool, args []string) {
 	if len(args) < 2 || neg && args[0] != "shows" {
 		ts.Fatalf("usage: page open|go|shows|holds|press|fits ARG...")
@@ -134,11 +134,11 @@ func (p page) press(words []string) {
 	}
 }
 
-// brokenAddresses is an expression for the IPv4 addresses, and the numbers of IPv6 addresses, that take more than one line.
-const brokenAddresses = `(() => {
+// brokenWords is an expression for the IPv4 addresses, and the words and numbers of up to 20 characters, that take more than one line.
+const brokenWords = `(() => {
 	const broken = [], texts = document.createTreeWalker(document.body, NodeFilter.SHOW_TEXT);
 	while (texts.nextNode()) {
-		for (const match of texts.currentNode.data.matchAll(/\d+(\.\d+){3}(\/\d+)?|\b[\da-f]{2,4}(?=:)|(?<=:)[\da-f]{2,4}\b/g)) {
+		for (const match of texts.currentNode.data.matchAll(/\d+(\.\d+){3}(\/\d+)?|(?<![\da-z])[\da-z]{2,20}(?![\da-z])/gi)) {
 			const range = new Range();
 			range.setStart(texts.currentNode, match.index);
 			range.setEnd(texts.currentNode, match.index + match[0].length);
@@ -165,7 +165,7 @@ func (p page) fits(name string) {
 		if width := evaluate[int](p, "document.documentElement.scrollWidth"); width > s.Width {
 			p.ts.Fatalf("%s is %d pixels wide on a screen of %d", name, width, s.Width)
 		}
-		if broken := evaluate[[]string](p, brokenAddresses); len(broken) > 0 {
+		if broken := evaluate[[]string](p, brokenWords); len(broken) > 0 {
 			p.ts.Fatalf("%s breaks %q on a screen of %d", name, broken, s.Width)
 		}
 

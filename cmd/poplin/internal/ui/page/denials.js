@@ -3,7 +3,9 @@
 import { ask } from "./daemon.js";
 import { h } from "./dom.js";
 import { addressAndPort, amount, clock, place } from "./format.js";
-import { badge, code, field, filters, link, local, nodeLink, note, pager, pageSize, podLink, prose, section, table } from "./parts.js";
+import {
+  badge, code, field, filters, link, local, nodeLink, note, pager, pageSize, podLink, prose, section, table, unbroken,
+} from "./parts.js";
 
 const modes = new Map([
   ["off", "Policies are off. Set `spec.networkPolicy` of the Cluster to `audit` or `enforce`."],
@@ -140,7 +142,7 @@ function policyTable(policies, node) {
 
   return [
     table(policies.slice(0, maxPolicies), (p) => `${p.namespace}/${p.name}`, [
-      { title: "Policy", cell: (p) => h("b", {}, `${p.namespace}/${p.name}`) },
+      { title: "Policy", cell: (p) => h("b", {}, unbroken(`${p.namespace}/${p.name}`)) },
       { title: "Isolates", cell: (p) => p.directions?.join(", ") },
       { title: `Pods on ${node}`, cell: (p) => pods(p.pods ?? []) },
       { title: "Defined in", cell: (p) => place(p.origin) },

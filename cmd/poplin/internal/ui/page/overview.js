@@ -3,7 +3,7 @@
 import { ask, Refusal } from "./daemon.js";
 import { h } from "./dom.js";
 import { clock, count, plural } from "./format.js";
-import { address, badge, code, facts, link, mark, nodeLink, nodeList, note, pager, pageSize, prose, section } from "./parts.js";
+import { address, badge, code, facts, link, mark, nodeLink, nodeList, note, pager, pageSize, prose, section, unbroken } from "./parts.js";
 import { podTable } from "./pods.js";
 import { ring } from "./ring.js";
 
@@ -46,7 +46,7 @@ function verdict(overview) {
   const names = overview.unavailableNames ?? [];
   const more = overview.unavailable - names.length;
   const unavailable = [
-    names.map((name, i) => [i > 0 && ", ", link("service", { name }, name)]),
+    names.map((name, i) => [i > 0 && ", ", link("service", { name }, unbroken(name))]),
     more > 0 && [" and ", link("services", {}, `${count(more)} more`)],
   ];
 
@@ -150,7 +150,9 @@ function cards(overview) {
   nodes.sort((a, b) => (isLarge ? rank(a) - rank(b) : 0) || a.name.localeCompare(b.name, "en", { numeric: true }));
 
   const pod = (/** @type {ApiClusterPod} */ p) =>
-    h("li", {}, mark(p.ready ? "good" : "warning"), h("span", {}, `${p.namespace}/${p.name}`), code(p.addresses?.[0]));
+    h("li", {}, mark(p.ready ? "good" : "warning"), unbroken(`${p.namespace}/${p.name}`), code(p.addresses?.[0]));
+
+  const detail = (/** @type {string | undefined} */ text, /** @type {number} */ i) => [i > 0 && " · ", unbroken(text)];
 
   const card = (/** @type {ApiNode} */ n) =>
     h(
@@ -158,7 +160,8 @@ function cards(overview) {
       { class: "card " + n.level, href: address("node", { name: n.name }), "data-key": n.name },
       h("h3", {}, mark(n.level), n.name, n.name === overview.node && h("small", {}, "this node")),
       (n.subnets ?? []).map((subnet) => h("div", {}, code(subnet))),
-      !isLarge && h("div", { class: "note" }, [n.address, n.version, n.revision].filter(Boolean).join(" · ")),
+      !isLarge && h("div", { class: "note" }, [n.address, n.revision].filter(Boolean).map(detail)),
+      !isLarge && n.version && h("div", { class: "note" }, unbroken(n.version)),
       n.path && h("div", { class: "note" }, "path: " + pathText(n)),
       n.state === "alive" ? h("div", { class: "note" }, `${count(n.podsReady)} of ${plural(n.pods, "pod")} ready`) : stateBadge(n),
       n.namedPods && h("ul", {}, n.namedPods.map(pod)),
@@ -210,7 +213,7 @@ export async function showNode(query, overview) {
       Path: node.path && `${pathText(node)} (from ${overview.node})`,
       "Broken paths to": nodeList(broken, 0),
       Revision: node.revision && code(node.revision),
-      Version: node.version || (node.state === "alive" && "0.1.0, which does not tell its problems"),
+      Version: unbroken(node.version) || (node.state === "alive" && "0.1.0, which does not tell its problems"),
     }),
     problems.length > 0 && section("Problems", null, problemList(problems, overview)),
     section("Pods", null, podTable(pods), pager("node", query, pods.total)),

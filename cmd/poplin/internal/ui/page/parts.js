@@ -42,12 +42,23 @@ export function nodeLink(name) {
 }
 
 /**
+ * unbroken shows a name or a version, which moves to the next line as a whole. One that is wider than
+ * its box breaks after a slash if that is enough, and otherwise after other punctuation.
+ * @param {string | undefined} name
+ * @returns {Child}
+ */
+export function unbroken(name) {
+  const words = (/** @type {string} */ part) => part.split(/(?<=[-_+@:=]|\.(?!\d))/).map((word, i) => [i > 0 && h("wbr", {}), word]);
+  return name && h("span", { class: "name" }, name.split(/(?<=\/)/).map((part) => h("span", {}, words(part))));
+}
+
+/**
  * @param {string} name NAMESPACE/NAME
  * @returns {HTMLElement}
  */
 export function podLink(name) {
   const [namespace, search] = name.split("/");
-  return link("pods", { namespace, search }, name);
+  return link("pods", { namespace, search }, unbroken(name));
 }
 
 /**

@@ -3,7 +3,7 @@
 import { ask, orRefusal, Refusal } from "./daemon.js";
 import { h } from "./dom.js";
 import { labelTexts, plural } from "./format.js";
-import { badge, code, failure, field, filters, link, nodeLink, note, pager, pageSize, table } from "./parts.js";
+import { badge, code, failure, field, filters, link, nodeLink, note, pager, pageSize, table, unbroken } from "./parts.js";
 
 /** @type {import("./parts.js").View} */
 export async function showPods(query) {
@@ -35,10 +35,10 @@ export function podTable(list) {
   const addresses = (/** @type {ApiClusterPod} */ p) =>
     (p.addresses ?? []).map((a) => h("div", {}, code(a), p.hostNetwork && h("small", {}, " host network")));
   const labels = (/** @type {ApiClusterPod} */ p) =>
-    labelTexts(p.labels).map((labelSelector) => [h("span", { class: "label" }, link("pods", { labelSelector }, labelSelector)), " "]);
+    labelTexts(p.labels).map((text) => [h("span", { class: "label" }, link("pods", { labelSelector: text }, unbroken(text))), " "]);
 
   const rows = table(list.pods, (p) => `${p.namespace}/${p.name} ${p.node}`, [
-    { title: "Pod", cell: (p) => [h("b", {}, `${p.namespace}/${p.name}`), p.isClient && h("small", {}, " WireGuard client")] },
+    { title: "Pod", cell: (p) => [h("b", {}, unbroken(`${p.namespace}/${p.name}`)), p.isClient && h("small", {}, " WireGuard client")] },
     { title: "Node", cell: (p) => nodeLink(p.node) },
     { title: "Addresses", cell: addresses },
     { title: "State", cell: (p) => (p.ready ? badge("good", "ready") : [badge("warning", "not ready"), " ", p.reason]) },

@@ -3,7 +3,7 @@
 import { ask } from "./daemon.js";
 import { h } from "./dom.js";
 import { count } from "./format.js";
-import { code, link, mark, nodeLink, note, section, table } from "./parts.js";
+import { code, link, mark, nodeLink, note, section, table, unbroken } from "./parts.js";
 import { podTable } from "./pods.js";
 import { serviceTable } from "./services.js";
 
@@ -23,7 +23,7 @@ export async function showSearch({ search = "" }, overview) {
     { title: "Address", cell: (n) => code(n.address) },
     { title: "Subnets", cell: (n) => (n.subnets ?? []).map((subnet) => h("div", {}, code(subnet))) },
     { title: "Revision", cell: (n) => code(n.revision) },
-    { title: "Version", cell: (n) => n.version },
+    { title: "Version", cell: (n) => unbroken(n.version) },
   ]);
 
   const more = (/** @type {string} */ view, /** @type {number} */ total) => total > limit && link(view, { search }, `All ${count(total)}`);

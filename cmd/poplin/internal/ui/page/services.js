@@ -4,7 +4,7 @@ import { ask } from "./daemon.js";
 import { h } from "./dom.js";
 import { addressAndPort, amount, count, labelTexts, percent, place, plural } from "./format.js";
 import {
-  badge, code, facts, field, filters, link, local, nodeLink, note, pager, pageSize, podLink, prose, section, table,
+  badge, code, facts, field, filters, link, local, nodeLink, note, pager, pageSize, podLink, prose, section, table, unbroken,
 } from "./parts.js";
 import { measure, rateText, sparkline } from "./rates.js";
 
@@ -50,7 +50,7 @@ export function serviceTable(list) {
   return [
     note(["Rates: ", local(list.node)]),
     table(rows, (s) => s.name, [
-      { title: "Service", cell: (s) => h("b", {}, link("service", { name: s.name }, s.name)) },
+      { title: "Service", cell: (s) => h("b", {}, link("service", { name: s.name }, unbroken(s.name))) },
       { title: "Type", cell: (s) => s.type },
       { title: "Addresses", cell: addresses },
       { title: "Ports", cell: (s) => s.ports?.join(", ") },
@@ -79,7 +79,7 @@ export async function showService(query, overview) {
   const selected = ["pods with ", link("pods", { namespace: service.namespace, labelSelector }, labelSelector)];
 
   const content = [
-    h("h1", {}, name),
+    h("h1", {}, unbroken(name)),
     facts({
       Type: service.type,
       "Defined in": place(service.origin),
