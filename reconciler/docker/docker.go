@@ -4,6 +4,7 @@
 //	session.go    one connection: events, a list every few seconds, and the requests that follow from them
 //	tracker.go    the containers, as all of these describe them
 //	network.go    creates and removes the network
+//	absent.go     lists the containers that are not on it, on request
 //	container.go, events.go, request.go    Docker's API
 package docker
 

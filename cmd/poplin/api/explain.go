@@ -19,8 +19,17 @@ type ServiceExplanation struct {
 	Ports []ExplainedPort `json:"ports"`
 	// NotSelected are pods that match only part of the selector.
 	NotSelected []ExplainedEndpoint `json:"notSelected,omitempty"`
+	// Absent are containers that match the selector, but are no pods. A brief explanation omits them.
+	Absent []AbsentContainer `json:"absent,omitempty"`
 	// Elements are the service's objects in nftables.
 	Elements []ExplainedElement `json:"elements"`
+}
+
+// AbsentContainer is a container that is stopped, in a crash loop, or on another network.
+type AbsentContainer struct {
+	Name   string `json:"name"`
+	Node   string `json:"node"`
+	Reason string `json:"reason"`
 }
 
 // ExplainedPort is a port of a service in one IP family.

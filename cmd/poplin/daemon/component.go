@@ -118,6 +118,8 @@ func (n *node) newComponents() []component {
 	n.resolver, resolver.kick = resolver, n.kick
 
 	docker := containers.NewDockerNetwork(n.engines, t.nft, n.kick)
+	absences := &containers.Absences{Node: n.o.Node, Docker: n.docker}
+	n.survey.Absent = absences.Of
 	plugins := containers.NewPluginWatcher(n.engines, n.kick)
 	networks := &containers.OtherNetworks{Engines: n.engines}
 
@@ -157,6 +159,7 @@ func (n *node) newComponents() []component {
 		{run: n.alerts.Run, problems: n.alerts.Problems},
 		{run: n.engines.Run, problems: func(report.Snapshot) []view.Problem { return n.engines.Problems() }},
 		{prepare: docker.Prepare, finish: docker.Finish, problems: docker.Problems, costly: true},
+		{prepare: absences.Prepare},
 		{run: plugins.Run, prepare: plugins.Prepare, problems: plugins.Problems, costly: true},
 		{problems: networks.Problems, costly: true, describe: networks.Describe},
 		{run: func(ctx context.Context) error { return n.rollouts.Run(ctx, probation) }, finish: n.rollouts.Finish},

@@ -53,7 +53,12 @@ func (d *Daemon) ExplainService(ctx context.Context, namespace, name string) (ap
 	if err != nil {
 		return api.ServiceExplanation{}, err
 	}
-	return report.Service(snap, schema.Name{Namespace: namespace, Name: name}, observed.State, counts)
+
+	e, err := report.Service(snap, schema.Name{Namespace: namespace, Name: name}, observed.State, counts)
+	if err == nil && n.survey != nil {
+		n.survey.AddAbsent(ctx, &e)
+	}
+	return e, err
 }
 
 // ExplainPacket implements api.Backend. It traces a packet through the kernel's

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"net/netip"
 	"slices"
+	"strings"
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
 	"github.com/poplin-net/poplin/reconciler"
@@ -40,10 +41,29 @@ func Service(snap Snapshot, name schema.Name, observed reconciler.State, counts 
 	for _, e := range r.Explain(s, snap.Result.View, services.Host{Node: snap.Inputs.Node, Underlay: snap.Result.Host.Underlay.Addresses}, reasons) {
 		out.Ports = append(out.Ports, explainedPort(snap, s, e, counts))
 	}
-	for _, m := range r.NearMisses(s, maxNearMisses) {
-		out.NotSelected = append(out.NotSelected, explainedEndpoint(snap, m))
+	for _, m := range r.NearMisses(s, len(c.Pods)) {
+		if len(out.NotSelected) < maxNearMisses && mayBeMeant(c, s, m.Pod) {
+			out.NotSelected = append(out.NotSelected, explainedEndpoint(snap, m))
+		}
 	}
 	return out, nil
+}
+
+// mayBeMeant reports whether a near miss has more in common with a service than the key of a label, such as app.
+func mayBeMeant(c *schema.Config, s *schema.Service, name schema.Name) bool {
+	i, found := slices.BinarySearchFunc(c.Pods, name, func(p *schema.Pod, n schema.Name) int { return p.Meta.Name.Compare(n) })
+	if !found || strings.Contains(name.Name, s.Meta.Name.Name) {
+		return true
+	}
+
+	for key, want := range s.Selector {
+		have, _ := c.Pods[i].Label(key)
+		isSimilar := strings.Contains(have, want) || strings.Contains(want, have) || parser.DidYouMean(want, []string{have}) != ""
+		if key == schema.NodeLabel || (have != "" && isSimilar) {
+			return true
+		}
+	}
+	return false
 }
 
 // unknownService returns the error message, with a similar name if there is one.

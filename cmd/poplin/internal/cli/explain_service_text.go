@@ -45,6 +45,12 @@ func writeServiceExplanation(w io.Writer, e api.ServiceExplanation) error {
 			return err
 		}
 	}
+	if len(e.Absent) > 0 {
+		fmt.Fprintln(t, "\nContainers that match the selector, but are no pods\n  CONTAINER\tNODE\tREASON")
+	}
+	for _, c := range e.Absent {
+		printf(t, "  %s\t%s\t%s\n", c.Name, c.Node, c.Reason)
+	}
 	if len(e.NotSelected) > 0 {
 		fmt.Fprintln(t, "\nPods that match only a part of the selector\n  POD\tDEFINED IN\tREASON")
 	}

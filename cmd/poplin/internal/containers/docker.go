@@ -60,6 +60,7 @@ type dockerClient interface {
 	SetNetwork(n *docker.Network)
 	WaitForList(limit time.Duration)
 	Connected() []docker.Container
+	Absent(ctx context.Context) ([]docker.Absent, error)
 	Problem() view.Problem
 	Failures() []view.Problem
 	Stopped() bool

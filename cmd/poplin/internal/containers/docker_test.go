@@ -31,8 +31,10 @@ func (f *fakeClient) SetNetwork(*docker.Network)    {}
 func (f *fakeClient) WaitForList(time.Duration)     { f.waited = true }
 func (f *fakeClient) Connected() []docker.Container { return f.running }
 func (f *fakeClient) Stopped() bool                 { return f.stopped }
-func (f *fakeClient) Problem() view.Problem         { return view.Problem{} }
-func (f *fakeClient) Failures() []view.Problem      { return nil }
+
+func (f *fakeClient) Absent(context.Context) ([]docker.Absent, error) { return nil, nil }
+func (f *fakeClient) Problem() view.Problem                           { return view.Problem{} }
+func (f *fakeClient) Failures() []view.Problem                        { return nil }
 
 var settings = DockerSettings{
 	Network: &docker.Network{

@@ -33,13 +33,15 @@ const (
 	maxReasons = 16
 )
 
-// Survey asks all nodes what NetworkPolicy denies, and answers their questions. It works only when a
-// person asks, so denials cause no gossip, however many there are.
+// Survey asks all nodes what NetworkPolicy denies and which containers are absent, and answers their questions.
+// It works only when a person asks, so denials cause no gossip, however many there are.
 type Survey struct {
 	Denials   *Denials
 	Kernel    connectionSource
 	LastRound func() rounds.Snapshot
 	Members   func() membership.Snapshot
+	// Absent is containers.Absences.Of.
+	Absent func(context.Context, *schema.Service) ([]api.AbsentContainer, error)
 	// Ask is that of membership.Agent.
 	Ask func(ctx context.Context, peers []string, question json.RawMessage) map[string]json.RawMessage
 
@@ -53,30 +55,39 @@ const (
 	topicDenials = "denials"
 	// topicConnections asks for all open connections, because the node does not have the planned revision.
 	topicConnections = "connections"
+	// topicAbsent asks for the containers that have the labels of a Service, but are no pods.
+	topicAbsent = "absent"
 )
 
 // surveyQuestion and surveyAnswer pass between nodes, which may run different releases.
 type surveyQuestion struct {
 	Topic string `json:"topic"`
 	Limit int    `json:"limit"` // of each list
+
+	Service schema.Name `json:"service,omitzero"` // for topicAbsent
 }
 
 type surveyAnswer struct {
-	Denials    []api.Denial         `json:"denials,omitempty"`
-	Open       []api.OpenConnection `json:"open,omitempty"`
-	Incomplete []string             `json:"incomplete,omitempty"`
+	Denials    []api.Denial          `json:"denials,omitempty"`
+	Open       []api.OpenConnection  `json:"open,omitempty"`
+	Absent     []api.AbsentContainer `json:"absent,omitempty"`
+	Incomplete []string              `json:"incomplete,omitempty"`
 }
 
 // Answer implements membership.Answerer.
 func (s *Survey) Answer(ctx context.Context, question json.RawMessage) (answer json.RawMessage) {
 	var q surveyQuestion
-	if json.Unmarshal(question, &q) != nil || q.Topic != topicDenials && q.Topic != topicConnections {
+	if json.Unmarshal(question, &q) != nil || !slices.Contains([]string{topicDenials, topicConnections, topicAbsent}, q.Topic) {
 		return nil
 	}
 
 	q.Limit = min(max(q.Limit, minEntries), maxEntries)
 	err := panics.Catch(func() (err error) {
-		answer, err = s.answer(ctx, q.Topic).encode(q.Limit)
+		if q.Topic == topicAbsent {
+			answer, err = json.Marshal(s.absentHere(ctx, q.Service))
+		} else {
+			answer, err = s.answer(ctx, q.Topic).encode(q.Limit)
+		}
 		return err
 	})
 	if err != nil {
