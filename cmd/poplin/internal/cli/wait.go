@@ -37,8 +37,9 @@ revision cannot arrive: it is refused, rejected or rolled back, or the source
 cannot be fetched.
 
 After a boot, a node is ready with the revision that it has saved. "wait synced"
-makes "poplin sync" fetch, and tries until --timeout whatever goes wrong. It
-needs root.
+makes "poplin sync" fetch, repeats failed fetches, and needs root. It also ends
+early if the commit is held back. If you set --timeout, it never ends early: it
+prints the reason, and waits for a correcting commit.
 
 --all leaves out nodes that do not answer, except with "wait revoked". For a
 client, that always waits for the node to which the client connected.`,
@@ -52,7 +53,8 @@ client, that always waits for the node to which the client connected.`,
 
 			client := api.NewClient(runDir)
 			if args[0] == "synced" && len(args) == 1 {
-				return withCode(exitRuntime, waitSynced(ctx, client, syncDir, all))
+				w := syncWait{client: client, dir: syncDir, all: all, awaitsCorrection: c.Flags().Changed("timeout"), log: c.ErrOrStderr()}
+				return withCode(exitRuntime, w.run(ctx))
 			}
 
 			condition, err := waitCondition(args, all)

@@ -96,25 +96,48 @@ func follows(s api.Status, revision string, all bool) (bool, string) {
 
 // obstacle returns why waiting for a revision is in vain, or "".
 func obstacle(s api.Status, revision string, all bool) string {
+	// Without spec.rollout, a revision that is held back is waited for.
+	if reason := refusalOf(s, revision, all, s.Rollout != nil); reason != "" {
+		return reason
+	}
+
+	w := wantedRevision(revision)
+	for _, p := range nodesWithout(s, w, all) {
+		if p.Delivery.Failure != "" && !w.is(p.Delivery.Offered) {
+			return "on " + p.Name + ", " + p.Delivery.Failure
+		}
+	}
+	return ""
+}
+
+// nodesWithout returns the live nodes that do not follow a revision: this one, or all.
+func nodesWithout(s api.Status, w wantedRevision, all bool) (out []api.Peer) {
+	for _, p := range append([]api.Peer{progress.Self(s, time.Now())}, s.Peers...) {
+		if p.State == "alive" && (all || p.Name == s.Node) && !w.is(p.Revision) {
+			out = append(out, p)
+		}
+	}
+	return out
+}
+
+// refusalOf returns why a node has decided against a revision, or "".
+func refusalOf(s api.Status, revision string, all, countsHeld bool) string {
 	w := wantedRevision(revision)
 
 	if r := s.Rollout; r != nil && r.Stopped != "" && (w.is(r.Revision) || w.is(r.Since)) {
 		return "it is " + r.Stopped
 	}
 
-	for _, p := range append([]api.Peer{progress.Self(s, time.Now())}, s.Peers...) {
+	for _, p := range nodesWithout(s, w, all) {
 		switch o := w.on(p); {
-		case p.State != "alive" || !all && p.Name != s.Node || w.is(p.Revision):
 		case o.State == progress.Rejected:
 			return p.Name + " has rejected it: " + o.Reason
 		case o.State == progress.Refused:
 			return "poplin sync on " + p.Name + " refuses it: " + o.Reason
-		case o.State == progress.HeldBack && s.Rollout != nil: // without spec.rollout, it is waited for
+		case o.State == progress.HeldBack && countsHeld:
 			return p.Name + " holds it back: " + o.Reason
 		case o.State == progress.RolledBack:
 			return p.Name + " has rolled it back: " + o.Reason
-		case p.Delivery.Failure != "" && !w.is(p.Delivery.Offered):
-			return "on " + p.Name + ", " + p.Delivery.Failure
 		}
 	}
 	return ""

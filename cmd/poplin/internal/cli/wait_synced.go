@@ -1,9 +1,11 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"time"
 
@@ -13,18 +15,33 @@ import (
 )
 
 const (
-	// refetchAfter is how long waitSynced waits for the daemon before it asks whether the revision is still the newest.
+	// refetchAfter is how long a syncWait waits for the daemon before it asks whether the revision is still the newest.
 	refetchAfter = 5 * time.Second
 	// firstFetchPause is the pause after a failed fetch. It doubles up to the usual interval of the agent.
 	firstFetchPause = 250 * time.Millisecond
+	// refusalGrace is how long a refusal must last. It ends before the fourth fetch.
+	refusalGrace = 6 * firstFetchPause
 )
 
-// waitSynced waits until the node has applied a revision that the source offered after the call. No failure
-// is final: at a boot the agent and the network come up late, and the next commit may correct a refused one.
-func waitSynced(ctx context.Context, client *api.Client, dir string, all bool) error {
+// syncWait is one run of `wait synced`.
+type syncWait struct {
+	client *api.Client
+	dir    string
+	all    bool
+	// awaitsCorrection keeps it waiting after a commit was refused. The reason then goes to log.
+	awaitsCorrection bool
+	log              io.Writer
+
+	refusal      string // why the newest commit does not arrive, or ""
+	refusedSince time.Time
+}
+
+// run waits until the node has applied a revision that the source offered after the call. A failed
+// fetch is never final: at a boot the agent and the network come up late.
+func (w *syncWait) run(ctx context.Context) error {
 	var missing error
 	for pause := firstFetchPause; ; pause = min(2*pause, gitsync.DefaultInterval) {
-		outcome, err := gitsync.Now(ctx, dir, gitsync.Request{})
+		outcome, err := gitsync.Now(ctx, w.dir, gitsync.Request{})
 		if errors.Is(err, fs.ErrPermission) {
 			return err
 		}
@@ -32,14 +49,21 @@ func waitSynced(ctx context.Context, client *api.Client, dir string, all bool) e
 			err = outcome.Err()
 		}
 
+		_, isRefused := errors.AsType[*gitsync.RefusedError](err)
 		switch {
 		case err == nil:
-			if missing = awaitFetched(ctx, client, gitsync.Label(outcome.Revision), all); missing == nil {
+			if isRefused, missing = w.awaitFetched(ctx, gitsync.Label(outcome.Revision)); missing == nil {
 				return nil
 			}
 			pause = firstFetchPause
 		case ctx.Err() == nil || missing == nil: // an interrupted fetch says less than the failure before it
 			missing = err
+		}
+
+		if !isRefused {
+			w.refusal = ""
+		} else if w.givesUp(missing.Error()) {
+			return errors.New("the newest commit does not arrive: " + w.refusal)
 		}
 
 		if !wake.Wait(ctx, time.After(pause)) {
@@ -48,18 +72,39 @@ func waitSynced(ctx context.Context, client *api.Client, dir string, all bool) e
 	}
 }
 
+// givesUp notes a refusal, and reports whether it is final. It must outlast a few fetches, which may bring a correction.
+func (w *syncWait) givesUp(refusal string) bool {
+	if refusal != w.refusal {
+		w.refusal = refusal
+		w.refusedSince = time.Now()
+
+		if w.awaitsCorrection {
+			printf(w.log, "Waiting for a correction: %s\n", refusal)
+		}
+	}
+	return !w.awaitsCorrection && time.Since(w.refusedSince) >= refusalGrace
+}
+
 // awaitFetched waits a short time for the daemon to apply a revision, and returns what is missing.
-func awaitFetched(ctx context.Context, client *api.Client, revision string, all bool) error {
+func (w *syncWait) awaitFetched(ctx context.Context, revision string) (isRefused bool, _ error) {
 	ctx, cancel := context.WithTimeout(ctx, refetchAfter)
 	defer cancel()
 
+	var isApplied bool
 	missing := "the daemon is not reachable"
-	err := waitFor(ctx, client, func(s api.Status) (done bool, _ string) {
-		done, missing = follows(s, revision, all)
-		return done, missing
+	_ = waitFor(ctx, w.client, func(s api.Status) (bool, string) { // missing says more than its error
+		refusal := refusalOf(s, revision, w.all, true)
+		isRefused = refusal != ""
+
+		isApplied, missing = follows(s, revision, w.all)
+		missing = cmp.Or(refusal, missing)
+
+		isLongWait := w.awaitsCorrection && w.refusal != "" // which must not fetch all the time
+		return isApplied || (isRefused && !isLongWait), missing
 	})
-	if err != nil {
-		return fmt.Errorf("the newest revision is %s, but %s", revision, missing)
+
+	if isApplied {
+		return false, nil
 	}
-	return nil
+	return isRefused, fmt.Errorf("the newest revision is %s, but %s", revision, missing)
 }
