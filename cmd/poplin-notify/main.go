@@ -49,7 +49,13 @@ name. Hosts whose targets have one name share the work.
   https://example.com/hook                  a webhook that gets JSON
   ntfy://ntfy.sh/TOPIC                      ntfy
   https://hooks.slack.com/services/T/B/KEY  Slack
-  smtp://USER:PASSWORD@HOST:587/?from=ADDRESS&to=ADDRESS`
+  https://discord.com/api/webhooks/ID/KEY   Discord
+  teams+https://WORKFLOW                    Teams
+  telegram://BOT_ID:TOKEN@telegram?chats=CHAT_ID
+  matrix://:TOKEN@HOST/?rooms=!ID:SERVER
+  smtp://USER:PASSWORD@HOST:587/?from=ADDRESS&to=ADDRESS
+
+The URLs of all other services of the library shoutrrr work too.`
 
 const setupExample = `  poplin-notify setup
   poplin-notify setup --name deployments --commits <url.txt
@@ -118,6 +124,7 @@ func newRootCommand() *cobra.Command {
 	}
 	root.SetVersionTemplate("{{.Name}} {{.Version}}\n")
 	root.PersistentFlags().StringVar(&o.configDir, "config-dir", defaultConfigDir, "`DIR` with settings.json")
+	root.PersistentFlags().StringVar(&o.runDir, "run-dir", "/run/poplin", "`DIR` with the daemon's socket")
 
 	onHost := func(do func(c *cobra.Command, h host, args []string) error) func(*cobra.Command, []string) error {
 		return func(c *cobra.Command, args []string) error {
@@ -151,7 +158,7 @@ func newRootCommand() *cobra.Command {
 			if json.NewDecoder(c.InOrStdin()).Decode(&s) != nil {
 				return errors.New("the input is not JSON")
 			}
-			return sendTests(c.Context(), s, c.OutOrStdout())
+			return sendTests(c.Context(), s, o.runDir, c.OutOrStdout())
 		},
 	})
 	return root
@@ -189,7 +196,7 @@ func newSetupCommand(o *options) *cobra.Command {
 	}
 
 	c.Flags().StringVar(&setup.name, "name", "", "`NAME` of the target (default: its kind)")
-	c.Flags().BoolVar(&setup.commits, "commits", false, "also tell when a commit runs on all nodes")
+	c.Flags().BoolVar(&setup.commits, "commits", false, "also tell when all nodes have applied a commit")
 	c.Flags().BoolVar(&setup.heartbeat, "heartbeat", false, "call the URL every minute instead")
 	c.MarkFlagsMutuallyExclusive("heartbeat", "name")
 	c.MarkFlagsMutuallyExclusive("heartbeat", "commits")
@@ -208,7 +215,6 @@ func newRunCommand(o *options) *cobra.Command {
 		},
 	}
 
-	c.Flags().StringVar(&o.runDir, "run-dir", "/run/poplin", "`DIR` with the daemon's socket")
 	c.Flags().StringVar(&o.stateDir, "state-dir", "/var/lib/poplin-notify", "`DIR` for open alerts and queues")
 	return c
 }

@@ -49,7 +49,7 @@ func newMock(t *testing.T) *mock {
 func (m *mock) execute(ctx context.Context, input string, code int, text string, args ...string) {
 	m.t.Helper()
 	var out bytes.Buffer
-	got := execute(ctx, append(args, "--config-dir", m.dir), strings.NewReader(input), &out, &out)
+	got := execute(ctx, append(args, "--config-dir", m.dir, "--run-dir", m.dir), strings.NewReader(input), &out, &out)
 	if got != code || !strings.Contains(out.String(), text) || strings.Contains(out.String(), secret) {
 		m.t.Errorf("%q: exit code %d, want %d and %q:\n%s", args, got, code, text, &out)
 	}
@@ -148,7 +148,7 @@ func TestStateOfVersion1Opens(t *testing.T) {
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
-		m.execute(ctx, "", 0, "sent a message", "run", "--state-dir", stateDir, "--run-dir", t.TempDir())
+		m.execute(ctx, "", 0, "sent a message", "run", "--state-dir", stateDir)
 	}()
 	m.await(`"title":"[shop] Problem: on beta: the table is full"`)
 	stop()
@@ -202,7 +202,7 @@ func TestStormFitsIntoAMessage(t *testing.T) {
 
 func TestEveryUnusableStateIsKept(t *testing.T) {
 	dir := t.TempDir()
-	contents := []string{`{"version": 2}`, `{"version": 1, "targ`}
+	contents := []string{`{"version": 3}`, `{"version": 1, "targ`}
 	for _, content := range contents {
 		f := newStateFile(dir, slog.New(slog.DiscardHandler))
 		if err := os.WriteFile(f.path, []byte(content), 0o600); err != nil {

@@ -15,11 +15,15 @@ import (
 	"github.com/poplin-net/poplin/schema"
 )
 
-// Limits of a message, in bytes. The body for a webhook has all events.
+// Limits of a message, in bytes. In the full form, the body for a webhook has all events.
 const (
 	maxTitle = 120
 	maxLine  = 600
 	maxText  = 2700
+
+	// maxHeadlines keeps the second form within the 1,024 characters of Pushover.
+	maxHeadlines = 720
+	minHeadline  = 48
 )
 
 // webhookBody is the JSON form of a message. Keys are only ever added.
@@ -34,6 +38,8 @@ type webhookBody struct {
 	Text    string             `json:"text"`
 	Events  []webhookEvent     `json:"events"`
 	Dropped int                `json:"dropped,omitempty"`
+	// Omitted counts the events that a shortened message leaves out.
+	Omitted int `json:"omitted,omitempty"`
 }
 
 type webhookEvent struct {
@@ -51,12 +57,31 @@ type webhookEvent struct {
 
 // compose returns the message for at least one event.
 func compose(b tracker.Batch) targets.Message {
-	lead := leadOf(b.Events)
+	current := byUrgency(b.Events)
+	lead := current[0]
 	body := webhookBody{
 		APIVersion: "poplin/v1alpha1", Kind: "Notification", Cluster: b.Cluster, Sender: b.Node, State: lead.State,
-		Title: title(b, lead), Text: text(b), Dropped: b.Dropped,
+		Title: title(b, lead), Dropped: b.Dropped + b.GivenUp,
 	}
-	for _, e := range b.Events {
+
+	events := b.Events
+	switch b.Form {
+	case tracker.Full:
+		body.Text = text(b)
+	case tracker.Headlines:
+		body.Text, events = headlines(b, current)
+	case tracker.Counts:
+		summary := counts(current)
+		body.Title = line(titled(b, summary), maxTitle)
+		body.Text = summary + ". The details were refused. Run poplin status alerts."
+		lead.Problem = notify.Remark("", summary, "")
+		lead.Problem.Code = current[0].Problem.Code
+		lead.Nodes = nil
+		events = []tracker.Event{lead}
+	}
+
+	body.Omitted = len(b.Events) - len(events)
+	for _, e := range events {
 		p := e.Problem
 		body.Events = append(body.Events, webhookEvent{
 			ID: fmt.Sprintf("%08x", e.ID), State: e.State, Code: p.Code, Subject: p.Subject, Nodes: e.Nodes, What: p.What, Remedy: p.Remedy,
@@ -65,24 +90,30 @@ func compose(b tracker.Batch) targets.Message {
 	}
 
 	encoded, _ := json.Marshal(body) // never fails: it has only texts, numbers and times of this era
-	return targets.Message{Title: body.Title, Text: body.Text, Urgent: lead.State == tracker.Firing, JSON: encoded}
+	return targets.Message{Title: body.Title, Text: body.Text, Urgent: lead.State == tracker.Firing, JSON: encoded, Recipients: b.Recipients}
 }
 
-// leadOf returns the event for the title: the first problem that has not ended, or else the first event that is still true.
-func leadOf(events []tracker.Event) tracker.Event {
-	var current []tracker.Event
-	for i, e := range events {
-		if !slices.ContainsFunc(events[i+1:], func(later tracker.Event) bool { return later.ID == e.ID }) {
-			current = append(current, e)
+// byUrgency returns the events that are still true. Problems come first, and those of the newest message before older ones.
+func byUrgency(events []tracker.Event) []tracker.Event {
+	var problems, others []tracker.Event
+	for _, e := range tracker.Latest(events) {
+		if e.State == tracker.Firing {
+			problems = append(problems, e)
+		} else {
+			others = append(others, e)
 		}
 	}
 
-	i := slices.IndexFunc(current, func(e tracker.Event) bool { return e.State == tracker.Firing })
-	return current[max(i, 0)]
+	slices.SortStableFunc(problems, func(a, b tracker.Event) int { return cmp.Compare(b.Batch, a.Batch) })
+	return append(problems, others...)
+}
+
+func titled(b tracker.Batch, what string) string {
+	return fmt.Sprintf("[%s] %s", cmp.Or(b.Cluster, "poplin"), what)
 }
 
 func title(b tracker.Batch, lead tracker.Event) string {
-	out := fmt.Sprintf("[%s] %s", cmp.Or(b.Cluster, "poplin"), headline(lead))
+	out := titled(b, headline(lead))
 	if len(b.Events) == 1 {
 		return line(out, maxTitle)
 	}
@@ -100,23 +131,73 @@ func headline(e tracker.Event) string {
 	return what
 }
 
+// text returns the text of the full form. It has the events in their order if all fit, and otherwise the urgent ones.
 func text(b tracker.Batch) string {
-	var paragraphs []string
-	if b.Dropped > 0 {
-		paragraphs = append(paragraphs, schema.Plural(b.Dropped, "older event")+" did not fit into the queue.")
+	paragraphs := fit(b.Events, maxText, paragraph)
+	if len(paragraphs) < len(b.Events) {
+		paragraphs = fit(byUrgency(b.Events), maxText, paragraph)
+	}
+	return strings.Join(frame(b, paragraphs), "\n\n")
+}
+
+// headlines returns a text with one line for each of the first events, and those events without their details.
+func headlines(b tracker.Batch, events []tracker.Event) (string, []tracker.Event) {
+	width := min(max(maxHeadlines/len(events)-len("Resolved: \n\n"), minHeadline), maxLine/2)
+	lines := fit(events, maxHeadlines, func(e tracker.Event) string {
+		e.Problem.What = line(e.Problem.What, width) // the names of the nodes must not displace it
+		return line(headline(e), maxLine)
+	})
+
+	shown := slices.Clone(events[:len(lines)])
+	for i := range shown {
+		p := &shown[i].Problem
+		p.What = line(p.What, width)
+		p.Remedy = ""
+	}
+	return strings.Join(frame(b, lines), "\n"), shown
+}
+
+func counts(events []tracker.Event) string {
+	n := map[tracker.EventState]int{}
+	for _, e := range events {
+		n[e.State]++
 	}
 
-	size := 0
-	for i, e := range b.Events {
-		p := paragraph(e)
-		if size += len(p) + 2; size > maxText && i > 0 {
-			paragraphs = append(paragraphs, fmt.Sprintf("And %d more. `poplin status alerts` shows what is wrong now.", len(b.Events)-i))
+	switch {
+	case n[tracker.Firing] > 0:
+		return "Problem: " + schema.Plural(n[tracker.Firing], "new alert")
+	case n[tracker.Resolved] > 0:
+		return "Resolved: " + schema.Plural(n[tracker.Resolved], "alert")
+	}
+	return schema.Plural(len(events), "notice")
+}
+
+// fit returns the descriptions of as many events as fit into limit bytes, and at least one.
+func fit(events []tracker.Event, limit int, describe func(tracker.Event) string) (parts []string) {
+	for _, e := range events {
+		part := describe(e)
+		if limit -= len(part) + 2; limit < 0 && len(parts) > 0 {
 			break
 		}
-		paragraphs = append(paragraphs, p)
+		parts = append(parts, part)
+	}
+	return parts
+}
+
+// frame adds to the descriptions of events what is missing, and who sends them.
+func frame(b tracker.Batch, descriptions []string) (parts []string) {
+	if b.Dropped > 0 {
+		parts = append(parts, schema.Plural(b.Dropped, "older event")+" did not fit into the queue.")
+	}
+	if b.GivenUp > 0 {
+		parts = append(parts, "This target has refused "+schema.Plural(b.GivenUp, "older event")+".")
 	}
 
-	return strings.Join(append(paragraphs, line("Sent by "+b.Node+".", maxTitle)), "\n\n")
+	parts = append(parts, descriptions...)
+	if rest := len(b.Events) - len(descriptions); rest > 0 {
+		parts = append(parts, fmt.Sprintf("And %d more. `poplin status alerts` shows what is wrong now.", rest))
+	}
+	return append(parts, line("Sent by "+b.Node+".", maxTitle))
 }
 
 func paragraph(e tracker.Event) string {
@@ -136,10 +217,4 @@ func paragraph(e tracker.Event) string {
 }
 
 // line returns a text of others as one printable line of at most n bytes.
-func line(s string, n int) string {
-	const ellipsis = "…"
-	if s = schema.Printable(s); len(s) <= n {
-		return s
-	}
-	return strings.ToValidUTF8(s[:n-len(ellipsis)], "") + ellipsis
-}
+func line(s string, n int) string { return targets.Shorten(schema.Printable(s), n) }

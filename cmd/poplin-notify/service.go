@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"net"
 	"os"
+	"slices"
 	"sync"
 	"time"
 
@@ -16,8 +17,7 @@ import (
 )
 
 const (
-	daemonTimeout     = 5 * time.Second
-	heartbeatInterval = time.Minute
+	daemonTimeout = 5 * time.Second
 	// stopGrace is how long a message that is on its way may take at the end. If it were cut off, it might arrive twice.
 	stopGrace = 10 * time.Second
 )
@@ -27,6 +27,8 @@ type service struct {
 	log    *slog.Logger
 	daemon *companion.Client
 	file   *stateFile
+	// settingsTime is when the settings were written.
+	settingsTime time.Time
 
 	// attempts has the goroutines that wait for a target, and background their context.
 	attempts   sync.WaitGroup
@@ -61,16 +63,25 @@ func run(ctx context.Context, o options, log *slog.Logger) error {
 	s := &service{
 		log: log, daemon: companion.NewClient(o.runDir, notify.Program), file: newStateFile(o.stateDir, log), background: background,
 	}
+	if info, err := os.Stat(settingsPath(o.configDir)); err == nil {
+		s.settingsTime = info.ModTime()
+	}
+
 	saved := s.file.load()
 	for _, t := range settings.Targets {
 		target, _ := targets.Parse(t.URL) // loadSettings has parsed it
-		s.outlets = append(s.outlets, &outlet{t.Name, target, tracker.New(t.Name, t.Commits, saved[t.Name], time.Now())})
+		added := &outlet{t.Name, target, tracker.New(t.Name, t.Commits, saved.Targets[t.Name], time.Now())}
+		if !saved.SettingsTime.Equal(s.settingsTime) {
+			added.tracker.RetryNow()
+		}
+		s.outlets = append(s.outlets, added)
 	}
 	log.Info("started", "version", version(), "targets", len(s.outlets), "heartbeat", settings.Heartbeat != "")
 
 	s.step(ctx)
 	if settings.Heartbeat != "" {
-		s.attempts.Go(func() { s.beat(ctx, settings.Heartbeat) })
+		ping := func(ctx context.Context) error { return targets.Ping(ctx, settings.Heartbeat) }
+		s.attempts.Go(func() { heartbeat{log: log, ping: ping, obstacle: s.obstacle}.run(ctx) })
 	}
 	for wait(ctx, notify.Interval) {
 		s.step(ctx)
@@ -158,12 +169,20 @@ func (s *service) sendNext(o *outlet) {
 		s.mu.Lock()
 		defer s.mu.Unlock()
 
-		if err == nil {
+		before := o.tracker.Failure()
+		switch outcome := o.tracker.Done(batch, err, time.Now()); {
+		case err == nil:
 			s.log.Info("sent a message", "target", o.name, "title", message.Title)
-		} else if o.tracker.Failure() == "" {
+		case outcome == tracker.Sent:
+			s.log.Warn("sent a message to some recipients; it waits for the others", "target", o.name, "title", message.Title, "error", err)
+		case outcome == tracker.GivenUp:
+			batch.Form = tracker.Full
+			s.log.Error("gave up a message", "target", o.name, "title", compose(batch).Title, "error", err)
+		case outcome == tracker.Shortened:
+			s.log.Warn("cannot send a message; a shorter one follows", "target", o.name, "error", err)
+		case err.Error() != before:
 			s.log.Warn("cannot send a message; it waits in the queue", "target", o.name, "error", err)
 		}
-		o.tracker.Done(batch, err, time.Now())
 		s.save()
 	})
 }
@@ -174,27 +193,21 @@ func (s *service) save() {
 	for _, o := range s.outlets {
 		states[o.name] = o.tracker.Saved()
 	}
-	s.file.save(states)
+	s.file.save(savedState{Targets: states, SettingsTime: s.settingsTime})
 }
 
-// beat calls the heartbeat URL as long as the daemon answers.
-func (s *service) beat(ctx context.Context, url string) {
-	hasFailed := false
-	for pause := time.Duration(0); wait(ctx, pause); {
-		s.mu.Lock()
-		isUp := s.daemonError == nil
-		s.mu.Unlock()
+// obstacle returns why this host could not deliver an alert, or nil. A host without targets answers only for its daemon.
+func (s *service) obstacle() error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
 
-		if pause = notify.Interval; !isUp {
-			continue
-		}
-
-		err := targets.Ping(ctx, url)
-		if err != nil && !hasFailed && ctx.Err() == nil {
-			s.log.Warn("cannot send the heartbeat", "error", err)
-		}
-		pause, hasFailed = heartbeatInterval, err != nil
+	switch {
+	case s.daemonError != nil:
+		return errors.New("the daemon does not answer")
+	case len(s.outlets) > 0 && !slices.ContainsFunc(s.outlets, func(o *outlet) bool { return o.tracker.Works(time.Now()) }):
+		return errors.New("no target takes messages")
 	}
+	return nil
 }
 
 func hostname() string {

@@ -20,7 +20,9 @@ import (
 
 	"golang.org/x/term"
 
+	"github.com/poplin-net/poplin/cmd/internal/companion"
 	"github.com/poplin-net/poplin/cmd/internal/notify"
+	"github.com/poplin-net/poplin/cmd/poplin-notify/internal/attempt"
 	"github.com/poplin-net/poplin/cmd/poplin-notify/internal/targets"
 	"github.com/poplin-net/poplin/cmd/poplin-notify/internal/tracker"
 )
@@ -33,13 +35,14 @@ const (
 // host is what the commands other than run work on.
 type host struct {
 	configDir string
+	runDir    string
 	out       io.Writer
 	// account is nil unless these are the settings of the package's unit, and root changes them.
 	account *syscall.Credential
 }
 
 func openHost(o options, out io.Writer) (host, error) {
-	h := host{configDir: o.configDir, out: out}
+	h := host{configDir: o.configDir, runDir: o.runDir, out: out}
 	if o.configDir != defaultConfigDir {
 		return h, nil
 	}
@@ -223,7 +226,7 @@ func (h host) test(ctx context.Context, s settings) error {
 		return errNoSettings
 	}
 	if h.account == nil {
-		return sendTests(ctx, s, h.out)
+		return sendTests(ctx, s, h.runDir, h.out)
 	}
 
 	input, err := json.Marshal(s)
@@ -232,7 +235,7 @@ func (h host) test(ctx context.Context, s settings) error {
 	}
 
 	var failure bytes.Buffer
-	child := exec.CommandContext(ctx, "/proc/self/exe", sendTestsCommand)
+	child := exec.CommandContext(ctx, "/proc/self/exe", sendTestsCommand, "--run-dir", h.runDir)
 	child.Stdin, child.Stdout, child.Stderr, child.Dir = bytes.NewReader(input), h.out, &failure, "/"
 	child.SysProcAttr = &syscall.SysProcAttr{Credential: h.account}
 
@@ -244,8 +247,20 @@ func (h host) test(ctx context.Context, s settings) error {
 	return nil
 }
 
-func sendTests(ctx context.Context, s settings, out io.Writer) error {
-	message := compose(tracker.Batch{Node: hostname(), Events: []tracker.Event{{
+// clusterName asks the daemon for the name of its cluster. It returns "" if that fails, since a test needs no daemon.
+func clusterName(ctx context.Context, runDir string) string {
+	ctx, cancel := context.WithTimeout(ctx, daemonTimeout)
+	defer cancel()
+
+	feed, err := companion.Get[notify.Feed](ctx, companion.NewClient(runDir, notify.Program), notify.FeedPath)
+	if err != nil {
+		return ""
+	}
+	return feed.Cluster
+}
+
+func sendTests(ctx context.Context, s settings, runDir string, out io.Writer) error {
+	message := compose(tracker.Batch{Cluster: clusterName(ctx, runDir), Node: hostname(), Events: []tracker.Event{{
 		State: tracker.Test, Began: time.Now(), Problem: notify.Remark("", "Test message from "+hostname(), ""),
 	}}})
 
@@ -256,7 +271,9 @@ func sendTests(ctx context.Context, s settings, out io.Writer) error {
 			err = target.Send(ctx, message)
 		}
 
-		if err != nil {
+		if attempt.FailureOf(err).Kind == attempt.Partial {
+			fmt.Fprintf(out, "Sent a test message to %s, but not to %v\n", t.Name, err)
+		} else if err != nil {
 			failures = append(failures, fmt.Errorf("the test message to %s failed: %w", t.Name, err))
 		} else {
 			fmt.Fprintln(out, "Sent a test message to", t.Name)

@@ -15,12 +15,15 @@ import (
 	"github.com/poplin-net/poplin/overlay/durable"
 )
 
-const stateVersion = 1
+// stateVersion is the layout of state.json. Version 1 lacks settingsTime, and in a queue retry, refused, givenUp and missed.
+const stateVersion = 2
 
 // savedState is the content of state.json. It has no URL.
 type savedState struct {
 	Version int                      `json:"version"`
 	Targets map[string]tracker.State `json:"targets"`
+	// SettingsTime is the modification time of the settings. The pauses in Targets apply only to those URLs.
+	SettingsTime time.Time `json:"settingsTime,omitzero"`
 }
 
 // stateFile keeps the open alerts and the queues across restarts. Messages must leave without it, since a full disk
@@ -37,18 +40,18 @@ func newStateFile(dir string, log *slog.Logger) *stateFile {
 	return &stateFile{path: filepath.Join(dir, "state.json"), log: log}
 }
 
-// load returns the states by target. It moves a file aside that it cannot use.
-func (f *stateFile) load() map[string]tracker.State {
+// load returns the saved state. It moves a file aside that it cannot use.
+func (f *stateFile) load() savedState {
 	var saved savedState
 	content, err := os.ReadFile(f.path)
 	if errors.Is(err, fs.ErrNotExist) {
-		return nil
+		return savedState{}
 	}
 
 	if err == nil {
 		err = json.Unmarshal(content, &saved)
 	}
-	if err == nil && saved.Version != stateVersion {
+	if err == nil && (saved.Version < 1 || saved.Version > stateVersion) {
 		err = fmt.Errorf("this release does not know version %d", saved.Version)
 	}
 
@@ -56,14 +59,15 @@ func (f *stateFile) load() map[string]tracker.State {
 		aside := fmt.Sprint(f.path, ".unused-", time.Now().UnixNano())
 		err = errors.Join(err, os.Rename(f.path, aside))
 		f.log.Warn("cannot use the saved state, so open alerts are told again", "kept", aside, "error", err)
-		return nil
+		return savedState{}
 	}
-	return saved.Targets
+	return saved
 }
 
-// save writes the states if they have changed.
-func (f *stateFile) save(states map[string]tracker.State) {
-	content, err := json.Marshal(savedState{Version: stateVersion, Targets: states})
+// save writes the state if it has changed.
+func (f *stateFile) save(state savedState) {
+	state.Version = stateVersion
+	content, err := json.Marshal(state)
 	if err == nil && bytes.Equal(content, f.written) {
 		return
 	}

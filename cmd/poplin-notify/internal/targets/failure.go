@@ -9,21 +9,38 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"strings"
 	"syscall"
+
+	"github.com/poplin-net/poplin/cmd/poplin-notify/internal/attempt"
 )
 
-// failure is an error whose text this package wrote. It contains nothing from
-// a URL, and nothing from a server but numbers.
-type failure string
+// failure returns an error whose text this package wrote.
+func failure(cause string) *attempt.Failure { return &attempt.Failure{Cause: cause} }
 
-func (f failure) Error() string { return string(f) }
+// partial returns the error of an attempt that has reached all but the missed recipients, or nil if there are none.
+// The cause must be an error of this package.
+func partial(missed []int, cause error) error {
+	if len(missed) == 0 {
+		return nil
+	}
+
+	var numbers []string
+	for _, i := range missed {
+		numbers = append(numbers, fmt.Sprint(i+1))
+	}
+	return &attempt.Failure{
+		Cause: fmt.Sprintf("recipient %s of the URL: %v", strings.Join(numbers, " and "), cause),
+		Kind:  attempt.Partial, Missed: missed, RetryAfter: attempt.FailureOf(cause).RetryAfter,
+	}
+}
 
 // explain replaces the error of an attempt by one that names only its cause.
 func explain(ctx context.Context, err error) error {
 	if err == nil {
 		return nil
 	}
-	if own, ok := errors.AsType[failure](err); ok {
+	if own, ok := errors.AsType[*attempt.Failure](err); ok {
 		return own
 	}
 	if errors.Is(ctx.Err(), context.Canceled) {
@@ -37,13 +54,13 @@ func explain(ctx context.Context, err error) error {
 		return failure("DNS: the lookup of the host name failed")
 	}
 	if ctx.Err() != nil {
-		return fmt.Errorf("timeout: the server did not answer in time (%w)", ctx.Err())
+		return failure("timeout: the server did not answer in time")
 	}
 	if cause := tlsCause(err); cause != "" {
 		return failure("TLS: " + cause)
 	}
 	if errno, ok := errors.AsType[syscall.Errno](err); ok {
-		return errno // such as "connection refused"
+		return failure(errno.Error()) // such as "connection refused"
 	}
 	if network, ok := errors.AsType[net.Error](err); ok && network.Timeout() {
 		return failure("timeout: the server did not answer in time")

@@ -6,7 +6,11 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"strconv"
 	"strings"
+	"time"
+
+	"github.com/poplin-net/poplin/cmd/poplin-notify/internal/attempt"
 )
 
 // maxResponse is the number of bytes that are read of a response's header, and
@@ -49,7 +53,11 @@ func exchange(transport http.RoundTripper, request *http.Request) error {
 		return err
 	}
 	response.Body.Close()
-	return checkStatus(response.StatusCode)
+
+	if !isSuccess(response) {
+		return statusFailure(response)
+	}
+	return nil
 }
 
 // readBody returns the start of a response's body, and closes it.
@@ -58,15 +66,52 @@ func readBody(response *http.Response) ([]byte, error) {
 	return io.ReadAll(io.LimitReader(response.Body, maxResponse))
 }
 
-// checkStatus returns a failure unless an HTTP status means success.
-func checkStatus(code int) error {
-	if code/100 == 2 {
-		return nil
+func isSuccess(response *http.Response) bool { return response.StatusCode/100 == 2 }
+
+// statusFailure returns the failure that the status and the header of a response describe.
+func statusFailure(response *http.Response) *attempt.Failure {
+	code := response.StatusCode
+	f := failure(strings.TrimSpace(fmt.Sprintf("HTTP status %d %s", code, http.StatusText(code))))
+	f.RetryAfter = retryAfter(response.Header)
+
+	switch code {
+	case http.StatusTooManyRequests:
+		f.Kind = attempt.Limited
+	case http.StatusRequestEntityTooLarge, http.StatusRequestURITooLong, http.StatusRequestHeaderFieldsTooLarge:
+		f.Kind = attempt.Refused
+	case http.StatusBadRequest, http.StatusNotAcceptable, http.StatusUnsupportedMediaType, http.StatusUnprocessableEntity:
+		f.Kind = attempt.Refused
+		f.Cause += ": the receiver does not take this message; check the recipient, and that the URL has the scheme of its service"
+	case http.StatusUnauthorized, http.StatusForbidden, http.StatusNotFound, http.StatusGone:
+		f.Cause += ": check the URL and its token"
 	}
 
-	text := strings.TrimSpace(fmt.Sprintf("HTTP status %d %s", code, http.StatusText(code)))
 	if code/100 == 3 {
-		text += ": redirects are not followed, so use the final URL"
+		f.Cause += ": redirects are not followed, so use the final URL"
 	}
-	return failure(text)
+	return f
+}
+
+// retryAfter returns the pause in the header Retry-After, which has seconds or a date.
+func retryAfter(header http.Header) time.Duration {
+	value := header.Get("Retry-After")
+	until, err := http.ParseTime(value)
+	if err != nil {
+		seconds, _ := strconv.ParseFloat(value, 64) // zero if it is missing or malformed
+		return pauseOf(seconds)
+	}
+
+	now, err := http.ParseTime(header.Get("Date"))
+	if err != nil {
+		now = time.Now()
+	}
+	return pauseOf(until.Sub(now).Seconds())
+}
+
+// pauseOf returns a server's number of seconds as a duration between zero and attempt.MaxRetryAfter.
+func pauseOf(seconds float64) time.Duration {
+	if seconds > 0 {
+		return time.Duration(min(seconds, attempt.MaxRetryAfter.Seconds()) * float64(time.Second))
+	}
+	return 0
 }

@@ -16,23 +16,44 @@ import (
 	"net/textproto"
 	"net/url"
 	"os"
+	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
 	"unicode"
 
 	email "github.com/nicholas-fedor/shoutrrr/pkg/services/email/smtp"
+
+	"github.com/poplin-net/poplin/cmd/poplin-notify/internal/attempt"
 )
 
 // mailer sends through a mail server.
 type mailer struct {
 	config *email.Config
 	tls    *tls.Config
+	// wantsLogin says that the URL has auth=login, which shoutrrr does not know.
+	wantsLogin bool
 }
 
 // parseMail parses smtp://[USER:PASSWORD@]HOST[:PORT]/?from=ADDRESS&to=ADDRESS,….
 func parseMail(u *url.URL) (*Target, error) {
-	err := checkOptions(u, &email.Config{}, "from", "fromaddress", "fromname", "to", "toaddresses", "subject", "auth", "encryption",
+	query, err := parseQuery(u)
+	if err != nil {
+		return nil, err
+	}
+
+	var wantsLogin, hasClientHost bool
+	for key, values := range query {
+		hasClientHost = hasClientHost || strings.EqualFold(key, "clienthost")
+		if strings.EqualFold(key, "auth") && strings.EqualFold(values[0], "login") {
+			wantsLogin = true
+			values[0] = "plain"
+			u.RawQuery = query.Encode()
+		}
+	}
+
+	err = checkOptions(u, &email.Config{}, "from", "fromaddress", "fromname", "to", "toaddresses", "subject", "auth", "encryption",
 		"starttls", "usestarttls", "requirestarttls", "skiptlsverify", "clienthost")
 	if err != nil {
 		return nil, err
@@ -46,15 +67,33 @@ func parseMail(u *url.URL) (*Target, error) {
 	config.FixEmailTags()
 	config.RequireStartTLS = config.RequireStartTLS || config.Encryption == email.EncExplicitTLS
 	config.UseStartTLS = config.UseStartTLS && config.Encryption != email.EncNone
-	if config.ClientHost == "auto" {
-		config.ClientHost, _ = os.Hostname() // checkMail refuses an empty name
+
+	hostname, _ := os.Hostname() // checkMail refuses an empty name
+	if !hasClientHost {
+		config.ClientHost = greetingName(hostname, config.FromAddress)
+	} else if config.ClientHost == "auto" {
+		config.ClientHost = hostname
 	}
 	if err := checkMail(config); err != nil {
 		return nil, err
 	}
 
-	m := mailer{config, &tls.Config{ServerName: config.Host, InsecureSkipVerify: config.SkipTLSVerify}}
+	m := mailer{config, &tls.Config{ServerName: config.Host, InsecureSkipVerify: config.SkipTLSVerify}, wantsLogin}
 	return &Target{kind: "mail", deliver: m.deliver}, nil
+}
+
+var domainName = regexp.MustCompile(`^[-A-Za-z0-9]+(\.[-A-Za-z0-9]+)+$`)
+
+// greetingName returns the name for EHLO. Relays refuse localhost and names without a domain, so the sender's domain
+// completes a short host name.
+func greetingName(hostname, from string) string {
+	domain := from[strings.LastIndex(from, "@")+1:]
+	for _, name := range []string{hostname, hostname + "." + domain, domain} {
+		if domainName.MatchString(name) && !strings.HasPrefix(name, "localhost.") {
+			return name
+		}
+	}
+	return "poplin.invalid"
 }
 
 // checkMail checks what shoutrrr leaves to the server.
@@ -100,9 +139,9 @@ func (m mailer) deliver(ctx context.Context, _ http.RoundTripper, message Messag
 	if err != nil {
 		return err
 	}
-	refused, err := m.addressMail(client)
-	if err != nil {
-		return err
+	refused, envelopeErr := m.addressMail(client, message.recipientsAmong(len(m.config.ToAddresses)))
+	if envelopeErr != nil && attempt.FailureOf(envelopeErr).Kind != attempt.Partial {
+		return envelopeErr
 	}
 
 	message.Text += refused
@@ -114,13 +153,13 @@ func (m mailer) deliver(ctx context.Context, _ http.RoundTripper, message Messag
 		err = data.Close()
 	}
 	if err != nil {
-		return refusal("the message", err)
+		return contentRefusal(err)
 	}
 
 	// The server has accepted the mail. An error now would only cause a duplicate.
 	_ = conn.SetDeadline(time.Now().Add(time.Second))
 	_ = client.Quit()
-	return nil
+	return envelopeErr
 }
 
 // limitedConn is a connection that limits how much is read, since net/smtp
@@ -175,6 +214,12 @@ func (m mailer) logIn(client *smtp.Client, encrypted bool) error {
 	switch c.Auth {
 	case email.AuthPlain:
 		auth = smtp.PlainAuth("", c.Username, c.Password, c.Host)
+
+		_, offer := client.Extension("AUTH")
+		methods := strings.Fields(strings.ToUpper(offer))
+		if m.wantsLogin || (slices.Contains(methods, "LOGIN") && !slices.Contains(methods, "PLAIN")) {
+			auth = &loginAuth{answers: []string{c.Username, c.Password}}
+		}
 	case email.AuthCRAMMD5:
 		auth = smtp.CRAMMD5Auth(c.Username, c.Password)
 	case email.AuthOAuth2:
@@ -189,29 +234,67 @@ func (m mailer) logIn(client *smtp.Client, encrypted bool) error {
 	return refusal("the login", client.Auth(auth))
 }
 
+// loginAuth is the method LOGIN, which Microsoft 365 offers in place of PLAIN. The server asks for the user and then for
+// the password, in words that vary.
+type loginAuth struct{ answers []string }
+
+func (*loginAuth) Start(*smtp.ServerInfo) (string, []byte, error) { return "LOGIN", nil, nil }
+
+func (a *loginAuth) Next(_ []byte, more bool) ([]byte, error) {
+	if !more {
+		return nil, nil
+	}
+	if len(a.answers) == 0 {
+		return nil, failure("the mail server asks for more than a user and a password")
+	}
+
+	answer := a.answers[0]
+	a.answers = a.answers[1:]
+	return []byte(answer), nil
+}
+
 // addressMail sends the envelope. It fails if the server accepts no recipient.
 // One deleted mailbox must not silence the others, so it returns a note for
-// them about those that were refused.
-func (m mailer) addressMail(client *smtp.Client) (note string, err error) {
+// them about those that were refused for good. If the server defers some, the
+// error has the kind Partial.
+func (m mailer) addressMail(client *smtp.Client, recipients []int) (note string, err error) {
 	if err := client.Mail(m.config.FromAddress); err != nil {
 		return "", refusal("the sender", err)
 	}
 
+	var deferred []int
+	var deferral error
 	accepted := false
-	for _, to := range m.config.ToAddresses {
+	for _, i := range recipients {
+		to := m.config.ToAddresses[i]
 		err = client.Rcpt(to)
-		if reply, ok := errors.AsType[*textproto.Error](err); ok {
-			note += fmt.Sprintf("\n\nThe mail server refused to send this message to %s (SMTP code %d).", to, reply.Code)
-		} else if err != nil {
+
+		switch reply, isReply := errors.AsType[*textproto.Error](err); {
+		case err == nil:
+			accepted = true
+		case !isReply:
 			return "", err
+		case reply.Code/100 == 4:
+			deferred = append(deferred, i)
+			deferral = refusal("it for now", err)
+		default:
+			note += fmt.Sprintf("\n\nThe mail server refused to send this message to %s (SMTP code %d).", to, reply.Code)
 		}
-		accepted = accepted || err == nil
 	}
 
 	if !accepted {
 		return "", refusal("the recipients", err)
 	}
-	return note, nil
+	return note, partial(deferred, deferral)
+}
+
+// contentRefusal is refusal for the reply to the text of a mail.
+func contentRefusal(err error) error {
+	explained := refusal("the message", err)
+	if reply, isReply := errors.AsType[*textproto.Error](err); isReply && reply.Code/100 == 5 {
+		return &attempt.Failure{Cause: explained.Error(), Kind: attempt.Refused}
+	}
+	return explained
 }
 
 // refusal turns a negative reply into a failure with its code. It returns
@@ -225,7 +308,7 @@ func refusal(what string, err error) error {
 
 // replyHints explain the codes of RFC 4954. The server's own text is never shown, because it may repeat a secret.
 var replyHints = map[int]string{
-	504: "; it does not offer this method of authentication, and the method LOGIN is not supported",
+	504: "; it does not offer this method of authentication; choose another with the option auth",
 	530: "; it wants TLS or a login, as in smtp://USER:PASSWORD@HOST:587",
 	535: "; check the user and the password",
 }

@@ -11,9 +11,12 @@ import (
 	"net/http/httptest"
 	"net/mail"
 	"net/textproto"
+	"os"
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/poplin-net/poplin/cmd/poplin-notify/internal/attempt"
 )
 
 const envelope = "/?from=poplin@a.invalid&to=ann+ops@b.invalid,bob@b.invalid"
@@ -85,6 +88,13 @@ func (s mailServer) serve(conn net.Conn) (got session) {
 		case verb == "STARTTLS":
 			reply(line, "220 go on")
 			text, mark = textproto.NewConn(tls.Server(conn, s.startTLS)), "TLS "
+		case line == "AUTH LOGIN":
+			for _, prompt := range []string{"334 VXNlcm5hbWU6", "334 UGFzc3dvcmQ6"} {
+				reply(line, prompt)
+				answer, _ := text.ReadLine()
+				got.commands = append(got.commands, mark+answer)
+			}
+			reply(line, "235 ok")
 		case verb == "AUTH":
 			reply(line, "235 ok")
 		case verb == "DATA":
@@ -113,7 +123,7 @@ func (s session) read(t *testing.T) (header mail.Header, subject, text string) {
 func TestMail(t *testing.T) {
 	got, err := mailServer{}.send(t, "smtp://ann:p%40ss@HOST"+envelope+"&fromname=Poplin,+prod&subject=[prod]", example)
 	equal(t, nil, err)
-	equal(t, []string{"EHLO localhost", "AUTH PLAIN " + base64.StdEncoding.EncodeToString([]byte("\x00ann\x00p@ss")),
+	equal(t, []string{greeting(), "AUTH PLAIN " + base64.StdEncoding.EncodeToString([]byte("\x00ann\x00p@ss")),
 		"MAIL FROM:<poplin@a.invalid>", "RCPT TO:<ann+ops@b.invalid>", "RCPT TO:<bob@b.invalid>", "DATA", "QUIT"}, got.commands)
 
 	header, subject, text := got.read(t)
@@ -207,7 +217,7 @@ func TestMailPasswordNeedsTLS(t *testing.T) {
 	target := mustParse(t, "smtp://SECRET:SECRET@[::ffff:127.0.0.1]:"+port+envelope+"&auth=OAuth2")
 
 	wantError(t, target.Send(t.Context(), example), "the password was not sent")
-	equal(t, []string{"EHLO localhost"}, (<-done).commands)
+	equal(t, []string{greeting()}, (<-done).commands)
 }
 
 func TestMailServerNeverFinishes(t *testing.T) {
@@ -232,4 +242,64 @@ func TestMailServerNeverFinishes(t *testing.T) {
 		}
 	})
 	wantError(t, mustParse(t, "smtp://"+endless+envelope).Send(t.Context(), example), "the answer of the")
+}
+
+// greeting returns the first command of a mail from this host.
+func greeting() string {
+	hostname, _ := os.Hostname()
+	return "EHLO " + greetingName(hostname, "poplin@a.invalid")
+}
+
+func TestMailGreetsWithADomain(t *testing.T) {
+	for hostname, want := range map[string]string{
+		"alpha": "alpha.a.invalid", "alpha.b.invalid": "alpha.b.invalid",
+		"localhost": "a.invalid", "localhost.localdomain": "a.invalid", "(none)": "a.invalid", "": "a.invalid",
+	} {
+		equal(t, want, greetingName(hostname, "poplin@a.invalid"))
+	}
+
+	got, _ := mailServer{}.send(t, "smtp://HOST"+envelope+"&ClientHost=localhost", example)
+	equal(t, "EHLO localhost", got.commands[0])
+}
+
+func TestMailWithTheMethodLogin(t *testing.T) {
+	for offer, option := range map[string]string{"LOGIN XOAUTH2": "", "PLAIN LOGIN": "&auth=Login"} {
+		server := mailServer{replies: map[string]string{"EHLO": "250-mock\r\n250 AUTH " + offer}}
+		got, err := server.send(t, "smtp://ann:pass@HOST"+envelope+option, example)
+		equal(t, nil, err)
+		equal(t, []string{"AUTH LOGIN", "YW5u", "cGFzcw==", "MAIL FROM:<poplin@a.invalid>", "RCPT TO:<ann+ops@b.invalid>"}, got.commands[1:6])
+	}
+}
+
+func TestDeferredRecipientGetsTheMailLater(t *testing.T) {
+	got, err := mailServer{replies: map[string]string{"RCPT TO:<bob": "450 SECRET"}}.send(t, "smtp://HOST"+envelope, example)
+	wantError(t, err, "recipient 2 of the URL: the mail server refused it for now: SMTP code 450")
+	_, _, text := got.read(t)
+	equal(t, example.Text, text)
+
+	again := example
+	again.Recipients = attempt.FailureOf(err).Missed
+	got, err = mailServer{}.send(t, "smtp://HOST"+envelope, again)
+	equal(t, nil, err)
+	equal(t, []string{"RCPT TO:<bob@b.invalid>", "DATA"}, got.commands[2:4])
+}
+
+func TestKindsOfMailFailures(t *testing.T) {
+	for _, c := range []struct {
+		command, reply string
+		want           attempt.Kind
+	}{
+		{".", "552 too large", attempt.Refused},
+		{".", "451 later", attempt.Failed},
+		{"AUTH", "535 wrong", attempt.Failed},
+		{"RCPT", "450 later", attempt.Failed},
+		{"RCPT TO:<ann", "452 full", attempt.Partial},
+	} {
+		_, err := mailServer{replies: map[string]string{c.command: c.reply}}.send(t, "smtp://ann:SECRET@HOST"+envelope, example)
+		wantError(t, err, c.reply[:3])
+		equal(t, c.want, attempt.FailureOf(err).Kind)
+	}
+
+	err := mustParse(t, "smtp://"+closedPort(t)+envelope).Send(t.Context(), example)
+	equal(t, attempt.Unreachable, attempt.FailureOf(err).Kind)
 }

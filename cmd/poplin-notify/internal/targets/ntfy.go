@@ -13,6 +13,8 @@ import (
 
 	"github.com/nicholas-fedor/shoutrrr/pkg/services/push/ntfy"
 	"golang.org/x/net/http/httpguts"
+
+	"github.com/poplin-net/poplin/cmd/poplin-notify/internal/attempt"
 )
 
 // ntfyPath matches a path that ends in a topic. A server behind a proxy may
@@ -69,7 +71,14 @@ func (c ntfyTopic) deliver(ctx context.Context, transport http.RoundTripper, m M
 	})})
 
 	// ntfy shows the word "triggered" for an empty text.
-	return service.Send(cmp.Or(m.Text, m.Title), nil)
+	err := service.Send(cmp.Or(m.Text, m.Title), nil)
+
+	// Mails have a much smaller quota, beyond which ntfy refuses the whole message.
+	if f := attempt.FailureOf(err); f.Kind == attempt.Limited && f.RetryAfter == 0 && config.Email != "" {
+		c.Email = ""
+		return c.deliver(ctx, transport, m)
+	}
+	return err
 }
 
 // roundTripFunc is a function as an http.RoundTripper.

@@ -12,6 +12,8 @@ import (
 	"strings"
 
 	"github.com/nicholas-fedor/shoutrrr/pkg/services/chat/slack"
+
+	"github.com/poplin-net/poplin/cmd/poplin-notify/internal/attempt"
 )
 
 const slackAPI = "https://slack.com/api/chat.postMessage"
@@ -39,7 +41,7 @@ var slackErrors = []string{
 	"account_inactive", "action_prohibited", "channel_is_archived", "channel_not_found", "invalid_auth", "invalid_payload",
 	"invalid_token", "is_archived", "missing_scope", "no_active_hooks", "no_service", "no_team", "not_authed", "not_in_channel",
 	"posting_to_general_channel_denied", "rate_limited", "ratelimited", "restricted_action", "team_disabled", "token_expired",
-	"token_revoked",
+	"token_revoked", "msg_too_long",
 }
 
 func isSlackHost(u *url.URL) bool {
@@ -122,12 +124,20 @@ func checkSlackResponse(response *http.Response) error {
 		answer = slack.APIResponse{Ok: word == "ok", Error: word}
 	}
 
-	statusErr := checkStatus(response.StatusCode)
+	f := statusFailure(response)
+	switch answer.Error {
+	case "invalid_payload", "msg_too_long":
+		f.Kind = attempt.Refused
+	case "rate_limited", "ratelimited":
+		f.Kind = attempt.Limited
+	}
+
 	switch {
 	case slices.Contains(slackErrors, answer.Error):
-		return failure(fmt.Sprintf("Slack refused the message: %s (HTTP status %d)", answer.Error, response.StatusCode))
-	case statusErr != nil:
-		return statusErr
+		f.Cause = fmt.Sprintf("Slack refused the message: %s (HTTP status %d)", answer.Error, response.StatusCode)
+		return f
+	case !isSuccess(response):
+		return f
 	case answer.Ok:
 		return nil
 	case readErr != nil:

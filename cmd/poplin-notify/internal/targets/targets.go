@@ -1,13 +1,13 @@
-// Package targets delivers one message to one URL: a webhook, ntfy, Slack or
-// a mail server.
+// Package targets delivers one message to one URL: a webhook, a mail server,
+// or any other service of shoutrrr.
 //
 // URLs are secrets. Libraries and servers repeat them in their errors, so this
 // package passes on no such text: it writes each error itself.
 //
-// The URL formats are those of shoutrrr, which parses them and sends to ntfy.
-// Its senders for webhooks, Slack and mail cannot be cancelled in v0.13, the
-// last version for Go 1.26, and its Slack messages are always markup. These
-// three use shoutrrr's settings with net/http and net/smtp.
+// The URL formats are those of shoutrrr, which also sends to most services.
+// Webhooks, Slack and mail use its settings with net/http and net/smtp: in v0.13,
+// the last version for Go 1.26, its webhooks cannot have nested JSON, its Slack
+// messages are always markup, and its mails cannot be cancelled.
 package targets
 
 import (
@@ -15,16 +15,21 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"net"
 	"net/http"
+	"net/http/httptrace"
 	"net/url"
 	"slices"
 	"strconv"
 	"strings"
+	"sync/atomic"
 	"time"
 	"unicode"
 
 	"github.com/nicholas-fedor/shoutrrr/pkg/format"
 	"github.com/nicholas-fedor/shoutrrr/pkg/types"
+
+	"github.com/poplin-net/poplin/cmd/poplin-notify/internal/attempt"
 )
 
 // timeout limits one attempt, from the DNS query to the end of the response.
@@ -37,13 +42,27 @@ type Message struct {
 	Text   string          // plain text, several lines, at most about 3,000 bytes
 	Urgent bool            // a problem; not a recovery, notice or test
 	JSON   json.RawMessage // an object: the whole body for a webhook. It has "title" and "text" too
+
+	// Recipients are the Missed of an earlier attempt, or empty for all.
+	Recipients []int
+}
+
+// recipientsAmong returns the indexes of those that get m, in a list of n recipients.
+func (m Message) recipientsAmong(n int) (indexes []int) {
+	isForAll := len(m.Recipients) == 0 || slices.Max(m.Recipients) >= n // the URL has changed
+	for i := range n {
+		if isForAll || slices.Contains(m.Recipients, i) {
+			indexes = append(indexes, i)
+		}
+	}
+	return indexes
 }
 
 // Target is a receiver of messages. It is safe for concurrent use, and
 // printing it shows no part of its URL.
 type Target struct {
 	kind      string
-	transport http.RoundTripper // nil for mail
+	transport http.RoundTripper // nil if it does not use HTTP
 	deliver   func(context.Context, http.RoundTripper, Message) error
 }
 
@@ -67,36 +86,41 @@ func Parse(text string) (*Target, error) {
 		return nil, errors.New("write smtp:// instead of smtps://: port 465 uses TLS, and others with the option encryption=ImplicitTLS")
 	case "smtp":
 		return parseMail(u)
+	case "teams+http", "teams+https":
+		return parseTeams(u)
+	case "logger":
+		return parseLogger(u)
 	}
-	return nil, errors.New("unknown kind of URL: it must start with https://, http://, generic://, ntfy://, slack:// or smtp://")
+	return parseLibrary(u)
 }
 
-// parsePlain returns the target of an HTTP URL. Slack and ntfy show such URLs
-// to their users; all others are webhooks.
-func parsePlain(u *url.URL) (*Target, error) {
-	switch {
-	case isSlackHost(u):
-		return parseSlackWebhook(u)
-	case hostOf(u) == "ntfy.sh":
-		asNtfy := *u
-		asNtfy.Scheme = "ntfy"
-		return parseNtfy(&asNtfy)
-	}
-	return webhook{method: http.MethodPost, url: u.String()}.target(), nil
-}
-
-// Kind returns "webhook", "ntfy", "slack" or "mail".
+// Kind returns "webhook", "mail", or the scheme of another service, such as "ntfy".
 func (t *Target) Kind() string { return t.kind }
 
 // Send makes one attempt to deliver m. It returns when ctx ends, or after 15
-// seconds at most.
+// seconds at most. Unless ctx was cancelled, an error is an *attempt.Failure.
 func (t *Target) Send(ctx context.Context, m Message) error {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 
+	var isConnected atomic.Bool
+	ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{GotConn: func(httptrace.GotConnInfo) { isConnected.Store(true) }})
+
 	m.Title = plainTitle(m.Title)
 	m.Text = plainText(m.Text)
-	return explain(ctx, t.deliver(ctx, t.transport, m))
+	cause := t.deliver(ctx, t.transport, m)
+
+	isUnreachable := !isConnected.Load()
+	if t.transport == nil {
+		operation, found := errors.AsType[*net.OpError](cause)
+		isUnreachable = found && operation.Op == "dial"
+	}
+
+	err := explain(ctx, cause)
+	if f, found := errors.AsType[*attempt.Failure](err); found && isUnreachable {
+		f.Kind = attempt.Unreachable
+	}
+	return err
 }
 
 // CheckHeartbeat checks a URL for Ping, without using the network.
@@ -144,7 +168,7 @@ func parseURL(text string) (*url.URL, error) {
 	if err != nil {
 		return nil, errors.New("the URL is malformed: check its host and port, and percent-encode characters such as / ? % in a password")
 	}
-	if u.Hostname() == "" {
+	if u.Hostname() == "" && u.Scheme != "logger" && u.Scheme != "pagerduty" {
 		return nil, errors.New("the URL has no host")
 	}
 	if port, err := strconv.ParseUint(u.Port(), 10, 16); u.Port() != "" && (err != nil || port == 0) {

@@ -50,6 +50,13 @@ var validURLs = map[string]string{
 var invalidURLs = map[string]string{
 	"":                                     "empty",
 	"SECRET":                               "not a URL",
+	"discord://SECRET":                     "discord://TOKEN@WEBHOOK_ID",
+	"discord://SECRET@1/raw":               "remove /raw",
+	"discord://SECRET@1?SECRET=1":          "options",
+	"telegram://1:SECRET@telegram":         "chats=CHAT_ID",
+	"matrix://:SECRET@h/?rooms=,":          "use the form matrix://",
+	"gotify://h/SECRET":                    "use the form gotify://",
+	"smtp+SECRET://h":                      "unknown kind",
 	"smtps://SECRET":                       "write smtp://",
 	"SECRET://SECRET":                      "unknown kind",
 	"https:///SECRET":                      "no host",
@@ -115,6 +122,9 @@ func FuzzParse(f *testing.F) {
 		f.Add(url)
 	}
 	for url := range invalidURLs {
+		f.Add(url)
+	}
+	for _, url := range serviceURLs {
 		f.Add(url)
 	}
 	f.Fuzz(func(t *testing.T, url string) {

@@ -16,7 +16,7 @@ const (
 
 // plainTitle returns s as one line of limited length.
 func plainTitle(s string) string {
-	return shorten(strings.Join(strings.Fields(plainText(s)), " "), maxTitle)
+	return Shorten(strings.Join(strings.Fields(plainText(s)), " "), maxTitle)
 }
 
 // plainText returns s as valid UTF-8 of limited length. It replaces control
@@ -33,15 +33,21 @@ func plainText(s string) string {
 		}
 		return r
 	}, strings.ReplaceAll(s, "\r\n", "\n"))
-	return shorten(s, maxText)
+	return Shorten(s, maxText)
 }
 
-// shorten returns s, or its start and an ellipsis if s has more than limit bytes.
-func shorten(s string, limit int) string {
+// Shorten returns s, or its start and an ellipsis if s has more than limit bytes.
+// It cuts between words, unless that would lose more than two thirds.
+func Shorten(s string, limit int) string {
 	if len(s) <= limit {
 		return s
 	}
-	return prefix(s, limit-len("…")) + "…"
+
+	start := prefix(s, limit-len("…"))
+	if end := strings.LastIndexAny(s[:len(start)+1], " \n"); end >= len(start)/3 {
+		start = start[:end]
+	}
+	return start + "…"
 }
 
 // prefix returns the whole characters within the first limit bytes of s.

@@ -20,6 +20,7 @@ type webhook struct {
 	header            http.Header
 	extra             map[string]string // constant keys of the body
 	titleKey, textKey string            // further keys for the title and the text, or empty
+	hasCard           bool              // the body is also a message for a workflow of Teams
 }
 
 // parseGeneric parses shoutrrr's form of a webhook, whose query also has
@@ -114,6 +115,10 @@ func (w webhook) body(m Message) ([]byte, error) {
 	added := map[string]string{w.titleKey: m.Title, w.textKey: m.Text}
 	delete(added, "")
 	maps.Copy(added, w.extra)
+	if w.hasCard {
+		added["type"] = "message"
+		object["attachments"] = cardAttachments(m)
+	}
 	if len(added) == 0 {
 		return m.JSON, nil
 	}

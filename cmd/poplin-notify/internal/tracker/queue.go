@@ -4,8 +4,7 @@ import (
 	"slices"
 	"time"
 
-	"golang.org/x/time/rate"
-
+	"github.com/poplin-net/poplin/cmd/poplin-notify/internal/attempt"
 	"github.com/poplin-net/poplin/overlay/record"
 )
 
@@ -35,15 +34,6 @@ type Event struct {
 
 const (
 	maxQueued = 500 // events
-	// maxBacklog is the number of waiting messages that are still sent one by one.
-	maxBacklog = 5
-
-	// A target gets burst messages in a row, and then one in each pace.
-	burst = 20
-	pace  = time.Minute
-
-	firstRetry = 2 * time.Second
-	lastRetry  = 20 * time.Second
 	// outage is how long deliveries fail before that is a problem, and other notifiers go first.
 	outage = time.Minute
 )
@@ -56,6 +46,14 @@ type queue struct {
 	Batches uint64 `json:"batches,omitempty"`
 	// FailingSince is the time of the first failed attempt since the last success.
 	FailingSince time.Time `json:"failingSince,omitzero"`
+	Retry        retry     `json:"retry,omitzero"`
+
+	// Refused has the last event of each alert in the messages that the target has refused in every form. Some services
+	// answer like that to a wrong token. GivenUp counts the other events of those messages.
+	Refused postponed `json:"refused,omitzero"`
+	GivenUp int       `json:"givenUp,omitempty"`
+	// Missed has the events that only some recipients have got.
+	Missed postponed `json:"missed,omitzero"`
 }
 
 func (q *queue) isFailing(now time.Time) bool {
@@ -63,7 +61,21 @@ func (q *queue) isFailing(now time.Time) bool {
 }
 
 func (q *queue) has(id record.AlertID) bool {
-	return slices.ContainsFunc(q.Events, func(e Event) bool { return e.ID == id })
+	return hasAlert(q.Events, id) || hasAlert(q.Refused.Events, id)
+}
+
+func hasAlert(events []Event, id record.AlertID) bool {
+	return slices.ContainsFunc(events, func(e Event) bool { return e.ID == id })
+}
+
+// Latest returns the last event of each alert, in their order.
+func Latest(events []Event) (latest []Event) {
+	for i, e := range events {
+		if !hasAlert(events[i+1:], e.ID) {
+			latest = append(latest, e)
+		}
+	}
+	return latest
 }
 
 func (q *queue) add(events []Event) {
@@ -79,91 +91,111 @@ func (q *queue) add(events []Event) {
 	}
 }
 
-// delivery is the state of the attempts to send.
-type delivery struct {
-	limit     *rate.Limiter
-	isSending bool
-
-	failure string
-	retryAt time.Time
+// head returns the events of the next message. A long backlog, or a storm that has used up the burst, becomes one message.
+func (q *queue) head(isStorm bool) []Event {
+	first := q.Events[0].Batch
+	if isStorm || q.Events[len(q.Events)-1].Batch-first >= maxBacklog {
+		return slices.Clone(q.Events)
+	}
+	return slices.DeleteFunc(slices.Clone(q.Events), func(e Event) bool { return e.Batch != first })
 }
 
-func newDelivery() delivery { return delivery{limit: rate.NewLimiter(rate.Every(pace), burst)} }
-
-// Batch is the content of one message.
-type Batch struct {
-	Cluster, Node string
-	Events        []Event
-	Dropped       int
+func (b Batch) has(e Event) bool {
+	return slices.ContainsFunc(b.Events, func(own Event) bool { return own.ID == e.ID && own.Batch == e.Batch })
 }
 
-// Next returns the message to send now, if there is one. The caller must pass its result to Done.
-func (t *Tracker) Next(now time.Time) (_ Batch, found bool) {
-	d, events := &t.delivery, t.Queue.Events
-	allowed := d.limit.TokensAt(now)
-	if len(events) == 0 || d.isSending || now.Before(d.retryAt) || allowed < 1 {
-		return Batch{}, false
-	}
+// noteSent removes a message that has reached all recipients but those in f.Missed.
+func (q *queue) noteSent(b Batch, f attempt.Failure, now time.Time) {
+	q.Events = slices.DeleteFunc(q.Events, b.has)
+	q.Dropped -= b.Dropped
+	q.GivenUp -= b.GivenUp
+	q.FailingSince = time.Time{}
+	q.Retry = retry{}
 
-	// A long backlog, or a storm that has used up the burst, becomes one message.
-	first, last := events[0].Batch, events[len(events)-1].Batch
-	if last-first < maxBacklog && allowed >= 2 {
-		last = first
-	}
+	// The target works, so the refused events are due, unless this message has outdated them.
+	q.Refused.remove(func(e Event) bool { return hasAlert(b.Events, e.ID) })
+	q.Refused.RetryAt = time.Time{}
 
-	d.isSending = true
-	events = slices.DeleteFunc(slices.Clone(events), func(e Event) bool { return e.Batch > last })
-	return Batch{Cluster: t.Cluster, Node: t.Node, Events: events, Dropped: t.Queue.Dropped}, true
+	// A late message must end with what is true, so it also gets the later events of its alerts.
+	for _, e := range b.Events {
+		if len(f.Missed) > 0 || hasAlert(q.Missed.Events, e.ID) {
+			q.Missed.Events = append(q.Missed.Events, e)
+		}
+	}
+	q.Missed.Events = newest(q.Missed.Events)
+
+	if len(f.Missed) > 0 {
+		q.Missed.Recipients = slices.Compact(slices.Sorted(slices.Values(slices.Concat(q.Missed.Recipients, f.Missed))))
+		q.Missed.postpone(f.RetryAfter, now)
+	}
 }
 
-// Done takes the result of sending a message.
-func (t *Tracker) Done(b Batch, err error, now time.Time) {
-	d, q := &t.delivery, &t.Queue
-	d.isSending = false
-
-	if err == nil {
-		d.limit.AllowN(now, 1)
-		last := b.Events[len(b.Events)-1].Batch
-		q.Events = slices.DeleteFunc(q.Events, func(e Event) bool { return e.Batch <= last })
-		q.Dropped -= b.Dropped
-	} else {
-		t.withdrawAlertAboutTarget(now)
+// noteResent takes the result of a message for the recipients that have missed it.
+func (q *queue) noteResent(b Batch, err error, now time.Time) Outcome {
+	switch {
+	case err == nil:
+		q.Missed.remove(b.has)
+		return Sent
+	case now.Sub(q.Missed.Since) >= maxMissed:
+		q.Missed = postponed{}
+		return GivenUp
 	}
 
-	if err == nil || len(q.Events) == 0 {
-		q.FailingSince, d.failure = time.Time{}, ""
+	f := attempt.FailureOf(err)
+	if f.Kind == attempt.Partial && len(b.Events) == len(q.Missed.Events) {
+		q.Missed.Recipients = f.Missed
+	}
+	q.Missed.postpone(f.RetryAfter, now)
+	return Waiting
+}
+
+// giveUp takes a message that was refused in every form out of the way of later ones.
+func (q *queue) giveUp(b Batch, now time.Time) {
+	if b.source != nil && q.FailingSince.IsZero() {
+		// The target has just taken another message, so it objects to these very events.
+		q.GivenUp += len(b.Events)
+		q.Refused.remove(b.has)
 		return
 	}
 
-	if q.FailingSince.IsZero() || q.FailingSince.After(now) { // the clock may have been set back since it was saved
-		q.FailingSince = now
-	}
-	d.failure = err.Error()
-	d.retryAt = now.Add(min(max(now.Sub(q.FailingSince), firstRetry), lastRetry))
-}
-
-// isOnlyDownForOthers reports whether the target has taken the news that another node cannot reach it.
-func (t *Tracker) isOnlyDownForOthers() bool {
-	return slices.ContainsFunc(t.Watches, func(w *watch) bool {
-		return w.Open && t.isAboutTarget(w.Alert.Problem) && !t.Queue.has(w.Alert.ID)
-	})
-}
-
-// withdrawAlertAboutTarget takes back the news that another node cannot reach the target. This one cannot either, and
-// once the target works, the news is out of date. The next attempt follows much later.
-func (t *Tracker) withdrawAlertAboutTarget(now time.Time) {
-	t.Queue.Events = slices.DeleteFunc(t.Queue.Events, func(e Event) bool {
-		w := t.find(e.ID)
-		if e.State != Firing || !t.isAboutTarget(e.Problem) || w == nil || !w.Open {
-			return false
+	all := q.Refused.Events
+	for _, e := range q.Events {
+		if b.has(e) {
+			all = append(all, e)
 		}
+	}
+	q.Events = slices.DeleteFunc(q.Events, b.has)
 
-		*w = watch{Alert: w.Alert}
-		w.appear(w.Alert, now)
-		w.waiting = now.Add(calm)
-		return true
-	})
+	q.Refused.Events = newest(Latest(all))
+	q.GivenUp += len(all) - len(q.Refused.Events)
+	if len(all) > 0 {
+		q.Refused.postpone(0, now)
+	}
 }
 
-// Failure returns why the last attempt to send has failed, or "".
-func (t *Tracker) Failure() string { return t.delivery.failure }
+// newest returns the last maxQueued events.
+func newest(events []Event) []Event { return events[max(0, len(events)-maxQueued):] }
+
+// postponed has events that are tried again while no other message waits.
+type postponed struct {
+	Events     []Event   `json:"events,omitempty"`
+	Recipients []int     `json:"recipients,omitempty"`
+	Since      time.Time `json:"since,omitzero"`
+	RetryAt    time.Time `json:"retryAt,omitzero"`
+}
+
+func (p *postponed) isDue(now time.Time) bool { return len(p.Events) > 0 && hasCome(p.RetryAt, now) }
+
+// postpone sets the next attempt. The pause is as long as the events have waited, within limits.
+func (p *postponed) postpone(retryAfter time.Duration, now time.Time) {
+	if p.Since.IsZero() {
+		p.Since = now
+	}
+	p.RetryAt = now.Add(max(retryAfter, lastReconnect, min(now.Sub(p.Since), lastProbe)))
+}
+
+func (p *postponed) remove(isDone func(Event) bool) {
+	if p.Events = slices.DeleteFunc(p.Events, isDone); len(p.Events) == 0 {
+		*p = postponed{}
+	}
+}

@@ -23,6 +23,11 @@ type simulation struct {
 	unheard      []string
 	isTargetDown bool
 
+	// omitted is passed on in the feeds. answer, if set, gives the result of the attempts that reach the target.
+	omitted []record.AlertID
+	answer  func(Batch) error
+
+	requests int
 	received []Batch
 }
 
@@ -70,13 +75,19 @@ func (s *simulation) step(n *node) {
 	if b, found := n.tracker.Next(s.now); found && (s.isTargetDown || n.isIsolated) {
 		n.tracker.Done(b, errors.New("refused"), s.now)
 	} else if found {
-		s.received = append(s.received, b)
-		n.tracker.Done(b, nil, s.now)
+		var err error
+		if s.requests++; s.answer != nil {
+			err = s.answer(b)
+		}
+		if n.tracker.Done(b, err, s.now) == Sent {
+			s.received = append(s.received, b)
+		}
 	}
 }
 
 func (s *simulation) feed(n *node) notify.Feed {
 	f := notify.Feed{Node: n.name, Alerts: slices.Clone(s.alerts), Unheard: s.unheard, Senders: map[string][]record.Sender{}}
+	f.Omitted = s.omitted
 	isFailing := false
 	for _, o := range s.nodes {
 		sender := o.published[0]

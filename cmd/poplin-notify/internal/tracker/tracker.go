@@ -79,6 +79,7 @@ type Tracker struct {
 	target       string
 	wantsNotices bool
 
+	unheard  []string
 	peers    peers
 	delivery delivery
 }
@@ -105,22 +106,30 @@ func (t *Tracker) Observe(f notify.Feed, now time.Time) {
 	t.peers.update(f.Senders, t.target, t.isOnlyDownForOthers(), now)
 	t.Others = slices.Sorted(maps.Keys(t.peers.running))
 
-	// The end of an alert is in doubt while none of its nodes is heard.
-	isHeard := func(node string) bool { return !slices.Contains(f.Unheard, node) }
-	t.follow(f.Alerts, now, func(a notify.Alert) bool { return len(a.Nodes) > 0 && !slices.ContainsFunc(a.Nodes, isHeard) })
+	// The end of an alert is in doubt while the feed has no room for it, or none of its nodes is heard.
+	t.unheard = f.Unheard
+	t.follow(f.Alerts, now, func(a notify.Alert) bool {
+		return slices.Contains(f.Omitted, a.ID) || (len(a.Nodes) > 0 && len(t.heard(a.Nodes)) == 0)
+	})
 
 	t.share(now)
 	t.tell(time.Duration(t.peers.rank(t.Node, t.Queue.isFailing(now)))*turn, now)
+}
+
+// heard returns those of the nodes whose problems are known.
+func (t *Tracker) heard(nodes []string) []string {
+	return slices.DeleteFunc(slices.Clone(nodes), func(node string) bool { return slices.Contains(t.unheard, node) })
 }
 
 // Delays of the alert about the node's own daemon, beyond settle.
 const (
 	daemonAlone  = 10 * time.Second
 	daemonShared = 5 * time.Minute
+	daemonLast   = 20 * time.Minute
 )
 
 // ObserveSilence takes the place of Observe while the daemon does not answer. Other notifiers will tell that. In case
-// their daemons are down too, the first one in the order tells it much later.
+// their daemons are down too, the first one in the order tells it much later. In case that host is off, the rest follow.
 func (t *Tracker) ObserveSilence(hostname string, cause error, now time.Time) {
 	t.Node = cmp.Or(t.Node, hostname)
 	lost := notify.NodeAlert(t.Node, record.Problem{
@@ -134,6 +143,8 @@ func (t *Tracker) ObserveSilence(hostname string, cause error, now time.Time) {
 		t.tell(daemonAlone, now)
 	case t.Node < t.Others[0]:
 		t.tell(daemonShared, now)
+	default:
+		t.tell(daemonLast, now)
 	}
 }
 
@@ -200,7 +211,7 @@ func (w *watch) disappear(now time.Time) {
 
 	if !w.Open && !w.Flapping && !w.Alert.Planned && !w.Alert.Notice {
 		// One long appearance is no flapping. It goes untold if this notifier has left it to others.
-		w.brief += min(now.Sub(w.waiting), settle)
+		w.brief += min(max(now.Sub(w.waiting), 0), settle)
 		w.Flapping, w.waiting = w.brief >= flapTotal, now
 	}
 	w.isActive, w.isTold, w.changed = false, false, now
@@ -216,7 +227,11 @@ func (t *Tracker) share(now time.Time) {
 			if !w.Open && !w.isActive {
 				w.changed = now // an heir must still know the alert
 			}
-			w.waiting, w.brief, w.isTold = now, 0, w.isActive
+			if w.waiting.Before(now) { // a later time is the pause of a withdrawn alert
+				w.waiting = now
+			}
+			w.brief = 0
+			w.isTold = w.isActive
 			w.Open = w.Open && (t.Node < owner || !t.peers.isRunning(owner))
 			w.Flapping = w.Flapping && w.Open
 		}
@@ -268,7 +283,11 @@ func (t *Tracker) tell(delay time.Duration, now time.Time) {
 	var events []Event
 	for _, w := range t.Watches {
 		if left, isNews := remaining[w]; isNews && left <= gather {
-			events = append(events, w.toggle(now))
+			e := w.toggle(now)
+			if e.State == Resolved {
+				e.Nodes = t.heard(e.Nodes) // the others may still have the problem
+			}
+			events = append(events, e)
 		}
 	}
 	t.Queue.add(events)
@@ -340,7 +359,7 @@ func (t *Tracker) Sender(now time.Time) record.Sender {
 	s := record.Sender{Target: t.target, Failing: t.Queue.isFailing(now)}
 
 	// An alert whose end is still queued counts as delivered, so that an heir tells the end.
-	for _, e := range t.Queue.Events {
+	for _, e := range slices.Concat(t.Queue.Refused.Events, t.Queue.Events) {
 		switch {
 		case s.Has(e.ID):
 		case e.State == Resolved:
