@@ -200,8 +200,9 @@ var table = map[ProblemCode]struct {
 	// HTTP routes.
 	"proxy-down":           {level: critical},
 	"proxy-unreachable":    {level: serious, shared: true},
-	"certificate-missing":  {level: serious},
-	"certificate-expiring": {level: serious},
+	"certificate-missing":  {level: serious, causes: []ProblemCode{"clock-differs"}},
+	"certificate-expiring": {level: serious, causes: []ProblemCode{"clock-differs"}},
+	"certificate-unshared": {level: warning, causes: []ProblemCode{"overlay-silent"}},
 	"route-refused":        {level: serious, shared: true},
 	"route-no-endpoints":   {level: serious, shared: true, causes: removal},
 	"route-unreachable":    {level: serious, causes: removal},

@@ -155,7 +155,6 @@ func (n *node) newComponents() []component {
 		{problems: proxies.ClassProblems, costly: true},
 		{problems: proxies.HiddenClientProblems, costly: true},
 		{problems: n.proxies.RequestProblems},
-		{problems: n.proxies.SharingProblems},
 		{run: n.alerts.Run, problems: n.alerts.Problems},
 		{run: n.engines.Run, problems: func(report.Snapshot) []view.Problem { return n.engines.Problems() }},
 		{prepare: docker.Prepare, finish: docker.Finish, problems: docker.Problems, costly: true},
@@ -164,7 +163,7 @@ func (n *node) newComponents() []component {
 		{problems: networks.Problems, costly: true, describe: networks.Describe},
 		{run: func(ctx context.Context) error { return n.rollouts.Run(ctx, probation) }, finish: n.rollouts.Finish},
 		{prepare: n.metricsPort.Prepare, problems: n.metricsPort.Problems}, // it runs before there is a revision
-		{run: n.revocations.Run},                                           // status asks it also before the first round
+		{run: n.revocations.Run}, // status asks it also before the first round
 		{run: relay.Run, prepare: relay.Prepare},
 	}
 }

@@ -16,7 +16,7 @@ import (
 )
 
 // RequestProblems reports the routes that have endpoints, but fail at a proxy of this node, once for each document.
-// The last report of a silent proxy stays in effect.
+// The last report of a silent proxy stays in effect. A lack of endpoints, or a broken path to them, explains the problem.
 func (p *Proxies) RequestProblems(snap rounds.Snapshot) []view.Problem {
 	type outage struct {
 		fault ingress.Fault
@@ -43,12 +43,21 @@ func (p *Proxies) RequestProblems(snap rounds.Snapshot) []view.Problem {
 	var out []view.Problem
 	for _, route := range r.config().Routes {
 		o, found := outages[keyOf(route)]
-		if found && !reported[route.Document] && r.describeRoute(route).Failure == "" {
-			reported[route.Document] = true
-			out = append(out, d.problem(route, o.netns, o.fault))
+		if found && !reported[route.Document] {
+			problem := d.problem(route, o.netns, o.fault)
+			problem.Unsure = r.describeRoute(route).Failure != "" || r.isBehindBrokenPath(o.fault.Endpoint.Addr())
+			reported[route.Document] = !problem.Unsure
+			out = append(out, problem)
 		}
 	}
 	return out
+}
+
+func (r round) isBehindBrokenPath(a netip.Addr) bool {
+	return slices.ContainsFunc(r.result.View.Self.Broken, func(name string) bool {
+		peer := r.result.View.Peer(name)
+		return peer != nil && view.Owns(peer.Subnets, a)
+	})
 }
 
 // classRoute identifies a route in the cluster.

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/poplin-net/poplin/cmd/internal/ingress"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/problems"
 	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler/goldentest"
 	"github.com/poplin-net/poplin/schema"
@@ -65,8 +66,14 @@ func TestRequestProblems(t *testing.T) {
 			t.Errorf("%+v: got %+v", c, got)
 		}
 
+		snap.Result.View.Self.Broken = []string{"b"}
+		if got := p.RequestProblems(snap); len(got) != 1 || !got[0].Unsure {
+			t.Errorf("behind a broken path: %+v", got)
+		}
+
+		snap.Result.View.Self.Broken = nil
 		snap.Result.Services = nil
-		if got := p.RequestProblems(snap); got != nil {
+		if got := p.RequestProblems(snap); len(got) != 1 || !got[0].Unsure {
 			t.Errorf("without endpoints: %+v", got)
 		}
 	}
@@ -137,12 +144,12 @@ func TestUnreachablePeerIsOneProblem(t *testing.T) {
 	p, _ := prepared(t, snap)
 
 	put(p, `{"fingerprint": "key", "peerFailure": "cannot share certificates with the proxy on b"}`)
-	if got := p.SharingProblems(snap); len(got) != 1 || got[0].Subject != "class public" || !strings.Contains(got[0].What, "proxy on b") {
+	if got := problems.SumUp(p.Problems(snap)); len(got) != 1 || got[0].Subject != "class public" || !strings.Contains(got[0].What, "proxy on b") {
 		t.Errorf("got %+v", got)
 	}
 
 	put(p, `{"fingerprint": "key"}`)
-	if got := p.SharingProblems(snap); got != nil {
+	if got := problems.SumUp(p.Problems(snap)); got != nil {
 		t.Errorf("after the repair: %+v", got)
 	}
 }

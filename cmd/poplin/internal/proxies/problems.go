@@ -24,6 +24,13 @@ func (p *Proxies) Problems(rounds.Snapshot) (out []view.Problem) {
 		if local.isSilent() {
 			out = append(out, p.downProblem(netns, local.table.Class))
 		}
+		if local.report.PeerFailure != "" {
+			out = append(out, view.Problem{
+				Code: "certificate-unshared", Subject: "class " + local.table.Class,
+				What:   fmt.Sprintf("the proxy of the ingress class %s %s", local.table.Class, local.report.PeerFailure),
+				Remedy: fmt.Sprintf("allow TCP %d between the proxies in your NetworkPolicies; until then, each orders its own", ingress.PeerPort),
+			}.WithSeverity())
+		}
 
 		isJudged := map[string]bool{}
 		for _, s := range local.report.Certificates {

@@ -2,10 +2,7 @@ package proxies
 
 import (
 	"context"
-	"fmt"
-	"maps"
 	"net/netip"
-	"slices"
 	"time"
 
 	"github.com/poplin-net/poplin/cmd/internal/ingress"
@@ -124,19 +121,4 @@ func judge(s ingress.CertificateState, now time.Time) certificateState {
 		return stateExpiring
 	}
 	return stateValid
-}
-
-// SharingProblems reports the proxies of this node that cannot reach their peers, once for all certificates of a class.
-func (p *Proxies) SharingProblems(rounds.Snapshot) (out []view.Problem) {
-	all := p.snapshot()
-	for _, netns := range slices.Sorted(maps.Keys(all)) {
-		if local := all[netns]; local.report.PeerFailure != "" {
-			out = append(out, view.Problem{
-				Code: "certificate-expiring", Subject: "class " + local.table.Class,
-				What:   fmt.Sprintf("the proxy of the ingress class %s %s", local.table.Class, local.report.PeerFailure),
-				Remedy: fmt.Sprintf("allow TCP %d between the proxies in your NetworkPolicies; until then, each orders its own", ingress.PeerPort),
-			}.WithSeverity())
-		}
-	}
-	return out
 }
