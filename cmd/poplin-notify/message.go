@@ -90,7 +90,9 @@ func compose(b tracker.Batch) targets.Message {
 	}
 
 	encoded, _ := json.Marshal(body) // never fails: it has only texts, numbers and times of this era
-	return targets.Message{Title: body.Title, Text: body.Text, Urgent: lead.State == tracker.Firing, JSON: encoded, Recipients: b.Recipients}
+	return targets.Message{
+		Title: body.Title, Text: body.Text, Urgent: lead.State == tracker.Firing, JSON: encoded, Recipients: b.Recipients,
+	}
 }
 
 // byUrgency returns the events that are still true. Problems come first, and those of the newest message before older ones.

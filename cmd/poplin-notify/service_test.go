@@ -120,12 +120,13 @@ func TestTestNamesTheCluster(t *testing.T) {
 func TestShorterForms(t *testing.T) {
 	for _, n := range []int{1, 12, 500} {
 		b := tracker.Batch{Node: strings.Repeat("n", 63), Events: outage(n), Dropped: 1000, GivenUp: 1000, Form: tracker.Headlines}
-		if got := compose(b); len(got.Text) > 1024 || len(got.JSON) > 4096 || !strings.Contains(got.Text, fmt.Sprint("app-", min(n, 12)-1)) {
+		got := compose(b)
+		if len(got.Text) > 1024 || len(got.JSON) > 4096 || !strings.Contains(got.Text, fmt.Sprint("app-", min(n, 12)-1)) {
 			t.Errorf("headlines of %d events: %s", n, got.JSON)
 		}
 
 		b.Form = tracker.Counts
-		got := compose(b)
+		got = compose(b)
 		if len(got.Text) > 140 || !got.Urgent || strings.Contains(string(got.JSON), "app-") || !strings.Contains(got.Text, fmt.Sprint(n)) {
 			t.Errorf("counts of %d events: %s", n, got.JSON)
 		}

@@ -258,7 +258,8 @@ func TestNtfyDeliversBeyondItsQuotaOfMails(t *testing.T) {
 }
 
 func TestPastedURLs(t *testing.T) {
-	const connector = "a.webhook.office.com/webhookb2/" + someUUID + "@" + someUUID + "/IncomingWebhook/" + hexKey + "/" + someUUID + "/SECRET"
+	const connector = "a.webhook.office.com/webhookb2/" + someUUID + "@" + someUUID + "/IncomingWebhook/" +
+		hexKey + "/" + someUUID + "/SECRET"
 	for url, wantKeys := range map[string]string{
 		"https://discord.com/api/webhooks/1/SECRET":                           "embeds",
 		"https://discord.com/api/webhooks/1/SECRET?thread_id=2":               "embeds",

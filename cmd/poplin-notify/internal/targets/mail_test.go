@@ -267,7 +267,8 @@ func TestMailWithTheMethodLogin(t *testing.T) {
 		server := mailServer{replies: map[string]string{"EHLO": "250-mock\r\n250 AUTH " + offer}}
 		got, err := server.send(t, "smtp://ann:pass@HOST"+envelope+option, example)
 		equal(t, nil, err)
-		equal(t, []string{"AUTH LOGIN", "YW5u", "cGFzcw==", "MAIL FROM:<poplin@a.invalid>", "RCPT TO:<ann+ops@b.invalid>"}, got.commands[1:6])
+		equal(t, []string{"AUTH LOGIN", "YW5u", "cGFzcw==", "MAIL FROM:<poplin@a.invalid>", "RCPT TO:<ann+ops@b.invalid>"},
+			got.commands[1:6])
 	}
 }
 

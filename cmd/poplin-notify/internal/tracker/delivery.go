@@ -84,7 +84,8 @@ func (t *Tracker) Next(now time.Time) (_ Batch, found bool) {
 		b.source = &q.Refused
 		b.Events = slices.Clone(q.Refused.Events)
 	case q.Missed.isDue(now):
-		b = Batch{Cluster: t.Cluster, Node: t.Node, Events: slices.Clone(q.Missed.Events), Recipients: q.Missed.Recipients, source: &q.Missed}
+		b = Batch{Cluster: t.Cluster, Node: t.Node, Events: slices.Clone(q.Missed.Events), Recipients: q.Missed.Recipients}
+		b.source = &q.Missed
 	default:
 		return Batch{}, false
 	}
