@@ -103,7 +103,11 @@ func alarmedCommand(ts *testscript.TestScript, _ bool, args []string) {
 	}
 	ts.Logf("told after %.0f s of failures: %v\n%s", time.Since(since).Seconds(), message.Events, message.Text)
 
+	// The fault lasts until a second alert about it would have been told, which recovered then finds.
 	s := readSigns(ts)
+	for ; time.Since(since) < 35*time.Second && !s.passes && s.isPageAlarmed(); s = readSigns(ts) {
+		time.Sleep(2 * time.Second)
+	}
 	if s.passes || !s.isPageAlarmed() {
 		ts.Fatalf("no alarm: %+v", s)
 	}

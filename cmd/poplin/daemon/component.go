@@ -65,7 +65,7 @@ func (n *node) connect(wrap func(reconciler.Target) reconciler.Target, status fu
 		Denials: n.denials, Kernel: t.nft, LastRound: n.status.snapshot, Members: n.gossip.snapshot, Ask: n.gossip.ask,
 	}
 	n.gossip.answer = n.answerPeer
-	n.proxies = proxies.New(proxies.Options{RunDir: o.RunDir, Kick: n.kick, Ask: n.gossip.ask, Log: o.Log})
+	n.proxies = proxies.New(proxies.Options{RunDir: o.RunDir, Kick: n.kick, Ask: n.gossip.ask, HasHostFault: n.hasHostFault, Log: o.Log})
 	n.metrics.Register(n.proxies.Collector(n.status.snapshot))
 	n.alerts = alerts.New(alerts.Options{RunDir: o.RunDir, ConfigDir: o.ConfigDir, Status: status, Members: n.gossip.snapshot, Log: o.Log})
 

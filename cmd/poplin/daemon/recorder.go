@@ -18,6 +18,7 @@ type statusRecorder struct {
 	report.Snapshot
 	outcome   revisionOutcome
 	endpoints endpointHistory
+	relapses  relapses
 }
 
 // snapshot returns a copy.
@@ -90,6 +91,7 @@ func (s *statusRecorder) recordRound(r reconciler.Round) report.Snapshot {
 	s.outcome.record(s.Snapshot)
 	if s.Inputs.Revision != nil {
 		s.LostEndpoints = s.endpoints.record(s.Inputs.Revision.Config.Services, s.Result.Services)
+		s.Unsteady = s.relapses.record(s.Snapshot, time.Now())
 	}
 	return s.Snapshot
 }

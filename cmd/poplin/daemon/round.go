@@ -162,6 +162,7 @@ func (n *node) finishRound(r reconciler.Round) {
 		}
 	}
 
+	n.status.relapses.schedule(n.kick)
 	if err := n.status.endpoints.save(n.saved.spool); err != nil {
 		n.o.Log.Warn("the services that have had endpoints are not kept for the next start", "error", err)
 	}

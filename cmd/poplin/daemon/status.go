@@ -2,6 +2,7 @@ package daemon
 
 import (
 	"errors"
+	"slices"
 	"time"
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
@@ -122,6 +123,17 @@ func (n *node) addComponents(s *api.Status, snap report.Snapshot, depth statusDe
 			c.describe(s, snap)
 		}
 	}
+}
+
+// hasHostFault implements proxies.Options.HasHostFault.
+func (n *node) hasHostFault(name string) bool {
+	isFault := func(p record.Problem) bool { return p.Explains("overlay-silent") }
+	if peer := n.gossip.snapshot().Peer(name); peer != nil {
+		return isFault(peer.Health.Worst)
+	}
+
+	own, _ := n.problems.Last()
+	return slices.ContainsFunc(own, isFault)
 }
 
 // roundSummary is the summary of the snapshot of one half of a round.

@@ -278,15 +278,16 @@ func unreadyServices(snap Snapshot) (out []view.Problem) {
 
 	for _, s := range snap.Result.Services {
 		_, total := s.Counts()
-		isDown := rounds.IsDown(snap, s)
+		name := s.Document.Meta.Name
+		isUnsteady := rounds.IsUnsteady(snap, name)
+		isDown := isUnsteady || rounds.IsDown(snap, s)
 		if (total > 0 && !isDown) || s.Document.Type == schema.ExternalName {
 			continue
 		}
 
-		name := s.Document.Meta.Name
 		effect := "connections are refused"
 		switch {
-		case slices.ContainsFunc(s.Frontends, func(f services.Frontend) bool { return len(f.Endpoints) > 0 }):
+		case !isUnsteady && slices.ContainsFunc(s.Frontends, func(f services.Frontend) bool { return len(f.Endpoints) > 0 }):
 			effect = "connections wait for a node that may only be paused"
 		case len(urls[name]) > 0:
 			effect = "visitors of " + view.JoinNames(urls[name]) + " get 503"
@@ -295,7 +296,9 @@ func unreadyServices(snap Snapshot) (out []view.Problem) {
 		}
 
 		cause := "its pods or containers have stopped, or it no longer selects them"
-		if total > 0 {
+		if isUnsteady {
+			cause = "its pods or containers stop or fail again within seconds"
+		} else if total > 0 {
 			cause = "its pods or containers fail their checks, are stopping, or are on a node that is down"
 		}
 

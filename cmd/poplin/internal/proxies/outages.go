@@ -45,7 +45,8 @@ func (p *Proxies) RequestProblems(snap rounds.Snapshot) []view.Problem {
 		o, found := outages[keyOf(route)]
 		if found && !reported[route.Document] {
 			problem := d.problem(route, o.netns, o.fault)
-			problem.Unsure = r.describeRoute(route).Failure != "" || r.isBehindBrokenPath(o.fault.Endpoint.Addr())
+			lacksEndpoints := r.describeRoute(route).Failure != "" || rounds.IsUnsteady(snap, route.Backend.Service)
+			problem.Unsure = lacksEndpoints || p.isFaultOfPath(r, o.fault)
 			reported[route.Document] = !problem.Unsure
 			out = append(out, problem)
 		}
@@ -53,11 +54,20 @@ func (p *Proxies) RequestProblems(snap rounds.Snapshot) []view.Problem {
 	return out
 }
 
-func (r round) isBehindBrokenPath(a netip.Addr) bool {
-	return slices.ContainsFunc(r.result.View.Self.Broken, func(name string) bool {
-		peer := r.result.View.Peer(name)
-		return peer != nil && view.Owns(peer.Subnets, a)
-	})
+// isFaultOfPath reports whether the way to an endpoint has a problem that explains a fault.
+func (p *Proxies) isFaultOfPath(r round, f ingress.Fault) bool {
+	node := r.in.Node
+	for _, peer := range r.result.View.Peers {
+		if view.Owns(peer.Subnets, f.Endpoint.Addr()) {
+			node = peer.Name
+		}
+	}
+	if slices.Contains(r.result.View.Self.Broken, node) {
+		return true
+	}
+
+	isLost := f.Cause == ingress.ConnectTimeout || f.Cause == ingress.ConnectFailed
+	return isLost && p.o.HasHostFault != nil && (p.o.HasHostFault(node) || p.o.HasHostFault(r.in.Node))
 }
 
 // classRoute identifies a route in the cluster.

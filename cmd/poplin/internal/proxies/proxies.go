@@ -35,6 +35,8 @@ const silence = 2*ingress.ReportInterval + 2*time.Second
 // Options configure Proxies.
 type Options struct {
 	RunDir string
+	// HasHostFault reports whether a node knows why it loses the packets of pods, such as its firewall. It may be nil.
+	HasHostFault func(node string) bool
 	// Kick requests a round.
 	Kick func()
 	// Ask is that of membership.Agent.

@@ -30,10 +30,18 @@ type Snapshot struct {
 	AppliedDigest string // digest of the last revision for which a plan was applied
 	// LostEndpoints are the services that have had endpoints but have none now, sorted.
 	LostEndpoints []schema.Name
+	// Unsteady are the services that have ready endpoints now, but keep losing them, sorted.
+	Unsteady []schema.Name
 }
 
 // IsJoining reports whether the node does not know the current pods of its peers yet.
 func IsJoining(snap Snapshot) bool { return snap.Inputs.Gossip && !snap.Inputs.Members.Joined }
+
+// IsUnsteady reports whether the endpoints of a service keep coming and going.
+func IsUnsteady(snap Snapshot, name schema.Name) bool {
+	_, found := slices.BinarySearchFunc(snap.Unsteady, name, schema.Name.Compare)
+	return found
+}
 
 // IsDown reports whether a service has no ready endpoint on any node, although it has others or has had some.
 func IsDown(snap Snapshot, s *services.Service) bool {
