@@ -217,10 +217,11 @@ func (p *Prober) probeTarget(ctx context.Context, t Target) {
 	isBlackHole := !arrives(t.Size) && arrives(smallSize) && !arrives(t.Size)
 	hole := BlackHole{Target: t}
 	if isBlackHole {
-		hole.PathMTU = p.findPathMTU(ctx, t, smallSize)
+		isOnlySlow := make(chan bool, 1)
+		go func() { isOnlySlow <- p.arrivesAtAll(ctx, t, t.Size, p.options.ReplyTimeout) }()
 
-		// The path may have been down or slow meanwhile.
-		isBlackHole = !p.arrivesAtAll(ctx, t, t.Size, p.options.ReplyTimeout) && arrives(hole.PathMTU) && !arrives(t.Size)
+		hole.PathMTU = p.findPathMTU(ctx, t, smallSize)
+		isBlackHole = !<-isOnlySlow && !arrives(t.Size) && arrives(hole.PathMTU) // otherwise the path was down meanwhile
 	}
 	if ctx.Err() != nil {
 		return
