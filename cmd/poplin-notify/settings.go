@@ -29,7 +29,7 @@ type settings struct {
 type targetSettings struct {
 	Name string `json:"name"`
 	URL  string `json:"url"`
-	// Commits says that the target also hears of each commit that runs on all nodes.
+	// Commits says that the target also hears of each commit that all nodes have applied.
 	Commits bool `json:"commits,omitempty"`
 }
 

@@ -241,6 +241,18 @@ func TestAnyLastNotifierTellsOfItsDaemon(t *testing.T) {
 	}
 }
 
+func TestShortAbsenceDoesNotDelayAnAlert(t *testing.T) {
+	for absence, want := range map[time.Duration][]string{2 * time.Second: {"a: firing web"}, 5 * time.Second: nil} {
+		s := five(t)
+		s.set("web")
+		s.expect(10 * time.Second)
+		s.set()
+		s.expect(absence)
+		s.set("web")
+		s.expect(10*time.Second, want...)
+	}
+}
+
 func TestOmittedAlertStaysOpen(t *testing.T) {
 	s := five(t)
 	s.set("web")

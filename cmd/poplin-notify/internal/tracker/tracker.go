@@ -26,6 +26,8 @@ import (
 const (
 	// settle is how long an alert or its end must last. Restarts and redeployments are shorter.
 	settle = 15 * time.Second
+	// blink is the longest absence of an alert that does not start settle again, such as the restart of a broken container.
+	blink = 3 * time.Second
 	// reboot replaces settle for a node that was shut down.
 	reboot = 3 * time.Minute
 	// gather is how much sooner an alert is told if a message leaves anyway.
@@ -67,6 +69,7 @@ type watch struct {
 	changed  time.Time     // when isActive last changed, or the alert's end was last in doubt
 	waiting  time.Time     // since when it could be told
 	brief    time.Duration // the sum of the appearances that nobody told
+	lasted   time.Duration // the part of brief that only blinks have interrupted
 
 	// hasLastWord says that a message of this notifier may arrive after those of others. It then keeps telling the alert
 	// until what it has sent is true, whoever else does so.
@@ -198,6 +201,10 @@ func (w *watch) appear(a notify.Alert, now time.Time) {
 		return
 	}
 
+	if now.Sub(w.changed) > blink {
+		w.lasted = 0
+	}
+
 	w.isActive, w.changed = true, now
 	if !w.Open && !w.Flapping {
 		w.Began, w.waiting = now, now
@@ -211,7 +218,9 @@ func (w *watch) disappear(now time.Time) {
 
 	if !w.Open && !w.Flapping && !w.Alert.Planned && !w.Alert.Notice {
 		// One long appearance is no flapping. It goes untold if this notifier has left it to others.
-		w.brief += min(max(now.Sub(w.waiting), 0), settle)
+		appearance := min(max(now.Sub(w.waiting), 0), settle)
+		w.lasted = min(w.lasted+appearance, settle)
+		w.brief += appearance
 		w.Flapping, w.waiting = w.brief >= flapTotal, now
 	}
 	w.isActive, w.isTold, w.changed = false, false, now
@@ -304,7 +313,7 @@ func (t *Tracker) remaining(w *watch, delay time.Duration, now time.Time) (_ tim
 		if w.Alert.Planned {
 			return reboot + delay - now.Sub(w.waiting), true
 		}
-		return settle + delay - now.Sub(w.waiting), true
+		return settle + delay - min(w.lasted, w.brief) - now.Sub(w.waiting), true
 
 	case w.Open && !w.isActive:
 		if next := t.successor(w); next != nil {
