@@ -74,8 +74,9 @@ func compose(b tracker.Batch) targets.Message {
 		summary := counts(current)
 		body.Title = line(titled(b, summary), maxTitle)
 		body.Text = summary + ". The details were refused. Run poplin status alerts."
-		lead.Problem = notify.Remark("", summary, "")
-		lead.Problem.Code = current[0].Problem.Code
+		lead.Problem.Subject = ""
+		lead.Problem.What = summary
+		lead.Problem.Remedy = ""
 		lead.Nodes = nil
 		events = []tracker.Event{lead}
 	}
