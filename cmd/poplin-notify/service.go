@@ -142,6 +142,9 @@ func (s *service) exchange(ctx context.Context) (*notify.Feed, error) {
 	for _, o := range s.outlets {
 		report.Senders = append(report.Senders, o.tracker.Sender(time.Now()))
 		report.Failures[o.name] = o.tracker.Failure()
+		if o.tracker.MissesRecipients(time.Now()) {
+			report.Incomplete = append(report.Incomplete, o.name)
+		}
 	}
 	s.mu.Unlock()
 

@@ -200,7 +200,7 @@ var table = map[ProblemCode]struct {
 	// HTTP routes.
 	"proxy-down":           {level: critical},
 	"proxy-unreachable":    {level: serious, shared: true},
-	"certificate-missing":  {level: serious, causes: []ProblemCode{"clock-differs"}},
+	"certificate-missing":  {level: serious},
 	"certificate-expiring": {level: serious, causes: []ProblemCode{"clock-differs"}},
 	"certificate-unshared": {level: warning, causes: []ProblemCode{"overlay-silent"}},
 	"route-refused":        {level: serious, shared: true},
@@ -210,5 +210,6 @@ var table = map[ProblemCode]struct {
 	"route-client-hidden":  {level: warning},
 
 	// Notifications.
-	"notify-failed": {level: serious},
+	"notify-incomplete": {level: warning},
+	"notify-failed":     {level: serious},
 }

@@ -96,6 +96,8 @@ type Report struct {
 	Senders []record.Sender `json:"senders,omitempty"`
 	// Failures says why the targets that are Failing do not take messages, by name.
 	Failures map[string]string `json:"failures,omitempty"`
+	// Incomplete are the targets of which only some recipients take messages.
+	Incomplete []string `json:"incomplete,omitempty"`
 }
 
 var targetName = regexp.MustCompile(`^[a-z0-9][a-z0-9-]{0,31}$`)

@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/poplin-net/poplin/cmd/poplin/internal/delivery"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/delivery/syncstate"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/mesh"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/proxies"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/scraping"
@@ -54,7 +55,7 @@ func (p *publisher) publish(in planner.Inputs, result planner.Result) {
 			Backend:  backend, PublicKey: p.backend.publicKey, MTU: result.MTU, Broken: record.ListBroken(in.Broken, len(result.View.Peers)),
 			Revision: tried.ID, Digest: tried.Digest, Unapplied: unapplied, HasHostPods: true, Answers: true,
 			Pools: result.View.Self.Pools, Unserved: result.View.Self.Unserved, Leaving: in.Leaving, Sources: proxies.Sources(in),
-			Rollout: p.verdict(), Delivery: report.SyncDelivery(delivery.Status(p.o.ConfigDir), time.Now()), Release: p.o.Version,
+			Rollout: p.verdict(), Delivery: syncstate.Delivery(delivery.Status(p.o.ConfigDir), time.Now()), Release: p.o.Version,
 		},
 		NeedsDaemon: planner.NeedsDaemon(backend, result.Host),
 		Pods:        p.proxies.WithKeys(planner.PublishedPods(in, result.View.Self.Pods)),

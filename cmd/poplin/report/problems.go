@@ -224,13 +224,17 @@ func mergeFailures(all []reconciler.Failure) []reconciler.Failure {
 // failedPeers reports nodes that have failed. A node cannot tell their failure from that of its
 // own network. It takes the blame unless it is with the majority of the nodes that own a subnet,
 // so that one side of every partition has a critical problem. External nodes are on no side,
-// because they never count as failed. Nor are those that have never joined.
+// because they never count as failed. Nor are those that have never joined, unless this node has
+// heard of nobody, and several others own subnets: it may then be the new one itself.
 func failedPeers(peers []api.Peer, members membership.Snapshot) (out []view.Problem) {
-	var failed []string
+	var failed, unheard []string
 	lead := 1 // of the nodes on this side
 	for _, p := range peers {
 		switch weight := min(len(p.Subnets), 1); {
 		case p.NeverJoined:
+			if weight > 0 {
+				unheard = append(unheard, p.Name)
+			}
 			out = append(out, view.Problem{
 				Code: "peer-not-joined", Subject: "node " + p.Name, What: "node " + p.Name + " has not joined yet",
 				Remedy: "set up the host; if its daemon runs, check the firewalls between the nodes, and run `poplin status` there",
@@ -244,7 +248,10 @@ func failedPeers(peers []api.Peer, members membership.Snapshot) (out []view.Prob
 		}
 	}
 
-	if lead > 0 {
+	hasJoined := func(p api.Peer) bool { return !p.NeverJoined && !p.External }
+	if len(unheard) > 1 && !slices.ContainsFunc(peers, hasJoined) {
+		failed = unheard
+	} else if lead > 0 {
 		return out
 	}
 	return append(out, view.Problem{
@@ -266,6 +273,9 @@ func failedPeer(name string, member *membership.Peer) view.Problem {
 	}.WithSeverity()
 }
 
+// maxUnsure keeps thousands of idle services from costing time each second.
+const maxUnsure = 500
+
 // unreadyServices reports the services that are down, with their URLs. It is unsure of those that this node has
 // never seen with an endpoint: they may be new, or the node is.
 func unreadyServices(snap Snapshot) (out []view.Problem) {
@@ -281,7 +291,7 @@ func unreadyServices(snap Snapshot) (out []view.Problem) {
 		name := s.Document.Meta.Name
 		isUnsteady := rounds.IsUnsteady(snap, name)
 		isDown := isUnsteady || rounds.IsDown(snap, s)
-		if (total > 0 && !isDown) || s.Document.Type == schema.ExternalName {
+		if (!isDown && (total > 0 || len(out) >= maxUnsure)) || s.Document.Type == schema.ExternalName {
 			continue
 		}
 

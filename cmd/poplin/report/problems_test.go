@@ -3,6 +3,7 @@ package report
 import (
 	"net/netip"
 	"os/exec"
+	"slices"
 	"strings"
 	"testing"
 
@@ -112,6 +113,19 @@ func TestHostThatHasNeverJoined(t *testing.T) {
 		got := Status("node-1", revision.State{}, snap).Problems
 		if len(got) != 1 || string(got[0].Code) != want || (member.ID == "" && got[0].IsAlert()) {
 			t.Errorf("%+v, want %s", got, want)
+		}
+	}
+}
+
+func TestNewNodeThatHearsNobody(t *testing.T) {
+	absent := api.Peer{State: "failed", NeverJoined: true, Subnets: make([]netip.Prefix, 1)}
+	for i, c := range []struct {
+		peers    []api.Peer
+		critical int
+	}{{[]api.Peer{absent}, 0}, {[]api.Peer{absent, absent}, 1}, {[]api.Peer{absent, absent, {State: "alive"}}, 0}} {
+		got := failedPeers(c.peers, membership.Snapshot{})
+		if record.HealthOf(got).Critical != c.critical || slices.ContainsFunc(got, record.Problem.IsAlert) {
+			t.Errorf("case %d: %+v", i, got)
 		}
 	}
 }

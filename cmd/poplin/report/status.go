@@ -46,7 +46,7 @@ func Summarize(snap Snapshot) Summary {
 	return out
 }
 
-// BriefStatus is Status without ServiceList. Its cost does not depend on the number of services.
+// BriefStatus is Status without ServiceList. Its cost does not depend on the number of working services.
 func BriefStatus(node string, docs revision.State, snap Snapshot, summary Summary) api.Status {
 	s := summary.Status(node, docs, snap)
 	s.Problems = problems.SumUp(s.Problems)

@@ -11,7 +11,22 @@ const MaxRoundTrip = 4 * time.Second
 // roundTrips has the recent round trip to each peer. Package probe measures them, because memberlist discards late answers.
 var roundTrips struct {
 	sync.Mutex
-	byPeer map[string]time.Duration
+	byPeer map[string]estimate
+}
+
+// estimateAge is how long an estimate holds. In a large cluster, the next answer of a peer may be minutes away.
+const estimateAge = time.Minute
+
+type estimate struct {
+	trip time.Duration
+	at   time.Time
+}
+
+func (e estimate) current() time.Duration {
+	if time.Since(e.at) > estimateAge {
+		return 0
+	}
+	return e.trip
 }
 
 // ObserveRoundTrip records how long an answer of a peer took. The estimate rises at once, and falls gradually.
@@ -20,9 +35,9 @@ func ObserveRoundTrip(peer string, took time.Duration) {
 	defer roundTrips.Unlock()
 
 	if roundTrips.byPeer == nil {
-		roundTrips.byPeer = map[string]time.Duration{}
+		roundTrips.byPeer = map[string]estimate{}
 	}
-	roundTrips.byPeer[peer] = max(min(took, MaxRoundTrip), roundTrips.byPeer[peer]*3/4)
+	roundTrips.byPeer[peer] = estimate{max(min(took, MaxRoundTrip), roundTrips.byPeer[peer].current()*3/4), time.Now()}
 }
 
 // RoundTrip returns the recent round trip to a peer, or 0 if it is not known.
@@ -30,7 +45,7 @@ func RoundTrip(peer string) time.Duration {
 	roundTrips.Lock()
 	defer roundTrips.Unlock()
 
-	return roundTrips.byPeer[peer]
+	return roundTrips.byPeer[peer].current()
 }
 
 // LongestRoundTrip returns the longest recent round trip to any peer.
@@ -38,8 +53,8 @@ func LongestRoundTrip() (longest time.Duration) {
 	roundTrips.Lock()
 	defer roundTrips.Unlock()
 
-	for _, trip := range roundTrips.byPeer {
-		longest = max(longest, trip)
+	for _, e := range roundTrips.byPeer {
+		longest = max(longest, e.current())
 	}
 	return longest
 }

@@ -249,6 +249,11 @@ func (t *Tracker) withdrawAlertAboutTarget(now time.Time) {
 // Failure returns why the last attempt to send has failed, or "".
 func (t *Tracker) Failure() string { return t.Queue.Retry.Cause }
 
+// MissesRecipients reports whether some recipients have lacked a message for longer than greylisting takes.
+func (t *Tracker) MissesRecipients(now time.Time) bool {
+	return len(t.Queue.Missed.Events) > 0 && now.Sub(t.Queue.Missed.Since) >= lastRetry
+}
+
 // Works reports whether the target takes this notifier's messages, as far as that is known. A notifier without messages
 // of its own finds out when it tells that another one fails.
 func (t *Tracker) Works(now time.Time) bool {

@@ -166,6 +166,9 @@ func TestMissedRecipientDelaysNoOther(t *testing.T) {
 	s.fail(attempt.Failure{Kind: attempt.Partial, Missed: []int{1}}, always)
 	s.set("web")
 	s.expect(time.Hour, "a: firing web")
+	if !s.nodes[0].tracker.MissesRecipients(s.now) {
+		t.Error("status does not learn of the recipient")
+	}
 
 	s.answer = nil
 	s.restart(s.nodes[0])

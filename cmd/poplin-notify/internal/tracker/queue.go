@@ -116,6 +116,10 @@ func (q *queue) noteSent(b Batch, f attempt.Failure, now time.Time) {
 	q.Refused.remove(func(e Event) bool { return hasAlert(b.Events, e.ID) })
 	q.Refused.RetryAt = time.Time{}
 
+	if b.Events[0].State == Notice { // it is not worth a late message
+		return
+	}
+
 	// A late message must end with what is true, so it also gets the later events of its alerts.
 	for _, e := range b.Events {
 		if len(f.Missed) > 0 || hasAlert(q.Missed.Events, e.ID) {

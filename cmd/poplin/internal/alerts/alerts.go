@@ -50,6 +50,7 @@ func (a *Alerts) Publish(status api.Status) *record.Alerting {
 
 	next := &record.Alerting{Omitted: omitted, Senders: a.notifier.senders()}
 	for _, alert := range kept {
+		alert.Problem.Unsure = false // gossip has no such field
 		next.Problems = append(next.Problems, alert.Problem)
 	}
 	if len(next.Problems) == 0 && len(next.Senders) == 0 {

@@ -32,7 +32,6 @@ func (c cluster) ownAlerts() (out []notify.Alert) {
 		}
 
 		if a := c.alertOf(p, c.status.Node); !p.Unsure || c.told[a.ID] {
-			a.Problem.Unsure = false
 			out = append(out, a)
 		}
 	}
@@ -57,6 +56,7 @@ func (c cluster) alerts() (found []notify.Alert, omitted []record.AlertID) {
 	// A node that is blocked by another one knows less of the cause.
 	slices.SortStableFunc(found, func(a, b notify.Alert) int {
 		return cmp.Or(
+			compile.CompareTrueFirst(!a.Problem.Unsure, !b.Problem.Unsure),
 			compile.CompareTrueFirst(isAboutNode(a), isAboutNode(b)),
 			compile.CompareTrueFirst(a.Problem.Critical, b.Problem.Critical),
 			compile.CompareTrueFirst(a.Problem.Code != "revision-blocked", b.Problem.Code != "revision-blocked"))

@@ -33,6 +33,9 @@ func (c cluster) feed() notify.Feed {
 		f.Alerts = append(f.Alerts, notice)
 	}
 
+	if !c.status.Ready || c.status.Waiting != "" { // some of its parts have not started
+		f.Unheard = append(f.Unheard, c.status.Node)
+	}
 	for _, peer := range c.status.Peers {
 		if !isHeard(peer) {
 			f.Unheard = append(f.Unheard, peer.Name)

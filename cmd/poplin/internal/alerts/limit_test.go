@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/poplin-net/poplin/cmd/internal/notify"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds"
 	"github.com/poplin-net/poplin/overlay/record"
 )
 
@@ -66,6 +67,12 @@ func TestUnsureProblemNeitherBeginsNorEndsAnAlert(t *testing.T) {
 		t.Errorf("published %+v", got)
 	}
 	f.expect(t, "certificate-missing certificate 0 [alpha]")
+
+	sure := problem("certificate-missing", "certificate 0")
+	sure.What = "the real cause"
+	if f.addPeer(t, "beta", sure); f.List().Alerts[0].Problem != sure {
+		t.Errorf("%+v", f.List())
+	}
 }
 
 func TestCauseOnTheOtherEndOfAPath(t *testing.T) {
@@ -100,6 +107,21 @@ func TestWarningOfSeveralNodesIsListedOnce(t *testing.T) {
 	peer.Health = member.Health
 
 	if got := f.List().Others; len(got) != 1 || got[0].Problem != long || !slices.Equal(got[0].Nodes, []string{"alpha", "beta"}) {
+		t.Errorf("%+v", got)
+	}
+}
+
+func TestStartingNodeResolvesNothing(t *testing.T) {
+	f := newFixture(t)
+	if f.status.Ready = false; !slices.Contains(f.feed().Unheard, "alpha") {
+		t.Errorf("%+v", f.feed())
+	}
+}
+
+func TestRecipientThatMissesMessages(t *testing.T) {
+	f := newFixture(t)
+	f.notifier.receive(notify.Report{Senders: []record.Sender{{Target: "mail"}}, Incomplete: []string{"mail", "invented"}})
+	if got := f.Problems(rounds.Snapshot{}); len(got) != 1 || got[0].Code != "notify-incomplete" {
 		t.Errorf("%+v", got)
 	}
 }

@@ -72,6 +72,12 @@ func (a *Alerts) Problems(rounds.Snapshot) []record.Problem {
 				What:   fmt.Sprintf("messages for the target %s wait in a queue: %.*s", s.Target, maxFailure, r.Failures[s.Target]),
 				Remedy: "let that node reach the target, or change its URL with `poplin-notify setup`; `poplin-notify test` tries it",
 			}.WithSeverity())
+		} else if slices.Contains(r.Incomplete, s.Target) && age <= silence {
+			out = append(out, record.Problem{
+				Code: "notify-incomplete", Subject: notify.TargetSubject(s.Target),
+				What:   fmt.Sprintf("some recipients of the target %s do not take its messages", s.Target),
+				Remedy: "`poplin-notify test` shows the error; correct the recipients with `poplin-notify setup`",
+			}.WithSeverity())
 		}
 	}
 	return out

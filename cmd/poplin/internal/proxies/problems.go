@@ -45,7 +45,7 @@ func (p *Proxies) Problems(rounds.Snapshot) (out []view.Problem) {
 				out = append(out, unreported("certificate "+c.Name, "certificate-missing", "certificate-expiring")...)
 			}
 		}
-		if !local.isRunning() {
+		if local.report.Fingerprint == "" {
 			for _, route := range local.table.Routes {
 				out = append(out, unreported("route "+route.Document, "route-unreachable", "route-failing")...)
 			}

@@ -227,7 +227,7 @@ func TestPageIsGreenOnlyWithoutAlerts(t *testing.T) {
 		report(&s, p, 0, 1)
 
 		v := overviewOf(t, s, api.Services{}).Verdict
-		if (v.Level != Good) != p.IsAlert() || (p.IsAlert() && !strings.HasSuffix(v.Causes[0], p.What)) {
+		if (v.Level != Good) != (p.IsAlert() || p.Critical) || (p.IsAlert() && !strings.HasSuffix(v.Causes[0], p.What)) {
 			t.Errorf("%s: %+v", code, v)
 		}
 	}

@@ -72,7 +72,7 @@ func verdictOf(s api.Status, alerts api.Alerts, o Overview) Verdict {
 			v.Level = Pending
 		}
 		return Verdict{v.Level, "This node has no documents yet", []string{"it waits for " + s.Waiting}}
-	case len(alerts.Alerts) == 0:
+	case len(alerts.Alerts) == 0 && v.Level != Critical:
 		return verdictWithoutAlerts(s, o, causes)
 	}
 
