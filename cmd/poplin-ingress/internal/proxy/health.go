@@ -3,7 +3,6 @@ package proxy
 import (
 	"cmp"
 	"hash/maphash"
-	"math/bits"
 	"net/http"
 	"slices"
 	"strings"
@@ -22,6 +21,8 @@ type History struct {
 	// RootWorked says that the route's own path has succeeded without delay.
 	RootWorked bool `json:"rootWorked,omitempty"`
 	GRPC       bool `json:"grpc,omitempty"`
+	// Sections has those in which a request has succeeded.
+	Sections sectionSet `json:"sections,omitzero"`
 
 	// Host and Secure are those of the last request that succeeded, or else of the first one. Probes use them.
 	Host   string `json:"host,omitempty"`
@@ -36,8 +37,8 @@ type History struct {
 type health struct {
 	mu      sync.Mutex
 	history History
-	// working has hashes of URLs that have succeeded. A hash replaces the earlier one in its slot.
-	working [64]uint32
+	// working has the hashes of the last URLs that have succeeded without delay.
+	working urlSet
 	// suspicion is nil until a request fails or waits. Proxy.Watch then examines the route.
 	suspicion *suspicion
 	examining bool
@@ -52,43 +53,39 @@ type minute struct {
 	requests, errors uint32
 }
 
-// manyPaths is how many paths that have worked must fail to show an outage without a probe.
-const manyPaths = 3
+// urlSet has hashes of URLs, the latest first.
+type urlSet [32]uint64
 
-// suspicion has the requests for a route since one of them has failed or waited.
-type suspicion struct {
-	// successes has a bit for each of the last requests, of which there are at most 16. The lowest is the latest.
-	successes uint16
-	requests  int
+func (set *urlSet) has(url uint64) bool { return slices.Contains(set[:], url) }
 
-	lastAnswer  time.Time // of an endpoint, with any status
-	lastTrouble time.Time
-	fault       ingress.Fault // of the last request that got 5xx
-	abandoned   bool          // a client has left without a response
-
-	// lost has the hashes of lostCount paths that have worked, and now fail.
-	lost      [manyPaths]uint64
-	lostCount int
-	firstLoss time.Time
-}
-
-func (s *suspicion) add(succeeded bool) {
-	s.requests = min(s.requests+1, 16)
-	s.successes <<= 1
-	if succeeded {
-		s.successes |= 1
+func (set *urlSet) add(url uint64) {
+	if !set.has(url) {
+		copy(set[1:], set[:])
+		set[0] = url
 	}
 }
 
-// nearlyAllFail reports whether at most a quarter of the last requests have succeeded.
-func (s *suspicion) nearlyAllFail() bool { return 4*bits.OnesCount16(s.successes) <= s.requests }
+func (set *urlSet) remove(url uint64) {
+	if i := slices.Index(set[:], url); i >= 0 {
+		set[i] = 0
+	}
+}
 
-// hasRecovered reports whether clients succeed again. It asks for more than the end of nearlyAllFail, so that a single
-// success among failures does not end an outage.
-func (s *suspicion) hasRecovered(calm time.Duration) bool {
-	const lastFour = 0b1111
-	isCalm := s.successes&1 == 1 && time.Since(s.lastTrouble) > calm
-	return isCalm || s.successes&lastFour == lastFour || bits.OnesCount16(s.successes) >= 8
+// visit is what a request asks for.
+type visit struct {
+	section   section
+	path, url uint64 // hashes, which are equal without a query
+	isRoot    bool   // a GET for the route's own path without a query, like that of a probe
+}
+
+func visitOf(x *exchange) visit {
+	path, query := x.path.decoded, x.request.URL.RawQuery
+	return visit{
+		section: sectionOf(x.request.Method, strings.TrimPrefix(path, x.route.root())),
+		path:    maphash.Comparable(x.proxy.seed, [...]string{path, ""}),
+		url:     maphash.Comparable(x.proxy.seed, [...]string{path, query}),
+		isRoot:  path == x.route.root() && x.request.Method == http.MethodGet && query == "",
+	}
 }
 
 // isServerError reports whether a status blames the server. Any client can get 501 and 505 with an unusual request.
@@ -100,6 +97,7 @@ func isServerError(status int) bool {
 func (h *health) record(x *exchange, latency time.Duration) {
 	now := x.start.Add(latency)
 	fault := ingress.Fault{Cause: x.cause, Endpoint: x.endpoint}
+	v := visitOf(x)
 
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -108,11 +106,11 @@ func (h *health) record(x *exchange, latency time.Duration) {
 	case x.answered:
 		fault.Cause = ingress.ServerError
 		fault.Status = x.status
-		h.recordAnswer(x, fault, latency)
+		h.recordAnswer(x, v, fault, latency)
 	case x.status == http.StatusBadGateway:
-		h.recordFailure(x, fault)
+		h.recordFailure(x, v, fault)
 	case x.status == statusClientClosed && x.endpoint.IsValid() && x.body.failure() == nil:
-		h.suspect(x).abandoned = true
+		h.recordAbandoned(x, v, latency)
 		fault = h.history.Outage // without one, the client is merely impatient
 	default:
 		fault = ingress.Fault{}
@@ -134,7 +132,7 @@ func (h *health) record(x *exchange, latency time.Duration) {
 
 // recordAnswer notes the response of an endpoint. One with 4xx is neither a success nor a failure: a broken application
 // still has 404 for a scanner.
-func (h *health) recordAnswer(x *exchange, fault ingress.Fault, latency time.Duration) {
+func (h *health) recordAnswer(x *exchange, v visit, fault ingress.Fault, latency time.Duration) {
 	isPrompt := latency < x.proxy.limits.prompt
 	if x.status < 500 {
 		h.history.Worked = true
@@ -142,9 +140,9 @@ func (h *health) recordAnswer(x *exchange, fault ingress.Fault, latency time.Dur
 	}
 
 	if isServerError(x.status) {
-		h.recordFailure(x, fault)
+		h.recordFailure(x, v, fault)
 	} else if x.status < 400 {
-		h.recordSuccess(x, isPrompt)
+		h.recordSuccess(x, v, isPrompt)
 	}
 
 	if h.suspicion != nil {
@@ -152,16 +150,20 @@ func (h *health) recordAnswer(x *exchange, fault ingress.Fault, latency time.Dur
 	}
 }
 
-func (h *health) recordSuccess(x *exchange, isPrompt bool) {
-	slot, hash := h.slotOf(x)
-	*slot = hash
+func (h *health) recordSuccess(x *exchange, v visit, isPrompt bool) {
+	if isPrompt {
+		h.working.add(v.url)
+	} else {
+		h.working.remove(v.url)
+	}
 
+	h.history.Sections.add(v.section)
 	h.history.noteRequest(x)
-	if x.path.decoded == x.route.root() && x.request.Method == http.MethodGet && x.request.URL.RawQuery == "" {
+	if v.isRoot {
 		h.history.RootWorked = isPrompt && x.status != http.StatusSwitchingProtocols
 	}
 	if h.suspicion != nil {
-		h.suspicion.add(true)
+		h.suspicion.addSuccess(v)
 	}
 }
 
@@ -173,44 +175,76 @@ func (h *History) noteRequest(x *exchange) {
 	h.GRPC = h.GRPC || (x.request.ProtoMajor == 2 && isGRPC(x.request))
 }
 
-func (h *health) recordFailure(x *exchange, fault ingress.Fault) {
+func (h *health) recordFailure(x *exchange, v visit, fault ingress.Fault) {
 	s := h.suspect(x)
+	s.hasNews = s.hasNews || !areAlike(fault.Cause, s.fault.Cause)
 	s.fault = fault
 
-	slot, hash := h.slotOf(x)
-	path := maphash.String(x.proxy.seed, x.path.decoded)
-	if *slot == hash && s.lostCount < manyPaths && !slices.Contains(s.lost[:s.lostCount], path) {
-		s.lost[s.lostCount] = path
-		s.lostCount++
-		s.firstLoss = cmp.Or(s.firstLoss, s.lastTrouble)
+	h.recordLoss(x, v, fault)
+}
+
+// recordAbandoned notes that a client has left without a response. That is normal for a long poll, so it is a loss only
+// for a URL that is known to be fast.
+func (h *health) recordAbandoned(x *exchange, v visit, latency time.Duration) {
+	h.suspect(x).abandoned = true
+
+	if latency >= x.proxy.limits.prompt && h.hasWorked(v) {
+		h.recordLoss(x, v, ingress.Fault{Cause: ingress.NoResponse, Endpoint: x.endpoint})
 	}
 }
 
-// slotOf returns the hash of a request's URL, which is never 0, and its place in h.working.
-func (h *health) slotOf(x *exchange) (slot *uint32, hash uint32) {
-	sum := maphash.Comparable(x.proxy.seed, [...]string{x.request.Method, x.host, x.path.decoded, x.request.URL.RawQuery})
-	return &h.working[sum%uint64(len(h.working))], uint32(sum>>32) | 1
+// hasWorked reports whether the very URL of a visit is known to have succeeded without delay.
+func (h *health) hasWorked(v visit) bool {
+	return h.working.has(v.url) || (v.isRoot && h.history.RootWorked)
+}
+
+// recordLoss notes a failure if its section has worked. Scanners cause failures in the others.
+func (h *health) recordLoss(x *exchange, v visit, fault ingress.Fault) {
+	if !h.history.Sections.has(v.section) {
+		return
+	}
+	h.suspicion.addLoss(v)
+
+	l := &h.suspicion.losses
+	l.last = time.Now()
+	l.fault = fault
+	if l.first.IsZero() {
+		l.first = x.start
+		return
+	}
+	if l.last.Sub(l.first) < x.proxy.limits.outage {
+		return
+	}
+
+	l.clients.add(networkOf(x.origin.client))
+	if h.hasWorked(v) {
+		l.targets.add(v.url)
+		l.wholeRoute = x.route.Match == ingress.Exact
+	} else {
+		l.targets.add(v.path) // a broken URL with a new query is still the same one
+	}
 }
 
 // recordWait notes that an exchange has no response yet. It may never get one.
 func (h *health) recordWait(x *exchange) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.suspect(x)
+
+	s := h.suspect(x)
+	s.hasNews = s.hasNews || h.history.Outage.Cause == ""
 }
 
 // suspect counts a request that has not succeeded, and has the route examined.
 func (h *health) suspect(x *exchange) *suspicion {
 	if h.suspicion == nil {
-		h.suspicion = new(suspicion)
+		h.suspicion = newSuspicion()
 		wake.Signal(x.proxy.suspected)
 	}
 	if h.history.Host == "" {
 		h.history.noteRequest(x)
 	}
 
-	h.suspicion.add(false)
-	h.suspicion.lastTrouble = time.Now()
+	h.suspicion.all.add(false)
 	return h.suspicion
 }
 
@@ -269,7 +303,8 @@ func (p *Proxy) healthOf(key ingress.RouteKey, old *state) *health {
 	h := &health{history: p.inherited[key]}
 	delete(p.inherited, key)
 	if h.history.Outage.Cause != "" {
-		h.suspicion = &suspicion{lastTrouble: time.Now()}
+		h.suspicion = newSuspicion()
+		h.suspicion.losses.last = time.Now()
 	}
 	return h
 }

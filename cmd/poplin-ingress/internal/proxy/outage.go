@@ -14,6 +14,7 @@ import (
 //
 // The requests of clients cannot show that alone: one client with a broken URL looks like a broken site, a long poll like
 // an endpoint that hangs, and a site without clients like a repaired one. So they raise a suspicion, and probes test it.
+// A route that passes its probes has an outage only if its losses are widespread.
 func (p *Proxy) Watch(ctx context.Context, changed func()) {
 	var running sync.WaitGroup
 	defer running.Wait()
@@ -22,7 +23,7 @@ func (p *Proxy) Watch(ctx context.Context, changed func()) {
 	for wake.Wait(ctx, p.suspected) && wake.Wait(ctx, time.After(p.limits.pause/2)) {
 		for key, r := range p.state.Load().byKey {
 			if r.health.beginExamination() {
-				e := &examination{proxy: p, key: key, health: r.health, changed: changed}
+				e := &examination{proxy: p, key: key, health: r.health, changed: changed, began: time.Now()}
 				running.Go(func() { e.run(ctx) })
 			}
 		}
@@ -46,9 +47,12 @@ type examination struct {
 	key     ingress.RouteKey
 	health  *health
 	changed func()
+	began   time.Time
 
-	since  time.Time // from when the route was found to fail, or zero
-	passed int       // the findings in a row without a fault
+	lastProbe time.Time
+	probed    []ingress.Endpoint // those of the route at lastProbe
+	since     time.Time          // from when probes have failed, or zero
+	passed    int                // the findings in a row without a fault
 }
 
 func (e *examination) run(ctx context.Context) {
@@ -64,31 +68,34 @@ func (e *examination) step(ctx context.Context) bool {
 		return false
 	}
 
+	endpoints := s.table.Backends[r.Backend]
+	isServed := !r.Refused && len(endpoints) > 0
+
 	h.mu.Lock()
 	q := probe{route: r, history: h.history, limits: e.proxy.limits, needsRoot: h.needsRoot()}
-	hasEnded := e.endIfClientsSucceed()
+	goesOn := e.judgeRequests(r, endpoints)
+	isDue := goesOn && isServed && e.beginProbe(endpoints)
 	h.mu.Unlock()
-	if hasEnded {
-		return false
-	}
 
-	if r.Refused || len(s.table.Backends[r.Backend]) == 0 {
-		e.since = time.Time{}
-		return true // the daemon reports that, and the next endpoints may be no better
+	if !isServed {
+		e.since = time.Time{} // the daemon reports that, and the next endpoints may be no better
+	}
+	if !isDue {
+		return goesOn
 	}
 
 	e.proxy.probing <- struct{}{}
 	found := q.run(ctx, s)
 	<-e.proxy.probing
 
-	endpoints := e.proxy.state.Load().table.Backends[r.Backend]
+	endpoints = e.proxy.state.Load().table.Backends[r.Backend]
 	if ctx.Err() != nil || !hasEndpointOf(endpoints, found.unknown.fault) {
 		return true
 	}
 
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	return !e.endIfClientsSucceed() && e.conclude(found, endpoints)
+	return e.judgeRequests(r, endpoints) && e.judgeProbe(r, found, endpoints)
 }
 
 func hasEndpointOf(endpoints []ingress.Endpoint, f ingress.Fault) bool {
@@ -101,36 +108,77 @@ func (h *health) needsRoot() bool {
 	return h.history.Outage.Cause != "" || h.suspicion.fault.Cause != "" || (h.suspicion.abandoned && h.history.RootWorked)
 }
 
-func (e *examination) endIfClientsSucceed() (hasEnded bool) {
-	s := e.health.suspicion
-	hasOutage := e.health.history.Outage.Cause != ""
+// failsProbes reports whether the route has an outage that probes have found.
+func (h *health) failsProbes() bool { return h.history.Outage.Cause != "" && !h.history.PassesProbes }
 
-	hasEnded = s.hasRecovered(e.proxy.limits.calm) || (!hasOutage && !s.nearlyAllFail())
-	if hasEnded {
+// trustsProbes reports whether probes ask for a URL that has worked. Other probes may fail in a healthy application.
+func (h *health) trustsProbes(r *route) bool { return h.history.RootWorked && !r.hidesRoot() }
+
+// beginProbe reports whether a probe is due, and if so notes it.
+func (e *examination) beginProbe(endpoints []ingress.Endpoint) bool {
+	h, s, limits := e.health, e.health.suspicion, e.proxy.limits
+
+	isUndecided := !e.since.IsZero() && (e.passed > 0 || !h.failsProbes())
+	hasNews := s.hasNews || !slices.Equal(endpoints, e.probed)
+	isTroubled := h.history.Outage.Cause != "" || time.Since(s.all.lastFailure) < limits.calm
+	isRested := time.Since(e.began) < limits.eager || time.Since(e.lastProbe) >= limits.rest
+
+	isDue := isUndecided || hasNews || (isTroubled && isRested)
+	if isDue {
+		s.hasNews = false
+		e.lastProbe = time.Now()
+		e.probed = endpoints
+	}
+	return isDue
+}
+
+// judgeRequests applies what the requests of clients show, and reports whether the examination goes on.
+func (e *examination) judgeRequests(r *route, endpoints []ingress.Endpoint) bool {
+	h, s, limits := e.health, e.health.suspicion, e.proxy.limits
+	if e.isDispelled(r) {
 		e.end()
-	}
-	return hasEnded
-}
-
-func (e *examination) end() {
-	e.setOutage(ingress.Fault{}, false)
-	e.health.suspicion = nil
-	e.health.examining = false
-}
-
-// conclude applies the finding of a probe, and reports whether the examination goes on.
-func (e *examination) conclude(found finding, endpoints []ingress.Endpoint) bool {
-	h, limits := e.health, e.proxy.limits
-	outage := h.history.Outage
-
-	fault := h.probedFault(found)
-	passesProbes := fault.Cause == ""
-	if passesProbes {
-		fault = h.clientsFault(found, limits)
+		return false
 	}
 
-	if fault.Cause == "" || !hasEndpointOf(endpoints, fault) {
-		return e.pass(found)
+	switch {
+	case h.history.Outage.Cause != "":
+	case !s.all.nearlyAllFail():
+		s.losses = losses{}
+	case e.hasPassed() && s.all.successes&1 == 0 && s.losses.areWidespread(limits.stale) && hasEndpointOf(endpoints, s.losses.fault):
+		e.setOutage(s.losses.fault, true)
+	}
+	return true
+}
+
+// hasPassed reports whether probes have been sent, and show no fault.
+func (e *examination) hasPassed() bool { return e.passed > 0 && e.since.IsZero() }
+
+// isDispelled reports whether the requests of clients, or their absence, end the suspicion and its outage.
+func (e *examination) isDispelled(r *route) bool {
+	h, s, limits := e.health, e.health.suspicion, e.proxy.limits
+	isStale := time.Since(s.losses.last) > limits.stale
+	isCalm := time.Since(s.all.lastFailure) > limits.calm
+
+	switch {
+	case h.history.PassesProbes:
+		return isStale || s.hasRecovered(limits.calm)
+	case h.failsProbes():
+		return !h.trustsProbes(r) && (s.hasRecovered(limits.calm) || (isStale && s.all.hasRecovered(limits.calm)))
+	case s.all.nearlyAllFail() && !s.hasRecovered(limits.calm):
+		return e.hasPassed() && isStale && (isCalm || s.fault.Cause == "")
+	}
+
+	// Static files and health checks may succeed in a broken application, so probes decide.
+	isPartlyLost := s.root.nearlyAllFail() || s.hasLostSection()
+	return !isPartlyLost || (e.hasPassed() && isCalm)
+}
+
+// judgeProbe applies the finding of a probe, and reports whether the examination goes on.
+func (e *examination) judgeProbe(r *route, found finding, endpoints []ingress.Endpoint) bool {
+	h := e.health
+	fault, outage := e.probedFault(r, found), h.history.Outage
+	if fault.Cause == "" {
+		return e.pass(found, endpoints)
 	}
 
 	e.passed = 0
@@ -140,8 +188,8 @@ func (e *examination) conclude(found finding, endpoints []ingress.Endpoint) bool
 	if areAlike(fault.Cause, outage.Cause) && hasEndpointOf(endpoints, outage) {
 		fault = outage // keeps the text of the alert
 	}
-	if outage.Cause != "" || passesProbes || time.Since(e.since) >= limits.outage {
-		e.setOutage(fault, passesProbes)
+	if h.failsProbes() || time.Since(e.since) >= e.proxy.limits.outage {
+		e.setOutage(fault, false)
 	}
 	return true
 }
@@ -153,7 +201,7 @@ func areAlike(a, b ingress.Cause) bool {
 }
 
 // pass applies a finding without a fault, and reports whether the examination goes on.
-func (e *examination) pass(found finding) bool {
+func (e *examination) pass(found finding, endpoints []ingress.Endpoint) bool {
 	h, s := e.health, e.health.suspicion
 	if found.root.succeeded() {
 		h.history.Worked = true
@@ -164,72 +212,60 @@ func (e *examination) pass(found finding) bool {
 	if e.passed == 1 && (s.fault.Cause == ingress.ServerError || h.history.Outage.Cause == ingress.ServerError) {
 		return true
 	}
-	e.since = time.Time{}
 
-	// While requests keep failing, further paths may turn out to be lost.
-	if h.history.Outage.Cause == "" && s.fault.Cause != "" && time.Since(s.lastTrouble) < e.proxy.limits.calm {
-		return true
+	// What clients have seen while probes failed says nothing about the time after that.
+	if !e.since.IsZero() {
+		s.losses = losses{last: s.losses.last}
+		e.since = time.Time{}
 	}
-	e.end()
-	return false
+
+	isReplaced := h.history.PassesProbes && !hasEndpointOf(endpoints, h.history.Outage)
+	switch {
+	case isReplaced && hasEndpointOf(endpoints, s.losses.fault):
+		e.setOutage(s.losses.fault, true)
+	case isReplaced, h.failsProbes():
+		e.end()
+		return false
+	}
+	return true
 }
 
 // probedFault returns the fault of the whole route that a probe shows, or zero.
-func (h *health) probedFault(found finding) ingress.Fault {
-	s, root := h.suspicion, found.root.fault
-	isKnown := h.history.Outage.Cause != ""
+func (e *examination) probedFault(r *route, found finding) ingress.Fault {
+	h, s, calm := e.health, e.health.suspicion, e.proxy.limits.calm
+	root, isKnown := found.root.fault, h.failsProbes()
 
+	isFault := false
 	switch {
 	case root.Cause == "":
-		return ingress.Fault{}
 
-	case found.root.status == 0 && found.unknown.status == 0:
+	case time.Since(s.root.lastSuccess) < calm && s.root.hasRecovered(calm):
+	// Clients get the same URL, so the application rejects only probes.
+
+	case found.root.status == 0 && found.unknown.status == 0 && s.lastAnswer.Before(found.start):
 		// An endpoint for long polls may hold every request, and its clients wait.
-		mayBeSlow := root.Cause == ingress.NoResponse && !isKnown && !s.abandoned && !h.history.Prompt
-		if !mayBeSlow && s.lastAnswer.Before(found.start) {
-			return root
-		}
+		isFault = root.Cause != ingress.NoResponse || isKnown || s.abandoned || h.history.Prompt
 
 	case root.Cause == ingress.NoResponse:
-		if h.history.RootWorked && (isKnown || s.abandoned) {
-			return root
-		}
+		isFault = h.trustsProbes(r) && (isKnown || s.abandoned)
 
-	// The route's own path may be the one broken URL of a site, so it needs a second sign.
 	case h.history.Worked && (isKnown || s.fault.Cause != ""):
-		hasLostPaths := s.lostCount > 0 && s.fault.Cause == root.Cause
-		if h.history.RootWorked || found.unknown.fault.Cause != "" || hasLostPaths || h.history.Outage.Cause == root.Cause {
-			return root
-		}
+		// A path that has never worked may be the one broken URL of a site, so it needs a second sign.
+		isConfirmed := s.all.nearlyAllFail() && s.hasLostSection() && s.fault.Cause == root.Cause
+		isUnchanged := isKnown && h.history.Outage.Cause == root.Cause
+		isFault = h.trustsProbes(r) || found.unknown.fault.Cause == ingress.ServerError || isConfirmed || isUnchanged
 	}
-	return ingress.Fault{}
+
+	if !isFault {
+		return ingress.Fault{}
+	}
+	return root
 }
 
-// clientsFault returns the fault of a route that passes its probes although the URLs that have worked fail, or zero.
-// An application without its database may still have a start page, and an API has none at all.
-func (h *health) clientsFault(found finding, l limits) ingress.Fault {
-	s := h.suspicion
-
-	working := 0
-	for _, hash := range h.working {
-		if hash != 0 {
-			working++
-		}
-	}
-	hasLostAll := s.lostCount > 0 && s.lostCount >= working && !found.root.succeeded()
-
-	// What clients have seen during an outage that probes showed says nothing about the time after it.
-	isOutdated := h.history.Outage.Cause != "" && !h.history.PassesProbes
-	isCurrent := s.fault.Cause == ingress.ServerError && s.successes&1 == 0 && time.Since(s.lastTrouble) < l.calm
-	isLasting := s.lastTrouble.Sub(s.firstLoss) >= l.outage
-
-	switch {
-	case (s.lostCount == manyPaths || hasLostAll) && isCurrent && isLasting && !isOutdated:
-		return s.fault
-	case h.history.PassesProbes:
-		return h.history.Outage
-	}
-	return ingress.Fault{}
+func (e *examination) end() {
+	e.setOutage(ingress.Fault{}, false)
+	e.health.suspicion = nil
+	e.health.examining = false
 }
 
 func (e *examination) setOutage(fault ingress.Fault, passesProbes bool) {

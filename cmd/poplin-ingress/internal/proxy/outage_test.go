@@ -35,6 +35,7 @@ func startWatched(t *testing.T, handler http.HandlerFunc, changes ...func(*Proxy
 		p.limits.pause = 10 * time.Millisecond
 		p.limits.outage = 50 * time.Millisecond
 		p.limits.calm = 500 * time.Millisecond
+		p.limits.stale = 2 * time.Second
 		p.limits.probe = 3 * time.Second
 	}
 	s.testProxy = startProxy(t, everything(s.app.Endpoint), append([]func(*Proxy){hurry}, changes...)...)
@@ -48,9 +49,21 @@ func startWatched(t *testing.T, handler http.HandlerFunc, changes ...func(*Proxy
 func (s *watched) deploy(handler http.HandlerFunc) { s.handler.Store(&handler) }
 
 // visit asks for paths, which are separated by spaces. A # stands for a number that differs each time.
+// A path after a * is asked for by three clients.
 func (s *watched) visit(paths string) {
 	for path := range strings.FieldsSeq(paths) {
-		s.ask("GET "+strings.ReplaceAll(path, "#", fmt.Sprint(time.Now().UnixNano())), "site.example")
+		clients := []string{"127.0.0.1"}
+		path, isPopular := strings.CutPrefix(path, "*")
+		if isPopular {
+			clients = append(clients, "127.0.0.2", "127.0.0.3")
+		}
+
+		for _, client := range clients {
+			c := dialFrom(s.t, client, s.plain)
+			c.send("GET "+strings.ReplaceAll(path, "#", fmt.Sprint(time.Now().UnixNano())), "site.example")
+			c.reply()
+			c.Close()
+		}
 	}
 }
 
@@ -127,49 +140,6 @@ func works(http.ResponseWriter, *http.Request) {}
 
 func closedPort(t *testing.T) ingress.Endpoint {
 	return ingress.Endpoint{Address: hosttest.FreePort(t, "127.0.0.1"), Weight: 1}
-}
-
-func TestServerErrors(t *testing.T) {
-	t.Parallel()
-
-	for name, c := range map[string]struct {
-		before, after string // the paths that are visited
-		app           statuses
-		isOutage      bool
-	}{
-		"everything fails":            {"/", "/", statuses{"": 500}, true},
-		"with new queries":            {"/a?#", "/b?#", statuses{"": 503}, true},
-		"beside a scanner":            {"/", "/ /# /#", statuses{"/": 500, "": 404}, true},
-		"all but the start page":      {manyURLs, manyURLs, statuses{"/": 200, "": 500}, true},
-		"an API":                      {"/a", "/a", statuses{"/a": 500, "": 404}, true},
-		"has never worked":            {"", "/", statuses{"": 500}, false},
-		"one broken URL":              {"/", "/a", statuses{"/a": 500, "": 200}, false},
-		"one URL that has worked":     {"/a", "/a", statuses{"/a": 500, "": 200}, false},
-		"one broken URL of an API":    {manyURLs, "/h", statuses{"/h": 500, "": 404}, false},
-		"broken queries":              {"/", "/?#", statuses{"/": 200, "": 500}, false},
-		"a start page that never ran": {"/a", "/", statuses{"/": 500, "": 404}, false},
-		"a scanner":                   {"/", "/#", statuses{"/": 200, "": 500}, false},
-	} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			s := startWatched(t, works)
-			s.visit(c.before)
-			s.deploy(c.app.serve)
-
-			if !c.isOutage {
-				s.awaitProbes(20, c.after)
-				s.expectNoOutage()
-				return
-			}
-
-			s.awaitOutage(ingress.ServerError, c.after)
-			s.awaitProbes(60, "")
-			equal(t, "changes after the clients have left", s.changes.Load(), 1)
-
-			s.SetTable(everything(startEndpoint(t, works).Endpoint))
-			s.awaitOutage("", "")
-		})
-	}
 }
 
 const manyURLs = "/a /b /c /d /e /f /g /h"

@@ -41,7 +41,7 @@ type probe struct {
 // finding is what one endpoint has answered to a probe.
 type finding struct {
 	start         time.Time
-	unknown, root result // root is zero if it was not needed
+	unknown, root result // root is zero if it was not needed, and equals unknown if the route hides it
 }
 
 // result is the outcome of one request of a probe.
@@ -65,6 +65,10 @@ func (f finding) rank() int {
 
 // root returns the shortest path of the route.
 func (r *route) root() string { return cmp.Or(r.Path, "/") }
+
+// hidesRoot reports whether probes must avoid the route's own path. An exact one may be an action, such as /cron.php,
+// which the paths below it run too.
+func (r *route) hidesRoot() bool { return r.Match == ingress.Exact && r.root() != "/" }
 
 // run returns the finding of the best endpoint. The route must have one.
 func (q probe) run(ctx context.Context, s *state) finding {
@@ -97,6 +101,11 @@ func (q probe) run(ctx context.Context, s *state) finding {
 
 func (q probe) askEndpoint(ctx context.Context, e *endpoint) finding {
 	f := finding{start: time.Now()}
+	if q.route.hidesRoot() {
+		f.unknown = q.askTwice(ctx, e, "/"+probeName)
+		f.root = f.unknown
+		return f
+	}
 
 	done := make(chan struct{})
 	go func() {
@@ -114,17 +123,21 @@ func (q probe) askEndpoint(ctx context.Context, e *endpoint) finding {
 		}
 	}
 
-	f.root = q.ask(ctx, e, q.route.root())
+	f.root = q.askTwice(ctx, e, q.route.root())
 	<-done
+	return f
+}
 
-	// An application that has restarted meanwhile never answers the requests from before.
-	if f.root.fault.Cause == ingress.NoResponse {
+// askTwice briefly repeats a request without a response: an application that has restarted never answers those from before.
+func (q probe) askTwice(ctx context.Context, e *endpoint, path string) result {
+	first := q.ask(ctx, e, path)
+	if first.fault.Cause == ingress.NoResponse {
 		q.limits.probe = q.limits.prompt
-		if again := q.ask(ctx, e, q.route.root()); again.status != 0 {
-			f.root = again
+		if again := q.ask(ctx, e, path); again.status != 0 {
+			return again
 		}
 	}
-	return f
+	return first
 }
 
 func (q probe) ask(ctx context.Context, e *endpoint, path string) result {

@@ -57,6 +57,9 @@ type limits struct {
 	pause  time.Duration // between two probes of a route
 	outage time.Duration // for which a route must fail until that is reported
 	calm   time.Duration // after which a failed request is no longer recent
+	stale  time.Duration // after which a failed request is no evidence of an outage
+	eager  time.Duration // after which the probes of a route back off
+	rest   time.Duration // between two probes from then on
 
 	// connections also limits the running requests of HTTP/2, since each may need a connection to an endpoint.
 	connections capacity
@@ -77,6 +80,9 @@ var defaultLimits = limits{
 	pause:  2 * time.Second,
 	outage: 6 * time.Second,
 	calm:   10 * time.Second,
+	stale:  10 * time.Minute,
+	eager:  time.Minute,
+	rest:   30 * time.Second,
 
 	connections: capacity{total: 16384, perClient: 128},
 }

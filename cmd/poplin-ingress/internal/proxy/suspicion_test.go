@@ -1,0 +1,233 @@
+package proxy
+
+import (
+	"net/http"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/poplin-net/poplin/cmd/internal/ingress"
+)
+
+// api is an application that passes probes, and fails otherwise.
+var api = statuses{"/": 404, "/" + probeName: 404, "": 500}
+
+func keepEvidence(p *Proxy) { p.limits.stale = time.Hour }
+
+func TestServerErrors(t *testing.T) {
+	t.Parallel()
+
+	for name, c := range map[string]struct {
+		before, after string // the paths that are visited
+		app           statuses
+		isOutage      bool
+	}{
+		"everything fails":            {"/", "/", statuses{"": 500}, true},
+		"with new queries":            {"/a?#", "/b?#", statuses{"": 503}, true},
+		"beside a scanner":            {"/", "/ /# /#", statuses{"/": 500, "": 404}, true},
+		"all but the start page":      {manyURLs, manyURLs, statuses{"/": 200, "": 500}, true},
+		"an API":                      {"/a", "*/a", statuses{"/a": 500, "": 404}, true},
+		"new IDs":                     {"/o/#", "/o/#", api, true},
+		"new IDs at the top":          {"/#", "/#", api, true},
+		"queries that have worked":    {"/a /s?1 /s?2 /s?3", "/s?1 /s?2 /s?3", api, true},
+		"new queries of many":         {"/s?#", "*/s?#", api, true},
+		"behind a static page":        {"/ /graphql", "*/graphql", statuses{"/graphql": 500, "": 200}, true},
+		"all but an icon":             {"/ /icon", "/ /icon /icon", statuses{"/icon": 200, "": 500}, true},
+		"deep links and an icon":      {"/a /icon", "/a /icon", statuses{"/icon": 200, "": 500}, true},
+		"one URL beside a redirect":   {"/a", "/a", statuses{"/": 302, "/a": 500, "": 200}, false},
+		"one URL beside a login":      {"/a", "/a", statuses{"/a": 500, "": 401}, false},
+		"the only URL of one client":  {"/a", "/a", api, false},
+		"new queries of one client":   {"/s /s?#", "/s /s?#", api, false},
+		"many scanners":               {"/a", "*/x /y /z", api, false},
+		"one URL of a busy site":      {manyURLs, "/b /c /d /e */a", statuses{"/a": 500, "": 200}, false},
+		"has never worked":            {"", "/", statuses{"": 500}, false},
+		"one broken URL":              {"/", "/a", statuses{"/a": 500, "": 200}, false},
+		"one URL that has worked":     {"/a", "/a", statuses{"/a": 500, "": 200}, false},
+		"one broken URL of an API":    {manyURLs, "/h", statuses{"/h": 500, "": 404}, false},
+		"broken queries":              {"/", "/?#", statuses{"/": 200, "": 500}, false},
+		"a start page that never ran": {"/a", "/", statuses{"/": 500, "": 404}, false},
+		"a scanner":                   {"/", "/#", statuses{"/": 200, "": 500}, false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			s := startWatched(t, works, func(p *Proxy) {
+				if c.isOutage {
+					keepEvidence(p)
+				}
+			})
+			s.visit(c.before)
+			s.deploy(c.app.serve)
+
+			if !c.isOutage {
+				s.awaitProbes(20, c.after)
+				s.expectNoOutage()
+				return
+			}
+
+			s.awaitOutage(ingress.ServerError, c.after)
+			s.awaitProbes(60, "")
+			equal(t, "changes after the clients have left", s.changes.Load(), 1)
+
+			s.SetTable(everything(startEndpoint(t, works).Endpoint))
+			s.awaitOutage("", "")
+		})
+	}
+}
+
+func TestPathsThatCloseConnections(t *testing.T) {
+	t.Parallel()
+	s := startWatched(t, works)
+	s.visit(manyURLs)
+
+	s.deploy(func(_ http.ResponseWriter, r *http.Request) {
+		if r.UserAgent() != probeName {
+			panic(http.ErrAbortHandler)
+		}
+	})
+	s.awaitOutage(ingress.ConnectionClosed, manyURLs)
+}
+
+func TestPathsThatHang(t *testing.T) {
+	t.Parallel()
+	s := startWatched(t, works, keepEvidence)
+	s.visit(manyURLs)
+	s.deploy(statuses{"/": 200, "/" + probeName: 404, "": hangs}.serve)
+
+	for path := range strings.FieldsSeq(manyURLs) {
+		client := s.dial()
+		client.send("GET "+path, "site.example")
+		time.AfterFunc(3*s.limits.prompt, func() { client.Close() })
+	}
+	s.awaitOutage(ingress.NoResponse, "")
+}
+
+func TestHealthCheckEndsNoOutage(t *testing.T) {
+	t.Parallel()
+
+	for name, c := range map[string]struct {
+		paths string
+		app   statuses
+	}{
+		"start page":    {"/", statuses{"/o/health": 200, "": 500}},
+		"deep link":     {"/o/a", statuses{"/o/health": 200, "": 500}},
+		"passed probes": {"/o/#", statuses{"/o/health": 200, "/": 200, "": 500}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			s := startWatched(t, works, keepEvidence)
+			s.visit(c.paths)
+			s.deploy(c.app.serve)
+			s.awaitOutage(ingress.ServerError, c.paths)
+
+			s.awaitProbes(60, "/o/health")
+			equal(t, "changes", s.changes.Load(), 1)
+
+			s.deploy(works)
+			s.awaitOutage("", c.paths)
+		})
+	}
+}
+
+func TestClientsOverruleRejectedProbes(t *testing.T) {
+	t.Parallel()
+
+	for _, path := range []string{"/", "/a"} {
+		s := startWatched(t, works, keepEvidence)
+		s.visit(path)
+		s.deploy(statuses{"": 500}.serve)
+		s.awaitOutage(ingress.ServerError, path)
+
+		s.deploy(func(w http.ResponseWriter, r *http.Request) {
+			if r.UserAgent() == probeName {
+				w.WriteHeader(http.StatusInternalServerError)
+			}
+		})
+		s.awaitOutage("", path)
+	}
+}
+
+func TestOutageEndsWithoutEvidence(t *testing.T) {
+	t.Parallel()
+	s := startWatched(t, works)
+	s.visit(manyURLs)
+
+	s.deploy(api.serve)
+	s.awaitOutage(ingress.ServerError, manyURLs)
+	s.awaitOutage("", "")
+}
+
+func TestSectionsOutliveProcess(t *testing.T) {
+	t.Parallel()
+	old := startWatched(t, works)
+	old.visit("/o/#")
+
+	s := startWatched(t, api.serve, func(p *Proxy) { p.inherited = old.Histories() })
+	s.awaitOutage(ingress.ServerError, "/o/#")
+}
+
+func TestCompatibleSections(t *testing.T) {
+	var set sectionSet
+	set.add(sectionOf("GET", "/orders/7"))
+	equal(t, "the saved set", set, sectionSet{4: 512, 13: 1, 14: 32768})
+}
+
+func TestExactPathIsNotProbed(t *testing.T) {
+	t.Parallel()
+	s := startWatched(t, works, keepEvidence)
+	routes := []ingress.Route{{Document: "default/web", Match: ingress.Exact, Path: "/cron.php"}}
+	s.SetTable(tableOf(routes, s.app.Endpoint))
+	s.visit("/cron.php")
+
+	s.deploy(func(w http.ResponseWriter, r *http.Request) {
+		if r.UserAgent() == probeName && r.URL.Path != "/"+probeName {
+			t.Errorf("a probe asks for %s", r.URL)
+		}
+		api.serve(w, r)
+	})
+	s.awaitOutage(ingress.ServerError, "/cron.php")
+
+	s.deploy(works)
+	s.awaitOutage("", "/cron.php")
+
+	s.SetTable(tableOf(routes, closedPort(t)))
+	s.visit("/cron.php")
+	s.awaitOutage(ingress.ConnectionRefused, "")
+}
+
+func TestProbesBackOff(t *testing.T) {
+	t.Parallel()
+
+	for name, hint := range map[string]func(*watched){
+		"a success":      func(s *watched) { s.visit("/a") },
+		"a new endpoint": func(s *watched) { s.SetTable(everything(startEndpoint(s.t, works).Endpoint)) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			s := startWatched(t, works, func(p *Proxy) {
+				p.limits.eager = 0
+				p.limits.rest = time.Hour
+			})
+			s.visit("/")
+
+			var probes atomic.Int32
+			s.deploy(func(w http.ResponseWriter, r *http.Request) {
+				if r.URL.Path == "/"+probeName {
+					probes.Add(1)
+				}
+				statuses{"/health": 200, "": 500}.serve(w, r)
+			})
+			s.awaitOutage(ingress.ServerError, "/ /health")
+
+			probes.Store(0)
+			s.visit(strings.Repeat("/ /health ", 300))
+			if count := probes.Load(); count > 1 {
+				t.Errorf("%d further probes", count)
+			}
+
+			s.deploy(works)
+			hint(s)
+			s.awaitOutage("", "")
+		})
+	}
+}
