@@ -81,7 +81,7 @@ type visit struct {
 func visitOf(x *exchange) visit {
 	path, query := x.path.decoded, x.request.URL.RawQuery
 	return visit{
-		section: sectionOf(x.request.Method, strings.TrimPrefix(path, x.route.root())),
+		section: x.route.sectionOf(x.request.Method, path),
 		path:    maphash.Comparable(x.proxy.seed, [...]string{path, ""}),
 		url:     maphash.Comparable(x.proxy.seed, [...]string{path, query}),
 		isRoot:  path == x.route.root() && x.request.Method == http.MethodGet && query == "",
@@ -217,11 +217,12 @@ func (h *health) recordLoss(x *exchange, v visit, fault ingress.Fault) {
 	}
 
 	l.clients.add(networkOf(x.origin.client))
+	l.paths.add(v.path)
 	if h.hasWorked(v) {
-		l.targets.add(v.url)
-		l.wholeRoute = x.route.Match == ingress.Exact
-	} else {
-		l.targets.add(v.path) // a broken URL with a new query is still the same one
+		l.urls.add(v.url)
+
+		isSpared := func(url uint64) bool { return url != 0 && !l.urls.has(url) }
+		l.wholeRoute = x.route.Match == ingress.Exact || !slices.ContainsFunc(h.working[:], isSpared)
 	}
 }
 
@@ -230,8 +231,7 @@ func (h *health) recordWait(x *exchange) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 
-	s := h.suspect(x)
-	s.hasNews = s.hasNews || h.history.Outage.Cause == ""
+	h.suspect(x)
 }
 
 // suspect counts a request that has not succeeded, and has the route examined.
@@ -245,6 +245,7 @@ func (h *health) suspect(x *exchange) *suspicion {
 	}
 
 	h.suspicion.all.add(false)
+	h.suspicion.hasNews = h.suspicion.hasNews || h.history.Outage.Cause == ""
 	return h.suspicion
 }
 

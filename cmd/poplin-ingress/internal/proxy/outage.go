@@ -53,6 +53,8 @@ type examination struct {
 	probed    []ingress.Endpoint // those of the route at lastProbe
 	since     time.Time          // from when probes have failed, or zero
 	passed    int                // the findings in a row without a fault
+
+	hasStartPage bool // the last probe of the route's own path got a page or a redirect
 }
 
 func (e *examination) run(ctx context.Context) {
@@ -72,7 +74,7 @@ func (e *examination) step(ctx context.Context) bool {
 	isServed := !r.Refused && len(endpoints) > 0
 
 	h.mu.Lock()
-	q := probe{route: r, history: h.history, limits: e.proxy.limits, needsRoot: h.needsRoot()}
+	q := probe{route: r, routes: s.routes, history: h.history, limits: e.proxy.limits, needsRoot: h.needsRoot()}
 	goesOn := e.judgeRequests(r, endpoints)
 	isDue := goesOn && isServed && e.beginProbe(endpoints)
 	h.mu.Unlock()
@@ -143,8 +145,9 @@ func (e *examination) judgeRequests(r *route, endpoints []ingress.Endpoint) bool
 	switch {
 	case h.history.Outage.Cause != "":
 	case !s.all.nearlyAllFail():
-		s.losses = losses{}
-	case e.hasPassed() && s.all.successes&1 == 0 && s.losses.areWidespread(limits.stale) && hasEndpointOf(endpoints, s.losses.fault):
+		s.losses = losses{last: s.losses.last}
+	case !s.losses.areWidespread(limits.stale, e.hasStartPage):
+	case e.hasPassed() && s.all.successes&1 == 0 && hasEndpointOf(endpoints, s.losses.fault):
 		e.setOutage(s.losses.fault, true)
 	}
 	return true
@@ -176,6 +179,10 @@ func (e *examination) isDispelled(r *route) bool {
 // judgeProbe applies the finding of a probe, and reports whether the examination goes on.
 func (e *examination) judgeProbe(r *route, found finding, endpoints []ingress.Endpoint) bool {
 	h := e.health
+	if found.root.status != 0 {
+		e.hasStartPage = r.Match != ingress.Exact && found.root.status < 400
+	}
+
 	fault, outage := e.probedFault(r, found), h.history.Outage
 	if fault.Cause == "" {
 		return e.pass(found, endpoints)
@@ -238,6 +245,11 @@ func (e *examination) probedFault(r *route, found finding) ingress.Fault {
 	isFault := false
 	switch {
 	case root.Cause == "":
+
+	case found.landing != section{}:
+		// The target of a redirect may need a cookie, so clients must have lost it too.
+		lost := s.failed[found.landing]
+		isFault = (lost != nil && lost.nearlyAllFail()) || (isKnown && !s.succeeded.has(found.landing))
 
 	case time.Since(s.root.lastSuccess) < calm && s.root.hasRecovered(calm):
 	// Clients get the same URL, so the application rejects only probes.

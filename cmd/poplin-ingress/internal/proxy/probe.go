@@ -26,12 +26,14 @@ const (
 
 	maxProbedEndpoints = 4   // of one route
 	maxProbedRoutes    = 256 // at a time
+	maxRedirects       = 3
 )
 
 // probe asks the endpoints of a route for an unknown path, and for the route's own. It never repeats the URL of a client,
 // which may have an effect or hold a secret.
 type probe struct {
 	route   *route
+	routes  router
 	history History
 	limits  limits
 	// needsRoot asks for the route's own path even if the unknown one is answered.
@@ -42,12 +44,15 @@ type probe struct {
 type finding struct {
 	start         time.Time
 	unknown, root result // root is zero if it was not needed, and equals unknown if the route hides it
+	// landing is zero unless the route's own path redirects within the route. root is then the result of the target.
+	landing section
 }
 
 // result is the outcome of one request of a probe.
 type result struct {
-	status int           // 0 without a response
-	fault  ingress.Fault // it has the endpoint even without a cause
+	status   int           // 0 without a response
+	fault    ingress.Fault // it has the endpoint even without a cause
+	location *url.URL      // of a redirect
 }
 
 func (r result) succeeded() bool { return r.status/100 == 2 }
@@ -102,7 +107,7 @@ func (q probe) run(ctx context.Context, s *state) finding {
 func (q probe) askEndpoint(ctx context.Context, e *endpoint) finding {
 	f := finding{start: time.Now()}
 	if q.route.hidesRoot() {
-		f.unknown = q.askTwice(ctx, e, "/"+probeName)
+		f.unknown = q.askTwice(ctx, e, url.URL{Path: "/" + probeName})
 		f.root = f.unknown
 		return f
 	}
@@ -110,7 +115,7 @@ func (q probe) askEndpoint(ctx context.Context, e *endpoint) finding {
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
-		f.unknown = q.ask(ctx, e, path.Join(q.route.root(), probeName))
+		f.unknown = q.ask(ctx, e, url.URL{Path: path.Join(q.route.root(), probeName)})
 	}()
 
 	if !q.needsRoot {
@@ -123,29 +128,45 @@ func (q probe) askEndpoint(ctx context.Context, e *endpoint) finding {
 		}
 	}
 
-	f.root = q.askTwice(ctx, e, q.route.root())
+	f.root = q.askTwice(ctx, e, url.URL{Path: q.route.root()})
+	for i := 0; i < maxRedirects && q.staysInRoute(e, f.root.location); i++ {
+		f.landing = q.route.sectionOf(http.MethodGet, f.root.location.Path)
+		f.root = q.askTwice(ctx, e, *f.root.location)
+	}
+
 	<-done
 	return f
 }
 
+// staysInRoute reports whether a visitor who follows a redirect comes back to the same route. location may be nil.
+func (q probe) staysInRoute(e *endpoint, location *url.URL) bool {
+	if location == nil {
+		return false
+	}
+
+	site, _, _ := hostName(q.history.Host)
+	isSameSite := location.Host == e.host || location.Hostname() == site
+	return isSameSite && q.routes.find(site, location.Path) == q.route
+}
+
 // askTwice briefly repeats a request without a response: an application that has restarted never answers those from before.
-func (q probe) askTwice(ctx context.Context, e *endpoint, path string) result {
-	first := q.ask(ctx, e, path)
+func (q probe) askTwice(ctx context.Context, e *endpoint, target url.URL) result {
+	first := q.ask(ctx, e, target)
 	if first.fault.Cause == ingress.NoResponse {
 		q.limits.probe = q.limits.prompt
-		if again := q.ask(ctx, e, path); again.status != 0 {
+		if again := q.ask(ctx, e, target); again.status != 0 {
 			return again
 		}
 	}
 	return first
 }
 
-func (q probe) ask(ctx context.Context, e *endpoint, path string) result {
+func (q probe) ask(ctx context.Context, e *endpoint, target url.URL) result {
 	ctx, cancel := context.WithTimeout(ctx, q.limits.probe)
 	defer cancel()
 
 	w := wireOf(q.route.Protocol)
-	first := q.send(ctx, e, w, path)
+	first := q.send(ctx, e, w, target)
 	mismatches := []ingress.Cause{ingress.HandshakeFailed, ingress.ConnectionClosed, ingress.InvalidResponse}
 	if w.http2 || !slices.Contains(mismatches, first.fault.Cause) {
 		return first
@@ -153,21 +174,22 @@ func (q probe) ask(ctx context.Context, e *endpoint, path string) result {
 
 	// No document says that an endpoint speaks only gRPC. Such a server answers other requests of HTTP/2 with 415.
 	w.http2 = true
-	if second := q.send(ctx, e, w, path); second.status == http.StatusUnsupportedMediaType || (q.history.GRPC && second.status != 0) {
+	if second := q.send(ctx, e, w, target); second.status == http.StatusUnsupportedMediaType || (q.history.GRPC && second.status != 0) {
 		return second
 	}
 	return first
 }
 
 // send uses a new connection, because a kept one may outlive a change of the policies or of the listener.
-func (q probe) send(ctx context.Context, e *endpoint, w wire, path string) result {
+func (q probe) send(ctx context.Context, e *endpoint, w wire, target url.URL) result {
 	var handshakeFailed atomic.Bool
 	ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{
 		TLSHandshakeDone: func(_ tls.ConnectionState, err error) { handshakeFailed.Store(err != nil) },
 	})
 
 	request := &http.Request{
-		Method: http.MethodGet, URL: &url.URL{Scheme: "http", Host: e.host, Path: path}, Host: q.history.Host, Close: true,
+		Method: http.MethodGet, Host: q.history.Host, Close: true,
+		URL:    &url.URL{Scheme: "http", Host: e.host, Path: target.Path, RawPath: target.RawPath, RawQuery: target.RawQuery},
 		Header: http.Header{"User-Agent": {probeName}, "X-Forwarded-Proto": {origin{secure: q.history.Secure}.scheme()}},
 	}
 	if w.tls {
@@ -188,6 +210,8 @@ func (q probe) send(ctx context.Context, e *endpoint, w wire, path string) resul
 	if r.status = response.StatusCode; isServerError(r.status) {
 		r.fault.Cause = ingress.ServerError
 		r.fault.Status = r.status
+	} else if r.status/100 == 3 {
+		r.location, _ = response.Location() // nil if it is missing or invalid
 	}
 	return r
 }

@@ -12,7 +12,8 @@ import (
 // The value is three positions in a sectionSet. Such sets are saved, so the hash must not change.
 type section [3]uint16
 
-func sectionOf(method, pathInRoute string) section {
+func (r *route) sectionOf(method, path string) section {
+	pathInRoute := strings.TrimPrefix(path, r.root())
 	segment, _, _ := strings.Cut(strings.TrimPrefix(pathInRoute, "/"), "/")
 	if strings.ContainsAny(segment, "0123456789") {
 		segment = "0"

@@ -61,7 +61,6 @@ func (s *suspicion) addLoss(v visit) {
 
 	if s.failed[v.section] == nil && len(s.failed) < maxFailedSections {
 		s.failed[v.section] = new(failedSection)
-		s.hasNews = true
 	}
 
 	if f := s.failed[v.section]; f != nil {
@@ -131,13 +130,18 @@ type losses struct {
 
 	// These fields leave out the failures within limits.outage of the first, which a restart may cause.
 	clients    witnesses[netip.Prefix]
-	targets    witnesses[uint64]
-	wholeRoute bool // the only path of an Exact route is among them
+	paths      witnesses[uint64]
+	urls       witnesses[uint64] // only those that have worked themselves
+	wholeRoute bool              // no other URL has worked, or the route has only one path
 }
 
-// areWidespread reports whether the recent losses are more than one client with one broken URL.
-func (l *losses) areWidespread(recent time.Duration) bool {
-	return l.clients.areMany(recent) || l.targets.areMany(recent) || (l.wholeRoute && time.Since(l.last) < recent)
+// areWidespread reports whether the recent losses are more than one client with broken URLs.
+// A route with a working start page needs stronger evidence than one that shows no sign of life.
+func (l *losses) areWidespread(recent time.Duration, hasStartPage bool) bool {
+	if l.clients.areMany(recent) || l.urls.areMany(recent) {
+		return true
+	}
+	return !hasStartPage && (l.paths.areMany(recent) || (l.wholeRoute && time.Since(l.last) < recent))
 }
 
 const manyWitnesses = 3
@@ -156,6 +160,10 @@ func (w *witnesses[T]) add(value T) {
 		others = slices.Delete(others, 0, 1)
 	}
 	*w = append(others, witness[T]{value, time.Now()})
+}
+
+func (w *witnesses[T]) has(value T) bool {
+	return slices.ContainsFunc(*w, func(old witness[T]) bool { return old.value == value })
 }
 
 func (w *witnesses[T]) areMany(recent time.Duration) bool {

@@ -36,8 +36,9 @@ func TestServerErrors(t *testing.T) {
 		"all but an icon":             {"/ /icon", "/ /icon /icon", statuses{"/icon": 200, "": 500}, true},
 		"deep links and an icon":      {"/a /icon", "/a /icon", statuses{"/icon": 200, "": 500}, true},
 		"one URL beside a redirect":   {"/a", "/a", statuses{"/": 302, "/a": 500, "": 200}, false},
-		"one URL beside a login":      {"/a", "/a", statuses{"/a": 500, "": 401}, false},
-		"the only URL of one client":  {"/a", "/a", api, false},
+		"one URL beside a login":      {"/a /b", "/a", statuses{"/a": 500, "": 401}, false},
+		"all that has ever worked":    {"/a /b", "/a /b", api, true},
+		"bad IDs of one client":       {"/o/1", "/o/x#", statuses{"/": 200, "/o/1": 200, "/" + probeName: 404, "": 500}, false},
 		"new queries of one client":   {"/s /s?#", "/s /s?#", api, false},
 		"many scanners":               {"/a", "*/x /y /z", api, false},
 		"one URL of a busy site":      {manyURLs, "/b /c /d /e */a", statuses{"/a": 500, "": 200}, false},
@@ -111,7 +112,7 @@ func TestHealthCheckEndsNoOutage(t *testing.T) {
 	}{
 		"start page":    {"/", statuses{"/o/health": 200, "": 500}},
 		"deep link":     {"/o/a", statuses{"/o/health": 200, "": 500}},
-		"passed probes": {"/o/#", statuses{"/o/health": 200, "/": 200, "": 500}},
+		"passed probes": {"*/o/#", statuses{"/o/health": 200, "/": 200, "": 500}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -168,7 +169,7 @@ func TestSectionsOutliveProcess(t *testing.T) {
 
 func TestCompatibleSections(t *testing.T) {
 	var set sectionSet
-	set.add(sectionOf("GET", "/orders/7"))
+	set.add((&route{Route: new(ingress.Route)}).sectionOf("GET", "/orders/7"))
 	equal(t, "the saved set", set, sectionSet{4: 512, 13: 1, 14: 32768})
 }
 
@@ -227,6 +228,62 @@ func TestProbesBackOff(t *testing.T) {
 
 			s.deploy(works)
 			hint(s)
+			s.awaitOutage("", "")
+		})
+	}
+}
+
+func TestBrokenURLDelaysNoOutage(t *testing.T) {
+	t.Parallel()
+	s := startWatched(t, statuses{"/a": 500, "": 200}.serve, func(p *Proxy) {
+		p.limits.eager = 0
+		p.limits.rest = time.Hour
+	})
+	s.visit("/")
+	s.awaitProbes(1, "/a")
+
+	s.deploy(statuses{"": 502}.serve)
+	s.awaitOutage(ingress.ServerError, "/a")
+}
+
+func TestStartPageThatRedirects(t *testing.T) {
+	t.Parallel()
+
+	for name, c := range map[string]struct {
+		location, paths string
+		isOutage        bool
+	}{
+		"to a login that fails":       {"/login?next=/", "/ /login", true},
+		"with the name of the site":   {"http://site.example/login", "/ /login", true},
+		"to another site":             {"http://other.example/login", "/ /login", false},
+		"in a circle":                 {"/", "/ /login", false},
+		"to what no client has asked": {"/login", "/ /a", false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+
+			var isBroken atomic.Bool
+			var probes atomic.Int32
+			s := startWatched(t, func(w http.ResponseWriter, r *http.Request) {
+				switch {
+				case r.URL.Path == "/":
+					http.Redirect(w, r, c.location, http.StatusFound)
+				case r.URL.Path == "/"+probeName:
+					probes.Add(1)
+				case isBroken.Load():
+					w.WriteHeader(http.StatusInternalServerError)
+				}
+			})
+			s.visit(c.paths)
+			isBroken.Store(true)
+
+			eventually(t, "probes", func() bool {
+				s.visit(c.paths)
+				return probes.Load() > 30
+			})
+			equal(t, "an outage", s.outage().Cause == ingress.ServerError, c.isOutage)
+
+			isBroken.Store(false)
 			s.awaitOutage("", "")
 		})
 	}
