@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/poplin-net/poplin/cmd/internal/ingress"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds"
 	"github.com/poplin-net/poplin/reconciler/policy"
 	"github.com/poplin-net/poplin/reconciler/view"
@@ -30,6 +31,7 @@ func ClassProblems(snap rounds.Snapshot) (out []view.Problem) {
 		}
 
 		p := view.Problem{Code: "proxy-unreachable", Subject: "class " + class.Name}.WithSeverity()
+		entrance, misdirected := misdirectedPort(c, class)
 		switch closing := closingPolicy(c, class, port); {
 		case len(podsOf(c, class)) == 0:
 			p.What = fmt.Sprintf("the ingress class %s has no proxy, so its routes are not served", class.Name)
@@ -41,12 +43,45 @@ func ClassProblems(snap rounds.Snapshot) (out []view.Problem) {
 			p.What = fmt.Sprintf("NetworkPolicy %s lets no visitor reach port %d of the proxies of the ingress class %s",
 				closing.Meta.Name, port, class.Name)
 			p.Remedy = fmt.Sprintf("allow that port of the proxies for everybody, or for an ipBlock with the visitors (%s)", closing.Place)
+		case entrance != nil:
+			p.What = fmt.Sprintf("service %s sends the visitors of port %d to port %d, where the proxies of the ingress class %s do not listen",
+				entrance.Meta.Name, misdirected.Port, misdirected.Target.Number, class.Name)
+			p.Remedy = fmt.Sprintf("set targetPort to 80 for HTTP, and to 443 for HTTPS (%s)", misdirected.Place)
 		default:
 			continue
 		}
 		out = append(out, p)
 	}
 	return out
+}
+
+// entrancesOf returns the Services that bring visitors from outside to the proxies of a class.
+func entrancesOf(c *schema.Config, class *schema.IngressClass) (out []*schema.Service) {
+	pods := podsOf(c, class)
+	for _, s := range c.Services {
+		isExternal := s.Type == schema.NodePort || s.Type == schema.LoadBalancer || len(s.ExternalIPs) > 0
+		isSelected := func(p *schema.Pod) bool { return p.Namespace == s.Namespace && p.HasLabels(s.Selector) }
+		if isExternal && len(s.Selector) > 0 && slices.ContainsFunc(pods, isSelected) {
+			out = append(out, s)
+		}
+	}
+	return out
+}
+
+// misdirectedPort returns a Service that sends visitors to a closed port of the proxies, or nil. Beside a port that works,
+// only 80 and 443 count: others may be left over from another ingress controller.
+func misdirectedPort(c *schema.Config, class *schema.IngressClass) (*schema.Service, schema.ServicePort) {
+	isWeb := func(port uint16) bool { return port == ingress.HTTPPort || port == ingress.HTTPSPort }
+	arrives := func(p schema.ServicePort) bool { return p.Target.Name != "" || isWeb(p.Target.Number) }
+
+	for _, s := range entrancesOf(c, class) {
+		for _, p := range s.Ports {
+			if p.Protocol == schema.TCP && !arrives(p) && (isWeb(p.Port) || !slices.ContainsFunc(s.Ports, arrives)) {
+				return s, p
+			}
+		}
+	}
+	return nil, schema.ServicePort{}
 }
 
 // closingPolicy returns a policy that isolates the proxies of a class, unless visitors may reach a port of one of them.

@@ -38,20 +38,51 @@ func (p *Proxies) RequestProblems(snap rounds.Snapshot) []view.Problem {
 
 	r := round{in: snap.Inputs, result: snap.Result}
 	d := &diagnosis{round: r}
+	sharing := routesByBackend(r.config())
 	reported := map[schema.Name]bool{}
 
 	var out []view.Problem
 	for _, route := range r.config().Routes {
 		o, found := outages[keyOf(route)]
-		if found && !reported[route.Document] {
-			problem := d.problem(route, o.netns, o.fault)
+		if !found {
+			continue
+		}
+
+		// No route gets a connection that one of them cannot get, so the first document stands for all.
+		affected := []*schema.Route{route}
+		if failsToConnect(o.fault) && route.Refusal == "" {
+			affected = sharing[classBackend{route.Class, route.Backend}]
+		}
+
+		if first := affected[0].Document; !reported[first] {
+			problem := d.problem(affected, o.netns, o.fault)
 			lacksEndpoints := r.describeRoute(route).Failure != "" || rounds.IsUnsteady(snap, route.Backend.Service)
 			problem.Unsure = lacksEndpoints || p.isFaultOfPath(r, o.fault)
-			reported[route.Document] = !problem.Unsure
+			reported[first] = !problem.Unsure
 			out = append(out, problem)
 		}
 	}
 	return out
+}
+
+type classBackend struct {
+	class   string
+	backend schema.RouteBackend
+}
+
+func routesByBackend(c *schema.Config) map[classBackend][]*schema.Route {
+	out := map[classBackend][]*schema.Route{}
+	for _, route := range c.Routes {
+		if route.Refusal == "" {
+			key := classBackend{route.Class, route.Backend}
+			out[key] = append(out[key], route)
+		}
+	}
+	return out
+}
+
+func failsToConnect(f ingress.Fault) bool {
+	return f.Cause == ingress.ConnectionRefused || f.Cause == ingress.ConnectTimeout || f.Cause == ingress.ConnectFailed
 }
 
 // isFaultOfPath reports whether the way to an endpoint has a problem that explains a fault.
@@ -88,7 +119,9 @@ type diagnosis struct {
 	proxies map[string]*schema.Pod
 }
 
-func (d *diagnosis) problem(route *schema.Route, netns string, f ingress.Fault) view.Problem {
+// problem words a fault that some routes share.
+func (d *diagnosis) problem(routes []*schema.Route, netns string, f ingress.Fault) view.Problem {
+	route := routes[0]
 	subject := "route " + route.Document.String()
 	if f.Cause == ingress.ServerError {
 		return view.Problem{
@@ -99,10 +132,20 @@ func (d *diagnosis) problem(route *schema.Route, netns string, f ingress.Fault) 
 		}.WithSeverity()
 	}
 
+	var others []string
+	for _, other := range routes[1:] {
+		others = append(others, other.URL())
+	}
+
+	backend := backendName(route.Backend)
+	if len(others) > 0 {
+		backend += ", also of " + view.JoinNames(others)
+	}
+
 	cause, remedy := d.explain(netns, f)
 	return view.Problem{
 		Code: "route-unreachable", Subject: subject,
-		What:   fmt.Sprintf("%s fails: %s (backend %s)", route.URL(), cause, backendName(route.Backend)),
+		What:   fmt.Sprintf("%s fails: %s (backend %s)", route.URL(), cause, backend),
 		Remedy: remedy,
 	}.WithSeverity()
 }
@@ -113,9 +156,11 @@ func (d *diagnosis) explain(netns string, f ingress.Fault) (cause, remedy string
 	const checkProtocol = "check the Service's targetPort, and the annotation backend-protocol of the Ingress"
 	endpoint := "the endpoint " + f.Endpoint.String()
 
-	switch f.Cause {
-	case ingress.ConnectionRefused, ingress.ConnectTimeout, ingress.ConnectFailed:
+	if failsToConnect(f) {
 		return d.explainConnect(netns, f)
+	}
+
+	switch f.Cause {
 	case ingress.HandshakeFailed:
 		return "the TLS handshake with " + endpoint + " fails", checkProtocol
 	case ingress.ConnectionClosed:

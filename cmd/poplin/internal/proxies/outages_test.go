@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"net/netip"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -75,6 +76,49 @@ func TestRequestProblems(t *testing.T) {
 		snap.Result.Services = nil
 		if got := p.RequestProblems(snap); len(got) != 1 || !got[0].Unsure {
 			t.Errorf("without endpoints: %+v", got)
+		}
+	}
+}
+
+func TestClosedPortOfTwoSitesIsOneProblem(t *testing.T) {
+	snap := testRound(t)
+	c := snap.Inputs.Revision.Config
+
+	second := *c.Routes[slices.IndexFunc(c.Routes, func(r *schema.Route) bool { return keyOf(r).RouteKey == siteKey })]
+	second.Document.Name = "www"
+	second.Host = "www.example"
+	c.Routes = append(c.Routes, &second)
+	p, _ := prepared(t, snap)
+
+	www := failingSite(ingress.ConnectionRefused)
+	www.RouteKey = keyOf(&second).RouteKey
+	reportRoutes(t, p, www)
+	first := p.RequestProblems(snap)
+
+	reportRoutes(t, p, www, failingSite(ingress.ConnectionRefused))
+	got := p.RequestProblems(snap)
+	if len(got) != 1 || !slices.Equal(got, first) || !strings.Contains(got[0].What, "www.example") {
+		t.Errorf("got %+v, then %+v", first, got)
+	}
+}
+
+func TestServiceMissesPortOfProxies(t *testing.T) {
+	const service = "---\n{apiVersion: v1, kind: Service, metadata: {name: door}, spec: {selector: {poplin/ingress-class: public}, %s}}\n"
+
+	for spec, want := range map[string]bool{
+		"ports: [{port: 80}]":                                                  false,
+		"ports: [{port: 8443, targetPort: 443}]":                               false,
+		"ports: [{port: 80, targetPort: 8000}]":                                true,
+		"ports: [{port: 8080}]":                                                true,
+		"ports: [{name: a, port: 80}, {name: b, port: 443, targetPort: 8443}]": true,
+		"ports: [{name: a, port: 80}, {name: metrics, port: 10254}]":           false,
+	} {
+		snap := testRound(t)
+		tree := strings.Replace(documents, "spec:\n", "spec:\n  externalIPCIDRs: [192.0.2.200/32]\n", 1)
+		snap.Inputs.Revision.Config = goldentest.Config(t, tree+fmt.Sprintf(service, "externalIPs: [192.0.2.200], "+spec))
+
+		if got := fmt.Sprint(ClassProblems(snap)); strings.Contains(got, "service default/door") != want {
+			t.Errorf("%s: got %s", spec, got)
 		}
 	}
 }

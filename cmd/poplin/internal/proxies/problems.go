@@ -169,11 +169,8 @@ func HiddenClientProblems(snap rounds.Snapshot) []view.Problem {
 			continue
 		}
 
-		pods := podsOf(c, class)
-		for _, s := range c.Services {
-			isExternal := s.Type == schema.NodePort || s.Type == schema.LoadBalancer || len(s.ExternalIPs) > 0
-			isSelected := func(p *schema.Pod) bool { return p.Namespace == s.Namespace && p.HasLabels(s.Selector) }
-			if !isExternal || s.ExternalLocal || len(s.Selector) == 0 || !slices.ContainsFunc(pods, isSelected) {
+		for _, s := range entrancesOf(c, class) {
+			if s.ExternalLocal {
 				continue
 			}
 
