@@ -106,7 +106,8 @@ func waitFor(ctx context.Context, client *api.Client, condition func(api.Status)
 // waitUnless is waitFor, but gives up when hopeless says why the condition will not hold.
 func waitUnless(ctx context.Context, client *api.Client, condition statusCondition, hopeless func(api.Status) string) error {
 	missing := "the daemon is not reachable"
-	lastHope := time.Now()
+	began := time.Now()
+	lastHope := began
 	for {
 		asked := time.Now()
 		s, err := client.Status(ctx)
@@ -123,7 +124,7 @@ func waitUnless(ctx context.Context, client *api.Client, condition statusConditi
 			missing = cmp.Or(reason, missing)
 			if reason == "" {
 				lastHope = time.Now()
-			} else if time.Since(lastHope) >= obstacleGrace {
+			} else if time.Since(lastHope) >= obstacleGrace && !mayHaveMissedAck(s, began) {
 				return errors.New("the revision does not arrive: " + reason)
 			}
 		}

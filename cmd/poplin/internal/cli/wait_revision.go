@@ -2,11 +2,13 @@ package cli
 
 import (
 	"cmp"
+	"slices"
 	"strings"
 	"time"
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/rollout/progress"
+	"github.com/poplin-net/poplin/overlay/record"
 )
 
 // wantedRevision is a revision as the user names it: in full, or by a prefix of its commit.
@@ -92,6 +94,15 @@ func follows(s api.Status, revision string, all bool) (bool, string) {
 		}
 	}
 	return true, ""
+}
+
+// ackSpread is how long gossip may take to show an ack on another node, if packets get lost.
+const ackSpread = 6 * time.Second
+
+// mayHaveMissedAck reports whether only peers hold a revision back, and may have accepted it just before a wait began.
+func mayHaveMissedAck(s api.Status, began time.Time) bool {
+	holds := func(p api.Peer) bool { return p.Delivery.Held != "" || p.Rollout.Phase == record.PhaseRefused }
+	return s.HeldBack == nil && time.Since(began) < ackSpread && slices.ContainsFunc(s.Peers, holds)
 }
 
 // obstacle returns why waiting for a revision is in vain, or "".

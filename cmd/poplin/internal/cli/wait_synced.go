@@ -32,6 +32,7 @@ type syncWait struct {
 	awaitsCorrection bool
 	log              io.Writer
 
+	began        time.Time
 	refusal      string // why the newest commit does not arrive, or ""
 	refusedSince time.Time
 }
@@ -39,6 +40,8 @@ type syncWait struct {
 // run waits until the node has applied a revision that the source offered after the call. A failed
 // fetch is never final: at a boot the agent and the network come up late.
 func (w *syncWait) run(ctx context.Context) error {
+	w.began = time.Now()
+
 	var missing error
 	for pause := firstFetchPause; ; pause = min(2*pause, gitsync.DefaultInterval) {
 		outcome, err := gitsync.Now(ctx, w.dir, gitsync.Request{})
@@ -94,7 +97,7 @@ func (w *syncWait) awaitFetched(ctx context.Context, revision string) (isRefused
 	missing := "the daemon is not reachable"
 	_ = waitFor(ctx, w.client, func(s api.Status) (bool, string) { // missing says more than its error
 		refusal := refusalOf(s, revision, w.all, true)
-		isRefused = refusal != ""
+		isRefused = refusal != "" && !mayHaveMissedAck(s, w.began)
 
 		isApplied, missing = follows(s, revision, w.all)
 		missing = cmp.Or(refusal, missing)
