@@ -1,6 +1,7 @@
 package ingress
 
 import (
+	"net/http"
 	"net/netip"
 	"time"
 )
@@ -41,6 +42,11 @@ type Fault struct {
 	Endpoint netip.AddrPort `json:"endpoint,omitzero"`
 	// Status is that of the endpoint's response, if the cause is ServerError.
 	Status int `json:"status,omitempty"`
+}
+
+// IsOfUpstream reports whether the endpoint is a gateway that gets no answer from the server behind it.
+func (f Fault) IsOfUpstream() bool {
+	return f.Cause == ServerError && (f.Status == http.StatusBadGateway || f.Status == http.StatusGatewayTimeout)
 }
 
 // Cause is the kind of a Fault. Later releases may add values.

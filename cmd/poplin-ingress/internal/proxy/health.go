@@ -203,7 +203,7 @@ func (h *health) recordLoss(x *exchange, v visit, fault ingress.Fault) {
 	if !h.history.Sections.has(v.section) {
 		return
 	}
-	h.suspicion.addLoss(v)
+	h.suspicion.addLoss(v, fault)
 
 	l := &h.suspicion.losses
 	l.last = time.Now()

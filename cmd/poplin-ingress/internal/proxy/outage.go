@@ -142,12 +142,15 @@ func (e *examination) judgeRequests(r *route, endpoints []ingress.Endpoint) bool
 		return false
 	}
 
+	lacksUpstream := s.hasLostUpstream(limits.calm)
+	stillFails := lacksUpstream || s.all.successes&1 == 0
+
 	switch {
 	case h.history.Outage.Cause != "":
-	case !s.all.nearlyAllFail():
+	case !s.all.nearlyAllFail() && !lacksUpstream:
 		s.losses = losses{last: s.losses.last}
 	case !s.losses.areWidespread(limits.stale, e.hasStartPage):
-	case e.hasPassed() && s.all.successes&1 == 0 && hasEndpointOf(endpoints, s.losses.fault):
+	case e.hasPassed() && stillFails && hasEndpointOf(endpoints, s.losses.fault):
 		e.setOutage(s.losses.fault, true)
 	}
 	return true

@@ -34,6 +34,8 @@ type failedSection struct {
 	failedPath, goodPath uint64 // hashes of the last ones
 	// isBack says that the failed path has succeeded since, or two others. A single other one may be a health check.
 	isBack bool
+	// gatewayErrors counts the answers in a row by which the endpoint blames a server behind it.
+	gatewayErrors int
 }
 
 func (s *suspicion) addSuccess(v visit) {
@@ -49,12 +51,13 @@ func (s *suspicion) addSuccess(v visit) {
 		f.add(true)
 		f.isBack = f.isBack || v.path == f.failedPath || (f.goodPath != 0 && v.path != f.goodPath)
 		f.goodPath = v.path
+		f.gatewayErrors = 0
 		s.hasNews = s.hasNews || f.isBack
 	}
 }
 
 // addLoss notes a failure in a section that has worked.
-func (s *suspicion) addLoss(v visit) {
+func (s *suspicion) addLoss(v visit, fault ingress.Fault) {
 	if v.isRoot {
 		s.root.add(false)
 	}
@@ -67,6 +70,9 @@ func (s *suspicion) addLoss(v visit) {
 		f.add(false)
 		f.failedPath = v.path
 		f.isBack = false
+		if fault.IsOfUpstream() {
+			f.gatewayErrors++
+		}
 	}
 }
 
@@ -80,12 +86,24 @@ func (s *suspicion) hasLostSection() bool {
 	return false
 }
 
+// hasLostUpstream reports whether the endpoint keeps failing to reach the server behind a section. The files that it
+// serves itself may outnumber those requests.
+func (s *suspicion) hasLostUpstream(calm time.Duration) bool {
+	const enough = 8
+	for _, f := range s.failed {
+		if f.gatewayErrors >= enough && time.Since(f.lastFailure) < calm {
+			return true
+		}
+	}
+	return false
+}
+
 // hasRecovered reports whether clients succeed where they have failed. If nothing that had worked has failed, any
 // success counts.
 func (s *suspicion) hasRecovered(calm time.Duration) bool {
 	for _, f := range s.failed {
 		if f.isBack {
-			return s.all.hasRecovered(calm)
+			return s.all.hasRecovered(calm) && !s.hasLostUpstream(calm)
 		}
 	}
 	return len(s.failed) == 0 && s.all.hasRecovered(calm)

@@ -35,6 +35,8 @@ func TestServerErrors(t *testing.T) {
 		"behind a static page":        {"/ /graphql", "*/graphql", statuses{"/graphql": 500, "": 200}, true},
 		"all but an icon":             {"/ /icon", "/ /icon /icon", statuses{"/icon": 200, "": 500}, true},
 		"deep links and an icon":      {"/a /icon", "/a /icon", statuses{"/icon": 200, "": 500}, true},
+		"a dead server behind nginx":  {"/ /css /o/1", "*/o/# */ */css", statuses{"/": 200, "/css": 200, "/" + probeName: 404, "": 502}, true},
+		"502 for one client":          {"/ /o/1", "/o/# /", statuses{"/": 200, "/" + probeName: 404, "": 502}, false},
 		"one URL beside a redirect":   {"/a", "/a", statuses{"/": 302, "/a": 500, "": 200}, false},
 		"one URL beside a login":      {"/a /b", "/a", statuses{"/a": 500, "": 401}, false},
 		"all that has ever worked":    {"/a /b", "/a /b", api, true},

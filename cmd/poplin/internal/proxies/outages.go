@@ -124,10 +124,14 @@ func (d *diagnosis) problem(routes []*schema.Route, netns string, f ingress.Faul
 	route := routes[0]
 	subject := "route " + route.Document.String()
 	if f.Cause == ingress.ServerError {
+		what := fmt.Sprintf("answers nearly all requests with %d, and has worked before", f.Status)
+		if f.IsOfUpstream() {
+			what = fmt.Sprintf("answers %d where it has worked: the endpoint gets no answer from the server behind it", f.Status)
+		}
+
 		return view.Problem{
 			Code: "route-failing", Subject: subject,
-			What: fmt.Sprintf("%s has worked, and now answers nearly all requests with %d (backend %s)",
-				route.URL(), f.Status, backendName(route.Backend)),
+			What:   fmt.Sprintf("%s %s (backend %s)", route.URL(), what, backendName(route.Backend)),
 			Remedy: "read the log of the application, or go back to its last version; `poplin status routes` names the endpoints",
 		}.WithSeverity()
 	}
