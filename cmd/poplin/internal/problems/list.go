@@ -91,7 +91,14 @@ func Rank(list []view.Problem) []view.Problem {
 
 	for _, cause := range first {
 		for i, p := range list {
-			list[i].Unsure = p.Unsure || (i != cause && list[cause].Explains(p.Code))
+			if p.Unsure || i == cause || !list[cause].Explains(p.Code) {
+				continue
+			}
+
+			list[i].Unsure = true
+			if p.Code == list[cause].Code { // such as the failed writes to one full disk, each with its own effect
+				list[cause].What += "; " + p.What
+			}
 		}
 	}
 	return list
