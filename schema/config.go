@@ -35,6 +35,8 @@ type Config struct {
 	Routes []*Route
 	// Certificates are those that the routes need, sorted by class and name, without duplicates.
 	Certificates []RouteCertificate
+	// Projects are sorted by namespace and name.
+	Projects []*Project
 	// Unenforced is the number of NetworkPolicy documents that restrict nothing, because of Cluster.NetworkPolicy.
 	// It is 0 if ignoreKinds names the kind.
 	Unenforced int

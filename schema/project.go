@@ -1,0 +1,31 @@
+package schema
+
+// Project is a compose project that poplin-deploy runs on some nodes.
+type Project struct {
+	Meta Meta
+	// Path is the project's directory below the root of the tree. It is clean, and has slashes.
+	Path string
+	// Files are the compose files below Path. If there are none, compose's default names apply.
+	Files    []string
+	Profiles []string
+	// ComposeName is the name that the document gives the project in Docker, or ""; see NameOnHost.
+	ComposeName string
+	// Pods are the services that join Poplin's network.
+	Pods []string
+	// Jobs are the services that run to their end, beside those whose completion another service waits for.
+	Jobs []string
+	// Nodes are the sorted names of the nodes that nodeName or nodeSelector choose.
+	Nodes []string
+}
+
+// NameOnHost returns the name of the project in Docker, and of its directory. Its data belongs to this name.
+// The names of documents have no underscore, so the defaults of two Projects differ.
+func (p *Project) NameOnHost() string {
+	switch {
+	case p.ComposeName != "":
+		return p.ComposeName
+	case p.Meta.Namespace == "default":
+		return p.Meta.Name.Name
+	}
+	return p.Meta.Namespace + "_" + p.Meta.Name.Name
+}
