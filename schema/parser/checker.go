@@ -25,6 +25,7 @@ type checker struct {
 	// The valid documents of each kind, sorted by name.
 	nodes, subnets, pods, services, slices []*document
 	policies, namespaces                   []*document
+	projects                               []*document
 	hasRepeats                             bool // distinct has left out documents that repeat others
 	index
 	routing
@@ -42,6 +43,7 @@ func (c *checker) check() {
 	for _, list := range []*[]*document{&c.nodes, &c.subnets, &c.pods, &c.services, &c.slices, &c.policies, &c.namespaces} {
 		*list = c.distinct(*list)
 	}
+	c.projects = c.distinct(c.projects)
 	if c.cluster == nil {
 		return
 	}
@@ -95,6 +97,7 @@ func (c *checker) rules(services []*document, names []schema.Name) {
 	c.entriesRule()
 	c.routeRules()
 	c.proxyRules()
+	c.projectRules(c.projects)
 }
 
 func (c *checker) refuse(doc *document, at pointer, format string, args ...any) {
@@ -222,6 +225,8 @@ func (c *checker) add(doc *document) {
 		c.policies = append(c.policies, doc)
 	case doc.namespace != nil:
 		c.namespaces = append(c.namespaces, doc)
+	case doc.project != nil:
+		c.projects = append(c.projects, doc)
 	case doc.ingress != nil:
 		c.ingresses = append(c.ingresses, doc)
 	default:

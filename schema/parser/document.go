@@ -30,6 +30,7 @@ type document struct {
 	policy     *schema.NetworkPolicy
 	namespace  *schema.Namespace
 	ingress    *ingressDraft
+	project    *projectDraft
 
 	enables features // of a Cluster, also of an invalid one
 

@@ -362,6 +362,8 @@ func (c *conversion) convert(doc *document) {
 		doc.slices = c.endpoints()
 	case "NetworkPolicy":
 		doc.policy = c.policy(spec)
+	case "Project":
+		doc.project = c.project(spec)
 	case "Namespace":
 		doc.namespace = c.namespace()
 	}

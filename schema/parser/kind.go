@@ -35,6 +35,7 @@ var documentKinds = []documentKind{
 	{policyGroup + "/v1", "NetworkPolicy", true},
 	{"v1", "Namespace", false},
 	ingressKind,
+	projectKind,
 	{"v1", "List", false},
 	{"v1", "ServiceList", false},
 	{"v1", "EndpointsList", false},
@@ -50,7 +51,7 @@ func (k documentKind) isList() bool { return strings.HasSuffix(k.name, "List") }
 
 // canBeIgnored reports whether ignoreKinds may name the kind, because some of its documents are not read.
 func (k documentKind) canBeIgnored() bool {
-	return k.feature() != 0 || k.name == "Pod" || k.isList() && k.name != "List"
+	return k.feature() != 0 || k.name == "Pod" || k == projectKind || k.isList() && k.name != "List"
 }
 
 // kindFilter selects the kinds that are read. The others count as foreign.
@@ -97,7 +98,7 @@ func explainKind(apiVersion, kind string, on features) string {
 	names := make([]string, 0, len(documentKinds))
 	for _, k := range documentKinds {
 		// Release 0.1.0 ignored kinds that are similar to typed lists, such as NodeList.
-		if k.feature() != 0 || k.isList() && k.name != "List" {
+		if k.feature() != 0 || k == projectKind || k.isList() && k.name != "List" {
 			continue
 		}
 		if k.name == kind {

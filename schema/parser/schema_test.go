@@ -21,7 +21,7 @@ func TestStep(t *testing.T) {
 	v := newValidator()
 	for kind, start := range map[string]string{
 		"Cluster": "cluster", "Subnet": "subnet", "Node": "node", "Pod": "pod", "Service": "service", "EndpointSlice": "slice", "Endpoints": "endpoints",
-		"NetworkPolicy": "policy", "Namespace": "namespace", "Ingress": "ingress",
+		"NetworkPolicy": "policy", "Namespace": "namespace", "Ingress": "ingress", "Project": "project",
 	} {
 		var paths []string
 		schemaFields(v.lookup("/$defs/"+kind), "", &paths)

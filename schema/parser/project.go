@@ -1,0 +1,169 @@
+package parser
+
+import (
+	"path"
+	"regexp"
+	"slices"
+	"strings"
+	"unicode"
+
+	"github.com/poplin-net/poplin/schema"
+)
+
+var projectKind = documentKind{"poplin/v1alpha1", "Project", true}
+
+// projectDraft is a Project whose nodes are not chosen yet.
+type projectDraft struct {
+	project      *schema.Project // has the nodes of the last tree
+	nodeName     string
+	nodeSelector map[string]string
+}
+
+var (
+	composeProjectName = regexp.MustCompile(`^[a-z0-9][-_a-z0-9]{0,126}$`)
+	composeWord        = regexp.MustCompile(`^[._A-Za-z0-9][-._A-Za-z0-9]{0,252}$`)
+)
+
+// project converts a Project.
+func (c *conversion) project(spec *node) *projectDraft {
+	p := &schema.Project{
+		Meta:        c.meta,
+		Path:        c.pathBelow("/spec/path", spec.string("path"), "the directory of the documents", "write it like compose/shop"),
+		Profiles:    c.composeWords("/spec/profiles", spec.texts("profiles")),
+		ComposeName: spec.string("composeName"),
+		Pods:        c.composeWords("/spec/pods", spec.texts("pods")),
+		Jobs:        c.composeWords("/spec/jobs", spec.texts("jobs")),
+	}
+
+	for i, file := range spec.texts("files") {
+		at := pointer("/spec/files").item(i)
+		p.Files = append(p.Files, c.pathBelow(at, file, "spec.path", "set spec.path to the common parent of the project's files"))
+	}
+
+	if !isDNSLabel(c.meta.Name.Name) {
+		c.refuse("/metadata/name", "the name of a Project cannot have a dot, because compose refuses it; use a hyphen")
+	}
+	if p.ComposeName != "" && !composeProjectName.MatchString(p.ComposeName) {
+		c.refuse("/spec/composeName", "%q must have 1 to 127 characters of a-z, 0-9, - and _, and start with a letter or digit", p.ComposeName)
+	}
+
+	draft := &projectDraft{project: p, nodeName: spec.string("nodeName"), nodeSelector: spec.strings("nodeSelector")}
+	switch {
+	case draft.nodeName == "" && draft.nodeSelector == nil:
+		c.refuse("/spec", "a Project requires nodeName or nodeSelector; nodeSelector: {} chooses all Nodes")
+	case draft.nodeName != "" && draft.nodeSelector != nil:
+		c.refuse("/spec/nodeSelector", "a Project cannot have both nodeName and nodeSelector; remove one")
+	}
+
+	return draft
+}
+
+// pathBelow cleans a path, and refuses it unless it stays below a directory, which messages call parent.
+func (c *conversion) pathBelow(at pointer, written, parent, remedy string) string {
+	clean := path.Clean(written)
+	first, _, _ := strings.Cut(clean, "/")
+
+	switch {
+	case strings.ContainsFunc(written, unicode.IsControl) || strings.Contains(written, `\`):
+		c.refuse(at, "%q must not have backslashes or control characters", written)
+	case first == "" || first == "." || first == "..":
+		c.refuse(at, "%q must be a relative path below %s; %s", written, parent, remedy)
+	}
+
+	return clean
+}
+
+// composeWords checks and returns the names of services or profiles. They become arguments of compose.
+func (c *conversion) composeWords(at pointer, names []string) []string {
+	for i, name := range names {
+		if !composeWord.MatchString(name) {
+			c.refuse(at.item(i), "%q must have only letters, digits and - _ . and must not start with a hyphen", name)
+		}
+	}
+
+	return names
+}
+
+// projectRules chooses the nodes of the Projects, and puts these into the Config.
+func (c *checker) projectRules(docs []*document) {
+	type directory struct{ node, name string }
+	owners := map[directory]*document{}
+	var projects []*schema.Project
+
+	for _, doc := range docs {
+		draft := doc.project
+		if nodes := c.nodesOfProject(doc, draft); !slices.Equal(nodes, draft.project.Nodes) {
+			moved := *draft.project
+			moved.Nodes = nodes
+			draft.project = &moved
+		}
+		p := draft.project
+		projects = append(projects, p)
+
+		if len(owners)+len(p.Nodes) > maxSelected {
+			c.refuse(doc, "/spec/nodeSelector", "the nodeSelectors of all Projects match more than %d nodes", maxSelected)
+			return
+		}
+
+		name := p.NameOnHost()
+		for _, node := range p.Nodes {
+			if first := owners[directory{node, name}]; first != nil {
+				c.refuse(doc, "/spec/composeName", "the compose name %s is already used on %s by %s at %s; give the newer one another composeName",
+					name, node, first.object(), first.meta.Place)
+				break
+			}
+			owners[directory{node, name}] = doc
+		}
+
+		if len(p.Pods) > 0 && !slices.Contains(c.config.Cluster.RuntimePods, schema.Docker) {
+			c.warn(doc, "/spec/pods", "the project is not deployed, because Docker's containers cannot be pods; "+
+				"add docker to spec.runtimePods of the Cluster")
+		}
+	}
+
+	if !slices.Equal(c.config.Projects, projects) {
+		c.config.Projects = projects
+	}
+}
+
+// nodesOfProject returns the sorted names of the nodes that run a Project. A Project without a node is no error,
+// because that would hold back the commit that revokes its Node.
+func (c *checker) nodesOfProject(doc *document, draft *projectDraft) []string {
+	if draft.nodeName != "" {
+		return c.namedNodeOfProject(doc, draft.nodeName)
+	}
+
+	var names []string
+	for _, n := range c.config.Nodes {
+		if !n.External && selects(draft.nodeSelector, n.Labels) {
+			names = append(names, n.Name.Name)
+		}
+	}
+
+	switch {
+	case len(c.nodes) == 0:
+		c.warn(doc, "/spec/nodeSelector", "nodeSelector matches no Node, so no host runs the project; add Node documents, or use nodeName")
+	case len(names) == 0:
+		c.warn(doc, "/spec/nodeSelector", "nodeSelector %s matches no Node with a daemon, so no host runs the project",
+			selectorText(draft.nodeSelector))
+	}
+
+	return names
+}
+
+func (c *checker) namedNodeOfProject(doc *document, name string) []string {
+	switch n := find(c.nodes, schema.Name{Name: name}); {
+	case n == nil && len(c.nodes) > 0:
+		var known []string
+		for _, other := range c.config.Nodes {
+			known = append(known, other.Name.Name)
+		}
+		c.warn(doc, "/spec/nodeName", "Node %s does not exist, so no host runs the project%s", name, DidYouMean(name, known))
+	case n != nil && n.node.External:
+		c.warn(doc, "/spec/nodeName", "node %s is external, so no host runs the project", name)
+	default:
+		return []string{name}
+	}
+
+	return nil
+}
