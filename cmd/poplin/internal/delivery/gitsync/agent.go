@@ -333,7 +333,14 @@ func (a *Agent) keepFresh() (stop func()) {
 func (a *Agent) maintain(ctx context.Context, outcome Outcome) {
 	defer a.keepFresh()()
 
-	err := a.store.tidy(ctx, a.installed)
+	var err error
+	if a.installed != nil {
+		err = a.store.writeManifest(a.installed)
+	} else {
+		err = a.store.restoreManifest(ctx, a.source)
+	}
+
+	err = errors.Join(err, a.store.tidy(ctx, a.installed))
 	if outcome.Switched {
 		err = errors.Join(err, a.source.tidy(ctx))
 	}

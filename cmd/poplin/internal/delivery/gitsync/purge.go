@@ -9,6 +9,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/poplin-net/poplin/cmd/internal/deploy"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/delivery/syncstate"
 	"github.com/poplin-net/poplin/overlay/durable"
 )
@@ -45,7 +46,7 @@ func Purge(ctx context.Context, dir string) error {
 	} {
 		err = errors.Join(err, os.RemoveAll(filepath.Join(dir, name)))
 	}
-	return err
+	return errors.Join(err, durable.Remove(filepath.Join(dir, deploy.ManifestFile)))
 }
 
 // removeOwnFiles leaves only the strays in a checkout.

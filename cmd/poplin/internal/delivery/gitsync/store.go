@@ -54,6 +54,7 @@ type store struct {
 	parser    *parser.Parser
 	validated *revision // the last revision that was valid
 	digest    string    // of its documents
+	described *revision // in the manifest
 	refused   string    // the name of the last revision that was not valid
 }
 
