@@ -1,0 +1,141 @@
+package files
+
+import (
+	"encoding/json"
+	"errors"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/poplin-net/poplin/overlay/durable"
+)
+
+const (
+	inventoryVersion = 1
+	maxEnvFile       = 1 << 20
+)
+
+// Dir is the directory of a project on a host. No other call may run during an Update.
+type Dir struct {
+	// Path may be or pass a symbolic link. No link below it is followed.
+	Path string
+	// Inventory is the file that lists what Update has written. It must be out of the reach of containers.
+	Inventory string
+}
+
+// inventory is the content of Dir.Inventory.
+type inventory struct {
+	Version int `json:"version"`
+	// Files has the version of each file that was last written or adopted.
+	Files List `json:"files"`
+	// Pending has the versions that an unfinished update may have written, and Temporary the other files that it may have left.
+	Pending   List     `json:"pending,omitempty"`
+	Temporary []string `json:"temporary,omitempty"`
+}
+
+func (d Dir) load() (inventory, error) {
+	content, err := os.ReadFile(d.Inventory)
+	if errors.Is(err, fs.ErrNotExist) {
+		return inventory{}, nil
+	} else if err != nil {
+		return inventory{}, err
+	}
+
+	var in inventory
+	switch err := json.Unmarshal(content, &in); {
+	case in.Version > inventoryVersion:
+		return inventory{}, refuse("a newer release has written "+d.Inventory, "upgrade Poplin on this host")
+	case err != nil || in.Version < 1:
+		return inventory{}, refuse(d.Inventory+" is damaged", "delete it; files that equal the commit are then adopted")
+	}
+	return in, nil
+}
+
+func (d Dir) save(in inventory) error {
+	in.Version = inventoryVersion
+	content, err := json.Marshal(in)
+	if err != nil {
+		return err
+	}
+
+	if err = os.MkdirAll(filepath.Dir(d.Inventory), 0o700); err == nil {
+		err = durable.Replace(d.Inventory, content)
+	}
+	return explainFullDisk(err, d.Inventory)
+}
+
+func explainFullDisk(err error, path string) error {
+	if errors.Is(err, unix.ENOSPC) || errors.Is(err, unix.EDQUOT) {
+		return refuse("cannot write "+path+": no space left on device", "free some space on that disk")
+	}
+	return err
+}
+
+// Check returns the refusal that Update would, and writes nothing. kept are the files that only the host has changed, in order.
+// Those in strict are refused instead. A file that is missing on the host is no change: Update writes it again.
+func (d Dir) Check(want List, strict []string) (kept []string, err error) {
+	in, err := d.load()
+	if err != nil {
+		return nil, err
+	}
+
+	dir, err := openRoot(d.Path)
+	if errors.Is(err, fs.ErrNotExist) {
+		if _, err := os.Readlink(d.Path); err == nil {
+			return nil, refuse("the target of the link "+d.Path+" is missing", "mount or create it")
+		}
+		return nil, nil
+	} else if err != nil {
+		return nil, err
+	}
+	defer dir.Close()
+
+	p, err := newPlan(dir, in, want)
+	if err != nil {
+		return nil, err
+	}
+
+	for _, name := range p.kept {
+		if slices.ContainsFunc(strict, func(other string) bool { return leadsTo(dir.path(other), dir.path(name)) }) {
+			return nil, refuse("the compose file "+dir.path(name)+" was changed on this host", remedyForChange)
+		}
+	}
+	return p.kept, nil
+}
+
+// leadsTo reports whether a path is another one, or a link to it.
+func leadsTo(from, to string) bool {
+	target, _ := os.Stat(from)
+	file, _ := os.Lstat(to)
+	return from == to || os.SameFile(target, file)
+}
+
+// ReadFile returns a file that the host provides, such as an env file. The error is fs.ErrNotExist if there is none.
+func (d Dir) ReadFile(name string) ([]byte, error) {
+	if !filepath.IsLocal(name) {
+		return nil, refuse(name+" is not below "+d.Path, "move the file into that directory")
+	}
+
+	dir, err := openRoot(d.Path)
+	if err != nil {
+		return nil, err
+	}
+	defer dir.Close()
+
+	content, err := dir.readFile(filepath.Clean(name), maxEnvFile)
+	switch {
+	case errors.Is(err, unix.ENOTDIR):
+		return nil, &fs.PathError{Op: "open", Path: dir.path(name), Err: fs.ErrNotExist}
+	case errors.Is(err, unix.ELOOP):
+		return nil, refuse("the path "+dir.path(name)+" has a symbolic link, which a container could have made",
+			"replace the link by a copy of its target")
+	case errors.Is(err, errNotRegular):
+		return nil, refuse(dir.path(name)+" is not a regular file", "replace it by a file")
+	case errors.Is(err, errTooLarge):
+		return nil, refuse(dir.path(name)+" is larger than 1 MiB", "shorten it")
+	}
+	return content, err
+}
