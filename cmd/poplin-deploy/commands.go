@@ -1,0 +1,105 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"slices"
+	"time"
+
+	"github.com/poplin-net/poplin/cmd/internal/companion"
+	"github.com/poplin-net/poplin/cmd/internal/deploy"
+	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/files"
+	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/project"
+)
+
+// apply has the service deploy a project, and follows it to the end.
+func (o *options) apply(ctx context.Context, name string, r project.Request, out io.Writer) error {
+	service := companion.NewClient(o.stateDir, deploy.Program)
+
+	status, err := findProject(ctx, service, name)
+	if err != nil {
+		return err
+	}
+	if err := companion.Put(ctx, service, applyPath, application{Name: status.Name, Request: r}); err != nil {
+		return err
+	}
+
+	for shown := deploy.Phase(""); ; time.Sleep(100 * time.Millisecond) {
+		if status, err = findProject(ctx, service, status.Name.String()); err != nil {
+			return err
+		}
+
+		if status.Phase != shown {
+			shown = status.Phase
+			fmt.Fprintf(out, "%s: %s\n", status.Name, shown)
+		}
+
+		switch status.Phase {
+		case deploy.OK:
+			return nil
+		case deploy.Refused, deploy.Failed:
+			return status.Error
+		}
+	}
+}
+
+// findProject returns the status of a Project. Its namespace may be left out if that is "default", or if the name is unique.
+func findProject(ctx context.Context, service *companion.Client, name string) (deploy.Status, error) {
+	report, err := companion.Get[deploy.Report](ctx, service, deploy.ReportPath)
+	switch {
+	case ctx.Err() != nil:
+		return deploy.Status{}, errors.New("interrupted; the deployment goes on")
+	case errors.Is(err, fs.ErrPermission):
+		return deploy.Status{}, errors.New("only root can do this")
+	case err != nil:
+		return deploy.Status{}, deploy.Error{
+			What: "the deployer does not run", Remedy: "run `systemctl enable --now poplin-deploy`, and then this command again",
+		}
+	}
+
+	var matches []deploy.Status
+	for _, status := range report.Projects {
+		if full := status.Name.String(); full == name || full == "default/"+name {
+			return status, nil
+		}
+		if status.Name.Name == name {
+			matches = append(matches, status)
+		}
+	}
+
+	switch len(matches) {
+	case 0:
+		return deploy.Status{}, cmp.Or(report.Error, deploy.Error{
+			What: "this host has no Project " + name, Remedy: "`poplin status projects` lists them. A new one appears with its commit",
+		})
+	case 1:
+		return matches[0], nil
+	}
+	return deploy.Status{}, fmt.Errorf("several Projects are called %s; add the namespace, as in %s", name, matches[0].Name)
+}
+
+// owns asks the daemon and not the service, which may not have taken the delivered commit yet.
+func (o *options) owns(ctx context.Context, name string) error {
+	const no, unknown = exitCode(1), exitCode(2)
+
+	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
+	defer cancel()
+
+	feed, err := companion.Get[deploy.Feed](ctx, companion.NewClient(o.runDir, deploy.Program), deploy.FeedPath)
+	if err != nil {
+		return unknown
+	}
+
+	commit, err := (&files.Source{Dir: o.syncDir}).Commit()
+	switch {
+	case err != nil || commit.Documents != feed.Documents:
+		return unknown
+	case slices.ContainsFunc(feed.Projects, func(p deploy.Project) bool { return p.ComposeName == name }):
+		return nil
+	}
+	return no
+}

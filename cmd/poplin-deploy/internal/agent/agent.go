@@ -1,0 +1,265 @@
+// Package agent is the loop of poplin-deploy. It takes the commits that the daemon has accepted, gives each project a worker,
+// and reports their states.
+package agent
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"maps"
+	"reflect"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/poplin-net/poplin/cmd/internal/deploy"
+	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/files"
+	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/project"
+	"github.com/poplin-net/poplin/schema"
+)
+
+const (
+	// busyInterval is the time between two exchanges while a worker waits for the daemon.
+	busyInterval = 200 * time.Millisecond
+
+	// maxPreparing limits the projects that run compose, pull or build at once.
+	maxPreparing = 4
+)
+
+// Project is a project.Project.
+type Project interface {
+	Outcome() project.Outcome
+	Prepare(ctx context.Context, t *project.Target, r project.Request, copyTo func(dir string) error) (*project.Plan, error)
+	Begin(*project.Plan) error
+	Deploy(context.Context)
+	Watch(context.Context) project.Condition
+	Remove(context.Context) error
+}
+
+// Options connect an Agent with the host.
+type Options struct {
+	Log      *slog.Logger
+	Commit   func() (*files.Commit, error)
+	Exchange func(context.Context, deploy.Report) (*deploy.Feed, error)
+	Open     func(name string, b project.Balancer) (Project, error)
+	// Saved are the projects that have a state.
+	Saved []string
+}
+
+// Agent runs the projects of a host.
+type Agent struct {
+	o         Options
+	preparing chan struct{} // has an element for each preparation
+	hurry     chan struct{} // asks for an early exchange
+	running   sync.WaitGroup
+
+	// mu also guards the shared fields of the workers.
+	mu        sync.Mutex
+	workers   map[string]*worker // by the name in Docker
+	commit    *files.Commit      // the last one that was taken
+	settings  deploy.Feed        // with which it was taken
+	failure   deploy.Error
+	next      *exchange // the one that has not begun yet
+	lastEvent time.Time // when a commit was taken, or a turn or removal has ended
+}
+
+// exchange is one call of the daemon.
+type exchange struct {
+	done chan struct{}
+	feed *deploy.Feed // nil if it has failed
+}
+
+// New returns an agent.
+func New(o Options) *Agent {
+	return &Agent{
+		o: o, preparing: make(chan struct{}, maxPreparing), hurry: make(chan struct{}, 1),
+		workers: map[string]*worker{}, next: &exchange{done: make(chan struct{})},
+	}
+}
+
+// Run works until ctx ends.
+func (a *Agent) Run(ctx context.Context) {
+	defer a.running.Wait()
+
+	a.mu.Lock()
+	for _, name := range a.o.Saved {
+		a.worker(ctx, name)
+	}
+	a.mu.Unlock()
+
+	for answered := true; ; {
+		err := a.exchange(ctx)
+		if err != nil && answered && ctx.Err() == nil {
+			a.o.Log.Warn("waiting for the daemon", "error", err)
+		}
+		answered = err == nil
+
+		if !sleep(ctx, busyInterval) {
+			return
+		}
+		select {
+		case <-a.hurry:
+		case <-time.After(deploy.Interval - busyInterval):
+		}
+	}
+}
+
+func (a *Agent) exchange(ctx context.Context) (err error) {
+	a.mu.Lock()
+	current := a.next
+	a.next = &exchange{done: make(chan struct{})}
+	a.mu.Unlock()
+	defer close(current.done)
+
+	limited, cancel := context.WithTimeout(ctx, 30*time.Second)
+	defer cancel()
+
+	if current.feed, err = a.o.Exchange(limited, a.Report()); err != nil {
+		return err
+	}
+	a.take(ctx, current.feed)
+	return nil
+}
+
+// feed returns the daemon's answer to a report that is made after this call.
+func (a *Agent) feed(ctx context.Context) (*deploy.Feed, error) {
+	for {
+		a.mu.Lock()
+		next := a.next
+		a.mu.Unlock()
+
+		select {
+		case <-ctx.Done():
+			return nil, ctx.Err()
+		case <-next.done:
+			if next.feed != nil {
+				return next.feed, nil
+			}
+		}
+	}
+}
+
+func (a *Agent) exchangeSoon() {
+	select {
+	case a.hurry <- struct{}{}:
+	default:
+	}
+}
+
+// take gives the workers the delivered commit if the daemon runs its documents. Sync also delivers commits that it holds back.
+func (a *Agent) take(ctx context.Context, feed *deploy.Feed) {
+	commit, err := a.o.Commit()
+
+	a.mu.Lock()
+	defer a.mu.Unlock()
+
+	if err != nil {
+		if failure := project.Explain(err); failure != a.failure {
+			a.failure = failure
+			a.o.Log.Error("cannot take commits", "error", failure.What, "remedy", failure.Remedy)
+		}
+		return
+	}
+	a.failure = deploy.Error{}
+
+	settings := deploy.Feed{Documents: feed.Documents, Projects: feed.Projects, Network: feed.Network, DNS: feed.DNS}
+	if feed.Documents != commit.Documents || (commit == a.commit && reflect.DeepEqual(settings, a.settings)) {
+		return
+	}
+
+	goals := map[string]goal{}
+	for _, spec := range feed.Projects {
+		target := &project.Target{Project: spec, Network: feed.Network}
+		if len(spec.Pods) > 0 {
+			target.DNS = feed.DNS
+		}
+
+		if target.Files, err = commit.List(spec.Path); errors.Is(err, files.ErrSuperseded) {
+			return
+		}
+		goals[spec.ComposeName] = goal{target: target, digest: target.Digest(), invalid: err}
+	}
+
+	a.commit = commit
+	a.settings = settings
+	a.lastEvent = time.Now()
+
+	for name := range goals {
+		a.worker(ctx, name)
+	}
+	for name, w := range a.workers {
+		if goals[name].digest != w.goal.digest {
+			w.setGoal(goals[name])
+		}
+	}
+	a.exchangeSoon()
+}
+
+// worker starts the worker of a project, unless it runs. The caller holds the lock.
+func (a *Agent) worker(ctx context.Context, name string) {
+	if a.workers[name] == nil {
+		w := newWorker(a, name)
+		a.workers[name] = w
+		a.running.Go(func() { w.run(ctx) })
+	}
+}
+
+// Report returns the state of all projects.
+func (a *Agent) Report() deploy.Report {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+
+	r := deploy.Report{Error: a.failure}
+	if a.commit != nil {
+		r.Commit = a.commit.ID
+	}
+
+	// After a change of composeName, a Project has two workers. The new one waits for the removal.
+	byName := map[schema.Name]deploy.Status{}
+	for _, w := range a.workers {
+		if _, isTaken := byName[w.status.Name]; w.status.Phase != "" && (!isTaken || w.goal.target == nil) {
+			byName[w.status.Name] = w.status
+		}
+		if drained := w.drained.Load(); drained != nil {
+			r.Drain = append(r.Drain, *drained...)
+		}
+	}
+
+	slices.Sort(r.Drain)
+	r.Projects = slices.SortedFunc(maps.Values(byName), func(a, b deploy.Status) int { return a.Name.Compare(b.Name) })
+	return r
+}
+
+// Apply has a project deployed again. Report shows it as unfinished from then on.
+func (a *Agent) Apply(name schema.Name, r project.Request) error {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+
+	for _, w := range a.workers {
+		if g := w.goal; g.target != nil && g.target.Project.Name == name {
+			w.request = &r
+			w.setGoal(g)
+			return nil
+		}
+	}
+	return fmt.Errorf("this host has no Project %s", name)
+}
+
+// anyWorker reports whether a condition holds for the shared fields of a worker.
+func (a *Agent) anyWorker(holds func(*worker) bool) bool {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+
+	return slices.ContainsFunc(slices.Collect(maps.Values(a.workers)), holds)
+}
+
+// sleep returns false if ctx has ended.
+func sleep(ctx context.Context, d time.Duration) bool {
+	select {
+	case <-ctx.Done():
+		return false
+	case <-time.After(d):
+		return true
+	}
+}

@@ -1,0 +1,286 @@
+package agent
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/poplin-net/poplin/cmd/internal/deploy"
+	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/files"
+	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/project"
+)
+
+// The pauses between attempts that fail.
+const (
+	firstPause = 10 * time.Second
+	maxPause   = 5 * time.Minute
+)
+
+// conflictGrace is how long after a commit or a turn a conflict may still resolve by itself.
+const conflictGrace = 10 * time.Second
+
+// pursuit is the work for one goal. The context of its methods ends when the worker gets another.
+type pursuit struct {
+	*worker
+	goal    goal
+	request *project.Request
+	process context.Context // ends with the program
+
+	refusal deploy.Error // of the last attempt
+}
+
+func (p *pursuit) run(ctx context.Context) {
+	if p.project != nil && p.project.Outcome().Unfinished {
+		p.log.Info("resuming the interrupted turn")
+		p.deploy(ctx)
+	}
+
+	var nextAttempt time.Time
+	for pause := firstPause; ctx.Err() == nil; sleep(ctx, project.WatchInterval) {
+		if !p.isReached() && !time.Now().Before(nextAttempt) {
+			p.noteRefusal(ctx, p.attempt(ctx))
+			nextAttempt = time.Now().Add(pause)
+			pause = min(2*pause, maxPause)
+		}
+
+		p.watch()
+		p.publish(ctx, p.restingPhase())
+
+		if p.goal.target == nil && p.refusal.What == "" {
+			<-ctx.Done()
+		}
+	}
+}
+
+// isReached reports whether another turn would be in vain.
+func (p *pursuit) isReached() bool {
+	if p.project == nil || p.request != nil || p.isDirty {
+		return false
+	}
+
+	o := p.project.Outcome()
+	return o.Plan != nil && !o.Removing && o.Plan.Target.Digest() == p.goal.digest && (o.Broken == "" || o.BadVersion)
+}
+
+func (p *pursuit) noteRefusal(ctx context.Context, err error) {
+	if err == nil || ctx.Err() != nil {
+		p.refusal = deploy.Error{}
+		return
+	}
+
+	if refusal := project.Explain(err); refusal != p.refusal {
+		p.refusal = refusal
+		p.log.Error("refused", "error", refusal.What, "remedy", refusal.Remedy)
+	}
+}
+
+// attempt returns the errors that no turn has recorded.
+func (p *pursuit) attempt(ctx context.Context) error {
+	if err := cmp.Or(p.open(), p.goal.invalid); err != nil {
+		return err
+	}
+
+	if p.goal.target == nil {
+		defer p.noteEvent()
+		return p.project.Remove(p.process)
+	}
+
+	// A renamed Project may use the same data and ports.
+	for p.agent.anyWorker(func(w *worker) bool {
+		return w.goal.target == nil && w.status.Phase != "" && w.status.Phase != deploy.Failed
+	}) {
+		if !sleep(ctx, busyInterval) {
+			return ctx.Err()
+		}
+	}
+
+	p.watch() // after a boot, the former version should not wait for a pull
+	plan, err := p.prepare(ctx)
+	if err != nil {
+		return err
+	}
+
+	p.refusal = deploy.Error{}
+	if err := p.awaitTurn(ctx); err != nil {
+		return err
+	}
+
+	err = p.project.Begin(plan)
+	p.isDirty = err != nil
+	if err != nil {
+		return err
+	}
+
+	p.agent.mu.Lock()
+	if p.worker.request == p.request {
+		p.worker.request = nil
+	}
+	p.request = nil
+	p.agent.mu.Unlock()
+
+	p.log.Info("deploying")
+	p.deploy(ctx)
+	return nil
+}
+
+// prepare does not give up while the obstacle may be only the order of events.
+func (p *pursuit) prepare(ctx context.Context) (*project.Plan, error) {
+	for giveUp := time.Now().Add(maxPause); ; {
+		began := time.Now()
+		select {
+		case p.agent.preparing <- struct{}{}:
+		case <-ctx.Done():
+			return nil, ctx.Err()
+		}
+
+		plan, err := p.project.Prepare(ctx, p.goal.target, *cmp.Or(p.request, new(project.Request)), p.copyFiles)
+		<-p.agent.preparing
+
+		inConflict := errors.Is(err, project.ErrConflict)
+		p.agent.mu.Lock()
+		p.inConflict = inConflict
+		isRecent := began.Sub(p.agent.lastEvent) < conflictGrace
+		p.agent.mu.Unlock()
+
+		mayResolve := inConflict && began.Before(giveUp) && (isRecent || p.agent.anyWorker((*worker).isBusy))
+		if (!mayResolve && !errors.Is(err, files.ErrSuperseded)) || !sleep(ctx, project.WatchInterval) {
+			return plan, err
+		}
+		p.watch()
+		p.publish(ctx, p.phaseWhilePreparing())
+	}
+}
+
+func (p *pursuit) phaseWhilePreparing() deploy.Phase {
+	if p.refusal.What != "" {
+		return deploy.Refused
+	}
+	return deploy.Preparing
+}
+
+func (w *worker) isBusy() bool {
+	return !w.inConflict && slices.Contains([]deploy.Phase{deploy.Preparing, deploy.Waiting, deploy.Deploying}, w.status.Phase)
+}
+
+// copyFiles takes the files from the newest commit that has the goal.
+func (p *pursuit) copyFiles(dir string) error {
+	p.agent.mu.Lock()
+	commit := p.agent.commit
+	isCurrent := p.worker.goal.digest == p.goal.digest
+	p.agent.mu.Unlock()
+
+	if commit == nil || !isCurrent {
+		return files.ErrSuperseded
+	}
+	return commit.Copy(p.goal.target.Project.Path, dir)
+}
+
+// awaitTurn returns when the daemon has granted the turn, and the status says that it runs.
+func (p *pursuit) awaitTurn(ctx context.Context) error {
+	for watched := time.Now(); ; {
+		if time.Since(watched) >= project.WatchInterval {
+			p.watch()
+			watched = time.Now()
+		}
+		p.publish(ctx, deploy.Waiting)
+
+		feed, err := p.agent.feed(ctx)
+		if err != nil {
+			return err
+		}
+		if feed.Turns[p.goal.target.Project.Name] == p.goal.digest && p.publish(ctx, deploy.Deploying) {
+			return nil
+		}
+	}
+}
+
+func (p *pursuit) deploy(ctx context.Context) {
+	p.project.Deploy(p.process)
+	p.condition = project.Condition{}
+	p.noteEvent()
+
+	outcome := p.project.Outcome()
+	switch {
+	case outcome.Unfinished:
+	case outcome.Broken != "":
+		p.log.Error("failed", "error", outcome.Error.What, "remedy", outcome.Error.Remedy)
+	default:
+		p.log.Info("deployed")
+	}
+
+	if outcome.Plan.Target.Digest() != p.goal.digest {
+		p.publish(ctx, deploy.Preparing)
+	}
+}
+
+func (w *worker) noteEvent() {
+	w.agent.mu.Lock()
+	defer w.agent.mu.Unlock()
+
+	w.agent.lastEvent = time.Now()
+}
+
+func (p *pursuit) watch() {
+	if p.project != nil && p.goal.target != nil && p.process.Err() == nil {
+		p.condition = p.project.Watch(p.process)
+	}
+}
+
+// broken returns the digest that does not work on this host, and why.
+func (p *pursuit) broken() (string, deploy.Error) {
+	if p.project == nil {
+		return "", deploy.Error{}
+	}
+
+	o := p.project.Outcome()
+	if o.Broken == "" && o.Plan != nil && p.condition.Down.What != "" {
+		return o.Plan.Target.Digest(), p.condition.Down
+	}
+	return o.Broken, o.Error
+}
+
+// restingPhase returns the phase between attempts.
+func (p *pursuit) restingPhase() deploy.Phase {
+	switch digest, _ := p.broken(); {
+	case p.goal.target == nil && (p.refusal.What == "" || p.project == nil):
+		return ""
+	case p.goal.target != nil && p.refusal.What != "":
+		return deploy.Refused
+	case p.goal.target == nil || digest != "":
+		return deploy.Failed
+	}
+	return deploy.OK
+}
+
+// publish sets the status. If the worker has a newer goal, the status shows that as pending, and the result is false.
+func (p *pursuit) publish(ctx context.Context, phase deploy.Phase) bool {
+	digest, failure := p.broken()
+
+	p.agent.mu.Lock()
+	defer p.agent.mu.Unlock()
+
+	if p.process.Err() != nil {
+		return false
+	}
+	if phase != p.status.Phase {
+		p.agent.exchangeSoon()
+	}
+
+	p.status.Broken = digest
+	p.status.Error = failure
+	p.status.Images = p.condition.Images
+	p.status.Kept = p.condition.Kept
+	p.announceGoal()
+
+	if ctx.Err() != nil {
+		return false
+	}
+
+	p.status.Error = cmp.Or(p.refusal, failure)
+	if phase != deploy.Preparing {
+		p.status.Phase = phase
+	}
+	return true
+}

@@ -1,0 +1,134 @@
+package agent
+
+import (
+	"context"
+	"log/slog"
+	"slices"
+	"sync/atomic"
+
+	"github.com/poplin-net/poplin/cmd/internal/deploy"
+	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/project"
+)
+
+// goal is what the last commit wants of a project.
+type goal struct {
+	target  *project.Target // nil if the project should not run here
+	digest  string
+	invalid error // why the commit has no files for it
+}
+
+// worker leads one project to its goal.
+type worker struct {
+	agent   *Agent
+	name    string
+	log     *slog.Logger
+	drained atomic.Pointer[[]string]
+
+	// These belong to the worker's goroutine.
+	project   Project // nil while its state cannot be read
+	condition project.Condition
+	isDirty   bool // the files may be those of a turn that could not begin
+
+	// These are shared, under the agent's lock.
+	goal       goal
+	request    *project.Request // that has not had its turn yet
+	abandon    func()           // ends the pursuit of the former goal
+	status     deploy.Status    // without a phase if there is nothing to report
+	inConflict bool
+}
+
+// newWorker returns a worker whose goal and status are those of the project's last turn. So peers learn of a failed or
+// interrupted turn with the first report.
+func newWorker(a *Agent, name string) *worker {
+	w := &worker{agent: a, name: name, log: a.o.Log.With("project", name), abandon: func() {}}
+	if w.open() != nil || w.project.Outcome().Plan == nil {
+		return w
+	}
+
+	outcome := w.project.Outcome()
+	w.goal = goalOf(outcome.Plan)
+	w.status = deploy.Status{
+		Name: w.goal.target.Project.Name, Digest: w.goal.digest, Phase: deploy.Preparing, Broken: outcome.Broken, Error: outcome.Error,
+	}
+
+	switch {
+	case outcome.Unfinished:
+		w.status.Phase = deploy.Deploying
+	case outcome.Removing:
+		w.setGoal(goal{})
+	case outcome.Broken != "":
+		w.status.Phase = deploy.Failed
+	}
+	return w
+}
+
+func goalOf(plan *project.Plan) goal { return goal{target: plan.Target, digest: plan.Target.Digest()} }
+
+func (w *worker) open() error {
+	if w.project != nil {
+		return nil
+	}
+
+	p, err := w.agent.o.Open(w.name, w)
+	if err == nil {
+		w.project = p
+	}
+	return err
+}
+
+// Drain implements project.Balancer.
+func (w *worker) Drain(ids []string) {
+	ids = slices.Compact(slices.Sorted(slices.Values(ids)))
+	w.drained.Store(&ids)
+}
+
+// Pods implements project.Balancer.
+func (w *worker) Pods(ctx context.Context) (map[string]deploy.Pod, error) {
+	w.agent.exchangeSoon()
+
+	feed, err := w.agent.feed(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return feed.Pods, nil
+}
+
+// setGoal ends a preparation, but no turn. The caller holds the lock.
+func (w *worker) setGoal(g goal) {
+	w.goal = g
+	w.inConflict = false
+	w.abandon()
+
+	if w.status.Phase != deploy.Deploying {
+		w.announceGoal()
+	}
+}
+
+// announceGoal shows the goal as pending.
+func (w *worker) announceGoal() {
+	if w.status.Broken == "" {
+		w.status.Error = deploy.Error{}
+	}
+
+	if w.goal.target != nil {
+		w.status.Name = w.goal.target.Project.Name
+		w.status.Digest = w.goal.digest
+		w.status.Phase = deploy.Preparing
+	} else if w.status.Phase != "" {
+		w.status.Phase = deploy.Removing
+	}
+}
+
+func (w *worker) run(ctx context.Context) {
+	for ctx.Err() == nil {
+		current, abandon := context.WithCancel(ctx)
+
+		w.agent.mu.Lock()
+		w.abandon = abandon
+		p := &pursuit{worker: w, goal: w.goal, request: w.request, process: ctx}
+		w.agent.mu.Unlock()
+
+		p.run(current)
+		abandon()
+	}
+}

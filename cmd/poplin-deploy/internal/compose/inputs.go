@@ -1,0 +1,139 @@
+package compose
+
+import (
+	"bytes"
+	"io/fs"
+	"os"
+	"path"
+	"slices"
+	"strings"
+
+	"go.yaml.in/yaml/v4"
+)
+
+// Inputs are the files that compose may read for a project. Their paths are absolute, or relative to the project's tree.
+type Inputs struct {
+	// Files are the compose files, with those that they include or extend.
+	Files []string
+	// EnvFiles need not exist.
+	EnvFiles []string
+	// Name is the name that the compose files give the project, or "".
+	Name string
+
+	text      []byte // of all Files
+	tree      fs.FS
+	variables map[string]string
+}
+
+// FindInputs follows the references of compose files. dotEnv is the content of the project's .env, since paths can have variables.
+// It skips what it cannot read, which compose then reports.
+func FindInputs(tree fs.FS, files []string, dotEnv []byte) *Inputs {
+	in := &Inputs{tree: tree, variables: variables(dotEnv)}
+	in.variables["PWD"] = "."
+	in.Name = in.variables["COMPOSE_PROJECT_NAME"]
+
+	for _, file := range files {
+		in.read(file, path.Dir(files[0]))
+	}
+
+	slices.Sort(in.EnvFiles)
+	in.EnvFiles = slices.Compact(in.EnvFiles)
+	return in
+}
+
+// read adds a compose file. Its paths are relative to its own directory or to base, depending on how it is loaded.
+func (in *Inputs) read(file, base string) {
+	content, err := fs.ReadFile(in.tree, file)
+	if err != nil || slices.Contains(in.Files, file) {
+		return
+	}
+
+	dirs := []string{base, path.Dir(file)}
+	in.Files = append(in.Files, file)
+	in.EnvFiles = append(in.EnvFiles, path.Join(base, ".env"), path.Join(path.Dir(file), ".env"))
+	in.text = append(in.text, content...)
+
+	for decoder := yaml.NewDecoder(bytes.NewReader(content)); ; {
+		var document yaml.Node
+		if decoder.Decode(&document) != nil || len(document.Content) == 0 {
+			return
+		}
+		in.readDocument(document.Content[0], dirs)
+	}
+}
+
+func (in *Inputs) readDocument(root *yaml.Node, dirs []string) {
+	if name := child(root, "name"); name != nil && in.Name == "" {
+		in.Name = in.expand(name.Value)
+	}
+
+	for node := range descendants(root) {
+		in.EnvFiles = append(in.EnvFiles, in.paths(child(node, "env_file"), "path", dirs)...)
+		in.EnvFiles = append(in.EnvFiles, in.paths(child(node, "label_file"), "path", dirs)...)
+
+		for _, file := range in.paths(child(node, "extends"), "file", dirs) {
+			in.read(file, path.Dir(file))
+		}
+	}
+
+	if includes := child(root, "include"); includes != nil {
+		for _, entry := range includes.Content {
+			bases := in.paths(child(entry, "project_directory"), "", dirs)
+			for _, file := range in.paths(entry, "path", dirs) {
+				bases = append(bases, path.Dir(file))
+				in.read(file, bases[0])
+			}
+		}
+	}
+}
+
+// paths returns the paths in a text, in a key of a mapping, or in a list of both.
+func (in *Inputs) paths(root *yaml.Node, key string, dirs []string) (out []string) {
+	seen := map[*yaml.Node]bool{nil: true}
+
+	for queue := []*yaml.Node{root}; len(queue) > 0; queue = queue[1:] {
+		node := queue[0]
+		if seen[node] {
+			continue
+		}
+		seen[node] = true
+
+		switch name := in.expand(node.Value); {
+		case node.Kind == yaml.MappingNode:
+			queue = append(queue, child(node, key), child(node, "<<"))
+		case node.Kind != yaml.ScalarNode:
+			queue = append(append(queue, node.Alias), node.Content...)
+		case path.IsAbs(name):
+			out = append(out, name)
+		case name != "":
+			for _, dir := range dirs {
+				out = append(out, path.Join(dir, name))
+			}
+		}
+	}
+	return out
+}
+
+// expand replaces variables, also those with a default such as ${STAGE:-test}.
+func (in *Inputs) expand(text string) string {
+	return os.Expand(text, func(reference string) string {
+		end := strings.IndexAny(reference+":", ":-?")
+		if value := in.variables[reference[:end]]; value != "" {
+			return value
+		}
+
+		_, fallback, _ := strings.Cut(reference, "-")
+		return fallback
+	})
+}
+
+// variables returns the plain assignments of an env file.
+func variables(content []byte) map[string]string {
+	out := map[string]string{}
+	for line := range strings.Lines(string(content)) {
+		name, value, _ := strings.Cut(strings.TrimPrefix(line, "export "), "=")
+		value, _, _ = strings.Cut(value, " #")
+		out[strings.TrimSpace(name)] = strings.Trim(value, "\"' \t\r\n")
+	}
+	return out
+}

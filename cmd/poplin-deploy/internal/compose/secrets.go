@@ -1,0 +1,70 @@
+package compose
+
+import (
+	"regexp"
+	"slices"
+	"strings"
+)
+
+// Secrets are the texts that must not leave the host. Any value of an env file may be a password.
+type Secrets []string
+
+var (
+	assignment = regexp.MustCompile(`^(export\s+)?([\w.-]+)\s*[=:]\s*([^=].*)?$`)
+	secretName = regexp.MustCompile(`(?i)pass|pw|pin|secret|token|key`)
+
+	// part matches the pieces into which quoting, interpolation or a URL can split a value.
+	part = regexp.MustCompile(`[^\s"'\\$#{}:@/,;=]{4,}`)
+
+	// envSyntax matches the errors that quote a line of an env file.
+	envSyntax = regexp.MustCompile(`(?i)(unexpected character|unterminated quoted value|invalid template|key cannot contain).*`)
+
+	unsetWarning = regexp.MustCompile(`The \\?"(\w+)\\?" variable is not set`)
+)
+
+// Add adds the values of an env file. It does not rely on a correct syntax, because errors quote incorrect lines.
+func (s *Secrets) Add(content []byte) {
+	for line := range strings.Lines(string(content)) {
+		value := strings.TrimSpace(line)
+		if strings.HasPrefix(value, "#") {
+			continue
+		}
+
+		// Hiding each value as short as 1 or no would make messages unreadable.
+		shortest := 4
+		if match := assignment.FindStringSubmatch(value); match != nil {
+			value = strings.Trim(match[3], `"'`)
+			if secretName.MatchString(match[2]) {
+				shortest = 2
+			}
+		}
+
+		if len(value) >= shortest {
+			*s = append(append(*s, value), part.FindAllString(value, -1)...)
+		}
+	}
+}
+
+// Hide returns a text of compose or Docker without the secrets.
+func (s Secrets) Hide(text string) string {
+	var pairs []string
+	for _, secret := range slices.SortedFunc(slices.Values(s), func(a, b string) int { return len(b) - len(a) }) {
+		pairs = append(pairs, secret, "***")
+	}
+	return strings.NewReplacer(pairs...).Replace(envSyntax.ReplaceAllString(text, "invalid syntax"))
+}
+
+// Unset returns the variables of the compose files that compose has warned of. inEnvFile says that it has also warned of others.
+// Their names are secret, because they are usually the rest of a password with a dollar sign.
+func (in *Inputs) Unset(warnings string) (names []string, inEnvFile bool) {
+	for _, match := range unsetWarning.FindAllStringSubmatch(warnings, -1) {
+		if regexp.MustCompile(`\$\{?` + match[1] + `\b`).Match(in.text) {
+			names = append(names, match[1])
+		} else {
+			inEnvFile = true
+		}
+	}
+
+	slices.Sort(names)
+	return slices.Compact(names), inEnvFile
+}

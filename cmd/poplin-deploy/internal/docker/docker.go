@@ -1,0 +1,226 @@
+// Package docker reads the state of the host's Docker through its API, and changes it with the program docker.
+//
+// Reading is frequent, and must be cheap. The program has the logins to registries, and compose.
+package docker
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"net"
+	"net/http"
+	"net/url"
+	"os"
+	"time"
+)
+
+const (
+	socket  = "/var/run/docker.sock"
+	pidFile = "/var/run/docker.pid"
+)
+
+// The labels of compose.
+const (
+	ProjectLabel = "com.docker.compose.project"
+	ServiceLabel = "com.docker.compose.service"
+	DirLabel     = "com.docker.compose.project.working_dir"
+	FilesLabel   = "com.docker.compose.project.config_files"
+	oneOffLabel  = "com.docker.compose.oneoff"
+)
+
+// Container has the fields of `docker inspect` that the deployer needs.
+type Container struct {
+	ID           string
+	Name         string // with a leading slash
+	Image        string // the ID
+	RestartCount int
+	State        State
+	Mounts       []Mount
+	Config       struct {
+		Image, Hostname string
+		Labels          map[string]string
+	}
+	HostConfig      struct{ NetworkMode string }
+	NetworkSettings struct {
+		Networks map[string]Endpoint
+		Ports    map[string][]Binding // by the container's port, such as 80/tcp
+	}
+}
+
+// State is the state of a container's process.
+type State struct {
+	Status    Status
+	ExitCode  int
+	Pid       int
+	OOMKilled bool
+	Error     string // of the last start
+	Health    struct{ Status Health }
+}
+
+// Status is a stage in the life of a container.
+type Status string
+
+// The stages that the deployer tells apart.
+const (
+	Created    Status = "created"
+	Running    Status = "running"
+	Restarting Status = "restarting"
+	Exited     Status = "exited"
+)
+
+// Health is the result of a container's health check, or "" if it has none.
+type Health string
+
+// The results other than success.
+const (
+	Starting  Health = "starting"
+	Unhealthy Health = "unhealthy"
+)
+
+// Mount is a volume or a path of the host in a container.
+type Mount struct {
+	Type, Name, Source, Destination string
+	RW                              bool
+}
+
+// Endpoint is the connection of a container to a network.
+type Endpoint struct{ Aliases []string }
+
+// Binding is a published port.
+type Binding struct{ HostIP, HostPort string }
+
+// Project returns the name of the container's compose project, or "".
+func (c Container) Project() string { return c.Config.Labels[ProjectLabel] }
+
+// Service returns the name of the container's compose service, or "".
+func (c Container) Service() string { return c.Config.Labels[ServiceLabel] }
+
+// Runs reports whether the container's process runs.
+func (c Container) Runs() bool { return c.State.Status == Running }
+
+// Succeeded reports whether the container has ended with exit code 0.
+func (c Container) Succeeded() bool { return c.State.Status == Exited && c.State.ExitCode == 0 }
+
+// Image has the fields of `docker image inspect` that the deployer needs.
+type Image struct {
+	ID          string
+	RepoTags    []string
+	RepoDigests []string // empty if no registry has delivered the image
+	Config      struct {
+		Volumes     map[string]struct{}
+		Healthcheck Healthcheck
+	}
+}
+
+// Healthcheck is the health check of an image.
+type Healthcheck struct {
+	Test                                 []string
+	Retries                              int
+	Interval, StartPeriod, StartInterval time.Duration
+}
+
+// Resource is a network or a volume.
+type Resource struct {
+	Name   string
+	Labels map[string]string
+}
+
+// Client talks to the Docker of the host. The error for a missing object is fs.ErrNotExist.
+type Client struct{ http http.Client }
+
+// NewClient returns a client that connects when it is used.
+func NewClient() *Client {
+	dial := func(ctx context.Context, _, _ string) (net.Conn, error) {
+		return new(net.Dialer).DialContext(ctx, "unix", socket)
+	}
+	return &Client{http.Client{Transport: &http.Transport{DialContext: dial}, Timeout: 2 * time.Minute}}
+}
+
+// Containers returns the containers of a compose project, or all for "". It leaves out those of `docker compose run`.
+func (c *Client) Containers(ctx context.Context, project string) ([]Container, error) {
+	query := url.Values{"all": {"1"}}
+	if project != "" {
+		query.Set("filters", fmt.Sprintf(`{"label":[%q]}`, ProjectLabel+"="+project))
+	}
+	listed, err := get[[]struct{ ID string }](ctx, c, "/containers/json", query)
+	if err != nil {
+		return nil, err
+	}
+
+	var out []Container
+	for _, entry := range listed {
+		container, err := get[Container](ctx, c, "/containers/"+entry.ID+"/json", nil)
+		switch {
+		case err == nil && container.Config.Labels[oneOffLabel] != "True":
+			out = append(out, container)
+		case err != nil && !errors.Is(err, fs.ErrNotExist):
+			return nil, err
+		}
+	}
+	return out, nil
+}
+
+// Image returns the image with a reference or an ID.
+func (c *Client) Image(ctx context.Context, name string) (Image, error) {
+	return get[Image](ctx, c, "/images/"+name+"/json", nil)
+}
+
+// Images returns the IDs and tags of the images whose references match a pattern.
+func (c *Client) Images(ctx context.Context, pattern string) ([]Image, error) {
+	return get[[]Image](ctx, c, "/images/json", url.Values{"filters": {fmt.Sprintf(`{"reference":[%q]}`, pattern)}})
+}
+
+// Networks returns all networks.
+func (c *Client) Networks(ctx context.Context) ([]Resource, error) {
+	return get[[]Resource](ctx, c, "/networks", nil)
+}
+
+// Volumes returns all volumes.
+func (c *Client) Volumes(ctx context.Context) ([]Resource, error) {
+	answer, err := get[struct{ Volumes []Resource }](ctx, c, "/volumes", nil)
+	return answer.Volumes, err
+}
+
+// HasStartInterval reports whether health checks can have a start_interval, as from Docker 25.
+func (c *Client) HasStartInterval(ctx context.Context) (bool, error) {
+	answer, err := get[struct{ APIVersion string }](ctx, c, "/version", nil)
+	return answer.APIVersion >= "1.44", err
+}
+
+// Instance returns a text that changes when the host boots or Docker restarts.
+func (*Client) Instance() string {
+	boot, _ := os.ReadFile("/proc/sys/kernel/random/boot_id")
+	info, err := os.Stat(pidFile)
+	if err != nil {
+		return fmt.Sprintf("%.36s", boot)
+	}
+	return fmt.Sprintf("%.36s %d", boot, info.ModTime().UnixNano())
+}
+
+func get[T any](ctx context.Context, c *Client, path string, query url.Values) (value T, err error) {
+	address := url.URL{Scheme: "http", Host: "docker", Path: path, RawQuery: query.Encode()}
+	request, err := http.NewRequestWithContext(ctx, http.MethodGet, address.String(), nil)
+	if err != nil {
+		return value, err
+	}
+
+	response, err := c.http.Do(request)
+	if err != nil {
+		return value, fmt.Errorf("cannot reach Docker: %v", errors.Unwrap(err)) // a missing socket is no missing object
+	}
+	defer response.Body.Close()
+
+	switch response.StatusCode {
+	case http.StatusOK:
+		err = json.NewDecoder(response.Body).Decode(&value)
+		return value, err
+	case http.StatusNotFound:
+		return value, fmt.Errorf("%s in Docker: %w", path, fs.ErrNotExist)
+	}
+
+	var failure struct{ Message string }
+	_ = json.NewDecoder(response.Body).Decode(&failure) // the status is enough
+	return value, &CommandError{Message: "Docker answers " + response.Status + ": " + failure.Message}
+}

@@ -1,0 +1,212 @@
+package project
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/poplin-net/poplin/cmd/internal/deploy"
+	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/docker"
+)
+
+const (
+	pollInterval = 250 * time.Millisecond
+
+	// restartGrace is how long a container may restart if other services start in the same turn. Many programs
+	// exit until their database answers, and rely on their restart policy.
+	restartGrace = time.Minute
+
+	// maxCompleted limits the digests that are remembered for a job.
+	maxCompleted = 100
+)
+
+// readiness is what a turn has seen of a container.
+type readiness struct {
+	since    time.Time // zero while it is not ready
+	restarts int
+}
+
+// await returns when the jobs among services have succeeded, and the others have been ready for the time to settle.
+func (t *turn) await(ctx context.Context, services []Service) error {
+	for {
+		containers, err := t.containers(ctx)
+		if err != nil {
+			return err
+		}
+
+		var pods map[string]deploy.Pod
+		if slices.ContainsFunc(t.started, func(s Service) bool { return s.Pod }) {
+			if pods, err = t.balancer.Pods(ctx); err != nil {
+				return err
+			}
+		}
+
+		isDone := true
+		for _, s := range services {
+			hasSettled, err := t.judge(s, filter(containers, s.matches), pods)
+			if err != nil {
+				return errors.Join(err, ErrBadVersion)
+			}
+			isDone = isDone && hasSettled
+		}
+
+		t.admit(services, containers, isDone)
+		if isDone {
+			t.recordVolumes(containers)
+			return t.save()
+		}
+		if err := pause(ctx); err != nil {
+			return err
+		}
+	}
+}
+
+// admit ends the drain when the awaited services are ready, so that a version that crashes at a request does so during its turn.
+// A container without a health check that is no pod gives no sign of that, so it has to settle first.
+func (t *turn) admit(awaited []Service, containers []docker.Container, haveSettled bool) {
+	var admitted []string
+	for _, s := range filter(awaited, func(s Service) bool { return !t.isCompleted(s) }) {
+		for _, c := range filter(containers, s.matches) {
+			if !haveSettled && (t.ready[c.ID].since.IsZero() || (!s.Pod && s.HealthTime == 0)) {
+				return
+			}
+			if s.StartFirst {
+				admitted = append(admitted, c.ID)
+			}
+		}
+	}
+
+	t.drained = filter(t.drained, func(id string) bool { return !t.hasStartedAll && !slices.Contains(admitted, id) })
+	t.balancer.Drain(t.drained)
+}
+
+// judge reports whether a service has passed, and records that. The error says why it never will.
+func (t *turn) judge(s Service, containers []docker.Container, pods map[string]deploy.Pod) (bool, error) {
+	if t.isCompleted(s) {
+		return true, nil
+	}
+	if len(containers) < s.Replicas {
+		return false, t.lacksContainer(s)
+	}
+
+	// A service that has run as a server does not become a job by ending.
+	mayEnd := s.Kind == Job || (s.Kind == Either && t.state.Proven[s.Name] == "")
+	if mayEnd && len(filter(containers, docker.Container.Succeeded)) == len(containers) {
+		completed := append(t.state.Completed[s.Name], s.Digest)
+		t.state.Completed[s.Name] = completed[max(len(completed)-maxCompleted, 0):]
+		return true, nil
+	}
+
+	hasSettled := true
+	for _, c := range filter(containers, func(c docker.Container) bool { return !mayEnd || !c.Succeeded() }) {
+		if fault := t.follow(s, c, pods); fault != "" {
+			return false, t.failure(s, c, fault)
+		}
+
+		since := t.ready[c.ID].since
+		hasSettled = hasSettled && !since.IsZero() && time.Since(since) >= t.host.Settle
+	}
+
+	if hasSettled {
+		t.state.Proven[s.Name] = s.Digest
+	}
+	return hasSettled, nil
+}
+
+// follow updates the readiness of a container. It returns what the container has done if that fails the turn.
+func (t *turn) follow(s Service, c docker.Container, pods map[string]deploy.Pod) string {
+	r, isKnown := t.ready[c.ID]
+	hasRestarted := (isKnown && c.RestartCount != r.restarts) || c.State.Status == docker.Restarting
+	waitsFor := notReady(s, c, pods)
+
+	switch {
+	case hasRestarted || waitsFor != "":
+		r.since = time.Time{}
+	case r.since.IsZero():
+		r.since = time.Now()
+	}
+	r.restarts = c.RestartCount
+	t.ready[c.ID] = r
+
+	timeout := t.host.StartTimeout + s.HealthTime
+	if s.Kind == Job {
+		timeout = t.host.JobTimeout
+	}
+	hasCompany := slices.ContainsFunc(t.started, func(other Service) bool { return other.Name != s.Name && !t.isCompleted(other) })
+
+	switch waited := time.Since(t.began); {
+	case hasRestarted && hasCompany && waited < restartGrace:
+		return ""
+	case hasRestarted, !c.Runs(), s.Kind != Job && !works(c):
+		return fault(c)
+	case waitsFor != "" && waited > timeout:
+		return fmt.Sprintf("%s after %s", waitsFor, timeout)
+	}
+	return ""
+}
+
+// notReady says what a running container still lacks, or returns "".
+func notReady(s Service, c docker.Container, pods map[string]deploy.Pod) string {
+	switch pod, isPod := pods[c.ID]; {
+	case s.Kind == Job:
+		return "has not ended"
+	case c.State.Health.Status == docker.Starting:
+		return "has not passed its health check"
+	case s.Pod && !isPod:
+		return "has not become a pod"
+	case s.Pod && pod.NotReady != "":
+		return "is not ready (" + pod.NotReady + ")"
+	}
+	return ""
+}
+
+// fault describes a container that does not work, or has restarted. It quotes no output, which may have passwords.
+func fault(c docker.Container) string {
+	switch {
+	case c.State.OOMKilled && !c.Runs():
+		return "has run out of memory"
+	case c.State.Status == docker.Exited || c.State.Status == docker.Restarting:
+		return fmt.Sprint("has exited with code ", c.State.ExitCode)
+	case c.State.Status == docker.Created:
+		return "has not started"
+	case !c.Runs():
+		return "is " + string(c.State.Status)
+	case c.State.Health.Status == docker.Unhealthy:
+		return "fails its health check"
+	}
+	return "has exited and restarted"
+}
+
+func (p *Project) failure(s Service, c docker.Container, fault string) deploy.Error {
+	e := deploy.Error{
+		What:   "service " + s.Name + " " + fault,
+		Remedy: fmt.Sprintf("read `docker logs %s` on the host; then revert the commit, or %s", nameOf(c), p.applyAgain()),
+	}
+
+	if s.Kind == Job {
+		e.What = "job " + s.Name + " " + fault
+	}
+	if c.Succeeded() && !s.AlwaysRestarts {
+		e.Remedy = "if it is meant to end, add it to spec.jobs. Otherwise " + e.Remedy
+	}
+	return e
+}
+
+func (p *Project) lacksContainer(s Service) deploy.Error {
+	return deploy.Error{What: "service " + s.Name + " has lost a container", Remedy: p.applyAgain() + " on the host"}
+}
+
+func (p *Project) applyAgain() string {
+	return "run `poplin-deploy apply " + p.state.Plan.Target.Project.Name.String() + "`"
+}
+
+func pause(ctx context.Context) error {
+	select {
+	case <-ctx.Done():
+		return ctx.Err()
+	case <-time.After(pollInterval):
+		return nil
+	}
+}

@@ -1,0 +1,292 @@
+package project
+
+import (
+	"cmp"
+	"context"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/compose"
+	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/docker"
+	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/files"
+)
+
+// Plan is all that a turn needs beside the resolved compose file. It has no passwords.
+type Plan struct {
+	Target *Target `json:"target"`
+	// Base is the directory of the first compose file, in the project.
+	Base string `json:"base"`
+	// Services are in the order of their dependencies.
+	Services []Service `json:"services"`
+	// Images has the ID of each reference and build.
+	Images map[string]string `json:"images"`
+	// Definitions has a digest of each network and volume that the project creates.
+	Definitions map[string]string `json:"definitions,omitempty"`
+}
+
+// Service is a service of a Plan.
+type Service struct {
+	Name string `json:"name"`
+	// Digest covers the service's settings, its image and the committed files that it mounts.
+	Digest   string `json:"digest"`
+	Replicas int    `json:"replicas"`
+	Kind     Kind   `json:"kind"`
+	Pod      bool   `json:"pod,omitempty"`
+
+	StartFirst     bool `json:"startFirst,omitempty"`
+	AlwaysRestarts bool `json:"alwaysRestarts,omitempty"`
+	// HealthTime is how long its health check may take to succeed for the first time.
+	HealthTime time.Duration `json:"healthTime,omitempty"`
+
+	DependsOn map[string]compose.Condition `json:"dependsOn,omitempty"`
+	// NetworkOf is the service whose network namespace it shares, or "".
+	NetworkOf string `json:"networkOf,omitempty"`
+	// Anonymous are the paths of its anonymous volumes.
+	Anonymous []string `json:"anonymous,omitempty"`
+}
+
+// Kind says whether a service should end.
+type Kind string
+
+// The kinds.
+const (
+	Server Kind = "server"
+	Job    Kind = "job"
+	// Either is a job if it ends with exit code 0 during its turn, and else a server.
+	Either Kind = "either"
+)
+
+// plan gets the images, and edits the configuration for them.
+func (p *preparation) plan(ctx context.Context) (*Plan, error) {
+	images, err := p.images(ctx)
+	if err != nil {
+		return nil, err
+	}
+	hasStartInterval, err := p.host.Docker.HasStartInterval(ctx)
+	if err != nil {
+		return nil, err
+	}
+
+	plan := &Plan{Target: p.target, Base: p.base(), Images: map[string]string{}, Definitions: map[string]string{}}
+	for _, r := range filter(p.resources(), func(r resource) bool { return !r.external }) {
+		plan.Definitions[r.String()] = r.definition
+	}
+
+	digests := map[string]string{}
+	for _, name := range p.order() {
+		s := p.describe(name, images[name])
+		p.edit(s, images[name])
+
+		s.Digest = p.serviceDigest(s, digests)
+		digests[name] = s.Digest
+		p.config.Set(name, s.Digest, "labels", digestLabel)
+		s.HealthTime = p.hastenHealthcheck(name, images[name].Config.Healthcheck, hasStartInterval)
+
+		plan.Services = append(plan.Services, s)
+		plan.Images[images[name].key] = images[name].ID
+	}
+	return plan, nil
+}
+
+// order returns the services, each after its dependencies.
+func (p *preparation) order() (names []string) {
+	seen := map[string]bool{}
+
+	var visit func(name string)
+	visit = func(name string) {
+		s, isActive := p.config.Services[name]
+		if seen[name] || !isActive || s.Replicas() == 0 {
+			return
+		}
+		seen[name] = true
+
+		for _, dependency := range slices.Sorted(maps.Keys(s.DependsOn)) {
+			visit(dependency)
+		}
+		names = append(names, name)
+	}
+
+	for name := range p.services() {
+		visit(name)
+	}
+	return names
+}
+
+func (p *preparation) isJob(name string) bool {
+	return slices.Contains(p.spec.Jobs, name) || p.isAwaited(name, compose.Completed)
+}
+
+func (p *preparation) isAwaited(name string, condition compose.Condition) bool {
+	for _, s := range p.services() {
+		if s.DependsOn[name].Condition == condition {
+			return true
+		}
+	}
+	return false
+}
+
+func (p *preparation) describe(name string, i image) Service {
+	s := p.config.Services[name]
+	out := Service{
+		Name: name, Replicas: s.Replicas(), Kind: Either, Pod: p.isPod(name), AlwaysRestarts: s.AlwaysRestarts(),
+		DependsOn: map[string]compose.Condition{},
+	}
+
+	switch {
+	case p.isJob(name):
+		out.Kind = Job
+	case s.AlwaysRestarts(), s.StartsFirst(), len(s.Ports) > 0, slices.Contains(p.spec.Pods, name), p.isAwaited(name, compose.Healthy):
+		out.Kind = Server
+		out.StartFirst = s.StartsFirst()
+	}
+
+	for other, dependency := range s.DependsOn {
+		out.DependsOn[other] = dependency.Condition
+	}
+	if other, ok := strings.CutPrefix(s.NetworkMode, "service:"); ok {
+		out.NetworkOf = other
+	}
+
+	anonymous := map[string]bool{}
+	for path := range i.Config.Volumes {
+		anonymous[filepath.Clean(path)] = len(s.VolumesFrom) == 0
+	}
+	for _, m := range s.Volumes {
+		anonymous[filepath.Clean(m.Target)] = m.Type == "volume" && m.Source == ""
+	}
+	for _, entry := range s.Tmpfs {
+		path, _, _ := strings.Cut(entry, ":")
+		anonymous[filepath.Clean(path)] = false
+	}
+	out.Anonymous = filter(slices.Sorted(maps.Keys(anonymous)), func(path string) bool { return anonymous[path] })
+
+	return out
+}
+
+// edit fixes the image of a service, and adds the settings of pods and jobs.
+func (p *preparation) edit(s Service, i image) {
+	p.config.Delete(s.Name, "build", "profiles", "develop", "env_file", "label_file")
+	p.config.Set(s.Name, i.ID, "image")
+	p.config.Set(s.Name, "never", "pull_policy")
+	p.config.Set(s.Name, i.reference, "labels", imageLabel)
+
+	// The turn keeps the order. Compose would also stop the dependents of a service, without a drain.
+	p.config.Delete(s.Name, "depends_on")
+
+	if s.Kind == Job && s.AlwaysRestarts {
+		p.config.Set(s.Name, "no", "restart")
+	}
+
+	if !slices.Contains(p.spec.Pods, s.Name) {
+		return
+	}
+	p.config.Set(s.Name, p.spec.Name.Namespace, "labels", "poplin/namespace")
+
+	if servers := p.config.Services[s.Name].DNS; len(servers) == 0 {
+		for _, address := range p.target.DNS {
+			servers = append(servers, address.String())
+		}
+		p.config.SetList(s.Name, servers, "dns")
+	}
+}
+
+// hastenHealthcheck has a starting container checked every second, and returns the Service.HealthTime.
+// Docker would run the first check only after a whole interval, and the container would get no requests until then.
+func (p *preparation) hastenHealthcheck(name string, ofImage docker.Healthcheck, hasStartInterval bool) time.Duration {
+	own := p.config.Services[name].Healthcheck
+	if test := slices.Concat(own.Test, ofImage.Test); own.Disable || len(test) == 0 || test[0] == "NONE" {
+		return 0
+	}
+
+	interval := cmp.Or(own.Interval, ofImage.Interval, 30*time.Second)
+	period := cmp.Or(own.StartPeriod, ofImage.StartPeriod, interval)
+	if hasStartInterval && own.StartInterval == 0 && ofImage.StartInterval == 0 {
+		p.config.Set(name, period.String(), "healthcheck", "start_period")
+		p.config.Set(name, "1s", "healthcheck", "start_interval")
+	}
+	return period + interval*time.Duration(cmp.Or(own.Retries, ofImage.Retries, 3))
+}
+
+// serviceDigest returns the Service.Digest. earlier has those of the service's dependencies.
+func (p *preparation) serviceDigest(service Service, earlier map[string]string) string {
+	s := p.config.Services[service.Name]
+	parts := []string{p.config.Text("services", service.Name), strconv.FormatBool(service.Pod)}
+
+	for _, key := range slices.Sorted(maps.Keys(s.Networks)) {
+		parts = append(parts, p.config.Networks[key].Name)
+	}
+	for _, m := range s.Volumes {
+		parts = append(parts, p.config.Volumes[m.Source].Name)
+	}
+	for _, path := range p.mountedPaths(s) {
+		parts = append(parts, p.contentOf(path))
+	}
+
+	for _, secret := range s.Secrets {
+		parts = append(parts, p.config.Text("secrets", secret.Source), p.valueOf(p.config.Secrets[secret.Source]))
+	}
+	for _, config := range s.Configs {
+		parts = append(parts, p.config.Text("configs", config.Source), p.valueOf(p.config.Configs[config.Source]))
+	}
+
+	for _, name := range slices.Sorted(maps.Keys(s.DependsOn)) {
+		if service.Kind != Job && (s.DependsOn[name].Restart || name == service.NetworkOf || len(s.VolumesFrom) > 0) {
+			parts = append(parts, earlier[name])
+		}
+	}
+	return digest(parts)
+}
+
+// valueOf returns a digest of what the host contributes to a secret or a config.
+func (p *preparation) valueOf(f compose.File) string {
+	var content []byte
+
+	switch name, isInside := below(p.dir().Path, f.File); {
+	case f.Environment != "":
+		content = p.dotEnv()
+	case !isInside:
+		content, _ = os.ReadFile(f.File)
+	case !p.isCommitted(name):
+		content, _ = p.dir().ReadFile(name)
+	}
+	return digest(content)
+}
+
+// contentOf returns a digest of the committed files and the env files at a path of the host.
+func (p *preparation) contentOf(path string) string {
+	envFiles := maps.Clone(p.hostFiles)
+	maps.DeleteFunc(envFiles, func(name string, _ []byte) bool {
+		_, ok := below(path, filepath.Join(p.dir().Path, name))
+		return !ok
+	})
+
+	return digest(p.committedBelow(path)) + digest(envFiles)
+}
+
+// committedBelow returns the committed files that are at a path of the project's directory, or to which it links.
+func (p *preparation) committedBelow(path string) files.List {
+	dir, ok := below(p.dir().Path, path)
+	if !ok {
+		return nil
+	}
+
+	root, _ := filepath.EvalSymlinks(p.workDir())
+	if resolved, err := filepath.EvalSymlinks(filepath.Join(root, dir)); err == nil {
+		if target, ok := below(root, resolved); ok {
+			dir = target
+		}
+	}
+
+	out := files.List{}
+	for name, entry := range p.target.Files {
+		if _, ok := below(dir, name); ok {
+			out[name] = entry
+		}
+	}
+	return out
+}

@@ -1,0 +1,301 @@
+package project
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"iter"
+	"maps"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/poplin-net/poplin/cmd/internal/deploy"
+	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/compose"
+	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/docker"
+	"github.com/poplin-net/poplin/overlay/durable"
+)
+
+// preparation is one attempt to make a Plan.
+type preparation struct {
+	*Project
+	target  *Target
+	spec    deploy.Project
+	request Request
+
+	composeFiles []string
+	inputs       *compose.Inputs
+	hostFiles    map[string][]byte // the env files and secrets that the host has, by their paths in the project
+	config       *compose.Config
+
+	// These are all that Docker has.
+	existing          []docker.Container
+	networks, volumes []docker.Resource
+}
+
+// Prepare checks a target, and gets its images. It changes no container. copyTo copies the target's files into a new directory.
+func (p *Project) Prepare(ctx context.Context, t *Target, r Request, copyTo func(dir string) error) (*Plan, error) {
+	prep := &preparation{Project: p, target: t, spec: t.Project, request: r, hostFiles: map[string][]byte{}}
+
+	steps := []func() error{
+		prep.findComposeFiles,
+		func() error { return prep.copyCommit(copyTo) },
+		func() error { return prep.observe(ctx) },
+		func() error { return prep.claim(ctx) },
+		prep.addEnvFiles,
+		prep.checkNamesakes,
+		func() error { return prep.resolve(ctx) },
+		prep.addSecretFiles,
+		prep.checkServices,
+		prep.checkAdoptedData,
+		prep.checkResources,
+		prep.checkPaths,
+		prep.checkContainerNames,
+		prep.checkPorts,
+		prep.checkDNSNames,
+	}
+	for _, step := range steps {
+		if err := step(); err != nil {
+			return nil, err
+		}
+	}
+
+	plan, err := prep.plan(ctx)
+	if err != nil {
+		return nil, err
+	}
+
+	return plan, cmp.Or(
+		writeJSON(p.path(secretsFile), p.secrets),
+		durable.Replace(p.path(dotEnvFile), prep.dotEnv()),
+		durable.Replace(p.path(resolvedFile), []byte(prep.config.Text())),
+		os.RemoveAll(p.path(workTree)),
+	)
+}
+
+func (p *preparation) isCommitted(name string) bool {
+	_, ok := p.target.Files[name]
+	return ok
+}
+
+func (p *preparation) findComposeFiles() error {
+	p.composeFiles = p.spec.Files
+	if len(p.composeFiles) == 0 {
+		p.composeFiles = deploy.DefaultFiles(p.isCommitted)
+	}
+
+	if len(p.composeFiles) == 0 {
+		return deploy.Error{What: p.spec.Path + " has no compose.yaml", Remedy: "commit one, or name the compose files in spec.files"}
+	}
+	return nil
+}
+
+// base returns the directory of the project to which compose's paths are relative.
+func (p *preparation) base() string { return filepath.Dir(p.composeFiles[0]) }
+
+func (p *Project) sourceDir(t *Target) string {
+	return filepath.Join(p.path(sourcesDir), digest(t.Files))
+}
+
+// copyCommit fills the work directory. It keeps another copy, because sync may have moved on before the turn.
+func (p *preparation) copyCommit(copyTo func(dir string) error) error {
+	source := p.sourceDir(p.target)
+	if !exists(source) {
+		if err := cmp.Or(os.RemoveAll(p.path(sourcesDir)), os.MkdirAll(p.path(sourcesDir), 0o700)); err != nil {
+			return err
+		}
+		if err := copyTo(source + ".new"); err != nil {
+			return err
+		}
+		if err := os.Rename(source+".new", source); err != nil {
+			return err
+		}
+	}
+
+	if err := cmp.Or(os.RemoveAll(p.path(workTree)), os.CopyFS(p.workDir(), os.DirFS(source))); err != nil {
+		return err
+	}
+
+	for _, name := range p.composeFiles {
+		if !exists(filepath.Join(p.workDir(), name)) {
+			return deploy.Error{What: p.spec.Path + " has no file " + name, Remedy: "commit it, or correct spec.files"}
+		}
+	}
+	return nil
+}
+
+func (p *preparation) observe(ctx context.Context) (err error) {
+	if p.existing, err = p.host.Docker.Containers(ctx, ""); err != nil {
+		return deploy.Error{What: err.Error(), Remedy: "install and start Docker"}
+	}
+	if p.networks, err = p.host.Docker.Networks(ctx); err != nil {
+		return err
+	}
+
+	p.volumes, err = p.host.Docker.Volumes(ctx)
+	return err
+}
+
+// own returns the containers that have the project's name.
+func (p *preparation) own() []docker.Container {
+	return filter(p.existing, func(c docker.Container) bool { return c.Project() == p.name })
+}
+
+// addEnvFiles copies the env files of the host into the work directory. No other file of the host gets there, because
+// containers may have written it.
+func (p *preparation) addEnvFiles() error {
+	kept, err := p.dir().Check(p.target.Files, p.composeFiles)
+	if err != nil {
+		return err
+	}
+
+	p.secrets = nil
+	if err := p.addHostFile(filepath.Join(p.base(), ".env"), kept); err != nil {
+		return err
+	}
+
+	p.inputs = compose.FindInputs(os.DirFS(p.workDir()), p.composeFiles, p.dotEnv())
+	for _, name := range p.inputs.EnvFiles {
+		if err := p.addHostFile(name, kept); err != nil {
+			return err
+		}
+	}
+
+	_, err = p.dir().Check(p.target.Files, p.inputs.Files)
+	return err
+}
+
+// addHostFile copies a file if the host has its own version, and treats its values as secrets.
+func (p *preparation) addHostFile(name string, kept []string) error {
+	if target, err := os.Readlink(filepath.Join(p.workDir(), name)); err == nil { // a committed link
+		if !filepath.IsAbs(target) {
+			target = filepath.Join(filepath.Dir(name), target)
+		}
+		name = target
+	}
+
+	if filepath.IsAbs(name) {
+		content, _ := os.ReadFile(name) // compose reads it from there, and reports the errors
+		p.secrets.Add(content)
+		return nil
+	}
+	if !filepath.IsLocal(name) || (p.isCommitted(name) && !slices.Contains(kept, name)) {
+		return nil
+	}
+
+	content, err := p.dir().ReadFile(name)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	p.secrets.Add(content)
+	p.hostFiles[name] = content
+
+	work, err := os.OpenRoot(p.workDir())
+	if err != nil {
+		return err
+	}
+	defer work.Close()
+
+	return cmp.Or(work.MkdirAll(filepath.Dir(name), 0o755), work.WriteFile(name, content, 0o644))
+}
+
+// dotEnv returns the content of the project's .env, if it has one.
+func (p *preparation) dotEnv() []byte {
+	content, _ := os.ReadFile(filepath.Join(p.workDir(), p.base(), ".env"))
+	return content
+}
+
+// addSecretFiles copies the files of secrets that builds need.
+func (p *preparation) addSecretFiles() error {
+	for _, s := range p.services() {
+		if s.Build == nil {
+			continue
+		}
+
+		for _, secret := range s.Build.Secrets {
+			if name, ok := below(p.dir().Path, p.config.Secrets[secret.Source].File); ok {
+				if err := p.addHostFile(name, nil); err != nil {
+					return err
+				}
+			}
+		}
+	}
+	return nil
+}
+
+// compose runs compose in the work directory. It names all files, so that COMPOSE_FILE has no effect.
+func (p *preparation) compose(ctx context.Context, args ...string) (docker.Output, error) {
+	options := []string{"compose", "--project-name", p.name}
+	for _, file := range p.composeFiles {
+		options = append(options, "--file", filepath.Join(p.workDir(), file))
+	}
+	for _, profile := range p.spec.Profiles {
+		options = append(options, "--profile", profile)
+	}
+
+	return p.run(ctx, filepath.Join(p.workDir(), p.base()), append(options, args...)...)
+}
+
+const commonParent = "set spec.path to a common parent and spec.files to the compose file, or use an absolute path"
+
+// resolve has compose read the project.
+func (p *preparation) resolve(ctx context.Context) error {
+	out, err := p.compose(ctx, "config")
+	dotEnv := filepath.Join(p.dir().Path, p.base(), ".env")
+	apply := ", and run `poplin-deploy apply " + p.spec.Name.String() + "`"
+
+	switch unset, inEnvFile := p.inputs.Unset(out.Stderr); {
+	case len(unset) > 0:
+		return deploy.Error{
+			What:   "the compose file needs a value for " + strings.Join(unset, ", "),
+			Remedy: fmt.Sprintf("commit a default such as ${%s:-}; or add %[1]s=VALUE to %s%s", unset[0], dotEnv, apply),
+		}
+	case inEnvFile:
+		return deploy.Error{
+			What:   "an env file refers to a variable that is not set, so compose would drop that part of a value",
+			Remedy: "put values with a dollar sign into single quotes, as in " + dotEnv + apply,
+		}
+	case err != nil && p.docker(ctx, "compose", "version") != nil:
+		return deploy.Error{What: "`docker compose` does not run", Remedy: "install Compose 2 or later as a plugin of Docker"}
+	case err != nil && strings.Contains(err.Error(), "../"):
+		return deploy.Error{What: "compose refuses the project: " + err.Error(), Remedy: commonParent}
+	case err != nil:
+		return deploy.Error{
+			What:   "compose refuses the project: " + err.Error(),
+			Remedy: "commit a correction; or correct the env files in " + p.dir().Path + apply,
+		}
+	}
+
+	if p.config, err = compose.Parse(out.Stdout, p.workDir(), p.dir().Path); err != nil {
+		return err
+	}
+
+	outside := regexp.MustCompile(regexp.QuoteMeta(p.path(workTree)) + `\S*`).FindString(p.config.Text())
+	if outside != "" {
+		return deploy.Error{What: "the path " + p.withoutPrivatePaths(outside) + " leaves " + p.spec.Path, Remedy: commonParent}
+	}
+	return nil
+}
+
+// services yields the services that have containers, sorted, so that all hosts report the same error first.
+func (p *preparation) services() iter.Seq2[string, compose.Service] {
+	return func(yield func(string, compose.Service) bool) {
+		for _, name := range slices.Sorted(maps.Keys(p.config.Services)) {
+			if s := p.config.Services[name]; s.Replicas() > 0 && !yield(name, s) {
+				return
+			}
+		}
+	}
+}
+
+func exists(path string) bool {
+	_, err := os.Stat(path)
+	return err == nil
+}

@@ -1,0 +1,262 @@
+package project
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/docker"
+)
+
+// startWave gives services their new containers.
+func (t *turn) startWave(ctx context.Context, wave []Service) error {
+	// A renamed service must give up its data and ports first. But a failed job should stop nothing.
+	if slices.ContainsFunc(wave, func(s Service) bool { return s.Kind != Job }) {
+		if err := t.retireOrphans(ctx); err != nil {
+			return err
+		}
+	}
+
+	// All old containers go before a new one starts, because a port may move from one service to another.
+	var created []batch
+	var failure error
+	for _, s := range wave {
+		t.started = append(t.started, s)
+
+		b, err := t.create(ctx, s)
+		if err != nil {
+			failure = fmt.Errorf("cannot create service %s: %w", s.Name, err)
+			break
+		}
+		if b.scale > 0 {
+			created = append(created, b)
+		}
+	}
+
+	for _, b := range created {
+		if err := t.start(ctx, b); err != nil && failure == nil {
+			failure = fmt.Errorf("cannot start service %s: %w", b.Name, err)
+		}
+	}
+
+	t.began = time.Now()
+	return failure
+}
+
+// batch is a service with new containers that have not started.
+type batch struct {
+	Service
+	scale int // the number of all its containers; 0 if none is new
+}
+
+// create makes the missing containers of a service: in place of the old ones, or beside them for start-first.
+func (t *turn) create(ctx context.Context, s Service) (batch, error) {
+	containers, err := t.containers(ctx)
+	if err != nil {
+		return batch{}, err
+	}
+
+	own := s.among(containers)
+	missing := s.Replicas - len(t.current(s, containers))
+	if missing <= 0 {
+		return batch{}, nil
+	}
+	t.log.Info("creating", "service", s.Name)
+
+	// An interrupted compose leaves a container whose name is in the way of the next attempt.
+	isBeside := s.StartFirst && slices.ContainsFunc(own, works)
+	useless := filter(own, func(c docker.Container) bool { return c.State.Status == docker.Created || (isBeside && !works(c)) })
+	if err := t.remove(ctx, useless); err != nil {
+		return batch{}, err
+	}
+
+	if isBeside {
+		b := batch{s, len(own) - len(useless) + missing}
+		return b, t.up(ctx, b, "--no-start", "--no-recreate")
+	}
+
+	// Any pod of the project may need the service for its requests.
+	if s.Kind != Job && slices.ContainsFunc(own, docker.Container.Runs) {
+		if err := t.drain(ctx, t.pods(containers)); err != nil {
+			return batch{}, err
+		}
+	}
+
+	b := batch{s, s.Replicas}
+	return b, t.up(ctx, b, "--no-start", "--force-recreate")
+}
+
+// start connects pods before their process starts. Compose would give them the alias of their service; see dnsNames.
+func (t *turn) start(ctx context.Context, b batch) error {
+	containers, err := t.containers(ctx)
+	if err != nil {
+		return err
+	}
+
+	network := t.plan.Target.Network
+	for _, c := range filter(containers, func(c docker.Container) bool { return b.Pod && b.matches(c) }) {
+		// The other services of the project may not be ready yet.
+		t.drained = append(t.drained, c.ID)
+
+		if !isOn(c, network) {
+			if err := t.docker(ctx, "network", "connect", network, c.ID); err != nil {
+				return err
+			}
+		}
+	}
+
+	t.balancer.Drain(t.drained)
+	return t.up(ctx, b, "--detach", "--no-recreate")
+}
+
+func (t *turn) up(ctx context.Context, b batch, options ...string) error {
+	return t.docker(ctx, slices.Concat([]string{
+		"compose", "--project-name", t.name, "--project-directory", filepath.Join(t.dir().Path, t.plan.Base),
+		"--env-file", t.path(dotEnvFile), "--file", t.path(resolvedFile), "--file", t.path(volumesFile),
+		"up", "--no-deps", "--scale", fmt.Sprint(b.Name, "=", b.scale),
+	}, options, []string{"--", b.Name})...)
+}
+
+// retireOld removes the containers that services have beside their new ones.
+func (t *turn) retireOld(ctx context.Context, services []Service) error {
+	containers, err := t.containers(ctx)
+	if err != nil {
+		return err
+	}
+
+	var old []docker.Container
+	for _, s := range services {
+		if current := ids(t.current(s, containers)); len(current) >= s.Replicas {
+			old = append(old, filter(s.among(containers), func(c docker.Container) bool {
+				return !slices.Contains(current[:s.Replicas], c.ID)
+			})...)
+		}
+	}
+	return t.retire(ctx, old)
+}
+
+// retireOrphans removes the containers of services that the project no longer has, and those of other versions of completed jobs.
+func (t *turn) retireOrphans(ctx context.Context) error {
+	containers, err := t.containers(ctx)
+	if err != nil {
+		return err
+	}
+
+	return t.retire(ctx, filter(containers, func(c docker.Container) bool {
+		return isOurs(c) && !slices.ContainsFunc(t.plan.Services, func(s Service) bool {
+			return s.matches(c) || (s.Name == c.Service() && !(t.isCompleted(s) && c.Runs()))
+		})
+	}))
+}
+
+func (t *turn) retire(ctx context.Context, containers []docker.Container) error {
+	if err := t.drain(ctx, t.pods(containers)); err != nil {
+		return err
+	}
+	return t.remove(ctx, containers)
+}
+
+// remove stops containers with their own signal and timeout, and removes them without their volumes.
+func (p *Project) remove(ctx context.Context, containers []docker.Container) error {
+	if len(containers) == 0 {
+		return nil
+	}
+
+	if err := p.docker(ctx, append([]string{"stop"}, ids(containers)...)...); err != nil {
+		return err
+	}
+	return p.docker(ctx, append([]string{"rm"}, ids(containers)...)...)
+}
+
+func (t *turn) pods(containers []docker.Container) []docker.Container {
+	return filter(containers, func(c docker.Container) bool { return isOn(c, t.plan.Target.Network) })
+}
+
+// drain returns when containers may stop. The daemon limits the time.
+func (t *turn) drain(ctx context.Context, containers []docker.Container) error {
+	if len(containers) == 0 {
+		return nil
+	}
+
+	t.drained = append(t.drained, ids(containers)...)
+	t.balancer.Drain(t.drained)
+
+	for {
+		pods, err := t.balancer.Pods(ctx)
+		if err != nil {
+			return err
+		}
+
+		if !slices.ContainsFunc(containers, func(c docker.Container) bool {
+			pod, isPod := pods[c.ID]
+			return isPod && !pod.Drained
+		}) {
+			return nil
+		}
+	}
+}
+
+// Remove removes the containers that the deployer has made, and the project's networks. Files, volumes and images stay.
+func (p *Project) Remove(ctx context.Context) error {
+	p.host.forget(p.name)
+
+	if p.state.Plan != nil {
+		t := &turn{Project: p, plan: p.state.Plan}
+		if err := t.removeAll(ctx); err != nil {
+			return fmt.Errorf("cannot remove the project: %w", err)
+		}
+
+		p.state.Outcome = Outcome{}
+		p.state.Drain = nil
+		p.watcher = watcher{}
+		p.balancer.Drain(nil)
+		p.log.Info("removed; the data stays", "dir", p.dir().Path)
+
+		if err := p.save(); err != nil {
+			return err
+		}
+	}
+
+	err := os.RemoveAll(p.path(privateDir))
+	_ = os.Remove(p.path("")) // it is empty if the project never had a turn
+	return err
+}
+
+func (t *turn) removeAll(ctx context.Context) error {
+	containers, err := t.containers(ctx)
+	if err != nil {
+		return err
+	}
+
+	// A person may have recreated containers in the project's directory.
+	containers = filter(containers, func(c docker.Container) bool { return !t.isForeign(c) })
+
+	// If the removal is interrupted and reverted, the project needs a turn.
+	t.recordVolumes(containers)
+	t.state.Removing = true
+	if err := t.save(); err != nil {
+		return err
+	}
+	if err := t.drain(ctx, t.pods(containers)); err != nil {
+		return err
+	}
+
+	for _, s := range slices.Backward(t.plan.Services) {
+		if err := t.remove(ctx, s.among(containers)); err != nil {
+			return err
+		}
+		containers = filter(containers, func(c docker.Container) bool { return c.Service() != s.Name })
+	}
+	if err := t.remove(ctx, containers); err != nil {
+		return err
+	}
+
+	networks, err := t.host.Docker.Networks(ctx)
+	for _, n := range filter(networks, func(n docker.Resource) bool { return n.Labels[docker.ProjectLabel] == t.name }) {
+		_ = t.docker(ctx, "network", "rm", n.Name) // Docker keeps one that another project uses
+	}
+	return err
+}

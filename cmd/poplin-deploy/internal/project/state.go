@@ -1,0 +1,145 @@
+package project
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+
+	"github.com/poplin-net/poplin/cmd/internal/deploy"
+	"github.com/poplin-net/poplin/overlay/durable"
+)
+
+// The entries of a project's state directory. Only privateDir has passwords, and a preparation makes it again.
+const (
+	stateFile     = "state.json"
+	inventoryFile = "written"
+
+	privateDir   = "private"
+	sourcesDir   = "private/source" // has the files of the commit, in a directory named by their digest
+	resolvedFile = "private/compose.yaml"
+	volumesFile  = "private/volumes.json"
+	dotEnvFile   = "private/env"
+	secretsFile  = "private/secrets.json"
+	buildLogFile = "private/build.log"
+	workTree     = "private/work"
+)
+
+const stateVersion = 1
+
+// state is the content of stateFile. It outlives the removal of the Project, so that a revert finds all volumes and images.
+type state struct {
+	Version int `json:"version"`
+	Outcome
+	// Adopted says that containers from another directory may be replaced.
+	Adopted bool `json:"adopted,omitempty"`
+	// Instance is that of the Docker in which the containers were started.
+	Instance string `json:"instance,omitempty"`
+	// Drain has the containers that a failed turn has left drained.
+	Drain []string `json:"drain,omitempty"`
+
+	// Images has the Plan.Images of the last successful turns, the newest first.
+	Images []map[string]string `json:"images,omitempty"`
+	// Completed has the digests with which each job has succeeded.
+	Completed map[string][]string `json:"completed"`
+	// Proven has the last digest with which each server has settled.
+	Proven map[string]string `json:"proven"`
+	// Volumes has the anonymous volumes of each service, by their paths in the container.
+	Volumes map[string]map[string]string `json:"volumes"`
+	// Definitions has the Plan.Definitions of all turns.
+	Definitions map[string]string `json:"definitions"`
+}
+
+// Outcome is how far the last turn has got.
+type Outcome struct {
+	// Plan is nil if there was no turn, or if the project was removed.
+	Plan *Plan `json:"plan,omitempty"`
+	// Unfinished says that the turn runs, or was interrupted.
+	Unfinished bool `json:"unfinished,omitempty"`
+	// Removing says that a removal has begun since.
+	Removing bool `json:"removing,omitempty"`
+	// Broken is the digest of the last turn that has ended, if that has failed.
+	Broken string       `json:"broken,omitempty"`
+	Error  deploy.Error `json:"error,omitzero"`
+	// BadVersion says that the failure was an ErrBadVersion.
+	BadVersion bool `json:"badVersion,omitempty"`
+}
+
+// Names returns the projects that have a state.
+func (h *Host) Names() (names []string, err error) {
+	entries, err := os.ReadDir(h.stateDirOf(""))
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, nil
+	}
+
+	for _, entry := range filter(entries, fs.DirEntry.IsDir) {
+		names = append(names, entry.Name())
+	}
+	return names, err
+}
+
+// Open returns the project with a name in Docker. It writes nothing.
+func (h *Host) Open(name string, b Balancer) (*Project, error) {
+	p := &Project{host: h, name: name, balancer: b, log: h.Log.With("project", name)}
+	p.state = state{
+		Version: stateVersion, Completed: map[string][]string{}, Proven: map[string]string{},
+		Volumes: map[string]map[string]string{}, Definitions: map[string]string{},
+	}
+
+	err := errors.Join(readJSON(p.path(stateFile), &p.state), readJSON(p.path(secretsFile), &p.secrets))
+	if p.state.Version != stateVersion {
+		return nil, deploy.Error{
+			What:   fmt.Sprintf("%s has version %d, and this release reads version %d", p.path(stateFile), p.state.Version, stateVersion),
+			Remedy: "install the newer release again",
+		}
+	}
+	if err != nil {
+		return nil, deploy.Error{What: err.Error(), Remedy: "restore the file from a backup, or remove it; then jobs may run again"}
+	}
+
+	b.Drain(p.state.Drain)
+	return p, nil
+}
+
+// Outcome returns the outcome of the last turn.
+func (p *Project) Outcome() Outcome { return p.state.Outcome }
+
+func (h *Host) stateDirOf(project string) string {
+	return filepath.Join(h.StateDir, "projects", project)
+}
+
+func (p *Project) path(entry string) string { return filepath.Join(p.host.stateDirOf(p.name), entry) }
+
+// workDir returns the directory in which compose reads the commit and the host's env files. It lies deep in workTree,
+// so that a path with "../" stays in there, and can be told from an absolute one.
+func (p *Project) workDir() string {
+	return filepath.Join(p.path(workTree), "_/_/_/_/_/_/_/_/.project")
+}
+
+func (p *Project) save() error { return writeJSON(p.path(stateFile), p.state) }
+
+func writeJSON[T any](path string, value T) error {
+	content, err := json.Marshal(value)
+	if err != nil {
+		return err
+	}
+	return durable.Replace(path, content)
+}
+
+// readJSON leaves the value as it is if the file is missing.
+func readJSON[T any](path string, value *T) error {
+	content, err := os.ReadFile(path)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+
+	if err := json.Unmarshal(content, value); err != nil {
+		return fmt.Errorf("%s: %w", path, err)
+	}
+	return nil
+}

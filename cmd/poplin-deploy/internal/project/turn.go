@@ -1,0 +1,252 @@
+package project
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/poplin-net/poplin/cmd/internal/deploy"
+	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/compose"
+	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/docker"
+)
+
+// turn is one run of Deploy.
+type turn struct {
+	*Project
+	plan *Plan
+
+	started []Service            // so far
+	began   time.Time            // when the last of them was started
+	ready   map[string]readiness // by container
+	drained []string
+
+	hasStartedAll bool
+}
+
+// Begin saves that a turn runs, and updates the project's files. If it fails, there is no turn.
+func (p *Project) Begin(plan *Plan) error {
+	before := p.state.Outcome
+	p.state.Plan = plan
+	p.state.Unfinished = true
+
+	err := p.save()
+	if err == nil {
+		err = p.updateFiles()
+	}
+
+	if err != nil {
+		p.state.Outcome = before
+		_ = p.save() // if this fails too, a restart resumes the turn
+	}
+	return err
+}
+
+func (p *Project) updateFiles() error {
+	target := p.state.Plan.Target
+	return p.dir().Update(p.sourceDir(target), target.Files)
+}
+
+// Deploy runs the unfinished turn, and sets the Outcome. The turn stays unfinished if ctx ends.
+func (p *Project) Deploy(ctx context.Context) {
+	t := &turn{Project: p, plan: p.state.Plan, ready: map[string]readiness{}, drained: p.state.Drain}
+	p.awaitDocker(ctx)
+	instance := p.host.Docker.Instance()
+
+	err := t.run(ctx)
+	if ctx.Err() != nil {
+		return
+	}
+
+	p.state.Outcome = Outcome{Plan: t.plan}
+	p.watcher = watcher{}
+	if err == nil {
+		t.drained = nil
+		p.state.Adopted = false
+		p.state.Instance = instance
+		p.recordImages(t.plan.Images)
+	} else {
+		p.state.Broken = t.plan.Target.Digest()
+		p.state.Error = Explain(err)
+		p.state.BadVersion = errors.Is(err, ErrBadVersion) && instance == p.host.Docker.Instance()
+		t.contain(ctx)
+	}
+
+	p.state.Drain = t.drained
+	p.balancer.Drain(t.drained)
+	p.host.forget(p.name)
+
+	p.unsaved = p.save() != nil
+	if err == nil {
+		p.releaseImages(ctx)
+	}
+}
+
+// awaitDocker gives Docker time to start, for a turn that a reboot has interrupted.
+func (p *Project) awaitDocker(ctx context.Context) {
+	for deadline := time.Now().Add(p.host.StartTimeout); time.Now().Before(deadline); {
+		if _, err := p.containers(ctx); err == nil || pause(ctx) != nil {
+			return
+		}
+	}
+}
+
+// Explain returns an error as one line with a remedy.
+func Explain(err error) deploy.Error {
+	const maxLength = 400
+
+	e, ok := errors.AsType[deploy.Error](err)
+	if !ok {
+		e = deploy.Error{What: err.Error(), Remedy: "remove the cause on the host, which tries again by itself; or commit a correction"}
+	}
+
+	// Docker puts the cause at the end.
+	what := []rune(strings.Join(strings.Fields(e.What), " "))
+	if len(what) > maxLength {
+		what = slices.Concat(what[:maxLength/4], []rune("…"), what[len(what)-maxLength*3/4:])
+	}
+
+	e.What = string(what)
+	return e
+}
+
+func (t *turn) run(ctx context.Context) error {
+	containers, err := t.containers(ctx)
+	if err != nil {
+		return err
+	}
+
+	t.recordVolumes(containers)
+	maps.Copy(t.state.Definitions, t.plan.Definitions)
+	pending := t.pending(containers)
+	if err := cmp.Or(t.save(), t.updateFiles(), t.writeVolumesFile(ctx, t.plan)); err != nil {
+		return err
+	}
+
+	hasRunning := func(s Service) bool { return slices.ContainsFunc(s.among(containers), docker.Container.Runs) }
+	for len(pending) > 0 {
+		var wave []Service
+		wave, pending = nextWave(pending, hasRunning)
+
+		if err := t.startWave(ctx, wave); err != nil {
+			return err
+		}
+		if err := t.await(ctx, filter(wave, func(s Service) bool { return isAwaited(s, pending, hasRunning) })); err != nil {
+			return err
+		}
+		if err := t.retireOld(ctx, wave); err != nil {
+			return err
+		}
+	}
+
+	if err := t.retireOrphans(ctx); err != nil {
+		return err
+	}
+
+	t.hasStartedAll = true
+	return t.await(ctx, t.started)
+}
+
+// among returns the containers of a service.
+func (s Service) among(containers []docker.Container) []docker.Container {
+	return filter(containers, func(c docker.Container) bool { return c.Service() == s.Name })
+}
+
+// matches reports whether a container was made for this version of a service.
+func (s Service) matches(c docker.Container) bool {
+	return c.Service() == s.Name && c.Config.Labels[digestLabel] == s.Digest
+}
+
+func works(c docker.Container) bool { return c.Runs() && c.State.Health.Status != docker.Unhealthy }
+
+// current returns the containers of a service that can stay.
+func (t *turn) current(s Service, containers []docker.Container) []docker.Container {
+	return filter(containers, func(c docker.Container) bool {
+		if s.Kind == Job {
+			return s.matches(c) && (c.Runs() || c.Succeeded())
+		}
+
+		owner, _ := strings.CutPrefix(c.HostConfig.NetworkMode, "container:")
+		hasNetwork := s.NetworkOf == "" || slices.Contains(ids(containers), owner)
+		return s.matches(c) && works(c) && hasNetwork && (!s.Pod || isOn(c, t.plan.Target.Network))
+	})
+}
+
+func (p *Project) isCompleted(s Service) bool {
+	return s.Kind != Server && slices.Contains(p.state.Completed[s.Name], s.Digest)
+}
+
+// pending returns the services that the turn has to start, or to wait for.
+func (t *turn) pending(containers []docker.Container) (out []Service) {
+	for _, s := range t.plan.Services {
+		current := t.current(s, containers)
+		isComplete := len(current) == s.Replicas && len(s.among(containers)) == s.Replicas
+		losesNetwork := slices.ContainsFunc(out, func(other Service) bool { return other.Name == s.NetworkOf })
+
+		if !t.isCompleted(s) && (!isComplete || losesNetwork || t.state.Proven[s.Name] != s.Digest) {
+			out = append(out, s)
+		}
+	}
+	return out
+}
+
+// nextWave returns the services that start together. Like compose, it starts all whose dependencies have started,
+// because many files do not declare each one. Only a running service waits for all jobs that can run before it.
+func nextWave(pending []Service, hasRunning func(Service) bool) (wave, rest []Service) {
+	beforeJob := map[string]bool{}
+	for _, s := range slices.Backward(pending) {
+		if s.Kind == Job || beforeJob[s.Name] {
+			beforeJob[s.Name] = true
+			for name := range s.DependsOn {
+				beforeJob[name] = true
+			}
+		}
+	}
+
+	for i, s := range pending {
+		isBlocked := slices.ContainsFunc(pending[:i], func(other Service) bool { return s.DependsOn[other.Name] != "" })
+		if isBlocked || (len(beforeJob) > 0 && !beforeJob[s.Name] && s.NetworkOf == "" && hasRunning(s)) {
+			rest = append(rest, s)
+		} else {
+			wave = append(wave, s)
+		}
+	}
+	return wave, rest
+}
+
+// isAwaited reports whether a service has to work before the turn goes on: because a dependent says so, or because the
+// dependent runs and would be stopped in vain. One in the service's network namespace is cut off already.
+func isAwaited(s Service, pending []Service, hasRunning func(Service) bool) bool {
+	return s.Kind == Job || s.StartFirst || slices.ContainsFunc(pending, func(other Service) bool {
+		condition, depends := other.DependsOn[s.Name]
+		return depends && (condition != compose.Started || (other.NetworkOf != s.Name && (other.Kind == Job || hasRunning(other))))
+	})
+}
+
+// contain limits the harm of a failed turn. It stops new containers that run beside old ones, and jobs that Docker
+// would repeat. It drains the pods if a server is out.
+func (t *turn) contain(ctx context.Context) {
+	containers, err := t.containers(ctx)
+	if err != nil {
+		return
+	}
+
+	t.drained = nil
+	for _, s := range t.started {
+		hasOld := slices.ContainsFunc(s.among(containers), func(c docker.Container) bool { return c.Runs() && !s.matches(c) })
+		failed := filter(containers, func(c docker.Container) bool { return s.matches(c) && (s.Kind != Job || c.RestartCount > 0) })
+
+		switch {
+		case t.isCompleted(s), t.state.Proven[s.Name] == s.Digest && len(t.current(s, containers)) == s.Replicas:
+		case s.Kind != Job && !hasOld:
+			t.drained = ids(t.pods(containers))
+		case len(failed) > 0:
+			if err := t.docker(ctx, append([]string{"stop"}, ids(failed)...)...); err != nil {
+				t.log.Warn("cannot stop the failed containers", "service", s.Name, "error", err)
+			}
+		}
+	}
+}

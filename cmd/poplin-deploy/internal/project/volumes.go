@@ -1,0 +1,65 @@
+package project
+
+import (
+	"context"
+	"regexp"
+
+	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/docker"
+)
+
+// Compose passes an anonymous volume on only from a container to its replacement. The deployer records these volumes, and mounts
+// them by name. So they also survive start-first, an interrupted replacement, and the removal and return of the Project.
+
+var anonymousName = regexp.MustCompile(`^[0-9a-f]{64}$`)
+
+func isAnonymous(m docker.Mount) bool { return m.Type == "volume" && anonymousName.MatchString(m.Name) }
+
+// recordVolumes notes the anonymous volumes of containers, and reports whether any is new.
+// Those of a running container come first, and those of one that has never run are empty.
+func (p *Project) recordVolumes(containers []docker.Container) bool {
+	before := digest(p.state.Volumes)
+	started := filter(containers, func(c docker.Container) bool { return c.State.Status != docker.Created })
+
+	for _, c := range append(started, filter(containers, docker.Container.Runs)...) {
+		for _, m := range filter(c.Mounts, isAnonymous) {
+			if p.state.Volumes[c.Service()] == nil {
+				p.state.Volumes[c.Service()] = map[string]string{}
+			}
+			p.state.Volumes[c.Service()][m.Destination] = m.Name
+		}
+	}
+	return digest(p.state.Volumes) != before
+}
+
+// volumesOverride is a compose file.
+type volumesOverride struct {
+	Services map[string]serviceVolumes `json:"services"`
+	Volumes  map[string]externalVolume `json:"volumes"`
+}
+
+type serviceVolumes struct {
+	Volumes []string `json:"volumes"`
+}
+
+type externalVolume struct {
+	External bool `json:"external"`
+}
+
+// writeVolumesFile mounts the recorded volumes that still exist. Replicas must not share one, so they are left to compose.
+func (p *Project) writeVolumesFile(ctx context.Context, plan *Plan) error {
+	existing, err := p.host.Docker.Volumes(ctx)
+	if err != nil {
+		return err
+	}
+
+	override := volumesOverride{Services: map[string]serviceVolumes{}, Volumes: map[string]externalVolume{}}
+	for _, s := range plan.Services {
+		for _, path := range s.Anonymous {
+			if name := p.state.Volumes[s.Name][path]; s.Replicas == 1 && hasResource(existing, name) {
+				override.Services[s.Name] = serviceVolumes{append(override.Services[s.Name].Volumes, name+":"+path)}
+				override.Volumes[name] = externalVolume{External: true}
+			}
+		}
+	}
+	return writeJSON(p.path(volumesFile), override)
+}

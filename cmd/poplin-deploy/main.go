@@ -1,0 +1,168 @@
+// Command poplin-deploy runs the compose projects that signed commits give a host. It runs as root, because a compose file can
+// mount any path. See docs/projects.md.
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+	"os"
+	"os/signal"
+	"runtime"
+	"strings"
+	"syscall"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/poplin-net/poplin/cmd/internal/build"
+	"github.com/poplin-net/poplin/cmd/internal/deploy"
+	"github.com/poplin-net/poplin/cmd/internal/journal"
+	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/docker"
+	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/project"
+)
+
+// release is set by the build of a package: -ldflags "-X main.release=1.2.3".
+var release string
+
+// The exit codes other than 0.
+const (
+	exitFailed = 1
+	exitUsage  = 2
+)
+
+// exitCode is an answer that needs no message.
+type exitCode int
+
+func (c exitCode) Error() string { return fmt.Sprint("exit code ", int(c)) }
+
+const rootHelp = `Run the compose projects that the documents of the kind Project give this host.
+
+Switch it on with 'systemctl enable --now poplin-deploy'. That gives root on
+this host to everybody who can sign a commit. 'poplin status projects' shows
+the state on all hosts.`
+
+const applyHelp = `Deploy a project again with the env files of this host, and wait for the outcome.
+
+It replaces only the containers that have changed, have failed or are missing.
+Like a commit, it waits for the host's turn.`
+
+const adoptHelp = `Take over a compose project that runs from another directory, and deploy it.
+
+Commit its Project first. The directory moves to /srv/poplin with its data,
+and a link stays in its place. Volumes and images stay the same.`
+
+const ownsHelp = `Tell a script whether it must leave a compose project alone.
+
+The exit code is 0 if a Project of this host has that name in Docker, and 1 if
+none has. It is 2 while the daemon has not accepted the delivered commit.`
+
+// options are the directories of a host.
+type options struct{ runDir, stateDir, syncDir string }
+
+func main() {
+	// Containers and builds run as other users, and read the files.
+	syscall.Umask(0o022)
+
+	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM, os.Interrupt)
+	code := execute(ctx, os.Args[1:], os.Stdout, os.Stderr)
+	stop()
+	os.Exit(code)
+}
+
+// execute runs the program, and returns its exit code.
+func execute(ctx context.Context, args []string, stdout, stderr io.Writer) int {
+	root := newRootCommand()
+	root.SetArgs(args)
+	root.SetOut(stdout)
+	root.SetErr(stderr)
+
+	hasStarted := false
+	root.PersistentPreRunE = func(c *cobra.Command, _ []string) error {
+		err := readEnvironment(c)
+		hasStarted = err == nil
+		return err
+	}
+
+	err := root.ExecuteContext(ctx)
+	if code, ok := errors.AsType[exitCode](err); ok || err == nil {
+		return int(code)
+	}
+
+	fmt.Fprintf(stderr, "%s: %v\n", deploy.Program, err)
+	if !hasStarted {
+		fmt.Fprintf(stderr, "Run '%s --help' for usage.\n", deploy.Program)
+		return exitUsage
+	}
+
+	if failure, ok := errors.AsType[deploy.Error](err); ok {
+		fmt.Fprintf(stderr, "  remedy: %s\n", failure.Remedy)
+	}
+	return exitFailed
+}
+
+// readEnvironment sets the times of the command run from variables such as POPLIN_JOB_TIMEOUT.
+func readEnvironment(c *cobra.Command) error {
+	for _, name := range []string{"settle", "start-timeout", "job-timeout"} {
+		variable := "POPLIN_" + strings.ToUpper(strings.ReplaceAll(name, "-", "_"))
+
+		if flag := c.Flags().Lookup(name); flag != nil && !flag.Changed && os.Getenv(variable) != "" {
+			if err := flag.Value.Set(os.Getenv(variable)); err != nil {
+				return fmt.Errorf("%s: %w", variable, err)
+			}
+		}
+	}
+	return nil
+}
+
+func newRootCommand() *cobra.Command {
+	var o options
+	root := &cobra.Command{
+		Use: deploy.Program, Long: rootHelp, SilenceUsage: true, SilenceErrors: true,
+		Version:           fmt.Sprint(build.Version(release), " ", runtime.Version(), " ", runtime.GOOS, "/", runtime.GOARCH),
+		CompletionOptions: cobra.CompletionOptions{DisableDefaultCmd: true},
+	}
+	root.SetVersionTemplate("{{.Name}} {{.Version}}\n")
+	root.PersistentFlags().StringVar(&o.runDir, "run-dir", "/run/poplin", "`DIR` with the daemon's socket")
+	root.PersistentFlags().StringVar(&o.stateDir, "state-dir", "/var/lib/poplin-deploy", "`DIR` for the state of the projects")
+	root.PersistentFlags().StringVar(&o.syncDir, "sync-dir", "/var/lib/poplin-sync", "`DIR` of poplin sync")
+
+	var request project.Request
+	apply := &cobra.Command{
+		Use: "apply [NAMESPACE/]NAME", Short: "Deploy a project again, as after a change of its .env", Long: applyHelp,
+		Args: cobra.ExactArgs(1),
+		RunE: func(c *cobra.Command, args []string) error {
+			return o.apply(c.Context(), args[0], request, c.OutOrStdout())
+		},
+	}
+	apply.Flags().BoolVar(&request.Pull, "pull", false, "take the newest image of each tag, and build again")
+
+	root.AddCommand(newRunCommand(&o), apply, &cobra.Command{
+		Use: "adopt [NAMESPACE/]NAME", Short: "Take over a running compose project with its data", Long: adoptHelp, Args: cobra.ExactArgs(1),
+		RunE: func(c *cobra.Command, args []string) error {
+			return o.apply(c.Context(), args[0], project.Request{Adopt: true}, c.OutOrStdout())
+		},
+	}, &cobra.Command{
+		Use: "owns COMPOSENAME", Short: "Tell a script whether the deployer runs a project", Long: ownsHelp, Args: cobra.ExactArgs(1),
+		RunE: func(c *cobra.Command, args []string) error { return o.owns(c.Context(), args[0]) },
+	})
+	return root
+}
+
+func newRunCommand(o *options) *cobra.Command {
+	host := &project.Host{Docker: docker.NewClient(), ConfigDir: "/etc/poplin/config", ProjectsDir: "/srv/poplin"}
+	c := &cobra.Command{
+		Use: "run", Short: "Follow the commits, as the unit does", Args: cobra.NoArgs,
+		RunE: func(c *cobra.Command, _ []string) error {
+			host.Log = slog.New(journal.NewHandler(c.ErrOrStderr(), slog.LevelInfo))
+			return o.run(c.Context(), host)
+		},
+	}
+
+	c.Flags().DurationVar(&host.Settle, "settle", 10*time.Second, "how long a new container must be ready (POPLIN_SETTLE)")
+	c.Flags().DurationVar(&host.StartTimeout, "start-timeout", 3*time.Minute, "how long it may take to get ready (POPLIN_START_TIMEOUT)")
+	c.Flags().DurationVar(&host.JobTimeout, "job-timeout", time.Hour, "how long a job may run (POPLIN_JOB_TIMEOUT)")
+	return c
+}
