@@ -45,6 +45,10 @@ One of --ssh-signers, --gpg-keys and --no-signatures is required. Without
 --ssh-key, it creates a deploy key for an SSH server. If URL is -, it is read
 from standard input, which keeps credentials out of the list of processes.
 
+With --deploy, the host also runs its Projects with docker compose. Whoever can
+sign a commit is then root on it. A later setup without the flag leaves that on;
+"systemctl disable --now poplin-deploy" ends it.
+
 The exit code is 3 if the newest revision is refused, and 7 if it is held back.`,
 		Example: `  poplin sync setup git@git.example.com:network.git --ssh-signers signers \
     --accept-host-key --gossip-key gossip.key
@@ -57,6 +61,7 @@ The exit code is 3 if the newest revision is refused, and 7 if it is held back.`
 	sourceFlags(c.Flags(), &f.Settings)
 	c.Flags().BoolVar(&f.AcceptHostKey, "accept-host-key", false, "trust the host key that the SSH server presents now, and print it")
 	c.Flags().StringVar(&f.AcceptRewrite, "accept-rewrite", "", acceptRewriteUsage)
+	c.Flags().BoolVar(&f.Deploy, "deploy", false, "enable poplin-deploy, which runs the Projects of signed commits")
 	c.Flags().StringVar(&f.gossipKey, "gossip-key", "", "`file` to install as "+defaultKeyFile+" on a new host")
 	c.Flags().DurationVar(&f.timeout, "timeout", time.Minute, "maximum time to wait for the daemon")
 	c.MarkFlagsMutuallyExclusive("accept-host-key", "known-hosts")
@@ -69,7 +74,7 @@ func (f *syncSetupFlags) run(c *cobra.Command, args []string) (err error) {
 			return err
 		}
 	}
-	if err := errors.Join(f.Settings.Check(), f.Request.Check()); err != nil {
+	if err := f.Check(); err != nil {
 		return err
 	}
 

@@ -24,6 +24,7 @@ const (
 	Unit = "poplin-sync-agent.service"
 
 	daemonUnit  = "poplin.service"
+	deployUnit  = "poplin-deploy.service"
 	scriptTimer = "poplin-sync.timer"
 	agentUser   = "poplin-sync"
 )
@@ -66,6 +67,7 @@ type Setup struct {
 	Settings
 	Request
 	AcceptHostKey bool      // trust the host key that the SSH server presents
+	Deploy        bool      // enable poplin-deploy; false leaves it as it is
 	Out           io.Writer // for a line about each step
 	// Confirm waits until the operator has given the deploy key access. It returns false if there is nobody to ask.
 	Confirm func() bool
@@ -73,10 +75,18 @@ type Setup struct {
 	remote remote
 }
 
+// Check returns an error if the settings are invalid, or contradict each other.
+func (s Setup) Check() error {
+	if s.Deploy && s.NoSignatures {
+		return errors.New("--deploy lets commits run programs as root, so it needs a git repository with --ssh-signers or --gpg-keys")
+	}
+	return errors.Join(s.Settings.Check(), s.Request.Check())
+}
+
 // Run installs the settings, and has the agent fetch with them. If that fails, it restores the former settings
 // and units. Otherwise it links the daemon to the documents, and starts both units. It returns the revision.
 func (s Setup) Run(ctx context.Context) (string, error) {
-	if err := errors.Join(s.Settings.Check(), s.Request.Check()); err != nil {
+	if err := s.Check(); err != nil {
 		return "", err
 	}
 	s.remote, _ = parseRemote(s.URL) // Check has parsed it
@@ -115,7 +125,22 @@ func (s Setup) Run(ctx context.Context) (string, error) {
 		return "", err
 	}
 	s.say("Enabled and started %s and %s", Unit, daemonUnit)
-	return outcome.Revision, nil
+	return outcome.Revision, s.enableDeployer(ctx)
+}
+
+func (s *Setup) enableDeployer(ctx context.Context) error {
+	if s.NoSignatures && s.Systemctl(ctx, "is-enabled", deployUnit) == nil {
+		s.say("Without signatures, %s deploys no more commits", deployUnit)
+	}
+	if !s.Deploy {
+		return nil
+	}
+
+	if err := s.Systemctl(ctx, "enable", "--now", deployUnit); err != nil {
+		return err
+	}
+	s.say("Enabled and started %s: whoever can sign a commit is now root on this host", deployUnit)
+	return nil
 }
 
 func (s *Setup) say(format string, args ...any) { fmt.Fprintf(s.Out, format+"\n", args...) }

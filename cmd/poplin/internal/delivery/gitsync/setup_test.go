@@ -206,3 +206,24 @@ func TestSetupCreatesADeployKey(t *testing.T) {
 		t.Errorf("both attempts must print the key %s:\n%s", public, &h.out)
 	}
 }
+
+func TestSetupEnablesTheDeployerOnlyOnRequest(t *testing.T) {
+	o, keys := newSignedOrigin(t)
+	signed := Settings{URL: o.dir, SSHSigners: keys + "/signers"}
+	h := newFakeHost(t)
+
+	if _, err := h.setUp(Setup{Settings: o.settings(), Deploy: true}); err == nil || len(h.active) > 0 {
+		t.Fatalf("without signatures: %v; active %v", err, h.active)
+	}
+	h.follows(Setup{Settings: signed}, o.commit(":", "-S"+keys+"/ada"))
+
+	for _, s := range []Setup{{Settings: signed, Deploy: true}, {Settings: signed}, {Settings: o.settings()}} {
+		_, err := h.setUp(s)
+		check(t, err)
+
+		warned := strings.Contains(h.out.String(), "deploys no more commits")
+		if !h.enabled[deployUnit] || !h.active[deployUnit] || warned != s.NoSignatures {
+			t.Fatalf("active %v, enabled %v\n%s", h.active, h.enabled, &h.out)
+		}
+	}
+}
