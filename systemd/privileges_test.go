@@ -69,3 +69,11 @@ func TestSecretsAreClosedToOtherUsers(t *testing.T) {
 		}
 	}
 }
+
+func TestDeployerKeepsPasswordsPrivate(t *testing.T) {
+	for _, line := range []string{"\nStateDirectory=poplin-deploy\n", "\nStateDirectoryMode=0700\n", "\nLimitCORE=0\n"} {
+		if !strings.Contains(read(t, "poplin-deploy.service"), line) {
+			t.Errorf("poplin-deploy.service has no line %q", line)
+		}
+	}
+}

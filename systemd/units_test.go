@@ -50,7 +50,8 @@ func installed(t *testing.T) string {
 	if err := os.WriteFile(program, []byte("#!/bin/sh\n"), 0o755); err != nil {
 		t.Fatal(err)
 	}
-	programs := strings.NewReplacer("/usr/bin/poplin-ingress", program, "/usr/bin/poplin-notify", program, "/usr/bin/poplin", program)
+	programs := strings.NewReplacer("/usr/bin/poplin-ingress", program, "/usr/bin/poplin-notify", program,
+		"/usr/bin/poplin-deploy", program, "/usr/bin/poplin", program)
 	for _, name := range units(t) {
 		content := programs.Replace(read(t, name))
 		if err := os.WriteFile(filepath.Join(dir, name), []byte(content), 0o644); err != nil {

@@ -28,6 +28,7 @@ contents:
 - {src: dist/.stage/poplin, dst: /usr/bin/poplin}
 - {src: dist/.stage/poplin-ingress, dst: /usr/bin/poplin-ingress}
 - {src: dist/.stage/poplin-notify, dst: /usr/bin/poplin-notify}
+- {src: dist/.stage/poplin-deploy, dst: /usr/bin/poplin-deploy}
 - {src: ../../bin/poplin, dst: /usr/libexec/netavark/poplin, type: symlink}
 - {src: systemd/poplin.env, dst: /etc/poplin/poplin.env, type: config|noreplace}
 - {src: systemd/rt_protos.d/*, dst: /etc/iproute2/rt_protos.d/, type: config|noreplace}
