@@ -39,15 +39,24 @@ func nameProblems(all []docker.Container, shared string, c *schema.Config) []vie
 		return nil
 	}
 
-	services := make(map[schema.Name]bool, len(c.Services))
+	services := make(map[schema.Name]*schema.Service, len(c.Services))
 	for _, s := range c.Services {
-		services[s.Meta.Name] = c.Cluster.DNS.Enabled
+		if c.Cluster.DNS.Enabled {
+			services[s.Meta.Name] = s
+		}
 	}
 
 	var out []view.Problem
 	for _, key := range slices.SortedFunc(maps.Keys(owners), dockerName.compare) {
 		meant := key.services(clients[key.network], c.Cluster.DNS.Domain)
-		hidden := slices.DeleteFunc(meant, func(s schema.Name) bool { return !services[s] })
+		hidden := slices.DeleteFunc(meant, func(s schema.Name) bool {
+			if services[s] == nil {
+				return true
+			}
+
+			// On its own network, a compose project means its own containers by their name.
+			return selectsAll(services[s], owners[key]) && (key.network != shared || onlyForwards(services[s], c.Pods))
+		})
 		onShared := owners[dockerName{shared, key.name}]
 
 		switch {
@@ -60,6 +69,25 @@ func nameProblems(all []docker.Container, shared string, c *schema.Config) []vie
 		}
 	}
 	return out
+}
+
+// selectsAll reports whether some containers are pods with the labels that a Service selects, on whichever node.
+func selectsAll(s *schema.Service, all []docker.Container) bool {
+	return len(s.Selector) > 0 && !slices.ContainsFunc(all, func(c docker.Container) bool {
+		pod := schema.Pod{Meta: schema.Meta{Labels: c.Labels}, NodeName: s.Selector[schema.NodeLabel]}
+		return len(c.Addresses) == 0 || Namespace(c.Labels) != s.Namespace || !pod.HasLabels(s.Selector)
+	})
+}
+
+// onlyForwards reports whether a Service has one pod and changes no port, so that the address of the pod is as good as its own.
+func onlyForwards(s *schema.Service, pods []*schema.Pod) bool {
+	selected := 0
+	for _, p := range pods {
+		if p.Namespace == s.Namespace && p.HasLabels(s.Selector) {
+			selected++
+		}
+	}
+	return selected <= 1 && !slices.ContainsFunc(s.Ports, func(p schema.ServicePort) bool { return p.Target.Number != p.Port })
 }
 
 func (n dockerName) compare(o dockerName) int {
