@@ -62,7 +62,7 @@ func (s Snapshot) Peer(name string) *Peer {
 }
 
 // SameSnapshot compares snapshots except for what no desired state depends on: LastSeen,
-// Counters, and the Release and Health of peers.
+// Counters, and the Release, Health and unproven projects of peers.
 func SameSnapshot(a, b Snapshot) bool {
 	// Most changes are those of a revision, which are found without reflection.
 	sameRevision := func(p, o Peer) bool { return p.Revision == o.Revision && p.Delivery == o.Delivery }
@@ -76,6 +76,7 @@ func SameSnapshot(a, b Snapshot) bool {
 		for i := range s.Peers {
 			s.Peers[i].LastSeen = time.Time{}
 			s.Peers[i].Release, s.Peers[i].Health = "", record.Health{}
+			s.Peers[i].Deployer = record.Deployer{Answers: s.Peers[i].Deployer.Answers}
 		}
 		return s
 	}

@@ -101,6 +101,7 @@ type Info struct {
 
 	Rollout  Verdict  `json:"rollout,omitzero"`
 	Delivery Delivery `json:"delivery,omitzero"`
+	Deployer Deployer `json:"deployer,omitzero"`
 
 	// Release is the version of the daemon; Version is that of the record. Release and Health
 	// are only shown to people, and release 0.1.0 publishes neither.
@@ -176,6 +177,9 @@ type Pod struct {
 	Name      string       `json:"n"`
 	Addresses []netip.Addr `json:"a,omitempty"` // at most one per family; none: in the host's network
 	Ready     bool         `json:"r,omitempty"`
+	// Draining says that the pod serves, but is about to stop, and is the last choice. Releases up to 0.3.0
+	// do not know that, so a node publishes such a pod as not Ready.
+	Draining bool `json:"d,omitempty"`
 	// Engine is the container engine that runs a pod without a document, and Labels
 	// are those that Services and policies need.
 	Engine string            `json:"e,omitempty"`
@@ -196,7 +200,8 @@ func (p Pod) key() string { return p.Namespace + "/" + p.Name }
 // Equal reports whether two pods are the same in all fields.
 func (p Pod) Equal(o Pod) bool {
 	return p.Namespace == o.Namespace && p.Name == o.Name && p.Ready == o.Ready && slices.Equal(p.Addresses, o.Addresses) &&
-		p.Engine == o.Engine && maps.Equal(p.Labels, o.Labels) && p.Digests == o.Digests && p.ProxyKey == o.ProxyKey && p.Unknown == o.Unknown
+		p.Engine == o.Engine && maps.Equal(p.Labels, o.Labels) && p.Digests == o.Digests && p.ProxyKey == o.ProxyKey &&
+		p.Draining == o.Draining && p.Unknown == o.Unknown
 }
 
 // ComparePods orders pods by namespace and name.
@@ -224,6 +229,7 @@ func (i Info) Normalize() Info {
 	i.Broken = slices.Clone(i.Broken[:min(len(i.Broken), maxList)])
 	i.Rollout = i.Rollout.normalize()
 	i.Delivery = i.Delivery.normalize()
+	i.Deployer = i.Deployer.normalize()
 	i.Release = truncate(i.Release, maxRevision)
 	i.Health = i.Health.normalize()
 	if i.Rejected != nil {
@@ -341,7 +347,7 @@ func (i Info) check() error {
 			return errors.New("invalid public key")
 		}
 	}
-	return cmp.Or(i.Rollout.check(), i.Delivery.check(), i.Health.check(), checkSeen(i.Seen))
+	return cmp.Or(i.Rollout.check(), i.Delivery.check(), i.Deployer.check(), i.Health.check(), checkSeen(i.Seen))
 }
 
 // Check returns an error for a pod that no correct node publishes.

@@ -209,6 +209,14 @@ var table = map[ProblemCode]struct {
 	"route-failing":        {level: serious},
 	"route-client-hidden":  {level: warning},
 
+	// Compose projects.
+	"project-refused":      {level: serious},
+	"project-failed":       {level: serious},
+	"deployer-stuck":       {level: serious},
+	"deployer-down":        {level: serious},
+	"deployer-missing":     {level: warning},
+	"deployer-unsupported": {level: warning, shared: true},
+
 	// Notifications.
 	"notify-incomplete": {level: warning},
 	"notify-failed":     {level: serious},

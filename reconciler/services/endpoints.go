@@ -17,7 +17,8 @@ type candidate struct {
 	local                       bool // on this node
 	sameZone                    bool // in the same zone as this node
 	ready, serving, terminating bool
-	avoided                     bool // the overlay to it is broken, or its host shuts down
+	avoided                     bool // the overlay to it is broken, or it or its host shuts down
+	stopping                    bool // a deployment is about to stop its container
 	leaving                     bool // it is terminating only because its host shuts down
 	paused                      bool // it served until its node fell silent a moment ago
 
@@ -257,14 +258,14 @@ func (r *Resolver) podCandidate(pod *schema.Pod, port schema.ServicePort, family
 		return candidate{}, false
 	}
 	n := r.live.get(pod.NodeName)
-	address, ready := n.podAddress(pod, family)
+	address, ready, draining := n.podAddress(pod, family)
 	if !address.IsValid() {
 		return candidate{}, false
 	}
 	return n.affect(candidate{
 		target: netip.AddrPortFrom(address, number), weight: pod.Weight, node: pod.NodeName, local: pod.NodeName == r.live.self,
 		sameZone: n.zone != "" && n.zone == r.live.get(r.live.self).zone,
-		ready:    ready, serving: ready, terminating: n.drain, pod: pod,
+		ready:    ready, serving: ready, terminating: n.drain || draining, stopping: draining, pod: pod,
 	}, !pod.HostNetwork), true
 }
 

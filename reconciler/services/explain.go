@@ -152,7 +152,12 @@ func (x *explainer) addPods(e *Explanation, all, local slotCounts) {
 		}
 		out.To = x.target(c)
 		out.Slots, out.LocalSlots = all.take(out.To), local.take(out.To)
-		out.Reason = x.reason(c, out, pod.NodeName+" is drained", func() string { return x.notReadyReason(pod) })
+
+		terminating := pod.NodeName + " is drained"
+		if c.stopping {
+			terminating = "a deployment is about to stop it"
+		}
+		out.Reason = x.reason(c, out, terminating, func() string { return x.notReadyReason(pod) })
 		e.Candidates = append(e.Candidates, out)
 	}
 }

@@ -63,7 +63,7 @@ func (n *node) setAnnounced(p view.Peer) bool {
 
 // affect returns an endpoint of the node with the consequences of the node's state.
 func (n *node) affect(c candidate, behindOverlay bool) candidate {
-	c.avoided = n.leaving || n.broken && behindOverlay
+	c.avoided = c.stopping || n.leaving || (n.broken && behindOverlay)
 	c.leaving = n.leaving && !c.terminating
 	c.terminating = c.terminating || n.leaving
 
@@ -99,7 +99,7 @@ func (n *node) setPods(pods []record.Pod, changed func(schema.Name)) {
 			changed(podName(p))
 			continue
 		}
-		if old[0].Ready != p.Ready || !slices.Equal(old[0].Addresses, p.Addresses) {
+		if old[0].Ready != p.Ready || old[0].Draining != p.Draining || !slices.Equal(old[0].Addresses, p.Addresses) {
 			changed(podName(p))
 		}
 		old = old[1:]
@@ -117,19 +117,19 @@ func sameSlice[T any](a, b []T) bool {
 	return len(a) == len(b) && (len(a) == 0 || &a[0] == &b[0])
 }
 
-// podAddress returns the address of a pod in one family, and whether the pod is ready.
+// podAddress returns the address of a pod in one family, and whether the pod is ready or draining.
 // The documents place the pod on n. Addresses outside the node's subnets are ignored,
 // because packets to them do not arrive. A pod in the host's network has the address
 // of its node. Earlier releases and external nodes do not announce such pods; they are
 // always ready. The result does not depend on whether the node has failed.
-func (n *node) podAddress(p *schema.Pod, family schema.Family) (netip.Addr, bool) {
+func (n *node) podAddress(p *schema.Pod, family schema.Family) (_ netip.Addr, ready, draining bool) {
 	var known record.Pod
 	wanted := record.Pod{Namespace: p.Namespace, Name: p.Meta.Name.Name}
 	i, found := slices.BinarySearchFunc(n.pods, wanted, record.ComparePods)
 	if found {
 		known = n.pods[i]
 	}
-	addresses, ready := known.Addresses, known.Ready
+	addresses, ready := known.Addresses, known.Ready || known.Draining
 	if p.HostNetwork {
 		addresses, ready = n.announcedAddresses, known.Ready || !found && !n.announcesHostPods
 		if len(addresses) == 0 {
@@ -138,8 +138,8 @@ func (n *node) podAddress(p *schema.Pod, family schema.Family) (netip.Addr, bool
 	}
 	for _, a := range addresses {
 		if schema.FamilyOf(a) == family && (p.HostNetwork || view.Owns(n.subnets, a)) {
-			return a, ready
+			return a, ready, known.Draining
 		}
 	}
-	return netip.Addr{}, false
+	return netip.Addr{}, false, false
 }

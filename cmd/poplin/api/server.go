@@ -240,6 +240,9 @@ func handleReports(b Backend, handle func(pattern string, answer func(r *http.Re
 	if routes, ok := b.(RouteReporter); ok {
 		handle("GET /v1/routes", func(r *http.Request) (any, error) { return routes.Routes(r.Context()) })
 	}
+	if p, ok := b.(ProjectReporter); ok {
+		handle("GET /v1/projects", func(r *http.Request) (any, error) { return p.Projects(r.Context()) })
+	}
 	if a, ok := b.(AlertReporter); ok {
 		handle("GET /v1/alerts", func(r *http.Request) (any, error) { return a.Alerts(r.Context()) })
 	}

@@ -88,6 +88,8 @@ type Status struct {
 	PartlyIsolated []string `json:"partlyIsolated,omitempty"`
 	// Revocations are the recently removed nodes, clients and keys, the oldest first.
 	Revocations []Revocation `json:"revocations,omitempty"`
+	// Projects is missing if there are no compose projects.
+	Projects *ProjectCounts `json:"projects,omitempty"`
 }
 
 // Revocation is a node, a client or a key that the documents no longer admit.

@@ -12,6 +12,7 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/api"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/alerts"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/containers"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/projects"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/proxies"
 	"github.com/poplin-net/poplin/cmd/poplin/revision"
 	"github.com/poplin-net/poplin/overlay/durable"
@@ -52,7 +53,7 @@ func Cleanup(ctx context.Context, o Options, sysctls bool) error {
 		return err
 	}
 	errs := []error{durable.Remove(filepath.Join(o.RunDir, api.SocketName)), containers.DetachedIn(o.RunDir).Clear()}
-	errs = append(errs, proxies.Cleanup(ctx, o.RunDir), alerts.Cleanup(o.RunDir))
+	errs = append(errs, proxies.Cleanup(ctx, o.RunDir), alerts.Cleanup(o.RunDir), projects.Cleanup(o.RunDir))
 	for _, name := range durable.Names() {
 		errs = append(errs, spool.Remove(name))
 	}

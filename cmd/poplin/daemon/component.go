@@ -15,12 +15,15 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/internal/mesh"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/monitor"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/problems"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/projects"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/proxies"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/revocation"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/rollout/runner"
 	"github.com/poplin-net/poplin/cmd/poplin/planner"
 	"github.com/poplin-net/poplin/cmd/poplin/report"
+	"github.com/poplin-net/poplin/cmd/poplin/revision"
 	"github.com/poplin-net/poplin/overlay/membership"
+	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler"
 	"github.com/poplin-net/poplin/reconciler/announce"
 	"github.com/poplin-net/poplin/reconciler/listen"
@@ -57,7 +60,7 @@ func (n *node) connect(wrap func(reconciler.Target) reconciler.Target, status fu
 	})
 
 	o, t := n.o, n.targets
-	n.gossip = &gossipAgent{o: o, kick: n.kick, keys: n.saved.keys, restored: n.status.restoreOutcome}
+	n.gossip = &gossipAgent{o: o, kick: n.kick, keys: n.saved.keys, restored: n.restore}
 	n.backend = &overlayBackend{o: o, history: n.saved.backends, publicKey: n.saved.keys.Public(), kick: n.kick}
 	n.firewall = &monitor.Firewall{NFT: t.nft, Linux: t.linux, Log: o.Log}
 	n.denials = monitor.NewDenials(t.nft, o.Log)
@@ -86,6 +89,7 @@ func (n *node) connect(wrap func(reconciler.Target) reconciler.Target, status fu
 			Firewall: n.firewall, LastRound: n.status.snapshot, Held: n.documents.HeldConfig, Kick: n.kick, Log: o.Log,
 		},
 		departure: &monitor.Departure{LastRound: n.status.snapshot, Kick: n.kick, Log: o.Log},
+		projects:  n.newProjects(),
 	}
 	n.gatherer.cluster = n.live
 	n.gatherer.noDaemon = false
@@ -98,10 +102,26 @@ func (n *node) connect(wrap func(reconciler.Target) reconciler.Target, status fu
 	}
 }
 
+func (n *node) newProjects() *projects.Projects {
+	return projects.New(projects.Options{
+		Node: n.o.Node, RunDir: n.o.RunDir, Kick: n.kick, Log: n.o.Log,
+		Confirmed: func() *revision.Revision { return n.documents.Progress().Confirmed },
+		Members:   n.gossip.snapshot, Ask: n.gossip.ask, Announce: n.gossip.announceDeployer,
+		Containers: n.engines.Last, Enter: n.engines.Enter, ProxyView: n.proxies.ServedView,
+	})
+}
+
+// restore passes on what the previous daemon has published.
+func (n *node) restore(published record.Info) {
+	n.status.restoreOutcome(published)
+	n.live.projects.Restore(published.Deployer)
+}
+
 // newComponents returns all components. Status lists problems of one severity in this order, so causes come first.
 func (n *node) newComponents() []component {
 	o, t := n.o, n.targets
 	paths, readiness := n.live.paths, n.live.readiness
+	deploys := n.live.projects
 
 	publisher := &publisher{
 		o: o, gossip: n.gossip, backend: n.backend, proxies: n.proxies, mesh: n.live.mesh,
@@ -150,6 +170,7 @@ func (n *node) newComponents() []component {
 		{problems: n.live.departure.Problems},
 		{run: resolver.Run, prepare: resolver.Prepare, finish: resolver.Finish, problems: resolver.Problems, describe: resolver.Describe},
 		{run: readiness.Run, problems: readiness.Problems, costly: true},
+		{run: deploys.Run, prepare: deploys.Prepare, finish: deploys.Finish, problems: deploys.Problems, describe: deploys.Describe},
 		{run: n.proxies.Run, problems: n.proxies.Problems},
 		{problems: proxies.RouteProblems},
 		{problems: proxies.ClassProblems, costly: true},
@@ -163,7 +184,7 @@ func (n *node) newComponents() []component {
 		{problems: networks.Problems, costly: true, describe: networks.Describe},
 		{run: func(ctx context.Context) error { return n.rollouts.Run(ctx, probation) }, finish: n.rollouts.Finish},
 		{prepare: n.metricsPort.Prepare, problems: n.metricsPort.Problems}, // it runs before there is a revision
-		{run: n.revocations.Run}, // status asks it also before the first round
+		{run: n.revocations.Run},                                           // status asks it also before the first round
 		{run: relay.Run, prepare: relay.Prepare},
 	}
 }

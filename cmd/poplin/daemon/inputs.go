@@ -7,6 +7,7 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/internal/containers"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/mesh"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/monitor"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/projects"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/rollout/runner"
 	"github.com/poplin-net/poplin/cmd/poplin/planner"
 	"github.com/poplin-net/poplin/cmd/poplin/report"
@@ -156,6 +157,7 @@ type liveCluster struct {
 	readiness *containers.Readiness
 	unserved  *monitor.Unserved
 	departure *monitor.Departure
+	projects  *projects.Projects
 }
 
 func (c liveCluster) addPeers(in *planner.Inputs) {
@@ -167,6 +169,7 @@ func (c liveCluster) addHealth(in *inputs) {
 	in.Health = c.readiness.Health(in.Revision.Config.PodsOn(in.Node), in.namespaces)
 	in.Unserved = c.unserved.List()
 	in.Leaving = c.departure.IsLeaving()
+	in.Draining = c.projects.Draining()
 }
 
 // refresh updates the snapshot of a round for reports: gossip and probes continue between rounds.

@@ -36,9 +36,10 @@ type gossipAgent struct {
 	agent    *membership.Agent
 	stop     func()
 	settings membership.Settings // the last that the agent got
-	// announced is the last announcement of a round, or nil. health changes between rounds, too.
+	// announced is the last announcement of a round, or nil. health and deployer change between rounds, too.
 	announced *membership.Announcement
 	health    record.Health
+	deployer  record.Deployer
 }
 
 // configure passes the settings of the documents to the agent, and starts it if
@@ -56,6 +57,8 @@ func (m *gossipAgent) configure(ctx context.Context, r runner.Allowed, underlay 
 		}
 		m.restored(m.agent.Restored())
 		m.health = m.agent.Restored().Health
+		m.deployer = m.agent.Restored().Deployer
+		m.deployer.Answers = true
 	}
 	m.agent.Rebind(bind)
 
@@ -161,6 +164,7 @@ func (m *gossipAgent) announce(a membership.Announcement) {
 	defer m.mu.Unlock()
 	if m.agent != nil {
 		a.Health = m.health
+		a.Deployer = m.deployer
 		m.announced = &a
 		m.agent.Announce(a)
 	}
@@ -174,6 +178,18 @@ func (m *gossipAgent) announceHealth(h record.Health) {
 	m.health = h
 	if m.announced != nil && m.announced.Health != h {
 		m.announced.Health = h
+		m.agent.Announce(*m.announced)
+	}
+}
+
+// announceDeployer publishes the state of this node's projects, without a round.
+func (m *gossipAgent) announceDeployer(d record.Deployer) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+
+	m.deployer = d
+	if m.announced != nil {
+		m.announced.Deployer = d
 		m.agent.Announce(*m.announced)
 	}
 }

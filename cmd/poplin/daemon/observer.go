@@ -95,6 +95,9 @@ func (n *node) answerPeer(ctx context.Context, question json.RawMessage) json.Ra
 	if answer := n.proxies.Answer(question); answer != nil {
 		return answer
 	}
+	if answer := n.live.projects.Answer(question); answer != nil {
+		return answer
+	}
 	return n.survey.Answer(ctx, question)
 }
 
@@ -140,4 +143,13 @@ func (d *Daemon) Alerts(context.Context) (api.Alerts, error) {
 		return api.Alerts{}, err
 	}
 	return n.alerts.List(), nil
+}
+
+// Projects implements api.ProjectReporter.
+func (d *Daemon) Projects(ctx context.Context) (api.Projects, error) {
+	n, err := d.configured()
+	if err != nil {
+		return api.Projects{}, err
+	}
+	return n.live.projects.List(ctx), nil
 }

@@ -44,6 +44,7 @@ func (read collector) Collect(out chan<- prometheus.Metric) {
 	s.traffic(n)
 	s.policies(n)
 	s.services(n)
+	s.projects(n)
 
 	alerts := s.metric("poplin_alerts", "Serious problems of the whole cluster.", "code")
 	for code, count := range n.Alerts {
@@ -163,6 +164,14 @@ func (s scrape) traffic(n Node) {
 			requests(float64(count), reply.Type, reply.Rcode)
 		}
 	}
+}
+
+func (s scrape) projects(n Node) {
+	states := map[string]float64{string(api.ProjectOK): 0, string(api.ProjectRefused): 0, string(api.ProjectFailed): 0}
+	for state, count := range cmp.Or(n.Projects, &api.ProjectCounts{}).Here {
+		states[string(state)] = float64(count)
+	}
+	s.tally("poplin_projects", "Compose projects of this node.", "state", states)
 }
 
 func (s scrape) policies(n Node) {

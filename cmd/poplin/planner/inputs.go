@@ -46,6 +46,8 @@ type Inputs struct {
 	Relayed map[string]bool `json:",omitempty"`
 	// Leaving says that this host is shutting down.
 	Leaving bool `json:",omitempty"`
+	// Draining are the pods of this node whose containers are about to stop.
+	Draining []schema.Name `json:",omitempty"`
 	// Unserved has the load-balancer addresses that the daemon has found it cannot serve.
 	Unserved []netip.Prefix
 	// DockerDrops has the families in which Docker has set the policy of the chain FORWARD to DROP.

@@ -227,6 +227,7 @@ func ownPods(in Inputs, result Result) []record.Pod {
 				continue
 			}
 		}
+		pod.Draining = pod.Ready && slices.Contains(in.Draining, p.Meta.Name)
 		out = append(out, pod)
 	}
 	return out
@@ -235,6 +236,13 @@ func ownPods(in Inputs, result Result) []record.Pod {
 // PublishedPods returns those of this node's pods that other nodes may know. With policies, these would take
 // a container whose labels are pending for one without labels.
 func PublishedPods(in Inputs, own []record.Pod) []record.Pod {
+	if len(in.Draining) > 0 {
+		own = slices.Clone(own)
+		for i, p := range own {
+			own[i].Ready = p.Ready && !p.Draining // see record.Pod
+		}
+	}
+
 	if !compile.Isolates(in.Revision.Config) {
 		return own
 	}

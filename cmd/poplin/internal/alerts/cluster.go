@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/poplin-net/poplin/cmd/internal/notify"
 	"github.com/poplin-net/poplin/cmd/poplin/api"
@@ -122,6 +123,11 @@ func (c cluster) alertOf(p record.Problem, nodes ...string) notify.Alert {
 		// One commit can be held back on one node and blocked on the others.
 		p.What += c.commitNote(name)
 		return notify.NewAlert(string(kind), name, p, nodes...)
+	case "project":
+		// The alert of one version replaces that of another. The ID is the one that release 0.3.0 computes.
+		alert := notify.NewAlert(fmt.Sprint(p.Code, " ", p.Subject), "", p, nodes...)
+		alert.Topic, _, _ = strings.Cut(p.Subject, "#")
+		return alert
 	case "certificate", "route":
 		return notify.NewAlert(p.Subject, string(p.Code), p, nodes...)
 	case "host", "class", "link", "module", "chain":

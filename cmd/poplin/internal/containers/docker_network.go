@@ -54,13 +54,13 @@ func ListDocker(ctx context.Context, c *schema.Cluster, log *slog.Logger) *Docke
 
 // AwaitCluster waits for the containers the first time that a Cluster allows them.
 func (d *Docker) AwaitCluster(c *schema.Cluster) {
-	if network := networkOf(c); network != "" {
+	if network := NetworkName(c); network != "" {
 		d.AwaitFirstList(network)
 	}
 }
 
-// networkOf returns the name of the Docker network whose containers can be pods, or "".
-func networkOf(c *schema.Cluster) string {
+// NetworkName returns the name of the Docker network whose containers can be pods, or "".
+func NetworkName(c *schema.Cluster) string {
 	switch {
 	case !slices.Contains(c.RuntimePods, schema.Docker):
 		return ""
@@ -73,7 +73,7 @@ func networkOf(c *schema.Cluster) string {
 // Prepare gives Docker the part of the node's subnet that is reserved for it.
 func (s *DockerNetwork) Prepare(in planner.Inputs, result planner.Result) {
 	cluster := in.Revision.Config.Cluster
-	if networkOf(cluster) == "" {
+	if NetworkName(cluster) == "" {
 		s.source.Configure(DockerSettings{})
 		s.nft.SetDockerSubnets(nil)
 		return
@@ -84,7 +84,7 @@ func (s *DockerNetwork) Prepare(in planner.Inputs, result planner.Result) {
 		if !subnet.Docker {
 			continue
 		}
-		n := &docker.Network{Name: networkOf(cluster), Subnets: subnet.Prefixes, Gateways: subnet.Gateways, MTU: result.MTU}
+		n := &docker.Network{Name: NetworkName(cluster), Subnets: subnet.Prefixes, Gateways: subnet.Gateways, MTU: result.MTU}
 		if subnet.Bridge != schema.DockerDefaultBridge {
 			n.Bridge = subnet.Bridge
 		}
@@ -99,13 +99,13 @@ func (s *DockerNetwork) Prepare(in planner.Inputs, result planner.Result) {
 // holdsDocker reports whether Docker's containers are held to their addresses.
 func holdsDocker(in planner.Inputs) bool {
 	c := in.Revision.Config
-	return c.Cluster.NetworkPolicy == schema.PolicyEnforce && networkOf(c.Cluster) != "" && compile.Isolates(c) && !in.NoBridgeRules
+	return c.Cluster.NetworkPolicy == schema.PolicyEnforce && NetworkName(c.Cluster) != "" && compile.Isolates(c) && !in.NoBridgeRules
 }
 
 // AddTo adds to inputs what policies need to know about the containers of Docker.
 func (p *Ports) AddTo(in *planner.Inputs, all []Container) {
 	c := in.Revision.Config
-	if networkOf(c.Cluster) == "" || !compile.Isolates(c) {
+	if NetworkName(c.Cluster) == "" || !compile.Isolates(c) {
 		return
 	}
 

@@ -25,6 +25,7 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/planner"
 	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler/object"
+	"github.com/poplin-net/poplin/reconciler/view"
 	"github.com/poplin-net/poplin/reconciler/wake"
 	"github.com/poplin-net/poplin/schema"
 )
@@ -57,6 +58,8 @@ type Proxies struct {
 	round round
 	// local has the proxies of this node by the names of their network namespaces. It is nil until a round is known.
 	local map[string]*proxy
+	// tabled is the view from which their tables were computed.
+	tabled view.View
 	// changed is closed and replaced when local or a table changes.
 	changed chan struct{}
 }
@@ -150,9 +153,23 @@ func (p *Proxies) update() {
 	}
 
 	p.local = local
+	p.tabled = r.result.View
 	close(p.changed)
 	p.changed = make(chan struct{})
 	p.units.set(runnable)
+}
+
+// ServedView returns the view by which the running proxies send requests. It is empty while one of them has an older table.
+func (p *Proxies) ServedView() view.View {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+
+	for _, local := range p.local {
+		if !local.isSilent() && local.report.Version != local.table.Version {
+			return view.View{}
+		}
+	}
+	return p.tabled
 }
 
 // WithKeys returns the pods that this node publishes, with the fingerprints of the proxies that are running.

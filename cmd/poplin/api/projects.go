@@ -1,0 +1,85 @@
+package api
+
+import (
+	"context"
+	"net/http"
+
+	"github.com/poplin-net/poplin/schema"
+)
+
+// ProjectReporter is a Backend that knows the compose projects of the whole cluster.
+type ProjectReporter interface {
+	// Projects asks the other nodes. It does not wait for a round.
+	Projects(ctx context.Context) (Projects, error)
+}
+
+// Projects are the compose projects of the whole cluster.
+type Projects struct {
+	APIVersion string `json:"apiVersion"`
+	Kind       string `json:"kind"`
+	Node       string `json:"node"`
+	// Revision is the confirmed revision of this node, which selects the hosts.
+	Revision string    `json:"revision"`
+	Projects []Project `json:"projects"`
+}
+
+// Project is a compose project that has a document, or that a host still runs.
+type Project struct {
+	Name schema.Name `json:"name"`
+	// Path is "" if the project has no document.
+	Path  string        `json:"path,omitempty"`
+	Hosts []ProjectHost `json:"hosts"`
+}
+
+// ProjectHost is the state of a project on one host.
+type ProjectHost struct {
+	Node string `json:"node"`
+	// Selected says that the documents want the project on this host.
+	Selected bool         `json:"selected"`
+	Drained  bool         `json:"drained,omitempty"`
+	State    ProjectState `json:"state"`
+	// Commit is the full ID of the commit to which State refers.
+	Commit string `json:"commit,omitempty"`
+	// WaitsFor says what keeps a waiting host from its turn.
+	WaitsFor string `json:"waitsFor,omitempty"`
+	// Error stays after a failure until the project works again, so it may be that of an earlier commit.
+	Error  string `json:"error,omitempty"`
+	Remedy string `json:"remedy,omitempty"`
+	// Images has the image of each compose service.
+	Images map[string]string `json:"images,omitempty"`
+	// Kept are the committed files that were changed only on the host.
+	Kept []string `json:"kept,omitempty"`
+}
+
+// ProjectState is how far a project is on a host. Later releases may add states.
+type ProjectState string
+
+// The states.
+const (
+	ProjectOK         ProjectState = "ok"
+	ProjectPending    ProjectState = "pending" // the deployer has not taken a commit with the project yet
+	ProjectPreparing  ProjectState = "preparing"
+	ProjectWaiting    ProjectState = "waiting"
+	ProjectDeploying  ProjectState = "deploying"
+	ProjectRemoving   ProjectState = "removing"
+	ProjectRefused    ProjectState = "refused"
+	ProjectFailed     ProjectState = "failed"
+	ProjectStuck      ProjectState = "stuck" // the deployer takes no commits
+	ProjectNoDeployer ProjectState = "no-deployer"
+	ProjectUnknown    ProjectState = "unknown" // the node does not answer
+)
+
+// ProjectCounts sums up the projects for the status of a node.
+type ProjectCounts struct {
+	// Total counts the Project documents.
+	Total int `json:"total"`
+	// Here counts the projects of this node by their states.
+	Here map[ProjectState]int `json:"here,omitempty"`
+}
+
+// Projects implements ProjectReporter.
+func (c *Client) Projects(ctx context.Context) (Projects, error) {
+	var projects Projects
+	err := c.call(ctx, http.MethodGet, "/v1/projects", nil, &projects)
+	return projects, err
+}

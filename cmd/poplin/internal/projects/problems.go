@@ -1,0 +1,127 @@
+package projects
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+
+	"github.com/poplin-net/poplin/cmd/internal/deploy"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds"
+	"github.com/poplin-net/poplin/overlay/membership"
+	"github.com/poplin-net/poplin/overlay/record"
+	"github.com/poplin-net/poplin/schema"
+)
+
+// Remedies that problems and the list of projects share.
+const (
+	enableRemedy  = "run `systemctl enable --now poplin-deploy` on that host, or select other nodes in the Project"
+	journalRemedy = "run `systemctl status poplin-deploy` and `journalctl -u poplin-deploy` on that host"
+	upgradeRemedy = "install this release of Poplin there, or select other nodes in the Project"
+	commitRemedy  = "correct or revert the commit"
+)
+
+// noteErrors keeps the errors of a new status. It must be called before update.
+func (p *project) noteErrors(s deploy.Status) {
+	unknown := deploy.Error{What: "the journal of poplin-deploy has the cause"}
+
+	if s.Phase == deploy.Refused {
+		p.refusal = cmp.Or(s.Error, unknown)
+	} else if s.Phase != deploy.Preparing || s.Digest != p.status.Digest {
+		p.refusal = deploy.Error{}
+	}
+
+	switch {
+	case s.Broken == "" && s.Phase != deploy.Failed:
+		p.failure = deploy.Error{}
+	case s.Phase == deploy.Refused: // the error is that of the refusal
+		p.failure = cmp.Or(p.failure, unknown)
+	default:
+		p.failure = cmp.Or(s.Error, unknown)
+	}
+}
+
+// Problems reports what keeps projects from running as the documents say.
+func (p *Projects) Problems(snap rounds.Snapshot) []record.Problem {
+	config := p.o.Confirmed().Config
+	out := olderHosts(config, snap.Inputs.Members)
+
+	p.mu.Lock()
+	defer p.mu.Unlock()
+
+	// A host that no Project selects may switch its deployer off, whatever that has last reported.
+	d := &p.deployer
+	if len(p.selected(config)) == 0 && (d.presence() != running || len(d.projects) == 0) {
+		return out
+	}
+
+	if problem := d.problem(); problem.Code != "" {
+		out = append(out, problem)
+	}
+	for _, s := range d.report.Projects {
+		out = append(out, d.projects[s.Name].problems()...)
+	}
+	return out
+}
+
+// problem returns why the deployer takes no commits, or the zero value.
+func (d *deployer) problem() (none record.Problem) {
+	switch presence := d.presence(); {
+	case presence == silent, presence == absent && d.published.Seen:
+		return record.Problem{
+			Code: "deployer-down", Subject: "deployer", Remedy: journalRemedy,
+			What: "poplin-deploy has stopped reporting, so no commit is deployed",
+		}.WithSeverity()
+	case presence == absent:
+		return record.Problem{
+			Code: "deployer-missing", Subject: "deployer", Remedy: enableRemedy,
+			What: "a Project selects this node, but poplin-deploy does not run",
+		}.WithSeverity()
+	case d.report.Error.What != "":
+		return record.Problem{
+			Code: "deployer-stuck", Subject: "deployer", Remedy: cmp.Or(d.report.Error.Remedy, journalRemedy),
+			What: "poplin-deploy takes no commits: " + d.report.Error.What,
+		}.WithSeverity()
+	}
+	return none
+}
+
+// problems have the digest in their subjects: all hosts share one alert, and the next bad commit gets another.
+func (p *project) problems() (out []record.Problem) {
+	s := p.status
+	version := func(digest string) string { return fmt.Sprintf("%s#%08x", s.Name, versionOf(s.Name, digest)) }
+
+	if p.failure.What != "" {
+		out = append(out, record.Problem{
+			Code: "project-failed", Subject: "project " + version(cmp.Or(s.Broken, s.Digest)),
+			What:   fmt.Sprintf("project %s has failed: %s", s.Name, p.failure.What),
+			Remedy: cmp.Or(p.failure.Remedy, commitRemedy),
+		}.WithSeverity())
+	}
+	if p.refusal.What != "" {
+		out = append(out, record.Problem{
+			Code: "project-refused", Subject: "project " + version(s.Digest),
+			What:   fmt.Sprintf("project %s is refused, and nothing was stopped: %s", s.Name, p.refusal.What),
+			Remedy: cmp.Or(p.refusal.Remedy, commitRemedy),
+		}.WithSeverity())
+	}
+	return out
+}
+
+// olderHosts reports the selected nodes that know no Projects, and so cannot report that themselves.
+func olderHosts(c *schema.Config, members membership.Snapshot) []record.Problem {
+	var names []string
+	for _, peer := range members.Peers {
+		selects := func(d *schema.Project) bool { return slices.Contains(d.Nodes, peer.Name) }
+		if cannotDeploy(&peer) && slices.ContainsFunc(c.Projects, selects) {
+			names = append(names, peer.Name)
+		}
+	}
+	if len(names) == 0 {
+		return nil
+	}
+
+	return []record.Problem{record.Problem{
+		Code: "deployer-unsupported", Subject: "peers", Remedy: upgradeRemedy,
+		What: "a Project selects nodes whose release cannot deploy it: " + record.JoinNames(names),
+	}.WithSeverity()}
+}

@@ -1,0 +1,76 @@
+package projects
+
+import (
+	"context"
+	"encoding/json"
+	"slices"
+	"time"
+
+	"github.com/poplin-net/poplin/overlay/membership"
+	"github.com/poplin-net/poplin/overlay/record"
+)
+
+// question and its answers pass between nodes, which may run different releases.
+type question struct {
+	Topic topic  `json:"topic"`
+	From  string `json:"from"`
+}
+
+type topic string
+
+const (
+	topicTurns  topic = "project-turns"
+	topicDrains topic = "project-drains"
+	topicStatus topic = "project-status"
+)
+
+// Answer answers the question of a peer about projects. It returns nil for other questions.
+func (p *Projects) Answer(body json.RawMessage) (answer json.RawMessage) {
+	var q question
+	if json.Unmarshal(body, &q) != nil {
+		return nil
+	}
+
+	// These types can always be encoded.
+	switch q.Topic {
+	case topicTurns:
+		answer, _ = json.Marshal(p.answerTurns(q.From))
+	case topicDrains:
+		answer, _ = json.Marshal(p.answerDrains(q.From))
+	case topicStatus:
+		answer, _ = json.Marshal(p.answerStatus())
+	}
+	return answer
+}
+
+// ask sends a question to those of some nodes that can answer it, and returns the valid answers by node.
+func ask[T turnAnswer | drainAnswer | statusAnswer](
+	ctx context.Context, p *Projects, nodes []string, t topic, timeout time.Duration,
+) map[string]*T {
+	var asked []string
+	for _, peer := range p.o.Members().Peers {
+		if canAnswer(peer) && slices.Contains(nodes, peer.Name) {
+			asked = append(asked, peer.Name)
+		}
+	}
+
+	answers := map[string]*T{}
+	if len(asked) == 0 {
+		return answers
+	}
+
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+
+	body, _ := json.Marshal(question{Topic: t, From: p.o.Node}) // it has only strings
+	for node, encoded := range p.o.Ask(ctx, asked, body) {
+		if answer := new(T); json.Unmarshal(encoded, answer) == nil {
+			answers[node] = answer
+		}
+	}
+	return answers
+}
+
+func canAnswer(peer membership.Peer) bool {
+	return peer.State == record.Alive && !peer.Stopping && peer.Deployer.Answers
+}

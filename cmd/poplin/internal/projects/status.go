@@ -1,0 +1,174 @@
+package projects
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/poplin-net/poplin/cmd/poplin/api"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds"
+	"github.com/poplin-net/poplin/overlay/membership"
+	"github.com/poplin-net/poplin/schema"
+)
+
+const (
+	// surveyTimeout is how long peers may take to describe their projects, and freshFor how long their answers are reused.
+	surveyTimeout = 2500 * time.Millisecond
+	freshFor      = 400 * time.Millisecond
+
+	// Limits for each project in an answer. Gossip drops streams of more than 1 MiB.
+	maxKept  = 20
+	maxError = 1000
+)
+
+// statusAnswer describes the projects of one host.
+type statusAnswer struct {
+	Projects map[schema.Name]api.ProjectHost `json:"projects,omitempty"`
+	// Others is the state of each project that the deployer has not reported.
+	Others api.ProjectHost `json:"others"`
+}
+
+func (a *statusAnswer) of(name schema.Name) api.ProjectHost {
+	if host, found := a.Projects[name]; found {
+		return host
+	}
+	return a.Others
+}
+
+func (p *Projects) answerStatus() *statusAnswer {
+	isSelected := len(p.selected(p.o.Confirmed().Config)) > 0
+
+	p.mu.Lock()
+	defer p.mu.Unlock()
+
+	d := &p.deployer
+	problem := d.problem()
+	a := &statusAnswer{
+		Projects: map[schema.Name]api.ProjectHost{},
+		Others:   api.ProjectHost{State: api.ProjectPending, Commit: d.report.Commit, Error: problem.What, Remedy: problem.Remedy},
+	}
+	switch {
+	case problem.Code == "":
+	case d.presence() == running:
+		a.Others.State = api.ProjectStuck
+	default:
+		a.Others.State = api.ProjectNoDeployer
+		if !isSelected {
+			return a
+		}
+	}
+
+	for name, own := range d.projects {
+		s := own.status
+		host := a.Others
+		if problem.Code == "" {
+			host.State = api.ProjectState(s.Phase)
+			host.WaitsFor = own.waitsFor
+			host.Error = fmt.Sprintf("%.*s", maxError, s.Error.What)
+			host.Remedy = s.Error.Remedy
+		}
+
+		host.Images = s.Images
+		host.Kept = s.Kept
+		if n := len(s.Kept) - maxKept; n > 0 {
+			host.Kept = append(slices.Clone(s.Kept[:maxKept]), fmt.Sprintf("and %d more", n))
+		}
+		a.Projects[name] = host
+	}
+	return a
+}
+
+// Describe adds the numbers of projects to the status, if there are any.
+func (p *Projects) Describe(s *api.Status, _ rounds.Snapshot) {
+	config := p.o.Confirmed().Config
+	own := p.answerStatus()
+	for _, d := range p.selected(config) {
+		own.Projects[d.Meta.Name] = own.of(d.Meta.Name)
+	}
+	if len(config.Projects) == 0 && len(own.Projects) == 0 {
+		return
+	}
+
+	s.Projects = &api.ProjectCounts{Total: len(config.Projects), Here: map[api.ProjectState]int{}}
+	for _, host := range own.Projects {
+		s.Projects.Here[host.State]++
+	}
+}
+
+// survey has the last answers of the other nodes. They are asked only while somebody looks at the projects.
+type survey struct {
+	mu      sync.Mutex // held during a question, so that concurrent callers share it
+	answers map[string]*statusAnswer
+	ended   time.Time
+}
+
+// askHosts returns the answers of this node, of the selected ones, and of those that may still run a removed project.
+func (p *Projects) askHosts(ctx context.Context, c *schema.Config, members membership.Snapshot) map[string]*statusAnswer {
+	var hosts []string
+	for _, d := range c.Projects {
+		hosts = append(hosts, d.Nodes...)
+	}
+	for _, peer := range members.Peers {
+		if peer.Deployer.Seen {
+			hosts = append(hosts, peer.Name)
+		}
+	}
+
+	s := &p.survey
+	s.mu.Lock()
+	defer s.mu.Unlock()
+
+	if time.Since(s.ended) >= freshFor {
+		s.answers = ask[statusAnswer](context.WithoutCancel(ctx), p, hosts, topicStatus, surveyTimeout)
+		s.ended = time.Now()
+	}
+
+	answers := maps.Clone(s.answers)
+	answers[p.o.Node] = p.answerStatus()
+	return answers
+}
+
+// List returns the projects of all nodes.
+func (p *Projects) List(ctx context.Context) api.Projects {
+	confirmed := p.o.Confirmed()
+	config := confirmed.Config
+	members := p.o.Members()
+	answers := p.askHosts(ctx, config, members)
+
+	paths := map[schema.Name]string{}
+	hosts := map[schema.Name][]string{}
+	for _, d := range config.Projects {
+		paths[d.Meta.Name] = d.Path
+		hosts[d.Meta.Name] = slices.Clone(d.Nodes)
+	}
+	for node, a := range answers {
+		for name := range a.Projects {
+			hosts[name] = append(hosts[name], node)
+		}
+	}
+
+	out := api.Projects{APIVersion: api.APIVersion, Kind: "Projects", Node: p.o.Node, Revision: confirmed.ID, Projects: []api.Project{}}
+	for _, name := range slices.SortedFunc(maps.Keys(hosts), schema.Name.Compare) {
+		listed := api.Project{Name: name, Path: paths[name], Hosts: []api.ProjectHost{}}
+
+		slices.Sort(hosts[name])
+		for _, node := range slices.Compact(hosts[name]) {
+			host := api.ProjectHost{State: api.ProjectUnknown, Error: "the node does not answer"}
+			if a := answers[node]; a != nil {
+				host = a.of(name)
+			} else if cannotDeploy(members.Peer(node)) {
+				host = api.ProjectHost{State: api.ProjectNoDeployer, Error: "the node's release cannot deploy projects", Remedy: upgradeRemedy}
+			}
+
+			host.Node = node
+			host.Selected = slices.Contains(hostsOf(config, name), node)
+			host.Drained = isDrained(config, node)
+			listed.Hosts = append(listed.Hosts, host)
+		}
+		out.Projects = append(out.Projects, listed)
+	}
+	return out
+}
