@@ -81,7 +81,7 @@ func completeNames(kind string) cobra.CompletionFunc {
 // completeWait completes the arguments of wait.
 func completeWait(c *cobra.Command, args []string, typed string) ([]string, cobra.ShellCompDirective) {
 	if len(args) == 0 {
-		return []string{"ready", "synced", "revision", "pod", "revoked"}, cobra.ShellCompDirectiveNoFileComp
+		return []string{"ready", "synced", "revision", "pod", "revoked", "deployed"}, cobra.ShellCompDirectiveNoFileComp
 	}
 	return completeNames(args[0])(c, args[1:], typed)
 }

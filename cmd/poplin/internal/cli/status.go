@@ -26,6 +26,7 @@ const statusHelp = `Show the status of this node, its peers, and the problems th
   status policies  the NetworkPolicies, what they denied on all nodes, and the
                    open connections that they would deny
   status routes    URLs of Ingresses, with endpoints, proxies and certificates
+  status projects  the compose projects of all nodes: state, images and errors
   status alerts    the serious problems of the whole cluster, and who is told
 
 --check judges this node. With --strict it also fails for any alert, such as a
@@ -57,12 +58,12 @@ type statusOptions struct {
 func newStatusCommand() *cobra.Command {
 	var o statusOptions
 	c := &cobra.Command{
-		Use:               "status [peers|pods|services|overlay|dns|policies|routes|alerts]",
+		Use:               "status [peers|pods|services|overlay|dns|policies|routes|projects|alerts]",
 		Short:             "Show the status of this node",
 		Long:              statusHelp,
 		Example:           statusExample,
 		Args:              cobra.MatchAll(cobra.MaximumNArgs(1), cobra.OnlyValidArgs),
-		ValidArgs:         []string{"peers", "pods", "services", "overlay", "dns", "policies", "routes", "alerts"},
+		ValidArgs:         []string{"peers", "pods", "services", "overlay", "dns", "policies", "routes", "projects", "alerts"},
 		PersistentPreRunE: func(c *cobra.Command, _ []string) error { return flagsFromEnvironment(withoutPodFlags(c.Flags())) },
 		RunE: func(c *cobra.Command, args []string) error {
 			part := ""
@@ -84,6 +85,9 @@ func newStatusCommand() *cobra.Command {
 			if part == "policies" {
 				return showPolicies(c, client, o.output, o.watch, o.check)
 			}
+			if part == "projects" {
+				return daemonError(o.showProjects(c, client))
+			}
 			if part == "routes" {
 				return daemonError(o.showRoutes(c, client))
 			}
@@ -102,7 +106,7 @@ func newStatusCommand() *cobra.Command {
 	return c
 }
 
-// run shows the status, or a part of it other than policies, routes and alerts.
+// run shows the status, or a part of it other than policies, routes, projects and alerts.
 func (o statusOptions) run(c *cobra.Command, client *api.Client, part string) error {
 	ctx := c.Context()
 	if o.pods != (podFilter{}) {

@@ -95,6 +95,9 @@ func writeNode(w io.Writer, s api.Status, now time.Time) {
 		row("Underlay", "%s, %s", s.Underlay.Link, joinText(s.Underlay.Addresses))
 	}
 	row("Services", "%d (%d of %d endpoints ready)", s.Services, s.EndpointsReady, s.Endpoints)
+	if s.Projects != nil {
+		row("Projects", "%s", projectCountsText(s.Projects))
+	}
 	if s.Policies != nil {
 		row("Policies", "%s", policySummaryText(s.Policies))
 	}

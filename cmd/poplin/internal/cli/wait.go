@@ -16,20 +16,14 @@ import (
 	"github.com/poplin-net/poplin/schema"
 )
 
-func newWaitCommand() *cobra.Command {
-	var runDir, syncDir string
-	var timeout time.Duration
-	var all bool
-	c := &cobra.Command{
-		Use:   "wait ready | synced | revision ID | pod NAME | revoked NAME",
-		Short: "Wait until this node has reached a state",
-		Long: `Wait until this node has reached a state:
+const waitHelp = `Wait until this node has reached a state:
 
   wait ready               the node is in sync with its documents
   wait synced              the node has applied the newest commit of its source
   wait revision ID         the node has applied a revision, such as 4f2c9e1
   wait pod NAMESPACE/NAME  the pod has its network, so that processes can start
   wait revoked NAME        the node refuses a removed node, client or public key
+  wait deployed [PROJECT]  all hosts run their projects as the newest commit says
 
 The exit code is 4 if that takes longer than --timeout. A revision on probation
 must also be confirmed. Waiting ends early, with code 4 and the reason, if the
@@ -41,17 +35,39 @@ makes "poplin sync" fetch, repeats failed fetches, and needs root. It also ends
 early if the commit is held back. If you set --timeout, it never ends early: it
 prints the reason, and waits for a correcting commit.
 
+"wait deployed" fetches like "wait synced", unless --revision names the commit.
+It waits for all projects, or for the named ones, by default for 15 minutes. It
+ends early, with code 4 and the cause, if a host refuses that commit, fails with
+it, or has no deployer. It waits for a host that is down, unless that is drained.
+
 --all leaves out nodes that do not answer, except with "wait revoked". For a
-client, that always waits for the node to which the client connected.`,
+client, that always waits for the node to which the client connected.`
+
+func newWaitCommand() *cobra.Command {
+	var runDir, syncDir, commit string
+	var timeout time.Duration
+	var all bool
+	c := &cobra.Command{
+		Use:   "wait ready | synced | revision ID | pod NAME | revoked NAME | deployed [PROJECT...]",
+		Short: "Wait until this node has reached a state",
+		Long:  waitHelp,
 		Example: `  poplin wait ready
   poplin wait revision 4f2c9e1 --all --timeout 2m
-  poplin wait pod default/web-1`,
-		Args: cobra.RangeArgs(1, 2),
+  poplin wait pod default/web-1
+  poplin wait deployed shop`,
+		Args: checkWaitArgs,
 		RunE: func(c *cobra.Command, args []string) error {
+			if args[0] == "deployed" && !c.Flags().Changed("timeout") {
+				timeout = deployTimeout
+			}
 			ctx, cancel := context.WithTimeout(c.Context(), timeout)
 			defer cancel()
 
 			client := api.NewClient(runDir)
+			if args[0] == "deployed" {
+				w := deployWait{revision: commit, names: args[1:]}
+				return withCode(exitRuntime, w.run(ctx, &syncWait{client: client, dir: syncDir}))
+			}
 			if args[0] == "synced" && len(args) == 1 {
 				w := syncWait{client: client, dir: syncDir, all: all, awaitsCorrection: c.Flags().Changed("timeout"), log: c.ErrOrStderr()}
 				return withCode(exitRuntime, w.run(ctx))
@@ -75,10 +91,21 @@ client, that always waits for the node to which the client connected.`,
 	}
 	c.ValidArgsFunction = completeWait
 	c.Flags().StringVar(&runDir, "run-dir", defaultRunDir, runDirUsage)
-	c.Flags().StringVar(&syncDir, "sync-dir", gitsync.DefaultDir, "with synced: "+syncDirUsage)
+	c.Flags().StringVar(&syncDir, "sync-dir", gitsync.DefaultDir, "with synced or deployed: "+syncDirUsage)
+	c.Flags().StringVar(&commit, "revision", "", "with deployed: the commit to wait for, instead of the newest")
 	c.Flags().DurationVar(&timeout, "timeout", time.Minute, "maximum time to wait")
 	c.Flags().BoolVar(&all, "all", false, "with revision, synced or revoked: wait for the other nodes, too")
 	return c
+}
+
+func checkWaitArgs(c *cobra.Command, args []string) error {
+	switch {
+	case len(args) > 0 && args[0] == "deployed":
+		return nil
+	case c.Flags().Changed("revision"):
+		return errors.New("--revision needs `wait deployed`")
+	}
+	return cobra.RangeArgs(1, 2)(c, args)
 }
 
 // warnOfSilentNodes names the nodes that --all has left out. The revision itself may have cut them off.
@@ -155,7 +182,7 @@ func waitCondition(args []string, all bool) (func(api.Status) (bool, string), er
 		}
 		return func(s api.Status) (bool, string) { return hasPod(s, name) }, nil
 	}
-	return nil, fmt.Errorf("%q is not a condition: must be ready, revision REVISION, synced, revoked NAME or pod NAMESPACE/NAME",
+	return nil, fmt.Errorf("%q is not a condition: must be ready, revision REVISION, synced, deployed, revoked NAME or pod NAMESPACE/NAME",
 		strings.Join(args, " "))
 }
 
