@@ -28,6 +28,7 @@ type Daemon interface {
 	History(ctx context.Context) (api.History, error)
 	Policies(ctx context.Context) (api.Policies, error)
 	Routes(ctx context.Context) (api.Routes, error)
+	Projects(ctx context.Context) (api.Projects, error)
 	ExplainPacket(ctx context.Context, q api.PacketQuery) (api.PacketExplanation, error)
 }
 
@@ -65,6 +66,7 @@ func handleAPI(mux *http.ServeMux, d Daemon) {
 	mux.Handle("GET /api/services", route(polls, list(d.Services)))
 	mux.Handle("GET /api/history", route(polls, func(ctx context.Context, _ url.Values) (api.History, error) { return d.History(ctx) }))
 	mux.Handle("GET /api/policies", route(surveys, func(ctx context.Context, _ url.Values) (api.Policies, error) { return d.Policies(ctx) }))
+	mux.Handle("GET /api/projects", route(surveys, func(ctx context.Context, _ url.Values) (api.Projects, error) { return d.Projects(ctx) }))
 	mux.Handle("GET /api/routes", route(polls, func(ctx context.Context, _ url.Values) (api.Routes, error) { return d.Routes(ctx) }))
 
 	mux.Handle("GET /api/service", route(polls, func(ctx context.Context, query url.Values) (api.ServiceExplanation, error) {

@@ -23,7 +23,7 @@ func TestTypes(t *testing.T) {
 	d := declarations{}
 	for _, value := range []any{
 		Overview{}, api.Pods{}, api.Services{}, api.ServiceExplanation{}, api.History{}, api.Policies{}, api.PacketExplanation{},
-		api.Routes{},
+		api.Routes{}, api.Projects{},
 	} {
 		d.name(reflect.TypeOf(value))
 	}

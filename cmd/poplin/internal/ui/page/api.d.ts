@@ -298,6 +298,33 @@ interface ApiProblem {
   nodes: string[] | null;
 }
 
+interface ApiProject {
+  name: string;
+  path?: string;
+  hosts: ApiProjectHost[] | null;
+}
+
+interface ApiProjectHost {
+  node: string;
+  selected: boolean;
+  drained?: boolean;
+  state: string;
+  commit?: string;
+  waitsFor?: string;
+  error?: string;
+  remedy?: string;
+  images?: Record<string, string>;
+  kept?: string[];
+}
+
+interface ApiProjects {
+  apiVersion: string;
+  kind: string;
+  node: string;
+  revision: string;
+  projects: ApiProject[] | null;
+}
+
 interface ApiProxy {
   pod: string;
   node: string;

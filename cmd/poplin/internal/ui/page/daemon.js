@@ -9,6 +9,7 @@
  * @property {ApiHistory} history
  * @property {ApiPolicies} policies
  * @property {ApiRoutes} routes
+ * @property {ApiProjects} projects
  * @property {ApiPacketExplanation} packet
  */
 

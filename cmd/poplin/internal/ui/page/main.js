@@ -9,6 +9,7 @@ import { showNode, showOverview } from "./overview.js";
 import { forgetTrace, showPacket } from "./packet.js";
 import { address, code, failure, link, mark, nodeLink } from "./parts.js";
 import { showPods } from "./pods.js";
+import { showProjects } from "./projects.js";
 import { showRoutes } from "./routes.js";
 import { showSearch } from "./search.js";
 import { showService, showServices } from "./services.js";
@@ -23,6 +24,7 @@ const views = new Map([
   ["services", showServices],
   ["service", showService],
   ["routes", showRoutes],
+  ["projects", showProjects],
   ["history", showHistory],
   ["denials", showDenials],
   ["packet", showPacket],
