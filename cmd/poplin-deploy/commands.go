@@ -16,11 +16,18 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/project"
 )
 
+const pollInterval = 100 * time.Millisecond
+
 // apply has the service deploy a project, and follows it to the end.
 func (o *options) apply(ctx context.Context, name string, r project.Request, out io.Writer) error {
 	service := companion.NewClient(o.stateDir, deploy.Program)
 
+	// The service may just have started, or the commit may just have arrived.
 	status, err := findProject(ctx, service, name)
+	for deadline := time.Now().Add(3 * deploy.Interval); err != nil && ctx.Err() == nil && time.Now().Before(deadline); {
+		time.Sleep(pollInterval)
+		status, err = findProject(ctx, service, name)
+	}
 	if err != nil {
 		return err
 	}
@@ -28,7 +35,7 @@ func (o *options) apply(ctx context.Context, name string, r project.Request, out
 		return err
 	}
 
-	for shown := deploy.Phase(""); ; time.Sleep(100 * time.Millisecond) {
+	for shown := deploy.Phase(""); ; time.Sleep(pollInterval) {
 		if status, err = findProject(ctx, service, status.Name.String()); err != nil {
 			return err
 		}

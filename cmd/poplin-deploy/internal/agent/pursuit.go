@@ -61,7 +61,7 @@ func (p *pursuit) isReached() bool {
 	}
 
 	o := p.project.Outcome()
-	return o.Plan != nil && !o.Removing && o.Plan.Target.Digest() == p.goal.digest && (o.Broken == "" || o.BadVersion)
+	return o.Plan != nil && !o.Removing && !o.Lost && o.Plan.Target.Digest() == p.goal.digest && (o.Broken == "" || o.BadVersion)
 }
 
 func (p *pursuit) noteRefusal(ctx context.Context, err error) {
@@ -250,6 +250,8 @@ func (p *pursuit) restingPhase() deploy.Phase {
 		return deploy.Refused
 	case p.goal.target == nil || digest != "":
 		return deploy.Failed
+	case !p.isReached():
+		return deploy.Preparing
 	}
 	return deploy.OK
 }

@@ -75,6 +75,11 @@ func (p *preparation) plan(ctx context.Context) (*Plan, error) {
 	plan := &Plan{Target: p.target, Base: p.base(), Images: map[string]string{}, Definitions: map[string]string{}}
 	for _, r := range filter(p.resources(), func(r resource) bool { return !r.external }) {
 		plan.Definitions[r.String()] = r.definition
+
+		// What the jobs have done may have gone with the volume.
+		if r.kind == "volume" && !r.exists && p.state.Definitions[r.String()] != "" {
+			clear(p.state.Completed)
+		}
 	}
 
 	digests := map[string]string{}

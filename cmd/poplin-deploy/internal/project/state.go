@@ -48,7 +48,7 @@ type state struct {
 	Proven map[string]string `json:"proven"`
 	// Volumes has the anonymous volumes of each service, by their paths in the container.
 	Volumes map[string]map[string]string `json:"volumes"`
-	// Definitions has the Plan.Definitions of all turns.
+	// Definitions has the Plan.Definitions of the last successful turn.
 	Definitions map[string]string `json:"definitions"`
 }
 
@@ -60,6 +60,8 @@ type Outcome struct {
 	Unfinished bool `json:"unfinished,omitempty"`
 	// Removing says that a removal has begun since.
 	Removing bool `json:"removing,omitempty"`
+	// Lost says that containers were missing when Docker started, as on a restored host.
+	Lost bool `json:"lost,omitempty"`
 	// Broken is the digest of the last turn that has ended, if that has failed.
 	Broken string       `json:"broken,omitempty"`
 	Error  deploy.Error `json:"error,omitzero"`
@@ -85,7 +87,7 @@ func (h *Host) Open(name string, b Balancer) (*Project, error) {
 	p := &Project{host: h, name: name, balancer: b, log: h.Log.With("project", name)}
 	p.state = state{
 		Version: stateVersion, Completed: map[string][]string{}, Proven: map[string]string{},
-		Volumes: map[string]map[string]string{}, Definitions: map[string]string{},
+		Volumes: map[string]map[string]string{},
 	}
 
 	err := errors.Join(readJSON(p.path(stateFile), &p.state), readJSON(p.path(secretsFile), &p.secrets))

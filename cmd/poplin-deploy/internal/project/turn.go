@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -67,6 +66,7 @@ func (p *Project) Deploy(ctx context.Context) {
 		t.drained = nil
 		p.state.Adopted = false
 		p.state.Instance = instance
+		p.state.Definitions = t.plan.Definitions
 		p.recordImages(t.plan.Images)
 	} else {
 		p.state.Broken = t.plan.Target.Digest()
@@ -120,7 +120,6 @@ func (t *turn) run(ctx context.Context) error {
 	}
 
 	t.recordVolumes(containers)
-	maps.Copy(t.state.Definitions, t.plan.Definitions)
 	pending := t.pending(containers)
 	if err := cmp.Or(t.save(), t.updateFiles(), t.writeVolumesFile(ctx, t.plan)); err != nil {
 		return err

@@ -3,6 +3,7 @@ package project
 import (
 	"cmp"
 	"context"
+	"slices"
 	"time"
 
 	"github.com/poplin-net/poplin/cmd/internal/deploy"
@@ -59,9 +60,14 @@ func (p *Project) Watch(ctx context.Context) Condition {
 		return w.Condition
 	}
 
-	if instance := p.host.Docker.Instance(); instance != p.state.Instance && p.revive(ctx, containers) {
-		p.state.Instance = instance
-		p.unsaved = true
+	if instance := p.host.Docker.Instance(); instance != p.state.Instance {
+		isMissing := func(s Service) bool { return len(s.among(containers)) == 0 }
+		p.state.Lost = p.state.Broken == "" && slices.ContainsFunc(p.servers(), isMissing)
+
+		if p.revive(ctx, containers) {
+			p.state.Instance = instance
+			p.unsaved = true
+		}
 	}
 	if p.recordVolumes(containers) || p.unsaved {
 		p.unsaved = p.save() != nil

@@ -1,0 +1,285 @@
+package project
+
+import (
+	"cmp"
+	"context"
+	"crypto/sha1"
+	"errors"
+	"fmt"
+	"io/fs"
+	"log/slog"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"go.yaml.in/yaml/v4"
+
+	"github.com/poplin-net/poplin/cmd/internal/deploy"
+	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/compose"
+	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/docker"
+	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/files"
+	"github.com/poplin-net/poplin/schema"
+)
+
+// fake is Docker, compose and the daemon. Its compose files are written as `docker compose config` prints them, but with "./".
+// The name of an image says what its containers do: see Containers. .ci/test-idioms tests with the real programs.
+type fake struct {
+	t    *testing.T
+	host *Host
+	*Project
+
+	containers        []*fakeContainer
+	networks, volumes []docker.Resource
+	registry          map[string]string // the IDs of moving tags
+	instance          string
+	serial            int
+
+	draining, drained []string
+	events            []string
+	// afterCommand is called after each change.
+	afterCommand func()
+}
+
+type fakeContainer struct {
+	docker.Container
+	started time.Time
+}
+
+func simulate(t *testing.T, test func(*testing.T, *fake)) {
+	synctest.Test(t, func(t *testing.T) {
+		f := &fake{t: t, networks: []docker.Resource{{Name: "poplin"}, {Name: "host"}}, registry: map[string]string{}, afterCommand: func() {}}
+		f.host = &Host{
+			Docker: f, Log: slog.New(slog.DiscardHandler), StateDir: t.TempDir(), ProjectsDir: t.TempDir(), ConfigDir: t.TempDir(),
+			Settle: 10 * time.Second, StartTimeout: time.Minute, JobTimeout: time.Hour,
+		}
+		f.open("shop")
+		test(t, f)
+	})
+}
+
+func (f *fake) must(err error) {
+	f.t.Helper()
+	if err != nil {
+		f.t.Fatal(err)
+	}
+}
+
+func (f *fake) open(name string) {
+	var err error
+	f.Project, err = f.host.Open(name, f)
+	f.must(err)
+}
+
+func (f *fake) write(path, content string) {
+	f.must(os.MkdirAll(filepath.Dir(path), 0o755))
+	f.must(os.WriteFile(path, []byte(content), 0o644))
+}
+
+// prepare takes the text after "services:". The service web is a pod.
+func (f *fake) prepare(services string, r Request) (*Plan, error) {
+	text := "services: " + services
+	id := fmt.Sprintf("%x", sha1.Sum(fmt.Appendf(nil, "blob %d\x00%s", len(text), text)))
+	target := &Target{
+		Project: deploy.Project{Name: schema.Name{Namespace: "default", Name: "shop"}, ComposeName: f.name, Path: "shop"},
+		Files:   files.List{"compose.yaml": {ID: id, Mode: 0o644}}, Network: "poplin",
+	}
+	if strings.Contains(text, "web: {image") {
+		target.Project.Pods = []string{"web"}
+	}
+
+	return f.Prepare(f.t.Context(), target, r, func(dir string) error {
+		f.write(filepath.Join(dir, "compose.yaml"), text)
+		return nil
+	})
+}
+
+func (f *fake) begin(services string, r Request) {
+	f.t.Helper()
+	plan, err := f.prepare(services, r)
+	f.must(err)
+	f.must(f.Begin(plan))
+	f.events = nil
+}
+
+// deploy runs a turn, and checks its error.
+func (f *fake) deploy(services, wantError string) {
+	f.t.Helper()
+	f.begin(services, Request{})
+	f.Deploy(f.t.Context())
+
+	if o := f.Outcome(); o.Error.What != wantError || (o.Broken == "") != (wantError == "") {
+		f.t.Fatalf("got %+v, want %q; events: %q", o, wantError, f.events)
+	}
+}
+
+func (f *fake) refuses(services string, r Request, want string) {
+	f.t.Helper()
+	f.events = nil
+
+	_, err := f.prepare(services, r)
+	if e, _ := errors.AsType[deploy.Error](err); !strings.Contains(e.What, want) || e.Remedy == "" || len(f.events) > 0 {
+		f.t.Errorf("got %v, want %q with a remedy; events: %q", err, want, f.events)
+	}
+}
+
+func (f *fake) wantEvents(want ...string) {
+	f.t.Helper()
+	if !slices.Equal(f.events, want) {
+		f.t.Errorf("events %q, want %q", f.events, want)
+	}
+	f.events = nil
+}
+
+func (f *fake) Drain(ids []string) { f.draining = slices.Clone(ids) }
+
+// Pods ends a drain at its second call.
+func (f *fake) Pods(ctx context.Context) (map[string]deploy.Pod, error) {
+	f.drained = filter(f.drained, func(id string) bool { return slices.Contains(f.draining, id) })
+
+	pods := map[string]deploy.Pod{}
+	for _, c := range f.containers {
+		if c.Runs() && isOn(c.Container, "poplin") {
+			pods[c.ID] = deploy.Pod{Drained: slices.Contains(f.drained, c.ID), NotReady: map[string]string{"deaf": "port closed"}[c.Image]}
+		}
+	}
+
+	f.drained = f.draining
+	return pods, ctx.Err()
+}
+
+func (f *fake) Containers(ctx context.Context, project string) (out []docker.Container, _ error) {
+	for _, c := range f.containers {
+		switch age := time.Since(c.started); {
+		case !c.Runs() || age < 3*time.Second:
+		case strings.HasPrefix(c.Image, "job"):
+			c.State = docker.State{Status: docker.Exited}
+		case c.Image == "crash":
+			c.State = docker.State{Status: docker.Exited, ExitCode: 3}
+		case c.Image == "sick":
+			c.State.Health.Status = docker.Unhealthy
+		case c.Image == "loop", c.Image == "impatient" && age < 20*time.Second:
+			c.RestartCount = int(age / (3 * time.Second))
+		case c.Image == "leak":
+			c.RestartCount = int(age / (40 * time.Second))
+		}
+
+		if project == "" || c.Project() == project {
+			out = append(out, c.Container)
+		}
+	}
+	return out, ctx.Err()
+}
+
+func (f *fake) Image(_ context.Context, name string) (docker.Image, error) {
+	if name == "typo" {
+		return docker.Image{}, fs.ErrNotExist
+	}
+	return docker.Image{ID: cmp.Or(f.registry[name], name)}, nil
+}
+
+func (f *fake) Images(context.Context, string) ([]docker.Image, error) { return nil, nil }
+func (f *fake) Networks(context.Context) ([]docker.Resource, error)    { return f.networks, nil }
+func (f *fake) Volumes(context.Context) ([]docker.Resource, error)     { return f.volumes, nil }
+func (f *fake) HasStartInterval(context.Context) (bool, error)         { return true, nil }
+func (f *fake) Instance() string                                       { return f.instance }
+
+func (f *fake) Run(ctx context.Context, dir string, args ...string) (docker.Output, error) {
+	if ctx.Err() != nil {
+		return docker.Output{}, ctx.Err()
+	}
+	defer f.afterCommand()
+
+	switch {
+	case slices.Contains(args, "config"):
+		text, err := os.ReadFile(filepath.Join(dir, "compose.yaml"))
+		return docker.Output{Stdout: strings.NewReplacer("../", filepath.Dir(dir)+"/", "./", dir+"/").Replace(string(text))}, err
+	case slices.Contains(args, "up"):
+		f.up(args)
+	case args[0] == "pull":
+		return docker.Output{}, &docker.CommandError{Message: "denied for hunter2"}
+	}
+
+	for _, c := range filter(f.containers, func(c *fakeContainer) bool { return slices.Contains(args, c.ID) }) {
+		f.act(args[0], c)
+	}
+	return docker.Output{}, nil
+}
+
+func (f *fake) act(command string, c *fakeContainer) {
+	switch {
+	case command == "network":
+		c.NetworkSettings.Networks["poplin"] = docker.Endpoint{}
+	case command == "rm":
+		f.containers = filter(f.containers, func(other *fakeContainer) bool { return other != c })
+	case command == "start" && !c.Runs():
+		c.State = docker.State{Status: docker.Running}
+		c.started = time.Now()
+		f.events = append(f.events, "start "+c.Image)
+	case command == "stop" && c.Runs():
+		if isOn(c.Container, "poplin") && !slices.Contains(f.drained, c.ID) {
+			command = "stop without a drain"
+		}
+		c.State = docker.State{Status: docker.Exited, ExitCode: 143}
+		f.events = append(f.events, command+" "+c.Image)
+	}
+}
+
+func (f *fake) of(service string) []*fakeContainer {
+	return filter(f.containers, func(c *fakeContainer) bool { return c.Project() == f.name && c.Service() == service })
+}
+
+func (f *fake) up(args []string) {
+	service, number, _ := strings.Cut(args[slices.Index(args, "--scale")+1], "=")
+	scale, _ := strconv.Atoi(number)
+
+	for _, c := range f.of(service) {
+		if slices.Contains(args, "--force-recreate") {
+			f.act("stop", c)
+			f.act("rm", c)
+		} else if slices.Contains(args, "--detach") {
+			f.act("start", c)
+		}
+	}
+
+	var resolved struct {
+		Services map[string]struct {
+			compose.Service `yaml:",inline"`
+			Labels          map[string]string
+		}
+	}
+	var override volumesOverride
+	text, err := os.ReadFile(f.path(resolvedFile))
+	f.must(errors.Join(err, yaml.Unmarshal(text, &resolved), readJSON(f.path(volumesFile), &override)))
+
+	for s := resolved.Services[service]; len(f.of(service)) < scale; {
+		c := f.add(service, s.Image, f.dir().Path)
+		c.Name = cmp.Or(s.ContainerName, c.Name)
+		maps.Copy(c.Config.Labels, s.Labels)
+
+		for _, m := range s.Volumes {
+			name := fmt.Sprintf("%064x", f.serial)
+			for _, pinned := range override.Services[service].Volumes {
+				name, _, _ = strings.Cut(pinned, ":")
+			}
+			f.volumes = append(f.volumes, docker.Resource{Name: name})
+			c.Mounts = append(c.Mounts, docker.Mount{Type: m.Type, Name: name, Source: m.Source, Destination: m.Target, RW: true})
+		}
+	}
+}
+
+func (f *fake) add(service, image, dir string) *fakeContainer {
+	f.serial++
+	c := &fakeContainer{Container: docker.Container{ID: fmt.Sprint("id", f.serial), Name: f.name + "-" + service, Image: image}}
+	c.State.Status = docker.Created
+	c.Config.Labels = map[string]string{docker.ProjectLabel: f.name, docker.ServiceLabel: service, docker.DirLabel: dir}
+	c.NetworkSettings.Networks = map[string]docker.Endpoint{"default": {Aliases: []string{service}}}
+
+	f.containers = append(f.containers, c)
+	return c
+}

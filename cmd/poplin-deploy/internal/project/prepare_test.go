@@ -1,0 +1,114 @@
+package project
+
+import (
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/docker"
+)
+
+func TestRefusalsStopNothing(t *testing.T) {
+	const port = `, ports: [{published: "8080", protocol: sctp}]`
+
+	simulate(t, func(t *testing.T, f *fake) {
+		f.open("blog")
+		f.deploy("{web: {image: a, container_name: front}, db: {image: a}}", "")
+		f.containers[0].NetworkSettings.Ports = map[string][]docker.Binding{"80/sctp": {{HostIP: "0.0.0.0", HostPort: "8080"}}}
+
+		f.open("shop")
+		f.deploy("{web: {image: a, volumes: [{type: bind, source: ./data, target: /d}]}}\nvolumes: {v: {name: v}}", "")
+		f.volumes = append(f.volumes, docker.Resource{Name: "v"})
+		f.write(filepath.Join(f.dir().Path, ".env"), "PASSWORD=hunter2")
+		f.write(filepath.Join(f.dir().Path, "data/rows"), "")
+		f.must(os.Symlink("/etc", filepath.Join(f.dir().Path, "data/planted")))
+
+		for _, c := range [][2]string{
+			{"{}", "no active service"},
+			{"{web: {image: typo}}", "cannot get the image typo: denied for ***"},
+			{"{web: {image: a, network_mode: host}}", "cannot be a pod"},
+			{"{web: {image: a, container_name: x" + startFirst + "}}", "cannot run twice"},
+			{"{web: {image: a" + port + startFirst + "}}", "cannot run twice"},
+			{"{web: {image: a" + port + "}}", "the compose project blog has it"},
+			{"{web: {image: a" + port + ", scale: 2}}", "several containers"},
+			{"{web: {image: a, container_name: front}}", "taken by the compose project blog"},
+			{"{web: {image: a, hostname: db}}", "blog would reach it in place of its own service db"},
+			{"{db: {image: a, networks: {p: }}}\nnetworks: {p: {name: poplin, external: true}}", "blog would reach it"},
+			{"{web: {image: a}, front: {image: a, networks: {default: }}}", "shop would reach it in place of its own service front"},
+			{"{app: {image: a, network_mode: 'container:vpn'}}", "the container vpn"},
+			{"{web: {image: a, devices: [/dev/missing]}}", "needs /dev/missing"},
+			{"{web: {image: a, volumes: [{type: bind, source: ../data , target: /d}]}}", "the path ../data"},
+			{"{web: {image: a, volumes: [{type: bind, source: ./data/planted/cron.d, target: /d}]}}", "a container may have made"},
+			{"{web: {image: a, env_file: data/planted/passwd}}", "link"},
+			{"{web: {image: a}}\nnetworks: {n: {name: proxy, external: true}}", "external network proxy does not exist"},
+			{"{web: {image: a}}\nvolumes: {v: {name: v, driver: nfs}}", "cannot change the volume v"},
+		} {
+			f.refuses(c[0], Request{}, c[1])
+		}
+
+		f.write(filepath.Join(f.dir().Path, "compose.yaml"), "changed by a container")
+		f.refuses("{web: {image: a}}", Request{}, "compose.yaml")
+	})
+}
+
+const withData = "{db: {image: latest, volumes: [{type: bind, source: ./data, target: /data}]}}"
+
+// addForeign adds a stopped project with data and an env file.
+func (f *fake) addForeign(dir string) {
+	f.write(filepath.Join(dir, "data/rows"), "rows")
+	f.write(filepath.Join(dir, ".env"), "")
+
+	c := f.add("db", "older", dir)
+	c.State.Status = docker.Exited
+	c.Config.Image = "latest"
+	c.Mounts = []docker.Mount{{Type: "bind", Source: filepath.Join(dir, "data"), Destination: "/data", RW: true}}
+}
+
+func TestAdoption(t *testing.T) {
+	simulate(t, func(t *testing.T, f *fake) {
+		dir := t.TempDir()
+		f.addForeign(dir)
+
+		f.open("live_shop")
+		f.refuses(withData, Request{}, "would start beside it without its data")
+
+		f.open("shop")
+		f.refuses(withData, Request{}, "already runs from "+dir)
+		if f.must(f.Remove(t.Context())); len(f.containers) != 1 {
+			t.Fatal("the removal of a refused Project has removed a container")
+		}
+
+		f.refuses("{db: {image: latest}}", Request{Adopt: true}, "would lose the data")
+		f.deploy(withData, "")
+		f.wantEvents("start older")
+		if !isSameFile(filepath.Join(dir, "data/rows"), filepath.Join(f.dir().Path, "data/rows")) {
+			t.Error("the data has not moved")
+		}
+	})
+}
+
+func TestAdoptionFromTheCheckoutNeedsItsData(t *testing.T) {
+	simulate(t, func(t *testing.T, f *fake) {
+		dir := filepath.Join(f.host.ConfigDir, "shop")
+		f.addForeign(dir)
+		f.must(os.Mkdir(f.dir().Path, 0o755))
+
+		for _, name := range []string{".env", "data"} {
+			f.refuses(withData, Request{}, filepath.Join(dir, name))
+			f.must(os.Rename(filepath.Join(dir, name), filepath.Join(f.dir().Path, name)))
+		}
+		f.deploy(withData, "")
+	})
+}
+
+func TestUnreadableStateIsNotReplaced(t *testing.T) {
+	simulate(t, func(t *testing.T, f *fake) {
+		for content, want := range map[string]string{`{"version": 2}`: "has version 2", `{"vers`: "state.json"} {
+			f.write(f.path(stateFile), content)
+			if _, err := f.host.Open("shop", f); err == nil || !strings.Contains(err.Error(), want) {
+				t.Errorf("%s: got %v", content, err)
+			}
+		}
+	})
+}

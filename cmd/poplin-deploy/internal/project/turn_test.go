@@ -1,0 +1,219 @@
+package project
+
+import (
+	"context"
+	"fmt"
+	"path/filepath"
+	"slices"
+	"testing"
+	"time"
+)
+
+const startFirst = ", deploy: {update_config: {order: start-first}}"
+
+// stack returns three services with these images. More fields may follow an image.
+func stack(db, migrate, web string) string {
+	return fmt.Sprintf(`
+  db: {image: %s, volumes: [{type: volume, target: /data}]}
+  migrate: {image: %s, depends_on: {db: {condition: service_started}}}
+  web: {image: %s, depends_on: {migrate: {condition: service_completed_successfully}}}`, db, migrate, web)
+}
+
+func TestOnlyChangedServicesAreReplaced(t *testing.T) {
+	simulate(t, func(t *testing.T, f *fake) {
+		f.deploy(stack("db", "job1", "web1"), "")
+		f.wantEvents("start db", "start job1", "start web1")
+
+		f.deploy(stack("db", "job1", "web1")+"\nx-remark: new", "")
+		f.wantEvents()
+
+		f.deploy(stack("db", "job2", "web2"), "")
+		f.wantEvents("start job2", "stop web1", "start web2")
+
+		f.deploy(stack("db", "job2", "web3"+startFirst), "")
+		f.wantEvents("start web3", "stop web2")
+
+		if len(f.draining) > 0 || len(f.containers) != 3 {
+			t.Errorf("%d containers, drained: %q", len(f.containers), f.draining)
+		}
+	})
+}
+
+func TestFailedMigrationStopsNoServer(t *testing.T) {
+	simulate(t, func(t *testing.T, f *fake) {
+		f.deploy(stack("db", "job", "web1")+"\n  cron: {image: cron1}", "")
+
+		f.deploy(stack("db", "crash", "web2")+"\n  cron: {image: cron2}", "job migrate has exited with code 3")
+		f.wantEvents("start crash")
+		if len(f.draining) > 0 {
+			t.Errorf("drained: %q", f.draining)
+		}
+
+		f.deploy(stack("db", "job", "web1")+"\n  cron: {image: cron1}", "")
+		f.wantEvents()
+	})
+}
+
+func TestBadVersionsFail(t *testing.T) {
+	for image, want := range map[string]string{
+		"crash": "has exited with code 3", "job": "has exited with code 0", "loop": "has exited and restarted",
+		"sick": "fails its health check", "deaf": "is not ready (port closed) after 1m0s",
+	} {
+		simulate(t, func(t *testing.T, f *fake) {
+			f.deploy("{web: {image: good}}", "")
+			good := f.containers[0]
+
+			f.deploy("{web: {image: "+image+startFirst+"}}", "service web "+want)
+			if !good.Runs() || f.containers[1].Runs() || len(f.draining) > 0 {
+				t.Errorf("%s: start-first has not left the old container alone: %q", image, f.events)
+			}
+			f.deploy("{web: {image: good}}", "")
+			f.wantEvents()
+
+			f.deploy("{web: {image: "+image+"}}", "service web "+want)
+			f.open("shop")
+			if !f.Outcome().BadVersion || !slices.Equal(f.draining, []string{f.containers[0].ID}) {
+				t.Errorf("%s after a restart: %+v, drained: %q", image, f.Outcome(), f.draining)
+			}
+			f.deploy("{web: {image: good}}", "")
+		})
+	}
+}
+
+func TestServiceMayRestartUntilItsDatabaseAnswers(t *testing.T) {
+	simulate(t, func(t *testing.T, f *fake) {
+		f.deploy("{app: {image: impatient}, db: {image: db1}}", "")
+		f.deploy("{app: {image: loop}, db: {image: db2}}", "service app has exited and restarted")
+	})
+}
+
+func TestRenamedServiceNeverRunsTwice(t *testing.T) {
+	simulate(t, func(t *testing.T, f *fake) {
+		f.deploy("{db: {image: old}}", "")
+		f.deploy("{postgres: {image: new}}", "")
+		f.wantEvents("stop old", "start new")
+	})
+}
+
+func TestTurnResumesAfterEachCommand(t *testing.T) {
+	for _, order := range []string{"", startFirst} {
+		for limit, wasInterrupted := 1, true; wasInterrupted && !t.Failed(); limit++ {
+			simulate(t, func(t *testing.T, f *fake) {
+				f.deploy(stack("db1", "job1", "web1"), "")
+				volume := f.of("db")[0].Mounts[0].Name
+				f.begin(stack("db2", "job2", "web2"+order), Request{})
+
+				ctx, kill := context.WithCancel(t.Context())
+				defer kill()
+				commands := 0
+				f.afterCommand = func() {
+					if commands++; commands == limit {
+						kill()
+					}
+				}
+				f.Deploy(ctx)
+
+				f.open("shop")
+				if wasInterrupted = f.Outcome().Unfinished; wasInterrupted {
+					f.Deploy(t.Context())
+				}
+
+				slices.Sort(f.events)
+				f.wantEvents("start db2", "start job2", "start web2", "stop db1", "stop web1")
+				if f.Outcome().Broken != "" || len(f.containers) != 3 || f.of("db")[0].Mounts[0].Name != volume {
+					t.Errorf("killed after %d commands: %+v, %+v", limit, f.Outcome(), f.of("db")[0])
+				}
+			})
+		}
+	}
+}
+
+func TestRemovalKeepsData(t *testing.T) {
+	simulate(t, func(t *testing.T, f *fake) {
+		f.deploy(stack("db", "job", "web"), "")
+		volume := f.of("db")[0].Mounts[0].Name
+		f.write(filepath.Join(f.dir().Path, "data/rows"), "rows")
+		f.events = nil
+
+		f.must(f.Remove(t.Context()))
+		f.wantEvents("stop web", "stop db")
+		if !exists(filepath.Join(f.dir().Path, "data/rows")) || exists(f.path(privateDir)) || len(f.containers) > 0 {
+			t.Error("want the data, and neither containers nor passwords")
+		}
+
+		f.open("shop")
+		f.deploy(stack("db", "job", "web"), "")
+		if got := f.of("db")[0].Mounts[0].Name; got != volume {
+			t.Errorf("volume %s, want %s", got, volume)
+		}
+	})
+}
+
+func TestTagMovesOnlyOnRequest(t *testing.T) {
+	simulate(t, func(t *testing.T, f *fake) {
+		f.registry["latest"] = "first"
+		f.deploy("{web: {image: latest}}", "")
+		f.registry["latest"] = "second"
+		f.deploy("{web: {image: other}}", "")
+
+		f.deploy("{web: {image: latest}}", "")
+		f.wantEvents("stop other", "start first")
+
+		f.begin("{web: {image: latest}}", Request{Pull: true})
+		f.Deploy(t.Context())
+		f.wantEvents("stop first", "start second")
+	})
+}
+
+// wantDown watches for some time, and checks the last result.
+func (f *fake) wantDown(after time.Duration, want string) {
+	f.t.Helper()
+	for range after / WatchInterval {
+		f.Watch(f.t.Context())
+		time.Sleep(WatchInterval)
+	}
+
+	if got := f.Watch(f.t.Context()).Down.What; got != want {
+		f.t.Errorf("down: %q, want %q", got, want)
+	}
+}
+
+func TestWatch(t *testing.T) {
+	simulate(t, func(t *testing.T, f *fake) {
+		f.deploy("{db: {image: db}, seed: {image: job}}", "")
+		db := f.of("db")[0]
+		f.wantDown(time.Minute, "")
+
+		db.RestartCount++
+		f.wantDown(30*time.Second, "")
+		f.wantDown(time.Minute, "")
+
+		f.act("stop", db)
+		f.wantDown(30*time.Second, "service db has exited with code 143")
+
+		f.events = nil
+		f.instance = "after a reboot"
+		f.wantDown(WatchInterval, "")
+		f.wantEvents("start db")
+
+		f.deploy("{db: {image: leak}}", "")
+		f.wantDown(90*time.Second, "service db has exited and restarted")
+	})
+}
+
+func TestRestoredStateOnAnEmptyHost(t *testing.T) {
+	simulate(t, func(t *testing.T, f *fake) {
+		project := stack("db", "job", "web") + "\nvolumes: {v: {name: v}}"
+		f.deploy(project, "")
+
+		f.containers = nil
+		f.volumes = nil
+		f.instance = "another host"
+		if f.Watch(t.Context()); !f.Outcome().Lost {
+			t.Error("the project asks for no turn")
+		}
+
+		f.deploy(project, "")
+		f.wantEvents("start db", "start job", "start web")
+	})
+}
