@@ -89,8 +89,8 @@ func (n *node) connect(wrap func(reconciler.Target) reconciler.Target, status fu
 			Firewall: n.firewall, LastRound: n.status.snapshot, Held: n.documents.HeldConfig, Kick: n.kick, Log: o.Log,
 		},
 		departure: &monitor.Departure{LastRound: n.status.snapshot, Kick: n.kick, Log: o.Log},
-		projects:  n.newProjects(),
 	}
+	n.live.projects = n.newProjects()
 	n.gatherer.cluster = n.live
 	n.gatherer.noDaemon = false
 
@@ -107,7 +107,7 @@ func (n *node) newProjects() *projects.Projects {
 		Node: n.o.Node, RunDir: n.o.RunDir, Kick: n.kick, Log: n.o.Log,
 		Confirmed: func() *revision.Revision { return n.documents.Progress().Confirmed },
 		Members:   n.gossip.snapshot, Ask: n.gossip.ask, Announce: n.gossip.announceDeployer,
-		Containers: n.engines.Last, Enter: n.engines.Enter, ProxyView: n.proxies.ServedView,
+		Containers: n.engines.Last, Enter: n.engines.Enter, Probed: n.live.readiness.Probed, ProxyView: n.proxies.ServedView,
 	})
 }
 

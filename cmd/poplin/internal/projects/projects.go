@@ -22,6 +22,7 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/revision"
 	"github.com/poplin-net/poplin/overlay/membership"
 	"github.com/poplin-net/poplin/overlay/record"
+	"github.com/poplin-net/poplin/reconciler/health"
 	"github.com/poplin-net/poplin/reconciler/view"
 	"github.com/poplin-net/poplin/reconciler/wake"
 	"github.com/poplin-net/poplin/schema"
@@ -51,6 +52,8 @@ type Options struct {
 	// Containers returns those of the current round, and Enter runs a function in the network namespace of one.
 	Containers func() []containers.Container
 	Enter      func(netns string, fn func() error) error
+	// Probed has the last results of the probes. A new reason for the same result causes no round.
+	Probed func() map[schema.Name]health.Result
 	// ProxyView returns the view by which the proxies of this node send requests, or an empty one while they change it.
 	ProxyView func() view.View
 

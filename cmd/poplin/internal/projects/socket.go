@@ -71,6 +71,7 @@ func (p *Projects) receive(report deploy.Report) {
 func (p *Projects) feed() deploy.Feed {
 	confirmed := p.o.Confirmed()
 	cluster := confirmed.Config.Cluster
+	probed := p.o.Probed()
 
 	f := deploy.Feed{Node: p.o.Node, Network: containers.NetworkName(cluster), Turns: map[schema.Name]string{}, Pods: map[string]deploy.Pod{}}
 	if cluster.DNS.Enabled {
@@ -98,21 +99,21 @@ func (p *Projects) feed() deploy.Feed {
 	for _, c := range p.applied.containers {
 		if c.Engine == schema.Docker {
 			d := p.drains[c.ID]
-			f.Pods[c.ID] = deploy.Pod{NotReady: p.applied.notReady(c.Pod), Drained: d != nil && d.isDone.Load()}
+			f.Pods[c.ID] = deploy.Pod{NotReady: p.applied.notReady(c.Pod, probed[c.Pod].Reason), Drained: d != nil && d.isDone.Load()}
 		}
 	}
 	return f
 }
 
 // notReady returns why Services cannot use a pod of this node, or "".
-func (r round) notReady(name schema.Name) string {
+func (r round) notReady(name schema.Name, probeFailure string) string {
 	switch pod, found := findPod(r.Result.View.Self.Pods, name); {
 	case !found:
 		return "it has not become a pod; `poplin status` says why"
 	case pod.Ready:
 		return ""
 	}
-	return cmp.Or(r.Inputs.EngineHealth(name), r.Inputs.Health[name].Reason, "it has not been checked yet")
+	return cmp.Or(r.Inputs.EngineHealth(name), probeFailure, "it has not been checked yet")
 }
 
 // selected returns the projects that the documents want on this node.
