@@ -10,6 +10,7 @@ import (
 
 	"github.com/poplin-net/poplin/schema"
 	"github.com/poplin-net/poplin/schema/allocator"
+	"github.com/poplin-net/poplin/schema/internal/syntax"
 )
 
 // Missing is an address, port or subnet that no document specifies.
@@ -48,14 +49,14 @@ type allocation struct {
 	missing []Missing
 }
 
-func (a *allocation) add(doc *document, part *node, object, yaml string) {
-	a.missing = append(a.missing, Missing{schema.Place{File: doc.meta.Place.File, Line: part.line, Column: part.column}, object, yaml})
+func (a *allocation) add(doc *document, part *syntax.Node, object, yaml string) {
+	a.missing = append(a.missing, Missing{schema.Place{File: doc.meta.Place.File, Line: part.Line, Column: part.Column}, object, yaml})
 }
 
 // addService lists the automatic frontends of one service.
 func (a *allocation) addService(doc *document) {
 	root := a.read(doc)
-	spec := root.get("spec")
+	spec := root.Get("spec")
 	switch ips := a.addresses(doc, clusterIPClaim); len(ips) {
 	case 0:
 	case 1:
@@ -68,8 +69,8 @@ func (a *allocation) addService(doc *document) {
 		if !claim.automatic || claim.what != nodePortClaim {
 			continue
 		}
-		if port := root.at(claim.at); port != nil {
-			a.add(doc, port, fmt.Sprintf("%s, port %s/%s", doc.object(), port.string("port"), claim.protocol), "nodePort: "+itoa(claim.port))
+		if port := root.At(claim.at); port != nil {
+			a.add(doc, port, fmt.Sprintf("%s, port %s/%s", doc.object(), port.String("port"), claim.protocol), "nodePort: "+itoa(claim.port))
 		} else {
 			a.add(doc, spec, doc.object(), "healthCheckNodePort: "+itoa(claim.port))
 		}

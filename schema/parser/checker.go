@@ -8,6 +8,8 @@ import (
 	"strings"
 
 	"github.com/poplin-net/poplin/schema"
+	"github.com/poplin-net/poplin/schema/internal/conform"
+	"github.com/poplin-net/poplin/schema/internal/syntax"
 	"github.com/poplin-net/poplin/schema/text"
 )
 
@@ -16,7 +18,7 @@ type checker struct {
 	files       []*parsedFile // sorted by path
 	config      *schema.Config
 	diagnostics schema.Diagnostics
-	texts       map[*parsedFile][]*node // of files that were read again for diagnostics
+	texts       map[*parsedFile][]*syntax.Node // of files that were read again for diagnostics
 
 	cluster  *document
 	silent   map[string]bool     // patterns of foreign kinds without a warning
@@ -25,7 +27,7 @@ type checker struct {
 	// The valid documents of each kind, sorted by name.
 	nodes, subnets, pods, services, slices []*document
 	policies, namespaces                   []*document
-	projects                               []*document
+	standalone                             []*document
 	hasRepeats                             bool // distinct has left out documents that repeat others
 	index
 	routing
@@ -43,7 +45,7 @@ func (c *checker) check() {
 	for _, list := range []*[]*document{&c.nodes, &c.subnets, &c.pods, &c.services, &c.slices, &c.policies, &c.namespaces} {
 		*list = c.distinct(*list)
 	}
-	c.projects = c.distinct(c.projects)
+	c.standalone = c.distinct(c.standalone)
 	if c.cluster == nil {
 		return
 	}
@@ -97,43 +99,43 @@ func (c *checker) rules(services []*document, names []schema.Name) {
 	c.entriesRule()
 	c.routeRules()
 	c.proxyRules()
-	c.projectRules(c.projects)
+	c.standaloneRules()
 }
 
-func (c *checker) refuse(doc *document, at pointer, format string, args ...any) {
-	c.report(schema.Error, doc, finding{at: at, message: fmt.Sprintf(format, args...)})
+func (c *checker) refuse(doc *document, at syntax.Pointer, format string, args ...any) {
+	c.report(schema.Error, doc, conform.Finding{At: at, Message: fmt.Sprintf(format, args...)})
 }
 
-func (c *checker) warn(doc *document, at pointer, format string, args ...any) {
-	c.report(schema.Warning, doc, finding{at: at, message: fmt.Sprintf(format, args...)})
+func (c *checker) warn(doc *document, at syntax.Pointer, format string, args ...any) {
+	c.report(schema.Warning, doc, conform.Finding{At: at, Message: fmt.Sprintf(format, args...)})
 }
 
 // report adds a diagnostic about a document. It reads the file again to find
 // the place, which it remembers: keeping the nodes of all files would take far
 // more memory than the documents.
-func (c *checker) report(s schema.Severity, doc *document, x finding) {
-	l, ok := doc.located[x.at]
+func (c *checker) report(s schema.Severity, doc *document, x conform.Finding) {
+	l, ok := doc.located[x.At]
 	if !ok {
 		l = locate(c.read(doc), doc.object(), x)
 		if doc.located == nil {
-			doc.located = map[pointer]located{}
+			doc.located = map[syntax.Pointer]located{}
 		}
-		doc.located[x.at] = l
+		doc.located[x.At] = l
 	}
-	c.diagnostics = append(c.diagnostics, doc.file.diagnostic(s, l, x.message))
+	c.diagnostics = append(c.diagnostics, doc.file.diagnostic(s, l, x.Message))
 }
 
 // read reads the text of a document again.
-func (c *checker) read(doc *document) *node {
+func (c *checker) read(doc *document) *syntax.Node {
 	nodes, ok := c.texts[doc.file]
 	if !ok {
 		nodes, _, _ = doc.file.read()
 		if c.texts == nil {
-			c.texts = map[*parsedFile][]*node{}
+			c.texts = map[*parsedFile][]*syntax.Node{}
 		}
 		c.texts[doc.file] = nodes
 	}
-	return nodes[doc.index].at(doc.at)
+	return nodes[doc.index].At(doc.at)
 }
 
 // listed returns the diagnostics to show, with their source lines.
@@ -153,7 +155,7 @@ func (c *checker) listed() schema.Diagnostics {
 			decoded = c.files[at]
 			content, _ = text.Decode(decoded.content) // the file has a diagnostic about an error
 		}
-		d.Source, d.Skipped = excerpt(lineOf(content, d.Line), d.Column)
+		d.Source, d.Skipped = excerpt(syntax.LineOf(content, d.Line), d.Column)
 	}
 	return list
 }
@@ -225,8 +227,8 @@ func (c *checker) add(doc *document) {
 		c.policies = append(c.policies, doc)
 	case doc.namespace != nil:
 		c.namespaces = append(c.namespaces, doc)
-	case doc.project != nil:
-		c.projects = append(c.projects, doc)
+	case doc.standalone != nil:
+		c.standalone = append(c.standalone, doc)
 	case doc.ingress != nil:
 		c.ingresses = append(c.ingresses, doc)
 	default:

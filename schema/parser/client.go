@@ -5,15 +5,16 @@ import (
 	"slices"
 
 	"github.com/poplin-net/poplin/schema"
+	"github.com/poplin-net/poplin/schema/internal/syntax"
 )
 
 const clientKey = "poplin/wireguard-key"
 
-var clientKeyAnnotation = pointer("/metadata/annotations").field(clientKey)
+var clientKeyAnnotation = syntax.Pointer("/metadata/annotations").Field(clientKey)
 
 // clientPort reads spec.overlay.clientPort, after the backend.
-func (c *conversion) clientPort(overlay *node, o *schema.Overlay) {
-	o.ClientPort = uint16(overlay.int("clientPort", 0))
+func (c *conversion) clientPort(overlay *syntax.Node, o *schema.Overlay) {
+	o.ClientPort = uint16(overlay.Int("clientPort", 0))
 	if o.ClientPort != 0 && o.Backend == schema.BackendWireGuard {
 		c.refuse("/spec/overlay/clientPort", "with the backend wireguard, clients use the port of the nodes; set spec.overlay.port")
 	}
@@ -34,7 +35,7 @@ func (c *conversion) client(out *schema.Pod) {
 		c.refuse(clientKeyAnnotation, "a WireGuard client requires the annotation poplin/ip; `poplin client add` chooses an address")
 	}
 
-	forbid := func(isSet bool, at pointer, what string) {
+	forbid := func(isSet bool, at syntax.Pointer, what string) {
 		if isSet {
 			c.refuse(at, "a WireGuard client cannot have %s: it does not run on its node", what)
 		}

@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/poplin-net/poplin/schema"
+	"github.com/poplin-net/poplin/schema/internal/formats"
+	"github.com/poplin-net/poplin/schema/internal/syntax"
 )
 
 // Defaults of a Cluster other than the zero value.
@@ -23,123 +25,134 @@ const (
 	minMTUIPv6          = 1280 // RFC 8200 section 5
 )
 
+var clusterKind = documentKind{apiVersion: "poplin/v1alpha1", name: "Cluster", converter: clusterConverter{}}
+
+type clusterConverter struct{}
+
+func (clusterConverter) convert(c *conversion, doc *document) {
+	spec := c.root.Get("spec")
+	doc.cluster, doc.uses = c.cluster(spec)
+	doc.ignore = spec.Texts("ignoreKinds")
+}
+
 // cluster converts a Cluster. It also returns what its addresses are used for.
-func (c *conversion) cluster(spec *node) (*schema.Cluster, []addressUse) {
-	masquerade, gossip := spec.get("masquerade"), spec.get("gossip")
+func (c *conversion) cluster(spec *syntax.Node) (*schema.Cluster, []addressUse) {
+	masquerade, gossip := spec.Get("masquerade"), spec.Get("gossip")
 	out := &schema.Cluster{
 		Meta:               c.meta,
-		PodCIDRs:           prefixes(spec.texts("podCIDRs")),
-		ServiceCIDRs:       prefixes(spec.texts("serviceCIDRs")),
-		LocalhostNodePorts: spec.bool("localhostNodePorts", false),
-		ExternalIPCIDRs:    prefixes(spec.texts("externalIPCIDRs")),
-		ClientCIDRs:        prefixes(spec.texts("clientCIDRs")),
-		GuardedLinks:       schema.GuardedLinks(spec.string("guardedLinks")),
-		MetadataAccess:     spec.bool("metadataAccess", false),
-		NetworkPolicy:      schema.PolicyMode(spec.string("networkPolicy")),
-		RuntimePods:        spec.texts("runtimePods"),
-		DockerBridge:       cmp.Or(spec.string("dockerBridge"), schema.DockerNetworkBridge),
+		PodCIDRs:           prefixes(spec.Texts("podCIDRs")),
+		ServiceCIDRs:       prefixes(spec.Texts("serviceCIDRs")),
+		LocalhostNodePorts: spec.Bool("localhostNodePorts", false),
+		ExternalIPCIDRs:    prefixes(spec.Texts("externalIPCIDRs")),
+		ClientCIDRs:        prefixes(spec.Texts("clientCIDRs")),
+		GuardedLinks:       schema.GuardedLinks(spec.String("guardedLinks")),
+		MetadataAccess:     spec.Bool("metadataAccess", false),
+		NetworkPolicy:      schema.PolicyMode(spec.String("networkPolicy")),
+		RuntimePods:        spec.Texts("runtimePods"),
+		DockerBridge:       cmp.Or(spec.String("dockerBridge"), schema.DockerNetworkBridge),
 		AllowRemoval:       atoi(c.meta.Annotations["poplin/allow-removal"]),
 	}
 	out.Rollout = c.rollout(spec)
-	out.Alerts = c.alerts(spec.get("alerts"), out.NetworkPolicy)
-	out.Ingress = c.ingressSettings(spec.get("ingress"))
-	out.SubnetLength.IPv4 = spec.get("subnetLength").int("ipv4", defaultLengthIPv4)
-	out.SubnetLength.IPv6 = spec.get("subnetLength").int("ipv6", defaultLengthIPv6)
-	out.SubnetRetention, _ = time.ParseDuration(cmp.Or(spec.string("subnetRetention"), defaultRetention))
-	out.Masquerade.Enabled = masquerade.bool("enabled", true)
-	out.Masquerade.Exclude = prefixes(masquerade.texts("exclude"))
-	out.NodePortRange, _ = parsePortRange(cmp.Or(spec.string("nodePortRange"), defaultNodePorts))
-	out.Gossip.Port = uint16(gossip.int("port", defaultGossipPort))
-	out.Gossip.Profile = cmp.Or(gossip.string("profile"), "lan")
-	if out.Gossip.Encrypted = gossip.string("encryption") != "off"; !out.Gossip.Encrypted {
+	out.Alerts = c.alerts(spec.Get("alerts"), out.NetworkPolicy)
+	out.Ingress = c.ingressSettings(spec.Get("ingress"))
+	out.SubnetLength.IPv4 = spec.Get("subnetLength").Int("ipv4", defaultLengthIPv4)
+	out.SubnetLength.IPv6 = spec.Get("subnetLength").Int("ipv6", defaultLengthIPv6)
+	out.SubnetRetention, _ = time.ParseDuration(cmp.Or(spec.String("subnetRetention"), defaultRetention))
+	out.Masquerade.Enabled = masquerade.Bool("enabled", true)
+	out.Masquerade.Exclude = prefixes(masquerade.Texts("exclude"))
+	out.NodePortRange, _ = formats.ParsePortRange(cmp.Or(spec.String("nodePortRange"), defaultNodePorts))
+	out.Gossip.Port = uint16(gossip.Int("port", defaultGossipPort))
+	out.Gossip.Profile = cmp.Or(gossip.String("profile"), "lan")
+	if out.Gossip.Encrypted = gossip.String("encryption") != "off"; !out.Gossip.Encrypted {
 		c.warn("/spec/gossip/encryption", "gossip stays encrypted on nodes whose daemon runs without --unencrypted-gossip")
 	}
-	out.Gossip.AllowedCIDRs = prefixes(gossip.texts("allowedCIDRs"))
-	out.NodeKeys = gossip.bool("nodeKeys", false)
-	c.metrics(spec.get("metrics"), out)
-	c.overlay(spec.get("overlay"), out)
+	out.Gossip.AllowedCIDRs = prefixes(gossip.Texts("allowedCIDRs"))
+	out.NodeKeys = gossip.Bool("nodeKeys", false)
+	c.metrics(spec.Get("metrics"), out)
+	c.overlay(spec.Get("overlay"), out)
 	c.mesh(spec, out)
-	c.dns(spec.get("dns"), out)
-	c.upstreams(spec.get("dns").texts("upstreams"), out)
-	c.nodePortAddresses(spec.texts("nodePortAddresses"), out)
-	if percent, found := strings.CutSuffix(cmp.Or(spec.string("removalLimit"), defaultRemovalLimit), "%"); found {
+	c.dns(spec.Get("dns"), out)
+	c.upstreams(spec.Get("dns").Texts("upstreams"), out)
+	c.nodePortAddresses(spec.Texts("nodePortAddresses"), out)
+	if percent, found := strings.CutSuffix(cmp.Or(spec.String("removalLimit"), defaultRemovalLimit), "%"); found {
 		out.RemovalLimit.Percent = atoi(percent)
 	} else {
-		out.RemovalLimit.Count = spec.int("removalLimit", 0)
+		out.RemovalLimit.Count = spec.Int("removalLimit", 0)
 	}
 	c.serviceRanges(out)
 	uses := c.addressUses(out)
-	for i, kind := range spec.texts("ignoreKinds") {
+	for i, kind := range spec.Texts("ignoreKinds") {
 		for _, known := range documentKinds {
 			if !known.canBeIgnored() && (kind == known.name || kind == known.name+"."+groupOf(known.apiVersion)) {
-				c.refuse(pointer("/spec/ignoreKinds").item(i), "%s is a supported kind; write Kind.group to ignore the kind of another group", kind)
+				c.refuse(syntax.Pointer("/spec/ignoreKinds").Item(i),
+					"%s is a supported kind; write Kind.group to ignore the kind of another group", kind)
 			}
 		}
 	}
 	return out, uses
 }
 
-func (c *conversion) rollout(spec *node) schema.Rollout {
-	rollout := spec.get("rollout")
-	if rollout == nil && spec.field("rollout") >= 0 {
+func (c *conversion) rollout(spec *syntax.Node) schema.Rollout {
+	rollout := spec.Get("rollout")
+	if rollout == nil && spec.Field("rollout") >= 0 {
 		c.warn("/spec/rollout", "rollout without a value is absent, so changes get no probation; write rollout: {}")
 	}
-	return schema.Rollout{Probation: rollout != nil, Protect: rollout.texts("protect"), Force: c.meta.Annotations["poplin/force"]}
+	return schema.Rollout{Probation: rollout != nil, Protect: rollout.Texts("protect"), Force: c.meta.Annotations["poplin/force"]}
 }
 
-func (c *conversion) alerts(alerts *node, mode schema.PolicyMode) (out schema.Alerts) {
-	out.DeniedFor, _ = time.ParseDuration(cmp.Or(alerts.string("deniedFor"), "0s"))
+func (c *conversion) alerts(alerts *syntax.Node, mode schema.PolicyMode) (out schema.Alerts) {
+	out.DeniedFor, _ = time.ParseDuration(cmp.Or(alerts.String("deniedFor"), "0s"))
 	if out.DeniedFor > 0 && !mode.Active() {
 		c.warn("/spec/alerts/deniedFor", "deniedFor has no effect until spec.networkPolicy is audit or enforce")
 	}
 	return out
 }
 
-func (c *conversion) overlay(overlay *node, out *schema.Cluster) {
-	at := pointer("/spec/overlay")
+func (c *conversion) overlay(overlay *syntax.Node, out *schema.Cluster) {
+	at := syntax.Pointer("/spec/overlay")
 	o := &out.Overlay
-	o.Backend = schema.Backend(cmp.Or(overlay.string("backend"), string(schema.BackendVXLAN)))
-	o.DirectRouting, o.MTU = overlay.bool("directRouting", false), overlay.int("mtu", 0)
-	o.UnderlayFamily = cmp.Or(overlay.string("underlayFamily"), "auto")
-	o.ChecksumOffload = cmp.Or(overlay.string("checksumOffload"), "auto")
+	o.Backend = schema.Backend(cmp.Or(overlay.String("backend"), string(schema.BackendVXLAN)))
+	o.DirectRouting, o.MTU = overlay.Bool("directRouting", false), overlay.Int("mtu", 0)
+	o.UnderlayFamily = cmp.Or(overlay.String("underlayFamily"), "auto")
+	o.ChecksumOffload = cmp.Or(overlay.String("checksumOffload"), "auto")
 	o.Port = o.Backend.DefaultPort()
-	switch port := overlay.int("port", 0); {
+	switch port := overlay.Int("port", 0); {
 	case o.Port == 0 && port != 0:
-		c.refuse(at.field("port"), "the backend %s has no port", o.Backend)
+		c.refuse(at.Field("port"), "the backend %s has no port", o.Backend)
 	case port != 0:
 		o.Port = uint16(port)
 	}
 	switch {
 	case o.DirectRouting && o.Port == 0:
-		c.refuse(at.field("directRouting"), "the backend %s does not support directRouting: it has no tunnel", o.Backend)
+		c.refuse(at.Field("directRouting"), "the backend %s does not support directRouting: it has no tunnel", o.Backend)
 	case o.DirectRouting && o.Backend == schema.BackendWireGuard:
-		c.refuse(at.field("directRouting"), "the backend wireguard does not support directRouting: packets would not be encrypted")
+		c.refuse(at.Field("directRouting"), "the backend wireguard does not support directRouting: packets would not be encrypted")
 	}
 	c.clientPort(overlay, o)
-	o.Keepalive, _ = time.ParseDuration(cmp.Or(overlay.string("keepalive"), "0s"))
+	o.Keepalive, _ = time.ParseDuration(cmp.Or(overlay.String("keepalive"), "0s"))
 	if o.Keepalive != 0 && o.Backend != schema.BackendWireGuard {
-		c.refuse(at.field("keepalive"), "the backend %s sends no keepalive packets", o.Backend)
+		c.refuse(at.Field("keepalive"), "the backend %s sends no keepalive packets", o.Backend)
 	}
 	if o.Backend == schema.BackendVXLAN {
-		o.VNI = uint32(overlay.int("vni", schema.DefaultVNI))
+		o.VNI = uint32(overlay.Int("vni", schema.DefaultVNI))
 	} else {
-		if overlay.get("vni") != nil {
-			c.refuse(at.field("vni"), "the backend %s has no network identifier", o.Backend)
+		if overlay.Get("vni") != nil {
+			c.refuse(at.Field("vni"), "the backend %s has no network identifier", o.Backend)
 		}
 		if o.ChecksumOffload != "auto" {
-			c.refuse(at.field("checksumOffload"), "the backend %s has no VXLAN device", o.Backend)
+			c.refuse(at.Field("checksumOffload"), "the backend %s has no VXLAN device", o.Backend)
 		}
 	}
 	if o.Port != 0 && o.Port == out.Gossip.Port {
-		c.refuse(at.field("port"), "port %d is also the gossip port", o.Port)
+		c.refuse(at.Field("port"), "port %d is also the gossip port", o.Port)
 	}
 	if o.MTU != 0 && o.MTU < minMTUIPv6 && hasFamily(out.PodCIDRs, schema.IPv6) {
-		c.refuse(at.field("mtu"), "%d is too small for IPv6, which needs %d", o.MTU, minMTUIPv6)
+		c.refuse(at.Field("mtu"), "%d is too small for IPv6, which needs %d", o.MTU, minMTUIPv6)
 	}
 }
 
-func (c *conversion) metrics(metrics *node, out *schema.Cluster) {
-	out.Metrics = schema.Metrics{Port: uint16(metrics.int("port", 0)), AllowFrom: prefixes(metrics.texts("allowFrom"))}
+func (c *conversion) metrics(metrics *syntax.Node, out *schema.Cluster) {
+	out.Metrics = schema.Metrics{Port: uint16(metrics.Int("port", 0)), AllowFrom: prefixes(metrics.Texts("allowFrom"))}
 	if out.Metrics.Port == out.Gossip.Port {
 		c.refuse("/spec/metrics/port", "port %d is also the gossip port", out.Metrics.Port)
 	}
@@ -155,12 +168,12 @@ func hasFamily(list []netip.Prefix, f schema.Family) bool {
 	return false
 }
 
-func (c *conversion) dns(dns *node, out *schema.Cluster) {
-	out.DNS.Enabled = dns.bool("enabled", true)
-	out.DNS.Domain = cmp.Or(dns.string("domain"), defaultDomain)
-	out.DNS.Addresses = addresses(dns.texts("addresses"))
-	out.DNS.NDots = dns.int("ndots", defaultNDots)
-	out.DNS.AllowFrom = prefixes(dns.texts("allowFrom"))
+func (c *conversion) dns(dns *syntax.Node, out *schema.Cluster) {
+	out.DNS.Enabled = dns.Bool("enabled", true)
+	out.DNS.Domain = cmp.Or(dns.String("domain"), defaultDomain)
+	out.DNS.Addresses = addresses(dns.Texts("addresses"))
+	out.DNS.NDots = dns.Int("ndots", defaultNDots)
+	out.DNS.AllowFrom = prefixes(dns.Texts("allowFrom"))
 	c.onePerFamily("/spec/dns/addresses", out.DNS.Addresses)
 	if out.DNS.Addresses != nil {
 		return
@@ -178,8 +191,8 @@ const dnsPort = 53
 // upstreams reads the DNS servers for names outside of the cluster.
 func (c *conversion) upstreams(list []string, out *schema.Cluster) {
 	for i, text := range list {
-		at := pointer("/spec/dns/upstreams").item(i)
-		a, _ := parseIPPort(text)
+		at := syntax.Pointer("/spec/dns/upstreams").Item(i)
+		a, _ := formats.ParseIPPort(text)
 		if a.Port() == 0 {
 			a = netip.AddrPortFrom(a.Addr(), dnsPort)
 		}
@@ -216,11 +229,11 @@ func (c *conversion) nodePortAddresses(list []string, out *schema.Cluster) {
 const minServiceBits = 4
 
 func (c *conversion) serviceRanges(out *schema.Cluster) {
-	at := pointer("/spec/serviceCIDRs")
+	at := syntax.Pointer("/spec/serviceCIDRs")
 	c.onePrefixPerFamily(at, out.ServiceCIDRs)
 	for i, s := range out.ServiceCIDRs {
 		if s.Addr().BitLen()-s.Bits() < minServiceBits {
-			c.refuse(at.item(i), "%s is too small for services; use /%d or shorter", s, s.Addr().BitLen()-minServiceBits)
+			c.refuse(at.Item(i), "%s is too small for services; use /%d or shorter", s, s.Addr().BitLen()-minServiceBits)
 		}
 	}
 }
@@ -252,28 +265,28 @@ func (c *conversion) addressUses(out *schema.Cluster) []addressUse {
 		uses = append(uses, addressUse{schema.RangeOf(p), p.String() + ", which is reserved (RFC 6890)"})
 	}
 	reserved := len(uses)
-	add := func(at pointer, what, text string) schema.AddrRange {
-		r, _ := parseAddrRange(text)
+	add := func(at syntax.Pointer, what, text string) schema.AddrRange {
+		r, _ := formats.ParseAddrRange(text)
 		if conflict := conflict(uses, r); conflict != "" {
 			c.refuse(at, "%s %s %s", what, text, conflict)
 		}
 		uses = append(uses, addressUse{r, what + " " + text})
 		return r
 	}
-	at := pointer("/spec")
+	at := syntax.Pointer("/spec")
 	for i, p := range out.PodCIDRs {
-		add(at.field("podCIDRs").item(i), "pod range", p.String())
+		add(at.Field("podCIDRs").Item(i), "pod range", p.String())
 	}
 	for i, p := range out.ServiceCIDRs {
-		add(at.field("serviceCIDRs").item(i), "service range", p.String())
+		add(at.Field("serviceCIDRs").Item(i), "service range", p.String())
 	}
 	for i, a := range out.DNS.Addresses {
 		if !anyContains(out.ServiceCIDRs, a) {
-			add(at.field("dns", "addresses").item(i), "DNS address", a.String())
+			add(at.Field("dns", "addresses").Item(i), "DNS address", a.String())
 		}
 	}
-	for i, text := range c.root.get("spec").texts("loadBalancerCIDRs") {
-		out.LoadBalancerCIDRs = append(out.LoadBalancerCIDRs, add(at.field("loadBalancerCIDRs").item(i), "load balancer range", text))
+	for i, text := range c.root.Get("spec").Texts("loadBalancerCIDRs") {
+		out.LoadBalancerCIDRs = append(out.LoadBalancerCIDRs, add(at.Field("loadBalancerCIDRs").Item(i), "load balancer range", text))
 	}
 	return uses[reserved:]
 }

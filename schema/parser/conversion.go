@@ -8,35 +8,36 @@ import (
 	"strings"
 
 	"github.com/poplin-net/poplin/schema"
+	"github.com/poplin-net/poplin/schema/internal/syntax"
 )
 
 // conversion converts one document that the JSON Schema has accepted to its
 // type, and checks what the schema cannot express.
 type conversion struct {
 	findings
-	root *node
+	root *syntax.Node
 	meta schema.Meta
 
 	repeated []int // indices of the endpoints of a slice that have the address of an earlier one
 }
 
 // place returns the place of an element of the document.
-func (c *conversion) place(n *node) schema.Place {
-	return schema.Place{File: c.meta.Place.File, Line: n.line, Column: n.column}
+func (c *conversion) place(n *syntax.Node) schema.Place {
+	return schema.Place{File: c.meta.Place.File, Line: n.Line, Column: n.Column}
 }
 
 // metaOf reads the metadata of a document.
-func metaOf(n *node, kind documentKind, file string) schema.Meta {
-	m := n.get("metadata")
+func metaOf(n *syntax.Node, kind documentKind, file string) schema.Meta {
+	m := n.Get("metadata")
 	out := schema.Meta{
-		Name:   schema.Name{Name: m.string("name")},
-		Labels: m.strings("labels"),
-		Place:  schema.Place{File: file, Line: n.line, Column: n.column},
+		Name:   schema.Name{Name: m.String("name")},
+		Labels: m.Strings("labels"),
+		Place:  schema.Place{File: file, Line: n.Line, Column: n.Column},
 	}
 	if kind.namespaced {
-		out.Namespace = cmp.Or(m.string("namespace"), "default")
+		out.Namespace = cmp.Or(m.String("namespace"), "default")
 	}
-	for key, value := range m.strings("annotations") {
+	for key, value := range m.Strings("annotations") {
 		if strings.HasPrefix(key, annotationPrefix) {
 			if out.Annotations == nil {
 				out.Annotations = map[string]string{}
@@ -66,21 +67,21 @@ func addresses(texts []string) []netip.Addr {
 }
 
 // onePerFamily refuses the second of two addresses of one family.
-func (c *conversion) onePerFamily(at pointer, list []netip.Addr) {
+func (c *conversion) onePerFamily(at syntax.Pointer, list []netip.Addr) {
 	if len(list) == 2 && schema.FamilyOf(list[0]) == schema.FamilyOf(list[1]) {
-		c.refuse(at.item(1), "%s and %s are both %s; at most one of each family", list[0], list[1], schema.FamilyOf(list[0]))
+		c.refuse(at.Item(1), "%s and %s are both %s; at most one of each family", list[0], list[1], schema.FamilyOf(list[0]))
 	}
 }
 
 // onePrefixPerFamily refuses the second of two ranges of one family.
-func (c *conversion) onePrefixPerFamily(at pointer, list []netip.Prefix) {
+func (c *conversion) onePrefixPerFamily(at syntax.Pointer, list []netip.Prefix) {
 	if len(list) == 2 && schema.FamilyOf(list[0].Addr()) == schema.FamilyOf(list[1].Addr()) {
-		c.refuse(at.item(1), "%s and %s are both %s; at most one of each family", list[0], list[1], schema.FamilyOf(list[0].Addr()))
+		c.refuse(at.Item(1), "%s and %s are both %s; at most one of each family", list[0], list[1], schema.FamilyOf(list[0].Addr()))
 	}
 }
 
 // unicast refuses addresses that no host can have.
-func (c *conversion) unicast(at pointer, a netip.Addr) {
+func (c *conversion) unicast(at syntax.Pointer, a netip.Addr) {
 	if what := notUnicast(a); what != "" {
 		c.refuse(at, "%s is %s", a, what)
 	}

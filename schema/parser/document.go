@@ -6,6 +6,8 @@ import (
 	"strings"
 
 	"github.com/poplin-net/poplin/schema"
+	"github.com/poplin-net/poplin/schema/internal/conform"
+	"github.com/poplin-net/poplin/schema/internal/syntax"
 )
 
 // document is one document of a file.
@@ -13,9 +15,9 @@ type document struct {
 	kind    documentKind
 	file    *parsedFile
 	meta    schema.Meta
-	index   int     // of the document in its file
-	at      pointer // inside that document, for an item of a List
-	invalid bool    // the file's diagnostics say why; the fields below are not set
+	index   int            // of the document in its file
+	at      syntax.Pointer // inside that document, for an item of a List
+	invalid bool           // the file's diagnostics say why; the fields below are not set
 
 	cluster    *schema.Cluster
 	uses       []addressUse // with cluster
@@ -30,7 +32,7 @@ type document struct {
 	policy     *schema.NetworkPolicy
 	namespace  *schema.Namespace
 	ingress    *ingressDraft
-	project    *projectDraft
+	standalone standaloneDraft
 
 	enables features // of a Cluster, also of an invalid one
 
@@ -38,9 +40,9 @@ type document struct {
 	podsByNode   map[string]*document // with nodeSelector, see selectNodes
 
 	completed *completed
-	selects   label               // rarest label of the selector of a service, see index
-	entries   int                 // of a service, see countEntries
-	located   map[pointer]located // places that diagnostics of the checker needed
+	selects   label                      // rarest label of the selector of a service, see index
+	entries   int                        // of a service, see countEntries
+	located   map[syntax.Pointer]located // places that diagnostics of the checker needed
 }
 
 // object names the document in messages.
@@ -52,26 +54,22 @@ func (doc *document) object() string {
 	return strings.TrimSpace(doc.kind.name + " " + name)
 }
 
-// finding is something wrong at a place of one document.
-type finding struct {
-	at      pointer
-	onKey   bool // about the field's name, not its value
-	missing bool // about a field that is not there
-	unknown bool // about a field that the schema does not have
-	message string
-
-	unapplied bool // a warning for Config.Unapplied
-}
-
 // findings collects what is wrong with one document.
-type findings struct{ errors, warnings []finding }
-
-func (f *findings) refuse(at pointer, format string, args ...any) {
-	f.errors = append(f.errors, finding{at: at, message: fmt.Sprintf(format, args...)})
+type findings struct {
+	errors, warnings []conform.Finding
+	unapplied        []conform.Finding // warnings that are also for Config.Unapplied
 }
 
-func (f *findings) warn(at pointer, format string, args ...any) {
-	f.warnings = append(f.warnings, finding{at: at, message: fmt.Sprintf(format, args...)})
+func (f *findings) refuse(at syntax.Pointer, format string, args ...any) {
+	f.errors = append(f.errors, conform.Finding{At: at, Message: fmt.Sprintf(format, args...)})
+}
+
+func (f *findings) warn(at syntax.Pointer, format string, args ...any) {
+	f.warnings = append(f.warnings, conform.Finding{At: at, Message: fmt.Sprintf(format, args...)})
+}
+
+func (f *findings) warnUnapplied(at syntax.Pointer, format string, args ...any) {
+	f.unapplied = append(f.unapplied, conform.Finding{At: at, Message: fmt.Sprintf(format, args...)})
 }
 
 // completed is a document after the Cluster's settings are applied.

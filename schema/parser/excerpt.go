@@ -1,7 +1,6 @@
 package parser
 
 import (
-	"bytes"
 	"cmp"
 	"slices"
 	"strings"
@@ -42,15 +41,6 @@ func limit(d schema.Diagnostics) schema.Diagnostics {
 		out = append(out, d[i])
 	}
 	return out
-}
-
-// lineOf returns a line of the content, counted from 1, without its end.
-func lineOf(content []byte, line int) []byte {
-	for ; line > 1; line-- {
-		_, content, _ = bytes.Cut(content, []byte("\n"))
-	}
-	content, _, _ = bytes.Cut(content, []byte("\n"))
-	return bytes.TrimSuffix(content, []byte("\r"))
 }
 
 // excerpt returns a line, or the part of a long line around the column. skipped

@@ -2,6 +2,7 @@ package parser
 
 import (
 	"github.com/poplin-net/poplin/schema"
+	"github.com/poplin-net/poplin/schema/internal/syntax"
 )
 
 // features is a set of features that the Cluster turns on. While a feature is off, its kinds are foreign, so that
@@ -28,12 +29,12 @@ func (k documentKind) feature() features {
 }
 
 // featuresOf returns the features that the spec of a Cluster turns on. The spec may be invalid.
-func featuresOf(spec *node) features {
+func featuresOf(spec *syntax.Node) features {
 	var out features
-	if schema.PolicyMode(spec.string("networkPolicy")).Active() {
+	if schema.PolicyMode(spec.String("networkPolicy")).Active() {
 		out |= policyFeature
 	}
-	if len(spec.get("ingress").list("classes")) > 0 {
+	if len(spec.Get("ingress").List("classes")) > 0 {
 		out |= ingressFeature
 	}
 

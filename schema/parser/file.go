@@ -8,6 +8,8 @@ import (
 	"strings"
 
 	"github.com/poplin-net/poplin/schema"
+	"github.com/poplin-net/poplin/schema/internal/conform"
+	"github.com/poplin-net/poplin/schema/internal/syntax"
 	"github.com/poplin-net/poplin/schema/text"
 )
 
@@ -66,22 +68,22 @@ func (k ignoredKey) text(count int) string {
 
 // located is the place of a finding, and how messages name it.
 type located struct {
-	position
+	syntax.Position
 	object string
 	path   string
 }
 
 // locate finds the place of a finding in its document.
-func locate(n *node, object string, x finding) located {
-	l := located{position: n.find(x.at), object: object}
-	about := x.at
-	if x.onKey {
-		about = x.at.parent()
-		if key := n.at(about).key(x.at.last()); key != nil {
-			l.position = key.position()
+func locate(n *syntax.Node, object string, x conform.Finding) located {
+	l := located{Position: n.Find(x.At), object: object}
+	about := x.At
+	if x.OnKey {
+		about = x.At.Parent()
+		if key := n.At(about).Key(x.At.Last()); key != nil {
+			l.Position = key.Position()
 		}
 	}
-	l.path = about.path(n)
+	l.path = about.Path(n)
 	return l
 }
 
@@ -89,28 +91,28 @@ func locate(n *node, object string, x finding) located {
 // also for malicious files. The source line is added when it is listed.
 func (f *parsedFile) diagnostic(s schema.Severity, l located, message string) schema.Diagnostic {
 	return schema.Diagnostic{
-		Severity: s, File: f.path, Line: l.line, Column: l.column, Width: max(l.width, 1),
+		Severity: s, File: f.path, Line: l.Line, Column: l.Column, Width: max(l.Width, 1),
 		Object: abbreviate(l.object), Path: abbreviate(l.path), Message: abbreviate(message),
 	}
 }
 
 // read parses the file's text in the syntax that its name says, except for the
 // documents of foreign kinds. Like kubectl, it accepts JSON objects in a row under any name.
-func (f *parsedFile) read() ([]*node, []foreignDocument, []syntaxError) {
+func (f *parsedFile) read() ([]*syntax.Node, []foreignDocument, []syntax.Error) {
 	content, err := text.Decode(f.content)
 	if err != nil {
-		return nil, nil, []syntaxError{{message: err.Error()}}
+		return nil, nil, []syntax.Error{{Message: err.Error()}}
 	}
 
 	content, foreign := cutForeign(content, f.reads)
-	read := readYAML
+	read := syntax.ReadYAML
 	if strings.HasSuffix(f.path, ".json") {
-		read = readJSON
+		read = syntax.ReadJSON
 	}
 
 	documents, errs := read(content)
-	if len(errs) > 0 && isJSONStream(content) {
-		documents, errs = readJSON(content)
+	if len(errs) > 0 && syntax.IsJSONStream(content) {
+		documents, errs = syntax.ReadJSON(content)
 	}
 	if len(errs) > 0 {
 		errs = f.settleDoubts(documents, errs)
@@ -132,12 +134,12 @@ func (p *Parser) parseFile(file *parsedFile) {
 	defer func() {
 		if value := recover(); value != nil {
 			file.documents = nil
-			f.add(schema.Error, located{position: position{1, 1, 1}}, fmt.Sprintf(internalError, value))
+			f.add(schema.Error, located{Position: syntax.Position{Line: 1, Column: 1, Width: 1}}, fmt.Sprintf(internalError, value))
 		}
 	}()
 
 	if kind, ok := foreignFiles[path.Base(file.path)]; ok {
-		f.ignoreKind(kind, position{1, 1, 1})
+		f.ignoreKind(kind, syntax.Position{Line: 1, Column: 1, Width: 1})
 		if kind == kustomization {
 			f.checkKustomization(file.content, 1)
 		}
@@ -145,7 +147,7 @@ func (p *Parser) parseFile(file *parsedFile) {
 	}
 	documents, foreign, errs := file.read()
 	for _, d := range foreign {
-		f.ignoreKind(d.kind, d.position)
+		f.ignoreKind(d.kind, d.Position)
 		if d.kind == kustomization {
 			f.checkKustomization(d.text, d.firstLine)
 		}
@@ -154,7 +156,7 @@ func (p *Parser) parseFile(file *parsedFile) {
 		return
 	}
 	for _, e := range errs {
-		f.add(cmp.Or(e.severity, schema.Error), located{position: e.position}, e.message)
+		f.add(cmp.Or(e.Severity, schema.Error), located{Position: e.Position}, e.Message)
 	}
 	for i, n := range documents {
 		f.parse(n, i, "")
@@ -168,13 +170,13 @@ func (f *fileParser) add(s schema.Severity, l located, message string) {
 }
 
 // parse parses one document, or the items of a List.
-func (f *fileParser) parse(n *node, index int, at pointer) {
+func (f *fileParser) parse(n *syntax.Node, index int, at syntax.Pointer) {
 	k, ok := f.kind(n)
 	if !ok {
 		return
 	}
 	if reason := whyUnused(n, k); reason != "" {
-		f.ignore(ignoredKey{k.name, reason, true}, func() located { return located{position: n.key("kind").position()} })
+		f.ignore(ignoredKey{k.name, reason, true}, func() located { return located{Position: n.Key("kind").Position()} })
 		return
 	}
 	fillNullLabels(n, k)
@@ -183,40 +185,25 @@ func (f *fileParser) parse(n *node, index int, at pointer) {
 		f.file.dependsOnMode = true
 	}
 	if k.name == "Cluster" {
-		doc.enables = featuresOf(n.get("spec"))
+		doc.enables = featuresOf(n.Get("spec"))
 	}
 	if !k.isList() {
 		f.file.documents = append(f.file.documents, doc)
 	}
-	fields := f.validator.lookup("/$defs/" + k.name)
-	errors := f.validator.validate(k.name, n)
-	if len(errors) > 0 && omitEmpty(n, fields) {
-		errors = f.validator.validate(k.name, n)
-	}
-	var walk fieldWalk
-	walk.walk(n, fields)
-	errors = append(errors, walk.findings...)
-	for i, x := range errors {
-		if x.unknown && groupOf(k.apiVersion) == ownGroup {
-			errors[i].message = withUpgradeHint(x.message)
-		}
-	}
-	if n.damaged {
-		errors = slices.DeleteFunc(errors, func(x finding) bool { return x.missing })
-	}
+	errors, harmless := f.checkFields(n, k)
 	if k.feature() == ingressFeature {
 		f.parseIngress(doc, n, errors)
 		return
 	}
 	f.addFindings(doc, n, findings{errors: errors})
-	f.addHarmless(doc, n, walk.harmless)
-	doc.invalid = n.damaged || len(errors) > 0
+	f.addHarmless(doc, n, harmless)
+	doc.invalid = n.Damaged || len(errors) > 0
 	switch {
 	case doc.invalid:
 	case k.isList():
-		for i, item := range n.list("items") {
+		for i, item := range n.List("items") {
 			fillItemKind(item, k)
-			f.parse(item, index, at.field("items").item(i))
+			f.parse(item, index, at.Field("items").Item(i))
 		}
 	default:
 		f.convert(doc, n)
@@ -224,32 +211,32 @@ func (f *fileParser) parse(n *node, index int, at pointer) {
 }
 
 // kind returns the kind of a document, if it is supported.
-func (f *fileParser) kind(n *node) (documentKind, bool) {
-	if n.kind != kindMapping {
-		message := isNoMap + n.kind.String()
+func (f *fileParser) kind(n *syntax.Node) (documentKind, bool) {
+	if n.Kind != syntax.Mapping {
+		message := isNoMap + n.Kind.String()
 		if isJSONPatch(n) {
 			message = jsonPatchIsNoDocument
 		}
 		f.refuse(n, message)
 		return documentKind{}, false
 	}
-	apiVersion, kind := n.string("apiVersion"), n.string("kind")
+	apiVersion, kind := n.String("apiVersion"), n.String("kind")
 	if k, ok := kindOf(apiVersion, kind, f.file.reads); ok {
 		return k, true
 	}
 	if missing := explainMissing(apiVersion, kind); missing != "" {
-		if !n.damaged {
+		if !n.Damaged {
 			f.refuse(n, missing)
 		}
 		return documentKind{}, false
 	}
-	at := cmp.Or(n.key("kind"), n).position()
+	at := cmp.Or(n.Key("kind"), n).Position()
 	if mistake := explainKind(apiVersion, kind, f.file.reads.features); mistake != "" {
 		if groupOf(apiVersion) == ownGroup {
 			mistake = withUpgradeHint(mistake)
 		}
-		object := strings.TrimSpace(kind + " " + n.get("metadata").string("name"))
-		f.add(schema.Error, located{position: at, object: object}, mistake)
+		object := strings.TrimSpace(kind + " " + n.Get("metadata").String("name"))
+		f.add(schema.Error, located{Position: at, object: object}, mistake)
 	} else {
 		name := foreignName(apiVersion, kind)
 		f.ignoreKind(name, at)
@@ -260,8 +247,8 @@ func (f *fileParser) kind(n *node) (documentKind, bool) {
 	return documentKind{}, false
 }
 
-func (f *fileParser) refuse(n *node, message string) {
-	f.add(schema.Error, located{position: n.position()}, message)
+func (f *fileParser) refuse(n *syntax.Node, message string) {
+	f.add(schema.Error, located{Position: n.Position()}, message)
 }
 
 func explainMissing(apiVersion, kind string) string {
@@ -276,26 +263,25 @@ func explainMissing(apiVersion, kind string) string {
 	return ""
 }
 
-func (f *fileParser) addFindings(doc *document, n *node, found findings) {
+func (f *fileParser) addFindings(doc *document, n *syntax.Node, found findings) {
 	object := doc.object()
 	for _, x := range found.errors {
-		f.add(schema.Error, locate(n, object, x), x.message)
+		f.add(schema.Error, locate(n, object, x), x.Message)
 	}
 	for _, x := range found.warnings {
-		if x.unapplied {
-			f.addUnapplied(locate(n, object, x), x.message)
-		} else {
-			f.add(schema.Warning, locate(n, object, x), x.message)
-		}
+		f.add(schema.Warning, locate(n, object, x), x.Message)
+	}
+	for _, x := range found.unapplied {
+		f.addUnapplied(locate(n, object, x), x.Message)
 	}
 }
 
-func (f *fileParser) addHarmless(doc *document, n *node, uses []harmlessUse) {
+func (f *fileParser) addHarmless(doc *document, n *syntax.Node, uses []conform.HarmlessUse) {
 	for _, use := range uses {
-		f.ignore(ignoredKey{name: use.name, reason: use.reason}, func() located {
-			l := locate(n, doc.object(), finding{at: use.at})
-			if k := n.at(use.at.parent()).key(use.at.last()); k != nil {
-				l.position = k.position()
+		f.ignore(ignoredKey{name: use.Name, reason: use.Reason}, func() located {
+			l := locate(n, doc.object(), conform.Finding{At: use.At})
+			if k := n.At(use.At.Parent()).Key(use.At.Last()); k != nil {
+				l.Position = k.Position()
 			}
 			return l
 		})
@@ -303,7 +289,7 @@ func (f *fileParser) addHarmless(doc *document, n *node, uses []harmlessUse) {
 }
 
 // ignoreKind records a document of a foreign kind.
-func (f *fileParser) ignoreKind(name string, at position) {
+func (f *fileParser) ignoreKind(name string, at syntax.Position) {
 	reason := foreignReasons[name]
 	if _, group, _ := strings.Cut(name, "."); group == ownGroup {
 		reason = newerKind
@@ -313,7 +299,7 @@ func (f *fileParser) ignoreKind(name string, at position) {
 	}
 
 	f.file.dependsOnMode = true
-	f.ignore(ignoredKey{abbreviate(name), reason, true}, func() located { return located{position: at} })
+	f.ignore(ignoredKey{abbreviate(name), reason, true}, func() located { return located{Position: at} })
 }
 
 // ignore records something without effect. Only the first place is needed.
@@ -329,42 +315,9 @@ func (f *fileParser) ignore(key ignoredKey, place func() located) {
 }
 
 // convert fills in the typed document. The JSON Schema has accepted it.
-func (f *fileParser) convert(doc *document, n *node) {
+func (f *fileParser) convert(doc *document, n *syntax.Node) {
 	c := &conversion{root: n, meta: doc.meta}
-	c.convert(doc)
+	doc.kind.converter.convert(c, doc)
 	f.addFindings(doc, n, c.findings)
 	doc.invalid = len(c.errors) > 0
-}
-
-func (c *conversion) convert(doc *document) {
-	spec := c.root.get("spec")
-	switch doc.kind.name {
-	case "Cluster":
-		doc.cluster, doc.uses = c.cluster(spec)
-		doc.ignore = spec.texts("ignoreKinds")
-	case "Subnet":
-		doc.subnet = c.subnet(spec)
-		if masquerade := spec.get("masquerade"); masquerade != nil {
-			doc.masquerade = new(masquerade.text == "true")
-		}
-	case "Node":
-		doc.node = c.node(spec)
-	case "Pod":
-		doc.pod, doc.nodeSelector = c.pod(spec)
-	case "Service":
-		doc.draft = c.service(spec)
-		doc.draft.routeRestriction = c.routeRestriction()
-	case "EndpointSlice":
-		doc.slices = listOf(c.slice())
-		doc.repeated = c.repeated
-	case "Endpoints":
-		c.warn("/kind", "Endpoints is deprecated; write an EndpointSlice (discovery.k8s.io/v1)")
-		doc.slices = c.endpoints()
-	case "NetworkPolicy":
-		doc.policy = c.policy(spec)
-	case "Project":
-		doc.project = c.project(spec)
-	case "Namespace":
-		doc.namespace = c.namespace()
-	}
 }

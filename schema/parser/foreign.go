@@ -8,13 +8,14 @@ import (
 	"strings"
 
 	"github.com/poplin-net/poplin/schema"
+	"github.com/poplin-net/poplin/schema/internal/syntax"
 )
 
 // foreignDocument is a document of a kind that poplin does not use, such as a
 // Deployment.
 type foreignDocument struct {
 	kind string // see foreignName
-	position
+	syntax.Position
 
 	text      []byte
 	firstLine int // of text in the file
@@ -72,7 +73,7 @@ func ignoredBy(patterns map[string]bool, name string) bool {
 
 // cutForeign removes the documents of foreign kinds from the text of a file, and
 // returns them. The other lines keep their numbers. Foreign documents can be large
-// and break the rules of readYAML, so only their apiVersion and kind are read.
+// and break the rules of syntax.ReadYAML, so only their apiVersion and kind are read.
 // Those in an unusual form remain in the text: fileParser.kind finds them.
 func cutForeign(content []byte, reads kindFilter) (text []byte, foreign []foreignDocument) {
 	kept, line := 0, 1
@@ -84,7 +85,7 @@ func cutForeign(content []byte, reads kindFilter) (text []byte, foreign []foreig
 		document := content[start:end]
 		lines := bytes.Count(document, newline)
 		if name, at := foreignKind(document, reads); name != "" {
-			place := position{line + bytes.Count(document[:at], newline), 1, len("kind")}
+			place := syntax.Position{Line: line + bytes.Count(document[:at], newline), Column: 1, Width: len("kind")}
 			foreign = append(foreign, foreignDocument{name, place, document, line})
 			text = append(append(text, content[kept:start]...), bytes.Repeat(newline, lines)...)
 			kept = end

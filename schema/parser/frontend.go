@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/poplin-net/poplin/schema"
+	"github.com/poplin-net/poplin/schema/internal/syntax"
 )
 
 // frontend is something that only one service can have: an address, a port of
@@ -19,9 +20,9 @@ type frontend struct {
 type claim struct {
 	frontend
 	doc       *document
-	what      string  // such as "cluster IP"
-	at        pointer // the field, or the object without the field
-	automatic bool    // the document does not specify it, see assignNumbers
+	what      string         // such as "cluster IP"
+	at        syntax.Pointer // the field, or the object without the field
+	automatic bool           // the document does not specify it, see assignNumbers
 }
 
 // What a claim can be.

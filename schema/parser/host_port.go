@@ -7,33 +7,34 @@ import (
 	"slices"
 
 	"github.com/poplin-net/poplin/schema"
+	"github.com/poplin-net/poplin/schema/internal/syntax"
 )
 
 // eachHostPort calls visit for the ports of containers that have a hostPort.
-func eachHostPort(containers []*node, visit func(at pointer, port schema.HostPort)) {
+func eachHostPort(containers []*syntax.Node, visit func(at syntax.Pointer, port schema.HostPort)) {
 	for i, container := range containers {
-		for j, p := range container.list("ports") {
+		for j, p := range container.List("ports") {
 			port := schema.HostPort{
-				Port: uint16(p.int("hostPort", 0)), ContainerPort: uint16(p.int("containerPort", 0)),
-				Protocol: protocolOf(p.string("protocol")),
+				Port: uint16(p.Int("hostPort", 0)), ContainerPort: uint16(p.Int("containerPort", 0)),
+				Protocol: protocolOf(p.String("protocol")),
 			}
-			port.Address, _ = netip.ParseAddr(p.string("hostIP")) // the schema has checked it
+			port.Address, _ = netip.ParseAddr(p.String("hostIP")) // the schema has checked it
 
 			if port.Port != 0 {
-				visit(pointer("/spec/containers").item(i).field("ports").item(j), port)
+				visit(syntax.Pointer("/spec/containers").Item(i).Field("ports").Item(j), port)
 			}
 		}
 	}
 }
 
 // hostPorts reads hostPort and hostIP. As in Kubernetes, they have no effect with hostNetwork.
-func (c *conversion) hostPorts(containers []*node, out *schema.Pod) {
-	eachHostPort(containers, func(at pointer, port schema.HostPort) {
+func (c *conversion) hostPorts(containers []*syntax.Node, out *schema.Pod) {
+	eachHostPort(containers, func(at syntax.Pointer, port schema.HostPort) {
 		switch {
 		case !out.HostNetwork:
 			out.HostPorts = append(out.HostPorts, port)
 		case port.Port != port.ContainerPort:
-			c.refuse(at.field("hostPort"), "with hostNetwork, hostPort must equal containerPort (%d)", port.ContainerPort)
+			c.refuse(at.Field("hostPort"), "with hostNetwork, hostPort must equal containerPort (%d)", port.ContainerPort)
 		}
 	})
 }
@@ -98,10 +99,10 @@ func (c *checker) hostPortRules() {
 }
 
 // hostPortField points to the hostPort with an index in the pod's list.
-func (c *checker) hostPortField(doc *document, index int) pointer {
-	var fields []pointer
-	eachHostPort(c.read(doc).get("spec").list("containers"), func(at pointer, _ schema.HostPort) { fields = append(fields, at) })
-	return fields[index].field("hostPort")
+func (c *checker) hostPortField(doc *document, index int) syntax.Pointer {
+	var fields []syntax.Pointer
+	eachHostPort(c.read(doc).Get("spec").List("containers"), func(at syntax.Pointer, _ schema.HostPort) { fields = append(fields, at) })
+	return fields[index].Field("hostPort")
 }
 
 // hostNetworkPorts returns the ports of pods with hostNetwork. It warns of two that use one port of a node.

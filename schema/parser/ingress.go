@@ -8,11 +8,15 @@ import (
 	"strings"
 
 	"github.com/poplin-net/poplin/schema"
+	"github.com/poplin-net/poplin/schema/internal/conform"
+	"github.com/poplin-net/poplin/schema/internal/formats"
+	"github.com/poplin-net/poplin/schema/internal/suggest"
+	"github.com/poplin-net/poplin/schema/internal/syntax"
 )
 
 var (
-	ingressKind     = documentKind{policyGroup + "/v1", "Ingress", true}
-	ingressListKind = documentKind{policyGroup + "/v1", "IngressList", false}
+	ingressKind     = documentKind{apiVersion: policyGroup + "/v1", name: "Ingress", namespaced: true}
+	ingressListKind = documentKind{apiVersion: policyGroup + "/v1", name: "IngressList"}
 )
 
 // mistakenIngress recognizes an Ingress with an old apiVersion or a typo. If it were ignored, a wider route would get its requests.
@@ -21,7 +25,7 @@ func mistakenIngress(apiVersion, name string) (documentKind, bool) {
 	case !mayMeanNetworking(groupOf(apiVersion)) || groupOf(apiVersion) == ownGroup:
 	case name == ingressListKind.name:
 		return ingressListKind, true
-	case name == ingressKind.name || editDistance(strings.ToLower(abbreviate(name)), "ingress") <= 1:
+	case name == ingressKind.name || suggest.EditDistance(strings.ToLower(abbreviate(name)), "ingress") <= 1:
 		return ingressKind, true
 	}
 
@@ -33,7 +37,7 @@ type ingressDraft struct {
 	written *schema.Ingress
 
 	class    string // "": the default class
-	classAt  pointer
+	classAt  syntax.Pointer
 	hasRules bool
 	options  routeOptions
 
@@ -47,27 +51,27 @@ type ingressDraft struct {
 // routeDraft is a route without its class.
 type routeDraft struct {
 	schema.Route
-	at        pointer
-	backendAt pointer
+	at        syntax.Pointer
+	backendAt syntax.Pointer
 	// standIn says that the path only approximates one that is not supported or not readable.
 	standIn bool
 }
 
 type certificateDraft struct {
 	secret string
-	at     pointer
+	at     syntax.Pointer
 	place  schema.Place
 }
 
 // parseIngress reads an Ingress or an IngressList. violations are those of the JSON Schema. Each mistake is only a warning,
 // because one site must not hold back the changes of all others.
-func (f *fileParser) parseIngress(doc *document, n *node, violations []finding) {
+func (f *fileParser) parseIngress(doc *document, n *syntax.Node, violations []conform.Finding) {
 	if doc.kind.isList() {
 		f.addFindings(doc, n, findings{warnings: violations})
-		for i, item := range n.list("items") {
-			if item.kind == kindMapping && n.get("items").kind == kindSequence {
+		for i, item := range n.List("items") {
+			if item.Kind == syntax.Mapping && n.Get("items").Kind == syntax.Sequence {
 				fillItemKind(item, doc.kind)
-				f.parse(item, doc.index, doc.at.field("items").item(i))
+				f.parse(item, doc.index, doc.at.Field("items").Item(i))
 			}
 		}
 		return
@@ -79,35 +83,35 @@ func (f *fileParser) parseIngress(doc *document, n *node, violations []finding) 
 
 	c := &conversion{root: n, meta: doc.meta}
 	c.errors = essential(n, violations)
-	doc.ingress = c.ingress(n.get("spec"))
+	doc.ingress = c.ingress(n.Get("spec"))
 
 	var list schema.Diagnostics
 	for _, x := range c.errors {
-		list = append(list, f.file.diagnostic(schema.Warning, locate(n, doc.object(), x), notServed(scopeOf(x.at))+x.message))
+		list = append(list, f.file.diagnostic(schema.Warning, locate(n, doc.object(), x), notServed(scopeOf(x.At))+x.Message))
 	}
 	for _, x := range slices.Concat(c.warnings, doc.ingress.options.ignored) {
-		list = append(list, f.file.diagnostic(schema.Warning, locate(n, doc.object(), x), x.message))
+		list = append(list, f.file.diagnostic(schema.Warning, locate(n, doc.object(), x), x.Message))
 	}
 	doc.ingress.diagnostics = limit(list)
 }
 
 // ingress converts an Ingress, which may violate the schema in any way. c.errors has the violations.
-func (c *conversion) ingress(spec *node) *ingressDraft {
+func (c *conversion) ingress(spec *syntax.Node) *ingressDraft {
 	out := &ingressDraft{options: c.routeOptions(), certificates: map[string]certificateDraft{}}
 	c.ingressClass(spec, out)
 	c.checkIngressLabels()
 
-	rules := elements(spec.get("rules"))
+	rules := elements(spec.Get("rules"))
 	out.hasRules = len(rules) > 0
 	hosts := map[string]bool{}
 	for i, rule := range rules {
 		if host, ok := hostOf(rule); ok {
 			hosts[host] = true
-			c.rule(rule, pointer("/spec/rules").item(i), host, out)
+			c.rule(rule, syntax.Pointer("/spec/rules").Item(i), host, out)
 		}
 	}
 
-	c.certificates(elements(spec.get("tls")), hosts, out)
+	c.certificates(elements(spec.Get("tls")), hosts, out)
 	c.defaultBackend(spec, hosts, out)
 	if len(out.routes) == 0 && len(c.errors) == 0 {
 		c.warn("/spec", "this Ingress has no routes; write rules with http.paths, or a defaultBackend")
@@ -133,57 +137,57 @@ func (d *ingressDraft) asWritten(meta schema.Meta) *schema.Ingress {
 }
 
 // elements returns the items of a list. A map counts as one item, whose dash was forgotten. n may be nil.
-func elements(n *node) []*node {
+func elements(n *syntax.Node) []*syntax.Node {
 	switch {
 	case n == nil:
 		return nil
-	case n.kind == kindSequence:
-		return n.items
+	case n.Kind == syntax.Sequence:
+		return n.Items
 	}
 
-	return []*node{n}
+	return []*syntax.Node{n}
 }
 
 const classAnnotation = "kubernetes.io/ingress.class"
 
-func (c *conversion) ingressClass(spec *node, out *ingressDraft) {
+func (c *conversion) ingressClass(spec *syntax.Node, out *ingressDraft) {
 	out.classAt = "/spec/ingressClassName"
 
 	// A mistake in the field must not move a private site into the default class.
-	n := spec.get("ingressClassName")
+	n := spec.Get("ingressClassName")
 	if n == nil && spec != nil {
-		for key, value := range spec.entries {
-			if nearest(key, []string{"ingressClassName"}) != "" {
+		for key, value := range spec.Entries {
+			if suggest.Nearest(key, []string{"ingressClassName"}) != "" {
 				n = value
-				out.classAt = pointer("/spec").field(key)
+				out.classAt = syntax.Pointer("/spec").Field(key)
 			}
 		}
 	}
 	if names := elements(n); len(names) > 0 {
-		out.class = names[0].text
+		out.class = names[0].Text
 	}
 
-	switch annotated := c.root.get("metadata").strings("annotations")[classAnnotation]; {
+	switch annotated := c.root.Get("metadata").Strings("annotations")[classAnnotation]; {
 	case annotated == "":
 	case out.class == "":
 		out.class = annotated
-		out.classAt = annotationsAt.field(classAnnotation)
+		out.classAt = annotationsAt.Field(classAnnotation)
 	case out.class != annotated:
 		c.refuse(out.classAt, "ingressClassName is %q, but the annotation %s is %q; remove one", out.class, classAnnotation, annotated)
 	}
 }
 
 // rule adds the routes of a rule.
-func (c *conversion) rule(rule *node, at pointer, host string, out *ingressDraft) {
-	paths := elements(rule.get("http").get("paths"))
-	isComplete := !c.root.get("spec").damaged && (len(paths) > 0 || rule.hasOnly("host"))
+func (c *conversion) rule(rule *syntax.Node, at syntax.Pointer, host string, out *ingressDraft) {
+	paths := elements(rule.Get("http").Get("paths"))
+	isComplete := !c.root.Get("spec").Damaged && (len(paths) > 0 || rule.HasOnly("host"))
 
 	for i, n := range paths {
-		route := routeDraft{at: at.field("http", "paths").item(i)}
+		route := routeDraft{at: at.Field("http", "paths").Item(i)}
 		route.Host = host
 		route.Place = c.place(n)
-		route.backendAt = route.at.field("backend")
-		route.Backend = c.backend(n.get("backend"), route.backendAt)
+		route.backendAt = route.at.Field("backend")
+		route.Backend = c.backend(n.Get("backend"), route.backendAt)
 		c.path(n, &route, &out.options)
 		out.routes = append(out.routes, route)
 	}
@@ -196,8 +200,8 @@ func (c *conversion) rule(rule *node, at pointer, host string, out *ingressDraft
 }
 
 // defaultBackend adds the default routes for the hosts of the rules, and for all others.
-func (c *conversion) defaultBackend(spec *node, hosts map[string]bool, out *ingressDraft) {
-	n := cmp.Or(spec.get("defaultBackend"), spec.get("backend")) // the second is its name in v1beta1
+func (c *conversion) defaultBackend(spec *syntax.Node, hosts map[string]bool, out *ingressDraft) {
+	n := cmp.Or(spec.Get("defaultBackend"), spec.Get("backend")) // the second is its name in v1beta1
 	if n == nil {
 		return
 	}
@@ -221,51 +225,51 @@ func (c *conversion) defaultBackend(spec *node, hosts map[string]bool, out *ingr
 }
 
 // backend converts a backend. n may be nil.
-func (c *conversion) backend(n *node, at pointer) schema.RouteBackend {
-	service := n.get("service")
-	port := service.get("port")
+func (c *conversion) backend(n *syntax.Node, at syntax.Pointer) schema.RouteBackend {
+	service := n.Get("service")
+	port := service.Get("port")
 
 	var out schema.RouteBackend
-	if name := service.string("name"); isDNSLabel(name) {
+	if name := service.String("name"); formats.IsDNSLabel(name) {
 		out.Service = schema.Name{Namespace: c.meta.Namespace, Name: name}
 	}
-	if number := port.int("number", 0); number == int(uint16(number)) {
+	if number := port.Int("number", 0); number == int(uint16(number)) {
 		out.Port.Number = uint16(number)
 	}
-	if name := port.string("name"); isDNSLabel(name) && out.Port.Number == 0 {
+	if name := port.String("name"); formats.IsDNSLabel(name) && out.Port.Number == 0 {
 		out.Port.Name = name
 	}
 
-	if port != nil && port.kind == kindMapping && (port.get("number") == nil) == (port.string("name") == "") {
-		c.refuse(at.field("service", "port"), "port needs either a number or a name")
+	if port != nil && port.Kind == syntax.Mapping && (port.Get("number") == nil) == (port.String("name") == "") {
+		c.refuse(at.Field("service", "port"), "port needs either a number or a name")
 	}
 
 	return out
 }
 
 // certificates reads spec.tls. hosts are those of the rules.
-func (c *conversion) certificates(entries []*node, hosts map[string]bool, out *ingressDraft) {
+func (c *conversion) certificates(entries []*syntax.Node, hosts map[string]bool, out *ingressDraft) {
 	var forAll *certificateDraft
 
 	for i, entry := range entries {
-		draft := certificateDraft{at: pointer("/spec/tls").item(i), place: c.place(entry)}
-		if secret := entry.string("secretName"); isDNSName(secret) {
+		draft := certificateDraft{at: syntax.Pointer("/spec/tls").Item(i), place: c.place(entry)}
+		if secret := entry.String("secretName"); formats.IsDNSName(secret) {
 			draft.secret = secret
 		}
 
-		names := elements(entry.get("hosts"))
+		names := elements(entry.Get("hosts"))
 		if len(names) == 0 && forAll == nil {
 			forAll = &draft
 		}
 		for _, name := range names {
-			if _, seen := out.certificates[name.text]; !seen && isHTTPHost(name.text) {
-				out.certificates[name.text] = draft
+			if _, seen := out.certificates[name.Text]; !seen && formats.IsHTTPHost(name.Text) {
+				out.certificates[name.Text] = draft
 			}
 		}
 	}
 
 	for host := range hosts {
-		if forAll != nil && host != "" && isHTTPHost(host) && !out.covers(host) {
+		if forAll != nil && host != "" && formats.IsHTTPHost(host) && !out.covers(host) {
 			out.certificates[host] = *forAll
 		}
 	}
@@ -321,10 +325,12 @@ func (c *conversion) finishRoutes(out *ingressDraft) {
 		c.refuse(annotationsAt, "%s", o.lacking)
 	}
 
-	slices.SortStableFunc(c.errors, func(a, b finding) int { return cmp.Or(cmp.Compare(a.at, b.at), cmp.Compare(a.message, b.message)) })
-	faults := map[pointer]string{} // by scope
+	slices.SortStableFunc(c.errors, func(a, b conform.Finding) int {
+		return cmp.Or(cmp.Compare(a.At, b.At), cmp.Compare(a.Message, b.Message))
+	})
+	faults := map[syntax.Pointer]string{} // by scope
 	for _, x := range slices.Backward(c.errors) {
-		faults[scopeOf(x.at)] = x.message
+		faults[scopeOf(x.At)] = x.Message
 	}
 
 	isGuarded := o.lacking != "" || (len(c.errors) > 0 && c.hasStrayRestriction(c.root))
@@ -340,7 +346,7 @@ func (c *conversion) finishRoutes(out *ingressDraft) {
 		r.Redirect = o.redirects(r.TLS)
 
 		refusal := faults[""]
-		for scope := r.at; scope != "" && refusal == ""; scope = scope.parent() {
+		for scope := r.at; scope != "" && refusal == ""; scope = scope.Parent() {
 			refusal = faults[scope]
 		}
 		r.Refusal = abbreviate(cmp.Or(o.lacking, refusal, r.Refusal))

@@ -2,52 +2,36 @@ package parser
 
 import (
 	"cmp"
-	"regexp"
 	"slices"
-	"strings"
 
 	"github.com/poplin-net/poplin/schema"
+	"github.com/poplin-net/poplin/schema/internal/syntax"
 )
-
-var (
-	httpsURL     = regexp.MustCompile(`^https://([^/?#@]+)(/[!-~]*)?$`)
-	emailAddress = regexp.MustCompile(`^[-A-Za-z0-9!#$%&'*+/=?^_{|}~.]{1,64}@(.+)$`)
-)
-
-func isHTTPSURL(s string) bool {
-	match := httpsURL.FindStringSubmatch(s)
-	return match != nil && (isHostPort(match[1]) || isHostPort(match[1]+":443"))
-}
-
-func isEmailAddress(s string) bool {
-	match := emailAddress.FindStringSubmatch(s)
-	return match != nil && isDNSName(strings.ToLower(match[1]))
-}
 
 // ingressSettings converts spec.ingress of a Cluster. n may be nil.
-func (c *conversion) ingressSettings(n *node) schema.IngressSettings {
-	acme := n.get("acme")
-	out := schema.IngressSettings{ACMEServer: acme.string("server"), ACMEEmail: acme.string("email"), ACMEReissue: acme.string("reissue")}
+func (c *conversion) ingressSettings(n *syntax.Node) schema.IngressSettings {
+	acme := n.Get("acme")
+	out := schema.IngressSettings{ACMEServer: acme.String("server"), ACMEEmail: acme.String("email"), ACMEReissue: acme.String("reissue")}
 
-	for i, item := range n.list("classes") {
-		at := pointer("/spec/ingress/classes").item(i)
+	for i, item := range n.List("classes") {
+		at := syntax.Pointer("/spec/ingress/classes").Item(i)
 		class := schema.IngressClass{
-			Name:           item.string("name"),
-			Default:        item.bool("default", false),
-			Challenge:      schema.Challenge(cmp.Or(item.string("challenge"), string(schema.ChallengeHTTP))),
-			TrustedProxies: prefixes(item.texts("trustedProxies")),
-			AccessLog:      item.bool("accessLog", false),
+			Name:           item.String("name"),
+			Default:        item.Bool("default", false),
+			Challenge:      schema.Challenge(cmp.Or(item.String("challenge"), string(schema.ChallengeHTTP))),
+			TrustedProxies: prefixes(item.Texts("trustedProxies")),
+			AccessLog:      item.Bool("accessLog", false),
 		}
 
 		if out.Class(class.Name) != nil {
-			c.refuse(at.field("name"), "duplicate class %q", class.Name)
+			c.refuse(at.Field("name"), "duplicate class %q", class.Name)
 		}
 		if first := defaultClass(&out); class.Default && first != "" {
-			c.refuse(at.field("default"), "the class %s is already the default; at most one class can be", first)
+			c.refuse(at.Field("default"), "the class %s is already the default; at most one class can be", first)
 		}
 		for j, trusted := range class.TrustedProxies {
 			if trusted.Bits() == 0 {
-				c.warn(at.field("trustedProxies").item(j), "%s lets every client choose its address, and so pass all source ranges; "+
+				c.warn(at.Field("trustedProxies").Item(j), "%s lets every client choose its address, and so pass all source ranges; "+
 					"list only the addresses of your load balancer", trusted)
 			}
 		}
@@ -86,7 +70,7 @@ func (doc *document) isProxy() bool {
 	return ok
 }
 
-var proxyLabel = pointer("/metadata/labels").field(schema.ProxyLabel)
+var proxyLabel = syntax.Pointer("/metadata/labels").Field(schema.ProxyLabel)
 
 // proxyPorts are the TCP ports on which a proxy listens: for HTTP, HTTPS and the other proxies of its class.
 var proxyPorts = []uint16{80, 443, 7443}
@@ -124,7 +108,7 @@ func (c *checker) proxyRules() {
 
 	for i, class := range settings.Classes {
 		if !served[class.Name] {
-			c.warn(c.cluster, pointer("/spec/ingress/classes").item(i).field("name"),
+			c.warn(c.cluster, syntax.Pointer("/spec/ingress/classes").Item(i).Field("name"),
 				"the class %s has no proxy, so its routes are not served; a node needs a Pod with the label %s: %[1]s (docs/ingress.md)",
 				class.Name, schema.ProxyLabel)
 		}

@@ -5,6 +5,8 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+
+	"github.com/poplin-net/poplin/schema/internal/suggest"
 )
 
 // anyOf returns an expression for alternatives, which are separated by spaces. format has the verb %s for their group.
@@ -61,7 +63,7 @@ func (c *conversion) judgeAnnotation(a annotation, out *routeOptions) {
 	}
 
 	isOfController := controllerPrefix.MatchString(prefix) || strings.HasPrefix(key, "kubernetes.io/ingress") ||
-		prefix == ownGroup || nearest(prefix, []string{ownGroup}) != ""
+		prefix == ownGroup || suggest.Nearest(prefix, []string{ownGroup}) != ""
 	restriction := explainRestriction(name)
 
 	switch {
@@ -69,7 +71,7 @@ func (c *conversion) judgeAnnotation(a annotation, out *routeOptions) {
 	case switchName.MatchString(name) && (value == "false" || value == "off"):
 	case tuningName.MatchString(name) || name == "scheme" && value == "internet-facing":
 	case !isOfController && restriction == "" && !restrictsAccess(key, value):
-		if editDistance(abbreviate(key), classAnnotation) <= 2 {
+		if suggest.EditDistance(abbreviate(key), classAnnotation) <= 2 {
 			c.warn(a.at(), "the annotation %s has no effect; did you mean %q?", a.key, classAnnotation)
 		}
 	case timeoutName.MatchString(name):
@@ -96,7 +98,7 @@ var backendPrefix = anyOf(`%s`, `ingress haproxy konghq`)
 
 // routeRestriction returns the first annotation of a Service with which a controller restricts the routes to it, or "".
 func (c *conversion) routeRestriction() string {
-	annotations := c.root.get("metadata").strings("annotations")
+	annotations := c.root.Get("metadata").Strings("annotations")
 
 	for _, key := range slices.Sorted(maps.Keys(annotations)) {
 		prefix, name, _ := strings.Cut(strings.ToLower(key), "/")

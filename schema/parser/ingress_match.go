@@ -9,42 +9,40 @@ import (
 	"unicode/utf8"
 
 	"github.com/poplin-net/poplin/schema"
+	"github.com/poplin-net/poplin/schema/internal/formats"
+	"github.com/poplin-net/poplin/schema/internal/suggest"
+	"github.com/poplin-net/poplin/schema/internal/syntax"
 )
-
-// isHTTPHost accepts a name, or a wildcard for its first label. Like Kubernetes, it accepts no IP address.
-func isHTTPHost(s string) bool {
-	return len(s) <= 253 && isDNSName(strings.TrimPrefix(s, "*.")) && !isIP(s)
-}
 
 // decoratedHost matches a host with the parts of a URL that people write around it.
 var decoratedHost = regexp.MustCompile(`^\s*(?:[a-z]+://)?([^:/\s]*?)\.?(?::[0-9]+)?(?:/\S*)?\s*$`)
 
 // hostOf returns the host of a rule, or the one that an invalid rule means. ok is false if that is unknown.
-func hostOf(rule *node) (host string, ok bool) {
-	if rule.kind != kindMapping {
+func hostOf(rule *syntax.Node) (host string, ok bool) {
+	if rule.Kind != syntax.Mapping {
 		return "", false
 	}
 
-	n := rule.get("host")
+	n := rule.Get("host")
 	if n == nil {
 		// A rule with a misspelled host must not take the requests of all hosts.
-		for key, value := range rule.entries {
-			if key != "http" && nearest(key, []string{"host"}) == "" {
+		for key, value := range rule.Entries {
+			if key != "http" && suggest.Nearest(key, []string{"host"}) == "" {
 				return "", false
 			} else if key != "http" {
 				n = value
 			}
 		}
 	}
-	if n == nil || n.text == "*" || n.kind == kindString && n.text == "" {
+	if n == nil || n.Text == "*" || n.Kind == syntax.String && n.Text == "" {
 		return "", true
 	}
 
-	if n.kind == kindSequence && len(n.items) > 0 {
-		n = n.items[0]
+	if n.Kind == syntax.Sequence && len(n.Items) > 0 {
+		n = n.Items[0]
 	}
-	match := decoratedHost.FindStringSubmatch(strings.ToLower(n.text))
-	if match == nil || !isHTTPHost(match[1]) && !isIP(match[1]) {
+	match := decoratedHost.FindStringSubmatch(strings.ToLower(n.Text))
+	if match == nil || !formats.IsHTTPHost(match[1]) && !formats.IsIP(match[1]) {
 		return "", false
 	}
 
@@ -58,9 +56,9 @@ const maxPath = 1024
 const patternCharacters = `*+?()[]{}|^$\`
 
 // path sets the match and the path of a route. A path that is not served becomes the one that takes its requests.
-func (c *conversion) path(n *node, route *routeDraft, options *routeOptions) {
-	text, pathType := n.string("path"), n.string("pathType")
-	at := route.at.field("path")
+func (c *conversion) path(n *syntax.Node, route *routeDraft, options *routeOptions) {
+	text, pathType := n.String("path"), n.String("pathType")
+	at := route.at.Field("path")
 	isLiteral := pathType == "Exact" || pathType == "Prefix"
 
 	route.Match = schema.MatchPrefix
@@ -80,7 +78,7 @@ func (c *conversion) path(n *node, route *routeDraft, options *routeOptions) {
 	before, _, hasQuery := strings.Cut(strings.ReplaceAll(text, "#", "?"), "?")
 	decoded, isEscaped := unescapePath(before)
 	route.Path = cleanPath(decoded)
-	route.standIn = text == "" && (isLiteral || !n.hasOnly("path", "pathType", "backend"))
+	route.standIn = text == "" && (isLiteral || !n.HasOnly("path", "pathType", "backend"))
 
 	switch slashed := strings.TrimSuffix(route.Path, "/") + "/"; {
 	case text == "" && !isLiteral:

@@ -4,48 +4,53 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+
+	"github.com/poplin-net/poplin/schema/internal/conform"
+	"github.com/poplin-net/poplin/schema/internal/formats"
+	"github.com/poplin-net/poplin/schema/internal/syntax"
 )
 
 // essential returns the violations of the schema without those that only follow from others.
-func essential(n *node, violations []finding) []finding {
-	if version := n.string("apiVersion"); strings.HasSuffix(version, "/v1beta1") {
-		return []finding{{at: "/apiVersion", message: fmt.Sprintf("apiVersion %s was removed from Kubernetes; "+
+func essential(n *syntax.Node, violations []conform.Finding) []conform.Finding {
+	if version := n.String("apiVersion"); strings.HasSuffix(version, "/v1beta1") {
+		return []conform.Finding{{At: "/apiVersion", Message: fmt.Sprintf("apiVersion %s was removed from Kubernetes; "+
 			"write %s, with pathType and backend.service", version, ingressKind.apiVersion)}}
 	}
 
-	violations = slices.DeleteFunc(violations, func(x finding) bool { return x.missing && n.at(x.at).get("resource") != nil })
-	if n.damaged {
-		violations = append(violations, finding{at: "/kind", message: "its YAML is ambiguous; correct the other findings in this document"})
+	violations = slices.DeleteFunc(violations, func(x conform.Finding) bool { return x.Missing && n.At(x.At).Get("resource") != nil })
+	if n.Damaged {
+		violations = append(violations,
+			conform.Finding{At: "/kind", Message: "its YAML is ambiguous; correct the other findings in this document"})
 	}
 
 	return violations
 }
 
 // scopeOf returns the part of an Ingress that a mistake concerns: a path, a rule, the default backend, or "" for all.
-func scopeOf(at pointer) pointer {
-	parts := at.parts()
+func scopeOf(at syntax.Pointer) syntax.Pointer {
+	parts := at.Parts()
 
 	switch text := string(at); {
 	case strings.HasPrefix(text, "/spec/defaultBackend"):
 		if parts[1] == "defaultBackend" {
 			return "/spec/defaultBackend"
 		}
-	case !strings.HasPrefix(text, "/spec/rules/") || !wholeNumber.MatchString(parts[2]):
-	case len(parts) >= 6 && parts[3] == "http" && parts[4] == "paths" && wholeNumber.MatchString(parts[5]):
-		return pointer("").field(parts[:6]...)
+	case !strings.HasPrefix(text, "/spec/rules/") || !formats.WholeNumber.MatchString(parts[2]):
+	case len(parts) >= 6 && parts[3] == "http" && parts[4] == "paths" && formats.WholeNumber.MatchString(parts[5]):
+		return syntax.Pointer("").Field(parts[:6]...)
 	default:
-		return pointer("").field(parts[:3]...)
+		return syntax.Pointer("").Field(parts[:3]...)
 	}
 
 	return ""
 }
 
 // notServed starts the warning about a mistake in a scope.
-func notServed(scope pointer) string {
+func notServed(scope syntax.Pointer) string {
 	switch {
 	case scope == "":
 		return "this Ingress is not served: "
-	case scope.parent() == "/spec/rules":
+	case scope.Parent() == "/spec/rules":
 		return "this rule is not served: "
 	}
 
@@ -62,34 +67,34 @@ func decidesAccess(key string) bool {
 
 // checkIngressLabels warns of annotations among the labels. The routes stay served, because the labels are valid.
 func (c *conversion) checkIngressLabels() {
-	metadata := c.root.get("metadata")
-	labels := metadata.get("labels")
+	metadata := c.root.Get("metadata")
+	labels := metadata.Get("labels")
 	if labels == nil {
 		return
 	}
 
-	for key := range labels.entries {
-		if decidesAccess(key) && metadata.get("annotations").get(key) == nil {
-			c.warn(pointer("/metadata/labels").field(key), "%s has no effect as a label; move it to metadata.annotations", key)
+	for key := range labels.Entries {
+		if decidesAccess(key) && metadata.Get("annotations").Get(key) == nil {
+			c.warn(syntax.Pointer("/metadata/labels").Field(key), "%s has no effect as a label; move it to metadata.annotations", key)
 		}
 	}
 }
 
 // hasStrayRestriction reports whether a value has a restricting annotation outside of metadata.annotations.
-func (c *conversion) hasStrayRestriction(n *node) bool {
-	if n == c.root.get("metadata").get("annotations") {
+func (c *conversion) hasStrayRestriction(n *syntax.Node) bool {
+	if n == c.root.Get("metadata").Get("annotations") {
 		return false
 	}
 
-	restricts := func(key *node) bool { return key.text != classAnnotation && decidesAccess(key.text) }
-	return slices.ContainsFunc(n.keys, restricts) || slices.ContainsFunc(n.items, c.hasStrayRestriction)
+	restricts := func(key *syntax.Node) bool { return key.Text != classAnnotation && decidesAccess(key.Text) }
+	return slices.ContainsFunc(n.Keys, restricts) || slices.ContainsFunc(n.Items, c.hasStrayRestriction)
 }
 
 // mistakes returns schema.Ingress.Mistakes.
 func (c *conversion) mistakes() []string {
 	var out []string
 	for _, x := range slices.Concat(c.errors, c.warnings) {
-		out = append(out, abbreviate(x.message))
+		out = append(out, abbreviate(x.Message))
 	}
 	return out
 }

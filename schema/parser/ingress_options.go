@@ -11,9 +11,12 @@ import (
 	"strings"
 
 	"github.com/poplin-net/poplin/schema"
+	"github.com/poplin-net/poplin/schema/internal/conform"
+	"github.com/poplin-net/poplin/schema/internal/formats"
+	"github.com/poplin-net/poplin/schema/internal/syntax"
 )
 
-const annotationsAt = pointer("/metadata/annotations")
+const annotationsAt = syntax.Pointer("/metadata/annotations")
 
 const ownRangesAnnotation = "poplin/source-ranges"
 
@@ -37,7 +40,7 @@ type routeOptions struct {
 	// lacking explains the first annotation that may restrict access, and that Poplin cannot follow.
 	lacking string
 	// ignored has the warnings about annotations that have no effect, and do not concern access.
-	ignored []finding
+	ignored []conform.Finding
 }
 
 // restricts reports whether the routes are not meant for all clients.
@@ -46,20 +49,20 @@ func (o *routeOptions) restricts() bool { return o.lacking != "" || len(o.allow)
 func (o *routeOptions) redirects(hasTLS bool) bool { return o.forceRedirect || hasTLS && !o.noRedirect }
 
 func (o *routeOptions) ignore(a annotation, reason string) {
-	o.ignored = append(o.ignored, finding{at: a.at(), message: fmt.Sprintf("the annotation %s has no effect: %s", a.key, reason)})
+	o.ignored = append(o.ignored, conform.Finding{At: a.at(), Message: fmt.Sprintf("the annotation %s has no effect: %s", a.key, reason)})
 }
 
 // annotation is an annotation of an Ingress. The value is "" unless it is a scalar.
 type annotation struct{ key, value string }
 
-func (a annotation) at() pointer { return annotationsAt.field(a.key) }
+func (a annotation) at() syntax.Pointer { return annotationsAt.Field(a.key) }
 
 // routeOptions reads the annotations of an Ingress.
 func (c *conversion) routeOptions() routeOptions {
 	var list []annotation
-	if n := c.root.get("metadata").get("annotations"); n != nil {
-		for _, key := range n.keys {
-			list = append(list, annotation{key.text, strings.TrimSpace(n.string(key.text))})
+	if n := c.root.Get("metadata").Get("annotations"); n != nil {
+		for _, key := range n.Keys {
+			list = append(list, annotation{key.Text, strings.TrimSpace(n.String(key.Text))})
 		}
 	}
 	slices.SortFunc(list, func(a, b annotation) int { return cmp.Compare(a.key, b.key) })
@@ -128,7 +131,7 @@ func (c *conversion) lack(a annotation, out *routeOptions, reason string) {
 
 	// The schema has already reported an unknown annotation of Poplin.
 	if !strings.HasPrefix(a.key, annotationPrefix) || a.key == ownRangesAnnotation {
-		c.errors = append(c.errors, finding{at: a.at(), onKey: true, message: message})
+		c.errors = append(c.errors, conform.Finding{At: a.at(), OnKey: true, Message: message})
 	}
 }
 
@@ -143,9 +146,9 @@ func (c *conversion) clientRanges(a annotation, out *routeOptions) []netip.Prefi
 		case len(ranges) == maxSourceRanges:
 			c.lack(a, out, fmt.Sprintf("has more than %d ranges; combine them", maxSourceRanges))
 			return nil
-		case isBlock(text):
+		case formats.IsBlock(text):
 			ranges = append(ranges, c.maskedPrefix(text, a.at()))
-		case isIP(text):
+		case formats.IsIP(text):
 			address := netip.MustParseAddr(text)
 			ranges = append(ranges, netip.PrefixFrom(address, address.BitLen()))
 		default:

@@ -1,8 +1,12 @@
 package parser
 
 import (
+	"fmt"
 	"slices"
 	"strings"
+
+	"github.com/poplin-net/poplin/schema/internal/conform"
+	"github.com/poplin-net/poplin/schema/internal/suggest"
 )
 
 // documentKind is a kind of document that poplin supports.
@@ -10,6 +14,16 @@ type documentKind struct {
 	apiVersion string
 	name       string
 	namespaced bool
+	// converter is nil for lists, and for an Ingress, which is converted although it violates the schema.
+	converter converter
+	// wasForeign marks a kind that earlier releases ignored. Their trees may have it in ignoreKinds, and kinds with similar names.
+	wasForeign bool
+}
+
+// converter fills in a document that the JSON Schema has accepted, and checks it alone. See also standaloneKind.
+// A function in its place would be an initialization cycle, because conversions read documentKinds.
+type converter interface {
+	convert(c *conversion, doc *document)
 }
 
 // sliceGroup is the API group of EndpointSlices.
@@ -23,26 +37,26 @@ func withUpgradeHint(message string) string {
 	return message + " (if a newer release added it, upgrade Poplin)"
 }
 
-// documentKinds are all supported kinds.
+// documentKinds registers all supported kinds.
 var documentKinds = []documentKind{
-	{"poplin/v1alpha1", "Cluster", false},
-	{"poplin/v1alpha1", "Subnet", false},
-	{"poplin/v1alpha1", "Node", false},
-	{"v1", "Service", true},
-	{"v1", "Endpoints", true},
-	{sliceGroup + "/v1", "EndpointSlice", true},
-	{"v1", "Pod", true},
-	{policyGroup + "/v1", "NetworkPolicy", true},
-	{"v1", "Namespace", false},
+	clusterKind,
+	subnetKind,
+	nodeKind,
+	serviceKind,
+	endpointsKind,
+	sliceKind,
+	podKind,
+	networkPolicyKind,
+	namespaceKind,
 	ingressKind,
 	projectKind,
-	{"v1", "List", false},
-	{"v1", "ServiceList", false},
-	{"v1", "EndpointsList", false},
-	{sliceGroup + "/v1", "EndpointSliceList", false},
-	{"v1", "PodList", false},
-	{policyGroup + "/v1", "NetworkPolicyList", false},
-	{"v1", "NamespaceList", false},
+	{apiVersion: "v1", name: "List"},
+	{apiVersion: "v1", name: "ServiceList"},
+	{apiVersion: "v1", name: "EndpointsList"},
+	{apiVersion: sliceGroup + "/v1", name: "EndpointSliceList"},
+	{apiVersion: "v1", name: "PodList"},
+	{apiVersion: policyGroup + "/v1", name: "NetworkPolicyList"},
+	{apiVersion: "v1", name: "NamespaceList"},
 	ingressListKind,
 }
 
@@ -51,7 +65,7 @@ func (k documentKind) isList() bool { return strings.HasSuffix(k.name, "List") }
 
 // canBeIgnored reports whether ignoreKinds may name the kind, because some of its documents are not read.
 func (k documentKind) canBeIgnored() bool {
-	return k.feature() != 0 || k.name == "Pod" || k == projectKind || k.isList() && k.name != "List"
+	return k.feature() != 0 || k.name == "Pod" || k.wasForeign || k.isList() && k.name != "List"
 }
 
 // kindFilter selects the kinds that are read. The others count as foreign.
@@ -92,13 +106,14 @@ func explainKind(apiVersion, kind string, on features) string {
 	}
 
 	// The groups of custom kinds, which can have any name, contain a dot.
-	if group := groupOf(apiVersion); strings.Contains(group, ".") && group != sliceGroup && nearest(group, []string{sliceGroup}) == "" {
+	if group := groupOf(apiVersion); strings.Contains(group, ".") && group != sliceGroup &&
+		suggest.Nearest(group, []string{sliceGroup}) == "" {
 		return ""
 	}
 	names := make([]string, 0, len(documentKinds))
 	for _, k := range documentKinds {
 		// Release 0.1.0 ignored kinds that are similar to typed lists, such as NodeList.
-		if k.feature() != 0 || k == projectKind || k.isList() && k.name != "List" {
+		if k.feature() != 0 || k.wasForeign || k.isList() && k.name != "List" {
 			continue
 		}
 		if k.name == kind {
@@ -106,8 +121,21 @@ func explainKind(apiVersion, kind string, on features) string {
 		}
 		names = append(names, k.name)
 	}
-	if near := nearest(kind, names); near != "" {
+	if near := suggest.Nearest(kind, names); near != "" {
 		return "kind " + kind + " (" + apiVersion + ") is not supported; did you mean \"" + near + "\"?"
 	}
 	return ""
+}
+
+// Describe describes the fields of a kind, for `poplin schema KIND`. Upper and
+// lower case of the kind are the same.
+func Describe(kind string) (string, error) {
+	var names []string
+	for _, k := range documentKinds {
+		if strings.EqualFold(k.name, kind) {
+			return conform.Shared().Describe(k.name, k.apiVersion), nil
+		}
+		names = append(names, k.name)
+	}
+	return "", fmt.Errorf("no kind %q among %s%s", kind, strings.Join(names, ", "), DidYouMean(kind, names))
 }

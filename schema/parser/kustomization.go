@@ -11,6 +11,7 @@ import (
 
 	"go.yaml.in/yaml/v4"
 
+	"github.com/poplin-net/poplin/schema/internal/syntax"
 	"github.com/poplin-net/poplin/schema/text"
 )
 
@@ -28,8 +29,8 @@ const jsonPatchIsNoDocument = "this is a patch of kustomize, not a document; " +
 	"list this file in .poplinignore, or give Poplin the output of 'kustomize build'"
 
 // isJSONPatch reports whether a value is a list of operations, as in RFC 6902.
-func isJSONPatch(n *node) bool {
-	return n.kind == kindSequence && len(n.items) > 0 && n.items[0].get("op") != nil && n.items[0].get("path") != nil
+func isJSONPatch(n *syntax.Node) bool {
+	return n.Kind == syntax.Sequence && len(n.Items) > 0 && n.Items[0].Get("op") != nil && n.Items[0].Get("path") != nil
 }
 
 // checkKustomization warns if kustomize would change the documents, which Poplin reads as they are.
@@ -37,53 +38,53 @@ func isJSONPatch(n *node) bool {
 func (f *fileParser) checkKustomization(content []byte, firstLine int) {
 	fields, ok := kustomizationFields(content)
 	if !ok {
-		f.addUnapplied(located{position: position{firstLine, 1, 1}},
+		f.addUnapplied(located{Position: syntax.Position{Line: firstLine, Column: 1, Width: 1}},
 			"this kustomization cannot be read, and is not applied; "+useKustomizeOutput)
 		return
 	}
 
-	f.warnOfChanges(fields, func(key *yaml.Node) position {
-		return position{firstLine - 1 + key.Line, key.Column, scalarWidth(key)}
+	f.warnOfChanges(fields, func(key *yaml.Node) syntax.Position {
+		return syntax.Position{Line: firstLine - 1 + key.Line, Column: key.Column, Width: syntax.ScalarWidth(key)}
 	})
 }
 
 // checkParsedKustomization checks a kustomization that cutForeign does not find, such as an item of a List.
-func (f *fileParser) checkParsedKustomization(n *node) {
-	content, _ := json.Marshal(n.json()) // the readers refuse what JSON cannot express
+func (f *fileParser) checkParsedKustomization(n *syntax.Node) {
+	content, _ := json.Marshal(n.JSON()) // the readers refuse what JSON cannot express
 	fields, _ := kustomizationFields(content)
-	f.warnOfChanges(fields, func(key *yaml.Node) position { return cmp.Or(n.key(key.Value), n).position() })
+	f.warnOfChanges(fields, func(key *yaml.Node) syntax.Position { return cmp.Or(n.Key(key.Value), n).Position() })
 }
 
 // warnOfChanges adds one warning for the fields that change documents, at the first of them.
-func (f *fileParser) warnOfChanges(fields []yamlField, place func(key *yaml.Node) position) {
+func (f *fileParser) warnOfChanges(fields []syntax.YamlField, place func(key *yaml.Node) syntax.Position) {
 	var names []string
-	var first position
+	var first syntax.Position
 	for _, field := range fields {
-		name := field.key.Value
-		if slices.Contains(names, name) || !changesDocuments(name, field.value) && !f.addsOutsideResources(name, field.value) {
+		name := field.Key.Value
+		if slices.Contains(names, name) || !changesDocuments(name, field.Value) && !f.addsOutsideResources(name, field.Value) {
 			continue
 		}
 
 		if names = append(names, name); len(names) == 1 {
-			first = place(field.key)
+			first = place(field.Key)
 		}
 	}
 
 	if len(names) > 0 {
-		f.addUnapplied(located{position: first},
+		f.addUnapplied(located{Position: first},
 			"Poplin does not run kustomize, so these fields are not applied: "+strings.Join(names, ", ")+"; "+useKustomizeOutput)
 	}
 }
 
 // kustomizationFields returns the fields at the top. Unlike readYAML, it accepts all that is YAML.
-func kustomizationFields(content []byte) (fields []yamlField, ok bool) {
+func kustomizationFields(content []byte) (fields []syntax.YamlField, ok bool) {
 	content, err := text.Decode(content)
-	if err != nil || len(content) > MaxFileSize || bytes.Contains(content, []byte("\n%TAG")) {
+	if err != nil || len(content) > syntax.MaxFileSize || bytes.Contains(content, []byte("\n%TAG")) {
 		return nil, false
 	}
 
 	var document yaml.Node
-	if yaml.Unmarshal(acceptVersion12([]byte(string(bytes.Runes(content)))), &document) != nil {
+	if yaml.Unmarshal(syntax.AcceptVersion12([]byte(string(bytes.Runes(content)))), &document) != nil {
 		return nil, false
 	}
 	if len(document.Content) == 0 {
@@ -94,14 +95,14 @@ func kustomizationFields(content []byte) (fields []yamlField, ok bool) {
 }
 
 // fieldsOf returns the fields of a map, and nothing for other values. n may be nil.
-func fieldsOf(n *yaml.Node) []yamlField {
+func fieldsOf(n *yaml.Node) []syntax.YamlField {
 	if n == nil || n.Kind != yaml.MappingNode {
 		return nil
 	}
 
-	var out []yamlField
+	var out []syntax.YamlField
 	for pair := range slices.Chunk(n.Content, 2) {
-		out = append(out, yamlField{pair[0], pair[1]})
+		out = append(out, syntax.YamlField{Key: pair[0], Value: pair[1]})
 	}
 
 	return out
@@ -110,8 +111,8 @@ func fieldsOf(n *yaml.Node) []yamlField {
 // valueOf returns the value of a field, which is empty if the field is missing.
 func valueOf(n *yaml.Node, name string) *yaml.Node {
 	for _, field := range fieldsOf(n) {
-		if field.key.Value == name {
-			return cmp.Or(field.value.Alias, field.value)
+		if field.Key.Value == name {
+			return cmp.Or(field.Value.Alias, field.Value)
 		}
 	}
 

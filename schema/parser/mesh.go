@@ -5,12 +5,13 @@ import (
 	"net/netip"
 
 	"github.com/poplin-net/poplin/schema"
+	"github.com/poplin-net/poplin/schema/internal/syntax"
 )
 
 // mesh reads spec.overlay.mesh, after the other settings of the overlay and of gossip.
-func (c *conversion) mesh(spec *node, out *schema.Cluster) {
-	o, gossip := &out.Overlay, spec.get("gossip")
-	if o.Mesh = spec.get("overlay").bool("mesh", false); !o.Mesh {
+func (c *conversion) mesh(spec *syntax.Node, out *schema.Cluster) {
+	o, gossip := &out.Overlay, spec.Get("gossip")
+	if o.Mesh = spec.Get("overlay").Bool("mesh", false); !o.Mesh {
 		return
 	}
 
@@ -21,12 +22,12 @@ func (c *conversion) mesh(spec *node, out *schema.Cluster) {
 		c.refuse("/spec/overlay/port", "mesh also needs the port after %d; choose another one", o.Port)
 	}
 
-	if !gossip.bool("nodeKeys", true) {
+	if !gossip.Bool("nodeKeys", true) {
 		c.refuse("/spec/gossip/nodeKeys", "spec.overlay.mesh requires node keys; remove this field")
 	}
 	out.NodeKeys = true
 
-	if gossip.string("profile") == "" {
+	if gossip.String("profile") == "" {
 		out.Gossip.Profile = "wan"
 	}
 }

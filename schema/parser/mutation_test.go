@@ -42,7 +42,8 @@ func TestEveryPosition(t *testing.T) {
 	wrong := []any{0, -1, 1.5, 1 << 40, true, "x", []any{nil}, []any{[]any{}}, map[string]any{"x": nil}}
 	isLabel := regexp.MustCompile(`/(metadata/labels|spec/selector|spec/nodeSelector)/|^Ingress.*/metadata/annotations/`)
 	// An element cannot be absent. The kind null is a foreign one, as in release 0.1.0.
-	notComparable := regexp.MustCompile(`\[\]$|^[^/]*/kind$`)
+	// So is a Project with the apiVersion null, as in release 0.3.0.
+	notComparable := regexp.MustCompile(`\[\]$|^[^/]*/kind$|^Project[^/]*/apiVersion$`)
 	seen := map[string]bool{}
 
 	for _, tree := range validTrees(t) {

@@ -5,36 +5,46 @@ import (
 	"slices"
 
 	"github.com/poplin-net/poplin/schema"
+	"github.com/poplin-net/poplin/schema/internal/formats"
+	"github.com/poplin-net/poplin/schema/internal/syntax"
 )
+
+var nodeKind = documentKind{apiVersion: "poplin/v1alpha1", name: "Node", converter: nodeConverter{}}
+
+type nodeConverter struct{}
+
+func (nodeConverter) convert(c *conversion, doc *document) {
+	doc.node = c.node(c.root.Get("spec"))
+}
 
 // node converts a Node. The port of Advertise is 0 if the document has none;
 // complete sets the Cluster's gossip port.
-func (c *conversion) node(spec *node) *schema.Node {
+func (c *conversion) node(spec *syntax.Node) *schema.Node {
 	out := &schema.Node{
 		Meta:      c.meta,
-		Addresses: addresses(spec.texts("addresses")),
-		MTU:       spec.int("mtu", 0),
-		Drain:     spec.bool("drain", false),
-		External:  spec.bool("external", false),
-		PublicKey: spec.string("publicKey"),
-		Relay:     spec.bool("relay", false),
+		Addresses: addresses(spec.Texts("addresses")),
+		MTU:       spec.Int("mtu", 0),
+		Drain:     spec.Bool("drain", false),
+		External:  spec.Bool("external", false),
+		PublicKey: spec.String("publicKey"),
+		Relay:     spec.Bool("relay", false),
 	}
-	if mac := spec.string("vtepMAC"); mac != "" {
-		out.VTEPMAC = parseMAC(mac)
+	if mac := spec.String("vtepMAC"); mac != "" {
+		out.VTEPMAC = formats.ParseMAC(mac)
 		if !out.External {
 			c.refuse("/spec/vtepMAC", "vtepMAC requires external: true; other nodes announce their own")
 		}
 	}
-	at := pointer("/spec/addresses")
+	at := syntax.Pointer("/spec/addresses")
 	c.onePerFamily(at, out.Addresses)
 	for i, a := range out.Addresses {
-		c.unicast(at.item(i), a)
+		c.unicast(at.Item(i), a)
 	}
 	if len(out.Addresses) > 0 {
 		out.Advertise = netip.AddrPortFrom(out.Addresses[0], 0)
 	}
-	if text := spec.string("advertise"); text != "" {
-		out.Advertise, _ = parseIPPort(text)
+	if text := spec.String("advertise"); text != "" {
+		out.Advertise, _ = formats.ParseIPPort(text)
 		c.unicast("/spec/advertise", out.Advertise.Addr())
 	}
 	return out
@@ -53,7 +63,7 @@ func (c *checker) nodeRules() {
 			c.refuse(doc, "/spec/external", "with the backend wireguard an external node requires publicKey")
 		}
 		for i, a := range doc.node.Addresses {
-			at := pointer("/spec/addresses").item(i)
+			at := syntax.Pointer("/spec/addresses").Item(i)
 			if other := seen[a]; other != nil && !mayRepeat(cluster, a) {
 				c.refuse(doc, at, "underlay address %s is already used by %s at %s", a, other.object(), other.meta.Place)
 			} else {

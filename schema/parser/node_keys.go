@@ -3,6 +3,8 @@ package parser
 import (
 	"crypto/ecdh"
 	"encoding/base64"
+
+	"github.com/poplin-net/poplin/schema/internal/syntax"
 )
 
 // nodeKeyRules checks that each node can run with spec.gossip.nodeKeys: it has a key of its own, and needs no claim.
@@ -12,7 +14,7 @@ func (c *checker) nodeKeyRules() {
 		return
 	}
 
-	at, field := pointer("/spec/gossip/nodeKeys"), "spec.gossip.nodeKeys"
+	at, field := syntax.Pointer("/spec/gossip/nodeKeys"), "spec.gossip.nodeKeys"
 	if cluster.Overlay.Mesh {
 		at, field = "/spec/overlay/mesh", "spec.overlay.mesh"
 	}

@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/poplin-net/poplin/schema"
+	"github.com/poplin-net/poplin/schema/internal/syntax"
 )
 
 // hostnameLabel is the label of Kubernetes for the name of a Node. Pods do not have it.
@@ -13,7 +14,7 @@ const hostnameLabel = "kubernetes.io/hostname"
 // silently, because releases up to 0.2.0 need it to select the Pod.
 func (c *conversion) ownNodeLabel(p *schema.Pod) {
 	if value, isSet := p.Labels[schema.NodeLabel]; isSet && (value != p.NodeName || value == "") {
-		c.warn(pointer("/metadata/labels").field(schema.NodeLabel),
+		c.warn(syntax.Pointer("/metadata/labels").Field(schema.NodeLabel),
 			"the label is ignored: for selectors, %s is always the name of the pod's node; remove it, or use another key", schema.NodeLabel)
 	}
 }
@@ -21,9 +22,9 @@ func (c *conversion) ownNodeLabel(p *schema.Pod) {
 // nodeKeyRule warns of a Service that selects a node in a way that cannot work, and reports whether it did.
 // matched says that the selector matches a Pod.
 func (c *checker) nodeKeyRule(doc *document, matched bool) (warned bool) {
-	selector, at := doc.completed.service.Selector, pointer("/spec/selector")
+	selector, at := doc.completed.service.Selector, syntax.Pointer("/spec/selector")
 
-	if node, found := selector[schema.NodeLabel]; found && c.warnOfMissingNode(doc, at.field(schema.NodeLabel), node) {
+	if node, found := selector[schema.NodeLabel]; found && c.warnOfMissingNode(doc, at.Field(schema.NodeLabel), node) {
 		return true
 	}
 
@@ -32,14 +33,14 @@ func (c *checker) nodeKeyRule(doc *document, matched bool) (warned bool) {
 		return false
 	}
 
-	c.warn(doc, at.field(hostnameLabel),
+	c.warn(doc, at.Field(hostnameLabel),
 		"pods and containers do not get the label %s from their node; to select those on a node, write %s: %s",
 		hostnameLabel, schema.NodeLabel, node)
 	return true
 }
 
 // warnOfMissingNode warns if no pod can be on a node, and reports whether it did. Without Node documents, any name may be that of a node.
-func (c *checker) warnOfMissingNode(doc *document, at pointer, node string) (warned bool) {
+func (c *checker) warnOfMissingNode(doc *document, at syntax.Pointer, node string) (warned bool) {
 	switch {
 	case node == "":
 		c.warn(doc, at, "%s needs the name of a node; without one, it matches nothing", schema.NodeLabel)
@@ -65,11 +66,11 @@ func (c *checker) policyNodeRule() {
 }
 
 // checkPeerNodes checks the peers of some rules, which are in the given field of each.
-func (c *checker) checkPeerNodes(doc *document, at pointer, field string, rules []schema.PolicyRule) {
+func (c *checker) checkPeerNodes(doc *document, at syntax.Pointer, field string, rules []schema.PolicyRule) {
 	for i, rule := range rules {
 		for j, peer := range rule.Peers {
 			if peer.Pods != nil && slices.ContainsFunc(*peer.Pods, isAboutNodes) {
-				c.checkSelectedNodes(doc, at.item(i).field(field).item(j).field("podSelector"), *peer.Pods)
+				c.checkSelectedNodes(doc, at.Item(i).Field(field).Item(j).Field("podSelector"), *peer.Pods)
 			}
 		}
 	}
@@ -79,7 +80,7 @@ func isAboutNodes(r schema.LabelRequirement) bool {
 	return r.Key == schema.NodeLabel || r.Key == hostnameLabel
 }
 
-func (c *checker) checkSelectedNodes(doc *document, at pointer, selector schema.LabelSelector) {
+func (c *checker) checkSelectedNodes(doc *document, at syntax.Pointer, selector schema.LabelSelector) {
 	hasHostname := func(p *document) bool { return p.pod.Labels[hostnameLabel] != "" }
 
 	for _, r := range selector {

@@ -1,5 +1,10 @@
 package parser
 
+import (
+	"github.com/poplin-net/poplin/schema/internal/formats"
+	"github.com/poplin-net/poplin/schema/internal/syntax"
+)
+
 // maxSelected is how many nodes the nodeSelectors of all Pods may match. Each match
 // takes 1 kB, and two small files can ask for millions.
 const maxSelected = 100_000
@@ -29,7 +34,7 @@ func (c *checker) selectNodes(d *changes) {
 		}
 		doc.selectNodes(candidates)
 		for node, pod := range doc.podsByNode {
-			if name := pod.meta.Name; !isDNSName(name.Name) || len(name.String()) > maxNamespaceFile {
+			if name := pod.meta.Name; !formats.IsDNSName(name.Name) || len(name.String()) > maxNamespaceFile {
 				c.refuse(doc, "/metadata/name", "the name of the pod on %s is too long: %s", node, name.Name)
 			}
 			if c.selected[pod] = true; !before[pod] {
@@ -65,7 +70,7 @@ func (doc *document) selectNodes(candidates []*document) {
 }
 
 // nodeField points to the field that says where a pod is.
-func (doc *document) nodeField() pointer {
+func (doc *document) nodeField() syntax.Pointer {
 	if len(doc.nodeSelector) > 0 {
 		return "/spec/nodeSelector"
 	}

@@ -7,6 +7,8 @@ import (
 	"testing"
 
 	"github.com/poplin-net/poplin/schema"
+	"github.com/poplin-net/poplin/schema/internal/suggest"
+	"github.com/poplin-net/poplin/schema/internal/syntax"
 )
 
 // TestCapacity compares the result with a count of all addresses.
@@ -40,25 +42,25 @@ func TestNearest(t *testing.T) {
 	for word, want := range map[string]string{
 		"protcol": "protocol", "nodeport": "nodePort", "prot": "port", "x": "", "anme": "name", "replicas": "", "TargetPort": "targetPort",
 	} {
-		if got := nearest(word, known); got != want {
+		if got := suggest.Nearest(word, known); got != want {
 			t.Errorf("%s: %q, want %q", word, got, want)
 		}
 	}
 }
 
 func TestPointer(t *testing.T) {
-	nodes, errs := readYAML([]byte("a:\n  b/c.d: [1, {e: 2}]\n"))
+	nodes, errs := syntax.ReadYAML([]byte("a:\n  b/c.d: [1, {e: 2}]\n"))
 	if len(errs) > 0 {
 		t.Fatal(errs)
 	}
-	p := pointer("").field("a", "b/c.d").item(1).field("e")
-	if got := nodes[0].at(p); got == nil || got.text != "2" {
+	p := syntax.Pointer("").Field("a", "b/c.d").Item(1).Field("e")
+	if got := nodes[0].At(p); got == nil || got.Text != "2" {
 		t.Errorf("%s: %+v", p, got)
 	}
-	if got, want := p.path(nodes[0]), `a["b/c.d"][1].e`; got != want {
+	if got, want := p.Path(nodes[0]), `a["b/c.d"][1].e`; got != want {
 		t.Errorf("%s, want %s", got, want)
 	}
-	if got := nodes[0].find(p.field("f")); got != (position{2, 18, 1}) {
+	if got := nodes[0].Find(p.Field("f")); got != (syntax.Position{Line: 2, Column: 18, Width: 1}) {
 		t.Errorf("%+v", got)
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/poplin-net/poplin/schema"
+	"github.com/poplin-net/poplin/schema/internal/syntax"
 	"github.com/poplin-net/poplin/schema/text"
 )
 
@@ -27,16 +28,16 @@ var (
 
 // refuseOtherFile gives one error to a file of another program, such as a playbook or the values of a Helm chart, and
 // reports whether it has. The errors of its single values would tell people to edit a file that is correct.
-func (f *fileParser) refuseOtherFile(documents []*node, errs []syntaxError) bool {
+func (f *fileParser) refuseOtherFile(documents []*syntax.Node, errs []syntax.Error) bool {
 	if slices.ContainsFunc(documents, resemblesDocument) {
 		return false
 	}
 
 	content, _ := text.Decode(f.file.content) // errs has the error
-	at, message := position{1, 1, 1}, ""
+	at, message := syntax.Position{Line: 1, Column: 1, Width: 1}, ""
 
 	// Unlike a doubt or a tag, a syntax error or a limit may hide documents.
-	hiding := slices.IndexFunc(errs, func(e syntaxError) bool { return e.about == nil && !e.isTag })
+	hiding := slices.IndexFunc(errs, func(e syntax.Error) bool { return e.About == nil && !e.IsTag })
 
 	switch {
 	case bytes.HasPrefix(content, lfsPointerStart):
@@ -44,36 +45,36 @@ func (f *fileParser) refuseOtherFile(documents []*node, errs []syntaxError) bool
 	case len(errs) > 0 && topAPIVersion.Match(content), hiding >= 0 && bytes.Contains(content, []byte("apiVersion")):
 		return false
 	case hiding >= 0:
-		at, message = errs[hiding].position, errs[hiding].message+"; "+ignoreIfNoDocuments
+		at, message = errs[hiding].Position, errs[hiding].Message+"; "+ignoreIfNoDocuments
 	case len(documents) == 0:
 		return false
-	case documents[0].kind == kindMapping:
-		at, message = documents[0].position(), fmt.Sprintf(hasNoDocuments, "a document needs both apiVersion and kind")
+	case documents[0].Kind == syntax.Mapping:
+		at, message = documents[0].Position(), fmt.Sprintf(hasNoDocuments, "a document needs both apiVersion and kind")
 	default:
-		at, message = documents[0].position(), fmt.Sprintf(hasNoDocuments, isNoMap+documents[0].kind.String())
+		at, message = documents[0].Position(), fmt.Sprintf(hasNoDocuments, isNoMap+documents[0].Kind.String())
 	}
 
-	f.add(schema.Error, located{position: at}, message)
+	f.add(schema.Error, located{Position: at}, message)
 	f.file.dependsOnMode = true
 	return true
 }
 
 // resemblesDocument reports whether a value is probably meant for Poplin or Kubernetes, even if a field is missing or misspelt.
-func resemblesDocument(n *node) bool {
-	if n.kind == kindSequence {
-		return isJSONPatch(n) || slices.ContainsFunc(n.items, resemblesDocument)
+func resemblesDocument(n *syntax.Node) bool {
+	if n.Kind == syntax.Sequence {
+		return isJSONPatch(n) || slices.ContainsFunc(n.Items, resemblesDocument)
 	}
-	if n.kind != kindMapping {
+	if n.Kind != syntax.Mapping {
 		return false
 	}
 
 	fields := 0
-	for _, key := range n.keys {
-		if slices.Contains([]string{"apiversion", "kind", "metadata", "spec"}, strings.ToLower(key.text)) {
+	for _, key := range n.Keys {
+		if slices.Contains([]string{"apiversion", "kind", "metadata", "spec"}, strings.ToLower(key.Text)) {
 			fields++
 		}
 	}
 	return fields > 1 || slices.ContainsFunc(documentKinds, func(k documentKind) bool {
-		return k.name == n.string("kind") || k.apiVersion == n.string("apiVersion")
+		return k.name == n.String("kind") || k.apiVersion == n.String("apiVersion")
 	})
 }

@@ -13,7 +13,17 @@ import (
 	"sync/atomic"
 
 	"github.com/poplin-net/poplin/schema"
+	"github.com/poplin-net/poplin/schema/internal/conform"
+	"github.com/poplin-net/poplin/schema/internal/suggest"
+	"github.com/poplin-net/poplin/schema/internal/syntax"
 )
+
+// MaxFileSize is the size above which a file is refused, in bytes.
+const MaxFileSize = syntax.MaxFileSize
+
+// DidYouMean returns the second half of a message about an unknown word: "; did
+// you mean WORD?" with the most similar known word, or "" if none is similar.
+func DidYouMean(word string, known []string) string { return suggest.DidYouMean(word, known) }
 
 // Parser parses and checks trees of documents. It remembers the last tree: a
 // file whose content did not change is not parsed again, and its documents are
@@ -21,7 +31,7 @@ import (
 // same slice, unless the Cluster changed or there was an error. A Parser is not
 // safe for concurrent use.
 type Parser struct {
-	validator *validator
+	validator *conform.Validator
 	files     []schema.File // of the last tree, sorted by path, without those of Helm charts
 	hasCharts bool          // the last tree had Helm charts
 	parsed    []*parsedFile // in the same order
@@ -31,7 +41,7 @@ type Parser struct {
 }
 
 // New returns a parser without a last tree.
-func New() *Parser { return &Parser{validator: sharedValidator()} }
+func New() *Parser { return &Parser{validator: conform.Shared()} }
 
 // Counts returns the number of files and documents in the last tree, also if
 // it was refused.

@@ -8,37 +8,47 @@ import (
 	"strings"
 
 	"github.com/poplin-net/poplin/schema"
+	"github.com/poplin-net/poplin/schema/internal/formats"
+	"github.com/poplin-net/poplin/schema/internal/syntax"
 )
 
 // maxNamespaceFile is the maximum length of a file name (NAME_MAX). The pod's
 // network namespace is a file named NAMESPACE_NAME.
 const maxNamespaceFile = 255
 
+var podKind = documentKind{apiVersion: "v1", name: "Pod", namespaced: true, converter: podConverter{}}
+
+type podConverter struct{}
+
+func (podConverter) convert(c *conversion, doc *document) {
+	doc.pod, doc.nodeSelector = c.pod(c.root.Get("spec"))
+}
+
 // pod converts a Pod. It also returns its nodeSelector.
-func (c *conversion) pod(spec *node) (*schema.Pod, map[string]string) {
+func (c *conversion) pod(spec *syntax.Node) (*schema.Pod, map[string]string) {
 	out := &schema.Pod{
 		Meta:        c.meta,
-		NodeName:    spec.string("nodeName"),
-		HostNetwork: spec.bool("hostNetwork", false),
-		Hostname:    spec.string("hostname"),
-		Subdomain:   spec.string("subdomain"),
-		DNSPolicy:   schema.DNSPolicy(cmp.Or(spec.string("dnsPolicy"), string(schema.DNSClusterFirst))),
+		NodeName:    spec.String("nodeName"),
+		HostNetwork: spec.Bool("hostNetwork", false),
+		Hostname:    spec.String("hostname"),
+		Subdomain:   spec.String("subdomain"),
+		DNSPolicy:   schema.DNSPolicy(cmp.Or(spec.String("dnsPolicy"), string(schema.DNSClusterFirst))),
 		Subnet:      c.meta.Annotations["poplin/subnet"],
 		Weight:      c.weight(),
 	}
 	if text := c.meta.Annotations["poplin/ip"]; text != "" {
-		out.StaticIPs, _ = parseIPList(text)
+		out.StaticIPs, _ = formats.ParseIPList(text)
 	}
 	c.ownNodeLabel(out)
-	c.containers(spec.list("containers"), out)
-	c.hostPorts(spec.list("containers"), out)
-	c.sysctls(spec.get("securityContext").list("sysctls"), out)
-	c.podDNS(spec.get("dnsConfig"), out)
+	c.containers(spec.List("containers"), out)
+	c.hostPorts(spec.List("containers"), out)
+	c.sysctls(spec.Get("securityContext").List("sysctls"), out)
+	c.podDNS(spec.Get("dnsConfig"), out)
 	c.client(out)
 	if length := len(out.Namespace) + 1 + len(out.Name.Name); length > maxNamespaceFile {
 		c.refuse("/metadata/name", "namespace and name together have %d characters; the limit is %d", length-1, maxNamespaceFile-1)
 	}
-	selector := spec.strings("nodeSelector")
+	selector := spec.Strings("nodeSelector")
 	if out.NodeName != "" {
 		selector = nil // as in Kubernetes, where the scheduler sets nodeName
 	}
@@ -50,7 +60,7 @@ func (c *conversion) pod(spec *node) (*schema.Pod, map[string]string) {
 	}
 	for _, name := range []string{"poplin/ip", "poplin/subnet"} {
 		if c.meta.Annotations[name] != "" {
-			c.refuse(pointer("/metadata/annotations").field(name), "not allowed with hostNetwork: the pod has the node's address")
+			c.refuse(syntax.Pointer("/metadata/annotations").Field(name), "not allowed with hostNetwork: the pod has the node's address")
 		}
 	}
 	if len(out.Sysctls) > 0 {
@@ -62,25 +72,25 @@ func (c *conversion) pod(spec *node) (*schema.Pod, map[string]string) {
 // weight reads the annotation poplin/weight.
 func (c *conversion) weight() int { return cmp.Or(atoi(c.meta.Annotations["poplin/weight"]), 1) }
 
-func (c *conversion) containers(containers []*node, out *schema.Pod) {
+func (c *conversion) containers(containers []*syntax.Node, out *schema.Pod) {
 	ports := map[schema.ContainerPort]bool{}
 	names := portNames{}
 	for i, container := range containers {
 		own := containerPorts(container)
 		for j, port := range own {
-			at := pointer("/spec/containers").item(i).field("ports").item(j)
-			if port.Name != "" && !c.claimPortName(at.field("name"), names, port, i) {
+			at := syntax.Pointer("/spec/containers").Item(i).Field("ports").Item(j)
+			if port.Name != "" && !c.claimPortName(at.Field("name"), names, port, i) {
 				port.Name = ""
 			}
 			key := schema.ContainerPort{Port: port.Port, Protocol: port.Protocol}
-			if ports[key] && container.list("ports")[j].int("hostPort", 0) == 0 { // several host ports may lead to it
-				c.warn(at.field("containerPort"), "duplicate port %d/%s", port.Port, port.Protocol)
+			if ports[key] && container.List("ports")[j].Int("hostPort", 0) == 0 { // several host ports may lead to it
+				c.warn(at.Field("containerPort"), "duplicate port %d/%s", port.Port, port.Protocol)
 			}
 			ports[key] = true
 			out.Ports = append(out.Ports, port)
 		}
-		if probe := container.get("readinessProbe"); probe != nil {
-			out.Probes = append(out.Probes, c.probe(pointer("/spec/containers").item(i).field("readinessProbe"), probe, own))
+		if probe := container.Get("readinessProbe"); probe != nil {
+			out.Probes = append(out.Probes, c.probe(syntax.Pointer("/spec/containers").Item(i).Field("readinessProbe"), probe, own))
 		}
 	}
 }
@@ -90,7 +100,7 @@ type portNames map[string]map[schema.Protocol]int
 
 // claimPortName reports whether a port is the first with its name and protocol. As in Kubernetes,
 // a name must be unique only within a container.
-func (c *conversion) claimPortName(at pointer, names portNames, port schema.ContainerPort, container int) bool {
+func (c *conversion) claimPortName(at syntax.Pointer, names portNames, port schema.ContainerPort, container int) bool {
 	uses := names[port.Name]
 	if uses == nil {
 		names[port.Name] = map[schema.Protocol]int{port.Protocol: container}
@@ -109,19 +119,20 @@ func (c *conversion) claimPortName(at pointer, names portNames, port schema.Cont
 	return !taken
 }
 
-func containerPorts(container *node) []schema.ContainerPort {
+func containerPorts(container *syntax.Node) []schema.ContainerPort {
 	var ports []schema.ContainerPort
-	for _, p := range container.list("ports") {
-		ports = append(ports, schema.ContainerPort{Name: p.string("name"), Port: uint16(p.int("containerPort", 0)), Protocol: protocolOf(p.string("protocol"))})
+	for _, p := range container.List("ports") {
+		ports = append(ports,
+			schema.ContainerPort{Name: p.String("name"), Port: uint16(p.Int("containerPort", 0)), Protocol: protocolOf(p.String("protocol"))})
 	}
 	return ports
 }
 
-func (c *conversion) sysctls(list []*node, out *schema.Pod) {
+func (c *conversion) sysctls(list []*syntax.Node, out *schema.Pod) {
 	for i, s := range list {
-		name := s.string("name")
+		name := s.String("name")
 		path := sysctlPath(name)
-		at := pointer("/spec/securityContext/sysctls").item(i).field("name")
+		at := syntax.Pointer("/spec/securityContext/sysctls").Item(i).Field("name")
 		if !strings.HasPrefix(path, "net/") {
 			c.warn(at, "%s is not set: Poplin sets only sysctls below net", name)
 			continue
@@ -133,7 +144,7 @@ func (c *conversion) sysctls(list []*node, out *schema.Pod) {
 		if _, twice := out.Sysctls[path]; twice {
 			c.refuse(at, "duplicate sysctl %s", name)
 		}
-		out.Sysctls[path] = s.string("value")
+		out.Sysctls[path] = s.String("value")
 	}
 }
 
@@ -142,10 +153,10 @@ func (c *conversion) sysctls(list []*node, out *schema.Pod) {
 const maxSearches = 2048
 
 // podDNS reads dnsConfig, with the limits of Kubernetes.
-func (c *conversion) podDNS(config *node, out *schema.Pod) {
-	out.DNSConfig = schema.DNSConfig{Nameservers: addresses(config.texts("nameservers")), Searches: config.texts("searches")}
-	for _, o := range config.list("options") {
-		out.DNSConfig.Options = append(out.DNSConfig.Options, schema.DNSOption{Name: o.string("name"), Value: o.string("value")})
+func (c *conversion) podDNS(config *syntax.Node, out *schema.Pod) {
+	out.DNSConfig = schema.DNSConfig{Nameservers: addresses(config.Texts("nameservers")), Searches: config.Texts("searches")}
+	for _, o := range config.List("options") {
+		out.DNSConfig.Options = append(out.DNSConfig.Options, schema.DNSOption{Name: o.String("name"), Value: o.String("value")})
 	}
 	if out.DNSPolicy == schema.DNSNone && len(out.DNSConfig.Nameservers) == 0 {
 		c.refuse("/spec/dnsPolicy", "dnsPolicy: None requires a nameserver in dnsConfig")
@@ -174,8 +185,8 @@ func sysctlPath(name string) string {
 }
 
 var (
-	ipAnnotation     = pointer("/metadata/annotations").field("poplin/ip")
-	subnetAnnotation = pointer("/metadata/annotations").field("poplin/subnet")
+	ipAnnotation     = syntax.Pointer("/metadata/annotations").Field("poplin/ip")
+	subnetAnnotation = syntax.Pointer("/metadata/annotations").Field("poplin/subnet")
 )
 
 // staticAddressRules refuses two pods with one address.

@@ -7,7 +7,16 @@ import (
 	"slices"
 
 	"github.com/poplin-net/poplin/schema"
+	"github.com/poplin-net/poplin/schema/internal/syntax"
 )
+
+var namespaceKind = documentKind{apiVersion: "v1", name: "Namespace", converter: namespaceConverter{}}
+
+type namespaceConverter struct{}
+
+func (namespaceConverter) convert(c *conversion, doc *document) {
+	doc.namespace = c.namespace()
+}
 
 // namespace converts a Namespace. Like an API server, it overwrites the label with the name.
 func (c *conversion) namespace() *schema.Namespace {
@@ -15,7 +24,7 @@ func (c *conversion) namespace() *schema.Namespace {
 	name := c.meta.Name.Name
 
 	if value, ok := out.Labels[schema.NamespaceNameLabel]; ok && value != name {
-		c.warn(pointer("/metadata/labels").field(schema.NamespaceNameLabel), "this label always has the name of the namespace, %q", name)
+		c.warn(syntax.Pointer("/metadata/labels").Field(schema.NamespaceNameLabel), "this label always has the name of the namespace, %q", name)
 	}
 
 	if out.Labels == nil {
@@ -26,20 +35,28 @@ func (c *conversion) namespace() *schema.Namespace {
 	return out
 }
 
+var networkPolicyKind = documentKind{apiVersion: policyGroup + "/v1", name: "NetworkPolicy", namespaced: true, converter: policyConverter{}}
+
+type policyConverter struct{}
+
+func (policyConverter) convert(c *conversion, doc *document) {
+	doc.policy = c.policy(c.root.Get("spec"))
+}
+
 // policy converts a NetworkPolicy, with the defaults of Kubernetes.
-func (c *conversion) policy(spec *node) *schema.NetworkPolicy {
-	out := &schema.NetworkPolicy{Meta: c.meta, Pods: c.labelSelector(spec.get("podSelector"), "/spec/podSelector")}
+func (c *conversion) policy(spec *syntax.Node) *schema.NetworkPolicy {
+	out := &schema.NetworkPolicy{Meta: c.meta, Pods: c.labelSelector(spec.Get("podSelector"), "/spec/podSelector")}
 
-	for i, rule := range spec.list("ingress") {
-		at := pointer("/spec/ingress").item(i)
-		out.Ingress.Rules = append(out.Ingress.Rules, c.policyRule(rule, at, c.policyPeers(rule.list("from"), at.field("from"))))
+	for i, rule := range spec.List("ingress") {
+		at := syntax.Pointer("/spec/ingress").Item(i)
+		out.Ingress.Rules = append(out.Ingress.Rules, c.policyRule(rule, at, c.policyPeers(rule.List("from"), at.Field("from"))))
 	}
-	for i, rule := range spec.list("egress") {
-		at := pointer("/spec/egress").item(i)
-		out.Egress.Rules = append(out.Egress.Rules, c.policyRule(rule, at, c.policyPeers(rule.list("to"), at.field("to"))))
+	for i, rule := range spec.List("egress") {
+		at := syntax.Pointer("/spec/egress").Item(i)
+		out.Egress.Rules = append(out.Egress.Rules, c.policyRule(rule, at, c.policyPeers(rule.List("to"), at.Field("to"))))
 	}
 
-	types := spec.texts("policyTypes")
+	types := spec.Texts("policyTypes")
 	out.Ingress.Isolates = len(types) == 0 || slices.Contains(types, "Ingress")
 	out.Egress.Isolates = len(types) == 0 && len(out.Egress.Rules) > 0 || slices.Contains(types, "Egress")
 
@@ -52,55 +69,55 @@ func (c *conversion) policy(spec *node) *schema.NetworkPolicy {
 		out.Egress.Rules = nil
 	}
 
-	if len(types) == 0 && !out.Egress.Isolates && spec.get("egress") != nil {
+	if len(types) == 0 && !out.Egress.Isolates && spec.Get("egress") != nil {
 		c.warn("/spec/egress", "an empty list does not restrict egress; to deny it, write policyTypes: [Ingress, Egress]")
 	}
 
 	return out
 }
 
-func (c *conversion) policyRule(rule *node, at pointer, peers []schema.PolicyPeer) schema.PolicyRule {
+func (c *conversion) policyRule(rule *syntax.Node, at syntax.Pointer, peers []schema.PolicyPeer) schema.PolicyRule {
 	out := schema.PolicyRule{Place: c.place(rule), Peers: peers}
-	for i, port := range rule.list("ports") {
-		out.Ports = append(out.Ports, c.policyPort(port, at.field("ports").item(i)))
+	for i, port := range rule.List("ports") {
+		out.Ports = append(out.Ports, c.policyPort(port, at.Field("ports").Item(i)))
 	}
 
 	return out
 }
 
-func (c *conversion) policyPeers(list []*node, at pointer) []schema.PolicyPeer {
+func (c *conversion) policyPeers(list []*syntax.Node, at syntax.Pointer) []schema.PolicyPeer {
 	var out []schema.PolicyPeer
 	for i, n := range list {
-		out = append(out, c.policyPeer(n, at.item(i)))
+		out = append(out, c.policyPeer(n, at.Item(i)))
 	}
 
 	return out
 }
 
-func (c *conversion) policyPeer(n *node, at pointer) schema.PolicyPeer {
+func (c *conversion) policyPeer(n *syntax.Node, at syntax.Pointer) schema.PolicyPeer {
 	var out schema.PolicyPeer
-	if pods := n.get("podSelector"); pods != nil {
-		out.Pods = new(c.labelSelector(pods, at.field("podSelector")))
+	if pods := n.Get("podSelector"); pods != nil {
+		out.Pods = new(c.labelSelector(pods, at.Field("podSelector")))
 	}
-	if namespaces := n.get("namespaceSelector"); namespaces != nil {
-		out.Namespaces = new(c.labelSelector(namespaces, at.field("namespaceSelector")))
+	if namespaces := n.Get("namespaceSelector"); namespaces != nil {
+		out.Namespaces = new(c.labelSelector(namespaces, at.Field("namespaceSelector")))
 	}
-	if block := n.get("ipBlock"); block != nil {
-		out.Block = c.ipBlock(block, at.field("ipBlock"))
+	if block := n.Get("ipBlock"); block != nil {
+		out.Block = c.ipBlock(block, at.Field("ipBlock"))
 	}
 
-	if out.Pods != nil && out.Namespaces == nil && n.key("namespaceSelector") != nil {
-		c.warn(at.field("namespaceSelector"), "namespaceSelector has no value, so only pods of the policy's namespace match; "+
+	if out.Pods != nil && out.Namespaces == nil && n.Key("namespaceSelector") != nil {
+		c.warn(at.Field("namespaceSelector"), "namespaceSelector has no value, so only pods of the policy's namespace match; "+
 			"for all namespaces, write namespaceSelector: {}")
 	}
-	if out.Namespaces != nil && out.Pods == nil && n.key("podSelector") != nil {
-		c.warn(at.field("podSelector"), "podSelector has no value, so all pods of the selected namespaces match; "+
+	if out.Namespaces != nil && out.Pods == nil && n.Key("podSelector") != nil {
+		c.warn(at.Field("podSelector"), "podSelector has no value, so all pods of the selected namespaces match; "+
 			"if that is intended, write podSelector: {}")
 	}
 
 	switch selects := out.Pods != nil || out.Namespaces != nil; {
 	case selects && out.Block != nil:
-		c.refuse(at.field("ipBlock"), "ipBlock cannot be combined with a selector; make it an entry of its own")
+		c.refuse(at.Field("ipBlock"), "ipBlock cannot be combined with a selector; make it an entry of its own")
 	case !selects && out.Block == nil:
 		c.refuse(at, "a peer needs podSelector, namespaceSelector or ipBlock; podSelector: {} selects all pods of the namespace")
 	}
@@ -108,11 +125,11 @@ func (c *conversion) policyPeer(n *node, at pointer) schema.PolicyPeer {
 	return out
 }
 
-func (c *conversion) ipBlock(n *node, at pointer) *schema.IPBlock {
-	out := &schema.IPBlock{CIDR: c.maskedPrefix(n.string("cidr"), at.field("cidr"))}
+func (c *conversion) ipBlock(n *syntax.Node, at syntax.Pointer) *schema.IPBlock {
+	out := &schema.IPBlock{CIDR: c.maskedPrefix(n.String("cidr"), at.Field("cidr"))}
 
-	for i, text := range n.texts("except") {
-		at := at.field("except").item(i)
+	for i, text := range n.Texts("except") {
+		at := at.Field("except").Item(i)
 		except := c.maskedPrefix(text, at)
 		if !out.CIDR.Contains(except.Addr()) || except.Bits() <= out.CIDR.Bits() {
 			c.refuse(at, "%s must be a smaller range inside %s", text, out.CIDR)
@@ -137,7 +154,7 @@ func (c *checker) serviceBlockRule() {
 		for i, rule := range doc.policy.Egress.Rules {
 			for j, peer := range rule.Peers {
 				if peer.Block != nil && hasClusterIPs(peer.Block.CIDR) {
-					c.warn(doc, pointer("/spec/egress").item(i).field("to").item(j).field("ipBlock", "cidr"),
+					c.warn(doc, syntax.Pointer("/spec/egress").Item(i).Field("to").Item(j).Field("ipBlock", "cidr"),
 						"%s is in serviceCIDRs and allows no Service, because policies see the address of the endpoint; "+
 							"select the pods of the Service instead", peer.Block.CIDR)
 				}
@@ -147,7 +164,7 @@ func (c *checker) serviceBlockRule() {
 }
 
 // maskedPrefix parses a range that the schema has checked. Like Kubernetes, it ignores host bits, with a warning.
-func (c *conversion) maskedPrefix(text string, at pointer) netip.Prefix {
+func (c *conversion) maskedPrefix(text string, at syntax.Pointer) netip.Prefix {
 	p := netip.MustParsePrefix(text)
 	if p != p.Masked() {
 		c.warn(at, "%s has host bits, and means %s; for one address, write %s/%d", text, p.Masked(), p.Addr(), p.Addr().BitLen())
@@ -156,21 +173,21 @@ func (c *conversion) maskedPrefix(text string, at pointer) netip.Prefix {
 	return p.Masked()
 }
 
-func (c *conversion) policyPort(n *node, at pointer) schema.PolicyPort {
-	port := n.port("port")
-	end := uint16(n.int("endPort", 0))
+func (c *conversion) policyPort(n *syntax.Node, at syntax.Pointer) schema.PolicyPort {
+	port := n.Port("port")
+	end := uint16(n.Int("endPort", 0))
 
 	switch {
 	case end == 0:
 	case port.Name != "":
-		c.refuse(at.field("endPort"), "endPort needs a port number, but port is the name %q", port.Name)
+		c.refuse(at.Field("endPort"), "endPort needs a port number, but port is the name %q", port.Name)
 	case port.Number == 0:
-		c.refuse(at.field("endPort"), "endPort needs a port number, but port is missing")
+		c.refuse(at.Field("endPort"), "endPort needs a port number, but port is missing")
 	case end < port.Number:
-		c.refuse(at.field("endPort"), "endPort %d is below port %d", end, port.Number)
+		c.refuse(at.Field("endPort"), "endPort %d is below port %d", end, port.Number)
 	}
 
-	out := schema.PolicyPort{Protocol: protocolOf(n.string("protocol")), Name: port.Name}
+	out := schema.PolicyPort{Protocol: protocolOf(n.String("protocol")), Name: port.Name}
 	switch {
 	case port.Number != 0:
 		out.Range = schema.PortRange{First: port.Number, Last: max(port.Number, end)}
@@ -182,23 +199,23 @@ func (c *conversion) policyPort(n *node, at pointer) schema.PolicyPort {
 }
 
 // labelSelector converts a selector. n may be nil.
-func (c *conversion) labelSelector(n *node, at pointer) schema.LabelSelector {
+func (c *conversion) labelSelector(n *syntax.Node, at syntax.Pointer) schema.LabelSelector {
 	var out schema.LabelSelector
 
-	labels := n.strings("matchLabels")
+	labels := n.Strings("matchLabels")
 	for _, key := range slices.Sorted(maps.Keys(labels)) {
 		out = append(out, schema.LabelRequirement{Key: key, Operator: schema.LabelIn, Values: []string{labels[key]}})
 	}
 
-	for i, e := range n.list("matchExpressions") {
-		r := schema.LabelRequirement{Key: e.string("key"), Operator: schema.LabelOperator(e.string("operator")), Values: e.texts("values")}
-		at := at.field("matchExpressions").item(i)
+	for i, e := range n.List("matchExpressions") {
+		r := schema.LabelRequirement{Key: e.String("key"), Operator: schema.LabelOperator(e.String("operator")), Values: e.Texts("values")}
+		at := at.Field("matchExpressions").Item(i)
 
 		switch compares := r.Operator == schema.LabelIn || r.Operator == schema.LabelNotIn; {
 		case compares && len(r.Values) == 0:
-			c.refuse(at.field("operator"), "the operator %s needs at least one entry in values", r.Operator)
+			c.refuse(at.Field("operator"), "the operator %s needs at least one entry in values", r.Operator)
 		case !compares && len(r.Values) > 0:
-			c.refuse(at.field("values"), "the operator %s takes no values", r.Operator)
+			c.refuse(at.Field("values"), "the operator %s takes no values", r.Operator)
 		}
 
 		out = append(out, r)
@@ -209,12 +226,12 @@ func (c *conversion) labelSelector(n *node, at pointer) schema.LabelSelector {
 
 // matchLabelsOf returns the matchLabels of all selectors in the spec of a NetworkPolicy, which may be invalid.
 // Those that are missing are nil.
-func matchLabelsOf(spec *node) []*node {
-	out := []*node{spec.get("podSelector").get("matchLabels")}
+func matchLabelsOf(spec *syntax.Node) []*syntax.Node {
+	out := []*syntax.Node{spec.Get("podSelector").Get("matchLabels")}
 
-	for _, rule := range slices.Concat(spec.list("ingress"), spec.list("egress")) {
-		for _, peer := range slices.Concat(rule.list("from"), rule.list("to")) {
-			out = append(out, peer.get("podSelector").get("matchLabels"), peer.get("namespaceSelector").get("matchLabels"))
+	for _, rule := range slices.Concat(spec.List("ingress"), spec.List("egress")) {
+		for _, peer := range slices.Concat(rule.List("from"), rule.List("to")) {
+			out = append(out, peer.Get("podSelector").Get("matchLabels"), peer.Get("namespaceSelector").Get("matchLabels"))
 		}
 	}
 

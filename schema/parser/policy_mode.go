@@ -7,6 +7,9 @@ import (
 	"strings"
 
 	"github.com/poplin-net/poplin/schema"
+	"github.com/poplin-net/poplin/schema/internal/formats"
+	"github.com/poplin-net/poplin/schema/internal/suggest"
+	"github.com/poplin-net/poplin/schema/internal/syntax"
 )
 
 // policyGroup is the API group of NetworkPolicy.
@@ -50,10 +53,10 @@ func explainPolicyKind(apiVersion, kind string) string {
 		names = append(names, k.name)
 	}
 
-	if group == policyGroup && (strings.Contains(kind, ".") || !kindName.MatchString(kind)) {
+	if group == policyGroup && (strings.Contains(kind, ".") || !formats.KindName.MatchString(kind)) {
 		return "kind " + kind + " (" + apiVersion + ") has characters that no kind has; did you mean \"NetworkPolicy\"?"
 	}
-	if near := nearest(kind, names); near != "" && !isOtherPolicy(kind+"."+group) {
+	if near := suggest.Nearest(kind, names); near != "" && !isOtherPolicy(kind+"."+group) {
 		return "kind " + kind + " (" + apiVersion + ") is not supported; did you mean \"" + near + "\"?"
 	}
 
@@ -63,7 +66,7 @@ func explainPolicyKind(apiVersion, kind string) string {
 // mayMeanNetworking reports whether an API group is networking.k8s.io, or may be a mistake for it.
 func mayMeanNetworking(group string) bool {
 	isBuiltIn := !strings.Contains(group, ".") || strings.HasSuffix(group, ".k8s.io") || strings.HasPrefix(group, "networking.k8s")
-	return isBuiltIn || nearest(group, []string{policyGroup}) != ""
+	return isBuiltIn || suggest.Nearest(group, []string{policyGroup}) != ""
 }
 
 // isOtherPolicy reports whether a foreign kind is a network policy of another project, such as
@@ -80,16 +83,14 @@ var accessRules = []string{
 }
 
 // fillItemKind gives apiVersion and kind to an item of a list such as NetworkPolicyList. An API server leaves them out.
-func fillItemKind(item *node, list documentKind) {
+func fillItemKind(item *syntax.Node, list documentKind) {
 	kind := strings.TrimSuffix(list.name, "List")
-	if kind == "" || item.kind != kindMapping || item.field("apiVersion") >= 0 || item.field("kind") >= 0 {
+	if kind == "" || item.Kind != syntax.Mapping || item.Field("apiVersion") >= 0 || item.Field("kind") >= 0 {
 		return
 	}
 
-	text := func(s string) *node { return &node{kind: kindString, text: s, line: item.line, column: item.column} }
-	item.keys = append(slices.Clip(item.keys), text("apiVersion"), text("kind"))
-	item.items = append(slices.Clip(item.items), text(list.apiVersion), text(kind))
-	item.fields = nil
+	item.AddText("apiVersion", list.apiVersion)
+	item.AddText("kind", kind)
 }
 
 // silences reports whether ignoreKinds turns off the warning about a foreign kind. A restriction without

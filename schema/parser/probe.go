@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/poplin-net/poplin/schema"
+	"github.com/poplin-net/poplin/schema/internal/formats"
+	"github.com/poplin-net/poplin/schema/internal/syntax"
 )
 
 // Defaults of a probe in Kubernetes.
@@ -15,55 +17,56 @@ const (
 	probeTimeout          = 1  // seconds
 	probeSuccessThreshold = 1
 	probeFailureThreshold = 3
-	probeLocalhost        = "localhost"
 )
 
 // probe converts the readinessProbe of a container with these ports.
-func (c *conversion) probe(at pointer, probe *node, ports []schema.ContainerPort) schema.Probe {
+func (c *conversion) probe(at syntax.Pointer, probe *syntax.Node, ports []schema.ContainerPort) schema.Probe {
 	out := schema.Probe{
-		InitialDelay:     time.Duration(probe.int("initialDelaySeconds", 0)) * time.Second,
-		Period:           time.Duration(cmp.Or(probe.int("periodSeconds", 0), probePeriod)) * time.Second,
-		Timeout:          time.Duration(cmp.Or(probe.int("timeoutSeconds", 0), probeTimeout)) * time.Second,
-		SuccessThreshold: cmp.Or(probe.int("successThreshold", 0), probeSuccessThreshold),
-		FailureThreshold: cmp.Or(probe.int("failureThreshold", 0), probeFailureThreshold),
+		InitialDelay:     time.Duration(probe.Int("initialDelaySeconds", 0)) * time.Second,
+		Period:           time.Duration(cmp.Or(probe.Int("periodSeconds", 0), probePeriod)) * time.Second,
+		Timeout:          time.Duration(cmp.Or(probe.Int("timeoutSeconds", 0), probeTimeout)) * time.Second,
+		SuccessThreshold: cmp.Or(probe.Int("successThreshold", 0), probeSuccessThreshold),
+		FailureThreshold: cmp.Or(probe.Int("failureThreshold", 0), probeFailureThreshold),
 	}
 	var handlers []string
-	if socket := probe.get("tcpSocket"); socket != nil {
+	if socket := probe.Get("tcpSocket"); socket != nil {
 		handlers = append(handlers, "tcpSocket")
-		out.TCP = &schema.TCPProbe{Host: probeHost(socket.string("host")), Port: c.probePort(at.field("tcpSocket", "port"), socket.port("port"), ports)}
+		out.TCP = &schema.TCPProbe{
+			Host: probeHost(socket.String("host")), Port: c.probePort(at.Field("tcpSocket", "port"), socket.Port("port"), ports),
+		}
 	}
-	if grpc := probe.get("grpc"); grpc != nil {
+	if grpc := probe.Get("grpc"); grpc != nil {
 		handlers = append(handlers, "grpc")
-		out.TCP = &schema.TCPProbe{Port: uint16(grpc.int("port", 0))}
-		c.warn(at.field("grpc"), "the probe only checks that something listens on the port; gRPC health checks are not supported")
+		out.TCP = &schema.TCPProbe{Port: uint16(grpc.Int("port", 0))}
+		c.warn(at.Field("grpc"), "the probe only checks that something listens on the port; gRPC health checks are not supported")
 	}
-	if get := probe.get("httpGet"); get != nil {
+	if get := probe.Get("httpGet"); get != nil {
 		handlers = append(handlers, "httpGet")
 		out.HTTP = &schema.HTTPProbe{
-			Host: probeHost(get.string("host")), Port: c.probePort(at.field("httpGet", "port"), get.port("port"), ports),
-			Path: "/" + strings.TrimPrefix(get.string("path"), "/"), TLS: get.string("scheme") == "HTTPS",
+			Host: probeHost(get.String("host")), Port: c.probePort(at.Field("httpGet", "port"), get.Port("port"), ports),
+			Path: "/" + strings.TrimPrefix(get.String("path"), "/"), TLS: get.String("scheme") == "HTTPS",
 		}
-		for _, header := range get.list("httpHeaders") {
-			out.HTTP.Headers = append(out.HTTP.Headers, schema.Header{Name: header.string("name"), Value: header.string("value")})
+		for _, header := range get.List("httpHeaders") {
+			out.HTTP.Headers = append(out.HTTP.Headers, schema.Header{Name: header.String("name"), Value: header.String("value")})
 		}
 	}
-	if exec := probe.get("exec"); exec != nil {
+	if exec := probe.Get("exec"); exec != nil {
 		handlers = append(handlers, "exec")
-		out.Exec = exec.texts("command")
-		c.warn(at.field("exec"), "exec probes require a daemon that runs with --exec-probes; otherwise the pod is never ready")
+		out.Exec = exec.Texts("command")
+		c.warn(at.Field("exec"), "exec probes require a daemon that runs with --exec-probes; otherwise the pod is never ready")
 	}
 	switch {
 	case len(handlers) == 0:
 		c.refuse(at, "a probe requires one of tcpSocket, httpGet, grpc and exec")
 	case len(handlers) > 1:
-		c.refuse(at.field(handlers[1]), "a probe can have only one of tcpSocket, httpGet, grpc and exec")
+		c.refuse(at.Field(handlers[1]), "a probe can have only one of tcpSocket, httpGet, grpc and exec")
 	}
 	return out
 }
 
 // probePort returns the port number of a probe. As in Kubernetes, a name refers
 // to a port of the same container.
-func (c *conversion) probePort(at pointer, port schema.PortRef, ports []schema.ContainerPort) uint16 {
+func (c *conversion) probePort(at syntax.Pointer, port schema.PortRef, ports []schema.ContainerPort) uint16 {
 	if port.Number != 0 {
 		return port.Number
 	}
@@ -85,7 +88,7 @@ func (c *conversion) probePort(at pointer, port schema.PortRef, ports []schema.C
 
 // probeHost parses the host of a probe, which can be "".
 func probeHost(text string) netip.Addr {
-	if text == probeLocalhost {
+	if text == formats.ProbeLocalhost {
 		return netip.AddrFrom4([4]byte{127, 0, 0, 1})
 	}
 	a, _ := netip.ParseAddr(text)

@@ -8,9 +8,19 @@ import (
 	"unicode"
 
 	"github.com/poplin-net/poplin/schema"
+	"github.com/poplin-net/poplin/schema/internal/formats"
+	"github.com/poplin-net/poplin/schema/internal/syntax"
 )
 
-var projectKind = documentKind{"poplin/v1alpha1", "Project", true}
+var projectKind = documentKind{
+	apiVersion: "poplin/v1alpha1", name: "Project", namespaced: true, converter: projectConverter{}, wasForeign: true,
+}
+
+type projectConverter struct{}
+
+func (projectConverter) convert(c *conversion, doc *document) {
+	doc.standalone = c.project(c.root.Get("spec"))
+}
 
 // projectDraft is a Project whose nodes are not chosen yet.
 type projectDraft struct {
@@ -19,35 +29,37 @@ type projectDraft struct {
 	nodeSelector map[string]string
 }
 
+func (*projectDraft) isDraft() {}
+
 var (
 	composeProjectName = regexp.MustCompile(`^[a-z0-9][-_a-z0-9]{0,126}$`)
 	composeWord        = regexp.MustCompile(`^[._A-Za-z0-9][-._A-Za-z0-9]{0,252}$`)
 )
 
 // project converts a Project.
-func (c *conversion) project(spec *node) *projectDraft {
+func (c *conversion) project(spec *syntax.Node) *projectDraft {
 	p := &schema.Project{
 		Meta:        c.meta,
-		Path:        c.pathBelow("/spec/path", spec.string("path"), "the directory of the documents", "write it like compose/shop"),
-		Profiles:    c.composeWords("/spec/profiles", spec.texts("profiles")),
-		ComposeName: spec.string("composeName"),
-		Pods:        c.composeWords("/spec/pods", spec.texts("pods")),
-		Jobs:        c.composeWords("/spec/jobs", spec.texts("jobs")),
+		Path:        c.pathBelow("/spec/path", spec.String("path"), "the directory of the documents", "write it like compose/shop"),
+		Profiles:    c.composeWords("/spec/profiles", spec.Texts("profiles")),
+		ComposeName: spec.String("composeName"),
+		Pods:        c.composeWords("/spec/pods", spec.Texts("pods")),
+		Jobs:        c.composeWords("/spec/jobs", spec.Texts("jobs")),
 	}
 
-	for i, file := range spec.texts("files") {
-		at := pointer("/spec/files").item(i)
+	for i, file := range spec.Texts("files") {
+		at := syntax.Pointer("/spec/files").Item(i)
 		p.Files = append(p.Files, c.pathBelow(at, file, "spec.path", "set spec.path to the common parent of the project's files"))
 	}
 
-	if !isDNSLabel(c.meta.Name.Name) {
+	if !formats.IsDNSLabel(c.meta.Name.Name) {
 		c.refuse("/metadata/name", "the name of a Project cannot have a dot, because compose refuses it; use a hyphen")
 	}
 	if p.ComposeName != "" && !composeProjectName.MatchString(p.ComposeName) {
 		c.refuse("/spec/composeName", "%q must have 1 to 127 characters of a-z, 0-9, - and _, and start with a letter or digit", p.ComposeName)
 	}
 
-	draft := &projectDraft{project: p, nodeName: spec.string("nodeName"), nodeSelector: spec.strings("nodeSelector")}
+	draft := &projectDraft{project: p, nodeName: spec.String("nodeName"), nodeSelector: spec.Strings("nodeSelector")}
 	switch {
 	case draft.nodeName == "" && draft.nodeSelector == nil:
 		c.refuse("/spec", "a Project requires nodeName or nodeSelector; nodeSelector: {} chooses all Nodes")
@@ -59,7 +71,7 @@ func (c *conversion) project(spec *node) *projectDraft {
 }
 
 // pathBelow cleans a path, and refuses it unless it stays below a directory, which messages call parent.
-func (c *conversion) pathBelow(at pointer, written, parent, remedy string) string {
+func (c *conversion) pathBelow(at syntax.Pointer, written, parent, remedy string) string {
 	clean := path.Clean(written)
 	first, _, _ := strings.Cut(clean, "/")
 
@@ -74,24 +86,24 @@ func (c *conversion) pathBelow(at pointer, written, parent, remedy string) strin
 }
 
 // composeWords checks and returns the names of services or profiles. They become arguments of compose.
-func (c *conversion) composeWords(at pointer, names []string) []string {
+func (c *conversion) composeWords(at syntax.Pointer, names []string) []string {
 	for i, name := range names {
 		if !composeWord.MatchString(name) {
-			c.refuse(at.item(i), "%q must have only letters, digits and - _ . and must not start with a hyphen", name)
+			c.refuse(at.Item(i), "%q must have only letters, digits and - _ . and must not start with a hyphen", name)
 		}
 	}
 
 	return names
 }
 
-// projectRules chooses the nodes of the Projects, and puts these into the Config.
-func (c *checker) projectRules(docs []*document) {
+// check chooses the nodes of the Projects, and puts these into the Config.
+func (projectConverter) check(c *checker, docs []*document) {
 	type directory struct{ node, name string }
 	owners := map[directory]*document{}
 	var projects []*schema.Project
 
 	for _, doc := range docs {
-		draft := doc.project
+		draft := doc.standalone.(*projectDraft)
 		if nodes := c.nodesOfProject(doc, draft); !slices.Equal(nodes, draft.project.Nodes) {
 			moved := *draft.project
 			moved.Nodes = nodes

@@ -9,6 +9,7 @@ import (
 	"slices"
 
 	"github.com/poplin-net/poplin/schema"
+	"github.com/poplin-net/poplin/schema/internal/conform"
 )
 
 // routing is what the checker knows about HTTP routes.
@@ -101,9 +102,10 @@ func (c *checker) servedIngresses() []*document {
 			subject = fmt.Sprintf("this Ingress and %d more are", len(docs)-1)
 		}
 
-		reason := fmt.Sprintf("spec.ingress of the Cluster has no class %q; write %s, or add the class", class, joinOr(classNames(settings)))
+		reason := fmt.Sprintf("spec.ingress of the Cluster has no class %q; write %s, or add the class",
+			class, conform.JoinOr(classNames(settings)))
 		if class == "" {
-			reason = "ingressClassName is missing, and no class has default: true; write " + joinOr(classNames(settings))
+			reason = "ingressClassName is missing, and no class has default: true; write " + conform.JoinOr(classNames(settings))
 		}
 		c.warn(docs[0], docs[0].ingress.classAt, "%s not served: %s", subject, reason)
 	}
@@ -126,7 +128,7 @@ func (c *checker) certificatesOf(served []*document) []schema.RouteCertificate {
 				found[k] = schema.RouteCertificate{Class: k.class, Name: name, Secret: draft.secret, Place: draft.place}
 				users[k] = doc
 			case draft.secret != "" && draft.secret != first.Secret:
-				c.warn(doc, draft.at.field("secretName"), "this secretName is not used for %s, which has %s from %s at %s",
+				c.warn(doc, draft.at.Field("secretName"), "this secretName is not used for %s, which has %s from %s at %s",
 					name, first.Secret, users[k].object(), first.Place)
 			}
 		}
@@ -219,7 +221,7 @@ func (c *checker) checkBackend(doc *document, route *routeDraft) string {
 
 	refuse := func(field, format string, args ...any) string {
 		reason := abbreviate(fmt.Sprintf(format, args...))
-		c.warn(doc, route.backendAt.field("service", field), "%s%s", notServed(route.at), reason)
+		c.warn(doc, route.backendAt.Field("service", field), "%s%s", notServed(route.at), reason)
 		return reason
 	}
 
@@ -256,7 +258,7 @@ func (c *checker) checkBackend(doc *document, route *routeDraft) string {
 
 	remedy := "add it"
 	if len(usable) > 0 {
-		remedy = "write " + joinOr(usable)
+		remedy = "write " + conform.JoinOr(usable)
 	}
 	return refuse("port", "Service %s has %s %s; %s", name, lack, cmp.Or(wanted.Name, itoa(wanted.Number)), remedy)
 }

@@ -7,6 +7,8 @@ import (
 	"strings"
 
 	"github.com/poplin-net/poplin/schema"
+	"github.com/poplin-net/poplin/schema/internal/suggest"
+	"github.com/poplin-net/poplin/schema/internal/syntax"
 )
 
 // maxHints limits the suggestions of one Parse: each searches many names.
@@ -47,7 +49,8 @@ func (c *checker) selectorRule(doc *document, hints *selectorHints) {
 	}
 	for _, i := range missing {
 		p := service.Ports[i]
-		c.warn(doc, pointer("/spec/ports").item(i).field("targetPort"), "no Pod that the service selects has a %s port named %q", p.Protocol, p.Target.Name)
+		c.warn(doc, syntax.Pointer("/spec/ports").Item(i).Field("targetPort"),
+			"no Pod that the service selects has a %s port named %q", p.Protocol, p.Target.Name)
 	}
 }
 
@@ -148,10 +151,10 @@ func (h *selectorHints) text(service *schema.Service) string {
 		if key == schema.NodeLabel {
 			return fmt.Sprintf("; no Pod of the namespace is on %s", value)
 		}
-		if near := nearest(value, here[key]); near != "" {
+		if near := suggest.Nearest(value, here[key]); near != "" {
 			return fmt.Sprintf("; %s %s=%s", podsHave(len(h.pods[label{namespace, key, near}])), key, near)
 		}
-		near := nearest(key, slices.Collect(maps.Keys(here)))
+		near := suggest.Nearest(key, slices.Collect(maps.Keys(here)))
 		if n := len(h.pods[label{namespace, near, value}]); n > 0 {
 			return fmt.Sprintf("; %s %s=%s", podsHave(n), near, value)
 		}

@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/poplin-net/poplin/schema"
+	"github.com/poplin-net/poplin/schema/internal/formats"
+	"github.com/poplin-net/poplin/schema/internal/syntax"
 )
 
 // policyLocal is the traffic policy that is not the default.
@@ -22,8 +24,8 @@ type serviceDraft struct {
 	externalIPs     []specifiedAddress
 	loadBalancerIPs []specifiedAddress
 
-	sourceRangesAt   pointer // the field or the annotation
-	routeRestriction string  // an annotation that restricts the routes of Ingresses to the Service, or ""
+	sourceRangesAt   syntax.Pointer // the field or the annotation
+	routeRestriction string         // an annotation that restricts the routes of Ingresses to the Service, or ""
 
 	policy          string // ipFamilyPolicy; "" if the document has none
 	ownLoadBalancer bool   // poplin makes the load balancer
@@ -32,32 +34,41 @@ type serviceDraft struct {
 
 // specifiedAddress is an address in a document.
 type specifiedAddress struct {
-	at      pointer
+	at      syntax.Pointer
 	address netip.Addr
 }
 
+var serviceKind = documentKind{apiVersion: "v1", name: "Service", namespaced: true, converter: serviceConverter{}}
+
+type serviceConverter struct{}
+
+func (serviceConverter) convert(c *conversion, doc *document) {
+	doc.draft = c.service(c.root.Get("spec"))
+	doc.draft.routeRestriction = c.routeRestriction()
+}
+
 // service converts a Service, without what depends on the Cluster.
-func (c *conversion) service(spec *node) *serviceDraft {
+func (c *conversion) service(spec *syntax.Node) *serviceDraft {
 	out := &serviceDraft{
 		service: schema.Service{
 			Meta:                     c.meta,
-			Type:                     schema.ServiceType(cmp.Or(spec.string("type"), string(schema.ClusterIP))),
-			Selector:                 spec.strings("selector"),
-			TrafficDistribution:      schema.TrafficDistribution(spec.string("trafficDistribution")),
-			ExternalName:             strings.TrimSuffix(spec.string("externalName"), "."),
+			Type:                     schema.ServiceType(cmp.Or(spec.String("type"), string(schema.ClusterIP))),
+			Selector:                 spec.Strings("selector"),
+			TrafficDistribution:      schema.TrafficDistribution(spec.String("trafficDistribution")),
+			ExternalName:             strings.TrimSuffix(spec.String("externalName"), "."),
 			ConsistentHash:           c.meta.Annotations["poplin/load-balancing"] == "consistent-hash",
 			ResetsConnections:        c.meta.Annotations[connectionsAnnotation] == "reset",
 			NamesContainers:          c.meta.Annotations[dnsTargetsAnnotation] == "names",
-			PublishNotReadyAddresses: spec.bool("publishNotReadyAddresses", false),
-			InternalLocal:            spec.string("internalTrafficPolicy") == policyLocal,
-			ExternalLocal:            spec.string("externalTrafficPolicy") == policyLocal,
+			PublishNotReadyAddresses: spec.Bool("publishNotReadyAddresses", false),
+			InternalLocal:            spec.String("internalTrafficPolicy") == policyLocal,
+			ExternalLocal:            spec.String("externalTrafficPolicy") == policyLocal,
 		},
-		policy: spec.string("ipFamilyPolicy"),
+		policy: spec.String("ipFamilyPolicy"),
 	}
-	if !isDNSLabel(c.meta.Name.Name) {
+	if !formats.IsDNSLabel(c.meta.Name.Name) {
 		c.refuse("/metadata/name", "%q must be a DNS label (a-z, 0-9 and hyphens that are not at an end, at most 63 characters)", c.meta.Name.Name)
 	}
-	for _, f := range spec.texts("ipFamilies") {
+	for _, f := range spec.Texts("ipFamilies") {
 		out.families = append(out.families, familyNamed(f))
 	}
 	if len(out.families) == 2 && out.families[0] == out.families[1] {
@@ -68,7 +79,7 @@ func (c *conversion) service(spec *node) *serviceDraft {
 	}
 	c.clusterIPs(spec, out)
 	c.externalName(spec, out)
-	c.servicePorts(spec.list("ports"), out)
+	c.servicePorts(spec.List("ports"), out)
 	c.external(spec, out)
 	c.affinity(spec, out)
 	c.otherProxy()
@@ -83,14 +94,14 @@ const (
 
 // idleAnnotations warns of annotations that have no effect on this type of Service.
 func (c *conversion) idleAnnotations(s *schema.Service) {
-	at := pointer("/metadata/annotations")
+	at := syntax.Pointer("/metadata/annotations")
 
 	if s.ResetsConnections && (s.Headless || s.Type == schema.ExternalName) {
-		c.warn(at.field(connectionsAnnotation), "%s has no effect without a cluster IP: clients connect to the endpoints directly",
+		c.warn(at.Field(connectionsAnnotation), "%s has no effect without a cluster IP: clients connect to the endpoints directly",
 			connectionsAnnotation)
 	}
 	if s.NamesContainers && !s.Headless {
-		c.warn(at.field(dnsTargetsAnnotation), "%s has no effect without clusterIP: None", dnsTargetsAnnotation)
+		c.warn(at.Field(dnsTargetsAnnotation), "%s has no effect without clusterIP: None", dnsTargetsAnnotation)
 	}
 }
 
@@ -100,7 +111,7 @@ const proxyNameLabel = "service.kubernetes.io/service-proxy-name"
 // otherProxy warns of a document that is meant for another proxy. Poplin uses it, as release 0.1.0 did.
 func (c *conversion) otherProxy() {
 	if _, ok := c.meta.Labels[proxyNameLabel]; ok {
-		c.warn(pointer("/metadata/labels").field(proxyNameLabel),
+		c.warn(syntax.Pointer("/metadata/labels").Field(proxyNameLabel),
 			"kube-proxy ignores a document with the label %s, but Poplin uses it; remove the label or the document", proxyNameLabel)
 	}
 }
@@ -108,23 +119,23 @@ func (c *conversion) otherProxy() {
 // defaultAffinity is the default of Kubernetes, in seconds.
 const defaultAffinity = 10800
 
-func (c *conversion) affinity(spec *node, out *serviceDraft) {
-	config := spec.get("sessionAffinityConfig")
+func (c *conversion) affinity(spec *syntax.Node, out *serviceDraft) {
+	config := spec.Get("sessionAffinityConfig")
 	switch {
-	case spec.string("sessionAffinity") == "ClientIP":
-		timeout := config.get("clientIP").int("timeoutSeconds", defaultAffinity)
+	case spec.String("sessionAffinity") == "ClientIP":
+		timeout := config.Get("clientIP").Int("timeoutSeconds", defaultAffinity)
 		if out.service.ConsistentHash {
 			c.refuse("/spec/sessionAffinity", "ClientIP cannot be combined with poplin/load-balancing: consistent-hash, which also keeps a client at its endpoint")
 		}
 		out.service.Affinity = time.Duration(timeout) * time.Second
-	case config.get("clientIP").get("timeoutSeconds") != nil:
+	case config.Get("clientIP").Get("timeoutSeconds") != nil:
 		c.warn("/spec/sessionAffinityConfig", "sessionAffinityConfig has no effect without sessionAffinity: ClientIP")
 	}
 }
 
 // clusterIPs reads clusterIPs, or clusterIP if it is the only one.
-func (c *conversion) clusterIPs(spec *node, out *serviceDraft) {
-	list, first, at := spec.texts("clusterIPs"), spec.string("clusterIP"), pointer("/spec/clusterIPs")
+func (c *conversion) clusterIPs(spec *syntax.Node, out *serviceDraft) {
+	list, first, at := spec.Texts("clusterIPs"), spec.String("clusterIP"), syntax.Pointer("/spec/clusterIPs")
 	single := len(list) == 0 && first != ""
 	if single {
 		list = []string{first}
@@ -133,7 +144,7 @@ func (c *conversion) clusterIPs(spec *node, out *serviceDraft) {
 		c.refuse("/spec/clusterIP", "clusterIP is %s, but the first of clusterIPs is %s", first, list[0])
 	}
 	for i, text := range list {
-		where := at.item(i)
+		where := at.Item(i)
 		if single {
 			where = "/spec/clusterIP"
 		}
@@ -147,7 +158,7 @@ func (c *conversion) clusterIPs(spec *node, out *serviceDraft) {
 		default:
 			a := netip.MustParseAddr(text)
 			if n := len(out.clusterIPs); n < len(out.families) && schema.FamilyOf(a) != out.families[n] {
-				c.refuse(pointer("/spec/ipFamilies").item(n), "the family is %s, but the cluster IP at this position is %s", out.families[n], a)
+				c.refuse(syntax.Pointer("/spec/ipFamilies").Item(n), "the family is %s, but the cluster IP at this position is %s", out.families[n], a)
 			}
 			out.clusterIPs = append(out.clusterIPs, specifiedAddress{where, a})
 		}
@@ -165,7 +176,7 @@ func (c *conversion) clusterIPs(spec *node, out *serviceDraft) {
 
 // externalName checks that a service of type ExternalName has a name and no
 // address.
-func (c *conversion) externalName(spec *node, out *serviceDraft) {
+func (c *conversion) externalName(spec *syntax.Node, out *serviceDraft) {
 	if out.service.Type != schema.ExternalName {
 		if out.service.ExternalName != "" {
 			c.warn("/spec/externalName", "externalName has no effect: it requires type: ExternalName, but the type is %s",
@@ -182,43 +193,43 @@ func (c *conversion) externalName(spec *node, out *serviceDraft) {
 	}
 }
 
-func (c *conversion) servicePorts(list []*node, out *serviceDraft) {
-	at := pointer("/spec/ports")
+func (c *conversion) servicePorts(list []*syntax.Node, out *serviceDraft) {
+	at := syntax.Pointer("/spec/ports")
 	if len(list) == 0 && !out.service.Headless && out.service.Type != schema.ExternalName {
 		c.refuse("/spec", "a service that is not headless requires at least one port")
 	}
 	names, ports, nodePorts := map[string]bool{}, map[frontend]bool{}, map[frontend]bool{}
 	for i, p := range list {
 		port := c.servicePort(p)
-		here := at.item(i)
+		here := at.Item(i)
 		switch {
 		case port.Name == "" && len(list) > 1:
 			c.refuse(here, "a port requires a name if there are several")
 		case port.Name != "" && names[port.Name]:
-			c.refuse(here.field("name"), "duplicate port name %q", port.Name)
+			c.refuse(here.Field("name"), "duplicate port name %q", port.Name)
 		}
 		front, node := frontend{protocol: port.Protocol, port: port.Port}, frontend{protocol: port.Protocol, port: port.NodePort}
 		if ports[front] {
-			c.refuse(here.field("port"), "duplicate port %d/%s", port.Port, port.Protocol)
+			c.refuse(here.Field("port"), "duplicate port %d/%s", port.Port, port.Protocol)
 		}
 		if port.NodePort != 0 && nodePorts[node] {
-			c.refuse(here.field("nodePort"), "duplicate node port %d/%s", port.NodePort, port.Protocol)
+			c.refuse(here.Field("nodePort"), "duplicate node port %d/%s", port.NodePort, port.Protocol)
 		}
 		if port.NodePort != 0 && (out.service.Type == schema.ClusterIP || out.service.Type == schema.ExternalName) {
-			c.refuse(here.field("nodePort"), "nodePort requires type: NodePort or LoadBalancer, but the type is %s", out.service.Type)
+			c.refuse(here.Field("nodePort"), "nodePort requires type: NodePort or LoadBalancer, but the type is %s", out.service.Type)
 		}
 		names[port.Name], ports[front], nodePorts[node] = true, true, true
 		out.service.Ports = append(out.service.Ports, port)
 	}
 }
 
-func (c *conversion) servicePort(p *node) schema.ServicePort {
+func (c *conversion) servicePort(p *syntax.Node) schema.ServicePort {
 	port := schema.ServicePort{
-		Name:     p.string("name"),
-		Protocol: protocolOf(p.string("protocol")),
-		Port:     uint16(p.int("port", 0)),
-		Target:   p.port("targetPort"),
-		NodePort: uint16(p.int("nodePort", 0)),
+		Name:     p.String("name"),
+		Protocol: protocolOf(p.String("protocol")),
+		Port:     uint16(p.Int("port", 0)),
+		Target:   p.Port("targetPort"),
+		NodePort: uint16(p.Int("nodePort", 0)),
 		Place:    c.place(p),
 	}
 	if port.Target == (schema.PortRef{}) {
@@ -228,14 +239,14 @@ func (c *conversion) servicePort(p *node) schema.ServicePort {
 }
 
 // external reads the fields for clients outside of the cluster.
-func (c *conversion) external(spec *node, out *serviceDraft) {
+func (c *conversion) external(spec *syntax.Node, out *serviceDraft) {
 	v := &out.service
-	c.externalIPs(spec.texts("externalIPs"), out)
+	c.externalIPs(spec.Texts("externalIPs"), out)
 	c.sourceRanges(spec, out)
-	v.HealthCheckNodePort = uint16(spec.int("healthCheckNodePort", 0))
-	allocate := spec.bool("allocateLoadBalancerNodePorts", true)
+	v.HealthCheckNodePort = uint16(spec.Int("healthCheckNodePort", 0))
+	allocate := spec.Bool("allocateLoadBalancerNodePorts", true)
 	out.nodePorts = v.Type == schema.NodePort || v.Type == schema.LoadBalancer && allocate
-	if v.ExternalLocal && (v.Type == schema.ClusterIP || v.Type == schema.ExternalName) && len(spec.list("externalIPs")) == 0 {
+	if v.ExternalLocal && (v.Type == schema.ClusterIP || v.Type == schema.ExternalName) && len(spec.List("externalIPs")) == 0 {
 		c.refuse("/spec/externalTrafficPolicy", "externalTrafficPolicy requires type: NodePort or LoadBalancer, or externalIPs")
 	}
 	if v.HealthCheckNodePort != 0 && (v.Type != schema.LoadBalancer || !v.ExternalLocal) {
@@ -245,15 +256,15 @@ func (c *conversion) external(spec *node, out *serviceDraft) {
 		c.loadBalancer(spec, out)
 		return
 	}
-	if spec.string("loadBalancerIP") != "" {
+	if spec.String("loadBalancerIP") != "" {
 		c.warn("/spec/loadBalancerIP", "loadBalancerIP has no effect: it requires type: LoadBalancer, but the type is %s", v.Type)
 	}
 	for field, written := range map[string]bool{
-		"loadBalancerClass":        spec.string("loadBalancerClass") != "",
+		"loadBalancerClass":        spec.String("loadBalancerClass") != "",
 		"loadBalancerSourceRanges": len(v.SourceRanges) > 0, "allocateLoadBalancerNodePorts": !allocate,
 	} {
 		if written {
-			c.refuse(pointer("/spec").field(field), "%s requires type: LoadBalancer, but the type is %s", field, v.Type)
+			c.refuse(syntax.Pointer("/spec").Field(field), "%s requires type: LoadBalancer, but the type is %s", field, v.Type)
 		}
 	}
 }
@@ -267,7 +278,7 @@ func (c *conversion) externalIPs(texts []string, out *serviceDraft) {
 	}
 
 	for i, a := range addresses(texts) {
-		at := pointer("/spec/externalIPs").item(i)
+		at := syntax.Pointer("/spec/externalIPs").Item(i)
 		if slices.Contains(v.ExternalIPs, a) {
 			c.warn(at, "duplicate address %s", a)
 			continue
@@ -282,30 +293,30 @@ func (c *conversion) externalIPs(texts []string, out *serviceDraft) {
 // loadBalancer reads the load-balancer addresses. loadBalancerIP and the
 // annotations of MetalLB are requests to the load balancer's controller;
 // status.loadBalancer.ingress is the result.
-func (c *conversion) loadBalancer(spec *node, out *serviceDraft) {
-	add := func(at pointer, text string) {
+func (c *conversion) loadBalancer(spec *syntax.Node, out *serviceDraft) {
+	add := func(at syntax.Pointer, text string) {
 		a := netip.MustParseAddr(text)
 		c.unicast(at, a)
 		if !slices.ContainsFunc(out.loadBalancerIPs, func(s specifiedAddress) bool { return s.address == a }) {
 			out.loadBalancerIPs = append(out.loadBalancerIPs, specifiedAddress{at, a})
 		}
 	}
-	class, ip := spec.string("loadBalancerClass"), spec.string("loadBalancerIP")
+	class, ip := spec.String("loadBalancerClass"), spec.String("loadBalancerIP")
 	out.ownLoadBalancer = class == "" || class == schema.LoadBalancerClass
 	if ip != "" && out.ownLoadBalancer {
 		add("/spec/loadBalancerIP", ip)
 	}
-	annotations := c.root.get("metadata").strings("annotations")
+	annotations := c.root.Get("metadata").Strings("annotations")
 	for _, name := range []string{"metallb.io/loadBalancerIPs", "metallb.universe.tf/loadBalancerIPs"} {
 		if ips := annotations[name]; ips != "" && out.ownLoadBalancer {
 			for ip := range strings.SplitSeq(ips, ",") {
-				add(pointer("/metadata/annotations").field(name), strings.TrimSpace(ip))
+				add(syntax.Pointer("/metadata/annotations").Field(name), strings.TrimSpace(ip))
 			}
 		}
 	}
-	for i, ingress := range c.root.get("status").get("loadBalancer").list("ingress") {
-		if ip := ingress.string("ip"); ip != "" && ingress.string("ipMode") != "Proxy" {
-			add(pointer("/status/loadBalancer/ingress").item(i).field("ip"), ip)
+	for i, ingress := range c.root.Get("status").Get("loadBalancer").List("ingress") {
+		if ip := ingress.String("ip"); ip != "" && ingress.String("ipMode") != "Proxy" {
+			add(syntax.Pointer("/status/loadBalancer/ingress").Item(i).Field("ip"), ip)
 		}
 	}
 }

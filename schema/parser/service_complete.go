@@ -7,6 +7,7 @@ import (
 
 	"github.com/poplin-net/poplin/schema"
 	"github.com/poplin-net/poplin/schema/allocator"
+	"github.com/poplin-net/poplin/schema/internal/syntax"
 )
 
 // serviceCompleter applies the Cluster's settings to one Service: it adds the
@@ -45,7 +46,7 @@ func (doc *document) completeService(cluster *schema.Cluster) {
 }
 
 // add adds a claim and returns its frontend.
-func (s *serviceCompleter) add(c claim, what string, at pointer) frontend {
+func (s *serviceCompleter) add(c claim, what string, at syntax.Pointer) frontend {
 	c.doc, c.what, c.at = s.doc, what, at
 	s.claims = append(s.claims, c)
 	if c.automatic && (c.port == 0 || !c.address.IsValid()) {
@@ -88,7 +89,7 @@ func (s *serviceCompleter) families() {
 	}
 	for i, f := range want {
 		if !slices.Contains(have, f) && i < len(d.families) {
-			s.refuse(pointer("/spec/ipFamilies").item(i), "the Cluster has no service range of %s", f)
+			s.refuse(syntax.Pointer("/spec/ipFamilies").Item(i), "the Cluster has no service range of %s", f)
 		}
 	}
 }
@@ -126,15 +127,15 @@ func (s *serviceCompleter) nodePorts() {
 	name, ports := s.service.Name.String(), s.cluster.NodePortRange
 	for i := range s.service.Ports {
 		p := &s.service.Ports[i]
-		at := pointer("/spec/ports").item(i)
+		at := syntax.Pointer("/spec/ports").Item(i)
 		switch {
 		case p.NodePort != 0:
-			s.nodePort(at.field("nodePort"), p.Protocol, p.NodePort)
+			s.nodePort(at.Field("nodePort"), p.Protocol, p.NodePort)
 		case s.draft.nodePorts:
 			p.NodePort = s.automaticNodePort(allocator.NodePorts(ports), name+" "+p.Name, p.Protocol, at)
 		}
 	}
-	at := pointer("/spec/healthCheckNodePort")
+	at := syntax.Pointer("/spec/healthCheckNodePort")
 	switch {
 	case s.service.HealthCheckNodePort != 0:
 		s.nodePort(at, schema.TCP, s.service.HealthCheckNodePort)
@@ -143,7 +144,7 @@ func (s *serviceCompleter) nodePorts() {
 	}
 }
 
-func (s *serviceCompleter) automaticNodePort(pool allocator.Pool[uint16], name string, protocol schema.Protocol, at pointer) uint16 {
+func (s *serviceCompleter) automaticNodePort(pool allocator.Pool[uint16], name string, protocol schema.Protocol, at syntax.Pointer) uint16 {
 	c, ok := automatic(s, pool, name, func(port uint16) frontend { return frontend{protocol: protocol, port: port} })
 	if !ok {
 		s.refuse(at, "no %s node port is free in %d-%d", protocol, s.cluster.NodePortRange.First, s.cluster.NodePortRange.Last)
@@ -152,7 +153,7 @@ func (s *serviceCompleter) automaticNodePort(pool allocator.Pool[uint16], name s
 }
 
 // nodePort claims a node port that the document specifies.
-func (s *serviceCompleter) nodePort(at pointer, protocol schema.Protocol, port uint16) {
+func (s *serviceCompleter) nodePort(at syntax.Pointer, protocol schema.Protocol, port uint16) {
 	if r := s.cluster.NodePortRange; !r.Contains(port) {
 		s.refuse(at, "node port %d is outside of %d-%d", port, r.First, r.Last)
 	}
@@ -168,7 +169,7 @@ func (s *serviceCompleter) claimPorts(address claim) {
 
 // checkExternal refuses external addresses that have another use, and those of
 // a family in which the service has no cluster IP.
-func (s *serviceCompleter) checkExternal(at pointer, a netip.Addr) {
+func (s *serviceCompleter) checkExternal(at syntax.Pointer, a netip.Addr) {
 	for _, p := range slices.Concat(s.cluster.PodCIDRs, s.cluster.ServiceCIDRs) {
 		if p.Contains(a) {
 			s.refuse(at, "%s is inside %s, a range of pods or services", a, p)
@@ -187,7 +188,7 @@ func (s *serviceCompleter) checkExternal(at pointer, a netip.Addr) {
 func (s *serviceCompleter) loadBalancerIPs() {
 	ranges := s.cluster.LoadBalancerCIDRs
 	have := map[schema.Family]bool{}
-	add := func(c claim, at pointer) {
+	add := func(c claim, at syntax.Pointer) {
 		a := s.add(c, loadBalancerClaim, at).address
 		have[schema.FamilyOf(a)] = true
 		s.service.LoadBalancerIPs = append(s.service.LoadBalancerIPs, a)

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/poplin-net/poplin/schema"
+	"github.com/poplin-net/poplin/schema/internal/syntax"
 )
 
 const (
@@ -19,30 +20,39 @@ const (
 	headlessLabel = "service.kubernetes.io/headless"
 )
 
+var sliceKind = documentKind{apiVersion: sliceGroup + "/v1", name: "EndpointSlice", namespaced: true, converter: sliceConverter{}}
+
+type sliceConverter struct{}
+
+func (sliceConverter) convert(c *conversion, doc *document) {
+	doc.slices = listOf(c.slice())
+	doc.repeated = c.repeated
+}
+
 // slice converts an EndpointSlice.
 func (c *conversion) slice() schema.EndpointSlice {
 	out := schema.EndpointSlice{
 		Meta:    c.meta,
 		Service: c.meta.Labels[serviceNameLabel],
-		Family:  familyNamed(c.root.string("addressType")),
+		Family:  familyNamed(c.root.String("addressType")),
 		Weight:  c.weight(),
-		Ports:   c.slicePorts("/ports", c.root.list("ports")),
+		Ports:   c.slicePorts("/ports", c.root.List("ports")),
 	}
 	if out.Service == "" {
-		at := pointer("/metadata/labels")
-		if c.root.at(at) == nil {
+		at := syntax.Pointer("/metadata/labels")
+		if c.root.At(at) == nil {
 			at = "/metadata"
 		}
 		c.warn(at, "not used: label %s is missing; it has the name of the Service", serviceNameLabel)
 	}
 	c.otherProxy()
-	endpoints := c.root.list("endpoints")
+	endpoints := c.root.List("endpoints")
 	out.Endpoints = slices.Grow(out.Endpoints, len(endpoints))
 	seen := make(map[netip.Addr]bool, len(endpoints))
 	for i, n := range endpoints {
 		e := c.sliceEndpoint(i, n, out.Family)
 		if seen[e.Address] {
-			c.warn(pointer("/endpoints").item(i).field("addresses"), "duplicate address %s; only its first endpoint counts", e.Address)
+			c.warn(syntax.Pointer("/endpoints").Item(i).Field("addresses"), "duplicate address %s; only its first endpoint counts", e.Address)
 			c.repeated = append(c.repeated, i)
 			continue
 		}
@@ -66,17 +76,17 @@ func listOf(s schema.EndpointSlice) []*schema.EndpointSlice {
 
 // sliceEndpoint converts an endpoint. As in kube-proxy, ready and serving are
 // true by default, and only the first address counts.
-func (c *conversion) sliceEndpoint(i int, n *node, family schema.Family) schema.SliceEndpoint {
-	conditions := n.get("conditions")
-	list := n.list("addresses")
+func (c *conversion) sliceEndpoint(i int, n *syntax.Node, family schema.Family) schema.SliceEndpoint {
+	conditions := n.Get("conditions")
+	list := n.List("addresses")
 	e := schema.SliceEndpoint{
-		Address:     netip.MustParseAddr(list[0].text),
-		Ready:       conditions.bool("ready", true),
-		Serving:     conditions.bool("serving", true),
-		Terminating: conditions.bool("terminating", false),
-		NodeName:    n.string("nodeName"),
-		Zone:        n.string("zone"),
-		Hostname:    n.string("hostname"),
+		Address:     netip.MustParseAddr(list[0].Text),
+		Ready:       conditions.Bool("ready", true),
+		Serving:     conditions.Bool("serving", true),
+		Terminating: conditions.Bool("terminating", false),
+		NodeName:    n.String("nodeName"),
+		Zone:        n.String("zone"),
+		Hostname:    n.String("hostname"),
 		Place:       c.place(n),
 	}
 	what := notUnicast(e.Address)
@@ -84,38 +94,47 @@ func (c *conversion) sliceEndpoint(i int, n *node, family schema.Family) schema.
 		what = "not " + family.String() + ", the slice's addressType"
 	}
 	if what != "" {
-		c.refuse(pointer("/endpoints").item(i).field("addresses").item(0), "%s is %s", e.Address, what)
+		c.refuse(syntax.Pointer("/endpoints").Item(i).Field("addresses").Item(0), "%s is %s", e.Address, what)
 	}
 	if len(list) > 1 {
-		c.warn(pointer("/endpoints").item(i).field("addresses").item(1),
+		c.warn(syntax.Pointer("/endpoints").Item(i).Field("addresses").Item(1),
 			"only the first address of an endpoint counts, as in kube-proxy; write one endpoint for each address")
 	}
 	return e
 }
 
-func (c *conversion) slicePorts(at pointer, list []*node) []schema.SlicePort {
+func (c *conversion) slicePorts(at syntax.Pointer, list []*syntax.Node) []schema.SlicePort {
 	var ports []schema.SlicePort
 	names := map[string]bool{}
 	for i, p := range list {
-		name := p.string("name")
+		name := p.String("name")
 		if names[name] {
-			c.refuse(at.item(i), "duplicate port name %q", name)
+			c.refuse(at.Item(i), "duplicate port name %q", name)
 		}
 		names[name] = true
-		ports = append(ports, schema.SlicePort{Name: name, Protocol: protocolOf(p.string("protocol")), Port: uint16(p.int("port", 0))})
+		ports = append(ports, schema.SlicePort{Name: name, Protocol: protocolOf(p.String("protocol")), Port: uint16(p.Int("port", 0))})
 	}
 	return ports
+}
+
+var endpointsKind = documentKind{apiVersion: "v1", name: "Endpoints", namespaced: true, converter: endpointsConverter{}}
+
+type endpointsConverter struct{}
+
+func (endpointsConverter) convert(c *conversion, doc *document) {
+	c.warn("/kind", "Endpoints is deprecated; write an EndpointSlice (discovery.k8s.io/v1)")
+	doc.slices = c.endpoints()
 }
 
 // endpoints converts an Endpoints document to a slice for each subset and
 // family. Their names have colons, so that they differ from those of documents.
 func (c *conversion) endpoints() []*schema.EndpointSlice {
 	var out []*schema.EndpointSlice
-	for i, subset := range c.root.list("subsets") {
-		at := pointer("/subsets").item(i)
-		ports := c.slicePorts(at.field("ports"), subset.list("ports"))
-		list := c.endpointAddresses(at.field("addresses"), subset.list("addresses"), true)
-		list = append(list, c.endpointAddresses(at.field("notReadyAddresses"), subset.list("notReadyAddresses"), false)...)
+	for i, subset := range c.root.List("subsets") {
+		at := syntax.Pointer("/subsets").Item(i)
+		ports := c.slicePorts(at.Field("ports"), subset.List("ports"))
+		list := c.endpointAddresses(at.Field("addresses"), subset.List("addresses"), true)
+		list = append(list, c.endpointAddresses(at.Field("notReadyAddresses"), subset.List("notReadyAddresses"), false)...)
 		for _, family := range []schema.Family{schema.IPv4, schema.IPv6} {
 			slice := &schema.EndpointSlice{Meta: c.meta, Service: c.meta.Name.Name, Family: family, Weight: 1, Ports: ports}
 			slice.Name.Name = fmt.Sprintf("%s:%d:%s", c.meta.Name.Name, i, family)
@@ -132,16 +151,16 @@ func (c *conversion) endpoints() []*schema.EndpointSlice {
 	return out
 }
 
-func (c *conversion) endpointAddresses(at pointer, list []*node, ready bool) []schema.SliceEndpoint {
+func (c *conversion) endpointAddresses(at syntax.Pointer, list []*syntax.Node, ready bool) []schema.SliceEndpoint {
 	var out []schema.SliceEndpoint
 	for i, n := range list {
-		a := netip.MustParseAddr(n.string("ip"))
+		a := netip.MustParseAddr(n.String("ip"))
 		if what := notUnicast(a); what != "" {
-			c.refuse(at.item(i).field("ip"), "%s is %s", a, what)
+			c.refuse(at.Item(i).Field("ip"), "%s is %s", a, what)
 		}
 		out = append(out, schema.SliceEndpoint{
 			Address: a, Ready: ready, Serving: ready,
-			NodeName: n.string("nodeName"), Hostname: n.string("hostname"), Place: c.place(n),
+			NodeName: n.String("nodeName"), Hostname: n.String("hostname"), Place: c.place(n),
 		})
 	}
 	return out
@@ -155,9 +174,9 @@ func (doc *document) checkEndpoints(c *schema.Cluster) {
 			if !anyContains(c.ServiceCIDRs, e.Address) {
 				continue
 			}
-			at := pointer("/subsets")
+			at := syntax.Pointer("/subsets")
 			if doc.kind.name == "EndpointSlice" {
-				at = pointer("/endpoints").item(doc.writtenIndex(i)).field("addresses").item(0)
+				at = syntax.Pointer("/endpoints").Item(doc.writtenIndex(i)).Field("addresses").Item(0)
 			}
 			doc.completed.refuse(at, "%s is a cluster IP; an endpoint cannot be one", e.Address)
 		}
@@ -235,7 +254,7 @@ func (c *checker) sliceRule(doc *document) {
 	for _, slice := range list {
 		c.slicePortRules(slice, service)
 		if _, ok := slice.meta.Labels[headlessLabel]; ok && !service.Headless {
-			c.warn(slice, pointer("/metadata/labels").field(headlessLabel), "kube-proxy ignores endpoints with the label %s, "+
+			c.warn(slice, syntax.Pointer("/metadata/labels").Field(headlessLabel), "kube-proxy ignores endpoints with the label %s, "+
 				"but Poplin uses them for Service %s; remove the label or the document", headlessLabel, doc.meta.Name)
 		}
 		for _, s := range slice.slices {
@@ -249,9 +268,9 @@ func (c *checker) sliceRule(doc *document) {
 }
 
 // serviceField points to the field with which a slice names its service.
-func (doc *document) serviceField() pointer {
+func (doc *document) serviceField() syntax.Pointer {
 	if doc.kind.name == "EndpointSlice" {
-		return pointer("/metadata/labels").field(serviceNameLabel)
+		return syntax.Pointer("/metadata/labels").Field(serviceNameLabel)
 	}
 	return "/metadata/name"
 }
@@ -272,16 +291,16 @@ func (c *checker) slicePortRules(doc *document, service *schema.Service) {
 			c.warn(doc, "/addressType", "not used: Service %s has no %s address", service.Name, s.Family)
 		}
 		for i, p := range s.Ports {
-			at := pointer("/subsets")
+			at := syntax.Pointer("/subsets")
 			if doc.kind.name == "EndpointSlice" {
-				at = pointer("/ports").item(i)
+				at = syntax.Pointer("/ports").Item(i)
 			}
 			c.slicePortRule(doc, at, p, service)
 		}
 	}
 }
 
-func (c *checker) slicePortRule(doc *document, at pointer, p schema.SlicePort, service *schema.Service) {
+func (c *checker) slicePortRule(doc *document, at syntax.Pointer, p schema.SlicePort, service *schema.Service) {
 	var names []string
 	for _, q := range service.Ports {
 		if q.Name != p.Name {

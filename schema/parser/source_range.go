@@ -5,25 +5,27 @@ import (
 	"strings"
 
 	"github.com/poplin-net/poplin/schema"
+	"github.com/poplin-net/poplin/schema/internal/formats"
+	"github.com/poplin-net/poplin/schema/internal/syntax"
 )
 
 // sourceRangesKey is the annotation that came before spec.loadBalancerSourceRanges.
 const sourceRangesKey = "service.beta.kubernetes.io/load-balancer-source-ranges"
 
-var sourceRangesAnnotation = pointer("/metadata/annotations").field(sourceRangesKey)
+var sourceRangesAnnotation = syntax.Pointer("/metadata/annotations").Field(sourceRangesKey)
 
 // noClients is a range that restricts a service, and has no address from which a client can connect.
 var noClients = netip.PrefixFrom(netip.IPv4Unspecified(), 32)
 
 // sourceRanges reads the permitted clients. As in Kubernetes, the field takes precedence over the annotation.
-func (c *conversion) sourceRanges(spec *node, out *serviceDraft) {
+func (c *conversion) sourceRanges(spec *syntax.Node, out *serviceDraft) {
 	var ranges []netip.Prefix
 	out.sourceRangesAt = "/spec/loadBalancerSourceRanges"
-	for i, text := range spec.texts("loadBalancerSourceRanges") {
-		ranges = append(ranges, c.maskedPrefix(strings.TrimSpace(text), out.sourceRangesAt.item(i)))
+	for i, text := range spec.Texts("loadBalancerSourceRanges") {
+		ranges = append(ranges, c.maskedPrefix(strings.TrimSpace(text), out.sourceRangesAt.Item(i)))
 	}
 
-	switch annotation := strings.TrimSpace(c.root.get("metadata").get("annotations").string(sourceRangesKey)); {
+	switch annotation := strings.TrimSpace(c.root.Get("metadata").Get("annotations").String(sourceRangesKey)); {
 	case annotation == "":
 	case out.service.Type != schema.LoadBalancer:
 		c.warn(sourceRangesAnnotation, "this annotation restricts nothing: like loadBalancerSourceRanges, "+
@@ -47,9 +49,9 @@ func (c *conversion) annotatedRanges(annotation string) []netip.Prefix {
 	for text := range strings.SplitSeq(annotation, ",") {
 		switch text = strings.TrimSpace(text); {
 		case text == "":
-		case isBlock(text):
+		case formats.IsBlock(text):
 			ranges = append(ranges, c.maskedPrefix(text, sourceRangesAnnotation))
-		case isIP(text):
+		case formats.IsIP(text):
 			a := netip.MustParseAddr(text)
 			ranges = append(ranges, netip.PrefixFrom(a, a.BitLen()))
 		default:
@@ -60,9 +62,8 @@ func (c *conversion) annotatedRanges(annotation string) []netip.Prefix {
 	const form = "write ranges such as 192.0.2.0/24 in spec.loadBalancerSourceRanges"
 	switch {
 	case len(ranges) == 0:
-		c.warn(sourceRangesAnnotation, "%.60q has no valid range, so all clients of the load balancer and its node ports are dropped; "+
+		c.warnUnapplied(sourceRangesAnnotation, "%.60q has no valid range, so all clients of the load balancer and its node ports are dropped; "+
 			form, annotation)
-		c.warnings[len(c.warnings)-1].unapplied = true
 		return []netip.Prefix{noClients}
 	case len(invalid) > 0:
 		c.warn(sourceRangesAnnotation, "%q is not a range, and is skipped; "+form, strings.Join(invalid, ","))

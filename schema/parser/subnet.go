@@ -6,29 +6,43 @@ import (
 	"slices"
 
 	"github.com/poplin-net/poplin/schema"
+	"github.com/poplin-net/poplin/schema/internal/formats"
+	"github.com/poplin-net/poplin/schema/internal/syntax"
 )
 
 const defaultBridge = "poplin-br0"
 
+var subnetKind = documentKind{apiVersion: "poplin/v1alpha1", name: "Subnet", converter: subnetConverter{}}
+
+type subnetConverter struct{}
+
+func (subnetConverter) convert(c *conversion, doc *document) {
+	spec := c.root.Get("spec")
+	doc.subnet = c.subnet(spec)
+	if masquerade := spec.Get("masquerade"); masquerade != nil {
+		doc.masquerade = new(masquerade.Text == "true")
+	}
+}
+
 // subnet converts a Subnet, except Masquerade, whose default is the Cluster's.
-func (c *conversion) subnet(spec *node) *schema.Subnet {
+func (c *conversion) subnet(spec *syntax.Node) *schema.Subnet {
 	out := &schema.Subnet{
 		Meta:     c.meta,
-		CIDRs:    prefixes(spec.texts("cidrs")),
-		Node:     spec.string("node"),
-		Gateways: addresses(spec.texts("gateways")),
-		Bridge:   cmp.Or(spec.string("bridge"), defaultBridge),
-		MTU:      spec.int("mtu", 0),
+		CIDRs:    prefixes(spec.Texts("cidrs")),
+		Node:     spec.String("node"),
+		Gateways: addresses(spec.Texts("gateways")),
+		Bridge:   cmp.Or(spec.String("bridge"), defaultBridge),
+		MTU:      spec.Int("mtu", 0),
 	}
-	for _, text := range spec.texts("reserved") {
-		r, _ := parseAddrRange(text)
+	for _, text := range spec.Texts("reserved") {
+		r, _ := formats.ParseAddrRange(text)
 		out.Reserved = append(out.Reserved, r)
 	}
-	at := pointer("/spec/cidrs")
+	at := syntax.Pointer("/spec/cidrs")
 	c.onePrefixPerFamily(at, out.CIDRs)
 	for i, p := range out.CIDRs {
 		if p.Addr().BitLen()-p.Bits() < 2 {
-			c.refuse(at.item(i), "%s is too small for a gateway and a pod; use /%d or shorter", p, p.Addr().BitLen()-2)
+			c.refuse(at.Item(i), "%s is too small for a gateway and a pod; use /%d or shorter", p, p.Addr().BitLen()-2)
 		}
 	}
 	if out.MTU != 0 && out.MTU < minMTUIPv6 && hasFamily(out.CIDRs, schema.IPv6) {
@@ -42,7 +56,7 @@ func (c *conversion) subnet(spec *node) *schema.Subnet {
 // gateways sorts the gateways like the ranges. The default is the first address
 // of a range.
 func (c *conversion) gateways(out *schema.Subnet) {
-	at := pointer("/spec/gateways")
+	at := syntax.Pointer("/spec/gateways")
 	c.onePerFamily(at, out.Gateways)
 	written := out.Gateways
 	out.Gateways = nil
@@ -57,20 +71,20 @@ func (c *conversion) gateways(out *schema.Subnet) {
 	}
 	for i, g := range written {
 		if !anyUsable(out.CIDRs, g) {
-			c.refuse(at.item(i), "gateway %s is not an address that a host in %s can have", g, joinPrefixes(out.CIDRs))
+			c.refuse(at.Item(i), "gateway %s is not an address that a host in %s can have", g, joinPrefixes(out.CIDRs))
 		}
 	}
 }
 
 func (c *conversion) reserved(out *schema.Subnet) {
-	at := pointer("/spec/reserved")
+	at := syntax.Pointer("/spec/reserved")
 	for i, r := range out.Reserved {
 		inside := false
 		for _, p := range out.CIDRs {
 			inside = inside || p.Contains(r.First) && p.Contains(r.Last)
 		}
 		if !inside {
-			c.refuse(at.item(i), "reserved addresses %s are not inside %s", r, joinPrefixes(out.CIDRs))
+			c.refuse(at.Item(i), "reserved addresses %s are not inside %s", r, joinPrefixes(out.CIDRs))
 		}
 	}
 }
@@ -108,13 +122,13 @@ func (c *checker) subnetRules() {
 	type subnet struct {
 		prefix netip.Prefix
 		doc    *document
-		at     pointer
+		at     syntax.Pointer
 	}
 	podCIDRs := c.config.Cluster.PodCIDRs
 	var subnets []subnet
 	for _, doc := range c.subnets {
 		for i, p := range doc.subnet.CIDRs {
-			at := pointer("/spec/cidrs").item(i)
+			at := syntax.Pointer("/spec/cidrs").Item(i)
 			subnets = append(subnets, subnet{p, doc, at})
 			if !slices.ContainsFunc(podCIDRs, func(r netip.Prefix) bool { return r.Bits() <= p.Bits() && r.Contains(p.Addr()) }) {
 				c.refuse(doc, at, "subnet %s is not inside a pod range (%s)", p, joinPrefixes(podCIDRs))
@@ -163,7 +177,8 @@ func (c *checker) lengthRule() {
 		length := subnetLength(c.config.Cluster, family)
 		covered := slices.ContainsFunc(c.subnets, func(doc *document) bool { return hasFamily(doc.subnet.CIDRs, family) })
 		if p.Bits() > length && !covered {
-			c.warn(c.cluster, pointer("/spec/podCIDRs").item(i), "no subnet of length /%d can be cut from %s; see spec.subnetLength", length, p)
+			c.warn(c.cluster, syntax.Pointer("/spec/podCIDRs").Item(i),
+				"no subnet of length /%d can be cut from %s; see spec.subnetLength", length, p)
 		}
 	}
 }

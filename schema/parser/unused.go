@@ -3,6 +3,9 @@ package parser
 import (
 	"slices"
 	"strings"
+
+	"github.com/poplin-net/poplin/schema/internal/suggest"
+	"github.com/poplin-net/poplin/schema/internal/syntax"
 )
 
 // The reasons why a document of a supported kind is ignored.
@@ -13,11 +16,11 @@ const (
 
 // whyUnused returns the reason why a document that Kubernetes accepts is not for Poplin, or "".
 // Such a document is not validated.
-func whyUnused(n *node, k documentKind) string {
+func whyUnused(n *syntax.Node, k documentKind) string {
 	switch {
 	case k.name == "Pod" && isForPodman(n):
 		return podWithoutNode
-	case k.name == "EndpointSlice" && n.string("addressType") == "FQDN":
+	case k.name == "EndpointSlice" && n.String("addressType") == "FQDN":
 		return sliceOfNames
 	}
 
@@ -25,19 +28,19 @@ func whyUnused(n *node, k documentKind) string {
 }
 
 // isForPodman reports whether a Pod has containers to run, and no sign of being written for Poplin.
-func isForPodman(pod *node) bool {
-	spec := pod.get("spec")
-	if isWritten(spec, "nodeName") || isWritten(spec, "nodeSelector") || len(spec.list("containers")) == 0 {
+func isForPodman(pod *syntax.Node) bool {
+	spec := pod.Get("spec")
+	if isWritten(spec, "nodeName") || isWritten(spec, "nodeSelector") || len(spec.List("containers")) == 0 {
 		return false
 	}
 
-	isOwn := func(key *node) bool { return strings.HasPrefix(key.text, annotationPrefix) }
-	if annotations := pod.get("metadata").get("annotations"); annotations != nil && slices.ContainsFunc(annotations.keys, isOwn) {
+	isOwn := func(key *syntax.Node) bool { return strings.HasPrefix(key.Text, annotationPrefix) }
+	if annotations := pod.Get("metadata").Get("annotations"); annotations != nil && slices.ContainsFunc(annotations.Keys, isOwn) {
 		return false
 	}
 
 	// A misspelled or misplaced node must stay an error: the pod would lose its network.
-	for _, n := range append([]*node{pod, pod.get("metadata"), spec}, spec.list("containers")...) {
+	for _, n := range append([]*syntax.Node{pod, pod.Get("metadata"), spec}, spec.List("containers")...) {
 		if n != nil && hasStrayNodeField(n, n == spec) {
 			return false
 		}
@@ -47,14 +50,14 @@ func isForPodman(pod *node) bool {
 }
 
 // isWritten reports whether a field has a value other than an empty one. n may be nil.
-func isWritten(n *node, name string) bool {
+func isWritten(n *syntax.Node, name string) bool {
 	if n == nil {
 		return false
 	}
 
-	for i, key := range n.keys { // the field may be there twice
-		value := n.items[i]
-		if key.text == name && (value.doubtful || value.kind != kindNull && (value.text != "" || len(value.items) > 0)) {
+	for i, key := range n.Keys { // the field may be there twice
+		value := n.Items[i]
+		if key.Text == name && (value.Doubtful || value.Kind != syntax.Null && (value.Text != "" || len(value.Items) > 0)) {
 			return true
 		}
 	}
@@ -63,13 +66,13 @@ func isWritten(n *node, name string) bool {
 }
 
 // hasStrayNodeField reports whether a map has a field such as nodename or node. No other field of a Pod starts like that.
-func hasStrayNodeField(n *node, isSpec bool) bool {
-	for key := range n.entries {
+func hasStrayNodeField(n *syntax.Node, isSpec bool) bool {
+	for key := range n.Entries {
 		if isSpec && (key == "nodeName" || key == "nodeSelector") {
 			continue
 		}
 
-		isSimilar := len(key) > len("name") && nearest(key, []string{"nodeName", "nodeSelector"}) != ""
+		isSimilar := len(key) > len("name") && suggest.Nearest(key, []string{"nodeName", "nodeSelector"}) != ""
 		if isSimilar || strings.HasPrefix(strings.ToLower(key), "node") {
 			return true
 		}

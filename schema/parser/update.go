@@ -49,7 +49,7 @@ func (c *checker) update(files []*parsedFile, changed change[*parsedFile]) bool 
 		c.count(f, 1)
 	}
 	c.reportFiles(changed)
-	c.projects = c.distinct(ofKind("Project").apply(c.projects, compareDocuments))
+	c.applyStandalone(docs)
 	moved := c.apply(&d)
 	if c.hasDuplicate(d) || slices.ContainsFunc(moved, func(doc *document) bool { return !slices.Contains(d.services.added, doc) }) {
 		return false

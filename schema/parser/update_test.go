@@ -42,6 +42,9 @@ func TestUpdate(t *testing.T) {
 			}
 			if before != nil && got != nil && !cluster {
 				updates++
+				if !keeps(before.Projects, got.Projects) {
+					t.Fatalf("seed %d, step %d: the unchanged Projects are another slice", seed, step)
+				}
 				if !keeps(before.Nodes, got.Nodes) || !keeps(before.Subnets, got.Subnets) || !keeps(before.Pods, got.Pods) || !keeps(before.Services, got.Services) || !keeps(before.Slices, got.Slices) {
 					t.Fatalf("seed %d, step %d: an unchanged list is another slice", seed, step)
 				}
@@ -84,6 +87,8 @@ func (g generator) change(tree map[string]string) (cluster bool) {
 		case g.IntN(40) == 0:
 			tree["cluster.yaml"] += "# comment\n"
 			cluster = true
+		case g.IntN(10) == 0:
+			tree["projects.yaml"] = g.projects()
 		case g.IntN(5) == 0:
 			delete(tree, path)
 		case strings.HasPrefix(path, "service"):
@@ -98,6 +103,15 @@ func (g generator) change(tree map[string]string) (cluster bool) {
 }
 
 func (g generator) one(choices ...string) string { return choices[g.IntN(len(choices))] }
+
+func (g generator) projects() string {
+	text := ""
+	for range g.IntN(3) {
+		text += fmt.Sprintf("--- {apiVersion: poplin/v1alpha1, kind: Project, metadata: {name: p%d}, spec: {path: a, %s}}\n",
+			g.IntN(10), g.one("nodeName: node-1", "nodeName: gone", "nodeSelector: {}", "nodeSelector: {disk: ssd}"))
+	}
+	return text
+}
 
 func (g generator) nodes() string {
 	text := ""

@@ -1,4 +1,4 @@
-package parser
+package conform
 
 import (
 	"encoding/json"
@@ -8,19 +8,21 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/poplin-net/poplin/schema/internal/syntax"
 )
 
 // sample is a document of a supported kind.
 type sample struct {
 	kind string
-	root *node
+	root *syntax.Node
 }
 
 func samplesIn(text string) (out []sample) {
-	documents, _ := readYAML([]byte(text))
+	documents, _ := syntax.ReadYAML([]byte(text))
 	for _, n := range documents {
-		if i := slices.IndexFunc(documentKinds, func(k documentKind) bool { return k.name == n.string("kind") }); i >= 0 {
-			out = append(out, sample{documentKinds[i].name, n})
+		if kind := n.String("kind"); slices.Contains(Shared().names, kind) {
+			out = append(out, sample{kind, n})
 		}
 	}
 	return out
@@ -28,8 +30,8 @@ func samplesIn(text string) (out []sample) {
 
 // schemaExamples returns the examples of all kinds.
 func schemaExamples(t testing.TB) (out []sample) {
-	for _, k := range documentKinds {
-		examples, _ := sharedValidator().lookup("/$defs/" + k.name)["examples"].([]any)
+	for _, k := range Shared().names {
+		examples, _ := Shared().lookup("/$defs/" + k)["examples"].([]any)
 		for _, example := range examples {
 			text, err := json.Marshal(example)
 			if err != nil {
@@ -43,7 +45,7 @@ func schemaExamples(t testing.TB) (out []sample) {
 
 // goldenSamples returns the documents of the golden tests, valid and invalid.
 func goldenSamples(t testing.TB) (out []sample) {
-	paths, _ := filepath.Glob("testdata/*.txtar")
+	paths, _ := filepath.Glob("../../parser/testdata/*.txtar")
 	for _, path := range paths {
 		text, err := os.ReadFile(path)
 		if err != nil {
@@ -59,13 +61,13 @@ func goldenSamples(t testing.TB) (out []sample) {
 
 // checkShortcut fails if the shortcut accepts what the library refuses. It reports whether it accepts.
 func checkShortcut(t *testing.T, s sample) bool {
-	v := sharedValidator()
+	v := Shared()
 	if !v.shortcuts[s.kind].accepts(s.root) {
 		return false
 	}
 
-	if err := v.kinds()[s.kind].Validate(s.root.json()); err != nil {
-		text, _ := json.Marshal(s.root.json())
+	if err := v.kinds()[s.kind].Validate(s.root.JSON()); err != nil {
+		text, _ := json.Marshal(s.root.JSON())
 		t.Fatalf("the shortcut accepts %s: %#v", text, err)
 	}
 	return true
@@ -81,26 +83,26 @@ func TestShortcutAcceptsExamples(t *testing.T) {
 
 // TestShortcutAgreesWithLibrary replaces each field of many documents with values of all types, once for each path.
 func TestShortcutAgreesWithLibrary(t *testing.T) {
-	lists, _ := readYAML([]byte(`[null, true, 0, -1, 1, 70000, 9999999999, 1.5, 2.0, "", a, "Not a Name!", 10.0.0.1,
+	lists, _ := syntax.ReadYAML([]byte(`[null, true, 0, -1, 1, 70000, 9999999999, 1.5, 2.0, "", a, "Not a Name!", 10.0.0.1,
 		[], [a], [a, a, a], [10.0.0.1, 10.0.0.1, 10.0.0.1], [1], [null], [{}], {}, {a: b}, {"no key": b}, {a: 1}, {a: null}]`))
 
 	tried, accepted := map[string]bool{}, 0
-	var vary func(s sample, n *node, path string)
-	vary = func(s sample, n *node, path string) {
-		for i, original := range n.items {
+	var vary func(s sample, n *syntax.Node, path string)
+	vary = func(s sample, n *syntax.Node, path string) {
+		for i, original := range n.Items {
 			at := path + "[]"
-			if n.kind == kindMapping {
-				at = path + "." + n.keys[i].text
+			if n.Kind == syntax.Mapping {
+				at = path + "." + n.Keys[i].Text
 			}
 
 			if !tried[at] {
 				tried[at] = true
-				for _, n.items[i] = range lists[0].items {
+				for _, n.Items[i] = range lists[0].Items {
 					if checkShortcut(t, s) {
 						accepted++
 					}
 				}
-				n.items[i] = original
+				n.Items[i] = original
 			}
 			vary(s, original, at)
 		}
@@ -117,7 +119,7 @@ func TestShortcutAgreesWithLibrary(t *testing.T) {
 }
 
 func TestShortcutLeavesUnknownKeywordsToTheLibrary(t *testing.T) {
-	word := &node{kind: kindString, text: "a"}
+	word := &syntax.Node{Kind: syntax.String, Text: "a"}
 	for source, want := range map[string]bool{
 		`{"type": "string", "x-class": "harmless"}`: true,
 		`{"type": "string", "pattern": "b"}`:        false,
@@ -138,7 +140,7 @@ func TestShortcutLeavesUnknownKeywordsToTheLibrary(t *testing.T) {
 
 func FuzzShortcut(f *testing.F) {
 	for _, s := range schemaExamples(f) {
-		text, _ := json.Marshal(s.root.json())
+		text, _ := json.Marshal(s.root.JSON())
 		f.Add(string(text))
 	}
 	f.Fuzz(func(t *testing.T, text string) {
@@ -149,7 +151,7 @@ func FuzzShortcut(f *testing.F) {
 }
 
 func BenchmarkValidate(b *testing.B) {
-	v := sharedValidator()
+	v := Shared()
 	for _, s := range schemaExamples(b) {
 		if s.kind != "Service" && s.kind != "EndpointSlice" {
 			continue
@@ -161,7 +163,7 @@ func BenchmarkValidate(b *testing.B) {
 		})
 		b.Run(fmt.Sprint(s.kind, "/library"), func(b *testing.B) {
 			for b.Loop() {
-				_ = v.kinds()[s.kind].Validate(s.root.json())
+				_ = v.kinds()[s.kind].Validate(s.root.JSON())
 			}
 		})
 	}

@@ -1,4 +1,4 @@
-package parser
+package conform
 
 import (
 	"encoding/json"
@@ -8,24 +8,15 @@ import (
 	"strings"
 
 	"go.yaml.in/yaml/v4"
+
+	"github.com/poplin-net/poplin/schema/internal/formats"
 )
 
-// Describe describes the fields of a kind, for `poplin schema KIND`. Upper and
-// lower case of the kind are the same.
-func Describe(kind string) (string, error) {
-	var names []string
-	for _, k := range documentKinds {
-		if strings.EqualFold(k.name, kind) {
-			return describeKind(k, newValidator().lookup("/$defs/"+k.name)), nil
-		}
-		names = append(names, k.name)
-	}
-	return "", fmt.Errorf("no kind %q among %s%s", kind, strings.Join(names, ", "), DidYouMean(kind, names))
-}
-
-func describeKind(k documentKind, schema map[string]any) string {
+// Describe lists the fields of a kind for people.
+func (v *Validator) Describe(kind, apiVersion string) string {
+	schema := v.Definition(kind)
 	d := describer{types: map[string]string{}}
-	fmt.Fprintf(&d.text, "%s (%s)\n", k.name, k.apiVersion)
+	fmt.Fprintf(&d.text, "%s (%s)\n", kind, apiVersion)
 	d.paragraph("  ", schema["description"])
 	if examples, ok := schema["examples"].([]any); ok {
 		example, _ := yaml.Dump(examples[0], yaml.WithIndent(2))
@@ -131,7 +122,7 @@ func (d *describer) typeText(schema map[string]any) string {
 	}
 	if format, ok := schema["format"].(string); ok {
 		name := strings.TrimPrefix(format, "optional-")
-		d.types[name] = formats()[format].what
+		d.types[name] = formats.All()[format].What
 		return name
 	}
 	switch t := schema["type"].(type) {

@@ -1,4 +1,5 @@
-package parser
+// Package conform checks values against the JSON Schema of their kind, and explains the schema and its violations to people.
+package conform
 
 import (
 	"bytes"
@@ -6,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"path"
 	"slices"
 	"strings"
 	"sync"
@@ -13,44 +15,69 @@ import (
 	"github.com/santhosh-tekuri/jsonschema/v5"
 
 	"github.com/poplin-net/poplin/schema"
+	"github.com/poplin-net/poplin/schema/internal/formats"
+	"github.com/poplin-net/poplin/schema/internal/suggest"
+	"github.com/poplin-net/poplin/schema/internal/syntax"
 )
 
 // schemaURL is only a name. Nothing is fetched. A relative one would need access to the
 // working directory.
 const schemaURL = "file:///poplin.schema.json"
 
-// validator has the compiled schema of every kind, and the source of the schema
-// for messages.
-type validator struct {
-	kinds     func() map[string]*jsonschema.Schema
-	shortcuts map[string]*shortcut // of kinds
-	raw       map[string]any
-	formats   map[string]format
+// Finding is something wrong at a place of one document.
+type Finding struct {
+	At      syntax.Pointer
+	OnKey   bool // about the field's name, not its value
+	Missing bool // about a field that is not there
+	Unknown bool // about a field that the schema does not have
+	Message string
 }
 
-// sharedValidator returns the validator of all parsers. It does not change.
-var sharedValidator = sync.OnceValue(newValidator)
+// Validator has the compiled schema of every kind, and the source of the schema
+// for messages.
+type Validator struct {
+	kinds     func() map[string]*jsonschema.Schema
+	shortcuts map[string]*shortcut // of kinds
+	names     []string             // of the kinds
+	annotated map[string][]string  // see Annotations
+	raw       map[string]any
+	formats   map[string]formats.Format
+}
+
+// Shared returns the validator of all parsers. It does not change.
+var Shared = sync.OnceValue(newValidator)
 
 // newValidator reads the embedded schema. Like regexp.MustCompile, it panics if that
 // is invalid, which any test notices.
-func newValidator() *validator {
-	v := &validator{shortcuts: map[string]*shortcut{}, formats: formats()}
+func newValidator() *Validator {
+	v := &Validator{shortcuts: map[string]*shortcut{}, formats: formats.All()}
 	v.kinds = sync.OnceValue(v.compile)
 	if err := json.Unmarshal(schema.Schema(), &v.raw); err != nil {
 		panic(err)
 	}
 
+	for _, kind := range v.raw["oneOf"].([]any) {
+		v.names = append(v.names, path.Base(kind.(map[string]any)["$ref"].(string)))
+	}
+
 	all := shortcuts{definitions: v.lookup("/$defs"), formats: v.formats, made: map[string]*shortcut{}}
-	for _, kind := range documentKinds {
-		v.shortcuts[kind.name] = all.named(kind.name)
+	for _, kind := range v.names {
+		v.shortcuts[kind] = all.named(kind)
 	}
 
 	v.raw = v.resolve(v.raw)
+
+	v.annotated = map[string][]string{}
+	for _, kind := range v.names {
+		if at := "/$defs/" + kind + "/properties/metadata/properties/annotations"; v.lookup(at) != nil {
+			v.annotated[kind] = slices.Sorted(maps.Keys(v.lookup(at + "/properties")))
+		}
+	}
 	return v
 }
 
 // compile compiles the schema of every kind. That takes longer than parsing a small tree.
-func (v *validator) compile() map[string]*jsonschema.Schema {
+func (v *Validator) compile() map[string]*jsonschema.Schema {
 	c := jsonschema.NewCompiler()
 	c.Draft = jsonschema.Draft2020
 	// Without this the library treats formats of this draft as comments.
@@ -58,7 +85,7 @@ func (v *validator) compile() map[string]*jsonschema.Schema {
 	for name, f := range v.formats {
 		c.Formats[name] = func(value any) bool {
 			s, isString := value.(string)
-			return !isString || f.ok(s)
+			return !isString || f.OK(s)
 		}
 	}
 	if err := c.AddResource(schemaURL, bytes.NewReader(schema.Schema())); err != nil {
@@ -66,14 +93,14 @@ func (v *validator) compile() map[string]*jsonschema.Schema {
 	}
 
 	kinds := map[string]*jsonschema.Schema{}
-	for _, kind := range documentKinds {
-		kinds[kind.name] = c.MustCompile(schemaURL + "#/$defs/" + kind.name)
+	for _, kind := range v.names {
+		kinds[kind] = c.MustCompile(schemaURL + "#/$defs/" + kind)
 	}
 	return kinds
 }
 
 // resolve merges what $ref refers to into the schemas that have one.
-func (v *validator) resolve(schema map[string]any) map[string]any {
+func (v *Validator) resolve(schema map[string]any) map[string]any {
 	out := maps.Clone(schema)
 	if ref, ok := schema["$ref"].(string); ok {
 		out = maps.Clone(v.lookup(strings.TrimPrefix(ref, "#")))
@@ -88,29 +115,55 @@ func (v *validator) resolve(schema map[string]any) map[string]any {
 	return out
 }
 
+// Definition returns the schema of a kind, with its references resolved. It must not be changed.
+func (v *Validator) Definition(kind string) map[string]any {
+	definition, _ := v.raw["$defs"].(map[string]any)[kind].(map[string]any)
+	return definition
+}
+
+// Annotations returns the annotations that the schema names for a kind. ok is false if the kind has no such field.
+func (v *Validator) Annotations(kind string) (names []string, ok bool) {
+	names, ok = v.annotated[kind]
+	return names, ok
+}
+
+// Check returns what the schema of a kind refuses in a document, and the fields without effect.
+// It may set empty fields to null, see omitEmpty.
+func (v *Validator) Check(kind string, document *syntax.Node) ([]Finding, []HarmlessUse) {
+	fields := v.Definition(kind)
+	findings := v.validate(kind, document)
+	if len(findings) > 0 && omitEmpty(document, fields) {
+		findings = v.validate(kind, document)
+	}
+
+	var walk fieldWalk
+	walk.walk(document, fields)
+	return findings, walk.harmless
+}
+
 // validate returns everything that the schema of the kind refuses, in any
 // order.
-func (v *validator) validate(kind string, document *node) []finding {
+func (v *Validator) validate(kind string, document *syntax.Node) []Finding {
 	if v.shortcuts[kind].accepts(document) {
 		return nil
 	}
 
-	err := v.kinds()[kind].Validate(document.json())
+	err := v.kinds()[kind].Validate(document.JSON())
 	if err == nil {
 		return nil
 	}
 	var invalid *jsonschema.ValidationError
 	if !errors.As(err, &invalid) {
-		return []finding{{message: err.Error()}}
+		return []Finding{{Message: err.Error()}}
 	}
-	var findings []finding
+	var findings []Finding
 	v.collect(document, invalid, &findings)
 	return findings
 }
 
 // collect collects the leaves of a tree of errors. For anyOf the schema has one
 // message for all branches.
-func (v *validator) collect(document *node, e *jsonschema.ValidationError, out *[]finding) {
+func (v *Validator) collect(document *syntax.Node, e *jsonschema.ValidationError, out *[]Finding) {
 	location := e.AbsoluteKeywordLocation
 	_, fragment, _ := strings.Cut(location, "#")
 	keyword := fragment[strings.LastIndexByte(fragment, '/')+1:]
@@ -121,14 +174,14 @@ func (v *validator) collect(document *node, e *jsonschema.ValidationError, out *
 		return
 	}
 	schema := v.lookup(strings.TrimSuffix(fragment, "/"+keyword))
-	at := pointer(e.InstanceLocation)
-	value := document.at(at)
+	at := syntax.Pointer(e.InstanceLocation)
+	value := document.At(at)
 	if schema == nil || value == nil {
-		*out = append(*out, finding{at: at, message: e.Message})
+		*out = append(*out, Finding{At: at, Message: e.Message})
 		return
 	}
 	if reason, ok := schema["x-reason"].(string); ok && schema["x-class"] == "refused" {
-		*out = append(*out, finding{at: at, onKey: true, message: refusal(at, value, schema, reason)})
+		*out = append(*out, Finding{At: at, OnKey: true, Message: refusal(at, value, schema, reason)})
 		return
 	}
 	*out = append(*out, v.explain(at, value, keyword, schema, e.Message)...)
@@ -136,19 +189,19 @@ func (v *validator) collect(document *node, e *jsonschema.ValidationError, out *
 
 // refusal returns the message about a refused field. If it has a default, only
 // other values are refused.
-func refusal(at pointer, value *node, schema map[string]any, reason string) string {
-	parts := at.parts()
+func refusal(at syntax.Pointer, value *syntax.Node, schema map[string]any, reason string) string {
+	parts := at.Parts()
 	name := parts[len(parts)-1]
-	if _, ok := schema["default"]; ok && value.kind != kindMapping && value.kind != kindSequence {
-		return fmt.Sprintf("%s: %s is refused: %s", name, value.text, reason)
+	if _, ok := schema["default"]; ok && value.Kind != syntax.Mapping && value.Kind != syntax.Sequence {
+		return fmt.Sprintf("%s: %s is refused: %s", name, value.Text, reason)
 	}
 	return fmt.Sprintf("field %q is refused: %s", name, reason)
 }
 
 // lookup follows a pointer into the source of the schema.
-func (v *validator) lookup(fragment string) map[string]any {
+func (v *Validator) lookup(fragment string) map[string]any {
 	var at any = v.raw
-	for _, part := range pointer(fragment).parts() {
+	for _, part := range syntax.Pointer(fragment).Parts() {
 		switch x := at.(type) {
 		case map[string]any:
 			at = x[part]
@@ -161,14 +214,14 @@ func (v *validator) lookup(fragment string) map[string]any {
 }
 
 // explain returns the findings for a keyword that failed.
-func (v *validator) explain(at pointer, value *node, keyword string, schema map[string]any, fallback string) []finding {
+func (v *Validator) explain(at syntax.Pointer, value *syntax.Node, keyword string, schema map[string]any, fallback string) []Finding {
 	// The message of an object is about the fields of which anyOf requires one.
 	isObject := schema["type"] == "object"
 	if message, ok := schema["x-message"].(string); ok && (keyword == "anyOf" || !isObject) {
-		return []finding{{at: at, missing: isObject, message: message}}
+		return []Finding{{At: at, Missing: isObject, Message: message}}
 	}
-	one := func(format string, args ...any) []finding {
-		return []finding{{at: at, message: fmt.Sprintf(format, args...)}}
+	one := func(format string, args ...any) []Finding {
+		return []Finding{{At: at, Message: fmt.Sprintf(format, args...)}}
 	}
 	switch keyword {
 	case "additionalProperties":
@@ -176,48 +229,48 @@ func (v *validator) explain(at pointer, value *node, keyword string, schema map[
 	case "required":
 		return missingFields(at, value, schema)
 	case "type":
-		return one("must be %s, but is %s", typeWords(schema["type"]), value.kind)
+		return one("must be %s, but is %s", typeWords(schema["type"]), value.Kind)
 	case "enum", "const":
 		return one("%s", explainEnum(value, schema))
 	case "format":
 		name, _ := schema["format"].(string)
-		return one("%q must be %s", value.text, v.formats[name].what)
+		return one("%q must be %s", value.Text, v.formats[name].What)
 	case "minimum", "maximum":
-		return one("%s must be between %v and %v", value.text, schema["minimum"], schema["maximum"])
+		return one("%s must be between %v and %v", value.Text, schema["minimum"], schema["maximum"])
 	case "minItems", "maxItems":
-		return one("must have %s, but this list has %d", countWords(schema, "minItems", "maxItems"), len(value.items))
+		return one("must have %s, but this list has %d", countWords(schema, "minItems", "maxItems"), len(value.Items))
 	case "minLength":
 		return one("must not be empty")
 	}
 	return one("%s", fallback)
 }
 
-func unknownFields(at pointer, value *node, schema map[string]any) []finding {
+func unknownFields(at syntax.Pointer, value *syntax.Node, schema map[string]any) []Finding {
 	properties, _ := schema["properties"].(map[string]any)
 	known := slices.Collect(maps.Keys(properties))
-	var findings []finding
-	for key := range value.entries {
+	var findings []Finding
+	for key := range value.Entries {
 		if _, ok := properties[key]; ok {
 			continue
 		}
-		message := fmt.Sprintf("unknown field %q", key) + DidYouMean(key, known)
-		findings = append(findings, finding{at: at.field(key), onKey: true, unknown: true, message: message})
+		message := fmt.Sprintf("unknown field %q", key) + suggest.DidYouMean(key, known)
+		findings = append(findings, Finding{At: at.Field(key), OnKey: true, Unknown: true, Message: message})
 	}
 	return findings
 }
 
-func missingFields(at pointer, value *node, schema map[string]any) []finding {
+func missingFields(at syntax.Pointer, value *syntax.Node, schema map[string]any) []Finding {
 	required, _ := schema["required"].([]any)
-	var findings []finding
+	var findings []Finding
 	for _, name := range required {
-		if name, _ := name.(string); value.get(name) == nil {
-			findings = append(findings, finding{at: at, missing: true, message: fmt.Sprintf("field %q is missing", name)})
+		if name, _ := name.(string); value.Get(name) == nil {
+			findings = append(findings, Finding{At: at, Missing: true, Message: fmt.Sprintf("field %q is missing", name)})
 		}
 	}
 	return findings
 }
 
-func explainEnum(value *node, schema map[string]any) string {
+func explainEnum(value *syntax.Node, schema map[string]any) string {
 	allowed, _ := schema["enum"].([]any)
 	if c, ok := schema["const"]; ok {
 		allowed = []any{c}
@@ -226,15 +279,15 @@ func explainEnum(value *node, schema map[string]any) string {
 	for i, a := range allowed {
 		words[i] = fmt.Sprint(a)
 	}
-	what := value.kind.String()
-	if value.kind != kindMapping && value.kind != kindSequence {
-		what = fmt.Sprintf("%q", value.text)
+	what := value.Kind.String()
+	if value.Kind != syntax.Mapping && value.Kind != syntax.Sequence {
+		what = fmt.Sprintf("%q", value.Text)
 	}
-	return fmt.Sprintf("must be %s, but is %s", joinOr(words), what) + DidYouMean(value.text, words)
+	return fmt.Sprintf("must be %s, but is %s", JoinOr(words), what) + suggest.DidYouMean(value.Text, words)
 }
 
-// joinOr joins words: a, b or c.
-func joinOr(words []string) string {
+// JoinOr joins words: a, b or c.
+func JoinOr(words []string) string {
 	if len(words) < 2 {
 		return strings.Join(words, "")
 	}

@@ -1,4 +1,5 @@
-package parser
+// Package suggest finds the word that a mistyped one stands for.
+package suggest
 
 import (
 	"fmt"
@@ -10,16 +11,16 @@ import (
 // DidYouMean returns the second half of a message about an unknown word: "; did
 // you mean WORD?" with the most similar known word, or "" if none is similar.
 func DidYouMean(word string, known []string) string {
-	if near := nearest(word, known); near != "" {
+	if near := Nearest(word, known); near != "" {
 		return fmt.Sprintf("; did you mean %q?", near)
 	}
 	return ""
 }
 
-// nearest returns the known word with the smallest edit distance, or "" if that
+// Nearest returns the known word with the smallest edit distance, or "" if that
 // is more than a third of the word's length and more than one. Of equally near
 // words it is the first in the alphabet.
-func nearest(word string, known []string) string {
+func Nearest(word string, known []string) string {
 	length := utf8.RuneCountInString(word)
 	limit := max(1, length/3)
 	best, bestDistance := "", limit+1
@@ -27,7 +28,7 @@ func nearest(word string, known []string) string {
 		if difference := length - utf8.RuneCountInString(k); max(difference, -difference) > limit {
 			continue
 		}
-		d := editDistance(strings.ToLower(word), strings.ToLower(k))
+		d := EditDistance(strings.ToLower(word), strings.ToLower(k))
 		if k != word && d < bestDistance {
 			best, bestDistance = k, d
 		}
@@ -35,9 +36,9 @@ func nearest(word string, known []string) string {
 	return best
 }
 
-// editDistance counts the insertions, deletions, replacements and swaps of
+// EditDistance counts the insertions, deletions, replacements and swaps of
 // neighbours between two words (optimal string alignment).
-func editDistance(a, b string) int {
+func EditDistance(a, b string) int {
 	x, y := []rune(a), []rune(b)
 	before, above, row := make([]int, len(y)+1), make([]int, len(y)+1), make([]int, len(y)+1)
 	for j := range above {

@@ -1,4 +1,4 @@
-package parser
+package syntax
 
 import (
 	"regexp"
@@ -11,9 +11,9 @@ import (
 // ambiguousNumber matches numbers that YAML 1.1 and 1.2 read differently.
 var ambiguousNumber = regexp.MustCompile(`^[-+]?(0[0-9_]+|0o[0-7_]+|0b[01_]+|.*_.*|[0-9]+(:[0-5]?[0-9])+)$`)
 
-// isAmbiguousWord reports whether a word is a boolean in YAML 1.1 and a string
+// IsAmbiguousWord reports whether a word is a boolean in YAML 1.1 and a string
 // in YAML 1.2.
-func isAmbiguousWord(s string) bool {
+func IsAmbiguousWord(s string) bool {
 	if len(s) > 3 {
 		return false
 	}
@@ -24,10 +24,10 @@ func isAmbiguousWord(s string) bool {
 	return false
 }
 
-func (r *yamlReader) convertScalar(n *yaml.Node, out *node) *node {
-	out.text, out.width = n.Value, scalarWidth(n)
+func (r *yamlReader) convertScalar(n *yaml.Node, out *Node) *Node {
+	out.Text, out.width = n.Value, ScalarWidth(n)
 	plain := n.Style&(yaml.SingleQuotedStyle|yaml.DoubleQuotedStyle|yaml.LiteralStyle|yaml.FoldedStyle|yaml.TaggedStyle) == 0
-	if plain && isAmbiguousWord(n.Value) {
+	if plain && IsAmbiguousWord(n.Value) {
 		return r.doubt(n, "%s is a boolean in YAML 1.1 and a string in YAML 1.2; write true, false or %q", n.Value, n.Value)
 	}
 	if r.notUTF8 && strings.ContainsRune(n.Value, utf8.RuneError) {
@@ -35,11 +35,11 @@ func (r *yamlReader) convertScalar(n *yaml.Node, out *node) *node {
 	}
 	switch tag := n.ShortTag(); tag {
 	case "!!str", "!!timestamp":
-		out.kind = kindString
+		out.Kind = String
 	case "!!null":
-		out.kind = kindNull
+		out.Kind = Null
 	case "!!bool":
-		out.kind, out.text = kindBool, strings.ToLower(n.Value)
+		out.Kind, out.Text = Bool, strings.ToLower(n.Value)
 	case "!!int", "!!float":
 		return r.convertNumber(n, out, tag)
 	default:
@@ -48,14 +48,14 @@ func (r *yamlReader) convertScalar(n *yaml.Node, out *node) *node {
 	return out
 }
 
-func (r *yamlReader) convertNumber(n *yaml.Node, out *node, tag string) *node {
+func (r *yamlReader) convertNumber(n *yaml.Node, out *Node, tag string) *Node {
 	if ambiguousNumber.MatchString(n.Value) {
 		return r.doubt(n, "%s is read differently by YAML 1.1 and 1.2; "+
 			"write a plain decimal number, and use quotes only for text, such as a label", n.Value)
 	}
-	out.kind = kindInt
+	out.Kind = Int
 	if tag == "!!float" {
-		out.kind = kindFloat
+		out.Kind = Float
 		if strings.HasPrefix(strings.TrimLeft(n.Value, "+-"), ".") && strings.ContainsAny(n.Value, "iInN") {
 			return r.doubt(n, "%s is not a valid number in JSON", n.Value)
 		}
@@ -63,8 +63,8 @@ func (r *yamlReader) convertNumber(n *yaml.Node, out *node, tag string) *node {
 	return out
 }
 
-// scalarWidth returns the number of characters of a scalar on its first line.
-func scalarWidth(n *yaml.Node) int {
+// ScalarWidth returns the number of characters of a scalar on its first line.
+func ScalarWidth(n *yaml.Node) int {
 	if n.Kind != yaml.ScalarNode {
 		return 1
 	}

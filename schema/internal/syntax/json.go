@@ -1,4 +1,4 @@
-package parser
+package syntax
 
 import (
 	"bytes"
@@ -10,14 +10,16 @@ import (
 	"unicode/utf8"
 )
 
-// readJSON parses a file with one JSON value, or several one after another,
+// ReadJSON parses a file with one JSON value, or several one after another,
 // under the limits and with the strictness of readYAML.
-func readJSON(content []byte) (documents []*node, errs []syntaxError) {
+func ReadJSON(content []byte) (documents []*Node, errs []Error) {
 	if err := checkText(content); err != nil {
-		return nil, []syntaxError{*err}
+		return nil, []Error{*err}
 	}
 	syntax := json.NewDecoder(bytes.NewReader(content))
-	r := jsonReader{content: content, tokens: json.NewDecoder(bytes.NewReader(content)), position: position{line: 1, column: 1}, budget: maxNodes}
+	r := jsonReader{
+		content: content, tokens: json.NewDecoder(bytes.NewReader(content)), Position: Position{Line: 1, Column: 1}, budget: maxNodes,
+	}
 	r.tokens.UseNumber()
 	for !r.stopped {
 		// The tokens of a value are read only if its syntax is correct.
@@ -28,16 +30,16 @@ func readJSON(content []byte) (documents []*node, errs []syntaxError) {
 			return documents, append(r.errs, r.explain(err))
 		}
 		before := len(r.errs)
-		if n := r.value(1); n.kind != kindNull {
-			n.damaged = len(r.errs) > before
+		if n := r.value(1); n.Kind != Null {
+			n.Damaged = len(r.errs) > before
 			documents = append(documents, n)
 		}
 	}
 	return documents, r.errs
 }
 
-// isJSONStream reports whether content starts with a JSON object that another one follows. That is never valid YAML.
-func isJSONStream(content []byte) bool {
+// IsJSONStream reports whether content starts with a JSON object that another one follows. That is never valid YAML.
+func IsJSONStream(content []byte) bool {
 	startsObject := func(text []byte) bool { return bytes.HasPrefix(bytes.TrimLeft(text, " \t\r\n"), []byte("{")) }
 	if !startsObject(content) {
 		return false
@@ -51,18 +53,18 @@ func isJSONStream(content []byte) bool {
 type jsonReader struct {
 	content  []byte
 	tokens   *json.Decoder
-	position // of the offset at
+	Position // of the offset at
 	at       int
 	budget   int
 	stopped  bool // a limit is exceeded: the rest of the file is ignored
-	errs     []syntaxError
+	errs     []Error
 }
 
 // explain converts a syntax error of the decoder.
-func (r *jsonReader) explain(err error) syntaxError {
+func (r *jsonReader) explain(err error) Error {
 	if syntax, ok := errors.AsType[*json.SyntaxError](err); ok {
 		r.moveTo(int(syntax.Offset) - 1)
-		return errorAt(position{r.line, r.column, 1}, strings.TrimPrefix(err.Error(), "json: "))
+		return errorAt(Position{r.Line, r.Column, 1}, strings.TrimPrefix(err.Error(), "json: "))
 	}
 	return errorAt(lastText(r.content), "the file ends inside a JSON value")
 }
@@ -72,23 +74,23 @@ func (r *jsonReader) moveTo(offset int) {
 	for r.at < offset {
 		c, size := utf8.DecodeRune(r.content[r.at:])
 		r.at += size
-		r.column++
+		r.Column++
 		if c == '\n' {
-			r.line, r.column = r.line+1, 1
+			r.Line, r.Column = r.Line+1, 1
 		}
 	}
 }
 
 // token reads one token and returns a node with its place.
-func (r *jsonReader) token() (json.Token, *node) {
+func (r *jsonReader) token() (json.Token, *Node) {
 	start := int(r.tokens.InputOffset())
 	start += len(r.content[start:]) - len(bytes.TrimLeft(r.content[start:], " \t\r\n,:"))
 	r.moveTo(start)
 	token, _ := r.tokens.Token()
-	return token, &node{line: r.line, column: r.column, width: utf8.RuneCount(r.content[start:r.tokens.InputOffset()])}
+	return token, &Node{Line: r.Line, Column: r.Column, width: utf8.RuneCount(r.content[start:r.tokens.InputOffset()])}
 }
 
-func (r *jsonReader) value(depth int) *node {
+func (r *jsonReader) value(depth int) *Node {
 	token, n := r.token()
 	r.budget--
 	switch {
@@ -99,20 +101,20 @@ func (r *jsonReader) value(depth int) *node {
 	}
 	switch v := token.(type) {
 	case nil:
-		n.text = "null"
+		n.Text = "null"
 	case bool:
-		n.kind, n.text = kindBool, fmt.Sprint(v)
+		n.Kind, n.Text = Bool, fmt.Sprint(v)
 	case string:
-		n.kind, n.text = kindString, v
+		n.Kind, n.Text = String, v
 	case json.Number:
-		n.kind, n.text = kindInt, v.String()
-		if strings.ContainsAny(n.text, ".eE") {
-			n.kind = kindFloat
+		n.Kind, n.Text = Int, v.String()
+		if strings.ContainsAny(n.Text, ".eE") {
+			n.Kind = Float
 		}
 	case json.Delim:
-		n.kind = kindMapping
+		n.Kind = Mapping
 		if v == '[' {
-			n.kind = kindSequence
+			n.Kind = Sequence
 		}
 		r.elements(n, depth)
 	}
@@ -120,28 +122,28 @@ func (r *jsonReader) value(depth int) *node {
 }
 
 // stop refuses a value and everything after it.
-func (r *jsonReader) stop(n *node, format string, args ...any) {
-	r.errs = append(r.errs, errorAt(n.position(), fmt.Sprintf(format, args...)))
+func (r *jsonReader) stop(n *Node, format string, args ...any) {
+	r.errs = append(r.errs, errorAt(n.Position(), fmt.Sprintf(format, args...)))
 	r.stopped = true
 }
 
 // elements reads the elements of a list or the fields of a map.
-func (r *jsonReader) elements(n *node, depth int) {
+func (r *jsonReader) elements(n *Node, depth int) {
 	seen := map[string]int{}
 	for !r.stopped && r.tokens.More() {
-		if n.kind == kindSequence {
-			n.items = append(n.items, r.value(depth+1))
+		if n.Kind == Sequence {
+			n.Items = append(n.Items, r.value(depth+1))
 			continue
 		}
 		name, key := r.token()
-		key.kind, key.text = kindString, name.(string)
+		key.Kind, key.Text = String, name.(string)
 		value := r.value(depth + 1)
-		if first, ok := seen[key.text]; ok {
-			r.errs = append(r.errs, errorAt(key.position(), fmt.Sprintf("duplicate field %q (first defined on line %d)", key.text, first)))
+		if first, ok := seen[key.Text]; ok {
+			r.errs = append(r.errs, errorAt(key.Position(), fmt.Sprintf("duplicate field %q (first defined on line %d)", key.Text, first)))
 			continue
 		}
-		seen[key.text] = key.line
-		n.keys, n.items = append(n.keys, key), append(n.items, value)
+		seen[key.Text] = key.Line
+		n.Keys, n.Items = append(n.Keys, key), append(n.Items, value)
 	}
 	if !r.stopped {
 		_, _ = r.tokens.Token() // the closing bracket

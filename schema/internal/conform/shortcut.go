@@ -1,4 +1,4 @@
-package parser
+package conform
 
 import (
 	"math"
@@ -6,6 +6,9 @@ import (
 	"strconv"
 	"strings"
 	"unicode/utf8"
+
+	"github.com/poplin-net/poplin/schema/internal/formats"
+	"github.com/poplin-net/poplin/schema/internal/syntax"
 )
 
 // shortcut recognizes values that a schema certainly accepts, without allocating. It never refuses
@@ -35,7 +38,7 @@ type bounds struct{ min, max float64 }
 func (b bounds) contain(n int) bool { return b.min <= float64(n) && float64(n) <= b.max }
 
 // accepts reports whether the schema certainly accepts a value.
-func (s *shortcut) accepts(n *node) bool {
+func (s *shortcut) accepts(n *syntax.Node) bool {
 	switch {
 	case s == nil:
 		return false
@@ -43,24 +46,24 @@ func (s *shortcut) accepts(n *node) bool {
 		return true
 	case !s.also.accepts(n):
 		return false
-	case s.words != nil && (n.kind != kindString || !slices.Contains(s.words, n.text)):
+	case s.words != nil && (n.Kind != syntax.String || !slices.Contains(s.words, n.Text)):
 		return false
 	case s.anyOf != nil && !slices.ContainsFunc(s.anyOf, func(one *shortcut) bool { return one.accepts(n) }):
 		return false
 	}
 
-	switch n.kind {
-	case kindBool:
+	switch n.Kind {
+	case syntax.Bool:
 		return s.allows("boolean")
-	case kindInt:
-		i, err := strconv.ParseInt(n.text, 0, 32)
+	case syntax.Int:
+		i, err := strconv.ParseInt(n.Text, 0, 32)
 		return err == nil && s.allows("integer") && s.number.contain(int(i))
-	case kindString:
-		return s.allows("string") && s.length.contain(utf8.RuneCountInString(n.text)) && (s.format == nil || s.format(n.text))
-	case kindSequence:
-		isDoubtful := func(item *node) bool { return !s.items.accepts(item) }
-		return s.allows("array") && s.count.contain(len(n.items)) && !slices.ContainsFunc(n.items, isDoubtful)
-	case kindMapping:
+	case syntax.String:
+		return s.allows("string") && s.length.contain(utf8.RuneCountInString(n.Text)) && (s.format == nil || s.format(n.Text))
+	case syntax.Sequence:
+		isDoubtful := func(item *syntax.Node) bool { return !s.items.accepts(item) }
+		return s.allows("array") && s.count.contain(len(n.Items)) && !slices.ContainsFunc(n.Items, isDoubtful)
+	case syntax.Mapping:
 		return s.allows("object") && s.acceptsFields(n)
 	}
 	return false
@@ -70,22 +73,22 @@ func (s *shortcut) allows(jsonType string) bool {
 	return len(s.types) == 0 || slices.Contains(s.types, jsonType)
 }
 
-func (s *shortcut) acceptsFields(n *node) bool {
-	for i, key := range n.keys {
-		if n.items[i].kind == kindNull { // absent, as in entries
+func (s *shortcut) acceptsFields(n *syntax.Node) bool {
+	for i, key := range n.Keys {
+		if n.Items[i].Kind == syntax.Null { // absent, as in entries
 			continue
 		}
 
-		field, known := s.properties[key.text]
+		field, known := s.properties[key.Text]
 		if !known {
 			field = s.others
 		}
-		if !field.accepts(n.items[i]) || !s.names.accepts(key) {
+		if !field.accepts(n.Items[i]) || !s.names.accepts(key) {
 			return false
 		}
 	}
 
-	return !slices.ContainsFunc(s.required, func(name string) bool { return n.get(name) == nil })
+	return !slices.ContainsFunc(s.required, func(name string) bool { return n.Get(name) == nil })
 }
 
 // anything is the shortcut of a missing schema.
@@ -94,7 +97,7 @@ var anything = &shortcut{}
 // shortcuts makes the shortcuts of the definitions in the source of the JSON Schema, each only once.
 type shortcuts struct {
 	definitions map[string]any
-	formats     map[string]format
+	formats     map[string]formats.Format
 	made        map[string]*shortcut
 }
 
@@ -139,7 +142,7 @@ func (m shortcuts) addKeyword(s *shortcut, keyword string, value any) bool {
 		s.words = textsIn(value)
 		return isFirst && (keyword == "enum" || text != "")
 	case "format":
-		s.format = m.formats[text].ok
+		s.format = m.formats[text].OK
 		return s.format != nil
 	case "minimum":
 		s.number.min = number

@@ -1,4 +1,4 @@
-package parser
+package syntax
 
 import (
 	"bytes"
@@ -26,38 +26,38 @@ const (
 
 const notUTF8 = "the text is not UTF-8; save it as UTF-8"
 
-// syntaxError is a syntax error at a place of a file.
-type syntaxError struct {
-	position
-	message  string
-	severity schema.Severity // "": an error
-	// about is set for a doubt: a value whose meaning depends on the parser. See settleDoubts.
-	about *node
-	isTag bool // about a tag such as !Ref, which other programs define
+// Error is a syntax error at a place of a file.
+type Error struct {
+	Position
+	Message  string
+	Severity schema.Severity // "": an error
+	// About is set for a doubt: a value whose meaning depends on the parser. The caller settles it, and calls Prune.
+	About *Node
+	IsTag bool // about a tag such as !Ref, which other programs define
 }
 
-func errorAt(at position, message string) syntaxError {
-	return syntaxError{position: at, message: message}
+func errorAt(at Position, message string) Error {
+	return Error{Position: at, Message: message}
 }
 
-// readYAML parses a file to one node for each of its documents, without empty
+// ReadYAML parses a file to one node for each of its documents, without empty
 // ones. It reports everything it refuses; documents are those before the first
 // error that the parser cannot go beyond.
-func readYAML(content []byte) (documents []*node, errs []syntaxError) {
+func ReadYAML(content []byte) (documents []*Node, errs []Error) {
 	r := yamlReader{budget: maxNodes, bytes: maxValues, notUTF8: !utf8.Valid(content)}
 	if r.notUTF8 && len(content) <= MaxFileSize {
 		content = []byte(string(bytes.Runes(content))) // like kubectl, which accepts Latin-1 in comments
 	}
 	if err := checkText(content); err != nil {
-		return nil, []syntaxError{*err}
+		return nil, []Error{*err}
 	}
 	// The library compares each %TAG directive with all others.
 	if before, _, found := bytes.Cut(content, []byte("\n%TAG")); found {
-		return nil, []syntaxError{errorAt(position{bytes.Count(before, []byte("\n")) + 2, 1, 4}, "%TAG is not supported")}
+		return nil, []Error{errorAt(Position{bytes.Count(before, []byte("\n")) + 2, 1, 4}, "%TAG is not supported")}
 	}
-	loader, err := yaml.NewLoader(bytes.NewReader(acceptVersion12(content)))
+	loader, err := yaml.NewLoader(bytes.NewReader(AcceptVersion12(content)))
 	if err != nil {
-		return nil, []syntaxError{errorAt(position{1, 1, 1}, err.Error())}
+		return nil, []Error{errorAt(Position{1, 1, 1}, err.Error())}
 	}
 	for {
 		var document yaml.Node
@@ -73,8 +73,8 @@ func readYAML(content []byte) (documents []*node, errs []syntaxError) {
 		}
 		before := len(r.errs)
 		n := r.convert(document.Content[0], 1)
-		if n != nil && n.kind != kindNull {
-			n.damaged = slices.ContainsFunc(r.errs[before:], func(e syntaxError) bool { return e.about == nil })
+		if n != nil && n.Kind != Null {
+			n.Damaged = slices.ContainsFunc(r.errs[before:], func(e Error) bool { return e.About == nil })
 			documents = append(documents, n)
 		}
 		if r.stopped {
@@ -85,9 +85,9 @@ func readYAML(content []byte) (documents []*node, errs []syntaxError) {
 
 var version12 = regexp.MustCompile(`(?m)^(%YAML[ \t]+1\.)2\b`)
 
-// acceptVersion12 replaces the directive of YAML 1.2, which the library refuses, by that of 1.1.
+// AcceptVersion12 replaces the directive of YAML 1.2, which the library refuses, by that of 1.1.
 // The version changes no result: what the two read differently is a doubt.
-func acceptVersion12(content []byte) []byte {
+func AcceptVersion12(content []byte) []byte {
 	if !bytes.Contains(content, []byte("%YAML")) {
 		return content
 	}
@@ -96,20 +96,20 @@ func acceptVersion12(content []byte) []byte {
 }
 
 // checkText refuses binary and large files.
-func checkText(content []byte) *syntaxError {
+func checkText(content []byte) *Error {
 	if len(content) > MaxFileSize {
-		return &syntaxError{message: fmt.Sprintf("the file has %d bytes; at most %d (1 MiB) are read", len(content), MaxFileSize)}
+		return &Error{Message: fmt.Sprintf("the file has %d bytes; at most %d (1 MiB) are read", len(content), MaxFileSize)}
 	}
 	line, column := 1, 1
 	for i := 0; i < len(content); {
 		r, size := utf8.DecodeRune(content[i:])
 		switch {
 		case r == utf8.RuneError && size == 1:
-			return new(errorAt(position{line, column, 1}, notUTF8))
+			return new(errorAt(Position{line, column, 1}, notUTF8))
 		case r < ' ' && r != '\n' && r != '\t' && r != '\r', r == 0x7f:
-			return new(errorAt(position{line, column, 1}, fmt.Sprintf("control character %#02x", r)))
+			return new(errorAt(Position{line, column, 1}, fmt.Sprintf("control character %#02x", r)))
 		case r == '\r' && (i+1 == len(content) || content[i+1] != '\n'), r == 0x85, r == 0x2028, r == 0x2029:
-			return new(errorAt(position{line, column, 1}, fmt.Sprintf("character %U is a line break for some YAML parsers only", r)))
+			return new(errorAt(Position{line, column, 1}, fmt.Sprintf("character %U is a line break for some YAML parsers only", r)))
 		}
 		column++
 		if r == '\n' {
@@ -122,38 +122,38 @@ func checkText(content []byte) *syntaxError {
 
 // explainSyntax converts an error of the YAML library. Tabs as indentation, the
 // most frequent mistake, have a message of their own.
-func explainSyntax(content []byte, err error) syntaxError {
+func explainSyntax(content []byte, err error) Error {
 	var load *yaml.LoadError
 	if !errors.As(err, &load) {
-		return errorAt(position{}, err.Error())
+		return errorAt(Position{}, err.Error())
 	}
-	at := position{load.Mark.Line, max(load.Mark.Column, 1), 1}
-	if last := lastText(content); at.line > last.line {
+	at := Position{load.Mark.Line, max(load.Mark.Column, 1), 1}
+	if last := lastText(content); at.Line > last.Line {
 		// The start of an unfinished value helps more than the end of the file.
 		at = last
-		if context := load.ContextMark; context.Line > 0 && context.Line <= last.line {
-			at = position{context.Line, max(context.Column, 1), 1}
+		if context := load.ContextMark; context.Line > 0 && context.Line <= last.Line {
+			at = Position{context.Line, max(context.Column, 1), 1}
 		}
 	}
-	if at.line > 0 {
-		text := lineOf(content, at.line)
+	if at.Line > 0 {
+		text := LineOf(content, at.Line)
 		if bytes.HasPrefix(text, []byte("%YAML")) && strings.Contains(load.Message, "incompatible") {
-			return errorAt(position{at.line, 1, len("%YAML")}, "the directive %YAML must have the version 1.1 or 1.2")
+			return errorAt(Position{at.Line, 1, len("%YAML")}, "the directive %YAML must have the version 1.1 or 1.2")
 		}
 		indent := text[:len(text)-len(bytes.TrimLeft(text, " \t"))]
 		if tab := bytes.IndexByte(indent, '\t'); tab >= 0 {
-			return errorAt(position{at.line, tab + 1, 1}, "tab used as indentation; YAML allows spaces only")
+			return errorAt(Position{at.Line, tab + 1, 1}, "tab used as indentation; YAML allows spaces only")
 		}
 	}
 	message := load.Message
 	if load.ContextMsg != "" {
 		message += " " + load.ContextMsg
-		if load.ContextMark.Line > 0 && load.ContextMark.Line != at.line {
+		if load.ContextMark.Line > 0 && load.ContextMark.Line != at.Line {
 			message += fmt.Sprintf(" that starts in line %d", load.ContextMark.Line)
 		}
 	}
-	for line := max(at.line-1, 1); line <= at.line; line++ { // the library may notice it one line later
-		if bytes.ContainsRune(lineOf(content, line), '\u00a0') {
+	for line := max(at.Line-1, 1); line <= at.Line; line++ { // the library may notice it one line later
+		if bytes.ContainsRune(LineOf(content, line), '\u00a0') {
 			message += fmt.Sprintf("; line %d has a no-break space (U+00A0), which is not white space in YAML", line)
 			break
 		}
@@ -162,10 +162,10 @@ func explainSyntax(content []byte, err error) syntaxError {
 }
 
 // lastText returns the place after the last character other than white space.
-func lastText(content []byte) position {
+func lastText(content []byte) Position {
 	text := bytes.TrimRight(content, " \t\r\n")
 	line := bytes.LastIndexByte(text, '\n') + 1
-	return position{1 + bytes.Count(text, []byte("\n")), 1 + utf8.RuneCount(text[line:]), 1}
+	return Position{1 + bytes.Count(text, []byte("\n")), 1 + utf8.RuneCount(text[line:]), 1}
 }
 
 // yamlReader converts the nodes of the YAML library and collects errors.
@@ -174,23 +174,23 @@ type yamlReader struct {
 	bytes   int
 	stopped bool // a limit is exceeded: the rest of the file is ignored
 	notUTF8 bool // U+FFFD stands for bytes of another encoding
-	errs    []syntaxError
+	errs    []Error
 }
 
 func (r *yamlReader) refuse(n *yaml.Node, format string, args ...any) {
-	r.errs = append(r.errs, errorAt(position{n.Line, n.Column, max(1, scalarWidth(n))}, fmt.Sprintf(format, args...)))
+	r.errs = append(r.errs, errorAt(Position{n.Line, n.Column, max(1, ScalarWidth(n))}, fmt.Sprintf(format, args...)))
 }
 
 func (r *yamlReader) refuseTag(n *yaml.Node, tag string) {
 	r.refuse(n, "tag %s is not supported", tag)
-	r.errs[len(r.errs)-1].isTag = true
+	r.errs[len(r.errs)-1].IsTag = true
 }
 
-// doubt records a value whose meaning depends on the parser. It returns a placeholder for settleDoubts.
-func (r *yamlReader) doubt(n *yaml.Node, format string, args ...any) *node {
-	placeholder := &node{doubtful: true, text: n.Value, line: n.Line, column: n.Column, width: scalarWidth(n)}
+// doubt records a value whose meaning depends on the parser. It returns a placeholder, which Prune removes.
+func (r *yamlReader) doubt(n *yaml.Node, format string, args ...any) *Node {
+	placeholder := &Node{Doubtful: true, Text: n.Value, Line: n.Line, Column: n.Column, width: ScalarWidth(n)}
 	r.refuse(n, format, args...)
-	r.errs[len(r.errs)-1].about = placeholder
+	r.errs[len(r.errs)-1].About = placeholder
 
 	return placeholder
 }
@@ -202,7 +202,7 @@ func (r *yamlReader) stop(n *yaml.Node, format string, args ...any) {
 }
 
 // convert returns nil if the node is refused.
-func (r *yamlReader) convert(n *yaml.Node, depth int) *node {
+func (r *yamlReader) convert(n *yaml.Node, depth int) *Node {
 	if r.stopped {
 		return nil
 	}
@@ -219,19 +219,19 @@ func (r *yamlReader) convert(n *yaml.Node, depth int) *node {
 		r.stop(n, "more than %d bytes of text, aliases followed", maxValues)
 		return nil
 	}
-	out := &node{line: n.Line, column: n.Column, width: 1}
+	out := &Node{Line: n.Line, Column: n.Column, width: 1}
 	switch n.Kind {
 	case yaml.AliasNode:
 		return r.convert(n.Alias, depth+1)
 	case yaml.SequenceNode:
-		out.kind = kindSequence
+		out.Kind = Sequence
 		for _, item := range n.Content {
 			if c := r.convert(item, depth+1); c != nil {
-				out.items = append(out.items, c)
+				out.Items = append(out.Items, c)
 			}
 		}
 	case yaml.MappingNode:
-		out.kind = kindMapping
+		out.Kind = Mapping
 		r.convertMapping(n, out, depth)
 	default:
 		return r.convertScalar(n, out)
@@ -242,10 +242,10 @@ func (r *yamlReader) convert(n *yaml.Node, depth int) *node {
 	return out
 }
 
-func (r *yamlReader) convertMapping(n *yaml.Node, out *node, depth int) {
+func (r *yamlReader) convertMapping(n *yaml.Node, out *Node, depth int) {
 	seen := make(map[string]int, len(n.Content)/2) // indices in out
 	var merged []int                               // indices of merge keys
-	out.keys, out.items = slices.Grow(out.keys, len(n.Content)/2), slices.Grow(out.items, len(n.Content)/2)
+	out.Keys, out.Items = slices.Grow(out.Keys, len(n.Content)/2), slices.Grow(out.Items, len(n.Content)/2)
 	for i := 0; i+1 < len(n.Content); i += 2 {
 		key := n.Content[i]
 		if key.Kind == yaml.AliasNode {
@@ -260,73 +260,82 @@ func (r *yamlReader) convertMapping(n *yaml.Node, out *node, depth int) {
 		if k == nil || v == nil {
 			continue
 		}
-		if k.kind != kindString && !k.doubtful {
-			k = r.doubt(n.Content[i], "a field's name must be a string, but this is %s; put it in quotes", k.kind)
+		if k.Kind != String && !k.Doubtful {
+			k = r.doubt(n.Content[i], "a field's name must be a string, but this is %s; put it in quotes", k.Kind)
 		}
-		if first, ok := seen[k.text]; ok {
-			k = r.doubt(n.Content[i], "duplicate field %q (first defined on line %d)", k.text, out.keys[first].line)
+		if first, ok := seen[k.Text]; ok {
+			k = r.doubt(n.Content[i], "duplicate field %q (first defined on line %d)", k.Text, out.Keys[first].Line)
 		} else {
-			seen[k.text] = len(out.keys)
+			seen[k.Text] = len(out.Keys)
 		}
-		out.keys, out.items = append(out.keys, k), append(out.items, v)
+		out.Keys, out.Items = append(out.Keys, k), append(out.Items, v)
 	}
 	for _, i := range merged {
-		r.merge(yamlField{n.Content[i], n.Content[i+1]}, out, seen, depth)
+		r.merge(YamlField{n.Content[i], n.Content[i+1]}, out, seen, depth)
 	}
 }
 
 // convertField converts the value of a field. key may be nil. The mode off of networkPolicy needs no
 // quotes: people write it when policies have cut something off, and that revision must not be rejected.
-func (r *yamlReader) convertField(key *node, value *yaml.Node, depth int) *node {
-	if key != nil && key.text == "networkPolicy" && value.Kind == yaml.ScalarNode && value.Value == "off" {
-		return &node{kind: kindString, text: value.Value, line: value.Line, column: value.Column, width: scalarWidth(value)}
+func (r *yamlReader) convertField(key *Node, value *yaml.Node, depth int) *Node {
+	if key != nil && key.Text == "networkPolicy" && value.Kind == yaml.ScalarNode && value.Value == "off" {
+		return &Node{Kind: String, Text: value.Value, Line: value.Line, Column: value.Column, width: ScalarWidth(value)}
 	}
 
 	return r.convert(value, depth)
 }
 
-// yamlField is a field of a map.
-type yamlField struct{ key, value *yaml.Node }
+// YamlField is a field of a map.
+type YamlField struct{ Key, Value *yaml.Node }
 
 // merge adds the missing fields from the value of a merge key (<<), which is a map or a list of maps.
 // That is the rule of YAML. kubectl also overwrites the fields that come before the key.
-func (r *yamlReader) merge(m yamlField, out *node, seen map[string]int, depth int) {
-	source := r.convert(m.value, depth+1)
+func (r *yamlReader) merge(m YamlField, out *Node, seen map[string]int, depth int) {
+	source := r.convert(m.Value, depth+1)
 	if source == nil {
 		return
 	}
 
-	maps := []*node{source}
-	if source.kind == kindSequence {
-		maps = source.items
+	maps := []*Node{source}
+	if source.Kind == Sequence {
+		maps = source.Items
 	}
 
-	before := len(out.keys)
+	before := len(out.Keys)
 	for _, from := range maps {
-		if from.kind != kindMapping {
-			r.refuse(m.value, "a merge key (<<) requires a map or a list of maps, but this is %s", from.kind)
+		if from.Kind != Mapping {
+			r.refuse(m.Value, "a merge key (<<) requires a map or a list of maps, but this is %s", from.Kind)
 			continue
 		}
 
-		for i, k := range from.keys {
-			switch j, exists := seen[k.text]; {
+		for i, k := range from.Keys {
+			switch j, exists := seen[k.Text]; {
 			case !exists:
-				seen[k.text] = len(out.keys)
-				out.keys, out.items = append(out.keys, k), append(out.items, from.items[i])
-			case j < before && isBefore(out.keys[j], m.key) && !isSameScalar(out.items[j], from.items[i]):
-				r.refuse(m.key, "kubectl lets this merge key (<<) replace the earlier field %q, but YAML and Poplin do not; "+
-					"write one merge key, at the start of the map", k.text)
-				r.errs[len(r.errs)-1].severity = schema.Warning
-				r.errs[len(r.errs)-1].about = out
+				seen[k.Text] = len(out.Keys)
+				out.Keys, out.Items = append(out.Keys, k), append(out.Items, from.Items[i])
+			case j < before && isBefore(out.Keys[j], m.Key) && !isSameScalar(out.Items[j], from.Items[i]):
+				r.refuse(m.Key, "kubectl lets this merge key (<<) replace the earlier field %q, but YAML and Poplin do not; "+
+					"write one merge key, at the start of the map", k.Text)
+				r.errs[len(r.errs)-1].Severity = schema.Warning
+				r.errs[len(r.errs)-1].About = out
 			}
 		}
 	}
 }
 
-func isSameScalar(a, b *node) bool {
-	return a.kind == b.kind && a.kind < kindSequence && a.text == b.text
+func isSameScalar(a, b *Node) bool {
+	return a.Kind == b.Kind && a.Kind < Sequence && a.Text == b.Text
 }
 
-func isBefore(a *node, b *yaml.Node) bool {
-	return a.line < b.Line || a.line == b.Line && a.column < b.Column
+func isBefore(a *Node, b *yaml.Node) bool {
+	return a.Line < b.Line || a.Line == b.Line && a.Column < b.Column
+}
+
+// LineOf returns a line of the content, counted from 1, without its end.
+func LineOf(content []byte, line int) []byte {
+	for ; line > 1; line-- {
+		_, content, _ = bytes.Cut(content, []byte("\n"))
+	}
+	content, _, _ = bytes.Cut(content, []byte("\n"))
+	return bytes.TrimSuffix(content, []byte("\r"))
 }

@@ -1,4 +1,5 @@
-package parser
+// Package formats checks and parses the strings that have a format in the JSON Schema.
+package formats
 
 import (
 	"encoding/base64"
@@ -13,36 +14,36 @@ import (
 	"github.com/poplin-net/poplin/schema"
 )
 
-// format is a value of the keyword format in the JSON Schema.
-type format struct {
-	what string // continues "must be "
-	ok   func(string) bool
+// Format is a value of the keyword format in the JSON Schema.
+type Format struct {
+	What string // continues "must be "
+	OK   func(string) bool
 }
 
 var (
 	dnsLabel     = regexp.MustCompile(`^[a-z0-9]([-a-z0-9]*[a-z0-9])?$`)
 	labelPart    = regexp.MustCompile(`^[A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?$`)
 	portName     = regexp.MustCompile(`^[a-z0-9]([a-z0-9]*(-[a-z0-9]+)*)$`)
-	kindName     = regexp.MustCompile(`^(\*|[A-Z][A-Za-z0-9]*(\.[a-z0-9]([-.a-z0-9]*[a-z0-9])?)?)$`)
+	KindName     = regexp.MustCompile(`^(\*|[A-Z][A-Za-z0-9]*(\.[a-z0-9]([-.a-z0-9]*[a-z0-9])?)?)$`)
 	sysctlName   = regexp.MustCompile(`^[a-z]+([./][a-zA-Z0-9_-]+)+$`)
 	linkName     = regexp.MustCompile(`^[^\s/:%]{1,15}$`)
 	macAddress   = regexp.MustCompile(`^[0-9a-fA-F]{2}(:[0-9a-fA-F]{2}){5}$`)
-	wholeNumber  = regexp.MustCompile(`^[0-9]{1,9}$`)
+	WholeNumber  = regexp.MustCompile(`^[0-9]{1,9}$`)
 	headerName   = regexp.MustCompile(`^[-A-Za-z0-9]+$`)
 	urlPath      = regexp.MustCompile(`^([^\x00-\x20\x7f%]|%[0-9A-Fa-f]{2})*$`)
 	percentRange = regexp.MustCompile(`^(100|[0-9]{1,2})%$`)
 )
 
-// formats lists the formats of the schema by name.
-func formats() map[string]format {
-	ok := func(what string, check func(string) bool) format { return format{what, check} }
-	optional := func(f format) format {
-		return format{f.what, func(s string) bool { return s == "" || f.ok(s) }}
+// All lists the formats of the schema by name.
+func All() map[string]Format {
+	ok := func(what string, check func(string) bool) Format { return Format{what, check} }
+	optional := func(f Format) Format {
+		return Format{f.What, func(s string) bool { return s == "" || f.OK(s) }}
 	}
-	label := ok("a DNS label (a-z, 0-9 and hyphens that are not at an end, at most 63 characters)", isDNSLabel)
-	name := ok("a DNS name (labels of a-z, 0-9 and hyphens that are not at an end, separated by dots, at most 253 characters)", isDNSName)
+	label := ok("a DNS label (a-z, 0-9 and hyphens that are not at an end, at most 63 characters)", IsDNSLabel)
+	name := ok("a DNS name (labels of a-z, 0-9 and hyphens that are not at an end, separated by dots, at most 253 characters)", IsDNSName)
 	port := ok("a port name (a-z, 0-9, single hyphens that are not at an end, at least one letter, at most 15 characters) or a number without quotes", isPortName)
-	return map[string]format{
+	return map[string]Format{
 		"dns-label":          label,
 		"optional-dns-label": optional(label),
 		"dns-name":           name,
@@ -52,66 +53,66 @@ func formats() map[string]format {
 		"label-key":          ok("a label key (an optional DNS name and /, then at most 63 characters of A-Z, a-z, 0-9 and - _ . inside)", isLabelKey),
 		"label-value":        ok("a label value (at most 63 characters of A-Z, a-z, 0-9 and - _ . inside)", isLabelValue),
 		"cidr":               ok("a range such as 10.244.0.0/16, without host bits", isCIDR),
-		"block":              ok("a range such as 192.0.2.0/24 or 2001:db8::/32", isBlock),
+		"block":              ok("a range such as 192.0.2.0/24 or 2001:db8::/32", IsBlock),
 		"source-range":       ok("a range such as 192.0.2.0/24 or 2001:db8::/32", isSourceRange),
-		"external-name":      optional(ok(name.what, func(s string) bool { return isDNSName(strings.TrimSuffix(s, ".")) })),
-		"ip":                 ok("an IP address", isIP),
-		"optional-ip":        ok("an IP address", func(s string) bool { return s == "" || isIP(s) }),
-		"ip-list":            ok("one or two IP addresses separated by a comma, one of each family", func(s string) bool { _, ok := parseIPList(s); return ok }),
-		"ip-port":            ok("an IP address, with or without a port (192.0.2.1:8286, [2001:db8::1]:8286)", func(s string) bool { _, ok := parseIPPort(s); return ok }),
+		"external-name":      optional(ok(name.What, func(s string) bool { return IsDNSName(strings.TrimSuffix(s, ".")) })),
+		"ip":                 ok("an IP address", IsIP),
+		"optional-ip":        ok("an IP address", func(s string) bool { return s == "" || IsIP(s) }),
+		"ip-list":            ok("one or two IP addresses separated by a comma, one of each family", func(s string) bool { _, ok := ParseIPList(s); return ok }),
+		"ip-port":            ok("an IP address, with or without a port (192.0.2.1:8286, [2001:db8::1]:8286)", func(s string) bool { _, ok := ParseIPPort(s); return ok }),
 		"host-port":          ok("a name or address with a port (git.example.com:22, [2001:db8::1]:22)", isHostPort),
-		"ip-range":           ok("an IP address, a range of them (10.0.0.5-10.0.0.9) or a CIDR", func(s string) bool { _, ok := parseAddrRange(s); return ok }),
+		"ip-range":           ok("an IP address, a range of them (10.0.0.5-10.0.0.9) or a CIDR", func(s string) bool { _, ok := ParseAddrRange(s); return ok }),
 		"search-domain":      ok("a domain such as example.com, or a single dot", isSearchDomain),
 		"resolver-option":    ok("a word without : and space", func(s string) bool { return !strings.ContainsAny(s, ": \t\n\r\x00") }),
-		"cluster-ip":         ok("an IP address, None or empty", func(s string) bool { return s == "" || s == "None" || isIP(s) }),
+		"cluster-ip":         ok("an IP address, None or empty", func(s string) bool { return s == "" || s == "None" || IsIP(s) }),
 		"duration-positive":  ok("a duration such as 72h or 90m, above zero", func(s string) bool { d, err := time.ParseDuration(s); return err == nil && d > 0 }),
-		"port-range":         ok("a port range such as 30000-32767, the lower port first", func(s string) bool { _, ok := parsePortRange(s); return ok }),
+		"port-range":         ok("a port range such as 30000-32767, the lower port first", func(s string) bool { _, ok := ParsePortRange(s); return ok }),
 		"node-port-address":  ok("primary, all or a CIDR without host bits", func(s string) bool { return s == "primary" || s == "all" || isCIDR(s) }),
 		"interface-name":     ok("a network interface's name (1 to 15 characters, without space, / : or %)", func(s string) bool { return linkName.MatchString(s) && s != "." && s != ".." }),
 		"mac":                ok("a unicast MAC address such as 02:42:ac:11:00:02", isMAC),
 		"duration-seconds":   ok("a duration in whole seconds such as 25s, at most 65535s", isSeconds),
 		"public-key":         ok("32 bytes in base64, as wg pubkey prints", isPublicKey),
-		"kind":               ok("*, a kind or Kind.group", kindName.MatchString),
-		"count":              ok("a whole number in quotes", wholeNumber.MatchString),
+		"kind":               ok("*, a kind or Kind.group", KindName.MatchString),
+		"count":              ok("a whole number in quotes", WholeNumber.MatchString),
 		"count-or-percent":   ok("a whole number or a percentage such as 50%", percentRange.MatchString),
 		"sysctl":             ok("the name of a sysctl, such as net.core.somaxconn", sysctlName.MatchString),
 		"probe-host":         ok("an IP address; set a host name with the header Host in httpHeaders", isProbeHost),
 		"url-path":           ok("a path such as /healthz?full=1, without spaces", isURLPath),
 		"header-name":        ok("the name of an HTTP header (A-Z, a-z, 0-9 and -)", headerName.MatchString),
 		"one-line":           ok("one line", func(s string) bool { return !strings.ContainsAny(s, "\n\r\x00") }),
-		"class-name":         ok("a DNS name of at most 63 characters", func(s string) bool { return isDNSName(s) && isLabelValue(s) }),
-		"http-host":          ok("a DNS name in lower case, or a wildcard such as *.example.com, without a port", isHTTPHost),
+		"class-name":         ok("a DNS name of at most 63 characters", func(s string) bool { return IsDNSName(s) && isLabelValue(s) }),
+		"http-host":          ok("a DNS name in lower case, or a wildcard such as *.example.com, without a port", IsHTTPHost),
 		"https-url":          ok("a URL that starts with https://, without a user or password", isHTTPSURL),
 		"email-address":      ok("an email address such as admin@example.com", isEmailAddress),
-		"weight":             ok("a whole number from 1 to 100 in quotes", func(s string) bool { return wholeNumber.MatchString(s) && atoi(s) >= 1 && atoi(s) <= 100 }),
+		"weight":             ok("a whole number from 1 to 100 in quotes", func(s string) bool { return isUpTo(s, 100) }),
 	}
 }
 
-func isDNSLabel(s string) bool { return len(s) <= 63 && dnsLabel.MatchString(s) }
+func IsDNSLabel(s string) bool { return len(s) <= 63 && dnsLabel.MatchString(s) }
 
 func isHostPort(s string) bool {
 	if a, err := netip.ParseAddrPort(s); err == nil {
-		return a.Port() != 0 && isIP(a.Addr().String()) && !a.Addr().IsUnspecified()
+		return a.Port() != 0 && IsIP(a.Addr().String()) && !a.Addr().IsUnspecified()
 	}
 
 	host, port, _ := strings.Cut(s, ":")
 	isNumeric := strings.Trim(host, "0123456789.") == "" // a mistyped address
-	return isDNSName(strings.ToLower(strings.TrimSuffix(host, "."))) && !isNumeric &&
-		wholeNumber.MatchString(port) && atoi(port) >= 1 && atoi(port) <= math.MaxUint16
+	return IsDNSName(strings.ToLower(strings.TrimSuffix(host, "."))) && !isNumeric &&
+		isUpTo(port, math.MaxUint16)
 }
 
 // isSearchDomain accepts a trailing or single dot and underscores, like
 // Kubernetes.
 func isSearchDomain(s string) bool {
-	return s == "." || isDNSName(strings.ReplaceAll(strings.TrimSuffix(s, "."), "_", "x"))
+	return s == "." || IsDNSName(strings.ReplaceAll(strings.TrimSuffix(s, "."), "_", "x"))
 }
 
-func isDNSName(s string) bool {
+func IsDNSName(s string) bool {
 	if len(s) > 253 {
 		return false
 	}
 	for label := range strings.SplitSeq(s, ".") {
-		if !isDNSLabel(label) {
+		if !IsDNSLabel(label) {
 			return false
 		}
 	}
@@ -128,14 +129,14 @@ func isLabelKey(s string) bool {
 	if !found {
 		prefix, name = "", s
 	}
-	return (!found || isDNSName(prefix)) && len(name) <= 63 && labelPart.MatchString(name)
+	return (!found || IsDNSName(prefix)) && len(name) <= 63 && labelPart.MatchString(name)
 }
 
 func isLabelValue(s string) bool { return s == "" || len(s) <= 63 && labelPart.MatchString(s) }
 
-// isIP accepts addresses of either family without zone, and no IPv4-mapped IPv6
+// IsIP accepts addresses of either family without zone, and no IPv4-mapped IPv6
 // addresses.
-func isIP(s string) bool {
+func IsIP(s string) bool {
 	a, err := netip.ParseAddr(s)
 	return err == nil && a.Zone() == "" && !a.Is4In6()
 }
@@ -145,21 +146,21 @@ func isCIDR(s string) bool {
 	return err == nil && p == p.Masked() && !p.Addr().Is4In6()
 }
 
-// isBlock accepts the range of an ipBlock, which may have host bits.
-func isBlock(s string) bool {
+// IsBlock accepts the range of an ipBlock, which may have host bits.
+func IsBlock(s string) bool {
 	p, err := netip.ParsePrefix(s)
 	return err == nil && !p.Addr().Is4In6()
 }
 
 // isSourceRange accepts spaces around a range, like Kubernetes.
-func isSourceRange(s string) bool { return isBlock(strings.TrimSpace(s)) }
+func isSourceRange(s string) bool { return IsBlock(strings.TrimSpace(s)) }
 
-// parseIPList reads the annotation poplin/ip.
-func parseIPList(s string) ([]netip.Addr, bool) {
+// ParseIPList reads the annotation poplin/ip.
+func ParseIPList(s string) ([]netip.Addr, bool) {
 	var list []netip.Addr
 	for part := range strings.SplitSeq(s, ",") {
 		part = strings.TrimSpace(part)
-		if !isIP(part) {
+		if !IsIP(part) {
 			return nil, false
 		}
 		list = append(list, netip.MustParseAddr(part))
@@ -167,18 +168,18 @@ func parseIPList(s string) ([]netip.Addr, bool) {
 	return list, len(list) == 1 || len(list) == 2 && schema.FamilyOf(list[0]) != schema.FamilyOf(list[1])
 }
 
-// parseIPPort reads an address with an optional port, 0 if there is none.
-func parseIPPort(s string) (netip.AddrPort, bool) {
-	if isIP(s) {
+// ParseIPPort reads an address with an optional port, 0 if there is none.
+func ParseIPPort(s string) (netip.AddrPort, bool) {
+	if IsIP(s) {
 		return netip.AddrPortFrom(netip.MustParseAddr(s), 0), true
 	}
 	ap, err := netip.ParseAddrPort(s)
-	return ap, err == nil && ap.Port() != 0 && isIP(ap.Addr().String())
+	return ap, err == nil && ap.Port() != 0 && IsIP(ap.Addr().String())
 }
 
-// parseAddrRange reads an address, a range or a CIDR.
-func parseAddrRange(s string) (schema.AddrRange, bool) {
-	if isIP(s) {
+// ParseAddrRange reads an address, a range or a CIDR.
+func ParseAddrRange(s string) (schema.AddrRange, bool) {
+	if IsIP(s) {
 		a := netip.MustParseAddr(s)
 		return schema.AddrRange{First: a, Last: a}, true
 	}
@@ -186,22 +187,22 @@ func parseAddrRange(s string) (schema.AddrRange, bool) {
 		return schema.RangeOf(netip.MustParsePrefix(s)), true
 	}
 	first, last, found := strings.Cut(s, "-")
-	if !found || !isIP(first) || !isIP(last) {
+	if !found || !IsIP(first) || !IsIP(last) {
 		return schema.AddrRange{}, false
 	}
 	r := schema.AddrRange{First: netip.MustParseAddr(first), Last: netip.MustParseAddr(last)}
 	return r, r.First.Is4() == r.Last.Is4() && !r.Last.Less(r.First)
 }
 
-func parsePortRange(s string) (schema.PortRange, bool) {
+func ParsePortRange(s string) (schema.PortRange, bool) {
 	first, last, _ := strings.Cut(s, "-")
 	a, err1 := strconv.ParseUint(first, 10, 16)
 	b, err2 := strconv.ParseUint(last, 10, 16)
 	return schema.PortRange{First: uint16(a), Last: uint16(b)}, err1 == nil && err2 == nil && a > 0 && a <= b
 }
 
-// parseMAC reads a link-layer address that isMAC accepts.
-func parseMAC(s string) (out [6]byte) {
+// ParseMAC reads a link-layer address that isMAC accepts.
+func ParseMAC(s string) (out [6]byte) {
 	digits, err := hex.DecodeString(strings.ReplaceAll(s, ":", ""))
 	if err == nil {
 		copy(out[:], digits)
@@ -211,7 +212,7 @@ func parseMAC(s string) (out [6]byte) {
 
 // isMAC accepts unicast addresses other than zero (IEEE 802).
 func isMAC(s string) bool {
-	mac := parseMAC(s)
+	mac := ParseMAC(s)
 	return macAddress.MatchString(s) && mac != [6]byte{} && mac[0]&1 == 0
 }
 
@@ -226,10 +227,39 @@ func isPublicKey(s string) bool {
 	return err == nil && len(key) == 32
 }
 
-func isProbeHost(s string) bool { return s == "" || s == probeLocalhost || isIP(s) }
+func isProbeHost(s string) bool { return s == "" || s == ProbeLocalhost || IsIP(s) }
 
 // isURLPath accepts what can follow the host and port of a URL.
 func isURLPath(s string) bool {
 	path, _, _ := strings.Cut(s, "?")
 	return urlPath.MatchString(s) && !strings.Contains(path, "://")
+}
+
+var (
+	httpsURL     = regexp.MustCompile(`^https://([^/?#@]+)(/[!-~]*)?$`)
+	emailAddress = regexp.MustCompile(`^[-A-Za-z0-9!#$%&'*+/=?^_{|}~.]{1,64}@(.+)$`)
+)
+
+func isHTTPSURL(s string) bool {
+	match := httpsURL.FindStringSubmatch(s)
+	return match != nil && (isHostPort(match[1]) || isHostPort(match[1]+":443"))
+}
+
+func isEmailAddress(s string) bool {
+	match := emailAddress.FindStringSubmatch(s)
+	return match != nil && IsDNSName(strings.ToLower(match[1]))
+}
+
+// IsHTTPHost accepts a name, or a wildcard for its first label. Like Kubernetes, it accepts no IP address.
+func IsHTTPHost(s string) bool {
+	return len(s) <= 253 && IsDNSName(strings.TrimPrefix(s, "*.")) && !IsIP(s)
+}
+
+// ProbeLocalhost is the only name that the host of a probe can be.
+const ProbeLocalhost = "localhost"
+
+// isUpTo accepts a whole number from 1 to limit.
+func isUpTo(s string, limit int) bool {
+	n, _ := strconv.Atoi(s)
+	return WholeNumber.MatchString(s) && n >= 1 && n <= limit
 }
