@@ -71,7 +71,7 @@ func (k documentKind) canBeIgnored() bool {
 // kindFilter selects the kinds that are read. The others count as foreign.
 type kindFilter struct {
 	features features // that are on
-	skipped  []string // kinds of lists, see reconsiderLists
+	skipped  []string // see reconsiderLists and ParseSaved
 }
 
 // kindOf finds a kind that is read, by apiVersion and name.

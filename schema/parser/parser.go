@@ -36,6 +36,7 @@ type Parser struct {
 	hasCharts bool          // the last tree had Helm charts
 	parsed    []*parsedFile // in the same order
 	checker   *checker      // of the last tree, if that had no errors
+	skipped   []string      // kinds that count as foreign, see ParseSaved
 	counts    schema.Counts
 	features  features // the files are parsed with the documents of these
 }
@@ -134,7 +135,7 @@ func (p *Parser) parseFiles(files []schema.File) change[*parsedFile] {
 			old++
 			continue
 		}
-		file := &parsedFile{path: f.Path, content: f.Content, reads: kindFilter{features: p.features}}
+		file := &parsedFile{path: f.Path, content: f.Content, reads: kindFilter{features: p.features, skipped: p.skipped}}
 		parsed, changed.added = append(parsed, file), append(changed.added, file)
 	}
 	changed.removed = append(changed.removed, p.parsed[old:oldEnd]...)

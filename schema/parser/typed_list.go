@@ -92,9 +92,9 @@ func (f *parsedFile) mentionsLists() bool {
 func (p *Parser) checkWithout(kinds, paths []string) *checker {
 	other := Parser{validator: p.validator}
 	for _, f := range p.parsed {
-		file := &parsedFile{path: f.path, content: f.content, reads: kindFilter{skipped: kinds}}
+		file := &parsedFile{path: f.path, content: f.content, reads: kindFilter{skipped: slices.Concat(kinds, p.skipped)}}
 		if _, found := slices.BinarySearch(paths, f.path); found {
-			file.reads.skipped = formerlyForeign
+			file.reads.skipped = slices.Concat(formerlyForeign, p.skipped)
 		}
 		other.parsed = append(other.parsed, file)
 	}

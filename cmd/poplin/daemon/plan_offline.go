@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"reflect"
 	"slices"
+	"time"
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/rollout"
@@ -14,6 +15,7 @@ import (
 	"github.com/poplin-net/poplin/reconciler"
 	"github.com/poplin-net/poplin/reconciler/compile"
 	"github.com/poplin-net/poplin/schema"
+	"github.com/poplin-net/poplin/schema/parser"
 )
 
 // PlanOffline plans the documents of tree for a saved state, on any host.
@@ -58,10 +60,12 @@ func revisionsOf(state api.State) (running *revision.Revision, accepted []*revis
 			continue
 		}
 
-		r, err := parseTree(*tree)
-		if err != nil {
-			return nil, nil, err
+		config, diagnostics := parser.New().ParseSaved(tree.Files)
+		if config == nil {
+			return nil, nil, &api.InvalidError{Diagnostics: diagnostics}
 		}
+
+		r := &revision.Revision{Config: config, ID: tree.Revision, Digest: tree.Digest, Files: tree.Files, Accepted: time.Now()}
 		if accepted = append(accepted, r); tree == &state.Documents {
 			running = new(*r)
 		}

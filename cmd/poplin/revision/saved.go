@@ -34,7 +34,7 @@ func (f *Follower) Restore() {
 		return
 	}
 	f.written = tree
-	config, diagnostics := f.parser.Parse(tree.Files)
+	config, diagnostics := f.parser.ParseSaved(tree.Files)
 	if config == nil {
 		f.copyProblem = fmt.Sprintf("the saved copy of the documents is no longer valid: %d errors", diagnostics.Errors())
 		return

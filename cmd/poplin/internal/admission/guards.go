@@ -26,8 +26,8 @@ func joinReasons(a, b string) string { return strings.Trim(a+"; "+b, "; ") }
 
 // checkLosses returns a reason if documents or their numbers go in a way that is usually an accident.
 func checkLosses(before, after *schema.Config) string {
-	return cmp.Or(checkLists(before, after), checkRemovals(before, after), checkRoster(before, after), checkNumbers(before, after),
-		checkRelays(before, after))
+	return cmp.Or(checkLists(before, after), checkRemovals(before, after), checkProjects(before, after, false),
+		checkRoster(before, after), checkNumbers(before, after), checkRelays(before, after))
 }
 
 // CheckAfter is Check for a node with a history. Undoing its last step needs no acknowledgement, and
@@ -44,7 +44,8 @@ func checkLossesAfter(log history.Log, current, next Documents) string {
 	case log.Returns(current.Digest, next.Digest):
 		return checkRoster(current.Config, next.Config)
 	case log.Reverts(changes.Between(current.Config, next.Config)):
-		return cmp.Or(checkLists(current.Config, next.Config), checkRoster(current.Config, next.Config), checkNumbers(current.Config, next.Config))
+		return cmp.Or(checkLists(current.Config, next.Config), checkRoster(current.Config, next.Config), checkNumbers(current.Config, next.Config),
+			checkProjects(current.Config, next.Config, true))
 	}
 	return reason
 }
@@ -155,6 +156,47 @@ func movedNumbers(before, after *schema.Service, c *schema.Cluster) []string {
 // many.
 func checkRemovals(before, after *schema.Config) string {
 	removed, total := countRemoved(before, after)
+	if limit := removalLimit(before, after, total); removed > limit {
+		return fmt.Sprintf("it removes %d of %d documents, and the limit is %d", removed, total, limit)
+	}
+	return ""
+}
+
+// checkProjects returns a reason if too many Projects leave their data behind, as after an edit of a Node's labels.
+// It is apart from checkRemovals, because it is no sign of lost documents, and so must not delay a revocation.
+// In a revert, removed documents do not count.
+func checkProjects(before, after *schema.Config, isRevert bool) string {
+	removed, lost := countLostProjects(before, after)
+	if !isRevert {
+		lost += removed
+	}
+
+	total := len(before.Projects)
+	if limit := removalLimit(before, after, total); lost > limit {
+		return fmt.Sprintf("it removes %d of %d Projects from a node, and the limit is %d", lost, total, limit)
+	}
+	return ""
+}
+
+// countLostProjects counts the Projects that leave a node, with and without the removal of their document.
+// A node that is removed itself does not count, because its Projects must not hold back its revocation.
+func countLostProjects(before, after *schema.Config) (removed, moved int) {
+	isMember := func(node string) bool { return len(after.Nodes) == 0 || after.Node(node) != nil }
+
+	for was, now := range changes.Projects(before, after) {
+		switch {
+		case was == nil || !slices.ContainsFunc(changes.NodesLeft(was, now), isMember):
+		case now == nil:
+			removed++
+		default:
+			moved++
+		}
+	}
+	return removed, moved
+}
+
+// removalLimit returns how many of total documents a revision may remove.
+func removalLimit(before, after *schema.Config, total int) int {
 	limit := before.Cluster.RemovalLimit.Count
 	if p := before.Cluster.RemovalLimit.Percent; p > 0 {
 		limit = total * p / 100
@@ -163,10 +205,7 @@ func checkRemovals(before, after *schema.Config) string {
 	if allowed := after.Cluster.AllowRemoval; allowed != before.Cluster.AllowRemoval {
 		limit = max(limit, allowed)
 	}
-	if removed <= limit {
-		return ""
-	}
-	return fmt.Sprintf("it removes %d of %d documents, and the limit is %d", removed, total, limit)
+	return limit
 }
 
 // countRemoved returns how many documents a later revision no longer has, and how
@@ -196,7 +235,8 @@ func countRemoved(before, after *schema.Config) (removed, total int) {
 			documents[document] = true
 		}
 	}
-	return removed + len(documents), total
+	projects, _ := countLostProjects(before, after)
+	return removed + projects + len(documents), total
 }
 
 func serviceName(s *schema.Service) schema.Name { return s.Meta.Name }

@@ -27,7 +27,7 @@ func (c *Change) PlanWith(state api.State, planOffline func(api.State) (api.Plan
 
 	followed := admission.Documents{Config: c.base.Config, Digest: state.Documents.Digest}
 	if len(state.Documents.Files) > 0 {
-		if followed.Config, _ = parser.New().Parse(state.Documents.Files); followed.Config == nil {
+		if followed.Config, _ = parser.New().ParseSaved(state.Documents.Files); followed.Config == nil {
 			return api.Plan{}, errors.New("the documents of the state are invalid")
 		}
 	}

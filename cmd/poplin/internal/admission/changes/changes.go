@@ -36,6 +36,7 @@ func Between(before, after *schema.Config) []Kind {
 		compare("Service", before.Services, after.Services, func(d *schema.Service) schema.Name { return d.Meta.Name }),
 		compare("EndpointSlice", before.Slices, after.Slices, func(d *schema.EndpointSlice) schema.Name { return d.Meta.Name }),
 		compare("Ingress", before.Ingresses, after.Ingresses, func(d *schema.Ingress) schema.Name { return d.Meta.Name }),
+		compare("Project", before.Projects, after.Projects, projectName),
 	}
 	all = append(all, policyKinds(before, after)...)
 	return slices.DeleteFunc(all, func(k Kind) bool { return len(k.Added)+len(k.Removed)+len(k.Changed) == 0 })

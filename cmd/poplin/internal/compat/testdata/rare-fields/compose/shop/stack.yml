@@ -1,0 +1,2 @@
+services:
+  migrate: {image: shop, profiles: [live]}
