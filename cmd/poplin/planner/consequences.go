@@ -24,6 +24,8 @@ type Consequence struct {
 	After   string `json:"after,omitempty"`
 	// Access is set for effects of NetworkPolicy: "dns", "lost", "gained", "isolation" or "unmatched".
 	Access string `json:"access,omitempty"`
+	// Project is set for the effects on a Project.
+	Project *ProjectChange `json:"project,omitempty"`
 	// Omitted is the number of consequences that this one stands for, or 0.
 	Omitted int `json:"omitted,omitempty"`
 	// Severity is "" if the daemon is of release 0.2.0 or older.
@@ -90,6 +92,7 @@ func Consequences(oldConfig, newConfig *schema.Config, before, after Result) []C
 func (c *comparison) compare(before, after *schema.Config) []Consequence {
 	c.emptied = map[schema.Name]bool{}
 
+	c.compareProjects(before, after)
 	c.compareAccess(before, after)
 	c.compareRoutes(before, after)
 	c.compareFrontends()

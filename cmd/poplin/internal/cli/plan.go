@@ -19,6 +19,7 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/planner"
 	"github.com/poplin-net/poplin/schema"
 	"github.com/poplin-net/poplin/schema/parser"
+	"github.com/poplin-net/poplin/schema/source"
 )
 
 const planUsage = `Show what would change if all nodes followed the documents in DIR: first the
@@ -34,8 +35,9 @@ repository. That needs no node and no privileges, and shows the consequences.
 --state then adds the containers of the cluster, and one host.
 
 Each consequence has a severity:
-  harmful  an address, a port, access, a pod or a node goes away
-  warning  traffic takes another path, has fewer endpoints, or is newly allowed
+  harmful  an address, a port, access, a pod, a project or a node goes away
+  warning  traffic takes another path, has fewer endpoints, or is newly allowed;
+           a project is deployed again
   info     anything else
 
 Each change on this host has a cause:
@@ -145,7 +147,7 @@ func (p *planCommand) plan(c *cobra.Command) (plan api.Plan, err error) {
 	}
 
 	if p.dir == "" {
-		return p.planHere(c, nil)
+		return p.planDelivered(c)
 	}
 
 	var base *review.Base
@@ -163,18 +165,21 @@ func (p *planCommand) plan(c *cobra.Command) (plan api.Plan, err error) {
 	}
 	tree := withoutWarnings(c, read)
 
+	former := review.Former{Base: base}
 	switch {
 	case base != nil:
 		plan, err = p.planFromBase(base, tree, state)
 	case state != nil:
 		plan, err = daemon.PlanOffline(*state, tree, p.node)
 	default:
+		former.HostDir = p.host.ConfigDir
 		plan, err = p.planHere(c, &tree)
 	}
 	if err != nil {
 		return plan, err
 	}
 
+	review.AddProjectFiles(c.Context(), &plan, read, former)
 	if state != nil {
 		p.noteAge(c, &plan, *state)
 	}
@@ -182,6 +187,19 @@ func (p *planCommand) plan(c *cobra.Command) (plan api.Plan, err error) {
 		for _, d := range read.Warnings {
 			plan.Notes = append(plan.Notes, withoutSeverity(d))
 		}
+	}
+	return plan, nil
+}
+
+// planDelivered plans for the directory of the daemon. The files of Projects can differ only if the node is behind it.
+func (p *planCommand) planDelivered(c *cobra.Command) (api.Plan, error) {
+	plan, err := p.planHere(c, nil)
+	if err != nil || plan.From == plan.Revision {
+		return plan, err
+	}
+
+	if read, err := source.Read(p.host.ConfigDir); err == nil && read.Label() == plan.Revision {
+		review.AddProjectFiles(c.Context(), &plan, read, review.Former{})
 	}
 	return plan, nil
 }

@@ -29,7 +29,7 @@ func TestValidateWarnsOfWritableMounts(t *testing.T) {
 
 	for _, strict := range []bool{false, true} {
 		var out strings.Builder
-		err := validate(&out, dir, tree, "text", strict)
+		err := validate(t.Context(), &out, dir, tree, "text", strict)
 		if (err != nil) != strict || !strings.Contains(out.String(), `warning: "./data" is a writable mount`) {
 			t.Errorf("strict %t: %v\n%s", strict, err, &out)
 		}

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"context"
 	"errors"
 	"io"
 	"slices"
@@ -8,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/poplin-net/poplin/cmd/poplin/internal/admission/hostfit"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/delivery/clone"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/delivery/compose"
 	"github.com/poplin-net/poplin/schema"
 	"github.com/poplin-net/poplin/schema/parser"
@@ -38,13 +40,13 @@ func newValidateCommand() *cobra.Command {
 		Long: "Check all documents below DIR, and print errors and warnings with file, line and\n" +
 			"column. This needs no daemon and no privileges.\n" + stdinUsage + "\n" +
 			"The input must be the whole tree, including the Cluster document.\n\n" +
-			"The exit code is 3 if there are errors: a node would reject the documents.",
+			"The exit code is 3 if there are errors: a node would reject the documents, or\nrefuse the compose files of a Project.",
 		Example: "  poplin validate examples/quickstart\n  poplin validate --strict -o json .\n  kustomize build . | poplin validate -",
 		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			tree, err := readSource(cmd, args[0])
 			if err == nil {
-				return validate(cmd.OutOrStdout(), args[0], tree, output, strict)
+				return validate(cmd.Context(), cmd.OutOrStdout(), args[0], tree, output, strict)
 			}
 
 			unreadable := schema.Diagnostics{{Severity: schema.Error, Width: 1, Message: err.Error()}}
@@ -65,12 +67,12 @@ func newValidateCommand() *cobra.Command {
 	return cmd
 }
 
-func validate(out io.Writer, dir string, tree source.Tree, output string, strict bool) error {
+func validate(ctx context.Context, out io.Writer, dir string, tree source.Tree, output string, strict bool) error {
 	parser := parser.New()
 	config, diagnostics := parser.Parse(tree.Files)
 	diagnostics = append(diagnostics, tree.Warnings...)
 	if tree.Resolved != "" {
-		diagnostics = append(diagnostics, compose.Warnings(tree.Resolved)...)
+		diagnostics = append(diagnostics, checkComposeFiles(ctx, tree, config)...)
 	}
 	if config != nil {
 		diagnostics = append(diagnostics, hostfit.Warnings(config)...)
@@ -96,6 +98,22 @@ func validate(out io.Writer, dir string, tree source.Tree, output string, strict
 		return &exitError{code: exitInvalid}
 	}
 	return nil
+}
+
+// checkComposeFiles checks the compose files of a directory. config is nil if its documents are invalid.
+func checkComposeFiles(ctx context.Context, tree source.Tree, config *schema.Config) schema.Diagnostics {
+	var projects []*schema.Project
+	if config != nil {
+		projects = config.Projects
+	} else {
+		projects = compose.ProjectsOf(tree.Files)
+	}
+
+	found := compose.Warnings(tree.Resolved, projects...)
+	if len(projects) == 0 {
+		return found
+	}
+	return append(found, compose.CheckProjects(tree, projects, clone.OpenWorkTree(ctx, tree.Resolved).Omits)...)
 }
 
 // writeRefusal prints a validation that has failed, without counts of documents.

@@ -24,8 +24,8 @@ import (
 var fileName = regexp.MustCompile(`^(.*[._-])?compose([._-].*)?\.ya?ml$`)
 
 // Warnings returns a warning for each writable mount of a path in the checkout, in all compose files below root.
-// It skips what it cannot read: compose reports that itself.
-func Warnings(root string) schema.Diagnostics {
+// It skips what it cannot read: compose reports that itself. It also skips the files of projects, which run from a copy.
+func Warnings(root string, projects ...*schema.Project) schema.Diagnostics {
 	c := &checker{root: root, seen: make(map[string]bool)}
 
 	_ = fs.WalkDir(os.DirFS(root), ".", func(name string, entry fs.DirEntry, err error) error {
@@ -33,16 +33,24 @@ func Warnings(root string) schema.Diagnostics {
 		case err != nil:
 		case entry.IsDir() && name != "." && strings.HasPrefix(entry.Name(), "."):
 			return fs.SkipDir
+		case entry.IsDir() && slices.ContainsFunc(projects, func(p *schema.Project) bool { return p.Path == name }):
+			return fs.SkipDir
 		case fileName.MatchString(entry.Name()):
 			c.checkFile(name)
 		}
 		return nil
 	})
 
-	slices.SortFunc(c.found, func(a, b schema.Diagnostic) int {
-		return cmp.Or(cmp.Compare(a.File, b.File), cmp.Compare(a.Line, b.Line), cmp.Compare(a.Column, b.Column))
+	return sorted(c.found)
+}
+
+// sorted orders findings by place, without repetitions.
+func sorted(found schema.Diagnostics) schema.Diagnostics {
+	slices.SortFunc(found, func(a, b schema.Diagnostic) int {
+		return cmp.Or(cmp.Compare(a.File, b.File), cmp.Compare(a.Line, b.Line), cmp.Compare(a.Column, b.Column),
+			cmp.Compare(a.Object, b.Object), cmp.Compare(a.Message, b.Message))
 	})
-	return slices.Compact(c.found) // services can share their mounts through an anchor
+	return slices.Compact(found) // services can share their mounts through an anchor
 }
 
 type checker struct {

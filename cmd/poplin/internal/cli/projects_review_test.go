@@ -1,0 +1,140 @@
+package cli
+
+import (
+	"strings"
+	"testing"
+	"time"
+)
+
+// inCloneWithProject is inClone with a second commit. Its Project shop runs on both nodes, which have the label role: web.
+func inCloneWithProject(t *testing.T) {
+	t.Helper()
+	inClone(t)
+	sh(t, `cd network; mkdir -p compose/shop; echo /compose/ >.poplinignore
+		sed -i -E 's/^  overlay/  runtimePods: [docker]\n&/; s/name: (alpha|beta)/&, labels: {role: web}/' cluster.yaml
+		echo 'services: {web: {image: shop, volumes: ["./data:/data"]}}' >compose/shop/compose.yaml
+		echo '--- {apiVersion: poplin/v1alpha1, kind: Project, metadata: {name: shop},
+		spec: {path: compose/shop, nodeSelector: {role: web}, pods: [web]}}' | tr -d '\t' >shop.yaml`+commitEdits)
+}
+
+func TestValidateProjects(t *testing.T) {
+	spec := func(edit string) string { return "sed -i '" + edit + "' ../../shop.yaml;" }
+	write := func(file, text string) string { return "printf '" + text + "' >" + file + ";" }
+	main := func(text string) string { return write("compose.yaml", text) }
+	web := func(fields string) string { return main("services: {web: {" + fields + "}}") }
+	override := func(fields string) string { return write("compose.override.yaml", "services: {web: {"+fields+"}}") }
+	const valid, leaves = "0 errors, 0 warnings", `leaves compose/shop.* path: compose, files: \[shop/compose.yaml\]$`
+
+	for _, c := range []struct{ name, script, want string }{
+		{"writable mount", "", valid},
+		{"mount without a Project", "rm ../../shop.yaml", "writable mount"},
+		{"path", spec("s,compose/shop,shop,"), "no directory shop"},
+		{"linked path", "mv ../shop ../other; ln -s other ../shop", "passes a symbolic link"},
+		{"no file", "mv compose.yaml stack.yaml", "has no compose.yaml"},
+		{"older name", "mv compose.yaml docker-compose.yml", valid},
+		{"files", spec("s/pods:/files: [a.yml], &/"), "compose/shop/a.yml: it does not exist"},
+		{"empty", main(""), "have no services"},
+		{"syntax", main(`services:\n\tweb: {}`), `invalid YAML.*\n.*compose/shop/compose.yaml:2`},
+		{"duplicate", main(`services:\n  web: {}\n  web: {}`), `invalid YAML.*\n.*compose.yaml:3`},
+		{"endless alias", main(`services: &a {web: *a}`), "invalid YAML"},
+		{"override", override("["), "compose.override.yaml:"},
+		{"private override", override("[") + write(".gitignore", "*.override.yaml"), valid},
+		{"included", main("include: [a.yml]") + write("a.yml", "["), `a.yml:(?s:.*) 1 error`},
+		{"included service", "mv compose.yaml a.yml;" + main("include: [compose.yaml, {path: [a.yml]}]"), valid},
+		{"unknown include", main(`include: ["${STACK}.yml", "oci://example.com/a"]`), valid},
+		{"extended", web("extends: {file: a.yml, service: a}") + write("a.yml", "["), "a.yml:"},
+		{"anchors", main(`x-a: &a {web: {restart: no}}\nservices: {<<: *a}`), valid},
+		{"tags", web("build: .., env_file: ../a") + override("build: !reset null, env_file: !override [a]"), valid},
+		{"replaced mount", web("volumes: [../a:/a]") + override("volumes: [./a:/a]"), valid},
+		{"other profile", main("services: {web: {}, dev: {profiles: [dev], build: ..}}"), valid},
+		{"disabled pod", web("profiles: [dev]"), `warning: the service web needs the profile "dev"`},
+		{"pods", spec(`s/\[web/[wbe/`), `no service "wbe"; did you mean "web"`},
+		{"jobs", spec("s/pods:/jobs: [migrate], &/"), `no service "migrate"`},
+		{"selector", spec("s/role: web/role: db/"), "role=db matches no Node"},
+		{"not ignored", "rm ../../.poplinignore", `add this line to .poplinignore: /compose/shop/$`},
+		{"beside documents", "rm ../../.poplinignore; mv ../../web.yaml .", `.poplinignore: /compose/shop/compose.yaml$`},
+		{"mount outside", web("volumes: [../a:/a:ro]"), leaves},
+		{"long mount outside", web("volumes: [{type: bind, source: ../a, target: /a}]"), leaves},
+		{"build outside", web("build: .."), leaves},
+		{"Dockerfile outside", web("build: {dockerfile: ../Dockerfile}"), leaves},
+		{"context outside", web("build: {additional_contexts: {a: ../a}}"), leaves},
+		{"env outside", web("env_file: [{path: ../a}]"), leaves},
+		{"extends outside", web("extends: {file: ../a.yml, service: a}"), leaves},
+		{"include outside", main("include: [../a.yml]"), leaves},
+		{"secret outside", main(`services: {web: {}}\nsecrets: {a: {file: ../a}}`), leaves},
+		{"root", web("build: ../.."), "move both into a common parent"},
+		{"common parent", web("build: ..") + spec("s|compose/shop|compose, files: [shop/compose.yaml]|"), valid},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			inCloneWithProject(t)
+			sh(t, "cd network/compose/shop;"+c.script)
+
+			code := 3
+			if c.want == valid {
+				code = 0
+			}
+			expect(t, "validate --strict network", code, c.want)
+		})
+	}
+}
+
+func TestPlanProjects(t *testing.T) {
+	inCloneWithProject(t)
+	const plan = "plan --base HEAD --fail-on harmful network"
+	expect(t, "plan --base HEAD^ --fail-on harmful network", 0, "^project default/shop is added on alpha, beta$")
+
+	for script, want := range map[string]string{
+		"rm shop.yaml": "removed on alpha, beta; its containers stop",
+		"sed -i '/beta/s/role: web/role: db/' cluster.yaml": "removed on beta; its data stays there",
+		"sed -i 's/pods:/composeName: new, &/' shop.yaml":   "renamed on alpha, beta from shop to new",
+	} {
+		sh(t, "cd network; git checkout .;"+script)
+		expect(t, plan, 1, "^Harmful:\nproject default/shop is "+want)
+	}
+
+	sh(t, `cd network; git checkout .; sed -i 's/^  overlay/  rollout: {}\n&/' cluster.yaml`+commitEdits+"; sed -i s/pods:/jobs:/ shop.yaml")
+	expect(t, plan, 0, "^Nodes apply this revision at once", "changed on alpha, beta: spec.jobs, spec.pods$")
+}
+
+func TestPlanProjectFiles(t *testing.T) {
+	inCloneWithProject(t)
+	writeState(t, time.Now())
+	sh(t, `cp -r network ../former; echo .env >.gitignore; cd network/compose; touch other shop/.env; sed -i 's/$/\r/' shop/compose.yaml`)
+	expect(t, "plan --base HEAD network", 0, "^No changes")
+
+	const changed = `project default/shop is changed on alpha, beta: 1 file \(compose/shop/`
+	for _, script := range []string{"touch a", "ln -s b a", "chmod +x compose.yaml", "rm compose.yaml", "echo [ >compose.yaml"} {
+		sh(t, "git checkout .; cd network/compose/shop; rm -f a;"+script)
+		for _, form := range []string{"--base HEAD", "--base ../former -o markdown", "--state state.json", "--base HEAD --state state.json"} {
+			expect(t, "plan network "+form, 1, changed)
+		}
+	}
+
+	expect(t, "plan --base HEAD --fail-on harmful -o json network", 0, `"action": "changed",\s+"nodes": \[\s+"alpha"`,
+		"hosts will refuse a project: .*invalid YAML")
+	expect(t, "plan --state state.json ../former", 1, "^project default/shop may change on alpha, beta; its files were not compared")
+}
+
+func TestRemovalLimitCoversProjects(t *testing.T) {
+	const relabel, revoke = "sed -i '/beta/s/role: web/role: db/' cluster.yaml", "sed -i s/beta/gamma/ cluster.yaml web.yaml"
+
+	inCloneWithProject(t)
+	sh(t, `cd network; for i in $(seq 9); do sed "s/name: shop/&$i/" shop.yaml; done >more.yaml`+commitEdits+
+		`; cp -r . ../../former; sed 's/name: shop/&0/' shop.yaml >last.yaml`+commitEdits)
+
+	for _, c := range []struct {
+		base, script string
+		isHeld       bool
+	}{
+		{"../former", "rm more.yaml", true},
+		{"HEAD", "rm more.yaml", false}, // a revert
+		{"HEAD", relabel, true},
+		{"HEAD", relabel + "; rm last.yaml", true}, // more than a revert
+		{"HEAD", revoke, false},
+	} {
+		sh(t, "cd network; git checkout .;"+c.script)
+		if out := expect(t, "plan network --base "+c.base, 1); strings.Contains(out, "held back: it removes") != c.isHeld {
+			t.Errorf("%s:\n%s", c.script, out)
+		}
+	}
+}

@@ -1,0 +1,194 @@
+package clone
+
+import (
+	"bytes"
+	"context"
+	"crypto/sha1"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"maps"
+	"os"
+	"path"
+	"path/filepath"
+	"slices"
+	"strings"
+	"syscall"
+
+	"github.com/poplin-net/poplin/schema/source"
+)
+
+// The modes of files in git.
+const (
+	plainMode      = "100644"
+	executableMode = "100755"
+	linkMode       = "120000"
+)
+
+// WorkTree is a directory as a commit of it would be. Outside of git, that has all of its files.
+type WorkTree struct {
+	dir       string
+	index     map[string]entry
+	ignored   map[string]bool // files and directories
+	lacksMode bool            // the file system has no executable bit
+	isSHA256  bool
+}
+
+// OpenWorkTree asks git about a directory.
+func OpenWorkTree(ctx context.Context, dir string) *WorkTree {
+	ctx, cancel := context.WithTimeout(ctx, patience)
+	defer cancel()
+
+	repo := repository{dir: dir}
+	w := &WorkTree{dir: dir, index: repo.index(ctx), ignored: map[string]bool{}}
+	if len(w.index) == 0 {
+		return w
+	}
+
+	// Without an answer, git's defaults apply.
+	ignored, _ := repo.git(ctx, nil, "ls-files", "-z", "--others", "--ignored", "--exclude-standard", "--directory")
+	fileMode, _ := repo.git(ctx, nil, "config", "--bool", "core.fileMode")
+	format, _ := repo.git(ctx, nil, "rev-parse", "--show-object-format")
+
+	for name := range strings.SplitSeq(ignored, "\x00") {
+		w.ignored[path.Clean(name)] = true
+	}
+	w.lacksMode = fileMode == "false\n"
+	w.isSHA256 = format == "sha256\n"
+	return w
+}
+
+// Omits reports whether no commit has a relative path, because git ignores it or it is in a submodule.
+func (w *WorkTree) Omits(name string) bool {
+	for ; name != "."; name = path.Dir(name) {
+		if w.ignored[name] || w.index[name].mode == submoduleMode || path.Base(name) == ".git" {
+			return true
+		}
+	}
+	return false
+}
+
+// ChangedSince returns the files below a folder that differ from those of a commit, sorted.
+func (w *WorkTree) ChangedSince(ctx context.Context, commit, folder string) ([]string, error) {
+	if len(w.index) == 0 {
+		return nil, errors.New("git tracks nothing in the directory")
+	}
+
+	ctx, cancel := context.WithTimeout(ctx, patience)
+	defer cancel()
+
+	listing, err := Git(ctx, w.dir, "--literal-pathspecs", "ls-tree", "-r", "-z", commit, "--", "./"+folder+"/")
+	if err != nil {
+		return nil, err
+	}
+
+	before := map[string]entry{}
+	for line := range strings.SplitSeq(listing, "\x00") {
+		head, name, _ := strings.Cut(line, "\t")
+		if mode, id, ok := strings.Cut(head, " blob "); ok {
+			before[name] = entry{mode: mode, id: id}
+		}
+	}
+
+	after, err := w.list(folder)
+	return differing(before, after), err
+}
+
+// ChangedFrom returns the files below a folder that differ from those of another directory, sorted.
+func (w *WorkTree) ChangedFrom(former *WorkTree, folder string) ([]string, error) {
+	sameHash := *former
+	sameHash.isSHA256 = w.isSHA256
+	before, err := sameHash.list(folder)
+	if err != nil {
+		return nil, err
+	}
+
+	after, err := w.list(folder)
+	return differing(before, after), err
+}
+
+func differing(before, after map[string]entry) []string {
+	all := maps.Clone(before)
+	maps.Copy(all, after)
+	return slices.DeleteFunc(slices.Sorted(maps.Keys(all)), func(name string) bool { return before[name] == after[name] })
+}
+
+// list returns the files and links below a folder. git does not hash them, because it would run the repository's filters.
+func (w *WorkTree) list(folder string) (map[string]entry, error) {
+	files := map[string]entry{}
+
+	err := filepath.WalkDir(filepath.Join(w.dir, folder), func(file string, d fs.DirEntry, err error) error {
+		name, _ := filepath.Rel(w.dir, file)
+		switch {
+		case errors.Is(err, fs.ErrNotExist), errors.Is(err, syscall.ENOTDIR):
+			return nil
+		case err != nil:
+		case d.IsDir() && w.Omits(name):
+			return fs.SkipDir
+		case w.Omits(name) || name == folder:
+		case d.Type() == fs.ModeSymlink:
+			files[name], err = w.readLink(name)
+		case d.Type().IsRegular():
+			files[name], err = w.readFile(name)
+		}
+		return err
+	})
+	return files, err
+}
+
+func (w *WorkTree) readLink(name string) (entry, error) {
+	target, err := os.Readlink(filepath.Join(w.dir, name))
+	if err != nil {
+		return entry{}, err
+	}
+
+	id, err := w.blobID(strings.NewReader(target), int64(len(target)))
+	return entry{mode: linkMode, id: id}, err
+}
+
+func (w *WorkTree) readFile(name string) (entry, error) {
+	file, err := os.Open(filepath.Join(w.dir, name))
+	if err != nil {
+		return entry{}, err
+	}
+	defer file.Close()
+
+	info, err := file.Stat()
+	if err != nil {
+		return entry{}, err
+	}
+
+	e := entry{mode: plainMode}
+	staged, isTracked := w.index[name]
+	switch {
+	case w.lacksMode && isTracked:
+		e.mode = staged.mode
+	case info.Mode()&0o100 != 0:
+		e.mode = executableMode
+	}
+
+	e.id, err = w.blobID(file, info.Size())
+	if err != nil || !isTracked || e.id == staged.id || info.Size() > source.MaxFile {
+		return e, err
+	}
+
+	// git may have converted the line ends at the checkout.
+	content, err := os.ReadFile(file.Name())
+	if staged.hasContent(bytes.ReplaceAll(content, []byte("\r\n"), []byte("\n"))) {
+		e.id = staged.id
+	}
+	return e, err
+}
+
+func (w *WorkTree) blobID(content io.Reader, size int64) (string, error) {
+	h := sha1.New()
+	if w.isSHA256 {
+		h = sha256.New()
+	}
+
+	fmt.Fprintf(h, "blob %d\x00", size)
+	_, err := io.Copy(h, content)
+	return fmt.Sprintf("%x", h.Sum(nil)), err
+}

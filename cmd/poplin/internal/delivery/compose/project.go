@@ -1,0 +1,190 @@
+package compose
+
+import (
+	"bytes"
+	"fmt"
+	"maps"
+	"os"
+	"path"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/poplin-net/poplin/cmd/internal/deploy"
+	"github.com/poplin-net/poplin/schema"
+	"github.com/poplin-net/poplin/schema/parser"
+	"github.com/poplin-net/poplin/schema/source"
+	"github.com/poplin-net/poplin/schema/text"
+)
+
+// ProjectsOf returns the Projects of a tree. If the tree is invalid, it leaves out the files with errors,
+// because these may be the compose files of a Project that .poplinignore lacks.
+func ProjectsOf(files []schema.File) []*schema.Project {
+	if !slices.ContainsFunc(files, func(f schema.File) bool { return mentions(f, "Project") }) {
+		return nil
+	}
+
+	p := parser.New()
+	config, diagnostics := p.Parse(files)
+	if config == nil {
+		config, _ = p.Parse(slices.DeleteFunc(slices.Clone(files), func(f schema.File) bool {
+			return slices.ContainsFunc(diagnostics, func(d schema.Diagnostic) bool { return d.Severity == schema.Error && d.File == f.Path })
+		}))
+	}
+
+	if config == nil {
+		return nil
+	}
+	return config.Projects
+}
+
+func mentions(f schema.File, word string) bool {
+	content, _ := text.Decode(f.Content) // the parser reports the error
+	return bytes.Contains(content, []byte(word))
+}
+
+// CheckProjects returns the reasons for which hosts would refuse to deploy Projects, as far as the files tell.
+// omits reports whether a path of the tree stays out of commits.
+func CheckProjects(tree source.Tree, projects []*schema.Project, omits func(name string) bool) schema.Diagnostics {
+	var found schema.Diagnostics
+	for _, p := range projects {
+		c := &projectChecker{project: p, omits: omits, services: map[string]*service{}, files: map[string][]model{}, seen: map[visit]bool{}}
+		c.checkIgnored(tree.Files)
+		c.check(tree.Resolved)
+		found = append(found, c.found...)
+	}
+
+	return sorted(found)
+}
+
+// projectChecker checks the files of one Project. Their names are relative to its path.
+type projectChecker struct {
+	project *schema.Project
+	root    *os.Root
+	omits   func(name string) bool
+
+	files    map[string][]model
+	seen     map[visit]bool
+	services map[string]*service
+	// isPartial says that a file was not read, so that there may be more services.
+	isPartial bool
+
+	found schema.Diagnostics
+}
+
+// field returns the place of a finding about a field of the Project.
+func (c *projectChecker) field(name string) schema.Diagnostic {
+	at := c.project.Meta.Place
+	return schema.Diagnostic{File: at.File, Line: at.Line, Column: at.Column, Path: name}
+}
+
+func (c *projectChecker) refuse(at schema.Diagnostic, format string, args ...any) {
+	at.Severity = schema.Error
+	at.Width = 1
+	at.Object = "Project " + c.project.Meta.Name.String()
+	at.Message = schema.Printable(fmt.Sprintf(format, args...))
+	c.found = append(c.found, at)
+}
+
+var escapePattern = strings.NewReplacer("*", `\*`, "?", `\?`, "[", `\[`)
+
+// checkIgnored finds files of the Project among those that nodes read as documents.
+func (c *projectChecker) checkIgnored(read []schema.File) {
+	const message = "nodes read %s as documents; add this line to .poplinignore: /%s"
+	folder := c.project.Path + "/"
+
+	var others []string
+	holdsDocuments := false
+	for _, f := range read {
+		switch {
+		case !strings.HasPrefix(f.Path, folder):
+		case documentVersion.Match(f.Content):
+			holdsDocuments = true
+		default:
+			others = append(others, f.Path)
+		}
+	}
+
+	if len(others) > 0 && !holdsDocuments && !strings.HasPrefix(c.project.Meta.Place.File, folder) {
+		c.refuse(c.field("spec.path"), message, "the project's files", escapePattern.Replace(folder))
+		return
+	}
+
+	// A line for the whole folder would remove its documents.
+	for _, name := range others {
+		if fileName.MatchString(path.Base(name)) || slices.Contains(c.project.Files, strings.TrimPrefix(name, folder)) {
+			c.refuse(c.field("spec.path"), message, name, escapePattern.Replace(name))
+		}
+	}
+}
+
+// documentVersion matches the apiVersion of a document, but not that of Grafana's settings, which is a number.
+var documentVersion = regexp.MustCompile(`apiVersion"?: *["']?[a-z]`)
+
+const isOmitted = "git ignores it or has it in a submodule, so hosts do not get it"
+
+func (c *projectChecker) check(treeDir string) {
+	p := c.project
+	dir := filepath.Join(treeDir, p.Path)
+
+	resolved, err := filepath.EvalSymlinks(dir)
+	if err == nil && resolved != dir {
+		c.refuse(c.field("spec.path"), "%s passes a symbolic link; name the directory itself", p.Path)
+		return
+	}
+	if info, err := os.Stat(dir); err != nil || !info.IsDir() {
+		c.refuse(c.field("spec.path"), "there is no directory %s; spec.path is relative to the root of the documents", p.Path)
+		return
+	}
+	if c.omits(p.Path) {
+		c.refuse(c.field("spec.path"), "%s: %s", p.Path, isOmitted)
+		return
+	}
+
+	if c.root, err = os.OpenRoot(dir); err != nil {
+		c.refuse(c.field("spec.path"), "%v", err)
+		return
+	}
+	defer c.root.Close()
+
+	files := c.composeFiles()
+	if len(files) == 0 {
+		c.refuse(c.field("spec.path"), "%s has no compose.yaml or docker-compose.yml for hosts; commit one, or set spec.files", p.Path)
+		return
+	}
+
+	for _, file := range files {
+		c.load(c.field("spec.files"), origin{file: file, dir: path.Dir(files[0])})
+	}
+	c.checkServices()
+	c.checkNames("spec.pods", p.Pods)
+	c.checkNames("spec.jobs", p.Jobs)
+}
+
+func (c *projectChecker) composeFiles() []string {
+	if len(c.project.Files) > 0 {
+		return c.project.Files
+	}
+	return deploy.DefaultFiles(c.isCommitted)
+}
+
+func (c *projectChecker) isCommitted(name string) bool {
+	info, err := c.root.Lstat(name)
+	return err == nil && !info.IsDir() && !c.omits(path.Join(c.project.Path, name))
+}
+
+// checkNames refuses the entries of a field that name no service.
+func (c *projectChecker) checkNames(field string, names []string) {
+	for _, name := range names {
+		switch s := c.services[name]; {
+		case c.isPartial:
+		case s == nil:
+			known := slices.Collect(maps.Keys(c.services))
+			c.refuse(c.field(field), "the compose files have no service %q%s", name, parser.DidYouMean(name, known))
+		case !c.isEnabled(s): // COMPOSE_PROFILES in a .env may still enable it
+			c.refuse(c.field(field), "the service %s needs the profile %.80q; add it to spec.profiles", name, s.profiles[0])
+			c.found[len(c.found)-1].Severity = schema.Warning
+		}
+	}
+}
