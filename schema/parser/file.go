@@ -55,6 +55,9 @@ func (k ignoredKey) text(count int) string {
 	if k.reason != "" {
 		reason = ": " + k.reason
 	}
+	if k.foreign {
+		reason += suggestKind(k.name)
+	}
 	switch {
 	case k.foreign && count > 1:
 		return itoa(count) + " documents of kind " + k.name + " are ignored" + reason

@@ -96,6 +96,17 @@ func groupOf(apiVersion string) string {
 	return group
 }
 
+// suggestKind ends the warning about a foreign kind that may be a mistake for one with wasForeign, or returns "".
+func suggestKind(name string) string {
+	kind, group, _ := strings.Cut(name, ".")
+	for _, k := range documentKinds {
+		if k.wasForeign && !strings.Contains(group, ".") && (kind == k.name || suggest.Nearest(kind, []string{k.name}) != "") {
+			return "; did you mean " + k.name + " of " + k.apiVersion + "?"
+		}
+	}
+	return ""
+}
+
 // explainKind returns the message for an unsupported kind that is a mistake for
 // a supported one, or "" for a foreign kind.
 func explainKind(apiVersion, kind string, on features) string {

@@ -3,6 +3,7 @@ package admission
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"net/netip"
 	"slices"
 	"strings"
@@ -27,7 +28,7 @@ func joinReasons(a, b string) string { return strings.Trim(a+"; "+b, "; ") }
 // checkLosses returns a reason if documents or their numbers go in a way that is usually an accident.
 func checkLosses(before, after *schema.Config) string {
 	return cmp.Or(checkLists(before, after), checkRemovals(before, after), checkProjects(before, after, false),
-		checkRoster(before, after), checkNumbers(before, after), checkRelays(before, after))
+		checkRoster(before, after), checkNumbers(before, after), checkRelays(before, after), checkIgnoredProjects(before, after))
 }
 
 // CheckAfter is Check for a node with a history. Undoing its last step needs no acknowledgement, and
@@ -45,7 +46,7 @@ func checkLossesAfter(log history.Log, current, next Documents) string {
 		return checkRoster(current.Config, next.Config)
 	case log.Reverts(changes.Between(current.Config, next.Config)):
 		return cmp.Or(checkLists(current.Config, next.Config), checkRoster(current.Config, next.Config), checkNumbers(current.Config, next.Config),
-			checkProjects(current.Config, next.Config, true))
+			checkProjects(current.Config, next.Config, true), checkIgnoredProjects(current.Config, next.Config))
 	}
 	return reason
 }
@@ -174,6 +175,22 @@ func checkProjects(before, after *schema.Config, isRevert bool) string {
 	total := len(before.Projects)
 	if limit := removalLimit(before, after, total); lost > limit {
 		return fmt.Sprintf("it removes %d of %d Projects from a node, and the limit is %d", lost, total, limit)
+	}
+	return ""
+}
+
+// checkIgnoredProjects returns a reason if a Project disappears because its kind or apiVersion may be mistyped.
+// The parser ignores such a document instead of refusing the tree, which release 0.3.0 accepted.
+func checkIgnoredProjects(before, after *schema.Config) string {
+	if removed, _ := countLostProjects(before, after); removed == 0 {
+		return ""
+	}
+
+	for _, name := range slices.Sorted(maps.Keys(after.Ignored)) {
+		kind, _, _ := strings.Cut(name, ".")
+		if after.Ignored[name] > before.Ignored[name] && (strings.EqualFold(kind, "Project") || strings.HasSuffix(name, ".poplin")) {
+			return "it removes a Project, and adds a document of the ignored kind " + name + "; write kind: Project and apiVersion: poplin/v1alpha1"
+		}
 	}
 	return ""
 }

@@ -34,7 +34,9 @@ func TestValidateProjects(t *testing.T) {
 		{"older name", "mv compose.yaml docker-compose.yml", valid},
 		{"files", spec("s/pods:/files: [a.yml], &/"), "compose/shop/a.yml: it does not exist"},
 		{"empty", main(""), "have no services"},
-		{"syntax", main(`services:\n\tweb: {}`), `invalid YAML.*\n.*compose/shop/compose.yaml:2`},
+		{"syntax", main(`services:\n\tweb: {}`), `invalid YAML.*tabs.*\n.*compose/shop/compose.yaml:2`},
+		{"list", main("services: [web]"), "must be a map"},
+		{"kind", spec("s/Project/project/"), "did you mean Project of poplin/v1alpha1"},
 		{"duplicate", main(`services:\n  web: {}\n  web: {}`), `invalid YAML.*\n.*compose.yaml:3`},
 		{"endless alias", main(`services: &a {web: *a}`), "invalid YAML"},
 		{"override", override("["), "compose.override.yaml:"},
@@ -130,6 +132,8 @@ func TestRemovalLimitCoversProjects(t *testing.T) {
 		{"HEAD", "rm more.yaml", false}, // a revert
 		{"HEAD", relabel, true},
 		{"HEAD", relabel + "; rm last.yaml", true}, // more than a revert
+		{"HEAD", "sed -i s/Project/Projekt/ last.yaml", true},
+		{"HEAD", "sed -i s,poplin/v1alpha1,v1, shop.yaml", true},
 		{"HEAD", revoke, false},
 	} {
 		sh(t, "cd network; git checkout .;"+c.script)

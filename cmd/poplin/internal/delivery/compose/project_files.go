@@ -74,7 +74,7 @@ func (c *projectChecker) parse(file string, content []byte) []model {
 			err = document.Decode(new(any)) // finds duplicate keys, and aliases without an end
 		}
 		if err != nil {
-			c.refuseYAML(file, err)
+			c.refuseYAML(file, content, err)
 			return nil
 		}
 
@@ -82,14 +82,16 @@ func (c *projectChecker) parse(file string, content []byte) []model {
 		if document.Decode(&m) != nil { // compose judges the types
 			c.isPartial = true
 		}
-		if top := document.Content[0]; top.Kind != yaml.MappingNode && top.ShortTag() != "!!null" {
-			c.refuse(c.place(file, top), "a compose file must be a map with services")
+		for _, n := range []*yaml.Node{document.Content[0], fieldOf(&document, "services")} {
+			if n.Kind == yaml.SequenceNode || n.ShortTag() == "!!str" {
+				c.refuse(c.place(file, n), "this must be a map, as in services: {web: {image: nginx}}")
+			}
 		}
 		models = append(models, m)
 	}
 }
 
-func (c *projectChecker) refuseYAML(file string, err error) {
+func (c *projectChecker) refuseYAML(file string, content []byte, err error) {
 	at := c.place(file, new(yaml.Node))
 	message := err.Error()
 
@@ -97,6 +99,14 @@ func (c *projectChecker) refuseYAML(file string, err error) {
 		at.Line = load.Mark.Line
 		at.Column = max(load.Mark.Column, 1)
 		message = strings.TrimSpace(load.Message + " " + load.ContextMsg)
+	}
+
+	// The library does not name these, and people cannot see them.
+	switch {
+	case bytes.Contains(content, []byte("\n\t")):
+		message += "; the file has tabs as indentation"
+	case bytes.ContainsRune(content, '\u00a0'):
+		message += "; the file has a no-break space (U+00A0)"
 	}
 	c.refuse(at, "invalid YAML: %.300s", message)
 }
