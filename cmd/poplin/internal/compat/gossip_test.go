@@ -122,6 +122,7 @@ func everyMessage() []any {
 	head.Delivery = record.Delivery{
 		Offered: "r3", Held: "removal", Refused: record.Rejection{Revision: "r4", Error: "unsigned"}, Failure: "timeout",
 	}
+	head.Deployer = record.Deployer{Answers: true, Seen: true, Unproven: []record.ProjectVersion{7}, Overflow: true}
 	head.Release = "1.2.3"
 	head.Health = record.Health{
 		Critical: 1, Warnings: 2,
@@ -136,7 +137,7 @@ func everyMessage() []any {
 	labels := map[string]string{"a": "b"}
 	pods := []record.Pod{{
 		Namespace: "shop", Name: "web", Addresses: addresses, Ready: true, Engine: "cni", Labels: labels, Digests: record.DigestLabels(labels),
-		ProxyKey: "a2V5",
+		ProxyKey: "a2V5", Draining: true,
 	}}
 	tombstones := []ledger.Tombstone{{What: "node-9", Clock: stamp}}
 

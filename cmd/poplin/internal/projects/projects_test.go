@@ -36,7 +36,8 @@ type testNode struct {
 }
 
 func newPair() (a, b *testNode, config *schema.Config) {
-	config = &schema.Config{Cluster: &schema.Cluster{}, Projects: []*schema.Project{{Meta: schema.Meta{Name: shop}, Nodes: []string{"a", "b"}}}}
+	config = &schema.Config{Cluster: &schema.Cluster{}}
+	config.Projects = []*schema.Project{{Meta: schema.Meta{Name: shop}, Nodes: []string{"a", "b"}}}
 	a, b = &testNode{}, &testNode{}
 
 	connect := func(name string, n, peer *testNode) {
