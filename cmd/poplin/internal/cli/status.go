@@ -58,7 +58,7 @@ type statusOptions struct {
 func newStatusCommand() *cobra.Command {
 	var o statusOptions
 	c := &cobra.Command{
-		Use:               "status [peers|pods|services|overlay|dns|policies|routes|projects|alerts]",
+		Use:               "status [PART]",
 		Short:             "Show the status of this node",
 		Long:              statusHelp,
 		Example:           statusExample,

@@ -23,7 +23,7 @@ const waitHelp = `Wait until this node has reached a state:
   wait revision ID         the node has applied a revision, such as 4f2c9e1
   wait pod NAMESPACE/NAME  the pod has its network, so that processes can start
   wait revoked NAME        the node refuses a removed node, client or public key
-  wait deployed [PROJECT]  all hosts run their projects as the newest commit says
+  wait deployed [PROJECT]  all hosts run the projects of the newest commit
 
 The exit code is 4 if that takes longer than --timeout. A revision on probation
 must also be confirmed. Waiting ends early, with code 4 and the reason, if the
@@ -38,7 +38,7 @@ prints the reason, and waits for a correcting commit.
 "wait deployed" fetches like "wait synced", unless --revision names the commit.
 It waits for all projects, or for the named ones, by default for 15 minutes. It
 ends early, with code 4 and the cause, if a host refuses that commit, fails with
-it, or has no deployer. It waits for a host that is down, unless that is drained.
+it, or has no deployer. It waits for a host that is down, unless it is drained.
 
 --all leaves out nodes that do not answer, except with "wait revoked". For a
 client, that always waits for the node to which the client connected.`
@@ -48,7 +48,7 @@ func newWaitCommand() *cobra.Command {
 	var timeout time.Duration
 	var all bool
 	c := &cobra.Command{
-		Use:   "wait ready | synced | revision ID | pod NAME | revoked NAME | deployed [PROJECT...]",
+		Use:   "wait ready|synced|revision|pod|revoked|deployed [NAME...]",
 		Short: "Wait until this node has reached a state",
 		Long:  waitHelp,
 		Example: `  poplin wait ready
