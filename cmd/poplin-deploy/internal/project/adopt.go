@@ -93,6 +93,10 @@ func (p *preparation) moveHome(dir string) error {
 		return deploy.Error{What: dir + " may have more than this project, so it is not moved", Remedy: byHand}
 	}
 
+	if err := p.keepPrivate(resolved); err != nil {
+		return deploy.Error{What: err.Error(), Remedy: byHand}
+	}
+
 	// Unlike os.Rename, the system call replaces an empty directory.
 	if err := cmp.Or(os.MkdirAll(filepath.Dir(home), 0o755), syscall.Rename(resolved, home)); err != nil {
 		return deploy.Error{What: fmt.Sprintf("cannot move %s to %s: %v", dir, home, err), Remedy: byHand}
@@ -102,6 +106,23 @@ func (p *preparation) moveHome(dir string) error {
 	}
 
 	p.log.Info("moved the directory", "from", dir, "to", home)
+	return nil
+}
+
+// keepPrivate closes a directory to other users if only a parent has kept them out, as a home directory does.
+func (p *preparation) keepPrivate(dir string) error {
+	for parent := filepath.Dir(dir); parent != filepath.Dir(parent); parent = filepath.Dir(parent) {
+		if info, err := os.Stat(parent); err == nil && info.Mode()&0o001 != 0 {
+			continue
+		}
+
+		for _, c := range p.own() {
+			if slices.ContainsFunc(c.Mounts, func(m docker.Mount) bool { return isSameFile(m.Source, dir) }) {
+				return fmt.Errorf("outside of %s, all users of the host could read %s", parent, dir)
+			}
+		}
+		return os.Chmod(dir, 0o700)
+	}
 	return nil
 }
 

@@ -1,8 +1,11 @@
 package project
 
 import (
+	"encoding/json"
+	"errors"
 	"os"
 	"path/filepath"
+	"reflect"
 	"strings"
 	"testing"
 
@@ -85,6 +88,9 @@ func TestAdoption(t *testing.T) {
 		if !isSameFile(filepath.Join(dir, "data/rows"), filepath.Join(f.dir().Path, "data/rows")) {
 			t.Error("the data has not moved")
 		}
+		if info, err := os.Stat(dir); err != nil || info.Mode().Perm() != 0o700 {
+			t.Errorf("a directory from a private parent is open to all: %v, %v", info, err)
+		}
 	})
 }
 
@@ -109,6 +115,23 @@ func TestUnreadableStateIsNotReplaced(t *testing.T) {
 			if _, err := f.host.Open("shop", f); err == nil || !strings.Contains(err.Error(), want) {
 				t.Errorf("%s: got %v", content, err)
 			}
+		}
+	})
+}
+
+func TestCompatibleState(t *testing.T) {
+	simulate(t, func(t *testing.T, f *fake) {
+		fixture, err := os.ReadFile("testdata/state-1.json")
+		f.must(err)
+		f.write(f.path(stateFile), string(fixture))
+
+		f.open("shop")
+		f.must(f.save())
+
+		var want, got any
+		f.must(errors.Join(json.Unmarshal(fixture, &want), readJSON(f.path(stateFile), &got)))
+		if !reflect.DeepEqual(got, want) {
+			t.Errorf("got %v, want %v", got, want)
 		}
 	})
 }
