@@ -11,6 +11,7 @@ import (
 	"reflect"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/poplin-net/poplin/cmd/internal/deploy"
@@ -53,6 +54,7 @@ type Agent struct {
 	preparing chan struct{} // has an element for each preparation
 	hurry     chan struct{} // asks for an early exchange
 	running   sync.WaitGroup
+	lastFeed  atomic.Pointer[deploy.Feed] // nil if the last exchange has failed
 
 	// mu also guards the shared fields of the workers.
 	mu        sync.Mutex
@@ -115,7 +117,9 @@ func (a *Agent) exchange(ctx context.Context) (err error) {
 	limited, cancel := context.WithTimeout(ctx, 30*time.Second)
 	defer cancel()
 
-	if current.feed, err = a.o.Exchange(limited, a.Report()); err != nil {
+	current.feed, err = a.o.Exchange(limited, a.Report())
+	a.lastFeed.Store(current.feed)
+	if err != nil {
 		return err
 	}
 	a.take(ctx, current.feed)
@@ -190,6 +194,7 @@ func (a *Agent) take(ctx context.Context, feed *deploy.Feed) {
 	}
 	for name, w := range a.workers {
 		if goals[name].digest != w.goal.digest {
+			w.request = nil // it was for another commit
 			w.setGoal(goals[name])
 		}
 	}

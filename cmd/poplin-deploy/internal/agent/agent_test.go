@@ -148,7 +148,10 @@ func (h *host) Deploy(ctx context.Context) {
 	switch version := h.step(ctx, "deploy", plan.Target); {
 	case ctx.Err() != nil:
 	case version == "crash" || version == "full":
-		h.outcome = project.Outcome{Plan: plan, Broken: plan.Target.Digest(), Error: deploy.Error{What: version}, BadVersion: version == "crash"}
+		h.outcome = project.Outcome{Plan: plan, Broken: plan.Target.Digest(), Error: deploy.Error{What: version}}
+		if version == "crash" {
+			h.outcome.Culprit = "web"
+		}
 	default:
 		h.outcome = project.Outcome{Plan: plan}
 	}

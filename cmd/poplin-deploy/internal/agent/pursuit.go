@@ -38,7 +38,7 @@ func (p *pursuit) run(ctx context.Context) {
 	}
 
 	var nextAttempt time.Time
-	for pause := firstPause; ctx.Err() == nil; sleep(ctx, project.WatchInterval) {
+	for pause := firstPause; ctx.Err() == nil; sleep(ctx, p.watchInterval()) {
 		if !p.isReached() && !time.Now().Before(nextAttempt) {
 			p.noteRefusal(ctx, p.attempt(ctx))
 			nextAttempt = time.Now().Add(pause)
@@ -61,7 +61,7 @@ func (p *pursuit) isReached() bool {
 	}
 
 	o := p.project.Outcome()
-	return o.Plan != nil && !o.Removing && !o.Lost && o.Plan.Target.Digest() == p.goal.digest && (o.Broken == "" || o.BadVersion)
+	return o.Plan != nil && !o.Removing && !o.Lost && o.Plan.Target.Digest() == p.goal.digest && (o.Broken == "" || o.Culprit != "")
 }
 
 func (p *pursuit) noteRefusal(ctx context.Context, err error) {
@@ -198,7 +198,6 @@ func (p *pursuit) awaitTurn(ctx context.Context) error {
 
 func (p *pursuit) deploy(ctx context.Context) {
 	p.project.Deploy(p.process)
-	p.condition = project.Condition{}
 	p.noteEvent()
 
 	outcome := p.project.Outcome()
@@ -228,17 +227,19 @@ func (p *pursuit) watch() {
 	}
 }
 
+func (p *pursuit) watchInterval() time.Duration {
+	if p.condition.IsFresh {
+		return deploy.Interval
+	}
+	return project.WatchInterval
+}
+
 // broken returns the digest that does not work on this host, and why.
 func (p *pursuit) broken() (string, deploy.Error) {
 	if p.project == nil {
 		return "", deploy.Error{}
 	}
-
-	o := p.project.Outcome()
-	if o.Broken == "" && o.Plan != nil && p.condition.Down.What != "" {
-		return o.Plan.Target.Digest(), p.condition.Down
-	}
-	return o.Broken, o.Error
+	return p.project.Outcome().Failure()
 }
 
 // restingPhase returns the phase between attempts.

@@ -47,16 +47,15 @@ func newWorker(a *Agent, name string) *worker {
 
 	outcome := w.project.Outcome()
 	w.goal = goalOf(outcome.Plan)
-	w.status = deploy.Status{
-		Name: w.goal.target.Project.Name, Digest: w.goal.digest, Phase: deploy.Preparing, Broken: outcome.Broken, Error: outcome.Error,
-	}
+	w.status = deploy.Status{Name: w.goal.target.Project.Name, Digest: w.goal.digest, Phase: deploy.Preparing}
+	w.status.Broken, w.status.Error = outcome.Failure()
 
 	switch {
 	case outcome.Unfinished:
 		w.status.Phase = deploy.Deploying
 	case outcome.Removing:
 		w.setGoal(goal{})
-	case outcome.Broken != "":
+	case w.status.Broken != "":
 		w.status.Phase = deploy.Failed
 	}
 	return w
@@ -91,6 +90,14 @@ func (w *worker) Pods(ctx context.Context) (map[string]deploy.Pod, error) {
 		return nil, err
 	}
 	return feed.Pods, nil
+}
+
+// LastPods implements project.Balancer.
+func (w *worker) LastPods() map[string]deploy.Pod {
+	if feed := w.agent.lastFeed.Load(); feed != nil {
+		return feed.Pods
+	}
+	return nil
 }
 
 // setGoal ends a preparation, but no turn. The caller holds the lock.

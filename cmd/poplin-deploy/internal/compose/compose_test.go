@@ -12,7 +12,7 @@ func TestFindInputs(t *testing.T) {
 	tree := fstest.MapFS{
 		"app/compose.yaml": {Data: []byte(`
 name: shop-${STAGE}
-x-files: &files [a.env, {path: "${STAGE}.env", required: false}, "${OTHER:-fall-back}.env", /etc/shop.env]
+x-files: &files [a.env, {path: "${STAGE}.env", required: false}, "${OTHER:-fall-back}.env", ~/shop.env]
 include: [{path: ../db/db.yaml, project_directory: ../data, env_file: ../db/vars}]
 services:
   web: {env_file: *files, extends: {file: ../base.yaml, service: base}, ports: !reset []}`)},
@@ -26,7 +26,7 @@ services:
 	if want := []string{"app/compose.yaml", "base.yaml", "db/db.yaml"}; !slices.Equal(in.Files, want) || in.Name != "shop-live" {
 		t.Errorf("files %q, name %q", in.Files, in.Name)
 	}
-	for name := range strings.FieldsSeq("app/.env app/a.env app/live.env app/fall-back.env /etc/shop.env base.env db/vars data/db.env") {
+	for name := range strings.FieldsSeq("app/.env app/a.env app/live.env app/fall-back.env /root/shop.env base.env db/vars data/db.env") {
 		if !slices.Contains(in.EnvFiles, name) {
 			t.Errorf("%s is not in %q", name, in.EnvFiles)
 		}

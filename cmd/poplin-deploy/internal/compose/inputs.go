@@ -30,6 +30,7 @@ type Inputs struct {
 func FindInputs(tree fs.FS, files []string, dotEnv []byte) *Inputs {
 	in := &Inputs{tree: tree, variables: variables(dotEnv)}
 	in.variables["PWD"] = "."
+	in.variables["HOME"] = "/root"
 	in.Name = in.variables["COMPOSE_PROJECT_NAME"]
 
 	for _, file := range files {
@@ -103,6 +104,8 @@ func (in *Inputs) paths(root *yaml.Node, key string, dirs []string) (out []strin
 			queue = append(queue, child(node, key), child(node, "<<"))
 		case node.Kind != yaml.ScalarNode:
 			queue = append(append(queue, node.Alias), node.Content...)
+		case strings.HasPrefix(name, "~/"):
+			out = append(out, in.variables["HOME"]+name[1:])
 		case path.IsAbs(name):
 			out = append(out, name)
 		case name != "":

@@ -8,6 +8,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"net"
 	"net/http"
@@ -55,6 +56,7 @@ type State struct {
 	ExitCode  int
 	Pid       int
 	OOMKilled bool
+	StartedAt time.Time
 	Error     string // of the last start
 	Health    struct{ Status Health }
 }
@@ -187,6 +189,17 @@ func (c *Client) Volumes(ctx context.Context) ([]Resource, error) {
 func (c *Client) HasStartInterval(ctx context.Context) (bool, error) {
 	answer, err := get[struct{ APIVersion string }](ctx, c, "/version", nil)
 	return answer.APIVersion >= "1.44", err
+}
+
+// WasSignalled reports whether Docker has sent a container a signal in the last minute, as for `docker stop`, or cannot tell.
+func (c *Client) WasSignalled(ctx context.Context, id string) bool {
+	now := time.Now()
+	_, err := get[struct{}](ctx, c, "/events", url.Values{
+		"since":   {fmt.Sprint(now.Add(-time.Minute).Unix())},
+		"until":   {fmt.Sprintf("%d.%09d", now.Unix(), now.Nanosecond())},
+		"filters": {fmt.Sprintf(`{"container":[%q],"event":["kill"]}`, id)},
+	})
+	return !errors.Is(err, io.EOF)
 }
 
 // Instance returns a text that changes when the host boots or Docker restarts.

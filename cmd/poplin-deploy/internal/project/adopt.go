@@ -5,16 +5,13 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"io/fs"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"slices"
-	"strings"
 	"syscall"
 
 	"github.com/poplin-net/poplin/cmd/internal/deploy"
-	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/compose"
 	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/docker"
 )
 
@@ -143,132 +140,4 @@ func (p *preparation) isShared(dir string) bool {
 		_, isInside := below(dir, c.Config.Labels[docker.DirLabel])
 		return isInside && c.Project() != p.name
 	})
-}
-
-// checkNamesakes refuses to start a new project with empty volumes if it seems to exist under the name that compose would choose.
-func (p *preparation) checkNamesakes() error {
-	if p.spec.Named || len(p.own()) > 0 || len(p.state.Images) > 0 {
-		return nil
-	}
-
-	for _, name := range []string{p.inputs.Name, strings.ToLower(filepath.Base(filepath.Join(p.spec.Path, p.base()))), p.spec.Name.Name} {
-		if name == "" || exists(p.host.stateDirOf(name)) {
-			continue
-		}
-
-		hasContainer := slices.ContainsFunc(p.existing, func(c docker.Container) bool { return c.Project() == name })
-		hasVolume := slices.ContainsFunc(p.volumes, func(v docker.Resource) bool { return v.Labels[docker.ProjectLabel] == name })
-		if hasContainer || hasVolume {
-			return deploy.Error{
-				What:   fmt.Sprintf("the host has a compose project %s, and %s would start beside it without its data", name, p.name),
-				Remedy: fmt.Sprintf("set spec.composeName: to %s to take that project over, or to %s for a new one", name, p.name),
-			}
-		}
-	}
-	return nil
-}
-
-// checkAdoptedData refuses to replace containers from another directory with ones that would not find their data.
-func (p *preparation) checkAdoptedData() error {
-	for _, c := range filter(p.own(), p.isForeign) {
-		s, isActive := p.config.Services[c.Service()]
-		if !isActive && c.Runs() {
-			return deploy.Error{
-				What:   "the container " + nameOf(c) + " runs, but the project has no active service " + c.Service(),
-				Remedy: "add the service or its profile, or stop the container",
-			}
-		}
-		if !isActive {
-			continue
-		}
-
-		if err := p.checkAdoptedFiles(c); err != nil {
-			return err
-		}
-		for _, m := range c.Mounts {
-			if err := p.checkAdoptedMount(c, m, s); err != nil {
-				return err
-			}
-		}
-	}
-	return nil
-}
-
-func (p *preparation) checkAdoptedFiles(c docker.Container) error {
-	if used := strings.Split(c.Config.Labels[docker.FilesLabel], ","); len(used) > len(p.inputs.Files) {
-		return deploy.Error{
-			What:   "the container " + nameOf(c) + " was made from more compose files: " + strings.Join(used, ", "),
-			Remedy: "commit all of them, and name them in spec.files",
-		}
-	}
-
-	for _, name := range filter(p.inputs.EnvFiles, filepath.IsLocal) {
-		relative, _ := filepath.Rel(p.base(), name)
-		places := []string{filepath.Join(c.Config.Labels[docker.DirLabel], relative), filepath.Join(p.host.ConfigDir, p.spec.Path, name)}
-
-		if found := filter(places, exists); len(found) > 0 && !exists(filepath.Join(p.workDir(), name)) {
-			return deploy.Error{What: "the project would lose " + found[0], Remedy: "move it to " + filepath.Join(p.dir().Path, name)}
-		}
-	}
-	return nil
-}
-
-func (p *preparation) checkAdoptedMount(c docker.Container, old docker.Mount, s compose.Service) error {
-	var next compose.Mount
-	if i := slices.IndexFunc(s.Volumes, func(m compose.Mount) bool { return filepath.Clean(m.Target) == old.Destination }); i >= 0 {
-		next = s.Volumes[i]
-	}
-	for _, secret := range p.secretFiles(s) {
-		if next.Source == "" && filepath.Base(secret) == filepath.Base(old.Source) {
-			return nil // checkPaths covers it
-		}
-	}
-
-	// A running container has the data even if its path has gone, or leads elsewhere.
-	data := old.Source
-	if c.Runs() {
-		data = fmt.Sprintf("/proc/%d/root%s", c.State.Pid, old.Destination)
-	}
-
-	lost := fmt.Sprintf("service %s would lose the data that it has in %s", c.Service(), cmp.Or(old.Name, old.Source))
-	switch {
-	case old.Type == "tmpfs", next.Source == "" && (!old.RW || isAnonymous(old) || len(s.VolumesFrom) > 0):
-		return nil
-	case old.Type == "volume" && old.Name == p.config.Volumes[next.Source].Name:
-		return nil
-	case next.Type != "bind":
-		return deploy.Error{What: lost, Remedy: "mount it at " + old.Destination + " as before. A later commit may change that"}
-	case old.Source == next.Source, isSameFile(data, next.Source), p.hasOnlyCommitted(data, next.Source):
-		return nil
-	case (!c.Runs() || !old.RW) && exists(next.Source): // a person has copied it
-		return nil
-	}
-	return deploy.Error{What: lost, Remedy: fmt.Sprintf("run `docker compose -p %s stop`, and move the data to %s", p.name, next.Source)}
-}
-
-// hasOnlyCommitted reports whether the commit provides all files of an old mount at a new path. A mount without committed files
-// is one for data, even while it is empty.
-func (p *preparation) hasOnlyCommitted(old, next string) bool {
-	name, _ := below(p.dir().Path, next)
-	if len(p.committedBelow(next)) == 0 {
-		return false
-	}
-	if !exists(old) { // the commit has removed the script's link
-		old = filepath.Join(p.host.ConfigDir, p.spec.Path, name)
-	}
-
-	return filepath.WalkDir(old, func(path string, entry fs.DirEntry, err error) error {
-		if err != nil || entry.IsDir() {
-			return err
-		}
-
-		_, err = os.Lstat(filepath.Join(p.workDir(), name, strings.TrimPrefix(path, old)))
-		return err
-	}) == nil
-}
-
-func isSameFile(a, b string) bool {
-	x, errX := os.Stat(a)
-	y, errY := os.Stat(b)
-	return errX == nil && errY == nil && os.SameFile(x, y)
 }

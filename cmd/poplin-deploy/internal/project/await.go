@@ -2,7 +2,6 @@ package project
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -14,7 +13,7 @@ import (
 const (
 	pollInterval = 250 * time.Millisecond
 
-	// restartGrace is how long a container may restart if other services start in the same turn. Many programs
+	// restartGrace is how long a container may restart or be unhealthy if other services start in the same turn. Many programs
 	// exit until their database answers, and rely on their restart policy.
 	restartGrace = time.Minute
 
@@ -24,8 +23,9 @@ const (
 
 // readiness is what a turn has seen of a container.
 type readiness struct {
-	since    time.Time // zero while it is not ready
-	restarts int
+	since      time.Time // zero while it is not ready
+	restarts   int
+	hasCrashed bool
 }
 
 // await returns when the jobs among services have succeeded, and the others have been ready for the time to settle.
@@ -37,7 +37,7 @@ func (t *turn) await(ctx context.Context, services []Service) error {
 		}
 
 		var pods map[string]deploy.Pod
-		if slices.ContainsFunc(t.started, func(s Service) bool { return s.Pod }) {
+		if slices.ContainsFunc(services, func(s Service) bool { return s.Pod }) {
 			if pods, err = t.balancer.Pods(ctx); err != nil {
 				return err
 			}
@@ -47,7 +47,8 @@ func (t *turn) await(ctx context.Context, services []Service) error {
 		for _, s := range services {
 			hasSettled, err := t.judge(s, filter(containers, s.matches), pods)
 			if err != nil {
-				return errors.Join(err, ErrBadVersion)
+				t.culprit = s.Name
+				return err
 			}
 			isDone = isDone && hasSettled
 		}
@@ -64,12 +65,13 @@ func (t *turn) await(ctx context.Context, services []Service) error {
 }
 
 // admit ends the drain when the awaited services are ready, so that a version that crashes at a request does so during its turn.
-// A container without a health check that is no pod gives no sign of that, so it has to settle first.
+// A container without a health check that is no pod gives no sign of that, so it has to settle first. So does one that has crashed.
 func (t *turn) admit(awaited []Service, containers []docker.Container, haveSettled bool) {
 	var admitted []string
 	for _, s := range filter(awaited, func(s Service) bool { return !t.isCompleted(s) }) {
 		for _, c := range filter(containers, s.matches) {
-			if !haveSettled && (t.ready[c.ID].since.IsZero() || (!s.Pod && s.HealthTime == 0)) {
+			givesNoSign := !s.Pod && s.HealthTime == 0 && t.state.Proven[s.Name] != s.Digest
+			if r := t.ready[c.ID]; !haveSettled && (r.since.IsZero() || r.hasCrashed || givesNoSign) {
 				return
 			}
 			if s.StartFirst {
@@ -91,11 +93,10 @@ func (t *turn) judge(s Service, containers []docker.Container, pods map[string]d
 		return false, t.lacksContainer(s)
 	}
 
-	// A service that has run as a server does not become a job by ending.
+	// The new version of a server does not become a job by ending.
 	mayEnd := s.Kind == Job || (s.Kind == Either && t.state.Proven[s.Name] == "")
 	if mayEnd && len(filter(containers, docker.Container.Succeeded)) == len(containers) {
-		completed := append(t.state.Completed[s.Name], s.Digest)
-		t.state.Completed[s.Name] = completed[max(len(completed)-maxCompleted, 0):]
+		t.recordCompletion(s)
 		return true, nil
 	}
 
@@ -115,17 +116,30 @@ func (t *turn) judge(s Service, containers []docker.Container, pods map[string]d
 	return hasSettled, nil
 }
 
+func (p *Project) recordCompletion(s Service) {
+	completed := append(p.state.Completed[s.Name], s.Digest)
+	p.state.Completed[s.Name] = completed[max(len(completed)-maxCompleted, 0):]
+	delete(p.state.Proven, s.Name)
+}
+
 // follow updates the readiness of a container. It returns what the container has done if that fails the turn.
 func (t *turn) follow(s Service, c docker.Container, pods map[string]deploy.Pod) string {
 	r, isKnown := t.ready[c.ID]
 	hasRestarted := (isKnown && c.RestartCount != r.restarts) || c.State.Status == docker.Restarting
+	isUnhealthy := s.Kind != Job && c.Runs() && !works(c)
 	waitsFor := notReady(s, c, pods)
 
 	switch {
-	case hasRestarted || waitsFor != "":
+	case hasRestarted || isUnhealthy || waitsFor != "":
 		r.since = time.Time{}
 	case r.since.IsZero():
 		r.since = time.Now()
+	}
+
+	if hasRestarted && !r.hasCrashed {
+		r.hasCrashed = true
+		t.drained = append(t.drained, c.ID)
+		t.balancer.Drain(t.drained)
 	}
 	r.restarts = c.RestartCount
 	t.ready[c.ID] = r
@@ -137,9 +151,9 @@ func (t *turn) follow(s Service, c docker.Container, pods map[string]deploy.Pod)
 	hasCompany := slices.ContainsFunc(t.started, func(other Service) bool { return other.Name != s.Name && !t.isCompleted(other) })
 
 	switch waited := time.Since(t.began); {
-	case hasRestarted && hasCompany && waited < restartGrace:
+	case (hasRestarted || isUnhealthy) && hasCompany && waited < restartGrace:
 		return ""
-	case hasRestarted, !c.Runs(), s.Kind != Job && !works(c):
+	case hasRestarted, isUnhealthy, !c.Runs():
 		return fault(c)
 	case waitsFor != "" && waited > timeout:
 		return fmt.Sprintf("%s after %s", waitsFor, timeout)

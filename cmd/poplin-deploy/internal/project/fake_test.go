@@ -40,8 +40,8 @@ type fake struct {
 	instance          string
 	serial            int
 
-	draining, drained []string
-	events            []string
+	draining, drained, signalled []string
+	events                       []string
 	// afterCommand is called after each change.
 	afterCommand func()
 }
@@ -142,22 +142,30 @@ func (f *fake) Drain(ids []string) { f.draining = slices.Clone(ids) }
 func (f *fake) Pods(ctx context.Context) (map[string]deploy.Pod, error) {
 	f.drained = filter(f.drained, func(id string) bool { return slices.Contains(f.draining, id) })
 
+	pods := f.LastPods()
+	f.drained = f.draining
+	return pods, ctx.Err()
+}
+
+func (f *fake) LastPods() map[string]deploy.Pod {
 	pods := map[string]deploy.Pod{}
 	for _, c := range f.containers {
 		if c.Runs() && isOn(c.Container, "poplin") {
 			pods[c.ID] = deploy.Pod{Drained: slices.Contains(f.drained, c.ID), NotReady: map[string]string{"deaf": "port closed"}[c.Image]}
 		}
 	}
+	return pods
+}
 
-	f.drained = f.draining
-	return pods, ctx.Err()
+func (f *fake) WasSignalled(_ context.Context, id string) bool {
+	return slices.Contains(f.signalled, id)
 }
 
 func (f *fake) Containers(ctx context.Context, project string) (out []docker.Container, _ error) {
 	for _, c := range f.containers {
 		switch age := time.Since(c.started); {
 		case !c.Runs() || age < 3*time.Second:
-		case strings.HasPrefix(c.Image, "job"):
+		case strings.HasPrefix(c.Image, "job"), c.Image == "slow job" && age > 30*time.Second:
 			c.State = docker.State{Status: docker.Exited}
 		case c.Image == "crash":
 			c.State = docker.State{Status: docker.Exited, ExitCode: 3}
@@ -218,14 +226,15 @@ func (f *fake) act(command string, c *fakeContainer) {
 	case command == "rm":
 		f.containers = filter(f.containers, func(other *fakeContainer) bool { return other != c })
 	case command == "start" && !c.Runs():
-		c.State = docker.State{Status: docker.Running}
+		c.State = docker.State{Status: docker.Running, StartedAt: time.Now()}
 		c.started = time.Now()
 		f.events = append(f.events, "start "+c.Image)
 	case command == "stop" && c.Runs():
 		if isOn(c.Container, "poplin") && !slices.Contains(f.drained, c.ID) {
 			command = "stop without a drain"
 		}
-		c.State = docker.State{Status: docker.Exited, ExitCode: 143}
+		c.State = docker.State{Status: docker.Exited}
+		f.signalled = append(f.signalled, c.ID)
 		f.events = append(f.events, command+" "+c.Image)
 	}
 }

@@ -52,6 +52,7 @@ func (p *Project) Prepare(ctx context.Context, t *Target, r Request, copyTo func
 		prep.addSecretFiles,
 		prep.checkServices,
 		prep.checkAdoptedData,
+		prep.checkMovedData,
 		prep.checkResources,
 		prep.checkPaths,
 		prep.checkContainerNames,

@@ -21,8 +21,8 @@ func TestRefusalsStopNothing(t *testing.T) {
 		f.containers[0].NetworkSettings.Ports = map[string][]docker.Binding{"80/sctp": {{HostIP: "0.0.0.0", HostPort: "8080"}}}
 
 		f.open("shop")
-		f.deploy("{web: {image: a, volumes: [{type: bind, source: ./data, target: /d}]}}\nvolumes: {v: {name: v}}", "")
 		f.volumes = append(f.volumes, docker.Resource{Name: "v"})
+		f.deploy("{web: {image: a, volumes: [{type: bind, source: ./data, target: /d}]}}\nvolumes: {v: {name: v}}", "")
 		f.write(filepath.Join(f.dir().Path, ".env"), "PASSWORD=hunter2")
 		f.write(filepath.Join(f.dir().Path, "data/rows"), "")
 		f.must(os.Symlink("/etc", filepath.Join(f.dir().Path, "data/planted")))
@@ -43,6 +43,7 @@ func TestRefusalsStopNothing(t *testing.T) {
 			{"{web: {image: a, devices: [/dev/missing]}}", "needs /dev/missing"},
 			{"{web: {image: a, volumes: [{type: bind, source: ../data , target: /d}]}}", "the path ../data"},
 			{"{web: {image: a, volumes: [{type: bind, source: ./data/planted/cron.d, target: /d}]}}", "a container may have made"},
+			{"{web: {image: a, volumes: [{type: bind, source: ./shop/data, target: /d}]}}", "would lose the data"},
 			{"{web: {image: a, env_file: data/planted/passwd}}", "link"},
 			{"{web: {image: a}}\nnetworks: {n: {name: proxy, external: true}}", "external network proxy does not exist"},
 			{"{web: {image: a}}\nvolumes: {v: {name: v, driver: nfs}}", "cannot change the volume v"},

@@ -38,6 +38,7 @@ type Engine interface {
 	Networks(ctx context.Context) ([]docker.Resource, error)
 	Volumes(ctx context.Context) ([]docker.Resource, error)
 	HasStartInterval(ctx context.Context) (bool, error)
+	WasSignalled(ctx context.Context, id string) bool
 	Instance() string
 }
 
@@ -66,6 +67,8 @@ type Balancer interface {
 	Drain(ids []string)
 	// Pods returns the daemon's next answer. That covers all earlier calls of Drain.
 	Pods(ctx context.Context) (map[string]deploy.Pod, error)
+	// LastPods returns its last answer, or nil if it does not answer.
+	LastPods() map[string]deploy.Pod
 }
 
 // Target is what a commit wants of a project.
@@ -86,13 +89,8 @@ type Request struct {
 	Adopt bool `json:"adopt,omitempty"` // take over containers that run from another directory
 }
 
-// Kinds of errors.
-var (
-	// ErrConflict marks a refusal that the deployment of another project may resolve.
-	ErrConflict = errors.New("conflict with another project")
-	// ErrBadVersion marks the failure of a container. Unlike other failures, it is not tried again unless a person asks.
-	ErrBadVersion = errors.New("the version does not work")
-)
+// ErrConflict marks a refusal that the deployment of another project may resolve.
+var ErrConflict = errors.New("conflict with another project")
 
 // Project is one compose project. Only one goroutine may use it.
 type Project struct {

@@ -64,6 +64,7 @@ func (t *turn) create(ctx context.Context, s Service) (batch, error) {
 	if missing <= 0 {
 		return batch{}, nil
 	}
+	t.hasChanged = true
 	t.log.Info("creating", "service", s.Name)
 
 	// An interrupted compose leaves a container whose name is in the way of the next attempt.
@@ -153,6 +154,8 @@ func (t *turn) retireOrphans(ctx context.Context) error {
 }
 
 func (t *turn) retire(ctx context.Context, containers []docker.Container) error {
+	t.hasChanged = t.hasChanged || len(containers) > 0
+
 	if err := t.drain(ctx, t.pods(containers)); err != nil {
 		return err
 	}
@@ -211,7 +214,7 @@ func (p *Project) Remove(ctx context.Context) error {
 
 		p.state.Outcome = Outcome{}
 		p.state.Drain = nil
-		p.watcher = watcher{}
+		p.watcher = newWatcher()
 		p.balancer.Drain(nil)
 		p.log.Info("removed; the data stays", "dir", p.dir().Path)
 

@@ -37,6 +37,8 @@ type state struct {
 	Adopted bool `json:"adopted,omitempty"`
 	// Instance is that of the Docker in which the containers were started.
 	Instance string `json:"instance,omitempty"`
+	// Recovered is the digest that has had a second turn, because its culprit had recovered.
+	Recovered string `json:"recovered,omitempty"`
 	// Drain has the containers that a failed turn has left drained.
 	Drain []string `json:"drain,omitempty"`
 
@@ -48,7 +50,7 @@ type state struct {
 	Proven map[string]string `json:"proven"`
 	// Volumes has the anonymous volumes of each service, by their paths in the container.
 	Volumes map[string]map[string]string `json:"volumes"`
-	// Definitions has the Plan.Definitions of the last successful turn.
+	// Definitions has the Plan.Definitions of the last turn, if it has created them.
 	Definitions map[string]string `json:"definitions"`
 }
 
@@ -65,8 +67,18 @@ type Outcome struct {
 	// Broken is the digest of the last turn that has ended, if that has failed.
 	Broken string       `json:"broken,omitempty"`
 	Error  deploy.Error `json:"error,omitzero"`
-	// BadVersion says that the failure was an ErrBadVersion.
-	BadVersion bool `json:"badVersion,omitempty"`
+	// Culprit is the service whose container has failed the turn. Only a turn without one is tried again by itself.
+	Culprit string `json:"culprit,omitempty"`
+	// Down says what has stopped working since the turn.
+	Down deploy.Error `json:"down,omitzero"`
+}
+
+// Failure returns the digest that does not work on this host, and why.
+func (o Outcome) Failure() (string, deploy.Error) {
+	if o.Broken == "" && o.Down.What != "" {
+		return o.Plan.Target.Digest(), o.Down
+	}
+	return o.Broken, o.Error
 }
 
 // Names returns the projects that have a state.
@@ -101,6 +113,8 @@ func (h *Host) Open(name string, b Balancer) (*Project, error) {
 		return nil, deploy.Error{What: err.Error(), Remedy: "restore the file from a backup, or remove it; then jobs may run again"}
 	}
 
+	p.watcher = newWatcher()
+	p.watcher.hasCrashed = p.state.Down.What != ""
 	b.Drain(p.state.Drain)
 	return p, nil
 }

@@ -23,7 +23,8 @@ type turn struct {
 	ready   map[string]readiness // by container
 	drained []string
 
-	hasStartedAll bool
+	hasChanged, hasStartedAll bool
+	culprit                   string
 }
 
 // Begin saves that a turn runs, and updates the project's files. If it fails, there is no turn.
@@ -60,21 +61,34 @@ func (p *Project) Deploy(ctx context.Context) {
 		return
 	}
 
-	p.state.Outcome = Outcome{Plan: t.plan}
-	p.watcher = watcher{}
+	// A turn that has changed no container has not ended a crash loop.
+	if t.hasChanged || p.state.Broken != "" {
+		p.state.Down = deploy.Error{}
+		p.watcher = newWatcher()
+		p.watcher.deployed = time.Now()
+	}
+	p.state.Outcome = Outcome{Plan: t.plan, Down: p.state.Down}
+	p.watcher.compared = time.Time{}
+
 	if err == nil {
 		t.drained = nil
 		p.state.Adopted = false
+		p.state.Recovered = ""
 		p.state.Instance = instance
-		p.state.Definitions = t.plan.Definitions
 		p.recordImages(t.plan.Images)
 	} else {
 		p.state.Broken = t.plan.Target.Digest()
 		p.state.Error = Explain(err)
-		p.state.BadVersion = errors.Is(err, ErrBadVersion) && instance == p.host.Docker.Instance()
+		p.state.Instance = cmp.Or(p.state.Instance, instance)
+		p.watcher.lastFault = time.Now()
 		t.contain(ctx)
+
+		if instance == p.host.Docker.Instance() {
+			p.state.Culprit = t.culprit
+		}
 	}
 
+	p.recordDefinitions(ctx)
 	p.state.Drain = t.drained
 	p.balancer.Drain(t.drained)
 	p.host.forget(p.name)
@@ -133,20 +147,26 @@ func (t *turn) run(ctx context.Context) error {
 		if err := t.startWave(ctx, wave); err != nil {
 			return err
 		}
-		if err := t.await(ctx, filter(wave, func(s Service) bool { return isAwaited(s, pending, hasRunning) })); err != nil {
-			return err
-		}
-		if err := t.retireOld(ctx, wave); err != nil {
+		if err := t.complete(ctx, filter(wave, func(s Service) bool { return isAwaited(s, pending, hasRunning) })); err != nil {
 			return err
 		}
 	}
 
-	if err := t.retireOrphans(ctx); err != nil {
+	if err := t.retireOrphans(ctx); err != nil || len(t.started) == 0 {
 		return err
 	}
 
+	// A new service or a migration can break one that has not changed.
 	t.hasStartedAll = true
-	return t.await(ctx, t.started)
+	return t.complete(ctx, t.plan.Services)
+}
+
+// complete waits for services, and then removes their old containers.
+func (t *turn) complete(ctx context.Context, services []Service) error {
+	if err := t.await(ctx, services); err != nil {
+		return err
+	}
+	return t.retireOld(ctx, services)
 }
 
 // among returns the containers of a service.
@@ -219,7 +239,7 @@ func nextWave(pending []Service, hasRunning func(Service) bool) (wave, rest []Se
 // isAwaited reports whether a service has to work before the turn goes on: because a dependent says so, or because the
 // dependent runs and would be stopped in vain. One in the service's network namespace is cut off already.
 func isAwaited(s Service, pending []Service, hasRunning func(Service) bool) bool {
-	return s.Kind == Job || s.StartFirst || slices.ContainsFunc(pending, func(other Service) bool {
+	return s.Kind == Job || slices.ContainsFunc(pending, func(other Service) bool {
 		condition, depends := other.DependsOn[s.Name]
 		return depends && (condition != compose.Started || (other.NetworkOf != s.Name && (other.Kind == Job || hasRunning(other))))
 	})
@@ -234,18 +254,27 @@ func (t *turn) contain(ctx context.Context) {
 	}
 
 	t.drained = nil
-	for _, s := range t.started {
-		hasOld := slices.ContainsFunc(s.among(containers), func(c docker.Container) bool { return c.Runs() && !s.matches(c) })
-		failed := filter(containers, func(c docker.Container) bool { return s.matches(c) && (s.Kind != Job || c.RestartCount > 0) })
+	var failed []docker.Container
+
+	for _, s := range filter(t.plan.Services, func(s Service) bool { return !t.isCompleted(s) }) {
+		own := s.among(containers)
+		old := filter(own, func(c docker.Container) bool { return c.Runs() && !s.matches(c) })
 
 		switch {
-		case t.isCompleted(s), t.state.Proven[s.Name] == s.Digest && len(t.current(s, containers)) == s.Replicas:
-		case s.Kind != Job && !hasOld:
+		case s.Kind == Job:
+			failed = append(failed, filter(own, func(c docker.Container) bool { return c.RestartCount > 0 })...)
+		case len(old) > 0 && s.StartFirst:
+			failed = append(failed, filter(own, s.matches)...)
+			t.state.Proven[s.Name] = old[0].Config.Labels[digestLabel]
+		case s.Name == t.culprit || len(filter(own, works)) < len(own):
 			t.drained = ids(t.pods(containers))
-		case len(failed) > 0:
-			if err := t.docker(ctx, append([]string{"stop"}, ids(failed)...)...); err != nil {
-				t.log.Warn("cannot stop the failed containers", "service", s.Name, "error", err)
-			}
+		}
+	}
+
+	// They stay for their logs, and must not return after a reboot.
+	for _, c := range failed {
+		if err := cmp.Or(t.docker(ctx, "update", "--restart=no", c.ID), t.docker(ctx, "stop", c.ID)); err != nil {
+			t.log.Warn("cannot stop a failed container", "container", nameOf(c), "error", err)
 		}
 	}
 }

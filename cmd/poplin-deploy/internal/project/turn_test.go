@@ -7,6 +7,8 @@ import (
 	"slices"
 	"testing"
 	"time"
+
+	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/docker"
 )
 
 const startFirst = ", deploy: {update_config: {order: start-first}}"
@@ -72,7 +74,7 @@ func TestBadVersionsFail(t *testing.T) {
 
 			f.deploy("{web: {image: "+image+"}}", "service web "+want)
 			f.open("shop")
-			if !f.Outcome().BadVersion || !slices.Equal(f.draining, []string{f.containers[0].ID}) {
+			if f.Outcome().Culprit != "web" || !slices.Equal(f.draining, []string{f.containers[0].ID}) {
 				t.Errorf("%s after a restart: %+v, drained: %q", image, f.Outcome(), f.draining)
 			}
 			f.deploy("{web: {image: good}}", "")
@@ -173,23 +175,24 @@ func (f *fake) wantDown(after time.Duration, want string) {
 		time.Sleep(WatchInterval)
 	}
 
-	if got := f.Watch(f.t.Context()).Down.What; got != want {
+	f.Watch(f.t.Context())
+	if got := f.Outcome().Down.What; got != want {
 		f.t.Errorf("down: %q, want %q", got, want)
 	}
 }
 
 func TestWatch(t *testing.T) {
 	simulate(t, func(t *testing.T, f *fake) {
-		f.deploy("{db: {image: db}, seed: {image: job}}", "")
+		f.deploy("{db: {image: db}, seed: {image: job}, import: {image: slow job}}", "")
 		db := f.of("db")[0]
-		f.wantDown(time.Minute, "")
+		f.wantDown(freshTime, "")
 
 		db.RestartCount++
 		f.wantDown(30*time.Second, "")
 		f.wantDown(time.Minute, "")
 
 		f.act("stop", db)
-		f.wantDown(30*time.Second, "service db has exited with code 143")
+		f.wantDown(30*time.Second, "service db has exited with code 0")
 
 		f.events = nil
 		f.instance = "after a reboot"
@@ -197,13 +200,24 @@ func TestWatch(t *testing.T) {
 		f.wantEvents("start db")
 
 		f.deploy("{db: {image: leak}}", "")
-		f.wantDown(90*time.Second, "service db has exited and restarted")
+		f.wantDown(35*time.Second, "service db has exited and restarted")
+
+		// Neither a restart of the deployer nor a turn without a change ends the failure.
+		f.open("shop")
+		f.deploy("{db: {image: leak}}\nx-remark: new", "")
+		f.wantDown(0, "service db has exited and restarted")
+
+		f.deploy("{web: {image: web}}", "")
+		f.wantDown(0, "")
+		f.of("web")[0].Image = "deaf"
+		f.wantDown(minFaultTime, "service web is not ready (port closed)")
 	})
 }
 
 func TestRestoredStateOnAnEmptyHost(t *testing.T) {
 	simulate(t, func(t *testing.T, f *fake) {
 		project := stack("db", "job", "web") + "\nvolumes: {v: {name: v}}"
+		f.volumes = []docker.Resource{{Name: "v"}}
 		f.deploy(project, "")
 
 		f.containers = nil
@@ -215,5 +229,43 @@ func TestRestoredStateOnAnEmptyHost(t *testing.T) {
 
 		f.deploy(project, "")
 		f.wantEvents("start db", "start job", "start web")
+	})
+}
+
+func TestUnchangedServiceCanFailTheTurn(t *testing.T) {
+	simulate(t, func(t *testing.T, f *fake) {
+		f.deploy(stack("db", "job1", "web"), "")
+
+		f.afterCommand = func() {
+			if slices.Contains(f.events, "start job2") {
+				f.of("web")[0].Image = "crash"
+			}
+		}
+		f.deploy(stack("db", "job2", "web"), "service web has exited with code 3")
+	})
+}
+
+func TestOldContainerStaysUntilAllServicesWork(t *testing.T) {
+	simulate(t, func(t *testing.T, f *fake) {
+		f.deploy("{web: {image: web1}, worker: {image: worker}}", "")
+		f.deploy("{web: {image: web2"+startFirst+"}, worker: {image: loop}}", "service worker has exited and restarted")
+
+		if web := f.of("web"); len(web) != 2 || !web[0].Runs() || web[1].Runs() {
+			t.Errorf("events: %q", f.events)
+		}
+	})
+}
+
+func TestCulpritThatRecoversGetsOneMoreTurn(t *testing.T) {
+	simulate(t, func(t *testing.T, f *fake) {
+		for _, want := range []string{"", "web"} {
+			f.deploy("{web: {image: impatient}}", "service web has exited and restarted")
+			f.wantDown(2*quietTime, "")
+
+			if got := f.Outcome().Culprit; got != want {
+				t.Errorf("culprit %q, want %q", got, want)
+			}
+			f.containers = nil
+		}
 	})
 }

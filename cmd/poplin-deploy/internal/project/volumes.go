@@ -14,10 +14,9 @@ var anonymousName = regexp.MustCompile(`^[0-9a-f]{64}$`)
 
 func isAnonymous(m docker.Mount) bool { return m.Type == "volume" && anonymousName.MatchString(m.Name) }
 
-// recordVolumes notes the anonymous volumes of containers, and reports whether any is new.
+// recordVolumes notes the anonymous volumes of containers.
 // Those of a running container come first, and those of one that has never run are empty.
-func (p *Project) recordVolumes(containers []docker.Container) bool {
-	before := digest(p.state.Volumes)
+func (p *Project) recordVolumes(containers []docker.Container) {
 	started := filter(containers, func(c docker.Container) bool { return c.State.Status != docker.Created })
 
 	for _, c := range append(started, filter(containers, docker.Container.Runs)...) {
@@ -28,7 +27,24 @@ func (p *Project) recordVolumes(containers []docker.Container) bool {
 			p.state.Volumes[c.Service()][m.Destination] = m.Name
 		}
 	}
-	return digest(p.state.Volumes) != before
+}
+
+// recordDefinitions notes the definitions of the networks and volumes that exist after a turn. A failed one creates some, too.
+func (p *Project) recordDefinitions(ctx context.Context) {
+	networks, errNetworks := p.host.Docker.Networks(ctx)
+	volumes, errVolumes := p.host.Docker.Volumes(ctx)
+	if errNetworks != nil || errVolumes != nil {
+		return
+	}
+
+	p.state.Definitions = map[string]string{}
+	for kind, existing := range map[string][]docker.Resource{"network": networks, "volume": volumes} {
+		for _, r := range existing {
+			if key := (resource{kind: kind, name: r.Name}).String(); p.state.Plan.Definitions[key] != "" {
+				p.state.Definitions[key] = p.state.Plan.Definitions[key]
+			}
+		}
+	}
 }
 
 // volumesOverride is a compose file.

@@ -20,35 +20,51 @@ const (
 	minFaultTime = 20 * time.Second
 	quietTime    = time.Minute
 
+	// freshTime is how long after a turn a single crash is a failure. Other hosts are about to take that version.
+	freshTime = 2 * time.Minute
+
 	// keptInterval is the time between two comparisons of the project's files.
 	keptInterval = time.Minute
 )
 
 // Condition is the state of a project between turns.
 type Condition struct {
-	// Down says what has stopped working since the last turn.
-	Down deploy.Error
+	// IsFresh says that containers are new, and should be watched more often.
+	IsFresh bool
 	// Images and Kept are those of deploy.Status.
 	Images map[string]string
 	Kept   []string
 }
 
-// watcher is the memory of Watch. A turn resets it.
+// watcher is the memory of Watch.
 type watcher struct {
 	Condition
-	restarts              map[string]int // by container
+	last map[string]docker.Container // by ID
+	// ready has the start after which each pod was last ready.
+	ready map[string]time.Time
+
+	deployed, compared    time.Time
 	firstFault, lastFault time.Time
-	hasRestarted          bool // since firstFault
-	compared              time.Time
+	hasCrashed            bool // since firstFault
 }
 
-// Watch looks at the containers of a project that had a turn. It does not call compose.
+func newWatcher() watcher { return watcher{ready: map[string]time.Time{}, lastFault: time.Now()} }
+
+// Watch looks at the containers of a project that had a turn. It updates the Outcome, and does not call compose.
 func (p *Project) Watch(ctx context.Context) Condition {
 	w := &p.watcher
 	if p.state.Plan == nil {
 		return Condition{}
 	}
 
+	before := digest(p.state)
+	defer func() {
+		if p.unsaved || digest(p.state) != before {
+			p.unsaved = p.save() != nil
+		}
+	}()
+
+	w.IsFresh = time.Since(w.deployed) < freshTime
 	if time.Since(w.compared) >= keptInterval {
 		w.Kept, _ = p.dir().Check(p.state.Plan.Target.Files, nil) // the next preparation reports errors
 		w.compared = time.Now()
@@ -56,29 +72,27 @@ func (p *Project) Watch(ctx context.Context) Condition {
 
 	containers, err := p.containers(ctx)
 	if err != nil {
-		w.note(deploy.Error{What: err.Error(), Remedy: "start Docker"})
+		p.note(deploy.Error{What: err.Error(), Remedy: "start Docker"})
 		return w.Condition
 	}
 
 	if instance := p.host.Docker.Instance(); instance != p.state.Instance {
+		w.last = nil // no container has ended by itself
 		isMissing := func(s Service) bool { return len(s.among(containers)) == 0 }
 		p.state.Lost = p.state.Broken == "" && slices.ContainsFunc(p.servers(), isMissing)
 
 		if p.revive(ctx, containers) {
 			p.state.Instance = instance
-			p.unsaved = true
 		}
 	}
-	if p.recordVolumes(containers) || p.unsaved {
-		p.unsaved = p.save() != nil
-	}
 
-	w.note(p.firstFault(containers))
+	p.recordVolumes(containers)
+	p.note(p.firstFault(ctx, containers))
 
 	w.Images = map[string]string{}
-	w.restarts = map[string]int{}
+	w.last = map[string]docker.Container{}
 	for _, c := range containers {
-		w.restarts[c.ID] = c.RestartCount
+		w.last[c.ID] = c
 		if c.Runs() || w.Images[c.Service()] == "" {
 			w.Images[c.Service()] = cmp.Or(c.Config.Labels[imageLabel], c.Config.Image)
 		}
@@ -86,21 +100,45 @@ func (p *Project) Watch(ctx context.Context) Condition {
 	return w.Condition
 }
 
-func (w *watcher) note(fault deploy.Error) {
+// note updates the Outcome with the result of one look.
+func (p *Project) note(fault deploy.Error) {
+	w := &p.watcher
 	now := time.Now()
 
-	switch {
-	case fault.What != "":
+	if fault.What != "" {
 		w.firstFault = cmp.Or(w.firstFault, now)
 		w.lastFault = now
-		if w.Down.What == "" && now.Sub(w.firstFault) >= minFaultTime {
-			w.Down = fault
+		if now.Sub(w.firstFault) >= minFaultTime || (w.IsFresh && w.hasCrashed) {
+			p.state.Down = cmp.Or(p.state.Down, fault)
 		}
-	case !w.hasRestarted || now.Sub(w.lastFault) >= quietTime:
-		w.firstFault = time.Time{}
-		w.hasRestarted = false
-		w.Down = deploy.Error{}
+		return
 	}
+
+	isQuiet := now.Sub(w.lastFault) >= quietTime
+	if isQuiet || !w.hasCrashed {
+		w.firstFault = time.Time{}
+		w.hasCrashed = false
+		p.state.Down = deploy.Error{}
+	}
+
+	// The culprit may have waited for another project. But it may also work only because it is drained, so it gets one more turn.
+	if s, ok := p.culprit(); ok && isQuiet && p.state.Recovered != p.state.Broken {
+		p.log.Info("trying again, because the service works now", "service", s.Name)
+		p.state.Recovered = p.state.Broken
+		p.state.Culprit = ""
+	}
+}
+
+// culprit returns the server that has failed the turn, if its containers were left running.
+func (p *Project) culprit() (Service, bool) {
+	for _, s := range p.servers() {
+		for _, c := range p.watcher.last {
+			if s.Name == p.state.Culprit && s.matches(c) && c.Runs() {
+				return s, true
+			}
+		}
+	}
+	return Service{}, false
 }
 
 // servers returns the services that should run.
@@ -108,27 +146,50 @@ func (p *Project) servers() []Service {
 	return filter(p.state.Plan.Services, func(s Service) bool { return s.Kind != Job && !p.isCompleted(s) })
 }
 
-func (p *Project) firstFault(containers []docker.Container) deploy.Error {
-	for _, s := range p.servers() {
+func (p *Project) firstFault(ctx context.Context, containers []docker.Container) deploy.Error {
+	services := p.servers()
+	if s, ok := p.culprit(); ok {
+		services = []Service{s} // the turn may not have reached the others
+	}
+
+	for _, s := range services {
 		own := s.among(containers)
 		if len(own) < s.Replicas {
 			return p.lacksContainer(s)
 		}
 
 		for _, c := range own {
-			before, isKnown := p.watcher.restarts[c.ID]
-			hasRestarted := isKnown && c.RestartCount > before
-			p.watcher.hasRestarted = p.watcher.hasRestarted || hasRestarted
-
-			switch {
-			case hasRestarted || !works(c):
-				return p.failure(s, c, fault(c))
-			case s.Pod && !isOn(c, p.state.Plan.Target.Network):
-				return deploy.Error{
-					What: "service " + s.Name + " is no pod any more, as after `docker compose up`", Remedy: p.applyAgain() + " on the host",
-				}
+			if fault := p.examine(ctx, s, c); fault.What != "" {
+				return fault
 			}
 		}
+	}
+	return deploy.Error{}
+}
+
+// examine returns the fault of a container, if it has one.
+func (p *Project) examine(ctx context.Context, s Service, c docker.Container) deploy.Error {
+	w := &p.watcher
+	last, isKnown := w.last[c.ID]
+	hasEnded := last.Runs() && c.State.Status == docker.Exited && !p.host.Docker.WasSignalled(ctx, c.ID)
+	pod, isPod := p.balancer.LastPods()[c.ID]
+
+	switch {
+	case hasEnded && c.Succeeded() && s.Kind == Either && !s.Pod:
+		p.recordCompletion(s)
+	case hasEnded || (isKnown && c.RestartCount > last.RestartCount):
+		w.hasCrashed = true
+		return p.failure(s, c, fault(c))
+	case !works(c):
+		return p.failure(s, c, fault(c))
+	case s.Pod && !isOn(c, p.state.Plan.Target.Network):
+		return deploy.Error{
+			What: "service " + s.Name + " is no pod any more, as after `docker compose up`", Remedy: p.applyAgain() + " on the host",
+		}
+	case isPod && pod.NotReady == "":
+		w.ready[c.ID] = c.State.StartedAt
+	case isPod && (w.ready[c.ID].Equal(c.State.StartedAt) || time.Since(c.State.StartedAt) > p.host.StartTimeout+s.HealthTime):
+		return p.failure(s, c, "is not ready ("+pod.NotReady+")")
 	}
 	return deploy.Error{}
 }
