@@ -78,3 +78,23 @@ func TestBrokenPaths(t *testing.T) {
 		}
 	}
 }
+
+func TestDrainedPodIsTheLastChoiceOfAHeadlessService(t *testing.T) {
+	config := goldentest.Config(t, goldentest.ClusterText+`
+--- {apiVersion: poplin/v1alpha1, kind: Node, metadata: {name: node-1}, spec: {addresses: [192.0.2.1]}}
+--- {apiVersion: v1, kind: Service, metadata: {name: s}, spec: {clusterIP: None, selector: {app: a}}}
+--- {apiVersion: v1, kind: Pod, metadata: {name: p1, labels: {app: a}}, spec: {nodeName: node-1}}
+--- {apiVersion: v1, kind: Pod, metadata: {name: p2, labels: {app: a}}, spec: {nodeName: node-1}}`)
+
+	for hasSubstitute, want := range map[bool]string{false: "10.244.1.2", true: "10.244.1.3"} {
+		v := clusterView("node-1", nil, nil)
+		v.Self.Pods = []record.Pod{
+			{Namespace: "default", Name: "p1", Addresses: goldentest.Addresses("10.244.1.2"), Draining: true},
+			{Namespace: "default", Name: "p2", Addresses: goldentest.Addresses("10.244.1.3"), Ready: hasSubstitute},
+		}
+
+		if got := NewResolver(config).Resolve(v, Host{Node: "node-1"})[0].Headless; len(got) != 1 || got[0].Address.String() != want {
+			t.Errorf("got %v, want %s", got, want)
+		}
+	}
+}

@@ -43,7 +43,7 @@ func (e HeadlessEndpoint) Compare(o HeadlessEndpoint) int {
 
 // headless returns the ready endpoints of a headless service in the families that it uses,
 // sorted and without duplicates. Terminating endpoints are not ready, even if they still
-// serve, unless the service has publishNotReadyAddresses.
+// serve, unless the service has publishNotReadyAddresses. Those that a deployment drains are the last choice.
 func (r *Resolver) headless(s *schema.Service) []HeadlessEndpoint {
 	if !s.Headless || s.Type == schema.ExternalName {
 		return nil
@@ -59,6 +59,9 @@ func (r *Resolver) headless(s *schema.Service) []HeadlessEndpoint {
 			ready = preferReachable(ready)
 		}
 		if len(ready) == 0 { // clients would cache the answer that there is no address
+			ready = filter(all, func(c candidate) bool { return c.ready && c.stopping })
+		}
+		if len(ready) == 0 {
 			ready = filter(pausedCandidates(all), func(c candidate) bool { return !c.terminating })
 		}
 		for _, c := range ready {
