@@ -94,8 +94,8 @@ func (w deployWait) judge(s api.Status, list api.Projects) shortfall {
 
 	var failures, delays []string
 	for _, p := range projects {
-		if len(p.Hosts) == 0 && len(w.names) > 0 {
-			failures = append(failures, fmt.Sprintf("%s selects no node", p.Name))
+		if len(p.Hosts) == 0 {
+			failures = append(failures, fmt.Sprintf("%s selects no node; correct its nodeName or nodeSelector, or remove it", p.Name))
 		}
 
 		var failed []api.ProjectHost

@@ -57,3 +57,12 @@ func TestWaitDeployed(t *testing.T) {
 		}
 	}
 }
+
+func TestProjectWithoutANodeIsNotDeployed(t *testing.T) {
+	list := api.Projects{Revision: "main@2222222", Projects: []api.Project{{Name: schema.Name{Namespace: "web", Name: "shop"}}}}
+
+	got := deployWait{revision: "2222222"}.judge(api.Status{}, list)
+	if !got.isFinal || !strings.Contains(got.text, "web/shop selects no node") {
+		t.Errorf("got %+v", got)
+	}
+}
