@@ -3,6 +3,7 @@ package planner
 import (
 	"cmp"
 	"maps"
+	"path"
 	"slices"
 	"strings"
 
@@ -48,6 +49,8 @@ func (c *comparison) compareProjects(before, after *schema.Config) {
 
 		if was.NameOnHost() != now.NameOnHost() {
 			add(outage, "renamed", kept, " from "+was.NameOnHost()+" to "+now.NameOnHost()+"; its data stays with the old name")
+		} else if from, to := workingDir(was), workingDir(now); from != to {
+			add(outage, "changed", kept, ": its relative paths move from "+from+" to "+to+"; data and .env do not follow")
 		}
 		if fields := changedProjectFields(was, now); len(fields) > 0 {
 			add(topology, "changed", kept, ": "+strings.Join(fields, ", "))
@@ -55,6 +58,15 @@ func (c *comparison) compareProjects(before, after *schema.Config) {
 			add(other, "changed", kept, ": metadata.labels, which restart nothing")
 		}
 	}
+}
+
+// workingDir returns the directory of a host to which the paths in a project's compose files are relative.
+func workingDir(p *schema.Project) string {
+	dir := path.Join("/srv/poplin", p.NameOnHost())
+	if len(p.Files) == 0 {
+		return dir
+	}
+	return path.Join(dir, path.Dir(p.Files[0]))
 }
 
 // splitNodes divides nodes into those that are in a sorted list, and the others.

@@ -89,6 +89,8 @@ func TestPlanProjects(t *testing.T) {
 		"rm shop.yaml": "removed on alpha, beta; its containers stop",
 		"sed -i '/beta/s/role: web/role: db/' cluster.yaml": "removed on beta; its data stays there",
 		"sed -i 's/pods:/composeName: new, &/' shop.yaml":   "renamed on alpha, beta from shop to new",
+
+		"sed -i 's|compose/shop|compose, files: [shop/compose.yaml]|' shop.yaml": "changed .* to /srv/poplin/shop/shop; data and .env do not",
 	} {
 		sh(t, "cd network; git checkout .;"+script)
 		expect(t, plan, 1, "^Harmful:\nproject default/shop is "+want)
