@@ -8,7 +8,7 @@ import (
 	"slices"
 )
 
-const remedyForChange = "commit the host's version, or move the file away"
+const remedyForChange = "move the file away, or commit the host's version if it has no passwords"
 
 // found is what a host has at a path.
 type found struct {
