@@ -42,6 +42,8 @@ type Config struct {
 	Unenforced int
 	// UnknownKinds are the kinds of the group poplin that this release ignores, except those that ignoreKinds names.
 	UnknownKinds []string
+	// SkippedKinds are the kinds that were not read, because they make a tree invalid that another release has accepted.
+	SkippedKinds []string
 	// ListErrors are the errors because of which a ServiceList or PodList is ignored, each with its place.
 	ListErrors []string
 	// Unapplied are the warnings about kustomizations, and about source-range annotations without a valid range.

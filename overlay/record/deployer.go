@@ -5,7 +5,7 @@ import (
 	"slices"
 )
 
-// Deployer is what peers must know of a node's compose projects when the node is dead. They ask a live node for the rest.
+// Deployer is what peers must know of a node's compose projects at all times, or when the node is dead. They ask for the rest.
 type Deployer struct {
 	// Answers says that the node answers questions about projects. Releases up to 0.3.0 do not.
 	Answers bool `json:"answers,omitempty"`
@@ -15,13 +15,21 @@ type Deployer struct {
 	Unproven []ProjectVersion `json:"unproven,omitempty"`
 	// Overflow takes the place of an Unproven that would be too long. It stands for all versions.
 	Overflow bool `json:"overflow,omitempty"`
+	// Excused are the Services whose lack of endpoints a running or failed deployment on the node explains.
+	Excused []ServiceHash `json:"excused,omitempty"`
 }
+
+// ServiceHash is a hash of the name of a Service. All nodes compute the same one.
+type ServiceHash uint32
 
 // ProjectVersion is a hash of the name and the digest of a project. All nodes compute the same one.
 type ProjectVersion uint32
 
-// maxUnproven keeps a Deployer below 1,500 bytes.
-const maxUnproven = 128
+// These limits keep a Deployer below 2,300 bytes.
+const (
+	maxUnproven = 128
+	maxExcused  = 64
+)
 
 // Has reports whether a version is unproven on the node.
 func (d Deployer) Has(v ProjectVersion) bool { return d.Overflow || slices.Contains(d.Unproven, v) }
@@ -32,12 +40,15 @@ func (d Deployer) normalize() Deployer {
 		d.Unproven = nil
 		d.Overflow = true
 	}
+
+	d.Excused = slices.Compact(slices.Sorted(slices.Values(d.Excused)))
+	d.Excused = d.Excused[:min(len(d.Excused), maxExcused)]
 	return d
 }
 
 func (d Deployer) check() error {
-	if len(d.Unproven) > maxUnproven {
-		return errors.New("too many versions of projects")
+	if len(d.Unproven) > maxUnproven || len(d.Excused) > maxExcused {
+		return errors.New("too many versions or Services of projects")
 	}
 	return nil
 }

@@ -27,6 +27,7 @@ func (p *Parser) ParseSaved(files []schema.File) (*schema.Config, schema.Diagnos
 		return nil, diagnostics
 	}
 
+	config.SkippedKinds = earlier.skipped
 	config.UnknownKinds = slices.DeleteFunc(config.UnknownKinds, func(name string) bool {
 		return slices.Contains(earlier.skipped, strings.TrimSuffix(name, "."+ownGroup))
 	})

@@ -91,6 +91,7 @@ func (d *Daemon) readStatus(depth statusDepth) api.Status {
 	}
 	if isConfigured {
 		n.addComponents(&s, snap, depth)
+		n.live.projects.Excuse(s.Problems, snap)
 	} else if docs.Current != nil && depth == statusFull { // the host may be why no round gets that far
 		s.Problems = append(s.Problems, d.host.check(docs.Current.Config)...)
 	}

@@ -123,6 +123,7 @@ func everyMessage() []any {
 		Offered: "r3", Held: "removal", Refused: record.Rejection{Revision: "r4", Error: "unsigned"}, Failure: "timeout",
 	}
 	head.Deployer = record.Deployer{Answers: true, Seen: true, Unproven: []record.ProjectVersion{7}, Overflow: true}
+	head.Deployer.Excused = []record.ServiceHash{8}
 	head.Release = "1.2.3"
 	head.Health = record.Health{
 		Critical: 1, Warnings: 2,

@@ -28,6 +28,8 @@ const (
 type drain struct {
 	began  time.Time
 	isDone atomic.Bool
+	// wasSkipped says that it is done only because no other endpoint was ready.
+	wasSkipped atomic.Bool
 
 	// The fields below belong to advanceDrains.
 	avoidedBy map[string]bool // by node, including this one
@@ -54,9 +56,14 @@ func (p *Projects) Draining() (pods []schema.Name) {
 
 // setDrains replaces the containers that are drained. The caller holds p.mu.
 func (p *Projects) setDrains(ids []string) {
+	// A container whose drain ends may be the substitute that the others have lacked, as with start-first. So theirs begin again.
+	hasEnded := slices.ContainsFunc(p.applied.containers, func(c containers.Container) bool {
+		return p.drains[c.ID] != nil && !slices.Contains(ids, c.ID)
+	})
+
 	next := map[string]*drain{}
 	for _, id := range ids {
-		if next[id] = p.drains[id]; next[id] == nil {
+		if next[id] = p.drains[id]; next[id] == nil || (hasEnded && next[id].wasSkipped.Load()) {
 			next[id] = &drain{began: time.Now(), avoidedBy: map[string]bool{}}
 		}
 	}
@@ -82,6 +89,10 @@ func (p *Projects) advanceDrains(ctx context.Context) (pause time.Duration) {
 		return 0
 	}
 
+	isStale := slices.ContainsFunc(last.containers, func(c containers.Container) bool {
+		return (drains[c.ID] != nil) != slices.Contains(last.Inputs.Draining, c.Pod)
+	})
+
 	open := map[*drain]containers.Container{}
 	var senders []string
 	for _, c := range last.containers {
@@ -90,8 +101,9 @@ func (p *Projects) advanceDrains(ctx context.Context) (pause time.Duration) {
 		case time.Since(d.began) >= maxDrain:
 			p.o.Log.Info("the drain of a container has timed out", "container", c.Name, "unconfirmed", p.senders(d))
 			d.isDone.Store(true)
-		case !slices.Contains(last.Inputs.Draining, c.Pod) || !last.Inputs.Members.Joined:
+		case isStale || !last.Inputs.Members.Joined:
 		case !last.hasSubstitute(c.Pod):
+			d.wasSkipped.Store(true)
 			d.isDone.Store(true)
 		default:
 			open[d] = c

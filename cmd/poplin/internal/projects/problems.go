@@ -91,9 +91,14 @@ func (p *project) problems() (out []record.Problem) {
 	version := func(digest string) string { return fmt.Sprintf("%s#%08x", s.Name, versionOf(s.Name, digest)) }
 
 	if p.failure.What != "" {
+		effect := ""
+		if len(p.outages) > 0 {
+			effect = "; Services with no ready endpoint: " + record.JoinNames(p.outages)
+		}
+
 		out = append(out, record.Problem{
 			Code: "project-failed", Subject: "project " + version(cmp.Or(s.Broken, s.Digest)),
-			What:   fmt.Sprintf("project %s has failed: %s", s.Name, p.failure.What),
+			What:   fmt.Sprintf("project %s has failed: %s%s", s.Name, p.failure.What, effect),
 			Remedy: cmp.Or(p.failure.Remedy, commitRemedy),
 		}.WithSeverity())
 	}

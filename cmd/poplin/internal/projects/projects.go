@@ -3,6 +3,7 @@
 //	socket.go               the reports of the program, and its feed
 //	rule.go, turns.go       which host may deploy a project now
 //	drain.go, tcp.go        when a container may stop
+//	outages.go              which alerts a deployment explains
 //	questions.go            what nodes ask each other
 //	status.go, problems.go  what people see
 package projects
@@ -65,13 +66,14 @@ type Options struct {
 // Projects is the component of the daemon. It is safe for concurrent use.
 type Projects struct {
 	o Options
-	// turnWork and drainWork signal a report with something to do.
-	turnWork, drainWork chan struct{}
-	survey              survey
+	// These channels signal a report with something to do.
+	turnWork, drainWork, excuseWork chan struct{}
+	survey                          survey
 
 	mu       sync.Mutex
 	deployer deployer
 	drains   map[string]*drain // by the ID of the container
+	excuses  map[record.ServiceHash]excuse
 	// prepared are the containers of the round that runs.
 	prepared []containers.Container
 	applied  round
@@ -99,6 +101,11 @@ type project struct {
 	turn
 	// refusal and failure outlast the attempts to overcome them, so that each is one alert.
 	refusal, failure deploy.Error
+
+	// pods has the last pod of each compose service.
+	pods map[string]*schema.Pod
+	// outages are the Services that the failure has left without endpoints.
+	outages []string
 }
 
 func (d *deployer) presence() presence {
@@ -115,7 +122,10 @@ func (d *deployer) presence() presence {
 
 // New returns the component.
 func New(o Options) *Projects {
-	return &Projects{o: o, turnWork: make(chan struct{}, 1), drainWork: make(chan struct{}, 1), deployer: deployer{heard: time.Now()}}
+	return &Projects{
+		o: o, deployer: deployer{heard: time.Now()}, excuses: map[record.ServiceHash]excuse{},
+		turnWork: make(chan struct{}, 1), drainWork: make(chan struct{}, 1), excuseWork: make(chan struct{}, 1),
+	}
 }
 
 // Restore takes what the previous daemon has published. It must be called before the first round ends.
@@ -124,6 +134,10 @@ func (p *Projects) Restore(published record.Deployer) {
 	defer p.mu.Unlock()
 
 	p.deployer = deployer{heard: time.Now(), published: published}
+	for _, hash := range published.Excused {
+		p.excuses[hash] = excuse{renewed: time.Now(), lastUp: time.Now()}
+		wake.Signal(p.excuseWork)
+	}
 }
 
 // Prepare notes which containers the pods of a round stand for. A new container often has the name of its predecessor.
@@ -154,6 +168,7 @@ func (p *Projects) Run(ctx context.Context) error {
 	var tasks sync.WaitGroup
 	tasks.Go(func() { repeat(ctx, p.turnWork, p.advanceTurns) })
 	tasks.Go(func() { repeat(ctx, p.drainWork, p.advanceDrains) })
+	tasks.Go(func() { repeat(ctx, p.excuseWork, p.expireExcuses) })
 
 	if err := companion.Serve(ctx, p.o.RunDir, deploy.Program, p.handler()); err != nil {
 		p.o.Log.Error("cannot serve poplin-deploy", "error", err)

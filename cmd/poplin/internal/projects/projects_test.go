@@ -22,10 +22,12 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/revision"
 	"github.com/poplin-net/poplin/overlay/membership"
 	"github.com/poplin-net/poplin/overlay/record"
+	"github.com/poplin-net/poplin/reconciler/compile"
 	"github.com/poplin-net/poplin/reconciler/health"
 	"github.com/poplin-net/poplin/reconciler/services"
 	"github.com/poplin-net/poplin/reconciler/view"
 	"github.com/poplin-net/poplin/schema"
+	"github.com/poplin-net/poplin/schema/parser"
 )
 
 // testNode is one of two nodes whose messages arrive at once.
@@ -283,6 +285,54 @@ func TestDrain(t *testing.T) {
 				t.Errorf("%s: the drain outlasts the deployer", name)
 			}
 		})
+	}
+}
+
+func TestDrainBeginsAgainWithASubstitute(t *testing.T) {
+	a, _ := drainedPair()
+	mayStop := func(ids ...string) bool {
+		a.receive(deploy.Report{Drain: ids})
+		a.advanceDrains(t.Context())
+		return a.feed().Pods["old"].Drained
+	}
+
+	successor := containers.Container{Engine: schema.Docker, ID: "new", Pod: schema.Name{Name: "new"}}
+	a.applied.containers = append(a.applied.containers, successor)
+	admitted := a.applied
+	a.applied.Inputs.Draining = []schema.Name{shop, successor.Pod}
+	a.applied.Result.Services = nil
+
+	if !mayStop("old", "new") {
+		t.Error("the drain waits without a substitute")
+	}
+	if mayStop("old") {
+		t.Error("the old container may stop before the new one gets requests")
+	}
+
+	a.applied = admitted
+	if first, second := mayStop("old"), mayStop("old"); first || !second {
+		t.Errorf("the next steps say %v and %v, want an ordinary drain", first, second)
+	}
+}
+
+func TestUnreadProjectsAreNotRemoved(t *testing.T) {
+	const tree = `--- {apiVersion: poplin/v1alpha1, kind: Cluster, metadata: {name: c},
+  spec: {podCIDRs: [10.244.0.0/16], serviceCIDRs: [10.96.0.0/16]}}
+--- {apiVersion: poplin/v1alpha1, kind: Node, metadata: {name: a}, spec: {addresses: [192.0.2.1]}}
+--- {apiVersion: poplin/v1alpha1, kind: Project, metadata: {name: shop}, spec: {path: shop, nodeName: a, %s}}`
+
+	for field, want := range map[string]string{"": "digest", "ofALaterRelease: 1": ""} {
+		config, diagnostics := parser.New().ParseSaved([]schema.File{{Path: "all.yaml", Content: fmt.Appendf(nil, tree, field)}})
+		if config == nil {
+			t.Fatal(diagnostics)
+		}
+
+		a, _, _ := newPair()
+		a.o.Confirmed = func() *revision.Revision { return &revision.Revision{Config: config, Digest: "digest"} }
+		a.applied.Result.Subnets = make([]compile.Subnet, 1)
+		if got := a.feed(); got.Documents != want {
+			t.Errorf("with %q: %+v", field, got)
+		}
 	}
 }
 

@@ -53,6 +53,9 @@ func (p *Projects) receive(report deploy.Report) {
 		own.update(s)
 		next[s.Name] = own
 
+		if document := findProject(config, s.Name); document != nil {
+			p.renewExcuses(own, document)
+		}
 		if slices.Equal(hostsOf(config, s.Name), []string{p.o.Node}) {
 			own.advance(p.o.Node, nil)
 		}
@@ -66,6 +69,10 @@ func (p *Projects) receive(report deploy.Report) {
 	p.deployer.projects = next
 	p.publish()
 	p.setDrains(report.Drain)
+
+	if len(p.excuses) > 0 {
+		wake.Signal(p.excuseWork)
+	}
 }
 
 func (p *Projects) feed() deploy.Feed {
@@ -87,8 +94,8 @@ func (p *Projects) feed() deploy.Feed {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 
-	// Without a subnet, Docker has no network for pods yet.
-	if len(p.applied.Result.Subnets) > 0 {
+	// Without a subnet, Docker has no network for pods yet. Projects that were not read would seem to be removed.
+	if len(p.applied.Result.Subnets) > 0 && !slices.Contains(confirmed.Config.SkippedKinds, "Project") {
 		f.Documents = confirmed.Digest
 	}
 	for name, own := range p.deployer.projects {
@@ -123,9 +130,16 @@ func (p *Projects) selected(c *schema.Config) []*schema.Project {
 
 // hostsOf returns the nodes that the documents select for a project.
 func hostsOf(c *schema.Config, name schema.Name) []string {
+	if document := findProject(c, name); document != nil {
+		return document.Nodes
+	}
+	return nil
+}
+
+func findProject(c *schema.Config, name schema.Name) *schema.Project {
 	i, found := slices.BinarySearchFunc(c.Projects, name, func(d *schema.Project, n schema.Name) int { return d.Meta.Name.Compare(n) })
 	if !found {
 		return nil
 	}
-	return c.Projects[i].Nodes
+	return c.Projects[i]
 }

@@ -96,7 +96,12 @@ func (p *Projects) publish() {
 		next.Unproven = append(next.Unproven, own.unproven()...)
 	}
 	slices.Sort(next.Unproven)
+	p.announce(next)
+}
 
+// announce publishes a record with the current excuses, if that is news. The caller holds p.mu.
+func (p *Projects) announce(next record.Deployer) {
+	next.Excused = p.excused()
 	if !reflect.DeepEqual(next, p.deployer.published) {
 		p.deployer.published = next
 		p.o.Announce(next)
