@@ -8,6 +8,7 @@ import (
 	"io"
 	"io/fs"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/poplin-net/poplin/cmd/internal/companion"
@@ -69,7 +70,9 @@ func findProject(ctx context.Context, service *companion.Client, name string) (d
 	}
 
 	var matches []deploy.Status
+	var all []string
 	for _, status := range report.Projects {
+		all = append(all, status.Name.String())
 		if full := status.Name.String(); full == name || full == "default/"+name {
 			return status, nil
 		}
@@ -81,7 +84,8 @@ func findProject(ctx context.Context, service *companion.Client, name string) (d
 	switch len(matches) {
 	case 0:
 		return deploy.Status{}, cmp.Or(report.Error, deploy.Error{
-			What: "this host has no Project " + name, Remedy: "`poplin status projects` lists them. A new one appears with its commit",
+			What:   "this host has no Project " + name,
+			Remedy: "use the name of the document. The host has: " + cmp.Or(strings.Join(all, ", "), "none"),
 		})
 	case 1:
 		return matches[0], nil

@@ -155,7 +155,7 @@ func (p *pursuit) prepare(ctx context.Context) (*project.Plan, error) {
 
 func (p *pursuit) phaseWhilePreparing() deploy.Phase {
 	if p.refusal.What != "" {
-		return deploy.Refused
+		return p.restingPhase()
 	}
 	return deploy.Preparing
 }
@@ -247,7 +247,7 @@ func (p *pursuit) restingPhase() deploy.Phase {
 	switch digest, _ := p.broken(); {
 	case p.goal.target == nil && (p.refusal.What == "" || p.project == nil):
 		return ""
-	case p.goal.target != nil && p.refusal.What != "":
+	case p.goal.target != nil && p.refusal.What != "" && digest != p.goal.digest:
 		return deploy.Refused
 	case p.goal.target == nil || digest != "":
 		return deploy.Failed

@@ -123,7 +123,11 @@ type Healthcheck struct {
 type Resource struct {
 	Name     string // in Docker
 	External bool
+	IPAM     struct{ Config []Pool }
 }
+
+// Pool has addresses of a network.
+type Pool struct{ Subnet string }
 
 // File is a secret or a config. Its content comes from a file, from a variable, or from the compose file.
 type File struct{ File, Environment string }

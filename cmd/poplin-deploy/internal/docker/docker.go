@@ -125,8 +125,9 @@ type Healthcheck struct {
 
 // Resource is a network or a volume.
 type Resource struct {
-	Name   string
-	Labels map[string]string
+	ID, Name string
+	Labels   map[string]string
+	IPAM     struct{ Config []struct{ Subnet string } }
 }
 
 // Client talks to the Docker of the host. The error for a missing object is fs.ErrNotExist.

@@ -1,6 +1,7 @@
 package project
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -54,7 +55,7 @@ func (t *turn) await(ctx context.Context, services []Service) error {
 		}
 
 		t.admit(services, containers, isDone)
-		if isDone {
+		if isDone && time.Since(t.admitted) >= t.host.Settle {
 			t.recordVolumes(containers)
 			return t.save()
 		}
@@ -80,8 +81,12 @@ func (t *turn) admit(awaited []Service, containers []docker.Container, haveSettl
 		}
 	}
 
-	t.drained = filter(t.drained, func(id string) bool { return !t.hasStartedAll && !slices.Contains(admitted, id) })
-	t.balancer.Drain(t.drained)
+	rest := filter(t.drained, func(id string) bool { return !t.hasStartedAll && !slices.Contains(admitted, id) })
+	if len(rest) < len(t.drained) {
+		t.admitted = time.Now()
+		t.drained = rest
+		t.balancer.Drain(rest)
+	}
 }
 
 // judge reports whether a service has passed, and records that. The error says why it never will.
@@ -94,7 +99,7 @@ func (t *turn) judge(s Service, containers []docker.Container, pods map[string]d
 	}
 
 	// The new version of a server does not become a job by ending.
-	mayEnd := s.Kind == Job || (s.Kind == Either && t.state.Proven[s.Name] == "")
+	mayEnd := s.Kind == Job || (s.Kind == Either && cmp.Or(t.state.Proven[s.Name], s.Digest) == s.Digest)
 	if mayEnd && len(filter(containers, docker.Container.Succeeded)) == len(containers) {
 		t.recordCompletion(s)
 		return true, nil
@@ -136,7 +141,7 @@ func (t *turn) follow(s Service, c docker.Container, pods map[string]deploy.Pod)
 		r.since = time.Now()
 	}
 
-	if hasRestarted && !r.hasCrashed {
+	if hasRestarted && s.Pod && !slices.Contains(t.drained, c.ID) {
 		r.hasCrashed = true
 		t.drained = append(t.drained, c.ID)
 		t.balancer.Drain(t.drained)

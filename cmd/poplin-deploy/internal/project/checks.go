@@ -89,6 +89,7 @@ type resource struct {
 	kind, name       string
 	definition       string // a digest
 	external, exists bool
+	pools            []compose.Pool
 }
 
 func (r resource) String() string { return r.kind + " " + r.name }
@@ -99,7 +100,7 @@ func (p *preparation) resources() (out []resource) {
 			r := wanted[key]
 			out = append(out, resource{
 				kind: kind, name: r.Name, definition: digest(p.config.Text(kind+"s", key)),
-				external: r.External, exists: hasResource(existing, r.Name),
+				external: r.External, exists: hasResource(existing, r.Name), pools: r.IPAM.Config,
 			})
 		}
 	}
@@ -118,27 +119,27 @@ func hasResource(all []docker.Resource, name string) bool {
 	return slices.ContainsFunc(all, func(r docker.Resource) bool { return r.Name == name })
 }
 
-// checkResources refuses missing networks and volumes, and changed ones. Depending on its version, compose would
-// ignore such a change, stop all containers for it, or offer to delete the volume.
+func (p *preparation) isChanged(r resource) bool {
+	before, isKnown := p.state.Definitions[r.String()]
+	return isKnown && !r.external && before != r.definition
+}
+
+// checkResources refuses missing networks and volumes, and changed volumes. Depending on its version, compose would
+// ignore such a change, or offer to delete the volume.
 func (p *preparation) checkResources() error {
 	if len(p.spec.Pods) > 0 && !hasResource(p.networks, p.target.Network) {
 		return conflict("Docker has no network "+p.target.Network+" yet", "`poplin status` on the host says why")
 	}
 
 	for _, r := range p.resources() {
-		before, known := p.state.Definitions[r.String()]
-
 		switch {
 		case r.external && !r.exists:
 			return conflict(fmt.Sprintf("the external %s does not exist", r),
 				fmt.Sprintf("deploy the project that makes it, or run `docker %s create %s`", r.kind, r.name))
-		case r.external || !r.exists || !known || before == r.definition:
-		case r.kind == "volume":
+		case r.kind == "volume" && r.exists && p.isChanged(r):
 			return deploy.Error{
 				What: "Docker cannot change the " + r.String(), Remedy: "undo the change, or give it another `name` and copy its data",
 			}
-		default:
-			return deploy.Error{What: "Docker cannot change the " + r.String(), Remedy: "give it another `name` in the compose file"}
 		}
 	}
 	return nil
@@ -235,9 +236,6 @@ func (p *preparation) checkContainerNames() error {
 			}
 			shares = shares && nameOf(c) != other
 		}
-		for _, sibling := range p.services() {
-			shares = shares && sibling.ContainerName != other
-		}
 
 		if shares {
 			return conflict(fmt.Sprintf("service %s needs the network of the container %s, which does not exist", name, other),
@@ -286,7 +284,7 @@ func (p *preparation) checkPort(port compose.Port) error {
 
 	mayHavePort := func(c docker.Container) bool { return publishes(c, port) || (c.Runs() && isOn(c, "host")) }
 	if slices.ContainsFunc(p.own(), mayHavePort) {
-		return nil
+		port.Published = "0" // only the address can be checked
 	}
 
 	var socket io.Closer

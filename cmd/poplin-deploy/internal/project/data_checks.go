@@ -30,7 +30,7 @@ func (p *preparation) checkNamesakes() error {
 		if hasContainer || hasVolume {
 			return deploy.Error{
 				What:   fmt.Sprintf("the host has a compose project %s, and %s would start beside it without its data", name, p.name),
-				Remedy: fmt.Sprintf("set spec.composeName: to %s to take that project over, or to %s for a new one", name, p.name),
+				Remedy: fmt.Sprintf("set spec.composeName to %s to take that project over, or to %s for a new one", name, p.name),
 			}
 		}
 	}

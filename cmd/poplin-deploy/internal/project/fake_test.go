@@ -166,8 +166,8 @@ func (f *fake) Containers(ctx context.Context, project string) (out []docker.Con
 		switch age := time.Since(c.started); {
 		case !c.Runs() || age < 3*time.Second:
 		case strings.HasPrefix(c.Image, "job"), c.Image == "slow job" && age > 30*time.Second:
-			c.State = docker.State{Status: docker.Exited}
-		case c.Image == "crash":
+			c.State.Status = docker.Exited
+		case c.Image == "crash", c.Image == "fragile" && !slices.Contains(f.draining, c.ID):
 			c.State = docker.State{Status: docker.Exited, ExitCode: 3}
 		case c.Image == "sick":
 			c.State.Health.Status = docker.Unhealthy

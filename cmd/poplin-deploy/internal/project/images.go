@@ -84,7 +84,7 @@ func (p *preparation) pulledImage(ctx context.Context, s compose.Service) (out i
 	if err != nil {
 		return out, deploy.Error{
 			What:   fmt.Sprintf("cannot get the image %s: %v", s.Image, err),
-			Remedy: "correct its name. For a private registry, run `docker login` as root on the host",
+			Remedy: "check its name, and that the host reaches the registry. For a private one, run `docker login` as root",
 		}
 	}
 	return out, p.keep(ctx, out.Image)
@@ -175,7 +175,7 @@ func (p *preparation) build(ctx context.Context, services []string) error {
 	out, err := p.compose(ctx, append([]string{"build", "--pull=" + strconv.FormatBool(p.request.Pull), "--"}, services...)...)
 	logged := os.WriteFile(p.path(buildLogFile), []byte(p.secrets.Hide(out.Stdout+out.Stderr)), 0o600)
 	if err != nil {
-		return deploy.Error{What: "the build fails: " + err.Error(), Remedy: "read " + p.path(buildLogFile) + ", and commit a correction"}
+		return deploy.Error{What: "the build fails: " + err.Error(), Remedy: "read " + p.path(buildLogFile) + " on the host"}
 	}
 	return logged
 }

@@ -27,12 +27,14 @@ type Plan struct {
 	Images map[string]string `json:"images"`
 	// Definitions has a digest of each network and volume that the project creates.
 	Definitions map[string]string `json:"definitions,omitempty"`
+	// StaleNetworks has the IDs of the networks that are in the way of new or changed ones.
+	StaleNetworks []string `json:"staleNetworks,omitempty"`
 }
 
 // Service is a service of a Plan.
 type Service struct {
 	Name string `json:"name"`
-	// Digest covers the service's settings, its image and the committed files that it mounts.
+	// Digest covers the service's settings, its image, the committed files that it mounts, and the services that it follows.
 	Digest   string `json:"digest"`
 	Replicas int    `json:"replicas"`
 	Kind     Kind   `json:"kind"`
@@ -40,6 +42,7 @@ type Service struct {
 
 	StartFirst     bool `json:"startFirst,omitempty"`
 	AlwaysRestarts bool `json:"alwaysRestarts,omitempty"`
+	HasPreStop     bool `json:"hasPreStop,omitempty"`
 	// HealthTime is how long its health check may take to succeed for the first time.
 	HealthTime time.Duration `json:"healthTime,omitempty"`
 
@@ -73,6 +76,7 @@ func (p *preparation) plan(ctx context.Context) (*Plan, error) {
 	}
 
 	plan := &Plan{Target: p.target, Base: p.base(), Images: map[string]string{}, Definitions: map[string]string{}}
+	plan.StaleNetworks = p.staleNetworks
 	for _, r := range filter(p.resources(), func(r resource) bool { return !r.external }) {
 		plan.Definitions[r.String()] = r.definition
 
@@ -139,7 +143,7 @@ func (p *preparation) describe(name string, i image) Service {
 	s := p.config.Services[name]
 	out := Service{
 		Name: name, Replicas: s.Replicas(), Kind: Either, Pod: p.isPod(name), AlwaysRestarts: s.AlwaysRestarts(),
-		DependsOn: map[string]compose.Condition{},
+		HasPreStop: p.config.Text("services", name, "pre_stop") != "", DependsOn: map[string]compose.Condition{},
 	}
 
 	switch {
@@ -240,7 +244,10 @@ func (p *preparation) serviceDigest(service Service, earlier map[string]string) 
 	}
 
 	for _, name := range slices.Sorted(maps.Keys(s.DependsOn)) {
-		if service.Kind != Job && (s.DependsOn[name].Restart || name == service.NetworkOf || len(s.VolumesFrom) > 0) {
+		// A new container can have another address, and servers such as nginx look names up only when they start.
+		knowsAddress := (service.Kind == Server || service.Pod) && !p.isJob(name) && len(p.config.Services[name].Networks) > 0
+
+		if service.Kind != Job && (knowsAddress || s.DependsOn[name].Restart || name == service.NetworkOf || len(s.VolumesFrom) > 0) {
 			parts = append(parts, earlier[name])
 		}
 	}

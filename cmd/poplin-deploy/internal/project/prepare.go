@@ -35,6 +35,8 @@ type preparation struct {
 	// These are all that Docker has.
 	existing          []docker.Container
 	networks, volumes []docker.Resource
+
+	staleNetworks []string
 }
 
 // Prepare checks a target, and gets its images. It changes no container. copyTo copies the target's files into a new directory.
@@ -50,10 +52,12 @@ func (p *Project) Prepare(ctx context.Context, t *Target, r Request, copyTo func
 		prep.checkNamesakes,
 		func() error { return prep.resolve(ctx) },
 		prep.addSecretFiles,
+		prep.followContainerNames,
 		prep.checkServices,
 		prep.checkAdoptedData,
 		prep.checkMovedData,
 		prep.checkResources,
+		prep.checkNetworks,
 		prep.checkPaths,
 		prep.checkContainerNames,
 		prep.checkPorts,
@@ -256,7 +260,7 @@ func (p *preparation) resolve(ctx context.Context) error {
 	case len(unset) > 0:
 		return deploy.Error{
 			What:   "the compose file needs a value for " + strings.Join(unset, ", "),
-			Remedy: fmt.Sprintf("commit a default such as ${%s:-}; or add %[1]s=VALUE to %s%s", unset[0], dotEnv, apply),
+			Remedy: fmt.Sprintf("add %s=VALUE to %s%s; or commit a default", unset[0], dotEnv, apply),
 		}
 	case inEnvFile:
 		return deploy.Error{

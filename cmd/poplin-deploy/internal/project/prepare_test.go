@@ -20,6 +20,8 @@ func TestRefusalsStopNothing(t *testing.T) {
 		f.deploy("{web: {image: a, container_name: front}, db: {image: a}}", "")
 		f.containers[0].NetworkSettings.Ports = map[string][]docker.Binding{"80/sctp": {{HostIP: "0.0.0.0", HostPort: "8080"}}}
 
+		f.networks[0].IPAM.Config = []struct{ Subnet string }{{"10.244.0.0/24"}}
+
 		f.open("shop")
 		f.volumes = append(f.volumes, docker.Resource{Name: "v"})
 		f.deploy("{web: {image: a, volumes: [{type: bind, source: ./data, target: /d}]}}\nvolumes: {v: {name: v}}", "")
@@ -44,6 +46,7 @@ func TestRefusalsStopNothing(t *testing.T) {
 			{"{web: {image: a, volumes: [{type: bind, source: ../data , target: /d}]}}", "the path ../data"},
 			{"{web: {image: a, volumes: [{type: bind, source: ./data/planted/cron.d, target: /d}]}}", "a container may have made"},
 			{"{web: {image: a, volumes: [{type: bind, source: ./shop/data, target: /d}]}}", "would lose the data"},
+			{"{web: {image: a}}\nnetworks: {n: {name: n, ipam: {config: [{subnet: 10.0.0.0/8}]}}}", "would replace the network poplin"},
 			{"{web: {image: a, env_file: data/planted/passwd}}", "link"},
 			{"{web: {image: a}}\nnetworks: {n: {name: proxy, external: true}}", "external network proxy does not exist"},
 			{"{web: {image: a}}\nvolumes: {v: {name: v, driver: nfs}}", "cannot change the volume v"},

@@ -3,7 +3,6 @@ package project
 import (
 	"context"
 	"fmt"
-	"os"
 	"path/filepath"
 	"slices"
 	"time"
@@ -86,6 +85,13 @@ func (t *turn) create(ctx context.Context, s Service) (batch, error) {
 		}
 	}
 
+	// Compose runs no hook when it replaces a container.
+	if s.HasPreStop {
+		if err := t.compose(ctx, "stop", "--", s.Name); err != nil {
+			t.log.Warn("the hook pre_stop has failed", "service", s.Name, "error", err)
+		}
+	}
+
 	b := batch{s, s.Replicas}
 	return b, t.up(ctx, b, "--no-start", "--force-recreate")
 }
@@ -114,11 +120,15 @@ func (t *turn) start(ctx context.Context, b batch) error {
 }
 
 func (t *turn) up(ctx context.Context, b batch, options ...string) error {
-	return t.docker(ctx, slices.Concat([]string{
+	scale := fmt.Sprint(b.Name, "=", b.scale)
+	return t.compose(ctx, slices.Concat([]string{"up", "--no-deps", "--scale", scale}, options, []string{"--", b.Name})...)
+}
+
+func (t *turn) compose(ctx context.Context, args ...string) error {
+	return t.docker(ctx, append([]string{
 		"compose", "--project-name", t.name, "--project-directory", filepath.Join(t.dir().Path, t.plan.Base),
 		"--env-file", t.path(dotEnvFile), "--file", t.path(resolvedFile), "--file", t.path(volumesFile),
-		"up", "--no-deps", "--scale", fmt.Sprint(b.Name, "=", b.scale),
-	}, options, []string{"--", b.Name})...)
+	}, args...)...)
 }
 
 // retireOld removes the containers that services have beside their new ones.
@@ -134,6 +144,16 @@ func (t *turn) retireOld(ctx context.Context, services []Service) error {
 			old = append(old, filter(s.among(containers), func(c docker.Container) bool {
 				return !slices.Contains(current[:s.Replicas], c.ID)
 			})...)
+		}
+	}
+
+	// The pods that are still to be replaced may know only the old addresses.
+	if !t.hasStartedAll && slices.ContainsFunc(old, docker.Container.Runs) {
+		isOutdated := func(c docker.Container) bool {
+			return !slices.ContainsFunc(t.plan.Services, func(s Service) bool { return s.matches(c) })
+		}
+		if err := t.drain(ctx, filter(t.pods(containers), isOutdated)); err != nil {
+			return err
 		}
 	}
 	return t.retire(ctx, old)
@@ -200,66 +220,4 @@ func (t *turn) drain(ctx context.Context, containers []docker.Container) error {
 			return nil
 		}
 	}
-}
-
-// Remove removes the containers that the deployer has made, and the project's networks. Files, volumes and images stay.
-func (p *Project) Remove(ctx context.Context) error {
-	p.host.forget(p.name)
-
-	if p.state.Plan != nil {
-		t := &turn{Project: p, plan: p.state.Plan}
-		if err := t.removeAll(ctx); err != nil {
-			return fmt.Errorf("cannot remove the project: %w", err)
-		}
-
-		p.state.Outcome = Outcome{}
-		p.state.Drain = nil
-		p.watcher = newWatcher()
-		p.balancer.Drain(nil)
-		p.log.Info("removed; the data stays", "dir", p.dir().Path)
-
-		if err := p.save(); err != nil {
-			return err
-		}
-	}
-
-	err := os.RemoveAll(p.path(privateDir))
-	_ = os.Remove(p.path("")) // it is empty if the project never had a turn
-	return err
-}
-
-func (t *turn) removeAll(ctx context.Context) error {
-	containers, err := t.containers(ctx)
-	if err != nil {
-		return err
-	}
-
-	// A person may have recreated containers in the project's directory.
-	containers = filter(containers, func(c docker.Container) bool { return !t.isForeign(c) })
-
-	// If the removal is interrupted and reverted, the project needs a turn.
-	t.recordVolumes(containers)
-	t.state.Removing = true
-	if err := t.save(); err != nil {
-		return err
-	}
-	if err := t.drain(ctx, t.pods(containers)); err != nil {
-		return err
-	}
-
-	for _, s := range slices.Backward(t.plan.Services) {
-		if err := t.remove(ctx, s.among(containers)); err != nil {
-			return err
-		}
-		containers = filter(containers, func(c docker.Container) bool { return c.Service() != s.Name })
-	}
-	if err := t.remove(ctx, containers); err != nil {
-		return err
-	}
-
-	networks, err := t.host.Docker.Networks(ctx)
-	for _, n := range filter(networks, func(n docker.Resource) bool { return n.Labels[docker.ProjectLabel] == t.name }) {
-		_ = t.docker(ctx, "network", "rm", n.Name) // Docker keeps one that another project uses
-	}
-	return err
 }

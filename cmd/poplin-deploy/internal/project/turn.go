@@ -6,6 +6,7 @@ import (
 	"errors"
 	"slices"
 	"strings"
+	"syscall"
 	"time"
 
 	"github.com/poplin-net/poplin/cmd/internal/deploy"
@@ -21,7 +22,10 @@ type turn struct {
 	started []Service            // so far
 	began   time.Time            // when the last of them was started
 	ready   map[string]readiness // by container
-	drained []string
+
+	drained  []string
+	admitted time.Time // when a drain has last ended
+	stuck    []string  // the pods of a failed project that were not ready before the turn
 
 	hasChanged, hasStartedAll bool
 	culprit                   string
@@ -117,6 +121,10 @@ func Explain(err error) deploy.Error {
 		e = deploy.Error{What: err.Error(), Remedy: "remove the cause on the host, which tries again by itself; or commit a correction"}
 	}
 
+	if errors.Is(err, syscall.ENOSPC) && !ok {
+		e = deploy.Error{What: "no space left on device", Remedy: "free some below /var/lib and /srv; the host tries again by itself"}
+	}
+
 	// Docker puts the cause at the end.
 	what := []rune(strings.Join(strings.Fields(e.What), " "))
 	if len(what) > maxLength {
@@ -134,11 +142,25 @@ func (t *turn) run(ctx context.Context) error {
 	}
 
 	t.recordVolumes(containers)
-	pending := t.pending(containers)
 	if err := cmp.Or(t.save(), t.updateFiles(), t.writeVolumesFile(ctx, t.plan)); err != nil {
 		return err
 	}
 
+	if err := t.removeStaleNetworks(ctx); err != nil {
+		return err
+	}
+	if containers, err = t.containers(ctx); err != nil {
+		return err
+	}
+
+	broken, _ := t.state.Failure()
+	for id, pod := range t.balancer.LastPods() {
+		if broken != "" && pod.NotReady != "" {
+			t.stuck = append(t.stuck, id)
+		}
+	}
+
+	pending := t.pending(containers)
 	hasRunning := func(s Service) bool { return slices.ContainsFunc(s.among(containers), docker.Container.Runs) }
 	for len(pending) > 0 {
 		var wave []Service
@@ -152,7 +174,7 @@ func (t *turn) run(ctx context.Context) error {
 		}
 	}
 
-	if err := t.retireOrphans(ctx); err != nil || len(t.started) == 0 {
+	if err := t.retireOrphans(ctx); err != nil || (len(t.started) == 0 && t.state.Broken == "") {
 		return err
 	}
 
@@ -190,7 +212,8 @@ func (t *turn) current(s Service, containers []docker.Container) []docker.Contai
 
 		owner, _ := strings.CutPrefix(c.HostConfig.NetworkMode, "container:")
 		hasNetwork := s.NetworkOf == "" || slices.Contains(ids(containers), owner)
-		return s.matches(c) && works(c) && hasNetwork && (!s.Pod || isOn(c, t.plan.Target.Network))
+		serves := !s.Pod || (isOn(c, t.plan.Target.Network) && !slices.Contains(t.stuck, c.ID))
+		return s.matches(c) && works(c) && hasNetwork && serves
 	})
 }
 

@@ -210,7 +210,11 @@ func TestWatch(t *testing.T) {
 		f.deploy("{web: {image: web}}", "")
 		f.wantDown(0, "")
 		f.of("web")[0].Image = "deaf"
+		f.registry["deaf"] = "web" // only its behaviour has changed
 		f.wantDown(minFaultTime, "service web is not ready (port closed)")
+
+		f.deploy("{web: {image: web}}", "")
+		f.wantEvents("stop deaf", "start web")
 	})
 }
 
@@ -267,5 +271,51 @@ func TestCulpritThatRecoversGetsOneMoreTurn(t *testing.T) {
 			}
 			f.containers = nil
 		}
+	})
+}
+
+func TestServersFollowTheirDependencies(t *testing.T) {
+	simulate(t, func(t *testing.T, f *fake) {
+		const project = `
+  app: {image: %s, networks: {default: null}}
+  seed: {image: job, depends_on: {app: {condition: service_started}}}
+  web: {image: nginx, depends_on: {app: {condition: service_started}}}`
+
+		f.deploy(fmt.Sprintf(project, "app1"), "")
+		f.deploy(fmt.Sprintf(project, "app2"+startFirst), "")
+		f.wantEvents("start app2", "stop app1", "stop nginx", "start nginx")
+	})
+}
+
+func TestOldContainerStaysUntilTheNewOneHasServed(t *testing.T) {
+	simulate(t, func(t *testing.T, f *fake) {
+		f.deploy("{web: {image: web1}, worker: {image: worker1}}", "")
+		f.deploy("{web: {image: fragile"+startFirst+"}, worker: {image: worker2}}", "service web has exited with code 3")
+
+		if slices.Contains(f.events, "stop web1") {
+			t.Errorf("events: %q", f.events)
+		}
+	})
+}
+
+func TestTurnWithoutAChangeEndsNoFailure(t *testing.T) {
+	simulate(t, func(t *testing.T, f *fake) {
+		f.deploy(stack("db", "job1", "web"), "")
+		f.of("web")[0].Image = "loop"
+		f.registry["loop"] = "web" // only its behaviour has changed
+
+		for range 2 {
+			f.deploy(stack("db", "job2", "web"), "service web has exited and restarted")
+		}
+	})
+}
+
+func TestDependencyThatEndsIsNoJob(t *testing.T) {
+	simulate(t, func(t *testing.T, f *fake) {
+		f.deploy(stack("db", "job", "web"), "")
+		f.wantDown(freshTime, "")
+
+		f.of("db")[0].Image = "job"
+		f.wantDown(minFaultTime, "service db has exited with code 0")
 	})
 }

@@ -3,6 +3,7 @@ package project
 import (
 	"context"
 	"regexp"
+	"slices"
 
 	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/docker"
 )
@@ -37,11 +38,17 @@ func (p *Project) recordDefinitions(ctx context.Context) {
 		return
 	}
 
+	before := p.state.Definitions
 	p.state.Definitions = map[string]string{}
 	for kind, existing := range map[string][]docker.Resource{"network": networks, "volume": volumes} {
 		for _, r := range existing {
-			if key := (resource{kind: kind, name: r.Name}).String(); p.state.Plan.Definitions[key] != "" {
-				p.state.Definitions[key] = p.state.Plan.Definitions[key]
+			definitions := p.state.Plan.Definitions
+			if slices.Contains(p.state.Plan.StaleNetworks, r.ID) {
+				definitions = before
+			}
+
+			if key := (resource{kind: kind, name: r.Name}).String(); definitions[key] != "" {
+				p.state.Definitions[key] = definitions[key]
 			}
 		}
 	}

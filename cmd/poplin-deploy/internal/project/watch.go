@@ -175,7 +175,7 @@ func (p *Project) examine(ctx context.Context, s Service, c docker.Container) de
 	pod, isPod := p.balancer.LastPods()[c.ID]
 
 	switch {
-	case hasEnded && c.Succeeded() && s.Kind == Either && !s.Pod:
+	case hasEnded && c.Succeeded() && p.mayBeJob(s) && time.Since(c.State.StartedAt) < p.host.JobTimeout:
 		p.recordCompletion(s)
 	case hasEnded || (isKnown && c.RestartCount > last.RestartCount):
 		w.hasCrashed = true
@@ -192,6 +192,12 @@ func (p *Project) examine(ctx context.Context, s Service, c docker.Container) de
 		return p.failure(s, c, "is not ready ("+pod.NotReady+")")
 	}
 	return deploy.Error{}
+}
+
+// mayBeJob reports whether nothing says that a service has to keep running.
+func (p *Project) mayBeJob(s Service) bool {
+	isNeeded := slices.ContainsFunc(p.state.Plan.Services, func(other Service) bool { return other.DependsOn[s.Name] != "" })
+	return s.Kind == Either && !s.Pod && !isNeeded
 }
 
 // revive starts the servers that Docker has not started after a boot or its own restart: those without a restart policy, and those

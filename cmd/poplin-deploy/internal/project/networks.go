@@ -1,0 +1,96 @@
+package project
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"maps"
+	"net/netip"
+	"slices"
+
+	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/compose"
+	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/docker"
+)
+
+// checkNetworks finds the networks that the turn has to remove. Docker can neither change a network, nor give its subnet to another.
+func (p *preparation) checkNetworks() error {
+	for _, r := range filter(p.resources(), func(r resource) bool { return r.kind == "network" && !r.external }) {
+		if r.exists && !p.isChanged(r) {
+			continue
+		}
+
+		for _, n := range filter(p.networks, func(n docker.Resource) bool { return n.Name == r.name || hasSubnetOf(n, r) }) {
+			what := fmt.Sprintf("the new %s would replace the network %s, which ", r, n.Name)
+			remedy := "give it another name and subnet in the compose file"
+
+			if n.Labels[docker.ProjectLabel] != p.name {
+				return conflict(what+"is not this project's", remedy)
+			}
+			if i := slices.IndexFunc(p.existing, func(c docker.Container) bool { return isOn(c, n.Name) && !p.isReplaced(c) }); i >= 0 {
+				return conflict(what+ownerOf(p.existing[i])+" uses", remedy)
+			}
+
+			p.staleNetworks = append(p.staleNetworks, n.ID)
+		}
+	}
+	return nil
+}
+
+func hasSubnetOf(n docker.Resource, wanted resource) bool {
+	for _, used := range n.IPAM.Config {
+		for _, pool := range wanted.pools {
+			a, _ := netip.ParsePrefix(used.Subnet) // an invalid prefix overlaps nothing
+			b, _ := netip.ParsePrefix(pool.Subnet)
+			if a.Overlaps(b) {
+				return true
+			}
+		}
+	}
+	return false
+}
+
+// removeStaleNetworks removes networks with their containers. Compose creates the new ones.
+func (t *turn) removeStaleNetworks(ctx context.Context) error {
+	networks, err := t.host.Docker.Networks(ctx)
+	if err != nil {
+		return err
+	}
+
+	for _, n := range filter(networks, func(n docker.Resource) bool { return slices.Contains(t.plan.StaleNetworks, n.ID) }) {
+		containers, err := t.containers(ctx)
+		if err != nil {
+			return err
+		}
+
+		if err := t.drain(ctx, t.pods(containers)); err != nil {
+			return err
+		}
+		if err := t.removeInOrder(ctx, filter(containers, func(c docker.Container) bool { return isOn(c, n.Name) })); err != nil {
+			return err
+		}
+		if err := t.docker(ctx, "network", "rm", n.ID); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// followContainerNames treats `network_mode: container:NAME` like `service:…` if the container is one of the project.
+func (p *preparation) followContainerNames() error {
+	for name, s := range p.services() {
+		for other, owner := range p.services() {
+			if s.NetworkMode != "container:"+cmp.Or(owner.ContainerName, p.name+"-"+other+"-1") {
+				continue
+			}
+
+			dependencies := map[string]compose.Dependency{other: {Condition: compose.Started}}
+			maps.Copy(dependencies, s.DependsOn)
+			s.DependsOn = dependencies
+			s.NetworkMode = "service:" + other
+
+			p.config.Services[name] = s
+			p.config.Set(name, s.NetworkMode, "network_mode")
+		}
+	}
+	return nil
+}
