@@ -42,6 +42,8 @@ type Feed struct {
 	Network string `json:"network,omitempty"`
 	// DNS has the addresses of the cluster's DNS, if there is one.
 	DNS []netip.Addr `json:"dns,omitempty"`
+	// HostPorts are those of the Pod documents on this node. No socket shows that they are taken.
+	HostPorts []schema.HostPort `json:"hostPorts,omitempty"`
 	// Pods are the Docker containers of this node that are pods, by their full IDs.
 	Pods map[string]Pod `json:"pods,omitempty"`
 }

@@ -1,6 +1,7 @@
 package agent
 
 import (
+	"cmp"
 	"context"
 	"log/slog"
 	"slices"
@@ -92,13 +93,8 @@ func (w *worker) Pods(ctx context.Context) (map[string]deploy.Pod, error) {
 	return feed.Pods, nil
 }
 
-// LastPods implements project.Balancer.
-func (w *worker) LastPods() map[string]deploy.Pod {
-	if feed := w.agent.lastFeed.Load(); feed != nil {
-		return feed.Pods
-	}
-	return nil
-}
+// LastFeed implements project.Balancer.
+func (w *worker) LastFeed() deploy.Feed { return *cmp.Or(w.agent.lastFeed.Load(), new(deploy.Feed)) }
 
 // setGoal ends a preparation, but no turn. The caller holds the lock.
 func (w *worker) setGoal(g goal) {

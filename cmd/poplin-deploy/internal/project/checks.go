@@ -1,12 +1,8 @@
 package project
 
 import (
-	"errors"
 	"fmt"
-	"io"
 	"maps"
-	"net"
-	"net/netip"
 	"os"
 	"path/filepath"
 	"slices"
@@ -250,80 +246,6 @@ func ownerOf(c docker.Container) string {
 		return "the container " + nameOf(c)
 	}
 	return "the compose project " + c.Project()
-}
-
-// checkPorts refuses ports that are taken. Docker would notice that only after the old container has stopped.
-func (p *preparation) checkPorts() error {
-	var earlier []compose.Port
-
-	for name, s := range p.services() {
-		for _, port := range filter(s.Ports, isFixed) {
-			what := fmt.Sprintf("service %s cannot publish port %s/%s: ", name, port.Published, port.Protocol)
-			if s.Replicas() > 1 || slices.ContainsFunc(earlier, func(other compose.Port) bool { return overlap(port, other) }) {
-				return deploy.Error{What: what + "several containers of the project want it", Remedy: "publish each port only once"}
-			}
-
-			if err := p.checkPort(port); err != nil && s.NetworkMode != "host" {
-				return conflict(what+err.Error(), "choose another port or address, or stop what uses it")
-			}
-		}
-
-		if !p.isJob(name) {
-			earlier = append(earlier, s.Ports...)
-		}
-	}
-	return nil
-}
-
-func (p *preparation) checkPort(port compose.Port) error {
-	for _, c := range filter(p.existing, func(c docker.Container) bool { return publishes(c, port) }) {
-		if !p.isReplaced(c) {
-			return errors.New(ownerOf(c) + " has it")
-		}
-	}
-
-	mayHavePort := func(c docker.Container) bool { return publishes(c, port) || (c.Runs() && isOn(c, "host")) }
-	if slices.ContainsFunc(p.own(), mayHavePort) {
-		port.Published = "0" // only the address can be checked
-	}
-
-	var socket io.Closer
-	var err error
-	switch address := net.JoinHostPort(port.HostIP, port.Published); port.Protocol {
-	case "tcp":
-		socket, err = net.Listen("tcp", address)
-	case "udp":
-		socket, err = net.ListenPacket("udp", address)
-	default:
-		return nil
-	}
-
-	if err != nil {
-		return err
-	}
-	return socket.Close()
-}
-
-func publishes(c docker.Container, port compose.Port) bool {
-	for inner, bindings := range c.NetworkSettings.Ports {
-		_, protocol, _ := strings.Cut(inner, "/")
-		for _, b := range bindings {
-			if overlap(port, compose.Port{HostIP: b.HostIP, Published: b.HostPort, Protocol: protocol}) {
-				return true
-			}
-		}
-	}
-	return false
-}
-
-func overlap(a, b compose.Port) bool {
-	if a.Published != b.Published || a.Protocol != b.Protocol {
-		return false
-	}
-
-	x, errX := netip.ParseAddr(a.HostIP)
-	y, errY := netip.ParseAddr(b.HostIP)
-	return errX != nil || errY != nil || x == y || (x.Is4() == y.Is4() && (x.IsUnspecified() || y.IsUnspecified()))
 }
 
 func isOn(c docker.Container, network string) bool {

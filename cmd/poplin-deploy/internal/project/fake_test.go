@@ -142,19 +142,19 @@ func (f *fake) Drain(ids []string) { f.draining = slices.Clone(ids) }
 func (f *fake) Pods(ctx context.Context) (map[string]deploy.Pod, error) {
 	f.drained = filter(f.drained, func(id string) bool { return slices.Contains(f.draining, id) })
 
-	pods := f.LastPods()
+	pods := f.LastFeed().Pods
 	f.drained = f.draining
 	return pods, ctx.Err()
 }
 
-func (f *fake) LastPods() map[string]deploy.Pod {
+func (f *fake) LastFeed() deploy.Feed {
 	pods := map[string]deploy.Pod{}
 	for _, c := range f.containers {
 		if c.Runs() && isOn(c.Container, "poplin") {
 			pods[c.ID] = deploy.Pod{Drained: slices.Contains(f.drained, c.ID), NotReady: map[string]string{"deaf": "port closed"}[c.Image]}
 		}
 	}
-	return pods
+	return deploy.Feed{Pods: pods, HostPorts: []schema.HostPort{{Port: 80, Protocol: schema.TCP}}}
 }
 
 func (f *fake) WasSignalled(_ context.Context, id string) bool {

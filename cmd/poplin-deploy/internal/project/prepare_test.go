@@ -47,6 +47,7 @@ func TestRefusalsStopNothing(t *testing.T) {
 			{"{web: {image: a, volumes: [{type: bind, source: ./data/planted/cron.d, target: /d}]}}", "a container may have made"},
 			{"{web: {image: a, volumes: [{type: bind, source: ./shop/data, target: /d}]}}", "would lose the data"},
 			{"{web: {image: a}}\nnetworks: {n: {name: n, ipam: {config: [{subnet: 10.0.0.0/8}]}}}", "would replace the network poplin"},
+			{`{web: {image: a, ports: [{published: "80", protocol: tcp}]}}`, "the hostPort of a Pod"},
 			{"{web: {image: a, env_file: data/planted/passwd}}", "link"},
 			{"{web: {image: a}}\nnetworks: {n: {name: proxy, external: true}}", "external network proxy does not exist"},
 			{"{web: {image: a}}\nvolumes: {v: {name: v, driver: nfs}}", "cannot change the volume v"},

@@ -67,8 +67,8 @@ type Balancer interface {
 	Drain(ids []string)
 	// Pods returns the daemon's next answer. That covers all earlier calls of Drain.
 	Pods(ctx context.Context) (map[string]deploy.Pod, error)
-	// LastPods returns its last answer, or nil if it does not answer.
-	LastPods() map[string]deploy.Pod
+	// LastFeed returns its last answer, which is empty if it does not answer.
+	LastFeed() deploy.Feed
 }
 
 // Target is what a commit wants of a project.

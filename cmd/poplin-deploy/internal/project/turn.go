@@ -154,7 +154,7 @@ func (t *turn) run(ctx context.Context) error {
 	}
 
 	broken, _ := t.state.Failure()
-	for id, pod := range t.balancer.LastPods() {
+	for id, pod := range t.balancer.LastFeed().Pods {
 		if broken != "" && pod.NotReady != "" {
 			t.stuck = append(t.stuck, id)
 		}

@@ -172,7 +172,7 @@ func (p *Project) examine(ctx context.Context, s Service, c docker.Container) de
 	w := &p.watcher
 	last, isKnown := w.last[c.ID]
 	hasEnded := last.Runs() && c.State.Status == docker.Exited && !p.host.Docker.WasSignalled(ctx, c.ID)
-	pod, isPod := p.balancer.LastPods()[c.ID]
+	pod, isPod := p.balancer.LastFeed().Pods[c.ID]
 
 	switch {
 	case hasEnded && c.Succeeded() && p.mayBeJob(s) && time.Since(c.State.StartedAt) < p.host.JobTimeout:

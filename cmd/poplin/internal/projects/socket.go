@@ -84,6 +84,9 @@ func (p *Projects) feed() deploy.Feed {
 	if cluster.DNS.Enabled {
 		f.DNS = cluster.DNS.Addresses
 	}
+	for _, pod := range confirmed.Config.PodsOn(p.o.Node) {
+		f.HostPorts = append(f.HostPorts, pod.HostPorts...)
+	}
 	for _, d := range p.selected(confirmed.Config) {
 		f.Projects = append(f.Projects, deploy.Project{
 			Name: d.Meta.Name, ComposeName: d.NameOnHost(), Named: d.ComposeName != "",
