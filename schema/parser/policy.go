@@ -35,7 +35,9 @@ func (c *conversion) namespace() *schema.Namespace {
 	return out
 }
 
-var networkPolicyKind = documentKind{apiVersion: policyGroup + "/v1", name: "NetworkPolicy", namespaced: true, converter: policyConverter{}}
+var networkPolicyKind = documentKind{
+	apiVersion: policyGroup + "/v1", name: "NetworkPolicy", namespaced: true, converter: policyConverter{},
+}
 
 type policyConverter struct{}
 

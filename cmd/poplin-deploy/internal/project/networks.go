@@ -1,14 +1,11 @@
 package project
 
 import (
-	"cmp"
 	"context"
 	"fmt"
-	"maps"
 	"net/netip"
 	"slices"
 
-	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/compose"
 	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/docker"
 )
 
@@ -20,7 +17,10 @@ func (p *preparation) checkNetworks() error {
 		}
 
 		for _, n := range filter(p.networks, func(n docker.Resource) bool { return n.Name == r.name || hasSubnetOf(n, r) }) {
-			what := fmt.Sprintf("the new %s would replace the network %s, which ", r, n.Name)
+			what := fmt.Sprintf("the subnet of the %s overlaps that of %s, which ", r, n.Name)
+			if n.Name == r.name {
+				what = fmt.Sprintf("cannot change the %s, which ", r)
+			}
 			remedy := "give it another name and subnet in the compose file"
 
 			if n.Labels[docker.ProjectLabel] != p.name {
@@ -70,26 +70,6 @@ func (t *turn) removeStaleNetworks(ctx context.Context) error {
 		}
 		if err := t.docker(ctx, "network", "rm", n.ID); err != nil {
 			return err
-		}
-	}
-	return nil
-}
-
-// followContainerNames treats `network_mode: container:NAME` like `service:…` if the container is one of the project.
-func (p *preparation) followContainerNames() error {
-	for name, s := range p.services() {
-		for other, owner := range p.services() {
-			if s.NetworkMode != "container:"+cmp.Or(owner.ContainerName, p.name+"-"+other+"-1") {
-				continue
-			}
-
-			dependencies := map[string]compose.Dependency{other: {Condition: compose.Started}}
-			maps.Copy(dependencies, s.DependsOn)
-			s.DependsOn = dependencies
-			s.NetworkMode = "service:" + other
-
-			p.config.Services[name] = s
-			p.config.Set(name, s.NetworkMode, "network_mode")
 		}
 	}
 	return nil

@@ -87,7 +87,7 @@ func (p *preparation) plan(ctx context.Context) (*Plan, error) {
 	}
 
 	digests := map[string]string{}
-	for _, name := range p.order() {
+	for _, name := range p.withDependencies(slices.Sorted(maps.Keys(p.config.Services))...) {
 		s := p.describe(name, images[name])
 		p.edit(s, images[name])
 
@@ -100,43 +100,6 @@ func (p *preparation) plan(ctx context.Context) (*Plan, error) {
 		plan.Images[images[name].key] = images[name].ID
 	}
 	return plan, nil
-}
-
-// order returns the services, each after its dependencies.
-func (p *preparation) order() (names []string) {
-	seen := map[string]bool{}
-
-	var visit func(name string)
-	visit = func(name string) {
-		s, isActive := p.config.Services[name]
-		if seen[name] || !isActive || s.Replicas() == 0 {
-			return
-		}
-		seen[name] = true
-
-		for _, dependency := range slices.Sorted(maps.Keys(s.DependsOn)) {
-			visit(dependency)
-		}
-		names = append(names, name)
-	}
-
-	for name := range p.services() {
-		visit(name)
-	}
-	return names
-}
-
-func (p *preparation) isJob(name string) bool {
-	return slices.Contains(p.spec.Jobs, name) || p.isAwaited(name, compose.Completed)
-}
-
-func (p *preparation) isAwaited(name string, condition compose.Condition) bool {
-	for _, s := range p.services() {
-		if s.DependsOn[name].Condition == condition {
-			return true
-		}
-	}
-	return false
 }
 
 func (p *preparation) describe(name string, i image) Service {

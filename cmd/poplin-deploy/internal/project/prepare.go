@@ -52,7 +52,7 @@ func (p *Project) Prepare(ctx context.Context, t *Target, r Request, copyTo func
 		prep.checkNamesakes,
 		func() error { return prep.resolve(ctx) },
 		prep.addSecretFiles,
-		prep.followContainerNames,
+		prep.addDependencies,
 		prep.checkServices,
 		prep.checkAdoptedData,
 		prep.checkMovedData,

@@ -284,6 +284,11 @@ func TestServersFollowTheirDependencies(t *testing.T) {
 		f.deploy(fmt.Sprintf(project, "app1"), "")
 		f.deploy(fmt.Sprintf(project, "app2"+startFirst), "")
 		f.wantEvents("start app2", "stop app1", "stop nginx", "start nginx")
+
+		const undeclared = "{app: {image: %s, networks: {default: null}}, web: {image: nginx}}"
+		f.deploy(fmt.Sprintf(undeclared, "app2"+startFirst), "")
+		f.deploy(fmt.Sprintf(undeclared, "app3"+startFirst), "")
+		f.wantEvents("start app3", "stop app2", "stop nginx", "start nginx")
 	})
 }
 

@@ -45,7 +45,8 @@ func checkLossesAfter(log history.Log, current, next Documents) string {
 	case log.Returns(current.Digest, next.Digest):
 		return checkRoster(current.Config, next.Config)
 	case log.Reverts(changes.Between(current.Config, next.Config)):
-		return cmp.Or(checkLists(current.Config, next.Config), checkRoster(current.Config, next.Config), checkNumbers(current.Config, next.Config),
+		return cmp.Or(checkLists(current.Config, next.Config), checkRoster(current.Config, next.Config),
+			checkNumbers(current.Config, next.Config),
 			checkProjects(current.Config, next.Config, true), checkIgnoredProjects(current.Config, next.Config))
 	}
 	return reason
