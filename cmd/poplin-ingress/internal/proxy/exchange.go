@@ -39,6 +39,7 @@ type exchange struct {
 	answered   bool           // an endpoint has sent a response
 
 	response
+	outcome
 }
 
 // response is what an exchange has sent to the client.
@@ -166,6 +167,8 @@ func (x *exchange) fail(err error) {
 
 // finish ends the exchange. The server then sends what is buffered, and reads the rest of a short request body.
 func (x *exchange) finish() {
+	x.recordEnd()
+
 	if x.status != http.StatusSwitchingProtocols {
 		x.setWriteDeadline()
 	}
@@ -186,12 +189,8 @@ func (x *exchange) traffic() *traffic {
 
 func (x *exchange) count(status int) {
 	x.status = status
-	latency := time.Since(x.start)
-
-	x.traffic().count(status, latency)
-	if x.route != nil {
-		x.route.health.record(x, latency)
-	}
+	x.recordHeader()
+	x.traffic().count(status, x.latency)
 }
 
 // Header implements http.ResponseWriter.
@@ -235,10 +234,12 @@ func (x *exchange) Write(data []byte) (int, error) {
 	x.flushed = false
 
 	// The server sends the last bytes together with the end of the response.
-	if err != nil || x.written == x.length {
-		return n, err
+	if err == nil && x.written != x.length {
+		err = x.FlushError()
 	}
-	return n, x.FlushError()
+
+	x.recordWrite(err)
+	return n, err
 }
 
 // FlushError is for http.ResponseController.

@@ -2,7 +2,6 @@ package proxy
 
 import (
 	"cmp"
-	"hash/maphash"
 	"net/http"
 	"slices"
 	"strings"
@@ -39,6 +38,7 @@ type health struct {
 	history History
 	// working has the hashes of the last URLs that have succeeded without delay.
 	working urlSet
+	speeds  speeds
 	// suspicion is nil until a request fails or waits. Proxy.Watch then examines the route.
 	suspicion *suspicion
 	examining bool
@@ -53,65 +53,39 @@ type minute struct {
 	requests, errors uint32
 }
 
-// urlSet has hashes of URLs, the latest first.
-type urlSet [32]uint64
-
-func (set *urlSet) has(url uint64) bool { return slices.Contains(set[:], url) }
-
-func (set *urlSet) add(url uint64) {
-	if !set.has(url) {
-		copy(set[1:], set[:])
-		set[0] = url
-	}
-}
-
-func (set *urlSet) remove(url uint64) {
-	if i := slices.Index(set[:], url); i >= 0 {
-		set[i] = 0
-	}
-}
-
-// visit is what a request asks for.
-type visit struct {
-	section   section
-	path, url uint64 // hashes, which are equal without a query
-	isRoot    bool   // a GET for the route's own path without a query, like that of a probe
-}
-
-func visitOf(x *exchange) visit {
-	path, query := x.path.decoded, x.request.URL.RawQuery
-	return visit{
-		section: x.route.sectionOf(x.request.Method, path),
-		path:    maphash.Comparable(x.proxy.seed, [...]string{path, ""}),
-		url:     maphash.Comparable(x.proxy.seed, [...]string{path, query}),
-		isRoot:  path == x.route.root() && x.request.Method == http.MethodGet && query == "",
-	}
-}
-
 // isServerError reports whether a status blames the server. Any client can get 501 and 505 with an unusual request.
 func isServerError(status int) bool {
 	return status >= 500 && status != http.StatusNotImplemented && status != http.StatusHTTPVersionNotSupported
 }
 
-// record notes the status of an exchange, which has taken latency.
-func (h *health) record(x *exchange, latency time.Duration) {
-	now := x.start.Add(latency)
+// record notes how an exchange has gone. unfinished is why the endpoint has not finished a body of 2xx, or "".
+func (h *health) record(x *exchange, unfinished ingress.Cause) {
+	now := time.Now()
 	fault := ingress.Fault{Cause: x.cause, Endpoint: x.endpoint}
 	v := visitOf(x)
 
 	h.mu.Lock()
 	defer h.mu.Unlock()
 
+	// A stream may be idle until its client leaves.
+	hasStalled := unfinished == ingress.NoResponse && (x.length >= 0 || h.hasWorked(v) || h.speeds.isFast(v.pattern))
+	isUnanswered := x.status == statusClientClosed && x.endpoint.IsValid() && x.body.failure() == nil
+
 	switch {
+	case unfinished == ingress.ConnectionClosed:
+		fault.Cause = unfinished
+		h.recordFailure(x, v, fault)
+	case hasStalled || (isUnanswered && !x.answered):
+		h.recordAbandoned(x, v)
+		fault = h.history.Outage // without one, the client is merely impatient
 	case x.answered:
-		fault.Cause = ingress.ServerError
-		fault.Status = x.status
-		h.recordAnswer(x, v, fault, latency)
+		fault = ingress.Fault{}
+		if x.status >= 500 {
+			fault = ingress.Fault{Cause: ingress.ServerError, Endpoint: x.endpoint, Status: x.status}
+		}
+		h.recordAnswer(x, v, fault)
 	case x.status == http.StatusBadGateway:
 		h.recordFailure(x, v, fault)
-	case x.status == statusClientClosed && x.endpoint.IsValid() && x.body.failure() == nil:
-		h.recordAbandoned(x, v, latency)
-		fault = h.history.Outage // without one, the client is merely impatient
 	default:
 		fault = ingress.Fault{}
 	}
@@ -123,7 +97,7 @@ func (h *health) record(x *exchange, latency time.Duration) {
 	}
 	m.requests++
 
-	if x.status >= 500 || (!x.answered && fault.Cause != "") {
+	if x.status >= 500 || fault.Cause != "" {
 		m.errors++
 		h.lastError = cmp.Or(fault, ingress.Fault{Cause: ingress.NotForwarded})
 		h.lastErrorTime = now
@@ -132,8 +106,8 @@ func (h *health) record(x *exchange, latency time.Duration) {
 
 // recordAnswer notes the response of an endpoint. One with 4xx is neither a success nor a failure: a broken application
 // still has 404 for a scanner.
-func (h *health) recordAnswer(x *exchange, v visit, fault ingress.Fault, latency time.Duration) {
-	isPrompt := latency < x.proxy.limits.prompt
+func (h *health) recordAnswer(x *exchange, v visit, fault ingress.Fault) {
+	isPrompt := x.latency < x.proxy.limits.prompt && !x.isStream()
 	if x.status < 500 {
 		h.history.Worked = true
 		h.history.Prompt = h.history.Prompt || isPrompt
@@ -146,7 +120,7 @@ func (h *health) recordAnswer(x *exchange, v visit, fault ingress.Fault, latency
 	}
 
 	if h.suspicion != nil {
-		h.suspicion.lastAnswer = x.start.Add(latency)
+		h.suspicion.lastAnswer = x.start.Add(x.latency)
 	}
 }
 
@@ -157,6 +131,7 @@ func (h *health) recordSuccess(x *exchange, v visit, isPrompt bool) {
 		h.working.remove(v.url)
 	}
 
+	h.speeds.add(v.pattern, isPrompt)
 	h.history.Sections.add(v.section)
 	h.history.noteRequest(x)
 	if v.isRoot {
@@ -183,12 +158,12 @@ func (h *health) recordFailure(x *exchange, v visit, fault ingress.Fault) {
 	h.recordLoss(x, v, fault)
 }
 
-// recordAbandoned notes that a client has left without a response. That is normal for a long poll, so it is a loss only
-// for a URL that is known to be fast.
-func (h *health) recordAbandoned(x *exchange, v visit, latency time.Duration) {
+// recordAbandoned notes that a client has left without a whole response. That is normal for a long poll, so it is a loss
+// only for a request that is known to be fast.
+func (h *health) recordAbandoned(x *exchange, v visit) {
 	h.suspect(x).abandoned = true
 
-	if latency >= x.proxy.limits.prompt && h.hasWorked(v) {
+	if time.Since(x.start) >= x.proxy.limits.prompt && (h.hasWorked(v) || h.speeds.isFast(v.pattern)) {
 		h.recordLoss(x, v, ingress.Fault{Cause: ingress.NoResponse, Endpoint: x.endpoint})
 	}
 }
@@ -203,7 +178,7 @@ func (h *health) recordLoss(x *exchange, v visit, fault ingress.Fault) {
 	if !h.history.Sections.has(v.section) {
 		return
 	}
-	h.suspicion.addLoss(v, fault)
+	h.suspicion.addLoss(v, fault, h.hasWorked(v))
 
 	l := &h.suspicion.losses
 	l.last = time.Now()
@@ -216,11 +191,16 @@ func (h *health) recordLoss(x *exchange, v visit, fault ingress.Fault) {
 		return
 	}
 
+	if h.hasWorked(v) {
+		l.urls.add(v.url)
+	}
+	if fault.Cause == ingress.NoResponse && !h.speeds.isFast(v.pattern) {
+		return // all clients of one long poll may give up
+	}
+
 	l.clients.add(networkOf(x.origin.client))
 	l.paths.add(v.path)
 	if h.hasWorked(v) {
-		l.urls.add(v.url)
-
 		isSpared := func(url uint64) bool { return url != 0 && !l.urls.has(url) }
 		l.wholeRoute = x.route.Match == ingress.Exact || !slices.ContainsFunc(h.working[:], isSpared)
 	}
@@ -301,7 +281,7 @@ func (p *Proxy) healthOf(key ingress.RouteKey, old *state) *health {
 		return r.health
 	}
 
-	h := &health{history: p.inherited[key]}
+	h := &health{history: p.inherited[key], speeds: speeds{}}
 	delete(p.inherited, key)
 	if h.history.Outage.Cause != "" {
 		h.suspicion = newSuspicion()

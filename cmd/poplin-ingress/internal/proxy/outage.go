@@ -2,6 +2,7 @@ package proxy
 
 import (
 	"context"
+	"net/http"
 	"slices"
 	"sync"
 	"time"
@@ -159,17 +160,18 @@ func (e *examination) judgeRequests(r *route, endpoints []ingress.Endpoint) bool
 // hasPassed reports whether probes have been sent, and show no fault.
 func (e *examination) hasPassed() bool { return e.passed > 0 && e.since.IsZero() }
 
-// isDispelled reports whether the requests of clients, or their absence, end the suspicion and its outage.
+// isDispelled reports whether the requests of clients end the suspicion and its outage.
 func (e *examination) isDispelled(r *route) bool {
 	h, s, limits := e.health, e.health.suspicion, e.proxy.limits
 	isStale := time.Since(s.losses.last) > limits.stale
 	isCalm := time.Since(s.all.lastFailure) > limits.calm
 
 	switch {
-	case h.history.PassesProbes:
-		return isStale || s.hasRecovered(limits.calm)
-	case h.failsProbes():
-		return !h.trustsProbes(r) && (s.hasRecovered(limits.calm) || (isStale && s.all.hasRecovered(limits.calm)))
+	case h.failsProbes() && h.trustsProbes(r):
+		return false
+	case h.history.Outage.Cause != "":
+		// Silence ends no outage. Once nobody has asked for what has failed for a long time, any success does.
+		return s.hasRecovered(limits.calm) || (isStale && s.all.hasRecovered(limits.calm))
 	case s.all.nearlyAllFail() && !s.hasRecovered(limits.calm):
 		return e.hasPassed() && isStale && (isCalm || s.fault.Cause == "")
 	}
@@ -229,13 +231,14 @@ func (e *examination) pass(found finding, endpoints []ingress.Endpoint) bool {
 		e.since = time.Time{}
 	}
 
-	isReplaced := h.history.PassesProbes && !hasEndpointOf(endpoints, h.history.Outage)
-	switch {
-	case isReplaced && hasEndpointOf(endpoints, s.losses.fault):
-		e.setOutage(s.losses.fault, true)
-	case isReplaced, h.failsProbes():
+	if h.failsProbes() {
 		e.end()
 		return false
+	}
+
+	isReplaced := h.history.PassesProbes && !hasEndpointOf(endpoints, h.history.Outage)
+	if isReplaced && hasEndpointOf(endpoints, s.losses.fault) {
+		e.setOutage(s.losses.fault, true)
 	}
 	return true
 }
@@ -257,6 +260,9 @@ func (e *examination) probedFault(r *route, found finding) ingress.Fault {
 	case time.Since(s.root.lastSuccess) < calm && s.root.hasRecovered(calm):
 	// Clients get the same URL, so the application rejects only probes.
 
+	case isRejection(root) && !h.trustsProbes(r) && !isKnown && h.history.Sections != sectionSet{} && !s.hasLostSection():
+	// Only scanners and probes have failed, and nothing that has worked.
+
 	case found.root.status == 0 && found.unknown.status == 0 && s.lastAnswer.Before(found.start):
 		// An endpoint for long polls may hold every request, and its clients wait.
 		isFault = root.Cause != ingress.NoResponse || isKnown || s.abandoned || h.history.Prompt
@@ -275,6 +281,12 @@ func (e *examination) probedFault(r *route, found finding) ingress.Fault {
 		return ingress.Fault{}
 	}
 	return root
+}
+
+// isRejection reports whether a healthy application may have the fault for each path that it does not know. Catch-all
+// handlers answer 500, and nginx can close the connection.
+func isRejection(f ingress.Fault) bool {
+	return f.Status == http.StatusInternalServerError || f.Cause == ingress.ConnectionClosed
 }
 
 func (e *examination) end() {

@@ -27,6 +27,7 @@ const (
 	maxProbedEndpoints = 4   // of one route
 	maxProbedRoutes    = 256 // at a time
 	maxRedirects       = 3
+	maxProbedBody      = 256 << 10 // bytes
 )
 
 // probe asks the endpoints of a route for an unknown path, and for the route's own. It never repeats the URL of a client,
@@ -201,11 +202,13 @@ func (q probe) send(ctx context.Context, e *endpoint, w wire, target url.URL) re
 
 	r := result{fault: ingress.Fault{Endpoint: e.address}}
 	response, err := transport.RoundTrip(request.WithContext(ctx))
+	if err == nil {
+		err = q.readPage(response)
+	}
 	if err != nil {
 		r.fault.Cause = causeOf(err, handshakeFailed.Load())
 		return r
 	}
-	response.Body.Close()
 
 	if r.status = response.StatusCode; isServerError(r.status) {
 		r.fault.Cause = ingress.ServerError
@@ -214,6 +217,20 @@ func (q probe) send(ctx context.Context, e *endpoint, w wire, target url.URL) re
 		r.location, _ = response.Location() // nil if it is missing or invalid
 	}
 	return r
+}
+
+// readPage finds a page that breaks off, and closes the body. One without a length may be a stream, unless it is the
+// start page that clients have got whole.
+func (q probe) readPage(response *http.Response) error {
+	defer response.Body.Close()
+
+	isStartPage := response.Request.URL.Path == q.route.root() && q.history.RootWorked
+	if response.StatusCode/100 != 2 || (response.ContentLength < 0 && !isStartPage) {
+		return nil
+	}
+
+	_, err := io.Copy(io.Discard, io.LimitReader(response.Body, maxProbedBody))
+	return err
 }
 
 // causeOf classifies the error of a transport. inHandshake says that TLS was needed, and has not been established.

@@ -223,7 +223,8 @@ func (p *Proxy) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	case route.MaxBody > 0 && r.ContentLength > route.MaxBody:
 		x.answer(http.StatusRequestEntityTooLarge)
 	default:
-		p.reverse.ServeHTTP(x, x.forwardedRequest())
+		p.reverse.ServeHTTP(x, x.forwardedRequest()) // it panics if the body breaks off
+		x.isSettled = true
 	}
 }
 

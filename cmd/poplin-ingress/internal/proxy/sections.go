@@ -3,20 +3,111 @@ package proxy
 import (
 	"crypto/sha256"
 	"encoding/binary"
+	"hash/maphash"
+	"maps"
+	"net/http"
+	"slices"
+	"strconv"
 	"strings"
 )
 
+// visit is what a request asks for.
+type visit struct {
+	section   section
+	path, url uint64 // hashes, which are equal without a query
+	pattern   uint64 // a hash that is equal for requests that differ only in their IDs, and in the text of their query
+	isRoot    bool   // a GET for the route's own path without a query, like that of a probe
+}
+
+func visitOf(x *exchange) visit {
+	path, query := x.path.decoded, x.request.URL.RawQuery
+
+	var pattern maphash.Hash
+	pattern.SetSeed(x.proxy.seed)
+	pattern.WriteString(x.request.Method)
+	pattern.WriteString(strconv.FormatBool(query != ""))
+	for segment := range strings.SplitSeq(path, "/") {
+		if pattern.WriteByte('/'); !isID(segment) {
+			pattern.WriteString(segment)
+		}
+	}
+
+	return visit{
+		section: x.route.sectionOf(x.request.Method, path),
+		path:    maphash.Comparable(x.proxy.seed, [...]string{path, ""}),
+		url:     maphash.Comparable(x.proxy.seed, [...]string{path, query}),
+		pattern: pattern.Sum64(),
+		isRoot:  path == x.route.root() && x.request.Method == http.MethodGet && query == "",
+	}
+}
+
+// isID reports whether a segment of a path is a number, a UUID or a digest.
+func isID(segment string) bool {
+	const shortestDigest = 16
+	hasOnly := func(characters string) bool { return strings.Trim(segment, characters) == "" }
+	return segment != "" && (hasOnly("0123456789") || (len(segment) >= shortestDigest && hasOnly("0123456789abcdefABCDEF-")))
+}
+
+// urlSet has hashes of URLs, the latest first.
+type urlSet [32]uint64
+
+func (set *urlSet) has(url uint64) bool { return slices.Contains(set[:], url) }
+
+func (set *urlSet) add(url uint64) {
+	if !set.has(url) {
+		copy(set[1:], set[:])
+		set[0] = url
+	}
+}
+
+func (set *urlSet) remove(url uint64) {
+	if i := slices.Index(set[:], url); i >= 0 {
+		set[i] = 0
+	}
+}
+
+// speeds says which patterns are answered without delay as a rule. A long poll is that fast only while events wait.
+// Each prompt answer adds one to the score of its pattern, and each slow one halves it.
+type speeds map[uint64]uint8
+
+const (
+	maxPatterns = 64
+	fastScore   = 4
+	maxScore    = 16
+)
+
+func (s speeds) isFast(pattern uint64) bool { return s[pattern] >= fastScore }
+
+func (s speeds) add(pattern uint64, isPrompt bool) {
+	score, isKnown := s[pattern]
+	if !isKnown && len(s) >= maxPatterns {
+		lowest := slices.Min(slices.Collect(maps.Values(s)))
+		maps.DeleteFunc(s, func(_ uint64, score uint8) bool { return score == lowest })
+	}
+
+	if isPrompt {
+		s[pattern] = min(score+1, maxScore)
+	} else {
+		s[pattern] = score / 2
+	}
+}
+
 // section identifies the requests of a route that probably reach the same code: those with the same method, and the same
-// first segment below the route's path. All segments with a digit are alike, since most are IDs.
+// first segment below the route's path. All first segments with a digit are alike, since most are IDs. Paths that end
+// with a word are apart from those that end with an ID, because a malformed ID makes many a healthy application fail.
 //
 // The value is three positions in a sectionSet. Such sets are saved, so the hash must not change.
 type section [3]uint16
 
 func (r *route) sectionOf(method, path string) section {
-	pathInRoute := strings.TrimPrefix(path, r.root())
-	segment, _, _ := strings.Cut(strings.TrimPrefix(pathInRoute, "/"), "/")
+	pathInRoute := strings.Trim(strings.TrimPrefix(path, r.root()), "/")
+	segment, rest, _ := strings.Cut(pathInRoute, "/")
 	if strings.ContainsAny(segment, "0123456789") {
 		segment = "0"
+	}
+
+	if last := rest[strings.LastIndex(rest, "/")+1:]; last != "" && !isID(last) {
+		segment += " " + strconv.Itoa(strings.Count(pathInRoute, "/"))
 	}
 
 	var s section

@@ -34,8 +34,11 @@ type failedSection struct {
 	failedPath, goodPath uint64 // hashes of the last ones
 	// isBack says that the failed path has succeeded since, or two others. A single other one may be a health check.
 	isBack bool
-	// gatewayErrors counts the answers in a row by which the endpoint blames a server behind it.
-	gatewayErrors int
+
+	// These fields describe the failures since the last success.
+	inARow        int
+	blamesGateway bool              // the endpoint says that the server behind it does not answer
+	workedPaths   witnesses[uint64] // those with a URL that has worked
 }
 
 func (s *suspicion) addSuccess(v visit) {
@@ -51,13 +54,14 @@ func (s *suspicion) addSuccess(v visit) {
 		f.add(true)
 		f.isBack = f.isBack || v.path == f.failedPath || (f.goodPath != 0 && v.path != f.goodPath)
 		f.goodPath = v.path
-		f.gatewayErrors = 0
+		f.inARow = 0
+		f.workedPaths = nil
 		s.hasNews = s.hasNews || f.isBack
 	}
 }
 
-// addLoss notes a failure in a section that has worked.
-func (s *suspicion) addLoss(v visit, fault ingress.Fault) {
+// addLoss notes a failure in a section that has worked. hasWorked says that the very URL has.
+func (s *suspicion) addLoss(v visit, fault ingress.Fault, hasWorked bool) {
 	if v.isRoot {
 		s.root.add(false)
 	}
@@ -70,8 +74,10 @@ func (s *suspicion) addLoss(v visit, fault ingress.Fault) {
 		f.add(false)
 		f.failedPath = v.path
 		f.isBack = false
-		if fault.IsOfUpstream() {
-			f.gatewayErrors++
+		f.inARow++
+		f.blamesGateway = fault.IsOfUpstream()
+		if hasWorked {
+			f.workedPaths.add(v.path)
 		}
 	}
 }
@@ -86,12 +92,12 @@ func (s *suspicion) hasLostSection() bool {
 	return false
 }
 
-// hasLostUpstream reports whether the endpoint keeps failing to reach the server behind a section. The files that it
-// serves itself may outnumber those requests.
+// hasLostUpstream reports whether the server or database behind a section keeps failing: the endpoint says so, or more
+// than one path that has worked fails. The static files of the site may outnumber those requests.
 func (s *suspicion) hasLostUpstream(calm time.Duration) bool {
 	const enough = 8
 	for _, f := range s.failed {
-		if f.gatewayErrors >= enough && time.Since(f.lastFailure) < calm {
+		if f.inARow >= enough && (f.blamesGateway || len(f.workedPaths) > 1) && time.Since(f.lastFailure) < calm {
 			return true
 		}
 	}

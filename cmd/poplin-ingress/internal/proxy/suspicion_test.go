@@ -13,6 +13,9 @@ import (
 // api is an application that passes probes, and fails otherwise.
 var api = statuses{"/": 404, "/" + probeName: 404, "": 500}
 
+// staticSite serves its start page itself, and fails otherwise.
+var staticSite = statuses{"/": 200, "/" + probeName: 200, "": 500}
+
 func keepEvidence(p *Proxy) { p.limits.stale = time.Hour }
 
 func TestServerErrors(t *testing.T) {
@@ -36,6 +39,11 @@ func TestServerErrors(t *testing.T) {
 		"all but an icon":             {"/ /icon", "/ /icon /icon", statuses{"/icon": 200, "": 500}, true},
 		"deep links and an icon":      {"/a /icon", "/a /icon", statuses{"/icon": 200, "": 500}, true},
 		"a dead server behind nginx":  {"/ /css /o/1", "*/o/# */ */css", statuses{"/": 200, "/css": 200, "/" + probeName: 404, "": 502}, true},
+		"the API of a static site":    {"/ /api/me /api/cart", "*/ */ */api/me */api/cart", staticSite, true},
+		"one visitor of such a site":  {"/ /api/me /api/cart", "/ /api/me /api/cart", staticSite, false},
+		"malformed IDs":               {"/o/1", "/o/x#", api, false},
+		"malformed IDs of a crawler":  {"/api/o /api/o/1", "*/api/o/x#", api, false},
+		"a scanner of a catch-all":    {"/a /b", "/wp-login.php", statuses{"/a": 200, "/b": 200, "": 500}, false},
 		"502 for one client":          {"/ /o/1", "/o/# /", statuses{"/": 200, "/" + probeName: 404, "": 502}, false},
 		"one URL beside a redirect":   {"/a", "/a", statuses{"/": 302, "/a": 500, "": 200}, false},
 		"one URL beside a login":      {"/a /b", "/a", statuses{"/a": 500, "": 401}, false},
@@ -72,10 +80,32 @@ func TestServerErrors(t *testing.T) {
 			s.awaitProbes(60, "")
 			equal(t, "changes after the clients have left", s.changes.Load(), 1)
 
+			// Only visitors can show the end of an outage that probes have missed.
+			visitors := ""
+			if s.Histories()[s.RouteStates()[0].RouteKey].PassesProbes {
+				visitors = c.after
+			}
 			s.SetTable(everything(startEndpoint(t, works).Endpoint))
-			s.awaitOutage("", "")
+			s.awaitOutage("", visitors)
 		})
 	}
+}
+
+func TestEndpointThatDropsScanners(t *testing.T) {
+	t.Parallel()
+	var isDead atomic.Bool
+	s := startWatched(t, func(_ http.ResponseWriter, r *http.Request) {
+		if r.URL.Path != "/hook" || isDead.Load() {
+			panic(http.ErrAbortHandler)
+		}
+	})
+
+	s.visit("/hook")
+	s.awaitProbes(40, "/wp-login.php")
+	s.expectNoOutage()
+
+	isDead.Store(true)
+	s.awaitOutage(ingress.ConnectionClosed, "/hook")
 }
 
 func TestPathsThatCloseConnections(t *testing.T) {
@@ -150,14 +180,25 @@ func TestClientsOverruleRejectedProbes(t *testing.T) {
 	}
 }
 
-func TestOutageEndsWithoutEvidence(t *testing.T) {
+func TestOutageEndsOnlyWithASuccess(t *testing.T) {
 	t.Parallel()
 	s := startWatched(t, works)
 	s.visit(manyURLs)
 
 	s.deploy(api.serve)
 	s.awaitOutage(ingress.ServerError, manyURLs)
-	s.awaitOutage("", "")
+
+	// The visitors have left long ago, and the application has a new address and the same fault.
+	left := time.Now()
+	s.SetTable(everything(startEndpoint(t, func(w http.ResponseWriter, r *http.Request) { (*s.handler.Load())(w, r) }).Endpoint))
+	for time.Since(left) < 2*s.limits.stale && s.changes.Load() == 1 {
+		s.awaitProbes(5, "")
+	}
+	equal(t, "changes", s.changes.Load(), 1)
+
+	// Nobody asks for the lost URLs any more.
+	s.deploy(works)
+	s.awaitOutage("", "/other")
 }
 
 func TestSectionsOutliveProcess(t *testing.T) {

@@ -1,0 +1,143 @@
+package proxy
+
+import (
+	"fmt"
+	"io"
+	"net/http"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/poplin-net/poplin/cmd/internal/ingress"
+)
+
+// breakOff is an application that sends the start of each page, and then dies or stalls. length is "" for a chunked page.
+func breakOff(length string, stalls bool) http.HandlerFunc {
+	return func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Path == "/"+probeName {
+			w.WriteHeader(http.StatusNotFound)
+			return
+		}
+
+		if length != "" {
+			w.Header().Set("Content-Length", length)
+		}
+		_, _ = io.WriteString(w, "<html>")
+		_ = http.NewResponseController(w).Flush()
+
+		if stalls {
+			<-r.Context().Done()
+		}
+		panic(http.ErrAbortHandler)
+	}
+}
+
+// visitImpatiently is like visit, but all clients ask at once, and leave if they have no whole response after a while.
+func (s *watched) visitImpatiently(paths string) {
+	var clients sync.WaitGroup
+	for path := range strings.FieldsSeq(paths) {
+		path, isPopular := strings.CutPrefix(path, "*")
+		for i := 1; i == 1 || (isPopular && i <= 3); i++ {
+			c := dialFrom(s.t, fmt.Sprint("127.0.0.", i), s.plain)
+			c.send("GET "+strings.ReplaceAll(path, "#", fmt.Sprint(time.Now().UnixNano())), "site.example", "Connection: close")
+
+			clients.Go(func() {
+				defer time.AfterFunc(2*s.limits.prompt, func() { c.Close() }).Stop()
+				_, _ = io.Copy(io.Discard, c.reader)
+				c.Close()
+			})
+		}
+	}
+	clients.Wait()
+}
+
+func TestPagesThatBreakOff(t *testing.T) {
+	t.Parallel()
+
+	for name, c := range map[string]struct {
+		app   http.HandlerFunc
+		cause ingress.Cause
+	}{
+		"cut":                 {breakOff("10000", false), ingress.ConnectionClosed},
+		"cut and chunked":     {breakOff("", false), ingress.ConnectionClosed},
+		"stalled":             {breakOff("10000", true), ingress.NoResponse},
+		"stalled and chunked": {breakOff("", true), ingress.NoResponse},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			s := startWatched(t, works, keepEvidence)
+			s.visit("/")
+
+			s.deploy(c.app)
+			s.visitImpatiently("/")
+			s.awaitOutage(c.cause, "")
+
+			s.visitImpatiently("/")
+			eventually(t, "an error", func() bool { return s.RouteStates()[0].LastError.Cause == c.cause })
+			equal(t, "changes", s.changes.Load(), 1)
+
+			s.deploy(works)
+			s.awaitOutage("", "")
+		})
+	}
+}
+
+func TestStreamIsNoError(t *testing.T) {
+	t.Parallel()
+	restart := make(chan struct{})
+	s := startWatched(t, func(w http.ResponseWriter, r *http.Request) {
+		_, _ = io.WriteString(w, "data: hello\n\n")
+		_ = http.NewResponseController(w).Flush()
+
+		select {
+		case <-r.Context().Done():
+		case <-restart:
+			panic(http.ErrAbortHandler)
+		}
+	})
+
+	// The clients of the first streams leave, and the last stream outlasts them until its server stops.
+	s.dial().send("GET /events", "site.example")
+	s.visitImpatiently("*/ */events")
+	close(restart)
+
+	eventually(t, "the end of all streams", func() bool {
+		states := s.RouteStates()
+		return len(states) > 0 && states[0].Requests == 7
+	})
+	s.expectNoOutage()
+	equal(t, "errors", s.RouteStates()[0].Errors, 0)
+}
+
+func TestClientsThatGiveUp(t *testing.T) {
+	t.Parallel()
+	const regularly = 10
+
+	for name, c := range map[string]struct {
+		before, after string
+		isOutage      bool
+	}{
+		"new IDs":                        {strings.Repeat("/o/# ", regularly), "/o/# /o/# /o/#", true},
+		"the only URL of an API":         {strings.Repeat("/graphql ", regularly), "*/graphql", true},
+		"a long poll that had an event":  {"/poll", "*/poll", false},
+		"a long poll beside fast URLs":   {strings.Repeat("/api/me ", regularly), "*/api/poll", false},
+		"a watch of a list that is fast": {strings.Repeat("/items ", regularly), "*/items?watch", false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			s := startWatched(t, works, func(p *Proxy) { p.limits.stale = 5 * p.limits.prompt })
+			s.visit(c.before)
+			s.deploy(statuses{"/": 404, "/" + probeName: 404, "": hangs}.serve)
+
+			s.visitImpatiently(c.after)
+			s.visitImpatiently(c.after)
+			if c.isOutage {
+				s.awaitOutage(ingress.NoResponse, "")
+				return
+			}
+
+			s.expectNoOutage()
+		})
+	}
+}
