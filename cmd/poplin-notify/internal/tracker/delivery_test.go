@@ -183,6 +183,29 @@ func TestMissedRecipientDelaysNoOther(t *testing.T) {
 	}
 }
 
+func TestDeadRecipientDelaysNoRetryForAnother(t *testing.T) {
+	for _, dead := range []time.Duration{5 * time.Hour, maxMissed - 2*time.Minute} {
+		s := simulate(t, "a")
+		s.fail(attempt.Failure{Kind: attempt.Partial, Missed: []int{2}}, always)
+		s.set("old")
+		s.pass(dead)
+
+		// Recipient 1 defers the next alert for five minutes.
+		s.fail(attempt.Failure{Kind: attempt.Partial, Missed: []int{1, 2}}, always)
+		s.set("old", "new")
+		s.pass(5 * time.Minute)
+
+		hasArrived := false
+		s.answer = func(b Batch) error {
+			hasArrived = hasArrived || (slices.Contains(b.Recipients, 1) && b.Events[len(b.Events)-1].Problem.Subject == "new")
+			return &attempt.Failure{Kind: attempt.Partial, Missed: []int{2}}
+		}
+		if s.pass(6 * time.Minute); !hasArrived {
+			t.Errorf("beside a recipient that has been dead for %v, the alert has not arrived", dead)
+		}
+	}
+}
+
 func TestAllNotifiersLearnThatTheTargetFails(t *testing.T) {
 	for _, kind := range []attempt.Kind{attempt.Failed, attempt.Unreachable, attempt.Limited, attempt.Refused} {
 		s := simulate(t, "a", "b", "c")

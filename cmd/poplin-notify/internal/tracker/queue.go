@@ -1,6 +1,7 @@
 package tracker
 
 import (
+	"cmp"
 	"slices"
 	"time"
 
@@ -31,6 +32,9 @@ type Event struct {
 	// Batch is the number of the message that the event was queued for.
 	Batch uint64 `json:"batch"`
 }
+
+// age returns how long ago the alert has begun or ended.
+func (e Event) age(now time.Time) time.Duration { return now.Sub(cmp.Or(e.Ended, e.Began)) }
 
 const (
 	maxQueued = 500 // events
@@ -130,26 +134,41 @@ func (q *queue) noteSent(b Batch, f attempt.Failure, now time.Time) {
 
 	if len(f.Missed) > 0 {
 		q.Missed.Recipients = slices.Compact(slices.Sorted(slices.Values(slices.Concat(q.Missed.Recipients, f.Missed))))
-		q.Missed.postpone(f.RetryAfter, now)
+		q.postponeMissed(f.RetryAfter, now)
+	}
+}
+
+// postponeMissed lets the newest event set the pause. A recipient that has failed for hours then delays no other.
+func (q *queue) postponeMissed(retryAfter time.Duration, now time.Time) {
+	m := &q.Missed
+	m.postpone(retryAfter, now)
+
+	pause := max(retryAfter, lastReconnect, m.Events[len(m.Events)-1].age(now))
+	if early := now.Add(pause); early.Before(m.RetryAt) {
+		m.RetryAt = early
 	}
 }
 
 // noteResent takes the result of a message for the recipients that have missed it.
 func (q *queue) noteResent(b Batch, err error, now time.Time) Outcome {
-	switch {
-	case err == nil:
+	if err == nil {
 		q.Missed.remove(b.has)
 		return Sent
-	case now.Sub(q.Missed.Since) >= maxMissed:
-		q.Missed = postponed{}
-		return GivenUp
 	}
 
 	f := attempt.FailureOf(err)
 	if f.Kind == attempt.Partial && len(b.Events) == len(q.Missed.Events) {
 		q.Missed.Recipients = f.Missed
 	}
-	q.Missed.postpone(f.RetryAfter, now)
+
+	if now.Sub(q.Missed.Since) >= maxMissed {
+		q.Missed.remove(func(e Event) bool { return e.age(now) >= maxMissed })
+	}
+	if len(q.Missed.Events) == 0 {
+		return GivenUp
+	}
+
+	q.postponeMissed(f.RetryAfter, now)
 	return Waiting
 }
 

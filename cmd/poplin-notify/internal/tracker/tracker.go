@@ -109,10 +109,11 @@ func (t *Tracker) Observe(f notify.Feed, now time.Time) {
 	t.peers.update(f.Senders, t.target, t.isOnlyDownForOthers(), now)
 	t.Others = slices.Sorted(maps.Keys(t.peers.running))
 
-	// The end of an alert is in doubt while the feed has no room for it, or none of its nodes is heard.
+	// The end of an alert is in doubt while the daemon is not ready, the feed has no room for it, or none of its nodes is heard.
 	t.unheard = f.Unheard
+	isBlind := slices.Contains(f.Unheard, f.Node)
 	t.follow(f.Alerts, now, func(a notify.Alert) bool {
-		return slices.Contains(f.Omitted, a.ID) || (len(a.Nodes) > 0 && len(t.heard(a.Nodes)) == 0)
+		return isBlind || slices.Contains(f.Omitted, a.ID) || (len(a.Nodes) > 0 && len(t.heard(a.Nodes)) == 0)
 	})
 
 	t.share(now)

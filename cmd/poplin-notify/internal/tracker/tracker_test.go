@@ -346,3 +346,18 @@ func TestRestartDoesNotEndAnOutage(t *testing.T) {
 	s.restart(s.nodes[0])
 	s.expect(5 * time.Minute)
 }
+
+// A daemon that has no documents, or cannot finish a round, knows neither the Services nor the other nodes.
+func TestNodeThatIsNotReadyResolvesNothing(t *testing.T) {
+	s := simulate(t, "a")
+	s.set("web")
+	s.expect(soon, "a: firing web")
+
+	s.unheard = []string{"a"}
+	s.set("update-failed")
+	s.expect(time.Hour, "a: firing update-failed")
+
+	s.unheard = nil
+	s.set()
+	s.expect(soon, "a: resolved web, resolved update-failed")
+}
