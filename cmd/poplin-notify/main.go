@@ -197,7 +197,7 @@ func newSetupCommand(o *options) *cobra.Command {
 
 	c.Flags().StringVar(&setup.name, "name", "", "`NAME` of the target (default: its kind)")
 	c.Flags().BoolVar(&setup.commits, "commits", false, "also tell when all nodes have applied a commit")
-	c.Flags().BoolVar(&setup.heartbeat, "heartbeat", false, "call the URL every minute instead")
+	c.Flags().BoolVar(&setup.heartbeat, "heartbeat", false, "call the URL at least once a minute instead")
 	c.MarkFlagsMutuallyExclusive("heartbeat", "name")
 	c.MarkFlagsMutuallyExclusive("heartbeat", "commits")
 	return c

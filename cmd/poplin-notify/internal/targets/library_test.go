@@ -298,3 +298,14 @@ func TestCard(t *testing.T) {
 		`{"type":"RichTextBlock","inlines":[{"type":"TextRun","text":"*b*"}]}]}}]`
 	equal(t, json.RawMessage(want), cardAttachments(Message{Title: "a", Text: "*b*\n\n", Urgent: true}))
 }
+
+func TestTelegramSaysWhyItRefuses(t *testing.T) {
+	for answer, want := range map[string]string{
+		`{"description": "Bad Request: group chat was upgraded", "parameters": {"migrate_to_chat_id": -1001234}}`: "chats=-1001234",
+		`{"description": "Bad Request: chat not found SECRET"}`:                                                   "does not know the chat",
+		`{"description": "Forbidden: bot was kicked from the group chat SECRET"}`:                                 "may not write",
+	} {
+		mock, _ := newReceiver(t, http.StatusBadRequest, answer)
+		wantError(t, viaMock(t, "telegram://1:SECRET@telegram?chats=1", mock).Send(t.Context(), example), want)
+	}
+}

@@ -7,6 +7,7 @@ import (
 	"crypto/rand"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"io"
 	"net/http"
 	"net/url"
@@ -127,9 +128,24 @@ type serviceAnswer struct {
 	MatrixMilliseconds float64  `json:"retry_after_ms"`
 	MatrixRooms        []string `json:"joined_rooms"`
 	TelegramOK         bool     `json:"ok"`
+	TelegramReason     string   `json:"description"`
 	Telegram           struct {
 		Seconds float64 `json:"retry_after"`
+		NewChat int64   `json:"migrate_to_chat_id"`
 	} `json:"parameters"`
+}
+
+// telegramCause words the common reasons why Telegram refuses a chat, or returns "".
+func (a serviceAnswer) telegramCause() string {
+	switch {
+	case a.Telegram.NewChat != 0:
+		return fmt.Sprintf("the Telegram group has become a supergroup: set chats=%d", a.Telegram.NewChat)
+	case strings.Contains(a.TelegramReason, "chat not found"):
+		return "the Telegram bot does not know the chat: add the bot to it, and check the option chats"
+	case strings.HasPrefix(a.TelegramReason, "Forbidden: bot "):
+		return "the Telegram bot may not write to the chat: add the bot to it, or start a conversation with the bot"
+	}
+	return ""
 }
 
 func (a serviceAnswer) retryAfter() time.Duration {
@@ -149,6 +165,9 @@ func (r *relay) check(response *http.Response) error {
 	case !isSuccess(response):
 		f := statusFailure(response)
 		f.RetryAfter = max(f.RetryAfter, answer.retryAfter())
+		if r.url.Scheme == "telegram" {
+			f.Cause = cmp.Or(answer.telegramCause(), f.Cause)
+		}
 		return f
 	case readErr != nil:
 		return readErr
