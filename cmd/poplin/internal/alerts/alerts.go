@@ -48,7 +48,7 @@ func (a *Alerts) Publish(status api.Status) *record.Alerting {
 	own := slices.DeleteFunc(c.ownAlerts(), func(a notify.Alert) bool { return a.Problem.Code.IsShared() })
 	kept, omitted := c.limit(merge(own), record.MaxAlertingProblems)
 
-	next := &record.Alerting{Omitted: omitted, Senders: a.notifier.senders()}
+	next := &record.Alerting{Omitted: omitted, Senders: c.own}
 	for _, alert := range kept {
 		alert.Problem.Unsure = false // gossip has no such field
 		next.Problems = append(next.Problems, alert.Problem)
@@ -67,13 +67,13 @@ func (a *Alerts) read() cluster {
 }
 
 func (a *Alerts) clusterOf(status api.Status) cluster {
-	c := cluster{status: status, members: map[string]*membership.Peer{}, told: map[record.AlertID]bool{}}
+	c := cluster{status: status, own: a.notifier.senders(), members: map[string]*membership.Peer{}, told: map[record.AlertID]bool{}}
 	peers := a.o.Members().Peers
 	for i := range peers {
 		c.members[peers[i].Name] = &peers[i]
 	}
 
-	for _, senders := range c.senders(a.notifier.senders()) {
+	for _, senders := range c.senders(c.own) {
 		for _, s := range senders {
 			for _, id := range slices.Concat(s.Delivered, s.Queued) {
 				c.told[id] = true
@@ -92,7 +92,7 @@ func (a *Alerts) List() api.Alerts {
 	}
 
 	out.Notifiers = map[string][]string{}
-	for node, senders := range c.senders(a.notifier.senders()) {
+	for node, senders := range c.senders(c.own) {
 		for _, s := range senders {
 			if !s.Down {
 				out.Notifiers[s.Target] = append(out.Notifiers[s.Target], node)

@@ -19,6 +19,8 @@ type cluster struct {
 	status api.Status
 	// members has the last records of all peers, also of those that do not answer.
 	members map[string]*membership.Peer
+	// own are the senders of this node's notifier.
+	own []record.Sender
 	// told has the alerts for which any notifier is responsible.
 	told map[record.AlertID]bool
 	// commitSubject returns the first line of the message of a revision, or "".

@@ -3,6 +3,7 @@ package alerts
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"slices"
 	"time"
 
@@ -25,7 +26,7 @@ func (c cluster) feed() notify.Feed {
 	f.Omitted = append(f.Omitted, unpublished...)
 
 	// Each number is another alert, so a problem that finds no room still causes a message.
-	if n := len(f.Omitted); n > 0 {
+	if n := len(slices.DeleteFunc(slices.Clone(f.Omitted), c.toldByPeers(f.Senders))); n > 0 {
 		what := fmt.Sprintf("there are too many alerts to list: %d more", n)
 		f.Alerts = append(f.Alerts, notify.NewAlert("more", what, notify.Remark("cluster", what, "run `poplin status alerts` on each node")))
 	}
@@ -42,6 +43,18 @@ func (c cluster) feed() notify.Feed {
 		}
 	}
 	return f
+}
+
+// toldByPeers returns a test for the alerts that other nodes tell to all targets of this one.
+func (c cluster) toldByPeers(peers map[string][]record.Sender) func(record.AlertID) bool {
+	all := slices.Concat(slices.Collect(maps.Values(peers))...)
+
+	return func(id record.AlertID) bool {
+		isUntold := func(own record.Sender) bool {
+			return !slices.ContainsFunc(all, func(s record.Sender) bool { return s.Target == own.Target && s.Has(id) })
+		}
+		return len(c.own) > 0 && !slices.ContainsFunc(c.own, isUntold)
+	}
 }
 
 // senders returns those of the peers and the given ones of this node, by node.

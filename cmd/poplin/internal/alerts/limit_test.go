@@ -125,3 +125,19 @@ func TestRecipientThatMissesMessages(t *testing.T) {
 		t.Errorf("%+v", got)
 	}
 }
+
+// A peer has room to publish eight of its nine alerts, but its notifier tells all of them.
+func TestAlertsThatAPeerHasToldAreNotCounted(t *testing.T) {
+	f := newFixture(t)
+	_, member := f.addPeer(t, "beta", many(record.MaxAlertingProblems+1, "certificate-missing", "certificate")...)
+	f.notifier.receive(notify.Report{Senders: []record.Sender{{Target: "chat"}}})
+
+	for target, want := range map[string]bool{"chat": false, "mail": true} {
+		member.Health.Alerting.Senders = []record.Sender{{Target: target, Delivered: member.Health.Alerting.Omitted}}
+
+		feed := f.feed()
+		if got := strings.Contains(fmt.Sprint(feed.Alerts), "1 more"); got != want || len(feed.Omitted) != 1 {
+			t.Errorf("told to %s: %+v", target, feed)
+		}
+	}
+}
