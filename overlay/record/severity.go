@@ -207,6 +207,7 @@ var table = map[ProblemCode]struct {
 	"route-no-endpoints":   {level: serious, shared: true, causes: removal},
 	"route-unreachable":    {level: serious, causes: removal},
 	"route-failing":        {level: serious},
+	"route-only-errors":    {level: warning},
 	"route-client-hidden":  {level: warning},
 
 	// Compose projects.

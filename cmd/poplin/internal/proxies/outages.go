@@ -3,62 +3,149 @@ package proxies
 import (
 	"fmt"
 	"maps"
-	"net/netip"
 	"slices"
+	"strings"
 
 	"github.com/poplin-net/poplin/cmd/internal/ingress"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds"
-	"github.com/poplin-net/poplin/cmd/poplin/planner"
-	"github.com/poplin-net/poplin/reconciler/policy"
 	"github.com/poplin-net/poplin/reconciler/view"
 	"github.com/poplin-net/poplin/schema"
-	"github.com/poplin-net/poplin/schema/text"
 )
 
-// RequestProblems reports the routes that have endpoints, but fail at a proxy of this node, once for each document.
-// The last report of a silent proxy stays in effect. A lack of endpoints, or a broken path to them, explains the problem.
-func (p *Proxies) RequestProblems(snap rounds.Snapshot) []view.Problem {
-	type outage struct {
-		fault ingress.Fault
-		netns string
-	}
-
-	outages := map[classRoute]outage{}
+// RequestProblems reports the routes that have endpoints, but fail at a proxy of this node. Those with one cause are one
+// problem, and no document has more than one. The last report of a silent proxy stays in effect.
+func (p *Proxies) RequestProblems(snap rounds.Snapshot) (out []view.Problem) {
+	reports := map[classRoute]routeReport{}
 	all := p.snapshot()
 	for _, netns := range slices.Sorted(maps.Keys(all)) {
 		for _, s := range all[netns].report.Routes {
-			if s.Outage.Cause != "" {
-				outages[classRoute{all[netns].table.Class, s.RouteKey}] = outage{s.Outage, netns}
+			if s.Outage.Cause != "" || hasOnlyErrors(s) {
+				reports[classRoute{all[netns].table.Class, s.RouteKey}] = routeReport{s, netns}
 			}
 		}
 	}
-	if len(outages) == 0 {
+	if len(reports) == 0 {
 		return nil
 	}
 
-	r := round{in: snap.Inputs, result: snap.Result}
-	d := &diagnosis{round: r}
-	sharing := routesByBackend(r.config())
-	reported := map[schema.Name]bool{}
-
-	var out []view.Problem
-	for _, route := range r.config().Routes {
-		o, found := outages[keyOf(route)]
+	d := &diagnosis{round: round{in: snap.Inputs, result: snap.Result}}
+	var outages outageList
+	for _, route := range d.config().Routes {
+		report, found := reports[keyOf(route)]
 		if !found {
 			continue
 		}
 
-		// No route gets a connection that one of them cannot get, so the first document stands for all.
-		affected := []*schema.Route{route}
-		if failsToConnect(o.fault) && route.Refusal == "" {
-			affected = sharing[classBackend{route.Class, route.Backend}]
+		lacksEndpoints := d.describeRoute(route).Failure != "" || rounds.IsUnsteady(snap, route.Backend.Service)
+		switch {
+		case report.Outage.Cause == "":
+			out = append(out, errorsProblem(route, report.RouteState))
+		case lacksEndpoints || p.isFaultOfPath(d.round, report.Outage):
+			out = append(out, d.explained(route, report))
+		default:
+			outages.add(d, route, report)
 		}
+	}
+	return append(outages.problems(d), out...)
+}
 
-		if first := affected[0].Document; !reported[first] {
-			problem := d.problem(affected, o.netns, o.fault)
-			lacksEndpoints := r.describeRoute(route).Failure != "" || rounds.IsUnsteady(snap, route.Backend.Service)
-			problem.Unsure = lacksEndpoints || p.isFaultOfPath(r, o.fault)
-			reported[first] = !problem.Unsure
+// routeReport is what the proxy in a network namespace says about a route.
+type routeReport struct {
+	ingress.RouteState
+	netns string
+}
+
+// hasOnlyErrors reports whether the application has answered all recent requests with 5xx. Without an outage, the route has
+// never worked, or nobody has asked for anything but a broken URL.
+func hasOnlyErrors(s ingress.RouteState) bool {
+	const enough = 10
+	return s.Errors >= enough && s.Errors == s.Requests && s.LastError.Cause == ingress.ServerError
+}
+
+func errorsProblem(route *schema.Route, s ingress.RouteState) view.Problem {
+	return view.Problem{
+		Code: "route-only-errors", Subject: "route " + route.Document.String(),
+		What: fmt.Sprintf("all requests for %s have failed in the last %d minutes, the last one with %d (backend %s)",
+			route.URL(), ingress.RecentMinutes, s.LastError.Status, backendName(route.Backend)),
+		Remedy: "read the log of the application; `poplin status routes` names the endpoints",
+	}.WithSeverity()
+}
+
+// outage has the routes that one repair brings back.
+type outage struct {
+	routes  []*schema.Route
+	reports map[*schema.Route]routeReport
+}
+
+// outageCause is a NetworkPolicy, or else a fault of a backend.
+type outageCause struct {
+	policies string
+	backend  classBackend
+	cause    ingress.Cause
+	status   int
+}
+
+// outageList groups routes by the cause of their outage, in the order of the documents.
+type outageList struct {
+	all     []*outage
+	byCause map[outageCause]*outage
+	sharing map[classBackend][]*schema.Route
+}
+
+func (l *outageList) add(d *diagnosis, route *schema.Route, report routeReport) {
+	if l.byCause == nil {
+		l.byCause = map[outageCause]*outage{}
+		l.sharing = routesByBackend(d.config())
+	}
+
+	f := report.Outage
+	key := outageCause{backend: classBackend{route.Class, route.Backend}, cause: f.Cause, status: f.Status}
+	affected := []*schema.Route{route}
+
+	// No route gets a connection that one of them cannot get, also if nobody has asked for it yet.
+	if failsToConnect(f) {
+		affected = l.sharing[key.backend]
+		key = outageCause{backend: key.backend}
+		if names, _ := d.denyingPolicies(report.netns, f.Endpoint); len(names) > 0 {
+			key = outageCause{policies: strings.Join(names, " ")}
+		}
+	}
+
+	o := l.byCause[key]
+	if o == nil {
+		o = &outage{reports: map[*schema.Route]routeReport{}}
+		l.byCause[key] = o
+		l.all = append(l.all, o)
+	}
+	for _, r := range affected {
+		if _, isListed := o.reports[r]; !isListed {
+			o.routes = append(o.routes, r)
+			o.reports[r] = report
+		}
+	}
+}
+
+// problems returns one for each outage, about its first document that has none yet. That one explains those of the others.
+func (l *outageList) problems(d *diagnosis) (out []view.Problem) {
+	isReported := map[schema.Name]bool{}
+	for _, o := range l.all {
+		lead := slices.IndexFunc(o.routes, func(r *schema.Route) bool { return !isReported[r.Document] })
+		for i, route := range o.routes {
+			if i != lead {
+				out = append(out, d.explained(route, o.reports[route]))
+				continue
+			}
+
+			var others []string
+			for _, other := range slices.Concat(o.routes[:i], o.routes[i+1:]) {
+				others = append(others, other.URL())
+			}
+
+			problem := d.problem(route, o.reports[route])
+			if len(others) > 0 {
+				problem.What += "; also affected: " + view.JoinNames(others)
+			}
+			isReported[route.Document] = true
 			out = append(out, problem)
 		}
 	}
@@ -109,158 +196,4 @@ type classRoute struct {
 
 func keyOf(r *schema.Route) classRoute {
 	return classRoute{r.Class, ingress.RouteKey{Document: r.Document.String(), Host: r.Host, Match: ingress.Match(r.Match), Path: r.Path}}
-}
-
-// diagnosis adds what the documents know to the faults that the proxies of this node see.
-type diagnosis struct {
-	round
-	// rules and proxies are set when they are first needed. proxies is by the name of the network namespace.
-	rules   *policy.Rules
-	proxies map[string]*schema.Pod
-}
-
-// problem words a fault that some routes share.
-func (d *diagnosis) problem(routes []*schema.Route, netns string, f ingress.Fault) view.Problem {
-	route := routes[0]
-	subject := "route " + route.Document.String()
-	if f.Cause == ingress.ServerError {
-		what := fmt.Sprintf("answers nearly all requests with %d, and has worked before", f.Status)
-		if f.IsOfUpstream() {
-			what = fmt.Sprintf("answers %d where it has worked: the endpoint gets no answer from the server behind it", f.Status)
-		}
-
-		return view.Problem{
-			Code: "route-failing", Subject: subject,
-			What:   fmt.Sprintf("%s %s (backend %s)", route.URL(), what, backendName(route.Backend)),
-			Remedy: "read the log of the application, or go back to its last version; `poplin status routes` names the endpoints",
-		}.WithSeverity()
-	}
-
-	var others []string
-	for _, other := range routes[1:] {
-		others = append(others, other.URL())
-	}
-
-	backend := backendName(route.Backend)
-	if len(others) > 0 {
-		backend += ", also of " + view.JoinNames(others)
-	}
-
-	cause, remedy := d.explain(netns, f)
-	return view.Problem{
-		Code: "route-unreachable", Subject: subject,
-		What:   fmt.Sprintf("%s fails: %s (backend %s)", route.URL(), cause, backend),
-		Remedy: remedy,
-	}.WithSeverity()
-}
-
-// explain words a fault of the proxy in a network namespace.
-func (d *diagnosis) explain(netns string, f ingress.Fault) (cause, remedy string) {
-	const readLog = "read the log of the application, and restart it if necessary"
-	const checkProtocol = "check the Service's targetPort, and the annotation backend-protocol of the Ingress"
-	endpoint := "the endpoint " + f.Endpoint.String()
-
-	if failsToConnect(f) {
-		return d.explainConnect(netns, f)
-	}
-
-	switch f.Cause {
-	case ingress.HandshakeFailed:
-		return "the TLS handshake with " + endpoint + " fails", checkProtocol
-	case ingress.ConnectionClosed:
-		return endpoint + " closes or resets the connection without an answer", "read the log of the application; " + checkProtocol
-	case ingress.InvalidResponse:
-		return endpoint + " gives no valid HTTP answer", checkProtocol
-	case ingress.NoResponse:
-		return endpoint + " hangs: it accepts connections, but does not answer", readLog
-	case ingress.ServerError:
-		return fmt.Sprintf("%s answers %d", endpoint, f.Status), readLog
-	case ingress.NotForwarded:
-		return "503 from the proxy: the route had no ready endpoint, or was not served", "poplin status routes"
-	}
-	return "requests to " + endpoint + " fail", text.Command("journalctl -u %s", unitName(netns))
-}
-
-func (d *diagnosis) explainConnect(netns string, f ingress.Fault) (cause, remedy string) {
-	if d.rules == nil {
-		d.rules = policy.NewRules(d.config())
-		d.proxies = map[string]*schema.Pod{}
-		for _, pod := range d.config().PodsOn(d.in.Node) {
-			d.proxies[planner.NetnsName(pod)] = pod
-		}
-	}
-
-	trace := "poplin status routes"
-	if pod := d.proxies[netns]; pod != nil {
-		trace = text.Command("poplin explain packet --from %s --to %s", pod.Meta.Name.String(), f.Endpoint.String())
-
-		if names, direction := d.denyingPolicies(pod, f.Endpoint); len(names) > 0 {
-			cause = fmt.Sprintf("NetworkPolicy %s denies the proxy's connections to %s, at %s", view.JoinNames(names), f.Endpoint, direction)
-			return cause, "allow them; `" + trace + "` names the rule to add"
-		}
-	}
-
-	remedy = "check that the endpoint runs, and the path to it: `" + trace + "`"
-	switch f.Cause {
-	case ingress.ConnectionRefused:
-		cause = fmt.Sprintf("connection refused on port %d of the endpoint %s", f.Endpoint.Port(), f.Endpoint.Addr())
-		return cause, "check that the application listens on that port, and not only on localhost; or correct the port in the documents"
-	case ingress.ConnectTimeout:
-		return fmt.Sprintf("timeout when connecting to the endpoint %s", f.Endpoint), remedy
-	}
-	return fmt.Sprintf("the endpoint %s is unreachable", f.Endpoint), remedy
-}
-
-// denyingPolicies returns the policies that keep a proxy from connecting to an endpoint, and their direction.
-func (d *diagnosis) denyingPolicies(proxy *schema.Pod, endpoint netip.AddrPort) (names []string, _ policy.Direction) {
-	if d.config().Cluster.NetworkPolicy != schema.PolicyEnforce {
-		return nil, 0
-	}
-
-	from := policy.End{Pod: proxy}
-	to := policy.End{Pod: d.podAt(endpoint.Addr()), Address: endpoint.Addr()}
-	for _, a := range d.result.PodAddresses[proxy.Meta.Name] {
-		if a.Is4() == to.Address.Is4() {
-			from.Address = a
-		}
-	}
-
-	denying := func(direction policy.Direction, own, peer policy.End) (names []string) {
-		if own.Pod == nil || d.rules.Permits(direction, own.Pod, peer).Contains(schema.TCP, endpoint.Port()) {
-			return nil
-		}
-		for _, p := range d.rules.Isolating(direction, own.Pod) {
-			names = append(names, p.Meta.Name.String())
-		}
-		return names
-	}
-
-	if names = denying(policy.Egress, from, to); names != nil {
-		return names, policy.Egress
-	}
-	return denying(policy.Ingress, to, from), policy.Ingress
-}
-
-// podAt returns the pod or container that has an address, or nil.
-func (r round) podAt(a netip.Addr) *schema.Pod {
-	published := r.result.View.Self.Pods
-	for _, peer := range r.result.View.Peers {
-		if view.Owns(peer.Subnets, a) {
-			published = peer.Pods
-		}
-	}
-
-	var name schema.Name
-	for _, pod := range published {
-		if slices.Contains(pod.Addresses, a) {
-			name = schema.Name{Namespace: pod.Namespace, Name: pod.Name}
-		}
-	}
-
-	pods := r.config().Pods
-	i, found := slices.BinarySearchFunc(pods, name, func(p *schema.Pod, n schema.Name) int { return p.Meta.Name.Compare(n) })
-	if !found {
-		return nil
-	}
-	return pods[i]
 }

@@ -80,25 +80,79 @@ func TestRequestProblems(t *testing.T) {
 	}
 }
 
-func TestClosedPortOfTwoSitesIsOneProblem(t *testing.T) {
-	snap := testRound(t)
-	c := snap.Inputs.Revision.Config
-
+// addSite adds a document with the backend of the first site, and returns the state of its route with an outage.
+func addSite(c *schema.Config, cause ingress.Cause) (*schema.Route, ingress.RouteState) {
 	second := *c.Routes[slices.IndexFunc(c.Routes, func(r *schema.Route) bool { return keyOf(r).RouteKey == siteKey })]
 	second.Document.Name = "www"
 	second.Host = "www.example"
 	c.Routes = append(c.Routes, &second)
+
+	www := failingSite(cause)
+	www.RouteKey = keyOf(&second).RouteKey
+	return &second, www
+}
+
+func TestClosedPortOfTwoSitesIsOneProblem(t *testing.T) {
+	snap := testRound(t)
+	_, www := addSite(snap.Inputs.Revision.Config, ingress.ConnectionRefused)
 	p, _ := prepared(t, snap)
 
-	www := failingSite(ingress.ConnectionRefused)
-	www.RouteKey = keyOf(&second).RouteKey
 	reportRoutes(t, p, www)
-	first := p.RequestProblems(snap)
+	first := problems.SumUp(p.RequestProblems(snap))
 
 	reportRoutes(t, p, www, failingSite(ingress.ConnectionRefused))
-	got := p.RequestProblems(snap)
+	got := problems.SumUp(p.RequestProblems(snap))
 	if len(got) != 1 || !slices.Equal(got, first) || !strings.Contains(got[0].What, "www.example") {
 		t.Errorf("got %+v, then %+v", first, got)
+	}
+}
+
+func TestOneCauseOfTwoSitesIsOneProblem(t *testing.T) {
+	const wall = "---\n{apiVersion: networking.k8s.io/v1, kind: NetworkPolicy, metadata: {name: wall}, spec: {podSelector: {}}}\n"
+	const otherService = "---\n{apiVersion: v1, kind: Service, metadata: {name: www}, " +
+		"spec: {selector: {app: web}, ports: [{name: http, port: 80, targetPort: 8080}]}}\n"
+
+	for _, c := range []struct {
+		cause           ingress.Cause
+		service, policy string
+		want            int
+	}{
+		{ingress.ServerError, "web", "", 1},
+		{ingress.NoResponse, "web", "", 1},
+		{ingress.HandshakeFailed, "web", "", 1},
+		{ingress.ConnectionRefused, "web", "", 1},
+		{ingress.ConnectTimeout, "www", wall, 1},
+		{ingress.ConnectTimeout, "www", "", 2},
+		{ingress.ServerError, "www", wall, 2},
+	} {
+		snap := roundOf(t, strings.Replace(documents, "spec:\n", "spec:\n  networkPolicy: enforce\n", 1)+otherService+c.policy)
+		route, www := addSite(snap.Inputs.Revision.Config, c.cause)
+		route.Backend.Service.Name = c.service
+
+		p, _ := prepared(t, snap)
+		reportRoutes(t, p, www, failingSite(c.cause))
+
+		// The second problem stays in the list, so that an alert which was told does not seem to have ended.
+		all := p.RequestProblems(snap)
+		if got := problems.SumUp(all); len(all) != 2 || len(got) != c.want || !strings.Contains(fmt.Sprint(got), "www.example") {
+			t.Errorf("%+v: got %+v", c, all)
+		}
+	}
+}
+
+func TestRouteThatHasOnlyErrors(t *testing.T) {
+	snap := testRound(t)
+	p, _ := prepared(t, snap)
+
+	for counts, want := range map[[2]uint32]int{{10, 10}: 1, {9, 9}: 0, {100, 99}: 0} {
+		s := failingSite(ingress.ServerError)
+		s.Requests, s.Errors, s.Outage = counts[0], counts[1], ingress.Fault{}
+		reportRoutes(t, p, s)
+
+		got := p.RequestProblems(snap)
+		if len(got) != want || (want == 1 && (got[0].Code != "route-only-errors" || got[0].IsAlert())) {
+			t.Errorf("%d: got %+v", counts, got)
+		}
 	}
 }
 

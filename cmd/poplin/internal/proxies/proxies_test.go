@@ -67,7 +67,10 @@ var compareAddresses = cmpopts.EquateComparable(netip.Addr{}, netip.AddrPort{})
 
 // testRound is a round on node a. Node b publishes its proxy, and one that no document has. Node c publishes a container
 // with the name of its proxy, node d an address of node b, and the removed node e all that it used to.
-func testRound(t *testing.T) report.Snapshot {
+func testRound(t *testing.T) report.Snapshot { return roundOf(t, documents) }
+
+// roundOf is testRound with other documents.
+func roundOf(t *testing.T, documents string) report.Snapshot {
 	pod := func(name, address string) record.Pod {
 		return record.Pod{Namespace: "default", Name: name, Addresses: goldentest.Addresses(address), Ready: true, ProxyKey: "key-" + name}
 	}
