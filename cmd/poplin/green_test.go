@@ -6,6 +6,7 @@ import (
 	"cmp"
 	"encoding/json"
 	"fmt"
+	"io"
 	"log"
 	"net/http"
 	"os"
@@ -174,11 +175,16 @@ func steadyVisitor() {
 		request, _ := http.NewRequest(http.MethodGet, os.Args[1], nil)
 		request.Host = "web.example.com"
 
-		if response, err := client.Do(request); err != nil {
+		response, err := client.Do(request)
+		if err == nil {
+			_, err = io.Copy(io.Discard, response.Body)
+			response.Body.Close()
+		}
+
+		if err != nil {
 			fmt.Println(began, err)
 		} else {
 			fmt.Println(began, response.Status)
-			response.Body.Close()
 		}
 	}
 }
@@ -195,6 +201,10 @@ func moodySite() {
 			w.WriteHeader(status)
 		case mood == "hang":
 			<-r.Context().Done()
+		case mood == "cut":
+			fmt.Fprint(w, "<html>")
+			_ = http.NewResponseController(w).Flush()
+			panic(http.ErrAbortHandler)
 		case mood == "abort":
 			panic(http.ErrAbortHandler)
 		}
