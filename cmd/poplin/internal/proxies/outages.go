@@ -19,8 +19,9 @@ func (p *Proxies) RequestProblems(snap rounds.Snapshot) (out []view.Problem) {
 	all := p.snapshot()
 	for _, netns := range slices.Sorted(maps.Keys(all)) {
 		for _, s := range all[netns].report.Routes {
-			if s.Outage.Cause != "" || hasOnlyErrors(s) {
-				reports[classRoute{all[netns].table.Class, s.RouteKey}] = routeReport{s, netns}
+			key := classRoute{all[netns].table.Class, s.RouteKey}
+			if s.Outage.Cause != "" || (hasOnlyErrors(s) && reports[key].Outage.Cause == "") {
+				reports[key] = routeReport{s, netns}
 			}
 		}
 	}
