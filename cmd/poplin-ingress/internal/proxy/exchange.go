@@ -238,7 +238,8 @@ func (x *exchange) Write(data []byte) (int, error) {
 		err = x.FlushError()
 	}
 
-	x.recordWrite(err)
+	x.lastWrite = time.Now()
+	x.writeFailed = err != nil
 	return n, err
 }
 

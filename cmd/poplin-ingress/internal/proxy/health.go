@@ -58,8 +58,8 @@ func isServerError(status int) bool {
 	return status >= 500 && status != http.StatusNotImplemented && status != http.StatusHTTPVersionNotSupported
 }
 
-// record notes how an exchange has gone. unfinished is why the endpoint has not finished a body of 2xx, or "".
-func (h *health) record(x *exchange, unfinished ingress.Cause) {
+// record notes how an exchange has gone.
+func (h *health) record(x *exchange, end ending) {
 	now := time.Now()
 	fault := ingress.Fault{Cause: x.cause, Endpoint: x.endpoint}
 	v := visitOf(x)
@@ -68,12 +68,12 @@ func (h *health) record(x *exchange, unfinished ingress.Cause) {
 	defer h.mu.Unlock()
 
 	// A stream may be idle until its client leaves.
-	hasStalled := unfinished == ingress.NoResponse && (x.length >= 0 || h.hasWorked(v) || h.speeds.isFast(v.pattern))
+	hasStalled := end == stalled && (x.length >= 0 || h.hasWorked(v) || h.speeds.isFast(v.pattern))
 	isUnanswered := x.status == statusClientClosed && x.endpoint.IsValid() && x.body.failure() == nil
 
 	switch {
-	case unfinished == ingress.ConnectionClosed:
-		fault.Cause = unfinished
+	case end == cut:
+		fault.Cause = ingress.ConnectionClosed
 		h.recordFailure(x, v, fault)
 	case hasStalled || (isUnanswered && !x.answered):
 		h.recordAbandoned(x, v)
@@ -83,7 +83,7 @@ func (h *health) record(x *exchange, unfinished ingress.Cause) {
 		if x.status >= 500 {
 			fault = ingress.Fault{Cause: ingress.ServerError, Endpoint: x.endpoint, Status: x.status}
 		}
-		h.recordAnswer(x, v, fault)
+		h.recordAnswer(x, v, fault, end)
 	case x.status == http.StatusBadGateway:
 		h.recordFailure(x, v, fault)
 	default:
@@ -106,25 +106,44 @@ func (h *health) record(x *exchange, unfinished ingress.Cause) {
 
 // recordAnswer notes the response of an endpoint. One with 4xx is neither a success nor a failure: a broken application
 // still has 404 for a scanner.
-func (h *health) recordAnswer(x *exchange, v visit, fault ingress.Fault) {
-	isPrompt := x.latency < x.proxy.limits.prompt && !x.isStream()
+func (h *health) recordAnswer(x *exchange, v visit, fault ingress.Fault, end ending) {
 	if x.status < 500 {
 		h.history.Worked = true
-		h.history.Prompt = h.history.Prompt || isPrompt
+		h.history.Prompt = h.history.Prompt || x.latency < x.proxy.limits.prompt
 	}
 
 	if isServerError(x.status) {
 		h.recordFailure(x, v, fault)
 	} else if x.status < 400 {
-		h.recordSuccess(x, v, isPrompt)
+		h.recordSuccess(x, v, end)
 	}
 
-	if h.suspicion != nil {
-		h.suspicion.lastAnswer = x.start.Add(x.latency)
+	if s, answered := h.suspicion, x.start.Add(x.latency); s != nil && answered.After(s.lastAnswer) {
+		s.lastAnswer = answered
 	}
 }
 
-func (h *health) recordSuccess(x *exchange, v visit, isPrompt bool) {
+func (h *health) recordSuccess(x *exchange, v visit, end ending) {
+	h.history.Sections.add(v.section)
+	h.history.Sections.add(v.family)
+	h.history.noteRequest(x)
+	if end == whole {
+		h.recordSpeed(x, v)
+	}
+
+	// The end of a long response says nothing about failures that came after its header.
+	s, answered := h.suspicion, x.start.Add(x.latency)
+	if s != nil && (answered.After(s.all.lastFailure) || time.Since(answered) < x.proxy.limits.prompt) {
+		s.addSuccess(v)
+	}
+}
+
+// recordSpeed notes how long a whole response has taken.
+func (h *health) recordSpeed(x *exchange, v visit) {
+	limits := &x.proxy.limits
+	beganPromptly := x.latency < limits.prompt
+	isPrompt := beganPromptly && !x.hasStreamedFor(limits.prompt)
+
 	if isPrompt {
 		h.working.add(v.url)
 	} else {
@@ -132,13 +151,8 @@ func (h *health) recordSuccess(x *exchange, v visit, isPrompt bool) {
 	}
 
 	h.speeds.add(v.pattern, isPrompt)
-	h.history.Sections.add(v.section)
-	h.history.noteRequest(x)
 	if v.isRoot {
-		h.history.RootWorked = isPrompt && x.status != http.StatusSwitchingProtocols
-	}
-	if h.suspicion != nil {
-		h.suspicion.addSuccess(v)
+		h.history.RootWorked = beganPromptly && !x.hasStreamedFor(limits.probe) && x.status != http.StatusSwitchingProtocols
 	}
 }
 
@@ -154,6 +168,7 @@ func (h *health) recordFailure(x *exchange, v visit, fault ingress.Fault) {
 	s := h.suspect(x)
 	s.hasNews = s.hasNews || !areAlike(fault.Cause, s.fault.Cause)
 	s.fault = fault
+	s.isNearSuccess = s.isNearSuccess || h.history.Sections.has(v.family)
 
 	h.recordLoss(x, v, fault)
 }

@@ -260,8 +260,8 @@ func (e *examination) probedFault(r *route, found finding) ingress.Fault {
 	case time.Since(s.root.lastSuccess) < calm && s.root.hasRecovered(calm):
 	// Clients get the same URL, so the application rejects only probes.
 
-	case isRejection(root) && !h.trustsProbes(r) && !isKnown && h.history.Sections != sectionSet{} && !s.hasLostSection():
-	// Only scanners and probes have failed, and nothing that has worked.
+	case isRejection(root) && !h.trustsProbes(r) && !isKnown && h.history.Sections != sectionSet{} && !s.isNearSuccess:
+	// Only scanners and probes have failed, far from all that has worked.
 
 	case found.root.status == 0 && found.unknown.status == 0 && s.lastAnswer.Before(found.start):
 		// An endpoint for long polls may hold every request, and its clients wait.

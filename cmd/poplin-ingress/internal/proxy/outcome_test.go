@@ -110,6 +110,89 @@ func TestStreamIsNoError(t *testing.T) {
 	equal(t, "errors", s.RouteStates()[0].Errors, 0)
 }
 
+// idleStream is an application whose responses have a type and one event, and never end.
+func idleStream(contentType string) http.HandlerFunc {
+	return func(w http.ResponseWriter, r *http.Request) {
+		w.Header().Set("Content-Type", contentType)
+		_, _ = io.WriteString(w, "data: hello\n\n")
+		_ = http.NewResponseController(w).Flush()
+		<-r.Context().Done()
+	}
+}
+
+// openStream returns a client that has got the header of a response.
+func (s *watched) openStream(path string) *rawConn {
+	c := s.dial()
+	c.send("GET "+path, "site.example")
+	if _, err := http.ReadResponse(c.reader, nil); err != nil {
+		s.t.Fatal(err)
+	}
+	return c
+}
+
+func TestStreamThatIsLeftAtOnceIsNoFastPage(t *testing.T) {
+	t.Parallel()
+
+	for _, contentType := range []string{"text/event-stream", "application/json"} {
+		t.Run(contentType, func(t *testing.T) {
+			t.Parallel()
+			s := startWatched(t, idleStream(contentType))
+			for range 2 * fastScore {
+				s.openStream("/").Close()
+			}
+
+			s.visitImpatiently("*/")
+			s.visitImpatiently("*/")
+			s.expectNoOutage()
+			equal(t, "errors", s.RouteStates()[0].Errors, 0)
+		})
+	}
+}
+
+func TestOnlyNewStreamsEndAnOutage(t *testing.T) {
+	t.Parallel()
+	s := startWatched(t, works, keepEvidence)
+	s.visit("/events")
+
+	s.deploy(idleStream("application/json"))
+	var old []*rawConn
+	for range 8 {
+		old = append(old, s.openStream("/events"))
+	}
+	opened := time.Now()
+
+	s.deploy(api.serve)
+	s.awaitOutage(ingress.ServerError, "*/events")
+	for time.Since(opened) <= s.limits.prompt {
+		s.awaitProbes(5, "/events")
+	}
+
+	for _, c := range old {
+		c.Close()
+	}
+	s.awaitProbes(20, "")
+	equal(t, "changes", s.changes.Load(), 1)
+
+	s.deploy(idleStream("text/event-stream"))
+	for range 8 {
+		s.openStream("/events")
+	}
+	s.awaitOutage("", "")
+}
+
+func TestStartPageThatTakesAWhileIsProbed(t *testing.T) {
+	t.Parallel()
+	s := startWatched(t, works, func(p *Proxy) { p.limits.probe = patience })
+	s.deploy(func(w http.ResponseWriter, _ *http.Request) {
+		_ = http.NewResponseController(w).Flush()
+		<-time.After(s.limits.prompt)
+	})
+	s.visit("/")
+
+	s.deploy(statuses{"/icon": 200, "/": 500, "": 404}.serve)
+	s.awaitOutage(ingress.ServerError, "/ /icon")
+}
+
 func TestClientsThatGiveUp(t *testing.T) {
 	t.Parallel()
 	const regularly = 10
@@ -121,12 +204,17 @@ func TestClientsThatGiveUp(t *testing.T) {
 		"new IDs":                        {strings.Repeat("/o/# ", regularly), "/o/# /o/# /o/#", true},
 		"the only URL of an API":         {strings.Repeat("/graphql ", regularly), "*/graphql", true},
 		"a long poll that had an event":  {"/poll", "*/poll", false},
+		"a long poll after a backlog":    {strings.Repeat("/poll?since=# ", regularly), "*/poll?since=#", false},
 		"a long poll beside fast URLs":   {strings.Repeat("/api/me ", regularly), "*/api/poll", false},
 		"a watch of a list that is fast": {strings.Repeat("/items ", regularly), "*/items?watch", false},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			s := startWatched(t, works, func(p *Proxy) { p.limits.stale = 5 * p.limits.prompt })
+			s := startWatched(t, works, func(p *Proxy) {
+				if p.limits.stale = 5 * p.limits.prompt; c.isOutage {
+					keepEvidence(p)
+				}
+			})
 			s.visit(c.before)
 			s.deploy(statuses{"/": 404, "/" + probeName: 404, "": hangs}.serve)
 

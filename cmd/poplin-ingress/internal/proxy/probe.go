@@ -225,7 +225,7 @@ func (q probe) readPage(response *http.Response) error {
 	defer response.Body.Close()
 
 	isStartPage := response.Request.URL.Path == q.route.root() && q.history.RootWorked
-	if response.StatusCode/100 != 2 || (response.ContentLength < 0 && !isStartPage) {
+	if response.StatusCode/100 != 2 || declaresStream(response.Header) || (response.ContentLength < 0 && !isStartPage) {
 		return nil
 	}
 

@@ -224,7 +224,7 @@ func (p *Proxy) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		x.answer(http.StatusRequestEntityTooLarge)
 	default:
 		p.reverse.ServeHTTP(x, x.forwardedRequest()) // it panics if the body breaks off
-		x.isSettled = true
+		x.isWhole = true
 	}
 }
 

@@ -13,32 +13,34 @@ import (
 
 // visit is what a request asks for.
 type visit struct {
-	section   section
-	path, url uint64 // hashes, which are equal without a query
-	pattern   uint64 // a hash that is equal for requests that differ only in their IDs, and in the text of their query
-	isRoot    bool   // a GET for the route's own path without a query, like that of a probe
+	section, family section // the family is the section of the first segment alone
+	path, url       uint64  // hashes, which are equal without a query
+	pattern         uint64  // a hash of the method and the URL, without the IDs in its path
+	isRoot          bool    // a GET for the route's own path without a query, like that of a probe
 }
 
 func visitOf(x *exchange) visit {
-	path, query := x.path.decoded, x.request.URL.RawQuery
+	method, path, query := x.request.Method, x.path.decoded, x.request.URL.RawQuery
 
 	var pattern maphash.Hash
 	pattern.SetSeed(x.proxy.seed)
-	pattern.WriteString(x.request.Method)
-	pattern.WriteString(strconv.FormatBool(query != ""))
+	pattern.WriteString(method)
 	for segment := range strings.SplitSeq(path, "/") {
-		if pattern.WriteByte('/'); !isID(segment) {
+		pattern.WriteByte('/')
+		if !isID(segment) {
 			pattern.WriteString(segment)
 		}
 	}
+	pattern.WriteString("?" + query)
 
-	return visit{
-		section: x.route.sectionOf(x.request.Method, path),
+	v := visit{
 		path:    maphash.Comparable(x.proxy.seed, [...]string{path, ""}),
 		url:     maphash.Comparable(x.proxy.seed, [...]string{path, query}),
 		pattern: pattern.Sum64(),
-		isRoot:  path == x.route.root() && x.request.Method == http.MethodGet && query == "",
+		isRoot:  path == x.route.root() && method == http.MethodGet && query == "",
 	}
+	v.section, v.family = x.route.sectionsOf(method, path)
+	return v
 }
 
 // isID reports whether a segment of a path is a number, a UUID or a digest.
@@ -100,18 +102,28 @@ func (s speeds) add(pattern uint64, isPrompt bool) {
 type section [3]uint16
 
 func (r *route) sectionOf(method, path string) section {
+	s, _ := r.sectionsOf(method, path)
+	return s
+}
+
+// sectionsOf also returns the section that the path would have if it ended with an ID.
+func (r *route) sectionsOf(method, path string) (_, family section) {
 	pathInRoute := strings.Trim(strings.TrimPrefix(path, r.root()), "/")
 	segment, rest, _ := strings.Cut(pathInRoute, "/")
 	if strings.ContainsAny(segment, "0123456789") {
 		segment = "0"
 	}
 
-	if last := rest[strings.LastIndex(rest, "/")+1:]; last != "" && !isID(last) {
-		segment += " " + strconv.Itoa(strings.Count(pathInRoute, "/"))
+	key := method + " " + segment
+	family = hashSection(key)
+	if last := rest[strings.LastIndex(rest, "/")+1:]; last == "" || isID(last) {
+		return family, family
 	}
+	return hashSection(key + " " + strconv.Itoa(strings.Count(pathInRoute, "/"))), family
+}
 
-	var s section
-	sum := sha256.Sum256([]byte(method + " " + segment))
+func hashSection(key string) (s section) {
+	sum := sha256.Sum256([]byte(key))
 	for i := range s {
 		s[i] = binary.BigEndian.Uint16(sum[2*i:]) % sectionBits
 	}

@@ -21,6 +21,9 @@ type suspicion struct {
 	fault      ingress.Fault // of the last request that got 5xx
 	abandoned  bool          // a client has left without a response
 	hasNews    bool          // requests suggest that the next probe will differ from the last
+
+	// isNearSuccess says that a request has failed below a first segment at which another one has ever succeeded.
+	isNearSuccess bool
 }
 
 const maxFailedSections = 16

@@ -44,6 +44,7 @@ func TestServerErrors(t *testing.T) {
 		"malformed IDs":               {"/o/1", "/o/x#", api, false},
 		"malformed IDs of a crawler":  {"/api/o /api/o/1", "*/api/o/x#", api, false},
 		"a scanner of a catch-all":    {"/a /b", "/wp-login.php", statuses{"/a": 200, "/b": 200, "": 500}, false},
+		"other depths of an API":      {"/api/o/1", "/api/login", statuses{"": 500}, true},
 		"502 for one client":          {"/ /o/1", "/o/# /", statuses{"/": 200, "/" + probeName: 404, "": 502}, false},
 		"one URL beside a redirect":   {"/a", "/a", statuses{"/": 302, "/a": 500, "": 200}, false},
 		"one URL beside a login":      {"/a /b", "/a", statuses{"/a": 500, "": 401}, false},
