@@ -5,7 +5,9 @@
 //	socket.go, report.go    the socket on which proxies read their tables and report
 //	units.go                starting and stopping them with systemd
 //	status.go, problems.go  what people see
-//	outages.go, survey.go   why requests fail here, and how they end at all proxies
+//	outages.go              the routes that fail here, grouped by their cause
+//	diagnosis.go            the words for that cause, such as the policy that denies the proxy
+//	survey.go               how requests end at all proxies
 //	metrics.go              what Prometheus sees
 package proxies
 
