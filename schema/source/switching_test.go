@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -187,6 +188,13 @@ func readWhileSwapped(t *testing.T, root, link string) {
 	version(t, filepath.Join(filepath.Dir(link), "..one"), "one")
 	version(t, filepath.Join(filepath.Dir(link), "..two"), "two")
 	swapLink(t, "..one", link)
+
+	// A read succeeds only between two swaps, and takes several times as long on a busy machine or with the race detector.
+	// So a refused read lengthens the pauses between swaps, and an accepted one shortens them again.
+	const usualPause = 3 * time.Millisecond
+	var slowness atomic.Int64
+	pause := func() time.Duration { return rand.N(usualPause << slowness.Load()) }
+
 	stop, stopped := make(chan struct{}), make(chan struct{})
 	go func() {
 		defer close(stopped)
@@ -194,7 +202,7 @@ func readWhileSwapped(t *testing.T, root, link string) {
 			select {
 			case <-stop:
 				return
-			case <-time.After(time.Duration(rand.IntN(3000)) * time.Microsecond):
+			case <-time.After(pause()):
 				swapLink(t, [2]string{"..two", "..one"}[i%2], link)
 			}
 		}
@@ -205,10 +213,12 @@ func readWhileSwapped(t *testing.T, root, link string) {
 		switch {
 		case errors.Is(err, ErrUnstable):
 			unstable++
+			slowness.Store(min(slowness.Load()+1, 10))
 		case err != nil:
 			t.Error(err)
 		default:
 			accepted++
+			slowness.Store(max(slowness.Load()-1, 0))
 			checkWhole(t, tree)
 		}
 	}
