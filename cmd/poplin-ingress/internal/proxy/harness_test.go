@@ -22,9 +22,9 @@ import (
 	"github.com/poplin-net/poplin/cmd/internal/ingress"
 )
 
-// TestMain runs all tests at once, because they mostly wait for timeouts.
+// TestMain runs many tests at once, because they mostly wait for timeouts. With more, those that send requests starve each other.
 func TestMain(m *testing.M) {
-	if err := flag.Set("test.parallel", "32"); err != nil {
+	if err := flag.Set("test.parallel", "16"); err != nil {
 		panic(err)
 	}
 	m.Run()

@@ -98,10 +98,20 @@ func (s *watched) awaitProbes(count int32, paths string) {
 		handler(w, r)
 	})
 
-	eventually(s.t, "probes", func() bool {
-		s.visit(paths)
-		return probes.Load() >= count
-	})
+	s.awaitCount(&probes, count, paths)
+}
+
+// awaitCount visits paths until a counter of probes has a value. Each probe has its own deadline, because the tests that
+// run at once keep the processors busy.
+func (s *watched) awaitCount(probes *atomic.Int32, count int32, paths string) {
+	s.t.Helper()
+
+	for seen := int32(0); seen < count; seen = probes.Load() {
+		eventually(s.t, "a probe", func() bool {
+			s.visit(paths)
+			return probes.Load() > seen
+		})
+	}
 }
 
 // expectNoOutage waits for the end of the examination, which must have found nothing.

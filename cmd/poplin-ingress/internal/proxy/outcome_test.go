@@ -33,7 +33,7 @@ func breakOff(length string, stalls bool) http.HandlerFunc {
 	}
 }
 
-// visitImpatiently is like visit, but all clients ask at once, and leave if they have no whole response after a while.
+// visitImpatiently is like visit, but all clients ask at once, and leave if nothing arrives for a while.
 func (s *watched) visitImpatiently(paths string) {
 	var clients sync.WaitGroup
 	for path := range strings.FieldsSeq(paths) {
@@ -43,9 +43,11 @@ func (s *watched) visitImpatiently(paths string) {
 			c.send("GET "+strings.ReplaceAll(path, "#", fmt.Sprint(time.Now().UnixNano())), "site.example", "Connection: close")
 
 			clients.Go(func() {
-				defer time.AfterFunc(2*s.limits.prompt, func() { c.Close() }).Stop()
-				_, _ = io.Copy(io.Discard, c.reader)
-				c.Close()
+				defer c.Close()
+
+				for err := error(nil); err == nil; _, err = c.reader.ReadByte() {
+					_ = c.SetReadDeadline(time.Now().Add(2 * s.limits.prompt))
+				}
 			})
 		}
 	}

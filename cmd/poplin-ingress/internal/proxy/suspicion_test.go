@@ -66,6 +66,7 @@ func TestServerErrors(t *testing.T) {
 			s := startWatched(t, works, func(p *Proxy) {
 				if c.isOutage {
 					keepEvidence(p)
+					p.limits.calm = 3 * time.Second // longer than one round of visits on a busy machine
 				}
 			})
 			s.visit(c.before)
@@ -78,7 +79,10 @@ func TestServerErrors(t *testing.T) {
 			}
 
 			s.awaitOutage(ingress.ServerError, c.after)
+			left := time.Now()
 			s.awaitProbes(60, "")
+			<-time.After(s.limits.calm - time.Since(left))
+			s.awaitProbes(5, "")
 			equal(t, "changes after the clients have left", s.changes.Load(), 1)
 
 			// Only visitors can show the end of an outage that probes have missed.
@@ -321,10 +325,7 @@ func TestStartPageThatRedirects(t *testing.T) {
 			s.visit(c.paths)
 			isBroken.Store(true)
 
-			eventually(t, "probes", func() bool {
-				s.visit(c.paths)
-				return probes.Load() > 30
-			})
+			s.awaitCount(&probes, 31, c.paths)
 			equal(t, "an outage", s.outage().Cause == ingress.ServerError, c.isOutage)
 
 			isBroken.Store(false)
