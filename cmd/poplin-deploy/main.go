@@ -126,7 +126,8 @@ func newRootCommand() *cobra.Command {
 	}
 	root.SetVersionTemplate("{{.Name}} {{.Version}}\n")
 	root.PersistentFlags().StringVar(&o.runDir, "run-dir", "/run/poplin", "`DIR` with the daemon's socket")
-	root.PersistentFlags().StringVar(&o.stateDir, "state-dir", "/var/lib/poplin-deploy", "`DIR` for the state of the projects")
+	root.PersistentFlags().StringVar(&o.stateDir, "state-dir", deploy.StateDir, "`DIR` for the state of the projects")
+	_ = root.PersistentFlags().MarkHidden("state-dir") // for tests: the daemon reads only the default
 	root.PersistentFlags().StringVar(&o.syncDir, "sync-dir", "/var/lib/poplin-sync", "`DIR` of poplin sync")
 
 	var request project.Request

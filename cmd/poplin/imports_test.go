@@ -108,7 +108,7 @@ var importRules = []importRule{
 	{"cmd/poplin/internal/rollout/progress", []string{"overlay/record", "cmd/poplin/api", "cmd/poplin/internal/delivery/syncstate",
 		"cmd/poplin/revision"}, "pure: the commands and the page share one answer to what a node does with a revision"},
 	{"cmd/poplin/internal/containers", []string{"schema", "overlay/durable", "overlay/ledger", "overlay/record", "reconciler/...",
-		"cmd/poplin/api", "cmd/poplin/planner", "cmd/poplin/internal/rounds", "cmd/poplin/revision"},
+		"cmd/poplin/api", "cmd/poplin/planner", "cmd/poplin/internal/rounds", "cmd/poplin/revision", "cmd/internal/deploy"},
 		"one source for each container engine; it gets the rounds as a few functions"},
 	{"cmd/poplin/internal/monitor", []string{"schema", "overlay/...", "reconciler/...", "cmd/poplin/api", "cmd/poplin/planner",
 		"cmd/poplin/internal/rounds", "cmd/poplin/revision", "cmd/poplin/internal/admission/hostfit", "cmd/poplin/internal/panics",

@@ -15,6 +15,12 @@ type Identifier interface {
 	Identify(client netip.Addr, allowed bool) (namespace string, pending <-chan struct{})
 }
 
+// localNamer is an Identifier whose containers also get names from their engine.
+type localNamer interface {
+	// IsLocalName reports whether a client means another container by a short name, even if that does not run.
+	IsLocalName(client netip.Addr, name string) bool
+}
+
 const (
 	// holdTime is how long a query waits for its sender to be known. Docker's DNS waits 4 seconds for a reply.
 	holdTime = 3 * time.Second
@@ -65,6 +71,11 @@ func (s *Server) identify(client, server netip.Addr) (sender, <-chan struct{}) {
 	from.namespace = cmp.Or(namespace, from.namespace)
 	from.unknown = pending != nil
 	return from, pending
+}
+
+func (s *senders) isLocalName(client netip.Addr, name string) bool {
+	namer, ok := s.identifier.(localNamer)
+	return ok && namer.IsLocalName(client, name)
 }
 
 // awaitSender waits until a client is known, but not longer than holdTime.

@@ -18,7 +18,10 @@ type containers struct {
 	known   map[netip.Addr]string
 	renewed chan struct{}
 	asked   int
+	local   map[netip.Addr]string
 }
+
+func (c *containers) IsLocalName(client netip.Addr, name string) bool { return c.local[client] == name }
 
 func (c *containers) Identify(client netip.Addr, _ bool) (string, <-chan struct{}) {
 	c.mu.Lock()
@@ -110,5 +113,26 @@ func TestSenderThatStaysUnknown(t *testing.T) {
 	c.add(client, "default")
 	if r := dns.Reply(server, new(wire.Msg).SetQuestion("web.", wire.TypeA), client); len(r.Answer) != 2 {
 		t.Errorf("short name of a known client: %v", r)
+	}
+}
+
+func TestLocalNameNeverMeansAService(t *testing.T) {
+	server, c := serverWithContainers(t)
+	owner := netip.MustParseAddr("10.244.1.130")
+	other := netip.MustParseAddr("10.244.1.131")
+	c.add(owner, "default")
+	c.add(other, "default")
+	c.local = map[netip.Addr]string{owner: "web."}
+
+	for _, test := range []struct {
+		client netip.Addr
+		name   string
+		want   int
+	}{
+		{owner, "web.", wire.RcodeNameError}, {owner, "web.default.", wire.RcodeSuccess}, {other, "web.", wire.RcodeSuccess},
+	} {
+		if r := dns.Reply(server, new(wire.Msg).SetQuestion(test.name, wire.TypeA), test.client); r.Rcode != test.want {
+			t.Errorf("%s: %v", test.client, r)
+		}
 	}
 }

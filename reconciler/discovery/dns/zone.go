@@ -28,6 +28,10 @@ func (s *Server) resolve(query *dns.Msg, from sender, r request) *dns.Msg {
 	}
 	if from.namespace != "" || from.unknown { // SERVICE.NAMESPACE means the same for all containers
 		if full := table.Search(q.Name, from.namespace); full != "" {
+			if s.senders.isLocalName(r.client, q.Name) {
+				return failure(dns.RcodeNameError) // without an SOA record, so that no client caches it
+			}
+
 			aliases = []dns.RR{discovery.Alias(q.Name, full)}
 			q.Name = full
 		}

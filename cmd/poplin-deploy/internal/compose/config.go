@@ -34,7 +34,7 @@ type Service struct {
 	Hostname      string
 	NetworkMode   string `yaml:"network_mode"`
 	Networks      map[string]Attachment
-	DNS           []string
+	DNS, Links    []string
 	Ports         []Port
 
 	Volumes          []Mount

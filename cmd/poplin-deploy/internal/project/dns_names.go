@@ -5,6 +5,9 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
+
+	"github.com/poplin-net/poplin/cmd/internal/deploy"
 )
 
 // dnsNames are the names that Docker's DNS knows of a project that has pods.
@@ -70,6 +73,36 @@ func (p *preparation) dnsNames() (names dnsNames, hasPods bool) {
 		}
 	}
 	return names, hasPods
+}
+
+// localNames returns the names that each pod finds on the networks of its compose file.
+func (p *preparation) localNames() deploy.LocalNames {
+	onNetwork := map[string][]string{}
+	for name, s := range p.services() {
+		for key, attachment := range s.Networks {
+			onNetwork[key] = slices.Concat(onNetwork[key], []string{name, s.ContainerName, s.Hostname}, attachment.Aliases)
+		}
+	}
+
+	out := deploy.LocalNames{}
+	for name, s := range p.services() {
+		visible := map[string]bool{}
+		for key := range s.Networks {
+			for _, other := range onNetwork[key] {
+				visible[strings.ToLower(other)] = true
+			}
+		}
+		for _, link := range s.Links {
+			_, alias, _ := strings.Cut(link, ":")
+			visible[strings.ToLower(alias)] = true
+		}
+
+		delete(visible, "")
+		if p.isPod(name) {
+			out[name] = slices.Sorted(maps.Keys(visible))
+		}
+	}
+	return out
 }
 
 // existingDNSNames returns the names of the other projects. A container without a project counts as one.

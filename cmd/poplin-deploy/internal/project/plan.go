@@ -11,6 +11,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/poplin-net/poplin/cmd/internal/deploy"
 	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/compose"
 	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/docker"
 	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/files"
@@ -29,6 +30,8 @@ type Plan struct {
 	Definitions map[string]string `json:"definitions,omitempty"`
 	// StaleNetworks has the IDs of the networks that are in the way of new or changed ones.
 	StaleNetworks []string `json:"staleNetworks,omitempty"`
+	// LocalNames is the content of deploy.NamesFile from the start of the turn.
+	LocalNames deploy.LocalNames `json:"localNames,omitempty"`
 }
 
 // Service is a service of a Plan.
@@ -77,6 +80,8 @@ func (p *preparation) plan(ctx context.Context) (*Plan, error) {
 
 	plan := &Plan{Target: p.target, Base: p.base(), Images: map[string]string{}, Definitions: map[string]string{}}
 	plan.StaleNetworks = p.staleNetworks
+	plan.LocalNames = p.localNames()
+
 	for _, r := range filter(p.resources(), func(r resource) bool { return !r.external }) {
 		plan.Definitions[r.String()] = r.definition
 

@@ -25,7 +25,7 @@ import (
 
 // The labels of the containers that the deployer has made.
 const (
-	digestLabel = "net.poplin.deploy.digest"
+	digestLabel = deploy.DigestLabel
 	imageLabel  = "net.poplin.deploy.image" // as the compose file names it
 )
 

@@ -123,7 +123,7 @@ func (h *Host) Open(name string, b Balancer) (*Project, error) {
 func (p *Project) Outcome() Outcome { return p.state.Outcome }
 
 func (h *Host) stateDirOf(project string) string {
-	return filepath.Join(h.StateDir, "projects", project)
+	return deploy.ProjectStateDir(h.StateDir, project)
 }
 
 func (p *Project) path(entry string) string { return filepath.Join(p.host.stateDirOf(p.name), entry) }

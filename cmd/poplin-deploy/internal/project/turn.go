@@ -145,6 +145,9 @@ func (t *turn) run(ctx context.Context) error {
 	if err := cmp.Or(t.save(), t.updateFiles(), t.writeVolumesFile(ctx, t.plan)); err != nil {
 		return err
 	}
+	if err := writeJSON(t.path(deploy.NamesFile), t.plan.LocalNames); err != nil {
+		return err
+	}
 
 	if err := t.removeStaleNetworks(ctx); err != nil {
 		return err

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/poplin-net/poplin/cmd/internal/deploy"
 	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/docker"
 )
 
@@ -322,5 +323,25 @@ func TestDependencyThatEndsIsNoJob(t *testing.T) {
 
 		f.of("db")[0].Image = "job"
 		f.wantDown(minFaultTime, "service db has exited with code 0")
+	})
+}
+
+func TestTurnWritesTheLocalNamesOfPods(t *testing.T) {
+	simulate(t, func(t *testing.T, f *fake) {
+		const project = `
+  web: {image: web, networks: {front: null}, links: ["cache:memory"]}
+  cache: {image: cache, container_name: Redis, networks: {front: {aliases: [store]}, back: null}}
+  db: {image: db, networks: {%s: null}}`
+
+		for _, c := range [][2]string{
+			{"front", "map[web:[cache db memory redis store web]]"},
+			{"back", "map[web:[cache memory redis store web]]"},
+		} {
+			f.deploy(fmt.Sprintf(project, c[0]), "")
+			if got := fmt.Sprint(deploy.ReadLocalNames(f.host.StateDir, "shop")); got != c[1] {
+				t.Errorf("got %s, want %s", got, c[1])
+			}
+		}
+		f.wantEvents("stop db", "start db")
 	})
 }

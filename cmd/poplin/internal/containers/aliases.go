@@ -3,9 +3,11 @@ package containers
 import (
 	"fmt"
 	"maps"
+	"net/netip"
 	"slices"
 	"strings"
 
+	"github.com/poplin-net/poplin/cmd/internal/deploy"
 	"github.com/poplin-net/poplin/reconciler/docker"
 	"github.com/poplin-net/poplin/reconciler/view"
 	"github.com/poplin-net/poplin/schema"
@@ -14,11 +16,42 @@ import (
 // Labels that compose gives to containers.
 const (
 	composeProject = "com.docker.compose.project"
+	composeService = "com.docker.compose.service"
 	composeOneOff  = "com.docker.compose.oneoff" // True after `docker compose run`
 )
 
 // dockerName is a name for which Docker's DNS answers on a network, without asking the cluster.
 type dockerName struct{ network, name string }
+
+// IsLocalName tells the DNS server whether a pod of a Project means one of the project's own containers by a name.
+// It reads the names each time, because a deployment can change them without an event for a running container.
+func (d *Docker) IsLocalName(client netip.Addr, name string) bool {
+	d.mu.Lock()
+	labels := d.senders[client].labels
+	d.mu.Unlock()
+
+	if labels[deploy.DigestLabel] == "" {
+		return false
+	}
+
+	names := deploy.ReadLocalNames(d.deployerDir, labels[composeProject])
+	return slices.Contains(names[labels[composeService]], strings.ToLower(strings.TrimSuffix(name, ".")))
+}
+
+// isLocalToProject reports whether a name is a plain one on a network of one Project alone. Its pods never mean a Service by it.
+func (n dockerName) isLocalToProject(all []docker.Container, shared string) bool {
+	if n.network == shared || strings.Contains(n.name, ".") {
+		return false
+	}
+
+	members := slices.DeleteFunc(slices.Clone(all), func(c docker.Container) bool {
+		return !slices.ContainsFunc(c.Endpoints, func(e docker.Endpoint) bool { return e.Network == n.network })
+	})
+	isDeployed := func(c docker.Container) bool { return c.Labels[deploy.DigestLabel] != "" }
+	isOfOther := func(c docker.Container) bool { return c.Labels[composeProject] != members[0].Labels[composeProject] }
+
+	return slices.ContainsFunc(members, isDeployed) && !slices.ContainsFunc(members, isOfOther)
+}
 
 // nameProblems reports the names and aliases of containers that lead clients to the wrong server.
 func nameProblems(all []docker.Container, shared string, c *schema.Config) []view.Problem {
@@ -60,7 +93,7 @@ func nameProblems(all []docker.Container, shared string, c *schema.Config) []vie
 		onShared := owners[dockerName{shared, key.name}]
 
 		switch {
-		case len(hidden) > 0:
+		case len(hidden) > 0 && !key.isLocalToProject(all, shared):
 			out = append(out, hidesService(key, owners[key], hidden, shared))
 		case key.network == shared && !sameProject(owners[key]):
 			out = append(out, nameShared(key, owners[key]))

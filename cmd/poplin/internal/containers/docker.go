@@ -13,6 +13,7 @@ import (
 	"golang.org/x/sync/errgroup"
 	"golang.org/x/sys/unix"
 
+	"github.com/poplin-net/poplin/cmd/internal/deploy"
 	"github.com/poplin-net/poplin/reconciler"
 	"github.com/poplin-net/poplin/reconciler/docker"
 	"github.com/poplin-net/poplin/reconciler/view"
@@ -29,6 +30,8 @@ type Docker struct {
 	first  sync.Once
 	boot   sync.Once
 
+	deployerDir string // the state directory of poplin-deploy
+
 	mu       sync.Mutex
 	settings DockerSettings
 	senders  map[netip.Addr]sender // by the addresses on all networks
@@ -41,6 +44,7 @@ type sender struct {
 	namespace string // "" if it is no pod
 	netns     string
 	inode     uint64 // that netns had while the container ran
+	labels    map[string]string
 }
 
 // ended reports whether the container is gone, although no event has said so. Docker gives its address
@@ -84,7 +88,7 @@ func NewDocker(socket string, log *slog.Logger, changed func()) *Docker {
 }
 
 func newDocker(r *router) *Docker {
-	return &Docker{router: r, wake: make(chan struct{}, 1), renewed: make(chan struct{})}
+	return &Docker{router: r, deployerDir: deploy.StateDir, wake: make(chan struct{}, 1), renewed: make(chan struct{})}
 }
 
 // firstList is how long AwaitFirstList waits.
@@ -156,7 +160,7 @@ func (d *Docker) admit() bool {
 
 	senders := map[netip.Addr]sender{}
 	for _, c := range all {
-		s := sender{netns: c.Netns, inode: inodeOf(c.Netns)}
+		s := sender{netns: c.Netns, inode: inodeOf(c.Netns), labels: c.Labels}
 		if len(c.Addresses) > 0 {
 			s.namespace = Namespace(c.Labels)
 		}
