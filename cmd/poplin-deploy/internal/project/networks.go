@@ -4,10 +4,14 @@ import (
 	"context"
 	"fmt"
 	"net/netip"
+	"regexp"
 	"slices"
 
 	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/docker"
 )
+
+// noFreeSubnet matches the errors of Docker 26 and 28 for one network too many.
+var noFreeSubnet = regexp.MustCompile(`non-overlapping IPv4 address pool|address pools have been fully subnetted`)
 
 // checkNetworks finds the networks that the turn has to remove. Docker can neither change a network, nor give its subnet to another.
 func (p *preparation) checkNetworks() error {

@@ -140,3 +140,14 @@ func TestCompatibleState(t *testing.T) {
 		}
 	})
 }
+
+func TestRemedyForTooManyNetworks(t *testing.T) {
+	for _, cause := range []string{
+		"could not find an available, non-overlapping IPv4 address pool among the defaults to assign to the network",
+		"all predefined address pools have been fully subnetted",
+	} {
+		if e := Explain(errors.New("cannot create service web: " + cause)); !strings.Contains(e.Remedy, "default-address-pools") {
+			t.Errorf("%+v", e)
+		}
+	}
+}

@@ -125,6 +125,10 @@ func Explain(err error) deploy.Error {
 		e = deploy.Error{What: "no space left on device", Remedy: "free some below /var/lib and /srv; the host tries again by itself"}
 	}
 
+	if noFreeSubnet.MatchString(e.What) {
+		e.Remedy = "Docker's default has 31 networks: set default-address-pools in /etc/docker/daemon.json, and restart Docker"
+	}
+
 	// Docker puts the cause at the end.
 	what := []rune(strings.Join(strings.Fields(e.What), " "))
 	if len(what) > maxLength {
