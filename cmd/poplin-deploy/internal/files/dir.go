@@ -74,36 +74,44 @@ func explainFullDisk(err error, path string) error {
 	return err
 }
 
-// Check returns the refusal that Update would, and writes nothing. kept are the files that only the host has changed, in order.
-// Those in strict are refused instead. A file that is missing on the host is no change: Update writes it again.
-func (d Dir) Check(want List, strict []string) (kept []string, err error) {
+// Preview is what an Update would do with the files of earlier commits. Its lists are sorted.
+type Preview struct {
+	// Kept are the files that only the host has changed.
+	Kept []string
+	// Deleted are the files that it would delete.
+	Deleted []string
+}
+
+// Check returns the refusal that Update would, and writes nothing. It also refuses to keep a file in strict.
+// A file that is missing on the host is no change: Update writes it again.
+func (d Dir) Check(want List, strict []string) (Preview, error) {
 	in, err := d.load()
 	if err != nil {
-		return nil, err
+		return Preview{}, err
 	}
 
 	dir, err := openRoot(d.Path)
 	if errors.Is(err, fs.ErrNotExist) {
 		if _, err := os.Readlink(d.Path); err == nil {
-			return nil, refuse("the target of the link "+d.Path+" is missing", "mount or create it")
+			return Preview{}, refuse("the target of the link "+d.Path+" is missing", "mount or create it")
 		}
-		return nil, nil
+		return Preview{}, nil
 	} else if err != nil {
-		return nil, err
+		return Preview{}, err
 	}
 	defer dir.Close()
 
 	p, err := newPlan(dir, in, want)
 	if err != nil {
-		return nil, err
+		return Preview{}, err
 	}
 
 	for _, name := range p.kept {
 		if slices.ContainsFunc(strict, func(other string) bool { return leadsTo(dir.path(other), dir.path(name)) }) {
-			return nil, refuse("the compose file "+dir.path(name)+" was changed on this host", remedyForChange)
+			return Preview{}, refuse("the compose file "+dir.path(name)+" was changed on this host", remedyForChange)
 		}
 	}
-	return p.kept, nil
+	return Preview{Kept: p.kept, Deleted: p.obsolete}, nil
 }
 
 // leadsTo reports whether a path is another one, or a link to it.

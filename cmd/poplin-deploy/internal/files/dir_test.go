@@ -57,7 +57,7 @@ func TestUpdateChangesOnlyItsOwnFiles(t *testing.T) {
 			before := describe(t, d.Path)
 			from, want := version(t, c.after)
 
-			kept, err := d.Check(want, nil)
+			preview, err := d.Check(want, nil)
 			equal(t, before, describe(t, d.Path))
 			if c.refusal != "" {
 				refused(t, err, c.refusal)
@@ -67,7 +67,7 @@ func TestUpdateChangesOnlyItsOwnFiles(t *testing.T) {
 			}
 
 			check(t, err)
-			equal(t, c.kept, strings.Join(kept, " "))
+			equal(t, c.kept, strings.Join(preview.Kept, " "))
 			check(t, d.Update(from, want))
 			check(t, d.Update(from+"/not-needed-again", want))
 			equal(t, c.want, describe(t, d.Path))

@@ -181,3 +181,19 @@ func isSameFile(a, b string) bool {
 	y, errY := os.Stat(b)
 	return errX == nil && errY == nil && os.SameFile(x, y)
 }
+
+// checkDeletedFiles refuses a commit that deletes the file of a secret or a config. Its service could not start after the update.
+func (p *preparation) checkDeletedFiles() error {
+	for service, s := range p.services() {
+		for _, path := range p.secretFiles(s) {
+			name, _ := below(p.dir().Path, path)
+			if slices.Contains(p.preview.Deleted, name) {
+				return deploy.Error{
+					What:   fmt.Sprintf("service %s needs %s, which the commit deletes", service, path),
+					Remedy: "commit the file again",
+				}
+			}
+		}
+	}
+	return nil
+}

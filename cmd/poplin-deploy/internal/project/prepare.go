@@ -17,6 +17,7 @@ import (
 	"github.com/poplin-net/poplin/cmd/internal/deploy"
 	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/compose"
 	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/docker"
+	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/files"
 	"github.com/poplin-net/poplin/overlay/durable"
 )
 
@@ -28,6 +29,7 @@ type preparation struct {
 	request Request
 
 	composeFiles []string
+	preview      files.Preview
 	inputs       *compose.Inputs
 	hostFiles    map[string][]byte // the env files and secrets that the host has, by their paths in the project
 	config       *compose.Config
@@ -59,6 +61,7 @@ func (p *Project) Prepare(ctx context.Context, t *Target, r Request, copyTo func
 		prep.checkResources,
 		prep.checkNetworks,
 		prep.checkPaths,
+		prep.checkDeletedFiles,
 		prep.checkContainerNames,
 		prep.checkPorts,
 		prep.checkDNSNames,
@@ -152,20 +155,19 @@ func (p *preparation) own() []docker.Container {
 
 // addEnvFiles copies the env files of the host into the work directory. No other file of the host gets there, because
 // containers may have written it.
-func (p *preparation) addEnvFiles() error {
-	kept, err := p.dir().Check(p.target.Files, p.composeFiles)
-	if err != nil {
+func (p *preparation) addEnvFiles() (err error) {
+	if p.preview, err = p.dir().Check(p.target.Files, p.composeFiles); err != nil {
 		return err
 	}
 
 	p.secrets = nil
-	if err := p.addHostFile(filepath.Join(p.base(), ".env"), kept); err != nil {
+	if err := p.addHostFile(filepath.Join(p.base(), ".env"), p.preview.Kept); err != nil {
 		return err
 	}
 
 	p.inputs = compose.FindInputs(os.DirFS(p.workDir()), p.composeFiles, p.dotEnv())
 	for _, name := range p.inputs.EnvFiles {
-		if err := p.addHostFile(name, kept); err != nil {
+		if err := p.addHostFile(name, p.preview.Kept); err != nil {
 			return err
 		}
 	}
@@ -188,7 +190,7 @@ func (p *preparation) addHostFile(name string, kept []string) error {
 		p.secrets.Add(content)
 		return nil
 	}
-	if !filepath.IsLocal(name) || (p.isCommitted(name) && !slices.Contains(kept, name)) {
+	if !filepath.IsLocal(name) || slices.Contains(p.preview.Deleted, name) || (p.isCommitted(name) && !slices.Contains(kept, name)) {
 		return nil
 	}
 

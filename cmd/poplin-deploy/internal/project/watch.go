@@ -66,7 +66,8 @@ func (p *Project) Watch(ctx context.Context) Condition {
 
 	w.IsFresh = time.Since(w.deployed) < freshTime
 	if time.Since(w.compared) >= keptInterval {
-		w.Kept, _ = p.dir().Check(p.state.Plan.Target.Files, nil) // the next preparation reports errors
+		preview, _ := p.dir().Check(p.state.Plan.Target.Files, nil) // the next preparation reports errors
+		w.Kept = preview.Kept
 		w.compared = time.Now()
 	}
 

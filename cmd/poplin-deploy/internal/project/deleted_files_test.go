@@ -1,0 +1,41 @@
+package project
+
+import (
+	"crypto/sha1"
+	"fmt"
+	"os"
+	"path/filepath"
+	"testing"
+
+	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/files"
+)
+
+const withSecret = "{db: {image: a, secrets: [{source: key}]}}\nsecrets: {key: {file: ./key}}"
+
+// addFormerFile writes a file as an earlier commit would have, and returns its path.
+func (f *fake) addFormerFile(name, content string) string {
+	source := f.t.TempDir()
+	f.write(filepath.Join(source, name), content)
+
+	id := fmt.Sprintf("%x", sha1.Sum(fmt.Appendf(nil, "blob %d\x00%s", len(content), content)))
+	f.must(f.dir().Update(source, files.List{name: {ID: id, Mode: 0o644}}))
+	return filepath.Join(f.dir().Path, name)
+}
+
+func TestDeletedEnvFileIsNotUsed(t *testing.T) {
+	simulate(t, func(t *testing.T, f *fake) {
+		path := f.addFormerFile(".env", "TAG=bad")
+		f.deploy("{db: {image: a}}", "")
+
+		if used, _ := os.ReadFile(f.path(dotEnvFile)); len(used) > 0 || exists(path) {
+			t.Errorf("compose got %q; the file exists: %v", used, exists(path))
+		}
+	})
+}
+
+func TestDeletedSecretStopsNothing(t *testing.T) {
+	simulate(t, func(_ *testing.T, f *fake) {
+		f.addFormerFile("key", "committed")
+		f.refuses(withSecret, Request{}, "which the commit deletes")
+	})
+}
