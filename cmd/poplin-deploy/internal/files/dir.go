@@ -80,6 +80,8 @@ type Preview struct {
 	Kept []string
 	// Deleted are the files that it would delete.
 	Deleted []string
+	// Released are the files that the host has changed and git has deleted. They stay, and belong to the host from then on.
+	Released []string
 }
 
 // Check returns the refusal that Update would, and writes nothing. It also refuses to keep a file in strict.
@@ -111,7 +113,7 @@ func (d Dir) Check(want List, strict []string) (Preview, error) {
 			return Preview{}, refuse("the compose file "+dir.path(name)+" was changed on this host", remedyForChange)
 		}
 	}
-	return Preview{Kept: p.kept, Deleted: p.obsolete}, nil
+	return Preview{Kept: p.kept, Deleted: p.obsolete, Released: p.released}, nil
 }
 
 // leadsTo reports whether a path is another one, or a link to it.

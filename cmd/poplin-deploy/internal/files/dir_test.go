@@ -32,7 +32,7 @@ var updates = map[string]struct{ before, host, after, want, kept, refusal string
 	"deleted on the host": {before: "a=1 d/b=1 d/c=1", host: "rm -r a d", after: "a=1 d/b=2", want: "a=1 d/b=2"},
 	"changed in both":     {before: "a=1 b=1", host: "echo hunter2 >b", after: "a=2 b=2", refusal: "b was changed both"},
 	"changed alike":       {before: "a=1", host: "printf 2 >a", after: "a=2", want: "a=2"},
-	"changed and deleted": {before: "a=1", host: "printf x >a", refusal: "deleted in git"},
+	"changed and deleted": {before: "a=1", host: "printf x >a", want: "a=x"},
 	"in the way":          {host: "echo hunter2 >a", after: "a=1", refusal: "in the way"},
 	"adopted":             {host: "printf 1 >a; printf 1 >b; ln -s a c", after: "a=1 b*1 c>a", want: "a=1 b*1 c>a"},
 	"file to directory":   {before: "a=1 l>a", after: "a/b/c=1 l/d=1", want: "a/b/c=1 l/d=1"},

@@ -58,6 +58,7 @@ type plan struct {
 	removable map[string]bool // the obsolete and the temporary files
 
 	kept     []string
+	released []string // see Preview
 	obsolete []string // files to remove
 	emptied  []string // directories whose place a file takes; children come first
 	writes   []write
@@ -120,7 +121,8 @@ func (p *plan) addObsolete(name string) error {
 		return err
 	}
 	if !f.has(p.written[name]) {
-		return refuse(p.dir.path(name)+" was changed on this host, and deleted in git", "move the file away until the commit is deployed")
+		p.released = append(p.released, name)
+		return nil
 	}
 
 	p.obsolete = append(p.obsolete, name)

@@ -183,15 +183,28 @@ func isSameFile(a, b string) bool {
 }
 
 // checkDeletedFiles refuses a commit that deletes the file of a secret or a config. Its service could not start after the update.
+// Of the files that the host has changed, a commit may delete only those and env files. That is how passwords leave git.
 func (p *preparation) checkDeletedFiles() error {
+	isSecret := map[string]bool{}
 	for service, s := range p.services() {
 		for _, path := range p.secretFiles(s) {
 			name, _ := below(p.dir().Path, path)
+			isSecret[name] = true
+
 			if slices.Contains(p.preview.Deleted, name) {
 				return deploy.Error{
 					What:   fmt.Sprintf("service %s needs %s, which the commit deletes", service, path),
-					Remedy: "commit the file again",
+					Remedy: "commit the file again, or give it a new content on the host",
 				}
+			}
+		}
+	}
+
+	for _, name := range p.preview.Released {
+		if _, isRead := p.hostFiles[name]; !isRead && !isSecret[name] {
+			return deploy.Error{
+				What:   filepath.Join(p.dir().Path, name) + " was changed on this host, and deleted in git",
+				Remedy: "move the file away until the commit is deployed",
 			}
 		}
 	}

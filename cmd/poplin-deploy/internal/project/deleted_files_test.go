@@ -39,3 +39,25 @@ func TestDeletedSecretStopsNothing(t *testing.T) {
 		f.refuses(withSecret, Request{}, "which the commit deletes")
 	})
 }
+
+func TestPasswordsCanMoveFromGitToTheHost(t *testing.T) {
+	for name, services := range map[string]string{".env": "{db: {image: a}}", "key": withSecret} {
+		simulate(t, func(t *testing.T, f *fake) {
+			path := f.addFormerFile(name, "PASSWORD=leaked")
+			f.write(path, "PASSWORD=new")
+			f.deploy(services, "")
+			f.deploy(services, "")
+
+			if content, _ := os.ReadFile(path); string(content) != "PASSWORD=new" {
+				t.Errorf("%s has %q", name, content)
+			}
+		})
+	}
+}
+
+func TestOtherChangedFileCannotBeDeleted(t *testing.T) {
+	simulate(t, func(_ *testing.T, f *fake) {
+		f.write(f.addFormerFile("site.conf", "committed"), "changed")
+		f.refuses("{db: {image: a}}", Request{}, "site.conf was changed on this host, and deleted in git")
+	})
+}
