@@ -52,6 +52,8 @@ type applicant struct {
 	node    string
 	project schema.Name
 	digest  string
+	// hasWorked says that the digest has worked on this host before.
+	hasWorked bool
 }
 
 // move is what an applicant does next.
@@ -90,7 +92,9 @@ func nextMove(a applicant, rivals []rival) (_ move, waitsFor string) {
 // blocks returns why an applicant must not even claim, or "".
 func (r rival) blocks(a applicant) string {
 	version := versionOf(a.project, a.digest)
-	isRetry := a.Broken == a.digest
+
+	// A failed host spreads no bad version if it takes one that it has had before.
+	isRetry := a.Broken == a.digest || (a.Broken != "" && a.hasWorked)
 
 	switch {
 	case r.isDead && r.published.Has(version) && !isRetry:
@@ -134,8 +138,16 @@ func versionOf(project schema.Name, digest string) record.ProjectVersion {
 	return record.ProjectVersion(h.Sum32())
 }
 
-// maxFailed limits position.Failed.
-const maxFailed = 8
+// maxRecent limits the digests that a host remembers as failed, and as working.
+const maxRecent = 8
+
+// withRecent returns a list that has a digest, in place of the oldest one if it is full.
+func withRecent(digests []string, digest string) []string {
+	if slices.Contains(digests, digest) {
+		return digests
+	}
+	return append([]string{digest}, digests[:min(len(digests), maxRecent-1)]...)
+}
 
 // turn is a project of this host with its progress towards a turn. It is pure.
 type turn struct {
@@ -143,6 +155,7 @@ type turn struct {
 	move     move
 	waitsFor string
 	failed   []string
+	worked   []string
 }
 
 // update takes a new status. A claim or a grant lasts while the project waits with the same digest.
@@ -154,9 +167,10 @@ func (t *turn) update(s deploy.Status) {
 	t.status = s
 
 	switch {
-	case s.Broken != "" && !slices.Contains(t.failed, s.Broken):
-		t.failed = append([]string{s.Broken}, t.failed[:min(len(t.failed), maxFailed-1)]...)
+	case s.Broken != "":
+		t.failed = withRecent(t.failed, s.Broken)
 	case s.Phase == deploy.OK:
+		t.worked = withRecent(t.worked, s.Digest)
 		t.failed = slices.DeleteFunc(slices.Clone(t.failed), func(digest string) bool { return digest == s.Digest })
 	}
 }
@@ -166,7 +180,8 @@ func (t *turn) isWanted() bool { return t.status.Phase == deploy.Waiting && t.mo
 // advance applies the rule, if the project wants a turn.
 func (t *turn) advance(node string, rivals []rival) {
 	if t.isWanted() {
-		t.move, t.waitsFor = nextMove(applicant{t.position(), node, t.status.Name, t.status.Digest}, rivals)
+		hasWorked := slices.Contains(t.worked, t.status.Digest)
+		t.move, t.waitsFor = nextMove(applicant{t.position(), node, t.status.Name, t.status.Digest, hasWorked}, rivals)
 	}
 }
 

@@ -1,0 +1,35 @@
+package projects
+
+import (
+	"testing"
+	"testing/synctest"
+
+	"github.com/poplin-net/poplin/cmd/internal/deploy"
+	"github.com/poplin-net/poplin/overlay/record"
+)
+
+// TestRevertRepairsAFailedHost has the former version down on the peer, as after a fault of its disk.
+func TestRevertRepairsAFailedHost(t *testing.T) {
+	for name, then := range map[string]func(*testNode){
+		"alive":  func(*testNode) {},
+		"dead":   func(n *testNode) { n.member.State = record.Failed },
+		"silent": func(*testNode) { pass(silence) },
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			a, b, _ := newPair()
+			a.say(deploy.OK, "v1", "")
+			a.say(deploy.OK, "v2", "")
+			a.say(deploy.Failed, "v2", "v2")
+
+			for _, digest := range []string{"v3", "v1"} {
+				b.say(deploy.Failed, digest, digest)
+				then(b)
+
+				a.say(deploy.Waiting, digest, "v2")
+				if got := a.turns(t) == 1; got != (digest == "v1") {
+					t.Errorf("%s peer: turn for %s: %v; waits for %q", name, digest, got, a.deployer.projects[shop].waitsFor)
+				}
+			}
+		})
+	}
+}
