@@ -153,6 +153,7 @@ func withRecent(digests []string, digest string) []string {
 type turn struct {
 	status   deploy.Status
 	move     move
+	isSent   bool // a feed has had the grant, so the turn may have begun
 	waitsFor string
 	failed   []string
 	worked   []string
@@ -162,6 +163,7 @@ type turn struct {
 func (t *turn) update(s deploy.Status) {
 	if s.Phase != deploy.Waiting || s.Digest != t.status.Digest {
 		t.move = standBack
+		t.isSent = false
 		t.waitsFor = ""
 	}
 	t.status = s
@@ -176,6 +178,9 @@ func (t *turn) update(s deploy.Status) {
 }
 
 func (t *turn) isWanted() bool { return t.status.Phase == deploy.Waiting && t.move != start }
+
+// isPending reports whether the deployer still waits for the turn. Until that ends, a grant can be withdrawn.
+func (t *turn) isPending() bool { return t.status.Phase == deploy.Waiting && !t.isSent }
 
 // advance applies the rule, if the project wants a turn.
 func (t *turn) advance(node string, rivals []rival) {

@@ -104,6 +104,7 @@ func (p *Projects) feed() deploy.Feed {
 	for name, own := range p.deployer.projects {
 		if own.move == start {
 			f.Turns[name] = own.status.Digest
+			own.isSent = true
 		}
 	}
 	for _, c := range p.applied.containers {

@@ -28,7 +28,7 @@ func (p *Projects) advanceTurns(ctx context.Context) (pause time.Duration) {
 	for name, own := range p.deployer.projects {
 		hosts := hostsOf(config, name)
 		switch {
-		case !own.isWanted():
+		case !own.isPending():
 		case p.deployer.presence() != running, !slices.Contains(hosts, p.o.Node):
 			own.move = standBack
 		case !members.Joined:
@@ -39,7 +39,7 @@ func (p *Projects) advanceTurns(ctx context.Context) (pause time.Duration) {
 
 		if own.move == claim {
 			pause = busyInterval
-		} else if own.isWanted() && p.deployer.presence() == running && pause == 0 {
+		} else if own.isPending() && p.deployer.presence() == running && pause == 0 {
 			pause = deploy.Interval
 		}
 	}

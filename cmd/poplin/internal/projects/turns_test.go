@@ -33,3 +33,27 @@ func TestRevertRepairsAFailedHost(t *testing.T) {
 		})
 	}
 }
+
+func TestStoppedDeployerKeepsOnlyATurnThatItKnowsOf(t *testing.T) {
+	for _, knows := range []bool{false, true} {
+		synctest.Test(t, func(t *testing.T) {
+			a, b, _ := newPair()
+			b.say(deploy.Preparing, "v1", "")
+			a.say(deploy.Waiting, "v1", "")
+
+			a.advanceTurns(t.Context())
+			pause := a.advanceTurns(t.Context())
+			if knows {
+				a.feed()
+			}
+			for ; pause > 0; pause = a.advanceTurns(t.Context()) {
+				pass(pause)
+			}
+			pass(silence)
+
+			if b.say(deploy.Waiting, "v1", ""); (b.turns(t) == 0) != knows {
+				t.Errorf("the deployer knows of its turn: %v; the peer waits for %q", knows, b.deployer.projects[shop].waitsFor)
+			}
+		})
+	}
+}
