@@ -35,6 +35,7 @@ type host struct {
 	outcome project.Outcome
 	steps   []string
 	first   *deploy.Report
+	openErr error
 }
 
 var shop = schema.Name{Namespace: "default", Name: "shop"}
@@ -56,7 +57,10 @@ func (h *host) start() {
 	h.first = nil
 	h.Agent = New(Options{
 		Log: slog.New(slog.DiscardHandler), Commit: (&files.Source{Dir: h.dir}).Commit, Exchange: h.answer, Saved: []string{"shop"},
-		Open: func(string, project.Balancer) (Project, error) { return h, nil },
+		Open: func(string, project.Balancer) (_ Project, err error) {
+			h.locked(func() { err = h.openErr })
+			return h, err
+		},
 	})
 
 	var running sync.WaitGroup
@@ -257,5 +261,21 @@ func TestFailureStaysUntilItIsRepaired(t *testing.T) {
 		if after := h.want(time.Minute, deploy.OK); during.Broken == "" || after.Broken != "" {
 			t.Errorf("during the repair: %+v; after it: %+v", during, after)
 		}
+	})
+}
+
+func TestRestoredStateIsNotRemovedWithoutACommit(t *testing.T) {
+	simulate(t, func(_ *testing.T, h *host) {
+		h.stop()
+		h.commit("v1", func(m *deploy.Manifest) { m.Documents = "held back" })
+		h.openErr = errors.New("damaged")
+		h.start()
+		h.want(time.Minute, "")
+
+		h.locked(func() { h.openErr = nil })
+		h.want(10*time.Minute, "")
+
+		h.commit("v1")
+		h.want(time.Minute, deploy.OK)
 	})
 }

@@ -83,8 +83,7 @@ func (p *pursuit) attempt(ctx context.Context) error {
 	}
 
 	if p.goal.target == nil {
-		defer p.noteEvent()
-		return p.project.Remove(p.process)
+		return p.remove(ctx)
 	}
 
 	// A renamed Project may use the same data and ports.
@@ -123,6 +122,23 @@ func (p *pursuit) attempt(ctx context.Context) error {
 	p.log.Info("deploying")
 	p.deploy(ctx)
 	return nil
+}
+
+// remove begins no removal before the first commit. Until then, a worker also lacks a target if its state was unreadable at the start.
+func (p *pursuit) remove(ctx context.Context) error {
+	for o := p.project.Outcome(); o.Plan != nil && !o.Removing; {
+		hasCommit := p.agent.Report().Commit != ""
+		if err := ctx.Err(); err != nil { // that commit has the project
+			return err
+		}
+		if hasCommit {
+			break
+		}
+		sleep(ctx, deploy.Interval)
+	}
+
+	defer p.noteEvent()
+	return p.project.Remove(p.process)
 }
 
 // prepare does not give up while the obstacle may be only the order of events.
