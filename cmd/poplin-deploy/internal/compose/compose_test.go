@@ -87,3 +87,12 @@ func TestEditsKeepOtherFields(t *testing.T) {
 		}
 	}
 }
+
+func TestEnvFileBehindSeveralVariables(t *testing.T) {
+	tree := fstest.MapFS{"c.yaml": {Data: []byte("services: {web: {env_file: [$STACK/a.env, $LOCAL/b.env, $PLAIN.env]}}")}}
+	in := FindInputs(tree, []string{"c.yaml"}, []byte("BASE=/opt\nSTACK=\"${BASE}/stack\"\nLOCAL=$PWD/env\nPLAIN='$BASE'\n"))
+
+	if want := []string{"$BASE.env", ".env", "/opt/stack/a.env", "env/b.env"}; !slices.Equal(in.EnvFiles, want) {
+		t.Errorf("got %q, want %q", in.EnvFiles, want)
+	}
+}

@@ -3,6 +3,7 @@ package compose
 import (
 	"bytes"
 	"io/fs"
+	"maps"
 	"os"
 	"path"
 	"slices"
@@ -25,12 +26,14 @@ type Inputs struct {
 	variables map[string]string
 }
 
+// environment has the variables of compose's process that paths use. They override those of an env file.
+var environment = map[string]string{"PWD": ".", "HOME": "/root"}
+
 // FindInputs follows the references of compose files. dotEnv is the content of the project's .env, since paths can have variables.
 // It skips what it cannot read, which compose then reports.
 func FindInputs(tree fs.FS, files []string, dotEnv []byte) *Inputs {
-	in := &Inputs{tree: tree, variables: variables(dotEnv)}
-	in.variables["PWD"] = "."
-	in.variables["HOME"] = "/root"
+	in := &Inputs{tree: tree, variables: maps.Clone(environment)}
+	in.addVariables(dotEnv)
 	in.Name = in.variables["COMPOSE_PROJECT_NAME"]
 
 	for _, file := range files {
@@ -130,13 +133,20 @@ func (in *Inputs) expand(text string) string {
 	})
 }
 
-// variables returns the plain assignments of an env file.
-func variables(content []byte) map[string]string {
-	out := map[string]string{}
+// maxPath limits the values that are kept. A longer one is no path, and each line of an env file could double it.
+const maxPath = 4096
+
+// addVariables adds the assignments of an env file. A value can use earlier variables, unless it has single quotes.
+func (in *Inputs) addVariables(content []byte) {
 	for line := range strings.Lines(string(content)) {
 		name, value, _ := strings.Cut(strings.TrimPrefix(line, "export "), "=")
 		value, _, _ = strings.Cut(value, " #")
-		out[strings.TrimSpace(name)] = strings.Trim(value, "\"' \t\r\n")
+		if len(value) <= maxPath && !strings.HasPrefix(strings.TrimSpace(value), "'") {
+			value = in.expand(value)
+		}
+
+		if name = strings.TrimSpace(name); environment[name] == "" && len(value) <= maxPath {
+			in.variables[name] = strings.Trim(value, "\"' \t\r\n")
+		}
 	}
-	return out
 }
