@@ -52,6 +52,8 @@ type Service struct {
 	DependsOn map[string]compose.Condition `json:"dependsOn,omitempty"`
 	// NetworkOf is the service whose network namespace it shares, or "".
 	NetworkOf string `json:"networkOf,omitempty"`
+	// SetsUp are the services whose containers have the results of a job.
+	SetsUp []string `json:"setsUp,omitempty"`
 	// Anonymous are the paths of its anonymous volumes.
 	Anonymous []string `json:"anonymous,omitempty"`
 }
@@ -122,6 +124,9 @@ func (p *preparation) describe(name string, i image) Service {
 		out.StartFirst = s.StartsFirst()
 	}
 
+	if out.Kind != Server {
+		_, out.SetsUp = p.resultsOf(name)
+	}
 	for other, dependency := range s.DependsOn {
 		out.DependsOn[other] = dependency.Condition
 	}
@@ -209,6 +214,11 @@ func (p *preparation) serviceDigest(service Service, earlier map[string]string) 
 	}
 	for _, config := range s.Configs {
 		parts = append(parts, p.config.Text("configs", config.Source), p.valueOf(p.config.Configs[config.Source]))
+	}
+
+	if service.Kind != Server {
+		storage, _ := p.resultsOf(service.Name)
+		parts = append(parts, storage...)
 	}
 
 	for _, name := range slices.Sorted(maps.Keys(s.DependsOn)) {

@@ -156,6 +156,9 @@ func (t *turn) run(ctx context.Context) error {
 	if err := t.removeStaleNetworks(ctx); err != nil {
 		return err
 	}
+	if err := t.resetJobs(ctx); err != nil {
+		return err
+	}
 	if containers, err = t.containers(ctx); err != nil {
 		return err
 	}

@@ -278,7 +278,7 @@ func TestCulpritThatRecoversGetsOneMoreTurn(t *testing.T) {
 func TestServersFollowTheirDependencies(t *testing.T) {
 	simulate(t, func(t *testing.T, f *fake) {
 		const project = `
-  app: {image: %s, networks: {default: null}}
+  app: {image: %s, networks: {default: null}, volumes: [{type: volume, target: /data}]}
   seed: {image: job, depends_on: {app: {condition: service_started}}}
   web: {image: nginx, depends_on: {app: {condition: service_started}}}`
 

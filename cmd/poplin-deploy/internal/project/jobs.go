@@ -1,0 +1,65 @@
+package project
+
+import (
+	"cmp"
+	"context"
+	"os"
+	"slices"
+
+	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/docker"
+)
+
+// A job runs once for each digest. That is right only while its results last, and those are in the services that it depends on:
+// in their volumes, or else in their containers.
+
+// resultsOf returns the volumes and paths that may have the results of a job. If there are none, it returns services.
+func (p *preparation) resultsOf(job string) (storage, services []string) {
+	for _, name := range p.withDependencies(job) {
+		if name == job {
+			continue
+		}
+		services = append(services, name)
+
+		for _, m := range p.config.Services[name].Volumes {
+			if !m.ReadOnly && (m.Type == "volume" || (m.Type == "bind" && p.isDirectory(m.Source))) {
+				storage = append(storage, cmp.Or(p.config.Volumes[m.Source].Name, m.Source)+":"+m.Target)
+			}
+		}
+	}
+
+	if len(storage) > 0 {
+		return storage, nil
+	}
+	return nil, services
+}
+
+// isDirectory reports whether a mounted path is a directory after the turn. Docker makes one of a path that is missing.
+func (p *preparation) isDirectory(path string) bool {
+	name, _ := below(p.dir().Path, path)
+	info, err := os.Stat(path)
+	return !p.isCommitted(name) && (err != nil || info.IsDir())
+}
+
+// resetJobs forgets the success of the jobs whose results go with a container that the turn replaces.
+func (t *turn) resetJobs(ctx context.Context) error {
+	containers, err := t.containers(ctx)
+	if err != nil {
+		return err
+	}
+
+	replaced := filter(t.servers(), func(s Service) bool { return len(t.current(s, containers)) == 0 })
+	for _, job := range filter(t.plan.Services, t.isCompleted) {
+		if !slices.ContainsFunc(replaced, func(s Service) bool { return slices.Contains(job.SetsUp, s.Name) }) {
+			continue
+		}
+
+		if err := t.remove(ctx, filter(job.among(containers), docker.Container.Succeeded)); err != nil {
+			return err
+		}
+		delete(t.state.Completed, job.Name)
+		if err := t.save(); err != nil {
+			return err
+		}
+	}
+	return nil
+}
