@@ -18,6 +18,13 @@ func (p *preparation) addDependencies() error {
 				p.config.Set(other, o.NetworkMode, "network_mode")
 				p.addDependency(other, name)
 			}
+
+			// A job may end only after the services that wait for its health have started.
+			for job, dependency := range s.DependsOn {
+				if dependency.Condition == compose.Healthy && o.DependsOn[job].Condition == compose.Completed {
+					p.addDependency(other, name)
+				}
+			}
 		}
 
 		// Start-first always changes the address. If the file names no client of the service, any pod may be one.

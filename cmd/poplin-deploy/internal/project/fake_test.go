@@ -165,7 +165,8 @@ func (f *fake) Containers(ctx context.Context, project string) (out []docker.Con
 	for _, c := range f.containers {
 		switch age := time.Since(c.started); {
 		case !c.Runs() || age < 3*time.Second:
-		case strings.HasPrefix(c.Image, "job"), c.Image == "slow job" && age > 30*time.Second:
+		case strings.HasPrefix(c.Image, "job"), c.Image == "slow job" && age > 30*time.Second,
+			c.Image == "setup" && len(f.of("db")) > 0 && time.Since(f.of("db")[0].started) > 30*time.Second && f.of("db")[0].Runs():
 			c.State.Status = docker.Exited
 		case c.Image == "crash", c.Image == "fragile" && !slices.Contains(f.draining, c.ID):
 			c.State = docker.State{Status: docker.Exited, ExitCode: 3}

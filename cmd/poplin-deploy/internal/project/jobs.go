@@ -6,6 +6,7 @@ import (
 	"os"
 	"slices"
 
+	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/compose"
 	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/docker"
 )
 
@@ -62,4 +63,22 @@ func (t *turn) resetJobs(ctx context.Context) error {
 		}
 	}
 	return nil
+}
+
+// anyWaits reports whether one of some services depends on another with a condition.
+func anyWaits(services []Service, other Service, condition compose.Condition) bool {
+	return slices.ContainsFunc(services, func(s Service) bool { return s.DependsOn[other.Name] == condition })
+}
+
+// untilHealthy lets an awaited job pass like a server if a pending service waits for its health. Such a job may need that
+// service in order to end, so its end is awaited later.
+func (t *turn) untilHealthy(awaited, pending []Service) []Service {
+	out := slices.Clone(awaited)
+	for i, s := range out {
+		if s.Kind == Job && anyWaits(pending, s, compose.Healthy) {
+			out[i].Kind = Either
+			delete(t.state.Proven, s.Name) // an earlier version may have passed that way
+		}
+	}
+	return out
 }

@@ -30,3 +30,23 @@ func TestJobRunsAgainIfItsResultsAreGone(t *testing.T) {
 		f.wantEvents()
 	})
 }
+
+func TestJobMayWaitForAServiceThatNeedsItsHealth(t *testing.T) {
+	simulate(t, func(t *testing.T, f *fake) {
+		f.afterCommand = func() {
+			if len(f.of("app")) > 0 && f.of("setup")[0].Runs() {
+				t.Error("app has not waited for the end of the job")
+			}
+		}
+		f.deploy(`
+  setup: {image: setup}
+  db: {image: db, depends_on: {setup: {condition: service_healthy}}}
+  app: {image: app, depends_on: {setup: {condition: service_completed_successfully}}}`, "")
+		f.wantEvents("start setup", "start db", "start app")
+
+		f.act("stop", f.of("db")[0])
+		f.instance = "after a reboot"
+		f.Watch(t.Context())
+		f.wantEvents("stop db", "start db")
+	})
+}

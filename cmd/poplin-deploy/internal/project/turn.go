@@ -170,20 +170,9 @@ func (t *turn) run(ctx context.Context) error {
 		}
 	}
 
-	pending := t.pending(containers)
-	hasRunning := func(s Service) bool { return slices.ContainsFunc(s.among(containers), docker.Container.Runs) }
-	for len(pending) > 0 {
-		var wave []Service
-		wave, pending = nextWave(pending, hasRunning)
-
-		if err := t.startWave(ctx, wave); err != nil {
-			return err
-		}
-		if err := t.complete(ctx, filter(wave, func(s Service) bool { return isAwaited(s, pending, hasRunning) })); err != nil {
-			return err
-		}
+	if err := t.startPending(ctx, containers); err != nil {
+		return err
 	}
-
 	if err := t.retireOrphans(ctx); err != nil || (len(t.started) == 0 && t.state.Broken == "") {
 		return err
 	}
@@ -191,6 +180,29 @@ func (t *turn) run(ctx context.Context) error {
 	// A new service or a migration can break one that has not changed.
 	t.hasStartedAll = true
 	return t.complete(ctx, t.plan.Services)
+}
+
+// startPending starts the changed services in the order of their dependencies.
+func (t *turn) startPending(ctx context.Context, containers []docker.Container) error {
+	pending := t.pending(containers)
+	hasRunning := func(s Service) bool { return slices.ContainsFunc(s.among(containers), docker.Container.Runs) }
+	for len(pending) > 0 {
+		var wave []Service
+		wave, pending = nextWave(pending, hasRunning)
+
+		if err := t.await(ctx, filter(t.started, func(s Service) bool { return anyWaits(wave, s, compose.Completed) })); err != nil {
+			return err
+		}
+		if err := t.startWave(ctx, wave); err != nil {
+			return err
+		}
+
+		awaited := filter(wave, func(s Service) bool { return isAwaited(s, pending, hasRunning) })
+		if err := t.complete(ctx, t.untilHealthy(awaited, pending)); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // complete waits for services, and then removes their old containers.
@@ -238,7 +250,7 @@ func (t *turn) pending(containers []docker.Container) (out []Service) {
 		isComplete := len(current) == s.Replicas && len(s.among(containers)) == s.Replicas
 		losesNetwork := slices.ContainsFunc(out, func(other Service) bool { return other.Name == s.NetworkOf })
 
-		if !t.isCompleted(s) && (!isComplete || losesNetwork || t.state.Proven[s.Name] != s.Digest) {
+		if !t.isCompleted(s) && (s.Kind == Job || !isComplete || losesNetwork || t.state.Proven[s.Name] != s.Digest) {
 			out = append(out, s)
 		}
 	}

@@ -207,10 +207,15 @@ func (p *Project) revive(ctx context.Context, containers []docker.Container) boo
 	isDone := true
 	waiting := map[string]bool{}
 
+	isJob := map[string]bool{}
+	for _, s := range p.state.Plan.Services {
+		isJob[s.Name] = s.Kind == Job
+	}
+
 	for _, s := range p.servers() {
 		for _, c := range containers {
 			isHealthy := works(c) && c.State.Health.Status != docker.Starting
-			if condition := s.DependsOn[c.Service()]; condition != "" {
+			if condition := s.DependsOn[c.Service()]; condition != "" && !isJob[c.Service()] {
 				waiting[s.Name] = waiting[s.Name] || waiting[c.Service()] || (condition == compose.Healthy && !isHealthy)
 			}
 		}
