@@ -108,6 +108,8 @@ type Status struct {
 	Broken string `json:"broken,omitempty"`
 	// Error is set in the phases Refused and Failed, and while Broken is.
 	Error Error `json:"error,omitzero"`
+	// WaitsFor describes the container that a turn waits for, if there is one.
+	WaitsFor string `json:"waitsFor,omitempty"`
 	// Images has the image of each service's containers as the compose file names it, by service.
 	Images map[string]string `json:"images,omitempty"`
 	// Kept are the committed files that were changed only on the host.

@@ -40,7 +40,7 @@ type ProjectHost struct {
 	State    ProjectState `json:"state"`
 	// Commit is the full ID of the commit to which State refers.
 	Commit string `json:"commit,omitempty"`
-	// WaitsFor says what keeps a waiting host from its turn.
+	// WaitsFor says what keeps a waiting host from its turn, or which container a turn waits for.
 	WaitsFor string `json:"waitsFor,omitempty"`
 	// Error stays after a failure until the project works again, so it may be that of an earlier commit.
 	Error  string `json:"error,omitempty"`

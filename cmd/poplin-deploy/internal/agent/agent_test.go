@@ -215,6 +215,11 @@ func TestNewerCommitEndsAWaitButNoTurn(t *testing.T) {
 		h.commit("v4")
 		h.want(3*time.Second, deploy.Deploying)
 
+		h.workers["shop"].WaitFor("a job")
+		if got := h.want(0, deploy.Deploying).WaitsFor; got != "the turn of an earlier commit, and that for a job" {
+			t.Errorf("waits for %q", got)
+		}
+
 		h.stop()
 		h.start()
 		h.want(time.Minute, deploy.OK, "deploy v3", "prepare v4", "deploy v4")

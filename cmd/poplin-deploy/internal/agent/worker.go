@@ -93,6 +93,17 @@ func (w *worker) Pods(ctx context.Context) (map[string]deploy.Pod, error) {
 	return feed.Pods, nil
 }
 
+// WaitFor implements project.Balancer.
+func (w *worker) WaitFor(what string) {
+	w.agent.mu.Lock()
+	defer w.agent.mu.Unlock()
+
+	if what != "" && w.status.Digest != w.goal.digest {
+		what = "the turn of an earlier commit, and that for " + what
+	}
+	w.status.WaitsFor = what
+}
+
 // LastFeed implements project.Balancer.
 func (w *worker) LastFeed() deploy.Feed { return *cmp.Or(w.agent.lastFeed.Load(), new(deploy.Feed)) }
 

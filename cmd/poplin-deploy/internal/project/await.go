@@ -18,6 +18,9 @@ const (
 	// exit until their database answers, and rely on their restart policy.
 	restartGrace = time.Minute
 
+	// slowTime is how long a turn waits for a container before status names it.
+	slowTime = 15 * time.Second
+
 	// maxCompleted limits the digests that are remembered for a job.
 	maxCompleted = 100
 )
@@ -31,6 +34,8 @@ type readiness struct {
 
 // await returns when the jobs among services have succeeded, and the others have been ready for the time to settle.
 func (t *turn) await(ctx context.Context, services []Service) error {
+	defer t.balancer.WaitFor("")
+
 	for {
 		containers, err := t.containers(ctx)
 		if err != nil {
@@ -54,6 +59,7 @@ func (t *turn) await(ctx context.Context, services []Service) error {
 			isDone = isDone && hasSettled
 		}
 
+		t.balancer.WaitFor(t.slowContainer(services, containers, pods))
 		t.admit(services, containers, isDone)
 		if isDone && time.Since(t.admitted) >= t.host.Settle {
 			t.recordVolumes(containers)
@@ -63,6 +69,26 @@ func (t *turn) await(ctx context.Context, services []Service) error {
 			return err
 		}
 	}
+}
+
+// slowContainer describes the first container that keeps the turn waiting, or returns "".
+func (t *turn) slowContainer(services []Service, containers []docker.Container, pods map[string]deploy.Pod) string {
+	for _, s := range services {
+		for _, c := range filter(containers, s.matches) {
+			if lack := notReady(s, c, pods); lack != "" && c.Runs() && time.Since(c.State.StartedAt) >= slowTime {
+				return fmt.Sprintf("%s, which %s; it may take %s, and `docker kill %[1]s` ends the turn", nameOf(c), lack, t.timeout(s))
+			}
+		}
+	}
+	return ""
+}
+
+// timeout returns how long a job may take to end, or another service to get ready.
+func (p *Project) timeout(s Service) time.Duration {
+	if s.Kind == Job {
+		return p.host.JobTimeout
+	}
+	return p.host.StartTimeout + s.HealthTime
 }
 
 // admit ends the drain when the awaited services are ready, so that a version that crashes at a request does so during its turn.
@@ -149,10 +175,7 @@ func (t *turn) follow(s Service, c docker.Container, pods map[string]deploy.Pod)
 	r.restarts = c.RestartCount
 	t.ready[c.ID] = r
 
-	timeout := t.host.StartTimeout + s.HealthTime
-	if s.Kind == Job {
-		timeout = t.host.JobTimeout
-	}
+	timeout := t.timeout(s)
 	hasCompany := slices.ContainsFunc(t.started, func(other Service) bool { return other.Name != s.Name && !t.isCompleted(other) })
 
 	switch waited := time.Since(t.began); {

@@ -41,7 +41,7 @@ type fake struct {
 	serial            int
 
 	draining, drained, signalled []string
-	events                       []string
+	events, waits                []string
 	// afterCommand is called after each change.
 	afterCommand func()
 }
@@ -137,6 +137,8 @@ func (f *fake) wantEvents(want ...string) {
 }
 
 func (f *fake) Drain(ids []string) { f.draining = slices.Clone(ids) }
+
+func (f *fake) WaitFor(what string) { f.waits = slices.Compact(append(f.waits, what)) }
 
 // Pods ends a drain at its second call.
 func (f *fake) Pods(ctx context.Context) (map[string]deploy.Pod, error) {

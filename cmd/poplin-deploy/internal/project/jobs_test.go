@@ -2,6 +2,7 @@ package project
 
 import (
 	"fmt"
+	"slices"
 	"testing"
 )
 
@@ -48,5 +49,16 @@ func TestJobMayWaitForAServiceThatNeedsItsHealth(t *testing.T) {
 		f.instance = "after a reboot"
 		f.Watch(t.Context())
 		f.wantEvents("stop db", "start db")
+	})
+}
+
+func TestSlowJobIsNamed(t *testing.T) {
+	simulate(t, func(t *testing.T, f *fake) {
+		f.deploy(stack("db", "slow job", "web"), "")
+
+		want := []string{"", "shop-migrate, which has not ended; it may take 1h0m0s, and `docker kill shop-migrate` ends the turn", ""}
+		if !slices.Equal(f.waits, want) {
+			t.Errorf("got %q", f.waits)
+		}
 	})
 }

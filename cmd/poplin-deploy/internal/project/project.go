@@ -67,6 +67,8 @@ type Balancer interface {
 	Drain(ids []string)
 	// Pods returns the daemon's next answer. That covers all earlier calls of Drain.
 	Pods(ctx context.Context) (map[string]deploy.Pod, error)
+	// WaitFor sets deploy.Status.WaitsFor.
+	WaitFor(what string)
 	// LastFeed returns its last answer, which is empty if it does not answer.
 	LastFeed() deploy.Feed
 }

@@ -189,7 +189,7 @@ func (p *Project) examine(ctx context.Context, s Service, c docker.Container) de
 		}
 	case isPod && pod.NotReady == "":
 		w.ready[c.ID] = c.State.StartedAt
-	case isPod && (w.ready[c.ID].Equal(c.State.StartedAt) || time.Since(c.State.StartedAt) > p.host.StartTimeout+s.HealthTime):
+	case isPod && (w.ready[c.ID].Equal(c.State.StartedAt) || time.Since(c.State.StartedAt) > p.timeout(s)):
 		return p.failure(s, c, "is not ready ("+pod.NotReady+")")
 	}
 	return deploy.Error{}

@@ -1,6 +1,7 @@
 package projects
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"maps"
@@ -66,7 +67,7 @@ func (p *Projects) answerStatus() *statusAnswer {
 		host := a.Others
 		if problem.Code == "" {
 			host.State = api.ProjectState(s.Phase)
-			host.WaitsFor = own.waitsFor
+			host.WaitsFor = cmp.Or(own.waitsFor, s.WaitsFor)
 			host.Error = fmt.Sprintf("%.*s", maxError, s.Error.What)
 			host.Remedy = s.Error.Remedy
 		}
