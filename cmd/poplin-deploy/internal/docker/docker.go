@@ -43,7 +43,10 @@ type Container struct {
 		Image, Hostname string
 		Labels          map[string]string
 	}
-	HostConfig      struct{ NetworkMode string }
+	HostConfig struct {
+		NetworkMode  string
+		PortBindings map[string][]Binding // as they were requested
+	}
 	NetworkSettings struct {
 		Networks map[string]Endpoint
 		Ports    map[string][]Binding // by the container's port, such as 80/tcp
@@ -52,13 +55,14 @@ type Container struct {
 
 // State is the state of a container's process.
 type State struct {
-	Status    Status
-	ExitCode  int
-	Pid       int
-	OOMKilled bool
-	StartedAt time.Time
-	Error     string // of the last start
-	Health    struct{ Status Health }
+	Status     Status
+	ExitCode   int
+	Pid        int
+	OOMKilled  bool
+	StartedAt  time.Time
+	FinishedAt time.Time // of the last run that has ended
+	Error      string    // of the last start
+	Health     struct{ Status Health }
 }
 
 // Status is a stage in the life of a container.
@@ -194,13 +198,28 @@ func (c *Client) HasStartInterval(ctx context.Context) (bool, error) {
 
 // WasSignalled reports whether Docker has sent a container a signal in the last minute, as for `docker stop`, or cannot tell.
 func (c *Client) WasSignalled(ctx context.Context, id string) bool {
-	now := time.Now()
-	_, err := get[struct{}](ctx, c, "/events", url.Values{
-		"since":   {fmt.Sprint(now.Add(-time.Minute).Unix())},
-		"until":   {fmt.Sprintf("%d.%09d", now.Unix(), now.Nanosecond())},
-		"filters": {fmt.Sprintf(`{"container":[%q],"event":["kill"]}`, id)},
-	})
+	_, err := get[struct{}](ctx, c, "/events", eventsSince(time.Now().Add(-time.Minute), id, "kill"))
 	return !errors.Is(err, io.EOF)
+}
+
+// LastRunSucceeded reports whether a restarted container had ended with exit code 0. Only the event still has that code.
+func (c *Client) LastRunSucceeded(ctx context.Context, container Container) bool {
+	type event struct {
+		Actor struct{ Attributes map[string]string }
+	}
+
+	e, err := get[event](ctx, c, "/events", eventsSince(container.State.FinishedAt, container.ID, "die"))
+	return err == nil && e.Actor.Attributes["exitCode"] == "0"
+}
+
+// eventsSince returns the query for the past events of a container.
+func eventsSince(since time.Time, id, action string) url.Values {
+	now := time.Now()
+	return url.Values{
+		"since":   {fmt.Sprint(since.Unix())},
+		"until":   {fmt.Sprintf("%d.%09d", now.Unix(), now.Nanosecond())},
+		"filters": {fmt.Sprintf(`{"container":[%q],"event":[%q]}`, id, action)},
+	}
 }
 
 // Instance returns a text that changes when the host boots or Docker restarts.

@@ -163,6 +163,8 @@ func (f *fake) WasSignalled(_ context.Context, id string) bool {
 	return slices.Contains(f.signalled, id)
 }
 
+func (f *fake) LastRunSucceeded(_ context.Context, c docker.Container) bool { return c.Image != "leak" }
+
 func (f *fake) Containers(ctx context.Context, project string) (out []docker.Container, _ error) {
 	for _, c := range f.containers {
 		switch age := time.Since(c.started); {
@@ -176,8 +178,10 @@ func (f *fake) Containers(ctx context.Context, project string) (out []docker.Con
 			c.State.Health.Status = docker.Unhealthy
 		case c.Image == "loop", c.Image == "impatient" && age < 20*time.Second:
 			c.RestartCount = int(age / (3 * time.Second))
-		case c.Image == "leak":
+		case c.Image == "leak", c.Image == "periodic":
 			c.RestartCount = int(age / (40 * time.Second))
+			c.State.StartedAt = c.started.Add(age.Truncate(40 * time.Second))
+			c.State.FinishedAt = c.State.StartedAt
 		}
 
 		if project == "" || c.Project() == project {

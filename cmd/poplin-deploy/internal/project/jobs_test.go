@@ -62,3 +62,15 @@ func TestSlowJobIsNamed(t *testing.T) {
 		}
 	})
 }
+
+func TestWorkerMayEndAndRestart(t *testing.T) {
+	simulate(t, func(_ *testing.T, f *fake) {
+		for version := range 10 {
+			f.deploy(fmt.Sprintf("{worker: {image: periodic, restart: always}, web: {image: v%d}}", version), "")
+		}
+		f.wantDown(2*freshTime, "")
+
+		f.deploy("{web: {image: periodic, restart: always}}", "")
+		f.wantDown(freshTime, "service web has exited and restarted")
+	})
+}

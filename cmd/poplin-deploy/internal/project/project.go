@@ -39,6 +39,7 @@ type Engine interface {
 	Volumes(ctx context.Context) ([]docker.Resource, error)
 	HasStartInterval(ctx context.Context) (bool, error)
 	WasSignalled(ctx context.Context, id string) bool
+	LastRunSucceeded(ctx context.Context, c docker.Container) bool
 	Instance() string
 }
 
@@ -105,15 +106,12 @@ type Project struct {
 	unsaved bool // the state has to be saved when the disk has room again
 	secrets compose.Secrets
 	watcher watcher
+	runs    map[string]lastRun // by container
 }
 
 // dir returns the directory from which the project runs.
 func (p *Project) dir() files.Dir {
 	return files.Dir{Path: filepath.Join(p.host.ProjectsDir, p.name), Inventory: p.path(inventoryFile)}
-}
-
-func (p *Project) containers(ctx context.Context) ([]docker.Container, error) {
-	return p.host.Docker.Containers(ctx, p.name)
 }
 
 // commandTimeout ends a command that hangs. Builds, pulls and the stop of a database can all take long.
