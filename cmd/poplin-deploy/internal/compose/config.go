@@ -30,6 +30,9 @@ type Service struct {
 	PullPolicy      string `yaml:"pull_policy"`
 	Build           *Build
 
+	Command     []string
+	Environment map[string]*string // nil for a variable that is passed on, and not set
+
 	ContainerName string `yaml:"container_name"`
 	Hostname      string
 	NetworkMode   string `yaml:"network_mode"`

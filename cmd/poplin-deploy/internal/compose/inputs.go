@@ -6,6 +6,7 @@ import (
 	"maps"
 	"os"
 	"path"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -149,4 +150,19 @@ func (in *Inputs) addVariables(content []byte) {
 			in.variables[name] = strings.Trim(value, "\"' \t\r\n")
 		}
 	}
+}
+
+var withDefault = regexp.MustCompile(`[^$]\$\{(\w+):?-([^${}]*)\}`)
+
+// DefaultsIn returns the variables that the project's .env lacks, and whose defaults may have made a value.
+func (in *Inputs) DefaultsIn(value string) (names []string) {
+	for _, match := range withDefault.FindAllStringSubmatch(string(in.text), -1) {
+		_, isSet := in.variables[match[1]]
+		if fallback := match[2]; !isSet && strings.Contains(value, fallback) && (fallback != "" || value == "") {
+			names = append(names, match[1])
+		}
+	}
+
+	slices.Sort(names)
+	return slices.Compact(names)
 }

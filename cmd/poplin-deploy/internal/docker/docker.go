@@ -41,6 +41,7 @@ type Container struct {
 	Mounts       []Mount
 	Config       struct {
 		Image, Hostname string
+		Env, Cmd        []string
 		Labels          map[string]string
 	}
 	HostConfig struct {

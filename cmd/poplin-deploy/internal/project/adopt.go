@@ -5,13 +5,16 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"maps"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"slices"
+	"strings"
 	"syscall"
 
 	"github.com/poplin-net/poplin/cmd/internal/deploy"
+	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/compose"
 	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/docker"
 )
 
@@ -140,4 +143,49 @@ func (p *preparation) isShared(dir string) bool {
 		_, isInside := below(dir, c.Config.Labels[docker.DirLabel])
 		return isInside && c.Project() != p.name
 	})
+}
+
+// checkAdoptedVariables refuses to replace a value with a default. The container has it from a shell, or from --env-file.
+func (p *preparation) checkAdoptedVariables(c docker.Container, s compose.Service) error {
+	var missing []string
+	compare := func(old, next string) {
+		if old != strings.ReplaceAll(next, "$$", "$") {
+			missing = append(missing, p.inputs.DefaultsIn(next)...)
+		}
+	}
+
+	if s.Image != "" {
+		compare(c.Config.Image, s.Image)
+	}
+	if len(s.Command) > 0 {
+		compare(strings.Join(c.Config.Cmd, " "), strings.Join(s.Command, " "))
+	}
+
+	for _, entry := range c.Config.Env {
+		name, old, _ := strings.Cut(entry, "=")
+		if next, isListed := s.Environment[name]; next != nil {
+			compare(old, *next)
+		} else if isListed && old != "" {
+			missing = append(missing, name)
+		}
+	}
+
+	published := slices.Concat(slices.Collect(maps.Values(c.HostConfig.PortBindings))...)
+	for _, port := range s.Ports {
+		if !slices.Contains(published, docker.Binding{HostIP: port.HostIP, HostPort: port.Published}) {
+			missing = append(missing, p.inputs.DefaultsIn(port.HostIP+":"+port.Published)...)
+		}
+	}
+
+	if len(missing) == 0 {
+		return nil
+	}
+
+	slices.Sort(missing)
+	return deploy.Error{
+		What: fmt.Sprintf("service %s runs with values that .env lacks, and would get the defaults of %s",
+			c.Service(), strings.Join(slices.Compact(missing), ", ")),
+		Remedy: fmt.Sprintf("add the variables with which it was started to %s, and run `poplin-deploy apply %s`",
+			filepath.Join(p.dir().Path, p.base(), ".env"), p.spec.Name),
+	}
 }

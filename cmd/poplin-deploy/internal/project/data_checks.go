@@ -51,7 +51,7 @@ func (p *preparation) checkAdoptedData() error {
 			continue
 		}
 
-		if err := p.checkAdoptedFiles(c); err != nil {
+		if err := cmp.Or(p.checkAdoptedFiles(c), p.checkAdoptedVariables(c, s)); err != nil {
 			return err
 		}
 		for _, m := range c.Mounts {

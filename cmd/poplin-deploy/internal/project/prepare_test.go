@@ -3,6 +3,7 @@ package project
 import (
 	"encoding/json"
 	"errors"
+	"fmt"
 	"os"
 	"path/filepath"
 	"reflect"
@@ -150,4 +151,29 @@ func TestRemedyForTooManyNetworks(t *testing.T) {
 			t.Errorf("%+v", e)
 		}
 	}
+}
+
+func TestAdoptionKeepsTheValuesOfVariables(t *testing.T) {
+	// The fake does not interpolate, so the remark has the variables.
+	const project = "{db: {volumes: [{type: bind, source: ./data, target: /data}], %s}}\n" +
+		"x-remark: ${PW:-changeme} ${TAG:-edge} ${BIND:-0.0.0.0} ${KEY:-}"
+
+	simulate(t, func(t *testing.T, f *fake) {
+		f.addForeign(t.TempDir())
+		f.containers[0].Config.Env = []string{"PASSWORD=hunter2", "SAME=changeme$"}
+
+		for fields, want := range map[string]string{
+			"image: edge": "TAG",
+			"image: latest, command: [--password, changeme]":                "PW",
+			"image: latest, environment: {PASSWORD: changeme}":              "PW",
+			"image: latest, environment: {PASSWORD: ''}":                    "KEY",
+			"image: latest, environment: {PASSWORD: null}":                  "PASSWORD",
+			"image: latest, ports: [{host_ip: 0.0.0.0, published: '5432'}]": "BIND",
+		} {
+			f.refuses(fmt.Sprintf(project, fields), Request{Adopt: true}, "would get the defaults of "+want)
+		}
+
+		f.write(filepath.Join(f.dir().Path, ".env"), "TAG=edge")
+		f.deploy(fmt.Sprintf(project, "image: edge, environment: {PASSWORD: other, SAME: changeme$$}"), "")
+	})
 }
