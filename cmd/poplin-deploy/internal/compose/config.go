@@ -127,6 +127,8 @@ type Resource struct {
 	Name     string // in Docker
 	External bool
 	IPAM     struct{ Config []Pool }
+	// Options are those of a volume's driver. With "bind" among the flags O, the volume is the directory Device of the host.
+	Options struct{ O, Device string } `yaml:"driver_opts"`
 }
 
 // Pool has addresses of a network.

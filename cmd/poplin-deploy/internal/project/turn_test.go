@@ -345,3 +345,13 @@ func TestTurnWritesTheLocalNamesOfPods(t *testing.T) {
 		f.wantEvents("stop db", "start db")
 	})
 }
+
+func TestVolumeThatBindsCommittedFiles(t *testing.T) {
+	const project = "{app: {image: a, volumes: [{type: volume, source: v, target: /d}]}}\nvolumes: {v: {driver_opts: {o: bind, device: ./}}}"
+
+	simulate(t, func(_ *testing.T, f *fake) {
+		f.deploy(project, "")
+		f.deploy(project+"\nx-remark: new", "")
+		f.wantEvents("stop a", "start a")
+	})
+}
