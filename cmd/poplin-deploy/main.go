@@ -139,6 +139,7 @@ func newRootCommand() *cobra.Command {
 		},
 	}
 	apply.Flags().BoolVar(&request.Pull, "pull", false, "take the newest image of each tag, and build again")
+	apply.Flags().BoolVar(&request.Keep, "keep", false, "keep files that this host has changed and git has deleted")
 
 	root.AddCommand(newRunCommand(&o), apply, &cobra.Command{
 		Use: "adopt [NAMESPACE/]NAME", Short: "Take over a running compose project with its data", Long: adoptHelp, Args: cobra.ExactArgs(1),

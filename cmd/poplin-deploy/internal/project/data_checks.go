@@ -183,7 +183,7 @@ func isSameFile(a, b string) bool {
 }
 
 // checkDeletedFiles refuses a commit that deletes the file of a secret or a config. Its service could not start after the update.
-// Of the files that the host has changed, a commit may delete only those and env files. That is how passwords leave git.
+// Of the files that the host has changed, only those and env files stay without a request. That is how passwords leave git.
 func (p *preparation) checkDeletedFiles() error {
 	isSecret := map[string]bool{}
 	for service, s := range p.services() {
@@ -201,10 +201,10 @@ func (p *preparation) checkDeletedFiles() error {
 	}
 
 	for _, name := range p.preview.Released {
-		if _, isRead := p.hostFiles[name]; !isRead && !isSecret[name] {
+		if _, isRead := p.hostFiles[name]; !isRead && !isSecret[name] && !p.request.Keep {
 			return deploy.Error{
 				What:   filepath.Join(p.dir().Path, name) + " was changed on this host, and deleted in git",
-				Remedy: "move the file away until the commit is deployed",
+				Remedy: "delete it; or to keep such files, run `poplin-deploy apply " + p.spec.Name.String() + " --keep`",
 			}
 		}
 	}

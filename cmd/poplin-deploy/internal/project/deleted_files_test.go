@@ -56,8 +56,15 @@ func TestPasswordsCanMoveFromGitToTheHost(t *testing.T) {
 }
 
 func TestOtherChangedFileCannotBeDeleted(t *testing.T) {
-	simulate(t, func(_ *testing.T, f *fake) {
+	simulate(t, func(t *testing.T, f *fake) {
 		f.write(f.addFormerFile("site.conf", "committed"), "changed")
 		f.refuses("{db: {image: a}}", Request{}, "site.conf was changed on this host, and deleted in git")
+
+		f.begin("{db: {image: a}}", Request{Keep: true})
+		f.Deploy(t.Context())
+		f.deploy("{db: {image: b}}", "")
+		if content, _ := os.ReadFile(filepath.Join(f.dir().Path, "site.conf")); string(content) != "changed" {
+			t.Errorf("the file has %q", content)
+		}
 	})
 }

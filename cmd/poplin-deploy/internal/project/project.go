@@ -90,6 +90,7 @@ func (t *Target) Digest() string { return digest(t) }
 type Request struct {
 	Pull  bool `json:"pull,omitempty"`  // take the newest image of each reference
 	Adopt bool `json:"adopt,omitempty"` // take over containers that run from another directory
+	Keep  bool `json:"keep,omitempty"`  // keep the files that the host has changed and git has deleted
 }
 
 // ErrConflict marks a refusal that the deployment of another project may resolve.
