@@ -32,7 +32,7 @@ const (
 type Project interface {
 	Outcome() project.Outcome
 	Prepare(ctx context.Context, t *project.Target, r project.Request, copyTo func(dir string) error) (*project.Plan, error)
-	Begin(*project.Plan) error
+	Begin(context.Context, *project.Plan) error
 	Deploy(context.Context)
 	Watch(context.Context) project.Condition
 	Remove(context.Context) error

@@ -141,7 +141,7 @@ func (h *host) Prepare(ctx context.Context, t *project.Target, _ project.Request
 	return &project.Plan{Target: t}, ctx.Err()
 }
 
-func (h *host) Begin(plan *project.Plan) error {
+func (h *host) Begin(_ context.Context, plan *project.Plan) error {
 	h.outcome.Plan = plan
 	h.outcome.Unfinished = true
 	return nil

@@ -106,7 +106,7 @@ func (p *pursuit) attempt(ctx context.Context) error {
 		return err
 	}
 
-	err = p.project.Begin(plan)
+	err = p.project.Begin(p.process, plan)
 	p.isDirty = err != nil
 	if err != nil {
 		return err

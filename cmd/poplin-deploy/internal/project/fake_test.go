@@ -103,7 +103,7 @@ func (f *fake) begin(services string, r Request) {
 	f.t.Helper()
 	plan, err := f.prepare(services, r)
 	f.must(err)
-	f.must(f.Begin(plan))
+	f.must(f.Begin(f.t.Context(), plan))
 	f.events = nil
 }
 

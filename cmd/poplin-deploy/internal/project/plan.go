@@ -30,6 +30,10 @@ type Plan struct {
 	Definitions map[string]string `json:"definitions,omitempty"`
 	// StaleNetworks has the IDs of the networks that are in the way of new or changed ones.
 	StaleNetworks []string `json:"staleNetworks,omitempty"`
+	// Exposed has the IDs of the running containers that see the update of the files.
+	Exposed []string `json:"exposed,omitempty"`
+	// Stale has the IDs of those that are replaced whatever their digest: the exposed ones, and the dependents of replaced ones.
+	Stale []string `json:"stale,omitempty"`
 	// LocalNames is the content of deploy.NamesFile from the start of the turn.
 	LocalNames deploy.LocalNames `json:"localNames,omitempty"`
 }
@@ -106,6 +110,8 @@ func (p *preparation) plan(ctx context.Context) (*Plan, error) {
 		plan.Services = append(plan.Services, s)
 		plan.Images[images[name].key] = images[name].ID
 	}
+
+	p.findAffected(plan)
 	return plan, nil
 }
 
@@ -272,11 +278,5 @@ func (p *preparation) committedBelow(path string) files.List {
 		}
 	}
 
-	out := files.List{}
-	for name, entry := range p.target.Files {
-		if _, ok := below(dir, name); ok {
-			out[name] = entry
-		}
-	}
-	return out
+	return filesBelow(p.target.Files, dir)
 }

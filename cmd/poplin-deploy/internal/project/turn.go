@@ -32,26 +32,23 @@ type turn struct {
 }
 
 // Begin saves that a turn runs, and updates the project's files. If it fails, there is no turn.
-func (p *Project) Begin(plan *Plan) error {
+func (p *Project) Begin(ctx context.Context, plan *Plan) error {
 	before := p.state.Outcome
 	p.state.Plan = plan
 	p.state.Unfinished = true
 
 	err := p.save()
 	if err == nil {
-		err = p.updateFiles()
+		t := &turn{Project: p, plan: plan, drained: p.state.Drain}
+		err = t.updateFiles(ctx)
 	}
 
 	if err != nil {
+		p.balancer.Drain(p.state.Drain)
 		p.state.Outcome = before
 		_ = p.save() // if this fails too, a restart resumes the turn
 	}
 	return err
-}
-
-func (p *Project) updateFiles() error {
-	target := p.state.Plan.Target
-	return p.dir().Update(p.sourceDir(target), target.Files)
 }
 
 // Deploy runs the unfinished turn, and sets the Outcome. The turn stays unfinished if ctx ends.
@@ -146,7 +143,7 @@ func (t *turn) run(ctx context.Context) error {
 	}
 
 	t.recordVolumes(containers)
-	if err := cmp.Or(t.save(), t.updateFiles(), t.writeVolumesFile(ctx, t.plan)); err != nil {
+	if err := cmp.Or(t.save(), t.updateFiles(ctx), t.writeVolumesFile(ctx, t.plan)); err != nil {
 		return err
 	}
 	if err := writeJSON(t.path(deploy.NamesFile), t.plan.LocalNames); err != nil {
@@ -235,7 +232,7 @@ func (t *turn) current(s Service, containers []docker.Container) []docker.Contai
 		owner, _ := strings.CutPrefix(c.HostConfig.NetworkMode, "container:")
 		hasNetwork := s.NetworkOf == "" || slices.Contains(ids(containers), owner)
 		serves := !s.Pod || (isOn(c, t.plan.Target.Network) && !slices.Contains(t.stuck, c.ID))
-		return s.matches(c) && works(c) && hasNetwork && serves
+		return s.matches(c) && works(c) && hasNetwork && serves && !slices.Contains(t.plan.Stale, c.ID)
 	})
 }
 
@@ -291,7 +288,7 @@ func isAwaited(s Service, pending []Service, hasRunning func(Service) bool) bool
 }
 
 // contain limits the harm of a failed turn. It stops new containers that run beside old ones, and jobs that Docker
-// would repeat. It drains the pods if a server is out.
+// would repeat. It drains the pods if a server is out, or runs with the files of another version.
 func (t *turn) contain(ctx context.Context) {
 	containers, err := t.containers(ctx)
 	if err != nil {
@@ -299,8 +296,11 @@ func (t *turn) contain(ctx context.Context) {
 	}
 
 	t.drained = nil
-	var failed []docker.Container
+	if t.hasExposed(containers) {
+		t.drained = ids(t.pods(containers))
+	}
 
+	var failed []docker.Container
 	for _, s := range filter(t.plan.Services, func(s Service) bool { return !t.isCompleted(s) }) {
 		own := s.among(containers)
 		old := filter(own, func(c docker.Container) bool { return c.Runs() && !s.matches(c) })

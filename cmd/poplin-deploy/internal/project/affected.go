@@ -1,0 +1,78 @@
+package project
+
+import (
+	"context"
+	"maps"
+	"slices"
+
+	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/docker"
+	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/files"
+)
+
+// findAffected sets Plan.Exposed and Plan.Stale. A digest cannot tell these: it says how a container was made, and not what has
+// happened around it since.
+func (p *preparation) findAffected(plan *Plan) {
+	running := filter(p.own(), docker.Container.Runs)
+	plan.Exposed = ids(filter(running, p.isExposed))
+	plan.Stale = slices.Clone(plan.Exposed)
+
+	losesAddress := map[string]bool{}
+	for _, s := range filter(plan.Services, func(s Service) bool { return s.Kind != Job }) {
+		for name := range s.DependsOn {
+			if losesAddress[name] {
+				plan.Stale = append(plan.Stale, ids(s.among(running))...)
+				break
+			}
+		}
+
+		isReplaced := func(c docker.Container) bool { return !s.matches(c) || slices.Contains(plan.Stale, c.ID) }
+		losesAddress[s.Name] = len(p.config.Services[s.Name].Networks) > 0 && slices.ContainsFunc(s.among(running), isReplaced)
+	}
+}
+
+// isExposed reports whether a container mounts a directory whose files the turn changes, or a failed one has changed.
+// With a mount of a single file, it keeps the old one.
+func (p *preparation) isExposed(c docker.Container) bool {
+	last := p.state.Plan
+	if last == nil {
+		return false
+	}
+
+	paths := p.mountedPaths(p.config.Services[c.Service()])
+	for _, m := range c.Mounts {
+		paths = append(paths, m.Source)
+	}
+
+	return slices.Contains(last.Exposed, c.ID) || slices.ContainsFunc(paths, func(path string) bool {
+		dir, isInside := below(p.dir().Path, path)
+		return isInside && p.isDirectory(path) && !maps.Equal(filesBelow(last.Target.Files, dir), filesBelow(p.target.Files, dir))
+	})
+}
+
+func filesBelow(all files.List, dir string) files.List {
+	out := files.List{}
+	for name, entry := range all {
+		if _, ok := below(dir, name); ok {
+			out[name] = entry
+		}
+	}
+	return out
+}
+
+// hasExposed reports whether an old container runs with the files of the turn.
+func (t *turn) hasExposed(containers []docker.Container) bool {
+	return slices.ContainsFunc(containers, func(c docker.Container) bool { return c.Runs() && slices.Contains(t.plan.Exposed, c.ID) })
+}
+
+// updateFiles writes the files of the commit. A server such as PHP runs them at once, before their migration, so it is drained first.
+func (t *turn) updateFiles(ctx context.Context) error {
+	containers, err := t.containers(ctx)
+	if err == nil && t.hasExposed(containers) {
+		err = t.drain(ctx, t.pods(containers))
+	}
+	if err != nil {
+		return err
+	}
+
+	return t.dir().Update(t.sourceDir(t.plan.Target), t.plan.Target.Files)
+}
