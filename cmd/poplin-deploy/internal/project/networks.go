@@ -7,6 +7,7 @@ import (
 	"regexp"
 	"slices"
 
+	"github.com/poplin-net/poplin/cmd/internal/deploy"
 	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/docker"
 )
 
@@ -32,6 +33,9 @@ func (p *preparation) checkNetworks() error {
 			}
 			if i := slices.IndexFunc(p.existing, func(c docker.Container) bool { return isOn(c, n.Name) && !p.isReplaced(c) }); i >= 0 {
 				return conflict(what+ownerOf(p.existing[i])+" uses", remedy)
+			}
+			if slices.ContainsFunc(p.own(), func(c docker.Container) bool { return isOn(c, n.Name) && p.hasUnrecordedVolume(c) }) {
+				return deploy.Error{What: what + "has replicas that would lose their anonymous volumes", Remedy: remedy}
 			}
 
 			p.staleNetworks = append(p.staleNetworks, n.ID)

@@ -177,3 +177,13 @@ func TestAdoptionKeepsTheValuesOfVariables(t *testing.T) {
 		f.deploy(fmt.Sprintf(project, "image: edge, environment: {PASSWORD: other, SAME: changeme$$}"), "")
 	})
 }
+
+func TestChangedNetworkDetachesNoVolumeOfAReplica(t *testing.T) {
+	const project = "{kv: {image: a, scale: 2, volumes: [{type: volume, target: /data}]}}\nnetworks: {n: {name: default, internal: %t}}"
+
+	simulate(t, func(_ *testing.T, f *fake) {
+		f.networks = append(f.networks, docker.Resource{ID: "n", Name: "default", Labels: map[string]string{docker.ProjectLabel: "shop"}})
+		f.deploy(fmt.Sprintf(project, false), "")
+		f.refuses(fmt.Sprintf(project, true), Request{}, "would lose their anonymous volumes")
+	})
+}

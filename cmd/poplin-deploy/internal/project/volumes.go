@@ -30,6 +30,11 @@ func (p *Project) recordVolumes(containers []docker.Container) {
 	}
 }
 
+// hasUnrecordedVolume reports whether only compose can pass an anonymous volume of a container on; see writeVolumesFile.
+func (p *preparation) hasUnrecordedVolume(c docker.Container) bool {
+	return p.config.Services[c.Service()].Replicas() > 1 && slices.ContainsFunc(c.Mounts, isAnonymous)
+}
+
 // recordDefinitions notes the definitions of the networks and volumes that exist after a turn. A failed one creates some, too.
 func (p *Project) recordDefinitions(ctx context.Context) {
 	networks, errNetworks := p.host.Docker.Networks(ctx)
