@@ -96,3 +96,12 @@ func TestEnvFileBehindSeveralVariables(t *testing.T) {
 		t.Errorf("got %q, want %q", in.EnvFiles, want)
 	}
 }
+
+func TestSecretsAreHiddenInAnotherCase(t *testing.T) {
+	var s Secrets
+	s.Add([]byte("PASSWORD=Hunter2"))
+
+	if got := s.Hide("CAP_HUNTER2 on hunter2"); got != "CAP_*** on ***" {
+		t.Errorf("got %q", got)
+	}
+}

@@ -49,7 +49,7 @@ func (s *Secrets) Add(content []byte) {
 func (s Secrets) Hide(text string) string {
 	var pairs []string
 	for _, secret := range slices.SortedFunc(slices.Values(s), func(a, b string) int { return len(b) - len(a) }) {
-		pairs = append(pairs, secret, "***")
+		pairs = append(pairs, secret, "***", strings.ToUpper(secret), "***", strings.ToLower(secret), "***")
 	}
 	return strings.NewReplacer(pairs...).Replace(envSyntax.ReplaceAllString(text, "invalid syntax"))
 }
