@@ -99,7 +99,7 @@ func (w deployWait) judge(s api.Status, list api.Projects) shortfall {
 		}
 
 		var failed []api.ProjectHost
-		for _, h := range p.Hosts {
+		for _, h := range awaitedHosts(p) {
 			if missing := judgeHost(s, h, commit); missing.isFinal {
 				failed = append(failed, api.ProjectHost{Node: h.Node, Error: missing.text, Remedy: h.Remedy})
 			} else if missing.text != "" {
@@ -154,6 +154,16 @@ func (w deployWait) choose(all []api.Project) (chosen []api.Project, unknown str
 	return chosen, ""
 }
 
+// awaitedHosts leaves out the drained hosts that cannot deploy, unless no other host is selected to run the project.
+func awaitedHosts(p api.Project) []api.ProjectHost {
+	isAway := func(h api.ProjectHost) bool {
+		return h.Drained && (h.State == api.ProjectUnknown || h.State == api.ProjectNoDeployer)
+	}
+	hasOther := slices.ContainsFunc(p.Hosts, func(h api.ProjectHost) bool { return h.Selected && !isAway(h) })
+
+	return slices.DeleteFunc(slices.Clone(p.Hosts), func(h api.ProjectHost) bool { return isAway(h) && (hasOther || !h.Selected) })
+}
+
 // judgeHost returns what a host lacks to run a commit. The state of another commit says nothing about this one.
 func judgeHost(s api.Status, h api.ProjectHost, commit string) shortfall {
 	label := gitsync.Label(commit)
@@ -161,8 +171,6 @@ func judgeHost(s api.Status, h api.ProjectHost, commit string) shortfall {
 	hasArrived := len(nodesWithout(s, wantedRevision(label), true)) == 0
 
 	switch {
-	case h.Drained && (h.State == api.ProjectUnknown || h.State == api.ProjectNoDeployer):
-		return shortfall{}
 	case h.State == api.ProjectUnknown:
 		return shortfall{text: h.Error}
 	case h.State == api.ProjectNoDeployer, h.State == api.ProjectStuck && hasArrived:

@@ -40,7 +40,6 @@ func TestWaitDeployed(t *testing.T) {
 		"stuck":             {host: on(api.ProjectStuck, old), want: shortfall{"the cause", true}},
 		"no deployer":       {host: on(api.ProjectNoDeployer, ""), want: shortfall{"the cause", true}},
 		"down":              {host: on(api.ProjectUnknown, ""), want: shortfall{"the cause", false}},
-		"down and drained":  {host: api.ProjectHost{State: api.ProjectUnknown, Error: "down", Drained: true}},
 		"held back":         {host: api.ProjectHost{Node: "gamma", State: api.ProjectOK}, want: shortfall{"gamma holds it back", true}},
 		"by name":           {wait: deployWait{names: []string{"shop", "web/shop"}}, host: ok},
 		"mistyped name":     {wait: deployWait{names: []string{"shp"}}, host: ok, want: shortfall{"no Project shp", true}},
@@ -64,5 +63,32 @@ func TestProjectWithoutANodeIsNotDeployed(t *testing.T) {
 	got := deployWait{revision: "2222222"}.judge(api.Status{}, list)
 	if !got.isFinal || !strings.Contains(got.text, "web/shop selects no node") {
 		t.Errorf("got %+v", got)
+	}
+}
+
+func TestProjectOnlyOnSkippedHostsIsNotDeployed(t *testing.T) {
+	down := api.ProjectHost{Node: "alpha", State: api.ProjectUnknown, Selected: true, Drained: true}
+	idle := api.ProjectHost{Node: "beta", State: api.ProjectNoDeployer, Selected: true, Drained: true}
+	runs := api.ProjectHost{Node: "gamma", State: api.ProjectOK, Commit: "2222222", Selected: true, Drained: true}
+	former := api.ProjectHost{Node: "delta", State: api.ProjectNoDeployer, Drained: true}
+
+	for name, test := range map[string]struct {
+		hosts []api.ProjectHost
+		want  shortfall
+	}{
+		"down":        {[]api.ProjectHost{down}, shortfall{"shop on alpha: the cause", false}},
+		"no deployer": {[]api.ProjectHost{down, idle}, shortfall{"shop on beta: the cause", true}},
+		"one runs it": {hosts: []api.ProjectHost{down, idle, runs}},
+		"removed":     {hosts: []api.ProjectHost{former}},
+	} {
+		for i := range test.hosts {
+			test.hosts[i].Error = "the cause"
+		}
+		list := api.Projects{Revision: "main@2222222", Projects: []api.Project{{Name: schema.Name{Name: "shop"}, Hosts: test.hosts}}}
+		got := deployWait{revision: "2222222"}.judge(api.Status{}, list)
+
+		if got.isFinal != test.want.isFinal || !strings.Contains(got.text, test.want.text) || (got.text == "") != (test.want.text == "") {
+			t.Errorf("%s: got %+v, want %+v", name, got, test.want)
+		}
 	}
 }
