@@ -29,7 +29,16 @@ func TestValidateProjects(t *testing.T) {
 		{"writable mount", "", valid},
 		{"mount without a Project", "rm ../../shop.yaml", "writable mount"},
 		{"path", spec("s,compose/shop,shop,"), "no directory shop"},
-		{"linked path", "mv ../shop ../other; ln -s other ../shop", "passes a symbolic link"},
+		{"linked path", "mv ../shop ../other; ln -s other ../shop", valid},
+		{"linked file", "mv compose.yaml ..; ln -s ../compose.yaml", valid},
+		{"invalid linked file", write("../a.yml", "[") + "ln -sf ../a.yml compose.yaml", "invalid YAML"},
+		{"linked directory", "mkdir ../lib; mv compose.yaml ../lib/a.yml; ln -s ../lib;" + main("include: [lib/a.yml]"), valid},
+		{"ignored target", "mv compose.yaml ../a.yml; ln -s ../a.yml compose.yaml;" + write("../.gitignore", "a.yml"), "git ignores it"},
+		{"target outside", "mv compose.yaml ../../../a.yml; ln -s ../../../a.yml compose.yaml", "leaves the root of the documents"},
+		{"links of the host", "ln -s /srv/data; ln -s ../missing .env", valid},
+		{"link to a parent", "ln -s .. up", valid},
+		{"loop", "mkdir ../lib; ln -s ../lib; ln -s ../shop ../lib", "compose/shop/lib leads back to itself"},
+		{"endless link", "ln -sf compose.yaml a; rm compose.yaml; ln -s a compose.yaml", "leads back to itself"},
 		{"no file", "mv compose.yaml stack.yaml", "has no compose.yaml"},
 		{"older name", "mv compose.yaml docker-compose.yml", valid},
 		{"files", spec("s/pods:/files: [a.yml], &/"), "compose/shop/a.yml: it does not exist"},
@@ -117,6 +126,33 @@ func TestPlanProjectFiles(t *testing.T) {
 	expect(t, "plan --base HEAD --fail-on harmful -o json network", 0, `"action": "changed",\s+"nodes": \[\s+"alpha"`,
 		"hosts will refuse a project: .*invalid YAML")
 	expect(t, "plan --state state.json ../former", 1, "^project default/shop may change on alpha, beta; its files were not compared")
+}
+
+func TestPlanFollowsLinksOfProjects(t *testing.T) {
+	inCloneWithProject(t)
+	sh(t, `cd network/compose; mkdir lib; touch common.env lib/a far private; echo /private >.gitignore; ln -s ../far lib/b
+		mv shop real; ln -s real shop; ln -s ../common.env shop/.env; ln -s ../lib ../private /srv/data shop; ln -s .env shop/local`+
+		commitEdits+"; rm private; cp -a .. ../../../former")
+
+	for script, file := range map[string]string{
+		"echo A=1 >common.env": ".env",
+		"rm common.env":        ".env",
+		"touch lib/new":        "lib/new",
+		"echo 1 >far":          "lib/b",
+		"touch real/new":       "new",
+
+		"echo 1 >private; touch other":          "",
+		"rm shop/.env; cp common.env shop/.env": "",
+	} {
+		sh(t, "cd network/compose; git checkout .; git clean -fd;"+script)
+		for _, base := range []string{"HEAD", "../former"} {
+			if file == "" {
+				expect(t, "plan network --base "+base, 0, "^No changes")
+			} else {
+				expect(t, "plan network --base "+base, 1, `changed on alpha, beta: 1 file \(compose/shop/`+file+`\)`)
+			}
+		}
+	}
 }
 
 func TestRemovalLimitCoversProjects(t *testing.T) {

@@ -109,11 +109,17 @@ func checkComposeFiles(ctx context.Context, tree source.Tree, config *schema.Con
 		projects = compose.ProjectsOf(tree.Files)
 	}
 
-	found := compose.Warnings(tree.Resolved, projects...)
 	if len(projects) == 0 {
-		return found
+		return compose.Warnings(tree.Resolved)
 	}
-	return append(found, compose.CheckProjects(tree, projects, clone.OpenWorkTree(ctx, tree.Resolved).Omits)...)
+
+	work := clone.OpenWorkTree(ctx, tree.Resolved)
+	var copied []string
+	for _, p := range projects {
+		origins, _ := work.Origins(p.Path) // CheckProjects reports the error
+		copied = append(append(copied, p.Path), origins...)
+	}
+	return append(compose.Warnings(tree.Resolved, copied...), compose.CheckProjects(tree, projects, work)...)
 }
 
 // writeRefusal prints a validation that has failed, without counts of documents.

@@ -35,7 +35,7 @@ func AddProjectFiles(ctx context.Context, p *api.Plan, next source.Tree, former 
 	if next.Resolved != "" {
 		work := clone.OpenWorkTree(ctx, next.Resolved)
 		compare = former.comparison(ctx, p.From, next, work)
-		for _, d := range compose.CheckProjects(next, projects, work.Omits) {
+		for _, d := range compose.CheckProjects(next, projects, work) {
 			p.Notes = append(p.Notes, "hosts will refuse a project: "+strings.Replace(d.String(), "error: ", "", 1))
 		}
 	}

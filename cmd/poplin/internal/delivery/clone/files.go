@@ -70,6 +70,16 @@ func (w *WorkTree) Omits(name string) bool {
 	return false
 }
 
+// Resolve follows the symbolic links in a relative path that a commit would have. The result need not exist.
+func (w *WorkTree) Resolve(name string) (string, error) { return resolve(w, name) }
+
+// Origins returns the files that hosts copy for a folder, with the targets of its symbolic links.
+func (w *WorkTree) Origins(folder string) ([]string, error) {
+	origins := map[string]string{}
+	err := collect(w, origins, folder, []string{folder})
+	return slices.Collect(maps.Values(origins)), err
+}
+
 // ChangedSince returns the files below a folder that differ from those of a commit, sorted.
 func (w *WorkTree) ChangedSince(ctx context.Context, commit, folder string) ([]string, error) {
 	if len(w.index) == 0 {
@@ -79,47 +89,37 @@ func (w *WorkTree) ChangedSince(ctx context.Context, commit, folder string) ([]s
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
 
-	listing, err := Git(ctx, w.dir, "--literal-pathspecs", "ls-tree", "-r", "-z", commit, "--", "./"+folder+"/")
+	former, err := readCommit(ctx, w.dir, commit)
 	if err != nil {
 		return nil, err
 	}
-
-	before := map[string]entry{}
-	for line := range strings.SplitSeq(listing, "\x00") {
-		head, name, _ := strings.Cut(line, "\t")
-		if mode, id, ok := strings.Cut(head, " blob "); ok {
-			before[name] = entry{mode: mode, id: id}
-		}
-	}
-
-	after, err := w.list(folder)
-	return differing(before, after), err
+	return differing(former, w, folder)
 }
 
 // ChangedFrom returns the files below a folder that differ from those of another directory, sorted.
 func (w *WorkTree) ChangedFrom(former *WorkTree, folder string) ([]string, error) {
 	sameHash := *former
 	sameHash.isSHA256 = w.isSHA256
-	before, err := sameHash.list(folder)
+	return differing(&sameHash, w, folder)
+}
+
+func differing(former, next fileTree, folder string) ([]string, error) {
+	before, err := copyOf(former, folder)
+	if err != nil {
+		return nil, err
+	}
+	after, err := copyOf(next, folder)
 	if err != nil {
 		return nil, err
 	}
 
-	after, err := w.list(folder)
-	return differing(before, after), err
-}
-
-func differing(before, after map[string]entry) []string {
 	all := maps.Clone(before)
 	maps.Copy(all, after)
-	return slices.DeleteFunc(slices.Sorted(maps.Keys(all)), func(name string) bool { return before[name] == after[name] })
+	return slices.DeleteFunc(slices.Sorted(maps.Keys(all)), func(name string) bool { return before[name] == after[name] }), nil
 }
 
-// list returns the files and links below a folder. git does not hash them, because it would run the repository's filters.
-func (w *WorkTree) list(folder string) (map[string]entry, error) {
-	files := map[string]entry{}
-
-	err := filepath.WalkDir(filepath.Join(w.dir, folder), func(file string, d fs.DirEntry, err error) error {
+func (w *WorkTree) names(root string) (names []string, err error) {
+	err = filepath.WalkDir(filepath.Join(w.dir, root), func(file string, d fs.DirEntry, err error) error {
 		name, _ := filepath.Rel(w.dir, file)
 		switch {
 		case errors.Is(err, fs.ErrNotExist), errors.Is(err, syscall.ENOTDIR):
@@ -127,21 +127,31 @@ func (w *WorkTree) list(folder string) (map[string]entry, error) {
 		case err != nil:
 		case d.IsDir() && w.Omits(name):
 			return fs.SkipDir
-		case w.Omits(name) || name == folder:
-		case d.Type() == fs.ModeSymlink:
-			files[name], err = w.readLink(name)
-		case d.Type().IsRegular():
-			files[name], err = w.readFile(name)
+		case w.Omits(name):
+		case d.Type() == fs.ModeSymlink, d.Type().IsRegular():
+			names = append(names, name)
 		}
 		return err
 	})
-	return files, err
+	return names, err
 }
 
-func (w *WorkTree) readLink(name string) (entry, error) {
-	target, err := os.Readlink(filepath.Join(w.dir, name))
+func (w *WorkTree) target(name string) (string, error) {
+	file := filepath.Join(w.dir, name)
+	if info, err := os.Lstat(file); err == nil && info.Mode().Type() == fs.ModeSymlink && !w.Omits(name) {
+		return os.Readlink(file)
+	}
+	return "", nil
+}
+
+// entry hashes a file or a link. git does not do that, because it would run the repository's filters.
+func (w *WorkTree) entry(name string) (entry, error) {
+	target, err := w.target(name)
 	if err != nil {
 		return entry{}, err
+	}
+	if target == "" {
+		return w.readFile(name)
 	}
 
 	id, err := w.blobID(strings.NewReader(target), int64(len(target)))

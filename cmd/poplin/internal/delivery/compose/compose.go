@@ -24,8 +24,8 @@ import (
 var fileName = regexp.MustCompile(`^(.*[._-])?compose([._-].*)?\.ya?ml$`)
 
 // Warnings returns a warning for each writable mount of a path in the checkout, in all compose files below root.
-// It skips what it cannot read: compose reports that itself. It also skips the files of projects, which run from a copy.
-func Warnings(root string, projects ...*schema.Project) schema.Diagnostics {
+// It skips what it cannot read: compose reports that itself. It also skips the paths in copied, from whose copies Projects run.
+func Warnings(root string, copied ...string) schema.Diagnostics {
 	c := &checker{root: root, seen: make(map[string]bool)}
 
 	_ = fs.WalkDir(os.DirFS(root), ".", func(name string, entry fs.DirEntry, err error) error {
@@ -33,9 +33,9 @@ func Warnings(root string, projects ...*schema.Project) schema.Diagnostics {
 		case err != nil:
 		case entry.IsDir() && name != "." && strings.HasPrefix(entry.Name(), "."):
 			return fs.SkipDir
-		case entry.IsDir() && slices.ContainsFunc(projects, func(p *schema.Project) bool { return p.Path == name }):
+		case entry.IsDir() && slices.Contains(copied, name):
 			return fs.SkipDir
-		case fileName.MatchString(entry.Name()):
+		case fileName.MatchString(entry.Name()) && !slices.Contains(copied, name):
 			c.checkFile(name)
 		}
 		return nil

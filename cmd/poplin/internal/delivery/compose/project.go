@@ -2,16 +2,17 @@ package compose
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 	"maps"
 	"os"
 	"path"
-	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
 
 	"github.com/poplin-net/poplin/cmd/internal/deploy"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/delivery/clone"
 	"github.com/poplin-net/poplin/schema"
 	"github.com/poplin-net/poplin/schema/parser"
 	"github.com/poplin-net/poplin/schema/source"
@@ -45,11 +46,10 @@ func mentions(f schema.File, word string) bool {
 }
 
 // CheckProjects returns the reasons for which hosts would refuse to deploy Projects, as far as the files tell.
-// omits reports whether a path of the tree stays out of commits.
-func CheckProjects(tree source.Tree, projects []*schema.Project, omits func(name string) bool) schema.Diagnostics {
+func CheckProjects(tree source.Tree, projects []*schema.Project, work *clone.WorkTree) schema.Diagnostics {
 	var found schema.Diagnostics
 	for _, p := range projects {
-		c := &projectChecker{project: p, omits: omits, services: map[string]*service{}, files: map[string][]model{}, seen: map[visit]bool{}}
+		c := &projectChecker{project: p, work: work, services: map[string]*service{}, files: map[string][]model{}, seen: map[visit]bool{}}
 		c.checkIgnored(tree.Files)
 		c.check(tree.Resolved)
 		found = append(found, c.found...)
@@ -61,8 +61,8 @@ func CheckProjects(tree source.Tree, projects []*schema.Project, omits func(name
 // projectChecker checks the files of one Project. Their names are relative to its path.
 type projectChecker struct {
 	project *schema.Project
-	root    *os.Root
-	omits   func(name string) bool
+	root    *os.Root // of the tree
+	work    *clone.WorkTree
 
 	files    map[string][]model
 	seen     map[visit]bool
@@ -126,23 +126,25 @@ const isOmitted = "git ignores it or has it in a submodule, so hosts do not get 
 
 func (c *projectChecker) check(treeDir string) {
 	p := c.project
-	dir := filepath.Join(treeDir, p.Path)
-
-	resolved, err := filepath.EvalSymlinks(dir)
-	if err == nil && resolved != dir {
-		c.refuse(c.field("spec.path"), "%s passes a symbolic link; name the directory itself", p.Path)
+	dir, err := c.work.Resolve(p.Path)
+	if err == nil {
+		_, err = c.work.Origins(p.Path)
+	}
+	if err != nil && !errors.Is(err, os.ErrPermission) { // a container that ran here may have left its data
+		c.refuse(c.field("spec.path"), "%s: %v", p.Path, err)
 		return
 	}
-	if info, err := os.Stat(dir); err != nil || !info.IsDir() {
+
+	if info, err := os.Stat(path.Join(treeDir, dir)); err != nil || !info.IsDir() {
 		c.refuse(c.field("spec.path"), "there is no directory %s; spec.path is relative to the root of the documents", p.Path)
 		return
 	}
-	if c.omits(p.Path) {
+	if c.work.Omits(dir) {
 		c.refuse(c.field("spec.path"), "%s: %s", p.Path, isOmitted)
 		return
 	}
 
-	if c.root, err = os.OpenRoot(dir); err != nil {
+	if c.root, err = os.OpenRoot(treeDir); err != nil {
 		c.refuse(c.field("spec.path"), "%v", err)
 		return
 	}
@@ -170,8 +172,11 @@ func (c *projectChecker) composeFiles() []string {
 }
 
 func (c *projectChecker) isCommitted(name string) bool {
+	dir, _ := c.work.Resolve(c.project.Path) // check has reported the error
+	name = path.Join(dir, name)
+
 	info, err := c.root.Lstat(name)
-	return err == nil && !info.IsDir() && !c.omits(path.Join(c.project.Path, name))
+	return err == nil && !info.IsDir() && !c.work.Omits(name)
 }
 
 // checkNames refuses the entries of a field that name no service.

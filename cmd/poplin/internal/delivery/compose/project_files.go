@@ -41,6 +41,11 @@ func (c *projectChecker) read(from schema.Diagnostic, file string) []model {
 
 // content returns nothing for a file that is too large to check.
 func (c *projectChecker) content(file string) ([]byte, error) {
+	file, err := c.work.Resolve(path.Join(c.project.Path, file))
+	if err != nil {
+		return nil, err
+	}
+
 	switch info, err := c.root.Stat(file); {
 	case errors.Is(err, fs.ErrNotExist):
 		return nil, errors.New("it does not exist")
@@ -48,7 +53,7 @@ func (c *projectChecker) content(file string) ([]byte, error) {
 		return nil, errors.Unwrap(err)
 	case !info.Mode().IsRegular():
 		return nil, errors.New("it is not a file")
-	case !c.isCommitted(file):
+	case c.work.Omits(file):
 		return nil, errors.New(isOmitted)
 	case info.Size() > source.MaxFile:
 		return nil, nil
