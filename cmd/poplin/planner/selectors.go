@@ -152,6 +152,13 @@ func (x *selectorIndex) targetPorts(node string, p record.Pod) []schema.Containe
 	return out
 }
 
+// TargetPorts returns the TCP ports of a container to which Services send connections.
+func TargetPorts(c *schema.Config, node string, p record.Pod) []schema.ContainerPort {
+	var x selectorIndex
+	x.update(c)
+	return x.targetPorts(node, p)
+}
+
 // tcpTargets returns the TCP ports of a pod with named ports to which a Service sends connections.
 func tcpTargets(s *schema.Service, named []schema.ContainerPort) []uint16 {
 	var out []uint16

@@ -3,6 +3,7 @@
 //	socket.go               the reports of the program, and its feed
 //	rule.go, turns.go       which host may deploy a project now
 //	drain.go, tcp.go        when a container may stop
+//	listeners.go            whether Services can reach a new container
 //	outages.go              which alerts a deployment explains
 //	questions.go            what nodes ask each other
 //	status.go, problems.go  what people see

@@ -95,8 +95,6 @@ func (p *Projects) feed() deploy.Feed {
 	}
 
 	p.mu.Lock()
-	defer p.mu.Unlock()
-
 	// Without a subnet, Docker has no network for pods yet. Projects that were not read would seem to be removed.
 	if len(p.applied.Result.Subnets) > 0 && !slices.Contains(confirmed.Config.SkippedKinds, "Project") {
 		f.Documents = confirmed.Digest
@@ -113,6 +111,9 @@ func (p *Projects) feed() deploy.Feed {
 			f.Pods[c.ID] = deploy.Pod{NotReady: p.applied.notReady(c.Pod, probed[c.Pod].Reason), Drained: d != nil && d.isDone.Load()}
 		}
 	}
+	p.mu.Unlock()
+
+	p.checkListeners(confirmed.Config, f.Pods)
 	return f
 }
 

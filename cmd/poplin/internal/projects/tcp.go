@@ -29,12 +29,16 @@ type tcpSocket struct {
 // isIdle reports whether a container is known to have no client on Poplin's network. A proxy closes its idle connections
 // to an endpoint that it avoids, so its open ones are requests.
 func (p *Projects) isIdle(c containers.Container) bool {
-	var sockets []tcpSocket
-	err := p.o.Enter(c.NetnsName(), func() (err error) {
+	sockets, err := p.socketsOf(c)
+	return err == nil && !hasClient(sockets, c.Addresses)
+}
+
+func (p *Projects) socketsOf(c containers.Container) (sockets []tcpSocket, err error) {
+	err = p.o.Enter(c.NetnsName(), func() (err error) {
 		sockets, err = readSockets()
 		return err
 	})
-	return err == nil && !hasClient(sockets, c.Addresses)
+	return sockets, err
 }
 
 // hasClient reports whether another host is connected to a listener at one of some addresses.
