@@ -2,6 +2,7 @@ package compose
 
 import (
 	"bytes"
+	"cmp"
 	"io/fs"
 	"maps"
 	"os"
@@ -165,4 +166,14 @@ func (in *Inputs) DefaultsIn(value string) (names []string) {
 
 	slices.Sort(names)
 	return slices.Compact(names)
+}
+
+// ChosenFiles returns the compose files that COMPOSE_FILE names in the project's .env.
+func (in *Inputs) ChosenFiles() (files []string) {
+	for name := range strings.SplitSeq(in.variables["COMPOSE_FILE"], cmp.Or(in.variables["COMPOSE_PATH_SEPARATOR"], ":")) {
+		if name != "" {
+			files = append(files, path.Clean(name))
+		}
+	}
+	return files
 }

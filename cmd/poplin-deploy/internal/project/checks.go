@@ -14,6 +14,14 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/docker"
 )
 
+// checkChosenFiles refuses to run other compose files than compose itself would, unless the Project says so.
+func (p *preparation) checkChosenFiles() error {
+	if chosen := p.inputs.ChosenFiles(); len(chosen) > 0 && len(p.spec.Files) == 0 && !slices.Equal(chosen, p.composeFiles) {
+		return deploy.Error{What: ".env sets COMPOSE_FILE, which the deployer does not follow", Remedy: "name those files in spec.files"}
+	}
+	return nil
+}
+
 // checkServices refuses what can work on no host.
 func (p *preparation) checkServices() error {
 	if len(p.config.Services) == 0 {

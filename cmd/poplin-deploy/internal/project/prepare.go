@@ -51,6 +51,7 @@ func (p *Project) Prepare(ctx context.Context, t *Target, r Request, copyTo func
 		func() error { return prep.observe(ctx) },
 		func() error { return prep.claim(ctx) },
 		prep.addEnvFiles,
+		prep.checkChosenFiles,
 		prep.checkNamesakes,
 		func() error { return prep.resolve(ctx) },
 		prep.addSecretFiles,

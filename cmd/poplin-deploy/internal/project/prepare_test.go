@@ -187,3 +187,13 @@ func TestChangedNetworkDetachesNoVolumeOfAReplica(t *testing.T) {
 		f.refuses(fmt.Sprintf(project, true), Request{}, "would lose their anonymous volumes")
 	})
 }
+
+func TestComposeFileVariableIsNotIgnored(t *testing.T) {
+	simulate(t, func(_ *testing.T, f *fake) {
+		f.write(filepath.Join(f.dir().Path, ".env"), "COMPOSE_FILE=compose.yaml:live.yaml")
+		f.refuses(withData, Request{}, "sets COMPOSE_FILE")
+
+		f.write(filepath.Join(f.dir().Path, ".env"), "COMPOSE_FILE=./compose.yaml")
+		f.deploy(withData, "")
+	})
+}
