@@ -150,6 +150,11 @@ func (p *preparation) builtImages(ctx context.Context) (map[string]image, error)
 			if err := p.keep(ctx, built.Image); err != nil {
 				return nil, err
 			}
+
+			// After a revert, `docker compose run` must not find the newer build.
+			if err := p.docker(ctx, "tag", built.ID, built.reference); err != nil {
+				return nil, err
+			}
 			out[built.reference] = built
 		}
 		return out, nil
