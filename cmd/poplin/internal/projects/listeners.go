@@ -3,7 +3,6 @@ package projects
 import (
 	"fmt"
 	"slices"
-	"strings"
 
 	"github.com/poplin-net/poplin/cmd/internal/deploy"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/containers"
@@ -33,7 +32,7 @@ func (p *Projects) checkListeners(config *schema.Config, pods map[string]deploy.
 }
 
 // containersInTurn returns the deployer's containers of the projects that have their turn.
-// It includes the projects that have failed for lack of a listener, which would otherwise seem to recover.
+// It includes those whose current version has failed. If that lacks a listener, it would otherwise seem to recover.
 func (p *Projects) containersInTurn(config *schema.Config) (found []containers.Container) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -41,7 +40,7 @@ func (p *Projects) containersInTurn(config *schema.Config) (found []containers.C
 	inTurn := map[string]bool{}
 	for name, own := range p.deployer.projects {
 		if document := findProject(config, name); document != nil {
-			inTurn[document.NameOnHost()] = own.status.Phase == deploy.Deploying || strings.Contains(own.failure.What, unreachable)
+			inTurn[document.NameOnHost()] = own.status.Phase == deploy.Deploying || own.status.Broken == own.status.Digest
 		}
 	}
 

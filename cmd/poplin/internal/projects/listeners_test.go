@@ -74,17 +74,17 @@ func TestTurnNeedsAListenerOnThePodAddress(t *testing.T) {
 
 func TestOnlyATurnChecksListeners(t *testing.T) {
 	a := withHealthyPod(listenAt(t, "127.0.0.1"))
-	reason := func(phase deploy.Phase, failure string) string {
-		a.receive(deploy.Report{Projects: []deploy.Status{{Name: shop, Phase: phase, Error: deploy.Error{What: failure}}}})
+	reason := func(phase deploy.Phase, broken string) string {
+		a.say(phase, "v2", broken)
 		return a.feed().Pods["web"].NotReady
 	}
 
 	for _, phase := range []deploy.Phase{deploy.OK, deploy.Preparing, deploy.Waiting, deploy.Refused, deploy.Failed} {
-		if got := reason(phase, "another cause"); got != "" {
+		if got := reason(phase, "v1"); got != "" {
 			t.Errorf("%s: the former version is not ready: %s", phase, got)
 		}
 	}
-	if reason(deploy.Failed, "service web is not ready ("+reason(deploy.Deploying, "")+")") == "" {
+	if reason(deploy.Failed, "v2") == "" {
 		t.Error("the pod seems to recover when its turn has failed")
 	}
 
