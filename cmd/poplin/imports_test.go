@@ -82,7 +82,7 @@ var importRules = []importRule{
 	{"cmd/poplin/internal/delivery", []string{"overlay/membership", "overlay/record", "reconciler/view", "cmd/poplin/planner",
 		"cmd/poplin/internal/rounds", "cmd/poplin/revision", "cmd/poplin/internal/admission/history",
 		"cmd/poplin/internal/delivery/syncstate"}, "the daemon's side of `poplin sync`; it fetches nothing"},
-	{"cmd/poplin/internal/delivery/clone", []string{"schema", "schema/source"},
+	{"cmd/poplin/internal/delivery/clone", []string{"schema", "schema/source", "cmd/internal/deploy"},
 		"asks git what hosts will not get; the daemon never imports it"},
 	{"cmd/poplin/internal/delivery/syncstate", []string{"schema/source", "overlay/record"},
 		"all that the daemon knows of `poplin sync`"},

@@ -1,19 +1,11 @@
 package files
 
 import (
-	"fmt"
-	"path"
-	"path/filepath"
 	"slices"
 	"strings"
 	"unicode/utf8"
-)
 
-const (
-	// maxLinks limits the symbolic links in one path, as the kernel does.
-	maxLinks = 40
-	// maxFiles limits the files of a project. A few links to directories with more links can stand for any number.
-	maxFiles = 200_000
+	"github.com/poplin-net/poplin/cmd/internal/deploy"
 )
 
 // List returns the files below a directory of the commit, whose path may have committed links.
@@ -37,114 +29,51 @@ func (c *Commit) entry(name string) Entry {
 
 // origins returns the path in the commit of each file of a project.
 func (c *Commit) origins(project string) (map[string]string, error) {
-	dir, err := c.resolve(project)
+	origins, err := deploy.Origins(c, project)
 	if err != nil {
 		return nil, err
 	}
 
-	origins := make(map[string]string)
-	if dir != "" {
-		if err := c.collect(origins, dir, ".", nil); err != nil {
-			return nil, err
-		}
-	}
-	if len(origins) == 0 {
+	if _, isFile := origins["."]; isFile || len(origins) == 0 {
 		return nil, refuse("the commit has no directory "+project, "commit the directory, or correct spec.path")
 	}
 	return origins, nil
 }
 
-// collect adds the files below dir to origins, with names below as. via are the links that have led to dir.
-func (c *Commit) collect(origins map[string]string, dir, as string, via []string) error {
+// Names implements deploy.Tree.
+func (c *Commit) Names(root string) ([]string, error) {
 	for _, submodule := range c.submodules {
-		if strings.HasPrefix(submodule, prefixOf(dir)) {
-			return refuseSubmodule(submodule)
+		if strings.HasPrefix(submodule, prefixOf(root)) {
+			return nil, refuseSubmodule(submodule)
 		}
 	}
 
-	for _, name := range c.below(dir) {
-		relative := strings.TrimPrefix(name, prefixOf(dir))
-		origin, err := c.replacement(name, relative)
-		_, isFile := c.files[origin]
+	names := c.below(root)
+	if _, isFile := c.files[root]; isFile {
+		names = []string{root}
+	}
 
-		switch {
-		case err != nil:
-			return err
-		case strings.ContainsRune(name, utf8.RuneError): // JSON has replaced the bytes
-			return refuse("the name of "+name+" is not UTF-8", "rename the file")
-		case len(origins) >= maxFiles:
-			return refuse(fmt.Sprintf("the project has more than %d files", maxFiles), "put them into an image")
-		case isFile:
-			origins[path.Join(as, relative)] = origin
-		case slices.Contains(via, name):
-			return refuseLoop(name)
-		default:
-			if err := c.collect(origins, origin, path.Join(as, relative), append(via, name)); err != nil {
-				return err
-			}
+	for _, name := range names {
+		if strings.ContainsRune(name, utf8.RuneError) { // JSON has replaced the bytes
+			return nil, refuse("the name of "+name+" is not UTF-8", "rename the file")
 		}
 	}
-	return nil
+	return names, nil
 }
 
-// replacement returns the file or directory that is copied for name. relative is its path in the copied directory.
-func (c *Commit) replacement(name, relative string) (string, error) {
-	if !c.entry(name).isLink() {
-		return name, nil
-	}
+// Target implements deploy.Tree.
+func (c *Commit) Target(name string) (string, error) {
+	file := c.files[name]
 
-	target, err := c.target(name)
-	if err != nil || filepath.IsLocal(path.Join(path.Dir(relative), target)) {
-		return name, err
-	}
-
-	resolved, err := c.resolve(name)
-	if resolved == "" {
-		return name, err
-	}
-	return resolved, nil
-}
-
-func (c *Commit) target(link string) (string, error) {
-	file := c.files[link]
-	if !slices.Contains(textIDs(file.Target), file.ID) {
-		return "", c.refuseChanged(link)
+	switch {
+	case slices.Contains(c.submodules, name):
+		return "", refuseSubmodule(name)
+	case !c.entry(name).isLink():
+		return "", nil
+	case !slices.Contains(textIDs(file.Target), file.ID):
+		return "", c.refuseChanged(name)
 	}
 	return file.Target, nil
-}
-
-// resolve follows the links in a path. It returns "" unless the result is a file or a directory of the commit.
-func (c *Commit) resolve(name string) (string, error) {
-	at := "."
-	links := 0
-	for rest := strings.Split(name, "/"); len(rest) > 0; {
-		at = path.Join(at, rest[0])
-		rest = rest[1:]
-
-		if slices.Contains(c.submodules, at) {
-			return "", refuseSubmodule(at)
-		}
-		if !c.entry(at).isLink() {
-			continue
-		}
-
-		if links++; links > maxLinks {
-			return "", refuseLoop(at)
-		}
-		target, err := c.target(at)
-		if err != nil || path.IsAbs(target) {
-			return "", err
-		}
-		rest = append(strings.Split(target, "/"), rest...)
-		at = path.Dir(at)
-	}
-
-	_, isFile := c.files[at]
-	hasSubmodule := slices.ContainsFunc(c.submodules, func(name string) bool { return strings.HasPrefix(name, prefixOf(at)) })
-	if !isFile && !hasSubmodule && len(c.below(at)) == 0 {
-		return "", nil
-	}
-	return at, nil
 }
 
 // below returns the names of all files below a directory.
@@ -158,8 +87,4 @@ func prefixOf(dir string) string { return strings.TrimPrefix(dir+"/", "./") }
 
 func refuseSubmodule(name string) error {
 	return refuse("hosts do not get the files of the submodule "+name, "commit the files themselves, for example with `git subtree`")
-}
-
-func refuseLoop(link string) error {
-	return refuse("the symbolic link "+link+" leads back to itself", "remove the link, or point it to the files that the project needs")
 }

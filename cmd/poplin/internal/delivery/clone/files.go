@@ -18,6 +18,8 @@ import (
 	"syscall"
 
 	"github.com/poplin-net/poplin/schema/source"
+
+	"github.com/poplin-net/poplin/cmd/internal/deploy"
 )
 
 // The modes of files in git.
@@ -71,12 +73,11 @@ func (w *WorkTree) Omits(name string) bool {
 }
 
 // Resolve follows the symbolic links in a relative path that a commit would have. The result need not exist.
-func (w *WorkTree) Resolve(name string) (string, error) { return resolve(w, name) }
+func (w *WorkTree) Resolve(name string) (string, error) { return deploy.Resolve(w, name) }
 
 // Origins returns the files that hosts copy for a folder, with the targets of its symbolic links.
 func (w *WorkTree) Origins(folder string) ([]string, error) {
-	origins := map[string]string{}
-	err := collect(w, origins, folder, []string{folder})
+	origins, err := deploy.Origins(w, folder)
 	return slices.Collect(maps.Values(origins)), err
 }
 
@@ -118,7 +119,8 @@ func differing(former, next fileTree, folder string) ([]string, error) {
 	return slices.DeleteFunc(slices.Sorted(maps.Keys(all)), func(name string) bool { return before[name] == after[name] }), nil
 }
 
-func (w *WorkTree) names(root string) (names []string, err error) {
+// Names implements deploy.Tree.
+func (w *WorkTree) Names(root string) (names []string, err error) {
 	err = filepath.WalkDir(filepath.Join(w.dir, root), func(file string, d fs.DirEntry, err error) error {
 		name, _ := filepath.Rel(w.dir, file)
 		switch {
@@ -136,7 +138,8 @@ func (w *WorkTree) names(root string) (names []string, err error) {
 	return names, err
 }
 
-func (w *WorkTree) target(name string) (string, error) {
+// Target implements deploy.Tree.
+func (w *WorkTree) Target(name string) (string, error) {
 	file := filepath.Join(w.dir, name)
 	if info, err := os.Lstat(file); err == nil && info.Mode().Type() == fs.ModeSymlink && !w.Omits(name) {
 		return os.Readlink(file)
@@ -146,7 +149,7 @@ func (w *WorkTree) target(name string) (string, error) {
 
 // entry hashes a file or a link. git does not do that, because it would run the repository's filters.
 func (w *WorkTree) entry(name string) (entry, error) {
-	target, err := w.target(name)
+	target, err := w.Target(name)
 	if err != nil {
 		return entry{}, err
 	}
