@@ -64,6 +64,12 @@ func (t *turn) hasExposed(containers []docker.Container) bool {
 	return slices.ContainsFunc(containers, func(c docker.Container) bool { return c.Runs() && slices.Contains(t.plan.Exposed, c.ID) })
 }
 
+// isOutgoing reports whether a stale container only waits for its successor to start first. Both may have the same digest.
+func (t *turn) isOutgoing(c docker.Container) bool {
+	startsFirst := func(s Service) bool { return s.StartFirst && s.matches(c) }
+	return slices.Contains(t.plan.Stale, c.ID) && slices.ContainsFunc(t.plan.Services, startsFirst)
+}
+
 // updateFiles writes the files of the commit. A server such as PHP runs them at once, before their migration, so it is drained first.
 func (t *turn) updateFiles(ctx context.Context) error {
 	containers, err := t.containers(ctx)

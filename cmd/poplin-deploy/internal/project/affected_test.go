@@ -6,10 +6,12 @@ import (
 	"testing"
 )
 
+const withSource = ", volumes: [{type: bind, source: ./, target: /app}]"
+
 func TestServerWithMountedSourceIsDrainedAndReplaced(t *testing.T) {
 	for order, want := range map[string][]string{"": {"stop php", "start php"}, startFirst: {"start php", "stop php"}} {
 		simulate(t, func(t *testing.T, f *fake) {
-			web := "php, volumes: [{type: bind, source: ./, target: /app}]" + order
+			web := "php" + withSource + order
 			f.deploy(stack("db", "job", web), "")
 			old := f.of("web")[0]
 
@@ -45,5 +47,19 @@ func TestWorkerWithoutRestartPolicyFollowsItsDependency(t *testing.T) {
 
 		f.deploy(fmt.Sprintf(project, "kv2"), "")
 		f.wantEvents()
+	})
+}
+
+func TestRevertDoesNotWaitForTheServerThatItReplaces(t *testing.T) {
+	const web = "php" + withSource + startFirst
+
+	simulate(t, func(t *testing.T, f *fake) {
+		f.deploy(stack("db", "job", web), "")
+		f.deploy(stack("db", "crash", web), "job migrate has exited with code 3")
+
+		f.begin(stack("db", "job", web), Request{})
+		f.of("web")[0].Image = "deaf" // it has loaded the bad code
+		f.Deploy(t.Context())
+		f.wantEvents("start php", "stop deaf")
 	})
 }

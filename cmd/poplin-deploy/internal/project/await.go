@@ -41,6 +41,7 @@ func (t *turn) await(ctx context.Context, services []Service) error {
 		if err != nil {
 			return err
 		}
+		containers = filter(containers, func(c docker.Container) bool { return !t.isOutgoing(c) })
 
 		var pods map[string]deploy.Pod
 		if slices.ContainsFunc(services, func(s Service) bool { return s.Pod }) {
