@@ -63,3 +63,30 @@ func TestRevertDoesNotWaitForTheServerThatItReplaces(t *testing.T) {
 		f.wantEvents("start php", "stop deaf")
 	})
 }
+
+func TestExposedServerStaysDrainedBesideItsSuccessor(t *testing.T) {
+	const web = "php" + withSource + startFirst
+
+	simulate(t, func(t *testing.T, f *fake) {
+		f.deploy(stack("db", "job", web), "")
+		f.deploy(stack("db", "crash", web), "job migrate has exited with code 3")
+
+		old := f.of("web")[0]
+		f.balancer = drainObserver{f, func(ids []string) {
+			if old.Runs() && !slices.Contains(ids, old.ID) {
+				t.Error("the server that has seen the bad code gets requests again")
+			}
+		}}
+		f.deploy(stack("db", "job", web), "")
+	})
+}
+
+type drainObserver struct {
+	Balancer
+	observe func(ids []string)
+}
+
+func (o drainObserver) Drain(ids []string) {
+	o.observe(ids)
+	o.Balancer.Drain(ids)
+}

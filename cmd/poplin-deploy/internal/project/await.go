@@ -108,7 +108,9 @@ func (t *turn) admit(awaited []Service, containers []docker.Container, haveSettl
 		}
 	}
 
-	rest := filter(t.drained, func(id string) bool { return !t.hasStartedAll && !slices.Contains(admitted, id) })
+	rest := filter(t.drained, func(id string) bool {
+		return slices.Contains(t.plan.Exposed, id) || (!t.hasStartedAll && !slices.Contains(admitted, id))
+	})
 	if len(rest) < len(t.drained) {
 		t.admitted = time.Now()
 		t.drained = rest
