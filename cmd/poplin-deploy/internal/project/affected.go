@@ -38,9 +38,15 @@ func (p *preparation) isExposed(c docker.Container) bool {
 		return false
 	}
 
-	paths := p.mountedPaths(p.config.Services[c.Service()])
+	var paths []string
 	for _, m := range c.Mounts {
 		paths = append(paths, m.Source)
+
+		for _, volume := range p.config.Volumes {
+			if volume.Name == m.Name {
+				paths = append(paths, volume.Options.Device)
+			}
+		}
 	}
 
 	return slices.Contains(last.Exposed, c.ID) || slices.ContainsFunc(paths, func(path string) bool {

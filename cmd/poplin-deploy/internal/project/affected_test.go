@@ -90,3 +90,31 @@ func (o drainObserver) Drain(ids []string) {
 	o.observe(ids)
 	o.Balancer.Drain(ids)
 }
+
+func TestNewMountDoesNotExposeTheOldServer(t *testing.T) {
+	simulate(t, func(t *testing.T, f *fake) {
+		f.deploy(stack("db", "job", "php"), "")
+		f.deploy(stack("db", "crash", "php"+withSource), "job migrate has exited with code 3")
+		if len(f.draining) > 0 {
+			t.Errorf("drained after the failure: %q", f.draining)
+		}
+
+		f.deploy(stack("db", "job", "php"), "")
+		f.wantEvents()
+	})
+}
+
+func TestVolumeThatBindsSourceExposesTheServer(t *testing.T) {
+	const volumes = "\nvolumes: {source: {name: shop_source, driver_opts: {o: bind, device: ./}}}"
+	const web = "php, volumes: [{type: volume, source: source, target: /app}]"
+
+	simulate(t, func(t *testing.T, f *fake) {
+		f.deploy(stack("db", "job", web)+volumes, "")
+		f.of("web")[0].Mounts[0].Name = "shop_source"
+
+		f.deploy(stack("db", "crash", web)+volumes, "job migrate has exited with code 3")
+		if len(f.draining) != 1 {
+			t.Errorf("drained after the failure: %q", f.draining)
+		}
+	})
+}
