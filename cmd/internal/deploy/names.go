@@ -16,7 +16,7 @@ const DigestLabel = "net.poplin.deploy.digest"
 // containers also run without the program, and can start before it after a boot.
 const NamesFile = "names.json"
 
-// LocalNames has, for each service that is a pod, the names by which it reaches the containers of its own project. They are in lower case.
+// LocalNames has, for each service that is a pod, the names by which it reaches the containers of its own project, in lower case.
 //
 // Docker answers such a name only while its container runs, and otherwise asks the cluster's DNS. That must not answer with
 // a Service of the same name, which may be the database of another project.
