@@ -152,8 +152,9 @@ func TestRateLimit(t *testing.T) {
 
 // TestChangeAddresses changes the addresses of a running server. One of the
 // ports is in use at first.
+//
+// It is not parallel: a child of another test would keep a closed port bound until its exec.
 func TestChangeAddresses(t *testing.T) {
-	t.Parallel()
 	one, two := hosttest.FreePort(t, "127.0.0.1"), hosttest.FreePort(t, "127.0.0.2")
 	holder, err := net.ListenPacket("udp", two.String())
 	if err != nil {
