@@ -194,7 +194,7 @@ func (a *Agent) take(ctx context.Context, feed *deploy.Feed) {
 	}
 	for name, w := range a.workers {
 		if goals[name].digest != w.goal.digest {
-			w.request = nil // it was for another commit
+			w.request = w.requestFor(goals[name])
 			w.setGoal(goals[name])
 		}
 	}

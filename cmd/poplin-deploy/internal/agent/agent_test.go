@@ -36,6 +36,7 @@ type host struct {
 	steps   []string
 	first   *deploy.Report
 	openErr error
+	request project.Request // of the last preparation
 }
 
 var shop = schema.Name{Namespace: "default", Name: "shop"}
@@ -134,7 +135,8 @@ func (h *host) step(ctx context.Context, name string, t *project.Target) (versio
 func (h *host) Outcome() project.Outcome                { return h.outcome }
 func (h *host) Watch(context.Context) project.Condition { return project.Condition{} }
 
-func (h *host) Prepare(ctx context.Context, t *project.Target, _ project.Request, _ func(string) error) (*project.Plan, error) {
+func (h *host) Prepare(ctx context.Context, t *project.Target, r project.Request, _ func(string) error) (*project.Plan, error) {
+	h.locked(func() { h.request = r })
 	if h.step(ctx, "prepare", t) == "typo" {
 		return nil, errors.New("no image")
 	}
@@ -282,5 +284,42 @@ func TestRestoredStateIsNotRemovedWithoutACommit(t *testing.T) {
 
 		h.commit("v1")
 		h.want(time.Minute, deploy.OK)
+	})
+}
+
+func TestRequestOutlivesACommitUnlessItWasRefused(t *testing.T) {
+	simulate(t, func(t *testing.T, h *host) {
+		apply := func() {
+			if err := h.Apply(shop, project.Request{Pull: true, Adopt: true, Keep: true}); err != nil {
+				t.Fatal(err)
+			}
+		}
+		wantRequest := func(want project.Request) {
+			h.locked(func() {
+				if h.request != want {
+					t.Errorf("got %+v, want %+v", h.request, want)
+				}
+			})
+		}
+
+		h.locked(func() { h.blocked = true })
+		apply()
+		h.want(time.Minute, deploy.Waiting, "prepare v1")
+		h.commit("v2")
+		h.want(time.Minute, deploy.Waiting, "prepare v2")
+		h.commit("v1")
+		h.want(time.Minute, deploy.Waiting, "prepare v1")
+
+		h.locked(func() { h.blocked = false })
+		h.want(time.Minute, deploy.OK, "deploy v1")
+		wantRequest(project.Request{Pull: true})
+
+		h.commit("typo")
+		h.want(15*time.Second, deploy.Refused, "prepare typo")
+		apply()
+		h.want(15*time.Second, deploy.Refused, "prepare typo")
+		h.commit("v3")
+		h.want(time.Minute, deploy.OK, "prepare v3", "deploy v3")
+		wantRequest(project.Request{})
 	})
 }

@@ -107,6 +107,16 @@ func (w *worker) WaitFor(what string) {
 // LastFeed implements project.Balancer.
 func (w *worker) LastFeed() deploy.Feed { return *cmp.Or(w.agent.lastFeed.Load(), new(deploy.Feed)) }
 
+// requestFor returns what remains of a request when a commit brings another goal. Its command still waits, and would take the
+// success of that goal for its own. The consent to adopt or to keep files was for the former commit.
+// A refused request ends, so that it cannot hold up a repair. The caller holds the lock.
+func (w *worker) requestFor(g goal) *project.Request {
+	if w.request == nil || g.target == nil || w.status.Phase == deploy.Refused || w.status.Phase == deploy.Failed {
+		return nil
+	}
+	return &project.Request{Pull: w.request.Pull}
+}
+
 // setGoal ends a preparation, but no turn. The caller holds the lock.
 func (w *worker) setGoal(g goal) {
 	w.goal = g
