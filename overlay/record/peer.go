@@ -26,6 +26,8 @@ type Peer struct {
 	Pods    []Pod          `json:"pods,omitempty"`    // sorted by namespace and name
 	// Inner are the addresses of its host in its subnets. They are set only in a mesh.
 	Inner []netip.Addr `json:"inner,omitempty"`
+	// Endpoints are where its WireGuard device may answer, the likeliest first. They are set only in a mesh.
+	Endpoints []netip.AddrPort `json:"endpoints,omitempty"`
 }
 
 // HostAddresses returns the addresses at which programs of the peer's host are reached. In a mesh, those of the
@@ -41,7 +43,7 @@ func (p Peer) HostAddresses() []netip.Addr {
 // depend on.
 func (p Peer) SameNode(o Peer) bool {
 	return p.Name == o.Name && p.State == o.State && p.Backend == o.Backend && p.PublicKey == o.PublicKey && p.MTU == o.MTU &&
-		slices.Equal(p.Underlay, o.Underlay) && slices.Equal(p.Subnets, o.Subnets)
+		slices.Equal(p.Underlay, o.Underlay) && slices.Equal(p.Subnets, o.Subnets) && slices.Equal(p.Endpoints, o.Endpoints)
 }
 
 // JoinNames returns the first five names as text, and the number of the others.

@@ -146,10 +146,20 @@ func allow(session object.WireGuardPeer, prefix netip.Prefix) reconciler.Object 
 func (b *builder) directSession(p view.Peer, key string) object.WireGuardPeer {
 	session := object.WireGuardPeer{Device: WireGuardDevice, PublicKey: key, Keepalive: int(b.cluster.Overlay.Keepalive.Seconds())}
 
-	a := b.underlayOf(p)
+	endpoints := p.Endpoints
+	if len(endpoints) == 0 { // a view that the planner has not completed
+		endpoints = []netip.AddrPort{netip.AddrPortFrom(b.underlayOf(p), b.cluster.Overlay.Port)}
+	}
+
 	inside := slices.Concat(b.cluster.PodCIDRs, b.cluster.ServiceCIDRs, []netip.Prefix{schema.MeshRange()})
-	if a.IsGlobalUnicast() && !slices.Contains(b.Host.Underlay.Addresses, a) && !view.Owns(inside, a) {
-		session.Endpoint = netip.AddrPortFrom(a, b.cluster.Overlay.Port)
+	for _, own := range b.Host.Underlay.Addresses {
+		for _, at := range endpoints {
+			a := at.Addr()
+			if a.Is4() == own.Is4() && a.IsGlobalUnicast() && a != own && !view.Owns(inside, a) {
+				session.Endpoint = at
+				return session
+			}
+		}
 	}
 	return session
 }

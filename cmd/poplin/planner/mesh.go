@@ -16,6 +16,10 @@ import (
 func joinMesh(c *schema.Config, p *view.Peer) {
 	p.Backend = ConfiguredBackend(c.Cluster, p.Name)
 
+	for _, a := range p.Underlay {
+		p.Endpoints = append(p.Endpoints, netip.AddrPortFrom(a, c.Cluster.Overlay.Port))
+	}
+
 	for _, s := range compile.OwnSubnets(c, p.Name, p.Subnets) {
 		for _, gateway := range s.Gateways {
 			if !s.Docker && !slices.ContainsFunc(p.Inner, func(a netip.Addr) bool { return a.Is4() == gateway.Is4() }) {
