@@ -141,7 +141,7 @@ var importRules = []importRule{
 		"reconciler/compile", "reconciler/view", "reconciler/wireguard", "cmd/poplin/api", "cmd/poplin/revision",
 		"cmd/poplin/internal/rollout", "cmd/poplin/internal/rollout/runner"},
 		"the daemon and `enroll` share one idea of which key a host has to commit"},
-	{"cmd/poplin/internal/mesh", []string{"schema", "reconciler/compile", "reconciler/object", "reconciler/view", "reconciler/wireguard",
+	{"cmd/poplin/internal/mesh", []string{"schema", "overlay/probe", "reconciler/compile", "reconciler/object", "reconciler/view", "reconciler/wireguard",
 		"cmd/poplin/api", "cmd/poplin/planner", "cmd/poplin/internal/rounds"}, "chooses among the paths that the compiler has laid out"},
 	{"cmd/poplin/internal/clients", []string{"schema", "schema/parser", "reconciler/compile", "reconciler/wireguard", "cmd/poplin/api",
 		"cmd/poplin/internal/rounds"}, "writes the Pod and the file of a WireGuard client; the compiler connects it"},

@@ -61,7 +61,7 @@ type Options struct {
 	// second.
 	ReplyTimeout time.Duration
 	// Changed is called when a suspect became reachable or unreachable, or the result of
-	// Silent or Broken changed. It must not block.
+	// Silent, Broken or BlackHoles changed. It must not block.
 	Changed func()
 	Log     *slog.Logger
 }
@@ -108,6 +108,7 @@ func (p *Prober) SetTargets(targets []Target) {
 	for t := range p.blackHoles {
 		if !slices.Contains(targets, t) {
 			delete(p.blackHoles, t)
+			p.notify()
 		}
 	}
 	wake.Signal(p.wake)
@@ -211,47 +212,14 @@ func slowed(pause time.Duration) time.Duration {
 	return max(pause, min(lag.Allowance(), pingPause))
 }
 
-// probeTarget probes one target and records the result.
-func (p *Prober) probeTarget(ctx context.Context, t Target) {
-	arrives := func(size int) bool { return p.arrives(ctx, t, size, p.options.ReplyTimeout) }
-	isBlackHole := !arrives(t.Size) && arrives(smallSize) && !arrives(t.Size)
-	hole := BlackHole{Target: t}
-	if isBlackHole {
-		isOnlySlow := make(chan bool, 1)
-		go func() { isOnlySlow <- p.arrivesAtAll(ctx, t, t.Size, p.options.ReplyTimeout) }()
+// Allowance returns how much longer than usual this process should wait for a peer, because it gets too little
+// processor time. It is zero on a host that keeps up.
+func Allowance() time.Duration { return lag.Allowance() }
 
-		hole.PathMTU = p.findPathMTU(ctx, t, smallSize)
-		isBlackHole = !<-isOnlySlow && !arrives(t.Size) && arrives(hole.PathMTU) // otherwise the path was down meanwhile
+func (p *Prober) notify() {
+	if p.options.Changed != nil {
+		p.options.Changed()
 	}
-	if ctx.Err() != nil {
-		return
-	}
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if !slices.Contains(p.targets, t) {
-		return
-	}
-	if _, known := p.blackHoles[t]; isBlackHole && !known {
-		p.options.Log.Warn("large packets are lost", "node", t.Node, "size", t.Size, "arrives", hole.PathMTU)
-	}
-	delete(p.blackHoles, t)
-	if isBlackHole {
-		p.blackHoles[t] = hole
-	}
-}
-
-// findPathMTU finds the largest size that arrives by bisection, starting at arrived.
-func (p *Prober) findPathMTU(ctx context.Context, t Target, arrived int) int {
-	lost := t.Size
-	for lost-arrived > 1 && ctx.Err() == nil {
-		middle := (arrived + lost) / 2
-		if p.arrives(ctx, t, middle, p.options.ReplyTimeout) {
-			arrived = middle
-		} else {
-			lost = middle
-		}
-	}
-	return arrived
 }
 
 // Ping reports whether an address answers an echo request of a size, including the IP header.

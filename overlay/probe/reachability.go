@@ -296,8 +296,8 @@ func (p *Prober) update(t Target, answered bool, record func(*reachability, time
 	}
 
 	changed := r.reachable != before.reachable && suspect || r.silent != before.silent || r.broken != before.broken
-	if changed && p.options.Changed != nil {
-		p.options.Changed()
+	if changed {
+		p.notify()
 	}
 }
 
@@ -311,15 +311,12 @@ func (p *Prober) pingLarge(ctx context.Context, t Target) {
 		r.pingedLarge = now
 		r.measuring = true
 	}
-	_, known := p.blackHoles[t]
 	p.mu.Unlock()
 
 	if !due {
 		return
 	}
-	if !known || p.arrives(ctx, t, t.Size, p.options.ReplyTimeout) {
-		p.probeTarget(ctx, t)
-	}
+	p.probeTarget(ctx, t)
 
 	p.mu.Lock()
 	r.measuring = false

@@ -36,8 +36,10 @@ type sharedInputs struct {
 	dockerDrops []schema.Family
 	anyPaused   bool
 	relayed     []string
+	pathMTUs    map[string]int
 
 	problems []view.Problem // that the compilation reported
+	fullMTUs map[string]int // see Result.FullMTUs
 }
 
 func newSharedInputs(b *builder, s *compiledServices) sharedInputs {
@@ -45,7 +47,7 @@ func newSharedInputs(b *builder, s *compiledServices) sharedInputs {
 		cluster: b.cluster, nodes: b.Config.Nodes, subnets: b.Config.Subnets, localPods: b.localPods, owned: b.View.Self.Subnets, lost: b.View.Self.Lost, former: b.View.Self.Former, formerDNS: b.View.Self.FormerDNS,
 		peers: b.View.Peers, host: b.Host, chainChanges: s.chainChanges, poolAddresses: s.pools(b), announced: b.announced,
 		confirmed: b.Confirmed, hostPorts: b.hostPorts, bridged: s.bridged.addresses(), dockerDrops: b.DockerDrops,
-		anyPaused: len(b.View.Self.Paused) > 0, relayed: b.View.Self.Relayed,
+		anyPaused: len(b.View.Self.Paused) > 0, relayed: b.View.Self.Relayed, pathMTUs: b.View.Self.PathMTUs,
 	}
 }
 
@@ -55,7 +57,8 @@ func (x sharedInputs) equal(y sharedInputs) bool {
 		slices.Equal(x.poolAddresses, y.poolAddresses) && x.host.equal(y.host) && slices.EqualFunc(x.peers, y.peers, view.Peer.SameNode) &&
 		slices.EqualFunc(x.announced, y.announced, services.LoadBalancerAddress.Equal) &&
 		slices.EqualFunc(x.hostPorts, y.hostPorts, services.HostPorts.Equal) && slices.Equal(x.bridged, y.bridged) &&
-		slices.Equal(x.dockerDrops, y.dockerDrops) && x.anyPaused == y.anyPaused && slices.Equal(x.relayed, y.relayed)
+		slices.Equal(x.dockerDrops, y.dockerDrops) && x.anyPaused == y.anyPaused && slices.Equal(x.relayed, y.relayed) &&
+		maps.Equal(x.pathMTUs, y.pathMTUs)
 }
 
 func (h Host) equal(o Host) bool {

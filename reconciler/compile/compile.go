@@ -111,6 +111,8 @@ type Result struct {
 	Problems  []view.Problem
 	// MTU is the MTU of this node's pods, in bytes.
 	MTU int
+	// FullMTUs has the MTU that the routes to a peer of a mesh would have without view.Self.PathMTUs, by its name.
+	FullMTUs map[string]int
 	// Subnets are the subnets of this node.
 	Subnets []Subnet
 }
@@ -181,7 +183,7 @@ func (c *Compiler) Compile(in Input) Result {
 		State: c.state.Replace(nil, policies), Services: resolved, Outside: outside,
 		Problems:  slices.Concat(policyProblems, c.sharedInputs.problems, refusedPorts),
 		Announced: addressesOf(b.announced), HostPorts: hostPorts,
-		MTU: b.mtu, Subnets: b.subnets,
+		MTU: b.mtu, FullMTUs: c.sharedInputs.fullMTUs, Subnets: b.subnets,
 	}
 }
 
@@ -206,6 +208,9 @@ func (c *Compiler) sharedGroups(b *builder) []*reconciler.Group {
 	b.removeUnfitIPv6(groups)
 
 	inputs.problems = b.problems
+	if b.mesh != nil {
+		inputs.fullMTUs = b.mesh.fullMTUs
+	}
 	c.sharedInputs = inputs
 	return groups
 }

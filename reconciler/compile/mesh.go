@@ -14,11 +14,16 @@ import (
 // both ends lose a direct path at the same moment, and first handshakes that cross fail for five seconds.
 const relayKeepalive = 20
 
+// minMTUIPv4 is the smallest path MTU that Linux accepts from an ICMP error by default (net.ipv4.route.min_pmtu).
+const minMTUIPv4 = 552
+
 // meshLayout has what all objects of a mesh depend on.
 type meshLayout struct {
 	relays []string
 	// mtu is that of RelayDevice. It fits through every relay, so that no route depends on which one is in use.
 	mtu int
+	// fullMTUs becomes Result.FullMTUs.
+	fullMTUs map[string]int
 }
 
 // layOutMesh returns nil if this node is not a part of a mesh.
@@ -27,7 +32,7 @@ func (b *builder) layOutMesh() *meshLayout {
 		return nil
 	}
 
-	m := &meshLayout{relays: b.Config.Relays()}
+	m := &meshLayout{relays: b.Config.Relays(), fullMTUs: map[string]int{}}
 	outer := b.wireguardMTU()
 	for _, name := range m.relays {
 		if p := b.View.Peer(name); p != nil {
@@ -47,6 +52,19 @@ func (b *builder) relayedMTU(outer int) int {
 		return max(mtu, minMTUIPv6)
 	}
 	return mtu
+}
+
+// fittedMTU lowers the MTU of a route to what arrives at a peer, as far as the family allows. This node then sends the
+// ICMP errors that the line omits.
+func (b *builder) fittedMTU(peer string, family schema.Family, full int) int {
+	measured, isMeasured := b.View.Self.PathMTUs[peer]
+	switch {
+	case !isMeasured:
+		return full
+	case family == schema.IPv6:
+		return min(full, max(measured, minMTUIPv6))
+	}
+	return min(full, max(measured, minMTUIPv4))
 }
 
 // relaysTo returns the relays between this node and a peer, which may be "" for any.
@@ -101,6 +119,13 @@ func (b *builder) meshPeer(p view.Peer, key string) []reconciler.Object {
 	if len(relays) > 0 && slices.Contains(b.View.Self.Relayed, p.Name) {
 		link, mtu = object.RelayDevice, min(b.mesh.mtu, b.relayedMTU(mtu))
 	}
+	b.mesh.fullMTUs[p.Name] = mtu
+
+	for _, relay := range relays {
+		if outer, isMeasured := b.View.Self.PathMTUs[relay]; isMeasured && link == object.RelayDevice {
+			mtu = min(mtu, max(b.relayedMTU(outer), minMTUIPv4))
+		}
+	}
 
 	var out []reconciler.Object
 	for _, prefix := range append(slices.Clone(p.Subnets), gossip) {
@@ -108,7 +133,8 @@ func (b *builder) meshPeer(p view.Peer, key string) []reconciler.Object {
 			continue
 		}
 
-		route := object.Route{Destination: prefix, Link: link, Source: b.tunnelSource(schema.FamilyOf(prefix.Addr())), MTU: mtu}
+		family := schema.FamilyOf(prefix.Addr())
+		route := object.Route{Destination: prefix, Link: link, Source: b.tunnelSource(family), MTU: b.fittedMTU(p.Name, family, mtu)}
 		if prefix == gossip {
 			route.Source = b.ownMeshAddress("")
 		}
@@ -119,9 +145,14 @@ func (b *builder) meshPeer(p view.Peer, key string) []reconciler.Object {
 		}
 	}
 
-	// The other addresses each have one path.
+	// The other addresses each have one path. On a narrow one, the packets of second sessions are fragmented inside the tunnel:
+	// their sender may be at the other side of a relay, and know nothing of this line.
 	through := func(to, from netip.Addr) {
-		out = append(out, object.Route{Destination: hostPrefix(to), Link: WireGuardDevice, Source: from}, allow(direct, hostPrefix(to)))
+		route := object.Route{Destination: hostPrefix(to), Link: WireGuardDevice, Source: from}
+		if measured, isMeasured := b.View.Self.PathMTUs[p.Name]; isMeasured {
+			route.MTU = max(measured, minMTUIPv4)
+		}
+		out = append(out, route, allow(direct, hostPrefix(to)))
 	}
 	through(schema.MeshAddress(p.Name, p.Name), b.ownMeshAddress(b.Host.Node))
 

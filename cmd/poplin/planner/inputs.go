@@ -1,6 +1,7 @@
 package planner
 
 import (
+	"maps"
 	"net/netip"
 	"reflect"
 	"slices"
@@ -44,6 +45,8 @@ type Inputs struct {
 	Paused []string `json:",omitempty"`
 	// Relayed says of the peers of a mesh whether their path leads through a relay. A missing one keeps the route that it has.
 	Relayed map[string]bool `json:",omitempty"`
+	// PathMTUs are the measured limits of paths; see view.Self.
+	PathMTUs map[string]int `json:",omitempty"`
 	// Leaving says that this host is shutting down.
 	Leaving bool `json:",omitempty"`
 	// Draining are the pods of this node whose containers are about to stop.
@@ -163,7 +166,7 @@ func Cause(oldInputs, newInputs Inputs, oldResult, newResult Result) reconciler.
 		!slices.Equal(oldInputs.ClosedBridges, newInputs.ClosedBridges),
 		!slices.EqualFunc(oldInputs.HostLinks, newInputs.HostLinks, object.HostLink.Equal):
 		return reconciler.CauseHost
-	case !slices.Equal(oldResult.View.Self.Relayed, newResult.View.Self.Relayed),
+	case !slices.Equal(oldResult.View.Self.Relayed, newResult.View.Self.Relayed), !maps.Equal(oldInputs.PathMTUs, newInputs.PathMTUs),
 		!slices.Equal(oldInputs.Backends, newInputs.Backends), !slices.Equal(oldInputs.DNSAddresses, newInputs.DNSAddresses),
 		oldInputs.Members.Joined != newInputs.Members.Joined, !slices.Equal(oldInputs.Members.Claims, newInputs.Members.Claims),
 		!slices.Equal(oldInputs.Members.Owners, newInputs.Members.Owners), !slices.EqualFunc(oldResult.View.Peers, newResult.View.Peers, equalExceptReadiness):

@@ -59,7 +59,7 @@ func Compute(in Inputs, compiler *compile.Compiler) Result {
 			Name: in.Node, Subnets: owned, Lost: lost, Pods: ownPods(in, result),
 			Former: formerBackends(in), FormerDNS: formerDNSAddresses(in),
 			Broken: in.Broken, Paused: in.Paused, Pools: ownPools(in), Unserved: ownUnserved(in), Leaving: in.Leaving,
-			Relayed: relayedPeers(in),
+			Relayed: relayedPeers(in), PathMTUs: in.PathMTUs,
 		},
 		Peers: MergePeers(c, in.Node, in.Members),
 	}

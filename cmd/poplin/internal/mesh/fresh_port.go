@@ -29,9 +29,10 @@ func freshPort(nodes [2]string, now time.Time) uint16 {
 	return uint16(firstFreshPort + binary.BigEndian.Uint32(sum[:])%freshPorts)
 }
 
-// The message and attributes of ctnetlink, from linux/netfilter/nfnetlink_conntrack.h.
+// The messages and attributes of ctnetlink, from linux/netfilter/nfnetlink_conntrack.h.
 const (
-	conntrackNew = unix.NFNL_SUBSYS_CTNETLINK << 8
+	conntrackNew    = unix.NFNL_SUBSYS_CTNETLINK << 8
+	conntrackDelete = conntrackNew + 2
 
 	ctaTupleOrig, ctaTupleReply, ctaSourceNAT, ctaTimeout = 1, 2, 6, 7
 	ctaTupleIP, ctaTupleProto                             = 1, 2
@@ -40,19 +41,55 @@ const (
 	ctaNATProto, ctaNATFirstPort                          = 3, 1
 )
 
-// mirrorPort makes UDP packets from a local port to an IPv4 endpoint leave this host from the port number of that endpoint.
+// flow makes the UDP packets from a local port to an IPv4 endpoint leave this host from a public port.
 //
 // WireGuard has one port for all peers, so a conntrack entry translates it. The entry lives as long as packets use it.
 // For the host's firewall, the local port stays that of WireGuard.
+type flow struct {
+	local, public uint16
+	to            netip.AddrPort
+}
+
+// mirrorPort opens a flow whose public port has the number of the endpoint's.
 func mirrorPort(local uint16, to netip.AddrPort) error {
-	route, err := net.DialUDP("udp4", nil, net.UDPAddrFromAddrPort(to)) // sends nothing
+	err := flow{local: local, public: to.Port(), to: to}.request(conntrackNew, netlink.Create|netlink.Excl)
+
+	// An earlier attempt of this period has made the entry. If a packet has made one without the translation
+	// instead, as after a flush, this attempt fails, and the next period has another port.
+	if errors.Is(err, unix.EEXIST) {
+		return nil
+	}
+	return err
+}
+
+// replace opens the flow in place of an earlier one to its endpoint.
+func (f flow) replace() error {
+	const attempts = 10 // a packet between the two requests makes an entry without the translation
+
+	for n := 1; ; n++ {
+		if err := f.request(conntrackDelete, 0); err != nil && !errors.Is(err, unix.ENOENT) {
+			return err
+		}
+		if f.public == f.local {
+			return nil
+		}
+
+		if err := f.request(conntrackNew, netlink.Create|netlink.Excl); !errors.Is(err, unix.EEXIST) || n == attempts {
+			return err
+		}
+	}
+}
+
+// request sends one message about the flow's entry to the kernel.
+func (f flow) request(message netlink.HeaderType, flags netlink.HeaderFlags) error {
+	route, err := net.DialUDP("udp4", nil, net.UDPAddrFromAddrPort(f.to)) // sends nothing
 	if err != nil {
 		return err
 	}
 	defer route.Close()
-	from := netip.AddrPortFrom(route.LocalAddr().(*net.UDPAddr).AddrPort().Addr().Unmap(), local)
+	from := netip.AddrPortFrom(route.LocalAddr().(*net.UDPAddr).AddrPort().Addr().Unmap(), f.local)
 
-	entry, err := encodeEntry(from, to)
+	entry, err := encodeEntry(from, f.to, f.public)
 	if err != nil {
 		return err
 	}
@@ -64,20 +101,14 @@ func mirrorPort(local uint16, to netip.AddrPort) error {
 	defer conn.Close()
 
 	_, err = conn.Execute(netlink.Message{
-		Header: netlink.Header{Type: conntrackNew, Flags: netlink.Request | netlink.Acknowledge | netlink.Create | netlink.Excl},
+		Header: netlink.Header{Type: message, Flags: netlink.Request | netlink.Acknowledge | flags},
 		Data:   append([]byte{unix.AF_INET, unix.NFNETLINK_V0, 0, 0}, entry...),
 	})
-
-	// An earlier attempt of this period has made the entry. If a packet has made one without the translation
-	// instead, as after a flush, this attempt fails, and the next period has another port.
-	if errors.Is(err, unix.EEXIST) {
-		return nil
-	}
 	return err
 }
 
-// encodeEntry returns the attributes of the conntrack entry for mirrorPort.
-func encodeEntry(from, to netip.AddrPort) ([]byte, error) {
+// encodeEntry returns the attributes of the conntrack entry for a flow.
+func encodeEntry(from, to netip.AddrPort, public uint16) ([]byte, error) {
 	entry := netlink.NewAttributeEncoder()
 	entry.ByteOrder = binary.BigEndian
 
@@ -87,7 +118,7 @@ func encodeEntry(from, to netip.AddrPort) ([]byte, error) {
 
 	entry.Nested(ctaSourceNAT, func(nat *netlink.AttributeEncoder) error {
 		nat.Nested(ctaNATProto, func(ports *netlink.AttributeEncoder) error {
-			ports.Uint16(ctaNATFirstPort, to.Port())
+			ports.Uint16(ctaNATFirstPort, public)
 			return nil
 		})
 		return nil

@@ -1,6 +1,7 @@
 package mesh
 
 import (
+	"fmt"
 	"net"
 	"net/netip"
 	"os/exec"
@@ -62,5 +63,15 @@ func TestMirroredPortCarriesBothDirections(t *testing.T) {
 		pass(own, peer, "127.0.0.2:61234", "127.0.0.1:61234")
 		pass(peer, own, "127.0.0.1:61234", "127.0.0.2:61234")
 		pass(own, other, "127.0.0.3:61234", "127.0.0.1:51820")
+	}
+
+	// A flow that is in use moves to other ports, and back.
+	for _, port := range []uint16{62000, 63000, 51820} {
+		if err := (flow{local: 51820, public: port, to: netip.MustParseAddrPort("127.0.0.3:61234")}).replace(); err != nil {
+			t.Fatal(err)
+		}
+		pass(own, other, "127.0.0.3:61234", fmt.Sprint("127.0.0.1:", port))
+		pass(other, own, fmt.Sprint("127.0.0.1:", port), "127.0.0.3:61234")
+		pass(own, peer, "127.0.0.2:61234", "127.0.0.1:61234")
 	}
 }

@@ -9,8 +9,10 @@
 // The peer's kernel answers the pings, so a path stays up while its daemon is stopped. They also keep the mappings
 // of NAT routers open. Each end chooses for itself, because both sessions are always accepted.
 //
-// While a direct path is down, punch.go tries the endpoints at which relays see the peer, and a fresh port at that
-// address. That touches only the direct session, so relayed traffic goes on.
+// The relay in use must also carry a ping inside the second session, as it does traffic. Otherwise the next one gets its turn.
+//
+// While a direct path is down, calls.go tries the peer's own endpoints in turn, and punch.go those at which relays
+// see it. Both also try fresh ports. That touches only the direct session, so relayed traffic goes on.
 package mesh
 
 import (
@@ -24,6 +26,7 @@ import (
 	"time"
 
 	"github.com/poplin-net/poplin/cmd/poplin/planner"
+	"github.com/poplin-net/poplin/overlay/probe"
 	"github.com/poplin-net/poplin/reconciler/compile"
 	"github.com/poplin-net/poplin/reconciler/object"
 	"github.com/poplin-net/poplin/reconciler/wake"
@@ -50,6 +53,10 @@ type Mesh struct {
 	isRelay bool
 	// pingErr says why this node cannot send pings. All paths are then unknown.
 	pingErr error
+
+	// allowance is probe.Allowance, and stepped the time of the last step.
+	allowance func() time.Duration
+	stepped   time.Time
 }
 
 // peer is another node with a daemon.
@@ -69,7 +76,10 @@ type peer struct {
 
 	endpoint                      netip.AddrPort // of the direct session
 	directSilence, relayedSilence silence
+	carriage                      carriage
 
+	localPort uint16 // of this node's direct sessions
+	calls     calls
 	punch     punch
 	published netip.AddrPort // see Mesh.Seen
 	mismatch  string         // of either end; see advertiseMismatch
@@ -77,7 +87,7 @@ type peer struct {
 
 // New returns a Mesh that calls kick when a route has to change.
 func New(devices *wireguard.Target, log *slog.Logger, kick func()) *Mesh {
-	return &Mesh{devices: devices, log: log, kick: kick, wake: make(chan struct{}, 1)}
+	return &Mesh{devices: devices, log: log, kick: kick, wake: make(chan struct{}, 1), allowance: probe.Allowance}
 }
 
 // Prepare takes the peers from the documents of a round.
@@ -112,6 +122,10 @@ func (m *Mesh) Prepare(in planner.Inputs, result planner.Result) {
 		p.goesFirst = n.Relay && !self.Relay || n.Relay == self.Relay && in.PublicKey < n.PublicKey
 		p.setRelays(slices.DeleteFunc(slices.Clone(all), func(relay string) bool { return relay == name || relay == in.Node }))
 		m.peers[name] = p
+
+		// A relay keeps its port towards other nodes. They call it, and vary their own.
+		p.localPort = c.Cluster.Overlay.Port
+		p.calls.setEndpoints(endpointsOf(c.Cluster, result, name), n.Relay || !self.Relay)
 
 		there := sight(c, result, name)
 		if self.Relay || n.Relay { // a relay has an open port, and its sessions carry the traffic of others
@@ -194,7 +208,9 @@ func (m *Mesh) setPingError(err error) {
 // serve works as long as there is a mesh, and then closes the pinger.
 func (m *Mesh) serve(ctx context.Context, pinger *pinger) {
 	var listening sync.WaitGroup
-	listening.Go(func() { pinger.listen(m.onAnswer) })
+	listening.Go(func() {
+		pinger.listen(func(from netip.Addr, trip time.Duration) { m.onAnswer(from, trip, time.Now()) })
+	})
 	defer listening.Wait()
 	defer pinger.close()
 
@@ -209,6 +225,11 @@ func (m *Mesh) serve(ctx context.Context, pinger *pinger) {
 		todo := m.step(first, second, time.Now())
 		for _, mirror := range todo.mirrors {
 			m.openMirror(mirror)
+		}
+		for _, f := range todo.flows {
+			if err := f.replace(); err != nil {
+				m.log.Debug("cannot change the port for a call", "endpoint", f.to, "error", err)
+			}
 		}
 		for _, r := range todo.redirects {
 			if err := m.devices.Redirect(r.device, r.key, r.to, r.restart); err != nil {
@@ -233,12 +254,19 @@ func (m *Mesh) openMirror(mirror mirror) {
 	mirror.peer.punch.mirrorErr = err
 }
 
-func (m *Mesh) onAnswer(from netip.Addr, trip time.Duration) {
+// onAnswer records the answer to a ping, unless that has waited for a handshake.
+func (m *Mesh) onAnswer(from netip.Addr, trip time.Duration, now time.Time) {
+	if trip >= maxTrip+m.slack() {
+		return
+	}
+
 	m.mu.Lock()
 	defer m.mu.Unlock()
 
-	now := time.Now()
 	for _, p := range m.peers {
+		if from == p.address("") {
+			p.carriage = carriage{answered: now, tried: now}
+		}
 		if from == p.address(p.name) {
 			p.paths.direct = p.paths.direct.afterAnswer(now, trip)
 		}
@@ -250,9 +278,13 @@ func (m *Mesh) onAnswer(from netip.Addr, trip time.Duration) {
 	}
 }
 
+// slack returns pings.slack. A ping passes fewer goroutines than a request of gossip, so half of the allowance is enough.
+func (m *Mesh) slack() time.Duration { return m.allowance() / 2 }
+
 // actions are the effects of a step.
 type actions struct {
 	mirrors   []mirror
+	flows     []flow
 	redirects []redirect
 	pings     []netip.Addr
 }
@@ -277,9 +309,12 @@ func (m *Mesh) step(first, second map[string]wireguard.Session, now time.Time) a
 	defer m.mu.Unlock()
 
 	var todo actions
+	slack := m.slack()
+
 	for _, name := range slices.Sorted(maps.Keys(m.peers)) {
 		p := m.peers[name]
 		before := p.choice
+		p.paths.allow(slack, m.stepped)
 
 		// The peer's packets move the second session to the relay that the peer has chosen.
 		session, hasSession := second[p.key]
@@ -288,6 +323,8 @@ func (m *Mesh) step(first, second map[string]wireguard.Session, now time.Time) a
 		}
 
 		p.choice = choose(p.choice, p.paths, now)
+		p.judgeRelay(before, now)
+
 		if p.choice.kind != before.kind {
 			m.log.Info("path changed", "node", name, "path", p.describe().String())
 			if p.choice.kind == relayed || before.kind == direct {
@@ -308,5 +345,7 @@ func (m *Mesh) step(first, second map[string]wireguard.Session, now time.Time) a
 		p.ping(&todo, now)
 		m.publish(p, now)
 	}
+
+	m.stepped = now
 	return todo
 }

@@ -32,6 +32,8 @@ type pings struct {
 	answered time.Time
 	upSince  time.Time
 	trip     time.Duration
+	// slack is how much longer an overloaded node waits for an answer.
+	slack time.Duration
 }
 
 func (p pings) afterPing(now time.Time) pings {
@@ -52,17 +54,19 @@ func (p pings) afterAnswer(now time.Time, trip time.Duration) pings {
 }
 
 func (p pings) isUp(now time.Time) bool {
-	isLost := !p.waiting.IsZero() && now.Sub(p.waiting) >= lostAfter+p.trip && now.Sub(p.answered) >= downAfter
+	isLost := !p.waiting.IsZero() && now.Sub(p.waiting) >= lostAfter+p.trip+p.slack && now.Sub(p.answered) >= downAfter
 	return !p.answered.IsZero() && !isLost
 }
 
 // isLate reports whether an answer is overdue.
 func (p pings) isLate(now time.Time) bool {
-	return !p.waiting.IsZero() && now.Sub(p.waiting) >= lateAfter+p.trip
+	return !p.waiting.IsZero() && now.Sub(p.waiting) >= lateAfter+p.trip+p.slack
 }
 
 // answers reports whether a path is up by recent evidence. One on standby may have failed since its last ping.
-func (p pings) answers(now time.Time) bool { return p.isUp(now) && now.Sub(p.answered) < downAfter }
+func (p pings) answers(now time.Time) bool {
+	return p.isUp(now) && now.Sub(p.answered) < downAfter+p.slack
+}
 
 // pathKind is how a peer is reached.
 type pathKind string
@@ -85,6 +89,24 @@ type choice struct {
 type paths struct {
 	direct pings
 	relays []pings
+	// slack is that of this node; see pings.slack. It also is the shortest pause between two pings.
+	slack time.Duration
+}
+
+// allow sets the slack. A path that was down at the last step gets none, because that would revive it.
+func (p *paths) allow(slack time.Duration, lastStep time.Time) {
+	extend := func(path *pings) {
+		wasUp := path.isUp(lastStep)
+		if path.slack = 0; wasUp {
+			path.slack = slack
+		}
+	}
+
+	p.slack = slack
+	extend(&p.direct)
+	for i := range p.relays {
+		extend(&p.relays[i])
+	}
 }
 
 // choose returns the path to use from now on. It keeps what works, so that paths do not flap.
@@ -148,6 +170,8 @@ func (p paths) due(c choice, now time.Time) (pingDirect bool, relays []int) {
 		if path.isUp(now) && path.isLate(now) {
 			interval = hurriedInterval // one lost ping must not make it count as down
 		}
+
+		interval = max(interval, min(p.slack, standbyInterval))
 		return now.Sub(path.sent) >= interval-hurriedInterval/2 // the ticks are not exact
 	}
 

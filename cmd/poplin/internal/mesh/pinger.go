@@ -37,7 +37,7 @@ func (p *pinger) send(to netip.Addr) {
 	_, _ = p.conn.WriteTo(message, &net.IPAddr{IP: to.AsSlice()})
 }
 
-// listen reports answers until the pinger is closed. It omits those to requests that have waited for a handshake.
+// listen reports answers until the pinger is closed.
 func (p *pinger) listen(answered func(from netip.Addr, trip time.Duration)) {
 	buffer := make([]byte, 256)
 	for {
@@ -57,7 +57,7 @@ func (p *pinger) listen(answered func(from netip.Addr, trip time.Duration)) {
 		}
 
 		from, _ := netip.AddrFromSlice(sender.(*net.IPAddr).IP)
-		if trip := time.Since(p.opened) - time.Duration(binary.BigEndian.Uint64(sent)); trip > 0 && trip < maxTrip {
+		if trip := time.Since(p.opened) - time.Duration(binary.BigEndian.Uint64(sent)); trip > 0 {
 			answered(from.Unmap(), trip)
 		}
 	}

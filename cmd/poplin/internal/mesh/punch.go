@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/poplin-net/poplin/cmd/poplin/planner"
+	"github.com/poplin-net/poplin/reconciler/compile"
 	"github.com/poplin-net/poplin/reconciler/object"
 	"github.com/poplin-net/poplin/reconciler/view"
 	"github.com/poplin-net/poplin/schema"
@@ -143,7 +144,7 @@ func (p *punch) reason(peer string) string {
 
 	switch {
 	case len(candidates) == 0 && !p.there.own.IsValid():
-		return "its address is not known yet"
+		return "no address is known at which this node can call it"
 	case len(candidates) == 0 && len(p.there.public) > 0:
 		return fmt.Sprintf("it shares this node's public address, but %s does not answer", p.there.own)
 	case len(candidates) == 0:
@@ -168,15 +169,11 @@ func (s sighting) hasSeveralPorts() bool {
 
 // sight returns the place of a node. Only live relays are believed.
 func sight(c *schema.Config, result planner.Result, node string) sighting {
-	own := result.Host.Underlay.Addresses
-	addresses := own
-	if p := result.View.Peer(node); p != nil {
-		addresses = p.Underlay
-	}
-
 	var s sighting
-	if i := slices.IndexFunc(addresses, func(a netip.Addr) bool { return len(own) > 0 && a.Is4() == own[0].Is4() }); i >= 0 {
-		s.own = netip.AddrPortFrom(addresses[i], c.Cluster.Overlay.Port)
+	if own := result.Host.Underlay.Addresses; node == result.Host.Node && len(own) > 0 {
+		s.own = netip.AddrPortFrom(own[0], c.Cluster.Overlay.Port)
+	} else if endpoints := endpointsOf(c.Cluster, result, node); len(endpoints) > 0 {
+		s.own = endpoints[0]
 	}
 
 	for _, name := range c.Relays() {
@@ -190,6 +187,42 @@ func sight(c *schema.Config, result planner.Result, node string) sighting {
 		}
 	}
 	return s
+}
+
+// endpointsOf returns the endpoints of a peer that this host can call, those of its preferred family first.
+func endpointsOf(c *schema.Cluster, result planner.Result, node string) []netip.AddrPort {
+	p := result.View.Peer(node)
+	if p == nil {
+		return nil
+	}
+
+	var out []netip.AddrPort
+	for _, family := range familiesOf(result.Host) {
+		for _, at := range p.Endpoints {
+			if schema.FamilyOf(at.Addr()) == family && leavesHost(c, result, at.Addr()) {
+				out = append(out, at)
+			}
+		}
+	}
+	return out
+}
+
+// familiesOf returns the families in which a host has an address on an uplink, the preferred one first.
+func familiesOf(h compile.Host) []schema.Family {
+	addresses := slices.Clone(h.Underlay.Addresses)
+	for _, l := range h.HostLinks {
+		if l.Uplink {
+			addresses = append(addresses, l.Addresses...)
+		}
+	}
+
+	var out []schema.Family
+	for _, a := range addresses {
+		if family := schema.FamilyOf(a); !slices.Contains(out, family) {
+			out = append(out, family)
+		}
+	}
+	return out
 }
 
 // leavesHost reports whether an address can be an endpoint. One that leads into a tunnel would make packets circle.

@@ -17,6 +17,8 @@ const (
 	// unreachableRestart is the pause between further restarts. Peers at other sites never answer at their private addresses,
 	// and WireGuard repeats its handshake every five seconds by itself.
 	unreachableRestart = time.Minute
+	// nextWayAfter is that pause if there is another way to call the peer.
+	nextWayAfter = 4750 * time.Millisecond
 )
 
 // address returns the peer's address on a path; see schema.MeshAddress.
@@ -32,42 +34,97 @@ func (p *peer) address(via string) netip.Addr {
 
 // silenceLimit returns how long a session on a path may receive nothing. A restart loses the packets that are under way.
 func (p *peer) silenceLimit(path pings) time.Duration {
+	limit := silentAfter + path.trip + p.paths.slack
 	if p.goesFirst {
-		return silentAfter + path.trip
+		return limit
 	}
-	return silentAfter + path.trip + secondDelay
+	return limit + secondDelay
 }
 
-// tendDirect restarts the direct session if it is silent. That also takes it back to the peer's own address, which ends an
+// directLimit returns how long the direct session may receive nothing.
+func (p *peer) directLimit(s wireguard.Session) time.Duration {
+	limit := p.silenceLimit(p.paths.direct)
+	isUnreachable := p.directSilence.restarts > 0 && !p.isRelay
+
+	switch {
+	case isUnreachable && len(p.calls.ways) > 1:
+		return max(limit, nextWayAfter)
+	case isUnreachable:
+		return unreachableRestart
+	case p.isRelay || s.Received > 0:
+		// The line may have become slow since the last answer. At a start, only a relay gets that time: hole punching waits for a restart.
+		return limit + maxTrip - silentAfter
+	}
+	return limit
+}
+
+// tendDirect restarts the direct session if it is silent. That also takes it back to the peer's own addresses, which ends an
 // attempt at its public endpoint: WireGuard would repeat that handshake for 90 s.
 func (p *peer) tendDirect(s wireguard.Session, todo *actions, now time.Time) {
 	p.endpoint = s.Endpoint
 
-	// The line may have become slow since the last answer. At a start, only a relay gets that time: hole punching waits for a restart.
-	limit := p.silenceLimit(p.paths.direct)
-	if p.isRelay || s.Received > 0 {
-		limit += maxTrip - silentAfter
-	}
-	if p.directSilence.restarts > 0 && !p.isRelay {
-		limit = unreachableRestart
+	isFine := p.paths.direct.isUp(now) && !p.paths.direct.isLate(now)
+	if isFine {
+		p.calls.follow(s.Endpoint)
 	}
 
 	var restart bool
-	isFine := p.paths.direct.isUp(now) && !p.paths.direct.isLate(now)
-	p.directSilence, restart = p.directSilence.update(s.Received, isFine, limit, now)
+	p.directSilence, restart = p.directSilence.update(s.Received, isFine, p.directLimit(s), now)
 
-	to := p.punch.next(p.directSilence, now)
-	if to.IsValid() {
+	switch to := p.punch.next(p.directSilence, now); {
+	case to.IsValid():
 		p.directSilence = silence{since: now}
 		if to == p.punch.freshEndpoint(now) {
-			todo.mirrors = append(todo.mirrors, mirror{p, p.punch.here.own.Port(), to})
+			todo.mirrors = append(todo.mirrors, mirror{p, p.localPort, to})
+		}
+		p.moveDirect(to, true, todo)
+
+	case restart:
+		p.calls.retry(s.Established, now)
+		fallthrough
+
+	case p.isRelay && p.calls.reconsider(p.paths.direct, now):
+		todo.flows = append(todo.flows, p.calls.flows(p.localPort)...)
+		p.moveDirect(p.calls.current().to, restart, todo)
+	}
+}
+
+// moveDirect sends the direct session to an endpoint, and pings it at once. After a restart, that starts the handshake.
+func (p *peer) moveDirect(to netip.AddrPort, restart bool, todo *actions) {
+	todo.redirects = append(todo.redirects, redirect{device: compile.WireGuardDevice, key: p.key, to: to, restart: restart})
+	p.paths.direct.sent = time.Time{}
+}
+
+// carriage says whether the relay in use carries the second session. A relay's own path shows only that it forwards pings.
+type carriage struct {
+	answered time.Time // the last answer in that session, or since when it is in use
+	tried    time.Time // the same for the present relay
+	// hasFailed says that two relays in a row, or one twice, have brought no answer.
+	hasFailed bool
+}
+
+// judgeRelay moves on to the next relay that answers if the one in use carries nothing. Before that, the session has time for a restart.
+func (p *peer) judgeRelay(before choice, now time.Time) {
+	limit := 2*p.silenceLimit(p.paths.inUse(p.choice)) + activeInterval
+
+	switch {
+	case p.choice.kind != relayed || before.kind != relayed:
+		p.carriage = carriage{answered: now, tried: now}
+
+	case p.choice.relay != before.relay:
+		p.carriage.tried = now
+
+	case now.Sub(p.carriage.tried) >= limit:
+		p.carriage.tried = now
+		for step := 1; step < len(p.relays); step++ {
+			if i := (before.relay + step) % len(p.relays); p.paths.relays[i].isUp(now) {
+				p.choice.relay = i
+				break
+			}
 		}
 	}
 
-	if restart || to.IsValid() {
-		todo.redirects = append(todo.redirects, redirect{device: compile.WireGuardDevice, key: p.key, to: to, restart: true})
-		p.paths.direct.sent = time.Time{} // the next ping starts the handshake
-	}
+	p.carriage.hasFailed = p.carriage.hasFailed || now.Sub(p.carriage.answered) >= 2*limit
 }
 
 // tendRelayed moves the second session to the chosen relay, and restarts it if it is silent although that relay works.
@@ -98,7 +155,7 @@ func (p *peer) ping(todo *actions, now time.Time) {
 		todo.pings = append(todo.pings, p.address(p.relays[i]))
 
 		if p.choice.kind == relayed && i == p.choice.relay {
-			todo.pings = append(todo.pings, p.address("")) // its answer shows that the second session is not silent
+			todo.pings = append(todo.pings, p.address("")) // its answer shows that the relay carries the second session
 		}
 	}
 }

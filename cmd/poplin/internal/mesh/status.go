@@ -1,6 +1,7 @@
 package mesh
 
 import (
+	"cmp"
 	"fmt"
 	"net/netip"
 	"slices"
@@ -21,7 +22,7 @@ const reportAfter = 5 * time.Second
 const maxRestarts = 3
 
 func (p *peer) describe() *api.Path {
-	if p.choice.kind == relayed && p.relayedSilence.restarts >= maxRestarts {
+	if p.carriage.hasFailed || (p.choice.kind == relayed && p.relayedSilence.restarts >= maxRestarts) {
 		return &api.Path{Kind: string(noPath)}
 	}
 
@@ -119,7 +120,7 @@ func (m *Mesh) Problems(snap rounds.Snapshot) []view.Problem {
 	defer m.mu.Unlock()
 
 	if m.pingErr == nil || len(m.peers) == 0 {
-		return m.relayProblems(snap)
+		return append(m.relayProblems(snap), m.carriageProblems()...)
 	}
 
 	return []view.Problem{view.Problem{
@@ -159,7 +160,8 @@ func (m *Mesh) relayProblems(snap rounds.Snapshot) []view.Problem {
 	if len(m.peers) > 0 && len(cutOff)+len(lost) == len(m.peers) && slices.Contains(c.Relays(), snap.Inputs.Node) {
 		return []view.Problem{view.Problem{
 			Code: "relay-unreachable", Subject: "peers", What: "this node is a relay, and no other node reaches it",
-			Remedy: fmt.Sprintf("open UDP port %d in front of this host, and check the address in its Node", c.Cluster.Overlay.Port),
+			Remedy: fmt.Sprintf("if the other nodes run and are online, open UDP port %d in front of this host or forward the advertised "+
+				"port to it, and check the address in its Node", c.Cluster.Overlay.Port),
 		}.WithSeverity()}
 	}
 	if len(lost) == 0 {
@@ -177,22 +179,68 @@ func (m *Mesh) relayProblems(snap rounds.Snapshot) []view.Problem {
 	}
 
 	return []view.Problem{view.Problem{
-		Code: "relay-unreachable", Subject: "peers", Critical: isCritical, What: what, Remedy: relayRemedy(snap, lost),
+		Code: "relay-unreachable", Subject: "peers", Critical: isCritical, What: what, Remedy: m.relayRemedy(snap, lost),
 	}.WithSeverity()}
 }
 
-// relayRemedy says how to reach lost relays. A node cannot even call one that has no address in the family of its tunnels.
-func relayRemedy(snap rounds.Snapshot, lost []string) string {
-	own := snap.Result.Host.Underlay.Addresses
-	isUsable := func(a netip.Addr) bool { return a.Is4() == own[0].Is4() }
-
-	for _, name := range lost {
-		if p := snap.Result.View.Peer(name); p != nil && len(own) > 0 && !slices.ContainsFunc(p.Underlay, isUsable) {
-			return fmt.Sprintf("tunnels of this node use %s: give Node %s such an address, "+
-				"or set spec.overlay.underlayFamily in the Cluster", schema.FamilyOf(own[0]), name)
-		}
+// relayRemedy says how to reach lost relays. A node cannot even call one with which it shares no family.
+func (m *Mesh) relayRemedy(snap rounds.Snapshot, lost []string) string {
+	families := familiesOf(snap.Result.Host)
+	if len(families) == 0 {
+		return "connect this host to a network: it has no address"
 	}
 
-	return fmt.Sprintf("check that the relay runs at the address of its Node, that its UDP port %d is open, "+
-		"and that it has this node's key", snap.Inputs.Revision.Config.Cluster.Overlay.Port)
+	isCallable := func(at netip.AddrPort) bool { return slices.Contains(families, schema.FamilyOf(at.Addr())) }
+	port := snap.Inputs.Revision.Config.Cluster.Overlay.Port
+
+	var tried []string
+	for _, name := range lost {
+		p := snap.Result.View.Peer(name)
+		if p == nil || len(p.Endpoints) == 0 {
+			return fmt.Sprintf("no address of %s is known: check this host's DNS, and the name in advertise of that Node", name)
+		}
+		if !slices.ContainsFunc(p.Endpoints, isCallable) {
+			return fmt.Sprintf("this host can only use %s: give Node %s such an address, or add a relay that has both families",
+				families[0], name)
+		}
+
+		if name == lost[0] {
+			port = p.Endpoints[0].Port()
+		}
+		tried = append(tried, m.peers[name].calls.endpoints()...)
+	}
+
+	return fmt.Sprintf("check that this site's line and router let UDP out, that the relay runs at the address of its Node, "+
+		"that its UDP port %d is open, and that it has this node's key (tried: %s)", port, cmp.Or(view.JoinNames(tried), "nothing"))
+}
+
+// carriageProblems reports the peers to which relays forward only pings.
+func (m *Mesh) carriageProblems() []view.Problem {
+	var peers, relays []string
+	for name, p := range m.peers {
+		if !p.carriage.hasFailed {
+			continue
+		}
+
+		peers = append(peers, name)
+		for i, relay := range p.relays {
+			if p.paths.relays[i].isUp(m.stepped) {
+				relays = append(relays, relay)
+			}
+		}
+	}
+	if len(peers) == 0 {
+		return nil
+	}
+
+	slices.Sort(peers)
+	slices.Sort(relays)
+
+	return []view.Problem{view.Problem{
+		Code: "relay-drops", Subject: "peers",
+		What: fmt.Sprintf("pings reach %s through %s, but traffic gets no answer",
+			view.JoinNames(peers), view.JoinNames(slices.Compact(relays))),
+		Remedy: fmt.Sprintf("let packets from %s to UDP port %d through the firewalls of the relay (forward) and of both hosts (input), "+
+			"and check that the peer's daemon runs with the same commit", schema.MeshRange(), m.port),
+	}.WithSeverity()}
 }

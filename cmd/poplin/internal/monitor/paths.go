@@ -22,7 +22,7 @@ import (
 )
 
 // largeReplyTimeout is how long each of the three tries of a full-size ping takes. The search
-// for the MTU of a black hole loses about eight pings.
+// for the MTU of a black hole waits for about seven lost pings.
 const largeReplyTimeout = 250 * time.Millisecond
 
 // Paths tests whether the overlay works.
@@ -32,7 +32,7 @@ type Paths struct {
 	pauses *pauses
 }
 
-// NewPaths returns Paths that call changed when a peer starts or stops answering.
+// NewPaths returns Paths that call changed when a peer starts or stops answering, or its path has another MTU.
 func NewPaths(gossip func() membership.Snapshot, log *slog.Logger, changed func()) *Paths {
 	prober := probe.New(probe.Options{ReplyTimeout: largeReplyTimeout, Changed: changed, Log: log})
 	return &Paths{prober, gossip, &pauses{lastAnswer: prober.LastAnswer, expired: changed}}
@@ -43,12 +43,16 @@ func (ps *Paths) Run(ctx context.Context) error { return ps.prober.Run(ctx) }
 
 // Problems reports peers that do not answer, and path MTU black holes.
 func (ps *Paths) Problems(snap rounds.Snapshot) []view.Problem {
-	return append(ps.silentProblems(snap), ps.blackHoleProblems()...)
+	return append(ps.silentProblems(snap), blackHoleProblems(ps.prober.BlackHoles(), snap)...)
 }
 
 // Prepare probes the peers of a round from now on.
 func (ps *Paths) Prepare(in planner.Inputs, result planner.Result) {
-	ps.prober.SetTargets(probeTargets(in, result))
+	targets := probeTargets(in, result)
+	for i, t := range targets {
+		targets[i].Size = max(t.Size, result.FullMTUs[t.Node]) // a route that fits a black hole must not hide it
+	}
+	ps.prober.SetTargets(targets)
 }
 
 // Ping reports whether a peer answers through the overlay of a round, to a small or to a full-size packet.
@@ -69,6 +73,7 @@ func (ps *Paths) AddPeers(in *planner.Inputs) {
 	in.Members = ps.Members(in.Revision.Config)
 	in.Broken = ps.prober.Broken()
 	in.Paused = ps.pauses.update(in.Members.Peers, in.Broken)
+	in.PathMTUs = pathMTUs(ps.prober.BlackHoles())
 }
 
 // Members returns what this node knows about the others. One that gossip has lost
@@ -186,19 +191,6 @@ func probeTargets(in planner.Inputs, result planner.Result) []probe.Target {
 			out = append(out, probe.Target{Node: p.Name, Address: gateway, Size: r.MTU})
 			break
 		}
-	}
-	return out
-}
-
-// blackHoleProblems reports path MTU black holes.
-func (ps *Paths) blackHoleProblems() []view.Problem {
-	var out []view.Problem
-	for _, l := range ps.prober.BlackHoles() {
-		out = append(out, view.Problem{
-			Code: "mtu-black-hole", Subject: "peer " + l.Node,
-			What:   fmt.Sprintf("packets of %d bytes to %s are lost without an ICMP error; %d bytes arrive", l.Size, l.Node, l.PathMTU),
-			Remedy: fmt.Sprintf("correct the MTU between the nodes, or set spec.overlay.mtu: %d in the Cluster", l.PathMTU),
-		}.WithSeverity())
 	}
 	return out
 }

@@ -1,0 +1,125 @@
+package mesh
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"pgregory.net/rapid"
+)
+
+// settled returns a mesh that works, and its first site.
+func settled(t *testing.T, relays int) (*internet, *site) {
+	w := newInternet(relays)
+	if w.run(20 * time.Second); !w.works() {
+		t.Fatal("the mesh does not start")
+	}
+	return w, w.sites[0]
+}
+
+func TestLateNATIsLeftByAnotherPort(t *testing.T) {
+	w, home := settled(t, 1)
+	home.unreachable[w.relays[0].Endpoints[1]] = true
+
+	home.lacksNAT = true
+	w.run(3 * time.Second)
+	home.lacksNAT = false
+
+	if outage := w.run(time.Minute); outage > 15*time.Second {
+		t.Errorf("cut off for %v", outage)
+	}
+	if outage := w.run(10 * time.Minute); outage > 0 || home.flowTo("vps-0").public != ownPort {
+		t.Errorf("later: cut off for %v, and calls from port %d", outage, home.flowTo("vps-0").public)
+	}
+}
+
+func TestLastingFaultCostsOneShortTry(t *testing.T) {
+	for name, cause := range map[string]func(*internet, *site){
+		"blocked port": func(_ *internet, s *site) { s.blocksPort = true },
+		"only IPv6":    func(w *internet, s *site) { s.unreachable[w.relays[0].Endpoints[0]] = true },
+	} {
+		w, home := settled(t, 1)
+		cause(w, home)
+
+		if first, later := w.run(time.Minute), w.run(30*time.Minute); first > 15*time.Second || later > time.Second/2 {
+			t.Errorf("%s: cut off for %v, and later for %v", name, first, later)
+		}
+	}
+}
+
+func TestRelayThatForwardsOnlyPingsIsLeft(t *testing.T) {
+	for _, senders := range [][]int{{0}, {1}, {0, 1}} {
+		w, home := settled(t, 2)
+		drop := func(relay string) {
+			for _, i := range senders {
+				w.sites[i].onlyPings[relay] = true
+			}
+		}
+
+		drop(w.carrier(home, w.sites[1]))
+		if outage := w.run(time.Minute); outage > 10*time.Second || len(home.carriageProblems()) > 0 {
+			t.Errorf("%v: cut off for %v: %v", senders, outage, home.carriageProblems())
+		}
+
+		drop(w.carrier(home, w.sites[1]))
+		w.run(20 * time.Second)
+		for _, s := range w.sites {
+			if got := s.carriageProblems(); len(got) != 1 || !got[0].Critical || !strings.Contains(got[0].What, "through vps-0, vps-1") {
+				t.Errorf("%v: without a relay that works, %s says %v", senders, s.name, got)
+			}
+		}
+	}
+}
+
+func TestOverloadedNodePingsLessAndWaitsLonger(t *testing.T) {
+	w, home := settled(t, 1)
+	home.allowance = func() time.Duration { return 10 * time.Second }
+	home.lacksNAT = true
+	home.pings = 0
+
+	if w.run(5 * time.Second); home.peers["vps-0"].choice.kind != direct {
+		t.Error("it gives up a path while the answer may wait in its own queue")
+	}
+	if w.run(5 * time.Second); home.pings > 8 {
+		t.Errorf("%d pings for four paths in ten seconds", home.pings)
+	}
+	if w.run(time.Minute); !w.works() {
+		t.Error("it never finds another way")
+	}
+}
+
+func TestTrafficWorksOrStatusSaysSo(t *testing.T) {
+	rapid.Check(t, func(t *rapid.T) {
+		w := newInternet(rapid.IntRange(1, 3).Draw(t, "relays"))
+
+		for range 8 {
+			for range rapid.IntRange(1, 3).Draw(t, "changes") {
+				w.run(time.Duration(rapid.IntRange(0, 40).Draw(t, "ticks")) * hurriedInterval)
+				s, relay := w.sites[rapid.IntRange(0, 1).Draw(t, "site")], w.relays[rapid.IntRange(0, len(w.relays)-1).Draw(t, "relay")]
+
+				switch kind := rapid.IntRange(0, 4).Draw(t, "kind"); kind {
+				case 0, 1:
+					s.unreachable[relay.Endpoints[kind]] = !s.unreachable[relay.Endpoints[kind]]
+				case 2:
+					s.onlyPings[relay.Name] = !s.onlyPings[relay.Name]
+				case 3:
+					s.lacksNAT = !s.lacksNAT
+				case 4:
+					s.blocksPort = !s.blocksPort
+				}
+			}
+
+			w.run(30 * time.Second)
+			outage := w.run(5 * time.Second)
+			if w.hasPath() && outage > time.Second {
+				t.Fatalf("cut off for %v, although a path has existed for 30 s", outage)
+			}
+
+			for i, s := range w.sites {
+				if path := s.peers[w.sites[1-i].name].describe(); (path.Kind == "none") == w.hasPath() {
+					t.Fatalf("%s shows %v; a path exists: %t", s.name, path, w.hasPath())
+				}
+			}
+		}
+	})
+}

@@ -1,0 +1,86 @@
+package probe
+
+import (
+	"context"
+	"slices"
+	"sync"
+	"time"
+)
+
+// searchWidth is the number of sizes that a step of findPathMTU tries at once. Four steps cover the MTU of Ethernet.
+const searchWidth = 6
+
+// probeTarget probes one target and records the result. A path that is down keeps its last one.
+func (p *Prober) probeTarget(ctx context.Context, t Target) {
+	arrives := func(size int) bool { return p.arrives(ctx, t, size, p.options.ReplyTimeout) }
+
+	p.mu.Lock()
+	hole, isKnown := p.blackHoles[t]
+	p.mu.Unlock()
+
+	switch {
+	case isKnown && arrives(hole.PathMTU) && !arrives(hole.PathMTU+1):
+		return
+	case arrives(t.Size):
+		p.recordPathMTU(t, t.Size)
+		return
+	case !arrives(smallSize) || arrives(t.Size):
+		return
+	}
+
+	isOnlySlow := make(chan bool, 1)
+	go func() { isOnlySlow <- p.arrivesAtAll(ctx, t, t.Size, p.options.ReplyTimeout) }()
+
+	// If the path was down or full meanwhile, the result is too small.
+	size := p.findPathMTU(ctx, t, smallSize)
+	if !<-isOnlySlow && arrives(size) && !arrives(size+1) && arrives(size) {
+		p.recordPathMTU(t, size)
+	}
+}
+
+// findPathMTU finds the largest size that arrives, starting at one that has.
+func (p *Prober) findPathMTU(ctx context.Context, t Target, arrived int) int {
+	for lost := t.Size; lost-arrived > 1 && ctx.Err() == nil; {
+		step := (lost - arrived + searchWidth) / (searchWidth + 1)
+
+		var requests sync.WaitGroup
+		var answered [searchWidth]int
+		for i := range answered {
+			size := arrived + (i+1)*step
+			requests.Go(func() {
+				if size < lost && p.arrives(ctx, t, size, p.options.ReplyTimeout) {
+					answered[i] = size
+				}
+			})
+		}
+		requests.Wait()
+
+		arrived = max(arrived, slices.Max(answered[:]))
+		lost = min(lost, arrived+step)
+	}
+	return arrived
+}
+
+// recordPathMTU records the size of the largest packet that has reached a target.
+func (p *Prober) recordPathMTU(t Target, size int) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+
+	before, wasKnown := p.blackHoles[t]
+	switch {
+	case !slices.Contains(p.targets, t), size == before.PathMTU, size == t.Size && !wasKnown:
+		return
+	case size == t.Size:
+		delete(p.blackHoles, t)
+	default:
+		p.options.Log.Warn("large packets are lost", "node", t.Node, "size", t.Size, "arrives", size)
+		p.blackHoles[t] = BlackHole{Target: t, PathMTU: size}
+	}
+
+	if !wasKnown && len(p.blackHoles) == 1 { // other paths may share the line
+		for _, r := range p.peers {
+			r.pingedLarge = time.Time{}
+		}
+	}
+	p.notify()
+}
