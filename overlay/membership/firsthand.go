@@ -230,10 +230,12 @@ func (c *core) sealedRecordChanged(peer string, now time.Time) {
 	}
 }
 
-// requestFirstHand asks the alive peers whose records are not verified or not complete.
+// requestFirstHand asks the alive peers whose records are not verified or not complete. No peer can answer for
+// another, so an overloaded node asks each one too, but waits longer until it asks again.
 func (c *core) requestFirstHand(now time.Time) {
+	allowance := lag.Allowance()
 	isAlive := func(key ledger.Key) bool { return c.firstHand.sources[key.Node] != nil && c.members.isAlive(key.Node) }
-	for _, name := range c.records.DueRequests(now, isAlive) {
+	for _, name := range c.records.DueRequests(now.Add(-allowance), isAlive) {
 		c.firstHand.sources[name].challenge()
 	}
 
@@ -244,7 +246,7 @@ func (c *core) requestFirstHand(now time.Time) {
 
 		if !c.members.isAlive(name) {
 			from.attempts = 0
-		} else if from.nonce != "" && now.Sub(from.requested) >= firstHandEvery+lag.RoundTrip(name)/2 {
+		} else if from.nonce != "" && now.Sub(from.requested) >= firstHandEvery+allowance+lag.RoundTrip(name)/2 {
 			from.requested = now
 			from.attempts++
 			c.send(name, record.Request{From: c.self.Node, Nodes: []string{name}, Nonce: from.nonce})
@@ -277,17 +279,21 @@ func (c *core) isUnverified(peer string) bool {
 }
 
 // addKeyProblems adds the alive peers that have had the time to prove their keys, and have not.
+// Only a wrong seal says anything about a key. Silence is usually a fault of the path.
 func (c *core) addKeyProblems(p *problems, now time.Time) {
 	for name, from := range c.firstHand.sources {
 		m := c.members.byName[name]
-		limit := c.opts.Timing.GiveUp + 3*lag.RoundTrip(name) // the request and the answer each open a stream
+		limit := c.opts.Timing.GiveUp + 3*(lag.RoundTrip(name)+lag.Allowance()) // the request and the answer each open a stream
 		if !c.isUnverified(name) || m == nil || !m.alive || now.Sub(m.since) < limit || now.Sub(from.since) < limit {
 			continue
 		}
 
-		what := fmt.Sprintf("changes of %s are ignored: it does not answer with the key of its Node document", name)
-		remedy := fmt.Sprintf("run `poplin status` on %s: it needs release 0.3.0 or later, documents with the keys of both nodes, "+
-			"and no firewall against gossip over TCP", name)
+		what := fmt.Sprintf("changes of %s are ignored: it is alive, but requests to it or its answers are lost", name)
+		remedy := fmt.Sprintf("run `poplin status` on %s; check that large packets arrive, and %s", name, c.gossipRule("TCP", name))
+		if !c.roster.nodes[name].Tunnelled { // a tunnel that works proves both
+			remedy += "; it also needs release 0.3.0 or later, and the Node documents that this node has"
+		}
+
 		if now.Sub(from.wrongSeal) <= refusedTimeout {
 			what = fmt.Sprintf("changes of %s are ignored: it or this node has another key than the Node documents say", name)
 			remedy = "run `poplin status` on both hosts; it names the key to commit"

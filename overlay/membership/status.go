@@ -197,7 +197,7 @@ func (c *core) addPeerProblems(p *problems, peers []Peer) {
 		if peer.TCPOnly && !c.conflicts.has(c.self.Node, now) {
 			p.add("gossip-tcp-only", "peer "+peer.Name,
 				peer.Name+" answers over TCP only",
-				fmt.Sprintf("accept UDP port %d between the nodes", c.network.Address.Port()))
+				c.gossipRule("UDP", peer.Name))
 		}
 		for _, a := range peer.Underlay {
 			if other, taken := users[a]; taken && !c.roster.nodes[peer.Name].Tunnelled {
@@ -212,9 +212,15 @@ func (c *core) addPeerProblems(p *problems, peers []Peer) {
 	// none of them is a node.
 	refused := c.members.refused.list(now)
 	if len(refused) > 0 && slices.ContainsFunc(peers, func(p Peer) bool { return p.State == record.Failed }) {
+		remedy := "if that is a node, correct spec.addresses of its Node document, " +
+			"or add the address to spec.gossip.allowedCIDRs of the Cluster"
+		if c.roster.nodes[c.self.Node].Tunnelled {
+			remedy = "if that is a node, bring it and this one to the same revision: addresses in the tunnels follow from the Nodes' names"
+		}
+
 		p.add("gossip-refused", "peers",
 			"gossip from "+record.JoinNames(refused)+" is refused: neither a Node document nor spec.gossip.allowedCIDRs has the address",
-			"if that is a node, correct spec.addresses of its Node document, or add the address to spec.gossip.allowedCIDRs of the Cluster")
+			remedy)
 	}
 	if len(otherKey) > 0 {
 		p.add("gossip-key-differs", "peers",
@@ -248,4 +254,13 @@ func (c *core) hasOtherClock(name string, now time.Time) bool {
 	r := c.recordOf(name)
 	isBehind := r.Boot == m.meta.Boot && ledger.StampOf(now.Add(-refreshEvery)).TooFarAhead(r.Stamp.Time())
 	return isBehind || now.Sub(m.ahead) <= refusedTimeout
+}
+
+// gossipRule says what firewalls must accept for gossip with a peer.
+func (c *core) gossipRule(protocol, peer string) string {
+	if n := c.roster.nodes[peer]; n.Tunnelled {
+		return fmt.Sprintf("accept %s between the tunnel addresses %s and %s in the firewalls of both hosts",
+			protocol, c.roster.nodes[c.self.Node].Gossip.Addr(), n.Gossip.Addr())
+	}
+	return fmt.Sprintf("accept %s port %d between the nodes", protocol, c.network.Address.Port())
 }
