@@ -4,6 +4,7 @@ import (
 	"crypto/sha256"
 	"encoding/binary"
 	"net/netip"
+	"slices"
 )
 
 // MeshRange has the addresses by which the nodes of a mesh reach each other inside their tunnels. It is a part
@@ -41,4 +42,35 @@ func (o Overlay) RelayPort() uint16 {
 		return 0
 	}
 	return o.Port + 1
+}
+
+// InnerRanges returns the ranges that the cluster routes between its nodes. A host's firewall and routing rules must let them pass.
+func (c *Cluster) InnerRanges() []netip.Prefix {
+	if !c.Overlay.Mesh {
+		return slices.Clip(c.PodCIDRs)
+	}
+	return append(slices.Clone(c.PodCIDRs), MeshRange())
+}
+
+// InnerGossip returns where the gossip of a node listens inside the tunnels. It is invalid if gossip uses the underlay.
+func (c *Cluster) InnerGossip(node string) netip.AddrPort {
+	if !c.Overlay.Mesh {
+		return netip.AddrPort{}
+	}
+	return netip.AddrPortFrom(MeshAddress(node, ""), c.Gossip.Port)
+}
+
+// PathAddresses returns the addresses that a node has in MeshRange, one for each path to it. Without a mesh there are none.
+func (c *Config) PathAddresses(node string) []netip.Addr {
+	if !c.Cluster.Overlay.Mesh {
+		return nil
+	}
+
+	out := []netip.Addr{MeshAddress(node, ""), MeshAddress(node, node)}
+	for _, relay := range c.Relays() {
+		if relay != node {
+			out = append(out, MeshAddress(node, relay))
+		}
+	}
+	return out
 }

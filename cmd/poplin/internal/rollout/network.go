@@ -40,8 +40,8 @@ func Forced(confirmed, next *schema.Config) bool {
 // at addresses and ports that only the documents tell. A node that is minutes late would be cut off, and fail the probation.
 func Together(confirmed, next *schema.Config) bool {
 	a, b := confirmed.Cluster, next.Cluster
-	movesPorts := a.Overlay.Port != b.Overlay.Port || a.Gossip.Port != b.Gossip.Port
-	return a.Overlay.Mesh != b.Overlay.Mesh || b.Overlay.Mesh && movesPorts
+	movesGossip := func(n *schema.Node) bool { return a.InnerGossip(n.Meta.Name.Name) != b.InnerGossip(n.Meta.Name.Name) }
+	return a.Overlay.RelayPort() != b.Overlay.RelayPort() || slices.ContainsFunc(next.Nodes, movesGossip)
 }
 
 func isMember(c *schema.Config, node string) bool {

@@ -185,8 +185,8 @@ func (r *checkRunner) pingGossip(ctx context.Context, snap rounds.Snapshot, name
 		if c == nil || peer == nil {
 			continue
 		}
-		if c.Cluster.Overlay.Mesh {
-			if try(netip.AddrPortFrom(schema.MeshAddress(name, ""), c.Cluster.Gossip.Port)) {
+		if at := c.Cluster.InnerGossip(name); at.IsValid() {
+			if try(at) {
 				return nil
 			}
 			continue
