@@ -89,6 +89,7 @@ func Check(config *schema.Config, node string, facts Facts) []Finding {
 	c.checkHostPorts()
 	c.checkPorts()
 	c.checkRules()
+	c.checkRelayReplies()
 	c.checkClientRoutes()
 	c.checkLimits()
 	return c.findings
@@ -201,10 +202,15 @@ func (c *checker) checkUnderlay() {
 // checkLimits checks settings of the kernel that Poplin does not or cannot change.
 func (c *checker) checkLimits() {
 	if c.IgnoresPings && len(c.config.Nodes) != 1 {
+		var ranges []string
+		for _, r := range c.cluster.InnerRanges() {
+			ranges = append(ranges, r.String())
+		}
+
 		c.report(view.Problem{
 			Code: "pings-ignored", Subject: "host",
 			What:   "this host ignores pings, so other nodes take its overlay for broken",
-			Remedy: "sysctl -w net.ipv4.icmp_echo_ignore_all=0  # a firewall may drop pings from outside the pod ranges",
+			Remedy: "sysctl -w net.ipv4.icmp_echo_ignore_all=0  # a firewall may drop pings from outside " + strings.Join(ranges, ", "),
 		}.WithSeverity())
 	}
 
@@ -220,43 +226,13 @@ func (c *checker) checkLimits() {
 	}
 }
 
-// checkRules finds routing rules that keep packets to pods from the main table.
-func (c *checker) checkRules() {
-	if c.cluster.Overlay.Backend == schema.BackendNone {
-		return // another program routes the pod ranges, with any table
-	}
-
-	for _, pods := range c.cluster.PodCIDRs {
-		sources := []netip.Prefix{pods}
-		for _, a := range c.underlay {
-			sources = append(sources, single(a))
-		}
-
-		for _, from := range sources {
-			rule, diverted := c.findDivertingRule(from, pods)
-			if !diverted {
-				continue
-			}
-
-			commands := append([]string{ruleToMain(pods, rule)}, c.rulesForNodes()...)
-			c.report(view.Problem{
-				Code: "routing-rule", Subject: "range " + pods.String(),
-				What: fmt.Sprintf("routing rule %d sends packets from %s to the pod range %s to table %d, past Poplin's routes",
-					rule.Priority, from, pods, rule.Table),
-				Remedy: strings.Join(commands, " && ") + "  # also in the network configuration of the host",
-			}.WithSeverity())
-			break
-		}
-	}
-}
-
 // rulesForNodes returns the commands that bring packets for the network of the nodes back to its
 // link. Such a detour is not a problem by itself, because it may lead there too.
 func (c *checker) rulesForNodes() []string {
 	var out []string
 	for _, l := range c.Links {
 		for _, p := range l.Addresses {
-			if !slices.Contains(c.underlay, p.Addr()) {
+			if !c.usesAddress(p.Addr()) {
 				continue
 			}
 			if rule, diverted := c.findDivertingRule(single(p.Addr()), p.Masked()); diverted && c.lookUp(rule.Table, p.Masked()).Link != l.Name {

@@ -8,6 +8,7 @@ package hostfit
 
 import (
 	"net/netip"
+	"slices"
 
 	"github.com/poplin-net/poplin/reconciler/view"
 	"github.com/poplin-net/poplin/schema"
@@ -118,13 +119,13 @@ const (
 
 // RoleOf returns the role that documents give a node.
 func RoleOf(c *schema.Config, node string) Role {
-	switch n := c.Node(node); {
-	case !c.Cluster.Overlay.Mesh:
-		return rolePlain
-	case n != nil && n.Relay:
+	switch {
+	case slices.Contains(c.Relays(), node):
 		return roleRelay
+	case len(c.PathAddresses(node)) > 0:
+		return roleMesh
 	}
-	return roleMesh
+	return rolePlain
 }
 
 // NeighbourTable is the usage of the table that all network namespaces of a host share.

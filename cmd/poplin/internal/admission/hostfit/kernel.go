@@ -61,7 +61,7 @@ func (c *checker) needs(f Feature) (purpose string, fails bool) {
 		return "IPv6", true
 	case f.Module == ModuleVeth:
 		return "the interfaces of pods", slices.ContainsFunc(c.config.PodsOn(c.node), func(p *schema.Pod) bool { return !p.HostNetwork })
-	case f.Module == ModuleConntrack && c.cluster.Overlay.Mesh:
+	case f.Module == ModuleConntrack && len(c.config.Relays()) > 0: // they tell the public addresses
 		return "some direct paths through NAT, and for forgetting the flows of removed pods and endpoints", false
 	case f.Module == ModuleConntrack:
 		return "moving UDP flows away from removed endpoints, and for forgetting the connections of removed pods", false

@@ -85,6 +85,26 @@ func (c *checker) checkRanges() {
 	for _, p := range c.cluster.ServiceCIDRs {
 		c.checkRange("service", p, networks)
 	}
+
+	for _, p := range c.cluster.InnerRanges() {
+		if !slices.Contains(c.cluster.PodCIDRs, p) {
+			c.checkFixedRange(p, networks)
+		}
+	}
+}
+
+// checkFixedRange warns of a network in a range that no setting moves, such as Ubuntu's Fan in that of the mesh.
+func (c *checker) checkFixedRange(taken netip.Prefix, networks []network) {
+	i := slices.IndexFunc(networks, func(n network) bool { return n.role != routed && taken.Overlaps(n.prefix) })
+	if i < 0 {
+		return
+	}
+
+	c.report(view.Problem{
+		Code: "range-overlap", Subject: "range " + taken.String(),
+		What:   fmt.Sprintf("the mesh's range %s overlaps %s; Poplin drops such packets outside of its tunnels", taken, networks[i]),
+		Remedy: "renumber that network",
+	}.WithSeverity())
 }
 
 func (c *checker) checkRange(kind string, taken netip.Prefix, networks []network) {
