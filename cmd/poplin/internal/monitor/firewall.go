@@ -17,7 +17,6 @@ import (
 	"github.com/poplin-net/poplin/reconciler/nft/ruleset"
 	"github.com/poplin-net/poplin/reconciler/view"
 	"github.com/poplin-net/poplin/reconciler/wake"
-	"github.com/poplin-net/poplin/schema"
 )
 
 // Firewall finds rules of other programs that drop packets of this node.
@@ -40,7 +39,7 @@ type Firewall struct {
 func (f *Firewall) Problems(snap rounds.Snapshot) []view.Problem {
 	var out []view.Problem
 	for _, drop := range f.drops(snap) {
-		out = append(out, drop.Problem(innerRanges(snap.Inputs.Revision.Config.Cluster)))
+		out = append(out, drop.Problem(snap.Inputs.Revision.Config.Cluster.InnerRanges()))
 	}
 	return out
 }
@@ -116,12 +115,4 @@ func addDrop(drops []firewall.DroppingChain, c ruleset.Filtered, p firewall.Requ
 
 	drops[i].Packets = append(drops[i].Packets, p)
 	return drops
-}
-
-// innerRanges returns the addresses that occur only inside the cluster.
-func innerRanges(c *schema.Cluster) []netip.Prefix {
-	if !c.Overlay.Mesh {
-		return c.PodCIDRs
-	}
-	return append(slices.Clone(c.PodCIDRs), schema.MeshRange())
 }

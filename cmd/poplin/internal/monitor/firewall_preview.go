@@ -33,6 +33,7 @@ func (f *Firewall) BlockedPorts(snap rounds.Snapshot, next *schema.Config) []hos
 	var out []hostfit.BlockedPort
 	check := func(blocked hostfit.BlockedPort, isNew func(firewall.RequiredPacket) bool) {
 		packets := slices.DeleteFunc(firewall.RequiredPackets(snap), func(p firewall.RequiredPacket) bool { return !isNew(p) })
+		packets = slices.DeleteFunc(packets, firewall.IsOptional)
 		drops, _ := f.findDrops(packets, f.futureRoutes(next, node)) // rules that cannot be read hold nothing back
 
 		for _, drop := range drops {
@@ -40,7 +41,7 @@ func (f *Firewall) BlockedPorts(snap rounds.Snapshot, next *schema.Config) []hos
 				continue
 			}
 
-			blocked.Problem = drop.Problem(innerRanges(next.Cluster))
+			blocked.Problem = drop.Problem(next.Cluster.InnerRanges())
 			out = append(out, blocked)
 		}
 	}
@@ -73,13 +74,13 @@ func isDockerPolicy(drop firewall.DroppingChain, families []schema.Family) bool 
 
 // futureRoutes adds the routes that the mesh of the next documents will have to those of the kernel.
 func (f *Firewall) futureRoutes(next *schema.Config, node string) router {
+	own := next.PathAddresses(node)
+
 	return func(ctx context.Context, to netip.Addr) (linux.NextHop, error) {
-		if !next.Cluster.Overlay.Mesh || !schema.MeshRange().Contains(to) {
+		if len(own) == 0 || !schema.MeshRange().Contains(to) {
 			return f.Linux.NextHop(ctx, to)
 		}
-
-		isOwn := func(via string) bool { return schema.MeshAddress(node, via) == to }
-		return linux.NextHop{Local: slices.ContainsFunc(append(next.Relays(), "", node), isOwn), Link: compile.WireGuardDevice}, nil
+		return linux.NextHop{Local: slices.Contains(own, to), Link: compile.WireGuardDevice}, nil
 	}
 }
 

@@ -72,7 +72,7 @@ func RequiredPackets(snap rounds.Snapshot) []RequiredPacket {
 	if snap.Inputs.Revision.Config.HasClients(snap.Inputs.Node) {
 		out = append(out, wireGuardPackets(snap, "WireGuard clients")...)
 	}
-	if cluster.Overlay.Mesh {
+	if cluster.InnerGossip(snap.Inputs.Node).IsValid() {
 		return append(out, meshPackets(snap)...)
 	}
 
@@ -124,6 +124,7 @@ func meshPackets(snap rounds.Snapshot) []RequiredPacket {
 
 	if slices.Contains(relays, self) {
 		out = append(out, wireGuardPackets(snap, "the overlay")...)
+		out = append(out, secondFamilyPackets(snap)...)
 	}
 	if slices.Contains(relays, self) && len(peers) > 1 {
 		add("relayed packets", schema.UDP, at(peer, self), at(peers[1], self), c.Cluster.Overlay.RelayPort())
@@ -137,15 +138,38 @@ func wireGuardPackets(snap rounds.Snapshot, purpose string) []RequiredPacket {
 	if len(underlay.Addresses) == 0 {
 		return nil
 	}
+	return []RequiredPacket{{wireGuardPacket(snap, underlay.Addresses[0]), purpose}}
+}
 
-	to := netip.AddrPortFrom(underlay.Addresses[0], snap.Inputs.Revision.Config.Cluster.Overlay.WireGuardPort())
+// purposeSecondFamily is that of packets to a relay from sites that lack or do not prefer its first family.
+const purposeSecondFamily = "the overlay in this relay's second address family"
+
+// secondFamilyPackets returns a packet to a relay that other nodes may call in both families.
+func secondFamilyPackets(snap rounds.Snapshot) []RequiredPacket {
+	own := snap.Result.Host.Underlay.Addresses
+	listed := snap.Inputs.Revision.Config.Node(snap.Inputs.Node).Addresses
+
+	for _, a := range own {
+		if a.Is4() != own[0].Is4() && (len(listed) == 0 || slices.Contains(listed, a)) {
+			return []RequiredPacket{{wireGuardPacket(snap, a), purposeSecondFamily}}
+		}
+	}
+	return nil
+}
+
+// IsOptional reports whether a host may drop such packets on purpose. That is a warning, and holds no revision back.
+func IsOptional(p RequiredPacket) bool {
+	return p.Purpose == purposeEgress || p.Purpose == purposeSecondFamily
+}
+
+func wireGuardPacket(snap rounds.Snapshot, own netip.Addr) ruleset.Packet {
+	to := netip.AddrPortFrom(own, snap.Inputs.Revision.Config.Cluster.Overlay.WireGuardPort())
 	from := netip.MustParseAddr("240.0.0.1") // only a default route leads there
 	if to.Addr().Is6() {
 		from = netip.MustParseAddr("4000::1")
 	}
 
-	packet := ruleset.Packet{Protocol: schema.UDP, Source: from, Destination: to, Link: underlay.Link, AnySource: true}
-	return []RequiredPacket{{packet, purpose}}
+	return ruleset.Packet{Protocol: schema.UDP, Source: from, Destination: to, Link: snap.Result.Host.Underlay.Link, AnySource: true}
 }
 
 // containerAddress returns an address of a container of Docker in the family of the gateway, if there is
@@ -262,7 +286,7 @@ func (d DroppingChain) Problem(podRanges []netip.Prefix) view.Problem {
 	var packets []ruleset.Packet
 	critical := false
 	for _, n := range d.Packets {
-		critical = critical || n.Purpose != purposeEgress // keeping pods in may be the host's policy
+		critical = critical || !IsOptional(n)
 		if n.isOutside() && d.DropsPodTraffic() {
 			continue // it has the same cause and remedy
 		}
