@@ -101,6 +101,7 @@ func (p PacketExplainer) trace() (api.PacketExplanation, error) {
 	for _, w := range trace.Paths {
 		path := p.describePath(w, common)
 		out.Notes = append(out.Notes, p.applyPolicies(client, packet, w, &path)...)
+		out.Notes = append(out.Notes, p.siteNotes(path.Endpoint)...)
 		out.Notes = append(out.Notes, p.nodePortNotes(packet, w)...)
 		out.Notes = append(out.Notes, p.applyFilters(packet, w, &path)...)
 		out.Notes = append(out.Notes, p.applyRoutingRules(from, w, &path)...)
@@ -120,6 +121,15 @@ func distinct(notes []string) []string {
 		}
 	}
 	return out
+}
+
+// siteNotes warns that a packet to the private address of a node stays at this site, where another host may have that address.
+func (p PacketExplainer) siteNotes(to api.PacketEnd) []string {
+	peer := p.Result.View.Peer(to.Node)
+	if peer == nil || len(peer.Inner) == 0 || !to.Address.IsPrivate() || !slices.Contains(peer.Underlay, to.Address) {
+		return nil
+	}
+	return []string{fmt.Sprintf("%s leads to %s only within its site; all sites reach that host at %s", to.Address, to.Node, peer.Inner[0])}
 }
 
 // nodePortNotes says where to continue if a path leads to a node port of another node.
@@ -190,7 +200,7 @@ func (p PacketExplainer) applyFilters(packet ruleset.Packet, w ruleset.Path, out
 		}
 		out.Outcome = string(ruleset.Dropped)
 		out.Reason = fmt.Sprintf("by %s (%s)", ChainName(f), f.Cause)
-		if commands := firewall.Remedy(f, []ruleset.Packet{packet}, p.Inputs.Revision.Config.Cluster.PodCIDRs); commands != "" {
+		if commands := firewall.Remedy(f, []ruleset.Packet{packet}, p.Inputs.Revision.Config.Cluster.InnerRanges()); commands != "" {
 			out.Reason += "; to accept it: " + commands
 		}
 		return nil

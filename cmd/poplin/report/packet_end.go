@@ -151,6 +151,14 @@ func (p PacketExplainer) addressOwner(a netip.Addr) api.PacketEnd {
 			return out
 		}
 	}
+
+	config := p.Inputs.Revision.Config
+	for _, n := range config.Nodes {
+		if schema.MeshRange().Contains(a) && slices.Contains(config.PathAddresses(n.Meta.Name.Name), a) {
+			out.Node = n.Meta.Name.Name
+		}
+	}
+
 	contains := func(s netip.Prefix) bool { return s.Contains(a) }
 	for _, peer := range p.Result.View.Peers {
 		if slices.Contains(peer.Underlay, a) || slices.ContainsFunc(peer.Subnets, contains) {

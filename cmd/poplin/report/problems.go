@@ -26,7 +26,8 @@ import (
 func collectProblems(docs revision.State, snap Snapshot, peers []api.Peer) []view.Problem {
 	return slices.Concat(unlistedNode(docs.Current, snap), documentProblems(docs), roundProblems(snap.LastRound),
 		snap.Inputs.Members.Problems, snap.Result.Problems,
-		unenforcedPolicies(docs.Current), unknownKinds(docs.Current), unappliedDocuments(docs), failedPeers(peers, snap.Inputs.Members))
+		unenforcedPolicies(docs.Current), unknownKinds(docs.Current), unappliedDocuments(docs),
+		failedPeers(peers, snap.Inputs.Members, silenceRemediesOf(docs.Current, snap.Inputs.Node)))
 }
 
 // serviceProblems returns the problems for which all services or pods have to be read.
@@ -226,7 +227,7 @@ func mergeFailures(all []reconciler.Failure) []reconciler.Failure {
 // so that one side of every partition has a critical problem. External nodes are on no side,
 // because they never count as failed. Nor are those that have never joined, unless this node has
 // heard of nobody, and several others own subnets: it may then be the new one itself.
-func failedPeers(peers []api.Peer, members membership.Snapshot) (out []view.Problem) {
+func failedPeers(peers []api.Peer, members membership.Snapshot, remedies silenceRemedies) (out []view.Problem) {
 	var failed, unheard []string
 	lead := 1 // of the nodes on this side
 	for _, p := range peers {
@@ -237,12 +238,12 @@ func failedPeers(peers []api.Peer, members membership.Snapshot) (out []view.Prob
 			}
 			out = append(out, view.Problem{
 				Code: "peer-not-joined", Subject: "node " + p.Name, What: "node " + p.Name + " has not joined yet",
-				Remedy: "set up the host; if its daemon runs, check the firewalls between the nodes, and run `poplin status` there",
+				Remedy: remedies.notJoined,
 			}.WithSeverity())
 		case p.State == string(view.Failed):
 			failed = append(failed, p.Name)
 			lead -= weight
-			out = append(out, failedPeer(p.Name, members.Peer(p.Name)))
+			out = append(out, failedPeer(p.Name, members.Peer(p.Name), remedies.failed))
 		case !p.External:
 			lead += weight
 		}
@@ -257,11 +258,11 @@ func failedPeers(peers []api.Peer, members membership.Snapshot) (out []view.Prob
 	return append(out, view.Problem{
 		Code: "cut-off", Subject: "peers",
 		What:   "no answer from " + view.JoinNames(failed) + ": services do not use endpoints there, and this node may be cut off",
-		Remedy: "check the host and its network, here and there, and run `systemctl status poplin` there",
+		Remedy: remedies.cutOff,
 	}.WithSeverity())
 }
 
-func failedPeer(name string, member *membership.Peer) view.Problem {
+func failedPeer(name string, member *membership.Peer, remedy string) view.Problem {
 	what := "does not answer: services do not use its endpoints"
 	if member != nil && member.Leaving {
 		what = "was shut down, and has not come back"
@@ -269,7 +270,7 @@ func failedPeer(name string, member *membership.Peer) view.Problem {
 
 	return view.Problem{
 		Code: "peer-failed", Subject: "node " + name, What: "node " + name + " " + what,
-		Remedy: "check the host and its network, and run `systemctl status poplin` there",
+		Remedy: remedy,
 	}.WithSeverity()
 }
 
@@ -309,7 +310,7 @@ func unreadyServices(snap Snapshot) (out []view.Problem) {
 		if isUnsteady {
 			cause = "its pods or containers stop or fail again within seconds"
 		} else if total > 0 {
-			cause = "its pods or containers fail their checks, are stopping, or are on a node that is down"
+			cause = "its pods or containers fail their checks, are stopping, or are on a node that is down or cut off"
 		}
 
 		out = append(out, view.Problem{

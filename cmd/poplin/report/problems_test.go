@@ -123,7 +123,7 @@ func TestNewNodeThatHearsNobody(t *testing.T) {
 		peers    []api.Peer
 		critical int
 	}{{[]api.Peer{absent}, 0}, {[]api.Peer{absent, absent}, 1}, {[]api.Peer{absent, absent, {State: "alive"}}, 0}} {
-		got := failedPeers(c.peers, membership.Snapshot{})
+		got := failedPeers(c.peers, membership.Snapshot{}, silenceRemediesOf(nil, ""))
 		if record.HealthOf(got).Critical != c.critical || slices.ContainsFunc(got, record.Problem.IsAlert) {
 			t.Errorf("case %d: %+v", i, got)
 		}

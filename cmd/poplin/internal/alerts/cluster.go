@@ -60,6 +60,7 @@ func (c cluster) alerts() (found []notify.Alert, omitted []record.AlertID) {
 	slices.SortStableFunc(found, func(a, b notify.Alert) int {
 		return cmp.Or(
 			compile.CompareTrueFirst(!a.Problem.Unsure, !b.Problem.Unsure),
+			compile.CompareTrueFirst(c.cutsOff(a), c.cutsOff(b)),
 			compile.CompareTrueFirst(isAboutNode(a), isAboutNode(b)),
 			compile.CompareTrueFirst(a.Problem.Critical, b.Problem.Critical),
 			compile.CompareTrueFirst(a.Problem.Code != "revision-blocked", b.Problem.Code != "revision-blocked"))

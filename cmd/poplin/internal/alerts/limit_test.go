@@ -141,3 +141,14 @@ func TestAlertsThatAPeerHasToldAreNotCounted(t *testing.T) {
 		}
 	}
 }
+
+func TestLostRelaysComeBeforeTheNodesBehindThem(t *testing.T) {
+	relays := problem("relay-unreachable", "peers")
+	relays.Critical = true
+
+	var c cluster
+	c.status.Problems = append(c.status.Problems, relays, problem("peer-failed", "node office"))
+	if got, _ := c.alerts(); len(got) != 2 || got[0].Problem.Code != relays.Code {
+		t.Errorf("%+v", got)
+	}
+}

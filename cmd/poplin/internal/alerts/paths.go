@@ -36,3 +36,8 @@ func (c cluster) withoutEffectsOnPeers(alerts []notify.Alert) []notify.Alert {
 		return len(peers) > 0 && !slices.ContainsFunc(peers, func(name string) bool { return !hasCause[name] })
 	})
 }
+
+// cutsOff reports whether an alert says that this node has lost all relays. The nodes behind them may then only seem to have failed.
+func (c cluster) cutsOff(a notify.Alert) bool {
+	return a.Problem.Code == "relay-unreachable" && slices.Contains(a.Nodes, c.status.Node)
+}

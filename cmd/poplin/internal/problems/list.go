@@ -82,16 +82,22 @@ func Rank(list []view.Problem) []view.Problem {
 			compile.CompareTrueFirst(a.Explains("overlay-silent"), b.Explains("overlay-silent")))
 	})
 
-	first := map[record.ProblemCode]int{}
+	raiseCauses(list)
+
+	type origin struct {
+		code record.ProblemCode
+		peer string
+	}
+	first := map[origin]int{}
 	for i, p := range slices.Backward(list) {
 		if p.Critical {
-			first[p.Code] = i
+			first[origin{p.Code, peerOf(p)}] = i
 		}
 	}
 
-	for _, cause := range first {
+	for from, cause := range first {
 		for i, p := range list {
-			if p.Unsure || i == cause || !list[cause].Explains(p.Code) {
+			if p.Unsure || i == cause || (from.peer != "" && from.peer != peerOf(p)) || !list[cause].Explains(p.Code) {
 				continue
 			}
 
@@ -102,6 +108,47 @@ func Rank(list []view.Problem) []view.Problem {
 		}
 	}
 	return list
+}
+
+// peerOf returns the peer that a problem is limited to, or "".
+func peerOf(p view.Problem) string {
+	if kind, name := p.About(); kind == "peer" {
+		return name
+	}
+	return ""
+}
+
+// layers has the problems of the way to other nodes. Each may cause those of later layers. These stay in the list,
+// because they may also have causes of their own.
+var layers = [][]record.ProblemCode{
+	{"paths-untested", "conntrack-full", "neighbour-table-full", "client-route"},
+	{"peer-key-mismatch", "peer-key-duplicate", "peer-underlay-family"},
+	{"relay-unreachable"},
+	{"cut-off", "peer-failed", "peer-not-joined", "overlay-silent", "mtu-black-hole", "gossip-lost", "gossip-tcp-only"},
+	{"peer-unverified", "no-endpoints", "address-unannounced", "route-no-endpoints", "route-unreachable", "proxy-unreachable"},
+}
+
+func layerOf(p view.Problem) int {
+	return slices.IndexFunc(layers, func(codes []record.ProblemCode) bool { return slices.Contains(codes, p.Code) })
+}
+
+// raiseCauses sorts the problems of one severity by their layers. Those without a layer keep their places.
+func raiseCauses(list []view.Problem) {
+	var places []int
+	var layered []view.Problem
+	for i, p := range list {
+		if !p.Unsure && layerOf(p) >= 0 {
+			places = append(places, i)
+			layered = append(layered, p)
+		}
+	}
+
+	slices.SortStableFunc(layered, func(a, b view.Problem) int {
+		return cmp.Or(compile.CompareTrueFirst(a.Critical, b.Critical), layerOf(a)-layerOf(b))
+	})
+	for i, place := range places {
+		list[place] = layered[i]
+	}
 }
 
 // sums has the codes of which status has one problem. Each text takes the names of the subjects.

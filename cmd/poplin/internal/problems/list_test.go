@@ -94,3 +94,32 @@ func TestProblemCache(t *testing.T) {
 	snap.Inputs.Revision = &revision.Revision{}
 	check("new revision", cache.Read(snap, time.Hour), "3 4")
 }
+
+func TestCauseComesFirst(t *testing.T) {
+	// A problem is its code, then "!" if its producer makes it critical, or "@" and its peer.
+	for given, want := range map[string]string{
+		"cut-off no-endpoints relay-unreachable!":             "relay-unreachable cut-off no-endpoints",
+		"gossip-lost peer-failed relay-unreachable":           "relay-unreachable gossip-lost peer-failed",
+		"cut-off relay-unreachable":                           "cut-off relay-unreachable",
+		"cut-off relay-unreachable! routing-rule":             "routing-rule cut-off",
+		"cut-off relay-unreachable! node-key-differs":         "node-key-differs cut-off",
+		"apply-failed cut-off relay-unreachable!":             "apply-failed relay-unreachable cut-off",
+		"peer-unverified@a mtu-black-hole@b":                  "mtu-black-hole peer-unverified",
+		"peer-unverified@b mtu-black-hole@a mtu-black-hole@b": "mtu-black-hole mtu-black-hole",
+	} {
+		var list []view.Problem
+		for word := range strings.FieldsSeq(given) {
+			word, isCritical := strings.CutSuffix(word, "!")
+			code, peer, _ := strings.Cut(word, "@")
+			list = append(list, view.Problem{Code: record.ProblemCode(code), Subject: "peer " + peer, Critical: isCritical}.WithSeverity())
+		}
+
+		var got []string
+		for _, p := range SumUp(Rank(list)) {
+			got = append(got, string(p.Code))
+		}
+		if strings.Join(got, " ") != want {
+			t.Errorf("%s: got %v, want %s", given, got, want)
+		}
+	}
+}
