@@ -15,7 +15,6 @@ var meshAskers = []string{
 	"cmd/poplin/daemon",
 	"cmd/poplin/internal/admission",
 	"cmd/poplin/internal/mesh",
-	"cmd/poplin/internal/monitor",
 	"cmd/poplin/lab",
 	"cmd/poplin/planner",
 	"reconciler/compile",

@@ -101,7 +101,7 @@ func (ps *Paths) Members(c *schema.Config) membership.Snapshot {
 			s.Problems = append(s.Problems, view.Problem{
 				Code: "gossip-lost", Subject: "node " + p.Name, Unsure: p.OtherKey, // which is a problem of its own
 				What:   fmt.Sprintf("the daemon on %s does not answer, but pods there are reachable", p.Name),
-				Remedy: fmt.Sprintf("start the daemon there, or let port %d (TCP and UDP) %s", c.Cluster.Gossip.Port, gossipWay(c.Cluster)),
+				Remedy: fmt.Sprintf("start the daemon there, or let port %d (TCP and UDP) %s", c.Cluster.Gossip.Port, gossipWay(c.Cluster, p.Name)),
 			}.WithSeverity())
 		}
 	}
@@ -109,9 +109,9 @@ func (ps *Paths) Members(c *schema.Config) membership.Snapshot {
 }
 
 // gossipWay says which firewalls must let gossip pass.
-func gossipWay(c *schema.Cluster) string {
-	if c.Overlay.Mesh {
-		return fmt.Sprintf("from %s through the firewalls of the hosts", schema.MeshRange())
+func gossipWay(c *schema.Cluster, peer string) string {
+	if c.InnerGossip(peer).IsValid() {
+		return fmt.Sprintf("from %s through the firewalls and routing rules of both hosts", schema.MeshRange())
 	}
 	return "through the firewalls on and between the nodes"
 }
@@ -145,10 +145,13 @@ func (ps *Paths) silentProblems(snap rounds.Snapshot) []view.Problem {
 			what = fmt.Sprintf("the %s tunnel (port %d)", p.Backend.Kind, p.Backend.Port)
 			remedies[what] = fmt.Sprintf("let UDP port %d, and pings from the pod ranges, through the firewalls on and between the nodes", p.Backend.Port)
 		}
-		if o := snap.Inputs.Revision.Config.Cluster.Overlay; o.Mesh && slices.Contains(snap.Result.View.Self.Relayed, name) {
+		if snap.Inputs.Revision.Config.Cluster.InnerGossip(name).IsValid() { // the tunnel has carried gossip, so its port is open
+			remedies[what] = "if `poplin status peers` shows a path, let packets from the pod ranges, also pings, through the firewalls " +
+				"of both hosts; otherwise check the line and the router at both ends"
+		}
+		if slices.Contains(snap.Result.View.Self.Relayed, name) {
+			remedies["a relay"] = remedies[what]
 			what = "a relay"
-			remedies[what] = fmt.Sprintf("let packets from %s (also to UDP port %d), and pings from the pod ranges, "+
-				"through the firewalls of both hosts and of the relay", schema.MeshRange(), o.RelayPort())
 		}
 		nodes[what] = append(nodes[what], name)
 	}
