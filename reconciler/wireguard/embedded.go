@@ -7,8 +7,6 @@ import (
 	"net"
 	"os"
 
-	"golang.org/x/sys/unix"
-	"golang.zx2c4.com/wireguard/conn"
 	"golang.zx2c4.com/wireguard/device"
 	"golang.zx2c4.com/wireguard/ipc"
 	"golang.zx2c4.com/wireguard/tun"
@@ -22,38 +20,6 @@ const socketDir = "/var/run/wireguard"
 type userspaceDevice struct {
 	device  *device.Device
 	control net.Listener
-}
-
-// fallbackBind sends the packets that the kernel has refused in a plainer way.
-type fallbackBind struct{ conn.Bind }
-
-// Send implements conn.Bind.
-//
-// The kernel fragments a packet that exceeds the path MTU, as on a line with PPPoE, but refuses a batch of them
-// (UDP_SEGMENT). It also refuses the source address to which the peer last sent, if the host has lost that.
-func (b fallbackBind) Send(packets [][]byte, to conn.Endpoint) error {
-	err := b.Bind.Send(packets, to)
-	if !errors.Is(err, unix.EMSGSIZE) && !isBadSource(err) {
-		return err
-	}
-
-	for i := range packets { // the peer drops those that it has already
-		err := b.Bind.Send(packets[i:i+1], to)
-		if known, isStandard := to.(*conn.StdNetEndpoint); isStandard && isBadSource(err) {
-			to = &conn.StdNetEndpoint{AddrPort: known.AddrPort}
-			err = b.Bind.Send(packets[i:i+1], to)
-		}
-
-		if err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// isBadSource reports whether the source of a packet may have caused an error. Older kernels also return EINVAL for EMSGSIZE.
-func isBadSource(err error) bool {
-	return errors.Is(err, unix.EINVAL) || errors.Is(err, unix.ENETUNREACH) || errors.Is(err, unix.ENODEV)
 }
 
 // newUserspaceDevice starts a WireGuard device on an existing TUN device that
@@ -73,7 +39,7 @@ func newUserspaceDevice(name string, log *slog.Logger) (*userspaceDevice, error)
 		Verbosef: device.DiscardLogf, // a line for each handshake
 		Errorf:   func(format string, args ...any) { log.Debug("wireguard", "text", fmt.Sprintf(format, args...)) },
 	}
-	e := &userspaceDevice{device: device.NewDevice(tunDevice, fallbackBind{conn.NewDefaultBind()}, logger)}
+	e := &userspaceDevice{device: device.NewDevice(tunDevice, newBind(), logger)}
 	file, err := ipc.UAPIOpen(name)
 	if err != nil {
 		e.device.Close()
