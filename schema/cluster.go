@@ -121,6 +121,8 @@ type Cluster struct {
 	NetworkPolicy PolicyMode
 	// LoadBalancerCIDRs are the addresses for services of type LoadBalancer.
 	LoadBalancerCIDRs []AddrRange
+	// LoadBalancerZones bind such addresses to sites. The ranges do not overlap.
+	LoadBalancerZones []ZonedRange `json:",omitempty"`
 	Gossip            struct {
 		Port         uint16
 		Profile      string // lan, wan

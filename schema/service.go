@@ -112,6 +112,8 @@ type EndpointSlice struct {
 	Weight    int // of each endpoint: the annotation poplin/weight; default: 1
 	Ports     []SlicePort
 	Endpoints []SliceEndpoint
+	// ThroughNode is the annotation poplin/reach: through-node. Other nodes reach each endpoint through its NodeName.
+	ThroughNode bool `json:",omitempty"`
 }
 
 // SlicePort is a port of every endpoint of a slice.

@@ -86,6 +86,8 @@ type Info struct {
 	Sources []netip.Addr `json:"sources,omitempty"`
 	// Answers says that the node answers a Question. Releases before 0.3.0 would count one as malformed.
 	Answers bool `json:"answers,omitempty"`
+	// Forwards says that the node forwards connections to the devices of EndpointSlices. Releases up to 0.3.0 do not.
+	Forwards bool `json:"forwards,omitempty"`
 	// MetricsPort is the port that the node's own flag sets for its metrics. It is 0 if the node follows
 	// the Cluster, and -1 if it serves none on its first underlay address.
 	MetricsPort int `json:"metricsPort,omitempty"`

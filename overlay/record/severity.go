@@ -190,6 +190,7 @@ var table = map[ProblemCode]struct {
 	"socket-taken":                    {level: critical},
 	"address-unannounced":             {level: warning, causes: removal},
 	"load-balancer-off-link":          {level: warning},
+	"load-balancer-site-ambiguous":    {level: warning},
 	"load-balancer-link-down":         {level: either},
 	"load-balancer-no-local-endpoint": {level: warning},
 	"dns-not-listening":               {level: either},

@@ -32,6 +32,7 @@ type sharedInputs struct {
 	bridged       []netip.Addr // see bridgedEndpoints
 	// announced are the load-balancer addresses that this node announces.
 	announced   []services.LoadBalancerAddress
+	forwards    []schema.Forward
 	hostPorts   []services.HostPorts
 	dockerDrops []schema.Family
 	anyPaused   bool
@@ -46,6 +47,7 @@ func newSharedInputs(b *builder, s *compiledServices) sharedInputs {
 	return sharedInputs{
 		cluster: b.cluster, nodes: b.Config.Nodes, subnets: b.Config.Subnets, localPods: b.localPods, owned: b.View.Self.Subnets, lost: b.View.Self.Lost, former: b.View.Self.Former, formerDNS: b.View.Self.FormerDNS,
 		peers: b.View.Peers, host: b.Host, chainChanges: s.chainChanges, poolAddresses: s.pools(b), announced: b.announced,
+		forwards:  b.forwards,
 		confirmed: b.Confirmed, hostPorts: b.hostPorts, bridged: s.bridged.addresses(), dockerDrops: b.DockerDrops,
 		anyPaused: len(b.View.Self.Paused) > 0, relayed: b.View.Self.Relayed, pathMTUs: b.View.Self.PathMTUs,
 	}
@@ -55,7 +57,7 @@ func (x sharedInputs) equal(y sharedInputs) bool {
 	return x.cluster == y.cluster && x.confirmed == y.confirmed && slices.Equal(x.nodes, y.nodes) && slices.Equal(x.subnets, y.subnets) &&
 		slices.Equal(x.localPods, y.localPods) && slices.Equal(x.owned, y.owned) && slices.Equal(x.lost, y.lost) && slices.Equal(x.former, y.former) && slices.Equal(x.formerDNS, y.formerDNS) && x.chainChanges == y.chainChanges &&
 		slices.Equal(x.poolAddresses, y.poolAddresses) && x.host.equal(y.host) && slices.EqualFunc(x.peers, y.peers, view.Peer.SameNode) &&
-		slices.EqualFunc(x.announced, y.announced, services.LoadBalancerAddress.Equal) &&
+		slices.EqualFunc(x.announced, y.announced, services.LoadBalancerAddress.Equal) && slices.Equal(x.forwards, y.forwards) &&
 		slices.EqualFunc(x.hostPorts, y.hostPorts, services.HostPorts.Equal) && slices.Equal(x.bridged, y.bridged) &&
 		slices.Equal(x.dockerDrops, y.dockerDrops) && x.anyPaused == y.anyPaused && slices.Equal(x.relayed, y.relayed) &&
 		maps.Equal(x.pathMTUs, y.pathMTUs)

@@ -5,7 +5,7 @@
 // Links, routes and settings: host.go (bridges), pods.go, tunnel.go, vxlan.go, wireguard.go,
 // mesh.go, clients.go, mtu.go, peers.go (routes to peers) and balancers.go (load-balancer addresses). Files:
 // resolv_conf.go, environment.go and subnet_file.go. nftables: tables.go, chains.go, guard.go,
-// services.go, affinity.go, hairpin.go and host_ports.go. NetworkPolicy: policies.go, bypass.go and
+// services.go, affinity.go, hairpin.go, forwards.go and host_ports.go. NetworkPolicy: policies.go, bypass.go and
 // bypass_docker.go. Addresses of this node and its pods: subnets.go and ipam.go.
 package compile
 
@@ -170,6 +170,7 @@ func (c *Compiler) Compile(in Input) Result {
 	b.announced = b.announcedHere(outside.LoadBalancerAddresses)
 	hostPorts, refusedPorts := c.resolver.HostPorts(in.Host.Node, in.Host.addresses(), in.Host.PodAddresses)
 	b.hostPorts = hostPorts
+	b.forwards = outside.Forwards
 	before, after := c.services.compile(b, resolved)
 	removed, added = append(removed, before...), after
 	before, after = c.environments.compile(b)
@@ -181,7 +182,7 @@ func (c *Compiler) Compile(in Input) Result {
 	policies, policyProblems := c.policyGroups(b)
 	return Result{
 		State: c.state.Replace(nil, policies), Services: resolved, Outside: outside,
-		Problems:  slices.Concat(policyProblems, c.sharedInputs.problems, refusedPorts),
+		Problems:  slices.Concat(policyProblems, c.sharedInputs.problems, refusedPorts, outside.Problems),
 		Announced: addressesOf(b.announced), HostPorts: hostPorts,
 		MTU: b.mtu, FullMTUs: c.sharedInputs.fullMTUs, Subnets: b.subnets,
 	}
@@ -191,12 +192,15 @@ func (c *Compiler) Compile(in Input) Result {
 // inputs changed.
 func (c *Compiler) sharedGroups(b *builder) []*reconciler.Group {
 	inputs := newSharedInputs(b, &c.services)
+	inputs.poolAddresses = slices.DeleteFunc(slices.Clone(inputs.poolAddresses), c.resolver.IsForeign)
 	if c.groups != nil && c.sharedInputs.equal(inputs) {
 		return nil
 	}
 	b.mesh = b.layOutMesh()
 	hostPorts, chains := b.hostPortGroups(c.services.uses)
+	forwards, chains := b.forwardGroups(chains)
 	groups := b.host()
+	groups = append(groups, forwards...)
 	groups = append(groups, hostPorts...)
 	groups = append(groups, b.pods()...)
 	groups = append(groups, b.peers()...)
@@ -255,6 +259,7 @@ type builder struct {
 	// announced are the load-balancer addresses that this node announces.
 	announced []services.LoadBalancerAddress
 	hostPorts []services.HostPorts
+	forwards  []schema.Forward // of all nodes
 	problems  []view.Problem
 
 	mesh *meshLayout // nil without a mesh

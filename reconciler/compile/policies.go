@@ -20,6 +20,7 @@ func (c *Compiler) policyGroups(b *builder) ([]*reconciler.Group, []view.Problem
 	in := policy.Input{
 		Config: b.Config, Revision: b.Revision, View: b.View, Addresses: b.Host.PodAddresses, Families: b.families,
 		Resolvers: Nameservers(b.cluster, b.View.Self, b.subnets), NoGossipYet: b.NoGossipYet, Observed: b.Observed,
+		Forwards: b.forwards,
 	}
 	for _, s := range b.subnets {
 		in.Subnets = append(in.Subnets, s.Prefixes...)

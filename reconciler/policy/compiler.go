@@ -21,6 +21,8 @@ type Input struct {
 	Addresses map[schema.Name][]netip.Addr
 	// Resolvers are the addresses of the node's DNS server.
 	Resolvers []netip.Addr
+	// Forwards are those of all nodes.
+	Forwards []schema.Forward
 	// Families are those of the node's tables.
 	Families []schema.Family
 	// NoGossipYet says that View has the pods from the state directory, which may be outdated.
@@ -54,6 +56,7 @@ type localInputs struct {
 	pods      *nodePods
 	live      map[*identity]bool
 	resolvers []netip.Addr
+	forwards  []schema.Forward
 }
 
 // Compile returns the groups for an input. There are none unless a policy isolates a direction.
@@ -92,7 +95,7 @@ func (c *Compiler) Compile(in Input) Result {
 // updateGrants computes the grants again if one of their inputs has changed. changed says that the
 // pods of a node have.
 func (c *Compiler) updateGrants(in Input, changed bool) {
-	now := localInputs{pods: c.nodes[in.View.Self.Name], live: c.local.live, resolvers: in.Resolvers}
+	now := localInputs{pods: c.nodes[in.View.Self.Name], live: c.local.live, resolvers: in.Resolvers, forwards: in.Forwards}
 	if changed {
 		now.live = make(map[*identity]bool, len(c.local.live))
 		for _, n := range c.nodes {
@@ -102,12 +105,14 @@ func (c *Compiler) updateGrants(in Input, changed bool) {
 		}
 	}
 
-	if now.pods == c.local.pods && slices.Equal(now.resolvers, c.local.resolvers) && (!changed || maps.Equal(now.live, c.local.live)) {
+	if now.pods == c.local.pods && slices.Equal(now.resolvers, c.local.resolvers) && slices.Equal(now.forwards, c.local.forwards) &&
+		(!changed || maps.Equal(now.live, c.local.live)) {
 		return
 	}
 
 	c.local = now
 	w := newGrantWriter(c.identities, now.live, now.resolvers)
+	w.forwards = now.forwards
 	c.grants = w.groups(now.pods.known)
 
 	// Earlier grants would go to whichever pod gets an address next, so isolated pods get none.

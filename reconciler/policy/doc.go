@@ -6,6 +6,7 @@
 //	rules.go, ports.go     the meaning of policies
 //	identity.go, nodes.go  the identities of the pods on all nodes
 //	grants.go, blocks.go   what each pod of this node may do
+//	forwards.go            the same for devices behind other nodes
 //	compiler.go            the groups of the desired state, and their cache
 //	keep.go                what stays in the kernel while inputs are missing
 //	size.go                the limits of a node

@@ -35,6 +35,7 @@ type grantWriter struct {
 	*identities
 	members   map[*selector][]*identity // the identities that pods have now
 	resolvers []netip.Addr
+	forwards  []schema.Forward
 	closed    bool // isolated pods get no grants
 
 	classes map[class][]object.Element // without an address
@@ -150,7 +151,7 @@ func (w *grantWriter) access(d Direction, pod *schema.Pod, policies []*schema.Ne
 			a.blocks = append(a.blocks, blockGrant{&schema.IPBlock{CIDR: netip.PrefixFrom(address, address.BitLen())}, ports})
 		}
 	}
-	return a
+	return w.withForwards(a, pod)
 }
 
 func (w *grantWriter) addRule(a *access, d Direction, pod *schema.Pod, rule *schema.PolicyRule) {

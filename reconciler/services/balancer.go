@@ -35,7 +35,7 @@ func (b LoadBalancerAddress) Equal(o LoadBalancerAddress) bool {
 // of the addresses. The result depends only on documents and view, so all nodes with
 // the same information select the same node.
 //
-// Candidates are the nodes that are alive, have a subnet, are not drained, and are not cut
+// Candidates are the nodes at its site that are alive, have a subnet, are not drained, and are not cut
 // off from all endpoints. If a service has externalTrafficPolicy Local, they must also have
 // an endpoint of it. If several such services share an address, nodes with endpoints of all
 // of them are preferred to nodes with endpoints of one. With policy Cluster any node will do, so
@@ -45,7 +45,7 @@ func (b LoadBalancerAddress) Equal(o LoadBalancerAddress) bool {
 //
 // Rendezvous hashing selects among the candidates. When a node fails, only its own
 // addresses move, and they return when it does.
-func (r *Resolver) loadBalancerAddresses(v view.View, host Host) []LoadBalancerAddress {
+func (r *Resolver) loadBalancerAddresses(v view.View, host Host, sites []*poolSites) []LoadBalancerAddress {
 	nodes, faults := r.announcers(v, host), findFaults(v, host)
 	byAddress := map[netip.Addr]*LoadBalancerAddress{}
 	for _, s := range r.config.Services {
@@ -59,7 +59,7 @@ func (r *Resolver) loadBalancerAddresses(v view.View, host Host) []LoadBalancerA
 	out := make([]LoadBalancerAddress, 0, len(byAddress))
 	for _, b := range byAddress {
 		localServices := r.localServices(b)
-		candidates := r.servingNodes(b, r.nodesOnLink(b.Address, nodes, v), faults)
+		candidates := r.servingNodes(b, r.nodesOnLink(b.Address, r.nodesAtSite(b, nodes, sites), v), faults)
 		b.Node = selectNode(b.Address, withoutUnserving(b.Address, preferredNodes(localServices, candidates), v))
 		for _, l := range localServices {
 			if b.Node != "" && len(l.nodes) > 0 && !slices.Contains(l.nodes, b.Node) {
@@ -104,11 +104,7 @@ func (r *Resolver) nodesOnLink(a netip.Addr, nodes []string, v view.View) []stri
 
 	anyOnLink := false
 	out := slices.DeleteFunc(slices.Clone(nodes), func(node string) bool {
-		published := v.Self.Pools
-		if p := v.Peer(node); p != nil {
-			published = p.Pools
-		}
-		onLink, known := published[pools[i].First]
+		onLink, known := r.publishedPools(node, v)[pools[i].First]
 		anyOnLink = anyOnLink || onLink
 		return known && !onLink
 	})

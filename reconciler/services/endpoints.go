@@ -5,7 +5,6 @@ import (
 	"net/netip"
 	"slices"
 
-	"github.com/poplin-net/poplin/reconciler/view"
 	"github.com/poplin-net/poplin/schema"
 )
 
@@ -22,6 +21,9 @@ type candidate struct {
 	leaving                     bool // it is terminating only because its host shuts down
 	paused                      bool // it served until its node fell silent a moment ago
 
+	device   netip.AddrPort // set if target is a Forward
+	unusable string         // why a device has no Forward
+
 	// The document: a pod, or an endpoint of a slice.
 	pod      *schema.Pod
 	slice    *schema.EndpointSlice
@@ -31,7 +33,7 @@ type candidate struct {
 // isReady reports whether the endpoint is a first choice for new connections. With
 // publishNotReadyAddresses all endpoints are, including terminating ones.
 func (c candidate) isReady(s *schema.Service) bool {
-	return c.ready && !c.terminating || s.PublishNotReadyAddresses
+	return (c.ready && !c.terminating) || (s.PublishNotReadyAddresses && c.unusable == "")
 }
 
 // isDraining reports whether the endpoint is terminating but still serves.
@@ -197,7 +199,7 @@ func (r *Resolver) candidates(s *schema.Service, port schema.ServicePort, family
 		}
 		for _, p := range slice.Ports {
 			if p.Name == port.Name && p.Protocol == port.Protocol {
-				out = append(out, r.sliceCandidates(slice, p)...)
+				out = append(out, r.sliceCandidates(s, slice, p)...)
 			}
 		}
 	}
@@ -212,7 +214,7 @@ func (r *Resolver) portlessCandidates(s *schema.Service, family schema.Family) [
 	} else {
 		for _, slice := range r.slices[s.Meta.Name] {
 			if slice.Family == family {
-				out = append(out, r.sliceCandidates(slice, schema.SlicePort{})...)
+				out = append(out, r.sliceCandidates(s, slice, schema.SlicePort{})...)
 			}
 		}
 	}
@@ -237,17 +239,22 @@ func (r *Resolver) countDocumented(s *schema.Service, family schema.Family) int 
 	return n
 }
 
-func (r *Resolver) sliceCandidates(s *schema.EndpointSlice, port schema.SlicePort) []candidate {
+func (r *Resolver) sliceCandidates(service *schema.Service, s *schema.EndpointSlice, port schema.SlicePort) []candidate {
 	out := make([]candidate, 0, len(s.Endpoints))
 	for _, e := range s.Endpoints {
 		n := r.live.get(e.NodeName)
 		zone := cmp.Or(e.Zone, n.zone)
-		out = append(out, n.affect(candidate{
+		c := candidate{
 			target: netip.AddrPortFrom(e.Address, port.Port), weight: s.Weight, node: e.NodeName, local: e.NodeName != "" && e.NodeName == r.live.self,
 			sameZone: zone != "" && zone == r.live.get(r.live.self).zone,
 			ready:    e.Ready, serving: e.Serving, terminating: e.Terminating,
 			slice: s, hostname: e.Hostname,
-		}, view.Owns(n.subnets, e.Address)))
+		}
+
+		if isDevice(r.config, s, e) && !c.local && !service.Headless {
+			c = r.throughNode(c, port.Protocol)
+		}
+		out = append(out, n.affect(c, n.isBehindOverlay(c)))
 	}
 	return out
 }

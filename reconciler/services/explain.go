@@ -230,6 +230,8 @@ func (x *explainer) reason(c candidate, out Candidate, terminating string, notRe
 		terminating = out.Node + " is shutting down"
 	}
 	switch {
+	case c.unusable != "":
+		return c.unusable
 	case takesConnections && c.paused && !c.ready && !x.service.PublishNotReadyAddresses:
 		return notReady() + ", but may only be paused; used because no other endpoint is ready"
 	case takesConnections && c.terminating && x.service.PublishNotReadyAddresses:
@@ -301,13 +303,16 @@ func (x *explainer) addSlices(e *Explanation, all, local slotCounts) {
 				Reason: fmt.Sprintf("has no port named %q (%s)", e.Port.Name, e.Port.Protocol)})
 		}
 		for _, port := range ports {
-			for i, c := range x.sliceCandidates(slice, port) {
+			for i, c := range x.sliceCandidates(x.service, slice, port) {
 				document := slice.Endpoints[i]
 				out := Candidate{Slice: slice.Meta.Name, Place: document.Place, Node: document.NodeName, Local: c.local, To: x.target(c)}
 				if x.precedence(c) == best[out.To] {
 					out.Slots, out.LocalSlots = all.take(out.To), local.take(out.To)
 				}
 				out.Reason = x.reason(c, out, "terminating", func() string { return "not ready, according to the EndpointSlice" })
+				if c.device.IsValid() {
+					out.Reason += fmt.Sprintf("; leads to %s through %s", c.device, c.node)
+				}
 				e.Candidates = append(e.Candidates, out)
 			}
 		}

@@ -27,6 +27,7 @@ type node struct {
 	failed             bool
 	leaving            bool         // see record.Info
 	announcesHostPods  bool         // it announces pods in the host's network, too
+	lacksForwards      bool         // its release is too old for them
 	pods               []record.Pod // sorted by namespace and name
 }
 
@@ -52,11 +53,13 @@ func (l *live) getOrCreate(name string) *node {
 // affects all endpoints on the node.
 func (n *node) setAnnounced(p view.Peer) bool {
 	failed := p.State == view.Failed
+	lacksForwards := p.Digest != "" && !p.Forwards
 	if slices.Equal(n.announcedAddresses, p.HostAddresses()) && slices.Equal(n.subnets, p.Subnets) &&
-		n.failed == failed && n.leaving == p.Leaving && n.announcesHostPods == p.HasHostPods {
+		n.failed == failed && n.leaving == p.Leaving && n.announcesHostPods == p.HasHostPods && n.lacksForwards == lacksForwards {
 		return false
 	}
 	n.leaving = p.Leaving
+	n.lacksForwards = lacksForwards
 	n.announcedAddresses, n.subnets, n.failed, n.announcesHostPods = p.HostAddresses(), p.Subnets, failed, p.HasHostPods
 	return true
 }

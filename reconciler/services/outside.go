@@ -14,6 +14,9 @@ type Outside struct {
 	LoadBalancerAddresses []LoadBalancerAddress // in the order of their addresses
 	HealthChecks          []HealthCheck
 	LocalPorts            []LocalPort
+	// Forwards are those of all nodes.
+	Forwards schema.Forwards
+	Problems []view.Problem
 }
 
 // HealthCheck is a service's healthCheckNodePort. There a node tells external load
@@ -41,11 +44,16 @@ type LocalPort struct {
 // Outside computes the result for one host.
 func (r *Resolver) Outside(v view.View, host Host) Outside {
 	out := Outside{LocalPorts: r.localPorts(host)}
-	if r.outsideCount == 0 {
+	if r.outsideCount == 0 && len(r.forwardPorts) == 0 {
 		return out
 	}
 	r.updateView(v, host)
-	out.LoadBalancerAddresses = r.loadBalancerAddresses(v, host)
+	out.Forwards = r.forwards()
+
+	sites := r.findPoolSites(v)
+	out.LoadBalancerAddresses = r.loadBalancerAddresses(v, host, sites)
+	out.Problems = r.reportAmbiguousSites(out.LoadBalancerAddresses, sites)
+
 	for _, s := range r.config.Services {
 		if s.HealthCheckNodePort != 0 {
 			out.HealthChecks = append(out.HealthChecks, HealthCheck{s, s.HealthCheckNodePort, r.countLocalReady(s)})

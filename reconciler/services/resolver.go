@@ -25,6 +25,8 @@ type Resolver struct {
 	ports           servicePorts
 	live            live
 	outsideCount    int // number of services for which hasOutside is true
+	forwardPorts    map[devicePort]forwardPort
+	foreign         []schema.AddrRange // see updateForeign
 
 	results         []*Service
 	resultDocuments []*schema.Service    // the documents that results was made from
@@ -59,6 +61,7 @@ func NewResolverFor(c *schema.Config, s *schema.Service) *Resolver {
 
 	r := NewResolver(&part)
 	r.config = c
+	r.updateForwardPorts()
 	return r
 }
 
@@ -104,6 +107,11 @@ func (r *Resolver) Update(c *schema.Config) {
 		r.dirty[serviceOf(s)] = true
 	}
 	r.updateNodes(compareLists(before.Nodes, c.Nodes, compareNodes))
+
+	isThroughNode := func(s *schema.EndpointSlice) bool { return s.ThroughNode }
+	if before.Cluster != c.Cluster || slices.ContainsFunc(slices.Concat(endpointSlices.removed, endpointSlices.added), isThroughNode) {
+		r.updateForwardPorts()
+	}
 }
 
 // rebuild rebuilds all indexes. It keeps what the nodes announced.
@@ -111,6 +119,7 @@ func (r *Resolver) rebuild(c *schema.Config) {
 	r.pods, r.servicesByLabel, r.slices, r.slicesByNode = podIndex{}, map[labelKey][]*schema.Service{}, map[schema.Name][]*schema.EndpointSlice{}, map[string][]*schema.EndpointSlice{}
 	r.dirty, r.allDirty, r.outsideCount = map[schema.Name]bool{}, true, 0
 	r.ports = servicePorts{}
+	r.updateForwardPorts()
 	for _, s := range c.Services {
 		r.addService(s)
 	}
@@ -227,6 +236,7 @@ func (r *Resolver) updateView(v view.View, host Host) {
 	if r.live.self != host.Node {
 		r.live.self, r.allDirty = host.Node, true
 	}
+	r.updateForeign(v)
 	inView := make(map[string]bool, len(v.Peers)+1)
 	update := func(name string, p view.Peer) {
 		inView[name] = true

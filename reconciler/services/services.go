@@ -156,7 +156,7 @@ func (r *Resolver) portFrontends(s *schema.Service, port schema.ServicePort, add
 		add(NodePort, wildcard(family), port.NodePort)
 	}
 	for _, a := range s.LoadBalancerIPs {
-		if schema.FamilyOf(a) == family {
+		if schema.FamilyOf(a) == family && !r.IsForeign(a) {
 			add(LoadBalancer, a, port.Port)
 		}
 	}

@@ -97,6 +97,7 @@ func (c *checker) rules(services []*document, names []schema.Name) {
 	c.lengthRule()
 	c.hostPortRules()
 	c.serviceRules(names)
+	c.siteRules()
 	c.environmentRule()
 	c.entriesRule()
 	c.routeRules()

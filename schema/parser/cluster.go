@@ -289,5 +289,6 @@ func (c *conversion) addressUses(out *schema.Cluster) []addressUse {
 	for i, text := range c.root.Get("spec").Texts("loadBalancerCIDRs") {
 		out.LoadBalancerCIDRs = append(out.LoadBalancerCIDRs, add(at.Field("loadBalancerCIDRs").Item(i), "load balancer range", text))
 	}
+	c.loadBalancerZones(out)
 	return uses[reserved:]
 }

@@ -8,6 +8,8 @@ import (
 
 // index finds the files and documents that a rule looks for.
 type index struct {
+	throughNodes []*document // the slices for which isThroughNode is true, sorted
+
 	reporting          []*parsedFile // with diagnostics
 	filesByIgnored     map[ignoredKey][]*parsedFile
 	specialPods        []*document // with an address, a Subnet, host ports or the node's network

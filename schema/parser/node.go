@@ -69,6 +69,10 @@ func (c *checker) nodeRules() {
 			} else {
 				seen[a] = doc
 			}
+			if mayRepeat(cluster, a) && cluster.BindsElsewhere(a, doc.node.Labels[schema.ZoneLabel]) &&
+				anyContains(cluster.LoadBalancerCIDRs, a) {
+				continue
+			}
 			if conflict := conflict(c.cluster.uses, schema.AddrRange{First: a, Last: a}); conflict != "" {
 				c.refuse(doc, at, "underlay address %s %s", a, conflict)
 			}

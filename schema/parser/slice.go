@@ -38,6 +38,7 @@ func (c *conversion) slice() schema.EndpointSlice {
 		Weight:  c.weight(),
 		Ports:   c.slicePorts("/ports", c.root.List("ports")),
 	}
+	out.ThroughNode = c.meta.Annotations[reachAnnotation] == throughNode
 	if out.Service == "" {
 		at := syntax.Pointer("/metadata/labels")
 		if c.root.At(at) == nil {
@@ -48,15 +49,28 @@ func (c *conversion) slice() schema.EndpointSlice {
 	c.otherProxy()
 	endpoints := c.root.List("endpoints")
 	out.Endpoints = slices.Grow(out.Endpoints, len(endpoints))
-	seen := make(map[netip.Addr]bool, len(endpoints))
+	type identity struct {
+		address netip.Addr
+		beside  string // a node; each site may have the address
+	}
+	seen := make(map[identity]bool, len(endpoints))
 	for i, n := range endpoints {
 		e := c.sliceEndpoint(i, n, out.Family)
-		if seen[e.Address] {
+		id := identity{address: e.Address}
+		if out.ThroughNode {
+			id.beside = e.NodeName
+			if e.NodeName == "" {
+				c.refuse(syntax.Pointer("/endpoints").Item(i),
+					"missing field %q, which %s: %s requires", "nodeName", reachAnnotation, throughNode)
+			}
+		}
+
+		if seen[id] {
 			c.warn(syntax.Pointer("/endpoints").Item(i).Field("addresses"), "duplicate address %s; only its first endpoint counts", e.Address)
 			c.repeated = append(c.repeated, i)
 			continue
 		}
-		seen[e.Address] = true
+		seen[id] = true
 		out.Endpoints = append(out.Endpoints, e)
 	}
 	return out
@@ -253,6 +267,7 @@ func (c *checker) sliceRule(doc *document) {
 	weights := 0
 	for _, slice := range list {
 		c.slicePortRules(slice, service)
+		c.reachRule(slice, service)
 		if _, ok := slice.meta.Labels[headlessLabel]; ok && !service.Headless {
 			c.warn(slice, syntax.Pointer("/metadata/labels").Field(headlessLabel), "kube-proxy ignores endpoints with the label %s, "+
 				"but Poplin uses them for Service %s; remove the label or the document", headlessLabel, doc.meta.Name)

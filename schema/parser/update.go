@@ -85,6 +85,7 @@ func (c *checker) apply(d *changes) (moved []*document) {
 	c.services = d.services.applyInPlace(c.services, compareDocuments)
 	c.slices = d.slices.applyInPlace(c.slices, compareDocuments)
 	c.index.apply(*d)
+	c.throughNodes = d.slices.filter((*document).isThroughNode).apply(c.throughNodes, compareDocuments)
 	c.applyPolicies(d)
 	c.routing.apply(d)
 	if d.nodes.any() || c.daemon == nil {

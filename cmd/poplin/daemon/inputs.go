@@ -163,6 +163,7 @@ type liveCluster struct {
 func (c liveCluster) addPeers(in *planner.Inputs) {
 	c.paths.AddPeers(in)
 	in.Relayed = c.mesh.Relayed()
+	in.Seen = c.mesh.Seen()
 }
 
 func (c liveCluster) addHealth(in *inputs) {

@@ -1,8 +1,11 @@
 package planner
 
 import (
+	"cmp"
+	"fmt"
 	"net/netip"
 	"slices"
+	"strings"
 
 	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/schema"
@@ -36,6 +39,15 @@ func ownUnserved(in Inputs) []netip.Prefix {
 		}
 	}
 	return record.ListUnserved(out)
+}
+
+// zonesText returns spec.loadBalancerZones as text.
+func zonesText(list []schema.ZonedRange) string {
+	var parts []string
+	for _, z := range list {
+		parts = append(parts, fmt.Sprintf("%s in %s", z.Range, strings.Join(z.Zones, " and ")))
+	}
+	return cmp.Or(strings.Join(parts, ", "), "none")
 }
 
 // enclosingPrefix returns the smallest network that contains a range.

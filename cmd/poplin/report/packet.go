@@ -102,6 +102,7 @@ func (p PacketExplainer) trace() (api.PacketExplanation, error) {
 		path := p.describePath(w, common)
 		out.Notes = append(out.Notes, p.applyPolicies(client, packet, w, &path)...)
 		out.Notes = append(out.Notes, p.siteNotes(path.Endpoint)...)
+		out.Notes = append(out.Notes, p.forwardNotes(packet, w)...)
 		out.Notes = append(out.Notes, p.nodePortNotes(packet, w)...)
 		out.Notes = append(out.Notes, p.applyFilters(packet, w, &path)...)
 		out.Notes = append(out.Notes, p.applyRoutingRules(from, w, &path)...)
@@ -130,6 +131,15 @@ func (p PacketExplainer) siteNotes(to api.PacketEnd) []string {
 		return nil
 	}
 	return []string{fmt.Sprintf("%s leads to %s only within its site; all sites reach that host at %s", to.Address, to.Node, peer.Inner[0])}
+}
+
+// forwardNotes names the device if a path leads to a forward of another node.
+func (p PacketExplainer) forwardNotes(packet ruleset.Packet, w ruleset.Path) []string {
+	device := p.Result.Outside.Forwards.Destination(packet.Protocol, w.Destination)
+	if device == w.Destination {
+		return nil
+	}
+	return []string{fmt.Sprintf("%s forwards %s to %s", p.addressOwner(w.Destination.Addr()).Node, w.Destination, device)}
 }
 
 // nodePortNotes says where to continue if a path leads to a node port of another node.

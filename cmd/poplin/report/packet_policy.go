@@ -106,6 +106,10 @@ func (p PacketExplainer) peerNotes(node string) []string {
 func (p PacketExplainer) policyQuestions(
 	client netip.Addr, packet ruleset.Packet, w ruleset.Path,
 ) (questions []policyQuestion, notes []string) {
+	// Policies treat a forward as its device.
+	w.Destination = p.Result.Outside.Forwards.Destination(packet.Protocol, w.Destination)
+	packet.Destination = p.Result.Outside.Forwards.Destination(packet.Protocol, packet.Destination)
+
 	from, to := p.policyEnd(client), p.policyEnd(w.Destination.Addr())
 	if w.Destination.Port() == 53 && slices.Contains(p.Result.Nameservers(p.Inputs.Revision.Config.Cluster), to.Address) {
 		to.policy, to.isResolver = policy.Resolver(to.Address), true // a gateway

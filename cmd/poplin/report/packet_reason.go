@@ -27,6 +27,12 @@ func (p PacketExplainer) reason(w ruleset.Path) string {
 	case ruleset.Delivered:
 		return p.deliveryReason(w)
 	}
+
+	for _, f := range p.Result.Outside.Forwards {
+		if peer := p.Result.View.Peer(f.Node); f.At == w.Destination && peer != nil && peer.State == view.Alive {
+			return ""
+		}
+	}
 	return p.lossReason(w.Destination.Addr())
 }
 

@@ -381,7 +381,7 @@ func unannouncedAddresses(balancers []services.LoadBalancerAddress) []view.Probl
 	return []view.Problem{view.Problem{
 		Code: "address-unannounced", Subject: "address " + balancers[first].Address.String(),
 		What: fmt.Sprintf("load-balancer addresses are not announced (the first is %s), because no node can announce them: "+
-			"it must be alive, own a subnet, reach an endpoint and not be drained", balancers[first].Address),
+			"it must be alive, be at their site, own a subnet, reach an endpoint and not be drained", balancers[first].Address),
 		Remedy: "remove spec.drain from a Node, or check the nodes with `poplin status peers`",
 	}.WithSeverity()}
 }

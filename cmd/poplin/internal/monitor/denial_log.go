@@ -97,6 +97,10 @@ func (l *denialLog) addFlows(read nft.Denied, mode schema.PolicyMode, owners own
 			continue
 		}
 
+		if len(owners) > 0 {
+			flow.Destination = owners[len(owners)-1].forwards.Destination(flow.Protocol, flow.Destination)
+		}
+
 		key := api.Denial{
 			From: owners.find(flow.Source, at), To: owners.find(flow.Destination.Addr(), at),
 			Protocol: protocolText(flow.Protocol), Port: flow.Destination.Port(), Direction: "ingress", Action: actionOf(mode),
@@ -176,6 +180,8 @@ func (l *denialLog) describe(p *api.Policies, now time.Time) {
 
 // roundOwners has the owners of addresses from one round to the next.
 type roundOwners struct {
+	forwards schema.Forwards // policies treat them as their devices
+
 	since    time.Time
 	view     view.View
 	underlay []netip.Addr
@@ -185,7 +191,7 @@ type roundOwners struct {
 
 func newRoundOwners(c *schema.Cluster, result planner.Result) *roundOwners {
 	return &roundOwners{
-		since: time.Now(), view: result.View, underlay: result.Host.Underlay.Addresses,
+		forwards: result.Outside.Forwards, since: time.Now(), view: result.View, underlay: result.Host.Underlay.Addresses,
 		dns: slices.Concat(c.DNS.Addresses, result.View.Self.FormerDNS),
 	}
 }

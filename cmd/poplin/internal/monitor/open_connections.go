@@ -64,6 +64,7 @@ func (o *openConnections) list(ctx context.Context, kernel connectionSource, sna
 
 	var out []api.OpenConnection
 	for f, count := range o.counts {
+		f.Destination = snap.Result.Outside.Forwards.Destination(f.Protocol, f.Destination)
 		c := api.OpenConnection{
 			From: owners.find(f.Source, time.Time{}), To: owners.find(f.Destination.Addr(), time.Time{}),
 			Protocol: protocolText(f.Protocol), Port: f.Destination.Port(), Directions: checksOf(f, subnets), Connections: count,

@@ -58,7 +58,7 @@ func (d *diagnosis) explained(route *schema.Route, report routeReport) view.Prob
 func (d *diagnosis) explain(netns string, f ingress.Fault) (cause, remedy string) {
 	const readLog = "read the log of the application, and restart it if necessary"
 	const checkProtocol = "check the Service's targetPort, and the annotation backend-protocol of the Ingress"
-	endpoint := "the endpoint " + f.Endpoint.String()
+	endpoint := "the endpoint " + d.result.Outside.Forwards.Destination(schema.TCP, f.Endpoint).String()
 
 	if f.IsOfLogin {
 		cause, remedy = d.explainLogin(netns, f)
@@ -98,12 +98,13 @@ func (d *diagnosis) proxyIn(netns string) *schema.Pod {
 }
 
 func (d *diagnosis) explainConnect(netns string, f ingress.Fault) (cause, remedy string) {
+	endpoint := d.result.Outside.Forwards.Destination(schema.TCP, f.Endpoint)
 	trace := "poplin status routes"
 	if pod := d.proxyIn(netns); pod != nil {
 		trace = text.Command("poplin explain packet --from %s --to %s", pod.Meta.Name.String(), f.Endpoint.String())
 
 		if names, direction := d.denyingPolicies(netns, f.Endpoint); len(names) > 0 {
-			cause = fmt.Sprintf("NetworkPolicy %s denies the proxy's connections to %s, at %s", view.JoinNames(names), f.Endpoint, direction)
+			cause = fmt.Sprintf("NetworkPolicy %s denies the proxy's connections to %s, at %s", view.JoinNames(names), endpoint, direction)
 			return cause, "allow them; `" + trace + "` names the rule to add"
 		}
 	}
@@ -111,12 +112,12 @@ func (d *diagnosis) explainConnect(netns string, f ingress.Fault) (cause, remedy
 	remedy = "check that the endpoint runs, and the path to it: `" + trace + "`"
 	switch f.Cause {
 	case ingress.ConnectionRefused:
-		cause = fmt.Sprintf("connection refused on port %d of the endpoint %s", f.Endpoint.Port(), f.Endpoint.Addr())
+		cause = fmt.Sprintf("connection refused on port %d of the endpoint %s", endpoint.Port(), endpoint.Addr())
 		return cause, "check that the application listens on that port, and not only on localhost; or correct the port in the documents"
 	case ingress.ConnectTimeout:
-		return fmt.Sprintf("timeout when connecting to the endpoint %s", f.Endpoint), remedy
+		return fmt.Sprintf("timeout when connecting to the endpoint %s", endpoint), remedy
 	}
-	return fmt.Sprintf("the endpoint %s is unreachable", f.Endpoint), remedy
+	return fmt.Sprintf("the endpoint %s is unreachable", endpoint), remedy
 }
 
 // denyingPolicies returns the policies that keep a proxy from connecting to an endpoint, and their direction.
@@ -126,6 +127,7 @@ func (d *diagnosis) denyingPolicies(netns string, endpoint netip.AddrPort) (name
 		return nil, 0
 	}
 
+	endpoint = d.result.Outside.Forwards.Destination(schema.TCP, endpoint)
 	from := policy.End{Pod: proxy}
 	to := policy.End{Pod: d.podAt(endpoint.Addr()), Address: endpoint.Addr()}
 	for _, a := range d.result.PodAddresses[proxy.Meta.Name] {

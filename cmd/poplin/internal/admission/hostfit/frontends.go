@@ -49,6 +49,10 @@ func (c *checker) checkFrontends() {
 // ports of the Service. Another node may announce an address of a pool, which takes it from a link.
 func (c *checker) checkAddress(s *schema.Service, n network) {
 	a := n.prefix.Addr()
+	if c.isOfOtherSite(a) {
+		return
+	}
+
 	whole := slices.Contains(s.PoolIPs, a) || slices.Contains(s.ClusterIPs, a)
 
 	taken := resource{addresses: n.prefix}
@@ -78,6 +82,13 @@ func (c *checker) checkAddress(s *schema.Service, n network) {
 		What:   fmt.Sprintf("service %s takes the packets for %s", s.Meta.Name, n),
 		Remedy: "give it another address in " + s.Place.String(),
 	}.WithSeverity()})
+}
+
+// isOfOtherSite reports whether a load-balancer address of another site is in a network of this host. Services leave it alone here.
+func (c *checker) isOfOtherSite(a netip.Addr) bool {
+	self := c.config.Node(c.node)
+	return self != nil && c.cluster.BindsElsewhere(a, self.Labels[schema.ZoneLabel]) &&
+		slices.ContainsFunc(c.networks(), func(n network) bool { return n.role == connected && n.prefix.Contains(a) })
 }
 
 func servesDNS(s *schema.Service) bool {

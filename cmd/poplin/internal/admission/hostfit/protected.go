@@ -119,6 +119,7 @@ func (c *checker) takers(to netip.AddrPort) []taker {
 		}
 
 		switch {
+		case slices.Contains(s.LoadBalancerIPs, a) && c.isOfOtherSite(a):
 		case slices.Contains(s.PoolIPs, a):
 			add(whole, "address")
 		case (slices.Contains(s.ExternalIPs, a) || slices.Contains(s.LoadBalancerIPs, a)) && slices.ContainsFunc(s.Ports, isPort):

@@ -1,0 +1,255 @@
+package services
+
+import (
+	"cmp"
+	"fmt"
+	"net/netip"
+	"slices"
+
+	"github.com/poplin-net/poplin/reconciler/view"
+	"github.com/poplin-net/poplin/schema"
+)
+
+// location has what tells the site of a node. All of it comes from documents and gossip, so that all nodes agree.
+type location struct {
+	node   string
+	zone   string
+	public []netip.Prefix // of its router: IPv4 addresses and IPv6 networks
+	// remote are the relays to which its packets come from a public address.
+	remote []string
+}
+
+// relation says whether two nodes are at one site.
+type relation int
+
+const (
+	unknownSite relation = iota
+	sameSite
+	otherSite
+)
+
+// poolSites has the nodes whose links have the network of a pool, including failed ones: a site keeps its addresses while it is down.
+type poolSites struct {
+	pool    schema.AddrRange
+	members []location // sorted by name
+	// zonesAreSites says that the cluster is known to extend beyond one LAN.
+	zonesAreSites bool
+	// twins are two members at different sites, or nil.
+	twins []string
+}
+
+func (p *poolSites) relate(a, b location) relation {
+	sharesRouter := slices.ContainsFunc(a.public, func(x netip.Prefix) bool { return slices.Contains(b.public, x) })
+	sharesFamily := slices.ContainsFunc(a.public, func(x netip.Prefix) bool {
+		return slices.ContainsFunc(b.public, func(y netip.Prefix) bool { return x.Addr().Is4() == y.Addr().Is4() })
+	})
+
+	switch {
+	case a.node == b.node || sharesRouter:
+		return sameSite
+	case sharesFamily || slices.Contains(a.remote, b.node) || slices.Contains(b.remote, a.node):
+		return otherSite
+	case a.zone == "" || b.zone == "":
+		return unknownSite
+	case a.zone == b.zone:
+		return sameSite
+	case p.zonesAreSites:
+		return otherSite
+	}
+	return unknownSite
+}
+
+// isPrivate reports whether several sites may use an address.
+func isPrivate(a netip.Addr) bool {
+	return a.IsPrivate() || netip.PrefixFrom(netip.AddrFrom4([4]byte{100, 64}), 10).Contains(a) // RFC 6598
+}
+
+// locate returns the location of a node. seen has record.Info.Seen of each relay.
+func locate(n *schema.Node, seen map[string]map[string]netip.AddrPort) location {
+	l := location{node: n.Meta.Name.Name, zone: n.Labels[schema.ZoneLabel]}
+	add := func(a netip.Addr) bool {
+		isPublic := a.IsGlobalUnicast() && !isPrivate(a) && !slices.Contains(n.Addresses, a)
+		if isPublic {
+			l.public = append(l.public, netip.PrefixFrom(a, min(a.BitLen(), 64)).Masked())
+		}
+		return isPublic
+	}
+
+	add(n.Advertise.Addr())
+	for relay, endpoints := range seen {
+		if a := endpoints[l.node].Addr(); add(a) && a.Is4() { // with IPv6, neighbours have public addresses too
+			l.remote = append(l.remote, relay)
+		}
+	}
+	return l
+}
+
+// findPoolSites returns the sites of the private pools. There are none if nodes reach each other at their underlay
+// addresses, because then a prefix identifies a network.
+func (r *Resolver) findPoolSites(v view.View) []*poolSites {
+	if !slices.ContainsFunc(v.Peers, func(p view.Peer) bool { return len(p.Inner) > 0 }) {
+		return nil
+	}
+
+	seen := map[string]map[string]netip.AddrPort{}
+	for _, relay := range r.config.Relays() {
+		if p := v.Peer(relay); p != nil {
+			seen[relay] = p.Seen
+		} else if relay == r.live.self {
+			seen[relay] = v.Self.Seen
+		}
+	}
+
+	var out []*poolSites
+	for _, pool := range r.config.Cluster.LoadBalancerCIDRs {
+		if !isPrivate(pool.First) {
+			continue
+		}
+
+		p := &poolSites{pool: pool}
+		for _, n := range r.config.Nodes {
+			onLink := r.publishedPools(n.Meta.Name.Name, v)[pool.First]
+			l := locate(n, seen)
+			if onLink {
+				p.members = append(p.members, l)
+			}
+			p.zonesAreSites = p.zonesAreSites || (n.Relay && !onLink) || (onLink && len(l.public) > 0)
+		}
+
+		p.twins = p.findTwins()
+		out = append(out, p)
+	}
+	return out
+}
+
+// publishedPools returns record.Info.Pools of a node.
+func (r *Resolver) publishedPools(node string, v view.View) map[netip.Addr]bool {
+	if node == r.live.self {
+		return v.Self.Pools
+	}
+	if p := v.Peer(node); p != nil {
+		return p.Pools
+	}
+	return nil
+}
+
+func (p *poolSites) findTwins() []string {
+	for i, a := range p.members {
+		for _, b := range p.members[i+1:] {
+			if p.relate(a, b) == otherSite {
+				return []string{a.node, b.node}
+			}
+		}
+	}
+	return nil
+}
+
+// nodesAtSite returns those of some nodes that are at the site of an address.
+func (r *Resolver) nodesAtSite(b *LoadBalancerAddress, nodes []string, sites []*poolSites) []string {
+	keep := func(isThere func(node string) bool) []string {
+		return slices.DeleteFunc(slices.Clone(nodes), func(node string) bool { return !isThere(node) })
+	}
+
+	if zones := r.config.Cluster.ZonesOf(b.Address); zones != nil {
+		return keep(func(node string) bool { return slices.Contains(zones, r.live.get(node).zone) })
+	}
+
+	i := slices.IndexFunc(sites, func(p *poolSites) bool { return p.pool.Contains(b.Address) })
+	if i < 0 || len(sites[i].members) == 0 {
+		return nodes
+	}
+
+	p := sites[i]
+	members := p.members
+	if p.twins != nil {
+		anchor := r.guessSite(b, p)
+		members = slices.DeleteFunc(slices.Clone(members), func(l location) bool { return p.relate(anchor, l) != sameSite })
+	}
+	return keep(func(node string) bool {
+		return slices.ContainsFunc(members, func(l location) bool { return l.node == node })
+	})
+}
+
+// guessSite returns the first member with an endpoint of an address, or else the first of all. The state of nodes and
+// endpoints does not count, so that a failure moves no address to another site.
+func (r *Resolver) guessSite(b *LoadBalancerAddress, p *poolSites) location {
+	var hosts []string
+	for _, s := range b.Services {
+		if len(s.Selector) > 0 {
+			for _, pod := range r.pods.match(s.Namespace, s.Selector) {
+				hosts = append(hosts, pod.NodeName)
+			}
+			continue
+		}
+
+		for _, slice := range r.slices[s.Meta.Name] {
+			hosts = append(hosts, nodesOf(slice)...)
+		}
+	}
+
+	i := slices.IndexFunc(p.members, func(l location) bool { return slices.Contains(hosts, l.node) })
+	return p.members[max(i, 0)]
+}
+
+// reportAmbiguousSites reports the pools with an address whose site is only a guess.
+func (r *Resolver) reportAmbiguousSites(addresses []LoadBalancerAddress, sites []*poolSites) []view.Problem {
+	var out []view.Problem
+	for _, p := range sites {
+		i := slices.IndexFunc(addresses, func(b LoadBalancerAddress) bool {
+			return p.pool.Contains(b.Address) && r.config.Cluster.ZonesOf(b.Address) == nil
+		})
+		if p.twins == nil || i < 0 {
+			continue
+		}
+
+		guess := r.guessSite(&addresses[i], p)
+		unbound := p.pool.String()
+		if slices.ContainsFunc(r.config.Cluster.LoadBalancerZones, func(z schema.ZonedRange) bool {
+			return p.pool.Contains(z.Range.First) || z.Range.Contains(p.pool.First)
+		}) {
+			unbound = addresses[i].Address.String()
+		}
+
+		out = append(out, view.Problem{
+			Code: "load-balancer-site-ambiguous", Subject: "range " + p.pool.String(),
+			What: fmt.Sprintf("the load-balancer addresses %s may be announced at the wrong site: %s and %s have that network at "+
+				"different sites; %s is assumed to be at that of %s", p.pool, p.twins[0], p.twins[1], addresses[i].Address, guess.node),
+			Remedy: fmt.Sprintf("name their site in spec.loadBalancerZones of the Cluster, such as [{range: %q, zones: [%s]}], "+
+				"and give only the Nodes of that site the label %s: %[2]s", unbound, cmp.Or(guess.zone, "home"), schema.ZoneLabel),
+		}.WithSeverity())
+	}
+	return out
+}
+
+// updateForeign records the load-balancer addresses that belong to another site although this node's link has their network.
+// Here they are the addresses of neighbours, so they are no frontends.
+func (r *Resolver) updateForeign(v view.View) {
+	if len(v.Self.Pools) == 0 && r.foreign == nil {
+		return
+	}
+
+	var foreign []schema.AddrRange
+	for _, bound := range r.config.Cluster.LoadBalancerZones {
+		if slices.Contains(bound.Zones, r.live.get(r.live.self).zone) {
+			continue
+		}
+
+		for _, pool := range r.config.Cluster.LoadBalancerCIDRs {
+			first := slices.MaxFunc([]netip.Addr{pool.First, bound.Range.First}, netip.Addr.Compare)
+			last := slices.MinFunc([]netip.Addr{pool.Last, bound.Range.Last}, netip.Addr.Compare)
+			if v.Self.Pools[pool.First] && !last.Less(first) {
+				foreign = append(foreign, schema.AddrRange{First: first, Last: last})
+			}
+		}
+	}
+
+	if !slices.Equal(foreign, r.foreign) {
+		r.foreign = foreign
+		r.allDirty = true
+	}
+}
+
+// IsForeign reports whether a load-balancer address of another site is in a network of this node, as of the last Resolve.
+func (r *Resolver) IsForeign(a netip.Addr) bool {
+	return slices.ContainsFunc(r.foreign, func(f schema.AddrRange) bool { return f.Contains(a) })
+}

@@ -1,0 +1,171 @@
+package services
+
+import (
+	"bytes"
+	"encoding/base64"
+	"fmt"
+	"net/netip"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/poplin-net/poplin/reconciler/goldentest"
+	"github.com/poplin-net/poplin/reconciler/view"
+)
+
+var siteNodes = []string{"home-1", "home-2", "office-1", "vps"}
+
+// siteCase is a mesh of siteNodes. All but the relay vps have the network 192.168.1.0/24.
+type siteCase struct {
+	bound, unlabelled, oneRouter, unseen, noMesh, local bool
+
+	endpointOn string
+	failed     string // prefix of the names
+
+	announcers string
+	ambiguous  bool
+}
+
+func (c siteCase) documents() string {
+	zones := ""
+	if c.bound {
+		zones = "{range: 192.168.1.224/27, zones: [home]}"
+	}
+	text := `--- {apiVersion: poplin/v1alpha1, kind: Cluster, metadata: {name: c}, spec: {podCIDRs: [10.244.0.0/16],
+  serviceCIDRs: [10.96.0.0/16], overlay: {backend: wireguard, mesh: true},
+  loadBalancerCIDRs: [192.168.1.224/27], loadBalancerZones: [` + zones + "]}}\n"
+
+	for i, name := range siteNodes {
+		labels := "topology.kubernetes.io/zone: " + strings.Split(name, "-")[0]
+		if c.unlabelled {
+			labels = ""
+		}
+
+		spec := "publicKey: " + base64.StdEncoding.EncodeToString(bytes.Repeat([]byte{byte(i + 9)}, 32))
+		if name == "vps" {
+			spec += ", relay: true, addresses: [203.0.113.10]"
+		}
+		text += fmt.Sprintf(`--- {apiVersion: poplin/v1alpha1, kind: Node, metadata: {name: %s, labels: {%s}}, spec: {%s}}
+--- {apiVersion: poplin/v1alpha1, kind: Subnet, metadata: {name: %[1]s}, spec: {node: %[1]s, cidrs: [10.244.%[4]d.0/24]}}
+`, name, labels, spec, i)
+	}
+	return text
+}
+
+func (c siteCase) isFailed(node string) bool {
+	return c.failed != "" && strings.HasPrefix(node, c.failed)
+}
+
+func (c siteCase) view(self string) view.View {
+	var v view.View
+	seen := map[string]netip.AddrPort{}
+
+	for i, name := range siteNodes {
+		p := view.Peer{Name: name, State: view.Alive, Subnets: []netip.Prefix{netip.MustParsePrefix(fmt.Sprintf("10.244.%d.0/24", i))}}
+		p.Pools = map[netip.Addr]bool{netip.MustParseAddr("192.168.1.224"): name != "vps"}
+		if !c.noMesh {
+			p.Inner = []netip.Addr{p.Subnets[0].Addr().Next()}
+		}
+
+		switch {
+		case c.isFailed(name):
+			p.State = view.Failed
+		case c.unseen:
+		case name == "vps":
+			p.Seen = seen
+		case name == "office-1" && !c.oneRouter:
+			seen[name] = netip.MustParseAddrPort("198.51.100.2:51820")
+		default:
+			seen[name] = netip.AddrPortFrom(netip.MustParseAddr("198.51.100.1"), uint16(1000+i))
+		}
+
+		if name == self {
+			v.Self = view.Self{Name: name, Subnets: p.Subnets, Pools: p.Pools, Seen: p.Seen}
+		} else {
+			v.Peers = append(v.Peers, p)
+		}
+	}
+	return v
+}
+
+// deviceService returns a Service whose endpoint is a device beside a node.
+func deviceService(name, spec, node string) string {
+	return fmt.Sprintf(`--- {apiVersion: v1, kind: Service, metadata: {name: %s}, spec: {ports: [{port: 80}], %s}}
+--- {apiVersion: discovery.k8s.io/v1, kind: EndpointSlice, addressType: IPv4, ports: [{port: 80}],
+  metadata: {name: %[1]s, labels: {kubernetes.io/service-name: %[1]s}, annotations: {poplin/reach: through-node}},
+  endpoints: [{addresses: [192.168.1.5], nodeName: %[3]s}]}
+`, name, spec, node)
+}
+
+func TestAddressesStayAtTheirSite(t *testing.T) {
+	const home, all = "home-1 home-2", "home-1 home-2 office-1"
+
+	for name, c := range map[string]siteCase{
+		"bound":               {bound: true, endpointOn: "office-1", announcers: home},
+		"bound, Local":        {bound: true, local: true, endpointOn: "office-1", announcers: home},
+		"bound, node down":    {bound: true, endpointOn: "vps", failed: "home-1", announcers: "home-2"},
+		"bound, site down":    {bound: true, endpointOn: "vps", failed: "home"},
+		"twins":               {endpointOn: "office-1", announcers: "office-1", ambiguous: true},
+		"twins by routers":    {unlabelled: true, endpointOn: "home-2", announcers: home, ambiguous: true},
+		"twins by zones":      {unseen: true, endpointOn: "home-2", announcers: home, ambiguous: true},
+		"twins, site down":    {endpointOn: "vps", failed: "home", ambiguous: true},
+		"zones of one LAN":    {oneRouter: true, endpointOn: "home-1", announcers: all},
+		"one LAN, node down":  {oneRouter: true, unlabelled: true, endpointOn: "vps", failed: "office", announcers: home},
+		"zones, without mesh": {noMesh: true, unseen: true, endpointOn: "home-1", announcers: all},
+	} {
+		t.Run(name, func(t *testing.T) {
+			spec := "type: LoadBalancer"
+			if c.local {
+				spec += ", externalTrafficPolicy: Local"
+			}
+
+			text := c.documents()
+			for i := range 20 {
+				text += deviceService(fmt.Sprint("s", i), spec, c.endpointOn)
+			}
+			config := goldentest.Config(t, text)
+
+			for _, self := range slices.DeleteFunc(slices.Clone(siteNodes), c.isFailed) {
+				out := NewResolver(config).Outside(c.view(self), Host{Node: self})
+
+				var nodes []string
+				for _, a := range out.LoadBalancerAddresses {
+					nodes = append(nodes, a.Node)
+				}
+				slices.Sort(nodes)
+
+				if got := strings.Join(slices.Compact(nodes), " "); got != c.announcers || (len(out.Problems) > 0) != c.ambiguous {
+					t.Errorf("%s selects %q, want %q; problems: %v", self, got, c.announcers, out.Problems)
+				}
+			}
+		})
+	}
+}
+
+func TestDeviceIsReachedThroughItsNode(t *testing.T) {
+	for name, c := range map[string]struct {
+		self, spec, failed string
+		isOld              bool
+		slots              int
+		want               string
+	}{
+		"beside it":  {self: "home-1", slots: 1, want: "192.168.1.5:80 ready"},
+		"other site": {self: "office-1", slots: 1, want: "10.244.0.0:64030 ready; leads to 192.168.1.5:80 through home-1"},
+		"node down":  {self: "office-1", failed: "home-1", want: "home-1 has failed"},
+		"old node":   {self: "office-1", spec: "publishNotReadyAddresses: true", isOld: true, want: "upgrade that node"},
+		"headless":   {self: "office-1", spec: "clusterIP: None", slots: 1, want: "192.168.1.5:80 ready"},
+	} {
+		mesh := siteCase{failed: c.failed}
+		config := goldentest.Config(t, mesh.documents()+deviceService("nas", c.spec, "home-1"))
+		v := mesh.view(c.self)
+		if c.isOld {
+			v.Peer("home-1").Digest = "published"
+		}
+
+		s := config.Services[0]
+		got := NewResolverFor(config, s).Explain(s, v, Host{Node: c.self}, nil)[0].Candidates[0]
+		if got.Slots != c.slots || !strings.Contains(got.To.String()+" "+got.Reason, c.want) {
+			t.Errorf("%s: %+v, want %d slots and %q", name, got, c.slots, c.want)
+		}
+	}
+}
