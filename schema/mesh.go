@@ -74,3 +74,32 @@ func (c *Config) PathAddresses(node string) []netip.Addr {
 	}
 	return out
 }
+
+// Roams reports whether only its key identifies a node. The addresses in its document are then hints: it works with
+// any others, and with none.
+func (c *Config) Roams(node string) bool {
+	if !c.Cluster.Overlay.Mesh {
+		return false
+	}
+
+	n := c.Node(node)
+	return n == nil || !n.External
+}
+
+// TunnelledGossip returns where a node listens for gossip, and true, if gossip travels inside the tunnels.
+func (c *Cluster) TunnelledGossip(node string) (netip.AddrPort, bool) {
+	if !c.Overlay.Mesh {
+		return netip.AddrPort{}, false
+	}
+	return netip.AddrPortFrom(MeshAddress(node, ""), c.Gossip.Port), true
+}
+
+// RelaysAt reports whether n is a relay that other nodes find by a, which is one of its Addresses.
+func (n *Node) RelaysAt(a netip.Addr) bool {
+	if !n.Relay {
+		return false
+	}
+
+	advertised := n.Advertise.Addr()
+	return a == advertised || (a.Is4() != advertised.Is4() && !a.IsPrivate())
+}

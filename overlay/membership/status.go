@@ -58,7 +58,9 @@ func (c *core) peer(name string, now time.Time) Peer {
 		External: node.External, ID: r.ID, KeyDigests: r.Keys, LedgerDigest: r.Ledger, Unverified: c.isUnverified(name),
 	}
 	p.State, p.Stopping = c.peerState(name, now)
-	if len(node.Addresses) > 0 {
+
+	// Only a node whose gossip is tunnelled can leave the addresses of its document.
+	if roams := node.Tunnelled && len(p.Underlay) > 0; !roams && len(node.Addresses) > 0 {
 		p.Underlay = node.Addresses
 	}
 

@@ -105,6 +105,7 @@ var table = map[ProblemCode]struct {
 	"pings-ignored":         {level: warning},
 	"link-unguarded":        {level: warning},
 	"node-address-unused":   {level: warning},
+	"underlay-missing":      {level: warning},
 	"family-missing":        {level: warning},
 	"no-node-port-address":  {level: warning},
 	"no-bridge-rules":       {level: warning},

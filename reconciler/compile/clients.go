@@ -11,7 +11,7 @@ import (
 
 // hasClients reports whether this node has WireGuard clients, and a device for them.
 func (b *builder) hasClients() bool {
-	return len(b.subnets) > 0 && b.tunnelEndpoint().IsValid() && slices.ContainsFunc(b.localPods, (*schema.Pod).IsClient)
+	return len(b.subnets) > 0 && b.canTunnel() && slices.ContainsFunc(b.localPods, (*schema.Pod).IsClient)
 }
 
 // client returns the objects of a pod whose link is a WireGuard session. WireGuard holds it to its addresses.

@@ -160,7 +160,7 @@ func (c *Compiler) Compile(in Input) Result {
 	b := &builder{Input: in, cluster: in.Config.Cluster, localPods: in.Config.PodsOn(in.Host.Node)}
 	b.subnets = OwnSubnets(in.Config, in.Host.Node, slices.Concat(in.View.Self.Subnets, in.View.Self.Lost))
 	b.families = families(in.Config)
-	b.mtu = PodMTU(b.cluster.Overlay, b.Host.Underlay.MTU, b.tunnelEndpoint().Is6())
+	b.mtu = PodMTU(b.cluster.Overlay, b.Host.Underlay.MTU, b.podsFitIPv6Tunnels())
 	var removed, added []*reconciler.Group
 	if !slices.Equal(c.families, b.families) {
 		c.families, removed = b.families, c.services.reset()

@@ -1,6 +1,7 @@
 package compile
 
 import (
+	"cmp"
 	"fmt"
 	"net/netip"
 	"slices"
@@ -19,7 +20,7 @@ import (
 // Peers use the backend that this node publishes, or one that it published until recently,
 // so any peer may use any of the links. The subnets of all peers are therefore valid on each.
 func (b *builder) guard() *reconciler.Group {
-	if len(b.subnets) == 0 || !b.tunnelEndpoint().IsValid() {
+	if len(b.subnets) == 0 || !b.canTunnel() {
 		return nil
 	}
 	g := &reconciler.Group{Name: "nftables guard", Origin: b.origin(b.cluster.Place)}
@@ -92,7 +93,7 @@ func (b *builder) tunnelPorts() []uint16 {
 
 // guardPorts restricts who may send to the ports of tunnels and of gossip.
 func (b *builder) guardPorts(g *reconciler.Group) {
-	outer := schema.FamilyOf(b.tunnelEndpoint())
+	outer := schema.FamilyOf(cmp.Or(b.tunnelEndpoint(), netip.IPv4Unspecified()))
 	for _, port := range b.tunnelPorts() {
 		e := object.Element{Family: outer, Set: object.SetUnknownPeers, Protocol: schema.UDP, Port: port}
 		g.Objects = append(g.Objects, e)

@@ -20,7 +20,12 @@ func (b *builder) host() []*reconciler.Group {
 	if len(b.subnets) == 0 {
 		return nil
 	}
-	b.reportUnusedAddress()
+
+	if b.Config.Roams(b.Host.Node) {
+		b.reportLostAddresses()
+	} else {
+		b.reportUnusedAddress()
+	}
 
 	groups := []*reconciler.Group{b.settings()}
 	seen := map[string]bool{}
@@ -51,6 +56,52 @@ func (b *builder) reportUnusedAddress() {
 			}.WithSeverity())
 		}
 	}
+}
+
+// reportLostAddresses reports that a roaming node has no address, or is a relay and lacks one at which the others call it.
+func (b *builder) reportLostAddresses() {
+	if len(b.Host.Underlay.Addresses) == 0 {
+		b.report(view.Problem{
+			Code: "underlay-missing", Subject: "host",
+			What:   "this host has no address from which it could call other nodes",
+			Remedy: "check its cable or Wi-Fi, its DHCP client, and --underlay if the daemon has that flag",
+		}.WithSeverity())
+		return
+	}
+
+	n := b.node(b.Host.Node)
+	if n == nil {
+		return
+	}
+
+	own := slices.Clone(b.Host.Underlay.Addresses)
+	for _, l := range b.Host.HostLinks {
+		own = append(own, l.Addresses...)
+	}
+
+	for _, a := range n.Addresses {
+		if n.RelaysAt(a) && !slices.Contains(own, a) {
+			b.report(view.Problem{
+				Code: "node-address-unused", Subject: "host",
+				What:   fmt.Sprintf("other nodes call the relay %s at %s, but this host does not have that address", b.Host.Node, a),
+				Remedy: fmt.Sprintf("correct spec.addresses in %s; an address of NAT belongs into spec.advertise", n.Place),
+			}.WithSeverity())
+		}
+	}
+}
+
+// podsFitIPv6Tunnels reports whether the MTU of pods leaves room for an outer IPv6 header. For a roaming node the documents
+// decide, because a running container keeps its MTU while families come and go. The routes to peers follow the family in use.
+func (b *builder) podsFitIPv6Tunnels() bool {
+	if !b.Config.Roams(b.Host.Node) {
+		return b.tunnelEndpoint().Is6()
+	}
+	if family := b.cluster.Overlay.UnderlayFamily; family == "ipv4" || family == "ipv6" {
+		return family == "ipv6"
+	}
+
+	n := b.node(b.Host.Node)
+	return n != nil && len(n.Addresses) > 0 && n.Addresses[0].Is6()
 }
 
 // settings returns the host-wide sysctls, and the routes to the service and pod ranges. The

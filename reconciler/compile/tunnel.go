@@ -14,10 +14,20 @@ const tunnelQueue = 4000
 
 // tunnels returns the devices of all tunnels that this node or a peer uses.
 func (b *builder) tunnels() []*reconciler.Group {
-	if !b.tunnelEndpoint().IsValid() {
+	if !b.canTunnel() {
 		return nil
 	}
-	return append(append(b.vxlans(), b.tunnel(), b.wireguard()), b.meshGroups()...)
+
+	var bound []*reconciler.Group
+	if b.tunnelEndpoint().IsValid() {
+		bound = append(b.vxlans(), b.tunnel())
+	}
+	return append(append(bound, b.wireguard()), b.meshGroups()...)
+}
+
+// canTunnel reports whether this node has tunnels. Those of a roaming node are bound to no address.
+func (b *builder) canTunnel() bool {
+	return b.tunnelEndpoint().IsValid() || b.Config.Roams(b.Host.Node)
 }
 
 // tunnelLinks returns the names of the devices that tunnels returns.

@@ -125,6 +125,10 @@ func isExemptFromForwarding(link string) bool {
 
 // isUnderlay reports whether Underlay has returned a link.
 func (t *Target) isUnderlay(index int) bool {
+	if t.roaming != nil && t.roaming.current.LinkIndex == index {
+		return true
+	}
+
 	for _, u := range t.underlays {
 		if u.LinkIndex == index {
 			return true

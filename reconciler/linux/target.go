@@ -91,6 +91,7 @@ type Target struct {
 	returned          reconciler.Observation // by the last Observe
 	desired           reconciler.State       // of the last Apply
 	underlays         map[string]Underlay
+	roaming           *roaming // nil until RoamingUnderlay is called
 	hostLinks         hostLinks
 	bridgeNF          bool
 	conntrack         object.Conntrack

@@ -122,6 +122,12 @@ func (t *Target) updateInputs(links []kernelLink) {
 		t.underlays[choice] = now
 	}
 
+	if r := t.roaming; r != nil {
+		before := r.current
+		err := r.update(t, links) // the next RoamingUnderlay reports it
+		t.inputsChanged = t.inputsChanged || err != nil || !r.current.equal(before)
+	}
+
 	if t.hostLinks.watched && t.updateHostLinks(links) != nil {
 		t.hostLinks.watched = false // the next HostLinks reports the error
 		t.inputsChanged = true

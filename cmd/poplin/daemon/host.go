@@ -61,6 +61,10 @@ func readHost(ctx context.Context, t targets, o Options, r *revision.Revision) (
 // precedence, then the Node document's addresses, then the default route.
 func findUnderlay(ctx context.Context, t *linux.Target, o Options, r *revision.Revision) (compile.Underlay, error) {
 	node := cmp.Or(r.Config.Node(o.Node), &schema.Node{})
+	if r.Config.Roams(o.Node) {
+		return findRoamingUnderlay(ctx, t, o.Underlay, node, r.Config.Cluster.Overlay.UnderlayFamily)
+	}
+
 	choice := o.Underlay
 	if choice == "" && len(node.Addresses) > 0 {
 		choice = node.Addresses[0].String()
@@ -103,4 +107,19 @@ func findUnderlay(ctx context.Context, t *linux.Target, o Options, r *revision.R
 	out.Addresses = planner.PreferFamily(out.Addresses, family)
 
 	return out, nil
+}
+
+// findRoamingUnderlay is findUnderlay for a node that works with any addresses, and with none.
+func findRoamingUnderlay(ctx context.Context, t *linux.Target, choice string, node *schema.Node, family string) (compile.Underlay, error) {
+	u, err := t.RoamingUnderlay(ctx, choice, planner.PreferFamily(node.Addresses, family))
+	if err != nil {
+		return compile.Underlay{}, err
+	}
+
+	if node.MTU > 0 {
+		u.MTU = min(u.MTU, node.MTU)
+	}
+	return compile.Underlay{
+		Link: u.Link, Addresses: planner.PreferFamily(u.Addresses, family), MTU: u.MTU, OnLink: u.Prefixes, IsBridge: u.IsBridge,
+	}, nil
 }

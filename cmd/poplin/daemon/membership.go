@@ -9,7 +9,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/poplin-net/poplin/cmd/poplin/internal/mesh"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/rollout/runner"
 	"github.com/poplin-net/poplin/cmd/poplin/planner"
 	"github.com/poplin-net/poplin/cmd/poplin/revision"
@@ -230,12 +229,14 @@ func (m *gossipAgent) release(what string) error {
 // gossipBinding returns the address and settings of this node's gossip listener.
 func gossipBinding(c *schema.Config, o Options, underlay []netip.Addr) gossip.Binding {
 	b := gossip.Binding{
-		Address:   netip.AddrPortFrom(underlay[0], c.Cluster.Gossip.Port),
 		Encrypted: c.Cluster.Gossip.Encrypted || !o.UnencryptedGossip, Profile: c.Cluster.Gossip.Profile,
 	}
-	if c.Cluster.Overlay.Mesh {
-		b.Address, b.Tunnelled = mesh.GossipAddress(c.Cluster, o.Node), true
-	} else if n := c.Node(o.Node); n != nil {
+	if b.Address, b.Tunnelled = c.Cluster.TunnelledGossip(o.Node); b.Tunnelled {
+		return b
+	}
+
+	b.Address = netip.AddrPortFrom(underlay[0], c.Cluster.Gossip.Port)
+	if n := c.Node(o.Node); n != nil {
 		b.Advertise = n.Advertise
 		// The first underlay address has the family of the tunnels.
 		for _, a := range underlay {
@@ -307,8 +308,10 @@ func membershipSettings(r runner.Allowed, self string) membership.Settings {
 			Name: n.Meta.Name.Name, Addresses: planner.UnderlayAddresses(n), Local: n.Addresses, Gossip: n.Advertise, External: n.External,
 			PublicKey: n.PublicKey,
 		}
-		if c.Cluster.Overlay.Mesh {
-			node.Gossip, node.Local, node.Tunnelled = mesh.GossipAddress(c.Cluster, node.Name), nil, true
+		if at, isTunnelled := c.Cluster.TunnelledGossip(node.Name); isTunnelled {
+			node.Gossip = at
+			node.Local = nil
+			node.Tunnelled = true
 		}
 		s.Roster = append(s.Roster, node)
 	}

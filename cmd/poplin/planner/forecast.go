@@ -120,7 +120,8 @@ func ForecastUnderlay(before, after *schema.Config, node string, addresses []net
 		return n != nil && (len(n.Addresses) == 0 || slices.Contains(addresses, n.Addresses[0]))
 	}
 	was, will := before.Node(node), after.Node(node)
-	if will != nil && !usesAddressOf(will) && (was == nil || usesAddressOf(was)) {
+	isBinding := will != nil && (!after.Roams(node) || slices.ContainsFunc(will.Addresses, will.RelaysAt))
+	if isBinding && !usesAddressOf(will) && (was == nil || usesAddressOf(was)) {
 		found := addresses
 		addresses = slices.Clone(will.Addresses)
 		for _, a := range found {

@@ -122,9 +122,9 @@ func UnderlayAddresses(n *schema.Node) []netip.Addr {
 }
 
 // PublishedAddresses returns the underlay addresses that a node publishes: those
-// of its document, or else those that it found on its host.
+// of its document, or else those that it found on its host. A roaming node always publishes the latter.
 func PublishedAddresses(c *schema.Config, node string, found []netip.Addr) []netip.Addr {
-	if n := c.Node(node); n != nil && n.Advertise.Addr().IsValid() {
+	if n := c.Node(node); n != nil && n.Advertise.Addr().IsValid() && !c.Roams(node) {
 		return UnderlayAddresses(n)
 	}
 	return found

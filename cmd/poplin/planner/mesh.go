@@ -16,8 +16,8 @@ import (
 func joinMesh(c *schema.Config, p *view.Peer) {
 	p.Backend = ConfiguredBackend(c.Cluster, p.Name)
 
-	for _, a := range p.Underlay {
-		p.Endpoints = append(p.Endpoints, netip.AddrPortFrom(a, c.Cluster.Overlay.Port))
+	if n := c.Node(p.Name); n != nil {
+		locate(c.Cluster, n, p)
 	}
 
 	for _, s := range compile.OwnSubnets(c, p.Name, p.Subnets) {

@@ -22,13 +22,13 @@ func MayRevoke(log history.Log, current, next Documents) bool {
 
 // checkRelays returns a reason if a revision leaves a node that nobody can find, unless it does so by revoking the last relay.
 func checkRelays(before, after *schema.Config) string {
-	if !after.Cluster.Overlay.Mesh || len(after.Relays()) > 0 {
+	if len(after.Relays()) > 0 {
 		return ""
 	}
 
 	hasDemoted := slices.ContainsFunc(before.Relays(), func(name string) bool { return after.Node(name) != nil })
 	for _, n := range after.Nodes {
-		if n.Advertise.Addr().IsValid() {
+		if n.Advertise.Addr().IsValid() || !after.Roams(n.Meta.Name.Name) {
 			continue
 		}
 

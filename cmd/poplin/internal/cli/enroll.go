@@ -72,7 +72,7 @@ func (f *enrollFlags) run(c *cobra.Command) error {
 
 // host describes this host. The flags of a running daemon count where the command has none.
 func (f *enrollFlags) host(c *cobra.Command) (nodekeys.Host, error) {
-	host := nodekeys.Host{Node: f.node, StateDir: f.stateDir}
+	host := nodekeys.Host{Node: f.node, StateDir: f.stateDir, IsChosen: f.underlay != ""}
 	host.Addresses = func() ([]netip.Addr, error) { return nodekeys.UnderlayAddresses(c.Context(), f.stateDir, f.underlay) }
 
 	for _, text := range f.subnets {

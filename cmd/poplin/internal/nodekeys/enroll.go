@@ -27,6 +27,8 @@ type Host struct {
 	Subnets []netip.Prefix
 	// Addresses returns the host's underlay addresses. It may be nil if there is a Node document.
 	Addresses func() ([]netip.Addr, error)
+	// IsChosen says that the user has chosen these addresses, so a new Node lists them in any case.
+	IsChosen bool
 }
 
 // Enrollment has the documents that a host needs for node keys. Those with a Place replace the document there.
@@ -122,7 +124,18 @@ func (e *Enrollment) addNode(h Host) (err error) {
 
 	e.Node.Meta.Name.Name = h.Node
 	e.Node.Addresses, err = h.Addresses()
+
+	// Relays find a host wherever it is. A public one keeps its addresses, so that it can become a relay.
+	if len(h.Config.Relays()) > 0 && !h.IsChosen && (len(e.Node.Addresses) == 0 || isBehindNAT(e.Node.Addresses[0])) {
+		e.Node.Addresses = nil
+		return nil
+	}
 	return err
+}
+
+func isBehindNAT(a netip.Addr) bool {
+	carrierNAT := netip.MustParsePrefix("100.64.0.0/10") // RFC 6598
+	return a.IsPrivate() || carrierNAT.Contains(a)
 }
 
 // addSubnets pins the subnets that the host has claimed, so that its pods keep their addresses, or else a free one.

@@ -150,3 +150,30 @@ func TestEnrollWarnsOfAnotherHostWithTheName(t *testing.T) {
 		}
 	}
 }
+
+func meshWith(relay string) string {
+	return strings.Replace(cluster, "spec: {", "spec: {overlay: {backend: wireguard, mesh: true}, ", 1) +
+		document("Node", "vps", relay+", publicKey: 1B3Jz8tFXxUn/G2UnUPRIiiZiNFsA4Iwuw62SidyCBE=") +
+		document("Subnet", "vps", "node: vps, cidrs: [10.244.0.0/24]")
+}
+
+func TestEnrollPinsNoLease(t *testing.T) {
+	for _, c := range []struct {
+		address, relay     string
+		isChosen, isListed bool
+	}{
+		{address: "192.168.1.10", relay: "true"},
+		{address: "100.64.0.7", relay: "true"},
+		{address: "192.168.1.10", relay: "true", isChosen: true, isListed: true},
+		{address: "192.168.1.10", relay: "false", isListed: true},
+		{address: "203.0.113.7", relay: "true", isListed: true},
+	} {
+		h := newHost(t, meshWith("addresses: [192.0.2.1], relay: "+c.relay))
+		h.IsChosen = c.isChosen
+		h.Addresses = func() ([]netip.Addr, error) { return []netip.Addr{netip.MustParseAddr(c.address)}, nil }
+
+		if text := enroll(t, h); strings.Contains(text, c.address) != c.isListed {
+			t.Errorf("%+v:\n%s", c, text)
+		}
+	}
+}

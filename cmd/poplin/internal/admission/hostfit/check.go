@@ -62,7 +62,7 @@ func newChecker(config *schema.Config, node string, facts Facts) *checker {
 	}
 
 	switch self := config.Node(node); {
-	case self != nil && len(self.Addresses) > 0:
+	case self != nil && len(self.Addresses) > 0 && !c.hasRoamed(self):
 		c.underlay = self.Addresses
 		c.hasUnderlay = true
 	case len(facts.Underlay) > 0:

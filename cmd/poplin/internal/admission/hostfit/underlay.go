@@ -23,6 +23,9 @@ func (c *checker) checkNodeAddresses() {
 		if !a.IsGlobalUnicast() || slices.Contains(c.addresses(), a) || slices.Contains(c.Managed, a) {
 			continue
 		}
+		if c.config.Roams(c.node) && !node.RelaysAt(a) {
+			continue
+		}
 
 		selectsLink := i == 0 && c.UnderlayFromNode
 		if !selectsLink && (!c.isUsedByPeers(node, a) || c.mayBeTranslated(a)) {
@@ -36,6 +39,12 @@ func (c *checker) checkNodeAddresses() {
 				node.Place),
 		}.WithSeverity()})
 	}
+}
+
+// hasRoamed reports whether this node has left an address of its document, and works with what the host has now.
+func (c *checker) hasRoamed(node *schema.Node) bool {
+	isGone := func(a netip.Addr) bool { return !slices.Contains(c.addresses(), a) }
+	return c.config.Roams(c.node) && len(c.Links) > 0 && slices.ContainsFunc(node.Addresses, isGone)
 }
 
 // isUsedByPeers reports whether other nodes send gossip or the packets of pods to an address of a node.

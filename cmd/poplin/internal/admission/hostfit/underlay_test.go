@@ -122,3 +122,19 @@ func TestNodeWithoutAddresses(t *testing.T) {
 		t.Errorf("before the first round, an idle bridge causes %s", got)
 	}
 }
+
+func TestStaleLeaseHoldsOnlyARelay(t *testing.T) {
+	facts := plainHost()
+	facts.UnderlayFromNode = true
+
+	for spec, isHeld := range map[string]bool{"": false, ", relay: true": true, ", relay: true, advertise: 203.0.113.1": false} {
+		before := withNode(t, "addresses: [192.0.2.1]"+spec, "")
+		next := withNode(t, "addresses: [192.168.1.10]"+spec, "")
+		before.Cluster.Overlay.Mesh = true
+		next.Cluster.Overlay.Mesh = true
+
+		if reason := HoldBack(before, next, "a", facts); (reason != "") != isHeld {
+			t.Errorf("%q: %q", spec, reason)
+		}
+	}
+}
