@@ -186,6 +186,10 @@ type Node struct {
 	PublicKey string
 	// Relay says that all nodes of a mesh reach this one, and each other through it.
 	Relay bool
+	// AdvertiseName and AdvertisePort are the DNS name and the UDP port in advertise. They are set only in a mesh, where
+	// they lead to the node's WireGuard device. With a name, Advertise has its default.
+	AdvertiseName string `json:",omitempty"`
+	AdvertisePort uint16 `json:",omitempty"`
 }
 
 // Subnet is a range of pod addresses that is pinned to a node, or that any node

@@ -86,20 +86,28 @@ func (c *Config) Roams(node string) bool {
 	return n == nil || !n.External
 }
 
-// TunnelledGossip returns where a node listens for gossip, and true, if gossip travels inside the tunnels.
-func (c *Cluster) TunnelledGossip(node string) (netip.AddrPort, bool) {
-	if !c.Overlay.Mesh {
-		return netip.AddrPort{}, false
-	}
-	return netip.AddrPortFrom(MeshAddress(node, ""), c.Gossip.Port), true
-}
-
 // RelaysAt reports whether n is a relay that other nodes find by a, which is one of its Addresses.
 func (n *Node) RelaysAt(a netip.Addr) bool {
-	if !n.Relay {
+	if !n.Relay || n.AdvertiseName != "" {
 		return false
 	}
 
 	advertised := n.Advertise.Addr()
 	return a == advertised || (a.Is4() != advertised.Is4() && !a.IsPrivate())
+}
+
+// Endpoint returns the name or address, and the UDP port, at which the documents place the WireGuard device of a node.
+// host is "" if they have neither.
+func (n *Node) Endpoint(c *Cluster) (host string, port uint16) {
+	host = n.AdvertiseName
+	if a := n.Advertise.Addr(); host == "" && a.IsValid() {
+		host = a.String()
+	}
+
+	// Release 0.3.0 ignored the port. That of gossip remains from before the mesh, and an external node gets no second try.
+	isLeftOver := n.AdvertiseName == "" && (n.AdvertisePort == c.Gossip.Port || n.External)
+	if n.AdvertisePort == 0 || isLeftOver {
+		return host, c.Overlay.WireGuardPort()
+	}
+	return host, n.AdvertisePort
 }

@@ -12,8 +12,6 @@ import (
 // meshAskers are the packages that may read Overlay.Mesh. Others ask schema for the fact that they need,
 // such as Cluster.InnerRanges, so that they cannot forget the mesh.
 var meshAskers = []string{
-	"cmd/poplin/daemon",
-	"cmd/poplin/internal/admission",
 	"cmd/poplin/internal/mesh",
 	"cmd/poplin/lab",
 	"cmd/poplin/planner",

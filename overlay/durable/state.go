@@ -52,6 +52,8 @@ const (
 	Revoked Name = "revoked.json"
 	// Served lists the services that have had an endpoint.
 	Served Name = "served.json"
+	// NodeNames has the last addresses of the DNS names that nodes advertise.
+	NodeNames Name = "node-names.json"
 )
 
 // Names returns the files that `poplin cleanup` removes. Sysctls is not among them:
@@ -60,7 +62,7 @@ func Names() []Name {
 	return []Name{
 		Identity, Claims, Ledger, DamagedLedger, Namespaces, Files, Addresses, PodHistory, Backends, Readiness, DNSAddresses,
 		Containers, Documents, DroppedClaims, Rollout, History, WireGuardKey, ContainerLinks, ContainerOptions, NextKey, FormerKeys, Revoked,
-		Served,
+		Served, NodeNames,
 	}
 }
 
@@ -69,14 +71,16 @@ func (n Name) In(dir string) string { return filepath.Join(dir, string(n)) }
 
 // version is the version of the layout of the directory. A changed layout needs the next
 // version, a migration in read, and a fixture: see CONTRIBUTING.md.
-const version = 6
+const version = 7
 
 // version returns the version that gave a file its layout. The file is written with that one, so
 // that older releases still read the files that have not changed.
 func (n Name) version() int {
 	switch n {
-	case Served:
+	case NodeNames:
 		return version
+	case Served:
+		return 6
 	case FormerKeys, Revoked:
 		return 5
 	case NextKey:

@@ -106,6 +106,7 @@ var table = map[ProblemCode]struct {
 	"link-unguarded":        {level: warning},
 	"node-address-unused":   {level: warning},
 	"underlay-missing":      {level: warning},
+	"node-name-unresolved":  {level: warning},
 	"family-missing":        {level: warning},
 	"no-node-port-address":  {level: warning},
 	"no-bridge-rules":       {level: warning},

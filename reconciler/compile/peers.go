@@ -82,6 +82,12 @@ func (b *builder) node(name string) *schema.Node {
 // not only those that announce it: a peer may still follow a revision in which this node had that backend.
 // key is the peer's public key, or "".
 func (b *builder) peerSubnetObjects(p view.Peer, subnet netip.Prefix, key string) []reconciler.Object {
+	if len(p.Endpoints) > 0 && key != "" { // an external node of a mesh
+		if session := b.directSession(p, key); session.Endpoint.IsValid() || !b.tunnelEndpoint().IsValid() {
+			return []reconciler.Object{allow(session, subnet), b.wireguardRoute(p, subnet)}
+		}
+	}
+
 	var out []reconciler.Object
 	kind, endpoint := schema.Backend(p.Backend.Kind), b.underlayOf(p)
 	if b.usesUDP && endpoint.IsValid() {

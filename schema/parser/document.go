@@ -88,7 +88,7 @@ type completed struct {
 // clusterKey formats the settings of a Cluster that complete reads.
 func clusterKey(c *schema.Cluster) string {
 	return fmt.Sprint(c.ServiceCIDRs, c.DNS.Addresses, c.DNS.Enabled, c.NodePortRange, c.Masquerade.Enabled, c.Gossip.Port,
-		c.PodCIDRs, c.ExternalIPCIDRs, c.LoadBalancerCIDRs)
+		c.PodCIDRs, c.ExternalIPCIDRs, c.LoadBalancerCIDRs, c.Overlay.Mesh)
 }
 
 // complete applies the Cluster's settings. The result is kept until the file or
@@ -110,7 +110,10 @@ func (doc *document) complete(cluster *schema.Cluster, key string) {
 		out.subnet = &subnet
 	case doc.node != nil:
 		node := *doc.node
-		if node.Advertise.Port() == 0 {
+		if !cluster.Overlay.Mesh {
+			node.AdvertisePort = 0 // the port is that of gossip
+		}
+		if node.Advertise.Port() == 0 || cluster.Overlay.Mesh {
 			node.Advertise = netip.AddrPortFrom(node.Advertise.Addr(), cluster.Gossip.Port)
 		}
 		out.node = &node

@@ -2,7 +2,9 @@ package parser
 
 import (
 	"math"
+	"net"
 	"net/netip"
+	"strconv"
 
 	"github.com/poplin-net/poplin/schema"
 	"github.com/poplin-net/poplin/schema/internal/syntax"
@@ -41,29 +43,33 @@ func mayRepeat(cluster *schema.Cluster, a netip.Addr) bool {
 // meshRules checks that each node can be found: by its address, or through a relay.
 func (c *checker) meshRules() {
 	isMesh, relays := c.config.Cluster.Overlay.Mesh, c.config.Relays()
-	relayAt := map[netip.Addr]*document{}
+	relayAt := map[string]*document{}
 
 	for _, doc := range c.nodes {
 		n := doc.node
 		address := n.Advertise.Addr()
+		host, port := n.Endpoint(c.config.Cluster)
+		endpoint := net.JoinHostPort(host, strconv.Itoa(int(port)))
 
-		switch other := relayAt[address]; {
+		switch other := relayAt[endpoint]; {
+		case n.AdvertiseName != "" && !isMesh:
+			c.refuse(doc, "/spec/advertise", "%q is not an IP address; a DNS name requires spec.overlay.mesh of the Cluster", host)
 		case len(n.Addresses) == 0 && (!isMesh || n.External):
 			c.refuse(doc, "/spec", "missing field %q; only nodes with a daemon in a mesh can do without it", "addresses")
 		case n.Relay && n.External:
 			c.refuse(doc, "/spec/relay", "an external node cannot be a relay")
 		case n.Relay && !isMesh:
 			c.warn(doc, "/spec/relay", "relay has no effect without spec.overlay.mesh of the Cluster")
-		case n.Relay && !address.IsValid():
+		case n.Relay && host == "":
 			c.refuse(doc, "/spec/relay", "a relay requires addresses or advertise, at which all nodes reach it")
 		case n.Relay && other != nil:
-			c.refuse(doc, "/spec/relay", "the relay's address %s is already used by %s at %s", address, other.object(), other.meta.Place)
+			c.refuse(doc, "/spec/relay", "the relay's address %s is already used by %s at %s", endpoint, other.object(), other.meta.Place)
 		case n.Relay:
-			relayAt[address] = doc
-			if mayRepeat(c.config.Cluster, address) {
+			relayAt[endpoint] = doc
+			if n.AdvertiseName == "" && mayRepeat(c.config.Cluster, address) {
 				c.warn(doc, "/spec/relay", "other sites cannot reach the private address %s; write the public one into advertise", address)
 			}
-		case !address.IsValid() && len(relays) == 0: // no error, or the last relay could not be revoked
+		case host == "" && len(relays) == 0: // no error, or the last relay could not be revoked
 			c.warn(doc, "/spec", "a Node without addresses needs a relay; set relay: true in a Node that all others reach")
 		}
 	}
@@ -74,14 +80,20 @@ func (c *checker) meshRules() {
 	}
 }
 
-// advertisedPortRule warns about a port in advertise. It is the port of gossip, which a mesh carries inside its tunnels.
+// advertisedPortRule warns about a port in advertise that other nodes do not call; see schema.Node.Endpoint.
 func (c *checker) advertisedPortRule() {
-	overlayPort := c.config.Cluster.Overlay.Port
-
 	for _, doc := range c.nodes {
-		if port := doc.node.Advertise.Port(); port != 0 && port != overlayPort {
-			c.warn(doc, "/spec/advertise", "the port %d has no effect in a mesh: other nodes call UDP port %d, so forward that one",
-				port, overlayPort)
+		written := doc.node.AdvertisePort
+		_, called := doc.node.Endpoint(c.config.Cluster)
+
+		switch {
+		case written == 0 || written == called:
+		case doc.node.External:
+			c.warn(doc, "/spec/advertise", "the port %d of an external node counts only after a DNS name: other nodes call UDP port %d",
+				written, called)
+		default:
+			c.warn(doc, "/spec/advertise", "the port %d is that of gossip, and has no effect in a mesh: other nodes call UDP port %d",
+				written, called)
 		}
 	}
 }

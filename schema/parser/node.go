@@ -43,9 +43,14 @@ func (c *conversion) node(spec *syntax.Node) *schema.Node {
 	if len(out.Addresses) > 0 {
 		out.Advertise = netip.AddrPortFrom(out.Addresses[0], 0)
 	}
-	if text := spec.String("advertise"); text != "" {
-		out.Advertise, _ = formats.ParseIPPort(text)
-		c.unicast("/spec/advertise", out.Advertise.Addr())
+
+	text := spec.String("advertise")
+	if at, isAddress := formats.ParseIPPort(text); isAddress {
+		out.Advertise = at
+		out.AdvertisePort = at.Port()
+		c.unicast("/spec/advertise", at.Addr())
+	} else {
+		out.AdvertiseName, out.AdvertisePort = formats.SplitNamePort(text)
 	}
 	return out
 }

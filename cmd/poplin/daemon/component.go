@@ -13,6 +13,7 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/internal/containers"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/delivery"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/mesh"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/mesh/names"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/monitor"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/problems"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/projects"
@@ -151,12 +152,18 @@ func (n *node) newComponents() []component {
 		ConfigDir: o.ConfigDir, Documents: n.documents.Follower, Members: n.gossip.snapshot, Kick: n.kick, Log: o.Log,
 	})
 
+	nodeNames := n.saved.nodeNames
+	resolveNames := func(ctx context.Context) error {
+		return nodeNames.Run(ctx, names.Peers{Relayed: n.live.mesh.Relayed, Sessions: t.wireguard.Sessions}, n.kick)
+	}
+
 	return []component{
 		{prepare: n.host.Prepare, problems: n.host.Problems, costly: true},
 		{run: disk.Run, problems: disk.Problems},
 		{problems: n.firewall.Problems, describe: n.firewall.Describe},
 		{run: t.Run, prepare: prepareForTunnels, problems: t.Problems, describe: t.Describe},
 		{finish: n.backend.Finish},
+		{run: resolveNames, prepare: nodeNames.Prepare, problems: nodeNames.Problems},
 		{prepare: publisher.Prepare, finish: publisher.Finish, problems: publisher.Problems},
 		{run: n.live.mesh.Run, prepare: n.live.mesh.Prepare, problems: n.live.mesh.Problems, describe: n.live.mesh.Describe},
 		{describe: clients.Sessions{Devices: t.wireguard}.Describe},

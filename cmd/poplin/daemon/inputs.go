@@ -6,6 +6,7 @@ import (
 
 	"github.com/poplin-net/poplin/cmd/poplin/internal/containers"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/mesh"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/mesh/names"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/monitor"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/projects"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/rollout/runner"
@@ -19,7 +20,7 @@ import (
 )
 
 // savedState has the inputs that come from the state directory. Only rounds change it, except
-// for spool, keys and attached, which are safe for concurrent use.
+// for spool, keys, attached and nodeNames, which are safe for concurrent use.
 type savedState struct {
 	spool          *durable.Spool
 	addresses      map[schema.Name][]netip.Addr // of this node's pods
@@ -29,6 +30,7 @@ type savedState struct {
 	dns            dnsHistory
 	keys           *wireguard.Keys
 	attached       *containers.Attached
+	nodeNames      *names.Resolver
 }
 
 // loadState reads the state directory. An unreadable file is an error: without it, pods would
@@ -50,6 +52,7 @@ func loadState(o Options) (*savedState, error) {
 		return nil, err
 	}
 
+	s.nodeNames = names.Open(s.spool, o.Log)
 	if s.dns, err = loadDNSHistory(s.spool); err != nil {
 		o.Log.Warn("former addresses of the DNS server are unknown", "error", err)
 	}
@@ -130,6 +133,7 @@ func (g *gatherer) read(ctx context.Context, r runner.Allowed, observed reconcil
 	}
 	in.PublicKey = g.saved.keys.Public()
 	in.NextKey = g.saved.keys.Next()
+	in.NodeNames = g.saved.nodeNames.Addresses()
 	g.saved.addAddresses(&in, r)
 
 	if in.Gossip {

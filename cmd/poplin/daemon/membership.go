@@ -231,7 +231,8 @@ func gossipBinding(c *schema.Config, o Options, underlay []netip.Addr) gossip.Bi
 	b := gossip.Binding{
 		Encrypted: c.Cluster.Gossip.Encrypted || !o.UnencryptedGossip, Profile: c.Cluster.Gossip.Profile,
 	}
-	if b.Address, b.Tunnelled = c.Cluster.TunnelledGossip(o.Node); b.Tunnelled {
+	if b.Address = c.Cluster.InnerGossip(o.Node); b.Address.IsValid() {
+		b.Tunnelled = true
 		return b
 	}
 
@@ -308,7 +309,7 @@ func membershipSettings(r runner.Allowed, self string) membership.Settings {
 			Name: n.Meta.Name.Name, Addresses: planner.UnderlayAddresses(n), Local: n.Addresses, Gossip: n.Advertise, External: n.External,
 			PublicKey: n.PublicKey,
 		}
-		if at, isTunnelled := c.Cluster.TunnelledGossip(node.Name); isTunnelled {
+		if at := c.Cluster.InnerGossip(node.Name); at.IsValid() {
 			node.Gossip = at
 			node.Local = nil
 			node.Tunnelled = true

@@ -10,6 +10,7 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/api"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/admission/hostfit"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/containers"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/mesh/names"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/rollout/runner"
 	"github.com/poplin-net/poplin/cmd/poplin/planner"
 	"github.com/poplin-net/poplin/cmd/poplin/report"
@@ -57,6 +58,7 @@ func (n *node) plan(ctx context.Context, next *revision.Revision, facts *hostfit
 
 	in := f.reading.complete(new(containers.Pods)).Inputs
 	in.Facts = facts
+	notes := names.Preview(ctx, &in)
 
 	plan, err := report.Plan(report.PlanInput{
 		Current: f.last.Inputs.Revision, Result: f.last.Result, Next: in, Compiler: f.compiler, Conflicts: f.observed.Conflicts,
@@ -66,6 +68,8 @@ func (n *node) plan(ctx context.Context, next *revision.Revision, facts *hostfit
 			return f.engine.Plan(f.observed, reconciler.Desired{State: result.State, Cause: cause})
 		},
 	})
+	plan.Notes = append(plan.Notes, notes...)
+
 	if err == nil && n.survey != nil {
 		n.survey.AddToPlan(ctx, &plan, in.Revision.Config)
 	}

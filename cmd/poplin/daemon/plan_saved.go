@@ -13,6 +13,7 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/internal/admission/history"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/admission/hostfit"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/containers"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/mesh/names"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/monitor"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/rollout/runner"
 	"github.com/poplin-net/poplin/cmd/poplin/planner"
@@ -35,6 +36,8 @@ type savedNode struct {
 	accepted      []*revision.Revision
 	history       history.Log
 	observed      reconciler.Observation
+
+	unresolved []string // notes on the names of nodes
 }
 
 // readLocalState reads the state of this host. It changes nothing. If next is nil, the last good copy of
@@ -106,6 +109,7 @@ func (s *savedNode) gather(ctx context.Context, g gatherer, facts *hostfit.Facts
 	}
 	read.apart.Facts = facts
 	s.next = read.complete(new(containers.Pods)).Inputs
+	s.unresolved = names.Preview(ctx, &s.next)
 
 	if s.current.Revision != nil {
 		read.apart.Revision = s.current.Revision
@@ -165,6 +169,8 @@ func planLocal(ctx context.Context, o Options, next *revision.Revision) (api.Pla
 	if plan.HeldBack != "" {
 		plan.Notes = append(plan.Notes, "a starting daemon accepts a removal if most other nodes follow the revision already")
 	}
+
+	plan.Notes = append(plan.Notes, s.unresolved...)
 	return plan, nil
 }
 

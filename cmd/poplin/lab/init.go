@@ -129,6 +129,8 @@ func (h *initHost) mountAll(log *slog.Logger) error {
 	}
 	if err := mountEtc(); err != nil {
 		log.Warn("the hosts share the machine's /etc", "error", err)
+	} else if err := extendHostsFile(h.HostsLines); err != nil {
+		return err
 	}
 	if err := unix.Mount("sysfs", "/sys", "sysfs", unix.MS_NOSUID|unix.MS_NODEV|unix.MS_NOEXEC, ""); err != nil {
 		log.Warn("the hosts see the machine's /sys", "error", err)

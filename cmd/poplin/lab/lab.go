@@ -68,6 +68,10 @@ type Host struct {
 	SiteAddresses []netip.Addr
 	// RandomPorts and NoFirewall make a router differ from most of those at home.
 	RandomPorts, NoFirewall bool
+	// ForwardedPorts are the UDP ports that a router forwards into its site.
+	ForwardedPorts map[uint16]netip.AddrPort `json:",omitempty"`
+	// HostsLines are added to /etc/hosts, for the names that nodes advertise.
+	HostsLines string `json:",omitempty"`
 	// Tree is the directory of documents, an absolute path.
 	Tree string
 	// Daemon has the daemon's arguments, without --config, which is Tree. If it is

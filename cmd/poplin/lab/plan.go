@@ -62,6 +62,8 @@ func Plan(o Options) (*Lab, *schema.Config, error) {
 	if lab.Hosts, err = topology(nodes); err != nil {
 		return nil, nil, err
 	}
+	addEndpoints(config, lab.Hosts)
+
 	for i, n := range nodes {
 		lab.Hosts[i].Tree = tree
 		if !o.NoDaemon && !n.External {

@@ -4,6 +4,7 @@ package lab
 
 import (
 	"cmp"
+	"encoding/binary"
 	"fmt"
 	"net/netip"
 	"slices"
@@ -25,7 +26,7 @@ const routerLabel = "lab.poplin/router"
 // behind the router of its zone, or behind one of its own.
 func siteOf(n *schema.Node) string {
 	isPrivate := len(n.Addresses) == 0 || n.Addresses[0].Is4() && n.Addresses[0].IsPrivate()
-	if n.Relay || n.External || !isPrivate {
+	if (n.Relay && !isForwarded(n)) || n.External || !isPrivate {
 		return ""
 	}
 	return cmp.Or(n.Labels[schema.ZoneLabel], n.Name.Name)
@@ -45,6 +46,7 @@ func siteTopology(nodes []*schema.Node) ([]Host, error) {
 
 	for i, site := range sites {
 		router := &schema.Node{Addresses: []netip.Addr{netip.AddrFrom4([4]byte{198, 18, byte(i), 2})}} // RFC 2544
+		router.Addresses = append(forwardedAddresses(nodes, site), router.Addresses...)[:1]
 		router.Name.Name = site + "-router"
 		public = append(public, router)
 	}
@@ -159,13 +161,23 @@ func (h *initHost) connectSite() error {
 	add(nftables.Chain{
 		Name: "out", Type: nftables.ChainTypeNAT, Hooknum: nftables.ChainHookPostrouting, Priority: nftables.ChainPriorityNATSource,
 	}, expr.MetaKeyOIFNAME, &expr.Masq{FullyRandom: h.RandomPorts})
+
+	for port, to := range h.ForwardedPorts {
+		add(nftables.Chain{
+			Name: "ports", Type: nftables.ChainTypeNAT, Hooknum: nftables.ChainHookPrerouting, Priority: nftables.ChainPriorityNATDest,
+		}, expr.MetaKeyIIFNAME, forwardPort(port, to)...)
+	}
 	if h.NoFirewall {
 		return conn.Flush()
 	}
 
+	zero := make([]byte, 4)
 	add(nftables.Chain{
 		Name: "in", Type: nftables.ChainTypeFilter, Hooknum: nftables.ChainHookPrerouting, Priority: nftables.ChainPriorityFilter,
 	}, expr.MetaKeyIIFNAME, &expr.Ct{Key: expr.CtKeyDIRECTION, Register: 1}, &expr.Cmp{Register: 1, Data: []byte{expr.CtDirOriginal}},
+		&expr.Ct{Key: expr.CtKeySTATUS, Register: 1},
+		&expr.Bitwise{SourceRegister: 1, DestRegister: 1, Len: 4, Mask: binary.NativeEndian.AppendUint32(nil, statusDNAT), Xor: zero},
+		&expr.Cmp{Register: 1, Data: zero},
 		&expr.Verdict{Kind: expr.VerdictDrop})
 
 	return conn.Flush()

@@ -60,10 +60,13 @@ func outdatedLines(before, after *schema.Config, was, now *schema.Pod) []string 
 	a, b := before.Cluster, after.Cluster
 	isGone := func(server netip.Addr) bool { return !b.DNS.Enabled || !slices.Contains(b.DNS.Addresses, server) }
 
+	oldHost, oldPort := oldNode.Endpoint(a)
+	newHost, newPort := newNode.Endpoint(b)
+
 	note("Address", !slices.Equal(was.StaticIPs, now.StaticIPs))
 	note("DNS", a.DNS.Enabled && (slices.ContainsFunc(a.DNS.Addresses, isGone) || a.DNS.Domain != b.DNS.Domain))
 	note("PublicKey", oldNode.PublicKey != newNode.PublicKey)
-	note("Endpoint", oldNode.Advertise.Addr() != newNode.Advertise.Addr() || a.Overlay.WireGuardPort() != b.Overlay.WireGuardPort())
+	note("Endpoint", oldHost != newHost || oldPort != newPort)
 	note("AllowedIPs", !changes.Covers(compile.ClusterRanges(a, nil), compile.ClusterRanges(b, nil)))
 	return lines
 }

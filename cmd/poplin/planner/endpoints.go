@@ -1,8 +1,11 @@
 package planner
 
 import (
+	"cmp"
+	"net"
 	"net/netip"
 	"slices"
+	"strconv"
 
 	"github.com/poplin-net/poplin/reconciler/view"
 	"github.com/poplin-net/poplin/schema"
@@ -10,10 +13,24 @@ import (
 
 // locate sets the endpoints of a peer in a mesh, and its likeliest address of each family. The addresses that it has
 // published come before the hints in its document. They come after the fixed ones, which a commit must be able to move
-// while no record arrives.
-func locate(c *schema.Cluster, n *schema.Node, p *view.Peer) {
+// while no record arrives. resolved is Inputs.NodeNames.
+func locate(c *schema.Cluster, n *schema.Node, p *view.Peer, resolved map[string][]netip.Addr) {
+	advertised := resolved[n.AdvertiseName]
+	_, port := n.Endpoint(c)
+	if n.AdvertiseName == "" && port != c.Overlay.Port {
+		advertised = []netip.Addr{n.Advertise.Addr()}
+	}
+	addEndpoints(p, advertised, port)
+
+	if n.External {
+		addEndpoints(p, p.Underlay, c.Overlay.Port)
+		return
+	}
+
+	// Neighbours need the private addresses if the router has no hairpin NAT. The advertised ones get the overlay's port, too:
+	// release 0.3.0 called only that, and routers do not translate ports of IPv6.
 	addresses := slices.Concat(fixedAddresses(n), p.Underlay, n.Addresses)
-	addEndpoints(p, addresses, c.Overlay.Port)
+	addEndpoints(p, slices.Concat(addresses, advertised), c.Overlay.Port)
 
 	p.Underlay = nil
 	for _, a := range addresses {
@@ -34,4 +51,20 @@ func addEndpoints(p *view.Peer, addresses []netip.Addr, port uint16) {
 // fixedAddresses returns the addresses in the document of a roaming node that are more than hints.
 func fixedAddresses(n *schema.Node) []netip.Addr {
 	return slices.DeleteFunc(UnderlayAddresses(n), func(a netip.Addr) bool { return slices.Contains(n.Addresses, a) && !n.RelaysAt(a) })
+}
+
+// endpointText returns the endpoint of a node as HOST:PORT, or "" if its document has none.
+func endpointText(c *schema.Cluster, n *schema.Node) string {
+	host, port := n.Endpoint(c)
+	if host == "" {
+		return ""
+	}
+	return net.JoinHostPort(host, strconv.Itoa(int(port)))
+}
+
+// compareEndpoint describes a change of the name or port that a node advertises.
+func (c *comparison) compareEndpoint(cluster *schema.Cluster, before, after *schema.Node) {
+	if before.AdvertiseName != after.AdvertiseName || before.AdvertisePort != after.AdvertisePort {
+		c.add(topology, "other nodes call %s at %s", after.Meta.Name.Name, cmp.Or(endpointText(cluster, after), "the addresses of its host"))
+	}
 }

@@ -24,6 +24,8 @@ type Inputs struct {
 	compile.Host                    // PodAddresses are the last assigned ones
 	Revision     *revision.Revision `json:"-"`
 	Members      membership.Snapshot
+	// NodeNames has the last known addresses of the DNS names that nodes advertise.
+	NodeNames map[string][]netip.Addr `json:",omitempty"`
 	// AddressHistory has the addresses to which pods return if a change is undone.
 	AddressHistory AddressHistory `json:",omitempty"`
 	// Released has the addresses that pods have given up while there were policies, the earliest first.

@@ -13,12 +13,15 @@ import (
 
 // joinMesh describes a peer as a member of a mesh. Its record may be older than the mesh, and no newer one
 // arrives before the tunnel works. So the documents decide its backend.
-func joinMesh(c *schema.Config, p *view.Peer) {
-	p.Backend = ConfiguredBackend(c.Cluster, p.Name)
-
+func joinMesh(c *schema.Config, p *view.Peer, resolved map[string][]netip.Addr) {
 	if n := c.Node(p.Name); n != nil {
-		locate(c.Cluster, n, p)
+		locate(c.Cluster, n, p, resolved)
 	}
+	if IsExternal(c, p.Name) {
+		return
+	}
+
+	p.Backend = ConfiguredBackend(c.Cluster, p.Name)
 
 	for _, s := range compile.OwnSubnets(c, p.Name, p.Subnets) {
 		for _, gateway := range s.Gateways {

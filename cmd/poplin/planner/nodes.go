@@ -35,9 +35,7 @@ func (c *comparison) compareNodes(before, after *schema.Config, losing []*servic
 	c.compareDrained(before, after)
 	c.compareTrust(before, after)
 	c.compareRelays(before, after)
-	d.Changed = slices.DeleteFunc(d.Changed, func(name string) bool {
-		return c.compareNode(before.Node(name), after.Node(name), before.Roams(name) && after.Roams(name))
-	})
+	d.Changed = slices.DeleteFunc(d.Changed, func(name string) bool { return c.compareNode(after, before.Node(name), after.Node(name)) })
 	if c.documentsOnly && len(before.Nodes) == 0 && len(after.Nodes) > 0 && before.Documents > 0 {
 		c.add(topology, "every host without a Node document leaves the cluster")
 	}
@@ -50,14 +48,15 @@ func (c *comparison) compareNodes(before, after *schema.Config, losing []*servic
 }
 
 // compareNode describes the change of a Node document, and reports whether it has found words for it.
-func (c *comparison) compareNode(before, after *schema.Node, roams bool) bool {
+func (c *comparison) compareNode(next *schema.Config, before, after *schema.Node) bool {
 	name, found := after.Meta.Name.Name, len(c.found)
 
 	was, now := UnderlayAddresses(before), UnderlayAddresses(after)
-	onlyHints := roams && slices.Equal(fixedAddresses(before), fixedAddresses(after))
+	onlyHints := next.Roams(name) && (after.AdvertiseName != "" || slices.Equal(fixedAddresses(before), fixedAddresses(after)))
 	if !slices.Equal(was, now) && !onlyHints {
 		c.add(harmfulIf(len(now) < len(was) && len(now) > 0), "%s moves from %v to %v", name, was, now)
 	}
+	c.compareEndpoint(next.Cluster, before, after)
 
 	if after.Drain != before.Drain {
 		c.add(topology, "%s %s", name, either(after.Drain, "is drained: new connections go to other nodes", "is no longer drained"))

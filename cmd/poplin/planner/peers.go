@@ -18,6 +18,11 @@ import (
 // that has not published its backend yet is assumed to use the Cluster's, so that
 // pinned subnets need no gossip.
 func MergePeers(c *schema.Config, self string, members membership.Snapshot) []view.Peer {
+	return mergePeers(c, self, members, nil)
+}
+
+// mergePeers is MergePeers with the addresses of the names that nodes advertise.
+func mergePeers(c *schema.Config, self string, members membership.Snapshot, resolved map[string][]netip.Addr) []view.Peer {
 	initial := view.Failed
 	if !members.Joined {
 		initial = view.Alive // before gossip is joined, no peer counts as failed
@@ -74,8 +79,8 @@ func MergePeers(c *schema.Config, self string, members membership.Snapshot) []vi
 	for _, p := range peers {
 		slices.SortFunc(p.Subnets, netip.Prefix.Compare)
 		p.Subnets = slices.Compact(p.Subnets) // gossip may not have noticed yet that a claim is pinned
-		if c.Cluster.Overlay.Mesh && !IsExternal(c, p.Name) {
-			joinMesh(c, p)
+		if c.Cluster.Overlay.Mesh {
+			joinMesh(c, p, resolved)
 		}
 		out = append(out, *p)
 	}

@@ -61,7 +61,7 @@ func Compute(in Inputs, compiler *compile.Compiler) Result {
 			Broken: in.Broken, Paused: in.Paused, Pools: ownPools(in), Unserved: ownUnserved(in), Leaving: in.Leaving,
 			Relayed: relayedPeers(in), PathMTUs: in.PathMTUs,
 		},
-		Peers: MergePeers(c, in.Node, in.Members),
+		Peers: mergePeers(c, in.Node, in.Members, in.NodeNames),
 	}
 	if !in.Gossip {
 		addStaticPods(c, result.View.Peers)

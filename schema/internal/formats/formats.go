@@ -64,6 +64,7 @@ func All() map[string]Format {
 		"ip-list":            ok("one or two IP addresses separated by a comma, one of each family", func(s string) bool { _, ok := ParseIPList(s); return ok }),
 		"ip-port":            ok("an IP address, with or without a port (192.0.2.1:8286, [2001:db8::1]:8286)", func(s string) bool { _, ok := ParseIPPort(s); return ok }),
 		"host-port":          ok("a name or address with a port (git.example.com:22, [2001:db8::1]:22)", isHostPort),
+		"endpoint":           ok("an IP address or a DNS name, with or without a port (192.0.2.1, home.example.net:4500)", isEndpoint),
 		"ip-range":           ok("an IP address, a range of them (10.0.0.5-10.0.0.9) or a CIDR", func(s string) bool { _, ok := ParseAddrRange(s); return ok }),
 		"search-domain":      ok("a domain such as example.com, or a single dot", isSearchDomain),
 		"resolver-option":    ok("a word without : and space", func(s string) bool { return !strings.ContainsAny(s, ": \t\n\r\x00") }),
@@ -102,6 +103,23 @@ func isHostPort(s string) bool {
 	isNumeric := strings.Trim(host, "0123456789.") == "" // a mistyped address
 	return IsDNSName(strings.ToLower(strings.TrimSuffix(host, "."))) && !isNumeric &&
 		isUpTo(port, math.MaxUint16)
+}
+
+// isEndpoint is like isHostPort, but the port is optional.
+func isEndpoint(s string) bool {
+	if _, ok := ParseIPPort(s); ok {
+		return true
+	}
+
+	_, port := SplitNamePort(s)
+	return (isHostPort(s) && port != 0) || (!strings.Contains(s, ":") && isHostPort(s+":1"))
+}
+
+// SplitNamePort reads NAME or NAME:PORT. The port is 0 if there is none.
+func SplitNamePort(s string) (string, uint16) {
+	name, digits, _ := strings.Cut(s, ":")
+	port, _ := strconv.ParseUint(digits, 10, 16)
+	return strings.ToLower(name), uint16(port)
 }
 
 // isSearchDomain accepts a trailing or single dot and underscores, like

@@ -26,14 +26,15 @@ func checkRelays(before, after *schema.Config) string {
 		return ""
 	}
 
+	isFindable := func(n *schema.Node) bool { return n.Advertise.Addr().IsValid() || n.AdvertiseName != "" }
 	hasDemoted := slices.ContainsFunc(before.Relays(), func(name string) bool { return after.Node(name) != nil })
 	for _, n := range after.Nodes {
-		if n.Advertise.Addr().IsValid() || !after.Roams(n.Meta.Name.Name) {
+		if isFindable(n) || !after.Roams(n.Meta.Name.Name) {
 			continue
 		}
 
 		name := n.Meta.Name.Name
-		if was := before.Node(name); hasDemoted || was == nil || was.Advertise.Addr().IsValid() {
+		if was := before.Node(name); hasDemoted || was == nil || isFindable(was) {
 			return "Node " + name + " has no addresses, and no Node has relay: true"
 		}
 	}

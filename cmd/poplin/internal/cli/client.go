@@ -197,7 +197,8 @@ func (f *clientFlags) writeNextSteps(w io.Writer, config *schema.Config, path st
 	printf(w, "Created %s. Commit it, and open UDP port %d of %s.\n", path, config.Cluster.Overlay.WireGuardPort(), node)
 	printf(w, "Client %s: %s.\n", pod.Meta.Name, access.EgressLimits(config, pod))
 
-	if a := config.Node(node).Advertise.Addr(); a.IsPrivate() && f.endpoint == (clients.Endpoint{}) {
+	n := config.Node(node)
+	if a := n.Advertise.Addr(); a.IsPrivate() && n.AdvertiseName == "" && f.endpoint == (clients.Endpoint{}) {
 		printf(w, "Warning: the client reaches %s only in its private network; --endpoint sets a public address\n", a)
 	}
 

@@ -88,10 +88,12 @@ this host uses a part of a default range, another range is chosen.
 
 With --mesh, hosts behind NAT can join. Run it as root on a host with a public
 address, also with DIR, and name only that node. It gets its key, and becomes
-the relay. Other hosts join with poplin enroll.`,
+the relay. Other hosts join with poplin enroll. Behind a router that forwards
+a UDP port, ADDRESS may be a DNS name, and may end with that port.`,
 		Example: `  poplin init --node alpha=192.168.1.10 --node beta=192.168.1.11
   poplin init --node alpha=192.168.1.10 --runtime-pods docker
-  poplin init --mesh --node vps=203.0.113.10`,
+  poplin init --mesh --node vps=203.0.113.10
+  poplin init --mesh --node nas=home.example.net:4500`,
 		Args: cobra.MaximumNArgs(1),
 		RunE: f.run,
 	}
@@ -130,7 +132,7 @@ func runtimePodsLine(engines []string) (string, error) {
 }
 
 func (f *initFlags) run(c *cobra.Command, args []string) error {
-	nodes, err := parseInitNodes(f.nodes)
+	nodes, err := f.parseNodes(c.Context())
 	if err != nil {
 		return err
 	}
@@ -167,7 +169,7 @@ func (f *initFlags) run(c *cobra.Command, args []string) error {
 	}
 	config, diagnostics := parser.New().Parse(files)
 	if config != nil && f.mesh {
-		relay, err := enrollRelay(config, f.stateDir)
+		relay, err := enrollRelay(config, f.stateDir, nodes[0].AdvertiseName)
 		if err != nil {
 			return err
 		}
@@ -226,7 +228,7 @@ func (f *initFlags) setUpHost(out io.Writer, files []schema.File, nodes initNode
 	}
 
 	if f.mesh {
-		writeMeshSteps(out, addresses[self])
+		writeMeshSteps(out, addresses[self], nodes[self].AdvertiseName)
 	} else {
 		writeNextSteps(out, addresses, self)
 	}
@@ -251,7 +253,12 @@ func (f *initFlags) writeDocuments(out io.Writer, dir string, files []schema.Fil
 
 	version := readBuild(f.program.Release).Version
 	if f.mesh {
-		printf(out, "Every node needs a release of Poplin after 0.2.0, such as this one (%s).\n", version)
+		tooOld := "0.2.0"
+		if _, err := parseInitNodes(f.nodes); err != nil { // the relay has a name or a port
+			tooOld = "0.3.0"
+		}
+
+		printf(out, "Every node needs a release of Poplin after %s, such as this one (%s).\n", tooOld, version)
 		return nil
 	}
 

@@ -1,6 +1,8 @@
 package cli
 
 import (
+	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -8,7 +10,9 @@ import (
 	"net"
 	"net/netip"
 	"slices"
+	"strings"
 
+	"github.com/poplin-net/poplin/cmd/poplin/internal/clients"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/nodekeys"
 	"github.com/poplin-net/poplin/schema"
 	"github.com/poplin-net/poplin/schema/text"
@@ -16,9 +20,29 @@ import (
 
 const initMeshLine = "  overlay: {backend: wireguard, mesh: true}\n"
 
+// parseNodes parses the values of --node. The relay of a mesh may have a name or a port, which AdvertiseName then has as
+// it was written. Such a Node lists the address of this host, at which its neighbours find it.
+func (f *initFlags) parseNodes(ctx context.Context) (initNodes, error) {
+	nodes, err := parseInitNodes(f.nodes)
+	if err == nil || !f.mesh || len(f.nodes) != 1 {
+		return nodes, err
+	}
+
+	name, advertise, _ := strings.Cut(f.nodes[0], "=")
+	if err := new(clients.Endpoint).Set(advertise); err != nil {
+		return nil, fmt.Errorf("--node %s: must be NAME=HOST or NAME=HOST:PORT: %w", f.nodes[0], err)
+	}
+
+	own, err := nodekeys.UnderlayAddresses(ctx, f.stateDir, "")
+	if err != nil {
+		return nil, withCode(exitRuntime, fmt.Errorf("cannot find the address of this host: %w", cmp.Or(errors.Unwrap(err), err)))
+	}
+	return initNodes{{Meta: schema.Meta{Name: schema.Name{Name: name}}, Addresses: own[:1], AdvertiseName: advertise}}, nil
+}
+
 // enrollRelay creates the key of this host, and returns its Node and Subnet as the relay of a new mesh.
-// plain has the documents of the same cluster without a mesh.
-func enrollRelay(plain *schema.Config, stateDir string) (schema.File, error) {
+// plain has the documents of the same cluster without a mesh. advertise may be "".
+func enrollRelay(plain *schema.Config, stateDir, advertise string) (schema.File, error) {
 	name := plain.Nodes[0].Meta.Name.Name
 
 	enrollment, err := nodekeys.Enroll(nodekeys.Host{Node: name, StateDir: stateDir, Config: plain})
@@ -32,6 +56,7 @@ func enrollRelay(plain *schema.Config, stateDir string) (schema.File, error) {
 	if !isOnHost(enrollment.Node.Addresses[0]) {
 		enrollment.Node.Addresses = nil // a cloud translates it, so it stays only as advertise
 	}
+	enrollment.Node.AdvertiseName = advertise
 	enrollment.Node.Relay = true
 	enrollment.Node.Place = schema.Place{} // it replaces no document
 	return schema.File{Path: "nodes/" + name + ".yaml", Content: []byte(enrollment.YAML(plain))}, nil
@@ -46,8 +71,13 @@ func isOnHost(a netip.Addr) bool {
 }
 
 // writeMeshSteps prints the commands that start a mesh on its relay, and how other hosts join.
-func writeMeshSteps(out io.Writer, relay netip.Addr) {
+func writeMeshSteps(out io.Writer, relay netip.Addr, advertise string) {
 	printf(out, "The gossip key is in %s. Keep it secret, and out of git.\n", defaultKeyFile)
+	if advertise != "" {
+		target := netip.AddrPortFrom(relay, schema.BackendWireGuard.DefaultPort())
+		printf(out, "\nLet the router forward UDP from %s to %s.\n", advertise, target)
+	}
+
 	printf(out, "\nOpen UDP port %d of this host. Then run these commands here:\n\n", schema.BackendWireGuard.DefaultPort())
 	printf(out, "  systemctl enable --now poplin poplin-hello\n")
 	printf(out, "  %s\n", text.Command("curl -sS --retry 5 --retry-all-errors %s", "http://"+netip.AddrPortFrom(relay, 30000).String()))

@@ -118,13 +118,18 @@ func curlCommand(address string) string { return text.Command("curl -s %s", "htt
 // outside at that port, and from a pod at the cluster IP.
 func serviceHints(exec string, hosts []lab.HostInfo, config *schema.Config) []string {
 	public := hosts[max(0, slices.IndexFunc(hosts, func(h lab.HostInfo) bool { return h.Site == "" }))]
+	visitor := lab.ClientName
+	if hosts[0].Site != "" && config.Node(public.Name) == nil { // all nodes are behind routers
+		public = hosts[0]
+		visitor = text.Command("%s", public.Site+"-router")
+	}
 
 	for _, service := range config.Services {
 		for _, p := range service.Ports {
 			if p.NodePort == 0 || p.Protocol != schema.TCP || len(public.Addresses) == 0 {
 				continue
 			}
-			hints := []string{exec + " client -- " + curlCommand(netip.AddrPortFrom(public.Addresses[0], p.NodePort).String())}
+			hints := []string{exec + " " + visitor + " -- " + curlCommand(netip.AddrPortFrom(public.Addresses[0], p.NodePort).String())}
 			i := slices.IndexFunc(config.Pods, func(pod *schema.Pod) bool { return !pod.HostNetwork && !pod.IsClient() })
 			if i >= 0 && len(service.ClusterIPs) > 0 {
 				pod, address := config.Pods[i], netip.AddrPortFrom(service.ClusterIPs[0], p.Port).String()

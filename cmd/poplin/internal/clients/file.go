@@ -1,6 +1,7 @@
 package clients
 
 import (
+	"cmp"
 	"crypto/ecdh"
 	"crypto/rand"
 	"encoding/base64"
@@ -75,11 +76,12 @@ func (e *Endpoint) String() string {
 // File returns the configuration of a client in the format of wg-quick(8). privateKey may be "".
 func File(c *schema.Config, client *schema.Pod, at Endpoint, privateKey string) (string, error) {
 	node := c.Node(client.NodeName)
-	if at.host == "" && !node.Advertise.Addr().IsValid() {
+	host, port := node.Endpoint(c.Cluster)
+	if at.host == "" && host == "" {
 		return "", fmt.Errorf("the Node %s has no address; choose a public node, or say with --endpoint where to reach it", client.NodeName)
 	}
-	if at.host == "" {
-		at.host = node.Advertise.Addr().String()
+	if at.host == "" || at.host == host { // a forwarded port exists only there
+		at = Endpoint{host, cmp.Or(at.port, port)}
 	}
 	if at.port == 0 {
 		at.port = c.Cluster.Overlay.WireGuardPort()
@@ -104,7 +106,7 @@ func File(c *schema.Config, client *schema.Pod, at Endpoint, privateKey string) 
 
 	// A route to the endpoint must not lead into the tunnel. A name probably stands for the address of the Node.
 	endpoint, err := netip.ParseAddr(at.host)
-	if err != nil {
+	if err != nil && at.host != node.AdvertiseName {
 		endpoint = node.Advertise.Addr()
 	}
 	if slices.ContainsFunc(compile.ClusterRanges(c.Cluster, nil), func(p netip.Prefix) bool { return p.Contains(endpoint) }) {

@@ -31,13 +31,7 @@ import (
 	"github.com/poplin-net/poplin/reconciler/object"
 	"github.com/poplin-net/poplin/reconciler/wake"
 	"github.com/poplin-net/poplin/reconciler/wireguard"
-	"github.com/poplin-net/poplin/schema"
 )
-
-// GossipAddress returns where a node of a mesh listens for gossip.
-func GossipAddress(c *schema.Cluster, node string) netip.AddrPort {
-	return netip.AddrPortFrom(schema.MeshAddress(node, ""), c.Gossip.Port)
-}
 
 // Mesh follows the paths to all peers. Without a mesh in the documents it is idle. It is safe for concurrent use.
 type Mesh struct {

@@ -89,7 +89,7 @@ func TestEnrollKeepsSettings(t *testing.T) {
 		}
 	}
 
-	if reflect.TypeFor[schema.Node]().NumField() != 9 || reflect.TypeFor[schema.Subnet]().NumField() != 8 {
+	if reflect.TypeFor[schema.Node]().NumField() != 11 || reflect.TypeFor[schema.Subnet]().NumField() != 8 {
 		t.Error("Node or Subnet has a new field: print it in text.go, and set it here")
 	}
 }
@@ -174,6 +174,17 @@ func TestEnrollPinsNoLease(t *testing.T) {
 
 		if text := enroll(t, h); strings.Contains(text, c.address) != c.isListed {
 			t.Errorf("%+v:\n%s", c, text)
+		}
+	}
+}
+
+func TestEnrollKeepsEndpoint(t *testing.T) {
+	for _, advertise := range []string{`"home.example.net"`, `"home.example.net:4500"`, `"[2001:db8::9]:4500"`, `"203.0.113.7"`} {
+		h := newHost(t, meshWith("addresses: [192.168.1.10], advertise: "+advertise))
+		h.Node = "vps"
+
+		if text := enroll(t, h); !strings.Contains(text, "advertise: "+advertise) {
+			t.Errorf("%s:\n%s", advertise, text)
 		}
 	}
 }

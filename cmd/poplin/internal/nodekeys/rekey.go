@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"net/netip"
 	"slices"
+	"strings"
 
 	"github.com/poplin-net/poplin/cmd/poplin/internal/rollout/runner"
 	"github.com/poplin-net/poplin/reconciler/compile"
@@ -20,12 +21,21 @@ func CheckRekey(c *schema.Config, configDir string) error {
 
 	servers := runner.Servers{ConfigDir: configDir}
 	for _, source := range servers.Resolve() {
-		if leadsToPod(c, source.Address) {
+		if leadsToPod(c, source.Address) || leadsToPod(c, atNamedNode(c, source.Name, source.Address)) {
 			return fmt.Errorf("the source of the documents, %s, is inside the cluster: the first node with the new key's commit "+
 				"would cut the others off from it", source.Name)
 		}
 	}
 	return nil
+}
+
+// atNamedNode replaces the address of a server by loopback, which stands for any node, if a Node advertises its name.
+func atNamedNode(c *schema.Config, hostPort string, server netip.AddrPort) netip.AddrPort {
+	name, _, _ := strings.Cut(strings.ToLower(hostPort), ":")
+	if name != "" && slices.ContainsFunc(c.Nodes, func(n *schema.Node) bool { return n.AdvertiseName == name }) {
+		return netip.AddrPortFrom(netip.IPv6Loopback(), server.Port())
+	}
+	return server
 }
 
 // leadsToPod reports whether connections to a TCP server may pass through the overlay.

@@ -35,6 +35,12 @@ func writeNode(out *strings.Builder, n schema.Node, c *schema.Cluster) {
 	}
 
 	switch a := n.Advertise; {
+	case n.AdvertiseName != "" && n.AdvertisePort != 0:
+		fmt.Fprintf(out, "  advertise: \"%s:%d\"\n", n.AdvertiseName, n.AdvertisePort)
+	case n.AdvertiseName != "":
+		fmt.Fprintf(out, "  advertise: %q\n", n.AdvertiseName)
+	case n.AdvertisePort != 0:
+		fmt.Fprintf(out, "  advertise: %q\n", netip.AddrPortFrom(a.Addr(), n.AdvertisePort))
 	case a.IsValid() && a.Port() != c.Gossip.Port:
 		fmt.Fprintf(out, "  advertise: %q\n", a)
 	case a.IsValid() && (len(n.Addresses) == 0 || a.Addr() != n.Addresses[0]):
