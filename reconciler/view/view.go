@@ -48,7 +48,8 @@ type Self struct {
 	Paused []string
 	// Relayed are the peers of a mesh that this node reaches through a relay, sorted.
 	Relayed []string
-	// PathMTUs has the size of the largest packet that reaches a peer, by its name, if larger ones vanish. The routes of a mesh use it.
+	// PathMTUs has the size of the largest packet that reaches a peer, by its name, if larger ones vanish or
+	// are fragmented. The routes of a mesh use it.
 	PathMTUs map[string]int
 	// Pools, Unserved and Leaving are as in record.Info.
 	Pools    map[netip.Addr]bool

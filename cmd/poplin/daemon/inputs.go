@@ -166,7 +166,7 @@ type liveCluster struct {
 
 func (c liveCluster) addPeers(in *planner.Inputs) {
 	c.paths.AddPeers(in)
-	in.Relayed = c.mesh.Relayed()
+	c.mesh.AddPaths(in)
 	in.Seen = c.mesh.Seen()
 }
 

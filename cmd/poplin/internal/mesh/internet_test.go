@@ -71,7 +71,10 @@ func newInternet(relays int) *internet {
 
 		host := compile.Host{Node: name, PublicKey: name}
 		host.Underlay.Addresses = []netip.Addr{netip.MustParseAddr("192.168.1.10"), netip.MustParseAddr("2001:db8:1::10")}
-		s.Prepare(planner.Inputs{Host: host, Revision: &revision.Revision{Config: c}}, planner.Result{Host: host, View: view.View{Peers: w.relays}})
+		host.Underlay.MTU = 1500
+
+		result := planner.Result{Result: compile.Result{MTU: 1440}, Host: host, View: view.View{Peers: w.relays}}
+		s.Prepare(planner.Inputs{Host: host, Revision: &revision.Revision{Config: c}}, result)
 		w.sites[i] = s
 	}
 	return w

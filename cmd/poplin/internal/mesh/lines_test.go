@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"pgregory.net/rapid"
+
+	"github.com/poplin-net/poplin/cmd/poplin/planner"
 )
 
 // settled returns a mesh that works, and its first site.
@@ -122,4 +124,15 @@ func TestTrafficWorksOrStatusSaysSo(t *testing.T) {
 			}
 		}
 	})
+}
+
+func TestPathOverIPv6GetsSmallerPackets(t *testing.T) {
+	w, home := settled(t, 2)
+	home.unreachable[w.relays[0].Endpoints[0]] = true
+	w.run(time.Minute)
+
+	var in planner.Inputs
+	if home.AddPaths(&in); len(in.PathMTUs) != 1 || in.PathMTUs["vps-0"] != 1408 {
+		t.Error(in.PathMTUs)
+	}
 }

@@ -40,9 +40,10 @@ type Mesh struct {
 	kick    func()
 	wake    chan struct{}
 
-	mu    sync.Mutex
-	peers map[string]*peer
-	port  uint16 // of the sessions through relays
+	mu      sync.Mutex
+	peers   map[string]*peer
+	port    uint16 // of the sessions through relays
+	ipv6MTU int    // see mtuOverIPv6
 	// isRelay says that this node is a relay.
 	isRelay bool
 	// pingErr says why this node cannot send pings. All paths are then unknown.
@@ -67,6 +68,8 @@ type peer struct {
 	choice choice
 	// route is the last kind of path other than none, or "".
 	route pathKind
+	// routeMTU is Mesh.ipv6MTU if that path uses IPv6, or else 0.
+	routeMTU int
 
 	endpoint                      netip.AddrPort // of the direct session
 	directSilence, relayedSilence silence
@@ -97,6 +100,7 @@ func (m *Mesh) Prepare(in planner.Inputs, result planner.Result) {
 
 	m.peers, m.port = map[string]*peer{}, c.Cluster.Overlay.RelayPort()
 	m.isRelay = self.Relay
+	m.ipv6MTU = mtuOverIPv6(result)
 
 	all, here := c.Relays(), sight(c, result, in.Node)
 	ownMismatch := advertiseMismatch(c, result.View, self)
@@ -144,23 +148,6 @@ func (p *peer) setRelays(relays []string) {
 		}
 	}
 	p.relays, p.paths.relays, p.choice.relay = relays, histories, chosen
-}
-
-// Relayed returns planner.Inputs.Relayed. A peer without a path keeps its route.
-func (m *Mesh) Relayed() map[string]bool {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-
-	var out map[string]bool
-	for name, p := range m.peers {
-		if out == nil {
-			out = map[string]bool{}
-		}
-		if p.route != "" {
-			out[name] = p.route == relayed
-		}
-	}
-	return out
 }
 
 func (m *Mesh) isIdle() bool {
@@ -325,10 +312,6 @@ func (m *Mesh) step(first, second map[string]wireguard.Session, now time.Time) a
 				p.punch.begin(now)
 			}
 		}
-		if p.choice.kind != noPath && p.choice.kind != p.route {
-			p.route = p.choice.kind
-			m.kick()
-		}
 
 		if s, found := first[p.key]; found {
 			p.tendDirect(s, &todo, now)
@@ -337,6 +320,7 @@ func (m *Mesh) step(first, second map[string]wireguard.Session, now time.Time) a
 			p.tendRelayed(session, m.port, &todo, now)
 		}
 		p.ping(&todo, now)
+		m.reroute(p)
 		m.publish(p, now)
 	}
 
