@@ -2,9 +2,7 @@ package parser
 
 import (
 	"math"
-	"net"
 	"net/netip"
-	"strconv"
 
 	"github.com/poplin-net/poplin/schema"
 	"github.com/poplin-net/poplin/schema/internal/syntax"
@@ -43,15 +41,20 @@ func mayRepeat(cluster *schema.Cluster, a netip.Addr) bool {
 // meshRules checks that each node can be found: by its address, or through a relay.
 func (c *checker) meshRules() {
 	isMesh, relays := c.config.Cluster.Overlay.Mesh, c.config.Relays()
-	relayAt := map[string]*document{}
+
+	type endpoint struct {
+		host string
+		port uint16
+	}
+	relayAt := map[endpoint]*document{}
 
 	for _, doc := range c.nodes {
 		n := doc.node
 		address := n.Advertise.Addr()
 		host, port := n.Endpoint(c.config.Cluster)
-		endpoint := net.JoinHostPort(host, strconv.Itoa(int(port)))
+		at := endpoint{host, port}
 
-		switch other := relayAt[endpoint]; {
+		switch other := relayAt[at]; {
 		case n.AdvertiseName != "" && !isMesh:
 			c.refuse(doc, "/spec/advertise", "%q is not an IP address; a DNS name requires spec.overlay.mesh of the Cluster", host)
 		case len(n.Addresses) == 0 && (!isMesh || n.External):
@@ -63,9 +66,10 @@ func (c *checker) meshRules() {
 		case n.Relay && host == "":
 			c.refuse(doc, "/spec/relay", "a relay requires addresses or advertise, at which all nodes reach it")
 		case n.Relay && other != nil:
-			c.refuse(doc, "/spec/relay", "the relay's address %s is already used by %s at %s", endpoint, other.object(), other.meta.Place)
+			c.refuse(doc, "/spec/relay", "the relay's address %s is already used by %s at %s, with the same port",
+				host, other.object(), other.meta.Place)
 		case n.Relay:
-			relayAt[endpoint] = doc
+			relayAt[at] = doc
 			if n.AdvertiseName == "" && mayRepeat(c.config.Cluster, address) {
 				c.warn(doc, "/spec/relay", "other sites cannot reach the private address %s; write the public one into advertise", address)
 			}

@@ -112,6 +112,17 @@ func (n *node) newProjects() *projects.Projects {
 	})
 }
 
+func (n *node) newPublisher() *publisher {
+	return &publisher{
+		o: n.o, gossip: n.gossip, backend: n.backend, proxies: n.proxies, mesh: n.live.mesh,
+		applied: n.status.appliedRevision, documents: n.documents.State, verdict: n.rollouts.Verdict, members: n.revocations.Published,
+	}
+}
+
+func (n *node) resolveNames(ctx context.Context) error {
+	return n.saved.nodeNames.Run(ctx, names.Peers{Answers: n.live.mesh.AnswersDirectly, Sessions: n.targets.wireguard.Sessions}, n.kick)
+}
+
 // restore passes on what the previous daemon has published.
 func (n *node) restore(published record.Info) {
 	n.status.restoreOutcome(published)
@@ -124,10 +135,7 @@ func (n *node) newComponents() []component {
 	paths, readiness := n.live.paths, n.live.readiness
 	deploys := n.live.projects
 
-	publisher := &publisher{
-		o: o, gossip: n.gossip, backend: n.backend, proxies: n.proxies, mesh: n.live.mesh,
-		applied: n.status.appliedRevision, documents: n.documents.State, verdict: n.rollouts.Verdict, members: n.revocations.Published,
-	}
+	publisher := n.newPublisher()
 	disk := monitor.Disk{Spool: n.saved.spool, StateDir: o.StateDir}
 	tables := &monitor.ConnectionTables{NFT: t.nft, LastRound: n.status.snapshot, Log: o.Log}
 	owners := monitor.NewAddressOwners(t.nft, o.Log)
@@ -152,18 +160,13 @@ func (n *node) newComponents() []component {
 		ConfigDir: o.ConfigDir, Documents: n.documents.Follower, Members: n.gossip.snapshot, Kick: n.kick, Log: o.Log,
 	})
 
-	nodeNames := n.saved.nodeNames
-	resolveNames := func(ctx context.Context) error {
-		return nodeNames.Run(ctx, names.Peers{Relayed: n.live.mesh.Relayed, Sessions: t.wireguard.Sessions}, n.kick)
-	}
-
 	return []component{
 		{prepare: n.host.Prepare, problems: n.host.Problems, costly: true},
 		{run: disk.Run, problems: disk.Problems},
 		{problems: n.firewall.Problems, describe: n.firewall.Describe},
 		{run: t.Run, prepare: prepareForTunnels, problems: t.Problems, describe: t.Describe},
 		{finish: n.backend.Finish},
-		{run: resolveNames, prepare: nodeNames.Prepare, problems: nodeNames.Problems},
+		{run: n.resolveNames, prepare: n.saved.nodeNames.Prepare, problems: n.saved.nodeNames.Problems},
 		{prepare: publisher.Prepare, finish: publisher.Finish, problems: publisher.Problems},
 		{run: n.live.mesh.Run, prepare: n.live.mesh.Prepare, problems: n.live.mesh.Problems, describe: n.live.mesh.Describe},
 		{describe: clients.Sessions{Devices: t.wireguard}.Describe},

@@ -1,11 +1,8 @@
 package planner
 
 import (
-	"cmp"
-	"net"
 	"net/netip"
 	"slices"
-	"strconv"
 
 	"github.com/poplin-net/poplin/reconciler/view"
 	"github.com/poplin-net/poplin/schema"
@@ -53,18 +50,13 @@ func fixedAddresses(n *schema.Node) []netip.Addr {
 	return slices.DeleteFunc(UnderlayAddresses(n), func(a netip.Addr) bool { return slices.Contains(n.Addresses, a) && !n.RelaysAt(a) })
 }
 
-// endpointText returns the endpoint of a node as HOST:PORT, or "" if its document has none.
-func endpointText(c *schema.Cluster, n *schema.Node) string {
-	host, port := n.Endpoint(c)
-	if host == "" {
-		return ""
-	}
-	return net.JoinHostPort(host, strconv.Itoa(int(port)))
-}
-
 // compareEndpoint describes a change of the name or port that a node advertises.
 func (c *comparison) compareEndpoint(cluster *schema.Cluster, before, after *schema.Node) {
-	if before.AdvertiseName != after.AdvertiseName || before.AdvertisePort != after.AdvertisePort {
-		c.add(topology, "other nodes call %s at %s", after.Meta.Name.Name, cmp.Or(endpointText(cluster, after), "the addresses of its host"))
+	if before.AdvertiseName == after.AdvertiseName && before.AdvertisePort == after.AdvertisePort {
+		return
+	}
+
+	if host, port := after.Endpoint(cluster); host != "" {
+		c.add(topology, "other nodes call %s at %s, UDP port %d", after.Meta.Name.Name, host, port)
 	}
 }

@@ -37,9 +37,10 @@ spec: {%s, publicKey: 2B3Jz8tFXxUn/G2UnUPRIiiZiNFsA4Iwuw62SidyCBE=}
 // inTwoHomes returns the result of the node a, which has the address 10.0.0.1. b publishes some addresses.
 func inTwoHomes(t *testing.T, a, b string, published ...string) Result {
 	peer := record.Peer{Name: "b", Info: record.Info{Underlay: goldentest.Addresses(published...)}}
+	underlay := compile.Underlay{Link: "eth0", MTU: 1500, Addresses: goldentest.Addresses("10.0.0.1")}
 
 	return Compute(Inputs{
-		Host:      compile.Host{Node: "a", Underlay: compile.Underlay{Link: "eth0", MTU: 1500, Addresses: goldentest.Addresses("10.0.0.1")}},
+		Host:      compile.Host{Node: "a", Underlay: underlay},
 		Revision:  &revision.Revision{Config: goldentest.Config(t, fmt.Sprintf(twoHomes, a, b))},
 		Members:   membership.Snapshot{Peers: []membership.Peer{{Peer: peer}}},
 		NodeNames: map[string][]netip.Addr{"home.test": goldentest.Addresses("192.0.2.1")},

@@ -56,7 +56,9 @@ func (c *comparison) compareNode(next *schema.Config, before, after *schema.Node
 	if !slices.Equal(was, now) && !onlyHints {
 		c.add(harmfulIf(len(now) < len(was) && len(now) > 0), "%s moves from %v to %v", name, was, now)
 	}
-	c.compareEndpoint(next.Cluster, before, after)
+	if next.Cluster.Overlay.Mesh {
+		c.compareEndpoint(next.Cluster, before, after)
+	}
 
 	if after.Drain != before.Drain {
 		c.add(topology, "%s %s", name, either(after.Drain, "is drained: new connections go to other nodes", "is no longer drained"))

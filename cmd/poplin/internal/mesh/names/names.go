@@ -33,8 +33,8 @@ const (
 
 // Peers tells which peers answer.
 type Peers struct {
-	// Relayed is mesh.Mesh.Relayed: it has false for the peers that answer directly.
-	Relayed func() map[string]bool
+	// Answers is mesh.Mesh.AnswersDirectly.
+	Answers func(node string) bool
 	// Sessions is wireguard.Target.Sessions. It is needed for external nodes, which get no pings.
 	Sessions func(device string) (map[string]wireguard.Session, error)
 }
@@ -153,7 +153,7 @@ func (r *Resolver) follow(ctx context.Context, name string, peers Peers, kick fu
 
 	for {
 		sessions, _ := peers.Sessions(compile.WireGuardDevice) // without them, external nodes count as silent
-		if r.isSilent(name, peers.Relayed(), before, sessions) || time.Now().After(due) {
+		if r.isSilent(name, peers, before, sessions) || time.Now().After(due) {
 			due = time.Now()
 			if r.refresh(ctx, name, kick) {
 				due = due.Add(refreshEvery)
@@ -171,20 +171,19 @@ func (r *Resolver) follow(ctx context.Context, name string, peers Peers, kick fu
 
 // isSilent reports whether a peer with a name does not answer. Its own packets prove less: a router may keep sending
 // them from its former address.
-func (r *Resolver) isSilent(name string, relayed map[string]bool, before, now map[string]wireguard.Session) bool {
+func (r *Resolver) isSilent(name string, peers Peers, before, now map[string]wireguard.Session) bool {
 	r.mu.Lock()
-	defer r.mu.Unlock()
+	nodes := r.peers
+	r.mu.Unlock()
 
-	return slices.ContainsFunc(r.peers, func(n *schema.Node) bool {
+	return slices.ContainsFunc(nodes, func(n *schema.Node) bool {
 		if n.AdvertiseName != name {
 			return false
 		}
 		if n.External {
 			return now[n.PublicKey].Received <= before[n.PublicKey].Received
 		}
-
-		isRelayed, hasPath := relayed[n.Meta.Name.Name]
-		return isRelayed || !hasPath
+		return !peers.Answers(n.Meta.Name.Name)
 	})
 }
 

@@ -43,7 +43,7 @@ func (w *world) lookup(_ context.Context, network, _ string) ([]netip.Addr, erro
 	return goldentest.Addresses(answer), nil
 }
 
-func (w *world) relayed() map[string]bool { return map[string]bool{"": w.isSilent.Load()} }
+func (w *world) isReached(string) bool { return !w.isSilent.Load() }
 
 // sessions has packets of the peer, also while it does not answer.
 func (w *world) sessions(string) (map[string]wireguard.Session, error) {
@@ -57,7 +57,7 @@ func TestResolverFollowsAName(t *testing.T) {
 		dir := t.TempDir()
 		r := open(dir)
 		r.lookup = w.lookup
-		go func() { _ = r.Run(t.Context(), Peers{w.relayed, w.sessions}, func() {}) }()
+		go func() { _ = r.Run(t.Context(), Peers{w.isReached, w.sessions}, func() {}) }()
 
 		in := planner.Inputs{Revision: &revision.Revision{Config: &schema.Config{}}}
 		in.Node = "self"
