@@ -63,8 +63,9 @@ func (b *builder) reportLostAddresses() {
 	if len(b.Host.Underlay.Addresses) == 0 {
 		b.report(view.Problem{
 			Code: "underlay-missing", Subject: "host",
-			What:   "this host has no address from which it could call other nodes",
-			Remedy: "check its cable or Wi-Fi, its DHCP client, and --underlay if the daemon has that flag",
+			What: "this host has no address on the network between the nodes, so node ports do not answer there",
+			Remedy: "check its cable or Wi-Fi and its DHCP client; if it has moved to another network, " +
+				"correct --underlay or spec.addresses of its Node",
 		}.WithSeverity())
 		return
 	}

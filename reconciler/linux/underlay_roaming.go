@@ -25,7 +25,7 @@ type roaming struct {
 }
 
 // RoamingUnderlay is like Underlay, but takes what the host has: the result may lack addresses, and even a link.
-// It prefers choice, then the addresses in hints, then the default route. Only a choice that names a link is binding.
+// It prefers choice, then the addresses in hints, then the default route. A choice binds it to that link, or to that address's network.
 func (t *Target) RoamingUnderlay(ctx context.Context, choice string, hints []netip.Addr) (Underlay, error) {
 	if target, ok := strings.CutPrefix(choice, canReach); ok {
 		if _, err := netip.ParseAddr(target); err != nil {
@@ -133,8 +133,27 @@ func (r *roaming) candidates(c *conn, links []kernelLink, addrs []netlink.Addr) 
 		}
 	}
 
+	hinted := len(out)
 	add("")
-	return append(out, others...)
+	out = append(out, others...)
+
+	isBarred := func(c candidate) bool { return len(hints) > 0 && !r.mayLeave(hints[0], c.link, addrs) }
+	return append(out[:hinted], slices.DeleteFunc(out[hinted:], isBarred)...)
+}
+
+// mayLeave reports whether the underlay may move from the network of a hint to another one on a link. Node ports move along, so
+// a network that the operator has chosen for its privacy must not give way to the internet. Tunnels use any link regardless.
+func (r *roaming) mayLeave(hint netip.Addr, link int, addrs []netlink.Addr) bool {
+	carrierNAT := netip.PrefixFrom(netip.AddrFrom4([4]byte{100, 64}), 10) // RFC 6598; VPNs use it, too
+	if r.choice == hint.String() || linkWith(addrs, hint) != 0 || carrierNAT.Contains(hint) {
+		return false
+	}
+
+	return !hint.IsPrivate() || !slices.ContainsFunc(addrs, func(a netlink.Addr) bool {
+		p, ok := toPrefix(a.IPNet)
+		address := p.Addr()
+		return ok && a.LinkIndex == link && address.Is4() && address.IsGlobalUnicast() && !address.IsPrivate() && !carrierNAT.Contains(address)
+	})
 }
 
 // describe returns the underlay on a link. first is its preferred address, or the zero value.
