@@ -10,6 +10,8 @@ import (
 
 // bind has the UDP sockets of a userspace device. It is wireguard-go's standard bind, with repairs for mixed families and narrow paths.
 // The device calls no other method that uses the sockets during Open.
+//
+// Only for its standard bind does the device watch the routes, to forget stale source addresses. Send handles those instead.
 type bind struct {
 	conn.Bind // never opened; for the methods without state
 

@@ -1,8 +1,8 @@
 package report
 
 import (
+	"cmp"
 	"fmt"
-	"slices"
 
 	"github.com/poplin-net/poplin/cmd/poplin/revision"
 	"github.com/poplin-net/poplin/reconciler/view"
@@ -22,17 +22,19 @@ func silenceRemediesOf(r *revision.Revision, self string) silenceRemedies {
 	}
 
 	// Gossip needs a tunnel. Only the other host can tell that its key, firewall or routing rules prevent one.
-	target := "the other nodes"
-	if relays := r.Config.Relays(); len(relays) > 0 {
-		target = view.JoinNames(relays)
+	here := "check the internet line of this site"
+	var targets []string
+
+	for _, relay := range r.Config.Relays() {
+		_, port := r.Config.Node(relay).Endpoint(r.Config.Cluster)
+		targets = append(targets, fmt.Sprintf("%d of %s", port, relay))
+		if relay == self {
+			here = fmt.Sprintf("check that UDP port %d is open in front of this relay, at each address of its Node", port)
+		}
 	}
 
-	port := r.Config.Cluster.Overlay.Port
-	there := fmt.Sprintf("run `poplin status` there; all nodes must reach UDP port %d of %s", port, target)
-	here := "check the internet line of this site"
-	if slices.Contains(r.Config.Relays(), self) {
-		here = fmt.Sprintf("check that UDP port %d is open in front of this relay, at each address of its Node", port)
-	}
+	target := cmp.Or(view.JoinNames(targets), fmt.Sprintf("%d of the other nodes", r.Config.Cluster.Overlay.Port))
+	there := "run `poplin status` there; all nodes must reach UDP port " + target
 
 	return silenceRemedies{
 		notJoined: "set up the host, and " + there,

@@ -7,8 +7,12 @@ import (
 	"time"
 )
 
-// returnAfter is how long a later way must have worked until the first one gets another try. Linux forgets a UDP flow within three minutes.
-const returnAfter = 4 * time.Minute
+// A later way must have worked for returnAfter until the first one gets another try. Routers forget an unanswered flow within a minute.
+// Each try that fails makes the pause four times as long, up to maxReturnAfter.
+const (
+	returnAfter    = 2 * time.Minute
+	maxReturnAfter = 24 * time.Hour
+)
 
 // way is one manner of calling a peer.
 type way struct {
@@ -26,12 +30,16 @@ type calls struct {
 	position int       // of the way in use
 	since    time.Time // when it was taken
 
-	// mayReturn says that the first way has had no try since it failed. During that try, fallback is the position that worked.
-	mayReturn bool
-	fallback  int
+	// likeliest is the endpoint that has worked last, or else the first. cycles counts the turns through all ways.
+	likeliest netip.AddrPort
+	cycles    int
+
+	// pause is the time until the first way gets another try. During that try, fallback is the position that worked.
+	pause    time.Duration
+	fallback int
 }
 
-// setEndpoints begins at the first way if the one in use is gone.
+// setEndpoints begins at the first way if that is new, as a round does, or if the one in use is gone.
 func (c *calls) setEndpoints(endpoints []netip.AddrPort, withFreshPorts bool) {
 	var ways []way
 	for _, to := range endpoints {
@@ -43,7 +51,12 @@ func (c *calls) setEndpoints(endpoints []netip.AddrPort, withFreshPorts bool) {
 		}
 	}
 
-	if !slices.Equal(ways, c.ways) {
+	switch {
+	case len(ways) == 0:
+		*c = calls{}
+	case len(c.ways) == 0 || ways[0] != c.ways[0]:
+		*c = calls{ways: ways, likeliest: ways[0].to, pause: returnAfter}
+	case !slices.Equal(ways, c.ways):
 		c.position = max(0, slices.Index(ways, c.current()))
 		c.ways = ways
 		c.fallback = 0
@@ -58,27 +71,44 @@ func (c *calls) current() way {
 	return c.ways[c.position]
 }
 
+// isUnlikely reports whether the way in use deserves only a short wait. In each cycle another way gets the time for a slow line.
+func (c *calls) isUnlikely() bool {
+	return len(c.ways) > 0 && c.current().to != c.likeliest && c.position != c.cycles%len(c.ways)
+}
+
 // follow notes at which endpoint the peer answers. It may have called first.
-func (c *calls) follow(at netip.AddrPort) {
-	if i := slices.Index(c.ways, way{to: at}); i >= 0 && c.current().to != at {
+func (c *calls) follow(at netip.AddrPort, now time.Time) {
+	i := slices.Index(c.ways, way{to: at})
+	if i < 0 {
+		return
+	}
+
+	c.likeliest = at
+	if c.current().to != at {
 		c.position = i
+		c.since = now
 	}
 }
 
 // retry chooses the way for a restart. One that has worked gets a second try, because mostly the peer has only restarted.
 func (c *calls) retry(hasWorked bool, now time.Time) {
-	if !hasWorked && len(c.ways) > 0 {
-		c.position = (c.position + 1) % len(c.ways)
+	if !hasWorked {
+		c.position++
+	}
+	if c.position >= len(c.ways) {
+		c.position = 0
+		c.cycles++
 	}
 
 	c.since = now
-	c.mayReturn = true
+	c.pause = returnAfter
 	c.fallback = 0
 }
 
-// reconsider tries the first way once more, and leaves it as soon as an answer is late. It reports whether the way has changed.
+// reconsider tries the first way again, and leaves it as soon as an answer is late. It reports whether the way has changed.
 //
 // Other nodes look for this one where the relays see it, and only the first way shows the port and the family that they need.
+// A way inside the LAN stays, because it is the shortest.
 func (c *calls) reconsider(path pings, now time.Time) bool {
 	switch {
 	case c.fallback > 0 && path.isLate(now):
@@ -89,8 +119,11 @@ func (c *calls) reconsider(path pings, now time.Time) bool {
 	case now.Sub(c.since) < standbyInterval:
 		return false
 
-	case c.position > 0 && c.mayReturn && path.waiting.IsZero() && now.Sub(c.since) >= returnAfter:
-		*c = calls{ways: c.ways, since: now, fallback: c.position}
+	case c.position > 0 && !c.current().to.Addr().IsPrivate() && path.waiting.IsZero() && now.Sub(c.since) >= c.pause:
+		c.fallback = c.position
+		c.position = 0
+		c.since = now
+		c.pause = min(4*c.pause, maxReturnAfter)
 		return true
 	}
 
@@ -98,15 +131,14 @@ func (c *calls) reconsider(path pings, now time.Time) bool {
 	return false
 }
 
-// flows returns the change of the source port that the way in use needs, if any. local is the port of WireGuard.
-func (c *calls) flows(local uint16) []flow {
-	switch w := c.current(); {
-	case w.isFresh:
-		return []flow{{local: local, public: firstFreshPort + rand.N[uint16](freshPorts), to: w.to}}
-	case slices.Contains(c.ways, way{to: w.to, isFresh: true}):
-		return []flow{{local: local, public: local, to: w.to}}
+// flow returns the flow of the way in use, and whether another way may have changed its source port. local is the port of WireGuard.
+func (c *calls) flow(local uint16) (_ flow, isNeeded bool) {
+	w := c.current()
+	f := flow{local: local, public: local, to: w.to}
+	if w.isFresh {
+		f.public = firstFreshPort + rand.N[uint16](freshPorts)
 	}
-	return nil
+	return f, slices.Contains(c.ways, way{to: w.to, isFresh: true})
 }
 
 // endpoints returns all endpoints as text.

@@ -1,6 +1,7 @@
 package mesh
 
 import (
+	"net/netip"
 	"strings"
 	"testing"
 	"time"
@@ -35,7 +36,7 @@ func TestLateNATIsLeftByAnotherPort(t *testing.T) {
 	}
 }
 
-func TestLastingFaultCostsOneShortTry(t *testing.T) {
+func TestLastingFaultCostsFewShortTries(t *testing.T) {
 	for name, cause := range map[string]func(*internet, *site){
 		"blocked port": func(_ *internet, s *site) { s.blocksPort = true },
 		"only IPv6":    func(w *internet, s *site) { s.unreachable[w.relays[0].Endpoints[0]] = true },
@@ -43,8 +44,14 @@ func TestLastingFaultCostsOneShortTry(t *testing.T) {
 		w, home := settled(t, 1)
 		cause(w, home)
 
-		if first, later := w.run(time.Minute), w.run(30*time.Minute); first > 15*time.Second || later > time.Second/2 {
+		if first, later := w.run(time.Minute), w.run(30*time.Minute); first > 15*time.Second || later > time.Second {
 			t.Errorf("%s: cut off for %v, and later for %v", name, first, later)
+		}
+
+		home.blocksPort = false
+		clear(home.unreachable)
+		if w.run(30 * time.Minute); home.flowTo("vps-0") != (flow{public: ownPort, to: w.relays[0].Endpoints[0]}) {
+			t.Errorf("%s: still calls %v after the fault", name, home.flowTo("vps-0"))
 		}
 	}
 }
@@ -134,5 +141,39 @@ func TestPathOverIPv6GetsSmallerPackets(t *testing.T) {
 	var in planner.Inputs
 	if home.AddPaths(&in); len(in.PathMTUs) != 1 || in.PathMTUs["vps-0"] != 1408 {
 		t.Error(in.PathMTUs)
+	}
+}
+
+func TestManyEndpointsDelayLittle(t *testing.T) {
+	for outage := 3 * time.Second; outage < time.Minute; outage += 2 * time.Second {
+		w, home := settled(t, 1)
+		endpoints := []netip.AddrPort{w.relays[0].Endpoints[0]}
+		for i := range byte(7) {
+			endpoints = append(endpoints, netip.AddrPortFrom(netip.AddrFrom4([4]byte{192, 168, 7, i}), ownPort))
+			home.unreachable[endpoints[i+1]] = true
+		}
+		home.peers["vps-0"].calls.setEndpoints(endpoints, true)
+
+		home.lacksNAT = true
+		w.run(outage)
+		home.lacksNAT = false
+
+		if more := w.run(time.Minute); more > 20*time.Second {
+			t.Errorf("after %v without NAT, cut off for %v more", outage, more)
+		}
+	}
+}
+
+func TestCallsToDeadRelaySpareItsNeighbour(t *testing.T) {
+	w, home := settled(t, 2)
+	home.blocksPort = true
+	w.run(30 * time.Second)
+
+	home.peers["vps-1"].calls.setEndpoints([]netip.AddrPort{w.relays[1].Endpoints[0], w.relays[0].Endpoints[0]}, true)
+	w.relays = w.relays[:1]
+
+	before := home.flowTo("vps-0")
+	if w.run(time.Minute); home.flowTo("vps-0") != before || !w.works() {
+		t.Errorf("the flow %v has become %v", before, home.flowTo("vps-0"))
 	}
 }

@@ -265,7 +265,7 @@ func (m *Mesh) slack() time.Duration { return m.allowance() / 2 }
 // actions are the effects of a step.
 type actions struct {
 	mirrors   []mirror
-	flows     []flow
+	flows     []peerFlow
 	redirects []redirect
 	pings     []netip.Addr
 }
@@ -275,6 +275,22 @@ type mirror struct {
 	peer  *peer
 	local uint16
 	to    netip.AddrPort
+}
+
+// peerFlow is a flow, and the peer that needs it.
+type peerFlow struct {
+	peer *peer
+	flow
+}
+
+// disturbs reports whether another peer answers at the endpoint of a flow. Nodes behind one router share its address.
+func (m *Mesh) disturbs(f peerFlow) bool {
+	for _, p := range m.peers {
+		if p != f.peer && p.endpoint == f.to && p.paths.direct.isUp(m.stepped) {
+			return true
+		}
+	}
+	return false
 }
 
 // redirect has the arguments of wireguard.Target.Redirect.
@@ -325,5 +341,6 @@ func (m *Mesh) step(first, second map[string]wireguard.Session, now time.Time) a
 	}
 
 	m.stepped = now
+	todo.flows = slices.DeleteFunc(todo.flows, m.disturbs)
 	return todo
 }

@@ -62,12 +62,3 @@ func (p *pinger) listen(answered func(from netip.Addr, trip time.Duration)) {
 		}
 	}
 }
-
-// AnswersDirectly reports whether the pings of the direct path to a node return.
-func (m *Mesh) AnswersDirectly(node string) bool {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-
-	p := m.peers[node]
-	return p != nil && p.choice.kind == direct
-}

@@ -66,3 +66,12 @@ func mtuOverIPv6(result planner.Result) int {
 	}
 	return mtu &^ 15 // WireGuard pads to a multiple of 16 bytes
 }
+
+// AnswersDirectly reports whether the pings of the direct path to a node return.
+func (m *Mesh) AnswersDirectly(node string) bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+
+	p := m.peers[node]
+	return p != nil && p.choice.kind == direct
+}

@@ -51,6 +51,8 @@ func (p *peer) directLimit(s wireguard.Session) time.Duration {
 		return max(limit, nextWayAfter)
 	case isUnreachable:
 		return unreachableRestart
+	case p.isRelay && s.Received == 0 && p.calls.isUnlikely():
+		return lostAfter + p.paths.direct.trip + p.paths.slack
 	case p.isRelay || s.Received > 0:
 		// The line may have become slow since the last answer. At a start, only a relay gets that time: hole punching waits for a restart.
 		return limit + maxTrip - silentAfter
@@ -65,7 +67,7 @@ func (p *peer) tendDirect(s wireguard.Session, todo *actions, now time.Time) {
 
 	isFine := p.paths.direct.isUp(now) && !p.paths.direct.isLate(now)
 	if isFine {
-		p.calls.follow(s.Endpoint)
+		p.calls.follow(s.Endpoint, now)
 	}
 
 	var restart bool
@@ -84,7 +86,9 @@ func (p *peer) tendDirect(s wireguard.Session, todo *actions, now time.Time) {
 		fallthrough
 
 	case p.isRelay && p.calls.reconsider(p.paths.direct, now):
-		todo.flows = append(todo.flows, p.calls.flows(p.localPort)...)
+		if f, isNeeded := p.calls.flow(p.localPort); isNeeded {
+			todo.flows = append(todo.flows, peerFlow{p, f})
+		}
 		p.moveDirect(p.calls.current().to, restart, todo)
 	}
 }

@@ -48,11 +48,7 @@ func (ps *Paths) Problems(snap rounds.Snapshot) []view.Problem {
 
 // Prepare probes the peers of a round from now on.
 func (ps *Paths) Prepare(in planner.Inputs, result planner.Result) {
-	targets := probeTargets(in, result)
-	for i, t := range targets {
-		targets[i].Size = max(t.Size, result.FullMTUs[t.Node]) // a route that fits a black hole must not hide it
-	}
-	ps.prober.SetTargets(targets)
+	ps.prober.SetTargets(probeTargets(in, result))
 }
 
 // Ping reports whether a peer answers through the overlay of a round, to a small or to a full-size packet.
@@ -168,7 +164,7 @@ func (ps *Paths) silentProblems(snap rounds.Snapshot) []view.Problem {
 
 // probeTargets returns a path to probe for each peer that runs Poplin. It leads
 // to the gateway address of the peer's subnet, which the peer itself has. Its
-// size is the MTU of the first route there.
+// size is the MTU of the first route there, before that was lowered to fit a black hole.
 func probeTargets(in planner.Inputs, result planner.Result) []probe.Target {
 	gateways := map[netip.Prefix]netip.Addr{}
 	for _, s := range in.Revision.Config.Subnets {
@@ -191,7 +187,7 @@ func probeTargets(in planner.Inputs, result planner.Result) []probe.Target {
 			if !ok {
 				gateway = r.Destination.Addr().Next()
 			}
-			out = append(out, probe.Target{Node: p.Name, Address: gateway, Size: r.MTU})
+			out = append(out, probe.Target{Node: p.Name, Address: gateway, Size: max(r.MTU, result.FullMTUs[p.Name])})
 			break
 		}
 	}
