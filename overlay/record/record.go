@@ -78,6 +78,8 @@ type Info struct {
 	// Pools says whether the node has a link to each pool of load-balancer addresses, by the pool's
 	// first address. Nothing is known about a missing pool.
 	Pools map[netip.Addr]bool `json:"pools,omitempty"`
+	// Routers identifies the routers on those links, the node's own first. Nodes that share one are at one site. Only a mesh has it.
+	Routers []string `json:"routers,omitempty"`
 	// Unserved has the load-balancer addresses that the node cannot serve; see ListUnserved.
 	Unserved []netip.Prefix `json:"unserved,omitempty"`
 	// Leaving says that the host is shutting down. Its endpoints still serve, but are the last choice.
@@ -224,6 +226,7 @@ func (i Info) Normalize() Info {
 	i.Underlay = slices.Clone(i.Underlay[:min(len(i.Underlay), maxUnderlay)])
 	i.Revision, i.Digest = truncate(i.Revision, maxRevision), truncate(i.Digest, maxRevision)
 	i.Pools = maps.Clone(i.Pools)
+	i.Routers = slices.Clone(i.Routers[:min(len(i.Routers), maxList)])
 	i.Seen = limitSeen(i.Seen)
 	i.Unserved = ListUnserved(i.Unserved)
 	i.Sources = slices.Clone(i.Sources[:min(len(i.Sources), maxList)])
@@ -329,6 +332,8 @@ func (i Info) check() error {
 		return fmt.Errorf("too many underlay addresses: %d", len(i.Underlay))
 	case len(i.Pools) > MaxPools:
 		return fmt.Errorf("too many pools: %d", len(i.Pools))
+	case len(i.Routers) > maxList || len(strings.Join(i.Routers, "")) > maxText:
+		return errors.New("too many or invalid routers")
 	case len(i.Unserved) > maxUnserved:
 		return fmt.Errorf("too many unserved addresses: %d", len(i.Unserved))
 	case len(i.Sources) > maxList || !validAddrs(i.Sources):

@@ -17,8 +17,8 @@ func TestSharedInputsCompareEveryField(t *testing.T) {
 	checkAllCompared(t, Host.equal, "NextKey")                                               // only plans read it
 	checkAllCompared(t, func(a, b view.Peer) bool { return a.SameNode(b) }, "Pods", "Inner") // only services use them
 	checkAllCompared(t, func(a, b record.Info) bool { return view.Peer{Info: a}.SameNode(view.Peer{Info: b}) },
-		"Deployer", // only turns and alerts read it
-		"Forwards", // only services read it
+		"Deployer",            // only turns and alerts read it
+		"Forwards", "Routers", // only services read them
 		"Rollout", "Delivery", "Release", "Health", "Leaving", "Sources", "Answers", "MetricsPort", "NodeKeys", "NextKey", "Seen", "Members",
 		"HasHostPods", "Revision", "Digest", "Rejected", "Unapplied", "Broken", "Pools", "Unserved") // the last three select announcers
 	checkAllCompared(t, func(a, b view.Self) bool {
@@ -26,7 +26,7 @@ func TestSharedInputsCompareEveryField(t *testing.T) {
 			return newSharedInputs(&builder{Input: Input{Config: &schema.Config{}, View: view.View{Self: s}}}, &compiledServices{})
 		}
 		return inputs(a).equal(inputs(b))
-	}, "Name", "Pods", "Broken", "Pools", "Unserved", "Leaving", "Seen") // Host has the name, too
+	}, "Name", "Pods", "Broken", "Pools", "Unserved", "Leaving", "Routers") // Host has the name, too
 }
 
 // checkAllCompared fails for each field that equal ignores and except does not name.

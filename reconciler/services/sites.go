@@ -10,53 +10,18 @@ import (
 	"github.com/poplin-net/poplin/schema"
 )
 
-// location has what tells the site of a node. All of it comes from documents and gossip, so that all nodes agree.
+// location is the site of a node. It follows from the records alone, so that all nodes agree, also while some are down.
 type location struct {
-	node   string
-	zone   string
-	public []netip.Prefix // of its router: IPv4 addresses and IPv6 networks
-	// remote are the relays to which its packets come from a public address.
-	remote []string
+	node string
+	site string // one of its routers, the same for all its nodes; "": unknown
 }
-
-// relation says whether two nodes are at one site.
-type relation int
-
-const (
-	unknownSite relation = iota
-	sameSite
-	otherSite
-)
 
 // poolSites has the nodes whose links have the network of a pool, including failed ones: a site keeps its addresses while it is down.
 type poolSites struct {
 	pool    schema.AddrRange
 	members []location // sorted by name
-	// zonesAreSites says that the cluster is known to extend beyond one LAN.
-	zonesAreSites bool
-	// twins are two members at different sites, or nil.
+	// twins are two members at different sites, or nil. If there are any, all members have a known site.
 	twins []string
-}
-
-func (p *poolSites) relate(a, b location) relation {
-	sharesRouter := slices.ContainsFunc(a.public, func(x netip.Prefix) bool { return slices.Contains(b.public, x) })
-	sharesFamily := slices.ContainsFunc(a.public, func(x netip.Prefix) bool {
-		return slices.ContainsFunc(b.public, func(y netip.Prefix) bool { return x.Addr().Is4() == y.Addr().Is4() })
-	})
-
-	switch {
-	case a.node == b.node || sharesRouter:
-		return sameSite
-	case sharesFamily || slices.Contains(a.remote, b.node) || slices.Contains(b.remote, a.node):
-		return otherSite
-	case a.zone == "" || b.zone == "":
-		return unknownSite
-	case a.zone == b.zone:
-		return sameSite
-	case p.zonesAreSites:
-		return otherSite
-	}
-	return unknownSite
 }
 
 // isPrivate reports whether several sites may use an address.
@@ -64,24 +29,42 @@ func isPrivate(a netip.Addr) bool {
 	return a.IsPrivate() || netip.PrefixFrom(netip.AddrFrom4([4]byte{100, 64}), 10).Contains(a) // RFC 6598
 }
 
-// locate returns the location of a node. seen has record.Info.Seen of each relay.
-func locate(n *schema.Node, seen map[string]map[string]netip.AddrPort) location {
-	l := location{node: n.Meta.Name.Name, zone: n.Labels[schema.ZoneLabel]}
-	add := func(a netip.Addr) bool {
-		isPublic := a.IsGlobalUnicast() && !isPrivate(a) && !slices.Contains(n.Addresses, a)
-		if isPublic {
-			l.public = append(l.public, netip.PrefixFrom(a, min(a.BitLen(), 64)).Masked())
+// locate returns the nodes with the network of a pool. Those that share a router, also by way of others, get the same site.
+func (r *Resolver) locate(pool schema.AddrRange, v view.View) []location {
+	joined := map[string]string{}
+	siteOf := func(router string) string {
+		for joined[router] != "" {
+			router = joined[router]
 		}
-		return isPublic
+		return router
 	}
 
-	add(n.Advertise.Addr())
-	for relay, endpoints := range seen {
-		if a := endpoints[l.node].Addr(); add(a) && a.Is4() { // with IPv6, neighbours have public addresses too
-			l.remote = append(l.remote, relay)
+	var out []location
+	for _, n := range r.config.Nodes {
+		l := location{node: n.Meta.Name.Name}
+		if !r.publishedPools(l.node, v)[pool.First] {
+			continue
 		}
+
+		routers := v.Self.Routers
+		if p := v.Peer(l.node); p != nil {
+			routers = p.Routers
+		}
+
+		for _, router := range routers {
+			site := siteOf(router)
+			l.site = cmp.Or(l.site, site)
+			if site != "" && site != l.site {
+				joined[site] = l.site
+			}
+		}
+		out = append(out, l)
 	}
-	return l
+
+	for i := range out {
+		out[i].site = siteOf(out[i].site)
+	}
+	return out
 }
 
 // findPoolSites returns the sites of the private pools. There are none if nodes reach each other at their underlay
@@ -91,32 +74,18 @@ func (r *Resolver) findPoolSites(v view.View) []*poolSites {
 		return nil
 	}
 
-	seen := map[string]map[string]netip.AddrPort{}
-	for _, relay := range r.config.Relays() {
-		if p := v.Peer(relay); p != nil {
-			seen[relay] = p.Seen
-		} else if relay == r.live.self {
-			seen[relay] = v.Self.Seen
-		}
-	}
-
 	var out []*poolSites
 	for _, pool := range r.config.Cluster.LoadBalancerCIDRs {
 		if !isPrivate(pool.First) {
 			continue
 		}
 
-		p := &poolSites{pool: pool}
-		for _, n := range r.config.Nodes {
-			onLink := r.publishedPools(n.Meta.Name.Name, v)[pool.First]
-			l := locate(n, seen)
-			if onLink {
-				p.members = append(p.members, l)
-			}
-			p.zonesAreSites = p.zonesAreSites || (n.Relay && !onLink) || (onLink && len(l.public) > 0)
+		p := &poolSites{pool: pool, members: r.locate(pool, v)}
+		known := slices.DeleteFunc(slices.Clone(p.members), func(l location) bool { return l.site == "" })
+		if i := slices.IndexFunc(known, func(l location) bool { return l.site != known[0].site }); i >= 0 {
+			p.members = known
+			p.twins = []string{known[0].node, known[i].node}
 		}
-
-		p.twins = p.findTwins()
 		out = append(out, p)
 	}
 	return out
@@ -129,17 +98,6 @@ func (r *Resolver) publishedPools(node string, v view.View) map[netip.Addr]bool 
 	}
 	if p := v.Peer(node); p != nil {
 		return p.Pools
-	}
-	return nil
-}
-
-func (p *poolSites) findTwins() []string {
-	for i, a := range p.members {
-		for _, b := range p.members[i+1:] {
-			if p.relate(a, b) == otherSite {
-				return []string{a.node, b.node}
-			}
-		}
 	}
 	return nil
 }
@@ -163,7 +121,7 @@ func (r *Resolver) nodesAtSite(b *LoadBalancerAddress, nodes []string, sites []*
 	members := p.members
 	if p.twins != nil {
 		anchor := r.guessSite(b, p)
-		members = slices.DeleteFunc(slices.Clone(members), func(l location) bool { return p.relate(anchor, l) != sameSite })
+		members = slices.DeleteFunc(slices.Clone(members), func(l location) bool { return l.site != anchor.site })
 	}
 	return keep(func(node string) bool {
 		return slices.ContainsFunc(members, func(l location) bool { return l.node == node })
@@ -203,6 +161,7 @@ func (r *Resolver) reportAmbiguousSites(addresses []LoadBalancerAddress, sites [
 		}
 
 		guess := r.guessSite(&addresses[i], p)
+		zone := cmp.Or(r.live.get(guess.node).zone, "home")
 		unbound := p.pool.String()
 		if slices.ContainsFunc(r.config.Cluster.LoadBalancerZones, func(z schema.ZonedRange) bool {
 			return p.pool.Contains(z.Range.First) || z.Range.Contains(p.pool.First)
@@ -215,7 +174,7 @@ func (r *Resolver) reportAmbiguousSites(addresses []LoadBalancerAddress, sites [
 			What: fmt.Sprintf("the load-balancer addresses %s may be announced at the wrong site: %s and %s have that network at "+
 				"different sites; %s is assumed to be at that of %s", p.pool, p.twins[0], p.twins[1], addresses[i].Address, guess.node),
 			Remedy: fmt.Sprintf("name their site in spec.loadBalancerZones of the Cluster, such as [{range: %q, zones: [%s]}], "+
-				"and give only the Nodes of that site the label %s: %[2]s", unbound, cmp.Or(guess.zone, "home"), schema.ZoneLabel),
+				"and give only the Nodes of that site the label %s: %[2]s", unbound, zone, schema.ZoneLabel),
 		}.WithSeverity())
 	}
 	return out

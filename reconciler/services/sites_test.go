@@ -2,6 +2,7 @@ package services
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/base64"
 	"fmt"
 	"net/netip"
@@ -17,7 +18,9 @@ var siteNodes = []string{"home-1", "home-2", "office-1", "vps"}
 
 // siteCase is a mesh of siteNodes. All but the relay vps have the network 192.168.1.0/24.
 type siteCase struct {
-	bound, unlabelled, oneRouter, unseen, noMesh, local bool
+	bound, unlabelled, noMesh, local bool
+
+	routers string // of each node, a letter for each router; default: a,a,b
 
 	endpointOn string
 	failed     string // prefix of the names
@@ -58,7 +61,7 @@ func (c siteCase) isFailed(node string) bool {
 
 func (c siteCase) view(self string) view.View {
 	var v view.View
-	seen := map[string]netip.AddrPort{}
+	routers := strings.Split(cmp.Or(c.routers, "a,a,b")+",", ",")
 
 	for i, name := range siteNodes {
 		p := view.Peer{Name: name, State: view.Alive, Subnets: []netip.Prefix{netip.MustParsePrefix(fmt.Sprintf("10.244.%d.0/24", i))}}
@@ -67,20 +70,13 @@ func (c siteCase) view(self string) view.View {
 			p.Inner = []netip.Addr{p.Subnets[0].Addr().Next()}
 		}
 
-		switch {
-		case c.isFailed(name):
+		p.Routers = strings.Split(routers[i], "")
+		if c.isFailed(name) {
 			p.State = view.Failed
-		case c.unseen:
-		case name == "vps":
-			p.Seen = seen
-		case name == "office-1" && !c.oneRouter:
-			seen[name] = netip.MustParseAddrPort("198.51.100.2:51820")
-		default:
-			seen[name] = netip.AddrPortFrom(netip.MustParseAddr("198.51.100.1"), uint16(1000+i))
 		}
 
 		if name == self {
-			v.Self = view.Self{Name: name, Subnets: p.Subnets, Pools: p.Pools, Seen: p.Seen}
+			v.Self = view.Self{Name: name, Subnets: p.Subnets, Pools: p.Pools, Routers: p.Routers}
 		} else {
 			v.Peers = append(v.Peers, p)
 		}
@@ -107,11 +103,13 @@ func TestAddressesStayAtTheirSite(t *testing.T) {
 		"bound, site down":    {bound: true, endpointOn: "vps", failed: "home"},
 		"twins":               {endpointOn: "office-1", announcers: "office-1", ambiguous: true},
 		"twins by routers":    {unlabelled: true, endpointOn: "home-2", announcers: home, ambiguous: true},
-		"twins by zones":      {unseen: true, endpointOn: "home-2", announcers: home, ambiguous: true},
-		"twins, site down":    {endpointOn: "vps", failed: "home", ambiguous: true},
-		"zones of one LAN":    {oneRouter: true, endpointOn: "home-1", announcers: all},
-		"one LAN, node down":  {oneRouter: true, unlabelled: true, endpointOn: "vps", failed: "office", announcers: home},
-		"zones, without mesh": {noMesh: true, unseen: true, endpointOn: "home-1", announcers: all},
+		"twins, site down":    {unlabelled: true, endpointOn: "vps", failed: "home", ambiguous: true},
+		"twins, old node":     {routers: ",a,b", endpointOn: "vps", announcers: "home-2", ambiguous: true},
+		"zones of one LAN":    {routers: "a,a,a", endpointOn: "home-1", announcers: all},
+		"one LAN, zone down":  {routers: "a,a,a", endpointOn: "vps", failed: "home", announcers: "office-1"},
+		"one LAN, old node":   {routers: "a,a,", endpointOn: "vps", announcers: all},
+		"routers of one LAN":  {routers: "a,b,cba", endpointOn: "vps", announcers: all},
+		"zones, without mesh": {noMesh: true, endpointOn: "home-1", announcers: all},
 	} {
 		t.Run(name, func(t *testing.T) {
 			spec := "type: LoadBalancer"

@@ -55,8 +55,8 @@ type Self struct {
 	Pools    map[netip.Addr]bool
 	Unserved []netip.Prefix
 	Leaving  bool
-	// Seen is as in record.Info.
-	Seen map[string]netip.AddrPort `json:",omitempty"`
+	// Routers is as in record.Info.
+	Routers []string `json:",omitempty"`
 }
 
 // Peer is another node, with what it publishes about itself.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"net/netip"
 
+	"github.com/poplin-net/poplin/cmd/poplin/internal/admission/hostfacts"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/containers"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/mesh"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/mesh/names"
@@ -167,7 +168,7 @@ type liveCluster struct {
 func (c liveCluster) addPeers(in *planner.Inputs) {
 	c.paths.AddPeers(in)
 	c.mesh.AddPaths(in)
-	in.Seen = c.mesh.Seen()
+	c.mesh.AddRouters(in, hostfacts.GatewayMAC)
 }
 
 func (c liveCluster) addHealth(in *inputs) {

@@ -64,6 +64,7 @@ func (p *publisher) publish(in planner.Inputs, result planner.Result) {
 	a.NextKey = in.NextKey
 	a.Forwards = true
 	a.Members = p.members()
+	a.Routers = in.Routers
 	a.Seen = p.mesh.Seen()
 	a.MetricsPort = scraping.Published(p.o.MetricsAddress, a.Underlay)
 

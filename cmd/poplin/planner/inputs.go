@@ -55,8 +55,8 @@ type Inputs struct {
 	Draining []schema.Name `json:",omitempty"`
 	// Unserved has the load-balancer addresses that the daemon has found it cannot serve.
 	Unserved []netip.Prefix
-	// Seen is as in record.Info.
-	Seen map[string]netip.AddrPort `json:",omitempty"`
+	// Routers is as in record.Info.
+	Routers []string `json:",omitempty"`
 	// DockerDrops has the families in which Docker has set the policy of the chain FORWARD to DROP.
 	DockerDrops []schema.Family
 	// DockerPorts are the ports of Docker's bridge. They are needed only if the revision isolates pods.

@@ -56,7 +56,7 @@ func Compute(in Inputs, compiler *compile.Compiler) Result {
 	result.AddressHistory = history.record(c.PodsOn(in.Node), before, assigned)
 	result.View = view.View{
 		Self: view.Self{
-			Name: in.Node, Subnets: owned, Lost: lost, Pods: ownPods(in, result), Seen: in.Seen,
+			Name: in.Node, Subnets: owned, Lost: lost, Pods: ownPods(in, result), Routers: in.Routers,
 			Former: formerBackends(in), FormerDNS: formerDNSAddresses(in),
 			Broken: in.Broken, Paused: in.Paused, Pools: ownPools(in), Unserved: ownUnserved(in), Leaving: in.Leaving,
 			Relayed: relayedPeers(in), PathMTUs: in.PathMTUs,

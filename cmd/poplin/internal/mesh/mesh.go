@@ -48,6 +48,8 @@ type Mesh struct {
 	isRelay bool
 	// pingErr says why this node cannot send pings. All paths are then unknown.
 	pingErr error
+	// router is the last known one of this host; see AddRouters.
+	router string
 
 	// allowance is probe.Allowance, and stepped the time of the last step.
 	allowance func() time.Duration
@@ -78,6 +80,7 @@ type peer struct {
 	localPort uint16 // of this node's direct sessions
 	calls     calls
 	punch     punch
+	neighbour neighbour
 	published netip.AddrPort // see Mesh.Seen
 	mismatch  string         // of either end; see advertiseMismatch
 }
@@ -338,6 +341,7 @@ func (m *Mesh) step(first, second map[string]wireguard.Session, now time.Time) a
 		p.ping(&todo, now)
 		m.reroute(p)
 		m.publish(p, now)
+		m.watchNeighbour(p, now)
 	}
 
 	m.stepped = now
