@@ -72,13 +72,22 @@ func (p *Port) Prepare(in planner.Inputs, result planner.Result) {
 
 		addNode(in.Underlay.Addresses)
 		for _, peer := range result.View.Peers {
-			addNode(peer.HostAddresses())
+			addNode(addressesOf(in, peer))
 		}
 	}
 
 	if last := p.cluster.Swap(next); last.port != next.port {
 		wake.Signal(p.changed)
 	}
+}
+
+// addressesOf returns the addresses of a node's host. A peer of a mesh has none until it has a subnet, because a stranger at
+// this site may have that of its underlay.
+func addressesOf(in planner.Inputs, node view.Peer) []netip.Addr {
+	if node.Name != in.Node && in.Revision.Config.Roams(node.Name) {
+		return node.Inner
+	}
+	return node.HostAddresses()
 }
 
 // Problems reports a port that cannot be opened.

@@ -179,7 +179,7 @@ func (s Source) nodeTargets(snap rounds.Snapshot, q query) ([]group, error) {
 			labels = document.Labels
 		}
 
-		address, port := q.choose(n.HostAddresses()), cmp.Or(int(q.port.Number), n.MetricsPort, int(config.Cluster.Metrics.Port))
+		address, port := q.choose(addressesOf(in, n)), cmp.Or(int(q.port.Number), n.MetricsPort, int(config.Cluster.Metrics.Port))
 		if !address.IsValid() || port < 0 || port > math.MaxUint16 || planner.IsExternal(config, n.Name) || !matches(selector, labels) {
 			continue
 		}
