@@ -66,7 +66,8 @@ func (r round) familyProblems(class *schema.IngressClass, addresses []netip.Addr
 	c := r.config()
 	addresses = slices.DeleteFunc(addresses, netip.Addr.IsPrivate)
 	if node := c.Node(r.in.Node); node != nil {
-		addresses = append(addresses, node.Addresses...)
+		isStale := func(a netip.Addr) bool { return c.Roams(r.in.Node) && !slices.Contains(r.in.Underlay.Addresses, a) }
+		addresses = append(addresses, slices.DeleteFunc(slices.Clone(node.Addresses), isStale)...)
 	}
 
 	pods := podsOf(c, class)

@@ -74,3 +74,14 @@ func TestVisitorsOfAnotherFamily(t *testing.T) {
 		}
 	}
 }
+
+func TestFormerAddressHasNoVisitors(t *testing.T) {
+	snap := roundOf(t, withHostPort(""))
+	r := round{in: snap.Inputs, result: snap.Result}
+	r.config().Cluster.Overlay.Mesh = true
+	r.config().Node(r.in.Node).Addresses = goldentest.Addresses("2001:db8::99")
+
+	if problems := r.familyProblems(r.config().Cluster.Ingress.Class("public"), nil); len(problems) > 0 {
+		t.Error(problems)
+	}
+}
