@@ -57,7 +57,9 @@ func newChecker(config *schema.Config, node string, facts Facts) *checker {
 	c := &checker{Facts: facts, node: node, config: config, cluster: config.Cluster, nodes: map[netip.Addr]string{}}
 	for _, n := range config.Nodes {
 		for _, a := range n.Addresses {
-			c.nodes[a] = n.Meta.Name.Name
+			if c.leadsTo(a, n) {
+				c.nodes[a] = n.Meta.Name.Name
+			}
 		}
 	}
 

@@ -47,6 +47,20 @@ func (c *checker) hasRoamed(node *schema.Node) bool {
 	return c.config.Roams(c.node) && len(c.Links) > 0 && slices.ContainsFunc(node.Addresses, isGone)
 }
 
+// leadsTo reports whether an address in the document of a node means that node on this host. In a mesh, it may be
+// a former lease, or a private address of another site.
+func (c *checker) leadsTo(a netip.Addr, node *schema.Node) bool {
+	self := c.config.Node(c.node)
+
+	switch {
+	case self == nil || !c.config.Roams(c.node):
+		return true
+	case node == self:
+		return len(c.Links) == 0 || slices.Contains(c.addresses(), a)
+	}
+	return !a.IsPrivate() || node.Labels[schema.ZoneLabel] == self.Labels[schema.ZoneLabel]
+}
+
 // isUsedByPeers reports whether other nodes send gossip or the packets of pods to an address of a node.
 func (c *checker) isUsedByPeers(node *schema.Node, a netip.Addr) bool {
 	if advertised := node.Advertise.Addr(); advertised.Is4() == a.Is4() {

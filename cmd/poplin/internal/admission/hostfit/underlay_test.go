@@ -138,3 +138,19 @@ func TestStaleLeaseHoldsOnlyARelay(t *testing.T) {
 		}
 	}
 }
+
+func TestStrangersAtTheAddressesOfNodes(t *testing.T) {
+	for zone, want := range map[string]string{"": "z", "office": ""} {
+		other := &schema.Node{Addresses: goldentest.Addresses("192.168.1.1")}
+		other.Meta.Name.Name = "z"
+		other.Labels = map[string]string{schema.ZoneLabel: zone}
+
+		config := withNode(t, "addresses: [192.168.1.10]", "")
+		config.Cluster.Overlay.Mesh = true
+		config.Nodes = append(config.Nodes, other)
+
+		if nodes := newChecker(config, "a", plainHost()).nodes; nodes[addr("192.168.1.10")] != "" || nodes[addr("192.168.1.1")] != want {
+			t.Errorf("zone %q: %v", zone, nodes)
+		}
+	}
+}
