@@ -88,8 +88,8 @@ type Info struct {
 	Sources []netip.Addr `json:"sources,omitempty"`
 	// Answers says that the node answers a Question. Releases before 0.3.0 would count one as malformed.
 	Answers bool `json:"answers,omitempty"`
-	// Forwards says that the node forwards connections to the devices of EndpointSlices. Releases up to 0.3.0 do not.
-	Forwards bool `json:"forwards,omitempty"`
+	// Forwards are the ports to the devices of EndpointSlices that the node has applied, both its own and those of others.
+	Forwards ForwardSet `json:"forwards,omitempty"`
 	// MetricsPort is the port that the node's own flag sets for its metrics. It is 0 if the node follows
 	// the Cluster, and -1 if it serves none on its first underlay address.
 	MetricsPort int `json:"metricsPort,omitempty"`
@@ -334,6 +334,8 @@ func (i Info) check() error {
 		return fmt.Errorf("too many pools: %d", len(i.Pools))
 	case len(i.Routers) > maxList || len(strings.Join(i.Routers, "")) > maxText:
 		return errors.New("too many or invalid routers")
+	case len(i.Forwards) > MaxForwards*forwardDigestLength:
+		return errors.New("too many forwards")
 	case len(i.Unserved) > maxUnserved:
 		return fmt.Errorf("too many unserved addresses: %d", len(i.Unserved))
 	case len(i.Sources) > maxList || !validAddrs(i.Sources):

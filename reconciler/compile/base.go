@@ -15,6 +15,8 @@ import (
 // Documents are compared by pointer, and peers without their pods. If sharedInputs
 // is equal in two compilations, the groups are reused.
 type sharedInputs struct {
+	forwardSources map[uint16][]netip.Prefix
+
 	cluster   *schema.Cluster
 	confirmed *schema.Cluster
 	nodes     []*schema.Node
@@ -47,7 +49,7 @@ func newSharedInputs(b *builder, s *compiledServices) sharedInputs {
 	return sharedInputs{
 		cluster: b.cluster, nodes: b.Config.Nodes, subnets: b.Config.Subnets, localPods: b.localPods, owned: b.View.Self.Subnets, lost: b.View.Self.Lost, former: b.View.Self.Former, formerDNS: b.View.Self.FormerDNS,
 		peers: b.View.Peers, host: b.Host, chainChanges: s.chainChanges, poolAddresses: s.pools(b), announced: b.announced,
-		forwards:  b.forwards,
+		forwards: b.forwards, forwardSources: b.forwardSources,
 		confirmed: b.Confirmed, hostPorts: b.hostPorts, bridged: s.bridged.addresses(), dockerDrops: b.DockerDrops,
 		anyPaused: len(b.View.Self.Paused) > 0, relayed: b.View.Self.Relayed, pathMTUs: b.View.Self.PathMTUs,
 	}
@@ -60,7 +62,7 @@ func (x sharedInputs) equal(y sharedInputs) bool {
 		slices.EqualFunc(x.announced, y.announced, services.LoadBalancerAddress.Equal) && slices.Equal(x.forwards, y.forwards) &&
 		slices.EqualFunc(x.hostPorts, y.hostPorts, services.HostPorts.Equal) && slices.Equal(x.bridged, y.bridged) &&
 		slices.Equal(x.dockerDrops, y.dockerDrops) && x.anyPaused == y.anyPaused && slices.Equal(x.relayed, y.relayed) &&
-		maps.Equal(x.pathMTUs, y.pathMTUs)
+		maps.Equal(x.pathMTUs, y.pathMTUs) && maps.EqualFunc(x.forwardSources, y.forwardSources, slices.Equal)
 }
 
 func (h Host) equal(o Host) bool {

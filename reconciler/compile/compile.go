@@ -171,6 +171,7 @@ func (c *Compiler) Compile(in Input) Result {
 	hostPorts, refusedPorts := c.resolver.HostPorts(in.Host.Node, in.Host.addresses(), in.Host.PodAddresses)
 	b.hostPorts = hostPorts
 	b.forwards = outside.Forwards
+	b.forwardSources = outside.ForwardSources
 	before, after := c.services.compile(b, resolved)
 	removed, added = append(removed, before...), after
 	before, after = c.environments.compile(b)
@@ -260,7 +261,9 @@ type builder struct {
 	announced []services.LoadBalancerAddress
 	hostPorts []services.HostPorts
 	forwards  []schema.Forward // of all nodes
-	problems  []view.Problem
+	// forwardSources is as in services.Outside.
+	forwardSources map[uint16][]netip.Prefix
+	problems       []view.Problem
 
 	mesh *meshLayout // nil without a mesh
 

@@ -11,7 +11,7 @@ import (
 )
 
 // forwardGroups returns a group for each forward of this node, and the chains that these and other groups use.
-// A forward is a frontend that masquerades, and that only sources in the pod ranges may use. Other nodes have such a source.
+// A forward is a frontend that masquerades, and that only sources in the subnets of nodes may use. Their hosts have such a source.
 func (b *builder) forwardGroups(otherChains map[object.Chain]int) ([]*reconciler.Group, map[object.Chain]int) {
 	if len(b.subnets) == 0 || len(b.forwards) == 0 {
 		return nil, otherChains
@@ -19,7 +19,6 @@ func (b *builder) forwardGroups(otherChains map[object.Chain]int) ([]*reconciler
 
 	var groups []*reconciler.Group
 	uses := maps.Clone(otherChains)
-	podRanges := schema.Outermost(b.View.PodRanges(b.cluster.PodCIDRs))
 
 	for _, forward := range b.forwards {
 		family := schema.FamilyOf(forward.At.Addr())
@@ -31,7 +30,7 @@ func (b *builder) forwardGroups(otherChains map[object.Chain]int) ([]*reconciler
 			Kind: services.ExternalIP, Family: family, Address: forward.At.Addr(), Protocol: forward.Protocol, Port: forward.At.Port(),
 			Endpoints: []services.Endpoint{{Target: forward.Device, Weight: 1}}, Restricted: true,
 		}
-		for _, p := range podRanges {
+		for _, p := range b.forwardSources[f.Port] {
 			if schema.FamilyOf(p.Addr()) == family {
 				f.Sources = append(f.Sources, p)
 			}

@@ -7,7 +7,9 @@ import (
 	"maps"
 	"net/netip"
 	"slices"
+	"strings"
 
+	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler/view"
 	"github.com/poplin-net/poplin/schema"
 )
@@ -16,7 +18,6 @@ import (
 const (
 	firstForwardPort = 61000
 	forwardPortCount = 1<<16 - firstForwardPort
-	maxForwards      = 1024 // of one node
 )
 
 // devicePort is a port of a device beside a node.
@@ -33,6 +34,7 @@ func (d devicePort) compare(o devicePort) int {
 // forwardPort is the port of a node that leads to a devicePort.
 type forwardPort struct {
 	number uint16
+	digest record.ForwardSet // of the number and the devicePort
 	place  schema.Place
 }
 
@@ -60,8 +62,8 @@ func assignForwardPorts(c *schema.Config) map[devicePort]forwardPort {
 		if taken[d.node] == nil {
 			taken[d.node] = map[uint32]bool{}
 		}
-		if len(taken[d.node]) == maxForwards {
-			continue
+		if len(out) == record.MaxForwards {
+			break
 		}
 
 		h := fnv.New32a()
@@ -72,7 +74,9 @@ func assignForwardPorts(c *schema.Config) map[devicePort]forwardPort {
 		}
 
 		taken[d.node][offset] = true
-		out[d] = forwardPort{uint16(firstForwardPort + offset), places[d]}
+		number := uint16(firstForwardPort + offset)
+		digest := record.ForwardSetOf(fmt.Sprintf("%s %d %s/%s", d.node, number, d.target, d.protocol))
+		out[d] = forwardPort{number, digest, places[d]}
 	}
 	return out
 }
@@ -123,6 +127,44 @@ func (r *Resolver) forwards() []schema.Forward {
 	return out
 }
 
+// PublishedForwards returns record.Info.Forwards of a node that has applied some documents.
+func PublishedForwards(c *schema.Config) record.ForwardSet {
+	var digests []string
+	for _, port := range assignForwardPorts(c) {
+		digests = append(digests, string(port.digest))
+	}
+
+	slices.Sort(digests)
+	return record.ForwardSet(strings.Join(digests, ""))
+}
+
+// lacks reports whether the node is known not to have a forward.
+func (n *node) lacks(port forwardPort) bool { return n.hasRecord && !n.forwards.Contains(port.digest) }
+
+// forwardSources returns the subnets of the nodes that have each forward of this node. Any other node may mean another device
+// by that port, and does not apply the egress policies for this one.
+func (r *Resolver) forwardSources(v view.View) map[uint16][]netip.Prefix {
+	var out map[uint16][]netip.Prefix
+	for d, port := range r.forwardPorts {
+		if d.node != r.live.self {
+			continue
+		}
+
+		subnets := slices.Clone(v.Self.Subnets)
+		for _, p := range v.Peers {
+			if !r.live.get(p.Name).lacks(port) {
+				subnets = append(subnets, p.Subnets...)
+			}
+		}
+
+		if out == nil {
+			out = map[uint16][]netip.Prefix{}
+		}
+		out[port.number] = schema.Outermost(subnets)
+	}
+	return out
+}
+
 // throughNode returns a device of another node with its forward as the target. Without a forward the device gets no
 // connections, because its address may mean another host here.
 func (r *Resolver) throughNode(c candidate, protocol schema.Protocol) candidate {
@@ -136,10 +178,10 @@ func (r *Resolver) throughNode(c candidate, protocol schema.Protocol) candidate 
 		c.unusable = fmt.Sprintf("%s has no %s subnet", c.node, schema.FamilyOf(c.target.Addr()))
 	case isExternal:
 		c.unusable = c.node + " is external, and cannot forward to it"
-	case n.lacksForwards:
-		c.unusable = c.node + " cannot forward to it; upgrade that node"
+	case hasPort && n.lacks(port):
+		c.unusable = c.node + " does not forward to it yet; wait for the commit, or upgrade that node"
 	case !hasPort && c.target.Port() != 0:
-		c.unusable = fmt.Sprintf("%s forwards only %d ports", c.node, maxForwards)
+		c.unusable = fmt.Sprintf("a cluster forwards only %d ports", record.MaxForwards)
 	case r.live.self != "": // a plan of documents has no real subnets
 		c.device = c.target
 		c.target = netip.AddrPortFrom(addresses[0], port.number)

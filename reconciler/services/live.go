@@ -25,9 +25,10 @@ type node struct {
 	subnets            []netip.Prefix
 	broken, paused     bool // see view.Self
 	failed             bool
-	leaving            bool         // see record.Info
-	announcesHostPods  bool         // it announces pods in the host's network, too
-	lacksForwards      bool         // its release is too old for them
+	leaving            bool // see record.Info
+	announcesHostPods  bool // it announces pods in the host's network, too
+	hasRecord          bool // it is a peer, and has published a revision
+	forwards           record.ForwardSet
 	pods               []record.Pod // sorted by namespace and name
 }
 
@@ -53,13 +54,15 @@ func (l *live) getOrCreate(name string) *node {
 // affects all endpoints on the node.
 func (n *node) setAnnounced(p view.Peer) bool {
 	failed := p.State == view.Failed
-	lacksForwards := p.Digest != "" && !p.Forwards
+	hasRecord := p.Digest != ""
 	if slices.Equal(n.announcedAddresses, p.HostAddresses()) && slices.Equal(n.subnets, p.Subnets) &&
-		n.failed == failed && n.leaving == p.Leaving && n.announcesHostPods == p.HasHostPods && n.lacksForwards == lacksForwards {
+		n.failed == failed && n.leaving == p.Leaving && n.announcesHostPods == p.HasHostPods &&
+		n.hasRecord == hasRecord && n.forwards == p.Forwards {
 		return false
 	}
 	n.leaving = p.Leaving
-	n.lacksForwards = lacksForwards
+	n.hasRecord = hasRecord
+	n.forwards = p.Forwards
 	n.announcedAddresses, n.subnets, n.failed, n.announcesHostPods = p.HostAddresses(), p.Subnets, failed, p.HasHostPods
 	return true
 }

@@ -16,7 +16,9 @@ type Outside struct {
 	LocalPorts            []LocalPort
 	// Forwards are those of all nodes.
 	Forwards schema.Forwards
-	Problems []view.Problem
+	// ForwardSources has the subnets that may use each forward of this node, by its port.
+	ForwardSources map[uint16][]netip.Prefix
+	Problems       []view.Problem
 }
 
 // HealthCheck is a service's healthCheckNodePort. There a node tells external load
@@ -49,6 +51,7 @@ func (r *Resolver) Outside(v view.View, host Host) Outside {
 	}
 	r.updateView(v, host)
 	out.Forwards = r.forwards()
+	out.ForwardSources = r.forwardSources(v)
 
 	sites := r.findPoolSites(v)
 	out.LoadBalancerAddresses = r.loadBalancerAddresses(v, host, sites)

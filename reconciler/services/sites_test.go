@@ -167,3 +167,37 @@ func TestDeviceIsReachedThroughItsNode(t *testing.T) {
 		}
 	}
 }
+
+func TestForwardNeedsTheSameDeviceAtBothEnds(t *testing.T) {
+	var mesh siteCase
+	nas := deviceService("nas", "", "home-1")
+	other := strings.Replace(deviceService("other", "", "home-1"), "192.168.1.5", "172.16.59.206", 1) // has the same hash
+	unrelated := deviceService("printer", "", "home-2")
+
+	for name, c := range map[string]struct {
+		atOffice string
+		isOpen   bool
+	}{
+		"same":             {nas, true},
+		"unrelated commit": {nas + unrelated, true},
+		"lacks the commit": {"", false},
+		"replaced":         {other, false},
+		"displaced":        {nas + other, false},
+	} {
+		config := goldentest.Config(t, mesh.documents()+c.atOffice)
+		office := NewResolver(config).Outside(mesh.view("office-1"), Host{Node: "office-1"})
+		if c.atOffice != "" && office.Forwards[0].At.Port() != 64030 {
+			t.Fatalf("%s: no collision: %v", name, office.Forwards)
+		}
+
+		v := mesh.view("home-1")
+		peer := v.Peer("office-1")
+		peer.Digest = "published"
+		peer.Forwards = PublishedForwards(config)
+
+		home := NewResolver(goldentest.Config(t, mesh.documents()+nas)).Outside(v, Host{Node: "home-1"})
+		if view.Owns(home.ForwardSources[64030], peer.Subnets[0].Addr()) != c.isOpen {
+			t.Errorf("%s: sources %v", name, home.ForwardSources)
+		}
+	}
+}

@@ -1,6 +1,7 @@
 package daemon
 
 import (
+	"cmp"
 	"time"
 
 	"github.com/poplin-net/poplin/cmd/poplin/internal/delivery"
@@ -13,6 +14,7 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/revision"
 	"github.com/poplin-net/poplin/overlay/membership"
 	"github.com/poplin-net/poplin/overlay/record"
+	"github.com/poplin-net/poplin/reconciler/services"
 	"github.com/poplin-net/poplin/reconciler/view"
 )
 
@@ -28,6 +30,8 @@ type publisher struct {
 	documents func() revision.State
 	verdict   func() record.Verdict
 	members   func() string
+
+	forwards record.ForwardSet // of the last revision that was applied completely
 }
 
 // Problems implements component.problems.
@@ -43,6 +47,10 @@ func (p *publisher) Finish(snap report.Snapshot) { p.publish(snap.Inputs, snap.R
 
 func (p *publisher) publish(in planner.Inputs, result planner.Result) {
 	tried, unapplied := p.applied()
+	if tried == nil || unapplied == "" { // at a start, the kernel still has them
+		p.forwards = services.PublishedForwards(cmp.Or(tried, in.Revision).Config)
+	}
+
 	if tried == nil {
 		tried, unapplied = in.Revision, "its daemon is starting"
 	}
@@ -62,7 +70,7 @@ func (p *publisher) publish(in planner.Inputs, result planner.Result) {
 	}
 
 	a.NextKey = in.NextKey
-	a.Forwards = true
+	a.Forwards = p.forwards
 	a.Members = p.members()
 	a.Routers = in.Routers
 	a.Seen = p.mesh.Seen()

@@ -8,6 +8,7 @@ import (
 	"github.com/poplin-net/poplin/overlay/ledger"
 	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler/compile"
+	"github.com/poplin-net/poplin/reconciler/services"
 	"github.com/poplin-net/poplin/reconciler/view"
 	"github.com/poplin-net/poplin/schema"
 )
@@ -48,6 +49,7 @@ func Forecast(before *schema.Config, in Inputs) Inputs {
 		in.PublicKey = in.NextKey
 	}
 
+	forwards := services.PublishedForwards(c)
 	peers := members.Peers
 	members.Peers = nil
 	for _, p := range peers {
@@ -58,6 +60,7 @@ func Forecast(before *schema.Config, in Inputs) Inputs {
 			p.Info = record.Info{} // it has published nothing: the documents describe it
 		case p.State == view.Alive && (p.Digest != in.Revision.Digest || p.Rollout.Phase.Applied() && in.Revision.Fallback == nil):
 			p.Peer = in.forecastPeer(before, p.Peer)
+			p.Forwards = forwards
 		}
 		members.Peers = append(members.Peers, p)
 	}

@@ -110,7 +110,7 @@ func everyMessage() []any {
 	head.Broken = []string{"node-3"}
 	head.Leaving = true
 	head.Answers = true
-	head.Forwards = true
+	head.Forwards = record.ForwardSetOf("nas")
 	head.NodeKeys = true
 	head.NextKey = head.PublicKey
 	head.Members = "0123456789ab"
