@@ -28,6 +28,9 @@ func silenceRemediesOf(r *revision.Revision, self string) silenceRemedies {
 	for _, relay := range r.Config.Relays() {
 		_, port := r.Config.Node(relay).Endpoint(r.Config.Cluster)
 		targets = append(targets, fmt.Sprintf("%d of %s", port, relay))
+		if port != r.Config.Cluster.Overlay.Port {
+			targets[len(targets)-1] += " (forwarded by its router)"
+		}
 		if relay == self {
 			here = fmt.Sprintf("check that UDP port %d is open in front of this relay, at each address of its Node", port)
 		}

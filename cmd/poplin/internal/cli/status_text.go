@@ -92,7 +92,7 @@ func writeNode(w io.Writer, s api.Status, now time.Time) {
 	}
 	if s.Overlay.Backend != "" {
 		row("Overlay", "%s", overlayText(s.Overlay))
-		row("Underlay", "%s, %s", s.Underlay.Link, joinText(s.Underlay.Addresses))
+		row("Underlay", "%s, %s", orDash(s.Underlay.Link), orDash(joinText(s.Underlay.Addresses)))
 	}
 	row("Services", "%d (%d of %d endpoints ready)", s.Services, s.EndpointsReady, s.Endpoints)
 	if s.Projects != nil {
@@ -233,7 +233,7 @@ func writePods(w io.Writer, s api.Status) {
 
 func writeOverlay(w io.Writer, s api.Status) {
 	printf(w, "Overlay:\t%s\n", overlayText(s.Overlay))
-	printf(w, "Underlay:\t%s, %s\n", s.Underlay.Link, joinText(s.Underlay.Addresses))
+	printf(w, "Underlay:\t%s, %s\n", orDash(s.Underlay.Link), orDash(joinText(s.Underlay.Addresses)))
 	if len(s.Overlay.Peers) == 0 {
 		return
 	}

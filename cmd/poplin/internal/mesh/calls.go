@@ -7,12 +7,15 @@ import (
 	"time"
 )
 
-// A later way must have worked for returnAfter until the first one gets another try. Routers forget an unanswered flow within a minute.
+// A later way must have worked for returnAfter until the first one gets another try. Linux forgets an unanswered flow after 30 s.
 // Each try that fails makes the pause four times as long, up to maxReturnAfter.
 const (
-	returnAfter    = 2 * time.Minute
+	returnAfter    = 45 * time.Second
 	maxReturnAfter = 24 * time.Hour
 )
+
+// freshFrom is the first restart in a row that may use a fresh port. A peer that only starts a little later is up by then.
+const freshFrom = 3
 
 // way is one manner of calling a peer.
 type way struct {
@@ -91,11 +94,11 @@ func (c *calls) follow(at netip.AddrPort, now time.Time) {
 }
 
 // retry chooses the way for a restart. One that has worked gets a second try, because mostly the peer has only restarted.
-func (c *calls) retry(hasWorked bool, now time.Time) {
+func (c *calls) retry(hasWorked bool, restarts int, now time.Time) {
 	if !hasWorked {
 		c.position++
 	}
-	if c.position >= len(c.ways) {
+	if c.position >= len(c.ways) || (c.current().isFresh && !hasWorked && restarts < freshFrom) {
 		c.position = 0
 		c.cycles++
 	}

@@ -50,7 +50,7 @@ func TestLastingFaultCostsFewShortTries(t *testing.T) {
 
 		home.blocksPort = false
 		clear(home.unreachable)
-		if w.run(30 * time.Minute); home.flowTo("vps-0") != (flow{public: ownPort, to: w.relays[0].Endpoints[0]}) {
+		if w.run(time.Hour); home.flowTo("vps-0") != (flow{public: ownPort, to: w.relays[0].Endpoints[0]}) {
 			t.Errorf("%s: still calls %v after the fault", name, home.flowTo("vps-0"))
 		}
 	}
@@ -175,5 +175,38 @@ func TestCallsToDeadRelaySpareItsNeighbour(t *testing.T) {
 	before := home.flowTo("vps-0")
 	if w.run(time.Minute); home.flowTo("vps-0") != before || !w.works() {
 		t.Errorf("the flow %v has become %v", before, home.flowTo("vps-0"))
+	}
+}
+
+func TestGapsDoNotRedeemRelay(t *testing.T) {
+	for _, relays := range []int{1, 2} {
+		w, home := settled(t, relays)
+		home.onlyPings["vps-0"] = true
+		w.sites[1].onlyPings["vps-0"] = true
+		w.run(30 * time.Second)
+
+		last := w.relays[relays-1].Endpoints[0]
+		home.unreachable[last] = true
+		w.run(3 * time.Second)
+		home.unreachable[last] = false
+		w.run(3 * time.Second)
+
+		if path := home.peers["office"].describe(); w.works() != (relays == 2) || (path.Kind == "none") == w.works() {
+			t.Errorf("%d relays: works: %t, status shows %v", relays, w.works(), path)
+		}
+	}
+}
+
+func TestRelayThatStartsLaterSeesTheOwnPort(t *testing.T) {
+	w := newInternet(1)
+	home, at := w.sites[0], w.relays[0].Endpoints[0]
+	home.peers["vps-0"].calls.setEndpoints([]netip.AddrPort{at}, true)
+
+	home.unreachable[at] = true
+	w.run(5 * time.Second)
+	home.unreachable[at] = false
+
+	if w.run(10 * time.Second); !w.works() || home.flowTo("vps-0").public != ownPort {
+		t.Errorf("works: %t, from port %d", w.works(), home.flowTo("vps-0").public)
 	}
 }

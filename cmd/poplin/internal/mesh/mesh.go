@@ -10,6 +10,7 @@
 // of NAT routers open. Each end chooses for itself, because both sessions are always accepted.
 //
 // The relay in use must also carry a ping inside the second session, as it does traffic. Otherwise the next one gets its turn.
+// A path that loses many pings yields to a relay that loses none.
 //
 // While a direct path is down, calls.go tries the peer's own endpoints in turn, and punch.go those at which relays
 // see it. Both also try fresh ports. That touches only the direct session, so relayed traffic goes on.
@@ -44,8 +45,8 @@ type Mesh struct {
 	peers   map[string]*peer
 	port    uint16 // of the sessions through relays
 	ipv6MTU int    // see mtuOverIPv6
-	// isRelay says that this node is a relay.
-	isRelay bool
+	// isRelay says that this node is a relay, and isForwarded that it is called through its router.
+	isRelay, isForwarded bool
 	// pingErr says why this node cannot send pings. All paths are then unknown.
 	pingErr error
 	// router is the last known one of this host; see AddRouters.
@@ -103,6 +104,7 @@ func (m *Mesh) Prepare(in planner.Inputs, result planner.Result) {
 
 	m.peers, m.port = map[string]*peer{}, c.Cluster.Overlay.RelayPort()
 	m.isRelay = self.Relay
+	m.isForwarded = isForwarded(self)
 	m.ipv6MTU = mtuOverIPv6(result)
 
 	all, here := c.Relays(), sight(c, result, in.Node)
@@ -249,7 +251,7 @@ func (m *Mesh) onAnswer(from netip.Addr, trip time.Duration, now time.Time) {
 
 	for _, p := range m.peers {
 		if from == p.address("") {
-			p.carriage = carriage{answered: now, tried: now}
+			p.onCarried()
 		}
 		if from == p.address(p.name) {
 			p.paths.direct = p.paths.direct.afterAnswer(now, trip)
@@ -319,11 +321,11 @@ func (m *Mesh) step(first, second map[string]wireguard.Session, now time.Time) a
 		// The peer's packets move the second session to the relay that the peer has chosen.
 		session, hasSession := second[p.key]
 		if i := slices.IndexFunc(p.relays, func(r string) bool { return p.address(r) == session.Endpoint.Addr() }); i >= 0 {
-			p.choice.relay = i
+			p.followRelay(i)
 		}
 
-		p.choice = choose(p.choice, p.paths, now)
-		p.judgeRelay(before, now)
+		p.choice = avoidLoss(p.choice, choose(p.choice, p.paths, now), p.paths, now)
+		p.judgeRelay(before, min(now.Sub(m.stepped), activeInterval), now) // a pause of this host is no fault of a relay
 
 		if p.choice.kind != before.kind {
 			m.log.Info("path changed", "node", name, "path", p.describe().String())

@@ -34,6 +34,9 @@ type pings struct {
 	trip     time.Duration
 	// slack is how much longer an overloaded node waits for an answer.
 	slack time.Duration
+	// isSuspect says that a relay carried no traffic when it was last in use.
+	isSuspect bool
+	loss      loss
 }
 
 func (p pings) afterPing(now time.Time) pings {
@@ -47,6 +50,10 @@ func (p pings) afterPing(now time.Time) pings {
 func (p pings) afterAnswer(now time.Time, trip time.Duration) pings {
 	if !p.isUp(now) {
 		p.upSince = now
+	}
+	if !p.answered.IsZero() {
+		hasOvertaken := !p.waiting.IsZero() && now.Sub(p.waiting) > trip+lateAfter
+		p.loss = p.loss.after(hasOvertaken)
 	}
 
 	p.answered, p.waiting, p.trip = now, time.Time{}, trip
@@ -160,6 +167,8 @@ func (p paths) due(c choice, now time.Time) (pingDirect bool, relays []int) {
 		others = activeInterval
 	case c.kind == noPath, p.inUse(c).isLate(now):
 		others = hurriedInterval
+	case p.inUse(c).isSuspect:
+		others = activeInterval
 	}
 
 	isDue := func(path pings, isActive bool) bool {

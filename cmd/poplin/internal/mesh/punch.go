@@ -182,11 +182,24 @@ func sight(c *schema.Config, result planner.Result, node string) sighting {
 			continue
 		}
 
-		if at := relay.Seen[node]; leavesHost(c.Cluster, result, at.Addr()) && !slices.Contains(s.public, at) {
+		at := relay.Seen[node]
+		if at.Addr().IsPrivate() && isForwarded(c.Node(name)) { // the node is behind the relay's own router
+			isRouter := func(e netip.AddrPort) bool { return e.Addr().Is4() && !e.Addr().IsPrivate() }
+			if i := slices.IndexFunc(relay.Endpoints, isRouter); i >= 0 {
+				at = netip.AddrPortFrom(relay.Endpoints[i].Addr(), at.Port())
+			}
+		}
+
+		if leavesHost(c.Cluster, result, at.Addr()) && !slices.Contains(s.public, at) {
 			s.public = append(s.public, at)
 		}
 	}
 	return s
+}
+
+// isForwarded reports whether a node advertises the name or the address of a router.
+func isForwarded(n *schema.Node) bool {
+	return n.AdvertiseName != "" || (n.Advertise.Addr().IsValid() && !slices.Contains(n.Addresses, n.Advertise.Addr()))
 }
 
 // endpointsOf returns the endpoints of a peer that this host can call, those of its preferred family first.
@@ -254,7 +267,8 @@ func (m *Mesh) Seen() map[string]netip.AddrPort {
 // publish requests a round if this node is a relay, and has something new to say about the public endpoint of a peer.
 func (m *Mesh) publish(p *peer, now time.Time) {
 	var at netip.AddrPort
-	if m.isRelay && p.paths.direct.isUp(now) && p.endpoint != p.punch.there.own {
+	isBehindNAT := p.endpoint != p.punch.there.own || (m.isForwarded && p.endpoint.Addr().IsPrivate())
+	if m.isRelay && p.paths.direct.isUp(now) && isBehindNAT {
 		at = p.endpoint
 	}
 

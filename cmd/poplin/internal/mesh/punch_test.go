@@ -157,3 +157,23 @@ func TestEachEndpointComesLast(t *testing.T) {
 		t.Error(cameLast)
 	}
 }
+
+func TestNeighbourOfRelayIsAtItsRouter(t *testing.T) {
+	relay := &schema.Node{Relay: true, AdvertiseName: "home.example.net"}
+	relay.Name.Name = "nas"
+	c := &schema.Config{Cluster: &schema.Cluster{Overlay: schema.Overlay{Mesh: true}}, Nodes: []*schema.Node{relay}}
+
+	now, own := time.Now(), netip.MustParseAddrPort("192.168.1.11:51820")
+	p := &peer{endpoint: own, punch: punch{there: sighting{own: own}}, paths: paths{direct: pings{answered: now}}}
+	m := &Mesh{isRelay: true, isForwarded: isForwarded(relay), peers: map[string]*peer{"desk": p}, kick: func() {}}
+	m.publish(p, now)
+
+	var result planner.Result
+	result.View.Peers = []view.Peer{{
+		Name: "nas", State: view.Alive, Info: record.Info{Seen: m.Seen()}, Endpoints: []netip.AddrPort{netip.MustParseAddrPort("192.0.2.1:4500")},
+	}}
+
+	if got := fmt.Sprint(sight(c, result, "desk").public); got != "[192.0.2.1:51820]" {
+		t.Error(got)
+	}
+}

@@ -82,7 +82,7 @@ func (p *peer) tendDirect(s wireguard.Session, todo *actions, now time.Time) {
 		p.moveDirect(to, true, todo)
 
 	case restart:
-		p.calls.retry(s.Established, now)
+		p.calls.retry(s.Established, p.directSilence.restarts, now)
 		fallthrough
 
 	case p.isRelay && p.calls.reconsider(p.paths.direct, now):
@@ -97,38 +97,6 @@ func (p *peer) tendDirect(s wireguard.Session, todo *actions, now time.Time) {
 func (p *peer) moveDirect(to netip.AddrPort, restart bool, todo *actions) {
 	todo.redirects = append(todo.redirects, redirect{device: compile.WireGuardDevice, key: p.key, to: to, restart: restart})
 	p.paths.direct.sent = time.Time{}
-}
-
-// carriage says whether the relay in use carries the second session. A relay's own path shows only that it forwards pings.
-type carriage struct {
-	answered time.Time // the last answer in that session, or since when it is in use
-	tried    time.Time // the same for the present relay
-	// hasFailed says that two relays in a row, or one twice, have brought no answer.
-	hasFailed bool
-}
-
-// judgeRelay moves on to the next relay that answers if the one in use carries nothing. Before that, the session has time for a restart.
-func (p *peer) judgeRelay(before choice, now time.Time) {
-	limit := 2*p.silenceLimit(p.paths.inUse(p.choice)) + activeInterval
-
-	switch {
-	case p.choice.kind != relayed || before.kind != relayed:
-		p.carriage = carriage{answered: now, tried: now}
-
-	case p.choice.relay != before.relay:
-		p.carriage.tried = now
-
-	case now.Sub(p.carriage.tried) >= limit:
-		p.carriage.tried = now
-		for step := 1; step < len(p.relays); step++ {
-			if i := (before.relay + step) % len(p.relays); p.paths.relays[i].isUp(now) {
-				p.choice.relay = i
-				break
-			}
-		}
-	}
-
-	p.carriage.hasFailed = p.carriage.hasFailed || now.Sub(p.carriage.answered) >= 2*limit
 }
 
 // tendRelayed moves the second session to the chosen relay, and restarts it if it is silent although that relay works.

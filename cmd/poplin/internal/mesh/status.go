@@ -5,10 +5,12 @@ import (
 	"fmt"
 	"net/netip"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds"
+	"github.com/poplin-net/poplin/cmd/poplin/planner"
 	"github.com/poplin-net/poplin/reconciler/compile"
 	"github.com/poplin-net/poplin/reconciler/object"
 	"github.com/poplin-net/poplin/reconciler/view"
@@ -18,11 +20,14 @@ import (
 // reportAfter is how long a relay must not answer to be a problem. A restart of its daemon takes less.
 const reportAfter = 5 * time.Second
 
+// detourAfter is how long a peer without a path must stay alive to show that others reach it. Gossip notices a failure sooner.
+const detourAfter = 20 * time.Second
+
 // maxRestarts is how often a second session is restarted in vain until its path counts as missing, although the relay answers.
 const maxRestarts = 3
 
 func (p *peer) describe() *api.Path {
-	if p.carriage.hasFailed || (p.choice.kind == relayed && p.relayedSilence.restarts >= maxRestarts) {
+	if p.isUncarried() || (p.choice.kind == relayed && p.relayedSilence.restarts >= maxRestarts) {
 		return &api.Path{Kind: string(noPath)}
 	}
 
@@ -30,7 +35,9 @@ func (p *peer) describe() *api.Path {
 	if p.choice.kind == relayed && p.choice.relay < len(p.relays) {
 		path.Relay = p.relays[p.choice.relay]
 		path.Reason = p.punch.reason(p.name)
-		if p.mismatch != "" {
+		if p.paths.direct.loss.isHigh && p.paths.direct.isUp(p.paths.direct.sent) {
+			path.Reason = "that path loses packets"
+		} else if p.mismatch != "" {
 			path.Reason += "; " + p.mismatch
 		}
 	}
@@ -178,6 +185,16 @@ func (m *Mesh) relayProblems(snap rounds.Snapshot) []view.Problem {
 		what += ", so there is no path to " + view.JoinNames(cutOff)
 	}
 
+	// Gossip takes detours that traffic cannot take, so both ends of such a gap stay alive.
+	isDown := func(name string) bool {
+		p := snap.Result.View.Peer(name)
+		return p == nil || p.State != view.Alive || time.Since(m.peers[name].choice.since) < detourAfter
+	}
+	if alive := slices.DeleteFunc(cutOff, isDown); !isCritical && len(alive) > 0 {
+		isCritical = true
+		what += ", and no other relay reaches " + view.JoinNames(alive)
+	}
+
 	return []view.Problem{view.Problem{
 		Code: "relay-unreachable", Subject: "peers", Critical: isCritical, What: what, Remedy: m.relayRemedy(snap, lost),
 	}.WithSeverity()}
@@ -190,35 +207,40 @@ func (m *Mesh) relayRemedy(snap rounds.Snapshot, lost []string) string {
 		return "connect this host to a network: it has no address"
 	}
 
-	isCallable := func(at netip.AddrPort) bool { return slices.Contains(families, schema.FamilyOf(at.Addr())) }
-	port := snap.Inputs.Revision.Config.Cluster.Overlay.Port
+	var tried, ports []string
+	var forwarding string
 
-	var tried []string
 	for _, name := range lost {
-		p := snap.Result.View.Peer(name)
-		if p == nil || len(p.Endpoints) == 0 {
-			return fmt.Sprintf("no address of %s is known: check this host's DNS, and the name in advertise of that Node", name)
+		p, n := snap.Result.View.Peer(name), cmp.Or(snap.Inputs.Revision.Config.Node(name), &schema.Node{})
+		if p == nil || len(p.Endpoints) == 0 || (n.AdvertiseName != "" && len(snap.Inputs.NodeNames[n.AdvertiseName]) == 0) {
+			return fmt.Sprintf("the address of %s is unknown: check this host's DNS, and the name in advertise of that Node", name)
 		}
-		if !slices.ContainsFunc(p.Endpoints, isCallable) {
+
+		// The relay's last record may have addresses that its document has given up.
+		listed := slices.Concat(planner.UnderlayAddresses(n), snap.Inputs.NodeNames[n.AdvertiseName], []netip.Addr{p.Endpoints[0].Addr()})
+		if !slices.ContainsFunc(listed, func(a netip.Addr) bool { return slices.Contains(families, schema.FamilyOf(a)) }) {
 			return fmt.Sprintf("this host can only use %s: give Node %s such an address, or add a relay that has both families",
 				families[0], name)
 		}
 
-		if name == lost[0] {
-			port = p.Endpoints[0].Port()
+		if isForwarded(n) {
+			forwarding = fmt.Sprintf("; %s must lead to its router, which must forward that port to the relay's present address; "+
+				"hosts behind that router also need that address in spec.addresses", cmp.Or(n.AdvertiseName, n.Advertise.Addr().String()))
 		}
+		ports = append(ports, fmt.Sprint(p.Endpoints[0].Port()))
 		tried = append(tried, m.peers[name].calls.endpoints()...)
 	}
 
 	return fmt.Sprintf("check that this site's line and router let UDP out, that the relay runs at the address of its Node, "+
-		"that its UDP port %d is open, and that it has this node's key (tried: %s)", port, cmp.Or(view.JoinNames(tried), "nothing"))
+		"that its UDP port %s is open, and that it has this node's key (tried: %s)%s",
+		strings.Join(slices.Compact(ports), " or "), cmp.Or(view.JoinNames(tried), "nothing"), forwarding)
 }
 
 // carriageProblems reports the peers to which relays forward only pings.
 func (m *Mesh) carriageProblems() []view.Problem {
 	var peers, relays []string
 	for name, p := range m.peers {
-		if !p.carriage.hasFailed {
+		if !p.isUncarried() {
 			continue
 		}
 

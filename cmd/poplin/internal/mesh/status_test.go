@@ -134,3 +134,27 @@ func TestReasonNamesFailedFreshPort(t *testing.T) {
 		t.Errorf("after a new beginning: %s", got)
 	}
 }
+
+func TestSitesWithoutSharedRelay(t *testing.T) {
+	for _, state := range []view.Liveness{view.Alive, view.Failed} {
+		relay := &schema.Node{Relay: true}
+		relay.Name.Name = "vps-1"
+
+		var snap report.Snapshot
+		cluster := &schema.Cluster{Overlay: schema.Overlay{Mesh: true}}
+		snap.Inputs.Revision = &revision.Revision{Config: &schema.Config{Cluster: cluster, Nodes: []*schema.Node{relay}}}
+		snap.Result.View.Peers = []view.Peer{{Name: "office", State: state}}
+
+		m := New(nil, slog.New(slog.DiscardHandler), nil)
+		m.peers = map[string]*peer{
+			"office": {choice: choice{kind: noPath}},
+			"vps-1":  {isRelay: true, choice: choice{kind: direct}},
+			"vps-2":  {isRelay: true, choice: choice{kind: relayed}},
+		}
+
+		got := m.Problems(snap)
+		if len(got) != 1 || got[0].Critical != (state == view.Alive) || strings.Contains(got[0].What, "reaches office") != got[0].Critical {
+			t.Errorf("the office is %s: %+v", state, got)
+		}
+	}
+}

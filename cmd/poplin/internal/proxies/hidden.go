@@ -62,6 +62,7 @@ func (r round) hostAddresses() []netip.Addr {
 	}
 	for _, node := range r.config().Nodes {
 		out = append(append(out, node.Addresses...), node.Advertise.Addr())
+		out = append(out, r.in.NodeNames[node.AdvertiseName]...)
 	}
 	return out
 }

@@ -1,0 +1,50 @@
+package mesh
+
+import (
+	"slices"
+	"time"
+)
+
+const (
+	// lossWindow is about how many answers make up the share of lost pings.
+	lossWindow = 16
+	// A path is lossy from the first share on, until it falls below the second.
+	lossyShare = 0.2
+	cleanShare = 0.04
+)
+
+// loss is the recent share of answers that came after a lost ping. So a whole outage counts only once.
+type loss struct {
+	share  float64
+	isHigh bool
+}
+
+func (l loss) after(wasLost bool) loss {
+	l.share -= l.share / lossWindow
+	if wasLost {
+		l.share += 1.0 / lossWindow
+	}
+
+	l.isHigh = l.share >= lossyShare || (l.isHigh && l.share >= cleanShare)
+	return l
+}
+
+// avoidLoss replaces the result of choose by a relay if that loses much less. If a node's own line is at fault, none does.
+func avoidLoss(before, next choice, p paths, now time.Time) choice {
+	if !p.inUse(next).loss.isHigh {
+		return next
+	}
+
+	if relay := p.inUse(before); before.kind == relayed && relay.isUp(now) && !relay.loss.isHigh && !relay.isSuspect {
+		return before
+	}
+
+	i := slices.IndexFunc(p.relays, func(r pings) bool { return r.answers(now) && r.loss.share < cleanShare && !r.isSuspect })
+	switch {
+	case i < 0:
+		return next
+	case before.kind == relayed:
+		return choice{kind: relayed, relay: i, since: before.since}
+	}
+	return choice{kind: relayed, relay: i, since: now}
+}
