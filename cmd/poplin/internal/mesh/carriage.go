@@ -46,14 +46,14 @@ func (p *peer) judgeRelay(before choice, passed time.Duration, now time.Time) {
 
 	// The session has time for a restart, unless its relay has failed before and the next one has not.
 	current, next := &p.paths.relays[p.choice.relay], p.nextRelay(now)
-	limit := 2*p.silenceLimit(*current) + activeInterval
+	limit := 2*p.relayedLimit() + activeInterval
 
 	c.unanswered += passed
 	c.tried += passed
 	c.hasFailed = c.hasFailed || c.unanswered >= 2*limit
 
 	if current.isSuspect && !p.paths.relays[next].isSuspect {
-		limit = silentAfter + current.trip + current.slack
+		limit = silentAfter + current.trip + current.slack + p.paths.rested(activeInterval)
 	}
 	if c.tried >= limit {
 		c.tried = 0

@@ -167,7 +167,7 @@ func TestManyEndpointsDelayLittle(t *testing.T) {
 func TestCallsToDeadRelaySpareItsNeighbour(t *testing.T) {
 	w, home := settled(t, 2)
 	home.blocksPort = true
-	w.run(30 * time.Second)
+	w.run(5 * time.Minute)
 
 	home.peers["vps-1"].calls.setEndpoints([]netip.AddrPort{w.relays[1].Endpoints[0], w.relays[0].Endpoints[0]}, true)
 	w.relays = w.relays[:1]
@@ -208,5 +208,29 @@ func TestRelayThatStartsLaterSeesTheOwnPort(t *testing.T) {
 
 	if w.run(10 * time.Second); !w.works() || home.flowTo("vps-0").public != ownPort {
 		t.Errorf("works: %t, from port %d", w.works(), home.flowTo("vps-0").public)
+	}
+}
+
+func TestLargeMeshPingsLess(t *testing.T) {
+	w, home := settled(t, 2)
+	count := func() int {
+		home.pings = 0
+		if outage := w.run(time.Minute); outage > 0 {
+			t.Errorf("cut off for %v", outage)
+		}
+		return home.pings
+	}
+
+	small := count()
+	for i, s := range w.sites {
+		s.peers[w.sites[1-i].name].paths.rests = restsAmong(29)
+	}
+	if large := count(); small-large < 100 {
+		t.Errorf("%d pings in a minute, and %d in a small mesh", large, small)
+	}
+
+	home.onlyPings[w.carrier(home, w.sites[1])] = true
+	if outage := w.run(time.Minute); outage > 20*time.Second {
+		t.Errorf("a relay that forwards only pings cuts it off for %v", outage)
 	}
 }

@@ -126,6 +126,10 @@ func (m *Mesh) Prepare(in planner.Inputs, result planner.Result) {
 		p.setRelays(slices.DeleteFunc(slices.Clone(all), func(relay string) bool { return relay == name || relay == in.Node }))
 		m.peers[name] = p
 
+		if p.paths.rests = 0; !n.Relay {
+			p.paths.rests = restsAmong(len(c.Nodes) - 1)
+		}
+
 		// A relay keeps its port towards other nodes. They call it, and vary their own.
 		p.localPort = c.Cluster.Overlay.Port
 		p.calls.setEndpoints(endpointsOf(c.Cluster, result, name), n.Relay || !self.Relay)

@@ -98,7 +98,19 @@ type paths struct {
 	relays []pings
 	// slack is that of this node; see pings.slack. It also is the shortest pause between two pings.
 	slack time.Duration
+	// rests is the number of intervals without a ping after each with one; see restsAmong.
+	rests int
 }
+
+// restsAmong returns paths.rests for a number of peers. The pings that a relay forwards grow with the square of that number, and
+// a relay that cannot keep up makes all nodes hurry. The limit keeps a mapping open that a router forgets after five seconds.
+func restsAmong(peers int) int {
+	const peersPerRest, maxRests = 8, 3
+	return min((peers-1)/peersPerRest, maxRests)
+}
+
+// rested returns by how much the rests lengthen an interval.
+func (p paths) rested(interval time.Duration) time.Duration { return time.Duration(p.rests) * interval }
 
 // allow sets the slack. A path that was down at the last step gets none, because that would revive it.
 func (p *paths) allow(slack time.Duration, lastStep time.Time) {
@@ -176,6 +188,8 @@ func (p paths) due(c choice, now time.Time) (pingDirect bool, relays []int) {
 		if isActive {
 			interval = min(interval, activeInterval)
 		}
+
+		interval += p.rested(interval)
 		if path.isUp(now) && path.isLate(now) {
 			interval = hurriedInterval // one lost ping must not make it count as down
 		}

@@ -41,6 +41,11 @@ func (p *peer) silenceLimit(path pings) time.Duration {
 	return limit + secondDelay
 }
 
+// relayedLimit returns how long the second session may receive nothing while it is in use.
+func (p *peer) relayedLimit() time.Duration {
+	return p.silenceLimit(p.paths.inUse(p.choice)) + p.paths.rested(activeInterval)
+}
+
 // directLimit returns how long the direct session may receive nothing.
 func (p *peer) directLimit(s wireguard.Session) time.Duration {
 	limit := p.silenceLimit(p.paths.direct)
@@ -55,7 +60,7 @@ func (p *peer) directLimit(s wireguard.Session) time.Duration {
 		return lostAfter + p.paths.direct.trip + p.paths.slack
 	case p.isRelay || s.Received > 0:
 		// The line may have become slow since the last answer. At a start, only a relay gets that time: hole punching waits for a restart.
-		return limit + maxTrip - silentAfter
+		return limit + maxTrip - silentAfter + p.paths.rested(activeInterval)
 	}
 	return limit
 }
@@ -68,6 +73,8 @@ func (p *peer) tendDirect(s wireguard.Session, todo *actions, now time.Time) {
 	isFine := p.paths.direct.isUp(now) && !p.paths.direct.isLate(now)
 	if isFine {
 		p.calls.follow(s.Endpoint, now)
+	} else if s.Received > 0 && p.directSilence.received == 0 {
+		p.paths.direct.sent = time.Time{} // a handshake has arrived
 	}
 
 	var restart bool
@@ -105,7 +112,7 @@ func (p *peer) tendRelayed(s wireguard.Session, port uint16, todo *actions, now 
 	isNeeded := p.choice.kind == relayed && !p.paths.inUse(p.choice).isLate(now)
 
 	var restart bool
-	p.relayedSilence, restart = p.relayedSilence.update(s.Received, !isNeeded, p.silenceLimit(p.paths.inUse(p.choice)), now)
+	p.relayedSilence, restart = p.relayedSilence.update(s.Received, !isNeeded, p.relayedLimit(), now)
 
 	// A handshake that went to another relay would be repeated only after five seconds.
 	restart = restart || to != s.Endpoint && !s.Established
