@@ -23,6 +23,10 @@ const (
 // accepted exchanges the lists of all members. If all nodes did that, the dialled one would never recover.
 const dialersAtOnce = 4
 
+// tunnelledDials limits the pending dials of a node that has joined a larger mesh. Each repeats its SYN through a relay,
+// whose load may be why the others are absent. A node that returns dials by itself.
+const tunnelledDials = 2
+
 // dialAbsent dials the absent nodes forever. After a network partition, this is
 // the only way for the two sides to join again.
 func (i *instance) dialAbsent(ctx context.Context) {
@@ -38,6 +42,9 @@ func (i *instance) dialAbsent(ctx context.Context) {
 			batch = 1
 		} else if alone {
 			batch = aloneBatch
+		}
+		if i.binding.Tunnelled && alive > smallCluster {
+			batch = min(batch, max(0, tunnelledDials-i.pendingDials()))
 		}
 
 		for _, addr := range absent {
@@ -72,6 +79,13 @@ func (i *instance) dialAbsent(ctx context.Context) {
 		case <-again:
 		}
 	}
+}
+
+func (i *instance) pendingDials() (count int) {
+	for range i.dialing.Range {
+		count++
+	}
+	return count
 }
 
 // mayBeOverloaded reports whether a node has accepted the last dial without completing it, or may run in an overloaded cluster.

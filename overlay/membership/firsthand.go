@@ -20,6 +20,8 @@ import (
 type firstHand struct {
 	keyring *seal.Keyring
 	sources map[string]*source
+	// requested is when any peer was last asked.
+	requested time.Time
 }
 
 // source is a peer as the source of its record.
@@ -56,7 +58,7 @@ func (c *core) configureKeys(before Settings) {
 			sources[n.Name] = &source{publicKey: n.PublicKey, since: c.now()}
 		}
 	}
-	c.firstHand = firstHand{seal.NewKeyring(c.opts.Cluster, c.self.Node, s.PrivateKeys, peers), sources}
+	c.firstHand = firstHand{keyring: seal.NewKeyring(c.opts.Cluster, c.self.Node, s.PrivateKeys, peers), sources: sources}
 
 	switch {
 	case s.NodeKeys:
@@ -230,47 +232,6 @@ func (c *core) sealedRecordChanged(peer string, now time.Time) {
 	}
 }
 
-// requestFirstHand asks the alive peers whose records are not verified or not complete. No peer can answer for
-// another, so an overloaded node asks each one too, but waits longer until it asks again.
-func (c *core) requestFirstHand(now time.Time) {
-	allowance := lag.Allowance()
-	isAlive := func(key ledger.Key) bool { return c.firstHand.sources[key.Node] != nil && c.members.isAlive(key.Node) }
-	for _, name := range c.records.DueRequests(now.Add(-allowance), isAlive) {
-		c.firstHand.sources[name].challenge()
-	}
-
-	for name, from := range c.firstHand.sources {
-		if !from.verified {
-			from.challenge()
-		}
-
-		if !c.members.isAlive(name) {
-			from.attempts = 0
-		} else if from.nonce != "" && now.Sub(from.requested) >= firstHandEvery+allowance+lag.RoundTrip(name)/2 {
-			from.requested = now
-			from.attempts++
-			c.send(name, record.Request{From: c.self.Node, Nodes: []string{name}, Nonce: from.nonce})
-		}
-	}
-}
-
-// firstHandEvery is how often a peer is asked. It is shorter than requestEvery, because the first request
-// often arrives before the peer finds its sender alive, and no other node can answer in its place.
-const firstHandEvery = 400 * time.Millisecond
-
-// quickAttempts is how many requests follow each other at that pace. Later ones wait until something else wakes the core.
-const quickAttempts = 25
-
-// awaitsAnswer reports whether an alive peer is expected to answer a request soon.
-func (c *core) awaitsAnswer() bool {
-	for name, from := range c.firstHand.sources {
-		if from.nonce != "" && from.attempts < quickAttempts && c.members.isAlive(name) {
-			return true
-		}
-	}
-	return false
-}
-
 // isUnverified reports whether a peer has not proved the key of its Node document, or has stopped
 // answering since, as after a restart with another key or release.
 func (c *core) isUnverified(peer string) bool {
@@ -286,6 +247,9 @@ func (c *core) addKeyProblems(p *problems, now time.Time) {
 		limit := c.opts.Timing.GiveUp + 3*(lag.RoundTrip(name)+lag.Allowance()) // the request and the answer each open a stream
 		if !c.isUnverified(name) || m == nil || !m.alive || now.Sub(m.since) < limit || now.Sub(from.since) < limit {
 			continue
+		}
+		if from.attempts < 2 && lag.Overloaded() && from.wrongSeal.IsZero() {
+			continue // its turn has not come, or its answer may be on the way
 		}
 
 		what := fmt.Sprintf("changes of %s are ignored: it is alive, but requests to it or its answers are lost", name)

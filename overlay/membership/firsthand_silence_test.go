@@ -21,7 +21,7 @@ type sendCounter struct {
 
 func (s *sendCounter) Send(string, netip.AddrPort, ...[]byte) { s.streams++ }
 
-func TestOverloadedNodeAsksEachPeerOnce(t *testing.T) {
+func TestOverloadedNodeAsksFewPeersAtOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const peers = 49
 		c := newTestCore(t, keyedSettings(1, peers+1))
@@ -39,7 +39,7 @@ func TestOverloadedNodeAsksEachPeerOnce(t *testing.T) {
 			c.at = c.at.Add(2 * time.Second)
 			c.settle()
 		}
-		if out.streams != peers {
+		if out.streams != 3 {
 			t.Errorf("%d requests to %d peers", out.streams, peers)
 		}
 
@@ -49,8 +49,8 @@ func TestOverloadedNodeAsksEachPeerOnce(t *testing.T) {
 		}
 
 		time.Sleep(time.Minute)
-		if c.settle(); out.streams != 2*peers {
-			t.Errorf("%d requests after the overload, want %d", out.streams, 2*peers)
+		if c.settle(); out.streams != 3+peers {
+			t.Errorf("%d requests after the overload, want %d", out.streams, 3+peers)
 		}
 	})
 }

@@ -201,15 +201,26 @@ func (p *Prober) probeAllBut(ctx context.Context, probed []Target) []Target {
 		}
 
 		g.Go(func() { p.probeTarget(ctx, t) })
-		wake.Wait(ctx, time.After(slowed(targetInterval)))
+		wake.Wait(ctx, time.After(p.slowed(targetInterval)))
 	}
 	g.Wait()
 	return targets
 }
 
-// slowed returns the pause between two peers. An overloaded node sends no bursts.
-func slowed(pause time.Duration) time.Duration {
-	return max(pause, min(lag.Allowance(), pingPause))
+// slowed returns the pause between two peers. An overloaded node sends no bursts, and among many peers it pings less.
+// So does one whose answers wait in a queue.
+func (p *Prober) slowed(pause time.Duration) time.Duration {
+	const peersPerPause, longest = 8, time.Second
+
+	p.mu.Lock()
+	defer p.mu.Unlock()
+
+	crowds := time.Duration(len(p.targets) / peersPerPause)
+	delay := lag.Allowance()
+	if crowds > 0 {
+		delay = max(delay, lag.LongestRoundTrip()-pingTimeout)
+	}
+	return max(pause, min(delay, (1+crowds)*pingPause, longest))
 }
 
 // Allowance returns how much longer than usual this process should wait for a peer, because it gets too little

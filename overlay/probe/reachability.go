@@ -201,7 +201,7 @@ func (p *Prober) pingAll(ctx context.Context) error {
 			return nil
 		case <-p.hurry:
 		case <-replan:
-		case <-time.After(slowed(pause)):
+		case <-time.After(p.slowed(pause)):
 		}
 	}
 }

@@ -14,6 +14,10 @@ import (
 // both ends lose a direct path at the same moment, and first handshakes that cross fail for five seconds.
 const relayKeepalive = 20
 
+// relayQueue is tunnelQueue on a relay, in packets. One that cannot keep up must drop rather than delay: after seconds
+// in its queue, every packet is answered too late, and has been repeated.
+const relayQueue = 512
+
 // minMTUIPv4 is the smallest path MTU that Linux accepts from an ICMP error by default (net.ipv4.route.min_pmtu).
 const minMTUIPv4 = 552
 

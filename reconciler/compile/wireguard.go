@@ -34,6 +34,9 @@ func (b *builder) wireguardDevice(name string, mtu int, port uint16) *reconciler
 	link := object.Link{Name: name, Type: object.LinkWireGuard, MTU: mtu}
 	if !b.Host.KernelWireGuard {
 		link.Type, link.QueueLength = object.LinkTUN, tunnelQueue
+		if b.mesh != nil && b.node(b.Host.Node).Relay {
+			link.QueueLength = relayQueue
+		}
 	}
 
 	g := b.device("tunnel "+name, link)

@@ -76,7 +76,7 @@ func (w *labWatcher) waitInSync(ctx context.Context, ended <-chan struct{}, time
 			return errLabEnded
 		case <-deadline:
 			return fmt.Errorf("not in sync after %s: %s; see `poplin lab logs NODE`", timeout, strings.Join(waiting, "; "))
-		case <-time.After(min(max(syncPoll, time.Since(started)), slowPoll)):
+		case <-time.After(min(max(syncPoll, 3*time.Since(started)), slowPoll)):
 		}
 	}
 }

@@ -2,6 +2,7 @@ package mesh
 
 import (
 	"net/netip"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -232,5 +233,18 @@ func TestLargeMeshPingsLess(t *testing.T) {
 	home.onlyPings[w.carrier(home, w.sites[1])] = true
 	if outage := w.run(time.Minute); outage > 20*time.Second {
 		t.Errorf("a relay that forwards only pings cuts it off for %v", outage)
+	}
+}
+
+func TestLargeMeshBacksOffFromSlowRelay(t *testing.T) {
+	w, home := settled(t, 1)
+	home.onAnswer(home.peers["vps-0"].address("vps-0"), 2*time.Second, w.now)
+	small := home.slack(w.now)
+
+	for i := range 27 {
+		home.peers[strconv.Itoa(i)] = &peer{}
+	}
+	if large, later := home.slack(w.now), home.slack(w.now.Add(time.Minute)); small != 0 || large < 4*time.Second || later != 0 {
+		t.Errorf("waits %v longer in a small mesh, %v in a large one, and %v when the relay is dead", small, large, later)
 	}
 }

@@ -28,8 +28,6 @@ import (
 
 	"github.com/poplin-net/poplin/cmd/poplin/planner"
 	"github.com/poplin-net/poplin/overlay/probe"
-	"github.com/poplin-net/poplin/reconciler/compile"
-	"github.com/poplin-net/poplin/reconciler/object"
 	"github.com/poplin-net/poplin/reconciler/wake"
 	"github.com/poplin-net/poplin/reconciler/wireguard"
 )
@@ -204,15 +202,17 @@ func (m *Mesh) serve(ctx context.Context, pinger *pinger) {
 	defer listening.Wait()
 	defer pinger.close()
 
+	var last reading
 	for ticks := time.Tick(hurriedInterval); !m.isIdle() && wake.Wait(ctx, ticks); {
-		// The devices have their own lock, which a round may hold for a while.
-		first, errFirst := m.devices.Sessions(compile.WireGuardDevice)
-		second, errSecond := m.devices.Sessions(object.RelayDevice)
-		if errFirst != nil || errSecond != nil {
+		if last.refresh(m.devices, time.Now()) != nil {
 			continue // the rounds report that
 		}
 
-		todo := m.step(first, second, time.Now())
+		todo := m.step(last.first, last.second, time.Now())
+		if len(todo.redirects) > 0 {
+			last.redirected = time.Now()
+		}
+
 		for _, mirror := range todo.mirrors {
 			m.openMirror(mirror)
 		}
@@ -246,12 +246,12 @@ func (m *Mesh) openMirror(mirror mirror) {
 
 // onAnswer records the answer to a ping, unless that has waited for a handshake.
 func (m *Mesh) onAnswer(from netip.Addr, trip time.Duration, now time.Time) {
-	if trip >= maxTrip+m.slack() {
-		return
-	}
-
 	m.mu.Lock()
 	defer m.mu.Unlock()
+
+	if trip >= maxTrip+m.slack(now) {
+		return
+	}
 
 	for _, p := range m.peers {
 		if from == p.address("") {
@@ -267,9 +267,6 @@ func (m *Mesh) onAnswer(from netip.Addr, trip time.Duration, now time.Time) {
 		}
 	}
 }
-
-// slack returns pings.slack. A ping passes fewer goroutines than a request of gossip, so half of the allowance is enough.
-func (m *Mesh) slack() time.Duration { return m.allowance() / 2 }
 
 // actions are the effects of a step.
 type actions struct {
@@ -315,7 +312,7 @@ func (m *Mesh) step(first, second map[string]wireguard.Session, now time.Time) a
 	defer m.mu.Unlock()
 
 	var todo actions
-	slack := m.slack()
+	slack := m.slack(now)
 
 	for _, name := range slices.Sorted(maps.Keys(m.peers)) {
 		p := m.peers[name]

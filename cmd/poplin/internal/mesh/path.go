@@ -102,32 +102,6 @@ type paths struct {
 	rests int
 }
 
-// restsAmong returns paths.rests for a number of peers. The pings that a relay forwards grow with the square of that number, and
-// a relay that cannot keep up makes all nodes hurry. The limit keeps a mapping open that a router forgets after five seconds.
-func restsAmong(peers int) int {
-	const peersPerRest, maxRests = 8, 3
-	return min((peers-1)/peersPerRest, maxRests)
-}
-
-// rested returns by how much the rests lengthen an interval.
-func (p paths) rested(interval time.Duration) time.Duration { return time.Duration(p.rests) * interval }
-
-// allow sets the slack. A path that was down at the last step gets none, because that would revive it.
-func (p *paths) allow(slack time.Duration, lastStep time.Time) {
-	extend := func(path *pings) {
-		wasUp := path.isUp(lastStep)
-		if path.slack = 0; wasUp {
-			path.slack = slack
-		}
-	}
-
-	p.slack = slack
-	extend(&p.direct)
-	for i := range p.relays {
-		extend(&p.relays[i])
-	}
-}
-
 // choose returns the path to use from now on. It keeps what works, so that paths do not flap.
 func choose(before choice, p paths, now time.Time) choice {
 	next := before
@@ -194,7 +168,7 @@ func (p paths) due(c choice, now time.Time) (pingDirect bool, relays []int) {
 			interval = hurriedInterval // one lost ping must not make it count as down
 		}
 
-		interval = max(interval, min(p.slack, standbyInterval))
+		interval = max(interval, min(p.slack, standbyInterval+p.rested(standbyInterval)))
 		return now.Sub(path.sent) >= interval-hurriedInterval/2 // the ticks are not exact
 	}
 

@@ -1,6 +1,7 @@
 package mesh
 
 import (
+	"errors"
 	"net/netip"
 	"time"
 
@@ -20,6 +21,31 @@ const (
 	// nextWayAfter is that pause if there is another way to call the peer.
 	nextWayAfter = 4750 * time.Millisecond
 )
+
+// reading has the sessions of both devices.
+type reading struct {
+	first, second  map[string]wireguard.Session
+	at, redirected time.Time
+}
+
+// refresh reads the devices, which have their own lock. A round may hold that for a while.
+//
+// Many sessions are costly to read, so the reading then rests as the pings do, except while a handshake is expected.
+func (r *reading) refresh(devices *wireguard.Target, now time.Time) error {
+	rest := time.Duration(restsAmong(len(r.second))) * hurriedInterval
+	if now.Sub(r.at) < rest && r.at.Sub(r.redirected) >= punchStep {
+		return nil
+	}
+
+	first, errFirst := devices.Sessions(compile.WireGuardDevice)
+	second, errSecond := devices.Sessions(object.RelayDevice)
+	if err := errors.Join(errFirst, errSecond); err != nil {
+		return err
+	}
+
+	*r = reading{first: first, second: second, at: now, redirected: r.redirected}
+	return nil
+}
 
 // address returns the peer's address on a path; see schema.MeshAddress.
 func (p *peer) address(via string) netip.Addr {
