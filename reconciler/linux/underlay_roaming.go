@@ -137,22 +137,31 @@ func (r *roaming) candidates(c *conn, links []kernelLink, addrs []netlink.Addr) 
 	add("")
 	out = append(out, others...)
 
-	isBarred := func(c candidate) bool { return len(hints) > 0 && !r.mayLeave(hints[0], c.link, addrs) }
+	isBarred := func(c candidate) bool { return len(hints) > 0 && !r.mayLeave(hints[0], c.link, len(cards), addrs) }
 	return append(out[:hinted], slices.DeleteFunc(out[hinted:], isBarred)...)
 }
 
 // mayLeave reports whether the underlay may move from the network of a hint to another one on a link. Node ports move along, so
 // a network that the operator has chosen for its privacy must not give way to the internet. Tunnels use any link regardless.
-func (r *roaming) mayLeave(hint netip.Addr, link int, addrs []netlink.Addr) bool {
+func (r *roaming) mayLeave(hint netip.Addr, link, cards int, addrs []netlink.Addr) bool {
 	carrierNAT := netip.PrefixFrom(netip.AddrFrom4([4]byte{100, 64}), 10) // RFC 6598; VPNs use it, too
 	if r.choice == hint.String() || linkWith(addrs, hint) != 0 || carrierNAT.Contains(hint) {
 		return false
 	}
 
-	return !hint.IsPrivate() || !slices.ContainsFunc(addrs, func(a netlink.Addr) bool {
-		p, ok := toPrefix(a.IPNet)
-		address := p.Addr()
-		return ok && a.LinkIndex == link && address.Is4() && address.IsGlobalUnicast() && !address.IsPrivate() && !carrierNAT.Contains(address)
+	has := func(matches func(netip.Addr) bool) bool {
+		return slices.ContainsFunc(addrs, func(a netlink.Addr) bool {
+			p, ok := toPrefix(a.IPNet)
+			return ok && a.LinkIndex == link && matches(p.Addr())
+		})
+	}
+
+	// LANs have public IPv6, too. That is a reason for doubt only if the hint's network may be on another card.
+	isKnown := cards <= 1 || (link == r.current.LinkIndex && len(r.current.Addresses) > 0)
+	isLAN := isKnown || has(netip.Addr.IsPrivate)
+
+	return !hint.IsPrivate() || !has(func(a netip.Addr) bool {
+		return a.IsGlobalUnicast() && !a.IsPrivate() && !carrierNAT.Contains(a) && (a.Is4() || !isLAN)
 	})
 }
 

@@ -27,13 +27,14 @@ func TestRoamingUnderlayExposesNothing(t *testing.T) {
 		{"another public address", "203.0.113.5", "", "", "192.0.2.5", "203.0.113.5"},
 		{"a private link without carrier", "203.0.113.5", "10.0.0.5", "", "10.0.0.5", "10.0.0.5"},
 		{"a private link without its address", "203.0.113.5", "", "", "10.0.0.5", ""},
+		{"the same beside public IPv6", "2001:db8::5", "", "", "10.0.0.6", ""},
 		{"a VPN that is late", "192.168.1.50", "", "", "100.64.0.5", ""},
 		{"the flag's network is gone", "192.168.1.50", "", "10.0.0.5", "192.168.1.10", ""},
 		{"a new lease in the flag's network", "10.0.0.6", "", "10.0.0.5", "192.168.1.10", "10.0.0.6"},
 	} {
-		ip(t, "-4 address flush dev eth0")
+		ip(t, "address flush dev eth0")
 		ip(t, "-4 address flush dev eth1")
-		ip(t, "address add "+c.eth0+"/24 dev eth0")
+		ip(t, "address add "+c.eth0+"/24 dev eth0 nodad")
 		ip(t, "route replace default dev eth0")
 		if c.eth1 != "" {
 			ip(t, "address add "+c.eth1+"/24 dev eth1")

@@ -152,7 +152,7 @@ func (r *Resolver) forwardSources(v view.View) map[uint16][]netip.Prefix {
 
 		subnets := slices.Clone(v.Self.Subnets)
 		for _, p := range v.Peers {
-			if !r.live.get(p.Name).lacks(port) {
+			if n := r.config.Node(p.Name); (n == nil || !n.External) && !r.live.get(p.Name).lacks(port) {
 				subnets = append(subnets, p.Subnets...)
 			}
 		}
