@@ -20,8 +20,9 @@ import (
 type firstHand struct {
 	keyring *seal.Keyring
 	sources map[string]*source
-	// requested is when any peer was last asked.
+	// requested is when any peer was last asked, and pause the present time between two requests to one.
 	requested time.Time
+	pause     time.Duration
 }
 
 // source is a peer as the source of its record.
@@ -245,6 +246,7 @@ func (c *core) addKeyProblems(p *problems, now time.Time) {
 	for name, from := range c.firstHand.sources {
 		m := c.members.byName[name]
 		limit := c.opts.Timing.GiveUp + 3*(lag.RoundTrip(name)+lag.Allowance()) // the request and the answer each open a stream
+		limit += c.firstHand.pause
 		if !c.isUnverified(name) || m == nil || !m.alive || now.Sub(m.since) < limit || now.Sub(from.since) < limit {
 			continue
 		}

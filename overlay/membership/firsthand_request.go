@@ -15,7 +15,7 @@ import (
 func (c *core) requestFirstHand(now time.Time) {
 	allowance := lag.Allowance()
 	awaited := c.awaitedPeers(now.Add(-allowance))
-	pause := min(time.Duration(max(1, len(awaited)-fewAwaited+1))*firstHandEvery, maxFirstHandPause) + allowance
+	c.firstHand.pause = min(time.Duration(max(1, len(awaited)-fewAwaited+1))*firstHandEvery, maxFirstHandPause)
 
 	if lag.Overloaded() && len(awaited) > fewAwaited {
 		if now.Sub(c.firstHand.requested) < min(firstHandEvery+4*allowance, maxFirstHandPause) {
@@ -25,7 +25,12 @@ func (c *core) requestFirstHand(now time.Time) {
 	}
 
 	for _, name := range awaited {
-		if from := c.firstHand.sources[name]; now.Sub(from.requested) >= pause+lag.RoundTrip(name)/2 {
+		from, pause := c.firstHand.sources[name], c.firstHand.pause
+		if !from.verified && from.attempts == 1 {
+			pause = firstHandEvery // the first request may have come too early
+		}
+
+		if now.Sub(from.requested) >= pause+allowance+lag.RoundTrip(name)/2 {
 			c.firstHand.requested = now
 			from.requested = now
 			from.attempts++

@@ -36,6 +36,7 @@ type calls struct {
 	// likeliest is the endpoint that has worked last, or else the first. cycles counts the turns through all ways.
 	likeliest netip.AddrPort
 	cycles    int
+	restarts  int // since the peer last answered
 
 	// pause is the time until the first way gets another try. During that try, fallback is the position that worked.
 	pause    time.Duration
@@ -81,6 +82,8 @@ func (c *calls) isUnlikely() bool {
 
 // follow notes at which endpoint the peer answers. It may have called first.
 func (c *calls) follow(at netip.AddrPort, now time.Time) {
+	c.restarts = 0
+
 	i := slices.Index(c.ways, way{to: at})
 	if i < 0 {
 		return
@@ -94,11 +97,12 @@ func (c *calls) follow(at netip.AddrPort, now time.Time) {
 }
 
 // retry chooses the way for a restart. One that has worked gets a second try, because mostly the peer has only restarted.
-func (c *calls) retry(hasWorked bool, restarts int, now time.Time) {
+func (c *calls) retry(hasWorked bool, now time.Time) {
+	c.restarts++
 	if !hasWorked {
 		c.position++
 	}
-	if c.position >= len(c.ways) || (c.current().isFresh && !hasWorked && restarts < freshFrom) {
+	if c.position >= len(c.ways) || (c.current().isFresh && !hasWorked && c.restarts < freshFrom) {
 		c.position = 0
 		c.cycles++
 	}

@@ -2,6 +2,9 @@ package mesh
 
 import "time"
 
+// verdictLifetime is how long the failure of a relay counts while no relay is in use.
+const verdictLifetime = 10 * time.Minute
+
 // carriage says whether the relay in use carries the second session. A relay's own path shows only that it forwards pings.
 //
 // Its times run only while a relay answers, and survive the gaps that a line with losses has.
@@ -34,9 +37,14 @@ func (p *peer) followRelay(i int) {
 // judgeRelay moves on to the next relay that answers if the one in use carries nothing. passed is the time since the last step.
 func (p *peer) judgeRelay(before choice, passed time.Duration, now time.Time) {
 	c := &p.carriage
-	if p.choice.kind == direct {
+	isOutdated := p.choice.kind != relayed && now.Sub(p.choice.since) >= verdictLifetime
+	if p.choice.kind == direct || isOutdated {
 		*c = carriage{}
 	}
+	for i := range p.paths.relays {
+		p.paths.relays[i].isSuspect = p.paths.relays[i].isSuspect && !isOutdated
+	}
+
 	if p.choice.relay != before.relay {
 		c.tried = 0
 	}

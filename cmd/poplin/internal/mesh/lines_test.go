@@ -239,12 +239,15 @@ func TestLargeMeshPingsLess(t *testing.T) {
 func TestLargeMeshBacksOffFromSlowRelay(t *testing.T) {
 	w, home := settled(t, 1)
 	home.onAnswer(home.peers["vps-0"].address("vps-0"), 2*time.Second, w.now)
-	small := home.slack(w.now)
+	_, small := home.slack(w.now)
 
 	for i := range 27 {
 		home.peers[strconv.Itoa(i)] = &peer{}
 	}
-	if large, later := home.slack(w.now), home.slack(w.now.Add(time.Minute)); small != 0 || large < 4*time.Second || later != 0 {
-		t.Errorf("waits %v longer in a small mesh, %v in a large one, and %v when the relay is dead", small, large, later)
+	apart, large := home.slack(w.now)
+	_, later := home.slack(w.now.Add(time.Minute))
+
+	if small != 0 || apart != 0 || large < 4*time.Second || later != 0 {
+		t.Errorf("small mesh: %v; large one: %v, %v on direct paths, and %v when the relay is dead", small, large, apart, later)
 	}
 }

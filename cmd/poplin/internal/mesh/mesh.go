@@ -249,7 +249,7 @@ func (m *Mesh) onAnswer(from netip.Addr, trip time.Duration, now time.Time) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 
-	if trip >= maxTrip+m.slack(now) {
+	if _, slack := m.slack(now); trip >= maxTrip+slack {
 		return
 	}
 
@@ -312,11 +312,16 @@ func (m *Mesh) step(first, second map[string]wireguard.Session, now time.Time) a
 	defer m.mu.Unlock()
 
 	var todo actions
-	slack := m.slack(now)
+	apart, byRelay := m.slack(now)
 
 	for _, name := range slices.Sorted(maps.Keys(m.peers)) {
 		p := m.peers[name]
 		before := p.choice
+
+		slack := byRelay
+		if before.kind == direct && !p.isRelay {
+			slack = apart
+		}
 		p.paths.allow(slack, m.stepped)
 
 		// The peer's packets move the second session to the relay that the peer has chosen.

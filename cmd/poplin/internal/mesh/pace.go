@@ -5,11 +5,11 @@ import "time"
 // maxSlack limits how much later a node notices a failure under load.
 const maxSlack = 12 * time.Second
 
-// slack returns pings.slack. The caller holds the lock.
+// slack returns pings.slack for peers with a direct path, and for relays and the peers that need them. The caller holds the lock.
 //
 // A ping passes fewer goroutines than a request of gossip, so half of the allowance is enough in a small mesh. In a large one,
 // the pings themselves are load. There a node also backs off while its packets wait in a queue on the way to a relay.
-func (m *Mesh) slack(now time.Time) time.Duration {
+func (m *Mesh) slack(now time.Time) (apart, byRelay time.Duration) {
 	var queued time.Duration
 	for _, p := range m.peers {
 		if path := p.paths.direct; p.isRelay && now.Sub(path.answered) < maxSlack {
@@ -17,8 +17,9 @@ func (m *Mesh) slack(now time.Time) time.Duration {
 		}
 	}
 
-	allowance := m.allowance()
-	return min(allowance/2+time.Duration(restsAmong(len(m.peers)))*(allowance+queued), maxSlack)
+	allowance, rests := m.allowance(), time.Duration(restsAmong(len(m.peers)))
+	apart = min(allowance/2+rests*allowance, maxSlack)
+	return apart, min(apart+rests*queued, maxSlack)
 }
 
 // restsAmong returns paths.rests for a number of peers. The pings that a relay forwards grow with the square of that number, and

@@ -73,5 +73,5 @@ func (m *Mesh) AnswersDirectly(node string) bool {
 	defer m.mu.Unlock()
 
 	p := m.peers[node]
-	return p != nil && p.choice.kind == direct
+	return p != nil && p.paths.direct.isUp(m.stepped)
 }

@@ -106,7 +106,7 @@ func (m *Mesh) listRouters(in *planner.Inputs, found string) []string {
 // watchNeighbour requests a round when a direct path has become steady, if this node publishes routers.
 func (m *Mesh) watchNeighbour(p *peer, now time.Time) {
 	var at netip.Addr
-	if path := p.paths.direct; path.answers(now) && path.answered.Sub(path.upSince) >= steadyAfter {
+	if path := p.paths.direct; path.isUp(now) && path.answered.Sub(path.upSince) >= steadyAfter {
 		at = p.endpoint.Addr()
 	}
 

@@ -115,7 +115,7 @@ func (p *peer) tendDirect(s wireguard.Session, todo *actions, now time.Time) {
 		p.moveDirect(to, true, todo)
 
 	case restart:
-		p.calls.retry(s.Established, p.directSilence.restarts, now)
+		p.calls.retry(s.Established, now)
 		fallthrough
 
 	case p.isRelay && p.calls.reconsider(p.paths.direct, now):

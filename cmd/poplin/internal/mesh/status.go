@@ -142,7 +142,7 @@ func (m *Mesh) relayProblems(snap rounds.Snapshot) []view.Problem {
 	var lost, cutOff []string
 	hasRelay := false
 	for name, p := range m.peers {
-		isLost := p.choice.kind != direct && time.Since(p.choice.since) >= reportAfter
+		isLost := p.choice.kind != direct && !p.paths.direct.isUp(m.stepped) && time.Since(p.choice.since) >= reportAfter
 		switch {
 		case p.isRelay && isLost:
 			lost = append(lost, name)

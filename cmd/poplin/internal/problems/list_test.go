@@ -96,16 +96,16 @@ func TestProblemCache(t *testing.T) {
 }
 
 func TestCauseComesFirst(t *testing.T) {
-	// A problem is its code, then "!" if its producer makes it critical, or "@" and its peer.
+	// A problem is its code, then optionally "@" and its peer, and "!" if its producer makes it critical.
 	for given, want := range map[string]string{
-		"cut-off no-endpoints relay-unreachable!":             "relay-unreachable cut-off no-endpoints",
-		"gossip-lost peer-failed relay-unreachable":           "relay-unreachable gossip-lost peer-failed",
-		"cut-off relay-unreachable":                           "cut-off relay-unreachable",
-		"cut-off relay-unreachable! routing-rule":             "routing-rule cut-off",
-		"cut-off relay-unreachable! node-key-differs":         "node-key-differs cut-off",
-		"apply-failed cut-off relay-unreachable!":             "apply-failed relay-unreachable cut-off",
-		"peer-unverified@a mtu-black-hole@b":                  "mtu-black-hole peer-unverified",
-		"peer-unverified@b mtu-black-hole@a mtu-black-hole@b": "mtu-black-hole mtu-black-hole",
+		"cut-off no-endpoints relay-unreachable!":               "relay-unreachable cut-off no-endpoints",
+		"gossip-lost peer-failed relay-unreachable":             "relay-unreachable gossip-lost peer-failed",
+		"cut-off relay-unreachable":                             "cut-off relay-unreachable",
+		"cut-off relay-unreachable! routing-rule":               "routing-rule cut-off",
+		"cut-off relay-unreachable! node-key-differs":           "node-key-differs cut-off",
+		"apply-failed cut-off relay-unreachable!":               "apply-failed relay-unreachable cut-off",
+		"peer-unverified@a mtu-black-hole@b!":                   "mtu-black-hole peer-unverified",
+		"peer-unverified@b mtu-black-hole@a! mtu-black-hole@b!": "mtu-black-hole mtu-black-hole",
 	} {
 		var list []view.Problem
 		for word := range strings.FieldsSeq(given) {

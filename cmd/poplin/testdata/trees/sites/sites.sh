@@ -160,7 +160,8 @@ check() {
 chaos() {
 	mkdir faults
 	drop client provider 'ip saddr 192.168.0.0/16'
-	inside client sh -c 'for port in 5201 5202; do iperf3 -s -p $port --rcv-timeout 5000 >/dev/null 2>&1 & done'
+	for port in 5201 5202; do inside client sh -c "iperf3 -s -p $port --rcv-timeout 5000 >/dev/null 2>&1 &"; done
+
 	end=$(($(date +%s) + $2))
 	awk -v seed="$1" -v nodes="$nodes home-router office-router" 'BEGIN {
 		split(nodes, host); srand(seed)
