@@ -62,7 +62,9 @@ func newInternet(relays int) *internet {
 	for i, name := range []string{"home", "office"} {
 		s := &site{
 			Mesh: New(nil, slog.New(slog.DiscardHandler), func() {}), name: name, ports: map[netip.AddrPort]uint16{},
-			sessions:    map[string]map[string]wireguard.Session{compile.WireGuardDevice: {}, object.RelayDevice: {c.Nodes[1-i].PublicKey: {}}},
+			sessions: map[string]map[string]wireguard.Session{
+				compile.WireGuardDevice: {}, object.RelayDevice: {c.Nodes[1-i].PublicKey: {}},
+			},
 			unreachable: map[netip.AddrPort]bool{}, onlyPings: map[string]bool{}, untranslated: map[flow]time.Time{},
 		}
 		for _, r := range w.relays {

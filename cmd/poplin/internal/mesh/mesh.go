@@ -57,9 +57,10 @@ type Mesh struct {
 
 // peer is another node with a daemon.
 type peer struct {
-	name, key string
-	isRelay   bool
-	relays    []string // between the two nodes, in the order of paths.relays
+	name, key   string
+	isRelay     bool
+	relays      []string // between the two nodes, in the order of paths.relays
+	mayShareLAN bool
 	// goesFirst says that this node restarts a silent session before the peer does, so that their handshakes do not cross.
 	goesFirst bool
 
@@ -131,6 +132,8 @@ func (m *Mesh) Prepare(in planner.Inputs, result planner.Result) {
 		// A relay keeps its port towards other nodes. They call it, and vary their own.
 		p.localPort = c.Cluster.Overlay.Port
 		p.calls.setEndpoints(endpointsOf(c.Cluster, result, name), n.Relay || !self.Relay)
+
+		p.mayShareLAN = mayShareLAN(result, name)
 
 		there := sight(c, result, name)
 		if self.Relay || n.Relay { // a relay has an open port, and its sessions carry the traffic of others

@@ -170,7 +170,8 @@ func TestNeighbourOfRelayIsAtItsRouter(t *testing.T) {
 
 	var result planner.Result
 	result.View.Peers = []view.Peer{{
-		Name: "nas", State: view.Alive, Info: record.Info{Seen: m.Seen()}, Endpoints: []netip.AddrPort{netip.MustParseAddrPort("192.0.2.1:4500")},
+		Name: "nas", State: view.Alive, Info: record.Info{Seen: m.Seen()},
+		Endpoints: []netip.AddrPort{netip.MustParseAddrPort("192.0.2.1:4500")},
 	}}
 
 	if got := fmt.Sprint(sight(c, result, "desk").public); got != "[192.0.2.1:51820]" {

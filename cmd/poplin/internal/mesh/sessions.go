@@ -78,7 +78,7 @@ func (p *peer) directLimit(s wireguard.Session) time.Duration {
 	isUnreachable := p.directSilence.restarts > 0 && !p.isRelay
 
 	switch {
-	case isUnreachable && len(p.calls.ways) > 1:
+	case isUnreachable && (len(p.calls.ways) > 1 || p.isSought()):
 		return max(limit, nextWayAfter)
 	case isUnreachable:
 		return unreachableRestart
@@ -113,6 +113,10 @@ func (p *peer) tendDirect(s wireguard.Session, todo *actions, now time.Time) {
 			todo.mirrors = append(todo.mirrors, mirror{p, p.localPort, to})
 		}
 		p.moveDirect(to, true, todo)
+
+	case restart && p.isSought() && p.calls.restarts%searchEvery == searchEvery-1:
+		p.calls.restarts++
+		p.moveDirect(allHosts(p.localPort), true, todo)
 
 	case restart:
 		p.calls.retry(s.Established, now)

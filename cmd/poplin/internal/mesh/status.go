@@ -225,7 +225,7 @@ func (m *Mesh) relayRemedy(snap rounds.Snapshot, lost []string) string {
 
 		if isForwarded(n) {
 			forwarding = fmt.Sprintf("; %s must lead to its router, which must forward that port to the relay's present address; "+
-				"hosts behind that router also need that address in spec.addresses", cmp.Or(n.AdvertiseName, n.Advertise.Addr().String()))
+				"hosts behind that router may also need that address in spec.addresses", cmp.Or(n.AdvertiseName, n.Advertise.Addr().String()))
 		}
 		ports = append(ports, fmt.Sprint(p.Endpoints[0].Port()))
 		tried = append(tried, m.peers[name].calls.endpoints()...)

@@ -34,7 +34,8 @@ func TestCauseOfLostRelay(t *testing.T) {
 		cluster := &schema.Cluster{Overlay: schema.Overlay{Mesh: true, Port: 51820}}
 		snap.Inputs.Revision = &revision.Revision{Config: &schema.Config{Cluster: cluster}}
 		snap.Result.Host.Underlay.Addresses = []netip.Addr{netip.MustParseAddr("192.168.1.10")}
-		snap.Result.View.Peers = []view.Peer{{Name: "vps", Endpoints: []netip.AddrPort{netip.AddrPortFrom(netip.MustParseAddr(c.address), 51820)}}}
+		at := netip.AddrPortFrom(netip.MustParseAddr(c.address), 51820)
+		snap.Result.View.Peers = []view.Peer{{Name: "vps", Endpoints: []netip.AddrPort{at}}}
 
 		m := New(nil, slog.New(slog.DiscardHandler), nil)
 		m.peers = map[string]*peer{"vps": {name: "vps", isRelay: true, choice: choice{kind: noPath}}}

@@ -57,7 +57,8 @@ func blackHoleProblems(holes []probe.BlackHole, snap rounds.Snapshot) []view.Pro
 
 		out = append(out, view.Problem{
 			Code: "mtu-black-hole", Subject: "peer " + hole.Node, Critical: true, Remedy: remedy,
-			What: fmt.Sprintf("packets of %d bytes to %s are lost without an ICMP error; %d bytes arrive", hole.Size, hole.Node, hole.PathMTU),
+			What: fmt.Sprintf("packets of %d bytes to %s are lost without an ICMP error; %d bytes arrive",
+				hole.Size, hole.Node, hole.PathMTU),
 		}.WithSeverity())
 	}
 

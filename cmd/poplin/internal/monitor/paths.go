@@ -96,8 +96,9 @@ func (ps *Paths) Members(c *schema.Config) membership.Snapshot {
 			p.State = view.Alive
 			s.Problems = append(s.Problems, view.Problem{
 				Code: "gossip-lost", Subject: "node " + p.Name, Unsure: p.OtherKey, // which is a problem of its own
-				What:   fmt.Sprintf("the daemon on %s does not answer, but pods there are reachable", p.Name),
-				Remedy: fmt.Sprintf("start the daemon there, or let port %d (TCP and UDP) %s", c.Cluster.Gossip.Port, gossipWay(c.Cluster, p.Name)),
+				What: fmt.Sprintf("the daemon on %s does not answer, but pods there are reachable", p.Name),
+				Remedy: fmt.Sprintf("start the daemon there, or let port %d (TCP and UDP) %s",
+					c.Cluster.Gossip.Port, gossipWay(c.Cluster, p.Name)),
 			}.WithSeverity())
 		}
 	}
