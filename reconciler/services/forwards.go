@@ -142,7 +142,7 @@ func PublishedForwards(c *schema.Config) record.ForwardSet {
 func (n *node) lacks(port forwardPort) bool { return n.hasRecord && !n.forwards.Contains(port.digest) }
 
 // forwardSources returns the subnets of the nodes that have each forward of this node. Any other node may mean another device
-// by that port, and does not apply the egress policies for this one.
+// by that port, and does not apply the egress policies for this one. Records are saved, so they outlast a restart of either daemon.
 func (r *Resolver) forwardSources(v view.View) map[uint16][]netip.Prefix {
 	var out map[uint16][]netip.Prefix
 	for d, port := range r.forwardPorts {
@@ -152,7 +152,7 @@ func (r *Resolver) forwardSources(v view.View) map[uint16][]netip.Prefix {
 
 		subnets := slices.Clone(v.Self.Subnets)
 		for _, p := range v.Peers {
-			if n := r.config.Node(p.Name); (n == nil || !n.External) && !r.live.get(p.Name).lacks(port) {
+			if n := r.config.Node(p.Name); (n == nil || !n.External) && p.Forwards.Contains(port.digest) {
 				subnets = append(subnets, p.Subnets...)
 			}
 		}

@@ -8,6 +8,7 @@ import (
 	"github.com/poplin-net/poplin/overlay/membership"
 	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler/compile"
+	"github.com/poplin-net/poplin/reconciler/services"
 	"github.com/poplin-net/poplin/reconciler/view"
 	"github.com/poplin-net/poplin/schema"
 )
@@ -86,6 +87,14 @@ func mergePeers(c *schema.Config, self string, members membership.Snapshot, reso
 	}
 	slices.SortFunc(out, func(a, b view.Peer) int { return cmp.Compare(a.Name, b.Name) })
 	return out
+}
+
+// assumeForwards gives all peers the forwards of the documents. Without gossip, no record will ever confirm them.
+func assumeForwards(c *schema.Config, peers []view.Peer) {
+	forwards := services.PublishedForwards(c)
+	for i := range peers {
+		peers[i].Forwards = forwards
+	}
 }
 
 // addStaticPods adds the pods of other nodes that have static addresses in the

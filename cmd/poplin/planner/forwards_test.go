@@ -1,0 +1,46 @@
+package planner
+
+import (
+	"testing"
+
+	"github.com/poplin-net/poplin/overlay/membership"
+	"github.com/poplin-net/poplin/overlay/record"
+	"github.com/poplin-net/poplin/reconciler/compile"
+	"github.com/poplin-net/poplin/reconciler/goldentest"
+	"github.com/poplin-net/poplin/reconciler/services"
+	"github.com/poplin-net/poplin/reconciler/view"
+)
+
+func TestForwardAdmitsOnlyNodesThatHaveIt(t *testing.T) {
+	documents := goldentest.RosterText + `
+--- {apiVersion: v1, kind: Service, metadata: {name: nas}, spec: {ports: [{port: 80}]}}
+--- {apiVersion: discovery.k8s.io/v1, kind: EndpointSlice, addressType: IPv4, ports: [{port: 80}],
+  metadata: {name: nas, labels: {kubernetes.io/service-name: nas}, annotations: {poplin/reach: through-node}},
+  endpoints: [{addresses: [192.168.1.5], nodeName: node-1}]}
+`
+	old := record.Info{Underlay: goldentest.Addresses("192.0.2.2"), Digest: "published"}
+	current := old
+	current.Forwards = services.PublishedForwards(goldentest.Config(t, documents))
+
+	for name, c := range map[string]struct {
+		info                 record.Info
+		joined, once, isOpen bool
+	}{
+		"no record":              {joined: true},
+		"no record, starting":    {},
+		"older release":          {info: old, joined: true},
+		"saved record, starting": {info: current, isOpen: true},
+		"peer stopped":           {info: current, joined: true, isOpen: true},
+		"without gossip":         {once: true, isOpen: true},
+	} {
+		peer := membership.Peer{Peer: record.Peer{Name: "node-2", State: view.Failed, Info: c.info}}
+		in := testInputs(t, documents, membership.Snapshot{Joined: c.joined, Peers: []membership.Peer{peer}})
+		in.Gossip = !c.once
+
+		result := Compute(in, compile.New())
+		sources := result.Outside.ForwardSources[64030]
+		if view.Owns(sources, result.View.Peer("node-2").Subnets[0].Addr()) != c.isOpen {
+			t.Errorf("%s: sources %v", name, sources)
+		}
+	}
+}
