@@ -80,6 +80,8 @@ type Info struct {
 	Pools map[netip.Addr]bool `json:"pools,omitempty"`
 	// Routers identifies the routers on those links, the node's own first. Nodes that share one are at one site. Only a mesh has it.
 	Routers []string `json:"routers,omitempty"`
+	// PoolAddresses are the node's own addresses on those links, if it has no router there. Only a mesh has it.
+	PoolAddresses []netip.Addr `json:"poolAddresses,omitempty"`
 	// Unserved has the load-balancer addresses that the node cannot serve; see ListUnserved.
 	Unserved []netip.Prefix `json:"unserved,omitempty"`
 	// Leaving says that the host is shutting down. Its endpoints still serve, but are the last choice.
@@ -227,6 +229,7 @@ func (i Info) Normalize() Info {
 	i.Revision, i.Digest = truncate(i.Revision, maxRevision), truncate(i.Digest, maxRevision)
 	i.Pools = maps.Clone(i.Pools)
 	i.Routers = slices.Clone(i.Routers[:min(len(i.Routers), maxList)])
+	i.PoolAddresses = slices.Clone(i.PoolAddresses[:min(len(i.PoolAddresses), maxList)])
 	i.Seen = limitSeen(i.Seen)
 	i.Unserved = ListUnserved(i.Unserved)
 	i.Sources = slices.Clone(i.Sources[:min(len(i.Sources), maxList)])
@@ -334,6 +337,8 @@ func (i Info) check() error {
 		return fmt.Errorf("too many pools: %d", len(i.Pools))
 	case len(i.Routers) > maxList || len(strings.Join(i.Routers, "")) > maxText:
 		return errors.New("too many or invalid routers")
+	case len(i.PoolAddresses) > maxList || !validAddrs(i.PoolAddresses):
+		return errors.New("too many or invalid pool addresses")
 	case len(i.Forwards) > MaxForwards*forwardDigestLength:
 		return errors.New("too many forwards")
 	case len(i.Unserved) > maxUnserved:

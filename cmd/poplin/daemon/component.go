@@ -8,6 +8,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/admission/hostfacts"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/alerts"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/clients"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/containers"
@@ -139,6 +140,7 @@ func (n *node) newComponents() []component {
 	disk := monitor.Disk{Spool: n.saved.spool, StateDir: o.StateDir}
 	tables := &monitor.ConnectionTables{NFT: t.nft, LastRound: n.status.snapshot, Log: o.Log}
 	owners := monitor.NewAddressOwners(t.nft, o.Log)
+	twins := &mesh.Twins{Solicit: hostfacts.SolicitNeighbour, LastRound: n.status.snapshot}
 	forged := &monitor.ForgedPackets{NFT: t.nft, LastRound: n.status.snapshot, Log: o.Log}
 
 	outside := &externalAccess{announcer: announce.New(announce.Options{Log: o.Log}), listeners: listen.New(o.Log)}
@@ -169,6 +171,7 @@ func (n *node) newComponents() []component {
 		{run: n.resolveNames, prepare: n.saved.nodeNames.Prepare, problems: n.saved.nodeNames.Problems},
 		{prepare: publisher.Prepare, finish: publisher.Finish, problems: publisher.Problems},
 		{run: n.live.mesh.Run, prepare: n.live.mesh.Prepare, problems: n.live.mesh.Problems, describe: n.live.mesh.Describe},
+		{run: twins.Run, problems: twins.Problems},
 		{describe: clients.Sessions{Devices: t.wireguard}.Describe},
 		{run: paths.Run, prepare: paths.Prepare, problems: paths.Problems, describe: paths.Describe},
 		{run: tables.Run, problems: tables.Problems, costly: true},
@@ -194,7 +197,7 @@ func (n *node) newComponents() []component {
 		{problems: networks.Problems, costly: true, describe: networks.Describe},
 		{run: func(ctx context.Context) error { return n.rollouts.Run(ctx, probation) }, finish: n.rollouts.Finish},
 		{prepare: n.metricsPort.Prepare, problems: n.metricsPort.Problems}, // it runs before there is a revision
-		{run: n.revocations.Run},                                           // status asks it also before the first round
+		{run: n.revocations.Run}, // status asks it also before the first round
 		{run: relay.Run, prepare: relay.Prepare},
 	}
 }

@@ -73,6 +73,7 @@ func (p *publisher) publish(in planner.Inputs, result planner.Result) {
 	a.Forwards = p.forwards
 	a.Members = p.members()
 	a.Routers = in.Routers
+	a.PoolAddresses = mesh.PoolAddresses(in)
 	a.Seen = p.mesh.Seen()
 	a.MetricsPort = scraping.Published(p.o.MetricsAddress, a.Underlay)
 

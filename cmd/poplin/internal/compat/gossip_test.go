@@ -116,6 +116,7 @@ func everyMessage() []any {
 	head.Members = "0123456789ab"
 	head.Seen = map[string]netip.AddrPort{"b": netip.MustParseAddrPort("192.0.2.9:7")}
 	head.Routers = []string{"0a0b0c0d"}
+	head.PoolAddresses = addresses
 	head.Sources = addresses
 	head.MetricsPort = 8287
 	head.Pools = map[netip.Addr]bool{netip.MustParseAddr("192.0.2.128"): true, netip.MustParseAddr("2001:db8:1::"): false}

@@ -3,6 +3,7 @@ package hostfacts
 import (
 	"cmp"
 	"net"
+	"net/netip"
 	"slices"
 
 	"github.com/vishvananda/netlink"
@@ -38,4 +39,21 @@ func GatewayMAC(links []string) (_ net.HardwareAddr, isKnown bool) {
 		}
 	}
 	return nil, true
+}
+
+// SolicitNeighbour makes the kernel resolve an address on a link, unless it has done so. It does not wait for the answer,
+// and reports whether that is still missing.
+func SolicitNeighbour(name string, a netip.Addr) (isMissing bool, _ error) {
+	link, err := netlink.LinkByName(name)
+	if err != nil {
+		return false, err
+	}
+
+	wanted := netlink.Neigh{LinkIndex: link.Attrs().Index, IP: a.AsSlice(), Flags: netlink.NTF_USE}
+	entries, err := netlink.NeighList(wanted.LinkIndex, netlink.FAMILY_ALL)
+	isResolved := slices.ContainsFunc(entries, func(n netlink.Neigh) bool { return n.IP.Equal(wanted.IP) && len(n.HardwareAddr) > 0 })
+	if err != nil || isResolved {
+		return false, err
+	}
+	return true, netlink.NeighSet(&wanted)
 }
