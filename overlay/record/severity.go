@@ -129,6 +129,8 @@ var table = map[ProblemCode]struct {
 	"peer-key-mismatch":         {level: critical},
 	"peer-unverified":           {level: critical, causes: []ProblemCode{"node-unlisted", "node-key-differs", "mtu-black-hole"}},
 	"paths-untested":            {level: critical},
+	"path-lossy":                {level: warning},
+	"advertised-port-closed":    {level: warning},
 	"relay-drops":               {level: critical, causes: hostFaults},
 	"relay-unreachable":         {level: either, causes: hostFaults},
 	"node-key-differs":          {level: critical},

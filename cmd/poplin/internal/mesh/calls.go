@@ -41,6 +41,8 @@ type calls struct {
 	// pause is the time until the first way gets another try. During that try, fallback is the position that worked.
 	pause    time.Duration
 	fallback int
+
+	check portCheck
 }
 
 // setEndpoints begins at the first way if that is new, as a round does, or if the one in use is gone.
@@ -117,8 +119,13 @@ func (c *calls) retry(hasWorked bool, now time.Time) {
 // Other nodes look for this one where the relays see it, and only the first way shows the port and the family that they need.
 // A way inside the LAN stays, because it is the shortest.
 func (c *calls) reconsider(path pings, now time.Time) bool {
+	if c.check.isClosed() {
+		c.pause = min(c.pause, recheckAfter)
+	}
+
 	switch {
 	case c.fallback > 0 && path.isLate(now):
+		c.countFailure(path)
 		c.position = c.fallback
 		c.fallback = 0
 		return true

@@ -48,3 +48,18 @@ func avoidLoss(before, next choice, p paths, now time.Time) choice {
 	}
 	return choice{kind: relayed, relay: i, since: now}
 }
+
+// isOvertaken reports whether an answer belongs to a later ping than the first one that waits.
+func (p pings) isOvertaken(now time.Time, trip time.Duration) bool {
+	return !p.waiting.IsZero() && now.Sub(p.waiting) > trip+lateAfter
+}
+
+// hasCleanSpare reports whether avoidLoss has a relay to change to.
+func (p paths) hasCleanSpare(c choice, now time.Time) bool {
+	for i, r := range p.relays {
+		if (c.kind != relayed || i != c.relay) && r.isUp(now) && r.loss.share < cleanShare && !r.isSuspect {
+			return true
+		}
+	}
+	return false
+}

@@ -49,6 +49,8 @@ type Mesh struct {
 	pingErr error
 	// router is the last known one of this host; see AddRouters.
 	router string
+	// ownSite tells neighbours from peers at other sites.
+	ownSite siteAddresses
 
 	// allowance is probe.Allowance, and stepped the time of the last step.
 	allowance func() time.Duration
@@ -76,6 +78,7 @@ type peer struct {
 	endpoint                      netip.AddrPort // of the direct session
 	directSilence, relayedSilence silence
 	carriage                      carriage
+	quality                       quality
 
 	localPort uint16 // of this node's direct sessions
 	calls     calls
@@ -108,6 +111,7 @@ func (m *Mesh) Prepare(in planner.Inputs, result planner.Result) {
 
 	all, here := c.Relays(), sight(c, result, in.Node)
 	ownMismatch := advertiseMismatch(c, result.View, self)
+	m.ownSite = siteAddressesOf(in, result, self, here)
 
 	for _, n := range c.Nodes {
 		name := n.Meta.Name.Name
@@ -132,6 +136,7 @@ func (m *Mesh) Prepare(in planner.Inputs, result planner.Result) {
 		// A relay keeps its port towards other nodes. They call it, and vary their own.
 		p.localPort = c.Cluster.Overlay.Port
 		p.calls.setEndpoints(endpointsOf(c.Cluster, result, name), n.Relay || !self.Relay)
+		p.calls.exempt(m.ownSite)
 
 		p.mayShareLAN = mayShareLAN(result, name)
 
@@ -252,6 +257,7 @@ func (m *Mesh) onAnswer(from netip.Addr, trip time.Duration, now time.Time) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 
+	m.rateAnswer(from, trip, now)
 	if _, slack := m.slack(now); trip >= maxTrip+slack {
 		return
 	}

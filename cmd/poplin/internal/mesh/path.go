@@ -52,8 +52,7 @@ func (p pings) afterAnswer(now time.Time, trip time.Duration) pings {
 		p.upSince = now
 	}
 	if !p.answered.IsZero() {
-		hasOvertaken := !p.waiting.IsZero() && now.Sub(p.waiting) > trip+lateAfter
-		p.loss = p.loss.after(hasOvertaken)
+		p.loss = p.loss.after(p.isOvertaken(now, trip))
 	}
 
 	p.answered, p.waiting, p.trip = now, time.Time{}, trip

@@ -99,6 +99,7 @@ func (p *peer) tendDirect(s wireguard.Session, todo *actions, now time.Time) {
 	isFine := p.paths.direct.isUp(now) && !p.paths.direct.isLate(now)
 	if isFine {
 		p.calls.follow(s.Endpoint, now)
+		p.calls.checkPort(s.Endpoint, p.paths.direct)
 	} else if s.Received > 0 && p.directSilence.received == 0 {
 		p.paths.direct.sent = time.Time{} // a handshake has arrived
 	}
@@ -122,7 +123,7 @@ func (p *peer) tendDirect(s wireguard.Session, todo *actions, now time.Time) {
 		p.calls.retry(s.Established, now)
 		fallthrough
 
-	case p.isRelay && p.calls.reconsider(p.paths.direct, now):
+	case (p.isRelay || p.calls.isChecking()) && p.calls.reconsider(p.paths.direct, now):
 		if f, isNeeded := p.calls.flow(p.localPort); isNeeded {
 			todo.flows = append(todo.flows, peerFlow{p, f})
 		}

@@ -127,7 +127,7 @@ func (m *Mesh) Problems(snap rounds.Snapshot) []view.Problem {
 	defer m.mu.Unlock()
 
 	if m.pingErr == nil || len(m.peers) == 0 {
-		return append(m.relayProblems(snap), m.carriageProblems()...)
+		return slices.Concat(m.relayProblems(snap), m.carriageProblems(), m.lossProblems(), m.portProblems())
 	}
 
 	return []view.Problem{view.Problem{

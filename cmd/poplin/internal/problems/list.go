@@ -123,7 +123,7 @@ func peerOf(p view.Problem) string {
 var layers = [][]record.ProblemCode{
 	{"paths-untested", "conntrack-full", "neighbour-table-full", "client-route"},
 	{"peer-key-mismatch", "peer-key-duplicate", "peer-underlay-family"},
-	{"relay-unreachable", "relay-drops"},
+	{"relay-unreachable", "relay-drops", "path-lossy"},
 	{"cut-off", "peer-failed", "peer-not-joined", "overlay-silent", "mtu-black-hole", "gossip-lost", "gossip-tcp-only"},
 	{"peer-unverified", "no-endpoints", "address-unannounced", "route-no-endpoints", "route-unreachable", "proxy-unreachable"},
 }
