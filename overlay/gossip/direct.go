@@ -95,9 +95,23 @@ func (i *instance) sendToMembers(direct directMessage) {
 			continue
 		}
 
-		if err := i.list.SendBestEffort(nodeAt(name.(string), address.(netip.AddrPort)), message); err != nil {
-			i.n.config.Log.Debug("gossip message not sent", "to", name, "error", err)
-		}
+		i.sendPacket(name.(string), address.(netip.AddrPort), message)
+	}
+}
+
+// SendPacket sends a message to one node in a single UDP packet, and does not repeat it. It does not block.
+func (n *Network) SendPacket(name string, to netip.AddrPort, message []byte) {
+	if i := n.running.Load(); i != nil {
+		n.streams.TryGo(func() error { // a socket blocks while its buffer is full
+			i.sendPacket(name, to, message)
+			return nil
+		})
+	}
+}
+
+func (i *instance) sendPacket(name string, to netip.AddrPort, message []byte) {
+	if err := i.list.SendBestEffort(nodeAt(name, to), message); err != nil {
+		i.n.config.Log.Debug("gossip message not sent", "to", name, "error", err)
 	}
 }
 

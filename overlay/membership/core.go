@@ -17,6 +17,7 @@ type sender interface {
 	PublishEach(messages map[string][]byte)
 	Broadcast(message []byte)
 	Send(name string, to netip.AddrPort, messages ...[]byte)
+	SendPacket(name string, to netip.AddrPort, message []byte)
 	LastAck(name string) time.Time // over UDP; zero if there was none
 }
 

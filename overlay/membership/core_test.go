@@ -481,11 +481,12 @@ func TestNoPeers(t *testing.T) {
 // discard is a sender that discards all messages.
 type discard struct{}
 
-func (discard) Publish([]byte)                         {}
-func (discard) PublishEach(map[string][]byte)          {}
-func (discard) Broadcast([]byte)                       {}
-func (discard) Send(string, netip.AddrPort, ...[]byte) {}
-func (discard) LastAck(string) time.Time               { return time.Date(9999, 1, 1, 0, 0, 0, 0, time.UTC) }
+func (discard) Publish([]byte)                            {}
+func (discard) PublishEach(map[string][]byte)             {}
+func (discard) Broadcast([]byte)                          {}
+func (discard) Send(string, netip.AddrPort, ...[]byte)    {}
+func (discard) SendPacket(string, netip.AddrPort, []byte) {}
+func (discard) LastAck(string) time.Time                  { return time.Date(9999, 1, 1, 0, 0, 0, 0, time.UTC) }
 
 // FuzzMessage sends any message to a node. The node must not panic, and must
 // publish only what other nodes accept.

@@ -35,6 +35,10 @@ type source struct {
 	requested time.Time
 	attempts  int       // requests since its last answer
 	wrongSeal time.Time // when a message in its name last had one
+
+	// answers counts how often this node has answered the peer's request with answeredNonce.
+	answeredNonce string
+	answers       int
 }
 
 // configureKeys follows a change of the settings.
@@ -129,7 +133,7 @@ func (c *core) onFirstHand(message any, data []byte, s seal.Seal, now time.Time)
 		}
 	case record.Request:
 		if c.isMember(s.Sender, now) && c.self.record.Version > 0 {
-			c.send(s.Sender, record.Records{From: c.self.Node, Records: []record.Record{c.self.record}, Nonce: m.Nonce})
+			c.answerFirstHand(s.Sender, m.Nonce)
 		}
 	case record.Question:
 		if m.From == s.Sender && c.isMember(m.From, now) {

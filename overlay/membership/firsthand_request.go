@@ -34,8 +34,40 @@ func (c *core) requestFirstHand(now time.Time) {
 			c.firstHand.requested = now
 			from.requested = now
 			from.attempts++
-			c.send(name, record.Request{From: c.self.Node, Nodes: []string{name}, Nonce: from.nonce})
+			c.sendAttempt(name, record.Encode(record.Request{From: c.self.Node, Nodes: []string{name}, Nonce: from.nonce}), from.attempts)
 		}
+	}
+}
+
+// answerFirstHand sends this node's record to a peer that has requested it.
+func (c *core) answerFirstHand(name, nonce string) {
+	to := c.firstHand.sources[name]
+	if nonce != to.answeredNonce {
+		to.answeredNonce = nonce
+		to.answers = 0
+	}
+
+	to.answers++
+	c.sendAttempt(name, record.Encode(record.Records{From: c.self.Node, Records: []record.Record{c.self.record}, Nonce: nonce}), to.answers)
+}
+
+const (
+	// maxTunnelledPacket is the largest message that is sent as a packet, in bytes. No router sees its fragments in the tunnel.
+	maxTunnelledPacket = 3600
+	// streamEvery says which attempts use a stream nevertheless, because a host's firewall may drop packets or fragments.
+	streamEvery = 4
+)
+
+// sendAttempt sends a request that is repeated until its answer arrives, or that answer. The first attempt has the number 1.
+//
+// In a tunnel it prefers a packet. A stream takes nine, and both kernels retransmit those to a relay that is already overloaded.
+func (c *core) sendAttempt(name string, message []byte, attempt int) {
+	m, sealed := c.members.byName[name], c.sealFor(name, message)
+
+	if c.roster.nodes[name].Tunnelled && !m.tcpOnly && len(sealed) <= maxTunnelledPacket && attempt%streamEvery != 0 {
+		c.out.SendPacket(name, m.address, sealed)
+	} else {
+		c.out.Send(name, m.address, sealed)
 	}
 }
 
@@ -75,7 +107,7 @@ const overloadedBatches = 16
 const firstHandEvery = 400 * time.Millisecond
 
 // If more than fewAwaited peers owe an answer, they share that pace, down to one request in maxFirstHandPause.
-// A line or a relay that they all use is then likely to be full, and each request opens a stream.
+// A line or a relay that they all use is then likely to be full.
 const (
 	fewAwaited        = 3
 	maxFirstHandPause = 10 * time.Second

@@ -87,6 +87,8 @@ func (a *arena) Send(name string, _ netip.AddrPort, messages ...[]byte) {
 	}
 }
 
+func (a *arena) SendPacket(name string, to netip.AddrPort, message []byte) { a.Send(name, to, message) }
+
 // start starts or restarts a node. With wipe it has lost all of its state but the key.
 func (a *arena) start(i int, wipe bool) {
 	dir := fmt.Sprint(a.dir, "/", i)
