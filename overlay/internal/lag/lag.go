@@ -47,13 +47,13 @@ func Allowance() time.Duration {
 	return decayed(time.Now())
 }
 
-// Overloaded reports whether a timer has lately been so late that this process should do less.
+// Overloaded reports whether a timer, or the answers of many peers, have lately been so late that this process should do less.
 func Overloaded() bool {
 	peak.Lock()
 	defer peak.Unlock()
 
 	now := time.Now()
-	return decayed(now) > 0 && now.Sub(peak.overloadedAt) < overloadedFor
+	return (decayed(now) > 0 && now.Sub(peak.overloadedAt) < overloadedFor) || isCongested(now)
 }
 
 // decayed returns what is left of the peak. The caller holds the lock.

@@ -12,7 +12,16 @@ const MaxRoundTrip = 4 * time.Second
 var roundTrips struct {
 	sync.Mutex
 	byPeer map[string]estimate
+
+	congestedAt time.Time // when the network last counted as congested
 }
+
+// The network counts as congested if congestedPeers have a round trip of congestedTrip. They then share a full queue,
+// such as that of a relay, and are enough for this node's own retries to keep it full.
+const (
+	congestedPeers = 8
+	congestedTrip  = time.Second
+)
 
 // estimateAge is how long an estimate holds. In a large cluster, the next answer of a peer may be minutes away.
 const estimateAge = time.Minute
@@ -38,6 +47,29 @@ func ObserveRoundTrip(peer string, took time.Duration) {
 		roundTrips.byPeer = map[string]estimate{}
 	}
 	roundTrips.byPeer[peer] = estimate{max(min(took, MaxRoundTrip), roundTrips.byPeer[peer].current()*3/4), time.Now()}
+
+	if took >= congestedTrip && countSlowPeers() >= congestedPeers {
+		roundTrips.congestedAt = time.Now()
+	}
+}
+
+// countSlowPeers counts the round trips from congestedTrip on. The caller holds the lock.
+func countSlowPeers() (count int) {
+	for _, e := range roundTrips.byPeer {
+		if e.current() >= congestedTrip {
+			count++
+		}
+	}
+	return count
+}
+
+// isCongested reports whether the network has lately been congested.
+func isCongested(now time.Time) bool {
+	roundTrips.Lock()
+	defer roundTrips.Unlock()
+
+	age := now.Sub(roundTrips.congestedAt)
+	return age >= 0 && age < overloadedFor // a simulation has a clock of its own
 }
 
 // RoundTrip returns the recent round trip to a peer, or 0 if it is not known.
