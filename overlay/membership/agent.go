@@ -51,7 +51,7 @@ type Timing struct {
 	Rejoin     time.Duration // between attempts to reach an absent node; 2 s
 	StopGrace  time.Duration // how long a stopping peer counts as alive; 60 s
 	// TCPOnly is how long a peer answers no probe over UDP before it counts as
-	// reachable over TCP only. Each member adds a fifth of it; 10 s.
+	// reachable over TCP only. Each member adds a fifth of it, or up to half in a WAN; 10 s.
 	TCPOnly time.Duration
 }
 

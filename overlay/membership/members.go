@@ -160,9 +160,13 @@ func (m *members) overdue(now time.Time) []string {
 
 // findTCPOnly updates which members answer over TCP only, and returns those that
 // are new among them.
-func (m *members) findTCPOnly(now time.Time, lastAck func(name string) time.Time) []string {
+func (m *members) findTCPOnly(now time.Time, isWAN bool, lastAck func(name string) time.Time) []string {
 	// Members are probed one after the other.
 	limit := m.timing.TCPOnly + time.Duration(len(m.byName)+1)*m.timing.TCPOnly/5
+	if isWAN { // its probes are rarer, and a single lost one must not decide
+		limit = max(limit, time.Duration(len(m.byName))*m.timing.TCPOnly/2)
+	}
+
 	var found []string
 	for name, known := range m.byName {
 		before := known.tcpOnly

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/poplin-net/poplin/overlay/gossip"
 	"github.com/poplin-net/poplin/overlay/internal/lag"
 	"github.com/poplin-net/poplin/overlay/ledger"
 	"github.com/poplin-net/poplin/overlay/record"
@@ -163,7 +164,8 @@ func (c *core) sendToTCPOnly(now time.Time) {
 		return // it reads the answers over UDP too late
 	}
 
-	for _, name := range c.members.findTCPOnly(now, c.out.LastAck) {
+	isWAN := c.opts.Profile == gossip.ProfileWAN || c.roster.nodes[c.self.Node].Tunnelled
+	for _, name := range c.members.findTCPOnly(now, isWAN, c.out.LastAck) {
 		c.opts.Log.Warn("peer answers over TCP only", "node", name, "address", c.members.byName[name].address.String())
 		if c.self.record.Version > 0 {
 			c.send(name, record.Records{From: c.self.Node, Records: []record.Record{c.self.record}, Push: true})
