@@ -3,6 +3,8 @@ package probe
 import (
 	"testing"
 	"time"
+
+	"github.com/poplin-net/poplin/overlay/internal/lag"
 )
 
 // TestLateAnswer has a peer whose last answer is old, as in a large cluster, when its round trip jumps to three seconds.
@@ -31,5 +33,19 @@ func TestLateAnswer(t *testing.T) {
 	r.record(false, timeout(3))
 	if r.judge(false, false, timeout(3)); !r.broken {
 		t.Error("a dead path is not avoided after four pings")
+	}
+}
+
+func TestManyPeersBehindQueueArePingedLess(t *testing.T) {
+	defer lag.Forget("far")
+	lag.ObserveRoundTrip("far", 2*time.Second)
+
+	for peers, want := range map[int]time.Duration{5: pingPause, 29: 4 * pingPause, 500: time.Second} {
+		p := New(Options{})
+		p.targets = make([]Target, peers)
+
+		if got := p.slowed(pingPause); got != want {
+			t.Errorf("%d peers: a pause of %v, want %v", peers, got, want)
+		}
 	}
 }

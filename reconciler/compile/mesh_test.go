@@ -59,3 +59,16 @@ func TestRoutesFollowMeasuredMTU(t *testing.T) {
 		}
 	}
 }
+
+func TestRelayHasShortQueue(t *testing.T) {
+	for isRelay, want := range map[bool]int{false: tunnelQueue, true: relayQueue} {
+		in := meshInput(t)
+		in.Host.KernelWireGuard = false
+		in.Config.Node(in.Host.Node).Relay = isRelay
+
+		link := New().Compile(in).State.Group("tunnel " + WireGuardDevice).Objects[0].(object.Link)
+		if link.QueueLength != want {
+			t.Errorf("relay: %t; a queue of %d packets, want %d", isRelay, link.QueueLength, want)
+		}
+	}
+}
