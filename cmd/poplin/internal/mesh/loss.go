@@ -17,6 +17,8 @@ const (
 type loss struct {
 	share  float64
 	isHigh bool
+	// owed is the number of answers in a row that a path still needs after sustained losses; see paths.condemn.
+	owed int
 }
 
 func (l loss) after(wasLost bool) loss {
@@ -25,9 +27,29 @@ func (l loss) after(wasLost bool) loss {
 		l.share += 1.0 / lossWindow
 	}
 
-	l.isHigh = l.share >= lossyShare || (l.isHigh && l.share >= cleanShare)
+	if wasLost && l.owed > 0 {
+		l.owed = cleanRun
+	} else if l.owed > 0 {
+		l.owed--
+	}
+
+	l.isHigh = l.owed > 0 || l.share >= lossyShare || (l.isHigh && l.share >= cleanShare)
 	return l
 }
+
+// condemn makes the path in use count as lossy. Its share of losses may be too small for that, but they have lasted.
+func (p *paths) condemn(c choice) {
+	path := &p.direct
+	if c.kind == relayed {
+		path = &p.relays[c.relay]
+	}
+
+	path.loss.isHigh = true
+	path.loss.owed = cleanRun
+}
+
+// isClean reports whether a relay is worth changing to.
+func (p pings) isClean() bool { return p.loss.share < cleanShare && !p.loss.isHigh && !p.isSuspect }
 
 // avoidLoss replaces the result of choose by a relay if that loses much less. If a node's own line is at fault, none does.
 func avoidLoss(before, next choice, p paths, now time.Time) choice {
@@ -39,7 +61,7 @@ func avoidLoss(before, next choice, p paths, now time.Time) choice {
 		return before
 	}
 
-	i := slices.IndexFunc(p.relays, func(r pings) bool { return r.answers(now) && r.loss.share < cleanShare && !r.isSuspect })
+	i := slices.IndexFunc(p.relays, func(r pings) bool { return r.answers(now) && r.isClean() })
 	switch {
 	case i < 0:
 		return next
@@ -57,7 +79,7 @@ func (p pings) isOvertaken(now time.Time, trip time.Duration) bool {
 // hasCleanSpare reports whether avoidLoss has a relay to change to.
 func (p paths) hasCleanSpare(c choice, now time.Time) bool {
 	for i, r := range p.relays {
-		if (c.kind != relayed || i != c.relay) && r.isUp(now) && r.loss.share < cleanShare && !r.isSuspect {
+		if (c.kind != relayed || i != c.relay) && r.isUp(now) && r.isClean() {
 			return true
 		}
 	}

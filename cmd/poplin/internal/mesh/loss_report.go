@@ -115,7 +115,12 @@ func (m *Mesh) rateAnswer(from netip.Addr, trip time.Duration, now time.Time) {
 		q.answered = now
 		q.wasDelayed = trip >= maxTrip
 
-		if q.score == maxScore && now.Sub(q.since) >= sustainedAfter && !p.paths.hasCleanSpare(p.choice, now) {
+		if q.score < maxScore || now.Sub(q.since) < sustainedAfter {
+			continue
+		}
+
+		p.paths.condemn(p.choice)
+		if !p.paths.hasCleanSpare(p.choice, now) {
 			q.cause = m.locateLoss(p, now)
 		}
 	}

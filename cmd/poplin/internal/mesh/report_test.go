@@ -154,6 +154,23 @@ func TestSustainedLossIsReported(t *testing.T) {
 	}
 }
 
+func TestModerateLossYieldsToCleanRelay(t *testing.T) {
+	const far = "198.51.100.1:51820"
+
+	for seed := range uint64(4) {
+		o := newObserver(seed, "vps 203.0.113.1:51820", "far "+far)
+		minutes := map[pathKind]int{}
+		for range 60 {
+			o.run(time.Minute, map[string]float64{far: 0.1})
+			minutes[o.peers["far"].choice.kind]++
+		}
+
+		if o.run(2*time.Minute, nil); minutes[relayed] < 45 || o.peers["far"].choice.kind != direct {
+			t.Errorf("minutes on each path: %v; after the repair: %s", minutes, o.peers["far"].choice.kind)
+		}
+	}
+}
+
 func TestDelaysAndRestartsAreNoLoss(t *testing.T) {
 	o := newObserver(1, "vps 203.0.113.1:51820")
 	for range 1000 {
