@@ -1,6 +1,9 @@
 package mesh
 
-import "time"
+import (
+	"net/netip"
+	"time"
+)
 
 // verdictLifetime is how long the failure of a relay counts while no relay is in use.
 const verdictLifetime = 10 * time.Minute
@@ -13,14 +16,35 @@ type carriage struct {
 	tried      time.Duration // the part of that with the present relay
 	// hasFailed says that two relays in a row, or one twice, have brought no answer.
 	hasFailed bool
+
+	// isAnswered says that the last ping in that session has its answer.
+	isAnswered bool
+	// spared is the address of the relay's own path if that ping was also sent in its place.
+	spared netip.Addr
 }
 
 // isUncarried reports whether relays forward pings to the peer, but no traffic.
 func (p *peer) isUncarried() bool { return p.choice.kind == relayed && p.carriage.hasFailed }
 
+// carriagePings returns the addresses to ping for the relay in use: that of its own path, and one in the second session.
+// These pings are most of a relay's idle load, so a large mesh sends only the second one while it gets answers.
+func (p *peer) carriagePings() []netip.Addr {
+	c, outer := &p.carriage, p.address(p.relayInUse())
+	isEnough := p.paths.rests > 0 && c.isAnswered && p.paths.inUse(p.choice).waiting.IsZero()
+
+	c.isAnswered = false
+	if isEnough {
+		c.spared = outer
+		return []netip.Addr{p.address("")}
+	}
+
+	c.spared = netip.Addr{}
+	return []netip.Addr{outer, p.address("")}
+}
+
 // onCarried records an answer in the second session.
 func (p *peer) onCarried() {
-	p.carriage = carriage{}
+	p.carriage = carriage{isAnswered: true}
 	if p.choice.relay < len(p.paths.relays) {
 		p.paths.relays[p.choice.relay].isSuspect = false
 	}

@@ -226,13 +226,28 @@ func TestLargeMeshPingsLess(t *testing.T) {
 	for i, s := range w.sites {
 		s.peers[w.sites[1-i].name].paths.rests = restsAmong(29)
 	}
-	if large := count(); small-large < 100 {
+	if large := count(); small-large < 110 {
 		t.Errorf("%d pings in a minute, and %d in a small mesh", large, small)
 	}
 
 	home.onlyPings[w.carrier(home, w.sites[1])] = true
 	if outage := w.run(time.Minute); outage > 20*time.Second {
 		t.Errorf("a relay that forwards only pings cuts it off for %v", outage)
+	}
+}
+
+func TestLargeMeshSurvivesLossOfRelay(t *testing.T) {
+	w, home := settled(t, 2)
+	for i, s := range w.sites {
+		s.peers[w.sites[1-i].name].paths.rests = restsAmong(29)
+	}
+	w.run(time.Minute)
+
+	for _, at := range w.relays[home.peers["office"].choice.relay].Endpoints {
+		home.unreachable[at] = true
+	}
+	if outage := w.run(time.Minute); outage == 0 || outage > 7*time.Second {
+		t.Errorf("cut off for %v", outage)
 	}
 }
 

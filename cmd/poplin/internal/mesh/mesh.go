@@ -55,6 +55,8 @@ type Mesh struct {
 	// allowance is probe.Allowance, and stepped the time of the last step.
 	allowance func() time.Duration
 	stepped   time.Time
+	// published is when the result of Seen last changed.
+	published time.Time
 }
 
 // peer is another node with a daemon.
@@ -252,11 +254,21 @@ func (m *Mesh) openMirror(mirror mirror) {
 	mirror.peer.punch.mirrorErr = err
 }
 
-// onAnswer records the answer to a ping, unless that has waited for a handshake.
+// onAnswer records the answer to a ping, for each path that it has tested.
 func (m *Mesh) onAnswer(from netip.Addr, trip time.Duration, now time.Time) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 
+	for _, p := range m.peers {
+		if from == p.address("") && p.carriage.spared.IsValid() {
+			m.recordAnswer(p.carriage.spared, trip, now)
+		}
+	}
+	m.recordAnswer(from, trip, now)
+}
+
+// recordAnswer records an answer of one path, unless its ping has waited for a handshake. The caller holds the lock.
+func (m *Mesh) recordAnswer(from netip.Addr, trip time.Duration, now time.Time) {
 	m.rateAnswer(from, trip, now)
 	if _, slack := m.slack(now); trip >= maxTrip+slack {
 		return
@@ -357,10 +369,10 @@ func (m *Mesh) step(first, second map[string]wireguard.Session, now time.Time) a
 		}
 		p.ping(&todo, now)
 		m.reroute(p)
-		m.publish(p, now)
 		m.watchNeighbour(p, now)
 	}
 
+	m.publish(now)
 	m.stepped = now
 	todo.flows = slices.DeleteFunc(todo.flows, m.disturbs)
 	return todo

@@ -264,16 +264,30 @@ func (m *Mesh) Seen() map[string]netip.AddrPort {
 	return out
 }
 
-// publish requests a round if this node is a relay, and has something new to say about the public endpoint of a peer.
-func (m *Mesh) publish(p *peer, now time.Time) {
-	var at netip.AddrPort
-	isBehindNAT := p.endpoint != p.punch.there.own || (m.isForwarded && p.endpoint.Addr().IsPrivate())
-	if m.isRelay && p.paths.direct.isUp(now) && isBehindNAT {
-		at = p.endpoint
+// publish requests a round if this node is a relay, and has something new to say about the public endpoints of its peers.
+//
+// All nodes fetch each change, and try new paths. So the relay of a large mesh collects changes, and ignores short outages.
+func (m *Mesh) publish(now time.Time) {
+	if now.Sub(m.published) < time.Duration(restsAmong(len(m.peers)))*activeInterval {
+		return
 	}
 
-	if at != p.published {
-		p.published = at
-		m.kick()
+	for _, p := range m.peers {
+		isUp := p.paths.direct.isUp(now)
+		if !isUp && now.Sub(p.paths.direct.answered) < 2*p.paths.rested(standbyInterval) {
+			continue
+		}
+
+		var at netip.AddrPort
+		isBehindNAT := p.endpoint != p.punch.there.own || (m.isForwarded && p.endpoint.Addr().IsPrivate())
+		if m.isRelay && isUp && isBehindNAT {
+			at = p.endpoint
+		}
+
+		if at != p.published {
+			p.published = at
+			m.published = now
+			m.kick()
+		}
 	}
 }

@@ -3,6 +3,7 @@ package mesh
 import (
 	"fmt"
 	"net/netip"
+	"slices"
 	"testing"
 	"time"
 
@@ -166,7 +167,7 @@ func TestNeighbourOfRelayIsAtItsRouter(t *testing.T) {
 	now, own := time.Now(), netip.MustParseAddrPort("192.168.1.11:51820")
 	p := &peer{endpoint: own, punch: punch{there: sighting{own: own}}, paths: paths{direct: pings{answered: now}}}
 	m := &Mesh{isRelay: true, isForwarded: isForwarded(relay), peers: map[string]*peer{"desk": p}, kick: func() {}}
-	m.publish(p, now)
+	m.publish(now)
 
 	var result planner.Result
 	result.View.Peers = []view.Peer{{
@@ -176,5 +177,29 @@ func TestNeighbourOfRelayIsAtItsRouter(t *testing.T) {
 
 	if got := fmt.Sprint(sight(c, result, "desk").public); got != "[192.0.2.1:51820]" {
 		t.Error(got)
+	}
+}
+
+func TestRelayOfLargeMeshPublishesRarely(t *testing.T) {
+	m := &Mesh{isRelay: true, peers: map[string]*peer{}, kick: func() {}}
+	for i := range 28 {
+		m.peers[fmt.Sprint(i)] = &peer{endpoint: netip.MustParseAddrPort("192.0.2.1:1000"), paths: paths{rests: restsAmong(28)}}
+	}
+
+	// One peer after the other answers, and then all fall silent.
+	start := time.Now()
+	var counts []int
+	for tick := range 200 {
+		now := start.Add(time.Duration(tick) * hurriedInterval)
+		if p := m.peers[fmt.Sprint(tick)]; p != nil {
+			p.paths.direct = pings{answered: now, waiting: start.Add(10 * time.Second)}
+		}
+
+		m.publish(now)
+		counts = append(counts, len(m.Seen()))
+	}
+
+	if counts[100] != 28 || counts[199] != 0 || len(slices.Compact(slices.Clone(counts))) > 8 {
+		t.Errorf("published endpoints, by tick: %v", counts)
 	}
 }

@@ -161,11 +161,11 @@ func (p *peer) ping(todo *actions, now time.Time) {
 	}
 
 	for _, i := range relays {
-		p.paths.relays[i] = p.paths.relays[i].afterPing(now)
-		todo.pings = append(todo.pings, p.address(p.relays[i]))
-
 		if p.choice.kind == relayed && i == p.choice.relay {
-			todo.pings = append(todo.pings, p.address("")) // its answer shows that the relay carries the second session
+			todo.pings = append(todo.pings, p.carriagePings()...)
+		} else {
+			todo.pings = append(todo.pings, p.address(p.relays[i]))
 		}
+		p.paths.relays[i] = p.paths.relays[i].afterPing(now)
 	}
 }
