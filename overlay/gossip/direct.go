@@ -101,12 +101,7 @@ func (i *instance) sendToMembers(direct directMessage) {
 
 // SendPacket sends a message to one node in a single UDP packet, and does not repeat it. It does not block.
 func (n *Network) SendPacket(name string, to netip.AddrPort, message []byte) {
-	if i := n.running.Load(); i != nil {
-		n.streams.TryGo(func() error { // a socket blocks while its buffer is full
-			i.sendPacket(name, to, message)
-			return nil
-		})
-	}
+	n.sendLater(func(i *instance) { i.sendPacket(name, to, message) }) // a socket blocks while its buffer is full
 }
 
 func (i *instance) sendPacket(name string, to netip.AddrPort, message []byte) {

@@ -178,11 +178,7 @@ func (b broadcast) UniqueBroadcast()                      {}
 // Send sends messages to one node, one after the other, over streams. It does not
 // block.
 func (n *Network) Send(name string, to netip.AddrPort, messages ...[]byte) {
-	i := n.running.Load()
-	if i == nil {
-		return
-	}
-	started := n.streams.TryGo(func() error {
+	n.sendLater(func(i *instance) {
 		node := nodeAt(name, to)
 		for _, message := range messages {
 			list := i.list
@@ -195,6 +191,18 @@ func (n *Network) Send(name string, to netip.AddrPort, messages ...[]byte) {
 				break
 			}
 		}
+	})
+}
+
+// sendLater calls send in a goroutine of its own, unless gossip is down or has too many of those.
+func (n *Network) sendLater(send func(*instance)) {
+	i := n.running.Load()
+	if i == nil {
+		return
+	}
+
+	started := n.streams.TryGo(func() error {
+		send(i)
 		return nil
 	})
 	if !started {

@@ -35,10 +35,6 @@ type source struct {
 	requested time.Time
 	attempts  int       // requests since its last answer
 	wrongSeal time.Time // when a message in its name last had one
-
-	// answers counts how often this node has answered the peer's request with answeredNonce.
-	answeredNonce string
-	answers       int
 }
 
 // configureKeys follows a change of the settings.
@@ -133,7 +129,7 @@ func (c *core) onFirstHand(message any, data []byte, s seal.Seal, now time.Time)
 		}
 	case record.Request:
 		if c.isMember(s.Sender, now) && c.self.record.Version > 0 {
-			c.answerFirstHand(s.Sender, m.Nonce)
+			c.answerFirstHand(s.Sender, m)
 		}
 	case record.Question:
 		if m.From == s.Sender && c.isMember(m.From, now) {
@@ -251,6 +247,10 @@ func (c *core) addKeyProblems(p *problems, now time.Time) {
 		m := c.members.byName[name]
 		limit := c.opts.Timing.GiveUp + 3*(lag.RoundTrip(name)+lag.Allowance()) // the request and the answer each open a stream
 		limit += c.firstHand.pause
+		if c.roster.nodes[name].Tunnelled {
+			limit += (streamEvery - 1) * c.firstHand.pause // until a stream has been tried
+		}
+
 		if !c.isUnverified(name) || m == nil || !m.alive || now.Sub(m.since) < limit || now.Sub(from.since) < limit {
 			continue
 		}

@@ -34,21 +34,9 @@ func (c *core) requestFirstHand(now time.Time) {
 			c.firstHand.requested = now
 			from.requested = now
 			from.attempts++
-			c.sendAttempt(name, record.Encode(record.Request{From: c.self.Node, Nodes: []string{name}, Nonce: from.nonce}), from.attempts)
+			c.sendRequest(name, from)
 		}
 	}
-}
-
-// answerFirstHand sends this node's record to a peer that has requested it.
-func (c *core) answerFirstHand(name, nonce string) {
-	to := c.firstHand.sources[name]
-	if nonce != to.answeredNonce {
-		to.answeredNonce = nonce
-		to.answers = 0
-	}
-
-	to.answers++
-	c.sendAttempt(name, record.Encode(record.Records{From: c.self.Node, Records: []record.Record{c.self.record}, Nonce: nonce}), to.answers)
 }
 
 const (
@@ -58,16 +46,29 @@ const (
 	streamEvery = 4
 )
 
-// sendAttempt sends a request that is repeated until its answer arrives, or that answer. The first attempt has the number 1.
+// sendRequest asks a peer for its record.
 //
 // In a tunnel it prefers a packet. A stream takes nine, and both kernels retransmit those to a relay that is already overloaded.
-func (c *core) sendAttempt(name string, message []byte, attempt int) {
-	m, sealed := c.members.byName[name], c.sealFor(name, message)
+func (c *core) sendRequest(name string, from *source) {
+	r := record.Request{From: c.self.Node, Nodes: []string{name}, Nonce: from.nonce}
+	r.Packet = c.roster.nodes[name].Tunnelled && !c.members.byName[name].tcpOnly && from.attempts%streamEvery != 0
 
-	if c.roster.nodes[name].Tunnelled && !m.tcpOnly && len(sealed) <= maxTunnelledPacket && attempt%streamEvery != 0 {
-		c.out.SendPacket(name, m.address, sealed)
+	c.sendSealed(name, record.Encode(r), r.Packet)
+}
+
+// answerFirstHand sends this node's record to a peer that has requested it.
+func (c *core) answerFirstHand(name string, r record.Request) {
+	answer := record.Records{From: c.self.Node, Records: []record.Record{c.self.record}, Nonce: r.Nonce}
+	c.sendSealed(name, record.Encode(answer), r.Packet)
+}
+
+func (c *core) sendSealed(name string, message []byte, prefersPacket bool) {
+	to, sealed := c.members.byName[name].address, c.sealFor(name, message)
+
+	if prefersPacket && len(sealed) <= maxTunnelledPacket {
+		c.out.SendPacket(name, to, sealed)
 	} else {
-		c.out.Send(name, m.address, sealed)
+		c.out.Send(name, to, sealed)
 	}
 }
 

@@ -53,8 +53,8 @@ func TestRecordsCrossTunnelsInPackets(t *testing.T) {
 
 		answers := &sendLog{}
 		c.out = answers
-		for range 5 {
-			c.handle(gossip.Message(sealedAs("node-2", 2, record.Encode(record.Request{From: "node-2", Nonce: "ab"}))))
+		for _, kind := range requests.sent {
+			c.handle(gossip.Message(sealedAs("node-2", 2, record.Encode(record.Request{From: "node-2", Nonce: "ab", Packet: kind == 'p'}))))
 		}
 
 		if requests.sent != test.requests || answers.sent != test.answers {

@@ -44,6 +44,8 @@ type Request struct {
 	Nodes []string `json:"n"`
 	// Nonce is set by a node with node keys. The answer repeats it, which shows that it is no replay.
 	Nonce string `json:"o,omitempty"`
+	// Packet says that a short answer needs no stream. The request is repeated if that gets lost.
+	Packet bool `json:"u,omitempty"`
 }
 
 // Records carries whole records.

@@ -16,8 +16,8 @@ var roundTrips struct {
 	congestedAt time.Time // when the network last counted as congested
 }
 
-// The network counts as congested if congestedPeers have a round trip of congestedTrip. They then share a full queue,
-// such as that of a relay, and are enough for this node's own retries to keep it full.
+// The network counts as congested if a quarter of the peers, and at least congestedPeers, have a round trip of congestedTrip.
+// They then share a full queue, such as that of a relay, and are enough for this node's own retries to keep it full.
 const (
 	congestedPeers = 8
 	congestedTrip  = time.Second
@@ -48,7 +48,7 @@ func ObserveRoundTrip(peer string, took time.Duration) {
 	}
 	roundTrips.byPeer[peer] = estimate{max(min(took, MaxRoundTrip), roundTrips.byPeer[peer].current()*3/4), time.Now()}
 
-	if took >= congestedTrip && countSlowPeers() >= congestedPeers {
+	if took >= congestedTrip && countSlowPeers() >= max(congestedPeers, len(roundTrips.byPeer)/4) {
 		roundTrips.congestedAt = time.Now()
 	}
 }

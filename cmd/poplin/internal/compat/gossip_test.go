@@ -150,7 +150,7 @@ func everyMessage() []any {
 		record.Delta{State: state, Head: &short, SameHealth: true},
 		record.Delta{State: state, Head: &short, NewHealth: true},
 		record.Delta{State: state, Jump: true},
-		record.Request{From: "node-2", Nodes: []string{"node-1"}, Nonce: "0c"},
+		record.Request{From: "node-2", Nodes: []string{"node-1"}, Nonce: "0c", Packet: true},
 		record.Records{
 			From: "node-2", Records: []record.Record{{Head: head, Pods: pods}}, More: true, Push: true, Nonce: "0c", Tombstones: tombstones,
 		},
