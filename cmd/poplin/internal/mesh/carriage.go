@@ -19,7 +19,7 @@ type carriage struct {
 
 	// isAnswered says that the last ping in that session has its answer.
 	isAnswered bool
-	// spared is the address of the relay's own path if that ping was also sent in its place.
+	// spared is the address of the relay's own path while a ping that was sent in its place may still be answered.
 	spared netip.Addr
 }
 
@@ -38,7 +38,9 @@ func (p *peer) carriagePings() []netip.Addr {
 		return []netip.Addr{p.address("")}
 	}
 
-	c.spared = netip.Addr{}
+	if c.spared != outer || p.paths.inUse(p.choice).waiting.IsZero() {
+		c.spared = netip.Addr{}
+	}
 	return []netip.Addr{outer, p.address("")}
 }
 

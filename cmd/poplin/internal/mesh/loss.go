@@ -76,10 +76,10 @@ func (p pings) isOvertaken(now time.Time, trip time.Duration) bool {
 	return !p.waiting.IsZero() && now.Sub(p.waiting) > trip+lateAfter
 }
 
-// hasCleanSpare reports whether avoidLoss has a relay to change to.
+// hasCleanSpare reports whether avoidLoss has a relay to change to, or will soon: a single lost ping bars one only briefly.
 func (p paths) hasCleanSpare(c choice, now time.Time) bool {
 	for i, r := range p.relays {
-		if (c.kind != relayed || i != c.relay) && r.isUp(now) && r.isClean() {
+		if (c.kind != relayed || i != c.relay) && r.isUp(now) && r.loss.share < 2*cleanShare && !r.loss.isHigh && !r.isSuspect {
 			return true
 		}
 	}

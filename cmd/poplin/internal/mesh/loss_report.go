@@ -46,6 +46,7 @@ type quality struct {
 	runFrom, cleanFrom time.Time
 
 	answered time.Time
+	path     netip.Addr // of that answer
 	// wasDelayed says that the last answer was too late for path choice, which then sees a gap before the next one.
 	wasDelayed bool
 }
@@ -103,9 +104,11 @@ func (m *Mesh) rateAnswer(from netip.Addr, trip time.Duration, now time.Time) {
 		}
 
 		q := &p.quality
-		if !q.isCurrent(now) {
+		hasEscaped := from != q.path && q.cause == noCause && p.paths.inUse(p.choice).isClean() // the losses were those of another path
+		if hasEscaped || !q.isCurrent(now) {
 			*q = quality{}
 		}
+		q.path = from
 
 		// An overloaded host sends its pings late, and may drop answers itself.
 		isAfterGap := p.paths.inUse(p.choice).isOvertaken(now, trip)

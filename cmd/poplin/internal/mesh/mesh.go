@@ -260,7 +260,7 @@ func (m *Mesh) onAnswer(from netip.Addr, trip time.Duration, now time.Time) {
 	defer m.mu.Unlock()
 
 	for _, p := range m.peers {
-		if from == p.address("") && p.carriage.spared.IsValid() {
+		if from == p.address("") && p.carriage.spared.IsValid() && !p.paths.inUse(p.choice).waiting.IsZero() {
 			m.recordAnswer(p.carriage.spared, trip, now)
 		}
 	}

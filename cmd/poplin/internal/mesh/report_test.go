@@ -161,13 +161,47 @@ func TestModerateLossYieldsToCleanRelay(t *testing.T) {
 		o := newObserver(seed, "vps 203.0.113.1:51820", "far "+far)
 		minutes := map[pathKind]int{}
 		for range 60 {
-			o.run(time.Minute, map[string]float64{far: 0.1})
+			o.run(time.Minute, map[string]float64{far: 0.1, "vps": 0.01})
 			minutes[o.peers["far"].choice.kind]++
 		}
 
 		if o.run(2*time.Minute, nil); minutes[relayed] < 45 || o.peers["far"].choice.kind != direct {
 			t.Errorf("minutes on each path: %v; after the repair: %s", minutes, o.peers["far"].choice.kind)
 		}
+		o.expect(t, "a relay with a few losses", "")
+	}
+}
+
+func TestJitterOfRelayedPathIsNoLoss(t *testing.T) {
+	const far = "198.51.100.1:51820"
+
+	o := newObserver(1, "vps 203.0.113.1:51820", "far "+far)
+	o.peers["far"].paths.rests = 1
+
+	for range 900 {
+		if o.trip = max(80*time.Millisecond, o.trip-240*time.Millisecond); o.random.IntN(6) == 0 {
+			o.trip = 700 * time.Millisecond
+		}
+		o.run(time.Second, map[string]float64{far: 1})
+	}
+	o.expect(t, "jitter", "")
+}
+
+func TestLANIsSearchedOnlyForLostPrivatePeers(t *testing.T) {
+	o := newObserver(1, "vps 203.0.113.1:51820", "public 198.51.100.1:51820", "lost 192.168.1.11:51820", "relayed 192.168.1.12:51820")
+
+	sought := map[string]bool{}
+	for range 30 {
+		o.run(time.Second, map[string]float64{"public": 1, "lost": 1, "192.168.1.12:51820": 1})
+		for name, s := range o.sessions {
+			if s.Endpoint == allHosts(ownPort) {
+				sought[name] = true
+			}
+		}
+	}
+
+	if len(sought) != 1 || !sought["lost"] {
+		t.Errorf("searches for %v", sought)
 	}
 }
 
