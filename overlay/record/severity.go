@@ -194,6 +194,7 @@ var table = map[ProblemCode]struct {
 	"socket-taken":                    {level: critical},
 	"address-unannounced":             {level: warning, causes: removal},
 	"load-balancer-off-link":          {level: warning},
+	"device-needs-gossip":             {level: critical},
 	"load-balancer-site-ambiguous":    {level: warning},
 	"load-balancer-link-down":         {level: either},
 	"load-balancer-no-local-endpoint": {level: warning},

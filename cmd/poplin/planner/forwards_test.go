@@ -1,6 +1,7 @@
 package planner
 
 import (
+	"slices"
 	"testing"
 
 	"github.com/poplin-net/poplin/overlay/membership"
@@ -9,6 +10,7 @@ import (
 	"github.com/poplin-net/poplin/reconciler/goldentest"
 	"github.com/poplin-net/poplin/reconciler/services"
 	"github.com/poplin-net/poplin/reconciler/view"
+	"github.com/poplin-net/poplin/schema"
 )
 
 func TestForwardAdmitsOnlyNodesThatHaveIt(t *testing.T) {
@@ -23,8 +25,8 @@ func TestForwardAdmitsOnlyNodesThatHaveIt(t *testing.T) {
 	current.Forwards = services.PublishedForwards(goldentest.Config(t, documents))
 
 	for name, c := range map[string]struct {
-		info                 record.Info
-		joined, once, isOpen bool
+		info                            record.Info
+		joined, once, hasPolicy, isOpen bool
 	}{
 		"no record":              {joined: true},
 		"no record, starting":    {},
@@ -32,15 +34,27 @@ func TestForwardAdmitsOnlyNodesThatHaveIt(t *testing.T) {
 		"saved record, starting": {info: current, isOpen: true},
 		"peer stopped":           {info: current, joined: true, isOpen: true},
 		"without gossip":         {once: true, isOpen: true},
+		"policy without gossip":  {once: true, hasPolicy: true},
+		"policy with gossip":     {info: current, joined: true, hasPolicy: true, isOpen: true},
 	} {
 		peer := membership.Peer{Peer: record.Peer{Name: "node-2", State: view.Failed, Info: c.info}}
 		in := testInputs(t, documents, membership.Snapshot{Joined: c.joined, Peers: []membership.Peer{peer}})
 		in.Gossip = !c.once
+		in.NoDaemon = c.once
+		if c.hasPolicy {
+			in.Revision.Config.Cluster.NetworkPolicy = schema.PolicyEnforce
+			in.Revision.Config.Policies = []*schema.NetworkPolicy{{Egress: schema.PolicyRules{Isolates: true}}}
+		}
 
 		result := Compute(in, compile.New())
 		sources := result.Outside.ForwardSources[64030]
 		if view.Owns(sources, result.View.Peer("node-2").Subnets[0].Addr()) != c.isOpen {
 			t.Errorf("%s: sources %v", name, sources)
+		}
+
+		isReported := slices.ContainsFunc(result.Problems, func(p view.Problem) bool { return p.Code == "device-needs-gossip" })
+		if isReported != (c.once && !c.isOpen) {
+			t.Errorf("%s: problems %v", name, result.Problems)
 		}
 	}
 }

@@ -90,11 +90,32 @@ func mergePeers(c *schema.Config, self string, members membership.Snapshot, reso
 }
 
 // assumeForwards gives all peers the forwards of the documents. Without gossip, no record will ever confirm them.
-func assumeForwards(c *schema.Config, peers []view.Peer) {
+//
+// A peer that lacks a forward would not apply the egress policies for its device. So `run --once` assumes nothing if any is enforced.
+func assumeForwards(in Inputs, peers []view.Peer) []view.Problem {
+	c := in.Revision.Config
+	limitsEgress := c.Cluster.NetworkPolicy == schema.PolicyEnforce &&
+		slices.ContainsFunc(c.Policies, func(p *schema.NetworkPolicy) bool { return p.Egress.Isolates })
+	isOwnDevice := func(e schema.SliceEndpoint) bool {
+		return e.NodeName == in.Node && !view.Owns(c.Cluster.PodCIDRs, e.Address)
+	}
+	isForwarded := func(s *schema.EndpointSlice) bool {
+		return s.ThroughNode && slices.ContainsFunc(s.Endpoints, isOwnDevice)
+	}
+
+	if in.NoDaemon && limitsEgress && len(peers) > 0 && slices.ContainsFunc(c.Slices, isForwarded) {
+		return []view.Problem{view.Problem{
+			Code: "device-needs-gossip", Subject: "host",
+			What:   "other nodes cannot reach the devices of this one: only gossip shows whether they apply the egress policies for them",
+			Remedy: "run the daemon on all nodes instead of `poplin run --once`",
+		}.WithSeverity()}
+	}
+
 	forwards := services.PublishedForwards(c)
 	for i := range peers {
 		peers[i].Forwards = forwards
 	}
+	return nil
 }
 
 // addStaticPods adds the pods of other nodes that have static addresses in the

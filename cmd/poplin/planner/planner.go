@@ -65,7 +65,7 @@ func Compute(in Inputs, compiler *compile.Compiler) Result {
 	}
 	if !in.Gossip {
 		addStaticPods(c, result.View.Peers)
-		assumeForwards(c, result.View.Peers)
+		result.Problems = append(result.Problems, assumeForwards(in, result.View.Peers)...)
 	}
 	result.Host = in.Host
 	result.Host.PodAddresses = assigned
