@@ -102,6 +102,10 @@ func (n *node) applyOnce(ctx context.Context) error {
 		n.finishRound(round)
 	}
 
+	for _, p := range n.status.snapshot().Result.Problems { // no status will show them
+		n.o.Log.Warn("the node has a problem", "code", p.Code, "problem", p.What, "remedy", p.Remedy)
+	}
+
 	switch waiting := n.status.snapshot().Waiting; {
 	case round.Err != nil:
 		return round.Err
