@@ -26,9 +26,9 @@ type sample struct {
 }
 
 // agent runs in the hosts and pods of the measured clusters. It is a server
-// ("serve", "names ADDRESS", "peer NODE FILE", "copies NODES", "web ADDRESS"), or a client that prints one sample
-// ("connect|tcp|udp|trip ADDRESS NUMBER WHILE"), a load ("requests URL NUMBER WHILE") or the times of a change
-// ("route FROM TO HOST").
+// ("serve", "files", "names ADDRESS", "peer NODE FILE", "copies NODES", "web ADDRESS"), or a client that prints one sample
+// ("connect|tcp|late|udp|trip ADDRESS NUMBER WHILE", "download|upload PROTOCOL PORT SIZE"), a load ("requests URL NUMBER WHILE")
+// or the times of a change ("route FROM TO HOST").
 func agent(args []string, out io.Writer) error {
 	switch {
 	case args[0] == "serve":
@@ -41,13 +41,17 @@ func agent(args []string, out io.Writer) error {
 		return http.ListenAndServe(args[1], http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
 	case args[0] == "requests" && len(args) == 5:
 		return sendRequests(args[1], args[2], args[3], args[4], out)
+	case args[0] == "files":
+		return http.ListenAndServe(filesAddress, http.HandlerFunc(serveFile))
+	case (args[0] == "download" || args[0] == "upload") && len(args) == 4:
+		return transferFile(args[0] == "upload", args[1], args[2], args[3], out)
 	case args[0] == "route" && len(args) == 4:
 		return awaitRoute(args[1], args[2], args[3], out)
 	case args[0] == "names" && len(args) == 2:
 		return dns.ListenAndServe(args[1], "udp", dns.HandlerFunc(answerName))
 	}
 	measure := map[string]func(client) (sample, error){
-		"connect": client.connect, "tcp": client.tcp, "udp": client.udp, "trip": client.trip,
+		"connect": client.connect, "tcp": client.tcp, "late": client.late, "udp": client.udp, "trip": client.trip,
 	}[args[0]]
 	if measure == nil || len(args) != 4 {
 		return fmt.Errorf("agent %q: want WHAT ADDRESS NUMBER WHILE", args)

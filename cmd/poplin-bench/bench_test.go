@@ -36,7 +36,7 @@ func TestBenchmarks(t *testing.T) {
 	})
 	t.Run("overlay", func(t *testing.T) {
 		hosttest.NeedTUN(t)
-		runBenchmark(t, "overlay", 6, 3)
+		runBenchmark(t, "overlay", 9, 3)
 	})
 	t.Run("sync", func(t *testing.T) {
 		hosttest.Need(t, "ssh-keygen")
@@ -51,7 +51,7 @@ func TestBenchmarks(t *testing.T) {
 			hosttest.Skip(t, errors.New("needs root"))
 		}
 		hosttest.Need(t, "caddy", "nginx", "openssl")
-		runBenchmark(t, "ingress", 10, 3) // the rows about changes have only Poplin's cell
+		runBenchmark(t, "ingress", 22, 3) // the rows about changes have only Poplin's cell
 	})
 	t.Run("page", func(t *testing.T) {
 		hosttest.Need(t, "chromium", "nft", "curl")

@@ -8,6 +8,7 @@ import (
 	"errors"
 	"io"
 	"net"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -65,8 +66,22 @@ func (c client) connect() (sample, error) {
 	return sample{Value: float64(made.Load()) / time.Since(start).Seconds()}, err
 }
 
-// tcp measures the throughput of c.number streams in Gbit/s.
-func (c client) tcp() (s sample, err error) {
+// tcp measures the throughput of c.number streams in Gbit/s. All connect before the first sends, as with iperf3.
+func (c client) tcp() (sample, error) {
+	var connected sync.WaitGroup
+	connected.Add(c.number)
+
+	return c.streams(func() {
+		connected.Done()
+		connected.Wait()
+	})
+}
+
+// late is like tcp, but most streams connect while others fill the queues. Linux then sees a long round trip, and sends
+// small packets (net.ipv4.tcp_tso_rtt_log).
+func (c client) late() (sample, error) { return c.streams(func() {}) }
+
+func (c client) streams(afterDial func()) (s sample, err error) {
 	before, err := c.arrived()
 	if err != nil {
 		return s, err
@@ -77,6 +92,7 @@ func (c client) tcp() (s sample, err error) {
 	for range c.number {
 		streams.Go(func() error {
 			conn, err := c.dial(portSink)
+			afterDial()
 			if err != nil {
 				return err
 			}

@@ -34,16 +34,20 @@ func (b *bench) newCluster() *cluster {
 // its nodes are in sync.
 func (b *bench) start(ctx context.Context, documents map[string]string) (*cluster, error) {
 	c := b.newCluster()
+	return c, c.start(ctx, documents)
+}
+
+func (c *cluster) start(ctx context.Context, documents map[string]string) error {
 	if err := os.Mkdir(c.dir, 0o755); err != nil {
-		return nil, err
+		return err
 	}
 	for file, text := range documents {
 		if err := c.put(file, text); err != nil {
-			return nil, err
+			return err
 		}
 	}
 	_, err := c.lab(ctx, "up", "--detach", "--no-servers", "--timeout", "10m", c.dir)
-	return c, err
+	return err
 }
 
 // remove removes all clusters and their documents.

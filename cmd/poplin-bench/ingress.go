@@ -11,6 +11,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strconv"
+	"syscall"
 
 	"github.com/poplin-net/poplin/cmd/internal/ingress"
 )
@@ -69,11 +70,15 @@ func (b *bench) compareProxies(ctx context.Context) error {
 		return err
 	}
 
-	endpoints := &webServer{name: "endpoints", http: 9000, command: nginxCommand(b.dir, "endpoints")}
-	if err := b.startWebServer(ctx, endpoints, first); err != nil {
-		return err
+	for _, s := range []*webServer{
+		{name: "endpoints", http: 9000, command: nginxCommand(b.dir, "endpoints")},
+		{name: "files", http: 9002, command: []string{b.self, "agent", "files"}},
+	} {
+		if err := b.startWebServer(ctx, s, first); err != nil {
+			return err
+		}
+		defer s.signal(syscall.SIGKILL) // an agent ignores SIGTERM
 	}
-	defer endpoints.stop()
 
 	proxies := []*webServer{
 		{name: ingressColumn, http: ingress.HTTPPort, https: ingress.HTTPSPort, command: []string{
@@ -92,6 +97,11 @@ func (b *bench) compareProxies(ctx context.Context) error {
 
 	progress("requests")
 	if err := b.inTurns(len(proxies), func(i int) error { return b.loadProxy(ctx, proxies[i], first) }); err != nil {
+		return err
+	}
+
+	progress("transfers")
+	if err := b.inTurns(len(proxies), func(i int) error { return b.transferFiles(ctx, proxies[i], first) }); err != nil {
 		return err
 	}
 

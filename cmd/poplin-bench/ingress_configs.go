@@ -23,11 +23,15 @@ var benchTable = ingress.Table{
 	Routes: []ingress.Route{
 		{Document: "default/web", Host: "localhost", Match: ingress.Prefix, Path: "/", Backend: "web"},
 		{Document: "default/admin", Host: protectedHost, Match: ingress.Prefix, Path: "/", Backend: "web", Options: protectedOptions},
+		{Document: "default/web", Host: "localhost", Match: ingress.Prefix, Path: "/files", Backend: "files"},
 	},
-	Backends: map[string][]ingress.Endpoint{"web": {
-		{Address: netip.MustParseAddrPort("127.0.0.1:9000"), Weight: 1},
-		{Address: netip.MustParseAddrPort("127.0.0.1:9001"), Weight: 1},
-	}},
+	Backends: map[string][]ingress.Endpoint{
+		"web": {
+			{Address: netip.MustParseAddrPort("127.0.0.1:9000"), Weight: 1},
+			{Address: netip.MustParseAddrPort("127.0.0.1:9001"), Weight: 1},
+		},
+		"files": {{Address: netip.MustParseAddrPort(filesAddress), Weight: 1}},
+	},
 	Certificates: []ingress.Certificate{{Name: "localhost", Secret: "web"}},
 }
 
@@ -36,6 +40,7 @@ const caddyfile = `{
 	auto_https off
 }
 (web) {
+	reverse_proxy /files ` + filesAddress + `
 	reverse_proxy 127.0.0.1:9000 127.0.0.1:9001 {
 		lb_policy round_robin
 		transport http {
@@ -67,7 +72,7 @@ const nginxProxy = nginxStart + `
 	upstream web { server 127.0.0.1:9000; server 127.0.0.1:9001; keepalive 512; keepalive_requests 100000000; }
 	server {
 		listen 9080;
-		listen 9443 ssl;
+		listen 9443 ssl http2;
 		server_name localhost;
 		ssl_protocols TLSv1.2 TLSv1.3;
 		ssl_certificate DIR/certificates/web/tls.crt;
@@ -80,6 +85,14 @@ const nginxProxy = nginxStart + `
 			proxy_set_header X-Forwarded-For $remote_addr;
 			proxy_set_header X-Forwarded-Host $http_host;
 			proxy_set_header X-Forwarded-Proto $scheme;
+		}
+		location /files { # with larger buffers than by default, and without temporary files
+			proxy_pass http://` + filesAddress + `;
+			proxy_buffers 8 32k;
+			proxy_max_temp_file_size 0;
+			proxy_request_buffering off;
+			client_body_buffer_size 256k;
+			client_max_body_size 0;
 		}
 	}
 }

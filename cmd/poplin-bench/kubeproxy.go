@@ -17,6 +17,8 @@ import (
 const (
 	// ownColumn is the column of Poplin. Those of kube-proxy have the names of its modes.
 	ownColumn = "poplin"
+	// baseColumn is the column of the flag --base.
+	baseColumn = "base"
 	// maxNftables is the largest number of services for kube-proxy's nftables mode. The time
 	// of its start grows with their square.
 	maxNftables = 5000
@@ -79,7 +81,10 @@ func (b *bench) kubeProxy(ctx context.Context, sizes []string) error {
 		return err
 	}
 	c := &comparison{bench: b, network: network}
-	b.report.columns = append([]string{ownColumn}, b.modes...)
+	for _, build := range b.builds() {
+		b.report.columns = append(b.report.columns, build.column)
+	}
+	b.report.columns = append(b.report.columns, b.modes...)
 
 	var all []*contestant
 	for _, text := range sizes {
@@ -100,9 +105,23 @@ func (b *bench) kubeProxy(ctx context.Context, sizes []string) error {
 	return c.idle(ctx, all)
 }
 
-// contestants returns Poplin, and the modes of kube-proxy with an API server that has all documents.
+// build is a program of Poplin with its column.
+type build struct{ column, program string }
+
+func (b *bench) builds() []build {
+	if b.base == "" {
+		return []build{{ownColumn, b.poplin}}
+	}
+	return []build{{ownColumn, b.poplin}, {baseColumn, b.base}}
+}
+
+// contestants returns the builds of Poplin, and the modes of kube-proxy with an API server that has all documents.
 func (c *comparison) contestants(ctx context.Context, s size) ([]*contestant, error) {
-	out := []*contestant{{proxy: &poplinProxy{program: c.poplin, size: s}, column: ownColumn, size: s}}
+	var out []*contestant
+	for _, build := range c.builds() {
+		out = append(out, &contestant{proxy: &poplinProxy{program: build.program, size: s}, column: build.column, size: s})
+	}
+
 	modes := slices.DeleteFunc(slices.Clone(c.modes), func(m string) bool { return m == "nftables" && s.services > maxNftables })
 	if len(modes) == 0 {
 		return out, nil
@@ -120,7 +139,7 @@ func (c *comparison) contestants(ctx context.Context, s size) ([]*contestant, er
 	return out, api.load(ctx, s)
 }
 
-// compare measures the contestants of one size. The first one is Poplin.
+// compare measures the contestants of one size. The builds of Poplin come first.
 func (c *comparison) compare(ctx context.Context, all []*contestant) error {
 	for range min(c.rounds, 3) {
 		for _, i := range rand.Perm(len(all)) {
@@ -134,14 +153,20 @@ func (c *comparison) compare(ctx context.Context, all []*contestant) error {
 	}
 	c.addRatio(all[0].size, rowStart)
 
+	builds := len(c.builds())
 	for _, p := range all {
-		if err := c.changesAlone(ctx, p, all[1:]); err != nil {
+		if err := c.changesAlone(ctx, p, all[builds:]); err != nil {
 			return fmt.Errorf("%s: %w", p.column, err)
 		}
 	}
 	c.addRatio(all[0].size, rowChange)
 
-	return c.onlyPoplin(ctx, all[0])
+	for _, p := range all[:builds] {
+		if err := c.onlyPoplin(ctx, p); err != nil {
+			return fmt.Errorf("%s: %w", p.column, err)
+		}
+	}
+	return nil
 }
 
 // start measures a start on a new node, which replaces the contestant's last one.
@@ -188,7 +213,7 @@ func (p *contestant) awaitServices(ctx context.Context) error {
 
 // changesAlone measures changes while the other modes of kube-proxy are paused, because they share the API server.
 func (c *comparison) changesAlone(ctx context.Context, p *contestant, modes []*contestant) (err error) {
-	others := slices.DeleteFunc(slices.Clone(modes), func(o *contestant) bool { return o == p || p.column == ownColumn })
+	others := slices.DeleteFunc(slices.Clone(modes), func(o *contestant) bool { return o == p || !slices.Contains(modes, p) })
 	for _, o := range others {
 		o.process.signal(syscall.SIGSTOP)
 	}
@@ -256,15 +281,17 @@ func (c *comparison) idle(ctx context.Context, all []*contestant) error {
 	}
 
 	progress("%d pods, and %s of idle time", pods, period)
-	lab, err := c.bench.start(ctx, idleDocuments(pods))
+	labs, err := c.startWithPods(ctx, pods)
 	if err != nil {
 		return err
 	}
 	pause(ctx, period/12)
 
-	podsBefore, err := lab.usage(ctx, "node-1")
-	if err != nil {
-		return err
+	podsBefore := map[string]usage{}
+	for column, lab := range labs {
+		if podsBefore[column], err = lab.usage(ctx, "node-1"); err != nil {
+			return err
+		}
 	}
 	before := map[*contestant]time.Duration{}
 	for _, p := range all {
@@ -278,10 +305,31 @@ func (c *comparison) idle(ctx context.Context, all []*contestant) error {
 		c.add(p, "most memory, without child processes (MiB)", max(p.process.memory("VmHWM"), p.peak))
 	}
 
-	after, err := lab.usage(ctx, "node-1")
-	spent := (after.user - podsBefore.user) + (after.kernel - podsBefore.kernel)
-	c.report.add(ownColumn, fmt.Sprintf("%d pods: idle processor time (%% of a core)", pods), 100*spent/period.Seconds())
-	return errors.Join(err, ctx.Err())
+	for column, lab := range labs {
+		after, err := lab.usage(ctx, "node-1")
+		if err != nil {
+			return err
+		}
+
+		spent := (after.user - podsBefore[column].user) + (after.kernel - podsBefore[column].kernel)
+		c.report.add(column, fmt.Sprintf("%d pods: idle processor time (%% of a core)", pods), 100*spent/period.Seconds())
+	}
+	return ctx.Err()
+}
+
+// startWithPods starts a node with pods for each build, and returns the clusters by column.
+func (c *comparison) startWithPods(ctx context.Context, pods int) (map[string]*cluster, error) {
+	labs := map[string]*cluster{}
+	for _, build := range c.builds() {
+		lab := c.newCluster()
+		lab.poplin = build.program
+		if err := lab.start(ctx, idleDocuments(pods)); err != nil {
+			return nil, err
+		}
+
+		labs[build.column] = lab
+	}
+	return labs, nil
 }
 
 // idleDocuments returns the documents of a cluster with one node and its pods.

@@ -59,6 +59,7 @@ type bench struct {
 
 	kubernetes string   // directory with etcd, kube-apiserver and kube-proxy
 	modes      []string // of kube-proxy
+	base       string   // another build of poplin, or ""
 
 	screenshots string // directory for pictures of the page
 
@@ -80,6 +81,7 @@ func run(ctx context.Context, args []string, out io.Writer) error {
 	flags.StringVar(&b.kubernetes, "kubernetes", "",
 		"`directory` with etcd, kube-apiserver and kube-proxy (default: that of kube-proxy in PATH)")
 	flags.Func("modes", "modes of kube-proxy, of iptables-legacy, iptables-nft and nftables (default: the first and the last)", b.setModes)
+	flags.StringVar(&b.base, "base", "", "kube-proxy: also measure this `program`, such as poplin of the last release")
 	flags.StringVar(&b.screenshots, "screenshots", "", "save pictures of the page in `directory`")
 	measure := map[string]func(context.Context, []string) error{
 		"services": b.services, "overlay": b.overlay, "dns": b.dns, "sync": b.sync, "policy": b.policy,

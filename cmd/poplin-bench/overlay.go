@@ -4,6 +4,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strconv"
@@ -52,6 +53,8 @@ func (b *bench) overlay(ctx context.Context, paths []string) error {
 	for _, m := range []struct{ row, what, number string }{
 		{"TCP, 1 stream (Gbit/s)", "tcp", "1"},
 		{"TCP, 8 streams (Gbit/s)", "tcp", "8"},
+		{"TCP, 64 streams (Gbit/s)", "tcp", "64"},
+		{"TCP, 64 streams that connect under load (Gbit/s)", "late", "64"},
 		{"datagrams of 1400 bytes (1000/s)", "udp", "1400"},
 		{"datagrams of 64 bytes (1000/s)", "udp", "64"},
 		{"round trip (µs)", "trip", "1"},
@@ -78,7 +81,26 @@ func (b *bench) overlay(ctx context.Context, paths []string) error {
 			return err
 		}
 	}
-	return b.compareMesh(ctx, paths)
+	return errors.Join(b.reportPeakMemory(ctx, paths), b.compareMesh(ctx, paths))
+}
+
+// reportPeakMemory adds the most memory that a daemon of each path has had.
+func (b *bench) reportPeakMemory(ctx context.Context, paths []string) error {
+	const script = `for p in $(pgrep -f '^poplin run '); do awk '/^VmHWM:/ { printf $2 }' /proc/$p/status; done`
+
+	for i, path := range paths {
+		kibibytes := 0
+		for _, node := range []string{"node-1", "node-2"} {
+			text, err := b.clusters[i].exec(ctx, node, "", "sh", "-c", script)
+			if err != nil {
+				return err
+			}
+			kibibytes = max(kibibytes, integer(string(text)))
+		}
+
+		b.report.add(path, "most memory of a daemon (MiB)", float64(kibibytes)/1024)
+	}
+	return nil
 }
 
 // daemons returns the CPU time of both daemons in seconds.
