@@ -23,10 +23,14 @@ func (s *Server) forward(q question, r request) *dns.Msg {
 	s.mu.Lock()
 	cached := s.cache.get(q, now)
 	s.mu.Unlock()
-	switch {
-	case cached != nil && now.Before(cached.expires):
+	if cached != nil && now.Before(cached.expires) {
 		s.count(func(c *Stats) { c.Cached++ })
+		r.basis.noteCached(q, cached, now)
 		return cached.answer(now)
+	}
+
+	r.basis.isRepeatable = false
+	switch {
 	case cached != nil && now.Before(cached.retry):
 		s.count(func(c *Stats) { c.Stale++ })
 		return cached.answer(now)

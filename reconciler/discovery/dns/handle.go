@@ -53,6 +53,8 @@ type request struct {
 	tcp            bool
 	// willWait is called before the query waits for its sender or for upstreams. It may be nil.
 	willWait func()
+	// basis gets what the reply depends on. It may be nil.
+	basis *basis
 }
 
 func (r request) beforeWaiting() {
@@ -63,6 +65,10 @@ func (r request) beforeWaiting() {
 
 // reply returns the reply to a query, or nil if there is none.
 func (s *Server) reply(query *dns.Msg, r request) *dns.Msg {
+	if r.basis == nil {
+		r.basis = new(basis)
+	}
+
 	opt, limit := query.IsEdns0(), dns.MinMsgSize
 	switch {
 	case r.tcp:
@@ -96,6 +102,7 @@ func (s *Server) reply(query *dns.Msg, r request) *dns.Msg {
 		m.Question, counted.Type = query.Question, cmp.Or(dns.TypeToString[query.Question[0].Qtype], "other")
 	}
 	s.count(func(c *Stats) { c.Replies[counted]++ })
+	r.basis.outcome = counted
 	m.RecursionAvailable, m.RecursionDesired, m.CheckingDisabled = true, query.RecursionDesired, query.CheckingDisabled
 	if opt != nil {
 		m.SetEdns0(ednsPayloadSize, opt.Do())

@@ -10,6 +10,7 @@
 //
 //	listen.go    sockets, and the TCP server of github.com/miekg/dns
 //	udp.go       reads and writes packets in batches
+//	packed.go    repeats recent replies without parsing their queries
 //	limits.go    limits for query rates, waiting queries and TCP connections
 //	flood.go     ignores clients that send more than the server can read
 //	pipeline.go  concurrent queries on one TCP connection

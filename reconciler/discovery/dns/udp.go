@@ -34,12 +34,13 @@ type udpServer struct {
 	batch   []ipv4.Message
 	unread  []ipv4.Message // the rest of batch
 	replies []ipv4.Message // not sent yet
-	err     error          // that ended the reading
+	packed  packedReplies
+	err     error // that ended the reading
 }
 
 // serveUDP answers queries until ctx ends or the socket fails. It replies to all that it has read.
 func (s *Server) serveUDP(ctx context.Context, l *listener) error {
-	u := &udpServer{Server: s, listener: l, conn: ipv4.NewPacketConn(l.udp), batch: make([]ipv4.Message, udpBatch)}
+	u := &udpServer{Server: s, listener: l, conn: ipv4.NewPacketConn(l.udp), batch: make([]ipv4.Message, udpBatch), packed: packedReplies{}}
 	for i := range u.batch {
 		u.batch[i].Buffers = [][]byte{make([]byte, maxUDPSize)}
 	}
@@ -69,7 +70,16 @@ func (u *udpServer) read() {
 		u.unread = u.unread[1:]
 
 		from := request{client: addressOf(packet.Addr), server: u.listener.Address.Addr(), willWait: handOver}
-		data := u.answer(packet.Buffers[0][:packet.N], from)
+		query := packet.Buffers[0][:packet.N]
+
+		data := u.repeat(query, from)
+		if data == nil {
+			from.basis = new(basis)
+			data = u.answer(query, from)
+			if data != nil && isReader {
+				u.packed.add(query, data, from.basis)
+			}
+		}
 		if data == nil {
 			continue
 		}

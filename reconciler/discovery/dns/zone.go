@@ -2,6 +2,7 @@ package dns
 
 import (
 	"slices"
+	"weak"
 
 	"github.com/miekg/dns"
 
@@ -22,6 +23,8 @@ func (s *Server) resolve(query *dns.Msg, from sender, r request) *dns.Msg {
 	if table == nil {
 		return failure(dns.RcodeServerFailure)
 	}
+	*r.basis = basis{isRepeatable: !from.unknown && q.Qtype != dns.TypeHINFO, table: weak.Make(table), namespace: from.namespace}
+
 	var aliases []dns.RR
 	if from.unknown && dns.CountLabel(q.Name) == 1 { // upstreams would deny a name that may exist
 		return failure(dns.RcodeServerFailure)
@@ -29,9 +32,11 @@ func (s *Server) resolve(query *dns.Msg, from sender, r request) *dns.Msg {
 	if from.namespace != "" || from.unknown { // SERVICE.NAMESPACE means the same for all containers
 		if full := table.Search(q.Name, from.namespace); full != "" {
 			if s.senders.isLocalName(r.client, q.Name) {
+				r.basis.isRepeatable = false
 				return failure(dns.RcodeNameError) // without an SOA record, so that no client caches it
 			}
 
+			r.basis.shortName = q.Name
 			aliases = []dns.RR{discovery.Alias(q.Name, full)}
 			q.Name = full
 		}
@@ -43,11 +48,13 @@ func (s *Server) resolve(query *dns.Msg, from sender, r request) *dns.Msg {
 		}
 		if aliases == nil {
 			s.count(func(c *Stats) { c.Zone++ })
+			r.basis.isFromZone = true
 		}
 		if n := len(m.Answer); n > 1 && (q.Qtype == dns.TypeA || q.Qtype == dns.TypeAAAA) {
 			// Clients that use the first address are spread over all of them.
 			first := int(s.rotation.Add(1) % uint32(n))
 			m.Answer = slices.Concat(m.Answer[first:], m.Answer[:first])
+			r.basis.isRepeatable = false
 		}
 		m.Answer = append(aliases, m.Answer...)
 		if len(m.Answer) == len(aliases) || !query.RecursionDesired || q.Qtype == dns.TypeCNAME {
