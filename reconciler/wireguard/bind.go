@@ -3,9 +3,12 @@ package wireguard
 import (
 	"errors"
 	"reflect"
+	"slices"
 
 	"golang.org/x/sys/unix"
 	"golang.zx2c4.com/wireguard/conn"
+
+	"github.com/poplin-net/poplin/reconciler/wake"
 )
 
 // bind has the UDP sockets of a userspace device. It is wireguard-go's standard bind, with repairs for mixed families and narrow paths.
@@ -18,11 +21,13 @@ type bind struct {
 	// ipv6 is a copy of open, with the same sockets. A standard bind reuses its buffers for addresses, and after a
 	// packet of IPv4 it fills in only four bytes of the next IPv6 destination.
 	open, ipv6 conn.Bind
+
+	sent chan struct{} // wakes pacedTUN
 }
 
 func newBind() *bind {
 	closed := conn.NewStdNetBind()
-	return &bind{Bind: closed, open: closed, ipv6: closed}
+	return &bind{Bind: closed, open: closed, ipv6: closed, sent: make(chan struct{}, 1)}
 }
 
 // Open implements conn.Bind.
@@ -43,11 +48,21 @@ func (b *bind) Close() error { return b.open.Close() }
 // SetMark implements conn.Bind.
 func (b *bind) SetMark(mark uint32) error { return b.open.SetMark(mark) }
 
-// Send implements conn.Bind.
+// Send implements conn.Bind. A batch of the TUN device may be larger than that of the sockets.
+func (b *bind) Send(packets [][]byte, to conn.Endpoint) (err error) {
+	defer wake.Signal(b.sent)
+
+	for batch := range slices.Chunk(packets, b.BatchSize()) {
+		err = errors.Join(err, b.sendBatch(batch, to))
+	}
+	return err
+}
+
+// sendBatch sends packets with one system call if it can.
 //
 // The kernel fragments a packet that exceeds the path MTU, as on a line with PPPoE, but refuses a batch of them
 // (UDP_SEGMENT). It also refuses the source address to which the peer last sent, if the host has lost that.
-func (b *bind) Send(packets [][]byte, to conn.Endpoint) error {
+func (b *bind) sendBatch(packets [][]byte, to conn.Endpoint) error {
 	sender := b.open
 	if to.DstIP().Is6() {
 		sender = b.ipv6

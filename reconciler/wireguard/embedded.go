@@ -39,7 +39,14 @@ func newUserspaceDevice(name string, log *slog.Logger) (*userspaceDevice, error)
 		Verbosef: device.DiscardLogf, // a line for each handshake
 		Errorf:   func(format string, args ...any) { log.Debug("wireguard", "text", fmt.Sprintf(format, args...)) },
 	}
-	e := &userspaceDevice{device: device.NewDevice(tunDevice, newBind(), logger)}
+
+	sockets := newBind()
+	paced := &pacedTUN{Device: tunDevice, sent: sockets.sent}
+	e := &userspaceDevice{device: device.NewDevice(batchingTUN{paced}, sockets, logger)}
+	if err := limitBacklog(e.device, paced); err != nil {
+		log.Warn("cannot limit the memory of this version of wireguard-go", "error", err)
+	}
+
 	file, err := ipc.UAPIOpen(name)
 	if err != nil {
 		e.device.Close()
