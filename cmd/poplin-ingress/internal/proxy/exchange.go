@@ -11,9 +11,9 @@ import (
 	"net/netip"
 	"net/url"
 	"os"
+	"slices"
 	"strconv"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/poplin-net/poplin/cmd/internal/ingress"
@@ -51,10 +51,10 @@ type response struct {
 	writer  http.ResponseWriter
 	control *http.ResponseController
 
-	status          int   // 0 before the final header
-	length, written int64 // of the body; length is -1 if it is not known
-	flushed         bool  // nothing is buffered
-	hasDeadline     bool
+	status          int       // 0 before the final header
+	length, written int64     // of the body; length is -1 if it is not known
+	flushed         bool      // nothing is buffered
+	deadlineSet     time.Time // zero without a deadline
 }
 
 type exchangeKey struct{}
@@ -247,8 +247,7 @@ func (x *exchange) Write(data []byte) (int, error) {
 		x.WriteHeader(http.StatusOK)
 	}
 
-	x.setWriteDeadline()
-	n, err := x.writer.Write(data)
+	n, err := x.writePieces(data)
 	x.written += int64(n)
 	x.flushed = false
 
@@ -260,6 +259,19 @@ func (x *exchange) Write(data []byte) (int, error) {
 	x.lastWrite = time.Now()
 	x.writeFailed = err != nil
 	return n, err
+}
+
+// writePieces gives the client the time of limits.stall for each piece.
+func (x *exchange) writePieces(data []byte) (written int, err error) {
+	for piece := range slices.Chunk(data, pieceSize) {
+		x.setWriteDeadline()
+		n, err := x.writer.Write(piece)
+		written += n
+		if err != nil {
+			return written, err
+		}
+	}
+	return written, nil
 }
 
 // FlushError is for http.ResponseController.
@@ -299,30 +311,17 @@ func (c eagerConn) Read(data []byte) (int, error) { return c.reader.Read(data) }
 
 func (c eagerConn) CloseWrite() error { return closeWrite(c.Conn) }
 
+// setWriteDeadline keeps a deadline that is nearly new: with HTTP/2, each change is a message to another goroutine.
 func (x *exchange) setWriteDeadline() {
-	if !x.hasDeadline {
-		x.hasDeadline = true
-		_ = x.control.SetWriteDeadline(time.Now().Add(x.proxy.limits.stall)) // it fails only on a closed connection
+	stall := x.proxy.limits.stall
+	if now := time.Now(); x.deadlineSet.IsZero() || now.Sub(x.deadlineSet) > stall/1000 {
+		x.deadlineSet = now
+		_ = x.control.SetWriteDeadline(now.Add(stall)) // it fails only on a closed connection
 	}
 }
 
 // clearWriteDeadline must follow each write but the last: with HTTP/2, a deadline also ends a stream that is not writing.
 func (x *exchange) clearWriteDeadline() {
-	x.hasDeadline = false
+	x.deadlineSet = time.Time{}
 	_ = x.control.SetWriteDeadline(time.Time{})
 }
-
-// bufferSize is the largest payload of a TLS record, and of an HTTP/2 frame by default.
-const bufferSize = 16 << 10
-
-// bufferPool implements httputil.BufferPool.
-type bufferPool struct{ pool sync.Pool }
-
-func (p *bufferPool) Get() []byte {
-	if buffer, ok := p.pool.Get().(*[bufferSize]byte); ok {
-		return buffer[:]
-	}
-	return make([]byte, bufferSize)
-}
-
-func (p *bufferPool) Put(buffer []byte) { p.pool.Put((*[bufferSize]byte)(buffer)) }

@@ -145,7 +145,7 @@ func New(o Options) *Proxy {
 		Rewrite:        func(r *httputil.ProxyRequest) { exchangeOf(r.In).rewrite(r) },
 		Transport:      balancer{},
 		ModifyResponse: restoreResponseHeader,
-		BufferPool:     new(bufferPool),
+		BufferPool:     new(responseBuffers),
 		ErrorHandler:   func(_ http.ResponseWriter, r *http.Request, err error) { exchangeOf(r).fail(err) },
 		ErrorLog:       log.New(io.Discard, "", 0), // it would get a line for each response that breaks off
 	}
