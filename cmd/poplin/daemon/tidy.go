@@ -42,6 +42,10 @@ func (d *documents) tidy(ctx context.Context) error {
 	release := time.NewTimer(releaseInterval)
 	defer release.Stop()
 
+	// A single change leaves less garbage than releaseMemory cares for. It is returned once no further change is likely.
+	settled := time.AfterFunc(releaseInterval, debug.FreeOSMemory)
+	defer settled.Stop()
+
 	var nextCopy time.Time // earliest time of the next copy
 	for {
 		select {
@@ -51,6 +55,7 @@ func (d *documents) tidy(ctx context.Context) error {
 			d.ballast = nil
 			collectGarbage()
 			release.Reset(releaseDelay)
+			settled.Reset(releaseInterval)
 		case <-release.C:
 			releaseMemory()
 			release.Reset(releaseInterval)
