@@ -1,16 +1,18 @@
 package wireguard
 
 import (
-	"errors"
-	"fmt"
-	"reflect"
+	"maps"
+	"math"
 	"runtime"
 	"sync/atomic"
 	"time"
 
+	"golang.org/x/sys/unix"
 	"golang.zx2c4.com/wireguard/conn"
 	"golang.zx2c4.com/wireguard/device"
 	"golang.zx2c4.com/wireguard/tun"
+
+	"github.com/poplin-net/poplin/reconciler/wake"
 )
 
 // wireguard-go reads packets faster than it encrypts them. It queues up to 1,024 batches for each peer and direction, with a
@@ -20,106 +22,164 @@ import (
 // The library's limits are constants, so this uses private fields. Counting the packets that enter and leave the device
 // does not work: it silently drops some, and holds others for a handshake.
 
-// maxBatches is how many batches may wait in a queue of the device. Each processor needs one to work on. The readers of
-// the two sockets must be able to fill theirs at once, or they would wait for each other.
-var maxBatches = min(max(runtime.NumCPU(), 3), 8)
+// maxBatches is how many batches may wait in a queue of the device. Each processor needs one to work on.
+var maxBatches = min(max(runtime.NumCPU(), 2), 8)
 
-// maxSendPause is how long the reader waits for any packet to be sent. It must not wait for ever: packets to a relayed peer
-// pass the TUN device twice, so a sender may be waiting for the reader.
-const maxSendPause = 250 * time.Millisecond
+const (
+	// fullBatch is the number of packets after which the reader of the TUN device looks for no more.
+	fullBatch = 64
+	// maxQueueWait is how long that reader waits for one peer. It must not wait for ever: other peers may use another socket,
+	// and packets to a relayed peer pass the TUN device twice.
+	maxQueueWait = 250 * time.Millisecond
+	// queueRecheck is for the queue of a removed peer, which empties without a packet being sent.
+	queueRecheck = 10 * time.Millisecond
+)
 
-// pacedTUN is a TUN device that returns packets only when their peer's queue has room.
+// newPacedDevice is device.NewDevice with short queues. It needs hasPrivateFields.
+func newPacedDevice(inner tun.Device, sockets conn.Bind, logger *device.Logger) *device.Device {
+	// A pool counts only if it has a limit. With a real one, closing the sockets could not interrupt their readers.
+	inbound := device.NewWaitPool(math.MaxUint32, func() any { return new(device.QueueInboundElement) })
+	sent := make(chan struct{}, 1)
+	paced := &pacedTUN{Device: inner, sent: sent, stuck: map[*device.Peer]bool{}}
+
+	d := device.NewDevice(paced, &pacedBind{Bind: sockets, sent: sent, inbound: inbound}, logger)
+	*inboundPoolField.of(d) = inbound // unused until there is a peer
+	paced.owner.Store(d)
+	return d
+}
+
+// pacedBind reads its sockets only while few received packets are in the device.
+type pacedBind struct {
+	conn.Bind
+	sent     chan struct{}    // wakes pacedTUN
+	inbound  *device.WaitPool // lends an element for each received packet
+	isClosed bool             // guarded by the lock of inbound
+}
+
+// Open implements conn.Bind.
+func (b *pacedBind) Open(port uint16) ([]conn.ReceiveFunc, uint16, error) {
+	b.setClosed(false)
+
+	receivers, port, err := b.Bind.Open(port)
+	for i, receive := range receivers {
+		receivers[i] = func(packets [][]byte, sizes []int, from []conn.Endpoint) (int, error) {
+			b.awaitCapacity()
+			return receive(packets, sizes, from)
+		}
+	}
+	return receivers, port, err
+}
+
+// Close implements conn.Bind.
+func (b *pacedBind) Close() error {
+	defer b.setClosed(true)
+	return b.Bind.Close()
+}
+
+// Send implements conn.Bind.
+func (b *pacedBind) Send(packets [][]byte, to conn.Endpoint) error {
+	wake.Signal(b.sent) // the batch has left its queue
+	return b.Bind.Send(packets, to)
+}
+
+func (b *pacedBind) setClosed(isClosed bool) {
+	returned := returnedField.of(b.inbound)
+	returned.L.Lock()
+	defer returned.L.Unlock()
+
+	b.isClosed = isClosed
+	returned.Broadcast()
+}
+
+func (b *pacedBind) awaitCapacity() {
+	returned := returnedField.of(b.inbound)
+	returned.L.Lock()
+	defer returned.L.Unlock()
+
+	for !b.isClosed && int(*lentField.of(b.inbound)) > maxBatches*conn.IdealBatchSize {
+		returned.Wait()
+	}
+}
+
+// pacedTUN returns packets only when their queues are short.
+//
+// It returns the waiting packets of all flows as one batch, which then needs one system call on each side of the underlay.
+// wireguard-go batches only the segments of one flow, and a slow flow has two at a time.
 type pacedTUN struct {
 	tun.Device
-	sent   <-chan struct{}
-	queues atomic.Pointer[outboundQueues] // nil until limitBacklog
-
-	isStuck bool // nothing was sent for maxSendPause
+	owner atomic.Pointer[device.Device] // nil during the first reads
+	sent  <-chan struct{}
+	stuck map[*device.Peer]bool // whose queues have been full for maxQueueWait
 }
 
-// outboundQueues are the queues on the way from the TUN device to the sockets.
-type outboundQueues struct {
-	peers      *device.AllowedIPs
-	encryption batchQueue // of all peers
-}
+// BatchSize implements tun.Device. Each read of the inner device needs its whole batch size, or it may drop segments.
+func (t *pacedTUN) BatchSize() int { return fullBatch - 1 + t.Device.BatchSize() }
 
-type batchQueue = chan *device.QueueOutboundElementsContainer
+// Read implements tun.Device.
+func (t *pacedTUN) Read(buffers [][]byte, sizes []int, offset int) (int, error) {
+	for total := 0; ; {
+		n, err := t.Device.Read(buffers[total:], sizes[total:], offset)
+		if n <= 0 {
+			return total, err
+		}
 
-// limitBacklog limits the queues of a device that has no peers yet.
-func limitBacklog(d *device.Device, paced *pacedTUN) error {
-	inbound, inboundErr := privateField[*device.WaitPool](d, "pool", "inboundElements")
-	encryption, encryptionErr := privateField[batchQueue](d, "queue", "encryption", "c")
-	peers, peersErr := privateField[device.AllowedIPs](d, "allowedips")
-	if err := errors.Join(inboundErr, encryptionErr, peersErr); err != nil {
-		return err
+		peer := t.peerOf(buffers[total][offset:][:sizes[total]]) // all n are segments of one flow
+		if peer != nil && !t.awaitCapacity(peer) {
+			return total, err
+		}
+		total += n
+
+		// The device keeps 128 batches for a peer without a session, so those must stay small.
+		lacksSession := peer != nil && len(*stagedField.of(peer)) > 0
+		if err != nil || total >= fullBatch || lacksSession || !t.hasPacket() {
+			return total, err
+		}
 	}
+}
 
-	// The library has such pools on phones. For outbound packets, one peer without a session could take a whole pool.
-	*inbound = device.NewWaitPool(uint32(maxBatches*conn.IdealBatchSize), func() any { return new(device.QueueInboundElement) })
-	paced.queues.Store(&outboundQueues{peers, *encryption})
+// peerOf returns the peer for the destination of a packet, or nil.
+func (t *pacedTUN) peerOf(packet []byte) *device.Peer {
+	switch owner := t.owner.Load(); {
+	case owner == nil:
+	case len(packet) >= 20 && packet[0]>>4 == 4:
+		return allowedIPsField.of(owner).Lookup(packet[16:20])
+	case len(packet) >= 40 && packet[0]>>4 == 6:
+		return allowedIPsField.of(owner).Lookup(packet[24:40])
+	}
 	return nil
 }
 
-// Read implements tun.Device. The packets of one read are segments of one flow.
-func (t *pacedTUN) Read(buffers [][]byte, sizes []int, offset int) (int, error) {
-	n, err := t.Device.Read(buffers, sizes, offset)
+// awaitCapacity waits until packets for a peer may be queued. It returns false if they must be dropped.
+func (t *pacedTUN) awaitCapacity(peer *device.Peer) bool {
+	maps.DeleteFunc(t.stuck, func(p *device.Peer, _ bool) bool { return !t.isFull(p) })
 
-	if n > 0 && !t.awaitRoom(buffers[0][offset:][:sizes[0]]) {
-		return 0, err
-	}
-	return n, err
-}
-
-// awaitRoom waits until a packet may be queued. It returns false if the packet must be dropped, because no queue moves.
-func (t *pacedTUN) awaitRoom(packet []byte) bool {
-	queues := t.queues.Load()
-
-	for queues != nil && queues.batchesBefore(packet) >= maxBatches {
-		if t.isStuck && len(t.sent) == 0 {
+	for start := time.Now(); t.isFull(peer); {
+		if t.stuck[peer] || time.Since(start) > maxQueueWait {
+			t.stuck[peer] = true
 			return false
 		}
 
 		select {
 		case <-t.sent:
-			t.isStuck = false
-		case <-time.After(maxSendPause):
-			t.isStuck = true
+		case <-time.After(queueRecheck):
 		}
 	}
 	return true
 }
 
-// batchesBefore returns the length of the longest queue that a packet must pass.
-func (q *outboundQueues) batchesBefore(packet []byte) int {
-	var peer *device.Peer
-	switch {
-	case len(packet) >= 20 && packet[0]>>4 == 4:
-		peer = q.peers.Lookup(packet[16:20])
-	case len(packet) >= 40 && packet[0]>>4 == 6:
-		peer = q.peers.Lookup(packet[24:40])
-	}
-	if peer == nil {
-		return 0
-	}
-
-	outbound, err := privateField[batchQueue](peer, "queue", "outbound", "c")
-	if err != nil {
-		return len(q.encryption)
-	}
-	return max(len(*outbound), len(q.encryption))
+func (t *pacedTUN) isFull(peer *device.Peer) bool {
+	return max(len(*outboundField.of(peer)), len(*encryptionField.of(t.owner.Load()))) >= maxBatches
 }
 
-// privateField returns a field of a struct of wireguard-go. It fails if another version has changed the name or the type.
-func privateField[Field, Struct any](of *Struct, path ...string) (*Field, error) {
-	value := reflect.ValueOf(of)
-	for _, name := range path {
-		if value = reflect.Indirect(value); value.Kind() == reflect.Struct {
-			value = value.FieldByName(name)
-		}
+func (t *pacedTUN) hasPacket() (ready bool) {
+	raw, err := t.File().SyscallConn()
+	if err != nil {
+		return false
 	}
 
-	if !value.IsValid() || value.Type() != reflect.TypeFor[Field]() {
-		return nil, fmt.Errorf("%T has no field of type %s", of, reflect.TypeFor[Field]())
-	}
-	return (*Field)(value.Addr().UnsafePointer()), nil
+	_ = raw.Control(func(descriptor uintptr) { // it fails only for a closed device
+		n, _ := unix.Poll([]unix.PollFd{{Fd: int32(descriptor), Events: unix.POLLIN}}, 0)
+		ready = n > 0
+	})
+	return ready
 }

@@ -13,8 +13,6 @@ import (
 	"golang.zx2c4.com/wireguard/device"
 	"golang.zx2c4.com/wireguard/tun/tuntest"
 	"golang.zx2c4.com/wireguard/wgctrl/wgtypes"
-
-	"github.com/poplin-net/poplin/reconciler/wake"
 )
 
 // limitedDevice is a device in memory with a limited backlog. It is its own bind.
@@ -22,16 +20,16 @@ type limitedDevice struct {
 	conn.Bind
 	*tuntest.ChannelTUN
 
-	sent     chan struct{}
-	line     sync.Mutex // held to block Send
-	received atomic.Int64
+	wg             *device.Device
+	line           sync.Mutex // held to block Send
+	sent, received atomic.Int64
 }
 
 func (d *limitedDevice) Send(packets [][]byte, to conn.Endpoint) error {
 	d.line.Lock()
 	defer d.line.Unlock()
-	defer wake.Signal(d.sent)
 
+	d.sent.Add(int64(len(packets)))
 	return d.Bind.Send(packets, to)
 }
 
@@ -67,18 +65,21 @@ func (d *limitedDevice) next(t *testing.T) string {
 
 // connectedDevices have a session for 10.0.0.0/24. The peer for 10.0.1.0/24 never answers.
 func connectedDevices(t *testing.T) (from, to *limitedDevice) {
+	if !hasPrivateFields() {
+		t.Fatal("wireguard-go has changed its private fields")
+	}
+
 	keys := []wgtypes.Key{{1: 1}, {1: 2}, {1: 3}}
 	var all []*limitedDevice
 
 	for i, sockets := range bindtest.NewChannelBinds() {
-		d := &limitedDevice{Bind: sockets, ChannelTUN: tuntest.NewChannelTUN(), sent: make(chan struct{}, 1)}
-		paced := &pacedTUN{Device: d.TUN(), sent: d.sent}
-		wg := device.NewDevice(paced, d, device.NewLogger(device.LogLevelSilent, ""))
-		t.Cleanup(wg.Close)
+		d := &limitedDevice{Bind: sockets, ChannelTUN: tuntest.NewChannelTUN()}
+		d.wg = newPacedDevice(d.TUN(), d, device.NewLogger(device.LogLevelSilent, ""))
+		t.Cleanup(d.wg.Close)
 
 		const config = "private_key=%x\npublic_key=%x\nendpoint=127.0.0.1:%d\nallowed_ip=10.0.0.0/24\npublic_key=%x\nallowed_ip=10.0.1.0/24\n"
 		text := fmt.Sprintf(config, keys[i][:], [32]byte(keys[1-i].PublicKey()), i+3, [32]byte(keys[2].PublicKey()))
-		for _, err := range []error{limitBacklog(wg, paced), wg.IpcSet(text), wg.Up()} {
+		for _, err := range []error{d.wg.IpcSet(text), d.wg.Up()} {
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -101,12 +102,13 @@ func TestBlockedSenderQueuesFewPackets(t *testing.T) {
 	}
 	from.line.Unlock()
 
-	// After the second packet, the reader knows that the queue moves again.
-	to.next(t)
-	to.next(t)
+	// After three packets, the queue is no longer full.
+	for range 3 {
+		to.next(t)
+	}
 	from.ping(t, "10.0.0.3")
 
-	queued := 2
+	queued := 3
 	for to.next(t) != "10.0.0.3" {
 		queued++
 	}
@@ -120,7 +122,7 @@ func TestBlockedReceiverLeavesPacketsInTheSocket(t *testing.T) {
 	limit := maxBatches * conn.IdealBatchSize
 	before := int(to.received.Load())
 
-	for range 3 * limit {
+	for int(from.sent.Load()) < 3*limit {
 		from.ping(t, "10.0.0.2")
 	}
 
@@ -130,12 +132,25 @@ func TestBlockedReceiverLeavesPacketsInTheSocket(t *testing.T) {
 		}
 		to.next(t)
 	}
+
+	// A change of the port waits for the readers, which wait for capacity.
+	changed := make(chan error, 1)
+	go func() { changed <- to.wg.BindUpdate() }()
+
+	select {
+	case err := <-changed:
+		if err != nil {
+			t.Error(err)
+		}
+	case <-time.After(time.Minute):
+		t.Error("the sockets do not close")
+	}
 }
 
 func TestPeerWithoutSessionBlocksNoOther(t *testing.T) {
 	from, to := connectedDevices(t)
 
-	for range 2000 {
+	for range 600 {
 		from.ping(t, "10.0.1.2")
 		from.ping(t, "10.0.2.2") // of no peer
 	}

@@ -7,8 +7,6 @@ import (
 
 	"golang.org/x/sys/unix"
 	"golang.zx2c4.com/wireguard/conn"
-
-	"github.com/poplin-net/poplin/reconciler/wake"
 )
 
 // bind has the UDP sockets of a userspace device. It is wireguard-go's standard bind, with repairs for mixed families and narrow paths.
@@ -21,13 +19,11 @@ type bind struct {
 	// ipv6 is a copy of open, with the same sockets. A standard bind reuses its buffers for addresses, and after a
 	// packet of IPv4 it fills in only four bytes of the next IPv6 destination.
 	open, ipv6 conn.Bind
-
-	sent chan struct{} // wakes pacedTUN
 }
 
 func newBind() *bind {
 	closed := conn.NewStdNetBind()
-	return &bind{Bind: closed, open: closed, ipv6: closed, sent: make(chan struct{}, 1)}
+	return &bind{Bind: closed, open: closed, ipv6: closed}
 }
 
 // Open implements conn.Bind.
@@ -50,8 +46,6 @@ func (b *bind) SetMark(mark uint32) error { return b.open.SetMark(mark) }
 
 // Send implements conn.Bind. A batch of the TUN device may be larger than that of the sockets.
 func (b *bind) Send(packets [][]byte, to conn.Endpoint) (err error) {
-	defer wake.Signal(b.sent)
-
 	for batch := range slices.Chunk(packets, b.BatchSize()) {
 		err = errors.Join(err, b.sendBatch(batch, to))
 	}

@@ -40,13 +40,13 @@ func newUserspaceDevice(name string, log *slog.Logger) (*userspaceDevice, error)
 		Errorf:   func(format string, args ...any) { log.Debug("wireguard", "text", fmt.Sprintf(format, args...)) },
 	}
 
-	sockets := newBind()
-	paced := &pacedTUN{Device: tunDevice, sent: sockets.sent}
-	e := &userspaceDevice{device: device.NewDevice(batchingTUN{paced}, sockets, logger)}
-	if err := limitBacklog(e.device, paced); err != nil {
-		log.Warn("cannot limit the memory of this version of wireguard-go", "error", err)
+	newDevice := newPacedDevice
+	if !hasPrivateFields() {
+		log.Warn("cannot limit the memory of this version of wireguard-go")
+		newDevice = device.NewDevice
 	}
 
+	e := &userspaceDevice{device: newDevice(tunDevice, newBind(), logger)}
 	file, err := ipc.UAPIOpen(name)
 	if err != nil {
 		e.device.Close()
