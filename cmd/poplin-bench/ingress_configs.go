@@ -88,6 +88,8 @@ const nginxProxy = nginxStart + `
 		}
 		location /files { # with larger buffers than by default, and without temporary files
 			proxy_pass http://` + filesAddress + `;
+			proxy_http_version 1.1;
+			proxy_buffer_size 32k;
 			proxy_buffers 8 32k;
 			proxy_max_temp_file_size 0;
 			proxy_request_buffering off;

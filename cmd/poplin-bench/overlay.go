@@ -84,9 +84,9 @@ func (b *bench) overlay(ctx context.Context, paths []string) error {
 	return errors.Join(b.reportPeakMemory(ctx, paths), b.compareMesh(ctx, paths))
 }
 
-// reportPeakMemory adds the most memory that a daemon of each path has had.
+// reportPeakMemory adds the most memory that a daemon of each path has had. The paths by hand have none.
 func (b *bench) reportPeakMemory(ctx context.Context, paths []string) error {
-	const script = `for p in $(pgrep -f '^poplin run '); do awk '/^VmHWM:/ { printf $2 }' /proc/$p/status; done`
+	const script = `for p in $(pgrep -f '^poplin run '); do awk '/^VmHWM:/ { print $2 }' /proc/$p/status; done`
 
 	for i, path := range paths {
 		kibibytes := 0
@@ -95,7 +95,9 @@ func (b *bench) reportPeakMemory(ctx context.Context, paths []string) error {
 			if err != nil {
 				return err
 			}
-			kibibytes = max(kibibytes, integer(string(text)))
+			for size := range strings.FieldsSeq(string(text)) {
+				kibibytes = max(kibibytes, integer(size))
+			}
 		}
 
 		b.report.add(path, "most memory of a daemon (MiB)", float64(kibibytes)/1024)

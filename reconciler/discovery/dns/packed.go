@@ -47,7 +47,7 @@ type basis struct {
 	outcome    Outcome
 }
 
-// add keeps a reply if it may be repeated. It makes room by dropping a random one.
+// add keeps a reply if it may be repeated. At the limit, it drops a random one.
 func (p packedReplies) add(query, reply []byte, b *basis) {
 	if !b.isRepeatable || len(query)+len(reply) > maxPackedSize {
 		return

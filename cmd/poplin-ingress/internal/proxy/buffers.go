@@ -16,17 +16,17 @@ const (
 	maxLargeBuffers = 64
 )
 
-// bufferPool has buffers for one piece of a body.
+// bufferPool has buffers of bufferSize.
 type bufferPool struct{ pool sync.Pool }
 
 func (p *bufferPool) Get() []byte {
-	if buffer, ok := p.pool.Get().(*[pieceSize]byte); ok {
+	if buffer, ok := p.pool.Get().(*[bufferSize]byte); ok {
 		return buffer[:]
 	}
-	return make([]byte, pieceSize)
+	return make([]byte, bufferSize)
 }
 
-func (p *bufferPool) Put(buffer []byte) { p.pool.Put((*[pieceSize]byte)(buffer)) }
+func (p *bufferPool) Put(buffer []byte) { p.pool.Put((*[bufferSize]byte)(buffer)) }
 
 // responseBuffers implements httputil.BufferPool. It returns large buffers while few are in use.
 type responseBuffers struct {
@@ -38,7 +38,7 @@ type responseBuffers struct {
 func (p *responseBuffers) Get() []byte {
 	if p.lent.Add(1) > maxLargeBuffers {
 		p.lent.Add(-1)
-		return p.small.Get()
+		return p.small.Get()[:pieceSize]
 	}
 
 	if buffer, ok := p.large.Get().(*[largeBufferSize]byte); ok {
@@ -49,7 +49,7 @@ func (p *responseBuffers) Get() []byte {
 
 func (p *responseBuffers) Put(buffer []byte) {
 	if len(buffer) != largeBufferSize {
-		p.small.Put(buffer)
+		p.small.Put(buffer[:bufferSize])
 		return
 	}
 
