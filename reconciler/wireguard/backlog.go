@@ -28,8 +28,7 @@ var maxBatches = min(max(runtime.NumCPU(), 2), 8)
 const (
 	// fullBatch is the number of packets after which the reader of the TUN device looks for no more.
 	fullBatch = 64
-	// maxQueueWait is how long that reader waits for one peer. It must not wait for ever: other peers may use another socket,
-	// and packets to a relayed peer pass the TUN device twice.
+	// maxQueueWait is how long that reader waits for one peer. Other peers may use the socket of the other family.
 	maxQueueWait = 250 * time.Millisecond
 	// queueRecheck is for the queue of a removed peer, which empties without a packet being sent.
 	queueRecheck = 10 * time.Millisecond

@@ -30,6 +30,9 @@ func newBind() *bind {
 func (b *bind) Open(port uint16) ([]conn.ReceiveFunc, uint16, error) {
 	b.open = conn.NewStdNetBind()
 	receivers, port, err := b.open.Open(port)
+	for i, receive := range receivers {
+		receivers[i] = skipUnsplittable(receive)
+	}
 
 	// Its lock is free and its pools are still unused, so the copy shares neither.
 	b.ipv6 = new(conn.StdNetBind)

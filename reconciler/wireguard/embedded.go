@@ -46,7 +46,7 @@ func newUserspaceDevice(name string, log *slog.Logger) (*userspaceDevice, error)
 		newDevice = device.NewDevice
 	}
 
-	e := &userspaceDevice{device: newDevice(tunDevice, newBind(), logger)}
+	e := &userspaceDevice{device: newDevice(shortMergesTUN{tunDevice}, newBind(), logger)}
 	file, err := ipc.UAPIOpen(name)
 	if err != nil {
 		e.device.Close()
