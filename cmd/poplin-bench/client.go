@@ -8,7 +8,6 @@ import (
 	"errors"
 	"io"
 	"net"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -66,22 +65,27 @@ func (c client) connect() (sample, error) {
 	return sample{Value: float64(made.Load()) / time.Since(start).Seconds()}, err
 }
 
-// tcp measures the throughput of c.number streams in Gbit/s. All connect before the first sends, as with iperf3.
+// tcp measures the throughput of c.number streams in Gbit/s. As with iperf3, they connect one by one before the first sends.
 func (c client) tcp() (sample, error) {
-	var connected sync.WaitGroup
-	connected.Add(c.number)
+	conns := make(chan *net.TCPConn, c.number)
+	for range c.number {
+		conn, err := c.dial(portSink)
+		if err != nil {
+			return sample{}, err
+		}
+		conns <- conn
+	}
 
-	return c.streams(func() {
-		connected.Done()
-		connected.Wait()
-	})
+	return c.streams(func() (*net.TCPConn, error) { return <-conns, nil })
 }
 
 // late is like tcp, but most streams connect while others fill the queues. Linux then sees a long round trip, and sends
 // small packets (net.ipv4.tcp_tso_rtt_log).
-func (c client) late() (sample, error) { return c.streams(func() {}) }
+func (c client) late() (sample, error) {
+	return c.streams(func() (*net.TCPConn, error) { return c.dial(portSink) })
+}
 
-func (c client) streams(afterDial func()) (s sample, err error) {
+func (c client) streams(connect func() (*net.TCPConn, error)) (s sample, err error) {
 	before, err := c.arrived()
 	if err != nil {
 		return s, err
@@ -91,8 +95,7 @@ func (c client) streams(afterDial func()) (s sample, err error) {
 	start, cpu := time.Now(), processorTime()
 	for range c.number {
 		streams.Go(func() error {
-			conn, err := c.dial(portSink)
-			afterDial()
+			conn, err := connect()
 			if err != nil {
 				return err
 			}
