@@ -87,6 +87,10 @@ late_nat() {
 # drop HOST TABLE MATCH drops forwarded packets until the table is deleted.
 drop() { inside "$1" nft "add table inet $2; add chain inet $2 f { type filter hook forward priority 0; }; add rule inet $2 f $3 drop"; }
 
+# wire NODE... makes the nodes split merged datagrams, as a network card does. A veth passes them on as one packet,
+# which a rule about the length would drop although each datagram is small enough.
+wire() { for node; do inside "$node" ip link set eth0 gso_max_segs 1; done; }
+
 # uploads FROM ADDRESS sends several full segments of TCP from the pod of a node.
 uploads() { inside "$1" ip netns exec "default_$1" curl -sS -m 10 -H "X: $(printf %08000d 0)" "http://$2:8080/" >/dev/null; }
 
@@ -159,6 +163,7 @@ check() {
 # The faults of home lines get thirty.
 chaos() {
 	mkdir faults
+	for node in $nodes; do wire "$node"; done
 	drop client provider 'ip saddr 192.168.0.0/16'
 	for port in 5201 5202; do inside client sh -c "iperf3 -s -p $port --rcv-timeout 5000 >/dev/null 2>&1 &"; done
 
