@@ -3,6 +3,7 @@ package wireguard
 import (
 	"errors"
 	"reflect"
+	"slices"
 
 	"golang.org/x/sys/unix"
 	"golang.zx2c4.com/wireguard/conn"
@@ -29,6 +30,9 @@ func newBind() *bind {
 func (b *bind) Open(port uint16) ([]conn.ReceiveFunc, uint16, error) {
 	b.open = conn.NewStdNetBind()
 	receivers, port, err := b.open.Open(port)
+	for i, receive := range receivers {
+		receivers[i] = skipUnsplittable(receive)
+	}
 
 	// Its lock is free and its pools are still unused, so the copy shares neither.
 	b.ipv6 = new(conn.StdNetBind)
@@ -43,11 +47,19 @@ func (b *bind) Close() error { return b.open.Close() }
 // SetMark implements conn.Bind.
 func (b *bind) SetMark(mark uint32) error { return b.open.SetMark(mark) }
 
-// Send implements conn.Bind.
+// Send implements conn.Bind. A batch of the TUN device may be larger than that of the sockets.
+func (b *bind) Send(packets [][]byte, to conn.Endpoint) (err error) {
+	for batch := range slices.Chunk(packets, b.BatchSize()) {
+		err = errors.Join(err, b.sendBatch(batch, to))
+	}
+	return err
+}
+
+// sendBatch sends packets with one system call if it can.
 //
 // The kernel fragments a packet that exceeds the path MTU, as on a line with PPPoE, but refuses a batch of them
 // (UDP_SEGMENT). It also refuses the source address to which the peer last sent, if the host has lost that.
-func (b *bind) Send(packets [][]byte, to conn.Endpoint) error {
+func (b *bind) sendBatch(packets [][]byte, to conn.Endpoint) error {
 	sender := b.open
 	if to.DstIP().Is6() {
 		sender = b.ipv6

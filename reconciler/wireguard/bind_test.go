@@ -9,8 +9,8 @@ import (
 	"github.com/poplin-net/poplin/reconciler/hosttest"
 )
 
-// sendBatches sends two packets of a size to each address in turn, on a link with the MTU of PPPoE.
-func sendBatches(t *testing.T, size int, addresses ...string) {
+// sendBatches sends count packets of a size to each address in turn, on a link with the MTU of PPPoE.
+func sendBatches(t *testing.T, count, size int, addresses ...string) {
 	if !hosttest.FreshNetwork(t) {
 		return
 	}
@@ -34,8 +34,11 @@ func sendBatches(t *testing.T, size int, addresses ...string) {
 	defer sockets.Close()
 
 	for _, address := range addresses {
-		batch := [][]byte{make([]byte, size, 1<<16), make([]byte, size, 1<<16)}
-		batch[1][0] = 1
+		batch := make([][]byte, count)
+		for i := range batch {
+			batch[i] = make([]byte, size, 1<<16)
+			batch[i][0] = byte(i)
+		}
 
 		to, _ := sockets.ParseEndpoint(net.JoinHostPort(address, "7"))
 		if err := sockets.Send(batch, to); err != nil {
@@ -51,8 +54,10 @@ func sendBatches(t *testing.T, size int, addresses ...string) {
 	}
 }
 
-func TestBatchPassesSmallerPathMTU(t *testing.T) { sendBatches(t, 1472, "::1", "127.0.0.1") }
+func TestBatchPassesSmallerPathMTU(t *testing.T) { sendBatches(t, 2, 1472, "::1", "127.0.0.1") }
 
 func TestFamiliesAlternate(t *testing.T) {
-	sendBatches(t, 100, "127.0.0.1", "2001:db8::7", "127.0.0.1", "::1")
+	sendBatches(t, 2, 100, "127.0.0.1", "2001:db8::7", "127.0.0.1", "::1")
 }
+
+func TestBatchLargerThanThatOfTheSockets(t *testing.T) { sendBatches(t, 130, 32, "127.0.0.1") }

@@ -39,7 +39,14 @@ func newUserspaceDevice(name string, log *slog.Logger) (*userspaceDevice, error)
 		Verbosef: device.DiscardLogf, // a line for each handshake
 		Errorf:   func(format string, args ...any) { log.Debug("wireguard", "text", fmt.Sprintf(format, args...)) },
 	}
-	e := &userspaceDevice{device: device.NewDevice(tunDevice, newBind(), logger)}
+
+	newDevice := newPacedDevice
+	if !hasPrivateFields() {
+		log.Warn("cannot limit the memory of this version of wireguard-go")
+		newDevice = device.NewDevice
+	}
+
+	e := &userspaceDevice{device: newDevice(shortMergesTUN{tunDevice}, newBind(), logger)}
 	file, err := ipc.UAPIOpen(name)
 	if err != nil {
 		e.device.Close()
