@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"regexp"
 	"strings"
+	"sync"
 )
 
 // Secret is a Secret document with the users of routes.
@@ -35,7 +36,10 @@ func (p *RoutePassword) File() string {
 // The costs of bcrypt that are accepted. The highest takes a second, and each step doubles the time.
 const minCost, maxCost = "04", "14"
 
-var passwordLine = regexp.MustCompile(`^([^:]{1,255}):(\$2[aby]\$([0-9]{2})\$[./A-Za-z0-9]{53})(?::.*)?$`)
+// passwordLine is compiled on demand, because its long repetitions would delay the start of every command.
+var passwordLine = sync.OnceValue(func() *regexp.Regexp {
+	return regexp.MustCompile(`^([^:]{1,255}):(\$2[aby]\$([0-9]{2})\$[./A-Za-z0-9]{53})(?::.*)?$`)
+})
 
 // ParsePasswords returns the hash of each user in a file of `htpasswd -B`. An error quotes nothing of the text.
 func ParsePasswords(text string) (map[string]string, error) {
@@ -44,7 +48,7 @@ func ParsePasswords(text string) (map[string]string, error) {
 	for i, line := range strings.Split(strings.TrimPrefix(text, "\ufeff"), "\n") {
 		line = strings.TrimSpace(line)
 
-		switch match := passwordLine.FindStringSubmatch(line); {
+		switch match := passwordLine().FindStringSubmatch(line); {
 		case line == "" || line[0] == '#':
 		case match == nil && strings.Contains(line, ":$$2"):
 			return nil, fmt.Errorf("line %d has the $$ of a compose file in place of $", i+1)

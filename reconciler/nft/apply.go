@@ -29,7 +29,8 @@ func (t *Target) Apply(ctx context.Context, plan reconciler.Plan, desired reconc
 		return err
 	}
 	changes := plan
-	if slices.ContainsFunc(plan, func(op reconciler.Op) bool { return op.Object().Kind() == reconciler.KindTable }) {
+	isTable := func(op reconciler.Op) bool { return op.Object().Kind() == reconciler.KindTable }
+	if slices.ContainsFunc(plan, isTable) && t.desired.Len() > 0 {
 		// The plan does not list what a recreated table contained.
 		changes = slices.Concat(plan, reconciler.Diff(t.desired, desired))
 	}

@@ -33,7 +33,7 @@ type tableContent struct {
 	version  int
 	damage   string // the first difference from the skeleton
 	chains   []object.Chain
-	elements []object.Element
+	elements []reconciler.Object
 }
 
 // objects returns the observed objects. A damaged table has no chains and
@@ -49,10 +49,7 @@ func (t tableContent) objects(f schema.Family) []reconciler.Object {
 	for _, c := range t.chains {
 		out = append(out, c)
 	}
-	for _, e := range t.elements {
-		out = append(out, e)
-	}
-	return out
+	return append(out, t.elements...)
 }
 
 // reader reads one family's table.

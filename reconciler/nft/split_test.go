@@ -63,7 +63,7 @@ func TestLargePlan(t *testing.T) {
 		size := 0
 		for _, s := range step.sets {
 			size += len(s.add)
-			for _, e := range s.add {
+			for _, e := range s.add.values() {
 				if e.Port == 0 {
 					continue
 				}

@@ -27,7 +27,18 @@ type transaction struct {
 }
 
 // elements are the changes to one set.
-type elements struct{ remove, add []object.Element }
+type elements struct{ remove, add elementList }
+
+// elementList shares its elements with the plan. Copies would take ten times the memory, for all transactions at once.
+type elementList []reconciler.Object
+
+func (l elementList) values() []object.Element {
+	out := make([]object.Element, len(l))
+	for i, o := range l {
+		out[i] = o.(object.Element)
+	}
+	return out
+}
 
 func (x *transaction) elementsOf(s tableSet) *elements {
 	if x.sets == nil {
@@ -43,14 +54,11 @@ func (x *transaction) elementsOf(s tableSet) *elements {
 func (x *transaction) addChange(before, after reconciler.Object) {
 	if e, ok := before.(object.Element); ok {
 		s := x.elementsOf(tableSetOf(e))
-		s.remove = append(s.remove, e)
+		s.remove = append(s.remove, before)
 	}
 	if e, ok := after.(object.Element); ok {
 		s := x.elementsOf(tableSetOf(e))
-		if len(s.add) == cap(s.add) { // append grows large lists by a quarter, and copies them five times
-			s.add = slices.Grow(s.add, len(s.add))
-		}
-		s.add = append(s.add, e)
+		s.add = append(s.add, after)
 	}
 }
 
@@ -127,8 +135,8 @@ func sendChain(c *nftables.Conn, chain object.Chain) {
 
 func (s *elements) send(c *nftables.Conn, f schema.Family, l ruleset.Layout) error {
 	set := &nftables.Set{Table: ruleset.KernelTable(f), Name: string(l.Name), IsMap: len(l.Value) > 0, Interval: l.Interval() || l.EndsWithRange()}
-	if err := c.SetDeleteElements(set, l.Encode(s.remove, false)); err != nil {
+	if err := c.SetDeleteElements(set, l.Encode(s.remove.values(), false)); err != nil {
 		return err
 	}
-	return c.SetAddElements(set, l.Encode(s.add, true))
+	return c.SetAddElements(set, l.Encode(s.add.values(), true))
 }

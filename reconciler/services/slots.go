@@ -17,6 +17,10 @@ func Slots(before, want []netip.AddrPort) []netip.AddrPort {
 	if slices.Equal(before, want) {
 		return before
 	}
+	if len(before) == 0 {
+		return slices.DeleteFunc(slices.Clone(want), func(e netip.AddrPort) bool { return !e.IsValid() })
+	}
+
 	missing := make(map[netip.AddrPort]int, len(want)) // number of slots
 	for _, e := range want {
 		missing[e]++

@@ -5,6 +5,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"sync"
 	"unicode"
 
 	"github.com/poplin-net/poplin/schema"
@@ -31,9 +32,10 @@ type projectDraft struct {
 
 func (*projectDraft) isDraft() {}
 
+// These are compiled on demand, because their long repetitions would delay the start of every command.
 var (
-	composeProjectName = regexp.MustCompile(`^[a-z0-9][-_a-z0-9]{0,126}$`)
-	composeWord        = regexp.MustCompile(`^[._A-Za-z0-9][-._A-Za-z0-9]{0,252}$`)
+	composeProjectName = sync.OnceValue(func() *regexp.Regexp { return regexp.MustCompile(`^[a-z0-9][-_a-z0-9]{0,126}$`) })
+	composeWord        = sync.OnceValue(func() *regexp.Regexp { return regexp.MustCompile(`^[._A-Za-z0-9][-._A-Za-z0-9]{0,252}$`) })
 )
 
 // project converts a Project.
@@ -55,7 +57,7 @@ func (c *conversion) project(spec *syntax.Node) *projectDraft {
 	if !formats.IsDNSLabel(c.meta.Name.Name) {
 		c.refuse("/metadata/name", "the name of a Project cannot have a dot, because compose refuses it; use a hyphen")
 	}
-	if p.ComposeName != "" && !composeProjectName.MatchString(p.ComposeName) {
+	if p.ComposeName != "" && !composeProjectName().MatchString(p.ComposeName) {
 		c.refuse("/spec/composeName", "%q must have 1 to 127 characters of a-z, 0-9, - and _, and start with a letter or digit", p.ComposeName)
 	}
 
@@ -88,7 +90,7 @@ func (c *conversion) pathBelow(at syntax.Pointer, written, parent, remedy string
 // composeWords checks and returns the names of services or profiles. They become arguments of compose.
 func (c *conversion) composeWords(at syntax.Pointer, names []string) []string {
 	for i, name := range names {
-		if !composeWord.MatchString(name) {
+		if !composeWord().MatchString(name) {
 			c.refuse(at.Item(i), "%q must have only letters, digits and - _ . and must not start with a hyphen", name)
 		}
 	}
