@@ -24,15 +24,28 @@ func SameSnapshot(a, b Snapshot) bool {
 		return false
 	}
 
+	var p, o Peer // reused, because reflection moves them to the heap
+	for i := range a.Peers {
+		p = withoutRemarks(a.Peers[i])
+		o = withoutRemarks(b.Peers[i])
+		if !reflect.DeepEqual(&p, &o) {
+			return false
+		}
+	}
+
 	strip := func(s Snapshot) Snapshot {
 		s.Counters = nil
-		s.Peers = slices.Clone(s.Peers)
-		for i := range s.Peers {
-			s.Peers[i].LastSeen = time.Time{}
-			s.Peers[i].Release, s.Peers[i].Health = "", record.Health{}
-			s.Peers[i].Deployer = record.Deployer{Answers: s.Peers[i].Deployer.Answers}
-		}
+		s.Peers = nil
 		return s
 	}
 	return reflect.DeepEqual(strip(a), strip(b))
+}
+
+// withoutRemarks clears the fields that SameSnapshot ignores.
+func withoutRemarks(p Peer) Peer {
+	p.LastSeen = time.Time{}
+	p.Release = ""
+	p.Health = record.Health{}
+	p.Deployer = record.Deployer{Answers: p.Deployer.Answers}
+	return p
 }

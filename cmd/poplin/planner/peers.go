@@ -2,6 +2,7 @@ package planner
 
 import (
 	"cmp"
+	"maps"
 	"net/netip"
 	"slices"
 
@@ -28,7 +29,7 @@ func mergePeers(c *schema.Config, self string, members peerlist.Snapshot, resolv
 	if !members.Joined {
 		initial = view.Alive // before gossip is joined, no peer counts as failed
 	}
-	peers := map[string]*view.Peer{}
+	peers := make(map[string]*view.Peer, len(members.Peers)+1)
 	peer := func(name string) *view.Peer {
 		if peers[name] == nil {
 			peers[name] = &view.Peer{Name: name, State: initial, Info: record.Info{Backend: ConfiguredBackend(c.Cluster, name)}}
@@ -77,7 +78,8 @@ func mergePeers(c *schema.Config, self string, members peerlist.Snapshot, resolv
 	}
 	delete(peers, self)
 	out := make([]view.Peer, 0, len(peers))
-	for _, p := range peers {
+	for _, name := range slices.Sorted(maps.Keys(peers)) { // a peer is too large to be sorted quickly
+		p := peers[name]
 		slices.SortFunc(p.Subnets, netip.Prefix.Compare)
 		p.Subnets = slices.Compact(p.Subnets) // gossip may not have noticed yet that a claim is pinned
 		if c.Cluster.Overlay.Mesh {
@@ -85,7 +87,6 @@ func mergePeers(c *schema.Config, self string, members peerlist.Snapshot, resolv
 		}
 		out = append(out, *p)
 	}
-	slices.SortFunc(out, func(a, b view.Peer) int { return cmp.Compare(a.Name, b.Name) })
 	return out
 }
 

@@ -123,12 +123,14 @@ func fillMembers(s *api.Status, snap Snapshot) {
 		s.Dropped["gossip "+reason] += int(n)
 	}
 
-	hasClaimed := map[string]bool{}
+	hasClaimed := make(map[string]bool, len(members.Owners))
 	for _, owner := range members.Owners {
 		hasClaimed[owner.Node] = true
 	}
 
-	for _, p := range planner.MergePeers(snap.Inputs.Revision.Config, s.Node, members) {
+	peers := planner.MergePeers(snap.Inputs.Revision.Config, s.Node, members)
+	s.Peers = slices.Grow(s.Peers, len(peers))
+	for _, p := range peers {
 		out := api.Peer{
 			Name: p.Name, State: string(p.State), Subnets: p.Subnets, Backend: p.Backend.Kind, VTEP: vtepText(compile.BackendOf(snap.Inputs.Revision.Config.Cluster, p)), MTU: p.MTU,
 			Revision: p.Revision, Digest: p.Digest, Rejected: p.Rejected, Unapplied: p.Unapplied, Rollout: p.Rollout, Delivery: p.Delivery,

@@ -42,6 +42,10 @@ func New(o Options) *Alerts { return &Alerts{o: o} }
 
 // Publish returns what the other nodes need to know of this node's alerts and of its notifier, or nil.
 func (a *Alerts) Publish(status api.Status) *record.Alerting {
+	if len(a.notifier.senders()) == 0 && !slices.ContainsFunc(status.Problems, record.Problem.IsAlert) {
+		return nil // the usual case, which needs no look at the peers
+	}
+
 	c := a.clusterOf(status)
 	c.commitSubject = func(string) string { return "" } // the node that tells adds it
 
