@@ -167,8 +167,8 @@ func (t *Target) runChecks(ctx context.Context) {
 	}
 }
 
-// needsAudit reports whether to read the host's namespace at a tick. That costs in proportion to the links of pods and the
-// routes to peers. So a host with many is read less often, unless a setting has changed or events are missing.
+// needsAudit reports whether to read the host's namespace at a tick. That costs in proportion to its links, routes and
+// neighbours. So a host with many is read less often, unless a setting has changed or events are missing.
 func (t *Target) needsAudit(ticks int) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
