@@ -22,9 +22,8 @@ const (
 	auditInterval = 5 * time.Second
 	// podAudit is the number of audits between reads of all pods.
 	podAudit = 12
-	// A host skips one audit in a row for each podsPerAudit pods or objectsPerAudit objects, and at most maxSkippedAudits.
+	// A host skips one audit in a row for each podsPerAudit pods, and at most maxSkippedAudits.
 	podsPerAudit     = 50
-	objectsPerAudit  = 100
 	maxSkippedAudits = 5
 	// maxPause limits the pause between two checks.
 	maxPause = 100 * time.Millisecond
@@ -167,18 +166,14 @@ func (t *Target) runChecks(ctx context.Context) {
 	}
 }
 
-// needsAudit reports whether to read the host's namespace at a tick. That costs in proportion to its links, routes and
-// neighbours. So a host with many is read less often, unless a setting has changed or events are missing.
+// needsAudit reports whether to read the host's namespace at a tick. That costs in proportion to the pods, whose
+// links it has. So a host with many is read less often, unless a setting has changed or events are missing.
 func (t *Target) needsAudit(ticks int) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 
-	if t.hostObjects == nil || t.watcher == nil || !t.receivingEvents.Load() {
-		return true
-	}
-
-	skipped := max(len(t.pods)/podsPerAudit, len(t.hostObjects.Objects)/objectsPerAudit)
-	if every := 1 + min(skipped, maxSkippedAudits); ticks%podAudit%every == 0 {
+	every := 1 + min(len(t.pods)/podsPerAudit, maxSkippedAudits)
+	if ticks%podAudit%every == 0 || t.hostObjects == nil || t.watcher == nil || !t.receivingEvents.Load() {
 		return true
 	}
 
