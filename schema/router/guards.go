@@ -15,8 +15,6 @@ type application[T any] struct {
 	// partial has the guards for a part of the application. One for all of it guards only its own host.
 	partial []*entry[T]
 	direct  map[string][]*entry[T] // by host: the routes without a rewrite
-	// hasDetours is false if the choice of the route settles everything.
-	hasDetours bool
 }
 
 func (t *Table[T]) addToApplication(e *entry[T]) {
@@ -26,7 +24,6 @@ func (t *Table[T]) addToApplication(e *entry[T]) {
 		a = &application[T]{guards: map[string][]*entry[T]{}, direct: map[string][]*entry[T]{}}
 		t.applications[r.Application] = a
 	}
-	a.hasDetours = a.hasDetours || e.pattern != nil || e.changesURL() || e.strictness == admitsUsers
 
 	if e.rewrite == nil {
 		a.direct[r.Host] = append(a.direct[r.Host], e)
@@ -45,7 +42,7 @@ func (r *Route) changesURL() bool { return r.rewrite != nil || r.listed.Options.
 // application may read it, such as the Target of the request's own route. It is nil if there can be no such routes.
 func (t *Table[T]) Guards(own *Route, host, path string) func(target string) []T {
 	a := t.applications[own.listed.Application]
-	if a == nil || !a.hasDetours || own.listed.Options.Location != nil {
+	if a == nil || own.listed.Options.Location != nil {
 		return nil
 	}
 	if !own.changesURL() && !anyAt(a.guards, host, func(e *entry[T]) bool { return e.Route != own }) {

@@ -61,7 +61,7 @@ func Compile(listed *schema.Route) (*Route, error) {
 	switch {
 	case listed.Options.Rewrite != "":
 		r.compileRewrite()
-	case r.strictness == admitsUsers && r.pattern == nil:
+	case r.strictness > admitsAll && r.pattern == nil:
 		r.image = r.literalPaths(strings.EqualFold) // many applications ignore case
 	default:
 		r.image = r.paths

@@ -53,6 +53,12 @@ func TestRewriteLeadsAroundNoRestriction(t *testing.T) {
 		"after a wrong group": {[]rule{toApp("a", "/"), toApp("a", "/x/(.*)", withLogin, "rewrite-target: /admin/$2")},
 			map[string]string{"a/admin/b": "403"}},
 		"not the start page": {[]rule{toApp("a", "/"), toApp("a", "/x", withLogin, "rewrite-target: /")}, map[string]string{"a/": "a/"}},
+		"by case, into ranges": {[]rule{toApp("a", "/"), toApp("a", "/admin", withRange)},
+			map[string]string{"a/ADMIN": "403", "a/Admin/users": "403", "a/Administer": "a/Administer"}},
+		"by case, into ranges that admit": {[]rule{toApp("a", "/"), toApp("a", "/admin", "allowlist-source-range: 127.0.0.1")},
+			map[string]string{"a/ADMIN": "a/ADMIN"}},
+		"by case, with a route of its own": {[]rule{toApp("a", "/Admin"), toApp("a", "/admin", withRange)},
+			map[string]string{"a/Admin": "a/Admin", "a/admin": "403"}},
 		"by case": {[]rule{toApp("a", "/"), toApp("a", "/admin", withLogin)},
 			map[string]string{"a/Admin/": "403", "a/B": "a/B"}},
 	} {
