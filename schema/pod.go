@@ -133,6 +133,8 @@ type Probe struct {
 	TCP  *TCPProbe
 	HTTP *HTTPProbe
 	Exec []string // a command and its arguments; exit code 0 is success
+	// GRPC makes a probe with TCP also call the health service of gRPC at that port.
+	GRPC *GRPCProbe `json:",omitempty"`
 
 	InitialDelay time.Duration // from the start of the pod to the first probe
 	Period       time.Duration
@@ -146,6 +148,11 @@ type Probe struct {
 type TCPProbe struct {
 	Host netip.Addr // zero: the pod's first address
 	Port uint16
+}
+
+// GRPCProbe fails if the server says that a service is not serving, or does not answer.
+type GRPCProbe struct {
+	Service string // "": the whole server
 }
 
 // HTTPProbe succeeds when a GET request returns a status from 200 to 399.

@@ -40,6 +40,8 @@ func (h *host) probe(ctx context.Context, pod Pod, p schema.Probe) error {
 		return h.run(ctx, pod, p.Exec)
 	case p.HTTP != nil:
 		return h.get(ctx, pod, *p.HTTP)
+	case p.TCP != nil && p.GRPC != nil:
+		return h.checkGRPC(ctx, pod, p)
 	case p.TCP != nil:
 		at, err := address(pod, p.TCP.Host, p.TCP.Port)
 		if err != nil {

@@ -90,6 +90,8 @@ func listenInterval(ready bool, since time.Duration) time.Duration {
 // describe returns a short description of a probe.
 func describe(p schema.Probe) string {
 	switch {
+	case p.TCP != nil && p.GRPC != nil:
+		return "grpc " + target(p.TCP.Host, p.TCP.Port)
 	case p.TCP != nil:
 		return "tcpSocket " + target(p.TCP.Host, p.TCP.Port)
 	case p.HTTP != nil:

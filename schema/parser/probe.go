@@ -38,7 +38,7 @@ func (c *conversion) probe(at syntax.Pointer, probe *syntax.Node, ports []schema
 	if grpc := probe.Get("grpc"); grpc != nil {
 		handlers = append(handlers, "grpc")
 		out.TCP = &schema.TCPProbe{Port: uint16(grpc.Int("port", 0))}
-		c.warn(at.Field("grpc"), "the probe only checks that something listens on the port; gRPC health checks are not supported")
+		out.GRPC = &schema.GRPCProbe{Service: grpc.String("service")}
 	}
 	if get := probe.Get("httpGet"); get != nil {
 		handlers = append(handlers, "httpGet")

@@ -1,0 +1,98 @@
+package health
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"strings"
+
+	"github.com/poplin-net/poplin/schema"
+)
+
+// The health protocol of gRPC has one field in each direction, which is too little to link a client of gRPC.
+const (
+	grpcType   = "application/grpc"
+	grpcPath   = "/grpc.health.v1.Health/Check"
+	grpcPrefix = 5 // bytes before a message: the flag for compression, and the length
+
+	serviceTag    = 0x0a       // field 1, a string
+	statusServing = "\x08\x01" // field 1, with the number of SERVING
+
+	grpcOK            = "0"
+	grpcNotFound      = "5"
+	grpcUnimplemented = "12"
+	grpcDenied        = "7"
+	grpcNeedsLogin    = "16"
+)
+
+// checkGRPC runs a gRPC probe. A server that cannot be asked passes with its open port, as it did up to release 0.3.0.
+func (h *host) checkGRPC(ctx context.Context, pod Pod, p schema.Probe) error {
+	at, err := address(pod, p.TCP.Host, p.TCP.Port)
+	if err != nil {
+		return err
+	}
+
+	request, err := http.NewRequestWithContext(ctx, http.MethodPost, "http://"+at.String()+grpcPath, healthRequest(p.GRPC.Service))
+	if err != nil {
+		return err
+	}
+	request.Header = http.Header{"Content-Type": {grpcType}, "Te": {"trailers"}, "User-Agent": {"poplin-probe"}}
+
+	conn, err := h.connect(ctx, pod, at)
+	if err != nil {
+		return err
+	}
+	defer conn.Close()
+
+	transport := &http.Transport{
+		DialContext: func(context.Context, string, string) (net.Conn, error) { return conn, nil },
+		Protocols:   new(http.Protocols), MaxResponseHeaderBytes: maxBody,
+	}
+	transport.Protocols.SetUnencryptedHTTP2(true)
+
+	response, err := transport.RoundTrip(request)
+	if err != nil {
+		return ctx.Err() // nil if the server has refused HTTP/2 without TLS
+	}
+	defer response.Body.Close()
+
+	return readHealth(response)
+}
+
+func healthRequest(service string) *bytes.Reader {
+	message := binary.AppendUvarint([]byte{serviceTag}, uint64(len(service)))
+	message = append(message, service...)
+
+	prefix := binary.BigEndian.AppendUint32([]byte{0}, uint32(len(message)))
+	return bytes.NewReader(append(prefix, message...))
+}
+
+func readHealth(response *http.Response) error {
+	if !strings.HasPrefix(response.Header.Get("Content-Type"), grpcType) {
+		return nil
+	}
+
+	body, err := io.ReadAll(io.LimitReader(response.Body, maxBody))
+	if err != nil {
+		return plainError(err)
+	}
+
+	switch status := cmp.Or(response.Trailer.Get("Grpc-Status"), response.Header.Get("Grpc-Status")); status {
+	case grpcNotFound, grpcUnimplemented, grpcDenied, grpcNeedsLogin:
+		return nil
+	case grpcOK:
+	default:
+		return fmt.Errorf("gRPC status %q", clip(status, 10))
+	}
+
+	if len(body) < grpcPrefix || !bytes.HasPrefix(body[grpcPrefix:], []byte(statusServing)) {
+		return errors.New("the server says that it is not serving")
+	}
+	return nil
+}

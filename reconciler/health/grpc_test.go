@@ -1,0 +1,65 @@
+package health
+
+import (
+	"context"
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"net/netip"
+	"testing"
+
+	"github.com/poplin-net/poplin/schema"
+)
+
+func TestGRPC(t *testing.T) {
+	ctx, endProbes := context.WithCancel(t.Context())
+	defer endProbes()
+
+	server := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		w.Header().Set("Content-Type", "application/grpc")
+		answer := func(message string) {
+			w.Header().Set(http.TrailerPrefix+"Grpc-Status", "0")
+			io.WriteString(w, message)
+		}
+
+		switch request, _ := io.ReadAll(r.Body); string(request) {
+		case "\x00\x00\x00\x00\x04\x0a\x02up":
+			answer("\x00\x00\x00\x00\x02\x08\x01")
+		case "\x00\x00\x00\x00\x06\x0a\x04down":
+			answer("\x00\x00\x00\x00\x02\x08\x02")
+		case "\x00\x00\x00\x00\x06\x0a\x04fail":
+			w.Header().Set("Grpc-Status", "14")
+		case "\x00\x00\x00\x00\x06\x0a\x04hang":
+			endProbes()
+			<-r.Context().Done()
+		default:
+			w.Header().Set("Grpc-Status", "5")
+		}
+	}))
+	server.Config.Protocols = new(http.Protocols)
+	server.Config.Protocols.SetUnencryptedHTTP2(true)
+	server.Start()
+	defer server.Close()
+
+	plain := httptest.NewServer(http.NotFoundHandler())
+	defer plain.Close()
+
+	for _, test := range []struct {
+		server        *httptest.Server
+		service, want string
+	}{
+		{server, "up", ""},
+		{server, "down", "the server says that it is not serving"},
+		{server, "fail", `gRPC status "14"`},
+		{server, "unknown", ""},
+		{plain, "no gRPC", ""},
+		{server, "hang", "context canceled"},
+	} {
+		at := netip.MustParseAddrPort(test.server.Listener.Addr().String())
+		probe := schema.Probe{TCP: &schema.TCPProbe{Host: at.Addr(), Port: at.Port()}, GRPC: &schema.GRPCProbe{Service: test.service}}
+
+		if got := text(new(host).probe(ctx, Pod{}, probe)); got != test.want {
+			t.Errorf("%s: got %q, want %q", test.service, got, test.want)
+		}
+	}
+}
