@@ -93,7 +93,24 @@ func compose(b tracker.Batch) targets.Message {
 	encoded, _ := json.Marshal(body) // never fails: it has only texts, numbers and times of this era
 	return targets.Message{
 		Title: body.Title, Text: body.Text, Urgent: lead.State == tracker.Firing, JSON: encoded, Recipients: b.Recipients,
+		Incidents: incidents(b, current),
 	}
+}
+
+// incidents returns the events of a full message one by one.
+func incidents(b tracker.Batch, events []tracker.Event) (out []targets.Incident) {
+	if b.Form != tracker.Full {
+		return nil
+	}
+
+	for _, e := range events {
+		incident := targets.Incident{IsResolved: e.State == tracker.Resolved, Title: line(titled(b, headline(e)), maxTitle), Text: paragraph(e)}
+		if e.State == tracker.Firing || e.State == tracker.Resolved {
+			incident.Key = fmt.Sprintf("poplin-%s-%08x", b.Cluster, e.ID)
+		}
+		out = append(out, incident)
+	}
+	return out
 }
 
 // byUrgency returns the events that are still true. Problems come first, and those of the newest message before older ones.

@@ -67,6 +67,8 @@ type libraryTarget struct {
 	mu sync.Mutex
 	// service is created by the first attempt, and kept: Matrix logs in at that point, and each login adds a device.
 	service types.Service
+	// reported are the incidents that the service has taken of a message that then failed.
+	reported []Incident
 }
 
 // parseLibrary parses the URL of a service for which this package has no sender of its own.
@@ -131,6 +133,10 @@ func (l *libraryTarget) deliver(ctx context.Context, transport http.RoundTripper
 	// Gotify and Mattermost do not use the default transport.
 	if s, hasClient := l.service.(interface{ GetHTTPClient() *http.Client }); hasClient {
 		s.GetHTTPClient().Transport = r
+	}
+
+	if len(m.Incidents) > 0 && (l.kind == "pagerduty" || l.kind == "opsgenie") {
+		return l.reportIncidents(r, m.Incidents)
 	}
 
 	text, params := l.format(m)

@@ -43,6 +43,9 @@ type Message struct {
 	Urgent bool            // a problem; not a recovery, notice or test
 	JSON   json.RawMessage // an object: the whole body for a webhook. It has "title" and "text" too
 
+	// Incidents has the same events one by one, for services that keep an incident for each alert. It may be empty.
+	Incidents []Incident
+
 	// Recipients are the Missed of an earlier attempt, or empty for all.
 	Recipients []int
 }
