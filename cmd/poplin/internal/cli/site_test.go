@@ -106,6 +106,11 @@ services:
 			files: map[string]string{"../a/compose.yaml": web, "../a/compose.override.yaml": "services: {web: {environment: [KEY=secret]}}"},
 			args:  "a.example.com --compose ../a/compose.yaml", says: "do not use compose.override.yaml",
 		},
+		"a port that is not published yet": {
+			files: map[string]string{"a/compose.yaml": "services: {web: {image: a, expose: [80]}}"},
+			args:  "a.example.com --compose a",
+			want:  map[string]string{"a/poplin.web-80.yaml": `80: "true"`, "projects/a.yaml": `"poplin.web-80.yaml"]`},
+		},
 		"a port that only the host knows": {
 			files: map[string]string{"a/prod.yml": "services: {web: {image: a, ports: ['$PORT:$PORT']}}"},
 			args:  "a.example.com --compose a/prod.yml --port 81",

@@ -1,6 +1,7 @@
 package scaffold
 
 import (
+	"bytes"
 	"fmt"
 	"path"
 	"slices"
@@ -19,6 +20,13 @@ services:
     ports: %s
     expose: ["%[3]d"]
     labels: {` + deploy.ProxyOnlyLabel + `%[3]d: "true"} # hosts refuse to publish that port
+`
+
+// guardFile is the format of that file for a port that is not published yet.
+const guardFile = `# Hosts refuse to publish this port, because it would let visitors past the site's password.
+services:
+  %q:
+    labels: {` + deploy.ProxyOnlyLabel + `%d: "true"}
 `
 
 // isNoHTTP reports whether a port is known for SSH, mail, DNS, TLS or a database.
@@ -104,7 +112,7 @@ func (w *siteWriter) closePorts() error {
 		}
 	}
 	if len(closed) == 0 {
-		return nil
+		return w.guardPort()
 	}
 
 	ports := "!reset []"
@@ -112,17 +120,40 @@ func (w *siteWriter) closePorts() error {
 		ports = "!override [" + strings.Join(kept, ", ") + "]"
 	}
 
-	file := fmt.Sprintf("poplin.%s-%d.yaml", labelOf(w.Service), w.Port)
-	w.project.Files = append(slices.Clone(w.outline.Files), file)
 	w.note("%s no longer publishes %s on the host, because visitors come through the proxy.", w.Service, strings.Join(closed, ", "))
-	return w.Create(schema.File{Path: path.Join(w.project.Path, file), Content: fmt.Appendf(nil, portsFile, w.Service, ports, w.Port)})
+	return w.addPortsFile(fmt.Appendf(nil, portsFile, w.Service, ports, w.Port))
+}
+
+// guardPort keeps later commits from publishing the port of a site with a password.
+func (w *siteWriter) guardPort() error {
+	if w.User == "" || slices.Contains(w.outline.Files, w.portsFileName()) {
+		return nil
+	}
+
+	if w.former != nil {
+		if document, _ := w.read(w.former.Meta.Place.File); !bytes.Equal(document, projectDocument(w.former)) {
+			w.note(`Give %s the label %s%d: "true", so that no commit can publish it past the password.`, w.Service, deploy.ProxyOnlyLabel, w.Port)
+			return nil
+		}
+	}
+	return w.addPortsFile(fmt.Appendf(nil, guardFile, w.Service, w.Port))
+}
+
+func (w *siteWriter) portsFileName() string {
+	return fmt.Sprintf("poplin.%s-%d.yaml", labelOf(w.Service), w.Port)
+}
+
+// addPortsFile gives the project one more compose file, which overrides the user's.
+func (w *siteWriter) addPortsFile(content []byte) error {
+	w.project.Files = append(slices.Clone(w.outline.Files), w.portsFileName())
+	return w.Create(schema.File{Path: path.Join(w.project.Path, w.portsFileName()), Content: content})
 }
 
 func (w *siteWriter) service() compose.Service {
 	return w.outline.Services[slices.IndexFunc(w.outline.Services, func(s compose.Service) bool { return s.Name == w.Service })]
 }
 
-// bypasses returns the entries that would lead strangers to the site past the proxy.
+// bypasses returns the entries that would lead visitors to the site past the proxy.
 func (w *siteWriter) bypasses() (found []compose.Port, err error) {
 	ports := w.service().Ports
 	isListed := slices.ContainsFunc(ports, func(p compose.Port) bool { return p.Target == w.Port })
