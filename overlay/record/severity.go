@@ -172,6 +172,7 @@ var table = map[ProblemCode]struct {
 	"container-bypasses-policy":   {level: warning},
 	"client-limited":              {level: warning},
 	"container-not-joined":        {level: warning, causes: removal},
+	"container-not-listening":     {level: warning},
 	"container-label":             {level: warning},
 	"container-dns":               {level: warning},
 	"container-labels-missing":    {level: warning},
@@ -196,6 +197,7 @@ var table = map[ProblemCode]struct {
 	"load-balancer-off-link":          {level: warning},
 	"device-needs-gossip":             {level: critical},
 	"load-balancer-site-ambiguous":    {level: warning},
+	"bgp-session-down":                {level: either},
 	"load-balancer-link-down":         {level: either},
 	"load-balancer-no-local-endpoint": {level: warning},
 	"dns-not-listening":               {level: either},
@@ -230,5 +232,6 @@ var table = map[ProblemCode]struct {
 
 	// Notifications.
 	"notify-incomplete": {level: warning},
+	"notifier-down":     {level: serious},
 	"notify-failed":     {level: serious},
 }

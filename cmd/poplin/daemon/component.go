@@ -123,6 +123,13 @@ func (n *node) resolveNames(ctx context.Context) error {
 	return n.saved.nodeNames.Run(ctx, names.Peers{Answers: n.live.mesh.AnswersDirectly, Sessions: n.targets.wireguard.Sessions}, n.kick)
 }
 
+func (n *node) runProbations(ctx context.Context) error {
+	return n.rollouts.Run(ctx, runner.Node{
+		Tick: cmp.Or(n.o.RolloutTick, time.Second), Kick: n.kick, LastRound: n.status.snapshot, Applied: n.status.appliedRevision,
+		Members: n.gossip.snapshot, PingGossip: n.gossip.ping, PingOverlay: n.live.paths.Ping, Upstreams: n.resolver.upstreams,
+	})
+}
+
 // restore passes on what the previous daemon has published.
 func (n *node) restore(published record.Info) {
 	n.status.restoreOutcome(published)
@@ -151,12 +158,9 @@ func (n *node) newComponents() []component {
 	absences := &containers.Absences{Node: n.o.Node, Docker: n.docker}
 	n.survey.Absent = absences.Of
 	plugins := containers.NewPluginWatcher(n.engines, n.kick)
+	listeners := &containers.Listeners{Containers: n.engines.Last, Enter: n.engines.Enter}
 	networks := &containers.OtherNetworks{Engines: n.engines}
 
-	probation := runner.Node{
-		Tick: cmp.Or(o.RolloutTick, time.Second), Kick: n.kick, LastRound: n.status.snapshot, Applied: n.status.appliedRevision,
-		Members: n.gossip.snapshot, PingGossip: n.gossip.ping, PingOverlay: paths.Ping, Upstreams: resolver.upstreams,
-	}
 	relay := delivery.NewRelay(delivery.Options{
 		ConfigDir: o.ConfigDir, Documents: n.documents.Follower, Members: n.gossip.snapshot, Kick: n.kick, Log: o.Log,
 	})
@@ -178,7 +182,7 @@ func (n *node) newComponents() []component {
 		{run: forged.Run, describe: forged.Describe},
 		{run: n.denials.Run, prepare: n.denials.Prepare, describe: n.denials.Describe, problems: n.denials.Problems},
 		{run: outside.Run, finish: outside.Finish, problems: outside.Problems},
-		{run: n.live.unserved.Run},
+		{run: n.live.unserved.Run, problems: n.live.unserved.Problems},
 		{problems: n.live.departure.Problems},
 		{run: resolver.Run, prepare: resolver.Prepare, finish: resolver.Finish, problems: resolver.Problems, describe: resolver.Describe},
 		{run: readiness.Run, problems: readiness.Problems, costly: true},
@@ -193,10 +197,11 @@ func (n *node) newComponents() []component {
 		{prepare: docker.Prepare, finish: docker.Finish, problems: docker.Problems, costly: true},
 		{prepare: absences.Prepare},
 		{run: plugins.Run, prepare: plugins.Prepare, problems: plugins.Problems, costly: true},
+		{problems: listeners.Problems, costly: true},
 		{problems: networks.Problems, costly: true, describe: networks.Describe},
-		{run: func(ctx context.Context) error { return n.rollouts.Run(ctx, probation) }, finish: n.rollouts.Finish},
+		{run: n.runProbations, finish: n.rollouts.Finish},
 		{prepare: n.metricsPort.Prepare, problems: n.metricsPort.Problems}, // it runs before there is a revision
-		{run: n.revocations.Run},                                           // status asks it also before the first round
+		{run: n.revocations.Run}, // status asks it also before the first round
 		{run: relay.Run, prepare: relay.Prepare},
 	}
 }

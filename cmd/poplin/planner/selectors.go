@@ -152,11 +152,15 @@ func (x *selectorIndex) targetPorts(node string, p record.Pod) []schema.Containe
 	return out
 }
 
-// TargetPorts returns the TCP ports of a container to which Services send connections.
-func TargetPorts(c *schema.Config, node string, p record.Pod) []schema.ContainerPort {
+// TargetPorts returns a function that lists the TCP ports of a container to which Services send connections.
+// Its first call indexes the Services.
+func TargetPorts(c *schema.Config, node string) func(record.Pod) []schema.ContainerPort {
 	var x selectorIndex
-	x.update(c)
-	return x.targetPorts(node, p)
+
+	return func(p record.Pod) []schema.ContainerPort {
+		x.update(c)
+		return x.targetPorts(node, p)
+	}
 }
 
 // tcpTargets returns the TCP ports of a pod with named ports to which a Service sends connections.

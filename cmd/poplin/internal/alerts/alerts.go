@@ -11,7 +11,9 @@
 package alerts
 
 import (
+	"io/fs"
 	"log/slog"
+	"os"
 	"slices"
 
 	"github.com/poplin-net/poplin/cmd/internal/notify"
@@ -35,10 +37,11 @@ type Options struct {
 type Alerts struct {
 	o        Options
 	notifier notifier
+	root     fs.FS // the file system of the host
 }
 
 // New returns the component.
-func New(o Options) *Alerts { return &Alerts{o: o} }
+func New(o Options) *Alerts { return &Alerts{o: o, root: os.DirFS("/")} }
 
 // Publish returns what the other nodes need to know of this node's alerts and of its notifier, or nil.
 func (a *Alerts) Publish(status api.Status) *record.Alerting {

@@ -1,10 +1,12 @@
 package alerts
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io/fs"
 	"net/http"
 	"slices"
 	"sync"
@@ -21,6 +23,8 @@ const (
 	silence = 10 * notify.Interval
 	// memory is how long the last report stays published, for them to see what it has told.
 	memory = 10 * time.Minute
+	// absence is how long an enabled notifier may stay away. systemd restarts it within seconds.
+	absence = time.Minute
 
 	maxReport  = 64 << 10
 	maxFailure = 200
@@ -31,6 +35,8 @@ type notifier struct {
 	mu     sync.Mutex
 	report notify.Report
 	heard  time.Time
+	// missed is when the notifier was first found enabled but silent, or zero.
+	missed time.Time
 }
 
 func (n *notifier) receive(r notify.Report) {
@@ -47,6 +53,30 @@ func (n *notifier) last() (r notify.Report, age time.Duration) {
 	return n.report, time.Since(n.heard)
 }
 
+// isMissing reports whether the notifier is enabled, but has not reported for too long.
+func (n *notifier) isMissing(root fs.FS) bool {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+
+	if time.Since(n.heard) <= silence || !isEnabled(root) {
+		n.missed = time.Time{}
+		return false
+	}
+
+	n.missed = cmp.Or(n.missed, time.Now())
+	return time.Since(n.missed) >= absence
+}
+
+// isEnabled reports whether systemd should run the notifier. A lab shares /etc with its machine, but has no systemd.
+func isEnabled(root fs.FS) bool {
+	if _, err := fs.Stat(root, "etc/systemd/system/multi-user.target.wants/"+notify.Program+".service"); err != nil {
+		return false
+	}
+
+	_, err := fs.Stat(root, "run/systemd/system") // sd_booted(3)
+	return err == nil
+}
+
 func (n *notifier) senders() []record.Sender {
 	r, age := n.last()
 	if age > memory {
@@ -60,8 +90,16 @@ func (n *notifier) senders() []record.Sender {
 	return senders
 }
 
-// Problems reports the targets that do not take the messages of this node.
+// Problems reports what keeps the messages of this node from arriving.
 func (a *Alerts) Problems(rounds.Snapshot) []record.Problem {
+	if a.notifier.isMissing(a.root) {
+		return []record.Problem{record.Problem{
+			Code: "notifier-down", Subject: "notifier",
+			What:   "poplin-notify is enabled, but does not run: this node sends no messages",
+			Remedy: "journalctl -u poplin-notify; to do without it: systemctl disable --now poplin-notify",
+		}.WithSeverity()}
+	}
+
 	r, age := a.notifier.last()
 
 	var out []record.Problem

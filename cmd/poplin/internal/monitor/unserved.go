@@ -28,6 +28,8 @@ type Unserved struct {
 	Kick func()
 	Log  *slog.Logger
 
+	bgp bgpSessions
+
 	mu    sync.Mutex
 	found []netip.Prefix
 }
@@ -50,7 +52,7 @@ func (u *Unserved) update() {
 		return
 	}
 
-	found := slices.Concat(u.behindFirewall(snap), ofFailedServices(snap), onlyInHeld(snap, u.Held()))
+	found := slices.Concat(u.behindFirewall(snap), ofFailedServices(snap), onlyInHeld(snap, u.Held()), u.bgp.unserved(snap))
 	if !slices.Equal(found, u.List()) {
 		u.mu.Lock()
 		u.found = found

@@ -19,6 +19,7 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/api"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/containers"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/sockets"
 	"github.com/poplin-net/poplin/cmd/poplin/revision"
 	"github.com/poplin-net/poplin/overlay/membership"
 	"github.com/poplin-net/poplin/overlay/record"
@@ -346,7 +347,7 @@ func TestClientsAreFound(t *testing.T) {
 
 	check := func(at netip.Addr, want bool) {
 		t.Helper()
-		if sockets, err := readSockets(); err != nil || hasClient(sockets, []netip.Addr{at}) != want {
+		if table, err := sockets.ReadTCP(); err != nil || hasClient(table, []netip.Addr{at}) != want {
 			t.Errorf("a client at %s: want %v; error %v", at, want, err)
 		}
 	}
