@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/poplin-net/poplin/cmd/internal/deploy"
+	"github.com/poplin-net/poplin/cmd/internal/manual"
 	"github.com/poplin-net/poplin/schema"
 )
 
@@ -48,3 +49,5 @@ func TestCommands(t *testing.T) {
 		}
 	}
 }
+
+func TestManual(t *testing.T) { manual.Write(t, newRootCommand(), "poplin-deploy-apply(1)") }

@@ -16,6 +16,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/poplin-net/poplin/cmd/internal/manual"
 	"github.com/poplin-net/poplin/cmd/poplin-notify/internal/tracker"
 	"github.com/poplin-net/poplin/overlay/record"
 )
@@ -221,3 +222,5 @@ func TestEveryUnusableStateIsKept(t *testing.T) {
 		t.Errorf("kept %q", kept)
 	}
 }
+
+func TestManual(t *testing.T) { manual.Write(t, newRootCommand(), "poplin-notify-setup(1)") }

@@ -24,7 +24,7 @@ func TestForwardsOnlyForPoplin(t *testing.T) {
 		if forwardsOnlyForPoplin(root) {
 			t.Errorf("%q without Poplin's file: got true", other)
 		}
-		root["usr/lib/sysctl.d/50-poplin.conf"] = &fstest.MapFile{Data: own}
+		root["usr/share/poplin/50-poplin.conf"] = &fstest.MapFile{Data: own}
 		if got := forwardsOnlyForPoplin(root); got != want {
 			t.Errorf("%q: got %t", other, got)
 		}

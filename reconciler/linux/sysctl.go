@@ -209,7 +209,10 @@ var forwardingLine = regexp.MustCompile(`(?m)^\s*-?net[./]ipv4[./](ip_forward|co
 // of Poplin's file in sysctl.d and no other. Such a host is not meant to be a router.
 func forwardsOnlyForPoplin(root fs.FS) bool {
 	enabledBy := map[string]bool{}
-	for _, pattern := range []string{"etc/sysctl.conf", "etc/ufw/sysctl.conf", "etc/sysctl.d/*.conf", "run/sysctl.d/*.conf", "usr/lib/sysctl.d/*.conf", "usr/local/lib/sysctl.d/*.conf"} {
+	for _, pattern := range []string{
+		"etc/sysctl.conf", "etc/ufw/sysctl.conf", "etc/sysctl.d/*.conf", "run/sysctl.d/*.conf", "usr/lib/sysctl.d/*.conf",
+		"usr/local/lib/sysctl.d/*.conf", "usr/share/poplin/50-poplin.conf",
+	} {
 		names, _ := fs.Glob(root, pattern) // fails for bad patterns only
 		for _, name := range names {
 			if text, _ := fs.ReadFile(root, name); forwardingLine.Match(text) {
