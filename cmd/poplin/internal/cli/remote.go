@@ -87,7 +87,7 @@ func forward(c *cobra.Command, h remote.Host, args []string, program Options) er
 
 	err := h.Run(ctx, c.OutOrStdout(), words...)
 	if err == nil && awaitsNewestCommit(c, args) {
-		compareWithClone(c, h)
+		err = compareWithClone(c, h)
 	}
 	if isWatching, _ := c.Flags().GetBool("watch"); isWatching && c.Context().Err() != nil {
 		return nil

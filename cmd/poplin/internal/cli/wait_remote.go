@@ -3,6 +3,7 @@ package cli
 import (
 	"cmp"
 	"encoding/json"
+	"errors"
 	"io"
 	"strings"
 
@@ -21,13 +22,14 @@ func awaitsNewestCommit(c *cobra.Command, args []string) bool {
 }
 
 // compareWithClone says which commit a host has, and warns if that is not what the user sees in the working directory.
-func compareWithClone(c *cobra.Command, h remote.Host) {
+// A forgotten push is an error.
+func compareWithClone(c *cobra.Command, h remote.Host) error {
 	clone := provision.OpenClone(c.Context(), ".")
 	if clone == nil {
-		return
+		return nil
 	}
 	if _, _, err := scaffold.ReadDocuments("."); err != nil {
-		return // the clone of something else
+		return nil // the clone of something else
 	}
 
 	var output strings.Builder
@@ -38,11 +40,16 @@ func compareWithClone(c *cobra.Command, h remote.Host) {
 	_, object, _ := strings.Cut(output.String(), "{\n") // the user's shell may have greeted
 	if err := cmp.Or(err, json.Unmarshal([]byte("{"+object), &status)); err != nil || status.Sync == nil {
 		printf(c.ErrOrStderr(), "Warning: cannot compare this clone with the commit of %s\n", h.Destination)
-		return
+		return nil
 	}
 
 	printf(c.ErrOrStderr(), "%s has %s of %s\n", status.Node, gitsync.Label(status.Sync.Revision), status.Sync.Source)
+	if clone.HasUnpushedChanges(c.Context(), status.Sync.Revision) {
+		return errors.New("your newest commit is not deployed: it has not been pushed")
+	}
+
 	if difference := clone.Difference(c.Context(), status.Sync.Revision); difference != "" {
 		printf(c.ErrOrStderr(), "Warning: %s\n", difference)
 	}
+	return nil
 }

@@ -80,6 +80,13 @@ func (c *Clone) Difference(ctx context.Context, commit string) string {
 	return ""
 }
 
+// HasUnpushedChanges reports whether a commit of the opened directory has reached neither a remote nor a host.
+// It is false if the clone lacks the host's commit.
+func (c *Clone) HasUnpushedChanges(ctx context.Context, hostCommit string) bool {
+	id := c.git(ctx, "rev-parse", "-q", "--verify", "--end-of-options", hostCommit+"^{commit}")
+	return id != "" && c.git(ctx, "rev-list", "-1", "HEAD", "--not", id, "--remotes", "--", ":(literal)"+cmp.Or(c.Prefix, ".")) != ""
+}
+
 // IsPushed reports whether a remote has all commits of the clone's branch.
 func (c *Clone) IsPushed(ctx context.Context) bool {
 	return c.git(ctx, "rev-list", "--count", "HEAD", "--not", "--remotes") == "0"
