@@ -1,8 +1,11 @@
-// Shop is the application, the visitors and the webhook of .ci/test-projects.
+// Shop is the application, the visitors and the webhook of .ci/test-projects and .ci/test-combined.
 //
 //	shop serve VERSION       answers on port 80, and dies at SIGTERM with its open requests
 //	shop visit HOST URL…     sends 100 requests a second until SIGTERM, and fails if one of them has
 //	shop webhook ADDRESS     prints the body of each request
+//	shop store FILE…         appends the body of each request to the files
+//	shop front HOST          passes each request on to a store
+//	shop order NAME URL…     sends 20 orders a second, and prints the status of each
 package main
 
 import (
@@ -30,7 +33,7 @@ const (
 func main() {
 	log.SetFlags(log.Lmicroseconds)
 
-	err := errors.New("usage: shop serve VERSION | visit HOST URL… | webhook ADDRESS")
+	err := errors.New("usage: shop serve VERSION | visit HOST URL… | webhook ADDRESS | store FILE… | front HOST | order NAME URL…")
 	switch args := os.Args[1:]; {
 	case len(args) == 2 && args[0] == "serve":
 		err = serve(args[1])
@@ -38,6 +41,12 @@ func main() {
 		err = visit(args[1], args[2:])
 	case len(args) == 2 && args[0] == "webhook":
 		err = http.ListenAndServe(args[1], http.HandlerFunc(printBody))
+	case len(args) > 1 && args[0] == "store":
+		err = store(args[1:])
+	case len(args) == 2 && args[0] == "front":
+		err = front(args[1])
+	case len(args) > 2 && args[0] == "order":
+		order(args[1], args[2:])
 	}
 	if err != nil {
 		log.Fatal(err)
