@@ -26,14 +26,14 @@ const waitHelp = `Wait until this node has reached a state:
   wait deployed [PROJECT]  all hosts run the projects of the newest commit
 
 The exit code is 4 if that takes longer than --timeout. A revision on probation
-must also be confirmed. Waiting ends early, with code 4 and the reason, if the
-revision cannot arrive: it is refused, rejected or rolled back, or the source
-cannot be fetched.
+must also be confirmed. "wait revision" ends early, with code 4 and the reason,
+if the revision cannot arrive: it is refused, rejected or rolled back, or the
+source cannot be fetched.
 
 After a boot, a node is ready with the revision that it has saved. "wait synced"
-makes "poplin sync" fetch, repeats failed fetches, and needs root. It also ends
-early if the commit is held back. If you set --timeout, it never ends early: it
-prints the reason, and waits for a correcting commit.
+makes "poplin sync" fetch, repeats failed fetches, and needs root. It ends early
+if the commit is refused, rejected, held back or rolled back. With --timeout, it
+prints the reason instead, and waits for a correcting commit.
 
 "wait deployed" fetches like "wait synced", unless --revision names the commit.
 It waits for all projects, or for the named ones, by default for 15 minutes. It
