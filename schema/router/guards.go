@@ -132,6 +132,8 @@ func (r *Route) isExceptionTo(guard *Route, path string) bool {
 		return true
 	case guard.rewrite != nil || guard.listed.Match == schema.MatchDefault:
 		return strings.TrimSuffix(path, "/") == r.prefix() || guard.image.covers(r.paths)
+	case guard.strictness < admitsUsers && !guard.Matches(path):
+		return guard.image.covers(r.paths) // a route for /Admin, beside ranges for /admin
 	}
 	return r.isNarrower(guard)
 }
