@@ -93,22 +93,29 @@ func compose(b tracker.Batch) targets.Message {
 	encoded, _ := json.Marshal(body) // never fails: it has only texts, numbers and times of this era
 	return targets.Message{
 		Title: body.Title, Text: body.Text, Urgent: lead.State == tracker.Firing, JSON: encoded, Recipients: b.Recipients,
-		Incidents: incidents(b, current),
+		Incidents: incidents(b),
 	}
 }
 
 // incidents returns the events of a full message one by one.
-func incidents(b tracker.Batch, events []tracker.Event) (out []targets.Incident) {
+func incidents(b tracker.Batch) (out []targets.Incident) {
 	if b.Form != tracker.Full {
 		return nil
 	}
 
-	for _, e := range events {
+	key := func(id record.AlertID) string { return fmt.Sprintf("poplin-%s-%08x", b.Cluster, id) }
+
+	for _, e := range tracker.Latest(b.Events) {
 		incident := targets.Incident{IsResolved: e.State == tracker.Resolved, Title: line(titled(b, headline(e)), maxTitle), Text: paragraph(e)}
 		if e.State == tracker.Firing || e.State == tracker.Resolved {
-			incident.Key = fmt.Sprintf("poplin-%s-%08x", b.Cluster, e.ID)
+			incident.Key = key(e.ID)
 		}
 		out = append(out, incident)
+
+		for _, id := range e.Replaced {
+			incident.Key = key(id)
+			out = append(out, incident)
+		}
 	}
 	return out
 }

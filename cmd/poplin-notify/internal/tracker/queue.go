@@ -29,6 +29,8 @@ type Event struct {
 	Began    time.Time      `json:"began"`
 	Ended    time.Time      `json:"ended,omitzero"`
 	Flapping bool           `json:"flapping,omitempty"`
+	// Replaced are the earlier alerts that end with this one. They get no event for their own end.
+	Replaced []record.AlertID `json:"replaced,omitempty"`
 	// Batch is the number of the message that the event was queued for.
 	Batch uint64 `json:"batch"`
 }

@@ -61,8 +61,10 @@ type watch struct {
 	Open     bool      `json:"open,omitempty"`
 	Began    time.Time `json:"began"`
 	Affected []string  `json:"affected,omitempty"`
-	Times    int       `json:"times,omitempty"` // how often it was told
-	Flapping bool      `json:"flapping,omitempty"`
+	// Replaced are the told alerts whose place this one has taken.
+	Replaced []record.AlertID `json:"replaced,omitempty"`
+	Times    int              `json:"times,omitempty"` // how often it was told
+	Flapping bool             `json:"flapping,omitempty"`
 
 	isActive bool
 	isTold   bool          // another notifier has told this appearance
@@ -320,6 +322,9 @@ func (t *Tracker) remaining(w *watch, delay time.Duration, now time.Time) (_ tim
 		if next := t.successor(w); next != nil {
 			_, isOwned := t.peers.owner(next.Alert.ID, t.Inherited, now)
 			w.Open, w.changed = !next.Open && !isOwned, now
+			if !w.Open {
+				next.replace(w)
+			}
 			return 0, false
 		}
 		if w.Flapping {
@@ -328,15 +333,6 @@ func (t *Tracker) remaining(w *watch, delay time.Duration, now time.Time) (_ tim
 		return settle - now.Sub(w.changed), !w.Alert.Notice
 	}
 	return 0, false
-}
-
-// successor returns an active alert of the same topic that has appeared later, or nil.
-func (t *Tracker) successor(w *watch) *watch {
-	isNext := func(o *watch) bool { return o.isActive && o.Alert.Topic == w.Alert.Topic && o.changed.After(w.Began) }
-	if i := slices.IndexFunc(t.Watches, isNext); i >= 0 {
-		return t.Watches[i]
-	}
-	return nil
 }
 
 func (t *Tracker) isAboutTarget(p record.Problem) bool {
@@ -356,6 +352,8 @@ func (w *watch) toggle(now time.Time) Event {
 		e.Flapping = w.Flapping
 	default:
 		e.State, e.Nodes, e.Ended, e.Flapping = Resolved, w.Affected, w.changed, w.Flapping
+		e.Replaced = w.Replaced
+		w.Replaced = nil
 		if w.Flapping {
 			w.Times, w.Flapping = 0, false
 		}
