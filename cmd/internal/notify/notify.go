@@ -46,7 +46,7 @@ type Alert struct {
 	Problem record.Problem `json:"problem"`
 	// Nodes are those that have the problem. It is empty for a problem of the whole cluster.
 	Nodes []string `json:"nodes,omitempty"`
-	// Planned says that the problem is expected for a while: its node was shut down in an orderly way.
+	// Planned says that the problem is expected for a while: its node was shut down in an orderly way, or is being added.
 	Planned bool `json:"planned,omitempty"`
 	// Notice says that this is good news, which only some targets want, and which has no end.
 	Notice bool `json:"notice,omitempty"`

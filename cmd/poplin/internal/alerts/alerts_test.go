@@ -258,3 +258,15 @@ func TestRemovedNodeDoesNotAccuseTheOthers(t *testing.T) {
 	f.publish(problems.Rank([]record.Problem{told, untold, problem("peer-failed", "node beta"), problem("node-unlisted", "host")})...)
 	f.expect(t, "node-unlisted host [alpha]", "no-endpoints service default/db []")
 }
+
+func TestNewHostMayWaitForItsCommit(t *testing.T) {
+	for applied, want := range map[string]bool{"": true, "d0": false} {
+		f := newFixture(t)
+		f.status.AppliedDigest = applied
+		f.publish(problem("node-unlisted", "host"))
+
+		if got := f.read().feed().Alerts; len(got) != 1 || got[0].Planned != want {
+			t.Errorf("after %q: got %+v", applied, got)
+		}
+	}
+}

@@ -134,7 +134,9 @@ func (c cluster) alertOf(p record.Problem, nodes ...string) notify.Alert {
 	case "certificate", "route":
 		return notify.NewAlert(p.Subject, string(p.Code), p, nodes...)
 	case "host", "class", "link", "module", "chain":
-		return notify.NewAlert(fmt.Sprint(p.Code, " ", p.Subject, " ", nodes), "", p, nodes...)
+		alert := notify.NewAlert(fmt.Sprint(p.Code, " ", p.Subject, " ", nodes), "", p, nodes...)
+		alert.Planned = p.Code == "node-unlisted" && c.status.AppliedDigest == "" // `poplin enroll` starts a host before its commit
+		return alert
 	}
 	return notify.NewAlert(fmt.Sprint(p.Code, " ", p.Subject), "", p, nodes...)
 }
