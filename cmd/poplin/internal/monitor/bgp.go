@@ -5,7 +5,7 @@ import (
 	"os"
 	"regexp"
 	"slices"
-	"sync/atomic"
+	"sync"
 	"time"
 
 	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds"
@@ -17,7 +17,9 @@ import (
 const (
 	bgpPort = 179
 	// bgpInterval is the time between two reads of the host's sockets.
-	bgpInterval = 3 * time.Second
+	bgpInterval = 2 * time.Second
+	// bgpMisses is how many reads in a row must lack a session. One can skip a socket while others come and go.
+	bgpMisses = 2
 )
 
 var birdProtocol = regexp.MustCompile(`(?m)^\s*protocol\s+bgp\s`)
@@ -27,44 +29,74 @@ type bgpSessions struct {
 	checked time.Time
 	// isExpected says that the host is known to use BGP. A pool may also be routed by other means.
 	isExpected bool
-	isDown     atomic.Bool
+	ipv4, ipv6 bgpFamily
+
+	mu   sync.Mutex
+	lost []netip.Prefix
 }
 
-// unserved returns the routed load-balancer addresses while the host has no session.
-func (b *bgpSessions) unserved(snap rounds.Snapshot) []netip.Prefix {
-	var routed []netip.Prefix
+// bgpFamily is the state of the sessions that carry the routes of one address family.
+type bgpFamily struct {
+	// hadOwn says that there has been a session between addresses of this family. Otherwise any session may carry its routes.
+	hadOwn bool
+	misses int
+}
+
+func (b *bgpSessions) familyOf(a netip.Addr) *bgpFamily {
+	if a.Is4() {
+		return &b.ipv4
+	}
+	return &b.ipv6
+}
+
+// unserved returns the routed load-balancer addresses for which the host has no session.
+func (b *bgpSessions) unserved(snap rounds.Snapshot) (lost []netip.Prefix) {
 	for _, a := range snap.Result.Outside.LoadBalancerAddresses {
-		if isRouted(snap, a.Address) {
-			routed = append(routed, netip.PrefixFrom(a.Address, a.Address.BitLen()))
+		if !isRouted(snap, a.Address) {
+			continue
+		}
+
+		if time.Since(b.checked) >= bgpInterval {
+			b.check()
+		}
+		if b.familyOf(a.Address).misses >= bgpMisses {
+			lost = append(lost, netip.PrefixFrom(a.Address, a.Address.BitLen()))
 		}
 	}
 
-	if len(routed) == 0 {
-		b.isDown.Store(false)
-	} else if time.Since(b.checked) >= bgpInterval {
-		b.check()
-	}
+	b.mu.Lock()
+	defer b.mu.Unlock()
 
-	if !b.isDown.Load() {
-		return nil
-	}
-	return routed
+	b.lost = lost
+	return lost
 }
 
 func (b *bgpSessions) check() {
-	b.checked = time.Now()
 	table, err := sockets.ReadTCP()
+	b.checked = time.Now()
 	if err != nil {
 		return
 	}
 
-	table = slices.DeleteFunc(table, func(s sockets.TCP) bool { return s.Local.Port() != bgpPort && s.Remote.Port() != bgpPort })
-	has := func(state sockets.State) bool {
-		return slices.ContainsFunc(table, func(s sockets.TCP) bool { return s.State == state })
+	connected := map[*bgpFamily]bool{}
+	for _, s := range table {
+		switch {
+		case s.Local.Port() != bgpPort && s.Remote.Port() != bgpPort:
+		case s.State == sockets.Listen:
+			b.isExpected = true
+		case s.State == sockets.Established:
+			connected[b.familyOf(s.Remote.Addr())] = true
+		}
 	}
+	b.isExpected = b.isExpected || len(connected) > 0 || birdUsesBGP()
 
-	b.isExpected = b.isExpected || has(sockets.Listen) || has(sockets.Established) || birdUsesBGP()
-	b.isDown.Store(b.isExpected && !has(sockets.Established))
+	for _, f := range []*bgpFamily{&b.ipv4, &b.ipv6} {
+		f.hadOwn = f.hadOwn || connected[f]
+		f.misses++
+		if !b.isExpected || connected[f] || (!f.hadOwn && len(connected) > 0) {
+			f.misses = 0
+		}
+	}
 }
 
 // birdUsesBGP reads BIRD's configuration, which also tells of a BIRD that has failed to start.
@@ -82,14 +114,18 @@ func isRouted(snap rounds.Snapshot, a netip.Addr) bool {
 
 // Problems reports a missing BGP session. That is critical if no other node takes the addresses over.
 func (u *Unserved) Problems(snap rounds.Snapshot) []record.Problem {
-	if !u.bgp.isDown.Load() {
+	u.bgp.mu.Lock()
+	lost := u.bgp.lost
+	u.bgp.mu.Unlock()
+
+	if len(lost) == 0 {
 		return nil
 	}
 
 	return []record.Problem{record.Problem{
 		Code: "bgp-session-down", Subject: "host",
-		Critical: slices.ContainsFunc(snap.Result.Announced, func(a netip.Addr) bool { return isRouted(snap, a) }),
-		What:     "this node cannot serve routed load-balancer addresses: the host has no BGP session",
-		Remedy:   "check the routing daemon (`birdc show protocols`) and the router; if you have removed BGP, restart poplin",
+		Critical: slices.ContainsFunc(lost, func(p netip.Prefix) bool { return slices.Contains(snap.Result.Announced, p.Addr()) }),
+		What:     "the host has no BGP session for routed load-balancer addresses such as " + lost[0].Addr().String(),
+		Remedy:   "check `birdc show protocols` and the router; to do without the session, take it out of bird.conf, and restart poplin",
 	}.WithSeverity()}
 }
