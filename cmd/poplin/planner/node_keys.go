@@ -27,11 +27,11 @@ func (c *comparison) compareTrust(before, after *schema.Config) {
 		case revoked[name].PublicKey == host.NextKey:
 			c.add(topology, "%s changes to its next key; the former one is revoked %s", name, final)
 		case revoked[name].PublicKey == host.PublicKey && after.Cluster.NodeKeys:
-			c.add(topology, "every key of %s but the one that it uses is revoked %s", name, final)
+			c.add(topology, "nodes accept only the key that %s uses now; that applies %s", name, final)
 		case before.Node(name).PublicKey != "":
 			c.add(outage, "the WireGuard key of %s is revoked: other nodes refuse it %s", name, final)
 		default:
-			c.add(topology, "every WireGuard key of %s but that of its document is revoked %s", name, final)
+			c.add(topology, "nodes accept only the WireGuard key in the document of %s; that applies %s", name, final)
 		}
 	}
 
