@@ -162,3 +162,11 @@ func TestNoRequestPassesALogin(t *testing.T) {
 		t.Errorf("only %d anonymous requests were served", served)
 	}
 }
+
+func TestLongPathBesideRanges(t *testing.T) {
+	t.Parallel()
+	long := "a/img/https%3A%2F%2Fx.test%2Fa%252Fb;w=1//c%5Cd" + strings.Repeat("A", 7000)
+	table := parsedTable(t, usualServices(t), toApp("a", "/"), toApp("a", "/admin", withRange))
+
+	startProxy(t, table).expectAnswers(map[string]string{long: long})
+}

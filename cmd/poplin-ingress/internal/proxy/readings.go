@@ -157,8 +157,7 @@ func (t *routeSet) isAmbiguous(host, path string, steps []reinterpretation, matc
 		return false
 	}
 
-	hosts := router.Hosts(host)
-	hasPatterns := slices.ContainsFunc(hosts[:], func(name string) bool { return t.sites[name] != nil && t.sites[name].hasPatterns })
+	hasPatterns := t.hasPatterns(host)
 	budget := patternBudget
 	alike := []*route{matched}
 
@@ -178,6 +177,12 @@ func (t *routeSet) isAmbiguous(host, path string, steps []reinterpretation, matc
 		alike = append(alike, found)
 		return found == nil || !found.isLike(matched)
 	})
+}
+
+// hasPatterns reports whether regular expressions choose among the routes of a host.
+func (t *routeSet) hasPatterns(host string) bool {
+	hosts := router.Hosts(host)
+	return slices.ContainsFunc(hosts[:], func(name string) bool { return t.sites[name] != nil && t.sites[name].hasPatterns })
 }
 
 // anyReading reports whether some steps can turn an escaped path into a decoded one that is bad, or into too many.

@@ -38,10 +38,13 @@ func (x *exchange) isDetour() bool {
 		return guard.Guarded || !guard.admits(x.knownClient()) || !x.route.Options.HasLoginsOf(guard.Options)
 	}
 
+	// A route that changes the URL is also compared with the patterns of other hosts.
+	meetsPatterns := x.route.rewrites() || x.route.Options.UpstreamHost != "" || x.state.routes.hasPatterns(x.host)
 	budget := patternBudget
+
 	return anyReading(x.forwarded, ofAnyPath, func(target string) bool {
 		budget -= len(target)
-		return budget < 0 || slices.ContainsFunc(guardsOf(target), keepsOut)
+		return (meetsPatterns && budget < 0) || slices.ContainsFunc(guardsOf(target), keepsOut)
 	})
 }
 
