@@ -62,7 +62,20 @@ func (h *host) checkGRPC(ctx context.Context, pod Pod, p schema.Probe) error {
 	}
 	defer response.Body.Close()
 
-	return readHealth(response)
+	if !strings.HasPrefix(response.Header.Get("Content-Type"), grpcType) {
+		return nil
+	}
+
+	body, err := io.ReadAll(io.LimitReader(response.Body, maxBody))
+	if err != nil {
+		return plainError(err)
+	}
+
+	if grpcField(response, "Status") == grpcNotFound && p.GRPC.Service != "" {
+		p.GRPC = &schema.GRPCProbe{} // a mistyped service must not hide the failure of the whole server
+		return h.checkGRPC(ctx, pod, p)
+	}
+	return readHealth(response, body)
 }
 
 func healthRequest(service string) *bytes.Reader {
@@ -73,22 +86,18 @@ func healthRequest(service string) *bytes.Reader {
 	return bytes.NewReader(append(prefix, message...))
 }
 
-func readHealth(response *http.Response) error {
-	if !strings.HasPrefix(response.Header.Get("Content-Type"), grpcType) {
-		return nil
-	}
+// grpcField returns a trailer of gRPC. A response without a message may have it in the header.
+func grpcField(response *http.Response, name string) string {
+	return cmp.Or(response.Trailer.Get("Grpc-"+name), response.Header.Get("Grpc-"+name))
+}
 
-	body, err := io.ReadAll(io.LimitReader(response.Body, maxBody))
-	if err != nil {
-		return plainError(err)
-	}
-
-	switch status := cmp.Or(response.Trailer.Get("Grpc-Status"), response.Header.Get("Grpc-Status")); status {
+func readHealth(response *http.Response, body []byte) error {
+	switch status := grpcField(response, "Status"); status {
 	case grpcNotFound, grpcUnimplemented, grpcDenied, grpcNeedsLogin:
 		return nil
 	case grpcOK:
 	default:
-		return fmt.Errorf("gRPC status %q", clip(status, 10))
+		return fmt.Errorf("gRPC status %q", clip(status+" "+grpcField(response, "Message"), 100))
 	}
 
 	if len(body) < grpcPrefix || !bytes.HasPrefix(body[grpcPrefix:], []byte(statusServing)) {

@@ -25,10 +25,13 @@ func TestGRPC(t *testing.T) {
 		switch request, _ := io.ReadAll(r.Body); string(request) {
 		case "\x00\x00\x00\x00\x04\x0a\x02up":
 			answer("\x00\x00\x00\x00\x02\x08\x01")
-		case "\x00\x00\x00\x00\x06\x0a\x04down":
+		case "\x00\x00\x00\x00\x06\x0a\x04down", "\x00\x00\x00\x00\x02\x0a\x00":
 			answer("\x00\x00\x00\x00\x02\x08\x02")
 		case "\x00\x00\x00\x00\x06\x0a\x04fail":
 			w.Header().Set("Grpc-Status", "14")
+			w.Header().Set("Grpc-Message", "no database")
+		case "\x00\x00\x00\x00\x06\x0a\x04none":
+			w.Header().Set("Grpc-Status", "12")
 		case "\x00\x00\x00\x00\x06\x0a\x04hang":
 			endProbes()
 			<-r.Context().Done()
@@ -50,8 +53,9 @@ func TestGRPC(t *testing.T) {
 	}{
 		{server, "up", ""},
 		{server, "down", "the server says that it is not serving"},
-		{server, "fail", `gRPC status "14"`},
-		{server, "unknown", ""},
+		{server, "fail", `gRPC status "14 no database"`},
+		{server, "none", ""},
+		{server, "mistyped", "the server says that it is not serving"},
 		{plain, "no gRPC", ""},
 		{server, "hang", "context canceled"},
 	} {
