@@ -38,7 +38,7 @@ type exitCode int
 
 func (c exitCode) Error() string { return fmt.Sprint("exit code ", int(c)) }
 
-const rootHelp = `Run the compose projects that the documents of the kind Project give this host.
+const rootHelp = `Run the compose files of the Projects that select this host.
 
 Switch it on with 'systemctl enable --now poplin-deploy'. That gives root on
 this host to everybody who can sign a commit. 'poplin status projects' shows
@@ -51,7 +51,7 @@ Like a commit, it waits for the host's turn.`
 
 const adoptHelp = `Take over a compose project that runs from another directory, and deploy it.
 
-Commit its Project first. The directory moves to /srv/poplin with its data,
+Commit its Project first. The directory moves below /srv/poplin with its data,
 and a link stays in its place. Volumes and images stay the same.`
 
 const ownsHelp = `Tell a script whether it must leave a compose project alone.

@@ -87,9 +87,9 @@ func (o *options) flags() *flag.FlagSet {
 	flags := flag.NewFlagSet(ingress.Program, flag.ContinueOnError)
 	flags.SetOutput(io.Discard)
 
-	flags.StringVar(&o.pod, "pod", "", "the proxy Pod, as `NAMESPACE_NAME`")
+	flags.StringVar(&o.pod, "pod", "", "the proxy Pod, as `NAMESPACE_NAME`, such as ingress_proxy-alpha")
 	flags.StringVar(&o.runDir, "run-dir", "/run/poplin", "`DIR` with the daemon's socket")
-	flags.StringVar(&o.stateDir, "state-dir", "/var/lib/poplin-ingress", "`DIR` for certificates, keys and the last table")
+	flags.StringVar(&o.stateDir, "state-dir", "/var/lib/poplin-ingress", "`DIR` for certificates, keys and the last routes")
 	flags.StringVar(&o.configDir, "config-dir", "/etc/poplin/ingress", "`DIR` with the host's certificates, passwords and DNS hook")
 	flags.BoolVar(&o.version, "version", false, "print the version")
 	return flags

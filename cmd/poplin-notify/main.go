@@ -44,7 +44,7 @@ const setupHelp = `Add a target, send it a test message, and start poplin-notify
 
 The URL is a secret, so the command asks for it, or reads it from standard
 input. It is saved only if the test succeeds, and replaces a target of the same
-name. Hosts whose targets have one name share the work.
+name. Hosts whose targets have the same name share the work.
 
   https://example.com/hook                  a webhook that gets JSON
   ntfy://ntfy.sh/TOPIC                      ntfy
@@ -211,7 +211,7 @@ func newSetupCommand(o *options) *cobra.Command {
 
 	c.Flags().StringVar(&setup.name, "name", "", "`NAME` of the target (default: its kind)")
 	c.Flags().BoolVar(&setup.commits, "commits", false, "also tell when all nodes have applied a commit")
-	c.Flags().BoolVar(&setup.heartbeat, "heartbeat", false, "call the URL at least once a minute instead")
+	c.Flags().BoolVar(&setup.heartbeat, "heartbeat", false, "call the URL at least once a minute, and send it no messages")
 	c.MarkFlagsMutuallyExclusive("heartbeat", "name")
 	c.MarkFlagsMutuallyExclusive("heartbeat", "commits")
 	return c

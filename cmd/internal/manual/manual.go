@@ -18,7 +18,12 @@ func Write(t *testing.T, root *cobra.Command, wanted ...string) {
 	t.Helper()
 	dir := cmp.Or(os.Getenv("POPLIN_TEST_MANUAL"), t.TempDir())
 
+	root.InitDefaultVersionFlag()
+	if root.HasSubCommands() {
+		root.Use = root.Name() + " COMMAND"
+	}
 	prepare(root)
+
 	if err := doc.GenManTree(root, &doc.GenManHeader{Section: "1", Source: "Poplin", Manual: "Poplin Manual"}, dir); err != nil {
 		t.Fatal(err)
 	}
