@@ -120,7 +120,8 @@ func readEnvironment(c *cobra.Command) error {
 func newRootCommand() *cobra.Command {
 	var o options
 	root := &cobra.Command{
-		Use: deploy.Program, Short: "Run the compose projects of a Poplin cluster", Long: rootHelp, SilenceUsage: true, SilenceErrors: true,
+		Use: deploy.Program, Short: "Run the compose projects of a Poplin cluster", Long: rootHelp,
+		SilenceUsage: true, SilenceErrors: true,
 		Version:           fmt.Sprint(build.Version(release), " ", runtime.Version(), " ", runtime.GOOS, "/", runtime.GOARCH),
 		CompletionOptions: cobra.CompletionOptions{DisableDefaultCmd: true},
 	}

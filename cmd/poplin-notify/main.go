@@ -118,7 +118,8 @@ func execute(ctx context.Context, args []string, stdin io.Reader, stdout, stderr
 func newRootCommand() *cobra.Command {
 	var o options
 	root := &cobra.Command{
-		Use: notify.Program, Short: "Send messages about the alerts of a Poplin cluster", Long: rootHelp, SilenceUsage: true, SilenceErrors: true,
+		Use: notify.Program, Short: "Send messages about the alerts of a Poplin cluster", Long: rootHelp,
+		SilenceUsage: true, SilenceErrors: true,
 		Version:           fmt.Sprint(version(), " ", runtime.Version(), " ", runtime.GOOS, "/", runtime.GOARCH),
 		CompletionOptions: cobra.CompletionOptions{DisableDefaultCmd: true},
 	}

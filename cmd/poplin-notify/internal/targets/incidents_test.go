@@ -8,7 +8,9 @@ import (
 )
 
 func TestEndOfAlertClosesItsIncident(t *testing.T) {
-	m := Message{Incidents: []Incident{{Key: "new", Title: "Problem", Text: "a"}, {Key: "old", IsResolved: true, Title: "Resolved", Text: "b"}}}
+	m := Message{Incidents: []Incident{
+		{Key: "new", Title: "Problem", Text: "a"}, {Key: "old", IsResolved: true, Title: "Resolved", Text: "b"},
+	}}
 
 	for scheme, want := range map[string]struct{ opens, closes string }{
 		"pagerduty": {`"event_action":"trigger","dedup_key":"new"`, `"event_action":"resolve","dedup_key":"old"`},
