@@ -224,3 +224,18 @@ func TestEveryUnusableStateIsKept(t *testing.T) {
 }
 
 func TestManual(t *testing.T) { manual.Write(t, newRootCommand(), "poplin-notify-setup(1)") }
+
+func TestEndHasTheIncidentsOfItsBeginnings(t *testing.T) {
+	of := func(events ...tracker.Event) tracker.Batch { return tracker.Batch{Cluster: "shop", Events: events} }
+	opened := compose(of(tracker.Event{ID: 2, State: tracker.Firing}, tracker.Event{ID: 1, State: tracker.Firing})).Incidents
+	closed := compose(of(tracker.Event{ID: 2, State: tracker.Resolved, Replaced: []record.AlertID{1}})).Incidents
+
+	if len(opened) != 2 || len(closed) != 2 || opened[0].Key == opened[1].Key {
+		t.Fatalf("opened %+v, closed %+v", opened, closed)
+	}
+	for i := range opened {
+		if opened[i].Key != closed[i].Key || opened[i].IsResolved || !closed[i].IsResolved {
+			t.Errorf("%+v does not close %+v", closed[i], opened[i])
+		}
+	}
+}
