@@ -264,3 +264,27 @@ func TestGroupAndFolders(t *testing.T) {
 		}
 	}
 }
+
+// TestOnlyNodesForwardAtBoot runs the command of the drop-in for systemd-sysctl below an empty root.
+func TestOnlyNodesForwardAtBoot(t *testing.T) {
+	if !strings.Contains(read(t, "package/nfpm.yaml"), "{src: systemd/sysctl.d/*, dst: /usr/share/poplin/}") {
+		t.Fatal("the package does not keep the settings out of sysctl.d")
+	}
+
+	_, command, _ := strings.Cut(read(t, "systemd-sysctl.service.d/poplin.conf"), "ExecStartPre=-")
+	boot := strings.ReplaceAll(command, " /", " ./")
+
+	script := exec.Command("sh", "-exc", `
+		install -D /dev/null usr/share/poplin/50-poplin.conf
+		`+boot+`
+		test ! -e run/sysctl.d/50-poplin.conf
+
+		install -D /dev/null etc/systemd/system/multi-user.target.wants/poplin.service
+		`+boot+`
+		test -e run/sysctl.d/50-poplin.conf`)
+	script.Dir = t.TempDir()
+
+	if output, err := script.CombinedOutput(); err != nil {
+		t.Errorf("%v:\n%s", err, output)
+	}
+}
