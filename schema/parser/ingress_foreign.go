@@ -5,13 +5,17 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"sync"
 
 	"github.com/poplin-net/poplin/schema/internal/suggest"
 )
 
 // anyOf returns an expression for alternatives, which are separated by spaces. format has the verb %s for their group.
-func anyOf(format, alternatives string) *regexp.Regexp {
-	return regexp.MustCompile(strings.Replace(format, "%s", "(?:"+strings.Join(strings.Fields(alternatives), "|")+")", 1))
+// It is compiled at its first use, because most commands need none, and would start slower.
+func anyOf(format, alternatives string) func() *regexp.Regexp {
+	return sync.OnceValue(func() *regexp.Regexp {
+		return regexp.MustCompile(strings.Replace(format, "%s", "(?:"+strings.Join(strings.Fields(alternatives), "|")+")", 1))
+	})
 }
 
 // These match the prefix of an annotation.
@@ -66,31 +70,31 @@ func (c *conversion) judgeAnnotation(a annotation, out *routeOptions) {
 		name = key
 	}
 
-	isOfController := controllerPrefix.MatchString(prefix) || strings.HasPrefix(key, "kubernetes.io/ingress") ||
+	isOfController := controllerPrefix().MatchString(prefix) || strings.HasPrefix(key, "kubernetes.io/ingress") ||
 		prefix == ownGroup || suggest.Nearest(prefix, []string{ownGroup}) != ""
 	restriction := explainRestriction(name)
 
 	switch {
-	case toolPrefix.MatchString(prefix) || key == "kubernetes.io/tls-acme":
-	case switchName.MatchString(name) && (value == "false" || value == "off"):
-	case tuningName.MatchString(name) || name == "scheme" && value == "internet-facing":
-	case optionName.MatchString(key) && restriction != "":
+	case toolPrefix().MatchString(prefix) || key == "kubernetes.io/tls-acme":
+	case switchName().MatchString(name) && (value == "false" || value == "off"):
+	case tuningName().MatchString(name) || name == "scheme" && value == "internet-facing":
+	case optionName().MatchString(key) && restriction != "":
 		c.lack(a, out, "lacks its prefix; write "+nginxPrefix+key)
-	case optionName.MatchString(key):
+	case optionName().MatchString(key):
 		out.ignore(a, "write "+nginxPrefix+key)
 	case !isOfController && restriction == "" && !restrictsAccess(key, value):
 		if suggest.EditDistance(abbreviate(key), classAnnotation) <= 2 {
 			c.warn(a.at(), "the annotation %s has no effect; did you mean %q?", a.key, classAnnotation)
 		}
-	case timeoutName.MatchString(name):
+	case timeoutName().MatchString(name):
 		out.ignore(a, "write nginx.ingress.kubernetes.io/proxy-read-timeout, proxy-send-timeout or proxy-connect-timeout")
 	case name == "app-root" || name == "from-to-www-redirect":
 		out.ignore(a, "write "+nginxPrefix+name)
-	case comfortName.MatchString(name):
+	case comfortName().MatchString(name):
 		out.ignore(a, "Poplin's proxy lacks this feature, and serves the routes without it")
 	case restriction != "":
 		c.lack(a, out, restriction)
-	case rewriteName.MatchString(name):
+	case rewriteName().MatchString(name):
 		out.patterns = true
 		c.refuse(a.at(), "the annotation %s rewrites paths or makes them patterns in a way that Poplin does not know; "+
 			"write %srewrite-target or use-regex (docs/rewrites.md)", a.key, nginxPrefix)
@@ -115,7 +119,7 @@ func (c *conversion) routeRestriction() string {
 
 	for _, key := range slices.Sorted(maps.Keys(annotations)) {
 		prefix, name, _ := strings.Cut(strings.ToLower(key), "/")
-		if backendPrefix.MatchString(prefix) && explainRestriction(name) != "" && !networkName.MatchString(name) {
+		if backendPrefix().MatchString(prefix) && explainRestriction(name) != "" && !networkName().MatchString(name) {
 			return key
 		}
 	}
@@ -128,19 +132,19 @@ func explainRestriction(name string) string {
 	const ranges = ownRangesAnnotation
 
 	switch {
-	case certificateName.MatchString(name):
+	case certificateName().MatchString(name):
 		return "asks for client certificates or TLS options, which Poplin lacks; give the backend a Service of its own, or use " + ranges
-	case loginName.MatchString(name):
+	case loginName().MatchString(name):
 		return "asks for a login, but Poplin cannot follow it; write " + nginxPrefix + "auth-url for a login server, " +
 			"or auth-type and auth-secret for a password (docs/logins.md)"
-	case rangeName.MatchString(name):
+	case rangeName().MatchString(name):
 		return "seems to restrict the clients, but Poplin does not know it; write the allowed ranges in " + ranges
-	case programName.MatchString(name):
+	case programName().MatchString(name):
 		return "adds configuration of another proxy, which may restrict access; replace it with annotations of ingress-nginx: " +
 			"auth-url, auth-response-headers, auth-type, permanent-redirect, rewrite-target or limit-rps (docs/from-traefik.md)"
-	case guardName.MatchString(name):
+	case guardName().MatchString(name):
 		return "asks for a firewall or a rate limit that Poplin lacks; remove it. A rate needs only " + nginxPrefix + "limit-rps"
-	case networkName.MatchString(name):
+	case networkName().MatchString(name):
 		return "selects the network of the routes; remove it, and use a class whose proxies are on that network"
 	}
 

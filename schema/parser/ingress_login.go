@@ -98,7 +98,7 @@ func (l *loginDraft) readIdentity(value string) error {
 	for name := range strings.SplitSeq(commentLine.ReplaceAllString(value, ""), ",") {
 		switch name = strings.TrimSpace(name); {
 		case name == "" || strings.EqualFold(name, "Set-Cookie"): // that is for the client
-		case !headerName.MatchString(name) || framingHeader.MatchString(name):
+		case !headerName.MatchString(name) || framingHeader().MatchString(name):
 			return fmt.Errorf("has %.60q, which cannot be passed on; write names of headers, separated by commas", name)
 		case len(l.Identity) == maxLoginHeaders:
 			return fmt.Errorf("has more than %d headers", maxLoginHeaders)
@@ -135,8 +135,8 @@ func (l *loginDraft) setHeader(name, value string) error {
 		return err
 	case name == "Host":
 		l.Host = template
-	case framingHeader.MatchString(name) && template == "":
-	case framingHeader.MatchString(name) || !headerName.MatchString(name):
+	case framingHeader().MatchString(name) && template == "":
+	case framingHeader().MatchString(name) || !headerName.MatchString(name):
 		return fmt.Errorf("cannot set the header %.60s; remove that line", name)
 	case len(l.Headers) == maxLoginHeaders:
 		return fmt.Errorf("has more than %d headers", maxLoginHeaders)

@@ -67,7 +67,7 @@ func notServed(scope syntax.Pointer) string {
 // decidesAccess reports whether a key is that of an annotation which selects the clients or the class of an Ingress.
 func decidesAccess(key string) bool {
 	prefix, name, _ := strings.Cut(strings.ToLower(key), "/")
-	isOfController := prefix == ownGroup || controllerPrefix.MatchString(prefix)
+	isOfController := prefix == ownGroup || controllerPrefix().MatchString(prefix)
 
 	return key == classAnnotation || (isOfController && explainRestriction(name) != "")
 }

@@ -98,7 +98,7 @@ func (c *conversion) pattern(text string, route *routeDraft, options *routeOptio
 		c.refuse(at, "the path %q looks ahead, which Go's regular expressions cannot; give each exception a route of its own", text)
 	case err != nil:
 		c.refuse(at, "the path %q is no usable regular expression: %v", text, err)
-	case strings.ContainsFunc(text, unicode.IsControl) || strings.TrimSpace(text) != text || escapeInPattern.MatchString(text):
+	case strings.ContainsFunc(text, unicode.IsControl) || strings.TrimSpace(text) != text || escapeInPattern().MatchString(text):
 		c.refuse(at, "the path %q has a control character, a final space or an escape; a pattern is compared with the decoded path", text)
 	default:
 		route.Match = schema.MatchPattern
