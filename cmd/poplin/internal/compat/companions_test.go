@@ -2,10 +2,17 @@ package compat
 
 import "testing"
 
-// TestCompatibleCompanionKeys covers the JSON that the proxy and the notifier store, exchange and send, beyond jsonTypes.
+// TestCompatibleCompanionKeys covers the JSON that the proxy, the notifier and the deployer store, exchange and send, beyond jsonTypes.
 func TestCompatibleCompanionKeys(t *testing.T) {
 	var keys []string
 	for name, qualified := range map[string]string{
+		"deploy-feed":         "cmd/internal/deploy.Feed",
+		"deploy-report":       "cmd/internal/deploy.Report",
+		"deploy-manifest":     "cmd/internal/deploy.Manifest",
+		"deploy-state":        "cmd/poplin-deploy/internal/project.state",
+		"deploy-inventory":    "cmd/poplin-deploy/internal/files.inventory",
+		"ingress-histories":   "cmd/poplin-ingress.savedHistories",
+		"ingress-notes":       "cmd/poplin-ingress/internal/certificates.notes",
 		"ingress-access-log":  "cmd/poplin-ingress/internal/proxy.accessLine",
 		"ingress-peer-index":  "cmd/poplin-ingress/internal/certificates.index",
 		"ingress-peer-answer": "cmd/poplin-ingress/internal/certificates.answer",

@@ -89,6 +89,7 @@ func configOf(t *testing.T, files []schema.File) ([]byte, schema.Diagnostics) {
 	documents := map[string]any{
 		"cluster": c.Cluster, "nodes": c.Nodes, "subnets": c.Subnets, "pods": c.Pods, "services": c.Services, "slices": c.Slices,
 		"policies": c.Policies, "namespaces": c.Namespaces, "routes": c.Routes, "certificates": c.Certificates,
+		"projects": c.Projects, "secrets": c.Secrets,
 	}
 	documents["fields"] = expand(reflect.ValueOf(documents))
 

@@ -80,6 +80,21 @@ var jsonTypes = map[string]string{
 	"gossip-proposal": "overlay/record.Proposal", "gossip-ack": "overlay/record.Ack", "gossip-summary": "overlay/record.Summary",
 	"gossip-metadata": "overlay/record.Metadata",
 
+	"projects":          "cmd/poplin/api.Projects",
+	"projects-question": "cmd/poplin/internal/projects.question",
+	"projects-turn":     "cmd/poplin/internal/projects.turnAnswer",
+	"projects-drain":    "cmd/poplin/internal/projects.drainAnswer",
+	"projects-status":   "cmd/poplin/internal/projects.statusAnswer",
+	"routes-question":   "cmd/poplin/internal/proxies.surveyQuestion",
+	"routes-answer":     "cmd/poplin/internal/proxies.surveyAnswer",
+
+	// A laptop exchanges these with hosts, which may have another release.
+	"remote-init":         "cmd/poplin/internal/cli.initRequest",
+	"remote-enroll":       "cmd/poplin/internal/cli.enrollRequest",
+	"remote-host":         "cmd/poplin/internal/delivery/provision.Host",
+	"remote-setup":        "cmd/poplin/internal/cli.setupRequest",
+	"remote-setup-answer": "cmd/poplin/internal/cli.setupAnswer",
+
 	"discovery": "cmd/poplin/internal/scraping.group",
 
 	"ui-answer":   "cmd/poplin/internal/ui.answer",

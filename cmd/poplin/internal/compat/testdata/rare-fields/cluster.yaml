@@ -6,21 +6,23 @@ metadata:
 spec:
   podCIDRs: [10.244.0.0/16]
   serviceCIDRs: [10.96.0.0/16]
-  loadBalancerCIDRs: [203.0.113.0/28]
+  loadBalancerCIDRs: [203.0.113.0/28, 192.0.2.240/29]
+  loadBalancerZones: [{range: 192.0.2.240/29, zones: [home]}]
   loadBalancerRoutedCIDRs: [203.0.113.0/28]
   metrics: {port: 8287, allowFrom: [192.0.2.9/32]}
-  overlay: {clientPort: 4500}
+  overlay: {backend: wireguard, mesh: true}
   guardedLinks: uplinks
   networkPolicy: enforce
   alerts: {deniedFor: 10m}
   ingress:
     acme: {server: "https://acme.example/directory", email: admin@example.com, reissue: "2026-12-29"}
-    classes: [{name: private, default: true, challenge: dns-01, trustedProxies: [192.0.2.9/32], proxyProtocol: true, accessLog: true}]
+    classes:
+      - {name: private, default: true, challenge: dns-01, trustedProxies: [192.0.2.9/32], proxyProtocol: true, accessLog: true, nodeClients: true}
   rollout: {protect: ["vpn.example.com:443", "192.0.2.9:22"]}
 ---
 apiVersion: poplin/v1alpha1
 kind: Node
-metadata: {name: node-1}
+metadata: {name: node-1, labels: {topology.kubernetes.io/zone: home}}
 spec: {addresses: [192.0.2.1], publicKey: "222222222222222222222222222222222222222222A="}
 ---
 apiVersion: poplin/v1alpha1
