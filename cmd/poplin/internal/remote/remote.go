@@ -162,7 +162,7 @@ func (s *session) passMessage(line string) error {
 }
 
 // ErrOldRelease means that the host lacks the command `poplin remote`.
-var ErrOldRelease = errors.New("this needs a release of Poplin after 0.3.0 there")
+var ErrOldRelease = errors.New("this needs Poplin 0.4.0 or later there")
 
 // explain turns the outcome of ssh into an error for the user.
 func (s *session) explain(err error) error {
