@@ -17,6 +17,7 @@ import (
 // TestLinksResolve checks the relative links in all Markdown files, and the
 // pages of the manual that messages, units and alerts name.
 func TestLinksResolve(t *testing.T) {
+	t.Parallel()
 	broken, total := brokenLinks(t, os.DirFS("../.."))
 	for _, link := range broken {
 		t.Error(link)

@@ -32,6 +32,7 @@ import (
 //	recovered    the visitor gets through, the check and the page are green, and the next message only ends alerts
 //	quiet        since the row began, none of the three has said anything, and the visitor gets through
 func TestGreen(t *testing.T) {
+	t.Parallel()
 	needNamespaces(t)
 	table, err := txtar.ParseFile("testdata/green.txtar")
 	must(t, err)

@@ -21,6 +21,7 @@ const (
 // TestHouseRules checks every file against the rules of CONTRIBUTING.md that a
 // program can check.
 func TestHouseRules(t *testing.T) {
+	t.Parallel()
 	for _, p := range listPackages(t) {
 		if p.Doc == "" && !documentedByTest(p) {
 			t.Errorf("%s has no package comment", p.name())
@@ -37,6 +38,7 @@ func TestHouseRules(t *testing.T) {
 // TestTopLevel checks that there are no new top-level folders: they show the
 // architecture.
 func TestTopLevel(t *testing.T) {
+	t.Parallel()
 	folders := map[string]bool{}
 	for _, p := range listPackages(t) {
 		first, _, _ := strings.Cut(p.name(), "/")

@@ -341,6 +341,7 @@ func listPackages(t *testing.T) []listedPackage {
 
 // TestImportTable checks all imports against the rules, except those of tests.
 func TestImportTable(t *testing.T) {
+	t.Parallel()
 	seen := map[string]bool{}
 	for _, p := range listPackages(t) {
 		i := slices.IndexFunc(importRules, func(r importRule) bool { return r.pkg == p.name() })

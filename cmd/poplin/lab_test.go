@@ -64,6 +64,7 @@ func timeoutOf(figure time.Duration) time.Duration { return max(timeoutFactor*fi
 //
 // In code and eventually, lab is poplin lab too. TestLab/NAME runs one script.
 func TestLab(t *testing.T) {
+	t.Parallel()
 	needNamespaces(t)
 	testscript.Run(t, labParams("testdata/lab"))
 }
@@ -128,11 +129,14 @@ func needNamespaces(t *testing.T) {
 	if testing.Short() {
 		t.Skip("-short: needs network namespaces")
 	}
-	t.Setenv("XDG_RUNTIME_DIR", shortTempDir(t))
-	const name = "probe"
-	cmd := exec.Command("poplin", "lab", "up", "--name", name, "--no-daemon", "--detach", "--nodes", "1")
-	out, err := cmd.CombinedOutput()
-	_, downErr := lab.Down(name)
+
+	up := exec.Command("poplin", "lab", "up", "--no-daemon", "--detach", "--nodes", "1")
+	down := exec.Command("poplin", "lab", "down")
+	up.Env = append(os.Environ(), "POPLIN_NAME=probe", "XDG_RUNTIME_DIR="+shortTempDir(t))
+	down.Env = up.Env
+
+	out, err := up.CombinedOutput()
+	downErr := down.Run()
 	if err == nil && downErr == nil {
 		return
 	}

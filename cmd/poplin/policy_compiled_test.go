@@ -21,6 +21,7 @@ import (
 // TestCompiledPolicies compares the model with the rules that nodes compile, for the scenarios and
 // 1,000 random worlds. Each part changes one cluster from world to world, as revisions do.
 func TestCompiledPolicies(t *testing.T) {
+	t.Parallel()
 	const parts, seeds = 4, 1000
 	perPart := uint64(seeds / parts)
 	if testing.Short() {

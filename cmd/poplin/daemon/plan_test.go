@@ -32,9 +32,22 @@ func TestPlanTellsTheTruth(t *testing.T) {
 		seeds = 100
 	}
 
+	counts := make([]map[string]int, seeds)
+	t.Run("seed", func(t *testing.T) {
+		for seed := range uint64(seeds) {
+			t.Run(fmt.Sprint(seed), func(t *testing.T) {
+				t.Parallel()
+				counts[seed] = map[string]int{}
+				pushRandomCommits(t, rand.New(rand.NewPCG(seed, 0)), counts[seed])
+			})
+		}
+	})
+
 	seen := map[string]int{}
-	for seed := range uint64(seeds) {
-		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) { pushRandomCommits(t, rand.New(rand.NewPCG(seed, 0)), seen) })
+	for _, ofSeed := range counts {
+		for what, count := range ofSeed {
+			seen[what] += count
+		}
 	}
 
 	t.Log(seen)

@@ -272,6 +272,7 @@ func (r removal) restartAfterwards(n *revokingNode) {
 
 // TestRevocationHolds removes a member under each fault, with all else drawn at random. POPLIN_TEST_SEED draws other cases.
 func TestRevocationHolds(t *testing.T) {
+	t.Parallel()
 	seed, _ := strconv.ParseUint(os.Getenv("POPLIN_TEST_SEED"), 10, 64)
 	cases := 3 * len(removalFaults)
 	if os.Getenv("POPLIN_TEST_LONG") == "1" {

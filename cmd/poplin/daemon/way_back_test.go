@@ -179,6 +179,7 @@ func TestNoReturnToAFreedAddress(t *testing.T) {
 
 // TestPlanNamesEverySetting checks that a plan has a line for each changed field of the Cluster.
 func TestPlanNamesEverySetting(t *testing.T) {
+	t.Parallel()
 	changes, _ := readChanges(t)
 	for _, c := range changes {
 		field, isSetting := strings.CutPrefix(strings.Fields(c.name)[0], "Cluster.spec.")

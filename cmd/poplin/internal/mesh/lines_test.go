@@ -38,6 +38,7 @@ func TestLateNATIsLeftByAnotherPort(t *testing.T) {
 }
 
 func TestLastingFaultCostsFewShortTries(t *testing.T) {
+	t.Parallel()
 	for name, cause := range map[string]func(*internet, *site){
 		"blocked port": func(_ *internet, s *site) { s.blocksPort = true },
 		"only IPv6":    func(w *internet, s *site) { s.unreachable[w.relays[0].Endpoints[0]] = true },
@@ -99,6 +100,7 @@ func TestOverloadedNodePingsLessAndWaitsLonger(t *testing.T) {
 }
 
 func TestTrafficWorksOrStatusSaysSo(t *testing.T) {
+	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
 		w := newInternet(rapid.IntRange(1, 3).Draw(t, "relays"))
 

@@ -124,6 +124,7 @@ func (o *observer) expect(t *testing.T, name, text string) {
 }
 
 func TestSustainedLossIsReported(t *testing.T) {
+	t.Parallel()
 	const far, near = "198.51.100.1:51820", "192.168.1.11:51820"
 	type shares = map[string]float64
 
@@ -226,6 +227,7 @@ func TestDelaysAndRestartsAreNoLoss(t *testing.T) {
 }
 
 func TestClosedAdvertisedPortIsReported(t *testing.T) {
+	t.Parallel()
 	for name, c := range map[string]struct {
 		advertised, other string
 		closedFor         time.Duration

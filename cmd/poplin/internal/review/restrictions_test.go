@@ -118,6 +118,7 @@ func TestNoTypoOpensAPathUnnoticed(t *testing.T) {
 		"login":     edited(ranges, "nginx.ingress.kubernetes.io/auth-type: basic"),
 	} {
 		t.Run(name, func(t *testing.T) {
+			t.Parallel()
 			all, openings, held := typos(before), 0, 0
 			for _, after := range all {
 				c, err := changeOf(before, after)

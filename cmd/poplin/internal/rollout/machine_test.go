@@ -10,6 +10,7 @@ import (
 )
 
 func TestRandomSchedules(t *testing.T) {
+	t.Parallel()
 	schedules := uint64(1_000)
 	if os.Getenv("POPLIN_TEST_LONG") == "1" {
 		schedules = 10_000
@@ -72,6 +73,7 @@ func TestRandomSchedules(t *testing.T) {
 }
 
 func TestHarmIsUndoneEverywhere(t *testing.T) {
+	t.Parallel()
 	for seed := range uint64(300) {
 		m := newModel(t, seed)
 		h := m.randomHarm()
@@ -88,6 +90,7 @@ func TestHarmIsUndoneEverywhere(t *testing.T) {
 }
 
 func TestCorrectChangeSurvivesOneDeath(t *testing.T) {
+	t.Parallel()
 	for seed := range uint64(300) {
 		m := newModel(t, seed)
 		m.push(harm{})
@@ -182,6 +185,7 @@ func TestOutdatedRefusalFailsNoAttempt(t *testing.T) {
 }
 
 func TestMeshWaitsForLateNode(t *testing.T) {
+	t.Parallel()
 	for seed := range uint64(200) {
 		m := newModel(t, seed)
 		late := m.anyNode()

@@ -40,7 +40,7 @@ func TestMain(m *testing.M) {
 	os.Setenv("GIT_CONFIG_NOSYSTEM", "1")
 	_, _ = x509.SystemCertPool() // Go must not cache the SSL_CERT_FILE of a test
 
-	_ = flag.Set("test.parallel", "4") // the tests mostly wait for the disk
+	_ = flag.Set("test.parallel", "8") // the tests mostly wait for the disk
 	os.Exit(m.Run())
 }
 
