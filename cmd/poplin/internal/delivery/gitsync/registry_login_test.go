@@ -123,10 +123,13 @@ func TestHangingCredentialHelper(t *testing.T) {
 	t.Setenv("DOCKER_CONFIG", r.bin+"/docker")
 	check(t, os.WriteFile(r.bin+"/docker-credential-slow", []byte(hangingHelper), 0o755))
 
+	// The log has only the first cause, so the first try must reach the helper. Parsing the system's authorities could use up its time.
+	t.Setenv("SSL_CERT_FILE", os.DevNull)
+
 	o := r.options("")
 	o.URL = "oci://" + r.host + "/net:main"
 	o.Interval = time.Millisecond
-	o.patience = 120 * time.Millisecond
+	o.patience = 480 * time.Millisecond
 	a := start(t, o)
 	eventually(t, "a pull without the helper", func() bool { return a.status().Revision == first && exists(r.bin+"/helpers") })
 
