@@ -17,7 +17,13 @@ spec:
   ingress:
     acme: {server: "https://acme.example/directory", email: admin@example.com, reissue: "2026-12-29"}
     classes:
-      - {name: private, default: true, challenge: dns-01, trustedProxies: [192.0.2.9/32], proxyProtocol: true, accessLog: true, nodeClients: true}
+      - name: private
+        default: true
+        challenge: dns-01
+        trustedProxies: [192.0.2.9/32]
+        proxyProtocol: true
+        accessLog: true
+        nodeClients: true
   rollout: {protect: ["vpn.example.com:443", "192.0.2.9:22"]}
 ---
 apiVersion: poplin/v1alpha1
