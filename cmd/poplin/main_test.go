@@ -4,6 +4,7 @@ import (
 	"flag"
 	"os"
 	"runtime"
+	"runtime/debug"
 	"slices"
 	"strconv"
 	"strings"
@@ -21,6 +22,12 @@ func TestMain(m *testing.M) {
 	// The scripts of the lab mostly wait, above all for the quiet period, so more
 	// of them can run in parallel. A flag on the command line overrides this.
 	_ = flag.Set("test.parallel", strconv.Itoa(min(4*runtime.NumCPU(), 12)))
+
+	// The tests of policies and of the source would spend much of their time collecting garbage. The programs keep the default.
+	if strings.HasSuffix(os.Args[0], ".test") {
+		debug.SetGCPercent(400)
+	}
+
 	hosttest.Main(m, map[string]func(){
 		"poplin": mainWithClock, "answer": answer, "talk": talk, "forge": forge, "notified": notified, "harm": harm, "names": names,
 		"churn": churn, "changes": changes, "flood": flood, "firewall": firewall, "curl": curl, "dig": dig, "jq": jq, "ncat": ncat, "sniff": sniff, "tables": tables,

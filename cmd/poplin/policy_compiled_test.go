@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"net/netip"
-	"runtime/debug"
 	"slices"
 	"testing"
 
@@ -27,10 +26,6 @@ func TestCompiledPolicies(t *testing.T) {
 	if testing.Short() {
 		perPart /= 10
 	}
-
-	// With its small heap, the test would spend much of its time collecting garbage.
-	percent := debug.SetGCPercent(800)
-	t.Cleanup(func() { debug.SetGCPercent(percent) })
 
 	t.Run("scenarios", func(t *testing.T) {
 		t.Parallel()

@@ -7,7 +7,6 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
-	"runtime/debug"
 	"strings"
 	"testing"
 
@@ -22,7 +21,6 @@ const recordPackage = "github.com/poplin-net/poplin/overlay/record"
 // TestProblemTable compares the table in overlay/record/severity.go with the source and the docs.
 func TestProblemTable(t *testing.T) {
 	t.Parallel()
-	defer debug.SetGCPercent(debug.SetGCPercent(400)) // the syntax and the types stay in memory, so collections find little
 
 	all, err := packages.Load(&packages.Config{Mode: packages.LoadSyntax, Dir: "../.."}, "./...")
 	if err != nil || packages.PrintErrors(all) > 0 {
