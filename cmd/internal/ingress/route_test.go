@@ -93,3 +93,18 @@ func TestRouteOfRelease030OpensWhole(t *testing.T) {
 		t.Errorf("got %s", again)
 	}
 }
+
+func TestRouteOfRelease040OpensWhole(t *testing.T) {
+	const saved = `{"document":"default/a","host":"a.test","match":"prefix","path":"/a","backend":"default/a:http","refused":true,` +
+		`"inner":{"document":"default/a","host":"a.test","match":"pattern","path":"/a/(.*)","standIn":"/a","backend":"default/a:http",` +
+		`"options":{"rateLimit":{"perSecond":5},"password":{"realm":"Staff","secret":"default/users"},"rewrite":"/${1}"},"guarded":true}}`
+
+	var route Route
+	var again json.RawMessage
+	convert(t, json.RawMessage(saved), &route)
+	convert(t, route, &again)
+
+	if route.Refused || route.Options.Password == nil || string(again) != saved {
+		t.Errorf("got %s", again)
+	}
+}

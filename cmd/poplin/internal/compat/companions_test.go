@@ -2,7 +2,7 @@ package compat
 
 import "testing"
 
-// TestCompatibleCompanionKeys covers the JSON that the proxy, the notifier and the deployer store, exchange and send, beyond jsonTypes.
+// TestCompatibleCompanionKeys covers the JSON that sync, the proxy, the notifier and the deployer store, exchange and send, beyond jsonTypes.
 func TestCompatibleCompanionKeys(t *testing.T) {
 	var keys []string
 	for name, qualified := range map[string]string{
@@ -20,6 +20,7 @@ func TestCompatibleCompanionKeys(t *testing.T) {
 		"notify-report":       "cmd/internal/notify.Report",
 		"notify-state":        "cmd/poplin-notify.savedState",
 		"notify-webhook":      "cmd/poplin-notify.webhookBody",
+		"sync-pulled":         "cmd/poplin/internal/delivery/gitsync.pullRecord",
 	} {
 		keys = append(keys, jsonKeys(name, lookup(t, qualified).Type())...)
 	}

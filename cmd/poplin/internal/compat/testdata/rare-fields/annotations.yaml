@@ -34,6 +34,7 @@ metadata:
     nginx.ingress.kubernetes.io/proxy-send-timeout: "90"
     nginx.ingress.kubernetes.io/backend-protocol: HTTPS
     nginx.ingress.kubernetes.io/upstream-vhost: nas.lan
+    nginx.ingress.kubernetes.io/x-forwarded-prefix: /nas
 spec:
   rules:
     - host: nas.example.org
@@ -48,4 +49,16 @@ metadata:
 spec:
   rules:
     - host: former.example.org
+      http: {paths: [{path: /, pathType: Prefix, backend: {service: {name: nas, port: {number: 80}}}}]}
+---
+apiVersion: networking.k8s.io/v1
+kind: Ingress
+metadata:
+  name: paused
+  annotations:
+    nginx.ingress.kubernetes.io/temporal-redirect: https://status.example.org/
+    nginx.ingress.kubernetes.io/temporal-redirect-code: "307"
+spec:
+  rules:
+    - host: paused.example.org
       http: {paths: [{path: /, pathType: Prefix, backend: {service: {name: nas, port: {number: 80}}}}]}

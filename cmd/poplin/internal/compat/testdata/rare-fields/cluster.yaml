@@ -29,7 +29,7 @@ spec:
 apiVersion: poplin/v1alpha1
 kind: Node
 metadata: {name: node-1, labels: {topology.kubernetes.io/zone: home}}
-spec: {addresses: [192.0.2.1], publicKey: "222222222222222222222222222222222222222222A="}
+spec: {addresses: [192.0.2.1], advertise: "home.example.net:4500", publicKey: "222222222222222222222222222222222222222222A="}
 ---
 apiVersion: poplin/v1alpha1
 kind: Subnet
@@ -53,6 +53,7 @@ spec:
       ports:
         - {name: http, containerPort: 8080, hostPort: 80}
         - {containerPort: 5353, protocol: UDP, hostPort: 5353, hostIP: 192.0.2.1}
+      readinessProbe: {grpc: {port: 9090, service: shop.Orders}}
 ---
 apiVersion: v1
 kind: Pod

@@ -1,0 +1,52 @@
+package project
+
+import (
+	"maps"
+	"slices"
+	"testing"
+)
+
+// Release 0.4.0 has stored these digests. With others, an upgrade would replace all containers and run finished migrations again.
+func TestCompatibleDigests(t *testing.T) {
+	const project = `
+  db: {image: db, environment: {B: "2", A: "1"}, volumes: [{type: volume, source: data, target: /data}]}
+  migrate: {image: job, command: [migrate, up], depends_on: {db: {condition: service_started}}}
+  web: {image: web, networks: {poplin: null}, healthcheck: {test: [CMD, check]}, depends_on: {
+    db: {condition: service_started, restart: true}, migrate: {condition: service_completed_successfully}}}
+networks: {poplin: {name: poplin, external: true}}
+volumes: {data: {name: shop_data}}`
+
+	want := map[string]string{
+		"the target":       "feb8d867bd970455e2e6cf8f4065c333",
+		"db":               "ff0b718c71319053299ec554d0627ac7",
+		"migrate":          "f8574171be44e29059b4b60515d73b8a",
+		"web":              "27813bb9922d267fe1834d61df8c3250",
+		"volume shop_data": "8babb87d91a3eb90e53d745c8c14eb8a",
+	}
+
+	simulate(t, func(t *testing.T, f *fake) {
+		plan, err := f.prepare(project, Request{})
+		f.must(err)
+
+		got := map[string]string{"the target": plan.Target.Digest()}
+		maps.Copy(got, plan.Definitions)
+		for _, service := range plan.Services {
+			got[service.Name] = service.Digest
+		}
+
+		if !maps.Equal(got, want) {
+			t.Errorf("got %#v", got)
+		}
+	})
+}
+
+func TestCompatibleSecrets(t *testing.T) {
+	simulate(t, func(t *testing.T, f *fake) {
+		f.write(f.path("private/secrets.json"), `["correct horse", "battery staple"]`)
+		f.open("shop")
+
+		if !slices.Equal(f.secrets, []string{"correct horse", "battery staple"}) {
+			t.Errorf("got %q", f.secrets)
+		}
+	})
+}
