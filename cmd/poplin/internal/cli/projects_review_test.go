@@ -58,6 +58,7 @@ func TestValidateProjects(t *testing.T) {
 		{"tags", web("build: .., env_file: ../a") + override("build: !reset null, env_file: !override [a]"), valid},
 		{"replaced mount", web("volumes: [../a:/a]") + override("volumes: [./a:/a]"), valid},
 		{"other profile", main("services: {web: {}, dev: {profiles: [dev], build: ..}}"), valid},
+		{"dropped ports file", write("poplin.web-80.yaml", "services: {web: {}}"), "warning: without poplin.web-80.yaml"},
 		{"disabled pod", web("profiles: [dev]"), `warning: the service web needs the profile "dev"`},
 		{"pods", spec(`s/\[web/[wbe/`), `no service "wbe"; did you mean "web"`},
 		{"jobs", spec("s/pods:/jobs: [migrate], &/"), `no service "migrate"`},

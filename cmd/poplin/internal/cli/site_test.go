@@ -225,3 +225,26 @@ func TestSiteAddHeedsGit(t *testing.T) {
 	}
 	must(t, exec.Command("git", "check-ignore", "a/prod.env").Run())
 }
+
+func TestSiteAddFollowsProfiles(t *testing.T) {
+	inWebCluster(t, map[string]string{"../a/conf/a": "", "../a/compose.yaml": `
+services:
+  web: {profiles: [app], ports: ["8080:80"]}
+  db: {profiles: [data], ports: ["5432:5432"]}
+  tool: {profiles: [debug], volumes: ["./conf:/conf"]}`})
+	args := addSite("a.example.com --compose ../a --user ada")
+	expectCommand(t, exitUsage, `off: "app", "data", "debug". To use one, add it to COMPOSE_PROFILES`, args...)
+
+	must(t, os.WriteFile("../a/.env", []byte("COMPOSE_PROFILES=*"), 0o600))
+	expectCommand(t, exitUsage, `beside it: "conf"`, args...)
+
+	must(t, os.WriteFile("../a/.env", []byte(`COMPOSE_PROFILES="app, data"`), 0o600))
+	expectCommand(t, exitDone, `db still publishes "5432:5432"`, args...)
+	expectCommand(t, exitDone, "Kept sites/", args...)
+	expectCommand(t, exitDone, "", "validate", "--strict", ".")
+
+	if document := filesHere(t)["projects/a.yaml"]; !strings.Contains(document, `profiles: ["app", "data"]`) {
+		t.Errorf("the Project is:\n%s", document)
+	}
+	expectCommand(t, exitUsage, "add it to spec.profiles", addSite("b.example.com --compose compose/a --service tool")...)
+}

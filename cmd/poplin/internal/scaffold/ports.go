@@ -61,16 +61,18 @@ func (w *siteWriter) chooseService() error {
 	}
 
 	switch {
+	case len(names) == 0:
+		return fmt.Errorf("the project starts no service%s", w.profilesHint())
 	case w.Service != "" && !slices.Contains(names, w.Service):
-		return fmt.Errorf("--service: the project starts no service %q, but: %s", w.Service, strings.Join(names, ", "))
+		return fmt.Errorf("--service: the project starts no service %q, but: %s%s", w.Service, strings.Join(names, ", "), w.profilesHint())
 	case len(choices) > 1:
 		return fmt.Errorf("several ports could serve the site; choose one:\n%s", strings.Join(flags, "\n"))
 	case len(choices) == 1:
 		w.Service = choices[0].service
 		w.Port = choices[0].port
 	case w.Service == "" || w.Port == 0:
-		return fmt.Errorf("the compose file does not tell who serves HTTP; add --service (%s) and --port, the port in the container",
-			strings.Join(names, ", "))
+		return fmt.Errorf("the compose file does not tell who serves HTTP; add --service (%s) and --port, the port in the container%s",
+			strings.Join(names, ", "), w.profilesHint())
 	}
 
 	if mode := w.service().NetworkMode; mode != "" && mode != "bridge" {
@@ -78,6 +80,19 @@ func (w *siteWriter) chooseService() error {
 			w.Service, mode)
 	}
 	return nil
+}
+
+// profilesHint returns a line that says how to start further services, if there are any.
+func (w *siteWriter) profilesHint() string {
+	if len(w.outline.Inactive) == 0 {
+		return ""
+	}
+
+	setting := "COMPOSE_PROFILES in the project's .env"
+	if w.former != nil {
+		setting = fmt.Sprintf("spec.profiles of the Project at %s", w.former.Meta.Place)
+	}
+	return fmt.Sprintf("\nThese profiles are off: %s. To use one, add it to %s", quoteAll(w.outline.Inactive), setting)
 }
 
 // closePorts takes the port of the site, and those that the proxy needs, off the host. The user's files stay as they are.
@@ -121,6 +136,7 @@ func (w *siteWriter) closePorts() error {
 	}
 
 	w.note("%s no longer publishes %s on the host, because visitors come through the proxy.", w.Service, strings.Join(closed, ", "))
+	w.note("From now on, change its ports in %s: those in the other files have no effect.", w.portsFileName())
 	return w.addPortsFile(fmt.Appendf(nil, portsFile, w.Service, ports, w.Port))
 }
 

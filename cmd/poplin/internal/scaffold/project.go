@@ -35,7 +35,7 @@ func (w *siteWriter) readProject(ctx context.Context) error {
 		return err
 	}
 
-	w.project = schema.Project{Path: l.inTree}
+	w.project = schema.Project{Path: l.inTree, Profiles: w.outline.Profiles}
 	if !slices.Equal(w.outline.Files, deploy.DefaultFiles(l.has)) {
 		w.project.Files = w.outline.Files
 	}
@@ -243,6 +243,9 @@ func projectDocument(p *schema.Project) []byte {
 	out = fmt.Appendf(out, "  path: %q\n", p.Path)
 	if len(p.Files) > 0 {
 		out = fmt.Appendf(out, "  files: [%s]\n", quoteAll(p.Files))
+	}
+	if len(p.Profiles) > 0 {
+		out = fmt.Appendf(out, "  profiles: [%s] # in place of COMPOSE_PROFILES\n", quoteAll(p.Profiles))
 	}
 	if p.ComposeName != "" {
 		out = fmt.Appendf(out, "  composeName: %q\n", p.ComposeName)

@@ -29,6 +29,8 @@ type Outline struct {
 	Files []string
 	// Services are the enabled ones, sorted by name.
 	Services []Service
+	// Profiles are those of the services that the Project selects, or else COMPOSE_PROFILES. Inactive are the other ones.
+	Profiles, Inactive []string
 	// Chosen are the files that COMPOSE_FILE names.
 	Chosen []string
 	// EnvFiles and Secrets may have passwords, and Paths are the other files that the project names. None need exist.
@@ -67,6 +69,10 @@ func ReadOutline(dir string, p *schema.Project, work *clone.WorkTree, dotEnv []b
 
 	c := newProjectChecker(p, work)
 	c.interpolate = inputs.Expand
+	if len(p.Profiles) == 0 {
+		c.profiles = strings.Fields(strings.ReplaceAll(inputs.Expand("${COMPOSE_PROFILES:-}"), ",", " "))
+	}
+
 	c.check(dir)
 	if c.found.Errors() > 0 {
 		return Outline{}, sorted(c.found)
@@ -84,14 +90,23 @@ func ReadOutline(dir string, p *schema.Project, work *clone.WorkTree, dotEnv []b
 	}
 
 	for _, name := range slices.Sorted(maps.Keys(c.services)) {
-		if s := c.services[name]; c.isEnabled(s) {
+		s := c.services[name]
+		if c.isEnabled(s) {
 			o.addService(c, name, s)
+		}
+
+		for _, profile := range s.profiles {
+			if c.isActive(profile) {
+				o.Profiles = append(o.Profiles, profile)
+			} else {
+				o.Inactive = append(o.Inactive, profile)
+			}
 		}
 	}
 
 	private := slices.Concat(o.EnvFiles, o.Secrets)
 	o.Paths = slices.DeleteFunc(c.named, func(name string) bool { return slices.Contains(private, name) })
-	for _, list := range []*[]string{&o.Secrets, &o.Paths, &o.Writable} {
+	for _, list := range []*[]string{&o.Profiles, &o.Inactive, &o.Secrets, &o.Paths, &o.Writable} {
 		slices.Sort(*list)
 		*list = slices.Compact(*list)
 	}

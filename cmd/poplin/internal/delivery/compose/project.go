@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"io/fs"
 	"maps"
 	"os"
 	"path"
@@ -52,6 +53,7 @@ func CheckProjects(tree source.Tree, projects []*schema.Project, work *clone.Wor
 		c := newProjectChecker(p, work)
 		c.checkIgnored(tree.Files)
 		c.check(tree.Resolved)
+		c.checkPortsFiles(tree.Resolved, projects)
 		found = append(found, c.found...)
 	}
 
@@ -63,6 +65,8 @@ type projectChecker struct {
 	project *schema.Project
 	root    *os.Root // of the tree
 	work    *clone.WorkTree
+	// profiles are the active ones. "*" stands for all.
+	profiles []string
 
 	files    map[string][]model
 	seen     map[visit]bool
@@ -79,7 +83,10 @@ type projectChecker struct {
 }
 
 func newProjectChecker(p *schema.Project, work *clone.WorkTree) *projectChecker {
-	return &projectChecker{project: p, work: work, services: map[string]*service{}, files: map[string][]model{}, seen: map[visit]bool{}}
+	return &projectChecker{
+		project: p, work: work, profiles: p.Profiles,
+		services: map[string]*service{}, files: map[string][]model{}, seen: map[visit]bool{},
+	}
 }
 
 // field returns the place of a finding about a field of the Project.
@@ -200,5 +207,24 @@ func (c *projectChecker) checkNames(field string, names []string) {
 			c.refuse(c.field(field), "the service %s needs the profile %.80q; add it to spec.profiles", name, s.profiles[0])
 			c.found[len(c.found)-1].Severity = schema.Warning
 		}
+	}
+}
+
+// checkPortsFiles warns of a file of `poplin site add` that no Project uses, because it is what closes the port of a site.
+func (c *projectChecker) checkPortsFiles(treeDir string, all []*schema.Project) {
+	if c.found.Errors() > 0 {
+		return
+	}
+
+	names, _ := fs.Glob(os.DirFS(path.Join(treeDir, c.project.Path)), "poplin.*-[0-9]*.yaml") // only a bad pattern fails
+	for _, name := range names {
+		_, isRead := c.files[name]
+		lists := func(p *schema.Project) bool { return p.Path == c.project.Path && slices.Contains(p.Files, name) }
+		if isRead || slices.ContainsFunc(all, lists) {
+			continue
+		}
+
+		c.refuse(c.field("spec.files"), "without %s, hosts may publish a port past the proxy; add the file to spec.files, or delete it", name)
+		c.found[len(c.found)-1].Severity = schema.Warning
 	}
 }
