@@ -2,7 +2,8 @@ package compat
 
 import "testing"
 
-// TestCompatibleCompanionKeys covers the JSON that sync, the proxy, the notifier and the deployer store, exchange and send, beyond jsonTypes.
+// TestCompatibleCompanionKeys covers the JSON that sync, the proxy, the notifier and the deployer store, exchange and send,
+// beyond jsonTypes.
 func TestCompatibleCompanionKeys(t *testing.T) {
 	var keys []string
 	for name, qualified := range map[string]string{
