@@ -46,13 +46,9 @@ var bypassChains = map[object.Method]bypassChain{
 	object.MethodPodSources: { // established connections skip chains of the type nat
 		ipWithLink, &Hook{nftables.ChainTypeNAT, nftables.ChainHookPrerouting, nftables.ChainPriorityMangle}, podSourceRules,
 	},
-	object.MethodPublishedPorts: {
-		ipWithLink, &Hook{nftables.ChainTypeNAT, nftables.ChainHookPrerouting, beforeDocker}, publishedPortRules,
-	},
-	object.MethodProxiedPorts: {ipWithLink, filterHook(nftables.ChainHookInput), proxiedPortRules},
+	object.MethodPublishedPorts: {ipWithLink, translationHook(nftables.ChainHookPrerouting), publishedPortRules},
+	object.MethodProxiedPorts:   {ipWithLink, filterHook(nftables.ChainHookInput), proxiedPortRules},
 }
-
-var beforeDocker = nftables.ChainPriorityRef(*nftables.ChainPriorityNATDest - 1)
 
 // parseBypassChain parses the name of a chain in bypassChains. found says that the name has such a method.
 func parseBypassChain(f schema.Family, name string) (c object.Chain, ok, found bool) {

@@ -30,7 +30,7 @@ func MarkerName() string { return fmt.Sprint(markerPrefix, object.SkeletonVersio
 
 // RevisionName returns the name of the empty chain that tells skeletons of one version apart. Raise its
 // number when a release changes the skeleton. Release 0.1.0 has no such chain.
-func RevisionName() string { return "poplin-revision-1" }
+func RevisionName() string { return "poplin-revision-2" }
 
 // Skeleton returns the chains of a family's table. Each chain comes before
 // those that jump to it.
@@ -74,8 +74,8 @@ func Skeleton(f schema.Family) []Chain {
 			Join(in(object.SetClosedLinks, Link()), jump(object.ChainRouted)),
 		}},
 		{"guard", &Hook{nftables.ChainTypeFilter, nftables.ChainHookPrerouting, nftables.ChainPriorityRaw}, []Rule{vmap(object.SetGuardedLinks, Link())}},
-		{"prerouting", &Hook{nftables.ChainTypeNAT, nftables.ChainHookPrerouting, nftables.ChainPriorityNATDest}, preroutingRules(f)},
-		{"output", &Hook{nftables.ChainTypeNAT, nftables.ChainHookOutput, nftables.ChainPriorityNATDest}, []Rule{jump("frontends"), guardSenderRule(f)}},
+		{"prerouting", translationHook(nftables.ChainHookPrerouting), preroutingRules(f)},
+		{"output", translationHook(nftables.ChainHookOutput), []Rule{jump("frontends"), guardSenderRule(f)}},
 		{"postrouting", &Hook{nftables.ChainTypeNAT, nftables.ChainHookPostrouting, nftables.ChainPriorityNATSource}, masqueradeRules(f)},
 		{"filter-forward", filterHook(nftables.ChainHookForward), append(trafficRules(f, nil), Join(untracked(), jump("untracked")))},
 		{"filter-input", filterHook(nftables.ChainHookInput), append([]Rule{vmap(object.SetGuardedPorts, Protocol(), port())}, trafficRules(f, notFromHost())...)},
@@ -159,6 +159,12 @@ func elsewhereRules(f schema.Family) []Rule {
 		vmap(object.SetMasqueradeServices, to, Protocol(), originalPort()),
 		Join(in(object.SetNodePortAddresses, to), vmap(object.SetMasqueradeServices, cleared(to), Protocol(), originalPort())),
 	}
+}
+
+// translationHook returns the hook of a chain that translates destinations. It runs before those of Docker and podman.
+// With their priority, a port that both translate would belong to the program that has created its chain last.
+func translationHook(number *nftables.ChainHook) *Hook {
+	return &Hook{nftables.ChainTypeNAT, number, nftables.ChainPriorityRef(*nftables.ChainPriorityNATDest - 1)}
 }
 
 // filterHook returns the hook of a chain that sees every packet. It runs after
