@@ -350,13 +350,14 @@ func (m *Mesh) step(first, second map[string]wireguard.Session, now time.Time) a
 		if i := slices.IndexFunc(p.relays, func(r string) bool { return p.address(r) == session.Endpoint.Addr() }); i >= 0 {
 			p.followRelay(i)
 		}
+		m.leaveDeadRelay(p, now)
 
 		p.choice = avoidLoss(p.choice, choose(p.choice, p.paths, now), p.paths, now)
 		p.judgeRelay(before, min(now.Sub(m.stepped), activeInterval), now) // a pause of this host is no fault of a relay
 
 		if p.choice.kind != before.kind {
 			m.log.Info("path changed", "node", name, "path", p.describe().String())
-			if p.choice.kind == relayed || before.kind == direct {
+			if (p.choice.kind == relayed && !p.endsShortGap(before, now)) || before.kind == direct {
 				p.punch.begin(now)
 			}
 		}

@@ -47,3 +47,38 @@ func (p *paths) allow(slack time.Duration, lastStep time.Time) {
 		extend(&p.relays[i])
 	}
 }
+
+// leaveDeadRelay moves a peer to another relay as soon as the path to its present one is down. The paths through a relay rest,
+// so they would show that only seconds later. By then gossip suspects many nodes, and floods the relay that is left.
+func (m *Mesh) leaveDeadRelay(p *peer, now time.Time) {
+	if p.paths.rests == 0 || p.choice.kind != relayed || len(p.relays) < 2 {
+		return
+	}
+
+	// A relay that ignores pings may still forward.
+	present := m.pathTo(p.relayInUse())
+	if present.isUp(now) || p.paths.inUse(p.choice).answered.After(present.waiting) {
+		return
+	}
+
+	for i, relay := range p.relays {
+		if through := p.paths.relays[i]; through.isUp(now) && !through.isSuspect && m.pathTo(relay).answers(now) {
+			p.followRelay(i)
+			return
+		}
+	}
+}
+
+// pathTo returns the history of the direct path to a node, or the zero value. The caller holds the lock.
+func (m *Mesh) pathTo(node string) pings {
+	if p := m.peers[node]; p != nil {
+		return p.paths.direct
+	}
+	return pings{}
+}
+
+// endsShortGap reports whether a relayed peer of a large mesh was only briefly without a path. A busy relay causes such gaps
+// for many peers at once, and handshakes for new direct paths would add to the load.
+func (p *peer) endsShortGap(before choice, now time.Time) bool {
+	return before.kind == noPath && p.route == relayed && now.Sub(before.since) < p.paths.rested(standbyInterval)
+}
