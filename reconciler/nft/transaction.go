@@ -21,6 +21,7 @@ import (
 type transaction struct {
 	drop   []schema.Family // tables to delete
 	create []schema.Family // tables to create
+	repair []schema.Family // tables with formerOrder
 	chains []object.Chain  // chains to create, or to rewrite in place
 	remove []object.Chain  // chains to delete
 	sets   map[tableSet]*elements
@@ -72,6 +73,9 @@ func (x *transaction) send(c *nftables.Conn) error {
 			return err
 		}
 	}
+	for _, f := range x.repair {
+		sendOrder(c, f)
+	}
 	// Create a chain after those that it jumps to, and delete it before them.
 	slices.SortStableFunc(x.chains, func(a, b object.Chain) int { return cmp.Compare(ruleset.Jumps(a), ruleset.Jumps(b)) })
 	slices.SortStableFunc(x.remove, func(a, b object.Chain) int { return cmp.Compare(ruleset.Jumps(b), ruleset.Jumps(a)) })
@@ -106,12 +110,16 @@ func sendSkeleton(c *nftables.Conn, f schema.Family) error {
 		}
 	}
 	for _, chain := range ruleset.Skeleton(f) {
-		k := c.AddChain(kernelChain(t, chain.Name, chain.Hook))
-		for _, r := range chain.Rules {
-			c.AddRule(&nftables.Rule{Table: t, Chain: k, Exprs: r})
-		}
+		sendSkeletonChain(c, t, chain)
 	}
 	return nil
+}
+
+func sendSkeletonChain(c *nftables.Conn, t *nftables.Table, chain ruleset.Chain) {
+	k := c.AddChain(kernelChain(t, chain.Name, chain.Hook))
+	for _, r := range chain.Rules {
+		c.AddRule(&nftables.Rule{Table: t, Chain: k, Exprs: r})
+	}
 }
 
 // kernelChain returns the definition of a chain. hook is nil unless it is a base chain.

@@ -62,7 +62,8 @@ func (m *Mesh) leaveDeadRelay(p *peer, now time.Time) {
 	}
 
 	for i, relay := range p.relays {
-		if through := p.paths.relays[i]; through.isUp(now) && !through.isSuspect && m.pathTo(relay).answers(now) {
+		through := p.paths.relays[i]
+		if through.isUp(now) && !through.isSuspect && !through.loss.isHigh && m.pathTo(relay).answers(now) {
 			p.followRelay(i)
 			return
 		}
