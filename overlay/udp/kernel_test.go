@@ -2,13 +2,13 @@ package udp_test
 
 import (
 	"context"
-	"crypto/rand"
-	"crypto/sha256"
 	"errors"
 	"fmt"
+	"hash/crc32"
 	"io"
 	"log/slog"
 	"maps"
+	"math/rand/v2"
 	"net"
 	"net/netip"
 	"strings"
@@ -189,7 +189,7 @@ func transferBytes(t *testing.T, from, to *site, address string, size int64) flo
 	defer listener.Close()
 	received := make(chan string, 1)
 	go func() {
-		sum := sha256.New()
+		sum := crc32.NewIEEE()
 		if c, err := listener.Accept(); err == nil {
 			_, _ = io.Copy(sum, c)
 			c.Close()
@@ -201,9 +201,9 @@ func transferBytes(t *testing.T, from, to *site, address string, size int64) flo
 		t.Fatal(err)
 	}
 	defer conn.Close()
-	sum := sha256.New()
+	sum := crc32.NewIEEE()
 	start := time.Now()
-	if _, err := io.Copy(io.MultiWriter(conn, sum), io.LimitReader(rand.Reader, size)); err != nil {
+	if _, err := io.Copy(io.MultiWriter(conn, sum), io.LimitReader(rand.NewChaCha8([32]byte{}), size)); err != nil {
 		t.Fatal(err)
 	}
 	conn.(*net.TCPConn).CloseWrite()

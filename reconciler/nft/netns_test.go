@@ -6,7 +6,9 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
+	"regexp"
 	"runtime"
+	"runtime/debug"
 	"strings"
 	"sync/atomic"
 	"syscall"
@@ -22,6 +24,7 @@ import (
 func TestMain(m *testing.M) {
 	// The tests mostly wait. A flag on the command line overrides this.
 	_ = flag.Set("test.parallel", "8")
+	debug.SetGCPercent(400)
 
 	const inside = "POPLIN_TEST_INSIDE"
 	if os.Geteuid() == 0 || os.Getenv(inside) != "" {
@@ -97,11 +100,17 @@ func (n *netns) do(f func() error) error {
 	return <-result
 }
 
+// plainIPCommand needs no shell. The tests run thousands of those.
+var plainIPCommand = regexp.MustCompile(`^ip [-\w .:/]+$`)
+
 // try runs a shell command inside the namespace.
 func (n *netns) try(line string) (string, error) {
 	var out, errs bytes.Buffer
 	err := n.do(func() error {
 		cmd := exec.Command("sh", "-ec", line)
+		if plainIPCommand.MatchString(line) {
+			cmd = exec.Command("ip", strings.Fields(line)[1:]...)
+		}
 		cmd.Stdout, cmd.Stderr = &out, &errs
 		return cmd.Run()
 	})

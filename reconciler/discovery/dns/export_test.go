@@ -17,6 +17,9 @@ func SetLimits(s *Server, l Limits) {
 	s.stats.Limits, s.connections.Total, s.connections.PerClient = l, l.Connections, l.ConnectionsPerClient
 }
 
+// SetProbeTimeout changes how long a server that does not run yet waits for the answer to a probe.
+func SetProbeTimeout(s *Server, timeout time.Duration) { s.probeTimeout = timeout }
+
 // AverageLatency is the running average of an upstream's latency.
 var AverageLatency = averageLatency
 

@@ -145,7 +145,13 @@ func TestDeadUpstreams(t *testing.T) {
 	refusing := hosttest.FreePort(t, "127.0.0.1") // without a listener
 	settings := settingsWith(dead, alive)
 	settings.Upstreams = append([]netip.AddrPort{refusing}, settings.Upstreams...)
-	server, at := startServer(t, zoneOf(), settings)
+	settings.Addresses = []netip.AddrPort{hosttest.FreePort(t, "127.0.0.1")}
+	at := settings.Addresses[0].String()
+
+	server := dns.New(zoneOf(), noStore{}, slog.New(slog.DiscardHandler))
+	dns.SetProbeTimeout(server, 500*time.Millisecond)
+	run(t, server, settings)
+
 	for _, name := range []string{"a.example.", "b.example.", "c.example.", "d.example."} {
 		if r := ask(t, "udp", at, name, wire.TypeA); len(r.Answer) != 1 {
 			t.Errorf("%v", r)

@@ -80,6 +80,7 @@ type Server struct {
 	senders  senders
 
 	connections    listen.Limit  // over TCP
+	probeTimeout   time.Duration // of an upstream
 	upstreamsKnown chan struct{} // closed when Run has first read them
 
 	ctx   context.Context // of Run
@@ -104,7 +105,7 @@ func New(zone *discovery.Zone, store listen.Store, log *slog.Logger) *Server {
 	s := &Server{
 		zone: zone, store: store, log: log, changed: make(chan struct{}, 1), ctx: context.Background(), stopProbes: func() {},
 		cache: newCache(8 << 20), waiting: map[netip.Addr]int{}, flooding: map[netip.Addr]time.Time{}, connections: listen.Limit{Total: 512, PerClient: 32},
-		upstreamsKnown: make(chan struct{}),
+		upstreamsKnown: make(chan struct{}), probeTimeout: upstreamTimeout,
 		stats: Stats{
 			Queries: map[string]uint64{}, Replies: map[Outcome]uint64{},
 			Limits: Limits{InFlight: 2048},

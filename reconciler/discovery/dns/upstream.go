@@ -194,7 +194,7 @@ func (s *Server) watch(ctx context.Context, u *upstream) {
 //
 // Only a probe marks an upstream as down, because queries also fail for broken names.
 func (s *Server) probe(ctx context.Context, u *upstream) {
-	ctx, cancel := context.WithTimeout(ctx, upstreamTimeout)
+	ctx, cancel := context.WithTimeout(ctx, s.probeTimeout)
 	defer cancel()
 
 	random := new(dns.Msg).SetQuestion(fmt.Sprintf("%016x.%016x.", rand.Uint64(), rand.Uint64()), dns.TypeHINFO)

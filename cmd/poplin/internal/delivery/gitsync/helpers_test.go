@@ -109,7 +109,7 @@ func newOrigin(t testing.TB, initFlags ...string) *origin {
 // commit commits what the commands change, and returns the commit.
 func (o *origin) commit(commands string, flags ...string) string {
 	o.t.Helper()
-	commit := "git commit -q --allow-empty -m change " + strings.Join(flags, " ")
+	commit := "git -c maintenance.auto=false commit -q --allow-empty -m change " + strings.Join(flags, " ")
 	return shell(o.t, o.dir, commands+"\ngit add --all; "+commit+"; git rev-parse HEAD")
 }
 
