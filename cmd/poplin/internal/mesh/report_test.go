@@ -67,7 +67,7 @@ func newObserver(seed uint64, peers ...string) *observer {
 
 func (o *observer) run(d time.Duration, lost map[string]float64) {
 	o.lost = lost
-	for tick := range d / hurriedInterval {
+	for range d / hurriedInterval {
 		o.now = o.now.Add(hurriedInterval)
 		for len(o.underWay) > 0 && !o.underWay[0].due.After(o.now) {
 			e := o.underWay[0]
@@ -83,10 +83,6 @@ func (o *observer) run(d time.Duration, lost map[string]float64) {
 			if o.isAnswered(to) {
 				o.underWay = append(o.underWay, echo{to, o.now, o.now.Add(o.trip)})
 			}
-		}
-
-		if (tick+1)%(time.Second/hurriedInterval) != 0 {
-			continue // the daemon asks for problems once a second
 		}
 
 		var texts []string
