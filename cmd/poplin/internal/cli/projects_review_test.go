@@ -1,7 +1,6 @@
 package cli
 
 import (
-	"os"
 	"strings"
 	"testing"
 	"time"
@@ -25,10 +24,6 @@ func TestValidateProjects(t *testing.T) {
 	web := func(fields string) string { return main("services: {web: {" + fields + "}}") }
 	override := func(fields string) string { return write("compose.override.yaml", "services: {web: {"+fields+"}}") }
 	const valid, leaves = "0 errors, 0 warnings", `leaves compose/shop.* path: compose, files: \[shop/compose.yaml\]$`
-
-	inCloneWithProject(t)
-	original, err := os.Getwd()
-	must(t, err)
 
 	for _, c := range []struct{ name, script, want string }{
 		{"writable mount", "", valid},
@@ -83,8 +78,7 @@ func TestValidateProjects(t *testing.T) {
 		{"common parent", web("build: ..") + spec("s|compose/shop|compose, files: [shop/compose.yaml]|"), valid},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			t.Chdir(t.TempDir())
-			must(t, os.CopyFS(".", os.DirFS(original)))
+			inCloneWithProject(t)
 			sh(t, "cd network/compose/shop;"+c.script)
 
 			code := 3
