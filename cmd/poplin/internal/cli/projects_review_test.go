@@ -59,6 +59,12 @@ func TestValidateProjects(t *testing.T) {
 		{"replaced mount", web("volumes: [../a:/a]") + override("volumes: [./a:/a]"), valid},
 		{"other profile", main("services: {web: {}, dev: {profiles: [dev], build: ..}}"), valid},
 		{"dropped ports file", write("poplin.web-80.yaml", "services: {web: {}}"), "warning: without poplin.web-80.yaml"},
+		{"ports file below the path", write("poplin.web-80.yaml", "") + spec("s|compose/shop|compose, files: [shop/compose.yaml]|"),
+			"warning: without shop/poplin.web-80.yaml"},
+		{"ports file of a base", "mkdir a; mv compose.yaml a; touch a/poplin.db-80.yaml;" +
+			web("extends: {file: a/compose.yaml, service: web}"), valid},
+		{"disabled empty profile", web(`profiles: ["", dev]`) + spec("s/pods:/profiles: [a], &/"), `needs the profile "dev"`},
+		{"empty profile", web(`profiles: ["", dev]`), valid},
 		{"disabled pod", web("profiles: [dev]"), `warning: the service web needs the profile "dev"`},
 		{"pods", spec(`s/\[web/[wbe/`), `no service "wbe"; did you mean "web"`},
 		{"jobs", spec("s/pods:/jobs: [migrate], &/"), `no service "migrate"`},

@@ -248,3 +248,39 @@ services:
 	}
 	expectCommand(t, exitUsage, "add it to spec.profiles", addSite("b.example.com --compose compose/a --service tool")...)
 }
+
+func TestSiteAddSelectsProfilesLikeCompose(t *testing.T) {
+	const open, unread = "db still publishes", "include: [oci://example.com/a]\n"
+	for name, c := range map[string]struct{ head, ofDB, selected, says, copied string }{
+		"empty profile":             {ofDB: `"", dev`, says: open},
+		"empty profile is off":      {ofDB: `"", dev`, selected: "app", says: `are off: "dev".`, copied: `["app"]`},
+		"all, with an empty one":    {ofDB: `"", dev`, selected: "*", says: open, copied: `["app", "dev"]`},
+		"only the empty one":        {ofDB: `"${P:-}"`, selected: "*", says: open},
+		"space":                     {ofDB: "dev", selected: "app dev", says: `are off: "app", "dev".`},
+		"unread file":               {head: unread, ofDB: "dev", selected: "dev,backup", says: open, copied: `["backup", "dev"]`},
+		"all, with an unread file":  {head: unread, ofDB: "dev", selected: "*", says: "only if their .env"},
+		"space, and an unread file": {head: unread, ofDB: "dev", selected: "app dev", says: "only if their .env"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inWebCluster(t, map[string]string{"../a/.env": "COMPOSE_PROFILES=" + c.selected, "../a/compose.yaml": c.head + `
+services:
+  web: {ports: ["8080:80"]}
+  worker: {profiles: [app]}
+  db: {ports: ["5432:5432"], profiles: [` + c.ofDB + `]}`})
+			expectCommand(t, exitDone, c.says, addSite("a.example.com --compose ../a")...)
+
+			_, rest, _ := strings.Cut(filesHere(t)["projects/a.yaml"], "profiles: ")
+			if copied, _, _ := strings.Cut(rest, " #"); copied != c.copied {
+				t.Errorf("the Project has the profiles %q, not %q", copied, c.copied)
+			}
+		})
+	}
+}
+
+func TestSiteAddNamesProfilesThatHostsMayLack(t *testing.T) {
+	inWebCluster(t, map[string]string{"a/compose.yaml": "services: {web: {expose: [80]}, admin: {expose: [80], profiles: [tools]}}"})
+	expectCommand(t, exitDone, "", addSite("a.example.com --compose a")...)
+
+	must(t, os.WriteFile("a/.env", []byte("COMPOSE_PROFILES=tools"), 0o600))
+	expectCommand(t, exitDone, `"tools" only if their .env`, addSite("b.example.com --compose a --service admin")...)
+}

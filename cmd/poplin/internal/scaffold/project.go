@@ -219,6 +219,8 @@ func (w *siteWriter) chooseNode() error {
 
 // addProject writes the Project. It extends a former one only if that is still as this package wrote it.
 func (w *siteWriter) addProject() error {
+	w.noteProfiles()
+
 	p := &w.project
 	if !slices.Contains(p.Pods, w.Service) {
 		p.Pods = append(slices.Clone(p.Pods), w.Service)
@@ -236,6 +238,18 @@ func (w *siteWriter) addProject() error {
 	}
 	return fmt.Errorf("%s publishes port %d past the proxy; remove it from `ports` in %s, and repeat the command with --port %[2]d",
 		w.Service, w.Port, p.Path)
+}
+
+// noteProfiles says which services hosts may not start. A former Project keeps its profiles: the local .env may be for development.
+func (w *siteWriter) noteProfiles() {
+	if len(w.outline.Inactive) > 0 {
+		w.note("These profiles are off: %s. To use one, add it to spec.profiles of the Project.", quoteAll(w.outline.Inactive))
+	}
+
+	if len(w.project.Profiles) == 0 && len(w.outline.Selected) > 0 {
+		w.note("The Project has no spec.profiles, so hosts select %s only if their .env has that in COMPOSE_PROFILES.",
+			quoteAll(w.outline.Selected))
+	}
 }
 
 func projectDocument(p *schema.Project) []byte {

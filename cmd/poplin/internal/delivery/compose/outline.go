@@ -29,8 +29,12 @@ type Outline struct {
 	Files []string
 	// Services are the enabled ones, sorted by name.
 	Services []Service
-	// Profiles are those of the services that the Project selects, or else COMPOSE_PROFILES. Inactive are the other ones.
-	Profiles, Inactive []string
+	// Selected are the profiles that the Project names, or else COMPOSE_PROFILES.
+	Selected []string
+	// Profiles is the value of spec.profiles that enables the same services on every host. It is empty if there is no such value.
+	Profiles []string
+	// Inactive are the profiles that would enable further services.
+	Inactive []string
 	// Chosen are the files that COMPOSE_FILE names.
 	Chosen []string
 	// EnvFiles and Secrets may have passwords, and Paths are the other files that the project names. None need exist.
@@ -70,7 +74,7 @@ func ReadOutline(dir string, p *schema.Project, work *clone.WorkTree, dotEnv []b
 	c := newProjectChecker(p, work)
 	c.interpolate = inputs.Expand
 	if len(p.Profiles) == 0 {
-		c.profiles = strings.Fields(strings.ReplaceAll(inputs.Expand("${COMPOSE_PROFILES:-}"), ",", " "))
+		c.profiles = splitProfiles(inputs.Expand("${COMPOSE_PROFILES:-}"))
 	}
 
 	c.check(dir)
@@ -94,15 +98,11 @@ func ReadOutline(dir string, p *schema.Project, work *clone.WorkTree, dotEnv []b
 		if c.isEnabled(s) {
 			o.addService(c, name, s)
 		}
-
-		for _, profile := range s.profiles {
-			if c.isActive(profile) {
-				o.Profiles = append(o.Profiles, profile)
-			} else {
-				o.Inactive = append(o.Inactive, profile)
-			}
-		}
 	}
+
+	o.Selected = namedProfiles(c.profiles)
+	o.Profiles = c.projectProfiles()
+	o.Inactive = c.inactiveProfiles()
 
 	private := slices.Concat(o.EnvFiles, o.Secrets)
 	o.Paths = slices.DeleteFunc(c.named, func(name string) bool { return slices.Contains(private, name) })

@@ -2,6 +2,7 @@ package compose
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -204,7 +205,7 @@ func (c *projectChecker) checkNames(field string, names []string) {
 			known := slices.Collect(maps.Keys(c.services))
 			c.refuse(c.field(field), "the compose files have no service %q%s", name, parser.DidYouMean(name, known))
 		case !c.isEnabled(s): // COMPOSE_PROFILES in a .env may still enable it
-			c.refuse(c.field(field), "the service %s needs the profile %.80q; add it to spec.profiles", name, s.profiles[0])
+			c.refuse(c.field(field), "the service %s needs the profile %.80q; add it to spec.profiles", name, cmp.Or(s.profiles...))
 			c.found[len(c.found)-1].Severity = schema.Warning
 		}
 	}
@@ -216,15 +217,38 @@ func (c *projectChecker) checkPortsFiles(treeDir string, all []*schema.Project) 
 		return
 	}
 
-	names, _ := fs.Glob(os.DirFS(path.Join(treeDir, c.project.Path)), "poplin.*-[0-9]*.yaml") // only a bad pattern fails
-	for _, name := range names {
-		_, isRead := c.files[name]
-		lists := func(p *schema.Project) bool { return p.Path == c.project.Path && slices.Contains(p.Files, name) }
-		if isRead || slices.ContainsFunc(all, lists) {
+	listed := map[string]bool{}
+	for _, p := range all {
+		for _, name := range p.Files {
+			listed[path.Join(p.Path, name)] = true
+		}
+	}
+
+	for _, name := range c.findPortsFiles(treeDir) {
+		if _, isRead := c.files[name]; isRead || listed[path.Join(c.project.Path, name)] {
 			continue
 		}
 
 		c.refuse(c.field("spec.files"), "without %s, hosts may publish a port past the proxy; add the file to spec.files, or delete it", name)
 		c.found[len(c.found)-1].Severity = schema.Warning
 	}
+}
+
+// findPortsFiles looks in the Project's path and beside each listed or included file, because the path may have moved to a parent.
+func (c *projectChecker) findPortsFiles(treeDir string) []string {
+	dirs := map[string]bool{".": true}
+	for v := range c.seen {
+		if v.heir == "" {
+			dirs[path.Dir(v.file)] = true
+		}
+	}
+
+	var found []string
+	for _, dir := range slices.Sorted(maps.Keys(dirs)) {
+		names, _ := fs.Glob(os.DirFS(path.Join(treeDir, c.project.Path, dir)), "poplin.*-[0-9]*.yaml") // only a bad pattern fails
+		for _, name := range names {
+			found = append(found, path.Join(dir, name))
+		}
+	}
+	return found
 }

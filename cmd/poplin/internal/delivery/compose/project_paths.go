@@ -211,17 +211,6 @@ func (c *projectChecker) checkServices() {
 	}
 }
 
-// isEnabled reports whether the Project's profiles may enable a service.
-func (c *projectChecker) isEnabled(s *service) bool {
-	return len(s.profiles) == 0 || slices.ContainsFunc(s.profiles, func(profile string) bool {
-		return strings.Contains(profile, "$") || c.isActive(profile)
-	})
-}
-
-func (c *projectChecker) isActive(profile string) bool {
-	return slices.Contains(c.profiles, profile) || slices.Contains(c.profiles, "*")
-}
-
 // isRelative is false for a URL, a path of the host, and one that starts with a variable of the host.
 func isRelative(name string) bool {
 	head, _, _ := strings.Cut(name, "$")
