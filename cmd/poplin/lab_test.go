@@ -49,6 +49,7 @@ func timeoutOf(figure time.Duration) time.Duration { return max(timeoutFactor*fi
 //	                               the same on every node of the lab
 //	within FIGURE PROGRAM ARG...   the same, at the first try
 //	unhealthy NODE CODE            status --check soon fails there, with this critical problem
+//	pinged NODE COUNT              waits until that many peers have answered the node's pings
 //	slow                           skips the script unless -run selects scripts by name,
 //	                               as .ci/run does, or POPLIN_TEST_LONG is 1
 //	needs PROGRAM|/DEVICE...       skips the script where one is missing
@@ -94,6 +95,7 @@ func labParams(dir string) testscript.Params {
 			"ask":        askCommand,
 			"everywhere": everywhereCommand,
 			"unhealthy":  unhealthyCommand,
+			"pinged":     pingedCommand,
 			"slow":       slowCommand,
 			"needs":      needsCommand,
 			"requires":   requiresCommand,
@@ -358,6 +360,24 @@ func unhealthyCommand(ts *testscript.TestScript, neg bool, args []string) {
 		"15s", "-stdout", `^ {6}"critical": true,\s+"code": "` + args[1] + `"`, // the problems of peers are indented more
 		"--", "lab", "exec", args[0], "--", "sh", "-c", "poplin status --check -o json; test $? = 1",
 	})
+}
+
+// pingedCommand is for scripts that break the overlay and expect a node to avoid its peers. A node avoids only those
+// that have answered a ping, and lab up does not wait for that.
+//
+// It waits for two small echo replies of each peer, because one may belong to the search for the path MTU.
+func pingedCommand(ts *testscript.TestScript, neg bool, args []string) {
+	if neg || len(args) != 2 {
+		ts.Fatalf("usage: pinged NODE COUNT")
+	}
+
+	const script = `
+		: >/run/pings
+		sniff /run/pings &
+		peers() { grep ' in 128 icmp .* 0$' /run/pings | cut -d' ' -f5 | sort | uniq -d | wc -l; }
+		until [ $(peers) -ge $0 ]; do sleep 0.2; done
+		kill $!`
+	labCommand(ts, false, []string{"exec", args[0], "--", "timeout", "60", "sh", "-ec", script, args[1]})
 }
 
 // await fails the script if the expectation is not met within the timeout of its
