@@ -26,8 +26,8 @@ const talkUsage = `usage:
                              whether each connection lasted
   talk datagrams N ADDRESS   N datagrams, one after another, each from a new port; prints the answers. A
                              further argument is the first of consecutive source ports
-  talk pinned ADDRESS        connects until one connection hangs, and waits for that one; when its SYN was sent again
-                             and when it was answered (milliseconds since 1970), and by whom
+  talk pinned ADDRESS FILE   connects until one connection hangs, creates FILE, and waits for that one; when its SYN
+                             was sent again and when it was answered (milliseconds since 1970), and by whom
   talk same ADDRESS FILE     datagrams from one port until FILE.end exists; each change of who answers is a line in
                              FILE: a pod, refused, or silence
   talk echo ADDRESS          sends each datagram back
@@ -45,8 +45,8 @@ func talk() {
 		err = talkDatagrams(number(args[1]), args[2], 0)
 	case len(args) == 4 && args[0] == "datagrams":
 		err = talkDatagrams(number(args[1]), args[2], number(args[3]))
-	case len(args) == 2 && args[0] == "pinned":
-		err = talkPinned(args[1])
+	case len(args) == 3 && args[0] == "pinned":
+		err = talkPinned(args[1], args[2])
 	case len(args) == 3 && args[0] == "same":
 		err = talkSame(args[1], args[2])
 	case len(args) == 2 && args[0] == "echo":
@@ -223,7 +223,7 @@ func exists(file string) bool {
 }
 
 // talkPinned shows what happens to a connection whose endpoint has failed.
-func talkPinned(address string) error {
+func talkPinned(address, file string) error {
 	const attempts, hang, timeout = 500, 300 * time.Millisecond, 60 * time.Second
 	for range attempts {
 		fd, err := startConnect(address)
@@ -239,6 +239,9 @@ func talkPinned(address string) error {
 			continue
 		}
 		fmt.Println("pinned", time.Now().UnixMilli())
+		if err := os.WriteFile(file, nil, 0o644); err != nil {
+			return err
+		}
 		return watchPinned(fd, timeout)
 	}
 	return fmt.Errorf("none of %d connections was pending", attempts)
