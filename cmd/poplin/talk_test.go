@@ -224,7 +224,7 @@ func exists(file string) bool {
 
 // talkPinned shows what happens to a connection whose endpoint has failed.
 func talkPinned(address, file string) error {
-	const attempts, hang, timeout = 500, 300 * time.Millisecond, 60 * time.Second
+	const attempts, hang, timeout = 500, 3 * time.Second, 60 * time.Second
 	for range attempts {
 		fd, err := startConnect(address)
 		if err != nil {
@@ -269,7 +269,7 @@ func startConnect(address string) (int, error) {
 func connected(fd int, timeout time.Duration) (bool, error) {
 	n, err := unix.Poll([]unix.PollFd{{Fd: int32(fd), Events: unix.POLLOUT}}, int(timeout.Milliseconds()))
 	if errors.Is(err, unix.EINTR) {
-		return false, nil
+		return connected(fd, timeout)
 	}
 	if err != nil || n == 0 {
 		return false, err
