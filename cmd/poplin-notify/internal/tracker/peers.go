@@ -8,7 +8,7 @@ import (
 	"github.com/poplin-net/poplin/overlay/record"
 )
 
-// restart is how long a notifier that is down keeps its alerts.
+// restart is how long a notifier that is down keeps its alerts, and its place in the order.
 const restart = 10 * time.Second
 
 // peers are the senders of the other nodes for one target, by node.
@@ -57,9 +57,19 @@ func (p *peers) isRunning(node string) bool {
 }
 
 // rank returns the number of notifiers before this one. Those that cannot deliver come last.
-func (p *peers) rank(self string, isFailing bool) (n int) {
+// One that may only be restarting still counts, because it may have sent a message that it has not published yet.
+func (p *peers) rank(self string, isFailing bool, now time.Time) (n int) {
+	isBefore := func(node string, s record.Sender) bool {
+		return (s.Failing == isFailing && node < self) || (!s.Failing && isFailing)
+	}
+
 	for node, s := range p.running {
-		if s.Failing == isFailing && node < self || !s.Failing && isFailing {
+		if isBefore(node, s) {
+			n++
+		}
+	}
+	for node, s := range p.down {
+		if now.Sub(s.since) < restart && isBefore(node, s.Sender) {
 			n++
 		}
 	}

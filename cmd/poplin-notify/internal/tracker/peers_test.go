@@ -104,3 +104,34 @@ func TestLateEndIsCorrected(t *testing.T) {
 	s.nodes[0].isIsolated = false
 	s.expect(long, "a: resolved web", "a: firing web", "b: resolved target ntfy")
 }
+
+// The daemon stops before it has published the message. After its start, it knows no sender until the notifier reports.
+func TestRestartRightAfterAMessageRepeatsNothing(t *testing.T) {
+	s := five(t)
+	s.set("web")
+	s.expect(settle+time.Second, "a: firing web")
+
+	a := s.nodes[0]
+	a.isBlind = true
+	s.expect(3 * time.Second)
+
+	a.isBlind = false
+	a.isRemoved = true
+	s.expect(3 * time.Second)
+
+	a.isRemoved = false
+	s.expect(long)
+
+	s.set()
+	s.expect(long, "a: resolved web")
+}
+
+func TestDeathRightBeforeAMessageDelaysItOnlyByARestart(t *testing.T) {
+	s := five(t)
+	s.set("web")
+	s.expect(settle)
+
+	s.nodes[0].isDead = true
+	s.expect(restart+time.Second, "b: firing web")
+	s.expect(long)
+}

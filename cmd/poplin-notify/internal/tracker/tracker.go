@@ -119,7 +119,7 @@ func (t *Tracker) Observe(f notify.Feed, now time.Time) {
 	})
 
 	t.share(now)
-	t.tell(time.Duration(t.peers.rank(t.Node, t.Queue.isFailing(now)))*turn, now)
+	t.tell(time.Duration(t.peers.rank(t.Node, t.Queue.isFailing(now), now))*turn, now)
 }
 
 // heard returns those of the nodes whose problems are known.
