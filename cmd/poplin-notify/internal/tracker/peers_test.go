@@ -135,3 +135,22 @@ func TestDeathRightBeforeAMessageDelaysItOnlyByARestart(t *testing.T) {
 	s.expect(restart+time.Second, "b: firing web")
 	s.expect(long)
 }
+
+func TestRestartAtAnyMomentGivesOneMessage(t *testing.T) {
+	for start := time.Second; start < settle+turn; start += time.Second {
+		for pause := time.Second; pause < restart; pause += time.Second {
+			s := simulate(t, "a", "b")
+			s.set("web")
+			s.pass(start)
+
+			s.nodes[0].isBlind = true
+			s.pass(pause)
+			s.nodes[0].isBlind = false
+			s.pass(time.Minute)
+
+			if len(s.received) != 1 {
+				t.Errorf("a restart of %s after %s gives %d messages", pause, start, len(s.received))
+			}
+		}
+	}
+}

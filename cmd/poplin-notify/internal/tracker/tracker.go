@@ -14,7 +14,6 @@
 package tracker
 
 import (
-	"cmp"
 	"maps"
 	"slices"
 	"time"
@@ -84,6 +83,7 @@ type Tracker struct {
 	target       string
 	wantsNotices bool
 
+	observed time.Time // of the last feed
 	unheard  []string
 	peers    peers
 	delivery delivery
@@ -108,6 +108,7 @@ func (t *Tracker) Saved() State {
 // Observe takes the feed of the daemon, and queues what is due.
 func (t *Tracker) Observe(f notify.Feed, now time.Time) {
 	t.Cluster, t.Node = f.Cluster, f.Node
+	t.observed = now
 	t.peers.update(f.Senders, t.target, t.isOnlyDownForOthers(), now)
 	t.Others = slices.Sorted(maps.Keys(t.peers.running))
 
@@ -125,33 +126,6 @@ func (t *Tracker) Observe(f notify.Feed, now time.Time) {
 // heard returns those of the nodes whose problems are known.
 func (t *Tracker) heard(nodes []string) []string {
 	return slices.DeleteFunc(slices.Clone(nodes), func(node string) bool { return slices.Contains(t.unheard, node) })
-}
-
-// Delays of the alert about the node's own daemon, beyond settle.
-const (
-	daemonAlone  = 10 * time.Second
-	daemonShared = 5 * time.Minute
-	daemonLast   = 20 * time.Minute
-)
-
-// ObserveSilence takes the place of Observe while the daemon does not answer. Other notifiers will tell that. In case
-// their daemons are down too, the first one in the order tells it much later. In case that host is off, the rest follow.
-func (t *Tracker) ObserveSilence(hostname string, cause error, now time.Time) {
-	t.Node = cmp.Or(t.Node, hostname)
-	lost := notify.NodeAlert(t.Node, record.Problem{
-		Code: notify.CodeDaemonLost, What: "the daemon on " + t.Node + " does not answer: " + cause.Error(),
-		Remedy: "run `systemctl status poplin` and `poplin status` on " + t.Node,
-	}.WithSeverity())
-	t.follow([]notify.Alert{lost}, now, func(notify.Alert) bool { return true })
-
-	switch {
-	case len(t.Others) == 0:
-		t.tell(daemonAlone, now)
-	case t.Node < t.Others[0]:
-		t.tell(daemonShared, now)
-	default:
-		t.tell(daemonLast, now)
-	}
 }
 
 // follow notes which alerts are active.
