@@ -2,9 +2,12 @@ package gossip
 
 import (
 	"cmp"
+	"net"
 	"net/netip"
 	"sync"
 	"time"
+
+	"github.com/hashicorp/memberlist"
 
 	"github.com/poplin-net/poplin/overlay/internal/lag"
 )
@@ -27,6 +30,8 @@ type ack struct {
 
 	heard   time.Time // when the last packet arrived
 	overdue bool      // the last probe was not answered in time, but neither over TCP
+
+	connected time.Time // when it last accepted a stream
 }
 
 // of returns the entry of a node. The caller holds the lock.
@@ -133,4 +138,41 @@ func (a *acks) when(name string) time.Time {
 		return last.at
 	}
 	return time.Time{}
+}
+
+// addConnection records that a node has accepted a stream.
+func (a *acks) addConnection(at netip.AddrPort) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+
+	if name, found := a.names[at]; found {
+		a.of(name).connected = time.Now()
+	}
+}
+
+func (a *acks) whenConnected(name string) time.Time {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+
+	return a.of(name).connected
+}
+
+// watchedTransport records which nodes accept streams. memberlist opens one for each overdue probe,
+// but does not tell the result if another node has relayed an answer.
+type watchedTransport struct {
+	memberlist.Transport
+	acks *acks
+}
+
+// DialTimeout implements memberlist.Transport.
+func (t watchedTransport) DialTimeout(address string, timeout time.Duration) (net.Conn, error) {
+	conn, err := t.Transport.DialTimeout(address, timeout)
+	if err != nil {
+		return nil, err
+	}
+
+	if at, err := netip.ParseAddrPort(address); err == nil {
+		t.acks.addConnection(at)
+	}
+	return conn, nil
 }

@@ -124,9 +124,13 @@ func (i *instance) config() (*memberlist.Config, error) {
 			open = n.listenEarly
 		}
 	}
-	var err error
-	config.Transport, err = open(i.binding.Address)
-	return config, err
+
+	opened, err := open(i.binding.Address)
+	if err != nil {
+		return nil, err
+	}
+	config.Transport = watchedTransport{opened, &n.acks}
+	return config, nil
 }
 
 // run serves until the context ends, or the binding or the keys change.

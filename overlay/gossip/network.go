@@ -226,6 +226,9 @@ func (n *Network) Flush(limit time.Duration) {
 // LastAck returns when a node last answered a probe over UDP; zero if never.
 func (n *Network) LastAck(name string) time.Time { return n.acks.when(name) }
 
+// LastConnection returns when a node last accepted a connection over TCP; zero if never.
+func (n *Network) LastConnection(name string) time.Time { return n.acks.whenConnected(name) }
+
 // Ping reports whether a node answers one probe over UDP at an address.
 func (n *Network) Ping(name string, at netip.AddrPort) bool {
 	i := n.running.Load()

@@ -19,6 +19,7 @@ type sender interface {
 	Send(name string, to netip.AddrPort, messages ...[]byte)
 	SendPacket(name string, to netip.AddrPort, message []byte)
 	LastAck(name string) time.Time // over UDP; zero if there was none
+	LastConnection(name string) time.Time
 }
 
 // core is the state machine of membership. Events and settings go in, messages

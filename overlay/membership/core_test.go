@@ -486,6 +486,7 @@ func (discard) PublishEach(map[string][]byte)             {}
 func (discard) Broadcast([]byte)                          {}
 func (discard) Send(string, netip.AddrPort, ...[]byte)    {}
 func (discard) SendPacket(string, netip.AddrPort, []byte) {}
+func (discard) LastConnection(string) time.Time           { return time.Date(9999, 1, 1, 0, 0, 0, 0, time.UTC) }
 func (discard) LastAck(string) time.Time                  { return time.Date(9999, 1, 1, 0, 0, 0, 0, time.UTC) }
 
 // FuzzMessage sends any message to a node. The node must not panic, and must

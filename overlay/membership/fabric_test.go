@@ -23,6 +23,7 @@ type fabric struct {
 	nodes  map[netip.AddrPort]*wire
 	groups map[netip.Addr]int
 	noUDP  bool
+	apart  [2]netip.Addr // reach all others, but not each other
 
 	latency time.Duration // in one direction
 	loss    float64       // share of the packets that get lost; streams lose nothing
@@ -38,6 +39,13 @@ func (f *fabric) split(groups map[netip.Addr]int) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.groups = groups
+}
+
+// separate disconnects two addresses from each other, and connects the former pair again.
+func (f *fabric) separate(pair [2]netip.Addr) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.apart = pair
 }
 
 func (f *fabric) transport(bind netip.AddrPort) (memberlist.Transport, error) {
@@ -59,7 +67,8 @@ func (f *fabric) reach(from netip.Addr, to string) (w *wire, passes bool) {
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	return f.nodes[addr], f.groups[from] == f.groups[addr.Addr()]
+	isApart := f.apart == [2]netip.Addr{from, addr.Addr()} || f.apart == [2]netip.Addr{addr.Addr(), from}
+	return f.nodes[addr], f.groups[from] == f.groups[addr.Addr()] && !isApart
 }
 
 // wire is one node's end of a fabric, a memberlist.Transport.

@@ -73,6 +73,8 @@ func (a *arena) Publish([]byte)           { a.t.Fatal("a message for all nodes")
 func (a *arena) Broadcast([]byte)         { a.t.Fatal("a message for all nodes") }
 func (a *arena) LastAck(string) time.Time { return a.now }
 
+func (a *arena) LastConnection(string) time.Time { return a.now }
+
 func (a *arena) PublishEach(messages map[string][]byte) {
 	for i := 1; i <= honest; i++ {
 		if m := messages[nodeName(i)]; m != nil {

@@ -25,7 +25,8 @@ type member struct {
 	unconfirmed time.Time
 	lastSeen    time.Time
 	unreachable bool // its host does not even refuse connections
-	tcpOnly     bool // it answers over TCP only
+	tcpOnly     bool // it is alive, but does not answer over UDP, so messages for it take streams
+	indirect    bool // it accepts no streams either: only other nodes find it alive
 	// ahead is when it last sent a record that was refused because its clock is
 	// ahead.
 	ahead time.Time
@@ -158,9 +159,9 @@ func (m *members) overdue(now time.Time) []string {
 	return out
 }
 
-// findTCPOnly updates which members answer over TCP only, and returns those that
+// findTCPOnly updates which members do not answer over UDP, and returns those that
 // are new among them.
-func (m *members) findTCPOnly(now time.Time, isWAN bool, lastAck func(name string) time.Time) []string {
+func (m *members) findTCPOnly(now time.Time, isWAN bool, out sender) []string {
 	// Members are probed one after the other.
 	limit := m.timing.TCPOnly + time.Duration(len(m.byName)+1)*m.timing.TCPOnly/5
 	if isWAN { // its probes are rarer, and a single lost one must not decide
@@ -170,7 +171,8 @@ func (m *members) findTCPOnly(now time.Time, isWAN bool, lastAck func(name strin
 	var found []string
 	for name, known := range m.byName {
 		before := known.tcpOnly
-		known.tcpOnly = known.alive && now.Sub(known.since) > limit && now.Sub(lastAck(name)) >= limit
+		known.tcpOnly = known.alive && now.Sub(known.since) > limit && now.Sub(out.LastAck(name)) >= limit
+		known.indirect = known.tcpOnly && now.Sub(out.LastConnection(name)) >= limit
 		if known.tcpOnly && !before {
 			found = append(found, name)
 		}

@@ -157,16 +157,16 @@ func sameHead(a, b record.Head) bool {
 	return reflect.DeepEqual(a, b)
 }
 
-// sendToTCPOnly sends this node's record to members that were found to answer over
-// TCP only. From then on publish sends them every change.
+// sendToTCPOnly sends this node's record to members that were found not to answer over
+// UDP. From then on publish sends them every change.
 func (c *core) sendToTCPOnly(now time.Time) {
 	if lag.Overloaded() {
 		return // it reads the answers over UDP too late
 	}
 
 	isWAN := c.opts.Profile == gossip.ProfileWAN || c.roster.nodes[c.self.Node].Tunnelled
-	for _, name := range c.members.findTCPOnly(now, isWAN, c.out.LastAck) {
-		c.opts.Log.Warn("peer answers over TCP only", "node", name, "address", c.members.byName[name].address.String())
+	for _, name := range c.members.findTCPOnly(now, isWAN, c.out) {
+		c.opts.Log.Warn("peer does not answer over UDP", "node", name, "address", c.members.byName[name].address.String())
 		if c.self.record.Version > 0 {
 			c.send(name, record.Records{From: c.self.Node, Records: []record.Record{c.self.record}, Push: true})
 		}

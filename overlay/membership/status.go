@@ -71,9 +71,9 @@ func (c *core) peer(name string, now time.Time) Peer {
 	p.OtherKey = p.State == record.Failed &&
 		slices.ContainsFunc(senders, func(a netip.Addr) bool { return c.members.undecryptable.has(a, now) })
 	if m := c.members.byName[name]; m != nil {
-		p.LastSeen, p.TCPOnly = m.lastSeen, m.tcpOnly
+		p.LastSeen, p.TCPOnly = m.lastSeen, m.tcpOnly && !m.indirect
 		if m.tcpOnly {
-			p.LastSeen = now // memberlist probes it over TCP, but does not report that
+			p.LastSeen = now // memberlist probes it over TCP and through other nodes, but does not report that
 		}
 	}
 	return p
@@ -195,12 +195,7 @@ func (c *core) addPeerProblems(p *problems, peers []Peer) {
 		if c.hasOtherClock(peer.Name, now) {
 			otherClock = append(otherClock, peer.Name)
 		}
-		// If another node has this one's name, it gets the answers over UDP.
-		if peer.TCPOnly && !c.conflicts.has(c.self.Node, now) {
-			p.add("gossip-tcp-only", "peer "+peer.Name,
-				peer.Name+" answers over TCP only",
-				c.gossipRule("UDP", peer.Name))
-		}
+		c.addPathProblem(p, peer.Name, now)
 		for _, a := range peer.Underlay {
 			if other, taken := users[a]; taken && !c.roster.nodes[peer.Name].Tunnelled {
 				p.add("node-address-conflict", "peer "+peer.Name,
@@ -242,6 +237,21 @@ func (c *core) addPeerProblems(p *problems, peers []Peer) {
 			p.add("claim-without-node", "peer "+o.Node,
 				fmt.Sprintf("%s claims %s, but has no Node document", o.Node, o.Prefix), text.Command("poplin release -- %s", o.Node))
 		}
+	}
+}
+
+// addPathProblem adds an alive peer that does not answer over UDP.
+func (c *core) addPathProblem(p *problems, peer string, now time.Time) {
+	m := c.members.byName[peer]
+	switch {
+	case m == nil || !m.tcpOnly:
+	case c.conflicts.has(c.self.Node, now): // the other node with this one's name gets the answers
+	case m.indirect:
+		p.add("gossip-indirect", "peer "+peer,
+			peer+" answers this node neither over UDP nor over TCP, but other nodes find it alive",
+			fmt.Sprintf("check the routes and the network from and to %s, and %s", m.address.Addr(), c.gossipRule("TCP and UDP", peer)))
+	default:
+		p.add("gossip-tcp-only", "peer "+peer, peer+" answers over TCP only", c.gossipRule("UDP", peer))
 	}
 }
 

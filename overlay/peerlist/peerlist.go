@@ -43,7 +43,7 @@ type Peer struct {
 	External     bool      `json:"external,omitempty"`
 	ID           string    `json:"id,omitempty"`         // "" if it has never published anything
 	LastSeen     time.Time `json:"lastSeen,omitzero"`    // zero: not since this daemon started
-	TCPOnly      bool      `json:"tcpOnly,omitempty"`    // it never answers over UDP
+	TCPOnly      bool      `json:"tcpOnly,omitempty"`    // it answers over TCP, but never over UDP
 	OtherKey     bool      `json:"otherKey,omitempty"`   // it has failed because its gossip key differs
 	KeyDigests   []string  `json:"keyDigests,omitempty"` // the key that encrypts first
 	LedgerDigest string    `json:"ledgerDigest,omitempty"`

@@ -149,6 +149,7 @@ var table = map[ProblemCode]struct {
 	"no-peers-known":            {level: critical},
 	"gossip-lost":               {level: serious, shared: true, causes: removal},
 	"gossip-tcp-only":           {level: warning, causes: []ProblemCode{"relay-unreachable", "relay-drops"}},
+	"gossip-indirect":           {level: warning, causes: []ProblemCode{"relay-unreachable", "relay-drops"}},
 	"gossip-refused":            {level: warning},
 	"gossip-key-readable":       {level: warning},
 	"gossip-still-encrypted":    {level: warning},

@@ -124,7 +124,7 @@ var layers = [][]record.ProblemCode{
 	{"paths-untested", "conntrack-full", "neighbour-table-full", "client-route"},
 	{"peer-key-mismatch", "peer-key-duplicate", "peer-underlay-family"},
 	{"relay-unreachable", "relay-drops", "path-lossy"},
-	{"cut-off", "peer-failed", "peer-not-joined", "overlay-silent", "mtu-black-hole", "gossip-lost", "gossip-tcp-only"},
+	{"cut-off", "peer-failed", "peer-not-joined", "overlay-silent", "mtu-black-hole", "gossip-lost", "gossip-tcp-only", "gossip-indirect"},
 	{"peer-unverified", "no-endpoints", "address-unannounced", "route-no-endpoints", "route-unreachable", "proxy-unreachable"},
 }
 
