@@ -16,6 +16,8 @@ type claims struct {
 	ledger  *ledger.Ledger
 	clock   ledger.Clock
 	claimer ledger.Claimer
+	// restored are the subnets from the state directory that the cluster may have given away; see recheckClaims.
+	restored map[netip.Prefix]bool
 
 	digest    string    // of the ledger
 	published string    // digest in this node's record
@@ -39,6 +41,12 @@ func newClaims(f files) claims {
 		c.claimer.Claims, c.claimer.Replaces = f.claims.Claims, f.claims.Replaces
 		c.claimer.Dropped = slices.DeleteFunc(f.dropped, func(p netip.Prefix) bool { return p != p.Masked() })
 	}
+
+	c.restored = map[netip.Prefix]bool{}
+	for _, own := range c.claimer.Claims {
+		c.restored[own.Prefix] = f.ledger.Peers
+	}
+
 	for _, r := range f.ledger.Records {
 		f.ledger.Entries = append(f.ledger.Entries, r.Entry)
 	}
@@ -122,6 +130,7 @@ func (c *core) stepClaims(now time.Time) {
 		return
 	}
 	c.updateMayPropose(now)
+	c.recheckClaims(now)
 	alive, since := c.members.alive(c.roster)
 	c.ackByDigest(alive)
 
@@ -131,7 +140,7 @@ func (c *core) stepClaims(now time.Time) {
 		MayPropose: c.claims.mayPropose, Alone: c.mayStartAlone(),
 		Alive: alive, PeersSince: since, Acknowledged: c.claims.hasAcked,
 		IsOwnStamp:   func(s ledger.Stamp) bool { return slices.Contains(c.self.stamps, s) },
-		InUse:        func(p netip.Prefix) bool { return len(c.self.announcement.podsIn(p)) > 0 },
+		InUse:        c.isInUse,
 		ConfirmAfter: c.opts.Timing.Confirm,
 	}, &clock)
 	if changed {

@@ -1,6 +1,7 @@
 package membership
 
 import (
+	"errors"
 	"net/netip"
 	"slices"
 	"strings"
@@ -9,6 +10,7 @@ import (
 
 	"github.com/poplin-net/poplin/overlay/durable"
 	"github.com/poplin-net/poplin/overlay/gossip"
+	"github.com/poplin-net/poplin/overlay/ledger"
 	"github.com/poplin-net/poplin/overlay/record"
 )
 
@@ -51,4 +53,60 @@ func TestRemedyOfCloneRemovesKeys(t *testing.T) {
 			t.Errorf("the remedy leaves %s: it removes %q", name, files)
 		}
 	}
+}
+
+// TestSubnetGoneAtStart checks which pods keep a subnet of the state directory that another node has.
+func TestSubnetGoneAtStart(t *testing.T) {
+	for name, test := range map[string]struct {
+		isFresh bool
+		engine  string
+		after   time.Duration // in contact with a peer
+		remedy  string        // "": the node gives the subnet up
+	}{
+		"boot":                   {isFresh: true},
+		"restart of the daemon":  {remedy: "delete the Pod documents of default/web,"},
+		"boot with a container":  {isFresh: true, engine: "docker", remedy: "remove the containers of default/web,"},
+		"loss long after a boot": {isFresh: true, after: recheckTime, remedy: "delete the Pod documents of default/web,"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			subnet := netip.MustParsePrefix("10.244.1.0/24")
+			c := reopenWithClaim(t, subnet)
+			pod := record.Pod{Namespace: "default", Name: "web", Engine: test.engine, Addresses: []netip.Addr{subnet.Addr().Next().Next()}}
+			c.self.announcement = Announcement{Pods: []record.Pod{pod}, FreshPods: test.isFresh}
+
+			c.meet(c.record("node-2", "10.244.2.0/24"))
+			c.at = c.at.Add(test.after)
+			c.settle()
+
+			c.storeTombstone(ledger.Tombstone{What: "node-1", Clock: ledger.StampOf(c.at.Add(-time.Hour))})
+			c.meet(c.record("node-3", subnet.String()))
+			c.settle()
+
+			s := c.snapshot()
+			isKept := slices.ContainsFunc(s.Claims, func(o ledger.ClaimStatus) bool { return o.Prefix == subnet })
+			if got := problemOf(s, "subnet-lost").Remedy; isKept != (test.remedy != "") || !strings.HasPrefix(got, test.remedy) {
+				t.Errorf("claims %v, remedy %q", s.Claims, got)
+			}
+		})
+	}
+}
+
+// reopenWithClaim returns a core that has had peers and a subnet before its start.
+func reopenWithClaim(t *testing.T, subnet netip.Prefix) *testCore {
+	t.Helper()
+	s := Settings{Policy: ledger.Policy{PodCIDRs: []netip.Prefix{netip.MustParsePrefix("10.244.0.0/16")}, SubnetLengthIPv4: 24, NeedsClaim: true}}
+	c := newTestCore(t, s)
+	c.joining.hadPeers = true
+
+	claimer := c.claims.claimer
+	claimer.Claims = []ledger.ClaimStatus{{Prefix: subnet, Epoch: ledger.StampOf(c.at.Add(-100 * time.Hour)), Stage: ledger.Confirmed}}
+	if err := errors.Join(c.saveClaims(claimer), c.saveLedger()); err != nil {
+		t.Fatal(err)
+	}
+
+	c, err := openTestCore(c.store.dir, s)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return c
 }

@@ -66,17 +66,22 @@ type Announcement struct {
 	// is stopped.
 	NeedsDaemon bool
 	Pods        []record.Pod
+	// FreshPods says that no pod with a document was up when the daemon started, as after a boot.
+	FreshPods bool
 }
 
-// podsIn lists the pods that have an address of the subnet.
-func (a Announcement) podsIn(p netip.Prefix) []string {
-	var out []string
+// podsIn lists the pods that have an address of the subnet: those with a document, and the containers.
+func (a Announcement) podsIn(p netip.Prefix) (documented, containers []string) {
 	for _, pod := range a.Pods {
-		if slices.ContainsFunc(pod.Addresses, p.Contains) {
-			out = append(out, pod.Namespace+"/"+pod.Name)
+		switch name := pod.Namespace + "/" + pod.Name; {
+		case !slices.ContainsFunc(pod.Addresses, p.Contains):
+		case pod.Engine == "":
+			documented = append(documented, name)
+		default:
+			containers = append(containers, name)
 		}
 	}
-	return out
+	return documented, containers
 }
 
 // roster holds the nodes that the documents name.

@@ -1,6 +1,7 @@
 package membership
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"net/netip"
@@ -129,9 +130,7 @@ func (c *core) addOwnProblems(p *problems, now time.Time) {
 	}
 	if where := c.findClone(now); where != "" {
 		p.add("node-cloned", "host",
-			"this node has the same ID as "+where+": one host is a copy of the other",
-			text.Command("on the copy: systemctl stop poplin; rm -- %s %s",
-				durable.Identity.In(c.store.dir), durable.Claims.In(c.store.dir)))
+			"this node has the same ID as "+where+": one host is a copy of the other", cloneRemedy(c.store.dir))
 	}
 	if a := c.network.Source; a.IsValid() && !c.roster.accepts(a, c.settings.AllowedCIDRs) && !c.roster.onlyHas(c.self.Node) {
 		p.add("gossip-source", "host",
@@ -155,29 +154,60 @@ func (c *core) addOwnProblems(p *problems, now time.Time) {
 	}
 }
 
+// cloneRemedy says how the copy of a host becomes a node of its own. With the keys of the original it would take that one's tunnels.
+func cloneRemedy(dir string) string {
+	var paths []string
+	for _, name := range []durable.Name{durable.Identity, durable.Claims, durable.WireGuardKey, durable.NextKey, durable.FormerKeys} {
+		paths = append(paths, name.In(dir))
+	}
+
+	return "give the copy its own address and its own name (hostname or --node), and start its daemon again after " +
+		text.Command("this, on the copy: systemctl stop poplin; rm -f -- %s %s %s %s %s", paths...)
+}
+
 // maxListedPods is how many pods a problem names.
 const maxListedPods = 10
+
+// listPods joins the names of pods.
+func listPods(pods []string) string {
+	if n := len(pods) - maxListedPods; n > 0 {
+		pods = append(pods[:maxListedPods:maxListedPods], fmt.Sprintf("and %d more", n))
+	}
+	return strings.Join(pods, ", ")
+}
 
 // addClaimProblems adds the problems of this node's claims.
 func (c *core) addClaimProblems(p *problems) {
 	for _, own := range c.claims.claimer.Claims {
+		documented, containers := c.self.announcement.podsIn(own.Prefix)
+		pods := slices.Concat(documented, containers)
+
 		if own.Stage == ledger.Lost {
-			remedy := "delete the Pod documents with its addresses, wait until this problem is gone, and add them again"
+			remedy := removePods(documented, containers) + ", wait until this problem is gone, and add them again"
 			if c.settings.CanClaim(own.Prefix, c.claims.ledger) {
 				remedy = "systemctl restart poplin, which claims the subnet again"
 			}
 			p.add("subnet-lost", "subnet "+own.Prefix.String(),
 				fmt.Sprintf("this node has lost subnet %s, so pods with its addresses are not endpoints", own.Prefix),
 				remedy)
-		} else if pods := c.self.announcement.podsIn(own.Prefix); c.roster.known && len(pods) > 0 && !c.settings.InPodRanges(own.Prefix) {
-			if n := len(pods) - maxListedPods; n > 0 {
-				pods = append(pods[:maxListedPods], fmt.Sprintf("and %d more", n))
-			}
+		} else if c.roster.known && len(pods) > 0 && !c.settings.InPodRanges(own.Prefix) {
 			p.add("subnet-former", "subnet "+own.Prefix.String(),
-				fmt.Sprintf("subnet %s is outside the pod ranges, but pods still use it: %s", own.Prefix, strings.Join(pods, ", ")),
-				"delete the Pod documents and add them again, to give the pods new addresses; until then both ranges work")
+				fmt.Sprintf("subnet %s is outside the pod ranges, but pods still use it: %s", own.Prefix, listPods(pods)),
+				removePods(documented, containers)+", and add them again, to give the pods new addresses; until then both ranges work")
 		}
 	}
+}
+
+// removePods says how to end pods, so that they give up their addresses.
+func removePods(documented, containers []string) string {
+	var steps []string
+	if len(documented) > 0 {
+		steps = append(steps, "delete the Pod documents of "+listPods(documented))
+	}
+	if len(containers) > 0 {
+		steps = append(steps, "remove the containers of "+listPods(containers))
+	}
+	return cmp.Or(strings.Join(steps, " and "), "remove the pods with its addresses")
 }
 
 // addPeerProblems adds the problems of other nodes.

@@ -121,7 +121,7 @@ var table = map[ProblemCode]struct {
 	"cut-off":                   {level: summary, shared: true, causes: removal},
 	"peer-failed":               {level: serious, shared: true, causes: removal},
 	"peer-not-joined":           {level: warning, shared: true, causes: removal},
-	"overlay-silent":            {level: critical, causes: hostFaults},
+	"overlay-silent":            {level: critical, causes: append([]ProblemCode{"subnet-lost"}, hostFaults...)},
 	"mtu-black-hole":            {level: either},
 	"peer-off-link":             {level: critical},
 	"peer-underlay-family":      {level: critical},

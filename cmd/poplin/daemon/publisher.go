@@ -2,6 +2,7 @@ package daemon
 
 import (
 	"cmp"
+	"slices"
 	"time"
 
 	"github.com/poplin-net/poplin/cmd/poplin/internal/delivery"
@@ -16,6 +17,7 @@ import (
 	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler/services"
 	"github.com/poplin-net/poplin/reconciler/view"
+	"github.com/poplin-net/poplin/schema"
 )
 
 // publisher is the component that tells the other nodes about this one.
@@ -32,6 +34,8 @@ type publisher struct {
 	members   func() string
 
 	forwards record.ForwardSet // of the last revision that was applied completely
+	// freshPods is as in membership.Announcement. The first round sets it.
+	freshPods *bool
 }
 
 // Problems implements component.problems.
@@ -69,6 +73,12 @@ func (p *publisher) publish(in planner.Inputs, result planner.Result) {
 		Pods:        p.proxies.WithKeys(planner.PublishedPods(in, result.View.Self.Pods)),
 	}
 
+	if p.freshPods == nil {
+		isUp := func(pod *schema.Pod) bool { return pod.Engine == "" && result.PodsUp[planner.NetnsName(pod)] }
+		p.freshPods = new(!slices.ContainsFunc(c.PodsOn(in.Node), isUp))
+	}
+
+	a.FreshPods = *p.freshPods
 	a.NextKey = in.NextKey
 	a.Forwards = p.forwards
 	a.Members = p.members()
