@@ -31,7 +31,7 @@ type ack struct {
 	heard   time.Time // when the last packet arrived
 	overdue bool      // the last probe was not answered in time, but neither over TCP
 
-	connected time.Time // when it last accepted a stream
+	connected time.Time // when it last answered on a stream
 }
 
 // of returns the entry of a node. The caller holds the lock.
@@ -51,9 +51,10 @@ func (a *acks) setMember(name string, address netip.AddrPort, alive bool) {
 	defer a.mu.Unlock()
 
 	a.of(name).overdue = false
-	delete(a.names, address)
 	if alive {
 		a.names[address] = name
+	} else if a.names[address] == name { // its host may have joined under a new name
+		delete(a.names, address)
 	}
 }
 
@@ -140,7 +141,7 @@ func (a *acks) when(name string) time.Time {
 	return time.Time{}
 }
 
-// addConnection records that a node has accepted a stream.
+// addConnection records that a node has answered on a stream.
 func (a *acks) addConnection(at netip.AddrPort) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -157,7 +158,7 @@ func (a *acks) whenConnected(name string) time.Time {
 	return a.of(name).connected
 }
 
-// watchedTransport records which nodes accept streams. memberlist opens one for each overdue probe,
+// watchedTransport records which nodes answer on streams. memberlist opens one for each overdue probe,
 // but does not tell the result if another node has relayed an answer.
 type watchedTransport struct {
 	memberlist.Transport
@@ -171,8 +172,22 @@ func (t watchedTransport) DialTimeout(address string, timeout time.Duration) (ne
 		return nil, err
 	}
 
-	if at, err := netip.ParseAddrPort(address); err == nil {
-		t.acks.addConnection(at)
+	at, _ := netip.ParseAddrPort(address) // no member has the zero value
+	return watchedConn{conn, t.acks, at}, nil
+}
+
+// watchedConn is a stream to a node. Only data count as an answer: a node that refuses this one accepts the stream, and closes it.
+type watchedConn struct {
+	net.Conn
+	acks *acks
+	at   netip.AddrPort
+}
+
+// Read implements net.Conn.
+func (c watchedConn) Read(p []byte) (int, error) {
+	n, err := c.Conn.Read(p)
+	if n > 0 {
+		c.acks.addConnection(c.at)
 	}
-	return conn, nil
+	return n, err
 }

@@ -98,3 +98,16 @@ func TestEmptyStream(t *testing.T) {
 		t.Errorf("%d streams are counted, want only that of the other cluster", got)
 	}
 }
+
+// TestAddressOfRenamedHost checks that the end of a former name does not take the address from the new one.
+func TestAddressOfRenamedHost(t *testing.T) {
+	var a acks
+	at := netip.MustParseAddrPort("192.0.2.2:8286")
+	a.setMember("former", at, true)
+	a.setMember("new", at, true)
+	a.setMember("former", at, false)
+
+	if a.addConnection(at); a.whenConnected("new").IsZero() {
+		t.Error("the answer is not counted")
+	}
+}

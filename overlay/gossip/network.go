@@ -226,7 +226,7 @@ func (n *Network) Flush(limit time.Duration) {
 // LastAck returns when a node last answered a probe over UDP; zero if never.
 func (n *Network) LastAck(name string) time.Time { return n.acks.when(name) }
 
-// LastConnection returns when a node last accepted a connection over TCP; zero if never.
+// LastConnection returns when a node last answered on a TCP connection of this one; zero if never.
 func (n *Network) LastConnection(name string) time.Time { return n.acks.whenConnected(name) }
 
 // Ping reports whether a node answers one probe over UDP at an address.

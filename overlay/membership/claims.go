@@ -324,7 +324,10 @@ func (c *core) release(what string) error {
 		what = p.Masked().String()
 	}
 	found := slices.ContainsFunc(c.claims.ledger.Claims(), func(o ledger.NodeClaim) bool { return o.Node == what || o.Prefix.String() == what })
-	if !found {
+
+	// Without a roster, only a release ends the wait for a failed node, also if it has no claim.
+	isGone := len(c.settings.Roster) == 0 && c.peerNames()[what] && !c.members.isAlive(what)
+	if !found && !isGone {
 		return fmt.Errorf("release %s: no node or subnet of this name has a claim", what)
 	}
 	t := ledger.Tombstone{What: what, Clock: c.claims.clock.Next(c.now())}

@@ -78,6 +78,20 @@ func (c *core) addConflict(e conflict) {
 	}
 }
 
+// endConflictsAt forgets the conflicts of a host that has joined under a new name.
+func (c *core) endConflictsAt(newName string, address netip.AddrPort) {
+	for name, e := range c.conflicts {
+		if name == newName || e.Address == e.Other || (address != e.Address && address != e.Other) {
+			continue
+		}
+
+		delete(c.conflicts, name)
+		if name == c.self.Node {
+			c.self.stale = nil // the later records were those of that host
+		}
+	}
+}
+
 // conflictWitnesses returns the peers to dial while it is not certain whether another
 // installation with this node's name still runs. If both announce one address, one of
 // them receives no gossip. They then contradict each other only at a push/pull, which

@@ -4,6 +4,7 @@ import (
 	"net/netip"
 	"reflect"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/poplin-net/poplin/overlay/gossip"
@@ -95,6 +96,9 @@ func (c *core) handle(event any) {
 	case gossip.Dialed:
 		c.joining.dialed[e.Address] = true
 		c.members.setDialed(e)
+		if e.Err != nil && strings.Contains(e.Err.Error(), "no installed keys could decrypt") { // memberlist keeps only the text
+			c.members.undecryptable.add(e.Address.Addr(), c.now())
+		}
 	case gossip.Status:
 		c.setStatus(e)
 	case gossip.Suspected:
@@ -115,6 +119,10 @@ func (c *core) setMember(name string, address netip.AddrPort, meta record.Metada
 	if name == c.self.Node || alive && c.isTwin(name, address, meta) || !c.members.setState(name, address, meta, alive, now) {
 		return
 	}
+	if alive {
+		c.endConflictsAt(name, address)
+	}
+
 	c.claims.forgetAck(name)
 	c.claims.changed = now
 	c.store.recordsChanged = true

@@ -26,7 +26,7 @@ type member struct {
 	lastSeen    time.Time
 	unreachable bool // its host does not even refuse connections
 	tcpOnly     bool // it is alive, but does not answer over UDP, so messages for it take streams
-	indirect    bool // it accepts no streams either: only other nodes find it alive
+	indirect    bool // it does not answer on streams either
 	// ahead is when it last sent a record that was refused because its clock is
 	// ahead.
 	ahead time.Time
@@ -63,6 +63,16 @@ func (m *members) isAlive(name string) bool {
 func (m *members) hasFailed(name string) bool {
 	known := m.byName[name]
 	return known != nil && !known.alive
+}
+
+// isAliveAt reports whether an alive node has an address.
+func (m *members) isAliveAt(address netip.AddrPort) bool {
+	for _, known := range m.byName {
+		if known.alive && known.address == address {
+			return true
+		}
+	}
+	return false
 }
 
 // isRunning reports whether an alive node has this installation.
@@ -208,7 +218,7 @@ func (m *members) state(name string, r record.Record, starting bool, now time.Ti
 		}
 	case known.alive:
 		return record.Alive, r.Stopping != 0
-	case r.Stopping != 0 && !known.unreachable && now.Sub(known.since) < m.timing.StopGrace:
+	case r.Stopping != 0 && !known.unreachable && now.Sub(known.since) < m.timing.StopGrace && !m.isAliveAt(known.address):
 		return record.Alive, true
 	}
 	return record.Failed, false

@@ -94,7 +94,7 @@ func TestSubnetGoneAtStart(t *testing.T) {
 // reopenWithClaim returns a core that has had peers and a subnet before its start.
 func reopenWithClaim(t *testing.T, subnet netip.Prefix) *testCore {
 	t.Helper()
-	s := Settings{Policy: ledger.Policy{PodCIDRs: []netip.Prefix{netip.MustParsePrefix("10.244.0.0/16")}, SubnetLengthIPv4: 24, NeedsClaim: true}}
+	s := claiming()
 	c := newTestCore(t, s)
 	c.joining.hadPeers = true
 
@@ -109,4 +109,126 @@ func reopenWithClaim(t *testing.T, subnet netip.Prefix) *testCore {
 		t.Fatal(err)
 	}
 	return c
+}
+
+// claiming returns the settings of a cluster without Node documents.
+func claiming() Settings {
+	return Settings{Policy: ledger.Policy{PodCIDRs: []netip.Prefix{netip.MustParsePrefix("10.244.0.0/16")}, SubnetLengthIPv4: 24, NeedsClaim: true}}
+}
+
+// TestRestartWithoutPeersRunning checks that a node that has a subnet and knows its peers is not told the opposite.
+func TestRestartWithoutPeersRunning(t *testing.T) {
+	c := reopenWithClaim(t, netip.MustParsePrefix("10.244.1.0/24"))
+	c.settle()
+	if p := problemOf(c.snapshot(), "no-peers-known"); p.What != "" {
+		t.Errorf("with a subnet: %v", p)
+	}
+
+	// A node that has had peers ignores --bootstrap.
+	c.claims.claimer.Claims = nil
+	if p := problemOf(c.snapshot(), "no-peers-known"); !strings.Contains(p.Remedy, "poplin cleanup") {
+		t.Errorf("without a subnet: %v", p)
+	}
+
+	c.records.Put(c.record("node-2", "10.244.2.0/24"))
+	if p := problemOf(c.snapshot(), "no-peers-known"); p.What != "" {
+		t.Errorf("with a known peer: %v", p)
+	}
+}
+
+// TestRenamedHost follows the remedy for a host that has come back under another name, without Node documents.
+func TestRenamedHost(t *testing.T) {
+	for _, hadClaim := range []bool{true, false} {
+		c := newTestCore(t, claiming())
+		former, renamed := c.record("node-2", "10.244.2.0/24"), c.record("node-3", "10.244.3.0/24")
+		former.Underlay = []netip.Addr{netip.MustParseAddr("192.0.2.9"), netip.MustParseAddr("2001:db8::9")}
+		renamed.Underlay = former.Underlay
+		former.Stopping = former.Stamp
+		if !hadClaim {
+			former.Claims = nil
+		}
+
+		c.meet(former)
+		c.handle(gossip.Member{Name: "node-2", Address: c.members.byName["node-2"].address})
+		c.meet(renamed)
+
+		s := c.snapshot()
+		if s.Peer("node-2").State != record.Failed || len(s.Problems) != 1 || !strings.Contains(s.Problems[0].Remedy, "poplin release node-2") {
+			t.Errorf("node-2 is %s, problems %v", s.Peer("node-2").State, s.Problems)
+		}
+
+		if err := c.release("node-2"); err != nil {
+			t.Error(err)
+		}
+		if s := c.snapshot(); s.Peer("node-2") != nil || len(s.Problems) > 0 {
+			t.Errorf("after the release: peers %v, problems %v", s.Peers, s.Problems)
+		}
+	}
+}
+
+// TestRenamingEndsConflict checks that a node publishes again as soon as its copy has another name.
+func TestRenamingEndsConflict(t *testing.T) {
+	c := newTestCore(t, claiming())
+	renamed := c.record("node-2", "10.244.2.0/24")
+	at := netip.MustParseAddrPort("192.0.2.9:7946")
+
+	c.addConflict(conflict{Conflict: gossip.Conflict{Name: "node-1", Address: c.network.Address, Other: at}, certain: true})
+	c.self.stale = slices.Repeat([]time.Time{c.at}, staleLimit)
+	if p := problemOf(c.snapshot(), "node-name-conflict"); !strings.Contains(p.Remedy, durable.WireGuardKey.In(c.store.dir)) {
+		t.Errorf("the remedy leaves a copy its key: %v", p)
+	}
+
+	c.meet(renamed)
+	if got := c.snapshot().Problems; len(got) > 0 || c.mustNotPublish(c.at) {
+		t.Errorf("problems %v", got)
+	}
+}
+
+// TestRefusedPeer checks that a node blames no firewall for the packets that it refuses, and names no missing Node document.
+func TestRefusedPeer(t *testing.T) {
+	s := claiming()
+	s.AllowedCIDRs = []netip.Prefix{netip.MustParsePrefix("198.51.100.0/24")}
+	c := newTestCore(t, s)
+	c.network.Source = c.network.Address.Addr()
+	c.meet(c.record("node-2", "10.244.2.0/24"))
+
+	c.out = &relayCounter{}
+	c.at = c.at.Add(time.Minute)
+	c.handle(gossip.Refused(c.members.byName["node-2"].address.Addr()))
+	c.settle()
+
+	var codes []record.ProblemCode
+	for _, p := range c.snapshot().Problems {
+		codes = append(codes, p.Code)
+		if strings.Contains(p.Remedy, "Node") {
+			t.Errorf("%s: %s", p.Code, p.Remedy)
+		}
+	}
+	if !slices.Equal(codes, []record.ProblemCode{"gossip-refused", "gossip-source"}) {
+		t.Errorf("problems %v", codes)
+	}
+}
+
+// TestOwnFormerName checks that a renamed host does not wait for its former daemon.
+func TestOwnFormerName(t *testing.T) {
+	c := newTestCore(t, claiming())
+	former := c.record("node-2", "10.244.2.0/24")
+	former.Stopping = former.Stamp
+	c.meet(former)
+	c.handle(gossip.Member{Name: "node-2", Address: c.network.Address})
+
+	if got := c.snapshot().Peer("node-2").State; got != record.Failed {
+		t.Errorf("the former name is %s", got)
+	}
+}
+
+// TestJoinWithOtherKey checks that a new node names a wrong key, although no document names its peers.
+func TestJoinWithOtherKey(t *testing.T) {
+	c := newTestCore(t, claiming())
+	c.opts.Join = []netip.AddrPort{nodePort(2)}
+	c.handle(gossip.Dialed{Address: nodePort(2), Err: errors.New("failed to join: no installed keys could decrypt the message")})
+
+	if p := problemOf(c.snapshot(), "gossip-key-differs"); !strings.Contains(p.What, nodePort(2).Addr().String()) {
+		t.Errorf("problems %v", c.snapshot().Problems)
+	}
 }

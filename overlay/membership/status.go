@@ -46,6 +46,9 @@ func (c *core) peerState(name string, now time.Time) (state record.Liveness, sto
 	if c.roster.nodes[name].External {
 		return record.Alive, false
 	}
+	if m := c.members.byName[name]; m != nil && !m.alive && m.address.IsValid() && m.address == c.network.Address {
+		return record.Failed, false // a former name of this host
+	}
 	return c.members.state(name, c.recordOf(name), !c.joining.done || c.joining.isEarly(now), now)
 }
 
@@ -130,12 +133,18 @@ func (c *core) addOwnProblems(p *problems, now time.Time) {
 	}
 	if where := c.findClone(now); where != "" {
 		p.add("node-cloned", "host",
-			"this node has the same ID as "+where+": one host is a copy of the other", cloneRemedy(c.store.dir))
+			"this node has the same ID as "+where+": one host is a copy of the other",
+			"give the copy its own name (hostname or --node), and restart its daemon; first run there: "+removeIdentity(c.store.dir))
 	}
 	if a := c.network.Source; a.IsValid() && !c.roster.accepts(a, c.settings.AllowedCIDRs) && !c.roster.onlyHas(c.self.Node) {
+		remedy := allowAddress
+		if _, isListed := c.roster.nodes[c.self.Node]; isListed {
+			remedy = fmt.Sprintf("correct spec.addresses of Node %s, or %s", c.self.Node, allowAddress)
+		}
+
 		p.add("gossip-source", "host",
 			fmt.Sprintf("other nodes refuse gossip from this node: neither a Node document nor spec.gossip.allowedCIDRs has its address %s", a),
-			fmt.Sprintf("correct spec.addresses of Node %s, or add the address to spec.gossip.allowedCIDRs of the Cluster", c.self.Node))
+			remedy)
 	}
 	for name, e := range c.conflicts {
 		if c.conflicts.has(name, now) {
@@ -143,26 +152,46 @@ func (c *core) addOwnProblems(p *problems, now time.Time) {
 			if e.Address == e.Other {
 				where = "both have the address " + e.Address.Addr().String()
 			}
-			p.add("node-name-conflict", "peer "+name,
-				fmt.Sprintf("two nodes have the name %s: %s", name, where), "start one of them with another --node")
+			p.add("node-name-conflict", "peer "+name, fmt.Sprintf("two nodes have the name %s: %s", name, where),
+				"give the newer host its own name (hostname or --node), and restart its daemon; if it is a copy of the other, "+
+					"first run there: "+removeIdentity(c.store.dir))
 		}
 	}
-	if c.roster.known && !c.joining.exchanged() && len(c.settings.Roster) == 0 && len(c.opts.Join) == 0 && !c.mayStartAlone() {
-		p.add("no-peers-known", "peers",
-			"this node cannot claim a subnet, because it knows no other node",
-			"start it with --join ADDRESS of another node, or add Node documents; start the first node of a cluster with --bootstrap")
+	c.addNoPeersProblem(p)
+}
+
+// allowAddress is the remedy for a refused address that needs no Node document.
+const allowAddress = "add the address to spec.gossip.allowedCIDRs of the Cluster"
+
+// addNoPeersProblem adds that this node has nobody to dial. The last node of a cluster needs nobody while it has a subnet.
+func (c *core) addNoPeersProblem(p *problems) {
+	if !c.roster.known || c.joining.exchanged() || len(c.opts.Join) > 0 || c.mayStartAlone() ||
+		len(c.settings.Roster) > 0 || len(c.peerNames()) > 0 {
+		return
+	}
+
+	const join = "start it with --join ADDRESS of another node (POPLIN_JOIN), or add Node documents; "
+	const bootstrap = "start the first node of a cluster with --bootstrap (POPLIN_BOOTSTRAP=true)"
+	const noClaim = "this node cannot claim a subnet, because it knows no other node"
+
+	switch needsClaim := len(c.claims.claimer.MissingFamilies(c.settings.Policy)) > 0; {
+	case needsClaim && c.joining.hadPeers: // it ignores --bootstrap
+		p.add("no-peers-known", "peers", noClaim, join+"or stop it, run `poplin cleanup`, and "+bootstrap)
+	case needsClaim:
+		p.add("no-peers-known", "peers", noClaim, join+bootstrap)
+	case !c.joining.hadPeers:
+		p.add("no-peers-known", "peers", "this node knows no other node", join+bootstrap)
 	}
 }
 
-// cloneRemedy says how the copy of a host becomes a node of its own. With the keys of the original it would take that one's tunnels.
-func cloneRemedy(dir string) string {
+// removeIdentity returns the commands after which the copy of a host is a node of its own.
+// With the keys of the original, it would take that one's tunnels.
+func removeIdentity(dir string) string {
 	var paths []string
 	for _, name := range []durable.Name{durable.Identity, durable.Claims, durable.WireGuardKey, durable.NextKey, durable.FormerKeys} {
 		paths = append(paths, name.In(dir))
 	}
-
-	return "give the copy its own address and its own name (hostname or --node), and start its daemon again after " +
-		text.Command("this, on the copy: systemctl stop poplin; rm -f -- %s %s %s %s %s", paths...)
+	return text.Command("systemctl stop poplin; rm -f -- %s %s %s %s %s", paths...)
 }
 
 // maxListedPods is how many pods a problem names.
@@ -208,101 +237,4 @@ func removePods(documented, containers []string) string {
 		steps = append(steps, "remove the containers of "+listPods(containers))
 	}
 	return cmp.Or(strings.Join(steps, " and "), "remove the pods with its addresses")
-}
-
-// addPeerProblems adds the problems of other nodes.
-func (c *core) addPeerProblems(p *problems, peers []Peer) {
-	now := c.now()
-	var otherKey, otherClock []string
-	users := make(map[netip.Addr]string, len(peers))
-	for _, a := range c.self.announcement.Underlay {
-		users[a] = c.self.Node
-	}
-	for _, peer := range peers {
-		if peer.OtherKey {
-			otherKey = append(otherKey, peer.Name)
-		}
-		if c.hasOtherClock(peer.Name, now) {
-			otherClock = append(otherClock, peer.Name)
-		}
-		c.addPathProblem(p, peer.Name, now)
-		for _, a := range peer.Underlay {
-			if other, taken := users[a]; taken && !c.roster.nodes[peer.Name].Tunnelled {
-				p.add("node-address-conflict", "peer "+peer.Name,
-					fmt.Sprintf("%s and %s both have the underlay address %s", other, peer.Name, a),
-					"correct spec.addresses of one Node, or its --underlay")
-			}
-			users[a] = peer.Name
-		}
-	}
-	// On the internet, packets of unknown hosts are normal. If all nodes are alive,
-	// none of them is a node.
-	refused := c.members.refused.list(now)
-	if len(refused) > 0 && slices.ContainsFunc(peers, func(p Peer) bool { return p.State == record.Failed }) {
-		remedy := "if that is a node, correct spec.addresses of its Node document, " +
-			"or add the address to spec.gossip.allowedCIDRs of the Cluster"
-		if c.roster.nodes[c.self.Node].Tunnelled {
-			remedy = "if that is a node, bring it and this one to the same revision: addresses in the tunnels follow from the Nodes' names"
-		}
-
-		p.add("gossip-refused", "peers",
-			"gossip from "+record.JoinNames(refused)+" is refused: neither a Node document nor spec.gossip.allowedCIDRs has the address",
-			remedy)
-	}
-	if len(otherKey) > 0 {
-		p.add("gossip-key-differs", "peers",
-			record.JoinNames(otherKey)+" and this node have different gossip keys",
-			fmt.Sprintf("copy %s from a node that sees most others to those that do not", c.opts.KeyFile))
-	}
-	if len(otherClock) > 0 {
-		p.add("clock-differs", "peers",
-			fmt.Sprintf("the clocks of %s and of this node differ by more than a day, so one ignores the other's subnet and pods",
-				record.JoinNames(otherClock)),
-			"correct the clock that is wrong, then systemctl restart poplin there")
-	}
-	reported := map[string]bool{}
-	for _, o := range c.claims.ledger.Claims() {
-		if !c.roster.includes(o.Node) && !c.roster.removed[o.Node] && !reported[o.Node] {
-			reported[o.Node] = true
-			p.add("claim-without-node", "peer "+o.Node,
-				fmt.Sprintf("%s claims %s, but has no Node document", o.Node, o.Prefix), text.Command("poplin release -- %s", o.Node))
-		}
-	}
-}
-
-// addPathProblem adds an alive peer that does not answer over UDP.
-func (c *core) addPathProblem(p *problems, peer string, now time.Time) {
-	m := c.members.byName[peer]
-	switch {
-	case m == nil || !m.tcpOnly:
-	case c.conflicts.has(c.self.Node, now): // the other node with this one's name gets the answers
-	case m.indirect:
-		p.add("gossip-indirect", "peer "+peer,
-			peer+" answers this node neither over UDP nor over TCP, but other nodes find it alive",
-			fmt.Sprintf("check the routes and the network from and to %s, and %s", m.address.Addr(), c.gossipRule("TCP and UDP", peer)))
-	default:
-		p.add("gossip-tcp-only", "peer "+peer, peer+" answers over TCP only", c.gossipRule("UDP", peer))
-	}
-}
-
-// hasOtherClock reports whether the clock of a member is more than a day ahead of
-// this node's, or behind it. In the second case its latest record looks old,
-// although each node renews its record.
-func (c *core) hasOtherClock(name string, now time.Time) bool {
-	m := c.members.byName[name]
-	if m == nil || !m.alive {
-		return false
-	}
-	r := c.recordOf(name)
-	isBehind := r.Boot == m.meta.Boot && ledger.StampOf(now.Add(-refreshEvery)).TooFarAhead(r.Stamp.Time())
-	return isBehind || now.Sub(m.ahead) <= refusedTimeout
-}
-
-// gossipRule says what firewalls must accept for gossip with a peer.
-func (c *core) gossipRule(protocol, peer string) string {
-	if n := c.roster.nodes[peer]; n.Tunnelled {
-		return fmt.Sprintf("accept %s between the tunnel addresses %s and %s in the firewalls of both hosts",
-			protocol, c.roster.nodes[c.self.Node].Gossip.Addr(), n.Gossip.Addr())
-	}
-	return fmt.Sprintf("accept %s port %d between the nodes", protocol, c.network.Address.Port())
 }

@@ -46,6 +46,8 @@ const (
 // The causes that several rows have, or that do not fit into one.
 var (
 	removal    = []ProblemCode{"node-unlisted"}
+	noGossip   = []ProblemCode{"node-unlisted", "gossip-source", "gossip-not-started", "gossip-key-unusable"}
+	noUDP      = []ProblemCode{"node-unlisted", "gossip-source", "relay-unreachable", "relay-drops"}
 	hostFaults = []ProblemCode{
 		"node-unlisted", "node-key-differs", "firewall-drops", "routing-rule", "underlay-down", "underlay-in-vrf", "kernel-module-missing",
 	}
@@ -118,10 +120,10 @@ var table = map[ProblemCode]struct {
 
 	// Other nodes.
 	"node-unlisted":             {level: critical},
-	"cut-off":                   {level: summary, shared: true, causes: removal},
-	"peer-failed":               {level: serious, shared: true, causes: removal},
-	"peer-not-joined":           {level: warning, shared: true, causes: removal},
-	"overlay-silent":            {level: critical, causes: append([]ProblemCode{"subnet-lost"}, hostFaults...)},
+	"cut-off":                   {level: summary, shared: true, causes: noGossip},
+	"peer-failed":               {level: serious, shared: true, causes: noGossip},
+	"peer-not-joined":           {level: warning, shared: true, causes: noGossip},
+	"overlay-silent":            {level: critical, causes: append([]ProblemCode{"subnet-lost", "node-cloned"}, hostFaults...)},
 	"mtu-black-hole":            {level: either},
 	"peer-off-link":             {level: critical},
 	"peer-underlay-family":      {level: critical},
@@ -136,7 +138,7 @@ var table = map[ProblemCode]struct {
 	"node-key-differs":          {level: critical},
 	"peer-key-duplicate":        {level: critical},
 	"peer-mac-duplicate":        {level: critical},
-	"node-name-conflict":        {level: critical},
+	"node-name-conflict":        {level: critical, causes: []ProblemCode{"node-cloned"}},
 	"node-address-conflict":     {level: critical},
 	"node-cloned":               {level: critical},
 	"peer-ipv6-mtu":             {level: warning},
@@ -147,9 +149,9 @@ var table = map[ProblemCode]struct {
 	"clock-differs":             {level: critical},
 	"gossip-source":             {level: critical, causes: removal},
 	"no-peers-known":            {level: critical},
-	"gossip-lost":               {level: serious, shared: true, causes: removal},
-	"gossip-tcp-only":           {level: warning, causes: []ProblemCode{"relay-unreachable", "relay-drops"}},
-	"gossip-indirect":           {level: warning, causes: []ProblemCode{"relay-unreachable", "relay-drops"}},
+	"gossip-lost":               {level: serious, shared: true, causes: noGossip},
+	"gossip-tcp-only":           {level: warning, causes: noUDP},
+	"gossip-indirect":           {level: warning, causes: noUDP},
 	"gossip-refused":            {level: warning},
 	"gossip-key-readable":       {level: warning},
 	"gossip-still-encrypted":    {level: warning},

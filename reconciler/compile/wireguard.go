@@ -73,7 +73,7 @@ func (b *builder) publicKey(p view.Peer) string {
 		b.report(view.Problem{
 			Code: "peer-key-duplicate", Subject: "peer " + p.Name,
 			What:   fmt.Sprintf("%s announces the public key of %s", p.Name, owner),
-			Remedy: "on the host that is a copy: systemctl stop poplin; rm /var/lib/poplin/wireguard.key",
+			Remedy: "on the host that is a copy: systemctl stop poplin; rm /var/lib/poplin/wireguard.key; systemctl start poplin",
 		}.WithSeverity())
 		return ""
 	}

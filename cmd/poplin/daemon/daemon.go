@@ -84,7 +84,7 @@ func New(o Options) (*Daemon, error) {
 		Node: o.Node, StateDir: o.StateDir, ConfigDir: o.ConfigDir, Documents: d.documents.Follower, Wake: d.documents.changes, Log: o.Log,
 	})
 	d.nodeKey = nodekeys.Keeper{
-		Node: o.Node, Keys: saved.keys, Kick: d.kick, Log: o.Log,
+		Node: o.Node, StateDir: o.StateDir, Keys: saved.keys, Kick: d.kick, Log: o.Log,
 		Revoked: func() rollout.Revocations { return d.documents.Progress().Revoked },
 	}
 	d.documents.SetHostCheck(d.newHostCheck().HoldBack)

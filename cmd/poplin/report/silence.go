@@ -13,11 +13,16 @@ type silenceRemedies struct{ notJoined, failed, cutOff string }
 
 // silenceRemediesOf returns the remedies for the way that gossip takes. r may be nil.
 func silenceRemediesOf(r *revision.Revision, self string) silenceRemedies {
+	var gone string // nothing else ends the wait for a node, unless subnetRetention passes
+	if r != nil && len(r.Config.Nodes) == 0 {
+		gone = "; if it is gone for good, run `poplin release NAME` here"
+	}
+
 	if r == nil || !r.Config.Cluster.InnerGossip(self).IsValid() {
 		return silenceRemedies{
 			notJoined: "set up the host; if its daemon runs, check the firewalls between the nodes, and run `poplin status` there",
-			failed:    "check the host and its network, and run `systemctl status poplin` there",
-			cutOff:    "check the host and its network, here and there, and run `systemctl status poplin` there",
+			failed:    "check the host and its network, and run `systemctl status poplin` there" + gone,
+			cutOff:    "check the host and its network, here and there, and run `systemctl status poplin` there" + gone,
 		}
 	}
 

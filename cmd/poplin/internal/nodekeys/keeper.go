@@ -15,9 +15,11 @@ import (
 	"time"
 
 	"github.com/poplin-net/poplin/cmd/poplin/internal/rollout"
+	"github.com/poplin-net/poplin/overlay/durable"
 	"github.com/poplin-net/poplin/reconciler/view"
 	"github.com/poplin-net/poplin/reconciler/wireguard"
 	"github.com/poplin-net/poplin/schema"
+	"github.com/poplin-net/poplin/schema/text"
 )
 
 // formerLifetime is how long gossip also uses the former key. Peers need it until they have the commit with
@@ -29,8 +31,9 @@ var ErrKeyDiffers = errors.New("its Node document has another key")
 
 // Keeper makes a daemon use the key of its Node document. It is safe for concurrent use.
 type Keeper struct {
-	Node string
-	Keys *wireguard.Keys
+	Node     string
+	StateDir string
+	Keys     *wireguard.Keys
 	// Revoked returns the keys and nodes that the newest revision revokes, whether or not that runs.
 	Revoked func() rollout.Revocations
 	// Kick requests a round.
@@ -95,6 +98,9 @@ func (k Keeper) differs(c *schema.Config) bool {
 
 // Problems says what to commit if the other nodes or clients expect another key.
 func (k Keeper) Problems(c *schema.Config) []view.Problem {
+	if owner := k.owner(c); owner != "" && (k.differs(c) || c.Node(k.Node) == nil) {
+		return []view.Problem{k.foreignKey(owner)}
+	}
 	if !k.differs(c) {
 		return nil
 	}
@@ -111,4 +117,27 @@ func (k Keeper) Problems(c *schema.Config) []view.Problem {
 		Remedy: fmt.Sprintf("commit `publicKey: %s` in the spec of that Node at %s, or correct --node if this host is another one",
 			key, c.Node(k.Node).Place),
 	}.WithSeverity()}
+}
+
+// owner returns the Node that has the key of this host, or "".
+func (k Keeper) owner(c *schema.Config) string {
+	key := cmp.Or(k.Keys.Next(), k.Keys.Public())
+	for _, n := range c.Nodes {
+		if key != "" && n.PublicKey == key {
+			return n.Meta.Name.Name
+		}
+	}
+	return ""
+}
+
+// foreignKey reports that this host has the key of another Node. That key cannot be committed twice.
+func (k Keeper) foreignKey(owner string) view.Problem {
+	remove := text.Command("systemctl stop poplin; rm -f -- %s %s %s; systemctl start poplin",
+		durable.WireGuardKey.In(k.StateDir), durable.NextKey.In(k.StateDir), durable.FormerKeys.In(k.StateDir))
+
+	return view.Problem{
+		Code: "node-key-differs", Subject: "host",
+		What:   fmt.Sprintf("this host runs as %s, but has the key of Node %s", k.Node, owner),
+		Remedy: fmt.Sprintf("if it is %s, correct --node; if it is a copy, run this, and commit its new key: %s", owner, remove),
+	}.WithSeverity()
 }

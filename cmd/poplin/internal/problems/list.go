@@ -158,7 +158,7 @@ var sums = map[record.ProblemCode]struct {
 }{
 	"peer-failed":     {1, "peers", "no answer from %s: services do not use endpoints there"},
 	"gossip-lost":     {1, "peers", "gossip with %s is lost, but pods there are reachable"},
-	"peer-not-joined": {2, "peers", "nodes %s have not joined yet"},
+	"peer-not-joined": {2, "peers", "nodes %s have not joined yet, as far as this node knows"},
 	"no-endpoints":    {2, "services", "services %s have no ready endpoint: `poplin status alerts` lists each"},
 }
 
