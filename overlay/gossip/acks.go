@@ -165,14 +165,26 @@ type watchedTransport struct {
 	acks *acks
 }
 
-// DialTimeout implements memberlist.Transport.
-func (t watchedTransport) DialTimeout(address string, timeout time.Duration) (net.Conn, error) {
-	conn, err := t.Transport.DialTimeout(address, timeout)
+// WriteToAddress implements memberlist.NodeAwareTransport.
+func (t watchedTransport) WriteToAddress(packet []byte, to memberlist.Address) (time.Time, error) {
+	if aware, ok := t.Transport.(memberlist.NodeAwareTransport); ok {
+		return aware.WriteToAddress(packet, to)
+	}
+	return t.WriteTo(packet, to.Addr)
+}
+
+// DialAddressTimeout implements memberlist.NodeAwareTransport. memberlist opens all streams with it.
+func (t watchedTransport) DialAddressTimeout(to memberlist.Address, timeout time.Duration) (conn net.Conn, err error) {
+	if aware, ok := t.Transport.(memberlist.NodeAwareTransport); ok {
+		conn, err = aware.DialAddressTimeout(to, timeout)
+	} else {
+		conn, err = t.DialTimeout(to.Addr, timeout)
+	}
 	if err != nil {
 		return nil, err
 	}
 
-	at, _ := netip.ParseAddrPort(address) // no member has the zero value
+	at, _ := netip.ParseAddrPort(to.Addr) // no member has the zero value
 	return watchedConn{conn, t.acks, at}, nil
 }
 
