@@ -182,7 +182,12 @@ func (m *members) findTCPOnly(now time.Time, isWAN bool, out sender) []string {
 	for name, known := range m.byName {
 		before := known.tcpOnly
 		known.tcpOnly = known.alive && now.Sub(known.since) > limit && now.Sub(out.LastAck(name)) >= limit
-		known.indirect = known.tcpOnly && now.Sub(out.LastConnection(name)) >= limit
+
+		// A stream from just before both protocols failed proves nothing.
+		connected := out.LastConnection(name)
+		hasStreams := connected.Sub(out.LastAck(name)) > limit/2 && now.Sub(connected) < max(limit, m.timing.GiveUp)
+		known.indirect = known.tcpOnly && !hasStreams
+
 		if known.tcpOnly && !before {
 			found = append(found, name)
 		}
