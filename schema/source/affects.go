@@ -11,7 +11,7 @@ import (
 // that Read refuses, or it is .poplinignore, a repository or the work of rsync.
 // name has slashes, and its parents are no symbolic links.
 func Affects(root, name string) bool {
-	if name == ignoreFile || name == ".git" || path.Base(name) == ".~tmp~" {
+	if name == ignoreFile || name == ".git" || path.Base(name) == stagingFolder {
 		return true
 	}
 

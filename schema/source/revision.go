@@ -99,9 +99,7 @@ func findGit(s *scan) head {
 		if !ok {
 			continue
 		}
-		if s.busy == "" {
-			s.busy = gitLock(gitDir)
-		}
+		s.busy = gitLock(gitDir)
 		if info, err := os.Lstat(gitDir); err == nil {
 			for _, name := range []string{"HEAD", "HEAD.lock"} {
 				s.watchName(gitDir, stampOf(info).id, name, false)

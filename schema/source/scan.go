@@ -24,13 +24,18 @@ type scan struct {
 	files    []document
 	warnings schema.Diagnostics
 	newest   entry  // the entry with the newest ctime
-	busy     string // a file that shows that a tool is writing, or ""
+	busy     string // the lock of git, or ""
 	git      head
 	revision string // from a link, a file or git; "" if there is none
 	err      error  // ErrMissing, ErrEmpty, ErrUnstable, ErrRefused
 
 	folders map[string]folder // to watch, by real path
 	names   map[string]bool   // real paths outside of the tree whose events matter
+
+	// Where rsync may be at work, by paths below the root without symbolic links.
+	temporary []string // files with the name of a temporary one
+	staging   []string // folders of --delay-updates
+	skipped   []string // hidden and ignored folders
 }
 
 // document is a file to read.

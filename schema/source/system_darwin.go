@@ -1,6 +1,7 @@
 package source
 
 import (
+	"os"
 	"syscall"
 
 	"golang.org/x/sys/unix"
@@ -20,3 +21,9 @@ func remoteFS(path string) string {
 	}
 	return unix.ByteSliceToString(st.Fstypename[:])
 }
+
+// findReceivers finds no transfers of rsync, because macOS has no /proc.
+func findReceivers() []receiver { return nil }
+
+// isOpenForWriting cannot tell, because macOS has no leases.
+func isOpenForWriting(*os.Root, string) bool { return false }

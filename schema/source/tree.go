@@ -3,7 +3,7 @@
 //
 // The package returns only complete versions of the tree. A version is complete if
 // nothing changed while it was read (inodes, sizes, ctimes, targets of symbolic
-// links), no lock or temporary file of a tool exists, and nothing was written for a
+// links), neither git nor rsync is at work, and nothing was written for a
 // quiet period. Events only trigger a scan; changes are always found by scanning.
 // The ctime is compared, not the mtime, because rsync, cp -p and touch set mtimes.
 //

@@ -7,11 +7,9 @@ import (
 	"io/fs"
 	"os"
 	"path"
-	"regexp"
 	"slices"
 	"strings"
 	"syscall"
-	"time"
 
 	"golang.org/x/sys/unix"
 )
@@ -84,12 +82,12 @@ func (w *walker) list(dir *os.Root, name, real string) error {
 	w.scan.files = slices.Grow(w.scan.files, min(len(names), maxEntries))
 	for _, base := range names {
 		inTree, inRoot := child(name, base), child(real, base)
-		if w.scan.busy == "" && isBusyMarker(dir, base) {
-			w.scan.busy = inTree
-		}
 		if strings.HasPrefix(base, ".") {
 			if base == ignoreFile && name != "." {
 				w.scan.warn(inTree, 0, "this file has no effect; move its patterns to the %s in the root of the tree", ignoreFile)
+			}
+			if st, err := stampAt(f, base); err == nil {
+				w.scan.noteSkipped(inRoot, st.isDir())
 			}
 			continue
 		}
@@ -98,6 +96,7 @@ func (w *walker) list(dir *os.Root, name, real string) error {
 			return walkError(inTree, err)
 		}
 		if w.ignores(inTree, st.isDir()) {
+			w.scan.noteSkipped(inRoot, st.isDir())
 			continue
 		}
 		if err := w.entry(inTree, inRoot, st); err != nil {
@@ -221,27 +220,6 @@ func rootCause(err error) error {
 		return pe.Err
 	}
 	return err
-}
-
-// rsyncTemp matches the temporary name that rsync writes a document to until it
-// is complete (receiver.c, get_tmpname: .NAME.XXXXXX).
-var rsyncTemp = regexp.MustCompile(`^\..+\.(?:yaml|yml|json)\.[A-Za-z0-9]{6}$`)
-
-// staleTemp is the age at which a file that matches rsyncTemp is ignored. It is
-// left from a killed transfer, or it is not from rsync (.web.yaml.backup).
-const staleTemp = time.Minute
-
-// isBusyMarker reports whether a name in an open folder of the tree shows that a
-// tool is still writing.
-func isBusyMarker(dir *os.Root, base string) bool {
-	if base == ".~tmp~" { // rsync --delay-updates
-		return true
-	}
-	if base[0] != '.' || !rsyncTemp.MatchString(base) {
-		return false
-	}
-	info, err := dir.Lstat(base)
-	return err == nil && time.Since(time.Unix(0, stampOf(info).ctime)) < staleTemp
 }
 
 // gitLock returns the path of git's index lock, or "" if the lock is not held.

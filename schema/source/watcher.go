@@ -30,6 +30,7 @@ type Watcher struct {
 	o         Options
 	reader    *reader
 	debouncer debouncer
+	transfers transfers
 	open      func() (notifier, error)
 
 	// Used only by the goroutine of Run.
@@ -61,6 +62,7 @@ func New(o Options) *Watcher {
 		o:         o,
 		reader:    newReader(),
 		debouncer: debouncer{quiet: o.Quiet},
+		transfers: transfers{quiet: o.Quiet, receivers: findReceivers},
 		open:      newInotify,
 		latest:    Snapshot{State: StateWaiting, Problem: "not read yet", At: time.Now()},
 		changes:   make(chan struct{}, 1),
@@ -186,6 +188,7 @@ func (w *Watcher) scanAndPublish() {
 	now := time.Now()
 	first := w.Latest().Tree.Digest == ""
 	v := w.debouncer.decide(s, now, first)
+	v = w.awaitRsync(s, now, v)
 	if v.kind == readFiles {
 		v = w.readAndPublish(s)
 	}
@@ -200,6 +203,33 @@ func (w *Watcher) scanAndPublish() {
 	case scanAgain:
 		w.postpone(now, v)
 	}
+}
+
+// awaitRsync postpones the decision to use a scan while rsync writes the tree. The search is too costly for every scan.
+func (w *Watcher) awaitRsync(s *scan, now time.Time, v decision) decision {
+	isFirstError := v.kind == reportError && w.Latest().Tree.Digest == ""
+	if v.kind == scanAgain || isFirstError || s.resolved == "" {
+		return v
+	}
+
+	if v.kind == unchanged {
+		if now.Sub(w.transfers.observed) >= abandonAfter { // a receiver may hang before its first write
+			w.transfers.observe(s, now)
+		}
+		return v
+	}
+
+	isComplete := w.debouncer.swap != nil || w.debouncer.isDeclaredComplete(s)
+	found := w.transfers.running(s, now, isComplete)
+	if found == nil {
+		return v
+	}
+
+	// A slow transfer is no problem while it makes progress.
+	if found.active.After(w.dirtySince) && !found.active.After(now) {
+		w.dirtySince = found.active
+	}
+	return decision{scanAgain, max(w.debouncer.retryInterval(), 10*time.Since(now)), "a tool is writing: " + found.what}
 }
 
 // scan scans the directory and updates the watches. It repeats that until no

@@ -1,0 +1,97 @@
+package source
+
+import (
+	"bytes"
+	"errors"
+	"os"
+	"path"
+	"strconv"
+	"strings"
+
+	"golang.org/x/sys/unix"
+)
+
+// findReceivers returns the transfers of rsync that write to this host.
+//
+// The receiving side changes to the destination and forks, whether it runs locally, through ssh or as a daemon. Both
+// processes stay until the last file is deleted. The sending side changes to its source, but is a single process there.
+func findReceivers() []receiver {
+	proc, err := os.Open("/proc")
+	if err != nil {
+		return nil
+	}
+	defer proc.Close()
+
+	parents := make(map[string]string)
+	names, _ := proc.Readdirnames(-1)
+	for _, pid := range names {
+		if parent, ok := parentOfRsync(pid); ok {
+			parents[pid] = parent
+		}
+	}
+
+	var found []receiver
+	for pid, parent := range parents {
+		if _, isRsync := parents[parent]; !isRsync {
+			continue
+		}
+
+		folder := workingDirectory(pid)
+		if folder == "" || folder != workingDirectory(parent) {
+			continue
+		}
+
+		number, _ := strconv.Atoi(pid)
+		found = append(found, receiver{pid: number, folder: folder, progress: ioCounters(pid) + ioCounters(parent)})
+	}
+	return found
+}
+
+// parentOfRsync returns the parent of an entry of /proc, if that entry is a process of rsync.
+func parentOfRsync(pid string) (string, bool) {
+	if pid[0] < '1' || pid[0] > '9' {
+		return "", false
+	}
+
+	// The name is much cheaper to read than the state.
+	if name, _ := os.ReadFile(path.Join("/proc", pid, "comm")); string(name) != "rsync\n" {
+		return "", false
+	}
+
+	stat, _ := os.ReadFile(path.Join("/proc", pid, "stat"))
+	_, rest, _ := bytes.Cut(stat, []byte(" (rsync) "))
+	fields := strings.Fields(string(rest)) // the state, the parent, …
+	if len(fields) < 2 {
+		return "", false
+	}
+	return fields[1], true
+}
+
+// workingDirectory returns "" for a process that has ended, or that this one may not inspect.
+func workingDirectory(pid string) string {
+	folder, _ := os.Readlink(path.Join("/proc", pid, "cwd"))
+	return folder
+}
+
+// ioCounters returns the number of bytes that a process has read and written, as text.
+func ioCounters(pid string) string {
+	counters, _ := os.ReadFile(path.Join("/proc", pid, "io"))
+	text, _, _ := strings.Cut(string(counters), "syscr")
+	return text
+}
+
+// isOpenForWriting reports whether a process in any namespace is known to have a file open for writing. The kernel refuses
+// a read lease for such a file (fcntl(2)). Only the file's owner may ask, and network file systems refuse for other reasons.
+func isOpenForWriting(root *os.Root, name string) bool {
+	f, err := root.OpenFile(name, os.O_RDONLY|unix.O_NONBLOCK, 0)
+	if err != nil {
+		return false
+	}
+	defer f.Close()
+
+	_, err = unix.FcntlInt(f.Fd(), unix.F_SETLEASE, unix.F_RDLCK)
+	if err == nil {
+		_, _ = unix.FcntlInt(f.Fd(), unix.F_SETLEASE, unix.F_UNLCK) // after a fork, closing would not end it
+	}
+	return errors.Is(err, unix.EAGAIN) && remoteFS(path.Join(root.Name(), name)) == ""
+}
