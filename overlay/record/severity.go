@@ -71,6 +71,7 @@ var table = map[ProblemCode]struct {
 	"documents-not-applied": {level: warning},
 	"file-ignored":          {level: warning},
 	"nodes-behind":          {level: warning, causes: removal},
+	"revisions-differ":      {level: warning, causes: removal},
 	"nodes-unprotected":     {level: warning},
 	"sync-refused":          {level: critical},
 	"sync-failed":           {level: either},

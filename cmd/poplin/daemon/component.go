@@ -119,6 +119,12 @@ func (n *node) newPublisher() *publisher {
 	}
 }
 
+func (n *node) newDifferences() *delivery.Differences {
+	return &delivery.Differences{
+		ConfigDir: n.o.ConfigDir, Release: n.o.Version, Documents: n.documents.State, Verdict: n.rollouts.Verdict, Members: n.gossip.snapshot,
+	}
+}
+
 func (n *node) resolveNames(ctx context.Context) error {
 	return n.saved.nodeNames.Run(ctx, names.Peers{Answers: n.live.mesh.AnswersDirectly, Sessions: n.targets.wireguard.Sessions}, n.kick)
 }
@@ -203,6 +209,7 @@ func (n *node) newComponents() []component {
 		{prepare: n.metricsPort.Prepare, problems: n.metricsPort.Problems}, // it runs before there is a revision
 		{run: n.revocations.Run}, // status asks it also before the first round
 		{run: relay.Run, prepare: relay.Prepare},
+		{problems: n.newDifferences().Problems},
 	}
 }
 

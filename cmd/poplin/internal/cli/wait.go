@@ -33,7 +33,8 @@ source cannot be fetched.
 After a boot, a node is ready with the revision that it has saved. "wait synced"
 makes "poplin sync" fetch, repeats failed fetches, and needs root. It ends early
 if the commit is refused, rejected, held back or rolled back. With --timeout, it
-prints the reason instead, and waits for a correcting commit.
+prints the reason instead, and waits for a correcting commit. If the documents
+come by rsync or another program, use "wait revision".
 
 "wait deployed" fetches like "wait synced", unless --revision names the commit.
 It waits for all projects, or for the named ones, by default for 15 minutes. It

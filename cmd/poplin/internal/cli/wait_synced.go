@@ -7,10 +7,13 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
+	"os"
+	"path/filepath"
 	"time"
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/delivery/gitsync"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/delivery/syncstate"
 	"github.com/poplin-net/poplin/reconciler/wake"
 )
 
@@ -54,6 +57,8 @@ func (w *syncWait) run(ctx context.Context) error {
 		}
 		if err == nil {
 			err = outcome.Err()
+		} else if other := w.otherDelivery(ctx); other != nil {
+			err = other
 		}
 
 		_, isRefused := errors.AsType[*gitsync.RefusedError](err)
@@ -67,6 +72,10 @@ func (w *syncWait) run(ctx context.Context) error {
 			missing = err
 		}
 
+		if errors.Is(err, errNothingToFetch) && !w.awaitsCorrection {
+			return err
+		}
+
 		if !isRefused {
 			w.refusal = ""
 		} else if w.givesUp(missing.Error()) {
@@ -77,6 +86,27 @@ func (w *syncWait) run(ctx context.Context) error {
 			return fmt.Errorf("timed out: %w", missing)
 		}
 	}
+}
+
+var errNothingToFetch = errors.New("the documents of this node do not come from `poplin sync`, so there is nothing to fetch")
+
+// otherDelivery returns advice if rsync or another program brings the documents, and otherwise nil.
+func (w *syncWait) otherDelivery(ctx context.Context) error {
+	if _, err := os.Stat(filepath.Join(w.dir, syncstate.StatusFile)); err == nil {
+		return nil // the agent has run here, and may be starting
+	}
+
+	s, err := w.client.Status(ctx)
+	if err != nil || s.Sync != nil || s.Source.Revision == "" || syncstate.Find(s.Source.Path) != "" {
+		return nil
+	}
+
+	found := "its directory has revision " + s.Source.Revision
+	if isApplied, missing := follows(s, s.Source.Revision, w.all); !isApplied {
+		found += ", but " + missing
+	}
+	return fmt.Errorf("%w; %s; copy the newest documents to each host, and wait for them with `poplin wait revision ID --all`",
+		errNothingToFetch, found)
 }
 
 // givesUp notes a refusal, and reports whether it is final. It must outlast a few fetches, which may bring a correction.

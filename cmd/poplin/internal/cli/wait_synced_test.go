@@ -64,3 +64,24 @@ func TestWaitSynced(t *testing.T) {
 		}
 	}
 }
+
+func TestWaitSyncedWithRsync(t *testing.T) {
+	runDir := t.TempDir()
+	status := api.Status{InSync: true, Revision: "new", Digest: "sha256:2", Source: api.Source{Path: t.TempDir(), Revision: "new"}}
+	status.Peers = []api.Peer{{Name: "beta", State: "alive", Revision: "old", Digest: "sha256:1"}}
+
+	listener, err := net.Listen("unix", filepath.Join(runDir, api.SocketName))
+	must(t, err)
+	answer := func(w http.ResponseWriter, _ *http.Request) { _ = json.NewEncoder(w).Encode(status) }
+	daemon := &httptest.Server{Listener: listener, Config: &http.Server{Handler: http.HandlerFunc(answer)}}
+	daemon.Start()
+	defer daemon.Close()
+
+	code, _, errs := command(t, "wait", "synced", "--all", "--sync-dir", t.TempDir(), "--run-dir", runDir)
+	if code != exitRuntime || strings.Contains(errs, "sync setup") || strings.Contains(errs, "timed out") {
+		t.Errorf("code %d: %s", code, errs)
+	}
+	if !strings.Contains(errs, "beta follows revision old") || !strings.Contains(errs, "poplin wait revision") {
+		t.Errorf("no advice: %s", errs)
+	}
+}
