@@ -7,6 +7,7 @@ import (
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/listing"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/panics"
 	"github.com/poplin-net/poplin/cmd/poplin/report"
 	"github.com/poplin-net/poplin/reconciler"
 	"github.com/poplin-net/poplin/reconciler/nft"
@@ -91,7 +92,16 @@ func (d *Daemon) Policies(ctx context.Context) (api.Policies, error) {
 }
 
 // answerPeer implements membership.Answerer.
-func (n *node) answerPeer(ctx context.Context, question json.RawMessage) json.RawMessage {
+// A handler that panics gives no answer: a peer asks all nodes at once, so its question would otherwise stop them all.
+func (n *node) answerPeer(ctx context.Context, question json.RawMessage) (answer json.RawMessage) {
+	if err := panics.Catch(func() error { answer = n.findAnswer(ctx, question); return nil }); err != nil {
+		n.o.Log.Error("cannot answer the question of a peer", "error", err)
+	}
+	return answer
+}
+
+// findAnswer offers a question to each handler.
+func (n *node) findAnswer(ctx context.Context, question json.RawMessage) json.RawMessage {
 	if answer := n.proxies.Answer(question); answer != nil {
 		return answer
 	}

@@ -4,7 +4,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"net/netip"
+	"strings"
 	"testing"
 	"time"
 
@@ -93,5 +95,18 @@ func TestBriefStatusWaitsForTheFirstReading(t *testing.T) {
 	}
 	if n.problems.Read(report.Snapshot{}, 0); !isInSync() {
 		t.Error("not in sync after the components were asked")
+	}
+}
+
+// This node has no components, so each handler panics.
+func TestPanicInAnAnswerDoesNotStopTheDaemon(t *testing.T) {
+	for _, topic := range []string{"project-turns", "project-drains", "project-status", "requests", "denials"} {
+		var log strings.Builder
+		n := &node{process: &process{o: Options{Log: slog.New(slog.NewTextHandler(&log, nil))}}}
+
+		answer := n.answerPeer(t.Context(), fmt.Appendf(nil, `{"topic": %q}`, topic))
+		if answer != nil || !strings.Contains(log.String(), "internal error") {
+			t.Errorf("%s: the answer is %s, and the log has %q", topic, answer, &log)
+		}
 	}
 }

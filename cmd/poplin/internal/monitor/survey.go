@@ -13,7 +13,6 @@ import (
 	"golang.org/x/sync/singleflight"
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
-	"github.com/poplin-net/poplin/cmd/poplin/internal/panics"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds"
 	"github.com/poplin-net/poplin/overlay/membership"
 	"github.com/poplin-net/poplin/overlay/record"
@@ -81,15 +80,12 @@ func (s *Survey) Answer(ctx context.Context, question json.RawMessage) (answer j
 		return nil
 	}
 
-	q.Limit = min(max(q.Limit, minEntries), maxEntries)
-	err := panics.Catch(func() (err error) {
-		if q.Topic == topicAbsent {
-			answer, err = json.Marshal(s.absentHere(ctx, q.Service))
-		} else {
-			answer, err = s.answer(ctx, q.Topic).encode(q.Limit)
-		}
-		return err
-	})
+	var err error
+	if q.Topic == topicAbsent {
+		answer, err = json.Marshal(s.absentHere(ctx, q.Service))
+	} else {
+		answer, err = s.answer(ctx, q.Topic).encode(min(max(q.Limit, minEntries), maxEntries))
+	}
 	if err != nil {
 		s.Denials.log.Error("cannot answer the question of a peer", "error", err)
 	}
