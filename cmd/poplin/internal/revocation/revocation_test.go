@@ -74,18 +74,23 @@ func TestConfirmations(t *testing.T) {
 	for name, c := range map[string]struct {
 		members, digest, unapplied    string
 		isDead, isConfirmed, hasAlert bool
+		isStopping, isUnverified      bool
 	}{
 		"has the same members":           {members: after.digest(), isConfirmed: true},
 		"has applied what a holds back":  {members: pending.digest(), isConfirmed: true},
 		"lacks the commit":               {members: before.digest(), hasAlert: true},
 		"has the commit, and fails":      {members: unverified, digest: "new", hasAlert: true},
 		"does not answer":                {members: after.digest(), isDead: true},
+		"is stopping":                    {members: after.digest(), isStopping: true, hasAlert: true},
+		"has an unverified record":       {members: after.digest(), isUnverified: true, hasAlert: true},
 		"is older, and has applied it":   {digest: "new", isConfirmed: true},
 		"is older, and cannot apply it":  {digest: "new", unapplied: "error", hasAlert: true},
 		"is older, and lacks the commit": {digest: "old", hasAlert: true},
 	} {
 		peer := membership.Peer{Peer: view.Peer{Name: "b", State: view.Alive}}
 		peer.Members, peer.Digest, peer.Unapplied = c.members, c.digest, c.unapplied
+		peer.Stopping = c.isStopping
+		peer.Unverified = c.isUnverified
 		if c.isDead {
 			peer.State = view.Failed
 		}
