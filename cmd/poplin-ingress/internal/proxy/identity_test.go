@@ -2,6 +2,8 @@ package proxy
 
 import (
 	"fmt"
+	"io"
+	"net/http"
 	"strings"
 	"testing"
 )
@@ -25,4 +27,21 @@ func TestForgedIdentityNeverArrives(t *testing.T) {
 		}
 	}
 	equal(t, "header for another application", p.ask("GET /", "c", headers...).seen.Header.Get("X-Role"), "forged")
+}
+
+func TestIdentityIsNoTrailer(t *testing.T) {
+	t.Parallel()
+	trailers := make(chan http.Header, 1)
+	services := usualServices(t)
+	services["app"] = startEndpoint(t, func(_ http.ResponseWriter, r *http.Request) {
+		io.Copy(io.Discard, r.Body)
+		trailers <- r.Trailer
+	})
+
+	c := startProxy(t, parsedTable(t, services, toApp("a", "/", withLogin))).dial()
+	c.send("POST /", "a", "Cookie: session=ann", "Transfer-Encoding: chunked", "Trailer: Remote-User")
+	c.write("4\r\nbody\r\n0\r\nRemote-User: forged\r\n\r\n")
+
+	equal(t, "status", c.reply().StatusCode, 200)
+	equal(t, "trailers", fmt.Sprint(receive(t, trailers)), "map[]")
 }

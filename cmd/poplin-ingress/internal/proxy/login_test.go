@@ -2,6 +2,7 @@ package proxy
 
 import (
 	"context"
+	"fmt"
 	"net/http"
 	"strconv"
 	"strings"
@@ -89,6 +90,22 @@ func TestLoginServerSeesWhatTheEndpointGets(t *testing.T) {
 		equal(t, name, strings.Join(q.Header.Values(name), ","), want)
 	}
 	equal(t, "status of a path with two readings", p.ask("GET /public/..%2Fadmin", "a").StatusCode, 400)
+}
+
+// Some servers read an underscore as a hyphen.
+func TestVisitorCannotDescribeItsRequestToTheLoginServer(t *testing.T) {
+	t.Parallel()
+	questions := make(chan http.Header, 1)
+	services := usualServices(t)
+	services["login"] = startEndpoint(t, func(_ http.ResponseWriter, r *http.Request) { questions <- r.Header.Clone() })
+	p := startProxy(t, parsedTable(t, services, toApp("a", "/", withLogin)))
+
+	for name := range loginHeaders {
+		p.ask("GET /admin", "a", name+": forged", strings.ReplaceAll(name, "-", "_")+": forged")
+		if got := fmt.Sprint(receive(t, questions)); strings.Contains(got, "forged") {
+			t.Errorf("%s: the login server gets %s", name, got)
+		}
+	}
 }
 
 func TestLoginOutage(t *testing.T) {

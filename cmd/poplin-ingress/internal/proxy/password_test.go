@@ -33,4 +33,7 @@ func TestPassword(t *testing.T) {
 	for login, want := range map[string]int{"alice:a:b": 200, "alice:a": 401, "bob:a:b": 401, "alice": 401, ":": 401} {
 		equal(t, login, p.ask("GET /", "a.test", "Authorization: Basic "+base64.StdEncoding.EncodeToString([]byte(login))).StatusCode, want)
 	}
+
+	admitted := p.ask("GET /", "a.test", "Authorization: Basic "+base64.StdEncoding.EncodeToString([]byte("alice:a:b")))
+	equal(t, "password that the application sees", admitted.seen.Header.Get("Authorization"), "")
 }
