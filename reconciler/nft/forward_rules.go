@@ -41,6 +41,7 @@ type forwardChains struct {
 	dropping []schema.Family // in which Docker has set the policy DROP
 	closed   []object.ClosedBridge
 	rules    []reconciler.Object
+	docker   dockerRules // these cause no round
 }
 
 // NewForwardRules returns the target for the network namespace of t.
@@ -102,6 +103,9 @@ func (r *ForwardRules) read() forwardChains {
 		}
 		return nil
 	})
+	if err == nil {
+		now.docker, err = r.tables.readDockerRules()
+	}
 	if err != nil {
 		r.tables.log.Debug("cannot read the chain FORWARD", "error", err)
 		return r.seen
