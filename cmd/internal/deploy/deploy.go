@@ -37,6 +37,8 @@ type Feed struct {
 	Projects []Project `json:"projects,omitempty"`
 	// Turns has the Status.Digest that each project may deploy now.
 	Turns map[schema.Name]string `json:"turns,omitempty"`
+	// Obstacle says why a container that stops now may not start again, or is "". The program stops none meanwhile.
+	Obstacle string `json:"obstacle,omitempty"`
 
 	// Network is the Docker network of pods, or "" if Docker's containers cannot be pods.
 	Network string `json:"network,omitempty"`

@@ -50,11 +50,12 @@ type Options struct {
 
 // Agent runs the projects of a host.
 type Agent struct {
-	o         Options
-	preparing chan struct{} // has an element for each preparation
-	hurry     chan struct{} // asks for an early exchange
-	running   sync.WaitGroup
-	lastFeed  atomic.Pointer[deploy.Feed] // nil if the last exchange has failed
+	o          Options
+	preparing  chan struct{} // has an element for each preparation
+	hurry      chan struct{} // asks for an early exchange
+	running    sync.WaitGroup
+	lastFeed   atomic.Pointer[deploy.Feed] // nil if the last exchange has failed
+	obstructed atomic.Bool                 // the last feed that has arrived has an obstacle
 
 	// mu also guards the shared fields of the workers.
 	mu        sync.Mutex
@@ -122,6 +123,7 @@ func (a *Agent) exchange(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
+	a.obstructed.Store(current.feed.Obstacle != "")
 	a.take(ctx, current.feed)
 	return nil
 }

@@ -231,6 +231,23 @@ func TestNewerCommitEndsAWaitButNoTurn(t *testing.T) {
 	})
 }
 
+func TestObstacleDelaysCommitsAndRemovals(t *testing.T) {
+	simulate(t, func(_ *testing.T, h *host) {
+		h.locked(func() { h.feed.Obstacle = "Docker" })
+		h.commit("v2")
+		h.want(time.Hour, deploy.Preparing)
+
+		h.locked(func() { h.feed.Obstacle = "" })
+		h.want(time.Minute, deploy.OK, "prepare v2", "deploy v2")
+
+		h.locked(func() { h.feed = deploy.Feed{Documents: "accepted", Obstacle: "Docker"} })
+		h.want(time.Hour, deploy.Removing)
+
+		h.locked(func() { h.feed.Obstacle = "" })
+		h.want(time.Minute, "", "remove v2")
+	})
+}
+
 func TestRefusalIsRetriedAndReverted(t *testing.T) {
 	simulate(t, func(t *testing.T, h *host) {
 		h.commit("typo")

@@ -82,6 +82,14 @@ func (p *pursuit) attempt(ctx context.Context) error {
 		return err
 	}
 
+	// A removal needs no turn, and a build would be refused for a fault that is not the commit's.
+	for p.IsObstructed() {
+		p.watch()
+		if !sleep(ctx, project.WatchInterval) {
+			return ctx.Err()
+		}
+	}
+
 	if p.goal.target == nil {
 		return p.remove(ctx)
 	}

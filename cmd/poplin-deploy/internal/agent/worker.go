@@ -107,6 +107,9 @@ func (w *worker) WaitFor(what string) {
 // LastFeed implements project.Balancer.
 func (w *worker) LastFeed() deploy.Feed { return *cmp.Or(w.agent.lastFeed.Load(), new(deploy.Feed)) }
 
+// IsObstructed implements project.Balancer.
+func (w *worker) IsObstructed() bool { return w.agent.obstructed.Load() }
+
 // requestFor returns what remains of a request when a commit brings another goal. Its command still waits, and would take the
 // success of that goal for its own. The consent to adopt or to keep files was for the former commit.
 // A refused request ends, so that it cannot hold up a repair. The caller holds the lock.

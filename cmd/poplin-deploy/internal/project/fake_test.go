@@ -39,9 +39,11 @@ type fake struct {
 	registry          map[string]string // the IDs of moving tags
 	instance          string
 	serial            int
+	obstructedUntil   time.Time
 
 	draining, drained, signalled []string
 	events, waits                []string
+	removedNetworks              []string
 	// afterCommand is called after each change.
 	afterCommand func()
 }
@@ -140,6 +142,8 @@ func (f *fake) Drain(ids []string) { f.draining = slices.Clone(ids) }
 
 func (f *fake) WaitFor(what string) { f.waits = slices.Compact(append(f.waits, what)) }
 
+func (f *fake) IsObstructed() bool { return time.Now().Before(f.obstructedUntil) }
+
 // Pods ends a drain at its second call.
 func (f *fake) Pods(ctx context.Context) (map[string]deploy.Pod, error) {
 	f.drained = filter(f.drained, func(id string) bool { return slices.Contains(f.draining, id) })
@@ -216,6 +220,8 @@ func (f *fake) Run(ctx context.Context, dir string, args ...string) (docker.Outp
 		return docker.Output{Stdout: strings.NewReplacer("../", filepath.Dir(dir)+"/", "./", dir+"/").Replace(string(text))}, err
 	case slices.Contains(args, "up"):
 		f.up(args)
+	case args[0] == "network" && args[1] == "rm":
+		f.removedNetworks = append(f.removedNetworks, args[2:]...)
 	case args[0] == "pull":
 		return docker.Output{}, &docker.CommandError{Message: "denied for hunter2"}
 	}

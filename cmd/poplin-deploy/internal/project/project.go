@@ -72,6 +72,8 @@ type Balancer interface {
 	WaitFor(what string)
 	// LastFeed returns its last answer, which is empty if it does not answer.
 	LastFeed() deploy.Feed
+	// IsObstructed reports whether the last answer that has arrived has a deploy.Feed.Obstacle.
+	IsObstructed() bool
 }
 
 // Target is what a commit wants of a project.

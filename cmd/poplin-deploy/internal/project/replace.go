@@ -85,6 +85,10 @@ func (t *turn) create(ctx context.Context, s Service) (batch, error) {
 		}
 	}
 
+	if t.balancer.IsObstructed() {
+		return batch{}, errObstructed
+	}
+
 	// Compose runs no hook when it replaces a container.
 	if s.HasPreStop {
 		if err := t.compose(ctx, "stop", "--", s.Name); err != nil {
@@ -178,6 +182,9 @@ func (t *turn) retire(ctx context.Context, containers []docker.Container) error 
 
 	if err := t.drain(ctx, t.pods(containers)); err != nil {
 		return err
+	}
+	if len(containers) > 0 && t.balancer.IsObstructed() {
+		return errObstructed
 	}
 	return t.remove(ctx, containers)
 }

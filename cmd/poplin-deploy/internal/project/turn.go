@@ -53,11 +53,7 @@ func (p *Project) Begin(ctx context.Context, plan *Plan) error {
 
 // Deploy runs the unfinished turn, and sets the Outcome. The turn stays unfinished if ctx ends.
 func (p *Project) Deploy(ctx context.Context) {
-	t := &turn{Project: p, plan: p.state.Plan, ready: map[string]readiness{}, drained: p.state.Drain}
-	p.awaitDocker(ctx)
-	instance := p.host.Docker.Instance()
-
-	err := t.run(ctx)
+	t, instance, err := p.runTurn(ctx)
 	if ctx.Err() != nil {
 		return
 	}
@@ -97,6 +93,31 @@ func (p *Project) Deploy(ctx context.Context) {
 	p.unsaved = p.save() != nil
 	if err == nil {
 		p.releaseImages(ctx)
+	}
+}
+
+// errObstructed ends a run of a turn before it stops a container.
+var errObstructed = errors.New("the host could not start a new container")
+
+// runTurn runs the turn, and returns the instance of Docker with which it began. An obstacle of the host is not the fault of the
+// version, so the turn then waits and begins again: the repair may have stopped containers.
+func (p *Project) runTurn(ctx context.Context) (t *turn, instance string, err error) {
+	for last := (&turn{drained: p.state.Drain}); ; last = t {
+		t = &turn{Project: p, plan: p.state.Plan, ready: map[string]readiness{}, drained: last.drained, hasChanged: last.hasChanged}
+		for p.balancer.IsObstructed() {
+			if err := pause(ctx); err != nil {
+				return t, "", err
+			}
+		}
+
+		p.awaitDocker(ctx)
+		instance = p.host.Docker.Instance()
+
+		err = t.run(ctx)
+		if err == nil || (!errors.Is(err, errObstructed) && !p.balancer.IsObstructed()) {
+			return t, instance, err
+		}
+		p.log.Warn("waiting for the host; `poplin status` says why", "error", err)
 	}
 }
 
