@@ -37,11 +37,13 @@ var (
 		"ufw route allow from RANGE", "ufw route allow to RANGE",
 		"ufw allow PORT/PROTOCOL", "ufw allow from RANGE to any port PORT proto PROTOCOL", "", "ufw allow from RANGE",
 	}
-	firewalldCommands = acceptCommands{
-		"firewall-cmd --permanent --zone=trusted --add-source=RANGE", "",
-		"firewall-cmd --permanent --add-port=PORT/PROTOCOL", "firewall-cmd --permanent --zone=trusted --add-source=RANGE", "",
-		"firewall-cmd --permanent --zone=trusted --add-source=RANGE",
-	}
+	firewalldCommands = acceptCommands{firewalldTrust, "", firewalldPort, firewalldTrust, "", firewalldTrust}
+)
+
+// These change both the running and the saved configuration. A reload would delete the rules of container engines.
+const (
+	firewalldTrust = "firewall-cmd --zone=trusted --add-source=RANGE && firewall-cmd --permanent --zone=trusted --add-source=RANGE"
+	firewalldPort  = "firewall-cmd --add-port=PORT/PROTOCOL && firewall-cmd --permanent --add-port=PORT/PROTOCOL"
 )
 
 // Remedy returns the commands that make a chain accept packets, or "" if there
@@ -107,9 +109,6 @@ func Remedy(f ruleset.Filtered, packets []ruleset.Packet, podRanges []netip.Pref
 		if f.Hook != "forward" && !byRange && !isPing {
 			add(commands.port, netip.Prefix{}, p.Protocol)
 		}
-	}
-	if f.Table == "firewalld" && len(out) > 0 {
-		out = append(out, "firewall-cmd --reload")
 	}
 	return strings.Join(out, " && ")
 }

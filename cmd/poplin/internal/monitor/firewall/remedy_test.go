@@ -49,7 +49,7 @@ func TestFirewallProblems(t *testing.T) {
 		{DroppingChain{withChain(forward, "f", "forward", ""), []RequiredPacket{pods}}, "",
 			"nft insert rule ip f forward ip saddr 10.244.0.0/16 accept && nft insert rule ip f forward ip daddr 10.244.0.0/16 accept"},
 		{DroppingChain{withChain(forward, "firewalld", "filter_FORWARD", ""), []RequiredPacket{pods}}, "",
-			"firewall-cmd --permanent --zone=trusted --add-source=10.244.0.0/16 && firewall-cmd --reload"},
+			"firewall-cmd --zone=trusted --add-source=10.244.0.0/16 && firewall-cmd --permanent --zone=trusted --add-source=10.244.0.0/16"},
 		{DroppingChain{input, []RequiredPacket{dns, tunnel}}, "chain in of table inet filter drops DNS queries of pods (port 53), the overlay (port 8285) (chain in)",
 			"nft insert rule inet filter in ip saddr 10.244.0.0/16 udp dport 53 accept && nft insert rule inet filter in ip saddr 10.244.0.0/16 tcp dport 53 accept && nft insert rule inet filter in udp dport 8285 accept"},
 		{DroppingChain{withChain(ip, "filter", "INPUT", ""), []RequiredPacket{dns, tunnel}}, "",
@@ -57,7 +57,8 @@ func TestFirewallProblems(t *testing.T) {
 		{DroppingChain{withChain(ip, "filter", "INPUT", "ufw-user-input"), []RequiredPacket{dns, tunnel}}, "",
 			"ufw allow from 10.244.0.0/16 to any port 53 proto udp && ufw allow from 10.244.0.0/16 to any port 53 proto tcp && ufw allow 8285/udp"},
 		{DroppingChain{withChain(input, "firewalld", "filter_INPUT", ""), []RequiredPacket{dns, tunnel}}, "",
-			"firewall-cmd --permanent --zone=trusted --add-source=10.244.0.0/16 && firewall-cmd --permanent --add-port=8285/udp && firewall-cmd --reload"},
+			"firewall-cmd --zone=trusted --add-source=10.244.0.0/16 && firewall-cmd --permanent --zone=trusted --add-source=10.244.0.0/16 && " +
+				"firewall-cmd --add-port=8285/udp && firewall-cmd --permanent --add-port=8285/udp"},
 		{DroppingChain{input, []RequiredPacket{{ruleset.Packet{Protocol: unix.IPPROTO_ICMP, Source: address("192.0.2.2"), Destination: to("192.0.2.1:0")}, "pings"}}},
 			"chain in of table inet filter drops pings (chain in)", ""},
 		{DroppingChain{input, []RequiredPacket{{ruleset.Packet{Protocol: unix.IPPROTO_ICMP, Source: address("10.244.2.1"), Destination: to("10.244.1.1:0")}, "pings"}}},
