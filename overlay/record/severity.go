@@ -188,6 +188,7 @@ var table = map[ProblemCode]struct {
 	"container-routes":            {level: warning},
 	"docker-not-answering":        {level: warning},
 	"docker-rootless":             {level: warning},
+	"docker-rules-lost":           {level: critical},
 	"docker-network":              {level: warning},
 	"host-port-refused":           {level: warning},
 

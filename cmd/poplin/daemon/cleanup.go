@@ -54,6 +54,7 @@ func Cleanup(ctx context.Context, o Options, sysctls bool) error {
 	}
 	errs := []error{durable.Remove(filepath.Join(o.RunDir, api.SocketName)), containers.DetachedIn(o.RunDir).Clear()}
 	errs = append(errs, proxies.Cleanup(ctx, o.RunDir), alerts.Cleanup(o.RunDir), projects.Cleanup(o.RunDir))
+	errs = append(errs, containers.ForgetDockerRules(o.RunDir))
 	for _, name := range durable.Names() {
 		errs = append(errs, spool.Remove(name))
 	}

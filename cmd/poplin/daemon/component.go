@@ -64,6 +64,7 @@ func (n *node) connect(wrap func(reconciler.Target) reconciler.Target, status fu
 	n.gossip = &gossipAgent{o: o, kick: n.kick, keys: n.saved.keys, restored: n.restore}
 	n.backend = &overlayBackend{o: o, history: n.saved.backends, publicKey: n.saved.keys.Public(), kick: n.kick}
 	n.firewall = &monitor.Firewall{NFT: t.nft, Linux: t.linux, Log: o.Log}
+	n.dockerRules = containers.NewLostRules(t.forward, o.RunDir, o.Log)
 	n.denials = monitor.NewDenials(t.nft, o.Log)
 	n.survey = &monitor.Survey{
 		Denials: n.denials, Kernel: t.nft, LastRound: n.status.snapshot, Members: n.gossip.snapshot, Ask: n.gossip.ask,
@@ -109,6 +110,7 @@ func (n *node) newProjects() *projects.Projects {
 		Confirmed: func() *revision.Revision { return n.documents.Progress().Confirmed },
 		Members:   n.gossip.snapshot, Ask: n.gossip.ask, Announce: n.gossip.announceDeployer,
 		Containers: n.engines.Last, Enter: n.engines.Enter, Probed: n.live.readiness.Probed, ProxyView: n.proxies.ServedView,
+		Obstacle: n.dockerRules.Obstacle,
 	})
 }
 
@@ -175,6 +177,7 @@ func (n *node) newComponents() []component {
 		{prepare: n.host.Prepare, problems: n.host.Problems, costly: true},
 		{run: disk.Run, problems: disk.Problems},
 		{problems: n.firewall.Problems, describe: n.firewall.Describe},
+		{problems: n.dockerRules.Problems},
 		{run: t.Run, prepare: prepareForTunnels, problems: t.Problems, describe: t.Describe},
 		{finish: n.backend.Finish},
 		{run: n.resolveNames, prepare: n.saved.nodeNames.Prepare, problems: n.saved.nodeNames.Problems},

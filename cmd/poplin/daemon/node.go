@@ -31,6 +31,7 @@ type node struct {
 	backend     *overlayBackend
 	live        liveCluster
 	firewall    *monitor.Firewall
+	dockerRules *containers.LostRules
 	denials     *monitor.Denials
 	survey      *monitor.Survey
 	resolver    *resolver

@@ -58,6 +58,8 @@ type Options struct {
 	Probed func() map[schema.Name]health.Result
 	// ProxyView returns the view by which the proxies of this node send requests, or an empty one while they change it.
 	ProxyView func() view.View
+	// Obstacle returns the deploy.Feed.Obstacle.
+	Obstacle func() string
 
 	// Kick requests a round.
 	Kick func()
@@ -91,6 +93,8 @@ type deployer struct {
 	report deploy.Report
 	// heard is the time of the report, or else of the daemon's start.
 	heard time.Time
+	// obstacle is that of the host at the time of the report.
+	obstacle string
 	// projects is nil before the first report.
 	projects map[schema.Name]*project
 	// published is that of the previous daemon until the first report.

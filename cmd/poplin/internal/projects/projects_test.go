@@ -34,8 +34,9 @@ import (
 // testNode is one of two nodes whose messages arrive at once.
 type testNode struct {
 	*Projects
-	member  membership.Peer
-	proxies view.View
+	member   membership.Peer
+	proxies  view.View
+	obstacle string
 }
 
 func newPair() (a, b *testNode, config *schema.Config) {
@@ -59,6 +60,7 @@ func newPair() (a, b *testNode, config *schema.Config) {
 			Enter:      func(string, func() error) error { return nil },
 			Probed:     func() map[schema.Name]health.Result { return nil },
 			ProxyView:  func() view.View { return n.proxies },
+			Obstacle:   func() string { return n.obstacle },
 		})
 	}
 	connect("a", a, b)
@@ -167,6 +169,33 @@ func TestOnlyALoneHostStartsWithoutItsPeers(t *testing.T) {
 	config.Projects[0].Nodes = []string{"a"}
 	if a.say(deploy.Waiting, "v1", ""); a.feed().Turns[shop] != "v1" {
 		t.Error("the only host has to wait")
+	}
+}
+
+func TestHostWithAnObstacleGetsNoTurn(t *testing.T) {
+	for _, hosts := range [][]string{{"a"}, {"a", "b"}} {
+		a, b, config := newPair()
+		config.Projects[0].Nodes = hosts
+		a.obstacle = "Docker"
+		waitsFor := func() string { return a.answerStatus().of(shop).WaitsFor }
+
+		if a.say(deploy.OK, "v1", ""); waitsFor() != "" {
+			t.Errorf("%v: a deployed project waits", hosts)
+		}
+
+		b.say(deploy.Preparing, "v2", "")
+		if a.say(deploy.Waiting, "v2", ""); a.turns(t) != 0 || waitsFor() != "Docker" || a.feed().Obstacle != "Docker" {
+			t.Errorf("%v: the host waits for %q, with the feed %+v", hosts, waitsFor(), a.feed())
+		}
+		if b.say(deploy.Waiting, "v2", ""); b.turns(t) != len(hosts)-1 {
+			t.Errorf("%v: the other host has %d turns", hosts, b.turns(t))
+		}
+
+		b.say(deploy.OK, "v2", "")
+		a.obstacle = ""
+		if a.say(deploy.Waiting, "v2", ""); a.turns(t) != 1 || waitsFor() != "" {
+			t.Errorf("%v: the repaired host waits for %q", hosts, waitsFor())
+		}
 	}
 }
 

@@ -42,6 +42,7 @@ func (p *Projects) handler() http.Handler {
 
 func (p *Projects) receive(report deploy.Report) {
 	config := p.o.Confirmed().Config
+	obstacle := p.o.Obstacle()
 
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -56,7 +57,9 @@ func (p *Projects) receive(report deploy.Report) {
 		if document := findProject(config, s.Name); document != nil {
 			p.renewExcuses(own, document)
 		}
-		if slices.Equal(hostsOf(config, s.Name), []string{p.o.Node}) {
+		if obstacle != "" && own.isPending() {
+			own.move = standBack
+		} else if slices.Equal(hostsOf(config, s.Name), []string{p.o.Node}) {
 			own.advance(p.o.Node, nil)
 		}
 		if own.isWanted() {
@@ -66,6 +69,7 @@ func (p *Projects) receive(report deploy.Report) {
 
 	p.deployer.report = report
 	p.deployer.heard = time.Now()
+	p.deployer.obstacle = obstacle
 	p.deployer.projects = next
 	p.publish()
 	p.setDrains(report.Drain)
@@ -99,6 +103,7 @@ func (p *Projects) feed() deploy.Feed {
 	if len(p.applied.Result.Subnets) > 0 && !slices.Contains(confirmed.Config.SkippedKinds, "Project") {
 		f.Documents = confirmed.Digest
 	}
+	f.Obstacle = p.deployer.obstacle
 	for name, own := range p.deployer.projects {
 		if own.move == start {
 			f.Turns[name] = own.status.Digest

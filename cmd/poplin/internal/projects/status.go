@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/poplin-net/poplin/cmd/internal/deploy"
 	"github.com/poplin-net/poplin/cmd/poplin/api"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds"
 	"github.com/poplin-net/poplin/overlay/membership"
@@ -67,7 +68,7 @@ func (p *Projects) answerStatus() *statusAnswer {
 		host := a.Others
 		if problem.Code == "" {
 			host.State = api.ProjectState(s.Phase)
-			host.WaitsFor = cmp.Or(own.waitsFor, s.WaitsFor)
+			host.WaitsFor = cmp.Or(d.obstacleOf(s), own.waitsFor, s.WaitsFor)
 			host.Error = fmt.Sprintf("%.*s", maxError, s.Error.What)
 			host.Remedy = s.Error.Remedy
 		}
@@ -80,6 +81,14 @@ func (p *Projects) answerStatus() *statusAnswer {
 		a.Projects[name] = host
 	}
 	return a
+}
+
+// obstacleOf returns the obstacle of the host, if a project has work to do.
+func (d *deployer) obstacleOf(s deploy.Status) string {
+	if s.Phase == deploy.OK {
+		return ""
+	}
+	return d.obstacle
 }
 
 // Describe adds the numbers of projects to the status, if there are any.

@@ -29,7 +29,7 @@ func (p *Projects) advanceTurns(ctx context.Context) (pause time.Duration) {
 		hosts := hostsOf(config, name)
 		switch {
 		case !own.isPending():
-		case p.deployer.presence() != running, !slices.Contains(hosts, p.o.Node):
+		case p.deployer.presence() != running, p.deployer.obstacle != "", !slices.Contains(hosts, p.o.Node):
 			own.move = standBack
 		case !members.Joined:
 			own.waitsFor = "the other nodes, which this one has not reached yet"
