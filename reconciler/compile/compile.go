@@ -111,7 +111,7 @@ type Result struct {
 	Problems  []view.Problem
 	// MTU is the MTU of this node's pods, in bytes.
 	MTU int
-	// FullMTUs has the MTU that the routes to a peer of a mesh would have without view.Self.PathMTUs, by its name.
+	// FullMTUs has the MTU that the routes to a peer would have without view.Self.PathMTUs, by its name.
 	FullMTUs map[string]int
 	// Subnets are the subnets of this node.
 	Subnets []Subnet
@@ -213,9 +213,7 @@ func (c *Compiler) sharedGroups(b *builder) []*reconciler.Group {
 	b.removeUnfitIPv6(groups)
 
 	inputs.problems = b.problems
-	if b.mesh != nil {
-		inputs.fullMTUs = b.mesh.fullMTUs
-	}
+	inputs.fullMTUs = b.fullMTUs
 	c.sharedInputs = inputs
 	return groups
 }
@@ -265,7 +263,8 @@ type builder struct {
 	forwardSources map[uint16][]netip.Prefix
 	problems       []view.Problem
 
-	mesh *meshLayout // nil without a mesh
+	mesh     *meshLayout    // nil without a mesh
+	fullMTUs map[string]int // becomes Result.FullMTUs
 
 	usesWireGuard bool                       // this node has a WireGuard device
 	keys          map[string]string          // node names by public key

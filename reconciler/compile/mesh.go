@@ -18,16 +18,11 @@ const relayKeepalive = 20
 // in its queue, every packet is answered too late, and has been repeated.
 const relayQueue = 512
 
-// minMTUIPv4 is the smallest path MTU that Linux accepts from an ICMP error by default (net.ipv4.route.min_pmtu).
-const minMTUIPv4 = 552
-
 // meshLayout has what all objects of a mesh depend on.
 type meshLayout struct {
 	relays []string
 	// mtu is that of RelayDevice. It fits through every relay, so that no route depends on which one is in use.
 	mtu int
-	// fullMTUs becomes Result.FullMTUs.
-	fullMTUs map[string]int
 }
 
 // layOutMesh returns nil if this node is not a part of a mesh.
@@ -36,7 +31,7 @@ func (b *builder) layOutMesh() *meshLayout {
 		return nil
 	}
 
-	m := &meshLayout{relays: b.Config.Relays(), fullMTUs: map[string]int{}}
+	m := &meshLayout{relays: b.Config.Relays()}
 	outer := b.wireguardMTU()
 	for _, name := range m.relays {
 		if p := b.View.Peer(name); p != nil {
@@ -56,19 +51,6 @@ func (b *builder) relayedMTU(outer int) int {
 		return max(mtu, minMTUIPv6)
 	}
 	return mtu
-}
-
-// fittedMTU lowers the MTU of a route to what arrives at a peer, as far as the family allows. This node then sends the
-// ICMP errors that the line omits.
-func (b *builder) fittedMTU(peer string, family schema.Family, full int) int {
-	measured, isMeasured := b.View.Self.PathMTUs[peer]
-	switch {
-	case !isMeasured:
-		return full
-	case family == schema.IPv6:
-		return min(full, max(measured, minMTUIPv6))
-	}
-	return min(full, max(measured, minMTUIPv4))
 }
 
 // relaysTo returns the relays between this node and a peer, which may be "" for any.
@@ -123,7 +105,7 @@ func (b *builder) meshPeer(p view.Peer, key string) []reconciler.Object {
 	if len(relays) > 0 && slices.Contains(b.View.Self.Relayed, p.Name) {
 		link, mtu = object.RelayDevice, min(b.mesh.mtu, b.relayedMTU(mtu))
 	}
-	b.mesh.fullMTUs[p.Name] = mtu
+	b.fullMTUs[p.Name] = mtu
 
 	for _, relay := range relays {
 		if outer, isMeasured := b.View.Self.PathMTUs[relay]; isMeasured && link == object.RelayDevice {

@@ -1,12 +1,18 @@
 package compile
 
 import (
+	"cmp"
 	"net/netip"
 	"slices"
 
+	"github.com/poplin-net/poplin/reconciler"
+	"github.com/poplin-net/poplin/reconciler/object"
 	"github.com/poplin-net/poplin/reconciler/view"
 	"github.com/poplin-net/poplin/schema"
 )
+
+// minMTUIPv4 is the smallest path MTU that Linux accepts from an ICMP error by default (net.ipv4.route.min_pmtu).
+const minMTUIPv4 = 552
 
 // OuterHeaders returns the number of bytes that a backend adds to a packet, which depends on
 // the family of the outer header. udp adds IP and UDP headers (28 or 48 bytes), vxlan also its
@@ -77,6 +83,33 @@ func (b *builder) pathMTU(p view.Peer, kind schema.Backend) int {
 		mtu = min(mtu, p.MTU)
 	}
 	return mtu
+}
+
+// fittedMTU lowers the MTU of a route to what arrives at a peer, as far as the family allows. This node then sends the
+// ICMP errors that the line omits.
+func (b *builder) fittedMTU(peer string, family schema.Family, full int) int {
+	measured, isMeasured := b.View.Self.PathMTUs[peer]
+	switch {
+	case !isMeasured:
+		return full
+	case family == schema.IPv6:
+		return min(full, max(measured, minMTUIPv6))
+	}
+	return min(full, max(measured, minMTUIPv4))
+}
+
+// fitRoutes applies fittedMTU to the routes among the objects of a peer.
+func (b *builder) fitRoutes(peer string, objects []reconciler.Object) {
+	for i, o := range objects {
+		route, isRoute := o.(object.Route)
+		if !isRoute {
+			continue
+		}
+
+		b.fullMTUs[peer] = cmp.Or(b.fullMTUs[peer], route.MTU) // the probes take the first route
+		route.MTU = b.fittedMTU(peer, schema.FamilyOf(route.Destination.Addr()), route.MTU)
+		objects[i] = route
+	}
 }
 
 // needsBackend reports whether this node needs a backend: it uses the backend, used it until

@@ -22,6 +22,7 @@ func (b *builder) peers() []*reconciler.Group {
 	}
 	b.usesUDP, b.usesWireGuard = b.needsBackend(schema.BackendUDP), b.needsBackend(schema.BackendWireGuard)
 	b.vteps, b.keys = map[object.FDBEntry]string{}, map[string]string{}
+	b.fullMTUs = make(map[string]int, len(b.View.Peers))
 	for _, n := range b.Config.Nodes {
 		b.keys[n.PublicKey] = n.Meta.Name.Name
 	}
@@ -46,6 +47,7 @@ func (b *builder) peers() []*reconciler.Group {
 				g.Objects = append(g.Objects, b.peerSubnetObjects(p, subnet, key)...)
 			}
 		}
+		b.fitRoutes(p.Name, g.Objects)
 		groups = append(groups, g)
 	}
 	return groups

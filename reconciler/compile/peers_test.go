@@ -8,6 +8,7 @@ import (
 
 	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler"
+	"github.com/poplin-net/poplin/reconciler/object"
 	"github.com/poplin-net/poplin/reconciler/view"
 )
 
@@ -53,6 +54,26 @@ func TestOneOfManyPeers(t *testing.T) {
 		t.Logf("%s: one peer moved: %v, %v", backend, plan, time.Since(start).Round(10*time.Microsecond))
 		if len(plan) != want || plan[0].Verb != reconciler.Change {
 			t.Errorf("%s: %v", backend, plan)
+		}
+	}
+}
+
+func TestRoutesOfEachBackendFollowMeasuredMTU(t *testing.T) {
+	for _, backend := range []string{"udp", "vxlan", "wireguard", "host-gw"} {
+		in, compiler := manyPeers(t, backend, 2), New()
+		in.Host.Underlay.OnLink = []netip.Prefix{netip.MustParsePrefix("198.18.0.0/16")}
+		full := compiler.Compile(in).FullMTUs["node-0002"]
+
+		for measured, want := range map[int]int{1300: 1300, 200: 552, 9000: full} {
+			in.View.Self.PathMTUs = map[string]int{"node-0002": measured}
+			result := compiler.Compile(in)
+
+			for peer, want := range map[string]int{"node-0002": want, "node-0003": full} {
+				objects := result.State.Group("peer " + peer).Objects
+				if got := objects[len(objects)-1].(object.Route).MTU; got != want || result.FullMTUs[peer] != full {
+					t.Errorf("%s: the route to %s has %d of %d, want %d of %d", backend, peer, got, result.FullMTUs[peer], want, full)
+				}
+			}
 		}
 	}
 }

@@ -49,7 +49,7 @@ type Self struct {
 	// Relayed are the peers of a mesh that this node reaches through a relay, sorted.
 	Relayed []string
 	// PathMTUs has the size of the largest packet that reaches a peer, by its name, if larger ones vanish or
-	// are fragmented. The routes of a mesh use it.
+	// are fragmented. The routes to the peer use it.
 	PathMTUs map[string]int
 	// Pools, Unserved and Leaving are as in record.Info.
 	Pools    map[netip.Addr]bool

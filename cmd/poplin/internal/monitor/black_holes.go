@@ -66,7 +66,7 @@ func blackHoleProblems(holes []probe.BlackHole, snap rounds.Snapshot) []view.Pro
 		out = append(out, view.Problem{
 			Code: "mtu-black-hole", Subject: "peers", Remedy: remedy,
 			What: fmt.Sprintf("the line to %s drops large packets without an ICMP error; this node sends smaller ones, "+
-				"but transfers pause when a path changes", view.JoinNames(fitted)),
+				"but transfers pause whenever it has to measure again", view.JoinNames(fitted)),
 		}.WithSeverity())
 	}
 	return out
