@@ -74,16 +74,25 @@ func connectCommand(ts *testscript.TestScript, neg bool, args []string) {
 }
 
 // askCommand is ask NAME [RE]. It sends a request over the connection, and the
-// answer must match.
+// answer must match. If it is negated, the connection must end instead of hanging.
 func askCommand(ts *testscript.TestScript, neg bool, args []string) {
-	if neg || len(args) != 1 && len(args) != 2 {
+	if len(args) != 1 && len(args) != 2 {
 		ts.Fatalf("usage: ask NAME [RE]")
 	}
 	c := ts.Value(connectionsKey{}).(connections)[args[0]]
 	if c == nil {
 		ts.Fatalf("no connection %s", args[0])
 	}
+
+	start := time.Now()
 	answer, err := c.ask()
+	if neg {
+		if took := time.Since(start); err == nil || took >= answerTimeout {
+			ts.Fatalf("connection %s has not ended after %s: %q", args[0], took, answer)
+		}
+		return
+	}
+
 	if err != nil {
 		ts.Fatalf("connection %s: %v", args[0], err)
 	}

@@ -362,8 +362,7 @@ func unhealthyCommand(ts *testscript.TestScript, neg bool, args []string) {
 	})
 }
 
-// pingedCommand is for scripts that break the overlay and expect a node to avoid its peers. A node avoids only those
-// that have answered a ping, and lab up does not wait for that.
+// pingedCommand is for scripts that break an overlay which has worked. lab up does not wait for the first pings.
 //
 // It waits for two small IPv4 echo replies from each peer, because one may belong to the search for the path MTU.
 func pingedCommand(ts *testscript.TestScript, neg bool, args []string) {

@@ -5,6 +5,9 @@
 // that gossip has lost are asked every second: their endpoints stay as long as
 // they answer.
 //
+// Lost pings alone prove nothing, because many firewalls drop them. After the first
+// loss, each ping is accompanied by TCP connections, and an answer to either counts.
+//
 // Requests as large as the route allows, about one per second and at least one per
 // peer and minute, find path MTU black holes:
 // paths that drop such packets without an ICMP error, although smaller
@@ -46,6 +49,8 @@ type Target struct {
 	Node    string
 	Address netip.Addr // of the peer, reached through the overlay
 	Size    int        // maximum size in bytes of a packet to it, including the IP header
+	// Ports are TCP ports at Address, of which one accepts or refuses connections if the path works. 0 stands for none.
+	Ports [2]uint16
 }
 
 // BlackHole is a path MTU black hole: packets of Target.Size get lost.
@@ -79,6 +84,8 @@ type Prober struct {
 	targets    []Target
 	peers      map[string]*reachability // of the targets, by node
 	suspects   []string
+	reported   []string // see SetReported
+	isPrepared bool     // SetTargets has been called
 	blackHoles map[Target]BlackHole
 	waiting    map[uint64]attempt // by cookie
 	sockets    [2]*socket         // IPv4, IPv6; nil if it could not be opened
@@ -100,6 +107,7 @@ func New(o Options) *Prober {
 func (p *Prober) SetTargets(targets []Target) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+	p.isPrepared = true
 	if slices.Equal(targets, p.targets) {
 		return
 	}

@@ -57,20 +57,27 @@ type reachability struct {
 	silent      bool
 	broken      bool // see Prober.Broken
 
+	missedPings int  // pings in a row without a reply, whether TCP was answered or not
+	needsTCP    bool // the last answer was one to TCP
+
 	pingedLarge time.Time
 	measuring   bool // a full-size ping is under way
 }
 
 // judge decides after record whether the path has failed, and not the peer.
 func (r *reachability) judge(answered, suspect bool, now time.Time) {
-	r.hasAnswered = r.hasAnswered || answered
+	if answered && !r.hasAnswered { // the peer was starting, so the losses say nothing about the path
+		r.hasAnswered = true
+		r.broken = false
+	}
+
 	r.losses++
 	if answered || suspect {
 		r.losses = 0
 	}
 
 	r.silent = r.losses >= silentLosses && now.Sub(r.answered) >= silentAfter && now.Sub(r.firstLoss) >= lateAfterLoss
-	r.broken = !suspect && (r.silent && r.hasAnswered || r.broken && !r.reachable)
+	r.broken = !suspect && (r.silent || (r.broken && !r.reachable))
 }
 
 func (r *reachability) record(answered bool, now time.Time) {
@@ -161,10 +168,29 @@ func (p *Prober) Silent() []string {
 	return p.nodesWhere(func(r *reachability) bool { return r.silent })
 }
 
-// Broken returns the silent nodes that have answered before, so that a filter for pings is not
-// the likely cause. A node stays in the list until it has lost no ping for ten seconds.
+// Broken returns the silent nodes. One that had answered before stays in the list until it has lost no ping for ten seconds.
 func (p *Prober) Broken() []string {
-	return p.nodesWhere(func(r *reachability) bool { return r.broken })
+	broken := p.nodesWhere(func(r *reachability) bool { return r.broken })
+
+	p.mu.Lock()
+	defer p.mu.Unlock()
+
+	for _, node := range p.reported {
+		if r := p.peers[node]; !p.isPrepared || (r != nil && !r.hasAnswered) {
+			broken = append(broken, node)
+		}
+	}
+	slices.Sort(broken)
+	return slices.Compact(broken)
+}
+
+// SetReported sets the live nodes which say that they do not reach this one. They count as broken until their first
+// answer. So a daemon that has just started keeps avoiding them, although its own verdict takes seconds.
+func (p *Prober) SetReported(nodes []string) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+
+	p.reported = nodes
 }
 
 // nodesWhere returns the matching nodes that gossip finds alive, in order of the targets.
@@ -255,17 +281,26 @@ func (p *Prober) untilDue(now time.Time) time.Duration {
 //
 // A loss is recorded early, so that a dead path is avoided soon. A late answer takes it back.
 func (p *Prober) ping(ctx context.Context, t Target) {
-	answered, late := p.request(ctx, t, smallSize, pingTimeout)
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+
+	answer := make(chan struct{}, 1) // to TCP, or late to the ping
+	if p.shouldConnect(t) {
+		connect(ctx, t, answer)
+	}
+
+	echoed, late := p.request(ctx, t, smallSize, pingTimeout)
 	if ctx.Err() != nil {
 		return
 	}
 
-	ended := time.Now()
-	p.recordPing(t, answered)
+	ended, connected := time.Now(), len(answer) > 0
+	p.recordMethod(t, echoed, connected)
+	p.recordPing(t, echoed || connected)
 
-	if answered {
+	if echoed {
 		p.pingLarge(ctx, t)
-	} else if lag.Wait(ctx, late, lag.MaxRoundTrip-maxAttempts*pingTimeout) {
+	} else if !connected && awaitEither(ctx, answer, late) {
 		p.update(t, true, func(r *reachability, now time.Time) { r.recordLate(ended, now) })
 	}
 }
@@ -296,7 +331,7 @@ func (p *Prober) update(t Target, answered bool, record func(*reachability, time
 	}
 
 	changed := r.reachable != before.reachable && suspect || r.silent != before.silent || r.broken != before.broken
-	if changed {
+	if changed || (r.hasAnswered != before.hasAnswered && slices.Contains(p.reported, t.Node)) {
 		p.notify()
 	}
 }

@@ -2,6 +2,7 @@ package probe
 
 import (
 	"net/netip"
+	"slices"
 	"testing"
 	"time"
 )
@@ -36,7 +37,7 @@ func TestReachability(t *testing.T) {
 // has lost the peer, too. The result is s for silent, B for silent and broken, b for broken.
 func TestBrokenPath(t *testing.T) {
 	for pings, want := range map[string]string{
-		"-------+":           ".....ss.",
+		"-------+":           ".....BB.", // a peer that starts is used at its first answer
 		"+------+++++++++++": ".....BBbbbbbbbbb..",
 		"+--+--+--+":         "..........",
 		"+--?????-++":        "...........",
@@ -91,4 +92,31 @@ func TestPingSchedule(t *testing.T) {
 	wantReplan()
 	want(pingInterval+lostAfter, Target{}, suspectInterval-lostAfter)
 	want(pingInterval+suspectInterval, a, targetInterval)
+}
+
+func TestReportedPeerIsBrokenUntilItAnswers(t *testing.T) {
+	changes := 0
+	p := New(Options{Changed: func() { changes++ }})
+	p.sockets[0] = &socket{}
+	a := Target{Node: "a", Address: netip.MustParseAddr("192.0.2.1")}
+
+	want := func(when string, nodes ...string) {
+		t.Helper()
+		if got := p.Broken(); !slices.Equal(got, nodes) {
+			t.Errorf("%s: broken are %v, want %v", when, got, nodes)
+		}
+	}
+
+	p.SetReported([]string{"a", "untested"})
+	want("in the first round", "a", "untested")
+
+	p.SetTargets([]Target{a})
+	p.recordPing(a, false)
+	want("after a loss", "a")
+
+	p.recordPing(a, true)
+	want("after an answer")
+	if changes != 1 {
+		t.Errorf("%d changes were announced", changes)
+	}
 }

@@ -75,7 +75,8 @@ func (p *Prober) recordAnswer(cookie uint64) {
 	}
 	delete(p.waiting, cookie)
 
-	if p.peers[a.node] != nil {
+	if r := p.peers[a.node]; r != nil {
+		r.missedPings = 0
 		lag.ObserveRoundTrip(a.node, time.Since(a.sent))
 	}
 	wake.Signal(a.answered)

@@ -25,6 +25,7 @@ func (b *builder) guard() *reconciler.Group {
 	}
 	g := &reconciler.Group{Name: "nftables guard", Origin: b.origin(b.cluster.Place)}
 	b.guardPorts(g)
+	b.answerProbes(g)
 
 	outside := b.outsideLinks()
 	b.guardLinks(g, outside)
@@ -123,6 +124,19 @@ func (b *builder) guardPorts(g *reconciler.Group) {
 				seen[a] = true
 				g.Objects = append(g.Objects, object.Element{Family: f, Set: object.SetPeers, Address: a})
 			}
+		}
+	}
+}
+
+// answerProbes refuses the port of gossip at the gateways of this node's subnets. The reset shows a peer that the overlay
+// works, even if the host's firewall accepts nothing from it: the port is refused before the hook input.
+func (b *builder) answerProbes(g *reconciler.Group) {
+	for _, s := range b.subnets {
+		for _, gateway := range s.Gateways {
+			g.Objects = append(g.Objects, object.Element{
+				Family: schema.FamilyOf(gateway), Set: object.SetSpecialServices,
+				Address: gateway, Protocol: schema.TCP, Port: b.cluster.Gossip.Port, Chain: object.ChainRefuse,
+			})
 		}
 	}
 }

@@ -16,10 +16,11 @@ type candidate struct {
 	local                       bool // on this node
 	sameZone                    bool // in the same zone as this node
 	ready, serving, terminating bool
-	avoided                     bool // the overlay to it is broken, or it or its host shuts down
+	avoided                     bool // the overlay to it is broken, its node has a fault, or it or its host shuts down
 	stopping                    bool // a deployment is about to stop its container
 	leaving                     bool // it is terminating only because its host shuts down
 	paused                      bool // it served until its node fell silent a moment ago
+	lost                        bool // packets to it have got no answer for longer than a pause
 
 	device   netip.AddrPort // set if target is a Forward
 	unusable string         // why a device has no Forward
@@ -57,7 +58,7 @@ type backends struct {
 
 func newBackends(s *schema.Service, candidates []candidate) backends {
 	active := activeCandidates(s, candidates)
-	preferred := preferNearby(s, preferReachable(active))
+	preferred := preferNearby(s, preferReachable(active, candidates))
 	b := backends{all: endpointsOf(preferred)}
 
 	// Each list is a part of the next, and usually all of it.
@@ -94,13 +95,16 @@ func pausedCandidates(list []candidate) []candidate {
 	return out
 }
 
-// preferReachable returns the endpoints that are not avoided, else all: only the pings may be
-// lost, and a host that shuts down serves for a moment.
-func preferReachable(list []candidate) []candidate {
+// preferReachable returns the endpoints of a list that are not avoided. If all are, it returns the draining ones
+// among the reserves that are not. Without those it returns the list: an avoided endpoint may still serve some clients.
+func preferReachable(list, reserves []candidate) []candidate {
 	if !slices.ContainsFunc(list, func(c candidate) bool { return c.avoided }) {
 		return list
 	}
 	if out := filter(list, func(c candidate) bool { return !c.avoided }); len(out) > 0 {
+		return out
+	}
+	if out := filter(reserves, func(c candidate) bool { return c.isDraining() && !c.avoided }); len(out) > 0 {
 		return out
 	}
 	return list

@@ -250,6 +250,8 @@ func (x *explainer) reason(c candidate, out Candidate, terminating string, notRe
 		return notReady()
 	case x.onlyLocal && !c.local:
 		return "ready, but on another node (internalTrafficPolicy Local)"
+	case c.avoided && x.live.get(c.node).fault != "":
+		return fmt.Sprintf("ready, but %s reports the problem %s", c.node, x.live.get(c.node).fault)
 	case c.avoided:
 		return "ready, but " + c.node + " does not answer through the overlay"
 	case x.service.TrafficDistribution != "" && !c.local:

@@ -56,7 +56,7 @@ func (r *Resolver) headless(s *schema.Service) []HeadlessEndpoint {
 		})
 		isNamed := func(c candidate) bool { return c.avoided && c.headless(s).Hostname != "" } // no other can stand in for it
 		if !s.PublishNotReadyAddresses && !slices.ContainsFunc(ready, isNamed) {
-			ready = preferReachable(ready)
+			ready = preferReachable(ready, nil)
 		}
 		if len(ready) == 0 { // clients would cache the answer that there is no address
 			ready = filter(all, func(c candidate) bool { return c.ready && c.stopping })

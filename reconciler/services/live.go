@@ -26,6 +26,7 @@ type node struct {
 	broken, paused     bool // see view.Self
 	failed             bool
 	leaving            bool // see record.Info
+	fault              record.Fault
 	announcesHostPods  bool // it announces pods in the host's network, too
 	hasRecord          bool // it is a peer, and has published a revision
 	forwards           record.ForwardSet
@@ -57,10 +58,11 @@ func (n *node) setAnnounced(p view.Peer) bool {
 	hasRecord := p.Digest != ""
 	if slices.Equal(n.announcedAddresses, p.HostAddresses()) && slices.Equal(n.subnets, p.Subnets) &&
 		n.failed == failed && n.leaving == p.Leaving && n.announcesHostPods == p.HasHostPods &&
-		n.hasRecord == hasRecord && n.forwards == p.Forwards {
+		n.hasRecord == hasRecord && n.fault == p.Fault && n.forwards == p.Forwards {
 		return false
 	}
 	n.leaving = p.Leaving
+	n.fault = p.Fault
 	n.hasRecord = hasRecord
 	n.forwards = p.Forwards
 	n.announcedAddresses, n.subnets, n.failed, n.announcesHostPods = p.HostAddresses(), p.Subnets, failed, p.HasHostPods
@@ -69,7 +71,11 @@ func (n *node) setAnnounced(p view.Peer) bool {
 
 // affect returns an endpoint of the node with the consequences of the node's state.
 func (n *node) affect(c candidate, behindOverlay bool) candidate {
-	c.avoided = c.stopping || n.leaving || (n.broken && behindOverlay)
+	isCutOff := n.broken && behindOverlay
+	hasFault := n.fault == record.FaultConntrack || (n.fault != "" && behindOverlay)
+
+	c.avoided = c.stopping || n.leaving || isCutOff || hasFault
+	c.lost = (n.failed || isCutOff) && !n.paused
 	c.leaving = n.leaving && !c.terminating
 	c.terminating = c.terminating || n.leaving
 

@@ -76,7 +76,7 @@ type Frontend struct {
 	Local         []Endpoint
 	// Standby are the endpoints that get no new connections, but keep their UDP flows.
 	// Other frontends have them only if the service resets connections. They are then all of its
-	// endpoints in any state, and one that leaves this list loses its connections.
+	// endpoints, ready or not, except for unused ones on a lost node. One that leaves this list loses its connections.
 	Standby []Endpoint
 	// Paused are the endpoints that get no new connections, but keep the affinity of their
 	// clients for their return. Only frontends with session affinity have them.
@@ -147,7 +147,7 @@ func (r *Resolver) portFrontends(s *schema.Service, port schema.ServicePort, add
 		f := Frontend{Kind: kind, Family: family, Address: address, Protocol: port.Protocol, Port: number, PortName: port.Name, Affinity: s.Affinity, Total: b.total}
 		f = b.fillFrontend(s, f)
 		if s.ResetsConnections && port.Protocol != schema.UDP {
-			f.Standby = endpointsOf(candidates)
+			f.Standby = endpointsOf(filter(candidates, func(c candidate) bool { return !c.lost || hasTarget(f.Endpoints, c.target) }))
 		}
 		out = append(out, f)
 	}

@@ -40,7 +40,7 @@ type Self struct {
 	// FormerDNS are previous addresses of the DNS server, which pods of this node
 	// may still use.
 	FormerDNS []netip.Addr
-	// Broken are the live peers that have stopped answering through the overlay. Services avoid
+	// Broken are the live peers that do not answer through the overlay. Services avoid
 	// their pods.
 	Broken []string
 	// Paused are the peers that fell silent so recently that they may be paused virtual machines. Their

@@ -173,7 +173,7 @@ func (c liveCluster) addPeers(in *planner.Inputs) {
 
 func (c liveCluster) addHealth(in *inputs) {
 	in.Health = c.readiness.Health(in.Revision.Config.PodsOn(in.Node), in.namespaces)
-	in.Unserved = c.unserved.List()
+	in.Unserved, in.Fault = c.unserved.List()
 	in.Leaving = c.departure.IsLeaving()
 	in.Draining = c.projects.Draining()
 }

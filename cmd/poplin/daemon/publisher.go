@@ -80,6 +80,7 @@ func (p *publisher) publish(in planner.Inputs, result planner.Result) {
 
 	a.FreshPods = *p.freshPods
 	a.NextKey = in.NextKey
+	a.Fault = in.Fault
 	a.Forwards = p.forwards
 	a.Members = p.members()
 	a.Routers = in.Routers

@@ -40,7 +40,7 @@ type Inputs struct {
 	// Health is the readiness of this node's pods. If it is nil, pods are ready
 	// as soon as they are up.
 	Health map[schema.Name]view.Readiness
-	// Broken are the live peers that have stopped answering through the overlay.
+	// Broken are the live peers that do not answer through the overlay.
 	Broken []string
 	// Paused are the peers that may be paused virtual machines; see view.Self.
 	Paused []string `json:",omitempty"`
@@ -54,6 +54,8 @@ type Inputs struct {
 	Draining []schema.Name `json:",omitempty"`
 	// Unserved has the load-balancer addresses that the daemon has found it cannot serve.
 	Unserved []netip.Prefix
+	// Fault is as in record.Info.
+	Fault record.Fault `json:",omitempty"`
 	// Routers is as in record.Info.
 	Routers []string `json:",omitempty"`
 	// DockerDrops has the families in which Docker has set the policy of the chain FORWARD to DROP.

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/poplin-net/poplin/overlay/peerlist"
 	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/schema"
 )
@@ -28,7 +29,7 @@ func ownPools(in Inputs) map[netip.Addr]bool {
 
 // ownUnserved returns record.Info.Unserved of this node.
 func ownUnserved(in Inputs) []netip.Prefix {
-	if in.Leaving {
+	if in.Leaving || isIsolated(in) {
 		return []netip.Prefix{netip.PrefixFrom(netip.IPv4Unspecified(), 0), netip.PrefixFrom(netip.IPv6Unspecified(), 0)}
 	}
 
@@ -39,6 +40,28 @@ func ownUnserved(in Inputs) []netip.Prefix {
 		}
 	}
 	return record.ListUnserved(out)
+}
+
+// isIsolated reports whether this node has lost the overlay to most of the live nodes, and some of those still reach each other.
+// If only two nodes have lost each other, neither knows which one is at fault.
+func isIsolated(in Inputs) bool {
+	var lost []*peerlist.Peer
+	live := 0
+	for i := range in.Members.Peers {
+		p := &in.Members.Peers[i]
+		if p.State != record.Alive || p.External {
+			continue
+		}
+
+		live++
+		if slices.Contains(in.Broken, p.Name) {
+			lost = append(lost, p)
+		}
+	}
+
+	return 2*len(lost) > live && slices.ContainsFunc(lost, func(p *peerlist.Peer) bool {
+		return slices.ContainsFunc(lost, func(q *peerlist.Peer) bool { return p != q && p.Reaches(q.Name) && q.Reaches(p.Name) })
+	})
 }
 
 // zonesText returns spec.loadBalancerZones as text.

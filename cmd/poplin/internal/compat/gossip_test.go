@@ -109,6 +109,7 @@ func everyMessage() []any {
 	head.Unapplied = "busy"
 	head.Broken = []string{"node-3"}
 	head.Leaving = true
+	head.Fault = record.FaultConntrack
 	head.Answers = true
 	head.Forwards = record.ForwardSetOf("nas")
 	head.NodeKeys = true

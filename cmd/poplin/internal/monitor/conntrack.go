@@ -5,8 +5,10 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"net"
 	"net/netip"
 	"slices"
+	"syscall"
 	"time"
 
 	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds"
@@ -125,4 +127,45 @@ func describeFullTables(tracked linux.ConntrackUsage, affinitySets []nft.Affinit
 		}
 	}
 	return out
+}
+
+// pressureHold is how long the table must have room until other nodes use this one again.
+const pressureHold = 10 * time.Second
+
+// conntrackPressure judges what the usage of the connection tracking table means for new connections.
+type conntrackPressure struct {
+	lastFull   time.Time
+	hasRefused bool // since the table became full
+}
+
+// update reports whether the table is full, and whether it refuses connections. A table that is full of unanswered
+// ones does not, because the kernel evicts those. Moving an address away would then only break its open connections.
+func (p *conntrackPressure) update(usage linux.ConntrackUsage, refuses func() bool, now time.Time) (isFull, isRefusing bool) {
+	if usage.Full() {
+		p.lastFull = now
+		p.hasRefused = p.hasRefused || refuses()
+	}
+
+	isFull = now.Sub(p.lastFull) < pressureHold
+	p.hasRefused = p.hasRefused && isFull
+	return isFull, p.hasRefused
+}
+
+// conntrackRefuses starts a few flows on the loopback link, and reports whether the kernel has dropped one.
+func conntrackRefuses() bool {
+	const flows = 4
+
+	for range flows {
+		conn, err := net.ListenUDP("udp4", &net.UDPAddr{IP: net.IPv4(127, 0, 0, 1)})
+		if err != nil {
+			return false
+		}
+
+		_, err = conn.WriteTo(nil, conn.LocalAddr())
+		_ = conn.Close()
+		if errors.Is(err, syscall.EPERM) {
+			return true
+		}
+	}
+	return false
 }

@@ -41,9 +41,19 @@ func NewPaths(gossip func() membership.Snapshot, log *slog.Logger, changed func(
 // Run probes until ctx ends.
 func (ps *Paths) Run(ctx context.Context) error { return ps.prober.Run(ctx) }
 
-// Problems reports peers that do not answer, and path MTU black holes.
+// Problems reports peers that do not answer, or no pings, and path MTU black holes.
 func (ps *Paths) Problems(snap rounds.Snapshot) []view.Problem {
-	return append(ps.silentProblems(snap), blackHoleProblems(ps.prober.BlackHoles(), snap)...)
+	out := append(ps.silentProblems(snap), blackHoleProblems(ps.prober.BlackHoles(), snap)...)
+
+	if names := ps.prober.IgnoringPings(); len(names) > 0 {
+		out = append(out, view.Problem{
+			Code: "pings-ignored", Subject: "peers",
+			What: fmt.Sprintf("the overlay to %s carries TCP, but pings get no answer, so the MTU of the path is not tested",
+				view.JoinNames(names)),
+			Remedy: "let pings from the pod ranges through the firewalls on and between the nodes, and set net.ipv4.icmp_echo_ignore_all=0",
+		}.WithSeverity())
+	}
+	return out
 }
 
 // Prepare probes the peers of a round from now on.
@@ -67,6 +77,15 @@ func (ps *Paths) Ping(ctx context.Context, snap rounds.Snapshot, peer string, fu
 // AddPeers adds what gossip and the probes know about the other nodes.
 func (ps *Paths) AddPeers(in *planner.Inputs) {
 	in.Members = ps.Members(in.Revision.Config)
+
+	var reporting []string
+	for i := range in.Members.Peers {
+		if p := &in.Members.Peers[i]; p.State == view.Alive && !p.Reaches(in.Node) {
+			reporting = append(reporting, p.Name)
+		}
+	}
+	ps.prober.SetReported(reporting)
+
 	in.Broken = ps.prober.Broken()
 	in.Paused = ps.pauses.update(in.Members.Peers, in.Broken)
 	in.PathMTUs = pathMTUs(ps.prober.BlackHoles())
@@ -173,6 +192,11 @@ func probeTargets(in planner.Inputs, result planner.Result) []probe.Target {
 			gateways[p] = s.Gateways[i]
 		}
 	}
+
+	// A peer refuses the port of gossip at its gateways, before its firewall sees the packet. Releases
+	// up to 0.4.0 do not, but the manual has their firewalls accept DNS.
+	ports := [2]uint16{in.Revision.Config.Cluster.Gossip.Port, dnsPort}
+
 	var out []probe.Target
 	for _, p := range result.View.Peers {
 		group := result.State.Group("peer " + p.Name)
@@ -188,7 +212,7 @@ func probeTargets(in planner.Inputs, result planner.Result) []probe.Target {
 			if !ok {
 				gateway = r.Destination.Addr().Next()
 			}
-			out = append(out, probe.Target{Node: p.Name, Address: gateway, Size: max(r.MTU, result.FullMTUs[p.Name])})
+			out = append(out, probe.Target{Node: p.Name, Address: gateway, Size: max(r.MTU, result.FullMTUs[p.Name]), Ports: ports})
 			break
 		}
 	}

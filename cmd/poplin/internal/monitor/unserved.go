@@ -8,8 +8,12 @@ import (
 	"sync"
 	"time"
 
+	"github.com/poplin-net/poplin/cmd/poplin/internal/monitor/firewall"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/panics"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds"
+	"github.com/poplin-net/poplin/overlay/record"
+	"github.com/poplin-net/poplin/reconciler/linux"
+	"github.com/poplin-net/poplin/reconciler/view"
 	"github.com/poplin-net/poplin/reconciler/wake"
 	"github.com/poplin-net/poplin/schema"
 )
@@ -18,7 +22,7 @@ import (
 const unservedInterval = time.Second
 
 // Unserved finds the load-balancer addresses which other nodes
-// should announce, because this one cannot serve them.
+// should announce, because this one cannot serve them, and the fault for which they should avoid its endpoints.
 type Unserved struct {
 	Firewall  *Firewall
 	LastRound func() rounds.Snapshot
@@ -28,10 +32,12 @@ type Unserved struct {
 	Kick func()
 	Log  *slog.Logger
 
-	bgp bgpSessions
+	bgp       bgpSessions
+	conntrack conntrackPressure
 
 	mu    sync.Mutex
 	found []netip.Prefix
+	fault record.Fault
 }
 
 // Run looks for such addresses until ctx ends.
@@ -53,19 +59,46 @@ func (u *Unserved) update() {
 	}
 
 	found := slices.Concat(u.behindFirewall(snap), ofFailedServices(snap), onlyInHeld(snap, u.Held()), u.bgp.unserved(snap))
-	if !slices.Equal(found, u.List()) {
+
+	usage, _ := linux.ReadConntrackUsage() // a table that cannot be read counts as empty
+	isFull, isRefusing := u.conntrack.update(usage, conntrackRefuses, time.Now())
+	if isRefusing {
+		found = append(found, netip.PrefixFrom(netip.IPv4Unspecified(), 0), netip.PrefixFrom(netip.IPv6Unspecified(), 0))
+	}
+
+	var fault record.Fault
+	switch {
+	case isFull:
+		fault = record.FaultConntrack
+	case u.closesPods(snap):
+		fault = record.FaultFirewall
+	}
+
+	if known, knownFault := u.List(); !slices.Equal(found, known) || fault != knownFault {
 		u.mu.Lock()
 		u.found = found
+		u.fault = fault
 		u.mu.Unlock()
 		u.Kick()
 	}
 }
 
-// List returns the addresses that were found last.
-func (u *Unserved) List() []netip.Prefix {
+// List returns the addresses and the fault that were found last.
+func (u *Unserved) List() ([]netip.Prefix, record.Fault) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	return u.found
+	return u.found, u.fault
+}
+
+// closesPods reports whether a firewall drops the connections of other nodes to the pods of this one.
+func (u *Unserved) closesPods(snap rounds.Snapshot) bool {
+	isFromPeer := func(p firewall.RequiredPacket) bool {
+		return p.ConnectsPods() && !view.Owns(snap.Result.View.Self.Subnets, p.Source)
+	}
+
+	return slices.ContainsFunc(u.Firewall.drops(snap), func(chain firewall.DroppingChain) bool {
+		return slices.ContainsFunc(chain.Packets, isFromPeer)
+	})
 }
 
 // behindFirewall returns all addresses of the families in which a firewall drops what load balancers need.

@@ -211,7 +211,7 @@ func (c *checker) checkLimits() {
 
 		c.report(view.Problem{
 			Code: "pings-ignored", Subject: "host",
-			What:   "this host ignores pings, so other nodes take its overlay for broken",
+			What:   "this host ignores pings, so other nodes cannot test the MTU of their paths to it, nor choose a path in a mesh",
 			Remedy: "sysctl -w net.ipv4.icmp_echo_ignore_all=0  # a firewall may drop pings from outside " + strings.Join(ranges, ", "),
 		}.WithSeverity())
 	}

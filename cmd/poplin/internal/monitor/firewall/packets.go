@@ -267,9 +267,10 @@ func ICMP(to netip.Addr) schema.Protocol {
 }
 
 // DropsPodTraffic reports whether the chain drops connections of pods.
-func (d DroppingChain) DropsPodTraffic() bool { return d.Packets[0].connectsPods() }
+func (d DroppingChain) DropsPodTraffic() bool { return d.Packets[0].ConnectsPods() }
 
-func (p RequiredPacket) connectsPods() bool {
+// ConnectsPods reports whether the packet opens a connection between two pods.
+func (p RequiredPacket) ConnectsPods() bool {
 	return p.Protocol == schema.TCP && p.Destination.Port() == 0 && !p.isOutside()
 }
 
@@ -277,7 +278,7 @@ func (p RequiredPacket) isOutside() bool { return p.AnySource || p.AnyDestinatio
 
 // ServesLoadBalancers reports whether load-balancer addresses of this node need such packets.
 func (p RequiredPacket) ServesLoadBalancers() bool {
-	return p.connectsPods() || p.Purpose == purposeLoadBalancers
+	return p.ConnectsPods() || p.Purpose == purposeLoadBalancers
 }
 
 // Problem reports what the chain drops, with commands to accept it.
