@@ -17,9 +17,9 @@ func TestSharedInputsCompareEveryField(t *testing.T) {
 	checkAllCompared(t, Host.equal, "NextKey")                                               // only plans read it
 	checkAllCompared(t, func(a, b view.Peer) bool { return a.SameNode(b) }, "Pods", "Inner") // only services use them
 	checkAllCompared(t, func(a, b record.Info) bool { return view.Peer{Info: a}.SameNode(view.Peer{Info: b}) },
-		"Deployer",            // only turns and alerts read it
-		"PoolAddresses",       // only status reads it
-		"Forwards", "Routers", // only services read them
+		"Deployer",                     // only turns and alerts read it
+		"PoolAddresses",                // only status reads it
+		"Forwards", "Routers", "Fault", // only services read them
 		"Rollout", "Delivery", "Release", "Health", "Leaving", "Sources", "Answers", "MetricsPort", "NodeKeys", "NextKey", "Seen", "Members",
 		"HasHostPods", "Revision", "Digest", "Rejected", "Unapplied", "Broken", "Pools", "Unserved") // the last three select announcers
 	checkAllCompared(t, func(a, b view.Self) bool {

@@ -178,6 +178,9 @@ func (b *builder) conntrackSettings() []reconciler.Object {
 		// The kernel forgets a half-closed connection after 60 s, although its server may answer later.
 		add("tcp_timeout_close_wait", 3600)
 	}
+	if b.Host.Conntrack.Timestamps {
+		add("timestamp", 1) // shows which connections began while the rules were missing
+	}
 	if b.Host.Conntrack.Resizable {
 		size := min(max(conntrackPerCPU*b.Host.Conntrack.CPUs, minConntrackSize), maxConntrackSize)
 		add("max", size)

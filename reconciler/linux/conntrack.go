@@ -20,6 +20,7 @@ const (
 	conntrackMax     = "net/netfilter/nf_conntrack_max"
 	conntrackBuckets = "net/netfilter/nf_conntrack_buckets"
 	conntrackLiberal = "net/netfilter/nf_conntrack_tcp_be_liberal"
+	conntrackTimes   = "net/netfilter/nf_conntrack_timestamp"
 )
 
 // readConntrack returns which settings of connection tracking this process can change.
@@ -27,6 +28,7 @@ func readConntrack() object.Conntrack {
 	isWritable := func(name string) bool { return unix.Access(filepath.Join(procSys, name), unix.W_OK) == nil }
 
 	c := object.Conntrack{Tunable: isWritable(conntrackLiberal), Resizable: isWritable(conntrackMax) && isWritable(conntrackBuckets)}
+	c.Timestamps = isWritable(conntrackTimes)
 	if c.Resizable {
 		c.CPUs = runtime.NumCPU()
 	}

@@ -27,6 +27,7 @@ const (
 	ctaProtoInfo   = 4
 	ctaID          = 12
 	ctaZone        = 18
+	ctaTimestamp   = 20
 	ctaTupleIP     = 1
 	ctaTupleProto  = 2
 	ctaProtoNumber = 1
@@ -34,11 +35,13 @@ const (
 	ctaProtoTarget = 3
 	ctaInfoTCP     = 1
 	ctaTCPState    = 1
+	ctaTimeStart   = 1
 
 	tcpTimeWait = 7
 	tcpClose    = 8
 
 	statusSeenReply = 1 << 1
+	statusSrcNAT    = 1 << 4
 	statusDstNAT    = 1 << 5
 )
 

@@ -24,4 +24,11 @@
 // its whole conntrack table for that. So while the target runs, the search runs
 // concurrently with later commits, respects their changes, and is retried after
 // a pause if it fails.
+//
+// # Missing rules
+//
+// Rules decide only on the first packet of a connection. So one that began while a table
+// was missing keeps what it got. RecheckConnections finds those by their timestamps, and
+// traces each through the restored rules. The flags owner and persist would protect a table
+// from nft flush ruleset, but need Linux 6.9, and only one socket could change the table.
 package nft

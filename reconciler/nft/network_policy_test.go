@@ -27,6 +27,8 @@ func everyPolicyElement(f schema.Family, pod, subnet string) []reconciler.Object
 	out := []reconciler.Object{
 		object.Chain{Family: f, Method: object.MethodPolicyForward},
 		object.Chain{Family: f, Method: object.MethodPolicyInput},
+		object.Chain{Family: f, Method: object.MethodIngressReplies},
+		object.Chain{Family: f, Method: object.MethodEgressReplies},
 	}
 	for _, e := range []object.Element{
 		{Set: object.SetIdentities, Address: a, Number: identity},

@@ -80,6 +80,8 @@ type Conntrack struct {
 	// Resizable says that the size of the table is writable. All network namespaces share
 	// the table, and only the initial one may resize it.
 	Resizable bool
+	// Timestamps says that the kernel can be made to record when each connection began.
+	Timestamps bool `json:",omitempty"`
 	// CPUs is the number of processors, if Resizable is set.
 	CPUs int
 }

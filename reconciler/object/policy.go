@@ -56,8 +56,17 @@ const (
 	MethodPolicyInput   Method = "policy-input"
 )
 
+// The methods of the base chains that keep a server from resuming a connection that its client may not
+// open. They exist only while policies are enforced.
+const (
+	MethodIngressReplies Method = "ingress-replies"
+	MethodEgressReplies  Method = "egress-replies"
+)
+
 // IsPolicy reports whether the method is that of a base chain of policies.
-func (m Method) IsPolicy() bool { return m == MethodPolicyForward || m == MethodPolicyInput }
+func (m Method) IsPolicy() bool {
+	return m == MethodPolicyForward || m == MethodPolicyInput || m == MethodIngressReplies || m == MethodEgressReplies
+}
 
 var policySetNames = func() map[SetName]bool {
 	names := map[SetName]bool{SetIdentities: true, SetPolicyBlocks: true, SetPolicyPorts: true, SetEnforced: true}

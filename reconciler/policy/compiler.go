@@ -148,6 +148,12 @@ func (c *Compiler) checks(in Input) *reconciler.Group {
 			object.Chain{Family: f, Method: object.MethodPolicyInput},
 			object.Element{Family: f, Set: object.IngressSets.Denials, Address: f.Wildcard()},
 			object.Element{Family: f, Set: object.EgressSets.Denials, Address: f.Wildcard()})
+
+		if in.Config.Cluster.NetworkPolicy == schema.PolicyEnforce {
+			g.Objects = append(g.Objects,
+				object.Chain{Family: f, Method: object.MethodIngressReplies},
+				object.Chain{Family: f, Method: object.MethodEgressReplies})
+		}
 	}
 
 	for _, subnet := range schema.Outermost(in.Subnets) {

@@ -188,6 +188,7 @@ func (n *node) newComponents() []component {
 		{run: paths.Run, prepare: paths.Prepare, problems: paths.Problems, describe: paths.Describe},
 		{run: tables.Run, problems: tables.Problems, costly: true},
 		{run: owners.Run, finish: owners.Finish, problems: owners.Problems},
+		{run: n.gaps.Run, finish: n.gaps.Finish, problems: n.gaps.Problems},
 		{run: forged.Run, describe: forged.Describe},
 		{run: n.denials.Run, prepare: n.denials.Prepare, describe: n.denials.Describe, problems: n.denials.Problems},
 		{run: outside.Run, finish: outside.Finish, problems: outside.Problems},

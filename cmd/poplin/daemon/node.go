@@ -24,6 +24,7 @@ type node struct {
 	targets targets
 	docker  *containers.Docker
 	engines *containers.Engines
+	gaps    *monitor.RuleGaps
 
 	// connect sets the fields below, so they are zero for --once.
 	loop        *reconciler.Loop
@@ -75,6 +76,9 @@ func openNode(p *process) (*node, error) {
 	n.engines = newEngines(p.o, p.saved, t, n.docker)
 	n.gatherer = gatherer{saved: p.saved, machine: thisHost{p.o, t, n.engines}, noDaemon: true}
 
+	isFirstStart := p.saved.backends.Announced == nil && len(p.saved.addresses) == 0 // --once announces nothing
+	n.gaps = monitor.NewRuleGaps(t.nft, t.linux.NextHop, isFirstStart, p.o.Log)
+
 	n.engines.Refresh()
 	n.engines.Bind()
 	return n, nil
@@ -101,9 +105,12 @@ func (n *node) applyOnce(ctx context.Context) error {
 	for range 2 {
 		round = engine.Converge(ctx, func(o reconciler.Observation) (reconciler.Desired, error) { return n.computeDesired(ctx, o) })
 		n.finishRound(round)
+		n.gaps.Finish(n.status.snapshot())
 	}
+	_ = n.gaps.Repair(ctx) // Problems has the error
 
-	for _, p := range n.status.snapshot().Result.Problems { // no status will show them
+	snap := n.status.snapshot()
+	for _, p := range append(n.gaps.Problems(snap), snap.Result.Problems...) { // no status will show them
 		n.o.Log.Warn("the node has a problem", "code", p.Code, "problem", p.What, "remedy", p.Remedy)
 	}
 

@@ -59,6 +59,8 @@ func ChainRules(c object.Chain) []Rule {
 		return sameBridgeRules(c)
 	case object.MethodPolicyForward, object.MethodPolicyInput:
 		return policyRules(c)
+	case object.MethodIngressReplies, object.MethodEgressReplies:
+		return replyRules(c)
 	case object.MethodGuardMesh:
 		return guardMeshRules(c)
 	case object.MethodGuardClients:

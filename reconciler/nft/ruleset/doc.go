@@ -185,6 +185,10 @@
 // kernel only compares their bytes, so they are never converted. nft therefore lists an identity
 // with its bytes reversed where it is a part of a key.
 //
+// The kernel picks a TCP connection up in the middle if it has no entry for it: after the rules were
+// missing, or after package nft has deleted the entry. If the server sends first, it counts as the
+// client. The chains ingress-replies and egress-replies therefore check such a segment in reverse, too.
+//
 // # Ways around policies
 //
 // Those checks go by addresses, and see only what passes the hooks of ip and ip6. More base chains

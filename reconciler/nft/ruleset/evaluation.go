@@ -73,6 +73,11 @@ func (e *evaluation) run() (Path, error) {
 	if dropped, err := e.runHook(firstHook); dropped || err != nil {
 		return e.path, err
 	}
+	return e.runAfterTranslation()
+}
+
+// runAfterTranslation routes the packet, and evaluates the remaining hooks.
+func (e *evaluation) runAfterTranslation() (Path, error) {
 	e.path.Hop = Hop{Local: true}
 	if !e.redirected {
 		e.path.Hop = e.route(e.packet.Destination.Addr())

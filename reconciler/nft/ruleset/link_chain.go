@@ -22,6 +22,8 @@ func ChainHook(c object.Chain) *Hook {
 		return policyHook(nftables.ChainHookForward)
 	case object.MethodPolicyInput:
 		return policyHook(nftables.ChainHookInput)
+	case object.MethodIngressReplies, object.MethodEgressReplies: // established connections skip chains of the type nat
+		return &Hook{nftables.ChainTypeNAT, nftables.ChainHookPostrouting, nftables.ChainPriorityRef(*nftables.ChainPriorityNATSource - 1)}
 	case object.MethodHostSource, object.MethodSameBridge:
 		return &Hook{nftables.ChainTypeNAT, nftables.ChainHookPostrouting, nftables.ChainPriorityRef(*nftables.ChainPriorityNATSource + 1)}
 	case object.MethodHideDNAT, object.MethodHideHairpin:
@@ -76,11 +78,16 @@ func sameBridgeRules(c object.Chain) []Rule {
 
 // awaitPausedRules drop segments without SYN that would start a connection to a load-balancer address.
 func awaitPausedRules(c object.Chain) []Rule {
-	const flagsOffset, flagSYN = 13, 0x02
-
 	return []Rule{Join(Compare(expr.CmpOpEq, Link(), LinkBytes(c.Link)), in(object.SetLoadBalancerAddresses, Destination(c.Family)),
 		connection(expr.CtKeySTATE, expr.CmpOpNeq, expr.CtStateBitNEW|expr.CtStateBitINVALID), ProtocolIs(unix.IPPROTO_TCP),
-		Load(Payload(expr.PayloadBaseTransportHeader, flagsOffset, 1)), compareBits(expr.CmpOpEq, []byte{flagSYN}), drop())}
+		synFlag(expr.CmpOpEq), drop())}
+}
+
+// synFlag compares the flag SYN of a TCP segment with zero.
+func synFlag(op expr.CmpOp) Rule {
+	const flagsOffset, flagSYN = 13, 0x02
+
+	return Join(Load(Payload(expr.PayloadBaseTransportHeader, flagsOffset, 1)), compareBits(op, []byte{flagSYN}))
 }
 
 // hideDNATRules give packets the destination that they arrived with, if they were sent to the

@@ -1,7 +1,9 @@
 package ruleset
 
 import (
+	"encoding/binary"
 	"math"
+	"slices"
 	"time"
 
 	"github.com/google/nftables"
@@ -96,12 +98,18 @@ const (
 // checkRules return if the policies of a pod of this node allow a connection with a peer. Otherwise they
 // record the connection, and drop the packet if the policies are enforced.
 func checkRules(f schema.Family, sets object.PolicySets, pod, peer Value) []Rule {
+	// The drop has a rule of its own, because an update of a full set ends its rule.
+	return slices.Concat(allowRules(sets, pod, peer, port()), recordRules(f, sets), []Rule{Join(in(object.SetEnforced, pod), drop())})
+}
+
+// allowRules return if the policies of a pod allow a connection with a peer to a port.
+func allowRules(sets object.PolicySets, pod, peer, serverPort Value) []Rule {
 	lookUp := func(set object.SetName, key ...Value) Rule { return setPriority(loadEndpoint(set, 0, key...)) }
 	reset := resetPriority()
 	identity := lookUp(object.SetIdentities, peer)
-	allow := Join(in(object.SetPolicyPorts, priority(), Protocol(), port()), reset, leave())
+	allow := Join(in(object.SetPolicyPorts, priority(), Protocol(), serverPort), reset, leave())
 
-	rules := []Rule{
+	return []Rule{
 		Join(in(sets.Open, pod), leave()),
 		Join(lookUp(sets.AnyPeer, pod), allow),
 		Join(identity, lookUp(sets.Pods, pod, priority()), allow),
@@ -109,9 +117,33 @@ func checkRules(f schema.Family, sets object.PolicySets, pod, peer Value) []Rule
 		Join(identity, lookUp(sets.AnyPod, pod), allow),
 		reset,
 	}
+}
 
-	// The drop has a rule of its own, because an update of a full set ends its rule.
-	return append(append(rules, recordRules(f, sets)...), Join(in(object.SetEnforced, pod), drop()))
+// firstEphemeralPort is the lowest port that Linux gives a client by default.
+const firstEphemeralPort = 32768
+
+// replyRules check a TCP segment from the middle of a connection that the kernel does not track. The kernel takes its sender for
+// the client, so a server that may open connections itself could resume a denied one. These rules drop the segment unless its
+// receiver may connect to its sender. They skip it if the ports or a translation show that the sender is the client.
+func replyRules(c object.Chain) []Rule {
+	sets, pod, peer, end := object.IngressSets, Source(c.Family), Destination(c.Family), fromSource
+	if c.Method == object.MethodEgressReplies {
+		sets, pod, peer, end = object.EgressSets, peer, pod, toDestination
+	}
+
+	sourcePort := Payload(expr.PayloadBaseTransportHeader, 0, 2)
+	ephemeral := binary.BigEndian.AppendUint16(nil, firstEphemeralPort)
+	isTCP := ProtocolIs(unix.IPPROTO_TCP)
+
+	skips := []Rule{
+		Join(Compare(expr.CmpOpNeq, Protocol(), []byte{unix.IPPROTO_TCP}), accept()),
+		Join(isTCP, synFlag(expr.CmpOpNeq), accept()),
+		Join(isTCP, Compare(expr.CmpOpGte, sourcePort, ephemeral), Compare(expr.CmpOpLt, port(), ephemeral), accept()),
+		Join(Translated(), accept()),
+		Join(notIn(sets.Subnets, pod), accept()),
+		Join(local(expr.CmpOpEq, end), accept()),
+	}
+	return slices.Concat(skips, allowRules(sets, pod, peer, sourcePort), []Rule{drop()})
 }
 
 // recordRules record a denied packet if it would open a connection. Others, such as a late reset, say

@@ -44,9 +44,10 @@ func New(s reconciler.State, f schema.Family) *Table {
 			r.addTable(o)
 		case object.Chain:
 			r.chains[o.Name()] = ChainRules(o)
-			// The other chains of links cancel each other out.
-			if o.Method == object.MethodHostSource || o.Method == object.MethodSameBridge || o.Method.IsPolicy() ||
-				o.Method == object.MethodPublishedPorts || o.Method == object.MethodGuardClients || o.Method == object.MethodGuardMesh {
+			// The other chains cancel each other out, or ignore the first packet of a connection.
+			switch o.Method {
+			case object.MethodHostSource, object.MethodSameBridge, object.MethodPolicyForward, object.MethodPolicyInput,
+				object.MethodPublishedPorts, object.MethodGuardClients, object.MethodGuardMesh:
 				r.hooks = append(r.hooks, Chain{Name: o.Name(), Hook: ChainHook(o)})
 			}
 		case object.Element:

@@ -151,6 +151,20 @@ func (r *Table) Trace(p Packet, route func(netip.Addr) Hop) (Trace, error) {
 	return out, nil
 }
 
+// Retrace returns one path of the first packet of a connection that the kernel already tracks, without the text of its steps.
+// endpoint is where the kernel sends the connection. If that is not its destination, the translation is taken as given,
+// and only the filters after it are evaluated.
+func (r *Table) Retrace(p Packet, endpoint netip.AddrPort, route func(netip.Addr) Hop) (Path, error) {
+	e := &evaluation{rules: r, route: route, random: func(uint32) uint32 { return 0 }, packet: p, original: p}
+	if endpoint == p.Destination {
+		return e.run()
+	}
+
+	e.packet.Destination = endpoint
+	e.path.Translated = true
+	return e.runAfterTranslation()
+}
+
 // randomNumbers are the random numbers of one evaluation.
 // nextCombination returns the next combination, or nil after the last.
 type randomNumbers struct {
