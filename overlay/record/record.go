@@ -120,8 +120,9 @@ type Fault string
 
 // The faults. Only the first affects pods in the host's network, too.
 const (
-	FaultConntrack Fault = "conntrack-full"
-	FaultFirewall  Fault = "firewall-drops"
+	FaultConntrack  Fault = "conntrack-full"
+	FaultFirewall   Fault = "firewall-drops"
+	FaultForwarding Fault = "forwarding-off"
 )
 
 // MaxPools limits the entries of Info.Pools.

@@ -13,6 +13,7 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds"
 	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler/linux"
+	"github.com/poplin-net/poplin/reconciler/object"
 	"github.com/poplin-net/poplin/reconciler/view"
 	"github.com/poplin-net/poplin/reconciler/wake"
 	"github.com/poplin-net/poplin/schema"
@@ -72,6 +73,8 @@ func (u *Unserved) update() {
 		fault = record.FaultConntrack
 	case u.closesPods(snap):
 		fault = record.FaultFirewall
+	case lacksForwarding(snap):
+		fault = record.FaultForwarding
 	}
 
 	if known, knownFault := u.List(); !slices.Equal(found, known) || fault != knownFault {
@@ -98,6 +101,16 @@ func (u *Unserved) closesPods(snap rounds.Snapshot) bool {
 
 	return slices.ContainsFunc(u.Firewall.drops(snap), func(chain firewall.DroppingChain) bool {
 		return slices.ContainsFunc(chain.Packets, isFromPeer)
+	})
+}
+
+// lacksForwarding reports whether peers send packets for pods over the underlay link itself, and that does not forward them.
+func lacksForwarding(snap rounds.Snapshot) bool {
+	overlay, host := snap.Inputs.Revision.Config.Cluster.Overlay, snap.Result.Host
+	isRouted := overlay.Backend == schema.BackendHostGW || overlay.Backend == schema.BackendNone || overlay.DirectRouting
+
+	return isRouted && slices.ContainsFunc(host.HostLinks, func(l object.HostLink) bool {
+		return l.Name == host.Underlay.Link && l.NoForwarding
 	})
 }
 
