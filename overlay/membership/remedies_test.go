@@ -113,7 +113,8 @@ func reopenWithClaim(t *testing.T, subnet netip.Prefix) *testCore {
 
 // claiming returns the settings of a cluster without Node documents.
 func claiming() Settings {
-	return Settings{Policy: ledger.Policy{PodCIDRs: []netip.Prefix{netip.MustParsePrefix("10.244.0.0/16")}, SubnetLengthIPv4: 24, NeedsClaim: true}}
+	ranges := []netip.Prefix{netip.MustParsePrefix("10.244.0.0/16")}
+	return Settings{Policy: ledger.Policy{PodCIDRs: ranges, SubnetLengthIPv4: 24, NeedsClaim: true}}
 }
 
 // TestRestartWithoutPeersRunning checks that a node that has a subnet and knows its peers is not told the opposite.
@@ -153,7 +154,8 @@ func TestRenamedHost(t *testing.T) {
 		c.meet(renamed)
 
 		s := c.snapshot()
-		if s.Peer("node-2").State != record.Failed || len(s.Problems) != 1 || !strings.Contains(s.Problems[0].Remedy, "poplin release node-2") {
+		if s.Peer("node-2").State != record.Failed || len(s.Problems) != 1 ||
+			!strings.Contains(s.Problems[0].Remedy, "poplin release node-2") {
 			t.Errorf("node-2 is %s, problems %v", s.Peer("node-2").State, s.Problems)
 		}
 

@@ -33,7 +33,9 @@ func (c *core) recheckClaims(now time.Time) {
 // only their engine can give them others.
 func (c *core) isInUse(p netip.Prefix) bool {
 	a := c.self.announcement
-	isLost := slices.ContainsFunc(c.claims.claimer.Claims, func(o ledger.ClaimStatus) bool { return o.Prefix == p && o.Stage == ledger.Lost })
+	isLost := slices.ContainsFunc(c.claims.claimer.Claims, func(o ledger.ClaimStatus) bool {
+		return o.Prefix == p && o.Stage == ledger.Lost
+	})
 	mayRenumber := isLost && a.FreshPods && c.claims.restored[p] && !c.settings.CanClaim(p, c.claims.ledger)
 
 	return slices.ContainsFunc(a.Pods, func(pod record.Pod) bool {

@@ -236,7 +236,8 @@ func failedPeers(peers []api.Peer, members membership.Snapshot, remedies silence
 				unheard = append(unheard, p.Name)
 			}
 			out = append(out, view.Problem{
-				Code: "peer-not-joined", Subject: "node " + p.Name, What: "node " + p.Name + " has not joined yet, as far as this node knows",
+				Code: "peer-not-joined", Subject: "node " + p.Name,
+				What:   "node " + p.Name + " has not joined yet, as far as this node knows",
 				Remedy: remedies.notJoined,
 			}.WithSeverity())
 		case p.State == string(view.Failed):
