@@ -88,7 +88,8 @@ func (k Keeper) changeTo(key string) {
 }
 
 func (k Keeper) differs(c *schema.Config) bool {
-	if !c.Cluster.NodeKeys && !c.HasClients(k.Node) {
+	hasTunnels := c.Cluster.Overlay.Backend == schema.BackendWireGuard && len(c.Nodes) > 1
+	if !c.Cluster.NodeKeys && !c.HasClients(k.Node) && !hasTunnels {
 		return false
 	}
 
@@ -105,9 +106,11 @@ func (k Keeper) Problems(c *schema.Config) []view.Problem {
 		return nil
 	}
 
-	effect := "other nodes ignore this one"
-	if !c.Cluster.NodeKeys {
-		effect = "clients cannot connect"
+	effect := "clients cannot connect"
+	if c.Cluster.NodeKeys {
+		effect = "other nodes ignore this one"
+	} else if !c.HasClients(k.Node) {
+		effect = "other nodes have no tunnel to this one"
 	}
 
 	key := cmp.Or(k.Keys.Next(), k.Keys.Public())

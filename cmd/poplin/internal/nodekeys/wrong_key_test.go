@@ -63,3 +63,28 @@ func TestKeyOfAnotherNode(t *testing.T) {
 		}
 	}
 }
+
+// Without node keys, peers still send to the key of the document. The host would otherwise blame a firewall.
+func TestWrongKeyOfWireGuardOverlay(t *testing.T) {
+	keys, err := wireguard.OpenKeys(t.TempDir())
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := keys.Ensure(); err != nil {
+		t.Fatal(err)
+	}
+	k := Keeper{Node: "nas", Keys: keys, Revoked: func() rollout.Revocations { return nil }}
+
+	for backend, want := range map[string]int{"wireguard": 1, "vxlan": 0} {
+		c := parse(t, strings.Replace(cluster, "spec: {", "spec: {overlay: {backend: "+backend+"}, ", 1)+
+			document("Node", "other", "addresses: [192.0.2.2]")+
+			document("Node", "nas", `addresses: [192.0.2.1], publicKey: "xTIBA5rboUvnH4htodjb6e697QjLERt1NAB4mZqp8Dg="`))
+
+		if err := k.Follow(c); err != nil {
+			t.Errorf("%s: %v", backend, err)
+		}
+		if got := k.Problems(c); len(got) != want {
+			t.Errorf("%s: problems %v", backend, got)
+		}
+	}
+}
