@@ -149,7 +149,7 @@ var importRules = []importRule{
 		"locks former members out without the planner or the compiler, which may be what fails"},
 	{"cmd/poplin/internal/nodekeys", []string{"schema/...", "overlay/ledger", "overlay/membership", "overlay/record", "reconciler/linux",
 		"reconciler/compile", "reconciler/view", "reconciler/wireguard", "cmd/poplin/api", "cmd/poplin/revision",
-		"cmd/poplin/internal/rollout", "cmd/poplin/internal/rollout/runner"},
+		"overlay/durable", "cmd/poplin/internal/rollout", "cmd/poplin/internal/rollout/runner"},
 		"the daemon and `enroll` share one idea of which key a host has to commit"},
 	{"cmd/poplin/internal/mesh", []string{"schema", "overlay/probe",
 		"reconciler/compile", "reconciler/object", "reconciler/view", "reconciler/wireguard",
