@@ -37,7 +37,7 @@ func findReceivers() []receiver {
 		}
 
 		folder := workingDirectory(pid)
-		if folder == "" || folder != workingDirectory(parent) {
+		if folder == "" || folder != workingDirectory(parent) || !mayWrite(pid, folder) {
 			continue
 		}
 
@@ -71,6 +71,20 @@ func parentOfRsync(pid string) (string, bool) {
 func workingDirectory(pid string) string {
 	folder, _ := os.Readlink(path.Join("/proc", pid, "cwd"))
 	return folder
+}
+
+// mayWrite reports whether a process works in a folder of this one, and has a user who may write there. In a container, the
+// same path may lead to another folder. Any user can start rsync in a readable one, and must not hold the documents back.
+func mayWrite(pid, folder string) bool {
+	var process, theirs, ours unix.Stat_t
+	dir := path.Join("/proc", pid)
+
+	err := errors.Join(unix.Stat(dir, &process), unix.Stat(path.Join(dir, "cwd"), &theirs), unix.Stat(folder, &ours))
+	if err != nil || theirs.Dev != ours.Dev || theirs.Ino != ours.Ino {
+		return false
+	}
+
+	return process.Uid == 0 || process.Uid == ours.Uid || ours.Mode&0o022 != 0
 }
 
 // ioCounters returns the number of bytes that a process has read and written, as text.
