@@ -29,6 +29,7 @@ func everyPolicyElement(f schema.Family, pod, subnet string) []reconciler.Object
 		object.Chain{Family: f, Method: object.MethodPolicyInput},
 		object.Chain{Family: f, Method: object.MethodIngressReplies},
 		object.Chain{Family: f, Method: object.MethodEgressReplies},
+		object.Chain{Family: f, Method: object.MethodHostReplies},
 	}
 	for _, e := range []object.Element{
 		{Set: object.SetIdentities, Address: a, Number: identity},

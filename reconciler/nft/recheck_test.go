@@ -86,7 +86,9 @@ func (w *network) recheck(since time.Time) int {
 // isolatedState lets only pod c open TCP connections to pod a, and only to port 8080. Pod b may open none.
 func (w *network) isolatedState() reconciler.State {
 	h, subnet := w.ranges(), netip.MustParsePrefix("10.244.1.0/24")
-	for _, m := range []object.Method{object.MethodPolicyForward, object.MethodIngressReplies, object.MethodEgressReplies} {
+	for _, m := range []object.Method{
+		object.MethodPolicyForward, object.MethodPolicyInput, object.MethodIngressReplies, object.MethodEgressReplies, object.MethodHostReplies,
+	} {
 		h.Objects = append(h.Objects, object.Chain{Family: schema.IPv4, Method: m})
 	}
 
@@ -120,18 +122,10 @@ func TestDeniedConnectionOfAGapEnds(t *testing.T) {
 
 			allowed, allowedServer := w.openStream(w.podC, w.podA, podsA[0], 8080)
 			outgoing, outgoingServer := w.openStream(w.podA, w.podC, podsC[0], 8080)
-			denied := map[object.SetName][2]net.Conn{}
-			for set, ends := range map[object.SetName]struct {
-				from, to *netns
-				address  string
-				port     uint16
-			}{
-				object.IngressSets.Denials: {w.podC, w.podA, podsA[0], 50051},
-				object.EgressSets.Denials:  {w.podB, w.podC, podsC[0], 5432},
-			} {
-				client, server := w.openStream(ends.from, ends.to, ends.address, ends.port)
-				denied[set] = [2]net.Conn{client, server}
-			}
+			denied := map[string]net.Conn{}
+			_, denied["ingress"] = w.openStream(w.podC, w.podA, podsA[0], 50051)
+			_, denied["egress"] = w.openStream(w.podB, w.podC, podsC[0], 5432)
+			_, denied["egress to the host"] = w.openStream(w.podB, w.node, nodes[0], 22)
 
 			applyState(t, w.target, w.isolatedState())
 			w.recheck(time.Time{})
@@ -141,14 +135,10 @@ func TestDeniedConnectionOfAGapEnds(t *testing.T) {
 			requireCarries(t, outgoing, outgoingServer)
 			requireCarries(t, outgoingServer, outgoing)
 
-			for set, ends := range denied {
-				_, _ = ends[1].Write([]byte{1})
-				_, _ = ends[0].Write([]byte{1})
-
-				eventually(t, "the client's packet is counted in "+string(set), func() bool {
-					counters, _ := w.target.Counters(t.Context(), set)
-					return counters[object.Element{Family: schema.IPv4, Set: set, Address: netip.IPv4Unspecified()}].Packets > 0
-				})
+			for name, server := range denied {
+				if _, err := exchange(server, "tcp"); !errors.Is(err, unix.ECONNRESET) {
+					t.Errorf("%s: the server gets %v", name, err)
+				}
 			}
 		})
 	}

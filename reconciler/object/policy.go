@@ -61,11 +61,13 @@ const (
 const (
 	MethodIngressReplies Method = "ingress-replies"
 	MethodEgressReplies  Method = "egress-replies"
+	MethodHostReplies    Method = "host-replies" // as egress-replies, for the servers of this host
 )
 
 // IsPolicy reports whether the method is that of a base chain of policies.
 func (m Method) IsPolicy() bool {
-	return m == MethodPolicyForward || m == MethodPolicyInput || m == MethodIngressReplies || m == MethodEgressReplies
+	return m == MethodPolicyForward || m == MethodPolicyInput ||
+		m == MethodIngressReplies || m == MethodEgressReplies || m == MethodHostReplies
 }
 
 var policySetNames = func() map[SetName]bool {

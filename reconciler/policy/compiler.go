@@ -152,7 +152,8 @@ func (c *Compiler) checks(in Input) *reconciler.Group {
 		if in.Config.Cluster.NetworkPolicy == schema.PolicyEnforce {
 			g.Objects = append(g.Objects,
 				object.Chain{Family: f, Method: object.MethodIngressReplies},
-				object.Chain{Family: f, Method: object.MethodEgressReplies})
+				object.Chain{Family: f, Method: object.MethodEgressReplies},
+				object.Chain{Family: f, Method: object.MethodHostReplies})
 		}
 	}
 

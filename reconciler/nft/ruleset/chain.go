@@ -59,7 +59,7 @@ func ChainRules(c object.Chain) []Rule {
 		return sameBridgeRules(c)
 	case object.MethodPolicyForward, object.MethodPolicyInput:
 		return policyRules(c)
-	case object.MethodIngressReplies, object.MethodEgressReplies:
+	case object.MethodIngressReplies, object.MethodEgressReplies, object.MethodHostReplies:
 		return replyRules(c)
 	case object.MethodGuardMesh:
 		return guardMeshRules(c)

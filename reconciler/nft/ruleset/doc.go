@@ -187,7 +187,7 @@
 //
 // The kernel picks a TCP connection up in the middle if it has no entry for it: after the rules were
 // missing, or after package nft has deleted the entry. If the server sends first, it counts as the
-// client. The chains ingress-replies and egress-replies therefore check such a segment in reverse, too.
+// client. The chains ingress-replies, egress-replies and host-replies therefore check such a segment in reverse, too.
 //
 // # Ways around policies
 //

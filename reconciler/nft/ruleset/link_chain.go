@@ -22,8 +22,10 @@ func ChainHook(c object.Chain) *Hook {
 		return policyHook(nftables.ChainHookForward)
 	case object.MethodPolicyInput:
 		return policyHook(nftables.ChainHookInput)
-	case object.MethodIngressReplies, object.MethodEgressReplies: // established connections skip chains of the type nat
-		return &Hook{nftables.ChainTypeNAT, nftables.ChainHookPostrouting, nftables.ChainPriorityRef(*nftables.ChainPriorityNATSource - 1)}
+	case object.MethodIngressReplies, object.MethodEgressReplies:
+		return replyHook(nftables.ChainHookPrerouting)
+	case object.MethodHostReplies:
+		return replyHook(nftables.ChainHookOutput)
 	case object.MethodHostSource, object.MethodSameBridge:
 		return &Hook{nftables.ChainTypeNAT, nftables.ChainHookPostrouting, nftables.ChainPriorityRef(*nftables.ChainPriorityNATSource + 1)}
 	case object.MethodHideDNAT, object.MethodHideHairpin:

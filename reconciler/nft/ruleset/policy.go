@@ -122,13 +122,20 @@ func allowRules(sets object.PolicySets, pod, peer, serverPort Value) []Rule {
 // firstEphemeralPort is the lowest port that Linux gives a client by default.
 const firstEphemeralPort = 32768
 
+// replyHook returns the hook of a chain with replyRules. Established connections skip chains of the type nat.
+// So do those that Poplin or Docker have just translated, whose sender is certainly the client.
+func replyHook(number *nftables.ChainHook) *Hook {
+	return &Hook{nftables.ChainTypeNAT, number, nftables.ChainPriorityRef(*nftables.ChainPriorityNATDest + 1)}
+}
+
 // replyRules check a TCP segment from the middle of a connection that the kernel does not track. The kernel takes its sender for
-// the client, so a server that may open connections itself could resume a denied one. These rules drop the segment unless its
-// receiver may connect to its sender. They skip it if the ports or a translation show that the sender is the client.
+// the client, so a server that may open connections itself could resume a denied one. These rules refuse the segment unless its
+// receiver may connect to its sender, or the ports show that the sender is the client. If that guess is wrong, the
+// reset lets an allowed client connect again.
 func replyRules(c object.Chain) []Rule {
-	sets, pod, peer, end := object.IngressSets, Source(c.Family), Destination(c.Family), fromSource
-	if c.Method == object.MethodEgressReplies {
-		sets, pod, peer, end = object.EgressSets, peer, pod, toDestination
+	sets, pod, peer := object.EgressSets, Destination(c.Family), Source(c.Family)
+	if c.Method == object.MethodIngressReplies {
+		sets, pod, peer = object.IngressSets, peer, pod
 	}
 
 	sourcePort := Payload(expr.PayloadBaseTransportHeader, 0, 2)
@@ -139,11 +146,10 @@ func replyRules(c object.Chain) []Rule {
 		Join(Compare(expr.CmpOpNeq, Protocol(), []byte{unix.IPPROTO_TCP}), accept()),
 		Join(isTCP, synFlag(expr.CmpOpNeq), accept()),
 		Join(isTCP, Compare(expr.CmpOpGte, sourcePort, ephemeral), Compare(expr.CmpOpLt, port(), ephemeral), accept()),
-		Join(Translated(), accept()),
 		Join(notIn(sets.Subnets, pod), accept()),
-		Join(local(expr.CmpOpEq, end), accept()),
+		Join(local(expr.CmpOpEq, toDestination), accept()), // the host may connect to all pods
 	}
-	return slices.Concat(skips, allowRules(sets, pod, peer, sourcePort), []Rule{drop()})
+	return slices.Concat(skips, allowRules(sets, pod, peer, sourcePort), []Rule{goTo(object.ChainRefuse)})
 }
 
 // recordRules record a denied packet if it would open a connection. Others, such as a late reset, say
