@@ -2,9 +2,15 @@ package probe
 
 import (
 	"context"
+	"errors"
+	"net"
+	"net/netip"
 	"slices"
 	"sync"
+	"syscall"
 	"time"
+
+	"github.com/poplin-net/poplin/overlay/internal/lag"
 )
 
 // searchWidth is the number of sizes that a step of findPathMTU tries at once. Four steps cover the MTU of Ethernet.
@@ -33,9 +39,44 @@ func (p *Prober) probeTarget(ctx context.Context, t Target) {
 
 	// If the path was down or full meanwhile, the result is too small.
 	size := p.findPathMTU(ctx, t, smallSize)
-	if !<-isOnlySlow && arrives(size) && !arrives(size+1) && arrives(size) {
-		p.recordPathMTU(t, size)
+	if <-isOnlySlow || !arrives(size) || arrives(size+1) || !arrives(size) {
+		return
 	}
+
+	if size < commonMTU && datagramArrives(t, p.options.ReplyTimeout) {
+		size = t.Size // a firewall limits the size of pings
+	}
+	p.recordPathMTU(t, size)
+}
+
+// commonMTU is the size that IPv6 and QUIC take for granted. Routes below it can break them, so pings alone must not lead there.
+const commonMTU = 1280
+
+// datagramArrives reports whether a target refuses a UDP datagram of its full size, which must not be fragmented.
+func datagramArrives(t Target, timeout time.Duration) bool {
+	const headerUDP = 8
+
+	conn, err := net.DialUDP("udp", nil, net.UDPAddrFromAddrPort(netip.AddrPortFrom(t.Address, t.RefusedPort)))
+	if err != nil {
+		return false
+	}
+	defer conn.Close()
+
+	if t.RefusedPort == 0 || ignorePathMTU(conn, t.Address.Is6()) != nil {
+		return false
+	}
+
+	payload := make([]byte, t.Size-ipHeader(t.Address.Is6())-headerUDP)
+	for range maxAttempts {
+		_ = conn.SetDeadline(time.Now().Add(timeout + lag.RoundTrip(t.Node))) // fails only on a closed socket
+		if _, err = conn.Write(payload); err == nil {
+			_, err = conn.Read(payload)
+		}
+		if errors.Is(err, syscall.ECONNREFUSED) {
+			return true
+		}
+	}
+	return false
 }
 
 // findPathMTU finds the largest size that arrives, starting at one that has.

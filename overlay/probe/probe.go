@@ -7,6 +7,7 @@
 //
 // Lost pings alone prove nothing, because many firewalls drop them. After the first
 // loss, each ping is accompanied by TCP connections, and an answer to either counts.
+// They go to pods if possible, which also shows that the peer forwards packets.
 //
 // Requests as large as the route allows, about one per second and at least one per
 // peer and minute, find path MTU black holes:
@@ -49,8 +50,8 @@ type Target struct {
 	Node    string
 	Address netip.Addr // of the peer, reached through the overlay
 	Size    int        // maximum size in bytes of a packet to it, including the IP header
-	// Ports are TCP ports at Address, of which one accepts or refuses connections if the path works. 0 stands for none.
-	Ports [2]uint16
+	// RefusedPort is a port of TCP and UDP that the peer refuses at Address, whatever its firewall says. 0 stands for none.
+	RefusedPort uint16
 }
 
 // BlackHole is a path MTU black hole: packets of Target.Size get lost.
@@ -68,7 +69,9 @@ type Options struct {
 	// Changed is called when a suspect became reachable or unreachable, or the result of
 	// Silent, Broken or BlackHoles changed. It must not block.
 	Changed func()
-	Log     *slog.Logger
+	// Pods returns a few pods of a node that would refuse a connection from this one. It may be nil.
+	Pods func(Target) []netip.Addr
+	Log  *slog.Logger
 }
 
 // Prober probes paths while Run runs. Its other methods may be called by any

@@ -32,6 +32,8 @@ func TestBlackHoles(t *testing.T) {
 			type filter hook input priority 0
 			ip daddr 127.0.0.2 icmp type echo-request ip length > 1000 drop
 			ip daddr 127.0.0.3 drop
+			ip daddr 127.0.0.4 icmp type echo-request ip length > 1000 drop
+			ip daddr 127.0.0.5 ip length > 1000 drop
 			icmpv6 type echo-request meta length > 1201 drop
 		}
 	}`)
@@ -54,6 +56,13 @@ func TestBlackHoles(t *testing.T) {
 	}
 	p.SetTargets([]probe.Target{intact, narrow, silent, six})
 	want(probe.BlackHole{Target: narrow, PathMTU: 1000}, probe.BlackHole{Target: six, PathMTU: 1201})
+
+	// A limit for pings alone is no black hole. Its search ends before that of the line, which waits for the lost datagrams.
+	filtered, line := target("filtered", "127.0.0.4"), target("line", "127.0.0.5")
+	filtered.RefusedPort, line.RefusedPort = 8286, 8286
+	p.SetTargets([]probe.Target{narrow, filtered, line})
+	want(probe.BlackHole{Target: narrow, PathMTU: 1000}, probe.BlackHole{Target: line, PathMTU: 1000})
+
 	// After the repair, a target with another size is a new path.
 	mustRun(t, "nft", "flush ruleset")
 	narrow.Size = 1400

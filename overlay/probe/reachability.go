@@ -57,8 +57,8 @@ type reachability struct {
 	silent      bool
 	broken      bool // see Prober.Broken
 
-	missedPings int  // pings in a row without a reply, whether TCP was answered or not
-	needsTCP    bool // the last answer was one to TCP
+	missedPings int // pings in a row without a reply, whether TCP was answered or not
+	missedTries int // tries of TCP in a row without an answer, since the last reply to a ping
 
 	pingedLarge time.Time
 	measuring   bool // a full-size ping is under way
@@ -285,8 +285,9 @@ func (p *Prober) ping(ctx context.Context, t Target) {
 	defer cancel()
 
 	answer := make(chan struct{}, 1) // to TCP, or late to the ping
-	if p.shouldConnect(t) {
-		connect(ctx, t, answer)
+	tries := p.shouldConnect(t)
+	if tries {
+		p.connect(ctx, t, answer)
 	}
 
 	echoed, late := p.request(ctx, t, smallSize, pingTimeout)
@@ -295,7 +296,9 @@ func (p *Prober) ping(ctx context.Context, t Target) {
 	}
 
 	ended, connected := time.Now(), len(answer) > 0
-	p.recordMethod(t, echoed, connected)
+	if !echoed {
+		p.recordMissedPing(t, tries, connected)
+	}
 	p.recordPing(t, echoed || connected)
 
 	if echoed {

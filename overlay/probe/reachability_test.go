@@ -120,3 +120,21 @@ func TestReportedPeerIsBrokenUntilItAnswers(t *testing.T) {
 		t.Errorf("%d changes were announced", changes)
 	}
 }
+
+// TestTCPAccompaniesLostPings has a peer that answers no ping. It answers TCP at + and not at -. The result is T for a try.
+func TestTCPAccompaniesLostPings(t *testing.T) {
+	const answers, want = "+++------------++++++++", ".TTTTTTT..T....TTTTTTTT"
+
+	p, got := New(Options{}), ""
+	a := Target{Node: "a", RefusedPort: 8286}
+	p.SetTargets([]Target{a})
+
+	for _, answer := range answers {
+		tries := p.shouldConnect(a)
+		p.recordMissedPing(a, tries, tries && answer == '+')
+		got += map[bool]string{true: "T", false: "."}[tries]
+	}
+	if got != want || len(p.IgnoringPings()) != 1 {
+		t.Errorf("got %s, want %s; ignoring pings: %v", got, want, p.IgnoringPings())
+	}
+}

@@ -77,6 +77,7 @@ func (p *Prober) recordAnswer(cookie uint64) {
 
 	if r := p.peers[a.node]; r != nil {
 		r.missedPings = 0
+		r.missedTries = 0
 		lag.ObserveRoundTrip(a.node, time.Since(a.sent))
 	}
 	wake.Signal(a.answered)

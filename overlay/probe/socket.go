@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net"
 	"net/netip"
+	"syscall"
 
 	"golang.org/x/net/icmp"
 	"golang.org/x/net/ipv4"
@@ -28,27 +29,45 @@ type socket struct {
 }
 
 func openSocket(v6 bool) (*socket, error) {
-	s := &socket{request: ipv4.ICMPTypeEcho, reply: ipv4.ICMPTypeEchoReply, header: ipv4.HeaderLen + headerICMP}
-	network, level, option, value := "ip4:icmp", unix.IPPROTO_IP, unix.IP_MTU_DISCOVER, unix.IP_PMTUDISC_PROBE
+	s := &socket{request: ipv4.ICMPTypeEcho, reply: ipv4.ICMPTypeEchoReply, header: ipHeader(v6) + headerICMP}
+	network := "ip4:icmp"
 	if v6 {
-		s = &socket{request: ipv6.ICMPTypeEchoRequest, reply: ipv6.ICMPTypeEchoReply, header: ipv6.HeaderLen + headerICMP}
-		network, level, option, value = "ip6:ipv6-icmp", unix.IPPROTO_IPV6, unix.IPV6_MTU_DISCOVER, unix.IPV6_PMTUDISC_PROBE
+		s.request, s.reply = ipv6.ICMPTypeEchoRequest, ipv6.ICMPTypeEchoReply
+		network = "ip6:ipv6-icmp"
 	}
 	conn, err := net.ListenIP(network, nil)
 	if err != nil {
 		return nil, fmt.Errorf("probes: %w", err)
 	}
 	s.conn = conn
-	raw, err := conn.SyscallConn()
-	if err == nil {
-		var optionErr error
-		err = raw.Control(func(fd uintptr) { optionErr = unix.SetsockoptInt(int(fd), level, option, value) })
-		err = errors.Join(err, optionErr)
-	}
-	if err != nil {
+	if err := ignorePathMTU(conn, v6); err != nil {
 		return nil, errors.Join(fmt.Errorf("probes: %w", err), conn.Close())
 	}
 	return s, nil
+}
+
+func ipHeader(v6 bool) int {
+	if v6 {
+		return ipv6.HeaderLen
+	}
+	return ipv4.HeaderLen
+}
+
+// ignorePathMTU makes a socket set DF, and send what fits its link.
+func ignorePathMTU(conn syscall.Conn, v6 bool) error {
+	level, option, value := unix.IPPROTO_IP, unix.IP_MTU_DISCOVER, unix.IP_PMTUDISC_PROBE
+	if v6 {
+		level, option, value = unix.IPPROTO_IPV6, unix.IPV6_MTU_DISCOVER, unix.IPV6_PMTUDISC_PROBE
+	}
+
+	raw, err := conn.SyscallConn()
+	if err != nil {
+		return err
+	}
+
+	var optionErr error
+	err = raw.Control(func(fd uintptr) { optionErr = unix.SetsockoptInt(int(fd), level, option, value) })
+	return errors.Join(err, optionErr)
 }
 
 // send sends an echo request of the given size, including the IP header. The

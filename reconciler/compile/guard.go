@@ -128,15 +128,17 @@ func (b *builder) guardPorts(g *reconciler.Group) {
 	}
 }
 
-// answerProbes refuses the port of gossip at the gateways of this node's subnets. The reset shows a peer that the overlay
-// works, even if the host's firewall accepts nothing from it: the port is refused before the hook input.
+// answerProbes refuses the port of gossip at the gateways of this node's subnets. The refusal shows a peer that its packet
+// has arrived, even if the host's firewall accepts nothing from it: the port is refused before the hook input.
 func (b *builder) answerProbes(g *reconciler.Group) {
 	for _, s := range b.subnets {
 		for _, gateway := range s.Gateways {
-			g.Objects = append(g.Objects, object.Element{
-				Family: schema.FamilyOf(gateway), Set: object.SetSpecialServices,
-				Address: gateway, Protocol: schema.TCP, Port: b.cluster.Gossip.Port, Chain: object.ChainRefuse,
-			})
+			for _, protocol := range []schema.Protocol{schema.TCP, schema.UDP} {
+				g.Objects = append(g.Objects, object.Element{
+					Family: schema.FamilyOf(gateway), Set: object.SetSpecialServices,
+					Address: gateway, Protocol: protocol, Port: b.cluster.Gossip.Port, Chain: object.ChainRefuse,
+				})
+			}
 		}
 	}
 }

@@ -3,6 +3,7 @@ package daemon
 import (
 	"cmp"
 	"context"
+	"slices"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -82,7 +83,7 @@ func (n *node) connect(wrap func(reconciler.Target) reconciler.Target, status fu
 	})
 
 	n.live = liveCluster{
-		paths: monitor.NewPaths(n.gossip.snapshot, o.Log, n.kick),
+		paths: monitor.NewPaths(n.gossip.snapshot, n.status.snapshot, o.Log, n.kick),
 		mesh:  mesh.New(t.wireguard, o.Log, n.kick),
 		readiness: containers.OpenReadiness(containers.ReadinessOptions{
 			Node: o.Node, StateDir: o.StateDir, ExecProbes: o.ExecProbes, Enter: n.engines.Enter, Kick: n.kick, Log: o.Log,
@@ -162,18 +163,11 @@ func (n *node) newComponents() []component {
 	resolver.server.SetIdentifier(n.docker)
 	n.resolver, resolver.kick = resolver, n.kick
 
-	docker := containers.NewDockerNetwork(n.engines, t.nft, n.kick)
-	absences := &containers.Absences{Node: n.o.Node, Docker: n.docker}
-	n.survey.Absent = absences.Of
-	plugins := containers.NewPluginWatcher(n.engines, n.kick)
-	listeners := &containers.Listeners{Containers: n.engines.Last, Enter: n.engines.Enter}
-	networks := &containers.OtherNetworks{Engines: n.engines}
-
 	relay := delivery.NewRelay(delivery.Options{
 		ConfigDir: o.ConfigDir, Documents: n.documents.Follower, Members: n.gossip.snapshot, Kick: n.kick, Log: o.Log,
 	})
 
-	return []component{
+	return slices.Concat([]component{
 		{prepare: n.host.Prepare, problems: n.host.Problems, costly: true},
 		{run: disk.Run, problems: disk.Problems},
 		{problems: n.firewall.Problems, describe: n.firewall.Describe},
@@ -203,17 +197,31 @@ func (n *node) newComponents() []component {
 		{problems: proxies.HiddenClientProblems, costly: true},
 		{problems: n.proxies.RequestProblems},
 		{run: n.alerts.Run, problems: n.alerts.Problems},
+	}, n.newContainerComponents(), []component{
+		{run: n.runProbations, finish: n.rollouts.Finish},
+		{prepare: n.metricsPort.Prepare, problems: n.metricsPort.Problems}, // it runs before there is a revision
+		{run: n.revocations.Run},                                           // status asks it also before the first round
+		{run: relay.Run, prepare: relay.Prepare},
+		{problems: n.newDifferences().Problems},
+	})
+}
+
+// newContainerComponents returns the components that follow the container engines.
+func (n *node) newContainerComponents() []component {
+	docker := containers.NewDockerNetwork(n.engines, n.targets.nft, n.kick)
+	absences := &containers.Absences{Node: n.o.Node, Docker: n.docker}
+	n.survey.Absent = absences.Of
+	plugins := containers.NewPluginWatcher(n.engines, n.kick)
+	listeners := &containers.Listeners{Containers: n.engines.Last, Enter: n.engines.Enter}
+	networks := &containers.OtherNetworks{Engines: n.engines}
+
+	return []component{
 		{run: n.engines.Run, problems: func(report.Snapshot) []view.Problem { return n.engines.Problems() }},
 		{prepare: docker.Prepare, finish: docker.Finish, problems: docker.Problems, costly: true},
 		{prepare: absences.Prepare},
 		{run: plugins.Run, prepare: plugins.Prepare, problems: plugins.Problems, costly: true},
 		{problems: listeners.Problems, costly: true},
 		{problems: networks.Problems, costly: true, describe: networks.Describe},
-		{run: n.runProbations, finish: n.rollouts.Finish},
-		{prepare: n.metricsPort.Prepare, problems: n.metricsPort.Problems}, // it runs before there is a revision
-		{run: n.revocations.Run}, // status asks it also before the first round
-		{run: relay.Run, prepare: relay.Prepare},
-		{problems: n.newDifferences().Problems},
 	}
 }
 

@@ -33,8 +33,9 @@ type Paths struct {
 }
 
 // NewPaths returns Paths that call changed when a peer starts or stops answering, or its path has another MTU.
-func NewPaths(gossip func() membership.Snapshot, log *slog.Logger, changed func()) *Paths {
-	prober := probe.New(probe.Options{ReplyTimeout: largeReplyTimeout, Changed: changed, Log: log})
+func NewPaths(gossip func() membership.Snapshot, lastRound func() rounds.Snapshot, log *slog.Logger, changed func()) *Paths {
+	pods := func(t probe.Target) []netip.Addr { return probedPods(lastRound(), t) }
+	prober := probe.New(probe.Options{ReplyTimeout: largeReplyTimeout, Changed: changed, Pods: pods, Log: log})
 	return &Paths{prober, gossip, &pauses{lastAnswer: prober.LastAnswer, expired: changed}}
 }
 
@@ -159,7 +160,8 @@ func (ps *Paths) silentProblems(snap rounds.Snapshot) []view.Problem {
 		remedies[what] = "let packets from and to the pod ranges, also pings, through the firewalls on and between the nodes"
 		if p.Backend.Port != 0 {
 			what = fmt.Sprintf("the %s tunnel (port %d)", p.Backend.Kind, p.Backend.Port)
-			remedies[what] = fmt.Sprintf("let UDP port %d, and pings from the pod ranges, through the firewalls on and between the nodes", p.Backend.Port)
+			remedies[what] = fmt.Sprintf("let UDP port %d through the firewalls on and between the nodes, "+
+				"and the packets of the pod ranges through those on the nodes", p.Backend.Port)
 		}
 		if snap.Inputs.Revision.Config.Cluster.InnerGossip(name).IsValid() { // the tunnel has carried gossip, so its port is open
 			remedies[what] = "if `poplin status peers` shows a path, let packets from the pod ranges, also pings, through the firewalls " +
@@ -192,11 +194,6 @@ func probeTargets(in planner.Inputs, result planner.Result) []probe.Target {
 			gateways[p] = s.Gateways[i]
 		}
 	}
-
-	// A peer refuses the port of gossip at its gateways, before its firewall sees the packet. Releases
-	// up to 0.4.0 do not, but the manual has their firewalls accept DNS.
-	ports := [2]uint16{in.Revision.Config.Cluster.Gossip.Port, dnsPort}
-
 	var out []probe.Target
 	for _, p := range result.View.Peers {
 		group := result.State.Group("peer " + p.Name)
@@ -212,8 +209,45 @@ func probeTargets(in planner.Inputs, result planner.Result) []probe.Target {
 			if !ok {
 				gateway = r.Destination.Addr().Next()
 			}
-			out = append(out, probe.Target{Node: p.Name, Address: gateway, Size: max(r.MTU, result.FullMTUs[p.Name]), Ports: ports})
+			out = append(out, probe.Target{
+				Node: p.Name, Address: gateway, Size: max(r.MTU, result.FullMTUs[p.Name]),
+				RefusedPort: in.Revision.Config.Cluster.Gossip.Port,
+			})
 			break
+		}
+	}
+	return out
+}
+
+// maxProbedPods is more than one, because a pod may have just ended, or have a firewall of its own.
+const maxProbedPods = 3
+
+// probedPods returns some ready pods of a target to which a connection gets through. It leaves out laptops and
+// phones, and the namespaces in which a policy may deny the connection.
+func probedPods(snap rounds.Snapshot, t probe.Target) []netip.Addr {
+	peer := snap.Result.View.Peer(t.Node)
+	if peer == nil {
+		return nil
+	}
+
+	c := snap.Inputs.Revision.Config
+	closed := map[string]bool{}
+	for _, p := range c.Policies {
+		closed[p.Namespace] = closed[p.Namespace] || p.Ingress.Isolates
+	}
+
+	var out []netip.Addr
+	for _, pod := range peer.Pods {
+		name := schema.Name{Namespace: pod.Namespace, Name: pod.Name}
+		isClient := func(p *schema.Pod) bool { return p.IsClient() && p.Meta.Name == name }
+		if len(out) == maxProbedPods || !pod.Ready || closed[pod.Namespace] || slices.ContainsFunc(c.PodsOn(t.Node), isClient) {
+			continue
+		}
+
+		for _, a := range pod.Addresses {
+			if a.Is4() == t.Address.Is4() && view.Owns(peer.Subnets, a) {
+				out = append(out, a)
+			}
 		}
 	}
 	return out

@@ -51,7 +51,7 @@ func (p *pauses) update(peers []membership.Peer, broken []string) []string {
 		switch {
 		case peer.Leaving:
 			s.graceEnd = time.Time{} // it will not return with its connections
-		case s.lasts && known && !last.lasts:
+		case s.lasts && !last.lasts && (known || peer.State != view.Failed): // at a start, a peer is broken on its own word only
 			s.noticed, s.graceEnd = now, now.Add(pauseGrace)
 		case last.lasts && !s.graceEnd.IsZero():
 			// The first answers come before the peer counts as alive again.

@@ -19,6 +19,7 @@ func TestPauses(t *testing.T) {
 		"a broken overlay":      {"+bbbbbbbbbbbb", ".pppppppppp.."},
 		"broken, then failed":   {"+bbb---------", ".pppppppppp.."},
 		"failed from the start": {"-----", "....."},
+		"broken from the start": {"bbbbbbbbbbbb", "pppppppppp.."},
 		"a shutdown":            {"+xxx", "...."},
 		"a lossy path":          {"+---?---?---?---?---?---?-", ".pppppppppppppppppppppp..."},
 		"a late return":         {"+--------????++++++++++++", ".pppppppppppppppppppppp.."},
