@@ -59,7 +59,7 @@ func RequiredPackets(snap rounds.Snapshot) []RequiredPacket {
 				if container := containerAddress(result.View.Self.Pods, gateway); s.Docker && container.IsValid() && container != pod {
 					connect(remotePod, container)
 				}
-				add("pings of other nodes", ICMP(gateway), p.Addr().Next(), netip.AddrPortFrom(gateway, 0))
+				add(purposePings, ICMP(gateway), p.Addr().Next(), netip.AddrPortFrom(gateway, 0))
 			}
 			for _, server := range cluster.DNS.Addresses {
 				if cluster.DNS.Enabled {
@@ -113,7 +113,7 @@ func meshPackets(snap rounds.Snapshot) []RequiredPacket {
 	peer, at := peers[0], schema.MeshAddress
 	add("gossip", schema.UDP, at(peer, ""), at(self, ""), c.Cluster.Gossip.Port)
 	add("gossip", schema.TCP, at(peer, ""), at(self, ""), c.Cluster.Gossip.Port)
-	add("pings of other nodes", unix.IPPROTO_ICMP, at(peer, peer), at(self, self), 0)
+	add(purposePings, unix.IPPROTO_ICMP, at(peer, peer), at(self, self), 0)
 
 	for _, relay := range relays {
 		i := slices.IndexFunc(peers, func(name string) bool { return name != relay })
@@ -157,9 +157,13 @@ func secondFamilyPackets(snap rounds.Snapshot) []RequiredPacket {
 	return nil
 }
 
+// purposePings is that of the tests of the overlay, for which TCP can stand in, and of those by which a mesh chooses its paths.
+const purposePings = "pings of other nodes"
+
 // IsOptional reports whether a host may drop such packets on purpose. That is a warning, and holds no revision back.
 func IsOptional(p RequiredPacket) bool {
-	return p.Purpose == purposeEgress || p.Purpose == purposeSecondFamily
+	isTest := p.Purpose == purposePings && !schema.MeshRange().Contains(p.Source)
+	return isTest || p.Purpose == purposeEgress || p.Purpose == purposeSecondFamily
 }
 
 func wireGuardPacket(snap rounds.Snapshot, own netip.Addr) ruleset.Packet {
