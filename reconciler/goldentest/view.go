@@ -18,7 +18,7 @@ func SelfAddress() netip.Addr { return netip.AddrFrom4([4]byte{192, 0, 2, 1}) }
 // readView adds the contents of text to a view, one entry on each line:
 //
 //	pod node-2 default/web-2 10.244.2.2     # may be followed by not-ready, or by lost if the node does not own the subnet
-//	node node-2 192.0.2.2                   # underlay address; may be followed by failed, broken, paused, leaving, host-pods and a record.Fault
+//	node node-2 192.0.2.2                   # underlay address; then any of failed, broken, paused, leaving, host-pods, a Fault
 func readView(v *view.View, text string) {
 	for line := range strings.Lines(text) {
 		words := strings.Fields(line)

@@ -94,7 +94,7 @@ func (ps *Paths) AddPeers(in *planner.Inputs) {
 
 // Members returns what this node knows about the others. One that gossip has lost
 // is alive as long as it answers through the overlay, because then its pods are
-// reachable, too.
+// reachable, too. One whose daemon is stopped has failed if it does not: it cannot give its addresses up by itself.
 func (ps *Paths) Members(c *schema.Config) membership.Snapshot {
 	s := ps.gossip()
 	var failed []string
@@ -105,6 +105,7 @@ func (ps *Paths) Members(c *schema.Config) membership.Snapshot {
 	}
 	ps.prober.SetSuspects(failed)
 
+	silent := ps.prober.Silent()
 	s.Problems = slices.Clip(s.Problems)
 	for i := range s.Peers {
 		p := &s.Peers[i]
@@ -120,6 +121,11 @@ func (ps *Paths) Members(c *schema.Config) membership.Snapshot {
 				Remedy: fmt.Sprintf("start the daemon there, or let port %d (TCP and UDP) %s",
 					c.Cluster.Gossip.Port, gossipWay(c.Cluster, p.Name)),
 			}.WithSeverity())
+		}
+
+		if p.Stopping && slices.Contains(silent, p.Name) {
+			p.State = view.Failed
+			p.Stopping = false
 		}
 	}
 	return s
@@ -138,12 +144,14 @@ func (ps *Paths) Describe(s *api.Status, _ rounds.Snapshot) {
 	silent, sizes := ps.prober.Silent(), ps.prober.PathMTUs()
 	members := ps.gossip()
 	for i, p := range s.Peers {
-		s.Peers[i].Silent, s.Peers[i].PathMTU = slices.Contains(silent, p.Name), sizes[p.Name]
+		s.Peers[i].Silent = p.State == string(view.Alive) && slices.Contains(silent, p.Name)
+		s.Peers[i].PathMTU = sizes[p.Name]
+		s.InSync = s.InSync && !s.Peers[i].Silent
+
 		if m := members.Peer(p.Name); m != nil && p.State == string(view.Alive) && !p.External {
 			s.Peers[i].Stopped = m.Stopping || m.State == view.Failed
 		}
 	}
-	s.InSync = s.InSync && len(silent) == 0
 }
 
 // silentProblems reports nodes that gossip finds alive and that do not answer
@@ -153,8 +161,9 @@ func (ps *Paths) silentProblems(snap rounds.Snapshot) []view.Problem {
 	remedies := map[string]string{}
 	for _, name := range ps.prober.Silent() {
 		p := snap.Result.View.Peer(name)
-		if p == nil || slices.ContainsFunc(snap.LastRound.Pending, func(op reconciler.Op) bool { return op.Group == "peer "+name }) {
-			continue // the round reports the cause
+		isPending := slices.ContainsFunc(snap.LastRound.Pending, func(op reconciler.Op) bool { return op.Group == "peer "+name })
+		if p == nil || p.State == view.Failed || isPending {
+			continue // peer-failed or the round reports the cause
 		}
 		what := "the " + p.Backend.Kind + " routes"
 		remedies[what] = "let packets from and to the pod ranges, also pings, through the firewalls on and between the nodes"
