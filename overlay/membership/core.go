@@ -340,7 +340,13 @@ func (c *core) absent() []netip.AddrPort {
 			continue
 		}
 
-		found[c.recordOf(name).Gossip] = true
+		r := c.recordOf(name)
+		found[r.Gossip] = true
+		if own := c.network.Address.Addr(); len(c.roster.nodes) == 0 && own.IsValid() && own.Is4() != r.Gossip.Addr().Is4() {
+			for _, a := range r.Underlay { // gossip has moved to the other family with spec.overlay.underlayFamily
+				found[netip.AddrPortFrom(a, port)] = true
+			}
+		}
 		if m != nil {
 			found[m.address] = true
 		}
