@@ -130,7 +130,7 @@ func missingAddress(p *schema.Pod, have []netip.Addr, candidates []Subnet) view.
 		return view.Problem{
 			Code: "pod-subnets-full", Subject: subject,
 			What:   what + "the subnets of its node are full",
-			Remedy: "pin another Subnet to the node, or move the pod to another node",
+			Remedy: fullSubnetRemedy(p, have),
 		}.WithSeverity()
 	case p.Subnet != "":
 		return view.Problem{
@@ -144,6 +144,18 @@ func missingAddress(p *schema.Pod, have []netip.Addr, candidates []Subnet) view.
 		What:   what + "its node has no subnet in the current pod ranges yet",
 		Remedy: "wait until `poplin status` shows one",
 	}.WithSeverity()
+}
+
+// fullSubnetRemedy says how to find an address for a pod. A further Subnet alone does not help a pod that names its
+// Subnet, or one that stays in its subnet because it has an address of the other family.
+func fullSubnetRemedy(p *schema.Pod, have []netip.Addr) string {
+	switch {
+	case p.Subnet != "":
+		return "remove other pods from the Subnet " + p.Subnet + ", or set another one in the pod's annotation poplin/subnet"
+	case len(have) > 0:
+		return "pin another Subnet to the node, then remove the pod and add it again; or move the pod to another node"
+	}
+	return "pin another Subnet to the node, or move the pod to another node"
 }
 
 func (a *assigner) assign(p *schema.Pod, addresses []netip.Addr) {

@@ -158,6 +158,24 @@ func TestMissingAddress(t *testing.T) {
 	}
 }
 
+// TestRemedyForFullSubnet checks the remedies for the pods that get no address from a further Subnet.
+func TestRemedyForFullSubnet(t *testing.T) {
+	subnets := []Subnet{subnetOf("one", "fd00:244:0:1::/64", "10.244.1.0/30"), subnetOf("two", "fd00:244:0:2::/64", "10.244.2.0/24")}
+	for _, c := range []struct {
+		pods   string
+		before []string
+		want   string
+	}{
+		{"a b@one", nil, "annotation poplin/subnet"},
+		{"a b", []string{"a 10.244.1.2", "b fd00:244:0:1::8"}, "remove the pod and add it again"},
+	} {
+		_, problems := Assign(podsOf(c.pods), "node-1", subnets, assigned(c.before...))
+		if len(problems) != 1 || !strings.Contains(problems[0].Remedy, c.want) {
+			t.Errorf("%s: %v, want a remedy with %q", c.pods, problems, c.want)
+		}
+	}
+}
+
 func TestAssignIgnoresOtherPods(t *testing.T) {
 	c := podsOf("here elsewhere host")
 	c.Pods[1].NodeName = "node-2"

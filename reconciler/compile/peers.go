@@ -126,7 +126,7 @@ func (b *builder) peerSubnetObjects(p view.Peer, subnet netip.Prefix, key string
 			Code: "peer-underlay-family", Subject: "peer " + p.Name,
 			What: fmt.Sprintf("no tunnel to %s: tunnels of this node use %s, and %s has only the underlay addresses %v",
 				p.Name, family, p.Name, p.Underlay),
-			Remedy: fmt.Sprintf("give Node %s an %s address, or set spec.overlay.underlayFamily in the Cluster", p.Name, family),
+			Remedy: b.underlayFamilyRemedy(p, family),
 		}.WithSeverity())
 	case kind == schema.BackendVXLAN:
 		return append(out, b.vxlanRoute(p, subnet))
@@ -150,6 +150,15 @@ func (b *builder) underlayOf(p view.Peer) netip.Addr {
 		}
 	}
 	return netip.Addr{}
+}
+
+// underlayFamilyRemedy says how to get a tunnel to a peer that has no address of this node's family.
+func (b *builder) underlayFamilyRemedy(p view.Peer, family schema.Family) string {
+	remedy := fmt.Sprintf("give the host %s an %s address", p.Name, family)
+	if b.node(p.Name) != nil {
+		remedy += " and list it in spec.addresses of its Node"
+	}
+	return remedy + ", or set spec.overlay.underlayFamily in the Cluster to a family that all nodes have"
 }
 
 // udpPort returns the port of a peer's udp tunnel. It is the default port if the peer now

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net/netip"
 	"slices"
+	"strings"
 
 	"github.com/poplin-net/poplin/reconciler"
 	"github.com/poplin-net/poplin/reconciler/object"
@@ -84,9 +85,8 @@ func (b *builder) vtepEntries(p view.Peer) []reconciler.Object {
 	if other, taken := b.vteps[key]; taken || mac == VTEP(b.cluster, b.Host.Node) {
 		b.report(view.Problem{
 			Code: "peer-mac-duplicate", Subject: "peer " + p.Name,
-			What: fmt.Sprintf("%s announces the MAC address %s for its VXLAN device, which %s has",
-				p.Name, mac, cmp.Or(other, "this node")),
-			Remedy: "start one of them with another --node",
+			What:   fmt.Sprintf("%s and %s have the same MAC address %s for their VXLAN devices", p.Name, cmp.Or(other, "this node"), mac),
+			Remedy: b.duplicateMACRemedy(p.Name, other),
 		}.WithSeverity())
 		return nil
 	}
@@ -101,6 +101,23 @@ func (b *builder) vtepEntries(p view.Peer) []reconciler.Object {
 		return nil
 	}
 	return append(out, object.FDBEntry{MAC: mac, Link: link, Destination: underlay})
+}
+
+// duplicateMACRemedy says how to separate nodes with one MAC address. An external node has that of its document.
+// Other nodes derive theirs from their names.
+func (b *builder) duplicateMACRemedy(names ...string) string {
+	var external []string
+	for _, name := range names {
+		if n := b.node(name); n != nil && n.External {
+			external = append(external, name)
+		}
+	}
+
+	if len(external) == 0 {
+		return "start one of them with another --node"
+	}
+	return "correct spec.vtepMAC of Node " + strings.Join(external, " or ") +
+		"; if the hosts do have the same address, change it on one of them first"
 }
 
 // BackendOf returns a peer's backend. If the peer does not announce the MAC address of its
