@@ -333,7 +333,7 @@ func podsOutsideSubnets(peers []view.Peer) []view.Problem {
 				Code: "peer-pods-outside-subnets", Subject: "peer " + p.Name,
 				What: fmt.Sprintf("pods of %s are not endpoints: %s is in no subnet of that node",
 					p.Name, rounds.AddressOutsideSubnets(p.Pods[i], p.Subnets)),
-				Remedy: "run `poplin status` on " + p.Name,
+				Remedy: "run `poplin status` on " + p.Name + "; if it reports no problem, give it the revision that this node has",
 			}.WithSeverity())
 		}
 	}

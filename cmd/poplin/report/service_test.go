@@ -168,6 +168,9 @@ func TestPodsOfLostSubnet(t *testing.T) {
 	if got := podsOutsideSubnets([]view.Peer{peer}); len(got) != 1 || got[0].What != "pods of node-1 are not endpoints: 10.244.7.2 is in no subnet of that node" {
 		t.Errorf("%+v", got)
 	}
+	if got := podsOutsideSubnets([]view.Peer{peer})[0].Remedy; !strings.Contains(got, "revision") {
+		t.Errorf("a peer with older Subnets reports nothing itself, but the remedy is only %q", got)
+	}
 	peer.Subnets = []netip.Prefix{subnet}
 	if got := podsOutsideSubnets([]view.Peer{peer}); len(got) > 0 {
 		t.Errorf("%+v", got)
