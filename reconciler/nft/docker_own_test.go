@@ -3,10 +3,14 @@ package nft
 import (
 	"fmt"
 	"testing"
+
+	"github.com/poplin-net/poplin/reconciler/hosttest"
 )
 
 func TestDockerRules(t *testing.T) {
 	t.Parallel()
+	hosttest.Need(t, "nft")
+
 	const (
 		nat = `nft -f - <<END
 table ip nat {
