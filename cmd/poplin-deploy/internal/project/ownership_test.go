@@ -63,3 +63,32 @@ func TestAdoptionMovesNoSharedDirectory(t *testing.T) {
 		})
 	}
 }
+
+func TestAdoptionLeavesNoRunningServiceOut(t *testing.T) {
+	simulate(t, func(t *testing.T, f *fake) {
+		dir := t.TempDir()
+		f.addForeign(dir)
+		f.act("start", f.add("backup", "backup", dir))
+
+		f.refuses(withData, Request{Adopt: true}, "no active service backup")
+	})
+}
+
+func TestAdoptionNeedsAllComposeFiles(t *testing.T) {
+	simulate(t, func(t *testing.T, f *fake) {
+		f.addForeign(t.TempDir())
+		f.containers[0].Config.Labels[docker.FilesLabel] = "compose.yaml,live.yaml"
+
+		f.refuses(withData, Request{Adopt: true}, "was made from more compose files")
+	})
+}
+
+// After `docker compose down`, a project has only its volumes.
+func TestNewProjectDoesNotStartBesideItsVolumes(t *testing.T) {
+	simulate(t, func(_ *testing.T, f *fake) {
+		f.volumes = []docker.Resource{{Name: "shop_data", Labels: map[string]string{docker.ProjectLabel: "shop"}}}
+
+		f.open("live_shop")
+		f.refuses(withData, Request{}, "would start beside it without its data")
+	})
+}
