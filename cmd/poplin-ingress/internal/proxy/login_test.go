@@ -49,6 +49,7 @@ func TestLoginVerdicts(t *testing.T) {
 	})
 	for session, want := range map[string]string{
 		"ann": "a/", "204": "a/", "403": "403", "302": "302 https://login.test/", "301": "503", "404": "503", "500": "503",
+		"429": "429", "431": "431",
 	} {
 		p.expectAnswers(map[string]string{"a/": want}, "Cookie: session="+session)
 	}
@@ -76,7 +77,8 @@ func TestLoginServerSeesWhatTheEndpointGets(t *testing.T) {
 
 	c := p.dial()
 	c.send("POST /public/../admin?a&group=all", "A.", "Content-Length: 4", "Cookie: c=1", "X-Original-URL: /public",
-		"X_Forwarded_Uri: /public", "X-Forwarded-For: 10.0.0.1", "X_Site: b", "Remote-User: root")
+		"X_Forwarded_Uri: /public", "X-Forwarded-For: 10.0.0.1", "X_Site: b", "Remote-User: root",
+		"Forwarded: for=10.0.0.1", "X-Forwarded-Prefix: /public")
 	c.write("body")
 
 	got, q := c.reply().seen, receive(t, questions)
@@ -86,6 +88,7 @@ func TestLoginServerSeesWhatTheEndpointGets(t *testing.T) {
 	for name, want := range map[string]string{
 		"X-Original-Url": "http://a/admin?a&group=all", "X-Original-Method": "POST", "X-Forwarded-For": "127.0.0.1", "Cookie": "c=1",
 		"X-Site": "at a", "X_Site": "", "X_Forwarded_Uri": "", "Remote-User": "", "Content-Length": "",
+		"Forwarded": "", "X-Forwarded-Prefix": "",
 	} {
 		equal(t, name, strings.Join(q.Header.Values(name), ","), want)
 	}

@@ -2,6 +2,7 @@ package proxy
 
 import (
 	"encoding/base64"
+	"fmt"
 	"testing"
 
 	"golang.org/x/crypto/bcrypt"
@@ -36,4 +37,29 @@ func TestPassword(t *testing.T) {
 
 	admitted := p.ask("GET /", "a.test", "Authorization: Basic "+base64.StdEncoding.EncodeToString([]byte("alice:a:b")))
 	equal(t, "password that the application sees", admitted.seen.Header.Get("Authorization"), "")
+}
+
+// The proxy has no time to check most of these guesses.
+func TestUncheckedPasswordIsRefused(t *testing.T) {
+	t.Parallel()
+	hash, err := bcrypt.GenerateFromPassword([]byte("right"), bcrypt.DefaultCost)
+	must(t, err)
+
+	table := everything(startEndpoint(t, echo("a")).Endpoint)
+	table.Routes[0].Options.Password = &schema.RoutePassword{Secret: schema.Name{Namespace: "default", Name: "users"}}
+	table.Passwords = map[string]map[string]string{"default/users": {"alice": string(hash)}}
+	p := startProxy(t, table)
+
+	var guesses []*rawConn
+	for i := range 20 {
+		c := p.dial()
+		c.send("GET /", "a.test", "Authorization: Basic "+base64.StdEncoding.EncodeToString(fmt.Append(nil, "alice:", i)))
+		guesses = append(guesses, c)
+	}
+
+	for i, c := range guesses {
+		if status := c.reply().StatusCode; status != 401 && status != 429 {
+			t.Errorf("guess %d gets the status %d", i, status)
+		}
+	}
 }
