@@ -111,3 +111,55 @@ func TestRevocationOutlastsAnOlderRevision(t *testing.T) {
 		t.Errorf("the node admits %v", membersOf(c))
 	}
 }
+
+func TestRevocationAfterASettledRound(t *testing.T) {
+	h := &host{objects: []reconciler.Object{peerAddress("192.0.2.3")}}
+	e := h.enforce(t, roster(t, "a", "b", "c"))
+	e.AfterRound(reconciler.Round{})
+
+	e.o.Documents.SetCurrent(&revision.Revision{Config: roster(t, "a", "b")})
+	e.check(t.Context(), nil)
+	if len(h.objects) > 0 {
+		t.Errorf("the host still has %v", h.objects)
+	}
+}
+
+// A round that began before a revocation can add the former member again.
+func TestHostIsCheckedAgainAfterARunningRound(t *testing.T) {
+	h := new(host)
+	e := h.enforce(t, roster(t, "a", "b"))
+
+	h.objects = []reconciler.Object{peerAddress("192.0.2.3")}
+	e.AfterRound(reconciler.Round{})
+	if len(h.objects) > 0 {
+		t.Errorf("the host still has %v", h.objects)
+	}
+}
+
+func TestFailingTargetLeavesNoOtherOpen(t *testing.T) {
+	failing := &host{objects: []reconciler.Object{peerAddress("192.0.2.3")}, ignoresPlans: true}
+	working := &host{objects: slices.Clone(failing.objects)}
+	e := failing.enforce(t, roster(t, "a", "b"))
+
+	e.o.Targets = append(e.o.Targets, working)
+	e.check(t.Context(), nil)
+	if len(working.objects) > 0 || e.Published() != unverified {
+		t.Errorf("the second target has %v, and the node publishes %q", working.objects, e.Published())
+	}
+}
+
+func TestGossipCannotKeepAReplacedKey(t *testing.T) {
+	c := roster(t, "a", "b")
+	c.Node("b").PublicKey = "new"
+
+	var peer membership.Peer
+	peer.Name = "b"
+	peer.PublicKey = "old"
+	a := newAccess(c, "a", membership.Snapshot{Peers: []membership.Peer{peer}})
+
+	for key, want := range map[string]bool{"old": false, "new": true} {
+		if got := a.allows(object.WireGuardPeer{PublicKey: key, Subnet: netip.MustParsePrefix("10.244.2.0/24")}); got != want {
+			t.Errorf("the %s key is allowed: %t", key, got)
+		}
+	}
+}
