@@ -1,10 +1,14 @@
 package project
 
 import (
+	"context"
+	"fmt"
 	"slices"
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/docker"
 )
 
 // The obstacle appears after each command of a turn that removes a service, replaces one, and starts one beside its old version.
@@ -53,4 +57,31 @@ func (f *fake) deployWithObstacle(commands int, stopsCache bool) (isReached bool
 	f.afterCommand()
 	f.Deploy(f.t.Context())
 	return done > commands
+}
+
+// A changed network and a removal both stop all containers after one drain.
+func TestObstacleDuringADrainStopsNothing(t *testing.T) {
+	const file = "{web: {image: web}, db: {image: db}}\nnetworks: {n: {name: default, internal: %t}}"
+
+	for _, removes := range []bool{false, true} {
+		simulate(t, func(t *testing.T, f *fake) {
+			f.networks = append(f.networks, docker.Resource{ID: "n", Name: "default", Labels: map[string]string{docker.ProjectLabel: "shop"}})
+			f.deploy(fmt.Sprintf(file, false), "")
+			f.balancer = drainObserver{f, func([]string) { f.obstructedUntil = time.Now().Add(time.Hour) }}
+
+			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+			defer cancel()
+
+			if !removes {
+				f.begin(fmt.Sprintf(file, true), Request{})
+				f.Deploy(ctx)
+			} else if f.Remove(ctx) == nil {
+				t.Error("the removal has succeeded")
+			}
+
+			if len(f.draining) == 0 || len(f.containers) != 2 || !f.containers[0].Runs() || !f.containers[1].Runs() {
+				t.Errorf("removes: %t, drained: %q, events: %q", removes, f.draining, f.events)
+			}
+		})
+	}
 }

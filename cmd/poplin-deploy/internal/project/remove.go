@@ -68,10 +68,10 @@ func (t *turn) removeAll(ctx context.Context) error {
 // removeInOrder removes each container before those that it depends on.
 func (t *turn) removeInOrder(ctx context.Context, containers []docker.Container) error {
 	for _, s := range slices.Backward(t.plan.Services) {
-		if err := t.remove(ctx, s.among(containers)); err != nil {
+		if err := t.removeUnlessObstructed(ctx, s.among(containers)); err != nil {
 			return err
 		}
 		containers = filter(containers, func(c docker.Container) bool { return c.Service() != s.Name })
 	}
-	return t.remove(ctx, containers)
+	return t.removeUnlessObstructed(ctx, containers)
 }

@@ -183,6 +183,11 @@ func (t *turn) retire(ctx context.Context, containers []docker.Container) error 
 	if err := t.drain(ctx, t.pods(containers)); err != nil {
 		return err
 	}
+	return t.removeUnlessObstructed(ctx, containers)
+}
+
+// removeUnlessObstructed removes containers only if the host could start others in their place.
+func (t *turn) removeUnlessObstructed(ctx context.Context, containers []docker.Container) error {
 	if len(containers) > 0 && t.balancer.IsObstructed() {
 		return errObstructed
 	}
