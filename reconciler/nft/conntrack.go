@@ -18,6 +18,7 @@ import (
 // Attributes and messages of ctnetlink (linux/netfilter/nfnetlink_conntrack.h,
 // nf_conntrack_common.h) that golang.org/x/sys/unix does not define.
 const (
+	conntrackChange = unix.NFNL_SUBSYS_CTNETLINK << 8
 	conntrackGet    = unix.NFNL_SUBSYS_CTNETLINK<<8 | 1
 	conntrackDelete = unix.NFNL_SUBSYS_CTNETLINK<<8 | 2
 
@@ -25,6 +26,7 @@ const (
 	ctaTupleReply  = 2
 	ctaStatus      = 3
 	ctaProtoInfo   = 4
+	ctaTimeout     = 7
 	ctaID          = 12
 	ctaZone        = 18
 	ctaTimestamp   = 20
@@ -41,6 +43,7 @@ const (
 	tcpClose    = 8
 
 	statusSeenReply = 1 << 1
+	statusAssured   = 1 << 2
 	statusSrcNAT    = 1 << 4
 	statusDstNAT    = 1 << 5
 )
@@ -49,7 +52,8 @@ const (
 // need.
 type connection struct {
 	protocol   schema.Protocol
-	from       netip.Addr     // client
+	from       netip.Addr // client
+	fromPort   uint16
 	to         netip.AddrPort // original destination
 	endpoint   netip.AddrPort // source of the replies
 	translated bool           // with destination NAT
@@ -72,6 +76,7 @@ func parseConnection(m []byte) (c connection, ok bool) {
 			var from netip.AddrPort
 			from, c.to, c.protocol = parseTuple(a.data)
 			c.from = from.Addr()
+			c.fromPort = from.Port()
 		case ctaTupleReply:
 			reply = a.data
 			c.endpoint, _, _ = parseTuple(a.data)
@@ -184,7 +189,12 @@ func datagram(conn *netlink.Conn) ([]byte, error) {
 
 // deleteConnection deletes a connection. A missing one is no error.
 func deleteConnection(conn *netlink.Conn, c connection) error {
-	for _, err := range request(conn, conntrackDelete, netlink.Acknowledge, c.family(), c.attributes()...) {
+	return alterConnection(conn, conntrackDelete, c)
+}
+
+// alterConnection sends a request that deletes or changes a connection. A missing one is no error.
+func alterConnection(conn *netlink.Conn, kind netlink.HeaderType, c connection, changes ...netlink.Attribute) error {
+	for _, err := range request(conn, kind, netlink.Acknowledge, c.family(), append(c.attributes(), changes...)...) {
 		if err != nil && !errors.Is(err, unix.ENOENT) {
 			return err
 		}

@@ -30,6 +30,7 @@ func everyPolicyElement(f schema.Family, pod, subnet string) []reconciler.Object
 		object.Chain{Family: f, Method: object.MethodIngressReplies},
 		object.Chain{Family: f, Method: object.MethodEgressReplies},
 		object.Chain{Family: f, Method: object.MethodHostReplies},
+		object.Chain{Family: f, Method: object.MethodPinnedFlows},
 	}
 	for _, e := range []object.Element{
 		{Set: object.SetIdentities, Address: a, Number: identity},

@@ -5,6 +5,7 @@ import (
 	"io"
 	"net"
 	"net/netip"
+	"os"
 	"slices"
 	"testing"
 	"time"
@@ -84,10 +85,11 @@ func (w *network) recheck(since time.Time) int {
 }
 
 // isolatedState lets only pod c open TCP connections to pod a, and only to port 8080. Pod b may open none.
-func (w *network) isolatedState() reconciler.State {
+func (w *network) isolatedState(exceptions ...reconciler.Object) reconciler.State {
 	h, subnet := w.ranges(), netip.MustParsePrefix("10.244.1.0/24")
 	for _, m := range []object.Method{
 		object.MethodPolicyForward, object.MethodPolicyInput, object.MethodIngressReplies, object.MethodEgressReplies, object.MethodHostReplies,
+		object.MethodPinnedFlows,
 	} {
 		h.Objects = append(h.Objects, object.Chain{Family: schema.IPv4, Method: m})
 	}
@@ -107,6 +109,8 @@ func (w *network) isolatedState() reconciler.State {
 		e.Family = schema.IPv4
 		h.Objects = append(h.Objects, e)
 	}
+
+	h.Objects = append(h.Objects, exceptions...)
 	return state(h)
 }
 
@@ -141,6 +145,65 @@ func TestDeniedConnectionOfAGapEnds(t *testing.T) {
 				}
 			}
 		})
+	}
+}
+
+// openFlow returns both ends of a new UDP flow.
+func (w *network) openFlow(from, to *netns, a string, port uint16) (client, server net.Conn) {
+	w.t.Helper()
+
+	client, err := from.dial("udp", a, port)
+	if err == nil {
+		err = to.do(func() (err error) {
+			server, err = (&net.Dialer{LocalAddr: client.RemoteAddr()}).Dial("udp", client.LocalAddr().String())
+			return err
+		})
+	}
+	if err != nil {
+		w.t.Fatal(err)
+	}
+
+	w.t.Cleanup(func() { _ = errors.Join(client.Close(), server.Close()) })
+	return client, server
+}
+
+// The servers may send to their clients, and their packets look like those of a client.
+func TestServerCannotResumeAFlowOfAGap(t *testing.T) {
+	hosttest.Need(t, "nft")
+	w := newNetwork(t)
+	w.trackAlone(true)
+
+	var clients, servers [4]net.Conn
+	clients[0], servers[0] = w.openFlow(w.podC, w.podA, podsA[0], 4433)
+	clients[1], servers[1] = w.openFlow(w.podB, w.podC, podsC[0], 4433)
+	clients[2], servers[2] = w.openFlow(w.podB, w.node, bridge[0], 4433)
+	w.podC.run("sysctl -qw net.ipv4.ip_local_port_range='10000 20000'")
+	clients[3], servers[3] = w.openStream(w.podC, w.podA, podsA[0], 50051)
+
+	for i := range clients {
+		requireCarries(t, clients[i], servers[i])
+	}
+
+	applyState(t, w.target, w.isolatedState())
+	w.recheck(time.Time{})
+	w.recheck(time.Time{}) // the kernel refuses to pin an entry twice
+
+	for i, server := range servers {
+		requireCarries(t, server, clients[i])
+
+		_, _ = clients[i].Write([]byte{1})
+		_ = server.SetReadDeadline(time.Now().Add(200 * time.Millisecond))
+		if _, err := server.Read(make([]byte, 1)); !errors.Is(err, os.ErrDeadlineExceeded) {
+			t.Errorf("%s reaches %s: %v", server.RemoteAddr(), server.LocalAddr(), err)
+		}
+	}
+
+	// A pin outlasts no policy.
+	applyState(t, w.target, w.isolatedState(
+		object.Element{Family: schema.IPv4, Set: object.IngressSets.Open, Address: address(podsA[0])},
+		object.Element{Family: schema.IPv4, Set: object.EgressSets.Open, Address: address(podsB[0])}))
+	for i := range clients {
+		requireCarries(t, clients[i], servers[i])
 	}
 }
 

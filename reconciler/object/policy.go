@@ -62,12 +62,13 @@ const (
 	MethodIngressReplies Method = "ingress-replies"
 	MethodEgressReplies  Method = "egress-replies"
 	MethodHostReplies    Method = "host-replies" // as egress-replies, for the servers of this host
+	MethodPinnedFlows    Method = "pinned-flows" // for the connections that those three cannot recognize
 )
 
 // IsPolicy reports whether the method is that of a base chain of policies.
 func (m Method) IsPolicy() bool {
 	return m == MethodPolicyForward || m == MethodPolicyInput ||
-		m == MethodIngressReplies || m == MethodEgressReplies || m == MethodHostReplies
+		m == MethodIngressReplies || m == MethodEgressReplies || m == MethodHostReplies || m == MethodPinnedFlows
 }
 
 var policySetNames = func() map[SetName]bool {

@@ -153,7 +153,8 @@ func (c *Compiler) checks(in Input) *reconciler.Group {
 			g.Objects = append(g.Objects,
 				object.Chain{Family: f, Method: object.MethodIngressReplies},
 				object.Chain{Family: f, Method: object.MethodEgressReplies},
-				object.Chain{Family: f, Method: object.MethodHostReplies})
+				object.Chain{Family: f, Method: object.MethodHostReplies},
+				object.Chain{Family: f, Method: object.MethodPinnedFlows})
 		}
 	}
 

@@ -61,6 +61,8 @@ func ChainRules(c object.Chain) []Rule {
 		return policyRules(c)
 	case object.MethodIngressReplies, object.MethodEgressReplies, object.MethodHostReplies:
 		return replyRules(c)
+	case object.MethodPinnedFlows:
+		return pinnedRules(c)
 	case object.MethodGuardMesh:
 		return guardMeshRules(c)
 	case object.MethodGuardClients:

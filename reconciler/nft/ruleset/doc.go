@@ -188,6 +188,8 @@
 // The kernel picks a TCP connection up in the middle if it has no entry for it: after the rules were
 // missing, or after package nft has deleted the entry. If the server sends first, it counts as the
 // client. The chains ingress-replies, egress-replies and host-replies therefore check such a segment in reverse, too.
+// A datagram does not show that it is a reply. So package nft pins the entry of a denied flow instead of deleting it, and
+// the chain pinned-flows checks all its packets.
 //
 // # Ways around policies
 //

@@ -24,6 +24,8 @@ func ChainHook(c object.Chain) *Hook {
 		return policyHook(nftables.ChainHookInput)
 	case object.MethodIngressReplies, object.MethodEgressReplies:
 		return replyHook(nftables.ChainHookPrerouting)
+	case object.MethodPinnedFlows:
+		return policyHook(nftables.ChainHookPrerouting)
 	case object.MethodHostReplies:
 		return replyHook(nftables.ChainHookOutput)
 	case object.MethodHostSource, object.MethodSameBridge:

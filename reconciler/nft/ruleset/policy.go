@@ -152,6 +152,30 @@ func replyRules(c object.Chain) []Rule {
 	return slices.Concat(skips, allowRules(sets, pod, peer, sourcePort), []Rule{goTo(object.ChainRefuse)})
 }
 
+// StatusPinned is the flag IPS_FIXED_TIMEOUT of a conntrack entry. Policies check every packet of such a connection.
+// Unlike a mark, the flag does not collide with the routing of other programs.
+const StatusPinned = 1 << 10
+
+// pinnedRules check each packet of a pinned connection like a first one.
+func pinnedRules(c object.Chain) []Rule {
+	return []Rule{
+		Join(connection(expr.CtKeySTATUS, expr.CmpOpEq, StatusPinned), accept()),
+		Join(untracked(), accept()),
+		Join(in(object.EgressSets.Subnets, Source(c.Family)), notFromHost(), jump(chainEgress)),
+		Join(in(object.IngressSets.Subnets, Destination(c.Family)), local(expr.CmpOpNeq, toDestination), jump(chainIngress)),
+	}
+}
+
+// NeedsPin reports whether a policy denies the connection of a path, and its server could resume it after the deletion of its
+// conntrack entry. That is so if replyRules would take the server for the client.
+func (p Path) NeedsPin(protocol schema.Protocol, clientPort uint16) bool {
+	last, _ := p.Last()
+	isDenied := p.Outcome == Dropped && (last.Chain == chainIngress || last.Chain == chainEgress)
+	portsMislead := clientPort < firstEphemeralPort && p.Destination.Port() >= firstEphemeralPort
+
+	return isDenied && (protocol != schema.TCP || portsMislead)
+}
+
 // recordRules record a denied packet if it would open a connection. Others, such as a late reset, say
 // nothing about policies.
 func recordRules(f schema.Family, sets object.PolicySets) []Rule {
