@@ -77,7 +77,7 @@ func openNode(p *process) (*node, error) {
 	n.gatherer = gatherer{saved: p.saved, machine: thisHost{p.o, t, n.engines}, noDaemon: true}
 
 	isFirstStart := p.saved.backends.Announced == nil && len(p.saved.addresses) == 0 // --once announces nothing
-	n.gaps = monitor.NewRuleGaps(t.nft, t.linux.NextHop, isFirstStart, p.o.Log)
+	n.gaps = monitor.NewRuleGaps(monitor.GapOptions{Kernel: t.nft, NextHop: t.linux.NextHop, RunDir: p.o.RunDir, Log: p.o.Log}, isFirstStart)
 
 	n.engines.Refresh()
 	n.engines.Bind()

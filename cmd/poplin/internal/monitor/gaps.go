@@ -4,10 +4,13 @@ import (
 	"context"
 	"log/slog"
 	"net/netip"
+	"os"
+	"path/filepath"
 	"sync"
 	"time"
 
 	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds"
+	"github.com/poplin-net/poplin/overlay/durable"
 	"github.com/poplin-net/poplin/reconciler"
 	"github.com/poplin-net/poplin/reconciler/linux"
 	"github.com/poplin-net/poplin/reconciler/nft/ruleset"
@@ -21,15 +24,16 @@ const (
 	eventDelay = 200 * time.Millisecond
 	// recheckPause is the pause after a failed search.
 	recheckPause = 5 * time.Second
+
+	// gapFile has the start of a gap until its connections are searched. It is in the run directory, so it outlasts no boot.
+	gapFile = "rule-gap"
 )
 
 // RuleGaps ends the connections that got past the node's rules while those were missing, as after a reload of the host's
 // firewall. Older connections stay, even if the rules would no longer allow them.
 type RuleGaps struct {
-	kernel  connectionChecker
-	nextHop router
-	log     *slog.Logger
-	wake    chan struct{}
+	o    GapOptions
+	wake chan struct{}
 
 	mu           sync.Mutex
 	isFirstStart bool      // the host has never had the rules
@@ -49,9 +53,42 @@ type connectionChecker interface {
 	RecheckConnections(ctx context.Context, since time.Time, route func(netip.Addr) ruleset.Hop) (int, error)
 }
 
-// NewRuleGaps returns RuleGaps that know no gap yet. On the first start of a host, its open connections are left alone.
-func NewRuleGaps(kernel connectionChecker, nextHop router, isFirstStart bool, log *slog.Logger) *RuleGaps {
-	return &RuleGaps{kernel: kernel, nextHop: nextHop, isFirstStart: isFirstStart, log: log, wake: make(chan struct{}, 1)}
+// GapOptions configure RuleGaps.
+type GapOptions struct {
+	Kernel  connectionChecker
+	NextHop router
+	RunDir  string
+	Log     *slog.Logger
+}
+
+// NewRuleGaps continues with the gap that the previous daemon has left. On the first start of a host, its open connections are left alone.
+func NewRuleGaps(o GapOptions, isFirstStart bool) *RuleGaps {
+	g := &RuleGaps{o: o, isFirstStart: isFirstStart, wake: make(chan struct{}, 1)}
+
+	if text, err := os.ReadFile(filepath.Join(o.RunDir, gapFile)); err == nil {
+		since, _ := time.Parse(time.RFC3339Nano, string(text)) // zero stands for an unknown time
+		g.gap = &gap{since: since}
+	}
+	return g
+}
+
+// ForgetGap removes the note of a gap from a run directory.
+func ForgetGap(runDir string) error { return durable.Remove(filepath.Join(runDir, gapFile)) }
+
+// setGap also notes the gap for the next daemon, which will find the rules complete.
+func (g *RuleGaps) setGap(pending *gap) {
+	g.gap = pending
+
+	var err error
+	if pending == nil {
+		err = ForgetGap(g.o.RunDir)
+	} else {
+		err = durable.WriteFile(filepath.Join(g.o.RunDir, gapFile), pending.since.AppendFormat(nil, time.RFC3339Nano), 0o600)
+	}
+
+	if err != nil {
+		g.o.Log.Warn("cannot note when the rules were missing", "error", err)
+	}
 }
 
 // Finish notes whether a round had to restore rules.
@@ -68,7 +105,7 @@ func (g *RuleGaps) Finish(snap rounds.Snapshot) {
 		if g.gap != nil {
 			since = g.gap.since
 		}
-		g.gap = &gap{since: since}
+		g.setGap(&gap{since: since})
 	}
 	if hasTables && (!restores || g.isFirstStart) {
 		g.intact = r.Started.Add(-eventDelay)
@@ -130,21 +167,21 @@ func (g *RuleGaps) Repair(ctx context.Context) error {
 		return nil
 	}
 
-	deleted, err := g.kernel.RecheckConnections(ctx, searched.since, g.cachedRoutes(ctx))
-	if deleted > 0 {
-		g.log.Info("deleted connections that began while the rules were missing", "count", deleted)
+	count, err := g.o.Kernel.RecheckConnections(ctx, searched.since, g.cachedRoutes(ctx))
+	if count > 0 {
+		g.o.Log.Info("ended connections that began while the rules were missing", "count", count)
 	}
 
 	g.mu.Lock()
 	defer g.mu.Unlock()
 
 	if err != nil && g.err == nil && ctx.Err() == nil {
-		g.log.Warn("cannot check the connections that began while the rules were missing", "error", err)
+		g.o.Log.Warn("cannot check the connections that began while the rules were missing", "error", err)
 	}
 	g.err = err
 
 	if err == nil && g.gap == searched {
-		g.gap = nil
+		g.setGap(nil)
 	}
 	return err
 }
@@ -155,7 +192,7 @@ func (g *RuleGaps) cachedRoutes(ctx context.Context) func(netip.Addr) ruleset.Ho
 
 	return func(a netip.Addr) ruleset.Hop {
 		if _, isKnown := known[a]; !isKnown {
-			h, err := g.nextHop(ctx, a)
+			h, err := g.o.NextHop(ctx, a)
 			if err != nil {
 				h = linux.NextHop{Refused: err.Error()}
 			}

@@ -26,6 +26,10 @@ func (f *fakeChecker) RecheckConnections(_ context.Context, since time.Time, _ f
 	return 0, f.err
 }
 
+func (f *fakeChecker) options(t *testing.T) GapOptions {
+	return GapOptions{Kernel: f, RunDir: t.TempDir(), Log: slog.New(slog.DiscardHandler)}
+}
+
 func roundAt(started time.Time, plan ...reconciler.Op) rounds.Snapshot {
 	var snap rounds.Snapshot
 	snap.LastRound = reconciler.Round{Plan: plan, Started: started, Verified: true}
@@ -69,7 +73,7 @@ func TestRuleGaps(t *testing.T) {
 		"upgrade":              {false, []rounds.Snapshot{roundAt(start, replaced)}, []time.Time{time.Unix(1, 0)}},
 	} {
 		kernel := &fakeChecker{}
-		g := NewRuleGaps(kernel, nil, c.isFirstStart, slog.New(slog.DiscardHandler))
+		g := NewRuleGaps(kernel.options(t), c.isFirstStart)
 		for _, r := range c.rounds {
 			g.Finish(r)
 			_ = g.Repair(t.Context())
@@ -83,7 +87,7 @@ func TestRuleGaps(t *testing.T) {
 
 func TestFailedSearchOfAGapIsReportedAndRepeated(t *testing.T) {
 	kernel := &fakeChecker{err: errors.New("no module")}
-	g := NewRuleGaps(kernel, nil, false, slog.New(slog.DiscardHandler))
+	g := NewRuleGaps(kernel.options(t), false)
 	g.Finish(roundAt(time.Now(), reconciler.Op{Verb: reconciler.Add, After: object.NewTable(schema.IPv4)}))
 
 	for i, problems := range []int{1, 0} {
@@ -92,5 +96,25 @@ func TestFailedSearchOfAGapIsReportedAndRepeated(t *testing.T) {
 			t.Fatalf("after %d searches: %v", len(kernel.searches), got)
 		}
 		kernel.err = nil
+	}
+}
+
+func TestGapOutlastsTheDaemon(t *testing.T) {
+	kernel := &fakeChecker{}
+	o := kernel.options(t)
+	intact := time.Now().Add(-time.Hour)
+
+	first := NewRuleGaps(o, false)
+	first.Finish(roundAt(intact))
+	first.Finish(roundAt(time.Now(), reconciler.Op{Verb: reconciler.Add, After: object.NewTable(schema.IPv4)}))
+
+	for range 2 {
+		next := NewRuleGaps(o, false)
+		next.Finish(roundAt(time.Now()))
+		_ = next.Repair(t.Context())
+	}
+
+	if len(kernel.searches) != 1 || kernel.searches[0].Sub(intact).Abs() > time.Minute {
+		t.Errorf("searched since %v, want once since %v", kernel.searches, intact)
 	}
 }
