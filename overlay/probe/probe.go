@@ -69,8 +69,8 @@ type Options struct {
 	// Changed is called when a suspect became reachable or unreachable, or the result of
 	// Silent, Broken or BlackHoles changed. It must not block.
 	Changed func()
-	// Pods returns a few pods of a node that would refuse a connection from this one. It may be nil.
-	Pods func(Target) []netip.Addr
+	// Pods returns ports of a few pods of a node that would accept or refuse a connection from this one. It may be nil.
+	Pods func(Target) []netip.AddrPort
 	Log  *slog.Logger
 }
 

@@ -101,6 +101,7 @@ func (r *reachability) recordLate(timedOut, now time.Time) {
 	if !timedOut.After(r.firstLoss) {
 		r.reachable = r.wasReachable
 	}
+	r.missedTries = 0
 	r.record(true, now)
 }
 

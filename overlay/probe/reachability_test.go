@@ -138,3 +138,18 @@ func TestTCPAccompaniesLostPings(t *testing.T) {
 		t.Errorf("got %s, want %s; ignoring pings: %v", got, want, p.IgnoringPings())
 	}
 }
+
+func TestTCPGoesOnAfterLateAnswers(t *testing.T) {
+	p := New(Options{})
+	a := Target{Node: "a", RefusedPort: 8286}
+	p.SetTargets([]Target{a})
+
+	for i := range 2 * maxMissedTries {
+		p.recordMissedPing(a, true, false)
+		p.peers["a"].recordLate(time.Now(), time.Now())
+
+		if !p.shouldConnect(a) {
+			t.Fatalf("no try after %d late answers", i+1)
+		}
+	}
+}

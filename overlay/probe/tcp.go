@@ -3,9 +3,10 @@ package probe
 import (
 	"context"
 	"errors"
-	"net"
 	"net/netip"
-	"syscall"
+
+	rawsocket "github.com/mdlayher/socket"
+	"golang.org/x/sys/unix"
 
 	"github.com/poplin-net/poplin/overlay/internal/lag"
 	"github.com/poplin-net/poplin/overlay/internal/wake"
@@ -58,14 +59,11 @@ func (p *Prober) recordMissedPing(t Target, tried, connected bool) {
 	}
 }
 
-// connect tries some pods of a target, or else the node itself, until ctx ends. It signals if one accepts or refuses.
-// It avoids the ports of the pods' servers: those would log the connections, and some would block their source.
+// connect tries some pods of a target, or else the node itself, until ctx ends. It signals if one answers.
 func (p *Prober) connect(ctx context.Context, t Target, answer chan struct{}) {
 	var destinations []netip.AddrPort
 	if p.options.Pods != nil {
-		for _, pod := range p.options.Pods(t) {
-			destinations = append(destinations, netip.AddrPortFrom(pod, t.RefusedPort))
-		}
+		destinations = p.options.Pods(t)
 	}
 	if len(destinations) == 0 {
 		destinations = []netip.AddrPort{netip.AddrPortFrom(t.Address, t.RefusedPort), netip.AddrPortFrom(t.Address, dnsPort)}
@@ -73,15 +71,49 @@ func (p *Prober) connect(ctx context.Context, t Target, answer chan struct{}) {
 
 	for _, to := range destinations {
 		go func() {
-			conn, err := new(net.Dialer).DialContext(ctx, "tcp", to.String())
-			if err == nil {
-				_ = conn.Close()
-			}
-			if err == nil || errors.Is(err, syscall.ECONNREFUSED) {
+			if answersSYN(ctx, to) {
 				wake.Signal(answer)
 			}
 		}()
 	}
+}
+
+// answersSYN reports whether a port accepts a connection or resets it. A refusal by ICMP is no answer: it comes from a firewall.
+//
+// The handshake ends with a reset in place of its last ACK, so a server gets no connection to log, or to block this node for.
+func answersSYN(ctx context.Context, to netip.AddrPort) bool {
+	family, level, queueErrors := unix.AF_INET6, unix.IPPROTO_IPV6, unix.IPV6_RECVERR
+	var address unix.Sockaddr = &unix.SockaddrInet6{Addr: to.Addr().As16(), Port: int(to.Port())}
+	if to.Addr().Is4() {
+		family, level, queueErrors = unix.AF_INET, unix.IPPROTO_IP, unix.IP_RECVERR
+		address = &unix.SockaddrInet4{Addr: to.Addr().As4(), Port: int(to.Port())}
+	}
+
+	// Package net would close the socket of a refused connection, and with it the queue of its ICMP errors.
+	conn, err := rawsocket.Socket(family, unix.SOCK_STREAM, 0, "probe", nil)
+	if err != nil {
+		return false
+	}
+	defer conn.Close()
+
+	raw, err := conn.SyscallConn()
+	if err != nil {
+		return false
+	}
+
+	// Without these options, the test is only less exact.
+	_ = raw.Control(func(fd uintptr) {
+		_ = unix.SetsockoptInt(int(fd), level, queueErrors, 1)
+		_ = unix.SetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_QUICKACK, 0)
+		_ = unix.SetsockoptLinger(int(fd), unix.SOL_SOCKET, unix.SO_LINGER, &unix.Linger{Onoff: 1})
+	})
+
+	if _, err = conn.Connect(ctx, address); !errors.Is(err, unix.ECONNREFUSED) {
+		return err == nil
+	}
+
+	_ = raw.Control(func(fd uintptr) { _, _, err = unix.Recvfrom(int(fd), nil, unix.MSG_ERRQUEUE) })
+	return errors.Is(err, unix.EAGAIN)
 }
 
 // awaitEither waits for an answer that a slow line has delayed: to TCP, or to the ping. ctx must end afterwards.

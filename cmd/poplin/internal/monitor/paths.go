@@ -34,7 +34,7 @@ type Paths struct {
 
 // NewPaths returns Paths that call changed when a peer starts or stops answering, or its path has another MTU.
 func NewPaths(gossip func() membership.Snapshot, lastRound func() rounds.Snapshot, log *slog.Logger, changed func()) *Paths {
-	pods := func(t probe.Target) []netip.Addr { return probedPods(lastRound(), t) }
+	pods := func(t probe.Target) []netip.AddrPort { return probedPods(lastRound(), t) }
 	prober := probe.New(probe.Options{ReplyTimeout: largeReplyTimeout, Changed: changed, Pods: pods, Log: log})
 	return &Paths{prober, gossip, &pauses{lastAnswer: prober.LastAnswer, expired: changed}}
 }
@@ -223,40 +223,6 @@ func probeTargets(in planner.Inputs, result planner.Result) []probe.Target {
 				RefusedPort: in.Revision.Config.Cluster.Gossip.Port,
 			})
 			break
-		}
-	}
-	return out
-}
-
-// maxProbedPods is more than one, because a pod may have just ended, or have a firewall of its own.
-const maxProbedPods = 3
-
-// probedPods returns some ready pods of a target to which a connection gets through. It leaves out laptops and
-// phones, and the namespaces in which a policy may deny the connection.
-func probedPods(snap rounds.Snapshot, t probe.Target) []netip.Addr {
-	peer := snap.Result.View.Peer(t.Node)
-	if peer == nil {
-		return nil
-	}
-
-	c := snap.Inputs.Revision.Config
-	closed := map[string]bool{}
-	for _, p := range c.Policies {
-		closed[p.Namespace] = closed[p.Namespace] || p.Ingress.Isolates
-	}
-
-	var out []netip.Addr
-	for _, pod := range peer.Pods {
-		name := schema.Name{Namespace: pod.Namespace, Name: pod.Name}
-		isClient := func(p *schema.Pod) bool { return p.IsClient() && p.Meta.Name == name }
-		if len(out) == maxProbedPods || !pod.Ready || closed[pod.Namespace] || slices.ContainsFunc(c.PodsOn(t.Node), isClient) {
-			continue
-		}
-
-		for _, a := range pod.Addresses {
-			if a.Is4() == t.Address.Is4() && view.Owns(peer.Subnets, a) {
-				out = append(out, a)
-			}
 		}
 	}
 	return out
