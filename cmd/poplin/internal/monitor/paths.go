@@ -162,7 +162,8 @@ func (ps *Paths) silentProblems(snap rounds.Snapshot) []view.Problem {
 	for _, name := range ps.prober.Silent() {
 		p := snap.Result.View.Peer(name)
 		isPending := slices.ContainsFunc(snap.LastRound.Pending, func(op reconciler.Op) bool { return op.Group == "peer "+name })
-		if p == nil || p.State == view.Failed || isPending {
+		_, hasRoute := firstRoute(snap.Result, name)
+		if p == nil || p.State == view.Failed || isPending || !hasRoute {
 			continue // peer-failed or the round reports the cause
 		}
 		what := "the " + p.Backend.Kind + " routes"
@@ -205,25 +206,43 @@ func probeTargets(in planner.Inputs, result planner.Result) []probe.Target {
 	}
 	var out []probe.Target
 	for _, p := range result.View.Peers {
-		group := result.State.Group("peer " + p.Name)
-		if planner.IsExternal(in.Revision.Config, p.Name) || group == nil {
+		if planner.IsExternal(in.Revision.Config, p.Name) {
 			continue
 		}
-		for _, o := range group.Objects {
-			r, ok := o.(object.Route)
-			if !ok || r.MTU == 0 {
-				continue
-			}
-			gateway, ok := gateways[r.Destination]
-			if !ok {
-				gateway = r.Destination.Addr().Next()
-			}
-			out = append(out, probe.Target{
-				Node: p.Name, Address: gateway, Size: max(r.MTU, result.FullMTUs[p.Name]),
-				RefusedPort: in.Revision.Config.Cluster.Gossip.Port,
-			})
-			break
+
+		r, hasRoute := firstRoute(result, p.Name)
+		if !hasRoute && (len(p.Subnets) == 0 || !hasPeerProblem(result, p.Name)) {
+			continue
 		}
+		if !hasRoute { // its pods are out of reach, unless a route of another program leads there
+			r = object.Route{Destination: p.Subnets[0], MTU: result.MTU}
+		}
+
+		gateway, ok := gateways[r.Destination]
+		if !ok {
+			gateway = r.Destination.Addr().Next()
+		}
+		out = append(out, probe.Target{
+			Node: p.Name, Address: gateway, Size: max(r.MTU, result.FullMTUs[p.Name]),
+			RefusedPort: in.Revision.Config.Cluster.Gossip.Port,
+		})
 	}
 	return out
+}
+
+// firstRoute returns the first route of the overlay to a peer.
+func firstRoute(result planner.Result, peer string) (object.Route, bool) {
+	if group := result.State.Group("peer " + peer); group != nil {
+		for _, o := range group.Objects {
+			if r, ok := o.(object.Route); ok && r.MTU != 0 {
+				return r, true
+			}
+		}
+	}
+	return object.Route{}, false
+}
+
+// hasPeerProblem reports whether the desired state has a problem with a peer, such as the reason for a missing route.
+func hasPeerProblem(result planner.Result, peer string) bool {
+	return slices.ContainsFunc(result.Problems, func(p view.Problem) bool { return p.Subject == "peer "+peer })
 }
