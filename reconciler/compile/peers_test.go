@@ -3,6 +3,7 @@ package compile
 import (
 	"fmt"
 	"net/netip"
+	"strings"
 	"testing"
 	"time"
 
@@ -75,5 +76,15 @@ func TestRoutesOfEachBackendFollowMeasuredMTU(t *testing.T) {
 				}
 			}
 		}
+	}
+}
+
+func TestDuplicateKeyMayBeThatOfARenamedHost(t *testing.T) {
+	in := manyPeers(t, "wireguard", 2)
+	in.Config.Nodes = nil
+	in.View.Peers[1].PublicKey = in.View.Peers[0].PublicKey
+
+	if got := New().Compile(in).Problems; len(got) != 1 || !strings.Contains(got[0].Remedy, "`poplin release`") {
+		t.Errorf("got %v", got)
 	}
 }

@@ -70,10 +70,15 @@ func (b *builder) publicKey(p view.Peer) string {
 		return ""
 	}
 	if owner := b.keys[key]; owner != "" && owner != p.Name {
+		remedy := "on the host that is a copy: systemctl stop poplin; rm /var/lib/poplin/wireguard.key; systemctl start poplin"
+		if len(b.Config.Nodes) == 0 {
+			remedy = "if a host was renamed, run `poplin release` with its former name; otherwise, " + remedy
+		}
+
 		b.report(view.Problem{
 			Code: "peer-key-duplicate", Subject: "peer " + p.Name,
 			What:   fmt.Sprintf("%s announces the public key of %s", p.Name, owner),
-			Remedy: "on the host that is a copy: systemctl stop poplin; rm /var/lib/poplin/wireguard.key; systemctl start poplin",
+			Remedy: remedy,
 		}.WithSeverity())
 		return ""
 	}
