@@ -5,8 +5,6 @@ import (
 	"path/filepath"
 	"testing"
 	"time"
-
-	"github.com/poplin-net/poplin/reconciler/hosttest"
 )
 
 type files = map[string]string
@@ -83,7 +81,7 @@ func byGit(t *testing.T, _, root string) func() {
 
 func byRsync(flags ...string) delivery {
 	return func(t *testing.T, dir, root string) func() {
-		hosttest.Need(t, "rsync")
+		needRsync(t)
 		put(t, root, firstVersion())
 		put(t, filepath.Join(dir, "from"), secondVersion())
 		// -I: also copy files with the same size and mtime.

@@ -12,6 +12,8 @@ import (
 //   - The processes that receive it. They show the whole transfer, whatever its flags. They are not visible from another
 //     PID namespace or another client of a network file system, and do not count if they work in a parent of the root.
 //   - Its temporary files. They show only the time in which a file arrives, and they remain if rsync is killed.
+//
+// Together they show that a transfer was interrupted: see incoming.
 
 // abandonAfter is how long a transfer must make no progress before it counts as abandoned.
 const abandonAfter = time.Minute
@@ -27,6 +29,7 @@ type sign struct {
 	what   string    // for messages
 	active time.Time // its last progress
 	alive  bool      // a process is known to be behind it
+	ended  bool      // the transfer was interrupted, so waiting does not help
 }
 
 // holds reports whether the tree may still be incomplete. written is the time of the last write to the tree.
@@ -47,6 +50,7 @@ func (s sign) holds(now, written time.Time) bool {
 type receiver struct {
 	pid    int
 	folder string // its real path
+	file   string // the real path of the temporary file that it has open, or ""
 	// progress changes whenever it reads or writes.
 	progress string
 }
@@ -60,6 +64,9 @@ type transfers struct {
 	observed time.Time              // when active was updated
 	// firstFile and lastFile are when temporary files were seen, if they are all that shows the present transfer.
 	firstFile, lastFile time.Time
+
+	incoming  map[string]*incoming // by name
+	dismissed time.Time            // earlier leftovers do not count
 }
 
 // observe notes the progress of the receivers in the folders of a scan.
@@ -79,6 +86,7 @@ func (t *transfers) observe(s *scan, now time.Time) {
 
 	t.active = active
 	t.observed = now
+	t.trackIncoming(s)
 }
 
 // running returns a sign that the tree of a scan is in the middle of a transfer, or nil.
@@ -95,8 +103,13 @@ func (t *transfers) running(s *scan, now time.Time, isComplete bool) *sign {
 		}
 	}
 
+	if found := t.interrupted(); found != nil {
+		t.firstFile = time.Time{}
+		return found
+	}
+
 	for file := range temporaryFiles(s, !isComplete) {
-		if !file.holds(now, written) {
+		if !file.holds(now, written) || (!file.alive && file.active.Before(t.dismissed)) {
 			continue
 		}
 

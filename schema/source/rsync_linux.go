@@ -5,6 +5,8 @@ import (
 	"errors"
 	"os"
 	"path"
+	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -42,7 +44,8 @@ func findReceivers() []receiver {
 		}
 
 		number, _ := strconv.Atoi(pid)
-		found = append(found, receiver{pid: number, folder: folder, progress: ioCounters(pid) + ioCounters(parent)})
+		progress := ioCounters(pid) + ioCounters(parent)
+		found = append(found, receiver{pid: number, folder: folder, file: incomingFile(pid), progress: progress})
 	}
 	return found
 }
@@ -73,6 +76,30 @@ func workingDirectory(pid string) string {
 	return folder
 }
 
+// tempDirFlag matches a command line with --temp-dir. A temporary file then does not show where its final file belongs.
+var tempDirFlag = regexp.MustCompile(`\x00(--temp-dir|-[A-Za-z]*T)`)
+
+// incomingFile returns the real path of the temporary file that a receiver has open, or "".
+func incomingFile(pid string) string {
+	if args, _ := os.ReadFile(path.Join("/proc", pid, "cmdline")); tempDirFlag.Match(args) {
+		return ""
+	}
+
+	descriptors, _ := os.ReadDir(path.Join("/proc", pid, "fd"))
+	for _, fd := range descriptors {
+		name, _ := os.Readlink(path.Join("/proc", pid, "fd", fd.Name()))
+		if !temporaryName.MatchString(path.Base(name)) {
+			continue
+		}
+
+		// The link's permissions show the access mode. rsync opens a final file, such as .env.sample, only to read or to write.
+		if info, err := fd.Info(); err == nil && info.Mode()&0o600 == 0o600 {
+			return name
+		}
+	}
+	return ""
+}
+
 // mayWrite reports whether a process works in a folder of this one, and has a user who may write there. In a container, the
 // same path may lead to another folder. Any user can start rsync in a readable one, and must not hold the documents back.
 func mayWrite(pid, folder string) bool {
@@ -84,7 +111,25 @@ func mayWrite(pid, folder string) bool {
 		return false
 	}
 
-	return process.Uid == 0 || process.Uid == ours.Uid || ours.Mode&0o022 != 0
+	if process.Uid == 0 || process.Uid == ours.Uid || ours.Mode&unix.S_IWOTH != 0 {
+		return true
+	}
+
+	return ours.Mode&unix.S_IWGRP != 0 && (process.Gid == ours.Gid || hasSupplementaryGroup(pid, ours.Gid) || hasACL(folder))
+}
+
+func hasSupplementaryGroup(pid string, gid uint32) bool {
+	status, _ := os.ReadFile(path.Join("/proc", pid, "status"))
+	_, rest, _ := strings.Cut(string(status), "\nGroups:")
+	groups, _, _ := strings.Cut(rest, "\n")
+
+	return slices.Contains(strings.Fields(groups), strconv.FormatUint(uint64(gid), 10))
+}
+
+// hasACL reports whether a folder has an ACL. Its group permissions are then the mask for other users and groups (acl(5)).
+func hasACL(folder string) bool {
+	size, err := unix.Getxattr(folder, "system.posix_acl_access", nil)
+	return err == nil && size > 0
 }
 
 // ioCounters returns the number of bytes that a process has read and written, as text.

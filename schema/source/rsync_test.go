@@ -12,8 +12,6 @@ import (
 	"syscall"
 	"testing"
 	"time"
-
-	"github.com/poplin-net/poplin/reconciler/hosttest"
 )
 
 var (
@@ -39,7 +37,7 @@ type push struct {
 
 func newPush(t *testing.T, large string, flags []string) push {
 	needLinux(t)
-	hosttest.Need(t, "rsync")
+	needRsync(t)
 
 	dir, err := filepath.EvalSymlinks(t.TempDir())
 	must(t, err)
@@ -141,7 +139,7 @@ func TestStalledRsync(t *testing.T) {
 		"shortened name":  {large: strings.Repeat("n", 251) + ".txt"},
 		"--delay-updates": {large: "large.txt", flags: []string{"--delay-updates"}},
 		"--inplace":       {large: "large.txt", flags: []string{"--inplace"}, needsProcess: true},
-		"--temp-dir":      {large: "large.txt", flags: []string{"--temp-dir=data"}, needsProcess: true},
+		"--temp-dir":      {large: "large.txt", flags: []string{"--temp-dir=data", "--exclude=data"}, needsProcess: true},
 		"--append":        {large: "data/large.txt", flags: []string{"--append"}, needsProcess: true},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -10,8 +10,6 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
-
-	"github.com/poplin-net/poplin/reconciler/hosttest"
 )
 
 // switchedFiles is the number of files in a version in the tests below.
@@ -52,7 +50,7 @@ func TestOnlyWholeVersions(t *testing.T) {
 	if testing.Short() {
 		t.Skip("-short: takes seconds")
 	}
-	hosttest.Need(t, "rsync")
+	needRsync(t)
 	type following struct {
 		accepted <-chan Tree
 		change   func(name string)

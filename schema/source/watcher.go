@@ -174,6 +174,8 @@ func (w *Watcher) event(path string) {
 	if !w.last.concerns(path) {
 		return
 	}
+
+	w.transfers.noteEvent(path)
 	if _, ok := w.watched[path]; ok {
 		w.watched = nil // the folder may be another one
 	}
@@ -207,6 +209,11 @@ func (w *Watcher) scanAndPublish() {
 
 // awaitRsync postpones the decision to use a scan while rsync writes the tree. The search is too costly for every scan.
 func (w *Watcher) awaitRsync(s *scan, now time.Time, v decision) decision {
+	if v.kind == scanAgain && len(s.temporary)+len(w.transfers.incoming) > 0 { // a transfer may end within the quiet period
+		w.transfers.observe(s, now)
+		w.scanDuration += time.Since(now)
+	}
+
 	isFirstError := v.kind == reportError && w.Latest().Tree.Digest == ""
 	if v.kind == scanAgain || isFirstError || s.resolved == "" {
 		return v
@@ -221,8 +228,16 @@ func (w *Watcher) awaitRsync(s *scan, now time.Time, v decision) decision {
 
 	isComplete := w.debouncer.swap != nil || w.debouncer.isDeclaredComplete(s)
 	found := w.transfers.running(s, now, isComplete)
+	if found != nil && found.ended && (isComplete || !w.replacesDocuments(s)) {
+		w.transfers.dismiss(now)
+		found = w.transfers.running(s, now, isComplete)
+	}
+
 	if found == nil {
 		return v
+	}
+	if found.ended {
+		return decision{scanAgain, pollInterval(w.scanDuration), found.what}
 	}
 
 	// A slow transfer is no problem while it makes progress.
@@ -230,6 +245,17 @@ func (w *Watcher) awaitRsync(s *scan, now time.Time, v decision) decision {
 		w.dirtySince = found.active
 	}
 	return decision{scanAgain, max(w.debouncer.retryInterval(), 10*time.Since(now)), "a tool is writing: " + found.what}
+}
+
+// replacesDocuments reports whether a tree was accepted, and a scan may have other documents.
+func (w *Watcher) replacesDocuments(s *scan) bool {
+	accepted := w.Latest().Tree.Digest
+	if accepted == "" || s.err != nil {
+		return false
+	}
+
+	tree, err := w.reader.read(w.o.Root, s)
+	return err != nil || tree.Digest != accepted
 }
 
 // scan scans the directory and updates the watches. It repeats that until no

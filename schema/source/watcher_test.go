@@ -153,7 +153,7 @@ func TestWriteAfterReadNow(t *testing.T) {
 	for range 5 {
 		w.ReadNow()
 		var now unix.Timespec
-		must(t, unix.ClockGettime(unix.CLOCK_REALTIME_COARSE, &now))
+		must(t, unix.ClockGettime(fileClock, &now))
 
 		d := debouncer{completeAt: <-w.readNow}
 		if d.isDeclaredComplete(&scan{newest: entry{stamp: stamp{ctime: now.Nano()}}}) {
