@@ -96,7 +96,8 @@ func (t *transfers) running(s *scan, now time.Time, isComplete bool) *sign {
 
 	t.observe(s, now)
 	for _, r := range slices.SortedFunc(maps.Keys(t.active), func(a, b receiver) int { return a.pid - b.pid }) {
-		process := sign{what: fmt.Sprintf("rsync runs as process %d", r.pid), active: t.active[r], alive: true}
+		what := fmt.Sprintf("rsync runs as process %d; if it hangs, push again, and then end it", r.pid)
+		process := sign{what: what, active: t.active[r], alive: true}
 		if process.holds(now, written) {
 			t.firstFile = time.Time{}
 			return &process

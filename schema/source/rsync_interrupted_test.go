@@ -152,3 +152,20 @@ func TestOtherProgramIsNotInterrupted(t *testing.T) {
 	must(t, os.Remove(f.Name()))
 	waitForFiles(t, w, halfRenamed)
 }
+
+// The second watcher stands for a restart of the daemon, which does not know how long the first transfer has hung.
+func TestPushBesideAHungRsync(t *testing.T) {
+	for name, flags := range map[string][]string{"plain": plainFlags, "manual": manualFlags} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			p := newPush(t, "large.txt", flags)
+			w := p.watched(t)
+
+			p.stall(t)
+			p.complete(t, flags...)
+
+			waitForFiles(t, w, afterRename)
+			waitForFiles(t, follow(t, Options{Root: p.root}), afterRename)
+		})
+	}
+}

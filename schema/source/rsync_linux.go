@@ -43,9 +43,15 @@ func findReceivers() []receiver {
 			continue
 		}
 
+		// The receiver of a lost connection stays for hours. A later push with --delete removes its file, and takes its place.
+		file, isDeleted := incomingFile(pid)
+		if isDeleted {
+			continue
+		}
+
 		number, _ := strconv.Atoi(pid)
 		progress := ioCounters(pid) + ioCounters(parent)
-		found = append(found, receiver{pid: number, folder: folder, file: incomingFile(pid), progress: progress})
+		found = append(found, receiver{pid: number, folder: folder, file: file, progress: progress})
 	}
 	return found
 }
@@ -80,24 +86,25 @@ func workingDirectory(pid string) string {
 var tempDirFlag = regexp.MustCompile(`\x00(--temp-dir|-[A-Za-z]*T)`)
 
 // incomingFile returns the real path of the temporary file that a receiver has open, or "".
-func incomingFile(pid string) string {
+func incomingFile(pid string) (file string, isDeleted bool) {
 	if args, _ := os.ReadFile(path.Join("/proc", pid, "cmdline")); tempDirFlag.Match(args) {
-		return ""
+		return "", false
 	}
 
 	descriptors, _ := os.ReadDir(path.Join("/proc", pid, "fd"))
 	for _, fd := range descriptors {
-		name, _ := os.Readlink(path.Join("/proc", pid, "fd", fd.Name()))
+		target, _ := os.Readlink(path.Join("/proc", pid, "fd", fd.Name()))
+		name, isDeleted := strings.CutSuffix(target, " (deleted)")
 		if !temporaryName.MatchString(path.Base(name)) {
 			continue
 		}
 
 		// The link's permissions show the access mode. rsync opens a final file, such as .env.sample, only to read or to write.
 		if info, err := fd.Info(); err == nil && info.Mode()&0o600 == 0o600 {
-			return name
+			return name, isDeleted
 		}
 	}
-	return ""
+	return "", false
 }
 
 // mayWrite reports whether a process works in a folder of this one, and has a user who may write there. In a container, the
