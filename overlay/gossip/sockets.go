@@ -93,8 +93,19 @@ func (s sockets) WriteTo(packet []byte, address string) (time.Time, error) {
 // DialTimeout implements memberlist.Transport. Other nodes accept only the address
 // that they know, and this host may have several.
 func (s sockets) DialTimeout(address string, timeout time.Duration) (net.Conn, error) {
-	d := net.Dialer{Timeout: timeout, LocalAddr: &net.TCPAddr{IP: s.tcp.Addr().(*net.TCPAddr).IP}}
+	d := net.Dialer{Timeout: timeout, LocalAddr: &net.TCPAddr{IP: s.tcp.Addr().(*net.TCPAddr).IP}, Control: limitSegments}
 	return d.Dial("tcp", address)
+}
+
+// maxSegment keeps the packets of a stream within 1,200 bytes, also with IPv6.
+const maxSegment = 1140
+
+// limitSegments makes both ends of a stream send small packets. Gossip does not use the routes that follow a measured
+// MTU, so a line that silently drops large packets would keep peers on an old record of a node.
+func limitSegments(_, _ string, raw syscall.RawConn) error {
+	return raw.Control(func(fd uintptr) {
+		_ = syscall.SetsockoptInt(int(fd), syscall.IPPROTO_TCP, syscall.TCP_MAXSEG, maxSegment) // most lines work without it
+	})
 }
 
 // receive passes packets to handle until the socket is closed.
