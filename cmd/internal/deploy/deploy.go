@@ -110,12 +110,14 @@ type Status struct {
 	Broken string `json:"broken,omitempty"`
 	// Error is set in the phases Refused and Failed, and while Broken is.
 	Error Error `json:"error,omitzero"`
-	// WaitsFor describes the container that a turn waits for, if there is one.
+	// WaitsFor describes what keeps a preparation or a turn waiting, such as a build or a container.
 	WaitsFor string `json:"waitsFor,omitempty"`
 	// Images has the image of each service's containers as the compose file names it, by service.
 	Images map[string]string `json:"images,omitempty"`
 	// Kept are the committed files that were changed only on the host.
 	Kept []string `json:"kept,omitempty"`
+	// Warnings say what may not run as its author means it. They stop nothing.
+	Warnings []Error `json:"warnings,omitempty"`
 }
 
 // Error is a failure with its remedy. Each is one line.

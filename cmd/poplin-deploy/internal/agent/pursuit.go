@@ -299,6 +299,7 @@ func (p *pursuit) publish(ctx context.Context, phase deploy.Phase) bool {
 	p.status.Error = failure
 	p.status.Images = p.condition.Images
 	p.status.Kept = p.condition.Kept
+	p.status.Warnings = p.condition.Warnings
 	p.announceGoal()
 
 	if ctx.Err() != nil {

@@ -31,9 +31,10 @@ const (
 type Condition struct {
 	// IsFresh says that containers are new, and should be watched more often.
 	IsFresh bool
-	// Images and Kept are those of deploy.Status.
-	Images map[string]string
-	Kept   []string
+	// Images, Kept and Warnings are those of deploy.Status.
+	Images   map[string]string
+	Kept     []string
+	Warnings []deploy.Error
 }
 
 // watcher is the memory of Watch.
