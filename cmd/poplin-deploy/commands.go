@@ -48,9 +48,19 @@ func (o *options) apply(ctx context.Context, name string, r project.Request, out
 
 		switch status.Phase {
 		case deploy.OK:
+			writeWarnings(out, status.Warnings)
 			return nil
 		case deploy.Refused, deploy.Failed:
 			return status.Error
+		}
+	}
+}
+
+func writeWarnings(out io.Writer, warnings []deploy.Error) {
+	for _, w := range warnings {
+		fmt.Fprintln(out, "warning:", w.What)
+		if w.Remedy != "" {
+			fmt.Fprintln(out, "  remedy:", w.Remedy)
 		}
 	}
 }

@@ -19,6 +19,7 @@ func TestCommands(t *testing.T) {
 		{Name: schema.Name{Namespace: "a", Name: "blog"}, Phase: deploy.Refused, Error: deploy.Error{What: "no image", Remedy: "correct it"}},
 		{Name: schema.Name{Namespace: "a", Name: "shop"}, Phase: deploy.Failed},
 		{Name: schema.Name{Namespace: "default", Name: "shop"}, Phase: deploy.OK},
+		{Name: schema.Name{Namespace: "a", Name: "wiki"}, Phase: deploy.OK, Warnings: []deploy.Error{{What: "no source", Remedy: "commit it"}}},
 	}}
 
 	listener, err := net.Listen("unix", filepath.Join(dir, deploy.Program+".sock"))
@@ -35,6 +36,7 @@ func TestCommands(t *testing.T) {
 		want string
 	}{
 		{"apply shop", 0, "default/shop: ok"},
+		{"apply wiki", 0, "warning: no source\n  remedy: commit it"},
 		{"apply a/shop", exitFailed, "a/shop: failed"},
 		{"adopt blog", exitFailed, "no image\n  remedy: correct it"},
 		{"apply", exitUsage, "--help"},

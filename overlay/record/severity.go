@@ -230,6 +230,7 @@ var table = map[ProblemCode]struct {
 	// Compose projects.
 	"project-refused":      {level: serious},
 	"project-failed":       {level: serious},
+	"project-warning":      {level: warning},
 	"deployer-stuck":       {level: serious},
 	"deployer-down":        {level: serious},
 	"deployer-missing":     {level: warning},

@@ -40,7 +40,7 @@ type ProjectHost struct {
 	State    ProjectState `json:"state"`
 	// Commit is the full ID of the commit to which State refers.
 	Commit string `json:"commit,omitempty"`
-	// WaitsFor says what keeps a waiting host from its turn, or which container a turn waits for.
+	// WaitsFor says what keeps the host from its next step, such as a build, another host or a container.
 	WaitsFor string `json:"waitsFor,omitempty"`
 	// Error stays after a failure until the project works again, so it may be that of an earlier commit.
 	Error  string `json:"error,omitempty"`
@@ -49,6 +49,14 @@ type ProjectHost struct {
 	Images map[string]string `json:"images,omitempty"`
 	// Kept are the committed files that were changed only on the host.
 	Kept []string `json:"kept,omitempty"`
+	// Warnings stop nothing, so a project that has some can be ok.
+	Warnings []ProjectWarning `json:"warnings,omitempty"`
+}
+
+// ProjectWarning says what may not run as the author of a project means it.
+type ProjectWarning struct {
+	What   string `json:"what"`
+	Remedy string `json:"remedy,omitempty"`
 }
 
 // ProjectState is how far a project is on a host. Later releases may add states.

@@ -65,10 +65,8 @@ func writeProjects(w io.Writer, projects []api.Project) error {
 
 	for _, p := range projects {
 		for _, n := range notesOn(p.Hosts) {
-			printf(t, "\n%s on %s: %s\n", p.Name, view.JoinNames(n.nodes), n.text)
-			if n.remedy != "" {
-				printf(t, "  Remedy: %s\n", n.remedy)
-			}
+			fmt.Fprintln(t)
+			n.write(t, p)
 		}
 	}
 	return t.Flush()
@@ -99,6 +97,13 @@ type hostNote struct {
 	nodes        []string
 }
 
+func (n hostNote) write(w io.Writer, p api.Project) {
+	printf(w, "%s on %s: %s\n", p.Name, view.JoinNames(n.nodes), n.text)
+	if n.remedy != "" {
+		printf(w, "  Remedy: %s\n", n.remedy)
+	}
+}
+
 // notesOn returns what the table has no room for, each remark once.
 func notesOn(hosts []api.ProjectHost) (notes []hostNote) {
 	add := func(node, text, remedy string) {
@@ -115,6 +120,9 @@ func notesOn(hosts []api.ProjectHost) (notes []hostNote) {
 		}
 		if h.WaitsFor != "" {
 			add(h.Node, "waits for "+h.WaitsFor, "")
+		}
+		for _, w := range h.Warnings {
+			add(h.Node, "warning: "+w.What, w.Remedy)
 		}
 		if len(h.Kept) > 0 {
 			add(h.Node, "keeps files that were changed on the host: "+strings.Join(h.Kept, ", "), "")

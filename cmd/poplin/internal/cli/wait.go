@@ -68,7 +68,7 @@ func newWaitCommand() *cobra.Command {
 			client := api.NewClient(runDir)
 			if args[0] == "deployed" {
 				w := deployWait{revision: commit, names: args[1:]}
-				return withCode(exitRuntime, w.run(ctx, &syncWait{client: client, dir: syncDir}))
+				return withCode(exitRuntime, w.run(ctx, &syncWait{client: client, dir: syncDir}, c.ErrOrStderr()))
 			}
 			if args[0] == "synced" && len(args) == 1 {
 				w := syncWait{client: client, dir: syncDir, all: all, awaitsCorrection: c.Flags().Changed("timeout"), log: c.ErrOrStderr()}

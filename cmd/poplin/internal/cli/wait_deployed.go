@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"slices"
 	"strings"
 	"time"
@@ -39,7 +40,7 @@ type shortfall struct {
 }
 
 // run waits until all hosts run the commit. fetch finds the newest one.
-func (w deployWait) run(ctx context.Context, fetch *syncWait) error {
+func (w deployWait) run(ctx context.Context, fetch *syncWait, stderr io.Writer) error {
 	if s, err := fetch.client.BriefStatus(ctx); err == nil && s.Ready && s.Sync == nil {
 		return errors.New("this node does not use `poplin sync`, so it knows no commits; run the command on a node that does")
 	}
@@ -63,6 +64,7 @@ func (w deployWait) run(ctx context.Context, fetch *syncWait) error {
 
 		switch {
 		case missing.text == "":
+			w.writeWarnings(stderr, projects)
 			return nil
 		case !missing.isFinal:
 			lastHope = time.Now()
@@ -72,6 +74,21 @@ func (w deployWait) run(ctx context.Context, fetch *syncWait) error {
 
 		if !wake.Wait(ctx, time.After(projectsInterval)) {
 			return fmt.Errorf("timed out: %s", missing.text)
+		}
+	}
+}
+
+// writeWarnings prints the warnings of the awaited projects.
+func (w deployWait) writeWarnings(out io.Writer, list api.Projects) {
+	projects, _ := w.choose(list.Projects)
+	for _, p := range projects {
+		var hosts []api.ProjectHost
+		for _, h := range p.Hosts {
+			hosts = append(hosts, api.ProjectHost{Node: h.Node, Warnings: h.Warnings})
+		}
+
+		for _, n := range notesOn(hosts) {
+			n.write(out, p)
 		}
 	}
 }

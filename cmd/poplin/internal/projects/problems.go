@@ -85,7 +85,7 @@ func (d *deployer) problem() (none record.Problem) {
 	return none
 }
 
-// problems have the digest in their subjects: all hosts share one alert, and the next bad commit gets another.
+// problems that alert have the digest in their subjects: all hosts share one alert, and the next bad commit gets another.
 func (p *project) problems() (out []record.Problem) {
 	s := p.status
 	version := func(digest string) string { return fmt.Sprintf("%s#%08x", s.Name, versionOf(s.Name, digest)) }
@@ -107,6 +107,17 @@ func (p *project) problems() (out []record.Problem) {
 			Code: "project-refused", Subject: "project " + version(s.Digest),
 			What:   fmt.Sprintf("project %s is refused, and nothing was stopped: %s", s.Name, p.refusal.What),
 			Remedy: cmp.Or(p.refusal.Remedy, commitRemedy),
+		}.WithSeverity())
+	}
+
+	if warnings := warningsOf(s); len(warnings) > 0 {
+		what := fmt.Sprintf("project %s: %s", s.Name, warnings[0].What)
+		if len(warnings) > 1 {
+			what += fmt.Sprintf(" (and %d more; see `poplin status projects`)", len(s.Warnings)-1)
+		}
+
+		out = append(out, record.Problem{
+			Code: "project-warning", Subject: "project " + s.Name.String(), What: what, Remedy: cmp.Or(warnings[0].Remedy, commitRemedy),
 		}.WithSeverity())
 	}
 	return out

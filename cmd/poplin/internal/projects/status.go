@@ -22,8 +22,10 @@ const (
 	freshFor      = 400 * time.Millisecond
 
 	// Limits for each project in an answer. Gossip drops streams of more than 1 MiB.
-	maxKept  = 20
-	maxError = 1000
+	maxKept     = 20
+	maxError    = 1000
+	maxWarnings = 5
+	maxWarning  = 400
 )
 
 // statusAnswer describes the projects of one host.
@@ -74,6 +76,7 @@ func (p *Projects) answerStatus() *statusAnswer {
 		}
 
 		host.Images = s.Images
+		host.Warnings = warningsOf(s)
 		host.Kept = s.Kept
 		if n := len(s.Kept) - maxKept; n > 0 {
 			host.Kept = append(slices.Clone(s.Kept[:maxKept]), fmt.Sprintf("and %d more", n))
@@ -81,6 +84,17 @@ func (p *Projects) answerStatus() *statusAnswer {
 		a.Projects[name] = host
 	}
 	return a
+}
+
+// warningsOf returns the warnings of a project within the limits.
+func warningsOf(s deploy.Status) (out []api.ProjectWarning) {
+	for i, w := range s.Warnings {
+		if i == maxWarnings {
+			return append(out, api.ProjectWarning{What: fmt.Sprintf("and %d more", len(s.Warnings)-i)})
+		}
+		out = append(out, api.ProjectWarning{What: fmt.Sprintf("%.*s", maxWarning, w.What), Remedy: fmt.Sprintf("%.*s", maxWarning, w.Remedy)})
+	}
+	return out
 }
 
 // obstacleOf returns the obstacle of the host, if a project has work to do.

@@ -316,6 +316,12 @@ interface ApiProjectHost {
   remedy?: string;
   images?: Record<string, string>;
   kept?: string[];
+  warnings?: ApiProjectWarning[];
+}
+
+interface ApiProjectWarning {
+  what: string;
+  remedy?: string;
 }
 
 interface ApiProjects {

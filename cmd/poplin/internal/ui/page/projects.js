@@ -79,6 +79,7 @@ function details(host) {
     host.error,
     host.remedy && `Remedy: ${host.remedy}`,
     host.waitsFor && `waits for ${host.waitsFor}`,
+    ...(host.warnings ?? []).flatMap((w) => [`Warning: ${w.what}`, w.remedy && `Remedy: ${w.remedy}`]),
     host.kept && `keeps files that were changed on the host: ${host.kept.join(", ")}`,
     !host.selected && "the documents no longer select this node",
     host.drained && "the node is drained",
