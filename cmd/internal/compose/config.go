@@ -6,8 +6,6 @@ package compose
 
 import (
 	"errors"
-	"iter"
-	"slices"
 	"strings"
 	"time"
 
@@ -29,6 +27,11 @@ type Service struct {
 	Image, Platform string
 	PullPolicy      string `yaml:"pull_policy"`
 	Build           *Build
+	Provider        struct{ Type string }
+
+	PreStart  []Hook `yaml:"pre_start"`
+	PostStart []Hook `yaml:"post_start"`
+	PreStop   []Hook `yaml:"pre_stop"`
 
 	Labels      map[string]string
 	Command     []string
@@ -60,6 +63,9 @@ type Service struct {
 // Build has the inputs of an image.
 type Build struct {
 	Context, Dockerfile string
+	DockerfileInline    string `yaml:"dockerfile_inline"`
+	Args                map[string]string
+	Tags                []string
 	AdditionalContexts  map[string]string `yaml:"additional_contexts"`
 	Secrets             []struct{ Source string }
 }
@@ -179,11 +185,9 @@ func Parse(output, from, to string) (*Config, error) {
 
 // Text returns the YAML below some keys, or "" if they are missing.
 func (c *Config) Text(keys ...string) string {
-	node := c.tree
-	for _, key := range keys {
-		if node = child(node, key); node == nil {
-			return ""
-		}
+	node := lookup(c.tree, keys...)
+	if node == nil {
+		return ""
 	}
 
 	text, _ := yaml.Marshal(node) // a parsed tree can be written
@@ -204,18 +208,25 @@ func (c *Config) SetList(service string, texts []string, keys ...string) {
 	*c.field(service, keys) = list
 }
 
-// Delete removes fields of a service.
-func (c *Config) Delete(service string, keys ...string) {
-	node := c.field(service, nil)
+// Unset takes back a Set in a section of a service, also after Text and Parse. It knows the edit by its quotes.
+// A field that Set has overwritten keeps its text.
+func (c *Config) Unset(service, section, key string) {
+	parent := lookup(c.tree, "services", service)
+	node := lookup(parent, section)
 
-	var rest []*yaml.Node
-	for pair := range slices.Chunk(node.Content, 2) {
-		if !slices.Contains(keys, pair[0].Value) {
-			rest = append(rest, pair...)
-		}
+	if hasQuotedKey(node, key) {
+		deleteKeys(node, key)
+	} else if value := lookup(node, key); value != nil {
+		value.Style = 0
 	}
-	node.Content = rest
+
+	if hasQuotedKey(parent, section) && len(node.Content) == 0 {
+		deleteKeys(parent, section)
+	}
 }
+
+// Delete removes fields of a service.
+func (c *Config) Delete(service string, keys ...string) { deleteKeys(c.field(service, nil), keys...) }
 
 // field returns a field of a service, and creates it if it is missing.
 func (c *Config) field(service string, keys []string) *yaml.Node {
@@ -227,42 +238,4 @@ func (c *Config) field(service string, keys []string) *yaml.Node {
 		node = child(node, key)
 	}
 	return node
-}
-
-func scalar(text string) *yaml.Node {
-	return &yaml.Node{Kind: yaml.ScalarNode, Style: yaml.DoubleQuotedStyle, Value: text}
-}
-
-// child returns the value of a key in a mapping, or nil.
-func child(node *yaml.Node, key string) *yaml.Node {
-	if node.Kind != yaml.MappingNode {
-		return nil
-	}
-
-	for pair := range slices.Chunk(node.Content, 2) {
-		if pair[0].Value == key {
-			return pair[1]
-		}
-	}
-	return nil
-}
-
-// descendants yields a node and all nodes below it, each once. It follows aliases. root may be nil.
-func descendants(root *yaml.Node) iter.Seq[*yaml.Node] {
-	return func(yield func(*yaml.Node) bool) {
-		seen := map[*yaml.Node]bool{nil: true}
-
-		for queue := []*yaml.Node{root}; len(queue) > 0; queue = queue[1:] {
-			node := queue[0]
-			if seen[node] {
-				continue
-			}
-			if !yield(node) {
-				return
-			}
-
-			seen[node] = true
-			queue = append(append(queue, node.Alias), node.Content...)
-		}
-	}
 }
