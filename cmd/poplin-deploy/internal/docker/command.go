@@ -34,6 +34,23 @@ type CommandError struct{ Message string }
 
 func (e *CommandError) Error() string { return e.Message }
 
+// HookError is the failure of a service's hook, without its output.
+type HookError string
+
+func (e HookError) Error() string { return string(e) }
+
+// failedHook matches the start of compose's error for a hook. The rest is the hook's output.
+var failedHook = regexp.MustCompile(`(pre_start\[\d+\]|hook) exited with (?:code|status) (\d+)`)
+
+// hookError returns the HookError in the output of `docker compose up`, or nil.
+func hookError(stderr string) error {
+	match := failedHook.FindStringSubmatch(stderr)
+	if match == nil {
+		return nil
+	}
+	return HookError("its hook " + strings.Replace(match[1], "hook", "post_start", 1) + " has exited with code " + match[2])
+}
+
 // Run runs the program docker in a directory. The standard input is empty, so each question is answered with no.
 func (*Client) Run(ctx context.Context, dir string, args ...string) (Output, error) {
 	var stdout, stderr bytes.Buffer
@@ -56,6 +73,8 @@ func (*Client) Run(ctx context.Context, dir string, args ...string) (Output, err
 		return out, nil
 	case ctx.Err() != nil:
 		return out, context.Cause(ctx)
+	case slices.Contains(args, "up") && hookError(out.Stderr) != nil:
+		return out, hookError(out.Stderr)
 	case cause(out.Stderr) == "":
 		return out, err
 	}

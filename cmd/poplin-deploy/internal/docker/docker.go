@@ -28,6 +28,7 @@ const (
 	ServiceLabel = "com.docker.compose.service"
 	DirLabel     = "com.docker.compose.project.working_dir"
 	FilesLabel   = "com.docker.compose.project.config_files"
+	HookLabel    = "com.docker.compose.hook"
 	oneOffLabel  = "com.docker.compose.oneoff"
 )
 
@@ -40,13 +41,14 @@ type Container struct {
 	State        State
 	Mounts       []Mount
 	Config       struct {
-		Image, Hostname string
-		Env, Cmd        []string
-		Labels          map[string]string
+		Image, Hostname, User string
+		Env, Cmd              []string
+		Labels                map[string]string
 	}
 	HostConfig struct {
-		NetworkMode  string
-		PortBindings map[string][]Binding // as they were requested
+		NetworkMode, IpcMode, PidMode string
+		RestartPolicy                 struct{ Name string }
+		PortBindings                  map[string][]Binding // as they were requested
 	}
 	NetworkSettings struct {
 		Networks map[string]Endpoint
@@ -110,24 +112,6 @@ func (c Container) Runs() bool { return c.State.Status == Running }
 // Succeeded reports whether the container has ended with exit code 0.
 func (c Container) Succeeded() bool { return c.State.Status == Exited && c.State.ExitCode == 0 }
 
-// Image has the fields of `docker image inspect` that the deployer needs.
-type Image struct {
-	ID          string
-	RepoTags    []string
-	RepoDigests []string // empty if no registry has delivered the image
-	Config      struct {
-		Volumes     map[string]struct{}
-		Healthcheck Healthcheck
-	}
-}
-
-// Healthcheck is the health check of an image.
-type Healthcheck struct {
-	Test                                 []string
-	Retries                              int
-	Interval, StartPeriod, StartInterval time.Duration
-}
-
 // Resource is a network or a volume.
 type Resource struct {
 	ID, Name string
@@ -146,7 +130,7 @@ func NewClient() *Client {
 	return &Client{http.Client{Transport: &http.Transport{DialContext: dial}, Timeout: 2 * time.Minute}}
 }
 
-// Containers returns the containers of a compose project, or all for "". It leaves out those of `docker compose run`.
+// Containers returns the containers of a compose project, or all for "". It leaves out those of hooks and `docker compose run`.
 func (c *Client) Containers(ctx context.Context, project string) ([]Container, error) {
 	query := url.Values{"all": {"1"}}
 	if project != "" {
@@ -159,9 +143,9 @@ func (c *Client) Containers(ctx context.Context, project string) ([]Container, e
 
 	var out []Container
 	for _, entry := range listed {
-		container, err := get[Container](ctx, c, "/containers/"+entry.ID+"/json", nil)
+		container, err := c.Container(ctx, entry.ID)
 		switch {
-		case err == nil && container.Config.Labels[oneOffLabel] != "True":
+		case err == nil && container.Config.Labels[oneOffLabel] != "True" && container.Config.Labels[HookLabel] == "":
 			out = append(out, container)
 		case err != nil && !errors.Is(err, fs.ErrNotExist):
 			return nil, err
@@ -170,13 +154,21 @@ func (c *Client) Containers(ctx context.Context, project string) ([]Container, e
 	return out, nil
 }
 
+// Container returns the container with a name or an ID.
+func (c *Client) Container(ctx context.Context, name string) (Container, error) {
+	return get[Container](ctx, c, "/containers/"+name+"/json", nil)
+}
+
 // Image returns the image with a reference or an ID.
 func (c *Client) Image(ctx context.Context, name string) (Image, error) {
 	return get[Image](ctx, c, "/images/"+name+"/json", nil)
 }
 
-// Images returns the IDs and tags of the images whose references match a pattern.
+// Images returns the IDs and tags of the images whose references match a pattern, or of all for "".
 func (c *Client) Images(ctx context.Context, pattern string) ([]Image, error) {
+	if pattern == "" {
+		return get[[]Image](ctx, c, "/images/json", url.Values{"all": {"1"}})
+	}
 	return get[[]Image](ctx, c, "/images/json", url.Values{"filters": {fmt.Sprintf(`{"reference":[%q]}`, pattern)}})
 }
 

@@ -82,6 +82,8 @@ type Preview struct {
 	Deleted []string
 	// Released are the files that the host has changed and git has deleted. They stay, and belong to the host from then on.
 	Released []string
+	// Missing are the files that the host has deleted and git has not changed. It would write them again.
+	Missing []string
 }
 
 // Check returns the refusal that Update would, and writes nothing. It also refuses to keep a file in strict.
@@ -113,7 +115,20 @@ func (d Dir) Check(want List, strict []string) (Preview, error) {
 			return Preview{}, refuse("the compose file "+dir.path(name)+" was changed on this host", remedyForChange)
 		}
 	}
-	return Preview{Kept: p.kept, Deleted: p.obsolete, Released: p.released}, nil
+	return Preview{Kept: p.kept, Deleted: p.obsolete, Released: p.released, Missing: p.missing}, nil
+}
+
+// Surrender lets the next Update replace a file that the host has changed, if it still has this content.
+func (d Dir) Surrender(name string, content []byte) error {
+	in, err := d.load()
+	entry, wasWritten := in.Files[name]
+	if err != nil || !wasWritten {
+		return err
+	}
+
+	entry.ID = textIDs(string(content))[0]
+	in.Files[name] = entry
+	return d.save(in)
 }
 
 // leadsTo reports whether a path is another one, or a link to it.

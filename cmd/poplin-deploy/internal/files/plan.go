@@ -58,6 +58,7 @@ type plan struct {
 	removable map[string]bool // the obsolete and the temporary files
 
 	kept     []string
+	missing  []string // see Preview
 	released []string // see Preview
 	obsolete []string // files to remove
 	emptied  []string // directories whose place a file takes; children come first
@@ -157,6 +158,9 @@ func (p *plan) addWanted(name string) error {
 		return err
 	case obstacle == "":
 		p.writes = append(p.writes, w)
+		if f.info == nil && want == written {
+			p.missing = append(p.missing, name)
+		}
 	case want == written:
 		p.kept = append(p.kept, name)
 	case wasWritten && obstacle == name:

@@ -11,10 +11,16 @@ import (
 
 // findAffected sets Plan.Exposed and Plan.Stale. A digest cannot tell these: it says how a container was made, and not what has
 // happened around it since.
-func (p *preparation) findAffected(plan *Plan) {
+func (p *preparation) findAffected(ctx context.Context, plan *Plan) {
 	running := filter(p.own(), docker.Container.Runs)
 	plan.Exposed = ids(filter(running, p.isExposed))
 	plan.Stale = slices.Clone(plan.Exposed)
+
+	for _, c := range running {
+		if _, fate := p.lostNamespace(ctx, c); fate != "" {
+			plan.Stale = append(plan.Stale, c.ID)
+		}
+	}
 
 	losesAddress := map[string]bool{}
 	for _, s := range filter(plan.Services, func(s Service) bool { return s.Kind != Job }) {

@@ -129,6 +129,9 @@ func (t *turn) judge(s Service, containers []docker.Container, pods map[string]d
 
 	// The new version of a server does not become a job by ending.
 	mayEnd := s.Kind == Job || (s.Kind == Either && cmp.Or(t.state.Proven[s.Name], s.Digest) == s.Digest)
+	isNew := slices.ContainsFunc(t.started, func(other Service) bool { return other.Name == s.Name })
+	mayEnd = mayEnd && (isNew || !slices.ContainsFunc(containers, t.hasRunTooLong))
+
 	if mayEnd && len(filter(containers, docker.Container.Succeeded)) == len(containers) {
 		t.recordCompletion(s)
 		return true, nil
@@ -235,6 +238,10 @@ func (p *Project) failure(s Service, c docker.Container, fault string) deploy.Er
 	}
 	if c.Succeeded() && !s.AlwaysRestarts {
 		e.Remedy = "if it is meant to end, add it to spec.jobs. Otherwise " + e.Remedy
+	}
+
+	if cause := cmp.Or(p.missingFile(c), p.closedDirectory(c, hasOnlyPlaceholder), p.closedDirectory(c, exists)); cause.What != "" {
+		e.Remedy += ". A possible cause: " + cause.What + "; " + cause.Remedy
 	}
 	return e
 }

@@ -47,6 +47,16 @@ func (p *preparation) checkServices() error {
 	}
 
 	for name, s := range p.services() {
+		if s.Provider.Type != "" {
+			return deploy.Error{
+				What:   "service " + name + " has a provider, and the deployer runs only containers",
+				Remedy: "set that resource up on the host, and put its variables into .env",
+			}
+		}
+		if slices.ContainsFunc(s.PreStart, func(h compose.Hook) bool { return h.PerReplica }) {
+			return deploy.Error{What: "compose cannot run the hook pre_start of service " + name + " for each replica", Remedy: "remove per_replica"}
+		}
+
 		if obstacle := p.singleInstance(name); s.StartsFirst() && obstacle != "" {
 			return deploy.Error{
 				What:   fmt.Sprintf("service %s cannot run twice for start-first, because it has %s", name, obstacle),
@@ -103,7 +113,7 @@ func (p *preparation) resources() (out []resource) {
 		for _, key := range slices.Sorted(maps.Keys(wanted)) {
 			r := wanted[key]
 			out = append(out, resource{
-				kind: kind, name: r.Name, definition: digest(p.config.Text(kind+"s", key)),
+				kind: kind, name: r.Name, definition: p.identify(func(text printer) string { return digest(text(kind+"s", key)) }),
 				external: r.External, exists: hasResource(existing, r.Name), pools: r.IPAM.Config,
 			})
 		}

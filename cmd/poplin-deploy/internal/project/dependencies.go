@@ -53,19 +53,30 @@ func (p *preparation) addDependency(name, other string) {
 }
 
 // withDependencies returns services and all that they depend on, each after its dependencies.
-func (p *preparation) withDependencies(services ...string) (names []string) {
+func (p *preparation) withDependencies(services ...string) []string {
+	hasContainers := func(name string) bool {
+		s, isActive := p.config.Services[name]
+		return isActive && s.Replicas() != 0
+	}
+
+	return inOrder(filter(services, hasContainers), func(name string) []string {
+		return filter(slices.Sorted(maps.Keys(p.config.Services[name].DependsOn)), hasContainers)
+	})
+}
+
+// inOrder returns services and all that they need, each after its needs unless those form a cycle.
+func inOrder(services []string, needs func(service string) []string) (names []string) {
 	seen := map[string]bool{}
 
 	var visit func(name string)
 	visit = func(name string) {
-		s, isActive := p.config.Services[name]
-		if seen[name] || !isActive || s.Replicas() == 0 {
+		if seen[name] {
 			return
 		}
 		seen[name] = true
 
-		for _, dependency := range slices.Sorted(maps.Keys(s.DependsOn)) {
-			visit(dependency)
+		for _, other := range needs(name) {
+			visit(other)
 		}
 		names = append(names, name)
 	}

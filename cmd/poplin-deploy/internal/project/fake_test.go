@@ -195,6 +195,15 @@ func (f *fake) Containers(ctx context.Context, project string) (out []docker.Con
 	return out, ctx.Err()
 }
 
+func (f *fake) Container(_ context.Context, name string) (docker.Container, error) {
+	for _, c := range f.containers {
+		if c.ID == name || c.Name == name {
+			return c.Container, nil
+		}
+	}
+	return docker.Container{}, fs.ErrNotExist
+}
+
 func (f *fake) Image(_ context.Context, name string) (docker.Image, error) {
 	if name == "typo" {
 		return docker.Image{}, fs.ErrNotExist
@@ -278,6 +287,10 @@ func (f *fake) up(args []string) {
 		c := f.add(service, s.Image, f.dir().Path)
 		c.Name = cmp.Or(s.ContainerName, c.Name)
 		maps.Copy(c.Config.Labels, s.Labels)
+		c.HostConfig.RestartPolicy.Name = s.Restart
+		if owner, err := f.Container(f.t.Context(), strings.TrimPrefix(s.NetworkMode, "container:")); err == nil {
+			c.HostConfig.NetworkMode = "container:" + owner.ID
+		}
 
 		for _, m := range s.Volumes {
 			name := fmt.Sprintf("%064x", f.serial)

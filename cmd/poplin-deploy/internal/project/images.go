@@ -7,10 +7,8 @@ import (
 	"fmt"
 	"io/fs"
 	"maps"
-	"os"
-	"path/filepath"
+	"path"
 	"slices"
-	"strconv"
 	"strings"
 
 	"github.com/poplin-net/poplin/cmd/internal/compose"
@@ -18,36 +16,37 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/docker"
 )
 
-// tagRepository keeps the images of projects from `docker image prune`. No registry can have that name.
-const tagRepository = "poplin.invalid/kept"
-
-// keptTurns is the number of successful turns with different images whose images stay: the current one and the previous one.
-const keptTurns = 2
-
-// image is the image of a service.
+// image is an image that the project pulls or builds.
 type image struct {
 	docker.Image
-	reference string // as the compose file names it
-	key       string // in Plan.Images
+	reference  string // as the compose file names it
+	key        string // in Plan.Images
+	isNewBuild bool
 }
 
-// images returns the image of each service. A reference keeps the image that it had in an earlier turn, so `latest` does not
+// images returns the images by their references. A reference keeps the image that it had in an earlier turn, so `latest` does not
 // move by itself, and a revert restores what ran before.
 func (p *preparation) images(ctx context.Context) (map[string]image, error) {
-	byReference, err := p.builtImages(ctx)
+	out, err := p.builtImages(ctx)
 	if err != nil {
 		return nil, err
 	}
 
-	out := map[string]image{}
+	// The services come first, so that the platform and the pull policy of an image are those of a service that runs it.
+	var own, extra []compose.Service
 	for name, s := range p.services() {
-		reference := p.reference(name)
-		if _, ok := byReference[reference]; !ok {
-			if byReference[reference], err = p.pulledImage(ctx, s); err != nil {
+		own = append(own, compose.Service{Image: p.reference(name), Platform: s.Platform, PullPolicy: s.PullPolicy})
+		for _, reference := range p.extraReferences(name) {
+			extra = append(extra, compose.Service{Image: reference, PullPolicy: s.PullPolicy})
+		}
+	}
+
+	for _, s := range append(own, extra...) {
+		if _, ok := out[s.Image]; !ok {
+			if out[s.Image], err = p.pulledImage(ctx, s); err != nil {
 				return nil, err
 			}
 		}
-		out[name] = byReference[reference]
 	}
 	return out, nil
 }
@@ -56,30 +55,87 @@ func (p *preparation) reference(service string) string {
 	return cmp.Or(p.config.Services[service].Image, p.name+"-"+service)
 }
 
-// recorded returns the image that a key had in an earlier turn. The error is fs.ErrNotExist if there is none.
-func (p *preparation) recorded(ctx context.Context, key string) (docker.Image, error) {
-	for _, images := range p.state.Images {
-		if id, ok := images[key]; ok && !p.request.Pull {
-			return p.host.Docker.Image(ctx, id)
+// extraReferences returns the images of a service's hooks and mounts. A mount may name a service in place of its image.
+func (p *preparation) extraReferences(service string) []string {
+	references := p.config.ExtraImages(service)
+
+	for i, name := range references {
+		_, isService := p.config.Services[name]
+		mounts := func(m compose.Mount) bool { return m.Type == "image" && m.Source == name }
+		if isService && slices.ContainsFunc(p.config.Services[service].Volumes, mounts) {
+			references[i] = p.reference(name)
 		}
 	}
-	return docker.Image{}, fs.ErrNotExist
+	return references
+}
+
+// shortReference removes Docker's defaults from a reference.
+func shortReference(reference string) string {
+	return strings.TrimSuffix(strings.TrimPrefix(strings.TrimPrefix(reference, "docker.io/"), "library/"), ":latest")
+}
+
+// repositoryOf returns a reference without its tag and digest.
+func repositoryOf(reference string) string {
+	reference, _, _ = strings.Cut(reference, "@")
+	dir, name := path.Split(shortReference(reference))
+	name, _, _ = strings.Cut(name, ":")
+	return dir + name
+}
+
+// recorded returns the ID that one of some keys had in an earlier turn, or "".
+func (p *preparation) recorded(keys ...string) string {
+	for _, images := range p.state.Images {
+		for _, key := range keys {
+			if id, ok := images[key]; ok && !p.request.Pull {
+				return id
+			}
+		}
+	}
+	return ""
+}
+
+// imageWithID returns fs.ErrNotExist if the host lacks the image, or if the ID is empty.
+func (p *Project) imageWithID(ctx context.Context, id string) (docker.Image, error) {
+	if id == "" {
+		return docker.Image{}, fs.ErrNotExist
+	}
+	return p.host.Docker.Image(ctx, id)
+}
+
+// original returns the ID that digests have for an image.
+func (p *preparation) original(i image) string {
+	for _, s := range p.history.Substitutes {
+		if s.Reference == i.reference && s.ID == i.ID {
+			return s.Original
+		}
+	}
+	return i.ID
+}
+
+// substitute lets an image stand in for the pruned one with an ID.
+func (p *preparation) substitute(i image, pruned string) {
+	if pruned != "" && p.original(i) == i.ID && pruned != i.ID {
+		original := p.original(image{Image: docker.Image{ID: pruned}, reference: i.reference})
+		p.history.Substitutes = append(p.history.Substitutes, substitute{Reference: i.reference, ID: i.ID, Original: original})
+	}
 }
 
 func (p *preparation) pulledImage(ctx context.Context, s compose.Service) (out image, err error) {
 	out = image{reference: s.Image, key: strings.TrimSpace(s.Image + " " + s.Platform)}
-	wantsNewest := p.request.Pull || s.PullPolicy == "always"
 
-	out.Image, err = p.recorded(ctx, out.key)
-	for _, c := range p.own() {
+	id := p.recorded(out.key)
+	for _, c := range filter(p.own(), func(c docker.Container) bool { return !p.hasBuilt(c.Image) }) {
 		// A container that works may have migrated its data to its image, whoever has started it.
 		if cmp.Or(c.Config.Labels[imageLabel], c.Config.Image) == s.Image && (!isOurs(c) || (works(c) && s.Platform == "")) {
-			out.Image, err = p.host.Docker.Image(ctx, c.Image)
+			id = c.Image
 		}
 	}
+	if p.wantsNewest(s) {
+		id = ""
+	}
 
-	if wantsNewest || errors.Is(err, fs.ErrNotExist) {
-		out.Image, err = p.pull(ctx, s, wantsNewest)
+	if out.Image, err = p.imageWithID(ctx, id); errors.Is(err, fs.ErrNotExist) {
+		out.Image, err = p.acquire(ctx, s.Image, pulled, func() (docker.Image, error) { return p.fetch(ctx, s, p.history.Origins[id]) })
 	}
 	if err != nil {
 		return out, deploy.Error{
@@ -87,135 +143,101 @@ func (p *preparation) pulledImage(ctx context.Context, s compose.Service) (out i
 			Remedy: "check its name, and that the host reaches the registry. For a private one, run `docker login` as root",
 		}
 	}
+
+	switch {
+	case p.wantsNewest(s):
+		p.history.Substitutes = filter(p.history.Substitutes, func(other substitute) bool { return other.Reference != s.Image })
+	case p.keepsServersOf(id):
+		p.substitute(out, id)
+	}
+
+	if origin := originOf(out.Image, s.Image); origin != "" {
+		p.history.Origins[out.ID] = origin
+	}
 	return out, p.keep(ctx, out.Image)
 }
 
-// pull returns the registry's image of a service. Unless wantsNewest is set, the host's copy will do if that fails.
-func (p *preparation) pull(ctx context.Context, s compose.Service, wantsNewest bool) (docker.Image, error) {
+func (p *preparation) wantsNewest(s compose.Service) bool {
+	return p.request.Pull || s.PullPolicy == "always"
+}
+
+// keepsServersOf reports whether an image belongs to the last turn, whose servers all have their containers. Otherwise a server
+// may get a newer image too, and need the migration of that version.
+func (p *preparation) keepsServersOf(id string) bool {
+	if p.state.Plan == nil || !slices.Contains(slices.Collect(maps.Values(p.state.Plan.Images)), id) {
+		return false
+	}
+	return !slices.ContainsFunc(p.servers(), func(s Service) bool { return !slices.ContainsFunc(p.own(), s.matches) })
+}
+
+// originOf returns the digest of an image in the repository of a reference, as a reference; or "".
+func originOf(i docker.Image, reference string) string {
+	return cmp.Or(filter(i.RepoDigests, func(origin string) bool { return repositoryOf(origin) == repositoryOf(reference) })...)
+}
+
+// fetch returns the image of a service: the pruned one with an origin, the host's own, or the registry's.
+// Unless the newest one is wanted, the host's copy will do if a pull fails.
+func (p *preparation) fetch(ctx context.Context, s compose.Service, origin string) (docker.Image, error) {
 	local, missing := p.host.Docker.Image(ctx, s.Image)
-	if s.PullPolicy == "never" || (missing == nil && len(local.RepoDigests) == 0) {
+
+	switch {
+	case s.PullPolicy == "never":
 		return local, missing
+	case origin != "" && p.pull(ctx, origin, s.Platform) == nil:
+		return p.host.Docker.Image(ctx, origin)
+	case missing == nil && !p.hasBuilt(local.ID) && !p.isFromRegistry(ctx, local, s):
+		return local, ctx.Err()
 	}
 
-	p.log.Info("pulling", "image", s.Image)
-	err := p.docker(ctx, "pull", "--quiet", "--platform="+s.Platform, "--", s.Image)
-	if err != nil && (missing != nil || wantsNewest) {
+	switch err := p.pull(ctx, s.Image, s.Platform); {
+	case err == nil:
+	case missing == nil && p.hasBuilt(local.ID):
+		p.warn("the last build of "+s.Image+" still runs, because the pull fails: "+err.Error(),
+			"push the image, and "+p.applyWith("--pull")+"; or commit its `build` again")
+	case missing != nil || p.wantsNewest(s):
 		return local, err
 	}
 	return p.host.Docker.Image(ctx, s.Image)
 }
 
-// builds returns the services to build, and a digest of their inputs. It is one for all, because an image may be the base of another.
-func (p *preparation) builds() (services []string, inputs string) {
-	var parts []string
-	for name, s := range p.services() {
-		if s.Build == nil {
-			continue
-		}
+// isFromRegistry tells a pulled image from one that was built or loaded on the host, which no namesake may replace.
+func (p *preparation) isFromRegistry(ctx context.Context, local docker.Image, s compose.Service) bool {
+	// The containerd store shows the ID as a digest for each tag, wherever the image is from.
+	origin := originOf(local, s.Image)
+	if !strings.HasSuffix(origin, "@"+local.ID) {
+		return origin != ""
+	}
 
-		// People copy compose files that can both build and pull, without the source.
-		if _, isRelative := below(p.dir().Path, s.Build.Context); isRelative && s.Image != "" && s.Build.Dockerfile != "" {
-			if len(p.committedBelow(dockerfile(s.Build))) == 0 && !filepath.IsAbs(s.Build.Dockerfile) {
-				continue
-			}
-		}
-
-		services = append(services, name)
-		parts = append(parts, name, s.Platform, p.config.Text("services", name, "build"))
-		for _, path := range append(slices.Sorted(maps.Values(s.Build.AdditionalContexts)), s.Build.Context, dockerfile(s.Build)) {
-			parts = append(parts, p.contentOf(path))
+	for _, pull := range local.Identity.Pull {
+		if path.Base(pull.Repository) == path.Base(repositoryOf(s.Image)) { // the registry's port is missing there
+			return true
 		}
 	}
-	return services, digest(parts)
+	if s.PullPolicy == "always" || p.host.hasAcquired(local.ID, pulled) {
+		return true
+	}
+	if len(local.Identity.Build) > 0 {
+		return false
+	}
+
+	// Only the registry can tell whether it has this very image.
+	err := p.pull(ctx, origin, s.Platform)
+	if err != nil && p.request.Pull {
+		p.warn("the image "+s.Image+" was not updated, because it may have been made on this host: "+err.Error(),
+			"if so, set `pull_policy: never`. Otherwise run `docker pull "+s.Image+"`, and "+p.applyWith("--pull"))
+	}
+	return err == nil
 }
 
-func dockerfile(b *compose.Build) string {
-	if filepath.IsAbs(b.Dockerfile) {
-		return b.Dockerfile
-	}
-	return filepath.Join(b.Context, b.Dockerfile)
+func (p *preparation) pull(ctx context.Context, reference, platform string) error {
+	return p.perform(ctx, pulling, nil, func(ctx context.Context) error {
+		p.log.Info("pulling", "image", reference)
+		p.balancer.WaitFor("its pull of " + reference)
+		return p.docker(ctx, "pull", "--quiet", "--platform="+platform, "--", reference)
+	})
 }
 
-// builtImages returns the images that the project builds, by their references.
-func (p *preparation) builtImages(ctx context.Context) (map[string]image, error) {
-	services, inputs := p.builds()
-
-	collect := func(find func(image) (docker.Image, error)) (out map[string]image, err error) {
-		out = map[string]image{}
-		for _, name := range services {
-			built := image{reference: p.reference(name), key: name + " built from " + inputs}
-			if built.Image, err = find(built); err != nil {
-				return nil, err
-			}
-			if err := p.keep(ctx, built.Image); err != nil {
-				return nil, err
-			}
-
-			// After a revert, `docker compose run` must not find the newer build.
-			if err := p.docker(ctx, "tag", built.ID, built.reference); err != nil {
-				return nil, err
-			}
-			out[built.reference] = built
-		}
-		return out, nil
-	}
-
-	out, err := collect(func(i image) (docker.Image, error) { return p.recorded(ctx, i.key) })
-	if !errors.Is(err, fs.ErrNotExist) {
-		return out, err
-	}
-
-	p.host.building.Lock()
-	defer p.host.building.Unlock()
-
-	if err := p.build(ctx, services); err != nil {
-		return nil, err
-	}
-	return collect(func(i image) (docker.Image, error) { return p.host.Docker.Image(ctx, i.reference) })
-}
-
-func (p *preparation) build(ctx context.Context, services []string) error {
-	p.log.Info("building", "services", strings.Join(services, ","))
-
-	out, err := p.compose(ctx, append([]string{"build", "--pull=" + strconv.FormatBool(p.request.Pull), "--"}, services...)...)
-	logged := os.WriteFile(p.path(buildLogFile), []byte(p.secrets.Hide(out.Stdout+out.Stderr)), 0o600)
-	if err != nil {
-		return deploy.Error{What: "the build fails: " + err.Error(), Remedy: "read " + p.path(buildLogFile) + " on the host"}
-	}
-	return logged
-}
-
-// tag returns the private tag of an image ID. A tag may be shorter than the name of a project.
-func (p *Project) tag(id string) string {
-	return fmt.Sprintf("%s:%.60s.%.8s.%.12s", tagRepository, p.name, digest(p.name), strings.TrimPrefix(id, "sha256:"))
-}
-
-func (p *Project) keep(ctx context.Context, i docker.Image) error {
-	if slices.Contains(i.RepoTags, p.tag(i.ID)) {
-		return nil
-	}
-	return p.docker(ctx, "tag", i.ID, p.tag(i.ID))
-}
-
-// recordImages remembers the images of a successful turn.
-func (p *Project) recordImages(images map[string]string) {
-	earlier := filter(p.state.Images, func(other map[string]string) bool { return !maps.Equal(other, images) })
-	p.state.Images = append([]map[string]string{images}, earlier[:min(len(earlier), keptTurns-1)]...)
-}
-
-// releaseImages removes the private tags that are no longer recorded. What fails is left to the next turn.
-func (p *Project) releaseImages(ctx context.Context) {
-	needed := map[string]bool{}
-	for _, images := range p.state.Images {
-		for _, id := range images {
-			needed[id] = true
-		}
-	}
-
-	tagged, _ := p.host.Docker.Images(ctx, p.tag("*"))
-	for _, i := range tagged {
-		if !needed[i.ID] {
-			_ = p.docker(ctx, "image", "rm", p.tag(i.ID))
-		}
-	}
+// applyWith returns a remedy.
+func (p *preparation) applyWith(flag string) string {
+	return fmt.Sprintf("run `poplin-deploy apply %s %s`", p.spec.Name, flag)
 }

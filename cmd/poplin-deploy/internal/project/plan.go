@@ -4,17 +4,14 @@ import (
 	"cmp"
 	"context"
 	"maps"
-	"os"
 	"path/filepath"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
 	"github.com/poplin-net/poplin/cmd/internal/compose"
 	"github.com/poplin-net/poplin/cmd/internal/deploy"
 	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/docker"
-	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/files"
 )
 
 // Plan is all that a turn needs beside the resolved compose file. It has no passwords.
@@ -99,19 +96,31 @@ func (p *preparation) plan(ctx context.Context) (*Plan, error) {
 
 	digests := map[string]string{}
 	for _, name := range p.withDependencies(slices.Sorted(maps.Keys(p.config.Services))...) {
-		s := p.describe(name, images[name])
-		p.edit(s, images[name])
+		own := images[p.reference(name)]
+		var extras []image
+		for _, reference := range p.extraReferences(name) {
+			extras = append(extras, images[reference])
+		}
 
-		s.Digest = p.serviceDigest(s, digests)
+		s := p.describe(name, own)
+		p.edit(s, own)
+
+		s.Digest = p.identifyService(s, own, extras, digests)
 		digests[name] = s.Digest
 		p.config.Set(name, s.Digest, "labels", digestLabel)
-		s.HealthTime = p.hastenHealthcheck(name, images[name].Config.Healthcheck, hasStartInterval)
+		s.HealthTime = p.hastenHealthcheck(name, own.Config.Healthcheck, hasStartInterval)
 
 		plan.Services = append(plan.Services, s)
-		plan.Images[images[name].key] = images[name].ID
 	}
 
-	p.findAffected(plan)
+	for _, i := range images {
+		plan.Images[i.key] = i.ID
+	}
+	for name := range p.config.Services {
+		p.config.Delete(name, "build") // that of a service without containers may refer to one that edit has removed
+	}
+
+	p.findAffected(ctx, plan)
 	return plan, nil
 }
 
@@ -159,7 +168,7 @@ func (p *preparation) describe(name string, i image) Service {
 // edit fixes the image of a service, and adds the settings of pods and jobs.
 func (p *preparation) edit(s Service, i image) {
 	p.config.Delete(s.Name, "build", "profiles", "develop", "env_file", "label_file")
-	p.config.Set(s.Name, i.ID, "image")
+	p.config.Set(s.Name, p.original(i), "image")
 	p.config.Set(s.Name, "never", "pull_policy")
 	p.config.Set(s.Name, i.reference, "labels", imageLabel)
 
@@ -185,6 +194,7 @@ func (p *preparation) edit(s Service, i image) {
 
 // hastenHealthcheck has a starting container checked every second, and returns the Service.HealthTime.
 // Docker would run the first check only after a whole interval, and the container would get no requests until then.
+// A check that another service waits for keeps its times: an early one may take the temporary server of a database for the real one.
 func (p *preparation) hastenHealthcheck(name string, ofImage docker.Healthcheck, hasStartInterval bool) time.Duration {
 	own := p.config.Services[name].Healthcheck
 	if test := slices.Concat(own.Test, ofImage.Test); own.Disable || len(test) == 0 || test[0] == "NONE" {
@@ -193,90 +203,9 @@ func (p *preparation) hastenHealthcheck(name string, ofImage docker.Healthcheck,
 
 	interval := cmp.Or(own.Interval, ofImage.Interval, 30*time.Second)
 	period := cmp.Or(own.StartPeriod, ofImage.StartPeriod, interval)
-	if hasStartInterval && own.StartInterval == 0 && ofImage.StartInterval == 0 {
+	if hasStartInterval && own.StartInterval == 0 && ofImage.StartInterval == 0 && !p.isAwaited(name, compose.Healthy) {
 		p.config.Set(name, period.String(), "healthcheck", "start_period")
 		p.config.Set(name, "1s", "healthcheck", "start_interval")
 	}
 	return period + interval*time.Duration(cmp.Or(own.Retries, ofImage.Retries, 3))
-}
-
-// serviceDigest returns the Service.Digest. earlier has those of the service's dependencies.
-func (p *preparation) serviceDigest(service Service, earlier map[string]string) string {
-	s := p.config.Services[service.Name]
-	parts := []string{p.config.Text("services", service.Name), strconv.FormatBool(service.Pod)}
-
-	for _, key := range slices.Sorted(maps.Keys(s.Networks)) {
-		parts = append(parts, p.config.Networks[key].Name)
-	}
-	for _, m := range s.Volumes {
-		parts = append(parts, p.config.Volumes[m.Source].Name)
-	}
-	for _, path := range p.mountedPaths(s) {
-		parts = append(parts, p.contentOf(path))
-	}
-
-	for _, secret := range s.Secrets {
-		parts = append(parts, p.config.Text("secrets", secret.Source), p.valueOf(p.config.Secrets[secret.Source]))
-	}
-	for _, config := range s.Configs {
-		parts = append(parts, p.config.Text("configs", config.Source), p.valueOf(p.config.Configs[config.Source]))
-	}
-
-	if service.Kind != Server {
-		storage, _ := p.resultsOf(service.Name)
-		parts = append(parts, storage...)
-	}
-
-	for _, name := range slices.Sorted(maps.Keys(s.DependsOn)) {
-		// A new container can have another address, and servers such as nginx look names up only when they start.
-		knowsAddress := (service.Kind == Server || service.Pod) && !p.isJob(name) && len(p.config.Services[name].Networks) > 0
-
-		if service.Kind != Job && (knowsAddress || s.DependsOn[name].Restart || name == service.NetworkOf || len(s.VolumesFrom) > 0) {
-			parts = append(parts, earlier[name])
-		}
-	}
-	return digest(parts)
-}
-
-// valueOf returns a digest of what the host contributes to a secret or a config.
-func (p *preparation) valueOf(f compose.File) string {
-	var content []byte
-
-	switch name, isInside := below(p.dir().Path, f.File); {
-	case f.Environment != "":
-		content = p.dotEnv()
-	case !isInside:
-		content, _ = os.ReadFile(f.File)
-	case !p.isCommitted(name):
-		content, _ = p.dir().ReadFile(name)
-	}
-	return digest(content)
-}
-
-// contentOf returns a digest of the committed files and the env files at a path of the host.
-func (p *preparation) contentOf(path string) string {
-	envFiles := maps.Clone(p.hostFiles)
-	maps.DeleteFunc(envFiles, func(name string, _ []byte) bool {
-		_, ok := below(path, filepath.Join(p.dir().Path, name))
-		return !ok
-	})
-
-	return digest(p.committedBelow(path)) + digest(envFiles)
-}
-
-// committedBelow returns the committed files that are at a path of the project's directory, or to which it links.
-func (p *preparation) committedBelow(path string) files.List {
-	dir, ok := below(p.dir().Path, path)
-	if !ok {
-		return nil
-	}
-
-	root, _ := filepath.EvalSymlinks(p.workDir())
-	if resolved, err := filepath.EvalSymlinks(filepath.Join(root, dir)); err == nil {
-		if target, ok := below(root, resolved); ok {
-			dir = target
-		}
-	}
-
-	return filesBelow(p.target.Files, dir)
 }

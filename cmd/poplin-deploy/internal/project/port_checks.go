@@ -33,6 +33,31 @@ func (p *preparation) checkProxyOnly() error {
 	return nil
 }
 
+// bypassedProxy describes such a port of a container that a person has made without the file that takes it back.
+func (p *Project) bypassedProxy(containers []docker.Container) deploy.Error {
+	for _, c := range filter(containers, func(c docker.Container) bool { return !isOurs(c) && c.Runs() }) {
+		config, err := p.resolved()
+		if err != nil {
+			break
+		}
+
+		for inner, bindings := range c.NetworkSettings.Ports {
+			isProxyOnly := config.Services[c.Service()].Labels[deploy.ProxyOnlyLabel+strings.TrimSuffix(inner, "/tcp")] == "true"
+
+			for _, b := range bindings {
+				if address, _ := netip.ParseAddr(b.HostIP); isProxyOnly && !address.IsLoopback() {
+					return deploy.Error{
+						What: fmt.Sprintf("service %s is open at port %s, past the proxy and without its passwords, as after `docker compose up`",
+							c.Service(), b.HostPort),
+						Remedy: p.applyAgain() + " on the host, which closes the port",
+					}
+				}
+			}
+		}
+	}
+	return deploy.Error{}
+}
+
 // checkPorts refuses ports that are taken. Docker would notice that only after the old container has stopped.
 func (p *preparation) checkPorts() error {
 	var earlier []compose.Port
@@ -44,6 +69,12 @@ func (p *preparation) checkPorts() error {
 				return deploy.Error{What: what + "several containers of the project want it", Remedy: "publish each port only once"}
 			}
 
+			if p.hidesClusterDNS(port) && s.NetworkMode != "host" {
+				return deploy.Error{
+					What:   what + "Poplin's DNS for pods has that port on one of the host's addresses",
+					Remedy: fmt.Sprintf(`publish it on one address, as in "LAN-ADDRESS:53:%s/%s"`, port.Target, port.Protocol),
+				}
+			}
 			if err := p.checkPort(port); err != nil && s.NetworkMode != "host" {
 				return conflict(what+err.Error(), "choose another port or address, or stop what uses it")
 			}
@@ -54,6 +85,19 @@ func (p *preparation) checkPorts() error {
 		}
 	}
 	return nil
+}
+
+// hidesClusterDNS reports whether a port overlaps the daemon's DNS server. A container that was there first keeps its port.
+func (p *preparation) hidesClusterDNS(port compose.Port) bool {
+	var taken []compose.Port
+	for _, address := range p.balancer.LastFeed().DNS {
+		taken = append(taken, compose.Port{HostIP: address.String(), Published: "53", Protocol: port.Protocol})
+	}
+
+	isFirst := slices.ContainsFunc(p.existing, func(c docker.Container) bool {
+		return slices.ContainsFunc(taken, func(server compose.Port) bool { return publishes(c, server) })
+	})
+	return !isFirst && slices.ContainsFunc(taken, func(server compose.Port) bool { return overlap(port, server) })
 }
 
 func (p *preparation) checkPort(port compose.Port) error {

@@ -33,12 +33,15 @@ type preparation struct {
 	inputs       *compose.Inputs
 	hostFiles    map[string][]byte // the env files and secrets that the host has, by their paths in the project
 	config       *compose.Config
+	// former is the configuration of the last preparation, and reprinted is how today's compose prints it. Both may be nil.
+	former, reprinted *compose.Config
 
 	// These are all that Docker has.
 	existing          []docker.Container
 	networks, volumes []docker.Resource
 
 	staleNetworks []string
+	warnings      []deploy.Error
 }
 
 // Prepare checks a target, and gets its images. It changes no container. copyTo copies the target's files into a new directory.
@@ -46,17 +49,21 @@ func (p *Project) Prepare(ctx context.Context, t *Target, r Request, copyTo func
 	prep := &preparation{Project: p, target: t, spec: t.Project, request: r, hostFiles: map[string][]byte{}}
 
 	steps := []func() error{
+		prep.recallLastTurn,
 		prep.findComposeFiles,
 		func() error { return prep.copyCommit(copyTo) },
 		func() error { return prep.observe(ctx) },
 		func() error { return prep.claim(ctx) },
+		prep.undoFailedEdits,
 		prep.addEnvFiles,
 		prep.checkChosenFiles,
 		prep.checkNamesakes,
-		func() error { return prep.resolve(ctx) },
+		func() error { return prep.perform(ctx, checking, nil, prep.resolve) },
+		func() error { return prep.perform(ctx, checking, nil, prep.readFormer) },
 		prep.addSecretFiles,
 		prep.addDependencies,
 		prep.checkServices,
+		prep.checkSources,
 		prep.checkProxyOnly,
 		prep.checkAdoptedData,
 		prep.checkMovedData,
@@ -67,6 +74,7 @@ func (p *Project) Prepare(ctx context.Context, t *Target, r Request, copyTo func
 		prep.checkContainerNames,
 		prep.checkPorts,
 		prep.checkDNSNames,
+		prep.warnOfSurprises,
 	}
 	for _, step := range steps {
 		if err := step(); err != nil {
@@ -76,6 +84,11 @@ func (p *Project) Prepare(ctx context.Context, t *Target, r Request, copyTo func
 
 	plan, err := prep.plan(ctx)
 	if err != nil {
+		return nil, err
+	}
+
+	// The history comes first, because its digests may rest on the former resolved file.
+	if err := prep.record(plan); err != nil {
 		return nil, err
 	}
 
@@ -223,8 +236,8 @@ func (p *preparation) dotEnv() []byte {
 
 // addSecretFiles copies the files of secrets that builds need.
 func (p *preparation) addSecretFiles() error {
-	for _, s := range p.services() {
-		if s.Build == nil {
+	for name, s := range p.config.Services {
+		if s.Build == nil || (s.Replicas() == 0 && !slices.Contains(p.buildOrder(), name)) {
 			continue
 		}
 

@@ -33,6 +33,7 @@ const (
 type Engine interface {
 	Run(ctx context.Context, dir string, args ...string) (docker.Output, error)
 	Containers(ctx context.Context, project string) ([]docker.Container, error)
+	Container(ctx context.Context, name string) (docker.Container, error)
 	Image(ctx context.Context, name string) (docker.Image, error)
 	Images(ctx context.Context, pattern string) ([]docker.Image, error)
 	Networks(ctx context.Context) ([]docker.Resource, error)
@@ -56,10 +57,9 @@ type Host struct {
 	StartTimeout time.Duration
 	JobTimeout   time.Duration
 
-	building sync.Mutex // two projects may build the same tag
-
 	mu       sync.Mutex
 	prepared map[string]dnsNames // of the projects whose containers may not exist yet
+	tasks    []*task
 }
 
 // Balancer is the daemon as one project sees it.
@@ -106,6 +106,7 @@ type Project struct {
 	log      *slog.Logger
 
 	state   state
+	history history
 	unsaved bool // the state has to be saved when the disk has room again
 	secrets compose.Secrets
 	watcher watcher
@@ -122,8 +123,11 @@ const commandTimeout = time.Hour
 
 // run runs docker. Its error has neither secrets nor the paths of the private copy.
 func (p *Project) run(ctx context.Context, dir string, args ...string) (docker.Output, error) {
-	ctx, cancel := context.WithTimeoutCause(ctx, commandTimeout, errors.New("docker has not ended within an hour"))
-	defer cancel()
+	if _, isLimited := ctx.Deadline(); !isLimited {
+		limited, cancel := context.WithTimeoutCause(ctx, commandTimeout, errors.New("docker has not ended within an hour"))
+		defer cancel()
+		ctx = limited
+	}
 
 	out, err := p.host.Docker.Run(ctx, dir, args...)
 	if failure, ok := errors.AsType[*docker.CommandError](err); ok {

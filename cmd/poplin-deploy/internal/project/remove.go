@@ -30,6 +30,10 @@ func (p *Project) Remove(ctx context.Context) error {
 		}
 	}
 
+	if !exists(p.path(stateFile)) {
+		_ = os.Remove(p.path(historyFile))
+	}
+
 	err := os.RemoveAll(p.path(privateDir))
 	_ = os.Remove(p.path("")) // it is empty if the project never had a turn
 	return err
@@ -54,6 +58,9 @@ func (t *turn) removeAll(ctx context.Context) error {
 		return err
 	}
 
+	if err := t.clearHooks(ctx); err != nil {
+		return err
+	}
 	if err := t.removeInOrder(ctx, containers); err != nil {
 		return err
 	}

@@ -91,8 +91,8 @@ func (t *turn) create(ctx context.Context, s Service) (batch, error) {
 
 	// Compose runs no hook when it replaces a container.
 	if s.HasPreStop {
-		if err := t.compose(ctx, "stop", "--", s.Name); err != nil {
-			t.log.Warn("the hook pre_stop has failed", "service", s.Name, "error", err)
+		if err := t.stop(ctx, filter(own, docker.Container.Runs)); err != nil {
+			return batch{}, err
 		}
 	}
 
@@ -120,7 +120,7 @@ func (t *turn) start(ctx context.Context, b batch) error {
 	}
 
 	t.balancer.Drain(t.drained)
-	return t.up(ctx, b, "--detach", "--no-recreate")
+	return t.startWithHooks(ctx, b, containers)
 }
 
 func (t *turn) up(ctx context.Context, b batch, options ...string) error {
@@ -194,13 +194,13 @@ func (t *turn) removeUnlessObstructed(ctx context.Context, containers []docker.C
 	return t.remove(ctx, containers)
 }
 
-// remove stops containers with their own signal and timeout, and removes them without their volumes.
+// remove stops containers, and removes them without their volumes.
 func (p *Project) remove(ctx context.Context, containers []docker.Container) error {
 	if len(containers) == 0 {
 		return nil
 	}
 
-	if err := p.docker(ctx, append([]string{"stop"}, ids(containers)...)...); err != nil {
+	if err := p.stop(ctx, containers); err != nil {
 		return err
 	}
 	return p.docker(ctx, append([]string{"rm"}, ids(containers)...)...)

@@ -1,6 +1,7 @@
 package project
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -15,6 +16,7 @@ import (
 // The entries of a project's state directory. Only privateDir has passwords, and a preparation makes it again.
 const (
 	stateFile     = "state.json"
+	historyFile   = "history.json"
 	inventoryFile = "written"
 
 	privateDir   = "private"
@@ -24,6 +26,8 @@ const (
 	dotEnvFile   = "private/env"
 	secretsFile  = "private/secrets.json"
 	buildLogFile = "private/build.log"
+	hookFile     = "private/hook"
+	replacedDir  = "private/replaced" // has the files that a failed version has changed, and its revert has replaced
 	workTree     = "private/work"
 )
 
@@ -62,7 +66,7 @@ type Outcome struct {
 	Unfinished bool `json:"unfinished,omitempty"`
 	// Removing says that a removal has begun since.
 	Removing bool `json:"removing,omitempty"`
-	// Lost says that containers were missing when Docker started, as on a restored host.
+	// Lost says that containers were missing when Docker started, as on a restored host, or have lost a namespace.
 	Lost bool `json:"lost,omitempty"`
 	// Broken is the digest of the last turn that has ended, if that has failed.
 	Broken string       `json:"broken,omitempty"`
@@ -96,27 +100,49 @@ func (h *Host) Names() (names []string, err error) {
 
 // Open returns the project with a name in Docker. It writes nothing.
 func (h *Host) Open(name string, b Balancer) (*Project, error) {
-	p := &Project{host: h, name: name, balancer: b, log: h.Log.With("project", name)}
+	p, err := h.load(name)
+	if err != nil {
+		return nil, err
+	}
+
+	p.balancer = b
+	p.watcher = newWatcher()
+	p.watcher.hasCrashed = p.state.Down.What != ""
+	b.Drain(p.state.Drain)
+	return p, nil
+}
+
+// load reads the files of a project.
+func (h *Host) load(name string) (*Project, error) {
+	p := &Project{host: h, name: name, log: h.Log.With("project", name)}
+	p.history = history{Version: historyVersion, Digests: map[string]string{}, Origins: map[string]string{}}
 	p.state = state{
 		Version: stateVersion, Completed: map[string][]string{}, Proven: map[string]string{},
 		Volumes: map[string]map[string]string{},
 	}
 
-	err := errors.Join(readJSON(p.path(stateFile), &p.state), readJSON(p.path(secretsFile), &p.secrets))
-	if p.state.Version != stateVersion {
-		return nil, deploy.Error{
-			What:   fmt.Sprintf("%s has version %d, and this release reads version %d", p.path(stateFile), p.state.Version, stateVersion),
-			Remedy: "install the newer release again",
-		}
-	}
+	err := errors.Join(
+		readJSON(p.path(stateFile), &p.state), readJSON(p.path(historyFile), &p.history), readJSON(p.path(secretsFile), &p.secrets),
+	)
 	if err != nil {
-		return nil, deploy.Error{What: err.Error(), Remedy: "restore the file from a backup, or remove it; then jobs may run again"}
+		err = deploy.Error{What: err.Error(), Remedy: "restore the file from a backup, or remove it; then jobs may run again"}
 	}
 
-	p.watcher = newWatcher()
-	p.watcher.hasCrashed = p.state.Down.What != ""
-	b.Drain(p.state.Drain)
-	return p, nil
+	return p, cmp.Or(
+		checkVersion(p.path(stateFile), p.state.Version, stateVersion),
+		checkVersion(p.path(historyFile), p.history.Version, historyVersion),
+		err,
+	)
+}
+
+func checkVersion(path string, version, known int) error {
+	if version == known {
+		return nil
+	}
+	return deploy.Error{
+		What:   fmt.Sprintf("%s has version %d, and this release reads version %d", path, version, known),
+		Remedy: "install the newer release again",
+	}
 }
 
 // Outcome returns the outcome of the last turn.

@@ -91,9 +91,7 @@ func (p *Project) Deploy(ctx context.Context) {
 	p.host.forget(p.name)
 
 	p.unsaved = p.save() != nil
-	if err == nil {
-		p.releaseImages(ctx)
-	}
+	p.releaseImages(ctx)
 }
 
 // errObstructed ends a run of a turn before it stops a container.
@@ -171,6 +169,9 @@ func (t *turn) run(ctx context.Context) error {
 		return err
 	}
 
+	if err := t.clearHooks(ctx); err != nil {
+		return err
+	}
 	if err := t.removeStaleNetworks(ctx); err != nil {
 		return err
 	}
@@ -335,6 +336,10 @@ func (t *turn) contain(ctx context.Context) {
 		case s.Name == t.culprit || len(filter(own, works)) < len(own):
 			t.drained = ids(t.pods(containers))
 		}
+	}
+
+	if len(t.history.Starting) > 0 {
+		_ = t.onHooks(ctx, "stop") // one that has timed out; the next turn removes it
 	}
 
 	// They stay for their logs, and must not return after a reboot.

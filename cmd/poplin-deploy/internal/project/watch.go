@@ -23,6 +23,9 @@ const (
 	// freshTime is how long after a turn a single crash is a failure. Other hosts are about to take that version.
 	freshTime = 2 * time.Minute
 
+	// shortRun is how long a service may run for its end to be taken for that of a job without any doubt.
+	shortRun = 2 * time.Minute
+
 	// keptInterval is the time between two comparisons of the project's files.
 	keptInterval = time.Minute
 )
@@ -43,6 +46,8 @@ type watcher struct {
 	last map[string]docker.Container // by ID
 	// ready has the start after which each pod was last ready.
 	ready map[string]time.Time
+	// missing are the committed files that the host has deleted.
+	missing []string
 
 	deployed, compared    time.Time
 	firstFault, lastFault time.Time
@@ -69,6 +74,7 @@ func (p *Project) Watch(ctx context.Context) Condition {
 	if time.Since(w.compared) >= keptInterval {
 		preview, _ := p.dir().Check(p.state.Plan.Target.Files, nil) // the next preparation reports errors
 		w.Kept = preview.Kept
+		w.missing = preview.Missing
 		w.compared = time.Now()
 	}
 
@@ -89,7 +95,10 @@ func (p *Project) Watch(ctx context.Context) Condition {
 	}
 
 	p.recordVolumes(containers)
-	p.note(p.firstFault(ctx, containers))
+	bypass := p.bypassedProxy(containers)
+	p.note(cmp.Or(p.firstFault(ctx, containers), p.rejoin(ctx, containers), bypass))
+	p.state.Down = cmp.Or(bypass, p.state.Down) // an open port does not wait, and no other fault may hide it
+	w.Warnings = p.currentWarnings(containers)
 
 	w.Images = map[string]string{}
 	w.last = map[string]docker.Container{}
@@ -177,7 +186,7 @@ func (p *Project) examine(ctx context.Context, s Service, c docker.Container) de
 	pod, isPod := p.balancer.LastFeed().Pods[c.ID]
 
 	switch {
-	case hasEnded && c.Succeeded() && p.mayBeJob(s) && time.Since(c.State.StartedAt) < p.host.JobTimeout:
+	case hasEnded && c.Succeeded() && p.mayBeJob(s) && !p.hasRunTooLong(c):
 		p.recordCompletion(s)
 	case hasEnded || (isKnown && c.RestartCount > last.RestartCount):
 		w.hasCrashed = true
@@ -200,6 +209,13 @@ func (p *Project) examine(ctx context.Context, s Service, c docker.Container) de
 func (p *Project) mayBeJob(s Service) bool {
 	isNeeded := slices.ContainsFunc(p.state.Plan.Services, func(other Service) bool { return other.DependsOn[s.Name] != "" })
 	return s.Kind == Either && !s.Pod && !isNeeded
+}
+
+// hasRunTooLong reports whether a container is too old to be a job that nobody has declared. Workers use `restart: on-failure`,
+// and so do short jobs that wait for their database.
+func (p *Project) hasRunTooLong(c docker.Container) bool {
+	age := time.Since(c.State.StartedAt)
+	return age >= p.host.JobTimeout || (age >= shortRun && c.HostConfig.RestartPolicy.Name == "on-failure")
 }
 
 // revive starts the servers that Docker has not started after a boot or its own restart: those without a restart policy, and those

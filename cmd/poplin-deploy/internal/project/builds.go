@@ -1,0 +1,153 @@
+package project
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/poplin-net/poplin/cmd/internal/deploy"
+	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/docker"
+)
+
+// builtFrom is in the key of a built image, between its service and the digest of its sources.
+const builtFrom = " built from "
+
+// checkSources refuses a commit that takes the Dockerfile from a build, because the old image would keep running.
+// But people also copy compose files that can both build and pull, without the source.
+func (p *preparation) checkSources() error {
+	for _, name := range slices.Sorted(maps.Keys(p.config.Services)) {
+		s := p.config.Services[name]
+		if s.Build == nil || p.isBuildable(name) {
+			continue
+		}
+
+		file, _ := filepath.Rel(p.dir().Path, dockerfile(s.Build))
+		wasBuilt := p.lastBuild(name) != "" || slices.ContainsFunc(p.own(), func(c docker.Container) bool {
+			return c.Config.Labels[imageLabel] == s.Image && p.hasBuilt(c.Image)
+		})
+		const remedy = "commit that file, or correct `build`; or remove `build` to pull the image"
+
+		switch {
+		case wasBuilt && !p.isRevert():
+			return deploy.Error{What: fmt.Sprintf("service %s was built so far, but the commit has no %s", name, file), Remedy: remedy}
+		case s.Replicas() > 0:
+			p.warn(fmt.Sprintf("service %s runs the image %s without a build, because the commit has no %s", name, s.Image, file), remedy)
+		}
+	}
+	return nil
+}
+
+// lastBuild returns the ID of the image that the last successful turn has built for a service, or "".
+func (p *preparation) lastBuild(service string) string {
+	if len(p.state.Images) == 0 {
+		return ""
+	}
+
+	for key, id := range p.state.Images[0] {
+		if strings.HasPrefix(key, service+builtFrom) {
+			return id
+		}
+	}
+	return ""
+}
+
+// hasBuilt reports whether an image is one of the project's builds.
+func (p *preparation) hasBuilt(id string) bool {
+	for _, images := range p.versions() {
+		for key, other := range images {
+			if other == id && strings.Contains(key, builtFrom) {
+				return true
+			}
+		}
+	}
+	return false
+}
+
+// builtImages returns the images that the project builds, by their references. If the host has all of them, it waits for nothing.
+func (p *preparation) builtImages(ctx context.Context) (map[string]image, error) {
+	services := p.buildOrder()
+	out := map[string]image{}
+	pruned := map[string]string{} // for each service to build, the ID that the same sources have given before
+
+	for _, name := range services {
+		keys := p.buildKeys(name)
+		existing, err := p.imageWithID(ctx, p.recorded(keys...))
+		out[p.reference(name)] = image{Image: existing, reference: p.reference(name), key: keys[0]}
+
+		if errors.Is(err, fs.ErrNotExist) {
+			pruned[name] = p.recorded(keys...)
+		} else if err != nil {
+			return nil, err
+		}
+	}
+
+	provide := func(ctx context.Context) (err error) {
+		for _, name := range services {
+			i := out[p.reference(name)]
+			if id, isMissing := pruned[name]; isMissing {
+				if i.Image, err = p.build(ctx, name); err != nil {
+					return err
+				}
+
+				p.substitute(i, id)
+				i.isNewBuild = id == "" && i.ID != p.lastBuild(name)
+				out[i.reference] = i
+			}
+
+			if err := p.keep(ctx, i.Image); err != nil {
+				return err
+			}
+
+			// After a revert, neither the next build nor `docker compose run` may find the newer image.
+			if len(pruned) > 0 || !p.isBuiltByOthers(i.reference) {
+				if err := p.docker(ctx, "tag", i.ID, i.reference); err != nil {
+					return err
+				}
+			}
+		}
+		return nil
+	}
+
+	if len(pruned) == 0 {
+		return out, provide(ctx)
+	}
+	return out, p.perform(ctx, building, slices.Collect(maps.Keys(out)), provide)
+}
+
+// build builds one service. Compose 5 would build several at once, and so put an image on the former version of its base.
+func (p *preparation) build(ctx context.Context, service string) (docker.Image, error) {
+	p.log.Info("building", "service", service)
+	p.balancer.WaitFor("its build of " + service)
+
+	result, err := p.acquire(ctx, p.reference(service), built, func() (docker.Image, error) {
+		// No registry has a base that the project builds.
+		pullsBase := p.request.Pull && !p.hasLocalBase(service)
+
+		out, err := p.compose(ctx, "build", "--pull="+strconv.FormatBool(pullsBase), "--", service)
+		logged := os.WriteFile(p.path(buildLogFile), []byte(p.secrets.Hide(out.Stdout+out.Stderr)), 0o600)
+		if err != nil {
+			err = deploy.Error{What: "the build fails: " + err.Error(), Remedy: "read " + p.path(buildLogFile) + " on the host"}
+		}
+
+		if err := cmp.Or(err, logged); err != nil {
+			return docker.Image{}, err
+		}
+		return p.host.Docker.Image(ctx, p.reference(service))
+	})
+	if err != nil {
+		return result, err
+	}
+
+	if last, err := p.imageWithID(ctx, p.lastBuild(service)); err == nil && last.HasContentOf(result) {
+		return last, nil
+	}
+	return result, nil
+}

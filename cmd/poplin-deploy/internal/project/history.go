@@ -1,0 +1,77 @@
+package project
+
+import (
+	"maps"
+	"slices"
+
+	"github.com/poplin-net/poplin/cmd/internal/deploy"
+)
+
+const (
+	historyVersion = 1
+
+	// maxWorked limits history.Worked.
+	maxWorked = 20
+)
+
+// history is the content of historyFile: what the next preparation has to know of earlier ones. It has no passwords.
+// It is apart from the state, so that a host can go back to release 0.4.0.
+type history struct {
+	Version int `json:"version"`
+	// Worked has a digest of the files of each successful turn before the last preparation, the oldest first.
+	Worked []string `json:"worked,omitempty"`
+	// Digests has the digests of services, networks and volumes by their meaning; see identify.
+	Digests map[string]string `json:"digests"`
+	// Origins has the reference with which a registry delivers an image again, by the image's ID.
+	Origins map[string]string `json:"origins"`
+	// Substitutes are the images that stand in for pruned ones.
+	Substitutes []substitute `json:"substitutes,omitempty"`
+	// Starting has the IDs of the containers whose hooks have begun, and have not succeeded.
+	Starting []string `json:"starting,omitempty"`
+
+	// Prepared has the Plan.Images of the last preparation, and Warnings its findings.
+	Prepared map[string]string `json:"prepared,omitempty"`
+	Warnings []deploy.Error    `json:"warnings,omitempty"`
+}
+
+// substitute is an image that was pulled or built again. Digests keep the original's ID, so that a prune repeats no job.
+type substitute struct {
+	Reference string `json:"reference"`
+	ID        string `json:"id"`
+	Original  string `json:"original"`
+}
+
+func (p *Project) saveHistory() error { return writeJSON(p.path(historyFile), p.history) }
+
+// recallLastTurn adds the last turn to the history if it has succeeded.
+func (p *preparation) recallLastTurn() error {
+	last := p.state.Outcome
+	if last.Plan == nil || last.Unfinished || last.Broken != "" {
+		return nil
+	}
+
+	worked := slices.Compact(append(p.history.Worked, digest(last.Plan.Target.Files)))
+	p.history.Worked = worked[max(len(worked)-maxWorked, 0):]
+	return nil
+}
+
+// isRevert reports whether the files of the commit have worked on this host before.
+func (p *preparation) isRevert() bool {
+	return slices.Contains(p.history.Worked, digest(p.target.Files))
+}
+
+// record saves a successful preparation, and drops the entries to which nothing refers any more.
+func (p *preparation) record(plan *Plan) error {
+	h := &p.history
+	h.Prepared = plan.Images
+	h.Warnings = p.warnings
+
+	digests := slices.Concat(p.knownDigests(), plan.digests())
+	maps.DeleteFunc(h.Digests, func(_, d string) bool { return !slices.Contains(digests, d) })
+
+	images := p.neededImages()
+	maps.DeleteFunc(h.Origins, func(id, _ string) bool { return !slices.Contains(images, id) })
+	h.Substitutes = filter(h.Substitutes, func(s substitute) bool { return slices.Contains(images, s.ID) })
+
+	return p.saveHistory()
+}

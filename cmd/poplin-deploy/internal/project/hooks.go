@@ -1,0 +1,192 @@
+package project
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"slices"
+	"strings"
+
+	"github.com/poplin-net/poplin/cmd/internal/compose"
+	"github.com/poplin-net/poplin/cmd/internal/deploy"
+	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/docker"
+)
+
+// Compose runs pre_start only if no container of the service runs, and pre_stop only if it stops all of them.
+// The deployer runs the hooks that compose would skip.
+
+// startWithHooks starts the new containers of a batch. containers are all of the project.
+func (t *turn) startWithHooks(ctx context.Context, b batch, containers []docker.Container) error {
+	config, err := t.resolved()
+	if err != nil {
+		return err
+	}
+
+	s := config.Services[b.Name]
+	fresh := filter(containers, func(c docker.Container) bool { return b.matches(c) && !c.Runs() })
+	if len(s.PreStart)+len(s.PostStart) == 0 || len(fresh) == 0 {
+		return t.up(ctx, b, "--detach", "--no-recreate")
+	}
+
+	// A container also runs if its post_start has failed or was interrupted. The next turn has to replace it.
+	others := filter(t.history.Starting, func(id string) bool { return slices.Contains(ids(containers), id) })
+	t.history.Starting = append(others, ids(fresh)...)
+	if err := t.saveHistory(); err != nil {
+		return err
+	}
+
+	t.balancer.WaitFor(fmt.Sprintf("the hooks of service %s; they may take %s, and `docker kill` ends the turn", b.Name, t.host.JobTimeout))
+	defer t.balancer.WaitFor("")
+	ctx, cancel := context.WithTimeoutCause(ctx, t.host.JobTimeout, docker.HookError("a hook has not ended after "+t.host.JobTimeout.String()))
+	defer cancel()
+
+	if slices.ContainsFunc(b.among(containers), docker.Container.Runs) && len(t.current(b.Service, containers)) == 0 {
+		err = t.preStart(ctx, config, fresh[0])
+	}
+	if err == nil {
+		err = t.up(ctx, b, "--detach", "--no-recreate")
+	}
+	if err != nil {
+		return t.explainHook(b.Service, err)
+	}
+
+	t.history.Starting = others
+	return t.saveHistory()
+}
+
+// explainHook blames a service for the failure of its hook, so that the host does not repeat a migration by itself.
+func (t *turn) explainHook(s Service, err error) error {
+	failure, ok := errors.AsType[docker.HookError](err)
+	if !ok {
+		return err
+	}
+
+	t.culprit = s.Name
+	return deploy.Error{
+		What: fmt.Sprintf("service %s cannot start: %s", s.Name, failure),
+		Remedy: fmt.Sprintf("read `docker logs $(docker ps -lq -f label=%s=%s)` on the host; then revert the commit, or %s",
+			docker.ProjectLabel, t.name, t.applyAgain()),
+	}
+}
+
+// preStart runs the hooks of a new container. The container of a failed one stays for its logs.
+func (t *turn) preStart(ctx context.Context, config *compose.Config, c docker.Container) error {
+	service := c.Service() + "-pre_start-hook"
+	name := t.name + "-" + service
+
+	for i := range config.Services[c.Service()].PreStart {
+		if err := os.WriteFile(t.path(hookFile), []byte(config.PreStartFile(c.Service(), i, service, c.ID)), 0o600); err != nil {
+			return err
+		}
+
+		err := t.compose(ctx, "--file", t.path(hookFile),
+			"run", "--detach", "--no-deps", "--interactive=false", "--name", name, "--label", docker.HookLabel+"=pre_start", service)
+		if err != nil {
+			return err
+		}
+
+		out, err := t.Project.run(ctx, "/", "wait", name)
+		if code := strings.TrimSpace(out.Stdout); code != "0" {
+			return cmp.Or(err, error(docker.HookError(fmt.Sprintf("its hook pre_start[%d] has exited with code %s", i, code))))
+		}
+
+		if err := t.docker(ctx, "rm", name); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// onHooks runs a command of Docker for the containers of pre_start hooks that are left.
+func (p *Project) onHooks(ctx context.Context, command ...string) error {
+	out, err := p.run(ctx, "/", "ps", "--all", "--quiet", "--filter=label="+docker.ProjectLabel+"="+p.name, "--filter=label="+docker.HookLabel)
+	if left := strings.Fields(out.Stdout); err == nil && len(left) > 0 {
+		return p.docker(ctx, append(command, left...)...)
+	}
+	return err
+}
+
+// clearHooks removes what the hooks of earlier turns have left. One of an interrupted turn may still migrate, and ends first.
+func (t *turn) clearHooks(ctx context.Context) error {
+	if len(t.history.Starting) > 0 {
+		t.plan.Stale = append(t.plan.Stale, t.history.Starting...)
+		t.balancer.WaitFor("a hook of the interrupted turn; `docker kill` ends it")
+		defer t.balancer.WaitFor("")
+
+		limited, cancel := context.WithTimeout(ctx, t.host.JobTimeout)
+		defer cancel()
+		_ = t.onHooks(limited, "wait") // it runs again in any case
+	}
+	return t.onHooks(ctx, "rm", "--force")
+}
+
+// stop runs the pre_stop hooks of containers, and stops them with their own signal and timeout.
+// A hook that fails or hangs does not keep its container, because that may be the broken one.
+func (p *Project) stop(ctx context.Context, containers []docker.Container) error {
+	if len(containers) == 0 {
+		return nil
+	}
+
+	if config, err := p.resolved(); err == nil {
+		for _, c := range filter(containers, docker.Container.Runs) {
+			if p.preStop(ctx, c, config.Services[c.Service()].PreStop) != nil {
+				p.log.Warn("the hook pre_stop has failed", "container", nameOf(c)) // the error is its output
+			}
+		}
+	}
+	return p.docker(ctx, append([]string{"stop"}, ids(containers)...)...)
+}
+
+func (p *Project) preStop(ctx context.Context, c docker.Container, hooks []compose.Hook) error {
+	if len(hooks) == 0 {
+		return nil
+	}
+
+	p.balancer.WaitFor(fmt.Sprintf("the hook pre_stop of %s; `docker kill %[1]s` ends it", nameOf(c)))
+	defer p.balancer.WaitFor("")
+
+	limit := p.host.JobTimeout
+	if broken, _ := p.state.Failure(); broken != "" {
+		limit = p.host.StartTimeout
+	}
+	ctx, cancel := context.WithTimeout(ctx, limit)
+	defer cancel()
+
+	for _, hook := range hooks {
+		if err := p.exec(ctx, c, hook); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// exec runs a hook in a container. Its variables pass through a file where that format allows it, because arguments are public.
+func (p *Project) exec(ctx context.Context, c docker.Container, hook compose.Hook) error {
+	literal := strings.NewReplacer("$$", "$").Replace
+	args := []string{
+		"exec", "--env-file=" + p.path(hookFile), "--user=" + hook.User, "--workdir=" + literal(hook.WorkingDir),
+		fmt.Sprint("--privileged=", hook.Privileged),
+	}
+
+	var variables []byte
+	for name, value := range hook.Environment {
+		switch {
+		case value == nil:
+		case strings.Contains(*value, "\n"):
+			args = append(args, "--env="+name+"="+literal(*value))
+		default:
+			variables = fmt.Appendf(variables, "%s=%s\n", name, literal(*value))
+		}
+	}
+	if err := os.WriteFile(p.path(hookFile), variables, 0o600); err != nil {
+		return err
+	}
+
+	args = append(args, c.ID)
+	for _, word := range hook.Command {
+		args = append(args, literal(word))
+	}
+	return p.docker(ctx, args...)
+}

@@ -1,0 +1,214 @@
+package project
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"maps"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/docker"
+)
+
+// tagRepository keeps the images of projects from `docker image prune`. No registry can have that name.
+const tagRepository = "poplin.invalid/kept"
+
+// keptTurns is the number of successful turns with different images whose images stay: the current one and the previous one.
+const keptTurns = 2
+
+// ledgerFile is in the state directory of the host, because one project may pull an image and another be the last to use it.
+const (
+	ledgerFile    = "images.json"
+	ledgerVersion = 1
+)
+
+// ledger has the images that the host lacked until the deployer got them. It removes no others.
+type ledger struct {
+	Version int                    `json:"version"`
+	Images  map[string]acquisition `json:"images"` // by ID
+}
+
+type acquisition struct {
+	Method method `json:"method"`
+	// Names are the tags and digests that came with it. Any other tag keeps the image.
+	Names []string `json:"names"`
+}
+
+// method is how the deployer has got an image.
+type method string
+
+const (
+	pulled method = "pull"
+	built  method = "build"
+)
+
+func (h *Host) readLedger() (ledger, error) {
+	path := filepath.Join(h.StateDir, ledgerFile)
+	l := ledger{Version: ledgerVersion, Images: map[string]acquisition{}}
+
+	err := readJSON(path, &l)
+	if err := cmp.Or(checkVersion(path, l.Version, ledgerVersion), err); err != nil {
+		return ledger{}, err
+	}
+	return l, nil
+}
+
+// editLedger only logs a failure: an image that stays too long is no reason to refuse a commit.
+func (h *Host) editLedger(edit func(images map[string]acquisition)) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+
+	l, err := h.readLedger()
+	if before := digest(l); err == nil {
+		if edit(l.Images); digest(l) != before {
+			err = writeJSON(filepath.Join(h.StateDir, ledgerFile), l)
+		}
+	}
+
+	if err != nil {
+		h.Log.Warn("cannot record images, so old ones stay", "error", err)
+	}
+}
+
+func (h *Host) hasAcquired(id string, m method) bool {
+	l, _ := h.readLedger()
+	return l.Images[id].Method == m
+}
+
+// acquire gets an image, and records it if the host lacked it.
+func (p *Project) acquire(ctx context.Context, reference string, m method, get func() (docker.Image, error)) (docker.Image, error) {
+	before, err := p.host.Docker.Images(ctx, "")
+	if err != nil {
+		return docker.Image{}, err
+	}
+
+	i, err := get()
+	if err != nil {
+		return i, err
+	}
+	err = p.keep(ctx, i)
+
+	names := slices.Concat([]string{reference}, i.RepoTags, i.RepoDigests)
+	names = filter(names, func(name string) bool { return !strings.HasPrefix(name, tagRepository) })
+
+	existing := filter(before, func(other docker.Image) bool { return other.ID == i.ID })
+	for _, other := range existing {
+		names = filter(names, func(name string) bool { return !slices.Contains(other.RepoTags, name) })
+	}
+
+	p.host.editLedger(func(images map[string]acquisition) {
+		if len(existing) == 0 && images[i.ID].Method == "" {
+			images[i.ID] = acquisition{Method: m}
+		}
+		if a, ok := images[i.ID]; ok {
+			a.Names = slices.Compact(slices.Sorted(slices.Values(append(a.Names, names...))))
+			images[i.ID] = a
+		}
+	})
+
+	i.RepoTags = append(i.RepoTags, p.tag(i.ID))
+	return i, err
+}
+
+// tag returns the private tag of an image ID. A tag may be shorter than the name of a project.
+func (p *Project) tag(id string) string {
+	return fmt.Sprintf("%s:%.60s.%.8s.%.12s", tagRepository, p.name, digest(p.name), strings.TrimPrefix(id, "sha256:"))
+}
+
+func (p *Project) keep(ctx context.Context, i docker.Image) error {
+	if slices.Contains(i.RepoTags, p.tag(i.ID)) {
+		return nil
+	}
+	return p.docker(ctx, "tag", i.ID, p.tag(i.ID))
+}
+
+// recordImages remembers the images of a successful turn.
+func (p *Project) recordImages(images map[string]string) {
+	earlier := filter(p.state.Images, func(other map[string]string) bool { return !maps.Equal(other, images) })
+	p.state.Images = append([]map[string]string{images}, earlier[:min(len(earlier), keptTurns-1)]...)
+}
+
+// versions returns the Plan.Images of the current, the previous, the failed and the prepared version.
+func (p *Project) versions() []map[string]string {
+	all := append(slices.Clone(p.state.Images), p.history.Prepared)
+	if p.state.Plan != nil {
+		all = append(all, p.state.Plan.Images)
+	}
+	return all
+}
+
+func (p *Project) neededImages() (ids []string) {
+	for _, images := range p.versions() {
+		ids = slices.AppendSeq(ids, maps.Values(images))
+	}
+	return ids
+}
+
+// usedImages returns the IDs of the images that a container has, or that a project needs. A prune may have taken their private tags.
+func (h *Host) usedImages(ctx context.Context) (ids []string, err error) {
+	names, err := h.Names()
+	if err != nil {
+		return nil, err
+	}
+
+	for _, name := range names {
+		p, err := h.load(name)
+		if err != nil {
+			return nil, err
+		}
+		ids = append(ids, p.neededImages()...)
+	}
+
+	containers, err := h.Docker.Containers(ctx, "")
+	for _, c := range containers {
+		ids = append(ids, c.Image)
+	}
+	return ids, err
+}
+
+// releaseImages removes the acquired images that nothing uses, and the project's obsolete tags. What fails is left to the next turn.
+func (p *Project) releaseImages(ctx context.Context) {
+	needed := p.neededImages()
+	l, errLedger := p.host.readLedger()
+	used, errUsed := p.host.usedImages(ctx)
+	if err := errors.Join(errLedger, errUsed); err != nil {
+		p.log.Warn("cannot remove old images", "error", err)
+		return
+	}
+
+	for id, a := range l.Images {
+		i, err := p.host.Docker.Image(ctx, id)
+		if errors.Is(err, fs.ErrNotExist) || (err == nil && !slices.Contains(append(used, needed...), id) && p.removeImage(ctx, i, a)) {
+			p.host.editLedger(func(images map[string]acquisition) { delete(images, id) })
+		}
+	}
+
+	tagged, _ := p.host.Docker.Images(ctx, p.tag("*"))
+	for _, i := range filter(tagged, func(i docker.Image) bool { return !slices.Contains(needed, i.ID) }) {
+		// Docker deletes an image with its last tag, but not if that tag moves to another image.
+		if current := cmp.Or(slices.Collect(maps.Values(p.state.Plan.Images))...); p.docker(ctx, "tag", current, p.tag(i.ID)) == nil {
+			_ = p.docker(ctx, "image", "rm", "--no-prune", p.tag(i.ID))
+		}
+	}
+}
+
+// removeImage removes the names of an image, and reports whether all are gone. It never uses the ID, so a tag that another
+// project adds meanwhile keeps the image.
+func (p *Project) removeImage(ctx context.Context, i docker.Image, a acquisition) bool {
+	isForeign := func(tag string) bool { return tag != p.tag(i.ID) && !slices.Contains(a.Names, tag) }
+	if slices.ContainsFunc(i.RepoTags, isForeign) || p.keep(ctx, i) != nil {
+		return false
+	}
+
+	for _, name := range a.Names {
+		named, err := p.host.Docker.Image(ctx, name)
+		if err == nil && named.ID == i.ID && p.docker(ctx, "image", "rm", "--no-prune", "--", name) != nil {
+			return false
+		}
+	}
+	return p.docker(ctx, "image", "rm", "--no-prune", p.tag(i.ID)) == nil
+}
