@@ -127,7 +127,7 @@ func (p *preparation) build(ctx context.Context, service string) (docker.Image, 
 	p.log.Info("building", "service", service)
 	p.balancer.WaitFor("its build of " + service)
 
-	result, err := p.acquire(ctx, p.reference(service), built, func() (docker.Image, error) {
+	result, err := p.acquire(ctx, p.reference(service), func() (docker.Image, error) {
 		// No registry has a base that the project builds.
 		pullsBase := p.request.Pull && !p.hasLocalBase(service)
 

@@ -9,6 +9,7 @@ import (
 	"io/fs"
 	"log/slog"
 	"maps"
+	"net/netip"
 	"os"
 	"path/filepath"
 	"slices"
@@ -39,7 +40,10 @@ type fake struct {
 	registry          map[string]string // the IDs of moving tags
 	instance          string
 	serial            int
-	obstructedUntil   time.Time
+	// committed are the files beside the compose file.
+	committed       map[string]string
+	dns             []netip.Addr
+	obstructedUntil time.Time
 
 	draining, drained, signalled []string
 	events, waits                []string
@@ -86,17 +90,24 @@ func (f *fake) write(path, content string) {
 // prepare takes the text after "services:". The service web is a pod.
 func (f *fake) prepare(services string, r Request) (*Plan, error) {
 	text := "services: " + services
-	id := fmt.Sprintf("%x", sha1.Sum(fmt.Appendf(nil, "blob %d\x00%s", len(text), text)))
+	tree := map[string]string{"compose.yaml": text}
+	maps.Copy(tree, f.committed)
+
 	target := &Target{
 		Project: deploy.Project{Name: schema.Name{Namespace: "default", Name: "shop"}, ComposeName: f.name, Path: "shop"},
-		Files:   files.List{"compose.yaml": {ID: id, Mode: 0o644}}, Network: "poplin",
+		Files:   files.List{}, Network: "poplin",
+	}
+	for name, text := range tree {
+		target.Files[name] = files.Entry{ID: fmt.Sprintf("%x", sha1.Sum(fmt.Appendf(nil, "blob %d\x00%s", len(text), text))), Mode: 0o644}
 	}
 	if strings.Contains(text, "web: {image") {
 		target.Project.Pods = []string{"web"}
 	}
 
 	return f.Prepare(f.t.Context(), target, r, func(dir string) error {
-		f.write(filepath.Join(dir, "compose.yaml"), text)
+		for name, text := range tree {
+			f.write(filepath.Join(dir, name), text)
+		}
 		return nil
 	})
 }
@@ -160,7 +171,7 @@ func (f *fake) LastFeed() deploy.Feed {
 			pods[c.ID] = deploy.Pod{Drained: slices.Contains(f.drained, c.ID), NotReady: map[string]string{"deaf": "port closed"}[c.Image]}
 		}
 	}
-	return deploy.Feed{Pods: pods, HostPorts: []schema.HostPort{{Port: 80, Protocol: schema.TCP}}}
+	return deploy.Feed{Pods: pods, DNS: f.dns, HostPorts: []schema.HostPort{{Port: 80, Protocol: schema.TCP}}}
 }
 
 func (f *fake) WasSignalled(_ context.Context, id string) bool {
@@ -245,6 +256,9 @@ func (f *fake) act(command string, c *fakeContainer) {
 	switch {
 	case command == "network":
 		c.NetworkSettings.Networks["poplin"] = docker.Endpoint{}
+	case command == "restart":
+		f.act("stop", c)
+		f.act("start", c)
 	case command == "rm":
 		f.containers = filter(f.containers, func(other *fakeContainer) bool { return other != c })
 	case command == "start" && !c.Runs():

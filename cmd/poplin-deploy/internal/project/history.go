@@ -24,6 +24,8 @@ type history struct {
 	Digests map[string]string `json:"digests"`
 	// Origins has the reference with which a registry delivers an image again, by the image's ID.
 	Origins map[string]string `json:"origins"`
+	// Pulled has the IDs of the images that are known to be from a registry.
+	Pulled map[string]bool `json:"pulled"`
 	// Substitutes are the images that stand in for pruned ones.
 	Substitutes []substitute `json:"substitutes,omitempty"`
 	// Starting has the IDs of the containers whose hooks have begun, and have not succeeded.
@@ -71,6 +73,7 @@ func (p *preparation) record(plan *Plan) error {
 
 	images := p.neededImages()
 	maps.DeleteFunc(h.Origins, func(id, _ string) bool { return !slices.Contains(images, id) })
+	maps.DeleteFunc(h.Pulled, func(id string, _ bool) bool { return !slices.Contains(images, id) })
 	h.Substitutes = filter(h.Substitutes, func(s substitute) bool { return slices.Contains(images, s.ID) })
 
 	return p.saveHistory()

@@ -28,27 +28,14 @@ const (
 
 // ledger has the images that the host lacked until the deployer got them. It removes no others.
 type ledger struct {
-	Version int                    `json:"version"`
-	Images  map[string]acquisition `json:"images"` // by ID
+	Version int `json:"version"`
+	// Images has, by ID, the tags and digests that came with each. Any other tag keeps the image.
+	Images map[string][]string `json:"images"`
 }
-
-type acquisition struct {
-	Method method `json:"method"`
-	// Names are the tags and digests that came with it. Any other tag keeps the image.
-	Names []string `json:"names"`
-}
-
-// method is how the deployer has got an image.
-type method string
-
-const (
-	pulled method = "pull"
-	built  method = "build"
-)
 
 func (h *Host) readLedger() (ledger, error) {
 	path := filepath.Join(h.StateDir, ledgerFile)
-	l := ledger{Version: ledgerVersion, Images: map[string]acquisition{}}
+	l := ledger{Version: ledgerVersion, Images: map[string][]string{}}
 
 	err := readJSON(path, &l)
 	if err := cmp.Or(checkVersion(path, l.Version, ledgerVersion), err); err != nil {
@@ -58,7 +45,7 @@ func (h *Host) readLedger() (ledger, error) {
 }
 
 // editLedger only logs a failure: an image that stays too long is no reason to refuse a commit.
-func (h *Host) editLedger(edit func(images map[string]acquisition)) {
+func (h *Host) editLedger(edit func(images map[string][]string)) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 
@@ -74,13 +61,8 @@ func (h *Host) editLedger(edit func(images map[string]acquisition)) {
 	}
 }
 
-func (h *Host) hasAcquired(id string, m method) bool {
-	l, _ := h.readLedger()
-	return l.Images[id].Method == m
-}
-
 // acquire gets an image, and records it if the host lacked it.
-func (p *Project) acquire(ctx context.Context, reference string, m method, get func() (docker.Image, error)) (docker.Image, error) {
+func (p *Project) acquire(ctx context.Context, reference string, get func() (docker.Image, error)) (docker.Image, error) {
 	before, err := p.host.Docker.Images(ctx, "")
 	if err != nil {
 		return docker.Image{}, err
@@ -100,13 +82,9 @@ func (p *Project) acquire(ctx context.Context, reference string, m method, get f
 		names = filter(names, func(name string) bool { return !slices.Contains(other.RepoTags, name) })
 	}
 
-	p.host.editLedger(func(images map[string]acquisition) {
-		if len(existing) == 0 && images[i.ID].Method == "" {
-			images[i.ID] = acquisition{Method: m}
-		}
-		if a, ok := images[i.ID]; ok {
-			a.Names = slices.Compact(slices.Sorted(slices.Values(append(a.Names, names...))))
-			images[i.ID] = a
+	p.host.editLedger(func(images map[string][]string) {
+		if earlier, ok := images[i.ID]; ok || len(existing) == 0 {
+			images[i.ID] = slices.Compact(slices.Sorted(slices.Values(append(earlier, names...))))
 		}
 	})
 
@@ -180,10 +158,10 @@ func (p *Project) releaseImages(ctx context.Context) {
 		return
 	}
 
-	for id, a := range l.Images {
+	for id, names := range l.Images {
 		i, err := p.host.Docker.Image(ctx, id)
-		if errors.Is(err, fs.ErrNotExist) || (err == nil && !slices.Contains(append(used, needed...), id) && p.removeImage(ctx, i, a)) {
-			p.host.editLedger(func(images map[string]acquisition) { delete(images, id) })
+		if errors.Is(err, fs.ErrNotExist) || (err == nil && !slices.Contains(append(used, needed...), id) && p.removeImage(ctx, i, names)) {
+			p.host.editLedger(func(images map[string][]string) { delete(images, id) })
 		}
 	}
 
@@ -198,13 +176,13 @@ func (p *Project) releaseImages(ctx context.Context) {
 
 // removeImage removes the names of an image, and reports whether all are gone. It never uses the ID, so a tag that another
 // project adds meanwhile keeps the image.
-func (p *Project) removeImage(ctx context.Context, i docker.Image, a acquisition) bool {
-	isForeign := func(tag string) bool { return tag != p.tag(i.ID) && !slices.Contains(a.Names, tag) }
+func (p *Project) removeImage(ctx context.Context, i docker.Image, names []string) bool {
+	isForeign := func(tag string) bool { return tag != p.tag(i.ID) && !slices.Contains(names, tag) }
 	if slices.ContainsFunc(i.RepoTags, isForeign) || p.keep(ctx, i) != nil {
 		return false
 	}
 
-	for _, name := range a.Names {
+	for _, name := range names {
 		named, err := p.host.Docker.Image(ctx, name)
 		if err == nil && named.ID == i.ID && p.docker(ctx, "image", "rm", "--no-prune", "--", name) != nil {
 			return false

@@ -135,7 +135,7 @@ func (p *preparation) pulledImage(ctx context.Context, s compose.Service) (out i
 	}
 
 	if out.Image, err = p.imageWithID(ctx, id); errors.Is(err, fs.ErrNotExist) {
-		out.Image, err = p.acquire(ctx, s.Image, pulled, func() (docker.Image, error) { return p.fetch(ctx, s, p.history.Origins[id]) })
+		out.Image, err = p.acquire(ctx, s.Image, func() (docker.Image, error) { return p.fetch(ctx, s, p.history.Origins[id]) })
 	}
 	if err != nil {
 		return out, deploy.Error{
@@ -191,13 +191,16 @@ func (p *preparation) fetch(ctx context.Context, s compose.Service, origin strin
 
 	switch err := p.pull(ctx, s.Image, s.Platform); {
 	case err == nil:
+		newest, err := p.host.Docker.Image(ctx, s.Image)
+		p.history.Pulled[newest.ID] = true
+		return newest, err
 	case missing == nil && p.hasBuilt(local.ID):
 		p.warn("the last build of "+s.Image+" still runs, because the pull fails: "+err.Error(),
 			"push the image, and "+p.applyWith("--pull")+"; or commit its `build` again")
 	case missing != nil || p.wantsNewest(s):
 		return local, err
 	}
-	return p.host.Docker.Image(ctx, s.Image)
+	return local, ctx.Err()
 }
 
 // isFromRegistry tells a pulled image from one that was built or loaded on the host, which no namesake may replace.
@@ -213,7 +216,7 @@ func (p *preparation) isFromRegistry(ctx context.Context, local docker.Image, s 
 			return true
 		}
 	}
-	if s.PullPolicy == "always" || p.host.hasAcquired(local.ID, pulled) {
+	if s.PullPolicy == "always" || p.history.Pulled[local.ID] {
 		return true
 	}
 	if len(local.Identity.Build) > 0 {

@@ -116,8 +116,13 @@ func (p *preparation) plan(ctx context.Context) (*Plan, error) {
 	for _, i := range images {
 		plan.Images[i.key] = i.ID
 	}
-	for name := range p.config.Services {
-		p.config.Delete(name, "build") // that of a service without containers may refer to one that edit has removed
+
+	// The build of a service without containers may refer to one that edit has removed.
+	for name, s := range p.config.Services {
+		if s.Replicas() == 0 {
+			p.config.Delete(name, "build")
+			p.config.Set(name, p.reference(name), "image")
+		}
 	}
 
 	p.findAffected(ctx, plan)
@@ -192,9 +197,11 @@ func (p *preparation) edit(s Service, i image) {
 	}
 }
 
+// latestFirstCheck limits the wait for a dependency whose health check has a long interval.
+const latestFirstCheck = 90 * time.Second
+
 // hastenHealthcheck has a starting container checked every second, and returns the Service.HealthTime.
 // Docker would run the first check only after a whole interval, and the container would get no requests until then.
-// A check that another service waits for keeps its times: an early one may take the temporary server of a database for the real one.
 func (p *preparation) hastenHealthcheck(name string, ofImage docker.Healthcheck, hasStartInterval bool) time.Duration {
 	own := p.config.Services[name].Healthcheck
 	if test := slices.Concat(own.Test, ofImage.Test); own.Disable || len(test) == 0 || test[0] == "NONE" {
@@ -203,9 +210,18 @@ func (p *preparation) hastenHealthcheck(name string, ofImage docker.Healthcheck,
 
 	interval := cmp.Or(own.Interval, ofImage.Interval, 30*time.Second)
 	period := cmp.Or(own.StartPeriod, ofImage.StartPeriod, interval)
-	if hasStartInterval && own.StartInterval == 0 && ofImage.StartInterval == 0 && !p.isAwaited(name, compose.Healthy) {
+
+	// An early check may take the temporary server of a new database for the real one, and let the migration start.
+	first := time.Second
+	mayHasten := hasStartInterval && own.StartInterval == 0 && ofImage.StartInterval == 0
+	if p.isAwaited(name, compose.Healthy) {
+		first = latestFirstCheck
+		mayHasten = mayHasten && interval > first && own.StartPeriod == 0 && ofImage.StartPeriod == 0
+	}
+
+	if mayHasten {
 		p.config.Set(name, period.String(), "healthcheck", "start_period")
-		p.config.Set(name, "1s", "healthcheck", "start_interval")
+		p.config.Set(name, first.String(), "healthcheck", "start_interval")
 	}
 	return period + interval*time.Duration(cmp.Or(own.Retries, ofImage.Retries, 3))
 }

@@ -115,7 +115,7 @@ func (h *Host) Open(name string, b Balancer) (*Project, error) {
 // load reads the files of a project.
 func (h *Host) load(name string) (*Project, error) {
 	p := &Project{host: h, name: name, log: h.Log.With("project", name)}
-	p.history = history{Version: historyVersion, Digests: map[string]string{}, Origins: map[string]string{}}
+	p.history = history{Version: historyVersion, Digests: map[string]string{}, Origins: map[string]string{}, Pulled: map[string]bool{}}
 	p.state = state{
 		Version: stateVersion, Completed: map[string][]string{}, Proven: map[string]string{},
 		Volumes: map[string]map[string]string{},

@@ -1,0 +1,137 @@
+package project
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/docker"
+)
+
+// recordHooks adds the hooks that the deployer runs to the events. A pre_start with the command fail exits with 7, and any hook
+// with the command hang does not end.
+func (f *fake) recordHooks() {
+	f.intercept(func(ctx context.Context, args []string, out *docker.Output) error {
+		file, _ := os.ReadFile(f.path("private/hook"))
+
+		switch {
+		case slices.Contains(args, "run"):
+			f.events = append(f.events, "pre_start")
+		case slices.Contains(args, "hang"), args[0] == "wait" && strings.Contains(string(file), "hang"):
+			<-ctx.Done()
+			return context.Cause(ctx)
+		case args[0] == "exec":
+			f.events = append(f.events, "pre_stop "+args[len(args)-1])
+		case args[0] == "wait" && strings.Contains(string(file), "fail"):
+			out.Stdout = "7\n"
+		case args[0] == "wait":
+			out.Stdout = "0\n"
+		}
+		return nil
+	})
+}
+
+func TestHooksRunWithStartFirst(t *testing.T) {
+	const project = "{web: {image: %s, pre_start: [{command: [%s]}], pre_stop: [{command: [echo, $$A]}]" + startFirst + "}}"
+
+	simulate(t, func(t *testing.T, f *fake) {
+		f.recordHooks()
+		f.deploy(fmt.Sprintf(project, "v1", "migrate"), "")
+		f.wantEvents("start v1") // compose runs the first hook
+
+		f.deploy(fmt.Sprintf(project, "v2", "migrate"), "")
+		f.wantEvents("pre_start", "start v2", "pre_stop $A", "stop v1")
+
+		for command, want := range map[string]string{
+			"fail": "its hook pre_start[0] has exited with code 7", "hang": "a hook has not ended after 1h0m0s",
+		} {
+			f.deploy(fmt.Sprintf(project, "v3", command), "service web cannot start: "+want)
+			f.wantEvents("pre_start")
+			if f.Outcome().Culprit != "web" {
+				t.Error("the host would repeat the hook by itself")
+			}
+
+			f.deploy(fmt.Sprintf(project, "v2", "migrate"), "")
+			f.wantEvents()
+		}
+
+		f.must(f.Remove(t.Context()))
+		f.wantEvents("pre_stop $A", "stop v2")
+	})
+}
+
+func TestUnfinishedPostStartRunsAgain(t *testing.T) {
+	const project = "{app: {image: app, post_start: [{command: [register]}]}}"
+
+	simulate(t, func(t *testing.T, f *fake) {
+		ctx, kill := context.WithCancel(t.Context())
+		defer kill()
+		f.intercept(func(ctx context.Context, args []string, _ *docker.Output) error {
+			if slices.Contains(args, "--detach") {
+				kill()
+			}
+			return ctx.Err()
+		})
+
+		f.begin(project, Request{})
+		f.Deploy(ctx)
+		f.open("shop")
+		f.Deploy(t.Context())
+		f.wantEvents("start app", "stop app", "start app")
+
+		f.deploy(project, "")
+		f.wantEvents()
+	})
+}
+
+func TestHangingPreStopDoesNotBlockARevert(t *testing.T) {
+	const project = "{app: {image: %s, pre_stop: [{command: [hang]}]}}"
+
+	simulate(t, func(t *testing.T, f *fake) {
+		f.recordHooks()
+		f.deploy(fmt.Sprintf(project, "sick"), "service app fails its health check")
+
+		began := time.Now()
+		if f.deploy(fmt.Sprintf(project, "good"), ""); time.Since(began) > 2*f.host.StartTimeout {
+			t.Errorf("the repair took %s", time.Since(began))
+		}
+	})
+}
+
+func TestImagesOfHooksAndMountsArePrepared(t *testing.T) {
+	for _, field := range []string{"pre_start: [{image: tool}]", "volumes: [{type: image, source: tool, target: /t}]"} {
+		simulate(t, func(t *testing.T, f *fake) {
+			project := "{app: {image: app, " + field + "}}"
+			s := f.withStore()
+			s.push("app", "app1")
+			f.refuses(project, Request{}, "cannot get the image tool")
+
+			s.push("tool", "tool1")
+			f.deploy(project, "")
+			s.push("tool", "tool2")
+			s.prune()
+			f.deploy(project, "")
+			f.wantEvents()
+			s.wantImages("app1", "tool1")
+
+			f.begin(project, Request{Pull: true})
+			f.Deploy(t.Context())
+			f.wantEvents("stop app1", "start app1")
+		})
+	}
+}
+
+func TestKeysThatCannotRun(t *testing.T) {
+	simulate(t, func(_ *testing.T, f *fake) {
+		f.refuses("{app: {image: a, pre_start: [{per_replica: true}]}}", Request{}, "for each replica")
+		f.refuses("{app: {provider: {type: cloud}}}", Request{}, "has a provider")
+
+		f.deploy("{app: {image: a, pull_policy: daily, future: {a: b}}}\njobs: {backup: {image: a}}", "")
+		f.wantWarning("despite `pull_policy: daily`")
+		f.wantWarning("does not run the section `jobs`")
+	})
+}
