@@ -18,8 +18,6 @@ var (
 
 	// envSyntax matches the errors that quote a line of an env file.
 	envSyntax = regexp.MustCompile(`(?i)(unexpected character|unterminated quoted value|invalid template|key cannot contain).*`)
-
-	unsetWarning = regexp.MustCompile(`The \\?"(\w+)\\?" variable is not set`)
 )
 
 // Add adds the values of an env file. It does not rely on a correct syntax, because errors quote incorrect lines.
@@ -52,19 +50,4 @@ func (s Secrets) Hide(text string) string {
 		pairs = append(pairs, secret, "***", strings.ToUpper(secret), "***", strings.ToLower(secret), "***")
 	}
 	return strings.NewReplacer(pairs...).Replace(envSyntax.ReplaceAllString(text, "invalid syntax"))
-}
-
-// Unset returns the variables of the compose files that compose has warned of. inEnvFile says that it has also warned of others.
-// Their names are secret, because they are usually the rest of a password with a dollar sign.
-func (in *Inputs) Unset(warnings string) (names []string, inEnvFile bool) {
-	for _, match := range unsetWarning.FindAllStringSubmatch(warnings, -1) {
-		if regexp.MustCompile(`\$\{?` + match[1] + `\b`).Match(in.text) {
-			names = append(names, match[1])
-		} else {
-			inEnvFile = true
-		}
-	}
-
-	slices.Sort(names)
-	return slices.Compact(names), inEnvFile
 }

@@ -36,7 +36,11 @@ func AddProjectFiles(ctx context.Context, p *api.Plan, next source.Tree, former 
 		work := clone.OpenWorkTree(ctx, next.Resolved)
 		compare = former.comparison(ctx, p.From, next, work)
 		for _, d := range compose.CheckProjects(next, projects, work) {
-			p.Notes = append(p.Notes, "hosts will refuse a project: "+strings.Replace(d.String(), "error: ", "", 1))
+			note := d.String()
+			if d.Severity == schema.Error {
+				note = "hosts will refuse a project: " + strings.Replace(note, "error: ", "", 1)
+			}
+			p.Notes = append(p.Notes, note)
 		}
 	}
 

@@ -2,8 +2,8 @@
 package compose
 
 import (
-	"bytes"
 	"cmp"
+	"errors"
 	"fmt"
 	"io/fs"
 	"os"
@@ -15,8 +15,8 @@ import (
 
 	"go.yaml.in/yaml/v4"
 
+	deployer "github.com/poplin-net/poplin/cmd/internal/compose"
 	"github.com/poplin-net/poplin/schema"
-	"github.com/poplin-net/poplin/schema/source"
 	"github.com/poplin-net/poplin/schema/text"
 )
 
@@ -26,7 +26,7 @@ var fileName = regexp.MustCompile(`^(.*[._-])?compose([._-].*)?\.ya?ml$`)
 // Warnings returns a warning for each writable mount of a path in the checkout, in all compose files below root.
 // It skips what it cannot read: compose reports that itself. It also skips the paths in copied, from whose copies Projects run.
 func Warnings(root string, copied ...string) schema.Diagnostics {
-	c := &checker{root: root, seen: make(map[string]bool)}
+	c := &checker{root: root}
 
 	_ = fs.WalkDir(os.DirFS(root), ".", func(name string, entry fs.DirEntry, err error) error {
 		switch {
@@ -55,65 +55,49 @@ func sorted(found schema.Diagnostics) schema.Diagnostics {
 
 type checker struct {
 	root  string
-	seen  map[string]bool // files
 	found schema.Diagnostics
 }
 
-// project has the parts of a compose file that lead to mounts. Nodes stand for the values that have several forms.
-type project struct {
-	Include  []yaml.Node
-	Services map[string]struct {
-		Volumes []yaml.Node
-		Extends yaml.Node
-	}
-	Volumes map[string]struct {
-		Options struct{ Device string } `yaml:"driver_opts"`
-	}
-}
-
+// checkFile checks a compose file, and those that it includes or extends.
 func (c *checker) checkFile(name string) {
-	file := filepath.Join(c.root, name)
-	info, err := os.Stat(file)
-	if c.seen[name] || !filepath.IsLocal(name) || err != nil || !info.Mode().IsRegular() || info.Size() > source.MaxFile {
-		return
-	}
-	c.seen[name] = true
+	model := deployer.Read(c.content, []string{name}, nil)
 
-	content, err := os.ReadFile(file)
-	if err == nil {
-		content, err = text.Decode(content)
-	}
-	if err != nil {
-		return
-	}
-
-	for decoder := yaml.NewDecoder(bytes.NewReader(content)); ; {
-		var document yaml.Node
-		if decoder.Decode(&document) != nil {
-			return
+	for _, f := range model.Files {
+		for _, document := range f.Documents {
+			c.checkDocument(document)
 		}
+	}
 
-		var p project
-		_ = document.Decode(&p) // a value of a wrong type does not hide the others
-		c.checkProject(name, p)
+	for _, f := range model.Failures {
+		if errors.Is(f.Err, errTooLarge) {
+			c.found = append(c.found, schema.Diagnostic{
+				Severity: schema.Warning, File: schema.Printable(f.File), Message: "compose file: " + f.Err.Error(), Advisory: true,
+			})
+		}
 	}
 }
 
-func (c *checker) checkProject(file string, p project) {
-	others := p.Include
+func (c *checker) content(name string) ([]byte, error) {
+	content, err := readLimited(os.DirFS(c.root), name)
+	if err != nil {
+		return nil, err
+	}
+	return text.Decode(content)
+}
 
-	for _, service := range p.Services {
-		others = append(others, service.Extends)
+func (c *checker) checkDocument(document deployer.Value) {
+	volumes := document.Field("volumes").Fields()
 
-		for _, node := range service.Volumes {
-			m := parseMount(&node)
-			if volume, ok := p.Volumes[m.source]; ok {
-				m = mount{source: expand(volume.Options.Device), readOnly: m.readOnly}
+	for _, service := range document.Field("services").Fields() {
+		for _, entry := range service.Field("volumes").Elements() {
+			m := parseMount(entry)
+			if volume, ok := volumes[m.source]; ok {
+				m.source = volume.Field("driver_opts").Field("device").LikelyText()
 			}
 
-			if name, ok := m.inCheckout(path.Dir(file)); ok && !m.readOnly && !c.leadsOutside(name) {
+			if name, ok := m.inCheckout(path.Dir(entry.File)); ok && !m.readOnly && !c.leadsOutside(name) {
 				c.found = append(c.found, schema.Diagnostic{
-					Severity: schema.Warning, File: schema.Printable(file), Line: node.Line, Column: node.Column, Width: 1,
+					Severity: schema.Warning, File: schema.Printable(entry.File), Line: entry.Node.Line, Column: entry.Node.Column, Width: 1,
 					Message: fmt.Sprintf("%.80q is a writable mount below the checkout, where data is not safe from commits; "+
 						"use a named volume or a path such as /srv/NAME, or make the mount read-only (:ro)", m.source),
 					Advisory: c.hasContent(name), // most likely the container only reads it
@@ -121,25 +105,6 @@ func (c *checker) checkProject(file string, p project) {
 			}
 		}
 	}
-
-	for _, node := range others {
-		for _, name := range referredFiles(&node) {
-			c.checkFile(path.Join(path.Dir(file), name))
-		}
-	}
-}
-
-// referredFiles returns the files in a value of include or extends.
-func referredFiles(node *yaml.Node) []string {
-	if node.Kind == yaml.ScalarNode && (path.Ext(node.Value) == ".yaml" || path.Ext(node.Value) == ".yml") {
-		return []string{node.Value}
-	}
-
-	var files []string
-	for _, child := range node.Content {
-		files = append(files, referredFiles(child)...)
-	}
-	return files
 }
 
 // leadsOutside reports whether a path passes a symbolic link to a place of the host, such as /srv/shop.
@@ -167,48 +132,26 @@ func (c *checker) hasContent(name string) bool {
 // mount is an entry in the volumes of a service.
 type mount struct {
 	source   string // a path, the name of a volume, or ""
+	target   string
 	readOnly bool
 }
 
 // parseMount reads the short syntax, SOURCE:TARGET:OPTIONS, and the long one.
-func parseMount(node *yaml.Node) mount {
-	var short string
-	if node.Decode(&short) == nil {
-		parts := strings.Split(expand(short), ":")
+func parseMount(entry deployer.Value) mount {
+	if entry.Node.Kind == yaml.ScalarNode {
+		parts := strings.Split(entry.LikelyText(), ":")
 		if len(parts) < 2 {
-			return mount{}
+			return mount{target: parts[0]}
 		}
-		return mount{source: parts[0], readOnly: len(parts) > 2 && slices.Contains(strings.Split(parts[2], ","), "ro")}
+		return mount{source: parts[0], target: parts[1], readOnly: len(parts) > 2 && slices.Contains(strings.Split(parts[2], ","), "ro")}
 	}
 
-	var long struct {
-		Type     string
-		Source   string
-		ReadOnly string `yaml:"read_only"`
-	}
-	if node.Decode(&long) != nil {
-		return mount{}
-	}
-
-	m := mount{source: expand(long.Source)}
-	m.readOnly = slices.Contains([]string{"true", "yes", "y", "on"}, strings.ToLower(expand(long.ReadOnly)))
-	if long.Type == "bind" && strings.IndexAny(m.source, "./~$") != 0 {
+	m := mount{source: entry.Field("source").LikelyText(), target: entry.Field("target").LikelyText()}
+	m.readOnly = slices.Contains([]string{"true", "yes", "y", "on"}, strings.ToLower(entry.Field("read_only").LikelyText()))
+	if entry.Field("type").Text() == "bind" && strings.IndexAny(m.source, "./~$") != 0 {
 		m.source = "./" + m.source
 	}
 	return m
-}
-
-// expand replaces variables by their defaults, and PWD by the directory of the project. Of other variables it leaves a $.
-func expand(value string) string {
-	return os.Expand(value, func(variable string) string {
-		if _, fallback, ok := strings.Cut(variable, "-"); ok && !strings.Contains(variable, "?") {
-			return fallback
-		}
-		if variable == "PWD" {
-			return "."
-		}
-		return "$"
-	})
 }
 
 // inCheckout returns the source as a path in the checkout, if it is one. dir is that of the compose file.

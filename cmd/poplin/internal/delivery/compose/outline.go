@@ -6,7 +6,6 @@ import (
 	"maps"
 	"net/netip"
 	"os"
-	"path"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -69,29 +68,23 @@ type Port struct {
 
 // ReadOutline reads the Files of a Project below a directory, as the deployer would. The diagnostics are those of CheckProjects.
 func ReadOutline(dir string, p *schema.Project, work *clone.WorkTree, dotEnv []byte) (Outline, schema.Diagnostics) {
-	inputs := deployer.FindInputs(os.DirFS(filepath.Join(dir, p.Path)), p.Files, dotEnv)
+	tree := os.DirFS(filepath.Join(dir, p.Path))
 
 	c := newProjectChecker(p, work)
-	c.interpolate = inputs.Expand
+	c.variables = deployer.NewVariables(tree, dotEnv)
 	if len(p.Profiles) == 0 {
-		c.profiles = splitProfiles(inputs.Expand("${COMPOSE_PROFILES:-}"))
+		c.profiles = splitProfiles(c.variables.Expand("${COMPOSE_PROFILES:-}"))
 	}
 
+	// Without services, a warning tells the cause, such as a file that is too large.
 	c.check(dir)
-	if c.found.Errors() > 0 {
+	if c.found.Errors() > 0 || (len(c.found) > 0 && len(c.services) == 0) {
 		return Outline{}, sorted(c.found)
 	}
 
-	o := Outline{Name: inputs.Name, Files: p.Files, Chosen: inputs.ChosenFiles()}
+	inputs := deployer.FindInputs(tree, p.Files, dotEnv)
+	o := Outline{Name: inputs.Name, Files: p.Files, Chosen: inputs.ChosenFiles(), Secrets: c.secrets}
 	o.EnvFiles = slices.DeleteFunc(inputs.EnvFiles, func(name string) bool { return !filepath.IsLocal(name) })
-
-	for file, models := range c.files {
-		for _, m := range models {
-			for _, secret := range m.Secrets {
-				o.Secrets = c.appendPath(o.Secrets, origin{file: file, dir: path.Dir(file)}.refer(followAlias(&secret.File)))
-			}
-		}
-	}
 
 	for _, name := range slices.Sorted(maps.Keys(c.services)) {
 		s := c.services[name]
@@ -113,48 +106,28 @@ func ReadOutline(dir string, p *schema.Project, work *clone.WorkTree, dotEnv []b
 	return o, nil
 }
 
-// interpolateAll replaces the variables below a node. Ports keep theirs, because they may be written again.
-func (c *projectChecker) interpolateAll(n *yaml.Node) {
-	if n.Kind == yaml.ScalarNode {
-		n.Value = c.interpolate(n.Value)
-	}
-
-	for i, child := range n.Content {
-		if n.Kind != yaml.MappingNode || (i%2 == 1 && n.Content[i-1].Value != "ports") {
-			c.interpolateAll(child)
-		}
-	}
-}
-
-func (c *projectChecker) appendPath(paths []string, r reference) []string {
-	if name, ok := c.resolve(r); ok {
-		return append(paths, name)
-	}
-	return paths
-}
-
 func (o *Outline) addService(c *projectChecker, name string, s *service) {
 	out := Service{Name: name}
 	for _, r := range s.values["network_mode"] {
-		out.NetworkMode = r.path
+		out.NetworkMode = r.Text()
 	}
 	for _, r := range s.values["ports"] {
-		out.Ports = append(out.Ports, c.parsePort(r.node))
+		out.Ports = append(out.Ports, parsePort(r))
 	}
 	for _, r := range s.values["expose"] {
-		out.Ports = append(out.Ports, Port{Target: c.parsePort(r.node).Target})
+		out.Ports = append(out.Ports, Port{Target: parsePort(r).Target})
 	}
 	o.Services = append(o.Services, out)
 
 	for _, r := range s.values["build"] {
 		if _, ok := s.paths["build"]["context"]; !ok {
-			c.named = append(c.named, r.dir)
+			c.named = append(c.named, r.Dir)
 		}
 	}
 
 	for _, r := range s.paths["volumes"] {
-		m := parseMount(r.node)
-		if name, isRelative := m.inCheckout(r.dir); isRelative && !m.readOnly {
+		m := parseMount(r.Value)
+		if name, isRelative := m.inCheckout(r.Dir); isRelative && !m.readOnly {
 			o.Writable = append(o.Writable, name)
 		}
 	}
@@ -164,33 +137,34 @@ func (o *Outline) addService(c *projectChecker, name string, s *service) {
 type portFields struct{ address, published, target, protocol string }
 
 // splitPort reads the short syntax, [[ADDRESS:]PUBLISHED:]TARGET[/PROTOCOL], and the long one.
-func splitPort(n *yaml.Node, interpolate func(string) string) portFields {
-	if n.Kind == yaml.MappingNode {
-		field := func(name string) string { return interpolate(fieldOf(n, name).Value) }
+func splitPort(v deployer.Value, interpolate func(string) string) portFields {
+	if v.Node.Kind == yaml.MappingNode {
+		field := func(name string) string { return interpolate(v.Field(name).Node.Value) }
 		return portFields{field("host_ip"), field("published"), field("target"), field("protocol")}
 	}
 
-	rest, protocol, _ := strings.Cut(interpolate(n.Value), "/")
+	rest, protocol, _ := strings.Cut(interpolate(v.Node.Value), "/")
 	rest, target := cutLast(rest)
 	address, published := cutLast(rest)
 	return portFields{address, published, target, protocol}
 }
 
-func (c *projectChecker) parsePort(n *yaml.Node) Port {
-	p := Port{IsPublished: true, Entry: strconv.Quote(n.Value)}
+// parsePort keeps the variables in Entry, because that may be written again.
+func parsePort(v deployer.Value) Port {
+	p := Port{IsPublished: true, Entry: strconv.Quote(v.Node.Value)}
 
 	var long map[string]string
-	if n.Decode(&long) == nil {
+	if v.Node.Decode(&long) == nil {
 		entry, _ := json.Marshal(long) // it has only strings, which compose converts
 		p.Entry = string(entry)
 	}
 
 	// A host may give the variables other values.
-	certain := splitPort(n, func(text string) string { return os.Expand(text, func(string) string { return "$" }) })
+	certain := splitPort(v, deployer.MaskVariables)
 	address, _ := netip.ParseAddr(strings.Trim(certain.address, "[]"))
 	p.IsLocal = address.IsLoopback()
 
-	if likely := splitPort(n, c.interpolate); strings.EqualFold(cmp.Or(likely.protocol, "tcp"), "tcp") {
+	if likely := splitPort(v, v.Expand); strings.EqualFold(cmp.Or(likely.protocol, "tcp"), "tcp") {
 		first, last, _ := strings.Cut(likely.target, "-")
 		p.Target = portNumber(first)
 		p.LastTarget = portNumber(last)

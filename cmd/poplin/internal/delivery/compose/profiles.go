@@ -47,7 +47,7 @@ func (c *projectChecker) projectProfiles() []string {
 	}
 
 	switch {
-	case !c.isPartial:
+	case !c.model.IsPartial:
 		return names
 	case slices.ContainsFunc(c.profiles, notProfileName.MatchString): // such as "*", which may enable services of the unread file
 		return nil

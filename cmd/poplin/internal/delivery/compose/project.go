@@ -13,6 +13,7 @@ import (
 	"slices"
 	"strings"
 
+	deployer "github.com/poplin-net/poplin/cmd/internal/compose"
 	"github.com/poplin-net/poplin/cmd/internal/deploy"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/delivery/clone"
 	"github.com/poplin-net/poplin/schema"
@@ -69,25 +70,19 @@ type projectChecker struct {
 	// profiles are the active ones. "*" stands for all.
 	profiles []string
 
-	files    map[string][]model
-	seen     map[visit]bool
-	services map[string]*service
-	// isPartial says that a file was not read, so that there may be more services.
-	isPartial bool
+	// variables is nil if only the hosts know them.
+	variables *deployer.Variables
 
-	// interpolate replaces variables. It is nil if only the hosts know them.
-	interpolate func(string) string
-	// named are the paths that the files name.
-	named []string
+	model    *deployer.Model
+	services map[string]*service
+	// named are the paths that the files name, and secrets are those of secrets.
+	named, secrets []string
 
 	found schema.Diagnostics
 }
 
 func newProjectChecker(p *schema.Project, work *clone.WorkTree) *projectChecker {
-	return &projectChecker{
-		project: p, work: work, profiles: p.Profiles,
-		services: map[string]*service{}, files: map[string][]model{}, seen: map[visit]bool{},
-	}
+	return &projectChecker{project: p, work: work, profiles: p.Profiles, services: map[string]*service{}}
 }
 
 // field returns the place of a finding about a field of the Project.
@@ -102,6 +97,11 @@ func (c *projectChecker) refuse(at schema.Diagnostic, format string, args ...any
 	at.Object = "Project " + c.project.Meta.Name.String()
 	at.Message = schema.Printable(fmt.Sprintf(format, args...))
 	c.found = append(c.found, at)
+}
+
+func (c *projectChecker) warn(at schema.Diagnostic, format string, args ...any) {
+	c.refuse(at, format, args...)
+	c.found[len(c.found)-1].Severity = schema.Warning
 }
 
 var escapePattern = strings.NewReplacer("*", `\*`, "?", `\?`, "[", `\[`)
@@ -173,9 +173,7 @@ func (c *projectChecker) check(treeDir string) {
 		return
 	}
 
-	for _, file := range files {
-		c.load(c.field("spec.files"), origin{file: file, dir: path.Dir(files[0])})
-	}
+	c.read(files)
 	c.checkServices()
 	c.checkNames("spec.pods", p.Pods)
 	c.checkNames("spec.jobs", p.Jobs)
@@ -200,13 +198,12 @@ func (c *projectChecker) isCommitted(name string) bool {
 func (c *projectChecker) checkNames(field string, names []string) {
 	for _, name := range names {
 		switch s := c.services[name]; {
-		case c.isPartial:
+		case c.model.IsPartial:
 		case s == nil:
 			known := slices.Collect(maps.Keys(c.services))
 			c.refuse(c.field(field), "the compose files have no service %q%s", name, parser.DidYouMean(name, known))
 		case !c.isEnabled(s): // COMPOSE_PROFILES in a .env may still enable it
-			c.refuse(c.field(field), "the service %s needs the profile %.80q; add it to spec.profiles", name, cmp.Or(s.profiles...))
-			c.found[len(c.found)-1].Severity = schema.Warning
+			c.warn(c.field(field), "the service %s needs the profile %.80q; add it to spec.profiles", name, cmp.Or(s.profiles...))
 		}
 	}
 }
@@ -225,21 +222,21 @@ func (c *projectChecker) checkPortsFiles(treeDir string, all []*schema.Project) 
 	}
 
 	for _, name := range c.findPortsFiles(treeDir) {
-		if _, isRead := c.files[name]; isRead || listed[path.Join(c.project.Path, name)] {
+		isRead := slices.ContainsFunc(c.model.Files, func(f deployer.ModelFile) bool { return f.File == name })
+		if isRead || listed[path.Join(c.project.Path, name)] {
 			continue
 		}
 
-		c.refuse(c.field("spec.files"), "without %s, hosts may publish a port past the proxy; add the file to spec.files, or delete it", name)
-		c.found[len(c.found)-1].Severity = schema.Warning
+		c.warn(c.field("spec.files"), "without %s, hosts may publish a port past the proxy; add the file to spec.files, or delete it", name)
 	}
 }
 
 // findPortsFiles looks in the Project's path and beside each listed or included file, because the path may have moved to a parent.
 func (c *projectChecker) findPortsFiles(treeDir string) []string {
 	dirs := map[string]bool{".": true}
-	for v := range c.seen {
-		if v.heir == "" {
-			dirs[path.Dir(v.file)] = true
+	for _, f := range c.model.Files {
+		if !f.IsBase {
+			dirs[path.Dir(f.File)] = true
 		}
 	}
 

@@ -1,164 +1,123 @@
 package compose
 
 import (
-	"bytes"
 	"errors"
-	"io"
+	"fmt"
 	"io/fs"
 	"path"
-	"strings"
 
 	"go.yaml.in/yaml/v4"
 
+	deployer "github.com/poplin-net/poplin/cmd/internal/compose"
 	"github.com/poplin-net/poplin/schema"
 	"github.com/poplin-net/poplin/schema/source"
 )
 
-// model has the parts of a compose document that name services and paths.
-type model struct {
-	Include          []yaml.Node
-	Services         map[string]map[string]yaml.Node
-	Configs, Secrets map[string]struct{ File yaml.Node }
-}
+var (
+	errMissing  = errors.New("it does not exist")
+	errTooLarge = fmt.Errorf("it is larger than %d MiB, so it was not checked; split it, or check it with `docker compose config`",
+		source.MaxFile>>20)
+)
 
-// read returns the documents of a compose file, and reports its errors once. from is the place that names it.
-func (c *projectChecker) read(from schema.Diagnostic, file string) []model {
-	if models, ok := c.files[file]; ok {
-		return models
+// read reads the compose files, and checks all but their services.
+func (c *projectChecker) read(files []string) {
+	c.model = deployer.Read(c.content, files, c.variables)
+
+	for _, f := range c.model.Failures {
+		c.reportFailure(f)
+	}
+	for _, value := range c.model.References {
+		c.resolve(refer(value))
 	}
 
-	var models []model
-	if content, err := c.content(file); err != nil {
-		c.refuse(from, "compose file %s: %v", path.Join(c.project.Path, file), err)
-	} else {
-		models = c.parse(file, content)
+	for _, f := range c.model.Files {
+		for _, document := range f.Documents {
+			c.checkMap(document)
+			c.checkMap(document.Field("services"))
+
+			if !f.IsBase {
+				c.resolveFiles(document.Field("configs"))
+				c.secrets = append(c.secrets, c.resolveFiles(document.Field("secrets"))...)
+			}
+		}
 	}
 
-	c.isPartial = c.isPartial || models == nil
-	c.files[file] = models
-	return models
+	for name, definition := range c.model.Services {
+		c.services[name] = newService(definition)
+	}
 }
 
-// content returns nothing for a file that is too large to check.
+func (c *projectChecker) checkMap(v deployer.Value) {
+	if v.Node.Kind == yaml.SequenceNode || v.Node.ShortTag() == "!!str" {
+		c.refuse(c.place(v.File, v.Node), "this must be a map, as in services: {web: {image: nginx}}")
+		c.model.IsPartial = true
+	}
+}
+
+// resolveFiles returns the known paths of configs or secrets.
+func (c *projectChecker) resolveFiles(section deployer.Value) (names []string) {
+	for _, entry := range section.Fields() {
+		if name, ok := c.resolve(refer(entry.Field("file"))); ok {
+			names = append(names, name)
+		}
+	}
+	return names
+}
+
+func (c *projectChecker) reportFailure(f deployer.Failure) {
+	name := path.Join(c.project.Path, f.File)
+	at := c.field("spec.files")
+	if f.From.Node != nil {
+		at = c.place(f.From.File, f.From.Node)
+	}
+
+	switch syntax, isSyntax := errors.AsType[*deployer.SyntaxError](f.Err); {
+	case isSyntax:
+		at = schema.Diagnostic{File: schema.Printable(name), Line: syntax.Line, Column: syntax.Column}
+		c.refuse(at, "invalid YAML: %.300s", syntax.Message)
+	case errors.Is(f.Err, errTooLarge):
+		at.Advisory = true // hosts may well run it
+		c.warn(at, "compose file %s: %v", name, f.Err)
+	case errors.Is(f.Err, deployer.ErrIncludeCycle), errors.Is(f.Err, deployer.ErrExtendsCycle):
+		c.warn(at, "compose file %s: %v, which compose refuses; remove this reference", name, f.Err)
+	default:
+		c.refuse(at, "compose file %s: %v", name, f.Err)
+	}
+}
+
+// content returns a compose file as hosts get it.
 func (c *projectChecker) content(file string) ([]byte, error) {
 	file, err := c.work.Resolve(path.Join(c.project.Path, file))
 	if err != nil {
 		return nil, err
 	}
 
-	switch info, err := c.root.Stat(file); {
-	case errors.Is(err, fs.ErrNotExist), hasOtherCase(c.root.FS(), file):
-		return nil, errors.New("it does not exist")
+	switch content, err := readLimited(c.root.FS(), file); {
+	case errors.Is(err, errMissing), hasOtherCase(c.root.FS(), file):
+		return nil, errMissing
+	case c.work.Omits(file):
+		return nil, errors.New(isOmitted)
+	default:
+		return content, err
+	}
+}
+
+// readLimited reads a regular file that is not too large to check.
+func readLimited(tree fs.FS, name string) ([]byte, error) {
+	switch info, err := fs.Stat(tree, name); {
+	case errors.Is(err, fs.ErrNotExist):
+		return nil, errMissing
 	case err != nil:
 		return nil, errors.Unwrap(err)
 	case !info.Mode().IsRegular():
 		return nil, errors.New("it is not a file")
-	case c.work.Omits(file):
-		return nil, errors.New(isOmitted)
 	case info.Size() > source.MaxFile:
-		return nil, nil
+		return nil, errTooLarge
 	}
-
-	return c.root.ReadFile(file)
-}
-
-// parse returns nil if a file is invalid.
-func (c *projectChecker) parse(file string, content []byte) []model {
-	if content == nil {
-		return nil
-	}
-
-	models := []model{}
-	for decoder := yaml.NewDecoder(bytes.NewReader(content)); ; {
-		var document yaml.Node
-		err := decoder.Decode(&document)
-		if errors.Is(err, io.EOF) {
-			return models
-		}
-		if err == nil {
-			err = document.Decode(new(any)) // finds duplicate keys, and aliases without an end
-		}
-		if err != nil {
-			c.refuseYAML(file, content, err)
-			return nil
-		}
-
-		if c.interpolate != nil {
-			c.interpolateAll(&document)
-		}
-
-		var m model
-		if document.Decode(&m) != nil { // compose judges the types
-			c.isPartial = true
-		}
-		for _, n := range []*yaml.Node{document.Content[0], fieldOf(&document, "services")} {
-			if n.Kind == yaml.SequenceNode || n.ShortTag() == "!!str" {
-				c.refuse(c.place(file, n), "this must be a map, as in services: {web: {image: nginx}}")
-			}
-		}
-		models = append(models, m)
-	}
-}
-
-func (c *projectChecker) refuseYAML(file string, content []byte, err error) {
-	at := c.place(file, new(yaml.Node))
-	message := err.Error()
-
-	if load, ok := errors.AsType[*yaml.LoadError](err); ok {
-		at.Line = load.Mark.Line
-		at.Column = max(load.Mark.Column, 1)
-		message = strings.TrimSpace(load.Message + " " + load.ContextMsg)
-	}
-
-	// The library does not name these, and people cannot see them.
-	switch {
-	case bytes.Contains(content, []byte("\n\t")):
-		message += "; the file has tabs as indentation"
-	case bytes.ContainsRune(content, '\u00a0'):
-		message += "; the file has a no-break space (U+00A0)"
-	}
-	c.refuse(at, "invalid YAML: %.300s", message)
+	return fs.ReadFile(tree, name)
 }
 
 // place returns the place of a finding about a value of a compose file.
 func (c *projectChecker) place(file string, n *yaml.Node) schema.Diagnostic {
 	return schema.Diagnostic{File: schema.Printable(path.Join(c.project.Path, file)), Line: n.Line, Column: n.Column}
-}
-
-// fieldOf returns a field of a map, with aliases and merge keys followed. A missing one is the zero node.
-func fieldOf(n *yaml.Node, name string) *yaml.Node {
-	var fields map[string]yaml.Node
-	_ = n.Decode(&fields) // other values have no fields
-	return followAlias(new(fields[name]))
-}
-
-// shortOrField returns a scalar, which is the short syntax, or else the field that it stands for.
-func shortOrField(n *yaml.Node, name string) *yaml.Node {
-	if n = followAlias(n); n.Kind == yaml.ScalarNode {
-		return n
-	}
-	return fieldOf(n, name)
-}
-
-// elementsOf returns the elements of a list. Any other value counts as a list of one.
-func elementsOf(n *yaml.Node) []*yaml.Node {
-	switch n = followAlias(n); {
-	case n.IsZero() || n.ShortTag() == "!!null":
-		return nil
-	case n.Kind != yaml.SequenceNode:
-		return []*yaml.Node{n}
-	}
-
-	var elements []*yaml.Node
-	for _, e := range n.Content {
-		elements = append(elements, followAlias(e))
-	}
-	return elements
-}
-
-func followAlias(n *yaml.Node) *yaml.Node {
-	if n.Kind == yaml.AliasNode {
-		return n.Alias
-	}
-	return n
 }

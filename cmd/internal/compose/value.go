@@ -1,0 +1,126 @@
+package compose
+
+import (
+	"cmp"
+	"path"
+	"path/filepath"
+	"strings"
+
+	"go.yaml.in/yaml/v4"
+)
+
+// Origin is a compose file, and the directory to which its paths are relative.
+type Origin struct {
+	File, Dir string
+
+	variables *Variables // nil if they are unknown
+}
+
+// Value is a value in a compose file. Its methods follow aliases and merge keys, and accept values of any type.
+// A missing value has the zero node.
+type Value struct {
+	Origin
+	Node *yaml.Node
+}
+
+func (o Origin) value(node *yaml.Node) Value {
+	if node.Kind == yaml.AliasNode {
+		node = node.Alias
+	}
+	return Value{Origin: o, Node: node}
+}
+
+// Expand interpolates a text of the file. If the variables are unknown, it returns the text as it is.
+func (o Origin) Expand(text string) string {
+	if o.variables == nil {
+		return text
+	}
+	return o.variables.Expand(text)
+}
+
+// Text returns a scalar after Expand, or "" for other values.
+func (v Value) Text() string { return v.Expand(v.Node.Value) }
+
+// LikelyText is like Text, but replaces unknown variables by their defaults, and PWD by a dot. Of the others it leaves a $.
+func (v Value) LikelyText() string {
+	unknown := &Variables{values: map[string]string{"PWD": "."}, placeholder: "$"}
+	return cmp.Or(v.variables, unknown).Expand(v.Node.Value)
+}
+
+// Fields returns the fields of a map.
+func (v Value) Fields() map[string]Value {
+	var nodes map[string]yaml.Node
+	_ = v.Node.Decode(&nodes) // other values have no fields
+
+	fields := map[string]Value{}
+	for name, node := range nodes {
+		fields[name] = v.value(&node)
+	}
+	return fields
+}
+
+// Field returns a field of a map.
+func (v Value) Field(name string) Value {
+	if field, ok := v.Fields()[name]; ok {
+		return field
+	}
+	return v.value(new(yaml.Node))
+}
+
+// ShortOrField returns a scalar, which is the short syntax, or else the field that it stands for.
+func (v Value) ShortOrField(name string) Value {
+	if v.Node.Kind == yaml.ScalarNode {
+		return v
+	}
+	return v.Field(name)
+}
+
+// Elements returns the elements of a list. Any other value counts as a list of one.
+func (v Value) Elements() []Value {
+	switch {
+	case v.Node.IsZero() || v.Node.ShortTag() == "!!null":
+		return nil
+	case v.Node.Kind != yaml.SequenceNode:
+		return []Value{v}
+	}
+
+	var elements []Value
+	for _, node := range v.Node.Content {
+		elements = append(elements, v.value(node))
+	}
+	return elements
+}
+
+// IsRelative is false for a URL, a path of the host, and one that starts with a variable of the host.
+func IsRelative(name string) bool {
+	head, _, _ := strings.Cut(name, "$")
+	return head != "" && strings.IndexAny(head, "/~") != 0 && !strings.Contains(head, ":")
+}
+
+// path returns the path that a value names. It is absolute, or relative to the project's tree.
+func (v Value) path() string {
+	switch name := v.Text(); {
+	case strings.HasPrefix(name, "~/"):
+		return environment["HOME"] + name[1:]
+	case path.IsAbs(name):
+		return name
+	default:
+		return path.Join(v.Dir, name)
+	}
+}
+
+// isInTree reports whether a value names a known path in the project's tree.
+func (v Value) isInTree() bool {
+	isKnown := v.variables != nil || !strings.Contains(v.Text(), "$")
+	return isKnown && IsRelative(v.Text()) && filepath.IsLocal(v.path())
+}
+
+// envPaths returns the paths in entries of env_file or label_file.
+func envPaths(entries []Value) (paths []string) {
+	for _, entry := range entries {
+		if file := entry.ShortOrField("path"); file.Text() != "" {
+			paths = append(paths, file.path())
+		}
+	}
+	return paths
+}
