@@ -119,7 +119,7 @@ func checkComposeFiles(ctx context.Context, tree source.Tree, config *schema.Con
 		origins, _ := work.Origins(p.Path) // CheckProjects reports the error
 		copied = append(append(copied, p.Path), origins...)
 	}
-	return append(compose.Warnings(tree.Resolved, copied...), compose.CheckProjects(tree, projects, work)...)
+	return append(compose.Warnings(tree.Resolved, copied...), compose.CheckProjects(ctx, tree, projects, work)...)
 }
 
 // writeRefusal prints a validation that has failed, without counts of documents.

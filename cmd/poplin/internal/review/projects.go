@@ -35,7 +35,7 @@ func AddProjectFiles(ctx context.Context, p *api.Plan, next source.Tree, former 
 	if next.Resolved != "" {
 		work := clone.OpenWorkTree(ctx, next.Resolved)
 		compare = former.comparison(ctx, p.From, next, work)
-		for _, d := range compose.CheckProjects(next, projects, work) {
+		for _, d := range compose.CheckProjects(ctx, next, projects, work) {
 			note := d.String()
 			if d.Severity == schema.Error {
 				note = "hosts will refuse a project: " + strings.Replace(note, "error: ", "", 1)

@@ -8,6 +8,7 @@ import (
 	"io"
 	"net/netip"
 	"path"
+	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
@@ -292,8 +293,13 @@ func (w *siteWriter) check(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if found := compose.CheckProjects(tree, config.Projects[i:i+1], clone.OpenWorkTree(ctx, tree.Resolved)); found.Errors() > 0 {
+
+	found := compose.CheckProjects(ctx, tree, config.Projects[i:i+1], clone.OpenWorkTree(ctx, tree.Resolved))
+	if found.Errors() > 0 {
 		return &api.InvalidError{Diagnostics: found}
+	}
+	for _, d := range found {
+		w.note("Warning: %s:%d: %s", filepath.Join(w.Dir, d.File), d.Line, d.Message)
 	}
 
 	_, diagnostics := parser.New().Parse(tree.Files)

@@ -72,6 +72,15 @@ func (w *WorkTree) Omits(name string) bool {
 	return false
 }
 
+// Ignored returns those of some paths that git ignores and does not track. Unlike Omits, it needs neither the files nor a commit.
+func (w *WorkTree) Ignored(ctx context.Context, names []string) map[string]bool {
+	ctx, cancel := context.WithTimeout(ctx, patience)
+	defer cancel()
+
+	untracked := slices.DeleteFunc(slices.Clone(names), func(name string) bool { return w.index[name].mode != "" })
+	return repository{dir: w.dir}.ignored(ctx, untracked)
+}
+
 // Resolve follows the symbolic links in a relative path that a commit would have. The result need not exist.
 func (w *WorkTree) Resolve(name string) (string, error) { return deploy.Resolve(w, name) }
 

@@ -3,6 +3,7 @@ package compose
 import (
 	"bytes"
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -48,14 +49,15 @@ func mentions(f schema.File, word string) bool {
 	return bytes.Contains(content, []byte(word))
 }
 
-// CheckProjects returns the reasons for which hosts would refuse to deploy Projects, as far as the files tell.
-func CheckProjects(tree source.Tree, projects []*schema.Project, work *clone.WorkTree) schema.Diagnostics {
+// CheckProjects returns the reasons for which hosts would refuse to deploy Projects, as far as the files tell, and warnings.
+func CheckProjects(ctx context.Context, tree source.Tree, projects []*schema.Project, work *clone.WorkTree) schema.Diagnostics {
 	var found schema.Diagnostics
 	for _, p := range projects {
 		c := newProjectChecker(p, work)
 		c.checkIgnored(tree.Files)
 		c.check(tree.Resolved)
 		c.checkPortsFiles(tree.Resolved, projects)
+		c.checkIgnoredMounts(ctx, tree.Resolved)
 		found = append(found, c.found...)
 	}
 

@@ -1,0 +1,134 @@
+package compose
+
+import (
+	"context"
+	"io/fs"
+	"os"
+	"path"
+	"regexp"
+	"slices"
+	"strings"
+)
+
+// maxSettings is the number of entries above which a directory counts as data or as source code.
+const maxSettings = 100
+
+var (
+	// settingsName matches the paths of settings. Formats that also hold data or code need a telling name.
+	settingsName = regexp.MustCompile(`(?i)\.(ya?ml|toml|ini|conf|cnf|cfg|hcl|properties)$|Caddyfile$|` +
+		`(conf|settings).*\.(json|xml|php|py|js)$`)
+	// envName matches .env, db.env and .env.production.
+	envName = regexp.MustCompile(`\.env(\.\w+)?$`)
+)
+
+// bindMount is a mount of a path in the Project's directory.
+type bindMount struct {
+	mount
+	entry reference
+	name  string // relative to the Project's path
+}
+
+// checkIgnoredMounts warns of mounted settings that hosts do not get. Docker mounts an empty directory in place of a missing path.
+func (c *projectChecker) checkIgnoredMounts(ctx context.Context, treeDir string) {
+	if c.found.Errors() > 0 {
+		return
+	}
+
+	dir := path.Join(treeDir, c.project.Path)
+	mounts := c.bindMounts()
+
+	for _, m := range mounts {
+		isWritten := slices.ContainsFunc(mounts, func(other bindMount) bool {
+			return !other.readOnly && strings.HasPrefix(m.name+"/", other.name+"/")
+		})
+
+		// A repository that ignores the whole project is not the one from which hosts fetch.
+		ignored := c.firstIgnored(ctx, slices.DeleteFunc(m.settings(os.DirFS(dir), isWritten), c.isPrivate))
+		if ignored == "" || c.firstIgnored(ctx, []string{c.model.Files[0].File}) != "" {
+			continue
+		}
+
+		effect := "hosts mount an empty directory in its place"
+		if ignored != m.name {
+			effect = "hosts mount " + m.source + " without it"
+		}
+
+		at := c.place(m.entry.File, m.entry.Node)
+		at.Advisory = true // the host may have its own copy
+		c.warn(at, "git ignores %s, so %s; commit it, or copy it to %s on the host before you push",
+			path.Join(c.project.Path, ignored), effect, path.Join("/srv/poplin", c.project.NameOnHost(), ignored))
+	}
+}
+
+// bindMounts returns those of the enabled services. It leaves out the whole directory, which has more than a container needs.
+func (c *projectChecker) bindMounts() (mounts []bindMount) {
+	for _, s := range c.services {
+		for _, entry := range s.paths["volumes"] {
+			m := parseMount(entry.Value)
+			name, isInside := m.inCheckout(entry.Dir)
+
+			if isInside && c.isEnabled(s) && !path.IsAbs(m.source) && name != "." && !strings.Contains(name, "$") {
+				mounts = append(mounts, bindMount{mount: m, entry: entry, name: name})
+			}
+		}
+	}
+	return mounts
+}
+
+// isPrivate reports whether a file is an env file or a secret. Those are meant to stay out of git.
+func (c *projectChecker) isPrivate(name string) bool {
+	return envName.MatchString(name) || slices.Contains(c.secrets, name)
+}
+
+// settings returns the mounted file, or the settings in the mounted directory.
+// A directory that a container may write counts as data, unless it has nothing but settings.
+func (m bindMount) settings(tree fs.FS, isWritten bool) []string {
+	// A fresh clone lacks an ignored file, so there only its name tells.
+	info, err := fs.Stat(tree, m.name)
+	if (err == nil && info.Mode().IsRegular()) || (err != nil && settingsName.MatchString(m.name)) {
+		return []string{m.name}
+	}
+
+	var found []string
+	entries := 0
+	isData := false
+
+	_ = fs.WalkDir(tree, m.name, func(name string, entry fs.DirEntry, err error) error {
+		entries++
+
+		switch {
+		case err != nil || entries > maxSettings:
+			isData = true
+			return fs.SkipAll
+		case entry.IsDir() || strings.HasPrefix(entry.Name(), "."):
+		case settingsName.MatchString(name) || (!isWritten && strings.HasPrefix(m.target, "/etc/")):
+			found = append(found, name)
+		case isWritten:
+			isData = true
+		}
+		return nil
+	})
+
+	if isData {
+		return nil
+	}
+	return found
+}
+
+// firstIgnored returns the first of some files that git ignores, or "".
+func (c *projectChecker) firstIgnored(ctx context.Context, names []string) string {
+	var targets []string
+	for _, name := range names {
+		name = path.Join(c.project.Path, name)
+		if target, err := c.work.Resolve(name); err == nil {
+			name = target
+		}
+		targets = append(targets, name)
+	}
+
+	ignored := c.work.Ignored(ctx, targets)
+	if i := slices.IndexFunc(targets, func(name string) bool { return ignored[name] }); i >= 0 {
+		return names[i]
+	}
+	return ""
+}
