@@ -43,7 +43,7 @@ func (c *Config) extraImages(service string) (nodes []*yaml.Node) {
 }
 
 // inherited are the fields that a pre_start hook takes from its service. Versions of compose that pass more on print them in the hook.
-var inherited = []string{"image", "platform", "pull_policy", "environment", "working_dir", "networks", "network_mode"}
+var inherited = []string{"image", "platform", "pull_policy", "environment", "networks", "network_mode"}
 
 // PreStartFile returns a compose file that adds a pre_start hook to the project, as a service with the volumes of a container.
 func (c *Config) PreStartFile(service string, index int, name, container string) string {

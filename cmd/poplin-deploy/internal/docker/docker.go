@@ -28,6 +28,7 @@ const (
 	ServiceLabel = "com.docker.compose.service"
 	DirLabel     = "com.docker.compose.project.working_dir"
 	FilesLabel   = "com.docker.compose.project.config_files"
+	VersionLabel = "com.docker.compose.version"
 	HookLabel    = "com.docker.compose.hook"
 	oneOffLabel  = "com.docker.compose.oneoff"
 )

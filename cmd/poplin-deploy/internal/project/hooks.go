@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -16,6 +17,9 @@ import (
 
 // Compose runs pre_start only if no container of the service runs, and pre_stop only if it stops all of them.
 // The deployer runs the hooks that compose would skip.
+
+// ignoresPostStart matches the versions of compose before 2.30. Debian's build of 2.26 accepts that hook, and does not run it.
+var ignoresPostStart = regexp.MustCompile(`^2\.[12]?\d\.`)
 
 // startWithHooks starts the new containers of a batch. containers are all of the project.
 func (t *turn) startWithHooks(ctx context.Context, b batch, containers []docker.Container) error {
@@ -48,8 +52,11 @@ func (t *turn) startWithHooks(ctx context.Context, b batch, containers []docker.
 	if err == nil {
 		err = t.up(ctx, b, "--detach", "--no-recreate")
 	}
+	if err == nil && ignoresPostStart.MatchString(fresh[0].Config.Labels[docker.VersionLabel]) {
+		err = t.postStart(ctx, fresh, s.PostStart)
+	}
 	if err != nil {
-		return t.explainHook(b.Service, err)
+		return t.explainHook(b.Name, len(s.PreStart) > 0, err)
 	}
 
 	t.history.Starting = others
@@ -57,17 +64,21 @@ func (t *turn) startWithHooks(ctx context.Context, b batch, containers []docker.
 }
 
 // explainHook blames a service for the failure of its hook, so that the host does not repeat a migration by itself.
-func (t *turn) explainHook(s Service, err error) error {
+func (t *turn) explainHook(service string, hasPreStart bool, err error) error {
 	failure, ok := errors.AsType[docker.HookError](err)
 	if !ok {
 		return err
 	}
 
-	t.culprit = s.Name
+	look := fmt.Sprintf("read `docker logs $(docker ps -lq -f label=%s=%s)`", docker.ProjectLabel, t.name)
+	if !hasPreStart || strings.Contains(failure.Error(), "post_start") {
+		look = "try its command with `docker exec`"
+	}
+
+	t.culprit = service
 	return deploy.Error{
-		What: fmt.Sprintf("service %s cannot start: %s", s.Name, failure),
-		Remedy: fmt.Sprintf("read `docker logs $(docker ps -lq -f label=%s=%s)` on the host; then revert the commit, or %s",
-			docker.ProjectLabel, t.name, t.applyAgain()),
+		What:   fmt.Sprintf("service %s cannot start: %s", service, failure),
+		Remedy: look + " on the host; then revert the commit, or " + t.applyAgain(),
 	}
 }
 
@@ -94,6 +105,17 @@ func (t *turn) preStart(ctx context.Context, config *compose.Config, c docker.Co
 
 		if err := t.docker(ctx, "rm", name); err != nil {
 			return err
+		}
+	}
+	return nil
+}
+
+func (t *turn) postStart(ctx context.Context, containers []docker.Container, hooks []compose.Hook) error {
+	for _, c := range containers {
+		for i, hook := range hooks {
+			if t.exec(ctx, c, hook) != nil { // the error is its output
+				return cmp.Or(context.Cause(ctx), error(docker.HookError(fmt.Sprintf("its hook post_start[%d] has failed", i))))
+			}
 		}
 	}
 	return nil

@@ -25,7 +25,7 @@ func (f *fake) recordHooks() {
 			<-ctx.Done()
 			return context.Cause(ctx)
 		case args[0] == "exec":
-			f.events = append(f.events, "pre_stop "+args[len(args)-1])
+			f.events = append(f.events, "exec "+args[len(args)-1])
 		case args[0] == "wait" && strings.Contains(string(file), "fail"):
 			out.Stdout = "7\n"
 		case args[0] == "wait":
@@ -44,7 +44,7 @@ func TestHooksRunWithStartFirst(t *testing.T) {
 		f.wantEvents("start v1") // compose runs the first hook
 
 		f.deploy(fmt.Sprintf(project, "v2", "migrate"), "")
-		f.wantEvents("pre_start", "start v2", "pre_stop $A", "stop v1")
+		f.wantEvents("pre_start", "start v2", "exec $A", "stop v1")
 
 		for command, want := range map[string]string{
 			"fail": "its hook pre_start[0] has exited with code 7", "hang": "a hook has not ended after 1h0m0s",
@@ -60,7 +60,7 @@ func TestHooksRunWithStartFirst(t *testing.T) {
 		}
 
 		f.must(f.Remove(t.Context()))
-		f.wantEvents("pre_stop $A", "stop v2")
+		f.wantEvents("exec $A", "stop v2")
 	})
 }
 
@@ -134,4 +134,20 @@ func TestKeysThatCannotRun(t *testing.T) {
 		f.wantWarning("despite `pull_policy: daily`")
 		f.wantWarning("does not run the section `jobs`")
 	})
+}
+
+func TestPostStartRunsIfComposeIgnoresIt(t *testing.T) {
+	for version, want := range map[string][]string{"2.26.1": {"start app", "exec register"}, "2.30.0": {"start app"}, "": {"start app"}} {
+		simulate(t, func(_ *testing.T, f *fake) {
+			f.recordHooks()
+			f.afterCommand = func() {
+				for _, c := range f.containers {
+					c.Config.Labels[docker.VersionLabel] = version
+				}
+			}
+
+			f.deploy("{app: {image: app, post_start: [{command: [register]}]}}", "")
+			f.wantEvents(want...)
+		})
+	}
 }
