@@ -54,7 +54,8 @@ func TestValidateProjects(t *testing.T) {
 		{"included service", "mv compose.yaml a.yml;" + main("include: [a.yml, {path: [a.yml]}]"), valid},
 		{"includes itself", "mv compose.yaml a.yml;" + main("include: [compose.yaml, {path: [a.yml]}]"),
 			"warning: .*compose.yaml: it includes itself(?s:.*) 0 errors, 1 warning"},
-		{"cycle of includes", main(`include: [a.yml]\nservices: {web: {}}`) + write("a.yml", "include: [./compose.yaml]"), "includes itself"},
+		{"cycle of includes", main(`include: [a.yml]\nservices: {web: {}}`) + write("a.yml", "include: [./compose.yaml]"),
+			"includes itself"},
 		{"cycle of extends", main("services: {web: {extends: a}, a: {extends: web}}"), "warning: .*a service extends itself"},
 		{"extends its namesake", override("extends: {file: compose.yaml, service: web}"), valid},
 		{"unknown keys", main(`models: {m: {model: a}}\nfuture: [1]\nservices: {db: {provider: {type: a}}, ` +

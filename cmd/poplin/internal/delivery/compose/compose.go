@@ -97,7 +97,8 @@ func (c *checker) checkDocument(document deployer.Value) {
 
 			if name, ok := m.inCheckout(path.Dir(entry.File)); ok && !m.readOnly && !c.leadsOutside(name) {
 				c.found = append(c.found, schema.Diagnostic{
-					Severity: schema.Warning, File: schema.Printable(entry.File), Line: entry.Node.Line, Column: entry.Node.Column, Width: 1,
+					Severity: schema.Warning, File: schema.Printable(entry.File),
+					Line: entry.Node.Line, Column: entry.Node.Column, Width: 1,
 					Message: fmt.Sprintf("%.80q is a writable mount below the checkout, where data is not safe from commits; "+
 						"use a named volume or a path such as /srv/NAME, or make the mount read-only (:ro)", m.source),
 					Advisory: c.hasContent(name), // most likely the container only reads it
