@@ -40,8 +40,8 @@ func TestErrorLacksTheOutputOfAHook(t *testing.T) {
 	}
 
 	for stderr, want := range map[string]string{
-		"service \"web\" pre_start[1] exited with code 3: a\nhunter2 (hook container 1f retained)": "its hook pre_start[1] has exited with code 3",
-		"web hook exited with status 2: hunter2":                                                   "its hook post_start has exited with code 2",
+		"service \"web\" pre_start[1] exited with code 3: a\nhunter2": "its hook pre_start[1] has exited with code 3",
+		"web hook exited with status 2: hunter2":                      "its hook post_start has exited with code 2",
 	} {
 		if _, err := new(Client).Run(t.Context(), dir, "up", stderr); fmt.Sprint(err) != want {
 			t.Errorf("got %v, want %s", err, want)

@@ -56,5 +56,6 @@ func (i *Image) UnmarshalJSON(text []byte) error {
 // HasContentOf reports whether two images have the same files and settings. Their IDs also cover attestations, and the labels
 // in which compose writes its version.
 func (i Image) HasContentOf(other Image) bool {
-	return len(i.content.RootFS.Layers) > 0 && reflect.DeepEqual(i.content, other.content) && maps.Equal(i.Config.Labels, other.Config.Labels)
+	isKnown := len(i.content.RootFS.Layers) > 0
+	return isKnown && reflect.DeepEqual(i.content, other.content) && maps.Equal(i.Config.Labels, other.Config.Labels)
 }

@@ -54,7 +54,9 @@ func (p *preparation) checkServices() error {
 			}
 		}
 		if slices.ContainsFunc(s.PreStart, func(h compose.Hook) bool { return h.PerReplica }) {
-			return deploy.Error{What: "compose cannot run the hook pre_start of service " + name + " for each replica", Remedy: "remove per_replica"}
+			return deploy.Error{
+				What: "compose cannot run the hook pre_start of service " + name + " for each replica", Remedy: "remove per_replica",
+			}
 		}
 
 		if obstacle := p.singleInstance(name); s.StartsFirst() && obstacle != "" {

@@ -50,3 +50,22 @@ func TestCompatibleSecrets(t *testing.T) {
 		}
 	})
 }
+
+// Release 0.4.0 has stored this key with Compose 2.26. A build without its cache would replace the container.
+func TestCompatibleKeyOfABuild(t *testing.T) {
+	const project = `{app: {build: {context: ./, dockerfile: Dockerfile, args: {A: "yes"}}}}`
+
+	simulate(t, func(t *testing.T, f *fake) {
+		f.host.ProjectsDir = "/nonexistent"
+		f.committed = map[string]string{"Dockerfile": "FROM scratch"}
+		f.state.Images = []map[string]string{{"app built from 8efd889b7c59e0b2d7ea1759909d4012": "old"}}
+		f.upgradeCompose(`"yes"`, `'yes'`)
+
+		plan, err := f.prepare(project, Request{})
+		f.must(err)
+
+		if !maps.Equal(plan.Images, map[string]string{"app built from 515deaf48f18a7afcc0c5d154a032e19": "old"}) {
+			t.Errorf("got %v", plan.Images)
+		}
+	})
+}

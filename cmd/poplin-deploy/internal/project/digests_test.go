@@ -58,7 +58,9 @@ func TestUnknownDefaultsOfComposeChangeNothing(t *testing.T) {
 		f.deploy(fmt.Sprintf(printedByV2, 1), "")
 		f.must(os.RemoveAll(f.path("history.json")))
 
-		for _, pairs := range [][]string{{"{type: bind", "{future: 1, type: bind"}, {"{future: 1", "{future: one", "{name: v", "{a: b, name: v"}} {
+		for _, pairs := range [][]string{
+			{"{type: bind", "{future: 1, type: bind"}, {"{future: 1", "{future: one", "{name: v", "{a: b, name: v"},
+		} {
 			f.upgradeCompose(pairs...)
 			for range 2 {
 				f.open("shop")

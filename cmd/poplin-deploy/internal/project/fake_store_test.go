@@ -25,7 +25,9 @@ type fakeStore struct {
 }
 
 func (f *fake) withStore() *fakeStore {
-	s := &fakeStore{fake: f, tags: map[string]string{}, origins: map[string]string{}, remote: map[string]string{}, builds: map[string]int{}}
+	s := &fakeStore{
+		fake: f, tags: map[string]string{}, origins: map[string]string{}, remote: map[string]string{}, builds: map[string]int{},
+	}
 	f.host.Docker = s
 	return s
 }

@@ -98,7 +98,8 @@ func (f *fake) prepare(services string, r Request) (*Plan, error) {
 		Files:   files.List{}, Network: "poplin",
 	}
 	for name, text := range tree {
-		target.Files[name] = files.Entry{ID: fmt.Sprintf("%x", sha1.Sum(fmt.Appendf(nil, "blob %d\x00%s", len(text), text))), Mode: 0o644}
+		id := fmt.Sprintf("%x", sha1.Sum(fmt.Appendf(nil, "blob %d\x00%s", len(text), text)))
+		target.Files[name] = files.Entry{ID: id, Mode: 0o644}
 	}
 	if strings.Contains(text, "web: {image") {
 		target.Project.Pods = []string{"web"}

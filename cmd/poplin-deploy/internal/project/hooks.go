@@ -41,9 +41,11 @@ func (t *turn) startWithHooks(ctx context.Context, b batch, containers []docker.
 		return err
 	}
 
-	t.balancer.WaitFor(fmt.Sprintf("the hooks of service %s; they may take %s, and `docker kill` ends the turn", b.Name, t.host.JobTimeout))
+	limit := t.host.JobTimeout
+	t.balancer.WaitFor(fmt.Sprintf("the hooks of service %s; they may take %s, and `docker kill` ends the turn", b.Name, limit))
 	defer t.balancer.WaitFor("")
-	ctx, cancel := context.WithTimeoutCause(ctx, t.host.JobTimeout, docker.HookError("a hook has not ended after "+t.host.JobTimeout.String()))
+
+	ctx, cancel := context.WithTimeoutCause(ctx, limit, docker.HookError("a hook has not ended after "+limit.String()))
 	defer cancel()
 
 	if slices.ContainsFunc(b.among(containers), docker.Container.Runs) && len(t.current(b.Service, containers)) == 0 {
@@ -123,7 +125,8 @@ func (t *turn) postStart(ctx context.Context, containers []docker.Container, hoo
 
 // onHooks runs a command of Docker for the containers of pre_start hooks that are left.
 func (p *Project) onHooks(ctx context.Context, command ...string) error {
-	out, err := p.run(ctx, "/", "ps", "--all", "--quiet", "--filter=label="+docker.ProjectLabel+"="+p.name, "--filter=label="+docker.HookLabel)
+	out, err := p.run(ctx, "/", "ps", "--all", "--quiet",
+		"--filter=label="+docker.ProjectLabel+"="+p.name, "--filter=label="+docker.HookLabel)
 	if left := strings.Fields(out.Stdout); err == nil && len(left) > 0 {
 		return p.docker(ctx, append(command, left...)...)
 	}

@@ -160,7 +160,8 @@ func (p *Project) releaseImages(ctx context.Context) {
 
 	for id, names := range l.Images {
 		i, err := p.host.Docker.Image(ctx, id)
-		if errors.Is(err, fs.ErrNotExist) || (err == nil && !slices.Contains(append(used, needed...), id) && p.removeImage(ctx, i, names)) {
+		isObsolete := err == nil && !slices.Contains(used, id) && !slices.Contains(needed, id)
+		if errors.Is(err, fs.ErrNotExist) || (isObsolete && p.removeImage(ctx, i, names)) {
 			p.host.editLedger(func(images map[string][]string) { delete(images, id) })
 		}
 	}

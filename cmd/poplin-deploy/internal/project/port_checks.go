@@ -47,8 +47,8 @@ func (p *Project) bypassedProxy(containers []docker.Container) deploy.Error {
 			for _, b := range bindings {
 				if address, _ := netip.ParseAddr(b.HostIP); isProxyOnly && !address.IsLoopback() {
 					return deploy.Error{
-						What: fmt.Sprintf("service %s is open at port %s, past the proxy and without its passwords, as after `docker compose up`",
-							c.Service(), b.HostPort),
+						What: fmt.Sprintf("service %s is open at port %s, past the proxy and without its passwords, "+
+							"as after `docker compose up`", c.Service(), b.HostPort),
 						Remedy: p.applyAgain() + " on the host, which closes the port",
 					}
 				}

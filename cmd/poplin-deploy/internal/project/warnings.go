@@ -74,7 +74,7 @@ func (p *Project) currentWarnings(containers []docker.Container) []deploy.Error 
 
 // doubtfulRun warns of a container that counts as ok, but may not be what the commit wants.
 func (p *Project) doubtfulRun(s Service, c docker.Container) deploy.Error {
-	switch length := c.State.FinishedAt.Sub(c.State.StartedAt); {
+	switch length := c.State.FinishedAt.Sub(c.State.StartedAt).Round(time.Second); {
 	case !isOurs(c) && c.Runs() && p.state.Broken == "":
 		return deploy.Error{
 			What:   "service " + s.Name + " was started by hand, as with `docker compose up`, and may differ from the commit",
@@ -82,7 +82,7 @@ func (p *Project) doubtfulRun(s Service, c docker.Container) deploy.Error {
 		}
 	case s.Kind == Either && p.isCompleted(s) && c.Succeeded() && length >= shortRun:
 		return deploy.Error{
-			What:   fmt.Sprintf("service %s has exited with code 0 after %s, and counts as a finished job", s.Name, length.Round(time.Second)),
+			What:   fmt.Sprintf("service %s has exited with code 0 after %s, and counts as a finished job", s.Name, length),
 			Remedy: "if it is meant to end, add it to spec.jobs. Otherwise give it `restart: always`",
 		}
 	}
@@ -106,8 +106,10 @@ func (p *Project) missingFile(c docker.Container) deploy.Error {
 
 		if names, isDir := firstEntries(m.Source); isDir && len(names) == 0 {
 			return deploy.Error{
-				What:   fmt.Sprintf("service %s has an empty directory at %s, because git has no %s", c.Service(), m.Destination, m.Source),
-				Remedy: "commit the file, which .gitignore may hide; or put it in place of that directory, remove the container, and " + p.applyAgain(),
+				What: fmt.Sprintf("service %s has an empty directory at %s, because git has no %s",
+					c.Service(), m.Destination, m.Source),
+				Remedy: "commit the file, which .gitignore may hide; or put it in place of that directory, " +
+					"remove the container, and " + p.applyAgain(),
 			}
 		}
 	}
@@ -133,8 +135,10 @@ func (p *Project) closedDirectory(c docker.Container, isSuspect func(dir string)
 		}
 		if isSuspect(m.Source) {
 			return deploy.Error{
-				What:   fmt.Sprintf("service %s runs as user %s, who cannot write to %s, which belongs to root", c.Service(), user, m.Source),
-				Remedy: fmt.Sprintf("if it has to write there, run `chown -R %s %s` on the host; if not, mount it with `:ro`", owner, m.Source),
+				What: fmt.Sprintf("service %s runs as user %s, who cannot write to %s, which belongs to root",
+					c.Service(), user, m.Source),
+				Remedy: fmt.Sprintf("if it has to write there, run `chown -R %s %s` on the host; if not, mount it with `:ro`",
+					owner, m.Source),
 			}
 		}
 	}

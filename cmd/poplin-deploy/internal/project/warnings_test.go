@@ -83,7 +83,8 @@ func TestContainerFromComposeUpIsNamed(t *testing.T) {
 }
 
 func TestWorkerThatEndsLateIsNoJob(t *testing.T) {
-	const project = "{import: {image: import}, retry: {image: slow job, restart: on-failure}, worker: {image: worker, restart: on-failure}}"
+	const project = "{import: {image: import}, retry: {image: slow job, restart: on-failure}, " +
+		"worker: {image: worker, restart: on-failure}}"
 
 	simulate(t, func(_ *testing.T, f *fake) {
 		f.deploy(project, "")
@@ -143,7 +144,9 @@ func TestFilesOfAFailedVersionDoNotBlockItsRevert(t *testing.T) {
 		}
 		f.wantWarning(copies[0])
 
-		for path, want := range map[string]string{copies[0]: "converted", f.dir().Path + "/added": "converted", f.dir().Path + "/settings": "1"} {
+		for path, want := range map[string]string{
+			copies[0]: "converted", f.dir().Path + "/added": "converted", f.dir().Path + "/settings": "1",
+		} {
 			if got, _ := os.ReadFile(path); string(got) != want {
 				t.Errorf("%s has %q, want %q", path, got, want)
 			}
