@@ -32,17 +32,32 @@ func (o *options) apply(ctx context.Context, name string, r project.Request, out
 	if err != nil {
 		return err
 	}
+
+	if status.Phase == deploy.Moving {
+		return deploy.Error{
+			What:   "the Project no longer selects this host, which runs it only until a new host has prepared it",
+			Remedy: "revert the commit, or see what the move waits for: `poplin status projects`",
+		}
+	}
+	if feed, err := o.readFeed(ctx); err == nil && feed.DataElsewhere[status.Name].What != "" {
+		writeWarnings(out, []deploy.Error{feed.DataElsewhere[status.Name]})
+	}
+
 	if err := companion.Put(ctx, service, applyPath, application{Name: status.Name, Request: r}); err != nil {
 		return err
 	}
 
-	for shown := deploy.Phase(""); ; time.Sleep(pollInterval) {
+	for shown := ""; ; time.Sleep(pollInterval) {
 		if status, err = findProject(ctx, service, status.Name.String()); err != nil {
 			return err
 		}
 
-		if status.Phase != shown {
-			shown = status.Phase
+		progress := string(status.Phase)
+		if status.Phase == deploy.Preparing && status.WaitsFor != "" {
+			progress = "waits for " + status.WaitsFor
+		}
+		if progress != shown {
+			shown = progress
 			fmt.Fprintf(out, "%s: %s\n", status.Name, shown)
 		}
 
@@ -103,14 +118,18 @@ func findProject(ctx context.Context, service *companion.Client, name string) (d
 	return deploy.Status{}, fmt.Errorf("several Projects are called %s; add the namespace, as in %s", name, matches[0].Name)
 }
 
+func (o *options) readFeed(ctx context.Context) (*deploy.Feed, error) {
+	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
+	defer cancel()
+
+	return companion.Get[deploy.Feed](ctx, companion.NewClient(o.runDir, deploy.Program), deploy.FeedPath)
+}
+
 // owns asks the daemon and not the service, which may not have taken the delivered commit yet.
 func (o *options) owns(ctx context.Context, name string) error {
 	const no, unknown = exitCode(1), exitCode(2)
 
-	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
-	defer cancel()
-
-	feed, err := companion.Get[deploy.Feed](ctx, companion.NewClient(o.runDir, deploy.Program), deploy.FeedPath)
+	feed, err := o.readFeed(ctx)
 	if err != nil {
 		return unknown
 	}

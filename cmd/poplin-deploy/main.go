@@ -155,7 +155,7 @@ func newRootCommand() *cobra.Command {
 }
 
 func newRunCommand(o *options) *cobra.Command {
-	host := &project.Host{Docker: docker.NewClient(), ConfigDir: "/etc/poplin/config", ProjectsDir: "/srv/poplin"}
+	host := &project.Host{Docker: docker.NewClient(), ConfigDir: "/etc/poplin/config", ProjectsDir: deploy.ProjectsDir}
 	c := &cobra.Command{
 		Use: "run", Short: "Follow the commits, as the unit does", Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {

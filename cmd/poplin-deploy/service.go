@@ -55,6 +55,11 @@ func (o *options) run(ctx context.Context, host *project.Host) (err error) {
 			return deploy.Exchange(ctx, daemon, r)
 		},
 		Open: func(name string, b project.Balancer) (agent.Project, error) { return host.Open(name, b) },
+		HasData: func(name string) bool {
+			_, stateErr := os.Stat(deploy.ProjectStateDir(host.StateDir, name))
+			_, dirErr := os.Stat(filepath.Join(host.ProjectsDir, name))
+			return stateErr == nil && dirErr == nil
+		},
 	})
 
 	tasks, ctx := errgroup.WithContext(ctx)

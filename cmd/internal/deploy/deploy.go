@@ -18,6 +18,9 @@ import (
 // Program is the name of the program, its unit and its socket. It runs as root, and has no group.
 const Program = "poplin-deploy"
 
+// ProjectsDir has the directory of each project, by its compose name.
+const ProjectsDir = "/srv/poplin"
+
 // Interval is the longest time between two calls of the program.
 const Interval = time.Second
 
@@ -33,8 +36,12 @@ type Feed struct {
 	// Documents is the digest of the documents that have the Projects. It is "" unless they are accepted and not on probation.
 	// The program takes a commit only if its documents have this digest.
 	Documents string `json:"documents,omitempty"`
-	// Projects are those of this node. The program removes all others when it takes a commit.
+	// Projects are those of this node. The program removes all others when it takes a commit, except for those in Moving.
 	Projects []Project `json:"projects,omitempty"`
+	// Moving has the Projects of other nodes that must keep running here if they do, each with what its removal waits for.
+	Moving map[schema.Name]string `json:"moving,omitempty"`
+	// DataElsewhere has a warning for each project that has moved here without its data, and has not started yet.
+	DataElsewhere map[schema.Name]Error `json:"dataElsewhere,omitempty"`
 	// Turns has the Status.Digest that each project may deploy now.
 	Turns map[schema.Name]string `json:"turns,omitempty"`
 	// Obstacle says why a container that stops now may not start again, or is "". The program stops none meanwhile.
@@ -81,6 +88,8 @@ type Report struct {
 	Error Error `json:"error,omitzero"`
 	// Projects includes those whose removal has not ended.
 	Projects []Status `json:"projects,omitempty"`
+	// Removed has the compose names of the removed projects whose data the host still has.
+	Removed []string `json:"removed,omitempty"`
 	// Drain has the full IDs of the containers that should get new connections only if no other endpoint is ready.
 	Drain []string `json:"drain,omitempty"`
 }
@@ -95,6 +104,7 @@ const (
 	Waiting   Phase = "waiting"   // the host is prepared, and wants a turn
 	Deploying Phase = "deploying" // the turn runs; the program resumes it after a restart without asking again
 	Failed    Phase = "failed"    // the turn or the removal has failed, or a container has failed since
+	Moving    Phase = "moving"    // the host is no longer selected, and runs the project until a new host has prepared it
 	Removing  Phase = "removing"  // this needs no turn
 	OK        Phase = "ok"
 )
@@ -112,6 +122,8 @@ type Status struct {
 	Error Error `json:"error,omitzero"`
 	// WaitsFor describes what keeps a preparation or a turn waiting, such as a build or a container.
 	WaitsFor string `json:"waitsFor,omitempty"`
+	// Blocked says that the preparation keeps failing for something that another project may have, such as a port.
+	Blocked bool `json:"blocked,omitempty"`
 	// Images has the image of each service's containers as the compose file names it, by service.
 	Images map[string]string `json:"images,omitempty"`
 	// Kept are the committed files that were changed only on the host.

@@ -29,6 +29,8 @@ type Project struct {
 	// Path is "" if the project has no document.
 	Path  string        `json:"path,omitempty"`
 	Hosts []ProjectHost `json:"hosts"`
+	// DataLeftOn has the nodes that are no longer selected, and still have data of the project.
+	DataLeftOn []string `json:"dataLeftOn,omitempty"`
 }
 
 // ProjectHost is the state of a project on one host.
@@ -69,6 +71,7 @@ const (
 	ProjectPreparing  ProjectState = "preparing"
 	ProjectWaiting    ProjectState = "waiting"
 	ProjectDeploying  ProjectState = "deploying"
+	ProjectMoving     ProjectState = "moving" // the host runs the project until a new one has prepared it
 	ProjectRemoving   ProjectState = "removing"
 	ProjectRefused    ProjectState = "refused"
 	ProjectFailed     ProjectState = "failed"

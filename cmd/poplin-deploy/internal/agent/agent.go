@@ -20,13 +20,8 @@ import (
 	"github.com/poplin-net/poplin/schema"
 )
 
-const (
-	// busyInterval is the time between two exchanges while a worker waits for the daemon.
-	busyInterval = 200 * time.Millisecond
-
-	// maxPreparing limits the projects that run compose, pull or build at once.
-	maxPreparing = 4
-)
+// busyInterval is the time between two exchanges while a worker waits for the daemon.
+const busyInterval = 200 * time.Millisecond
 
 // Project is a project.Project.
 type Project interface {
@@ -46,12 +41,13 @@ type Options struct {
 	Open     func(name string, b project.Balancer) (Project, error)
 	// Saved are the projects that have a state.
 	Saved []string
+	// HasData reports whether a removed project has left data on the host.
+	HasData func(name string) bool
 }
 
 // Agent runs the projects of a host.
 type Agent struct {
 	o          Options
-	preparing  chan struct{} // has an element for each preparation
 	hurry      chan struct{} // asks for an early exchange
 	running    sync.WaitGroup
 	lastFeed   atomic.Pointer[deploy.Feed] // nil if the last exchange has failed
@@ -76,7 +72,7 @@ type exchange struct {
 // New returns an agent.
 func New(o Options) *Agent {
 	return &Agent{
-		o: o, preparing: make(chan struct{}, maxPreparing), hurry: make(chan struct{}, 1),
+		o: o, hurry: make(chan struct{}, 1),
 		workers: map[string]*worker{}, next: &exchange{done: make(chan struct{})},
 	}
 }
@@ -187,20 +183,34 @@ func (a *Agent) take(ctx context.Context, feed *deploy.Feed) {
 		goals[spec.ComposeName] = goal{target: target, digest: target.Digest(), invalid: err}
 	}
 
+	a.assign(ctx, goals)
 	a.commit = commit
 	a.settings = settings
 	a.lastEvent = time.Now()
+	a.exchangeSoon()
+}
 
-	for name := range goals {
+// assign gives the workers the goals of a new commit. The caller holds the lock.
+func (a *Agent) assign(ctx context.Context, goals map[string]goal) {
+	var changed []string
+	for name, g := range goals {
 		a.worker(ctx, name)
-	}
-	for name, w := range a.workers {
-		if goals[name].digest != w.goal.digest {
-			w.request = w.requestFor(goals[name])
-			w.setGoal(goals[name])
+		if g.digest != a.workers[name].goal.digest {
+			changed = append(changed, name)
 		}
 	}
-	a.exchangeSoon()
+
+	for name, w := range a.workers {
+		g := goals[name]
+		if g.target == nil && (w.goal.target != nil || a.commit == nil) {
+			w.successors = changed
+		}
+
+		if g.digest != w.goal.digest {
+			w.request = w.requestFor(g)
+			w.setGoal(g)
+		}
+	}
 }
 
 // worker starts the worker of a project, unless it runs. The caller holds the lock.
@@ -228,12 +238,16 @@ func (a *Agent) Report() deploy.Report {
 		if _, isTaken := byName[w.status.Name]; w.status.Phase != "" && (!isTaken || w.goal.target == nil) {
 			byName[w.status.Name] = w.status
 		}
+		if w.status.Phase == "" && a.o.HasData(w.name) {
+			r.Removed = append(r.Removed, w.name)
+		}
 		if drained := w.drained.Load(); drained != nil {
 			r.Drain = append(r.Drain, *drained...)
 		}
 	}
 
 	slices.Sort(r.Drain)
+	slices.Sort(r.Removed)
 	r.Projects = slices.SortedFunc(maps.Values(byName), func(a, b deploy.Status) int { return a.Name.Compare(b.Name) })
 	return r
 }
@@ -253,12 +267,19 @@ func (a *Agent) Apply(name schema.Name, r project.Request) error {
 	return fmt.Errorf("this host has no Project %s", name)
 }
 
-// anyWorker reports whether a condition holds for the shared fields of a worker.
-func (a *Agent) anyWorker(holds func(*worker) bool) bool {
+// find returns the sorted names of the workers for whose shared fields a condition holds.
+func (a *Agent) find(holds func(*worker) bool) (names []string) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 
-	return slices.ContainsFunc(slices.Collect(maps.Values(a.workers)), holds)
+	for name, w := range a.workers {
+		if holds(w) {
+			names = append(names, name)
+		}
+	}
+
+	slices.Sort(names)
+	return names
 }
 
 // sleep returns false if ctx has ended.

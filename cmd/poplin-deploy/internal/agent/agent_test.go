@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -25,9 +26,10 @@ import (
 // host has one project, whose steps take ten seconds each. The name of its file says how they end.
 type host struct {
 	*Agent
-	t    *testing.T
-	dir  string
-	stop func()
+	t     *testing.T
+	dir   string
+	stop  func()
+	looks atomic.Int64 // calls of Watch
 
 	mu      sync.Mutex
 	feed    deploy.Feed
@@ -58,6 +60,7 @@ func (h *host) start() {
 	h.first = nil
 	h.Agent = New(Options{
 		Log: slog.New(slog.DiscardHandler), Commit: (&files.Source{Dir: h.dir}).Commit, Exchange: h.answer, Saved: []string{"shop"},
+		HasData: func(string) bool { return true },
 		Open: func(string, project.Balancer) (_ Project, err error) {
 			h.locked(func() { err = h.openErr })
 			return h, err
@@ -132,8 +135,12 @@ func (h *host) step(ctx context.Context, name string, t *project.Target) (versio
 	return version
 }
 
-func (h *host) Outcome() project.Outcome                { return h.outcome }
-func (h *host) Watch(context.Context) project.Condition { return project.Condition{} }
+func (h *host) Outcome() project.Outcome { return h.outcome }
+
+func (h *host) Watch(context.Context) project.Condition {
+	h.looks.Add(1)
+	return project.Condition{}
+}
 
 func (h *host) Prepare(ctx context.Context, t *project.Target, r project.Request, _ func(string) error) (*project.Plan, error) {
 	h.locked(func() { h.request = r })

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/poplin-net/poplin/cmd/internal/deploy"
@@ -28,7 +29,9 @@ type pursuit struct {
 	request *project.Request
 	process context.Context // ends with the program
 
-	refusal deploy.Error // of the last attempt
+	refusal  deploy.Error // of the last attempt
+	prepared time.Time    // when the last preparation began
+	overlaps bool         // the last turn began while a predecessor still ran
 }
 
 func (p *pursuit) run(ctx context.Context) {
@@ -39,7 +42,7 @@ func (p *pursuit) run(ctx context.Context) {
 
 	var nextAttempt time.Time
 	for pause := firstPause; ctx.Err() == nil; sleep(ctx, p.watchInterval()) {
-		if !p.isReached() && !time.Now().Before(nextAttempt) {
+		if (!p.isReached() && !time.Now().Before(nextAttempt)) || p.mayBeUnblocked() {
 			p.noteRefusal(ctx, p.attempt(ctx))
 			nextAttempt = time.Now().Add(pause)
 			pause = min(2*pause, maxPause)
@@ -64,6 +67,20 @@ func (p *pursuit) isReached() bool {
 	return o.Plan != nil && !o.Removing && !o.Lost && o.Plan.Target.Digest() == p.goal.digest && (o.Broken == "" || o.Culprit != "")
 }
 
+// mayBeUnblocked reports whether another project may have freed what the last attempt lacked.
+func (p *pursuit) mayBeUnblocked() bool {
+	// No preparation knows the ports of a server in the host's network, so that fails only in its turn.
+	if p.overlaps && len(p.agent.find(p.succeeds)) == 0 {
+		o := p.project.Outcome()
+		return slices.ContainsFunc(o.Plan.Services, func(s project.Service) bool { return s.Name == o.Culprit && s.Kind != project.Job })
+	}
+
+	p.agent.mu.Lock()
+	defer p.agent.mu.Unlock()
+
+	return p.inConflict && p.agent.lastEvent.After(p.prepared)
+}
+
 func (p *pursuit) noteRefusal(ctx context.Context, err error) {
 	if err == nil || ctx.Err() != nil {
 		p.refusal = deploy.Error{}
@@ -82,7 +99,12 @@ func (p *pursuit) attempt(ctx context.Context) error {
 		return err
 	}
 
-	// A removal needs no turn, and a build would be refused for a fault that is not the commit's.
+	if p.goal.target == nil {
+		return p.remove(ctx)
+	}
+	p.overlaps = false
+
+	// A build would be refused for a fault that is not the commit's. The daemon names the obstacle in the status.
 	for p.IsObstructed() {
 		p.watch()
 		if !sleep(ctx, project.WatchInterval) {
@@ -90,17 +112,8 @@ func (p *pursuit) attempt(ctx context.Context) error {
 		}
 	}
 
-	if p.goal.target == nil {
-		return p.remove(ctx)
-	}
-
-	// A renamed Project may use the same data and ports.
-	for p.agent.anyWorker(func(w *worker) bool {
-		return w.goal.target == nil && w.status.Phase != "" && w.status.Phase != deploy.Failed
-	}) {
-		if !sleep(ctx, busyInterval) {
-			return ctx.Err()
-		}
+	if err := p.awaitPredecessors(ctx, nil); err != nil {
+		return err
 	}
 
 	p.watch() // after a boot, the former version should not wait for a pull
@@ -110,6 +123,9 @@ func (p *pursuit) attempt(ctx context.Context) error {
 	}
 
 	p.refusal = deploy.Error{}
+	if err := p.awaitPredecessors(ctx, plan); err != nil {
+		return err
+	}
 	if err := p.awaitTurn(ctx); err != nil {
 		return err
 	}
@@ -127,54 +143,53 @@ func (p *pursuit) attempt(ctx context.Context) error {
 	p.request = nil
 	p.agent.mu.Unlock()
 
+	p.overlaps = len(p.agent.find(p.succeeds)) > 0
 	p.log.Info("deploying")
 	p.deploy(ctx)
 	return nil
 }
 
-// remove begins no removal before the first commit. Until then, a worker also lacks a target if its state was unreadable at the start.
-func (p *pursuit) remove(ctx context.Context) error {
-	for o := p.project.Outcome(); o.Plan != nil && !o.Removing; {
-		hasCommit := p.agent.Report().Commit != ""
-		if err := ctx.Err(); err != nil { // that commit has the project
-			return err
-		}
-		if hasCommit {
-			break
-		}
-		sleep(ctx, deploy.Interval)
-	}
-
-	defer p.noteEvent()
-	return p.project.Remove(p.process)
-}
-
 // prepare does not give up while the obstacle may be only the order of events.
 func (p *pursuit) prepare(ctx context.Context) (*project.Plan, error) {
-	for giveUp := time.Now().Add(maxPause); ; {
-		began := time.Now()
-		select {
-		case p.agent.preparing <- struct{}{}:
-		case <-ctx.Done():
-			return nil, ctx.Err()
+	defer p.WaitFor("")
+
+	for began := time.Now(); ; {
+		p.WaitFor("")
+		p.prepared = time.Now()
+		plan, err := p.project.Prepare(ctx, p.goal.target, *cmp.Or(p.request, new(project.Request)), p.copyFiles)
+
+		awaited := p.noteConflict(ctx, err, p.prepared.Sub(began))
+		if errors.Is(err, files.ErrSuperseded) {
+			awaited = "the daemon to accept the commit that `poplin sync` has delivered"
 		}
 
-		plan, err := p.project.Prepare(ctx, p.goal.target, *cmp.Or(p.request, new(project.Request)), p.copyFiles)
-		<-p.agent.preparing
-
-		inConflict := errors.Is(err, project.ErrConflict)
-		p.agent.mu.Lock()
-		p.inConflict = inConflict
-		isRecent := began.Sub(p.agent.lastEvent) < conflictGrace
-		p.agent.mu.Unlock()
-
-		mayResolve := inConflict && began.Before(giveUp) && (isRecent || p.agent.anyWorker((*worker).isBusy))
-		if (!mayResolve && !errors.Is(err, files.ErrSuperseded)) || !sleep(ctx, project.WatchInterval) {
+		p.WaitFor(awaited)
+		if awaited == "" || !sleep(ctx, project.WatchInterval) {
 			return plan, err
 		}
 		p.watch()
 		p.publish(ctx, p.phaseWhilePreparing())
 	}
+}
+
+// noteConflict takes the result of a preparation. If that is a conflict that may still resolve, it returns what to wait for.
+func (p *pursuit) noteConflict(ctx context.Context, err error, waited time.Duration) (awaited string) {
+	others := p.agent.find(func(w *worker) bool { return w != p.worker && (w.isBusy() || p.succeeds(w)) })
+
+	p.agent.mu.Lock()
+	defer p.agent.mu.Unlock()
+
+	p.inConflict = errors.Is(err, project.ErrConflict) && ctx.Err() == nil
+	switch {
+	case !p.inConflict, waited >= maxPause:
+	case len(others) > 0:
+		awaited = strings.Join(others, ", ") + ", which may end a conflict: " + project.Explain(err).What
+	case p.prepared.Sub(p.agent.lastEvent) < conflictGrace:
+		awaited = "the end of a conflict: " + project.Explain(err).What
+	}
+
+	p.status.Blocked = p.inConflict && (p.status.Blocked || awaited == "" || waited >= conflictGrace)
+	return awaited
 }
 
 func (p *pursuit) phaseWhilePreparing() deploy.Phase {
@@ -185,7 +200,8 @@ func (p *pursuit) phaseWhilePreparing() deploy.Phase {
 }
 
 func (w *worker) isBusy() bool {
-	return !w.inConflict && slices.Contains([]deploy.Phase{deploy.Preparing, deploy.Waiting, deploy.Deploying}, w.status.Phase)
+	busy := []deploy.Phase{deploy.Preparing, deploy.Waiting, deploy.Deploying, deploy.Removing}
+	return !w.inConflict && slices.Contains(busy, w.status.Phase)
 }
 
 // copyFiles takes the files from the newest commit that has the goal.

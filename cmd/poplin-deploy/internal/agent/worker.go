@@ -36,6 +36,9 @@ type worker struct {
 	abandon    func()           // ends the pursuit of the former goal
 	status     deploy.Status    // without a phase if there is nothing to report
 	inConflict bool
+	// After the removal of the goal, path is its Project's path, and successors are the projects that the same commit has changed.
+	path       string
+	successors []string
 }
 
 // newWorker returns a worker whose goal and status are those of the project's last turn. So peers learn of a failed or
@@ -98,7 +101,7 @@ func (w *worker) WaitFor(what string) {
 	w.agent.mu.Lock()
 	defer w.agent.mu.Unlock()
 
-	if what != "" && w.status.Digest != w.goal.digest {
+	if what != "" && w.status.Phase == deploy.Deploying && w.status.Digest != w.goal.digest {
 		what = "the turn of an earlier commit, and that for " + what
 	}
 	w.status.WaitsFor = what
@@ -122,8 +125,13 @@ func (w *worker) requestFor(g goal) *project.Request {
 
 // setGoal ends a preparation, but no turn. The caller holds the lock.
 func (w *worker) setGoal(g goal) {
+	if w.goal.target != nil {
+		w.path = w.goal.target.Project.Path
+	}
+
 	w.goal = g
 	w.inConflict = false
+	w.status.Blocked = false
 	w.abandon()
 
 	if w.status.Phase != deploy.Deploying {

@@ -68,6 +68,9 @@ func writeProjects(w io.Writer, projects []api.Project) error {
 			fmt.Fprintln(t)
 			n.write(t, p)
 		}
+		if len(p.DataLeftOn) > 0 {
+			printf(t, "\n%s has left its data on %s; data does not follow to other hosts\n", p.Name, view.JoinNames(p.DataLeftOn))
+		}
 	}
 	return t.Flush()
 }

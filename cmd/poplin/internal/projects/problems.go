@@ -18,7 +18,16 @@ const (
 	journalRemedy = "run `systemctl status poplin-deploy` and `journalctl -u poplin-deploy` on that host"
 	upgradeRemedy = "install this release of Poplin there, or select other nodes in the Project"
 	commitRemedy  = "correct or revert the commit"
+	movingRemedy  = "complete the move to the new host, or revert its commit; until then, `docker start` starts a stopped container"
 )
+
+// remedyOf returns the remedy of a project's error. A host takes no fix for a project that moves away.
+func remedyOf(phase deploy.Phase, e deploy.Error) string {
+	if phase == deploy.Moving && e.What != "" {
+		return movingRemedy
+	}
+	return e.Remedy
+}
 
 // noteErrors keeps the errors of a new status. It must be called before update.
 func (p *project) noteErrors(s deploy.Status) {
@@ -48,17 +57,23 @@ func (p *Projects) Problems(snap rounds.Snapshot) []record.Problem {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 
+	p.notePlacements(config)
+
 	// A host that no Project selects may switch its deployer off, whatever that has last reported.
 	d := &p.deployer
 	if len(p.selected(config)) == 0 && (d.presence() != running || len(d.projects) == 0) {
 		return out
 	}
 
+	elsewhere := p.dataElsewhere()
 	if problem := d.problem(); problem.Code != "" {
+		if len(elsewhere) > 0 {
+			problem.Remedy = "see in `poplin status projects` where moved projects have left their data. Then " + problem.Remedy
+		}
 		out = append(out, problem)
 	}
 	for _, s := range d.report.Projects {
-		out = append(out, d.projects[s.Name].problems()...)
+		out = append(out, d.projects[s.Name].problems(elsewhere[s.Name])...)
 	}
 	return out
 }
@@ -86,7 +101,7 @@ func (d *deployer) problem() (none record.Problem) {
 }
 
 // problems that alert have the digest in their subjects: all hosts share one alert, and the next bad commit gets another.
-func (p *project) problems() (out []record.Problem) {
+func (p *project) problems(dataElsewhere deploy.Error) (out []record.Problem) {
 	s := p.status
 	version := func(digest string) string { return fmt.Sprintf("%s#%08x", s.Name, versionOf(s.Name, digest)) }
 
@@ -99,14 +114,26 @@ func (p *project) problems() (out []record.Problem) {
 		out = append(out, record.Problem{
 			Code: "project-failed", Subject: "project " + version(cmp.Or(s.Broken, s.Digest)),
 			What:   fmt.Sprintf("project %s has failed: %s%s", s.Name, p.failure.What, effect),
-			Remedy: cmp.Or(p.failure.Remedy, commitRemedy),
+			Remedy: cmp.Or(remedyOf(s.Phase, p.failure), commitRemedy),
 		}.WithSeverity())
 	}
 	if p.refusal.What != "" {
+		// A project without containers here may have been stopped on another host, or under another name.
+		effect := ""
+		if len(s.Images) > 0 {
+			effect = ", and nothing was stopped on this host"
+		}
+
+		// Gossip shortens a remedy, so only the list of projects has the steps of the copy.
+		remedy := cmp.Or(p.refusal.Remedy, commitRemedy)
+		if dataElsewhere.What != "" {
+			remedy = dataElsewhere.What + ". Revert the commit, or copy the data and then: " + remedy
+		}
+
 		out = append(out, record.Problem{
 			Code: "project-refused", Subject: "project " + version(s.Digest),
-			What:   fmt.Sprintf("project %s is refused, and nothing was stopped: %s", s.Name, p.refusal.What),
-			Remedy: cmp.Or(p.refusal.Remedy, commitRemedy),
+			What:   fmt.Sprintf("project %s is refused%s: %s", s.Name, effect, p.refusal.What),
+			Remedy: remedy,
 		}.WithSeverity())
 	}
 

@@ -2,6 +2,7 @@
 //
 //	socket.go               the reports of the program, and its feed
 //	rule.go, turns.go       which host may deploy a project now
+//	moves.go, data.go       when a former host may remove a project, and where its data has stayed
 //	drain.go, tcp.go        when a container may stop
 //	listeners.go            whether Services can reach a new container
 //	outages.go              which alerts a deployment explains
@@ -70,13 +71,14 @@ type Options struct {
 type Projects struct {
 	o Options
 	// These channels signal a report with something to do.
-	turnWork, drainWork, excuseWork chan struct{}
-	survey                          survey
+	turnWork, drainWork, excuseWork, moveWork chan struct{}
+	survey                                    survey
 
-	mu       sync.Mutex
-	deployer deployer
-	drains   map[string]*drain // by the ID of the container
-	excuses  map[record.ServiceHash]excuse
+	mu         sync.Mutex
+	deployer   deployer
+	drains     map[string]*drain // by the ID of the container
+	excuses    map[record.ServiceHash]excuse
+	placements map[schema.Name]*placement
 	// prepared are the containers of the round that runs.
 	prepared []containers.Container
 	applied  round
@@ -130,6 +132,7 @@ func New(o Options) *Projects {
 	return &Projects{
 		o: o, deployer: deployer{heard: time.Now()}, excuses: map[record.ServiceHash]excuse{},
 		turnWork: make(chan struct{}, 1), drainWork: make(chan struct{}, 1), excuseWork: make(chan struct{}, 1),
+		moveWork: make(chan struct{}, 1),
 	}
 }
 
@@ -174,6 +177,7 @@ func (p *Projects) Run(ctx context.Context) error {
 	tasks.Go(func() { repeat(ctx, p.turnWork, p.advanceTurns) })
 	tasks.Go(func() { repeat(ctx, p.drainWork, p.advanceDrains) })
 	tasks.Go(func() { repeat(ctx, p.excuseWork, p.expireExcuses) })
+	tasks.Go(func() { repeat(ctx, p.moveWork, p.advanceMoves) })
 
 	if err := companion.Serve(ctx, p.o.RunDir, deploy.Program, p.handler()); err != nil {
 		p.o.Log.Error("cannot serve poplin-deploy", "error", err)

@@ -47,6 +47,8 @@ func (p *Projects) receive(report deploy.Report) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 
+	p.notePlacements(config)
+
 	next := make(map[schema.Name]*project, len(report.Projects))
 	for _, s := range report.Projects {
 		own := cmp.Or(p.deployer.projects[s.Name], &project{})
@@ -56,6 +58,7 @@ func (p *Projects) receive(report deploy.Report) {
 
 		if document := findProject(config, s.Name); document != nil {
 			p.renewExcuses(own, document)
+			p.noteMove(s)
 		}
 		if obstacle != "" && own.isPending() {
 			own.move = standBack
@@ -103,6 +106,9 @@ func (p *Projects) feed() deploy.Feed {
 	if len(p.applied.Result.Subnets) > 0 && !slices.Contains(confirmed.Config.SkippedKinds, "Project") {
 		f.Documents = confirmed.Digest
 	}
+	p.notePlacements(confirmed.Config)
+	f.Moving = p.moving()
+	f.DataElsewhere = p.dataElsewhere()
 	f.Obstacle = p.deployer.obstacle
 	for name, own := range p.deployer.projects {
 		if own.move == start {

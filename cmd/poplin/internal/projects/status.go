@@ -33,7 +33,16 @@ type statusAnswer struct {
 	Projects map[schema.Name]api.ProjectHost `json:"projects,omitempty"`
 	// Others is the state of each project that the deployer has not reported.
 	Others api.ProjectHost `json:"others"`
+
+	// Blocked are the projects with deploy.Status.Blocked.
+	Blocked []schema.Name `json:"blocked,omitempty"`
+	// Removed is that of the deploy.Report, and DataElsewhere that of the deploy.Feed.
+	Removed       []string                     `json:"removed,omitempty"`
+	DataElsewhere map[schema.Name]deploy.Error `json:"dataElsewhere,omitempty"`
 }
+
+// statusAnswers has the answers by node.
+type statusAnswers map[string]*statusAnswer
 
 func (a *statusAnswer) of(name schema.Name) api.ProjectHost {
 	if host, found := a.Projects[name]; found {
@@ -43,16 +52,20 @@ func (a *statusAnswer) of(name schema.Name) api.ProjectHost {
 }
 
 func (p *Projects) answerStatus() *statusAnswer {
-	isSelected := len(p.selected(p.o.Confirmed().Config)) > 0
+	config := p.o.Confirmed().Config
+	isSelected := len(p.selected(config)) > 0
 
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
+	p.notePlacements(config)
 
 	d := &p.deployer
 	problem := d.problem()
 	a := &statusAnswer{
 		Projects: map[schema.Name]api.ProjectHost{},
 		Others:   api.ProjectHost{State: api.ProjectPending, Commit: d.report.Commit, Error: problem.What, Remedy: problem.Remedy},
+		Removed:  d.report.Removed, DataElsewhere: p.dataElsewhere(),
 	}
 	switch {
 	case problem.Code == "":
@@ -70,9 +83,13 @@ func (p *Projects) answerStatus() *statusAnswer {
 		host := a.Others
 		if problem.Code == "" {
 			host.State = api.ProjectState(s.Phase)
-			host.WaitsFor = cmp.Or(d.obstacleOf(s), own.waitsFor, s.WaitsFor)
+			host.WaitsFor = fmt.Sprintf("%.*s", maxError, cmp.Or(d.obstacleOf(s), own.waitsFor, s.WaitsFor))
 			host.Error = fmt.Sprintf("%.*s", maxError, s.Error.What)
-			host.Remedy = s.Error.Remedy
+			host.Remedy = remedyOf(s.Phase, s.Error)
+
+			if s.Blocked {
+				a.Blocked = append(a.Blocked, name)
+			}
 		}
 
 		host.Images = s.Images
@@ -125,12 +142,12 @@ func (p *Projects) Describe(s *api.Status, _ rounds.Snapshot) {
 // survey has the last answers of the other nodes. They are asked only while somebody looks at the projects.
 type survey struct {
 	mu      sync.Mutex // held during a question, so that concurrent callers share it
-	answers map[string]*statusAnswer
+	answers statusAnswers
 	ended   time.Time
 }
 
 // askHosts returns the answers of this node, of the selected ones, and of those that may still run a removed project.
-func (p *Projects) askHosts(ctx context.Context, c *schema.Config, members membership.Snapshot) map[string]*statusAnswer {
+func (p *Projects) askHosts(ctx context.Context, c *schema.Config, members membership.Snapshot) statusAnswers {
 	var hosts []string
 	for _, d := range c.Projects {
 		hosts = append(hosts, d.Nodes...)
@@ -191,6 +208,10 @@ func (p *Projects) List(ctx context.Context) api.Projects {
 			host.Selected = slices.Contains(hostsOf(config, name), node)
 			host.Drained = isDrained(config, node)
 			listed.Hosts = append(listed.Hosts, host)
+		}
+
+		if d := findProject(config, name); d != nil {
+			answers.describeData(&listed, d)
 		}
 		out.Projects = append(out.Projects, listed)
 	}

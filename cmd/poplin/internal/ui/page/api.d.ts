@@ -303,6 +303,7 @@ interface ApiProject {
   name: string;
   path?: string;
   hosts: ApiProjectHost[] | null;
+  dataLeftOn?: string[];
 }
 
 interface ApiProjectHost {

@@ -39,6 +39,7 @@ export async function showProjects(query) {
     rows.length > 0 ? hostTable(rows.slice(offset, offset + pageSize)) : note("No project was found."),
     pager("projects", query, rows.length),
     projects.filter((p) => !p.hosts?.length).map((p) => note(`${p.name} selects no node.`)),
+    projects.map((p) => p.dataLeftOn && note(`${p.name} has left its data on ${p.dataLeftOn.join(", ")}.`)),
   ];
   return { title: "Projects", content };
 }

@@ -1,0 +1,139 @@
+package agent
+
+import (
+	"context"
+	"log/slog"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/poplin-net/poplin/cmd/internal/deploy"
+	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/files"
+	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/project"
+	"github.com/poplin-net/poplin/schema"
+)
+
+// sharedHost has several projects, and one port.
+type sharedHost struct {
+	*host
+	port atomic.Pointer[neighbour]
+}
+
+// neighbour is a project of a sharedHost. Its only profile says how it behaves.
+type neighbour struct {
+	host     *sharedHost
+	balancer project.Balancer
+	outcome  project.Outcome
+}
+
+func (n *neighbour) Outcome() project.Outcome                { return n.outcome }
+func (n *neighbour) Watch(context.Context) project.Condition { return project.Condition{} }
+
+func (n *neighbour) Prepare(ctx context.Context, t *project.Target, _ project.Request, _ func(string) error) (*project.Plan, error) {
+	plan := &project.Plan{Target: t, Services: []project.Service{{Name: "web"}}}
+
+	switch t.Project.Profiles[0] {
+	case "endless-build":
+		n.balancer.WaitFor("its build")
+		<-ctx.Done()
+	case "database":
+		plan.Services = append(plan.Services, project.Service{Name: "db"})
+	case "port":
+		if n.host.port.Load() != nil {
+			return nil, project.ErrConflict
+		}
+	}
+	return plan, ctx.Err()
+}
+
+func (n *neighbour) Begin(_ context.Context, plan *project.Plan) error {
+	n.outcome = project.Outcome{Plan: plan}
+	return nil
+}
+
+func (n *neighbour) Deploy(context.Context) {
+	t := n.outcome.Plan.Target
+	if strings.HasSuffix(t.Project.Profiles[0], "port") && !n.host.port.CompareAndSwap(nil, n) {
+		n.outcome.Broken = t.Digest()
+		n.outcome.Culprit = "web"
+	}
+}
+
+func (n *neighbour) Remove(ctx context.Context) error {
+	if plan := n.outcome.Plan; plan != nil && plan.Target.Project.Profiles[0] == "endless-stop" {
+		<-ctx.Done()
+	}
+
+	n.host.port.CompareAndSwap(n, nil)
+	n.outcome = project.Outcome{}
+	return nil
+}
+
+// run commits projects, each as NAME=PROFILE or NAME=moving, and lets half a minute pass.
+func (h *sharedHost) run(projects string) {
+	feed := deploy.Feed{Documents: "accepted", Moving: map[schema.Name]string{}}
+	for word := range strings.FieldsSeq(projects) {
+		name, profile, _ := strings.Cut(word, "=")
+		spec := deploy.Project{Name: schema.Name{Name: name}, ComposeName: name, Path: "shop", Profiles: []string{profile}}
+
+		if profile == "moving" {
+			feed.Moving[spec.Name] = "beta"
+		} else {
+			feed.Projects = append(feed.Projects, spec)
+		}
+	}
+
+	h.locked(func() { h.feed = feed })
+	<-time.After(30 * time.Second)
+}
+
+func TestWhatAProjectWaitsFor(t *testing.T) {
+	const builds = " b=endless-build c=endless-build d=endless-build e=endless-build"
+	longConflict := slices.Concat([]string{"b=port"}, slices.Repeat([]string{"a=port b=port"}, 13))
+
+	for name, test := range map[string]struct {
+		commits  []string
+		phase    deploy.Phase
+		waitsFor string
+		blocked  bool
+	}{
+		"its build":          {[]string{"a=endless-build"}, deploy.Preparing, "its build", false},
+		"a reverted build":   {[]string{"a=v1", "a=endless-build", "a=v1"}, deploy.OK, "", false},
+		"other builds":       {[]string{"a=v2", "a=v2" + builds, "a=v1" + builds}, deploy.OK, "", false},
+		"another removal":    {[]string{"a=v2 b=endless-stop", "a=v1"}, deploy.OK, "", false},
+		"a rename":           {[]string{"b=endless-stop", "a=v1"}, deploy.Preparing, "the removal of b", false},
+		"a merger":           {[]string{"a=v1 b=endless-stop", "a=database"}, deploy.Preparing, "the removal of b", false},
+		"another move":       {[]string{"b=v1", "a=v1 b=moving"}, deploy.OK, "", false},
+		"a kept port":        {[]string{"b=port", "a=port b=moving"}, deploy.Preparing, "b, which may end a conflict", true},
+		"a port freed late":  {append(longConflict, "a=port"), deploy.OK, "", false},
+		"the host's network": {[]string{"b=port", "a=unchecked-port b=moving", "a=unchecked-port"}, deploy.OK, "", false},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			h := &sharedHost{host: &host{t: t, dir: t.TempDir()}}
+			h.commit("v1")
+			h.Agent = New(Options{
+				Log: slog.New(slog.DiscardHandler), Commit: (&files.Source{Dir: h.dir}).Commit, Exchange: h.answer,
+				Open:    func(_ string, b project.Balancer) (Project, error) { return &neighbour{host: h, balancer: b}, nil },
+				HasData: func(string) bool { return false },
+			})
+
+			var running sync.WaitGroup
+			running.Go(func() { h.Run(t.Context()) })
+			t.Cleanup(running.Wait)
+
+			for _, commit := range test.commits {
+				h.run(commit)
+			}
+
+			got := h.Report().Projects[0]
+			namesIt := strings.HasPrefix(got.WaitsFor, test.waitsFor) && (got.WaitsFor == "") == (test.waitsFor == "")
+			if got.Phase != test.phase || got.Blocked != test.blocked || !namesIt {
+				t.Errorf("%s: got %+v", name, got)
+			}
+		})
+	}
+}

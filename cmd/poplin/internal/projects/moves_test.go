@@ -1,0 +1,127 @@
+package projects
+
+import (
+	"strings"
+	"testing"
+	"testing/synctest"
+
+	"github.com/poplin-net/poplin/cmd/internal/deploy"
+	"github.com/poplin-net/poplin/cmd/poplin/api"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds"
+	"github.com/poplin-net/poplin/overlay/record"
+	"github.com/poplin-net/poplin/schema"
+)
+
+// place selects the hosts of the shop, each by its letter.
+func place(c *schema.Config, hosts string) {
+	c.Projects = []*schema.Project{{Meta: schema.Meta{Name: shop}, Nodes: strings.Split(hosts, "")}}
+}
+
+// TestWhenAFormerHostRemoves lets the shop leave the host a. The host c never answers.
+func TestWhenAFormerHostRemoves(t *testing.T) {
+	restarts := func(a, _ *testNode) { a.restart() }
+	runsFormerVersion := func(_, b *testNode) { b.deployer.projects[shop].status.Images = map[string]string{"web": "v1"} }
+
+	for name, test := range map[string]struct {
+		from, to string
+		onB      deploy.Phase
+		then     func(a, b *testNode)
+		awaited  string
+	}{
+		"preparing":         {"a", "b", deploy.Preparing, nil, "b"},
+		"refused":           {"a", "b", deploy.Refused, nil, "b"},
+		"prepared":          {"a", "b", deploy.Waiting, nil, ""},
+		"still removing":    {"a", "b", deploy.Removing, runsFormerVersion, "b"},
+		"no deployer":       {"a", "b", "", func(_, _ *testNode) { pass(silence) }, "b"},
+		"down":              {"a", "b", deploy.Waiting, func(_, b *testNode) { b.member.State = record.Failed }, "b"},
+		"one of two":        {"a", "bc", deploy.OK, nil, ""},
+		"replaced":          {"ab", "bc", deploy.OK, nil, "c"},
+		"scale-down":        {"abc", "bc", deploy.Refused, runsFormerVersion, ""},
+		"the only copy":     {"ab", "b", deploy.Refused, nil, "b"},
+		"no host":           {"a", "", "", nil, ""},
+		"deleted":           {"a", "b", "", func(a, _ *testNode) { a.o.Confirmed().Config.Projects = nil }, ""},
+		"restart, refused":  {"a", "b", deploy.Refused, restarts, "b"},
+		"restart, deployed": {"a", "b", deploy.OK, restarts, ""},
+		"restart, replaced": {"ab", "bc", deploy.OK, restarts, "c"},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			a, b, config := newPair()
+			place(config, test.from)
+			a.say(deploy.OK, "v1", "")
+
+			place(config, test.to)
+			if test.onB != "" {
+				b.say(test.onB, "v1", "")
+			}
+			if test.then != nil {
+				test.then(a, b)
+			}
+			if test.awaited != "" && a.feed().Moving[shop] == "" {
+				t.Errorf("%s: the first feed releases the project", name)
+			}
+
+			a.say(deploy.Moving, "v1", "")
+			a.advanceMoves(t.Context())
+			if got, _, _ := strings.Cut(a.feed().Moving[shop], " to prepare"); got != test.awaited {
+				t.Errorf("%s: waits for %q", name, got)
+			}
+		})
+	}
+}
+
+func TestOneHostOfACycleGivesWay(t *testing.T) {
+	// In "ab", a project moves from a to b, and is blocked there.
+	for moves, want := range map[string]string{"ab": "", "ab ba": "ab", "bc ca ab": "ab", "ab bc": "", "ab bc cb": "bc"} {
+		answers := statusAnswers{}
+		for _, node := range []string{"a", "b", "c"} {
+			answers[node] = &statusAnswer{Projects: map[schema.Name]api.ProjectHost{}}
+		}
+		for move := range strings.FieldsSeq(moves) {
+			answers[move[:1]].Projects[schema.Name{Name: move}] = api.ProjectHost{State: api.ProjectMoving}
+			answers[move[1:]].Blocked = append(answers[move[1:]].Blocked, schema.Name{Name: move})
+		}
+
+		for move := range strings.FieldsSeq(moves) {
+			pl := placement{document: &schema.Project{Meta: schema.Meta{Name: schema.Name{Name: move}}, Nodes: []string{move[1:]}}}
+			if awaited := pl.awaitedHosts(&schema.Config{}, move[:1], answers); (len(awaited) == 0) != (move == want) {
+				t.Errorf("%s: %s waits for %v", moves, move, awaited)
+			}
+		}
+	}
+}
+
+func TestRemedySaysWhereTheDataIs(t *testing.T) {
+	const want = "the data of default/shop has stayed on a,"
+
+	for name, test := range map[string]struct {
+		ofA      deploy.Report
+		restarts bool
+	}{
+		"kept":             {deploy.Report{Projects: []deploy.Status{{Name: shop, Phase: deploy.Moving}}}, true},
+		"removed":          {deploy.Report{Removed: []string{"shop"}}, true},
+		"removed by 0.4.0": {},
+	} {
+		a, b, config := newPair()
+		place(config, "a")
+		b.receive(deploy.Report{})
+
+		place(config, "b")
+		if test.restarts {
+			b.restart()
+		}
+		a.receive(test.ofA)
+		b.receive(deploy.Report{Projects: []deploy.Status{{Name: shop, Phase: deploy.Refused, Error: deploy.Error{What: "no .env"}}}})
+
+		// The new host has not asked yet, as one of 0.4.0 never does.
+		hosts := a.List(t.Context()).Projects[0].Hosts
+		if got := hosts[len(hosts)-1].Remedy; !strings.HasPrefix(got, want) {
+			t.Errorf("%s: the list has the remedy %q", name, got)
+		}
+
+		b.advanceMoves(t.Context())
+		got := b.Problems(rounds.Snapshot{})[0]
+		if !strings.HasPrefix(got.Remedy, want) || strings.Contains(got.What, "nothing was stopped") {
+			t.Errorf("%s: the problem is %+v", name, got)
+		}
+	}
+}
