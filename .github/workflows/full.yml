@@ -15,7 +15,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        step: [gate, long, fuzz, upgrades, release, all-hosts, kernels, govulncheck]
+        step: [gate, long, fuzz, upgrades, release, all-hosts, deployer, kernels, govulncheck]
     runs-on: ubuntu-24.04
     timeout-minutes: 350
     container:
@@ -27,7 +27,7 @@ jobs:
           fetch-depth: 0 # the upgrade tests build the earlier releases
           persist-credentials: false
       - run: .github/prepare-runner
-      - uses: mamba-org/setup-micromamba@v2 # the steps install oauth2-proxy, kube-proxy, flux and Traefik
+      - uses: mamba-org/setup-micromamba@v2 # the steps install oauth2-proxy, kube-proxy, flux, Traefik and Compose 5
         with:
           micromamba-binary-path: /usr/local/bin/micromamba
           init-shell: none
