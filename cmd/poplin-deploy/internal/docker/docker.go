@@ -226,13 +226,18 @@ func (*Client) Instance() string {
 	return fmt.Sprintf("%.36s %d", boot, info.ModTime().UnixNano())
 }
 
-func get[T any](ctx context.Context, c *Client, path string, query url.Values) (value T, err error) {
+func get[T any](ctx context.Context, c *Client, path string, query url.Values) (T, error) {
+	return call[T](ctx, c, http.MethodGet, path, query, nil)
+}
+
+func call[T any](ctx context.Context, c *Client, method, path string, query url.Values, body io.Reader) (value T, err error) {
 	address := url.URL{Scheme: "http", Host: "docker", Path: path, RawQuery: query.Encode()}
-	request, err := http.NewRequestWithContext(ctx, http.MethodGet, address.String(), nil)
+	request, err := http.NewRequestWithContext(ctx, method, address.String(), body)
 	if err != nil {
 		return value, err
 	}
 
+	request.Header.Set("Content-Type", "application/json")
 	response, err := c.http.Do(request)
 	if err != nil {
 		return value, fmt.Errorf("cannot reach Docker: %v", errors.Unwrap(err)) // a missing socket is no missing object
@@ -240,7 +245,7 @@ func get[T any](ctx context.Context, c *Client, path string, query url.Values) (
 	defer response.Body.Close()
 
 	switch response.StatusCode {
-	case http.StatusOK:
+	case http.StatusOK, http.StatusCreated:
 		err = json.NewDecoder(response.Body).Decode(&value)
 		return value, err
 	case http.StatusNotFound:

@@ -1,6 +1,7 @@
 package files
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"io/fs"
@@ -24,6 +25,8 @@ type Dir struct {
 	Path string
 	// Inventory is the file that lists what Update has written. It must be out of the reach of containers.
 	Inventory string
+	// Replaceable has changed files of the host that Update may replace, as long as they have this content.
+	Replaceable map[string][]byte
 }
 
 // inventory is the content of Dir.Inventory.
@@ -44,12 +47,16 @@ func (d Dir) load() (inventory, error) {
 		return inventory{}, err
 	}
 
-	var in inventory
+	in := inventory{Files: List{}}
 	switch err := json.Unmarshal(content, &in); {
 	case in.Version > inventoryVersion:
 		return inventory{}, refuse("a newer release has written "+d.Inventory, "upgrade Poplin on this host")
 	case err != nil || in.Version < 1:
 		return inventory{}, refuse(d.Inventory+" is damaged", "delete it; files that equal the commit are then adopted")
+	}
+
+	for name, content := range d.Replaceable {
+		in.Files[name] = Entry{ID: textIDs(string(content))[0], Mode: cmp.Or(in.Files[name].Mode, 0o644)}
 	}
 	return in, nil
 }
@@ -116,19 +123,6 @@ func (d Dir) Check(want List, strict []string) (Preview, error) {
 		}
 	}
 	return Preview{Kept: p.kept, Deleted: p.obsolete, Released: p.released, Missing: p.missing}, nil
-}
-
-// Surrender lets the next Update replace a file that the host has changed, if it still has this content.
-func (d Dir) Surrender(name string, content []byte) error {
-	in, err := d.load()
-	entry, wasWritten := in.Files[name]
-	if err != nil || !wasWritten {
-		return err
-	}
-
-	entry.ID = textIDs(string(content))[0]
-	in.Files[name] = entry
-	return d.save(in)
 }
 
 // leadsTo reports whether a path is another one, or a link to it.

@@ -27,6 +27,9 @@ type Entry struct {
 	Mode fs.FileMode `json:"mode"`
 }
 
+// Has reports whether the entry has some content.
+func (e Entry) Has(content []byte) bool { return slices.Contains(textIDs(string(content)), e.ID) }
+
 func (e Entry) isLink() bool { return e.Mode&fs.ModeSymlink != 0 }
 
 func isExecutable(mode fs.FileMode) bool { return mode&0o100 != 0 }

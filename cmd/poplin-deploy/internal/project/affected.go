@@ -4,6 +4,7 @@ import (
 	"context"
 	"maps"
 	"slices"
+	"strings"
 
 	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/docker"
 	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/files"
@@ -64,7 +65,7 @@ func (p *preparation) isExposed(c docker.Container) bool {
 func filesBelow(all files.List, dir string) files.List {
 	out := files.List{}
 	for name, entry := range all {
-		if _, ok := below(dir, name); ok {
+		if rest, ok := strings.CutPrefix(name, dir); dir == "." || (ok && (rest == "" || rest[0] == '/')) {
 			out[name] = entry
 		}
 	}

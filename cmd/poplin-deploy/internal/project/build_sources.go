@@ -3,156 +3,47 @@ package project
 import (
 	"maps"
 	"os"
-	"path"
 	"path/filepath"
-	"regexp"
 	"slices"
-	"strings"
 
 	"github.com/poplin-net/poplin/cmd/internal/compose"
 	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/files"
 )
 
-var (
-	// baseLine matches the lines of a Dockerfile that can name an image.
-	baseLine = regexp.MustCompile(`(?im)^\s*(FROM|ARG)\s.*|\bfrom=.*`)
-	// computedBase matches a base with a variable before its tag.
-	computedBase = regexp.MustCompile(`(?im)(^\s*FROM\s+(--\S+\s+)*|\bfrom=)(\$|[^-\s][^\s:]*\$|[^-\s]\S*/[^\s:]*\$)`)
-
-	imageWord    = regexp.MustCompile(`\w[\w./:@-]*`)
-	continuation = regexp.MustCompile(`\\\s*\n`)
-)
-
-func dockerfile(b *compose.Build) string {
-	if filepath.IsAbs(b.Dockerfile) {
-		return b.Dockerfile
-	}
-	return filepath.Join(b.Context, b.Dockerfile)
-}
-
-// sourcePaths returns the paths that a build reads.
-func sourcePaths(b *compose.Build) []string {
-	return append(slices.Sorted(maps.Values(b.AdditionalContexts)), b.Context, dockerfile(b))
-}
-
-// isBuildable reports whether a service has a build, unless it has an image and the commit lacks the Dockerfile.
-func (p *preparation) isBuildable(name string) bool {
-	s := p.config.Services[name]
-	if s.Build == nil {
-		return false
+// buildKeys returns the key of each service's image in Plan.Images, followed by those that release 0.4.0 may have given it.
+func (p *preparation) buildKeys() map[string][]string {
+	if len(p.builds) == 0 {
+		return nil
 	}
 
-	_, isRelative := below(p.dir().Path, s.Build.Context)
-	mayPull := isRelative && s.Image != "" && s.Build.Dockerfile != "" && !filepath.IsAbs(s.Build.Dockerfile)
-	return !mayPull || len(p.committedBelow(dockerfile(s.Build))) > 0
-}
-
-// builders returns the services that can be built, sorted. They include those without containers.
-func (p *preparation) builders() []string {
-	return filter(slices.Sorted(maps.Keys(p.config.Services)), p.isBuildable)
-}
-
-// usedBuilders returns the services that build the image of a container, a hook or a mount.
-func (p *preparation) usedBuilders() []string {
-	var used []string
-	for name := range p.services() {
-		used = append(append(used, p.reference(name)), p.extraReferences(name)...)
-	}
-	return filter(p.builders(), func(name string) bool { return slices.Contains(used, p.reference(name)) })
-}
-
-// recipe returns the Dockerfile of a service, or "" if it is not from the commit.
-func (p *preparation) recipe(service string) string {
-	b := p.config.Services[service].Build
-	text := b.DockerfileInline
-
-	if name, ok := below(p.dir().Path, dockerfile(b)); ok && text == "" {
-		content, _ := os.ReadFile(filepath.Join(p.workDir(), name))
-		text = string(content)
-	}
-	return continuation.ReplaceAllString(text, " ")
-}
-
-// namedImages returns the words of a build that may be references.
-func (p *preparation) namedImages(service string) []string {
-	b := p.config.Services[service].Build
-
-	lines := baseLine.FindAllString(p.recipe(service), -1)
-	lines = slices.AppendSeq(lines, maps.Values(b.Args))
-	lines = slices.AppendSeq(lines, maps.Values(b.AdditionalContexts))
-	return imageWord.FindAllString(strings.NewReplacer("docker-image://", "", ":-", " ").Replace(strings.Join(lines, "\n")), -1)
-}
-
-// tagsOf returns the names that a build gives its image.
-func (p *preparation) tagsOf(service string) []string {
-	return append([]string{p.reference(service)}, p.config.Services[service].Build.Tags...)
-}
-
-// bases returns the other services whose images a build names. Registries and tags do not count, because they are often variables.
-func (p *preparation) bases(service string) []string {
-	contexts := slices.Collect(maps.Values(p.config.Services[service].Build.AdditionalContexts))
-
-	isNamed := map[string]bool{}
-	for _, word := range p.namedImages(service) {
-		isNamed[path.Base(repositoryOf(word))] = true
+	sources := p.sources(p.target.Files, func(name string) ([]byte, error) { return os.ReadFile(filepath.Join(p.workDir(), name)) })
+	keys := map[string][]string{}
+	for name, sum := range sources {
+		keys[name] = []string{name + builtFrom + sum}
 	}
 
-	return filter(p.builders(), func(other string) bool {
-		hasName := slices.ContainsFunc(p.tagsOf(other), func(tag string) bool { return isNamed[path.Base(repositoryOf(tag))] })
-		return other != service && (hasName || slices.Contains(contexts, "service:"+other))
-	})
-}
-
-// hasLocalBase reports whether a build has the exact name of an image that the project builds.
-func (p *preparation) hasLocalBase(service string) bool {
-	words := p.namedImages(service)
-
-	return slices.ContainsFunc(p.bases(service), func(base string) bool {
-		return slices.ContainsFunc(words, func(word string) bool { return shortReference(word) == shortReference(p.reference(base)) })
-	})
-}
-
-// hasUnknownBase reports whether any image of the project may be a base of a build.
-func (p *preparation) hasUnknownBase(service string) bool {
-	recipe := p.recipe(service)
-	return recipe == "" || computedBase.MatchString(recipe)
-}
-
-// buildOrder returns the services to build, each after its bases. Of several with the same image, it has only the last by name.
-func (p *preparation) buildOrder() []string {
-	used := p.usedBuilders()
-	known := filter(used, func(name string) bool { return !p.hasUnknownBase(name) })
-	declared := filter(p.withDependencies(used...), p.isBuildable)
-	all := inOrder(slices.Concat(known, declared, used), p.bases)
-
-	return filter(all, func(name string) bool {
-		return !slices.ContainsFunc(all, func(other string) bool { return other > name && p.reference(other) == p.reference(name) })
-	})
-}
-
-// buildKeys returns the key of a service's image in Plan.Images, followed by those that release 0.4.0 may have given it.
-func (p *preparation) buildKeys(service string) []string {
-	sources := p.sourcesOf(service, p.target.Files, func(name string) ([]byte, error) {
-		return os.ReadFile(filepath.Join(p.workDir(), name))
-	})
-	keys := []string{service + builtFrom + sources}
-
-	commits := []files.List{p.target.Files}
-	if last := p.state.Plan; last != nil && p.sourcesOf(service, last.Target.Files, p.dir().ReadFile) == sources {
-		commits = append(commits, last.Target.Files)
-	}
-
-	for _, commit := range commits {
+	// That release had one digest for all builds. The one of the last commit still holds for a service with the same sources.
+	addOlder := func(commit files.List, itsSources map[string]string) {
 		for _, text := range []printer{p.config.Text, p.config.TextOfV2} {
-			keys = append(keys, service+builtFrom+p.sumOfBuilds(inOrder(p.usedBuilders(), p.bases), commit, text))
+			sum := p.sumOfBuilds(p.builds.withBases(p.builds.used()...), commit, text)
+			for name := range sources {
+				if itsSources[name] == sources[name] {
+					keys[name] = append(keys[name], name+builtFrom+sum)
+				}
+			}
 		}
+	}
+
+	addOlder(p.target.Files, sources)
+	if last := p.state.Plan; last != nil {
+		addOlder(last.Target.Files, p.sources(last.Target.Files, p.dir().ReadFile))
 	}
 	return keys
 }
 
-// sourcesOf returns a digest of what a build and its bases read in a commit. With `build: .`, that includes the compose files.
-// Their comments do not count, because a build without its cache would give another image.
-func (p *preparation) sourcesOf(service string, commit files.List, read func(name string) ([]byte, error)) string {
+// sources returns for each build a digest of what it and its bases read in a commit. With `build: .`, that includes the compose
+// files. Their comments do not count, because a build without its cache would give another image.
+func (p *preparation) sources(commit files.List, read func(name string) ([]byte, error)) map[string]string {
 	commit = maps.Clone(commit)
 	for _, name := range p.inputs.Files {
 		if content, err := read(name); err == nil {
@@ -160,16 +51,26 @@ func (p *preparation) sourcesOf(service string, commit files.List, read func(nam
 		}
 	}
 
-	services := inOrder([]string{service}, p.bases)
-	if slices.ContainsFunc(services, p.hasUnknownBase) {
-		services = inOrder(append(services, p.usedBuilders()...), p.bases)
+	own := map[string]string{}
+	for name := range p.builds {
+		ignored := p.contentIn(commit, dockerfile(p.config.Services[name].Build)+".dockerignore")
+		own[name] = p.sumOfBuilds([]string{name}, commit, p.config.Meaning) + ignored
 	}
 
-	parts := []string{p.sumOfBuilds(services, commit, p.config.Meaning)}
-	for _, name := range services {
-		parts = append(parts, p.contentIn(commit, dockerfile(p.config.Services[name].Build)+".dockerignore"))
+	out := map[string]string{}
+	for name := range p.builds {
+		services := p.builds.withBases(name)
+		if slices.ContainsFunc(services, func(other string) bool { return p.builds[other].hasUnknownBase }) {
+			services = p.builds.withBases(append(services, p.builds.used()...)...)
+		}
+
+		parts := map[string]string{}
+		for _, other := range services {
+			parts[other] = own[other]
+		}
+		out[name] = digest(parts)
 	}
-	return digest(parts)
+	return out
 }
 
 func (p *preparation) sumOfBuilds(services []string, commit files.List, text printer) string {
@@ -178,7 +79,7 @@ func (p *preparation) sumOfBuilds(services []string, commit files.List, text pri
 		s := p.config.Services[name]
 
 		parts = append(parts, name, s.Platform, text("services", name, "build"))
-		for _, path := range sourcePaths(s.Build) {
+		for _, path := range append(slices.Sorted(maps.Values(s.Build.AdditionalContexts)), s.Build.Context, dockerfile(s.Build)) {
 			parts = append(parts, p.contentIn(commit, path))
 		}
 	}

@@ -73,53 +73,81 @@ func (p *preparation) hasBuilt(id string) bool {
 
 // builtImages returns the images that the project builds, by their references. If the host has all of them, it waits for nothing.
 func (p *preparation) builtImages(ctx context.Context) (map[string]image, error) {
-	services := p.buildOrder()
+	keys := p.buildKeys()
 	out := map[string]image{}
-	pruned := map[string]string{} // for each service to build, the ID that the same sources have given before
+	var missing []string
 
-	for _, name := range services {
-		keys := p.buildKeys(name)
-		existing, err := p.imageWithID(ctx, p.recorded(keys...))
-		out[p.reference(name)] = image{Image: existing, reference: p.reference(name), key: keys[0]}
+	for _, name := range p.buildOrder() {
+		switch existing, err := p.imageWithID(ctx, p.recorded(keys[name]...)); {
+		case err == nil:
+			out[p.reference(name)] = image{Image: existing, reference: p.reference(name), key: keys[name][0]}
+		case !errors.Is(err, fs.ErrNotExist):
+			return nil, err
+		case p.builds[name].isUsed:
+			missing = append(missing, name)
+		}
+	}
 
-		if errors.Is(err, fs.ErrNotExist) {
-			pruned[name] = p.recorded(keys...)
-		} else if err != nil {
+	// A base without containers is needed only for a build on it.
+	var tags []string
+	for _, name := range p.builds.withBases(missing...) {
+		tags = append(tags, p.reference(name))
+	}
+
+	for reference, i := range out {
+		err := p.keep(ctx, i.Image)
+		if err == nil && !p.isBuiltByOthers(reference) {
+			err = p.restoreTag(ctx, i)
+		}
+		if err != nil {
 			return nil, err
 		}
 	}
+	if len(tags) == 0 {
+		return out, nil
+	}
 
-	provide := func(ctx context.Context) (err error) {
-		for _, name := range services {
-			i := out[p.reference(name)]
-			if id, isMissing := pruned[name]; isMissing {
-				if i.Image, err = p.build(ctx, name); err != nil {
+	return out, p.perform(ctx, building, tags, func(ctx context.Context) (err error) {
+		for _, name := range filter(p.buildOrder(), func(name string) bool { return slices.Contains(tags, p.reference(name)) }) {
+			i, exists := out[p.reference(name)]
+			if !exists {
+				if i, err = p.newBuild(ctx, name, keys[name]); err != nil {
 					return err
 				}
-
-				p.substitute(i, id)
-				i.isNewBuild = id == "" && i.ID != p.lastBuild(name)
 				out[i.reference] = i
 			}
 
-			if err := p.keep(ctx, i.Image); err != nil {
+			if err := p.restoreTag(ctx, i); err != nil {
 				return err
-			}
-
-			// After a revert, neither the next build nor `docker compose run` may find the newer image.
-			if len(pruned) > 0 || !p.isBuiltByOthers(i.reference) {
-				if err := p.docker(ctx, "tag", i.ID, i.reference); err != nil {
-					return err
-				}
 			}
 		}
 		return nil
+	})
+}
+
+// restoreTag gives an image its reference. After a revert, neither the next build nor `docker compose run` may find the newer one.
+func (p *preparation) restoreTag(ctx context.Context, i image) error {
+	_, err := p.acquire(ctx, i.reference, func() (docker.Image, error) { return i.Image, p.docker(ctx, "tag", i.ID, i.reference) })
+	return err
+}
+
+// newBuild builds an image that the host lacks, for new sources or after a prune.
+func (p *preparation) newBuild(ctx context.Context, service string, keys []string) (i image, err error) {
+	i = image{reference: p.reference(service), key: keys[0]}
+	if i.Image, err = p.build(ctx, service); err != nil {
+		return i, err
 	}
 
-	if len(pruned) == 0 {
-		return out, provide(ctx)
+	// A migration of an earlier version may fail on newer data, so a revert must not repeat it either.
+	switch pruned := p.recorded(keys...); {
+	case p.request.Pull:
+		p.dropSubstitutes(i.reference)
+	case pruned == "":
+		i.isNewBuild = i.ID != p.lastBuild(service)
+	case p.keepsServersOf(pruned) || p.isRevert():
+		p.substitute(i, pruned)
 	}
-	return out, p.perform(ctx, building, slices.Collect(maps.Keys(out)), provide)
+	return i, nil
 }
 
 // build builds one service. Compose 5 would build several at once, and so put an image on the former version of its base.
@@ -128,8 +156,7 @@ func (p *preparation) build(ctx context.Context, service string) (docker.Image, 
 	p.balancer.WaitFor("its build of " + service)
 
 	result, err := p.acquire(ctx, p.reference(service), func() (docker.Image, error) {
-		// No registry has a base that the project builds.
-		pullsBase := p.request.Pull && !p.hasLocalBase(service)
+		pullsBase := p.request.Pull && !p.builds[service].namesLocalImage
 
 		out, err := p.compose(ctx, "build", "--pull="+strconv.FormatBool(pullsBase), "--", service)
 		logged := os.WriteFile(p.path(buildLogFile), []byte(p.secrets.Hide(out.Stdout+out.Stderr)), 0o600)

@@ -2,6 +2,7 @@ package project
 
 import (
 	"context"
+	"fmt"
 	"slices"
 	"testing"
 	"testing/synctest"
@@ -41,10 +42,16 @@ func TestImageIsPulledWhenItsBuildIsRemoved(t *testing.T) {
 	simulate(t, func(_ *testing.T, f *fake) {
 		s := f.withStore()
 		s.imageOf = map[string]string{"app": "shop"}
-		s.push("shop", "upstream")
 		f.committed = map[string]string{"app/Dockerfile": "FROM scratch"}
-
 		f.deploy(builtOrPulled, "")
+
+		for _, other := range []string{"job1", "job2", "job3"} {
+			s.push(other, other)
+			f.deploy("{app: {image: shop}, other: {image: "+other+"}}", "")
+			f.wantWarning("the last build of shop still runs")
+		}
+
+		s.push("shop", "upstream")
 		f.deploy("{app: {image: shop}}", "")
 		f.wantEvents("stop app1", "start upstream")
 	})
@@ -58,7 +65,7 @@ func TestChangedBaseIsBuiltFirst(t *testing.T) {
 		{"ARG B\nFROM $B", ", args: {B: shop-base}"},
 	} {
 		simulate(t, func(t *testing.T, f *fake) {
-			f.withStore()
+			s := f.withStore()
 			var order []string
 			f.intercept(func(_ context.Context, args []string, _ *docker.Output) error {
 				if slices.Contains(args, "build") {
@@ -76,9 +83,12 @@ func TestChangedBaseIsBuiltFirst(t *testing.T) {
 			f.deploy(project, "")
 
 			order = nil
-			f.committed["base/Dockerfile"] = "FROM debian:13"
+			f.committed["base/Dockerfile"] = "FROM debian:13 AS shop-app\nFROM my/shop-app\nCOPY --from=shop-app /shop-other /"
 			f.deploy(project, "")
 			f.wantEvents("stop app1", "start app2")
+
+			s.prune()
+			f.deploy(project, "")
 			if !slices.Equal(order, []string{"base", "app"}) {
 				t.Errorf("%q: built %q", c.recipe, order)
 			}
@@ -138,5 +148,46 @@ func TestEndlessBuildsHoldUpNoRevert(t *testing.T) {
 		if err != nil || time.Since(began) > 0 {
 			t.Errorf("the revert has waited for %s: %v", time.Since(began), err)
 		}
+	})
+}
+
+func TestRebuiltJobRunsOnlyWithANewServer(t *testing.T) {
+	const project = "{app: {build: {context: ./, dockerfile: Dockerfile}}, job: {build: {context: ./, dockerfile: Dockerfile}}}"
+
+	simulate(t, func(t *testing.T, f *fake) {
+		s := f.withStore()
+		f.committed = map[string]string{"Dockerfile": "FROM upstream"}
+		f.deploy(project, "")
+		s.prune()
+		f.deploy(project, "")
+
+		s.builds["job"]-- // its next build is cached
+		f.begin(project, Request{Pull: true})
+		f.Deploy(t.Context())
+		f.wantEvents("stop app1", "start app2", "start job2")
+
+		f.committed["source"] = ""
+		f.deploy(project, "")
+		s.prune()
+		delete(f.committed, "source")
+		f.deploy(project, "")
+		f.wantEvents("stop app3", "start app4")
+	})
+}
+
+func TestBuildsDoNotPileUp(t *testing.T) {
+	simulate(t, func(_ *testing.T, f *fake) {
+		s := f.withStore()
+		for version := range 8 {
+			s.imageOf = map[string]string{"app": fmt.Sprint("shop:", version)}
+			f.committed = map[string]string{"app/Dockerfile": fmt.Sprint("FROM debian:", version/2)}
+			f.deploy(fmt.Sprintf("{app: {image: 'shop:%d', build: {context: ./app, dockerfile: Dockerfile}}}", version), "")
+		}
+		s.wantImages("app3", "app4")
+
+		for range 3 {
+			f.refuses("{next: {build: {context: ./app, dockerfile: Dockerfile}}, db: {image: typo}}", Request{}, "cannot get the image")
+		}
+		s.wantImages("app3", "app4", "next3")
 	})
 }

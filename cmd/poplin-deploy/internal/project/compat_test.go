@@ -64,7 +64,7 @@ func TestCompatibleKeyOfABuild(t *testing.T) {
 		plan, err := f.prepare(project, Request{})
 		f.must(err)
 
-		if !maps.Equal(plan.Images, map[string]string{"app built from 515deaf48f18a7afcc0c5d154a032e19": "old"}) {
+		if !maps.Equal(plan.Images, map[string]string{"app built from 6b2f6ff66dec40816bd639bdf5404ef6": "old"}) {
 			t.Errorf("got %v", plan.Images)
 		}
 	})

@@ -12,7 +12,6 @@ import (
 	"github.com/poplin-net/poplin/cmd/internal/compose"
 	"github.com/poplin-net/poplin/cmd/internal/deploy"
 	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/docker"
-	"github.com/poplin-net/poplin/overlay/durable"
 )
 
 // checkNamesakes refuses to start a new project with empty volumes if it seems to exist under the name that compose would choose.
@@ -214,44 +213,6 @@ func (p *preparation) checkDeletedFiles() error {
 				Remedy: "delete it; or to keep such files, run `poplin-deploy apply " + p.spec.Name.String() + " --keep`",
 			}
 		}
-	}
-	return nil
-}
-
-// undoesFailure reports whether the commit returns from a failed turn to the last version that has worked.
-func (p *preparation) undoesFailure() bool {
-	worked := p.history.Worked
-	return p.state.Broken != "" && len(worked) > 0 && worked[len(worked)-1] == digest(p.target.Files)
-}
-
-// undoFailedEdits lets a revert replace the files that the failed turn has written and that have changed since, as when the
-// failed version has converted its settings. It saves a copy of each.
-func (p *preparation) undoFailedEdits() error {
-	if !p.undoesFailure() {
-		return nil
-	}
-
-	failed := p.state.Plan.Target.Files
-	preview, _ := p.dir().Check(failed, nil) // the next step reports errors
-
-	isReverted := func(name string) bool { return p.isCommitted(name) && p.target.Files[name].ID != failed[name].ID }
-	for _, name := range filter(preview.Kept, isReverted) {
-		content, err := p.dir().ReadFile(name)
-		if err != nil {
-			continue
-		}
-
-		saved := filepath.Join(p.path(replacedDir), fmt.Sprintf("%.8s", digest(content)), name)
-		if err := cmp.Or(os.MkdirAll(filepath.Dir(saved), 0o700), durable.Replace(saved, content)); err != nil {
-			return err
-		}
-		if err := p.dir().Surrender(name, content); err != nil {
-			return err
-		}
-
-		p.log.Warn("the revert replaces a file that was changed on this host", "copy", saved)
-		p.warn("the revert replaces "+filepath.Join(p.dir().Path, name)+", which was changed on this host after the failed commit",
-			"take what you need from "+saved+", and "+p.applyAgain())
 	}
 	return nil
 }

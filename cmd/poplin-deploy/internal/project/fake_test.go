@@ -207,6 +207,15 @@ func (f *fake) Containers(ctx context.Context, project string) (out []docker.Con
 	return out, ctx.Err()
 }
 
+// Exec does not end for the command hang, and fails for the command fail.
+func (f *fake) Exec(ctx context.Context, _ string, p docker.Process) (int, error) {
+	f.events = append(f.events, "exec "+p.Cmd[len(p.Cmd)-1])
+	if p.Cmd[0] == "hang" {
+		<-ctx.Done()
+	}
+	return map[string]int{"fail": 7}[p.Cmd[0]], ctx.Err()
+}
+
 func (f *fake) Container(_ context.Context, name string) (docker.Container, error) {
 	for _, c := range f.containers {
 		if c.ID == name || c.Name == name {

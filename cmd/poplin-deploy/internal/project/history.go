@@ -31,7 +31,7 @@ type history struct {
 	// Starting has the IDs of the containers whose hooks have begun, and have not succeeded.
 	Starting []string `json:"starting,omitempty"`
 
-	// Prepared has the Plan.Images of the last preparation, and Warnings its findings.
+	// Prepared has the Plan.Images of the last preparation, as far as that has got. Warnings are those of the last successful one.
 	Prepared map[string]string `json:"prepared,omitempty"`
 	Warnings []deploy.Error    `json:"warnings,omitempty"`
 }
@@ -55,11 +55,6 @@ func (p *preparation) recallLastTurn() error {
 	worked := slices.Compact(append(p.history.Worked, digest(last.Plan.Target.Files)))
 	p.history.Worked = worked[max(len(worked)-maxWorked, 0):]
 	return nil
-}
-
-// isRevert reports whether the files of the commit have worked on this host before.
-func (p *preparation) isRevert() bool {
-	return slices.Contains(p.history.Worked, digest(p.target.Files))
 }
 
 // record saves a successful preparation, and drops the entries to which nothing refers any more.

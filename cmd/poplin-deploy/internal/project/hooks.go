@@ -54,8 +54,10 @@ func (t *turn) startWithHooks(ctx context.Context, b batch, containers []docker.
 	if err == nil {
 		err = t.up(ctx, b, "--detach", "--no-recreate")
 	}
-	if err == nil && ignoresPostStart.MatchString(fresh[0].Config.Labels[docker.VersionLabel]) {
-		err = t.postStart(ctx, fresh, s.PostStart)
+	for _, c := range fresh {
+		if err == nil && ignoresPostStart.MatchString(c.Config.Labels[docker.VersionLabel]) {
+			err = t.exec(ctx, c, "post_start", s.PostStart)
+		}
 	}
 	if err != nil {
 		return t.explainHook(b.Name, len(s.PreStart) > 0, err)
@@ -112,17 +114,6 @@ func (t *turn) preStart(ctx context.Context, config *compose.Config, c docker.Co
 	return nil
 }
 
-func (t *turn) postStart(ctx context.Context, containers []docker.Container, hooks []compose.Hook) error {
-	for _, c := range containers {
-		for i, hook := range hooks {
-			if t.exec(ctx, c, hook) != nil { // the error is its output
-				return cmp.Or(context.Cause(ctx), error(docker.HookError(fmt.Sprintf("its hook post_start[%d] has failed", i))))
-			}
-		}
-	}
-	return nil
-}
-
 // onHooks runs a command of Docker for the containers of pre_start hooks that are left.
 func (p *Project) onHooks(ctx context.Context, command ...string) error {
 	out, err := p.run(ctx, "/", "ps", "--all", "--quiet",
@@ -156,8 +147,8 @@ func (p *Project) stop(ctx context.Context, containers []docker.Container) error
 
 	if config, err := p.resolved(); err == nil {
 		for _, c := range filter(containers, docker.Container.Runs) {
-			if p.preStop(ctx, c, config.Services[c.Service()].PreStop) != nil {
-				p.log.Warn("the hook pre_stop has failed", "container", nameOf(c)) // the error is its output
+			if err := p.preStop(ctx, c, config.Services[c.Service()].PreStop); err != nil {
+				p.log.Warn("the hook pre_stop has failed", "container", nameOf(c), "error", err)
 			}
 		}
 	}
@@ -179,39 +170,32 @@ func (p *Project) preStop(ctx context.Context, c docker.Container, hooks []compo
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 
-	for _, hook := range hooks {
-		if err := p.exec(ctx, c, hook); err != nil {
-			return err
+	return p.exec(ctx, c, "pre_stop", hooks)
+}
+
+// exec runs the hooks of one kind in a container.
+func (p *Project) exec(ctx context.Context, c docker.Container, kind string, hooks []compose.Hook) error {
+	literal := strings.NewReplacer("$$", "$").Replace
+
+	for i, hook := range hooks {
+		process := docker.Process{User: hook.User, WorkingDir: literal(hook.WorkingDir), Privileged: hook.Privileged}
+		for _, word := range hook.Command {
+			process.Cmd = append(process.Cmd, literal(word))
+		}
+		for name, value := range hook.Environment {
+			if value != nil {
+				process.Env = append(process.Env, name+"="+literal(*value))
+			}
+		}
+
+		switch code, err := p.host.Docker.Exec(ctx, c.ID, process); {
+		case ctx.Err() != nil:
+			return context.Cause(ctx)
+		case err != nil:
+			return docker.HookError(fmt.Sprintf("its hook %s[%d] cannot run: %s", kind, i, p.secrets.Hide(err.Error())))
+		case code != 0:
+			return docker.HookError(fmt.Sprintf("its hook %s[%d] has exited with code %d", kind, i, code))
 		}
 	}
 	return nil
-}
-
-// exec runs a hook in a container. Its variables pass through a file where that format allows it, because arguments are public.
-func (p *Project) exec(ctx context.Context, c docker.Container, hook compose.Hook) error {
-	literal := strings.NewReplacer("$$", "$").Replace
-	args := []string{
-		"exec", "--env-file=" + p.path(hookFile), "--user=" + hook.User, "--workdir=" + literal(hook.WorkingDir),
-		fmt.Sprint("--privileged=", hook.Privileged),
-	}
-
-	var variables []byte
-	for name, value := range hook.Environment {
-		switch {
-		case value == nil:
-		case strings.Contains(*value, "\n"):
-			args = append(args, "--env="+name+"="+literal(*value))
-		default:
-			variables = fmt.Appendf(variables, "%s=%s\n", name, literal(*value))
-		}
-	}
-	if err := os.WriteFile(p.path(hookFile), variables, 0o600); err != nil {
-		return err
-	}
-
-	args = append(args, c.ID)
-	for _, word := range hook.Command {
-		args = append(args, literal(word))
-	}
-	return p.docker(ctx, args...)
 }

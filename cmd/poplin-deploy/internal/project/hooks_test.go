@@ -12,8 +12,7 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/docker"
 )
 
-// recordHooks adds the hooks that the deployer runs to the events. A pre_start with the command fail exits with 7, and any hook
-// with the command hang does not end.
+// recordHooks adds the pre_start hooks that the deployer runs to the events. Their commands are those of Exec.
 func (f *fake) recordHooks() {
 	f.intercept(func(ctx context.Context, args []string, out *docker.Output) error {
 		file, _ := os.ReadFile(f.path("private/hook"))
@@ -21,11 +20,9 @@ func (f *fake) recordHooks() {
 		switch {
 		case slices.Contains(args, "run"):
 			f.events = append(f.events, "pre_start")
-		case slices.Contains(args, "hang"), args[0] == "wait" && strings.Contains(string(file), "hang"):
+		case args[0] == "wait" && strings.Contains(string(file), "hang"):
 			<-ctx.Done()
 			return context.Cause(ctx)
-		case args[0] == "exec":
-			f.events = append(f.events, "exec "+args[len(args)-1])
 		case args[0] == "wait" && strings.Contains(string(file), "fail"):
 			out.Stdout = "7\n"
 		case args[0] == "wait":
@@ -150,4 +147,20 @@ func TestPostStartRunsIfComposeIgnoresIt(t *testing.T) {
 			f.wantEvents(want...)
 		})
 	}
+}
+
+func TestFailedPostStartIsNotRepeatedByItself(t *testing.T) {
+	simulate(t, func(t *testing.T, f *fake) {
+		f.afterCommand = func() {
+			for _, c := range f.containers {
+				c.Config.Labels[docker.VersionLabel] = "2.26.1"
+			}
+		}
+
+		f.deploy("{app: {image: app, post_start: [{command: [fail]}]}}",
+			"service app cannot start: its hook post_start[0] has exited with code 7")
+		if f.wantDown(2*quietTime, ""); f.Outcome().Culprit != "app" {
+			t.Error("the project asks for another turn")
+		}
+	})
 }

@@ -169,9 +169,21 @@ func (p *Project) releaseImages(ctx context.Context) {
 	tagged, _ := p.host.Docker.Images(ctx, p.tag("*"))
 	for _, i := range filter(tagged, func(i docker.Image) bool { return !slices.Contains(needed, i.ID) }) {
 		// Docker deletes an image with its last tag, but not if that tag moves to another image.
-		if current := cmp.Or(slices.Collect(maps.Values(p.state.Plan.Images))...); p.docker(ctx, "tag", current, p.tag(i.ID)) == nil {
+		if slices.ContainsFunc(needed, func(other string) bool { return p.docker(ctx, "tag", other, p.tag(i.ID)) == nil }) {
 			_ = p.docker(ctx, "image", "rm", "--no-prune", p.tag(i.ID))
 		}
+	}
+}
+
+// releaseEarlierAttempts keeps only the newest images of preparations that fail, which may go on for weeks.
+func (p *Project) releaseEarlierAttempts(ctx context.Context, newest map[string]string) {
+	if len(newest) == 0 || maps.Equal(newest, p.history.Prepared) || ctx.Err() != nil {
+		return
+	}
+
+	p.history.Prepared = newest
+	if p.saveHistory() == nil {
+		p.releaseImages(ctx)
 	}
 }
 

@@ -25,11 +25,11 @@ type image struct {
 }
 
 // images returns the images by their references. A reference keeps the image that it had in an earlier turn, so `latest` does not
-// move by itself, and a revert restores what ran before.
+// move by itself, and a revert restores what ran before. With an error, it returns those that it has got.
 func (p *preparation) images(ctx context.Context) (map[string]image, error) {
 	out, err := p.builtImages(ctx)
 	if err != nil {
-		return nil, err
+		return out, err
 	}
 
 	// The services come first, so that the platform and the pull policy of an image are those of a service that runs it.
@@ -44,7 +44,7 @@ func (p *preparation) images(ctx context.Context) (map[string]image, error) {
 	for _, s := range append(own, extra...) {
 		if _, ok := out[s.Image]; !ok {
 			if out[s.Image], err = p.pulledImage(ctx, s); err != nil {
-				return nil, err
+				return out, err
 			}
 		}
 	}
@@ -120,6 +120,21 @@ func (p *preparation) substitute(i image, pruned string) {
 	}
 }
 
+func (p *preparation) dropSubstitutes(reference string) {
+	p.history.Substitutes = filter(p.history.Substitutes, func(s substitute) bool { return s.Reference != reference })
+}
+
+// idsByKey returns the Plan.Images.
+func idsByKey(images map[string]image) map[string]string {
+	out := map[string]string{}
+	for _, i := range images {
+		if i.ID != "" {
+			out[i.key] = i.ID
+		}
+	}
+	return out
+}
+
 func (p *preparation) pulledImage(ctx context.Context, s compose.Service) (out image, err error) {
 	out = image{reference: s.Image, key: strings.TrimSpace(s.Image + " " + s.Platform)}
 
@@ -146,9 +161,14 @@ func (p *preparation) pulledImage(ctx context.Context, s compose.Service) (out i
 
 	switch {
 	case p.wantsNewest(s):
-		p.history.Substitutes = filter(p.history.Substitutes, func(other substitute) bool { return other.Reference != s.Image })
+		p.dropSubstitutes(s.Image)
 	case p.keepsServersOf(id):
 		p.substitute(out, id)
+	}
+
+	// The last build stays a build, so that the next preparation pulls or warns again.
+	if id == "" && p.hasBuilt(out.ID) && !p.history.Pulled[out.ID] {
+		out.key += builtFrom + "an earlier commit"
 	}
 
 	if origin := originOf(out.Image, s.Image); origin != "" {

@@ -74,6 +74,7 @@ const (
 func (p *preparation) plan(ctx context.Context) (*Plan, error) {
 	images, err := p.images(ctx)
 	if err != nil {
+		p.releaseEarlierAttempts(ctx, idsByKey(images))
 		return nil, err
 	}
 	hasStartInterval, err := p.host.Docker.HasStartInterval(ctx)
@@ -81,7 +82,7 @@ func (p *preparation) plan(ctx context.Context) (*Plan, error) {
 		return nil, err
 	}
 
-	plan := &Plan{Target: p.target, Base: p.base(), Images: map[string]string{}, Definitions: map[string]string{}}
+	plan := &Plan{Target: p.target, Base: p.base(), Images: idsByKey(images), Definitions: map[string]string{}}
 	plan.StaleNetworks = p.staleNetworks
 	plan.LocalNames = p.localNames()
 
@@ -111,10 +112,6 @@ func (p *preparation) plan(ctx context.Context) (*Plan, error) {
 		s.HealthTime = p.hastenHealthcheck(name, own.Config.Healthcheck, hasStartInterval)
 
 		plan.Services = append(plan.Services, s)
-	}
-
-	for _, i := range images {
-		plan.Images[i.key] = i.ID
 	}
 
 	// The build of a service without containers may refer to one that edit has removed.

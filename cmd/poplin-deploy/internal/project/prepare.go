@@ -40,6 +40,7 @@ type preparation struct {
 	existing          []docker.Container
 	networks, volumes []docker.Resource
 
+	builds        buildGraph
 	staleNetworks []string
 	warnings      []deploy.Error
 }
@@ -60,6 +61,7 @@ func (p *Project) Prepare(ctx context.Context, t *Target, r Request, copyTo func
 		prep.checkNamesakes,
 		func() error { return prep.perform(ctx, checking, nil, prep.resolve) },
 		func() error { return prep.perform(ctx, checking, nil, prep.readFormer) },
+		prep.findBuilds,
 		prep.addSecretFiles,
 		prep.addDependencies,
 		prep.checkServices,
@@ -236,8 +238,9 @@ func (p *preparation) dotEnv() []byte {
 
 // addSecretFiles copies the files of secrets that builds need.
 func (p *preparation) addSecretFiles() error {
+	built := p.buildOrder()
 	for name, s := range p.config.Services {
-		if s.Build == nil || (s.Replicas() == 0 && !slices.Contains(p.buildOrder(), name)) {
+		if s.Build == nil || (s.Replicas() == 0 && !slices.Contains(built, name)) {
 			continue
 		}
 

@@ -32,6 +32,7 @@ const (
 // Engine is a docker.Client.
 type Engine interface {
 	Run(ctx context.Context, dir string, args ...string) (docker.Output, error)
+	Exec(ctx context.Context, container string, p docker.Process) (int, error)
 	Containers(ctx context.Context, project string) ([]docker.Container, error)
 	Container(ctx context.Context, name string) (docker.Container, error)
 	Image(ctx context.Context, name string) (docker.Image, error)
@@ -111,11 +112,14 @@ type Project struct {
 	secrets compose.Secrets
 	watcher watcher
 	runs    map[string]lastRun // by container
+
+	// replaceable is files.Dir.Replaceable, from the preparation of a revert until its turn begins.
+	replaceable map[string][]byte
 }
 
 // dir returns the directory from which the project runs.
 func (p *Project) dir() files.Dir {
-	return files.Dir{Path: filepath.Join(p.host.ProjectsDir, p.name), Inventory: p.path(inventoryFile)}
+	return files.Dir{Path: filepath.Join(p.host.ProjectsDir, p.name), Inventory: p.path(inventoryFile), Replaceable: p.replaceable}
 }
 
 // commandTimeout ends a command that hangs. Builds, pulls and the stop of a database can all take long.

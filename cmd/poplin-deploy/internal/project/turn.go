@@ -42,6 +42,7 @@ func (p *Project) Begin(ctx context.Context, plan *Plan) error {
 		t := &turn{Project: p, plan: plan, drained: p.state.Drain}
 		err = t.updateFiles(ctx)
 	}
+	p.replaceable = nil
 
 	if err != nil {
 		p.balancer.Drain(p.state.Drain)

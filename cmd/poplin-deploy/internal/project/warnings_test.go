@@ -120,36 +120,3 @@ func TestAwaitedHealthCheckIsNotHastened(t *testing.T) {
 		})
 	}
 }
-
-func TestFilesOfAFailedVersionDoNotBlockItsRevert(t *testing.T) {
-	simulate(t, func(t *testing.T, f *fake) {
-		f.committed = map[string]string{"settings": "1"}
-		f.deploy("{app: {image: good}}", "")
-
-		f.committed = map[string]string{"settings": "2", "added": ""}
-		f.deploy("{app: {image: crash}}", "service app has exited with code 3")
-		for name := range f.committed {
-			f.write(filepath.Join(f.dir().Path, name), "converted")
-		}
-
-		f.committed = map[string]string{"settings": "3"}
-		f.refuses("{app: {image: good}}", Request{}, "was changed both")
-
-		f.committed = map[string]string{"settings": "1"}
-		f.deploy("{app: {image: good}}", "")
-
-		copies, _ := filepath.Glob(f.path("private/replaced/*/settings"))
-		if len(copies) != 1 {
-			t.Fatalf("copies: %q", copies)
-		}
-		f.wantWarning(copies[0])
-
-		for path, want := range map[string]string{
-			copies[0]: "converted", f.dir().Path + "/added": "converted", f.dir().Path + "/settings": "1",
-		} {
-			if got, _ := os.ReadFile(path); string(got) != want {
-				t.Errorf("%s has %q, want %q", path, got, want)
-			}
-		}
-	})
-}

@@ -140,11 +140,11 @@ func (p *Project) note(fault deploy.Error) {
 	}
 }
 
-// culprit returns the server that has failed the turn, if its containers were left running.
+// culprit returns the server that has failed the turn, if its containers were left running and its hooks have succeeded.
 func (p *Project) culprit() (Service, bool) {
 	for _, s := range p.servers() {
 		for _, c := range p.watcher.last {
-			if s.Name == p.state.Culprit && s.matches(c) && c.Runs() {
+			if s.Name == p.state.Culprit && s.matches(c) && c.Runs() && !slices.Contains(p.history.Starting, c.ID) {
 				return s, true
 			}
 		}
