@@ -31,7 +31,6 @@ type Service struct {
 
 	PreStart  []Hook `yaml:"pre_start"`
 	PostStart []Hook `yaml:"post_start"`
-	PreStop   []Hook `yaml:"pre_stop"`
 
 	Labels      map[string]string
 	Command     []string

@@ -1,6 +1,7 @@
 package compose
 
 import (
+	"cmp"
 	"slices"
 
 	"go.yaml.in/yaml/v4"
@@ -75,4 +76,26 @@ func (c *Config) PreStartFile(service string, index int, name, container string)
 
 	out.SetList(name, volumesFrom, "volumes_from")
 	return out.Text()
+}
+
+// removedKey, followed by a name, is the extension that has the hooks of a service after its removal from the compose file.
+const removedKey = "x-poplin-pre-stop-"
+
+// PreStop returns the pre_stop hooks of a service, also those of KeepPreStop.
+func (c *Config) PreStop(service string) (hooks []Hook) {
+	if node := c.preStop(service); node != nil {
+		_ = node.Decode(&hooks) // compose has checked them
+	}
+	return hooks
+}
+
+func (c *Config) preStop(service string) *yaml.Node {
+	return cmp.Or(lookup(c.tree, "services", service, "pre_stop"), lookup(c.tree, removedKey+service))
+}
+
+// KeepPreStop takes the pre_stop hooks of a removed service over from an earlier configuration, which may be nil.
+func (c *Config) KeepPreStop(service string, earlier *Config) {
+	if _, exists := c.Services[service]; !exists && earlier != nil && earlier.preStop(service) != nil && c.preStop(service) == nil {
+		c.tree.Content = append(c.tree.Content, scalar(removedKey+service), earlier.preStop(service))
+	}
 }

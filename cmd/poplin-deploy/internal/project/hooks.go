@@ -76,7 +76,7 @@ func (t *turn) explainHook(service string, hasPreStart bool, err error) error {
 
 	look := fmt.Sprintf("read `docker logs $(docker ps -lq -f label=%s=%s)`", docker.ProjectLabel, t.name)
 	if !hasPreStart || strings.Contains(failure.Error(), "post_start") {
-		look = "try its command with `docker exec`"
+		look = "try its command in a container of that image"
 	}
 
 	t.culprit = service
@@ -147,7 +147,7 @@ func (p *Project) stop(ctx context.Context, containers []docker.Container) error
 
 	if config, err := p.resolved(); err == nil {
 		for _, c := range filter(containers, docker.Container.Runs) {
-			if err := p.preStop(ctx, c, config.Services[c.Service()].PreStop); err != nil {
+			if err := p.preStop(ctx, c, config.PreStop(c.Service())); err != nil {
 				p.log.Warn("the hook pre_stop has failed", "container", nameOf(c), "error", err)
 			}
 		}

@@ -164,3 +164,14 @@ func TestFailedPostStartIsNotRepeatedByItself(t *testing.T) {
 		}
 	})
 }
+
+func TestPreStopOfARemovedServiceRuns(t *testing.T) {
+	simulate(t, func(_ *testing.T, f *fake) {
+		f.deploy("{app: {image: app}, old: {image: old, scale: 2, pre_stop: [{command: [flush]}]}}", "")
+
+		_, err := f.prepare("{app: {image: superseded}}", Request{})
+		f.must(err)
+		f.deploy("{app: {image: app}}", "")
+		f.wantEvents("exec flush", "exec flush", "stop old", "stop old")
+	})
+}

@@ -122,6 +122,10 @@ func (p *preparation) plan(ctx context.Context) (*Plan, error) {
 		}
 	}
 
+	for _, c := range p.own() {
+		p.config.KeepPreStop(c.Service(), p.former)
+	}
+
 	p.findAffected(ctx, plan)
 	return plan, nil
 }
