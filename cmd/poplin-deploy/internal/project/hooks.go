@@ -60,7 +60,7 @@ func (t *turn) startWithHooks(ctx context.Context, b batch, containers []docker.
 		}
 	}
 	if err != nil {
-		return t.explainHook(b.Name, len(s.PreStart) > 0, err)
+		return t.explainHook(ctx, b.Service, len(s.PreStart) > 0, err)
 	}
 
 	t.history.Starting = others
@@ -68,20 +68,27 @@ func (t *turn) startWithHooks(ctx context.Context, b batch, containers []docker.
 }
 
 // explainHook blames a service for the failure of its hook, so that the host does not repeat a migration by itself.
-func (t *turn) explainHook(service string, hasPreStart bool, err error) error {
-	failure, ok := errors.AsType[docker.HookError](err)
-	if !ok {
+func (t *turn) explainHook(ctx context.Context, s Service, hasPreStart bool, err error) error {
+	if _, isHook := errors.AsType[docker.HookError](err); !isHook && !hasPreStart {
 		return err
 	}
+	t.culprit = s.Name
 
-	look := fmt.Sprintf("read `docker logs $(docker ps -lq -f label=%s=%s)`", docker.ProjectLabel, t.name)
-	if !hasPreStart || strings.Contains(failure.Error(), "post_start") {
-		look = "try its command in a container of that image"
+	// A post_start also fails if its container has crashed.
+	containers, _ := t.containers(ctx)
+	for _, c := range filter(containers, s.matches) {
+		if c.RestartCount > 0 || c.State.Status == docker.Exited {
+			return t.failure(s, c, fault(c))
+		}
 	}
 
-	t.culprit = service
+	look := "try the hook's command in a container of its image"
+	if strings.Contains(err.Error(), "pre_start") && strings.Contains(err.Error(), "exited") {
+		look = fmt.Sprintf("read `docker logs $(docker ps -lq -f label=%s=%s)`", docker.ProjectLabel, t.name)
+	}
+
 	return deploy.Error{
-		What:   fmt.Sprintf("service %s cannot start: %s", service, failure),
+		What:   fmt.Sprintf("service %s cannot start: %v", s.Name, err),
 		Remedy: look + " on the host; then revert the commit, or " + t.applyAgain(),
 	}
 }
@@ -99,7 +106,9 @@ func (t *turn) preStart(ctx context.Context, config *compose.Config, c docker.Co
 		err := t.compose(ctx, "--file", t.path(hookFile),
 			"run", "--detach", "--no-deps", "--interactive=false", "--name", name, "--label", docker.HookLabel+"=pre_start", service)
 		if err != nil {
-			return err
+			hook, _ := t.host.Docker.Container(ctx, name) // compose's last line lacks the cause
+			cause := cmp.Or(t.secrets.Hide(hook.State.Error), err.Error())
+			return docker.HookError(fmt.Sprintf("its hook pre_start[%d] cannot run: %s", i, cause))
 		}
 
 		out, err := t.Project.run(ctx, "/", "wait", name)

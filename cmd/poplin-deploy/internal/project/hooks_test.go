@@ -20,6 +20,9 @@ func (f *fake) recordHooks() {
 		switch {
 		case slices.Contains(args, "run"):
 			f.events = append(f.events, "pre_start")
+			if strings.Contains(string(file), "typo") {
+				return &docker.CommandError{Message: "not found"}
+			}
 		case args[0] == "wait" && strings.Contains(string(file), "hang"):
 			<-ctx.Done()
 			return context.Cause(ctx)
@@ -45,6 +48,7 @@ func TestHooksRunWithStartFirst(t *testing.T) {
 
 		for command, want := range map[string]string{
 			"fail": "its hook pre_start[0] has exited with code 7", "hang": "a hook has not ended after 1h0m0s",
+			"typo": "its hook pre_start[0] cannot run: not found",
 		} {
 			f.deploy(fmt.Sprintf(project, "v3", command), "service web cannot start: "+want)
 			f.wantEvents("pre_start")
@@ -162,6 +166,12 @@ func TestFailedPostStartIsNotRepeatedByItself(t *testing.T) {
 		if f.wantDown(2*quietTime, ""); f.Outcome().Culprit != "app" {
 			t.Error("the project asks for another turn")
 		}
+
+		f.intercept(func(context.Context, []string, *docker.Output) error {
+			time.Sleep(5 * time.Second)
+			return nil
+		})
+		f.deploy("{app: {image: crash, post_start: [{command: [fail]}]}}", "service app has exited with code 3")
 	})
 }
 

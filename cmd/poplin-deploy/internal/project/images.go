@@ -152,6 +152,12 @@ func (p *preparation) pulledImage(ctx context.Context, s compose.Service) (out i
 	if out.Image, err = p.imageWithID(ctx, id); errors.Is(err, fs.ErrNotExist) {
 		out.Image, err = p.acquire(ctx, s.Image, func() (docker.Image, error) { return p.fetch(ctx, s, p.history.Origins[id]) })
 	}
+	if errors.Is(err, fs.ErrNotExist) && s.PullPolicy == "never" {
+		return out, deploy.Error{
+			What:   "the host lacks the image " + s.Image + ", which has `pull_policy: never`",
+			Remedy: "build, load or tag it on the host. `docker image prune --all` also takes tags from images that are in use",
+		}
+	}
 	if err != nil {
 		return out, deploy.Error{
 			What:   fmt.Sprintf("cannot get the image %s: %v", s.Image, err),
@@ -217,6 +223,9 @@ func (p *preparation) fetch(ctx context.Context, s compose.Service, origin strin
 	case missing == nil && p.hasBuilt(local.ID):
 		p.warn("the last build of "+s.Image+" still runs, because the pull fails: "+err.Error(),
 			"push the image, and "+p.applyWith("--pull")+"; or commit its `build` again")
+	case missing == nil && s.PullPolicy == "always" && !p.request.Pull && p.isRevert():
+		p.warn("the revert takes the host's copy of "+s.Image+", because the pull fails: "+err.Error(),
+			"when the registry is back, "+p.applyWith("--pull"))
 	case missing != nil || p.wantsNewest(s):
 		return local, err
 	}
@@ -228,7 +237,7 @@ func (p *preparation) isFromRegistry(ctx context.Context, local docker.Image, s 
 	// The containerd store shows the ID as a digest for each tag, wherever the image is from.
 	origin := originOf(local, s.Image)
 	if !strings.HasSuffix(origin, "@"+local.ID) {
-		return origin != ""
+		return origin != "" || (len(local.RepoDigests) > 0 && s.PullPolicy == "always")
 	}
 
 	for _, pull := range local.Identity.Pull {

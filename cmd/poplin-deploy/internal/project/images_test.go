@@ -114,3 +114,22 @@ func TestRevertAfterAPruneGetsTheSameImage(t *testing.T) {
 		f.wantEvents("stop second", "start first")
 	})
 }
+
+func TestRevertNeedsNoRegistry(t *testing.T) {
+	const project = "{app: {image: 'app:%d', pull_policy: always}}"
+
+	simulate(t, func(_ *testing.T, f *fake) {
+		s := f.withStore()
+		s.push("app:1", "good")
+		s.push("app:2", "crash")
+		f.deploy(fmt.Sprintf(project, 1), "")
+		f.deploy(fmt.Sprintf(project, 2), "service app has exited with code 3")
+
+		clear(s.remote)
+		f.deploy(fmt.Sprintf(project, 1), "")
+		f.wantWarning("the revert takes the host's copy of app:1")
+
+		f.refuses(fmt.Sprintf(project, 1)+" # no revert", Request{}, "cannot get the image")
+		f.refuses("{app: {image: other, pull_policy: never}}", Request{}, "the host lacks the image other")
+	})
+}

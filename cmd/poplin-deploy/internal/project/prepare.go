@@ -289,6 +289,11 @@ func (p *preparation) resolve(ctx context.Context) error {
 		}
 	case err != nil && p.docker(ctx, "compose", "version") != nil:
 		return deploy.Error{What: "`docker compose` does not run", Remedy: "install Compose 2 or later as a plugin of Docker"}
+	case err != nil && strings.Contains(strings.ToLower(err.Error()), "additional propert"):
+		return deploy.Error{
+			What:   "compose refuses the project: " + err.Error(),
+			Remedy: "commit a correction; or upgrade Compose on the host if the key is new: pre_start needs 5.3",
+		}
 	case err != nil && strings.Contains(err.Error(), "../"):
 		return deploy.Error{What: "compose refuses the project: " + err.Error(), Remedy: commonParent}
 	case err != nil:
