@@ -240,7 +240,8 @@ func (p *Project) failure(s Service, c docker.Container, fault string) deploy.Er
 		e.Remedy = "if it is meant to end, add it to spec.jobs. Otherwise " + e.Remedy
 	}
 
-	if cause := cmp.Or(p.missingFile(c), p.closedDirectory(c, hasOnlyPlaceholder), p.closedDirectory(c, exists)); cause.What != "" {
+	cause := cmp.Or(p.missingFile(c), p.closedDirectory(c, hasOnlyPlaceholder), p.changedFile(c), p.closedDirectory(c, exists))
+	if cause.What != "" {
 		e.Remedy += ". A possible cause: " + cause.What + "; " + cause.Remedy
 	}
 	return e

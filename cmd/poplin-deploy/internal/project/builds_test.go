@@ -191,3 +191,24 @@ func TestBuildsDoNotPileUp(t *testing.T) {
 		s.wantImages("app3", "app4", "next3")
 	})
 }
+
+func TestBaseOfAnInactiveProfileIsNamed(t *testing.T) {
+	const project = "\n  app: {build: {context: ./, dockerfile_inline: FROM base}}"
+
+	simulate(t, func(_ *testing.T, f *fake) {
+		s := f.withStore()
+		f.intercept(func(_ context.Context, args []string, out *docker.Output) error {
+			if slices.Contains(args, "--profile=*") {
+				out.Stdout += "\n  tools: {image: base, build: {context: /base}}"
+			}
+			return nil
+		})
+
+		f.deploy(project, "")
+		f.wantWarning("")
+
+		s.load("base", "by hand")
+		f.deploy(project, "")
+		f.wantWarning("service tools is inactive")
+	})
+}

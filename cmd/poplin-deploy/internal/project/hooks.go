@@ -69,18 +69,19 @@ func (t *turn) startWithHooks(ctx context.Context, b batch, containers []docker.
 
 // explainHook blames a service for the failure of its hook, so that the host does not repeat a migration by itself.
 func (t *turn) explainHook(ctx context.Context, s Service, hasPreStart bool, err error) error {
-	if _, isHook := errors.AsType[docker.HookError](err); !isHook && !hasPreStart {
-		return err
-	}
-	t.culprit = s.Name
-
 	// A post_start also fails if its container has crashed.
 	containers, _ := t.containers(ctx)
 	for _, c := range filter(containers, s.matches) {
 		if c.RestartCount > 0 || c.State.Status == docker.Exited {
+			t.culprit = s.Name
 			return t.failure(s, c, fault(c))
 		}
 	}
+
+	if _, isHook := errors.AsType[docker.HookError](err); !isHook && !hasPreStart {
+		return err
+	}
+	t.culprit = s.Name
 
 	look := "try the hook's command in a container of its image"
 	if strings.Contains(err.Error(), "pre_start") && strings.Contains(err.Error(), "exited") {
@@ -121,6 +122,12 @@ func (t *turn) preStart(ctx context.Context, config *compose.Config, c docker.Co
 		}
 	}
 	return nil
+}
+
+// hasPostStart reports whether a service has a hook that a mere restart would skip.
+func (p *Project) hasPostStart(s Service) bool {
+	config, err := p.resolved()
+	return err == nil && len(config.Services[s.Name].PostStart) > 0
 }
 
 // onHooks runs a command of Docker for the containers of pre_start hooks that are left.

@@ -55,12 +55,12 @@ func (p *Project) rejoin(ctx context.Context, containers []docker.Container) (fi
 		for _, c := range filter(s.among(containers), func(c docker.Container) bool { return c.Runs() || c.State.Error != "" }) {
 			key, fate := p.lostNamespace(ctx, c)
 
-			switch fate {
-			case "":
+			switch {
+			case fate == "":
 				continue
-			case ownerRemoved:
+			case fate == ownerRemoved, fate == ownerRestarted && p.hasPostStart(s):
 				p.state.Lost = p.state.Broken == ""
-			case ownerRestarted:
+			case fate == ownerRestarted:
 				p.log.Info("restarting, because the container of its "+key+" has restarted", "container", nameOf(c))
 				if p.docker(ctx, "restart", c.ID) == nil {
 					continue

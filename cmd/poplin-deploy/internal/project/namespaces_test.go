@@ -35,3 +35,22 @@ func TestClientFollowsTheNetworkOfAnotherProject(t *testing.T) {
 		f.wantEvents("stop client", "start client")
 	})
 }
+
+func TestClientWithAHookRejoinsInATurn(t *testing.T) {
+	const client = "{client: {image: client, network_mode: 'container:tunnel', post_start: [{command: [route]}]}}"
+
+	simulate(t, func(t *testing.T, f *fake) {
+		f.open("vpn")
+		f.deploy("{tunnel: {image: tunnel, container_name: tunnel}}", "")
+		f.open("shop")
+		f.deploy(client, "")
+
+		f.act("restart", f.containers[0])
+		if f.Watch(t.Context()); !f.Outcome().Lost {
+			t.Error("the project asks for no turn")
+		}
+
+		f.deploy(client, "")
+		f.wantEvents("stop client", "start client")
+	})
+}

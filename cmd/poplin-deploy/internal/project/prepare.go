@@ -77,6 +77,7 @@ func (p *Project) Prepare(ctx context.Context, t *Target, r Request, copyTo func
 		prep.checkPorts,
 		prep.checkDNSNames,
 		prep.warnOfSurprises,
+		func() error { return prep.perform(ctx, checking, nil, prep.warnOfInactiveBases) },
 	}
 	for _, step := range steps {
 		if err := step(); err != nil {

@@ -3,6 +3,7 @@ package project
 import (
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 	"time"
 )
@@ -72,5 +73,11 @@ func TestOnlyTheTurnOfARevertReplacesAChangedFile(t *testing.T) {
 		f.committed["settings"] = "2"
 		f.deploy(withSettings("fixed"), "")
 		f.wantFile(settings, "converted")
+
+		f.Watch(f.t.Context())
+		f.deploy(withSettings("crash"), "service app has exited with code 3")
+		if remedy := f.Outcome().Error.Remedy; !strings.Contains(remedy, settings+" was changed on this host") {
+			f.t.Errorf("remedy: %s", remedy)
+		}
 	})
 }

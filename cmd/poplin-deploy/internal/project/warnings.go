@@ -1,7 +1,10 @@
 package project
 
 import (
+	"cmp"
+	"context"
 	"fmt"
+	"maps"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -10,6 +13,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/poplin-net/poplin/cmd/internal/compose"
 	"github.com/poplin-net/poplin/cmd/internal/deploy"
 	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/docker"
 )
@@ -40,6 +44,41 @@ func (p *preparation) warnOfSurprises() error {
 		if timedPullPolicy.MatchString(s.PullPolicy) {
 			p.warn(fmt.Sprintf("service %s keeps its image despite `pull_policy: %s`", name, s.PullPolicy),
 				"remove that line, and "+p.applyWith("--pull")+" from a timer")
+		}
+	}
+	return nil
+}
+
+// warnOfInactiveBases names the bases that a person has built on the host from a service in an inactive profile. The deployer
+// does not build such a service, because its profile may be meant only for development.
+func (p *preparation) warnOfInactiveBases(ctx context.Context) error {
+	if len(p.builds) == 0 {
+		return nil
+	}
+
+	out, _ := p.compose(ctx, "--profile=*", "config") // other profiles may lack their env files
+	all, err := compose.Parse(out.Stdout, "", "")
+	if err != nil {
+		return ctx.Err()
+	}
+
+	isBase := map[string]bool{}
+	for _, name := range p.buildOrder() {
+		words, _ := p.namedImages(p.config.Services[name].Build)
+		for _, word := range words {
+			isBase[shortReference(word)] = true
+		}
+	}
+
+	for _, name := range slices.Sorted(maps.Keys(all.Services)) {
+		reference := cmp.Or(all.Services[name].Image, p.name+"-"+name)
+		if _, isActive := p.config.Services[name]; isActive || all.Services[name].Build == nil || !isBase[shortReference(reference)] {
+			continue
+		}
+
+		if _, err := p.host.Docker.Image(ctx, reference); err == nil {
+			p.warn(fmt.Sprintf("builds use the host's copy of %s, which no commit updates: service %s is inactive", reference, name),
+				"give that service `scale: 0` in place of its `profiles`")
 		}
 	}
 	return nil
@@ -110,6 +149,20 @@ func (p *Project) missingFile(c docker.Container) deploy.Error {
 					c.Service(), m.Destination, m.Source),
 				Remedy: "commit the file, which .gitignore may hide; or put it in place of that directory, " +
 					"remove the container, and " + p.applyAgain(),
+			}
+		}
+	}
+	return deploy.Error{}
+}
+
+// changedFile describes a mounted file that only the host has changed. A failed version may have converted it, but it may also be data.
+func (p *Project) changedFile(c docker.Container) deploy.Error {
+	for _, name := range p.watcher.Kept {
+		path := filepath.Join(p.dir().Path, name)
+
+		for _, m := range p.ownMounts(c) {
+			if _, ok := below(m.Source, path); ok {
+				return deploy.Error{What: path + " was changed on this host", Remedy: "move it away, and `apply` writes the one from git"}
 			}
 		}
 	}
