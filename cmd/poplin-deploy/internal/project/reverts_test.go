@@ -40,7 +40,7 @@ func TestFilesOfAFailedVersionDoNotBlockItsRevert(t *testing.T) {
 			f.wantFile(filepath.Join(f.dir().Path, "added"), "converted")
 
 			for name := range good {
-				copies, _ := filepath.Glob(f.path("private/replaced/*/" + name))
+				copies, _ := filepath.Glob(f.path(replacedDir + "/*/" + name))
 				if len(copies) != 1 {
 					t.Fatalf("copies of %s: %q", name, copies)
 				}
@@ -48,6 +48,11 @@ func TestFilesOfAFailedVersionDoNotBlockItsRevert(t *testing.T) {
 				f.wantWarning(copies[0])
 				f.wantFile(copies[0], "converted")
 				f.wantFile(filepath.Join(f.dir().Path, name), "1")
+			}
+
+			f.must(f.Remove(t.Context()))
+			if copies, _ := filepath.Glob(f.path(replacedDir + "/*/*")); len(copies) != len(good) {
+				t.Errorf("copies after the removal: %q", copies)
 			}
 		})
 	}

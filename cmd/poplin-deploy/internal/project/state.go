@@ -27,9 +27,11 @@ const (
 	secretsFile  = "private/secrets.json"
 	buildLogFile = "private/build.log"
 	hookFile     = "private/hook"
-	replacedDir  = "private/replaced" // has the files that a failed version has changed, and its revert has replaced
 	workTree     = "private/work"
 )
+
+// replacedDir is beside them, and has the files that reverts have replaced. They are data, and may have passwords too.
+const replacedDir = "replaced"
 
 const stateVersion = 1
 
