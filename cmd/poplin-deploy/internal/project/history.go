@@ -31,7 +31,8 @@ type history struct {
 	// Starting has the IDs of the containers whose hooks have begun, and have not succeeded.
 	Starting []string `json:"starting,omitempty"`
 
-	// Prepared has the Plan.Images of the last preparation, as far as that has got. Warnings are those of the last successful one.
+	// Prepared has the Plan.Images of the last preparation, as far as that has got.
+	// Warnings are those of the last successful one, and of its turn.
 	Prepared map[string]string `json:"prepared,omitempty"`
 	Warnings []deploy.Error    `json:"warnings,omitempty"`
 }

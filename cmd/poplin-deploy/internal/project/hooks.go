@@ -163,8 +163,14 @@ func (p *Project) stop(ctx context.Context, containers []docker.Container) error
 
 	if config, err := p.resolved(); err == nil {
 		for _, c := range filter(containers, docker.Container.Runs) {
-			if err := p.preStop(ctx, c, config.PreStop(c.Service())); err != nil {
+			if err := p.preStop(ctx, c, config.PreStop(c.Service())); err != nil && ctx.Err() == nil {
 				p.log.Warn("the hook pre_stop has failed", "container", nameOf(c), "error", err)
+
+				p.history.Warnings = append(p.history.Warnings, deploy.Error{
+					What:   fmt.Sprintf("the container %s was stopped, although %v", nameOf(c), err),
+					Remedy: "check what the hook has left undone; then commit a correction, or " + p.applyAgain() + " to end this warning",
+				})
+				_ = p.saveHistory() // a full disk must not keep the container
 			}
 		}
 	}
@@ -183,7 +189,7 @@ func (p *Project) preStop(ctx context.Context, c docker.Container, hooks []compo
 	if broken, _ := p.state.Failure(); broken != "" {
 		limit = p.host.StartTimeout
 	}
-	ctx, cancel := context.WithTimeout(ctx, limit)
+	ctx, cancel := context.WithTimeoutCause(ctx, limit, docker.HookError("its hook pre_stop has not ended after "+limit.String()))
 	defer cancel()
 
 	return p.exec(ctx, c, "pre_stop", hooks)

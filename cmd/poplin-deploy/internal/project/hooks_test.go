@@ -185,3 +185,17 @@ func TestPreStopOfARemovedServiceRuns(t *testing.T) {
 		f.wantEvents("exec flush", "exec flush", "stop old", "stop old")
 	})
 }
+
+func TestFailedPreStopIsAWarning(t *testing.T) {
+	const project = "{app: {image: %s, pre_stop: [{command: [fail]}]}}"
+
+	simulate(t, func(_ *testing.T, f *fake) {
+		f.deploy(fmt.Sprintf(project, "v1"), "")
+		f.deploy(fmt.Sprintf(project, "v2"), "")
+		f.open("shop")
+		f.wantWarning("shop-app was stopped, although its hook pre_stop[0] has exited with code 7")
+
+		f.deploy(fmt.Sprintf(project, "v2"), "")
+		f.wantWarning("")
+	})
+}
