@@ -66,3 +66,11 @@ func TestHasContentOf(t *testing.T) {
 		}
 	}
 }
+
+func TestExecReturnsTheExitCode(t *testing.T) {
+	c := &Client{http.Client{Transport: answers{"/containers/web/exec": `{"Id": "1"}`, "/exec/1/json": `{"ExitCode": 7}`}}}
+
+	if code, err := c.Exec(t.Context(), "web", Process{Cmd: []string{"flush"}}); code != 7 || err != nil {
+		t.Errorf("got %d, %v", code, err)
+	}
+}
