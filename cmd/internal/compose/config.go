@@ -1,4 +1,4 @@
-// Package compose reads and edits the output of `docker compose config`, and finds the files that compose will read.
+// Package compose reads compose files with their includes and variables, and reads and edits the output of `docker compose config`.
 //
 // The host's compose interprets the files, so all that it understands works. Its output is edited as a YAML tree, which keeps
 // the fields that this package does not know. Its JSON output does not load again, for example with a ulimit of 0.
