@@ -150,7 +150,7 @@ func (l *libraryTarget) deliver(ctx context.Context, transport http.RoundTripper
 }
 
 func (l *libraryTarget) initialize() error {
-	service, err := new(router.ServiceRouter).Locate(l.url.String())
+	service, err := newService(l.url)
 	if err == nil {
 		l.service = service
 	}

@@ -105,6 +105,9 @@ func (r *relay) forward(request *http.Request) (*http.Response, error) {
 			return nil, err
 		}
 		out.Header = request.Header.Clone()
+		if r.url.Scheme == "gotify" {
+			restoreGotifyToken(out, r.url)
+		}
 		return roundTrip(r.transport, out)
 	}
 

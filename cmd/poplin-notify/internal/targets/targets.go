@@ -6,8 +6,11 @@
 //
 // The URL formats are those of shoutrrr, which also sends to most services.
 // Webhooks, Slack and mail use its settings with net/http and net/smtp: in v0.13,
-// the last version for Go 1.26, its webhooks cannot have nested JSON, its Slack
-// messages are always markup, and its mails cannot be cancelled.
+// its webhooks cannot have nested JSON, its Slack messages are always markup,
+// and its mails cannot be cancelled.
+//
+// Before you upgrade shoutrrr, check that each service still sends through the
+// relay. Gotify's in v0.16.3 does not, so Parse and the tests would use the network.
 package targets
 
 import (
