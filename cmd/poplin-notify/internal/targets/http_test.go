@@ -140,11 +140,14 @@ func TestNtfyKeepsText(t *testing.T) {
 
 func TestSlack(t *testing.T) {
 	const hook = "hooks.slack.com/services/T00000000/B00000000/SECRETSECRETSECRETSECRET"
+	const userToken = "1111111111-2222222222-3333333333-SECRETSECRETSECRETSECRETSECRET12"
 	for _, c := range []struct{ url, answer, wantURL, wantAuthorization, wantChannel string }{
 		{slackHookURL, "ok", hook, "", ""},
 		{"slack://hook:T00000000-B00000000-SECRETSECRETSECRETSECRET@webhook", "ok", hook, "", ""},
 		{slackTokenURL, `{"ok":true}`, "slack.com/api/chat.postMessage",
 			"Bearer xoxb-000000000-000000000-SECRETSECRETSECRETSECRET", `"channel":"C0123",`},
+		{"slack://xoxp:" + userToken + "@C0123", `{"ok":true}`, "slack.com/api/chat.postMessage",
+			"Bearer xoxp-" + userToken, `"channel":"C0123",`},
 	} {
 		mock, requests := newReceiver(t, http.StatusOK, c.answer)
 		mustSend(t, viaMock(t, c.url, mock), Message{Title: "<!channel> @here", Text: "<@U1> <http://x|y> *a* &lt; a@b (@ann)"})

@@ -18,6 +18,9 @@ import (
 
 const slackAPI = "https://slack.com/api/chat.postMessage"
 
+// slackUserToken matches the token of a user. It has four parts, of which shoutrrr takes the last three for a webhook.
+var slackUserToken = regexp.MustCompile(`^xoxp[-:](\d+-\d+-\d+-\w+)$`)
+
 // slackChannel sends to an incoming webhook, or through the API with a token.
 type slackChannel struct {
 	url           string
@@ -82,6 +85,10 @@ func parseSlack(u *url.URL) (*Target, error) {
 		}
 		c.url = slackAPI
 		c.authorization = config.Token.Authorization()
+	}
+	if parts := slackUserToken.FindStringSubmatch(u.User.String()); parts != nil && c.payload.Channel != "" {
+		c.url = slackAPI
+		c.authorization = "Bearer xoxp-" + parts[1]
 	}
 	return c.target(), nil
 }
