@@ -33,6 +33,8 @@ type Config struct {
 	Ingresses []*Ingress
 	// Routes are the HTTP routes of the Cluster's ingress classes, sorted by class, host, path and match. No two agree in all four.
 	Routes []*Route
+	// Bypasses are the ways around the restrictions of Routes, including the intended ones.
+	Bypasses []RouteBypass
 	// Certificates are those that the routes need, sorted by class and name, without duplicates.
 	Certificates []RouteCertificate
 	// Secrets are those that Ingresses of the Cluster's classes name, sorted by namespace and name. An unusable one has no users.

@@ -87,6 +87,8 @@ type Route struct {
 	Path string
 	// StandIn is the prefix that comes closest to a MatchPattern, and "" with other matches.
 	StandIn string
+	// IsLoosePrefix says that ingress-nginx would also match a MatchPrefix within a segment, as /a with /ab.
+	IsLoosePrefix bool
 
 	Backend RouteBackend
 	// Application is the same for all routes to one port of a Service, however they name it: NAMESPACE/NAME:NUMBER.
@@ -100,6 +102,9 @@ type Route struct {
 	MaxBody  int64
 	Timeouts RouteTimeouts
 	Options  RouteOptions
+	Extras   RouteExtras
+	// OpenPaths are the prefixes in OpenPathsAnnotation.
+	OpenPaths []string
 
 	// Refusal says why the route is not served, or is "". Such a route still takes its requests, and answers them
 	// with an error. Otherwise a wider route would get them.

@@ -56,6 +56,8 @@ type RoutePassword struct {
 	Realm string `json:"realm,omitempty"`
 	// Secret names the document with the users. Without one, it names a file on the host of each proxy.
 	Secret Name `json:"secret"`
+	// UserHeader is the header in which endpoints get the name of the user, or "".
+	UserHeader string `json:"userHeader,omitempty"`
 }
 
 // RouteLogin asks a server whether a request may pass.

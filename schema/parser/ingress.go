@@ -87,13 +87,14 @@ func (f *fileParser) parseIngress(doc *document, n *syntax.Node, violations []co
 
 	c := &conversion{root: n, meta: doc.meta}
 	c.errors = essential(n, violations)
+	unquoted := c.excuseUnquoted()
 	doc.ingress = c.ingress(n.Get("spec"))
 
 	var list schema.Diagnostics
 	for _, x := range c.errors {
 		list = append(list, f.file.diagnostic(schema.Warning, locate(n, doc.object(), x), notServed(scopeOf(x.At))+x.Message))
 	}
-	for _, x := range slices.Concat(c.warnings, doc.ingress.options.ignored) {
+	for _, x := range slices.Concat(c.warnings, unquoted, doc.ingress.options.ignored) {
 		list = append(list, f.file.diagnostic(schema.Warning, locate(n, doc.object(), x), x.Message))
 	}
 	doc.ingress.diagnostics = limit(list)
@@ -355,6 +356,8 @@ func (c *conversion) finishRoutes(out *ingressDraft) {
 		r.MaxBody = o.maxBody
 		r.Timeouts = o.timeouts
 		r.Options = o.RouteOptions
+		r.Extras = o.extras
+		r.OpenPaths = o.openPaths
 		r.TLS = out.covers(r.Host)
 		r.Redirect = o.redirects(r.TLS)
 

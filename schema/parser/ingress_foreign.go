@@ -7,6 +7,7 @@ import (
 	"strings"
 	"sync"
 
+	"github.com/poplin-net/poplin/schema"
 	"github.com/poplin-net/poplin/schema/internal/suggest"
 )
 
@@ -36,13 +37,21 @@ var (
 		proxy-request-buffering proxy-max-temp-file-size proxy-http-version proxy-next-upstream(-tries|-timeout)? service-upstream
 		http2-push-preload websocket-(services|routes) server-tokens keepalive service\.passhostheader service\.nativelb
 		enable-(access-log|rewrite-log|opentracing|opentelemetry) preserve-trailing-slash use-port-in-redirects
+		relative-redirects disable-proxy-intercept-errors connection-proxy-header (opentelemetry|opentracing)-[a-z-]+ priority
+		modsecurity-transaction-id router\.observability\.[a-z]+ preserve-host pass-host-header check(-http|-interval)?
 		backends forwarding-rule target-proxy url-map https-forwarding-rule https-target-proxy`)
 	timeoutName = anyOf(`^%s$`, `(proxy-)?(connect|read|send|response|request|idle|keepalive|client-body)-timeout timeout-[a-z-]+`)
 	// comfortName is for features whose absence users notice, but that let no further request through.
 	comfortName = anyOf(`^%s$`, `affinity(-mode|-canary-behavior)? session-cookie-[a-z-]+ service\.sticky\.[a-z.]+ cookie-persistence
 		load-balance lb-method balance-algorithm upstream-hash-by[a-z-]* enable-cors cors-[a-z-]+ hsts[a-z-]* server-alias
 		custom-http-errors default-backend proxy-cookie-(domain|path) proxy-redirect-(from|to)
+		custom-headers ssl-ciphers ssl-prefer-server-ciphers mirror-[a-z-]+ managed-certificates ingress\.global-static-ip-name
 		router\.priority router\.tls\.certresolver router\.tls\.domains\.[a-z0-9.]+ ssl-redirect-code healthcheck-[a-z-]+`)
+	// nginxOnlyName is for the features among those that Poplin has with the prefix of ingress-nginx.
+	nginxOnlyName = anyOf(`^%s$`, `app-root from-to-www-redirect proxy-redirect-(from|to)
+		enable-cors cors-(allow-(origin|methods|headers|credentials)|expose-headers|max-age)`)
+	// limitName is for limits that the value 0 turns off.
+	limitName = anyOf(`^%s$`, `limit-(connections|rate|rate-after)`)
 	// switchName is for features that the value false or off turns off.
 	switchName = anyOf(`^%s$`, `use-regex canary ssl-passthrough enable-cors enable-modsecurity enable-owasp-core-rules
 		auth-tls-verify-client proxy-ssl-verify from-to-www-redirect hsts enable-global-auth`)
@@ -58,11 +67,13 @@ var (
 	programName     = anyOf(`%s`, `snippet middleware plugin`)
 	guardName       = anyOf(`(^|[^a-z])%s`, `waf modsecurity owasp rate-?limit limit-(rps|rpm|connections|rate|burst)`)
 	networkName     = anyOf(`%s`, `entry-?points ^scheme$ internal private`)
+	entryPointName  = anyOf(`^%s$`, `router\.entrypoints frontend-entry-points`)
 	rewriteName     = anyOf(`%s`, `rewrite strip-?path strip-?prefix path-prefix regex pathmatcher`)
 )
 
 // judgeAnnotation handles an annotation of an Ingress that Poplin does not follow. Controllers restrict access in too many
-// ways to list them, so each of their annotations refuses the Ingress unless it is known to be harmless.
+// ways to list them, so each of their annotations refuses the Ingress unless it is known to be harmless. Only the list of
+// ingress-nginx is complete.
 func (c *conversion) judgeAnnotation(a annotation, out *routeOptions) {
 	key, value := strings.ToLower(a.key), strings.ToLower(a.value)
 	prefix, name, _ := strings.Cut(key, "/")
@@ -76,7 +87,8 @@ func (c *conversion) judgeAnnotation(a annotation, out *routeOptions) {
 
 	switch {
 	case toolPrefix().MatchString(prefix) || key == "kubernetes.io/tls-acme":
-	case switchName().MatchString(name) && (value == "false" || value == "off"):
+	case (switchName().MatchString(name) && a.isOff()) || (limitName().MatchString(name) && value == "0"):
+	case entryPointName().MatchString(name) && out.useEntryPoints(a):
 	case tuningName().MatchString(name) || name == "scheme" && value == "internet-facing":
 	case optionName().MatchString(key) && restriction != "":
 		c.lack(a, out, "lacks its prefix; write "+nginxPrefix+key)
@@ -85,10 +97,12 @@ func (c *conversion) judgeAnnotation(a annotation, out *routeOptions) {
 	case !isOfController && restriction == "" && !restrictsAccess(key, value):
 		if suggest.EditDistance(abbreviate(key), classAnnotation) <= 2 {
 			c.warn(a.at(), "the annotation %s has no effect; did you mean %q?", a.key, classAnnotation)
+		} else if strings.HasSuffix(prefix, "."+ownGroup) || name == "open-paths" {
+			out.ignore(a, "did you mean "+schema.OpenPathsAnnotation+"?")
 		}
 	case timeoutName().MatchString(name):
 		out.ignore(a, "write nginx.ingress.kubernetes.io/proxy-read-timeout, proxy-send-timeout or proxy-connect-timeout")
-	case name == "app-root" || name == "from-to-www-redirect":
+	case nginxOnlyName().MatchString(name) && prefix+"/" != nginxPrefix:
 		out.ignore(a, "write "+nginxPrefix+name)
 	case comfortName().MatchString(name):
 		out.ignore(a, "Poplin's proxy lacks this feature, and serves the routes without it")
@@ -105,9 +119,27 @@ func (c *conversion) judgeAnnotation(a annotation, out *routeOptions) {
 		out.isCanary = true
 		c.refuse(a.at(), "the annotation %s splits requests between Ingresses, which Poplin does not do; "+
 			"put the pods into one Service, and give them a poplin/weight", a.key)
+	case prefix+"/" == nginxPrefix && !mayRestrictInNginx(name):
+		out.ignore(a, "Poplin does not know it, and serves the routes without it")
 	default:
 		c.lack(a, out, "is unknown, and may restrict access; remove it if the routes are safe without it")
 	}
+}
+
+// suspiciousName is for the remaining annotations of ingress-nginx and its forks that may keep clients out, or verify a backend.
+var suspiciousName = anyOf(`%s`, `allow deny block ban forbid permit restrict reject access acl rule policy filter limit only protect
+	secur secret token key cert verif ssl tls passthrough geo countr client source range ips?(-|$) user pass match guard captcha
+	fastcgi maintenance disable`)
+
+// mayRestrictInNginx judges a name with the prefix of ingress-nginx that no other rule knows. Unlike with other controllers, all
+// its restrictions are known, so most such names restrict nothing. But a misspelled restriction must not open a site.
+func mayRestrictInNginx(name string) bool {
+	restrictions := []string{
+		"auth-url", "auth-type", "auth-secret", "auth-signin", "auth-realm", "auth-snippet", "auth-tls-secret", "auth-response-headers",
+		"limit-rps", "limit-rpm", "server-snippet", "configuration-snippet", "satisfy", "use-regex", "rewrite-target", "canary",
+		"permanent-redirect", "temporal-redirect", "upstream-vhost", "backend-protocol", "proxy-body-size",
+	}
+	return strings.Contains(name, "auth") || suspiciousName().MatchString(name) || suggest.Nearest(abbreviate(name), restrictions) != ""
 }
 
 // backendPrefix is for the controllers that also read annotations of the Services behind an Ingress.

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"maps"
 	"regexp"
 	"slices"
 	"strings"
@@ -13,8 +14,20 @@ import (
 
 // readLogin reads the annotations for a login server. The checker finds the server, because that takes the other documents.
 func (c *conversion) readLogin(list *nginxAnnotations, out *routeOptions) {
+	// The proxy asks about each request, keeps its connections, and always passes cookies on.
+	for name := range strings.FieldsSeq(`auth-cache-key auth-cache-duration auth-always-set-cookie auth-keepalive
+		auth-keepalive-requests auth-keepalive-timeout auth-keepalive-share-vars`) {
+		list.take(name)
+	}
+
+	// Without a server, its details mean nothing. The other annotations show that the site expects a login, and so close it.
 	if !slices.ContainsFunc(*list, func(a annotation) bool { return a.key == loginAnnotation }) {
-		return // the others then count as restrictions that cannot be followed
+		for _, name := range []string{"auth-method", "auth-request-redirect", "auth-signin-redirect-param"} {
+			if a, found := list.take(name); found {
+				out.ignore(a, "it needs auth-url, so no login server protects the routes")
+			}
+		}
+		return
 	}
 
 	login := &loginDraft{RouteLogin: schema.RouteLogin{Method: "GET"}, returnParameter: "rd"}
@@ -37,12 +50,7 @@ func (c *conversion) readLogin(list *nginxAnnotations, out *routeOptions) {
 		}
 	}
 
-	// The proxy asks about each request, keeps its connections, and always passes cookies on.
-	for name := range strings.FieldsSeq(`auth-cache-key auth-cache-duration auth-always-set-cookie auth-keepalive
-		auth-keepalive-requests auth-keepalive-timeout auth-keepalive-share-vars`) {
-		list.take(name)
-	}
-
+	login.omitConflictingHeaders()
 	out.Login = &login.RouteLogin
 	out.loginURL = login.url
 }
@@ -72,6 +80,34 @@ func (l *loginDraft) readURL(value string) (err error) {
 	l.Host = l.url.host + l.url.port
 	l.Target = "/" + strings.TrimPrefix(l.url.target, "/")
 	return nil
+}
+
+// conflictingHeaders has the endpoints of the servers that fail if a request is described for both ingress-nginx and Traefik,
+// and the headers that they must not get. Other servers get all, because one that misses its header may admit anybody.
+var conflictingHeaders = []struct {
+	path    func() *regexp.Regexp
+	headers []string
+}{
+	// Tinyauth refuses both sets from 5.2 on. Each of its releases reads X-Forwarded-Uri, and the early ones nothing else.
+	{anyOf(`/api/auth/%s$`, `nginx traefik caddy`), []string{"X-Original-Url", "X-Original-Uri", "X-Original-Method"}},
+	// Older releases of authentik prefer X-Original-Uri to X-Original-Url, and then lack the host.
+	{anyOf(`/outpost\.goauthentik\.io/auth/%s$`, `nginx traefik caddy`), []string{"X-Original-Uri"}},
+}
+
+// omitConflictingHeaders gives those headers an empty value, unless a snippet has set them.
+func (l *loginDraft) omitConflictingHeaders() {
+	for _, server := range conflictingHeaders {
+		if !server.path().MatchString(l.url.path()) {
+			continue
+		}
+
+		headers := map[string]string{}
+		for _, name := range server.headers {
+			headers[name] = ""
+		}
+		maps.Copy(headers, l.Headers)
+		l.Headers = headers
+	}
 }
 
 func (l *loginDraft) readMethod(value string) error {

@@ -103,6 +103,7 @@ func (c *conversion) path(n *syntax.Node, route *routeDraft, options *routeOptio
 		c.warn(at, "the path %q is matched literally, not as a pattern; a Prefix already matches all paths below it", text)
 	}
 
+	route.IsLoosePrefix = !isLiteral && !route.standIn && text != "" && !strings.HasSuffix(text, "/")
 	if pathType == "Exact" && !route.standIn {
 		route.Match = schema.MatchExact
 		if strings.HasSuffix(decoded, "/") && route.Path != "/" {

@@ -33,6 +33,30 @@ func essential(n *syntax.Node, violations []conform.Finding) []conform.Finding {
 	return violations
 }
 
+// excuseUnquoted takes the findings about values without quotes out of the errors, if those annotations restrict nothing.
+func (c *conversion) excuseUnquoted() (excused []conform.Finding) {
+	c.errors = slices.DeleteFunc(c.errors, func(x conform.Finding) bool {
+		parts := x.At.Parts()
+		if len(parts) != 3 || x.At.Parent() != annotationsAt || !strings.Contains(x.Message, "must be a string") {
+			return false
+		}
+
+		a := annotation{parts[2], c.root.At(annotationsAt).String(parts[2])}
+		prefix, name, _ := strings.Cut(strings.ToLower(a.key), "/")
+		isHarmless := toolPrefix().MatchString(prefix) && !c.hasStrayRestriction(c.root.At(x.At))
+
+		if a.value != "" && prefix != ownGroup {
+			decidesRequests := decidesAccess(a.key) || rewriteName().MatchString(name)
+			isHarmless = isHarmless || !decidesRequests || a.isOff()
+		}
+		if isHarmless {
+			excused = append(excused, x)
+		}
+		return isHarmless
+	})
+	return excused
+}
+
 // scopeOf returns the part of an Ingress that a mistake concerns: a path, a rule, the default backend, or "" for all.
 func scopeOf(at syntax.Pointer) syntax.Pointer {
 	parts := at.Parts()

@@ -30,11 +30,13 @@ const (
 // routeOptions is what the annotations of an Ingress ask of all its routes.
 type routeOptions struct {
 	schema.RouteOptions
+	extras        schema.RouteExtras
 	loginURL      urlTemplate
 	rewriteTarget annotation
 	usesRegex     bool
 	appRoot       string
 	redirectsWWW  bool
+	openPaths     []string
 
 	allow, deny []netip.Prefix
 	maxBody     int64
@@ -68,6 +70,11 @@ func (o *routeOptions) ignore(a annotation, reason string) {
 type annotation struct{ key, value string }
 
 func (a annotation) at() syntax.Pointer { return annotationsAt.Field(a.key) }
+
+// isOff reports whether the value switches a feature off.
+func (a annotation) isOff() bool {
+	return strings.EqualFold(a.value, "false") || strings.EqualFold(a.value, "off")
+}
 
 const nginxPrefix = "nginx.ingress.kubernetes.io/"
 
@@ -103,6 +110,8 @@ func (c *conversion) routeOptions() routeOptions {
 	c.readLogin(&list, &out)
 	c.readRewrite(&list, &out)
 	c.readRedirects(&list, &out)
+	c.readProxyRedirect(&list, &out)
+	c.readCORS(&list, &out)
 
 	for _, a := range list {
 		if a.expectsHTTPS() {
@@ -114,6 +123,7 @@ func (c *conversion) routeOptions() routeOptions {
 	}
 
 	out.deny = schema.Outermost(out.deny)
+	out.limitCORS()
 	return out
 }
 
@@ -132,6 +142,10 @@ func (c *conversion) useAnnotation(a annotation, out *routeOptions) bool {
 
 	switch name {
 	case classAnnotation:
+	case schema.OpenPathsAnnotation:
+		out.readOpenPaths(a)
+	case userHeaderAnnotation:
+		c.readUserHeader(a, out)
 	case ownRangesAnnotation, "*/whitelist-source-range", "*/allowlist-source-range", "*/whitelist", "*/allow-list":
 		ranges := c.clientRanges(a, out)
 		if out.allow != nil && ranges != nil && !slices.Equal(out.allow, ranges) {
@@ -158,8 +172,6 @@ func (c *conversion) useAnnotation(a annotation, out *routeOptions) bool {
 		if !c.isOn(a) {
 			out.onlyTLS = a.key
 		}
-	case "*/router.entrypoints":
-		return out.useEntryPoints(a)
 	case "*/satisfy":
 		return a.value == "all"
 	case "*/router.tls":
@@ -175,12 +187,16 @@ func (c *conversion) useAnnotation(a annotation, out *routeOptions) bool {
 
 // useEntryPoints reports whether Traefik's entry points are its usual ones, for the ports 80 and 443. Any other may be private.
 func (o *routeOptions) useEntryPoints(a annotation) bool {
-	names := strings.Split(strings.ReplaceAll(a.value, " ", ""), ",")
-	if slices.ContainsFunc(names, func(name string) bool { return name != "web" && name != "websecure" }) {
+	names := listItems(a.value)
+	isPlain := func(name string) bool { return name == "web" || name == "http" }
+	isOther := func(name string) bool {
+		return !isPlain(name) && name != "websecure" && name != "web-secure" && name != "https"
+	}
+	if len(names) == 0 || slices.ContainsFunc(names, isOther) {
 		return false
 	}
 
-	if !slices.Contains(names, "web") {
+	if !slices.ContainsFunc(names, isPlain) {
 		o.expectsHTTPS = a.key
 	}
 	return true
@@ -192,7 +208,7 @@ func (c *conversion) lack(a annotation, out *routeOptions, reason string) {
 	out.lacking = cmp.Or(out.lacking, message)
 
 	// The schema has already reported an unknown annotation of Poplin.
-	if !strings.HasPrefix(a.key, annotationPrefix) || a.key == ownRangesAnnotation {
+	if !strings.HasPrefix(a.key, annotationPrefix) || a.key == ownRangesAnnotation || a.key == userHeaderAnnotation {
 		c.errors = append(c.errors, conform.Finding{At: a.at(), OnKey: true, Message: message})
 	}
 }
@@ -280,4 +296,14 @@ func (c *conversion) isOn(a annotation) bool {
 	}
 
 	return value != "false"
+}
+
+// listItems splits the value of an annotation at its commas. It drops spaces around the items, and empty items.
+func listItems(value string) (items []string) {
+	for item := range strings.SplitSeq(value, ",") {
+		if item = strings.TrimSpace(item); item != "" {
+			items = append(items, item)
+		}
+	}
+	return items
 }

@@ -42,6 +42,25 @@ func (c *conversion) readPassword(list *nginxAnnotations, out *routeOptions) {
 	}
 }
 
+// userHeaderAnnotation has the prefix poplin/ on purpose: release 0.4.0 would pass on a visitor's header, so it must not serve the route.
+const userHeaderAnnotation = "poplin/user-header"
+
+// reservedHeader matches the headers that have another meaning for the proxy, or that it does not remove from requests.
+var reservedHeader = anyOf(`(?i)^%s$`, `authorization cookie forwarded x-real-ip x-forwarded-(for|host|port|proto|prefix) cdn-loop`)
+
+// readUserHeader reads the header for the user of a password. A mistake closes the routes, because the application trusts that header.
+func (c *conversion) readUserHeader(a annotation, out *routeOptions) {
+	switch {
+	case out.Password == nil && out.lacking != "": // the password has a mistake
+	case out.Password == nil:
+		c.lack(a, out, "needs a password; add auth-type and auth-secret, or write auth-response-headers for a login server")
+	case !headerName.MatchString(a.value) || framingHeader().MatchString(a.value) || reservedHeader().MatchString(a.value):
+		c.lack(a, out, "must be the name of a header for the user, such as X-Remote-User")
+	default:
+		out.Password.UserHeader = canonicalHeader(a.value)
+	}
+}
+
 // checkPassword warns of an Ingress whose Secret cannot be used. It returns the reason, or "".
 func (c *checker) checkPassword(doc *document) (refusal string) {
 	password := doc.ingress.options.Password

@@ -17,7 +17,7 @@ func (c *conversion) readRedirects(list *nginxAnnotations, out *routeOptions) {
 
 	// A site works without these two, so a mistake in them does not close it.
 	if a, found := list.take("app-root"); found {
-		if u, err := readURL(a.value); err != nil || u.host != "" || u.path() == "/" || strings.Contains(u.target, "$") {
+		if u, err := readURL(a.value); err != nil || u.host != "" || isStartPage(u) {
 			out.ignore(a, "it must be a path below /, such as /app")
 		} else {
 			out.appRoot = u.target
@@ -30,6 +30,15 @@ func (c *conversion) readRedirects(list *nginxAnnotations, out *routeOptions) {
 			out.ignore(a, `it must be "true" or "false"`)
 		}
 	}
+}
+
+// emptyAtStartPage matches the variables that add nothing to the path of a request for "/", or only slashes.
+var emptyAtStartPage = anyOf(`\$\{%s\}`, `(request_)?uri is_args args [1-9]`)
+
+// isStartPage reports whether a relative URL leads a request for "/" back there.
+func isStartPage(u urlTemplate) bool {
+	path, _, _ := strings.Cut(u.path(), "${is_args}")
+	return cleanPath(emptyAtStartPage().ReplaceAllString(path, "")) == "/"
 }
 
 func (c *conversion) readLocation(list *nginxAnnotations, out *routeOptions, name string, status int) {
@@ -132,7 +141,9 @@ func (r routeDraft) implied(match schema.PathMatch, url string, status int) rout
 	r.Match = match
 	r.Path = "/"
 	r.StandIn = ""
+	r.IsLoosePrefix = false
 	r.Backend = schema.RouteBackend{}
+	r.Extras = schema.RouteExtras{}
 	r.Options = schema.RouteOptions{Location: &schema.RouteLocation{URL: url, Status: status, IsImplied: true}}
 	return r
 }

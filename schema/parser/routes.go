@@ -222,6 +222,7 @@ func (c *checker) winners(all []candidate) []*schema.Route {
 	}
 
 	c.followTargets(winners)
+	c.checkBypasses(out, winners)
 	return out
 }
 

@@ -101,7 +101,10 @@ func onlyRoute(t *testing.T, s site) (*schema.Route, schema.Diagnostics) {
 	return config.Routes[0], diagnostics
 }
 
-const nginx = "nginx.ingress.kubernetes.io/"
+const (
+	nginx    = "nginx.ingress.kubernetes.io/"
+	password = nginx + "auth-type: basic, " + nginx + "auth-secret: users"
+)
 
 func TestAnnotationsThatRefuse(t *testing.T) {
 	for want, annotations := range map[string][]string{
@@ -135,11 +138,16 @@ func TestAnnotationsThatRefuse(t *testing.T) {
 		"is no URL":            {nginx + "auth-url: x", nginx + "permanent-redirect: x", nginx + "rewrite-target: //x"},
 		"basic":                {nginx + "auth-secret: x", nginx + "auth-type: null"},
 		"in quotes":            {nginx + "limit-rps: 5", nginx + "use-regex: true"},
-		"lacks its prefix":     {`limit-rps: "5"`},
-		"demands all":          {nginx + "satisfy: any"},
-		"rewrites paths":       {"ingress.kubernetes.io/rewrite-target: /x", `konghq.com/strip-path: "true"`},
+		"needs a password":     {"poplin/user-header: X-User"},
+		"name of a header": {
+			password + ", poplin/user-header: Host", password + ", poplin/user-header: cookie", password + `, poplin/user-header: ""`,
+		},
+		"lacks its prefix": {`limit-rps: "5"`},
+		"demands all":      {nginx + "satisfy: any"},
+		"rewrites paths":   {"ingress.kubernetes.io/rewrite-target: /x", `konghq.com/strip-path: "true"`},
 		"is unknown": {
-			nginx + `ssl-passthrough: "true"`, "ingress.pomerium.io/policy: x",
+			nginx + `ssl-passthrough: "true"`, "ingress.pomerium.io/policy: x", nginx + "aut-url: x", nginx + "satisfi: x",
+			nginx + "block-user-agents: x", nginx + "allowed-countries: x", nginx + `proxy-ssl-verify: "on"`, nginx + "whitlist-source: x",
 			"networking.gke.io/v1beta1.FrontendConfig: x", "zalando.org/skipper-filter: x", "example.com/firewall: x",
 		},
 		"the body size":        {nginx + "proxy-body-size: lots", nginx + `proxy-body-size: "-1"`},
@@ -178,7 +186,29 @@ func TestAnnotationsThatAreServed(t *testing.T) {
 		nginx + "proxy-read-timeout: long":    {warning: "not a number of seconds"},
 		"haproxy.org/timeout-queue: 5s":       {warning: "has no effect"},
 		nginx + "affinity: cookie":            {warning: "has no effect"},
-		nginx + `enable-cors: "true"`:         {warning: "has no effect"},
+		nginx + `enable-cors: "true"`:         {},
+		`haproxy.org/enable-cors: "true"`:     {warning: "write " + nginx + "enable-cors"},
+
+		"traefik.ingress.k8s.io/router.entrypoints: websecure":           {warning: "only plain HTTP"},
+		`traefik.ingress.kubernetes.io/router.entrypoints: "http,https"`: {},
+		nginx + `priority: "10"`:                                         {},
+		nginx + "auth-signin-redirect-param: back":                       {warning: "it needs auth-url"},
+		nginx + "auth-cache-key: $remote_user":                           {},
+		nginx + "enable-brotli: x":                                       {warning: "does not know it"},
+		nginx + "custom-headers: default/headers":                        {warning: "has no effect"},
+		nginx + `limit-connections: "0"`:                                 {},
+		nginx + "enable-modsecurity: false":                              {warning: "in quotes"},
+		nginx + "proxy-read-timeout: 60":                                 {" timeouts {0s 0s 1m0s}", "in quotes"},
+		"gethomepage.dev/weight: 10":                                     {warning: "in quotes"},
+		"gethomepage.dev/widget.fields: [a, b]":                          {warning: "must be a string"},
+		"example.com/revision: 3":                                        {warning: "in quotes"},
+		"web.poplin/open-path: /":                                        {warning: "did you mean web.poplin/open-paths"},
+		"web.poplin/open-paths: admin":                                   {warning: "prefixes of the backend's paths"},
+		nginx + "proxy-redirect-from: http://a/":                         {warning: "it needs proxy-redirect-to"},
+		nginx + "proxy-redirect-from: 'off'":                             {},
+		nginx + "cors-allow-origin: https://b.test":                      {warning: "it needs enable-cors"},
+		nginx + "app-root: $request_uri":                                 {warning: "a path below /"},
+		nginx + "app-root: /$is_args$args":                               {warning: "a path below /"},
 
 		"poplin/source-ranges: 10.0.0.1/8":                              {" allow [10.0.0.0/8]", "has host bits"},
 		`haproxy.org/allow-list: "2001:db8::1,"`:                        {effect: " allow [2001:db8::1/128]"},

@@ -14,8 +14,15 @@ const maxFilledSegments = 4
 
 // Overlap returns examples of the route's paths that another route matches too, or that lead where the other one does.
 func (r *Route) Overlap(other *Route) (paths []string) {
+	return slices.DeleteFunc(r.candidates(slices.Concat(other.paths.examples, other.image.examples)), func(path string) bool {
+		return !other.Matches(path) && (r.listed.Application != other.listed.Application || !other.image.has(r.Target(path)))
+	})
+}
+
+// candidates returns paths of the route, sorted: its examples, some seeds, and its pattern filled with parts of the seeds.
+func (r *Route) candidates(seeds []string) []string {
 	candidates := r.Examples()
-	for _, seed := range slices.Concat(other.paths.examples, other.image.examples) {
+	for _, seed := range seeds {
 		candidates = append(candidates, seed)
 		if r.pattern == nil {
 			continue
@@ -31,12 +38,7 @@ func (r *Route) Overlap(other *Route) (paths []string) {
 	}
 
 	slices.Sort(candidates)
-	return slices.DeleteFunc(slices.Compact(candidates), func(path string) bool {
-		if strings.Contains(path, "//") || !r.Matches(path) {
-			return true
-		}
-		return !other.Matches(path) && (r.listed.Application != other.listed.Application || !other.image.has(r.Target(path)))
-	})
+	return slices.DeleteFunc(slices.Compact(candidates), func(path string) bool { return strings.Contains(path, "//") || !r.Matches(path) })
 }
 
 // anything stands for arbitrary text in an example. No route has a control character, so only a wildcard matches it.

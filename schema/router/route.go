@@ -24,6 +24,8 @@ type Route struct {
 	paths   pathSet
 	rewrite []piece // or nil
 	image   pathSet // what the application can get through this route; if in doubt, more
+
+	isNearMiss bool // it is a result of nearMisses, and in no table
 }
 
 // strictness orders restrictions by how few clients they admit.
@@ -40,12 +42,17 @@ func strictnessOf(r *schema.Route) strictness {
 	switch {
 	case r.Guarded || r.Options.HasLogin():
 		return admitsUsers
-	case len(r.Allow) > 0 && !slices.ContainsFunc(r.Allow, func(p netip.Prefix) bool { return p.Bits() == 0 }):
+	case admitsFew(r):
 		return admitsListed
 	case r.IsRestricted():
 		return admitsMost
 	}
 	return admitsAll
+}
+
+// admitsFew reports whether the route has allowed ranges, of which none is a whole IP family.
+func admitsFew(r *schema.Route) bool {
+	return len(r.Allow) > 0 && !slices.ContainsFunc(r.Allow, func(p netip.Prefix) bool { return p.Bits() == 0 })
 }
 
 // Compile fails only for an invalid pattern.
