@@ -47,6 +47,7 @@ func newRoute(route *schema.Route) Route {
 		Document: route.Document.String(), Host: route.Host, Match: route.Match, Path: route.Path, StandIn: route.StandIn,
 		Backend: route.Application, Protocol: route.Backend.Protocol, Timeouts: Timeouts(route.Timeouts),
 		Redirect: route.Redirect, Allow: route.Allow, Deny: route.Deny, MaxBody: route.MaxBody, Options: route.Options,
+		Extras: route.Extras,
 	}
 
 	// The logins of a refused route may be incomplete. It still protects the paths that it would lead to.
@@ -54,6 +55,7 @@ func newRoute(route *schema.Route) Route {
 		out.Refused = true
 		out.Guarded = route.Guarded || route.Options.HasLogin()
 		out.Options = schema.RouteOptions{Rewrite: route.Options.Rewrite}
+		out.Extras = schema.RouteExtras{}
 	}
 	return out
 }

@@ -20,6 +20,17 @@ func DescribeLogins(o schema.RouteOptions) string {
 	return strings.Join(parts, " and ")
 }
 
+// IdentityHeaders returns the headers in which the logins of a route name the user to its endpoints.
+func IdentityHeaders(o schema.RouteOptions) (names []string) {
+	if o.Login != nil {
+		names = append(names, o.Login.Identity...)
+	}
+	if o.Password != nil && o.Password.UserHeader != "" {
+		names = append(names, o.Password.UserHeader)
+	}
+	return names
+}
+
 // DescribeRate describes the rate limit of a route, or returns "".
 func DescribeRate(o schema.RouteOptions) string {
 	limit := o.RateLimit

@@ -36,6 +36,8 @@ type RouteState struct {
 	Outage Fault `json:"outage,omitzero"`
 	// LoginOutage says why the route's login server gives no verdicts, or is zero.
 	LoginOutage Fault `json:"loginOutage,omitzero"`
+	// LoginIsOpen says that the route's login server admits an anonymous visitor.
+	LoginIsOpen bool `json:"loginIsOpen,omitempty"`
 }
 
 // Fault is why a request has failed. The zero value is no fault.

@@ -17,6 +17,7 @@ import (
 //
 // No proxy serves a route of which it misses a part. Those of release 0.3.0 skip unknown keys, so a route with a later field
 // is encoded as a refused one, with the real one inside. Later proxies take that only if they know all its keys.
+// The Extras stand beside it, where all releases skip unknown keys.
 type Route struct {
 	// Document is NAMESPACE/NAME. Counters and the access log name it.
 	Document string `json:"document"`
@@ -35,6 +36,7 @@ type Route struct {
 	Deny     []netip.Prefix      `json:"deny,omitempty"`
 	MaxBody  int64               `json:"maxBody,omitempty"`
 	Options  schema.RouteOptions `json:"options,omitzero"`
+	Extras   schema.RouteExtras  `json:"-"`
 
 	// Refused says that the route answers all its requests with an error.
 	Refused bool `json:"refused,omitempty"`
@@ -58,11 +60,11 @@ func (r *Route) Compile() (*router.Route, error) {
 // IsImplied reports whether the route is a redirect that an annotation has added to a site.
 func (r *Route) IsImplied() bool { return r.Options.Location != nil && r.Options.Location.IsImplied }
 
-// basic returns the fields that a proxy of release 0.3.0 follows, and the timeouts. The list must not grow.
+// basic returns the fields that a proxy of release 0.3.0 follows, the timeouts and the extras. The list must not grow.
 func (r *Route) basic() Route {
 	return Route{
 		Document: r.Document, Host: r.Host, Match: r.Match, Path: r.Path, Backend: r.Backend, Protocol: r.Protocol, Timeouts: r.Timeouts,
-		Redirect: r.Redirect, Allow: r.Allow, Deny: r.Deny, MaxBody: r.MaxBody, Refused: r.Refused,
+		Redirect: r.Redirect, Allow: r.Allow, Deny: r.Deny, MaxBody: r.MaxBody, Refused: r.Refused, Extras: r.Extras,
 	}
 }
 
@@ -79,25 +81,28 @@ type plainRoute Route
 // envelope is the JSON of a Route.
 type envelope struct {
 	plainRoute
-	Inner json.RawMessage `json:"inner,omitempty"`
+	Inner  json.RawMessage    `json:"inner,omitempty"`
+	Extras schema.RouteExtras `json:"extras,omitzero"`
 }
 
 // MarshalJSON implements json.Marshaler.
 func (r Route) MarshalJSON() ([]byte, error) {
 	inner, err := json.Marshal(plainRoute(r))
-	if err != nil || r.IsBasic() {
+	if err != nil || (r.IsBasic() && r.Extras == schema.RouteExtras{}) {
 		return inner, err
 	}
 
 	outer := plainRoute{Document: r.Document, Host: r.Host, Match: r.Match, Path: r.Path, Backend: r.Backend, Refused: true}
 	switch {
+	case r.IsBasic():
+		outer = plainRoute(r)
 	case r.IsImplied():
 		outer.Match = "" // takes no request, so the site works without the redirect
 	case !r.hasBasicMatch():
 		outer.Match = Prefix
 		outer.Path = cmp.Or(r.StandIn, "/")
 	}
-	return json.Marshal(envelope{outer, inner})
+	return json.Marshal(envelope{outer, inner, r.Extras})
 }
 
 // UnmarshalJSON implements json.Unmarshaler.
@@ -123,6 +128,8 @@ func (r *Route) UnmarshalJSON(data []byte) error {
 	if err != nil || !hasKnownMatch {
 		r.CloseAsUnknown()
 	}
+
+	r.Extras = outer.Extras
 	return nil
 }
 

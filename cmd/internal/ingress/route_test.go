@@ -108,3 +108,21 @@ func TestRouteOfRelease040OpensWhole(t *testing.T) {
 		t.Errorf("got %s", again)
 	}
 }
+
+// During an upgrade, the proxy of an earlier release gets the routes of the new daemon.
+func TestOlderProxyServesARouteWithoutItsExtras(t *testing.T) {
+	extras := schema.RouteExtras{CORS: &schema.RouteCORS{Methods: "GET"}}
+	limited := schema.RouteOptions{RateLimit: &schema.RouteRateLimit{PerSecond: 1}}
+
+	for _, route := range []Route{{Match: Prefix, Path: "/", Extras: extras}, {Match: Prefix, Path: "/", Extras: extras, Options: limited}} {
+		var oldest struct{ Refused bool }
+		var older, current Route
+		convert(t, route, &oldest)
+		convert(t, route, &older, `"extras"`, `"unknown"`)
+		convert(t, route, &current)
+
+		if oldest.Refused != (route.Options == limited) || older.Refused || !reflect.DeepEqual(current, route) {
+			t.Errorf("%+v becomes %+v in 0.3.0, %+v in 0.4.0, and %+v here", route, oldest, older, current)
+		}
+	}
+}

@@ -29,7 +29,7 @@ type Table struct {
 	Backends map[string][]Endpoint `json:"backends,omitempty"`
 	// ExternalNames has the backends that Backends lacks.
 	ExternalNames map[string]ExternalName `json:"externalNames,omitempty"`
-	// Identities has a key for each backend that is behind a login, in any class. The value names the headers that logins set.
+	// Identities has a key for each backend that is behind a login or a password, in any class. The value names the headers that logins set.
 	Identities map[string][]string `json:"identities,omitempty"`
 	// Passwords has the bcrypt hashes of the Secret documents that routes name: by NAMESPACE/NAME, then by user.
 	Passwords map[string]map[string]string `json:"passwords,omitempty"`

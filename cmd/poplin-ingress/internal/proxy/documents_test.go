@@ -3,6 +3,7 @@ package proxy
 import (
 	"encoding/json"
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 
@@ -12,6 +13,7 @@ import (
 )
 
 // rule is an Ingress with one path. Annotations have the form "NAME: VALUE", without the prefix of ingress-nginx.
+// The name "pathType" sets that field.
 type rule struct {
 	host, path, service string
 	annotations         []string
@@ -24,12 +26,23 @@ func toApp(host, path string, annotations ...string) rule {
 const (
 	withLogin = "auth-url: http://login.default.svc/verify"
 	withRange = "allowlist-source-range: 192.0.2.0/24"
+
+	withPassword = "auth-secret: users"
+	asAnn        = "Authorization: Basic YW5uOnNlc2FtZQ==" // ann:sesame
+	annsHash     = "$2a$04$bgBzAf5.0yKD74m6qy0iYuRSBZg0yhmdOFntfWC8OVgIEU6EXiH1G"
 )
 
 // parsedTable returns the table for some rules, after its way through JSON. Each Service has one endpoint.
 func parsedTable(t testing.TB, services map[string]*testEndpoint, rules ...rule) *ingress.Table {
 	t.Helper()
+	table, _ := parsedTableAndWarnings(t, services, rules...)
+	return table
+}
+
+func parsedTableAndWarnings(t testing.TB, services map[string]*testEndpoint, rules ...rule) (*ingress.Table, schema.Diagnostics) {
+	t.Helper()
 	table := &ingress.Table{Backends: map[string][]ingress.Endpoint{}, Identities: map[string][]string{}}
+	table.Passwords = map[string]map[string]string{"default/users": {"ann": annsHash}}
 	text := `{apiVersion: poplin/v1alpha1, kind: Cluster, metadata: {name: test},
  spec: {podCIDRs: [10.244.0.0/16], serviceCIDRs: [10.96.0.0/16], ingress: {classes: [{name: poplin, default: true}]}}}`
 
@@ -39,14 +52,23 @@ func parsedTable(t testing.TB, services map[string]*testEndpoint, rules ...rule)
 	}
 
 	for i, r := range rules {
-		annotations := ""
+		annotations, pathType := "", "Prefix"
 		for _, a := range r.annotations {
-			name, value, _ := strings.Cut(a, ": ")
-			annotations += fmt.Sprintf("nginx.ingress.kubernetes.io/%s: %q, ", name, value)
+			switch name, value, _ := strings.Cut(a, ": "); {
+			case name == "pathType":
+				pathType = value
+			case strings.Contains(name, "/"):
+				annotations += fmt.Sprintf("%s: %q, ", name, value)
+			default:
+				annotations += fmt.Sprintf("nginx.ingress.kubernetes.io/%s: %q, ", name, value)
+			}
+		}
+		if slices.Contains(r.annotations, withPassword) {
+			annotations += "nginx.ingress.kubernetes.io/auth-type: basic"
 		}
 		text += fmt.Sprintf("\n---\n"+`{apiVersion: networking.k8s.io/v1, kind: Ingress, metadata: {name: r%d, annotations: {%s}},
- spec: {rules: [{host: %q, http: {paths: [{path: %q, pathType: Prefix, backend: {service: {name: %s, port: {number: 80}}}}]}}]}}`,
-			i, annotations, r.host, r.path, r.service)
+ spec: {rules: [{host: %q, http: {paths: [{path: %q, pathType: %s, backend: {service: {name: %s, port: {number: 80}}}}]}}]}}`,
+			i, annotations, r.host, r.path, pathType, r.service)
 	}
 
 	config, diagnostics := parser.New().Parse([]schema.File{{Path: "all.yaml", Content: []byte(text)}})
@@ -59,8 +81,8 @@ func parsedTable(t testing.TB, services map[string]*testEndpoint, rules ...rule)
 		if r.Refusal != "" {
 			t.Fatalf("%s is refused: %s", r.URL(), r.Refusal)
 		}
-		if login := r.Options.Login; login != nil {
-			table.Identities[r.Application] = append(table.Identities[r.Application], login.Identity...)
+		if r.Options.HasLogin() {
+			table.Identities[r.Application] = append(table.Identities[r.Application], ingress.IdentityHeaders(r.Options)...)
 		}
 	}
 
@@ -68,7 +90,7 @@ func parsedTable(t testing.TB, services map[string]*testEndpoint, rules ...rule)
 	must(t, err)
 	table = new(ingress.Table)
 	must(t, json.Unmarshal(encoded, table))
-	return table
+	return table, diagnostics
 }
 
 // usualServices starts the Services app and other, which echo, and login.

@@ -36,6 +36,8 @@ type exchange struct {
 	forwarded  string         // the path for the endpoint
 	query      string         // for the endpoint
 	verdict    verdict        // zero without a login server
+	user       string         // who has given the right password, or ""
+	isGuarded  bool           // the restrictions of another route apply too
 	route      *route         // or nil
 	body       *requestBody   // or nil
 	endpoint   netip.AddrPort // of the last attempt
@@ -133,6 +135,7 @@ func (x *exchange) answer(status int) {
 	text := strconv.Itoa(status) + " " + http.StatusText(status) + "\n"
 
 	x.addLoginCookies()
+	x.addCORSHeaders(x.Header())
 	x.Header().Set("Server", serverName)
 	x.Header().Set("Content-Type", "text/plain; charset=utf-8")
 	x.Header().Set("Content-Length", strconv.Itoa(len(text)))

@@ -55,6 +55,8 @@ func restoreRequestHeader(out *http.Request) {
 // restoreResponseHeader completes the response of an endpoint, before httputil.ReverseProxy copies its other fields.
 func restoreResponseHeader(response *http.Response) error {
 	x := exchangeOf(response.Request)
+	x.completeCORS(response)
+	x.correctRedirects(response.Header)
 	x.addLoginCookies()
 
 	header := x.Header()

@@ -46,6 +46,7 @@ type health struct {
 	examining   bool
 	outageStart time.Time // zero for an outage that a previous process has found
 	login       loginHealth
+	openLogin   openLogin
 
 	minutes       [ingress.RecentMinutes]minute
 	lastError     ingress.Fault
@@ -72,6 +73,7 @@ func (h *health) record(x *exchange, end ending) {
 	defer h.mu.Unlock()
 
 	h.recordVerdict(x)
+	h.openLogin.noteVerdict(x)
 
 	// A stream may be idle until its client leaves.
 	hasStalled := end == stalled && (x.length >= 0 || h.hasWorked(v) || h.speeds.isFast(v.pattern))
@@ -267,6 +269,7 @@ func (h *health) state(now time.Time) ingress.RouteState {
 
 	s := ingress.RouteState{LastError: h.lastError, LastErrorTime: h.lastErrorTime, Outage: h.history.Outage}
 	s.LoginOutage = h.history.LoginOutage
+	s.LoginIsOpen = h.openLogin.isOpen
 	for _, m := range h.minutes {
 		if age := now.Unix()/60 - m.number; age >= 0 && age < ingress.RecentMinutes {
 			s.Requests += m.requests

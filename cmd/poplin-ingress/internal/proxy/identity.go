@@ -6,12 +6,16 @@ import (
 	"strings"
 )
 
-// usualIdentity has the headers in which the common login servers name a user. Applications may read more of them than
-// an Ingress lists.
-var usualIdentity = strings.Fields(`Remote-User Remote-Name Remote-Email Remote-Groups X-Remote-User X-Webauth-User
-	X-Auth-Request-User X-Auth-Request-Email X-Auth-Request-Groups X-Auth-Request-Preferred-Username
-	X-Forwarded-User X-Forwarded-Email X-Forwarded-Groups X-Forwarded-Preferred-Username
-	X-Authentik-Username X-Authentik-Name X-Authentik-Email X-Authentik-Groups X-Authentik-Entitlements X-Authentik-Uid`)
+// usualUser has the headers in which login servers and proxies commonly name a user, and usualIdentity adds those that
+// describe one. Applications may read more of them than an Ingress lists.
+var (
+	usualUser = strings.Fields(`Remote-User X-Authentik-Username X-Auth-Request-Preferred-Username X-Auth-Request-User
+		X-Forwarded-User X-Remote-User X-Webauth-User X-Authenticated-User X-Auth-Request-Email`)
+	usualIdentity = slices.Concat(usualUser, strings.Fields(`Remote-Name Remote-Email Remote-Groups Remote-Sub X-Auth-Request-Groups
+		X-Remote-Name X-Remote-Email X-Remote-Group X-Remote-Groups X-Webauth-Name X-Webauth-Fullname X-Webauth-Email X-Webauth-Groups
+		X-Webauth-Role X-Forwarded-Email X-Forwarded-Groups X-Forwarded-Preferred-Username
+		X-Authentik-Name X-Authentik-Email X-Authentik-Groups X-Authentik-Entitlements X-Authentik-Uid`))
+)
 
 // headerSet has names of headers, each in all spellings that an application may confuse.
 type headerSet map[string]bool
@@ -42,14 +46,15 @@ func (s *state) setIdentities() {
 	}
 }
 
-// setIdentity replaces what the client says about its user with what the login server has said.
+// setIdentity replaces what the client says about its user with what the password and the login server have shown.
 func (x *exchange) setIdentity(out *http.Request) {
 	if set := x.state.identities[x.route.Backend]; set != nil {
 		set.removeFrom(out.Header)
 		set.removeFrom(out.Trailer)
 	}
 
-	if x.route.Options.Password != nil {
+	password := x.route.Options.Password
+	if password != nil {
 		out.Header.Del("Authorization")
 	}
 
@@ -61,4 +66,22 @@ func (x *exchange) setIdentity(out *http.Request) {
 			}
 		}
 	}
+
+	if password != nil && password.UserHeader != "" {
+		out.Header.Set(password.UserHeader, x.user)
+	}
+}
+
+// userName returns the user of the password, or else the one that the login server has admitted, or "".
+func (x *exchange) userName() string {
+	if x.user != "" || x.verdict.status/100 != 2 {
+		return x.user
+	}
+
+	for _, name := range usualUser {
+		if user := x.verdict.header.Get(name); user != "" {
+			return user
+		}
+	}
+	return ""
 }

@@ -45,3 +45,35 @@ func TestIdentityIsNoTrailer(t *testing.T) {
 	equal(t, "status", c.reply().StatusCode, 200)
 	equal(t, "trailers", fmt.Sprint(receive(t, trailers)), "map[]")
 }
+
+func TestPasswordNamesItsUser(t *testing.T) {
+	t.Parallel()
+	services := usualServices(t)
+	services["login"] = startEndpoint(t, func(w http.ResponseWriter, _ *http.Request) { w.Header().Set("Remote-User", "eve") })
+
+	table := parsedTable(t, services, toApp("a", "/", withPassword, "poplin/user-header: x-user"), toApp("a", "/api"),
+		rule{"b", "/", "other", []string{withPassword}}, toApp("c", "/", withLogin))
+	table.AccessLog = true
+	p := startProxy(t, table)
+
+	for url, want := range map[string]string{"a/": "ann", "a/api": "", "b/": ""} {
+		headers := []string{asAnn, "Connection: X-User", "X-Remote-User: forged", "remote_user: forged"}
+		if url != "b/" {
+			headers = append(headers, "X-User: forged", "X_User: forged")
+		}
+
+		got := p.ask("GET "+url[1:], url[:1], headers...).seen.Header
+		equal(t, url, strings.Join(got.Values("X-User"), ","), want)
+		if strings.Contains(fmt.Sprint(got), "forged") {
+			t.Errorf("%s gets %v", url, got)
+		}
+	}
+
+	p.ask("GET /", "c")
+	p.ask("GET /", "a", "Authorization: Basic Ym9iOndyb25n") // bob:wrong
+	eventually(t, "all requests are logged", func() bool { return strings.Count(p.logs.String(), "\n") == 5 })
+
+	for text, want := range map[string]int{`"user":"ann"`: 2, `"user":"eve"`: 1, `"user"`: 3} {
+		equal(t, text, strings.Count(p.logs.String(), text), want)
+	}
+}

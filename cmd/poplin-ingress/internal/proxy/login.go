@@ -7,6 +7,7 @@ import (
 	"io"
 	"net/http"
 	"os"
+	"slices"
 	"strings"
 	"time"
 
@@ -41,7 +42,7 @@ func (x *exchange) passesLogin() bool {
 		return true
 	case status == 0:
 		x.answer(http.StatusServiceUnavailable)
-	case status == http.StatusUnauthorized && login.SignIn != "":
+	case status == http.StatusUnauthorized && login.SignIn != "" && x.canSignIn():
 		x.redirect(expandURL(login.SignIn, x.variable), http.StatusFound)
 	case status/100 == 3:
 		x.redirect(x.verdict.header.Get("Location"), status)
@@ -50,6 +51,19 @@ func (x *exchange) passesLogin() bool {
 		x.answer(status)
 	}
 	return false
+}
+
+// canSignIn reports whether the client may be a browser that shows a sign-in page. Other clients wait for a challenge before
+// they send their password, or would take that page for the result of their request.
+func (x *exchange) canSignIn() bool {
+	r := x.request
+	if r.Method != http.MethodGet && r.Method != http.MethodHead && r.Method != http.MethodPost {
+		return false
+	}
+
+	isBasic := func(challenge string) bool { return strings.HasPrefix(strings.ToLower(challenge), "basic") }
+	usesPassword := r.Header["Authorization"] != nil || slices.ContainsFunc(x.verdict.header.Values("WWW-Authenticate"), isBasic)
+	return !usesPassword || strings.Contains(r.Header.Get("Accept"), "text/html")
 }
 
 // addLoginCookies gives the client the cookies of the login server, which may have renewed a session.

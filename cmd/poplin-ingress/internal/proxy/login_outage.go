@@ -5,6 +5,7 @@ import (
 	"context"
 	"net/http"
 	"net/url"
+	"path"
 	"time"
 
 	"github.com/poplin-net/poplin/cmd/internal/ingress"
@@ -67,7 +68,7 @@ func (h *health) beginLoginExamination() bool {
 func (e *examination) examineLogin(ctx context.Context) {
 	for {
 		e.proxy.probing <- struct{}{}
-		fault := e.probeLogin(ctx)
+		fault := e.askAsAnonymous(ctx, false).fault
 		<-e.proxy.probing
 
 		if ctx.Err() != nil || !e.judgeLogin(fault) || !wake.Wait(ctx, time.After(e.proxy.limits.pause)) {
@@ -76,24 +77,30 @@ func (e *examination) examineLogin(ctx context.Context) {
 	}
 }
 
-// probeLogin returns zero if the login server works, or if the route no longer has one.
-func (e *examination) probeLogin(ctx context.Context) ingress.Fault {
+// askAsAnonymous asks the login server about a visitor of the route's own path, or of one below it. The result is zero if the
+// route no longer has a login.
+func (e *examination) askAsAnonymous(ctx context.Context, isBelow bool) verdict {
 	s := e.proxy.state.Load()
 	r := s.byKey[e.key]
 	if r == nil || r.health != e.health || r.Refused || r.Options.Login == nil {
-		return ingress.Fault{}
+		return verdict{}
 	}
 
-	request := &http.Request{Method: http.MethodGet, URL: &url.URL{Path: r.root()}, Header: http.Header{"User-Agent": {probeName}}}
+	target := r.root()
+	if isBelow && r.Match != ingress.Exact {
+		target = path.Join(target, probeName)
+	}
+
+	request := &http.Request{Method: http.MethodGet, URL: &url.URL{Path: target}, Header: http.Header{"User-Agent": {probeName}}}
 	x := &exchange{proxy: e.proxy, state: s, route: r, request: request.WithContext(ctx)}
 	x.path, _ = newCleanPath(request.URL) // the path of a route is clean
 
 	e.health.mu.Lock()
-	x.host = e.health.history.Host
-	x.origin.secure = e.health.history.Secure
+	x.host = cmp.Or(e.health.history.Host, r.exampleHost())
+	x.origin.secure = e.health.history.Secure || r.Redirect
 	e.health.mu.Unlock()
 
-	return x.askLoginServer().fault
+	return x.askLoginServer()
 }
 
 // judgeLogin applies the result of a probe, and reports whether the examination goes on.

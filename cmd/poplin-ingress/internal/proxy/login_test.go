@@ -179,3 +179,44 @@ func TestLoginOutageOfUsers(t *testing.T) {
 	p.expectAnswers(map[string]string{"a/": "a/"}, "Cookie: session=ann")
 	eventually(t, "the outage ends", func() bool { return p.RouteStates()[0].LoginOutage.Cause == "" })
 }
+
+func TestOnlyBrowsersAreSentToTheSignInPage(t *testing.T) {
+	t.Parallel()
+	services := usualServices(t)
+	services["basic"] = startEndpoint(t, func(w http.ResponseWriter, _ *http.Request) {
+		w.Header().Set("WWW-Authenticate", `Basic realm="x"`)
+		w.WriteHeader(http.StatusUnauthorized)
+	})
+
+	const signIn = "auth-signin: https://login.test/"
+	p := startProxy(t, parsedTable(t, services, toApp("a", "/", withLogin, signIn), toApp("b", "/", "auth-url: http://basic/", signIn)))
+
+	for _, c := range []struct{ method, host, header, want string }{
+		{"GET", "a", "Accept: */*", "302 "}, {"POST", "a", "Accept: text/html", "302 "}, {"GET", "b", "Accept: text/html,*/*", "302 "},
+		{"PUT", "a", "Accept: */*", "401 Bearer"}, {"PROPFIND", "a", "Depth: 1", "401 Bearer"},
+		{"GET", "a", "Authorization: Bearer old", "401 Bearer"}, {"GET", "b", "Accept: */*", `401 Basic realm="x"`},
+	} {
+		r := p.ask(c.method+" /", c.host, c.header)
+		equal(t, fmt.Sprint(c), fmt.Sprint(r.StatusCode, " ", r.Header.Get("WWW-Authenticate")), c.want)
+	}
+}
+
+func TestLoginServersGetNoConflictingHeaders(t *testing.T) {
+	t.Parallel()
+	questions := make(chan http.Header, 1)
+	services := usualServices(t)
+	services["login"] = startEndpoint(t, func(_ http.ResponseWriter, r *http.Request) { questions <- r.Header.Clone() })
+
+	for path, want := range map[string]string{
+		"/api/auth/nginx":                    ",,/x",
+		"/api/auth/traefik":                  ",,/x",
+		"/outpost.goauthentik.io/auth/nginx": "http://a/x,,/x",
+		"/verify":                            "http://a/x,/x,/x",
+	} {
+		p := startProxy(t, parsedTable(t, services, toApp("a", "/", "auth-url: http://login"+path)))
+		p.ask("GET /x", "a", "X-Original-URL: forged", "X-Original-URI: forged")
+
+		got := receive(t, questions)
+		equal(t, path, got.Get("X-Original-Url")+","+got.Get("X-Original-Uri")+","+got.Get("X-Forwarded-Uri"), want)
+	}
+}

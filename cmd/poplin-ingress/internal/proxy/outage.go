@@ -33,6 +33,9 @@ func (p *Proxy) Watch(ctx context.Context, changed func()) {
 			if r.health.beginLoginExamination() {
 				running.Go(func() { begin().examineLogin(ctx) })
 			}
+			if r.health.beginLoginCheck(false) {
+				running.Go(func() { begin().checkLogin(ctx) })
+			}
 		}
 	}
 }

@@ -21,6 +21,7 @@ func (x *exchange) passesPassword() bool {
 
 	switch x.proxy.passwords.Check(wanted.Secret, login) {
 	case passwords.Right:
+		x.user = login.User
 		return true
 	case passwords.Wrong:
 		x.Header().Set("WWW-Authenticate", `Basic realm="`+realmEscaper.Replace(wanted.Realm)+`"`)

@@ -143,7 +143,7 @@ func New(o Options) *Proxy {
 	p := &Proxy{certificates: o.Certificates, log: o.Log, limits: defaultLimits, accessLog: newAccessLog(o.AccessLog, o.Log)}
 	p.reverse = httputil.ReverseProxy{
 		Rewrite:        func(r *httputil.ProxyRequest) { exchangeOf(r.In).rewrite(r) },
-		Transport:      balancer{},
+		Transport:      webDAVTransport{},
 		ModifyResponse: restoreResponseHeader,
 		BufferPool:     new(responseBuffers),
 		ErrorHandler:   func(_ http.ResponseWriter, r *http.Request, err error) { exchangeOf(r).fail(err) },
@@ -198,7 +198,10 @@ func (p *Proxy) SetTable(t *ingress.Table) {
 
 	p.passwords.SetTable(t)
 	p.state.Store(s)
-	wake.Signal(p.suspected) // a route may have inherited an outage
+	for _, r := range s.byKey {
+		s.noteLoginServer(r, old)
+	}
+	wake.Signal(p.suspected) // a route may have inherited an outage, or have a new login
 
 	for address, e := range old.endpoints {
 		if s.endpoints[address] == nil {
@@ -241,7 +244,7 @@ func (p *Proxy) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		x.redirectToHTTPS()
 	case route.MaxBody > 0 && r.ContentLength > route.MaxBody:
 		x.answer(http.StatusRequestEntityTooLarge)
-	case !x.passesLoopCheck() || !x.passesRateLimit() || !x.passesPassword() || !x.passesLogin(): // they have answered
+	case !x.passesLoopCheck() || !x.passesRateLimit() || !x.passesCORS() || !x.passesPassword() || !x.passesLogin(): // they have answered
 	case route.Options.Location != nil:
 		x.redirectToLocation()
 	case x.passesRewrite():

@@ -222,6 +222,7 @@ func (r *route) isLike(other *route) bool {
 		r.Path = ""
 		r.StandIn = ""
 		r.Timeouts = ingress.Timeouts{}
+		r.Extras.ProxyRedirect = nil
 		return r
 	}
 	return r.Backend == other.Backend && reflect.DeepEqual(treatment(*r.Route), treatment(*other.Route))

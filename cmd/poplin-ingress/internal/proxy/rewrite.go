@@ -20,21 +20,23 @@ func (x *exchange) passesRewrite() bool {
 		}
 	}
 
-	if x.isDetour() {
+	if x.isDetour(x.path.decoded, x.forwarded) || x.writesAroundRestriction() {
 		x.answer(http.StatusForbidden)
 		return false
 	}
 	return true
 }
 
-// isDetour reports whether the endpoint could read the request as one that another route keeps this client from sending.
-func (x *exchange) isDetour() bool {
-	guardsOf := x.state.routes.table.Guards(x.route.paths, x.host, x.path.decoded)
+// isDetour reports whether the endpoint could read an escaped path as one that another route keeps this client from sending.
+// requested is the decoded path from which it was made.
+func (x *exchange) isDetour(requested, forwarded string) bool {
+	guardsOf := x.state.routes.table.Guards(x.route.paths, x.host, requested)
 	if guardsOf == nil {
 		return false
 	}
 
 	keepsOut := func(guard *route) bool {
+		x.isGuarded = true
 		return guard.Guarded || !guard.admits(x.knownClient()) || !x.route.Options.HasLoginsOf(guard.Options)
 	}
 
@@ -42,7 +44,7 @@ func (x *exchange) isDetour() bool {
 	meetsPatterns := x.route.rewrites() || x.route.Options.UpstreamHost != "" || x.state.routes.hasPatterns(x.host)
 	budget := patternBudget
 
-	return anyReading(x.forwarded, ofAnyPath, func(target string) bool {
+	return anyReading(forwarded, ofAnyPath, func(target string) bool {
 		budget -= len(target)
 		return (meetsPatterns && budget < 0) || slices.ContainsFunc(guardsOf(target), keepsOut)
 	})

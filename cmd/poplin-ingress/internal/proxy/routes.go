@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"net/netip"
 	"reflect"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -17,6 +18,8 @@ type route struct {
 	traffic *traffic
 	health  *health
 	paths   *router.Route
+
+	redirectPattern *regexp.Regexp // or nil
 }
 
 // newRoute compiles the paths of a route, unless its earlier version has done so. old may be nil.
@@ -24,8 +27,10 @@ func newRoute(listed *ingress.Route, old *route) *route {
 	r := &route{Route: listed}
 	if old != nil && reflect.DeepEqual(old.Route, listed) {
 		r.paths = old.paths
+		r.redirectPattern = old.redirectPattern
 		return r
 	}
+	r.compileProxyRedirect()
 
 	var err error
 	if r.paths, err = r.Compile(); err != nil { // a later release may accept more patterns

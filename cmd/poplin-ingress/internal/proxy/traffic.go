@@ -69,6 +69,7 @@ const (
 type accessLine struct {
 	Time      time.Time      `json:"time"`
 	Client    netip.Addr     `json:"client"`
+	User      string         `json:"user,omitempty"`
 	Method    string         `json:"method"`
 	Scheme    string         `json:"scheme"`
 	Host      string         `json:"host"`
@@ -104,6 +105,7 @@ func (l *accessLog) add(x *exchange) {
 		Time: x.start.UTC(), Client: x.origin.client, Method: shorten(r.Method), Scheme: x.origin.scheme(), Host: shorten(r.Host),
 		Path: shorten(cmp.Or(x.path.escaped, r.URL.EscapedPath())), Protocol: shorten(r.Proto), Status: x.status, Bytes: x.written,
 		Seconds: float64(time.Since(x.start).Microseconds()) / 1e6, Endpoint: x.endpoint, UserAgent: shorten(r.UserAgent()),
+		User: shorten(x.userName()),
 	}
 	if x.route != nil {
 		line.Document = x.route.Document

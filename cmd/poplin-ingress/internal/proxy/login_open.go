@@ -1,0 +1,104 @@
+package proxy
+
+import (
+	"context"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/poplin-net/poplin/cmd/internal/ingress"
+	"github.com/poplin-net/poplin/reconciler/wake"
+)
+
+// openLogin says whether the login server of a route admits everybody, as an ordinary site in auth-url does. It needs health.mu.
+//
+// Visitors cannot show that, because a server may admit one for its address or for any header. So the proxy asks about an
+// anonymous one: when the server is new, and when a verdict contradicts the last answer.
+type openLogin struct {
+	isOpen     bool
+	isKnown    bool // the server has answered the last check
+	isDue      bool
+	isChecking bool
+}
+
+// noteLoginServer has a route's login checked if it or its endpoints differ from those in the old state.
+func (s *state) noteLoginServer(r *route, old *state) {
+	login := r.Options.Login
+	was := old.byKey[r.Key()]
+	isSame := was != nil && was.Options.HasLoginsOf(r.Options) && r.Options.HasLoginsOf(was.Options) && was.Refused == r.Refused
+
+	r.health.mu.Lock()
+	defer r.health.mu.Unlock()
+
+	check := &r.health.openLogin
+	check.isOpen = check.isOpen && isSame
+	check.isKnown = check.isKnown && isSame
+	if login != nil {
+		server := ingress.BackendName(login.Server)
+		check.isDue = check.isDue || !isSame || !slices.Equal(s.table.Backends[server], old.table.Backends[server])
+	}
+}
+
+// noteVerdict has the login checked again if the verdict on an exchange suggests that the server has changed.
+func (check *openLogin) noteVerdict(x *exchange) {
+	if x.verdict.status == 0 || check.isDue {
+		return
+	}
+
+	isAdmitted := x.verdict.status/100 == 2
+	isAnonymous := x.request.Header["Cookie"] == nil && x.request.Header["Authorization"] == nil
+	contradicts := isAdmitted != check.isOpen && (isAnonymous || !isAdmitted)
+
+	if contradicts || (isAdmitted && !check.isKnown) {
+		check.isDue = true
+		wake.Signal(x.proxy.suspected)
+	}
+}
+
+// beginLoginCheck reports whether a check is due. wasChecking says that the caller has made the last one.
+func (h *health) beginLoginCheck(wasChecking bool) bool {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+
+	check := &h.openLogin
+	if check.isChecking && !wasChecking {
+		return false
+	}
+
+	check.isChecking = check.isDue
+	check.isDue = false
+	return check.isChecking
+}
+
+// checkLogin finds out whether the login server admits everybody. Its pauses limit how often visitors can cause that.
+func (e *examination) checkLogin(ctx context.Context) {
+	for {
+		e.proxy.probing <- struct{}{}
+		v := e.askAsAnonymous(ctx, false)
+		if v.status/100 == 2 {
+			v = e.askAsAnonymous(ctx, true) // a server may open only the start page
+		}
+		<-e.proxy.probing
+
+		e.health.mu.Lock()
+		check := &e.health.openLogin
+		check.isKnown = v.status != 0
+		if isOpen := v.status/100 == 2; v.status != 0 && isOpen != check.isOpen {
+			check.isOpen = isOpen
+			e.changed()
+		}
+		e.health.mu.Unlock()
+
+		if !wake.Wait(ctx, time.After(e.proxy.limits.calm)) || !e.health.beginLoginCheck(true) {
+			return
+		}
+	}
+}
+
+// exampleHost returns a host whose requests the route can get.
+func (r *route) exampleHost() string {
+	if r.Host == "" {
+		return probeName + ".invalid"
+	}
+	return strings.Replace(r.Host, "*", probeName, 1)
+}

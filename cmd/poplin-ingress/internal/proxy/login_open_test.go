@@ -1,0 +1,74 @@
+package proxy
+
+import (
+	"net/http"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+)
+
+func TestLoginThatAdmitsEverybody(t *testing.T) {
+	t.Parallel()
+	var isOpen atomic.Bool
+	isOpen.Store(true)
+
+	services := usualServices(t)
+	services["changing"] = startEndpoint(t, func(w http.ResponseWriter, r *http.Request) {
+		if !isOpen.Load() {
+			checkSession(w, r)
+		}
+	})
+	services["choosy"] = startEndpoint(t, func(w http.ResponseWriter, r *http.Request) {
+		if r.Header.Get("X-Forwarded-For") != "127.0.0.1" && r.Header.Get("X-Forwarded-Uri") != "/" {
+			checkSession(w, r)
+		}
+	})
+
+	p := startProxy(t, parsedTable(t, services, toApp("a", "/", "auth-url: http://changing/"), toApp("b", "/", "auth-url: http://choosy/"),
+		toApp("*.c", "/", "auth-url: http://app/"), toApp("d", "/", withLogin)), func(p *Proxy) {
+		p.limits.pause = 5 * time.Millisecond
+		p.limits.calm = 5 * time.Millisecond
+	})
+
+	var watching sync.WaitGroup
+	watching.Go(func() { p.Watch(t.Context(), func() {}) })
+	t.Cleanup(watching.Wait)
+
+	expectOpen := func(want string) {
+		t.Helper()
+		eventually(t, "the open logins are "+want, func() bool {
+			for _, r := range p.state.Load().byKey {
+				r.health.mu.Lock()
+				isSettled := r.health.openLogin.isKnown && !r.health.openLogin.isDue
+				r.health.mu.Unlock()
+				if !isSettled {
+					return false
+				}
+			}
+
+			var hosts []string
+			for _, s := range p.RouteStates() {
+				if s.LoginIsOpen {
+					hosts = append(hosts, s.Host)
+				}
+			}
+			return strings.Join(slices.Sorted(slices.Values(hosts)), " ") == want
+		})
+	}
+
+	expectOpen("*.c a") // without any visitor
+
+	isOpen.Store(false)
+	p.expectAnswers(map[string]string{"a/": "401", "b/x": "b/x"})
+	expectOpen("*.c")
+
+	isOpen.Store(true)
+	p.expectAnswers(map[string]string{"a/": "a/"})
+	expectOpen("*.c a")
+
+	p.SetTable(parsedTable(t, services, toApp("a", "/", withLogin)))
+	expectOpen("")
+}

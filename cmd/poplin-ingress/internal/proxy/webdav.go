@@ -1,0 +1,107 @@
+package proxy
+
+import (
+	"net/http"
+	"net/url"
+	"strings"
+
+	"github.com/poplin-net/poplin/cmd/internal/ingress"
+)
+
+// hasDestination reports whether a request names a second URL, to which WebDAV writes.
+func hasDestination(r *http.Request) bool {
+	return r.Header["Destination"] != nil && (strings.EqualFold(r.Method, "MOVE") || strings.EqualFold(r.Method, "COPY"))
+}
+
+// destinationPath returns the path in a Destination header. Servers ignore its host, and some take a relative path for an absolute one.
+func destinationPath(destination string) (_ cleanPath, ok bool) {
+	target, err := url.Parse(destination)
+	if err != nil {
+		return cleanPath{}, false
+	}
+
+	if !strings.HasPrefix(target.Path, "/") && target.Opaque == "" {
+		target = &url.URL{Path: "/" + target.Path, RawPath: "/" + target.EscapedPath()}
+	}
+	return newCleanPath(target)
+}
+
+// writesAroundRestriction reports whether MOVE or COPY would write to a path that another route keeps this client from.
+func (x *exchange) writesAroundRestriction() bool {
+	if !hasDestination(x.request) {
+		return false
+	}
+
+	for _, destination := range x.request.Header["Destination"] {
+		path, ok := destinationPath(destination)
+		if !ok {
+			return x.state.routes.table.Guards(x.route.paths, x.host, x.path.decoded) != nil
+		}
+
+		// A server that knows its public URL applies the rewrite to the path itself.
+		if x.isDetour(path.decoded, path.sent) || x.isDetour(path.decoded, x.endpointPath(path)) {
+			return true
+		}
+	}
+	return false
+}
+
+// endpointPath returns what the route of the request makes of another path.
+func (x *exchange) endpointPath(path cleanPath) string {
+	if !x.route.paths.Matches(path.decoded) {
+		return path.escaped
+	}
+
+	rewritten, _ := x.route.rewrite(path, "")
+	return rewritten
+}
+
+// webDAVTransport repeats a refused MOVE or COPY with the Destination that the endpoint's own scheme, host and path give.
+//
+// No single form suits all servers. Apache answers 502 to https:// on a plain connection, and nginx 400. Radicale reads
+// X-Forwarded-Proto, and answers 502 to http://. All of them refuse before they change anything.
+type webDAVTransport struct{ balancer }
+
+// RoundTrip implements http.RoundTripper.
+func (t webDAVTransport) RoundTrip(r *http.Request) (*http.Response, error) {
+	response, err := t.balancer.RoundTrip(r)
+	if err != nil || (response.StatusCode != http.StatusBadGateway && response.StatusCode != http.StatusBadRequest) {
+		return response, err
+	}
+	if !hasDestination(r) || r.Body != nil {
+		return response, nil
+	}
+
+	x := exchangeOf(r)
+	destination := x.endpointDestination(r.Host)
+	if destination == "" || destination == r.Header.Get("Destination") {
+		return response, nil
+	}
+
+	_ = response.Body.Close() // the second answer counts
+	x.answered = false
+
+	again := r.Clone(r.Context())
+	again.Header.Set("Destination", destination)
+	return t.balancer.RoundTrip(again)
+}
+
+// endpointDestination returns the request's Destination as an endpoint would write it, or "" if it is on another site.
+func (x *exchange) endpointDestination(endpointHost string) string {
+	destination := x.request.Header.Get("Destination")
+	path, ok := destinationPath(destination)
+	if !ok {
+		return ""
+	}
+
+	target, _ := url.Parse(destination) // destinationPath has parsed it
+	if host, _, _ := hostName(target.Host); target.Host != "" && host != x.host {
+		return ""
+	}
+
+	scheme := "http://"
+	if x.route.Protocol == ingress.HTTPS {
+		scheme = "https://"
+	}
+	return scheme + endpointHost + x.endpointPath(path)
+}

@@ -1,0 +1,62 @@
+package proxy
+
+import (
+	"fmt"
+	"io"
+	"net/http"
+	"strings"
+	"sync/atomic"
+	"testing"
+)
+
+func TestMoveGetsTheDestinationThatTheServerTakes(t *testing.T) {
+	t.Parallel()
+	var requests atomic.Int32
+	taking := func(scheme string, refusal int) *testEndpoint {
+		return startEndpoint(t, func(w http.ResponseWriter, r *http.Request) {
+			requests.Add(1)
+			if destination := r.Header.Get("Destination"); strings.HasPrefix(destination, scheme+"://"+r.Host+"/") {
+				io.WriteString(w, destination)
+			} else {
+				w.WriteHeader(refusal)
+			}
+		})
+	}
+
+	services := map[string]*testEndpoint{"apache": taking("http", 502), "nginx": taking("http", 400), "radicale": taking("https", 502)}
+	p := startProxy(t, parsedTable(t, services, rule{"a", "/", "apache", nil}, rule{"n", "/", "nginx", nil}, rule{"r", "/", "radicale", nil},
+		rule{"x", "/dav/(.*)", "apache", []string{"rewrite-target: /files/$1", "upstream-vhost: inner"}}))
+
+	for _, c := range []struct{ method, host, destination, want string }{
+		{"MOVE", "a", "https://a/new%20name", "200 http://a/new%20name after 2"},
+		{"COPY", "n", "https://n:443/new", "200 http://n/new after 2"},
+		{"MOVE", "a", "/new", "200 http://a/new after 2"},
+		{"MOVE", "r", "https://r/new", "200 https://r/new after 1"},
+		{"MOVE", "x", "https://x/dav/new", "200 http://inner/files/new after 2"},
+		{"MOVE", "a", "https://elsewhere/new", "502  after 1"},
+		{"DELETE", "a", "https://a/new", "502  after 1"},
+	} {
+		r := p.ask(c.method+" /dav/old", c.host, "Destination: "+c.destination)
+		equal(t, c.method+" to "+c.destination, fmt.Sprint(r.StatusCode, " ", r.body, " after ", requests.Swap(0)), c.want)
+	}
+}
+
+func TestMoveWritesToNoRestrictedPath(t *testing.T) {
+	t.Parallel()
+	p := startProxy(t, parsedTable(t, usualServices(t), toApp("a", "/"), toApp("a", "/admin", withLogin),
+		toApp("a", "/dav/(.*)", "rewrite-target: /$1"), toApp("b", "/", withPassword), toApp("b", "/drop")))
+
+	for _, c := range []struct {
+		host, path, destination string
+		want                    int
+	}{
+		{"a", "/x", "http://a/y", 200}, {"a", "/x", "http://a/admin/y", 403}, {"a", "/x", "https://other/ADMIN/y", 403},
+		{"a", "/x", "/y/../admin/y", 403}, {"a", "/x", "admin/y", 403}, {"a", "/x", "/%61dmin%2Fy", 403}, {"a", "/x", "/admin/%zz", 403},
+		{"a", "/dav/x", "/dav/admin/y", 403}, {"a", "/dav/x", "/dav/y", 200},
+		{"b", "/drop/x", "/drop/y", 200}, {"b", "/drop/x", "/y", 403}, {"b", "/x", "/drop/y", 200},
+	} {
+		for _, method := range []string{"MOVE ", "COPY "} {
+			equal(t, method+c.path+" to "+c.destination, p.ask(method+c.path, c.host, "Destination: "+c.destination, asAnn).StatusCode, c.want)
+		}
+	}
+}
