@@ -226,6 +226,8 @@ var table = map[ProblemCode]struct {
 	"proxy-resolver-lost":  {level: warning},
 	"proxy-lacks-family":   {level: warning},
 	"route-client-hidden":  {level: warning},
+	"route-unprotected":    {level: warning, shared: true},
+	"route-login-open":     {level: warning},
 
 	// Compose projects.
 	"project-refused":      {level: serious},

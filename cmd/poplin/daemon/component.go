@@ -193,6 +193,8 @@ func (n *node) newComponents() []component {
 		{run: deploys.Run, prepare: deploys.Prepare, finish: deploys.Finish, problems: deploys.Problems, describe: deploys.Describe},
 		{run: n.proxies.Run, problems: n.proxies.Problems},
 		{problems: proxies.RouteProblems},
+		{problems: proxies.BypassProblems},
+		{problems: n.proxies.OpenLoginProblems},
 		{problems: proxies.ClassProblems, costly: true},
 		{problems: proxies.HiddenClientProblems, costly: true},
 		{problems: n.proxies.RequestProblems},

@@ -3,6 +3,7 @@ package planner
 import (
 	"cmp"
 	"fmt"
+	"reflect"
 	"slices"
 	"strings"
 
@@ -60,6 +61,14 @@ func (c *comparison) compareOptions(was, now *schema.Route) {
 		c.add(topology, "%s sends %s", name, either(prefix == "", "no X-Forwarded-Prefix", "X-Forwarded-Prefix: "+prefix))
 	}
 
+	c.compareExtras(was, now)
+
+	// Clients can send a header that is no longer named.
+	if a, b := was.Options.Password, now.Options.Password; a != nil && b != nil && a.UserHeader != b.UserHeader {
+		c.add(harmfulIf(a.UserHeader != ""), "%s names the user of its password in %s instead of %s", name,
+			cmp.Or(b.UserHeader, "no header"), cmp.Or(a.UserHeader, "no header"))
+	}
+
 	a, b := was.Options.Login, now.Options.Login
 	if a == nil || b == nil {
 		return
@@ -80,8 +89,38 @@ func (c *comparison) compareOptions(was, now *schema.Route) {
 	}
 }
 
-// compareApplications finds the open sites for a backend that was only behind logins. compareRestrictions has its own hosts.
-func (c *comparison) compareApplications(before, after *schema.Config) {
+// compareExtras describes the changes of CORS and of the backend's redirects.
+func (c *comparison) compareExtras(was, now *schema.Route) {
+	name := routeText(now)
+
+	if a, b := was.Extras.CORS, now.Extras.CORS; corsText(a) != corsText(b) {
+		isNew := func(origin string) bool { return a == nil || !slices.Contains(a.Origins, origin) }
+		opens := b != nil && now.IsRestricted() && slices.ContainsFunc(b.Origins, isNew)
+		c.add(harmfulIf(opens), "%s allows requests from %s instead of %s", name, corsText(b), corsText(a))
+	} else if !reflect.DeepEqual(a, b) {
+		c.add(topology, "%s has new settings for requests from %s", name, corsText(b))
+	}
+
+	switch a, b := was.Extras.ProxyRedirect, now.Extras.ProxyRedirect; {
+	case reflect.DeepEqual(a, b):
+	case b == nil:
+		c.add(topology, "%s no longer changes the redirects of its backend", name)
+	default:
+		c.add(topology, "%s changes the redirects of its backend from %s to %s", name, schema.Printable(b.From), b.To)
+	}
+}
+
+// corsText names the origins whose scripts may use a route. cors may be nil.
+func corsText(cors *schema.RouteCORS) string {
+	if cors == nil {
+		return "no other origin"
+	}
+	return cmp.Or(strings.Join(cors.Origins, ", "), "all origins")
+}
+
+// compareApplications finds the open sites for a backend that was only behind logins, also if those routes are gone.
+// It leaves out their own hosts, and the routes whose routeText is in isReported.
+func (c *comparison) compareApplications(before, after *schema.Config, isReported map[string]bool) {
 	hosts := map[string][]string{} // of the routes with a login, by application
 	wasOpen := map[string]bool{}
 	for _, r := range before.Routes {
@@ -96,7 +135,7 @@ func (c *comparison) compareApplications(before, after *schema.Config) {
 		isOpen := r.Refusal == "" && r.Options.Location == nil && !r.Options.HasLogin()
 		known := hosts[r.Application]
 
-		if isOpen && known != nil && !wasOpen[r.Application] && !slices.Contains(known, r.Class+" "+r.Host) {
+		if isOpen && known != nil && !wasOpen[r.Application] && !slices.Contains(known, r.Class+" "+r.Host) && !isReported[routeText(r)] {
 			c.add(outage, "%s leads to %s without a login, which all its routes had so far", routeText(r), r.Application)
 		}
 	}

@@ -18,7 +18,6 @@ func (c *comparison) compareRoutes(before, after *schema.Config) {
 	first := len(c.found)
 	c.compareRestrictions(before, after)
 	c.compareProxies(before, after)
-	c.compareApplications(before, after)
 	c.comparePasswords(before, after)
 
 	earlier, later := changes.NewRouter(before.Routes), changes.NewRouter(after.Routes)
@@ -42,11 +41,30 @@ func (c *comparison) compareRoutes(before, after *schema.Config) {
 	c.found = append(c.found[:first], shorten(c.found[first:])...)
 }
 
-// compareRestrictions finds the URLs that more clients can reach.
+// compareRestrictions finds the URLs, and the paths of backends, that more clients can reach.
 func (c *comparison) compareRestrictions(before, after *schema.Config) {
 	for _, o := range changes.Openings(before, after) {
 		c.add(outage, "%s %s", routeText(&o.Requests), admissionText(o.Was, o.Now))
 	}
+
+	// A bypass is not new if its host has reached the path before, by whichever route.
+	type way struct{ class, host, application, lacks string }
+	wayOf := func(b schema.RouteBypass) way { return way{b.Route.Class, b.Route.Host, b.Route.Application, b.Lacks} }
+
+	earlier := map[way][]schema.RouteBypass{}
+	for _, b := range before.Bypasses {
+		earlier[wayOf(b)] = append(earlier[wayOf(b)], b)
+	}
+
+	bypassing := map[string]bool{}
+	for _, b := range after.Bypasses {
+		bypassing[routeText(b.Route)] = true
+		if !slices.ContainsFunc(earlier[wayOf(b)], func(old schema.RouteBypass) bool { return old.HasPath(b.Path) }) {
+			c.add(harmfulIf(!b.IsIntended), "%s%s", b, either(b.IsIntended, ", as "+schema.OpenPathsAnnotation+" intends", ""))
+		}
+	}
+
+	c.compareApplications(before, after, bypassing)
 }
 
 // shorten replaces the consequences beyond maxRouteConsequences by one that counts them.
@@ -91,6 +109,7 @@ func timeoutsText(t schema.RouteTimeouts) string {
 func (c *comparison) addRoute(r, wider *schema.Route) {
 	wasServed := wider != nil && wider.Refusal == ""
 	clients := either(r.IsRestricted(), ", for "+clientsText(r), "") + either(r.Options.RateLimit != nil, ", with "+rateText(r), "")
+	clients += either(r.Extras.CORS != nil, ", also from "+corsText(r.Extras.CORS), "")
 
 	switch {
 	case r.Refusal != "" && wasServed && wider.Host == r.Host:

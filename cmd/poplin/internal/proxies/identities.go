@@ -34,9 +34,9 @@ func (r round) addIdentities(t *ingress.Table, client []netip.Addr) {
 
 	trusted := map[application][]string{}
 	for _, route := range r.config().Routes {
-		if login := route.Options.Login; login != nil {
+		if route.Options.HasLogin() {
 			for _, a := range applicationsOf(route) {
-				trusted[a] = union(trusted[a], login.Identity)
+				trusted[a] = union(trusted[a], ingress.IdentityHeaders(route.Options))
 			}
 		}
 	}

@@ -2,6 +2,7 @@ package proxies
 
 import (
 	"fmt"
+	"strings"
 	"testing"
 )
 
@@ -21,5 +22,16 @@ func TestIdentitiesFollowTheApplication(t *testing.T) {
 
 	if got := fmt.Sprint(p.nextTable(t.Context(), own, "").Identities); got != "map[default/web:80:[X-User]]" {
 		t.Errorf("the identities are %s", got)
+	}
+}
+
+func TestPasswordsHaveIdentities(t *testing.T) {
+	const password = "nginx.ingress.kubernetes.io/auth-type: basic, nginx.ingress.kubernetes.io/auth-secret: users"
+
+	for header, want := range map[string]string{"": "map[default/web:80:[]]", ", poplin/user-header: x-user": "map[default/web:80:[X-User]]"} {
+		p, _ := prepared(t, roundOf(t, strings.Replace(documents, "poplin/source-ranges: 10.0.0.0/8", password+header, 1)))
+		if got := fmt.Sprint(p.nextTable(t.Context(), own, "").Identities); got != want {
+			t.Errorf("the identities are %s, want %s", got, want)
+		}
 	}
 }

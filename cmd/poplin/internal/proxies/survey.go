@@ -51,6 +51,7 @@ type routeRequests struct {
 	LastError     string    `json:"lastError,omitempty"`
 	LastErrorTime time.Time `json:"lastErrorTime,omitzero"`
 	Outage        string    `json:"outage,omitempty"`
+	LoginIsOpen   bool      `json:"loginIsOpen,omitempty"`
 }
 
 // Answer answers a peer that asks for the requests of this node's proxies. It returns nil for other questions.
@@ -90,6 +91,7 @@ func (p *Proxies) ownAnswer() (a surveyAnswer) {
 		closed := d.closedRoutes(netns, local)
 		for _, s := range local.report.Routes {
 			r := routeRequests{classRoute: classRoute{local.table.Class, s.RouteKey}, Requests: s.Requests, Errors: s.Errors}
+			r.LoginIsOpen = s.LoginIsOpen
 			if s.LastError.Cause != "" {
 				r.LastError, _ = d.explain(netns, s.LastError)
 				r.LastErrorTime = s.LastErrorTime
@@ -179,6 +181,8 @@ type routeSum struct {
 	// outage is that of the first of the failing nodes.
 	outage  string
 	failing []string
+
+	loginIsOpen bool
 }
 
 func (p *Proxies) sumRequests(ctx context.Context, snap rounds.Snapshot) requestSums {
@@ -216,6 +220,7 @@ func (p *Proxies) sumRequests(ctx context.Context, snap rounds.Snapshot) request
 func (s *routeSum) add(node string, r routeRequests) {
 	s.requests.Total += uint64(r.Requests)
 	s.requests.Errors += uint64(min(r.Errors, r.Requests))
+	s.loginIsOpen = s.loginIsOpen || r.LoginIsOpen
 
 	if at := notInFuture(r.LastErrorTime); r.LastError != "" && at.After(s.requests.LastErrorTime) {
 		s.requests.LastError = cut(r.LastError)
@@ -254,6 +259,9 @@ func (s requestSums) addTo(described api.Route, route *schema.Route) api.Route {
 	}
 
 	described.Requests = sum.requests
+	if sum.loginIsOpen && route.Options.Login != nil {
+		described.Login += " that admits everybody"
+	}
 	if described.Failure == "" && sum.outage != "" {
 		described.Failure = sum.outage + " (seen on " + view.JoinNames(sum.failing) + ")"
 	}
