@@ -36,20 +36,27 @@ func (b RouteBypass) String() string {
 	return fmt.Sprintf("%s reaches %s of %s without %s of %s", name(b.Route), Printable(b.Path), b.Route.Application, b.Lacks, name(b.Guard))
 }
 
-// HasPath reports whether the path of the bypass includes that of another one.
+// HasPath reports whether the path of the bypass includes that of another one, apart from case and a final slash.
 func (b RouteBypass) HasPath(path string) bool {
-	start, isPrefix := strings.CutSuffix(b.Path, "*")
-	return path == b.Path || (isPrefix && strings.HasPrefix(path, start))
+	start, isPrefix := strings.CutSuffix(strings.ToLower(b.Path), "*")
+	return strings.EqualFold(path, b.Path) || (isPrefix && strings.HasPrefix(strings.ToLower(path)+"/", start))
 }
 
 // Remedy says how to close the bypass, or how to declare it.
 func (b RouteBypass) Remedy() string {
+	if b.Guard.Refusal != "" {
+		return fmt.Sprintf("first correct Ingress %s, which is not served", b.Guard.Document)
+	}
 	if b.IsNearMiss && b.Guard.Match == MatchPrefix {
 		return fmt.Sprintf(`ImplementationSpecific matches whole segments, unlike in ingress-nginx; in Ingress %s, add the annotation `+
 			`nginx.ingress.kubernetes.io/use-regex: "true" to cover these paths, or write pathType: Prefix`, b.Guard.Document)
 	}
 
 	fixed, _, _ := strings.Cut(b.Path, "*")
+	if before, _, hasComma := strings.Cut(fixed, ","); hasComma {
+		fixed = before[:strings.LastIndexByte(before, '/')+1] // the annotation is a list
+	}
+
 	paths := append(slices.Clone(b.Route.OpenPaths), cmp.Or(strings.TrimSuffix(fixed, "/"), "/"))
 	intent := fmt.Sprintf("if that is intended, give Ingress %s the annotation %s: %q",
 		b.Route.Document, OpenPathsAnnotation, strings.Join(paths, ", "))

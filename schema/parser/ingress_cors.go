@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/poplin-net/poplin/schema"
+	"github.com/poplin-net/poplin/schema/internal/suggest"
 )
 
 // The defaults of ingress-nginx.
@@ -43,6 +44,12 @@ func (c *conversion) readCORS(list *nginxAnnotations, out *routeOptions) {
 	} {
 		a, found := list.take(option.name)
 		err := option.read(cmp.Or(a.value, option.fallback))
+
+		// The default must not stand in for a misspelled annotation.
+		isTypo := func(a annotation) bool { return suggest.EditDistance(abbreviate(a.key), nginxPrefix+option.name) <= 2 }
+		if i := slices.IndexFunc(*list, isTypo); i >= 0 && !found {
+			err = fmt.Errorf("is misspelled as %s; correct that name", (*list)[i].key)
+		}
 
 		if found && enable.key == "" {
 			out.ignore(a, `it needs enable-cors: "true"`)

@@ -8,6 +8,7 @@ import (
 	"sync"
 
 	"github.com/poplin-net/poplin/schema"
+	"github.com/poplin-net/poplin/schema/internal/formats"
 	"github.com/poplin-net/poplin/schema/internal/suggest"
 )
 
@@ -39,12 +40,16 @@ var (
 		enable-(access-log|rewrite-log|opentracing|opentelemetry) preserve-trailing-slash use-port-in-redirects
 		relative-redirects disable-proxy-intercept-errors connection-proxy-header (opentelemetry|opentracing)-[a-z-]+ priority
 		modsecurity-transaction-id router\.observability\.[a-z]+ preserve-host pass-host-header check(-http|-interval)?
+		disable-access-log forwarded-for target-type success-codes group\.(name|order) target-group-attributes
 		backends forwarding-rule target-proxy url-map https-forwarding-rule https-target-proxy`)
-	timeoutName = anyOf(`^%s$`, `(proxy-)?(connect|read|send|response|request|idle|keepalive|client-body)-timeout timeout-[a-z-]+`)
+	timeoutName = anyOf(`^%s$`, `(proxy-)?(connect|read|send|response|request|idle|keepalive|client-body|client-header)-timeout
+		timeout(-[a-z-]+)?`)
 	// comfortName is for features whose absence users notice, but that let no further request through.
 	comfortName = anyOf(`^%s$`, `affinity(-mode|-canary-behavior)? session-cookie-[a-z-]+ service\.sticky\.[a-z.]+ cookie-persistence
 		load-balance lb-method balance-algorithm upstream-hash-by[a-z-]* enable-cors cors-[a-z-]+ hsts[a-z-]* server-alias
 		custom-http-errors default-backend proxy-cookie-(domain|path) proxy-redirect-(from|to)
+		proxy-ssl-(server-name|name|protocols|ciphers) ssl-protocols secure-backends enable-real-ip proxy-(pass|hide)-headers
+		redirect-(to-https|entry-point|permanent) listen-ports certificate-arn ssl-policy
 		custom-headers ssl-ciphers ssl-prefer-server-ciphers mirror-[a-z-]+ managed-certificates ingress\.global-static-ip-name
 		router\.priority router\.tls\.certresolver router\.tls\.domains\.[a-z0-9.]+ ssl-redirect-code healthcheck-[a-z-]+`)
 	// nginxOnlyName is for the features among those that Poplin has with the prefix of ingress-nginx.
@@ -54,7 +59,8 @@ var (
 	limitName = anyOf(`^%s$`, `limit-(connections|rate|rate-after)`)
 	// switchName is for features that the value false or off turns off.
 	switchName = anyOf(`^%s$`, `use-regex canary ssl-passthrough enable-cors enable-modsecurity enable-owasp-core-rules
-		auth-tls-verify-client proxy-ssl-verify from-to-www-redirect hsts enable-global-auth`)
+		auth-tls-verify-client proxy-ssl-verify from-to-www-redirect hsts enable-global-auth
+		auth-tls-pass-certificate-to-upstream strip-path`)
 
 	// optionName is for the annotations that Poplin follows only with the prefix of ingress-nginx.
 	optionName = anyOf(`^%s$`, `auth-(url|signin|response-headers|type|secret|realm) limit-rp[sm] rewrite-target use-regex upstream-vhost
@@ -89,7 +95,10 @@ func (c *conversion) judgeAnnotation(a annotation, out *routeOptions) {
 	case toolPrefix().MatchString(prefix) || key == "kubernetes.io/tls-acme":
 	case (switchName().MatchString(name) && a.isOff()) || (limitName().MatchString(name) && value == "0"):
 	case entryPointName().MatchString(name) && out.useEntryPoints(a):
-	case tuningName().MatchString(name) || name == "scheme" && value == "internet-facing":
+	case tuningName().MatchString(name) || slices.Contains([]string{"scheme=internet-facing", "termination=edge",
+		"router.pathmatcher=pathprefix"}, name+"="+value):
+	case programName().MatchString(name) && value == "" && isOfController:
+		out.ignore(a, "it is empty")
 	case optionName().MatchString(key) && restriction != "":
 		c.lack(a, out, "lacks its prefix; write "+nginxPrefix+key)
 	case optionName().MatchString(key):
@@ -119,7 +128,7 @@ func (c *conversion) judgeAnnotation(a annotation, out *routeOptions) {
 		out.isCanary = true
 		c.refuse(a.at(), "the annotation %s splits requests between Ingresses, which Poplin does not do; "+
 			"put the pods into one Service, and give them a poplin/weight", a.key)
-	case prefix+"/" == nginxPrefix && !mayRestrictInNginx(name):
+	case prefix+"/" == nginxPrefix && !mayRestrictInNginx(name, value):
 		out.ignore(a, "Poplin does not know it, and serves the routes without it")
 	default:
 		c.lack(a, out, "is unknown, and may restrict access; remove it if the routes are safe without it")
@@ -129,17 +138,20 @@ func (c *conversion) judgeAnnotation(a annotation, out *routeOptions) {
 // suspiciousName is for the remaining annotations of ingress-nginx and its forks that may keep clients out, or verify a backend.
 var suspiciousName = anyOf(`%s`, `allow deny block ban forbid permit restrict reject access acl rule policy filter limit only protect
 	secur secret token key cert verif ssl tls passthrough geo countr client source range ips?(-|$) user pass match guard captcha
-	fastcgi maintenance disable`)
+	fastcgi maintenance disable auth list trust network sign credential require basic group role session`)
 
 // mayRestrictInNginx judges a name with the prefix of ingress-nginx that no other rule knows. Unlike with other controllers, all
 // its restrictions are known, so most such names restrict nothing. But a misspelled restriction must not open a site.
-func mayRestrictInNginx(name string) bool {
+func mayRestrictInNginx(name, value string) bool {
 	restrictions := []string{
 		"auth-url", "auth-type", "auth-secret", "auth-signin", "auth-realm", "auth-snippet", "auth-tls-secret", "auth-response-headers",
 		"limit-rps", "limit-rpm", "server-snippet", "configuration-snippet", "satisfy", "use-regex", "rewrite-target", "canary",
-		"permanent-redirect", "temporal-redirect", "upstream-vhost", "backend-protocol", "proxy-body-size",
+		"permanent-redirect", "temporal-redirect", "upstream-vhost", "backend-protocol", "proxy-body-size", "whitelist", "blacklist",
 	}
-	return strings.Contains(name, "auth") || suspiciousName().MatchString(name) || suggest.Nearest(abbreviate(name), restrictions) != ""
+	isAddress := func(item string) bool { return formats.IsBlock(item) || formats.IsIP(item) }
+
+	return slices.ContainsFunc(listItems(value), isAddress) ||
+		suspiciousName().MatchString(name) || suggest.Nearest(abbreviate(name), restrictions) != ""
 }
 
 // backendPrefix is for the controllers that also read annotations of the Services behind an Ingress.

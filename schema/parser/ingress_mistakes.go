@@ -41,12 +41,13 @@ func (c *conversion) excuseUnquoted() (excused []conform.Finding) {
 			return false
 		}
 
-		a := annotation{parts[2], c.root.At(annotationsAt).String(parts[2])}
+		a := annotationOf(c.root.At(annotationsAt), parts[2])
 		prefix, name, _ := strings.Cut(strings.ToLower(a.key), "/")
 		isHarmless := toolPrefix().MatchString(prefix) && !c.hasStrayRestriction(c.root.At(x.At))
 
+		// The text of any other value is judged like one in quotes.
 		if a.value != "" && prefix != ownGroup {
-			decidesRequests := decidesAccess(a.key) || rewriteName().MatchString(name)
+			decidesRequests := optionName().MatchString(name) && (decidesAccess(a.key) || rewriteName().MatchString(name))
 			isHarmless = isHarmless || !decidesRequests || a.isOff()
 		}
 		if isHarmless {

@@ -66,10 +66,24 @@ func (o *routeOptions) ignore(a annotation, reason string) {
 	o.ignored = append(o.ignored, conform.Finding{At: a.at(), Message: fmt.Sprintf("the annotation %s has no effect: %s", a.key, reason)})
 }
 
-// annotation is an annotation of an Ingress. The value is "" unless it is a scalar.
+// annotation is an annotation of an Ingress. The value is "" unless it is a scalar, or the list of a listAnnotation.
 type annotation struct{ key, value string }
 
 func (a annotation) at() syntax.Pointer { return annotationsAt.Field(a.key) }
+
+// listAnnotation matches the annotations that restrict nothing, and that authors may write as a list of YAML.
+var listAnnotation = anyOf(`^%s$`, regexp.QuoteMeta(schema.OpenPathsAnnotation)+" "+regexp.QuoteMeta(nginxPrefix)+`cors-[a-z-]+`)
+
+// annotationOf returns an entry of metadata.annotations.
+func annotationOf(annotations *syntax.Node, key string) annotation {
+	value := annotations.String(key)
+	if n := annotations.Get(key); n != nil && n.Kind == syntax.Sequence && listAnnotation().MatchString(key) {
+		for _, item := range n.Items {
+			value += item.Text + ","
+		}
+	}
+	return annotation{key, strings.TrimSpace(value)}
+}
 
 // isOff reports whether the value switches a feature off.
 func (a annotation) isOff() bool {
@@ -99,7 +113,7 @@ func (c *conversion) routeOptions() routeOptions {
 	var list nginxAnnotations
 	if n := c.root.Get("metadata").Get("annotations"); n != nil {
 		for _, key := range n.Keys {
-			list = append(list, annotation{key.Text, strings.TrimSpace(n.String(key.Text))})
+			list = append(list, annotationOf(n, key.Text))
 		}
 	}
 	slices.SortFunc(list, func(a, b annotation) int { return cmp.Compare(a.key, b.key) })
@@ -243,9 +257,9 @@ func (c *conversion) clientRanges(a annotation, out *routeOptions) []netip.Prefi
 	return schema.Outermost(ranges)
 }
 
-var sizeWithUnit = regexp.MustCompile(`^([0-9]{1,18})([kmg]?)$`)
+var sizeWithUnit = regexp.MustCompile(`^([0-9]{1,18})(?:([kmg])i?b?)?$`)
 
-// bodySize reads a size in the form of nginx.
+// bodySize reads a size in the form of nginx. It takes 8Mi and 8MB for 8m.
 func (c *conversion) bodySize(a annotation) int64 {
 	match := sizeWithUnit.FindStringSubmatch(strings.ToLower(a.value))
 	if match == nil {

@@ -19,8 +19,13 @@ const (
 // readOpenPaths reads the paths that an Ingress serves on purpose without the restrictions of other routes.
 func (o *routeOptions) readOpenPaths(a annotation) {
 	paths := listItems(a.value)
-	isInvalid := func(path string) bool { return path[0] != '/' || strings.Contains(path, "*") || len(path) > maxPath }
+	for i := range paths {
+		paths[i] = strings.TrimSuffix(paths[i], "*") // as warnings show them
+	}
 
+	isInvalid := func(path string) bool {
+		return !strings.HasPrefix(path, "/") || strings.Contains(path, "*") || len(path) > maxPath
+	}
 	if len(paths) == 0 || len(paths) > maxOpenPaths || slices.ContainsFunc(paths, isInvalid) {
 		o.ignore(a, fmt.Sprintf(`write up to %d prefixes of the backend's paths, such as "/api, /hooks", or "/" for all`, maxOpenPaths))
 		return

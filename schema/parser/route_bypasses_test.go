@@ -62,6 +62,19 @@ func TestBypasses(t *testing.T) {
 		"a rewrite into a site":     {[]string{whole, "b.test Prefix /x/(.*) app " + rewrite + "/files/$1"}, "/files/* the password"},
 		"a protected rewrite":       {[]string{"a.test Prefix /p/(.*) app " + password + ", " + rewrite + "/admin/$1", www}, "/admin/* the password"},
 
+		"a class of characters": {[]string{"a.test Prefix /api/v[0-9]+/admin app " + password + ", " + regex, "b.test Prefix /api/v2 app"},
+			"/api/v2/admin* the password"},
+		"two of its characters are intended": {[]string{"a.test Prefix /v[0-9]/admin app " + password + ", " + regex,
+			www + " web.poplin/open-paths: '/v0/admin, /v9/admin'"}, "/v* the password"},
+		"all alternatives": {[]string{"a.test Prefix /(admin|root) app " + password + ", " + regex, www},
+			"/admin* the password, /root* the password"},
+		"a restricted redirect": {[]string{site, "old.test Prefix / app " + password + ", " + nginx + "permanent-redirect: https://a.test/"}, ""},
+		"a login that asks for a group": {[]string{www + " " + login,
+			"a.test Prefix /admin app " + login + ", " + nginx + "auth-snippet: proxy_set_header X-Group admins;"},
+			"/admin/* the login, /admin/* the login"},
+		"ranges beside a whole family":     {[]string{site + " poplin/source-ranges: '10.0.0.0/8, ::/0'", www}, "/* the source ranges"},
+		"a private name for a public site": {[]string{site, admin, "lan.test Prefix / app web.poplin/open-paths: /*, " + privateRange}, ""},
+
 		"ranges":         {[]string{site + " " + privateRange, www}, "/* the source ranges"},
 		"smaller ranges": {[]string{site + " " + privateRange, www + " poplin/source-ranges: 10.1.0.0/16"}, "/* the source ranges"},
 		"denied ranges":  {[]string{site + " " + nginx + "denylist-source-range: 192.0.2.1", www}, "/* the denied ranges"},
@@ -104,16 +117,19 @@ func TestBypasses(t *testing.T) {
 }
 
 func TestManyProtectedSitesOfOneBackend(t *testing.T) {
-	var alike, different []string
-	for i := range 700 {
+	var alike, apart, costly []string
+	for i := range 500 {
 		host := fmt.Sprintf("h%d.test Prefix ", i)
+		own := fmt.Sprint(password, i)
+
 		alike = append(alike, host+"/ app", host+"/admin app "+password)
-		different = append(different, fmt.Sprintf("%s/p%d app %s", host, i, password))
+		apart = append(apart, fmt.Sprintf("%s/p%d app %s", host, i, own))
+		costly = append(costly, fmt.Sprintf(`%s/(a|b)/v[0-9]+/p%d/ app %s, %suse-regex: "true"`, host, i, own, nginx))
 	}
 
-	for want, routes := range map[bool][]string{false: alike, true: different} {
+	for i, routes := range [][]string{alike, apart, costly} {
 		config, diagnostics := newParser(t).Parse(filesOf(bypassTree(routes...)))
-		if isCut := strings.Contains(fmt.Sprint(diagnostics), "not all were checked"); isCut != want || len(config.Bypasses) > 0 {
+		if isCut := strings.Contains(fmt.Sprint(diagnostics), "not all were checked"); isCut != (i == 2) || len(config.Bypasses) > 0 {
 			t.Errorf("%s: %d bypasses, and %.300v", routes[0], len(config.Bypasses), diagnostics)
 		}
 	}

@@ -1,6 +1,7 @@
 package router
 
 import (
+	"maps"
 	"net/netip"
 	"slices"
 	"strings"
@@ -11,7 +12,8 @@ import (
 // The limit keeps a search to a few seconds of work. Its unit is one comparison of the restrictions of two routes.
 const (
 	maxSearchCost = 20_000_000
-	costOfPaths   = 100 // of comparing the paths of two routes
+	costOfPath    = 50  // of trying an example of one route on another
+	costOfPattern = 500 // the same with a regular expression
 )
 
 // Bypasses finds the routes that reach a path of a backend without a restriction that another route puts on that path.
@@ -32,10 +34,10 @@ func Bypasses(routes []*schema.Route, twins map[string][]string) (found []schema
 
 		for _, application := range s.applicationsOf(r) {
 			for _, key := range s.guards[application] {
-				if s.cost += costOfPaths; s.cost > maxSearchCost {
+				found = append(found, s.compare(r, s.groups[key])...)
+				if s.cost++; s.cost > maxSearchCost {
 					return found, false
 				}
-				found = append(found, s.compare(r, s.groups[key])...)
 			}
 		}
 	}
@@ -84,7 +86,7 @@ func newSearch(routes []*schema.Route, twins map[string][]string) *search {
 		site := classHost{listed.Class, listed.Host}
 		s.sites[site] = append(s.sites[site], r)
 
-		if r.strictness > admitsAll {
+		if r.strictness > admitsAll && listed.Options.Location == nil {
 			s.addGuard(r)
 			if missed := r.nearMisses(); missed != nil {
 				s.addGuard(missed)
@@ -109,97 +111,65 @@ func (s *search) applicationsOf(r *Route) []string {
 	return append([]string{r.listed.Application}, s.twins[r.listed.Application]...)
 }
 
-// compare returns at most one bypass of a route around a group of guards. One that is intended comes last.
+// compare returns the bypasses of a route around a group of guards, one for each distinct path.
 func (s *search) compare(r *Route, guards []*Route) (found []schema.RouteBypass) {
-	if len(guards) == 1 && guards[0].listed == r.listed {
+	isStricter := func(guard *Route) bool {
+		s.cost++
+		return guard.missingFrom([]*Route{r}) != ""
+	}
+	if !r.image.mayHave(guards[0].image.start) || !slices.ContainsFunc(guards, isStricter) {
 		return nil
 	}
 
+	cost := max(r.costOfExample(), guards[0].costOfExample())
+	s.cost += cost * (len(r.image.examples) + len(guards[0].image.examples))
+
 	for _, target := range r.commonTargets(guards[0]) {
-		passed := s.follow(r, target)
-		if passed == nil {
+		s.cost += cost
+		path := strings.ReplaceAll(target, anything, "*")
+		if s.cost > maxSearchCost || slices.ContainsFunc(found, func(b schema.RouteBypass) bool { return b.HasPath(path) }) {
 			continue
 		}
 
-		for _, guard := range guards {
-			s.cost++
-			lacks := guard.missingFrom(passed)
-			if lacks == "" || s.isOpenedAtHost(guard, target) {
-				continue
-			}
-
-			b := newBypass(r, guard, target, lacks)
-			if !b.IsIntended {
-				return []schema.RouteBypass{b}
-			}
-			if found == nil {
-				found = append(found, b)
-			}
+		if b := s.bypassAt(r, guards, target); b.Guard != nil {
+			found = append(found, b)
 		}
 	}
 	return found
 }
 
-func newBypass(r, guard *Route, target, lacks string) schema.RouteBypass {
-	path := strings.ReplaceAll(strings.ReplaceAll(target, anything+anything, anything), anything, "*")
-	b := schema.RouteBypass{Route: r.listed, Guard: guard.listed, Path: path, Lacks: lacks, IsNearMiss: guard.isNearMiss}
-
-	// If a private network may skip the login on purpose, the route with the login does not need the ranges of that network.
-	isAlternative := b.Route.Options.HasLogin() && !b.Guard.Options.HasLogin() && b.Guard.IsOpenOnPurpose(path)
-	b.IsIntended = isAlternative || b.Route.IsOpenOnPurpose(path)
-	return b
+func (r *Route) costOfExample() int {
+	if r.pattern == nil && r.rewrite == nil {
+		return costOfPath
+	}
+	return costOfPattern
 }
 
-// nearMisses returns a guard for the paths that the author of a restricted route may expect of its pathType, or nil.
-func (r *Route) nearMisses() *Route {
-	path := r.listed.Path
-	missed := pathSet{start: r.prefix()}
+// bypassAt returns a bypass at one path of the backend, if possible one that is not intended, or else the zero value.
+func (s *search) bypassAt(r *Route, guards []*Route, target string) (found schema.RouteBypass) {
+	passed := s.follow(r, target)
+	if passed == nil {
+		return found
+	}
+	path := r.describeTarget(guards[0], target)
 
-	switch {
-	case r.rewrite != nil || path == "/":
-		return nil
-	case r.listed.Match == schema.MatchExact:
-		other := r.prefix()
-		if other == path {
-			other += "/"
+	for _, guard := range guards {
+		s.cost++
+		lacks := guard.missingFrom(passed)
+		if lacks == "" || s.isOpenedAtHost(guard, target) {
+			continue
 		}
-		missed.examples = []string{other}
-		missed.test = func(p string) bool { return p == other }
-	case r.listed.IsLoosePrefix:
-		missed.examples = []string{path + anything}
-		missed.test = func(p string) bool { return strings.HasPrefix(p, path) && !r.Matches(p) }
-	default:
-		return nil
-	}
 
-	return &Route{listed: r.listed, strictness: r.strictness, paths: missed, image: missed, isNearMiss: true}
-}
+		// A private network that may skip restrictions is a further way in, so the other routes do not need its ranges.
+		isFurtherWay := !guard.listed.Options.HasLogin() && guard.listed.IsOpenOnPurpose(path)
 
-// commonTargets returns examples of the backend's paths to which both routes lead, the most typical first.
-func (r *Route) commonTargets(guard *Route) (targets []string) {
-	all := slices.Concat(guard.image.examples, r.image.examples)
-	for _, path := range r.candidates(guard.image.examples) {
-		all = append(all, r.Target(path))
-	}
-	for _, path := range guard.candidates(r.image.examples) {
-		all = append(all, guard.Target(path))
-	}
-
-	// Another route may take the typical paths, and leave the ends or other spellings.
-	for _, example := range slices.Concat(guard.image.examples, r.image.examples) {
-		start := strings.TrimRight(example, anything)
-		all = append(all, strings.TrimSuffix(start, "/"), start)
-	}
-	for _, example := range guard.image.examples {
-		all = append(all, strings.ToUpper(example))
-	}
-
-	for _, target := range all {
-		if strings.HasPrefix(target, "/") && guard.image.has(target) && r.image.has(target) && !slices.Contains(targets, target) {
-			targets = append(targets, target)
+		found = schema.RouteBypass{Route: r.listed, Guard: guard.listed, Path: path, Lacks: lacks, IsNearMiss: guard.isNearMiss}
+		found.IsIntended = isFurtherWay || r.listed.IsOpenOnPurpose(path)
+		if !found.IsIntended {
+			break
 		}
 	}
-	return targets
+	return found
 }
 
 // follow returns the routes whose restrictions a request passes on its way through r to a path of the backend, with r first.
@@ -218,6 +188,10 @@ func (s *search) follow(r *Route, target string) []*Route {
 			continue
 		}
 
+		if r.rewrite != nil {
+			s.cost += len(table.applications[r.listed.Application].partial) // Guards tries each
+		}
+
 		passed := []*Route{r}
 		if guardsOf := table.Guards(r, host, path); guardsOf != nil {
 			passed = append(passed, guardsOf(target)...)
@@ -227,22 +201,6 @@ func (s *search) follow(r *Route, target string) []*Route {
 		}
 	}
 	return nil
-}
-
-// sources returns paths that the route turns into a target. If it finds none for a target in the image, typical paths stand in.
-func (r *Route) sources(target string) []string {
-	if !r.image.has(target) {
-		return nil
-	}
-	if r.rewrite == nil {
-		return []string{target}
-	}
-
-	paths := slices.DeleteFunc(r.candidates([]string{target}), func(path string) bool { return r.Target(path) != target })
-	if len(paths) == 0 {
-		return r.paths.examples
-	}
-	return paths
 }
 
 // isOpenedAtHost reports whether a narrower route of the guard's host takes a path out of its protection, as /api does beside /.
@@ -268,6 +226,7 @@ func (r *Route) missingFrom(passed []*Route) string {
 	guard, own := r.listed, passed[0].listed
 	password, login := guard.Options.Password, guard.Options.Login
 
+	isPart := func(p netip.Prefix) bool { return p.Bits() > 0 }
 	keepsOthersOut := func(p *Route) bool { return len(p.listed.Allow) > 0 && allWithin(p.listed.Allow, guard.Allow) }
 	keepsDeniedOut := func(p *Route) bool {
 		overlaps := func(denied netip.Prefix) bool { return slices.ContainsFunc(p.listed.Allow, denied.Overlaps) }
@@ -284,7 +243,7 @@ func (r *Route) missingFrom(passed []*Route) string {
 		return "the password"
 	case login != nil && !hasAnyLogin && !asksSameServer(login, own.Options.Login):
 		return "the login"
-	case admitsFew(guard) && !slices.ContainsFunc(passed, keepsOthersOut):
+	case slices.ContainsFunc(guard.Allow, isPart) && !slices.ContainsFunc(passed, keepsOthersOut):
 		return "the source ranges"
 	case !slices.ContainsFunc(passed, keepsDeniedOut):
 		return "the denied ranges"
@@ -294,7 +253,7 @@ func (r *Route) missingFrom(passed []*Route) string {
 
 // asksSameServer leaves out the host of the URL, since each site may have its own name for one server. other may be nil.
 func asksSameServer(login, other *schema.RouteLogin) bool {
-	return other != nil && login.Server == other.Server && login.Target == other.Target
+	return other != nil && login.Server == other.Server && login.Target == other.Target && maps.Equal(login.Headers, other.Headers)
 }
 
 // allWithin reports whether each of the inner ranges is a part of one of the outer ones.
