@@ -57,6 +57,11 @@ func (r *Route) Compile() (*router.Route, error) {
 	return router.Compile(listed)
 }
 
+// IsRestricted reports whether the route is not meant for all clients.
+func (r *Route) IsRestricted() bool {
+	return r.Guarded || len(r.Allow)+len(r.Deny) > 0 || r.Options.HasLogin()
+}
+
 // IsImplied reports whether the route is a redirect that an annotation has added to a site.
 func (r *Route) IsImplied() bool { return r.Options.Location != nil && r.Options.Location.IsImplied }
 

@@ -15,11 +15,12 @@ func (x *exchange) allowedOrigin() string {
 		return ""
 	}
 
+	if x.isGuarded && !x.route.IsRestricted() {
+		return "" // the route is open, but this path is not
+	}
+
 	origins := x.route.Extras.CORS.Origins
 	if len(origins) == 0 {
-		if x.isGuarded {
-			return "" // the route is open, but this path is not
-		}
 		return "*"
 	}
 

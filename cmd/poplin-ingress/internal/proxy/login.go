@@ -47,7 +47,7 @@ func (x *exchange) passesLogin() bool {
 	case status/100 == 3:
 		x.redirect(x.verdict.header.Get("Location"), status)
 	default:
-		x.Header()["WWW-Authenticate"] = x.verdict.header.Values("WWW-Authenticate")
+		x.Header()["WWW-Authenticate"] = x.challenges()
 		x.answer(status)
 	}
 	return false
@@ -60,10 +60,23 @@ func (x *exchange) canSignIn() bool {
 	if r.Method != http.MethodGet && r.Method != http.MethodHead && r.Method != http.MethodPost {
 		return false
 	}
+	if strings.HasPrefix(r.UserAgent(), "git/") {
+		return false // nothing else sets its first request apart from that of curl
+	}
 
 	isBasic := func(challenge string) bool { return strings.HasPrefix(strings.ToLower(challenge), "basic") }
 	usesPassword := r.Header["Authorization"] != nil || slices.ContainsFunc(x.verdict.header.Values("WWW-Authenticate"), isBasic)
 	return !usesPassword || strings.Contains(r.Header.Get("Accept"), "text/html")
+}
+
+// challenges returns WWW-Authenticate for a refused client. Servers such as oauth2-proxy take a password, but do not ask for it.
+// Browsers get no such challenge, because they would show a dialog.
+func (x *exchange) challenges() []string {
+	challenges := x.verdict.header.Values("WWW-Authenticate")
+	if challenges == nil && x.verdict.status == http.StatusUnauthorized && !strings.HasPrefix(x.request.UserAgent(), "Mozilla/") {
+		return []string{`Basic realm="` + x.host + `"`}
+	}
+	return challenges
 }
 
 // addLoginCookies gives the client the cookies of the login server, which may have renewed a session.

@@ -19,6 +19,7 @@ type openLogin struct {
 	isKnown    bool // the server has answered the last check
 	isDue      bool
 	isChecking bool
+	changes    int // of the login; a check is void if there was one while it ran
 }
 
 // noteLoginServer has a route's login checked if it or its endpoints differ from those in the old state.
@@ -31,8 +32,9 @@ func (s *state) noteLoginServer(r *route, old *state) {
 	defer r.health.mu.Unlock()
 
 	check := &r.health.openLogin
-	check.isOpen = check.isOpen && isSame
-	check.isKnown = check.isKnown && isSame
+	if !isSame {
+		*check = openLogin{isChecking: check.isChecking, changes: check.changes + 1}
+	}
 	if login != nil {
 		server := ingress.BackendName(login.Server)
 		check.isDue = check.isDue || !isSame || !slices.Equal(s.table.Backends[server], old.table.Backends[server])
@@ -73,6 +75,10 @@ func (h *health) beginLoginCheck(wasChecking bool) bool {
 // checkLogin finds out whether the login server admits everybody. Its pauses limit how often visitors can cause that.
 func (e *examination) checkLogin(ctx context.Context) {
 	for {
+		e.health.mu.Lock()
+		changes := e.health.openLogin.changes
+		e.health.mu.Unlock()
+
 		e.proxy.probing <- struct{}{}
 		v := e.askAsAnonymous(ctx, false)
 		if v.status/100 == 2 {
@@ -82,8 +88,8 @@ func (e *examination) checkLogin(ctx context.Context) {
 
 		e.health.mu.Lock()
 		check := &e.health.openLogin
-		check.isKnown = v.status != 0
-		if isOpen := v.status/100 == 2; v.status != 0 && isOpen != check.isOpen {
+		check.isKnown = v.status != 0 && changes == check.changes
+		if isOpen := v.status/100 == 2; check.isKnown && isOpen != check.isOpen {
 			check.isOpen = isOpen
 			e.changed()
 		}
@@ -101,4 +107,9 @@ func (r *route) exampleHost() string {
 		return probeName + ".invalid"
 	}
 	return strings.Replace(r.Host, "*", probeName, 1)
+}
+
+// examplePath returns a typical path of the route, with a text in its open parts.
+func (r *route) examplePath(text string) string {
+	return strings.ReplaceAll(r.paths.Examples()[0], "\x02", text) // that byte stands for any text
 }

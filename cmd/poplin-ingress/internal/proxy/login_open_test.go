@@ -27,8 +27,15 @@ func TestLoginThatAdmitsEverybody(t *testing.T) {
 		}
 	})
 
+	services["admins"] = startEndpoint(t, func(w http.ResponseWriter, r *http.Request) {
+		if r.Header.Get("X-Forwarded-Uri") == "/admin" {
+			checkSession(w, r)
+		}
+	})
+
 	p := startProxy(t, parsedTable(t, services, toApp("a", "/", "auth-url: http://changing/"), toApp("b", "/", "auth-url: http://choosy/"),
-		toApp("*.c", "/", "auth-url: http://app/"), toApp("d", "/", withLogin)), func(p *Proxy) {
+		toApp("*.c", "/", "auth-url: http://app/"), toApp("d", "/", withLogin),
+		toApp("e", "/(admin|metrics)", "auth-url: http://admins/", "use-regex: true")), func(p *Proxy) {
 		p.limits.pause = 5 * time.Millisecond
 		p.limits.calm = 5 * time.Millisecond
 	})

@@ -5,7 +5,6 @@ import (
 	"context"
 	"net/http"
 	"net/url"
-	"path"
 	"time"
 
 	"github.com/poplin-net/poplin/cmd/internal/ingress"
@@ -87,8 +86,10 @@ func (e *examination) askAsAnonymous(ctx context.Context, isBelow bool) verdict 
 	}
 
 	target := r.root()
-	if isBelow && r.Match != ingress.Exact {
-		target = path.Join(target, probeName)
+	if isBelow {
+		target = r.examplePath(probeName)
+	} else if !r.paths.Matches(target) {
+		target = r.examplePath("")
 	}
 
 	request := &http.Request{Method: http.MethodGet, URL: &url.URL{Path: target}, Header: http.Header{"User-Agent": {probeName}}}

@@ -187,14 +187,17 @@ func TestOnlyBrowsersAreSentToTheSignInPage(t *testing.T) {
 		w.Header().Set("WWW-Authenticate", `Basic realm="x"`)
 		w.WriteHeader(http.StatusUnauthorized)
 	})
+	services["silent"] = startEndpoint(t, func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusUnauthorized) })
 
 	const signIn = "auth-signin: https://login.test/"
-	p := startProxy(t, parsedTable(t, services, toApp("a", "/", withLogin, signIn), toApp("b", "/", "auth-url: http://basic/", signIn)))
+	p := startProxy(t, parsedTable(t, services, toApp("a", "/", withLogin, signIn), toApp("b", "/", "auth-url: http://basic/", signIn),
+		toApp("c", "/", "auth-url: http://silent/", signIn)))
 
 	for _, c := range []struct{ method, host, header, want string }{
 		{"GET", "a", "Accept: */*", "302 "}, {"POST", "a", "Accept: text/html", "302 "}, {"GET", "b", "Accept: text/html,*/*", "302 "},
 		{"PUT", "a", "Accept: */*", "401 Bearer"}, {"PROPFIND", "a", "Depth: 1", "401 Bearer"},
 		{"GET", "a", "Authorization: Bearer old", "401 Bearer"}, {"GET", "b", "Accept: */*", `401 Basic realm="x"`},
+		{"GET", "c", "User-Agent: git/2.39.5", `401 Basic realm="c"`}, {"PUT", "c", "User-Agent: Mozilla/5.0", "401 "},
 	} {
 		r := p.ask(c.method+" /", c.host, c.header)
 		equal(t, fmt.Sprint(c), fmt.Sprint(r.StatusCode, " ", r.Header.Get("WWW-Authenticate")), c.want)

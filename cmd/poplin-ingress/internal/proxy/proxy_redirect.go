@@ -65,13 +65,13 @@ func (x *exchange) replaceRedirect(location string) string {
 // keepHTTPS corrects a URL of the same site from an endpoint that does not know of TLS. The proxy would redirect the client
 // back to HTTPS, but only after it has sent its password in the clear.
 func (x *exchange) keepHTTPS(location string) string {
-	rest, isPlain := strings.CutPrefix(location, "http://"+x.request.Host+"/")
+	rest, isPlain := strings.CutPrefix(location, "http://")
 	if !isPlain || !x.origin.secure {
 		return location
 	}
 
 	target, err := url.Parse(location)
-	if err != nil {
+	if err != nil || !strings.EqualFold(strings.TrimSuffix(target.Host, ":80"), x.request.Host) || target.User != nil {
 		return location
 	}
 
@@ -79,5 +79,5 @@ func (x *exchange) keepHTTPS(location string) string {
 	if next := x.state.routes.find(x.host, path.decoded); next == nil || !next.Redirect {
 		return location
 	}
-	return "https://" + x.request.Host + "/" + rest
+	return "https://" + x.request.Host + strings.TrimPrefix(rest, target.Host)
 }

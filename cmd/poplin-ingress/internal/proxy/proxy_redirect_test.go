@@ -33,6 +33,8 @@ func TestRedirectsOfBackends(t *testing.T) {
 		{"pattern", "/b", "/b"},
 		{"mistake", "/b", "/b"},
 		{"tls", "http://tls/docs/", "https://tls/docs/"},
+		{"tls", "http://tls", "https://tls"},
+		{"tls", "http://tls:80/?a", "https://tls/?a"},
 		{"tls", "http://tls/plain/", "http://tls/plain/"},
 		{"tls", "http://tls.test/", "http://tls.test/"},
 	} {

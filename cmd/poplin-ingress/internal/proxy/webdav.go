@@ -3,6 +3,7 @@ package proxy
 import (
 	"net/http"
 	"net/url"
+	"slices"
 	"strings"
 
 	"github.com/poplin-net/poplin/cmd/internal/ingress"
@@ -14,36 +15,50 @@ func hasDestination(r *http.Request) bool {
 }
 
 // destinationPath returns the path in a Destination header. Servers ignore its host, and some take a relative path for an absolute one.
+// It fails if they may disagree on where the path begins, as with //admin/x or http://host?/admin/x.
 func destinationPath(destination string) (_ cleanPath, ok bool) {
 	target, err := url.Parse(destination)
-	if err != nil {
+	if err != nil || target.Path == "" || strings.HasPrefix(destination, "//") {
 		return cleanPath{}, false
 	}
 
-	if !strings.HasPrefix(target.Path, "/") && target.Opaque == "" {
+	if !strings.HasPrefix(target.Path, "/") {
 		target = &url.URL{Path: "/" + target.Path, RawPath: "/" + target.EscapedPath()}
 	}
 	return newCleanPath(target)
 }
 
-// writesAroundRestriction reports whether MOVE or COPY would write to a path that another route keeps this client from.
+// writesAroundRestriction reports whether MOVE or COPY could write to a path that another route keeps this client from.
 func (x *exchange) writesAroundRestriction() bool {
-	if !hasDestination(x.request) {
+	if !hasDestination(x.request) || !x.state.hasRestrictionsFor(x.route.Backend) {
 		return false
 	}
 
-	for _, destination := range x.request.Header["Destination"] {
+	return slices.ContainsFunc(x.request.Header["Destination"], func(destination string) bool {
 		path, ok := destinationPath(destination)
 		if !ok {
-			return x.state.routes.table.Guards(x.route.paths, x.host, x.path.decoded) != nil
+			return true
+		}
+
+		// Another host may restrict the paths that this one does not serve.
+		isElsewhere := func(decoded string) bool {
+			r := x.state.routes.find(x.host, decoded)
+			return r != x.route && (r == nil || r.Backend != x.route.Backend || r.rewrites() || r.Options.Location != nil)
+		}
+		if anyReading(path.sent, ofAnyPath, isElsewhere) {
+			return true
 		}
 
 		// A server that knows its public URL applies the rewrite to the path itself.
-		if x.isDetour(path.decoded, path.sent) || x.isDetour(path.decoded, x.endpointPath(path)) {
-			return true
-		}
-	}
-	return false
+		return x.isDetour(path.decoded, path.sent) || x.isDetour(path.decoded, x.endpointPath(path))
+	})
+}
+
+// hasRestrictionsFor reports whether a backend has a login in any class, or another restriction in this one.
+func (s *state) hasRestrictionsFor(backend string) bool {
+	return s.identities[backend] != nil || slices.ContainsFunc(s.table.Routes, func(r ingress.Route) bool {
+		return r.Backend == backend && r.IsRestricted()
+	})
 }
 
 // endpointPath returns what the route of the request makes of another path.

@@ -44,7 +44,7 @@ func TestMoveGetsTheDestinationThatTheServerTakes(t *testing.T) {
 func TestMoveWritesToNoRestrictedPath(t *testing.T) {
 	t.Parallel()
 	p := startProxy(t, parsedTable(t, usualServices(t), toApp("a", "/"), toApp("a", "/admin", withLogin),
-		toApp("a", "/dav/(.*)", "rewrite-target: /$1"), toApp("b", "/", withPassword), toApp("b", "/drop")))
+		toApp("a", "/dav/(.*)", "rewrite-target: /$1"), toApp("b", "/", withPassword), toApp("b", "/drop"), toApp("c", "/pub"), rule{"d", "/pub", "other", nil}))
 
 	for _, c := range []struct {
 		host, path, destination string
@@ -52,6 +52,9 @@ func TestMoveWritesToNoRestrictedPath(t *testing.T) {
 	}{
 		{"a", "/x", "http://a/y", 200}, {"a", "/x", "http://a/admin/y", 403}, {"a", "/x", "https://other/ADMIN/y", 403},
 		{"a", "/x", "/y/../admin/y", 403}, {"a", "/x", "admin/y", 403}, {"a", "/x", "/%61dmin%2Fy", 403}, {"a", "/x", "/admin/%zz", 403},
+		{"a", "/x", "//admin/y", 403}, {"a", "/x", "http://a?/admin/y", 403},
+		{"c", "/pub/x", "http://c/pub/y%2Fz", 200}, {"c", "/pub/x", "http://c/admin/y", 403}, {"c", "/pub/x", "/pub/..%2Fadmin/y", 403},
+		{"d", "/pub/x", "/elsewhere", 200},
 		{"a", "/dav/x", "/dav/admin/y", 403}, {"a", "/dav/x", "/dav/y", 200},
 		{"b", "/drop/x", "/drop/y", 200}, {"b", "/drop/x", "/y", 403}, {"b", "/x", "/drop/y", 200},
 	} {
