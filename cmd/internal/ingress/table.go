@@ -31,6 +31,8 @@ type Table struct {
 	ExternalNames map[string]ExternalName `json:"externalNames,omitempty"`
 	// Identities has a key for each backend that is behind a login or a password, in any class. The value names the headers that logins set.
 	Identities map[string][]string `json:"identities,omitempty"`
+	// Restricted has the backends to which a route of any class has a login or source ranges.
+	Restricted map[string]bool `json:"restricted,omitempty"`
 	// Passwords has the bcrypt hashes of the Secret documents that routes name: by NAMESPACE/NAME, then by user.
 	Passwords map[string]map[string]string `json:"passwords,omitempty"`
 

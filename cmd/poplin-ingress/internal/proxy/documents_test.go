@@ -42,6 +42,7 @@ func parsedTable(t testing.TB, services map[string]*testEndpoint, rules ...rule)
 func parsedTableAndWarnings(t testing.TB, services map[string]*testEndpoint, rules ...rule) (*ingress.Table, schema.Diagnostics) {
 	t.Helper()
 	table := &ingress.Table{Backends: map[string][]ingress.Endpoint{}, Identities: map[string][]string{}}
+	table.Restricted = map[string]bool{}
 	table.Passwords = map[string]map[string]string{"default/users": {"ann": annsHash}}
 	text := `{apiVersion: poplin/v1alpha1, kind: Cluster, metadata: {name: test},
  spec: {podCIDRs: [10.244.0.0/16], serviceCIDRs: [10.96.0.0/16], ingress: {classes: [{name: poplin, default: true}]}}}`
@@ -80,6 +81,9 @@ func parsedTableAndWarnings(t testing.TB, services map[string]*testEndpoint, rul
 	for _, r := range config.Routes {
 		if r.Refusal != "" {
 			t.Fatalf("%s is refused: %s", r.URL(), r.Refusal)
+		}
+		if r.IsRestricted() {
+			table.Restricted[r.Application] = true
 		}
 		if r.Options.HasLogin() {
 			table.Identities[r.Application] = append(table.Identities[r.Application], ingress.IdentityHeaders(r.Options)...)

@@ -30,7 +30,7 @@ func destinationPath(destination string) (_ cleanPath, ok bool) {
 
 // writesAroundRestriction reports whether MOVE or COPY could write to a path that another route keeps this client from.
 func (x *exchange) writesAroundRestriction() bool {
-	if !hasDestination(x.request) || !x.state.hasRestrictionsFor(x.route.Backend) {
+	if !hasDestination(x.request) || !x.state.table.Restricted[x.route.Backend] {
 		return false
 	}
 
@@ -51,13 +51,6 @@ func (x *exchange) writesAroundRestriction() bool {
 
 		// A server that knows its public URL applies the rewrite to the path itself.
 		return x.isDetour(path.decoded, path.sent) || x.isDetour(path.decoded, x.endpointPath(path))
-	})
-}
-
-// hasRestrictionsFor reports whether a backend has a login in any class, or another restriction in this one.
-func (s *state) hasRestrictionsFor(backend string) bool {
-	return s.identities[backend] != nil || slices.ContainsFunc(s.table.Routes, func(r ingress.Route) bool {
-		return r.Backend == backend && r.IsRestricted()
 	})
 }
 

@@ -9,8 +9,8 @@ import (
 	"github.com/poplin-net/poplin/schema"
 )
 
-// addIdentities finds the backends of a table that trust the headers of a login. An application cannot tell by which
-// class, port or Service a request has come, so the logins of all routes to it count, even of refused ones.
+// addIdentities finds the backends of a table that are restricted, and those that trust the headers of a login. An application
+// cannot tell by which class, port or Service a request has come, so all routes to it count, even refused ones.
 func (r round) addIdentities(t *ingress.Table, client []netip.Addr) {
 	// application identifies one by its Service, by an endpoint, or by its name outside the cluster.
 	type application struct {
@@ -32,22 +32,32 @@ func (r round) addIdentities(t *ingress.Table, client []netip.Addr) {
 		return all
 	}
 
+	restricted := map[application]bool{}
 	trusted := map[application][]string{}
 	for _, route := range r.config().Routes {
-		if route.Options.HasLogin() {
-			for _, a := range applicationsOf(route) {
+		if !route.IsRestricted() {
+			continue
+		}
+
+		for _, a := range applicationsOf(route) {
+			restricted[a] = true
+			if route.Options.HasLogin() {
 				trusted[a] = union(trusted[a], ingress.IdentityHeaders(route.Options))
 			}
 		}
 	}
-	if len(trusted) == 0 {
+	if len(restricted) == 0 {
 		return
 	}
 
+	t.Restricted = map[string]bool{}
 	t.Identities = map[string][]string{}
-	for _, route := range r.config().Routes {
+	for _, route := range routesOf(r.config(), r.config().Cluster.Ingress.Class(t.Class)) {
 		for _, a := range applicationsOf(route) {
-			if headers, found := trusted[a]; found && route.Class == t.Class {
+			if restricted[a] {
+				t.Restricted[route.Application] = true
+			}
+			if headers, found := trusted[a]; found {
 				t.Identities[route.Application] = union(t.Identities[route.Application], headers)
 			}
 		}

@@ -35,3 +35,19 @@ func TestPasswordsHaveIdentities(t *testing.T) {
 		}
 	}
 }
+
+// Without this, COPY of WebDAV could write into the restricted path from an open one.
+func TestRangesOfAnotherClassRestrictTheBackend(t *testing.T) {
+	p, _ := prepared(t, roundOf(t, strings.Replace(documents, "poplin/source-ranges: 10.0.0.0/8", "a: b", 1)+`
+- apiVersion: networking.k8s.io/v1
+  kind: Ingress
+  metadata: {name: inner, annotations: {poplin/source-ranges: 10.0.0.0/8}}
+  spec:
+    ingressClassName: private
+    defaultBackend: {service: {name: web, port: {number: 80}}}
+`))
+
+	if table := p.nextTable(t.Context(), own, ""); !table.Restricted["default/web:80"] || len(table.Identities) > 0 {
+		t.Errorf("the restricted backends are %v, and the identities %v", table.Restricted, table.Identities)
+	}
+}
