@@ -28,7 +28,7 @@ type pageKey struct{}
 //
 //	page open NODE URL   starts the browser; the script fails if anything reaches its console
 //	page visit NODE URL  the same for a site in .test at the first node, whatever its certificate and console
-//	page go LINK         follows a link such as #/pods
+//	page go LINK         follows a link such as #/pods; after a whole URL, wait with page loads
 //	page loads PATH      a document with that path has loaded
 //	page shows RE        the text matches within maxPageUpdates; negated, it does not match
 //	page holds JS        the expression becomes true
@@ -49,7 +49,11 @@ func pageCommand(ts *testscript.TestScript, neg bool, args []string) {
 		const names = "--host-resolver-rules=MAP *.test 192.0.2.1, MAP * ~NOTFOUND"
 		*current = page{ts, openPage(ts, args[1], args[2], names, "--ignore-certificate-errors")}
 	case "go":
-		evaluate[string](p, fmt.Sprintf("location.hash = %q", args[1]))
+		if strings.Contains(args[1], "://") {
+			ts.Check(p.tab.Open(args[1]))
+		} else {
+			evaluate[string](p, fmt.Sprintf("location.hash = %q", args[1]))
+		}
 	case "loads":
 		p.await(args[1], func() bool {
 			path, err := browser.Evaluate[string](p.tab, "document.readyState == 'complete' ? location.pathname : ''")
