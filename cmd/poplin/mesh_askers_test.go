@@ -12,7 +12,7 @@ import (
 // meshAskers are the packages that may read Overlay.Mesh. Others ask schema for the fact that they need,
 // such as Cluster.InnerRanges, so that they cannot forget the mesh.
 var meshAskers = []string{
-	"cmd/poplin/internal/mesh",
+	"cmd/poplin/internal/subjects/mesh",
 	"cmd/poplin/lab",
 	"cmd/poplin/planner",
 	"reconciler/compile",

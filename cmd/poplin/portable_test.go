@@ -13,13 +13,13 @@ var portable = []string{
 	"schema/source", "overlay/durable", "overlay/internal/firstlayout", "reconciler/wake",
 	"cmd/internal/companion", "cmd/internal/deploy", "cmd/internal/ingress", "cmd/internal/journal", "cmd/internal/notify",
 	"cmd/poplin", "cmd/poplin/api", "cmd/poplin/planner", "cmd/poplin/revision",
-	"cmd/poplin/internal/access", "cmd/poplin/internal/admission", "cmd/poplin/internal/admission/changes",
+	"cmd/poplin/internal/subjects/policies/access", "cmd/poplin/internal/admission", "cmd/poplin/internal/admission/changes",
 	"cmd/poplin/internal/admission/history", "cmd/poplin/internal/admission/hostfit", "cmd/poplin/internal/cli",
-	"cmd/poplin/internal/clients", "cmd/poplin/internal/delivery/clone", "cmd/poplin/internal/delivery/compose",
-	"cmd/poplin/internal/delivery/gitsync", "cmd/poplin/internal/delivery/syncstate", "cmd/poplin/internal/listing",
-	"cmd/poplin/internal/panics", "cmd/poplin/internal/review", "cmd/poplin/internal/rollout",
+	"cmd/poplin/internal/author/clients", "cmd/poplin/internal/author/clone", "cmd/poplin/internal/author/compose",
+	"cmd/poplin/internal/sync/gitsync", "cmd/poplin/internal/sync/syncstate", "cmd/poplin/internal/status/listing",
+	"cmd/internal/panics", "cmd/poplin/internal/author/review", "cmd/poplin/internal/rollout",
 	"cmd/poplin/internal/rollout/progress", "cmd/poplin/internal/rounds", "cmd/poplin/internal/ui",
-	"cmd/internal/compose", "cmd/poplin/internal/delivery/provision", "cmd/poplin/internal/remote", "cmd/poplin/internal/scaffold",
+	"cmd/internal/compose", "cmd/poplin/internal/author/provision", "cmd/poplin/internal/author/remote", "cmd/poplin/internal/author/scaffold",
 }
 
 // TestPortableImports checks that poplin imports no package of a host on macOS. libraryRules confine the libraries for Linux to those.

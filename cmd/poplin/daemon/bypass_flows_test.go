@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/poplin-net/poplin/cmd/poplin/internal/containers"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/containers"
 	"github.com/poplin-net/poplin/reconciler/hosttest"
 	"github.com/poplin-net/poplin/schema"
 )

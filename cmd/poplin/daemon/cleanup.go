@@ -11,10 +11,10 @@ import (
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/alerts"
-	"github.com/poplin-net/poplin/cmd/poplin/internal/containers"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/monitor"
-	"github.com/poplin-net/poplin/cmd/poplin/internal/projects"
-	"github.com/poplin-net/poplin/cmd/poplin/internal/proxies"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/containers"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/projects"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/web"
 	"github.com/poplin-net/poplin/cmd/poplin/revision"
 	"github.com/poplin-net/poplin/overlay/durable"
 	"github.com/poplin-net/poplin/reconciler"
@@ -54,7 +54,7 @@ func Cleanup(ctx context.Context, o Options, sysctls bool) error {
 		return err
 	}
 	errs := []error{durable.Remove(filepath.Join(o.RunDir, api.SocketName)), containers.DetachedIn(o.RunDir).Clear()}
-	errs = append(errs, proxies.Cleanup(ctx, o.RunDir), alerts.Cleanup(o.RunDir), projects.Cleanup(o.RunDir))
+	errs = append(errs, web.Cleanup(ctx, o.RunDir), alerts.Cleanup(o.RunDir), projects.Cleanup(o.RunDir))
 	errs = append(errs, containers.ForgetDockerRules(o.RunDir), monitor.ForgetGap(o.RunDir))
 	for _, name := range durable.Names() {
 		errs = append(errs, spool.Remove(name))

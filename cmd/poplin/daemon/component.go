@@ -11,16 +11,16 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/api"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/admission/hostfacts"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/alerts"
-	"github.com/poplin-net/poplin/cmd/poplin/internal/containers"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/delivery"
-	"github.com/poplin-net/poplin/cmd/poplin/internal/mesh"
-	"github.com/poplin-net/poplin/cmd/poplin/internal/mesh/names"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/monitor"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/problems"
-	"github.com/poplin-net/poplin/cmd/poplin/internal/projects"
-	"github.com/poplin-net/poplin/cmd/poplin/internal/proxies"
-	"github.com/poplin-net/poplin/cmd/poplin/internal/revocation"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/rollout/runner"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/containers"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/members/revocation"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/mesh"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/mesh/names"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/projects"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/web"
 	"github.com/poplin-net/poplin/cmd/poplin/planner"
 	"github.com/poplin-net/poplin/cmd/poplin/report"
 	"github.com/poplin-net/poplin/cmd/poplin/revision"
@@ -71,7 +71,7 @@ func (n *node) connect(wrap func(reconciler.Target) reconciler.Target, status fu
 		Denials: n.denials, Kernel: t.nft, LastRound: n.status.snapshot, Members: n.gossip.snapshot, Ask: n.gossip.ask,
 	}
 	n.gossip.answer = n.answerPeer
-	n.proxies = proxies.New(proxies.Options{RunDir: o.RunDir, Kick: n.kick, Ask: n.gossip.ask, HasHostFault: n.hasHostFault, Log: o.Log})
+	n.proxies = web.New(web.Options{RunDir: o.RunDir, Kick: n.kick, Ask: n.gossip.ask, HasHostFault: n.hasHostFault, Log: o.Log})
 	n.metrics.Register(n.proxies.Collector(n.status.snapshot))
 	n.alerts = alerts.New(alerts.Options{RunDir: o.RunDir, ConfigDir: o.ConfigDir, Status: status, Members: n.gossip.snapshot, Log: o.Log})
 
@@ -192,11 +192,11 @@ func (n *node) newComponents() []component {
 		{run: readiness.Run, problems: readiness.Problems, costly: true},
 		{run: deploys.Run, prepare: deploys.Prepare, finish: deploys.Finish, problems: deploys.Problems, describe: deploys.Describe},
 		{run: n.proxies.Run, problems: n.proxies.Problems},
-		{problems: proxies.RouteProblems},
-		{problems: proxies.BypassProblems},
+		{problems: web.RouteProblems},
+		{problems: web.BypassProblems},
 		{problems: n.proxies.OpenLoginProblems},
-		{problems: proxies.ClassProblems, costly: true},
-		{problems: proxies.HiddenClientProblems, costly: true},
+		{problems: web.ClassProblems, costly: true},
+		{problems: web.HiddenClientProblems, costly: true},
 		{problems: n.proxies.RequestProblems},
 		{run: n.alerts.Run, problems: n.alerts.Problems},
 	}, n.newContainerComponents(), []component{

@@ -4,7 +4,7 @@ import (
 	"context"
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
-	"github.com/poplin-net/poplin/cmd/poplin/internal/containers"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/containers"
 	"github.com/poplin-net/poplin/reconciler"
 )
 

@@ -7,7 +7,7 @@ import (
 	"net/netip"
 	"slices"
 
-	"github.com/poplin-net/poplin/cmd/poplin/internal/containers"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/containers"
 	"github.com/poplin-net/poplin/cmd/poplin/planner"
 	"github.com/poplin-net/poplin/cmd/poplin/revision"
 	"github.com/poplin-net/poplin/reconciler/compile"

@@ -5,7 +5,7 @@ import (
 	"net/http"
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
-	"github.com/poplin-net/poplin/cmd/poplin/internal/scraping"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/scraping"
 	"github.com/poplin-net/poplin/cmd/poplin/metrics"
 	"github.com/poplin-net/poplin/cmd/poplin/report"
 	"github.com/poplin-net/poplin/reconciler/compile"

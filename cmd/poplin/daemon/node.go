@@ -5,12 +5,12 @@ import (
 	"fmt"
 
 	"github.com/poplin-net/poplin/cmd/poplin/internal/alerts"
-	"github.com/poplin-net/poplin/cmd/poplin/internal/containers"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/monitor"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/problems"
-	"github.com/poplin-net/poplin/cmd/poplin/internal/proxies"
-	"github.com/poplin-net/poplin/cmd/poplin/internal/revocation"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/rollout/runner"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/containers"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/members/revocation"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/web"
 	"github.com/poplin-net/poplin/reconciler"
 	"github.com/poplin-net/poplin/reconciler/compile"
 	"github.com/poplin-net/poplin/reconciler/object"
@@ -36,7 +36,7 @@ type node struct {
 	denials     *monitor.Denials
 	survey      *monitor.Survey
 	resolver    *resolver
-	proxies     *proxies.Proxies
+	proxies     *web.Proxies
 	alerts      *alerts.Alerts
 	revocations *revocation.Enforcer
 	components  []component

@@ -5,9 +5,9 @@ import (
 	"encoding/json"
 	"slices"
 
+	"github.com/poplin-net/poplin/cmd/internal/panics"
 	"github.com/poplin-net/poplin/cmd/poplin/api"
-	"github.com/poplin-net/poplin/cmd/poplin/internal/listing"
-	"github.com/poplin-net/poplin/cmd/poplin/internal/panics"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/status/listing"
 	"github.com/poplin-net/poplin/cmd/poplin/report"
 	"github.com/poplin-net/poplin/reconciler"
 	"github.com/poplin-net/poplin/reconciler/nft"

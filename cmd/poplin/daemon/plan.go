@@ -9,9 +9,9 @@ import (
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/admission/hostfit"
-	"github.com/poplin-net/poplin/cmd/poplin/internal/containers"
-	"github.com/poplin-net/poplin/cmd/poplin/internal/mesh/names"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/rollout/runner"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/containers"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/mesh/names"
 	"github.com/poplin-net/poplin/cmd/poplin/planner"
 	"github.com/poplin-net/poplin/cmd/poplin/report"
 	"github.com/poplin-net/poplin/cmd/poplin/revision"

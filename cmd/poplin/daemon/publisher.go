@@ -6,10 +6,10 @@ import (
 	"time"
 
 	"github.com/poplin-net/poplin/cmd/poplin/internal/delivery"
-	"github.com/poplin-net/poplin/cmd/poplin/internal/delivery/syncstate"
-	"github.com/poplin-net/poplin/cmd/poplin/internal/mesh"
-	"github.com/poplin-net/poplin/cmd/poplin/internal/proxies"
-	"github.com/poplin-net/poplin/cmd/poplin/internal/scraping"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/mesh"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/scraping"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/web"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/sync/syncstate"
 	"github.com/poplin-net/poplin/cmd/poplin/planner"
 	"github.com/poplin-net/poplin/cmd/poplin/report"
 	"github.com/poplin-net/poplin/cmd/poplin/revision"
@@ -25,7 +25,7 @@ type publisher struct {
 	o       Options
 	gossip  *gossipAgent
 	backend *overlayBackend
-	proxies *proxies.Proxies
+	proxies *web.Proxies
 	mesh    *mesh.Mesh
 
 	applied   func() (_ *revision.Revision, unapplied string)
@@ -66,7 +66,7 @@ func (p *publisher) publish(in planner.Inputs, result planner.Result) {
 			Underlay: planner.PublishedAddresses(c, in.Node, in.Underlay.Addresses),
 			Backend:  backend, PublicKey: p.backend.publicKey, MTU: result.MTU, Broken: record.ListBroken(in.Broken, len(result.View.Peers)),
 			Revision: tried.ID, Digest: tried.Digest, Unapplied: unapplied, HasHostPods: true, Answers: true,
-			Pools: result.View.Self.Pools, Unserved: result.View.Self.Unserved, Leaving: in.Leaving, Sources: proxies.Sources(in),
+			Pools: result.View.Self.Pools, Unserved: result.View.Self.Unserved, Leaving: in.Leaving, Sources: web.Sources(in),
 			Rollout: p.verdict(), Delivery: syncstate.Delivery(delivery.Status(p.o.ConfigDir), time.Now()), Release: p.o.Version,
 		},
 		NeedsDaemon: planner.NeedsDaemon(backend, result.Host),

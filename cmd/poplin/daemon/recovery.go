@@ -5,7 +5,7 @@ import (
 	"errors"
 	"time"
 
-	"github.com/poplin-net/poplin/cmd/poplin/internal/panics"
+	"github.com/poplin-net/poplin/cmd/internal/panics"
 	"github.com/poplin-net/poplin/reconciler"
 	"github.com/poplin-net/poplin/reconciler/wake"
 )

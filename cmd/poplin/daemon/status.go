@@ -7,8 +7,8 @@ import (
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/delivery"
-	"github.com/poplin-net/poplin/cmd/poplin/internal/nodekeys"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/problems"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/members/nodekeys"
 	"github.com/poplin-net/poplin/cmd/poplin/report"
 	"github.com/poplin-net/poplin/cmd/poplin/revision"
 	"github.com/poplin-net/poplin/overlay/record"
@@ -141,7 +141,7 @@ func (n *node) addComponents(s *api.Status, snap report.Snapshot, depth statusDe
 	}
 }
 
-// hasHostFault implements proxies.Options.HasHostFault.
+// hasHostFault implements web.Options.HasHostFault.
 func (n *node) hasHostFault(name string) bool {
 	isFault := func(p record.Problem) bool { return p.Explains("overlay-silent") }
 	if peer := n.gossip.snapshot().Peer(name); peer != nil {

@@ -12,7 +12,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promauto"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 
-	"github.com/poplin-net/poplin/cmd/poplin/internal/scraping"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/scraping"
 	"github.com/poplin-net/poplin/reconciler"
 )
 

@@ -4,8 +4,8 @@ import (
 	"net/netip"
 	"slices"
 
-	"github.com/poplin-net/poplin/cmd/poplin/internal/access"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/admission/changes"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/policies/access"
 	"github.com/poplin-net/poplin/reconciler/compile"
 	"github.com/poplin-net/poplin/reconciler/view"
 	"github.com/poplin-net/poplin/schema"

@@ -12,7 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
-	"github.com/poplin-net/poplin/cmd/poplin/internal/containers"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/containers"
 	"github.com/poplin-net/poplin/reconciler/linux"
 )
 

@@ -4,10 +4,10 @@ import (
 	"time"
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
-	"github.com/poplin-net/poplin/cmd/poplin/internal/delivery/syncstate"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/monitor/firewall"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/problems"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/sync/syncstate"
 	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler/nft/ruleset"
 	"github.com/poplin-net/poplin/reconciler/services"

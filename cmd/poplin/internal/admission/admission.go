@@ -11,8 +11,8 @@
 package admission
 
 import (
+	"github.com/poplin-net/poplin/cmd/internal/panics"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/admission/history"
-	"github.com/poplin-net/poplin/cmd/poplin/internal/panics"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/rollout"
 	"github.com/poplin-net/poplin/schema"
 )

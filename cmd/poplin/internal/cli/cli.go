@@ -8,7 +8,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/poplin-net/poplin/cmd/poplin/internal/panics"
+	"github.com/poplin-net/poplin/cmd/internal/panics"
 )
 
 // Options are the settings of the program that have no flag. The zero value is valid.

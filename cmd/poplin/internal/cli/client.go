@@ -14,8 +14,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
-	"github.com/poplin-net/poplin/cmd/poplin/internal/access"
-	"github.com/poplin-net/poplin/cmd/poplin/internal/clients"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/author/clients"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/policies/access"
 	"github.com/poplin-net/poplin/schema"
 	"github.com/poplin-net/poplin/schema/parser"
 	"github.com/poplin-net/poplin/schema/source"

@@ -11,7 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
-	"github.com/poplin-net/poplin/cmd/poplin/internal/delivery/clone"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/author/clone"
 	"github.com/poplin-net/poplin/schema"
 	"github.com/poplin-net/poplin/schema/parser"
 	"github.com/poplin-net/poplin/schema/source"

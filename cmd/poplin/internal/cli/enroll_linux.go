@@ -13,7 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
-	"github.com/poplin-net/poplin/cmd/poplin/internal/nodekeys"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/members/nodekeys"
 	"github.com/poplin-net/poplin/schema"
 )
 

@@ -6,7 +6,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
-	"github.com/poplin-net/poplin/cmd/poplin/internal/listing"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/status/listing"
 	"github.com/poplin-net/poplin/reconciler/discovery"
 )
 

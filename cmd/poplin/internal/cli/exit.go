@@ -3,7 +3,7 @@ package cli
 import (
 	"errors"
 
-	"github.com/poplin-net/poplin/cmd/poplin/internal/panics"
+	"github.com/poplin-net/poplin/cmd/internal/panics"
 )
 
 // Exit codes of all commands. exec and lab exec also have those of env(1).

@@ -13,8 +13,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/poplin-net/poplin/cmd/poplin/internal/admission/hostfit"
-	"github.com/poplin-net/poplin/cmd/poplin/internal/delivery/compose"
-	"github.com/poplin-net/poplin/cmd/poplin/internal/scaffold"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/author/compose"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/author/scaffold"
 	"github.com/poplin-net/poplin/schema"
 	"github.com/poplin-net/poplin/schema/parser"
 	"github.com/poplin-net/poplin/schema/source"

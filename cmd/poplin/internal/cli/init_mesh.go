@@ -9,7 +9,7 @@ import (
 	"net/netip"
 	"strings"
 
-	"github.com/poplin-net/poplin/cmd/poplin/internal/clients"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/author/clients"
 	"github.com/poplin-net/poplin/schema"
 	"github.com/poplin-net/poplin/schema/text"
 )

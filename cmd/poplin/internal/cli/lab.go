@@ -12,7 +12,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/poplin-net/poplin/cmd/poplin/internal/remote"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/author/remote"
 	"github.com/poplin-net/poplin/cmd/poplin/lab"
 )
 

@@ -11,9 +11,9 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
-	"github.com/poplin-net/poplin/cmd/poplin/internal/delivery/clone"
-	"github.com/poplin-net/poplin/cmd/poplin/internal/remote"
-	"github.com/poplin-net/poplin/cmd/poplin/internal/review"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/author/clone"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/author/remote"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/author/review"
 	"github.com/poplin-net/poplin/cmd/poplin/planner"
 	"github.com/poplin-net/poplin/schema"
 	"github.com/poplin-net/poplin/schema/parser"

@@ -14,7 +14,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
-	"github.com/poplin-net/poplin/cmd/poplin/internal/remote"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/author/remote"
 )
 
 // The flags that lead to another host.

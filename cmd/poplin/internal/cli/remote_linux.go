@@ -16,9 +16,9 @@ import (
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/admission/hostfit"
-	"github.com/poplin-net/poplin/cmd/poplin/internal/delivery/provision"
-	"github.com/poplin-net/poplin/cmd/poplin/internal/nodekeys"
-	"github.com/poplin-net/poplin/cmd/poplin/internal/remote"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/author/provision"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/author/remote"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/members/nodekeys"
 	"github.com/poplin-net/poplin/schema"
 	"github.com/poplin-net/poplin/schema/source"
 )

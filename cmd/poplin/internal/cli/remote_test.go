@@ -9,7 +9,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/poplin-net/poplin/cmd/poplin/internal/delivery/provision"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/author/provision"
 	"github.com/poplin-net/poplin/schema"
 )
 

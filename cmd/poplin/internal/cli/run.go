@@ -12,7 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/poplin-net/poplin/cmd/poplin/daemon"
-	"github.com/poplin-net/poplin/cmd/poplin/internal/scraping"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/scraping"
 	"github.com/poplin-net/poplin/schema/source"
 )
 

@@ -11,8 +11,8 @@ import (
 	"golang.org/x/term"
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
-	"github.com/poplin-net/poplin/cmd/poplin/internal/remote"
-	"github.com/poplin-net/poplin/cmd/poplin/internal/scaffold"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/author/remote"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/author/scaffold"
 )
 
 const siteAddHelp = `Write the documents that run a compose project on a node, and serve it as

@@ -12,7 +12,7 @@ import (
 
 	"golang.org/x/crypto/bcrypt"
 
-	"github.com/poplin-net/poplin/cmd/poplin/internal/scaffold"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/author/scaffold"
 )
 
 // inWebCluster changes to a new cluster's directory, with more files relative to it.

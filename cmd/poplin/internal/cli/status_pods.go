@@ -13,7 +13,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
-	"github.com/poplin-net/poplin/cmd/poplin/internal/listing"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/status/listing"
 	"github.com/poplin-net/poplin/schema"
 )
 

@@ -8,7 +8,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"github.com/poplin-net/poplin/cmd/poplin/internal/delivery/gitsync"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/sync/gitsync"
 )
 
 const (

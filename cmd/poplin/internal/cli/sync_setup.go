@@ -19,8 +19,8 @@ import (
 	"golang.org/x/term"
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
-	"github.com/poplin-net/poplin/cmd/poplin/internal/delivery/gitsync"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/rollout/progress"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/sync/gitsync"
 )
 
 // syncSetupFlags are the flags of sync setup.

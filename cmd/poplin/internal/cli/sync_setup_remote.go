@@ -10,9 +10,9 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/poplin-net/poplin/cmd/poplin/internal/delivery/provision"
-	"github.com/poplin-net/poplin/cmd/poplin/internal/remote"
-	"github.com/poplin-net/poplin/cmd/poplin/internal/scaffold"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/author/provision"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/author/remote"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/author/scaffold"
 	"github.com/poplin-net/poplin/schema"
 )
 

@@ -9,8 +9,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/poplin-net/poplin/cmd/poplin/internal/admission/hostfit"
-	"github.com/poplin-net/poplin/cmd/poplin/internal/delivery/clone"
-	"github.com/poplin-net/poplin/cmd/poplin/internal/delivery/compose"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/author/clone"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/author/compose"
 	"github.com/poplin-net/poplin/schema"
 	"github.com/poplin-net/poplin/schema/parser"
 	"github.com/poplin-net/poplin/schema/source"

@@ -11,7 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
-	"github.com/poplin-net/poplin/cmd/poplin/internal/delivery/gitsync"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/sync/gitsync"
 	"github.com/poplin-net/poplin/reconciler/wake"
 	"github.com/poplin-net/poplin/schema"
 )

@@ -10,10 +10,10 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
-	"github.com/poplin-net/poplin/cmd/poplin/internal/delivery/gitsync"
-	"github.com/poplin-net/poplin/cmd/poplin/internal/delivery/provision"
-	"github.com/poplin-net/poplin/cmd/poplin/internal/remote"
-	"github.com/poplin-net/poplin/cmd/poplin/internal/scaffold"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/author/provision"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/author/remote"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/author/scaffold"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/sync/gitsync"
 )
 
 // awaitsNewestCommit reports whether a command waits for whatever the source of a host has.

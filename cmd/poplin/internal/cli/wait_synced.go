@@ -12,8 +12,8 @@ import (
 	"time"
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
-	"github.com/poplin-net/poplin/cmd/poplin/internal/delivery/gitsync"
-	"github.com/poplin-net/poplin/cmd/poplin/internal/delivery/syncstate"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/sync/gitsync"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/sync/syncstate"
 	"github.com/poplin-net/poplin/reconciler/wake"
 )
 

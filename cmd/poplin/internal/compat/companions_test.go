@@ -21,7 +21,7 @@ func TestCompatibleCompanionKeys(t *testing.T) {
 		"notify-report":       "cmd/internal/notify.Report",
 		"notify-state":        "cmd/poplin-notify.savedState",
 		"notify-webhook":      "cmd/poplin-notify.webhookBody",
-		"sync-pulled":         "cmd/poplin/internal/delivery/gitsync.pullRecord",
+		"sync-pulled":         "cmd/poplin/internal/sync/gitsync.pullRecord",
 	} {
 		keys = append(keys, jsonKeys(name, lookup(t, qualified).Type())...)
 	}

@@ -81,29 +81,29 @@ var jsonTypes = map[string]string{
 	"gossip-metadata": "overlay/record.Metadata",
 
 	"projects":          "cmd/poplin/api.Projects",
-	"projects-question": "cmd/poplin/internal/projects.question",
-	"projects-turn":     "cmd/poplin/internal/projects.turnAnswer",
-	"projects-drain":    "cmd/poplin/internal/projects.drainAnswer",
-	"projects-status":   "cmd/poplin/internal/projects.statusAnswer",
-	"routes-question":   "cmd/poplin/internal/proxies.surveyQuestion",
-	"routes-answer":     "cmd/poplin/internal/proxies.surveyAnswer",
+	"projects-question": "cmd/poplin/internal/subjects/projects.question",
+	"projects-turn":     "cmd/poplin/internal/subjects/projects.turnAnswer",
+	"projects-drain":    "cmd/poplin/internal/subjects/projects.drainAnswer",
+	"projects-status":   "cmd/poplin/internal/subjects/projects.statusAnswer",
+	"routes-question":   "cmd/poplin/internal/subjects/web.surveyQuestion",
+	"routes-answer":     "cmd/poplin/internal/subjects/web.surveyAnswer",
 
 	// A laptop exchanges these with hosts, which may have another release.
 	"remote-init":         "cmd/poplin/internal/cli.initRequest",
 	"remote-enroll":       "cmd/poplin/internal/cli.enrollRequest",
-	"remote-host":         "cmd/poplin/internal/delivery/provision.Host",
+	"remote-host":         "cmd/poplin/internal/author/provision.Host",
 	"remote-setup":        "cmd/poplin/internal/cli.setupRequest",
 	"remote-setup-answer": "cmd/poplin/internal/cli.setupAnswer",
 
-	"discovery": "cmd/poplin/internal/scraping.group",
+	"discovery": "cmd/poplin/internal/subjects/scraping.group",
 
 	"ui-answer":   "cmd/poplin/internal/ui.answer",
 	"ui-overview": "cmd/poplin/internal/ui.Overview",
 
-	"sync-status":   "cmd/poplin/internal/delivery/syncstate.Status",
-	"sync-settings": "cmd/poplin/internal/delivery/gitsync.Settings",
-	"sync-request":  "cmd/poplin/internal/delivery/gitsync.Request",
-	"sync-outcome":  "cmd/poplin/internal/delivery/gitsync.Outcome",
+	"sync-status":   "cmd/poplin/internal/sync/syncstate.Status",
+	"sync-settings": "cmd/poplin/internal/sync/gitsync.Settings",
+	"sync-request":  "cmd/poplin/internal/sync/gitsync.Request",
+	"sync-outcome":  "cmd/poplin/internal/sync/gitsync.Outcome",
 
 	"ingress-table":       "cmd/poplin-ingress.savedTable",
 	"ingress-report":      "cmd/internal/ingress.Report",

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/poplin-net/poplin/cmd/poplin/internal/admission/history"
-	"github.com/poplin-net/poplin/cmd/poplin/internal/delivery/syncstate"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/sync/syncstate"
 	"github.com/poplin-net/poplin/cmd/poplin/planner"
 	"github.com/poplin-net/poplin/cmd/poplin/revision"
 	"github.com/poplin-net/poplin/overlay/membership"

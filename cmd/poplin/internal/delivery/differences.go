@@ -6,8 +6,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/poplin-net/poplin/cmd/poplin/internal/delivery/syncstate"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/sync/syncstate"
 	"github.com/poplin-net/poplin/cmd/poplin/revision"
 	"github.com/poplin-net/poplin/overlay/membership"
 	"github.com/poplin-net/poplin/overlay/record"

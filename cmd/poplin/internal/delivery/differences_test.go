@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/poplin-net/poplin/cmd/poplin/internal/delivery/syncstate"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/sync/syncstate"
 	"github.com/poplin-net/poplin/cmd/poplin/revision"
 	"github.com/poplin-net/poplin/overlay/membership"
 	"github.com/poplin-net/poplin/overlay/record"

@@ -8,8 +8,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/poplin-net/poplin/cmd/poplin/internal/monitor/sockets"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds"
-	"github.com/poplin-net/poplin/cmd/poplin/internal/sockets"
 	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/schema"
 )

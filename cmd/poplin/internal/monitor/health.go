@@ -22,8 +22,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/poplin-net/poplin/cmd/internal/panics"
 	"github.com/poplin-net/poplin/cmd/poplin/api"
-	"github.com/poplin-net/poplin/cmd/poplin/internal/panics"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/problems"
 	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler/wake"

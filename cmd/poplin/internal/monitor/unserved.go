@@ -8,8 +8,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/poplin-net/poplin/cmd/internal/panics"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/monitor/firewall"
-	"github.com/poplin-net/poplin/cmd/poplin/internal/panics"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds"
 	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler/linux"

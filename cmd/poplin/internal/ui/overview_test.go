@@ -10,8 +10,8 @@ import (
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/alerts"
-	"github.com/poplin-net/poplin/cmd/poplin/internal/delivery/syncstate"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/rollout/progress"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/sync/syncstate"
 	"github.com/poplin-net/poplin/cmd/poplin/revision"
 	"github.com/poplin-net/poplin/overlay/membership"
 	"github.com/poplin-net/poplin/overlay/record"

@@ -1,0 +1,139 @@
+package review
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/poplin-net/poplin/cmd/poplin/api"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/author/clone"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/author/compose"
+	"github.com/poplin-net/poplin/cmd/poplin/planner"
+	"github.com/poplin-net/poplin/reconciler/view"
+	"github.com/poplin-net/poplin/schema"
+	"github.com/poplin-net/poplin/schema/source"
+)
+
+// Former says where the files of the revision from which a plan starts may be, besides in git.
+type Former struct {
+	Base    *Base  // or nil
+	HostDir string // the directory of the daemon, or ""
+}
+
+// AddProjectFiles adds to a plan the Projects whose files change. Only the command can compare these:
+// neither a daemon nor its state has more than the documents.
+func AddProjectFiles(ctx context.Context, p *api.Plan, next source.Tree, former Former) {
+	projects := compose.ProjectsOf(next.Files)
+	if len(projects) == 0 {
+		return
+	}
+
+	compare := failing("the documents are from standard input")
+	if next.Resolved != "" {
+		work := clone.OpenWorkTree(ctx, next.Resolved)
+		compare = former.comparison(ctx, p.From, next, work)
+		for _, d := range compose.CheckProjects(ctx, next, projects, work) {
+			note := d.String()
+			if d.Severity == schema.Error {
+				note = "hosts will refuse a project: " + strings.Replace(note, "error: ", "", 1)
+			}
+			p.Notes = append(p.Notes, note)
+		}
+	}
+
+	var found []planner.Consequence
+	for _, project := range projects {
+		found = append(found, compareFiles(project, runningNodes(p, project), compare)...)
+	}
+	if len(found) == 0 {
+		return
+	}
+
+	end := slices.IndexFunc(p.Consequences, func(c planner.Consequence) bool { return c.Severity == planner.Info })
+	if end < 0 {
+		end = len(p.Consequences)
+	}
+	p.Consequences = slices.Insert(p.Consequences, end, found...)
+
+	// For equal documents, a daemon answers with the name of its own revision.
+	p.Revision = next.Label()
+	if strings.HasSuffix(p.Revision, p.From) && len(found[0].Names) > 0 {
+		p.Revision += "+edits"
+	}
+	if former.Base != nil && p.HeldBack == "" && p.Rollout == "" {
+		p.Rollout = "at once"
+	}
+}
+
+// runningNodes returns the nodes that have a Project both before and after a plan.
+func runningNodes(p *api.Plan, project *schema.Project) []string {
+	nodes := slices.Clone(project.Nodes)
+	for _, c := range p.Consequences {
+		if c.Project != nil && c.Project.Action == "added" && c.Project.Name == project.Meta.Name.String() {
+			nodes = slices.DeleteFunc(nodes, func(node string) bool { return slices.Contains(c.Project.Nodes, node) })
+		}
+	}
+	return nodes
+}
+
+// compareFiles returns one consequence, or none if nothing changes on the nodes.
+func compareFiles(project *schema.Project, nodes []string, compare comparison) []planner.Consequence {
+	if len(nodes) == 0 {
+		return nil
+	}
+
+	name := project.Meta.Name.String()
+	c := planner.Consequence{Severity: planner.Warning, Project: &planner.ProjectChange{Name: name, Action: "changed", Nodes: nodes}}
+
+	switch files, err := compare(project.Path); {
+	case err != nil:
+		c.Project.Action = "unknown"
+		c.What = schema.Printable(fmt.Sprintf("project %s may change on %s; its files were not compared: %v", name, view.JoinNames(nodes), err))
+	case len(files) == 0:
+		return nil
+	default:
+		c.What = fmt.Sprintf("project %s is changed on %s: %s", name, view.JoinNames(nodes), schema.Plural(len(files), "file"))
+		for _, file := range files {
+			c.Names = append(c.Names, schema.Printable(file))
+		}
+	}
+	return []planner.Consequence{c}
+}
+
+// comparison returns the changed files below a folder.
+type comparison func(folder string) ([]string, error)
+
+func failing(reason string) comparison {
+	return func(string) ([]string, error) { return nil, errors.New(reason) }
+}
+
+// commitLabel matches the name of a revision that is a commit, see source.Tree.Label.
+var commitLabel = regexp.MustCompile(`(?:^|@)([0-9a-f]{7,64})$`)
+
+// comparison finds the files of the revision with the name from.
+func (f Former) comparison(ctx context.Context, from string, next source.Tree, work *clone.WorkTree) comparison {
+	withDirectory := func(dir string) comparison {
+		former := clone.OpenWorkTree(ctx, dir)
+		return func(folder string) ([]string, error) { return work.ChangedFrom(former, folder) }
+	}
+
+	if f.Base != nil && !f.Base.IsCommit() {
+		return withDirectory(f.Base.first.Resolved)
+	}
+
+	if match := commitLabel.FindStringSubmatch(from); match != nil {
+		if commit, err := git(ctx, next.Resolved, "rev-parse", "--verify", "--quiet", match[1]+"^{commit}"); err == nil {
+			return func(folder string) ([]string, error) { return work.ChangedSince(ctx, commit, folder) }
+		}
+	}
+
+	if f.HostDir != "" {
+		if delivered, err := source.Read(f.HostDir); err == nil && delivered.Label() == from {
+			return withDirectory(delivered.Resolved)
+		}
+	}
+	return failing("those of " + from + " are not here; use --base in a clone")
+}

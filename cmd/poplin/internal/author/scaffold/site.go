@@ -1,0 +1,310 @@
+package scaffold
+
+import (
+	"context"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"io"
+	"net/netip"
+	"path"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+
+	"golang.org/x/crypto/bcrypt"
+	"golang.org/x/net/idna"
+
+	"github.com/poplin-net/poplin/cmd/poplin/api"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/author/clone"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/author/compose"
+	"github.com/poplin-net/poplin/schema"
+	"github.com/poplin-net/poplin/schema/parser"
+	"github.com/poplin-net/poplin/schema/source"
+)
+
+// The documents of a site, as formats.
+const (
+	siteDocuments = `apiVersion: v1
+kind: Service
+metadata: {name: %[1]q, namespace: %[2]q}
+spec:
+  selector: {com.docker.compose.project: %[3]q, com.docker.compose.service: %[4]q}
+  ports: [{port: %[5]d}]
+---
+apiVersion: networking.k8s.io/v1
+kind: Ingress
+metadata:
+  name: %[1]q
+  namespace: %[2]q
+%[6]sspec:
+  ingressClassName: %[7]q
+  tls: [{hosts: [%[8]q]}]
+  rules:
+  - host: %[8]q
+    http:
+      paths:
+      - {path: /, pathType: Prefix, backend: {service: {name: %[1]q, port: {number: %[5]d}}}}
+`
+	passwordAnnotations = `  annotations:
+    nginx.ingress.kubernetes.io/auth-type: basic
+    nginx.ingress.kubernetes.io/auth-secret: %q
+`
+	passwordDocument = `---
+apiVersion: v1
+kind: Secret
+metadata: {name: %q, namespace: %q}
+stringData:
+  auth: | # a line for each user, as htpasswd -nB prints it
+    %s:%s
+`
+)
+
+// Site is a web site that a service of a compose project serves. Only Host and Compose are required.
+type Site struct {
+	Host string
+	// Compose is a compose file or its directory, anywhere on this machine.
+	Compose string
+
+	Project, Node, Service string
+	Port                   uint16
+
+	// Login is the destination of ssh for some node, or "". Sudo says that it is not root. Both are only for advice.
+	Login string
+	Sudo  bool
+
+	// User is the only one who may enter, with the result of Password.
+	User     string
+	Password func() (string, error)
+}
+
+// siteWriter collects the files of a Site.
+type siteWriter struct {
+	Site
+	Change
+
+	config *schema.Config
+	class  string
+
+	project schema.Project
+	former  *schema.Project // nil if the project is new
+	outline compose.Outline
+	dotEnv  []byte // of the user's directory
+}
+
+// Add writes the documents of a site into a directory, and says what it has done.
+func (s Site) Add(ctx context.Context, dir string, out io.Writer) error {
+	w := &siteWriter{Site: s, Change: Change{Dir: dir}}
+	if err := w.checkNames(); err != nil {
+		return err
+	}
+
+	steps := []func() error{
+		w.readCluster, func() error { return w.readProject(ctx) },
+		w.chooseService, w.checkOtherNames, w.closePorts, w.addProject, w.addRoute,
+	}
+	for _, step := range steps {
+		if err := step(); err != nil {
+			return err
+		}
+	}
+	return w.Write(ctx, out, func() error { return w.check(ctx) })
+}
+
+var userName = regexp.MustCompile(`^\w[\w.@+-]*$`)
+
+func (w *siteWriter) checkNames() error {
+	host, err := idna.Lookup.ToASCII(strings.TrimSuffix(w.Host, "."))
+	if _, addressErr := netip.ParseAddr(host); err != nil || addressErr == nil || !strings.Contains(strings.Trim(host, "."), ".") {
+		return fmt.Errorf("%q is not a DNS name such as shop.example.com", w.Host)
+	}
+	w.Host = host
+
+	if w.User != "" && !userName.MatchString(w.User) {
+		return fmt.Errorf("--user %q: letters, digits and . _ @ + - are allowed", w.User)
+	}
+	return nil
+}
+
+// ReadDocuments returns the documents of a directory. It leaves out compose files and the like, which .poplinignore may still lack.
+func ReadDocuments(dir string) ([]schema.File, *schema.Config, error) {
+	tree, err := source.Read(dir)
+	if err != nil && !errors.Is(err, source.ErrEmpty) {
+		return nil, nil, err
+	}
+
+	files := slices.DeleteFunc(tree.Files, func(f schema.File) bool { return !compose.IsDocument(f) })
+	if len(files) == 0 {
+		return nil, nil, fmt.Errorf("%s %w", dir, ErrNoDocuments)
+	}
+
+	config, diagnostics := parser.New().Parse(files)
+	if config == nil {
+		return nil, nil, &api.InvalidError{Diagnostics: diagnostics}
+	}
+	return files, config, nil
+}
+
+// ErrNoDocuments is the error of ReadDocuments for a directory without any.
+var ErrNoDocuments = errors.New("has no documents; use the directory of your cluster, or start one with `poplin init`")
+
+func (w *siteWriter) readCluster() (err error) {
+	if _, w.config, err = ReadDocuments(w.Dir); err != nil {
+		return err
+	}
+
+	cluster := w.config.Cluster
+	if !slices.Contains(cluster.RuntimePods, "docker") {
+		return fmt.Errorf("%s: the Cluster does not allow Docker's containers; add `runtimePods: [docker]` to its spec", cluster.Place)
+	}
+
+	for _, class := range cluster.Ingress.Classes {
+		if class.Default || len(cluster.Ingress.Classes) == 1 {
+			w.class = class.Name
+		}
+	}
+	if w.class == "" {
+		return fmt.Errorf("%s: the Cluster has no default ingress class; see \"Switch it on\" in docs/ingress.md, "+
+			"or start with `poplin init --ingress`", cluster.Place)
+	}
+
+	for _, r := range w.config.Routes {
+		if r.Host == w.Host && r.Place.File != w.siteFile() {
+			return fmt.Errorf("%s is already served by the %s at %s", w.Host, r.Kind, r.Place)
+		}
+	}
+	return nil
+}
+
+func (w *siteWriter) siteFile() string { return path.Join("sites", w.Host+".yaml") }
+
+// proxyNodes returns the nodes that take the visitors of the site.
+func (w *siteWriter) proxyNodes() (nodes []string) {
+	for _, p := range w.config.Pods {
+		if class := w.config.Cluster.Ingress.ClassOf(p); class != nil && class.Name == w.class {
+			nodes = append(nodes, p.NodeName)
+		}
+	}
+	return nodes
+}
+
+// checkOtherNames keeps a second name from opening a restricted site.
+func (w *siteWriter) checkOtherNames() error {
+	isSame := map[string]bool{} // by Route.Application
+	for _, s := range w.config.Services {
+		if s.Selector["com.docker.compose.project"] == w.project.NameOnHost() && s.Selector["com.docker.compose.service"] == w.Service {
+			isSame[fmt.Sprintf("%s:%d", s.Meta.Name, w.Port)] = true
+		}
+	}
+
+	for _, r := range w.config.Routes {
+		switch isRestricted := r.Options.HasLogin() || len(r.Allow) > 0; {
+		case !isSame[r.Application] || r.Host == w.Host:
+		case isRestricted && w.User == "":
+			return fmt.Errorf("%s restricts who reaches %s, and this name would admit everybody; add --user", r.Host, w.Service)
+		case !isRestricted && w.User != "":
+			w.note("Warning: %s still leads everybody to %s; see %s", r.Host, w.Service, r.Place)
+		}
+	}
+	return nil
+}
+
+// addRoute adds the Service, the Ingress and its Secret.
+func (w *siteWriter) addRoute() error {
+	name := schema.Name{Namespace: w.project.Meta.Name.Namespace, Name: labelOf(w.Host)}
+	if slices.ContainsFunc(w.config.Services, func(s *schema.Service) bool { return s.Meta.Name == name && s.Place.File != w.siteFile() }) {
+		name.Name = withDigest(name.Name, w.Host) // a.b.example.com and a-b.example.com have one label
+	}
+
+	var annotations, secret string
+	visitors := "everybody"
+	if w.User != "" {
+		hash, err := w.hashPassword(name)
+		if err != nil {
+			return err
+		}
+
+		annotations = fmt.Sprintf(passwordAnnotations, name.Name)
+		secret = fmt.Sprintf(passwordDocument, name.Name, name.Namespace, w.User, hash)
+		visitors = "the user " + w.User
+	}
+
+	w.note("https://%s/ will lead %s to port %d of %s on %s.", w.Host, visitors, w.Port, w.Service, strings.Join(w.project.Nodes, ", "))
+	if proxies := w.proxyNodes(); len(proxies) > 0 {
+		w.note("Point that name to %s in DNS. Then commit and push.", strings.Join(proxies, ", "))
+	} else {
+		w.note("Warning: no node runs a proxy of the class %s; see \"Switch it on\" in docs/ingress.md", w.class)
+	}
+
+	content := fmt.Sprintf(siteDocuments, name.Name, name.Namespace, w.project.NameOnHost(), w.Service, w.Port, annotations, w.class, w.Host)
+	return w.Create(schema.File{Path: w.siteFile(), Content: []byte(content + secret)})
+}
+
+// hashPassword keeps the hash of an existing Secret if it fits, so that a repeated command gives the same file.
+func (w *siteWriter) hashPassword(secret schema.Name) ([]byte, error) {
+	password, err := w.Password()
+	if err != nil {
+		return nil, err
+	}
+	if password == "" {
+		return nil, errors.New("the password is empty; type it, or pass it on standard input")
+	}
+
+	if s := w.config.Secret(secret); s != nil && bcrypt.CompareHashAndPassword([]byte(s.Users[w.User]), []byte(password)) == nil {
+		return []byte(s.Users[w.User]), nil
+	}
+	return bcrypt.GenerateFromPassword([]byte(password), bcrypt.DefaultCost)
+}
+
+var notInLabel = regexp.MustCompile(`[^a-z0-9-]`)
+
+// labelOf turns a text into a name that every kind of document may have (RFC 1035).
+func labelOf(text string) string {
+	const maxLabel = 63
+
+	label := strings.Trim(notInLabel.ReplaceAllString(strings.ToLower(text), "-"), "-")
+	if label == "" || label[0] <= '9' {
+		label = strings.TrimSuffix("site-"+label, "-")
+	}
+	if len(label) > maxLabel {
+		label = withDigest(label, text)
+	}
+	return label
+}
+
+func withDigest(label, text string) string {
+	return fmt.Sprintf("%.54s-%.4x", label, sha256.Sum256([]byte(text)))
+}
+
+// check reads the written files as `poplin validate` does.
+func (w *siteWriter) check(ctx context.Context) error {
+	_, config, err := ReadDocuments(w.Dir)
+	if err != nil {
+		return err
+	}
+
+	i := slices.IndexFunc(config.Projects, func(p *schema.Project) bool { return p.Meta.Name == w.project.Meta.Name })
+	if i < 0 || !slices.ContainsFunc(config.Routes, func(r *schema.Route) bool { return r.Host == w.Host }) {
+		return errors.New("nodes would ignore the new documents in sites and projects; see .poplinignore, and ignoreKinds in the Cluster")
+	}
+
+	tree, err := source.Read(w.Dir)
+	if err != nil {
+		return err
+	}
+
+	found := compose.CheckProjects(ctx, tree, config.Projects[i:i+1], clone.OpenWorkTree(ctx, tree.Resolved))
+	if found.Errors() > 0 {
+		return &api.InvalidError{Diagnostics: found}
+	}
+	for _, d := range found {
+		w.note("Warning: %s:%d: %s", filepath.Join(w.Dir, d.File), d.Line, d.Message)
+	}
+
+	_, diagnostics := parser.New().Parse(tree.Files)
+	if i := slices.IndexFunc(diagnostics, func(d schema.Diagnostic) bool { return d.Severity == schema.Error }); i >= 0 {
+		w.note("Warning: nodes would reject %s as a document. Add a site for it too, or list it in .poplinignore", diagnostics[i].File)
+	}
+	return nil
+}

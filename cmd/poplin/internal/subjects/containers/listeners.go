@@ -1,0 +1,113 @@
+package containers
+
+import (
+	"fmt"
+	"slices"
+	"sync"
+
+	"github.com/poplin-net/poplin/cmd/poplin/internal/monitor/sockets"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds"
+	"github.com/poplin-net/poplin/cmd/poplin/planner"
+	"github.com/poplin-net/poplin/overlay/record"
+	"github.com/poplin-net/poplin/schema"
+)
+
+// unreachable begins each result of ListenerFault.
+const unreachable = "Services cannot reach it"
+
+// EnterFunc runs a function in the network namespace of a pod.
+type EnterFunc func(netns string, fn func() error) error
+
+// Listeners finds healthy containers that refuse the connections of their Services. A health check runs inside of its container,
+// so it also passes if the server listens on loopback, or on another port.
+type Listeners struct {
+	Containers func() []Container
+	Enter      EnterFunc
+
+	mu        sync.Mutex
+	config    *schema.Config
+	targetsOf func(record.Pod) []schema.ContainerPort
+	// verified has the target ports that have passed, by Container.Endpoint. They are not checked again, because the kernel
+	// searches the connections of the whole host to list the sockets of one container.
+	verified map[string][]schema.ContainerPort
+}
+
+// Problems reports such containers.
+func (l *Listeners) Problems(snap rounds.Snapshot) (out []record.Problem) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+
+	if config := snap.Inputs.Revision.Config; config != l.config {
+		l.config = config
+		l.targetsOf = planner.TargetPorts(config, snap.Inputs.Node)
+	}
+
+	before := l.verified
+	l.verified = map[string][]schema.ContainerPort{}
+
+	for _, c := range l.Containers() {
+		if c.Health != "healthy" {
+			continue
+		}
+
+		targets := l.targetsOf(c.Input().Pod)
+		if slices.Equal(targets, before[c.Endpoint]) {
+			l.verified[c.Endpoint] = targets
+			continue
+		}
+
+		table, err := c.Sockets(l.Enter)
+		if err != nil {
+			continue // it has just ended
+		}
+
+		fault := c.ListenerFault(table, targets)
+		if fault == "" {
+			l.verified[c.Endpoint] = targets
+			continue
+		}
+
+		out = append(out, record.Problem{
+			Code: "container-not-listening", Subject: "container " + c.Name,
+			What:   fmt.Sprintf("container %s passes its health check, but %s", c.Name, fault),
+			Remedy: "correct the address of the server, or the targetPort or selector of the Service",
+		}.WithSeverity())
+	}
+	return out
+}
+
+// Sockets lists the TCP sockets of the container.
+func (c Container) Sockets(enter EnterFunc) (table []sockets.TCP, err error) {
+	err = enter(c.NetnsName(), func() (err error) {
+		table, err = sockets.ReadTCP()
+		return err
+	})
+	return table, err
+}
+
+// ListenerFault returns why Services cannot reach a container at their target ports, or "".
+// A port without any listener may be unused, so it is a fault only if no other port works.
+func (c Container) ListenerFault(table []sockets.TCP, targets []schema.ContainerPort) string {
+	serves := func(s sockets.TCP) bool {
+		return s.Local.Addr().IsUnspecified() || slices.Contains(c.Addresses, s.Local.Addr())
+	}
+
+	servesAny := false
+	for _, target := range targets {
+		listeners := slices.DeleteFunc(slices.Clone(table), func(s sockets.TCP) bool {
+			return s.State != sockets.Listen || s.Local.Port() != target.Port
+		})
+
+		if slices.ContainsFunc(listeners, serves) {
+			servesAny = true
+		} else if len(listeners) > 0 {
+			return fmt.Sprintf("%s, because it listens on %s; make it listen on 0.0.0.0:%d", unreachable, listeners[0].Local, target.Port)
+		}
+	}
+
+	if servesAny || len(targets) == 0 {
+		return ""
+	}
+	return fmt.Sprintf("%s, because nothing listens on TCP port %d; correct the targetPort, or make it listen on 0.0.0.0:%[2]d",
+		unreachable, targets[0].Port)
+}

@@ -1,0 +1,193 @@
+package projects
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/containers"
+	"github.com/poplin-net/poplin/overlay/record"
+	"github.com/poplin-net/poplin/reconciler/services"
+	"github.com/poplin-net/poplin/reconciler/view"
+	"github.com/poplin-net/poplin/reconciler/wake"
+	"github.com/poplin-net/poplin/schema"
+)
+
+const (
+	// maxDrain ends the wait for connections that stay open, such as websockets.
+	maxDrain = 30 * time.Second
+	// olderPeerDelay is the time that nodes of older releases get to avoid a pod. They cannot confirm it.
+	olderPeerDelay = 3 * time.Second
+	// drainTimeout is how long a peer may take to answer. It is then asked again.
+	drainTimeout = 2 * time.Second
+)
+
+// drain is a container that the deployer wants to stop.
+type drain struct {
+	began  time.Time
+	isDone atomic.Bool
+	// wasSkipped says that it is done only because no other endpoint was ready.
+	wasSkipped atomic.Bool
+
+	// The fields below belong to advanceDrains.
+	avoidedBy map[string]bool // by node, including this one
+	wasIdle   bool            // at the previous step
+}
+
+// drainAnswer lists the pods of the asking node that a node and its proxies treat as the last choice.
+type drainAnswer struct {
+	Avoided []schema.Name `json:"avoided,omitempty"`
+}
+
+// Draining returns the pods that a round must announce as the last choice.
+func (p *Projects) Draining() (pods []schema.Name) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+
+	for _, c := range p.o.Containers() {
+		if c.Engine == schema.Docker && p.drains[c.ID] != nil {
+			pods = append(pods, c.Pod)
+		}
+	}
+	return pods
+}
+
+// setDrains replaces the containers that are drained. The caller holds p.mu.
+func (p *Projects) setDrains(ids []string) {
+	// A container whose drain ends may be the substitute that the others have lacked, as with start-first. So theirs begin again.
+	hasEnded := slices.ContainsFunc(p.applied.containers, func(c containers.Container) bool {
+		return p.drains[c.ID] != nil && !slices.Contains(ids, c.ID)
+	})
+
+	next := map[string]*drain{}
+	for _, id := range ids {
+		if next[id] = p.drains[id]; next[id] == nil || (hasEnded && next[id].wasSkipped.Load()) {
+			next[id] = &drain{began: time.Now(), avoidedBy: map[string]bool{}}
+		}
+	}
+
+	if !maps.Equal(next, p.drains) {
+		p.drains = next
+		p.o.Kick()
+		wake.Signal(p.drainWork)
+	}
+}
+
+// advanceDrains finds the containers that may stop now.
+func (p *Projects) advanceDrains(ctx context.Context) (pause time.Duration) {
+	p.mu.Lock()
+	if p.deployer.presence() != running {
+		p.setDrains(nil)
+	}
+	drains := p.drains
+	last := p.applied
+	p.mu.Unlock()
+
+	if len(drains) == 0 {
+		return 0
+	}
+
+	isStale := slices.ContainsFunc(last.containers, func(c containers.Container) bool {
+		return (drains[c.ID] != nil) != slices.Contains(last.Inputs.Draining, c.Pod)
+	})
+
+	open := map[*drain]containers.Container{}
+	var senders []string
+	for _, c := range last.containers {
+		switch d := drains[c.ID]; {
+		case d == nil || d.isDone.Load():
+		case time.Since(d.began) >= maxDrain:
+			p.o.Log.Info("the drain of a container has timed out", "container", c.Name, "unconfirmed", p.senders(d))
+			d.isDone.Store(true)
+		case isStale || !last.Inputs.Members.Joined:
+		case !last.hasSubstitute(c.Pod):
+			d.wasSkipped.Store(true)
+			d.isDone.Store(true)
+		default:
+			open[d] = c
+			senders = append(senders, p.senders(d)...)
+		}
+	}
+
+	answers := ask[drainAnswer](ctx, p, senders, topicDrains, drainTimeout)
+	answers[p.o.Node] = new(p.answerDrains(p.o.Node))
+	for d, c := range open {
+		for node, a := range answers {
+			d.avoidedBy[node] = d.avoidedBy[node] || slices.Contains(a.Avoided, c.Pod)
+		}
+
+		// The container must be idle twice, because a last connection may be on its way.
+		isIdle := len(p.senders(d)) == 0 && p.isIdle(c)
+		d.isDone.Store(isIdle && d.wasIdle)
+		d.wasIdle = isIdle
+	}
+	return busyInterval
+}
+
+// senders returns the nodes that may still send new connections to a drained container.
+func (p *Projects) senders(d *drain) []string {
+	nodes := []string{p.o.Node}
+	for _, peer := range p.o.Members().Peers {
+		if peer.State == record.Alive && !peer.External && (peer.Deployer.Answers || time.Since(d.began) < olderPeerDelay) {
+			nodes = append(nodes, peer.Name)
+		}
+	}
+	return slices.DeleteFunc(nodes, func(node string) bool { return d.avoidedBy[node] })
+}
+
+// hasSubstitute reports whether a Service sends the connections of a draining pod to another endpoint.
+func (r round) hasSubstitute(name schema.Name) bool {
+	pod, _ := findPod(r.Result.View.Self.Pods, name)
+	if !pod.Draining {
+		return false
+	}
+
+	isOwnName := func(e services.HeadlessEndpoint) bool { return slices.Contains(pod.Addresses, e.Address) }
+	isOwn := func(e services.Endpoint) bool { return slices.Contains(pod.Addresses, e.Target.Addr()) }
+	avoids := func(f services.Frontend) bool {
+		return len(f.Endpoints) > 0 && !slices.ContainsFunc(f.Endpoints, isOwn)
+	}
+
+	document := schema.Pod{Meta: schema.Meta{Labels: pod.Labels}, NodeName: r.Inputs.Node}
+	return slices.ContainsFunc(r.Result.Services, func(s *services.Service) bool {
+		if s.Document.Namespace != name.Namespace || len(s.Document.Selector) == 0 || !document.HasLabels(s.Document.Selector) {
+			return false
+		}
+		return slices.ContainsFunc(s.Frontends, avoids) || (len(s.Headless) > 0 && !slices.ContainsFunc(s.Headless, isOwnName))
+	})
+}
+
+func (p *Projects) answerDrains(from string) (a drainAnswer) {
+	inProxies := podsOn(p.o.ProxyView(), from)
+	for _, inKernel := range podsOn(p.lastRound().Result.View, from) {
+		if !inKernel.Draining {
+			continue
+		}
+
+		name := schema.Name{Namespace: inKernel.Namespace, Name: inKernel.Name}
+		if pod, _ := findPod(inProxies, name); pod.Draining {
+			a.Avoided = append(a.Avoided, name)
+		}
+	}
+	return a
+}
+
+func podsOn(v view.View, node string) []record.Pod {
+	if node == v.Self.Name {
+		return v.Self.Pods
+	}
+	if i := slices.IndexFunc(v.Peers, func(p view.Peer) bool { return p.Name == node }); i >= 0 {
+		return v.Peers[i].Pods
+	}
+	return nil
+}
+
+func findPod(pods []record.Pod, name schema.Name) (_ record.Pod, found bool) {
+	i := slices.IndexFunc(pods, func(p record.Pod) bool { return p.Name == name.Name && p.Namespace == name.Namespace })
+	if i < 0 {
+		return record.Pod{}, false
+	}
+	return pods[i], true
+}

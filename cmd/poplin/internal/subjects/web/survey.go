@@ -1,0 +1,269 @@
+package web
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/poplin-net/poplin/cmd/poplin/api"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds"
+	"github.com/poplin-net/poplin/reconciler/view"
+	"github.com/poplin-net/poplin/schema"
+)
+
+const (
+	// surveyTimeout is how long peers may take. Those of older releases never answer.
+	surveyTimeout = 2500 * time.Millisecond
+	// The answers of peers are reused for freshFor. Until usableFor, a caller waits only briefWait for newer ones, so that
+	// a silent peer does not stall a page that polls.
+	freshFor  = 2 * time.Second
+	usableFor = 10 * time.Second
+	briefWait = 200 * time.Millisecond
+
+	// maxAnswer limits an encoded answer, in bytes. Gossip drops streams of more than 1 MiB.
+	maxAnswer = 1_000_000
+
+	topicRequests = "requests"
+)
+
+// surveyQuestion and surveyAnswer pass between nodes, which may run different releases.
+type surveyQuestion struct {
+	Topic string `json:"topic"`
+}
+
+type surveyAnswer struct {
+	// Classes are those whose proxy on the node reports its requests.
+	Classes []string        `json:"classes,omitempty"`
+	Routes  []routeRequests `json:"routes,omitempty"`
+	// Partial says that the routes with the fewest errors were left out.
+	Partial bool `json:"partial,omitempty"`
+}
+
+// routeRequests is an ingress.RouteState in the words of the proxy's node.
+type routeRequests struct {
+	classRoute
+	Requests      uint32    `json:"requests,omitempty"`
+	Errors        uint32    `json:"errors,omitempty"`
+	LastError     string    `json:"lastError,omitempty"`
+	LastErrorTime time.Time `json:"lastErrorTime,omitzero"`
+	Outage        string    `json:"outage,omitempty"`
+	LoginIsOpen   bool      `json:"loginIsOpen,omitempty"`
+}
+
+// Answer answers a peer that asks for the requests of this node's proxies. It returns nil for other questions.
+func (p *Proxies) Answer(question json.RawMessage) json.RawMessage {
+	var q surveyQuestion
+	if json.Unmarshal(question, &q) != nil || q.Topic != topicRequests {
+		return nil
+	}
+
+	a := p.ownAnswer()
+	slices.SortStableFunc(a.Routes, func(a, b routeRequests) int {
+		return cmp.Or(cmp.Compare(b.Outage, a.Outage), cmp.Compare(b.Errors, a.Errors))
+	})
+
+	for {
+		encoded, _ := json.Marshal(a) // nil is no answer
+		if len(encoded) <= maxAnswer || len(a.Routes) == 0 {
+			return encoded
+		}
+		a.Routes = a.Routes[:len(a.Routes)*3/4]
+		a.Partial = true
+	}
+}
+
+func (p *Proxies) ownAnswer() (a surveyAnswer) {
+	running := p.running()
+
+	p.mu.Lock()
+	d := &diagnosis{round: p.round}
+	p.mu.Unlock()
+
+	for netns, local := range running {
+		if local.report.HasRoutes {
+			a.Classes = append(a.Classes, local.table.Class)
+		}
+
+		closed := d.closedRoutes(netns, local)
+		for _, s := range local.report.Routes {
+			r := routeRequests{classRoute: classRoute{local.table.Class, s.RouteKey}, Requests: s.Requests, Errors: s.Errors}
+			r.LoginIsOpen = s.LoginIsOpen
+			if s.LastError.Cause != "" {
+				r.LastError, _ = d.explain(netns, s.LastError)
+				r.LastErrorTime = s.LastErrorTime
+			}
+			if s.Outage.Cause != "" {
+				r.Outage, _ = d.explain(netns, s.Outage)
+			}
+
+			r.Outage = cmp.Or(closed[s.RouteKey].Reason, r.Outage)
+			delete(closed, s.RouteKey)
+			a.Routes = append(a.Routes, r)
+		}
+
+		for key, c := range closed {
+			a.Routes = append(a.Routes, routeRequests{classRoute: classRoute{local.table.Class, key}, Outage: c.Reason})
+		}
+	}
+	return a
+}
+
+// survey has the last answers of the other nodes with proxies. They are asked only while a person looks at the routes.
+type survey struct {
+	mu      sync.Mutex
+	answers map[string]json.RawMessage
+	ended   time.Time
+	// running is closed when the current question ends. It is nil if there is none.
+	running chan struct{}
+}
+
+// askPeers returns recent answers by node. Concurrent calls share one question.
+func (p *Proxies) askPeers(ctx context.Context, nodes []string) map[string]json.RawMessage {
+	s := &p.survey
+
+	s.mu.Lock()
+	age := time.Since(s.ended)
+	if age >= freshFor && s.running == nil {
+		s.running = make(chan struct{})
+		go p.runSurvey(context.WithoutCancel(ctx), nodes)
+	}
+	running := s.running
+	s.mu.Unlock()
+
+	if running != nil {
+		var impatient <-chan time.Time
+		if age < usableFor {
+			impatient = time.After(briefWait)
+		}
+
+		select {
+		case <-running:
+		case <-impatient:
+		case <-ctx.Done():
+			return nil
+		}
+	}
+
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.answers
+}
+
+func (p *Proxies) runSurvey(ctx context.Context, nodes []string) {
+	ctx, cancel := context.WithTimeout(ctx, surveyTimeout)
+	defer cancel()
+
+	question, _ := json.Marshal(surveyQuestion{Topic: topicRequests}) // never fails for this type
+	answers := p.o.Ask(ctx, nodes, question)
+
+	s := &p.survey
+	s.mu.Lock()
+	defer s.mu.Unlock()
+
+	s.answers = answers
+	s.ended = time.Now()
+	close(s.running)
+	s.running = nil
+}
+
+// requestSums has the requests of all proxies that have answered.
+type requestSums struct {
+	answers map[string]surveyAnswer // by node
+	routes  map[classRoute]*routeSum
+}
+
+type routeSum struct {
+	requests api.RouteRequests
+	// outage is that of the first of the failing nodes.
+	outage  string
+	failing []string
+
+	loginIsOpen bool
+}
+
+func (p *Proxies) sumRequests(ctx context.Context, snap rounds.Snapshot) requestSums {
+	c := snap.Inputs.Revision.Config
+	sums := requestSums{answers: map[string]surveyAnswer{}, routes: map[classRoute]*routeSum{}}
+
+	peers := map[string]bool{}
+	for _, pod := range c.Pods {
+		if pod.NodeName != snap.Inputs.Node && c.Cluster.Ingress.ClassOf(pod) != nil {
+			peers[pod.NodeName] = true
+		}
+	}
+
+	if len(peers) > 0 {
+		for node, encoded := range p.askPeers(ctx, slices.Sorted(maps.Keys(peers))) {
+			var a surveyAnswer
+			if peers[node] && len(encoded) <= maxAnswer && json.Unmarshal(encoded, &a) == nil {
+				sums.answers[node] = a
+			}
+		}
+	}
+	sums.answers[snap.Inputs.Node] = p.ownAnswer()
+
+	for _, node := range slices.Sorted(maps.Keys(sums.answers)) {
+		for _, r := range sums.answers[node].Routes {
+			if sums.routes[r.classRoute] == nil {
+				sums.routes[r.classRoute] = new(routeSum)
+			}
+			sums.routes[r.classRoute].add(node, r)
+		}
+	}
+	return sums
+}
+
+func (s *routeSum) add(node string, r routeRequests) {
+	s.requests.Total += uint64(r.Requests)
+	s.requests.Errors += uint64(min(r.Errors, r.Requests))
+	s.loginIsOpen = s.loginIsOpen || r.LoginIsOpen
+
+	if at := notInFuture(r.LastErrorTime); r.LastError != "" && at.After(s.requests.LastErrorTime) {
+		s.requests.LastError = cut(r.LastError)
+		s.requests.LastErrorTime = at
+		s.requests.LastErrorNode = node
+	}
+	if r.Outage != "" {
+		s.outage = cmp.Or(s.outage, cut(r.Outage))
+		s.failing = append(s.failing, node)
+	}
+}
+
+// uncounted says why the sums lack requests of the proxy of a class on a node, or returns "".
+func (s requestSums) uncounted(class string, proxy api.Proxy) string {
+	a, hasAnswered := s.answers[proxy.Node]
+	isCounted := slices.Contains(a.Classes, class)
+
+	switch {
+	case isCounted && a.Partial:
+		return "it has too many routes; only those with the most errors are counted"
+	case isCounted:
+		return ""
+	case !proxy.Running:
+		return "it does not run"
+	case !hasAnswered:
+		return "its node did not answer, or runs an older release"
+	}
+	return "it is starting, or of an older release"
+}
+
+// addTo adds the requests of a route to its description.
+func (s requestSums) addTo(described api.Route, route *schema.Route) api.Route {
+	sum := s.routes[keyOf(route)]
+	if sum == nil {
+		return described
+	}
+
+	described.Requests = sum.requests
+	if sum.loginIsOpen && route.Options.Login != nil {
+		described.Login += " that admits everybody"
+	}
+	if described.Failure == "" && sum.outage != "" {
+		described.Failure = sum.outage + " (seen on " + view.JoinNames(sum.failing) + ")"
+	}
+	return described
+}

@@ -1,0 +1,126 @@
+package web
+
+import (
+	"cmp"
+	"crypto/sha256"
+	"encoding/hex"
+	"encoding/json"
+	"net/netip"
+	"slices"
+
+	"github.com/poplin-net/poplin/cmd/internal/ingress"
+	"github.com/poplin-net/poplin/cmd/poplin/planner"
+	"github.com/poplin-net/poplin/overlay/record"
+	"github.com/poplin-net/poplin/reconciler/view"
+	"github.com/poplin-net/poplin/schema"
+)
+
+// tables returns the table of each proxy of this node, by the name of its network namespace.
+func (r round) tables() map[string]*ingress.Table {
+	c := r.config()
+
+	out := map[string]*ingress.Table{}
+	for _, pod := range c.PodsOn(r.in.Node) {
+		if class := c.Cluster.Ingress.ClassOf(pod); class != nil {
+			out[planner.NetnsName(pod)] = r.table(pod, class)
+		}
+	}
+	return out
+}
+
+func (r round) table(pod *schema.Pod, class *schema.IngressClass) *ingress.Table {
+	c := r.config()
+	t := &ingress.Table{
+		Node: r.in.Node, Class: class.Name, Netns: r.namespaces[planner.NetnsName(pod)], Backends: map[string][]ingress.Endpoint{},
+		TrustedProxies: class.TrustedProxies, ProxyProtocol: class.ProxyProtocol, AccessLog: class.AccessLog, Peers: r.peers(pod, class),
+	}
+
+	t.ExternalNames = map[string]ingress.ExternalName{}
+	addresses := r.result.PodAddresses[pod.Meta.Name]
+
+	routes := routesOf(c, class)
+	t.Routes = ingress.NewRoutes(routes)
+
+	for _, route := range routes {
+		if route.Refusal != "" {
+			continue
+		}
+
+		r.addBackend(t, route.Application, route.Backend, addresses)
+		if login := route.Options.Login; login != nil {
+			r.addBackend(t, ingress.BackendName(login.Server), login.Server, addresses)
+		}
+	}
+
+	if testsClients(c, class) {
+		t.Hidden = r.hiddenAddresses(class)
+	}
+
+	r.addIdentities(t, addresses)
+	r.addPasswords(t)
+	r.addCertificates(t, class)
+	return withVersion(t)
+}
+
+// withVersion sets the version of a table to a digest of its content, so that a restart of the daemon changes nothing.
+func withVersion(t *ingress.Table) *ingress.Table {
+	digest := sha256.New()
+	_ = json.NewEncoder(digest).Encode(t) // all its types can be encoded
+
+	t.Version = hex.EncodeToString(digest.Sum(nil)[:12])
+	return t
+}
+
+func routesOf(c *schema.Config, class *schema.IngressClass) []*schema.Route {
+	return slices.DeleteFunc(slices.Clone(c.Routes), func(r *schema.Route) bool { return r.Class != class.Name })
+}
+
+// podsOf returns the proxy pods of a class on all nodes.
+func podsOf(c *schema.Config, class *schema.IngressClass) []*schema.Pod {
+	var out []*schema.Pod
+	for _, pod := range c.Pods {
+		if c.Cluster.Ingress.ClassOf(pod) == class {
+			out = append(out, pod)
+		}
+	}
+	return out
+}
+
+// peers returns the proxies with which one shares its certificates. The documents say which pods those are, and where:
+// gossip adds only the address and the key.
+func (r round) peers(own *schema.Pod, class *schema.IngressClass) []ingress.Peer {
+	var out []ingress.Peer
+	for _, pod := range podsOf(r.config(), class) {
+		node, published := r.published(pod)
+		if node == nil {
+			continue
+		}
+
+		peer := ingress.Peer{Node: node.Name, Alive: node.State == view.Alive}
+		for _, a := range published.Addresses {
+			if !peer.Address.IsValid() && view.Owns(node.Subnets, a) && hasFamilyOf(r.result.PodAddresses[own.Meta.Name], a) {
+				peer.Address, peer.Fingerprint = netip.AddrPortFrom(a, ingress.PeerPort), published.ProxyKey
+			}
+		}
+		out = append(out, peer)
+	}
+
+	slices.SortFunc(out, func(a, b ingress.Peer) int { return cmp.Compare(a.Node, b.Node) })
+	return out
+}
+
+// published returns the node of a pod, and what that node says about the pod. The node is nil if it is this one, is not
+// a member, or runs no daemon.
+func (r round) published(pod *schema.Pod) (*view.Peer, record.Pod) {
+	c := r.config()
+	node := r.result.View.Peer(pod.NodeName)
+	if node == nil || len(c.Nodes) > 0 && c.Node(pod.NodeName) == nil || planner.IsExternal(c, pod.NodeName) {
+		return nil, record.Pod{}
+	}
+
+	i, found := slices.BinarySearchFunc(node.Pods, record.Pod{Namespace: pod.Namespace, Name: pod.Meta.Name.Name}, record.ComparePods)
+	if !found || node.Pods[i].Engine != "" {
+		return node, record.Pod{}
+	}
+	return node, node.Pods[i]
+}
