@@ -7,6 +7,8 @@ import (
 	"slices"
 
 	"github.com/poplin-net/poplin/cmd/poplin/internal/admission/changes"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/contract"
 	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler/services"
 	"github.com/poplin-net/poplin/reconciler/view"
@@ -29,8 +31,7 @@ type Consequence struct {
 	// Omitted is the number of consequences that this one stands for, or 0.
 	Omitted int `json:"omitted,omitempty"`
 	// Severity is "" if the daemon is of release 0.2.0 or older.
-	Severity   Severity `json:"severity,omitempty"`
-	importance importance
+	Severity Severity `json:"severity,omitempty"`
 }
 
 // Severity says how much attention a Consequence needs.
@@ -43,17 +44,15 @@ const (
 	Info    Severity = "info"
 )
 
-// importance orders consequences.
-type importance int
-
+// The importances have short names, because the tables of settings repeat them.
 const (
-	outage   importance = iota // connections that work now will fail
-	topology                   // nodes, ranges or addresses change
-	degraded                   // a service has fewer endpoints
-	other
+	outage   = contract.Outage
+	topology = contract.Topology
+	degraded = contract.Degraded
+	other    = contract.Other
 )
 
-func (i importance) severity() Severity {
+func severityOf(i contract.Importance) Severity {
 	switch i {
 	case outage:
 		return Harmful
@@ -63,25 +62,17 @@ func (i importance) severity() Severity {
 	return Warning
 }
 
-// harmfulIf returns the importance of a change that may or may not take something away.
-func harmfulIf(takesAway bool) importance {
-	if takesAway {
-		return outage
-	}
-	return topology
-}
-
 // comparison collects the consequences of a change.
 type comparison struct {
+	contract.Comparison
+
 	before, after Result
-	// documentsOnly says that no node has computed the results; see CompareDocuments. hidesContainers
-	// says that the cluster then has containers, which the results lack.
-	documentsOnly, hidesContainers bool
+	// documentsOnly says that no node has computed the results; see CompareDocuments.
+	documentsOnly bool
 	// formerProjects and projects are those before and after the change.
 	formerProjects, projects []*schema.Project
 	// emptied has the services that are known to lose all their endpoints.
 	emptied map[schema.Name]bool
-	found   []Consequence
 }
 
 // Consequences compares the cluster before and after a change, as seen from one
@@ -93,10 +84,11 @@ func Consequences(oldConfig, newConfig *schema.Config, before, after Result) []C
 
 func (c *comparison) compare(before, after *schema.Config) []Consequence {
 	c.emptied = map[schema.Name]bool{}
+	c.Before = c.cluster(before, c.before)
+	c.After = c.cluster(after, c.after)
+	c.HasUnknownEndpoints = c.hasUnknownEndpoints
 
-	c.compareProjects(before, after)
-	c.compareAccess(before, after)
-	c.compareRoutes(before, after)
+	c.askSubjects(contract.Workloads)
 	c.compareFrontends()
 	c.compareServices(before, after)
 	c.compareHostPorts(before, after)
@@ -104,36 +96,53 @@ func (c *comparison) compare(before, after *schema.Config) []Consequence {
 	c.compareTargets(before, after)
 	c.compareCluster(before, after)
 	c.comparePodAddresses(before, after)
-	c.compareClients(before, after)
+	c.askSubjects(contract.Pods)
 	c.addDocuments(changedDocuments(before, after))
 	c.listAddresses()
 
-	for i, found := range c.found {
-		c.found[i].Severity = found.importance.severity()
+	slices.SortStableFunc(c.Found, func(a, b contract.Effect) int { return cmp.Compare(a.Importance, b.Importance) })
+
+	var out []Consequence
+	for _, e := range c.Found {
+		out = append(out, consequenceOf(e))
 	}
-	slices.SortStableFunc(c.found, func(a, b Consequence) int { return cmp.Compare(a.importance, b.importance) })
-	return c.found
+	return out
 }
 
-func (c *comparison) add(i importance, format string, args ...any) {
-	c.found = append(c.found, Consequence{What: fmt.Sprintf(format, args...), importance: i})
+// askSubjects adds the effects that the subjects have in a section of the plan.
+func (c *comparison) askSubjects(section contract.Section) {
+	for _, rules := range subjects.Rules {
+		if compare := rules.Compare[section]; compare != nil {
+			compare(&c.Comparison)
+		}
+	}
 }
 
-// addNames adds a consequence that counts documents, unless there are none.
-func (c *comparison) addNames(i importance, format string, names []string) {
-	if len(names) > 0 {
-		c.found = append(c.found, Consequence{What: fmt.Sprintf(format, len(names)), Names: names, importance: i})
+// cluster returns what the subjects know of one side of the comparison.
+func (c *comparison) cluster(config *schema.Config, r Result) contract.Cluster {
+	return contract.Cluster{Config: config, Services: r.Services, PodAddresses: func() map[schema.Name][]netip.Addr {
+		if c.documentsOnly {
+			return documentedAddresses(config)
+		}
+		return addressesByPod(r.View)
+	}}
+}
+
+func consequenceOf(e contract.Effect) Consequence {
+	return Consequence{
+		What: e.What, Names: e.Names, Setting: e.Setting, Before: e.Before, After: e.After, Access: e.Access,
+		Project: (*ProjectChange)(e.Project), Omitted: e.Omitted, Severity: severityOf(e.Importance),
 	}
 }
 
 // addDocuments lists the changed documents, other than the Cluster and Nodes.
 func (c *comparison) addDocuments(kinds []changes.Kind) {
-	add := func(kind string, removal importance) {
+	add := func(kind string, removal contract.Importance) {
 		if i := slices.IndexFunc(kinds, func(k changes.Kind) bool { return k.Kind == kind }); i >= 0 {
 			plural := either(kind == "NetworkPolicy", "NetworkPolicies", kind+either(kind == "Ingress", "es", "s"))
-			c.addNames(removal, plural+": %d removed", kinds[i].Removed)
-			c.addNames(other, plural+": %d added", kinds[i].Added)
-			c.addNames(other, plural+": %d changed", kinds[i].Changed)
+			c.AddNames(removal, plural+": %d removed", kinds[i].Removed)
+			c.AddNames(other, plural+": %d added", kinds[i].Added)
+			c.AddNames(other, plural+": %d changed", kinds[i].Changed)
 		}
 	}
 
@@ -153,7 +162,7 @@ func (c *comparison) compareEndpoints() []*services.Service {
 	for _, s := range c.after.Services {
 		after[s.Document.Meta.Name] = s
 	}
-	endpoints := either(c.hidesContainers, "documented endpoints", "endpoints")
+	endpoints := either(c.HidesContainers, "documented endpoints", "endpoints")
 
 	var losing []*services.Service
 	for _, s := range c.before.Services {
@@ -165,12 +174,12 @@ func (c *comparison) compareEndpoints() []*services.Service {
 		now, _ := after[name].Counts()
 		switch {
 		case now == 0 && was > 0:
-			c.add(outage, "%s loses all its %s", name, endpoints)
+			c.Add(outage, "%s loses all its %s", name, endpoints)
 			c.emptied[name] = true
 		case now < was:
-			c.add(degraded, "%s has %d %s instead of %d", name, now, endpoints, was)
+			c.Add(degraded, "%s has %d %s instead of %d", name, now, endpoints, was)
 		case now > was:
-			c.add(other, "%s has %d %s instead of %d", name, now, endpoints, was)
+			c.Add(other, "%s has %d %s instead of %d", name, now, endpoints, was)
 		}
 		if now > 0 {
 			c.comparePorts(s, after[name], endpoints)
@@ -185,7 +194,7 @@ func (c *comparison) compareEndpoints() []*services.Service {
 			continue
 		}
 		if now, _ := s.Counts(); now == 0 && after[s.Document.Meta.Name] != nil && s.Document.Type != schema.ExternalName {
-			c.add(degraded, "%s is new and has no endpoints", s.Document.Meta.Name)
+			c.Add(degraded, "%s is new and has no endpoints", s.Document.Meta.Name)
 		}
 	}
 	return losing
@@ -213,9 +222,9 @@ func (c *comparison) comparePorts(before, after *services.Service, endpoints str
 		gone, added := targetsNotIn(was, now, target), targetsNotIn(now, was, target)
 		switch {
 		case now.Ready == 0:
-			c.add(outage, "%s loses all its %s on %s", name, endpoints, frontendText(now))
+			c.Add(outage, "%s loses all its %s on %s", name, endpoints, frontendText(now))
 		case len(gone) > 0 && len(added) > 0:
-			c.add(topology, "%s sends %s to %s instead of %s", name, frontendText(now), view.JoinNames(added), view.JoinNames(gone))
+			c.Add(topology, "%s sends %s to %s instead of %s", name, frontendText(now), view.JoinNames(added), view.JoinNames(gone))
 		}
 	}
 }
@@ -246,7 +255,7 @@ func (c *comparison) comparePodAddresses(oldConfig, newConfig *schema.Config) {
 		}
 
 		if was.Subdomain != "" && (was.Subdomain != now.Subdomain || was.Hostname != now.Hostname) {
-			c.add(outage, "pod %s no longer has the DNS name %s.%s", was.Meta.Name, cmp.Or(was.Hostname, was.Meta.Name.Name), was.Subdomain)
+			c.Add(outage, "pod %s no longer has the DNS name %s.%s", was.Meta.Name, cmp.Or(was.Hostname, was.Meta.Name.Name), was.Subdomain)
 		}
 		if len(now.StaticIPs) == 0 && was.NodeName == now.NodeName && !now.HostNetwork {
 			continue // a pod keeps an address that is no longer static
@@ -254,7 +263,7 @@ func (c *comparison) comparePodAddresses(oldConfig, newConfig *schema.Config) {
 
 		for _, a := range was.StaticIPs {
 			if !slices.Contains(now.StaticIPs, a) {
-				c.add(outage, "pod %s no longer has the address %s", was.Meta.Name, a)
+				c.Add(outage, "pod %s no longer has the address %s", was.Meta.Name, a)
 			}
 		}
 	}
@@ -267,7 +276,7 @@ func (c *comparison) comparePodAddresses(oldConfig, newConfig *schema.Config) {
 		}
 	}
 	slices.Sort(names)
-	c.addNames(topology, "Pods: %d moved to another address", names)
+	c.AddNames(topology, "Pods: %d moved to another address", names)
 }
 
 // podAddresses returns the addresses of all pods by name.
@@ -283,4 +292,24 @@ func podAddresses(v view.View) map[string][]netip.Addr {
 		add(p.Pods)
 	}
 	return out
+}
+
+// ProjectChange is what happens to a Project on some nodes.
+type ProjectChange struct {
+	Name string `json:"name"` // NAMESPACE/NAME
+	// Action is "added", "changed", "removed", "renamed", or "unknown" if its files could not be compared.
+	Action string   `json:"action"`
+	Nodes  []string `json:"nodes,omitempty"`
+}
+
+// changedDocuments is changes.Between. Documents that only one of the revisions reads are neither added nor removed.
+func changedDocuments(before, after *schema.Config) []changes.Kind {
+	kinds := changes.Between(before, after)
+	if (len(before.Cluster.Ingress.Classes) == 0) != (len(after.Cluster.Ingress.Classes) == 0) {
+		kinds = slices.DeleteFunc(kinds, func(k changes.Kind) bool { return k.Kind == "Ingress" })
+	}
+	if before.Cluster.NetworkPolicy.Active() == after.Cluster.NetworkPolicy.Active() {
+		return kinds
+	}
+	return slices.DeleteFunc(kinds, func(k changes.Kind) bool { return k.Kind == "NetworkPolicy" || k.Kind == "Namespace" })
 }

@@ -26,8 +26,9 @@ func CompareDocuments(before, after *schema.Config) []Consequence {
 
 	c := comparison{
 		before: placeholders.resolve(before, names), after: placeholders.resolve(after, names),
-		documentsOnly: true, hidesContainers: len(after.Cluster.RuntimePods) > 0,
+		documentsOnly: true,
 	}
+	c.HidesContainers = len(after.Cluster.RuntimePods) > 0
 	return c.compare(before, after)
 }
 
@@ -142,6 +143,21 @@ func documentedAddresses(c *schema.Config) map[schema.Name][]netip.Addr {
 			}
 		}
 		out[pod.Meta.Name] = addresses
+	}
+	return out
+}
+
+func addressesByPod(v view.View) map[schema.Name][]netip.Addr {
+	out := map[schema.Name][]netip.Addr{}
+	add := func(pods []record.Pod) {
+		for _, p := range pods {
+			out[schema.Name{Namespace: p.Namespace, Name: p.Name}] = p.Addresses
+		}
+	}
+
+	add(v.Self.Pods)
+	for _, p := range v.Peers {
+		add(p.Pods)
 	}
 	return out
 }

@@ -17,8 +17,8 @@ func (c *comparison) compareDrained(before, after *schema.Config) {
 
 	for _, name := range slices.SortedFunc(maps.Keys(now), schema.Name.Compare) {
 		if was[name] == nil && !c.emptied[name] {
-			c.add(degraded, "%s has %s only on drained nodes: it fails when you switch off %s",
-				name, either(c.hidesContainers, "documented endpoints", "endpoints"), view.JoinNames(now[name]))
+			c.Add(degraded, "%s has %s only on drained nodes: it fails when you switch off %s",
+				name, either(c.HidesContainers, "documented endpoints", "endpoints"), view.JoinNames(now[name]))
 		}
 	}
 }

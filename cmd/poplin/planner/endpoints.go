@@ -57,6 +57,6 @@ func (c *comparison) compareEndpoint(cluster *schema.Cluster, before, after *sch
 	}
 
 	if host, port := after.Endpoint(cluster); host != "" {
-		c.add(topology, "other nodes call %s at %s, UDP port %d", after.Meta.Name.Name, host, port)
+		c.Add(topology, "other nodes call %s at %s, UDP port %d", after.Meta.Name.Name, host, port)
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/contract"
 	"github.com/poplin-net/poplin/reconciler/services"
 	"github.com/poplin-net/poplin/schema"
 )
@@ -53,15 +54,15 @@ func (c *comparison) compareFrontends() {
 		was, now := before[address], after[address]
 		switch {
 		case now.service == "" && kept[was.service]:
-			c.add(outage, "%s no longer answers on %s", was.service, address)
+			c.Add(outage, "%s no longer answers on %s", was.service, address)
 		case now.service == "": // the service was removed, which listAddresses reports
 		case now.service != was.service:
-			c.add(outage, "%s now leads to %s", address, now.service)
+			c.Add(outage, "%s now leads to %s", address, now.service)
 		case c.documentsOnly: // there is no own node, and compareServices covers the others
 		case now.NoLocalEndpoints && !was.NoLocalEndpoints:
-			c.add(outage, "%s drops connections from %s, where %s has no endpoint", address, c.after.Host.Node, now.service)
+			c.Add(outage, "%s drops connections from %s, where %s has no endpoint", address, c.after.Host.Node, now.service)
 		case now.dropsExternal() && !was.dropsExternal():
-			c.add(harmfulIf(!now.announced), "%s drops external connections on %s, where %s has no endpoint",
+			c.Add(contract.HarmfulIf(!now.announced), "%s drops external connections on %s, where %s has no endpoint",
 				address, c.after.Host.Node, now.service)
 		}
 	}
@@ -81,14 +82,14 @@ func (c *comparison) listAddresses() {
 	for _, s := range c.before.Services {
 		if name := s.Document.Meta.Name; !kept[name.String()] {
 			if gone := addressesNotIn(s, after); gone != "" {
-				c.add(outage, "%s no longer answers on %s", name, gone)
+				c.Add(outage, "%s no longer answers on %s", name, gone)
 			}
 		}
 	}
 
 	for _, s := range c.after.Services {
 		if added := addressesNotIn(s, before); added != "" {
-			c.add(other, "%s now answers on %s", s.Document.Meta.Name, added)
+			c.Add(other, "%s now answers on %s", s.Document.Meta.Name, added)
 		}
 	}
 }

@@ -32,17 +32,17 @@ func (c *comparison) compareHostPorts(oldConfig, newConfig *schema.Config) {
 		switch {
 		case now == nil && kept && listensOn(newConfig.Pods[i], port):
 		case now == nil && kept:
-			c.add(outage, "pod %s no longer answers on %s", was.Meta.Name, text(port))
+			c.Add(outage, "pod %s no longer answers on %s", was.Meta.Name, text(port))
 		case now == nil:
-			c.add(outage, "%s of %s no longer answers: pod %s is gone", port.port, port.node, was.Meta.Name)
+			c.Add(outage, "%s of %s no longer answers: pod %s is gone", port.port, port.node, was.Meta.Name)
 		case now.Meta.Name != was.Meta.Name:
-			c.add(outage, "%s now leads to pod %s", text(port), now.Meta.Name)
+			c.Add(outage, "%s now leads to pod %s", text(port), now.Meta.Name)
 		}
 	}
 
 	for _, port := range slices.SortedFunc(maps.Keys(after), order) {
 		if before[port] == nil {
-			c.add(other, "pod %s now answers on %s", after[port].Meta.Name, text(port))
+			c.Add(other, "pod %s now answers on %s", after[port].Meta.Name, text(port))
 		}
 	}
 }

@@ -193,3 +193,18 @@ func equalExceptReadiness(a, b view.Peer) bool {
 		return a.Namespace == b.Namespace && a.Name == b.Name && slices.Equal[[]netip.Addr](a.Addresses, b.Addresses)
 	})
 }
+
+// clientKeys returns the keys of this node's clients. A revocation changes them within one revision.
+func clientKeys(in Inputs) []string {
+	if in.Revision.Config == nil {
+		return nil
+	}
+
+	var out []string
+	for _, p := range in.Revision.Config.PodsOn(in.Node) {
+		if p.IsClient() {
+			out = append(out, p.ClientKey)
+		}
+	}
+	return out
+}

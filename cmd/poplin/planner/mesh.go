@@ -75,27 +75,3 @@ func relayedRoutes(state reconciler.State) map[netip.Addr]bool {
 	}
 	return out
 }
-
-// compareRelays finds changes of the relays of a mesh.
-func (c *comparison) compareRelays(before, after *schema.Config) {
-	was, now := before.Relays(), after.Relays()
-	if !after.Cluster.Overlay.Mesh {
-		return
-	}
-
-	if len(was) > 0 && len(now) == 0 {
-		c.add(outage, "the last relay goes (%s): nodes without a direct path lose each other", view.JoinNames(was))
-		return
-	}
-
-	for _, name := range now {
-		if !slices.Contains(was, name) {
-			c.add(topology, "%s becomes a relay: all nodes must reach its UDP port %d", name, after.Cluster.Overlay.Port)
-		}
-	}
-	for _, name := range was {
-		if !slices.Contains(now, name) {
-			c.add(topology, "%s is no longer a relay: its paths move to %s", name, view.JoinNames(now))
-		}
-	}
-}

@@ -23,15 +23,15 @@ func (c *comparison) compareTrust(before, after *schema.Config) {
 	for _, name := range slices.Sorted(maps.Keys(revoked)) {
 		switch host, _ := c.published(name); {
 		case revoked[name].Removed:
-			c.add(outage, "%s is revoked: other nodes refuse its gossip and packets %s", name, final)
+			c.Add(outage, "%s is revoked: other nodes refuse its gossip and packets %s", name, final)
 		case revoked[name].PublicKey == host.NextKey:
-			c.add(topology, "%s changes to its next key; the former one is revoked %s", name, final)
+			c.Add(topology, "%s changes to its next key; the former one is revoked %s", name, final)
 		case revoked[name].PublicKey == host.PublicKey && after.Cluster.NodeKeys:
-			c.add(topology, "nodes accept only the key that %s uses now; that applies %s", name, final)
+			c.Add(topology, "nodes accept only the key that %s uses now; that applies %s", name, final)
 		case before.Node(name).PublicKey != "":
-			c.add(outage, "the WireGuard key of %s is revoked: other nodes refuse it %s", name, final)
+			c.Add(outage, "the WireGuard key of %s is revoked: other nodes refuse it %s", name, final)
 		default:
-			c.add(topology, "nodes accept only the WireGuard key in the document of %s; that applies %s", name, final)
+			c.Add(topology, "nodes accept only the WireGuard key in the document of %s; that applies %s", name, final)
 		}
 	}
 
@@ -67,9 +67,9 @@ func (c *comparison) checkNodeKeys(after *schema.Config) {
 
 		switch {
 		case !host.Answers:
-			c.add(outage, "%s runs a release before 0.3.0, which rejects gossip.nodeKeys: other nodes will ignore its changes", name)
+			c.Add(outage, "%s runs a release before 0.3.0, which rejects gossip.nodeKeys: other nodes will ignore its changes", name)
 		case n.PublicKey != host.PublicKey && n.PublicKey != host.NextKey:
-			c.add(outage, "%s does not have the key of its Node: other nodes will ignore its changes; run `poplin enroll` there", name)
+			c.Add(outage, "%s does not have the key of its Node: other nodes will ignore its changes; run `poplin enroll` there", name)
 		}
 
 		subnets := c.before.View.Self.Subnets
@@ -77,7 +77,7 @@ func (c *comparison) checkNodeKeys(after *schema.Config) {
 			subnets = p.Subnets
 		}
 		if !changes.Covers(pinned[name], subnets) {
-			c.add(outage, "%s keeps only its pinned subnets of %s, so pods in the others get new addresses", name, listText(subnets))
+			c.Add(outage, "%s keeps only its pinned subnets of %s, so pods in the others get new addresses", name, listText(subnets))
 		}
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/poplin-net/poplin/cmd/poplin/internal/admission/changes"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/contract"
 	"github.com/poplin-net/poplin/reconciler/services"
 	"github.com/poplin-net/poplin/reconciler/view"
 	"github.com/poplin-net/poplin/schema"
@@ -17,7 +18,7 @@ import (
 func (c *comparison) compareNodes(before, after *schema.Config, losing []*services.Service) {
 	d := changes.Nodes(before, after)
 	for _, name := range c.leavingNodes(before, after) {
-		leaving := Consequence{What: name + " leaves", importance: outage}
+		leaving := contract.Effect{What: name + " leaves", Importance: outage}
 		for _, s := range losing {
 			if c.hadEndpointOn(s, name) {
 				leaving.Names = append(leaving.Names, s.Document.Meta.Name.String())
@@ -30,43 +31,43 @@ func (c *comparison) compareNodes(before, after *schema.Config, losing []*servic
 		default:
 			leaving.What += fmt.Sprintf(": %d services lose an endpoint", len(leaving.Names))
 		}
-		c.found = append(c.found, leaving)
+		c.Found = append(c.Found, leaving)
 	}
 	c.compareDrained(before, after)
 	c.compareTrust(before, after)
-	c.compareRelays(before, after)
+	c.askSubjects(contract.Nodes)
 	d.Changed = slices.DeleteFunc(d.Changed, func(name string) bool { return c.compareNode(after, before.Node(name), after.Node(name)) })
 	if c.documentsOnly && len(before.Nodes) == 0 && len(after.Nodes) > 0 && before.Documents > 0 {
-		c.add(topology, "every host without a Node document leaves the cluster")
+		c.Add(topology, "every host without a Node document leaves the cluster")
 	}
 	if len(after.Nodes) == 0 {
-		c.addNames(topology, "Nodes: %d removed", d.Removed)
+		c.AddNames(topology, "Nodes: %d removed", d.Removed)
 	}
-	c.addNames(topology, "Nodes: %d added", d.Added)
-	c.addNames(topology, "Nodes: %d changed", d.Changed)
+	c.AddNames(topology, "Nodes: %d added", d.Added)
+	c.AddNames(topology, "Nodes: %d changed", d.Changed)
 	c.compareSubnets(before, after)
 }
 
 // compareNode describes the change of a Node document, and reports whether it has found words for it.
 func (c *comparison) compareNode(next *schema.Config, before, after *schema.Node) bool {
-	name, found := after.Meta.Name.Name, len(c.found)
+	name, found := after.Meta.Name.Name, len(c.Found)
 
 	was, now := UnderlayAddresses(before), UnderlayAddresses(after)
 	onlyHints := next.Roams(name) && (after.AdvertiseName != "" || slices.Equal(fixedAddresses(before), fixedAddresses(after)))
 	if !slices.Equal(was, now) && !onlyHints {
-		c.add(harmfulIf(len(now) < len(was) && len(now) > 0), "%s moves from %v to %v", name, was, now)
+		c.Add(contract.HarmfulIf(len(now) < len(was) && len(now) > 0), "%s moves from %v to %v", name, was, now)
 	}
 	if next.Cluster.Overlay.Mesh {
 		c.compareEndpoint(next.Cluster, before, after)
 	}
 
 	if after.Drain != before.Drain {
-		c.add(topology, "%s %s", name, either(after.Drain, "is drained: new connections go to other nodes", "is no longer drained"))
+		c.Add(topology, "%s %s", name, either(after.Drain, "is drained: new connections go to other nodes", "is no longer drained"))
 	}
 	if after.External && !before.External {
-		c.add(outage, "%s becomes external: other nodes no longer gossip with it", name)
+		c.Add(outage, "%s becomes external: other nodes no longer gossip with it", name)
 	}
-	return len(c.found) > found
+	return len(c.Found) > found
 }
 
 // compareSubnets finds the nodes that stay, but lose all their subnets or a pinned one.
@@ -74,7 +75,7 @@ func (c *comparison) compareSubnets(before, after *schema.Config) {
 	reported := map[string]bool{}
 	compare := func(node string, was, now []netip.Prefix) {
 		if reported[node] = len(was) > 0 && len(now) == 0; reported[node] {
-			c.add(outage, "%s loses its subnets %v", node, was)
+			c.Add(outage, "%s loses its subnets %v", node, was)
 		}
 	}
 
@@ -88,13 +89,13 @@ func (c *comparison) compareSubnets(before, after *schema.Config) {
 	pinned := pinnedSubnets(after)
 	for _, s := range before.Subnets {
 		if s.Node != "" && isMember(after, s.Node) && !reported[s.Node] && !changes.Covers(pinned[s.Node], s.CIDRs) {
-			c.add(outage, "%s no longer has the subnet %s, so pods there get other addresses", s.Node, listText(s.CIDRs))
+			c.Add(outage, "%s no longer has the subnet %s, so pods there get other addresses", s.Node, listText(s.CIDRs))
 		}
 	}
 
 	for was, now := range changes.Pairs(before.Subnets, after.Subnets, func(s *schema.Subnet) schema.Name { return s.Meta.Name }) {
 		if was != nil && now != nil && was.Masquerade && !now.Masquerade && after.Cluster.Masquerade.Enabled {
-			c.add(outage, "Subnet %s is no longer masqueraded: hosts outside of the cluster need routes to its pods", now.Meta.Name.Name)
+			c.Add(outage, "Subnet %s is no longer masqueraded: hosts outside of the cluster need routes to its pods", now.Meta.Name.Name)
 		}
 	}
 }

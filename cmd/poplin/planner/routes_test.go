@@ -33,7 +33,7 @@ func TestRouteConsequencesAreBounded(t *testing.T) {
 		}
 	}
 
-	if listed != maxRouteConsequences+1 || counted != 250 {
+	if listed != 101 || counted != 250 {
 		t.Errorf("%d harmful consequences stand for %d routes", listed, counted)
 	}
 }

@@ -6,6 +6,8 @@ import (
 	"slices"
 
 	"github.com/poplin-net/poplin/cmd/poplin/internal/admission/changes"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/contract"
+	"github.com/poplin-net/poplin/reconciler/services"
 	"github.com/poplin-net/poplin/reconciler/view"
 	"github.com/poplin-net/poplin/schema"
 )
@@ -18,7 +20,7 @@ func (c *comparison) compareServices(before, after *schema.Config) {
 		c.compareSourceRanges(was, now)
 		c.compareNames(after, was, now)
 		if port := was.HealthCheckNodePort; port != 0 && port != now.HealthCheckNodePort {
-			c.add(harmfulIf(!isAnnounced(was)), "%s no longer answers health checks on node port %d", now.Meta.Name, port)
+			c.Add(contract.HarmfulIf(!isAnnounced(was)), "%s no longer answers health checks on node port %d", now.Meta.Name, port)
 		}
 
 		if now.InternalLocal || now.ExternalLocal {
@@ -47,9 +49,9 @@ func (c *comparison) compareNames(after *schema.Config, was, now *schema.Service
 	switch {
 	case was.ExternalName == now.ExternalName:
 	case now.ExternalName != "":
-		c.add(topology, "%s now resolves to %s", name, now.ExternalName)
+		c.Add(topology, "%s now resolves to %s", name, now.ExternalName)
 	default:
-		c.add(harmfulIf(len(now.Selector) == 0 && !hasSlices(after, now)), "%s no longer resolves to %s", name, was.ExternalName)
+		c.Add(contract.HarmfulIf(len(now.Selector) == 0 && !hasSlices(after, now)), "%s no longer resolves to %s", name, was.ExternalName)
 	}
 
 	if !was.Headless || now.ExternalName != "" {
@@ -58,20 +60,20 @@ func (c *comparison) compareNames(after *schema.Config, was, now *schema.Service
 
 	switch {
 	case now.NamesContainers && !was.NamesContainers:
-		c.add(topology, "the SRV and PTR records of %s now have the names of containers, not their addresses", name)
+		c.Add(topology, "the SRV and PTR records of %s now have the names of containers, not their addresses", name)
 	case was.NamesContainers && !now.NamesContainers:
-		c.add(topology, "the SRV and PTR records of %s now have the addresses of containers, not their names", name)
+		c.Add(topology, "the SRV and PTR records of %s now have the addresses of containers, not their names", name)
 	}
 
 	for _, family := range was.Families {
 		if !slices.Contains(now.Families, family) {
-			c.add(outage, "%s no longer resolves to %s addresses", name, family)
+			c.Add(outage, "%s no longer resolves to %s addresses", name, family)
 		}
 	}
 	for _, port := range was.Ports {
 		isKept := func(p schema.ServicePort) bool { return p.Name == port.Name && p.Protocol == port.Protocol }
 		if port.Name != "" && !slices.ContainsFunc(now.Ports, isKept) {
-			c.add(outage, "%s no longer has the SRV record of its port %s", name, port.Name)
+			c.Add(outage, "%s no longer has the SRV record of its port %s", name, port.Name)
 		}
 	}
 }
@@ -98,11 +100,11 @@ func (c *comparison) compareSourceRanges(was, now *schema.Service) {
 	switch name := now.Meta.Name; {
 	case slices.Equal(was.SourceRanges, now.SourceRanges) || !hasOutsidePorts(was) || !hasOutsidePorts(now) || isOpen(was) && isOpen(now):
 	case isOpen(now):
-		c.add(topology, "%s now accepts all clients, not only those in %s", name, listText(was.SourceRanges))
+		c.Add(topology, "%s now accepts all clients, not only those in %s", name, listText(was.SourceRanges))
 	case len(was.SourceRanges) == 0 || !changes.Covers(now.SourceRanges, was.SourceRanges):
-		c.add(outage, "%s now accepts only clients in %s on its node ports and load balancer", name, listText(now.SourceRanges))
+		c.Add(outage, "%s now accepts only clients in %s on its node ports and load balancer", name, listText(now.SourceRanges))
 	default:
-		c.add(topology, "%s now accepts clients in %s, not only in %s", name, listText(now.SourceRanges), listText(was.SourceRanges))
+		c.Add(topology, "%s now accepts clients in %s, not only in %s", name, listText(now.SourceRanges), listText(was.SourceRanges))
 	}
 }
 
@@ -121,7 +123,7 @@ func coversAll(ranges []netip.Prefix, families []schema.Family) bool {
 type localPolicy struct {
 	drops      string // the words for what a node without endpoints drops
 	was, is    bool   // Local
-	importance importance
+	importance contract.Importance
 }
 
 // compareLocal finds the other nodes that begin to drop connections, because a traffic policy of a service
@@ -139,10 +141,10 @@ func (c *comparison) compareLocal(after *schema.Config, s *schema.Service, polic
 	}
 
 	switch {
-	case len(dropping) > 0 && len(has) > 0 && !c.hidesContainers:
-		c.add(policy.importance, "%s drops %s %s, where it has no endpoint", s.Meta.Name, policy.drops, view.JoinNames(dropping))
-	case !policy.was && (c.hidesContainers || c.documentsOnly && len(after.Nodes) == 0):
-		c.add(topology, "%s drops %s nodes that have no pod or container of it", s.Meta.Name, policy.drops)
+	case len(dropping) > 0 && len(has) > 0 && !c.HidesContainers:
+		c.Add(policy.importance, "%s drops %s %s, where it has no endpoint", s.Meta.Name, policy.drops, view.JoinNames(dropping))
+	case !policy.was && (c.HidesContainers || c.documentsOnly && len(after.Nodes) == 0):
+		c.Add(topology, "%s drops %s nodes that have no pod or container of it", s.Meta.Name, policy.drops)
 	}
 }
 
@@ -169,4 +171,20 @@ func endpointNodes(c *schema.Config, pods *podSelector, s *schema.Service) map[s
 		}
 	}
 	return out
+}
+
+// hasUnknownEndpoints reports whether a Service selects containers that the comparison lacks, or that the change itself starts.
+func (c *comparison) hasUnknownEndpoints(s *schema.Service) bool {
+	serves := func(p *schema.Project) bool {
+		return p.Meta.Name.Namespace == s.Meta.Name.Namespace && len(p.Nodes) > 0 &&
+			p.NameOnHost() == s.Selector["com.docker.compose.project"] && slices.Contains(p.Pods, s.Selector["com.docker.compose.service"])
+	}
+
+	isStarted := slices.ContainsFunc(c.projects, serves) && !slices.ContainsFunc(c.formerProjects, serves)
+	return isStarted || (c.HidesContainers && len(s.Selector) > 0)
+}
+
+// Backend returns the Service of a route's backend, and its TCP port. Each is nil if it does not exist.
+func (r Result) Backend(b schema.RouteBackend) (*services.Service, *schema.ServicePort) {
+	return contract.Cluster{Services: r.Services}.Backend(b)
 }

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/poplin-net/poplin/cmd/poplin/internal/admission/changes"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/contract"
 	"github.com/poplin-net/poplin/schema"
 )
 
@@ -15,33 +16,31 @@ import (
 type setting struct {
 	name       string // below spec
 	value      string
-	importance importance
+	importance contract.Importance
 	effect     string // of changing the field to this value
 }
 
 // compareCluster says what each changed setting of the Cluster means.
 func (c *comparison) compareCluster(oldConfig, newConfig *schema.Config) {
 	before, after := oldConfig.Cluster, newConfig.Cluster
-	found := len(c.found)
-	old := append(settingsOf(before), ingressSettings(&before.Ingress, &after.Ingress)...)
+	found := len(c.Found)
+	old := settingsOf(before)
 
-	for i, s := range append(settingsOf(after), ingressSettings(&after.Ingress, &before.Ingress)...) {
+	for i, s := range settingsOf(after) {
 		if s.value == old[i].value || followsBackend(s.name, before.Overlay, after.Overlay) {
 			continue
 		}
-		if takesAway(s.name, before, after, len(newConfig.Nodes) > 0) || harmsSites(s.name, oldConfig, newConfig) {
+		if takesAway(s.name, before, after, len(newConfig.Nodes) > 0) {
 			s.importance = outage
 		}
 
-		c.found = append(c.found, Consequence{
-			What:    fmt.Sprintf("%s: %s → %s: %s", s.name, old[i].value, s.value, s.effect),
-			Setting: s.name, Before: old[i].value, After: s.value, importance: s.importance,
-		})
+		c.AddSetting(contract.Effect{Importance: s.importance, Setting: s.name, Before: old[i].value, After: s.value, What: s.effect})
 	}
+	c.askSubjects(contract.Settings)
 
 	sameMetadata := maps.Equal(before.Labels, after.Labels) && maps.Equal(before.Annotations, after.Annotations)
-	if len(c.found) == found && !sameMetadata {
-		c.add(other, "labels or annotations of the Cluster change, without an effect on the network")
+	if len(c.Found) == found && !sameMetadata {
+		c.Add(other, "labels or annotations of the Cluster change, without an effect on the network")
 	}
 }
 
@@ -272,16 +271,9 @@ func metricsSettings(m schema.Metrics) []setting {
 	}
 }
 
-// unset stands for an empty list and for the number 0.
-const unset = "none"
+const unset = contract.Unset
 
-func listText[T fmt.Stringer](list []T) string {
-	var texts []string
-	for _, v := range list {
-		texts = append(texts, v.String())
-	}
-	return cmp.Or(strings.Join(texts, ", "), unset)
-}
+func listText[T fmt.Stringer](list []T) string { return contract.ListText(list) }
 
 func numberText(n int) string { return either(n == 0, unset, fmt.Sprint(n)) }
 

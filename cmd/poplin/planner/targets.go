@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/contract"
 	"github.com/poplin-net/poplin/schema"
 )
 
@@ -23,23 +24,23 @@ func (c *comparison) compareTargets(before, after *schema.Config) {
 		}
 
 		if was.ResetsConnections && !was.Headless && !sameSelector {
-			c.add(topology, "%s resets its open connections to the endpoints that it no longer selects", s.Meta.Name)
+			c.Add(topology, "%s resets its open connections to the endpoints that it no longer selects", s.Meta.Name)
 		}
 
 		name, former, selected := s.Meta.Name, oldPods.selectFor(was), newPods.selectFor(s)
 		switch {
 		case len(s.Selector) == 0 && hasSlices(after, s):
-			c.add(topology, "%s takes its endpoints from EndpointSlices, and no longer selects pods", name)
+			c.Add(topology, "%s takes its endpoints from EndpointSlices, and no longer selects pods", name)
 		case len(s.Selector) == 0:
-			c.add(outage, "%s has no endpoints: it has neither a selector nor EndpointSlices", name)
+			c.Add(outage, "%s has no endpoints: it has neither a selector nor EndpointSlices", name)
 		case len(selected) > 0:
 			c.compareSelected(was, s, former, selected)
-		case c.hidesContainers:
+		case c.HidesContainers:
 			c.compareUnknownTargets(was, s)
 		case !sameSelector:
-			c.add(outage, "%s has no endpoints: its new selector %s matches no pod", name, selectorText(s.Selector))
+			c.Add(outage, "%s has no endpoints: its new selector %s matches no pod", name, selectorText(s.Selector))
 		case len(former) > 0 && !c.emptied[name]:
-			c.add(outage, "%s has no endpoints: its selector %s no longer matches a pod", name, selectorText(s.Selector))
+			c.Add(outage, "%s has no endpoints: its selector %s no longer matches a pod", name, selectorText(s.Selector))
 		}
 	}
 }
@@ -48,7 +49,7 @@ func (c *comparison) compareTargets(before, after *schema.Config) {
 func (c *comparison) compareSelected(was, s *schema.Service, former, selected []*schema.Pod) {
 	isDropped := func(p *schema.Pod) bool { return !p.HasLabels(s.Selector) }
 	if slices.ContainsFunc(former, isDropped) {
-		c.add(topology, "%s selects other pods: %s instead of %s", s.Meta.Name, selectorText(s.Selector), selectorText(was.Selector))
+		c.Add(topology, "%s selects other pods: %s instead of %s", s.Meta.Name, selectorText(s.Selector), selectorText(was.Selector))
 	}
 
 	// Pods need not declare their ports, and other nodes do not publish the unnamed ones of containers.
@@ -68,7 +69,7 @@ func (c *comparison) compareSelected(was, s *schema.Service, former, selected []
 // compareUnknownTargets describes the changes of a service that can only select containers, which are not known.
 func (c *comparison) compareUnknownTargets(was, s *schema.Service) {
 	if !maps.Equal(was.Selector, s.Selector) {
-		c.add(topology, "%s has endpoints only if containers match its new selector %s", s.Meta.Name, selectorText(s.Selector))
+		c.Add(topology, "%s has endpoints only if containers match its new selector %s", s.Meta.Name, selectorText(s.Selector))
 	}
 
 	for _, port := range s.Ports {
@@ -77,7 +78,7 @@ func (c *comparison) compareUnknownTargets(was, s *schema.Service) {
 			if port.Target.Number == 0 {
 				target = "the port named " + port.Target.Name
 			}
-			c.add(topology, "%s now sends port %d to %s, on which its containers must listen", s.Meta.Name, port.Port, target)
+			c.Add(topology, "%s now sends port %d to %s, on which its containers must listen", s.Meta.Name, port.Port, target)
 		}
 	}
 }
@@ -89,13 +90,13 @@ func hasPort(s *schema.Service, port schema.ServicePort) bool {
 
 // addMissingTarget reports a port that no selected pod declares.
 func (c *comparison) addMissingTarget(s *schema.Service, port schema.ServicePort, takesAway bool) {
-	level := harmfulIf(takesAway)
+	level := contract.HarmfulIf(takesAway)
 	if port.Target.Number == 0 {
-		c.add(level, "%s has no endpoints for port %d: no selected pod has a %s port named %s",
+		c.Add(level, "%s has no endpoints for port %d: no selected pod has a %s port named %s",
 			s.Meta.Name, port.Port, port.Protocol, port.Target.Name)
 		return
 	}
-	c.add(level, "%s sends port %d to %d/%s, which no selected pod declares", s.Meta.Name, port.Port, port.Target.Number, port.Protocol)
+	c.Add(level, "%s sends port %d to %d/%s, which no selected pod declares", s.Meta.Name, port.Port, port.Target.Number, port.Protocol)
 }
 
 func sameTarget(a, b schema.ServicePort) bool {

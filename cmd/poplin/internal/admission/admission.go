@@ -1,8 +1,7 @@
 // Package admission decides whether a node may take a revision. It is pure. The daemon and `poplin plan`
 // both call [Node.Decide], so they agree if they have the same inputs.
 //
-//	guards.go        changes of the documents that are usually accidents
-//	restrictions.go  mistakes that open a restricted route
+//	guards.go        changes of the documents that are usually accidents, with the guards of subjects.Rules
 //	revocations.go   which removals apply although their revision is held back
 //	hostcheck/       what only this node can know: its sockets, routes and containers
 //	hostfit/         compares documents with the facts of a host, which hostfacts/ reads

@@ -3,18 +3,15 @@ package admission
 import (
 	"cmp"
 	"fmt"
-	"maps"
 	"net/netip"
 	"slices"
 	"strings"
 
 	"github.com/poplin-net/poplin/cmd/poplin/internal/admission/changes"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/admission/history"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects"
 	"github.com/poplin-net/poplin/schema"
 )
-
-// minRemovalLimit is the number of documents that a revision may always remove.
-const minRemovalLimit = 5
 
 // Check returns why a revision must be acknowledged before it is followed, or
 // "".
@@ -27,8 +24,28 @@ func joinReasons(a, b string) string { return strings.Trim(a+"; "+b, "; ") }
 
 // checkLosses returns a reason if documents or their numbers go in a way that is usually an accident.
 func checkLosses(before, after *schema.Config) string {
-	return cmp.Or(checkLists(before, after), checkRemovals(before, after), checkProjects(before, after, false),
-		checkRoster(before, after), checkNumbers(before, after), checkRelays(before, after), checkIgnoredProjects(before, after))
+	return cmp.Or(checkLists(before, after), checkRemovals(before, after), checkRoster(before, after), checkNumbers(before, after),
+		checkSubjects(before, after, false))
+}
+
+// checkRestrictions returns the first reason of a subject why a mistake lets more clients in.
+func checkRestrictions(before, after *schema.Config) (reason string) {
+	for _, rules := range subjects.Rules {
+		if reason == "" && rules.CheckAccess != nil {
+			reason = rules.CheckAccess(before, after)
+		}
+	}
+	return reason
+}
+
+// checkSubjects returns the first reason of a subject why a loss looks like an accident.
+func checkSubjects(before, after *schema.Config, isRevert bool) (reason string) {
+	for _, rules := range subjects.Rules {
+		if reason == "" && rules.CheckLosses != nil {
+			reason = rules.CheckLosses(before, after, isRevert)
+		}
+	}
+	return reason
 }
 
 // CheckAfter is Check for a node with a history. Undoing its last step needs no acknowledgement, and
@@ -46,8 +63,7 @@ func checkLossesAfter(log history.Log, current, next Documents) string {
 		return checkRoster(current.Config, next.Config)
 	case log.Reverts(changes.Between(current.Config, next.Config)):
 		return cmp.Or(checkLists(current.Config, next.Config), checkRoster(current.Config, next.Config),
-			checkNumbers(current.Config, next.Config),
-			checkProjects(current.Config, next.Config, true), checkIgnoredProjects(current.Config, next.Config))
+			checkNumbers(current.Config, next.Config), checkSubjects(current.Config, next.Config, true))
 	}
 	return reason
 }
@@ -158,72 +174,10 @@ func movedNumbers(before, after *schema.Service, c *schema.Cluster) []string {
 // many.
 func checkRemovals(before, after *schema.Config) string {
 	removed, total := countRemoved(before, after)
-	if limit := removalLimit(before, after, total); removed > limit {
+	if limit := changes.RemovalLimit(before, after, total); removed > limit {
 		return fmt.Sprintf("it removes %d of %d documents, and the limit is %d", removed, total, limit)
 	}
 	return ""
-}
-
-// checkProjects returns a reason if too many Projects leave their data behind, as after an edit of a Node's labels.
-// It is apart from checkRemovals, because it is no sign of lost documents, and so must not delay a revocation.
-// In a revert, removed documents do not count.
-func checkProjects(before, after *schema.Config, isRevert bool) string {
-	removed, lost := countLostProjects(before, after)
-	if !isRevert {
-		lost += removed
-	}
-
-	total := len(before.Projects)
-	if limit := removalLimit(before, after, total); lost > limit {
-		return fmt.Sprintf("it removes %d of %d Projects from a node, and the limit is %d", lost, total, limit)
-	}
-	return ""
-}
-
-// checkIgnoredProjects returns a reason if a Project disappears because its kind or apiVersion may be mistyped.
-// The parser ignores such a document instead of refusing the tree, which release 0.3.0 accepted.
-func checkIgnoredProjects(before, after *schema.Config) string {
-	if removed, _ := countLostProjects(before, after); removed == 0 {
-		return ""
-	}
-
-	for _, name := range slices.Sorted(maps.Keys(after.Ignored)) {
-		kind, _, _ := strings.Cut(name, ".")
-		if after.Ignored[name] > before.Ignored[name] && (strings.EqualFold(kind, "Project") || strings.HasSuffix(name, ".poplin")) {
-			return "it removes a Project, and adds a document of the ignored kind " + name + "; write kind: Project and apiVersion: poplin/v1alpha1"
-		}
-	}
-	return ""
-}
-
-// countLostProjects counts the Projects that leave a node, with and without the removal of their document.
-// A node that is removed itself does not count, because its Projects must not hold back its revocation.
-func countLostProjects(before, after *schema.Config) (removed, moved int) {
-	isMember := func(node string) bool { return len(after.Nodes) == 0 || after.Node(node) != nil }
-
-	for was, now := range changes.Projects(before, after) {
-		switch {
-		case was == nil || !slices.ContainsFunc(changes.NodesLeft(was, now), isMember):
-		case now == nil:
-			removed++
-		default:
-			moved++
-		}
-	}
-	return removed, moved
-}
-
-// removalLimit returns how many of total documents a revision may remove.
-func removalLimit(before, after *schema.Config, total int) int {
-	limit := before.Cluster.RemovalLimit.Count
-	if p := before.Cluster.RemovalLimit.Percent; p > 0 {
-		limit = total * p / 100
-	}
-	limit = max(limit, minRemovalLimit)
-	if allowed := after.Cluster.AllowRemoval; allowed != before.Cluster.AllowRemoval {
-		limit = max(limit, allowed)
-	}
-	return limit
 }
 
 // countRemoved returns how many documents a later revision no longer has, and how
@@ -236,25 +190,24 @@ func countRemoved(before, after *schema.Config) (removed, total int) {
 			total += n
 		}
 	}
-	removed = len(removedNames(before.Nodes, after.Nodes, func(n *schema.Node) schema.Name { return n.Meta.Name })) +
-		len(removedNames(before.Subnets, after.Subnets, func(s *schema.Subnet) schema.Name { return s.Meta.Name })) +
-		len(removedNames(before.Pods, after.Pods, func(p *schema.Pod) schema.Name { return p.Meta.Name })) +
-		len(removedNames(before.Services, after.Services, serviceName))
-	if after.Cluster.NetworkPolicy.Active() { // turning policies off removes no document
-		removed += len(removedNames(before.Policies, after.Policies, func(p *schema.NetworkPolicy) schema.Name { return p.Meta.Name })) +
-			len(removedNames(before.Namespaces, after.Namespaces, func(n *schema.Namespace) schema.Name { return n.Meta.Name }))
+	removed = len(changes.Removed(before.Nodes, after.Nodes, func(n *schema.Node) schema.Name { return n.Meta.Name })) +
+		len(changes.Removed(before.Subnets, after.Subnets, func(s *schema.Subnet) schema.Name { return s.Meta.Name })) +
+		len(changes.Removed(before.Pods, after.Pods, func(p *schema.Pod) schema.Name { return p.Meta.Name })) +
+		len(changes.Removed(before.Services, after.Services, serviceName))
+
+	for _, rules := range subjects.Rules {
+		if rules.CountRemoved != nil {
+			removed += rules.CountRemoved(before, after)
+		}
 	}
-	if len(after.Cluster.Ingress.Classes) > 0 { // nor does removing the last class
-		removed += len(removedNames(before.Ingresses, after.Ingresses, func(i *schema.Ingress) schema.Name { return i.Meta.Name }))
-	}
+
 	documents := map[schema.Name]bool{}
-	for _, name := range removedNames(before.Slices, after.Slices, sliceName) {
+	for _, name := range changes.Removed(before.Slices, after.Slices, sliceName) {
 		if document := documentName(name); !hasSlice(after.Slices, document) {
 			documents[document] = true
 		}
 	}
-	projects, _ := countLostProjects(before, after)
-	return removed + projects + len(documents), total
+	return removed + len(documents), total
 }
 
 func serviceName(s *schema.Service) schema.Name { return s.Meta.Name }
@@ -279,18 +232,6 @@ func hasSlice(list []*schema.EndpointSlice, document schema.Name) bool {
 		}
 	}
 	return false
-}
-
-// removedNames returns the names in before that are not in after. Both are
-// sorted.
-func removedNames[T any](before, after []*T, name func(*T) schema.Name) []schema.Name {
-	var removed []schema.Name
-	for was, now := range changes.Pairs(before, after, name) {
-		if now == nil {
-			removed = append(removed, name(was))
-		}
-	}
-	return removed
 }
 
 // CheckCluster rejects documents of another cluster. The node's existing

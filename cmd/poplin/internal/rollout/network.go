@@ -216,7 +216,7 @@ func (r Revocations) ApplyTo(c *schema.Config) *schema.Config {
 		return r[p.NodeName].Removed || p.IsClient() && r[p.Meta.Name.String()].Removed
 	})
 	out.PodsByNode = byNode(out.Pods)
-	out.Secrets = r.applyToSecrets(c.Secrets)
+	r.withdrawUsers(&out)
 	return &out
 }
 

@@ -2,52 +2,34 @@ package rollout
 
 import (
 	"maps"
-	"slices"
 	"strings"
 
+	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects"
 	"github.com/poplin-net/poplin/schema"
 )
 
-func userKey(secret *schema.Secret, user string) string {
-	return secret.Meta.Name.String() + ":" + schema.Printable(user)
-}
-
-// WithUsers returns the revocations in r, and those of the users whose passwords the next revision lacks. As with clients,
-// a new password waits for its revision. The loss of a whole Secret changes nothing, because it may be an accident:
-// those of its users stay revoked that an earlier revision has removed.
+// WithUsers returns the revocations in r, and those of the credentials that the subjects revoke, such as the passwords of sites.
 func (r Revocations) WithUsers(confirmed, next *schema.Config, earlier Revocations) Revocations {
 	out := Revocations{}
 	maps.Copy(out, r)
 
-	for _, was := range confirmed.Secrets {
-		now := successorOf(was, confirmed, next)
-		for user, hash := range was.Users {
-			if (now != nil && now.Users[user] == hash) || (now == nil && !earlier[userKey(was, user)].Removed) {
-				delete(out, userKey(was, user))
+	for _, rules := range subjects.Rules {
+		if rules.Revoke == nil {
+			continue
+		}
+
+		for key, isRevoked := range rules.Revoke(confirmed, next, earlier.isRemoved) {
+			if isRevoked {
+				out[key] = Revocation{Removed: true}
 			} else {
-				out[userKey(was, user)] = Revocation{Removed: true}
+				delete(out, key)
 			}
 		}
 	}
 	return out
 }
 
-// successorOf returns the next version of a Secret, or nil. One with a new name is found by its routes.
-func successorOf(secret *schema.Secret, confirmed, next *schema.Config) *schema.Secret {
-	if now := next.Secret(secret.Meta.Name); now != nil {
-		return now
-	}
-
-	for _, was := range confirmed.Routes {
-		if was.Options.Password == nil || was.Options.Password.Secret != secret.Meta.Name {
-			continue
-		}
-		if i, found := slices.BinarySearchFunc(next.Routes, was, (*schema.Route).Compare); found && next.Routes[i].Options.Password != nil {
-			return next.Secret(next.Routes[i].Options.Password.Secret)
-		}
-	}
-	return nil
-}
+func (r Revocations) isRemoved(key string) bool { return r[key].Removed }
 
 func (r Revocations) ofUsers() Revocations {
 	out := maps.Clone(r)
@@ -55,11 +37,11 @@ func (r Revocations) ofUsers() Revocations {
 	return out
 }
 
-func (r Revocations) applyToSecrets(secrets []*schema.Secret) (out []*schema.Secret) {
-	for _, secret := range secrets {
-		users := maps.Clone(secret.Users)
-		maps.DeleteFunc(users, func(user, _ string) bool { return r[userKey(secret, user)].Removed })
-		out = append(out, &schema.Secret{Meta: secret.Meta, Users: users})
+// withdrawUsers takes the revoked credentials out of a copy of a revision.
+func (r Revocations) withdrawUsers(c *schema.Config) {
+	for _, rules := range subjects.Rules {
+		if rules.Withdraw != nil {
+			rules.Withdraw(c, r.isRemoved)
+		}
 	}
-	return out
 }

@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"fmt"
 	"iter"
+	"net/netip"
 	"reflect"
 	"slices"
 	"strings"
@@ -37,7 +38,7 @@ func Between(before, after *schema.Config) []Kind {
 		compare("EndpointSlice", before.Slices, after.Slices, func(d *schema.EndpointSlice) schema.Name { return d.Meta.Name }),
 		compare("Ingress", before.Ingresses, after.Ingresses, func(d *schema.Ingress) schema.Name { return d.Meta.Name }),
 		compare("Secret", hiddenSecrets(before), hiddenSecrets(after), func(d *schema.Secret) schema.Name { return d.Meta.Name }),
-		compare("Project", before.Projects, after.Projects, projectName),
+		compare("Project", before.Projects, after.Projects, func(d *schema.Project) schema.Name { return d.Meta.Name }),
 	}
 	all = append(all, policyKinds(before, after)...)
 	return slices.DeleteFunc(all, func(k Kind) bool { return len(k.Added)+len(k.Removed)+len(k.Changed) == 0 })
@@ -159,4 +160,11 @@ func sameExceptPlaces(a, b reflect.Value) bool {
 		return true
 	}
 	return reflect.DeepEqual(a.Interface(), b.Interface())
+}
+
+// Covers reports whether each of the inner ranges is within one of the outer ones.
+func Covers(outer, inner []netip.Prefix) bool {
+	return slices.Equal(outer, inner) || !slices.ContainsFunc(inner, func(p netip.Prefix) bool {
+		return !slices.ContainsFunc(outer, func(o netip.Prefix) bool { return o.Bits() <= p.Bits() && o.Contains(p.Addr()) })
+	})
 }

@@ -11,7 +11,7 @@ import (
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/admission"
-	"github.com/poplin-net/poplin/cmd/poplin/internal/admission/changes"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/web/rules"
 	"github.com/poplin-net/poplin/cmd/poplin/planner"
 	"github.com/poplin-net/poplin/schema"
 	"github.com/poplin-net/poplin/schema/parser"
@@ -97,7 +97,7 @@ func typos(text string) []string {
 // served returns which of some requests for the restricted paths reach a backend.
 func served(c *schema.Config) (out []string) {
 	for _, path := range []string{"/admin", "/admin/x"} {
-		r := changes.NewRouter(c.Routes).RouteFor(&schema.Route{Class: "poplin", Host: "a.test", Match: schema.MatchExact, Path: path})
+		r := rules.NewRouter(c.Routes).RouteFor(&schema.Route{Class: "poplin", Host: "a.test", Match: schema.MatchExact, Path: path})
 
 		for _, client := range []string{"198.51.100.7", "198.51.101.7", "198.1.100.7", "203.0.113.1", "2001:db8::1", "2001:db8:1::1"} {
 			has := func(p netip.Prefix) bool { return p.Contains(netip.MustParseAddr(client)) }

@@ -1,4 +1,4 @@
-package planner
+package rules
 
 import (
 	"cmp"
@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/poplin-net/poplin/cmd/internal/ingress"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/contract"
 	"github.com/poplin-net/poplin/reconciler/view"
 	"github.com/poplin-net/poplin/schema"
 )
@@ -28,8 +29,8 @@ func destinationText(r *schema.Route) string {
 func clientsText(r *schema.Route) string {
 	names := func(list string) string { return view.JoinNames(strings.Split(list, ", ")) }
 
-	text := either(len(r.Allow) > 0, names(listText(r.Allow)), either(r.Options.HasLogin(), "clients", "all clients"))
-	text += either(len(r.Deny) > 0, " except "+names(listText(r.Deny)), "")
+	text := either(len(r.Allow) > 0, names(contract.ListText(r.Allow)), either(r.Options.HasLogin(), "clients", "all clients"))
+	text += either(len(r.Deny) > 0, " except "+names(contract.ListText(r.Deny)), "")
 	return text + either(r.Options.HasLogin(), " with "+ingress.DescribeLogins(r.Options), "")
 }
 
@@ -51,21 +52,21 @@ func rateText(r *schema.Route) string {
 }
 
 // compareOptions describes the changes of a route's options that concern neither its clients nor its destination.
-func (c *comparison) compareOptions(was, now *schema.Route) {
+func compareOptions(c *contract.Comparison, was, now *schema.Route) {
 	name := routeText(now)
 	if rateText(was) != rateText(now) {
-		c.add(topology, "%s has %s instead of %s", name, rateText(now), rateText(was))
+		c.Add(contract.Topology, "%s has %s instead of %s", name, rateText(now), rateText(was))
 	}
 
 	if prefix := now.Options.ForwardedPrefix; prefix != was.Options.ForwardedPrefix {
-		c.add(topology, "%s sends %s", name, either(prefix == "", "no X-Forwarded-Prefix", "X-Forwarded-Prefix: "+prefix))
+		c.Add(contract.Topology, "%s sends %s", name, either(prefix == "", "no X-Forwarded-Prefix", "X-Forwarded-Prefix: "+prefix))
 	}
 
-	c.compareExtras(was, now)
+	compareExtras(c, was, now)
 
 	// Clients can send a header that is no longer named.
 	if a, b := was.Options.Password, now.Options.Password; a != nil && b != nil && a.UserHeader != b.UserHeader {
-		c.add(harmfulIf(a.UserHeader != ""), "%s names the user of its password in %s instead of %s", name,
+		c.Add(contract.HarmfulIf(a.UserHeader != ""), "%s names the user of its password in %s instead of %s", name,
 			cmp.Or(b.UserHeader, "no header"), cmp.Or(a.UserHeader, "no header"))
 	}
 
@@ -74,39 +75,39 @@ func (c *comparison) compareOptions(was, now *schema.Route) {
 		return
 	}
 
-	if a.Server == b.Server && hasEndpoints(c.before, a.Server) && !hasEndpoints(c.after, b.Server) {
-		c.add(outage, "%s is closed, because its login server loses all its endpoints", name)
+	if a.Server == b.Server && hasEndpoints(c.Before, a.Server) && !hasEndpoints(c.After, b.Server) {
+		c.Add(contract.Outage, "%s is closed, because its login server loses all its endpoints", name)
 	}
 	if a.SignIn != b.SignIn {
-		c.add(harmfulIf(b.SignIn == ""), "%s has %s", name, either(b.SignIn == "", "no sign-in page", "the sign-in page "+b.SignIn))
+		c.Add(contract.HarmfulIf(b.SignIn == ""), "%s has %s", name, either(b.SignIn == "", "no sign-in page", "the sign-in page "+b.SignIn))
 	}
 
 	// Clients can send a header that is no longer listed.
 	if !slices.Equal(a.Identity, b.Identity) {
 		losesOne := slices.ContainsFunc(a.Identity, func(header string) bool { return !slices.Contains(b.Identity, header) })
 		text := func(headers []string) string { return cmp.Or(strings.Join(headers, ", "), "no header") }
-		c.add(harmfulIf(losesOne), "%s takes %s from its login server instead of %s", name, text(b.Identity), text(a.Identity))
+		c.Add(contract.HarmfulIf(losesOne), "%s takes %s from its login server instead of %s", name, text(b.Identity), text(a.Identity))
 	}
 }
 
 // compareExtras describes the changes of CORS and of the backend's redirects.
-func (c *comparison) compareExtras(was, now *schema.Route) {
+func compareExtras(c *contract.Comparison, was, now *schema.Route) {
 	name := routeText(now)
 
 	if a, b := was.Extras.CORS, now.Extras.CORS; corsText(a) != corsText(b) {
 		isNew := func(origin string) bool { return a == nil || !slices.Contains(a.Origins, origin) }
 		opens := b != nil && now.IsRestricted() && slices.ContainsFunc(b.Origins, isNew)
-		c.add(harmfulIf(opens), "%s allows requests from %s instead of %s", name, corsText(b), corsText(a))
+		c.Add(contract.HarmfulIf(opens), "%s allows requests from %s instead of %s", name, corsText(b), corsText(a))
 	} else if !reflect.DeepEqual(a, b) {
-		c.add(topology, "%s has new settings for requests from %s", name, corsText(b))
+		c.Add(contract.Topology, "%s has new settings for requests from %s", name, corsText(b))
 	}
 
 	switch a, b := was.Extras.ProxyRedirect, now.Extras.ProxyRedirect; {
 	case reflect.DeepEqual(a, b):
 	case b == nil:
-		c.add(topology, "%s no longer changes the redirects of its backend", name)
+		c.Add(contract.Topology, "%s no longer changes the redirects of its backend", name)
 	default:
-		c.add(topology, "%s changes the redirects of its backend from %s to %s", name, schema.Printable(b.From), b.To)
+		c.Add(contract.Topology, "%s changes the redirects of its backend from %s to %s", name, schema.Printable(b.From), b.To)
 	}
 }
 
@@ -120,7 +121,7 @@ func corsText(cors *schema.RouteCORS) string {
 
 // compareApplications finds the open sites for a backend that was only behind logins, also if those routes are gone.
 // It leaves out their own hosts, and the routes whose routeText is in isReported.
-func (c *comparison) compareApplications(before, after *schema.Config, isReported map[string]bool) {
+func compareApplications(c *contract.Comparison, before, after *schema.Config, isReported map[string]bool) {
 	hosts := map[string][]string{} // of the routes with a login, by application
 	wasOpen := map[string]bool{}
 	for _, r := range before.Routes {
@@ -136,7 +137,7 @@ func (c *comparison) compareApplications(before, after *schema.Config, isReporte
 		known := hosts[r.Application]
 
 		if isOpen && known != nil && !wasOpen[r.Application] && !slices.Contains(known, r.Class+" "+r.Host) && !isReported[routeText(r)] {
-			c.add(outage, "%s leads to %s without a login, which all its routes had so far", routeText(r), r.Application)
+			c.Add(contract.Outage, "%s leads to %s without a login, which all its routes had so far", routeText(r), r.Application)
 		}
 	}
 }

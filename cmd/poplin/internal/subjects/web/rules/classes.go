@@ -1,4 +1,4 @@
-package planner
+package rules
 
 import (
 	"cmp"
@@ -6,14 +6,38 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/contract"
 	"github.com/poplin-net/poplin/reconciler/view"
 	"github.com/poplin-net/poplin/schema"
 )
 
+// setting is a field below spec of the Cluster.
+type setting struct {
+	name, value string
+	importance  contract.Importance
+	effect      string // of changing the field to this value
+}
+
+// compareSettings says what each changed setting of spec.ingress means.
+func compareSettings(c *contract.Comparison) {
+	before, after := &c.Before.Config.Cluster.Ingress, &c.After.Config.Cluster.Ingress
+	old := ingressSettings(before, after)
+
+	for i, s := range ingressSettings(after, before) {
+		if s.value == old[i].value {
+			continue
+		}
+		if harmsSites(s.name, c.Before.Config, c.After.Config) {
+			s.importance = contract.Outage
+		}
+		c.AddSetting(contract.Effect{Importance: s.importance, Setting: s.name, Before: old[i].value, After: s.value, What: s.effect})
+	}
+}
+
 // ingressSettings lists the settings in spec.ingress. Of the classes, it has those that another revision has too, by name.
 func ingressSettings(s, another *schema.IngressSettings) []setting {
 	var names []string
-	defaultClass := unset
+	defaultClass := contract.Unset
 	for _, class := range s.Classes {
 		names = append(names, class.Name)
 		if class.Default {
@@ -23,16 +47,16 @@ func ingressSettings(s, another *schema.IngressSettings) []setting {
 	slices.Sort(names)
 
 	out := []setting{
-		{"ingress.classes", cmp.Or(strings.Join(names, ", "), unset), topology, either(len(names) > 0,
+		{"ingress.classes", cmp.Or(strings.Join(names, ", "), contract.Unset), contract.Topology, either(len(names) > 0,
 			"the Ingresses of these classes are served; nodes of release 0.2.0 or older reject this field", "no Ingress is served")},
-		{"ingress.classes.default", defaultClass, topology, either(defaultClass != unset,
+		{"ingress.classes.default", defaultClass, contract.Topology, either(defaultClass != contract.Unset,
 			"this class serves the Ingresses that name none", "Ingresses that name no class are not served")},
-		{"ingress.acme.server", cmp.Or(s.ACMEServer, unset), topology, either(s.ACMEServer != "",
+		{"ingress.acme.server", cmp.Or(s.ACMEServer, contract.Unset), contract.Topology, either(s.ACMEServer != "",
 			"proxies order certificates from this server"+either(another.ACMEServer != "", ", which replace the present ones", ""),
 			"certificates are neither ordered nor renewed")},
-		{"ingress.acme.email", cmp.Or(s.ACMEEmail, unset), other, either(s.ACMEEmail != "",
+		{"ingress.acme.email", cmp.Or(s.ACMEEmail, contract.Unset), contract.Other, either(s.ACMEEmail != "",
 			"the certificate authority gets this contact address", "the certificate authority gets no contact address")},
-		{"ingress.acme.reissue", cmp.Or(schema.Printable(s.ACMEReissue), unset), topology, either(s.ACMEServer != "",
+		{"ingress.acme.reissue", cmp.Or(schema.Printable(s.ACMEReissue), contract.Unset), contract.Topology, either(s.ACMEServer != "",
 			"proxies replace all ordered certificates and their keys, unless the value was in use before", "no certificate is ordered")},
 	}
 
@@ -75,22 +99,22 @@ func classSettings(class *schema.IngressClass) []setting {
 	}
 
 	return []setting{
-		{prefix + "challenge", string(class.Challenge), topology, challenges[class.Challenge]},
-		{prefix + "trustedProxies", listText(class.TrustedProxies), topology, either(len(class.TrustedProxies) > 0,
+		{prefix + "challenge", string(class.Challenge), contract.Topology, challenges[class.Challenge]},
+		{prefix + "trustedProxies", contract.ListText(class.TrustedProxies), contract.Topology, either(len(class.TrustedProxies) > 0,
 			"these clients may name another client's address, also for source ranges", "no client's X-Forwarded-* headers are believed")},
-		{prefix + "proxyProtocol", fmt.Sprint(class.ProxyProtocol), topology, either(class.ProxyProtocol,
+		{prefix + "proxyProtocol", fmt.Sprint(class.ProxyProtocol), contract.Topology, either(class.ProxyProtocol,
 			"trustedProxies may name the client by the PROXY protocol; nodes of release 0.3.0 or older reject this field",
 			"connections that begin with a header of the PROXY protocol fail")},
-		{prefix + "nodeClients", fmt.Sprint(class.NodeClients), topology, either(class.NodeClients,
+		{prefix + "nodeClients", fmt.Sprint(class.NodeClients), contract.Topology, either(class.NodeClients,
 			"source ranges and trustedProxies that contain a node admit it and its pods; nodes of release 0.3.0 or older reject this field",
 			"nodes get 403 from all routes with source ranges, and are no trusted proxies")},
-		{prefix + "accessLog", fmt.Sprint(class.AccessLog), other, either(class.AccessLog,
+		{prefix + "accessLog", fmt.Sprint(class.AccessLog), contract.Other, either(class.AccessLog,
 			"proxies log each request with the client's address", "proxies log no requests")},
 	}
 }
 
 // compareProxies finds the nodes that gain or lose the proxy of a class.
-func (c *comparison) compareProxies(before, after *schema.Config) {
+func compareProxies(c *contract.Comparison, before, after *schema.Config) {
 	was, now := proxyNodes(before), proxyNodes(after)
 	notIn := func(list, others []string) []string {
 		return slices.DeleteFunc(slices.Clone(list), func(node string) bool { return slices.Contains(others, node) })
@@ -99,14 +123,14 @@ func (c *comparison) compareProxies(before, after *schema.Config) {
 	for _, class := range after.Cluster.Ingress.Classes {
 		name := class.Name
 		if lost := notIn(was[name], now[name]); len(lost) > 0 {
-			c.add(outage, "the routes of the class %s are no longer served on %s", name, view.JoinNames(lost))
+			c.Add(contract.Outage, "the routes of the class %s are no longer served on %s", name, view.JoinNames(lost))
 		}
 		if gained := notIn(now[name], was[name]); len(gained) > 0 {
-			c.add(topology, "the routes of the class %s are now served on %s", name, view.JoinNames(gained))
+			c.Add(contract.Topology, "the routes of the class %s are now served on %s", name, view.JoinNames(gained))
 		}
 
 		if len(now[name]) == 0 && before.Cluster.Ingress.Class(name) == nil {
-			c.add(topology, "the class %s has no proxy, so its routes are not served", name)
+			c.Add(contract.Topology, "the class %s has no proxy, so its routes are not served", name)
 		}
 	}
 }
@@ -127,24 +151,24 @@ func proxyNodes(c *schema.Config) map[string][]string {
 }
 
 // compareCertificates finds the names that get a certificate, get it in another way, or no longer need one.
-func (c *comparison) compareCertificates(before, after *schema.Config) {
+func compareCertificates(c *contract.Comparison, before, after *schema.Config) {
 	for _, now := range after.Certificates {
 		source := certificateSource(after, now)
 
 		switch i, found := slices.BinarySearchFunc(before.Certificates, now, schema.RouteCertificate.Compare); {
 		case found && certificateSource(before, before.Certificates[i]) == source:
 		case source == "":
-			c.add(degraded, "%s (class %s) gets no certificate: none is ordered, and it has no secretName", now.Name, now.Class)
+			c.Add(contract.Degraded, "%s (class %s) gets no certificate: none is ordered, and it has no secretName", now.Name, now.Class)
 		case found:
-			c.add(topology, "the certificate for %s (class %s) is now %s", now.Name, now.Class, source)
+			c.Add(contract.Topology, "the certificate for %s (class %s) is now %s", now.Name, now.Class, source)
 		default:
-			c.add(other, "a certificate for %s (class %s) is %s", now.Name, now.Class, source)
+			c.Add(contract.Other, "a certificate for %s (class %s) is %s", now.Name, now.Class, source)
 		}
 	}
 
 	for _, was := range before.Certificates {
 		if _, found := slices.BinarySearchFunc(after.Certificates, was, schema.RouteCertificate.Compare); !found {
-			c.add(other, "the certificate for %s (class %s) is no longer used", was.Name, was.Class)
+			c.Add(contract.Other, "the certificate for %s (class %s) is no longer used", was.Name, was.Class)
 		}
 	}
 }

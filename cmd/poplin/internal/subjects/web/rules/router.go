@@ -1,4 +1,4 @@
-package changes
+package rules
 
 import (
 	"github.com/poplin-net/poplin/schema"

@@ -1,21 +1,21 @@
-package planner
+package rules
 
 import (
 	"maps"
 	"slices"
 
-	"github.com/poplin-net/poplin/cmd/poplin/internal/admission/changes"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/contract"
 	"github.com/poplin-net/poplin/reconciler/view"
 	"github.com/poplin-net/poplin/schema"
 )
 
 // comparePasswords finds the changes of users, and of where they come from. It names one route for all with the same change.
-func (c *comparison) comparePasswords(before, after *schema.Config) {
+func comparePasswords(c *contract.Comparison, before, after *schema.Config) {
 	type step struct{ from, to schema.Name } // from is zero for a route that had no users
 	isReported := map[step]bool{}
 
 	for _, route := range after.Routes {
-		s := step{servedSecret(changes.FindRoute(before.Routes, *route)), servedSecret(route)}
+		s := step{servedSecret(findRoute(before.Routes, *route)), servedSecret(route)}
 		if s.to.Name == "" || isReported[s] {
 			continue
 		}
@@ -27,12 +27,12 @@ func (c *comparison) comparePasswords(before, after *schema.Config) {
 
 		switch {
 		case was != nil && now != nil:
-			c.compareUsers(was.Hidden(), now.Hidden())
+			compareUsers(c, was.Hidden(), now.Hidden())
 		case now != nil:
-			c.add(topology, "%s takes its users from Secret %s%s: %s", routeText(route), s.to,
+			c.Add(contract.Topology, "%s takes its users from Secret %s%s: %s", routeText(route), s.to,
 				either(s.from.Name == "", "", " instead of a file on the hosts"), usersText(slices.Collect(maps.Keys(now.Users))))
 		case was != nil || s.from != s.to:
-			c.add(harmfulIf(s.from.Name != ""), "%s takes its users from %s, since there is no Secret %s; each proxy needs that file",
+			c.Add(contract.HarmfulIf(s.from.Name != ""), "%s takes its users from %s, since there is no Secret %s; each proxy needs that file",
 				routeText(route), file, s.to)
 		}
 	}
@@ -47,7 +47,7 @@ func servedSecret(r *schema.Route) schema.Name {
 }
 
 // compareUsers compares the old and the new Secret of a route. No change is harmful, so that nothing delays a revocation.
-func (c *comparison) compareUsers(was, now *schema.Secret) {
+func compareUsers(c *contract.Comparison, was, now *schema.Secret) {
 	users := map[string][]string{} // by change
 	note := func(change, user string) { users[change] = append(users[change], user) }
 
@@ -66,7 +66,7 @@ func (c *comparison) compareUsers(was, now *schema.Secret) {
 
 	replaced := either(was.Meta.Name == now.Meta.Name, "", ", in place of "+was.Meta.Name.String()+",")
 	for _, change := range slices.Sorted(maps.Keys(users)) {
-		c.add(topology, "Secret %s%s %s: %s", now.Meta.Name, replaced, change, usersText(users[change]))
+		c.Add(contract.Topology, "Secret %s%s %s: %s", now.Meta.Name, replaced, change, usersText(users[change]))
 	}
 }
 

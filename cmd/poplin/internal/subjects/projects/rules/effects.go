@@ -1,4 +1,4 @@
-package planner
+package rules
 
 import (
 	"cmp"
@@ -8,54 +8,52 @@ import (
 	"strings"
 
 	"github.com/poplin-net/poplin/cmd/poplin/internal/admission/changes"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/contract"
 	"github.com/poplin-net/poplin/reconciler/view"
 	"github.com/poplin-net/poplin/schema"
 )
 
-// ProjectChange is what happens to a Project on some nodes.
-type ProjectChange struct {
-	Name string `json:"name"` // NAMESPACE/NAME
-	// Action is "added", "changed", "removed", "renamed", or "unknown" if its files could not be compared.
-	Action string   `json:"action"`
-	Nodes  []string `json:"nodes,omitempty"`
-}
-
 // compareProjects compares the documents of Projects. Their files are no part of a revision.
-func (c *comparison) compareProjects(before, after *schema.Config) {
-	for was, now := range changes.Projects(before, after) {
+func compareProjects(c *contract.Comparison) {
+	before, after := c.Before.Config, c.After.Config
+
+	for was, now := range changes.Pairs(before.Projects, after.Projects, projectName) {
 		name := cmp.Or(was, now).Meta.Name.String()
-		add := func(i importance, action string, nodes []string, detail string) {
-			c.add(i, "project %s is %s on %s%s", name, action, cmp.Or(view.JoinNames(nodes), "no node"), detail)
-			c.found[len(c.found)-1].Project = &ProjectChange{Name: name, Action: action, Nodes: nodes}
+		add := func(i contract.Importance, action string, nodes []string, detail string) {
+			c.Add(i, "project %s is %s on %s%s", name, action, cmp.Or(view.JoinNames(nodes), "no node"), detail)
+			c.Found[len(c.Found)-1].Project = &contract.ProjectChange{Name: name, Action: action, Nodes: nodes}
 		}
 
 		switch {
 		case was == nil:
-			add(other, "added", now.Nodes, "")
+			add(contract.Other, "added", now.Nodes, "")
+			continue
+		case now == nil && len(was.Nodes) == 0:
+			add(contract.Outage, "removed", was.Nodes, "")
 			continue
 		case now == nil:
-			add(outage, "removed", was.Nodes, either(len(was.Nodes) > 0, "; its containers stop, and its data stays", ""))
+			add(contract.Outage, "removed", was.Nodes, "; its containers stop, and its data stays")
 			continue
 		}
 
 		kept, lost := splitNodes(was.Nodes, now.Nodes)
 		_, gained := splitNodes(now.Nodes, was.Nodes)
 		if len(lost) > 0 {
-			add(outage, "removed", lost, "; its data stays there, and does not follow to other nodes")
+			add(contract.Outage, "removed", lost, "; its data stays there, and does not follow to other nodes")
 		}
 		if len(gained) > 0 {
-			add(other, "added", gained, ", without the data of other nodes")
+			add(contract.Other, "added", gained, ", without the data of other nodes")
 		}
 
 		if was.NameOnHost() != now.NameOnHost() {
-			add(outage, "renamed", kept, " from "+was.NameOnHost()+" to "+now.NameOnHost()+"; its data stays with the old name")
+			add(contract.Outage, "renamed", kept, " from "+was.NameOnHost()+" to "+now.NameOnHost()+"; its data stays with the old name")
 		} else if from, to := workingDir(was), workingDir(now); from != to {
-			add(outage, "changed", kept, ": its relative paths move from "+from+" to "+to+"; data and .env do not follow")
+			add(contract.Outage, "changed", kept, ": its relative paths move from "+from+" to "+to+"; data and .env do not follow")
 		}
 		if fields := changedProjectFields(was, now); len(fields) > 0 {
-			add(topology, "changed", kept, ": "+strings.Join(fields, ", "))
+			add(contract.Topology, "changed", kept, ": "+strings.Join(fields, ", "))
 		} else if !maps.Equal(was.Meta.Labels, now.Meta.Labels) {
-			add(other, "changed", kept, ": metadata.labels, which restart nothing")
+			add(contract.Other, "changed", kept, ": metadata.labels, which restart nothing")
 		}
 	}
 }

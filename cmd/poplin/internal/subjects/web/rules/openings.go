@@ -1,31 +1,33 @@
-package changes
+package rules
 
 import (
-	"net/netip"
 	"reflect"
 	"slices"
 	"strings"
 
+	"github.com/poplin-net/poplin/cmd/poplin/internal/admission/changes"
 	"github.com/poplin-net/poplin/schema"
 	"github.com/poplin-net/poplin/schema/router"
 )
 
-// Opening is the loss of a restriction: Now serves requests for clients that Was kept out.
-type Opening struct {
+// opening is the loss of a restriction: Now serves requests for clients that Was kept out.
+type opening struct {
 	// Requests has the class, host, path and match of the requests, and the TLS of Now.
 	Requests schema.Route
 	Was, Now *schema.Route
 }
 
-// Openings returns the losses of restrictions, one for each pair of routes.
-func Openings(before, after *schema.Config) []Opening { return openings(before, after, maxOverlaps) }
+// findOpenings returns the losses of restrictions, one for each pair of routes.
+func findOpenings(before, after *schema.Config) []opening {
+	return openings(before, after, maxOverlaps)
+}
 
-func openings(before, after *schema.Config, budget int) []Opening {
+func openings(before, after *schema.Config, budget int) []opening {
 	if slices.Equal(before.Routes, after.Routes) || !slices.ContainsFunc(before.Routes, (*schema.Route).IsRestricted) {
 		return nil
 	}
 
-	var out []Opening
+	var out []opening
 	seen := map[[2]*schema.Route]bool{}
 	earlier, later := NewRouter(before.Routes), NewRouter(after.Routes)
 
@@ -39,7 +41,7 @@ func openings(before, after *schema.Config, budget int) []Opening {
 			if pair := [2]*schema.Route{was, now[0]}; !seen[pair] {
 				seen[pair] = true
 				requests.TLS = now[0].TLS
-				out = append(out, Opening{Requests: *requests, Was: was, Now: now[0]})
+				out = append(out, opening{Requests: *requests, Was: was, Now: now[0]})
 			}
 		}
 	}
@@ -67,13 +69,13 @@ const maxOverlaps = 20_000
 
 // tryEdges adds the requests that typical ones miss beside patterns and rewrites: the ends of each restricted route that
 // changes, and the paths that other routes share with it. Pairs beyond the budget count as openings, one for each such route.
-func tryEdges(before, after []*schema.Route, budget int, try func(requests *schema.Route, path string)) (untried []Opening) {
+func tryEdges(before, after []*schema.Route, budget int, try func(requests *schema.Route, path string)) (untried []opening) {
 	isPlain := func(r *schema.Route) bool {
 		return r.Match != schema.MatchPattern && r.Options.Rewrite == "" && r.Options.UpstreamHost == ""
 	}
 
 	for _, was := range before {
-		successor := FindRoute(after, *was)
+		successor := findRoute(after, *was)
 		if !was.IsRestricted() || isUnchanged(was, successor) {
 			continue
 		}
@@ -95,7 +97,7 @@ func tryEdges(before, after []*schema.Route, budget int, try func(requests *sche
 				continue
 			}
 			if budget--; budget < 0 {
-				untried = append(untried, Opening{Requests: *now, Was: was, Now: now})
+				untried = append(untried, opening{Requests: *now, Was: was, Now: now})
 				break
 			}
 
@@ -153,39 +155,32 @@ func opens(was, now *schema.Route) bool {
 	case !was.IsRestricted() || now.Refusal != "" || (location != nil && location.IsImplied):
 		return false
 	case was.Refusal == "":
-		return !AdmitsAll(was, now)
-	case !hasRangesFor(was, now) || ReplacesServer(was.Options.Login, now.Options.Login):
+		return !admitsAll(was, now)
+	case !hasRangesFor(was, now) || replacesServer(was.Options.Login, now.Options.Login):
 		return true
 	case now.Options.HasLogin():
 		return false
 	}
-	return was.Options.HasLogin() || (was.Guarded && len(now.Allow) == 0 && Covers(was.Deny, now.Deny))
+	return was.Options.HasLogin() || (was.Guarded && len(now.Allow) == 0 && changes.Covers(was.Deny, now.Deny))
 }
 
-// ReplacesServer reports whether the same auth-url leads to another Service. Both logins may be nil.
-func ReplacesServer(was, now *schema.RouteLogin) bool {
+// replacesServer reports whether the same auth-url leads to another Service. Both logins may be nil.
+func replacesServer(was, now *schema.RouteLogin) bool {
 	isSameURL := was != nil && now != nil && was.Host == now.Host && was.Target == now.Target
 	return isSameURL && was.Server.Service.Name != "" && was.Server.Service != now.Server.Service
 }
 
-// AdmitsAll reports whether a route admits all the clients that another one does. If in doubt, it does not.
-func AdmitsAll(r, other *schema.Route) bool {
+// admitsAll reports whether a route admits all the clients that another one does. If in doubt, it does not.
+func admitsAll(r, other *schema.Route) bool {
 	return hasRangesFor(r, other) && other.Options.HasLoginsOf(r.Options)
 }
 
 func hasRangesFor(r, other *schema.Route) bool {
-	return (len(r.Allow) == 0 || (len(other.Allow) > 0 && Covers(r.Allow, other.Allow))) && Covers(other.Deny, r.Deny)
+	return (len(r.Allow) == 0 || (len(other.Allow) > 0 && changes.Covers(r.Allow, other.Allow))) && changes.Covers(other.Deny, r.Deny)
 }
 
-// Covers reports whether each of the inner ranges is within one of the outer ones.
-func Covers(outer, inner []netip.Prefix) bool {
-	return slices.Equal(outer, inner) || !slices.ContainsFunc(inner, func(p netip.Prefix) bool {
-		return !slices.ContainsFunc(outer, func(o netip.Prefix) bool { return o.Bits() <= p.Bits() && o.Contains(p.Addr()) })
-	})
-}
-
-// FindRoute returns the route with the class, host, path and match of key, or nil.
-func FindRoute(routes []*schema.Route, key schema.Route) *schema.Route {
+// findRoute returns the route with the class, host, path and match of key, or nil.
+func findRoute(routes []*schema.Route, key schema.Route) *schema.Route {
 	if i, found := slices.BinarySearchFunc(routes, &key, (*schema.Route).Compare); found {
 		return routes[i]
 	}

@@ -1,28 +1,35 @@
-package planner
+// Package rules says what a revision changes for WireGuard clients. It is pure.
+package rules
 
 import (
 	"net/netip"
 	"slices"
 
 	"github.com/poplin-net/poplin/cmd/poplin/internal/admission/changes"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/contract"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/policies/access"
 	"github.com/poplin-net/poplin/reconciler/compile"
 	"github.com/poplin-net/poplin/reconciler/view"
 	"github.com/poplin-net/poplin/schema"
 )
 
+// Rules are those of clients.
+var Rules = contract.Rules{Compare: map[contract.Section]func(*contract.Comparison){contract.Pods: compareClients}}
+
 // compareClients finds WireGuard clients that gain or lose access. A commit does not reach the files that they have.
-func (c *comparison) compareClients(before, after *schema.Config) {
+func compareClients(c *contract.Comparison) {
+	before, after := c.Before.Config, c.After.Config
+
 	for was, now := range changes.Pairs(before.Pods, after.Pods, func(p *schema.Pod) schema.Name { return p.Meta.Name }) {
 		if was != nil && now != nil && was.ClientKey == now.ClientKey {
 			continue
 		}
 
 		if was != nil && was.IsClient() {
-			c.add(outage, "the key of client %s is revoked at once, and no rollback undoes that", was.Meta.Name)
+			c.Add(contract.Outage, "the key of client %s is revoked at once, and no rollback undoes that", was.Meta.Name)
 		}
 		if now != nil && now.IsClient() {
-			c.add(topology, "client %s may connect to UDP port %d of %s; %s",
+			c.Add(contract.Topology, "client %s may connect to UDP port %d of %s; %s",
 				now.Meta.Name, after.Cluster.Overlay.WireGuardPort(), now.NodeName, access.EgressLimits(after, now))
 		}
 	}
@@ -37,7 +44,7 @@ func (c *comparison) compareClients(before, after *schema.Config) {
 	for _, p := range after.Pods {
 		if was := earlier[p.ClientKey]; was != nil {
 			if lines := outdatedLines(before, after, was, p); len(lines) > 0 {
-				c.add(outage, "the file of client %s needs another %s; `poplin client show` prints it", p.Meta.Name, view.JoinNames(lines))
+				c.Add(contract.Outage, "the file of client %s needs another %s; `poplin client show` prints it", p.Meta.Name, view.JoinNames(lines))
 			}
 		}
 	}
@@ -69,19 +76,4 @@ func outdatedLines(before, after *schema.Config, was, now *schema.Pod) []string 
 	note("Endpoint", oldHost != newHost || oldPort != newPort)
 	note("AllowedIPs", !changes.Covers(compile.ClusterRanges(a, nil), compile.ClusterRanges(b, nil)))
 	return lines
-}
-
-// clientKeys returns the keys of this node's clients. A revocation changes them within one revision.
-func clientKeys(in Inputs) []string {
-	if in.Revision.Config == nil {
-		return nil
-	}
-
-	var out []string
-	for _, p := range in.Revision.Config.PodsOn(in.Node) {
-		if p.IsClient() {
-			out = append(out, p.ClientKey)
-		}
-	}
-	return out
 }

@@ -1,4 +1,4 @@
-package admission
+package rules
 
 import (
 	"fmt"
@@ -13,7 +13,7 @@ import (
 // checkRestrictions returns a reason if a mistake in a document lets more clients reach a URL. The parser only warns of
 // such mistakes, because it takes the previous revision to see what they open.
 func checkRestrictions(before, after *schema.Config) string {
-	for _, o := range changes.Openings(before, after) {
+	for _, o := range findOpenings(before, after) {
 		if mistake := mistakeBehind(o, before, after); mistake != "" {
 			return fmt.Sprintf("it opens %s to more clients, and %s", o.Requests.URL(), mistake)
 		}
@@ -35,7 +35,7 @@ func checkRestrictions(before, after *schema.Config) string {
 }
 
 // mistakeBehind describes the mistake that may have caused an opening, or returns "" if the opening looks deliberate.
-func mistakeBehind(o changes.Opening, before, after *schema.Config) string {
+func mistakeBehind(o opening, before, after *schema.Config) string {
 	restricted, open := findIngress(after, o.Was.Document), findIngress(after, o.Now.Document)
 
 	if lost := lostLoginRoute(o, before, after); lost != nil {
@@ -44,7 +44,7 @@ func mistakeBehind(o changes.Opening, before, after *schema.Config) string {
 	}
 
 	// A refused route closes its own URLs, but may no longer guard the paths that other routes lead to.
-	if now := changes.FindRoute(after.Routes, *o.Was); now != nil && now.Refusal != "" && now.Application != o.Was.Application {
+	if now := findRoute(after.Routes, *o.Was); now != nil && now.Refusal != "" && now.Application != o.Was.Application {
 		if o.Was.Options.HasLogin() || o.Now.Options.Rewrite+o.Now.Options.UpstreamHost+o.Was.Options.Rewrite != "" {
 			return describeMistake(findIngress(after, now.Document), now.Refusal)
 		}
@@ -62,7 +62,7 @@ func mistakeBehind(o changes.Opening, before, after *schema.Config) string {
 		}
 		suspects = nil
 	}
-	if changes.FindRoute(before.Routes, *o.Now) == nil {
+	if findRoute(before.Routes, *o.Now) == nil {
 		suspects = append(suspects, open)
 	}
 	if restricted == nil || !hasRoute(restricted, o.Was) {
@@ -79,14 +79,14 @@ func mistakeBehind(o changes.Opening, before, after *schema.Config) string {
 
 // lostLoginRoute returns the route of a login server whose requests another application has taken over, or nil. That one
 // may answer 200 to any path, and so let everybody in.
-func lostLoginRoute(o changes.Opening, before, after *schema.Config) *schema.Route {
+func lostLoginRoute(o opening, before, after *schema.Config) *schema.Route {
 	was := o.Was.Options.Login
-	if !changes.ReplacesServer(was, o.Now.Options.Login) {
+	if !replacesServer(was, o.Now.Options.Login) {
 		return nil
 	}
 
 	for _, r := range before.Routes {
-		if r.Backend.Service == was.Server.Service && changes.FindRoute(after.Routes, *r) == nil {
+		if r.Backend.Service == was.Server.Service && findRoute(after.Routes, *r) == nil {
 			return r
 		}
 	}

@@ -1,0 +1,63 @@
+// Package rules says what a revision changes for the relays of a mesh, and holds one back that cuts nodes off. It is pure.
+package rules
+
+import (
+	"slices"
+
+	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/contract"
+	"github.com/poplin-net/poplin/reconciler/view"
+	"github.com/poplin-net/poplin/schema"
+)
+
+// Rules are those of a mesh.
+var Rules = contract.Rules{
+	CheckLosses: checkRelays,
+	Compare:     map[contract.Section]func(*contract.Comparison){contract.Nodes: compareRelays},
+}
+
+// checkRelays returns a reason if a revision leaves a node that nobody can find, unless it does so by revoking the last relay.
+func checkRelays(before, after *schema.Config, isRevert bool) string {
+	if isRevert || len(after.Relays()) > 0 {
+		return ""
+	}
+
+	isFindable := func(n *schema.Node) bool { return n.Advertise.Addr().IsValid() || n.AdvertiseName != "" }
+	hasDemoted := slices.ContainsFunc(before.Relays(), func(name string) bool { return after.Node(name) != nil })
+	for _, n := range after.Nodes {
+		if isFindable(n) || !after.Roams(n.Meta.Name.Name) {
+			continue
+		}
+
+		name := n.Meta.Name.Name
+		if was := before.Node(name); hasDemoted || was == nil || isFindable(was) {
+			return "Node " + name + " has no addresses, and no Node has relay: true"
+		}
+	}
+	return ""
+}
+
+// compareRelays finds changes of the relays of a mesh.
+func compareRelays(c *contract.Comparison) {
+	before, after := c.Before.Config, c.After.Config
+
+	was, now := before.Relays(), after.Relays()
+	if !after.Cluster.Overlay.Mesh {
+		return
+	}
+
+	if len(was) > 0 && len(now) == 0 {
+		c.Add(contract.Outage, "the last relay goes (%s): nodes without a direct path lose each other", view.JoinNames(was))
+		return
+	}
+
+	for _, name := range now {
+		if !slices.Contains(was, name) {
+			c.Add(contract.Topology, "%s becomes a relay: all nodes must reach its UDP port %d", name, after.Cluster.Overlay.Port)
+		}
+	}
+	for _, name := range was {
+		if !slices.Contains(now, name) {
+			c.Add(contract.Topology, "%s is no longer a relay: its paths move to %s", name, view.JoinNames(now))
+		}
+	}
+}

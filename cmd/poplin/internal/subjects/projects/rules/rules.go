@@ -1,0 +1,89 @@
+// Package rules says what a revision changes for Projects, and which losses hold it back. It is pure.
+package rules
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/poplin-net/poplin/cmd/poplin/internal/admission/changes"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/contract"
+	"github.com/poplin-net/poplin/schema"
+)
+
+// Rules are those of Projects.
+var Rules = contract.Rules{
+	CheckLosses: func(before, after *schema.Config, isRevert bool) string {
+		return cmp.Or(checkProjects(before, after, isRevert), checkIgnoredProjects(before, after))
+	},
+	CountRemoved: func(before, after *schema.Config) int {
+		removed, _ := countLostProjects(before, after)
+		return removed
+	},
+	Compare: map[contract.Section]func(*contract.Comparison){contract.Workloads: compareProjects},
+}
+
+// checkProjects returns a reason if too many Projects leave their data behind, as after an edit of a Node's labels.
+// It is apart from the limit for documents, because it is no sign of lost documents, and so must not delay a revocation.
+// In a revert, removed documents do not count.
+func checkProjects(before, after *schema.Config, isRevert bool) string {
+	removed, lost := countLostProjects(before, after)
+	if !isRevert {
+		lost += removed
+	}
+
+	total := len(before.Projects)
+	if limit := changes.RemovalLimit(before, after, total); lost > limit {
+		return fmt.Sprintf("it removes %d of %d Projects from a node, and the limit is %d", lost, total, limit)
+	}
+	return ""
+}
+
+// checkIgnoredProjects returns a reason if a Project disappears because its kind or apiVersion may be mistyped.
+// The parser ignores such a document instead of refusing the tree, which release 0.3.0 accepted.
+func checkIgnoredProjects(before, after *schema.Config) string {
+	if removed, _ := countLostProjects(before, after); removed == 0 {
+		return ""
+	}
+
+	for _, name := range slices.Sorted(maps.Keys(after.Ignored)) {
+		kind, _, _ := strings.Cut(name, ".")
+		if after.Ignored[name] > before.Ignored[name] && (strings.EqualFold(kind, "Project") || strings.HasSuffix(name, ".poplin")) {
+			return "it removes a Project, and adds a document of the ignored kind " + name + "; write kind: Project and apiVersion: poplin/v1alpha1"
+		}
+	}
+	return ""
+}
+
+// countLostProjects counts the Projects that leave a node, with and without the removal of their document.
+// A node that is removed itself does not count, because its Projects must not hold back its revocation.
+func countLostProjects(before, after *schema.Config) (removed, moved int) {
+	isMember := func(node string) bool { return len(after.Nodes) == 0 || after.Node(node) != nil }
+
+	for was, now := range changes.Pairs(before.Projects, after.Projects, projectName) {
+		switch {
+		case was == nil || !slices.ContainsFunc(nodesLeft(was, now), isMember):
+		case now == nil:
+			removed++
+		default:
+			moved++
+		}
+	}
+	return removed, moved
+}
+
+func projectName(p *schema.Project) schema.Name { return p.Meta.Name }
+
+// nodesLeft returns the nodes on which the data of a Project is no longer used after a change. now is nil for a removal.
+func nodesLeft(was, now *schema.Project) []string {
+	if now == nil || now.NameOnHost() != was.NameOnHost() {
+		return was.Nodes
+	}
+
+	return slices.DeleteFunc(slices.Clone(was.Nodes), func(node string) bool {
+		_, stays := slices.BinarySearch(now.Nodes, node)
+		return stays
+	})
+}

@@ -1,0 +1,224 @@
+package rules
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/contract"
+	"github.com/poplin-net/poplin/reconciler/services"
+	"github.com/poplin-net/poplin/schema"
+)
+
+// maxRouteConsequences is how many consequences of each importance a plan has for routes and certificates.
+const maxRouteConsequences = 100
+
+// compareRoutes finds the URLs that appear, change or go, and the changes of their proxies and certificates.
+func compareRoutes(c *contract.Comparison) {
+	before, after := c.Before.Config, c.After.Config
+
+	first := len(c.Found)
+	compareRestrictions(c, before, after)
+	compareProxies(c, before, after)
+	comparePasswords(c, before, after)
+
+	earlier, later := NewRouter(before.Routes), NewRouter(after.Routes)
+	for _, now := range after.Routes {
+		if was := findRoute(before.Routes, *now); was != nil {
+			compareRoute(c, was, now)
+		} else if was := movedRoute(now, before, after); was != nil {
+			c.Add(contract.HarmfulIf(was.Refusal == ""), "%s moves from the class %s to %s", now.URL(), was.Class, now.Class)
+			compareRoute(c, was, now)
+		} else {
+			addRoute(c, now, earlier.RouteFor(now))
+		}
+	}
+	for _, was := range before.Routes {
+		if findRoute(after.Routes, *was) == nil && movedRoute(was, after, before) == nil {
+			removeRoute(c, was, later.RouteFor(was))
+		}
+	}
+
+	compareCertificates(c, before, after)
+	c.Found = append(c.Found[:first], shorten(c.Found[first:])...)
+}
+
+// compareRestrictions finds the URLs, and the paths of backends, that more clients can reach.
+func compareRestrictions(c *contract.Comparison, before, after *schema.Config) {
+	for _, o := range findOpenings(before, after) {
+		c.Add(contract.Outage, "%s %s", routeText(&o.Requests), admissionText(o.Was, o.Now))
+	}
+
+	// A bypass is not new if its host has reached the path before, by whichever route.
+	type way struct{ class, host, application, lacks string }
+	wayOf := func(b schema.RouteBypass) way { return way{b.Route.Class, b.Route.Host, b.Route.Application, b.Lacks} }
+
+	earlier := map[way][]schema.RouteBypass{}
+	for _, b := range before.Bypasses {
+		earlier[wayOf(b)] = append(earlier[wayOf(b)], b)
+	}
+
+	bypassing := map[string]bool{}
+	for _, b := range after.Bypasses {
+		bypassing[routeText(b.Route)] = true
+		if !slices.ContainsFunc(earlier[wayOf(b)], func(old schema.RouteBypass) bool { return old.HasPath(b.Path) }) {
+			c.Add(contract.HarmfulIf(!b.IsIntended), "%s%s", b, either(b.IsIntended, ", as "+schema.OpenPathsAnnotation+" intends", ""))
+		}
+	}
+
+	compareApplications(c, before, after, bypassing)
+}
+
+// shorten replaces the consequences beyond maxRouteConsequences by one that counts them.
+func shorten(list []contract.Effect) []contract.Effect {
+	var out []contract.Effect
+	var counts [contract.Other + 1]int
+	for _, found := range list {
+		if counts[found.Importance]++; counts[found.Importance] <= maxRouteConsequences {
+			out = append(out, found)
+		}
+	}
+
+	for i, count := range counts {
+		if n := count - maxRouteConsequences; n > 0 {
+			out = append(out, contract.Effect{What: fmt.Sprintf("and %d more changes of routes", n), Omitted: n, Importance: contract.Importance(i)})
+		}
+	}
+	return out
+}
+
+// movedRoute returns a route for the same URL in another class that only the first revision has, or nil.
+func movedRoute(r *schema.Route, with, without *schema.Config) *schema.Route {
+	key := *r
+	for _, class := range with.Cluster.Ingress.Classes {
+		key.Class = class.Name
+		if found := findRoute(with.Routes, key); found != nil && findRoute(without.Routes, key) == nil {
+			return found
+		}
+	}
+	return nil
+}
+
+// routeText names a route. It has the class, because a private and a public one may have the same URL.
+func routeText(r *schema.Route) string { return fmt.Sprintf("%s (class %s)", r.URL(), r.Class) }
+
+func timeoutsText(t schema.RouteTimeouts) string {
+	text := func(d time.Duration) string { return either(d == 0, "default", d.String()) }
+	return fmt.Sprintf("new timeouts: connect %s, send %s, read %s", text(t.Connect), text(t.Send), text(t.Read))
+}
+
+// addRoute describes a new route. wider got its requests before, and may be nil.
+func addRoute(c *contract.Comparison, r, wider *schema.Route) {
+	wasServed := wider != nil && wider.Refusal == ""
+	clients := either(r.IsRestricted(), ", for "+clientsText(r), "") + either(r.Options.RateLimit != nil, ", with "+rateText(r), "")
+	clients += either(r.Extras.CORS != nil, ", also from "+corsText(r.Extras.CORS), "")
+
+	switch {
+	case r.Refusal != "" && wasServed && wider.Host == r.Host:
+		c.Add(contract.Outage, "%s is new and takes requests from %s, but is not served: %s", routeText(r), wider.URL(), r.Refusal)
+	case r.Refusal != "":
+		c.Add(contract.Topology, "%s is new, but is not served: %s", routeText(r), r.Refusal)
+	case wider != nil && (wider.Host == r.Host || !admitsAll(wider, r)):
+		c.Add(contract.Topology, "%s is new and goes to %s%s; it takes requests from %s%s", routeText(r), destinationText(r), clients,
+			wider.URL(), either(admitsAll(wider, r), "", ", which admits only "+clientsText(wider)))
+	default:
+		c.Add(contract.Topology, "%s is new and goes to %s%s", routeText(r), destinationText(r), clients)
+	}
+
+	if r.Refusal == "" && lacksEndpoints(c, r.Backend) {
+		c.Add(contract.Degraded, "%s has no endpoints", routeText(r))
+	}
+	if login := r.Options.Login; r.Refusal == "" && login != nil && lacksEndpoints(c, login.Server) {
+		c.Add(contract.Degraded, "%s is closed, because its login server has no endpoints", routeText(r))
+	}
+}
+
+// removeRoute describes a route that goes. wider gets its requests, and may be nil.
+func removeRoute(c *contract.Comparison, r, wider *schema.Route) {
+	if wider == nil || wider.Refusal != "" {
+		if r.Refusal == "" {
+			c.Add(contract.Outage, "%s is no longer served", routeText(r))
+		} else {
+			c.Add(contract.Other, "%s, which was not served, is removed", routeText(r))
+		}
+		return
+	}
+
+	isSameTarget := destinationText(r) == destinationText(wider)
+	staysAvailable := r.Refusal != "" || (isSameTarget && admitsAll(wider, r) && (wider.TLS || !r.TLS))
+	c.Add(contract.HarmfulIf(!staysAvailable), "%s is removed; %s gets its requests, and sends them to %s%s", routeText(r), wider.URL(),
+		destinationText(wider), either(r.Refusal == "" && admitsAll(r, wider), "", " for "+clientsText(wider)))
+}
+
+// compareRoute compares the two versions of a route.
+func compareRoute(c *contract.Comparison, was, now *schema.Route) {
+	name := routeText(now)
+
+	switch {
+	case was.Refusal == "" && now.Refusal != "":
+		c.Add(contract.Outage, "%s is no longer served: %s", routeText(was), now.Refusal)
+		return
+	case was.Refusal != "" && now.Refusal == "":
+		c.Add(contract.Topology, "%s is now served, and goes to %s for %s", name, destinationText(now), clientsText(now))
+		if lacksEndpoints(c, now.Backend) {
+			c.Add(contract.Degraded, "%s has no endpoints", name)
+		}
+		return
+	case now.Refusal != "":
+		return
+	}
+
+	if destinationText(was) != destinationText(now) {
+		c.Add(contract.Topology, "%s goes to %s instead of %s", name, destinationText(now), destinationText(was))
+	}
+	compareOptions(c, was, now)
+	if hasEndpoints(c.Before, was.Backend) && !hasEndpoints(c.After, now.Backend) {
+		if was.Backend.Service == now.Backend.Service || lacksEndpoints(c, now.Backend) {
+			c.Add(contract.Outage, "%s loses all its %s", name, either(c.HidesContainers, "documented endpoints", "endpoints"))
+		}
+	}
+
+	isOpening := was.Class == now.Class && !admitsAll(was, now) // compareRestrictions has it
+	if !isOpening && (!slices.Equal(was.Allow, now.Allow) || !slices.Equal(was.Deny, now.Deny) || !haveSameLogins(was, now)) {
+		c.Add(contract.HarmfulIf(!admitsAll(now, was)), "%s %s", name, admissionText(was, now))
+	}
+	if was.MaxBody != now.MaxBody {
+		c.Add(contract.HarmfulIf(now.MaxBody != 0 && (was.MaxBody == 0 || now.MaxBody < was.MaxBody)), "%s accepts %s", name,
+			either(now.MaxBody == 0, "bodies of any size", fmt.Sprintf("bodies of up to %d bytes", now.MaxBody)))
+	}
+	if was.Timeouts != now.Timeouts {
+		c.Add(contract.Topology, "%s has %s", name, timeoutsText(now.Timeouts))
+	}
+
+	switch {
+	case was.TLS && !now.TLS:
+		c.Add(contract.Outage, "%s is no longer served with HTTPS", routeText(was))
+	case !was.TLS && now.TLS:
+		c.Add(contract.Topology, "%s is now served with HTTPS%s", name, either(now.Redirect, ", and redirects plain HTTP", ", too"))
+	case was.Redirect != now.Redirect:
+		c.Add(contract.Topology, "%s %s plain HTTP to HTTPS", name, either(now.Redirect, "now redirects", "no longer redirects"))
+	}
+}
+
+// lacksEndpoints reports whether a backend is known to have no endpoints after the change.
+func lacksEndpoints(c *contract.Comparison, b schema.RouteBackend) bool {
+	s, _ := c.After.Backend(b)
+	return s != nil && !hasEndpoints(c.After, b) && !c.HasUnknownEndpoints(s.Document)
+}
+
+// hasEndpoints reports whether a backend has a ready endpoint on any node.
+func hasEndpoints(r contract.Cluster, b schema.RouteBackend) bool {
+	s, port := r.Backend(b)
+	if port == nil || b.ExternalName != "" {
+		return b.ExternalName != "" // only a proxy knows its addresses
+	}
+
+	name := port.Name
+	isReady := func(f services.Frontend) bool {
+		return f.Kind == services.ClusterIP && f.PortName == name && f.Ready > 0
+	}
+	hasPort := func(e services.HeadlessEndpoint) bool {
+		return slices.ContainsFunc(e.Ports, func(p services.HeadlessPort) bool { return p.Name == name })
+	}
+	return slices.ContainsFunc(s.Frontends, isReady) || slices.ContainsFunc(s.Headless, hasPort)
+}
