@@ -12,6 +12,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 	"golang.org/x/tools/go/packages"
+	"golang.org/x/tools/go/types/typeutil"
 
 	"github.com/poplin-net/poplin/overlay/record"
 )
@@ -104,9 +105,17 @@ func declaredSeverity(code record.ProblemCode) string {
 	return string(low.Severity())
 }
 
-// checkProblemSites checks that a package takes the severity of each of its problems from the table.
+// collected matches the packages whose problems reach people only through a collector, which applies the declared severity:
+// the list and the ranking in package problems, hostfit.Check, and the exported functions of package report.
+var collected = regexp.MustCompile(`/cmd/poplin/(daemon|report|internal/(admission/hostfit|alerts|delivery|monitor|subjects))(/|$)`)
+
+// compileCollector applies the declared severity to its argument.
+const compileCollector = "(*github.com/poplin-net/poplin/reconciler/compile.builder).report"
+
+// checkProblemSites checks that each problem of a package gets the severity that is declared for its code.
 func checkProblemSites(t *testing.T, p *packages.Package) {
-	receivers := map[ast.Expr]bool{} // of WithSeverity; a selector is visited before its operand
+	isCollected := collected.MatchString(p.PkgPath)
+	getsSeverity := map[ast.Expr]bool{} // a call or a selector is visited before its operands
 
 	for _, file := range p.Syntax {
 		for node := range ast.Preorder(file) {
@@ -114,17 +123,21 @@ func checkProblemSites(t *testing.T, p *packages.Package) {
 
 			switch n := node.(type) {
 			case *ast.SelectorExpr:
-				receivers[n.X] = n.Sel.Name == "WithSeverity"
+				getsSeverity[n.X] = n.Sel.Name == "WithSeverity"
+			case *ast.CallExpr:
+				if f := typeutil.StaticCallee(p.TypesInfo, n); f != nil && f.FullName() == compileCollector {
+					getsSeverity[n.Args[0]] = true
+				}
 			case *ast.CompositeLit:
 				if len(n.Elts) > 0 && isRecordType(p.TypesInfo.TypeOf(n), "Problem") {
-					if fault := problemLiteralFault(p.TypesInfo, n, receivers[n]); fault != "" {
+					if fault := problemLiteralFault(p.TypesInfo, n, isCollected || getsSeverity[n]); fault != "" {
 						t.Errorf("%s: the problem %s", place, fault)
 					}
 				}
 			case *ast.AssignStmt:
 				for _, target := range n.Lhs {
 					if s, ok := target.(*ast.SelectorExpr); ok && decidesSeverity(p.TypesInfo.ObjectOf(s.Sel)) {
-						t.Errorf("%s: set %s in the literal of the problem, before WithSeverity", place, s.Sel.Name)
+						t.Errorf("%s: set %s in the literal of the problem", place, s.Sel.Name)
 					}
 				}
 			}
@@ -133,7 +146,7 @@ func checkProblemSites(t *testing.T, p *packages.Package) {
 }
 
 // problemLiteralFault says what is wrong with the literal of a problem, or returns "".
-func problemLiteralFault(info *types.Info, literal *ast.CompositeLit, callsWithSeverity bool) string {
+func problemLiteralFault(info *types.Info, literal *ast.CompositeLit, getsSeverity bool) string {
 	fields := map[string]ast.Expr{}
 	for _, element := range literal.Elts {
 		if field, ok := element.(*ast.KeyValueExpr); ok {
@@ -145,8 +158,8 @@ func problemLiteralFault(info *types.Info, literal *ast.CompositeLit, callsWithS
 	switch {
 	case fields["Code"] == nil:
 		return "has no code"
-	case !callsWithSeverity:
-		return "does not call WithSeverity"
+	case !getsSeverity && (code == "" || declaredSeverity(code) == "critical"):
+		return "must call WithSeverity, because it may be critical and passes no collector"
 	case fields["Critical"] != nil && (code == "" || declaredSeverity(code) != "either"):
 		return "sets Critical, although the table does not leave that to it"
 	}

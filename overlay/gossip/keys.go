@@ -81,7 +81,7 @@ func keyProblem(path string, err error) *record.Problem {
 		return new(record.Problem{
 			Code: "gossip-key-readable", Subject: "gossip",
 			What: fmt.Sprintf("users other than root can read %s, and join the cluster with this key", path), Remedy: private,
-		}.WithSeverity())
+		})
 	}
 	return nil
 }

@@ -5,8 +5,8 @@ import (
 	"slices"
 )
 
-// WithSeverity returns p with the severity that is declared for its code. Every problem that a
-// node creates goes through it. It leaves Critical as it is if the severity depends on a condition,
+// WithSeverity returns p with the severity that is declared for its code. The code that collects
+// problems calls it for each. It leaves Critical as it is if the severity depends on a condition,
 // or if the code is unknown, as that of another release may be.
 func (p Problem) WithSeverity() Problem {
 	if row, isDeclared := table[p.Code]; isDeclared && row.level != either {

@@ -150,7 +150,7 @@ func (b *builder) reportBrokenPoolLinks() {
 			Code: "load-balancer-link-down", Subject: "link " + l.Name, Critical: slices.ContainsFunc(addressesOf(b.announced), pool.Contains),
 			What:   fmt.Sprintf("this node cannot serve the load-balancer addresses %s: link %s %s", pool, l.Name, fault),
 			Remedy: remedy,
-		}.WithSeverity())
+		})
 	}
 }
 
@@ -165,7 +165,7 @@ func (b *builder) reportOffLink(a services.LoadBalancerAddress) {
 			subject, a.Address, link),
 		Remedy: "correct spec.loadBalancerCIDRs of the Cluster; with BGP, add the pool to spec.loadBalancerRoutedCIDRs; " +
 			"if the pool is routed to a link, run: ip route add POOL dev LINK metric 2000",
-	}.WithSeverity())
+	})
 }
 
 // reportUnreachable reports services that clients cannot reach at an address that this
@@ -186,7 +186,7 @@ func (b *builder) reportUnreachable(a services.LoadBalancerAddress) {
 				"but has no endpoint, and externalTrafficPolicy is Local",
 				s.Meta.Name, a.Address),
 			Remedy: fmt.Sprintf("run an endpoint on %s, %s", b.Host.Node, remedy),
-		}.WithSeverity())
+		})
 	}
 }
 

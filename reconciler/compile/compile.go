@@ -275,6 +275,7 @@ type builder struct {
 
 // report adds a problem, unless it was reported before.
 func (b *builder) report(p view.Problem) {
+	p = p.WithSeverity()
 	if !slices.Contains(b.problems, p) {
 		b.problems = append(b.problems, p)
 	}

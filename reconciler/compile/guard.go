@@ -52,7 +52,7 @@ func (b *builder) outsideLinks() []object.HostLink {
 				Code: "link-unguarded", Subject: "link " + l.Name,
 				What:   fmt.Sprintf("hosts on the link %s can reach pods, cluster IPs and other networks through this node", l.Name),
 				Remedy: "set spec.guardedLinks in the Cluster: uplinks guards the link, underlay leaves it open",
-			}.WithSeverity())
+			})
 		}
 	}
 	return out

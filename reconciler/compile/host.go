@@ -53,7 +53,7 @@ func (b *builder) reportUnusedAddress() {
 				Code: "node-address-unused", Subject: "host",
 				What:   fmt.Sprintf("Node %s lists the address %s, which is not an underlay address of this host", b.Host.Node, a),
 				Remedy: fmt.Sprintf("add the address to the link %s, or correct spec.addresses of the Node", b.Host.Underlay.Link),
-			}.WithSeverity())
+			})
 		}
 	}
 }
@@ -66,7 +66,7 @@ func (b *builder) reportLostAddresses() {
 			What: "this host has no address on the network between the nodes, so node ports do not answer there",
 			Remedy: "check its cable or Wi-Fi and its DHCP client; if it has moved to another network, " +
 				"correct --underlay or spec.addresses of its Node",
-		}.WithSeverity())
+		})
 		return
 	}
 
@@ -86,7 +86,7 @@ func (b *builder) reportLostAddresses() {
 				Code: "node-address-unused", Subject: "host",
 				What:   fmt.Sprintf("other nodes call the relay %s at %s, but this host does not have that address", b.Host.Node, a),
 				Remedy: fmt.Sprintf("correct spec.addresses in %s; an address of NAT belongs into spec.advertise", n.Place),
-			}.WithSeverity())
+			})
 		}
 	}
 }

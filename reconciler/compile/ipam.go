@@ -137,13 +137,13 @@ func missingAddress(p *schema.Pod, have []netip.Addr, candidates []Subnet) view.
 			Code: "pod-subnet-missing", Subject: subject,
 			What:   what + "its node does not have the Subnet " + p.Subnet,
 			Remedy: "pin that Subnet to the node, or set another one in the pod's annotation poplin/subnet",
-		}.WithSeverity()
+		}
 	}
 	return view.Problem{
 		Code: "pod-subnet-pending", Subject: subject,
 		What:   what + "its node has no subnet in the current pod ranges yet",
 		Remedy: "wait until `poplin status` shows one",
-	}.WithSeverity()
+	}
 }
 
 // fullSubnetRemedy says how to find an address for a pod. A further Subnet alone does not help a pod that names its

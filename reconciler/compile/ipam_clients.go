@@ -61,5 +61,5 @@ func (a *assigner) blockedClient(client *schema.Pod, taken netip.Addr, users map
 		Code: "client-address-taken", Subject: "pod " + client.Meta.Name.String(),
 		What:   fmt.Sprintf("client %s cannot connect: the running pod %s has its address %s", client.Meta.Name, users[taken].Meta.Name, taken),
 		Remedy: fmt.Sprintf("replace it with %s in poplin/ip at %s, and in the line Address of the client's file", choice, client.Place),
-	}.WithSeverity()
+	}
 }

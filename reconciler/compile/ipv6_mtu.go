@@ -70,7 +70,7 @@ func (b *builder) reportUnfitIPv6(mtu int) {
 				u.MTU, u.Link, mtu, minMTUIPv6),
 			Remedy: fmt.Sprintf("raise the MTU of %s, and spec.mtu of the Node if it is set, to %d; "+
 				"or remove the IPv6 ranges from the Cluster", u.Link, u.MTU+minMTUIPv6-mtu),
-		}.WithSeverity())
+		})
 		return
 	}
 
@@ -80,7 +80,7 @@ func (b *builder) reportUnfitIPv6(mtu int) {
 				Code: "peer-ipv6-mtu", Subject: "peer " + p.Name,
 				What:   fmt.Sprintf("the pods of %s have no IPv6: their MTU is %d, and IPv6 needs %d", p.Name, p.MTU, minMTUIPv6),
 				Remedy: "see `poplin status` on " + p.Name,
-			}.WithSeverity())
+			})
 		}
 	}
 }

@@ -111,7 +111,7 @@ func (b *builder) peerSubnetObjects(p view.Peer, subnet netip.Prefix, key string
 			What: fmt.Sprintf("no route to %s of %s: backend host-gw needs an underlay address of the same family on the link %s",
 				subnet, p.Name, b.Host.Underlay.Link),
 			Remedy: "connect the nodes to one link, or use another spec.overlay.backend in the Cluster",
-		}.WithSeverity())
+		})
 	case kind == schema.BackendWireGuard && key == "":
 		return out // the key will arrive by gossip, or publicKey reported a problem
 	case !tunnelled && kind != schema.BackendWireGuard:
@@ -119,7 +119,7 @@ func (b *builder) peerSubnetObjects(p view.Peer, subnet netip.Prefix, key string
 			Code: "peer-backend-unknown", Subject: "peer " + p.Name,
 			What:   fmt.Sprintf("no route to %s of %s: its backend %q is unknown to this version", subnet, p.Name, kind),
 			Remedy: "install the same version of poplin on all nodes",
-		}.WithSeverity())
+		})
 	case !endpoint.IsValid():
 		family := schema.FamilyOf(b.tunnelEndpoint())
 		b.report(view.Problem{
@@ -127,7 +127,7 @@ func (b *builder) peerSubnetObjects(p view.Peer, subnet netip.Prefix, key string
 			What: fmt.Sprintf("no tunnel to %s: tunnels of this node use %s, and %s has only the underlay addresses %v",
 				p.Name, family, p.Name, p.Underlay),
 			Remedy: b.underlayFamilyRemedy(p, family),
-		}.WithSeverity())
+		})
 	case kind == schema.BackendVXLAN:
 		return append(out, b.vxlanRoute(p, subnet))
 	case kind == schema.BackendWireGuard:

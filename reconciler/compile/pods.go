@@ -38,7 +38,7 @@ func (b *builder) pods() []*reconciler.Group {
 				Code: "pod-address-outside-subnets", Subject: "pod " + p.Meta.Name.String(),
 				What:   fmt.Sprintf("pod %s: %s is in no subnet of this node", p.Meta.Name, addresses[0]),
 				Remedy: "correct the annotation poplin/ip, or pin the Subnet to the node",
-			}.WithSeverity())
+			})
 			continue
 		}
 		if p.IsClient() {

@@ -123,7 +123,7 @@ func (b *builder) inheritedNameservers(p *schema.Pod, addresses []netip.Addr) []
 		Code: "dns-no-nameserver", Subject: "host",
 		What:   "pods have no nameserver: the cluster's DNS is off, and they cannot reach the host's, " + all[0].String(),
 		Remedy: "set spec.dns.enabled of the Cluster to true, or set dnsConfig.nameservers of the pods",
-	}.WithSeverity()
+	}
 	if len(reachable) == 0 && !slices.Contains(b.problems, problem) {
 		b.problems = append(b.problems, problem)
 	}

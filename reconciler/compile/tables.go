@@ -76,7 +76,7 @@ func (b *builder) bridgeRules() []reconciler.Object {
 			Code: "no-bridge-rules", Subject: "host",
 			What:   "pods can send from the addresses of others, because the kernel has no nftables rules for bridges",
 			Remedy: "use a kernel with CONFIG_NF_TABLES_BRIDGE",
-		}.WithSeverity())
+		})
 		return nil
 	}
 	out := []reconciler.Object{object.NewTable(schema.Bridge)}

@@ -87,7 +87,7 @@ func (b *builder) vtepEntries(p view.Peer) []reconciler.Object {
 			Code: "peer-mac-duplicate", Subject: "peer " + p.Name,
 			What:   fmt.Sprintf("%s and %s have the same MAC address %s for their VXLAN devices", p.Name, cmp.Or(other, "this node"), mac),
 			Remedy: b.duplicateMACRemedy(p.Name, other),
-		}.WithSeverity())
+		})
 		return nil
 	}
 	b.vteps[key] = p.Name

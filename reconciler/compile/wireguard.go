@@ -62,7 +62,7 @@ func (b *builder) publicKey(p view.Peer) string {
 				Code: "peer-key-mismatch", Subject: "peer " + p.Name,
 				What:   fmt.Sprintf("%s announces the public key %s, but its Node document has %s", p.Name, key, n.PublicKey),
 				Remedy: "find out who uses the key; if it is that node, correct spec.publicKey or remove it",
-			}.WithSeverity())
+			})
 		}
 		key = n.PublicKey
 	}
@@ -79,7 +79,7 @@ func (b *builder) publicKey(p view.Peer) string {
 			Code: "peer-key-duplicate", Subject: "peer " + p.Name,
 			What:   fmt.Sprintf("%s announces the public key of %s", p.Name, owner),
 			Remedy: remedy,
-		}.WithSeverity())
+		})
 		return ""
 	}
 	b.keys[key] = p.Name

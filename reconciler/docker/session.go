@@ -186,7 +186,7 @@ func (s *session) ensureNetwork(ctx context.Context) {
 				s.networkProblem = view.Problem{
 					Code: "docker-network", Subject: "docker",
 					What: "Docker's network " + s.desired.Name + " cannot be checked: " + err.Error(), Remedy: dockerRemedy,
-				}.WithSeverity()
+				}
 			}
 		}
 	})
@@ -211,5 +211,5 @@ func notAnswering(err error) view.Problem {
 		Code: "docker-not-answering", Subject: "docker",
 		What:   "containers of Docker may be missing or out of date, because Docker does not list them: " + err.Error(),
 		Remedy: dockerRemedy,
-	}.WithSeverity()
+	}
 }

@@ -164,7 +164,7 @@ func (t *tracker) problems() []view.Problem {
 				What: fmt.Sprintf("container %s cannot join or may be out of date, because Docker does not describe it: %v",
 					name, c.failure),
 				Remedy: text.Command("if `docker inspect -- %s` fails too, remove the container or restart Docker", name),
-			}.WithSeverity())
+			})
 		}
 	}
 

@@ -34,10 +34,10 @@ func (s size) problems() []view.Problem {
 			What: beyondLimits + ", so they allow isolated pods nothing",
 		}.WithSeverity()}
 	case s.grants > manyGrants || s.ranges > manyRanges:
-		return []view.Problem{view.Problem{
+		return []view.Problem{{
 			Code: "policies-large", Subject: "policies", Remedy: sizeRemedy,
 			What: fmt.Sprintf("changes of policies take seconds: this node's pods need %d grants and %d ranges", s.grants, s.ranges),
-		}.WithSeverity()}
+		}}
 	}
 	return nil
 }

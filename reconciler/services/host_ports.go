@@ -219,7 +219,7 @@ func hostPortProblem(pod *schema.Pod, refused []error) view.Problem {
 		Code: "host-port-refused", Subject: "pod " + pod.Meta.Name.String(),
 		What:   fmt.Sprintf("pod %s does not get a port of the host: %v", pod.Meta.Name, refused[0]),
 		Remedy: "change hostPort or hostIP in " + pod.Place.String(),
-	}.WithSeverity()
+	}
 
 	if len(refused) > 1 {
 		p.What += " (and " + schema.Plural(len(refused)-1, "more port") + ")"

@@ -175,7 +175,7 @@ func (r *Resolver) reportAmbiguousSites(addresses []LoadBalancerAddress, sites [
 				"different sites; %s is assumed to be at that of %s", p.pool, p.twins[0], p.twins[1], addresses[i].Address, guess.node),
 			Remedy: fmt.Sprintf("name their site in spec.loadBalancerZones of the Cluster, such as [{range: %q, zones: [%s]}], "+
 				"and give only the Nodes of that site the label %s: %[2]s", unbound, zone, schema.ZoneLabel),
-		}.WithSeverity())
+		})
 	}
 	return out
 }

@@ -65,7 +65,7 @@ func (h *hostCheck) check(c *schema.Config) []view.Problem {
 			Code: "host-unreadable", Subject: "host",
 			What:   "the check of this host is incomplete: " + report.FirstLines(err),
 			Remedy: "let the daemon use netlink sockets of the families route and sock_diag",
-		}.WithSeverity())
+		})
 	}
 	return out
 }

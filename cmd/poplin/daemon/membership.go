@@ -255,12 +255,12 @@ func encryptionProblems(o Options, c *schema.Cluster) []view.Problem {
 	if c.Gossip.Encrypted || o.UnencryptedGossip {
 		return nil
 	}
-	return []view.Problem{view.Problem{
+	return []view.Problem{{
 		Code: "gossip-still-encrypted", Subject: "gossip",
 		What: "spec.gossip.encryption of the Cluster is off, but this node still encrypts gossip",
 		Remedy: "remove the field, or start the daemons of all nodes with --unencrypted-gossip (POPLIN_UNENCRYPTED_GOSSIP=true); " +
 			"whoever reaches the gossip port can then join the cluster",
-	}.WithSeverity()}
+	}}
 }
 
 // keepClaims omits the Subnets that pin what this node has claimed, until all live peers have confirmed its revision.

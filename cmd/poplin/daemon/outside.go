@@ -136,7 +136,7 @@ func closedSocketProblems(problems []listen.Problem) []view.Problem {
 			Code: "socket-taken", Subject: "service " + p.Socket.Service,
 			What:   fmt.Sprintf("the %s of service %s does not answer on %s: %v", what, p.Socket.Service, p.Socket.At, p.Err),
 			Remedy: fmt.Sprintf("stop the process that uses the port (ss -ltnp sport = :%d)", p.Socket.At.Port()),
-		}.WithSeverity())
+		})
 	}
 	return out
 }

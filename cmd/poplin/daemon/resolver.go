@@ -90,7 +90,7 @@ func (r *resolver) Problems(snap report.Snapshot) []view.Problem {
 			What: fmt.Sprintf("DNS queries of %s are ignored for up to %s: they arrived faster than the server could read them",
 				monitor.DescribeClient(snap, a), dns.FloodPause),
 			Remedy: "poplin run --dns-rate limits the queries of each client",
-		}.WithSeverity())
+		})
 	}
 	return out
 }
@@ -209,7 +209,7 @@ func (r *resolver) status(c *schema.Cluster) (api.DNS, []view.Problem) {
 			Code: "dns-resolved-failed", Subject: "host",
 			What:   fmt.Sprintf("programs on the host cannot resolve names in %s through systemd-resolved: %v", c.DNS.Domain, err),
 			Remedy: "check that D-Bus runs, and that no other program manages the link (resolvectl status " + compile.ResolvedLink + ")",
-		}.WithSeverity())
+		})
 	}
 
 	return api.DNS{Enabled: true, Domain: c.DNS.Domain, Stats: stats}, problems

@@ -130,7 +130,7 @@ func TestDNSProblems(t *testing.T) {
 		t.Errorf("%+v", got)
 	}
 	s.Upstreams = []dns.UpstreamStats{{Address: netip.MustParseAddrPort("192.0.2.53:53"), State: "down"}, {State: "up"}}
-	if got := monitor.DNSProblems(dnsCluster(), s); len(got) != 2 || got[1].Critical ||
+	if got := monitor.DNSProblems(dnsCluster(), s); len(got) != 2 || got[1].WithSeverity().Critical ||
 		got[1].What != "upstream 192.0.2.53:53 does not answer" {
 		t.Errorf("%+v", got)
 	}

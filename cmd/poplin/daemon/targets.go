@@ -107,7 +107,7 @@ func (t targets) Problems(report.Snapshot) []view.Problem {
 			Code: "pod-unreadable", Subject: pod,
 			What:   fmt.Sprintf("the network of %s is not repaired: %v", pod, unreadable[netns]),
 			Remedy: text.Command("stop the process in the pod that changes it, and run `ip -n %s address flush dev eth0`", netns),
-		}.WithSeverity())
+		})
 	}
 	return out
 }

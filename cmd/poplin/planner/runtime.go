@@ -268,7 +268,7 @@ func LabelProblems(container string, labels map[string]string) []view.Problem {
 			Code: "container-label", Subject: "container " + container,
 			What:   fmt.Sprintf("the label %s of container %s is ignored", label, container),
 			Remedy: remedy,
-		}.WithSeverity())
+		})
 	}
 
 	if namespace := labels[LabelNamespace]; namespace != "" && !dnsLabel.MatchString(namespace) {
@@ -276,7 +276,7 @@ func LabelProblems(container string, labels map[string]string) []view.Problem {
 			Code: "container-label", Subject: "container " + container,
 			What:   fmt.Sprintf("container %s is in the namespace %q, which no Service can have", container, namespace),
 			Remedy: "use only a-z, 0-9 and hyphens in the label " + LabelNamespace + ": at most 63, and no hyphen at either end",
-		}.WithSeverity())
+		})
 	}
 
 	for _, port := range pod.Ports {
@@ -285,7 +285,7 @@ func LabelProblems(container string, labels map[string]string) []view.Problem {
 				Code: "container-label", Subject: "container " + container,
 				What:   fmt.Sprintf("container %s has a port named %q, which no targetPort can name", container, port.Name),
 				Remedy: "use only a-z, 0-9 and hyphens after " + labelPortPrefix,
-			}.WithSeverity())
+			})
 		}
 	}
 	return out

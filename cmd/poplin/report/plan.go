@@ -9,6 +9,7 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/internal/admission/history"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/admission/hostcheck"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/admission/hostfit"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/problems"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/rollout"
 	"github.com/poplin-net/poplin/cmd/poplin/planner"
 	"github.com/poplin-net/poplin/cmd/poplin/revision"
@@ -77,8 +78,9 @@ func Plan(in PlanInput) (api.Plan, error) {
 		Notes: append(planNotes(in.Current, inputs, result), unknownOfPeers(in.Current, in.Next, result)...),
 	}
 	p.Problems = slices.Concat(p.Problems, unenforcedPolicies(next), unappliedDocuments(revision.State{Current: next}), hiddenClients(next))
+	p.Problems = problems.WithSeverities(p.Problems)
 	for _, c := range conflicts {
-		p.Conflicts = append(p.Conflicts, conflictProblem(c, ops))
+		p.Conflicts = append(p.Conflicts, conflictProblem(c, ops).WithSeverity())
 	}
 	if !result.Complete {
 		p.Waiting = cmp.Or(result.Waiting, "other nodes")

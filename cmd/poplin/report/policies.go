@@ -128,7 +128,7 @@ func hiddenClients(r *revision.Revision) []view.Problem {
 				What: fmt.Sprintf("NetworkPolicy %s (%s) tests the addresses of the clients of service %s, but sees a node's address "+
 					"for those that arrive through another node", g.Policy.Meta.Name, g.Rule.Place, s.Meta.Name),
 				Remedy: fmt.Sprintf("set externalTrafficPolicy: Local in the Service (%s)", s.Place),
-			}.WithSeverity())
+			})
 			break
 		}
 	}

@@ -103,7 +103,7 @@ func TestHiddenClients(t *testing.T) {
 	} {
 		var got []string
 		for _, p := range hiddenClients(&revision.Revision{Config: goldentest.Config(t, withPolicies("enforce", ingressPolicy(rules)))}) {
-			if got = append(got, p.Subject); p.Critical {
+			if got = append(got, p.Subject); p.WithSeverity().Critical {
 				t.Errorf("%s is critical", p.Subject)
 			}
 		}

@@ -45,7 +45,7 @@ func documentProblems(docs revision.State) []view.Problem {
 			Code: "revision-rejected", Subject: "revision " + r.Revision,
 			What:   fmt.Sprintf("revision %s is rejected: %s", r.Revision, revision.FirstError(r.Diagnostics)),
 			Remedy: "correct the documents; `poplin validate DIR` shows all errors; until then, no node or client that it removes is revoked",
-		}.WithSeverity())
+		})
 	}
 	if h := docs.Held; h != nil {
 		remedy := text.Command("poplin ack -- %s", h.Revision)
@@ -69,7 +69,7 @@ func documentProblems(docs revision.State) []view.Problem {
 			Code: "revision-held-back", Subject: "revision " + h.Revision,
 			What:   what,
 			Remedy: remedy,
-		}.WithSeverity())
+		})
 	}
 
 	if docs.Source.Problem != "" {
@@ -80,10 +80,10 @@ func documentProblems(docs revision.State) []view.Problem {
 		out = append(out, view.Problem{
 			Code: "documents-unreadable", Subject: "documents", Critical: docs.Current == nil || docs.Source.State != source.StateWaiting,
 			What: "documents: " + docs.Source.Problem, Remedy: remedy,
-		}.WithSeverity())
+		})
 	}
 	if docs.Problem != "" {
-		p := view.Problem{Code: "state-unsaved", Subject: "host", What: docs.Problem, Remedy: "free space in the state directory"}.WithSeverity()
+		p := view.Problem{Code: "state-unsaved", Subject: "host", What: docs.Problem, Remedy: "free space in the state directory"}
 		if docs.Current == nil { // nothing was to be saved, so the copy could not be restored
 			p.Subject = "documents"
 			p.Remedy = "give this host valid documents, which then replace the copy"
@@ -105,12 +105,12 @@ func unenforcedPolicies(r *revision.Revision) []view.Problem {
 		next = "check the denials in `poplin status policies`, then set it to enforce"
 	}
 
-	return []view.Problem{view.Problem{
+	return []view.Problem{{
 		Code: "policies-not-enforced", Subject: "documents",
 		What: fmt.Sprintf("spec.networkPolicy of the Cluster is %s, so nothing is restricted by %s",
 			mode, schema.Plural(r.Config.Unenforced, "NetworkPolicy document")),
 		Remedy: next + "; or add NetworkPolicy to spec.ignoreKinds",
-	}.WithSeverity()}
+	}}
 }
 
 // unknownKinds reports documents that may be those of a newer release. r may be nil.
@@ -119,11 +119,11 @@ func unknownKinds(r *revision.Revision) []view.Problem {
 		return nil
 	}
 
-	return []view.Problem{view.Problem{
+	return []view.Problem{{
 		Code: "kinds-unknown", Subject: "documents",
 		What:   "documents are ignored, because this release does not know their kind: " + strings.Join(r.Config.UnknownKinds, ", "),
 		Remedy: "upgrade Poplin on this node, correct the kind, or add it to spec.ignoreKinds",
-	}.WithSeverity()}
+	}}
 }
 
 // unappliedDocuments reports what a valid revision has lost, because it is no error in release 0.1.0.
@@ -140,7 +140,7 @@ func unappliedDocuments(docs revision.State) []view.Problem {
 		}
 		out = append(out, view.Problem{
 			Code: code, Subject: "documents", What: what, Remedy: "correct the files; `poplin validate DIR` shows all warnings",
-		}.WithSeverity())
+		})
 	}
 
 	if r := docs.Current; r != nil {
@@ -166,7 +166,7 @@ func roundProblems(r reconciler.Round) []view.Problem {
 	if r.Err != nil && len(r.Failures) == 0 {
 		out = append(out, view.Problem{
 			Code: "update-failed", Subject: "host", What: "the last update failed: " + FirstLines(r.Err), Remedy: retryRemedy,
-		}.WithSeverity())
+		})
 	}
 
 	for _, c := range r.Conflicts {
@@ -180,7 +180,7 @@ func roundProblems(r reconciler.Round) []view.Problem {
 			continue // the round that finds a conflict has it in both lists
 		}
 
-		p := view.Problem{Code: "apply-failed", Subject: cmp.Or(f.Op.Group, "host"), Remedy: retryRemedy}.WithSeverity()
+		p := view.Problem{Code: "apply-failed", Subject: cmp.Or(f.Op.Group, "host"), Remedy: retryRemedy}
 		if conflict, ok := errors.AsType[*reconciler.ConflictError](f.Err); ok {
 			p = conflictProblem(conflict.Conflict, r.Pending)
 		}
@@ -196,7 +196,7 @@ func roundProblems(r reconciler.Round) []view.Problem {
 }
 
 func conflictProblem(c reconciler.Conflict, plan reconciler.Plan) view.Problem {
-	p := view.Problem{Code: "conflict", Subject: "host", What: c.What, Remedy: c.Remedy}.WithSeverity()
+	p := view.Problem{Code: "conflict", Subject: "host", What: c.What, Remedy: c.Remedy}
 	if i := slices.IndexFunc(plan, func(op reconciler.Op) bool { return op.Object().Key() == c.Key }); i >= 0 {
 		p.Subject = cmp.Or(plan[i].Group, p.Subject)
 	}
@@ -239,7 +239,7 @@ func failedPeers(peers []api.Peer, members membership.Snapshot, remedies silence
 				Code: "peer-not-joined", Subject: "node " + p.Name,
 				What:   "node " + p.Name + " has not joined yet, as far as this node knows",
 				Remedy: remedies.notJoined,
-			}.WithSeverity())
+			})
 		case p.State == string(view.Failed):
 			failed = append(failed, p.Name)
 			lead -= weight
@@ -259,7 +259,7 @@ func failedPeers(peers []api.Peer, members membership.Snapshot, remedies silence
 		Code: "cut-off", Subject: "peers",
 		What:   "no answer from " + view.JoinNames(failed) + ": services do not use endpoints there, and this node may be cut off",
 		Remedy: remedies.cutOff,
-	}.WithSeverity())
+	})
 }
 
 func failedPeer(name string, member *membership.Peer, remedy string) view.Problem {
@@ -271,7 +271,7 @@ func failedPeer(name string, member *membership.Peer, remedy string) view.Proble
 	return view.Problem{
 		Code: "peer-failed", Subject: "node " + name, What: "node " + name + " " + what,
 		Remedy: remedy,
-	}.WithSeverity()
+	}
 }
 
 // maxUnsure keeps thousands of idle services from costing time each second.
@@ -317,7 +317,7 @@ func unreadyServices(snap Snapshot) (out []view.Problem) {
 			Code: "no-endpoints", Subject: "service " + name.String(), Unsure: !isDown,
 			What:   fmt.Sprintf("service %s has no ready endpoint: %s; %s", name, effect, cause),
 			Remedy: text.Command("poplin explain service -- %s", name.String()),
-		}.WithSeverity())
+		})
 	}
 	return out
 }
@@ -334,7 +334,7 @@ func podsOutsideSubnets(peers []view.Peer) []view.Problem {
 				What: fmt.Sprintf("pods of %s are not endpoints: %s is in no subnet of that node",
 					p.Name, rounds.AddressOutsideSubnets(p.Pods[i], p.Subnets)),
 				Remedy: "run `poplin status` on " + p.Name + "; if it reports no problem, give it the revision that this node has",
-			}.WithSeverity())
+			})
 		}
 	}
 	return out
@@ -355,7 +355,7 @@ func oversizedServices(all []*services.Service) []view.Problem {
 				What: fmt.Sprintf("service %s has %d endpoints, of which only %d get connections",
 					s.Document.Meta.Name, largest, services.MaxSlots),
 				Remedy: "split the service",
-			}.WithSeverity())
+			})
 		}
 	}
 	return out
@@ -367,10 +367,10 @@ func unannouncedAddresses(balancers []services.LoadBalancerAddress) []view.Probl
 	if first < 0 {
 		return nil
 	}
-	return []view.Problem{view.Problem{
+	return []view.Problem{{
 		Code: "address-unannounced", Subject: "address " + balancers[first].Address.String(),
 		What: fmt.Sprintf("load-balancer addresses are not announced (the first is %s), because no node can announce them: "+
 			"it must be alive, be at their site, own a subnet, reach an endpoint and not be drained", balancers[first].Address),
 		Remedy: "remove spec.drain from a Node, or check the nodes with `poplin status peers`",
-	}.WithSeverity()}
+	}}
 }

@@ -111,7 +111,7 @@ func TestHostThatHasNeverJoined(t *testing.T) {
 		}
 
 		got := Status("node-1", revision.State{}, snap).Problems
-		if len(got) != 1 || string(got[0].Code) != want || (member.ID == "" && got[0].IsAlert()) {
+		if len(got) != 1 || string(got[0].Code) != want || (member.ID == "" && got[0].WithSeverity().IsAlert()) {
 			t.Errorf("%+v, want %s", got, want)
 		}
 	}
@@ -124,6 +124,7 @@ func TestNewNodeThatHearsNobody(t *testing.T) {
 		critical int
 	}{{[]api.Peer{absent}, 0}, {[]api.Peer{absent, absent}, 1}, {[]api.Peer{absent, absent, {State: "alive"}}, 0}} {
 		got := failedPeers(c.peers, membership.Snapshot{}, silenceRemediesOf(nil, ""))
+		got = problems.WithSeverities(got)
 		if record.HealthOf(got).Critical != c.critical || slices.ContainsFunc(got, record.Problem.IsAlert) {
 			t.Errorf("case %d: %+v", i, got)
 		}

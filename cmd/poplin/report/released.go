@@ -55,5 +55,5 @@ func UnreadyService(s *services.Service, hadEndpoints func(schema.Name) bool) []
 	if _, total := s.Counts(); total == 0 && hadEndpoints(s.Document.Meta.Name) {
 		snap.LostEndpoints = []schema.Name{s.Document.Meta.Name}
 	}
-	return problems.SumUp(unreadyServices(snap))
+	return problems.SumUp(problems.WithSeverities(unreadyServices(snap)))
 }

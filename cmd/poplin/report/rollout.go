@@ -42,9 +42,9 @@ func AddRollout(s *api.Status, r *api.Rollout) {
 			Code: "nodes-unprotected", Subject: "peers",
 			What:   "Poplin on " + view.JoinNames(unprotected) + " is too old: it rejects spec.rollout, and rolls nothing back",
 			Remedy: "upgrade Poplin there",
-		}.WithSeverity())
+		})
 	}
-	s.Problems = append(problems, s.Problems...)
+	prependProblems(s, problems)
 }
 
 func nodesBehind(behind []rollout.Peer) view.Problem {
@@ -59,7 +59,7 @@ func nodesBehind(behind []rollout.Peer) view.Problem {
 		Code: "nodes-behind", Subject: "peers",
 		What:   "the nodes run different revisions; the newest is not applied on " + view.JoinNames(names) + ": " + reason,
 		Remedy: "`poplin status` on " + names[0] + " says how to go on",
-	}.WithSeverity()
+	}
 }
 
 // stoppedRollout sets r.Stopped, and returns the problem of a change that needs an operator. A change
@@ -73,20 +73,20 @@ func stoppedRollout(r *api.Rollout, peers []rollout.Peer) []view.Problem {
 			Code: "revision-rolled-back",
 			Remedy: fmt.Sprintf("revert %s; or remove the cause, and try again with `%s` on one node",
 				r.Since, text.Command("poplin ack -- %s", r.Since)),
-		}.WithSeverity()
+		}
 	case blocker != nil:
 		r.Stopped = "held back by " + blocker.Name + ": " + blocker.Verdict.Reason
 		p = view.Problem{
 			Code:   "revision-blocked",
 			Remedy: fmt.Sprintf("revert %s, or do what `poplin status` on %s says", r.Since, blocker.Name),
-		}.WithSeverity()
+		}
 	case len(r.Awaited) > 0:
 		r.Stopped = "missing on " + view.JoinNames(r.Awaited) + ", and all nodes must change the mesh together"
 		p = view.Problem{
 			Code: "revision-blocked",
 			Remedy: fmt.Sprintf("bring this node and %s to the same revision, and to release 0.3.0 or later; "+
 				"`poplin status peers` shows both. Nobody waits for a node whose daemon is stopped", r.Awaited[0]),
-		}.WithSeverity()
+		}
 	default:
 		return nil
 	}
@@ -97,11 +97,11 @@ func stoppedRollout(r *api.Rollout, peers []rollout.Peer) []view.Problem {
 		return []view.Problem{p}
 	}
 
-	return []view.Problem{p, view.Problem{
+	return []view.Problem{p, {
 		Code: "policy-rolled-back", Subject: "revision " + r.Revision,
 		What:   "the former network policies still apply; not in force: " + view.JoinNames(r.PolicyChanges),
 		Remedy: "revert only the change of the network in " + r.Since + "; changes of NetworkPolicy documents alone apply at once",
-	}.WithSeverity()}
+	}}
 }
 
 // longOutage is how long the source may be unreachable before that is critical.
@@ -120,7 +120,7 @@ func AddSync(s *api.Status, agent *syncstate.Status, now time.Time) {
 			Code: "sync-refused", Subject: "revision " + r.Revision,
 			What:   fmt.Sprintf("poplin sync refuses revision %s: %s", r.Revision, agent.Refused.Reason),
 			Remedy: cmp.Or(agent.Refused.Remedy, "push a commit that corrects it"),
-		}.WithSeverity())
+		})
 	}
 
 	switch {
@@ -128,22 +128,22 @@ func AddSync(s *api.Status, agent *syncstate.Status, now time.Time) {
 		problems = append(problems, view.Problem{
 			Code: "sync-stale", Subject: "documents", What: delivery.Failure,
 			Remedy: "systemctl restart " + syncUnit,
-		}.WithSeverity())
+		})
 	case agent.Error != "":
 		problems = append(problems, view.Problem{
 			Code: "sync-failed", Subject: "documents", Critical: now.Sub(agent.Fetched) > longOutage, What: delivery.Failure,
 			Remedy: "check the server and the way to it; `poplin sync now` tries again",
-		}.WithSeverity())
+		})
 	}
 
 	for _, w := range agent.Warnings {
 		// The file is untrusted, so it cannot name other problems.
 		switch code := record.ProblemCode(w.Code); code {
 		case "sync-incomplete", "sync-stray-files", "sync-unencrypted":
-			problems = append(problems, view.Problem{Code: code, Subject: "documents", What: w.What, Remedy: w.Remedy}.WithSeverity())
+			problems = append(problems, view.Problem{Code: code, Subject: "documents", What: w.What, Remedy: w.Remedy})
 		}
 	}
-	s.Problems = append(problems, s.Problems...)
+	prependProblems(s, problems)
 }
 
 const syncUnit = "poplin-sync-agent"

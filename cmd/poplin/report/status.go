@@ -49,6 +49,11 @@ func BriefStatus(node string, docs revision.State, snap Snapshot, summary Summar
 	return s
 }
 
+// prependProblems puts problems before those that a status has.
+func prependProblems(s *api.Status, first []view.Problem) {
+	s.Problems = append(problems.WithSeverities(first), s.Problems...)
+}
+
 // Status is BriefStatus with the whole list of problems: one for each subject, and also the unsure ones.
 func (summary Summary) Status(node string, docs revision.State, snap Snapshot) api.Status {
 	s := api.Status{
@@ -71,7 +76,7 @@ func (summary Summary) Status(node string, docs revision.State, snap Snapshot) a
 	}
 	fillNode(&s, snap)
 	fillMembers(&s, snap)
-	s.Problems = append(collectProblems(docs, snap, s.Peers), summary.problems...)
+	s.Problems = problems.WithSeverities(append(collectProblems(docs, snap, s.Peers), summary.problems...))
 	if summary.policies != nil {
 		s.Policies = new(*summary.policies)
 	}

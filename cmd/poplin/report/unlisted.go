@@ -27,10 +27,10 @@ func unlistedNode(r *revision.Revision, snap Snapshot) []view.Problem {
 		what += "; containers still run here, and may answer visitors with errors: " + view.JoinNames(names)
 	}
 
-	return []view.Problem{view.Problem{
+	return []view.Problem{{
 		Code: "node-unlisted", Subject: "host", What: what,
 		Remedy: "to add the host, commit its Node document (`poplin enroll` prints it), or correct --node; " +
 			"to retire it, take it out of public DNS and load balancers, stop its containers and proxies, and run " +
 			"`systemctl disable --now poplin-notify poplin poplin-sync-agent && poplin cleanup`",
-	}.WithSeverity()}
+	}}
 }

@@ -17,7 +17,7 @@ func TestUnlistedNode(t *testing.T) {
 	snap.Inputs.Containers = []planner.Container{{Pod: record.Pod{Namespace: "default", Name: "caddy-gamma"}}}
 
 	got := unlistedNode(withNodes, snap)
-	if len(got) != 1 || !got[0].Critical || !strings.Contains(got[0].What, "4f2c9e1 has no Node gamma") ||
+	if len(got) != 1 || !got[0].WithSeverity().Critical || !strings.Contains(got[0].What, "4f2c9e1 has no Node gamma") ||
 		!strings.Contains(got[0].What, "default/caddy-gamma") ||
 		!strings.Contains(got[0].Remedy, "--now poplin-notify poplin poplin-sync-agent && poplin cleanup") {
 		t.Errorf("a removed node: %+v", got)

@@ -93,11 +93,11 @@ func (n *notifier) senders() []record.Sender {
 // Problems reports what keeps the messages of this node from arriving.
 func (a *Alerts) Problems(rounds.Snapshot) []record.Problem {
 	if a.notifier.isMissing(a.root) {
-		return []record.Problem{record.Problem{
+		return []record.Problem{{
 			Code: "notifier-down", Subject: "notifier",
 			What:   "poplin-notify is enabled, but does not run: this node sends no messages",
 			Remedy: "journalctl -u poplin-notify; to do without it: systemctl disable --now poplin-notify",
-		}.WithSeverity()}
+		}}
 	}
 
 	r, age := a.notifier.last()
@@ -109,13 +109,13 @@ func (a *Alerts) Problems(rounds.Snapshot) []record.Problem {
 				Code: "notify-failed", Subject: notify.TargetSubject(s.Target),
 				What:   fmt.Sprintf("messages for the target %s wait in a queue: %.*s", s.Target, maxFailure, r.Failures[s.Target]),
 				Remedy: "let that node reach the target, or change its URL with `poplin-notify setup`; `poplin-notify test` tries it",
-			}.WithSeverity())
+			})
 		} else if slices.Contains(r.Incomplete, s.Target) && age <= silence {
 			out = append(out, record.Problem{
 				Code: "notify-incomplete", Subject: notify.TargetSubject(s.Target),
 				What:   fmt.Sprintf("some recipients of the target %s do not take its messages", s.Target),
 				Remedy: "`poplin-notify test` shows the error; correct the recipients with `poplin-notify setup`",
-			}.WithSeverity())
+			})
 		}
 	}
 	return out

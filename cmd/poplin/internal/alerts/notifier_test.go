@@ -22,7 +22,7 @@ func TestEnabledNotifierMustRun(t *testing.T) {
 				f.Problems(rounds.Snapshot{})
 				time.Sleep(time.Second)
 			}
-			if got := f.Problems(rounds.Snapshot{}); (len(got) == 1 && got[0].IsAlert()) != want {
+			if got := f.Problems(rounds.Snapshot{}); (len(got) == 1 && got[0].WithSeverity().IsAlert()) != want {
 				t.Errorf("%s: got %v", state, got)
 			}
 		}

@@ -135,5 +135,5 @@ func (d *Differences) describe(own record.Info, peers []record.Peer) view.Proble
 		What: fmt.Sprintf("the documents have differed from those on %s for over %.0f minutes: %s",
 			view.JoinNames(names), differenceGrace.Minutes(), revisions),
 		Remedy: remedy,
-	}.WithSeverity()
+	}
 }

@@ -82,7 +82,7 @@ func TestForgottenHost(t *testing.T) {
 func TestRemedyFitsTheDelivery(t *testing.T) {
 	p := newPair(t)
 	got := p.afterAnHour()[0]
-	if got.IsAlert() || !strings.Contains(got.What, "beta has main@1111111") || !strings.Contains(got.Remedy, "rsync") {
+	if got.WithSeverity().IsAlert() || !strings.Contains(got.What, "beta has main@1111111") || !strings.Contains(got.Remedy, "rsync") {
 		t.Errorf("without an agent: %+v", got)
 	}
 

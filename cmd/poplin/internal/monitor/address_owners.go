@@ -213,9 +213,9 @@ func (o *AddressOwners) Problems(rounds.Snapshot) []view.Problem {
 	if o.err == nil {
 		return nil
 	}
-	return []view.Problem{view.Problem{
+	return []view.Problem{{
 		Code: "policy-connections-kept", Subject: "policies",
 		What:   "a new pod could continue the connections of one that has ended, because deleting them fails: " + rounds.FirstLines(o.err),
 		Remedy: "check that the kernel has the module nf_conntrack_netlink; the daemon keeps trying",
-	}.WithSeverity()}
+	}}
 }

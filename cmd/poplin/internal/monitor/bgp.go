@@ -122,10 +122,10 @@ func (u *Unserved) Problems(snap rounds.Snapshot) []record.Problem {
 		return nil
 	}
 
-	return []record.Problem{record.Problem{
+	return []record.Problem{{
 		Code: "bgp-session-down", Subject: "host",
 		Critical: slices.ContainsFunc(lost, func(p netip.Prefix) bool { return slices.Contains(snap.Result.Announced, p.Addr()) }),
 		What:     "the host has no BGP session for routed load-balancer addresses such as " + lost[0].Addr().String(),
 		Remedy:   "check `birdc show protocols` and the router; to do without the session, take it out of bird.conf, and restart poplin",
-	}.WithSeverity()}
+	}}
 }

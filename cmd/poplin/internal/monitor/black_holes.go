@@ -59,7 +59,7 @@ func blackHoleProblems(holes []probe.BlackHole, snap rounds.Snapshot) []view.Pro
 			Code: "mtu-black-hole", Subject: "peer " + hole.Node, Critical: true, Remedy: remedy,
 			What: fmt.Sprintf("packets of %d bytes to %s are lost without an ICMP error; %d bytes arrive",
 				hole.Size, hole.Node, hole.PathMTU),
-		}.WithSeverity())
+		})
 	}
 
 	if len(fitted) > 0 {
@@ -67,7 +67,7 @@ func blackHoleProblems(holes []probe.BlackHole, snap rounds.Snapshot) []view.Pro
 			Code: "mtu-black-hole", Subject: "peers", Remedy: remedy,
 			What: fmt.Sprintf("the line to %s drops large packets without an ICMP error; this node sends smaller ones, "+
 				"but transfers pause whenever it has to measure again", view.JoinNames(fitted)),
-		}.WithSeverity())
+		})
 	}
 	return out
 }

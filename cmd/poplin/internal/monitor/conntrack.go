@@ -101,7 +101,7 @@ func (c *ConnectionTables) Problems(snap rounds.Snapshot) []view.Problem {
 			What: fmt.Sprintf("new connections of %s are dropped for up to %s: it filled the connection tracking table",
 				DescribeClient(snap, a), nft.LimitDuration),
 			Remedy: fmt.Sprintf("`conntrack -L -s %s` lists its connections; if it needs them, raise net.netfilter.nf_conntrack_max", a),
-		}.WithSeverity())
+		})
 	}
 	return out
 }
@@ -114,7 +114,7 @@ func describeFullTables(tracked linux.ConntrackUsage, affinitySets []nft.Affinit
 			What: fmt.Sprintf("the connection tracking table has %d of %d entries; new connections are dropped when it is full",
 				tracked.Count, tracked.Max),
 			Remedy: fmt.Sprintf("sysctl -w net.netfilter.nf_conntrack_max=%d; `conntrack -L` lists the connections", 2*tracked.Max),
-		}.WithSeverity())
+		})
 	}
 	for _, c := range affinitySets {
 		if c.Full() {
@@ -123,7 +123,7 @@ func describeFullTables(tracked linux.ConntrackUsage, affinitySets []nft.Affinit
 				What: fmt.Sprintf("set affinity of table %s poplin is full (%d clients): session affinity does not work for further clients",
 					c.Family.NFT(), c.Size),
 				Remedy: "reduce sessionAffinityConfig.clientIP.timeoutSeconds, or use the annotation poplin/load-balancing: consistent-hash",
-			}.WithSeverity())
+			})
 		}
 	}
 	return out

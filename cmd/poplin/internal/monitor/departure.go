@@ -60,9 +60,9 @@ func (d *Departure) Problems(rounds.Snapshot) []view.Problem {
 		return nil
 	}
 
-	return []view.Problem{view.Problem{
+	return []view.Problem{{
 		Code: "shutting-down", Subject: "host",
 		What:   "this host is shutting down: other nodes get its connections and load-balancer addresses",
 		Remedy: "if the host stays up, run: poplin leave --undo",
-	}.WithSeverity()}
+	}}
 }

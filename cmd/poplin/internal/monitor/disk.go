@@ -37,7 +37,8 @@ func (d Disk) Problems(rounds.Snapshot) []view.Problem {
 	return nil
 }
 
-// Unsaved returns the problem of a failed write. what says what follows from it.
+// Unsaved returns the problem of a failed write. what says what follows from it. The problem has its severity
+// already, because the rollout judges the problems of a round before a status collects them.
 func (d Disk) Unsaved(what string, err error) view.Problem {
 	return view.Problem{
 		Code: "state-unsaved", Subject: "host", What: what + ": " + err.Error(),

@@ -21,7 +21,7 @@ func DNSProblems(c *schema.Cluster, s dns.Stats) []view.Problem {
 			out = append(out, view.Problem{
 				Code: "dns-not-listening", Subject: "address " + l.Address.String(), What: what, Remedy: dnsListenerRemedy(l),
 				Critical: l.Retries >= dnsListenRetries && isPodNameserver(c, l.Address.Addr()),
-			}.WithSeverity())
+			})
 		}
 	}
 
@@ -34,7 +34,7 @@ func DNSProblems(c *schema.Cluster, s dns.Stats) []view.Problem {
 
 			out = append(out, view.Problem{
 				Code: "dns-upstream-failed", Subject: "upstream " + u.Address.String(), What: what, Remedy: remedy,
-			}.WithSeverity())
+			})
 		}
 	}
 

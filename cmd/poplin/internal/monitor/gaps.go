@@ -210,9 +210,9 @@ func (g *RuleGaps) Problems(rounds.Snapshot) []view.Problem {
 	if g.err == nil {
 		return nil
 	}
-	return []view.Problem{view.Problem{
+	return []view.Problem{{
 		Code: "policy-connections-kept", Subject: "host",
 		What:   "connections that began while the rules were missing may go on, because checking them fails: " + rounds.FirstLines(g.err),
 		Remedy: "check that the kernel has the module nf_conntrack_netlink; the daemon keeps trying",
-	}.WithSeverity()}
+	}}
 }

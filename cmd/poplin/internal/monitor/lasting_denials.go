@@ -154,5 +154,5 @@ func describeStreak(d api.Denial, since time.Time, mode schema.PolicyMode) view.
 			verb, d.From.Pod, since.UTC().Format(time.DateTime+" MST"), destination, port, d.Direction),
 		Remedy: fmt.Sprintf("allow them or stop the client; `poplin explain packet --from %s --to %s` names the rule to add, "+
 			"and `poplin status policies` lists all denials", d.From.Pod, target),
-	}.WithSeverity()
+	}
 }

@@ -46,7 +46,7 @@ func TestLastingDenials(t *testing.T) {
 		}
 
 		p := problems.SumUp(b.watcher.Problems(snap))[0]
-		if p.Code != "policy-denials" || p.Subject != "pod shop/replica" || p.Critical ||
+		if p.Code != "policy-denials" || p.Subject != "pod shop/replica" || p.WithSeverity().Critical ||
 			!strings.Contains(p.What, "shop/db (port 5432/tcp") ||
 			!strings.Contains(p.Remedy, "--from shop/replica --to 10.244.1.3:5432/tcp") {
 			b.t.Errorf("%+v", p)

@@ -52,7 +52,7 @@ func (ps *Paths) Problems(snap rounds.Snapshot) []view.Problem {
 			What: fmt.Sprintf("the overlay to %s carries TCP, but pings get no answer, so the MTU of the path is not tested",
 				view.JoinNames(names)),
 			Remedy: "let pings from the pod ranges through the firewalls on and between the nodes, and set net.ipv4.icmp_echo_ignore_all=0",
-		}.WithSeverity())
+		})
 	}
 	return out
 }
@@ -120,7 +120,7 @@ func (ps *Paths) Members(c *schema.Config) membership.Snapshot {
 				What: fmt.Sprintf("the daemon on %s does not answer, but pods there are reachable", p.Name),
 				Remedy: fmt.Sprintf("start the daemon there, or let port %d (TCP and UDP) %s",
 					c.Cluster.Gossip.Port, gossipWay(c.Cluster, p.Name)),
-			}.WithSeverity())
+			})
 		}
 
 		if p.Stopping && slices.Contains(silent, p.Name) {
@@ -189,7 +189,7 @@ func (ps *Paths) silentProblems(snap rounds.Snapshot) []view.Problem {
 			Code: "overlay-silent", Subject: "peers",
 			What:   fmt.Sprintf("packets to %s through %s get no answer", view.JoinNames(nodes[what]), what),
 			Remedy: remedies[what],
-		}.WithSeverity())
+		})
 	}
 	return out
 }

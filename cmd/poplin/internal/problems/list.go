@@ -53,7 +53,7 @@ func (c *List) Read(snap rounds.Snapshot, maxAge time.Duration) []view.Problem {
 		if source.Costly && reuses {
 			next.bySource = append(next.bySource, last.bySource[i])
 		} else {
-			next.bySource = append(next.bySource, source.Problems(snap))
+			next.bySource = append(next.bySource, WithSeverities(source.Problems(snap)))
 		}
 	}
 
@@ -73,8 +73,20 @@ func (c *List) Last() ([]view.Problem, bool) {
 	return nil, false
 }
 
-// Rank sorts the faults of the host first, and warnings last. It marks the problems that another one explains as unsure.
+// WithSeverities returns a copy of list in which each problem has the severity that is declared for its code.
+func WithSeverities(list []view.Problem) []view.Problem {
+	list = slices.Clone(list)
+	for i, p := range list {
+		list[i] = p.WithSeverity()
+	}
+	return list
+}
+
+// Rank gives each problem its severity, and sorts the faults of the host first, and warnings last. It marks the
+// problems that another one explains as unsure.
 func Rank(list []view.Problem) []view.Problem {
+	list = WithSeverities(list)
+
 	slices.SortStableFunc(list, func(a, b view.Problem) int {
 		return cmp.Or(
 			compile.CompareTrueFirst(!a.Unsure, !b.Unsure),

@@ -123,3 +123,21 @@ func TestCauseComesFirst(t *testing.T) {
 		}
 	}
 }
+
+// Producers leave the severity to the collectors. The daemon reads the list also without ranking it.
+func TestCollectorsApplySeverity(t *testing.T) {
+	produced := []view.Problem{{Code: "no-endpoints"}, {Code: "underlay-down"}, {Code: "firewall-drops", Critical: true}}
+	list := List{Sources: []Source{{Problems: func(rounds.Snapshot) []view.Problem { return produced }}}}
+
+	read := list.Read(rounds.Snapshot{}, 0)
+	last, _ := list.Last()
+	for name, got := range map[string][]view.Problem{"Read": read, "Last": last, "Rank": Rank(produced)} {
+		if h := record.HealthOf(got); h.Critical != 2 || h.Warnings != 1 {
+			t.Errorf("%s returned %+v", name, got)
+		}
+	}
+
+	if produced[1].Critical {
+		t.Error("the slice of the producer was changed")
+	}
+}

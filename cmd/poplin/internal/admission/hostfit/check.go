@@ -170,6 +170,7 @@ func (c *checker) report(p view.Problem) { c.reportTaking(resource{}, p) }
 func (c *checker) reportTaking(r resource, p view.Problem) { c.add(Finding{Problem: p, takes: r}) }
 
 func (c *checker) add(finding Finding) {
+	finding.Problem = finding.WithSeverity()
 	if !slices.Contains(c.findings, finding) {
 		c.findings = append(c.findings, finding)
 	}
@@ -189,14 +190,14 @@ func (c *checker) checkUnderlay() {
 				Code: "underlay-down", Subject: "link " + l.Name,
 				What:   fmt.Sprintf("link %s, which has the address of this node, is down", l.Name),
 				Remedy: text.Command("ip link set %s up  # or check its cable or VPN", l.Name),
-			}.WithSeverity())
+			})
 		}
 		if l.NoForwarding && hasIPv4 {
 			c.report(view.Problem{
 				Code: "forwarding-off", Subject: "link " + l.Name,
 				What:   fmt.Sprintf("link %s does not forward packets to pods", l.Name),
 				Remedy: text.Command("sysctl -w net/ipv4/conf/%s/forwarding=1  # and correct the program that switched it off", l.Name),
-			}.WithSeverity())
+			})
 		}
 	}
 }
@@ -213,7 +214,7 @@ func (c *checker) checkLimits() {
 			Code: "pings-ignored", Subject: "host",
 			What:   "this host ignores pings, so other nodes cannot test the MTU of their paths to it, nor choose a path in a mesh",
 			Remedy: "sysctl -w net.ipv4.icmp_echo_ignore_all=0  # a firewall may drop pings from outside " + strings.Join(ranges, ", "),
-		}.WithSeverity())
+		})
 	}
 
 	for _, t := range c.NeighbourTables {
@@ -223,7 +224,7 @@ func (c *checker) checkLimits() {
 				What: fmt.Sprintf("the %s neighbour table is full (%d entries): packets to further neighbours are dropped", t.Family, t.Max),
 				Remedy: fmt.Sprintf("sysctl -w net.%s.neigh.default.gc_thresh3=%d  # outside of any container",
 					strings.ToLower(t.Family.String()), 8*t.Max),
-			}.WithSeverity())
+			})
 		}
 	}
 }

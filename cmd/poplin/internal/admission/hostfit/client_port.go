@@ -34,5 +34,5 @@ func (f Facts) TakenClientPort(current, next *schema.Config, node string) []Bloc
 		Code: "port-taken", Subject: "host",
 		What:   fmt.Sprintf("WireGuard clients need UDP port %d, which another program of the host has", port),
 		Remedy: "set spec.overlay.clientPort of the Cluster to a free port",
-	}.WithSeverity()}}
+	}}}
 }

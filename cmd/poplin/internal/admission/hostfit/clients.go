@@ -354,5 +354,5 @@ func clientProblem(link, what, commands string) view.Problem {
 	return view.Problem{
 		Code: "client-route", Subject: "link " + link,
 		What: what, Remedy: commands + "  # also in the network configuration of the host",
-	}.WithSeverity()
+	}
 }

@@ -103,7 +103,7 @@ func TestClientRoutes(t *testing.T) {
 				t.Fatalf("got %v, want %q", got, c.want)
 			}
 			for i, p := range got {
-				if p.Code != "client-route" || p.Critical || !strings.Contains(p.What, c.want[i]) {
+				if p.Code != "client-route" || p.WithSeverity().Critical || !strings.Contains(p.What, c.want[i]) {
 					t.Errorf("got %v, want a warning with %q", p, c.want[i])
 				}
 			}

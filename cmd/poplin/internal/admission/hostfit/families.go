@@ -30,7 +30,7 @@ func (c *checker) checkFamilies() {
 }
 
 func (c *checker) reportFamily(subject, what, remedy string) {
-	c.report(view.Problem{Code: "family-missing", Subject: subject, What: what, Remedy: remedy}.WithSeverity())
+	c.report(view.Problem{Code: "family-missing", Subject: subject, What: what, Remedy: remedy})
 }
 
 // checkPodFamilies finds pod ranges whose family is switched off, or leads nowhere from this host.

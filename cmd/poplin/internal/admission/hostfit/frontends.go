@@ -81,7 +81,7 @@ func (c *checker) checkAddress(s *schema.Service, n network) {
 		Code: "address-taken", Subject: "service " + s.Meta.Name.String(), Critical: taken.port == 0,
 		What:   fmt.Sprintf("service %s takes the packets for %s", s.Meta.Name, n),
 		Remedy: "give it another address in " + s.Place.String(),
-	}.WithSeverity()})
+	}})
 }
 
 // isOfOtherSite reports whether a load-balancer address of another site is in a network of this host. Services leave it alone here.
@@ -182,7 +182,7 @@ func (c *checker) checkPorts() {
 			Code: "ephemeral-ports", Subject: "host", Critical: taken > left, // otherwise the host has chosen to have few
 			What:   fmt.Sprintf("the node ports %d-%d leave the host %d source ports for its own connections", reserved.First, reserved.Last, left),
 			Remedy: "narrow spec.nodePortRange of the Cluster, or widen net.ipv4.ip_local_port_range",
-		}.WithSeverity()}
+		}}
 		if finding.Critical {
 			finding.takes = resource{port: ephemeral.First}
 		}
@@ -205,6 +205,6 @@ func (c *checker) checkPorts() {
 			Code: "no-node-port-address", Subject: "host",
 			What:   "node ports answer on no address of this host: none is in spec.nodePortAddresses of the Cluster",
 			Remedy: "add primary or a network of this host to the list",
-		}.WithSeverity())
+		})
 	}
 }

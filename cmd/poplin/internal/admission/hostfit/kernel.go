@@ -39,7 +39,7 @@ func (c *checker) checkKernel() {
 			Code: "kernel-module-missing", Subject: "module " + f.Module, Critical: fails,
 			What:   fmt.Sprintf("the kernel lacks the module %s (CONFIG_%s) for %s", f.Module, f.Option, purpose),
 			Remedy: f.remedy(),
-		}.WithSeverity()}
+		}}
 		if fails {
 			finding.takes = resource{missing: f.Option}
 		}

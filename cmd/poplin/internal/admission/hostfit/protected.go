@@ -37,7 +37,7 @@ func (c *checker) checkProtected() {
 			c.add(Finding{takes: t.resource, onlyIfNew: true, Problem: view.Problem{
 				Code: "address-taken", Subject: "server " + s.Name, Critical: isCertain, Remedy: t.remedy,
 				What: fmt.Sprintf("%s takes the packets for %s", t.name, s),
-			}.WithSeverity()})
+			}})
 		}
 	}
 }

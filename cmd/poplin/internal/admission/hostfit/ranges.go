@@ -104,7 +104,7 @@ func (c *checker) checkFixedRange(taken netip.Prefix, networks []network) {
 		Code: "range-overlap", Subject: "range " + taken.String(),
 		What:   fmt.Sprintf("the mesh's range %s overlaps %s; Poplin drops such packets outside of its tunnels", taken, networks[i]),
 		Remedy: "renumber that network",
-	}.WithSeverity())
+	})
 }
 
 func (c *checker) checkRange(kind string, taken netip.Prefix, networks []network) {
@@ -126,7 +126,7 @@ func (c *checker) checkRange(kind string, taken netip.Prefix, networks []network
 				Code: "range-overlap", Subject: "range " + taken.String(),
 				What:   fmt.Sprintf("the %s range %s overlaps %s; the host keeps it, so no %s must get an address there", kind, taken, n, kind),
 				Remedy: fmt.Sprintf("choose other spec.%sCIDRs in the Cluster, or renumber that network", kind),
-			}.WithSeverity())
+			})
 			continue
 		}
 
@@ -140,7 +140,7 @@ func (c *checker) checkRange(kind string, taken netip.Prefix, networks []network
 		c.reportTaking(resource{addresses: overlap}, view.Problem{
 			Code: "range-overlap", Subject: "range " + taken.String(), Critical: inside && !c.mayLeadToCluster(n, taken), What: what,
 			Remedy: fmt.Sprintf("choose other spec.%sCIDRs in the Cluster, or renumber that network", kind),
-		}.WithSeverity())
+		})
 	}
 }
 
@@ -163,7 +163,7 @@ func (c *checker) checkDNSAddresses() {
 		finding := Finding{takes: resource{addresses: single(a)}, Problem: view.Problem{
 			Code: "address-taken", Subject: "address " + a.String(), Critical: gatewayAt >= 0,
 			Remedy: "choose other spec.dns.addresses in the Cluster",
-		}.WithSeverity()}
+		}}
 		switch {
 		case gatewayAt >= 0:
 			finding.What = fmt.Sprintf("the cluster's DNS takes the packets for %s", found[gatewayAt])

@@ -21,7 +21,7 @@ func (c *checker) checkRules() {
 		return // another program routes the pod ranges, with any table
 	}
 
-	problem := view.Problem{Code: "routing-rule"}.WithSeverity()
+	problem := view.Problem{Code: "routing-rule"}
 	var commands []string
 
 	for _, inner := range c.cluster.InnerRanges() {

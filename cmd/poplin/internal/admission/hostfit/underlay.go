@@ -37,7 +37,7 @@ func (c *checker) checkNodeAddresses() {
 			What: fmt.Sprintf("Node %s lists the address %s, which this host does not have", c.node, a),
 			Remedy: fmt.Sprintf("correct spec.addresses in %s, or add the address to the host; an address of NAT belongs into spec.advertise",
 				node.Place),
-		}.WithSeverity()})
+		}})
 	}
 }
 
@@ -101,7 +101,7 @@ func (c *checker) checkVRF() {
 			What:     fmt.Sprintf("link %s, which has an address of this node, is in the VRF %s, but Poplin works outside of VRFs", l.Name, l.VRF),
 			Remedy: text.Command("ip link set %s nomaster", l.Name) +
 				"  # then add its routes and IPv6 addresses again; or give the Node an address of a link outside of the VRF",
-		}.WithSeverity()}
+		}}
 		if finding.Critical {
 			finding.takes = resource{missing: "link " + l.Name}
 		}

@@ -309,7 +309,7 @@ func (d DroppingChain) Problem(podRanges []netip.Prefix) view.Problem {
 		Code: "firewall-drops", Subject: ChainName(d.Filtered), Critical: critical,
 		What:   fmt.Sprintf("%s drops %s (%s)", ChainName(d.Filtered), strings.Join(what, ", "), d.Cause),
 		Remedy: Remedy(d.Filtered, packets, podRanges),
-	}.WithSeverity()
+	}
 }
 
 // ChainName returns the name of a chain with its table.

@@ -177,7 +177,7 @@ func hidesService(n dockerName, owners []docker.Container, services []schema.Nam
 		Code: "container-hides-service", Subject: "container " + owners[0].Name, Remedy: remedy,
 		What: fmt.Sprintf("on network %s, Docker answers the name %s with %s, and not with Service %s",
 			n.network, n.name, describe(owners), view.JoinNames(names)),
-	}.WithSeverity()
+	}
 }
 
 // nameShadowed reports a name on a private network that containers of another project have on the shared one.
@@ -187,7 +187,7 @@ func nameShadowed(n dockerName, owners, onShared []docker.Container, shared stri
 		What: fmt.Sprintf("to containers on both %s and %s, Docker may answer the name %s with %s instead of %s",
 			n.network, shared, n.name, describe(onShared), describe(owners)),
 		Remedy: fmt.Sprintf("rename one of them, or use the name %s.%s", n.name, n.network),
-	}.WithSeverity()
+	}
 }
 
 func nameShared(n dockerName, owners []docker.Container) view.Problem {
@@ -197,7 +197,7 @@ func nameShared(n dockerName, owners []docker.Container) view.Problem {
 			n.network, n.name, describe(owners)),
 		Remedy: fmt.Sprintf("write `network_mode: %s` instead of `networks`, and give each project a namespace with its own Services",
 			n.network),
-	}.WithSeverity()
+	}
 }
 
 func describe(all []docker.Container) string {

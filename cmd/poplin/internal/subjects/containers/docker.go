@@ -241,7 +241,7 @@ func (d *Docker) Problems() []view.Problem {
 		out = append(out, onlyRootlessDocker(os.DirFS("/run"))...)
 	}
 	if p := d.client.Problem(); p.What != "" {
-		out = append(out, view.Problem{Code: "docker-network", Subject: "docker", What: p.What, Remedy: p.Remedy}.WithSeverity())
+		out = append(out, view.Problem{Code: "docker-network", Subject: "docker", What: p.What, Remedy: p.Remedy})
 	}
 	return append(out, routing...)
 }

@@ -168,7 +168,7 @@ func (s *DockerNetwork) Problems(snap rounds.Snapshot) []view.Problem {
 			Code: "docker-network", Subject: "docker",
 			What:   "Docker still has the network poplin, with addresses that pods of this node can get",
 			Remedy: "docker network rm poplin; or add docker to spec.runtimePods of the Cluster",
-		}.WithSeverity())
+		})
 	}
 
 	for _, c := range s.engines.Last() {
@@ -186,7 +186,7 @@ func notJoined(c Container, subnets []netip.Prefix) view.Problem {
 		Code: "container-not-joined", Subject: "container " + c.Name,
 		What:   fmt.Sprintf("container %s did not become pod %s", c.Name, c.Pod),
 		Remedy: "use another name if a Pod document has this one, or shorter labels: those in selectors may have 500 bytes",
-	}.WithSeverity()
+	}
 
 	switch {
 	case !ledger.ValidName(c.Pod.Namespace):

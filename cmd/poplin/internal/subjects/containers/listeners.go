@@ -71,7 +71,7 @@ func (l *Listeners) Problems(snap rounds.Snapshot) (out []record.Problem) {
 			Code: "container-not-listening", Subject: "container " + c.Name,
 			What:   fmt.Sprintf("container %s passes its health check, but %s", c.Name, fault),
 			Remedy: "correct the address of the server, or the targetPort or selector of the Service",
-		}.WithSeverity())
+		})
 	}
 	return out
 }

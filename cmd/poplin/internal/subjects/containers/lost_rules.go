@@ -96,13 +96,13 @@ func (l *LostRules) Problems(rounds.Snapshot) []view.Problem {
 	}
 	slices.Sort(chains)
 
-	return []view.Problem{view.Problem{
+	return []view.Problem{{
 		Code: "docker-rules-lost", Subject: "docker", Unsure: !isLost,
 		What: fmt.Sprintf("Docker has lost its rules (%s), as after a reload of the firewall: its containers may lack their way out, "+
 			"their ports or their isolation, and may not start again", strings.Join(slices.Compact(chains), ", ")),
 		Remedy: "run `systemctl restart docker`, which stops the containers unless live-restore is on; " +
 			"docs/firewalls.md shows how to reload a firewall without this loss",
-	}.WithSeverity()}
+	}}
 }
 
 // Obstacle returns what a deployment has to wait for, or "". Unlike the problem, it begins with the loss.

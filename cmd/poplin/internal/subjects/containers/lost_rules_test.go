@@ -126,7 +126,7 @@ func TestLostRules(t *testing.T) {
 			if h.daemon.Obstacle() != "" {
 				got = waits
 			}
-			if all := h.daemon.Problems(rounds.Snapshot{}); len(all) > 0 && all[0].Critical && !all[0].Unsure {
+			if all := h.daemon.Problems(rounds.Snapshot{}); len(all) > 0 && all[0].WithSeverity().Critical && !all[0].Unsure {
 				got = alarms
 			}
 			if got != test.want {

@@ -41,7 +41,7 @@ func (d *Docker) Mistakes(c *schema.Config) []view.Problem {
 				What: fmt.Sprintf("container %s cannot resolve short names of Services: Docker sends its queries from the host",
 					container.Name),
 				Remedy: fmt.Sprintf("start it with `--dns %s`, or `dns: %[1]s` in compose", dns.Addresses[0]),
-			}.WithSeverity())
+			})
 		}
 	}
 	return out
@@ -49,7 +49,7 @@ func (d *Docker) Mistakes(c *schema.Config) []view.Problem {
 
 // wrongNetwork reports a container that is not on the network, but is meant to be a pod.
 func wrongNetwork(c docker.Container, network string) []view.Problem {
-	p := view.Problem{Code: "container-not-joined", Subject: "container " + c.Name}.WithSeverity()
+	p := view.Problem{Code: "container-not-joined", Subject: "container " + c.Name}
 	own := c.Labels[composeProject] + "_" + network
 	isOurs := func(key string) bool { return strings.HasPrefix(key, "poplin/") }
 
@@ -95,11 +95,11 @@ func onlyRootlessDocker(run fs.FS) []view.Problem {
 	sockets, _ := fs.Glob(run, "user/*/docker.sock") // the pattern is valid
 	for _, path := range sockets {
 		if info, err := fs.Lstat(run, path); err == nil && info.Mode().Type() == fs.ModeSocket { // that of podman is a link
-			return []view.Problem{view.Problem{
+			return []view.Problem{{
 				Code: "docker-rootless", Subject: "docker",
 				What:   "this host has only rootless Docker (/run/" + path + "), whose containers cannot be pods",
 				Remedy: "run the containers with the system's Docker: systemctl enable --now docker",
-			}.WithSeverity()}
+			}}
 		}
 	}
 	return nil
@@ -121,9 +121,9 @@ func withoutDocker(network *docker.Network) []view.Problem {
 		return nil
 	}
 
-	return []view.Problem{view.Problem{
+	return []view.Problem{{
 		Code: "docker-not-answering", Subject: "docker",
 		What:   "Docker does not run, but has left containers on " + name + ": they resolve no names, and may be out of their Services",
 		Remedy: "systemctl start docker",
-	}.WithSeverity()}
+	}}
 }

@@ -66,7 +66,7 @@ func (o *OtherNetworks) Problems(snap rounds.Snapshot) []view.Problem {
 			What: fmt.Sprintf("container %s bypasses the egress policy %s: it reaches the LAN and the internet through %s, by the gateway %s",
 				pod.Meta.Name, egress[0].Meta.Name, o.networkOf(routes[i]), routes[i].gateway),
 			Remedy: "take the container off that network, or create the network with --internal (`internal: true` in compose)",
-		}.WithSeverity())
+		})
 	}
 	return out
 }

@@ -102,7 +102,7 @@ func (a *PluginWatcher) Problems(snap rounds.Snapshot) []view.Problem {
 			Code: "orphan-process", Subject: fmt.Sprintf("process %d", o.PID),
 			What:   fmt.Sprintf("process %d still runs in the network namespace of the removed pod %s", o.PID, o.Namespace),
 			Remedy: fmt.Sprintf("stop it: kill %d", o.PID),
-		}.WithSeverity())
+		})
 	}
 
 	c := snap.Inputs.Revision.Config
@@ -113,13 +113,13 @@ func (a *PluginWatcher) Problems(snap rounds.Snapshot) []view.Problem {
 				Code: "container-not-joined", Subject: "container " + container.Name,
 				What:   fmt.Sprintf("container %s has no network: the Cluster does not allow containers of %s", container.Name, container.Engine),
 				Remedy: fmt.Sprintf("add %s to its spec.runtimePods, or stop the container", container.Engine),
-			}.WithSeverity())
+			})
 		} else if slices.ContainsFunc(c.Pods, func(p *schema.Pod) bool { return p.Meta.Name == name && p.Engine == "" }) {
 			out = append(out, view.Problem{
 				Code: "container-not-joined", Subject: "container " + container.Name,
 				What:   fmt.Sprintf("container %s and the Pod document %s have the same name", container.Name, name),
 				Remedy: "rename one of them",
-			}.WithSeverity())
+			})
 		}
 	}
 	return out

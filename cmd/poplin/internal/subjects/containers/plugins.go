@@ -185,7 +185,7 @@ func (p *Plugins) Problems() []view.Problem {
 			Code: "containers-unreadable", Subject: "host",
 			What:   fmt.Sprintf("cannot tell which containers of podman or CNI have ended: %v", p.scanErr),
 			Remedy: "make the path readable for the daemon, or remove the container with its engine",
-		}.WithSeverity())
+		})
 	}
 
 	for _, c := range p.attached.List() {
@@ -199,7 +199,7 @@ func (p *Plugins) Problems() []view.Problem {
 				Code: "container-mac-ignored", Subject: "container " + c.Name,
 				What:   fmt.Sprintf("container %s does not have the MAC address %s that it asked for", c.Name, c.MAC),
 				Remedy: "start it without one; on this network it follows from the IP address, so a fixed IP address keeps it the same",
-			}.WithSeverity())
+			})
 		}
 
 		if wanted := c.Labels[planner.LabelNamespace]; wanted != "" && wanted != c.Namespace {
@@ -208,7 +208,7 @@ func (p *Plugins) Problems() []view.Problem {
 				Code: "container-label", Subject: "container " + c.Name,
 				What:   fmt.Sprintf("the label %s of container %s is ignored: podman tells it only after the start", label, c.Name),
 				Remedy: text.Command("start the container with --network %s", c.Network+":label."+label),
-			}.WithSeverity())
+			})
 		}
 	}
 	return out
@@ -225,5 +225,5 @@ func labelsProblem(c api.Container, cause string) view.Problem {
 		Code: "container-labels-missing", Subject: "container " + c.Name,
 		What:   fmt.Sprintf("container %s is not ready, because its labels are unknown: %s", c.Name, cause),
 		Remedy: remedy,
-	}.WithSeverity()
+	}
 }

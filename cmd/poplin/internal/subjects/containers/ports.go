@@ -276,7 +276,7 @@ func (p *Ports) Problems() []view.Problem {
 				What: fmt.Sprintf("container %s has no network, because policies need its port of Docker's bridge: %v",
 					m.container, m.err),
 				Remedy: text.Command("docker restart -- %s", m.container),
-			}.WithSeverity())
+			})
 		}
 	}
 

@@ -245,7 +245,7 @@ func (r *Readiness) Problems(snap rounds.Snapshot) []view.Problem {
 				Code: "exec-probes-off", Subject: "pod " + p.Meta.Name.String(),
 				What:   fmt.Sprintf("pod %s is not ready: this node does not run exec probes", p.Meta.Name),
 				Remedy: "use another kind of probe, or start the daemon with --exec-probes (POPLIN_EXEC_PROBES=true); whoever writes the documents can then run commands on this node",
-			}.WithSeverity())
+			})
 		}
 	}
 	return out

@@ -21,7 +21,8 @@ func TestRootlessDocker(t *testing.T) {
 		"podman under its name": {fstest.MapFS{"user/1000/docker.sock": ofPodman, "user/1000/podman/podman.sock": socket}, false},
 	} {
 		got := onlyRootlessDocker(c.run)
-		if (len(got) > 0) != c.reported || c.reported && (got[0].Critical || !strings.Contains(got[0].What, "/run/user/1000/docker.sock")) {
+		if (len(got) > 0) != c.reported || c.reported && (got[0].WithSeverity().Critical ||
+			!strings.Contains(got[0].What, "/run/user/1000/docker.sock")) {
 			t.Errorf("%s: %v", name, got)
 		}
 	}

@@ -62,7 +62,7 @@ func (r *router) update(all []docker.Container, s DockerSettings) []view.Problem
 					Code: "container-routes", Subject: "container " + c.Name,
 					What:   fmt.Sprintf("container %s has several networks, and may not reach pods and Services: %v", c.Name, err),
 					Remedy: fmt.Sprintf("restart it, or connect it only to the network %s", s.Network.Name),
-				}.WithSeverity())
+				})
 				continue
 			}
 		}

@@ -102,7 +102,7 @@ func (m *Mesh) portProblems() []view.Problem {
 			Remedy: fmt.Sprintf("forward UDP port %d on the router of %s to port %d of that host, or correct advertise in its Node and the "+
 				"clients' files; if other sites reach that port, let it through this site's firewall; this node tries it every %.0f minutes",
 				closed.Port(), name, open, recheckAfter.Minutes()),
-		}.WithSeverity())
+		})
 	}
 	return out
 }

@@ -75,7 +75,8 @@ func TestRelayThatForwardsOnlyPingsIsLeft(t *testing.T) {
 		drop(w.carrier(home, w.sites[1]))
 		w.run(20 * time.Second)
 		for _, s := range w.sites {
-			if got := s.carriageProblems(); len(got) != 1 || !got[0].Critical || !strings.Contains(got[0].What, "through vps-0, vps-1") {
+			if got := s.carriageProblems(); len(got) != 1 || !got[0].WithSeverity().Critical ||
+				!strings.Contains(got[0].What, "through vps-0, vps-1") {
 				t.Errorf("%v: without a relay that works, %s says %v", senders, s.name, got)
 			}
 		}

@@ -189,7 +189,7 @@ func (m *Mesh) lossProblems() []view.Problem {
 		return view.Problem{
 			Code: "path-lossy", Subject: subject, What: what,
 			Remedy: fmt.Sprintf("check the cable or Wi-Fi, the router and the load of %s; the warning ends some minutes after the losses", where),
-		}.WithSeverity()
+		}
 	}
 
 	var out []view.Problem

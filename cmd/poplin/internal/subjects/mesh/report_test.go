@@ -87,7 +87,7 @@ func (o *observer) run(d time.Duration, lost map[string]float64) {
 
 		var texts []string
 		for _, p := range o.Problems(o.snap) {
-			if !p.IsAlert() && p.Code != "relay-unreachable" {
+			if !p.WithSeverity().IsAlert() && p.Code != "relay-unreachable" {
 				texts = append(texts, p.What)
 			}
 		}

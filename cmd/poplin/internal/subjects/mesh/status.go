@@ -130,11 +130,11 @@ func (m *Mesh) Problems(snap rounds.Snapshot) []view.Problem {
 		return slices.Concat(m.relayProblems(snap), m.carriageProblems(), m.lossProblems(), m.portProblems())
 	}
 
-	return []view.Problem{view.Problem{
+	return []view.Problem{{
 		Code: "paths-untested", Subject: "host",
 		What:   "this node cannot ping the paths of the mesh, so it never changes to another one: " + m.pingErr.Error(),
 		Remedy: "let the daemon open raw sockets (CAP_NET_RAW)",
-	}.WithSeverity()}
+	}}
 }
 
 // relayProblems reports the relays that this node does not reach directly, and so cannot use. That is critical if none is left.
@@ -158,18 +158,18 @@ func (m *Mesh) relayProblems(snap rounds.Snapshot) []view.Problem {
 	c := snap.Inputs.Revision.Config
 
 	if len(cutOff) > 0 && len(c.Relays()) == 0 {
-		return []view.Problem{view.Problem{
+		return []view.Problem{{
 			Code: "relay-unreachable", Subject: "peers",
 			What:   fmt.Sprintf("there is no direct path to %s, and the mesh has no relay", view.JoinNames(cutOff)),
 			Remedy: "if such a node runs behind NAT, set relay: true in a Node that all others reach",
-		}.WithSeverity()}
+		}}
 	}
 	if len(m.peers) > 0 && len(cutOff)+len(lost) == len(m.peers) && slices.Contains(c.Relays(), snap.Inputs.Node) {
-		return []view.Problem{view.Problem{
+		return []view.Problem{{
 			Code: "relay-unreachable", Subject: "peers", What: "this node is a relay, and no other node reaches it",
 			Remedy: fmt.Sprintf("if the other nodes run and are online, open UDP port %d in front of this host or forward the advertised "+
 				"port to it, and check the address in its Node", c.Cluster.Overlay.Port),
-		}.WithSeverity()}
+		}}
 	}
 	if len(lost) == 0 {
 		return nil
@@ -195,9 +195,9 @@ func (m *Mesh) relayProblems(snap rounds.Snapshot) []view.Problem {
 		what += ", and no other relay reaches " + view.JoinNames(alive)
 	}
 
-	return []view.Problem{view.Problem{
+	return []view.Problem{{
 		Code: "relay-unreachable", Subject: "peers", Critical: isCritical, What: what, Remedy: m.relayRemedy(snap, lost),
-	}.WithSeverity()}
+	}}
 }
 
 // relayRemedy says how to reach lost relays. A node cannot even call one with which it shares no family.
@@ -258,11 +258,11 @@ func (m *Mesh) carriageProblems() []view.Problem {
 	slices.Sort(peers)
 	slices.Sort(relays)
 
-	return []view.Problem{view.Problem{
+	return []view.Problem{{
 		Code: "relay-drops", Subject: "peers",
 		What: fmt.Sprintf("pings reach %s through %s, but traffic gets no answer",
 			view.JoinNames(peers), view.JoinNames(slices.Compact(relays))),
 		Remedy: fmt.Sprintf("let packets from %s to UDP port %d through the firewalls of the relay (forward) and of both hosts (input), "+
 			"and check that the peer's daemon runs with the same commit", schema.MeshRange(), m.port),
-	}.WithSeverity()}
+	}}
 }

@@ -42,7 +42,7 @@ func TestCauseOfLostRelay(t *testing.T) {
 		m.setPingError(c.pingErr)
 
 		got := m.Problems(snap)
-		if len(got) != 1 || got[0].Code != c.code || !got[0].Critical || !strings.Contains(got[0].Remedy, c.remedy) {
+		if len(got) != 1 || got[0].Code != c.code || !got[0].WithSeverity().Critical || !strings.Contains(got[0].Remedy, c.remedy) {
 			t.Errorf("%+v: got %+v", c, got)
 		}
 	}

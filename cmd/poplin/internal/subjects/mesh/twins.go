@@ -179,5 +179,5 @@ func (p linkPair) problem(in planner.Inputs) view.Problem {
 		Remedy: fmt.Sprintf("name their site in spec.loadBalancerZones of the Cluster, such as [{range: %q, zones: [home]}], "+
 			"and give only the Nodes of that site the label %s: home; if both nodes are at one site, repair that network",
 			unbound, schema.ZoneLabel),
-	}.WithSeverity()
+	}
 }

@@ -85,17 +85,17 @@ func (d *deployer) problem() (none record.Problem) {
 		return record.Problem{
 			Code: "deployer-down", Subject: "deployer", Remedy: journalRemedy,
 			What: "poplin-deploy has stopped reporting, so no commit is deployed",
-		}.WithSeverity()
+		}
 	case presence == absent:
 		return record.Problem{
 			Code: "deployer-missing", Subject: "deployer", Remedy: enableRemedy,
 			What: "a Project selects this node, but poplin-deploy does not run",
-		}.WithSeverity()
+		}
 	case d.report.Error.What != "":
 		return record.Problem{
 			Code: "deployer-stuck", Subject: "deployer", Remedy: cmp.Or(d.report.Error.Remedy, journalRemedy),
 			What: "poplin-deploy takes no commits: " + d.report.Error.What,
-		}.WithSeverity()
+		}
 	}
 	return none
 }
@@ -115,7 +115,7 @@ func (p *project) problems(dataElsewhere deploy.Error) (out []record.Problem) {
 			Code: "project-failed", Subject: "project " + version(cmp.Or(s.Broken, s.Digest)),
 			What:   fmt.Sprintf("project %s has failed: %s%s", s.Name, p.failure.What, effect),
 			Remedy: cmp.Or(remedyOf(s.Phase, p.failure), commitRemedy),
-		}.WithSeverity())
+		})
 	}
 	if p.refusal.What != "" {
 		// A project without containers here may have been stopped on another host, or under another name.
@@ -134,7 +134,7 @@ func (p *project) problems(dataElsewhere deploy.Error) (out []record.Problem) {
 			Code: "project-refused", Subject: "project " + version(s.Digest),
 			What:   fmt.Sprintf("project %s is refused%s: %s", s.Name, effect, p.refusal.What),
 			Remedy: remedy,
-		}.WithSeverity())
+		})
 	}
 
 	if warnings := warningsOf(s); len(warnings) > 0 {
@@ -145,7 +145,7 @@ func (p *project) problems(dataElsewhere deploy.Error) (out []record.Problem) {
 
 		out = append(out, record.Problem{
 			Code: "project-warning", Subject: "project " + s.Name.String(), What: what, Remedy: cmp.Or(warnings[0].Remedy, commitRemedy),
-		}.WithSeverity())
+		})
 	}
 	return out
 }
@@ -163,8 +163,8 @@ func olderHosts(c *schema.Config, members membership.Snapshot) []record.Problem 
 		return nil
 	}
 
-	return []record.Problem{record.Problem{
+	return []record.Problem{{
 		Code: "deployer-unsupported", Subject: "peers", Remedy: upgradeRemedy,
 		What: "a Project selects nodes whose release cannot deploy it: " + record.JoinNames(names),
-	}.WithSeverity()}
+	}}
 }

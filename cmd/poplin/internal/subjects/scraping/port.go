@@ -170,7 +170,7 @@ func (p *Port) report(address string, err error) {
 	problem := view.Problem{
 		Code: "metrics-not-listening", Subject: "metrics port " + address,
 		What: fmt.Sprintf("cannot serve metrics: %v", err), Remedy: remedy,
-	}.WithSeverity()
+	}
 	if last := p.problem.Swap(&problem); last == nil || last.What != problem.What {
 		p.o.Log.Error("cannot serve metrics; "+remedy, "error", err)
 	}

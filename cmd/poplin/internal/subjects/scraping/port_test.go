@@ -90,7 +90,7 @@ func TestPortInUse(t *testing.T) {
 	}
 
 	await(1)
-	if got := p.Problems(report.Snapshot{})[0]; got.Code != "metrics-not-listening" || got.Critical || got.Remedy == "" {
+	if got := p.Problems(report.Snapshot{})[0]; got.Code != "metrics-not-listening" || got.WithSeverity().Critical || got.Remedy == "" {
 		t.Errorf("got %+v", got)
 	}
 	follow(t, p, "")

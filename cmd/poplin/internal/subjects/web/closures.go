@@ -96,7 +96,7 @@ func (p *Proxies) closureProblems(snap rounds.Snapshot) (out []view.Problem) {
 		problem := view.Problem{
 			Code: "route-closed", Subject: "route " + first.Document.String(),
 			What: urls[0] + " answers 503: " + reason, Remedy: closed[keyOf(first)].Remedy, Unsure: rounds.IsJoining(snap),
-		}.WithSeverity()
+		}
 		if len(urls) > 1 {
 			problem.What += "; also affected: " + view.JoinNames(urls[1:])
 		}

@@ -37,7 +37,8 @@ func TestClosedRoutes(t *testing.T) {
 		p.receive(own, c.report)
 
 		got := append(RouteProblems(snap), p.RequestProblems(snap)...)
-		if len(got) != min(len(c.want), 1) || (len(got) == 1 && !(got[0].IsAlert() && strings.Contains(got[0].What, c.want))) {
+		if len(got) != min(len(c.want), 1) || (len(got) == 1 && !(got[0].WithSeverity().IsAlert() &&
+			strings.Contains(got[0].What, c.want))) {
 			t.Errorf("%s: got %+v, want %q", c.annotation, got, c.want)
 		}
 		if answer := fmt.Sprint(p.ownAnswer()); !strings.Contains(answer, c.want) {

@@ -36,7 +36,7 @@ func (d *diagnosis) problem(route *schema.Route, report routeReport) view.Proble
 			What: fmt.Sprintf("%s %s (backend %s)", route.URL(), what, ingress.BackendName(route.Backend)),
 			Remedy: "read the log of the application, or go back to its last version; then use the site to end this problem. " +
 				"`poplin status routes` names the endpoints",
-		}.WithSeverity()
+		}
 	}
 
 	cause, remedy := d.explain(report.netns, f)
@@ -44,7 +44,7 @@ func (d *diagnosis) problem(route *schema.Route, report routeReport) view.Proble
 		Code: "route-unreachable", Subject: subject,
 		What:   fmt.Sprintf("%s fails: %s (backend %s)", route.URL(), cause, ingress.BackendName(route.Backend)),
 		Remedy: remedy,
-	}.WithSeverity()
+	}
 }
 
 // explained is problem for an outage that another problem explains. It only keeps an alert open that is told already.

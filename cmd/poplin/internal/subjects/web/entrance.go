@@ -35,7 +35,7 @@ func ClassProblems(snap rounds.Snapshot) (out []view.Problem) {
 			port = 443
 		}
 
-		p := view.Problem{Code: "proxy-unreachable", Subject: "class " + class.Name}.WithSeverity()
+		p := view.Problem{Code: "proxy-unreachable", Subject: "class " + class.Name}
 		entrance, misdirected := misdirectedPort(c, class)
 		switch closing := closingPolicy(c, class, port); {
 		case len(podsOf(c, class)) == 0:
@@ -98,11 +98,11 @@ func (r round) familyProblems(class *schema.IngressClass, addresses []netip.Addr
 		if address.Is4() {
 			limit = `no A record, and give the proxy's ports hostIP: "::"`
 		}
-		return []view.Problem{view.Problem{
+		return []view.Problem{{
 			Code: "proxy-lacks-family", Subject: "class " + class.Name,
 			What:   fmt.Sprintf("the sites of the ingress class %s refuse visitors at %s, because %s", class.Name, address, cause),
 			Remedy: fmt.Sprintf("%s; or publish %s (%s)", remedy, limit, pods[i].Place),
-		}.WithSeverity()}
+		}}
 	}
 	return nil
 }

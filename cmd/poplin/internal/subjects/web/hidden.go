@@ -121,7 +121,7 @@ func (r round) nodeClientProblems(class *schema.IngressClass) (out []view.Proble
 		out = append(out, view.Problem{
 			Code: "route-client-hidden", Subject: "service " + s.Meta.Name.String(),
 			What: fmt.Sprintf(what, s.Meta.Name, class.Name), Remedy: fmt.Sprintf("%s (%s)", remedy, s.Place),
-		}.WithSeverity())
+		})
 	}
 
 	if s := r.detour(class); s != nil {

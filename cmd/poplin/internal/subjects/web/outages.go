@@ -82,7 +82,7 @@ func errorsProblem(route *schema.Route, s ingress.RouteState) view.Problem {
 		What: fmt.Sprintf("all requests for %s have failed in the last %d minutes, the last one with %d (%s)",
 			route.URL(), ingress.RecentMinutes, s.LastError.Status, source),
 		Remedy: "read the log of the application; `poplin status routes` names the endpoints",
-	}.WithSeverity()
+	}
 }
 
 // outage has the routes that one repair brings back.

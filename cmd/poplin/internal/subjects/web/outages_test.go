@@ -150,7 +150,7 @@ func TestRouteThatHasOnlyErrors(t *testing.T) {
 		reportRoutes(t, p, s)
 
 		got := p.RequestProblems(snap)
-		if len(got) != want || (want == 1 && (got[0].Code != "route-only-errors" || got[0].IsAlert())) {
+		if len(got) != want || (want == 1 && (got[0].Code != "route-only-errors" || got[0].WithSeverity().IsAlert())) {
 			t.Errorf("%d: got %+v", counts, got)
 		}
 	}

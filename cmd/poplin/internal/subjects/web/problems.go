@@ -31,7 +31,7 @@ func (p *Proxies) Problems(rounds.Snapshot) (out []view.Problem) {
 				Code: "certificate-unshared", Subject: "class " + local.table.Class,
 				What:   fmt.Sprintf("the proxy of the ingress class %s %s", local.table.Class, local.report.PeerFailure),
 				Remedy: fmt.Sprintf("allow TCP %d between the proxies in your NetworkPolicies; until then, each orders its own", ingress.PeerPort),
-			}.WithSeverity())
+			})
 		}
 
 		isJudged := map[string]bool{}
@@ -62,7 +62,7 @@ func unreported(subject string, codes ...record.ProblemCode) (out []view.Problem
 		out = append(out, view.Problem{
 			Code: code, Subject: subject, Unsure: true,
 			What: "the proxy has not reported that " + subject + " works again", Remedy: "poplin status routes",
-		}.WithSeverity())
+		})
 	}
 	return out
 }
@@ -78,7 +78,7 @@ func (p *Proxies) downProblem(netns, class string) view.Problem {
 	case !usesSystemd(p.o.RunDir):
 		remedy = "run `" + text.Command("poplin-ingress --pod %s --run-dir %s", netns, p.o.RunDir) + "` in the network namespace of that name"
 	}
-	return view.Problem{Code: "proxy-down", Subject: "class " + class, What: what, Remedy: remedy}.WithSeverity()
+	return view.Problem{Code: "proxy-down", Subject: "class " + class, What: what, Remedy: remedy}
 }
 
 func certificateProblem(s ingress.CertificateState, now time.Time) (_ view.Problem, found bool) {
@@ -94,8 +94,8 @@ func certificateProblem(s ingress.CertificateState, now time.Time) (_ view.Probl
 		remedy = "replace its files below /etc/poplin/ingress/certificates on each host"
 	}
 
-	missing := view.Problem{Code: "certificate-missing", Subject: subject, Remedy: remedy}.WithSeverity()
-	expiring := view.Problem{Code: "certificate-expiring", Subject: subject, Remedy: remedy}.WithSeverity()
+	missing := view.Problem{Code: "certificate-missing", Subject: subject, Remedy: remedy}
+	expiring := view.Problem{Code: "certificate-expiring", Subject: subject, Remedy: remedy}
 
 	switch state := judge(s, now); {
 	case state == stateFailed:
@@ -140,7 +140,7 @@ func routeProblem(snap rounds.Snapshot, route *schema.Route) (_ view.Problem, fo
 			Code: "route-refused", Subject: subject,
 			What:   fmt.Sprintf("%s is not served: %s", route.URL(), route.Refusal),
 			Remedy: fmt.Sprintf("correct %s %s (%s)", route.Kind, route.Document, route.Place),
-		}.WithSeverity(), true
+		}, true
 	}
 
 	service, port := snap.Result.Backend(route.Backend)
@@ -152,13 +152,13 @@ func routeProblem(snap rounds.Snapshot, route *schema.Route) (_ view.Problem, fo
 		isLocal := func(p *schema.Pod) bool { return p.NodeName == snap.Inputs.Node }
 		return view.Problem{
 			Code: "route-unreachable", Subject: subject, What: what + " on the proxy's node, and internalTrafficPolicy is Local", Remedy: remedy,
-		}.WithSeverity(), slices.ContainsFunc(podsOf(c, c.Cluster.Ingress.Class(route.Class)), isLocal)
+		}, slices.ContainsFunc(podsOf(c, c.Cluster.Ingress.Class(route.Class)), isLocal)
 	}
 
 	isExplained := port != nil && rounds.IsDown(snap, service)
 	return view.Problem{
 		Code: "route-no-endpoints", Subject: subject, What: what, Remedy: remedy, Unsure: isExplained || rounds.IsJoining(snap),
-	}.WithSeverity(), true
+	}, true
 }
 
 // HiddenClientProblems reports the Services that hide their clients from proxies that test addresses.
@@ -182,7 +182,7 @@ func HiddenClientProblems(snap rounds.Snapshot) []view.Problem {
 				What: fmt.Sprintf("service %s hides the address of clients that arrive through another node, so they pass no "+
 					"source ranges and trustedProxies of the ingress class %s", s.Meta.Name, class.Name),
 				Remedy: fmt.Sprintf("set externalTrafficPolicy: Local in the Service (%s)", s.Place),
-			}.WithSeverity())
+			})
 		}
 	}
 	return out

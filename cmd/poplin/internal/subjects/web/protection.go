@@ -21,7 +21,7 @@ func BypassProblems(snap rounds.Snapshot) (out []view.Problem) {
 		isReported[b.Route.Document] = true
 		out = append(out, view.Problem{
 			Code: "route-unprotected", Subject: "route " + b.Route.Document.String(), What: b.String(), Remedy: b.Remedy(),
-		}.WithSeverity())
+		})
 	}
 	return out
 }
@@ -55,7 +55,7 @@ func (p *Proxies) OpenLoginProblems(snap rounds.Snapshot) (out []view.Problem) {
 				route.URL(), ingress.BackendName(login.Server)),
 			Remedy: fmt.Sprintf("correct auth-url in Ingress %s (%s), or the rules of the login server; if that is intended, "+
 				"add the annotation %s: %q", route.Document, route.Place, schema.OpenPathsAnnotation, path),
-		}.WithSeverity())
+		})
 	}
 	return out
 }

@@ -18,7 +18,7 @@ func TestBypassIsAWarningUnlessIntended(t *testing.T) {
     defaultBackend: {service: {name: web, port: {number: 80}}}
 `))
 
-		if len(got) != want || (want == 1 && (got[0].IsAlert() || got[0].Subject != "route default/second")) {
+		if len(got) != want || (want == 1 && (got[0].WithSeverity().IsAlert() || got[0].Subject != "route default/second")) {
 			t.Errorf("with %q: got %+v", annotation, got)
 		}
 	}
@@ -31,7 +31,7 @@ func TestOpenLoginIsAWarningUnlessIntended(t *testing.T) {
 		p.receive(own, ingress.Report{Fingerprint: "key", Routes: []ingress.RouteState{{RouteKey: failingSite("").RouteKey, LoginIsOpen: true}}})
 
 		got := p.OpenLoginProblems(snap)
-		if len(got) != want || (want == 1 && (got[0].IsAlert() || !strings.Contains(got[0].What, "admits everybody"))) {
+		if len(got) != want || (want == 1 && (got[0].WithSeverity().IsAlert() || !strings.Contains(got[0].What, "admits everybody"))) {
 			t.Errorf("with %q: got %+v", annotation, got)
 		}
 	}

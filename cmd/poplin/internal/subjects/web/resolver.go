@@ -60,11 +60,11 @@ func (u *units) resolverProblems() []view.Problem {
 	if u.resolverErr == nil || len(u.wanted) == 0 {
 		return nil
 	}
-	return []view.Problem{view.Problem{
+	return []view.Problem{{
 		Code: "proxy-resolver-lost", Subject: "host",
 		What:   fmt.Sprintf("a proxy may use the host's resolver instead of the cluster's: %v", u.resolverErr),
 		Remedy: "run `systemctl restart 'poplin-ingress@*'`; this is checked again within a minute",
-	}.WithSeverity()}
+	}}
 }
 
 // watchResolvConf signals a replacement of the host's resolv.conf, or of the file that it links to. Without inotify, it does nothing.

@@ -114,12 +114,12 @@ func (k Keeper) Problems(c *schema.Config) []view.Problem {
 	}
 
 	key := cmp.Or(k.Keys.Next(), k.Keys.Public())
-	return []view.Problem{view.Problem{
+	return []view.Problem{{
 		Code: "node-key-differs", Subject: "host",
 		What: fmt.Sprintf("%s: Node %s has another key than this host", effect, k.Node),
 		Remedy: fmt.Sprintf("commit `publicKey: %s` in the spec of that Node at %s, or correct --node if this host is another one",
 			key, c.Node(k.Node).Place),
-	}.WithSeverity()}
+	}}
 }
 
 // owner returns the Node that has the key of this host, or "".
@@ -142,5 +142,5 @@ func (k Keeper) foreignKey(owner string) view.Problem {
 		Code: "node-key-differs", Subject: "host",
 		What:   fmt.Sprintf("this host runs as %s, but has the key of Node %s", k.Node, owner),
 		Remedy: fmt.Sprintf("if it is %s, correct --node; if it is a copy, run this, and commit its new key: %s", owner, remove),
-	}.WithSeverity()
+	}
 }

@@ -102,7 +102,7 @@ func (r *record) problems(now time.Time) []view.Problem {
 			Code: "revocation-failed", Subject: "host",
 			What:   fmt.Sprintf("%s may still admit %s, which the documents revoke: %v", r.self, view.JoinNames(own), r.failure),
 			Remedy: "remove the cause, or reboot the host; the daemon keeps trying",
-		}.WithSeverity())
+		})
 	}
 
 	delete(admitted, r.self)
@@ -115,7 +115,7 @@ func (r *record) problems(now time.Time) []view.Problem {
 			Code: "revocation-unconfirmed", Subject: "peer " + node,
 			What:   fmt.Sprintf("%s may still admit %s: it has not confirmed the revocation", node, view.JoinNames(admitted[node])),
 			Remedy: fmt.Sprintf("run `poplin status` on %s: it lacks the commit, or cannot apply it", node),
-		}.WithSeverity())
+		})
 	}
 	return out
 }

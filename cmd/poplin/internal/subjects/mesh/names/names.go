@@ -247,7 +247,7 @@ func (r *Resolver) Problems(rounds.Snapshot) []view.Problem {
 		out = append(out, view.Problem{
 			Code: "node-name-unresolved", Subject: "peer " + n.Meta.Name.Name, What: what,
 			Remedy: fmt.Sprintf("check the DNS record, /etc/resolv.conf of this host, and spec.advertise in %s", n.Place),
-		}.WithSeverity())
+		})
 	}
 	return out
 }
