@@ -15,37 +15,21 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/internal/monitor"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/problems"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/rollout/runner"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/containers"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/members/revocation"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/mesh"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/mesh/names"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/policies"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/projects"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/web"
-	"github.com/poplin-net/poplin/cmd/poplin/planner"
-	"github.com/poplin-net/poplin/cmd/poplin/report"
 	"github.com/poplin-net/poplin/cmd/poplin/revision"
 	"github.com/poplin-net/poplin/overlay/membership"
 	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler"
 	"github.com/poplin-net/poplin/reconciler/announce"
 	"github.com/poplin-net/poplin/reconciler/listen"
-	"github.com/poplin-net/poplin/reconciler/view"
 )
-
-// component is a part of a node that works beside the rounds. Each of its functions may be nil.
-type component struct {
-	// run works until the context ends or nothing is left to do. An error stops the daemon.
-	run task
-	// prepare gets the desired state of each round before it is applied, and finish its outcome.
-	prepare func(planner.Inputs, planner.Result)
-	finish  func(report.Snapshot)
-
-	// problems and costly are those of a problems.Source.
-	problems func(report.Snapshot) []view.Problem
-	costly   bool
-	// describe adds to the status. It is called like problems, and must not wait for a round.
-	describe func(*api.Status, report.Snapshot)
-}
 
 // connect adds the loop and the components of a running daemon.
 func (n *node) connect(wrap func(reconciler.Target) reconciler.Target, status func() api.Status) {
@@ -66,8 +50,8 @@ func (n *node) connect(wrap func(reconciler.Target) reconciler.Target, status fu
 	n.backend = &overlayBackend{o: o, history: n.saved.backends, publicKey: n.saved.keys.Public(), kick: n.kick}
 	n.firewall = &monitor.Firewall{NFT: t.nft, Linux: t.linux, Log: o.Log}
 	n.dockerRules = containers.NewLostRules(t.forward, o.RunDir, o.Log)
-	n.denials = monitor.NewDenials(t.nft, o.Log)
-	n.survey = &monitor.Survey{
+	n.denials = policies.NewDenials(t.nft, o.Log)
+	n.survey = &policies.Survey{
 		Denials: n.denials, Kernel: t.nft, LastRound: n.status.snapshot, Members: n.gossip.snapshot, Ask: n.gossip.ask,
 	}
 	n.gossip.answer = n.answerPeer
@@ -99,8 +83,8 @@ func (n *node) connect(wrap func(reconciler.Target) reconciler.Target, status fu
 
 	n.components = n.newComponents()
 	for _, c := range n.components {
-		if c.problems != nil {
-			n.problems.Sources = append(n.problems.Sources, problems.Source{Problems: c.problems, Costly: c.costly})
+		if c.Problems != nil {
+			n.problems.Sources = append(n.problems.Sources, problems.Source{Problems: c.Problems, Costly: c.Costly})
 		}
 	}
 }
@@ -146,10 +130,9 @@ func (n *node) restore(published record.Info) {
 }
 
 // newComponents returns all components. Status lists problems of one severity in this order, so causes come first.
-func (n *node) newComponents() []component {
+func (n *node) newComponents() []rounds.Component {
 	o, t := n.o, n.targets
 	paths, readiness := n.live.paths, n.live.readiness
-	deploys := n.live.projects
 
 	publisher := n.newPublisher()
 	disk := monitor.Disk{Spool: n.saved.spool, StateDir: o.StateDir}
@@ -157,6 +140,9 @@ func (n *node) newComponents() []component {
 	owners := monitor.NewAddressOwners(t.nft, o.Log)
 	twins := &mesh.Twins{Solicit: hostfacts.SolicitNeighbour, LastRound: n.status.snapshot}
 	forged := &monitor.ForgedPackets{NFT: t.nft, LastRound: n.status.snapshot, Log: o.Log}
+
+	absences := &containers.Absences{Node: o.Node, Docker: n.docker}
+	n.survey.Absent = absences.Of
 
 	outside := &externalAccess{announcer: announce.New(announce.Options{Log: o.Log}), listeners: listen.New(o.Log)}
 	resolver := newResolver(o, n.descriptors)
@@ -167,64 +153,50 @@ func (n *node) newComponents() []component {
 		ConfigDir: o.ConfigDir, Documents: n.documents.Follower, Members: n.gossip.snapshot, Kick: n.kick, Log: o.Log,
 	})
 
-	return slices.Concat([]component{
-		{prepare: n.host.Prepare, problems: n.host.Problems, costly: true},
-		{run: disk.Run, problems: disk.Problems},
-		{problems: n.firewall.Problems, describe: n.firewall.Describe},
-		{problems: n.dockerRules.Problems},
-		{run: t.Run, prepare: prepareForTunnels, problems: t.Problems, describe: t.Describe},
-		{finish: n.backend.Finish},
-		{run: n.resolveNames, prepare: n.saved.nodeNames.Prepare, problems: n.saved.nodeNames.Problems},
-		{prepare: publisher.Prepare, finish: publisher.Finish, problems: publisher.Problems},
-		{run: n.live.mesh.Run, prepare: n.live.mesh.Prepare, problems: n.live.mesh.Problems, describe: n.live.mesh.Describe},
-		{run: twins.Run, problems: twins.Problems},
-		{describe: mesh.ClientSessions{Devices: t.wireguard}.Describe},
-		{run: paths.Run, prepare: paths.Prepare, problems: paths.Problems, describe: paths.Describe},
-		{run: tables.Run, problems: tables.Problems, costly: true},
-		{run: owners.Run, finish: owners.Finish, problems: owners.Problems},
-		{run: n.gaps.Run, finish: n.gaps.Finish, problems: n.gaps.Problems},
-		{run: forged.Run, describe: forged.Describe},
-		{run: n.denials.Run, prepare: n.denials.Prepare, describe: n.denials.Describe, problems: n.denials.Problems},
-		{run: outside.Run, finish: outside.Finish, problems: outside.Problems},
-		{run: n.live.unserved.Run, problems: n.live.unserved.Problems},
-		{problems: n.live.departure.Problems},
-		{run: resolver.Run, prepare: resolver.Prepare, finish: resolver.Finish, problems: resolver.Problems, describe: resolver.Describe},
-		{run: readiness.Run, problems: readiness.Problems, costly: true},
-		{run: deploys.Run, prepare: deploys.Prepare, finish: deploys.Finish, problems: deploys.Problems, describe: deploys.Describe},
-		{run: n.proxies.Run, problems: n.proxies.Problems},
-		{problems: web.RouteProblems},
-		{problems: web.BypassProblems},
-		{problems: n.proxies.OpenLoginProblems},
-		{problems: web.ClassProblems, costly: true},
-		{problems: web.HiddenClientProblems, costly: true},
-		{problems: n.proxies.RequestProblems},
-		{run: n.alerts.Run, problems: n.alerts.Problems},
-	}, n.newContainerComponents(), []component{
-		{run: n.runProbations, finish: n.rollouts.Finish},
-		{prepare: n.metricsPort.Prepare, problems: n.metricsPort.Problems}, // it runs before there is a revision
-		{run: n.revocations.Run},                                           // status asks it also before the first round
-		{run: relay.Run, prepare: relay.Prepare},
-		{problems: n.newDifferences().Problems},
-	})
-}
-
-// newContainerComponents returns the components that follow the container engines.
-func (n *node) newContainerComponents() []component {
-	docker := containers.NewDockerNetwork(n.engines, n.targets.nft, n.kick)
-	absences := &containers.Absences{Node: n.o.Node, Docker: n.docker}
-	n.survey.Absent = absences.Of
-	plugins := containers.NewPluginWatcher(n.engines, n.kick)
-	listeners := &containers.Listeners{Containers: n.engines.Last, Enter: n.engines.Enter}
-	networks := &containers.OtherNetworks{Engines: n.engines}
-
-	return []component{
-		{run: n.engines.Run, problems: func(report.Snapshot) []view.Problem { return n.engines.Problems() }},
-		{prepare: docker.Prepare, finish: docker.Finish, problems: docker.Problems, costly: true},
-		{prepare: absences.Prepare},
-		{run: plugins.Run, prepare: plugins.Prepare, problems: plugins.Problems, costly: true},
-		{problems: listeners.Problems, costly: true},
-		{problems: networks.Problems, costly: true, describe: networks.Describe},
+	host := []rounds.Component{
+		{Prepare: n.host.Prepare, Problems: n.host.Problems, Costly: true},
+		{Run: disk.Run, Problems: disk.Problems},
+		{Problems: n.firewall.Problems, Describe: n.firewall.Describe},
+		{Problems: n.dockerRules.Problems},
+		{Run: t.Run, Prepare: prepareForTunnels, Problems: t.Problems, Describe: t.Describe},
+		{Finish: n.backend.Finish},
+		{Run: n.resolveNames, Prepare: n.saved.nodeNames.Prepare, Problems: n.saved.nodeNames.Problems},
+		{Prepare: publisher.Prepare, Finish: publisher.Finish, Problems: publisher.Problems},
 	}
+	network := []rounds.Component{
+		{Run: paths.Run, Prepare: paths.Prepare, Problems: paths.Problems, Describe: paths.Describe},
+		{Run: tables.Run, Problems: tables.Problems, Costly: true},
+		{Run: owners.Run, Finish: owners.Finish, Problems: owners.Problems},
+		{Run: n.gaps.Run, Finish: n.gaps.Finish, Problems: n.gaps.Problems},
+		{Run: forged.Run, Describe: forged.Describe},
+	}
+	services := []rounds.Component{
+		{Run: outside.Run, Finish: outside.Finish, Problems: outside.Problems},
+		{Run: n.live.unserved.Run, Problems: n.live.unserved.Problems},
+		{Problems: n.live.departure.Problems},
+		{Run: resolver.Run, Prepare: resolver.Prepare, Finish: resolver.Finish, Problems: resolver.Problems, Describe: resolver.Describe},
+		{Run: readiness.Run, Problems: readiness.Problems, Costly: true},
+	}
+	cluster := []rounds.Component{
+		{Run: n.runProbations, Finish: n.rollouts.Finish},
+		{Prepare: n.metricsPort.Prepare, Problems: n.metricsPort.Problems}, // it runs before there is a revision
+		{Run: n.revocations.Run},                                           // status asks it also before the first round
+		{Run: relay.Run, Prepare: relay.Prepare},
+		{Problems: n.newDifferences().Problems},
+	}
+
+	return slices.Concat(
+		host,
+		n.live.mesh.Components(twins, mesh.ClientSessions{Devices: t.wireguard}),
+		network,
+		n.survey.Components(),
+		services,
+		n.live.projects.Components(),
+		n.proxies.Components(),
+		[]rounds.Component{{Run: n.alerts.Run, Problems: n.alerts.Problems}},
+		n.engines.Components(containers.NewDockerNetwork(n.engines, t.nft, n.kick), absences, n.kick),
+		cluster,
+	)
 }
 
 // task runs until the context ends.

@@ -26,7 +26,7 @@ type hostCheck struct {
 	underlay atomic.Pointer[[]netip.Addr] // of the last round
 }
 
-// Prepare implements component.prepare.
+// Prepare implements rounds.Component.Prepare.
 func (h *hostCheck) Prepare(in planner.Inputs, _ planner.Result) {
 	addresses := in.Underlay.Addresses
 	h.underlay.Store(&addresses)
@@ -52,7 +52,7 @@ func (h *hostCheck) facts() hostfit.Facts {
 	return facts
 }
 
-// Problems implements component.problems.
+// Problems implements rounds.Component.Problems.
 func (h *hostCheck) Problems(snap report.Snapshot) []view.Problem {
 	return h.check(snap.Inputs.Revision.Config)
 }

@@ -8,8 +8,10 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/internal/monitor"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/problems"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/rollout/runner"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/containers"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/members/revocation"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/policies"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/web"
 	"github.com/poplin-net/poplin/reconciler"
 	"github.com/poplin-net/poplin/reconciler/compile"
@@ -33,13 +35,13 @@ type node struct {
 	live        liveCluster
 	firewall    *monitor.Firewall
 	dockerRules *containers.LostRules
-	denials     *monitor.Denials
-	survey      *monitor.Survey
+	denials     *policies.Denials
+	survey      *policies.Survey
 	resolver    *resolver
 	proxies     *web.Proxies
 	alerts      *alerts.Alerts
 	revocations *revocation.Enforcer
-	components  []component
+	components  []rounds.Component
 	problems    problems.List
 
 	// The fields below belong to rounds. Others use them in loop.BetweenRounds.
@@ -90,8 +92,8 @@ func (n *node) run(ctx context.Context) error {
 
 	tasks := []task{n.runRounds}
 	for _, c := range n.components {
-		if c.run != nil {
-			tasks = append(tasks, c.run)
+		if c.Run != nil {
+			tasks = append(tasks, c.Run)
 		}
 	}
 	return runAll(ctx, tasks...)

@@ -102,13 +102,15 @@ func (n *node) answerPeer(ctx context.Context, question json.RawMessage) (answer
 
 // findAnswer offers a question to each handler.
 func (n *node) findAnswer(ctx context.Context, question json.RawMessage) json.RawMessage {
-	if answer := n.proxies.Answer(question); answer != nil {
-		return answer
+	for _, c := range n.components {
+		if c.Answer == nil {
+			continue
+		}
+		if answer := c.Answer(ctx, question); answer != nil {
+			return answer
+		}
 	}
-	if answer := n.live.projects.Answer(question); answer != nil {
-		return answer
-	}
-	return n.survey.Answer(ctx, question)
+	return nil
 }
 
 // Routes implements api.RouteReporter.

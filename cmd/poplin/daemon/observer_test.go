@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"log/slog"
 	"net/netip"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -15,6 +16,7 @@ import (
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/problems"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/policies"
 	"github.com/poplin-net/poplin/cmd/poplin/report"
 	"github.com/poplin-net/poplin/reconciler"
 	"github.com/poplin-net/poplin/reconciler/hosttest"
@@ -98,11 +100,12 @@ func TestBriefStatusWaitsForTheFirstReading(t *testing.T) {
 	}
 }
 
-// This node has no components, so each handler panics.
+// The subjects of this node have no state, so each handler panics.
 func TestPanicInAnAnswerDoesNotStopTheDaemon(t *testing.T) {
 	for _, topic := range []string{"project-turns", "project-drains", "project-status", "requests", "denials"} {
 		var log strings.Builder
 		n := &node{process: &process{o: Options{Log: slog.New(slog.NewTextHandler(&log, nil))}}}
+		n.components = slices.Concat(n.proxies.Components(), n.live.projects.Components(), new(policies.Survey).Components())
 
 		answer := n.answerPeer(t.Context(), fmt.Appendf(nil, `{"topic": %q}`, topic))
 		if answer != nil || !strings.Contains(log.String(), "internal error") {

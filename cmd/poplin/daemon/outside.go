@@ -27,18 +27,18 @@ type externalAccess struct {
 	neighbourChanges int // number of rounds that added or changed proxy neighbour entries
 }
 
-// Run implements component.run.
+// Run implements rounds.Component.Run.
 func (e *externalAccess) Run(ctx context.Context) error {
 	watchLinks := func(ctx context.Context) error { return linux.WatchLinkMoves(ctx, e.announcer.Repeat) }
 	return runAll(ctx, e.announcer.Run, e.announcer.AnswerProbes, watchLinks, e.listeners.Run)
 }
 
-// Problems implements component.problems.
+// Problems implements rounds.Component.Problems.
 func (e *externalAccess) Problems(report.Snapshot) []view.Problem {
 	return closedSocketProblems(e.listeners.Problems())
 }
 
-// Finish implements component.finish. It announces and listens as the result of a round says.
+// Finish implements rounds.Component.Finish. It announces and listens as the result of a round says.
 func (e *externalAccess) Finish(snap report.Snapshot) {
 	r, in, result := snap.LastRound, snap.Inputs, snap.Result
 	for _, op := range r.Done {

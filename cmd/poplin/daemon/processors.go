@@ -17,7 +17,7 @@ var addProcessors = sync.OnceFunc(func() {
 	}
 })
 
-// prepareForTunnels implements component.prepare. A daemon that forwards packets needs the additional threads, or its
+// prepareForTunnels implements rounds.Component.Prepare. A daemon that forwards packets needs the additional threads, or its
 // rounds would wait for the packets. Other daemons are better off without, because each collection of garbage uses them all.
 func prepareForTunnels(_ planner.Inputs, result planner.Result) {
 	embedsWireGuard := !result.Host.KernelWireGuard && result.State.Group("tunnel "+compile.WireGuardDevice) != nil

@@ -38,15 +38,15 @@ type publisher struct {
 	freshPods *bool
 }
 
-// Problems implements component.problems.
+// Problems implements rounds.Component.Problems.
 func (p *publisher) Problems(snap report.Snapshot) []view.Problem {
 	return encryptionProblems(p.o, snap.Inputs.Revision.Config.Cluster)
 }
 
-// Prepare implements component.prepare. Peers learn of a pod's end before it loses its network.
+// Prepare implements rounds.Component.Prepare. Peers learn of a pod's end before it loses its network.
 func (p *publisher) Prepare(in planner.Inputs, result planner.Result) { p.publish(in, result) }
 
-// Finish implements component.finish. Peers learn of a revision, a backend and a key after they are applied.
+// Finish implements rounds.Component.Finish. Peers learn of a revision, a backend and a key after they are applied.
 func (p *publisher) Finish(snap report.Snapshot) { p.publish(snap.Inputs, snap.Result) }
 
 func (p *publisher) publish(in planner.Inputs, result planner.Result) {

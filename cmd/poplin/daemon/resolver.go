@@ -50,7 +50,7 @@ func newResolver(o Options, store listen.Store) *resolver {
 	return r
 }
 
-// Run implements component.run. It serves until ctx ends.
+// Run implements rounds.Component.Run. It serves until ctx ends.
 func (r *resolver) Run(ctx context.Context) error {
 	var group errgroup.Group
 	group.Go(func() error { return r.resolved.Run(ctx) })
@@ -58,12 +58,12 @@ func (r *resolver) Run(ctx context.Context) error {
 	return group.Wait()
 }
 
-// Prepare implements component.prepare.
+// Prepare implements rounds.Component.Prepare.
 func (r *resolver) Prepare(in planner.Inputs, result planner.Result) {
 	r.configure(in.Revision.Config.Cluster, result)
 }
 
-// Finish implements component.finish.
+// Finish implements rounds.Component.Finish.
 func (r *resolver) Finish(snap report.Snapshot) { r.update(snap.Inputs, snap.Result) }
 
 // upstreams returns the nameservers to which the server forwards.
@@ -75,13 +75,13 @@ func (r *resolver) upstreams() []netip.AddrPort {
 	return out
 }
 
-// Describe implements component.describe.
+// Describe implements rounds.Component.Describe.
 func (r *resolver) Describe(s *api.Status, snap report.Snapshot) {
 	status, _ := r.status(snap.Inputs.Revision.Config.Cluster)
 	s.DNS = &status
 }
 
-// Problems implements component.problems.
+// Problems implements rounds.Component.Problems.
 func (r *resolver) Problems(snap report.Snapshot) []view.Problem {
 	status, out := r.status(snap.Inputs.Revision.Config.Cluster)
 	for _, a := range status.Ignored {

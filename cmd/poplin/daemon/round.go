@@ -58,8 +58,8 @@ func (n *node) desiredFor(read reading) reconciler.Desired {
 	result.Problems = append(result.Problems, keyProblems...)
 
 	for _, c := range n.components {
-		if c.prepare != nil {
-			c.prepare(in.Inputs, result)
+		if c.Prepare != nil {
+			c.Prepare(in.Inputs, result)
 		}
 	}
 	if n.live.readiness != nil {
@@ -157,8 +157,8 @@ func (n *node) finishRound(r reconciler.Round) {
 	n.logRound(r, last.Err)
 
 	for _, c := range n.components {
-		if c.finish != nil && snap.Inputs.Revision != nil {
-			c.finish(snap)
+		if c.Finish != nil && snap.Inputs.Revision != nil {
+			c.Finish(snap)
 		}
 	}
 

@@ -135,8 +135,8 @@ func (n *node) addComponents(s *api.Status, snap report.Snapshot, depth statusDe
 	}
 
 	for _, c := range n.components {
-		if c.describe != nil && depth != statusProblems {
-			c.describe(s, snap)
+		if c.Describe != nil && depth != statusProblems {
+			c.Describe(s, snap)
 		}
 	}
 }

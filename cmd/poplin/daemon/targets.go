@@ -92,12 +92,12 @@ func (t targets) close() error {
 	return err
 }
 
-// Run implements component.run. It watches the objects for changes by other programs.
+// Run implements rounds.Component.Run. It watches the objects for changes by other programs.
 func (t targets) Run(ctx context.Context) error {
 	return runAll(ctx, t.linux.Run, t.nft.Run, t.forward.Run)
 }
 
-// Problems implements component.problems. It reports pods whose network cannot be read.
+// Problems implements rounds.Component.Problems. It reports pods whose network cannot be read.
 func (t targets) Problems(report.Snapshot) []view.Problem {
 	var out []view.Problem
 	unreadable := t.linux.Unreadable()
@@ -112,7 +112,7 @@ func (t targets) Problems(report.Snapshot) []view.Problem {
 	return out
 }
 
-// Describe implements component.describe. It adds the tunnel's counters.
+// Describe implements rounds.Component.Describe. It adds the tunnel's counters.
 func (t targets) Describe(s *api.Status, _ report.Snapshot) {
 	for _, c := range t.tunnel.Counters() {
 		for _, p := range c.Peers {

@@ -75,7 +75,7 @@ var jsonTypes = map[string]string{
 	"services":        "cmd/poplin/api.Services",
 	"state-group":     "reconciler/object.encodedGroup",
 	"gossip-question": "overlay/record.Question", "gossip-answer": "overlay/record.Answer",
-	"survey-question": "cmd/poplin/internal/monitor.surveyQuestion", "survey-answer": "cmd/poplin/internal/monitor.surveyAnswer",
+	"survey-question": "cmd/poplin/internal/subjects/policies.surveyQuestion", "survey-answer": "cmd/poplin/internal/subjects/policies.surveyAnswer",
 	"gossip-delta": "overlay/record.Delta", "gossip-request": "overlay/record.Request", "gossip-records": "overlay/record.Records",
 	"gossip-proposal": "overlay/record.Proposal", "gossip-ack": "overlay/record.Ack", "gossip-summary": "overlay/record.Summary",
 	"gossip-metadata": "overlay/record.Metadata",

@@ -8,11 +8,6 @@
 //	dns.go                      listeners and upstreams of the DNS server
 //	disk.go                     a state directory that cannot be written
 //	forged.go                   packets with a false source
-//	denials.go, denial_log.go   what NetworkPolicy denies
-//	lasting_denials.go          pods that it keeps denying
-//	open_connections.go         connections that it has not checked since they were made
-//	verdicts.go                 whether a revision would deny them
-//	survey.go                   the denials and open connections of all nodes
 package monitor
 
 import (

@@ -5,8 +5,10 @@ import (
 	"net/netip"
 	"slices"
 
+	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds"
 	"github.com/poplin-net/poplin/cmd/poplin/planner"
 	"github.com/poplin-net/poplin/reconciler/linux"
+	"github.com/poplin-net/poplin/reconciler/view"
 	"github.com/poplin-net/poplin/schema"
 )
 
@@ -77,4 +79,20 @@ func (e *Engines) Enter(netns string, fn func() error) error {
 // attachedOnly returns the containers that Poplin connects, and not Docker.
 func attachedOnly(all []Container) []Container {
 	return slices.DeleteFunc(slices.Clone(all), func(c Container) bool { return c.Engine == schema.Docker })
+}
+
+// Components returns the parts that follow the engines beside the rounds.
+func (e *Engines) Components(docker *DockerNetwork, absences *Absences, kick func()) []rounds.Component {
+	plugins := NewPluginWatcher(e, kick)
+	listeners := &Listeners{Containers: e.Last, Enter: e.Enter}
+	networks := &OtherNetworks{Engines: e}
+
+	return []rounds.Component{
+		{Run: e.Run, Problems: func(rounds.Snapshot) []view.Problem { return e.Problems() }},
+		{Prepare: docker.Prepare, Finish: docker.Finish, Problems: docker.Problems, Costly: true},
+		{Prepare: absences.Prepare},
+		{Run: plugins.Run, Prepare: plugins.Prepare, Problems: plugins.Problems, Costly: true},
+		{Problems: listeners.Problems, Costly: true},
+		{Problems: networks.Problems, Costly: true, Describe: networks.Describe},
+	}
 }

@@ -26,6 +26,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds"
 	"github.com/poplin-net/poplin/cmd/poplin/planner"
 	"github.com/poplin-net/poplin/overlay/probe"
 	"github.com/poplin-net/poplin/reconciler/wake"
@@ -377,4 +378,13 @@ func (m *Mesh) step(first, second map[string]wireguard.Session, now time.Time) a
 	m.stepped = now
 	todo.flows = slices.DeleteFunc(todo.flows, m.disturbs)
 	return todo
+}
+
+// Components returns the parts that work beside the rounds.
+func (m *Mesh) Components(twins *Twins, clients ClientSessions) []rounds.Component {
+	return []rounds.Component{
+		{Run: m.Run, Prepare: m.Prepare, Problems: m.Problems, Describe: m.Describe},
+		{Run: twins.Run, Problems: twins.Problems},
+		{Describe: clients.Describe},
+	}
 }

@@ -12,7 +12,6 @@ package projects
 
 import (
 	"context"
-	"encoding/json"
 	"log/slog"
 	"sync"
 	"time"
@@ -20,6 +19,7 @@ import (
 	"github.com/poplin-net/poplin/cmd/internal/companion"
 	"github.com/poplin-net/poplin/cmd/internal/deploy"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds/questions"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/containers"
 	"github.com/poplin-net/poplin/cmd/poplin/planner"
 	"github.com/poplin-net/poplin/cmd/poplin/revision"
@@ -48,9 +48,8 @@ type Options struct {
 	// Confirmed returns the newest accepted revision that is not on probation.
 	Confirmed func() *revision.Revision
 	Members   func() membership.Snapshot
-	// Ask is that of membership.Agent.
-	Ask      func(ctx context.Context, peers []string, question json.RawMessage) map[string]json.RawMessage
-	Announce func(record.Deployer)
+	Ask       questions.Transport
+	Announce  func(record.Deployer)
 
 	// Containers returns those of the current round, and Enter runs a function in the network namespace of one.
 	Containers func() []containers.Container
@@ -72,7 +71,8 @@ type Projects struct {
 	o Options
 	// These channels signal a report with something to do.
 	turnWork, drainWork, excuseWork, moveWork chan struct{}
-	survey                                    survey
+	// survey has the answers of the other nodes. They are asked only while somebody looks at the projects.
+	survey questions.Recent[statusAnswer]
 
 	mu         sync.Mutex
 	deployer   deployer
@@ -197,3 +197,8 @@ func repeat(ctx context.Context, work chan struct{}, step func(context.Context) 
 
 // Cleanup removes the socket that a daemon has left behind.
 func Cleanup(runDir string) error { return companion.Remove(runDir, deploy.Program) }
+
+// Components returns the parts that work beside the rounds.
+func (p *Projects) Components() []rounds.Component {
+	return []rounds.Component{{Run: p.Run, Prepare: p.Prepare, Finish: p.Finish, Problems: p.Problems, Describe: p.Describe, Answer: p.Answer}}
+}

@@ -54,7 +54,7 @@ func newPair() (a, b *testNode, config *schema.Config) {
 			},
 			Announce: func(d record.Deployer) { n.member.Deployer = record.Info{Deployer: d}.Normalize().Deployer },
 			Ask: func(_ context.Context, _ []string, q json.RawMessage) map[string]json.RawMessage {
-				return map[string]json.RawMessage{peer.member.Name: peer.Answer(q)}
+				return map[string]json.RawMessage{peer.member.Name: peer.Answer(context.Background(), q)}
 			},
 			Containers: func() []containers.Container { return n.applied.containers },
 			Enter:      func(string, func() error) error { return nil },

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds/questions"
 	"github.com/poplin-net/poplin/overlay/membership"
 	"github.com/poplin-net/poplin/overlay/record"
 )
@@ -25,7 +26,7 @@ const (
 )
 
 // Answer answers the question of a peer about projects. It returns nil for other questions.
-func (p *Projects) Answer(body json.RawMessage) (answer json.RawMessage) {
+func (p *Projects) Answer(_ context.Context, body json.RawMessage) (answer json.RawMessage) {
 	var q question
 	if json.Unmarshal(body, &q) != nil {
 		return nil
@@ -54,20 +55,7 @@ func ask[T turnAnswer | drainAnswer | statusAnswer](
 		}
 	}
 
-	answers := map[string]*T{}
-	if len(asked) == 0 {
-		return answers
-	}
-
-	ctx, cancel := context.WithTimeout(ctx, timeout)
-	defer cancel()
-
-	body, _ := json.Marshal(question{Topic: t, From: p.o.Node}) // it has only strings
-	for node, encoded := range p.o.Ask(ctx, asked, body) {
-		if answer := new(T); json.Unmarshal(encoded, answer) == nil {
-			answers[node] = answer
-		}
-	}
+	answers, _ := questions.Ask[T](ctx, p.o.Ask, asked, question{Topic: t, From: p.o.Node}, timeout)
 	return answers
 }
 

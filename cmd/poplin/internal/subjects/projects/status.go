@@ -6,12 +6,12 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/poplin-net/poplin/cmd/internal/deploy"
 	"github.com/poplin-net/poplin/cmd/poplin/api"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds/questions"
 	"github.com/poplin-net/poplin/overlay/membership"
 	"github.com/poplin-net/poplin/schema"
 )
@@ -139,13 +139,6 @@ func (p *Projects) Describe(s *api.Status, _ rounds.Snapshot) {
 	}
 }
 
-// survey has the last answers of the other nodes. They are asked only while somebody looks at the projects.
-type survey struct {
-	mu      sync.Mutex // held during a question, so that concurrent callers share it
-	answers statusAnswers
-	ended   time.Time
-}
-
 // askHosts returns the answers of this node, of the selected ones, and of those that may still run a removed project.
 func (p *Projects) askHosts(ctx context.Context, c *schema.Config, members membership.Snapshot) statusAnswers {
 	var hosts []string
@@ -158,16 +151,11 @@ func (p *Projects) askHosts(ctx context.Context, c *schema.Config, members membe
 		}
 	}
 
-	s := &p.survey
-	s.mu.Lock()
-	defer s.mu.Unlock()
+	answers := statusAnswers{}
+	maps.Copy(answers, p.survey.Get(ctx, questions.Ages{Fresh: freshFor}, func(ctx context.Context) map[string]*statusAnswer {
+		return ask[statusAnswer](ctx, p, hosts, topicStatus, surveyTimeout)
+	}))
 
-	if time.Since(s.ended) >= freshFor {
-		s.answers = ask[statusAnswer](context.WithoutCancel(ctx), p, hosts, topicStatus, surveyTimeout)
-		s.ended = time.Now()
-	}
-
-	answers := maps.Clone(s.answers)
 	answers[p.o.Node] = p.answerStatus()
 	return answers
 }

@@ -206,7 +206,7 @@ func TestRequestsOfAllProxies(t *testing.T) {
 		p.o.Ask = func(ctx context.Context, _ []string, question json.RawMessage) map[string]json.RawMessage {
 			questions.Add(1)
 			<-ctx.Done()
-			return map[string]json.RawMessage{"b": peer.Answer(question), "c": json.RawMessage(`{"routes": 1}`)}
+			return map[string]json.RawMessage{"b": peer.Answer(ctx, question), "c": json.RawMessage(`{"routes": 1}`)}
 		}
 
 		class := p.Routes(t.Context(), snap).Classes[0]

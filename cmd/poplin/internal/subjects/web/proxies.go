@@ -12,11 +12,11 @@
 //	diagnosis.go            the words for that cause, such as the policy that denies the proxy
 //	survey.go               how requests end at all proxies
 //	metrics.go              what Prometheus sees
+//	rules/, view/           see package subjects
 package web
 
 import (
 	"context"
-	"encoding/json"
 	"log/slog"
 	"maps"
 	"slices"
@@ -27,6 +27,8 @@ import (
 
 	"github.com/poplin-net/poplin/cmd/internal/companion"
 	"github.com/poplin-net/poplin/cmd/internal/ingress"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds/questions"
 	"github.com/poplin-net/poplin/cmd/poplin/planner"
 	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler/object"
@@ -45,9 +47,8 @@ type Options struct {
 	HasHostFault func(node string) bool
 	// Kick requests a round.
 	Kick func()
-	// Ask is that of membership.Agent.
-	Ask func(ctx context.Context, peers []string, question json.RawMessage) map[string]json.RawMessage
-	Log *slog.Logger
+	Ask  questions.Transport
+	Log  *slog.Logger
 }
 
 // Proxies keeps the proxies of this node running and informed. It is safe for concurrent use.
@@ -57,7 +58,8 @@ type Proxies struct {
 	// prepared signals a new round. Tables are computed beside the rounds, so that many routes do not delay the kernel.
 	prepared chan struct{}
 	reading  sync.Mutex // held while a report is read
-	survey   survey
+	// survey has the answers of the other nodes with proxies. They are asked only while a person looks at the routes.
+	survey questions.Recent[surveyAnswer]
 
 	mu    sync.Mutex
 	round round
@@ -210,4 +212,17 @@ func (p *Proxies) running() map[string]proxy {
 	out := p.snapshot()
 	maps.DeleteFunc(out, func(_ string, local proxy) bool { return !local.isRunning() })
 	return out
+}
+
+// Components returns the parts that work beside the rounds.
+func (p *Proxies) Components() []rounds.Component {
+	return []rounds.Component{
+		{Run: p.Run, Problems: p.Problems, Answer: p.Answer},
+		{Problems: RouteProblems},
+		{Problems: BypassProblems},
+		{Problems: p.OpenLoginProblems},
+		{Problems: ClassProblems, Costly: true},
+		{Problems: HiddenClientProblems, Costly: true},
+		{Problems: p.RequestProblems},
+	}
 }

@@ -6,11 +6,11 @@ import (
 	"encoding/json"
 	"maps"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds/questions"
 	"github.com/poplin-net/poplin/reconciler/view"
 	"github.com/poplin-net/poplin/schema"
 )
@@ -18,14 +18,9 @@ import (
 const (
 	// surveyTimeout is how long peers may take. Those of older releases never answer.
 	surveyTimeout = 2500 * time.Millisecond
-	// The answers of peers are reused for freshFor. Until usableFor, a caller waits only briefWait for newer ones, so that
-	// a silent peer does not stall a page that polls.
+	// freshFor and usableFor are the questions.Ages of their answers.
 	freshFor  = 2 * time.Second
 	usableFor = 10 * time.Second
-	briefWait = 200 * time.Millisecond
-
-	// maxAnswer limits an encoded answer, in bytes. Gossip drops streams of more than 1 MiB.
-	maxAnswer = 1_000_000
 
 	topicRequests = "requests"
 )
@@ -55,7 +50,7 @@ type routeRequests struct {
 }
 
 // Answer answers a peer that asks for the requests of this node's proxies. It returns nil for other questions.
-func (p *Proxies) Answer(question json.RawMessage) json.RawMessage {
+func (p *Proxies) Answer(_ context.Context, question json.RawMessage) json.RawMessage {
 	var q surveyQuestion
 	if json.Unmarshal(question, &q) != nil || q.Topic != topicRequests {
 		return nil
@@ -66,14 +61,10 @@ func (p *Proxies) Answer(question json.RawMessage) json.RawMessage {
 		return cmp.Or(cmp.Compare(b.Outage, a.Outage), cmp.Compare(b.Errors, a.Errors))
 	})
 
-	for {
-		encoded, _ := json.Marshal(a) // nil is no answer
-		if len(encoded) <= maxAnswer || len(a.Routes) == 0 {
-			return encoded
-		}
-		a.Routes = a.Routes[:len(a.Routes)*3/4]
-		a.Partial = true
-	}
+	encoded, _ := questions.Fit(len(a.Routes), func(limit int) surveyAnswer { // nil is no answer
+		return surveyAnswer{Classes: a.Classes, Routes: a.Routes[:limit], Partial: limit < len(a.Routes)}
+	})
+	return encoded
 }
 
 func (p *Proxies) ownAnswer() (a surveyAnswer) {
@@ -112,62 +103,12 @@ func (p *Proxies) ownAnswer() (a surveyAnswer) {
 	return a
 }
 
-// survey has the last answers of the other nodes with proxies. They are asked only while a person looks at the routes.
-type survey struct {
-	mu      sync.Mutex
-	answers map[string]json.RawMessage
-	ended   time.Time
-	// running is closed when the current question ends. It is nil if there is none.
-	running chan struct{}
-}
-
-// askPeers returns recent answers by node. Concurrent calls share one question.
-func (p *Proxies) askPeers(ctx context.Context, nodes []string) map[string]json.RawMessage {
-	s := &p.survey
-
-	s.mu.Lock()
-	age := time.Since(s.ended)
-	if age >= freshFor && s.running == nil {
-		s.running = make(chan struct{})
-		go p.runSurvey(context.WithoutCancel(ctx), nodes)
-	}
-	running := s.running
-	s.mu.Unlock()
-
-	if running != nil {
-		var impatient <-chan time.Time
-		if age < usableFor {
-			impatient = time.After(briefWait)
-		}
-
-		select {
-		case <-running:
-		case <-impatient:
-		case <-ctx.Done():
-			return nil
-		}
-	}
-
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.answers
-}
-
-func (p *Proxies) runSurvey(ctx context.Context, nodes []string) {
-	ctx, cancel := context.WithTimeout(ctx, surveyTimeout)
-	defer cancel()
-
-	question, _ := json.Marshal(surveyQuestion{Topic: topicRequests}) // never fails for this type
-	answers := p.o.Ask(ctx, nodes, question)
-
-	s := &p.survey
-	s.mu.Lock()
-	defer s.mu.Unlock()
-
-	s.answers = answers
-	s.ended = time.Now()
-	close(s.running)
-	s.running = nil
+// askPeers returns recent answers by node.
+func (p *Proxies) askPeers(ctx context.Context, nodes []string) map[string]*surveyAnswer {
+	return p.survey.Get(ctx, questions.Ages{Fresh: freshFor, Usable: usableFor}, func(ctx context.Context) map[string]*surveyAnswer {
+		answers, _ := questions.Ask[surveyAnswer](ctx, p.o.Ask, nodes, surveyQuestion{Topic: topicRequests}, surveyTimeout)
+		return answers
+	})
 }
 
 // requestSums has the requests of all proxies that have answered.
@@ -197,10 +138,9 @@ func (p *Proxies) sumRequests(ctx context.Context, snap rounds.Snapshot) request
 	}
 
 	if len(peers) > 0 {
-		for node, encoded := range p.askPeers(ctx, slices.Sorted(maps.Keys(peers))) {
-			var a surveyAnswer
-			if peers[node] && len(encoded) <= maxAnswer && json.Unmarshal(encoded, &a) == nil {
-				sums.answers[node] = a
+		for node, a := range p.askPeers(ctx, slices.Sorted(maps.Keys(peers))) {
+			if peers[node] {
+				sums.answers[node] = *a
 			}
 		}
 	}

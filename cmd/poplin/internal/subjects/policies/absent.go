@@ -1,14 +1,14 @@
-package monitor
+package policies
 
 import (
 	"context"
-	"encoding/json"
 	"maps"
 	"slices"
 	"sync"
 	"time"
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds/questions"
 	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler/view"
 	"github.com/poplin-net/poplin/schema"
@@ -58,9 +58,6 @@ func (s *Survey) AddAbsent(ctx context.Context, e *api.ServiceExplanation) {
 
 // askForAbsent returns an answer for each peer with a running daemon.
 func (s *Survey) askForAbsent(ctx context.Context, service schema.Name) map[string]surveyAnswer {
-	ctx, cancel := context.WithTimeout(ctx, surveyTimeout)
-	defer cancel()
-
 	var peers []string
 	for _, p := range s.Members().Peers {
 		if p.State == record.Alive && p.Answers && !p.Stopping {
@@ -68,16 +65,14 @@ func (s *Survey) askForAbsent(ctx context.Context, service schema.Name) map[stri
 		}
 	}
 
-	question, _ := json.Marshal(surveyQuestion{Topic: topicAbsent, Service: service}) // never fails for this type
-	encoded := s.Ask(ctx, peers, question)
+	received, _ := questions.Ask[surveyAnswer](ctx, s.Ask, peers, surveyQuestion{Topic: topicAbsent, Service: service}, surveyTimeout)
 
 	out := map[string]surveyAnswer{}
 	for _, name := range peers {
-		a, ok := decodeAnswer(encoded[name], 0)
-		if !ok {
-			a = surveyAnswer{Incomplete: []string{"no answer"}}
+		out[name] = surveyAnswer{Incomplete: []string{"no answer"}}
+		if a := received[name]; a != nil && a.isWithin(0) {
+			out[name] = *a
 		}
-		out[name] = a
 	}
 	return out
 }

@@ -1,4 +1,4 @@
-package monitor
+package policies
 
 import (
 	"cmp"
@@ -14,6 +14,7 @@ import (
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds/questions"
 	"github.com/poplin-net/poplin/overlay/membership"
 	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/schema"
@@ -26,8 +27,6 @@ const (
 	surveyEntries = 20_000
 	minEntries    = 20
 	maxEntries    = 2000
-	// maxAnswer limits an encoded answer, in bytes. Gossip drops streams of more than 1 MiB.
-	maxAnswer = 1_000_000
 	// maxReasons limits surveyAnswer.Incomplete. A node has fewer than half as many.
 	maxReasons = 16
 )
@@ -41,8 +40,7 @@ type Survey struct {
 	Members   func() membership.Snapshot
 	// Absent is containers.Absences.Of.
 	Absent func(context.Context, *schema.Service) ([]api.AbsentContainer, error)
-	// Ask is that of membership.Agent.
-	Ask func(ctx context.Context, peers []string, question json.RawMessage) map[string]json.RawMessage
+	Ask    questions.Transport
 
 	open    openConnections
 	running singleflight.Group
@@ -84,7 +82,7 @@ func (s *Survey) Answer(ctx context.Context, question json.RawMessage) (answer j
 	if q.Topic == topicAbsent {
 		answer, err = json.Marshal(s.absentHere(ctx, q.Service))
 	} else {
-		answer, err = s.answer(ctx, q.Topic).encode(min(max(q.Limit, minEntries), maxEntries))
+		answer, err = questions.Fit(min(max(q.Limit, minEntries), maxEntries), s.answer(ctx, q.Topic).cut)
 	}
 	if err != nil {
 		s.Denials.log.Error("cannot answer the question of a peer", "error", err)
@@ -114,24 +112,10 @@ func (s *Survey) answer(ctx context.Context, topic string) (a surveyAnswer) {
 	return a
 }
 
-// encode returns at most limit entries of each list, and fewer if their names are long.
-func (a surveyAnswer) encode(limit int) ([]byte, error) {
-	for ; ; limit = limit * 3 / 4 {
-		encoded, err := json.Marshal(a.cut(limit))
-		if len(encoded) <= maxAnswer || limit == 0 {
-			return encoded, err
-		}
-	}
-}
-
-// decodeAnswer decodes the answer of a peer. ok is false if it is malformed or exceeds a limit.
-func decodeAnswer(encoded []byte, limit int) (a surveyAnswer, ok bool) {
-	if len(encoded) > maxAnswer || json.Unmarshal(encoded, &a) != nil {
-		return surveyAnswer{}, false
-	}
-
+// isWithin reports whether the answer of a peer keeps to the limits.
+func (a surveyAnswer) isWithin(limit int) bool {
 	isInvalid := func(c api.OpenConnection) bool { return len(c.Directions) > 2 }
-	return a, max(len(a.Denials), len(a.Open)) <= limit && len(a.Incomplete) <= maxReasons && !slices.ContainsFunc(a.Open, isInvalid)
+	return max(len(a.Denials), len(a.Open)) <= limit && len(a.Incomplete) <= maxReasons && !slices.ContainsFunc(a.Open, isInvalid)
 }
 
 // cut limits the lists. It keeps the denials of pods before those of other clients, such as a port scanner.
@@ -189,25 +173,21 @@ func (s *Survey) collect(ctx context.Context, topic string) api.ClusterDenials {
 	q := surveyQuestion{Topic: topic, Limit: min(max(surveyEntries/(len(peers)+1), minEntries), maxEntries)}
 
 	var asking sync.WaitGroup
-	var encoded map[string]json.RawMessage
+	var received map[string]*surveyAnswer
+	var invalid []string
 	asking.Go(func() {
-		ctx, cancel := context.WithTimeout(ctx, surveyTimeout)
-		defer cancel()
-
-		question, _ := json.Marshal(q) // never fails for this type
-		encoded = s.Ask(ctx, slices.Sorted(maps.Keys(peers)), question)
+		received, invalid = questions.Ask[surveyAnswer](ctx, s.Ask, slices.Sorted(maps.Keys(peers)), q, surveyTimeout)
 	})
 	answers := map[string]surveyAnswer{snap.Inputs.Node: s.answer(ctx, topic).cut(q.Limit)}
 	asking.Wait()
 
 	for name, digest := range peers {
-		if encoded[name] == nil {
+		a := received[name]
+		if a == nil && !slices.Contains(invalid, name) {
 			missing.add("no answer", name)
 			continue
 		}
-
-		a, ok := decodeAnswer(encoded[name], q.Limit)
-		if !ok {
+		if a == nil || !a.isWithin(q.Limit) {
 			missing.add("an invalid answer", name)
 			continue
 		}
@@ -215,7 +195,7 @@ func (s *Survey) collect(ctx context.Context, topic string) api.ClusterDenials {
 		if topic == topicDenials && digest != snap.Inputs.Revision.Digest {
 			missing.add("the answer is for the policies of another revision", name)
 		}
-		answers[name] = a
+		answers[name] = *a
 	}
 	return joinAnswers(answers, missing)
 }
