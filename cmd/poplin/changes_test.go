@@ -16,7 +16,7 @@ import (
 	"time"
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
-	"github.com/poplin-net/poplin/cmd/poplin/internal/cli"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/rollout/progress"
 	"github.com/poplin-net/poplin/cmd/poplin/lab"
 	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler"
@@ -190,7 +190,7 @@ func (c *changer) unsettled(ctx context.Context, digest string) string {
 		}
 		all = append(all, status)
 	}
-	return cmp.Or(cli.LabDisagreement(all), cli.DescribeUnservedPod(all))
+	return cmp.Or(progress.Disagreement(all), progress.DescribeUnservedPod(all))
 }
 
 // slot is the slot of an endpoint, which depends on the order of changes.

@@ -104,8 +104,8 @@ func checkFile(t *testing.T, p listedPackage, name string, limit int) {
 			if what := strayPrint(n); what != "" && !strings.HasSuffix(name, "_test.go") {
 				t.Errorf("%s: %s writes to standard output or error: use an io.Writer or the log", where(n), what)
 			}
-			if limit > 0 && p.name() == "cmd/poplin/internal/cli" && name != "output.go" && printsValues(n) {
-				t.Errorf("%s: use printf, which escapes control characters", where(n))
+			if limit > 0 && printsToTerminal(p.name()) && printsValues(n) {
+				t.Errorf("%s: use display.Printf, which escapes control characters", where(n))
 			}
 		case *ast.ImportSpec:
 			if n.Name != nil && n.Name.Name == "_" && n.Path.Value != `"embed"` {
@@ -114,6 +114,11 @@ func checkFile(t *testing.T, p listedPackage, name string, limit int) {
 		}
 		return true
 	})
+}
+
+// printsToTerminal reports whether a package is a command or a view.
+func printsToTerminal(pkg string) bool {
+	return roleOf(pkg).name == "commands" || roleOf(pkg).name == "views"
 }
 
 // strayPrint returns the name of a function that prints to standard output or

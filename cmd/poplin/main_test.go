@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/poplin-net/poplin/cmd/poplin/internal/cli"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/cmdutil"
 	"github.com/poplin-net/poplin/reconciler/hosttest"
 )
 
@@ -41,7 +42,7 @@ func TestMain(m *testing.M) {
 // /run/clock of a host, if there is one. The variable ROLLOUT_TICK shortens probations,
 // and POPLIN_TEST_USERSPACE names the hosts that ignore the kernel's WireGuard.
 func mainWithClock() {
-	o := cli.Options{Release: release}
+	o := cmdutil.Options{Release: release}
 	if text, err := os.ReadFile("/run/clock"); err == nil {
 		ahead, err := time.ParseDuration(string(text))
 		if err != nil {

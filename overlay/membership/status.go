@@ -199,10 +199,7 @@ const maxListedPods = 10
 
 // listPods joins the names of pods.
 func listPods(pods []string) string {
-	if n := len(pods) - maxListedPods; n > 0 {
-		pods = append(pods[:maxListedPods:maxListedPods], fmt.Sprintf("and %d more", n))
-	}
-	return strings.Join(pods, ", ")
+	return strings.Join(text.Shorten(pods, maxListedPods), ", ")
 }
 
 // addClaimProblems adds the problems of this node's claims.

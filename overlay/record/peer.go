@@ -1,10 +1,10 @@
 package record
 
 import (
-	"fmt"
 	"net/netip"
 	"slices"
-	"strings"
+
+	"github.com/poplin-net/poplin/schema/text"
 )
 
 // Liveness is whether a peer responds.
@@ -47,10 +47,4 @@ func (p Peer) SameNode(o Peer) bool {
 }
 
 // JoinNames returns the first five names as text, and the number of the others.
-func JoinNames(names []string) string {
-	const shown = 5
-	if len(names) <= shown {
-		return strings.Join(names, ", ")
-	}
-	return fmt.Sprintf("%s and %d more", strings.Join(names[:shown], ", "), len(names)-shown)
-}
+func JoinNames(names []string) string { return text.JoinFirst(names, 5, ", ") }

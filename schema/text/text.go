@@ -1,6 +1,6 @@
 // Package text decodes text files as editors and shells save them, also on
 // Windows: with a byte order mark, in UTF-16, or with CRLF. It also formats the
-// commands that people paste into a shell.
+// commands that people paste into a shell, and shortens lists for messages.
 package text
 
 import (

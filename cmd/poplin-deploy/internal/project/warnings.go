@@ -16,6 +16,7 @@ import (
 	"github.com/poplin-net/poplin/cmd/internal/compose"
 	"github.com/poplin-net/poplin/cmd/internal/deploy"
 	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/docker"
+	"github.com/poplin-net/poplin/schema/text"
 )
 
 var (
@@ -86,10 +87,7 @@ func (p *preparation) warnOfInactiveBases(ctx context.Context) error {
 
 func (p *Project) someFiles(names []string) string {
 	first := filepath.Join(p.dir().Path, names[0])
-	if len(names) > 1 {
-		return fmt.Sprintf("%s and %d more", first, len(names)-1)
-	}
-	return first
+	return text.JoinFirst(append([]string{first}, names[1:]...), 1, "")
 }
 
 // currentWarnings returns those of the last preparation, and those that the containers give rise to.

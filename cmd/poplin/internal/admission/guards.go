@@ -11,6 +11,7 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/internal/admission/history"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects"
 	"github.com/poplin-net/poplin/schema"
+	"github.com/poplin-net/poplin/schema/text"
 )
 
 // Check returns why a revision must be acknowledged before it is followed, or
@@ -120,14 +121,7 @@ func checkNumbers(before, after *schema.Config) string {
 			moved = append(moved, movedNumbers(was, now, after.Cluster)...)
 		}
 	}
-	if len(moved) == 0 {
-		return ""
-	}
-	more := ""
-	if n := len(moved) - maxMovedNumbers; n > 0 {
-		moved, more = moved[:maxMovedNumbers], fmt.Sprintf("; and %d more", n)
-	}
-	return strings.Join(moved, "; ") + more
+	return strings.Join(text.Shorten(moved, maxMovedNumbers), "; ")
 }
 
 // movedNumbers describes the numbers of a service that change although its

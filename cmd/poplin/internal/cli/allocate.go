@@ -6,6 +6,9 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/cmdutil"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/exit"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/display"
 	"github.com/poplin-net/poplin/schema"
 	"github.com/poplin-net/poplin/schema/parser"
 )
@@ -22,32 +25,32 @@ names the file, the line and the Service where it belongs.
 An automatic value can change when another Service is added. A value in the
 documents cannot.
 
-` + stdinUsage + `
+` + cmdutil.StdinUsage + `
 
 The exit code is 1 if anything was printed.`,
 		Example: "  poplin allocate .",
 		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			tree, err := readTree(cmd, args[0])
+			tree, err := cmdutil.ReadTree(cmd, args[0])
 			if err != nil {
 				return err
 			}
 			missing, diagnostics, err := parser.New().Allocate(tree.Files, subnets)
 			if n := diagnostics.Errors(); n > 0 {
-				diagnostics.WriteText(cmd.ErrOrStderr(), isColourTerminal(cmd.ErrOrStderr()))
-				return withCode(exitInvalid, errors.New(schema.Plural(n, "error")+" in the documents"))
+				diagnostics.WriteText(cmd.ErrOrStderr(), cmdutil.IsColourTerminal(cmd.ErrOrStderr()))
+				return exit.With(exit.Invalid, errors.New(schema.Plural(n, "error")+" in the documents"))
 			}
 			if err != nil {
-				return withCode(exitRuntime, err)
+				return exit.With(exit.Runtime, err)
 			}
 			for _, m := range missing {
-				printf(cmd.OutOrStdout(), "# %s: %s\n", m.Place, m.Object)
+				display.Printf(cmd.OutOrStdout(), "# %s: %s\n", m.Place, m.Object)
 				if _, err := io.WriteString(cmd.OutOrStdout(), m.YAML+"\n"); err != nil {
-					return withCode(exitRuntime, err)
+					return exit.With(exit.Runtime, err)
 				}
 			}
 			if len(missing) > 0 {
-				return exitSilently(exitDifferences)
+				return exit.Silently(exit.Differences)
 			}
 			return nil
 		},

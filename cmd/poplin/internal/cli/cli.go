@@ -1,4 +1,5 @@
-// Package cli implements the commands of poplin: their flags, their output and their exit codes.
+// Package cli implements the commands of poplin: their flags, their output and their exit codes. root.go lists them.
+// A command of one file is in this package, and a larger one has a folder. The tests here run whole commands.
 package cli
 
 import (
@@ -6,31 +7,18 @@ import (
 	"os"
 	"os/signal"
 	"syscall"
-	"time"
 
 	"github.com/poplin-net/poplin/cmd/internal/panics"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/cmdutil"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/exit"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/display"
 )
-
-// Options are the settings of the program that have no flag. The zero value is valid.
-type Options struct {
-	// Release is the version of a packaged build. Other builds are named by their commit or module version.
-	Release string
-
-	// Now is the daemon's clock; nil is time.Now. Lab tests set a wrong clock.
-	Now func() time.Time
-
-	// RolloutTick is the unit of the times of a probation; 0 is a second. Lab tests shorten it.
-	RolloutTick time.Duration
-
-	// UserspaceWireGuard makes the daemon ignore the kernel's WireGuard. Lab tests mix both kinds on one kernel.
-	UserspaceWireGuard bool
-}
 
 // Main runs the command in os.Args, or answers a container engine that calls
 // poplin as its network plugin. It returns the exit code.
-func Main(program Options) int {
-	if runPlugin(readBuild(program.Release).Version) {
-		return exitDone
+func Main(program cmdutil.Options) int {
+	if runPlugin(cmdutil.ReadBuild(program.Release).Version) {
+		return exit.Done
 	}
 
 	root := newRootCommand(program)
@@ -40,9 +28,9 @@ func Main(program Options) int {
 	err := panics.Catch(func() error { return root.ExecuteContext(ctx) })
 	stop()
 
-	code, text := exitStatus(err)
+	code, text := exit.Status(err)
 	if text != "" {
-		printError(os.Stderr, text)
+		display.PrintError(os.Stderr, text)
 	}
 	return code
 }

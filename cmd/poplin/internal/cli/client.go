@@ -9,12 +9,13 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/spf13/cobra"
 
-	"github.com/poplin-net/poplin/cmd/poplin/api"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/author/clients"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/cmdutil"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/exit"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/display"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/policies/access"
 	"github.com/poplin-net/poplin/schema"
 	"github.com/poplin-net/poplin/schema/parser"
@@ -132,7 +133,7 @@ func (f *clientFlags) add(c *cobra.Command, args []string) (err error) {
 			return err
 		}
 		if privateKey, f.request.PublicKey, err = clients.NewKey(); err != nil {
-			return withCode(exitRuntime, err)
+			return exit.With(exit.Runtime, err)
 		}
 	}
 
@@ -154,7 +155,7 @@ func (f *clientFlags) add(c *cobra.Command, args []string) (err error) {
 	}
 
 	if err := f.writeClient(c.OutOrStdout(), dir, document, output); err != nil {
-		return withCode(exitRuntime, err)
+		return exit.With(exit.Runtime, err)
 	}
 	f.writeNextSteps(c.ErrOrStderr(), config, filepath.Join(dir, document.Path))
 	return nil
@@ -162,11 +163,11 @@ func (f *clientFlags) add(c *cobra.Command, args []string) (err error) {
 
 // newDocument returns the file with the Pod, and the documents of a directory as they are with it.
 func (f *clientFlags) newDocument(c *cobra.Command, dir string) (schema.File, *schema.Config, error) {
-	tree, err := readSource(c, dir)
+	tree, err := cmdutil.ReadSource(c, dir)
 	if err != nil {
 		return schema.File{}, nil, err
 	}
-	config, err := parseFiles(tree.Files)
+	config, err := cmdutil.ParseFiles(tree.Files)
 	if err != nil {
 		return schema.File{}, nil, err
 	}
@@ -178,7 +179,7 @@ func (f *clientFlags) newDocument(c *cobra.Command, dir string) (schema.File, *s
 
 	config, diagnostics := parser.New().Parse(append(tree.Files, schema.File{Path: "(new client)", Content: document.Content}))
 	if config == nil {
-		diagnostics.WriteText(c.ErrOrStderr(), isColourTerminal(c.ErrOrStderr()))
+		diagnostics.WriteText(c.ErrOrStderr(), cmdutil.IsColourTerminal(c.ErrOrStderr()))
 		return schema.File{}, nil, errors.New("nothing was written, because the arguments give an invalid Pod")
 	}
 	if clients.Find(config, f.request.Name) == nil {
@@ -201,25 +202,25 @@ func (f *clientFlags) writeNextSteps(w io.Writer, config *schema.Config, path st
 	node := f.request.Node
 	pod := clients.Find(config, f.request.Name)
 
-	printf(w, "Created %s. Commit it, and open UDP port %d of %s.\n", path, config.Cluster.Overlay.WireGuardPort(), node)
-	printf(w, "Client %s: %s.\n", pod.Meta.Name, access.EgressLimits(config, pod))
+	display.Printf(w, "Created %s. Commit it, and open UDP port %d of %s.\n", path, config.Cluster.Overlay.WireGuardPort(), node)
+	display.Printf(w, "Client %s: %s.\n", pod.Meta.Name, access.EgressLimits(config, pod))
 
 	switch dns := config.Cluster.DNS; {
 	case !dns.Enabled:
 	case f.options.SplitDNS == "macos" || f.options.SplitDNS == "windows":
-		printf(w, "For the names of the cluster, run the command in the file's comment once on the laptop.\n")
+		display.Printf(w, "For the names of the cluster, run the command in the file's comment once on the laptop.\n")
 	case f.qr && strings.HasSuffix(dns.Domain, ".local"):
-		printf(w, "Note: a phone may look for %s only by mDNS; a spec.dns.domain such as cluster.internal avoids that\n", dns.Domain)
+		display.Printf(w, "Note: a phone may look for %s only by mDNS; a spec.dns.domain such as cluster.internal avoids that\n", dns.Domain)
 	}
 
 	n := config.Node(node)
 	if a := n.Advertise.Addr(); a.IsPrivate() && n.AdvertiseName == "" && f.options.Endpoint == (clients.Endpoint{}) {
-		printf(w, "Warning: the client reaches %s only in its private network; --endpoint sets a public address\n", a)
+		display.Printf(w, "Warning: the client reaches %s only in its private network; --endpoint sets a public address\n", a)
 	}
 
 	for _, s := range config.Services {
 		if s.Namespace == pod.Namespace && len(s.Selector) > 0 && pod.HasLabels(s.Selector) {
-			printf(w, "Warning: Service %s selects these labels, and would send connections to the client\n", s.Meta.Name)
+			display.Printf(w, "Warning: Service %s selects these labels, and would send connections to the client\n", s.Meta.Name)
 		}
 	}
 }
@@ -230,11 +231,11 @@ func (f *clientFlags) show(c *cobra.Command, args []string) error {
 		return err
 	}
 
-	tree, err := readSource(c, args[1])
+	tree, err := cmdutil.ReadSource(c, args[1])
 	if err != nil {
 		return err
 	}
-	config, err := parseFiles(tree.Files)
+	config, err := cmdutil.ParseFiles(tree.Files)
 	if err != nil {
 		return err
 	}
@@ -249,7 +250,7 @@ func (f *clientFlags) show(c *cobra.Command, args []string) error {
 		return err
 	}
 	_, err = io.WriteString(c.OutOrStdout(), output)
-	return withCode(exitRuntime, err)
+	return exit.With(exit.Runtime, err)
 }
 
 // writeClient creates the document, and prints or saves the output. If either fails, no document stays.
@@ -258,7 +259,7 @@ func (f *clientFlags) writeClient(out io.Writer, dir string, document schema.Fil
 	if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
 		return err
 	}
-	if err := createFile(path, document.Content, 0o644); err != nil {
+	if err := cmdutil.CreateFile(path, document.Content, 0o644); err != nil {
 		return err
 	}
 
@@ -267,7 +268,7 @@ func (f *clientFlags) writeClient(out io.Writer, dir string, document schema.Fil
 		err = fmt.Errorf("nothing was written, because nodes would not read %s; see .poplinignore", path)
 	}
 	if err == nil && f.file != "" {
-		err = createFile(f.file, []byte(output), 0o600)
+		err = cmdutil.CreateFile(f.file, []byte(output), 0o600)
 	} else if err == nil {
 		_, err = io.WriteString(out, output)
 	}
@@ -294,7 +295,7 @@ func (f *clientFlags) protectOutput(c *cobra.Command, dir string) error {
 	}
 
 	// Without /proc, the path of the file is unknown.
-	if info, err := os.Stdout.Stat(); !isLinux && err == nil && info.Mode().IsRegular() {
+	if info, err := os.Stdout.Stat(); !cmdutil.IsLinux && err == nil && info.Mode().IsRegular() {
 		return errors.New("on this system, write the private key with --file instead of a redirection")
 	}
 
@@ -322,15 +323,7 @@ func checkKeyPath(c *cobra.Command, path, dir string) error {
 	}
 
 	if isInClone {
-		printf(c.ErrOrStderr(), "Warning: %s gets the private key; move it out of the git repository\n", path)
+		display.Printf(c.ErrOrStderr(), "Warning: %s gets the private key; move it out of the git repository\n", path)
 	}
 	return nil
-}
-
-// sessionText describes the session of a client.
-func sessionText(s api.ClientSession, now time.Time) string {
-	if s.LastHandshake.IsZero() {
-		return "no handshake yet"
-	}
-	return fmt.Sprintf("last handshake %s ago, from %s", ago(now, s.LastHandshake), s.Endpoint)
 }

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/exit"
 	"github.com/poplin-net/poplin/reconciler/hosttest"
 )
 
@@ -36,7 +37,7 @@ func clientTree(t *testing.T, subnet string) string {
 func addClient(t *testing.T, dir string, args ...string) string {
 	t.Helper()
 	code, out, errs := command(t, append(append([]string{"client", "add", "--node", "vps"}, args...), dir)...)
-	if code != exitDone {
+	if code != exit.Done {
 		t.Fatalf("code %d: %s", code, errs)
 	}
 	return out
@@ -65,7 +66,7 @@ func TestClientFileIsNeverOverwritten(t *testing.T) {
 	}
 
 	for _, args := range [][]string{{"ada", path}, {"bob", path}, {"bob", filepath.Join(dir, "bob.conf")}, {"bob", ""}} {
-		if code, _, _ := command(t, "client", "add", "--node", "vps", args[0], "--file", args[1], dir); code == exitDone {
+		if code, _, _ := command(t, "client", "add", "--node", "vps", args[0], "--file", args[1], dir); code == exit.Done {
 			t.Errorf("%q succeeds", args)
 		}
 	}
@@ -190,7 +191,7 @@ func TestClientAddWritesNothingInvalid(t *testing.T) {
 
 		code, out, errs := command(t, append(strings.Fields("client add "+args), dir)...)
 		written, _ := filepath.Glob(dir + "/*/*")
-		if code == exitDone || out != "" || len(written) > 0 || !strings.Contains(errs, want) {
+		if code == exit.Done || out != "" || len(written) > 0 || !strings.Contains(errs, want) {
 			t.Errorf("%s: code %d, %v: %s%s", args, code, written, out, errs)
 		}
 	}
@@ -256,14 +257,14 @@ func TestClientAddStaysInTheClone(t *testing.T) {
 	must(t, os.Mkdir(filepath.Join(clone, ".git"), 0o755))
 
 	code, out, errs := command(t, "client", "add", "ada", "--node", "vps", beside)
-	if _, err := os.Stat(filepath.Join(beside, "clients")); err == nil || code == exitDone || out != "" || !strings.Contains(errs, clone) {
+	if _, err := os.Stat(filepath.Join(beside, "clients")); err == nil || code == exit.Done || out != "" || !strings.Contains(errs, clone) {
 		t.Errorf("code %d: %s%s", code, out, errs)
 	}
 	addClient(t, clone, "ada")
 }
 
 func TestUnknownClientCommandFails(t *testing.T) {
-	if code, _, errs := command(t, "client", "remove", "ada"); code == exitDone || !strings.Contains(errs, "unknown command") {
+	if code, _, errs := command(t, "client", "remove", "ada"); code == exit.Done || !strings.Contains(errs, "unknown command") {
 		t.Errorf("code %d: %s", code, errs)
 	}
 }

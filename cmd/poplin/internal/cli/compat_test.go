@@ -7,6 +7,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/cmdutil"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/compat"
 )
 
@@ -26,7 +27,7 @@ func TestCompatibleCommands(t *testing.T) {
 		}
 
 		addFlag := func(f *pflag.Flag) {
-			add(" --%s %s", f.Name, variableOf(f.Name))
+			add(" --%s %s", f.Name, cmdutil.VariableOf(f.Name))
 			if f.Name != "node" { // its default is the hostname
 				add(" --%s default %q", f.Name, f.DefValue)
 			}
@@ -34,8 +35,8 @@ func TestCompatibleCommands(t *testing.T) {
 				add(" --%s short -%s", f.Name, f.Shorthand)
 			}
 
-			if choices, ok := f.Value.(*choice); ok {
-				for _, value := range choices.allowed {
+			if choices, ok := f.Value.(interface{ Allowed() []string }); ok {
+				for _, value := range choices.Allowed() {
 					add(" --%s value %s", f.Name, value)
 				}
 			} else {
@@ -50,7 +51,7 @@ func TestCompatibleCommands(t *testing.T) {
 		}
 	}
 
-	root := newRootCommand(Options{})
+	root := newRootCommand(cmdutil.Options{})
 	root.InitDefaultCompletionCmd()
 	walk(root)
 	compat.Keeps(t, "commands.txt", lines)

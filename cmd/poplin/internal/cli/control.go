@@ -1,16 +1,17 @@
 package cli
 
 import (
-	"bufio"
 	"context"
 	"fmt"
 	"net/netip"
 	"slices"
-	"strings"
 
 	"github.com/spf13/cobra"
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/cmdutil"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/exit"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/display"
 )
 
 // newControlCommand returns a command that sends one request to the daemon.
@@ -19,10 +20,10 @@ func newControlCommand(use, short, example string, args cobra.PositionalArgs, as
 	c := &cobra.Command{
 		Use: use, Short: short, Example: "  " + example, Args: args,
 		RunE: func(c *cobra.Command, args []string) error {
-			return daemonError(ask(c.Context(), api.NewClient(runDir), args))
+			return exit.FromDaemon(ask(c.Context(), api.NewClient(runDir), args))
 		},
 	}
-	c.Flags().StringVar(&runDir, "run-dir", defaultRunDir, runDirUsage)
+	c.Flags().StringVar(&runDir, "run-dir", cmdutil.DefaultRunDir, cmdutil.RunDirUsage)
 	return c
 }
 
@@ -48,9 +49,9 @@ func newAckCommand() *cobra.Command {
 			switch {
 			case err != nil || statusErr != nil:
 			case before.HeldBack != nil:
-				printf(c.ErrOrStderr(), "Accepted on %s. Other nodes that hold it back need the same command.\n", before.Node)
+				display.Printf(c.ErrOrStderr(), "Accepted on %s. Other nodes that hold it back need the same command.\n", before.Node)
 			default:
-				printf(c.ErrOrStderr(), "All nodes make one more attempt.\n")
+				display.Printf(c.ErrOrStderr(), "All nodes make one more attempt.\n")
 			}
 			return err
 		})
@@ -72,7 +73,7 @@ func newRetryCommand() *cobra.Command {
 				return err
 			}
 
-			printf(c.ErrOrStderr(), "The proxies repeat failed orders now. 'poplin status routes' shows the result.\n")
+			display.Printf(c.ErrOrStderr(), "The proxies repeat failed orders now. 'poplin status routes' shows the result.\n")
 			return nil
 		})
 
@@ -95,7 +96,7 @@ func newReleaseCommand() *cobra.Command {
 				return err
 			}
 			if node := aliveOwner(status, args[0]); node != "" && !yes {
-				if !confirmed(c, node+" is alive. The other nodes will no longer reach its pods. Release its subnets?") {
+				if !cmdutil.Confirmed(c, node+" is alive. The other nodes will no longer reach its pods. Release its subnets?") {
 					return fmt.Errorf("nothing was released: %s is alive (use --yes to release anyway)", node)
 				}
 			}
@@ -108,7 +109,7 @@ subnet. If a node that is gone has a Node document, delete that instead.
 If the node is alive, the command asks for confirmation: the pods keep their old
 addresses, at which the other nodes no longer reach them. To give the pods new
 addresses, remove their documents and add them again.`
-	c.ValidArgsFunction = completeNames("node")
+	c.ValidArgsFunction = cmdutil.CompleteNames("node")
 	c.Flags().BoolVar(&yes, "yes", false, "do not ask for confirmation")
 	return c
 }
@@ -147,9 +148,9 @@ func newRekeyCommand() *cobra.Command {
 
 			status, err := client.Status(ctx)
 			if err == nil && status.NextKey != "" && status.PublicKey == before.PublicKey {
-				printf(c.ErrOrStderr(), "Commit this as spec.publicKey of Node %s. The node switches when it gets the commit.\n",
+				display.Printf(c.ErrOrStderr(), "Commit this as spec.publicKey of Node %s. The node switches when it gets the commit.\n",
 					status.Node)
-				_, err = printf(c.OutOrStdout(), "%s\n", status.NextKey)
+				_, err = display.Printf(c.OutOrStdout(), "%s\n", status.NextKey)
 			}
 			return err
 		})
@@ -164,10 +165,4 @@ have to travel through the tunnels that it changes.
 Otherwise the command fails if the Node has a publicKey. Remove that first.`
 	c.Flags().BoolVar(&force, "force", false, "print the next key even if the git server is inside the cluster")
 	return c
-}
-func confirmed(c *cobra.Command, question string) bool {
-	printf(c.ErrOrStderr(), "%s [y/N] ", question)
-	line, _ := bufio.NewReader(c.InOrStdin()).ReadString('\n')
-	answer := strings.ToLower(strings.TrimSpace(line))
-	return answer == "y" || answer == "yes"
 }

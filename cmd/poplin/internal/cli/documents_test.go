@@ -10,6 +10,10 @@ import (
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
+
+	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/cmdutil"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/exit"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/validate"
 )
 
 // command runs a poplin command in this process.
@@ -21,13 +25,13 @@ func command(t *testing.T, args ...string) (code int, stdout, stderr string) {
 func commandWithInput(t *testing.T, stdin []byte, args ...string) (code int, stdout, stderr string) {
 	t.Helper()
 	var out, errs bytes.Buffer
-	root := newRootCommand(Options{})
+	root := newRootCommand(cmdutil.Options{})
 	rejectUnknownSubcommands(root)
 	root.SetArgs(args)
 	root.SetIn(bytes.NewReader(stdin))
 	root.SetOut(&out)
 	root.SetErr(&errs)
-	code, text := exitStatus(root.Execute())
+	code, text := exit.Status(root.Execute())
 	return code, out.String(), errs.String() + text
 }
 
@@ -61,11 +65,11 @@ func TestValidateCodes(t *testing.T) {
 		code int
 		want string
 	}{
-		"valid":   {podDocument, nil, exitDone, "2 files, 2 documents (1 Cluster, 1 Pod): 0 errors, 0 warnings."},
-		"error":   {podDocument + "spce: {}\n", nil, exitInvalid, "--> sub/a.yaml:5:1  (Pod default/web)"},
-		"warning": {unmatchedService, nil, exitDone, "matches no Pod"},
-		"strict":  {unmatchedService, []string{"--strict"}, exitInvalid, "0 errors, 1 warning."},
-		"usage":   {podDocument, []string{"-o", "yaml"}, exitUsage, ""},
+		"valid":   {podDocument, nil, exit.Done, "2 files, 2 documents (1 Cluster, 1 Pod): 0 errors, 0 warnings."},
+		"error":   {podDocument + "spce: {}\n", nil, exit.Invalid, "--> sub/a.yaml:5:1  (Pod default/web)"},
+		"warning": {unmatchedService, nil, exit.Done, "matches no Pod"},
+		"strict":  {unmatchedService, []string{"--strict"}, exit.Invalid, "0 errors, 1 warning."},
+		"usage":   {podDocument, []string{"-o", "yaml"}, exit.Usage, ""},
 	} {
 		t.Run(name, func(t *testing.T) {
 			code, out, errs := command(t, append([]string{"validate", documents(t, test.text)}, test.args...)...)
@@ -74,10 +78,10 @@ func TestValidateCodes(t *testing.T) {
 			}
 		})
 	}
-	if code, _, errs := command(t, "validate", filepath.Join(t.TempDir(), "none")); code != exitRuntime {
+	if code, _, errs := command(t, "validate", filepath.Join(t.TempDir(), "none")); code != exit.Runtime {
 		t.Errorf("a missing directory: code %d (%s)", code, errs)
 	}
-	if code, out, _ := command(t, "validate", t.TempDir()); code != exitInvalid || !strings.Contains(out, "no document of kind Cluster") {
+	if code, out, _ := command(t, "validate", t.TempDir()); code != exit.Invalid || !strings.Contains(out, "no document of kind Cluster") {
 		t.Errorf("an empty directory: code %d\n%s", code, out)
 	}
 }
@@ -126,7 +130,7 @@ func TestKubernetesTrees(t *testing.T) {
 	}
 }
 
-func validateJSON(t *testing.T, stdin []byte, dir string) (v validation) {
+func validateJSON(t *testing.T, stdin []byte, dir string) (v validate.Result) {
 	t.Helper()
 	_, out, errs := commandWithInput(t, stdin, "validate", "-o", "json", dir)
 	if err := json.Unmarshal([]byte(out), &v); err != nil {
@@ -146,10 +150,10 @@ func TestStandardInput(t *testing.T) {
 		code       int
 		want       string
 	}{
-		{"validate -", "spce: {}\n", exitInvalid, "--> stdin:5:1  (Cluster test)"},
-		{"allocate -", serviceDocument, exitDifferences, "# stdin:9: Service default/web"},
-		{"env -", serviceDocument, exitDone, "WEB_SERVICE_PORT=80"},
-		{"plan - --run-dir /nonexistent", "spce: {}\n", exitInvalid, "--> stdin:5:1  (Cluster test)"},
+		{"validate -", "spce: {}\n", exit.Invalid, "--> stdin:5:1  (Cluster test)"},
+		{"allocate -", serviceDocument, exit.Differences, "# stdin:9: Service default/web"},
+		{"env -", serviceDocument, exit.Done, "WEB_SERVICE_PORT=80"},
+		{"plan - --run-dir /nonexistent", "spce: {}\n", exit.Invalid, "--> stdin:5:1  (Cluster test)"},
 	} {
 		code, out, errs := commandWithInput(t, append(bytes.Clone(cluster), test.text...), strings.Fields(test.args)...)
 		if code != test.code || !strings.Contains(out, test.want) {
@@ -162,7 +166,7 @@ func TestAllocateCommand(t *testing.T) {
 	dir := documents(t, podDocument+serviceDocument)
 	code, out, errs := command(t, "allocate", dir)
 	where, line, _ := strings.Cut(out, "\n")
-	if code != exitDifferences || where != "# sub/a.yaml:9: Service default/web" || !strings.HasPrefix(line, "clusterIP: 10.96.") {
+	if code != exit.Differences || where != "# sub/a.yaml:9: Service default/web" || !strings.HasPrefix(line, "clusterIP: 10.96.") {
 		t.Fatalf("code %d\n%s%s", code, out, errs)
 	}
 	// With the printed line in the document, nothing is missing.
@@ -171,10 +175,10 @@ func TestAllocateCommand(t *testing.T) {
 	if err := os.WriteFile(path, []byte(text), 0o640); err != nil {
 		t.Fatal(err)
 	}
-	if code, out, errs := command(t, "allocate", dir); code != exitDone || out != "" {
+	if code, out, errs := command(t, "allocate", dir); code != exit.Done || out != "" {
 		t.Errorf("afterwards: code %d\n%s%s", code, out, errs)
 	}
-	if code, _, errs := command(t, "allocate", documents(t, "a: [")); code != exitInvalid || !strings.Contains(errs, "error: ") {
+	if code, _, errs := command(t, "allocate", documents(t, "a: [")); code != exit.Invalid || !strings.Contains(errs, "error: ") {
 		t.Errorf("a broken file: code %d\n%s", code, errs)
 	}
 }
@@ -185,11 +189,11 @@ func TestSchemaCommand(t *testing.T) {
 		t.Error("the schema is not JSON")
 	}
 	for _, kind := range []string{"cluster", "Subnet", "node", "service", "endpoints", "endpointslice", "pod", "list"} {
-		if code, out, errs := command(t, "schema", kind); code != exitDone || !strings.Contains(out, "Fields\n") {
+		if code, out, errs := command(t, "schema", kind); code != exit.Done || !strings.Contains(out, "Fields\n") {
 			t.Errorf("%s: code %d\n%s%s", kind, code, out, errs)
 		}
 	}
-	if code, _, errs := command(t, "schema", "pdo"); code != exitUsage || !strings.Contains(errs, `did you mean "Pod"`) {
+	if code, _, errs := command(t, "schema", "pdo"); code != exit.Usage || !strings.Contains(errs, `did you mean "Pod"`) {
 		t.Errorf("an unknown kind: code %d, %s", code, errs)
 	}
 }
@@ -198,7 +202,7 @@ func TestValidateWithoutWorkingDirectory(t *testing.T) {
 	gone := t.TempDir()
 	t.Chdir(gone)
 	must(t, os.Remove(gone))
-	if code, _, errs := command(t, "validate", documents(t, podDocument)); code != exitDone {
+	if code, _, errs := command(t, "validate", documents(t, podDocument)); code != exit.Done {
 		t.Errorf("code %d: %s", code, errs)
 	}
 }
@@ -216,10 +220,10 @@ func TestValidatePrintsJSONForUnreadableDirectories(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	for dir, want := range map[string]int{refused: exitInvalid, filepath.Join(refused, "none"): exitRuntime} {
+	for dir, want := range map[string]int{refused: exit.Invalid, filepath.Join(refused, "none"): exit.Runtime} {
 		code, out, _ := command(t, "validate", "-o", "json", dir)
 
-		var got validation
+		var got validate.Result
 		if err := json.Unmarshal([]byte(out), &got); err != nil || code != want || got.Valid || got.Summary.Errors != 1 {
 			t.Errorf("%s: code %d, want %d; %v; output:\n%s", dir, code, want, err, out)
 		}
@@ -241,10 +245,10 @@ func TestValidateInAClone(t *testing.T) {
 			t.Fatalf("%v\n%s", err, out)
 		}
 
-		if code, out, _ := command(t, "validate", dir); code != exitDone || !strings.Contains(out, want) {
+		if code, out, _ := command(t, "validate", dir); code != exit.Done || !strings.Contains(out, want) {
 			t.Errorf("%s: code %d, output:\n%s", script, code, out)
 		}
-		if code, _, _ := command(t, "validate", "--strict", dir); code != exitDone {
+		if code, _, _ := command(t, "validate", "--strict", dir); code != exit.Done {
 			t.Errorf("%s: code %d with --strict", script, code)
 		}
 	}

@@ -6,6 +6,9 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/cmdutil"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/exit"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/display"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/status/listing"
 	"github.com/poplin-net/poplin/reconciler/discovery"
 )
@@ -21,7 +24,7 @@ services with a cluster IP have them.
 
 With DIR, the services are those of the documents in that directory. Otherwise,
 they are those of the daemon.
-` + stdinUsage + `
+` + cmdutil.StdinUsage + `
 
 The daemon also writes the variables to /run/poplin/env/NAMESPACE.env, and keeps
 that file up to date. Use it with EnvironmentFile= of systemd or --env-file of
@@ -36,15 +39,15 @@ docker.`,
 				return err
 			}
 			if len(e.Variables) == 0 {
-				printf(c.ErrOrStderr(), "no service in namespace %s has a cluster IP\n", namespace)
+				display.Printf(c.ErrOrStderr(), "no service in namespace %s has a cluster IP\n", namespace)
 			}
-			return withCode(exitRuntime, writeEnvironment(c.OutOrStdout(), e, output))
+			return exit.With(exit.Runtime, writeEnvironment(c.OutOrStdout(), e, output))
 		},
 	}
 	c.Flags().StringVarP(&namespace, "namespace", "n", "default", "namespace of the services")
-	c.Flags().VarP(&choice{&output, "dotenv", []string{"dotenv", "json", "shell"}}, "output", "o", "output format: dotenv, json, or shell (export commands for eval)")
+	c.Flags().VarP(cmdutil.Choice(&output, "dotenv", "json", "shell"), "output", "o", "output format: dotenv, json, or shell (export commands for eval)")
 	output = "dotenv"
-	c.Flags().StringVar(&runDir, "run-dir", defaultRunDir, runDirUsage)
+	c.Flags().StringVar(&runDir, "run-dir", cmdutil.DefaultRunDir, cmdutil.RunDirUsage)
 	return c
 }
 
@@ -52,13 +55,13 @@ docker.`,
 func environment(c *cobra.Command, namespace, runDir string, args []string) (api.Environment, error) {
 	if len(args) == 0 {
 		e, err := api.NewClient(runDir).Environment(c.Context(), namespace)
-		return e, daemonError(err)
+		return e, exit.FromDaemon(err)
 	}
-	tree, err := readTree(c, args[0])
+	tree, err := cmdutil.ReadTree(c, args[0])
 	if err != nil {
 		return api.Environment{}, err
 	}
-	config, err := parseFiles(tree.Files)
+	config, err := cmdutil.ParseFiles(tree.Files)
 	if err != nil {
 		return api.Environment{}, err
 	}
@@ -67,7 +70,7 @@ func environment(c *cobra.Command, namespace, runDir string, args []string) (api
 
 func writeEnvironment(w io.Writer, e api.Environment, output string) error {
 	if output == "json" {
-		return writeJSON(w, e)
+		return display.WriteJSON(w, e)
 	}
 	list := make([]discovery.Variable, len(e.Variables))
 	for i, v := range e.Variables {

@@ -16,6 +16,9 @@ import (
 	"github.com/spf13/cobra"
 	"golang.org/x/sys/unix"
 
+	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/cmdutil"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/exit"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/display"
 	"github.com/poplin-net/poplin/reconciler/object"
 	"github.com/poplin-net/poplin/schema"
 )
@@ -23,7 +26,6 @@ import (
 // Exit codes of exec for its own failures, as in env(1). Any other code is that
 // of the command it runs.
 const (
-	exitExec          = 125 // failed before the command was started
 	exitNotExecutable = 126
 	exitNotFound      = 127
 )
@@ -57,14 +59,14 @@ The exit code is that of the command, or:
 				args = slices.Delete(args, 1, 2)
 			}
 			if len(args) < 2 {
-				return withCode(exitExec, errors.New("usage: poplin exec [NAMESPACE/]NAME -- COMMAND [ARGUMENT...]"))
+				return exit.With(exit.Exec, errors.New("usage: poplin exec [NAMESPACE/]NAME -- COMMAND [ARGUMENT...]"))
 			}
 			return execInPod(args[0], args[1:])
 		},
 	}
-	c.ValidArgsFunction = completeNames("pod")
+	c.ValidArgsFunction = cmdutil.CompleteNames("pod")
 	c.Flags().SetInterspersed(false) // flags after the pod belong to the command
-	c.SetFlagErrorFunc(func(_ *cobra.Command, err error) error { return withCode(exitExec, err) })
+	c.SetFlagErrorFunc(func(_ *cobra.Command, err error) error { return exit.With(exit.Exec, err) })
 	return c
 }
 
@@ -75,23 +77,23 @@ func execInPod(pod string, command []string) error {
 		err = fmt.Errorf("%q is not the name of a pod", pod)
 	}
 	if err != nil {
-		return withCode(exitExec, err)
+		return exit.With(exit.Exec, err)
 	}
 	// Namespaces belong to a thread, and execve(2) keeps those of the calling
 	// thread. On failure the process exits, so the thread is never unlocked.
 	runtime.LockOSThread()
 	netns := object.NamespaceName(name.Namespace, name.Name)
 	if err := enterPod(netns); err != nil {
-		return withCode(exitExec, fmt.Errorf("pod %s: %w", name, err))
+		return exit.With(exit.Exec, fmt.Errorf("pod %s: %w", name, err))
 	}
 	path, err := exec.LookPath(command[0])
 	if err == nil {
 		err = fmt.Errorf("%s: %w", path, unix.Exec(path, command, os.Environ()))
 	}
 	if errors.Is(err, exec.ErrNotFound) || errors.Is(err, fs.ErrNotExist) {
-		return withCode(exitNotFound, err)
+		return exit.With(exitNotFound, err)
 	}
-	return withCode(exitNotExecutable, err)
+	return exit.With(exitNotExecutable, err)
 }
 
 // enterPod moves the thread into the pod's network namespace and into a new
@@ -138,7 +140,7 @@ func bindEtc(dir string) error {
 		}
 		err := unix.Mount(from, to, "", unix.MS_BIND, "")
 		if errors.Is(err, fs.ErrNotExist) {
-			printf(os.Stderr, "poplin: warning: %s does not exist, so %s is not used\n", to, from)
+			display.Printf(os.Stderr, "poplin: warning: %s does not exist, so %s is not used\n", to, from)
 			continue
 		}
 		if err != nil {

@@ -18,6 +18,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/cmdutil"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/exit"
 	"github.com/poplin-net/poplin/reconciler/hosttest"
 )
 
@@ -128,11 +130,11 @@ func testExecInside(t *testing.T) {
 		{[]string{"web-1", "--", "no-such-command"}, exitNotFound, "no-such-command"},
 		{[]string{"web-1", "--", "/no/such/command"}, exitNotFound, "/no/such/command"},
 		{[]string{"web-1", "--", "/run/not-executable"}, exitNotExecutable, "permission denied"},
-		{[]string{"default/web-2", "--", "true"}, exitExec, "pod default/web-2: not on this host"},
-		{[]string{"no-namespace", "--", "true"}, exitExec, "pod default/no-namespace: enter"},
-		{[]string{"../web-1", "--", "true"}, exitExec, "is not the name of a pod"},
-		{[]string{"default/web-1"}, exitExec, "usage: poplin exec"},
-		{[]string{"--no-such-flag", "web-1", "true"}, exitExec, "unknown flag"},
+		{[]string{"default/web-2", "--", "true"}, exit.Exec, "pod default/web-2: not on this host"},
+		{[]string{"no-namespace", "--", "true"}, exit.Exec, "pod default/no-namespace: enter"},
+		{[]string{"../web-1", "--", "true"}, exit.Exec, "is not the name of a pod"},
+		{[]string{"default/web-1"}, exit.Exec, "usage: poplin exec"},
+		{[]string{"--no-such-flag", "web-1", "true"}, exit.Exec, "unknown flag"},
 	} {
 		_, stderr, code := poplin(t, append([]string{"exec"}, c.args...)...)
 		if code != c.code || !strings.Contains(stderr, c.text) {
@@ -147,7 +149,7 @@ func TestVersion(t *testing.T) {
 		t.Errorf("%q, code %d", text, code)
 	}
 	out, _, _ := poplin(t, "version", "-o", "json")
-	var b build
+	var b cmdutil.Build
 	if err := json.Unmarshal([]byte(out), &b); err != nil || b.Kind != "Version" || b.Version == "" {
 		t.Errorf("%s: %v", out, err)
 	}

@@ -10,6 +10,8 @@ import (
 	"testing"
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/exit"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/plan"
 	"github.com/poplin-net/poplin/schema"
 )
 
@@ -22,25 +24,25 @@ func TestExitStatus(t *testing.T) {
 	}{
 		{nil, 0, ""},
 		{plain, 2, "unknown flag: --frob"}, // from cobra
-		{withCode(exitRuntime, plain), 4, "unknown flag: --frob"},
-		{withCode(exitRuntime, nil), 0, ""},
-		{exitSilently(exitDifferences), 1, ""},
-		{fmt.Errorf("around: %w", withCode(exitHeldBack, plain)), 7, "unknown flag: --frob"},
-		{daemonError(plain), 4, "unknown flag: --frob"},
-		{daemonError(&api.InvalidError{}), 3, "invalid documents"},
-		{daemonError(withCode(exitUsage, plain)), 2, "unknown flag: --frob"},
-		{daemonError(nil), 0, ""},
+		{exit.With(exit.Runtime, plain), 4, "unknown flag: --frob"},
+		{exit.With(exit.Runtime, nil), 0, ""},
+		{exit.Silently(exit.Differences), 1, ""},
+		{fmt.Errorf("around: %w", exit.With(exit.HeldBack, plain)), 7, "unknown flag: --frob"},
+		{exit.FromDaemon(plain), 4, "unknown flag: --frob"},
+		{exit.FromDaemon(&api.InvalidError{}), 3, "invalid documents"},
+		{exit.FromDaemon(exit.With(exit.Usage, plain)), 2, "unknown flag: --frob"},
+		{exit.FromDaemon(nil), 0, ""},
 	} {
-		if code, text := exitStatus(c.err); code != c.code || text != c.text {
+		if code, text := exit.Status(c.err); code != c.code || text != c.text {
 			t.Errorf("%v: %d %q, want %d %q", c.err, code, text, c.code, c.text)
 		}
 	}
-	unreachable := daemonError(fmt.Errorf("%w: %v", api.ErrUnreachable, &net.OpError{Op: "dial", Err: plain}))
-	if code, text := exitStatus(unreachable); code != 4 || !strings.Contains(text, "systemctl status poplin") {
+	unreachable := exit.FromDaemon(fmt.Errorf("%w: %v", api.ErrUnreachable, &net.OpError{Op: "dial", Err: plain}))
+	if code, text := exit.Status(unreachable); code != 4 || !strings.Contains(text, "systemctl status poplin") {
 		t.Errorf("an unreachable daemon: %d %q", code, text)
 	}
-	denied := daemonError(fmt.Errorf("%w: %w", api.ErrUnreachable, &net.OpError{Op: "dial", Err: os.ErrPermission}))
-	if code, text := exitStatus(denied); code != 4 || !strings.Contains(text, "group poplin") {
+	denied := exit.FromDaemon(fmt.Errorf("%w: %w", api.ErrUnreachable, &net.OpError{Op: "dial", Err: os.ErrPermission}))
+	if code, text := exit.Status(denied); code != 4 || !strings.Contains(text, "group poplin") {
 		t.Errorf("a user who may not ask the daemon: %d %q", code, text)
 	}
 }
@@ -93,8 +95,8 @@ func TestInvalidDocumentsExitWith3(t *testing.T) {
 
 func TestPlanErrorPrintsDiagnostics(t *testing.T) {
 	var out strings.Builder
-	err := planError(&out, &api.InvalidError{Diagnostics: []schema.Diagnostic{{Severity: schema.Error, File: "web.yaml", Line: 3, Column: 1, Width: 1, Message: "no such thing"}}})
-	if code, _ := exitStatus(err); code != exitInvalid || !strings.Contains(out.String(), "web.yaml:3:1") {
+	err := plan.PlanError(&out, &api.InvalidError{Diagnostics: []schema.Diagnostic{{Severity: schema.Error, File: "web.yaml", Line: 3, Column: 1, Width: 1, Message: "no such thing"}}})
+	if code, _ := exit.Status(err); code != exit.Invalid || !strings.Contains(out.String(), "web.yaml:3:1") {
 		t.Errorf("%v\n%s", err, out.String())
 	}
 }

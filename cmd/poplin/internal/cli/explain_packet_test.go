@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/explain"
 )
 
 // samplePacket is the trace of a pod's packet to a service, with endpoints on
@@ -59,7 +60,7 @@ func TestPacketText(t *testing.T) {
 	ping.Paths = []api.PacketPath{{Share: 1, Outcome: "delivered", Destination: netip.MustParseAddrPort("192.0.2.240:0"), Source: ping.From.Address}}
 	for name, trace := range map[string]api.PacketExplanation{"packet": samplePacket(), "packet-refused": refused, "packet-ping": ping} {
 		var out bytes.Buffer
-		must(t, writePacket(&out, trace))
+		must(t, explain.WritePacket(&out, trace))
 		golden(t, name, out.String())
 	}
 }

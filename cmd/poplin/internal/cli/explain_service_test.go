@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/explain"
 )
 
 func origin(file string, line int) api.Origin {
@@ -61,7 +62,7 @@ func TestServiceExplanationText(t *testing.T) {
 	hash := explainedWeb()
 	hash.Ports = append(hash.Ports, api.ExplainedPort{Protocol: "UDP", Port: 5000, TargetPort: "5000", Family: "IPv6", Frontends: []api.ExplainedFrontend{
 		{Frontend: api.Frontend{Kind: "clusterIP", Family: "IPv6", Address: netip.MustParseAddr("fd96::1"), Protocol: "UDP", Port: 5000}, To: "local", HashSlots: 1021}}})
-	for i := range 2 * shownElements {
+	for i := range 2 * explain.ShownElements {
 		hash.Elements = append(hash.Elements, api.ExplainedElement{Text: fmt.Sprintf("element %d", i), InKernel: i%50 != 49})
 	}
 
@@ -73,7 +74,7 @@ func TestServiceExplanationText(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			var out bytes.Buffer
-			must(t, writeServiceExplanation(&out, e))
+			must(t, explain.WriteServiceExplanation(&out, e))
 			golden(t, name, out.String())
 		})
 	}

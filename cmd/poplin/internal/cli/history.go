@@ -10,6 +10,9 @@ import (
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/admission/history"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/cmdutil"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/exit"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/display"
 )
 
 func newHistoryCommand() *cobra.Command {
@@ -27,17 +30,17 @@ To undo a revision, revert its commit.`,
 			h, err := api.NewClient(runDir).History(c.Context())
 			switch {
 			case err != nil:
-				return daemonError(err)
+				return exit.FromDaemon(err)
 			case output == "json":
-				return withCode(exitRuntime, writeJSON(c.OutOrStdout(), h))
+				return exit.With(exit.Runtime, display.WriteJSON(c.OutOrStdout(), h))
 			}
 
 			writeHistory(c.OutOrStdout(), h)
 			return nil
 		},
 	}
-	outputFlag(c, &output)
-	c.Flags().StringVar(&runDir, "run-dir", defaultRunDir, runDirUsage)
+	cmdutil.OutputFlag(c, &output)
+	c.Flags().StringVar(&runDir, "run-dir", cmdutil.DefaultRunDir, cmdutil.RunDirUsage)
 	return c
 }
 
@@ -54,9 +57,9 @@ func writeHistory(w io.Writer, h api.History) {
 		if e.Reason != "" {
 			outcome += ": " + e.Reason
 		}
-		printf(w, "%s  %s  %s\n", e.Time.Local().Format(time.DateTime), e.Revision, outcome)
+		display.Printf(w, "%s  %s  %s\n", e.Time.Local().Format(time.DateTime), e.Revision, outcome)
 		if subject := h.Subjects[e.Revision]; subject != "" {
-			printf(w, "    commit: %s\n", subject)
+			display.Printf(w, "    commit: %s\n", subject)
 		}
 
 		for _, change := range e.Changes {
@@ -64,7 +67,7 @@ func writeHistory(w io.Writer, h api.History) {
 			if more := change.Count - len(change.Names); more > 0 {
 				names += fmt.Sprintf(" and %d more", more)
 			}
-			printf(w, "    %s %s %s\n", change.Action, change.Kind, names)
+			display.Printf(w, "    %s %s %s\n", change.Action, change.Kind, names)
 		}
 	}
 }

@@ -8,6 +8,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/cmdutil"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/exit"
 	"github.com/poplin-net/poplin/schema"
 	"github.com/poplin-net/poplin/schema/parser"
 	"github.com/poplin-net/poplin/schema/source"
@@ -17,7 +19,7 @@ func TestInit(t *testing.T) {
 	dir := t.TempDir()
 	must(t, os.WriteFile(filepath.Join(dir, "README.md"), nil, 0o644))
 	args := []string{"init", dir, "--node", "no=192.168.1.10", "--node", "123=192.168.1.11", "--pod-cidr", "10.8.0.0/14"}
-	if code, out, errs := command(t, args...); code != exitDone || !strings.Contains(out, "Created") || strings.Contains(out, "0.1.0") {
+	if code, out, errs := command(t, args...); code != exit.Done || !strings.Contains(out, "Created") || strings.Contains(out, "0.1.0") {
 		t.Fatalf("code %d\n%s%s", code, out, errs)
 	}
 
@@ -34,7 +36,7 @@ func TestInit(t *testing.T) {
 	if c.Cluster.NetworkPolicy != schema.PolicyEnforce {
 		t.Errorf("networkPolicy is %q", c.Cluster.NetworkPolicy)
 	}
-	if code, _, errs := command(t, args...); code != exitRuntime || !strings.Contains(errs, "already has documents") {
+	if code, _, errs := command(t, args...); code != exit.Runtime || !strings.Contains(errs, "already has documents") {
 		t.Errorf("a second time: code %d: %s", code, errs)
 	}
 }
@@ -42,7 +44,7 @@ func TestInit(t *testing.T) {
 func TestInitAllowsEngines(t *testing.T) {
 	dir := t.TempDir()
 	code, _, errs := command(t, "init", dir, "--node", "a=192.0.2.1", "--runtime-pods", "docker,podman", "--runtime-pods", "docker")
-	if code != exitDone {
+	if code != exit.Done {
 		t.Fatalf("code %d: %s", code, errs)
 	}
 
@@ -64,7 +66,7 @@ func TestInitWritesNothingInvalid(t *testing.T) {
 	} {
 		dir := filepath.Join(t.TempDir(), "new")
 		code, _, errs := command(t, append([]string{"init", dir}, strings.Fields(args)...)...)
-		if _, err := os.Stat(dir); err == nil || code == exitDone || !strings.Contains(errs, want) {
+		if _, err := os.Stat(dir); err == nil || code == exit.Done || !strings.Contains(errs, want) {
 			t.Errorf("%s: code %d, %v: %s", args, code, err, errs)
 		}
 	}
@@ -72,7 +74,7 @@ func TestInitWritesNothingInvalid(t *testing.T) {
 
 func TestInitWithoutSecondFlag(t *testing.T) {
 	t.Chdir(t.TempDir())
-	if code, out, _ := command(t, "init", "--node", "a=192.0.2.1", "b=192.0.2.2"); code != exitUsage {
+	if code, out, _ := command(t, "init", "--node", "a=192.0.2.1", "b=192.0.2.2"); code != exit.Usage {
 		t.Errorf("code %d: %s", code, out)
 	}
 }
@@ -90,7 +92,7 @@ func TestInitChoosesFamilies(t *testing.T) {
 	} {
 		dir := t.TempDir()
 		code, _, errs := command(t, append([]string{"init", dir}, strings.Fields(args)...)...)
-		if code != exitDone {
+		if code != exit.Done {
 			t.Errorf("%s: code %d: %s", args, code, errs)
 			continue
 		}
@@ -118,14 +120,14 @@ func TestInitChoosesFamilies(t *testing.T) {
 func TestInitMesh(t *testing.T) {
 	dir, state := t.TempDir(), t.TempDir()
 	args := []string{"init", dir, "--mesh", "--state-dir", state, "--node"}
-	self := defaultNode() + "=203.0.113.10"
+	self := cmdutil.DefaultNode() + "=203.0.113.10"
 
 	for nodes, want := range map[string]string{self + ",other=192.0.2.2": "poplin enroll", "other=192.0.2.2": "on the public host"} {
-		if code, _, errs := command(t, append(args, nodes)...); code == exitDone || !strings.Contains(errs, want) {
+		if code, _, errs := command(t, append(args, nodes)...); code == exit.Done || !strings.Contains(errs, want) {
 			t.Errorf("%s: code %d: %s", nodes, code, errs)
 		}
 	}
-	if code, _, errs := command(t, append(args, self)...); code != exitDone {
+	if code, _, errs := command(t, append(args, self)...); code != exit.Done {
 		t.Fatalf("code %d: %s", code, errs)
 	}
 

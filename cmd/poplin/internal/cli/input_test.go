@@ -9,6 +9,9 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/cmdutil"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/exit"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/setup"
 	"github.com/poplin-net/poplin/schema/source"
 )
 
@@ -23,19 +26,19 @@ type endless struct{}
 func (endless) Read(p []byte) (int, error) { return len(p), nil }
 
 func TestStandardInputLimits(t *testing.T) {
-	_, err := readStdin(endless{})
-	if code, text := exitStatus(err); code != exitInvalid || !strings.Contains(text, "limit of a tree") {
+	_, err := cmdutil.ReadStdin(endless{})
+	if code, text := exit.Status(err); code != exit.Invalid || !strings.Contains(text, "limit of a tree") {
 		t.Errorf("exit code %d: %s", code, text)
 	}
 
-	if tree, err := readStdin(bytes.NewReader(make([]byte, source.MaxFile+1))); err != nil || len(tree.Warnings) != 1 {
+	if tree, err := cmdutil.ReadStdin(bytes.NewReader(make([]byte, source.MaxFile+1))); err != nil || len(tree.Warnings) != 1 {
 		t.Errorf("larger than a file: warnings %v, error %v", tree.Warnings, err)
 	}
 }
 
 func TestReadLine(t *testing.T) {
 	for _, in := range []string{"a:b", "\ufeffa:b\r\nc", string(asUTF16("a:b\nc")), string(asUTF16("a:b"))} {
-		if got, err := readLine(strings.NewReader(in)); got != "a:b" || err != nil {
+		if got, err := cmdutil.ReadLine(strings.NewReader(in)); got != "a:b" || err != nil {
 			t.Errorf("%q: got %q, %v", in, got, err)
 		}
 	}
@@ -47,7 +50,7 @@ func TestValidateNamesSkippedFile(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	for flag, want := range map[string]int{"--strict=false": 0, "--strict": exitInvalid} {
+	for flag, want := range map[string]int{"--strict=false": 0, "--strict": exit.Invalid} {
 		if code, out, _ := command(t, "validate", flag, dir); code != want || !strings.Contains(out, "db.YML") {
 			t.Errorf("%s: exit code %d\n%s", flag, code, out)
 		}
@@ -57,7 +60,7 @@ func TestValidateNamesSkippedFile(t *testing.T) {
 // TestNextStepsInShell runs the commands of init where a file matches the brackets of an IPv6 address as a pattern.
 func TestNextStepsInShell(t *testing.T) {
 	var out strings.Builder
-	writeNextSteps(&out, []netip.Addr{netip.MustParseAddr("fd00::1"), netip.MustParseAddr("fd00::2")}, 0)
+	setup.WriteNextSteps(&out, []netip.Addr{netip.MustParseAddr("fd00::1"), netip.MustParseAddr("fd00::2")}, 0)
 	_, commands, _ := strings.Cut(out.String(), "here:\n")
 
 	sh := exec.Command("sh", "-c", `mkdir -p root@f:/etc/poplin http:/f:30000

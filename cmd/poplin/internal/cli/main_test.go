@@ -5,6 +5,7 @@ import (
 	"os"
 	"testing"
 
+	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/cmdutil"
 	"github.com/poplin-net/poplin/reconciler/hosttest"
 )
 
@@ -15,5 +16,5 @@ var update = flag.Bool("update", false, "rewrite the goldens, docs/commands.md a
 
 // TestMain lets the test binary run as poplin, for tests that start it again.
 func TestMain(m *testing.M) {
-	hosttest.Main(m, map[string]func(){"poplin": func() { os.Exit(Main(Options{})) }})
+	hosttest.Main(m, map[string]func(){"poplin": func() { os.Exit(Main(cmdutil.Options{})) }})
 }

@@ -13,6 +13,11 @@ import (
 	"unicode"
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/cmdutil"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/explain"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/plan"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/status"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/display"
 )
 
 // hostile is text that erases a line, reverses the direction of text, and adds a
@@ -40,36 +45,39 @@ func TestTextIsEscaped(t *testing.T) {
 		must(t, write(&out))
 		checkText(t, what, out.String())
 	}
-	status := func(what, part string, change func(*api.Status)) {
+	checkPart := func(what, part string, change func(*api.Status)) {
 		s := sampleStatus()
 		change(&s)
-		attack(what, func(w io.Writer) error { return writeStatus(w, s, part, statusNow) })
+		attack(what, func(w io.Writer) error { return status.Write(w, s, part, statusNow) })
 	}
-	status("the reason of a pod", "pods", func(s *api.Status) { s.Pods[1].Reason = hostile })
-	status("the name of a peer", "peers", func(s *api.Status) { s.Peers[0].Name = hostile })
-	status("the zone of an address", "pods", func(s *api.Status) { s.Pods[1].Addresses[0] = netip.MustParseAddr("fe80::1%" + hostile) })
-	status("an error of a peer", "", func(s *api.Status) { s.Peers[2].Rejected.Error = hostile })
-	status("the version of a peer", "peers", func(s *api.Status) { s.Peers[0].Version = hostile })
-	status("a problem of a peer", "peers", func(s *api.Status) { s.Peers[0].Health.Worst.What = hostile })
+	checkPart("the reason of a pod", "pods", func(s *api.Status) { s.Pods[1].Reason = hostile })
+	checkPart("the name of a peer", "peers", func(s *api.Status) { s.Peers[0].Name = hostile })
+	checkPart("the zone of an address", "pods", func(s *api.Status) { s.Pods[1].Addresses[0] = netip.MustParseAddr("fe80::1%" + hostile) })
+	checkPart("an error of a peer", "", func(s *api.Status) { s.Peers[2].Rejected.Error = hostile })
+	checkPart("the version of a peer", "peers", func(s *api.Status) { s.Peers[0].Version = hostile })
+	checkPart("a problem of a peer", "peers", func(s *api.Status) { s.Peers[0].Health.Worst.What = hostile })
 	attack("a pod of a peer", func(w io.Writer) error {
-		return writeClusterPods(w, api.Pods{Pods: []api.ClusterPod{{Engine: hostile}}})
+		return status.WriteClusterPods(w, api.Pods{Pods: []api.ClusterPod{{Engine: hostile}}})
 	})
-	status("a problem", "", func(s *api.Status) { s.Problems[0].What = hostile })
+	checkPart("a problem", "", func(s *api.Status) { s.Problems[0].What = hostile })
 
-	plan := samplePlan()
-	plan.Operations[0].Origin.File = hostile
-	attack("a file name in a plan", func(w io.Writer) error { return writePlan(w, plan, false) })
-	plan = samplePlan()
-	plan.Operations[0].Verb, plan.Operations[0].After = "add", "sysctl "+hostile
-	attack("a sysctl in a plan", func(w io.Writer) error { return writePlan(w, plan, false) })
+	p := samplePlan()
+	p.Operations[0].Origin.File = hostile
+	attack("a file name in a plan", func(w io.Writer) error { return plan.Write(w, p, false) })
+	p = samplePlan()
+	p.Operations[0].Verb, p.Operations[0].After = "add", "sysctl "+hostile
+	attack("a sysctl in a plan", func(w io.Writer) error { return plan.Write(w, p, false) })
 
 	packet := samplePacket()
 	packet.Paths[0].Reason = hostile
-	attack("the path of a packet", func(w io.Writer) error { return writePacket(w, packet) })
+	attack("the path of a packet", func(w io.Writer) error { return explain.WritePacket(w, packet) })
 	service := explainedWeb()
 	service.Ports[0].Endpoints[0].Reason = hostile
-	attack("an endpoint", func(w io.Writer) error { return writeServiceExplanation(w, service) })
-	attack("an error", func(w io.Writer) error { printError(w, errors.Join(io.EOF, errors.New(hostile)).Error()); return nil })
+	attack("an endpoint", func(w io.Writer) error { return explain.WriteServiceExplanation(w, service) })
+	attack("an error", func(w io.Writer) error {
+		display.PrintError(w, errors.Join(io.EOF, errors.New(hostile)).Error())
+		return nil
+	})
 }
 
 // TestFileNamesAreEscaped validates a file whose name and content are hostile.
@@ -84,7 +92,7 @@ func TestFileNamesAreEscaped(t *testing.T) {
 // value.
 func TestJSONIsEscaped(t *testing.T) {
 	var out bytes.Buffer
-	must(t, writeJSON(&out, hostile))
+	must(t, display.WriteJSON(&out, hostile))
 	if strings.ContainsFunc(strings.TrimSpace(out.String()), func(r rune) bool { return !unicode.IsGraphic(r) }) {
 		t.Errorf("not escaped: %q", out.String())
 	}
@@ -97,7 +105,7 @@ func TestJSONIsEscaped(t *testing.T) {
 func TestJournalPriorities(t *testing.T) {
 	t.Setenv("JOURNAL_STREAM", "1:2")
 	var out strings.Builder
-	log, err := newLogger(&out, "debug", "auto")
+	log, err := cmdutil.NewLogger(&out, "debug", "auto")
 	must(t, err)
 	log.With("node", "a").Error("it failed")
 	log.Warn("w")

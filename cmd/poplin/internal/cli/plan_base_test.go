@@ -14,6 +14,9 @@ import (
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/admission/history"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/cmdutil"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/plan"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/validate"
 	"github.com/poplin-net/poplin/cmd/poplin/planner"
 	"github.com/poplin-net/poplin/overlay/ledger"
 	"github.com/poplin-net/poplin/overlay/record"
@@ -88,7 +91,7 @@ func TestPlanBaseExitCodes(t *testing.T) {
 }
 
 func TestFailOnWithOlderDaemon(t *testing.T) {
-	if !fails(api.Plan{Consequences: []planner.Consequence{{What: "default/web loses all its endpoints"}}}, "harmful") {
+	if !plan.Fails(api.Plan{Consequences: []planner.Consequence{{What: "default/web loses all its endpoints"}}}, "harmful") {
 		t.Error("a consequence without a severity passes")
 	}
 }
@@ -209,7 +212,7 @@ func TestPlanOnOtherMachine(t *testing.T) {
 	}
 	expect(t, plan+"--config=nowhere", 4, "nowhere does not exist", "--base")
 
-	sh(t, "cp -r network open; sed -i '/^---/,$d' open/cluster.yaml; cp -r network own; sed -i s/beta/"+defaultNode()+"/ own/cluster.yaml")
+	sh(t, "cp -r network open; sed -i '/^---/,$d' open/cluster.yaml; cp -r network own; sed -i s/beta/"+cmdutil.DefaultNode()+"/ own/cluster.yaml")
 	for _, args := range []string{"network --node gamma", "open", "own"} {
 		if _, _, stderr := command(t, strings.Fields(plan+args)...); strings.Contains(stderr, "is no node") {
 			t.Errorf("%s: %s", args, stderr)
@@ -295,7 +298,7 @@ func TestPlanMarkdown(t *testing.T) {
 	p.Notes = []string{"@all #1 <img src=x> [a](b) *c*.yaml", "``a`\n/close", strings.Repeat("long ", 100)}
 
 	var out strings.Builder
-	must(t, writeMarkdown(&out, p, false))
+	must(t, plan.WriteMarkdown(&out, p, false))
 	golden(t, "plan-markdown", out.String())
 }
 
@@ -306,7 +309,7 @@ func TestAnnotations(t *testing.T) {
 	must(t, err)
 
 	var out strings.Builder
-	writeAnnotations(&out, "./network/", schema.Diagnostics{
+	validate.WriteAnnotations(&out, "./network/", schema.Diagnostics{
 		{Severity: schema.Error, File: "a,b:c.yaml", Line: 3, Column: 5, Width: 2, Message: "100% wrong\n::stop-commands::x"},
 		{Severity: schema.Warning, Message: "about the tree"},
 	})

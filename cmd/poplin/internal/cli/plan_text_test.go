@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/plan"
 	"github.com/poplin-net/poplin/cmd/poplin/planner"
 	"github.com/poplin-net/poplin/reconciler"
 	"github.com/poplin-net/poplin/reconciler/view"
@@ -79,7 +80,7 @@ func TestPlanText(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			var out bytes.Buffer
-			must(t, writePlan(&out, c.plan, c.verbose))
+			must(t, plan.Write(&out, c.plan, c.verbose))
 			golden(t, name, out.String())
 		})
 	}
@@ -93,7 +94,7 @@ func TestChangeText(t *testing.T) {
 		{"same", "same", "same  → "},
 		{"element set { a : b }", "element set { a : c }", "element set { a : b → c }"},
 	} {
-		if got := changeText(c[0], c[1]); got != c[2] {
+		if got := plan.ChangeText(c[0], c[1]); got != c[2] {
 			t.Errorf("%q and %q: %q, want %q", c[0], c[1], got, c[2])
 		}
 	}

@@ -4,6 +4,7 @@ import (
 	"os"
 	"testing"
 
+	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/exit"
 	"github.com/poplin-net/poplin/schema/source"
 )
 
@@ -44,7 +45,7 @@ func TestSiteAddWarnsOfIgnoredMountBeforeFirstCommit(t *testing.T) {
 	})
 	sh(t, "git init")
 
-	expectCommand(t, exitDone, "Warning: a/compose.yaml:1: git ignores a/users", addSite("a.example.com --compose a")...)
+	expectCommand(t, exit.Done, "Warning: a/compose.yaml:1: git ignores a/users", addSite("a.example.com --compose a")...)
 }
 
 func TestValidateWarnsOfLargeComposeFile(t *testing.T) {

@@ -12,6 +12,8 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/cmdutil"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/validate"
 )
 
 func readAPIReference(t *testing.T) string {
@@ -53,7 +55,7 @@ func TestKeysAreDocumented(t *testing.T) {
 	for kind, document := range map[string]any{
 		"Status": api.Status{}, "Pods": api.Pods{}, "Services": api.Services{}, "Policies": api.Policies{}, "History": api.History{},
 		"ServiceExplanation": api.ServiceExplanation{}, "PacketExplanation": api.PacketExplanation{}, "Environment": api.Environment{},
-		"Plan": api.Plan{}, "Validation": validation{}, "Version": build{}, "Routes": api.Routes{},
+		"Plan": api.Plan{}, "Validation": validate.Result{}, "Version": cmdutil.Build{}, "Routes": api.Routes{},
 	} {
 		var keys []string
 		for field := range reflect.TypeOf(document).Fields() {

@@ -12,6 +12,8 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
+
+	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/cmdutil"
 )
 
 // TestReference checks that docs/commands.md and docs/documents.md are up to
@@ -41,7 +43,7 @@ const maxRepeated = 5
 
 // commandReference lists the usage, exit codes and flags of all commands.
 func commandReference() string {
-	root := newRootCommand(Options{})
+	root := newRootCommand(cmdutil.Options{})
 	commands := visibleCommands(root)
 
 	uses := map[flagReference][]*cobra.Command{}
@@ -139,7 +141,7 @@ func flagsOf(c *cobra.Command) []flagReference {
 		switch {
 		case f.Hidden || f.Name == "help":
 			return
-		case f.Name == "node" && f.DefValue == defaultNode():
+		case f.Name == "node" && f.DefValue == cmdutil.DefaultNode():
 			meaning += " (default: the hostname)"
 		case !isZero(f.DefValue):
 			meaning += " (default: `" + f.DefValue + "`)"

@@ -10,6 +10,9 @@ import (
 	"testing"
 
 	"github.com/poplin-net/poplin/cmd/poplin/internal/author/provision"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/cmdutil"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/exit"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/setup"
 	"github.com/poplin-net/poplin/schema"
 )
 
@@ -38,18 +41,18 @@ func TestHostGetsArgumentsAsText(t *testing.T) {
 	expectCommand(t, 7, "<ssh://[::1]:22><><wait><--all=true><--><revision><-x>",
 		"wait", "--all", "--host", "ssh://[::1]:22", "--", "revision", "-x")
 	expectCommand(t, 7, "<explain><service><--><>", "explain", "service", "")
-	expectCommand(t, exitUsage, "control character", "wait", "revision", "a\nb")
+	expectCommand(t, exit.Usage, "control character", "wait", "revision", "a\nb")
 
 	for _, host := range []string{"-oProxyCommand=id", "a@-b", "a b", "$(id)", "alpha:2222", "ada@", "tcp://alpha"} {
-		expectCommand(t, exitUsage, "a host is [USER@]HOST", "status", "--host", host)
+		expectCommand(t, exit.Usage, "a host is [USER@]HOST", "status", "--host", host)
 	}
 }
 
 func TestHostFailures(t *testing.T) {
 	fakeHosts(t, `case $DESTINATION-$1 in
 		down-*) exit 255 ;;
-		new-*) echo '`+noNodeNote+`' >&2; exec sleep 600 ;;
-		stopped-*) echo '`+askHostHint+`' >&2; exit 4 ;;
+		new-*) echo '`+cmdutil.NoNodeNote+`' >&2; exec sleep 600 ;;
+		stopped-*) echo '`+cmdutil.AskHostHint+`' >&2; exit 4 ;;
 		bare-*) exit 127 ;;
 		mute-*) echo 'This account is not available' ;;
 		closed-*) echo 'poplin: connect: permission denied' >&2; exit 4 ;;
@@ -57,28 +60,28 @@ func TestHostFailures(t *testing.T) {
 		*) echo "poplin: unknown command \"$1\" for \"poplin\"" >&2; exit 2 ;;
 		esac`)
 
-	expectCommand(t, exitRuntime, "`ssh down true`", "status", "--host", "down")
-	expectCommand(t, exitRuntime, "run `poplin sync setup` for it", "wait", "deployed", "--host", "new")
-	expectCommand(t, exitRuntime, "That node is stopped", "status", "--host", "stopped")
-	expectCommand(t, exitRuntime, "install", "ui", "--host", "bare")
-	expectCommand(t, exitRuntime, "has not answered as Poplin does", "ui", "--host", "mute")
-	expectCommand(t, exitRuntime, "has not answered as Poplin does", "init", "--host", "mute")
-	expectCommand(t, exitRuntime, "add --sudo", "status", "--host", "closed")
-	expectCommand(t, exitRuntime, "without a password", "status", "--check", "--sudo")
-	expectCommand(t, exitUsage, "ada@alpha has Poplin 0.2.0", "retry")
-	expectCommand(t, exitRuntime, "has Poplin 0.2.0, but this needs", "plan", repository+"/examples/quickstart")
+	expectCommand(t, exit.Runtime, "`ssh down true`", "status", "--host", "down")
+	expectCommand(t, exit.Runtime, "run `poplin sync setup` for it", "wait", "deployed", "--host", "new")
+	expectCommand(t, exit.Runtime, "That node is stopped", "status", "--host", "stopped")
+	expectCommand(t, exit.Runtime, "install", "ui", "--host", "bare")
+	expectCommand(t, exit.Runtime, "has not answered as Poplin does", "ui", "--host", "mute")
+	expectCommand(t, exit.Runtime, "has not answered as Poplin does", "init", "--host", "mute")
+	expectCommand(t, exit.Runtime, "add --sudo", "status", "--host", "closed")
+	expectCommand(t, exit.Runtime, "without a password", "status", "--check", "--sudo")
+	expectCommand(t, exit.Usage, "ada@alpha has Poplin 0.2.0", "retry")
+	expectCommand(t, exit.Runtime, "has Poplin 0.2.0, but this needs", "plan", repository+"/examples/quickstart")
 }
 
 func TestHostVariableSparesLocalCommands(t *testing.T) {
 	fakeHosts(t, "exit 9")
 	dir := t.TempDir()
 
-	expectCommand(t, exitDone, "Created", "init", dir, "--node", "a=192.0.2.1")
-	expectCommand(t, exitDone, "", "plan", "--base", dir, dir)
-	expectCommand(t, exitUsage, "ask no node", "plan", "--base", dir, dir, "--host", "beta")
-	expectCommand(t, exitUsage, "acts on this machine", "leave", "--run-dir", dir)
-	expectCommand(t, exitRuntime, "add --host [USER@]HOST", "status", "--host", "", "--run-dir", dir)
-	expectCommand(t, exitRuntime, "add --host [USER@]HOST", "wait", "ready", "--timeout", "1ms", "--host", "", "--run-dir", dir)
+	expectCommand(t, exit.Done, "Created", "init", dir, "--node", "a=192.0.2.1")
+	expectCommand(t, exit.Done, "", "plan", "--base", dir, dir)
+	expectCommand(t, exit.Usage, "ask no node", "plan", "--base", dir, dir, "--host", "beta")
+	expectCommand(t, exit.Usage, "acts on this machine", "leave", "--run-dir", dir)
+	expectCommand(t, exit.Runtime, "add --host [USER@]HOST", "status", "--host", "", "--run-dir", dir)
+	expectCommand(t, exit.Runtime, "add --host [USER@]HOST", "wait", "ready", "--timeout", "1ms", "--host", "", "--run-dir", dir)
 }
 
 // answeringHosts returns a function that sets what a host answers to a call, and one that returns the request that it got.
@@ -105,11 +108,11 @@ func TestInitTakesOnlyDocumentsFromHost(t *testing.T) {
 	answer("alpha-describe", provision.Host{Node: "alpha"})
 	for _, path := range []string{"../a.yaml", ".github/workflows/a.yaml", "Makefile"} {
 		answer("alpha-init", []schema.File{{Path: path}})
-		expectCommand(t, exitRuntime, "which is no document", "init")
+		expectCommand(t, exit.Runtime, "which is no document", "init")
 	}
 
 	answer("alpha-describe", provision.Host{Node: "alpha", Setup: provision.Setup{URL: "/srv/git"}})
-	expectCommand(t, exitRuntime, "belongs to a cluster", "init")
+	expectCommand(t, exit.Runtime, "belongs to a cluster", "init")
 }
 
 func TestEnrollChecksBeforeItSendsSecrets(t *testing.T) {
@@ -120,27 +123,27 @@ func TestEnrollChecksBeforeItSendsSecrets(t *testing.T) {
 	alpha := provision.Host{Node: "alpha", Setup: provision.Setup{URL: "/srv/git", GossipKey: []byte("key"), Deploy: true}}
 	answer("alpha-describe", alpha)
 	answer("beta-describe", provision.Host{Node: "beta"})
-	expectCommand(t, exitRuntime, "name one of their nodes in --from", enroll...)
+	expectCommand(t, exit.Runtime, "name one of their nodes in --from", enroll...)
 
 	alpha.Addresses = []netip.Addr{netip.MustParseAddr("192.0.2.1")}
 	answer("alpha-describe", alpha)
 	answer("beta-describe", provision.Host{Node: "alpha"})
-	expectCommand(t, exitRuntime, "both hosts have the name", enroll...)
+	expectCommand(t, exit.Runtime, "both hosts have the name", enroll...)
 
 	answer("beta-describe", provision.Host{Node: "beta", Setup: provision.Setup{GossipKey: []byte("other")}})
-	expectCommand(t, exitRuntime, "another cluster", enroll...)
+	expectCommand(t, exit.Runtime, "another cluster", enroll...)
 
 	const node = "---\n{apiVersion: poplin/v1alpha1, kind: Node, metadata: {name: beta}, spec: {addresses: [192.0.2.2]}}\n"
 	answer("beta-describe", provision.Host{Node: "beta"})
 	answer("beta-enroll", schema.File{Content: []byte(node + strings.NewReplacer("beta", "gamma", ".2]", ".3]").Replace(node))})
-	expectCommand(t, exitRuntime, "other documents than its own", enroll...)
+	expectCommand(t, exit.Runtime, "other documents than its own", enroll...)
 	if request("beta-setup") != "" || filesHere(t)["nodes/beta.yaml"] != "" {
 		t.Fatal("a refused host was set up, or has its file")
 	}
 
 	answer("beta-enroll", schema.File{Content: []byte(node)})
-	answer("beta-setup", setupAnswer{})
-	expectCommand(t, exitDone, "Created nodes/beta.yaml", append(enroll, "--deploy=false")...)
+	answer("beta-setup", setup.SetupAnswer{})
+	expectCommand(t, exit.Done, "Created nodes/beta.yaml", append(enroll, "--deploy=false")...)
 	if got := request("beta-setup"); !strings.Contains(got, "gossipKey") || strings.Contains(got, "deploy") {
 		t.Errorf("the setup is %s", got)
 	}
@@ -150,15 +153,15 @@ func TestSetupDistrustsHostVariable(t *testing.T) {
 	inWebCluster(t, nil)
 	must(t, exec.Command("git", "init", "-q").Run())
 	answer, request := answeringHosts(t)
-	answer("alpha-setup", setupAnswer{})
+	answer("alpha-setup", setup.SetupAnswer{})
 
 	setup := provision.Setup{URL: "/srv/other", Trust: provision.Trust{SSHSigners: []byte("a"), GPGKeys: []byte("b")}}
 	for _, node := range []string{"alpha", "prod"} {
 		answer("alpha-describe", provision.Host{Node: node, Setup: setup})
-		expectCommand(t, exitUsage, "name it with --host", "sync", "setup", "--deploy")
+		expectCommand(t, exit.Usage, "name it with --host", "sync", "setup", "--deploy")
 	}
 
-	expectCommand(t, exitDone, "as the node prod", "sync", "setup", "--host", "alpha", "--gpg-keys", "")
+	expectCommand(t, exit.Done, "as the node prod", "sync", "setup", "--host", "alpha", "--gpg-keys", "")
 	if got := request("alpha-setup"); !strings.Contains(got, "sshSigners") || strings.Contains(got, "gpgKeys") {
 		t.Errorf("the setup is %s", got)
 	}

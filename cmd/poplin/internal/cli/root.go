@@ -2,15 +2,22 @@ package cli
 
 import (
 	"errors"
-	"fmt"
-	"os"
 	"strings"
 
 	"github.com/spf13/cobra"
-	"github.com/spf13/pflag"
+
+	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/cmdutil"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/explain"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/lab"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/page"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/plan"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/setup"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/status"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/validate"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/wait"
 )
 
-func newRootCommand(program Options) *cobra.Command {
+func newRootCommand(program cmdutil.Options) *cobra.Command {
 	root := &cobra.Command{
 		Use:   "poplin",
 		Short: "Kubernetes node networking for plain Linux hosts",
@@ -37,43 +44,60 @@ Exit codes:
 exec and lab exec return the exit code of the command that they run.`,
 		SilenceErrors:     true,
 		SilenceUsage:      true,
-		PersistentPreRunE: func(c *cobra.Command, _ []string) error { return flagsFromEnvironment(c.Flags()) },
+		PersistentPreRunE: func(c *cobra.Command, _ []string) error { return cmdutil.FlagsFromEnvironment(c.Flags()) },
 	}
 	root.SetUsageFunc(wrapFlags(root.UsageFunc()))
-	root.AddCommand(
-		// One command per line, in the order of the help text.
-		newInitCommand(),
-		newRunCommand(program),
-		newSyncCommand(program),
-		newValidateCommand(),
-		newPlanCommand(program),
-		forwarded(newStatusCommand(), program),
-		newUICommand(program),
-		forwarded(newHistoryCommand(), program),
-		forwarded(newExplainCommand(), program),
-		forwarded(newWaitCommand(), program),
-		forwarded(newStateCommand(program), program),
-		newExecCommand(),
-		newEnvCommand(),
-		newSchemaCommand(),
-		newAllocateCommand(),
-		newKeyCommand(),
-		newEnrollCommand(program),
-		newSiteCommand(),
-		newClientCommand(),
-		forwarded(newReloadCommand(), program),
-		forwarded(newAckCommand(), program),
-		forwarded(newRetryCommand(), program),
-		onlyHere(newReleaseCommand()),
-		forwarded(newRekeyCommand(), program),
-		onlyHere(newLeaveCommand()),
-		onlyHere(newCleanupCommand(program)),
-		newLabCommand(),
-		newVersionCommand(program),
-		newRemoteCommand(program),
-		newDrainHint(),
-	)
+	addCommands(root, program)
 	return root
+}
+
+// addCommands adds all commands. The help text has the groups in this order, and sorts the commands of each.
+func addCommands(root *cobra.Command, program cmdutil.Options) {
+	group := func(title string, commands ...*cobra.Command) {
+		root.AddGroup(&cobra.Group{ID: title, Title: title + ":"})
+		for _, c := range commands {
+			c.GroupID = title
+			root.AddCommand(c)
+		}
+	}
+
+	group("Start with these",
+		lab.NewCommand(),
+		setup.NewInitCommand(),
+		setup.NewEnrollCommand(program),
+		setup.NewSyncCommand(program),
+		newSiteCommand(),
+		validate.NewCommand(),
+		plan.NewCommand(program),
+		cmdutil.Forwarded(wait.NewCommand(), program),
+		cmdutil.Forwarded(status.NewCommand(), program),
+		page.NewCommand(program),
+	)
+	group("Find a cause",
+		explain.NewCommand(program),
+		cmdutil.Forwarded(newHistoryCommand(), program),
+		cmdutil.Forwarded(plan.NewStateCommand(program), program),
+		newExecCommand(),
+	)
+	group("Write documents and keys",
+		newAllocateCommand(),
+		newClientCommand(),
+		newEnvCommand(),
+		setup.NewKeyCommand(),
+		newSchemaCommand(),
+	)
+	group("Control a node",
+		newRunCommand(program),
+		cmdutil.Forwarded(newReloadCommand(), program),
+		cmdutil.Forwarded(newAckCommand(), program),
+		cmdutil.Forwarded(newRetryCommand(), program),
+		cmdutil.Forwarded(newRekeyCommand(), program),
+		cmdutil.OnlyHere(newReleaseCommand()),
+		cmdutil.OnlyHere(newLeaveCommand()),
+		cmdutil.OnlyHere(newCleanupCommand(program)),
+	)
+
+	root.AddCommand(newVersionCommand(program), setup.NewRemoteCommand(program), newDrainHint())
 }
 
 // rejectUnknownSubcommands makes each group of commands print its help as a command of its own.
@@ -119,26 +143,4 @@ func wrapFlags(usage func(*cobra.Command) error) func(*cobra.Command) error {
 		).WriteString(out, text.String())
 		return err
 	}
-}
-
-// variableOf returns the environment variable of a flag.
-func variableOf(flag string) string {
-	return "POPLIN_" + strings.ToUpper(strings.ReplaceAll(flag, "-", "_"))
-}
-
-// flagsFromEnvironment sets flags that are not given to POPLIN_* variables. That of --host counts for less than its flag,
-// so remoteHost reads it.
-func flagsFromEnvironment(flags *pflag.FlagSet) error {
-	var failure error
-	flags.VisitAll(func(f *pflag.Flag) {
-		name := variableOf(f.Name)
-		value, found := os.LookupEnv(name)
-		if !found || f.Changed || f.Name == hostFlag || failure != nil {
-			return
-		}
-		if err := flags.Set(f.Name, value); err != nil {
-			failure = withCode(exitUsage, fmt.Errorf("%s: %w", name, err))
-		}
-	})
-	return failure
 }

@@ -7,6 +7,9 @@ import (
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
+
+	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/cmdutil"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/exit"
 )
 
 func TestFlagsFromEnvironment(t *testing.T) {
@@ -19,12 +22,12 @@ func TestFlagsFromEnvironment(t *testing.T) {
 	underlay := flags.String("underlay", "default", "")
 	verbose := flags.Bool("verbose", false, "")
 	must(t, flags.Parse([]string{"--node=given"}))
-	must(t, flagsFromEnvironment(flags))
+	must(t, cmdutil.FlagsFromEnvironment(flags))
 	if *dir != "/from/environment" || *node != "given" || *underlay != "default" || !*verbose {
 		t.Errorf("state-dir %q, node %q, underlay %q, verbose %v", *dir, *node, *underlay, *verbose)
 	}
 	t.Setenv("POPLIN_UNDERLAY", "")
-	must(t, flagsFromEnvironment(flags))
+	must(t, cmdutil.FlagsFromEnvironment(flags))
 	if *underlay != "" {
 		t.Errorf("an empty variable was ignored: %q", *underlay)
 	}
@@ -34,8 +37,8 @@ func TestInvalidVariable(t *testing.T) {
 	t.Setenv("POPLIN_VERBOSE", "perhaps")
 	flags := pflag.NewFlagSet("test", pflag.ContinueOnError)
 	flags.Bool("verbose", false, "")
-	code, text := exitStatus(flagsFromEnvironment(flags))
-	if code != exitUsage || !strings.Contains(text, "POPLIN_VERBOSE") {
+	code, text := exit.Status(cmdutil.FlagsFromEnvironment(flags))
+	if code != exit.Usage || !strings.Contains(text, "POPLIN_VERBOSE") {
 		t.Errorf("%d %q", code, text)
 	}
 }
@@ -64,15 +67,15 @@ func TestEveryCommandHasHelp(t *testing.T) {
 			check(sub)
 		}
 	}
-	check(newRootCommand(Options{}))
+	check(newRootCommand(cmdutil.Options{}))
 }
 
 func TestUnknownSubcommandFails(t *testing.T) {
 	for _, group := range []string{"client", "completion", "explain", "key", "lab", "sync"} {
-		if _, stderr, code := poplin(t, group, "bogus"); code != exitUsage || !strings.Contains(stderr, `unknown command "bogus"`) {
+		if _, stderr, code := poplin(t, group, "bogus"); code != exit.Usage || !strings.Contains(stderr, `unknown command "bogus"`) {
 			t.Errorf("poplin %s bogus: exit code %d: %s", group, code, stderr)
 		}
-		if stdout, _, code := poplin(t, group); code != exitDone || !strings.Contains(stdout, "Available Commands") {
+		if stdout, _, code := poplin(t, group); code != exit.Done || !strings.Contains(stdout, "Available Commands") {
 			t.Errorf("poplin %s: exit code %d: %s", group, code, stdout)
 		}
 	}
@@ -80,7 +83,7 @@ func TestUnknownSubcommandFails(t *testing.T) {
 
 func TestDrainPointsToNode(t *testing.T) {
 	code, _, text := command(t, "drain", "node-1", "--ignore-daemonsets")
-	if code != exitUsage || !strings.Contains(text, "drain: true") {
+	if code != exit.Usage || !strings.Contains(text, "drain: true") {
 		t.Errorf("%d %q", code, text)
 	}
 }

@@ -12,12 +12,14 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/poplin-net/poplin/cmd/poplin/daemon"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/cmdutil"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/exit"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/scraping"
 	"github.com/poplin-net/poplin/schema/source"
 )
 
-func newRunCommand(program Options) *cobra.Command {
-	host := hostFlags{program: program}
+func newRunCommand(program cmdutil.Options) *cobra.Command {
+	host := cmdutil.HostFlags{Program: program}
 	var own daemon.Options
 	var join []string
 	var mode string
@@ -34,7 +36,7 @@ removes everything.`,
   poplin run --once --config ./examples/pinned   # apply once, without gossip`,
 		Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
-			o, err := host.options(own)
+			o, err := host.Options(own)
 			if err != nil {
 				return err
 			}
@@ -45,18 +47,18 @@ removes everything.`,
 				return fmt.Errorf("--metrics-address: %w", err)
 			}
 			if o.Join, err = parseJoin(join); err != nil {
-				return withCode(exitUsage, err)
+				return exit.With(exit.Usage, err)
 			}
 			if o.SourceMode, err = source.ParseMode(mode); err != nil {
-				return withCode(exitUsage, err)
+				return exit.With(exit.Usage, err)
 			}
 			return runDaemon(c, o)
 		},
 	}
-	host.register(c.Flags())
+	host.Register(c.Flags())
 	c.Flags().StringSliceVar(&join, "join", nil, "nodes to contact first, as ADDRESS or ADDRESS:PORT (default: those of the Node documents)")
 	c.Flags().BoolVar(&own.Bootstrap, "bootstrap", false, "claim a subnet without waiting for another node; set it on one node only, to start a new cluster with that node alone")
-	c.Flags().StringVar(&own.KeyFile, "key-file", defaultKeyFile, "file of gossip keys, one per line")
+	c.Flags().StringVar(&own.KeyFile, "key-file", cmdutil.DefaultKeyFile, "file of gossip keys, one per line")
 	c.Flags().DurationVar(&own.SourceQuiet, "source-quiet", time.Second, "time without changes after which the directory is read")
 	c.Flags().StringVar(&mode, "source", "auto", "method to watch the directory: auto, inotify or poll")
 	c.Flags().BoolVar(&own.ExecProbes, "exec-probes", false, "run exec readiness probes, as the daemon's user; whoever writes the documents can then run commands on this node")
@@ -72,16 +74,16 @@ removes everything.`,
 
 func runDaemon(c *cobra.Command, o daemon.Options) error {
 	if o.Node == "" {
-		return withCode(exitUsage, fmt.Errorf("--node is required, because this host has no hostname"))
+		return exit.With(exit.Usage, fmt.Errorf("--node is required, because this host has no hostname"))
 	}
 	d, err := daemon.New(o)
 	if err != nil {
-		return withCode(exitRuntime, err)
+		return exit.With(exit.Runtime, err)
 	}
 	if o.Once {
-		return daemonError(d.Once(c.Context()))
+		return exit.FromDaemon(d.Once(c.Context()))
 	}
-	return withCode(exitRuntime, d.Run(c.Context()))
+	return exit.With(exit.Runtime, d.Run(c.Context()))
 }
 
 func parseJoin(list []string) ([]netip.AddrPort, error) {

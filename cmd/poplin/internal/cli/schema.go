@@ -5,6 +5,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/exit"
 	"github.com/poplin-net/poplin/schema"
 	"github.com/poplin-net/poplin/schema/parser"
 )
@@ -20,14 +21,14 @@ func newSchemaCommand() *cobra.Command {
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if len(args) == 0 {
 				_, err := cmd.OutOrStdout().Write(schema.Schema())
-				return withCode(exitRuntime, err)
+				return exit.With(exit.Runtime, err)
 			}
 			text, err := parser.Describe(args[0])
 			if err != nil {
 				return err
 			}
 			_, err = io.WriteString(cmd.OutOrStdout(), text)
-			return withCode(exitRuntime, err)
+			return exit.With(exit.Runtime, err)
 		},
 	}
 }

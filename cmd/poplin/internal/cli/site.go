@@ -13,6 +13,9 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/api"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/author/remote"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/author/scaffold"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/cmdutil"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/exit"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/display"
 )
 
 const siteAddHelp = `Write the documents that run a compose project on a node, and serve it as
@@ -56,12 +59,12 @@ func newSiteAddCommand() *cobra.Command {
 
 			site.Host = args[0]
 			site.Login = os.Getenv(remote.Variable)
-			site.Sudo, _ = strconv.ParseBool(os.Getenv(variableOf(sudoFlag))) // false if it is not set
+			site.Sudo, _ = strconv.ParseBool(os.Getenv(cmdutil.VariableOf(cmdutil.SudoFlag))) // false if it is not set
 			site.Password = func() (string, error) { return readPassword(c) }
 
-			err := site.Add(c.Context(), dirOrCurrent(args[1:]), c.OutOrStdout())
+			err := site.Add(c.Context(), cmdutil.DirOrCurrent(args[1:]), c.OutOrStdout())
 			if errors.As(err, new(*api.InvalidError)) || errors.As(err, new(*fs.PathError)) {
-				return daemonError(err)
+				return exit.FromDaemon(err)
 			}
 			return err
 		},
@@ -77,25 +80,18 @@ func newSiteAddCommand() *cobra.Command {
 	return c
 }
 
-func dirOrCurrent(args []string) string {
-	if len(args) == 0 {
-		return "."
-	}
-	return args[0]
-}
-
 // readPassword asks twice on a terminal, and otherwise reads a line.
 func readPassword(c *cobra.Command) (string, error) {
 	in, ok := c.InOrStdin().(*os.File)
 	if !ok || !term.IsTerminal(int(in.Fd())) {
-		return readLine(c.InOrStdin())
+		return cmdutil.ReadLine(c.InOrStdin())
 	}
 
 	var typed [2]string
 	for i, prompt := range []string{"Password: ", "Again: "} {
-		printf(c.ErrOrStderr(), "%s", prompt)
+		display.Printf(c.ErrOrStderr(), "%s", prompt)
 		line, err := readHidden(c.Context(), int(in.Fd()))
-		if printf(c.ErrOrStderr(), "\n"); err != nil {
+		if display.Printf(c.ErrOrStderr(), "\n"); err != nil {
 			return "", err
 		}
 		typed[i] = line

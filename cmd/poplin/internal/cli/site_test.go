@@ -13,6 +13,7 @@ import (
 	"golang.org/x/crypto/bcrypt"
 
 	"github.com/poplin-net/poplin/cmd/poplin/internal/author/scaffold"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/exit"
 )
 
 // inWebCluster changes to a new cluster's directory, with more files relative to it.
@@ -26,7 +27,7 @@ func inWebCluster(t *testing.T, files map[string]string, flags ...string) {
 		must(t, os.MkdirAll(filepath.Dir(name), 0o755))
 		must(t, os.WriteFile(name, []byte(content), 0o644))
 	}
-	expectCommand(t, exitDone, "proxy.yaml", append([]string{"init", ".", "--ingress", "--node", "alpha=192.0.2.1"}, flags...)...)
+	expectCommand(t, exit.Done, "proxy.yaml", append([]string{"init", ".", "--ingress", "--node", "alpha=192.0.2.1"}, flags...)...)
 }
 
 // expectCommand checks the exit code of a command, and a part of its output. The input is a password.
@@ -120,8 +121,8 @@ services:
 		t.Run(name, func(t *testing.T) {
 			inWebCluster(t, c.files)
 			args := addSite(c.args + " --user ada")
-			expectCommand(t, exitDone, c.says, args...)
-			expectCommand(t, exitDone, "", "validate", "--strict", ".")
+			expectCommand(t, exit.Done, c.says, args...)
+			expectCommand(t, exit.Done, "", "validate", "--strict", ".")
 
 			files := filesHere(t)
 			for name, part := range c.want {
@@ -139,7 +140,7 @@ services:
 			must(t, err)
 			must(t, bcrypt.CompareHashAndPassword([]byte(config.Secrets[0].Users["ada"]), []byte("open sesame")))
 
-			if expectCommand(t, exitDone, "Kept sites/", args...); !maps.Equal(files, filesHere(t)) {
+			if expectCommand(t, exit.Done, "Kept sites/", args...); !maps.Equal(files, filesHere(t)) {
 				t.Error("the repeated command has changed files")
 			}
 		})
@@ -148,8 +149,8 @@ services:
 
 func TestSiteAddExtendsOnlyItsOwnProject(t *testing.T) {
 	inWebCluster(t, map[string]string{"a/compose.yaml": "services: {web: {ports: [80]}, api: {ports: [81]}, admin: {ports: [82]}}"})
-	expectCommand(t, exitDone, "Created projects/a.yaml", addSite("a.example.com --compose a --service web")...)
-	expectCommand(t, exitDone, "Extended projects/a.yaml", addSite("b.example.com --compose a --port 81")...)
+	expectCommand(t, exit.Done, "Created projects/a.yaml", addSite("a.example.com --compose a --service web")...)
+	expectCommand(t, exit.Done, "Extended projects/a.yaml", addSite("b.example.com --compose a --port 81")...)
 
 	_, config, err := scaffold.ReadDocuments(".")
 	must(t, err)
@@ -158,7 +159,7 @@ func TestSiteAddExtendsOnlyItsOwnProject(t *testing.T) {
 	}
 
 	must(t, os.WriteFile("projects/a.yaml", []byte(filesHere(t)["projects/a.yaml"]+"# mine\n"), 0o644))
-	expectCommand(t, exitUsage, "add admin to spec.pods", addSite("c.example.com --compose a --port 82")...)
+	expectCommand(t, exit.Usage, "add admin to spec.pods", addSite("c.example.com --compose a --port 82")...)
 }
 
 func TestSiteAddRefuses(t *testing.T) {
@@ -172,8 +173,8 @@ func TestSiteAddRefuses(t *testing.T) {
 		"../range/compose.yaml":  "services: {web: {ports: ['90-91:90-91', '8080:80']}}",
 		"../broken/compose.yaml": "services: {",
 	}, "--node", "beta=192.0.2.2")
-	expectCommand(t, exitDone, "", addSite("a.b.example.com --compose ../a --node alpha --user ada")...)
-	expectCommand(t, exitDone, "", addSite("a-b.example.com --compose compose/a --user ada")...)
+	expectCommand(t, exit.Done, "", addSite("a.b.example.com --compose ../a --node alpha --user ada")...)
+	expectCommand(t, exit.Done, "", addSite("a-b.example.com --compose compose/a --user ada")...)
 	before := filesHere(t)
 
 	for args, message := range map[string]string{
@@ -199,11 +200,11 @@ func TestSiteAddRefuses(t *testing.T) {
 		"b.example.com --compose ../build":                         `beside it: "."`,
 		"b.example.com --compose ../broken":                        "invalid YAML",
 	} {
-		expectCommand(t, exitUsage, message, addSite(args)...)
+		expectCommand(t, exit.Usage, message, addSite(args)...)
 	}
 
 	// Only the written files show this one.
-	expectCommand(t, exitInvalid, `"UP" must have`, addSite("b.example.com --compose ../a --node alpha --project UP")...)
+	expectCommand(t, exit.Invalid, `"UP" must have`, addSite("b.example.com --compose ../a --node alpha --project UP")...)
 	if !maps.Equal(before, filesHere(t)) {
 		t.Error("a refused command has changed files")
 	}
@@ -221,7 +222,7 @@ func TestSiteAddHeedsGit(t *testing.T) {
 	t.Setenv("POPLIN_SUDO", "true")
 
 	for _, warning := range []string{"ssh ada@vps 'sudo sh", "git ignores sites/", "do not use compose.override.yaml", "can write to a/db"} {
-		expectCommand(t, exitDone, warning, addSite("a.example.com --compose a")...)
+		expectCommand(t, exit.Done, warning, addSite("a.example.com --compose a")...)
 	}
 	must(t, exec.Command("git", "check-ignore", "a/prod.env").Run())
 }
@@ -233,20 +234,20 @@ services:
   db: {profiles: [data], ports: ["5432:5432"]}
   tool: {profiles: [debug], volumes: ["./conf:/conf"]}`})
 	args := addSite("a.example.com --compose ../a --user ada")
-	expectCommand(t, exitUsage, `off: "app", "data", "debug". To use one, add it to COMPOSE_PROFILES`, args...)
+	expectCommand(t, exit.Usage, `off: "app", "data", "debug". To use one, add it to COMPOSE_PROFILES`, args...)
 
 	must(t, os.WriteFile("../a/.env", []byte("COMPOSE_PROFILES=*"), 0o600))
-	expectCommand(t, exitUsage, `beside it: "conf"`, args...)
+	expectCommand(t, exit.Usage, `beside it: "conf"`, args...)
 
 	must(t, os.WriteFile("../a/.env", []byte(`COMPOSE_PROFILES="app, data"`), 0o600))
-	expectCommand(t, exitDone, `db still publishes "5432:5432"`, args...)
-	expectCommand(t, exitDone, "Kept sites/", args...)
-	expectCommand(t, exitDone, "", "validate", "--strict", ".")
+	expectCommand(t, exit.Done, `db still publishes "5432:5432"`, args...)
+	expectCommand(t, exit.Done, "Kept sites/", args...)
+	expectCommand(t, exit.Done, "", "validate", "--strict", ".")
 
 	if document := filesHere(t)["projects/a.yaml"]; !strings.Contains(document, `profiles: ["app", "data"]`) {
 		t.Errorf("the Project is:\n%s", document)
 	}
-	expectCommand(t, exitUsage, "add it to spec.profiles", addSite("b.example.com --compose compose/a --service tool")...)
+	expectCommand(t, exit.Usage, "add it to spec.profiles", addSite("b.example.com --compose compose/a --service tool")...)
 }
 
 func TestSiteAddSelectsProfilesLikeCompose(t *testing.T) {
@@ -267,7 +268,7 @@ services:
   web: {ports: ["8080:80"]}
   worker: {profiles: [app]}
   db: {ports: ["5432:5432"], profiles: [` + c.ofDB + `]}`})
-			expectCommand(t, exitDone, c.says, addSite("a.example.com --compose ../a")...)
+			expectCommand(t, exit.Done, c.says, addSite("a.example.com --compose ../a")...)
 
 			_, rest, _ := strings.Cut(filesHere(t)["projects/a.yaml"], "profiles: ")
 			if copied, _, _ := strings.Cut(rest, " #"); copied != c.copied {
@@ -279,8 +280,8 @@ services:
 
 func TestSiteAddNamesProfilesThatHostsMayLack(t *testing.T) {
 	inWebCluster(t, map[string]string{"a/compose.yaml": "services: {web: {expose: [80]}, admin: {expose: [80], profiles: [tools]}}"})
-	expectCommand(t, exitDone, "", addSite("a.example.com --compose a")...)
+	expectCommand(t, exit.Done, "", addSite("a.example.com --compose a")...)
 
 	must(t, os.WriteFile("a/.env", []byte("COMPOSE_PROFILES=tools"), 0o600))
-	expectCommand(t, exitDone, `"tools" only if their .env`, addSite("b.example.com --compose a --service admin")...)
+	expectCommand(t, exit.Done, `"tools" only if their .env`, addSite("b.example.com --compose a --service admin")...)
 }

@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/plan"
+	policies "github.com/poplin-net/poplin/cmd/poplin/internal/subjects/policies/view"
 	"github.com/poplin-net/poplin/cmd/poplin/planner"
 	"github.com/poplin-net/poplin/schema"
 )
@@ -38,22 +40,22 @@ func TestPoliciesText(t *testing.T) {
 	}
 
 	var out strings.Builder
-	must(t, writePolicies(&out, p, now))
+	must(t, policies.WritePolicies(&out, p, now))
 	golden(t, "status-policies", out.String())
 }
 
 // TestLossesHideNoGains checks that each kind of access has its own limit in a plan.
 func TestLossesHideNoGains(t *testing.T) {
 	var list []planner.Consequence
-	for range maxConsequences + 2 {
+	for range plan.MaxConsequences + 2 {
 		list = append(list, planner.Consequence{What: "loss", Access: "lost"})
 	}
 	list = append(list, planner.Consequence{What: "40 more", Access: "lost", Omitted: 40})
 	list = append(list, planner.Consequence{What: "gain", Access: "gained"})
 
 	var out strings.Builder
-	writeConsequences(&out, list, false)
-	if want := strings.Repeat("loss\n", maxConsequences) + "and 42 more\ngain\n"; out.String() != want {
+	plan.WriteConsequences(&out, list, false)
+	if want := strings.Repeat("loss\n", plan.MaxConsequences) + "and 42 more\ngain\n"; out.String() != want {
 		t.Errorf("got\n%swant\n%s", &out, want)
 	}
 }
@@ -72,8 +74,8 @@ func TestOpenConnectionsText(t *testing.T) {
 	}}
 
 	var out strings.Builder
-	must(t, writePolicies(&out, p, now))
-	must(t, writePlan(&out, api.Plan{Revision: "r1", OpenConnections: open}, false))
-	must(t, writeMarkdown(&out, api.Plan{Revision: "r1", OpenConnections: open}, false))
+	must(t, policies.WritePolicies(&out, p, now))
+	must(t, plan.Write(&out, api.Plan{Revision: "r1", OpenConnections: open}, false))
+	must(t, plan.WriteMarkdown(&out, api.Plan{Revision: "r1", OpenConnections: open}, false))
 	golden(t, "open-connections", out.String())
 }

@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/status"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/display"
 	"github.com/poplin-net/poplin/cmd/poplin/revision"
 	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler/discovery/dns"
@@ -119,14 +121,14 @@ func TestStatusText(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			var out bytes.Buffer
-			must(t, writeStatus(&out, c.status, c.part, statusNow))
+			must(t, status.Write(&out, c.status, c.part, statusNow))
 			golden(t, name, out.String())
 		})
 	}
 }
 
 func TestDroppedText(t *testing.T) {
-	got := droppedText(map[string]int{"gossip too many streams": 4, "link eth0 foreign-source": 2, "port 8285 unknown-peer": 3, "tunnel device-error": 1})
+	got := status.DroppedText(map[string]int{"gossip too many streams": 4, "link eth0 foreign-source": 2, "port 8285 unknown-peer": 3, "tunnel device-error": 1})
 	if want := "gossip too many streams 4, 2 with an invalid source address (link eth0), 3 from unknown peers (port 8285), tunnel device-error 1"; got != want {
 		t.Errorf("%s\nwant %s", got, want)
 	}
@@ -134,7 +136,7 @@ func TestDroppedText(t *testing.T) {
 
 func TestAmount(t *testing.T) {
 	for n, want := range map[uint64]string{0: "0", 999: "999", 1000: "1.0k", 9949: "9.9k", 9950: "10k", 999_499: "999k", 999_500: "1.0M", 1<<64 - 1: "18E"} {
-		if got := amount(n); got != want {
+		if got := display.Amount(n); got != want {
 			t.Errorf("%d: %q, want %q", n, got, want)
 		}
 	}
@@ -145,7 +147,7 @@ func TestAgo(t *testing.T) {
 		400 * time.Millisecond: "0.4 s", 11 * time.Second: "11 s", 119 * time.Second: "119 s", 3 * time.Minute: "3 min",
 		119 * time.Minute: "119 min", 3 * time.Hour: "3 h", 72 * time.Hour: "3 d",
 	} {
-		if got := ago(statusNow, *before(d)); got != want {
+		if got := display.Ago(statusNow, *before(d)); got != want {
 			t.Errorf("%v: %q, want %q", d, got, want)
 		}
 	}
@@ -154,12 +156,12 @@ func TestAgo(t *testing.T) {
 // A new pod range makes all nodes wait for a moment.
 func TestCheckWaitsForClaims(t *testing.T) {
 	s := api.Status{Waiting: "its claim to be confirmed"}
-	if !isInRound(s) {
+	if !status.IsInRound(s) {
 		t.Error("--check fails at once")
 	}
 
 	s.Problems = []view.Problem{{Critical: true}}
-	if isInRound(s) {
+	if status.IsInRound(s) {
 		t.Error("--check waits despite a critical problem")
 	}
 }

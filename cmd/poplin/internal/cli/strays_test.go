@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/validate"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/sync/syncstate"
 	"github.com/poplin-net/poplin/cmd/poplin/report"
 	"github.com/poplin-net/poplin/schema/source"
@@ -29,7 +30,7 @@ func TestValidateWarnsOfWritableMounts(t *testing.T) {
 
 	for _, strict := range []bool{false, true} {
 		var out strings.Builder
-		err := validate(t.Context(), &out, dir, tree, "text", strict)
+		err := validate.Tree(t.Context(), &out, dir, tree, "text", strict)
 		if (err != nil) != strict || !strings.Contains(out.String(), `warning: "./data" is a writable mount`) {
 			t.Errorf("strict %t: %v\n%s", strict, err, &out)
 		}

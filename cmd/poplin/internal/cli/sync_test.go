@@ -9,6 +9,10 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/cmdutil"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/exit"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/setup"
 )
 
 func TestSyncUsage(t *testing.T) {
@@ -23,7 +27,7 @@ func TestSyncUsage(t *testing.T) {
 		"now --accept-rewrite HEAD": "is not a commit",
 	} {
 		code, out, errs := command(t, strings.Fields("sync "+args)...)
-		if code != exitUsage || !strings.Contains(errs, want) || strings.Contains(out+errs, "s3cret") {
+		if code != exit.Usage || !strings.Contains(errs, want) || strings.Contains(out+errs, "s3cret") {
 			t.Errorf("%s: code %d, want %q in:\n%s%s", args, code, want, out, errs)
 		}
 	}
@@ -48,23 +52,23 @@ func TestSyncNow(t *testing.T) {
 			t.Fatalf("code %d, want %d and %q in:\n%s%s", code, wantCode, want, out, errs)
 		}
 	}
-	now(exitRuntime, "is not running")
+	now(exit.Runtime, "is not running")
 
 	runSyncAgent(t, origin, dir)
-	now(exitDone, "Already at")
+	now(exit.Done, "Already at")
 	commit("echo '# more' >b.yaml")
-	now(exitDone, "Switched to")
+	now(exit.Done, "Switched to")
 	commit("ln -s nowhere gone")
-	now(exitDone, "Warning: this host lacks the target of 1 symbolic link: gone\n  Remedy: ")
+	now(exit.Done, "Warning: this host lacks the target of 1 symbolic link: gone\n  Remedy: ")
 	commit("echo '[' >b.yaml")
-	now(exitInvalid, "b.yaml:1")
+	now(exit.Invalid, "b.yaml:1")
 	commit("git branch -m other; rm b.yaml")
-	now(exitRuntime, "cannot fetch")
+	now(exit.Runtime, "cannot fetch")
 }
 
 // runSyncAgent runs `poplin sync run` in this process until the test ends, and waits for its first revision.
 func runSyncAgent(t *testing.T, origin, dir string) {
-	root := newRootCommand(Options{})
+	root := newRootCommand(cmdutil.Options{})
 	root.SetArgs([]string{"sync", "run", origin, "--no-signatures", "--sync-dir", dir, "--interval", "1h"})
 	root.SetErr(io.Discard)
 
@@ -88,10 +92,10 @@ func runSyncAgent(t *testing.T, origin, dir string) {
 
 func TestInstallGossipKey(t *testing.T) {
 	t.Chdir(t.TempDir())
-	key := newKey()
-	files := map[string][]byte{"first": key, "windows": asUTF16(string(key)), "second": newKey(), "text": []byte("text\n")}
+	key := setup.NewKey()
+	files := map[string][]byte{"first": key, "windows": asUTF16(string(key)), "second": setup.NewKey(), "text": []byte("text\n")}
 	for name, content := range files {
-		if err := createFile(name, content, 0o644); err != nil {
+		if err := cmdutil.CreateFile(name, content, 0o644); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -105,7 +109,7 @@ func TestInstallGossipKey(t *testing.T) {
 		{"windows", ""},
 		{"", ""},
 	} {
-		err := installGossipKey(step.from, "installed")
+		err := setup.InstallGossipKey(step.from, "installed")
 		if (err == nil) != (step.want == "") || err != nil && !strings.Contains(err.Error(), step.want) {
 			t.Errorf("from %q: %v, want %q", step.from, err, step.want)
 		}

@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/exit"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/wait"
 )
 
 func TestWaitOutlastsOutdatedHold(t *testing.T) {
@@ -22,7 +24,7 @@ func TestWaitOutlastsOutdatedHold(t *testing.T) {
 	firstQuestion := sync.OnceValue(time.Now)
 	answer := func(w http.ResponseWriter, _ *http.Request) {
 		peer := api.Peer{Name: "b", State: "alive", Revision: "new", Digest: "new"}
-		if time.Since(firstQuestion()) < obstacleGrace+time.Second {
+		if time.Since(firstQuestion()) < wait.ObstacleGrace+time.Second {
 			peer.Revision = "old"
 			peer.Digest = "old"
 			peer.Delivery.Offered = "new"
@@ -36,7 +38,7 @@ func TestWaitOutlastsOutdatedHold(t *testing.T) {
 	daemon.Start()
 	defer daemon.Close()
 
-	if code, _, errs := command(t, "wait", "revision", "new", "--all", "--run-dir", runDir); code != exitDone {
+	if code, _, errs := command(t, "wait", "revision", "new", "--all", "--run-dir", runDir); code != exit.Done {
 		t.Errorf("code %d: %s", code, errs)
 	}
 }

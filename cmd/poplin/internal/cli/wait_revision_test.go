@@ -7,6 +7,9 @@ import (
 	"time"
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/exit"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/status"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/rollout/progress"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/sync/syncstate"
 	"github.com/poplin-net/poplin/cmd/poplin/report"
 	"github.com/poplin-net/poplin/cmd/poplin/revision"
@@ -49,14 +52,14 @@ func TestRolloutOutcomes(t *testing.T) {
 			done: true, problem: "nodes-unprotected"},
 		"rolled back": {
 			change:   func(s *api.Status) { pending(s, record.PhaseFailed) },
-			obstacle: "rolled back: why", problem: "revision-rolled-back", code: exitHeldBack,
+			obstacle: "rolled back: why", problem: "revision-rolled-back", code: exit.HeldBack,
 		},
 		"blocked": {
 			change: func(s *api.Status) {
 				pending(s, record.PhasePreparing)
 				s.Peers[0].Rollout = verdict(record.PhaseRefused)
 			},
-			obstacle: "held back by b: why", problem: "revision-blocked", code: exitHeldBack,
+			obstacle: "held back by b: why", problem: "revision-blocked", code: exit.HeldBack,
 		},
 		"peer behind": {
 			change: func(s *api.Status) {
@@ -69,11 +72,11 @@ func TestRolloutOutcomes(t *testing.T) {
 			change: func(s *api.Status) {
 				s.Rollout, s.Source.Revision, s.HeldBack = nil, "bbbbbbb", &revision.HeldBack{Revision: "bbbbbbb", Reason: "why"}
 			},
-			code: exitHeldBack,
+			code: exit.HeldBack,
 		},
 		"refused": {
 			change:   func(s *api.Status) { s.Sync.Refused = &syncstate.Refusal{Revision: commit, Reason: "why"} },
-			obstacle: "poplin sync on a refuses it: why", problem: "sync-refused", code: exitInvalid,
+			obstacle: "poplin sync on a refuses it: why", problem: "sync-refused", code: exit.Invalid,
 		},
 		"peer refuses the same documents": {
 			change: func(s *api.Status) {
@@ -90,12 +93,12 @@ func TestRolloutOutcomes(t *testing.T) {
 		},
 		"unreachable for long": {
 			change:   func(s *api.Status) { s.Sync.Error, s.Sync.Fetched = "why", time.Now().Add(-time.Hour) },
-			obstacle: "cannot fetch", problem: "sync-failed", code: exitDifferences,
+			obstacle: "cannot fetch", problem: "sync-failed", code: exit.Differences,
 		},
 		"lost after it": {change: func(s *api.Status) { pending(s, record.PhaseReady); s.Sync.Error = "why" }, problem: "sync-failed"},
 		"stale": {
 			change:   func(s *api.Status) { s.Sync.StaleAfter = time.Now().Add(-time.Second) },
-			obstacle: "on a, poplin sync has stopped", problem: "sync-stale", code: exitDifferences,
+			obstacle: "on a, poplin sync has stopped", problem: "sync-stale", code: exit.Differences,
 		},
 		"peer is stale": {change: func(s *api.Status) { s.Peers[0].Delivery.Failure = "why" }, obstacle: "on b, why"},
 	} {
@@ -113,13 +116,13 @@ func TestRolloutOutcomes(t *testing.T) {
 				report.AddRollout(&s, s.Rollout)
 			}
 
-			if done, missing := follows(s, commit, true); done != c.done {
+			if done, missing := progress.Follows(s, commit, true); done != c.done {
 				t.Errorf("done: %t (%s)", done, missing)
 			}
-			if got := obstacle(s, commit, true); !strings.Contains(got, c.obstacle) || (got == "") != (c.obstacle == "") {
+			if got := progress.Obstacle(s, commit, true); !strings.Contains(got, c.obstacle) || (got == "") != (c.obstacle == "") {
 				t.Errorf("obstacle %q, want %q", got, c.obstacle)
 			}
-			if code, _ := exitStatus(checkStatus(s)); code != c.code {
+			if code, _ := exit.Status(status.CheckStatus(s)); code != c.code {
 				t.Errorf("exit code %d, want %d", code, c.code)
 			}
 
@@ -155,7 +158,7 @@ func TestWaitForACommitWithTheSameDocuments(t *testing.T) {
 			InSync: true, Revision: c.own, Digest: digest,
 			Peers: []api.Peer{{Name: "b", State: "alive", Revision: c.peer, Digest: digest}},
 		}
-		if done, missing := follows(s, c.wanted, true); done != c.done {
+		if done, missing := progress.Follows(s, c.wanted, true); done != c.done {
 			t.Errorf("%+v: done is %t (%s)", c, done, missing)
 		}
 	}

@@ -13,6 +13,7 @@ import (
 	"testing"
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/exit"
 )
 
 func TestWaitSynced(t *testing.T) {
@@ -46,20 +47,20 @@ func TestWaitSynced(t *testing.T) {
 	saved := commit("git init -q -b main")
 	applied.Store(&saved)
 	next.Store(&saved)
-	if code, errs := wait("100ms"); code != exitRuntime || !strings.Contains(errs, "timed out") {
+	if code, errs := wait("100ms"); code != exit.Runtime || !strings.Contains(errs, "timed out") {
 		t.Errorf("without an agent: code %d: %s", code, errs)
 	}
 
 	runSyncAgent(t, origin, syncDir)
 	newest := commit("echo '# more' >b.yaml")
 	next.Store(&newest)
-	if code, errs := wait("1m"); code != exitDone || *applied.Load() != newest {
+	if code, errs := wait("1m"); code != exit.Done || *applied.Load() != newest {
 		t.Errorf("after a commit: code %d at revision %s, want %s: %s", code, *applied.Load(), newest, errs)
 	}
 
 	for _, change := range []string{"echo '# not applied' >b.yaml", "echo '[' >b.yaml"} {
 		commit(change)
-		if code, errs := wait("300ms"); code != exitRuntime {
+		if code, errs := wait("300ms"); code != exit.Runtime {
 			t.Errorf("%s: code %d: %s", change, code, errs)
 		}
 	}
@@ -78,7 +79,7 @@ func TestWaitSyncedWithRsync(t *testing.T) {
 	defer daemon.Close()
 
 	code, _, errs := command(t, "wait", "synced", "--all", "--sync-dir", t.TempDir(), "--run-dir", runDir)
-	if code != exitRuntime || strings.Contains(errs, "sync setup") || strings.Contains(errs, "timed out") {
+	if code != exit.Runtime || strings.Contains(errs, "sync setup") || strings.Contains(errs, "timed out") {
 		t.Errorf("code %d: %s", code, errs)
 	}
 	if !strings.Contains(errs, "beta follows revision old") || !strings.Contains(errs, "poplin wait revision") {

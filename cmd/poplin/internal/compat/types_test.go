@@ -62,7 +62,7 @@ func must(t *testing.T, err error) {
 // jsonTypes are the types of the commands' output, of the sockets, of the web page, of the files of
 // `poplin sync`, the proxy and the notifier, and of gossip, by their names in the fixture.
 var jsonTypes = map[string]string{
-	"version": "cmd/poplin/internal/cli.build", "validate": "cmd/poplin/internal/cli.validation", "netavark": "cmd/poplin/plugin.status",
+	"version": "cmd/poplin/internal/cli/cmdutil.Build", "validate": "cmd/poplin/internal/cli/validate.Result", "netavark": "cmd/poplin/plugin.status",
 	"status": "cmd/poplin/api.Status", "plan": "cmd/poplin/api.Plan", "state": "cmd/poplin/api.State",
 	"explain-service": "cmd/poplin/api.ServiceExplanation", "explain-packet": "cmd/poplin/api.PacketExplanation",
 	"env": "cmd/poplin/api.Environment", "tree": "cmd/poplin/api.Tree", "error": "cmd/poplin/api.failure",
@@ -89,11 +89,11 @@ var jsonTypes = map[string]string{
 	"routes-answer":     "cmd/poplin/internal/subjects/web.surveyAnswer",
 
 	// A laptop exchanges these with hosts, which may have another release.
-	"remote-init":         "cmd/poplin/internal/cli.initRequest",
-	"remote-enroll":       "cmd/poplin/internal/cli.enrollRequest",
+	"remote-init":         "cmd/poplin/internal/cli/setup.initRequest",
+	"remote-enroll":       "cmd/poplin/internal/cli/setup.enrollRequest",
 	"remote-host":         "cmd/poplin/internal/author/provision.Host",
-	"remote-setup":        "cmd/poplin/internal/cli.setupRequest",
-	"remote-setup-answer": "cmd/poplin/internal/cli.setupAnswer",
+	"remote-setup":        "cmd/poplin/internal/cli/setup.setupRequest",
+	"remote-setup-answer": "cmd/poplin/internal/cli/setup.SetupAnswer",
 
 	"discovery": "cmd/poplin/internal/subjects/scraping.group",
 

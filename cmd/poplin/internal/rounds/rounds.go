@@ -2,7 +2,6 @@
 package rounds
 
 import (
-	"fmt"
 	"slices"
 	"strings"
 	"time"
@@ -12,6 +11,7 @@ import (
 	"github.com/poplin-net/poplin/reconciler"
 	"github.com/poplin-net/poplin/reconciler/services"
 	"github.com/poplin-net/poplin/schema"
+	"github.com/poplin-net/poplin/schema/text"
 )
 
 // Snapshot is the state of the daemon between two rounds.
@@ -58,8 +58,5 @@ func IsDown(snap Snapshot, s *services.Service) bool {
 func FirstLines(err error) string {
 	skipped := func(line string) bool { return strings.HasSuffix(line, reconciler.ErrSkipped.Error()) }
 	lines := slices.DeleteFunc(strings.Split(err.Error(), "\n"), skipped)
-	if n := len(lines) - 10; n > 0 {
-		lines = append(lines[:10], fmt.Sprintf("and %d more", n))
-	}
-	return strings.Join(lines, "; ")
+	return strings.Join(text.Shorten(lines, 10), "; ")
 }

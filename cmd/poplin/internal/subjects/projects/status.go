@@ -14,6 +14,7 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds/questions"
 	"github.com/poplin-net/poplin/overlay/membership"
 	"github.com/poplin-net/poplin/schema"
+	"github.com/poplin-net/poplin/schema/text"
 )
 
 const (
@@ -94,10 +95,7 @@ func (p *Projects) answerStatus() *statusAnswer {
 
 		host.Images = s.Images
 		host.Warnings = warningsOf(s)
-		host.Kept = s.Kept
-		if n := len(s.Kept) - maxKept; n > 0 {
-			host.Kept = append(slices.Clone(s.Kept[:maxKept]), fmt.Sprintf("and %d more", n))
-		}
+		host.Kept = text.Shorten(s.Kept, maxKept)
 		a.Projects[name] = host
 	}
 	return a

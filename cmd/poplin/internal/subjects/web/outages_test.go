@@ -222,7 +222,7 @@ func TestRequestsOfAllProxies(t *testing.T) {
 
 		for range 20 {
 			start := <-time.After(200 * time.Millisecond) // of the simulated clock
-			if p.Routes(t.Context(), snap); time.Since(start) > briefWait {
+			if p.Routes(t.Context(), snap); time.Since(start) > 200*time.Millisecond {
 				t.Errorf("a poll takes %v", time.Since(start))
 			}
 		}

@@ -284,7 +284,7 @@ func TestFetchesOnHints(t *testing.T) {
 	}
 	for range 2 * hintBurst {
 		commit := o.commit(":")
-		check(t, syncstate.Hint(a.dir, Label(commit)))
+		check(t, syncstate.Hint(a.dir, syncstate.Label(commit)))
 		eventually(t, "the fetch for a hint", func() bool { return a.status().Revision == commit })
 	}
 }

@@ -8,6 +8,8 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+
+	"github.com/poplin-net/poplin/cmd/poplin/internal/sync/syncstate"
 )
 
 const (
@@ -29,7 +31,7 @@ func (g *gitSource) checkDescent(ctx context.Context, tip string, from position)
 		return err
 	}
 
-	reason := notDescending + Label(from.name)
+	reason := notDescending + syncstate.Label(from.name)
 	accept := "run `poplin sync now --accept-rewrite " + tip[:12] + "` on each host"
 	boundary, err := os.ReadFile(filepath.Join(g.dir, shallowFile))
 	if errors.Is(err, fs.ErrNotExist) {

@@ -4,6 +4,8 @@ import (
 	"regexp"
 	"strings"
 	"time"
+
+	"github.com/poplin-net/poplin/cmd/poplin/internal/sync/syncstate"
 )
 
 const (
@@ -18,15 +20,6 @@ const (
 // revisionLabel matches a commit or a digest, in full or abbreviated.
 var revisionLabel = regexp.MustCompile(`^(sha256:[0-9a-f]{12,64}|[0-9a-f]{7,64})$`)
 
-// Label abbreviates a commit or a digest as `poplin status` does.
-func Label(id string) string {
-	length := 7
-	if strings.HasPrefix(id, "sha256:") {
-		length = len("sha256:") + 12
-	}
-	return id[:min(length, len(id))]
-}
-
 // hintLimiter decides which hints cause a fetch, and when. Only fetches that find nothing new count
 // against the limit, so real pushes are never delayed by each other.
 type hintLimiter struct {
@@ -40,7 +33,7 @@ func (h *hintLimiter) admit(hint string, now time.Time) bool {
 	if !revisionLabel.MatchString(hint) {
 		return false
 	}
-	if at, ok := h.seen[Label(hint)]; ok && now.Sub(at) < hintMemory {
+	if at, ok := h.seen[syncstate.Label(hint)]; ok && now.Sub(at) < hintMemory {
 		return false
 	}
 
@@ -53,7 +46,7 @@ func (h *hintLimiter) remember(id string, now time.Time) {
 	if h.seen == nil || len(h.seen) >= maxLabels {
 		h.seen = make(map[string]time.Time)
 	}
-	h.seen[Label(id)] = now
+	h.seen[syncstate.Label(id)] = now
 }
 
 // delay returns how long the fetch for an admitted hint has to wait.

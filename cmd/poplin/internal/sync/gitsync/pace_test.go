@@ -36,7 +36,7 @@ func TestBacksOffAfterARefusedKey(t *testing.T) {
 	a := start(t, Options{Settings: Settings{URL: "git@server:" + o.dir, NoSignatures: true}, Interval: time.Millisecond})
 
 	before := logins(t, bin)
-	check(t, syncstate.Hint(a.dir, Label(o.head())))
+	check(t, syncstate.Hint(a.dir, syncstate.Label(o.head())))
 	a.refreshes(t, 20)
 	if got := logins(t, bin); got != before || before > 2 {
 		t.Errorf("%d logins for the start and a request, and then %d more", before, got-before)
@@ -71,7 +71,7 @@ func TestHintEndsABackoff(t *testing.T) {
 	a := start(t, Options{Settings: Settings{URL: server.URL + "/.git", NoSignatures: true}})
 	allowed.Store(true)
 	commit := o.head()
-	check(t, syncstate.Hint(a.dir, Label(commit)))
+	check(t, syncstate.Hint(a.dir, syncstate.Label(commit)))
 	eventually(t, "the fetch for a hint", func() bool { return a.status().Revision == commit })
 }
 

@@ -281,6 +281,6 @@ func TestHintEndsThePauseOfABrokenArtifact(t *testing.T) {
 	a := start(t, r.options(""))
 
 	shell(t, r.bin, "sed -i '$d' flux")
-	check(t, syncstate.Hint(a.dir, Label(first)))
+	check(t, syncstate.Hint(a.dir, syncstate.Label(first)))
 	eventually(t, "the artifact", func() bool { return a.status().Revision == first })
 }

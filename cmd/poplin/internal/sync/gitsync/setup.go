@@ -111,7 +111,7 @@ func (s Setup) Run(ctx context.Context) (string, error) {
 	if err := s.salvageStaged(); err != nil {
 		return "", err
 	}
-	s.say("Fetched %s of %s", Label(outcome.Revision), outcome.Source)
+	s.say("Fetched %s of %s", syncstate.Label(outcome.Revision), outcome.Source)
 
 	if err := s.retireScript(ctx); err != nil {
 		return "", err
@@ -190,7 +190,7 @@ func (s *Setup) fetch(ctx context.Context) (Outcome, error) {
 			s.say("The server is slow; trying again with a longer time limit")
 		case outcome.Error == "" && strings.HasPrefix(outcome.Refused.Reason, notDescending):
 			outcome.Refused.Remedy = text.Command("if you mean to follow this history, add --accept-rewrite %s",
-				Label(outcome.Refused.Revision))
+				syncstate.Label(outcome.Refused.Revision))
 			return outcome, outcome.Err()
 		case outcome.Cause == missingBranch:
 			return outcome, fmt.Errorf("%w\nRemedy: push the branch %s, or name another one with --branch", err, s.branch())

@@ -28,7 +28,7 @@ const (
 type RefusedError struct{ syncstate.Refusal }
 
 func (e *RefusedError) Error() string {
-	return fmt.Sprintf("refused %s: %s\nRemedy: %s", Label(e.Revision), e.Reason, e.Remedy)
+	return fmt.Sprintf("refused %s: %s\nRemedy: %s", syncstate.Label(e.Revision), e.Reason, e.Remedy)
 }
 
 func refuse(id, reason, remedy string) error {

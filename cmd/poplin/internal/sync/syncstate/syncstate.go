@@ -162,3 +162,12 @@ func Hint(dir, label string) error {
 	_, err = conn.Write([]byte(label))
 	return err
 }
+
+// Label abbreviates a commit or a digest as `poplin status` does.
+func Label(id string) string {
+	length := 7
+	if strings.HasPrefix(id, "sha256:") {
+		length = len("sha256:") + 12
+	}
+	return id[:min(length, len(id))]
+}

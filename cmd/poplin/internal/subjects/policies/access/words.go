@@ -8,6 +8,7 @@ import (
 
 	"github.com/poplin-net/poplin/reconciler/policy"
 	"github.com/poplin-net/poplin/schema"
+	"github.com/poplin-net/poplin/schema/text"
 )
 
 const (
@@ -201,7 +202,7 @@ func (e *ends) rangeNames(ranges []int) string {
 func join(names []string) string {
 	switch n := len(names); {
 	case n > maxNames+1:
-		return fmt.Sprintf("%s and %d more", strings.Join(names[:maxNames], ", "), n-maxNames)
+		return text.JoinFirst(names, maxNames, ", ")
 	case n > 1:
 		return strings.Join(names[:n-1], ", ") + " and " + names[n-1]
 	}

@@ -1,0 +1,329 @@
+// Package setup implements the commands that set up a cluster and its hosts: init, enroll, key and sync.
+package setup
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"net/netip"
+	"os"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/poplin-net/poplin/cmd/poplin/internal/admission/hostfit"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/author/compose"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/author/scaffold"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/cmdutil"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/exit"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/display"
+	"github.com/poplin-net/poplin/schema"
+	"github.com/poplin-net/poplin/schema/parser"
+	"github.com/poplin-net/poplin/schema/source"
+	"github.com/poplin-net/poplin/schema/text"
+)
+
+// The first documents of a cluster, as formats.
+const (
+	initCluster = `# The settings that all nodes share. 'poplin schema cluster' describes them.
+apiVersion: poplin/v1alpha1
+kind: Cluster
+metadata: {name: %q}
+spec:
+  podCIDRs: [%s]
+  serviceCIDRs: [%s]
+%s  guardedLinks: uplinks
+  networkPolicy: enforce # without NetworkPolicy documents, all pods reach each other
+  rollout:
+    protect: [] # HOST:PORT that every host must keep reaching
+`
+	initNode = `---
+apiVersion: poplin/v1alpha1
+kind: Node
+metadata: {name: %q%s}
+spec: {addresses: [%s]}
+`
+	initHello = `# A first service, which you can delete. poplin-hello.service runs its server.
+apiVersion: v1
+kind: Service
+metadata: {name: hello}
+spec:
+  type: NodePort
+  ipFamilyPolicy: PreferDualStack
+  selector: {app: hello}
+  ports: [{port: 80, targetPort: 8080, nodePort: 30000}]
+---
+apiVersion: v1
+kind: Pod
+metadata: {name: hello, labels: {app: hello}}
+spec:
+  nodeName: %q
+  containers: [{name: hello, ports: [{containerPort: 8080}]}]
+`
+)
+
+// initFlags are the flags of init.
+type initFlags struct {
+	nodes, engines          []string
+	cluster, pods, services string
+	mesh, ingress           bool
+	stateDir, acmeServer    string
+
+	hostname string // the name that this host has as a node
+}
+
+func NewInitCommand() *cobra.Command {
+	f := initFlags{hostname: cmdutil.DefaultNode()}
+	c := &cobra.Command{
+		Use:   "init --host [USER@]HOST | --node NAME=ADDRESS... [DIR]",
+		Short: "Write the first documents of a new cluster",
+		Long: `Write the first documents of a new cluster. No file is overwritten.
+
+With --host, run it in your clone. It asks that host for its name and networks,
+writes the documents for web sites to DIR or here, and has git sign your
+commits. A host with a public address gets --mesh.
+
+With --node, it writes a Cluster, its Nodes, and the service hello to try the
+network. Without DIR, run it as root on one of the nodes. It then writes them to
+/etc/poplin/config, creates a gossip key, and prints the next steps. With DIR,
+it writes only the documents, for example into a git repository.
+
+The ranges have the families that all nodes have. Those for IPv6 are
+fd00:244::/48 and fd00:96::/112. For both families, name each node twice. If
+this host uses a part of a default range, another range is chosen.
+
+With --mesh, hosts behind NAT can join. Run it as root on a host with a public
+address, also with DIR, and name only that node. It gets its key, and becomes
+the relay. Other hosts join with poplin enroll. Behind a router that forwards
+a UDP port, ADDRESS may be a DNS name, and may end with that port.`,
+		Example: `  poplin init --host root@alpha
+  poplin init --node alpha=192.168.1.10 --node beta=192.168.1.11
+  poplin init --node alpha=192.168.1.10 --runtime-pods docker
+  poplin init --mesh --node vps=203.0.113.10
+  poplin init --mesh --node nas=home.example.net:4500`,
+		Args: cobra.MaximumNArgs(1),
+		RunE: f.run,
+	}
+	f.register(c)
+	cmdutil.AddRemoteFlags(c, "start the cluster on `[USER@]HOST`, which ssh reaches")
+	return c
+}
+
+func (f *initFlags) register(c *cobra.Command) {
+	c.Flags().StringSliceVar(&f.nodes, "node", nil,
+		"a node as NAME=ADDRESS, where NAME is its hostname in lower case, without the domain; repeat it for each node")
+	c.Flags().StringVar(&f.cluster, "cluster", "poplin", "name of the cluster, which cannot change later")
+	c.Flags().StringVar(&f.pods, "pod-cidr", "10.244.0.0/16", "range of the addresses of pods")
+	c.Flags().StringVar(&f.services, "service-cidr", "10.96.0.0/16", "range of cluster IPs")
+	c.Flags().StringSliceVar(&f.engines, "runtime-pods", nil,
+		"`engine` whose containers become pods: docker, podman or cni; repeat it for several. "+
+			"Whoever starts a container can join any Service")
+	c.Flags().BoolVar(&f.mesh, "mesh", false, "start a mesh across sites, with this host as its relay")
+	c.Flags().BoolVar(&f.ingress, "ingress", false, "serve web sites from Docker's containers, instead of hello (default with --host)")
+	c.Flags().StringVar(&f.acmeServer, "acme-server", letsEncrypt, "with --ingress, the `URL` of the authority that issues certificates")
+	c.Flags().StringVar(&f.stateDir, "state-dir", cmdutil.DefaultStateDir, "directory for persistent state, in which --mesh creates the host's key")
+	_ = c.RegisterFlagCompletionFunc("runtime-pods", cobra.FixedCompletions(initEngines(), cobra.ShellCompDirectiveNoFileComp)) // it exists
+}
+
+func initEngines() []string { return []string{"docker", "podman", "cni"} }
+
+// runtimePodsLine returns the line of the Cluster that allows some engines, or "" for none.
+func runtimePodsLine(engines []string) (string, error) {
+	var distinct []string
+	for _, engine := range engines {
+		if !slices.Contains(initEngines(), engine) {
+			return "", fmt.Errorf("--runtime-pods %q: must be docker, podman or cni", engine)
+		}
+		if !slices.Contains(distinct, engine) {
+			distinct = append(distinct, engine)
+		}
+	}
+
+	if len(distinct) == 0 {
+		return "", nil
+	}
+	return "  runtimePods: [" + strings.Join(distinct, ", ") + "]\n", nil
+}
+
+func (f *initFlags) run(c *cobra.Command, args []string) error {
+	switch h, isRemote := cmdutil.RemoteHost(c); {
+	case cmdutil.HasHostFlag(c) || (isRemote && len(f.nodes) == 0):
+		return f.runFor(c, h, cmdutil.DirOrCurrent(args))
+	case f.ingress && len(args) == 0:
+		return errors.New("--ingress needs DIR or --host, because hosts get their projects from git")
+	case !cmdutil.IsLinux && f.mesh:
+		return cmdutil.ErrNeedsLinux("init --mesh", cmdutil.UseHostFlag)
+	case !cmdutil.IsLinux && len(args) == 0:
+		return cmdutil.ErrNeedsLinux("init without DIR", "name a directory for the documents")
+	}
+
+	d, err := f.draft(c, args)
+	if err != nil {
+		return err
+	}
+
+	if len(args) == 1 {
+		return exit.With(exit.Runtime, writeFirstDocuments(c, args[0], d.files))
+	}
+	return exit.With(exit.Runtime, f.setUpHost(c, d.files, d.nodes, d.self))
+}
+
+// initDraft has the first documents before they are written.
+type initDraft struct {
+	files []schema.File
+	nodes initNodes
+	self  int // see findSelf
+}
+
+func (f *initFlags) draft(c *cobra.Command, args []string) (d initDraft, err error) {
+	if d.nodes, err = f.parseNodes(c.Context()); err != nil {
+		return d, err
+	}
+
+	settings, err := f.optionalSettings()
+	if err != nil {
+		return d, err
+	}
+	if d.self, err = f.findSelf(d.nodes, args); err != nil {
+		return d, err
+	}
+
+	facts := readHostFacts(c.ErrOrStderr(), d.self >= 0)
+	pods, services := f.chooseRanges(c, facts, d.nodes)
+
+	labels := ""
+	workload := schema.File{Path: "hello.yaml", Content: fmt.Appendf(nil, initHello, d.nodes[max(d.self, 0)].Meta.Name.Name)}
+	if f.ingress {
+		labels = initIngressLabel
+		workload = schema.File{Path: "proxy.yaml", Content: []byte(initProxy)}
+	}
+
+	cluster := fmt.Appendf(nil, initCluster, f.cluster, quoteAll(pods), quoteAll(services), settings)
+	for _, n := range d.nodes {
+		cluster = fmt.Appendf(cluster, initNode, n.Meta.Name.Name, labels, quoteAll(n.Addresses))
+	}
+
+	d.files = []schema.File{{Path: "cluster.yaml", Content: cluster}, workload}
+	config, diagnostics := parser.New().Parse(d.files)
+	if config != nil && f.mesh {
+		relay, err := enrollRelay(config, f.stateDir, d.nodes[0].AdvertiseName)
+		if err != nil {
+			return d, err
+		}
+
+		d.files[0].Content = fmt.Appendf(nil, initCluster, f.cluster, quoteAll(pods), quoteAll(services), initMeshLine+settings)
+		d.files = append(d.files, relay)
+		config, diagnostics = parser.New().Parse(d.files)
+	}
+	if config == nil || f.mesh { // the address of a relay may be private
+		diagnostics.WriteText(c.ErrOrStderr(), cmdutil.IsColourTerminal(c.ErrOrStderr()))
+	}
+	if config == nil {
+		return d, errors.New("nothing was written, because the flags give invalid documents")
+	}
+
+	if d.self >= 0 {
+		warnOfMisfit(c.ErrOrStderr(), config, f.hostname, facts)
+	}
+	if f.ingress {
+		writeChoices(c.OutOrStdout(), config)
+	}
+	return d, nil
+}
+
+// warnOfMisfit prints what would go wrong with the documents on this host.
+func warnOfMisfit(out io.Writer, config *schema.Config, node string, facts hostfit.Facts) {
+	facts.UnderlayFromNode = true
+	for _, finding := range hostfit.Check(config, node, facts) {
+		display.Printf(out, "Warning: %s\n  Remedy: %s\n", finding.What, finding.Remedy)
+	}
+}
+
+// findSelf returns the index of this host among the nodes, or -1 if it need not be one.
+func (f *initFlags) findSelf(nodes initNodes, args []string) (int, error) {
+	self := nodes.index(f.hostname)
+	switch {
+	case len(nodes) == 0 || len(args) == 1 && strings.Contains(args[0], "="):
+		return 0, errors.New("each node needs its own --node NAME=ADDRESS; or name the first host with --host [USER@]HOST")
+	case !cmdutil.IsLinux: // even if a node has its name
+		return -1, nil
+	case f.mesh && len(nodes) > 1:
+		return 0, errors.New("--mesh takes only this node, because each host makes its own key; add the others with `poplin enroll`")
+	case f.mesh && self < 0:
+		return 0, fmt.Errorf("--mesh creates the key of this host, %q: run it on the public host, with its hostname as NAME", f.hostname)
+	case self < 0 && len(args) == 0:
+		return 0, fmt.Errorf("this host is not among the nodes: one of them must have the name %q", f.hostname)
+	}
+	return self, nil
+}
+
+// setUpHost writes the documents and a gossip key to their places on the node with the index self.
+func (f *initFlags) setUpHost(c *cobra.Command, files []schema.File, nodes initNodes, self int) error {
+	out := c.OutOrStdout()
+	if err := writeFirstDocuments(c, cmdutil.DefaultConfig, files); err != nil {
+		return err
+	}
+	if err := cmdutil.CreateFile(cmdutil.DefaultKeyFile, NewKey(), 0o600); err != nil && !errors.Is(err, fs.ErrExist) {
+		return err
+	}
+
+	var addresses []netip.Addr
+	for _, n := range nodes {
+		addresses = append(addresses, n.Addresses[0])
+	}
+
+	if f.mesh {
+		writeMeshSteps(out, addresses[self], nodes[self].AdvertiseName)
+	} else {
+		WriteNextSteps(out, addresses, self)
+	}
+	return nil
+}
+
+// writeFirstDocuments writes files into a directory that has no documents yet. Compose files may be there.
+func writeFirstDocuments(c *cobra.Command, dir string, files []schema.File) error {
+	if err := os.MkdirAll(dir, 0o755); err != nil {
+		return err
+	}
+
+	tree, err := source.Read(dir)
+	if err != nil && !errors.Is(err, source.ErrEmpty) {
+		return err
+	}
+	if slices.ContainsFunc(tree.Files, compose.IsDocument) {
+		return fmt.Errorf("%s already has documents: edit them, or remove them to start again", dir)
+	}
+
+	change := scaffold.Change{Dir: dir}
+	for _, file := range files {
+		if err := change.Create(file); err != nil {
+			return err
+		}
+	}
+
+	err = change.Write(c.Context(), c.OutOrStdout(), func() error { return nil })
+	if err == nil && len(tree.Files) > 0 {
+		display.Printf(c.OutOrStdout(), "Nodes would read %s as a document: pass it to `poplin site add`, or list it in .poplinignore.\n",
+			tree.Files[0].Path)
+	}
+	return err
+}
+
+// WriteNextSteps prints the commands that start the cluster from the node with the
+// index self.
+func WriteNextSteps(out io.Writer, addresses []netip.Addr, self int) {
+	display.Printf(out, "The gossip key is in %s. Keep it secret, and out of git.\n", cmdutil.DefaultKeyFile)
+	display.Printf(out, "\nInstall Poplin on all nodes, and open the ports 8286 (TCP and UDP) and 8472 (UDP)\nbetween them. Then run these commands here:\n\n")
+	var urls []string
+	for i, a := range addresses {
+		host := strings.TrimSuffix(netip.AddrPortFrom(a, 0).String(), ":0") // IPv6 in brackets
+		if i != self {
+			display.Printf(out, "  %s && %s\n", text.Command("scp -rp /etc/poplin/config /etc/poplin/gossip.key %s", "root@"+host+":/etc/poplin/"),
+				text.Command("ssh -n %s systemctl enable --now poplin", "root@"+a.String()))
+		}
+		urls = append(urls, text.Command("%s", "http://"+host+":30000"))
+	}
+	display.Printf(out, "  systemctl enable --now poplin poplin-hello\n  curl -sS --retry 5 --retry-all-errors %s\n", strings.Join(urls, " "))
+}

@@ -1,0 +1,221 @@
+package setup
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net/netip"
+	"os"
+	"os/signal"
+	"path/filepath"
+	"slices"
+	"syscall"
+
+	"github.com/spf13/cobra"
+
+	"github.com/poplin-net/poplin/cmd/poplin/api"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/admission/hostfit"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/author/provision"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/author/remote"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/cmdutil"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/exit"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/page"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/display"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/members/nodekeys"
+	"github.com/poplin-net/poplin/schema"
+	"github.com/poplin-net/poplin/schema/source"
+)
+
+// NewRemoteCommand returns the host's side of --host. It can do nothing that its user could not do in a shell.
+func NewRemoteCommand(program cmdutil.Options) *cobra.Command {
+	return &cobra.Command{
+		Use:     remote.Command + " REQUEST",
+		Short:   "Answer a poplin that calls through ssh",
+		Example: "  poplin remote tunnel /run/poplin",
+		Hidden:  true,
+		Args:    cobra.MinimumNArgs(1),
+		RunE: func(c *cobra.Command, args []string) error {
+			if args[0] == remote.TunnelCommand && len(args) == 2 {
+				return serveTunnel(c, args[1], program)
+			}
+
+			// A connection that breaks must not end a setup halfway.
+			signal.Notify(make(chan os.Signal, 1), syscall.SIGPIPE, syscall.SIGHUP)
+
+			switch args[0] {
+			case string(describeCall):
+				return serve(c, describeCall, describeHost)
+			case string(initCall):
+				return serve(c, initCall, draftForHost)
+			case string(enrollCall):
+				return serve(c, enrollCall, enrollHost)
+			case string(setupCall):
+				return serve(c, setupCall, setUpForCaller)
+			}
+			return fmt.Errorf("the host's release of Poplin, %s, does not know the request %q", cmdutil.ReadBuild(program.Release).Version, args[0])
+		},
+	}
+}
+
+func serveTunnel(c *cobra.Command, runDir string, program cmdutil.Options) error {
+	if err := page.CheckSocketAccess(runDir); err != nil {
+		return err
+	}
+
+	socket := filepath.Join(runDir, api.SocketName)
+	return exit.With(exit.Runtime, remote.ServeTunnel(c.Context(), c.InOrStdin(), c.OutOrStdout(), cmdutil.ReadBuild(program.Release).Version, socket))
+}
+
+// serve answers on standard output. All that the handler prints reaches the user as standard error.
+func serve[Request, Answer any](c *cobra.Command, p remote.Procedure[Request, Answer],
+	handle func(*cobra.Command, Request) (Answer, error)) error {
+	out := c.OutOrStdout()
+	c.SetOut(c.ErrOrStderr())
+	return p.Serve(c.InOrStdin(), out, func(r Request) (Answer, error) { return handle(c, r) })
+}
+
+// nodeName returns the name that the daemon of this host has, or will have.
+func nodeName(ctx context.Context) string {
+	status, _ := api.NewClient(cmdutil.DefaultRunDir).BriefStatus(ctx) // it need not run
+	return cmp.Or(status.Node, provision.ConfiguredNode(), cmdutil.DefaultNode())
+}
+
+func describeHost(c *cobra.Command, _ struct{}) (provision.Host, error) {
+	h, err := provision.ReadHost(c.Context(), nodeName(c.Context()), cmdutil.DefaultStateDir, cmdutil.DefaultKeyFile)
+	return h, exit.With(exit.Runtime, err)
+}
+
+// draftForHost returns the first documents of a cluster that starts on this host.
+func draftForHost(c *cobra.Command, r initRequest) ([]schema.File, error) {
+	f := initFlags{hostname: nodeName(c.Context())}
+	f.register(c)
+	if err := c.Flags().Parse(r.Flags); err != nil {
+		return nil, err
+	}
+	if !c.Flags().Changed("ingress") {
+		f.ingress = true
+	}
+
+	if len(f.nodes) == 0 {
+		addresses, err := defaultAddresses(c.Context(), f.stateDir)
+		if err != nil {
+			return nil, exit.With(exit.Runtime, fmt.Errorf("%w; add --node %s=ADDRESS", cmp.Or(errors.Unwrap(err), err), f.hostname))
+		}
+
+		for _, a := range stableAddresses(addresses) {
+			f.nodes = append(f.nodes, f.hostname+"="+a.String())
+		}
+
+		// The next host is somewhere on the internet, too.
+		if !c.Flags().Changed("mesh") {
+			f.mesh = !nodekeys.IsBehindNAT(addresses[0])
+		}
+	}
+
+	d, err := f.draft(c, nil)
+	return d.files, err
+}
+
+// stableAddresses leaves out the IPv6 address of a host behind NAT, whose provider may change it any night.
+func stableAddresses(underlay []netip.Addr) []netip.Addr {
+	if slices.ContainsFunc(underlay, nodekeys.IsBehindNAT) {
+		return underlay[:1]
+	}
+	return underlay
+}
+
+// enrollHost returns the documents with which this host joins those of the request.
+func enrollHost(c *cobra.Command, r enrollRequest) (schema.File, error) {
+	config, err := cmdutil.ParseFiles(r.Documents)
+	if err != nil {
+		return schema.File{}, err
+	}
+
+	f := enrollFlags{node: nodeName(c.Context()), stateDir: cmdutil.DefaultStateDir, underlay: r.Underlay, subnets: r.Subnets}
+	host, err := f.hostOfFlags(c.Context())
+	if err != nil {
+		return schema.File{}, err
+	}
+
+	host.Config = config
+	enrollment, err := nodekeys.Join(host)
+	if err != nil {
+		return schema.File{}, exit.With(exit.Runtime, err)
+	}
+	enrollment.Node.Addresses = stableAddresses(enrollment.Node.Addresses)
+	enrollment.Node.Labels = r.Labels
+
+	file := schema.File{Path: nodeFile(f.node), Content: []byte(enrollment.YAML(config))}
+	if config, err = cmdutil.ParseFiles(append(r.Documents, schema.File{Path: "(new node)", Content: file.Content})); err != nil {
+		return schema.File{}, err
+	}
+
+	for _, warning := range enrollment.Warnings {
+		display.Printf(c.ErrOrStderr(), "Warning: %s\n", warning)
+	}
+	warnOfMisfit(c.ErrOrStderr(), config, f.node, readHostFacts(c.ErrOrStderr(), true))
+	return file, nil
+}
+
+// checkPortsAreFree protects the programs of a host without documents. A daemon holds back only the revisions after its first.
+func checkPortsAreFree(c *cobra.Command, documents []schema.File) error {
+	if _, err := source.Read(cmdutil.DefaultConfig); err == nil || len(documents) == 0 {
+		return nil
+	}
+
+	config, err := cmdutil.ParseFiles(documents)
+	if err != nil {
+		return err
+	}
+
+	for _, finding := range hostfit.Check(config, nodeName(c.Context()), readHostFacts(c.ErrOrStderr(), true)) {
+		if finding.Code == "port-taken" {
+			return exit.With(exit.Runtime, fmt.Errorf("nothing was changed, because %s, which would lose its visitors\nRemedy: %s\n"+
+				"To go on anyway, as before you adopt a running project, add --take-ports", finding.What, finding.Remedy))
+		}
+	}
+	return nil
+}
+
+// setUpForCaller is `sync setup` with the files of the request.
+func setUpForCaller(c *cobra.Command, r setupRequest) (answer SetupAnswer, err error) {
+	if err := checkPortsAreFree(c, r.Documents); err != nil {
+		return answer, err
+	}
+
+	dir, err := os.MkdirTemp("/run", "poplin-setup-")
+	if err != nil {
+		return answer, exit.With(exit.Runtime, err)
+	}
+	defer os.RemoveAll(dir)
+
+	f := syncSetupFlags{timeout: r.Timeout}
+	if f.Settings, f.gossipKey, err = r.Unpack(dir); err != nil {
+		return answer, exit.With(exit.Runtime, err)
+	}
+
+	f.Deploy = r.Deploy
+	f.AcceptHostKey = r.AcceptHostKey
+	f.AcceptRewrite = r.AcceptRewrite
+	f.Confirm = func() bool {
+		answer.NeedsAccess = true
+		return false
+	}
+
+	switch err := f.runHere(c); {
+	case answer.NeedsAccess:
+		answer.Failure = err.Error()
+		return answer, nil
+	case err != nil:
+		return answer, err
+	}
+
+	if r.Deploy && !provision.HasCompose(c.Context()) {
+		display.Printf(c.ErrOrStderr(), "Warning: `docker compose` does not work on this host; install Docker and its plugin Compose\n")
+	}
+	if err := provision.StartNotifier(c.Context(), r.Notifications, c.ErrOrStderr()); err != nil {
+		display.Printf(c.ErrOrStderr(), "Warning: this host sends no notifications (%v); repair the cause, and repeat the command\n", err)
+	}
+	return answer, nil
+}

@@ -1,0 +1,145 @@
+// Package validate implements `poplin validate`.
+package validate
+
+import (
+	"context"
+	"errors"
+	"io"
+	"slices"
+
+	"github.com/spf13/cobra"
+
+	"github.com/poplin-net/poplin/cmd/poplin/internal/admission/hostfit"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/author/clone"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/author/compose"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/cmdutil"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/exit"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/display"
+	"github.com/poplin-net/poplin/schema"
+	"github.com/poplin-net/poplin/schema/parser"
+	"github.com/poplin-net/poplin/schema/source"
+)
+
+// Result is the JSON output of validate.
+type Result struct {
+	APIVersion  string             `json:"apiVersion"`
+	Kind        string             `json:"kind"`
+	Valid       bool               `json:"valid"`
+	Diagnostics schema.Diagnostics `json:"diagnostics"`
+	Summary     validationSummary  `json:"summary"`
+}
+
+type validationSummary struct {
+	schema.Counts
+	Errors   int `json:"errors"`
+	Warnings int `json:"warnings"`
+}
+
+func NewCommand() *cobra.Command {
+	output := "text"
+	var strict bool
+	cmd := &cobra.Command{
+		Use:   "validate DIR",
+		Short: "Check the documents of a directory",
+		Long: "Check all documents below DIR, and print errors and warnings with file, line and\n" +
+			"column. This needs no daemon and no privileges.\n" + cmdutil.StdinUsage + "\n" +
+			"The input must be the whole tree, including the Cluster document.\n\n" +
+			"The exit code is 3 if there are errors: a node would reject the documents, or\nrefuse the compose files of a Project.",
+		Example: "  poplin validate examples/quickstart\n  poplin validate --strict -o json .\n  kustomize build . | poplin validate -",
+		Args:    cobra.ExactArgs(1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			tree, err := cmdutil.ReadSource(cmd, args[0])
+			if err == nil {
+				return Tree(cmd.Context(), cmd.OutOrStdout(), args[0], tree, output, strict)
+			}
+
+			unreadable := schema.Diagnostics{{Severity: schema.Error, Width: 1, Message: err.Error()}}
+			switch output {
+			case "json":
+				return errors.Join(err, WriteRefusal(cmd.OutOrStdout(), unreadable))
+			case "github":
+				WriteAnnotations(cmd.OutOrStdout(), args[0], unreadable)
+				code, _ := exit.Status(err)
+				return exit.Silently(code) // a line of the message could be another command
+			}
+			return err
+		},
+	}
+	cmd.Flags().VarP(cmdutil.Choice(&output, "text", "json", "github"), "output", "o",
+		"output format: text, json, or github (annotations for GitHub Actions)")
+	cmd.Flags().BoolVar(&strict, "strict", false, "treat warnings as errors (exit code 3), except those about files that hosts may not get")
+	return cmd
+}
+
+func Tree(ctx context.Context, out io.Writer, dir string, tree source.Tree, output string, strict bool) error {
+	parser := parser.New()
+	config, diagnostics := parser.Parse(tree.Files)
+	diagnostics = append(diagnostics, tree.Warnings...)
+	if tree.Resolved != "" {
+		diagnostics = append(diagnostics, checkComposeFiles(ctx, tree, config)...)
+	}
+	if config != nil {
+		diagnostics = append(diagnostics, hostfit.Warnings(config)...)
+	}
+
+	failsStrict := func(d schema.Diagnostic) bool { return !d.Advisory }
+	valid := diagnostics.Errors() == 0 && (!strict || !slices.ContainsFunc(diagnostics, failsStrict))
+	var err error
+	switch output {
+	case "json":
+		err = writeValidation(out, parser.Counts(), diagnostics, valid)
+	case "github":
+		WriteAnnotations(out, dir, diagnostics)
+		_, err = display.Printf(out, "%s\n", parser.Counts().Summary(diagnostics))
+	default:
+		diagnostics.WriteText(out, cmdutil.IsColourTerminal(out))
+		_, err = display.Printf(out, "%s\n", parser.Counts().Summary(diagnostics))
+	}
+	if err != nil {
+		return exit.With(exit.Runtime, err)
+	}
+	if !valid {
+		return exit.Silently(exit.Invalid)
+	}
+	return nil
+}
+
+// checkComposeFiles checks the compose files of a directory. config is nil if its documents are invalid.
+func checkComposeFiles(ctx context.Context, tree source.Tree, config *schema.Config) schema.Diagnostics {
+	var projects []*schema.Project
+	if config != nil {
+		projects = config.Projects
+	} else {
+		projects = compose.ProjectsOf(tree.Files)
+	}
+
+	if len(projects) == 0 {
+		return compose.Warnings(tree.Resolved)
+	}
+
+	work := clone.OpenWorkTree(ctx, tree.Resolved)
+	var copied []string
+	for _, p := range projects {
+		origins, _ := work.Origins(p.Path) // CheckProjects reports the error
+		copied = append(append(copied, p.Path), origins...)
+	}
+	return append(compose.Warnings(tree.Resolved, copied...), compose.CheckProjects(ctx, tree, projects, work)...)
+}
+
+// WriteRefusal prints a validation that has failed, without counts of documents.
+func WriteRefusal(out io.Writer, diagnostics schema.Diagnostics) error {
+	return writeValidation(out, schema.Counts{ByKind: map[string]int{}, Ignored: map[string]int{}}, diagnostics, false)
+}
+
+func writeValidation(out io.Writer, counts schema.Counts, diagnostics schema.Diagnostics, valid bool) error {
+	if diagnostics == nil {
+		diagnostics = schema.Diagnostics{}
+	}
+	return display.WriteJSON(out, Result{
+		APIVersion:  "poplin/v1alpha1",
+		Kind:        "Validation",
+		Valid:       valid,
+		Diagnostics: diagnostics,
+		Summary:     validationSummary{counts, diagnostics.Errors(), diagnostics.Warnings()},
+	})
+}
