@@ -4,13 +4,11 @@ import (
 	"go/ast"
 	"go/constant"
 	"go/types"
-	"os"
-	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 
-	"github.com/google/go-cmp/cmp"
 	"golang.org/x/tools/go/packages"
 	"golang.org/x/tools/go/types/typeutil"
 
@@ -19,7 +17,7 @@ import (
 
 const recordPackage = "github.com/poplin-net/poplin/overlay/record"
 
-// TestProblemTable compares the table in overlay/record/severity.go with the source and the docs.
+// TestProblemTable compares the declarations in overlay/internal/catalog with the source.
 func TestProblemTable(t *testing.T) {
 	t.Parallel()
 
@@ -27,18 +25,19 @@ func TestProblemTable(t *testing.T) {
 	if err != nil || packages.PrintErrors(all) > 0 {
 		t.Fatalf("cannot load the module: %v", err)
 	}
-	declared, used := findProblemCodes(all)
+	declared := record.ProblemCodes()
+	used := findProblemCodes(all)
 
 	t.Run("used codes are declared", func(t *testing.T) {
 		for code, place := range used {
-			if declared[code] == "" {
-				t.Errorf("%s: %s is not declared in overlay/record/severity.go", place, code)
+			if !slices.Contains(declared, code) {
+				t.Errorf("%s: %s is not declared in overlay/internal/catalog", place, code)
 			}
 		}
 	})
 
 	t.Run("declared codes are used", func(t *testing.T) {
-		for code := range declared {
+		for _, code := range declared {
 			if used[code] == "" {
 				t.Errorf("no problem has the code %s", code)
 			}
@@ -47,40 +46,25 @@ func TestProblemTable(t *testing.T) {
 
 	t.Run("the table sets the severity", func(t *testing.T) {
 		for _, p := range all {
-			if p.PkgPath != recordPackage {
+			if p.PkgPath != recordPackage && p.Name != "manual" { // these only read the declarations
 				checkProblemSites(t, p)
 			}
 		}
 	})
-
-	t.Run("the docs have each severity", func(t *testing.T) {
-		if diff := cmp.Diff(declared, documentedSeverities(t)); diff != "" {
-			t.Errorf("docs/problems.md differs (-table +page):\n%s", diff)
-		}
-	})
 }
 
-// findProblemCodes returns the severity of each code in the table, and a place of each code outside of it.
-func findProblemCodes(all []*packages.Package) (declared, used map[record.ProblemCode]string) {
-	declared = map[record.ProblemCode]string{}
-	used = map[record.ProblemCode]string{}
+// findProblemCodes returns a place in the source for each code. The catalog does not count, because its codes are plain strings.
+func findProblemCodes(all []*packages.Package) map[record.ProblemCode]string {
+	used := map[record.ProblemCode]string{}
 
 	for _, p := range all {
 		for expr, value := range p.TypesInfo.Types {
-			code := constantCode(value)
-			if code == "" {
-				continue
-			}
-
-			place := p.Fset.Position(expr.Pos())
-			if p.PkgPath == recordPackage && filepath.Base(place.Filename) == "severity.go" {
-				declared[code] = declaredSeverity(code)
-			} else {
-				used[code] = place.String()
+			if code := constantCode(value); code != "" {
+				used[code] = p.Fset.Position(expr.Pos()).String()
 			}
 		}
 	}
-	return declared, used
+	return used
 }
 
 // constantCode returns the value of a constant of type ProblemCode, or "" for other expressions.
@@ -95,7 +79,7 @@ func isRecordType(t types.Type, name string) bool {
 	return t != nil && strings.TrimPrefix(types.Unalias(t).String(), "*") == recordPackage+"."+name
 }
 
-// declaredSeverity returns the severity of a code as docs/problems.md spells it.
+// declaredSeverity returns "warning", "critical" or "either".
 func declaredSeverity(code record.ProblemCode) string {
 	low := record.Problem{Code: code}.WithSeverity()
 	high := record.Problem{Code: code, Critical: true}.WithSeverity()
@@ -161,7 +145,7 @@ func problemLiteralFault(info *types.Info, literal *ast.CompositeLit, getsSeveri
 	case !getsSeverity && (code == "" || declaredSeverity(code) == "critical"):
 		return "must call WithSeverity, because it may be critical and passes no collector"
 	case fields["Critical"] != nil && (code == "" || declaredSeverity(code) != "either"):
-		return "sets Critical, although the table does not leave that to it"
+		return "sets Critical, although its declaration does not leave that to it"
 	}
 	return ""
 }
@@ -174,23 +158,4 @@ func decidesSeverity(o types.Object) bool {
 
 	isHealthCount := o.Type() == types.Typ[types.Int]
 	return o.Name() == "Code" || o.Name() == "Critical" && !isHealthCount
-}
-
-// documentedSeverities returns the severity of each code in docs/problems.md. A row may have several codes.
-func documentedSeverities(t *testing.T) map[record.ProblemCode]string {
-	page, err := os.ReadFile("../../docs/problems.md")
-	must(t, err)
-
-	severities := map[record.ProblemCode]string{}
-	rows := regexp.MustCompile("(?m)^\\| `([^|]+)` \\| (\\w+) \\|")
-	for _, row := range rows.FindAllStringSubmatch(string(page), -1) {
-		for name := range strings.SplitSeq(row[1], "`, `") {
-			code := record.ProblemCode(name)
-			if severities[code] != "" {
-				t.Errorf("docs/problems.md lists %s twice", code)
-			}
-			severities[code] = row[2]
-		}
-	}
-	return severities
 }

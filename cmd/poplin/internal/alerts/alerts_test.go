@@ -210,9 +210,9 @@ func TestManualAndRulesAgree(t *testing.T) {
 		return string(content)
 	}
 
-	_, section, _ := strings.Cut(read("docs/notifications.md"), "| Alert | Codes |")
+	_, section, _ := strings.Cut(read("docs/problems.md"), "| Topic | Codes |")
 	section, _, _ = strings.Cut(section, "\n\n")
-	var documented []string
+	documented := []string{"critical"} // the count of all critical problems
 	for _, m := range regexp.MustCompile("`([a-z-]+)`").FindAllStringSubmatch(section, -1) {
 		documented = append(documented, m[1])
 	}

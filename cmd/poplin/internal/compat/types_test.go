@@ -67,6 +67,7 @@ var jsonTypes = map[string]string{
 	"explain-service": "cmd/poplin/api.ServiceExplanation", "explain-packet": "cmd/poplin/api.PacketExplanation",
 	"env": "cmd/poplin/api.Environment", "tree": "cmd/poplin/api.Tree", "error": "cmd/poplin/api.failure",
 	"container": "cmd/poplin/api.Container", "container-network": "cmd/poplin/api.ContainerNetwork",
+	"explain-problem": "cmd/poplin/internal/problems/manual.Entry",
 	"policies":        "cmd/poplin/api.Policies",
 	"routes":          "cmd/poplin/api.Routes",
 	"alerts":          "cmd/poplin/api.Alerts",
@@ -140,6 +141,7 @@ func TestCompatibleJSONKeys(t *testing.T) {
 // A code that is only declared, or only compared with, does not count.
 func TestCompatibleProblemCodes(t *testing.T) {
 	codeType := lookup(t, "overlay/record.ProblemCode").Type()
+	syncCodeType := lookup(t, "cmd/poplin/internal/sync/syncstate.WarningCode").Type() // the daemon passes these on
 
 	var codes []string
 	for _, p := range load(t) {
@@ -151,7 +153,7 @@ func TestCompatibleProblemCodes(t *testing.T) {
 				}
 
 				code := p.TypesInfo.Types[expression]
-				if code.Value == nil || !types.Identical(code.Type, codeType) {
+				if code.Value == nil || !(types.Identical(code.Type, codeType) || types.Identical(code.Type, syncCodeType)) {
 					return true
 				}
 

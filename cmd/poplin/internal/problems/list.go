@@ -1,5 +1,5 @@
 // Package problems has the one list of a node's problems. Producers return one problem for each subject, and Rank
-// orders them by the table in overlay/record. Alerts read that list whole, and status shortens it last with SumUp.
+// orders them by their declarations. Alerts read that list whole, and status shortens it last with SumUp.
 package problems
 
 import (

@@ -1,0 +1,63 @@
+package catalog
+
+var projectProblems = []Problem{
+	{
+		Code: "project-refused", Level: Serious,
+		Meaning: "The host cannot prepare a project, for example because an image or a variable is missing. The attempt has " +
+			"stopped no container. If the project has [moved](projects.md#remove-or-move-a-project), the remedy says where its " +
+			"data has stayed.",
+		Remedy: "Add what is missing on the host, or correct or revert the commit. `poplin status projects` shows the state on " +
+			"each host.",
+	},
+	{
+		Code: "project-failed", Level: Serious,
+		Meaning: "The deployment or removal of a project has failed on this host, or a container has failed since. The other hosts " +
+			"wait.",
+		Remedy: "Read `docker logs CONTAINER` on the host. Then correct or revert the commit, or remove the cause on the host and " +
+			"run `poplin-deploy apply PROJECT`.",
+	},
+	{
+		Code: "project-warning", Level: Warning,
+		Meaning: "A project may not run as its author means it, for example because an image is pulled whose `build` has no " +
+			"source. It is deployed all the same.",
+		Remedy: "Correct the project or the host as the problem says. `poplin status projects` lists all warnings.",
+	},
+	{
+		Code: "deployer-stuck", Level: Serious,
+		Meaning: "`poplin-deploy` runs, but takes no commits, for example because they need no signatures.",
+		Remedy:  "Correct the cause that the problem names. `journalctl -u poplin-deploy` shows the log.",
+	},
+	{
+		Code: "deployer-down", Level: Serious,
+		Meaning: "`poplin-deploy` has not reported for 15 seconds, or for 3 minutes after a start of the daemon.",
+		Remedy:  "Run `systemctl status poplin-deploy` and `journalctl -u poplin-deploy` on that host.",
+	},
+	{
+		Code: "deployer-missing", Level: Warning,
+		Meaning: "A Project selects this node, on which `poplin-deploy` has never run.",
+		Remedy:  "Run `systemctl enable --now poplin-deploy` on that host, or select other nodes in the Project.",
+	},
+	{
+		Code: "deployer-unsupported", Level: Warning, Shared: true,
+		Meaning: "A Project selects an external node, or one that needs an [upgrade](upgrade.md).",
+		Remedy:  "Install this release of Poplin there, or select other nodes in the Project.",
+	},
+}
+
+var notificationProblems = []Problem{
+	{
+		Code: "notify-incomplete", Level: Warning,
+		Meaning: "Some recipients or chats of a target have not taken a message for half an hour.",
+		Remedy:  "Correct the recipients with `poplin-notify setup`. `poplin-notify test` shows the error.",
+	},
+	{
+		Code: "notify-failed", Level: Serious,
+		Meaning: "A [target](notifications.md#if-a-target-is-down) has not taken this node's messages for a minute.",
+		Remedy:  "Let the node reach the target, or change its URL with `poplin-notify setup`. `poplin-notify test` tries it.",
+	},
+	{
+		Code: "notifier-down", Level: Serious,
+		Meaning: "`poplin-notify` is enabled, but has not reported for over a minute.",
+		Remedy:  "Read `journalctl -u poplin-notify`. To do without it, run `systemctl disable --now poplin-notify`.",
+	},
+}

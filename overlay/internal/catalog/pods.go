@@ -1,0 +1,165 @@
+package catalog
+
+var podProblems = []Problem{
+	{
+		Code: "pod-subnets-full", Level: Critical,
+		Meaning: "No address is free for a pod.",
+		Remedy:  "Pin another Subnet to the node, remove other pods, or move the pod to another node.",
+	},
+	{
+		Code: "pod-subnet-missing", Level: Warning,
+		Meaning: "The node does not have the Subnet that a pod asks for.",
+		Remedy:  "Pin that Subnet to the node, or set another one in the pod's annotation `poplin/subnet`.",
+	},
+	{
+		Code: "pod-subnet-pending", Level: Warning,
+		Meaning: "A pod has no address, because its node has no subnet in the current pod ranges yet.",
+		Remedy:  "Wait until `poplin status` shows a subnet.",
+	},
+	{
+		Code: "pod-address-outside-subnets", Level: Warning,
+		Meaning: "The address of a pod is in no subnet of its node.",
+		Remedy:  "Correct the pod's annotation `poplin/ip`, or pin the Subnet to the node.",
+	},
+	{
+		Code: "policies-too-large", Level: Critical,
+		Meaning: "Policies exceed the node's [limits](policy.md#limits), so isolated pods are allowed nothing.",
+		Remedy:  "Select fewer pods with policies that have many peers. Or give the peers one label, and use a wider `ipBlock`.",
+	},
+	{
+		Code: "policies-large", Level: Warning,
+		Meaning: "Policies are so large that a change takes seconds.",
+		Remedy:  "Select fewer pods with policies that have many peers. Or give the peers one label, and use a wider `ipBlock`.",
+	},
+	{
+		Code: "policy-denials", Level: Serious,
+		Meaning: "Policies have [kept denying a pod](policy.md#get-an-alert-for-lasting-denials) for `spec.alerts.deniedFor`.",
+		Remedy: "Allow the connections, or stop the client. `poplin explain packet` names the rule to add, and " +
+			"`poplin status policies` lists all denials.",
+	},
+	{
+		Code: "policy-connections-kept", Level: Warning,
+		Meaning: "The node cannot delete the tracked connections of [pods that have ended](security.md#network-policies), or those " +
+			"that began [without its rules](services.md#when-the-rules-were-missing).",
+		Remedy: "Check that the kernel has the module `nf_conntrack_netlink`. The daemon keeps trying.",
+	},
+	{
+		Code: "pod-unreadable", Level: Warning,
+		Meaning: "A pod changes its network all the time.",
+		Remedy:  "Stop the process in the pod that changes its network, and run `ip -n NAMESPACE address flush dev eth0`.",
+	},
+	{
+		Code: "exec-probes-off", Level: Warning,
+		Meaning: "A pod has an exec probe, which this node does not run.",
+		Remedy: "Use another kind of probe. Or start the daemon with `--exec-probes`; whoever writes the documents can then run " +
+			"commands on this node.",
+	},
+	{
+		Code: "orphan-process", Level: Warning,
+		Meaning: "A process runs in a removed pod.",
+		Remedy:  "Stop the process. The problem names its ID.",
+	},
+	{
+		Code: "client-address-taken", Level: Warning,
+		Meaning: "A new [client](clients.md) cannot connect, because a running pod has its address.",
+		Remedy:  "Give the client a free address, both in its annotation `poplin/ip` and in the line `Address` of its file.",
+	},
+	{
+		Code: "container-bypasses-policy", Level: Warning,
+		Meaning: "A policy limits the egress of a container, but [another of its networks](containers.md#several-networks) has a " +
+			"gateway.",
+		Remedy: "Take the container off that network, or create the network with `--internal` (`internal: true` in compose).",
+	},
+	{
+		Code: "client-limited", Level: Warning,
+		Meaning: "A pod has filled the connection tracking table.",
+		Remedy: "`conntrack -L -s ADDRESS` lists the connections of the pod. If it needs them, raise " +
+			"`net.netfilter.nf_conntrack_max`.",
+	},
+	{
+		Code: "container-not-joined", Level: Warning, Causes: removal,
+		Meaning: "A container did not become a pod.",
+		Remedy: "Correct the cause that the problem names. The container needs Poplin's network, its engine in `spec.runtimePods`, " +
+			"a valid namespace, and a name that no Pod document has.",
+	},
+	{
+		Code: "container-label", Level: Warning,
+		Meaning: "A label of a container has no effect.",
+		Remedy:  "Correct or remove the label. The problem says what is valid.",
+	},
+	{
+		Code: "container-not-listening", Level: Warning,
+		Meaning: "A container passes its health check, but listens only on loopback, or on no port of its Services.",
+		Remedy:  "Correct the address on which the server listens, or the `targetPort` or selector of the Service.",
+	},
+	{
+		Code: "container-dns", Level: Warning,
+		Meaning: "A container of Docker lacks [the cluster's DNS address](containers.md#names).",
+		Remedy:  "Start it with `--dns ADDRESS`, or with `dns: ADDRESS` in compose. The problem names the address.",
+	},
+	{
+		Code: "container-labels-missing", Level: Warning,
+		Meaning: "The daemon has not received podman's [labels of a container](podman.md#how-labels-arrive), so it is not ready.",
+		Remedy:  "Run `podman restart CONTAINER`. A systemd unit that starts the container must not kill its other processes.",
+	},
+	{
+		Code: "container-mac-ignored", Level: Warning,
+		Meaning: "A container did not get the MAC address that it asked for.",
+		Remedy:  "Start it without a MAC address. That follows from the IP address, so a fixed IP address keeps it the same.",
+	},
+	{
+		Code: "containers-unreadable", Level: Warning,
+		Meaning: "The daemon cannot tell which containers of podman or CNI have ended.",
+		Remedy:  "Make the path in the error readable for the daemon, or remove the container with its engine.",
+	},
+	{
+		Code: "container-hides-service", Level: Warning,
+		Meaning: "Docker answers the name of a Service with [a container that has this name or alias](containers.md#names). " +
+			"Harmless names are left out, such as those on a Project's own network.",
+		Remedy: "Rename the container, or change its hostname, alias or compose service.",
+	},
+	{
+		Code: "container-name-shared", Level: Warning,
+		Meaning: "Containers of different compose projects or namespaces answer to one name.",
+		Remedy: "Rename one of them. Or use `network_mode` instead of `networks`, and give each project a namespace with its own " +
+			"Services.",
+	},
+	{
+		Code: "container-port-unknown", Level: Warning,
+		Meaning: "A container of Docker has no network, because [policies](containers.md#network-policies) need to know its port " +
+			"on the bridge, and the daemon has not found it.",
+		Remedy: "Run `docker restart CONTAINER`.",
+	},
+	{
+		Code: "container-routes", Level: Warning,
+		Meaning: "A container with [several networks](containers.md#several-networks) did not get its routes to pods and Services.",
+		Remedy:  "Restart the container, or connect it only to Poplin's network.",
+	},
+	{
+		Code: "docker-not-answering", Level: Warning,
+		Meaning: "Docker fails, takes over 10 seconds, or is stopped while containers run.",
+		Remedy:  "Check Docker with `docker ps` and `journalctl -u docker`. Start or restart it if necessary.",
+	},
+	{
+		Code: "docker-network", Level: Warning,
+		Meaning: "Docker's network is not as desired.",
+		Remedy: "Do what the problem says. Before Poplin can recreate the network, you must " +
+			"[disconnect its containers](containers.md#when-dockers-network-must-be-created-again), on one host at a time.",
+	},
+	{
+		Code: "docker-rules-lost", Level: Critical,
+		Meaning: "The running Docker [lacks firewall rules](firewalls.md#if-docker-has-lost-its-rules) that it has had. " +
+			"Deployments on this host wait.",
+		Remedy: "Run `systemctl restart docker`. That stops the containers, unless `live-restore` is on.",
+	},
+	{
+		Code: "docker-rootless", Level: Warning,
+		Meaning: "The host has only [rootless Docker](containers.md#docker).",
+		Remedy:  "Run the containers with the system's Docker: `systemctl enable --now docker`.",
+	},
+	{
+		Code: "host-port-refused", Level: Warning,
+		Meaning: "A host port is taken, or the host lacks its address.",
+		Remedy:  "Change `hostPort` or `hostIP` of the pod, or publish another port or address for the container.",
+	},
+}
