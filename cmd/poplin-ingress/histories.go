@@ -10,7 +10,7 @@ import (
 	"path/filepath"
 
 	"github.com/poplin-net/poplin/cmd/internal/ingress"
-	"github.com/poplin-net/poplin/cmd/poplin-ingress/internal/proxy"
+	"github.com/poplin-net/poplin/cmd/poplin-ingress/internal/outage"
 	"github.com/poplin-net/poplin/overlay/durable"
 )
 
@@ -24,7 +24,7 @@ type savedHistories struct {
 
 type savedHistory struct {
 	Route   ingress.RouteKey `json:"route"`
-	History proxy.History    `json:"history"`
+	History outage.History   `json:"history"`
 }
 
 // historyFile keeps which routes have worked and which fail, so that a restart neither ends nor hides an outage.
@@ -32,12 +32,12 @@ type historyFile struct {
 	path string
 	log  *slog.Logger
 
-	saved   map[ingress.RouteKey]proxy.History
+	saved   map[ingress.RouteKey]outage.History
 	failing bool
 }
 
 // load returns the saved histories. Without a usable file, there are none.
-func (f *historyFile) load() map[ingress.RouteKey]proxy.History {
+func (f *historyFile) load() map[ingress.RouteKey]outage.History {
 	content, err := os.ReadFile(f.path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
@@ -52,7 +52,7 @@ func (f *historyFile) load() map[ingress.RouteKey]proxy.History {
 		return nil
 	}
 
-	f.saved = map[ingress.RouteKey]proxy.History{}
+	f.saved = map[ingress.RouteKey]outage.History{}
 	for _, r := range file.Routes {
 		f.saved[r.Route] = r.History
 	}
@@ -60,8 +60,8 @@ func (f *historyFile) load() map[ingress.RouteKey]proxy.History {
 }
 
 // save writes the histories if they have changed. The host and scheme of the last request alone are not worth a write.
-func (f *historyFile) save(histories map[ingress.RouteKey]proxy.History) {
-	isSame := func(a, b proxy.History) bool {
+func (f *historyFile) save(histories map[ingress.RouteKey]outage.History) {
+	isSame := func(a, b outage.History) bool {
 		a.Host = b.Host
 		a.Secure = b.Secure
 		return a == b
@@ -79,7 +79,7 @@ func (f *historyFile) save(histories map[ingress.RouteKey]proxy.History) {
 	f.failing = err != nil
 }
 
-func (f *historyFile) write(histories map[ingress.RouteKey]proxy.History) error {
+func (f *historyFile) write(histories map[ingress.RouteKey]outage.History) error {
 	file := savedHistories{Format: historyFormat}
 	for key, history := range histories {
 		file.Routes = append(file.Routes, savedHistory{key, history})

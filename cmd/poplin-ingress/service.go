@@ -16,6 +16,7 @@ import (
 	"github.com/poplin-net/poplin/cmd/internal/ingress"
 	"github.com/poplin-net/poplin/cmd/poplin-ingress/internal/certificates"
 	"github.com/poplin-net/poplin/cmd/poplin-ingress/internal/external"
+	"github.com/poplin-net/poplin/cmd/poplin-ingress/internal/outage"
 	"github.com/poplin-net/poplin/cmd/poplin-ingress/internal/proxy"
 	"github.com/poplin-net/poplin/cmd/poplin/supervisor"
 	"github.com/poplin-net/poplin/reconciler/wake"
@@ -44,6 +45,7 @@ type service struct {
 	histories *historyFile
 	sockets   *sockets
 	proxy     *proxy.Proxy
+	watcher   *outage.Watcher
 	names     *external.Resolver
 
 	// class and manager are set by the first table with a class. Certificates and keys belong to one class.
@@ -64,9 +66,8 @@ func run(ctx context.Context, o options, log *slog.Logger, accessLog io.Writer) 
 	s := &service{options: o, log: log, daemon: ingress.NewClient(o.runDir, o.pod), reportSoon: make(chan struct{}, 1)}
 	s.saved = newTableFile(filepath.Join(o.stateDir, "tables", o.pod+".json"), place, log)
 	s.histories = &historyFile{path: filepath.Join(o.stateDir, "routes", o.pod+".json"), log: log}
-	s.proxy = proxy.New(proxy.Options{
-		Certificates: s, Log: log, AccessLog: accessLog, ConfigDir: o.configDir, Histories: s.histories.load(),
-	})
+	s.watcher = outage.NewWatcher(s.histories.load())
+	s.proxy = proxy.New(proxy.Options{Certificates: s, Log: log, AccessLog: accessLog, ConfigDir: o.configDir, Watcher: s.watcher})
 	if s.sockets, err = inheritSockets(place.Netns, log); err != nil {
 		return err
 	}
@@ -215,13 +216,13 @@ func (s *service) apply(ctx context.Context, table *ingress.Table) error {
 // watchRoutes has outages reported at once. It saves the histories of the routes at intervals, and when ctx ends.
 func (s *service) watchRoutes(ctx context.Context) error {
 	s.group.Go(func() error {
-		s.proxy.Watch(ctx, func() { wake.Signal(s.reportSoon) })
+		s.watcher.Run(ctx, func() { wake.Signal(s.reportSoon) })
 		return nil
 	})
 
 	for isRunning := true; isRunning; {
 		isRunning = wake.Wait(ctx, wake.NextTick(ingress.ReportInterval))
-		s.histories.save(s.proxy.Histories())
+		s.histories.save(s.watcher.Histories())
 	}
 	return nil
 }
@@ -285,7 +286,7 @@ func (s *service) report(ctx context.Context) error {
 		if table != nil {
 			r.Version = table.Version
 			r.Traffic = s.proxy.Traffic()
-			r.Routes = s.proxy.RouteStates()
+			r.Routes = s.watcher.RouteStates()
 			r.HasRoutes = true
 			r.Closures = s.names.AppendClosures(s.proxy.Closures())
 			r.HasOptions = true

@@ -57,6 +57,9 @@ func (r *Route) Compile() (*router.Route, error) {
 	return router.Compile(listed)
 }
 
+// Root returns the shortest path of the route.
+func (r *Route) Root() string { return cmp.Or(r.StandIn, r.Path, "/") }
+
 // IsRestricted reports whether the route is not meant for all clients.
 func (r *Route) IsRestricted() bool {
 	return r.Guarded || len(r.Allow)+len(r.Deny) > 0 || r.Options.HasLogin()

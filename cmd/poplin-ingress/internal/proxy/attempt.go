@@ -167,7 +167,7 @@ func (a *attempt) checkEndpoint() {
 	x := a.exchange
 	if !a.isLate && !a.isPrompt() {
 		a.isLate = true
-		x.route.health.recordWait(x)
+		x.route.watched.RecordWait(x.site())
 	}
 	if !a.deadline.IsZero() && time.Now().After(a.deadline) {
 		a.cancel(errTimeout)

@@ -175,7 +175,7 @@ func (d *delivery) next() *endpoint {
 	d.dialTimeout = min(2*d.dialTimeout, d.connectLimit()-time.Since(d.exchange.start))
 
 	// In a lasting outage, waiting visitors would only take the connections of other sites.
-	if d.dialTimeout <= 0 || d.exchange.route.health.isUnreachableFor(d.connectLimit()) {
+	if d.dialTimeout <= 0 || d.exchange.route.watched.IsUnreachableFor(d.connectLimit()) {
 		return nil
 	}
 	return d.backend().pick(d.failed, avoid)

@@ -9,6 +9,7 @@ import (
 	"net/netip"
 	"os/exec"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -153,13 +154,19 @@ func TestLongOutage(t *testing.T) {
 	p = startProxy(t, withTimeouts(ingress.Timeouts{Connect: shortLimit / 4}, remote))
 	equal(t, "with a timeout of the route", p.ask("GET /", "a.test").StatusCode, 504)
 
-	s := startWatched(t, works, func(p *Proxy) {
+	p = startProxy(t, everything(remote), func(p *Proxy) {
 		p.limits.dial = shortLimit / 10
 		p.limits.retry = time.Hour
+		p.watcher.Limits.Pause = 10 * time.Millisecond
+		p.watcher.Limits.Outage = 50 * time.Millisecond
 	})
-	s.SetTable(everything(remote))
-	equal(t, "a route that has never worked", s.ask("GET /", "a.test").StatusCode, 502)
-	equal(t, "its outage", s.outage().Cause, ingress.ConnectTimeout)
+
+	var watching sync.WaitGroup
+	watching.Go(func() { p.watcher.Run(t.Context(), func() {}) })
+	t.Cleanup(watching.Wait)
+
+	equal(t, "a route that has never worked", p.ask("GET /", "a.test").StatusCode, 502)
+	equal(t, "its outage", p.watcher.RouteStates()[0].Outage.Cause, ingress.ConnectTimeout)
 }
 
 // TestSilentConnectionGetsNoStreams has a call of gRPC that waits on a connection to a dead endpoint.

@@ -30,6 +30,7 @@ type exchange struct {
 	request *http.Request
 	start   time.Time
 	origin  origin
+	isGRPC  bool // over HTTP/2
 
 	host, port string
 	path       cleanPath
@@ -66,11 +67,12 @@ func exchangeOf(r *http.Request) *exchange { return r.Context().Value(exchangeKe
 func newExchange(p *Proxy, s *state, w http.ResponseWriter, r *http.Request) *exchange {
 	x := &exchange{proxy: p, state: s, request: r, start: time.Now(), origin: s.originOf(r), query: r.URL.RawQuery}
 	x.response = response{writer: w, control: http.NewResponseController(w), length: -1}
+	x.isGRPC = r.ProtoMajor == 2 && isGRPC(r)
 
 	if r.ContentLength != 0 {
 		_ = x.control.SetReadDeadline(time.Time{}) // each read sets its own, in place of the server's for the whole body
 		x.body = &requestBody{source: r.Body, control: x.control, stall: p.limits.stall}
-		if isGRPC(r) && r.ProtoMajor == 2 {
+		if x.isGRPC {
 			x.body.stall = 0 // a stream may have no message for hours
 		}
 	}

@@ -20,6 +20,7 @@ import (
 	"time"
 
 	"github.com/poplin-net/poplin/cmd/internal/ingress"
+	"github.com/poplin-net/poplin/cmd/poplin-ingress/internal/outage"
 )
 
 // TestMain runs many tests at once, because they mostly wait for timeouts. With more, those that send requests starve each other.
@@ -115,7 +116,10 @@ type testProxy struct {
 
 func startProxy(t *testing.T, table *ingress.Table, changes ...func(*Proxy)) *testProxy {
 	p := &testProxy{t: t, messages: new(syncBuffer), logs: new(syncBuffer)}
-	p.Proxy = New(Options{Certificates: testCertificates{}, Log: slog.New(slog.NewTextHandler(p.messages, nil)), AccessLog: p.logs})
+	p.Proxy = New(Options{
+		Certificates: testCertificates{}, Log: slog.New(slog.NewTextHandler(p.messages, nil)), AccessLog: p.logs,
+		Watcher: outage.NewWatcher(nil),
+	})
 	p.limits.dial, p.limits.retry, p.limits.drain = patience, patience, patience
 	for _, change := range changes {
 		change(p.Proxy)

@@ -74,7 +74,7 @@ func (x *exchange) setIdentity(out *http.Request) {
 
 // userName returns the user of the password, or else the one that the login server has admitted, or "".
 func (x *exchange) userName() string {
-	if x.user != "" || x.verdict.status/100 != 2 {
+	if x.user != "" || x.verdict.Status/100 != 2 {
 		return x.user
 	}
 

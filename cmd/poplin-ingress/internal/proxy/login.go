@@ -12,16 +12,16 @@ import (
 	"time"
 
 	"github.com/poplin-net/poplin/cmd/internal/ingress"
+	"github.com/poplin-net/poplin/cmd/poplin-ingress/internal/outage"
 )
 
 // maxVerdictBody is how much of a login server's page is read, so that its connection can be used again.
 const maxVerdictBody = 64 << 10
 
-// verdict is the response of a login server. Either the status or the fault is zero.
+// verdict is the response of a login server.
 type verdict struct {
-	status int
+	outage.Verdict
 	header http.Header
-	fault  ingress.Fault
 }
 
 // passesLogin asks the route's login server about the request. Unless that agrees, it answers and returns false.
@@ -37,7 +37,7 @@ func (x *exchange) passesLogin() bool {
 		return false
 	}
 
-	switch status := x.verdict.status; {
+	switch status := x.verdict.Status; {
 	case status/100 == 2:
 		return true
 	case status == 0:
@@ -73,7 +73,7 @@ func (x *exchange) canSignIn() bool {
 // Browsers get no such challenge, because they would show a dialog.
 func (x *exchange) challenges() []string {
 	challenges := x.verdict.header.Values("WWW-Authenticate")
-	if challenges == nil && x.verdict.status == http.StatusUnauthorized && !strings.HasPrefix(x.request.UserAgent(), "Mozilla/") {
+	if challenges == nil && x.verdict.Status == http.StatusUnauthorized && !strings.HasPrefix(x.request.UserAgent(), "Mozilla/") {
 		return []string{`Basic realm="` + x.host + `"`}
 	}
 	return challenges
@@ -92,7 +92,7 @@ func (x *exchange) askLoginServer() verdict {
 	timeout := x.proxy.limits.login
 
 	question := &exchange{proxy: x.proxy, state: x.state, start: time.Now()}
-	question.route = &route{traffic: x.route.traffic, health: new(health), Route: &ingress.Route{
+	question.route = &route{traffic: x.route.traffic, Route: &ingress.Route{
 		Backend: ingress.BackendName(server), Protocol: server.Protocol, Timeouts: ingress.Timeouts{Connect: timeout / 2, Read: timeout},
 	}}
 
@@ -107,7 +107,7 @@ func (x *exchange) askLoginServer() verdict {
 		fault.Cause = ingress.NotForwarded
 	}
 	if err != nil {
-		return verdict{fault: fault}
+		return verdict{Verdict: outage.Verdict{Fault: fault}}
 	}
 
 	defer response.Body.Close()
@@ -117,9 +117,9 @@ func (x *exchange) askLoginServer() verdict {
 	if !isVerdict(response) {
 		fault.Cause = ingress.ServerError
 		fault.Status = response.StatusCode
-		return verdict{fault: fault}
+		return verdict{Verdict: outage.Verdict{Fault: fault}}
 	}
-	return verdict{status: response.StatusCode, header: response.Header}
+	return verdict{Verdict: outage.Verdict{Status: response.StatusCode}, header: response.Header}
 }
 
 // isVerdict reports whether a response is about the client. Servers for Traefik redirect to their sign-in page, while

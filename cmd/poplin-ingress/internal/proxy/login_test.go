@@ -6,12 +6,7 @@ import (
 	"net/http"
 	"strconv"
 	"strings"
-	"sync"
-	"sync/atomic"
 	"testing"
-	"time"
-
-	"github.com/poplin-net/poplin/cmd/internal/ingress"
 )
 
 // checkSession is a login server. The cookie "session" is the name of a user, or the status to answer with.
@@ -109,75 +104,6 @@ func TestVisitorCannotDescribeItsRequestToTheLoginServer(t *testing.T) {
 			t.Errorf("%s: the login server gets %s", name, got)
 		}
 	}
-}
-
-func TestLoginOutage(t *testing.T) {
-	t.Parallel()
-	var isBroken atomic.Bool
-	probes := make(chan struct{}, 1)
-
-	services := usualServices(t)
-	services["login"] = startEndpoint(t, func(w http.ResponseWriter, r *http.Request) {
-		if isBroken.Load() || r.Header.Get("X-Forwarded-Host") != "a" {
-			w.WriteHeader(http.StatusBadGateway)
-			return
-		}
-		if checkSession(w, r); r.UserAgent() == probeName && len(probes) == 0 {
-			probes <- struct{}{}
-		}
-	})
-
-	p := startProxy(t, parsedTable(t, services, toApp("", "/", withLogin)), func(p *Proxy) {
-		p.limits.pause = 5 * time.Millisecond
-		p.limits.outage = 0
-	})
-
-	var changes atomic.Int32
-	var watching sync.WaitGroup
-	watching.Go(func() { p.Watch(t.Context(), func() { changes.Add(1) }) })
-	t.Cleanup(watching.Wait)
-
-	// One client's error is no outage.
-	p.expectAnswers(map[string]string{"a/": "401"})
-	p.expectAnswers(map[string]string{"unknown/": "503"})
-	receive(t, probes)
-
-	isBroken.Store(true)
-	want := ingress.Fault{Cause: ingress.ServerError, Status: 502, Endpoint: services["login"].Address, IsOfLogin: true}
-	eventually(t, "the outage begins", func() bool {
-		p.expectAnswers(map[string]string{"a/": "503"}, "Cookie: session=ann")
-		return p.RouteStates()[0].LoginOutage == want
-	})
-
-	isBroken.Store(false)
-	eventually(t, "the outage ends without a visitor", func() bool { return p.RouteStates()[0].LoginOutage.Cause == "" })
-	equal(t, "changes", changes.Load(), 2)
-	equal(t, "connections to the application", services["app"].opened.Load(), 0)
-}
-
-// A server without its store of sessions still answers strangers, and so the probes.
-func TestLoginOutageOfUsers(t *testing.T) {
-	t.Parallel()
-	table := parsedTable(t, usualServices(t), toApp("a", "/", withLogin))
-	table.TrustedProxies = prefixes("127.0.0.1/32")
-	p := startProxy(t, table, func(p *Proxy) {
-		p.limits.pause = 5 * time.Millisecond
-		p.limits.outage = 0
-	})
-
-	var watching sync.WaitGroup
-	watching.Go(func() { p.Watch(t.Context(), func() {}) })
-	t.Cleanup(watching.Wait)
-
-	for _, client := range []string{"192.0.2.1", "192.0.2.2", "192.0.2.3"} {
-		p.expectAnswers(map[string]string{"a/": "401"})
-		equal(t, "outage before "+client, p.RouteStates()[0].LoginOutage.Cause, "")
-		p.expectAnswers(map[string]string{"a/": "503"}, "Cookie: session=500", "X-Forwarded-For: "+client)
-	}
-	eventually(t, "the outage begins", func() bool { return p.RouteStates()[0].LoginOutage.Status == 500 })
-
-	p.expectAnswers(map[string]string{"a/": "a/"}, "Cookie: session=ann")
-	eventually(t, "the outage ends", func() bool { return p.RouteStates()[0].LoginOutage.Cause == "" })
 }
 
 func TestOnlyBrowsersAreSentToTheSignInPage(t *testing.T) {

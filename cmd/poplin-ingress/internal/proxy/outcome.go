@@ -4,6 +4,8 @@ import (
 	"net/http"
 	"strings"
 	"time"
+
+	"github.com/poplin-net/poplin/cmd/poplin-ingress/internal/outage"
 )
 
 // outcome is what the health of a route learns about an exchange. A status of 2xx is no success yet: an application may
@@ -17,16 +19,6 @@ type outcome struct {
 	writeFailed bool // the client has not taken it
 }
 
-// ending is how the body of a response has ended.
-type ending int
-
-const (
-	whole   ending = iota // also for a status other than 2xx, whose body does not matter
-	open                  // a stream, or the client has left early
-	cut                   // the endpoint has closed the connection in the middle
-	stalled               // the client has left while the endpoint sent nothing
-)
-
 // recordHeader begins the outcome of an exchange that has got its status.
 func (x *exchange) recordHeader() {
 	x.lastWrite = time.Now()
@@ -35,9 +27,9 @@ func (x *exchange) recordHeader() {
 	switch {
 	case x.route == nil:
 	case !x.answered || x.status/100 != 2:
-		x.route.health.record(x, whole)
+		x.route.watched.Record(new(x.report()), outage.Whole)
 	case declaresStream(x.Header()):
-		x.route.health.record(x, open)
+		x.route.watched.Record(new(x.report()), outage.Open)
 	default:
 		x.isPending = true
 	}
@@ -51,27 +43,36 @@ func declaresStream(h http.Header) bool {
 // recordEnd ends the outcome of an exchange.
 func (x *exchange) recordEnd() {
 	if x.isPending {
-		x.route.health.record(x, x.ending())
+		report := x.report()
+		x.route.watched.Record(&report, x.ending(&report))
 	}
 }
 
-func (x *exchange) ending() ending {
+func (x *exchange) ending(report *outage.Exchange) outage.Ending {
 	hasClientLeft := x.request.Context().Err() != nil
 
 	switch {
 	case x.isWhole:
-		return whole
+		return outage.Whole
 	case x.writeFailed || x.body.failure() != nil:
-		return open
+		return outage.Open
 	case hasClientLeft && time.Since(x.lastWrite) >= x.proxy.limits.prompt:
-		return stalled
-	case hasClientLeft || x.hasStreamedFor(x.proxy.limits.prompt):
-		return open
+		return outage.Stalled
+	case hasClientLeft || report.HasStreamedFor(x.proxy.limits.prompt):
+		return outage.Open
 	}
-	return cut
+	return outage.Cut
 }
 
-// hasStreamedFor reports whether a body without a length has lasted that long. It may be a stream, whatever its type.
-func (x *exchange) hasStreamedFor(d time.Duration) bool {
-	return x.length < 0 && time.Since(x.start) >= x.latency+d
+func (x *exchange) report() outage.Exchange {
+	return outage.Exchange{
+		Site: x.site(), Request: x.request, Path: x.path.decoded, Client: networkOf(x.origin.client), Verdict: x.verdict.Verdict,
+		Start: x.start, Latency: x.latency, Status: x.status, Length: x.length,
+		Endpoint: x.endpoint, Cause: x.cause, Answered: x.answered,
+		IsAbandoned: x.status == statusClientClosed && x.endpoint.IsValid() && x.body.failure() == nil,
+	}
+}
+
+func (x *exchange) site() outage.Site {
+	return outage.Site{Host: x.host, Secure: x.origin.secure, GRPC: x.isGRPC}
 }

@@ -8,16 +8,15 @@
 //
 // Each option of a route has a file, and a step in ServeHTTP.
 //
-// Each route records how its requests end (health.go). If they fail, outage.go decides whether the whole route does.
+// outcome.go tells package outage how each request ends, and prober.go sends its probes.
 package proxy
 
 import (
+	"cmp"
 	"crypto/tls"
-	"hash/maphash"
 	"io"
 	"log"
 	"log/slog"
-	"maps"
 	"net/http"
 	"net/http/httputil"
 	"net/netip"
@@ -26,8 +25,8 @@ import (
 	"time"
 
 	"github.com/poplin-net/poplin/cmd/internal/ingress"
+	"github.com/poplin-net/poplin/cmd/poplin-ingress/internal/outage"
 	"github.com/poplin-net/poplin/cmd/poplin-ingress/internal/passwords"
-	"github.com/poplin-net/poplin/reconciler/wake"
 )
 
 // Certificates provides the certificates of a proxy.
@@ -45,8 +44,10 @@ type Options struct {
 	AccessLog io.Writer
 	// ConfigDir has the host's files of passwords.
 	ConfigDir string
-	// Histories are those of the previous process.
-	Histories map[ingress.RouteKey]History
+	// Watcher learns the routes, and how their requests end. The caller runs it.
+	Watcher *outage.Watcher
+	// DialTimeout replaces the default time for the first connection to an endpoint.
+	DialTimeout time.Duration
 }
 
 // limits bound what clients and endpoints can make a proxy wait for or hold. None limits the total time of a request.
@@ -61,15 +62,7 @@ type limits struct {
 	avoid   time.Duration // for which a failed endpoint gets no request
 	silence time.Duration // for an acknowledgment of an endpoint, if the request cannot go elsewhere
 	login   time.Duration // for the response of a login server
-
-	prompt time.Duration // after which a request without a response raises a suspicion
-	probe  time.Duration // for the response to a probe
-	pause  time.Duration // between two probes of a route
-	outage time.Duration // for which a route must fail until that is reported
-	calm   time.Duration // after which a failed request is no longer recent
-	stale  time.Duration // after which a failed request is no evidence of an outage
-	eager  time.Duration // after which the probes of a route back off
-	rest   time.Duration // between two probes from then on
+	prompt  time.Duration // after which a response is late
 
 	// connections also limits the running requests of HTTP/2, since each may need a connection to an endpoint.
 	connections capacity
@@ -86,15 +79,7 @@ var defaultLimits = limits{
 	avoid:   5 * time.Second,
 	silence: time.Minute,
 	login:   10 * time.Second,
-
-	prompt: time.Second,
-	probe:  6 * time.Second, // longer than the timeout of a TLS handshake
-	pause:  2 * time.Second,
-	outage: 6 * time.Second,
-	calm:   10 * time.Second,
-	stale:  10 * time.Minute,
-	eager:  time.Minute,
-	rest:   30 * time.Second,
+	prompt:  outage.Prompt,
 
 	connections: capacity{total: 16384, perClient: 128},
 }
@@ -119,11 +104,7 @@ type Proxy struct {
 
 	passwords *passwords.Store
 	rates     rateLimits
-
-	seed      maphash.Seed
-	inherited map[ingress.RouteKey]History // of the routes that no table has had yet
-	suspected chan struct{}                // wakes Watch
-	probing   chan struct{}                // has an element for each running probe
+	watcher   *outage.Watcher
 }
 
 // state is a table in the form in which requests use it. Its maps do not change.
@@ -151,10 +132,8 @@ func New(o Options) *Proxy {
 	}
 
 	p.passwords = passwords.New(o.ConfigDir)
-	p.seed = maphash.MakeSeed()
-	p.inherited = maps.Clone(o.Histories)
-	p.suspected = make(chan struct{}, 1)
-	p.probing = make(chan struct{}, maxProbedRoutes)
+	p.watcher = o.Watcher
+	p.limits.dial = cmp.Or(o.DialTimeout, p.limits.dial)
 
 	p.state.Store(new(state))
 	p.SetTable(new(ingress.Table))
@@ -185,12 +164,14 @@ func (p *Proxy) SetTable(t *ingress.Table) {
 	keepTraffic("")
 
 	s.byKey = make(map[ingress.RouteKey]*route, len(t.Routes))
+	watched := make(map[ingress.RouteKey]*outage.Route, len(t.Routes))
 	for i := range t.Routes {
 		if key := t.Routes[i].Key(); s.byKey[key] == nil {
 			r := newRoute(&t.Routes[i], old.byKey[key])
 			r.traffic = keepTraffic(key.Document)
-			r.health = p.healthOf(key, old)
+			r.watched = p.watcher.NewRoute(key, r.Route, r.paths, prober{p, s, r})
 
+			watched[key] = r.watched
 			s.byKey[key] = r
 			s.routes.add(r)
 		}
@@ -198,10 +179,7 @@ func (p *Proxy) SetTable(t *ingress.Table) {
 
 	p.passwords.SetTable(t)
 	p.state.Store(s)
-	for _, r := range s.byKey {
-		s.noteLoginServer(r, old)
-	}
-	wake.Signal(p.suspected) // a route may have inherited an outage, or have a new login
+	p.watcher.SetTable(t, watched)
 
 	for address, e := range old.endpoints {
 		if s.endpoints[address] == nil {

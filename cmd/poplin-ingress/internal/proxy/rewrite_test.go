@@ -40,5 +40,5 @@ func TestRewrites(t *testing.T) {
 
 	routes := &p.state.Load().routes
 	equal(t, "probed path", routes.find("strip", "/app").probedTarget(url.URL{Path: "/app"}).Path, "/")
-	equal(t, "probes avoid a fixed target", routes.find("fixed", "/old").hidesRoot(), true)
+	equal(t, "probes avoid a fixed target", routes.find("fixed", "/old").watched.HidesRoot(), true)
 }

@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/poplin-net/poplin/cmd/internal/ingress"
+	"github.com/poplin-net/poplin/cmd/poplin-ingress/internal/outage"
 	"github.com/poplin-net/poplin/schema/router"
 )
 
@@ -16,7 +17,7 @@ import (
 type route struct {
 	*ingress.Route
 	traffic *traffic
-	health  *health
+	watched *outage.Route // nil for the request to a login server
 	paths   *router.Route
 
 	redirectPattern *regexp.Regexp // or nil
@@ -88,7 +89,7 @@ func (t *routeSet) add(r *route) {
 	}
 
 	s.hasPatterns = s.hasPatterns || r.Match == ingress.Pattern
-	s.hasRoot = s.hasRoot || (r.Match == ingress.Prefix && r.root() == "/")
+	s.hasRoot = s.hasRoot || (r.Match == ingress.Prefix && r.Root() == "/")
 }
 
 // find returns the route for a result of hostName and a decoded path, or nil.

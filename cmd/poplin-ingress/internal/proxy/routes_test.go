@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/poplin-net/poplin/cmd/internal/ingress"
+	"github.com/poplin-net/poplin/cmd/poplin-ingress/internal/outage"
 )
 
 func TestMatchingOrder(t *testing.T) {
@@ -224,7 +225,7 @@ func FuzzPaths(f *testing.F) {
 		f.Add(target)
 	}
 
-	p := New(Options{})
+	p := New(Options{Watcher: outage.NewWatcher(nil)})
 	p.SetTable(tableOf(guardedRoutes))
 	isBelow := func(path, prefix string) bool { return strings.HasPrefix(path+"/", prefix+"/") }
 

@@ -31,7 +31,7 @@ func TestFrozenEndpoint(t *testing.T) {
 
 		equal(t, "GET", c.do("GET", "/", nil).StatusCode, 504)
 		equal(t, "upload", c.do("PUT", "/", new(endlessBody)).StatusCode, 504)
-		equal(t, "cause", p.RouteStates()[0].LastError.Cause, ingress.NoResponse)
+		equal(t, "cause", p.watcher.RouteStates()[0].LastError.Cause, ingress.NoResponse)
 
 		begun := p.dial()
 		begun.send("GET /begun", "a.test")

@@ -1,4 +1,4 @@
-package proxy
+package outage
 
 import (
 	"context"
@@ -11,20 +11,20 @@ import (
 	"github.com/poplin-net/poplin/reconciler/wake"
 )
 
-// Watch finds the routes that fail as a whole, until ctx ends. It calls changed when such an outage begins or ends.
+// Run finds the routes that fail as a whole, until ctx ends. It calls changed when such an outage begins or ends.
 //
 // The requests of clients cannot show that alone: one client with a broken URL looks like a broken site, a long poll like
 // an endpoint that hangs, and a site without clients like a repaired one. So they raise a suspicion, and probes test it.
 // A route that passes its probes has an outage only if its losses are widespread.
-func (p *Proxy) Watch(ctx context.Context, changed func()) {
+func (w *Watcher) Run(ctx context.Context, changed func()) {
 	var running sync.WaitGroup
 	defer running.Wait()
 
 	// The pause lets further requests dispel a suspicion, and limits how often clients can cause probes.
-	for wake.Wait(ctx, p.suspected) && wake.Wait(ctx, time.After(p.limits.pause/2)) {
-		for key, r := range p.state.Load().byKey {
+	for wake.Wait(ctx, w.suspected) && wake.Wait(ctx, time.After(w.Limits.Pause/2)) {
+		for key, r := range w.state.Load().byKey {
 			begin := func() *examination {
-				return &examination{proxy: p, key: key, health: r.health, changed: changed, began: time.Now()}
+				return &examination{watcher: w, key: key, health: r.health, changed: changed, began: time.Now()}
 			}
 
 			if r.health.beginExamination() {
@@ -53,7 +53,7 @@ func (h *health) beginExamination() bool {
 
 // examination follows one route from a suspicion until the route works, or leaves the table.
 type examination struct {
-	proxy   *Proxy
+	watcher *Watcher
 	key     ingress.RouteKey
 	health  *health
 	changed func()
@@ -69,13 +69,13 @@ type examination struct {
 }
 
 func (e *examination) run(ctx context.Context) {
-	for e.step(ctx) && wake.Wait(ctx, time.After(e.proxy.limits.pause)) {
+	for e.step(ctx) && wake.Wait(ctx, time.After(e.watcher.Limits.Pause)) {
 	}
 }
 
 // step probes the route if that is needed, and reports whether the examination goes on.
 func (e *examination) step(ctx context.Context) bool {
-	s, h := e.proxy.state.Load(), e.health
+	s, h := e.watcher.state.Load(), e.health
 	r := s.byKey[e.key]
 	if r == nil || r.health != h {
 		return false
@@ -85,7 +85,7 @@ func (e *examination) step(ctx context.Context) bool {
 	isServed := !r.Refused && len(endpoints) > 0
 
 	h.mu.Lock()
-	q := probe{route: r, routes: &s.routes, history: h.history, limits: e.proxy.limits, needsRoot: h.needsRoot()}
+	q := probe{route: r, history: h.history, limits: e.watcher.Limits, needsRoot: h.needsRoot()}
 	goesOn := e.judgeRequests(r, endpoints)
 	isDue := goesOn && isServed && e.beginProbe(endpoints)
 	h.mu.Unlock()
@@ -97,12 +97,12 @@ func (e *examination) step(ctx context.Context) bool {
 		return goesOn
 	}
 
-	e.proxy.probing <- struct{}{}
-	found := q.run(ctx, s)
-	<-e.proxy.probing
+	e.watcher.probing <- struct{}{}
+	found := q.run(ctx, endpoints)
+	<-e.watcher.probing
 
-	endpoints = e.proxy.state.Load().table.Backends[r.Backend]
-	if ctx.Err() != nil || !hasEndpointOf(endpoints, found.unknown.fault) {
+	endpoints = e.watcher.state.Load().table.Backends[r.Backend]
+	if ctx.Err() != nil || !hasEndpointOf(endpoints, found.unknown.Fault) {
 		return true
 	}
 
@@ -125,16 +125,16 @@ func (h *health) needsRoot() bool {
 func (h *health) failsProbes() bool { return h.history.Outage.Cause != "" && !h.history.PassesProbes }
 
 // trustsProbes reports whether probes ask for a URL that has worked. Other probes may fail in a healthy application.
-func (h *health) trustsProbes(r *route) bool { return h.history.RootWorked && !r.hidesRoot() }
+func (h *health) trustsProbes(r *Route) bool { return h.history.RootWorked && !r.HidesRoot() }
 
 // beginProbe reports whether a probe is due, and if so notes it.
 func (e *examination) beginProbe(endpoints []ingress.Endpoint) bool {
-	h, s, limits := e.health, e.health.suspicion, e.proxy.limits
+	h, s, limits := e.health, e.health.suspicion, e.watcher.Limits
 
 	isUndecided := !e.since.IsZero() && (e.passed > 0 || !h.failsProbes())
 	hasNews := s.hasNews || !slices.Equal(endpoints, e.probed)
-	isTroubled := h.history.Outage.Cause != "" || time.Since(s.all.lastFailure) < limits.calm
-	isRested := time.Since(e.began) < limits.eager || time.Since(e.lastProbe) >= limits.rest
+	isTroubled := h.history.Outage.Cause != "" || time.Since(s.all.lastFailure) < limits.Calm
+	isRested := time.Since(e.began) < limits.Eager || time.Since(e.lastProbe) >= limits.Rest
 
 	isDue := isUndecided || hasNews || (isTroubled && isRested)
 	if isDue {
@@ -146,21 +146,21 @@ func (e *examination) beginProbe(endpoints []ingress.Endpoint) bool {
 }
 
 // judgeRequests applies what the requests of clients show, and reports whether the examination goes on.
-func (e *examination) judgeRequests(r *route, endpoints []ingress.Endpoint) bool {
-	h, s, limits := e.health, e.health.suspicion, e.proxy.limits
+func (e *examination) judgeRequests(r *Route, endpoints []ingress.Endpoint) bool {
+	h, s, limits := e.health, e.health.suspicion, e.watcher.Limits
 	if r.Options.Location != nil || e.isDispelled(r) {
 		e.end()
 		return false
 	}
 
-	lacksUpstream := s.hasLostUpstream(limits.calm)
+	lacksUpstream := s.hasLostUpstream(limits.Calm)
 	stillFails := lacksUpstream || s.all.successes&1 == 0
 
 	switch {
 	case h.history.Outage.Cause != "":
 	case !s.all.nearlyAllFail() && !lacksUpstream:
 		s.losses = losses{last: s.losses.last}
-	case !s.losses.areWidespread(limits.stale, e.hasStartPage):
+	case !s.losses.areWidespread(limits.Stale, e.hasStartPage):
 	case e.hasPassed() && stillFails && hasEndpointOf(endpoints, s.losses.fault):
 		e.setOutage(s.losses.fault, true)
 	}
@@ -171,18 +171,18 @@ func (e *examination) judgeRequests(r *route, endpoints []ingress.Endpoint) bool
 func (e *examination) hasPassed() bool { return e.passed > 0 && e.since.IsZero() }
 
 // isDispelled reports whether the requests of clients end the suspicion and its outage.
-func (e *examination) isDispelled(r *route) bool {
-	h, s, limits := e.health, e.health.suspicion, e.proxy.limits
-	isStale := time.Since(s.losses.last) > limits.stale
-	isCalm := time.Since(s.all.lastFailure) > limits.calm
+func (e *examination) isDispelled(r *Route) bool {
+	h, s, limits := e.health, e.health.suspicion, e.watcher.Limits
+	isStale := time.Since(s.losses.last) > limits.Stale
+	isCalm := time.Since(s.all.lastFailure) > limits.Calm
 
 	switch {
 	case h.failsProbes() && h.trustsProbes(r):
 		return false
 	case h.history.Outage.Cause != "":
 		// Silence ends no outage. Once nobody has asked for what has failed for a long time, any success does.
-		return s.hasRecovered(limits.calm) || (isStale && s.all.hasRecovered(limits.calm))
-	case s.all.nearlyAllFail() && !s.hasRecovered(limits.calm):
+		return s.hasRecovered(limits.Calm) || (isStale && s.all.hasRecovered(limits.Calm))
+	case s.all.nearlyAllFail() && !s.hasRecovered(limits.Calm):
 		return e.hasPassed() && isStale && (isCalm || s.fault.Cause == "")
 	}
 
@@ -192,10 +192,10 @@ func (e *examination) isDispelled(r *route) bool {
 }
 
 // judgeProbe applies the finding of a probe, and reports whether the examination goes on.
-func (e *examination) judgeProbe(r *route, found finding, endpoints []ingress.Endpoint) bool {
+func (e *examination) judgeProbe(r *Route, found finding, endpoints []ingress.Endpoint) bool {
 	h := e.health
-	if found.root.status != 0 {
-		e.hasStartPage = r.Match != ingress.Exact && found.root.status < 400
+	if found.root.Status != 0 {
+		e.hasStartPage = r.Match != ingress.Exact && found.root.Status < 400
 	}
 
 	fault, outage := e.probedFault(r, found), h.history.Outage
@@ -210,7 +210,7 @@ func (e *examination) judgeProbe(r *route, found finding, endpoints []ingress.En
 	if areAlike(fault.Cause, outage.Cause) && hasEndpointOf(endpoints, outage) {
 		fault = outage // keeps the text of the alert
 	}
-	if h.failsProbes() || time.Since(e.since) >= e.proxy.limits.outage {
+	if h.failsProbes() || time.Since(e.since) >= e.watcher.Limits.Outage {
 		e.setOutage(fault, false)
 	}
 	return true
@@ -254,9 +254,9 @@ func (e *examination) pass(found finding, endpoints []ingress.Endpoint) bool {
 }
 
 // probedFault returns the fault of the whole route that a probe shows, or zero.
-func (e *examination) probedFault(r *route, found finding) ingress.Fault {
-	h, s, calm := e.health, e.health.suspicion, e.proxy.limits.calm
-	root, isKnown := found.root.fault, h.failsProbes()
+func (e *examination) probedFault(r *Route, found finding) ingress.Fault {
+	h, s, calm := e.health, e.health.suspicion, e.watcher.Limits.Calm
+	root, isKnown := found.root.Fault, h.failsProbes()
 
 	isFault := false
 	switch {
@@ -273,7 +273,7 @@ func (e *examination) probedFault(r *route, found finding) ingress.Fault {
 	case isRejection(root) && !h.trustsProbes(r) && !isKnown && h.history.Sections != sectionSet{} && !s.isNearSuccess:
 	// Only scanners and probes have failed, far from all that has worked.
 
-	case found.root.status == 0 && found.unknown.status == 0 && s.lastAnswer.Before(found.start):
+	case found.root.Status == 0 && found.unknown.Status == 0 && s.lastAnswer.Before(found.start):
 		// An endpoint for long polls may hold every request, and its clients wait.
 		isFault = root.Cause != ingress.NoResponse || isKnown || s.abandoned || h.history.Prompt
 
@@ -284,7 +284,7 @@ func (e *examination) probedFault(r *route, found finding) ingress.Fault {
 		// A path that has never worked may be the one broken URL of a site, so it needs a second sign.
 		isConfirmed := s.all.nearlyAllFail() && s.hasLostSection() && s.fault.Cause == root.Cause
 		isUnchanged := isKnown && h.history.Outage.Cause == root.Cause
-		isFault = h.trustsProbes(r) || found.unknown.fault.Cause == ingress.ServerError || isConfirmed || isUnchanged
+		isFault = h.trustsProbes(r) || found.unknown.Fault.Cause == ingress.ServerError || isConfirmed || isUnchanged
 	}
 
 	if !isFault {

@@ -1,4 +1,4 @@
-package proxy
+package outage_test
 
 import (
 	"net/http"
@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/poplin-net/poplin/cmd/internal/ingress"
+	"github.com/poplin-net/poplin/cmd/poplin-ingress/internal/outage"
 )
 
 // api is an application that passes probes, and fails otherwise.
@@ -16,7 +17,7 @@ var api = statuses{"/": 404, "/" + probeName: 404, "": 500}
 // staticSite serves its start page itself, and fails otherwise.
 var staticSite = statuses{"/": 200, "/" + probeName: 200, "": 500}
 
-func keepEvidence(p *Proxy) { p.limits.stale = time.Hour }
+func keepEvidence(w *outage.Watcher) { w.Limits.Stale = time.Hour }
 
 func TestServerErrors(t *testing.T) {
 	t.Parallel()
@@ -63,10 +64,10 @@ func TestServerErrors(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			s := startWatched(t, works, func(p *Proxy) {
+			s := startWatched(t, works, func(w *outage.Watcher) {
 				if c.isOutage {
-					keepEvidence(p)
-					p.limits.calm = 3 * time.Second // longer than one round of visits on a busy machine
+					keepEvidence(w)
+					w.Limits.Calm = 3 * time.Second // longer than one round of visits on a busy machine
 				}
 			})
 			s.visit(c.before)
@@ -81,7 +82,7 @@ func TestServerErrors(t *testing.T) {
 			s.awaitOutage(ingress.ServerError, c.after)
 			left := time.Now()
 			s.awaitProbes(60, "")
-			<-time.After(s.limits.calm - time.Since(left))
+			<-time.After(s.Limits.Calm - time.Since(left))
 			s.awaitProbes(5, "")
 			equal(t, "changes after the clients have left", s.changes.Load(), 1)
 
@@ -135,7 +136,7 @@ func TestPathsThatHang(t *testing.T) {
 	for path := range strings.FieldsSeq(manyURLs) {
 		client := s.dial()
 		client.send("GET "+path, "site.example")
-		time.AfterFunc(3*s.limits.prompt, func() { client.Close() })
+		time.AfterFunc(3*s.Limits.Prompt, func() { client.Close() })
 	}
 	s.awaitOutage(ingress.NoResponse, "")
 }
@@ -196,7 +197,7 @@ func TestOutageEndsOnlyWithASuccess(t *testing.T) {
 	// The visitors have left long ago, and the application has a new address and the same fault.
 	left := time.Now()
 	s.SetTable(everything(startEndpoint(t, func(w http.ResponseWriter, r *http.Request) { (*s.handler.Load())(w, r) }).Endpoint))
-	for time.Since(left) < 2*s.limits.stale && s.changes.Load() == 1 {
+	for time.Since(left) < 2*s.Limits.Stale && s.changes.Load() == 1 {
 		s.awaitProbes(5, "")
 	}
 	equal(t, "changes", s.changes.Load(), 1)
@@ -211,14 +212,8 @@ func TestSectionsOutliveProcess(t *testing.T) {
 	old := startWatched(t, works)
 	old.visit("/o/#")
 
-	s := startWatched(t, api.serve, func(p *Proxy) { p.inherited = old.Histories() })
+	s := startWatched(t, api.serve, func(w *outage.Watcher) { w.Inherit(old.Watcher) })
 	s.awaitOutage(ingress.ServerError, "/o/#")
-}
-
-func TestCompatibleSections(t *testing.T) {
-	var set sectionSet
-	set.add((&route{Route: new(ingress.Route)}).sectionOf("GET", "/orders/7"))
-	equal(t, "the saved set", set, sectionSet{4: 512, 13: 1, 14: 32768})
 }
 
 func TestExactPathIsNotProbed(t *testing.T) {
@@ -253,9 +248,9 @@ func TestProbesBackOff(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			s := startWatched(t, works, func(p *Proxy) {
-				p.limits.eager = 0
-				p.limits.rest = time.Hour
+			s := startWatched(t, works, func(w *outage.Watcher) {
+				w.Limits.Eager = 0
+				w.Limits.Rest = time.Hour
 			})
 			s.visit("/")
 
@@ -283,9 +278,9 @@ func TestProbesBackOff(t *testing.T) {
 
 func TestBrokenURLDelaysNoOutage(t *testing.T) {
 	t.Parallel()
-	s := startWatched(t, statuses{"/a": 500, "": 200}.serve, func(p *Proxy) {
-		p.limits.eager = 0
-		p.limits.rest = time.Hour
+	s := startWatched(t, statuses{"/a": 500, "": 200}.serve, func(w *outage.Watcher) {
+		w.Limits.Eager = 0
+		w.Limits.Rest = time.Hour
 	})
 	s.visit("/")
 	s.awaitProbes(1, "/a")

@@ -1,4 +1,4 @@
-package proxy
+package outage
 
 import (
 	"cmp"
@@ -36,12 +36,14 @@ type History struct {
 
 // health records how the requests for one route end. Its size does not depend on them.
 type health struct {
+	watcher *Watcher
+
 	mu      sync.Mutex
 	history History
 	// working has the hashes of the last URLs that have succeeded without delay.
 	working urlSet
 	speeds  speeds
-	// suspicion is nil until a request fails or waits. Proxy.Watch then examines the route.
+	// suspicion is nil until a request fails or waits. Watcher.Run then examines the route.
 	suspicion   *suspicion
 	examining   bool
 	outageStart time.Time // zero for an outage that a previous process has found
@@ -58,44 +60,46 @@ type minute struct {
 	requests, errors uint32
 }
 
-// isServerError reports whether a status blames the server. Any client can get 501 and 505 with an unusual request.
-func isServerError(status int) bool {
+// IsServerError reports whether a status blames the server. Any client can get 501 and 505 with an unusual request.
+func IsServerError(status int) bool {
 	return status >= 500 && status != http.StatusNotImplemented && status != http.StatusHTTPVersionNotSupported
 }
 
-// record notes how an exchange has gone.
-func (h *health) record(x *exchange, end ending) {
+// Record notes how an exchange has gone.
+func (r *Route) Record(x *Exchange, end Ending) {
+	h := r.health
+	x.route = r
+
 	now := time.Now()
-	fault := ingress.Fault{Cause: x.cause, Endpoint: x.endpoint}
+	fault := ingress.Fault{Cause: x.Cause, Endpoint: x.Endpoint}
 	v := visitOf(x)
 
 	h.mu.Lock()
 	defer h.mu.Unlock()
 
 	h.recordVerdict(x)
-	h.openLogin.noteVerdict(x)
+	h.noteVerdict(x)
 
 	// A stream may be idle until its client leaves.
-	hasStalled := end == stalled && (x.length >= 0 || h.hasWorked(v) || h.speeds.isFast(v.pattern))
-	isUnanswered := x.status == statusClientClosed && x.endpoint.IsValid() && x.body.failure() == nil
+	hasStalled := end == Stalled && (x.Length >= 0 || h.hasWorked(v) || h.speeds.isFast(v.pattern))
 
 	switch {
-	case end == cut:
+	case end == Cut:
 		fault.Cause = ingress.ConnectionClosed
 		h.recordFailure(x, v, fault)
-	case hasStalled || (isUnanswered && !x.answered):
+	case hasStalled || (x.IsAbandoned && !x.Answered):
 		h.recordAbandoned(x, v)
 		fault = h.history.Outage // without one, the client is merely impatient
-	case x.answered:
+	case x.Answered:
 		fault = ingress.Fault{}
-		if x.status >= 500 {
-			fault = ingress.Fault{Cause: ingress.ServerError, Endpoint: x.endpoint, Status: x.status}
+		if x.Status >= 500 {
+			fault = ingress.Fault{Cause: ingress.ServerError, Endpoint: x.Endpoint, Status: x.Status}
 		}
 		h.recordAnswer(x, v, fault, end)
-	case x.status == http.StatusBadGateway || x.status == http.StatusGatewayTimeout:
+	case x.Status == http.StatusBadGateway || x.Status == http.StatusGatewayTimeout:
 		h.recordFailure(x, v, fault)
-	case x.status == http.StatusServiceUnavailable:
-		fault = x.verdict.fault
+	case x.Status == http.StatusServiceUnavailable:
+		fault = x.Verdict.Fault
 	default:
 		fault = ingress.Fault{}
 	}
@@ -107,7 +111,7 @@ func (h *health) record(x *exchange, end ending) {
 	}
 	m.requests++
 
-	if x.status >= 500 || fault.Cause != "" {
+	if x.Status >= 500 || fault.Cause != "" {
 		m.errors++
 		h.lastError = cmp.Or(fault, ingress.Fault{Cause: ingress.NotForwarded})
 		h.lastErrorTime = now
@@ -116,43 +120,43 @@ func (h *health) record(x *exchange, end ending) {
 
 // recordAnswer notes the response of an endpoint. One with 4xx is neither a success nor a failure: a broken application
 // still has 404 for a scanner.
-func (h *health) recordAnswer(x *exchange, v visit, fault ingress.Fault, end ending) {
-	if x.status < 500 {
+func (h *health) recordAnswer(x *Exchange, v visit, fault ingress.Fault, end Ending) {
+	if x.Status < 500 {
 		h.history.Worked = true
-		h.history.Prompt = h.history.Prompt || x.latency < x.proxy.limits.prompt
+		h.history.Prompt = h.history.Prompt || x.Latency < h.watcher.Limits.Prompt
 	}
 
-	if isServerError(x.status) {
+	if IsServerError(x.Status) {
 		h.recordFailure(x, v, fault)
-	} else if x.status < 400 {
+	} else if x.Status < 400 {
 		h.recordSuccess(x, v, end)
 	}
 
-	if s, answered := h.suspicion, x.start.Add(x.latency); s != nil && answered.After(s.lastAnswer) {
+	if s, answered := h.suspicion, x.Start.Add(x.Latency); s != nil && answered.After(s.lastAnswer) {
 		s.lastAnswer = answered
 	}
 }
 
-func (h *health) recordSuccess(x *exchange, v visit, end ending) {
+func (h *health) recordSuccess(x *Exchange, v visit, end Ending) {
 	h.history.Sections.add(v.section)
 	h.history.Sections.add(v.family)
-	h.history.noteRequest(x)
-	if end == whole {
+	h.history.noteRequest(x.Site)
+	if end == Whole {
 		h.recordSpeed(x, v)
 	}
 
 	// The end of a long response says nothing about failures that came after its header.
-	s, answered := h.suspicion, x.start.Add(x.latency)
-	if s != nil && (answered.After(s.all.lastFailure) || time.Since(answered) < x.proxy.limits.prompt) {
+	s, answered := h.suspicion, x.Start.Add(x.Latency)
+	if s != nil && (answered.After(s.all.lastFailure) || time.Since(answered) < h.watcher.Limits.Prompt) {
 		s.addSuccess(v)
 	}
 }
 
 // recordSpeed notes how long a whole response has taken.
-func (h *health) recordSpeed(x *exchange, v visit) {
-	limits := &x.proxy.limits
-	beganPromptly := x.latency < limits.prompt
-	isPrompt := beganPromptly && !x.hasStreamedFor(limits.prompt)
+func (h *health) recordSpeed(x *Exchange, v visit) {
+	limits := &h.watcher.Limits
+	beganPromptly := x.Latency < limits.Prompt
+	isPrompt := beganPromptly && !x.HasStreamedFor(limits.Prompt)
 
 	if isPrompt {
 		h.working.add(v.url)
@@ -162,20 +166,20 @@ func (h *health) recordSpeed(x *exchange, v visit) {
 
 	h.speeds.add(v.pattern, isPrompt)
 	if v.isRoot {
-		h.history.RootWorked = beganPromptly && !x.hasStreamedFor(limits.probe) && x.status != http.StatusSwitchingProtocols
+		h.history.RootWorked = beganPromptly && !x.HasStreamedFor(limits.Probe) && x.Status != http.StatusSwitchingProtocols
 	}
 }
 
-func (h *History) noteRequest(x *exchange) {
-	if h.Host != x.host {
-		h.Host = strings.Clone(x.host)
+func (h *History) noteRequest(site Site) {
+	if h.Host != site.Host {
+		h.Host = strings.Clone(site.Host)
 	}
-	h.Secure = x.origin.secure
-	h.GRPC = h.GRPC || (x.request.ProtoMajor == 2 && isGRPC(x.request))
+	h.Secure = site.Secure
+	h.GRPC = h.GRPC || site.GRPC
 }
 
-func (h *health) recordFailure(x *exchange, v visit, fault ingress.Fault) {
-	s := h.suspect(x)
+func (h *health) recordFailure(x *Exchange, v visit, fault ingress.Fault) {
+	s := h.suspect(x.Site)
 	s.hasNews = s.hasNews || !areAlike(fault.Cause, s.fault.Cause)
 	s.fault = fault
 	s.isNearSuccess = s.isNearSuccess || h.history.Sections.has(v.family)
@@ -185,11 +189,11 @@ func (h *health) recordFailure(x *exchange, v visit, fault ingress.Fault) {
 
 // recordAbandoned notes that a client has left without a whole response. That is normal for a long poll, so it is a loss
 // only for a request that is known to be fast.
-func (h *health) recordAbandoned(x *exchange, v visit) {
-	h.suspect(x).abandoned = true
+func (h *health) recordAbandoned(x *Exchange, v visit) {
+	h.suspect(x.Site).abandoned = true
 
-	if time.Since(x.start) >= x.proxy.limits.prompt && (h.hasWorked(v) || h.speeds.isFast(v.pattern)) {
-		h.recordLoss(x, v, ingress.Fault{Cause: ingress.NoResponse, Endpoint: x.endpoint})
+	if time.Since(x.Start) >= h.watcher.Limits.Prompt && (h.hasWorked(v) || h.speeds.isFast(v.pattern)) {
+		h.recordLoss(x, v, ingress.Fault{Cause: ingress.NoResponse, Endpoint: x.Endpoint})
 	}
 }
 
@@ -199,7 +203,7 @@ func (h *health) hasWorked(v visit) bool {
 }
 
 // recordLoss notes a failure if its section has worked. Scanners cause failures in the others.
-func (h *health) recordLoss(x *exchange, v visit, fault ingress.Fault) {
+func (h *health) recordLoss(x *Exchange, v visit, fault ingress.Fault) {
 	if !h.history.Sections.has(v.section) {
 		return
 	}
@@ -209,10 +213,10 @@ func (h *health) recordLoss(x *exchange, v visit, fault ingress.Fault) {
 	l.last = time.Now()
 	l.fault = fault
 	if l.first.IsZero() {
-		l.first = x.start
+		l.first = x.Start
 		return
 	}
-	if l.last.Sub(l.first) < x.proxy.limits.outage {
+	if l.last.Sub(l.first) < h.watcher.Limits.Outage {
 		return
 	}
 
@@ -223,7 +227,7 @@ func (h *health) recordLoss(x *exchange, v visit, fault ingress.Fault) {
 		return // all clients of one long poll may give up
 	}
 
-	l.clients.add(networkOf(x.origin.client))
+	l.clients.add(x.Client)
 	l.paths.add(v.path)
 	if h.hasWorked(v) {
 		isSpared := func(url uint64) bool { return url != 0 && !l.urls.has(url) }
@@ -231,22 +235,26 @@ func (h *health) recordLoss(x *exchange, v visit, fault ingress.Fault) {
 	}
 }
 
-// recordWait notes that an exchange has no response yet. It may never get one.
-func (h *health) recordWait(x *exchange) {
-	h.mu.Lock()
-	defer h.mu.Unlock()
+// RecordWait notes that an exchange has no response yet. It may never get one. r may be nil.
+func (r *Route) RecordWait(site Site) {
+	if r == nil {
+		return
+	}
 
-	h.suspect(x)
+	r.health.mu.Lock()
+	defer r.health.mu.Unlock()
+
+	r.health.suspect(site)
 }
 
 // suspect counts a request that has not succeeded, and has the route examined.
-func (h *health) suspect(x *exchange) *suspicion {
+func (h *health) suspect(site Site) *suspicion {
 	if h.suspicion == nil {
 		h.suspicion = newSuspicion()
-		wake.Signal(x.proxy.suspected)
+		wake.Signal(h.watcher.suspected)
 	}
 	if h.history.Host == "" {
-		h.history.noteRequest(x)
+		h.history.noteRequest(site)
 	}
 
 	h.suspicion.all.add(false)
@@ -254,8 +262,13 @@ func (h *health) suspect(x *exchange) *suspicion {
 	return h.suspicion
 }
 
-// isUnreachableFor reports whether connections have failed for longer than a limit, or always.
-func (h *health) isUnreachableFor(limit time.Duration) bool {
+// IsUnreachableFor reports whether connections have failed for longer than a limit, or always. r may be nil.
+func (r *Route) IsUnreachableFor(limit time.Duration) bool {
+	if r == nil {
+		return false
+	}
+
+	h := r.health
 	h.mu.Lock()
 	defer h.mu.Unlock()
 
@@ -277,51 +290,4 @@ func (h *health) state(now time.Time) ingress.RouteState {
 		}
 	}
 	return s
-}
-
-// maxRouteStates keeps a report within the size that the daemon accepts.
-const maxRouteStates = 5000
-
-// RouteStates returns the states of the routes that have had recent requests or any error, the worst first.
-func (p *Proxy) RouteStates() []ingress.RouteState {
-	var all []ingress.RouteState
-	for key, r := range p.state.Load().byKey {
-		if s := r.health.state(time.Now()); s != (ingress.RouteState{}) {
-			s.RouteKey = key
-			all = append(all, s)
-		}
-	}
-
-	slices.SortFunc(all, func(a, b ingress.RouteState) int {
-		return cmp.Or(cmp.Compare(b.Outage.Cause+b.LoginOutage.Cause, a.Outage.Cause+a.LoginOutage.Cause), cmp.Compare(b.Errors, a.Errors))
-	})
-	return all[:min(len(all), maxRouteStates)]
-}
-
-// Histories returns the value of Options.Histories for the next process.
-func (p *Proxy) Histories() map[ingress.RouteKey]History {
-	all := map[ingress.RouteKey]History{}
-	for key, r := range p.state.Load().byKey {
-		r.health.mu.Lock()
-		if r.health.history != (History{}) {
-			all[key] = r.health.history
-		}
-		r.health.mu.Unlock()
-	}
-	return all
-}
-
-// healthOf returns the health that a route has in the old state, or else a new one.
-func (p *Proxy) healthOf(key ingress.RouteKey, old *state) *health {
-	if r := old.byKey[key]; r != nil {
-		return r.health
-	}
-
-	h := &health{history: p.inherited[key], speeds: speeds{}}
-	delete(p.inherited, key)
-	if h.history.Outage.Cause != "" {
-		h.suspicion = newSuspicion()
-		h.suspicion.losses.last = time.Now()
-	}
-	return h
 }

@@ -1,4 +1,4 @@
-package proxy
+package outage
 
 import (
 	"context"
@@ -23,7 +23,7 @@ type openLogin struct {
 }
 
 // noteLoginServer has a route's login checked if it or its endpoints differ from those in the old state.
-func (s *state) noteLoginServer(r *route, old *state) {
+func (s *state) noteLoginServer(r *Route, old *state) {
 	login := r.Options.Login
 	was := old.byKey[r.Key()]
 	isSame := was != nil && was.Options.HasLoginsOf(r.Options) && r.Options.HasLoginsOf(was.Options) && was.Refused == r.Refused
@@ -42,18 +42,19 @@ func (s *state) noteLoginServer(r *route, old *state) {
 }
 
 // noteVerdict has the login checked again if the verdict on an exchange suggests that the server has changed.
-func (check *openLogin) noteVerdict(x *exchange) {
-	if x.verdict.status == 0 || check.isDue {
+func (h *health) noteVerdict(x *Exchange) {
+	check := &h.openLogin
+	if x.Verdict.Status == 0 || check.isDue {
 		return
 	}
 
-	isAdmitted := x.verdict.status/100 == 2
-	isAnonymous := x.request.Header["Cookie"] == nil && x.request.Header["Authorization"] == nil
+	isAdmitted := x.Verdict.Status/100 == 2
+	isAnonymous := x.Request.Header["Cookie"] == nil && x.Request.Header["Authorization"] == nil
 	contradicts := isAdmitted != check.isOpen && (isAnonymous || !isAdmitted)
 
 	if contradicts || (isAdmitted && !check.isKnown) {
 		check.isDue = true
-		wake.Signal(x.proxy.suspected)
+		wake.Signal(h.watcher.suspected)
 	}
 }
 
@@ -79,37 +80,37 @@ func (e *examination) checkLogin(ctx context.Context) {
 		changes := e.health.openLogin.changes
 		e.health.mu.Unlock()
 
-		e.proxy.probing <- struct{}{}
+		e.watcher.probing <- struct{}{}
 		v := e.askAsAnonymous(ctx, false)
-		if v.status/100 == 2 {
+		if v.Status/100 == 2 {
 			v = e.askAsAnonymous(ctx, true) // a server may open only the start page
 		}
-		<-e.proxy.probing
+		<-e.watcher.probing
 
 		e.health.mu.Lock()
 		check := &e.health.openLogin
-		check.isKnown = v.status != 0 && changes == check.changes
-		if isOpen := v.status/100 == 2; check.isKnown && isOpen != check.isOpen {
+		check.isKnown = v.Status != 0 && changes == check.changes
+		if isOpen := v.Status/100 == 2; check.isKnown && isOpen != check.isOpen {
 			check.isOpen = isOpen
 			e.changed()
 		}
 		e.health.mu.Unlock()
 
-		if !wake.Wait(ctx, time.After(e.proxy.limits.calm)) || !e.health.beginLoginCheck(true) {
+		if !wake.Wait(ctx, time.After(e.watcher.Limits.Calm)) || !e.health.beginLoginCheck(true) {
 			return
 		}
 	}
 }
 
 // exampleHost returns a host whose requests the route can get.
-func (r *route) exampleHost() string {
+func (r *Route) exampleHost() string {
 	if r.Host == "" {
-		return probeName + ".invalid"
+		return ProbeName + ".invalid"
 	}
-	return strings.Replace(r.Host, "*", probeName, 1)
+	return strings.Replace(r.Host, "*", ProbeName, 1)
 }
 
 // examplePath returns a typical path of the route, with a text in its open parts.
-func (r *route) examplePath(text string) string {
+func (r *Route) examplePath(text string) string {
 	return strings.ReplaceAll(r.paths.Examples()[0], "\x02", text) // that byte stands for any text
 }

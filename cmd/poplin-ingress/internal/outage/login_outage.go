@@ -1,10 +1,8 @@
-package proxy
+package outage
 
 import (
 	"cmp"
 	"context"
-	"net/http"
-	"net/url"
 	"time"
 
 	"github.com/poplin-net/poplin/cmd/internal/ingress"
@@ -21,33 +19,33 @@ type loginHealth struct {
 }
 
 // recordVerdict notes what the login server has said about an exchange, if it was asked.
-func (h *health) recordVerdict(x *exchange) {
-	if l := &h.login.losses; x.verdict.status/100 == 2 {
+func (h *health) recordVerdict(x *Exchange) {
+	if l := &h.login.losses; x.Verdict.Status/100 == 2 {
 		*l = losses{}
-	} else if isServerError(x.verdict.fault.Status) {
-		if time.Since(l.last) > x.proxy.limits.stale {
-			l.first = x.start
+	} else if IsServerError(x.Verdict.Fault.Status) {
+		if time.Since(l.last) > h.watcher.Limits.Stale {
+			l.first = x.Start
 		}
 
-		l.last = x.start
-		l.fault = x.verdict.fault
-		if time.Since(l.first) >= x.proxy.limits.outage {
-			l.clients.add(networkOf(x.origin.client))
+		l.last = x.Start
+		l.fault = x.Verdict.Fault
+		if time.Since(l.first) >= h.watcher.Limits.Outage {
+			l.clients.add(x.Client)
 		}
 	}
 
 	switch {
-	case x.verdict.status != 0:
-		h.login.lastVerdict = x.start
+	case x.Verdict.Status != 0:
+		h.login.lastVerdict = x.Start
 		if h.history.Sections == (sectionSet{}) {
-			h.history.noteRequest(x) // until a request succeeds, probes use a host that the server knows
+			h.history.noteRequest(x.Site) // until a request succeeds, probes use a host that the server knows
 		}
-	case x.verdict.fault.Cause != "" && !h.login.isSuspect:
+	case x.Verdict.Fault.Cause != "" && !h.login.isSuspect:
 		h.login.isSuspect = true
 		if h.history.Host == "" {
-			h.history.noteRequest(x)
+			h.history.noteRequest(x.Site)
 		}
-		wake.Signal(x.proxy.suspected)
+		wake.Signal(h.watcher.suspected)
 	}
 }
 
@@ -66,11 +64,11 @@ func (h *health) beginLoginExamination() bool {
 // show an outage, because it may have caused the error with its headers.
 func (e *examination) examineLogin(ctx context.Context) {
 	for {
-		e.proxy.probing <- struct{}{}
-		fault := e.askAsAnonymous(ctx, false).fault
-		<-e.proxy.probing
+		e.watcher.probing <- struct{}{}
+		fault := e.askAsAnonymous(ctx, false).Fault
+		<-e.watcher.probing
 
-		if ctx.Err() != nil || !e.judgeLogin(fault) || !wake.Wait(ctx, time.After(e.proxy.limits.pause)) {
+		if ctx.Err() != nil || !e.judgeLogin(fault) || !wake.Wait(ctx, time.After(e.watcher.Limits.Pause)) {
 			return
 		}
 	}
@@ -78,30 +76,24 @@ func (e *examination) examineLogin(ctx context.Context) {
 
 // askAsAnonymous asks the login server about a visitor of the route's own path, or of one below it. The result is zero if the
 // route no longer has a login.
-func (e *examination) askAsAnonymous(ctx context.Context, isBelow bool) verdict {
-	s := e.proxy.state.Load()
-	r := s.byKey[e.key]
+func (e *examination) askAsAnonymous(ctx context.Context, isBelow bool) Verdict {
+	r := e.watcher.state.Load().byKey[e.key]
 	if r == nil || r.health != e.health || r.Refused || r.Options.Login == nil {
-		return verdict{}
+		return Verdict{}
 	}
 
-	target := r.root()
+	target := r.Root()
 	if isBelow {
-		target = r.examplePath(probeName)
+		target = r.examplePath(ProbeName)
 	} else if !r.paths.Matches(target) {
 		target = r.examplePath("")
 	}
 
-	request := &http.Request{Method: http.MethodGet, URL: &url.URL{Path: target}, Header: http.Header{"User-Agent": {probeName}}}
-	x := &exchange{proxy: e.proxy, state: s, route: r, request: request.WithContext(ctx)}
-	x.path, _ = newCleanPath(request.URL) // the path of a route is clean
-
 	e.health.mu.Lock()
-	x.host = cmp.Or(e.health.history.Host, r.exampleHost())
-	x.origin.secure = e.health.history.Secure || r.Redirect
+	site := Site{Host: cmp.Or(e.health.history.Host, r.exampleHost()), Secure: e.health.history.Secure || r.Redirect}
 	e.health.mu.Unlock()
 
-	return x.askLoginServer()
+	return r.prober.AskLoginServer(ctx, site, target)
 }
 
 // judgeLogin applies the result of a probe, and reports whether the examination goes on.
@@ -118,12 +110,12 @@ func (e *examination) judgeLogin(fault ingress.Fault) bool {
 
 	outage := h.history.LoginOutage
 	switch {
-	case h.login.losses.clients.areMany(e.proxy.limits.stale):
+	case h.login.losses.clients.areMany(e.watcher.Limits.Stale):
 		outage = cmp.Or(outage, h.login.losses.fault)
 	case fault.Cause == "" || h.login.lastVerdict.After(e.began):
 		outage = ingress.Fault{}
 		h.login = loginHealth{losses: h.login.losses}
-	case time.Since(e.began) >= e.proxy.limits.outage && !areAlike(fault.Cause, outage.Cause):
+	case time.Since(e.began) >= e.watcher.Limits.Outage && !areAlike(fault.Cause, outage.Cause):
 		outage = fault
 	}
 

@@ -1,4 +1,4 @@
-package proxy
+package outage_test
 
 import (
 	"fmt"
@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/poplin-net/poplin/cmd/internal/ingress"
+	"github.com/poplin-net/poplin/cmd/poplin-ingress/internal/outage"
 )
 
 // breakOff is an application that sends the start of each page, and then dies or stalls. length is "" for a chunked page.
@@ -46,7 +47,7 @@ func (s *watched) visitImpatiently(paths string) {
 				defer c.Close()
 
 				for err := error(nil); err == nil; _, err = c.reader.ReadByte() {
-					_ = c.SetReadDeadline(time.Now().Add(2 * s.limits.prompt))
+					_ = c.SetReadDeadline(time.Now().Add(2 * s.Limits.Prompt))
 				}
 			})
 		}
@@ -139,7 +140,7 @@ func TestStreamThatIsLeftAtOnceIsNoFastPage(t *testing.T) {
 		t.Run(contentType, func(t *testing.T) {
 			t.Parallel()
 			s := startWatched(t, idleStream(contentType))
-			for range 2 * fastScore {
+			for range 2 * outage.FastScore {
 				s.openStream("/").Close()
 			}
 
@@ -165,7 +166,7 @@ func TestOnlyNewStreamsEndAnOutage(t *testing.T) {
 
 	s.deploy(api.serve)
 	s.awaitOutage(ingress.ServerError, "*/events")
-	for time.Since(opened) <= s.limits.prompt {
+	for time.Since(opened) <= s.Limits.Prompt {
 		s.awaitProbes(5, "/events")
 	}
 
@@ -184,10 +185,10 @@ func TestOnlyNewStreamsEndAnOutage(t *testing.T) {
 
 func TestStartPageThatTakesAWhileIsProbed(t *testing.T) {
 	t.Parallel()
-	s := startWatched(t, works, func(p *Proxy) { p.limits.probe = patience })
+	s := startWatched(t, works, func(w *outage.Watcher) { w.Limits.Probe = patience })
 	s.deploy(func(w http.ResponseWriter, _ *http.Request) {
 		_ = http.NewResponseController(w).Flush()
-		<-time.After(s.limits.prompt)
+		<-time.After(s.Limits.Prompt)
 	})
 	s.visit("/")
 
@@ -212,9 +213,9 @@ func TestClientsThatGiveUp(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			s := startWatched(t, works, func(p *Proxy) {
-				if p.limits.stale = 5 * p.limits.prompt; c.isOutage {
-					keepEvidence(p)
+			s := startWatched(t, works, func(w *outage.Watcher) {
+				if w.Limits.Stale = 5 * w.Limits.Prompt; c.isOutage {
+					keepEvidence(w)
 				}
 			})
 			s.visit(c.before)

@@ -1,4 +1,4 @@
-package proxy
+package outage
 
 import (
 	"math/bits"
@@ -155,7 +155,7 @@ type losses struct {
 	first, last time.Time
 	fault       ingress.Fault // of the last one
 
-	// These fields leave out the failures within limits.outage of the first, which a restart may cause.
+	// These fields leave out the failures within Limits.Outage of the first, which a restart may cause.
 	clients    witnesses[netip.Prefix]
 	paths      witnesses[uint64]
 	urls       witnesses[uint64] // only those that have worked themselves

@@ -1,20 +1,16 @@
-package proxy
+package outage_test
 
 import (
-	"context"
 	"fmt"
 	"io"
-	"net"
 	"net/http"
-	"os"
 	"strings"
-	"sync"
 	"sync/atomic"
-	"syscall"
 	"testing"
 	"time"
 
 	"github.com/poplin-net/poplin/cmd/internal/ingress"
+	"github.com/poplin-net/poplin/cmd/poplin-ingress/internal/outage"
 	"github.com/poplin-net/poplin/reconciler/hosttest"
 )
 
@@ -23,26 +19,21 @@ type watched struct {
 	*testProxy
 	app     *testEndpoint
 	handler atomic.Pointer[http.HandlerFunc]
-	changes atomic.Int32
 }
 
-func startWatched(t *testing.T, handler http.HandlerFunc, changes ...func(*Proxy)) *watched {
+func startWatched(t *testing.T, handler http.HandlerFunc, changes ...func(*outage.Watcher)) *watched {
 	s := new(watched)
 	s.deploy(handler)
 	s.app = startEndpoint(t, func(w http.ResponseWriter, r *http.Request) { (*s.handler.Load())(w, r) })
 
-	hurry := func(p *Proxy) {
-		p.limits.pause = 10 * time.Millisecond
-		p.limits.outage = 50 * time.Millisecond
-		p.limits.calm = 500 * time.Millisecond
-		p.limits.stale = 2 * time.Second
-		p.limits.probe = 3 * time.Second
+	hurry := func(w *outage.Watcher) {
+		w.Limits.Pause = 10 * time.Millisecond
+		w.Limits.Outage = 50 * time.Millisecond
+		w.Limits.Calm = 500 * time.Millisecond
+		w.Limits.Stale = 2 * time.Second
+		w.Limits.Probe = 3 * time.Second
 	}
-	s.testProxy = startProxy(t, everything(s.app.Endpoint), append([]func(*Proxy){hurry}, changes...)...)
-
-	var watching sync.WaitGroup
-	watching.Go(func() { s.Watch(t.Context(), func() { s.changes.Add(1) }) })
-	t.Cleanup(watching.Wait)
+	s.testProxy = startProxy(t, everything(s.app.Endpoint), append([]func(*outage.Watcher){hurry}, changes...)...)
 	return s
 }
 
@@ -118,12 +109,7 @@ func (s *watched) awaitCount(probes *atomic.Int32, count int32, paths string) {
 func (s *watched) expectNoOutage() {
 	s.t.Helper()
 
-	h := s.state.Load().routes.find("", "/").health
-	eventually(s.t, "the end of the suspicion", func() bool {
-		h.mu.Lock()
-		defer h.mu.Unlock()
-		return h.suspicion == nil || s.changes.Load() > 0
-	})
+	eventually(s.t, "the end of the suspicion", func() bool { return !s.IsSuspicious() || s.changes.Load() > 0 })
 	equal(s.t, "changes of the outage", s.changes.Load(), 0)
 }
 
@@ -227,15 +213,6 @@ func TestAbortedUploadIsNoError(t *testing.T) {
 	equal(t, "errors", s.RouteStates()[0].Errors, 0)
 }
 
-func TestCauseOfDialErrors(t *testing.T) {
-	for err, want := range map[error]ingress.Cause{
-		os.ErrDeadlineExceeded: ingress.ConnectTimeout, context.DeadlineExceeded: ingress.ConnectTimeout,
-		syscall.EHOSTUNREACH: ingress.ConnectFailed,
-	} {
-		equal(t, err.Error(), causeOf(&net.OpError{Op: "dial", Err: err}, true), want)
-	}
-}
-
 func TestRequestsWithoutResponse(t *testing.T) {
 	t.Parallel()
 
@@ -285,7 +262,7 @@ func TestRequestsWithoutResponse(t *testing.T) {
 
 func TestShortFailureIsNoOutage(t *testing.T) {
 	t.Parallel()
-	s := startWatched(t, works, func(p *Proxy) { p.limits.outage = patience })
+	s := startWatched(t, works, func(w *outage.Watcher) { w.Limits.Outage = patience })
 	s.visit(manyURLs)
 
 	s.deploy(statuses{"": 503}.serve)
@@ -337,7 +314,7 @@ func TestOutageOfOnePath(t *testing.T) {
 func TestOutageOutlivesProcess(t *testing.T) {
 	t.Parallel()
 	restart := func(old *watched) *watched {
-		return startWatched(t, statuses{"": 500}.serve, func(p *Proxy) { p.inherited = old.Histories() })
+		return startWatched(t, statuses{"": 500}.serve, func(w *outage.Watcher) { w.Inherit(old.Watcher) })
 	}
 
 	s := startWatched(t, works)
@@ -360,7 +337,7 @@ func TestOldRequestsAreNotCounted(t *testing.T) {
 	s := startWatched(t, statuses{"": 500}.serve)
 	s.visit("/")
 
-	later := s.state.Load().routes.find("", "/").health.state(time.Now().Add(ingress.RecentMinutes * time.Minute))
+	later := s.StateAt(time.Now().Add(ingress.RecentMinutes * time.Minute))
 	equal(t, "requests and errors", later.Requests+later.Errors, 0)
 	equal(t, "last error", later.LastError.Status, 500)
 }

@@ -1,4 +1,4 @@
-package proxy
+package outage
 
 import (
 	"crypto/sha256"
@@ -19,11 +19,12 @@ type visit struct {
 	isRoot          bool    // a GET for the route's own path without a query, like that of a probe
 }
 
-func visitOf(x *exchange) visit {
-	method, path, query := x.request.Method, x.path.decoded, x.request.URL.RawQuery
+func visitOf(x *Exchange) visit {
+	method, path, query := x.Request.Method, x.Path, x.Request.URL.RawQuery
+	seed := x.route.health.watcher.seed
 
 	var pattern maphash.Hash
-	pattern.SetSeed(x.proxy.seed)
+	pattern.SetSeed(seed)
 	pattern.WriteString(method)
 	for segment := range strings.SplitSeq(path, "/") {
 		pattern.WriteByte('/')
@@ -34,10 +35,10 @@ func visitOf(x *exchange) visit {
 	pattern.WriteString("?" + query)
 
 	v := visit{
-		path:    maphash.Comparable(x.proxy.seed, [...]string{path, ""}),
-		url:     maphash.Comparable(x.proxy.seed, [...]string{path, query}),
+		path:    maphash.Comparable(seed, [...]string{path, ""}),
+		url:     maphash.Comparable(seed, [...]string{path, query}),
 		pattern: pattern.Sum64(),
-		isRoot:  path == x.route.root() && method == http.MethodGet && query == "",
+		isRoot:  path == x.route.Root() && method == http.MethodGet && query == "",
 	}
 	v.section, v.family = x.route.sectionsOf(method, path)
 	return v
@@ -101,14 +102,14 @@ func (s speeds) add(pattern uint64, isPrompt bool) {
 // The value is three positions in a sectionSet. Such sets are saved, so the hash must not change.
 type section [3]uint16
 
-func (r *route) sectionOf(method, path string) section {
+func (r *Route) sectionOf(method, path string) section {
 	s, _ := r.sectionsOf(method, path)
 	return s
 }
 
 // sectionsOf also returns the section that the path would have if it ended with an ID.
-func (r *route) sectionsOf(method, path string) (_, family section) {
-	pathInRoute := strings.Trim(strings.TrimPrefix(path, r.root()), "/")
+func (r *Route) sectionsOf(method, path string) (_, family section) {
+	pathInRoute := strings.Trim(strings.TrimPrefix(path, r.Root()), "/")
 	segment, rest, _ := strings.Cut(pathInRoute, "/")
 	if strings.ContainsAny(segment, "0123456789") {
 		segment = "0"

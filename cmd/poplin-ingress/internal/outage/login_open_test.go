@@ -1,13 +1,14 @@
-package proxy
+package outage_test
 
 import (
 	"net/http"
 	"slices"
 	"strings"
-	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"github.com/poplin-net/poplin/cmd/poplin-ingress/internal/outage"
 )
 
 func TestLoginThatAdmitsEverybody(t *testing.T) {
@@ -35,25 +36,16 @@ func TestLoginThatAdmitsEverybody(t *testing.T) {
 
 	p := startProxy(t, parsedTable(t, services, toApp("a", "/", "auth-url: http://changing/"), toApp("b", "/", "auth-url: http://choosy/"),
 		toApp("*.c", "/", "auth-url: http://app/"), toApp("d", "/", withLogin),
-		toApp("e", "/(admin|metrics)", "auth-url: http://admins/", "use-regex: true")), func(p *Proxy) {
-		p.limits.pause = 5 * time.Millisecond
-		p.limits.calm = 5 * time.Millisecond
+		toApp("e", "/(admin|metrics)", "auth-url: http://admins/", "use-regex: true")), func(w *outage.Watcher) {
+		w.Limits.Pause = 5 * time.Millisecond
+		w.Limits.Calm = 5 * time.Millisecond
 	})
-
-	var watching sync.WaitGroup
-	watching.Go(func() { p.Watch(t.Context(), func() {}) })
-	t.Cleanup(watching.Wait)
 
 	expectOpen := func(want string) {
 		t.Helper()
 		eventually(t, "the open logins are "+want, func() bool {
-			for _, r := range p.state.Load().byKey {
-				r.health.mu.Lock()
-				isSettled := r.health.openLogin.isKnown && !r.health.openLogin.isDue
-				r.health.mu.Unlock()
-				if !isSettled {
-					return false
-				}
+			if !p.HasCheckedLogins() {
+				return false
 			}
 
 			var hosts []string
