@@ -1,17 +1,12 @@
 package main
 
 import (
-	"encoding/json"
-	"errors"
-	"io/fs"
 	"log/slog"
 	"maps"
-	"os"
-	"path/filepath"
 
 	"github.com/poplin-net/poplin/cmd/internal/ingress"
+	"github.com/poplin-net/poplin/cmd/internal/jsonfile"
 	"github.com/poplin-net/poplin/cmd/poplin-ingress/internal/outage"
-	"github.com/poplin-net/poplin/overlay/durable"
 )
 
 // historyFormat is the version of savedHistories.
@@ -21,6 +16,8 @@ type savedHistories struct {
 	Format int            `json:"format"`
 	Routes []savedHistory `json:"routes"`
 }
+
+func (s *savedHistories) Versions() (saved, newest int) { return s.Format, historyFormat }
 
 type savedHistory struct {
 	Route   ingress.RouteKey `json:"route"`
@@ -38,16 +35,8 @@ type historyFile struct {
 
 // load returns the saved histories. Without a usable file, there are none.
 func (f *historyFile) load() map[ingress.RouteKey]outage.History {
-	content, err := os.ReadFile(f.path)
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil
-	}
-
 	var file savedHistories
-	if err == nil {
-		err = json.Unmarshal(content, &file)
-	}
-	if err != nil || file.Format != historyFormat {
+	if _, err := jsonfile.Load(f.path, &file); err != nil {
 		f.log.Warn("cannot read which routes have worked", "file", f.path, "format", file.Format, "error", err)
 		return nil
 	}
@@ -84,13 +73,5 @@ func (f *historyFile) write(histories map[ingress.RouteKey]outage.History) error
 	for key, history := range histories {
 		file.Routes = append(file.Routes, savedHistory{key, history})
 	}
-
-	content, err := json.Marshal(file)
-	if err != nil {
-		return err
-	}
-	if err := os.MkdirAll(filepath.Dir(f.path), 0o700); err != nil {
-		return err
-	}
-	return durable.WriteFile(f.path, content, 0o600)
+	return jsonfile.Save(f.path, file)
 }

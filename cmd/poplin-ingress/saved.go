@@ -2,13 +2,10 @@ package main
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"io/fs"
 	"log/slog"
 	"os"
-	"path/filepath"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -16,6 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/poplin-net/poplin/cmd/internal/ingress"
+	"github.com/poplin-net/poplin/cmd/internal/jsonfile"
 	"github.com/poplin-net/poplin/overlay/durable"
 	"github.com/poplin-net/poplin/reconciler/wake"
 )
@@ -62,6 +60,8 @@ type savedTable struct {
 	Table  *ingress.Table `json:"table"`
 }
 
+func (s *savedTable) Versions() (saved, newest int) { return s.Format, tableFormat }
+
 // tableFile keeps the last table for a process that starts while the daemon is stopped.
 type tableFile struct {
 	path  string
@@ -79,21 +79,15 @@ func newTableFile(path string, p place, log *slog.Logger) *tableFile {
 
 // load returns the saved table, or nil if there is none for this place.
 func (f *tableFile) load() *ingress.Table {
-	content, err := os.ReadFile(f.path)
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil
-	}
-
 	var saved savedTable
-	if err == nil {
-		err = json.Unmarshal(content, &saved)
-	}
+	isRead, err := jsonfile.Load(f.path, &saved)
 
-	switch {
+	switch _, isUnknown := errors.AsType[jsonfile.VersionError](err); {
+	case isUnknown:
+		f.log.Warn("the saved table has an unknown format", "file", f.path, "format", saved.Format)
 	case err != nil:
 		f.log.Warn("cannot read the saved table", "file", f.path, "error", err)
-	case saved.Format != tableFormat:
-		f.log.Warn("the saved table has an unknown format", "file", f.path, "format", saved.Format)
+	case !isRead:
 	case f.place.Boot == "":
 		f.log.Warn("cannot use the saved table: /proc/sys/kernel/random/boot_id is not readable", "file", f.path)
 	case saved.Place != f.place:
@@ -147,12 +141,5 @@ func (f *tableFile) flush() {
 }
 
 func (f *tableFile) write(table *ingress.Table) error {
-	content, err := json.Marshal(savedTable{Format: tableFormat, Place: f.place, Table: table})
-	if err != nil {
-		return err
-	}
-	if err := os.MkdirAll(filepath.Dir(f.path), 0o700); err != nil {
-		return err
-	}
-	return durable.WriteFile(f.path, content, 0o600)
+	return jsonfile.Save(f.path, savedTable{Format: tableFormat, Place: f.place, Table: table})
 }

@@ -5,12 +5,12 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io/fs"
 	"log/slog"
 	"os"
 	"path/filepath"
 	"time"
 
+	"github.com/poplin-net/poplin/cmd/internal/jsonfile"
 	"github.com/poplin-net/poplin/cmd/poplin-notify/internal/tracker"
 	"github.com/poplin-net/poplin/overlay/durable"
 )
@@ -25,6 +25,8 @@ type savedState struct {
 	// SettingsTime is the modification time of the settings. The pauses in Targets apply only to those URLs.
 	SettingsTime time.Time `json:"settingsTime,omitzero"`
 }
+
+func (s *savedState) Versions() (saved, newest int) { return s.Version, stateVersion }
 
 // stateFile keeps the open alerts and the queues across restarts. Messages must leave without it, since a full disk
 // is one of the things that they tell.
@@ -43,19 +45,7 @@ func newStateFile(dir string, log *slog.Logger) *stateFile {
 // load returns the saved state. It moves a file aside that it cannot use.
 func (f *stateFile) load() savedState {
 	var saved savedState
-	content, err := os.ReadFile(f.path)
-	if errors.Is(err, fs.ErrNotExist) {
-		return savedState{}
-	}
-
-	if err == nil {
-		err = json.Unmarshal(content, &saved)
-	}
-	if err == nil && (saved.Version < 1 || saved.Version > stateVersion) {
-		err = fmt.Errorf("this release does not know version %d", saved.Version)
-	}
-
-	if err != nil {
+	if _, err := jsonfile.Load(f.path, &saved); err != nil {
 		aside := fmt.Sprint(f.path, ".unused-", time.Now().UnixNano())
 		err = errors.Join(err, os.Rename(f.path, aside))
 		f.log.Warn("cannot use the saved state, so open alerts are told again", "kept", aside, "error", err)

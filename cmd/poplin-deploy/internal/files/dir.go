@@ -2,7 +2,6 @@ package files
 
 import (
 	"cmp"
-	"encoding/json"
 	"errors"
 	"io/fs"
 	"os"
@@ -11,7 +10,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/poplin-net/poplin/overlay/durable"
+	"github.com/poplin-net/poplin/cmd/internal/jsonfile"
 )
 
 const (
@@ -39,19 +38,16 @@ type inventory struct {
 	Temporary []string `json:"temporary,omitempty"`
 }
 
-func (d Dir) load() (inventory, error) {
-	content, err := os.ReadFile(d.Inventory)
-	if errors.Is(err, fs.ErrNotExist) {
-		return inventory{}, nil
-	} else if err != nil {
-		return inventory{}, err
-	}
+func (in *inventory) Versions() (saved, newest int) { return in.Version, inventoryVersion }
 
+func (d Dir) load() (inventory, error) {
 	in := inventory{Files: List{}}
-	switch err := json.Unmarshal(content, &in); {
-	case in.Version > inventoryVersion:
+	switch isRead, err := jsonfile.Load(d.Inventory, &in); {
+	case !isRead:
+		return inventory{}, err
+	case jsonfile.IsNewer(err):
 		return inventory{}, refuse("a newer release has written "+d.Inventory, "upgrade Poplin on this host")
-	case err != nil || in.Version < 1:
+	case err != nil:
 		return inventory{}, refuse(d.Inventory+" is damaged", "delete it; files that equal the commit are then adopted")
 	}
 
@@ -63,15 +59,7 @@ func (d Dir) load() (inventory, error) {
 
 func (d Dir) save(in inventory) error {
 	in.Version = inventoryVersion
-	content, err := json.Marshal(in)
-	if err != nil {
-		return err
-	}
-
-	if err = os.MkdirAll(filepath.Dir(d.Inventory), 0o700); err == nil {
-		err = durable.Replace(d.Inventory, content)
-	}
-	return explainFullDisk(err, d.Inventory)
+	return explainFullDisk(jsonfile.Save(d.Inventory, in), d.Inventory)
 }
 
 func explainFullDisk(err error, path string) error {

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/poplin-net/poplin/cmd/internal/deploy"
+	"github.com/poplin-net/poplin/cmd/internal/jsonfile"
 )
 
 const (
@@ -37,6 +38,8 @@ type history struct {
 	Warnings []deploy.Error    `json:"warnings,omitempty"`
 }
 
+func (h *history) Versions() (saved, newest int) { return h.Version, historyVersion }
+
 // substitute is an image that was pulled or built again. Digests keep the original's ID, so that a prune repeats no job.
 type substitute struct {
 	Reference string `json:"reference"`
@@ -44,7 +47,7 @@ type substitute struct {
 	Original  string `json:"original"`
 }
 
-func (p *Project) saveHistory() error { return writeJSON(p.path(historyFile), p.history) }
+func (p *Project) saveHistory() error { return jsonfile.Replace(p.path(historyFile), p.history) }
 
 // recallLastTurn adds the last turn to the history if it has succeeded.
 func (p *preparation) recallLastTurn() error {

@@ -7,6 +7,8 @@ import (
 	"reflect"
 	"strings"
 	"testing"
+
+	"github.com/poplin-net/poplin/cmd/internal/jsonfile"
 )
 
 func TestCompatibleHistoryAndLedger(t *testing.T) {
@@ -21,7 +23,7 @@ func TestCompatibleHistoryAndLedger(t *testing.T) {
 
 		f.open("shop")
 		l, err := f.host.readLedger()
-		f.must(errors.Join(err, f.saveHistory(), writeJSON(ledgerPath, l)))
+		f.must(errors.Join(err, f.saveHistory(), jsonfile.Replace(ledgerPath, l)))
 
 		for fixture, path := range fixtures {
 			var want, got any

@@ -1,7 +1,6 @@
 package project
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -11,6 +10,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/poplin-net/poplin/cmd/internal/jsonfile"
 	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/docker"
 )
 
@@ -33,12 +33,11 @@ type ledger struct {
 	Images map[string][]string `json:"images"`
 }
 
-func (h *Host) readLedger() (ledger, error) {
-	path := filepath.Join(h.StateDir, ledgerFile)
-	l := ledger{Version: ledgerVersion, Images: map[string][]string{}}
+func (l *ledger) Versions() (saved, newest int) { return l.Version, ledgerVersion }
 
-	err := readJSON(path, &l)
-	if err := cmp.Or(checkVersion(path, l.Version, ledgerVersion), err); err != nil {
+func (h *Host) readLedger() (ledger, error) {
+	l := ledger{Version: ledgerVersion, Images: map[string][]string{}}
+	if err := loadJSON(filepath.Join(h.StateDir, ledgerFile), &l); err != nil {
 		return ledger{}, err
 	}
 	return l, nil
@@ -52,7 +51,7 @@ func (h *Host) editLedger(edit func(images map[string][]string)) {
 	l, err := h.readLedger()
 	if before := digest(l); err == nil {
 		if edit(l.Images); digest(l) != before {
-			err = writeJSON(filepath.Join(h.StateDir, ledgerFile), l)
+			err = jsonfile.Replace(filepath.Join(h.StateDir, ledgerFile), l)
 		}
 	}
 

@@ -16,6 +16,7 @@ import (
 
 	"github.com/poplin-net/poplin/cmd/internal/compose"
 	"github.com/poplin-net/poplin/cmd/internal/deploy"
+	"github.com/poplin-net/poplin/cmd/internal/jsonfile"
 	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/docker"
 	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/files"
 	"github.com/poplin-net/poplin/overlay/durable"
@@ -96,7 +97,7 @@ func (p *Project) Prepare(ctx context.Context, t *Target, r Request, copyTo func
 	}
 
 	return plan, cmp.Or(
-		writeJSON(p.path(secretsFile), p.secrets),
+		jsonfile.Replace(p.path(secretsFile), p.secrets),
 		durable.Replace(p.path(dotEnvFile), prep.dotEnv()),
 		durable.Replace(p.path(resolvedFile), []byte(prep.config.Text())),
 		os.RemoveAll(p.path(workTree)),

@@ -1,7 +1,6 @@
 package project
 
 import (
-	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -10,7 +9,7 @@ import (
 	"path/filepath"
 
 	"github.com/poplin-net/poplin/cmd/internal/deploy"
-	"github.com/poplin-net/poplin/overlay/durable"
+	"github.com/poplin-net/poplin/cmd/internal/jsonfile"
 )
 
 // The entries of a project's state directory. Only privateDir has passwords, and a preparation makes it again.
@@ -59,6 +58,8 @@ type state struct {
 	// Definitions has the Plan.Definitions of the last turn, if it has created them.
 	Definitions map[string]string `json:"definitions"`
 }
+
+func (s *state) Versions() (saved, newest int) { return s.Version, stateVersion }
 
 // Outcome is how far the last turn has got.
 type Outcome struct {
@@ -124,27 +125,31 @@ func (h *Host) load(name string) (*Project, error) {
 	}
 
 	err := errors.Join(
-		readJSON(p.path(stateFile), &p.state), readJSON(p.path(historyFile), &p.history), readJSON(p.path(secretsFile), &p.secrets),
+		loadJSON(p.path(stateFile), &p.state), loadJSON(p.path(historyFile), &p.history), readJSON(p.path(secretsFile), &p.secrets),
 	)
+	if unknown, ok := errors.AsType[deploy.Error](err); ok {
+		return p, unknown
+	}
 	if err != nil {
 		err = deploy.Error{What: err.Error(), Remedy: "restore the file from a backup, or remove it; then jobs may run again"}
 	}
-
-	return p, cmp.Or(
-		checkVersion(p.path(stateFile), p.state.Version, stateVersion),
-		checkVersion(p.path(historyFile), p.history.Version, historyVersion),
-		err,
-	)
+	return p, err
 }
 
-func checkVersion(path string, version, known int) error {
-	if version == known {
-		return nil
+// loadJSON leaves the value as it is if the file is missing. Only the error for an unknown version is a deploy.Error.
+func loadJSON(path string, value jsonfile.Versioned) error {
+	isRead, err := jsonfile.Load(path, value)
+	if e, ok := errors.AsType[jsonfile.VersionError](err); ok {
+		return deploy.Error{
+			What:   fmt.Sprintf("%s has version %d, and this release reads version %d", path, e.Saved, e.Newest),
+			Remedy: "install the newer release again",
+		}
 	}
-	return deploy.Error{
-		What:   fmt.Sprintf("%s has version %d, and this release reads version %d", path, version, known),
-		Remedy: "install the newer release again",
+
+	if isRead && err != nil {
+		return fmt.Errorf("%s: %w", path, err)
 	}
+	return err
 }
 
 // Outcome returns the outcome of the last turn.
@@ -162,15 +167,7 @@ func (p *Project) workDir() string {
 	return filepath.Join(p.path(workTree), "_/_/_/_/_/_/_/_/.project")
 }
 
-func (p *Project) save() error { return writeJSON(p.path(stateFile), p.state) }
-
-func writeJSON[T any](path string, value T) error {
-	content, err := json.Marshal(value)
-	if err != nil {
-		return err
-	}
-	return durable.Replace(path, content)
-}
+func (p *Project) save() error { return jsonfile.Replace(p.path(stateFile), p.state) }
 
 // readJSON leaves the value as it is if the file is missing.
 func readJSON[T any](path string, value *T) error {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/poplin-net/poplin/cmd/internal/compose"
 	"github.com/poplin-net/poplin/cmd/internal/deploy"
+	"github.com/poplin-net/poplin/cmd/internal/jsonfile"
 	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/docker"
 )
 
@@ -166,7 +167,7 @@ func (t *turn) run(ctx context.Context) error {
 	if err := cmp.Or(t.save(), t.updateFiles(ctx), t.writeVolumesFile(ctx, t.plan)); err != nil {
 		return err
 	}
-	if err := writeJSON(t.path(deploy.NamesFile), t.plan.LocalNames); err != nil {
+	if err := jsonfile.Replace(t.path(deploy.NamesFile), t.plan.LocalNames); err != nil {
 		return err
 	}
 

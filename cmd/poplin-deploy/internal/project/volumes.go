@@ -5,6 +5,7 @@ import (
 	"regexp"
 	"slices"
 
+	"github.com/poplin-net/poplin/cmd/internal/jsonfile"
 	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/docker"
 )
 
@@ -89,5 +90,5 @@ func (p *Project) writeVolumesFile(ctx context.Context, plan *Plan) error {
 			}
 		}
 	}
-	return writeJSON(p.path(volumesFile), override)
+	return jsonfile.Replace(p.path(volumesFile), override)
 }

@@ -1,16 +1,13 @@
 package certificates
 
 import (
-	"encoding/json"
 	"errors"
-	"io/fs"
-	"os"
 	"path/filepath"
 	"reflect"
 	"slices"
 	"time"
 
-	"github.com/poplin-net/poplin/overlay/durable"
+	"github.com/poplin-net/poplin/cmd/internal/jsonfile"
 )
 
 const notesVersion = 1
@@ -21,6 +18,8 @@ type notes struct {
 	Version int             `json:"version"`
 	Names   map[string]note `json:"names"`
 }
+
+func (n *notes) Versions() (saved, newest int) { return n.Version, notesVersion }
 
 // note has the fields of the same names in attempts, watch and advice.
 type note struct {
@@ -33,15 +32,12 @@ func (m *Manager) notesPath() string { return filepath.Join(m.stateDir, "notes.j
 
 func (m *Manager) loadNotes() map[string]note {
 	var saved notes
-	text, err := os.ReadFile(m.notesPath())
-	if err == nil {
-		err = json.Unmarshal(text, &saved)
-	}
-	if err == nil && saved.Version == notesVersion {
+	isRead, err := jsonfile.Load(m.notesPath(), &saved)
+	if isRead && err == nil {
 		return saved.Names
 	}
 
-	if !errors.Is(err, fs.ErrNotExist) {
+	if err != nil {
 		m.log.Warn("setting unreadable notes aside", "file", m.notesPath(), "error", errors.Join(err, setAside(m.notesPath())))
 	}
 	return map[string]note{}
@@ -82,8 +78,7 @@ func (m *Manager) saveNotes() {
 	m.mu.Unlock()
 
 	if hasChanged {
-		text, _ := json.Marshal(notes{Version: notesVersion, Names: names}) // all its types can be encoded
-		if err := durable.Replace(m.notesPath(), text); err != nil {
+		if err := jsonfile.Replace(m.notesPath(), notes{Version: notesVersion, Names: names}); err != nil {
 			m.log.Warn("cannot save the notes about orders", "error", err)
 		}
 	}

@@ -25,6 +25,8 @@ type record struct {
 	Failure *failure  `json:"failure,omitempty"`
 }
 
+func (r *record) Versions() (saved, newest int) { return r.Version, historyVersion }
+
 // layout returns the oldest format that can hold the record, so that most files survive a downgrade.
 func (r record) layout() int {
 	if len(r.Spares) > 0 || (r.Certificate != nil && len(r.Certificate.Satisfies) > 0) {

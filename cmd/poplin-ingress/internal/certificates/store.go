@@ -3,7 +3,6 @@ package certificates
 import (
 	"crypto/rand"
 	"crypto/sha256"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"os"
@@ -12,6 +11,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/poplin-net/poplin/cmd/internal/jsonfile"
 	"github.com/poplin-net/poplin/overlay/durable"
 )
 
@@ -63,13 +63,10 @@ func readRecord(path string) (record, error) {
 	if err != nil {
 		return r, err
 	}
-	if err := json.Unmarshal(text, &r); err != nil {
+	if err := jsonfile.Decode(text, &r); err != nil {
 		return r, err
 	}
 
-	if r.Version != recordVersion && r.Version != historyVersion {
-		return r, fmt.Errorf("unknown format version %d", r.Version)
-	}
 	if slices.Contains(r.Spares, nil) {
 		return r, errors.New("a spare certificate is empty")
 	}
@@ -90,14 +87,7 @@ func (m *Manager) recordOf(name string) record {
 // write saves a record. The caller is the task of its name, or holds m.mu while the name has no task.
 func (m *Manager) write(r record) error {
 	r.Version = r.layout()
-	text, err := json.Marshal(r)
-	if err != nil {
-		return err
-	}
-	if err := os.MkdirAll(m.recordDir(), 0o700); err != nil {
-		return err
-	}
-	return durable.Replace(m.recordPath(r.Name), text)
+	return jsonfile.Save(m.recordPath(r.Name), r)
 }
 
 // keep saves a record and puts it to use. If it cannot be saved, it is used all the same, and tidy tries again.
