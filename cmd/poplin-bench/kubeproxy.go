@@ -12,6 +12,8 @@ import (
 	"strings"
 	"syscall"
 	"time"
+
+	"github.com/poplin-net/poplin/reconciler/wake"
 )
 
 const (
@@ -285,7 +287,7 @@ func (c *comparison) idle(ctx context.Context, all []*contestant) error {
 	if err != nil {
 		return err
 	}
-	pause(ctx, period/12)
+	wake.Wait(ctx, time.After(period/12))
 
 	podsBefore := map[string]usage{}
 	for column, lab := range labs {
@@ -298,7 +300,7 @@ func (c *comparison) idle(ctx context.Context, all []*contestant) error {
 		before[p] = p.process.processorTime()
 	}
 
-	pause(ctx, period)
+	wake.Wait(ctx, time.After(period))
 	for _, p := range all {
 		c.add(p, "idle processor time (% of a core)", 100*float64(p.process.processorTime()-before[p])/float64(period))
 		c.add(p, "memory at rest (MiB)", p.process.memory("VmRSS"))
@@ -359,12 +361,5 @@ func (c *comparison) addRatio(s size, row string) {
 	if !math.IsInf(best, 1) {
 		name, _, _ := strings.Cut(row, " (")
 		c.report.add(ownColumn, name+" (times kube-proxy's best)", quantile(c.report.samples[[2]string{ownColumn, row}], 0.5)/best)
-	}
-}
-
-func pause(ctx context.Context, d time.Duration) {
-	select {
-	case <-ctx.Done():
-	case <-time.After(d):
 	}
 }

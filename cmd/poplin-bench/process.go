@@ -14,6 +14,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/poplin-net/poplin/reconciler/wake"
 )
 
 // stepLimit is the time after which a start or a change has failed.
@@ -87,7 +89,7 @@ func (p *process) awaitIdle(ctx context.Context, quiet time.Duration) error {
 	busy := time.Now()
 	last := p.processorTime()
 	return p.await(ctx, func() bool {
-		pause(ctx, step)
+		wake.Wait(ctx, time.After(step))
 		now := p.processorTime()
 		if (now - last).Abs() > step/10 {
 			busy = time.Now()

@@ -17,6 +17,7 @@ import (
 	"github.com/poplin-net/poplin/cmd/internal/deploy"
 	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/files"
 	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/project"
+	"github.com/poplin-net/poplin/reconciler/wake"
 	"github.com/poplin-net/poplin/schema"
 )
 
@@ -94,7 +95,7 @@ func (a *Agent) Run(ctx context.Context) {
 		}
 		answered = err == nil
 
-		if !sleep(ctx, busyInterval) {
+		if !wake.Wait(ctx, time.After(busyInterval)) {
 			return
 		}
 		select {
@@ -280,14 +281,4 @@ func (a *Agent) find(holds func(*worker) bool) (names []string) {
 
 	slices.Sort(names)
 	return names
-}
-
-// sleep returns false if ctx has ended.
-func sleep(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-ctx.Done():
-		return false
-	case <-time.After(d):
-		return true
-	}
 }

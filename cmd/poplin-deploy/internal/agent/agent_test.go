@@ -20,6 +20,7 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/files"
 	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/project"
 	"github.com/poplin-net/poplin/overlay/durable"
+	"github.com/poplin-net/poplin/reconciler/wake"
 	"github.com/poplin-net/poplin/schema"
 )
 
@@ -131,7 +132,7 @@ func (h *host) want(after time.Duration, phase deploy.Phase, steps ...string) (s
 func (h *host) step(ctx context.Context, name string, t *project.Target) (version string) {
 	version = slices.Sorted(maps.Keys(t.Files))[0]
 	h.locked(func() { h.steps = append(h.steps, name+" "+version) })
-	sleep(ctx, 10*time.Second)
+	wake.Wait(ctx, time.After(10*time.Second))
 	return version
 }
 

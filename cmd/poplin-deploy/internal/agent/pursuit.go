@@ -11,6 +11,7 @@ import (
 	"github.com/poplin-net/poplin/cmd/internal/deploy"
 	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/files"
 	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/project"
+	"github.com/poplin-net/poplin/reconciler/wake"
 )
 
 // The pauses between attempts that fail.
@@ -41,7 +42,7 @@ func (p *pursuit) run(ctx context.Context) {
 	}
 
 	var nextAttempt time.Time
-	for pause := firstPause; ctx.Err() == nil; sleep(ctx, p.watchInterval()) {
+	for pause := firstPause; ctx.Err() == nil; wake.Wait(ctx, time.After(p.watchInterval())) {
 		if (!p.isReached() && !time.Now().Before(nextAttempt)) || p.mayBeUnblocked() {
 			p.noteRefusal(ctx, p.attempt(ctx))
 			nextAttempt = time.Now().Add(pause)
@@ -107,7 +108,7 @@ func (p *pursuit) attempt(ctx context.Context) error {
 	// A build would be refused for a fault that is not the commit's. The daemon names the obstacle in the status.
 	for p.IsObstructed() {
 		p.watch()
-		if !sleep(ctx, project.WatchInterval) {
+		if !wake.Wait(ctx, time.After(project.WatchInterval)) {
 			return ctx.Err()
 		}
 	}
@@ -164,7 +165,7 @@ func (p *pursuit) prepare(ctx context.Context) (*project.Plan, error) {
 		}
 
 		p.WaitFor(awaited)
-		if awaited == "" || !sleep(ctx, project.WatchInterval) {
+		if awaited == "" || !wake.Wait(ctx, time.After(project.WatchInterval)) {
 			return plan, err
 		}
 		p.watch()

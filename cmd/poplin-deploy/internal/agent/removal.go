@@ -8,12 +8,13 @@ import (
 
 	"github.com/poplin-net/poplin/cmd/internal/deploy"
 	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/project"
+	"github.com/poplin-net/poplin/reconciler/wake"
 )
 
 // remove begins no removal before the first commit. Until then, a worker also lacks a target if its state was unreadable at the start.
 func (p *pursuit) remove(ctx context.Context) error {
 	for o := p.project.Outcome(); o.Plan != nil && !o.Removing && p.agent.Report().Commit == ""; {
-		if !sleep(ctx, deploy.Interval) {
+		if !wake.Wait(ctx, time.After(deploy.Interval)) {
 			return ctx.Err()
 		}
 	}
@@ -46,7 +47,7 @@ func (p *pursuit) awaitRelease(ctx context.Context) error {
 	p.agent.mu.Unlock()
 
 	phase := deploy.Removing
-	for watched := (time.Time{}); ctx.Err() == nil; sleep(ctx, busyInterval) {
+	for watched := (time.Time{}); ctx.Err() == nil; wake.Wait(ctx, time.After(busyInterval)) {
 		feed := p.LastFeed()
 		isSelected := slices.ContainsFunc(feed.Projects, func(d deploy.Project) bool { return d.ComposeName == p.name })
 
@@ -102,7 +103,7 @@ func (p *pursuit) awaitPredecessors(ctx context.Context, plan *project.Plan) err
 		}
 
 		p.WaitFor("the removal of " + strings.Join(names, ", ") + ", whose data it may take over")
-		if !sleep(ctx, busyInterval) {
+		if !wake.Wait(ctx, time.After(busyInterval)) {
 			return ctx.Err()
 		}
 	}
