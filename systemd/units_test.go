@@ -1,3 +1,5 @@
+//gate:norace The package has no goroutines.
+
 // Package systemd_test checks the unit and configuration files in this
 // directory with the tools that read them.
 package systemd_test

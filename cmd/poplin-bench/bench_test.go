@@ -1,5 +1,7 @@
 //go:build linux
 
+//gate:norace The tests are measurements.
+
 package main
 
 import (

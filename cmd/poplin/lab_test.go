@@ -52,6 +52,9 @@ func timeoutOf(figure time.Duration) time.Duration { return max(timeoutFactor*fi
 //	pinged NODE COUNT              waits until that many peers have answered the node's pings
 //	slow                           skips the script unless -run selects scripts by name,
 //	                               as .ci/run does, or POPLIN_TEST_LONG is 1
+//	early                          slow, and .ci/run starts it first, because it takes minutes
+//	alone                          slow, and .ci/run keeps it apart from the bulk of the scripts
+//	race                           .ci/run also runs the script with the race detector
 //	needs PROGRAM|/DEVICE...       skips the script where one is missing
 //	requires REASON PROGRAM ARG... skips the script where the program fails
 //
@@ -97,6 +100,9 @@ func labParams(dir string) testscript.Params {
 			"unhealthy":  unhealthyCommand,
 			"pinged":     pingedCommand,
 			"slow":       slowCommand,
+			"early":      slowCommand,
+			"alone":      slowCommand,
+			"race":       func(*testscript.TestScript, bool, []string) {}, // only .ci/declared reads it
 			"needs":      needsCommand,
 			"requires":   requiresCommand,
 			"within":     withinCommand,

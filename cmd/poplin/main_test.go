@@ -1,3 +1,5 @@
+//gate:norace The lab scripts that say race cover the program.
+
 package main
 
 import (

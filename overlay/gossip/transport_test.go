@@ -94,6 +94,8 @@ func flood(t *testing.T, n int, from netip.Addr, to netip.AddrPort) *sync.WaitGr
 
 // TestStreamMemory checks that hosts without the key cannot make a node buffer what
 // they send, and that other nodes join and probe it meanwhile.
+//
+//gate:norace It takes about a minute with the race detector.
 func TestStreamMemory(t *testing.T) {
 	t.Parallel()
 	if !hosttest.FreshNetwork(t) {

@@ -394,6 +394,8 @@ func TestClaimsOfSeparatedNodes(t *testing.T) {
 
 // TestInventedNodes checks that messages about nodes that do not exist take a limited
 // amount of memory, do not displace alive nodes, and are forgotten.
+//
+//gate:norace It takes about a minute with the race detector.
 func TestInventedNodes(t *testing.T) {
 	t.Parallel()
 	if testing.Short() {

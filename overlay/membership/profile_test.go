@@ -11,6 +11,8 @@ import (
 )
 
 // TestProfileWAN checks in simulated time that healthy nodes report nothing, and that a failure is noticed soon.
+//
+//gate:norace It takes about a minute with the race detector.
 func TestProfileWAN(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		t.Cleanup(func() { time.Sleep(5 * time.Minute) }) // memberlist does not wait for its goroutines

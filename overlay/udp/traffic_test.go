@@ -252,6 +252,8 @@ func TestKernelRoughPath(t *testing.T) {
 
 // TestKernelFlood sends garbage from an unknown sender as fast as one core can,
 // while valid traffic passes.
+//
+//gate:norace It takes about a minute with the race detector.
 func TestKernelFlood(t *testing.T) {
 	if !inFreshNamespace(t) {
 		return

@@ -1,3 +1,5 @@
+//gate:norace The tests take two minutes with the race detector.
+
 package nft
 
 import (

@@ -1,3 +1,5 @@
+//gate:norace TestGolden covers the goroutines of the package.
+
 package parser_test
 
 import (
@@ -77,6 +79,7 @@ func newParser(t testing.TB) *parser.Parser {
 	return p
 }
 
+//gate:race Parse reads the files in parallel.
 func TestGolden(t *testing.T) {
 	paths, err := filepath.Glob("testdata/*.txtar")
 	if err != nil || len(paths) == 0 {

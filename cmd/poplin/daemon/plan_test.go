@@ -25,6 +25,8 @@ import (
 // it live, with a stopped daemon and from its state. Each plan must have the decision that the follower then
 // makes, and the operations that the rounds then apply. A commit may meet a held-back revision, a probation
 // or a rollback.
+//
+//gate:norace It takes about a minute with the race detector.
 func TestPlanTellsTheTruth(t *testing.T) {
 	t.Parallel()
 	seeds := 16

@@ -1,3 +1,5 @@
+//gate:norace The tests take minutes with the race detector.
+
 package review
 
 import (

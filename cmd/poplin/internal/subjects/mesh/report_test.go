@@ -123,6 +123,7 @@ func (o *observer) expect(t *testing.T, name, text string) {
 	}
 }
 
+//gate:norace It takes about a minute with the race detector.
 func TestSustainedLossIsReported(t *testing.T) {
 	t.Parallel()
 	const far, near = "198.51.100.1:51820", "192.168.1.11:51820"
