@@ -27,6 +27,7 @@ type service struct {
 	log    *slog.Logger
 	daemon *companion.Client
 	file   *stateFile
+	clock  clock
 	// settingsTime is when the settings were written.
 	settingsTime time.Time
 
@@ -66,11 +67,12 @@ func run(ctx context.Context, o options, log *slog.Logger) error {
 	if info, err := os.Stat(settingsPath(o.configDir)); err == nil {
 		s.settingsTime = info.ModTime()
 	}
+	s.clock.readSkipFile()
 
 	saved := s.file.load()
 	for _, t := range settings.Targets {
 		target, _ := targets.Parse(t.URL) // loadSettings has parsed it
-		added := &outlet{t.Name, target, tracker.New(t.Name, t.Commits, saved.Targets[t.Name], time.Now())}
+		added := &outlet{t.Name, target, tracker.New(t.Name, t.Commits, saved.Targets[t.Name], s.clock.now())}
 		if !saved.SettingsTime.Equal(s.settingsTime) {
 			added.tracker.RetryNow()
 		}
@@ -123,7 +125,7 @@ func (s *service) step(ctx context.Context) {
 	}
 	s.daemonError = err
 
-	now := time.Now()
+	now := s.clock.now()
 	for _, o := range s.outlets {
 		if err == nil {
 			o.tracker.Observe(*feed, now)
@@ -133,6 +135,9 @@ func (s *service) step(ctx context.Context) {
 		s.sendNext(o)
 	}
 	s.save()
+
+	// A test skips time once it sees an alert. The trackers must have seen that alert before.
+	s.clock.readSkipFile()
 }
 
 func (s *service) exchange(ctx context.Context) (*notify.Feed, error) {
@@ -140,9 +145,9 @@ func (s *service) exchange(ctx context.Context) (*notify.Feed, error) {
 
 	s.mu.Lock()
 	for _, o := range s.outlets {
-		report.Senders = append(report.Senders, o.tracker.Sender(time.Now()))
+		report.Senders = append(report.Senders, o.tracker.Sender(s.clock.now()))
 		report.Failures[o.name] = o.tracker.Failure()
-		if o.tracker.MissesRecipients(time.Now()) {
+		if o.tracker.MissesRecipients(s.clock.now()) {
 			report.Incomplete = append(report.Incomplete, o.name)
 		}
 	}
@@ -160,7 +165,7 @@ func (s *service) exchange(ctx context.Context) (*notify.Feed, error) {
 
 // sendNext starts the next message of a target, if one is due. The caller holds mu.
 func (s *service) sendNext(o *outlet) {
-	batch, found := o.tracker.Next(time.Now())
+	batch, found := o.tracker.Next(s.clock.now())
 	if !found {
 		return
 	}
@@ -173,7 +178,7 @@ func (s *service) sendNext(o *outlet) {
 		defer s.mu.Unlock()
 
 		before := o.tracker.Failure()
-		switch outcome := o.tracker.Done(batch, err, time.Now()); {
+		switch outcome := o.tracker.Done(batch, err, s.clock.now()); {
 		case err == nil:
 			s.log.Info("sent a message", "target", o.name, "title", message.Title)
 		case outcome == tracker.Sent:
@@ -207,7 +212,7 @@ func (s *service) obstacle() error {
 	switch {
 	case s.daemonError != nil:
 		return errors.New("the daemon does not answer")
-	case len(s.outlets) > 0 && !slices.ContainsFunc(s.outlets, func(o *outlet) bool { return o.tracker.Works(time.Now()) }):
+	case len(s.outlets) > 0 && !slices.ContainsFunc(s.outlets, func(o *outlet) bool { return o.tracker.Works(s.clock.now()) }):
 		return errors.New("no target takes messages")
 	}
 	return nil

@@ -10,6 +10,9 @@ import (
 	"github.com/rogpeppe/go-internal/testscript"
 )
 
+// skipFile is the file in a script's directory by which the command settle advances the clock of poplin-notify.
+const skipFile = "skipped-time"
+
 // buildCommand is the command
 //
 //	build PROGRAM [RELEASE]
@@ -20,7 +23,7 @@ func buildCommand(ts *testscript.TestScript, _ bool, args []string) {
 	dir := os.Getenv("POPLIN_TEST_PROGRAMS")
 	if dir == "" || len(args) > 1 {
 		dir = ts.MkAbs("programs")
-		build := exec.Command("go", "build", "-buildvcs=false", "-o", dir+"/", "../"+args[0])
+		build := exec.Command("go", "build", "-buildvcs=false", "-ldflags=-X main.skipFile="+skipFile, "-o", dir+"/", "../"+args[0])
 		if len(args) > 1 {
 			const script = `cd ../..; . .ci/releases; mkdir -p "$0"; unpack_release "$2" "$0"; go build -C "$0" "./cmd/$1"`
 			build = exec.Command("bash", "-ec", script, dir, args[0], args[1])

@@ -3,6 +3,8 @@
 package main
 
 import (
+	"cmp"
+	"context"
 	"encoding/json"
 	"fmt"
 	"io"
@@ -10,12 +12,18 @@ import (
 	"net/http"
 	"os"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
 
 	"github.com/rogpeppe/go-internal/testscript"
+
+	"github.com/poplin-net/poplin/cmd/internal/notify"
 )
+
+// settleTime is how long an alert or its end must last before poplin-notify tells it.
+const settleTime = 15 * time.Second
 
 // receiver is a program for scripts:
 //
@@ -66,6 +74,73 @@ func toldCommand(ts *testscript.TestScript, _ bool, args []string) {
 		ts.Fatalf("want %s\n%s", args[0], message.Text)
 	}
 	fmt.Fprintln(ts.Stdout(), message.Text)
+}
+
+// settleCommand is the command
+//
+//	settle RE [DEAD]
+//
+// It waits until the alerts of each node but DEAD match as "CODE NODE…, …". Then it advances the clocks of the notifiers by
+// settleTime, so that the next message comes at once. With POPLIN_TEST_LONG=1 it does nothing, and that time really passes.
+//
+// Clocks that always ran fast would also tell the short faults of a restart, above all on a busy machine.
+// Do not use the command while an earlier alert lasts: the other notifiers need real time to learn that it was told.
+func settleCommand(ts *testscript.TestScript, neg bool, args []string) {
+	if neg || len(args) < 1 || len(args) > 2 {
+		ts.Fatalf("usage: settle RE [DEAD]")
+	}
+	if os.Getenv("POPLIN_TEST_LONG") == "1" {
+		return
+	}
+
+	want := regexp.MustCompile("^(" + args[0] + ")$")
+	deadline := time.Now().Add(timeoutOf(30 * time.Second))
+	for err := matchAlerts(ts, want, args[1:]); err != nil; err = matchAlerts(ts, want, args[1:]) {
+		if time.Now().After(deadline) {
+			ts.Fatalf("%v", err)
+		}
+		time.Sleep(retryPause)
+	}
+
+	skipped, err := time.ParseDuration(cmp.Or(ts.Getenv("SKIPPED_TIME"), "0s"))
+	ts.Check(err)
+
+	total := (skipped + settleTime).String()
+	ts.Setenv("SKIPPED_TIME", total)
+	ts.Check(os.WriteFile(ts.MkAbs(skipFile), []byte(total), 0o644))
+}
+
+// matchAlerts returns an error unless all nodes but the dead ones give their notifiers the wanted alerts. Notices do not count.
+func matchAlerts(ts *testscript.TestScript, want *regexp.Regexp, dead []string) error {
+	const socket = "/run/poplin/poplin-notify.sock"
+
+	hosts, err := labClient(ts).Hosts(context.Background())
+	ts.Check(err)
+
+	for _, h := range hosts {
+		if len(h.Daemon) == 0 || slices.Contains(dead, h.Name) {
+			continue
+		}
+
+		var feed notify.Feed
+		body, errText, err := run(ts, h.Name, "curl", "-sS", "--unix-socket", socket, "http://node"+notify.FeedPath)
+		if err != nil || json.Unmarshal([]byte(body), &feed) != nil {
+			return fmt.Errorf("%s has no feed: %s%s", h.Name, body, errText)
+		}
+
+		var alerts []string
+		for _, a := range feed.Alerts {
+			if !a.Notice {
+				alerts = append(alerts, strings.Join(append([]string{string(a.Problem.Code)}, a.Nodes...), " "))
+			}
+		}
+		slices.Sort(alerts)
+
+		if got := strings.Join(alerts, ", "); !want.MatchString(got) {
+			return fmt.Errorf("%s has the alerts %q, want %s", h.Name, got, want)
+		}
+	}
+	return nil
 }
 
 type webhookMessage struct {

@@ -118,6 +118,7 @@ func labParams(dir string) testscript.Params {
 			"page":       pageCommand,
 			"build":      buildCommand,
 			"told":       toldCommand,
+			"settle":     settleCommand,
 			"routed":     routedCommand,
 		},
 	}
