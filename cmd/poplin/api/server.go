@@ -233,6 +233,9 @@ func handler(b Backend) http.Handler {
 
 // handleReports adds the reports that a backend may have.
 func handleReports(b Backend, handle func(pattern string, answer func(r *http.Request) (any, error))) {
+	if all, ok := b.(Reporter); ok {
+		handle("GET /v1/reports/{name}", func(r *http.Request) (any, error) { return all.Report(r.Context(), r.PathValue("name")) })
+	}
 	if h, ok := b.(Historian); ok {
 		handle("GET /v1/history", func(*http.Request) (any, error) { return h.History(), nil })
 	}

@@ -8,7 +8,7 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/api"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/admission/history"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/delivery"
-	"github.com/poplin-net/poplin/cmd/poplin/internal/status/listing"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds/listing"
 	"github.com/poplin-net/poplin/schema"
 )
 

@@ -3,11 +3,12 @@ package daemon
 import (
 	"context"
 	"encoding/json"
+	"fmt"
 	"slices"
 
 	"github.com/poplin-net/poplin/cmd/internal/panics"
 	"github.com/poplin-net/poplin/cmd/poplin/api"
-	"github.com/poplin-net/poplin/cmd/poplin/internal/status/listing"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds/listing"
 	"github.com/poplin-net/poplin/cmd/poplin/report"
 	"github.com/poplin-net/poplin/reconciler"
 	"github.com/poplin-net/poplin/reconciler/nft"
@@ -113,13 +114,43 @@ func (n *node) findAnswer(ctx context.Context, question json.RawMessage) json.Ra
 	return nil
 }
 
-// Routes implements api.RouteReporter.
-func (d *Daemon) Routes(ctx context.Context) (api.Routes, error) {
+// Report implements api.Reporter.
+func (d *Daemon) Report(ctx context.Context, name string) (any, error) {
 	n, err := d.configured()
 	if err != nil {
-		return api.Routes{}, err
+		return nil, err
 	}
-	return n.proxies.Routes(ctx, d.status.snapshot()), nil
+
+	for _, c := range n.components {
+		if read := c.Reports[name]; read != nil {
+			return read(ctx, d.status.snapshot()), nil
+		}
+	}
+	return nil, &api.UnknownError{Message: fmt.Sprintf("the daemon has no report %.63q; it may be older than this program", name)}
+}
+
+// typedReport is Report for those that have a route and a type in package api.
+func typedReport[T api.Routes | api.Projects | api.Alerts](ctx context.Context, d *Daemon, name string) (T, error) {
+	value, err := d.Report(ctx, name)
+	if err != nil {
+		return *new(T), err
+	}
+	return value.(T), nil
+}
+
+// Routes implements api.RouteReporter.
+func (d *Daemon) Routes(ctx context.Context) (api.Routes, error) {
+	return typedReport[api.Routes](ctx, d, "routes")
+}
+
+// Projects implements api.ProjectReporter.
+func (d *Daemon) Projects(ctx context.Context) (api.Projects, error) {
+	return typedReport[api.Projects](ctx, d, "projects")
+}
+
+// Alerts implements api.AlertReporter.
+func (d *Daemon) Alerts(ctx context.Context) (api.Alerts, error) {
+	return typedReport[api.Alerts](ctx, d, "alerts")
 }
 
 // RetryCertificates implements api.CertificateRetrier.
@@ -155,22 +186,4 @@ func (d *Daemon) readCountersOf(ctx context.Context, list []*services.Service) (
 		return n.targets.nft.Counters(ctx, object.SetConnections, object.SetTraffic)
 	}
 	return n.targets.nft.CountersOf(keys)
-}
-
-// Alerts implements api.AlertReporter.
-func (d *Daemon) Alerts(context.Context) (api.Alerts, error) {
-	n, err := d.configured()
-	if err != nil {
-		return api.Alerts{}, err
-	}
-	return n.alerts.List(), nil
-}
-
-// Projects implements api.ProjectReporter.
-func (d *Daemon) Projects(ctx context.Context) (api.Projects, error) {
-	n, err := d.configured()
-	if err != nil {
-		return api.Projects{}, err
-	}
-	return n.live.projects.List(ctx), nil
 }

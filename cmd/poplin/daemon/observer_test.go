@@ -55,6 +55,29 @@ func TestObserverDoesNotWaitForRounds(t *testing.T) {
 	})
 }
 
+func TestReportsOfComponentsAreServed(t *testing.T) {
+	hosttest.NeedTUN(t)
+	if !hosttest.Fresh(t) {
+		return
+	}
+
+	n := startFaultyNode(t, &fault{})
+	n.push("vxlan", "")
+	n.await("the documents", func(s api.Status) bool { return s.InSync })
+
+	client := api.NewClient(n.o.RunDir)
+	defer client.Close()
+
+	for name, kind := range map[string]string{"routes": "Routes", "projects": "Projects", "alerts": "Alerts"} {
+		if got, err := api.ReadReport[struct{ Kind string }](t.Context(), client, name); err != nil || got.Kind != kind {
+			t.Errorf("%s: %+v, %v", name, got, err)
+		}
+	}
+	if _, err := api.ReadReport[struct{}](t.Context(), client, "weather"); !errors.As(err, new(*api.UnknownError)) {
+		t.Errorf("an unknown report: %v", err)
+	}
+}
+
 // askObserver checks the answers for faultDocuments.
 func askObserver(ctx context.Context, o api.Observer, full api.ServiceExplanation) error {
 	if s := o.BriefStatus(); s.ServiceList != nil || s.Services != 2 || s.EndpointsReady != 4 || s.DNS == nil {

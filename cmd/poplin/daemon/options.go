@@ -7,7 +7,7 @@
 //   - a gatherer (inputs.go), which reads the inputs of rounds and plans;
 //   - the round (round.go), which computes the desired state for the reconciler;
 //   - a list of components (component.go), which run beside the rounds and report problems. Most are
-//     in the folders of their stages, below cmd/poplin/internal.
+//     in the folders of their subjects and stages, below cmd/poplin/internal.
 //
 // explain.go, plan.go and status.go answer API requests with the help of package report.
 package daemon

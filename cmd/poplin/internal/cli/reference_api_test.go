@@ -14,6 +14,7 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/api"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/cmdutil"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/validate"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/problems/manual"
 )
 
 func readAPIReference(t *testing.T) string {
@@ -56,6 +57,7 @@ func TestKeysAreDocumented(t *testing.T) {
 		"Status": api.Status{}, "Pods": api.Pods{}, "Services": api.Services{}, "Policies": api.Policies{}, "History": api.History{},
 		"ServiceExplanation": api.ServiceExplanation{}, "PacketExplanation": api.PacketExplanation{}, "Environment": api.Environment{},
 		"Plan": api.Plan{}, "Validation": validate.Result{}, "Version": cmdutil.Build{}, "Routes": api.Routes{},
+		"ProblemExplanation": manual.Entry{},
 	} {
 		var keys []string
 		for field := range reflect.TypeOf(document).Fields() {

@@ -87,3 +87,33 @@ func TestDrainPointsToNode(t *testing.T) {
 		t.Errorf("%d %q", code, text)
 	}
 }
+
+func TestHelpBeginsWithTheCommandsOfAFirstMonth(t *testing.T) {
+	_, out, _ := command(t, "--help")
+	_, groups, _ := strings.Cut(out, "Start with these:\n")
+	first, _, _ := strings.Cut(groups, "\n\n")
+
+	if got := strings.Join(findAll(`(?m)^  (\w+)`, first), " "); got != "enroll init lab plan site status sync ui validate wait" {
+		t.Errorf("the first group has %q:\n%s", got, out)
+	}
+	for _, c := range newRootCommand(cmdutil.Options{}).Commands() {
+		if c.GroupID == "" && !c.Hidden && c.Name() != "version" {
+			t.Errorf("%s is in no group", c.Name())
+		}
+	}
+}
+
+func TestExplainProblem(t *testing.T) {
+	t.Setenv("POPLIN_HOST", "nobody@host.invalid") // it asks no host
+
+	code, out, errs := command(t, "explain", "problem", "no-endpoints")
+	if code != exit.Done || !strings.Contains(out, "problems.md#no-endpoints") {
+		t.Errorf("code %d: %s%s", code, out, errs)
+	}
+	if _, out, _ := command(t, "explain", "problem", "conflict", "-o", "json"); !strings.Contains(out, `"severity": "critical"`) {
+		t.Errorf("JSON: %s", out)
+	}
+	if code, _, errs := command(t, "explain", "problem", "no-endpoint"); code != exit.Usage || !strings.Contains(errs, `"no-endpoints"?`) {
+		t.Errorf("a mistyped code: %d: %s", code, errs)
+	}
+}

@@ -25,4 +25,9 @@ type Component struct {
 
 	// Answer answers the questions of other nodes.
 	Answer questions.Handler
+	// Reports are what the socket has for the views of `poplin status`, by name.
+	Reports map[string]Report
 }
+
+// Report returns a value that is encoded as JSON. It must not wait for a round.
+type Report func(context.Context, Snapshot) any

@@ -16,13 +16,14 @@ import (
 func NewCommand(program cmdutil.Options) *cobra.Command {
 	c := &cobra.Command{
 		Use:     "explain",
-		Short:   "Explain services and the paths of packets",
+		Short:   "Explain a service, the path of a packet, or a problem",
 		Example: "  poplin explain service default/web",
 		Args:    cobra.NoArgs,
 	}
 	c.AddCommand(
 		cmdutil.Forwarded(newExplainServiceCommand(), program),
 		cmdutil.Forwarded(newExplainPacketCommand(), program),
+		newProblemCommand(),
 	)
 	return c
 }

@@ -1,5 +1,7 @@
 //go:build linux
 
+//gate:norace commands have lab scripts
+
 package lab
 
 import (

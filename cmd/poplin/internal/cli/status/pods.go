@@ -15,7 +15,7 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/api"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/cmdutil"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/display"
-	"github.com/poplin-net/poplin/cmd/poplin/internal/status/listing"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds/listing"
 	"github.com/poplin-net/poplin/schema"
 )
 

@@ -1,3 +1,5 @@
+//gate:norace commands have lab scripts
+
 package wait
 
 import (

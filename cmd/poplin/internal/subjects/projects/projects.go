@@ -200,5 +200,10 @@ func Cleanup(runDir string) error { return companion.Remove(runDir, deploy.Progr
 
 // Components returns the parts that work beside the rounds.
 func (p *Projects) Components() []rounds.Component {
-	return []rounds.Component{{Run: p.Run, Prepare: p.Prepare, Finish: p.Finish, Problems: p.Problems, Describe: p.Describe, Answer: p.Answer}}
+	list := func(ctx context.Context, _ rounds.Snapshot) any { return p.List(ctx) }
+
+	return []rounds.Component{{
+		Run: p.Run, Prepare: p.Prepare, Finish: p.Finish, Problems: p.Problems, Describe: p.Describe,
+		Answer: p.Answer, Reports: map[string]rounds.Report{"projects": list},
+	}}
 }

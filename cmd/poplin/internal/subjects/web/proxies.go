@@ -216,8 +216,10 @@ func (p *Proxies) running() map[string]proxy {
 
 // Components returns the parts that work beside the rounds.
 func (p *Proxies) Components() []rounds.Component {
+	routes := func(ctx context.Context, snap rounds.Snapshot) any { return p.Routes(ctx, snap) }
+
 	return []rounds.Component{
-		{Run: p.Run, Problems: p.Problems, Answer: p.Answer},
+		{Run: p.Run, Problems: p.Problems, Answer: p.Answer, Reports: map[string]rounds.Report{"routes": routes}},
 		{Problems: RouteProblems},
 		{Problems: BypassProblems},
 		{Problems: p.OpenLoginProblems},
