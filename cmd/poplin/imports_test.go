@@ -206,7 +206,8 @@ these rules for all code but tests. A new package needs no edit of ` + "`cmd/pop
 
 ## Roles
 
-` + "`overlay/...` means that folder and all below it, and `*` is any name. `…/` stands for `cmd/poplin/internal/`.\n" + `The first row that matches a package gives its role. A package may also import those of its own role, and the basics.
+` + "`overlay/...` means that folder and all below it, and `*` is any name. `…/` stands for `cmd/poplin/internal/`.\n" +
+	`The first row that matches a package gives its role. A package may also import those of its own role, and the basics.
 *Pure* packages have no side effects. They and the *portable* ones may be part of poplin on macOS.
 
 `

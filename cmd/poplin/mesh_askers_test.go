@@ -13,6 +13,7 @@ import (
 // such as Cluster.InnerRanges, so that they cannot forget the mesh.
 var meshAskers = []string{
 	"cmd/poplin/internal/subjects/mesh",
+	"cmd/poplin/internal/subjects/mesh/rules",
 	"cmd/poplin/lab",
 	"cmd/poplin/planner",
 	"reconciler/compile",

@@ -43,8 +43,9 @@ var roles = []role{
 	{name: "test helpers", folders: []string{"*/*test", "*/*/*test", "cmd/internal/manual", "systemd", internal + "compat"},
 		imports: slices.Concat(values, []string{"gossip"}), why: "only tests import them"},
 
-	{name: "parser", folders: []string{"schema/parser", "schema/internal/..."}, imports: []string{"documents"}, isPure: true, isPortable: true,
-		why: "`poplin validate` runs on any machine, without a host or cluster"},
+	{name: "parser", folders: []string{"schema/parser", "schema/internal/..."}, imports: []string{"documents"}, isPure: true,
+		isPortable: true,
+		why:        "`poplin validate` runs on any machine, without a host or cluster"},
 	{name: "files", folders: []string{"schema/source"}, imports: []string{"documents"}, isPortable: true,
 		why: "reads files; what they mean is the parser's job"},
 	{name: "documents", folders: []string{"schema/..."}, isPure: true, isPortable: true,
@@ -69,8 +70,9 @@ var roles = []role{
 
 	{name: "shared", folders: []string{"cmd/internal/...", belowPoplin + "supervisor"}, imports: []string{"documents", "state", "records"},
 		isPortable: true, why: "all that the programs know of each other"},
-	{name: "benchmark", folders: []string{"cmd/poplin-bench"}, imports: []string{"documents", "records", "gossip", "shared", "decisions", "lab"},
-		why: "measures the real binary; it simulates only peers"},
+	{name: "benchmark", folders: []string{"cmd/poplin-bench"},
+		imports: []string{"documents", "records", "gossip", "shared", "decisions", "lab"},
+		why:     "measures the real binary; it simulates only peers"},
 	{name: "companions", folders: []string{"cmd/poplin-*/..."}, imports: []string{"documents", "state", "records", "shared"},
 		why: "they face the internet or hold secrets, and link neither the daemon nor the parser"},
 
@@ -98,7 +100,8 @@ var roles = []role{
 		why: "the daemon, `plan` and the page share each decision; they import no subject"},
 	{name: "fetching", folders: []string{internal + "sync/..."}, imports: slices.Concat(values, []string{"decisions"}), isPortable: true,
 		why: "`poplin sync` talks to the internet without privileges; the daemon never links it"},
-	{name: "laptop", folders: below(internal, "author/...", "ui"), imports: slices.Concat(values, []string{"targets", "contract", "decisions", "fetching"}),
+	{name: "laptop", folders: below(internal, "author/...", "ui"),
+		imports:    slices.Concat(values, []string{"targets", "contract", "decisions", "fetching"}),
 		isPortable: true, why: "they read files, git and the daemon's socket; the daemon never links them"},
 
 	{name: "lab", folders: []string{belowPoplin + "lab"}, imports: slices.Concat(values, []string{"targets", "decisions"}),
@@ -107,8 +110,9 @@ var roles = []role{
 		imports: slices.Concat(values, []string{"gossip", "targets", "host services", "contract", "decisions", "stages", "subjects"}),
 		why:     "connects all parts; only the commands import it"},
 	{name: "commands", folders: []string{"cmd/poplin", internal + "cli/..."}, isPortable: true,
-		imports: slices.Concat(values, []string{"rules", "views", "display", "subjects", "stages", "decisions", "fetching", "laptop", "lab", "daemon"}),
-		why:     "flags and output only"},
+		imports: slices.Concat(values, []string{"rules", "views", "display", "subjects", "stages", "decisions", "fetching", "laptop",
+			"lab", "daemon"}),
+		why: "flags and output only"},
 }
 
 // roleOf returns the role of a package, whose path is relative to the module. It is the zero value if there is none.

@@ -8,7 +8,8 @@ import (
 func TestLongListsAreCounted(t *testing.T) {
 	list := []string{"a", "b", "c"}
 
-	for n, want := range map[int][2]string{1: {"a|and 2 more", "a and 2 more"}, 2: {"a|b|and 1 more", "a|b and 1 more"}, 3: {"a|b|c", "a|b|c"}} {
+	for n, want := range map[int][2]string{1: {"a|and 2 more", "a and 2 more"}, 2: {"a|b|and 1 more", "a|b and 1 more"},
+		3: {"a|b|c", "a|b|c"}} {
 		if got := [2]string{strings.Join(Shorten(list, n), "|"), JoinFirst(list, n, "|")}; got != want {
 			t.Errorf("the first %d: got %q, want %q", n, got, want)
 		}

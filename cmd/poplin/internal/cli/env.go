@@ -45,7 +45,8 @@ docker.`,
 		},
 	}
 	c.Flags().StringVarP(&namespace, "namespace", "n", "default", "namespace of the services")
-	c.Flags().VarP(cmdutil.Choice(&output, "dotenv", "json", "shell"), "output", "o", "output format: dotenv, json, or shell (export commands for eval)")
+	c.Flags().VarP(cmdutil.Choice(&output, "dotenv", "json", "shell"), "output", "o",
+		"output format: dotenv, json, or shell (export commands for eval)")
 	output = "dotenv"
 	c.Flags().StringVar(&runDir, "run-dir", cmdutil.DefaultRunDir, cmdutil.RunDirUsage)
 	return c

@@ -212,7 +212,8 @@ func TestPlanOnOtherMachine(t *testing.T) {
 	}
 	expect(t, plan+"--config=nowhere", 4, "nowhere does not exist", "--base")
 
-	sh(t, "cp -r network open; sed -i '/^---/,$d' open/cluster.yaml; cp -r network own; sed -i s/beta/"+cmdutil.DefaultNode()+"/ own/cluster.yaml")
+	sh(t,
+		"cp -r network open; sed -i '/^---/,$d' open/cluster.yaml; cp -r network own; sed -i s/beta/"+cmdutil.DefaultNode()+"/ own/cluster.yaml")
 	for _, args := range []string{"network --node gamma", "open", "own"} {
 		if _, _, stderr := command(t, strings.Fields(plan+args)...); strings.Contains(stderr, "is no node") {
 			t.Errorf("%s: %s", args, stderr)

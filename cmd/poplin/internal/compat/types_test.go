@@ -64,8 +64,9 @@ func must(t *testing.T, err error) {
 // jsonTypes are the types of the commands' output, of the sockets, of the web page, of the files of
 // `poplin sync`, the proxy and the notifier, and of gossip, by their names in the fixture.
 var jsonTypes = map[string]string{
-	"version": "cmd/poplin/internal/cli/cmdutil.Build", "validate": "cmd/poplin/internal/cli/validate.Result", "netavark": "cmd/poplin/plugin.status",
-	"status": "cmd/poplin/api.Status", "plan": "cmd/poplin/api.Plan", "state": "cmd/poplin/api.State",
+	"version": "cmd/poplin/internal/cli/cmdutil.Build", "validate": "cmd/poplin/internal/cli/validate.Result",
+	"netavark": "cmd/poplin/plugin.status",
+	"status":   "cmd/poplin/api.Status", "plan": "cmd/poplin/api.Plan", "state": "cmd/poplin/api.State",
 	"explain-service": "cmd/poplin/api.ServiceExplanation", "explain-packet": "cmd/poplin/api.PacketExplanation",
 	"env": "cmd/poplin/api.Environment", "tree": "cmd/poplin/api.Tree", "error": "cmd/poplin/api.failure",
 	"container": "cmd/poplin/api.Container", "container-network": "cmd/poplin/api.ContainerNetwork",
@@ -78,8 +79,9 @@ var jsonTypes = map[string]string{
 	"services":        "cmd/poplin/api.Services",
 	"state-group":     "reconciler/object.encodedGroup",
 	"gossip-question": "overlay/record.Question", "gossip-answer": "overlay/record.Answer",
-	"survey-question": "cmd/poplin/internal/subjects/policies.surveyQuestion", "survey-answer": "cmd/poplin/internal/subjects/policies.surveyAnswer",
-	"gossip-delta": "overlay/record.Delta", "gossip-request": "overlay/record.Request", "gossip-records": "overlay/record.Records",
+	"survey-question": "cmd/poplin/internal/subjects/policies.surveyQuestion",
+	"survey-answer":   "cmd/poplin/internal/subjects/policies.surveyAnswer",
+	"gossip-delta":    "overlay/record.Delta", "gossip-request": "overlay/record.Request", "gossip-records": "overlay/record.Records",
 	"gossip-proposal": "overlay/record.Proposal", "gossip-ack": "overlay/record.Ack", "gossip-summary": "overlay/record.Summary",
 	"gossip-metadata": "overlay/record.Metadata",
 

@@ -1,6 +1,6 @@
 //go:build linux
 
-//gate:norace commands have lab scripts
+//gate:norace The lab scripts that say race cover the commands.
 
 package lab
 

@@ -114,7 +114,8 @@ func Write(w io.Writer, p api.Plan, verbose bool) error {
 	if verbose {
 		hint = ""
 	}
-	_, err := display.Printf(w, "%d to add, %d to change, %d to delete, %d unchanged.%s\n", p.Summary.Add, p.Summary.Change, p.Summary.Delete, p.Summary.Unchanged, hint)
+	_, err := display.Printf(w, "%d to add, %d to change, %d to delete, %d unchanged.%s\n", p.Summary.Add, p.Summary.Change,
+		p.Summary.Delete, p.Summary.Unchanged, hint)
 	return err
 }
 

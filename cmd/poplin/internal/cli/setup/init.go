@@ -123,7 +123,8 @@ func (f *initFlags) register(c *cobra.Command) {
 	c.Flags().BoolVar(&f.mesh, "mesh", false, "start a mesh across sites, with this host as its relay")
 	c.Flags().BoolVar(&f.ingress, "ingress", false, "serve web sites from Docker's containers, instead of hello (default with --host)")
 	c.Flags().StringVar(&f.acmeServer, "acme-server", letsEncrypt, "with --ingress, the `URL` of the authority that issues certificates")
-	c.Flags().StringVar(&f.stateDir, "state-dir", cmdutil.DefaultStateDir, "directory for persistent state, in which --mesh creates the host's key")
+	c.Flags().StringVar(&f.stateDir, "state-dir", cmdutil.DefaultStateDir,
+		"directory for persistent state, in which --mesh creates the host's key")
 	_ = c.RegisterFlagCompletionFunc("runtime-pods", cobra.FixedCompletions(initEngines(), cobra.ShellCompDirectiveNoFileComp)) // it exists
 }
 
@@ -315,7 +316,8 @@ func writeFirstDocuments(c *cobra.Command, dir string, files []schema.File) erro
 // index self.
 func WriteNextSteps(out io.Writer, addresses []netip.Addr, self int) {
 	display.Printf(out, "The gossip key is in %s. Keep it secret, and out of git.\n", cmdutil.DefaultKeyFile)
-	display.Printf(out, "\nInstall Poplin on all nodes, and open the ports 8286 (TCP and UDP) and 8472 (UDP)\nbetween them. Then run these commands here:\n\n")
+	display.Printf(out,
+		"\nInstall Poplin on all nodes, and open the ports 8286 (TCP and UDP) and 8472 (UDP)\nbetween them. Then run these commands here:\n\n")
 	var urls []string
 	for i, a := range addresses {
 		host := strings.TrimSuffix(netip.AddrPortFrom(a, 0).String(), ":0") // IPv6 in brackets

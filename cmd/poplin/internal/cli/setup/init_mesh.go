@@ -49,7 +49,8 @@ func writeMeshSteps(out io.Writer, relay netip.Addr, advertise string) {
 
 	display.Printf(out, "\nOpen UDP port %d of this host. Then run these commands here:\n\n", schema.BackendWireGuard.DefaultPort())
 	display.Printf(out, "  systemctl enable --now poplin poplin-hello\n")
-	display.Printf(out, "  %s\n", text.Command("curl -sS --retry 5 --retry-all-errors %s", "http://"+netip.AddrPortFrom(relay, 30000).String()))
+	display.Printf(out, "  %s\n", text.Command("curl -sS --retry 5 --retry-all-errors %s",
+		"http://"+netip.AddrPortFrom(relay, 30000).String()))
 
 	display.Printf(out, "\nTo add hosts, commit a copy of %s, and run `poplin sync setup` here.\n", cmdutil.DefaultConfig)
 	display.Printf(out, "On each new host, run it with --gossip-key, and commit the output of `poplin enroll`.\n")

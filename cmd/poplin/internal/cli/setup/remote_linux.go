@@ -64,7 +64,8 @@ func serveTunnel(c *cobra.Command, runDir string, program cmdutil.Options) error
 	}
 
 	socket := filepath.Join(runDir, api.SocketName)
-	return exit.With(exit.Runtime, remote.ServeTunnel(c.Context(), c.InOrStdin(), c.OutOrStdout(), cmdutil.ReadBuild(program.Release).Version, socket))
+	return exit.With(exit.Runtime, remote.ServeTunnel(c.Context(), c.InOrStdin(), c.OutOrStdout(),
+		cmdutil.ReadBuild(program.Release).Version, socket))
 }
 
 // serve answers on standard output. All that the handler prints reaches the user as standard error.

@@ -41,7 +41,8 @@ func writeDNS(t io.Writer, s api.Status, _ time.Time) {
 	row("Responses", "%s", countsText(d.Rcodes))
 	row("Answered from", "cluster domain %d, cache %d, expired cache entries %d, upstreams %d", d.Zone, d.Cached, d.Stale, d.Forwarded)
 	row("Turned away", "%d not allowed, %d rate-limited, %d overloaded, %d malformed", d.Refused, d.Limited, d.Busy, d.Dropped)
-	row("Cache", "%d responses, %s of %s", d.Cache.Entries, display.AmountOfBytes(uint64(d.Cache.Bytes)), display.AmountOfBytes(uint64(d.Cache.Limit)))
+	row("Cache", "%d responses, %s of %s", d.Cache.Entries, display.AmountOfBytes(uint64(d.Cache.Bytes)),
+		display.AmountOfBytes(uint64(d.Cache.Limit)))
 	row("Pending queries", "%d of %d", d.InFlight, d.Limits.InFlight)
 	row("TCP connections", "%d of %d, at most %d per client", d.Connections, d.Limits.Connections, d.Limits.ConnectionsPerClient)
 	if d.Limits.Rate > 0 {

@@ -1,4 +1,4 @@
-//gate:norace commands have lab scripts
+//gate:norace The lab scripts that say race cover the commands.
 
 package wait
 

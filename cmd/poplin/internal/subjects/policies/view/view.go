@@ -48,7 +48,8 @@ func WritePolicies(w io.Writer, p api.Policies, now time.Time) error {
 		display.Printf(t, "\nPOLICY\tISOLATES\tDEFINED IN\tPODS ON %s\n", p.Node)
 	}
 	for _, policy := range p.Policies {
-		display.Printf(t, "%s/%s\t%s\t%s\t%s\n", policy.Namespace, policy.Name, strings.Join(policy.Directions, ", "), display.OriginText(policy.Origin),
+		display.Printf(t, "%s/%s\t%s\t%s\t%s\n", policy.Namespace, policy.Name, strings.Join(policy.Directions, ", "),
+			display.OriginText(policy.Origin),
 			display.OrDash(view.JoinNames(policy.Pods)))
 	}
 

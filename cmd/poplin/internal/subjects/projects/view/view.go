@@ -40,7 +40,8 @@ func writeProjects(w io.Writer, projects []api.Project) error {
 			display.Printf(t, "%s\t-\tselects no node\t-\t-\n", p.Name)
 		}
 		for _, h := range p.Hosts {
-			display.Printf(t, "%s\t%s\t%s\t%s\t%s\n", p.Name, h.Node, hostStateText(h), display.OrDash(syncstate.Label(h.Commit)), display.OrDash(imagesText(h.Images)))
+			display.Printf(t, "%s\t%s\t%s\t%s\t%s\n", p.Name, h.Node, hostStateText(h), display.OrDash(syncstate.Label(h.Commit)),
+				display.OrDash(imagesText(h.Images)))
 		}
 	}
 

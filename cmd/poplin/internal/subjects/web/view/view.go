@@ -96,7 +96,8 @@ func writeRouteTable(w io.Writer, routes []api.Route) {
 	for _, r := range routes {
 		backend := strings.TrimSpace(r.Backend + " " + r.Target)
 		endpoints := display.ShortList(r.Endpoints) + r.ExternalName
-		display.Printf(w, "%s\t%s\t%s\t%s\t%s (%s)", r.URL, display.OrDash(backend), display.OrDash(endpoints), routeClients(r), r.Place, r.Document)
+		display.Printf(w, "%s\t%s\t%s\t%s\t%s (%s)", r.URL, display.OrDash(backend), display.OrDash(endpoints), routeClients(r), r.Place,
+			r.Document)
 		endRow(errorShare(r.Requests))
 	}
 
