@@ -86,7 +86,7 @@ func TestScrape(t *testing.T) {
 func TestNames(t *testing.T) {
 	page, pageErr := os.ReadFile("../../../docs/monitoring.md")
 	rules, rulesErr := os.ReadFile("../../../systemd/prometheus/alerts.yaml")
-	ofProxies, proxiesErr := os.ReadFile("../../../docs/ingress.md") // a test of package proxies compares it with their metrics
+	ofProxies, proxiesErr := os.ReadFile("../../../docs/ingress.md") // a test of package web compares it with their metrics
 	if err := errors.Join(pageErr, rulesErr, proxiesErr); err != nil {
 		t.Fatal(err)
 	}
