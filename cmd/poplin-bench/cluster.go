@@ -13,13 +13,14 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/poplin-net/poplin/cmd/poplin/lab"
 )
 
 // cluster is a lab with its own directory of documents.
 type cluster struct {
 	poplin    string // program to measure
 	name, dir string
-	env       []string // of the daemons, in addition to this program's environment
 }
 
 // newCluster returns a cluster that is not started yet. remove removes it.
@@ -38,13 +39,8 @@ func (b *bench) start(ctx context.Context, documents map[string]string) (*cluste
 }
 
 func (c *cluster) start(ctx context.Context, documents map[string]string) error {
-	if err := os.Mkdir(c.dir, 0o755); err != nil {
+	if err := writeTree(c.dir, documents); err != nil {
 		return err
-	}
-	for file, text := range documents {
-		if err := c.put(file, text); err != nil {
-			return err
-		}
 	}
 	_, err := c.lab(ctx, "up", "--detach", "--no-servers", "--timeout", "10m", c.dir)
 	return err
@@ -65,7 +61,6 @@ func (b *bench) remove() (err error) {
 // lab runs a poplin lab command and returns its output.
 func (c *cluster) lab(ctx context.Context, args ...string) ([]byte, error) {
 	cmd := exec.CommandContext(ctx, c.poplin, append([]string{"lab", "--name", c.name}, args...)...)
-	cmd.Env = append(os.Environ(), c.env...)
 	text, err := cmd.Output()
 	if exit, ok := errors.AsType[*exec.ExitError](err); ok {
 		err = fmt.Errorf("poplin lab %s: %w: %s", strings.Join(args, " "), err, exit.Stderr)
@@ -137,4 +132,27 @@ func waitFor(ctx context.Context, try func() error) error {
 		}
 		time.Sleep(50 * time.Millisecond)
 	}
+}
+
+// followLog follows the log of a node's daemon.
+func (c *cluster) followLog(node string) (*lab.Log, error) {
+	directory, err := lab.OpenDirectory(c.name)
+	if err != nil {
+		return nil, err
+	}
+	return lab.FollowLog(directory.Log(node))
+}
+
+// writeTree writes files into a directory, which it creates if necessary.
+func writeTree(dir string, files map[string]string) error {
+	if err := os.MkdirAll(dir, 0o755); err != nil {
+		return err
+	}
+
+	for name, text := range files {
+		if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o644); err != nil {
+			return err
+		}
+	}
+	return nil
 }

@@ -48,17 +48,6 @@ func (b *bench) ingress(ctx context.Context, args []string) error {
 	return b.changeRoutes(ctx)
 }
 
-// buildProxy builds poplin-ingress beside poplin, with the options of the package.
-func (b *bench) buildProxy(ctx context.Context) error {
-	build := exec.CommandContext(ctx, "go", "build", "-o", b.proxyProgram(), "github.com/poplin-net/poplin/cmd/poplin-ingress")
-	build.Env = append(os.Environ(), "CGO_ENABLED=0")
-
-	if text, err := build.CombinedOutput(); err != nil {
-		return fmt.Errorf("build %s: %w\n%s", ingress.Program, err, text)
-	}
-	return nil
-}
-
 func (b *bench) proxyProgram() string { return filepath.Join(filepath.Dir(b.poplin), ingress.Program) }
 
 func (b *bench) compareProxies(ctx context.Context) error {

@@ -60,10 +60,7 @@ spec:
 
 // changeRoutes measures, in a lab, how soon one of many sites is served under a new name.
 func (b *bench) changeRoutes(ctx context.Context) error {
-	routes := 1000
-	if b.quick {
-		routes = 20
-	}
+	routes := scaled(b, 1000, 20)
 	progress("%d routes", routes)
 
 	documents := map[string]string{"cluster.yaml": ingressCluster}

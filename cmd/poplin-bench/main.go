@@ -102,7 +102,7 @@ func run(ctx context.Context, args []string, out io.Writer) error {
 		return err
 	}
 	if needsProxy {
-		if err := b.buildProxy(ctx); err != nil {
+		if err := goBuild(ctx, b.proxyProgram(), "CGO_ENABLED=0"); err != nil { // with the options of the package
 			return errors.Join(err, b.remove())
 		}
 	}
@@ -131,9 +131,8 @@ func (b *bench) prepare(ctx context.Context) (err error) {
 		return err
 	}
 	b.poplin = filepath.Join(b.dir, "poplin")
-	build := exec.CommandContext(ctx, "go", "build", "-o", b.poplin, "github.com/poplin-net/poplin/cmd/poplin")
-	if text, err := build.CombinedOutput(); err != nil {
-		return errors.Join(fmt.Errorf("build poplin: %w\n%s", err, text), os.RemoveAll(b.dir))
+	if err := goBuild(ctx, b.poplin); err != nil {
+		return errors.Join(err, os.RemoveAll(b.dir))
 	}
 	return nil
 }
@@ -151,3 +150,23 @@ func (b *bench) inTurns(n int, measure func(column int) error) error {
 }
 
 func progress(format string, args ...any) { fmt.Fprintf(os.Stderr, format+"\n", args...) }
+
+// scaled returns the value for a full run, or that for --quick.
+func scaled[T any](b *bench, full, quick T) T {
+	if b.quick {
+		return quick
+	}
+	return full
+}
+
+// goBuild builds the program of this checkout that has the name of the file at path.
+func goBuild(ctx context.Context, path string, env ...string) error {
+	name := filepath.Base(path)
+	build := exec.CommandContext(ctx, "go", "build", "-o", path, "github.com/poplin-net/poplin/cmd/"+name)
+	build.Env = append(os.Environ(), env...)
+
+	if text, err := build.CombinedOutput(); err != nil {
+		return fmt.Errorf("build %s: %w\n%s", name, err, text)
+	}
+	return nil
+}

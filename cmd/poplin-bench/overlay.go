@@ -22,10 +22,7 @@ const (
 func (b *bench) overlay(ctx context.Context, paths []string) error {
 	all := []string{plainRoutes, kernelVXLAN, "host-gw", "vxlan", "udp", "wireguard", meshDirect, meshRelayed}
 	if len(paths) == 0 {
-		paths = all[:slices.Index(all, meshDirect)] // a mesh adds ten minutes
-		if b.quick {
-			paths = []string{plainRoutes, kernelVXLAN, "udp"}
-		}
+		paths = scaled(b, all[:slices.Index(all, meshDirect)], []string{plainRoutes, kernelVXLAN, "udp"}) // a mesh adds ten minutes
 	}
 	b.report.columns = paths
 	for _, path := range paths {
@@ -127,17 +124,8 @@ spec:
   overlay: {backend: %s}
 `, backend)
 	for i, pod := range []string{"a", "b"} {
+		b.WriteString(nodeDocuments(i+1, fmt.Sprintf("10.244.%d.0/24", i+1)))
 		fmt.Fprintf(&b, `---
-apiVersion: poplin/v1alpha1
-kind: Node
-metadata: {name: node-%[1]d}
-spec: {addresses: [192.0.2.%[1]d]}
----
-apiVersion: poplin/v1alpha1
-kind: Subnet
-metadata: {name: node-%[1]d}
-spec: {cidrs: [10.244.%[1]d.0/24], node: node-%[1]d}
----
 apiVersion: v1
 kind: Pod
 metadata: {name: %[2]s, annotations: {poplin/ip: 10.244.%[1]d.10}}

@@ -60,10 +60,7 @@ type pageRun struct {
 // cluster at a time: the daemons of a large one would slow a small one down.
 func (b *bench) page(ctx context.Context, columns []string) error {
 	if len(columns) == 0 {
-		columns = []string{"3x10", "50x10000"}
-		if b.quick {
-			columns = []string{"3x10", "5x60"}
-		}
+		columns = scaled(b, []string{"3x10", "50x10000"}, []string{"3x10", "5x60"})
 	}
 	b.report.columns = columns
 
@@ -228,21 +225,12 @@ func (r *pageRun) measureLoads(context.Context) error {
 }
 
 // repeats returns the number of loads or changes of each kind in a round.
-func (r *pageRun) repeats() int {
-	if r.quick {
-		return 1
-	}
-	return 4
-}
+func (r *pageRun) repeats() int { return scaled(r.bench, 4, 1) }
 
 // measureChanges measures changes of one service as changes does, alternately without and with the page.
 func (r *pageRun) measureChanges(ctx context.Context) error {
 	progress("%s: changes", r.column)
-	directory, err := lab.OpenDirectory(r.cluster.name)
-	if err != nil {
-		return err
-	}
-	log, err := lab.FollowLog(directory.Log("node-1"))
+	log, err := r.cluster.followLog("node-1")
 	if err != nil {
 		return err
 	}

@@ -4,8 +4,6 @@ package main
 
 import (
 	"fmt"
-	"os"
-	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
@@ -90,18 +88,4 @@ spec: {clusterIP: 10.96.0.%[2]d, selector: {app: %[1]s}, ports: [{name: http, po
 		files[serviceFile(i)] = service(i, sliceEndpoints, 0)
 	}
 	return files
-}
-
-// writeTree creates a directory of documents.
-func writeTree(dir string, files map[string]string) error {
-	if err := os.Mkdir(dir, 0o755); err != nil {
-		return err
-	}
-
-	for name, text := range files {
-		if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o644); err != nil {
-			return err
-		}
-	}
-	return nil
 }

@@ -31,10 +31,7 @@ func (b *bench) policy(ctx context.Context, args []string) error {
 		return errors.New("policy has no columns to select")
 	}
 
-	size := policySize{local: 100, perPeer: 3300}
-	if b.quick {
-		size = policySize{local: 2, perPeer: 50}
-	}
+	size := scaled(b, policySize{local: 100, perPeer: 3300}, policySize{local: 2, perPeer: 50})
 
 	b.report.columns = []string{"off", "enforce"}
 	for _, mode := range b.report.columns {

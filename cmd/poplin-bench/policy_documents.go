@@ -40,7 +40,14 @@ spec: {podCIDRs: [10.244.0.0/16], serviceCIDRs: [10.96.0.0/16], overlay: {backen
 `, mode)
 
 	for node := 1; node <= policyNodes; node++ {
-		fmt.Fprintf(&text, `---
+		text.WriteString(nodeDocuments(node, fmt.Sprintf("10.244.%d.0/20", 16*node)))
+	}
+	return text.String()
+}
+
+// nodeDocuments returns a Node, and the Subnet that is pinned to it.
+func nodeDocuments(node int, cidr string) string {
+	return fmt.Sprintf(`---
 apiVersion: poplin/v1alpha1
 kind: Node
 metadata: {name: %[1]s}
@@ -49,10 +56,8 @@ spec: {addresses: [%[2]s]}
 apiVersion: poplin/v1alpha1
 kind: Subnet
 metadata: {name: %[1]s}
-spec: {cidrs: [10.244.%[3]d.0/20], node: %[1]s}
-`, nodeName(node), nodeAddress(node), 16*node)
-	}
-	return text.String()
+spec: {cidrs: [%[3]s], node: %[1]s}
+`, nodeName(node), nodeAddress(node), cidr)
 }
 
 func podDocuments(node, count int) string {

@@ -29,15 +29,12 @@ const pinnedSubnet = "{apiVersion: poplin/v1alpha1, kind: Subnet, metadata: {nam
 func (p *poplinProxy) writeDocuments(n *node) error {
 	key := make([]byte, 32)
 	_, _ = rand.Read(key) // it never fails
+	documents := p.size.documents(n.address)
+	documents["subnet.yaml"] = pinnedSubnet
 	err := errors.Join(
 		os.WriteFile(n.path("key"), []byte(base64.StdEncoding.EncodeToString(key)), 0o600),
-		os.Mkdir(n.path("documents"), 0o755),
-		os.WriteFile(n.path("documents", "subnet.yaml"), []byte(pinnedSubnet), 0o644),
+		writeTree(n.path("documents"), documents),
 	)
-
-	for file, text := range p.size.documents(n.address) {
-		err = errors.Join(err, os.WriteFile(n.path("documents", file), []byte(text), 0o644))
-	}
 
 	time.Sleep(time.Second) // the quiet second is no part of a start
 	return err

@@ -51,15 +51,9 @@ func parseSize(text string) (s size, err error) {
 // services measures a node with many services: the initial load, changes of
 // one service, and new connections through a service.
 func (b *bench) services(ctx context.Context, columns []string) error {
-	changes := 20 // the directory must be quiet for a second before each
-	if b.quick {
-		changes = 2
-	}
+	changes := scaled(b, 20, 2) // the directory must be quiet for a second before each
 	if len(columns) == 0 {
-		columns = []string{"10x1", "1000x10", "10000x10"}
-		if b.quick {
-			columns = []string{"4x1", "50x3"}
-		}
+		columns = scaled(b, []string{"10x1", "1000x10", "10000x10"}, []string{"4x1", "50x3"})
 	}
 	b.report.columns = columns
 	for _, column := range columns {
@@ -101,11 +95,7 @@ func (b *bench) services(ctx context.Context, columns []string) error {
 // changes edits one file at a time. It reads the time from the snapshot of the
 // directory to the commit in the kernel from the daemon's log.
 func (b *bench) changes(ctx context.Context, c *cluster, column string, s size, count int) error {
-	directory, err := lab.OpenDirectory(c.name)
-	if err != nil {
-		return err
-	}
-	log, err := lab.FollowLog(directory.Log("node-1"))
+	log, err := c.followLog("node-1")
 	if err != nil {
 		return err
 	}

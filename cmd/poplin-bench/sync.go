@@ -33,10 +33,7 @@ func (b *bench) sync(ctx context.Context, args []string) error {
 		return errors.New("sync has no other columns")
 	}
 
-	s := size{1000, 10}
-	if b.quick {
-		s = size{20, 2}
-	}
+	s := scaled(b, size{1000, 10}, size{20, 2})
 
 	b.report.columns = []string{byAgent, byScript}
 	if err := b.syncOneFile(ctx, s); err != nil {
@@ -262,10 +259,8 @@ func newRepository(ctx context.Context, dir string, documents map[string]string)
 }
 
 func (r repository) commit(ctx context.Context, documents map[string]string) error {
-	for file, text := range documents {
-		if err := os.WriteFile(filepath.Join(r.work(), file), []byte(text), 0o644); err != nil {
-			return err
-		}
+	if err := writeTree(r.work(), documents); err != nil {
+		return err
 	}
 
 	if err := call(ctx, r.work(), nil, "git", "add", "--all"); err != nil {
