@@ -1,7 +1,6 @@
 package linux
 
 import (
-	"errors"
 	"fmt"
 	"net"
 	"net/netip"
@@ -41,20 +40,13 @@ func (c *conn) addresses(netns string, links map[int]string) ([]reconciler.Objec
 
 // addAddress adds an address; one that is there already is success.
 func (c *conn) addAddress(index int, prefix netip.Prefix) error {
-	err := c.AddrAdd(nil, kernelAddress(index, prefix))
-	if errors.Is(err, unix.EEXIST) {
-		return nil
-	}
-	return err
+	return ignore(c.AddrAdd(nil, kernelAddress(index, prefix)), unix.EEXIST)
 }
 
 // deleteAddress deletes an address; one that is missing is success.
 func (c *conn) deleteAddress(index int, prefix netip.Prefix) error {
 	err := c.AddrDel(nil, kernelAddress(index, prefix))
-	if errors.Is(err, unix.EADDRNOTAVAIL) || errors.Is(err, unix.ENODEV) || errors.Is(err, unix.ENXIO) { // ENXIO: the link has no IPv6
-		return nil
-	}
-	return err
+	return ignore(err, unix.EADDRNOTAVAIL, unix.ENODEV, unix.ENXIO) // ENXIO: the link has no IPv6
 }
 
 func kernelAddress(index int, prefix netip.Prefix) *netlink.Addr {

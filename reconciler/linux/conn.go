@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"net/netip"
+	"slices"
 	"time"
 
 	"github.com/vishvananda/netlink"
@@ -64,4 +65,12 @@ func (c *conn) request(kind, flags int, data ...nl.NetlinkRequestData) ([][]byte
 		req.Sockets = map[int]*nl.SocketHandle{unix.NETLINK_ROUTE: c.raw}
 		return req.Execute(unix.NETLINK_ROUTE, 0)
 	})
+}
+
+// ignore returns nil if err is one of the expected errors, and err otherwise.
+func ignore(err error, expected ...error) error {
+	if slices.ContainsFunc(expected, func(target error) bool { return errors.Is(err, target) }) {
+		return nil
+	}
+	return err
 }

@@ -104,13 +104,7 @@ func (t *Target) adopt(name, path string) (inode uint64, err error) {
 
 // EnterContainer is like Enter for the namespace at a path, which need not be a pod's yet.
 func (t *Target) EnterContainer(path string, fn func() error) error {
-	ns, err := t.mounts.openPath(path)
-	if err != nil {
-		return fmt.Errorf("network namespace: %w", err)
-	}
-	defer ns.Close()
-
-	return inNetnsFile(ns, fn)
+	return t.mounts.enter(path, fn)
 }
 
 // Inodes returns the inodes of the namespaces at paths, 0 if there is none. After an error,

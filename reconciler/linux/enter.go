@@ -3,6 +3,7 @@ package linux
 import (
 	"fmt"
 	"os"
+	"path/filepath"
 	"runtime"
 
 	"golang.org/x/sys/unix"
@@ -14,17 +15,14 @@ import (
 //
 // Enter is safe for concurrent use, also during Observe and Apply.
 func (t *Target) Enter(name string, fn func() error) error {
-	f, err := t.mounts.open(name)
-	if err != nil {
-		return fmt.Errorf("network namespace: %w", err)
-	}
-	defer f.Close()
-	return inNetnsFile(f, fn)
+	return t.mounts.enter(filepath.Join(t.mounts.dir, name), fn)
 }
 
 // EnterPath is like Target.Enter for the namespace at a path.
-func EnterPath(path string, fn func() error) error {
-	f, err := os.Open(path)
+func EnterPath(path string, fn func() error) error { return mounts{}.enter(path, fn) }
+
+func (m mounts) enter(path string, fn func() error) error {
+	f, err := m.openPath(path)
 	if err != nil {
 		return fmt.Errorf("network namespace: %w", err)
 	}

@@ -264,11 +264,7 @@ func EnableHairpin(bridge string) error {
 }
 
 func (c *conn) deleteLink(index int) error {
-	err := c.LinkDel(&netlink.Device{LinkAttrs: netlink.LinkAttrs{Index: index}})
-	if errors.Is(err, unix.ENODEV) {
-		return nil
-	}
-	return err
+	return ignore(c.LinkDel(&netlink.Device{LinkAttrs: netlink.LinkAttrs{Index: index}}), unix.ENODEV)
 }
 
 // connectionTo returns the connection to a pod's namespace, or to the host's

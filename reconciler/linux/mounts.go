@@ -199,9 +199,6 @@ func (m mounts) unbind(name string) error {
 				return &os.PathError{Op: "unmount", Path: path, Err: err}
 			}
 		}
-		if err := os.Remove(path); err != nil && !errors.Is(err, os.ErrNotExist) {
-			return err
-		}
-		return nil
+		return ignore(os.Remove(path), os.ErrNotExist)
 	})
 }

@@ -77,10 +77,7 @@ func (t *Target) applyEntry(link string, remove bool, e netlink.Neigh) error {
 	if !remove {
 		return c.NeighSet(&e)
 	}
-	if err := c.NeighDel(&e); !errors.Is(err, unix.ENOENT) {
-		return err
-	}
-	return nil
+	return ignore(c.NeighDel(&e), unix.ENOENT)
 }
 
 // proxyEntry is a proxy neighbour of the kernel, managed or foreign.
@@ -133,11 +130,7 @@ func (t *Target) applyProxyNeighbour(p object.ProxyNeighbour, remove bool) error
 	case err != nil:
 		return err
 	case remove:
-		err = c.setProxy(unix.RTM_DELNEIGH, 0, existing.index, p.Address)
-		if errors.Is(err, unix.ENOENT) {
-			return nil
-		}
-		return err
+		return ignore(c.setProxy(unix.RTM_DELNEIGH, 0, existing.index, p.Address), unix.ENOENT)
 	}
 	entries, err := c.proxyEntries()
 	if err != nil {

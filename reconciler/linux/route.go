@@ -182,9 +182,5 @@ func routeConflict(r object.Route, existing netlink.Route) reconciler.Conflict {
 
 // deleteRoute deletes a route; one that is missing is success.
 func (c *conn) deleteRoute(index int, r object.Route) error {
-	err := c.RouteDel(kernelRoute(index, r))
-	if errors.Is(err, unix.ESRCH) || errors.Is(err, unix.ENODEV) {
-		return nil
-	}
-	return err
+	return ignore(c.RouteDel(kernelRoute(index, r)), unix.ESRCH, unix.ENODEV)
 }

@@ -159,10 +159,7 @@ func (t *Target) runChecks(ctx context.Context) {
 		}
 		// Events without a relevant change take at most a tenth of a CPU,
 		// unless a check takes longer than 11 ms.
-		select {
-		case <-ctx.Done():
-		case <-time.After(min(9*time.Since(start), maxPause)):
-		}
+		wake.Wait(ctx, time.After(min(9*time.Since(start), maxPause)))
 	}
 }
 

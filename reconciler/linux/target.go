@@ -18,6 +18,7 @@
 package linux
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -106,12 +107,8 @@ type Target struct {
 // New returns a target. It reads the records and connects to rtnetlink. It
 // starts no goroutines.
 func New(o Options) (*Target, error) {
-	if o.NetnsDir == "" {
-		o.NetnsDir = "/run/netns"
-	}
-	if o.Log == nil {
-		o.Log = slog.New(slog.DiscardHandler)
-	}
+	o.NetnsDir = cmp.Or(o.NetnsDir, "/run/netns")
+	o.Log = cmp.Or(o.Log, slog.New(slog.DiscardHandler))
 	if o.Spool == nil {
 		o.Spool = durable.OpenSpool(o.StateDir, "")
 	}
