@@ -7,6 +7,7 @@ import (
 
 	"github.com/poplin-net/poplin/cmd/internal/notify"
 	"github.com/poplin-net/poplin/cmd/poplin-notify/internal/attempt"
+	"github.com/poplin-net/poplin/reconciler/wake"
 )
 
 const (
@@ -29,7 +30,7 @@ type heartbeat struct {
 // run calls the monitor until ctx ends. The period does not depend on how long a call takes.
 func (h heartbeat) run(ctx context.Context) {
 	hasFailed := false
-	for next := time.Now(); wait(ctx, time.Until(next)); {
+	for next := time.Now(); wake.Wait(ctx, time.After(time.Until(next))); {
 		next = time.Now().Add(notify.Interval)
 		err := h.obstacle()
 		if err == nil {
@@ -52,7 +53,7 @@ func (h heartbeat) beat(ctx context.Context) error {
 		err := h.ping(limited)
 		cancel()
 
-		if err == nil || attempt.FailureOf(err).Kind == attempt.Limited || !wait(ctx, heartbeatRetry) {
+		if err == nil || attempt.FailureOf(err).Kind == attempt.Limited || !wake.Wait(ctx, time.After(heartbeatRetry)) {
 			return err
 		}
 	}

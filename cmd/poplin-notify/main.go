@@ -127,25 +127,15 @@ func newRootCommand() *cobra.Command {
 	root.PersistentFlags().StringVar(&o.configDir, "config-dir", defaultConfigDir, "`DIR` with settings.json")
 	root.PersistentFlags().StringVar(&o.runDir, "run-dir", "/run/poplin", "`DIR` with the daemon's socket")
 
-	onHost := func(do func(c *cobra.Command, h host, args []string) error) func(*cobra.Command, []string) error {
-		return func(c *cobra.Command, args []string) error {
-			h, err := openHost(o, c.OutOrStdout())
-			if err != nil {
-				return err
-			}
-			return do(c, h, args)
-		}
-	}
-
 	root.AddCommand(newSetupCommand(&o), newRunCommand(&o), &cobra.Command{
 		Use: "list", Short: "List the targets of this host", Args: cobra.NoArgs,
-		RunE: onHost(func(_ *cobra.Command, h host, _ []string) error { return h.list() }),
+		RunE: o.onHost(func(_ *cobra.Command, h host, _ []string) error { return h.list() }),
 	}, &cobra.Command{
 		Use: "remove NAME|heartbeat", Short: "Remove a target or the heartbeat", Args: cobra.ExactArgs(1),
-		RunE: onHost(func(c *cobra.Command, h host, args []string) error { return h.remove(c.Context(), args[0]) }),
+		RunE: o.onHost(func(c *cobra.Command, h host, args []string) error { return h.remove(c.Context(), args[0]) }),
 	}, &cobra.Command{
 		Use: "test", Short: "Send a test message to each target of this host", Args: cobra.NoArgs,
-		RunE: onHost(func(c *cobra.Command, h host, _ []string) error {
+		RunE: o.onHost(func(c *cobra.Command, h host, _ []string) error {
 			s, err := loadSettings(h.configDir)
 			if err != nil {
 				return err
@@ -154,7 +144,7 @@ func newRootCommand() *cobra.Command {
 		}),
 	}, &cobra.Command{
 		Use: notify.ImportCommand, Hidden: true, Args: cobra.NoArgs,
-		RunE: onHost(func(c *cobra.Command, h host, _ []string) error {
+		RunE: o.onHost(func(c *cobra.Command, h host, _ []string) error {
 			var s settings
 			if json.NewDecoder(c.InOrStdin()).Decode(&s) != nil {
 				return errors.New("the input is not JSON")
@@ -174,6 +164,17 @@ func newRootCommand() *cobra.Command {
 	return root
 }
 
+// onHost returns the action of a command that works with the settings of this host.
+func (o *options) onHost(do func(c *cobra.Command, h host, args []string) error) func(*cobra.Command, []string) error {
+	return func(c *cobra.Command, args []string) error {
+		h, err := openHost(*o, c.OutOrStdout())
+		if err != nil {
+			return err
+		}
+		return do(c, h, args)
+	}
+}
+
 func newSetupCommand(o *options) *cobra.Command {
 	var setup setupOptions
 	c := &cobra.Command{
@@ -187,11 +188,7 @@ func newSetupCommand(o *options) *cobra.Command {
 			}
 			return nil
 		},
-		RunE: func(c *cobra.Command, _ []string) error {
-			h, err := openHost(*o, c.OutOrStdout())
-			if err != nil {
-				return err
-			}
+		RunE: o.onHost(func(c *cobra.Command, h host, _ []string) error {
 			url, err := readURL(c.InOrStdin(), c.ErrOrStderr())
 			if err != nil {
 				return err
@@ -207,7 +204,7 @@ func newSetupCommand(o *options) *cobra.Command {
 
 			fmt.Fprintln(h.out, "At least two hosts need these settings, so that you also hear of a failure of one of them.")
 			return nil
-		},
+		}),
 	}
 
 	c.Flags().StringVar(&setup.name, "name", "", "`NAME` of the target (default: its kind)")

@@ -14,6 +14,7 @@ import (
 	"github.com/poplin-net/poplin/cmd/internal/notify"
 	"github.com/poplin-net/poplin/cmd/poplin-notify/internal/targets"
 	"github.com/poplin-net/poplin/cmd/poplin-notify/internal/tracker"
+	"github.com/poplin-net/poplin/reconciler/wake"
 )
 
 const (
@@ -85,7 +86,7 @@ func run(ctx context.Context, o options, log *slog.Logger) error {
 		ping := func(ctx context.Context) error { return targets.Ping(ctx, settings.Heartbeat) }
 		s.attempts.Go(func() { heartbeat{log: log, ping: ping, obstacle: s.obstacle}.run(ctx) })
 	}
-	for wait(ctx, notify.Interval) {
+	for wake.Wait(ctx, time.After(notify.Interval)) {
 		s.step(ctx)
 	}
 
@@ -95,16 +96,6 @@ func run(ctx context.Context, o options, log *slog.Logger) error {
 	// The other notifiers must not repeat the last message.
 	_, _ = s.exchange(background) // without a daemon, they cannot be told
 	return nil
-}
-
-// wait reports whether the time has passed before ctx ended.
-func wait(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-ctx.Done():
-		return false
-	case <-time.After(d):
-		return true
-	}
 }
 
 // step reads the alerts once, and starts the messages that are due.

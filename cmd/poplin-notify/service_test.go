@@ -21,6 +21,7 @@ import (
 	"github.com/poplin-net/poplin/cmd/internal/notify"
 	"github.com/poplin-net/poplin/cmd/poplin-notify/internal/tracker"
 	"github.com/poplin-net/poplin/overlay/record"
+	"github.com/poplin-net/poplin/reconciler/wake"
 )
 
 // serveFeed starts a daemon without alerts.
@@ -172,7 +173,7 @@ func TestHeartbeatArrivesInEveryMinute(t *testing.T) {
 			}
 
 			arrivals = append(arrivals, time.Since(start).Seconds())
-			wait(ctx, 3*time.Second) // a slow answer
+			wake.Wait(ctx, time.After(3*time.Second)) // a slow answer
 			return nil
 		}
 

@@ -12,7 +12,6 @@ import (
 
 	"github.com/poplin-net/poplin/cmd/internal/jsonfile"
 	"github.com/poplin-net/poplin/cmd/poplin-notify/internal/tracker"
-	"github.com/poplin-net/poplin/overlay/durable"
 )
 
 // stateVersion is the layout of state.json. Version 1 lacks settingsTime, and in a queue retry, refused, givenUp and missed.
@@ -63,10 +62,7 @@ func (f *stateFile) save(state savedState) {
 	}
 
 	if err == nil {
-		err = os.MkdirAll(filepath.Dir(f.path), 0o700)
-	}
-	if err == nil {
-		err = durable.Replace(f.path, content)
+		err = jsonfile.Save(f.path, state)
 	}
 
 	if err == nil {
