@@ -143,12 +143,7 @@ func (a *Agent) feed(ctx context.Context) (*deploy.Feed, error) {
 	}
 }
 
-func (a *Agent) exchangeSoon() {
-	select {
-	case a.hurry <- struct{}{}:
-	default:
-	}
-}
+func (a *Agent) exchangeSoon() { wake.Signal(a.hurry) }
 
 // take gives the workers the delivered commit if the daemon runs its documents. Sync also delivers commits that it holds back.
 func (a *Agent) take(ctx context.Context, feed *deploy.Feed) {

@@ -1,6 +1,7 @@
 package files
 
 import (
+	"cmp"
 	"errors"
 	"maps"
 	"os"
@@ -131,8 +132,6 @@ func forEach[T any](items []T, write func(T) error) error {
 		})
 	}
 
-	if group.Wait() == nil {
-		return nil
-	}
-	return errs[slices.IndexFunc(errs, func(err error) bool { return err != nil })]
+	_ = group.Wait() // its error is the first in time
+	return cmp.Or(errs...)
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/poplin-net/poplin/cmd/internal/deploy"
 	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/docker"
+	"github.com/poplin-net/poplin/reconciler/wake"
 )
 
 const (
@@ -256,10 +257,8 @@ func (p *Project) applyAgain() string {
 }
 
 func pause(ctx context.Context) error {
-	select {
-	case <-ctx.Done():
+	if !wake.Wait(ctx, time.After(pollInterval)) {
 		return ctx.Err()
-	case <-time.After(pollInterval):
-		return nil
 	}
+	return nil
 }
