@@ -273,9 +273,7 @@ func (m *Manager) merge(p *peer, name string, offer record) {
 	}
 
 	if f := offer.Failure.under(trust.acme); f.At.After(r.Failure.under(trust.acme).At) && f.At.Before(now.Add(clockSkew)) {
-		if limit := f.At.Add(maxBackoff); f.Retry.After(limit) {
-			f.Retry = limit
-		}
+		f.Retry = earliest(f.At.Add(maxBackoff), f.Retry)
 		f.trouble = f.cleaned()
 
 		// A certificate may be unusable only by the clock of that peer. So the class waits long only after a second one.

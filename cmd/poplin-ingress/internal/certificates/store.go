@@ -150,10 +150,7 @@ func (m *Manager) provenTime(now time.Time) time.Time {
 		}
 	}
 
-	if proven.After(now) {
-		return now
-	}
-	return proven
+	return earliest(now, proven)
 }
 
 func (m *Manager) saveTrouble(err error) trouble {

@@ -69,9 +69,7 @@ func (c *issued) check(name string, roots *x509.CertPool, now time.Time) error {
 	if leaf.NotBefore.After(now.Add(clockSkew)) || now.After(leaf.NotAfter) {
 		return fmt.Errorf("the certificate is only valid %s", validity(leaf))
 	}
-	if c.Obtained.After(now) {
-		c.Obtained = now
-	}
+	c.Obtained = earliest(now, c.Obtained)
 
 	options := x509.VerifyOptions{Roots: roots, Intermediates: x509.NewCertPool(), CurrentTime: latest(now, leaf.NotBefore)}
 	var top *x509.Certificate
