@@ -267,25 +267,21 @@ func (n *Network) Run(ctx context.Context) {
 
 // bindFailure says why memberlist did not start at an address.
 func bindFailure(at netip.AddrPort, err error) Status {
+	waiting := func(awaited, what, remedy string) Status {
+		problem := record.Problem{Code: "gossip-not-started", Subject: "gossip", What: what, Remedy: remedy}
+		return Status{Waiting: awaited, Problem: new(problem.WithSeverity())}
+	}
+
 	switch text := err.Error(); {
 	case strings.Contains(text, syscall.EADDRINUSE.Error()):
 		port := fmt.Sprintf("the gossip port %d", at.Port())
-		return Status{Waiting: port, Problem: new(record.Problem{
-			Code: "gossip-not-started", Subject: "gossip",
-			What:   "another program uses " + port,
-			Remedy: fmt.Sprintf("stop it (ss -lntup 'sport = :%d' names it), or set another spec.gossip.port in the Cluster", at.Port()),
-		}.WithSeverity())}
+		return waiting(port, "another program uses "+port,
+			fmt.Sprintf("stop it (ss -lntup 'sport = :%d' names it), or set another spec.gossip.port in the Cluster", at.Port()))
 	case strings.Contains(text, syscall.EADDRNOTAVAIL.Error()):
 		address := "the underlay address " + at.Addr().String()
-		return Status{Waiting: address, Problem: new(record.Problem{
-			Code: "gossip-not-started", Subject: "gossip",
-			What:   "no interface of this host has " + address,
-			Remedy: "correct spec.addresses of the Node, or --underlay; `ip address` lists the addresses",
-		}.WithSeverity())}
+		return waiting(address, "no interface of this host has "+address,
+			"correct spec.addresses of the Node, or --underlay; `ip address` lists the addresses")
 	default:
-		return Status{Waiting: "gossip to start", Problem: new(record.Problem{
-			Code: "gossip-not-started", Subject: "gossip",
-			What: "gossip does not start: " + text, Remedy: "the daemon tries again every " + retryEvery.String(),
-		}.WithSeverity())}
+		return waiting("gossip to start", "gossip does not start: "+text, "the daemon tries again every "+retryEvery.String())
 	}
 }

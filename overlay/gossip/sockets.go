@@ -28,11 +28,7 @@ type sockets struct {
 	udp *net.UDPConn
 }
 
-func openSockets(bind netip.AddrPort) (sockets, error) {
-	return openSocketsWith(net.ListenConfig{}, bind)
-}
-
-func openSocketsWith(config net.ListenConfig, bind netip.AddrPort) (sockets, error) {
+func openSockets(config net.ListenConfig, bind netip.AddrPort) (sockets, error) {
 	tcp, err := config.Listen(context.Background(), "tcp", bind.String())
 	if err != nil {
 		return sockets{}, err

@@ -34,16 +34,16 @@ type transport struct {
 
 // listen returns a transport that listens at an address.
 func (n *Network) listen(bind netip.AddrPort) (memberlist.Transport, error) {
-	opened, err := openSockets(bind)
-	if err != nil {
-		return nil, err
-	}
-	return n.newTransport(opened), nil
+	return n.listenWith(net.ListenConfig{}, bind)
 }
 
 // listenEarly is like listen for an IPv4 address that the host may get only later.
 func (n *Network) listenEarly(bind netip.AddrPort) (memberlist.Transport, error) {
-	opened, err := openSocketsWith(net.ListenConfig{Control: freeBind}, bind)
+	return n.listenWith(net.ListenConfig{Control: freeBind}, bind)
+}
+
+func (n *Network) listenWith(config net.ListenConfig, bind netip.AddrPort) (memberlist.Transport, error) {
+	opened, err := openSockets(config, bind)
 	if err != nil {
 		return nil, err
 	}
