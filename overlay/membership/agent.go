@@ -83,9 +83,7 @@ type Agent struct {
 // Open reads the state directory and starts a new generation there. If the directory cannot be
 // written, the agent keeps the claims that it has, and makes no new ones. It does nothing before Run.
 func Open(o Options) (*Agent, error) {
-	if o.Log == nil {
-		o.Log = slog.New(slog.DiscardHandler)
-	}
+	o.Log = cmp.Or(o.Log, slog.New(slog.DiscardHandler))
 	if o.Now == nil {
 		o.Now = time.Now
 	}

@@ -96,9 +96,7 @@ type Prober struct {
 
 // New returns a prober without targets.
 func New(o Options) *Prober {
-	if o.ReplyTimeout == 0 {
-		o.ReplyTimeout = time.Second
-	}
+	o.ReplyTimeout = cmp.Or(o.ReplyTimeout, time.Second)
 	return &Prober{
 		options: o, wake: make(chan struct{}, 1), hurry: make(chan struct{}, 1), replan: make(chan struct{}, 1),
 		opened: make(chan struct{}),

@@ -2,6 +2,7 @@ package probe
 
 import (
 	"context"
+	"maps"
 	"math/rand/v2"
 	"time"
 
@@ -88,9 +89,5 @@ func (p *Prober) forgetLost() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 
-	for cookie, a := range p.waiting {
-		if time.Since(a.sent) > probeInterval {
-			delete(p.waiting, cookie)
-		}
-	}
+	maps.DeleteFunc(p.waiting, func(_ uint64, a attempt) bool { return time.Since(a.sent) > probeInterval })
 }

@@ -1,6 +1,7 @@
 package record
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -216,12 +217,7 @@ func (d Delta) check() error {
 	if err := d.Head.check(); err != nil {
 		return err
 	}
-	for _, p := range d.Set {
-		if err := p.Check(); err != nil {
-			return err
-		}
-	}
-	return nil
+	return checkEach(d.Set, Pod.Check)
 }
 
 func (r Request) check() error {
@@ -232,24 +228,14 @@ func (r Request) check() error {
 }
 
 func (r Records) check() error {
-	for _, record := range r.Records {
-		if err := record.Check(); err != nil {
-			return err
-		}
-	}
-	return checkTombstones(r.Tombstones)
+	return cmp.Or(checkEach(r.Records, Record.Check), checkTombstones(r.Tombstones))
 }
 
 func (a Ack) check() error {
 	if a.From == "" || len(a.Entries) > 2*MaxConflicts {
 		return fmt.Errorf("invalid acknowledgement of %.40q with %d entries", a.From, len(a.Entries))
 	}
-	for _, e := range a.Entries {
-		if err := e.Check(); err != nil {
-			return err
-		}
-	}
-	return checkTombstones(a.Tombstones)
+	return cmp.Or(checkEach(a.Entries, ledger.Entry.Check), checkTombstones(a.Tombstones))
 }
 
 func (s Summary) check() error {
@@ -263,8 +249,13 @@ func checkTombstones(all []ledger.Tombstone) error {
 	if len(all) > MaxTombstones {
 		return fmt.Errorf("too many tombstones: %d", len(all))
 	}
-	for _, t := range all {
-		if err := t.Check(); err != nil {
+	return checkEach(all, ledger.Tombstone.Check)
+}
+
+// checkEach returns the error of the first invalid item.
+func checkEach[T any](items []T, check func(T) error) error {
+	for _, item := range items {
+		if err := check(item); err != nil {
 			return err
 		}
 	}

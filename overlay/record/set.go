@@ -3,6 +3,7 @@ package record
 import (
 	"cmp"
 	"iter"
+	"maps"
 	"slices"
 	"time"
 
@@ -150,11 +151,7 @@ func (s *Set) advance(r Record) Record {
 		}
 		r = r.apply(d)
 	}
-	for version, d := range pending {
-		if !r.Before(d.State) {
-			delete(pending, version)
-		}
-	}
+	maps.DeleteFunc(pending, func(_ uint64, d Delta) bool { return !r.Before(d.State) })
 	if len(pending) == 0 {
 		delete(s.pending, r.Key())
 	}

@@ -5,6 +5,7 @@ package unknown
 import (
 	"bytes"
 	"encoding/json"
+	"maps"
 	"reflect"
 	"strings"
 )
@@ -57,11 +58,7 @@ func extractFromObject(data json.RawMessage, t reflect.Type) json.RawMessage {
 
 		// encoding/json ignores case. Another spelling must not be relayed, because it
 		// could replace the value that this node has checked.
-		for key := range object {
-			if strings.EqualFold(key, name) {
-				delete(object, key)
-			}
-		}
+		maps.DeleteFunc(object, func(key string, _ json.RawMessage) bool { return strings.EqualFold(key, name) })
 		if nested != nil {
 			object[name] = nested
 		}
