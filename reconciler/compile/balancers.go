@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"net/netip"
 	"slices"
+	"strings"
 
 	"github.com/poplin-net/poplin/reconciler"
 	"github.com/poplin-net/poplin/reconciler/object"
@@ -194,10 +195,7 @@ func (b *builder) reportUnreachable(a services.LoadBalancerAddress) {
 // Without proxy_delay=0 the kernel delays its answers by up to 0.8 s, in case the owner
 // of the address answers, too (RFC 4861 section 7.2.8). Here there is no other owner.
 func proxySettings(link string, family schema.Family) []reconciler.Object {
-	version := "ipv4"
-	if family == schema.IPv6 {
-		version = "ipv6"
-	}
+	version := strings.ToLower(family.String())
 	out := []reconciler.Object{object.Sysctl{Name: fmt.Sprintf("net/%s/neigh/%s/proxy_delay", version, link), Value: "0"}}
 	if family == schema.IPv6 {
 		out = append(out, object.Sysctl{Name: fmt.Sprintf("net/ipv6/conf/%s/proxy_ndp", link), Value: "1"})

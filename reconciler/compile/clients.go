@@ -48,7 +48,7 @@ func (b *builder) clientGuard() *reconciler.Group {
 	g := &reconciler.Group{Name: "nftables clients", Origin: b.origin(b.cluster.Place)}
 	for _, f := range b.families {
 		chain := object.Chain{Family: f, Method: object.MethodGuardClients, Link: WireGuardDevice}
-		if i := slices.IndexFunc(b.cluster.DNS.Addresses, sameFamilyAs(f.Wildcard())); i >= 0 && b.cluster.DNS.Enabled {
+		if i := slices.IndexFunc(b.cluster.DNS.Addresses, sameFamily(f.Wildcard())); i >= 0 && b.cluster.DNS.Enabled {
 			chain.Address = b.cluster.DNS.Addresses[i]
 		}
 		g.Objects = append(g.Objects, chain)

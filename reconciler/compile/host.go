@@ -75,10 +75,7 @@ func (b *builder) reportLostAddresses() {
 		return
 	}
 
-	own := slices.Clone(b.Host.Underlay.Addresses)
-	for _, l := range b.Host.HostLinks {
-		own = append(own, l.Addresses...)
-	}
+	own := b.Host.addresses()
 
 	for _, a := range n.Addresses {
 		if n.RelaysAt(a) && !slices.Contains(own, a) {

@@ -56,7 +56,7 @@ func (b *builder) addResolvers(g *reconciler.Group) {
 // translated, or the zero address.
 func (b *builder) queryTarget(s Subnet, nameserver netip.Addr) netip.Addr {
 	// Docker gives its containers only the host's nameservers, so the cluster's server answers for them.
-	i := slices.IndexFunc(b.cluster.DNS.Addresses, sameFamilyAs(nameserver))
+	i := slices.IndexFunc(b.cluster.DNS.Addresses, sameFamily(nameserver))
 	if s.Docker && b.cluster.DNS.Enabled && i >= 0 {
 		return b.cluster.DNS.Addresses[i]
 	}
@@ -68,10 +68,6 @@ func (b *builder) queryTarget(s Subnet, nameserver netip.Addr) netip.Addr {
 	}
 
 	return netip.Addr{}
-}
-
-func sameFamilyAs(a netip.Addr) func(netip.Addr) bool {
-	return func(other netip.Addr) bool { return other.Is4() == a.Is4() }
 }
 
 // resolvedLink returns a link for systemd-resolved, which ignores the servers of links without

@@ -109,7 +109,7 @@ func (b *builder) inheritedNameservers(p *schema.Pod, addresses []netip.Addr) []
 		return all
 	}
 
-	unreachable := func(a netip.Addr) bool { return isHostOnly(a) || !slices.ContainsFunc(addresses, sameFamilyAs(a)) }
+	unreachable := func(a netip.Addr) bool { return isHostOnly(a) || !slices.ContainsFunc(addresses, sameFamily(a)) }
 	reachable := slices.DeleteFunc(slices.Clone(all), unreachable)
 	if !unreachable(all[0]) || len(p.DNSConfig.Nameservers) > 0 {
 		return reachable

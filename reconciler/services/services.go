@@ -153,7 +153,7 @@ func (r *Resolver) portFrontends(s *schema.Service, port schema.ServicePort, add
 	}
 	add(ClusterIP, address, port.Port)
 	if port.NodePort != 0 {
-		add(NodePort, wildcard(family), port.NodePort)
+		add(NodePort, family.Wildcard(), port.NodePort)
 	}
 	for _, a := range s.LoadBalancerIPs {
 		if schema.FamilyOf(a) == family && !r.IsForeign(a) {
@@ -166,12 +166,4 @@ func (r *Resolver) portFrontends(s *schema.Service, port schema.ServicePort, add
 		}
 	}
 	return out
-}
-
-// wildcard returns the wildcard address of a family.
-func wildcard(f schema.Family) netip.Addr {
-	if f == schema.IPv4 {
-		return netip.IPv4Unspecified()
-	}
-	return netip.IPv6Unspecified()
 }
