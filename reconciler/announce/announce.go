@@ -67,9 +67,7 @@ func New(o Options) *Announcer {
 	if o.Send == nil {
 		o.Send = Send
 	}
-	if o.Log == nil {
-		o.Log = slog.New(slog.DiscardHandler)
-	}
+	o.Log = cmp.Or(o.Log, slog.New(slog.DiscardHandler))
 	return &Announcer{send: o.Send, log: o.Log, wake: make(chan struct{}, 1)}
 }
 
@@ -115,15 +113,12 @@ func (a *Announcer) Run(ctx context.Context) error {
 		for _, address := range s.due(time.Now()) {
 			a.announce(&s, addresses.linkOf(address), address)
 		}
-		timer := time.NewTimer(s.pause(time.Now()))
 		select {
 		case <-ctx.Done():
-			timer.Stop()
 			return nil
 		case <-a.wake:
-		case <-timer.C:
+		case <-time.After(s.pause(time.Now())):
 		}
-		timer.Stop()
 	}
 }
 

@@ -55,11 +55,7 @@ func (h *host) run(ctx context.Context, pod Pod, command []string) error {
 func environment(own []string) []string {
 	return slices.DeleteFunc(own, func(variable string) bool {
 		name, _, _ := strings.Cut(variable, "=")
-		switch name {
-		case "PATH", "HOME", "LANG", "TZ":
-			return false
-		}
-		return true
+		return !slices.Contains([]string{"PATH", "HOME", "LANG", "TZ"}, name)
 	})
 }
 

@@ -10,6 +10,7 @@
 package health
 
 import (
+	"cmp"
 	"context"
 	"log/slog"
 	"net/netip"
@@ -89,9 +90,7 @@ func New(o Options) *Prober {
 const maxCommands = 16
 
 func newProber(l checker, log *slog.Logger) *Prober {
-	if log == nil {
-		log = slog.New(slog.DiscardHandler)
-	}
+	log = cmp.Or(log, slog.New(slog.DiscardHandler))
 	return &Prober{
 		checker: l, log: log, changes: make(chan struct{}, 1), wake: make(chan struct{}, 1),
 		slots: make(chan struct{}, maxCommands), watches: map[schema.Name]*watch{},

@@ -11,6 +11,7 @@
 package listen
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -73,9 +74,7 @@ type Listeners struct {
 
 // New returns Listeners without sockets. It starts nothing.
 func New(log *slog.Logger) *Listeners {
-	if log == nil {
-		log = slog.New(slog.DiscardHandler)
-	}
+	log = cmp.Or(log, slog.New(slog.DiscardHandler))
 	return &Listeners{
 		log: log, wake: make(chan struct{}, 1), forwarded: Limit{Total: maxForwarded},
 		desired: map[netip.AddrPort]Socket{}, failed: map[netip.AddrPort]error{},
@@ -134,19 +133,16 @@ func (l *Listeners) Run(ctx context.Context) error {
 		}
 	}()
 	for {
-		failed := l.syncSockets(ctx, open, &tasks)
-		pause := time.NewTimer(retryInterval)
-		if !failed {
-			pause.Stop()
+		var retry <-chan time.Time
+		if failed := l.syncSockets(ctx, open, &tasks); failed {
+			retry = time.After(retryInterval)
 		}
 		select {
 		case <-ctx.Done():
-			pause.Stop()
 			return nil
 		case <-l.wake:
-		case <-pause.C:
+		case <-retry:
 		}
-		pause.Stop()
 	}
 }
 

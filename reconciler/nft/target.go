@@ -1,6 +1,7 @@
 package nft
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -68,9 +69,7 @@ func New(o Options) (*Target, error) {
 		resumedIDs:      map[object.Element]bool{},
 		supportsBridges: sync.OnceValue(func() bool { return supportsFamily(o.NetNS, nftables.TableFamilyBridge) }),
 	}
-	if t.log == nil {
-		t.log = slog.New(slog.DiscardHandler)
-	}
+	t.log = cmp.Or(t.log, slog.New(slog.DiscardHandler))
 	t.purger = &purger{netns: o.NetNS, log: t.log, wake: make(chan struct{}, 1), pending: newFrontendChanges()}
 	var err error
 	if t.monitor, err = newMonitor(o.NetNS); err != nil {

@@ -14,6 +14,7 @@
 package tunnel
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -64,9 +65,7 @@ var _ reconciler.Target = (*Target)(nil)
 
 // New returns a target without tunnels.
 func New(o Options) *Target {
-	if o.Linger == 0 {
-		o.Linger = 10 * time.Minute
-	}
+	o.Linger = cmp.Or(o.Linger, 10*time.Minute)
 	t := &Target{options: o, changes: make(chan struct{}, 1), tunnels: map[string]*runningTunnel{}}
 	t.tunnelContext, t.stop = context.WithCancel(context.Background())
 	return t

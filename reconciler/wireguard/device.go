@@ -17,6 +17,7 @@ import (
 
 	"github.com/poplin-net/poplin/reconciler"
 	"github.com/poplin-net/poplin/reconciler/object"
+	"github.com/poplin-net/poplin/reconciler/wake"
 )
 
 // deviceState is what a Target knows about one device. The lock of the Target guards it.
@@ -175,10 +176,7 @@ func (t *deviceState) startUserspace(want object.WireGuard) error {
 	t.userspace = e
 	go func() {
 		<-e.ended()
-		select {
-		case t.changes <- struct{}{}:
-		default:
-		}
+		wake.Signal(t.changes)
 	}()
 	return nil
 }

@@ -181,10 +181,7 @@ func (s *Server) watch(ctx context.Context, u *upstream) {
 		}
 
 		s.probe(ctx, u)
-		select {
-		case <-ctx.Done():
-		case <-time.After(probePause):
-		}
+		wake.Wait(ctx, time.After(probePause))
 	}
 }
 
