@@ -161,12 +161,7 @@ func (c *conversion) metrics(metrics *syntax.Node, out *schema.Cluster) {
 
 // hasFamily reports whether one of the ranges is of the family.
 func hasFamily(list []netip.Prefix, f schema.Family) bool {
-	for _, p := range list {
-		if schema.FamilyOf(p.Addr()) == f {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(list, func(p netip.Prefix) bool { return schema.FamilyOf(p.Addr()) == f })
 }
 
 func (c *conversion) dns(dns *syntax.Node, out *schema.Cluster) {

@@ -2,6 +2,7 @@ package parser
 
 import (
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/poplin-net/poplin/schema"
@@ -157,9 +158,5 @@ func (s *doubtSettler) unread(n *syntax.Node) {
 
 // booleanOf returns the meaning of a boolean of YAML 1.1, which kubectl reads.
 func booleanOf(word string) string {
-	if slices.Contains([]string{"y", "yes", "on"}, strings.ToLower(word)) {
-		return "true"
-	}
-
-	return "false"
+	return strconv.FormatBool(slices.Contains([]string{"y", "yes", "on"}, strings.ToLower(word)))
 }

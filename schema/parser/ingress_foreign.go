@@ -1,6 +1,7 @@
 package parser
 
 import (
+	"cmp"
 	"maps"
 	"regexp"
 	"slices"
@@ -83,9 +84,7 @@ var (
 func (c *conversion) judgeAnnotation(a annotation, out *routeOptions) {
 	key, value := strings.ToLower(a.key), strings.ToLower(a.value)
 	prefix, name, _ := strings.Cut(key, "/")
-	if name == "" {
-		name = key
-	}
+	name = cmp.Or(name, key)
 
 	isOfController := controllerPrefix().MatchString(prefix) || strings.HasPrefix(key, "kubernetes.io/ingress") ||
 		prefix == ownGroup || suggest.Nearest(prefix, []string{ownGroup}) != ""

@@ -44,7 +44,7 @@ func (c *checker) certificatesOf(served []*document) []schema.RouteCertificate {
 	}
 
 	// The other name of from-to-www-redirect gets its certificate as the host does.
-	listed := c.listedHosts(served)
+	listed := c.listedHosts(served, false)
 	for _, doc := range served {
 		for i := range doc.ingress.routes {
 			r := &doc.ingress.routes[i]

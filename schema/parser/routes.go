@@ -77,7 +77,7 @@ type candidate struct {
 func (c *checker) candidates(served []*document, certificates []schema.RouteCertificate) []candidate {
 	c.backends = map[schema.Name]bool{}
 	secured := c.securedHosts(served, certificates)
-	listed := c.listedHosts(served)
+	listed := c.listedHosts(served, false)
 
 	var out []candidate
 	var first *document // of those with one name
@@ -124,12 +124,12 @@ func (c *checker) candidates(served []*document, certificates []schema.RouteCert
 
 type classHost struct{ class, host string }
 
-// listedHosts returns the hosts of the rules. from-to-www-redirect takes none of them.
-func (c *checker) listedHosts(served []*document) map[classHost]bool {
+// listedHosts returns the hosts of the rules, or only of those with TLS. from-to-www-redirect takes none of them.
+func (c *checker) listedHosts(served []*document, onlyTLS bool) map[classHost]bool {
 	out := map[classHost]bool{}
 	for _, doc := range served {
 		for i := range doc.ingress.routes {
-			if route := &doc.ingress.routes[i]; route.aliasOf == "" {
+			if route := &doc.ingress.routes[i]; route.aliasOf == "" && (route.TLS || !onlyTLS) {
 				out[classHost{c.classOf(doc), route.Host}] = true
 			}
 		}
@@ -140,17 +140,9 @@ func (c *checker) listedHosts(served []*document) map[classHost]bool {
 
 // securedHosts returns the names of the certificates, and the hosts that an Ingress covers with a wildcard of its own.
 func (c *checker) securedHosts(served []*document, certificates []schema.RouteCertificate) map[classHost]bool {
-	out := map[classHost]bool{}
+	out := c.listedHosts(served, true)
 	for _, certificate := range certificates {
 		out[classHost{certificate.Class, certificate.Name}] = true
-	}
-
-	for _, doc := range served {
-		for i := range doc.ingress.routes {
-			if route := &doc.ingress.routes[i]; route.TLS && route.aliasOf == "" {
-				out[classHost{c.classOf(doc), route.Host}] = true
-			}
-		}
 	}
 
 	return out

@@ -1,6 +1,7 @@
 package parser
 
 import (
+	"cmp"
 	"fmt"
 	"net/netip"
 	"slices"
@@ -330,9 +331,4 @@ func (c *checker) slicePortRule(doc *document, at syntax.Pointer, p schema.Slice
 	c.warn(doc, at, "Service %s has no port named %s, only %s", service.Name, nameOrNone(p.Name), strings.Join(names, ", "))
 }
 
-func nameOrNone(name string) string {
-	if name == "" {
-		return `""`
-	}
-	return name
-}
+func nameOrNone(name string) string { return cmp.Or(name, `""`) }

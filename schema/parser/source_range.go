@@ -2,6 +2,7 @@ package parser
 
 import (
 	"net/netip"
+	"slices"
 	"strings"
 
 	"github.com/poplin-net/poplin/schema"
@@ -97,11 +98,5 @@ func restrictsAccess(key, value string) bool {
 		return true
 	}
 
-	for _, word := range restrictingWords {
-		if strings.Contains(key, word) {
-			return true
-		}
-	}
-
-	return false
+	return slices.ContainsFunc(restrictingWords, func(word string) bool { return strings.Contains(key, word) })
 }

@@ -97,12 +97,7 @@ func usable(p netip.Prefix, a netip.Addr) bool {
 }
 
 func anyUsable(list []netip.Prefix, a netip.Addr) bool {
-	for _, p := range list {
-		if usable(p, a) {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(list, func(p netip.Prefix) bool { return usable(p, a) })
 }
 
 func joinPrefixes(list []netip.Prefix) string {

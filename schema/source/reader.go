@@ -2,6 +2,7 @@ package source
 
 import (
 	"bytes"
+	"cmp"
 	"crypto/sha256"
 	"encoding/binary"
 	"fmt"
@@ -74,9 +75,7 @@ func (r *reader) read(root string, s *scan) (Tree, error) {
 	}
 	tree.Digest = digest.String()
 	tree.Warnings = s.warnings
-	if tree.Revision = s.revision; tree.Revision == "" {
-		tree.Revision = tree.Digest
-	}
+	tree.Revision = cmp.Or(s.revision, tree.Digest)
 	if s.revision == s.git.hash {
 		tree.Branch = s.git.branch
 	}

@@ -3,6 +3,7 @@ package source
 import (
 	"bufio"
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -37,10 +38,7 @@ func findRevision(s *scan, lookups []lookup) string {
 	if name == "" {
 		name = revisionFile(s)
 	}
-	if name == "" {
-		name = s.git.hash
-	}
-	return name
+	return cmp.Or(name, s.git.hash)
 }
 
 // isCommit reports whether a name is a full or abbreviated commit hash. An
