@@ -268,8 +268,8 @@ func (n *Network) Run(ctx context.Context) {
 // bindFailure says why memberlist did not start at an address.
 func bindFailure(at netip.AddrPort, err error) Status {
 	waiting := func(awaited, what, remedy string) Status {
-		problem := record.Problem{Code: "gossip-not-started", Subject: "gossip", What: what, Remedy: remedy}
-		return Status{Waiting: awaited, Problem: new(problem.WithSeverity())}
+		problem := record.Problem{Code: "gossip-not-started", Subject: "gossip", What: what, Remedy: remedy}.WithSeverity()
+		return Status{Waiting: awaited, Problem: &problem}
 	}
 
 	switch text := err.Error(); {
