@@ -18,6 +18,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/poplin-net/poplin/cmd/poplin/internal/sync/syncstate"
+	"github.com/poplin-net/poplin/reconciler/wake"
 	"github.com/poplin-net/poplin/schema/parser"
 )
 
@@ -310,21 +311,16 @@ func (a *Agent) fetch(ctx context.Context, from position) (*revision, error) {
 
 // keepFresh keeps the status from becoming stale during a long fetch, until the returned function is called.
 func (a *Agent) keepFresh() (stop func()) {
-	done := make(chan struct{})
+	ctx, cancel := context.WithCancel(context.Background())
 	var refresher sync.WaitGroup
 	refresher.Go(func() {
-		for ticks := time.Tick(staleMargin / 2); ; {
-			select {
-			case <-done:
-				return
-			case <-ticks:
-				a.reporter.update(func(*syncstate.Status) {})
-			}
+		for ticks := time.Tick(staleMargin / 2); wake.Wait(ctx, ticks); {
+			a.reporter.update(func(*syncstate.Status) {})
 		}
 	})
 
 	return func() {
-		close(done)
+		cancel()
 		refresher.Wait()
 	}
 }

@@ -13,6 +13,8 @@ import (
 	"sync/atomic"
 	"syscall"
 	"time"
+
+	"github.com/poplin-net/poplin/reconciler/wake"
 )
 
 const (
@@ -91,10 +93,7 @@ func (c command) run(ctx context.Context) (string, error) {
 	}
 
 	failure := &commandError{program: c.args[0], code: cmd.ProcessState.ExitCode(), output: stderr.text.String()}
-	failure.message = summarize(failure.output)
-	if failure.message == "" {
-		failure.message = err.Error()
-	}
+	failure.message = cmp.Or(summarize(failure.output), err.Error())
 	return stderr.text.String(), failure
 }
 
@@ -110,15 +109,12 @@ func (c command) output(ctx context.Context) (string, error) {
 // timeout would either report a dead server late, or never let a slow first clone finish.
 func abortIfStalled(ctx context.Context, abort context.CancelCauseFunc, patience time.Duration, progress func() int64) {
 	const checks = 12
-	ticker := time.NewTicker(patience / checks)
-	defer ticker.Stop()
+	ticks := time.Tick(patience / checks)
 
 	var last int64
 	for idle := 0; idle < checks; idle++ {
-		select {
-		case <-ctx.Done():
+		if !wake.Wait(ctx, ticks) {
 			return
-		case <-ticker.C:
 		}
 
 		if now := progress(); now != last {

@@ -166,16 +166,8 @@ func (s *sockets) untilCall(ctx context.Context, grace time.Duration) (_ context
 	ctx, cancel := context.WithCancelCause(ctx)
 	var watcher sync.WaitGroup
 	watcher.Go(func() {
-		select {
-		case <-time.After(grace):
-		case <-ctx.Done():
-			return
-		}
-
-		select {
-		case <-s.waiting:
+		if wake.Wait(ctx, time.After(grace)) && wake.Wait(ctx, s.waiting) {
 			cancel(errGaveWay)
-		case <-ctx.Done():
 		}
 	})
 

@@ -9,6 +9,8 @@ import (
 	"net/url"
 	"os"
 	"strings"
+
+	"github.com/poplin-net/poplin/cmd/internal/lists"
 )
 
 var defaultPorts = map[string]string{"git": "9418", "http": "80", "https": "443"}
@@ -100,12 +102,7 @@ func bypassesProxy(endpoint, noProxy string) bool {
 }
 
 func firstVariable(names ...string) string {
-	for _, name := range names {
-		if value := os.Getenv(name); value != "" {
-			return value
-		}
-	}
-	return ""
+	return cmp.Or(lists.Map(names, os.Getenv)...)
 }
 
 // sshEndpoints returns the server, or its first jump host. It returns nothing for a ProxyCommand, which may connect anywhere.

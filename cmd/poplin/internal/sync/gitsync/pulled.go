@@ -1,11 +1,9 @@
 package gitsync
 
 import (
-	"context"
 	"crypto/sha256"
 	"encoding/json"
 	"fmt"
-	"io"
 	"maps"
 	"os"
 	"path/filepath"
@@ -125,13 +123,5 @@ func (p *pulledArtifact) revision(name string) *revision {
 		r.files[file] = found.blob
 	}
 
-	r.read = func(_ context.Context, files []string, write writeFunc) error {
-		for _, file := range files {
-			if err := p.tree.read(file, r.files[file].isLink, func(content io.Reader) error { return write(file, content) }); err != nil {
-				return err
-			}
-		}
-		return nil
-	}
-	return r
+	return p.tree.copyOf(r)
 }

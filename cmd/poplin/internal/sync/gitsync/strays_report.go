@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/poplin-net/poplin/cmd/internal/lists"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/sync/syncstate"
 	"github.com/poplin-net/poplin/overlay/durable"
 	"github.com/poplin-net/poplin/schema"
@@ -53,12 +54,7 @@ func describeStrays(dir string, names []string) []string {
 // entryNames returns the names in a directory, which need not exist.
 func entryNames(dir string) []string {
 	entries, _ := os.ReadDir(dir)
-
-	var names []string
-	for _, entry := range entries {
-		names = append(names, entry.Name())
-	}
-	return names
+	return lists.Map(entries, fs.DirEntry.Name)
 }
 
 // keptNames returns the first files in keptDir, and then the directories that it has not looked into.

@@ -15,6 +15,8 @@ import (
 	"strings"
 	"syscall"
 	"time"
+
+	"github.com/poplin-net/poplin/cmd/internal/lists"
 )
 
 // The entries of the directory of `poplin sync`.
@@ -91,12 +93,7 @@ func (s *Status) Subject(label string) string {
 		return ""
 	}
 
-	for _, c := range s.Commits {
-		if strings.HasPrefix(c.ID, id) {
-			return c.Subject
-		}
-	}
-	return ""
+	return lists.First(s.Commits, func(c Commit) bool { return strings.HasPrefix(c.ID, id) }).Subject
 }
 
 // Refusal is a revision that `poplin sync` does not pass on to the daemon.
