@@ -6,10 +6,10 @@ import (
 	"net/netip"
 	"slices"
 
+	"github.com/poplin-net/poplin/cmd/internal/lists"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/admission/changes"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/contract"
-	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler/services"
 	"github.com/poplin-net/poplin/reconciler/view"
 	"github.com/poplin-net/poplin/schema"
@@ -102,11 +102,7 @@ func (c *comparison) compare(before, after *schema.Config) []Consequence {
 
 	slices.SortStableFunc(c.Found, func(a, b contract.Effect) int { return cmp.Compare(a.Importance, b.Importance) })
 
-	var out []Consequence
-	for _, e := range c.Found {
-		out = append(out, consequenceOf(e))
-	}
-	return out
+	return lists.Map(c.Found, consequenceOf)
 }
 
 // askSubjects adds the effects that the subjects have in a section of the plan.
@@ -268,30 +264,15 @@ func (c *comparison) comparePodAddresses(oldConfig, newConfig *schema.Config) {
 		}
 	}
 
-	before := podAddresses(c.before.View)
+	before := addressesByPod(c.before.View)
 	var names []string
-	for name, now := range podAddresses(c.after.View) {
+	for name, now := range addressesByPod(c.after.View) {
 		if was := before[name]; len(was) > 0 && !slices.Equal(was, now) {
-			names = append(names, name)
+			names = append(names, name.String())
 		}
 	}
 	slices.Sort(names)
 	c.AddNames(topology, "Pods: %d moved to another address", names)
-}
-
-// podAddresses returns the addresses of all pods by name.
-func podAddresses(v view.View) map[string][]netip.Addr {
-	out := map[string][]netip.Addr{}
-	add := func(pods []record.Pod) {
-		for _, p := range pods {
-			out[p.Namespace+"/"+p.Name] = p.Addresses
-		}
-	}
-	add(v.Self.Pods)
-	for _, p := range v.Peers {
-		add(p.Pods)
-	}
-	return out
 }
 
 // ProjectChange is what happens to a Project on some nodes.

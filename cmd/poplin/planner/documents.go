@@ -5,6 +5,7 @@ import (
 	"net/netip"
 	"slices"
 
+	"github.com/poplin-net/poplin/cmd/poplin/internal/rollout"
 	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler/services"
 	"github.com/poplin-net/poplin/reconciler/view"
@@ -55,7 +56,7 @@ func (p placeholders) resolve(c *schema.Config, nodes map[string]bool) Result {
 	var r Result
 	pinned := pinnedSubnets(c)
 	for _, name := range slices.Sorted(maps.Keys(nodes)) {
-		if isMember(c, name) {
+		if rollout.IsMember(c, name) {
 			r.View.Peers = append(r.View.Peers, p.peer(c, name, pinned[name]))
 		}
 	}
@@ -138,9 +139,7 @@ func documentedAddresses(c *schema.Config) map[schema.Name][]netip.Addr {
 	for _, pod := range c.Pods {
 		addresses := slices.Clone(pod.StaticIPs)
 		for _, subnet := range pinned[pod.NodeName] {
-			if !slices.ContainsFunc(addresses, func(a netip.Addr) bool { return a.Is4() == subnet.Addr().Is4() }) {
-				addresses = append(addresses, subnet.Addr())
-			}
+			addresses = appendNewFamilies(addresses, subnet.Addr())
 		}
 		out[pod.Meta.Name] = addresses
 	}

@@ -4,6 +4,7 @@ import (
 	"net/netip"
 	"slices"
 
+	"github.com/poplin-net/poplin/cmd/internal/lists"
 	"github.com/poplin-net/poplin/reconciler/view"
 	"github.com/poplin-net/poplin/schema"
 )
@@ -29,20 +30,23 @@ func locate(c *schema.Cluster, n *schema.Node, p *view.Peer, resolved map[string
 	addresses := slices.Concat(fixedAddresses(n), p.Underlay, n.Addresses)
 	addEndpoints(p, slices.Concat(addresses, advertised), c.Overlay.Port)
 
-	p.Underlay = nil
-	for _, a := range addresses {
-		if !slices.ContainsFunc(p.Underlay, func(other netip.Addr) bool { return other.Is4() == a.Is4() }) {
-			p.Underlay = append(p.Underlay, a)
-		}
-	}
+	p.Underlay = appendNewFamilies(nil, addresses...)
 }
 
 func addEndpoints(p *view.Peer, addresses []netip.Addr, port uint16) {
 	for _, a := range addresses {
-		if at := netip.AddrPortFrom(a, port); !slices.Contains(p.Endpoints, at) {
-			p.Endpoints = append(p.Endpoints, at)
+		p.Endpoints = lists.AppendNew(p.Endpoints, netip.AddrPortFrom(a, port))
+	}
+}
+
+// appendNewFamilies appends each address whose family the list does not have yet.
+func appendNewFamilies(list []netip.Addr, addresses ...netip.Addr) []netip.Addr {
+	for _, a := range addresses {
+		if !slices.ContainsFunc(list, func(other netip.Addr) bool { return other.Is4() == a.Is4() }) {
+			list = append(list, a)
 		}
 	}
+	return list
 }
 
 // fixedAddresses returns the addresses in the document of a roaming node that are more than hints.

@@ -5,6 +5,7 @@ import (
 	"net/netip"
 	"slices"
 
+	"github.com/poplin-net/poplin/cmd/poplin/internal/rollout"
 	"github.com/poplin-net/poplin/overlay/ledger"
 	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler/compile"
@@ -31,7 +32,7 @@ func Forecast(before *schema.Config, in Inputs) Inputs {
 	}
 	members := &in.Members
 	members.Owners = slices.DeleteFunc(slices.Clone(members.Owners), func(o ledger.Owner) bool {
-		return !isMember(c, o.Node) || slices.ContainsFunc(pinned, o.Prefix.Overlaps)
+		return !rollout.IsMember(c, o.Node) || slices.ContainsFunc(pinned, o.Prefix.Overlaps)
 	})
 	members.Claims = slices.Clone(members.Claims)
 	for i, claim := range members.Claims {
@@ -54,7 +55,7 @@ func Forecast(before *schema.Config, in Inputs) Inputs {
 	members.Peers = nil
 	for _, p := range peers {
 		switch {
-		case !isMember(c, p.Name):
+		case !rollout.IsMember(c, p.Name):
 			continue
 		case p.Backend.Kind == "":
 			p.Info = record.Info{} // it has published nothing: the documents describe it
@@ -65,11 +66,6 @@ func Forecast(before *schema.Config, in Inputs) Inputs {
 		members.Peers = append(members.Peers, p)
 	}
 	return in
-}
-
-// isMember reports whether the documents allow a node to be a member.
-func isMember(c *schema.Config, node string) bool {
-	return len(c.Nodes) == 0 || c.Node(node) != nil
 }
 
 // forecastPeer returns what a live peer will publish.
@@ -125,13 +121,7 @@ func ForecastUnderlay(before, after *schema.Config, node string, addresses []net
 	was, will := before.Node(node), after.Node(node)
 	isBinding := will != nil && (!after.Roams(node) || slices.ContainsFunc(will.Addresses, will.RelaysAt))
 	if isBinding && !usesAddressOf(will) && (was == nil || usesAddressOf(was)) {
-		found := addresses
-		addresses = slices.Clone(will.Addresses)
-		for _, a := range found {
-			if !slices.ContainsFunc(addresses, func(o netip.Addr) bool { return o.Is4() == a.Is4() }) {
-				addresses = append(addresses, a)
-			}
-		}
+		addresses = appendNewFamilies(slices.Clone(will.Addresses), addresses...)
 	}
 	return PreferFamily(addresses, after.Cluster.Overlay.UnderlayFamily)
 }

@@ -2,7 +2,6 @@ package planner
 
 import (
 	"net/netip"
-	"slices"
 
 	"github.com/poplin-net/poplin/reconciler"
 	"github.com/poplin-net/poplin/reconciler/compile"
@@ -24,10 +23,8 @@ func joinMesh(c *schema.Config, p *view.Peer, resolved map[string][]netip.Addr) 
 	p.Backend = ConfiguredBackend(c.Cluster, p.Name)
 
 	for _, s := range compile.OwnSubnets(c, p.Name, p.Subnets) {
-		for _, gateway := range s.Gateways {
-			if !s.Docker && !slices.ContainsFunc(p.Inner, func(a netip.Addr) bool { return a.Is4() == gateway.Is4() }) {
-				p.Inner = append(p.Inner, gateway)
-			}
+		if !s.Docker {
+			p.Inner = appendNewFamilies(p.Inner, s.Gateways...)
 		}
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/poplin-net/poplin/cmd/poplin/internal/admission/changes"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/rollout"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/contract"
 	"github.com/poplin-net/poplin/reconciler/services"
 	"github.com/poplin-net/poplin/reconciler/view"
@@ -88,7 +89,7 @@ func (c *comparison) compareSubnets(before, after *schema.Config) {
 
 	pinned := pinnedSubnets(after)
 	for _, s := range before.Subnets {
-		if s.Node != "" && isMember(after, s.Node) && !reported[s.Node] && !changes.Covers(pinned[s.Node], s.CIDRs) {
+		if s.Node != "" && rollout.IsMember(after, s.Node) && !reported[s.Node] && !changes.Covers(pinned[s.Node], s.CIDRs) {
 			c.Add(outage, "%s no longer has the subnet %s, so pods there get other addresses", s.Node, listText(s.CIDRs))
 		}
 	}
@@ -122,7 +123,9 @@ func (c *comparison) leavingNodes(before, after *schema.Config) []string {
 	for _, p := range c.before.View.Peers {
 		names[p.Name] = true
 	}
-	maps.DeleteFunc(names, func(name string, _ bool) bool { return !isMember(before, name) || isMember(after, name) })
+	maps.DeleteFunc(names, func(name string, _ bool) bool {
+		return !rollout.IsMember(before, name) || rollout.IsMember(after, name)
+	})
 	return slices.Sorted(maps.Keys(names))
 }
 

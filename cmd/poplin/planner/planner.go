@@ -8,6 +8,7 @@ import (
 	"net/netip"
 	"slices"
 
+	"github.com/poplin-net/poplin/cmd/poplin/internal/rollout"
 	"github.com/poplin-net/poplin/overlay/ledger"
 	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler"
@@ -167,7 +168,7 @@ func classifySubnets(in Inputs) (owned, lost []netip.Prefix, unsettled bool) {
 		}
 	}
 	for _, c := range in.Members.Claims {
-		unsettled = unsettled || c.Stage == ledger.Proposed && isMember(in.Revision.Config, in.Node)
+		unsettled = unsettled || c.Stage == ledger.Proposed && rollout.IsMember(in.Revision.Config, in.Node)
 		switch {
 		case slices.Contains(owned, c.Prefix): // it is pinned, too
 		case c.Stage == ledger.Confirmed:

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/poplin-net/poplin/cmd/poplin/internal/admission/hostfit"
 	"github.com/poplin-net/poplin/overlay/peerlist"
 	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/schema"
@@ -36,7 +37,7 @@ func ownUnserved(in Inputs) []netip.Prefix {
 	out := slices.Clone(in.Unserved)
 	for _, pool := range in.Revision.Config.Cluster.LoadBalancerCIDRs {
 		if _, broken := in.BrokenLinkTo(pool.First); broken {
-			out = append(out, enclosingPrefix(pool))
+			out = append(out, hostfit.Enclosing(pool))
 		}
 	}
 	return record.ListUnserved(out)
@@ -71,13 +72,4 @@ func zonesText(list []schema.ZonedRange) string {
 		parts = append(parts, fmt.Sprintf("%s in %s", z.Range, strings.Join(z.Zones, " and ")))
 	}
 	return cmp.Or(strings.Join(parts, ", "), "none")
-}
-
-// enclosingPrefix returns the smallest network that contains a range.
-func enclosingPrefix(r schema.AddrRange) netip.Prefix {
-	p := netip.PrefixFrom(r.First, r.First.BitLen())
-	for p.Bits() > 0 && !p.Contains(r.Last) {
-		p = netip.PrefixFrom(r.First, p.Bits()-1)
-	}
-	return p.Masked()
 }

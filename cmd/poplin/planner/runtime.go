@@ -9,6 +9,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/poplin-net/poplin/cmd/internal/lists"
 	"github.com/poplin-net/poplin/cmd/poplin/revision"
 	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler/view"
@@ -28,12 +29,7 @@ type Container struct {
 
 // container returns the container that is a pod of this node.
 func (in Inputs) container(pod schema.Name) Container {
-	for _, c := range in.Containers {
-		if c.Name == pod.Name && c.Namespace == pod.Namespace {
-			return c
-		}
-	}
-	return Container{}
+	return lists.First(in.Containers, func(c Container) bool { return c.Name == pod.Name && c.Namespace == pod.Namespace })
 }
 
 // Labels that say what the document of a pod would.

@@ -4,6 +4,7 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/poplin-net/poplin/cmd/poplin/internal/rollout"
 	"github.com/poplin-net/poplin/cmd/poplin/revision"
 	"github.com/poplin-net/poplin/schema"
 )
@@ -34,11 +35,7 @@ func (r *RuntimePods) rebuild(next *revision.Revision) {
 	}
 
 	pods = slices.SortedFunc(slices.Values(slices.Concat(next.Config.Pods, pods)), comparePods)
-	byNode := map[string][]*schema.Pod{}
-	for _, p := range pods {
-		byNode[p.NodeName] = append(byNode[p.NodeName], p)
-	}
-	r.setPods(pods, byNode)
+	r.setPods(pods, rollout.PodsByNode(pods))
 }
 
 // patch applies changes to the last result. It returns false if that needs rebuild: when two containers have the same name,

@@ -4,9 +4,11 @@ import (
 	"cmp"
 	"fmt"
 	"maps"
+	"net/netip"
 	"slices"
 	"strings"
 
+	"github.com/poplin-net/poplin/cmd/internal/lists"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/admission/changes"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/contract"
 	"github.com/poplin-net/poplin/schema"
@@ -189,9 +191,7 @@ func accessSettings(c *schema.Cluster) []setting {
 	if c.NodePortAddresses.Primary {
 		nodePorts = append(nodePorts, "primary")
 	}
-	for _, p := range c.NodePortAddresses.CIDRs {
-		nodePorts = append(nodePorts, p.String())
-	}
+	nodePorts = append(nodePorts, lists.Map(c.NodePortAddresses.CIDRs, netip.Prefix.String)...)
 
 	return []setting{
 		{"masquerade.enabled", fmt.Sprint(c.Masquerade.Enabled), topology, either(c.Masquerade.Enabled,

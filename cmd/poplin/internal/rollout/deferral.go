@@ -21,7 +21,7 @@ func Defer(confirmed, candidate *schema.Config, self string) *schema.Config {
 	c.Cluster = t.cluster()
 	c.Subnets = t.subnets()
 	c.Pods = t.pods()
-	c.PodsByNode = byNode(c.Pods)
+	c.PodsByNode = PodsByNode(c.Pods)
 	return &c
 }
 

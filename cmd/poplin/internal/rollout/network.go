@@ -22,7 +22,7 @@ func Enabled(confirmed, next *schema.Config) bool {
 // revision changes nothing in the network that could be undone, or if the node is no member
 // before or after it.
 func Needed(confirmed, next *schema.Config, node string) bool {
-	if !Enabled(confirmed, next) || !isMember(confirmed, node) || !isMember(next, node) {
+	if !Enabled(confirmed, next) || !IsMember(confirmed, node) || !IsMember(next, node) {
 		return false
 	}
 
@@ -44,7 +44,8 @@ func Together(confirmed, next *schema.Config) bool {
 	return a.Overlay.RelayPort() != b.Overlay.RelayPort() || slices.ContainsFunc(next.Nodes, movesGossip)
 }
 
-func isMember(c *schema.Config, node string) bool {
+// IsMember reports whether the documents allow a node to be a member.
+func IsMember(c *schema.Config, node string) bool {
 	return len(c.Nodes) == 0 || c.Node(node) != nil
 }
 
@@ -215,12 +216,13 @@ func (r Revocations) ApplyTo(c *schema.Config) *schema.Config {
 	out.Pods = slices.DeleteFunc(slices.Clone(c.Pods), func(p *schema.Pod) bool {
 		return r[p.NodeName].Removed || p.IsClient() && r[p.Meta.Name.String()].Removed
 	})
-	out.PodsByNode = byNode(out.Pods)
+	out.PodsByNode = PodsByNode(out.Pods)
 	r.withdrawUsers(&out)
 	return &out
 }
 
-func byNode(pods []*schema.Pod) map[string][]*schema.Pod {
+// PodsByNode groups pods as schema.Config does.
+func PodsByNode(pods []*schema.Pod) map[string][]*schema.Pod {
 	out := map[string][]*schema.Pod{}
 	for _, p := range pods {
 		out[p.NodeName] = append(out[p.NodeName], p)

@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/poplin-net/poplin/cmd/internal/lists"
 	"github.com/poplin-net/poplin/schema"
 )
 
@@ -29,6 +30,7 @@ func Between(before, after *schema.Config) []Kind {
 		clusters = []*schema.Cluster{before.Cluster}
 	}
 
+	hide := func(secrets []*schema.Secret) []*schema.Secret { return lists.Map(secrets, (*schema.Secret).Hidden) }
 	all := []Kind{
 		compare("Cluster", clusters, []*schema.Cluster{after.Cluster}, func(d *schema.Cluster) schema.Name { return d.Meta.Name }),
 		Nodes(before, after),
@@ -37,19 +39,11 @@ func Between(before, after *schema.Config) []Kind {
 		compare("Service", before.Services, after.Services, func(d *schema.Service) schema.Name { return d.Meta.Name }),
 		compare("EndpointSlice", before.Slices, after.Slices, func(d *schema.EndpointSlice) schema.Name { return d.Meta.Name }),
 		compare("Ingress", before.Ingresses, after.Ingresses, func(d *schema.Ingress) schema.Name { return d.Meta.Name }),
-		compare("Secret", hiddenSecrets(before), hiddenSecrets(after), func(d *schema.Secret) schema.Name { return d.Meta.Name }),
+		compare("Secret", hide(before.Secrets), hide(after.Secrets), func(d *schema.Secret) schema.Name { return d.Meta.Name }),
 		compare("Project", before.Projects, after.Projects, func(d *schema.Project) schema.Name { return d.Meta.Name }),
 	}
 	all = append(all, policyKinds(before, after)...)
 	return slices.DeleteFunc(all, func(k Kind) bool { return len(k.Added)+len(k.Removed)+len(k.Changed) == 0 })
-}
-
-func hiddenSecrets(c *schema.Config) []*schema.Secret {
-	var out []*schema.Secret
-	for _, s := range c.Secrets {
-		out = append(out, s.Hidden())
-	}
-	return out
 }
 
 // Nodes is Between for the Node documents.

@@ -12,6 +12,7 @@ import (
 	"github.com/vishvananda/netlink/nl"
 	"golang.org/x/sys/unix"
 
+	"github.com/poplin-net/poplin/cmd/internal/lists"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/admission/hostfit"
 	"github.com/poplin-net/poplin/schema"
 )
@@ -49,13 +50,10 @@ func (k *kernel) read() []hostfit.Feature {
 }
 
 func countLoaded(features []hostfit.Feature) int {
-	count := 0
-	for _, f := range features {
-		if _, err := os.Stat("/sys/module/" + f.Module); err == nil {
-			count++
-		}
-	}
-	return count
+	return lists.Count(features, func(f hostfit.Feature) bool {
+		_, err := os.Stat("/sys/module/" + f.Module)
+		return err == nil
+	})
 }
 
 func probeKernel() []hostfit.Feature {

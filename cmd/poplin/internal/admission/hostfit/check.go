@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/poplin-net/poplin/cmd/internal/lists"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/admission/changes"
 	"github.com/poplin-net/poplin/reconciler/view"
 	"github.com/poplin-net/poplin/schema"
@@ -171,9 +172,7 @@ func (c *checker) reportTaking(r resource, p view.Problem) { c.add(Finding{Probl
 
 func (c *checker) add(finding Finding) {
 	finding.Problem = finding.WithSeverity()
-	if !slices.Contains(c.findings, finding) {
-		c.findings = append(c.findings, finding)
-	}
+	c.findings = lists.AppendNew(c.findings, finding)
 }
 
 // checkUnderlay checks the links that have the addresses of this node.
@@ -205,10 +204,7 @@ func (c *checker) checkUnderlay() {
 // checkLimits checks settings of the kernel that Poplin does not or cannot change.
 func (c *checker) checkLimits() {
 	if c.IgnoresPings && len(c.config.Nodes) != 1 {
-		var ranges []string
-		for _, r := range c.cluster.InnerRanges() {
-			ranges = append(ranges, r.String())
-		}
+		ranges := lists.Map(c.cluster.InnerRanges(), netip.Prefix.String)
 
 		c.report(view.Problem{
 			Code: "pings-ignored", Subject: "host",
@@ -256,8 +252,8 @@ func ruleToMain(to netip.Prefix, rule Rule) string {
 }
 
 // findDivertingRule returns the rule by which packets get a route of another table than main.
-func (c *checker) findDivertingRule(from, to netip.Prefix) (Rule, bool) {
-	for _, rule := range c.Rules {
+func (f Facts) findDivertingRule(from, to netip.Prefix) (Rule, bool) {
+	for _, rule := range f.Rules {
 		switch {
 		case !rule.From.Overlaps(from) || !rule.To.Overlaps(to):
 		case rule.Table == MainTable:
@@ -265,7 +261,7 @@ func (c *checker) findDivertingRule(from, to netip.Prefix) (Rule, bool) {
 				return Rule{}, false
 			}
 		default:
-			if r := c.lookUp(rule.Table, to); !r.Throw && r.Destination.Bits() >= rule.MinLength {
+			if r := f.lookUp(rule.Table, to); !r.Throw && r.Destination.Bits() >= rule.MinLength {
 				return rule, true
 			}
 		}
@@ -275,8 +271,8 @@ func (c *checker) findDivertingRule(from, to netip.Prefix) (Rule, bool) {
 
 // lookUp returns the most specific route of a table for a whole range. Without one, the length
 // of the destination is -1.
-func (c *checker) lookUp(table int, to netip.Prefix) (best Route) {
-	for _, r := range c.Routes {
+func (f Facts) lookUp(table int, to netip.Prefix) (best Route) {
+	for _, r := range f.Routes {
 		if r.Table == table && covers(r.Destination, to) && r.Destination.Bits() > best.Destination.Bits() {
 			best = r
 		}

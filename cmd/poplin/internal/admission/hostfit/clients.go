@@ -50,7 +50,7 @@ func (c *checker) checkClientRoutes() {
 	}
 
 	for _, pool := range c.cluster.LoadBalancerCIDRs {
-		if p, ok := c.findUnansweredARP(enclosing(pool)); ok && slices.ContainsFunc(frontends, pool.Contains) {
+		if p, ok := c.findUnansweredARP(Enclosing(pool)); ok && slices.ContainsFunc(frontends, pool.Contains) {
 			c.report(p)
 		}
 	}
@@ -90,7 +90,7 @@ func (f Facts) ClientLink(client, frontend netip.Addr) string {
 // HasRouteBack reports whether any routing table that is in use has a route for replies to a client.
 func (f Facts) HasRouteBack(client netip.Addr) bool {
 	return slices.ContainsFunc(slices.Concat(f.Rules, f.SpecialRules), func(r Rule) bool {
-		return f.lookUpIn(r.Table, single(client)).Link != ""
+		return f.lookUp(r.Table, single(client)).Link != ""
 	})
 }
 
@@ -158,14 +158,10 @@ func (f Facts) rulesFor(from netip.Prefix, link string) []Rule {
 	return rules
 }
 
-func (f Facts) lookUpIn(table int, to netip.Prefix) Route {
-	return (&checker{Facts: f}).lookUp(table, to)
-}
-
 // follow returns the route that rules select for a network, and the rule that selects it.
 func (f Facts) follow(rules []Rule, to netip.Prefix) (Route, Rule) {
 	for _, rule := range rules {
-		if r := f.lookUpIn(rule.Table, to); covers(rule.To, to) && !r.Throw && r.Destination.Bits() >= rule.MinLength {
+		if r := f.lookUp(rule.Table, to); covers(rule.To, to) && !r.Throw && r.Destination.Bits() >= rule.MinLength {
 			return r, rule
 		}
 	}
@@ -314,7 +310,7 @@ func markReplies(d detour) string {
 // divertingRule returns the rule that keeps packets from clients on a link from the main table.
 func (f Facts) divertingRule(link Link, clients, to netip.Prefix) (Rule, bool) {
 	f.Rules = f.rulesFor(clients, link.Name)
-	return (&checker{Facts: f}).findDivertingRule(clients, to)
+	return f.findDivertingRule(clients, to)
 }
 
 // isUnreported reports whether checkRules misses a rule that diverts packets to pods.
@@ -333,7 +329,7 @@ func divertedRequests(rule Rule, link Link, pods netip.Prefix) view.Problem {
 func (f Facts) findUnansweredARP(pool netip.Prefix) (view.Problem, bool) {
 	link, network := f.clientsAt(pool.Addr())
 	rule, diverted := f.divertingRule(link, network, pool)
-	if !diverted || !pool.Addr().Is4() || !slices.Contains([]string{link.Name, ""}, f.lookUpIn(rule.Table, pool).Link) {
+	if !diverted || !pool.Addr().Is4() || !slices.Contains([]string{link.Name, ""}, f.lookUp(rule.Table, pool).Link) {
 		return view.Problem{}, false
 	}
 
@@ -341,8 +337,8 @@ func (f Facts) findUnansweredARP(pool netip.Prefix) (view.Problem, bool) {
 		"routing rule %d selects table %d, past Poplin's routes", pool, rule.Priority, rule.Table), ruleToMain(pool, rule)), true
 }
 
-// enclosing returns the smallest network that contains a range.
-func enclosing(r schema.AddrRange) netip.Prefix {
+// Enclosing returns the smallest network that contains a range.
+func Enclosing(r schema.AddrRange) netip.Prefix {
 	p := single(r.First)
 	for !p.Contains(r.Last) && p.Bits() > 0 {
 		p = netip.PrefixFrom(r.First, p.Bits()-1).Masked()

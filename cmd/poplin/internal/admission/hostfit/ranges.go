@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/poplin-net/poplin/cmd/internal/lists"
 	"github.com/poplin-net/poplin/reconciler/view"
 	"github.com/poplin-net/poplin/schema"
 )
@@ -152,12 +153,8 @@ func (c *checker) checkDNSAddresses() {
 			continue
 		}
 
-		var found []network // the most specific ones come last
-		for _, n := range c.networks() {
-			if n.role != routed && n.prefix.Contains(a) {
-				found = append(found, n)
-			}
-		}
+		// The most specific networks come last.
+		found := lists.Filter(c.networks(), func(n network) bool { return n.role != routed && n.prefix.Contains(a) })
 
 		gatewayAt := slices.IndexFunc(found, func(n network) bool { return n.role == gateway })
 		finding := Finding{takes: resource{addresses: single(a)}, Problem: view.Problem{

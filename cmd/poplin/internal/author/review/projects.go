@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/poplin-net/poplin/cmd/internal/lists"
 	"github.com/poplin-net/poplin/cmd/poplin/api"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/author/clone"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/author/compose"
@@ -96,9 +97,7 @@ func compareFiles(project *schema.Project, nodes []string, compare comparison) [
 		return nil
 	default:
 		c.What = fmt.Sprintf("project %s is changed on %s: %s", name, view.JoinNames(nodes), schema.Plural(len(files), "file"))
-		for _, file := range files {
-			c.Names = append(c.Names, schema.Printable(file))
-		}
+		c.Names = lists.Map(files, schema.Printable)
 	}
 	return []planner.Consequence{c}
 }

@@ -193,9 +193,8 @@ func (c *Change) decide(p *api.Plan) {
 	before, after := c.base.Config, c.next.Config
 	node := admission.Node{Name: "any", Accepted: []admission.Documents{{Config: before, Digest: c.base.Digest}}, History: c.history}
 
-	isMember := func(c *schema.Config, name string) bool { return len(c.Nodes) == 0 || c.Node(name) != nil }
 	for _, n := range slices.Concat(before.Nodes, after.Nodes) {
-		if name := n.Meta.Name.Name; isMember(before, name) && isMember(after, name) {
+		if name := n.Meta.Name.Name; rollout.IsMember(before, name) && rollout.IsMember(after, name) {
 			node.Name = name
 			break
 		}

@@ -3,6 +3,7 @@ package progress
 import (
 	"fmt"
 
+	"github.com/poplin-net/poplin/cmd/internal/lists"
 	"github.com/poplin-net/poplin/cmd/poplin/api"
 )
 
@@ -33,8 +34,9 @@ func disagreement(a, b api.Status) string {
 		return fmt.Sprintf("%s has %d of %d endpoints ready, %s %d of %d", a.Node, a.EndpointsReady, a.Endpoints,
 			b.Node, b.EndpointsReady, b.Endpoints)
 	}
+	ready := lists.Count(b.Pods, func(p api.Pod) bool { return p.Ready })
 	for _, p := range a.Peers {
-		if ready, pods := podCounts(b); p.Name == b.Node && (p.Pods != pods || p.PodsReady != ready) {
+		if p.Name == b.Node && (p.Pods != len(b.Pods) || p.PodsReady != ready) {
 			return fmt.Sprintf("%s has received %d of %d ready pods of %s", a.Node, p.PodsReady, ready, b.Node)
 		}
 	}
@@ -53,15 +55,4 @@ func DescribeUnservedPod(nodes []api.Status) string {
 		}
 	}
 	return ""
-}
-
-// podCounts counts the pods of a node.
-func podCounts(s api.Status) (ready, pods int) {
-	for _, p := range s.Pods {
-		pods++
-		if p.Ready {
-			ready++
-		}
-	}
-	return ready, pods
 }

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/poplin-net/poplin/cmd/internal/lists"
 	"github.com/poplin-net/poplin/cmd/poplin/api"
 	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/schema"
@@ -45,12 +46,7 @@ func lacksRevision(s api.Status, p api.Peer) bool {
 
 // On returns what a node does with the revision, or the zero value if the node does not report it.
 func (w WantedRevision) On(p api.Peer) Outcome {
-	for _, o := range Of(p) {
-		if w.Is(o.Revision) {
-			return o
-		}
-	}
-	return Outcome{}
+	return lists.First(Of(p), func(o Outcome) bool { return w.Is(o.Revision) })
 }
 
 // Follows reports whether the node has applied a revision, and has confirmed it if it needs
