@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/poplin-net/poplin/cmd/internal/deploy"
+	"github.com/poplin-net/poplin/cmd/internal/lists"
 	"github.com/poplin-net/poplin/reconciler/docker"
 	"github.com/poplin-net/poplin/reconciler/view"
 	"github.com/poplin-net/poplin/schema"
@@ -114,12 +115,7 @@ func selectsAll(s *schema.Service, all []docker.Container) bool {
 
 // onlyForwards reports whether a Service has one pod and changes no port, so that the address of the pod is as good as its own.
 func onlyForwards(s *schema.Service, pods []*schema.Pod) bool {
-	selected := 0
-	for _, p := range pods {
-		if p.Namespace == s.Namespace && p.HasLabels(s.Selector) {
-			selected++
-		}
-	}
+	selected := lists.Count(pods, func(p *schema.Pod) bool { return p.Namespace == s.Namespace && p.HasLabels(s.Selector) })
 	return selected <= 1 && !slices.ContainsFunc(s.Ports, func(p schema.ServicePort) bool { return p.Target.Number != p.Port })
 }
 
@@ -163,10 +159,7 @@ func sameProject(all []docker.Container) bool {
 }
 
 func hidesService(n dockerName, owners []docker.Container, services []schema.Name, shared string) view.Problem {
-	var names []string
-	for _, s := range services {
-		names = append(names, s.String())
-	}
+	names := lists.Map(services, schema.Name.String)
 
 	remedy := "change its hostname, alias or compose service; compose adds no alias with `network_mode: " + shared + "`"
 	if strings.EqualFold(owners[0].Name, n.name) {

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"sync"
 
+	"github.com/poplin-net/poplin/cmd/internal/lists"
 	"github.com/poplin-net/poplin/cmd/poplin/api"
 	"github.com/poplin-net/poplin/overlay/durable"
 	"github.com/poplin-net/poplin/schema"
@@ -122,10 +123,7 @@ func (a *Attached) Update(change func(all map[string]api.Container)) error {
 func (a *Attached) KeepAddresses(id string, n api.ContainerNetwork) error {
 	return a.Update(func(all map[string]api.Container) {
 		if c, known := all[id]; known {
-			c.IPs = nil
-			for _, p := range n.Addresses {
-				c.IPs = append(c.IPs, p.Addr())
-			}
+			c.IPs = lists.Map(n.Addresses, netip.Prefix.Addr)
 			if c.MAC == n.MAC { // `podman network reload` asks for the address that the container had
 				c.MAC = ""
 			}

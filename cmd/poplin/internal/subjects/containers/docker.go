@@ -14,6 +14,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/poplin-net/poplin/cmd/internal/deploy"
+	"github.com/poplin-net/poplin/cmd/internal/lists"
 	"github.com/poplin-net/poplin/reconciler"
 	"github.com/poplin-net/poplin/reconciler/docker"
 	"github.com/poplin-net/poplin/reconciler/view"
@@ -215,10 +216,7 @@ func (d *Docker) Containers() []Container {
 			c.Health = "a one-off container of `docker compose run`"
 		}
 
-		var own docker.Endpoint
-		if i := slices.IndexFunc(c.Endpoints, func(e docker.Endpoint) bool { return slices.Equal(e.Addresses, c.Addresses) }); i >= 0 {
-			own = c.Endpoints[i]
-		}
+		own := lists.First(c.Endpoints, func(e docker.Endpoint) bool { return slices.Equal(e.Addresses, c.Addresses) })
 
 		out = append(out, Container{
 			Engine: schema.Docker, ID: c.ID, Name: c.Name, Pod: schema.Name{Namespace: Namespace(c.Labels)},

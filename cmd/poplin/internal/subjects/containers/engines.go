@@ -78,8 +78,10 @@ func (e *Engines) Enter(netns string, fn func() error) error {
 
 // attachedOnly returns the containers that Poplin connects, and not Docker.
 func attachedOnly(all []Container) []Container {
-	return slices.DeleteFunc(slices.Clone(all), func(c Container) bool { return c.Engine == schema.Docker })
+	return slices.DeleteFunc(slices.Clone(all), isOfDocker)
 }
+
+func isOfDocker(c Container) bool { return c.Engine == schema.Docker }
 
 // Components returns the parts that follow the engines beside the rounds.
 func (e *Engines) Components(docker *DockerNetwork, absences *Absences, kick func()) []rounds.Component {

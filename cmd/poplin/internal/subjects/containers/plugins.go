@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/poplin-net/poplin/cmd/internal/lists"
 	"github.com/poplin-net/poplin/cmd/poplin/api"
 	"github.com/poplin-net/poplin/cmd/poplin/planner"
 	"github.com/poplin-net/poplin/reconciler/view"
@@ -57,20 +58,12 @@ func NewPlugins(attached *Attached, inodes InodeReader, runDir string, log *slog
 
 // Run implements Source. No event reports the end of a namespace that the daemon keeps open, so it polls.
 func (p *Plugins) Run(ctx context.Context) error {
-	for {
-		select {
-		case <-ctx.Done():
-			return nil
-		case <-wake.NextTick(scanInterval):
-		}
-
+	for wake.Wait(ctx, wake.NextTick(scanInterval)) {
 		if _, ended := p.scan(); len(ended) > 0 {
-			select {
-			case p.wake <- struct{}{}:
-			default:
-			}
+			wake.Signal(p.wake)
 		}
 	}
+	return nil
 }
 
 // Ended receives when Run has found a container that has ended.
@@ -96,11 +89,7 @@ func (p *Plugins) Containers() []Container {
 	defer p.mu.Unlock()
 	p.ended = ended
 
-	var out []Container
-	for _, c := range running {
-		out = append(out, FromPlugin(c))
-	}
-	return out
+	return lists.Map(running, FromPlugin)
 }
 
 // scan compares the attached containers with the kernel and the marks. In doubt, a container runs.

@@ -13,9 +13,9 @@ import (
 
 	"github.com/vishvananda/netlink"
 
+	"github.com/poplin-net/poplin/cmd/internal/lists"
 	"github.com/poplin-net/poplin/reconciler/compile"
 	"github.com/poplin-net/poplin/reconciler/view"
-	"github.com/poplin-net/poplin/schema"
 	"github.com/poplin-net/poplin/schema/text"
 )
 
@@ -67,13 +67,7 @@ func NewPorts() *Ports { return &Ports{bridge: kernelBridge{}, now: time.Now} }
 
 // Unheld returns the ports of Docker's containers without their links.
 func Unheld(all []Container) []compile.DockerPort {
-	var out []compile.DockerPort
-	for _, c := range all {
-		if c.Engine == schema.Docker {
-			out = append(out, c.port())
-		}
-	}
-	return out
+	return lists.Map(lists.Filter(all, isOfDocker), Container.port)
 }
 
 func (c Container) port() compile.DockerPort {
@@ -91,7 +85,7 @@ func (p *Ports) List(bridge string, all []Container, observed func() []compile.D
 		p.own(observed())
 	}
 
-	all = slices.DeleteFunc(slices.Clone(all), func(c Container) bool { return c.Engine != schema.Docker })
+	all = lists.Filter(all, isOfDocker)
 	read := sync.OnceValues(func() (map[string]int, error) { return p.bridge.ports(bridge) })
 	p.findLinks(all, read)
 

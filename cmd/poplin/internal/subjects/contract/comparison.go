@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/poplin-net/poplin/cmd/internal/lists"
 	"github.com/poplin-net/poplin/reconciler/services"
 	"github.com/poplin-net/poplin/schema"
 )
@@ -91,11 +92,7 @@ const Unset = "none"
 
 // ListText returns the value of a setting that is a list.
 func ListText[T fmt.Stringer](list []T) string {
-	var texts []string
-	for _, v := range list {
-		texts = append(texts, v.String())
-	}
-	return cmp.Or(strings.Join(texts, ", "), Unset)
+	return cmp.Or(strings.Join(lists.Map(list, T.String), ", "), Unset)
 }
 
 // Backend returns the Service of a route's backend, and its TCP port. Each is nil if it does not exist.

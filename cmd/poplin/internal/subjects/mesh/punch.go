@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/poplin-net/poplin/cmd/internal/lists"
 	"github.com/poplin-net/poplin/cmd/poplin/planner"
 	"github.com/poplin-net/poplin/reconciler/compile"
 	"github.com/poplin-net/poplin/reconciler/object"
@@ -231,9 +232,7 @@ func familiesOf(h compile.Host) []schema.Family {
 
 	var out []schema.Family
 	for _, a := range addresses {
-		if family := schema.FamilyOf(a); !slices.Contains(out, family) {
-			out = append(out, family)
-		}
+		out = lists.AppendNew(out, schema.FamilyOf(a))
 	}
 	return out
 }

@@ -10,8 +10,10 @@ import (
 	"sync"
 	"time"
 
+	"github.com/poplin-net/poplin/cmd/internal/lists"
 	"github.com/poplin-net/poplin/cmd/poplin/api"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds"
+	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler/nft"
 	"github.com/poplin-net/poplin/reconciler/policy"
 	"github.com/poplin-net/poplin/reconciler/view"
@@ -146,13 +148,7 @@ func untracked(snap rounds.Snapshot) []string {
 		return nil
 	}
 
-	containers := 0
-	for _, p := range snap.Result.View.Self.Pods {
-		if p.Engine == schema.Docker {
-			containers++
-		}
-	}
-	if containers < 2 {
+	if lists.Count(snap.Result.View.Self.Pods, func(p record.Pod) bool { return p.Engine == schema.Docker }) < 2 {
 		return nil
 	}
 	return []string{"without the module br_netfilter, direct connections between the containers of Docker on one host are not tracked"}

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/poplin-net/poplin/cmd/internal/lists"
 	"github.com/poplin-net/poplin/cmd/poplin/api"
 	"github.com/poplin-net/poplin/reconciler/policy"
 	"github.com/poplin-net/poplin/schema"
@@ -35,12 +36,11 @@ func (v verdicts) end(e api.PacketEnd) (_ policy.End, found bool) {
 	}
 
 	name, _ := schema.ParseName(e.Pod) // no pod has the zero name
-	i, found := slices.BinarySearchFunc(v.config.Pods, name, func(p *schema.Pod, n schema.Name) int { return p.Meta.Name.Compare(n) })
-	if !found {
+	pod := lists.Search(v.config.Pods, name)
+	if pod == nil {
 		return policy.End{}, false
 	}
 
-	pod := v.config.Pods[i]
 	if v.isPlanned && pod.LabelsPartial {
 		pod = new(*pod)
 		pod.LabelsPartial = false

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/poplin-net/poplin/cmd/internal/deploy"
+	"github.com/poplin-net/poplin/cmd/internal/lists"
 	"github.com/poplin-net/poplin/cmd/poplin/api"
 	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/schema"
@@ -31,7 +32,7 @@ func (answers statusAnswers) hostsWithData(d *schema.Project) (hosts []string) {
 	}
 
 	slices.Sort(hosts)
-	return without(hosts, d.Nodes)
+	return lists.Without(hosts, d.Nodes)
 }
 
 // dataElsewhere returns the deploy.Feed.DataElsewhere. A former host counts without its answer, because it may be down or
@@ -39,7 +40,7 @@ func (answers statusAnswers) hostsWithData(d *schema.Project) (hosts []string) {
 func (p *Projects) dataElsewhere() map[schema.Name]deploy.Error {
 	out := map[schema.Name]deploy.Error{}
 	for name, pl := range p.placements {
-		hosts := without(slices.Concat(pl.origins, pl.former), pl.document.Nodes)
+		hosts := lists.Without(slices.Concat(pl.origins, pl.former), pl.document.Nodes)
 		slices.Sort(hosts)
 
 		if pl.isHere && len(hosts) > 0 {

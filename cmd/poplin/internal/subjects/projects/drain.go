@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/poplin-net/poplin/cmd/internal/lists"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/containers"
 	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler/services"
@@ -178,10 +179,7 @@ func podsOn(v view.View, node string) []record.Pod {
 	if node == v.Self.Name {
 		return v.Self.Pods
 	}
-	if i := slices.IndexFunc(v.Peers, func(p view.Peer) bool { return p.Name == node }); i >= 0 {
-		return v.Peers[i].Pods
-	}
-	return nil
+	return lists.First(v.Peers, func(p view.Peer) bool { return p.Name == node }).Pods
 }
 
 func findPod(pods []record.Pod, name schema.Name) (_ record.Pod, found bool) {

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/poplin-net/poplin/cmd/internal/deploy"
+	"github.com/poplin-net/poplin/cmd/internal/lists"
 	"github.com/poplin-net/poplin/cmd/poplin/api"
 	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler/wake"
@@ -132,7 +133,7 @@ func (p *Projects) openMoves(c *schema.Config) (leaving, arriving []*placement, 
 // copy. A daemon that does not know which hosts are new waits for all that are not drained.
 func (pl *placement) awaitedHosts(c *schema.Config, self string, answers statusAnswers) []string {
 	name := pl.document.Meta.Name
-	candidates := without(pl.document.Nodes, pl.former)
+	candidates := lists.Without(pl.document.Nodes, pl.former)
 	if len(candidates) == 0 {
 		candidates = pl.document.Nodes
 	}
@@ -179,8 +180,4 @@ func (answers statusAnswers) waitsInCycle(host, self string) bool {
 		}
 	}
 	return slices.Contains(reached, self)
-}
-
-func without(nodes, excluded []string) []string {
-	return slices.DeleteFunc(slices.Clone(nodes), func(node string) bool { return slices.Contains(excluded, node) })
 }

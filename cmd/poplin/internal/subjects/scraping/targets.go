@@ -11,6 +11,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/poplin-net/poplin/cmd/internal/lists"
 	"github.com/poplin-net/poplin/cmd/poplin/api"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds/listing"
@@ -80,12 +81,11 @@ func findService(c *schema.Config, name schema.Name) (*schema.Service, error) {
 
 // findPod returns the document that stands for a pod, or nil if this node does not accept the pod.
 func findPod(c *schema.Config, p api.ClusterPod) *schema.Pod {
-	name := schema.Name{Namespace: p.Namespace, Name: p.Name}
-	i, found := slices.BinarySearchFunc(c.Pods, name, func(d *schema.Pod, name schema.Name) int { return d.Meta.Name.Compare(name) })
-	if !found || c.Pods[i].NodeName != p.Node {
+	document := lists.Search(c.Pods, schema.Name{Namespace: p.Namespace, Name: p.Name})
+	if document == nil || document.NodeName != p.Node {
 		return nil
 	}
-	return c.Pods[i]
+	return document
 }
 
 // nodeOwns reports whether an address is in a subnet of a node. Otherwise a node could
@@ -99,12 +99,7 @@ func nodeOwns(v view.View, node string, a netip.Addr) bool {
 
 // choose returns the first address of the query's family, or the zero value.
 func (q query) choose(addresses []netip.Addr) netip.Addr {
-	for _, a := range addresses {
-		if q.family == nil || schema.FamilyOf(a) == *q.family {
-			return a
-		}
-	}
-	return netip.Addr{}
+	return lists.First(addresses, func(a netip.Addr) bool { return q.family == nil || schema.FamilyOf(a) == *q.family })
 }
 
 // podPort returns the TCP port to scrape, or 0. A name is that of a port of the

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/poplin-net/poplin/cmd/internal/ingress"
+	"github.com/poplin-net/poplin/cmd/internal/lists"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds"
 	"github.com/poplin-net/poplin/reconciler/view"
 	"github.com/poplin-net/poplin/schema"
@@ -87,10 +88,7 @@ func (p *Proxies) closureProblems(snap rounds.Snapshot) (out []view.Problem) {
 	}
 
 	for _, reason := range slices.Sorted(maps.Keys(byReason)) {
-		var urls []string
-		for _, route := range byReason[reason] {
-			urls = append(urls, route.URL())
-		}
+		urls := lists.Map(byReason[reason], (*schema.Route).URL)
 
 		first := byReason[reason][0]
 		problem := view.Problem{

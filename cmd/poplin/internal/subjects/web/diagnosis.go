@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/poplin-net/poplin/cmd/internal/ingress"
+	"github.com/poplin-net/poplin/cmd/internal/lists"
 	"github.com/poplin-net/poplin/cmd/poplin/planner"
 	"github.com/poplin-net/poplin/reconciler/policy"
 	"github.com/poplin-net/poplin/reconciler/view"
@@ -140,10 +141,7 @@ func (d *diagnosis) denyingPolicies(netns string, endpoint netip.AddrPort) (name
 		if own.Pod == nil || d.rules.Permits(direction, own.Pod, peer).Contains(schema.TCP, endpoint.Port()) {
 			return nil
 		}
-		for _, p := range d.rules.Isolating(direction, own.Pod) {
-			names = append(names, p.Meta.Name.String())
-		}
-		return names
+		return lists.Map(d.rules.Isolating(direction, own.Pod), (*schema.NetworkPolicy).String)
 	}
 
 	if names = denying(policy.Egress, from, to); names != nil {
@@ -168,10 +166,5 @@ func (r round) podAt(a netip.Addr) *schema.Pod {
 		}
 	}
 
-	pods := r.config().Pods
-	i, found := slices.BinarySearchFunc(pods, name, func(p *schema.Pod, n schema.Name) int { return p.Meta.Name.Compare(n) })
-	if !found {
-		return nil
-	}
-	return pods[i]
+	return lists.Search(r.config().Pods, name)
 }

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/poplin-net/poplin/cmd/internal/ingress"
+	"github.com/poplin-net/poplin/cmd/internal/lists"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds"
 	"github.com/poplin-net/poplin/reconciler/view"
 	"github.com/poplin-net/poplin/schema"
@@ -150,10 +151,7 @@ func (l *outageList) problems(d *diagnosis) (out []view.Problem) {
 				continue
 			}
 
-			var others []string
-			for _, other := range slices.Concat(o.routes[:i], o.routes[i+1:]) {
-				others = append(others, other.URL())
-			}
+			others := lists.Map(slices.Concat(o.routes[:i], o.routes[i+1:]), (*schema.Route).URL)
 
 			problem := d.problem(route, o.reports[route])
 			if len(others) > 0 {

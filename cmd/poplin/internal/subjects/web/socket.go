@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/poplin-net/poplin/cmd/internal/ingress"
+	"github.com/poplin-net/poplin/reconciler/wake"
 )
 
 // handler has all that a proxy can ask of the daemon.
@@ -59,10 +60,8 @@ func (p *Proxies) nextTable(ctx context.Context, pod, version string) *ingress.T
 			return table
 		}
 
-		select {
-		case <-ctx.Done():
+		if !wake.Wait(ctx, changed) {
 			return nil
-		case <-changed:
 		}
 	}
 }

@@ -9,6 +9,7 @@ import (
 	"slices"
 
 	"github.com/poplin-net/poplin/cmd/internal/ingress"
+	"github.com/poplin-net/poplin/cmd/internal/lists"
 	"github.com/poplin-net/poplin/cmd/poplin/planner"
 	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler/view"
@@ -77,13 +78,7 @@ func routesOf(c *schema.Config, class *schema.IngressClass) []*schema.Route {
 
 // podsOf returns the proxy pods of a class on all nodes.
 func podsOf(c *schema.Config, class *schema.IngressClass) []*schema.Pod {
-	var out []*schema.Pod
-	for _, pod := range c.Pods {
-		if c.Cluster.Ingress.ClassOf(pod) == class {
-			out = append(out, pod)
-		}
-	}
-	return out
+	return lists.Filter(c.Pods, func(pod *schema.Pod) bool { return c.Cluster.Ingress.ClassOf(pod) == class })
 }
 
 // peers returns the proxies with which one shares its certificates. The documents say which pods those are, and where:

@@ -8,6 +8,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/poplin-net/poplin/cmd/internal/lists"
 	"github.com/poplin-net/poplin/reconciler/compile"
 	"github.com/poplin-net/poplin/schema"
 )
@@ -100,9 +101,6 @@ func writeHeader(out *strings.Builder, kind string, m schema.Meta) {
 }
 
 func list[T fmt.Stringer](values []T) string {
-	var quoted []string
-	for _, v := range values {
-		quoted = append(quoted, strconv.Quote(v.String()))
-	}
+	quoted := lists.Map(lists.Map(values, T.String), strconv.Quote)
 	return "[" + strings.Join(quoted, ", ") + "]"
 }

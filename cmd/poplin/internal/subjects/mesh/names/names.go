@@ -14,6 +14,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/poplin-net/poplin/cmd/internal/lists"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds"
 	"github.com/poplin-net/poplin/cmd/poplin/planner"
 	"github.com/poplin-net/poplin/overlay/durable"
@@ -76,13 +77,8 @@ func (r *Resolver) Addresses() map[string][]netip.Addr {
 }
 
 func namedPeers(in planner.Inputs) []*schema.Node {
-	var out []*schema.Node
-	for _, n := range in.Revision.Config.Nodes {
-		if n.AdvertiseName != "" && n.Meta.Name.Name != in.Node {
-			out = append(out, n)
-		}
-	}
-	return out
+	isNamedPeer := func(n *schema.Node) bool { return n.AdvertiseName != "" && n.Meta.Name.Name != in.Node }
+	return lists.Filter(in.Revision.Config.Nodes, isNamedPeer)
 }
 
 // Prepare takes the names from the documents of a round.
@@ -115,13 +111,7 @@ func (r *Resolver) Run(ctx context.Context, peers Peers, kick func()) error {
 	defer followers.Wait()
 
 	running := map[string]context.CancelFunc{}
-	for {
-		select {
-		case <-ctx.Done():
-			return nil
-		case <-r.wake:
-		}
-
+	for wake.Wait(ctx, r.wake) {
 		r.mu.Lock()
 		needed := r.needed
 		r.mu.Unlock()
@@ -141,12 +131,12 @@ func (r *Resolver) Run(ctx context.Context, peers Peers, kick func()) error {
 			}
 		}
 	}
+	return nil
 }
 
 // follow resolves one name until ctx ends.
 func (r *Resolver) follow(ctx context.Context, name string, peers Peers, kick func()) {
-	ticker := time.NewTicker(retryEvery)
-	defer ticker.Stop()
+	ticks := time.Tick(retryEvery)
 
 	var before map[string]wireguard.Session
 	var due time.Time
@@ -161,10 +151,8 @@ func (r *Resolver) follow(ctx context.Context, name string, peers Peers, kick fu
 		}
 		before = sessions
 
-		select {
-		case <-ctx.Done():
+		if !wake.Wait(ctx, ticks) {
 			return
-		case <-ticker.C:
 		}
 	}
 }

@@ -4,6 +4,7 @@ package rules
 import (
 	"slices"
 
+	"github.com/poplin-net/poplin/cmd/internal/lists"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/contract"
 	"github.com/poplin-net/poplin/reconciler/view"
 	"github.com/poplin-net/poplin/schema"
@@ -50,14 +51,10 @@ func compareRelays(c *contract.Comparison) {
 		return
 	}
 
-	for _, name := range now {
-		if !slices.Contains(was, name) {
-			c.Add(contract.Topology, "%s becomes a relay: all nodes must reach its UDP port %d", name, after.Cluster.Overlay.Port)
-		}
+	for _, name := range lists.Without(now, was) {
+		c.Add(contract.Topology, "%s becomes a relay: all nodes must reach its UDP port %d", name, after.Cluster.Overlay.Port)
 	}
-	for _, name := range was {
-		if !slices.Contains(now, name) {
-			c.Add(contract.Topology, "%s is no longer a relay: its paths move to %s", name, view.JoinNames(now))
-		}
+	for _, name := range lists.Without(was, now) {
+		c.Add(contract.Topology, "%s is no longer a relay: its paths move to %s", name, view.JoinNames(now))
 	}
 }

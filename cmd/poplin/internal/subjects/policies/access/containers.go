@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/poplin-net/poplin/cmd/internal/lists"
 	"github.com/poplin-net/poplin/reconciler/policy"
 	"github.com/poplin-net/poplin/schema"
 )
@@ -166,9 +167,7 @@ func (s standIns) addService(service *schema.Service, isNew bool) {
 
 	for _, port := range service.Ports {
 		target := schema.ContainerPort{Name: port.Target.Name, Port: cmp.Or(port.Target.Number, port.Port), Protocol: port.Protocol}
-		if !slices.Contains(p.Ports, target) {
-			p.Ports = append(p.Ports, target)
-		}
+		p.Ports = lists.AppendNew(p.Ports, target)
 	}
 }
 

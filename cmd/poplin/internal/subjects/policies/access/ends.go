@@ -6,6 +6,7 @@ import (
 	"net/netip"
 	"slices"
 
+	"github.com/poplin-net/poplin/cmd/internal/lists"
 	"github.com/poplin-net/poplin/reconciler/policy"
 	"github.com/poplin-net/poplin/schema"
 )
@@ -106,9 +107,7 @@ func (r Revision) stateOf(p *schema.Pod) state {
 	}
 
 	if len(s.addresses) == 0 {
-		for _, prefix := range r.Config.Cluster.PodCIDRs {
-			s.addresses = append(s.addresses, prefix.Addr())
-		}
+		s.addresses = lists.Map(r.Config.Cluster.PodCIDRs, netip.Prefix.Addr)
 	}
 	return s
 }

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/poplin-net/poplin/cmd/internal/lists"
 	"github.com/poplin-net/poplin/reconciler/policy"
 	"github.com/poplin-net/poplin/schema"
 	"github.com/poplin-net/poplin/schema/text"
@@ -215,10 +216,7 @@ func EgressLimits(c *schema.Config, pod *schema.Pod) string {
 		return "it reaches all pods, because the Cluster lacks networkPolicy: enforce"
 	}
 
-	var names []string
-	for _, p := range policy.NewRules(c).Isolating(policy.Egress, pod) {
-		names = append(names, p.Meta.Name.String())
-	}
+	names := lists.Map(policy.NewRules(c).Isolating(policy.Egress, pod), (*schema.NetworkPolicy).String)
 
 	if len(names) == 0 {
 		return "it reaches all pods that admit it, because no egress policy in the namespace " + pod.Namespace + " selects it"

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/poplin-net/poplin/cmd/internal/lists"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/admission/changes"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/contract"
 	"github.com/poplin-net/poplin/reconciler/view"
@@ -36,8 +37,9 @@ func compareProjects(c *contract.Comparison) {
 			continue
 		}
 
-		kept, lost := splitNodes(was.Nodes, now.Nodes)
-		_, gained := splitNodes(now.Nodes, was.Nodes)
+		lost := lists.Without(was.Nodes, now.Nodes)
+		gained := lists.Without(now.Nodes, was.Nodes)
+		kept := lists.Without(was.Nodes, lost)
 		if len(lost) > 0 {
 			add(contract.Outage, "removed", lost, "; its data stays there, and does not follow to other nodes")
 		}
@@ -65,18 +67,6 @@ func workingDir(p *schema.Project) string {
 		return dir
 	}
 	return path.Join(dir, path.Dir(p.Files[0]))
-}
-
-// splitNodes divides nodes into those that are in a sorted list, and the others.
-func splitNodes(nodes, list []string) (inside, outside []string) {
-	for _, node := range nodes {
-		if _, found := slices.BinarySearch(list, node); found {
-			inside = append(inside, node)
-		} else {
-			outside = append(outside, node)
-		}
-	}
-	return inside, outside
 }
 
 func changedProjectFields(was, now *schema.Project) []string {

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/poplin-net/poplin/cmd/internal/lists"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/admission/changes"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/contract"
 	"github.com/poplin-net/poplin/schema"
@@ -82,8 +83,5 @@ func nodesLeft(was, now *schema.Project) []string {
 		return was.Nodes
 	}
 
-	return slices.DeleteFunc(slices.Clone(was.Nodes), func(node string) bool {
-		_, stays := slices.BinarySearch(now.Nodes, node)
-		return stays
-	})
+	return lists.Without(was.Nodes, now.Nodes)
 }

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/poplin-net/poplin/cmd/internal/lists"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/contract"
 	"github.com/poplin-net/poplin/reconciler/view"
 	"github.com/poplin-net/poplin/schema"
@@ -116,16 +117,13 @@ func classSettings(class *schema.IngressClass) []setting {
 // compareProxies finds the nodes that gain or lose the proxy of a class.
 func compareProxies(c *contract.Comparison, before, after *schema.Config) {
 	was, now := proxyNodes(before), proxyNodes(after)
-	notIn := func(list, others []string) []string {
-		return slices.DeleteFunc(slices.Clone(list), func(node string) bool { return slices.Contains(others, node) })
-	}
 
 	for _, class := range after.Cluster.Ingress.Classes {
 		name := class.Name
-		if lost := notIn(was[name], now[name]); len(lost) > 0 {
+		if lost := lists.Without(was[name], now[name]); len(lost) > 0 {
 			c.Add(contract.Outage, "the routes of the class %s are no longer served on %s", name, view.JoinNames(lost))
 		}
-		if gained := notIn(now[name], was[name]); len(gained) > 0 {
+		if gained := lists.Without(now[name], was[name]); len(gained) > 0 {
 			c.Add(contract.Topology, "the routes of the class %s are now served on %s", name, view.JoinNames(gained))
 		}
 
@@ -204,10 +202,8 @@ func certificateSource(c *schema.Config, certificate schema.RouteCertificate) st
 // wildcardAbove returns the wildcard of the same class that covers a name, or the zero value.
 func wildcardAbove(c *schema.Config, certificate schema.RouteCertificate) schema.RouteCertificate {
 	label, parent, _ := strings.Cut(certificate.Name, ".")
-	wanted := schema.RouteCertificate{Class: certificate.Class, Name: "*." + parent}
-
-	if i, found := slices.BinarySearchFunc(c.Certificates, wanted, schema.RouteCertificate.Compare); found && label != "*" {
-		return c.Certificates[i]
+	if label == "*" {
+		return schema.RouteCertificate{}
 	}
-	return schema.RouteCertificate{}
+	return lists.Search(c.Certificates, schema.RouteCertificate{Class: certificate.Class, Name: "*." + parent})
 }

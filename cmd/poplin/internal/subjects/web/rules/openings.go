@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/poplin-net/poplin/cmd/internal/lists"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/admission/changes"
 	"github.com/poplin-net/poplin/schema"
 	"github.com/poplin-net/poplin/schema/router"
@@ -75,7 +76,7 @@ func tryEdges(before, after []*schema.Route, budget int, try func(requests *sche
 	}
 
 	for _, was := range before {
-		successor := findRoute(after, *was)
+		successor := lists.Search(after, was)
 		if !was.IsRestricted() || isUnchanged(was, successor) {
 			continue
 		}
@@ -177,12 +178,4 @@ func admitsAll(r, other *schema.Route) bool {
 
 func hasRangesFor(r, other *schema.Route) bool {
 	return (len(r.Allow) == 0 || (len(other.Allow) > 0 && changes.Covers(r.Allow, other.Allow))) && changes.Covers(other.Deny, r.Deny)
-}
-
-// findRoute returns the route with the class, host, path and match of key, or nil.
-func findRoute(routes []*schema.Route, key schema.Route) *schema.Route {
-	if i, found := slices.BinarySearchFunc(routes, &key, (*schema.Route).Compare); found {
-		return routes[i]
-	}
-	return nil
 }

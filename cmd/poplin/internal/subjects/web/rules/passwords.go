@@ -4,6 +4,7 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/poplin-net/poplin/cmd/internal/lists"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/contract"
 	"github.com/poplin-net/poplin/reconciler/view"
 	"github.com/poplin-net/poplin/schema"
@@ -15,7 +16,7 @@ func comparePasswords(c *contract.Comparison, before, after *schema.Config) {
 	isReported := map[step]bool{}
 
 	for _, route := range after.Routes {
-		s := step{servedSecret(findRoute(before.Routes, *route)), servedSecret(route)}
+		s := step{servedSecret(lists.Search(before.Routes, route)), servedSecret(route)}
 		if s.to.Name == "" || isReported[s] {
 			continue
 		}

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/poplin-net/poplin/cmd/internal/lists"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/admission/changes"
 	"github.com/poplin-net/poplin/schema"
 )
@@ -36,7 +37,7 @@ func checkRestrictions(before, after *schema.Config) string {
 
 // mistakeBehind describes the mistake that may have caused an opening, or returns "" if the opening looks deliberate.
 func mistakeBehind(o opening, before, after *schema.Config) string {
-	restricted, open := findIngress(after, o.Was.Document), findIngress(after, o.Now.Document)
+	restricted, open := lists.Search(after.Ingresses, o.Was.Document), lists.Search(after.Ingresses, o.Now.Document)
 
 	if lost := lostLoginRoute(o, before, after); lost != nil {
 		return fmt.Sprintf("its auth-url now leads to Service %s, because the route %s is gone",
@@ -44,9 +45,9 @@ func mistakeBehind(o opening, before, after *schema.Config) string {
 	}
 
 	// A refused route closes its own URLs, but may no longer guard the paths that other routes lead to.
-	if now := findRoute(after.Routes, *o.Was); now != nil && now.Refusal != "" && now.Application != o.Was.Application {
+	if now := lists.Search(after.Routes, o.Was); now != nil && now.Refusal != "" && now.Application != o.Was.Application {
 		if o.Was.Options.HasLogin() || o.Now.Options.Rewrite+o.Now.Options.UpstreamHost+o.Was.Options.Rewrite != "" {
-			return describeMistake(findIngress(after, now.Document), now.Refusal)
+			return describeMistake(lists.Search(after.Ingresses, now.Document), now.Refusal)
 		}
 	}
 
@@ -62,7 +63,7 @@ func mistakeBehind(o opening, before, after *schema.Config) string {
 		}
 		suspects = nil
 	}
-	if findRoute(before.Routes, *o.Now) == nil {
+	if lists.Search(before.Routes, o.Now) == nil {
 		suspects = append(suspects, open)
 	}
 	if restricted == nil || !hasRoute(restricted, o.Was) {
@@ -85,12 +86,9 @@ func lostLoginRoute(o opening, before, after *schema.Config) *schema.Route {
 		return nil
 	}
 
-	for _, r := range before.Routes {
-		if r.Backend.Service == was.Server.Service && findRoute(after.Routes, *r) == nil {
-			return r
-		}
-	}
-	return nil
+	return lists.First(before.Routes, func(r *schema.Route) bool {
+		return r.Backend.Service == was.Server.Service && lists.Search(after.Routes, r) == nil
+	})
 }
 
 func hasRoute(in *schema.Ingress, route *schema.Route) bool {
@@ -131,7 +129,7 @@ func newIgnoredKind(before, after *schema.Config) string {
 // newMistake describes a mistake that an Ingress of the later revision did not have before, or returns "".
 func newMistake(in *schema.Ingress, before, after *schema.Config) string {
 	known := map[string]int{} // several rules can have the same mistake
-	if old := findIngress(before, in.Name); old != nil {
+	if old := lists.Search(before.Ingresses, in.Name); old != nil {
 		for _, mistake := range mistakesOf(before, old) {
 			known[mistake]++
 		}
@@ -163,21 +161,10 @@ func mistakesOf(c *schema.Config, in *schema.Ingress) []string {
 
 // classOf returns the name of the class that serves an Ingress, or "".
 func classOf(c *schema.Config, in *schema.Ingress) string {
-	for _, class := range c.Cluster.Ingress.Classes {
-		if class.Name == in.Class || (class.Default && in.Class == "") {
-			return class.Name
-		}
+	serves := func(class schema.IngressClass) bool {
+		return class.Name == in.Class || (class.Default && in.Class == "")
 	}
-	return ""
+	return lists.First(c.Cluster.Ingress.Classes, serves).Name
 }
 
 func ingressName(in *schema.Ingress) schema.Name { return in.Name }
-
-// findIngress returns the Ingress with a name, or nil.
-func findIngress(c *schema.Config, name schema.Name) *schema.Ingress {
-	byName := func(in *schema.Ingress, name schema.Name) int { return in.Name.Compare(name) }
-	if i, found := slices.BinarySearchFunc(c.Ingresses, name, byName); found {
-		return c.Ingresses[i]
-	}
-	return nil
-}

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/poplin-net/poplin/cmd/internal/lists"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/contract"
 	"github.com/poplin-net/poplin/reconciler/services"
 	"github.com/poplin-net/poplin/schema"
@@ -24,7 +25,7 @@ func compareRoutes(c *contract.Comparison) {
 
 	earlier, later := NewRouter(before.Routes), NewRouter(after.Routes)
 	for _, now := range after.Routes {
-		if was := findRoute(before.Routes, *now); was != nil {
+		if was := lists.Search(before.Routes, now); was != nil {
 			compareRoute(c, was, now)
 		} else if was := movedRoute(now, before, after); was != nil {
 			c.Add(contract.HarmfulIf(was.Refusal == ""), "%s moves from the class %s to %s", now.URL(), was.Class, now.Class)
@@ -34,7 +35,7 @@ func compareRoutes(c *contract.Comparison) {
 		}
 	}
 	for _, was := range before.Routes {
-		if findRoute(after.Routes, *was) == nil && movedRoute(was, after, before) == nil {
+		if lists.Search(after.Routes, was) == nil && movedRoute(was, after, before) == nil {
 			removeRoute(c, was, later.RouteFor(was))
 		}
 	}
@@ -92,7 +93,7 @@ func movedRoute(r *schema.Route, with, without *schema.Config) *schema.Route {
 	key := *r
 	for _, class := range with.Cluster.Ingress.Classes {
 		key.Class = class.Name
-		if found := findRoute(with.Routes, key); found != nil && findRoute(without.Routes, key) == nil {
+		if found := lists.Search(with.Routes, &key); found != nil && lists.Search(without.Routes, &key) == nil {
 			return found
 		}
 	}

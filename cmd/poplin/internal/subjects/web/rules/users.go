@@ -2,8 +2,8 @@ package rules
 
 import (
 	"maps"
-	"slices"
 
+	"github.com/poplin-net/poplin/cmd/internal/lists"
 	"github.com/poplin-net/poplin/schema"
 )
 
@@ -46,8 +46,8 @@ func successorOf(secret *schema.Secret, confirmed, next *schema.Config) *schema.
 		if was.Options.Password == nil || was.Options.Password.Secret != secret.Meta.Name {
 			continue
 		}
-		if i, found := slices.BinarySearchFunc(next.Routes, was, (*schema.Route).Compare); found && next.Routes[i].Options.Password != nil {
-			return next.Secret(next.Routes[i].Options.Password.Secret)
+		if now := lists.Search(next.Routes, was); now != nil && now.Options.Password != nil {
+			return next.Secret(now.Options.Password.Secret)
 		}
 	}
 	return nil
