@@ -8,6 +8,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/poplin-net/poplin/cmd/internal/lists"
 	"github.com/poplin-net/poplin/cmd/poplin/api"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/admission/hostfacts"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/alerts"
@@ -33,10 +34,7 @@ import (
 
 // connect adds the loop and the components of a running daemon.
 func (n *node) connect(wrap func(reconciler.Target) reconciler.Target, status func() api.Status) {
-	var all []reconciler.Target
-	for _, t := range n.targets.all() {
-		all = append(all, wrap(t))
-	}
+	all := lists.Map(n.targets.all(), wrap)
 
 	n.loop = reconciler.NewLoop(reconciler.NewEngine(all...), n.computeDesired, func(r reconciler.Round) {
 		n.loop.BetweenRounds(func(*reconciler.Engine) {

@@ -13,6 +13,7 @@ import (
 	"github.com/google/nftables/expr"
 	"github.com/vishvananda/netlink"
 
+	"github.com/poplin-net/poplin/cmd/internal/lists"
 	"github.com/poplin-net/poplin/schema"
 )
 
@@ -72,9 +73,7 @@ func siteTopology(nodes []*schema.Node) ([]Host, error) {
 		hosts = append(hosts, host)
 
 		routers[i].Routes, routers[i].Forwards = sites[i], true
-		if !slices.Contains(routers[i].SiteAddresses, host.Gateways[0]) {
-			routers[i].SiteAddresses = append(routers[i].SiteAddresses, host.Gateways[0])
-		}
+		routers[i].SiteAddresses = lists.AppendNew(routers[i].SiteAddresses, host.Gateways[0])
 
 		switch kind := n.Labels[routerLabel]; kind {
 		case "":

@@ -4,6 +4,7 @@
 package plugin
 
 import (
+	"cmp"
 	"os"
 	"strings"
 
@@ -36,10 +37,7 @@ func Run(version string) bool {
 
 // runDir is the directory with the daemon's socket.
 func runDir() string {
-	if dir := os.Getenv("POPLIN_RUN_DIR"); dir != "" {
-		return dir
-	}
-	return "/run/poplin"
+	return cmp.Or(os.Getenv("POPLIN_RUN_DIR"), "/run/poplin")
 }
 
 // link is the only name of a pod's interface.

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/poplin-net/poplin/cmd/internal/lists"
 	"github.com/poplin-net/poplin/cmd/poplin/api"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/admission/hostfit"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/monitor/firewall"
@@ -109,19 +110,8 @@ func (p PacketExplainer) trace() (api.PacketExplanation, error) {
 		out.Notes = append(out.Notes, inputRuleNotes(from, packet, path)...)
 		out.Paths = append(out.Paths, path)
 	}
-	out.Notes = distinct(out.Notes)
+	out.Notes = lists.AppendNew(nil, out.Notes...)
 	return out, nil
-}
-
-// distinct removes the notes that an earlier path has, too.
-func distinct(notes []string) []string {
-	var out []string
-	for _, n := range notes {
-		if !slices.Contains(out, n) {
-			out = append(out, n)
-		}
-	}
-	return out
 }
 
 // siteNotes warns that a packet to the private address of a node stays at this site, where another host may have that address.

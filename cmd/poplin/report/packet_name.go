@@ -8,6 +8,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/poplin-net/poplin/cmd/internal/lists"
 	"github.com/poplin-net/poplin/cmd/poplin/api"
 	"github.com/poplin-net/poplin/reconciler/services"
 	"github.com/poplin-net/poplin/reconciler/view"
@@ -133,20 +134,12 @@ func (p PacketExplainer) findObject(kind string, name schema.Name) (d destinatio
 }
 
 func (p PacketExplainer) findService(name schema.Name) *services.Service {
-	i := slices.IndexFunc(p.Result.Services, func(s *services.Service) bool { return s.Document.Meta.Name == name })
-	if i < 0 {
-		return nil
-	}
-	return p.Result.Services[i]
+	return lists.First(p.Result.Services, func(s *services.Service) bool { return s.Document.Meta.Name == name })
 }
 
 // documentOf returns the pod with a name, which may be a container, or nil.
 func (p PacketExplainer) documentOf(name schema.Name) *schema.Pod {
-	pods := p.Inputs.Revision.Config.Pods
-	if i := slices.IndexFunc(pods, func(pod *schema.Pod) bool { return pod.Meta.Name == name }); i >= 0 {
-		return pods[i]
-	}
-	return nil
+	return lists.First(p.Inputs.Revision.Config.Pods, func(pod *schema.Pod) bool { return pod.Meta.Name == name })
 }
 
 func portsOf(pod *schema.Pod) []schema.ContainerPort {

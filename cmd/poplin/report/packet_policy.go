@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/poplin-net/poplin/cmd/internal/lists"
 	"github.com/poplin-net/poplin/cmd/poplin/api"
 	"github.com/poplin-net/poplin/reconciler/nft/ruleset"
 	"github.com/poplin-net/poplin/reconciler/object"
@@ -155,8 +156,8 @@ func (p PacketExplainer) policyEnd(a netip.Addr) policyEnd {
 	}
 
 	name, _ := schema.ParseName(e.Pod) // no pod has the zero name
-	if i, found := slices.BinarySearchFunc(c.Pods, name, func(p *schema.Pod, n schema.Name) int { return p.Meta.Name.Compare(n) }); found {
-		e.policy.Pod, e.inSubnet = c.Pods[i], true
+	if pod := lists.Search(c.Pods, name); pod != nil {
+		e.policy.Pod, e.inSubnet = pod, true
 	} else if e.Node == p.Inputs.Node {
 		e.inSubnet = view.Owns(slices.Concat(p.Result.View.Self.Subnets, p.Result.View.Self.Lost), a) && !p.Hop(a).Local
 	}

@@ -1,11 +1,12 @@
 package report
 
 import (
+	"cmp"
 	"fmt"
 	"net/netip"
-	"slices"
 	"strings"
 
+	"github.com/poplin-net/poplin/cmd/internal/lists"
 	"github.com/poplin-net/poplin/cmd/poplin/api"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds"
 	"github.com/poplin-net/poplin/reconciler"
@@ -23,11 +24,10 @@ const maxNearMisses = 5
 // Service explains a service: its frontends, endpoints and nftables elements.
 func Service(snap Snapshot, name schema.Name, observed reconciler.State, counts map[object.Element]nft.Count) (api.ServiceExplanation, error) {
 	c := snap.Inputs.Revision.Config
-	index, found := slices.BinarySearchFunc(c.Services, name, func(s *schema.Service, n schema.Name) int { return s.Meta.Name.Compare(n) })
-	if !found {
+	s := lists.Search(c.Services, name)
+	if s == nil {
 		return api.ServiceExplanation{}, &api.UnknownError{Message: unknownService(c, name)}
 	}
-	s := c.Services[index]
 	out := api.ServiceExplanation{
 		APIVersion: api.APIVersion, Kind: "ServiceExplanation", Node: snap.Inputs.Node, Revision: snap.Inputs.Revision.ID,
 		Namespace: name.Namespace, Name: name.Name, Origin: originOf(snap, s.Place), Type: string(s.Type), Selector: s.Selector,
@@ -52,13 +52,13 @@ func Service(snap Snapshot, name schema.Name, observed reconciler.State, counts 
 
 // mayBeMeant reports whether a near miss has more in common with a service than the key of a label, such as app.
 func mayBeMeant(c *schema.Config, s *schema.Service, name schema.Name) bool {
-	i, found := slices.BinarySearchFunc(c.Pods, name, func(p *schema.Pod, n schema.Name) int { return p.Meta.Name.Compare(n) })
-	if !found || strings.Contains(name.Name, s.Meta.Name.Name) {
+	pod := lists.Search(c.Pods, name)
+	if pod == nil || strings.Contains(name.Name, s.Meta.Name.Name) {
 		return true
 	}
 
 	for key, want := range s.Selector {
-		have, _ := c.Pods[i].Label(key)
+		have, _ := pod.Label(key)
 		isSimilar := strings.Contains(have, want) || strings.Contains(want, have) || parser.DidYouMean(want, []string{have}) != ""
 		if key == schema.NodeLabel || (have != "" && isSimilar) {
 			return true
@@ -111,10 +111,8 @@ func explainedPort(snap Snapshot, s *schema.Service, e services.Explanation, cou
 		Frontends: []api.ExplainedFrontend{}, Endpoints: []api.ExplainedEndpoint{}, Slots: e.Slots, LocalSlots: e.LocalSlots,
 	}
 	if e.Port.Port != 0 {
-		out.Protocol, out.TargetPort = e.Port.Protocol.String(), e.Port.Target.Name
-		if out.TargetPort == "" {
-			out.TargetPort = fmt.Sprint(e.Port.Target.Number)
-		}
+		out.Protocol = e.Port.Protocol.String()
+		out.TargetPort = cmp.Or(e.Port.Target.Name, fmt.Sprint(e.Port.Target.Number))
 	}
 	for _, f := range e.Frontends {
 		out.Frontends = append(out.Frontends, explainedFrontend(s, f, counts))

@@ -6,6 +6,7 @@ import (
 	"net/netip"
 	"slices"
 
+	"github.com/poplin-net/poplin/cmd/internal/lists"
 	"github.com/poplin-net/poplin/cmd/poplin/api"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/problems"
 	"github.com/poplin-net/poplin/cmd/poplin/planner"
@@ -92,9 +93,7 @@ func fillNode(s *api.Status, snap Snapshot) {
 	s.Underlay = api.Underlay{Link: result.Host.Underlay.Link, Addresses: result.Host.Underlay.Addresses, MTU: result.Host.Underlay.MTU}
 	own := planner.ConfiguredBackend(c.Cluster, s.Node)
 	s.Overlay = api.Overlay{Backend: own.Kind, Port: own.Port, MTU: result.MTU, VTEP: vtepText(own)}
-	for _, f := range result.View.Self.Former {
-		s.Overlay.Former = append(s.Overlay.Former, f.String())
-	}
+	s.Overlay.Former = lists.Map(result.View.Self.Former, view.Backend.String)
 	for _, sub := range result.Subnets {
 		out := api.Subnet{CIDRs: sub.Prefixes, Class: "claimed", Bridge: sub.Bridge, Pods: countPods(sub, result)}
 		if sub.Pinned {

@@ -10,6 +10,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/poplin-net/poplin/cmd/internal/lists"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/admission"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/admission/history"
 	"github.com/poplin-net/poplin/schema"
@@ -246,12 +247,7 @@ func (f *Follower) CatchUp(digests []string) {
 	if f.held == nil || f.upToDate || f.held.ByHost != "" {
 		return
 	}
-	same := 0
-	for _, digest := range digests {
-		if digest == f.held.next.Digest {
-			same++
-		}
-	}
+	same := lists.Count(digests, func(digest string) bool { return digest == f.held.next.Digest })
 	if 2*same > len(digests) {
 		f.log.Info("most peers follow the revision that was held back", "revision", f.held.next.ID)
 		f.accept(f.held.next, f.held.tree, f.held.Network)

@@ -3,6 +3,7 @@ package revision
 import (
 	"slices"
 
+	"github.com/poplin-net/poplin/cmd/internal/lists"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/admission"
 	"github.com/poplin-net/poplin/schema"
 )
@@ -16,11 +17,8 @@ func (f *Follower) SetHostCheck(check HostCheck) { f.checkHost = check }
 
 // node returns what admission needs to know about the follower. The caller must hold f.mu.
 func (f *Follower) node() admission.Node {
-	n := admission.Node{Name: f.probation.node, History: f.history.log, CheckHost: f.checkHost}
-	for _, r := range f.accepted() {
-		n.Accepted = append(n.Accepted, r.documents())
-	}
-	return n
+	accepted := lists.Map(f.accepted(), (*Revision).documents)
+	return admission.Node{Name: f.probation.node, Accepted: accepted, History: f.history.log, CheckHost: f.checkHost}
 }
 
 // decide returns the decision on a revision. The caller must hold f.mu, which decide releases while it

@@ -4,6 +4,7 @@ import (
 	"net/netip"
 	"slices"
 
+	"github.com/poplin-net/poplin/cmd/internal/lists"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds"
 	"github.com/poplin-net/poplin/overlay/probe"
 	"github.com/poplin-net/poplin/overlay/record"
@@ -77,10 +78,5 @@ func serverPort(c *schema.Config, pod *schema.Pod) uint16 {
 		}
 	}
 
-	for _, port := range pod.Ports {
-		if port.Protocol == schema.TCP {
-			return port.Port
-		}
-	}
-	return 0
+	return lists.First(pod.Ports, func(p schema.ContainerPort) bool { return p.Protocol == schema.TCP }).Port
 }

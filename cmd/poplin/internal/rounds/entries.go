@@ -6,6 +6,7 @@ import (
 	"net/netip"
 	"slices"
 
+	"github.com/poplin-net/poplin/cmd/internal/lists"
 	"github.com/poplin-net/poplin/cmd/poplin/api"
 	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler/object"
@@ -62,12 +63,7 @@ func PodStatus(p record.Pod, snap Snapshot) api.Pod {
 // AddressOutsideSubnets returns an address of a pod that is in none of its node's
 // subnets, if there is one.
 func AddressOutsideSubnets(p record.Pod, subnets []netip.Prefix) netip.Addr {
-	for _, a := range p.Addresses {
-		if !view.Owns(subnets, a) {
-			return a
-		}
-	}
-	return netip.Addr{}
+	return lists.First(p.Addresses, func(a netip.Addr) bool { return !view.Owns(subnets, a) })
 }
 
 // ServiceList returns the status of some services, without their frontends.

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/poplin-net/poplin/cmd/internal/lists"
 	"github.com/poplin-net/poplin/cmd/poplin/api"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/rollout/progress"
 	"github.com/poplin-net/poplin/overlay/record"
@@ -139,18 +140,11 @@ func newOverview(s api.Status, alerts api.Alerts, services api.Services, pods []
 }
 
 func listNodes(s api.Status, pods []api.ClusterPod) []Node {
-	nodes := []Node{peerNode(progress.Self(s, time.Now()))}
-	for _, p := range s.Peers {
-		nodes = append(nodes, peerNode(p))
-	}
+	nodes := lists.Map(append([]api.Peer{progress.Self(s, time.Now())}, s.Peers...), peerNode)
 	slices.SortFunc(nodes, func(a, b Node) int { return cmp.Compare(a.Name, b.Name) })
 
 	for i := range nodes {
-		for _, pod := range pods {
-			if pod.Node == nodes[i].Name {
-				nodes[i].NamedPods = append(nodes[i].NamedPods, pod)
-			}
-		}
+		nodes[i].NamedPods = lists.Filter(pods, func(pod api.ClusterPod) bool { return pod.Node == nodes[i].Name })
 	}
 	return nodes
 }

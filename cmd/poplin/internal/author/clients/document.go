@@ -15,6 +15,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/poplin-net/poplin/cmd/internal/lists"
 	"github.com/poplin-net/poplin/reconciler/compile"
 	"github.com/poplin-net/poplin/schema"
 	"github.com/poplin-net/poplin/schema/parser"
@@ -33,10 +34,7 @@ type Request struct {
 
 // Find returns the pod with a name, or nil.
 func Find(c *schema.Config, name schema.Name) *schema.Pod {
-	if i := slices.IndexFunc(c.Pods, func(p *schema.Pod) bool { return p.Meta.Name == name }); i >= 0 {
-		return c.Pods[i]
-	}
-	return nil
+	return lists.First(c.Pods, func(p *schema.Pod) bool { return p.Meta.Name == name })
 }
 
 // Document returns the file with the client's Pod. The caller must parse it before using its path, which has the name.
@@ -48,10 +46,7 @@ func (r Request) Document(c *schema.Config) (schema.File, error) {
 		return schema.File{}, err
 	}
 
-	var addresses []string
-	for _, a := range freeAddresses(c, r.Node) {
-		addresses = append(addresses, a.String())
-	}
+	addresses := lists.Map(freeAddresses(c, r.Node), netip.Addr.String)
 	if len(addresses) == 0 {
 		return schema.File{}, fmt.Errorf("the Subnets of %s are full; pin another one to it, or choose another node", r.Node)
 	}

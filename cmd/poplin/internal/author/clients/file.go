@@ -18,6 +18,7 @@ import (
 
 	"github.com/boombuler/barcode/qr"
 
+	"github.com/poplin-net/poplin/cmd/internal/lists"
 	"github.com/poplin-net/poplin/reconciler/compile"
 	"github.com/poplin-net/poplin/schema"
 )
@@ -193,19 +194,11 @@ func siteAddresses(c *schema.Config, node string) []netip.Addr {
 }
 
 func hostPrefixes(addresses []netip.Addr) []netip.Prefix {
-	var out []netip.Prefix
-	for _, a := range addresses {
-		out = append(out, netip.PrefixFrom(a, a.BitLen()))
-	}
-	return out
+	return lists.Map(addresses, func(a netip.Addr) netip.Prefix { return netip.PrefixFrom(a, a.BitLen()) })
 }
 
 func join[T fmt.Stringer](values []T) string {
-	var texts []string
-	for _, v := range values {
-		texts = append(texts, v.String())
-	}
-	return strings.Join(texts, ", ")
+	return strings.Join(lists.Map(values, T.String), ", ")
 }
 
 // QRCode draws a file for a terminal, two rows in a line. It sets the colours, because not every app reads a light code on a dark ground.

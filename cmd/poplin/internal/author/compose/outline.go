@@ -15,6 +15,7 @@ import (
 	"go.yaml.in/yaml/v4"
 
 	deployer "github.com/poplin-net/poplin/cmd/internal/compose"
+	"github.com/poplin-net/poplin/cmd/internal/lists"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/author/clone"
 	"github.com/poplin-net/poplin/schema"
 	"github.com/poplin-net/poplin/schema/text"
@@ -107,12 +108,9 @@ func ReadOutline(dir string, p *schema.Project, work *clone.WorkTree, dotEnv []b
 }
 
 func (o *Outline) addService(c *projectChecker, name string, s *service) {
-	out := Service{Name: name}
+	out := Service{Name: name, Ports: lists.Map(s.values["ports"], parsePort)}
 	for _, r := range s.values["network_mode"] {
 		out.NetworkMode = r.Text()
-	}
-	for _, r := range s.values["ports"] {
-		out.Ports = append(out.Ports, parsePort(r))
 	}
 	for _, r := range s.values["expose"] {
 		out.Ports = append(out.Ports, Port{Target: parsePort(r).Target})

@@ -4,6 +4,8 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+
+	"github.com/poplin-net/poplin/cmd/internal/lists"
 )
 
 // defaultProfile is the profile that an empty COMPOSE_PROFILES selects. It is not valid in spec.profiles.
@@ -14,11 +16,7 @@ var notProfileName = regexp.MustCompile(`^$|^-|[^-.\w]`)
 
 // splitProfiles reads COMPOSE_PROFILES as compose does.
 func splitProfiles(value string) []string {
-	var profiles []string
-	for profile := range strings.SplitSeq(value, ",") {
-		profiles = append(profiles, strings.TrimSpace(profile))
-	}
-	return profiles
+	return lists.Map(strings.Split(value, ","), strings.TrimSpace)
 }
 
 // isEnabled reports whether the Project's profiles may enable a service.

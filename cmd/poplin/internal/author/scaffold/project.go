@@ -14,6 +14,7 @@ import (
 	"strings"
 
 	"github.com/poplin-net/poplin/cmd/internal/deploy"
+	"github.com/poplin-net/poplin/cmd/internal/lists"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/author/clone"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/author/compose"
 	"github.com/poplin-net/poplin/schema"
@@ -270,9 +271,5 @@ func projectDocument(p *schema.Project) []byte {
 }
 
 func quoteAll(values []string) string {
-	var quoted []string
-	for _, v := range values {
-		quoted = append(quoted, strconv.Quote(v))
-	}
-	return strings.Join(quoted, ", ")
+	return strings.Join(lists.Map(values, strconv.Quote), ", ")
 }

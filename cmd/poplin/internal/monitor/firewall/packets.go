@@ -9,6 +9,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/poplin-net/poplin/cmd/internal/lists"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds"
 	"github.com/poplin-net/poplin/cmd/poplin/planner"
 	"github.com/poplin-net/poplin/overlay/record"
@@ -301,9 +302,7 @@ func (d DroppingChain) Problem(podRanges []netip.Prefix) view.Problem {
 		if port := n.Destination.Port(); port != 0 {
 			text += fmt.Sprintf(" (port %d)", port)
 		}
-		if !slices.Contains(what, text) {
-			what = append(what, text)
-		}
+		what = lists.AppendNew(what, text)
 	}
 	return view.Problem{
 		Code: "firewall-drops", Subject: ChainName(d.Filtered), Critical: critical,

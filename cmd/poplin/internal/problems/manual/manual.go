@@ -3,11 +3,13 @@
 package manual
 
 import (
+	"cmp"
 	"fmt"
 	"io"
 	"regexp"
 	"strings"
 
+	"github.com/poplin-net/poplin/cmd/internal/lists"
 	"github.com/poplin-net/poplin/cmd/poplin/api"
 	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/schema/parser"
@@ -36,22 +38,17 @@ const either = "either"
 
 // Codes returns all codes, sorted.
 func Codes() []string {
-	var codes []string
-	for _, code := range record.ProblemCodes() {
-		codes = append(codes, string(code))
-	}
-	return codes
+	return lists.Map(record.ProblemCodes(), nameOf)
 }
+
+func nameOf(code record.ProblemCode) string { return string(code) }
 
 // Lookup returns the entry of a code. The error for an unknown code suggests a similar one.
 func Lookup(name string) (Entry, error) {
 	code := record.ProblemCode(name)
 	_, meaning, remedy := code.Describe()
 	if meaning == "" {
-		advice := parser.DidYouMean(name, Codes())
-		if advice == "" {
-			advice = "; docs/problems.md lists the codes of this release"
-		}
+		advice := cmp.Or(parser.DidYouMean(name, Codes()), "; docs/problems.md lists the codes of this release")
 		return Entry{}, fmt.Errorf("unknown problem code %q%s", name, advice)
 	}
 
@@ -72,13 +69,9 @@ func Lookup(name string) (Entry, error) {
 
 // causesOf returns the other codes that explain a code.
 func causesOf(effect record.ProblemCode) []record.ProblemCode {
-	var causes []record.ProblemCode
-	for _, code := range record.ProblemCodes() {
-		if code != effect && (record.Problem{Code: code, Critical: true}).Explains(effect) {
-			causes = append(causes, code)
-		}
-	}
-	return causes
+	return lists.Filter(record.ProblemCodes(), func(code record.ProblemCode) bool {
+		return code != effect && (record.Problem{Code: code, Critical: true}).Explains(effect)
+	})
 }
 
 // withoutLinks replaces each link of Markdown with its text and the path of its page.
@@ -88,10 +81,7 @@ func withoutLinks(markdown string) string {
 
 // WriteText writes the entry for a terminal.
 func (e Entry) WriteText(w io.Writer) error {
-	var causes []string
-	for _, code := range e.Causes {
-		causes = append(causes, string(code))
-	}
+	causes := lists.Map(e.Causes, nameOf)
 
 	text := formatField("Problem:", string(e.Code)) +
 		formatField("Severity:", e.describeSeverity()) +
