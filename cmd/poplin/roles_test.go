@@ -38,7 +38,7 @@ var values = []string{"documents", "parser", "files", "state", "records", "objec
 
 // roles generate docs/packages.md.
 var roles = []role{
-	{name: "basics", folders: []string{"schema/text", "reconciler/wake", "cmd/internal/panics"}, isPortable: true,
+	{name: "basics", folders: []string{"schema/text", "reconciler/wake", "cmd/internal/panics", "cmd/internal/lists"}, isPortable: true,
 		why: "small helpers; the layers `schema` and `overlay` import only the first"},
 	{name: "test helpers", folders: []string{"*/*test", "*/*/*test", "cmd/internal/manual", "systemd", internal + "compat"},
 		imports: slices.Concat(values, []string{"gossip"}), why: "only tests import them"},
