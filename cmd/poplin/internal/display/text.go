@@ -12,6 +12,7 @@ import (
 	"time"
 	"unicode"
 
+	"github.com/poplin-net/poplin/cmd/internal/lists"
 	"github.com/poplin-net/poplin/cmd/poplin/api"
 	"github.com/poplin-net/poplin/schema"
 	"github.com/poplin-net/poplin/schema/text"
@@ -35,15 +36,7 @@ func Ago(now, then time.Time) string {
 
 func OrDash(s string) string { return cmp.Or(s, "-") }
 
-func JoinText[T fmt.Stringer](list []T) string { return strings.Join(texts(list), ",") }
-
-func texts[T fmt.Stringer](list []T) []string {
-	out := make([]string, len(list))
-	for i, v := range list {
-		out[i] = v.String()
-	}
-	return out
-}
+func JoinText[T fmt.Stringer](list []T) string { return strings.Join(lists.Map(list, T.String), ",") }
 
 // Printf formats like fmt.Fprintf, with each argument on one line and without
 // control characters: names and messages may come from pods and other nodes.
@@ -128,7 +121,9 @@ func InBrackets(list []string) string {
 }
 
 // ShortList names the first values of a list, and counts the others.
-func ShortList[T fmt.Stringer](list []T) string { return text.JoinFirst(texts(list), 3, ",") }
+func ShortList[T fmt.Stringer](list []T) string {
+	return text.JoinFirst(lists.Map(list, T.String), 3, ",")
+}
 
 // RelativeTime returns "in 5 min", "5 min ago", or a dash for the zero time.
 func RelativeTime(now, t time.Time) string {

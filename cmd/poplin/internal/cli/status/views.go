@@ -2,11 +2,11 @@ package status
 
 import (
 	"fmt"
-	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
 
+	"github.com/poplin-net/poplin/cmd/internal/lists"
 	"github.com/poplin-net/poplin/cmd/poplin/api"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/exit"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/display"
@@ -30,10 +30,7 @@ var views = []display.View{
 
 // findView returns the view with a name, or the zero value.
 func findView(name string) display.View {
-	if i := slices.IndexFunc(views, func(v display.View) bool { return v.Name == name }); i >= 0 {
-		return views[i]
-	}
-	return display.View{}
+	return lists.First(views, func(v display.View) bool { return v.Name == name })
 }
 
 // listViews returns the names of the views, and their lines of the help text.
