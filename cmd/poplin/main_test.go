@@ -42,7 +42,8 @@ func TestMain(m *testing.M) {
 
 // mainWithClock is main with a wrong clock: it is ahead by the duration in the file
 // /run/clock of a host, if there is one. The variable ROLLOUT_TICK shortens probations,
-// and POPLIN_TEST_USERSPACE names the hosts that ignore the kernel's WireGuard.
+// PUNCH_PERIOD shortens the time between attempts at hole punching, and
+// POPLIN_TEST_USERSPACE names the hosts that ignore the kernel's WireGuard.
 func mainWithClock() {
 	o := cmdutil.Options{Release: release}
 	if text, err := os.ReadFile("/run/clock"); err == nil {
@@ -54,6 +55,9 @@ func mainWithClock() {
 	}
 	if tick, err := time.ParseDuration(os.Getenv("ROLLOUT_TICK")); err == nil {
 		o.RolloutTick = tick
+	}
+	if period, err := time.ParseDuration(os.Getenv("PUNCH_PERIOD")); err == nil {
+		o.PunchPeriod = period
 	}
 
 	host, _ := os.Hostname()

@@ -75,6 +75,7 @@ func (n *node) connect(wrap func(reconciler.Target) reconciler.Target, status fu
 		},
 		departure: &monitor.Departure{LastRound: n.status.snapshot, Kick: n.kick, Log: o.Log},
 	}
+	n.live.mesh.PunchPeriod = o.PunchPeriod
 	n.live.projects = n.newProjects()
 	n.gatherer.cluster = n.live
 	n.gatherer.noDaemon = false

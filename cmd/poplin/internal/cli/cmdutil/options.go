@@ -14,6 +14,9 @@ type Options struct {
 	// RolloutTick is the unit of the times of a probation; 0 is a second. Lab tests shorten it.
 	RolloutTick time.Duration
 
+	// PunchPeriod is the time between attempts at hole punching; 0 is the default. Lab tests shorten it.
+	PunchPeriod time.Duration
+
 	// UserspaceWireGuard makes the daemon ignore the kernel's WireGuard. Lab tests mix both kinds on one kernel.
 	UserspaceWireGuard bool
 }

@@ -24,8 +24,8 @@ const (
 // A router with Linux keeps the source port of a new flow, unless another flow is in the way: that of a second node
 // behind it, or a handshake that came too early. It then picks a port that no relay sees, and copies it to the
 // host's later flows from the same port. A fresh port has no such history, so the peer can predict it.
-func freshPort(nodes [2]string, now time.Time) uint16 {
-	sum := sha256.Sum256(fmt.Appendln(nil, min(nodes[0], nodes[1]), max(nodes[0], nodes[1]), now.Truncate(punchPeriod).Unix()))
+func freshPort(nodes [2]string, now time.Time, period time.Duration) uint16 {
+	sum := sha256.Sum256(fmt.Appendln(nil, min(nodes[0], nodes[1]), max(nodes[0], nodes[1]), now.Truncate(period).Unix()))
 	return uint16(firstFreshPort + binary.BigEndian.Uint32(sum[:])%freshPorts)
 }
 

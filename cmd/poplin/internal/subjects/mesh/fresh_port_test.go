@@ -13,12 +13,13 @@ import (
 
 func TestFreshPortBelongsToOnePairAndPeriod(t *testing.T) {
 	start := time.Unix(0, 0).Truncate(punchPeriod)
-	port := freshPort([2]string{"home-1", "office"}, start)
+	port := freshPort([2]string{"home-1", "office"}, start, punchPeriod)
 
-	if got := freshPort([2]string{"office", "home-1"}, start.Add(followDelay)); got != port {
+	if got := freshPort([2]string{"office", "home-1"}, start.Add(followDelay), punchPeriod); got != port {
 		t.Errorf("the ends use %d and %d", port, got)
 	}
-	if freshPort([2]string{"home-2", "office"}, start) == port || freshPort([2]string{"home-1", "office"}, start.Add(punchPeriod)) == port {
+	if freshPort([2]string{"home-2", "office"}, start, punchPeriod) == port ||
+		freshPort([2]string{"home-1", "office"}, start.Add(punchPeriod), punchPeriod) == port {
 		t.Errorf("another pair or period uses %d too", port)
 	}
 }

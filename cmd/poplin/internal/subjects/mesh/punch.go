@@ -1,6 +1,7 @@
 package mesh
 
 import (
+	"cmp"
 	"fmt"
 	"net/netip"
 	"slices"
@@ -44,6 +45,7 @@ type punch struct {
 	here, there sighting
 	// goesFirst is that of the peer. That end also begins in the periods with even numbers.
 	goesFirst bool
+	period    time.Duration // see Mesh.PunchPeriod
 
 	due      time.Time // of the next handshake
 	position int       // of the next candidate
@@ -68,7 +70,7 @@ func (p *punch) freshEndpoint(now time.Time) netip.AddrPort {
 	if len(p.here.public) == 0 || len(candidates) == 0 || !candidates[0].Addr().Is4() {
 		return netip.AddrPort{}
 	}
-	return netip.AddrPortFrom(candidates[0].Addr(), freshPort(p.nodes, now))
+	return netip.AddrPortFrom(candidates[0].Addr(), freshPort(p.nodes, now, cmp.Or(p.period, punchPeriod)))
 }
 
 // locate takes new sightings. If no relay sees a node, its last endpoints stay: a direct path may be the only one then.
@@ -102,7 +104,8 @@ func (p *punch) begin(now time.Time) {
 
 // delay returns how long this end waits for the other in the period of a time.
 func (p *punch) delay(at time.Time) time.Duration {
-	if isEven := at.Truncate(2 * punchPeriod).Equal(at.Truncate(punchPeriod)); isEven == p.goesFirst {
+	period := cmp.Or(p.period, punchPeriod)
+	if isEven := at.Truncate(2 * period).Equal(at.Truncate(period)); isEven == p.goesFirst {
 		return 0
 	}
 	return followDelay
@@ -131,8 +134,9 @@ func (p *punch) next(s silence, now time.Time) netip.AddrPort {
 	p.due = now.Add(punchStep - hurriedInterval/2) // the ticks are not exact
 
 	if p.position >= len(candidates) {
-		period := now.Truncate(punchPeriod).Add(punchPeriod)
-		p.due = now.Add(period.Sub(now) + p.delay(period)) // keeps the monotonic clock
+		period := cmp.Or(p.period, punchPeriod)
+		start := now.Truncate(period).Add(period)
+		p.due = now.Add(start.Sub(now) + p.delay(start)) // keeps the monotonic clock
 		p.position = 0
 		p.attempts++
 	}
