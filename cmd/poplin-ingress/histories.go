@@ -73,5 +73,5 @@ func (f *historyFile) write(histories map[ingress.RouteKey]outage.History) error
 	for key, history := range histories {
 		file.Routes = append(file.Routes, savedHistory{key, history})
 	}
-	return jsonfile.Save(f.path, file)
+	return jsonfile.SaveHint(f.path, file)
 }

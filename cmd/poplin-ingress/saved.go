@@ -141,5 +141,5 @@ func (f *tableFile) flush() {
 }
 
 func (f *tableFile) write(table *ingress.Table) error {
-	return jsonfile.Save(f.path, savedTable{Format: tableFormat, Place: f.place, Table: table})
+	return jsonfile.SaveHint(f.path, savedTable{Format: tableFormat, Place: f.place, Table: table})
 }

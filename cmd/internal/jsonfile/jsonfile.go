@@ -61,6 +61,18 @@ func Save[T any](path string, value T) error {
 	return Replace(path, value)
 }
 
+// SaveHint is like Save for a file whose last change may be lost in a power cut. That spares one sync of the disk.
+func SaveHint[T any](path string, value T) error {
+	content, err := json.Marshal(value)
+	if err != nil {
+		return err
+	}
+	if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
+		return err
+	}
+	return durable.WriteFile(path, content, 0o600)
+}
+
 // Replace writes a file atomically and durably. Only its owner may read it.
 func Replace[T any](path string, value T) error {
 	content, err := json.Marshal(value)

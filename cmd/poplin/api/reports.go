@@ -2,6 +2,7 @@ package api
 
 import (
 	"context"
+	"errors"
 	"net/url"
 )
 
@@ -11,7 +12,11 @@ type Reporter interface {
 	Report(ctx context.Context, name string) (any, error)
 }
 
-// ReadReport asks a Reporter.
+// ReadReport asks a Reporter. A missing report is no *UnknownError, because the program has named it, and not its user.
 func ReadReport[Report any](ctx context.Context, c *Client, name string) (Report, error) {
-	return get[Report](ctx, c, "/v1/reports/"+url.PathEscape(name))
+	report, err := get[Report](ctx, c, "/v1/reports/"+url.PathEscape(name))
+	if unknown, ok := errors.AsType[*UnknownError](err); ok {
+		return report, errors.New(unknown.Message)
+	}
+	return report, err
 }

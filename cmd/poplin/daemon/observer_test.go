@@ -73,7 +73,7 @@ func TestReportsOfComponentsAreServed(t *testing.T) {
 			t.Errorf("%s: %+v, %v", name, got, err)
 		}
 	}
-	if _, err := api.ReadReport[struct{}](t.Context(), client, "weather"); !errors.As(err, new(*api.UnknownError)) {
+	if _, err := api.ReadReport[struct{}](t.Context(), client, "weather"); !strings.Contains(fmt.Sprint(err), `no report "weather"`) {
 		t.Errorf("an unknown report: %v", err)
 	}
 }

@@ -109,7 +109,8 @@ var documentProblems = []Problem{
 	},
 	{
 		Code: "documents-unreadable", Level: Either,
-		Meaning: "The directory is missing, empty or being written. A warning until the daemon has read it once.",
+		Meaning: "The directory is missing, empty or being written. A warning while the daemon runs its saved copy, and has " +
+			"not read the directory yet.",
 		Remedy: "Check the program that writes the directory. On a new host, copy the documents there, or create a cluster with " +
 			"`poplin init`.",
 	},

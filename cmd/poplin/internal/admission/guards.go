@@ -25,8 +25,8 @@ func joinReasons(a, b string) string { return strings.Trim(a+"; "+b, "; ") }
 
 // checkLosses returns a reason if documents or their numbers go in a way that is usually an accident.
 func checkLosses(before, after *schema.Config) string {
-	return cmp.Or(checkLists(before, after), checkRemovals(before, after), checkRoster(before, after), checkNumbers(before, after),
-		checkSubjects(before, after, false))
+	return cmp.Or(checkLists(before, after), checkRemovals(before, after), checkLimits(before, after, false),
+		checkRoster(before, after), checkNumbers(before, after), checkSubjects(before, after, false))
 }
 
 // checkRestrictions returns the first reason of a subject why a mistake lets more clients in.
@@ -34,6 +34,16 @@ func checkRestrictions(before, after *schema.Config) (reason string) {
 	for _, rules := range subjects.Rules {
 		if reason == "" && rules.CheckAccess != nil {
 			reason = rules.CheckAccess(before, after)
+		}
+	}
+	return reason
+}
+
+// checkLimits returns the first reason of a subject why a revision removes too much.
+func checkLimits(before, after *schema.Config, isRevert bool) (reason string) {
+	for _, rules := range subjects.Rules {
+		if reason == "" && rules.CheckLimit != nil {
+			reason = rules.CheckLimit(before, after, isRevert)
 		}
 	}
 	return reason
@@ -64,7 +74,8 @@ func checkLossesAfter(log history.Log, current, next Documents) string {
 		return checkRoster(current.Config, next.Config)
 	case log.Reverts(changes.Between(current.Config, next.Config)):
 		return cmp.Or(checkLists(current.Config, next.Config), checkRoster(current.Config, next.Config),
-			checkNumbers(current.Config, next.Config), checkSubjects(current.Config, next.Config, true))
+			checkNumbers(current.Config, next.Config), checkLimits(current.Config, next.Config, true),
+			checkSubjects(current.Config, next.Config, true))
 	}
 	return reason
 }

@@ -116,4 +116,7 @@ func TestExplainProblem(t *testing.T) {
 	if code, _, errs := command(t, "explain", "problem", "no-endpoint"); code != exit.Usage || !strings.Contains(errs, `"no-endpoints"?`) {
 		t.Errorf("a mistyped code: %d: %s", code, errs)
 	}
+	if _, _, errs := command(t, "explain", "problem", "mtu"); !strings.Contains(errs, "mtu-black-hole") {
+		t.Errorf("a word: %s", errs)
+	}
 }

@@ -20,7 +20,7 @@ type View struct {
 	Read func(context.Context, *api.Client) (Screen, error)
 	// Interval is how often --watch calls Read. It is 0 if the view has no --watch.
 	Interval time.Duration
-	// CheckWith is the command to use in place of --check.
+	// CheckWith is the command to use in place of --check, if that is not `poplin status --check`.
 	CheckWith string
 }
 

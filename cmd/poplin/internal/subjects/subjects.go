@@ -4,7 +4,7 @@
 //	folder         part                                    contract          list
 //	SUBJECT/rules  what a revision changes, and may not    contract.Rules    Rules, in this package
 //	SUBJECT        what works beside the daemon's rounds   rounds.Component  daemon/component.go
-//	SUBJECT/view   a part of `poplin status`               output.View       cli/status/views.go
+//	SUBJECT/view   a part of `poplin status`               display.View      cli/status/views.go
 //
 // Rules and views are separate packages because they must compile for macOS, where there is no daemon.
 // Admission, rollouts and the planner import this package, and no subject.
@@ -21,9 +21,9 @@ import (
 
 // Rules has the rules of each subject. A plan lists effects in this order, and a guard names the first reason.
 var Rules = []contract.Rules{
+	mesh.Rules,
 	projects.Rules,
 	policies.Rules,
 	web.Rules,
-	mesh.Rules,
 	members.Rules,
 }

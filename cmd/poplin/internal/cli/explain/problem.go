@@ -20,9 +20,9 @@ general remedy, and the problems that can cause it. It needs no daemon.
 
 "poplin status -o json" has the codes of a node's problems, each with a remedy
 for its own case.`,
-		Example:   "  poplin explain problem no-endpoints",
-		Args:      cobra.ExactArgs(1),
-		ValidArgs: manual.Codes(),
+		Example:           "  poplin explain problem no-endpoints",
+		Args:              cobra.ExactArgs(1),
+		ValidArgsFunction: cobra.FixedCompletions(manual.Codes(), cobra.ShellCompDirectiveNoFileComp),
 		RunE: func(c *cobra.Command, args []string) error {
 			entry, err := manual.Lookup(args[0])
 			if err != nil {

@@ -1,6 +1,7 @@
 package status
 
 import (
+	"cmp"
 	"fmt"
 	"strings"
 
@@ -48,7 +49,7 @@ func (o statusOptions) showReport(c *cobra.Command, client *api.Client, v displa
 	case v.Interval == 0 && (o.watch || o.check):
 		return exit.With(exit.Usage, fmt.Errorf("status %s has neither --watch nor --check", v.Name))
 	case o.check:
-		return exit.With(exit.Usage, fmt.Errorf("status %s has no --check; use `%s`", v.Name, v.CheckWith))
+		return exit.With(exit.Usage, fmt.Errorf("status %s has no --check; use `%s`", v.Name, cmp.Or(v.CheckWith, "poplin status --check")))
 	}
 
 	read := func() (display.Screen, error) { return v.Read(c.Context(), client) }

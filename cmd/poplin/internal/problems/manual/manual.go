@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"regexp"
+	"slices"
 	"strings"
 
 	"github.com/poplin-net/poplin/cmd/internal/lists"
@@ -49,6 +50,9 @@ func Lookup(name string) (Entry, error) {
 	_, meaning, remedy := code.Describe()
 	if meaning == "" {
 		advice := cmp.Or(parser.DidYouMean(name, Codes()), "; docs/problems.md lists the codes of this release")
+		if found := lists.Filter(Codes(), func(c string) bool { return slices.Contains(strings.Split(c, "-"), name) }); found != nil {
+			advice = "; codes with that word: " + strings.Join(found, ", ")
+		}
 		return Entry{}, fmt.Errorf("unknown problem code %q%s", name, advice)
 	}
 

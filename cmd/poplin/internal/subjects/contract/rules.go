@@ -8,9 +8,9 @@ type Rules struct {
 	// CheckAccess returns a reason to hold a revision back because a mistake lets more clients in, or "".
 	// No history excuses that.
 	CheckAccess func(before, after *schema.Config) string
-	// CheckLosses returns a reason to hold a revision back because it loses something by accident, or "".
-	// isRevert says that the revision removes only documents that a recent one has added.
-	CheckLosses func(before, after *schema.Config, isRevert bool) string
+	// CheckLimit returns a reason because a revision removes too much, and CheckLosses because it loses something by another
+	// accident. isRevert says that the revision removes only documents that a recent one has added.
+	CheckLimit, CheckLosses func(before, after *schema.Config, isRevert bool) string
 	// CountRemoved returns how many of the subject's documents count against the removal limit.
 	CountRemoved func(before, after *schema.Config) int
 

@@ -91,6 +91,9 @@ func (p *Projects) advanceMoves(ctx context.Context) (pause time.Duration) {
 	if len(arriving) > 0 || slices.ContainsFunc(slices.Collect(maps.Values(answers)), isBlocked) {
 		answers = p.askHosts(ctx, config, p.o.Members())
 	}
+	if ctx.Err() != nil {
+		return 0 // the answers are incomplete
+	}
 
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -2,7 +2,6 @@
 package rules
 
 import (
-	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -16,9 +15,8 @@ import (
 
 // Rules are those of Projects.
 var Rules = contract.Rules{
-	CheckLosses: func(before, after *schema.Config, isRevert bool) string {
-		return cmp.Or(checkProjects(before, after, isRevert), checkIgnoredProjects(before, after))
-	},
+	CheckLimit:  checkProjects,
+	CheckLosses: checkIgnoredProjects,
 	CountRemoved: func(before, after *schema.Config) int {
 		removed, _ := countLostProjects(before, after)
 		return removed
@@ -44,7 +42,7 @@ func checkProjects(before, after *schema.Config, isRevert bool) string {
 
 // checkIgnoredProjects returns a reason if a Project disappears because its kind or apiVersion may be mistyped.
 // The parser ignores such a document instead of refusing the tree, which release 0.3.0 accepted.
-func checkIgnoredProjects(before, after *schema.Config) string {
+func checkIgnoredProjects(before, after *schema.Config, _ bool) string {
 	if removed, _ := countLostProjects(before, after); removed == 0 {
 		return ""
 	}

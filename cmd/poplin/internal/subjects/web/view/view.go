@@ -17,7 +17,7 @@ import (
 // View is `poplin status routes`.
 var View = display.View{
 	Name: "routes", Help: "URLs of Ingresses, with endpoints, proxies and certificates",
-	Read: readRoutes, Interval: 100 * time.Millisecond, CheckWith: "poplin status --check",
+	Read: readRoutes, Interval: 100 * time.Millisecond,
 }
 
 func readRoutes(ctx context.Context, client *api.Client) (display.Screen, error) {
