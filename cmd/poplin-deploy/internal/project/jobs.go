@@ -65,6 +65,25 @@ func (t *turn) resetJobs(ctx context.Context) error {
 	return nil
 }
 
+// recordEndedJobs does what Watch would have done for the undeclared jobs that have ended since its last look, as during the
+// preparation of this turn. The turn would start them again. One that sets up a pending service has to run again anyway.
+func (t *turn) recordEndedJobs(ctx context.Context, containers []docker.Container) {
+	if t.host.Docker.Instance() != t.state.Instance {
+		return // no container has ended by itself
+	}
+
+	pending := t.pending(containers)
+	for _, s := range pending {
+		own := s.among(containers)
+		finished := filter(own, func(c docker.Container) bool { return s.matches(c) && t.looksFinished(s, c) && t.hasEnded(ctx, c) })
+		isNeeded := slices.ContainsFunc(pending, func(other Service) bool { return slices.Contains(s.SetsUp, other.Name) })
+
+		if len(own) > 0 && len(finished) == len(own) && !isNeeded {
+			t.recordCompletion(s)
+		}
+	}
+}
+
 // anyWaits reports whether one of some services depends on another with a condition.
 func anyWaits(services []Service, other Service, condition compose.Condition) bool {
 	return slices.ContainsFunc(services, func(s Service) bool { return s.DependsOn[other.Name] == condition })

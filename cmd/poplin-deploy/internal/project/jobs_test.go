@@ -4,6 +4,9 @@ import (
 	"fmt"
 	"slices"
 	"testing"
+	"time"
+
+	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/docker"
 )
 
 func TestJobRunsAgainIfItsResultsAreGone(t *testing.T) {
@@ -73,4 +76,28 @@ func TestWorkerMayEndAndRestart(t *testing.T) {
 		f.deploy("{web: {image: periodic, restart: always}}", "")
 		f.wantDown(freshTime, "service web has exited and restarted")
 	})
+}
+
+func TestJobThatEndsJustBeforeATurnIsNotRepeated(t *testing.T) {
+	const project = "{import: {image: import}, web: {image: %s}}"
+
+	for name, restartsDocker := range map[string]bool{"by itself": false, "with Docker": true} {
+		t.Run(name, func(t *testing.T) {
+			simulate(t, func(_ *testing.T, f *fake) {
+				f.deploy(fmt.Sprintf(project, "web1"), "")
+				f.wantDown(time.Minute, "")
+
+				// The deployer does not look at the containers while it prepares a commit, and waits for its turn.
+				f.of("import")[0].State.Status = docker.Exited
+				if restartsDocker {
+					f.instance += " again"
+				}
+
+				f.deploy(fmt.Sprintf(project, "web2"), "")
+				if got := slices.Contains(f.events, "start import"); got != restartsDocker {
+					t.Errorf("the events are %q", f.events)
+				}
+			})
+		})
+	}
 }

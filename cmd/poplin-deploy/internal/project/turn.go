@@ -184,6 +184,8 @@ func (t *turn) run(ctx context.Context) error {
 		return err
 	}
 
+	t.recordEndedJobs(ctx, containers)
+
 	broken, _ := t.state.Failure()
 	for id, pod := range t.balancer.LastFeed().Pods {
 		if broken != "" && pod.NotReady != "" {

@@ -182,11 +182,11 @@ func (p *Project) firstFault(ctx context.Context, containers []docker.Container)
 func (p *Project) examine(ctx context.Context, s Service, c docker.Container) deploy.Error {
 	w := &p.watcher
 	last, isKnown := w.last[c.ID]
-	hasEnded := last.Runs() && c.State.Status == docker.Exited && !p.host.Docker.WasSignalled(ctx, c.ID)
+	hasEnded := p.hasEnded(ctx, c)
 	pod, isPod := p.balancer.LastFeed().Pods[c.ID]
 
 	switch {
-	case hasEnded && c.Succeeded() && p.mayBeJob(s) && !p.hasRunTooLong(c):
+	case hasEnded && p.looksFinished(s, c):
 		p.recordCompletion(s)
 	case hasEnded || (isKnown && c.RestartCount > last.RestartCount):
 		w.hasCrashed = true
@@ -203,6 +203,16 @@ func (p *Project) examine(ctx context.Context, s Service, c docker.Container) de
 		return p.failure(s, c, "is not ready ("+pod.NotReady+")")
 	}
 	return deploy.Error{}
+}
+
+// hasEnded reports whether a container has exited by itself since Watch last saw it run.
+func (p *Project) hasEnded(ctx context.Context, c docker.Container) bool {
+	return p.watcher.last[c.ID].Runs() && c.State.Status == docker.Exited && !p.host.Docker.WasSignalled(ctx, c.ID)
+}
+
+// looksFinished reports whether a container that has ended was a job that nobody has declared.
+func (p *Project) looksFinished(s Service, c docker.Container) bool {
+	return c.Succeeded() && p.mayBeJob(s) && !p.hasRunTooLong(c)
 }
 
 // mayBeJob reports whether nothing says that a service has to keep running.
