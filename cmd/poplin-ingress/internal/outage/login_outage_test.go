@@ -68,7 +68,7 @@ func TestLoginOutage(t *testing.T) {
 	equal(t, "connections to the application", services["app"].opened.Load(), 0)
 }
 
-// A server without its store of sessions still answers strangers, and so the probes.
+// A login server that has lost its session store fails only for users with a session. Probes have none, so they still succeed.
 func TestLoginOutageOfUsers(t *testing.T) {
 	t.Parallel()
 	table := parsedTable(t, usualServices(t), toApp("a", "/", withLogin))

@@ -95,7 +95,9 @@ func TestInvalidDocumentsExitWith3(t *testing.T) {
 
 func TestPlanErrorPrintsDiagnostics(t *testing.T) {
 	var out strings.Builder
-	err := plan.PlanError(&out, &api.InvalidError{Diagnostics: []schema.Diagnostic{{Severity: schema.Error, File: "web.yaml", Line: 3, Column: 1, Width: 1, Message: "no such thing"}}})
+	err := plan.PlanError(&out, &api.InvalidError{Diagnostics: []schema.Diagnostic{
+		{Severity: schema.Error, File: "web.yaml", Line: 3, Column: 1, Width: 1, Message: "no such thing"},
+	}})
 	if code, _ := exit.Status(err); code != exit.Invalid || !strings.Contains(out.String(), "web.yaml:3:1") {
 		t.Errorf("%v\n%s", err, out.String())
 	}

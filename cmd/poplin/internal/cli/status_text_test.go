@@ -128,7 +128,9 @@ func TestStatusText(t *testing.T) {
 }
 
 func TestDroppedText(t *testing.T) {
-	got := status.DroppedText(map[string]int{"gossip too many streams": 4, "link eth0 foreign-source": 2, "port 8285 unknown-peer": 3, "tunnel device-error": 1})
+	got := status.DroppedText(map[string]int{
+		"gossip too many streams": 4, "link eth0 foreign-source": 2, "port 8285 unknown-peer": 3, "tunnel device-error": 1,
+	})
 	if want := "gossip too many streams 4, 2 with an invalid source address (link eth0), 3 from unknown peers (port 8285), tunnel device-error 1"; got != want {
 		t.Errorf("%s\nwant %s", got, want)
 	}

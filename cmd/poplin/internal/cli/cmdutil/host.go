@@ -34,10 +34,12 @@ type HostFlags struct {
 func (f *HostFlags) Register(flags *pflag.FlagSet) {
 	flags.StringVar(&f.ConfigDir, "config", DefaultConfig, "directory of the documents, or a symlink to it")
 	flags.StringVar(&f.Node, "node", DefaultNode(), "name of this node")
-	flags.StringVar(&f.Underlay, "underlay", "", "this node's address on the network between the nodes: ADDRESS, INTERFACE, or can-reach:ADDRESS for the interface that leads there (default: that of the Node document, or of the default route)")
+	flags.StringVar(&f.Underlay, "underlay", "", "this node's address on the network between the nodes: ADDRESS, INTERFACE, "+
+		"or can-reach:ADDRESS for the interface that leads there (default: that of the Node document, or of the default route)")
 	flags.StringVar(&f.StateDir, "state-dir", DefaultStateDir, "directory for persistent state")
 	flags.StringVar(&f.RunDir, "run-dir", DefaultRunDir, RunDirUsage)
-	flags.StringVar(&f.MountNS, "mount-ns", "", "path of the mount namespace where poplin creates the files in /run/netns; set it to /proc/1/ns/mnt if poplin has a mount namespace of its own")
+	flags.StringVar(&f.MountNS, "mount-ns", "", "path of the mount namespace where poplin creates the files in /run/netns; "+
+		"set it to /proc/1/ns/mnt if poplin has a mount namespace of its own")
 	flags.StringVar(&f.logLevel, "log-level", "info", "log level: debug, info, warn or error")
 	flags.StringVar(&f.logFormat, "log-format", "auto", "log format: text, json, or auto (text, with priorities for the systemd journal)")
 }
