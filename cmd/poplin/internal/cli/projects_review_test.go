@@ -195,3 +195,14 @@ func TestRemovalLimitCoversProjects(t *testing.T) {
 		}
 	}
 }
+
+func TestLostProjectsAreNamedBeforeOtherLosses(t *testing.T) {
+	inCloneWithProject(t)
+	sh(t, `cd network; for i in $(seq 9); do sed "s/name: shop/&$i/" shop.yaml; done >more.yaml`+commitEdits)
+
+	// The loss of the last Node document is a reason, too.
+	sh(t, `cd network; sed -i '/^---/,$d' cluster.yaml; rm web.yaml`)
+	if out := expect(t, "plan network --base HEAD", 1); !strings.Contains(out, "held back: it removes 10 of 10 Projects") {
+		t.Error(out)
+	}
+}
