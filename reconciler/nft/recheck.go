@@ -66,6 +66,11 @@ func (r *recheck) repairOf(c connection, entry []byte) func(*netlink.Conn, conne
 		return nil
 	}
 
+	// Multicast is never masqueraded, and its entry sees no reply. So each of its packets passes the rules like a first one.
+	if c.to.Addr().IsMulticast() {
+		return nil
+	}
+
 	table := r.table(schema.FamilyOf(c.from))
 	if table.Missing != "" {
 		return nil

@@ -229,6 +229,33 @@ func TestConnectionsFromBeforeAGapStay(t *testing.T) {
 	requireCarries(t, unstamped, unstampedServer)
 }
 
+// The kernel tracks multicast too, such as VRRP and the IGMP reports that a new bridge sends at random times.
+func TestMulticastOfAGapIsNoConnection(t *testing.T) {
+	hosttest.Need(t, "nft")
+	w := newNetwork(t)
+	w.trackAlone(true)
+
+	err := w.node.do(func() error {
+		const vrrp = "ip4:112"
+
+		conn, err := net.DialIP(vrrp, &net.IPAddr{IP: net.ParseIP(nodes[0])}, &net.IPAddr{IP: net.ParseIP("224.0.0.18")})
+		if err != nil {
+			return err
+		}
+
+		_, err = conn.Write([]byte{1})
+		return errors.Join(err, conn.Close())
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	applyState(t, w.target, w.isolatedState())
+	if deleted := w.recheck(time.Time{}); deleted != 0 {
+		t.Errorf("%d connections were deleted", deleted)
+	}
+}
+
 // TestTranslationsOfAGapAreMadeUp has a flow that has left without masquerading, and a connection that a
 // program of the host has got on a node port.
 func TestTranslationsOfAGapAreMadeUp(t *testing.T) {
