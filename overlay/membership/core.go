@@ -74,9 +74,20 @@ func newCore(o Options, f files) *core {
 	// Until Announce is called this node publishes what it published last.
 	if own, found := c.records.Get(c.self.key()); found {
 		c.self.Generation = max(c.self.Generation, own.Generation)
+		own.Health = withoutSenders(own.Health)
 		c.self.announcement = Announcement{Info: own.Info, NeedsDaemon: own.Backend.Kind == "udp" || own.Backend.Kind == "wireguard", Pods: own.Pods}
 	}
 	return c
+}
+
+// withoutSenders removes the state of the notifier from a saved health. After a crash, that is up to a minute older than
+// what the peers remember, and their notifiers would tell the end of an alert again. The notifier soon reports its state.
+func withoutSenders(h record.Health) record.Health {
+	if h.Alerting != nil {
+		h.Alerting = new(*h.Alerting)
+		h.Alerting.Senders = nil
+	}
+	return h
 }
 
 func (c *core) now() time.Time { return c.opts.Now() }

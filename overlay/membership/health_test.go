@@ -42,3 +42,34 @@ func TestHealthOfPeersCausesNoRound(t *testing.T) {
 		t.Errorf("differs, or was changed: %+v", changed)
 	}
 }
+
+// After a crash, the saved record may list an alert that has ended since. Other notifiers would inherit it, and tell its end again.
+func TestSavedSendersAreNotPublished(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t, 2)
+	c.startAll(2)
+	c.wait("two nodes settle", c.settled(1))
+
+	alerting := &record.Alerting{
+		Problems: []record.Problem{{Code: "firewall-drops", What: "a chain drops packets"}},
+		Senders:  []record.Sender{{Target: "webhook", Delivered: []record.AlertID{7}}},
+	}
+	c.nodes["node-2"].Announce(Announcement{Info: record.Info{Health: record.Health{Alerting: alerting}}})
+
+	published := func() *record.Alerting { return c.nodes["node-1"].Snapshot().Peer("node-2").Health.Alerting }
+	c.wait("node-1 knows the sender", func() bool { return published() != nil })
+	c.stop("node-2")
+
+	restarted, err := Open(c.options(2))
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	// The daemon announces the restored health until its first round has ended.
+	c.run(restarted, 2).Announce(Announcement{Info: record.Info{Release: "restarted", Health: restarted.Restored().Health}})
+	c.wait("node-1 has the new record", func() bool { return c.nodes["node-1"].Snapshot().Peer("node-2").Release == "restarted" })
+
+	if got := published(); got == nil || len(got.Problems) != 1 || len(got.Senders) != 0 {
+		t.Errorf("node-2 publishes %+v, want its problem and no sender", got)
+	}
+}
