@@ -143,6 +143,7 @@ type Cluster struct {
 	Rollout      Rollout
 	Ingress      IngressSettings
 	Alerts       Alerts
+	Firewall     Firewall `json:",omitzero"`
 }
 
 // Alerts switches on problems that not every cluster wants.
@@ -192,6 +193,8 @@ type Node struct {
 	// they lead to the node's WireGuard device. With a name, Advertise has its default.
 	AdvertiseName string `json:",omitempty"`
 	AdvertisePort uint16 `json:",omitempty"`
+
+	Firewall Firewall `json:",omitzero"`
 }
 
 // Subnet is a range of pod addresses that is pinned to a node, or that any node

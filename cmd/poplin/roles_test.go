@@ -78,7 +78,7 @@ var roles = []role{
 
 	{name: "contract", folders: below(internal, "subjects/contract", "admission/changes"), imports: []string{"documents", "compiler"},
 		isPure: true, isPortable: true, why: "what the rules of subjects are made of"},
-	{name: "rules", folders: below(internal+"subjects/", "*/rules", "policies/access"),
+	{name: "rules", folders: below(internal+"subjects/", "*/rules", "*/access"),
 		imports: []string{"documents", "objects", "compiler", "shared", "contract"}, isPure: true, isPortable: true,
 		why: "the daemon and `plan` share the rules of a subject"},
 	{name: "list of rules", folders: []string{internal + "subjects"}, imports: []string{"contract", "rules"}, isPure: true, isPortable: true,
@@ -101,7 +101,7 @@ var roles = []role{
 	{name: "fetching", folders: []string{internal + "sync/..."}, imports: slices.Concat(values, []string{"decisions"}), isPortable: true,
 		why: "`poplin sync` talks to the internet without privileges; the daemon never links it"},
 	{name: "laptop", folders: below(internal, "author/...", "ui"),
-		imports:    slices.Concat(values, []string{"targets", "contract", "decisions", "fetching"}),
+		imports:    slices.Concat(values, []string{"targets", "contract", "rules", "decisions", "fetching"}),
 		isPortable: true, why: "they read files, git and the daemon's socket; the daemon never links them"},
 
 	{name: "lab", folders: []string{belowPoplin + "lab"}, imports: slices.Concat(values, []string{"targets", "decisions"}),

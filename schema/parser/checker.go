@@ -67,6 +67,7 @@ func (c *checker) checkNodes() {
 	c.subnetRules()
 	c.nodeRules()
 	c.meshRules()
+	c.firewallRules()
 }
 
 // rules runs the rules across documents: those about frontends for some

@@ -53,6 +53,7 @@ func (c *conversion) cluster(spec *syntax.Node) (*schema.Cluster, []addressUse) 
 		AllowRemoval:       atoi(c.meta.Annotations["poplin/allow-removal"]),
 	}
 	out.Rollout = c.rollout(spec)
+	out.Firewall = c.firewall(spec)
 	out.Alerts = c.alerts(spec.Get("alerts"), out.NetworkPolicy)
 	out.Ingress = c.ingressSettings(spec.Get("ingress"))
 	c.checkACMEEmail(out.Ingress)

@@ -28,6 +28,7 @@ func (c *conversion) node(spec *syntax.Node) *schema.Node {
 		External:  spec.Bool("external", false),
 		PublicKey: spec.String("publicKey"),
 		Relay:     spec.Bool("relay", false),
+		Firewall:  c.firewall(spec),
 	}
 	if mac := spec.String("vtepMAC"); mac != "" {
 		out.VTEPMAC = formats.ParseMAC(mac)

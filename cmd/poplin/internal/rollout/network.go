@@ -88,11 +88,11 @@ func digest(c *schema.Config, force string) string {
 	return hex.EncodeToString(h.Sum(nil)[:8])
 }
 
-// writeFields writes the values that are not zero with their paths. Nodes of different releases
+// writeFields writes the values that are not zero with their paths, except for places. Nodes of different releases
 // compare digests, so a new field must not change them until a document sets it.
 func writeFields(w io.Writer, path string, v reflect.Value) {
 	switch {
-	case v.IsZero():
+	case v.IsZero(), v.Type() == reflect.TypeFor[schema.Place]():
 	case v.Kind() == reflect.Struct && v.Type().PkgPath() != "net/netip":
 		for field, value := range v.Fields() {
 			writeFields(w, path+"."+field.Name, value)

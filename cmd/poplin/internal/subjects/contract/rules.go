@@ -11,6 +11,8 @@ type Rules struct {
 	// CheckLimit returns a reason because a revision removes too much, and CheckLosses because it loses something by another
 	// accident. isRevert says that the revision removes only documents that a recent one has added.
 	CheckLimit, CheckLosses func(before, after *schema.Config, isRevert bool) string
+	// CheckHost returns a reason because a revision would cut somebody off from one host. before is nil at the first start.
+	CheckHost func(before, after *schema.Config, host Host) string
 	// CountRemoved returns how many of the subject's documents count against the removal limit.
 	CountRemoved func(before, after *schema.Config) int
 

@@ -1,0 +1,50 @@
+package contract
+
+import (
+	"net/netip"
+
+	"github.com/poplin-net/poplin/schema"
+)
+
+// Host says how a host is reached, as far as the documents do not. It passes between nodes, and is a part of `poplin state`.
+type Host struct {
+	Node      string       `json:"node"`
+	Addresses []netip.Addr `json:"addresses,omitempty"`
+
+	// SSHPorts are the TCP ports of the SSH server, also while it is stopped. HasSSH says that one of them listens.
+	SSHPorts []uint16 `json:"sshPorts,omitempty"`
+	HasSSH   bool     `json:"hasSSH,omitempty"`
+
+	// Engines are the bridges of Docker and podman, and Guests those of virtual machines and system containers.
+	Engines []string `json:"engines,omitempty"`
+	Guests  []string `json:"guests,omitempty"`
+
+	Learned
+
+	// Logins are the SSH clients that are logged in, or have just been. Clients are all others that use a port.
+	Logins  []Client `json:"logins,omitempty"`
+	Clients []Client `json:"clients,omitempty"`
+}
+
+// Learned is the part of a Host that a daemon knows only some time after its start.
+type Learned struct {
+	// Peers has the addresses that the other nodes publish, by their names.
+	Peers map[string][]netip.Addr `json:"peers,omitempty"`
+	// TunnelPorts and WireGuardPorts are the UDP ports of the backends that peers may still use.
+	TunnelPorts    []uint16 `json:"tunnelPorts,omitempty"`
+	WireGuardPorts []uint16 `json:"wireGuardPorts,omitempty"`
+	// SourcePorts are the TCP ports of this host from which nodes fetch the documents.
+	SourcePorts []uint16 `json:"sourcePorts,omitempty"`
+}
+
+// Client is an address that uses a port of a host.
+type Client struct {
+	Address netip.Addr `json:"address"`
+	// Link is that of the route to the client.
+	Link     string          `json:"link,omitempty"`
+	Protocol schema.Protocol `json:"protocol"`
+	// Port is 0 for a login that has ended, because the log does not have it.
+	Port uint16 `json:"port,omitempty"`
+	// To is the address that the client has dialled, if that is known.
+	To netip.Addr `json:"to,omitzero"`
+}

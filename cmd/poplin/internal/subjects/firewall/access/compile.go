@@ -1,0 +1,278 @@
+package access
+
+import (
+	"cmp"
+	"net/netip"
+	"slices"
+
+	"github.com/poplin-net/poplin/cmd/internal/lists"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/contract"
+	"github.com/poplin-net/poplin/schema"
+)
+
+const dnsPort = 53
+
+// ModeOf returns the mode of a node. c may be nil.
+func ModeOf(c *schema.Config, node string) schema.FirewallMode {
+	if c == nil {
+		return schema.FirewallOff
+	}
+	return cmp.Or(ownSettings(c, node).Mode, c.Cluster.Firewall.Mode, schema.FirewallOff)
+}
+
+func ownSettings(c *schema.Config, node string) schema.Firewall {
+	if n := c.Node(node); n != nil {
+		return n.Firewall
+	}
+	return schema.Firewall{}
+}
+
+// AssumedHost stands for a host of which only the documents are known.
+func AssumedHost(node string) contract.Host {
+	return contract.Host{Node: node, SSHPorts: []uint16{22}, HasSSH: true}
+}
+
+// Compile returns the rules of a host, also if its mode is off. fallback is the confirmed revision while c is on
+// probation, or nil. Its ports stay open, because peers and pods may still use them.
+func Compile(c, fallback *schema.Config, h contract.Host) Ruleset {
+	common, own := c.Cluster.Firewall, ownSettings(c, h.Node)
+	b := builder{host: h, restricted: slices.Concat(common.Restrict, own.Restrict)}
+
+	b.Mode = ModeOf(c, h.Node)
+	b.Inside = slices.Concat([]string{"lo", "poplin*", "pop.*"}, h.Engines, h.Guests)
+	b.Engines = h.Engines
+
+	b.addServers()
+	for _, revision := range []*schema.Config{c, fallback} {
+		if revision != nil {
+			b.addBridges(revision)
+			b.addNodes(revision)
+			b.addCluster(revision)
+			b.addFrontends(revision)
+			b.addEndpoints(revision)
+		}
+	}
+
+	for _, e := range slices.Concat(common.Allow, own.Allow) {
+		b.Grants = append(b.Grants, Grant{
+			Reason: "allow", Place: e.Place, Kind: Entry, Ports: e.Ports,
+			Everybody: len(e.From) == 0 && !e.FromNodes, From: e.From, FromNodes: e.FromNodes, Links: e.Links,
+		})
+	}
+
+	b.Nodes = schema.Outermost(b.Nodes)
+	return b.Ruleset
+}
+
+// builder collects a Ruleset.
+type builder struct {
+	Ruleset
+	host       contract.Host
+	restricted []schema.Ports
+}
+
+// open adds a grant with one port. The port 0 stands for none.
+func (b *builder) open(g Grant, protocol schema.Protocol, port uint16) {
+	if port != 0 {
+		g.Ports = []schema.Ports{Port(protocol, port)}
+		b.Grants = append(b.Grants, g)
+	}
+}
+
+// openUnlessRestricted opens a port to everybody. A restricted one gets a grant for nobody, so that status still knows its user.
+func (b *builder) openUnlessRestricted(g Grant, protocol schema.Protocol, port uint16) {
+	g.Everybody = !hasPort(b.restricted, protocol, port)
+	b.open(g, protocol, port)
+}
+
+func (b *builder) addServers() {
+	for _, port := range b.host.SSHPorts {
+		b.openUnlessRestricted(Grant{Reason: "SSH", Kind: Server}, schema.TCP, port)
+	}
+	for _, port := range lists.Without(b.host.SourcePorts, b.host.SSHPorts) {
+		b.openUnlessRestricted(Grant{Reason: "the source of the documents", Kind: Server}, schema.TCP, port)
+	}
+}
+
+// addBridges adds the bridges of pods. Other nodes route to them, and NetworkPolicy decides about that.
+func (b *builder) addBridges(c *schema.Config) {
+	var bridges []string
+	if c.Cluster.DockerHas(c.Cluster.DockerBridge) {
+		bridges = append(bridges, c.Cluster.DockerBridge)
+	}
+	for _, s := range c.Subnets {
+		if s.Bridge != "" && (s.Node == "" || s.Node == b.host.Node) {
+			bridges = append(bridges, s.Bridge)
+		}
+	}
+
+	b.Engines = lists.Without(b.Engines, bridges)
+	for _, bridge := range bridges {
+		if !matchesLink(b.Inside, bridge) {
+			b.Inside = append(b.Inside, bridge)
+		}
+	}
+}
+
+// addNodes adds the addresses of nodes and pods.
+func (b *builder) addNodes(c *schema.Config) {
+	b.Nodes = append(b.Nodes, c.Cluster.PodCIDRs...)
+	for _, s := range c.Subnets {
+		b.Nodes = append(b.Nodes, s.CIDRs...)
+	}
+
+	for _, n := range c.Nodes {
+		for _, a := range b.addressesOf(c, n) {
+			b.Nodes = append(b.Nodes, netip.PrefixFrom(a, a.BitLen()))
+		}
+	}
+
+	if len(c.Nodes) == 0 {
+		for _, addresses := range b.host.Peers {
+			for _, a := range addresses {
+				b.Nodes = append(b.Nodes, netip.PrefixFrom(a, a.BitLen()))
+			}
+		}
+	}
+}
+
+// addressesOf returns the addresses from which a node sends outside the tunnels.
+func (b *builder) addressesOf(c *schema.Config, n *schema.Node) []netip.Addr {
+	if !c.Cluster.Overlay.Mesh {
+		all := slices.Concat(n.Addresses, []netip.Addr{n.Advertise.Addr()}, b.host.Peers[n.Meta.Name.Name])
+		return lists.Filter(all, netip.Addr.IsValid)
+	}
+
+	// At another site, a private address belongs to a stranger. An advertised one may be that of a router with a whole LAN behind it.
+	self := c.Node(b.host.Node)
+	zone := n.Labels[schema.ZoneLabel]
+	isSameSite := self != nil && zone != "" && zone == self.Labels[schema.ZoneLabel]
+
+	return lists.Filter(n.Addresses, func(a netip.Addr) bool { return isSameSite || (n.Relay && !a.IsPrivate()) })
+}
+
+// addCluster opens the ports of the daemon.
+func (b *builder) addCluster(c *schema.Config) {
+	cluster := c.Cluster
+	grant := func(reason string, from []netip.Prefix) Grant {
+		return Grant{Reason: reason, Place: cluster.Place, Kind: Cluster, From: from, FromNodes: true}
+	}
+	member := func(reason string) Grant {
+		g := grant(reason, cluster.Gossip.AllowedCIDRs)
+		g.Everybody = len(c.Nodes) == 0 && len(g.From) == 0 // gossip then admits every host that has its key
+		return g
+	}
+
+	gossipPorts := []uint16{cluster.Gossip.Port}
+	if self := c.Node(b.host.Node); self != nil && !cluster.Overlay.Mesh {
+		gossipPorts = lists.AppendNew(gossipPorts, self.Advertise.Port())
+	}
+	for _, port := range gossipPorts {
+		b.open(member("gossip"), schema.TCP, port)
+		b.open(member("gossip"), schema.UDP, port)
+	}
+
+	tunnels, wireGuard := slices.Clone(b.host.TunnelPorts), slices.Clone(b.host.WireGuardPorts)
+	if cluster.Overlay.Backend != schema.BackendWireGuard {
+		tunnels = lists.AppendNew(tunnels, cluster.Overlay.Port)
+	}
+	if cluster.Overlay.Backend == schema.BackendWireGuard || c.HasClients(b.host.Node) {
+		wireGuard = lists.AppendNew(wireGuard, cluster.Overlay.WireGuardPort())
+	}
+
+	for _, port := range tunnels {
+		b.open(member("the overlay"), schema.UDP, port)
+	}
+	for _, port := range wireGuard {
+		b.open(Grant{Reason: "WireGuard", Place: cluster.Place, Kind: Cluster, Everybody: true}, schema.UDP, port)
+	}
+
+	if cluster.DNS.Enabled {
+		b.open(grant("the cluster's DNS", cluster.DNS.AllowFrom), schema.TCP, dnsPort)
+		b.open(grant("the cluster's DNS", cluster.DNS.AllowFrom), schema.UDP, dnsPort)
+	}
+	b.open(grant("the metrics", cluster.Metrics.AllowFrom), schema.TCP, cluster.Metrics.Port)
+}
+
+// addFrontends opens the ports that Services and the documents of pods have on the host. The published ports of
+// containers are not among them, even where Poplin translates them.
+func (b *builder) addFrontends(c *schema.Config) {
+	for _, s := range c.Services {
+		grant := func(what string, at schema.Place, to []netip.Addr) Grant {
+			return Grant{Reason: what + " of service " + s.Meta.Name.String(), Place: at, Kind: Frontend, To: to}
+		}
+
+		for _, p := range s.Ports {
+			if p.NodePort != 0 {
+				b.openUnlessRestricted(grant("node port", p.Place, nil), p.Protocol, p.NodePort)
+			}
+			if len(s.ExternalIPs) > 0 {
+				b.openUnlessRestricted(grant("external IP", p.Place, s.ExternalIPs), p.Protocol, p.Port)
+			}
+			if len(s.LoadBalancerIPs) > 0 { // a host may have such an address, for example from keepalived
+				g := grant("load balancer", p.Place, s.LoadBalancerIPs)
+				g.Everybody = true
+				b.open(g, p.Protocol, p.Port)
+			}
+		}
+
+		if s.HealthCheckNodePort != 0 {
+			b.openUnlessRestricted(grant("health check", s.Place, nil), schema.TCP, s.HealthCheckNodePort)
+		}
+	}
+
+	for _, pod := range c.PodsOn(b.host.Node) {
+		if pod.Engine != "" {
+			continue
+		}
+
+		for _, p := range pod.HostPorts {
+			g := Grant{Reason: "host port of pod " + pod.Meta.Name.String(), Place: pod.Place, Kind: Frontend}
+			if p.HasAddress() {
+				g.To = []netip.Addr{p.Address}
+			}
+			b.openUnlessRestricted(g, p.Protocol, p.Port)
+		}
+	}
+}
+
+// addEndpoints lets nodes and pods reach the endpoints of Services that are programs of the host.
+func (b *builder) addEndpoints(c *schema.Config) {
+	grant := func(service schema.Name, at schema.Place) Grant {
+		return Grant{Reason: "endpoint of service " + service.String(), Place: at, Kind: Cluster, FromNodes: true}
+	}
+
+	for _, pod := range c.PodsOn(b.host.Node) {
+		if !pod.HostNetwork {
+			continue
+		}
+
+		for _, s := range c.Services {
+			if s.Namespace != pod.Namespace || len(s.Selector) == 0 || !pod.HasLabels(s.Selector) {
+				continue
+			}
+			for _, p := range s.Ports {
+				b.open(grant(s.Meta.Name, p.Place), p.Protocol, targetPort(pod, p))
+			}
+		}
+	}
+
+	own := slices.Clone(b.host.Addresses)
+	if self := c.Node(b.host.Node); self != nil {
+		own = append(append(own, self.Addresses...), self.Advertise.Addr())
+	}
+
+	for _, s := range c.Slices {
+		if slices.ContainsFunc(s.Endpoints, func(e schema.SliceEndpoint) bool { return slices.Contains(own, e.Address) }) {
+			for _, p := range s.Ports {
+				b.open(grant(schema.Name{Namespace: s.Namespace, Name: s.Service}, s.Place), p.Protocol, p.Port)
+			}
+		}
+	}
+}
+
+// targetPort returns the port of a pod to which a port of a Service leads, or 0.
+func targetPort(pod *schema.Pod, p schema.ServicePort) uint16 {
+	isNamed := func(c schema.ContainerPort) bool { return c.Name == p.Target.Name && c.Protocol == p.Protocol }
+	return cmp.Or(p.Target.Number, lists.First(pod.Ports, isNamed).Port)
+}
