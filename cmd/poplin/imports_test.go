@@ -30,10 +30,11 @@ type libraryRule struct {
 // everywhere.
 var libraryRules = []libraryRule{
 	{"github.com/vishvananda/netlink", []string{"reconciler/linux", "cmd/poplin/lab", "cmd/poplin/internal/admission/hostfacts",
-		"cmd/poplin/internal/subjects/containers"},
+		"cmd/poplin/internal/subjects/containers", "cmd/poplin/internal/subjects/firewall/host"},
 		"only reconciler/linux changes the links and routes of the host; the others read it, or change containers and the lab"},
 	{"github.com/vishvananda/netns", []string{"reconciler/linux", "cmd/poplin/lab"}, "changing the namespace of a thread is error-prone"},
-	{"github.com/google/nftables", []string{"reconciler/nft", "reconciler/nft/ruleset", "cmd/poplin/lab"},
+	{"github.com/google/nftables", []string{"reconciler/nft", "reconciler/nft/ruleset", "cmd/poplin/lab",
+		"cmd/poplin/internal/subjects/firewall/table"},
 		"its encodings have pitfalls that only these packages handle; the lab has a few rules for its routers"},
 	{"github.com/mdlayher/netlink", []string{"reconciler/nft", "cmd/poplin/internal/subjects/mesh"}, "for nftables and conntrack only"},
 	{"github.com/google/go-containerregistry", []string{"cmd/poplin/internal/sync/gitsync"}, "only the agent talks to registries"},

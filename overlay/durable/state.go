@@ -54,6 +54,8 @@ const (
 	Served Name = "served.json"
 	// NodeNames has the last addresses of the DNS names that nodes advertise.
 	NodeNames Name = "node-names.json"
+	// Firewall has the confirmed rules of the host's firewall, for the next boot.
+	Firewall Name = "firewall.json"
 )
 
 // Names returns the files that `poplin cleanup` removes. Sysctls is not among them:
@@ -62,7 +64,7 @@ func Names() []Name {
 	return []Name{
 		Identity, Claims, Ledger, DamagedLedger, Namespaces, Files, Addresses, PodHistory, Backends, Readiness, DNSAddresses,
 		Containers, Documents, DroppedClaims, Rollout, History, WireGuardKey, ContainerLinks, ContainerOptions, NextKey, FormerKeys, Revoked,
-		Served, NodeNames,
+		Served, NodeNames, Firewall,
 	}
 }
 
@@ -71,14 +73,16 @@ func (n Name) In(dir string) string { return filepath.Join(dir, string(n)) }
 
 // version is the version of the layout of the directory. A changed layout needs the next
 // version, a migration in read, and a fixture: see CONTRIBUTING.md.
-const version = 7
+const version = 8
 
 // version returns the version that gave a file its layout. The file is written with that one, so
 // that older releases still read the files that have not changed.
 func (n Name) version() int {
 	switch n {
-	case NodeNames:
+	case Firewall:
 		return version
+	case NodeNames:
+		return 7
 	case Served:
 		return 6
 	case FormerKeys, Revoked:

@@ -46,7 +46,7 @@ func (t *Target) Filters() (*Filters, error) {
 		return nil, errors.Join(fmt.Errorf("nftables: chains: %w", err), conn.CloseLasting())
 	}
 	chains = slices.DeleteFunc(chains, func(c *nftables.Chain) bool {
-		return c.Hooknum == nil || c.Type != nftables.ChainTypeFilter || c.Table.Name == object.TableName
+		return c.Hooknum == nil || c.Type != nftables.ChainTypeFilter || c.Table.Name == object.TableName || c.Table.Name == FirewallTable
 	})
 	return &Filters{conn, chains, map[chainKey][]*nftables.Rule{}}, nil
 }

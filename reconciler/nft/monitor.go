@@ -37,6 +37,8 @@ type monitor struct {
 	stale        map[schema.Family]bool // families whose table was changed
 	otherChanges uint64                 // number of changes to other tables
 	otherChanged chan struct{}          // receives when otherChanges grows
+
+	firewallChanged func(port uint32) // see Target.WatchFirewall; may be nil
 }
 
 // newMonitor returns a monitor for a network namespace (0: the current one).
@@ -153,10 +155,15 @@ func (m *monitor) processDatagram(b []byte) (newlyChanged bool) {
 		if kind != uint16(nftablesType(unix.NFT_MSG_NEWGEN)) && (port != m.ownPort || port == 0) {
 			body := b[unix.NLMSG_HDRLEN:length]
 			table, _ := find(body[nfgenmsgSize:], unix.NFTA_TABLE_NAME)
-			if table.text() != object.TableName {
+			switch table.text() {
+			default:
 				m.otherChanges++
 				wake.Signal(m.otherChanged)
-			} else {
+			case FirewallTable:
+				if m.firewallChanged != nil {
+					m.firewallChanged(port)
+				}
+			case object.TableName:
 				for _, f := range ruleset.Families() {
 					if byte(ruleset.KernelFamily(f)) == body[0] {
 						newlyChanged = m.markChanged(f) || newlyChanged

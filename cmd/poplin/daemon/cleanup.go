@@ -13,6 +13,7 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/internal/alerts"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/monitor"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/containers"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/firewall"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/projects"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/web"
 	"github.com/poplin-net/poplin/cmd/poplin/revision"
@@ -51,6 +52,9 @@ func Cleanup(ctx context.Context, o Options, sysctls bool) error {
 	}
 	err = errors.Join(err, t.close())
 	if err != nil {
+		return err
+	}
+	if err := firewall.Cleanup(); err != nil { // last, so that a cleanup which fails opens no port
 		return err
 	}
 	errs := []error{durable.Remove(filepath.Join(o.RunDir, api.SocketName)), containers.DetachedIn(o.RunDir).Clear()}

@@ -18,6 +18,7 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/internal/rollout/runner"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/containers"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/firewall"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/members/revocation"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/mesh"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/mesh/names"
@@ -52,6 +53,11 @@ func (n *node) connect(wrap func(reconciler.Target) reconciler.Target, status fu
 	n.survey = &policies.Survey{
 		Denials: n.denials, Kernel: t.nft, LastRound: n.status.snapshot, Members: n.gossip.snapshot, Ask: n.gossip.ask,
 	}
+	n.ports = &firewall.Survey{
+		Firewall: n.hostFirewall, DockerSocket: containers.DockerSocket,
+		LastRound: n.status.snapshot, Members: n.gossip.snapshot, Ask: n.gossip.ask,
+	}
+	t.nft.WatchFirewall(n.hostFirewall.Notice)
 	n.gossip.answer = n.answerPeer
 	n.proxies = web.New(web.Options{RunDir: o.RunDir, Kick: n.kick, Ask: n.gossip.ask, HasHostFault: n.hasHostFault, Log: o.Log})
 	n.metrics.Register(n.proxies.Collector(n.status.snapshot))
@@ -188,6 +194,7 @@ func (n *node) newComponents() []rounds.Component {
 
 	return slices.Concat(
 		host,
+		n.ports.Components(),
 		n.live.mesh.Components(twins, mesh.ClientSessions{Devices: t.wireguard}),
 		network,
 		n.survey.Components(),

@@ -14,10 +14,12 @@ import (
 	"github.com/poplin-net/poplin/cmd/internal/kernel"
 	"github.com/poplin-net/poplin/cmd/internal/panics"
 	"github.com/poplin-net/poplin/cmd/poplin/api"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/admission/hostfit"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/monitor"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/rollout"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/rollout/runner"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/containers"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/firewall"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/members/nodekeys"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/members/revocation"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/scraping"
@@ -50,18 +52,19 @@ type Daemon struct {
 
 // process has the parts that exist from the start, also without documents.
 type process struct {
-	o           Options
-	documents   *documents
-	saved       *savedState
-	host        *hostCheck
-	rollouts    *runner.Runner
-	revoked     revocation.Saved
-	nodeKey     nodekeys.Keeper
-	status      statusRecorder
-	notifier    supervisor.Notifier
-	descriptors *supervisor.Descriptors
-	metrics     *metrics.Metrics
-	metricsPort *scraping.Port
+	o            Options
+	documents    *documents
+	saved        *savedState
+	host         *hostCheck
+	hostFirewall *firewall.Firewall
+	rollouts     *runner.Runner
+	revoked      revocation.Saved
+	nodeKey      nodekeys.Keeper
+	status       statusRecorder
+	notifier     supervisor.Notifier
+	descriptors  *supervisor.Descriptors
+	metrics      *metrics.Metrics
+	metricsPort  *scraping.Port
 }
 
 // New returns a Daemon that continues from the state directory. Run starts it.
@@ -87,6 +90,10 @@ func New(o Options) (*Daemon, error) {
 		Node: o.Node, StateDir: o.StateDir, Keys: saved.keys, Kick: d.kick, Log: o.Log,
 		Revoked: func() rollout.Revocations { return d.documents.Progress().Revoked },
 	}
+	d.hostFirewall = firewall.New(firewall.Options{
+		Node: o.Node, StateDir: o.StateDir, Spool: saved.spool, Documents: d.documents.Follower, Log: o.Log,
+		Servers: func() []hostfit.Server { return d.rollouts.Protected() }, Verdict: d.rollouts.Verdict,
+	})
 	d.documents.SetHostCheck(d.newHostCheck().HoldBack)
 	d.attacher = d.newAttacher()
 	d.metrics = metrics.New(d.readMetrics)
@@ -116,7 +123,7 @@ func (d *Daemon) Run(ctx context.Context) error {
 	}
 	defer d.documents.Save()
 
-	return runAll(ctx, d.documents.Run, d.runNode, d.metricsPort.Run,
+	return runAll(ctx, d.documents.Run, d.runNode, d.hostFirewall.Run, d.metricsPort.Run,
 		func(ctx context.Context) error { return api.Serve(ctx, listener, d) },
 		func(ctx context.Context) error { return d.notifier.Run(ctx, d.checkAlive) })
 }
@@ -163,8 +170,9 @@ func (d *Daemon) Once(ctx context.Context) error {
 		return d.release.Explain(err)
 	}
 	defer n.close()
+	defer d.hostFirewall.Close()
 
-	return errors.Join(d.release.Explain(n.applyOnce(ctx)), d.saved.spool.Flush())
+	return errors.Join(d.hostFirewall.Sync(ctx), d.release.Explain(n.applyOnce(ctx)), d.saved.spool.Flush())
 }
 
 // checkAlive returns unless a round hangs, or a part of the daemon whose status it reads.

@@ -80,6 +80,7 @@ func (d *Daemon) ExplainPacket(ctx context.Context, q api.PacketQuery) (api.Pack
 	}
 	defer func() { _ = filters.Close() }()
 	p := report.PacketExplainer{Query: q, Snapshot: snap, Tables: observed.State, Filter: filters.Drops, Facts: d.host.facts()}
+	p.Firewall = d.hostFirewall.Explain
 	p.Zone = n.resolver.zone.Table()
 	p.Clients = func(a netip.Addr) (ruleset.AffinityKeys, error) { return n.targets.nft.ReadAffinityKeys(ctx, a) }
 	var hopErr error

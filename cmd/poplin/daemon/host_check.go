@@ -77,7 +77,14 @@ func (d *Daemon) newHostCheck() *hostcheck.Check {
 		d.host.restarts.Boot = d.started
 	}
 
-	return &hostcheck.Check{Node: d.o.Node, Facts: d.factsFor, Containers: d.containersFor}
+	facts := func(next *schema.Config) *hostfit.Facts {
+		found := d.factsFor(next)
+		if found.Access != nil {
+			d.hostFirewall.Remember(*found.Access)
+		}
+		return found
+	}
+	return &hostcheck.Check{Node: d.o.Node, Facts: facts, Containers: d.containersFor}
 }
 
 // containersFor returns inputs with the containers of all nodes.
@@ -103,6 +110,7 @@ func (d *Daemon) factsFor(next *schema.Config) *hostfit.Facts {
 
 	facts := d.host.facts()
 	facts.Protected = d.rollouts.Protected(next)
+	facts.Access = d.hostFirewall.InspectFor(context.Background(), next, facts.Protected)
 	if n, snap := d.node.Load(), d.status.snapshot(); n != nil && snap.Inputs.Revision != nil {
 		facts.Blocked = append(n.firewall.BlockedPorts(snap, next), facts.TakenClientPort(snap.Inputs.Revision.Config, next, d.o.Node)...)
 	}

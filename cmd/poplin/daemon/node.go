@@ -10,6 +10,7 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/internal/rollout/runner"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/containers"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/firewall"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/members/revocation"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/policies"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/web"
@@ -37,6 +38,7 @@ type node struct {
 	dockerRules *containers.LostRules
 	denials     *policies.Denials
 	survey      *policies.Survey
+	ports       *firewall.Survey
 	resolver    *resolver
 	proxies     *web.Proxies
 	alerts      *alerts.Alerts

@@ -72,6 +72,7 @@ func (n *node) plan(ctx context.Context, next *revision.Revision, facts *hostfit
 
 	if err == nil && n.survey != nil {
 		n.survey.AddToPlan(ctx, &plan, in.Revision.Config)
+		n.ports.AddToPlan(ctx, &plan, n.documents.Current().Config, next.Config)
 	}
 	return plan, err
 }
@@ -143,6 +144,7 @@ func (d *Daemon) State(ctx context.Context) (api.State, error) {
 
 	facts := d.host.facts()
 	facts.Protected = d.rollouts.Protected()
+	facts.Access = new(d.hostFirewall.Inspect(ctx, facts.Protected))
 	return n.state(ctx, &facts)
 }
 

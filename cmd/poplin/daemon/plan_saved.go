@@ -15,6 +15,7 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/internal/monitor"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/rollout/runner"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/containers"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/firewall"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/mesh/names"
 	"github.com/poplin-net/poplin/cmd/poplin/planner"
 	"github.com/poplin-net/poplin/cmd/poplin/report"
@@ -80,6 +81,9 @@ func readLocalState(ctx context.Context, o Options, next *revision.Revision) (*s
 	facts := (&hostCheck{o: o}).facts()
 	facts.Protected = (&runner.Servers{ConfigDir: o.ConfigDir}).Resolve(current.Config, s.parsed.Config)
 
+	hostFirewall := firewall.New(firewall.Options{Node: o.Node, StateDir: o.StateDir, Spool: saved.spool, Log: o.Log})
+	facts.Access = hostFirewall.InspectFor(ctx, s.parsed.Config, facts.Protected)
+
 	host := thisHost{o, t, newEngines(o, saved, t, containers.ListDocker(ctx, current.Config.Cluster, o.Log))}
 	return s, s.gather(ctx, gatherer{saved: saved, machine: host, cluster: savedCluster{o.StateDir, members}, noDaemon: true}, &facts)
 }
@@ -138,6 +142,9 @@ func (s *savedNode) plan() (api.Plan, error) {
 	}
 	if err == nil && p.Current != nil && hostfit.AddedClientPort(p.Current.Config, s.parsed.Config, s.next.Node) != 0 {
 		plan.Notes = append(plan.Notes, "only a running daemon checks that the port for WireGuard clients is open and free")
+	}
+	if err == nil && p.Current != nil && firewall.MayChangeAccess(p.Current.Config, s.parsed.Config) {
+		plan.Notes = append(plan.Notes, "only a running daemon lists the clients that the firewalls of the hosts would deny")
 	}
 	if slices.ContainsFunc(plan.Consequences, func(c planner.Consequence) bool { return c.Access == "lost" }) {
 		plan.Notes = append(plan.Notes, "only a running daemon lists the open connections that the policies would deny")

@@ -32,6 +32,8 @@ type PacketExplainer struct {
 	Clients func(netip.Addr) (ruleset.AffinityKeys, error)
 	// Filter returns the chains of other programs that drop a packet.
 	Filter func(ruleset.Packet, ruleset.Path) []ruleset.Filtered
+	// Firewall returns the verdict of spec.firewall, or "". It gets the route to the untranslated destination, and may be nil.
+	Firewall func(ruleset.Packet, ruleset.Hop, ruleset.Path) (verdict string, drops bool)
 }
 
 // Explain traces the packet. It is pure if Hop, Clients and Filter are.
@@ -80,13 +82,14 @@ func (p PacketExplainer) trace() (api.PacketExplanation, error) {
 	}
 	rules.AddAffinityKeys(clients)
 	hops := map[netip.Addr]ruleset.Hop{}
-	trace, err := rules.Trace(packet, func(a netip.Addr) ruleset.Hop {
+	route := func(a netip.Addr) ruleset.Hop {
 		if _, known := hops[a]; !known {
 			h := p.Hop(a)
 			hops[a] = ruleset.Hop{Local: h.Local, Refused: h.Refused, Link: h.Link, Gateway: h.Gateway, Address: h.Masquerade}
 		}
 		return hops[a]
-	})
+	}
+	trace, err := rules.Trace(packet, route)
 	if err != nil {
 		return api.PacketExplanation{}, err
 	}
@@ -107,6 +110,7 @@ func (p PacketExplainer) trace() (api.PacketExplanation, error) {
 		out.Notes = append(out.Notes, p.nodePortNotes(packet, w)...)
 		out.Notes = append(out.Notes, p.applyFilters(packet, w, &path)...)
 		out.Notes = append(out.Notes, p.applyRoutingRules(from, w, &path)...)
+		out.Notes = append(out.Notes, p.applyFirewall(packet, route, w, &path)...)
 		out.Notes = append(out.Notes, inputRuleNotes(from, packet, path)...)
 		out.Paths = append(out.Paths, path)
 	}
@@ -158,7 +162,7 @@ func inputRuleNotes(from api.PacketEnd, packet ruleset.Packet, path api.PacketPa
 		return nil
 	}
 
-	const remedy = "docs/firewalls.md shows how to restrict the port"
+	const remedy = "spec.firewall can restrict the port"
 	switch {
 	case path.Outcome == string(ruleset.Forwarded):
 		return []string{"input rules of a firewall do not apply, because the packet is translated and forwarded; " + remedy}
@@ -206,6 +210,24 @@ func (p PacketExplainer) applyFilters(packet ruleset.Packet, w ruleset.Path, out
 		return nil
 	}
 	return notes
+}
+
+// applyFirewall marks a path as dropped if spec.firewall drops the packet. Otherwise it returns a note with the rule.
+func (p PacketExplainer) applyFirewall(
+	packet ruleset.Packet, route func(netip.Addr) ruleset.Hop, w ruleset.Path, out *api.PacketPath,
+) (notes []string) {
+	if p.Firewall == nil {
+		return nil
+	}
+
+	switch verdict, drops := p.Firewall(packet, route(packet.Destination.Addr()), w); {
+	case drops:
+		out.Outcome = string(ruleset.Dropped)
+		out.Reason = verdict
+	case verdict != "":
+		return []string{verdict}
+	}
+	return nil
 }
 
 // commonSteps returns how many initial steps all paths share.

@@ -52,6 +52,22 @@ var hostProblems = []Problem{
 		Remedy:  "Stop the program that has the port, or change `spec.metrics.port` in the Cluster or `--metrics-address`.",
 	},
 	{
+		Code: "firewall-failed", Level: Serious,
+		Meaning: "The daemon cannot load or save [the firewall](firewall.md), or cannot check the connections that began without it. " +
+			"Ports may be open or closed against the documents.",
+		Remedy: "Correct the error that the problem names, often a missing kernel module. The daemon keeps trying.",
+	},
+	{
+		Code: "firewall-switched-off", Level: Serious,
+		Meaning: "A file on the host [switches its firewall off](firewall.md#if-you-are-locked-out).",
+		Remedy:  "Correct `spec.firewall`, and then remove the file that the problem names.",
+	},
+	{
+		Code: "firewall-reopened", Level: Serious,
+		Meaning: "A change that closed ports has failed its probation, so the rollback has opened them again.",
+		Remedy:  "Correct the change, or commit the change of `spec.firewall` without the rest.",
+	},
+	{
 		Code: "firewall-drops", Level: Either,
 		Meaning: "A chain of another program drops packets that the node needs. A warning if it only drops pings of the pod " +
 			"ranges, keeps pods from other networks, or closes the second address family of a relay.",

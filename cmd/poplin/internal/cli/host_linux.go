@@ -10,6 +10,7 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/daemon"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/cmdutil"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/exit"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/firewall"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/members/nodekeys"
 	"github.com/poplin-net/poplin/cmd/poplin/plugin"
 )
@@ -26,6 +27,7 @@ func newCleanupCommand(program cmdutil.Options) *cobra.Command {
 		Long: `Remove poplin's network and state from this host: links, the network
 namespaces of pods, routes, nftables tables, and its files in the state and
 runtime directories, including the node's WireGuard key. Stop the daemon first.
+This also opens all ports that spec.firewall has closed.
 
 Cleanup leaves:
   - Docker's network poplin; remove it with 'docker network rm poplin'
@@ -47,6 +49,9 @@ use --restore-sysctls, now or in a later cleanup.`,
 			}
 			if _, err := api.NewClient(o.RunDir).Status(c.Context()); err == nil || errors.Is(err, api.ErrNoAnswer) {
 				return exit.With(exit.Runtime, fmt.Errorf("the daemon is running: stop it first"))
+			}
+			if firewall.IsEnforced(o.StateDir, o.RunDir) {
+				fmt.Fprintln(c.ErrOrStderr(), "Warning: removing the firewall opens all ports of this host, including those that containers publish.")
 			}
 			if !yes && !cmdutil.Confirmed(c, "Remove the pods, links, routes and nftables tables that poplin created on this host?") {
 				return exit.With(exit.Runtime, fmt.Errorf("nothing was removed"))

@@ -12,6 +12,10 @@ import (
 func newRunCommand(cmdutil.Options) *cobra.Command     { return cmdutil.NewLinuxCommand("run") }
 func newCleanupCommand(cmdutil.Options) *cobra.Command { return cmdutil.NewLinuxCommand("cleanup") }
 
+func newRestoreFirewallCommand(cmdutil.Options) *cobra.Command {
+	return cmdutil.NewLinuxCommand("restore-firewall")
+}
+
 func newExecCommand() *cobra.Command { return cmdutil.NewLinuxCommand("exec") }
 
 // runPlugin returns false: container engines call their plugins only on Linux.

@@ -94,6 +94,7 @@ func addCommands(root *cobra.Command, program cmdutil.Options) {
 		cmdutil.Forwarded(newRekeyCommand(), program),
 		cmdutil.OnlyHere(newReleaseCommand()),
 		cmdutil.OnlyHere(newLeaveCommand()),
+		cmdutil.OnlyHere(newRestoreFirewallCommand(program)),
 		cmdutil.OnlyHere(newCleanupCommand(program)),
 	)
 

@@ -12,6 +12,7 @@ package subjects
 
 import (
 	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/contract"
+	firewall "github.com/poplin-net/poplin/cmd/poplin/internal/subjects/firewall/rules"
 	members "github.com/poplin-net/poplin/cmd/poplin/internal/subjects/members/rules"
 	mesh "github.com/poplin-net/poplin/cmd/poplin/internal/subjects/mesh/rules"
 	policies "github.com/poplin-net/poplin/cmd/poplin/internal/subjects/policies/rules"
@@ -26,4 +27,5 @@ var Rules = []contract.Rules{
 	policies.Rules,
 	web.Rules,
 	members.Rules,
+	firewall.Rules,
 }

@@ -6,8 +6,11 @@ import (
 	"cmp"
 	"net/netip"
 	"slices"
+	"strings"
 
+	"github.com/poplin-net/poplin/cmd/internal/lists"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/admission/hostfit"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects"
 	"github.com/poplin-net/poplin/cmd/poplin/planner"
 	"github.com/poplin-net/poplin/cmd/poplin/revision"
 	"github.com/poplin-net/poplin/reconciler/policy"
@@ -39,12 +42,23 @@ func (c *Check) HoldBack(current, next *schema.Config) string {
 		return err.Error()
 	}
 
-	if hostfit.MayTake(current, next) {
-		if facts := c.Facts(next); facts != nil {
-			return hostfit.HoldBack(current, next, c.Node, c.withPublishedPorts(*facts, current, next))
+	if !hostfit.MayTake(current, next) {
+		return ""
+	}
+
+	facts := c.Facts(next)
+	if facts == nil {
+		return ""
+	}
+
+	// One acknowledgement overrides all reasons, so none may hide another.
+	reasons := []string{hostfit.HoldBack(current, next, c.Node, c.withPublishedPorts(*facts, current, next))}
+	for _, rules := range subjects.Rules {
+		if rules.CheckHost != nil && facts.Access != nil {
+			reasons = append(reasons, rules.CheckHost(current, next, *facts.Access))
 		}
 	}
-	return ""
+	return strings.Join(lists.Without(reasons, []string{""}), "; ")
 }
 
 // withPublishedPorts adds the host ports that the node publishes for the containers of the CNI plugin. They have no socket.

@@ -9,9 +9,7 @@ import (
 	"net"
 	"net/netip"
 	"os"
-	"path/filepath"
 	"slices"
-	"strconv"
 	"strings"
 	"sync"
 	"time"
@@ -75,7 +73,7 @@ func Read() (hostfit.Facts, error) {
 	f.IPv6Disabled = readSetting("ipv6/conf/all/disable_ipv6") == "1" && !hasIPv6(f.Links)
 	f.Resolvers = slices.DeleteFunc(readResolvers(), func(a netip.Addr) bool { return slices.Contains(f.Managed, a) })
 
-	ssh := readSSHPorts()
+	ssh := ReadSSHPorts()
 	for _, family := range []int{unix.AF_INET, unix.AF_INET6} {
 		errs = append(errs, readRoutes(&f, family, names), readRules(&f, family), readNeighbourTable(&f, family),
 			readListeners(&f, family, schema.TCP, ssh), readListeners(&f, family, schema.UDP, nil))
@@ -278,23 +276,6 @@ func readResolvers() []netip.Addr {
 
 	slices.SortFunc(out, netip.Addr.Compare)
 	return slices.DeleteFunc(slices.Compact(out), func(a netip.Addr) bool { return !a.IsGlobalUnicast() })
-}
-
-// readSSHPorts returns port 22 and those in the configuration of OpenSSH.
-func readSSHPorts() []uint16 {
-	files, _ := filepath.Glob("/etc/ssh/sshd_config.d/*.conf") // fails for bad patterns only
-	files = append(files, "/etc/ssh/sshd_config")
-
-	ports := []uint16{22}
-	for _, value := range append(readOption("Port", files...), readOption("ListenAddress", files...)...) {
-		if _, port, err := net.SplitHostPort(value); err == nil {
-			value = port
-		}
-		if port, err := strconv.ParseUint(value, 10, 16); err == nil {
-			ports = append(ports, uint16(port))
-		}
-	}
-	return ports
 }
 
 // readOption returns the values of the lines "NAME VALUE" in files. A missing file has none.

@@ -19,7 +19,7 @@ import (
 
 // socketsInProc is dumpSockets for a kernel without socket diagnostics. It is slower, because the
 // files list all connections, too.
-func socketsInProc(family int, protocol schema.Protocol, state int) ([]netip.AddrPort, error) {
+func socketsInProc(family int, protocol schema.Protocol, wanted states) ([]Socket, error) {
 	path := "/proc/thread-self/net/" + strings.ToLower(protocol.String())
 	if family == unix.AF_INET6 {
 		path += "6"
@@ -33,16 +33,33 @@ func socketsInProc(family int, protocol schema.Protocol, state int) ([]netip.Add
 		return nil, fmt.Errorf("the %s ports in use are unknown without CONFIG_INET_DIAG and CONFIG_INET_UDP_DIAG: %v", protocol, err)
 	}
 
-	var out []netip.AddrPort
-	wanted := fmt.Sprintf("%02X", state)
+	var out []Socket
 	for line := range strings.Lines(string(text)) {
-		if words := strings.Fields(line); len(words) > 3 && words[3] == wanted {
-			if at, ok := parseProcAddress(words[1]); ok {
-				out = append(out, at)
-			}
+		if s, state := parseProcSocket(line); state&wanted != 0 {
+			s.Protocol = protocol
+			out = append(out, s)
 		}
 	}
 	return out, nil
+}
+
+// parseProcSocket parses a row of the table. The state is 0 for other lines.
+func parseProcSocket(line string) (Socket, states) {
+	words := strings.Fields(line)
+	if len(words) < 10 {
+		return Socket{}, 0
+	}
+
+	local, hasLocal := parseProcAddress(words[1])
+	remote, hasRemote := parseProcAddress(words[2])
+	state, stateErr := strconv.ParseUint(words[3], 16, 8)
+	uid, uidErr := strconv.ParseUint(words[7], 10, 32)
+	inode, inodeErr := strconv.ParseUint(words[9], 10, 32)
+
+	if !hasLocal || !hasRemote || errors.Join(stateErr, uidErr, inodeErr) != nil {
+		return Socket{}, 0
+	}
+	return Socket{Local: local, Remote: remote, Inode: uint32(inode), UID: uint32(uid)}, 1 << state
 }
 
 // parseProcAddress parses ADDRESS:PORT in hexadecimal. The address has words of 32 bits in the byte order of the host.

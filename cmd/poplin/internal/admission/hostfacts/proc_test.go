@@ -39,7 +39,15 @@ func TestSocketsInProc(t *testing.T) {
 			must(err)
 			defer client.Close()
 
-			got, err := socketsInProc(family, protocol, state)
+			sockets, err := socketsInProc(family, protocol, 1<<state)
+			if dumped, err := dumpSockets(family, protocol, 1<<state); err == nil && !slices.Equal(dumped, sockets) {
+				t.Errorf("%s: netlink has %v, and /proc %v", protocol, dumped, sockets)
+			}
+
+			var got []netip.AddrPort
+			for _, s := range sockets {
+				got = append(got, s.Local)
+			}
 			if want := []netip.AddrPort{netip.MustParseAddrPort(address)}; err != nil || !slices.Equal(got, want) {
 				t.Errorf("%s: got %v, %v; want %v", protocol, got, err, want)
 			}

@@ -10,6 +10,7 @@ import (
 	"net/netip"
 	"slices"
 
+	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/contract"
 	"github.com/poplin-net/poplin/reconciler/view"
 	"github.com/poplin-net/poplin/schema"
 )
@@ -31,6 +32,8 @@ type Facts struct {
 	Missing []Feature `json:"missing,omitempty"`
 	// Protected has the addresses of the servers that the host must keep reaching.
 	Protected []Server `json:"protected,omitempty"`
+	// Access is for the rules of subjects. It may be nil unless the revision enforces a firewall.
+	Access *contract.Host `json:"access,omitempty"`
 
 	EphemeralPorts  schema.PortRange `json:"ephemeralPorts"`
 	IgnoresPings    bool             `json:"ignoresPings,omitempty"`

@@ -38,9 +38,12 @@ Without it, a Service must have only one port, and a pod or node gets a ping.
 With NetworkPolicy, the output names the rule that allows the connection at
 each end, or the policies that isolate the pod.
 
-If the firewall of this host drops the packet, the output names the chain, and
-the command that adds a rule to accept the packet. Rules of iptables-legacy are
-not checked.`,
+With spec.firewall, the output names the rule that accepts the packet, or the
+entry that would.
+
+If another firewall of this host drops the packet, the output names the chain,
+and the command that adds a rule to accept the packet. Rules of iptables-legacy
+are not checked.`,
 		Example: `  poplin explain packet --from default/client --to 10.96.0.20:80
   poplin explain packet --from shop/web --to db:postgres
   poplin explain packet --to 10.96.0.10:53/udp             # from this host

@@ -11,6 +11,7 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/api"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/exit"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/display"
+	firewall "github.com/poplin-net/poplin/cmd/poplin/internal/subjects/firewall/view"
 	policies "github.com/poplin-net/poplin/cmd/poplin/internal/subjects/policies/view"
 	projects "github.com/poplin-net/poplin/cmd/poplin/internal/subjects/projects/view"
 	web "github.com/poplin-net/poplin/cmd/poplin/internal/subjects/web/view"
@@ -23,6 +24,7 @@ var views = []display.View{
 	{Name: "services", Help: "the addresses and ports of all services", Write: writeServices},
 	{Name: "overlay", Help: "the packets sent to and received from each peer", Write: writeOverlay},
 	{Name: "dns", Help: "the DNS server: queries, cache and upstreams", Write: writeDNS},
+	firewall.View,
 	policies.View,
 	web.View,
 	projects.View,

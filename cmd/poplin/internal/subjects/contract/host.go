@@ -11,7 +11,7 @@ type Host struct {
 	Node      string       `json:"node"`
 	Addresses []netip.Addr `json:"addresses,omitempty"`
 
-	// SSHPorts are the TCP ports of the SSH server, also while it is stopped. HasSSH says that one of them listens.
+	// SSHPorts are the TCP ports of the SSH server, or those that it had last. HasSSH says that it listens now.
 	SSHPorts []uint16 `json:"sshPorts,omitempty"`
 	HasSSH   bool     `json:"hasSSH,omitempty"`
 
@@ -28,6 +28,8 @@ type Host struct {
 
 // Learned is the part of a Host that a daemon knows only some time after its start.
 type Learned struct {
+	// Underlay is the link to the other nodes.
+	Underlay string `json:"underlay,omitempty"`
 	// Peers has the addresses that the other nodes publish, by their names.
 	Peers map[string][]netip.Addr `json:"peers,omitempty"`
 	// TunnelPorts and WireGuardPorts are the UDP ports of the backends that peers may still use.

@@ -184,23 +184,23 @@ func (s *Survey) collect(ctx context.Context, topic string) api.ClusterDenials {
 	for name, digest := range peers {
 		a := received[name]
 		if a == nil && !slices.Contains(invalid, name) {
-			missing.add("no answer", name)
+			missing.Add("no answer", name)
 			continue
 		}
 		if a == nil || !a.isWithin(q.Limit) {
-			missing.add("an invalid answer", name)
+			missing.Add("an invalid answer", name)
 			continue
 		}
 
 		if topic == topicDenials && digest != snap.Inputs.Revision.Digest {
-			missing.add("the answer is for the policies of another revision", name)
+			missing.Add("the answer is for the policies of another revision", name)
 		}
 		answers[name] = *a
 	}
 	return joinAnswers(answers, missing)
 }
 
-func joinAnswers(answers map[string]surveyAnswer, missing gaps) api.ClusterDenials {
+func joinAnswers(answers map[string]surveyAnswer, missing questions.Gaps) api.ClusterDenials {
 	out := api.ClusterDenials{Nodes: slices.Sorted(maps.Keys(answers)), Denials: []api.Denial{}}
 	for _, name := range out.Nodes {
 		a := answers[name]
@@ -210,45 +210,29 @@ func joinAnswers(answers map[string]surveyAnswer, missing gaps) api.ClusterDenia
 			out.Denials = append(out.Denials, d)
 		}
 		for _, reason := range a.Incomplete {
-			missing.add(reason, name)
+			missing.Add(reason, name)
 		}
 	}
 
-	out.Incomplete = missing.texts()
+	out.Incomplete = missing.Texts()
 	return out
 }
 
 // choosePeers returns the peers to ask with the digests of their revisions, and why others are not asked.
-func choosePeers(all []membership.Peer) (digests map[string]string, missing gaps) {
-	digests, missing = map[string]string{}, gaps{}
+func choosePeers(all []membership.Peer) (digests map[string]string, missing questions.Gaps) {
+	digests, missing = map[string]string{}, questions.Gaps{}
 	for _, p := range all {
 		switch {
 		case p.External: // it checks no policies
 		case p.State != record.Alive:
-			missing.add("the node has failed", p.Name)
+			missing.Add("the node has failed", p.Name)
 		case !p.Answers && p.Digest == "":
-			missing.add("the daemon is starting", p.Name)
+			missing.Add("the daemon is starting", p.Name)
 		case !p.Answers:
-			missing.add("an older release, which shows its denials only to `poplin status policies` on its own host", p.Name)
+			missing.Add("an older release, which shows its denials only to `poplin status policies` on its own host", p.Name)
 		default:
 			digests[p.Name] = p.Digest
 		}
 	}
 	return digests, missing
-}
-
-// gaps has the nodes by the reason why their part of a list is incomplete.
-type gaps map[string][]string
-
-func (g gaps) add(reason, node string) { g[reason] = append(g[reason], node) }
-
-func (g gaps) texts() []string {
-	var out []string
-	for reason, nodes := range g {
-		slices.Sort(nodes)
-		out = append(out, record.JoinNames(nodes)+": "+reason)
-	}
-
-	slices.Sort(out)
-	return out
 }

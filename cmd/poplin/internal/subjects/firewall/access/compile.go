@@ -199,7 +199,8 @@ func (b *builder) addCluster(c *schema.Config) {
 func (b *builder) addFrontends(c *schema.Config) {
 	for _, s := range c.Services {
 		grant := func(what string, at schema.Place, to []netip.Addr) Grant {
-			return Grant{Reason: what + " of service " + s.Meta.Name.String(), Place: at, Kind: Frontend, To: to}
+			user := "service " + s.Meta.Name.String()
+			return Grant{Reason: what + " of " + user, Place: at, Kind: Frontend, User: user, To: to}
 		}
 
 		for _, p := range s.Ports {
@@ -227,7 +228,8 @@ func (b *builder) addFrontends(c *schema.Config) {
 		}
 
 		for _, p := range pod.HostPorts {
-			g := Grant{Reason: "host port of pod " + pod.Meta.Name.String(), Place: pod.Place, Kind: Frontend}
+			user := "pod " + pod.Meta.Name.String()
+			g := Grant{Reason: "host port of " + user, Place: pod.Place, Kind: Frontend, User: user}
 			if p.HasAddress() {
 				g.To = []netip.Addr{p.Address}
 			}

@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"github.com/poplin-net/poplin/cmd/internal/lists"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/contract"
 	"github.com/poplin-net/poplin/schema"
 	"github.com/poplin-net/poplin/schema/text"
 )
@@ -32,6 +33,8 @@ type Grant struct {
 	Reason string       `json:"reason"`
 	Place  schema.Place `json:"place,omitzero"`
 	Kind   Kind         `json:"kind"`
+	// User names the Service or the pod of a Frontend.
+	User string `json:"user,omitempty"`
 
 	// Ports is empty for all ports and protocols.
 	Ports []schema.Ports `json:"ports,omitempty"`
@@ -63,6 +66,11 @@ type Packet struct {
 	Source, Destination netip.AddrPort
 	// Bridge is the link to which the host routes the packet without a translation. It is "" if the packet is for the host.
 	Bridge string
+}
+
+// PacketOf returns the packet with which a client connects again.
+func PacketOf(c contract.Client) Packet {
+	return Packet{Link: c.Link, Protocol: c.Protocol, Source: netip.AddrPortFrom(c.Address, 0), Destination: netip.AddrPortFrom(c.To, c.Port)}
 }
 
 // Verdict says what a Ruleset does with a packet in the mode enforce.
@@ -196,6 +204,14 @@ func SenderText(p netip.Prefix) string {
 		return p.Addr().String()
 	}
 	return p.String()
+}
+
+// Quoted formats an address for a list in YAML.
+func Quoted(a netip.Addr) string {
+	if a.Is6() {
+		return `"` + a.String() + `"`
+	}
+	return a.String()
 }
 
 // Port returns the range that has one port.

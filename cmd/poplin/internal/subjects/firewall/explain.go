@@ -1,0 +1,52 @@
+package firewall
+
+import (
+	"fmt"
+	"net/netip"
+
+	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/firewall/access"
+	"github.com/poplin-net/poplin/reconciler/nft/ruleset"
+)
+
+// Explain returns what the table does with a packet that arrives at the host, or "" if it does not check it. first is
+// the route to the packet's destination before any translation, and path what Poplin's other tables make of it.
+func (f *Firewall) Explain(packet ruleset.Packet, first ruleset.Hop, path ruleset.Path) (verdict string, drops bool) {
+	f.mu.Lock()
+	rules := f.kernel.rules
+	f.mu.Unlock()
+
+	return explain(rules, packet, first, path)
+}
+
+func explain(rules access.Ruleset, packet ruleset.Packet, first ruleset.Hop, path ruleset.Path) (verdict string, drops bool) {
+	p := access.Packet{Link: packet.Link, Protocol: packet.Protocol, Source: netip.AddrPortFrom(packet.Source, 0), Destination: packet.Destination}
+
+	switch {
+	case !rules.IsOn() || packet.Sent:
+		return "", false
+	case first.Local:
+	case path.Translated || first.Link == "":
+		return "", false
+	default:
+		p.Bridge = first.Link
+	}
+
+	v := rules.Check(p)
+	switch {
+	case v.Passes && v.Rule == "":
+		return "", false
+	case v.Passes:
+		return "the host's firewall accepts the packet: " + v.Rule, false
+	case rules.Enforces():
+		return "by the host's firewall; " + remedy(p), true
+	}
+	return "the host's firewall only records the packet, and would drop it with the mode enforce; " + remedy(p), false
+}
+
+func remedy(p access.Packet) string {
+	from := access.Quoted(p.Source.Addr())
+	if p.Bridge != "" {
+		return fmt.Sprintf("to accept it, use a published port, or add {from: [%s]} to spec.firewall.allow", from)
+	}
+	return fmt.Sprintf("to accept it, add {ports: [%s], from: [%s]} to spec.firewall.allow", access.Port(p.Protocol, p.Destination.Port()), from)
+}

@@ -1,0 +1,383 @@
+// Package firewall is the daemon's part of spec.firewall: it keeps the table of the host up to date, and says what is open.
+//
+//	firewall.go         the loop that follows the documents and the host
+//	saved.go            the rules for the next boot, and what a restart must not forget
+//	gap.go              connections that began while the table was missing
+//	problems.go         what status reports
+//	ports.go, survey.go what is open on this node, and on all
+//	plan.go, explain.go who loses access by a revision, and the verdict on one packet
+//	access/             the pure evaluation that all of these share
+//	host/, table/       read the host, and write the kernel's table
+//	rules/, view/       see package subjects
+//
+// The table is no target of the reconciler. It must exist before the host has an address, and a revert or the switch file
+// must reach it while rounds fail.
+package firewall
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"io/fs"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"reflect"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/poplin-net/poplin/cmd/internal/lists"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/admission/hostfit"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/contract"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/firewall/access"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/firewall/host"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/firewall/table"
+	"github.com/poplin-net/poplin/cmd/poplin/planner"
+	"github.com/poplin-net/poplin/cmd/poplin/revision"
+	"github.com/poplin-net/poplin/overlay/durable"
+	"github.com/poplin-net/poplin/overlay/record"
+	"github.com/poplin-net/poplin/reconciler/object"
+	"github.com/poplin-net/poplin/reconciler/wake"
+	"github.com/poplin-net/poplin/schema"
+)
+
+const (
+	// switchFile in the state directory switches the firewall off, whatever the documents say.
+	switchFile = "firewall.off"
+
+	// pollInterval is how often the host is read while the firewall is on. The kernel has no events for listeners.
+	pollInterval = 5 * time.Second
+	// sourceInterval is how often the name of the documents' source is resolved.
+	sourceInterval = 5 * time.Minute
+)
+
+// Options connect a Firewall to the daemon.
+type Options struct {
+	Node, StateDir string
+	Spool          *durable.Spool
+	Documents      *revision.Follower
+	// Servers returns the servers that the node must keep reaching, and Verdict what it says about a probation.
+	Servers func() []hostfit.Server
+	Verdict func() record.Verdict
+	Log     *slog.Logger
+}
+
+// Firewall follows spec.firewall on one host. It is safe for concurrent use.
+type Firewall struct {
+	o      Options
+	reader host.Reader
+	wake   chan struct{}
+	// isDamaged says that another program has changed the table.
+	isDamaged atomic.Bool
+
+	mu    sync.Mutex
+	state saved
+	// compiled has the inputs of the last compilation, and its result.
+	compiled compilation
+	kernel   kernel
+	err      error // of the last Sync
+	reopened rollback
+
+	// written is the content of the state file, or nil before the first save. loginsRead is the time of state.Logins.
+	written    *saved
+	loginsRead time.Time
+
+	// hostLinks and containerPorts are those of the last round. The latter have no socket.
+	hostLinks      []object.HostLink
+	containerPorts []schema.Ports
+}
+
+// compilation has the rules of the running revision, and those of the confirmed one.
+type compilation struct {
+	revision           *revision.Revision
+	host               contract.Host
+	running, confirmed access.Ruleset
+}
+
+// kernel is the table, and what is known about it.
+type kernel struct {
+	table.Table
+	// rules are those that the table should have had since loadedAt. At the start they are the saved ones, without a time.
+	rules    access.Ruleset
+	loadedAt time.Time
+	// isOwned says that the last Load has succeeded, and that its socket is still open.
+	isOwned bool
+	// isClean says that this process has removed the table, or found none, and has loaded none since.
+	isClean   bool
+	listening []schema.Ports
+	udpPorts  map[uint16]bool // that had a socket at the last poll
+	gap       *gap
+}
+
+// New returns a Firewall that continues from the state directory. It changes nothing.
+func New(o Options) *Firewall {
+	f := &Firewall{o: o, wake: make(chan struct{}, 1)}
+
+	if err := o.Spool.Load(durable.Firewall, &f.state); err != nil {
+		f.state = saved{}
+		o.Log.Warn("the saved rules of the firewall are lost", "error", err)
+	}
+	f.kernel.rules = f.state.Rules
+	return f
+}
+
+// Notice is told the netlink port of each change of the table.
+func (f *Firewall) Notice(port uint32) {
+	if !f.kernel.IsOwn(port) {
+		f.isDamaged.Store(true)
+		wake.Signal(f.wake)
+	}
+}
+
+// Run keeps the table up to date until ctx ends, also without a revision. The table stays after that.
+func (f *Firewall) Run(ctx context.Context) error {
+	defer f.Close()
+
+	var resolved time.Time
+	for {
+		isOn := f.Sync(ctx) != nil || f.isOn()
+
+		var poll <-chan time.Time
+		if isOn {
+			poll = wake.NextTick(pollInterval)
+		}
+		if isOn && time.Since(resolved) >= sourceInterval {
+			resolved = time.Now()
+			go f.learnSource() // a slow nameserver must not delay a repair
+		}
+
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-f.wake:
+		case <-poll:
+		}
+	}
+}
+
+// Close releases the table, so that another process can own it.
+func (f *Firewall) Close() {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+
+	_ = f.kernel.Close() // nothing is left to send
+}
+
+func (f *Firewall) isOn() bool {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+
+	return f.compiled.running.IsOn() || f.state.Rules.IsOn() || len(f.state.Logins) > 0
+}
+
+// Prepare implements rounds.Component.Prepare. It updates the table before the round, so that a node which is in sync has its rules.
+func (f *Firewall) Prepare(in planner.Inputs, result planner.Result) {
+	f.mu.Lock()
+	learned := learnedFrom(in, result, f.state.Learned)
+	isChanged := !reflect.DeepEqual(learned, f.state.Learned) || !slices.EqualFunc(in.HostLinks, f.hostLinks, object.HostLink.Equal)
+
+	f.state.Learned = learned
+	f.hostLinks = in.HostLinks
+	f.containerPorts = lists.Map(containerUses(in), func(u use) schema.Ports { return u.port })
+	f.mu.Unlock()
+
+	f.follow(isChanged)
+}
+
+// Finish implements rounds.Component.Finish. It follows a revision also if its round has failed before Prepare.
+func (f *Firewall) Finish(rounds.Snapshot) { f.follow(false) }
+
+func (f *Firewall) follow(isHostChanged bool) {
+	running := f.o.Documents.Current()
+	wasOn := f.isOn()
+
+	f.mu.Lock()
+	isChanged := isHostChanged || running != f.compiled.revision
+	f.mu.Unlock()
+
+	if isChanged {
+		_ = f.Sync(context.Background()) // Problems has the error
+	}
+	if !wasOn && f.isOn() {
+		wake.Signal(f.wake) // the polls begin
+	}
+}
+
+// Sync makes the table match the running revision or, without one, the saved rules.
+func (f *Firewall) Sync(ctx context.Context) error {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+
+	readErr := f.compile(f.o.Documents.Current())
+
+	wanted := f.compiled.running
+	if f.isSwitchedOff() {
+		wanted = access.Ruleset{}
+	}
+
+	err := errors.Join(readErr, f.apply(ctx, wanted), f.save())
+	if err != nil && f.err == nil {
+		f.o.Log.Error("cannot update the firewall", "error", err)
+	}
+
+	f.err = err
+	return err
+}
+
+// compile updates f.compiled. With the mode off it does not read the host.
+func (f *Firewall) compile(r *revision.Revision) error {
+	if r == nil {
+		f.compiled = compilation{running: f.state.Rules, confirmed: f.state.Rules}
+		return nil
+	}
+
+	confirmed := cmp.Or(r.Fallback, r.Config)
+	if !IsUsed(f.o.Node, r.Config, confirmed) {
+		f.compiled = compilation{revision: r}
+		return nil
+	}
+
+	h, err := f.readHost()
+	if err != nil && f.compiled.host.Node != "" { // a part of the host would close ports that are in use
+		h = f.compiled.host
+	}
+	if r == f.compiled.revision && reflect.DeepEqual(h, f.compiled.host) {
+		return err
+	}
+
+	f.compiled = compilation{revision: r, host: h, running: access.Compile(r.Config, r.Fallback, h)}
+	f.compiled.confirmed = f.compiled.running
+	if r.Fallback != nil {
+		f.compiled.confirmed = access.Compile(confirmed, nil, h)
+	}
+	return err
+}
+
+// IsUsed reports whether one of some revisions gives a node a firewall. They may be nil.
+func IsUsed(node string, revisions ...*schema.Config) bool {
+	return slices.ContainsFunc(revisions, func(c *schema.Config) bool { return access.ModeOf(c, node) != schema.FirewallOff })
+}
+
+// apply changes the table where it differs from some rules.
+func (f *Firewall) apply(ctx context.Context, wanted access.Ruleset) error {
+	k := &f.kernel
+	if !wanted.IsOn() {
+		return f.remove()
+	}
+
+	// The first Load of a process also takes the table over.
+	isDamaged := f.isDamaged.Swap(false) || !table.IsLoaded()
+	isCurrent := !isDamaged && k.isOwned && reflect.DeepEqual(wanted, k.rules)
+
+	if isDamaged && k.rules.Enforces() && k.gap == nil {
+		k.gap = &gap{since: k.loadedAt}
+	}
+
+	listening, err := f.listeningPorts(wanted)
+	switch {
+	case !isCurrent:
+		if err := f.load(wanted, listening, isDamaged); err != nil {
+			return err
+		}
+	case err == nil && !slices.Equal(listening, k.listening):
+		if err := k.SetListening(listening); err != nil {
+			k.isOwned = false // the socket that owned the table is closed
+			return err
+		}
+	}
+
+	k.listening = listening
+	return errors.Join(err, f.closeGap(ctx))
+}
+
+func (f *Firewall) load(wanted access.Ruleset, listening []schema.Ports, isDamaged bool) error {
+	k := &f.kernel
+	before := time.Now()
+
+	k.isOwned = false
+	if err := k.Load(wanted, listening); err != nil {
+		return err
+	}
+
+	switch {
+	case wanted.Mode != k.rules.Mode:
+		f.o.Log.Info("firewall switched", "mode", wanted.Mode)
+	case isDamaged:
+		f.o.Log.Info("firewall restored", "mode", wanted.Mode)
+	}
+
+	k.isOwned = true
+	k.isClean = false
+	k.rules = wanted
+	k.loadedAt = before
+	return nil
+}
+
+func (f *Firewall) remove() error {
+	k := &f.kernel
+	if k.isClean && !f.isDamaged.Swap(false) {
+		return nil
+	}
+
+	existed, err := k.Remove()
+	if err != nil {
+		return err
+	}
+	if existed && k.rules.Enforces() {
+		f.o.Log.Warn("firewall switched off; all ports are open")
+	}
+
+	k.isClean = true
+	k.rules = access.Ruleset{}
+	k.gap = nil
+	return nil
+}
+
+// switchPath returns the path of the file that switches the firewall off.
+func (f *Firewall) switchPath() string { return filepath.Join(f.o.StateDir, switchFile) }
+
+func (f *Firewall) isSwitchedOff() bool {
+	_, err := os.Lstat(f.switchPath())
+	return err == nil
+}
+
+// Restore loads the saved rules if the table is missing. It is for a host whose daemon may not run.
+func Restore(ctx context.Context, stateDir, runDir string, log *slog.Logger) error {
+	f := &Firewall{o: Options{StateDir: stateDir, Log: log}}
+	defer f.Close()
+
+	if err := durable.OpenSpool(stateDir, runDir).Load(durable.Firewall, &f.state); err != nil {
+		return err
+	}
+	f.kernel.rules = f.state.Rules
+
+	switch {
+	case !f.state.Rules.IsOn():
+		return nil
+	case f.isSwitchedOff():
+		log.Warn("the firewall stays off", "because of", f.switchPath())
+		if err := f.remove(); !errors.Is(err, fs.ErrPermission) || os.Geteuid() != 0 {
+			return err
+		}
+		return nil // a daemon owns the table, and removes it itself
+	case table.IsLoaded():
+		return nil
+	}
+	return f.apply(ctx, f.state.Rules)
+}
+
+// IsEnforced reports whether the saved rules of a host close ports.
+func IsEnforced(stateDir, runDir string) bool {
+	var state saved
+	return durable.OpenSpool(stateDir, runDir).Load(durable.Firewall, &state) == nil && state.Rules.Enforces()
+}
+
+// Cleanup removes the table.
+func Cleanup() error {
+	var t table.Table
+	_, err := t.Remove()
+	return errors.Join(err, t.Close())
+}

@@ -1,0 +1,124 @@
+package host
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"net/netip"
+	"os/exec"
+	"regexp"
+	"slices"
+	"time"
+
+	"github.com/poplin-net/poplin/cmd/internal/lists"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/admission/hostfacts"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/contract"
+	"github.com/poplin-net/poplin/reconciler/nft"
+	"github.com/poplin-net/poplin/schema"
+)
+
+const (
+	// loginMemory is how long a login counts after it has begun. rsync logs out before the daemon reads what it has pushed.
+	loginMemory    = 10 * time.Minute
+	journalTimeout = 5 * time.Second
+)
+
+// Logins returns the SSH clients that are logged in, or have just logged in. A connection alone does not count, because
+// scanners have those, too.
+func Logins(ctx context.Context, h contract.Host) ([]contract.Client, error) {
+	if !h.HasSSH {
+		return nil, nil
+	}
+
+	sockets, err := hostfacts.ReadConnections()
+	sockets = lists.Filter(sockets, func(s hostfacts.Socket) bool { return slices.Contains(h.SSHPorts, s.Local.Port()) })
+	sessions := findOwners(sockets, Process.isSSHSession)
+
+	var out []contract.Client
+	for _, s := range sockets {
+		if sessions[s.Inode].Name != "" {
+			from := s.Remote.Addr()
+			out = lists.AppendNew(out, contract.Client{Address: from, Link: LinkTo(from), Protocol: schema.TCP, Port: s.Local.Port()})
+		}
+	}
+
+	log, logErr := readJournal(ctx)
+	for _, from := range acceptedClients(log) {
+		out = lists.AppendNew(out, contract.Client{Address: from.WithZone(""), Link: LinkTo(from), Protocol: schema.TCP})
+	}
+	return out, errors.Join(err, logErr)
+}
+
+// readJournal returns the recent messages of OpenSSH. There are none on a host without systemd.
+func readJournal(ctx context.Context) (string, error) {
+	ctx, cancel := context.WithTimeout(ctx, journalTimeout)
+	defer cancel()
+
+	since := fmt.Sprintf("--since=-%dmin", int(loginMemory.Minutes()))
+	log, err := exec.CommandContext(ctx, "journalctl", "--quiet", "--no-pager", "--output=cat", since,
+		"_UID=0", "SYSLOG_IDENTIFIER=sshd", "SYSLOG_IDENTIFIER=sshd-session").Output()
+
+	if err != nil && !errors.Is(err, exec.ErrNotFound) {
+		return string(log), fmt.Errorf("recent logins: journalctl: %w", err)
+	}
+	return string(log), nil
+}
+
+// acceptedLine matches from the start of a line, because other messages repeat the user names that strangers send.
+var acceptedLine = regexp.MustCompile(`(?m)^Accepted \S+ for \S+ from (\S+) port [0-9]+ `)
+
+func acceptedClients(log string) []netip.Addr {
+	var out []netip.Addr
+	for _, match := range acceptedLine.FindAllStringSubmatch(log, -1) {
+		if a, err := netip.ParseAddr(match[1]); err == nil {
+			out = lists.AppendNew(out, a.Unmap())
+		}
+	}
+	return out
+}
+
+// Incoming returns the connections that others have made to the addresses of this host, including those to published ports.
+// It also reads the sockets, because conntrack lacks a connection that began while no rule needed it, or has it the wrong way round.
+func Incoming(ctx context.Context, h contract.Host) ([]nft.Connection, error) {
+	isLocal := func(a netip.Addr) bool {
+		_, found := slices.BinarySearchFunc(h.Addresses, a, netip.Addr.Compare)
+		return found || a.IsLoopback()
+	}
+
+	listeners, listenersErr := hostfacts.ReadListeners(schema.TCP)
+	sockets, socketsErr := hostfacts.ReadConnections()
+
+	isListening := map[uint16]bool{}
+	for _, l := range listeners {
+		isListening[l.Local.Port()] = true
+	}
+
+	type ends struct {
+		protocol schema.Protocol
+		from, to netip.AddrPort
+	}
+	found := map[ends]nft.Connection{}
+	for _, s := range sockets {
+		if isListening[s.Local.Port()] && !isLocal(s.Remote.Addr()) {
+			found[ends{schema.TCP, s.Remote, s.Local}] = nft.Connection{Protocol: schema.TCP, From: s.Remote, To: s.Local, IsOpen: s.Inode != 0}
+		}
+	}
+
+	err := nft.VisitConnections(ctx, func(c nft.Connection) {
+		reversed := ends{c.Protocol, c.To, c.From}
+
+		if socket, isReversed := found[reversed]; isReversed {
+			socket.Started = c.Started
+			found[reversed] = socket
+			return
+		}
+
+		delete(found, ends{c.Protocol, c.From, c.Endpoint}) // behind a translation, the socket has a port that nobody has dialled
+		if isLocal(c.To.Addr()) && !isLocal(c.From.Addr()) {
+			found[ends{c.Protocol, c.From, c.To}] = c
+		}
+	})
+
+	return slices.Collect(maps.Values(found)), errors.Join(listenersErr, socketsErr, err)
+}

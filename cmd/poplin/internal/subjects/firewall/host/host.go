@@ -1,0 +1,185 @@
+// Package host reads what the firewall needs to know about this host: its bridges, its listeners with their programs, and
+// who is connected. It changes nothing.
+package host
+
+import (
+	"errors"
+	"fmt"
+	"net"
+	"net/netip"
+	"regexp"
+	"slices"
+	"strings"
+	"sync"
+
+	"github.com/vishvananda/netlink"
+
+	"github.com/poplin-net/poplin/cmd/internal/lists"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/admission/hostfacts"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/contract"
+	"github.com/poplin-net/poplin/schema"
+)
+
+// Listener is a socket that waits for connections or datagrams.
+type Listener struct {
+	hostfacts.Socket
+	// Owner is zero if no process has the socket.
+	Owner Process
+}
+
+// Reader reads the host again and again. The zero value is ready for use, and it is safe for concurrent use.
+type Reader struct {
+	mu sync.Mutex
+	// owners has the processes of the last listeners by inode, because finding one means reading all descriptors of the host.
+	owners map[uint32]Process
+}
+
+// Read returns the addresses, the bridges and the SSH ports of this host.
+func Read(node string) (contract.Host, error) { return new(Reader).Read(node) }
+
+// Read is like the function Read.
+func (r *Reader) Read(node string) (contract.Host, error) {
+	h := contract.Host{Node: node}
+	linkErr := readLinks(&h)
+
+	listeners, err := r.TCPListeners()
+	configured := hostfacts.ReadSSHPorts()
+
+	h.SSHPorts = sshPorts(listeners, configured)
+	if h.HasSSH = len(h.SSHPorts) > 0; !h.HasSSH {
+		h.SSHPorts = lists.Without(configured, lists.Map(listeners, func(l Listener) uint16 { return l.Local.Port() }))
+	}
+	return h, errors.Join(linkErr, err)
+}
+
+// sshPorts returns the ports on which an SSH server listens. A container may have port 22 if the server has moved away.
+func sshPorts(listeners []Listener, configured []uint16) []uint16 {
+	var out []uint16
+	for _, l := range listeners {
+		isConfigured := slices.Contains(configured, l.Local.Port()) && !l.Owner.IsEngine()
+
+		// Any user can give a process the name of the server.
+		if isConfigured || (l.UID == 0 && l.Owner.isSSHServer()) {
+			out = append(out, l.Local.Port())
+		}
+	}
+
+	slices.Sort(out)
+	return slices.Compact(out)
+}
+
+// TCPListeners returns the listeners of TCP.
+func (r *Reader) TCPListeners() ([]Listener, error) {
+	sockets, err := hostfacts.ReadListeners(schema.TCP)
+
+	r.mu.Lock()
+	defer r.mu.Unlock()
+
+	isNew := func(s hostfacts.Socket) bool {
+		_, isKnown := r.owners[s.Inode]
+		return !isKnown
+	}
+	if slices.ContainsFunc(sockets, isNew) {
+		r.owners = findOwners(sockets, func(Process) bool { return true })
+	}
+	return withOwners(sockets, r.owners), err
+}
+
+// UDPListeners returns the UDP sockets that are not connected. Some belong to clients, so their owners are not worth keeping.
+func UDPListeners() ([]Listener, error) {
+	sockets, err := hostfacts.ReadListeners(schema.UDP)
+	return withOwners(sockets, findOwners(sockets, func(Process) bool { return true })), err
+}
+
+func withOwners(sockets []hostfacts.Socket, owners map[uint32]Process) []Listener {
+	return lists.Map(sockets, func(s hostfacts.Socket) Listener { return Listener{s, owners[s.Inode]} })
+}
+
+// The names that the programs give their bridges, and that Docker gives the ports of its bridges.
+var (
+	engineBridge = regexp.MustCompile(`^(docker0|docker_gwbridge|br-[0-9a-f]{12}|(cni-)?podman[0-9]+)$`)
+	guestBridge  = regexp.MustCompile(`^(virbr|lxcbr|lxdbr|incusbr)[0-9]+$`)
+	dockerPort   = regexp.MustCompile(`^veth[0-9a-f]{7}$`)
+)
+
+func readLinks(h *contract.Host) error {
+	links, err := netlink.LinkList()
+	if err != nil && !errors.Is(err, netlink.ErrDumpInterrupted) {
+		return fmt.Errorf("links: %w", err)
+	}
+	h.Engines, h.Guests = localBridges(links)
+
+	addresses, err := netlink.AddrList(nil, netlink.FAMILY_ALL)
+	if err != nil && !errors.Is(err, netlink.ErrDumpInterrupted) {
+		return fmt.Errorf("addresses: %w", err)
+	}
+
+	for _, a := range addresses {
+		if address, ok := netip.AddrFromSlice(a.IP); ok && address.Unmap().IsGlobalUnicast() {
+			h.Addresses = append(h.Addresses, address.Unmap())
+		}
+	}
+
+	slices.SortFunc(h.Addresses, netip.Addr.Compare)
+	return nil
+}
+
+// localBridges returns the bridges of containers and of guests, sorted. One with a port that may lead to other machines is neither.
+func localBridges(links []netlink.Link) (engines, guests []string) {
+	ports := map[int][]netlink.Link{}
+	for _, l := range links {
+		ports[l.Attrs().MasterIndex] = append(ports[l.Attrs().MasterIndex], l)
+	}
+
+	leavesHost := func(l netlink.Link) bool { return !slices.Contains([]string{"veth", "tuntap", "dummy"}, l.Type()) }
+	isOfDocker := func(l netlink.Link) bool { return dockerPort.MatchString(l.Attrs().Name) }
+
+	for _, l := range links {
+		name, own := l.Attrs().Name, ports[l.Attrs().Index]
+
+		switch {
+		case l.Type() != "bridge" || slices.ContainsFunc(own, leavesHost):
+		case guestBridge.MatchString(name):
+			guests = append(guests, name)
+		case engineBridge.MatchString(name):
+			engines = append(engines, name)
+		case len(own) > 0 && lists.Count(own, isOfDocker) == len(own) && !strings.HasPrefix(name, "poplin"): // a compose file can choose the name
+			engines = append(engines, name)
+		}
+	}
+
+	slices.Sort(engines)
+	slices.Sort(guests)
+	return engines, guests
+}
+
+// LinkTo returns the link of the route to an address, or "". Packets from that address usually arrive there.
+func LinkTo(a netip.Addr) string {
+	if a.Zone() != "" {
+		return a.Zone()
+	}
+
+	routes, err := netlink.RouteGet(net.IP(a.AsSlice()))
+	if err != nil || len(routes) == 0 {
+		return ""
+	}
+
+	link, err := netlink.LinkByIndex(routes[0].LinkIndex)
+	if err != nil {
+		return ""
+	}
+	return link.Attrs().Name
+}
+
+// Routes looks up LinkTo once for each address.
+type Routes map[netip.Addr]string
+
+// LinkTo is like the function LinkTo.
+func (r Routes) LinkTo(a netip.Addr) string {
+	link, isKnown := r[a]
+	if !isKnown {
+		link = LinkTo(a)
+		r[a] = link
+	}
+	return link
+}

@@ -1,0 +1,266 @@
+package firewall
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net/netip"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/poplin-net/poplin/cmd/internal/lists"
+	"github.com/poplin-net/poplin/cmd/poplin/api"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/admission/hostfacts"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/contract"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/firewall/access"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/firewall/host"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/firewall/table"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/firewall/view"
+	"github.com/poplin-net/poplin/cmd/poplin/planner"
+	"github.com/poplin-net/poplin/reconciler/docker"
+	"github.com/poplin-net/poplin/schema"
+)
+
+// firstEphemeralPort is where Linux begins to choose the ports of clients by default.
+const firstEphemeralPort = 32768
+
+// listeningPorts returns the ports whose denied clients the table records, sorted. The caller holds f.mu.
+func (f *Firewall) listeningPorts(r access.Ruleset) ([]schema.Ports, error) {
+	tcp, tcpErr := hostfacts.ReadListeners(schema.TCP)
+	udp, udpErr := hostfacts.ReadListeners(schema.UDP)
+
+	var out []schema.Ports
+	seen := map[uint16]bool{}
+	for _, s := range slices.Concat(tcp, udp) {
+		// A client's socket looks like a server's, but seldom lasts from one poll to the next.
+		port := s.Local.Port()
+		isBrief := s.Protocol == schema.UDP && s.Inode != 0 && port >= firstEphemeralPort && !f.kernel.udpPorts[port]
+		seen[port] = seen[port] || s.Protocol == schema.UDP
+
+		if !isBrief && !s.Local.Addr().IsLoopback() {
+			out = append(out, access.Port(s.Protocol, port))
+		}
+	}
+	f.kernel.udpPorts = seen
+
+	for _, g := range r.Grants {
+		if g.Kind == access.Frontend && !g.Everybody {
+			out = append(out, g.Ports...)
+		}
+	}
+	out = append(out, f.containerPorts...)
+
+	slices.SortFunc(out, comparePorts)
+	return slices.Compact(out), errors.Join(tcpErr, udpErr)
+}
+
+func comparePorts(a, b schema.Ports) int {
+	return cmp.Or(cmp.Compare(a.First, b.First), cmp.Compare(a.Protocol, b.Protocol))
+}
+
+// openClients returns the clients that have a connection now.
+func openClients(ctx context.Context, h contract.Host) ([]contract.Client, error) {
+	connections, err := host.Incoming(ctx, h)
+	routes := host.Routes{}
+
+	var out []contract.Client
+	seen := map[contract.Client]bool{}
+	for _, c := range connections {
+		from := c.From.Addr()
+		if !c.IsOpen {
+			continue
+		}
+
+		client := contract.Client{Address: from, Link: routes.LinkTo(from), Protocol: c.Protocol, Port: c.To.Port(), To: c.To.Addr()}
+		if !seen[client] {
+			seen[client] = true
+			out = append(out, client)
+		}
+	}
+
+	slices.SortFunc(out, func(a, b contract.Client) int {
+		return cmp.Or(a.Address.Compare(b.Address), cmp.Compare(a.Port, b.Port))
+	})
+	return out, err
+}
+
+// use is what receives the packets for a port of the host.
+type use struct {
+	port schema.Ports
+	// address is invalid for all addresses of the host.
+	address          netip.Addr
+	program, project string
+}
+
+// listenerUses returns the ports of programs and containers.
+func (s *Survey) listenerUses(ctx context.Context, r access.Ruleset) ([]use, error) {
+	tcp, tcpErr := s.Firewall.reader.TCPListeners()
+	udp, udpErr := host.UDPListeners()
+	listeners := slices.Concat(tcp, udp)
+
+	var published []docker.PublishedPort
+	var dockerErr error
+	if slices.ContainsFunc(listeners, func(l host.Listener) bool { return l.Owner.IsDocker() }) {
+		published, dockerErr = docker.PublishedPorts(ctx, s.DockerSocket)
+	}
+
+	byPort := map[string][]docker.PublishedPort{}
+	for _, p := range published {
+		key := portKey(p.Protocol, p.At.Port())
+		byPort[key] = append(byPort[key], p)
+	}
+
+	var out []use
+	for _, l := range listeners {
+		u := use{port: access.Port(l.Protocol, l.Local.Port()), address: l.Local.Addr(), program: l.Owner.Program()}
+
+		if containers := byPort[portKey(l.Protocol.NFT(), l.Local.Port())]; l.Owner.IsDocker() && len(containers) > 0 {
+			c := cmp.Or(lists.First(containers, func(p docker.PublishedPort) bool { return p.At == l.Local }), containers[0])
+			u.program = cmp.Or(c.Service, c.Container)
+			u.project = c.Project
+		}
+
+		if l.Inode == 0 || u.program == "" { // a tunnel of the kernel has no process
+			isOwn := func(g access.Grant) bool { return g.Kind == access.Cluster && g.Opens(l.Protocol, l.Local) }
+			u.program = cmp.Or(lists.First(r.Grants, isOwn).Reason, "the kernel")
+		}
+		out = append(out, u)
+	}
+	return out, errors.Join(tcpErr, udpErr, dockerErr)
+}
+
+func portKey(protocol string, port uint16) string { return fmt.Sprintf("%d/%s", port, protocol) }
+
+// translatedUses returns the ports that Poplin translates, which have no socket.
+func translatedUses(r access.Ruleset, h contract.Host, snap rounds.Snapshot) []use {
+	var out []use
+	for _, g := range r.Grants {
+		if g.Kind != access.Frontend {
+			continue
+		}
+
+		if len(g.To) == 0 {
+			out = append(out, use{port: g.Ports[0], program: g.User})
+		}
+		for _, a := range g.To {
+			if slices.Contains(h.Addresses, a) || slices.Contains(snap.Result.Announced, a) {
+				out = append(out, use{port: g.Ports[0], address: a, program: g.User})
+			}
+		}
+	}
+	return append(out, containerUses(snap.Inputs)...)
+}
+
+// containerUses returns the ports that Poplin publishes for the containers of its CNI plugin.
+func containerUses(in planner.Inputs) (out []use) {
+	for _, c := range in.Containers {
+		for _, p := range c.HostPorts {
+			out = append(out, use{port: access.Port(p.Protocol, p.Port), address: p.Address, program: c.Name})
+		}
+	}
+	return out
+}
+
+// describePorts returns one row for the addresses of each program on a port.
+func describePorts(uses []use, r access.Ruleset) []view.Port {
+	slices.SortStableFunc(uses, func(a, b use) int {
+		return cmp.Or(comparePorts(a.port, b.port), strings.Compare(a.program, b.program), a.address.Compare(b.address))
+	})
+
+	out := []view.Port{}
+	for len(uses) > 0 {
+		first := uses[0]
+		n := 1
+		for n < len(uses) && uses[n].port == first.port && uses[n].program == first.program && uses[n].project == first.project {
+			n++
+		}
+
+		p := view.Port{Port: first.port.First, Protocol: first.port.Protocol.NFT(), Program: first.program, Project: first.project}
+		p.Addresses = slices.Compact(lists.Map(uses[:n], func(u use) netip.Addr { return u.address }))
+		if slices.Contains(p.Addresses, netip.Addr{}) || slices.Contains(p.Addresses, netip.IPv6Unspecified()) {
+			p.Addresses = nil
+		}
+
+		p.Access, p.Rules = judge(r, p)
+		out = append(out, p)
+		uses = uses[n:]
+	}
+	return out
+}
+
+// protocolOf undoes schema.Protocol.NFT.
+func protocolOf(p view.Port) schema.Protocol {
+	return lists.First([]schema.Protocol{schema.TCP, schema.UDP, schema.SCTP}, func(known schema.Protocol) bool { return known.NFT() == p.Protocol })
+}
+
+// judge says who may reach a port from outside.
+func judge(r access.Ruleset, p view.Port) (view.Access, []view.Rule) {
+	addresses := lists.Filter(p.Addresses, func(a netip.Addr) bool { return !a.IsLoopback() })
+	switch {
+	case len(p.Addresses) == 0:
+		addresses = []netip.Addr{netip.IPv6Unspecified()}
+	case len(addresses) == 0:
+		return view.Local, nil
+	}
+	if !r.IsOn() {
+		return view.Unfiltered, nil
+	}
+
+	protocol := protocolOf(p)
+	verdict := view.Closed
+
+	var rules []view.Rule
+	for _, g := range r.Grants {
+		opens := func(a netip.Addr) bool { return g.Opens(protocol, netip.AddrPortFrom(a, p.Port)) }
+		if g.Who() == "" || !slices.ContainsFunc(addresses, opens) {
+			continue
+		}
+
+		rules = append(rules, view.Rule{From: g.Who(), Reason: g.Reason, Origin: api.Origin{File: g.Place.File, Line: g.Place.Line}})
+		if g.Everybody && len(g.Links) == 0 {
+			verdict = view.Everybody
+		}
+	}
+
+	for _, e := range access.Exemptions {
+		if protocol == schema.UDP && e.Port == p.Port {
+			rules = lists.AppendNew(rules, view.Rule{From: "the packets of " + e.Name, Reason: "always open"})
+		}
+	}
+
+	if verdict == view.Closed && len(rules) > 0 {
+		verdict = view.Some
+	}
+	return verdict, rules
+}
+
+// addDenials adds the recorded clients that the rules still deny, and returns them.
+func addDenials(ports []view.Port, r access.Ruleset, denials []table.Denial) []contract.Client {
+	slices.SortFunc(denials, func(a, b table.Denial) int { return cmp.Or(cmp.Compare(a.Age, b.Age), a.Client.Compare(b.Client)) })
+
+	rows := map[schema.Ports][]*view.Port{}
+	for i, p := range ports {
+		if p.Access != view.Local {
+			key := access.Port(protocolOf(p), p.Port)
+			rows[key] = append(rows[key], &ports[i])
+		}
+	}
+
+	var clients []contract.Client
+	now, routes := time.Now(), host.Routes{}
+	for _, d := range denials {
+		client := contract.Client{Address: d.Client, Link: routes.LinkTo(d.Client), Protocol: d.Port.Protocol, Port: d.Port.First}
+		if r.Check(access.PacketOf(client)).Passes {
+			continue
+		}
+
+		clients = append(clients, client)
+		for _, p := range rows[d.Port] {
+			p.Denied = append(p.Denied, view.Denial{Address: d.Client, Packets: d.Packets, Last: now.Add(-d.Age).Truncate(time.Second)})
+		}
+	}
+	return clients
+}

@@ -1,0 +1,159 @@
+package rules
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+
+	"github.com/poplin-net/poplin/cmd/internal/lists"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/contract"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/firewall/access"
+	"github.com/poplin-net/poplin/reconciler/view"
+	"github.com/poplin-net/poplin/schema"
+)
+
+// maxEffects limits the lines of a plan about the firewall.
+const maxEffects = 30
+
+// effect is a sentence about the firewall of a node.
+type effect struct {
+	importance contract.Importance
+	what       string
+}
+
+// compare adds what follows from the documents. Nodes with the same effect share a line.
+func compare(c *contract.Comparison) {
+	before, after := c.Before.Config, c.After.Config
+	names := nodeNames(after)
+
+	var effects []effect
+	nodes := map[effect][]string{}
+	for _, name := range names {
+		for _, e := range effectsOn(name, before, after) {
+			if nodes[e] == nil {
+				effects = append(effects, e)
+			}
+			nodes[e] = lists.AppendNew(nodes[e], name)
+		}
+	}
+	slices.SortStableFunc(effects, func(a, b effect) int { return cmp.Compare(a.importance, b.importance) })
+
+	for _, e := range effects[:min(len(effects), maxEffects)] {
+		hosts := view.JoinNames(nodes[e])
+		if len(nodes[e]) == len(names) && (len(names) > 1 || names[0] == "") {
+			hosts = "all nodes"
+		}
+		c.Add(e.importance, "firewall of %s: %s", hosts, e.what)
+	}
+
+	if omitted := len(effects) - maxEffects; omitted > 0 {
+		what := "firewall: " + schema.Plural(omitted, "more change")
+		c.Found = append(c.Found, contract.Effect{Importance: effects[maxEffects].importance, What: what, Omitted: omitted})
+	}
+}
+
+// nodeNames returns the nodes with a daemon. Without Node documents, "" stands for all.
+func nodeNames(c *schema.Config) []string {
+	if len(c.Nodes) == 0 {
+		return []string{""}
+	}
+
+	managed := lists.Filter(c.Nodes, func(n *schema.Node) bool { return !n.External })
+	return lists.Map(managed, func(n *schema.Node) string { return n.Meta.Name.Name })
+}
+
+func effectsOn(node string, before, after *schema.Config) []effect {
+	was, now := access.ModeOf(before, node), access.ModeOf(after, node)
+	if before == after || (was == schema.FirewallOff && now == schema.FirewallOff) {
+		return nil
+	}
+
+	h := access.AssumedHost(node)
+	step := Step{access.Compile(before, nil, h), access.Compile(after, nil, h)}
+	isNew := len(before.Nodes) > 0 && before.Node(node) == nil
+
+	switch {
+	case was == now && now == schema.FirewallEnforce && !isNew:
+		return step.changes()
+	case was == now && now == schema.FirewallAudit:
+		return step.auditedChanges()
+	case now == schema.FirewallEnforce && isNew:
+		return step.entries()
+	case now == schema.FirewallEnforce:
+		closes := fmt.Sprintf("%s → enforce: it closes all ports but SSH, those of the documents, and those in allow", was)
+		return append([]effect{{contract.Topology, closes}}, step.entries()...)
+	case was == schema.FirewallEnforce && !isNew:
+		return []effect{{contract.Outage, fmt.Sprintf("enforce → %s: it opens all ports to everybody", now)}}
+	case now == schema.FirewallAudit:
+		return []effect{{contract.Other, "audit: it records the clients that enforce would deny"}}
+	}
+	return []effect{{contract.Other, "off: it records no clients"}}
+}
+
+// changes lists what an enforced firewall opens and closes.
+func (s Step) changes() []effect {
+	var out []effect
+	for _, g := range s.After.Beyond(s.Before) {
+		out = append(out, effect{contract.HarmfulIf(g.IsForAll()), fmt.Sprintf("it opens %s to %s: %s", g.What(), g.Who(), g)})
+	}
+	for _, g := range s.closed() {
+		out = append(out, effect{contract.Outage, s.describeClosed(g)})
+	}
+	return out
+}
+
+// closed leaves out the ports of Services and pods that go away, which the plan has already.
+func (s Step) closed() []access.Grant {
+	isInUse := map[string]bool{}
+	for _, g := range s.After.Grants {
+		isInUse[g.What()] = isInUse[g.What()] || g.Kind == access.Frontend
+	}
+
+	return lists.Filter(s.Before.Beyond(s.After), func(g access.Grant) bool { return g.Kind != access.Frontend || isInUse[g.What()] })
+}
+
+func (s Step) describeClosed(g access.Grant) string {
+	if g.Kind == access.Entry {
+		return fmt.Sprintf("it no longer opens %s to %s", g.What(), g.Who())
+	}
+	return fmt.Sprintf("it opens %s (%s) only to the clients in allow", g.What(), g.Reason)
+}
+
+// entries lists how a firewall that begins to enforce departs from its defaults. It opens nothing that was closed.
+func (s Step) entries() []effect {
+	var out []effect
+	for _, g := range s.After.Grants {
+		switch {
+		case g.Kind == access.Entry:
+			out = append(out, effect{contract.Other, fmt.Sprintf("it keeps %s open to %s: %s", g.What(), g.Who(), g)})
+		case g.Kind != access.Cluster && !g.Everybody:
+			out = append(out, effect{contract.Outage, s.describeClosed(g)})
+		}
+	}
+	return out
+}
+
+// auditedChanges lists the changes of allow and restrict while they have no effect on traffic.
+func (s Step) auditedChanges() []effect {
+	var out []effect
+	for _, g := range s.After.Beyond(s.Before) {
+		if g.Kind != access.Frontend {
+			out = append(out, effect{contract.Other, fmt.Sprintf("once enforced, it opens %s to %s: %s", g.What(), g.Who(), g)})
+		}
+	}
+	for _, g := range s.closed() {
+		out = append(out, effect{contract.Other, "once enforced, " + s.describeClosed(g)})
+	}
+	return out
+}
+
+// Opened describes what a step opens, or returns nil.
+func (s Step) Opened() []string {
+	switch {
+	case !s.Before.Enforces():
+		return nil
+	case !s.After.Enforces():
+		return []string{"all ports to everybody"}
+	}
+	return lists.Map(s.After.Beyond(s.Before), func(g access.Grant) string { return g.What() + " to " + g.Who() })
+}

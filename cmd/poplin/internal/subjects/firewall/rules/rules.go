@@ -1,0 +1,105 @@
+// Package rules says what a revision changes for the firewalls of the hosts, and when it would lock somebody out. It is pure.
+package rules
+
+import (
+	"fmt"
+	"net/netip"
+	"slices"
+	"strings"
+
+	"github.com/poplin-net/poplin/cmd/internal/lists"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/contract"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/firewall/access"
+	"github.com/poplin-net/poplin/schema"
+	"github.com/poplin-net/poplin/schema/text"
+)
+
+// Rules are those of spec.firewall.
+var Rules = contract.Rules{
+	CheckHost: CheckHost,
+	Compare:   map[contract.Section]func(*contract.Comparison){contract.Settings: compare},
+}
+
+// maxReasons is how many lock-outs a reason names.
+const maxReasons = 3
+
+// CheckHost returns why a revision would lock somebody out of a host, or "". before is nil at the first start.
+func CheckHost(before, after *schema.Config, h contract.Host) string {
+	if access.ModeOf(after, h.Node) != schema.FirewallEnforce {
+		return ""
+	}
+
+	step := Step{After: access.Compile(after, nil, h)}
+	if before != nil {
+		step.Before = access.Compile(before, nil, h)
+	}
+
+	reasons := slices.Concat(step.checkLogins(h), step.checkSource(after, h))
+
+	// Without a revision to keep, a node would have no network. So it waits only if somebody may be using an unknown server.
+	isInUse := before != nil || slices.ContainsFunc(h.Clients, func(c contract.Client) bool { return c.Protocol == schema.TCP && step.Denies(c) })
+	if !h.HasSSH && !step.Before.Enforces() && isInUse {
+		reasons = append(reasons, "it enforces the firewall, but no SSH server is known on this host "+
+			"(start it, or check that spec.firewall.allow opens your way in)")
+	}
+	return strings.Join(text.Shorten(reasons, maxReasons), "; ")
+}
+
+// Step is the change from one Ruleset of a host to the next.
+type Step struct{ Before, After access.Ruleset }
+
+// Denies reports whether a client reaches its port before the step, and not after it.
+func (s Step) Denies(c contract.Client) bool {
+	p := access.PacketOf(c)
+	return !s.Before.Drops(p) && s.After.Drops(p)
+}
+
+func (s Step) checkLogins(h contract.Host) (reasons []string) {
+	for _, login := range h.Logins {
+		ports := []uint16{login.Port}
+		if login.Port == 0 {
+			ports = h.SSHPorts
+		}
+
+		reaches := func(r access.Ruleset) bool {
+			return slices.ContainsFunc(ports, func(port uint16) bool {
+				login.Port = port
+				return !r.Drops(access.PacketOf(login))
+			})
+		}
+
+		if reaches(s.Before) && !reaches(s.After) {
+			reasons = lists.AppendNew(reasons, fmt.Sprintf("its firewall would lock out the SSH client %s (add {ports: [%d], from: [%s]} to "+
+				"spec.firewall.allow)", login.Address, ports[0], access.Quoted(login.Address)))
+		}
+	}
+	return reasons
+}
+
+// checkSource finds nodes that could no longer fetch the documents from this host. No revert would reach them.
+func (s Step) checkSource(c *schema.Config, h contract.Host) (reasons []string) {
+	var nodes []netip.Addr
+	for _, n := range c.Nodes {
+		if n.Meta.Name.Name != h.Node && !n.External && !c.Cluster.Overlay.Mesh {
+			nodes = append(nodes, n.Addresses[:min(len(n.Addresses), 1)]...)
+		}
+	}
+	for name, addresses := range h.Peers {
+		if len(c.Nodes) == 0 && name != h.Node {
+			nodes = append(nodes, addresses[:min(len(addresses), 1)]...)
+		}
+	}
+	slices.SortFunc(nodes, netip.Addr.Compare)
+
+	for _, port := range h.SourcePorts {
+		clients := lists.Map(nodes, func(a netip.Addr) contract.Client {
+			return contract.Client{Address: a, Link: h.Underlay, Protocol: schema.TCP, Port: port}
+		})
+
+		if denied := lists.Filter(clients, s.Denies); len(denied) > 0 {
+			reasons = append(reasons, fmt.Sprintf("its firewall would cut the node at %s off from the source of the documents "+
+				"(add {ports: [%d], from: [nodes]} to spec.firewall.allow)", denied[0].Address, port))
+		}
+	}
+	return reasons
+}

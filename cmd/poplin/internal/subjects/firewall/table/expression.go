@@ -1,0 +1,110 @@
+package table
+
+import (
+	"encoding/binary"
+	"net/netip"
+	"slices"
+	"strings"
+
+	"github.com/google/nftables"
+	"github.com/google/nftables/expr"
+	"golang.org/x/sys/unix"
+
+	"github.com/poplin-net/poplin/reconciler/nft/ruleset"
+	"github.com/poplin-net/poplin/schema"
+)
+
+// field is a part of the key of a set.
+type field struct {
+	value    ruleset.Value
+	datatype nftables.SetDatatype
+}
+
+var (
+	protocolField   = field{ruleset.Protocol(), nftables.TypeInetProto}
+	sourcePortField = field{ruleset.Payload(expr.PayloadBaseTransportHeader, 0, 2), nftables.TypeInetService}
+	portField       = field{ruleset.Payload(expr.PayloadBaseTransportHeader, 2, 2), nftables.TypeInetService}
+	inLinkField     = field{ruleset.Link(), nftables.TypeIFName}
+	outLinkField    = field{ruleset.Value{Words: unix.IFNAMSIZ / 4, Load: ruleset.Meta(expr.MetaKeyOIFNAME).Load}, nftables.TypeIFName}
+)
+
+func sourceField(f schema.Family) field      { return field{ruleset.Source(f), addressType(f)} }
+func destinationField(f schema.Family) field { return field{ruleset.Destination(f), addressType(f)} }
+
+func addressType(f schema.Family) nftables.SetDatatype {
+	if f == schema.IPv6 {
+		return nftables.TypeIP6Addr
+	}
+	return nftables.TypeIPAddr
+}
+
+// key concatenates the values of fields. Each takes whole registers of four bytes.
+func key(values ...[]byte) []byte {
+	var out []byte
+	for _, v := range values {
+		out = append(out, v...)
+		out = append(out, make([]byte, -len(v)&3)...)
+	}
+	return out
+}
+
+func portBytes(port uint16) []byte { return binary.BigEndian.AppendUint16(nil, port) }
+
+func protocolBytes(p schema.Protocol) []byte { return []byte{byte(p)} }
+
+func linkBytes(name string) []byte {
+	out := make([]byte, unix.IFNAMSIZ)
+	copy(out, name)
+	return out
+}
+
+func verdict(kind expr.VerdictKind, chain string) ruleset.Rule {
+	return ruleset.Rule{&expr.Verdict{Kind: kind, Chain: chain}}
+}
+
+func accept() ruleset.Rule           { return verdict(expr.VerdictAccept, "") }
+func jump(chain string) ruleset.Rule { return verdict(expr.VerdictJump, chain) }
+func goTo(chain string) ruleset.Rule { return verdict(expr.VerdictGoto, chain) }
+
+func equals(f field, data []byte) ruleset.Rule { return ruleset.Compare(expr.CmpOpEq, f.value, data) }
+
+func familyIs(f schema.Family) ruleset.Rule {
+	return ruleset.Compare(expr.CmpOpEq, ruleset.Meta(expr.MetaKeyNFPROTO), []byte{byte(ruleset.KernelFamily(f))})
+}
+
+// linkIs matches the incoming link. It matches all links if the pattern is "".
+func linkIs(pattern string) ruleset.Rule {
+	switch prefix, isPattern := strings.CutSuffix(pattern, "*"); {
+	case pattern == "":
+		return nil
+	case isPattern:
+		return equals(inLinkField, []byte(prefix))
+	}
+	return equals(inLinkField, linkBytes(pattern))
+}
+
+func destinationIn(p netip.Prefix) ruleset.Rule {
+	family := schema.FamilyOf(p.Addr())
+	r := schema.RangeOf(p)
+	within := &expr.Range{Op: expr.CmpOpEq, Register: unix.NFT_REG_1, FromData: r.First.AsSlice(), ToData: r.Last.AsSlice()}
+
+	return slices.Concat(familyIs(family), ruleset.Load(ruleset.Destination(family)), ruleset.Rule{within})
+}
+
+// destinationIsLocal matches packets for an address of this host or, with expr.CmpOpNeq, all others.
+func destinationIsLocal(op expr.CmpOp) ruleset.Rule {
+	kind := ruleset.Value{Words: 1, Load: func(r uint32) expr.Any { return &expr.Fib{Register: r, FlagDADDR: true, ResultADDRTYPE: true} }}
+	return ruleset.Compare(op, kind, binary.NativeEndian.AppendUint32(nil, unix.RTN_LOCAL))
+}
+
+// stateIn matches packets in one of some states of conntrack.
+func stateIn(states uint32) ruleset.Rule {
+	zeros := make([]byte, 4)
+	mask := binary.NativeEndian.AppendUint32(nil, states)
+
+	return ruleset.Rule{
+		&expr.Ct{Key: expr.CtKeySTATE, Register: unix.NFT_REG_1},
+		&expr.Bitwise{SourceRegister: unix.NFT_REG_1, DestRegister: unix.NFT_REG_1, Len: 4, Mask: mask, Xor: zeros},
+		&expr.Cmp{Op: expr.CmpOpNeq, Register: unix.NFT_REG_1, Data: zeros},
+	}
+}

@@ -1,0 +1,215 @@
+package table
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"math"
+	"net/netip"
+	"slices"
+	"time"
+
+	"github.com/google/nftables"
+	"github.com/google/nftables/binaryutil"
+	"github.com/google/nftables/expr"
+	"golang.org/x/sys/unix"
+
+	"github.com/poplin-net/poplin/cmd/internal/lists"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/firewall/access"
+	"github.com/poplin-net/poplin/reconciler/nft/ruleset"
+	"github.com/poplin-net/poplin/schema"
+)
+
+const (
+	// A denied client is kept for a day after its last packet, so that an audit sees nightly jobs.
+	deniedTimeout = 24 * time.Hour
+	deniedSize    = 16384
+
+	// A cut connection is kept for as long as conntrack keeps an idle one by default.
+	cutTimeout = 5 * 24 * time.Hour
+	cutSize    = 262144
+)
+
+// set is a named set with its elements.
+type set struct {
+	name   string
+	fields []field
+	// family is 0 if no field is an address.
+	family    schema.Family
+	hasRanges bool
+	elements  []nftables.SetElement
+
+	// timeout and size are those of a set that packets update. A Load keeps its elements.
+	timeout time.Duration
+	size    uint32
+}
+
+// definition returns the set without its elements.
+func (s set) definition() *nftables.Set {
+	out := &nftables.Set{
+		Table: kernelTable(), Name: s.name, KeyType: s.fields[0].datatype, Interval: s.hasRanges,
+		Dynamic: s.timeout > 0, HasTimeout: s.timeout > 0, Timeout: s.timeout, Size: s.size, Counter: s.timeout > 0,
+	}
+
+	if len(s.fields) == 1 {
+		out.KeyByteOrder = binaryutil.NativeEndian // it has names of links, which nft would not list otherwise
+		return out
+	}
+
+	out.Concatenation = true
+	out.KeyType = nftables.MustConcatSetType(lists.Map(s.fields, func(f field) nftables.SetDatatype { return f.datatype })...)
+	return out
+}
+
+// load loads the key of a packet, and ends the rule for packets of another family.
+func (s set) load() ruleset.Rule {
+	values := ruleset.Load(lists.Map(s.fields, func(f field) ruleset.Value { return f.value })...)
+	if s.family == 0 {
+		return values
+	}
+	return ruleset.Join(familyIs(s.family), values)
+}
+
+// has matches the packets that are in the set.
+func (s set) has() ruleset.Rule {
+	return append(s.load(), &expr.Lookup{SourceRegister: unix.NFT_REG_1, SetName: s.name})
+}
+
+// update adds a packet to the set, or renews its timeout.
+func (s set) update() ruleset.Rule {
+	return append(s.load(), &expr.Dynset{SrcRegKey: unix.NFT_REG_1, SetName: s.name, Operation: unix.NFT_DYNSET_OP_UPDATE})
+}
+
+func nameIn(name string, f schema.Family) string { return fmt.Sprintf("%s%d", name, uint8(f)) }
+
+func deniedSet(f schema.Family) set {
+	fields := []field{sourceField(f), protocolField, portField}
+	return set{name: nameIn("denied", f), fields: fields, family: f, timeout: deniedTimeout, size: deniedSize}
+}
+
+func cutSet(f schema.Family) set {
+	fields := []field{sourceField(f), sourcePortField, protocolField, portField}
+	return set{name: nameIn("cut", f), fields: fields, family: f, timeout: cutTimeout, size: cutSize}
+}
+
+// listeningSet has the ports whose denied clients are recorded. With all ports, one scan would hide the real clients.
+func listeningSet(ports []schema.Ports) set {
+	s := set{name: "listening", fields: []field{protocolField, portField}}
+	for _, p := range ports {
+		s.elements = append(s.elements, nftables.SetElement{Key: key(protocolBytes(p.Protocol), portBytes(p.First))})
+	}
+	return s
+}
+
+func linkSet(name string, f field, links []string) set {
+	s := set{name: name, fields: []field{f}}
+	for _, link := range links {
+		s.elements = append(s.elements, nftables.SetElement{Key: linkBytes(link)})
+	}
+	return s
+}
+
+// addressSet has the grants for single addresses of the host.
+func addressSet(f schema.Family, grants []access.Grant) set {
+	s := set{name: nameIn("addresses", f), fields: []field{destinationField(f), protocolField, portField}, family: f}
+
+	for _, g := range grants {
+		for _, a := range g.To {
+			if g.Everybody && schema.FamilyOf(a) == f {
+				p := g.Ports[0]
+				s.elements = append(s.elements, nftables.SetElement{Key: key(a.AsSlice(), protocolBytes(p.Protocol), portBytes(p.First))})
+			}
+		}
+	}
+	return s
+}
+
+// class has the grants for one link, or for all links. Their cost for a packet does not grow with their number.
+//
+// It has three kinds of sets. In a single one, each open port would cut up every range of senders.
+type class struct {
+	link    string
+	open    []box                                // for everybody
+	sources map[schema.Family][]schema.AddrRange // for all ports
+	allowed map[schema.Family][]box
+}
+
+// classesOf sorts grants by their links. The class for all links comes first.
+func classesOf(r access.Ruleset) []*class {
+	byLink := map[string]*class{}
+	for _, g := range r.Grants {
+		links := g.Links
+		if len(links) == 0 {
+			links = []string{""}
+		}
+
+		for _, link := range links {
+			if byLink[link] == nil {
+				byLink[link] = &class{link: link, sources: map[schema.Family][]schema.AddrRange{}, allowed: map[schema.Family][]box{}}
+			}
+			byLink[link].add(g, r.Senders(g))
+		}
+	}
+
+	return slices.SortedFunc(maps.Values(byLink), func(a, b *class) int { return cmp.Compare(a.link, b.link) })
+}
+
+func (c *class) add(g access.Grant, senders []netip.Prefix) {
+	if len(g.To) > 0 { // see addressSet
+		return
+	}
+
+	if g.Everybody && len(g.Ports) > 0 {
+		for _, ports := range g.Ports {
+			c.open = append(c.open, box{ports: ports})
+		}
+		return
+	}
+
+	for _, prefix := range senders {
+		f, addresses := schema.FamilyOf(prefix.Addr()), schema.RangeOf(prefix)
+		if len(g.Ports) == 0 {
+			c.sources[f] = append(c.sources[f], addresses)
+		}
+		for _, ports := range g.Ports {
+			c.allowed[f] = append(c.allowed[f], box{ports, addresses})
+		}
+	}
+}
+
+// portSets returns the sets of the grants that have ports.
+func (c *class) portSets(suffix string) []set {
+	out := []set{{name: "open" + suffix, fields: []field{protocolField, portField}, hasRanges: true, elements: boxElements(c.open)}}
+
+	for _, f := range schema.Families() {
+		fields := []field{protocolField, portField, sourceField(f)}
+		out = append(out, set{name: nameIn("allow", f) + suffix, fields: fields, family: f, hasRanges: true, elements: boxElements(c.allowed[f])})
+	}
+	return out
+}
+
+// sourceSets returns the sets of the grants for all ports. The protocol makes their keys concatenations like the others.
+func (c *class) sourceSets(suffix string) []set {
+	var out []set
+	for _, f := range schema.Families() {
+		s := set{name: nameIn("sources", f) + suffix, fields: []field{protocolField, sourceField(f)}, family: f, hasRanges: true}
+		for _, r := range merge(c.sources[f]) {
+			first, last := key(protocolBytes(0), r.First.AsSlice()), key(protocolBytes(math.MaxUint8), r.Last.AsSlice())
+			s.elements = append(s.elements, nftables.SetElement{Key: first, KeyEnd: last})
+		}
+		out = append(out, s)
+	}
+	return out
+}
+
+// boxElements encodes boxes. Those without senders get keys without an address.
+func boxElements(boxes []box) []nftables.SetElement {
+	return lists.Map(disjoint(boxes), func(b box) nftables.SetElement {
+		protocol := protocolBytes(b.ports.Protocol)
+
+		return nftables.SetElement{
+			Key:    key(protocol, portBytes(b.ports.First), b.senders.First.AsSlice()),
+			KeyEnd: key(protocol, portBytes(b.ports.Last), b.senders.Last.AsSlice()),
+		}
+	})
+}
