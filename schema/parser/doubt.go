@@ -60,6 +60,15 @@ func (s *doubtSettler) document(n *syntax.Node) {
 	case groupOf(apiVersion) != ownGroup:
 		s.annotations(n.Get("metadata").Get("annotations"))
 		s.value(n, conform.Shared().Definition(k.name))
+	default:
+		s.firewallMode(n.Get("spec").Get("firewall"))
+	}
+}
+
+// firewallMode accepts off without quotes. Whoever writes it may be locked out, and would not see an error. n may be nil.
+func (s *doubtSettler) firewallMode(n *syntax.Node) {
+	if i := n.Field("mode"); i >= 0 && n.Items[i].Doubtful && n.Items[i].Text == string(schema.FirewallOff) {
+		s.accept(n.Items[i], syntax.String)
 	}
 }
 

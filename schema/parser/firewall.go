@@ -2,6 +2,7 @@ package parser
 
 import (
 	"net/netip"
+	"slices"
 
 	"github.com/poplin-net/poplin/schema"
 	"github.com/poplin-net/poplin/schema/internal/formats"
@@ -70,8 +71,8 @@ func (c *conversion) ports(at syntax.Pointer, texts []string) []schema.Ports {
 	var out []schema.Ports
 	for i, text := range texts {
 		ports, ok := formats.ParsePorts(text)
-		if !ok || text[0] == '0' {
-			c.refuse(at.Item(i), "write the port %s as a decimal number from 1 to 65535, without leading zeros", text)
+		if !ok {
+			c.refuse(at.Item(i), "write the port %s as a decimal number", text)
 		}
 		out = append(out, ports)
 	}
@@ -89,6 +90,7 @@ func (c *checker) firewallRules() {
 	for _, doc := range c.nodes {
 		own := doc.node.Firewall
 		hasMode = hasMode || own.Mode != ""
+		c.warnOfOwnPorts(doc, own.Restrict)
 
 		switch {
 		case doc.node.External && (own.Mode != "" || hasLists(own)):
@@ -98,7 +100,23 @@ func (c *checker) firewallRules() {
 		}
 	}
 
+	c.warnOfOwnPorts(c.cluster, common.Restrict)
 	if hasLists(common) && !hasMode {
 		c.warn(c.cluster, "/spec/firewall", unused)
+	}
+}
+
+// warnOfOwnPorts warns of entries in restrict that name a port of the nodes themselves. A range may include one by the way.
+func (c *checker) warnOfOwnPorts(doc *document, restrict []schema.Ports) {
+	cluster := c.config.Cluster
+	own := map[schema.Protocol][]uint16{
+		schema.TCP: {cluster.Gossip.Port, cluster.Metrics.Port},
+		schema.UDP: {cluster.Gossip.Port, cluster.Overlay.Port, cluster.Overlay.WireGuardPort()},
+	}
+
+	for i, p := range restrict {
+		if p.First == p.Last && slices.Contains(own[p.Protocol], p.First) {
+			c.warn(doc, syntax.Pointer("/spec/firewall/restrict").Item(i), "restrict has no effect on Poplin's own use of port %s", p)
+		}
 	}
 }

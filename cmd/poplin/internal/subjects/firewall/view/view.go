@@ -6,6 +6,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"net/netip"
 	"slices"
 	"strings"
 	"time"
@@ -70,7 +71,8 @@ func writeNode(t io.Writer, n NodePorts, now time.Time) {
 
 	for _, p := range n.Ports {
 		who, why := p.describeRules()
-		display.Printf(t, "%d/%s\t%s\t%s\t%s\t%s\t%s\n", p.Port, p.Protocol, cmp.Or(display.JoinText(p.Addresses), "*"),
+		addresses := text.JoinFirst(lists.Map(p.Addresses, netip.Addr.String), 2, ",")
+		display.Printf(t, "%d/%s\t%s\t%s\t%s\t%s\t%s\n", p.Port, p.Protocol, cmp.Or(addresses, "*"),
 			display.OrDash(p.User()), who, display.OrDash(why), display.OrDash(p.describeDenials(now)))
 	}
 }

@@ -1,0 +1,85 @@
+//go:build linux
+
+package host
+
+import (
+	"fmt"
+	"net/netip"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/vishvananda/netlink"
+
+	"github.com/poplin-net/poplin/cmd/poplin/internal/admission/hostfacts"
+)
+
+func TestOnlyLoginsAreSessions(t *testing.T) {
+	for title, want := range map[string]bool{
+		"sshd: root@pts/0,pts/1": true, "sshd: root@notty   ": true, "sshd-session: alice": true, "sshd: root@internal-sftp": true,
+		"sshd: [accepted]": false, "sshd: root [priv]": false, "sshd: unknown [net]": false, "sshd-auth: root [net]": false,
+		"sshd: /usr/sbin/sshd -D [listener] 0 of 10-100 startups": false, "sshd: /usr/sbin/sshd": false, "/usr/sbin/sshd -D -R": false,
+	} {
+		if got := (Process{"sshd", []string{title}}).isSSHSession(); got != want {
+			t.Errorf("%q: got %t", title, got)
+		}
+	}
+
+	const log = `Accepted publickey for root from 198.51.100.7 port 50000 ssh2: ED25519 SHA256:x
+Failed password for root from 198.51.100.8 port 50001 ssh2
+Invalid user Accepted password for root from 198.51.100.9 port 1 ssh2 from 198.51.100.8 port 50002
+Accepted keyboard-interactive/pam for alice from fe80::1%eth0 port 50003 ssh2
+`
+	if got := fmt.Sprint(acceptedClients(log)); got != "[198.51.100.7 fe80::1%eth0]" {
+		t.Errorf("got %s", got)
+	}
+}
+
+func TestSSHPorts(t *testing.T) {
+	listener := func(port uint16, uid uint32, name, title string) Listener {
+		at := netip.AddrPortFrom(netip.IPv6Unspecified(), port)
+		return Listener{hostfacts.Socket{Local: at, UID: uid}, Process{name, strings.Fields(title)}}
+	}
+
+	got := sshPorts([]Listener{
+		listener(22, 0, "docker-proxy", "docker-proxy"),
+		listener(2222, 0, "systemd", "/sbin/init"),
+		listener(2200, 0, "sshd", "sshd: /usr/sbin/sshd -p 2200 [listener] 0 of 10-100 startups"),
+		listener(6010, 0, "sshd", "sshd: root@pts/0"),
+		listener(8080, 1000, "sshd", "sshd: [listener]"),
+	}, []uint16{22, 2222, 2223})
+
+	if want := []uint16{2200, 2222}; !slices.Equal(got, want) {
+		t.Errorf("got %v, want %v", got, want)
+	}
+}
+
+func TestOnlyLocalBridgesAreTrusted(t *testing.T) {
+	var links []netlink.Link
+	bridge := func(name string, ports ...netlink.Link) {
+		index := len(links) + 1
+		links = append(links, &netlink.Bridge{LinkAttrs: netlink.LinkAttrs{Name: name, Index: index}})
+
+		for _, port := range ports {
+			port.Attrs().MasterIndex = index
+			port.Attrs().Index = len(links) + 1
+			links = append(links, port)
+		}
+	}
+	veth := func(name string) netlink.Link { return &netlink.Veth{LinkAttrs: netlink.LinkAttrs{Name: name}} }
+	card := func(name string) netlink.Link { return &netlink.Device{LinkAttrs: netlink.LinkAttrs{Name: name}} }
+
+	bridge("docker0")
+	bridge("br-0123456789ab", veth("veth1234567"))
+	bridge("br-mailcow", veth("vethabcdef0"))
+	bridge("podman1", veth("veth0"))
+	bridge("virbr0")
+	bridge("br-lan", veth("lan0"), veth("veth7654321"))
+	bridge("br-empty")
+	bridge("virbr1", card("eth1"))
+
+	engines, guests := localBridges(links)
+	if got := fmt.Sprint(engines, guests); got != "[br-0123456789ab br-mailcow docker0 podman1] [virbr0]" {
+		t.Errorf("got %s", got)
+	}
+}
