@@ -41,6 +41,23 @@ func TestInit(t *testing.T) {
 	}
 }
 
+func TestInitAuditsFirewall(t *testing.T) {
+	for _, flags := range []string{
+		"--node a=192.0.2.1",
+		"--node a=192.0.2.1 --ingress",
+		"--mesh --state-dir " + t.TempDir() + " --node " + cmdutil.DefaultNode() + "=203.0.113.10",
+	} {
+		dir := t.TempDir()
+		expect(t, "init "+dir+" "+flags, exit.Done, "`poplin status ports`,\nadd .* spec.firewall.allow, and set mode: enforce")
+
+		tree, err := source.Read(dir)
+		must(t, err)
+		if c, diagnostics := parser.New().Parse(tree.Files); c == nil || c.Cluster.Firewall.Mode != schema.FirewallAudit {
+			t.Errorf("%s: %+v %+v", flags, c, diagnostics)
+		}
+	}
+}
+
 func TestInitAllowsEngines(t *testing.T) {
 	dir := t.TempDir()
 	code, _, errs := command(t, "init", dir, "--node", "a=192.0.2.1", "--runtime-pods", "docker,podman", "--runtime-pods", "docker")

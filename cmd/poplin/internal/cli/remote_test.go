@@ -2,6 +2,7 @@ package cli
 
 import (
 	"encoding/json"
+	"fmt"
 	"net/netip"
 	"os"
 	"os/exec"
@@ -113,6 +114,23 @@ func TestInitTakesOnlyDocumentsFromHost(t *testing.T) {
 
 	answer("alpha-describe", provision.Host{Node: "alpha", Setup: provision.Setup{URL: "/srv/git"}})
 	expectCommand(t, exit.Runtime, "belongs to a cluster", "init")
+}
+
+func TestInitMentionsFirewallOnlyIfHostDraftsIt(t *testing.T) {
+	const cluster = `{apiVersion: poplin/v1alpha1, kind: Cluster, metadata: {name: a},
+  spec: {podCIDRs: [10.244.0.0/16], serviceCIDRs: [10.96.0.0/16], %s}}`
+
+	answer, _ := answeringHosts(t)
+	answer("alpha-describe", provision.Host{Node: "alpha"})
+
+	for field, want := range map[string]bool{"firewall: {mode: audit}": true, "networkPolicy: enforce": false} {
+		t.Chdir(t.TempDir())
+		answer("alpha-init", []schema.File{{Path: "cluster.yaml", Content: fmt.Appendf(nil, cluster, field)}})
+
+		if out := expect(t, "init", exit.Done); strings.Contains(out, "poplin status ports") != want {
+			t.Errorf("%s:\n%s", field, out)
+		}
+	}
 }
 
 func TestEnrollChecksBeforeItSendsSecrets(t *testing.T) {

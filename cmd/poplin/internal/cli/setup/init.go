@@ -35,6 +35,7 @@ spec:
   podCIDRs: [%s]
   serviceCIDRs: [%s]
 %s  guardedLinks: uplinks
+  firewall: {mode: audit} # closes nothing; 'poplin status ports' shows what enforce would close
   networkPolicy: enforce # without NetworkPolicy documents, all pods reach each other
   rollout:
     protect: [] # HOST:PORT that every host must keep reaching
@@ -304,12 +305,26 @@ func writeFirstDocuments(c *cobra.Command, dir string, files []schema.File) erro
 		}
 	}
 
-	err = change.Write(c.Context(), c.OutOrStdout(), func() error { return nil })
-	if err == nil && len(tree.Files) > 0 {
+	if err := change.Write(c.Context(), c.OutOrStdout(), func() error { return nil }); err != nil {
+		return err
+	}
+
+	if len(tree.Files) > 0 {
 		display.Printf(c.OutOrStdout(), "Nodes would read %s as a document: pass it to `poplin site add`, or list it in .poplinignore.\n",
 			tree.Files[0].Path)
 	}
-	return err
+	writeFirewallHint(c.OutOrStdout(), files)
+	return nil
+}
+
+// writeFirewallHint says how to enforce the firewall. A host of an older release drafts documents without one.
+func writeFirewallHint(out io.Writer, files []schema.File) {
+	if config, _ := parser.New().Parse(files); config == nil || config.Cluster.Firewall.Mode != schema.FirewallAudit {
+		return
+	}
+
+	display.Printf(out, "The firewall only audits, so it closes no port. Once the hosts run, look at `poplin status ports`,\n")
+	display.Printf(out, "add what must stay open to spec.firewall.allow, and set mode: enforce. See docs/firewall.md.\n")
 }
 
 // WriteNextSteps prints the commands that start the cluster from the node with the
