@@ -3,6 +3,7 @@ package compose
 import (
 	"cmp"
 	"encoding/json"
+	"io/fs"
 	"maps"
 	"net/netip"
 	"os"
@@ -72,10 +73,7 @@ func ReadOutline(dir string, p *schema.Project, work *clone.WorkTree, dotEnv []b
 	tree := os.DirFS(filepath.Join(dir, p.Path))
 
 	c := newProjectChecker(p, work)
-	c.variables = deployer.NewVariables(tree, dotEnv)
-	if len(p.Profiles) == 0 {
-		c.profiles = splitProfiles(c.variables.Expand("${COMPOSE_PROFILES:-}"))
-	}
+	c.useVariables(tree, dotEnv)
 
 	// Without services, a warning tells the cause, such as a file that is too large.
 	c.check(dir)
@@ -107,11 +105,24 @@ func ReadOutline(dir string, p *schema.Project, work *clone.WorkTree, dotEnv []b
 	return o, nil
 }
 
-func (o *Outline) addService(c *projectChecker, name string, s *service) {
-	out := Service{Name: name, Ports: lists.Map(s.values["ports"], parsePort)}
-	for _, r := range s.values["network_mode"] {
-		out.NetworkMode = r.Text()
+// useVariables interpolates the files with a .env, which may also select the profiles. tree is the path of the Project.
+func (c *projectChecker) useVariables(tree fs.FS, dotEnv []byte) {
+	c.variables = deployer.NewVariables(tree, dotEnv)
+	if len(c.project.Profiles) == 0 {
+		c.profiles = splitProfiles(c.variables.Expand("${COMPOSE_PROFILES:-}"))
 	}
+}
+
+// networkMode returns the network_mode of the last file that sets one, or "".
+func (s *service) networkMode() (mode string) {
+	for _, v := range s.values["network_mode"] {
+		mode = v.Text()
+	}
+	return mode
+}
+
+func (o *Outline) addService(c *projectChecker, name string, s *service) {
+	out := Service{Name: name, NetworkMode: s.networkMode(), Ports: lists.Map(s.values["ports"], parsePort)}
 	for _, r := range s.values["expose"] {
 		out.Ports = append(out.Ports, Port{Target: parsePort(r).Target})
 	}

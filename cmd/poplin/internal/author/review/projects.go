@@ -53,11 +53,7 @@ func AddProjectFiles(ctx context.Context, p *api.Plan, next source.Tree, former 
 		return
 	}
 
-	end := slices.IndexFunc(p.Consequences, func(c planner.Consequence) bool { return c.Severity == planner.Info })
-	if end < 0 {
-		end = len(p.Consequences)
-	}
-	p.Consequences = slices.Insert(p.Consequences, end, found...)
+	insertWarnings(p, found)
 
 	// For equal documents, a daemon answers with the name of its own revision.
 	p.Revision = next.Label()
@@ -67,6 +63,15 @@ func AddProjectFiles(ctx context.Context, p *api.Plan, next source.Tree, former 
 	if former.Base != nil && p.HeldBack == "" && p.Rollout == "" {
 		p.Rollout = "at once"
 	}
+}
+
+// insertWarnings adds consequences after the warnings of a plan.
+func insertWarnings(p *api.Plan, warnings []planner.Consequence) {
+	end := slices.IndexFunc(p.Consequences, func(c planner.Consequence) bool { return c.Severity == planner.Info })
+	if end < 0 {
+		end = len(p.Consequences)
+	}
+	p.Consequences = slices.Insert(p.Consequences, end, warnings...)
 }
 
 // runningNodes returns the nodes that have a Project both before and after a plan.

@@ -179,10 +179,14 @@ func (p *planCommand) plan(c *cobra.Command) (plan api.Plan, err error) {
 	}
 	tree := cmdutil.WithoutWarnings(c, read)
 
+	var change *review.Change
 	former := review.Former{Base: base}
 	switch h, isRemote := cmdutil.RemoteHost(c); {
 	case base != nil:
-		plan, err = p.planFromBase(base, tree, state)
+		if change, err = review.New(base, tree); err != nil {
+			return plan, fmt.Errorf("--base %s: %w", p.base, err)
+		}
+		plan, err = p.planFromBase(change, tree, state)
 	case state != nil:
 		plan, err = planOffline(*state, tree, p.node)
 	case isRemote:
@@ -196,6 +200,9 @@ func (p *planCommand) plan(c *cobra.Command) (plan api.Plan, err error) {
 	}
 
 	review.AddProjectFiles(c.Context(), &plan, read, former)
+	if change != nil {
+		change.AddClosedPorts(c.Context(), &plan, read)
+	}
 	if state != nil {
 		p.noteAge(c, &plan, *state)
 	}
@@ -220,12 +227,7 @@ func (p *planCommand) planDelivered(c *cobra.Command) (api.Plan, error) {
 	return plan, nil
 }
 
-func (p *planCommand) planFromBase(base *review.Base, tree api.Tree, state *api.State) (api.Plan, error) {
-	change, err := review.New(base, tree)
-	if err != nil {
-		return api.Plan{}, fmt.Errorf("--base %s: %w", p.base, err)
-	}
-
+func (p *planCommand) planFromBase(change *review.Change, tree api.Tree, state *api.State) (api.Plan, error) {
 	if state == nil {
 		return change.Plan(), nil
 	}

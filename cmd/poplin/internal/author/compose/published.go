@@ -1,0 +1,87 @@
+package compose
+
+import (
+	"cmp"
+	"maps"
+	"net/netip"
+	"os"
+	"path"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	deployer "github.com/poplin-net/poplin/cmd/internal/compose"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/author/clone"
+	"github.com/poplin-net/poplin/schema"
+)
+
+// Published is an entry of ports that other hosts may dial.
+type Published struct {
+	// Ports are those of the host. The range is zero if Docker chooses the port, or if only the host knows its variable.
+	Ports schema.Ports
+	// Address is not valid if the entry names none.
+	Address netip.Addr
+	// HasVariable says that the .env of a host may give the entry another address or port.
+	HasVariable bool
+	// Entry is the entry in YAML's flow style, with its variables.
+	Entry string
+}
+
+// ReadPublished returns the ports that the enabled services of a Project publish, except for those on loopback addresses.
+// Variables have their defaults, or the values of a committed .env. It skips invalid files, which CheckProjects reports.
+func ReadPublished(dir string, p *schema.Project, work *clone.WorkTree) []Published {
+	c := newProjectChecker(p, work)
+	c.useVariables(os.DirFS(filepath.Join(dir, p.Path)), committedDotEnv(dir, p, work))
+	c.check(dir)
+
+	var found []Published
+	for _, name := range slices.Sorted(maps.Keys(c.services)) {
+		s := c.services[name]
+		if !c.isEnabled(s) || s.networkMode() == "host" { // Docker discards the ports of such a service
+			continue
+		}
+
+		for _, v := range s.values["ports"] {
+			if port, ok := parsePublished(v); ok && !port.Address.IsLoopback() {
+				found = append(found, port)
+			}
+		}
+	}
+	return found
+}
+
+// committedDotEnv returns the .env that hosts get from git, or nil. It is beside the first compose file.
+func committedDotEnv(dir string, p *schema.Project, work *clone.WorkTree) []byte {
+	name, err := work.Resolve(path.Join(p.Path, path.Dir(cmp.Or(p.Files...)), ".env"))
+	if err != nil || work.Omits(name) {
+		return nil
+	}
+
+	content, _ := readLimited(os.DirFS(dir), name) // most projects have none
+	return content
+}
+
+// parsePublished returns false for an entry that compose refuses.
+func parsePublished(v deployer.Value) (Published, bool) {
+	likely := splitPort(v, v.Expand)
+	certain := splitPort(v, deployer.MaskVariables)
+
+	p := Published{Entry: parsePort(v).Entry}
+	p.Address, _ = netip.ParseAddr(strings.Trim(likely.address, "[]")) // most entries have none
+
+	// A variable that stands alone may have the whole entry.
+	isWhole := v.Node.Value != "" && certain.published == "" && strings.Contains(certain.target, "$")
+	p.HasVariable = isWhole || strings.Contains(certain.address+certain.published+certain.protocol, "$")
+
+	protocols := map[string]schema.Protocol{"tcp": schema.TCP, "udp": schema.UDP, "sctp": schema.SCTP}
+	protocol, isKnown := protocols[strings.ToLower(cmp.Or(likely.protocol, "tcp"))]
+	p.Ports.Protocol = protocol
+	if likely.published == "" || likely.published == "0" {
+		return p, isKnown
+	}
+
+	first, last, _ := strings.Cut(likely.published, "-")
+	p.Ports.First = portNumber(first)
+	p.Ports.Last = portNumber(cmp.Or(last, first))
+	return p, isKnown && p.Ports.First != 0 && p.Ports.First <= p.Ports.Last
+}
