@@ -16,6 +16,10 @@ const Command = "remote"
 // marker starts the first line of that command. Anything before it comes from the profile of the user's shell.
 const marker = "poplin-remote/1 "
 
+// ConnectionVariable is the environment variable in which sshd names both ends of a connection. sudo removes it, so Call
+// passes its value as a last argument, which older releases ignore.
+const ConnectionVariable = "SSH_CONNECTION"
+
 // Procedure is a subcommand of Command that answers one request. Both are JSON on its standard streams, so they may be secret.
 type Procedure[Request, Answer any] string
 
@@ -30,6 +34,9 @@ func (p Procedure[Request, Answer]) Call(ctx context.Context, h Host, request Re
 	if err != nil {
 		return answer, err
 	}
+
+	// The last argument of ssh is the command line for the host's shell.
+	s.Args[len(s.Args)-1] += ` "$` + ConnectionVariable + `"`
 
 	var output string
 	s.Stdin = bytes.NewReader(input)

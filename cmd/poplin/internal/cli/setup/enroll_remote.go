@@ -76,6 +76,9 @@ func (f *enrollFlags) addHost(c *cobra.Command, h remote.Host, from, dir string)
 	if err := checkNewcomer(config, host, member); err != nil {
 		return exit.With(exit.Runtime, err)
 	}
+	if err := checkLockoutOn(c.Context(), h, host.Node, files); err != nil {
+		return err
+	}
 
 	setUp := func(documents []schema.File) error {
 		if !f.takePorts {

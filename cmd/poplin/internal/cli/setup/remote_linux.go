@@ -43,11 +43,19 @@ func NewRemoteCommand(program cmdutil.Options) *cobra.Command {
 			// A connection that breaks must not end a setup halfway.
 			signal.Notify(make(chan os.Signal, 1), syscall.SIGPIPE, syscall.SIGHUP)
 
+			if len(args) == 2 {
+				if err := os.Setenv(remote.ConnectionVariable, args[1]); err != nil {
+					return err
+				}
+			}
+
 			switch args[0] {
 			case string(describeCall):
 				return serve(c, describeCall, describeHost)
 			case string(initCall):
 				return serve(c, initCall, draftForHost)
+			case string(lockoutCall):
+				return serve(c, lockoutCall, checkLockoutForCaller)
 			case string(enrollCall):
 				return serve(c, enrollCall, enrollHost)
 			case string(setupCall):

@@ -32,6 +32,10 @@ func (*enrollFlags) runHere(*cobra.Command) error {
 	return cmdutil.ErrNeedsLinux("enroll", cmdutil.UseHostFlag)
 }
 
+func checkFetched(context.Context, string) error {
+	return cmdutil.ErrNeedsLinux("sync setup", cmdutil.UseHostFlag)
+}
+
 func defaultAddresses(context.Context, string) ([]netip.Addr, error) {
 	return nil, cmdutil.ErrNeedsLinux("init --mesh", cmdutil.RunOnHost)
 }

@@ -122,6 +122,7 @@ func (f *syncSetupFlags) runHere(c *cobra.Command) (err error) {
 		return exit.With(exit.Runtime, err)
 	}
 	f.Out = c.OutOrStdout()
+	f.Admit = checkFetched
 
 	// A daemon that runs without a key has unencrypted gossip.
 	daemon := api.NewClient(cmdutil.DefaultRunDir)

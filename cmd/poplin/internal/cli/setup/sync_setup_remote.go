@@ -64,6 +64,12 @@ func (f *syncSetupFlags) runFor(c *cobra.Command, h remote.Host) (err error) {
 		display.Printf(c.ErrOrStderr(), "Warning: the Node at %s has another key or address than this host\n", clone.config.Node(host.Node).Place)
 	}
 
+	if cloneErr == nil {
+		if err := checkLockoutOn(c.Context(), h, host.Node, clone.files); err != nil {
+			return err
+		}
+	}
+
 	if f.from != "" {
 		if _, err := r.join(c, h, host, f.from); err != nil {
 			return err

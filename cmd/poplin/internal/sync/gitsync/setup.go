@@ -69,6 +69,8 @@ type Setup struct {
 	Out           io.Writer // for a line about each step
 	// Confirm waits until the operator has given the deploy key access. It returns false if there is nobody to ask.
 	Confirm func() bool
+	// Admit may refuse the fetched documents in a directory before the daemon is started. It may be nil.
+	Admit func(ctx context.Context, dir string) error
 
 	remote remote
 }
@@ -159,6 +161,9 @@ func (s *Setup) try(ctx context.Context) (Outcome, error) {
 	}
 
 	outcome, err := s.fetch(ctx)
+	if err == nil && s.Admit != nil {
+		err = s.Admit(ctx, filepath.Join(s.Dir, syncstate.Link))
+	}
 	if err == nil {
 		return outcome, nil
 	}

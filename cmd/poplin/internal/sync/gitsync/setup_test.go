@@ -115,6 +115,25 @@ func TestSetupKeepsTheDocuments(t *testing.T) {
 	}
 }
 
+func TestSetupStartsNoDaemonForRefusedDocuments(t *testing.T) {
+	o := newOrigin(t)
+	h := newFakeHost(t)
+
+	refusal := errors.New("locked out")
+	s := Setup{Settings: o.settings()}
+	s.Admit = func(_ context.Context, dir string) error {
+		if _, err := os.Stat(dir + "/allow.yaml"); err != nil {
+			return refusal
+		}
+		return nil
+	}
+
+	if _, err := h.setUp(s); !errors.Is(err, refusal) || len(h.active)+len(h.enabled) > 0 || syncstate.Find(h.Config) != "" {
+		t.Fatalf("%v; active %v, enabled %v", err, h.active, h.enabled)
+	}
+	h.follows(s, o.commit("echo '# allow' >allow.yaml"))
+}
+
 func TestSetupRestoresTheSettings(t *testing.T) {
 	o := newOrigin(t)
 	h := newFakeHost(t)
