@@ -101,7 +101,7 @@ var roles = []role{
 	{name: "fetching", folders: []string{internal + "sync/..."}, imports: slices.Concat(values, []string{"decisions"}), isPortable: true,
 		why: "`poplin sync` talks to the internet without privileges; the daemon never links it"},
 	{name: "laptop", folders: below(internal, "author/...", "ui"),
-		imports:    slices.Concat(values, []string{"targets", "contract", "rules", "decisions", "fetching"}),
+		imports:    slices.Concat(values, []string{"targets", "contract", "rules", "views", "decisions", "fetching"}),
 		isPortable: true, why: "they read files, git and the daemon's socket; the daemon never links them"},
 
 	{name: "lab", folders: []string{belowPoplin + "lab"}, imports: slices.Concat(values, []string{"targets", "decisions"}),

@@ -14,11 +14,12 @@ import (
 	"golang.org/x/sync/semaphore"
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
+	firewall "github.com/poplin-net/poplin/cmd/poplin/internal/subjects/firewall/view"
 	"github.com/poplin-net/poplin/schema"
 )
 
 // Daemon is all that the page can ask of the daemon. Only ExplainPacket waits for the end of a
-// round, so the page calls it only when somebody asks. Policies asks all nodes, so the page calls it less often.
+// round, so the page calls it only when somebody asks. Policies and Ports ask all nodes, so the page calls them less often.
 type Daemon interface {
 	BriefStatus(ctx context.Context) (api.Status, error)
 	Alerts(ctx context.Context) (api.Alerts, error)
@@ -30,6 +31,14 @@ type Daemon interface {
 	Routes(ctx context.Context) (api.Routes, error)
 	Projects(ctx context.Context) (api.Projects, error)
 	ExplainPacket(ctx context.Context, q api.PacketQuery) (api.PacketExplanation, error)
+	Ports(ctx context.Context) (firewall.Ports, error)
+}
+
+// client is the Daemon behind a socket. It adds the reports of subjects, which package api does not know.
+type client struct{ *api.Client }
+
+func (c client) Ports(ctx context.Context) (firewall.Ports, error) {
+	return api.ReadReport[firewall.Ports](ctx, c.Client, firewall.ReportName)
 }
 
 const (
@@ -67,6 +76,7 @@ func handleAPI(mux *http.ServeMux, d Daemon) {
 	mux.Handle("GET /api/history", route(polls, func(ctx context.Context, _ url.Values) (api.History, error) { return d.History(ctx) }))
 	mux.Handle("GET /api/policies", route(surveys, func(ctx context.Context, _ url.Values) (api.Policies, error) { return d.Policies(ctx) }))
 	mux.Handle("GET /api/projects", route(surveys, func(ctx context.Context, _ url.Values) (api.Projects, error) { return d.Projects(ctx) }))
+	mux.Handle("GET /api/ports", route(surveys, func(ctx context.Context, _ url.Values) (firewall.Ports, error) { return d.Ports(ctx) }))
 	mux.Handle("GET /api/routes", route(polls, func(ctx context.Context, _ url.Values) (api.Routes, error) { return d.Routes(ctx) }))
 
 	mux.Handle("GET /api/service", route(polls, func(ctx context.Context, query url.Values) (api.ServiceExplanation, error) {

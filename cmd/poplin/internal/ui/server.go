@@ -18,6 +18,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/poplin-net/poplin/cmd/poplin/api"
 )
 
 //go:embed page/*.html page/*.css page/*.js page/*.svg
@@ -28,12 +30,12 @@ const securityPolicy = "default-src 'none'; script-src 'self'; style-src 'self';
 	"base-uri 'none'; form-action 'none'; frame-ancestors 'none'; require-trusted-types-for 'script'; trusted-types 'none'"
 
 // Handler serves the page. The Host header of a request must be an IP address, localhost, or one of hosts.
-func Handler(d Daemon, hosts []string) http.Handler {
+func Handler(daemon *api.Client, hosts []string) http.Handler {
 	page, _ := fs.Sub(files, "page") // fails for invalid paths only
 
 	mux := http.NewServeMux()
 	mux.Handle("GET /", http.FileServerFS(page))
-	handleAPI(mux, d)
+	handleAPI(mux, client{daemon})
 
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		header := w.Header()

@@ -134,6 +134,7 @@ func TestRoutes(t *testing.T) {
 		"GET /api/policies":                      "GET /v1/policies",
 		"GET /api/routes":                        "GET /v1/routes",
 		"GET /api/projects":                      "GET /v1/projects",
+		"GET /api/ports":                         "GET /v1/reports/ports",
 		"GET /api/packet?to=10.0.0.1:80&from=a":  "GET /v1/explain/packet?from=a&to=10.0.0.1%3A80%2Ftcp",
 
 		"GET /api/service?name=../..": "", "GET /api/service?name=../../../state": "", "GET /api/pods?offset=-1": "",

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"os"
+	"path"
 	"reflect"
 	"slices"
 	"strings"
@@ -14,6 +15,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
+	firewall "github.com/poplin-net/poplin/cmd/poplin/internal/subjects/firewall/view"
 )
 
 var update = flag.Bool("update", false, "rewrite page/api.d.ts")
@@ -23,7 +25,7 @@ func TestTypes(t *testing.T) {
 	d := declarations{}
 	for _, value := range []any{
 		Overview{}, api.Pods{}, api.Services{}, api.ServiceExplanation{}, api.History{}, api.Policies{}, api.PacketExplanation{},
-		api.Routes{}, api.Projects{},
+		api.Routes{}, api.Projects{}, firewall.Ports{},
 	} {
 		d.name(reflect.TypeOf(value))
 	}
@@ -65,11 +67,22 @@ func (d declarations) name(t reflect.Type) string {
 	case reflect.Map:
 		return "Record<string, " + d.name(t.Elem()) + "> | null"
 	case reflect.Struct:
-		name := "Api" + t.Name() // the DOM has types such as Node
+		name := "Api" + subjectOf(t) + t.Name() // the DOM has types such as Node
 		d[name] = d.fields(t)
 		return name
 	}
 	return "number"
+}
+
+// subjectOf returns "Firewall" for a type of subjects/firewall/view, because package api may have a type of the same name.
+func subjectOf(t reflect.Type) string {
+	dir, isView := strings.CutSuffix(t.PkgPath(), "/view")
+	if !isView || !strings.Contains(dir, "/subjects/") {
+		return ""
+	}
+
+	subject := path.Base(dir)
+	return strings.ToUpper(subject[:1]) + subject[1:]
 }
 
 func (d declarations) fields(t reflect.Type) (text string) {

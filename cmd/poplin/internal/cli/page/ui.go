@@ -88,7 +88,7 @@ func CheckSocketAccess(runDir string) error {
 }
 
 // Serve prints the address of the page, and serves it until the context of the command ends.
-func (o *Options) Serve(c *cobra.Command, daemon ui.Daemon) error {
+func (o *Options) Serve(c *cobra.Command, daemon *api.Client) error {
 	name, _, err := net.SplitHostPort(o.Listen)
 	if err != nil {
 		return exit.With(exit.Usage, fmt.Errorf("--listen %q is not ADDRESS:PORT, such as %s", o.Listen, DefaultAddress))

@@ -128,6 +128,44 @@ interface ApiExplainedPort {
   localSlots?: number;
 }
 
+interface ApiFirewallDenial {
+  address: string;
+  packets: number;
+  last: string;
+}
+
+interface ApiFirewallNodePorts {
+  node: string;
+  mode: string;
+  switchedOff?: string;
+  inside?: string[];
+  ports: ApiFirewallPort[] | null;
+}
+
+interface ApiFirewallPort {
+  port: number;
+  protocol: string;
+  addresses?: string[];
+  program?: string;
+  project?: string;
+  access: string;
+  rules?: ApiFirewallRule[];
+  denied?: ApiFirewallDenial[];
+}
+
+interface ApiFirewallPorts {
+  apiVersion: string;
+  kind: string;
+  nodes: ApiFirewallNodePorts[] | null;
+  incomplete?: string[];
+}
+
+interface ApiFirewallRule {
+  from: string;
+  reason: string;
+  origin?: ApiOrigin;
+}
+
 interface ApiFrontend {
   kind: string;
   family: string;

@@ -10,6 +10,7 @@
  * @property {ApiPolicies} policies
  * @property {ApiRoutes} routes
  * @property {ApiProjects} projects
+ * @property {ApiFirewallPorts} ports
  * @property {ApiPacketExplanation} packet
  */
 
@@ -67,6 +68,29 @@ export async function ask(route, query = {}) {
     return answer.value;
   }
   throw answer.away ? new Away("daemon", answer.error ?? "") : new Refusal(answer.error);
+}
+
+/** reportLifetime is for how many milliseconds recent keeps a report, at least. */
+const reportLifetime = 3000;
+
+/**
+ * recent returns a function that is like ask, but keeps the answer for a while. It is for reports for which the daemon asks all nodes.
+ * @template {keyof Answers} Route
+ * @param {Route} route
+ * @param {(report: Answers[Route]) => number} countNodes
+ * @returns {() => Promise<Answers[Route]>}
+ */
+export function recent(route, countNodes) {
+  /** @type {{report: Answers[Route], expires: number} | undefined} */
+  let last;
+
+  return async () => {
+    if (!last || performance.now() > last.expires) {
+      const report = await ask(route);
+      last = { report, expires: performance.now() + Math.max(reportLifetime, 100 * countNodes(report)) };
+    }
+    return last.report;
+  };
 }
 
 /**

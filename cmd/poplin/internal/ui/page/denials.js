@@ -1,6 +1,6 @@
 // The connections that NetworkPolicy has denied on all nodes, the open ones that it would deny, and the policies.
 
-import { ask } from "./daemon.js";
+import { recent } from "./daemon.js";
 import { h } from "./dom.js";
 import { addressAndPort, amount, clock, place } from "./format.js";
 import {
@@ -13,21 +13,7 @@ const modes = new Map([
   ["enforce", "Policies are enforced: denied connections are dropped."],
 ]);
 
-/** The daemon asks all nodes for a report, so one is kept for this many milliseconds. */
-const reportLifetime = 3000;
-
-/** @type {{report: ApiPolicies, expires: number} | undefined} */
-let last;
-
-/** @returns {Promise<ApiPolicies>} */
-async function recentReport() {
-  if (!last || performance.now() > last.expires) {
-    const report = await ask("policies");
-    const nodes = report.cluster?.nodes?.length ?? 1;
-    last = { report, expires: performance.now() + Math.max(reportLifetime, 100 * nodes) };
-  }
-  return last.report;
-}
+const recentReport = recent("policies", (report) => report.cluster?.nodes?.length ?? 1);
 
 /** @type {import("./parts.js").View} */
 export async function showDenials(query) {

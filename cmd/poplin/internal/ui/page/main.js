@@ -9,6 +9,7 @@ import { showNode, showOverview } from "./overview.js";
 import { forgetTrace, showPacket } from "./packet.js";
 import { address, code, failure, link, mark, nodeLink } from "./parts.js";
 import { showPods } from "./pods.js";
+import { showPorts } from "./ports.js";
 import { showProjects } from "./projects.js";
 import { showRoutes } from "./routes.js";
 import { showSearch } from "./search.js";
@@ -25,6 +26,7 @@ const views = new Map([
   ["service", showService],
   ["routes", showRoutes],
   ["projects", showProjects],
+  ["ports", showPorts],
   ["history", showHistory],
   ["denials", showDenials],
   ["packet", showPacket],
