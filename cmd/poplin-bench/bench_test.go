@@ -44,6 +44,9 @@ func TestBenchmarks(t *testing.T) {
 		hosttest.Need(t, "ssh-keygen")
 		runBenchmark(t, "sync", 2, 2) // the script has no cell in the third row
 	})
+	t.Run("firewall", func(t *testing.T) {
+		runBenchmark(t, "firewall", 1, 2) // the mode off has no ratio
+	})
 	t.Run("policy", func(t *testing.T) {
 		hosttest.Need(t, "nft")
 		runBenchmark(t, "policy", 4, 2) // the mode off has no cells for remote pods and ratios

@@ -9,6 +9,7 @@
 //	go run ./cmd/poplin-bench dns [SERVICES]...
 //	go run ./cmd/poplin-bench sync
 //	go run ./cmd/poplin-bench policy
+//	go run ./cmd/poplin-bench firewall
 //	go run ./cmd/poplin-bench ingress
 //	go run ./cmd/poplin-bench page [--screenshots DIR] [NODESxSERVICES]...
 //	go run ./cmd/poplin-bench kube-proxy --kubernetes DIR [SERVICESxENDPOINTS]...
@@ -73,7 +74,7 @@ func run(ctx context.Context, args []string, out io.Writer) error {
 		return agent(args[1:], out)
 	}
 	b := &bench{while: time.Second, modes: []string{"iptables-legacy", "nftables"}}
-	const usage = "poplin-bench services|overlay|dns|sync|policy|ingress|page|kube-proxy [flags] [COLUMN]..."
+	const usage = "poplin-bench services|overlay|dns|sync|policy|firewall|ingress|page|kube-proxy [flags] [COLUMN]..."
 	flags := flag.NewFlagSet(usage, flag.ContinueOnError)
 	flags.StringVar(&b.poplin, "poplin", "", "`program` to measure (default: built from this checkout)")
 	flags.IntVar(&b.rounds, "rounds", 5, "measure each column `N` times")
@@ -85,11 +86,11 @@ func run(ctx context.Context, args []string, out io.Writer) error {
 	flags.StringVar(&b.screenshots, "screenshots", "", "save pictures of the page in `directory`")
 	measure := map[string]func(context.Context, []string) error{
 		"services": b.services, "overlay": b.overlay, "dns": b.dns, "sync": b.sync, "policy": b.policy,
-		"ingress": b.ingress, "page": b.page, "kube-proxy": b.kubeProxy,
+		"firewall": b.firewall, "ingress": b.ingress, "page": b.page, "kube-proxy": b.kubeProxy,
 	}
 	if len(args) == 0 || measure[args[0]] == nil {
 		flags.Usage()
-		return errors.New("want services, overlay, dns, sync, policy, ingress, page or kube-proxy")
+		return errors.New("want services, overlay, dns, sync, policy, firewall, ingress, page or kube-proxy")
 	}
 	if err := flags.Parse(args[1:]); err != nil {
 		return err

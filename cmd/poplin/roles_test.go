@@ -88,7 +88,7 @@ var roles = []role{
 	{name: "display", folders: []string{internal + "display"}, imports: []string{"documents", "decisions"}, isPortable: true,
 		why: "formats values for terminals"},
 	{name: "subjects", folders: []string{internal + "subjects/..."},
-		imports: slices.Concat(values, []string{"gossip", "targets", "host services", "views", "decisions", "stages"}),
+		imports: slices.Concat(values, []string{"gossip", "targets", "host services", "contract", "rules", "views", "decisions", "stages"}),
 		why:     "the daemon's part of a subject gets the rounds as a few functions"},
 
 	{name: "stages", folders: below(internal, "admission/hostfacts", "rollout/runner", "monitor/...", "alerts", "delivery"),

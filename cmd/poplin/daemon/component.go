@@ -158,8 +158,6 @@ func (n *node) newComponents() []rounds.Component {
 		ConfigDir: o.ConfigDir, Documents: n.documents.Follower, Members: n.gossip.snapshot, Kick: n.kick, Log: o.Log,
 	})
 
-	listAlerts := func(context.Context, rounds.Snapshot) any { return n.alerts.List() }
-
 	host := []rounds.Component{
 		{Prepare: n.host.Prepare, Problems: n.host.Problems, Costly: true},
 		{Run: disk.Run, Problems: disk.Problems},
@@ -201,10 +199,15 @@ func (n *node) newComponents() []rounds.Component {
 		services,
 		n.live.projects.Components(),
 		n.proxies.Components(),
-		[]rounds.Component{{Run: n.alerts.Run, Problems: n.alerts.Problems, Reports: map[string]rounds.Report{"alerts": listAlerts}}},
+		[]rounds.Component{n.alertsComponent()},
 		n.engines.Components(containers.NewDockerNetwork(n.engines, t.nft, n.kick), absences, n.kick),
 		cluster,
 	)
+}
+
+func (n *node) alertsComponent() rounds.Component {
+	list := func(context.Context, rounds.Snapshot) any { return n.alerts.List() }
+	return rounds.Component{Run: n.alerts.Run, Problems: n.alerts.Problems, Reports: map[string]rounds.Report{"alerts": list}}
 }
 
 // task runs until the context ends.

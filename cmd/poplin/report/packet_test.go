@@ -131,7 +131,7 @@ func packetLines(trace api.PacketExplanation) string {
 }
 
 const inputNote = "\nnote: input rules of a firewall do not apply, because the packet is translated and forwarded; " +
-	"docs/firewalls.md shows how to restrict the port"
+	"spec.firewall can restrict the port"
 
 // TestExplainPacketToProgramOfHost covers a node port whose packets do pass the input chain, but with another port.
 func TestExplainPacketToProgramOfHost(t *testing.T) {

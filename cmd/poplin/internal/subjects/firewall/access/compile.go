@@ -138,7 +138,7 @@ func (b *builder) addNodes(c *schema.Config) {
 
 // addressesOf returns the addresses from which a node sends outside the tunnels.
 func (b *builder) addressesOf(c *schema.Config, n *schema.Node) []netip.Addr {
-	if !c.Cluster.Overlay.Mesh {
+	if !c.Cluster.InnerGossip(n.Meta.Name.Name).IsValid() {
 		all := slices.Concat(n.Addresses, []netip.Addr{n.Advertise.Addr()}, b.host.Peers[n.Meta.Name.Name])
 		return lists.Filter(all, netip.Addr.IsValid)
 	}
@@ -164,7 +164,7 @@ func (b *builder) addCluster(c *schema.Config) {
 	}
 
 	gossipPorts := []uint16{cluster.Gossip.Port}
-	if self := c.Node(b.host.Node); self != nil && !cluster.Overlay.Mesh {
+	if self := c.Node(b.host.Node); self != nil && !cluster.InnerGossip(b.host.Node).IsValid() {
 		gossipPorts = lists.AppendNew(gossipPorts, self.Advertise.Port())
 	}
 	for _, port := range gossipPorts {

@@ -56,10 +56,10 @@ func (r *Reader) Read(node string) (contract.Host, error) {
 func sshPorts(listeners []Listener, configured []uint16) []uint16 {
 	var out []uint16
 	for _, l := range listeners {
-		isConfigured := slices.Contains(configured, l.Local.Port()) && !l.Owner.IsEngine()
+		isConfigured := slices.Contains(configured, l.Local.Port()) && !l.Owner.isEngine()
 
-		// Any user can give a process the name of the server.
-		if isConfigured || (l.UID == 0 && l.Owner.isSSHServer()) {
+		// Any user can give a process the name of the server, or take a high port of its configuration.
+		if l.UID == 0 && (isConfigured || l.Owner.isSSHServer()) {
 			out = append(out, l.Local.Port())
 		}
 	}

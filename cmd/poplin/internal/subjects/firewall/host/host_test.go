@@ -46,6 +46,7 @@ func TestSSHPorts(t *testing.T) {
 		listener(2222, 0, "systemd", "/sbin/init"),
 		listener(2200, 0, "sshd", "sshd: /usr/sbin/sshd -p 2200 [listener] 0 of 10-100 startups"),
 		listener(6010, 0, "sshd", "sshd: root@pts/0"),
+		listener(2223, 1000, "nc", "nc -l 2223"),
 		listener(8080, 1000, "sshd", "sshd: [listener]"),
 	}, []uint16{22, 2222, 2223})
 

@@ -21,8 +21,8 @@ type Process struct {
 // IsDocker reports whether the process holds the ports that Docker publishes.
 func (p Process) IsDocker() bool { return p.Name == "docker-proxy" || p.Name == "dockerd" }
 
-// IsEngine reports whether the process holds the published ports of a container.
-func (p Process) IsEngine() bool {
+// isEngine reports whether the process holds the published ports of a container.
+func (p Process) isEngine() bool {
 	return p.IsDocker() || slices.Contains([]string{"conmon", "rootlessport", "rootlesskit", "pasta", "pasta.avx2", "slirp4netns"}, p.Name)
 }
 

@@ -80,7 +80,7 @@ func (s Step) checkLogins(h contract.Host) (reasons []string) {
 func (s Step) checkSource(c *schema.Config, h contract.Host) (reasons []string) {
 	var nodes []netip.Addr
 	for _, n := range c.Nodes {
-		if n.Meta.Name.Name != h.Node && !n.External && !c.Cluster.Overlay.Mesh {
+		if name := n.Meta.Name.Name; name != h.Node && !n.External {
 			nodes = append(nodes, n.Addresses[:min(len(n.Addresses), 1)]...)
 		}
 	}

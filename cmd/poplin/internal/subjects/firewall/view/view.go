@@ -63,11 +63,11 @@ func writeNode(t io.Writer, n NodePorts, now time.Time) {
 		display.Printf(t, "%s: firewall %s\n", n.Node, n.Mode)
 	}
 
-	header := "PORT\tADDRESS\tPROGRAM\tOPEN TO\tBECAUSE OF\tDENIED"
 	if n.Mode == schema.FirewallAudit {
-		header = "PORT\tADDRESS\tPROGRAM\tWOULD BE OPEN TO\tBECAUSE OF\tWOULD BE DENIED"
+		fmt.Fprintln(t, "PORT\tADDRESS\tPROGRAM\tWOULD BE OPEN TO\tBECAUSE OF\tWOULD BE DENIED")
+	} else {
+		fmt.Fprintln(t, "PORT\tADDRESS\tPROGRAM\tOPEN TO\tBECAUSE OF\tDENIED")
 	}
-	fmt.Fprintln(t, header)
 
 	for _, p := range n.Ports {
 		who, why := p.describeRules()
