@@ -51,7 +51,7 @@ use --restore-sysctls, now or in a later cleanup.`,
 				return exit.With(exit.Runtime, fmt.Errorf("the daemon is running: stop it first"))
 			}
 			if firewall.IsEnforced(o.StateDir, o.RunDir) {
-				fmt.Fprintln(c.ErrOrStderr(), "Warning: removing the firewall opens all ports of this host, including those that containers publish.")
+				fmt.Fprintln(c.ErrOrStderr(), "Warning: removing the firewall opens all ports of this host, also those of containers.")
 			}
 			if !yes && !cmdutil.Confirmed(c, "Remove the pods, links, routes and nftables tables that poplin created on this host?") {
 				return exit.With(exit.Runtime, fmt.Errorf("nothing was removed"))

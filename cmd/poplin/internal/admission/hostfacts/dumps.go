@@ -65,7 +65,8 @@ func readBothFamilies(protocol schema.Protocol, wanted states) ([]Socket, error)
 func readListeners(f *hostfit.Facts, family int, protocol schema.Protocol, sshPorts []uint16) error {
 	sockets, err := readSockets(family, protocol, listening(protocol))
 	for _, s := range sockets {
-		f.Listeners = append(f.Listeners, hostfit.Listener{Protocol: protocol, Address: s.Local, SSH: slices.Contains(sshPorts, s.Local.Port())})
+		isSSH := slices.Contains(sshPorts, s.Local.Port())
+		f.Listeners = append(f.Listeners, hostfit.Listener{Protocol: protocol, Address: s.Local, SSH: isSSH})
 	}
 	return err
 }

@@ -61,8 +61,8 @@ func drawSettings(t *rapid.T, modes ...string) string {
 			fields = append(fields, "ports: "+ports())
 		}
 		if has&2 != 0 {
-			fields = append(fields, "from: "+list("nodes", "198.51.100.0/30", "198.51.100.2/31", "198.51.100.3", "198.51.100.4", "128.0.0.0/1",
-				"0.0.0.0/0", `"2001:db8:1::/126"`, `"2001:db8:1::4"`, `"::/0"`))
+			fields = append(fields, "from: "+list("nodes", "198.51.100.0/30", "198.51.100.2/31", "198.51.100.3", "198.51.100.4",
+				"128.0.0.0/1", "0.0.0.0/0", `"2001:db8:1::/126"`, `"2001:db8:1::4"`, `"::/0"`))
 		}
 		if has&4 != 0 {
 			fields = append(fields, "links: "+list("eth0", "wg0", "wg*", "br-lan", "wg"))
@@ -86,7 +86,8 @@ func drawPacket(t *rapid.T) access.Packet {
 		"2001:db8:1::3", "2001:db8:1::4", "2001:db8:1::5", "2001:db8::2",
 	}).Draw(t, "from"))
 	to := rapid.SampledFrom(lists.Filter(hostAddresses, func(a netip.Addr) bool { return a.Is4() == from.Is4() })).Draw(t, "to")
-	port := rapid.SampledFrom([]uint16{1, 22, 53, 68, 80, 5353, 5429, 5430, 5431, 5432, 5433, 5434, 5435, 8286, 8472, 30080, 65535}).Draw(t, "port")
+	ports := []uint16{1, 22, 53, 68, 80, 5353, 5429, 5430, 5431, 5432, 5433, 5434, 5435, 8286, 8472, 30080, 65535}
+	port := rapid.SampledFrom(ports).Draw(t, "port")
 
 	return access.Packet{
 		Link:     rapid.SampledFrom(append([]string{"eth0", "eth0", "eth0"}, testLinks...)).Draw(t, "link"),
@@ -133,7 +134,8 @@ func TestPlanExplainAndKernelAgree(t *testing.T) {
 
 	rapid.Check(t, func(t *rapid.T) {
 		draw := func() access.Ruleset {
-			config := parse(t, drawSettings(t, "enforce", "enforce", "enforce", "audit", ""), drawSettings(t, "", "", "", "", "enforce", "off"))
+			common := drawSettings(t, "enforce", "enforce", "enforce", "audit", "")
+			config := parse(t, common, drawSettings(t, "", "", "", "", "enforce", "off"))
 			return access.Compile(config, nil, testHost)
 		}
 		step := rules.Step{Before: draw(), After: draw()}
@@ -148,7 +150,8 @@ func TestPlanExplainAndKernelAgree(t *testing.T) {
 
 // checkPlan compares the lines of a plan with what the kernel has done to a packet.
 func checkPlan(t *rapid.T, step rules.Step, p access.Packet, passed, passes bool) {
-	client := contract.Client{Address: p.Source.Addr(), Link: p.Link, Protocol: p.Protocol, Port: p.Destination.Port(), To: p.Destination.Addr()}
+	to := p.Destination
+	client := contract.Client{Address: p.Source.Addr(), Link: p.Link, Protocol: p.Protocol, Port: to.Port(), To: to.Addr()}
 	a := answer{Host: contract.Host{Node: "alpha", Clients: []contract.Client{client}}}
 	a.Ports.Ports = []view.Port{{Port: client.Port, Protocol: p.Protocol.NFT(), Program: "server"}}
 
@@ -174,7 +177,8 @@ func checkPlan(t *rapid.T, step rules.Step, p access.Packet, passed, passes bool
 
 	// Status must not call a port closed that somebody outside reaches.
 	verdict, _ := judge(step.After, a.Ports.Ports[0])
-	if isInside := slices.Contains([]string{"docker0", "poplin-br0"}, p.Link); verdict == view.Closed && step.After.Enforces() && passes && !isInside {
+	isInside := slices.Contains([]string{"docker0", "poplin-br0"}, p.Link)
+	if verdict == view.Closed && step.After.Enforces() && passes && !isInside {
 		t.Fatalf("%+v passes a port that status calls closed", p)
 	}
 }

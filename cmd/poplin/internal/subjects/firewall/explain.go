@@ -19,7 +19,8 @@ func (f *Firewall) Explain(packet ruleset.Packet, first ruleset.Hop, path rulese
 }
 
 func explain(rules access.Ruleset, packet ruleset.Packet, first ruleset.Hop, path ruleset.Path) (verdict string, drops bool) {
-	p := access.Packet{Link: packet.Link, Protocol: packet.Protocol, Source: netip.AddrPortFrom(packet.Source, 0), Destination: packet.Destination}
+	from := netip.AddrPortFrom(packet.Source, 0)
+	p := access.Packet{Link: packet.Link, Protocol: packet.Protocol, Source: from, Destination: packet.Destination}
 
 	switch {
 	case !rules.IsOn() || packet.Sent:
@@ -48,5 +49,7 @@ func remedy(p access.Packet) string {
 	if p.Bridge != "" {
 		return fmt.Sprintf("to accept it, use a published port, or add {from: [%s]} to spec.firewall.allow", from)
 	}
-	return fmt.Sprintf("to accept it, add {ports: [%s], from: [%s]} to spec.firewall.allow", access.Port(p.Protocol, p.Destination.Port()), from)
+
+	port := access.Port(p.Protocol, p.Destination.Port())
+	return fmt.Sprintf("to accept it, add {ports: [%s], from: [%s]} to spec.firewall.allow", port, from)
 }

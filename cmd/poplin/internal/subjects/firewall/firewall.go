@@ -2,7 +2,8 @@
 //
 //	firewall.go         the loop that follows the documents and the host
 //	saved.go            the rules for the next boot, and what a restart must not forget
-//	gap.go              connections that began while the table was missing
+//	kernel.go, gap.go   the state of the table, and connections that began while it was missing
+//	restore.go          the commands that work without a daemon
 //	problems.go         what status reports
 //	ports.go, survey.go what is open on this node, and on all
 //	plan.go, explain.go who loses access by a revision, and the verdict on one packet
@@ -18,7 +19,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"io/fs"
 	"log/slog"
 	"os"
 	"path/filepath"
@@ -34,7 +34,6 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/contract"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/firewall/access"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/firewall/host"
-	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/firewall/table"
 	"github.com/poplin-net/poplin/cmd/poplin/planner"
 	"github.com/poplin-net/poplin/cmd/poplin/revision"
 	"github.com/poplin-net/poplin/overlay/durable"
@@ -81,7 +80,7 @@ type Firewall struct {
 	err      error // of the last Sync
 	reopened rollback
 
-	// written is the content of the state file, or nil before the first save. loginsRead is the time of state.Logins.
+	// written is the content of the state file, or nil if that is unknown. loginsRead is the time of state.Logins.
 	written    *saved
 	loginsRead time.Time
 
@@ -97,21 +96,6 @@ type compilation struct {
 	running, confirmed access.Ruleset
 }
 
-// kernel is the table, and what is known about it.
-type kernel struct {
-	table.Table
-	// rules are those that the table should have had since loadedAt. At the start they are the saved ones, without a time.
-	rules    access.Ruleset
-	loadedAt time.Time
-	// isOwned says that the last Load has succeeded, and that its socket is still open.
-	isOwned bool
-	// isClean says that this process has removed the table, or found none, and has loaded none since.
-	isClean   bool
-	listening []schema.Ports
-	udpPorts  map[uint16]bool // that had a socket at the last poll
-	gap       *gap
-}
-
 // New returns a Firewall that continues from the state directory. It changes nothing.
 func New(o Options) *Firewall {
 	f := &Firewall{o: o, wake: make(chan struct{}, 1)}
@@ -119,7 +103,10 @@ func New(o Options) *Firewall {
 	if err := o.Spool.Load(durable.Firewall, &f.state); err != nil {
 		f.state = saved{}
 		o.Log.Warn("the saved rules of the firewall are lost", "error", err)
+	} else {
+		f.written = new(f.state)
 	}
+
 	f.kernel.rules = f.state.Rules
 	return f
 }
@@ -138,7 +125,8 @@ func (f *Firewall) Run(ctx context.Context) error {
 
 	var resolved time.Time
 	for {
-		isOn := f.Sync(ctx) != nil || f.isOn()
+		_ = f.Sync(ctx) // Problems has the error
+		isOn := f.needsPolls()
 
 		var poll <-chan time.Time
 		if isOn {
@@ -166,11 +154,12 @@ func (f *Firewall) Close() {
 	_ = f.kernel.Close() // nothing is left to send
 }
 
-func (f *Firewall) isOn() bool {
+// needsPolls reports whether the firewall is on, or has work left.
+func (f *Firewall) needsPolls() bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 
-	return f.compiled.running.IsOn() || f.state.Rules.IsOn() || len(f.state.Logins) > 0
+	return f.compiled.running.IsOn() || f.state.Rules.IsOn() || len(f.state.Logins) > 0 || f.err != nil
 }
 
 // Prepare implements rounds.Component.Prepare. It updates the table before the round, so that a node which is in sync has its rules.
@@ -192,7 +181,7 @@ func (f *Firewall) Finish(rounds.Snapshot) { f.follow(false) }
 
 func (f *Firewall) follow(isHostChanged bool) {
 	running := f.o.Documents.Current()
-	wasOn := f.isOn()
+	wasOn := f.needsPolls()
 
 	f.mu.Lock()
 	isChanged := isHostChanged || running != f.compiled.revision
@@ -201,7 +190,7 @@ func (f *Firewall) follow(isHostChanged bool) {
 	if isChanged {
 		_ = f.Sync(context.Background()) // Problems has the error
 	}
-	if !wasOn && f.isOn() {
+	if !wasOn && f.needsPolls() {
 		wake.Signal(f.wake) // the polls begin
 	}
 }
@@ -211,11 +200,15 @@ func (f *Firewall) Sync(ctx context.Context) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 
-	readErr := f.compile(f.o.Documents.Current())
+	running := f.o.Documents.Current()
+	readErr := f.compile(running)
 
 	wanted := f.compiled.running
-	if f.isSwitchedOff() {
+	switch {
+	case f.isSwitchedOff():
 		wanted = access.Ruleset{}
+	case running == nil && !wanted.IsOn(): // the state may be lost, and only documents can say that a table must go
+		return nil
 	}
 
 	err := errors.Join(readErr, f.apply(ctx, wanted), f.save())
@@ -261,123 +254,10 @@ func IsUsed(node string, revisions ...*schema.Config) bool {
 	return slices.ContainsFunc(revisions, func(c *schema.Config) bool { return access.ModeOf(c, node) != schema.FirewallOff })
 }
 
-// apply changes the table where it differs from some rules.
-func (f *Firewall) apply(ctx context.Context, wanted access.Ruleset) error {
-	k := &f.kernel
-	if !wanted.IsOn() {
-		return f.remove()
-	}
-
-	// The first Load of a process also takes the table over.
-	isDamaged := f.isDamaged.Swap(false) || !table.IsLoaded()
-	isCurrent := !isDamaged && k.isOwned && reflect.DeepEqual(wanted, k.rules)
-
-	if isDamaged && k.rules.Enforces() && k.gap == nil {
-		k.gap = &gap{since: k.loadedAt}
-	}
-
-	listening, err := f.listeningPorts(wanted)
-	switch {
-	case !isCurrent:
-		if err := f.load(wanted, listening, isDamaged); err != nil {
-			return err
-		}
-	case err == nil && !slices.Equal(listening, k.listening):
-		if err := k.SetListening(listening); err != nil {
-			k.isOwned = false // the socket that owned the table is closed
-			return err
-		}
-	}
-
-	k.listening = listening
-	return errors.Join(err, f.closeGap(ctx))
-}
-
-func (f *Firewall) load(wanted access.Ruleset, listening []schema.Ports, isDamaged bool) error {
-	k := &f.kernel
-	before := time.Now()
-
-	k.isOwned = false
-	if err := k.Load(wanted, listening); err != nil {
-		return err
-	}
-
-	switch {
-	case wanted.Mode != k.rules.Mode:
-		f.o.Log.Info("firewall switched", "mode", wanted.Mode)
-	case isDamaged:
-		f.o.Log.Info("firewall restored", "mode", wanted.Mode)
-	}
-
-	k.isOwned = true
-	k.isClean = false
-	k.rules = wanted
-	k.loadedAt = before
-	return nil
-}
-
-func (f *Firewall) remove() error {
-	k := &f.kernel
-	if k.isClean && !f.isDamaged.Swap(false) {
-		return nil
-	}
-
-	existed, err := k.Remove()
-	if err != nil {
-		return err
-	}
-	if existed && k.rules.Enforces() {
-		f.o.Log.Warn("firewall switched off; all ports are open")
-	}
-
-	k.isClean = true
-	k.rules = access.Ruleset{}
-	k.gap = nil
-	return nil
-}
-
 // switchPath returns the path of the file that switches the firewall off.
 func (f *Firewall) switchPath() string { return filepath.Join(f.o.StateDir, switchFile) }
 
 func (f *Firewall) isSwitchedOff() bool {
 	_, err := os.Lstat(f.switchPath())
 	return err == nil
-}
-
-// Restore loads the saved rules if the table is missing. It is for a host whose daemon may not run.
-func Restore(ctx context.Context, stateDir, runDir string, log *slog.Logger) error {
-	f := &Firewall{o: Options{StateDir: stateDir, Log: log}}
-	defer f.Close()
-
-	if err := durable.OpenSpool(stateDir, runDir).Load(durable.Firewall, &f.state); err != nil {
-		return err
-	}
-	f.kernel.rules = f.state.Rules
-
-	switch {
-	case !f.state.Rules.IsOn():
-		return nil
-	case f.isSwitchedOff():
-		log.Warn("the firewall stays off", "because of", f.switchPath())
-		if err := f.remove(); !errors.Is(err, fs.ErrPermission) || os.Geteuid() != 0 {
-			return err
-		}
-		return nil // a daemon owns the table, and removes it itself
-	case table.IsLoaded():
-		return nil
-	}
-	return f.apply(ctx, f.state.Rules)
-}
-
-// IsEnforced reports whether the saved rules of a host close ports.
-func IsEnforced(stateDir, runDir string) bool {
-	var state saved
-	return durable.OpenSpool(stateDir, runDir).Load(durable.Firewall, &state) == nil && state.Rules.Enforces()
-}
-
-// Cleanup removes the table.
-func Cleanup() error {
-	var t table.Table
-	_, err := t.Remove()
-	return errors.Join(err, t.Close())
 }

@@ -50,15 +50,10 @@ func (s *Survey) AddToPlan(ctx context.Context, plan *api.Plan, before, after *s
 		step := rules.Step{Before: access.Compile(before, nil, a.Host), After: access.Compile(after, nil, a.Host)}
 		losses = append(losses, lostClients(step, a)...)
 		others = append(others, changedPorts(step, a)...)
+		plan.Notes = lists.AppendNew(plan.Notes, lists.Map(notesOn(step, a), schema.Printable)...)
 
 		if reason := rules.CheckHost(before, after, a.Host); reason != "" && node != plan.Node {
 			plan.Notes = append(plan.Notes, schema.Printable(node+" will hold the revision back: "+reason))
-		}
-		if a.Ports.SwitchedOff != "" {
-			plan.Notes = append(plan.Notes, schema.Printable(fmt.Sprintf("the firewall of %s stays off while %s exists", node, a.Ports.SwitchedOff)))
-		}
-		if !step.Before.IsOn() && step.After.Enforces() {
-			plan.Notes = lists.AppendNew(plan.Notes, "without an audit, only the clients that are connected now are known; consider mode: audit first")
 		}
 	}
 
@@ -71,6 +66,17 @@ func (s *Survey) AddToPlan(ctx context.Context, plan *api.Plan, before, after *s
 	for _, reason := range all.incomplete {
 		plan.Notes = append(plan.Notes, schema.Printable("clients that the firewall would deny may be missing: "+reason))
 	}
+}
+
+// notesOn returns why the plan for a node may not come true.
+func notesOn(step rules.Step, a answer) (notes []string) {
+	if a.Ports.SwitchedOff != "" {
+		notes = append(notes, fmt.Sprintf("the firewall of %s stays off while %s exists", a.Host.Node, a.Ports.SwitchedOff))
+	}
+	if !step.Before.IsOn() && step.After.Enforces() {
+		notes = append(notes, "without an audit, only the clients that are connected now are known; consider mode: audit first")
+	}
+	return notes
 }
 
 func shorten(list []planner.Consequence) []planner.Consequence {

@@ -193,7 +193,8 @@ func describePorts(uses []use, r access.Ruleset) []view.Port {
 
 // protocolOf undoes schema.Protocol.NFT.
 func protocolOf(p view.Port) schema.Protocol {
-	return lists.First([]schema.Protocol{schema.TCP, schema.UDP, schema.SCTP}, func(known schema.Protocol) bool { return known.NFT() == p.Protocol })
+	hasName := func(known schema.Protocol) bool { return known.NFT() == p.Protocol }
+	return lists.First([]schema.Protocol{schema.TCP, schema.UDP, schema.SCTP}, hasName)
 }
 
 // judge says who may reach a port from outside.

@@ -58,7 +58,9 @@ func expect(t *testing.T, r Ruleset, lines string) {
 	}
 }
 
-var testHost = contract.Host{Node: "alpha", SSHPorts: []uint16{2222}, Engines: []string{"docker0", "poplin-docker"}, Guests: []string{"virbr0"}}
+var testHost = contract.Host{
+	Node: "alpha", SSHPorts: []uint16{2222}, Engines: []string{"docker0", "poplin-docker"}, Guests: []string{"virbr0"},
+}
 
 func TestWhatIsOpen(t *testing.T) {
 	expect(t, Compile(parse(t), nil, testHost), `

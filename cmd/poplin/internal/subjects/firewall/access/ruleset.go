@@ -70,7 +70,8 @@ type Packet struct {
 
 // PacketOf returns the packet with which a client connects again.
 func PacketOf(c contract.Client) Packet {
-	return Packet{Link: c.Link, Protocol: c.Protocol, Source: netip.AddrPortFrom(c.Address, 0), Destination: netip.AddrPortFrom(c.To, c.Port)}
+	from := netip.AddrPortFrom(c.Address, 0)
+	return Packet{Link: c.Link, Protocol: c.Protocol, Source: from, Destination: netip.AddrPortFrom(c.To, c.Port)}
 }
 
 // Verdict says what a Ruleset does with a packet in the mode enforce.

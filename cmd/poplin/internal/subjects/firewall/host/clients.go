@@ -101,7 +101,8 @@ func Incoming(ctx context.Context, h contract.Host) ([]nft.Connection, error) {
 	found := map[ends]nft.Connection{}
 	for _, s := range sockets {
 		if isListening[s.Local.Port()] && !isLocal(s.Remote.Addr()) {
-			found[ends{schema.TCP, s.Remote, s.Local}] = nft.Connection{Protocol: schema.TCP, From: s.Remote, To: s.Local, IsOpen: s.Inode != 0}
+			c := nft.Connection{Protocol: schema.TCP, From: s.Remote, To: s.Local, IsOpen: s.Inode != 0}
+			found[ends{schema.TCP, s.Remote, s.Local}] = c
 		}
 	}
 

@@ -143,8 +143,8 @@ func localBridges(links []netlink.Link) (engines, guests []string) {
 			guests = append(guests, name)
 		case engineBridge.MatchString(name):
 			engines = append(engines, name)
-		case len(own) > 0 && lists.Count(own, isOfDocker) == len(own) && !strings.HasPrefix(name, "poplin"): // a compose file can choose the name
-			engines = append(engines, name)
+		case len(own) > 0 && lists.Count(own, isOfDocker) == len(own) && !strings.HasPrefix(name, "poplin"):
+			engines = append(engines, name) // a compose file can choose the name
 		}
 	}
 

@@ -34,10 +34,18 @@ func CheckHost(before, after *schema.Config, h contract.Host) string {
 		step.Before = access.Compile(before, nil, h)
 	}
 
+	// Whoever sets a new host up may come after a provider's tool, or after an attempt from another address.
+	isStaying := func(c contract.Client) bool { return c.Port != 0 && !step.Denies(c) }
+	if before == nil && slices.ContainsFunc(h.Logins, isStaying) {
+		h.Logins = lists.Filter(h.Logins, func(c contract.Client) bool { return c.Port != 0 })
+	}
+
 	reasons := slices.Concat(step.checkLogins(h), step.checkSource(after, h))
 
 	// Without a revision to keep, a node would have no network. So it waits only if somebody may be using an unknown server.
-	isInUse := before != nil || slices.ContainsFunc(h.Clients, func(c contract.Client) bool { return c.Protocol == schema.TCP && step.Denies(c) })
+	mayBeLogin := func(c contract.Client) bool { return c.Protocol == schema.TCP && step.Denies(c) }
+	isInUse := before != nil || slices.ContainsFunc(h.Clients, mayBeLogin)
+
 	if !h.HasSSH && !step.Before.Enforces() && isInUse {
 		reasons = append(reasons, "it enforces the firewall, but no SSH server is known on this host "+
 			"(start it, or check that spec.firewall.allow opens your way in)")
@@ -69,8 +77,8 @@ func (s Step) checkLogins(h contract.Host) (reasons []string) {
 		}
 
 		if reaches(s.Before) && !reaches(s.After) {
-			reasons = lists.AppendNew(reasons, fmt.Sprintf("its firewall would lock out the SSH client %s (add {ports: [%d], from: [%s]} to "+
-				"spec.firewall.allow)", login.Address, ports[0], access.Quoted(login.Address)))
+			reasons = lists.AppendNew(reasons, fmt.Sprintf("its firewall would lock out the SSH client %s "+
+				"(add {ports: [%d], from: [%s]} to spec.firewall.allow)", login.Address, ports[0], access.Quoted(login.Address)))
 		}
 	}
 	return reasons

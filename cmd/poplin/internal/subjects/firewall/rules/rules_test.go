@@ -46,6 +46,8 @@ func TestLockOutIsHeldBack(t *testing.T) {
 	}
 	loggedIn := with(func(h *contract.Host) { h.Logins = []contract.Client{owner} })
 	hasPushed := with(func(h *contract.Host) { h.Logins = []contract.Client{pushed} })
+	other := contract.Client{Address: netip.MustParseAddr("192.0.2.9"), Link: "eth1", Protocol: schema.TCP, Port: 22}
+	cameBack := with(func(h *contract.Host) { h.Logins = []contract.Client{pushed, other} })
 	scanned := with(func(h *contract.Host) { h.Clients = []contract.Client{owner} })
 	source := with(func(h *contract.Host) { h.SourcePorts = []uint16{9418} })
 	noSSH := contract.Host{Node: "alpha", SSHPorts: []uint16{22}}
@@ -70,6 +72,9 @@ func TestLockOutIsHeldBack(t *testing.T) {
 		{"locked out already", restrict, restrict + ", allow: [{ports: [80]}]", loggedIn, ""},
 		{"rsync", enforce, restrict, hasPushed, lockedOut},
 		{"rsync keeps a port", enforce, enforce + ", restrict: [22]", hasPushed, ""},
+		{"rsync at the first start", first, restrict, hasPushed, lockedOut},
+		{"a new host is set up from another address", first, restrict + ", allow: [{links: [eth1]}]", cameBack, ""},
+		{"another client stays", enforce, restrict + ", allow: [{links: [eth1]}]", cameBack, lockedOut},
 		{"a scanner", enforce, restrict, scanned, ""},
 		{"the source stays open", "", enforce, source, ""},
 		{"the source is restricted", enforce, enforce + ", restrict: [9418]", source, "cut the node at 192.0.2.2 off from the source"},
@@ -107,7 +112,9 @@ func TestEffects(t *testing.T) {
 		{enforce, "", []string{"harmful: all nodes: enforce → off: it opens all ports to everybody"}},
 		{enforce, enforce + "|mode: audit", []string{"harmful: beta: enforce → audit: it opens all ports to everybody"}},
 		{enforce, allow("{ports: [5432]}"), []string{"harmful: all nodes: it opens 5432/tcp to everybody: allow (all.yaml:2)"}},
-		{enforce, allow("{ports: [5432], from: [0.0.0.0/0]}"), []string{"harmful: all nodes: it opens 5432/tcp to 0.0.0.0/0: allow (all.yaml:2)"}},
+		{enforce, allow("{ports: [5432], from: [0.0.0.0/0]}"), []string{
+			"harmful: all nodes: it opens 5432/tcp to 0.0.0.0/0: allow (all.yaml:2)",
+		}},
 		{enforce + ", restrict: [30080]", enforce, []string{
 			"harmful: all nodes: it opens 30080/tcp to everybody: node port of service default/web (all.yaml:8)",
 		}},
@@ -123,7 +130,9 @@ func TestEffects(t *testing.T) {
 			"info: all nodes: once enforced, it opens all ports to everybody on wg0: allow (all.yaml:2)",
 		}},
 	} {
-		comparison := contract.Comparison{Before: contract.Cluster{Config: parse(t, c.before)}, After: contract.Cluster{Config: parse(t, c.after)}}
+		var comparison contract.Comparison
+		comparison.Before.Config = parse(t, c.before)
+		comparison.After.Config = parse(t, c.after)
 		compare(&comparison)
 
 		var got []string

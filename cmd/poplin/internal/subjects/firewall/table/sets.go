@@ -183,7 +183,8 @@ func (c *class) portSets(suffix string) []set {
 
 	for _, f := range schema.Families() {
 		fields := []field{protocolField, portField, sourceField(f)}
-		out = append(out, set{name: nameIn("allow", f) + suffix, fields: fields, family: f, hasRanges: true, elements: boxElements(c.allowed[f])})
+		elements := boxElements(c.allowed[f])
+		out = append(out, set{name: nameIn("allow", f) + suffix, fields: fields, family: f, hasRanges: true, elements: elements})
 	}
 	return out
 }

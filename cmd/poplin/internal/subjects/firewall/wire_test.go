@@ -47,8 +47,8 @@ func newWire(t *testing.T) *wire {
 		}
 	}
 	for _, link := range testLinks {
-		shell(t, strings.ReplaceAll("ip link add L address 02:00:00:00:00:01 type veth peer name to-L; ip link set L up; ip link set to-L up",
-			"L", link))
+		const script = "ip link add L address 02:00:00:00:00:01 type veth peer name to-L; ip link set L up; ip link set to-L up"
+		shell(t, strings.ReplaceAll(script, "L", link))
 	}
 	shell(t, "ip address add 192.0.2.1/24 dev eth0; ip address add 203.0.113.80/32 dev lo; ip address add 2001:db8::1/64 dev eth0 nodad")
 
