@@ -91,7 +91,7 @@ func New(o Options) (*Daemon, error) {
 		Revoked: func() rollout.Revocations { return d.documents.Progress().Revoked },
 	}
 	d.hostFirewall = firewall.New(firewall.Options{
-		Node: o.Node, StateDir: o.StateDir, Spool: saved.spool, Documents: d.documents.Follower, Log: o.Log,
+		Node: o.Node, StateDir: o.StateDir, ConfigDir: o.ConfigDir, Spool: saved.spool, Documents: d.documents.Follower, Log: o.Log,
 		Servers: func() []hostfit.Server { return d.rollouts.Protected() }, Verdict: d.rollouts.Verdict,
 	})
 	d.documents.SetHostCheck(d.newHostCheck().HoldBack)

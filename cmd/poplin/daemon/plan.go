@@ -144,7 +144,7 @@ func (d *Daemon) State(ctx context.Context) (api.State, error) {
 
 	facts := d.host.facts()
 	facts.Protected = d.rollouts.Protected()
-	facts.Access = new(d.hostFirewall.Inspect(ctx, facts.Protected))
+	facts.Access = new(d.hostFirewall.Host(d.documents.Current().Config, facts.Protected))
 	return n.state(ctx, &facts)
 }
 

@@ -38,27 +38,31 @@ func (c *Check) HoldBack(current, next *schema.Config) string {
 		c.sizes = map[*schema.Config]*policySize{}
 	}
 
+	// One acknowledgement overrides all reasons, so none may hide another.
+	var reasons []string
 	if err := c.checkPolicies(current, next); err != nil {
-		return err.Error()
+		reasons = append(reasons, err.Error())
 	}
-
-	if !hostfit.MayTake(current, next) {
-		return ""
+	if hostfit.MayTake(current, next) {
+		reasons = append(reasons, c.checkFacts(current, next)...)
 	}
+	return strings.Join(reasons, "; ")
+}
 
+// checkFacts returns the reasons that follow from the facts of the host.
+func (c *Check) checkFacts(current, next *schema.Config) []string {
 	facts := c.Facts(next)
 	if facts == nil {
-		return ""
+		return nil
 	}
 
-	// One acknowledgement overrides all reasons, so none may hide another.
 	reasons := []string{hostfit.HoldBack(current, next, c.Node, c.withPublishedPorts(*facts, current, next))}
 	for _, rules := range subjects.Rules {
 		if rules.CheckHost != nil && facts.Access != nil {
 			reasons = append(reasons, rules.CheckHost(current, next, *facts.Access))
 		}
 	}
-	return strings.Join(lists.Without(reasons, []string{""}), "; ")
+	return lists.Without(reasons, []string{""})
 }
 
 // withPublishedPorts adds the host ports that the node publishes for the containers of the CNI plugin. They have no socket.

@@ -11,9 +11,11 @@ type Host struct {
 	Node      string       `json:"node"`
 	Addresses []netip.Addr `json:"addresses,omitempty"`
 
-	// SSHPorts are the TCP ports of the SSH server, or those that it had last. HasSSH says that it listens now.
-	SSHPorts []uint16 `json:"sshPorts,omitempty"`
-	HasSSH   bool     `json:"hasSSH,omitempty"`
+	// SSHPorts are the TCP ports of the SSH server, or those that it had last. SSHAddresses is empty if it listens on all
+	// addresses. HasSSH says that it listens now.
+	SSHPorts     []uint16     `json:"sshPorts,omitempty"`
+	SSHAddresses []netip.Addr `json:"sshAddresses,omitempty"`
+	HasSSH       bool         `json:"hasSSH,omitempty"`
 
 	// Engines are the bridges of Docker and podman, and Guests those of virtual machines and system containers.
 	Engines []string `json:"engines,omitempty"`
@@ -24,6 +26,8 @@ type Host struct {
 	// Logins are the SSH clients that are logged in, or have just been. Clients are all others that use a port.
 	Logins  []Client `json:"logins,omitempty"`
 	Clients []Client `json:"clients,omitempty"`
+	// LoginsError says why Logins may be incomplete, or is "".
+	LoginsError string `json:"loginsError,omitempty"`
 }
 
 // Learned is the part of a Host that a daemon knows only some time after its start.

@@ -25,7 +25,7 @@ func explain(rules access.Ruleset, packet ruleset.Packet, first ruleset.Hop, pat
 	switch {
 	case !rules.IsOn() || packet.Sent:
 		return "", false
-	case first.Local:
+	case first.Local || rules.Restricts(p.Protocol, p.Destination):
 	case path.Translated || first.Link == "":
 		return "", false
 	default:

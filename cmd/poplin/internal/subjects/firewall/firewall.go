@@ -55,9 +55,9 @@ const (
 
 // Options connect a Firewall to the daemon.
 type Options struct {
-	Node, StateDir string
-	Spool          *durable.Spool
-	Documents      *revision.Follower
+	Node, StateDir, ConfigDir string
+	Spool                     *durable.Spool
+	Documents                 *revision.Follower
 	// Servers returns the servers that the node must keep reaching, and Verdict what it says about a probation.
 	Servers func() []hostfit.Server
 	Verdict func() record.Verdict

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"maps"
 	"net/netip"
 	"slices"
 
@@ -98,17 +99,18 @@ func lostClients(step rules.Step, a answer) []planner.Consequence {
 	}
 
 	var out []planner.Consequence
-	for _, p := range a.Ports.Ports {
-		port := access.Port(protocolOf(p), p.Port)
-		if len(lost[port]) == 0 || p.Access == view.Local {
+	for _, port := range slices.SortedFunc(maps.Keys(lost), comparePorts) {
+		hasPort := func(p view.Port) bool { return p.Access != view.Local && access.Port(protocolOf(p), p.Port) == port }
+
+		p := lists.First(a.Ports.Ports, hasPort)
+		if p.Port == 0 && port.Protocol == schema.UDP { // conntrack also has the datagrams that nobody wanted
 			continue
 		}
 
 		slices.SortFunc(lost[port], netip.Addr.Compare)
 		clients := text.JoinFirst(lists.Map(slices.Compact(lost[port]), netip.Addr.String), shownNames, ", ")
-		delete(lost, port) // another program may have the port on another address
 
-		what := fmt.Sprintf("%s: %s loses %s", a.Host.Node, portText(p), clients)
+		what := fmt.Sprintf("%s: %s (%s) loses %s", a.Host.Node, port, cmp.Or(p.Program, "no listener"), clients)
 		out = append(out, planner.Consequence{What: schema.Printable(what), Severity: planner.Harmful})
 	}
 	return out

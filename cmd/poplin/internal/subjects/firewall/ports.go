@@ -146,7 +146,7 @@ func translatedUses(r access.Ruleset, h contract.Host, snap rounds.Snapshot) []u
 			out = append(out, use{port: g.Ports[0], program: g.User})
 		}
 		for _, a := range g.To {
-			if slices.Contains(h.Addresses, a) || slices.Contains(snap.Result.Announced, a) {
+			if !g.Everybody || slices.Contains(h.Addresses, a) || slices.Contains(snap.Result.Announced, a) {
 				out = append(out, use{port: g.Ports[0], address: a, program: g.User})
 			}
 		}

@@ -40,7 +40,8 @@ func (f *Firewall) Problems(rounds.Snapshot) []view.Problem {
 // rollbackProblems reports the ports that a failed change had closed.
 func (f *Firewall) rollbackProblems() []view.Problem {
 	progress := f.o.Documents.Progress()
-	if progress.Pending == nil || progress.Confirmed == nil || f.o.Verdict().Phase != record.PhaseFailed {
+	wasTried := progress.Pending != nil && progress.Pending.Refusal == "" && progress.Confirmed != nil
+	if !wasTried || f.o.Verdict().Phase != record.PhaseFailed {
 		return nil
 	}
 

@@ -16,30 +16,30 @@ func Restore(ctx context.Context, stateDir, runDir string, log *slog.Logger) err
 	f := &Firewall{o: Options{StateDir: stateDir, Log: log}}
 	defer f.Close()
 
-	if err := durable.OpenSpool(stateDir, runDir).Load(durable.Firewall, &f.state); err != nil {
-		return err
-	}
-	f.kernel.rules = f.state.Rules
+	if f.isSwitchedOff() { // also if the saved rules are lost, or older than those of a probation
+		log.Warn("the firewall is switched off", "file", f.switchPath())
 
-	switch {
-	case !f.state.Rules.IsOn():
-		return nil
-	case f.isSwitchedOff():
-		log.Warn("the firewall stays off", "because of", f.switchPath())
 		if err := f.remove(); !errors.Is(err, fs.ErrPermission) || os.Geteuid() != 0 {
 			return err
 		}
 		return nil // a daemon owns the table, and removes it itself
-	case table.IsLoaded():
+	}
+
+	if err := durable.OpenSpool(stateDir, runDir).Load(durable.Firewall, &f.state); err != nil {
+		return err
+	}
+	if !f.state.Rules.IsOn() || table.IsLoaded() {
 		return nil
 	}
+
+	f.kernel.rules = f.state.Rules
 	return f.apply(ctx, f.state.Rules)
 }
 
-// IsEnforced reports whether the saved rules of a host close ports.
+// IsEnforced reports whether the host closes ports now, or will at its next boot.
 func IsEnforced(stateDir, runDir string) bool {
 	var state saved
-	return durable.OpenSpool(stateDir, runDir).Load(durable.Firewall, &state) == nil && state.Rules.Enforces()
+	return table.IsEnforcing() || (durable.OpenSpool(stateDir, runDir).Load(durable.Firewall, &state) == nil && state.Rules.Enforces())
 }
 
 // Cleanup removes the table.

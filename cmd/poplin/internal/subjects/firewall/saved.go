@@ -2,7 +2,6 @@ package firewall
 
 import (
 	"context"
-	"errors"
 	"net"
 	"net/netip"
 	"reflect"
@@ -11,6 +10,8 @@ import (
 
 	"github.com/poplin-net/poplin/cmd/internal/lists"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/admission/hostfit"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/delivery"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/contract"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/firewall/access"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/firewall/host"
@@ -24,9 +25,10 @@ import (
 type saved struct {
 	// Rules are those of the confirmed revision.
 	Rules access.Ruleset `json:"rules"`
-	// Learned and SSHPorts keep ports open while the daemon or the SSH server starts.
-	Learned  contract.Learned `json:"learned"`
-	SSHPorts []uint16         `json:"sshPorts,omitempty"`
+	// The next three keep the ports as they are while the daemon or the SSH server starts.
+	Learned      contract.Learned `json:"learned"`
+	SSHPorts     []uint16         `json:"sshPorts,omitempty"`
+	SSHAddresses []netip.Addr     `json:"sshAddresses,omitempty"`
 	// Logins were found for a revision that is held back. Without them, a logout or a reboot would let it pass.
 	Logins []contract.Client `json:"logins,omitempty"`
 }
@@ -34,7 +36,7 @@ type saved struct {
 // save writes the state if it has changed.
 func (f *Firewall) save() error {
 	f.state.Rules = f.compiled.confirmed
-	if f.o.Documents.Progress().Known && f.o.Documents.HeldConfig() == nil && !f.isDeciding() {
+	if len(f.state.Logins) > 0 && !f.mayHoldBack() {
 		f.state.Logins = nil
 	}
 
@@ -59,13 +61,18 @@ func (f *Firewall) save() error {
 	return err
 }
 
-// isDeciding reports whether the follower may still hold a revision back because of the logins that it has just been told.
-func (f *Firewall) isDeciding() bool { return time.Since(f.loginsRead) < decisionTime }
+// mayHoldBack reports whether the logins may still be needed. An invalid commit ends a hold, but its correction has the same firewall.
+func (f *Firewall) mayHoldBack() bool {
+	documents := f.o.Documents.State()
+	isDecided := f.o.Documents.Progress().Known && time.Since(f.loginsRead) >= decisionTime
+
+	return !isDecided || documents.Held != nil || documents.Rejected != nil
+}
 
 // decisionTime is far more than admission takes after it has read the host.
 const decisionTime = 3 * time.Second
 
-// readHost returns the host without its clients. The caller holds f.mu.
+// readHost returns the host without its clients, and notes where SSH listens. The caller holds f.mu.
 func (f *Firewall) readHost() (contract.Host, error) {
 	h, err := f.reader.Read(f.o.Node)
 	h.Learned = f.state.Learned
@@ -75,38 +82,50 @@ func (f *Firewall) readHost() (contract.Host, error) {
 	switch former := lists.Filter(h.SSHPorts, isFormer); {
 	case h.HasSSH:
 		f.state.SSHPorts = h.SSHPorts
+		f.state.SSHAddresses = h.SSHAddresses
 	case len(former) > 0:
 		h.SSHPorts = former
+		h.SSHAddresses = f.state.SSHAddresses
 	}
 	return h, err
 }
 
-// InspectFor is Inspect if a revision would enforce the firewall of this host. Otherwise it returns nil.
+// Host returns the host without its clients. servers are those that the node must keep reaching.
+func (f *Firewall) Host(c *schema.Config, servers []hostfit.Server) contract.Host {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+
+	h, err := f.readHost()
+	if err != nil {
+		f.o.Log.Warn("the host is not known in full", "error", err)
+	}
+
+	h.SourcePorts = f.sourcePorts(c, servers, h)
+	return h
+}
+
+// InspectFor returns the host with its clients if a revision would enforce its firewall, and otherwise nil.
 func (f *Firewall) InspectFor(ctx context.Context, next *schema.Config, servers []hostfit.Server) *contract.Host {
 	if access.ModeOf(next, f.o.Node) != schema.FirewallEnforce {
 		return nil
 	}
-	return new(f.Inspect(ctx, servers))
+	return new(f.inspect(ctx, next, servers))
 }
 
-// Inspect returns the host with its clients. It writes nothing, so a plan can call it.
-func (f *Firewall) Inspect(ctx context.Context, servers []hostfit.Server) contract.Host {
-	f.mu.Lock()
-	h, hostErr := f.readHost()
-	held := f.state.Logins
-	f.mu.Unlock()
+// inspect returns the host with its clients.
+func (f *Firewall) inspect(ctx context.Context, c *schema.Config, servers []hostfit.Server) contract.Host {
+	h := f.Host(c, servers)
 
-	if servers != nil {
-		h.SourcePorts = sourcePorts(servers, h.Addresses)
+	logins, err := host.Logins(ctx, h)
+	if err != nil {
+		h.LoginsError = rounds.FirstLines(err)
 	}
 
-	logins, loginsErr := host.Logins(ctx, h)
-	h.Logins = lists.AppendNew(logins, held...)
+	f.mu.Lock()
+	h.Logins = lists.AppendNew(logins, f.state.Logins...)
+	f.mu.Unlock()
 
-	clients, clientsErr := openClients(ctx, h)
-	h.Clients = clients
-
-	if err := errors.Join(hostErr, loginsErr, clientsErr); err != nil {
+	if h.Clients, err = openClients(ctx, h); err != nil {
 		f.o.Log.Warn("the clients of this host are not all known", "error", err)
 	}
 	return h
@@ -125,25 +144,35 @@ func (f *Firewall) Remember(h contract.Host) {
 
 // learnSource looks up whether this host is the source of the documents.
 func (f *Firewall) learnSource() {
-	found := f.o.Servers()
+	servers := f.o.Servers()
 
 	f.mu.Lock()
 	defer f.mu.Unlock()
 
-	if len(found) > 0 && f.compiled.host.Node != "" { // otherwise the name is not resolved, or the host is not read yet
-		f.state.Learned.SourcePorts = sourcePorts(found, f.compiled.host.Addresses)
+	if c := f.compiled; c.host.Node != "" {
+		f.state.Learned.SourcePorts = f.sourcePorts(c.revision.Config, servers, c.host)
 	}
 }
 
-// sourcePorts returns the ports of this host among the sources of the documents.
-func sourcePorts(servers []hostfit.Server, addresses []netip.Addr) []uint16 {
+// sourcePorts returns the ports of this host among the sources of the documents. They stay while no name is resolved.
+func (f *Firewall) sourcePorts(c *schema.Config, servers []hostfit.Server, h contract.Host) []uint16 {
+	sources := lists.Filter(servers, func(s hostfit.Server) bool { return s.IsSource })
+	if status := delivery.Status(f.o.ConfigDir); len(sources) == 0 && status != nil && len(status.Endpoints) > 0 {
+		return f.state.Learned.SourcePorts
+	}
+
+	own := slices.Clone(h.Addresses)
+	if self := c.Node(h.Node); self != nil { // a cloud may translate it
+		own = append(own, self.Advertise.Addr())
+	}
+
 	var out []uint16
-	for _, s := range servers {
+	for _, s := range sources {
 		// Debian resolves the name of a host to a loopback address. Other nodes get a real one for it.
 		name, _, _ := net.SplitHostPort(s.Name)
 		isOwnName := s.Address.Addr().IsLoopback() && name != "localhost" && net.ParseIP(name) == nil
 
-		if s.IsSource && (isOwnName || slices.Contains(addresses, s.Address.Addr())) {
+		if isOwnName || slices.Contains(own, s.Address.Addr()) {
 			out = lists.AppendNew(out, s.Address.Port())
 		}
 	}

@@ -182,12 +182,13 @@ func (s *Survey) answer(ctx context.Context, topic string) answer {
 		denied = addDenials(a.Ports.Ports, rules, denials)
 	}
 
-	if running := f.o.Documents.Current(); running != nil && IsUsed(f.o.Node, running.Config) && f.isSwitchedOff() {
+	running := f.o.Documents.Current() // a node has one
+	if IsUsed(f.o.Node, running.Config) && f.isSwitchedOff() {
 		a.Ports.SwitchedOff = f.switchPath()
 	}
 
 	if topic == topicClients {
-		a.Host = f.Inspect(ctx, f.o.Servers())
+		a.Host = f.inspect(ctx, running.Config, f.o.Servers())
 		if !rules.Enforces() { // these have got through
 			a.Host.Clients = append(a.Host.Clients, denied...)
 		}

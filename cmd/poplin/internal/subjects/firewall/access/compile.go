@@ -87,7 +87,7 @@ func (b *builder) openUnlessRestricted(g Grant, protocol schema.Protocol, port u
 
 func (b *builder) addServers() {
 	for _, port := range b.host.SSHPorts {
-		b.openUnlessRestricted(Grant{Reason: "SSH", Kind: Server}, schema.TCP, port)
+		b.openUnlessRestricted(Grant{Reason: "SSH", Kind: Server, To: b.host.SSHAddresses}, schema.TCP, port)
 	}
 	for _, port := range lists.Without(b.host.SourcePorts, b.host.SSHPorts) {
 		b.openUnlessRestricted(Grant{Reason: "the source of the documents", Kind: Server}, schema.TCP, port)

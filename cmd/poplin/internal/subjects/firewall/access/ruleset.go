@@ -38,7 +38,7 @@ type Grant struct {
 
 	// Ports is empty for all ports and protocols.
 	Ports []schema.Ports `json:"ports,omitempty"`
-	// To limits the grant to some addresses of the host. Such a grant has single ports, and is for everybody.
+	// To limits the grant to some destinations. Such a grant has one port, and is for everybody or, if restricted, for nobody.
 	To []netip.Addr `json:"to,omitempty"`
 
 	// Everybody, From and FromNodes select the source addresses. Links limits the incoming links, unless it is empty.
@@ -145,6 +145,11 @@ func (r Ruleset) Check(p Packet) Verdict {
 		}
 	}
 	return Verdict{}
+}
+
+// Restricts reports whether packets to a destination are checked like those for the host, even if the address is only routed to it.
+func (r Ruleset) Restricts(protocol schema.Protocol, to netip.AddrPort) bool {
+	return slices.ContainsFunc(r.Grants, func(g Grant) bool { return !g.Everybody && len(g.To) > 0 && g.Opens(protocol, to) })
 }
 
 func (r Ruleset) admits(g Grant, p Packet) bool {

@@ -27,10 +27,6 @@ const (
 // Logins returns the SSH clients that are logged in, or have just logged in. A connection alone does not count, because
 // scanners have those, too.
 func Logins(ctx context.Context, h contract.Host) ([]contract.Client, error) {
-	if !h.HasSSH {
-		return nil, nil
-	}
-
 	sockets, err := hostfacts.ReadConnections()
 	sockets = lists.Filter(sockets, func(s hostfacts.Socket) bool { return slices.Contains(h.SSHPorts, s.Local.Port()) })
 	sessions := findOwners(sockets, Process.isSSHSession)
@@ -41,6 +37,10 @@ func Logins(ctx context.Context, h contract.Host) ([]contract.Client, error) {
 			from := s.Remote.Addr()
 			out = lists.AppendNew(out, contract.Client{Address: from, Link: LinkTo(from), Protocol: schema.TCP, Port: s.Local.Port()})
 		}
+	}
+
+	if !h.HasSSH { // the sessions outlast their server; the journal may be that of another network namespace
+		return out, err
 	}
 
 	log, logErr := readJournal(ctx)

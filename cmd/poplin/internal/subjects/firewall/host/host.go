@@ -45,27 +45,33 @@ func (r *Reader) Read(node string) (contract.Host, error) {
 	listeners, err := r.TCPListeners()
 	configured := hostfacts.ReadSSHPorts()
 
-	h.SSHPorts = sshPorts(listeners, configured)
+	h.SSHPorts, h.SSHAddresses = findSSH(listeners, configured)
 	if h.HasSSH = len(h.SSHPorts) > 0; !h.HasSSH {
 		h.SSHPorts = lists.Without(configured, lists.Map(listeners, func(l Listener) uint16 { return l.Local.Port() }))
 	}
 	return h, errors.Join(linkErr, err)
 }
 
-// sshPorts returns the ports on which an SSH server listens. A container may have port 22 if the server has moved away.
-func sshPorts(listeners []Listener, configured []uint16) []uint16 {
-	var out []uint16
+// findSSH returns where an SSH server listens for other hosts. There are no addresses if it listens on all.
+// A container may have port 22 if the server has moved to another port or address.
+func findSSH(listeners []Listener, configured []uint16) (ports []uint16, addresses []netip.Addr) {
 	for _, l := range listeners {
 		isConfigured := slices.Contains(configured, l.Local.Port()) && !l.Owner.isEngine()
 
 		// Any user can give a process the name of the server, or take a high port of its configuration.
-		if l.UID == 0 && (isConfigured || l.Owner.isSSHServer()) {
-			out = append(out, l.Local.Port())
+		if l.UID == 0 && !l.Local.Addr().IsLoopback() && (isConfigured || l.Owner.isSSHServer()) {
+			ports = lists.AppendNew(ports, l.Local.Port())
+			addresses = lists.AppendNew(addresses, l.Local.Addr())
 		}
 	}
 
-	slices.Sort(out)
-	return slices.Compact(out)
+	slices.Sort(ports)
+	slices.SortFunc(addresses, netip.Addr.Compare)
+
+	if slices.ContainsFunc(addresses, netip.Addr.IsUnspecified) {
+		return ports, nil
+	}
+	return ports, addresses
 }
 
 // TCPListeners returns the listeners of TCP.

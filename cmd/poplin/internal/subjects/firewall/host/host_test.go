@@ -41,7 +41,7 @@ func TestSSHPorts(t *testing.T) {
 		return Listener{hostfacts.Socket{Local: at, UID: uid}, Process{name, strings.Fields(title)}}
 	}
 
-	got := sshPorts([]Listener{
+	got, addresses := findSSH([]Listener{
 		listener(22, 0, "docker-proxy", "docker-proxy"),
 		listener(2222, 0, "systemd", "/sbin/init"),
 		listener(2200, 0, "sshd", "sshd: /usr/sbin/sshd -p 2200 [listener] 0 of 10-100 startups"),
@@ -50,8 +50,18 @@ func TestSSHPorts(t *testing.T) {
 		listener(8080, 1000, "sshd", "sshd: [listener]"),
 	}, []uint16{22, 2222, 2223})
 
-	if want := []uint16{2200, 2222}; !slices.Equal(got, want) {
-		t.Errorf("got %v, want %v", got, want)
+	if want := []uint16{2200, 2222}; !slices.Equal(got, want) || addresses != nil {
+		t.Errorf("got %v on %v, want %v on all addresses", got, addresses, want)
+	}
+
+	// The server leaves port 22 of the public address to a container.
+	at := func(address, name string) Listener {
+		return Listener{hostfacts.Socket{Local: netip.MustParseAddrPort(address)}, Process{Name: name}}
+	}
+	shared := []Listener{at("127.0.0.1:22", "sshd"), at("100.64.0.1:22", "sshd"), at("203.0.113.1:22", "docker-proxy")}
+
+	if got := fmt.Sprint(findSSH(shared, []uint16{22})); got != "[22] [100.64.0.1]" {
+		t.Errorf("got %s", got)
 	}
 }
 

@@ -3,6 +3,7 @@ package rules
 
 import (
 	"fmt"
+	"maps"
 	"net/netip"
 	"slices"
 	"strings"
@@ -68,6 +69,7 @@ func (s Step) checkLogins(h contract.Host) (reasons []string) {
 		if login.Port == 0 {
 			ports = h.SSHPorts
 		}
+		login.To = lists.First(h.SSHAddresses, func(a netip.Addr) bool { return a.Is4() == login.Address.Is4() })
 
 		reaches := func(r access.Ruleset) bool {
 			return slices.ContainsFunc(ports, func(port uint16) bool {
@@ -81,33 +83,66 @@ func (s Step) checkLogins(h contract.Host) (reasons []string) {
 				"(add {ports: [%d], from: [%s]} to spec.firewall.allow)", login.Address, ports[0], access.Quoted(login.Address)))
 		}
 	}
+
+	if h.LoginsError != "" && slices.ContainsFunc(h.SSHPorts, s.narrows) {
+		reasons = append(reasons, "its firewall restricts SSH, and it is not known who is logged in: "+h.LoginsError)
+	}
 	return reasons
+}
+
+// narrows reports whether a step closes a TCP port to anybody.
+func (s Step) narrows(port uint16) bool {
+	opens := func(g access.Grant) bool {
+		return g.Opens(schema.TCP, netip.AddrPortFrom(netip.IPv6Unspecified(), port))
+	}
+	if s.Before.Enforces() {
+		return slices.ContainsFunc(s.Before.Beyond(s.After), opens)
+	}
+	return !slices.ContainsFunc(s.After.Grants, func(g access.Grant) bool { return g.Everybody && len(g.Links) == 0 && opens(g) })
 }
 
 // checkSource finds nodes that could no longer fetch the documents from this host. No revert would reach them.
 func (s Step) checkSource(c *schema.Config, h contract.Host) (reasons []string) {
-	var nodes []netip.Addr
-	for _, n := range c.Nodes {
-		if name := n.Meta.Name.Name; name != h.Node && !n.External {
-			nodes = append(nodes, n.Addresses[:min(len(n.Addresses), 1)]...)
-		}
-	}
-	for name, addresses := range h.Peers {
-		if len(c.Nodes) == 0 && name != h.Node {
-			nodes = append(nodes, addresses[:min(len(addresses), 1)]...)
-		}
-	}
-	slices.SortFunc(nodes, netip.Addr.Compare)
+	nodes, hasOthers := s.fetchingNodes(c, h)
 
 	for _, port := range h.SourcePorts {
-		clients := lists.Map(nodes, func(a netip.Addr) contract.Client {
-			return contract.Client{Address: a, Link: h.Underlay, Protocol: schema.TCP, Port: port}
+		denied := lists.First(nodes, func(a netip.Addr) bool {
+			return s.Denies(contract.Client{Address: a, Link: h.Underlay, Protocol: schema.TCP, Port: port})
 		})
 
-		if denied := lists.Filter(clients, s.Denies); len(denied) > 0 {
+		switch {
+		case denied.IsValid():
 			reasons = append(reasons, fmt.Sprintf("its firewall would cut the node at %s off from the source of the documents "+
-				"(add {ports: [%d], from: [nodes]} to spec.firewall.allow)", denied[0].Address, port))
+				"(add {ports: [%d], from: [nodes]} to spec.firewall.allow)", denied, port))
+		case hasOthers && s.narrows(port):
+			reasons = append(reasons, fmt.Sprintf("its firewall restricts port %d, from which nodes at other sites fetch the documents "+
+				"(check that spec.firewall.allow has their public addresses)", port))
 		}
 	}
 	return reasons
+}
+
+// fetchingNodes returns the first address of each other node, sorted. hasOthers says that some send from an unknown one, behind NAT.
+func (s Step) fetchingNodes(c *schema.Config, h contract.Host) (addresses []netip.Addr, hasOthers bool) {
+	byName := map[string][]netip.Addr{}
+	if len(c.Nodes) == 0 {
+		maps.Copy(byName, h.Peers)
+	}
+	for _, n := range c.Nodes {
+		if !n.External {
+			byName[n.Meta.Name.Name] = n.Addresses
+		}
+	}
+	delete(byName, h.Node)
+
+	for _, all := range byName {
+		if len(all) > 0 && slices.ContainsFunc(s.After.Nodes, func(p netip.Prefix) bool { return p.Contains(all[0]) }) {
+			addresses = append(addresses, all[0])
+		} else {
+			hasOthers = true
+		}
+	}
+
+	slices.SortFunc(addresses, netip.Addr.Compare)
+	return addresses, hasOthers
 }

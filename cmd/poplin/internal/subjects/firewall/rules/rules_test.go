@@ -48,6 +48,9 @@ func TestLockOutIsHeldBack(t *testing.T) {
 	hasPushed := with(func(h *contract.Host) { h.Logins = []contract.Client{pushed} })
 	other := contract.Client{Address: netip.MustParseAddr("192.0.2.9"), Link: "eth1", Protocol: schema.TCP, Port: 22}
 	cameBack := with(func(h *contract.Host) { h.Logins = []contract.Client{pushed, other} })
+	onOneAddress := loggedIn
+	onOneAddress.SSHAddresses = []netip.Addr{netip.MustParseAddr("100.64.0.1")}
+	blind := with(func(h *contract.Host) { h.LoginsError = "timeout" })
 	scanned := with(func(h *contract.Host) { h.Clients = []contract.Client{owner} })
 	source := with(func(h *contract.Host) { h.SourcePorts = []uint16{9418} })
 	noSSH := contract.Host{Node: "alpha", SSHPorts: []uint16{22}}
@@ -75,6 +78,11 @@ func TestLockOutIsHeldBack(t *testing.T) {
 		{"rsync at the first start", first, restrict, hasPushed, lockedOut},
 		{"a new host is set up from another address", first, restrict + ", allow: [{links: [eth1]}]", cameBack, ""},
 		{"another client stays", enforce, restrict + ", allow: [{links: [eth1]}]", cameBack, lockedOut},
+		{"SSH on one address stays open", "", enforce, onOneAddress, ""},
+		{"SSH on one address is restricted", enforce, restrict, onOneAddress, lockedOut},
+		{"unknown logins", "", restrict, blind, "it is not known who is logged in: timeout"},
+		{"unknown logins lose an entry", restrict + ", allow: [{links: [eth0]}]", restrict, blind, "not known who is logged in"},
+		{"unknown logins keep SSH", "", enforce, blind, ""},
 		{"a scanner", enforce, restrict, scanned, ""},
 		{"the source stays open", "", enforce, source, ""},
 		{"the source is restricted", enforce, enforce + ", restrict: [9418]", source, "cut the node at 192.0.2.2 off from the source"},
@@ -92,6 +100,17 @@ func TestLockOutIsHeldBack(t *testing.T) {
 		if got := CheckHost(before, parse(t, c.after), c.host); (got == "") != (c.want == "") || !strings.Contains(got, c.want) {
 			t.Errorf("%s: got %q, want %q", c.name, got, c.want)
 		}
+	}
+}
+
+func TestSourceOfOtherSitesIsHeldBack(t *testing.T) {
+	before, after := parse(t, "mode: enforce"), parse(t, "mode: enforce, restrict: [9418], allow: [{from: [nodes]}]")
+	before.Cluster.Overlay.Mesh = true
+	after.Cluster.Overlay.Mesh = true
+
+	h := contract.Host{Node: "alpha", HasSSH: true, Learned: contract.Learned{SourcePorts: []uint16{9418}}}
+	if got := CheckHost(before, after, h); !strings.Contains(got, "nodes at other sites") {
+		t.Errorf("got %q", got)
 	}
 }
 

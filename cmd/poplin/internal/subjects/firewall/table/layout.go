@@ -70,7 +70,11 @@ func layoutOf(r access.Ruleset, listening []schema.Ports, hasCuts bool) layout {
 		known = append(known, l.acceptRules(c.link, c.sourceSets(suffix)...)...)
 		check = append(check, l.acceptRules(c.link, c.portSets(suffix)...)...)
 	}
-	check = append(check, l.acceptRules("", addressSet(schema.IPv4, r.Grants), addressSet(schema.IPv6, r.Grants))...)
+
+	open := lists.Filter(r.Grants, func(g access.Grant) bool { return g.Everybody })
+	for _, f := range schema.Families() {
+		check = append(check, l.acceptRules("", addressSet("addresses", f, open))...)
+	}
 
 	l.chains = []chain{
 		{name: chainKnown, rules: known},
@@ -91,12 +95,19 @@ func (l *layout) addBaseChains(r access.Ruleset) {
 	acceptKnown := ruleset.Join(stateIn(expr.CtStateBitESTABLISHED|expr.CtStateBitRELATED), accept())
 	acceptTranslated := ruleset.Join(ruleset.Translated(), accept())
 
+	prerouting := []ruleset.Rule{jump(chainCut), acceptKnown, ruleset.Join(destinationIsLocal(expr.CmpOpEq), goTo(chainCheck))}
+
+	// An external IP need not be an address of the host.
+	closed := lists.Filter(r.Grants, func(g access.Grant) bool { return !g.Everybody })
+	for _, f := range schema.Families() {
+		if s := addressSet("restricted", f, closed); len(s.elements) > 0 {
+			l.sets = append(l.sets, s)
+			prerouting = append(prerouting, ruleset.Join(s.has(), goTo(chainCheck)))
+		}
+	}
+
 	l.chains = append(l.chains,
-		chain{chainPrerouting, nftables.ChainHookPrerouting, beforeTranslation, []ruleset.Rule{
-			jump(chainCut),
-			acceptKnown,
-			ruleset.Join(destinationIsLocal(expr.CmpOpEq), goTo(chainCheck)),
-		}},
+		chain{chainPrerouting, nftables.ChainHookPrerouting, beforeTranslation, prerouting},
 		// Broadcast, multicast and anycast are checked only here, or the guests of a bridge would lose theirs.
 		chain{chainInput, nftables.ChainHookInput, afterFilters, []ruleset.Rule{
 			acceptKnown,

@@ -109,13 +109,13 @@ func linkSet(name string, f field, links []string) set {
 	return s
 }
 
-// addressSet has the grants for single addresses of the host.
-func addressSet(f schema.Family, grants []access.Grant) set {
-	s := set{name: nameIn("addresses", f), fields: []field{destinationField(f), protocolField, portField}, family: f}
+// addressSet has the destinations of the grants that are limited to some.
+func addressSet(name string, f schema.Family, grants []access.Grant) set {
+	s := set{name: nameIn(name, f), fields: []field{destinationField(f), protocolField, portField}, family: f}
 
 	for _, g := range grants {
 		for _, a := range g.To {
-			if g.Everybody && schema.FamilyOf(a) == f {
+			if schema.FamilyOf(a) == f {
 				p := g.Ports[0]
 				s.elements = append(s.elements, nftables.SetElement{Key: key(a.AsSlice(), protocolBytes(p.Protocol), portBytes(p.First))})
 			}

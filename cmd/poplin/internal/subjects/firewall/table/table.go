@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/google/nftables"
+	"github.com/google/nftables/expr"
 	"golang.org/x/sys/unix"
 
 	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/firewall/access"
@@ -108,6 +109,17 @@ func find() (*nftables.Table, error) {
 func IsLoaded() bool {
 	rules, err := new(nftables.Conn).GetRules(kernelTable(), &nftables.Chain{Name: chainPrerouting})
 	return err == nil && len(rules) > 0
+}
+
+// IsEnforcing reports whether the table drops packets.
+func IsEnforcing() bool {
+	rules, _ := new(nftables.Conn).GetRules(kernelTable(), &nftables.Chain{Name: chainDeny}) // a missing table has none
+	isDrop := func(e expr.Any) bool {
+		v, ok := e.(*expr.Verdict)
+		return ok && v.Kind == expr.VerdictDrop
+	}
+
+	return slices.ContainsFunc(rules, func(r *nftables.Rule) bool { return slices.ContainsFunc(r.Exprs, isDrop) })
 }
 
 // Remove deletes the table, and reports whether there was one.

@@ -1,0 +1,114 @@
+//go:build linux
+
+package firewall
+
+import (
+	"log/slog"
+	"net/netip"
+	"os"
+	"path/filepath"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/poplin-net/poplin/cmd/poplin/internal/admission/hostfit"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/contract"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/firewall/access"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/firewall/rules"
+	"github.com/poplin-net/poplin/cmd/poplin/revision"
+	"github.com/poplin-net/poplin/overlay/durable"
+	"github.com/poplin-net/poplin/schema"
+	"github.com/poplin-net/poplin/schema/source"
+)
+
+var owner = contract.Client{Address: netip.MustParseAddr("198.51.100.7"), Link: "eth0", Protocol: schema.TCP, Port: 22}
+
+func TestHoldOutlastsTheLogin(t *testing.T) {
+	dir, stateDir, log := t.TempDir(), t.TempDir(), slog.New(slog.DiscardHandler)
+	documents := revision.NewFollower(log, stateDir)
+	options := Options{Node: "alpha", StateDir: stateDir, Spool: durable.OpenSpool(stateDir, ""), Documents: documents, Log: log}
+
+	f := New(options)
+	live := []contract.Client{owner}
+	documents.SetHostCheck(func(current, next *schema.Config) string {
+		h := access.AssumedHost("alpha")
+		h.Logins = slices.Concat(live, f.state.Logins)
+		f.Remember(h)
+		return rules.CheckHost(current, next, h)
+	})
+
+	// offer delivers a revision, lets time pass, and restarts the firewall.
+	offer := func(settings string, wantHeld bool) {
+		t.Helper()
+		cluster := "{apiVersion: poplin/v1alpha1, kind: Cluster, metadata: {name: test}, spec: {podCIDRs: [10.244.0.0/16], " +
+			"serviceCIDRs: [10.96.0.0/16], firewall: {mode: enforce, " + settings + "}}}"
+		if err := os.WriteFile(filepath.Join(dir, "cluster.yaml"), []byte(cluster), 0o644); err != nil {
+			t.Fatal(err)
+		}
+
+		tree, err := source.Read(dir)
+		if err != nil {
+			t.Fatal(err)
+		}
+		documents.Offer(source.Snapshot{Tree: tree, State: source.StateOK})
+		if isHeld := documents.HeldConfig() != nil; isHeld != wantHeld {
+			t.Fatalf("%s: held back: %t", settings, isHeld)
+		}
+
+		f.loginsRead = time.Time{}
+		if err := f.save(); err != nil {
+			t.Fatal(err)
+		}
+		f = New(options)
+	}
+
+	offer("", false)
+	offer("restrict: [22]", true)
+
+	live = nil
+	offer("restrict: [22, 80]", true)
+	offer("restrict: [22], typo: 1", false)
+	offer("restrict: [22]", true)
+
+	offer("", false)
+	offer("restrict: [22]", false)
+}
+
+func TestPlanNamesClientsOfPortsWithoutListener(t *testing.T) {
+	h := testHost
+	h.Clients = []contract.Client{owner, owner}
+	h.Clients[0].Port = 3389
+	h.Clients[1].Protocol = schema.UDP
+
+	step := rules.Step{After: access.Compile(parse(t, "{mode: enforce}", "{}"), nil, h)}
+	if got := lostClients(step, answer{Host: h}); len(got) != 1 || got[0].What != "alpha: 3389/tcp (no listener) loses 198.51.100.7" {
+		t.Errorf("got %+v", got)
+	}
+}
+
+func TestSourcePorts(t *testing.T) {
+	f := Firewall{o: Options{ConfigDir: t.TempDir()}}
+	f.state.Learned.SourcePorts = []uint16{1}
+
+	server := func(name, address string, isSource bool) hostfit.Server {
+		return hostfit.Server{Name: name, Address: netip.MustParseAddrPort(address), IsSource: isSource}
+	}
+	c := parse(t, "{}", "{}")
+	c.Nodes[0].Advertise = netip.MustParseAddrPort("203.0.113.1:8286")
+
+	got := f.sourcePorts(c, []hostfit.Server{
+		server("git.example.com:9418", "192.0.2.1:9418", true),
+		server("alpha:3000", "127.0.1.1:3000", true),
+		server("cloud.example.com:8443", "203.0.113.1:8443", true),
+		server("localhost:3128", "127.0.0.1:3128", true),
+		server("other.example.com:443", "192.0.2.9:443", true),
+		server("192.0.2.1:5432", "192.0.2.1:5432", false),
+	}, testHost)
+
+	if want := []uint16{9418, 3000, 8443}; !slices.Equal(got, want) {
+		t.Errorf("got %v, want %v", got, want)
+	}
+	if got := f.sourcePorts(c, nil, testHost); got != nil {
+		t.Errorf("without a source: got %v", got)
+	}
+}
