@@ -44,6 +44,8 @@ func TestEveryPosition(t *testing.T) {
 	// An element cannot be absent. The kind null is a foreign one, as in release 0.1.0.
 	// So is a Project with the apiVersion null, as in release 0.3.0.
 	notComparable := regexp.MustCompile(`\[\]$|^[^/]*/kind$|^Project[^/]*/apiVersion$`)
+	// Without one of these fields, an entry of the firewall opens more. So null is refused, and does not count as absent.
+	mustHaveValue := regexp.MustCompile(`/firewall/allow\[\]/[a-z]+$`)
 	seen := map[string]bool{}
 
 	for _, tree := range validTrees(t) {
@@ -77,7 +79,12 @@ func TestEveryPosition(t *testing.T) {
 				if isLabel.MatchString(path) {
 					same = ""
 				}
-				if got := try(nil); !notComparable.MatchString(path) && got != try(same) {
+				switch got := try(nil); {
+				case mustHaveValue.MatchString(path):
+					if got != "refused" {
+						t.Errorf("%s: null is accepted", path)
+					}
+				case !notComparable.MatchString(path) && got != try(same):
 					t.Errorf("%s: null differs from %#v", path, same)
 				}
 			})

@@ -97,7 +97,8 @@ func (p PacketExplainer) trace() (api.PacketExplanation, error) {
 		APIVersion: api.APIVersion, Kind: "PacketExplanation", Node: p.Inputs.Node, From: from, To: to.String(),
 		Notes: append(p.notes(from, packet), affinityNotes(trace)...),
 	}
-	if rules.Missing != "" {
+	hasFamily := func(r netip.Prefix) bool { return schema.FamilyOf(r.Addr()) == family }
+	if rules.Missing != "" && slices.ContainsFunc(p.Inputs.Revision.Config.Cluster.PodCIDRs, hasFamily) {
 		out.Notes = append(out.Notes, rules.Missing+": services do not work until the daemon has restored it")
 	}
 	common := commonSteps(trace.Paths)

@@ -121,6 +121,9 @@ func TestPlanNamesClosedPortsOnlyOnce(t *testing.T) {
 	expectClosed(t, "--base "+t.TempDir(), both+"alpha, beta;")
 
 	setFirewall(t, "{mode: enforce, allow: [{links: [tailscale0]}]}")
+	expectClosed(t, "--base HEAD", both+"alpha, beta, except for the links tailscale0;")
+
+	setFirewall(t, "{mode: enforce, allow: [{from: [192.0.2.0/24]}]}")
 	expectClosed(t, "--base HEAD")
 
 	// An entry goes away.

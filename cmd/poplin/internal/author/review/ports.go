@@ -47,13 +47,14 @@ func (c *Change) AddClosedPorts(ctx context.Context, p *api.Plan, next source.Tr
 			}
 
 			for _, finding := range f.closures(published) {
+				finding.exception = f.exception()
 				findings = lists.AppendNew(findings, finding)
 				nodes[finding] = lists.AppendNew(nodes[finding], node)
 			}
 		}
 
 		for _, finding := range findings {
-			where := view.JoinNames(nodes[finding])
+			where := view.JoinNames(nodes[finding]) + finding.exception
 			what := fmt.Sprintf("project %s publishes %s on %s; %s", project.Meta.Name, finding.what, where, finding.remedy)
 			found = append(found, planner.Consequence{What: schema.Printable(what), Severity: planner.Warning})
 		}
@@ -95,7 +96,7 @@ func (c *Change) enforcingFirewalls() map[string]firewallChange {
 }
 
 // closure has the parts of a consequence before and after its nodes.
-type closure struct{ what, remedy string }
+type closure struct{ what, exception, remedy string }
 
 // closures describes the published ports that are closed after the change, and not before it.
 func (f firewallChange) closures(published []compose.Published) []closure {
@@ -159,7 +160,23 @@ func (f firewallChange) closureOfUnknown(p compose.Published) []closure {
 	return []closure{c}
 }
 
-// closedPorts returns the parts of a range that the rules open to nobody.
+// isForLinks reports whether a grant trusts whole links, such as a VPN. It says nothing about a new port.
+func isForLinks(g access.Grant) bool { return len(g.Ports) == 0 && len(g.Links) > 0 }
+
+// exception names those links, or returns "".
+func (f firewallChange) exception() string {
+	var links []string
+	for _, g := range lists.Filter(f.after.Grants, isForLinks) {
+		links = lists.AppendNew(links, g.Links...)
+	}
+
+	if len(links) == 0 {
+		return ""
+	}
+	return ", except for the links " + strings.Join(links, ", ")
+}
+
+// closedPorts returns the parts of a range that the rules open to nobody, or only on whole links.
 func closedPorts(r access.Ruleset, at netip.Addr, ports schema.Ports) []schema.Ports {
 	if !r.Enforces() {
 		return nil
@@ -167,11 +184,10 @@ func closedPorts(r access.Ruleset, at netip.Addr, ports schema.Ports) []schema.P
 
 	closed := []schema.Ports{ports}
 	for _, g := range r.Grants {
-		hasSender := g.Everybody || g.FromNodes || len(g.From) > 0
 		hasAddress := len(g.To) == 0 || slices.Contains(g.To, at) // the address of a Service leads to no published port
 
 		switch {
-		case !hasSender || !hasAddress:
+		case g.IsForNobody() || !hasAddress || isForLinks(g):
 		case len(g.Ports) == 0:
 			return nil
 		default:

@@ -38,7 +38,6 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/revision"
 	"github.com/poplin-net/poplin/overlay/durable"
 	"github.com/poplin-net/poplin/overlay/record"
-	"github.com/poplin-net/poplin/reconciler/object"
 	"github.com/poplin-net/poplin/reconciler/wake"
 	"github.com/poplin-net/poplin/schema"
 )
@@ -84,8 +83,7 @@ type Firewall struct {
 	written    *saved
 	loginsRead time.Time
 
-	// hostLinks and containerPorts are those of the last round. The latter have no socket.
-	hostLinks      []object.HostLink
+	// containerPorts are those that the last round has published for containers. They have no socket.
 	containerPorts []schema.Ports
 }
 
@@ -124,6 +122,8 @@ func (f *Firewall) Run(ctx context.Context) error {
 	defer f.Close()
 
 	var resolved time.Time
+	watch := sync.OnceFunc(func() { go f.watchBridges(ctx) })
+
 	for {
 		_ = f.Sync(ctx) // Problems has the error
 		isOn := f.needsPolls()
@@ -131,6 +131,7 @@ func (f *Firewall) Run(ctx context.Context) error {
 		var poll <-chan time.Time
 		if isOn {
 			poll = wake.NextTick(pollInterval)
+			watch()
 		}
 		if isOn && time.Since(resolved) >= sourceInterval {
 			resolved = time.Now()
@@ -143,6 +144,17 @@ func (f *Firewall) Run(ctx context.Context) error {
 		case <-f.wake:
 		case <-poll:
 		}
+	}
+}
+
+// watchBridges updates the table before the first container of a new bridge has started. If events are lost, the polls catch up.
+func (f *Firewall) watchBridges(ctx context.Context) {
+	for {
+		err := host.WatchBridges(ctx, func() { wake.Signal(f.wake) })
+		if !wake.Wait(ctx, time.After(pollInterval)) {
+			return
+		}
+		f.o.Log.Debug("watching the bridges again", "error", err)
 	}
 }
 
@@ -166,10 +178,9 @@ func (f *Firewall) needsPolls() bool {
 func (f *Firewall) Prepare(in planner.Inputs, result planner.Result) {
 	f.mu.Lock()
 	learned := learnedFrom(in, result, f.state.Learned)
-	isChanged := !reflect.DeepEqual(learned, f.state.Learned) || !slices.EqualFunc(in.HostLinks, f.hostLinks, object.HostLink.Equal)
+	isChanged := !reflect.DeepEqual(learned, f.state.Learned)
 
 	f.state.Learned = learned
-	f.hostLinks = in.HostLinks
 	f.containerPorts = lists.Map(containerUses(in), func(u use) schema.Ports { return u.port })
 	f.mu.Unlock()
 

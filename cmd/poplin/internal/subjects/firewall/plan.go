@@ -93,14 +93,19 @@ func shorten(list []planner.Consequence) []planner.Consequence {
 // lostClients returns a line for each port that a client uses, or has used during the audit, and can no longer reach.
 func lostClients(step rules.Step, a answer) []planner.Consequence {
 	lost := map[schema.Ports][]netip.Addr{}
+	dialled := map[schema.Ports]netip.Addr{}
+
 	for _, c := range lists.Filter(a.Host.Clients, step.Denies) {
 		port := access.Port(c.Protocol, c.Port)
 		lost[port] = append(lost[port], c.Address)
+		dialled[port] = c.To
 	}
 
 	var out []planner.Consequence
 	for _, port := range slices.SortedFunc(maps.Keys(lost), comparePorts) {
-		hasPort := func(p view.Port) bool { return p.Access != view.Local && access.Port(protocolOf(p), p.Port) == port }
+		hasPort := func(p view.Port) bool {
+			return p.Access != view.Local && access.Port(protocolOf(p), p.Port) == port && isOn(p, dialled[port])
+		}
 
 		p := lists.First(a.Ports.Ports, hasPort)
 		if p.Port == 0 && port.Protocol == schema.UDP { // conntrack also has the datagrams that nobody wanted
@@ -123,11 +128,15 @@ func changedPorts(step rules.Step, a answer) []planner.Consequence {
 		return r.Enforces() && verdict == view.Closed
 	}
 
-	var closed, opened []string
+	var closed, opened, openedToSome []string
 	for _, p := range a.Ports.Ports {
+		verdict, _ := judge(step.After, p)
+
 		switch was, is := isClosed(step.Before, p), isClosed(step.After, p); {
 		case is && !was && !isGoing(step, p):
 			closed = append(closed, portText(p))
+		case was && step.After.Enforces() && verdict == view.Some:
+			openedToSome = append(openedToSome, portText(p))
 		case was && !is:
 			opened = append(opened, portText(p))
 		}
@@ -143,6 +152,7 @@ func changedPorts(step rules.Step, a answer) []planner.Consequence {
 
 	add("closes", closed)
 	add("opens", opened)
+	add("opens, only to some clients,", openedToSome)
 	return out
 }
 

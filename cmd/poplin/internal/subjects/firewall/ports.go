@@ -216,11 +216,12 @@ func judge(r access.Ruleset, p view.Port) (view.Access, []view.Rule) {
 	var rules []view.Rule
 	for _, g := range r.Grants {
 		opens := func(a netip.Addr) bool { return g.Opens(protocol, netip.AddrPortFrom(a, p.Port)) }
-		if g.Who() == "" || !slices.ContainsFunc(addresses, opens) {
+		if g.IsForNobody() || !slices.ContainsFunc(addresses, opens) {
 			continue
 		}
 
-		rules = append(rules, view.Rule{From: g.Who(), Reason: g.Reason, Origin: api.Origin{File: g.Place.File, Line: g.Place.Line}})
+		origin := api.Origin{File: g.Place.File, Line: g.Place.Line}
+		rules = lists.AppendNew(rules, view.Rule{From: g.Who(), Reason: g.Reason, Origin: origin, AllPorts: len(g.Ports) == 0})
 		if g.Everybody && len(g.Links) == 0 {
 			verdict = view.Everybody
 		}
@@ -250,18 +251,35 @@ func addDenials(ports []view.Port, r access.Ruleset, denials []table.Denial) []c
 		}
 	}
 
+	// A client may have dialled several addresses of a row.
+	type listing struct {
+		row    *view.Port
+		client netip.Addr
+	}
+	listed := map[listing]bool{}
+
 	var clients []contract.Client
 	now, routes := time.Now(), host.Routes{}
 	for _, d := range denials {
-		client := contract.Client{Address: d.Client, Link: routes.LinkTo(d.Client), Protocol: d.Port.Protocol, Port: d.Port.First}
+		client := contract.Client{Address: d.Client, Protocol: d.Port.Protocol, Port: d.Port.First, To: d.To}
+		client.Link = routes.LinkTo(d.Client)
+
 		if r.Check(access.PacketOf(client)).Passes {
 			continue
 		}
 
 		clients = append(clients, client)
 		for _, p := range rows[d.Port] {
-			p.Denied = append(p.Denied, view.Denial{Address: d.Client, Packets: d.Packets, Last: now.Add(-d.Age).Truncate(time.Second)})
+			if isOn(*p, d.To) && !listed[listing{p, d.Client}] {
+				listed[listing{p, d.Client}] = true
+				p.Denied = append(p.Denied, view.Denial{Address: d.Client, Packets: d.Packets, Last: now.Add(-d.Age).Truncate(time.Second)})
+			}
 		}
 	}
 	return clients
+}
+
+// isOn reports whether a port is on an address.
+func isOn(p view.Port, a netip.Addr) bool {
+	return len(p.Addresses) == 0 || slices.Contains(p.Addresses, a) || slices.Contains(p.Addresses, schema.FamilyOf(a).Wildcard())
 }

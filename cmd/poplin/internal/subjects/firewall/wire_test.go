@@ -23,7 +23,8 @@ import (
 var testLinks = []string{"eth0", "wg0", "wg1", "br-lan", "docker0", "poplin-br0"}
 
 var hostAddresses = []netip.Addr{
-	netip.MustParseAddr("192.0.2.1"), netip.MustParseAddr("203.0.113.80"), netip.MustParseAddr("2001:db8::1"),
+	netip.MustParseAddr("192.0.2.1"), netip.MustParseAddr("203.0.113.80"), netip.MustParseAddr("10.96.0.10"),
+	netip.MustParseAddr("2001:db8::1"),
 }
 
 // wire sends first packets to the host, and sees which of them arrive.
@@ -50,7 +51,8 @@ func newWire(t *testing.T) *wire {
 		const script = "ip link add L address 02:00:00:00:00:01 type veth peer name to-L; ip link set L up; ip link set to-L up"
 		shell(t, strings.ReplaceAll(script, "L", link))
 	}
-	shell(t, "ip address add 192.0.2.1/24 dev eth0; ip address add 203.0.113.80/32 dev lo; ip address add 2001:db8::1/64 dev eth0 nodad")
+	shell(t, "ip address add 192.0.2.1/24 dev eth0; ip address add 2001:db8::1/64 dev eth0 nodad")
+	shell(t, "ip address add 203.0.113.80/32 dev lo; ip address add 10.96.0.10/32 dev lo")
 
 	fd, err := unix.Socket(unix.AF_PACKET, unix.SOCK_DGRAM|unix.SOCK_CLOEXEC, 0)
 	if err != nil {

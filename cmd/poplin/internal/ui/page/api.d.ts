@@ -164,6 +164,7 @@ interface ApiFirewallRule {
   from: string;
   reason: string;
   origin?: ApiOrigin;
+  allPorts?: boolean;
 }
 
 interface ApiFrontend {

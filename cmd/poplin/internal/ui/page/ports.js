@@ -40,6 +40,7 @@ export async function showPorts(query) {
   const content = [
     h("h1", {}, "Ports"),
     nodes.some((n) => n.mode !== "off") && note(insideNote),
+    note("Containers with their own address on the LAN (macvlan) are not listed or filtered."),
     note("Another firewall, on the host or in front of it, may close more ports."),
     filters("ports", field("search", "Node, port, program or client", query.search, { type: "search" })),
     (report.incomplete ?? []).map((reason) => note(prose(`The list is incomplete: ${reason}.`))),

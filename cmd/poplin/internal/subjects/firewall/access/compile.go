@@ -7,6 +7,7 @@ import (
 
 	"github.com/poplin-net/poplin/cmd/internal/lists"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/contract"
+	"github.com/poplin-net/poplin/reconciler/view"
 	"github.com/poplin-net/poplin/schema"
 )
 
@@ -187,9 +188,13 @@ func (b *builder) addCluster(c *schema.Config) {
 		b.open(Grant{Reason: "WireGuard", Place: cluster.Place, Kind: Cluster, Everybody: true}, schema.UDP, port)
 	}
 
-	if cluster.DNS.Enabled {
-		b.open(grant("the cluster's DNS", cluster.DNS.AllowFrom), schema.TCP, dnsPort)
-		b.open(grant("the cluster's DNS", cluster.DNS.AllowFrom), schema.UDP, dnsPort)
+	if cluster.DNS.Enabled { // another program may have the port on other addresses
+		isGateway := func(a netip.Addr) bool { return view.Owns(cluster.PodCIDRs, a) }
+
+		dns := grant("the cluster's DNS", cluster.DNS.AllowFrom)
+		dns.To = slices.Concat(cluster.DNS.Addresses, lists.Filter(b.host.Addresses, isGateway))
+		b.open(dns, schema.TCP, dnsPort)
+		b.open(dns, schema.UDP, dnsPort)
 	}
 	b.open(grant("the metrics", cluster.Metrics.AllowFrom), schema.TCP, cluster.Metrics.Port)
 }

@@ -85,6 +85,8 @@ func TestWhatIsOpen(t *testing.T) {
 		eth0       10.244.2.2    192.0.2.1:8080   tcp  passes
 		eth0       192.0.2.2     192.0.2.1:8081   tcp  passes
 		eth0       198.51.100.1  192.0.2.1:8080   tcp  dropped
+		eth0       192.0.2.2     10.96.0.10:53    udp  passes
+		eth0       192.0.2.2     192.0.2.1:53     udp  dropped
 		eth0       198.51.100.8  192.0.2.1:8287   tcp  passes
 		eth0       198.51.100.1  192.0.2.1:8287   tcp  dropped
 		eth0       198.51.100.1  192.0.2.1:68     udp  dropped

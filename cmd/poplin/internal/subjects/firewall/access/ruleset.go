@@ -38,7 +38,7 @@ type Grant struct {
 
 	// Ports is empty for all ports and protocols.
 	Ports []schema.Ports `json:"ports,omitempty"`
-	// To limits the grant to some destinations. Such a grant has one port, and is for everybody or, if restricted, for nobody.
+	// To limits the grant to some destinations. Such a grant has one port.
 	To []netip.Addr `json:"to,omitempty"`
 
 	// Everybody, From and FromNodes select the source addresses. Links limits the incoming links, unless it is empty.
@@ -149,7 +149,7 @@ func (r Ruleset) Check(p Packet) Verdict {
 
 // Restricts reports whether packets to a destination are checked like those for the host, even if the address is only routed to it.
 func (r Ruleset) Restricts(protocol schema.Protocol, to netip.AddrPort) bool {
-	return slices.ContainsFunc(r.Grants, func(g Grant) bool { return !g.Everybody && len(g.To) > 0 && g.Opens(protocol, to) })
+	return slices.ContainsFunc(r.Grants, func(g Grant) bool { return g.IsForNobody() && len(g.To) > 0 && g.Opens(protocol, to) })
 }
 
 func (r Ruleset) admits(g Grant, p Packet) bool {
@@ -175,6 +175,9 @@ func (g Grant) Opens(protocol schema.Protocol, at netip.AddrPort) bool {
 	isAddress := len(g.To) == 0 || at.Addr().IsUnspecified() || slices.Contains(g.To, at.Addr())
 	return isAddress && (len(g.Ports) == 0 || hasPort(g.Ports, protocol, at.Port()))
 }
+
+// IsForNobody reports whether a grant only marks a restricted port.
+func (g Grant) IsForNobody() bool { return !g.Everybody && !g.FromNodes && len(g.From) == 0 }
 
 // String names the grant with its place in the documents.
 func (g Grant) String() string {

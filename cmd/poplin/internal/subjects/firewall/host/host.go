@@ -7,9 +7,7 @@ import (
 	"fmt"
 	"net"
 	"net/netip"
-	"regexp"
 	"slices"
-	"strings"
 	"sync"
 
 	"github.com/vishvananda/netlink"
@@ -101,19 +99,12 @@ func withOwners(sockets []hostfacts.Socket, owners map[uint32]Process) []Listene
 	return lists.Map(sockets, func(s hostfacts.Socket) Listener { return Listener{s, owners[s.Inode]} })
 }
 
-// The names that the programs give their bridges, and that Docker gives the ports of its bridges.
-var (
-	engineBridge = regexp.MustCompile(`^(docker0|docker_gwbridge|br-[0-9a-f]{12}|(cni-)?podman[0-9]+)$`)
-	guestBridge  = regexp.MustCompile(`^(virbr|lxcbr|lxdbr|incusbr)[0-9]+$`)
-	dockerPort   = regexp.MustCompile(`^veth[0-9a-f]{7}$`)
-)
-
 func readLinks(h *contract.Host) error {
 	links, err := netlink.LinkList()
 	if err != nil && !errors.Is(err, netlink.ErrDumpInterrupted) {
 		return fmt.Errorf("links: %w", err)
 	}
-	h.Engines, h.Guests = localBridges(links)
+	h.Engines, h.Guests = localBridges(links, readPodmanBridges(podmanNetworks))
 
 	addresses, err := netlink.AddrList(nil, netlink.FAMILY_ALL)
 	if err != nil && !errors.Is(err, netlink.ErrDumpInterrupted) {
@@ -128,35 +119,6 @@ func readLinks(h *contract.Host) error {
 
 	slices.SortFunc(h.Addresses, netip.Addr.Compare)
 	return nil
-}
-
-// localBridges returns the bridges of containers and of guests, sorted. One with a port that may lead to other machines is neither.
-func localBridges(links []netlink.Link) (engines, guests []string) {
-	ports := map[int][]netlink.Link{}
-	for _, l := range links {
-		ports[l.Attrs().MasterIndex] = append(ports[l.Attrs().MasterIndex], l)
-	}
-
-	leavesHost := func(l netlink.Link) bool { return !slices.Contains([]string{"veth", "tuntap", "dummy"}, l.Type()) }
-	isOfDocker := func(l netlink.Link) bool { return dockerPort.MatchString(l.Attrs().Name) }
-
-	for _, l := range links {
-		name, own := l.Attrs().Name, ports[l.Attrs().Index]
-
-		switch {
-		case l.Type() != "bridge" || slices.ContainsFunc(own, leavesHost):
-		case guestBridge.MatchString(name):
-			guests = append(guests, name)
-		case engineBridge.MatchString(name):
-			engines = append(engines, name)
-		case len(own) > 0 && lists.Count(own, isOfDocker) == len(own) && !strings.HasPrefix(name, "poplin"):
-			engines = append(engines, name) // a compose file can choose the name
-		}
-	}
-
-	slices.Sort(engines)
-	slices.Sort(guests)
-	return engines, guests
 }
 
 // LinkTo returns the link of the route to an address, or "". Packets from that address usually arrive there.

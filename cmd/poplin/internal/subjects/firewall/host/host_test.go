@@ -5,6 +5,8 @@ package host
 import (
 	"fmt"
 	"net/netip"
+	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -88,9 +90,22 @@ func TestOnlyLocalBridgesAreTrusted(t *testing.T) {
 	bridge("br-lan", veth("lan0"), veth("veth7654321"))
 	bridge("br-empty")
 	bridge("virbr1", card("eth1"))
+	bridge("mypod", veth("veth1"))
+	bridge("br-home", veth("veth2"))
 
-	engines, guests := localBridges(links)
-	if got := fmt.Sprint(engines, guests); got != "[br-0123456789ab br-mailcow docker0 podman1] [virbr0]" {
+	dir := t.TempDir()
+	for name, content := range map[string]string{
+		"own.json":  `{"driver": "bridge", "network_interface": "mypod"}`,
+		"home.json": `{"driver": "bridge", "network_interface": "br-home", "options": {"mode": "unmanaged"}}`,
+		"lan.json":  `{"driver": "macvlan", "network_interface": "br-lan"}`,
+	} {
+		if err := os.WriteFile(filepath.Join(dir, name), []byte(content), 0o644); err != nil {
+			t.Fatal(err)
+		}
+	}
+
+	engines, guests := localBridges(links, readPodmanBridges(dir))
+	if got := fmt.Sprint(engines, guests); got != "[br-0123456789ab br-mailcow docker0 mypod podman1] [virbr0]" {
 		t.Errorf("got %s", got)
 	}
 }

@@ -26,6 +26,11 @@ func compare(c *contract.Comparison) {
 	before, after := c.Before.Config, c.After.Config
 	names := nodeNames(after)
 
+	if was, now := summary(before.Cluster.Firewall), summary(after.Cluster.Firewall); was != now {
+		const what = "what hosts accept from outside the cluster, unless a Node has its own mode"
+		c.AddSetting(contract.Effect{Importance: contract.Other, Setting: "firewall", Before: was, After: now, What: what})
+	}
+
 	var effects []effect
 	nodes := map[effect][]string{}
 	for _, name := range names {
@@ -50,6 +55,18 @@ func compare(c *contract.Comparison) {
 		what := "firewall: " + schema.Plural(omitted, "more change")
 		c.Found = append(c.Found, contract.Effect{Importance: effects[maxEffects].importance, What: what, Omitted: omitted})
 	}
+}
+
+// summary returns the value of the setting, such as "enforce, 2 in allow".
+func summary(f schema.Firewall) string {
+	out := string(cmp.Or(f.Mode, schema.FirewallOff))
+	if len(f.Allow) > 0 {
+		out += fmt.Sprintf(", %d in allow", len(f.Allow))
+	}
+	if len(f.Restrict) > 0 {
+		out += fmt.Sprintf(", %d in restrict", len(f.Restrict))
+	}
+	return out
 }
 
 // nodeNames returns the nodes with a daemon. Without Node documents, "" stands for all.

@@ -156,6 +156,10 @@ func TestEffects(t *testing.T) {
 
 		var got []string
 		for _, e := range comparison.Found {
+			if e.Setting != "" { // see TestPlanNamesEverySetting
+				continue
+			}
+
 			severity := map[contract.Importance]string{contract.Outage: "harmful", contract.Topology: "warning", contract.Other: "info"}
 			got = append(got, severity[e.Importance]+": "+strings.TrimPrefix(e.What, "firewall of "))
 		}

@@ -63,17 +63,17 @@ func layoutOf(r access.Ruleset, listening []schema.Ports, hasCuts bool) layout {
 
 	for i, c := range classesOf(r) {
 		suffix := ""
-		if c.link != "" {
-			suffix = fmt.Sprintf("-link%d", i)
+		if c.scope != (scope{}) {
+			suffix = fmt.Sprintf("-%d", i)
 		}
 
-		known = append(known, l.acceptRules(c.link, c.sourceSets(suffix)...)...)
-		check = append(check, l.acceptRules(c.link, c.portSets(suffix)...)...)
+		known = append(known, l.acceptRules(c.scope, c.sourceSets(suffix)...)...)
+		check = append(check, l.acceptRules(c.scope, c.portSets(suffix)...)...)
 	}
 
 	open := lists.Filter(r.Grants, func(g access.Grant) bool { return g.Everybody })
 	for _, f := range schema.Families() {
-		check = append(check, l.acceptRules("", addressSet("addresses", f, open))...)
+		check = append(check, l.acceptRules(scope{}, addressSet("addresses", f, open))...)
 	}
 
 	l.chains = []chain{
@@ -98,7 +98,7 @@ func (l *layout) addBaseChains(r access.Ruleset) {
 	prerouting := []ruleset.Rule{jump(chainCut), acceptKnown, ruleset.Join(destinationIsLocal(expr.CmpOpEq), goTo(chainCheck))}
 
 	// An external IP need not be an address of the host.
-	closed := lists.Filter(r.Grants, func(g access.Grant) bool { return !g.Everybody })
+	closed := lists.Filter(r.Grants, access.Grant.IsForNobody)
 	for _, f := range schema.Families() {
 		if s := addressSet("restricted", f, closed); len(s.elements) > 0 {
 			l.sets = append(l.sets, s)
@@ -127,20 +127,20 @@ func (l *layout) addBaseChains(r access.Ruleset) {
 func (l *layout) insideRules(r access.Ruleset) []ruleset.Rule {
 	patterns := lists.Filter(r.Inside, func(link string) bool { return strings.HasSuffix(link, "*") })
 
-	out := l.acceptRules("", linkSet("inside", inLinkField, lists.Without(r.Inside, patterns)))
+	out := l.acceptRules(scope{}, linkSet("inside", inLinkField, lists.Without(r.Inside, patterns)))
 	for _, pattern := range patterns {
 		out = append(out, ruleset.Join(linkIs(pattern), accept()))
 	}
 	return out
 }
 
-// acceptRules adds the sets that have elements, and returns the rules that accept these on a link.
-func (l *layout) acceptRules(link string, sets ...set) []ruleset.Rule {
+// acceptRules adds the sets that have elements, and returns the rules that accept these within a scope.
+func (l *layout) acceptRules(limit scope, sets ...set) []ruleset.Rule {
 	var out []ruleset.Rule
 	for _, s := range sets {
 		if len(s.elements) > 0 {
 			l.sets = append(l.sets, s)
-			out = append(out, ruleset.Join(linkIs(link), s.has(), accept()))
+			out = append(out, ruleset.Join(limit.matches(), s.has(), accept()))
 		}
 	}
 	return out

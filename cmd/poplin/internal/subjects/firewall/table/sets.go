@@ -83,7 +83,7 @@ func (s set) update() ruleset.Rule {
 func nameIn(name string, f schema.Family) string { return fmt.Sprintf("%s%d", name, uint8(f)) }
 
 func deniedSet(f schema.Family) set {
-	fields := []field{sourceField(f), protocolField, portField}
+	fields := []field{sourceField(f), destinationField(f), protocolField, portField}
 	return set{name: nameIn("denied", f), fields: fields, family: f, timeout: deniedTimeout, size: deniedSize}
 }
 
@@ -124,41 +124,59 @@ func addressSet(name string, f schema.Family, grants []access.Grant) set {
 	return s
 }
 
-// class has the grants for one link, or for all links. Their cost for a packet does not grow with their number.
+// scope is what the grants of a class have in common besides their sets. A field is zero if they are not limited by it.
+type scope struct {
+	link string
+	to   netip.Addr
+}
+
+// matches returns the start of the rules for a scope.
+func (s scope) matches() ruleset.Rule {
+	if !s.to.IsValid() {
+		return linkIs(s.link)
+	}
+	return ruleset.Join(linkIs(s.link), destinationIn(netip.PrefixFrom(s.to, s.to.BitLen())))
+}
+
+// class has the grants of one scope. Their cost for a packet does not grow with their number.
 //
 // It has three kinds of sets. In a single one, each open port would cut up every range of senders.
 type class struct {
-	link    string
+	scope
 	open    []box                                // for everybody
 	sources map[schema.Family][]schema.AddrRange // for all ports
 	allowed map[schema.Family][]box
 }
 
-// classesOf sorts grants by their links. The class for all links comes first.
+// classesOf sorts grants by their scopes. The class without limits comes first.
 func classesOf(r access.Ruleset) []*class {
-	byLink := map[string]*class{}
+	classes := map[scope]*class{}
 	for _, g := range r.Grants {
-		links := g.Links
-		if len(links) == 0 {
-			links = []string{""}
-		}
-
-		for _, link := range links {
-			if byLink[link] == nil {
-				byLink[link] = &class{link: link, sources: map[schema.Family][]schema.AddrRange{}, allowed: map[schema.Family][]box{}}
+		for _, s := range scopesOf(g) {
+			if classes[s] == nil {
+				classes[s] = &class{scope: s, sources: map[schema.Family][]schema.AddrRange{}, allowed: map[schema.Family][]box{}}
 			}
-			byLink[link].add(g, r.Senders(g))
+			classes[s].add(g, r.Senders(g))
 		}
 	}
 
-	return slices.SortedFunc(maps.Values(byLink), func(a, b *class) int { return cmp.Compare(a.link, b.link) })
+	return slices.SortedFunc(maps.Values(classes), func(a, b *class) int { return cmp.Or(cmp.Compare(a.link, b.link), a.to.Compare(b.to)) })
+}
+
+// scopesOf returns none for the addresses of Services, which are too many for a rule each; see addressSet.
+func scopesOf(g access.Grant) []scope {
+	switch {
+	case g.IsForNobody() || (g.Everybody && len(g.To) > 0):
+		return nil
+	case len(g.To) > 0:
+		return lists.Map(g.To, func(a netip.Addr) scope { return scope{to: a} })
+	case len(g.Links) > 0:
+		return lists.Map(g.Links, func(link string) scope { return scope{link: link} })
+	}
+	return []scope{{}}
 }
 
 func (c *class) add(g access.Grant, senders []netip.Prefix) {
-	if len(g.To) > 0 { // see addressSet
-		return
-	}
-
 	if g.Everybody && len(g.Ports) > 0 {
 		for _, ports := range g.Ports {
 			c.open = append(c.open, box{ports: ports})

@@ -279,9 +279,9 @@ func hasCuts() bool {
 
 // Denial counts the packets that one client has sent to a port which is not open to it.
 type Denial struct {
-	Client  netip.Addr
-	Port    schema.Ports
-	Packets uint64
+	Client, To netip.Addr
+	Port       schema.Ports
+	Packets    uint64
 	// Age is the time since the last packet.
 	Age time.Duration
 }
@@ -296,14 +296,16 @@ func Denials() (list []Denial, isFull bool, _ error) {
 
 		isFull = isFull || len(elements) >= deniedSize
 		for _, e := range elements {
-			n := max(len(e.Key)-8, 0) // the protocol and the port take four bytes each
+			n := max(len(e.Key)-8, 0) / 2 // the protocol and the port take four bytes each
 			client, ok := netip.AddrFromSlice(e.Key[:n])
 			if !ok {
 				continue
 			}
 
-			port := access.Port(schema.Protocol(e.Key[n]), binary.BigEndian.Uint16(e.Key[n+4:]))
-			d := Denial{Client: client, Port: port, Packets: 1, Age: max(deniedTimeout-e.Expires, 0)}
+			to, _ := netip.AddrFromSlice(e.Key[n : 2*n]) // it is as long as the client
+			port := access.Port(schema.Protocol(e.Key[2*n]), binary.BigEndian.Uint16(e.Key[2*n+4:]))
+
+			d := Denial{Client: client, To: to, Port: port, Packets: 1, Age: max(deniedTimeout-e.Expires, 0)}
 			if e.Counter != nil { // Linux 5.10 gives these elements no counter
 				d.Packets = max(e.Counter.Packets, 1)
 			}

@@ -69,6 +69,8 @@ type Rule struct {
 	// Reason is "allow", or names what needs the port.
 	Reason string     `json:"reason"`
 	Origin api.Origin `json:"origin,omitzero"`
+	// AllPorts says that the rule opens every port of the host.
+	AllPorts bool `json:"allPorts,omitempty"`
 }
 
 // Denial counts the packets of one client.

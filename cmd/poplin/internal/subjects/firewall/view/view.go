@@ -40,9 +40,10 @@ func write(w io.Writer, p Ports, now time.Time) error {
 	}
 
 	if slices.ContainsFunc(p.Nodes, func(n NodePorts) bool { return n.Mode != schema.FirewallOff }) {
-		fmt.Fprintln(t, "Local containers and guests reach every port, and so do the nodes, pods and")
-		fmt.Fprintln(t, "WireGuard clients that arrive through Poplin's tunnels.")
+		fmt.Fprintln(t, "Local containers and guests reach every port by the links inside, and so do the")
+		fmt.Fprintln(t, "nodes, pods and WireGuard clients that arrive through Poplin's tunnels.")
 	}
+	fmt.Fprintln(t, "Containers with their own address on the LAN (macvlan) are not listed or filtered.")
 	fmt.Fprintln(t, "Another firewall, on the host or in front of it, may close more ports.")
 
 	for _, reason := range p.Incomplete {
@@ -69,12 +70,42 @@ func writeNode(t io.Writer, n NodePorts, now time.Time) {
 		fmt.Fprintln(t, "PORT\tADDRESS\tPROGRAM\tOPEN TO\tBECAUSE OF\tDENIED")
 	}
 
-	for _, p := range n.Ports {
+	var forAll []Rule
+	for ports := n.Ports; len(ports) > 0; {
+		p := ports[0]
+		forAll = lists.AppendNew(forAll, lists.Filter(p.Rules, func(r Rule) bool { return r.AllPorts })...)
+
+		count := 1
+		for count < len(ports) && ports[count].continues(ports[count-1]) {
+			count++
+		}
+		ports = ports[count:]
+
+		number := fmt.Sprint(p.Port)
+		if count > 1 {
+			number += fmt.Sprintf("-%d", int(p.Port)+count-1)
+		}
+
 		who, why := p.describeRules()
 		addresses := text.JoinFirst(lists.Map(p.Addresses, netip.Addr.String), 2, ",")
-		display.Printf(t, "%d/%s\t%s\t%s\t%s\t%s\t%s\n", p.Port, p.Protocol, cmp.Or(addresses, "*"),
+		display.Printf(t, "%s/%s\t%s\t%s\t%s\t%s\t%s\n", number, p.Protocol, cmp.Or(addresses, "*"),
 			display.OrDash(p.User()), who, display.OrDash(why), display.OrDash(p.describeDenials(now)))
 	}
+
+	for _, r := range forAll {
+		display.Printf(t, "All ports are open to %s: %s\n", r.From, r.describe())
+	}
+	if len(n.Inside) > 0 {
+		display.Printf(t, "Links inside: %s\n", strings.Join(n.Inside, ", "))
+	}
+}
+
+// continues reports whether a port can share the row of the one before it, as those of a published range do.
+func (p Port) continues(before Port) bool {
+	isSameUse := p.Protocol == before.Protocol && p.User() == before.User() && slices.Equal(p.Addresses, before.Addresses)
+	isSameAccess := p.Access == before.Access && slices.Equal(p.Rules, before.Rules) && len(p.Denied)+len(before.Denied) == 0
+
+	return p.Port == before.Port+1 && isSameUse && isSameAccess
 }
 
 // User names the program with its project.
@@ -97,15 +128,23 @@ func (p Port) describeRules() (who, why string) {
 
 	var senders, reasons []string
 	for _, r := range p.Rules {
-		reason := r.Reason
-		if r.Origin.File != "" {
-			reason += " (" + display.OriginText(r.Origin) + ")"
+		if !r.AllPorts {
+			senders = lists.AppendNew(senders, r.From)
+			reasons = lists.AppendNew(reasons, r.describe())
 		}
+	}
 
-		senders = lists.AppendNew(senders, r.From)
-		reasons = lists.AppendNew(reasons, reason)
+	if len(senders) == 0 {
+		return "only those below", ""
 	}
 	return strings.Join(text.Shorten(senders, shownItems), "; "), strings.Join(text.Shorten(reasons, shownItems), "; ")
+}
+
+func (r Rule) describe() string {
+	if r.Origin.File == "" {
+		return r.Reason
+	}
+	return r.Reason + " (" + display.OriginText(r.Origin) + ")"
 }
 
 func (p Port) describeDenials(now time.Time) string {
