@@ -11,7 +11,7 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/lab"
 )
 
-// firewallEntries is the length of spec.firewall.allow. Each entry has its own port and range.
+// firewallEntries is the length of spec.firewall.allow. Each entry has its own range, and every other one its own port.
 const firewallEntries = 1000
 
 // firewall measures the connections of an outside client to a program of a host, in the modes off and enforce.
@@ -66,7 +66,11 @@ spec:
 `, mode)
 
 	for i := range firewallEntries - 1 {
-		fmt.Fprintf(&text, "    - {ports: [%d], from: [198.18.%d.%d/28]}\n", 10000+2*i, i/8, i%8*32)
+		port := portSink
+		if i%2 == 0 {
+			port = fmt.Sprint(10000 + i)
+		}
+		fmt.Fprintf(&text, "    - {ports: [%s], from: [198.18.%d.%d/28]}\n", port, i/8, i%8*32)
 	}
 	fmt.Fprintf(&text, "    - {ports: [%s], from: [%s]}\n", portSink, serverAddress)
 	return text.String()

@@ -81,7 +81,9 @@ func readLocalState(ctx context.Context, o Options, next *revision.Revision) (*s
 	facts := (&hostCheck{o: o}).facts()
 	facts.Protected = (&runner.Servers{ConfigDir: o.ConfigDir}).Resolve(current.Config, s.parsed.Config)
 
-	hostFirewall := firewall.New(firewall.Options{Node: o.Node, StateDir: o.StateDir, ConfigDir: o.ConfigDir, Spool: saved.spool, Log: o.Log})
+	hostFirewall := firewall.New(firewall.Options{
+		Node: o.Node, StateDir: o.StateDir, ConfigDir: o.ConfigDir, Spool: saved.spool, Log: o.Log,
+	})
 	facts.Access = hostFirewall.InspectFor(ctx, s.parsed.Config, facts.Protected)
 
 	host := thisHost{o, t, newEngines(o, saved, t, containers.ListDocker(ctx, current.Config.Cluster, o.Log))}

@@ -70,6 +70,15 @@ func drawSettings(t *rapid.T, modes ...string) string {
 		entries = append(entries, "{"+strings.Join(fields, ", ")+"}")
 	}
 
+	// Many senders of one port get a set of their own.
+	if rapid.IntRange(0, 3).Draw(t, "crowd") == 0 {
+		var senders []string
+		for i := range 20 {
+			senders = append(senders, fmt.Sprintf("198.51.100.%d", 1+2*i), fmt.Sprintf(`"2001:db8:1::%x"`, 1+2*i))
+		}
+		entries = append(entries, "{ports: "+ports()+", from: ["+strings.Join(senders, ", ")+"]}")
+	}
+
 	settings := "allow: [" + strings.Join(entries, ", ") + "]"
 	if mode := rapid.SampledFrom(modes).Draw(t, "mode"); mode != "" {
 		settings += ", mode: " + mode

@@ -138,9 +138,9 @@ func (s scope) matches() ruleset.Rule {
 	return ruleset.Join(linkIs(s.link), destinationIn(netip.PrefixFrom(s.to, s.to.BitLen())))
 }
 
-// class has the grants of one scope. Their cost for a packet does not grow with their number.
+// class has the grants of one scope.
 //
-// It has three kinds of sets. In a single one, each open port would cut up every range of senders.
+// It has three kinds of them. In a single set, each open port would cut up every range of senders.
 type class struct {
 	scope
 	open    []box                                // for everybody
@@ -196,39 +196,73 @@ func (c *class) add(g access.Grant, senders []netip.Prefix) {
 }
 
 // portSets returns the sets of the grants that have ports.
+//
+// The time of a lookup grows with the number of elements whose first field matches. So the protocol comes last, and
+// each box is in the set that begins with its rarer part. With the protocol first, 1,000 entries cost 13 % of the new connections.
 func (c *class) portSets(suffix string) []set {
-	out := []set{{name: "open" + suffix, fields: []field{protocolField, portField}, hasRanges: true, elements: boxElements(c.open)}}
+	open := set{name: "open" + suffix, fields: []field{portField, protocolField}, hasRanges: true}
+	for _, b := range disjoint(c.open) {
+		open.addRanges(portSpan(b), protocolSpan(b))
+	}
 
+	out := []set{open}
 	for _, f := range schema.Families() {
-		fields := []field{protocolField, portField, sourceField(f)}
-		elements := boxElements(c.allowed[f])
-		out = append(out, set{name: nameIn("allow", f) + suffix, fields: fields, family: f, hasRanges: true, elements: elements})
+		byPort := set{name: nameIn("by-port", f) + suffix, family: f, hasRanges: true}
+		byPort.fields = []field{portField, sourceField(f), protocolField}
+		bySource := set{name: nameIn("by-source", f) + suffix, family: f, hasRanges: true}
+		bySource.fields = []field{sourceField(f), portField, protocolField}
+
+		boxes := disjoint(c.allowed[f])
+		withPorts, withSenders := map[schema.PortRange]int{}, map[schema.AddrRange]int{}
+		for _, b := range boxes {
+			withPorts[b.ports.PortRange]++
+			withSenders[b.senders]++
+		}
+
+		for _, b := range boxes {
+			if withPorts[b.ports.PortRange] <= max(withSenders[b.senders], fewBoxes) {
+				byPort.addRanges(portSpan(b), addressSpan(b.senders), protocolSpan(b))
+			} else {
+				bySource.addRanges(addressSpan(b.senders), portSpan(b), protocolSpan(b))
+			}
+		}
+		out = append(out, byPort, bySource)
 	}
 	return out
 }
+
+// fewBoxes is how many boxes may share their ports without being worth the lookup in a second set.
+const fewBoxes = 16
 
 // sourceSets returns the sets of the grants for all ports. The protocol makes their keys concatenations like the others.
 func (c *class) sourceSets(suffix string) []set {
 	var out []set
 	for _, f := range schema.Families() {
-		s := set{name: nameIn("sources", f) + suffix, fields: []field{protocolField, sourceField(f)}, family: f, hasRanges: true}
+		s := set{name: nameIn("sources", f) + suffix, fields: []field{sourceField(f), protocolField}, family: f, hasRanges: true}
 		for _, r := range merge(c.sources[f]) {
-			first, last := key(protocolBytes(0), r.First.AsSlice()), key(protocolBytes(math.MaxUint8), r.Last.AsSlice())
-			s.elements = append(s.elements, nftables.SetElement{Key: first, KeyEnd: last})
+			s.addRanges(addressSpan(r), span{protocolBytes(0), protocolBytes(math.MaxUint8)})
 		}
 		out = append(out, s)
 	}
 	return out
 }
 
-// boxElements encodes boxes. Those without senders get keys without an address.
-func boxElements(boxes []box) []nftables.SetElement {
-	return lists.Map(disjoint(boxes), func(b box) nftables.SetElement {
-		protocol := protocolBytes(b.ports.Protocol)
+// span has the first and the last value of a field.
+type span struct{ first, last []byte }
 
-		return nftables.SetElement{
-			Key:    key(protocol, portBytes(b.ports.First), b.senders.First.AsSlice()),
-			KeyEnd: key(protocol, portBytes(b.ports.Last), b.senders.Last.AsSlice()),
-		}
-	})
+func portSpan(b box) span { return span{portBytes(b.ports.First), portBytes(b.ports.Last)} }
+func protocolSpan(b box) span {
+	return span{protocolBytes(b.ports.Protocol), protocolBytes(b.ports.Protocol)}
+}
+
+func addressSpan(r schema.AddrRange) span { return span{r.First.AsSlice(), r.Last.AsSlice()} }
+
+// addRanges adds an element with one span for each field.
+func (s *set) addRanges(spans ...span) {
+	var e nftables.SetElement
+	for _, part := range spans {
+		e.Key = append(e.Key, key(part.first)...)
+		e.KeyEnd = append(e.KeyEnd, key(part.last)...)
+	}
+	s.elements = append(s.elements, e)
 }
