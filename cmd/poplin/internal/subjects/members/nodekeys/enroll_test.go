@@ -72,10 +72,13 @@ func TestEnrollNewHost(t *testing.T) {
 
 // A field that the output lacks would be lost when it replaces a document.
 func TestEnrollKeepsSettings(t *testing.T) {
+	const firewall = `{mode: off, restrict: [22],
+	  allow: [{ports: [22, 5000-5009/udp], from: [192.0.2.9, "2001:db8::/32", nodes]}, {links: [wg*]}]}`
+
 	for _, advertise := range []string{"203.0.113.7", `"[2001:db8::9]:9000"`} {
 		h := newHost(t, cluster+
 			document("Node", `nas, labels: {disk: "true"}`,
-				"addresses: [192.0.2.7], mtu: 1400, drain: true, relay: true, advertise: "+advertise)+
+				"addresses: [192.0.2.7], mtu: 1400, drain: true, relay: true, advertise: "+advertise+", firewall: "+firewall)+
 			document("Subnet", "rack", `cidrs: [10.244.1.0/24, "fd00:244::/64"], gateways: [10.244.1.254], bridge: br7, mtu: 1300,
 			  reserved: [10.244.1.2-10.244.1.9, 10.244.1.20], masquerade: false`))
 		got := parse(t, cluster+enroll(t, h))
@@ -84,12 +87,17 @@ func TestEnrollKeepsSettings(t *testing.T) {
 		node.Place, node.PublicKey = got.Nodes[0].Place, got.Nodes[0].PublicKey
 		subnet.Place, subnet.Node = got.Subnets[0].Place, "nas"
 
+		node.Firewall.Place = got.Nodes[0].Firewall.Place
+		for i, e := range got.Nodes[0].Firewall.Allow {
+			node.Firewall.Allow[i].Place = e.Place
+		}
+
 		if !reflect.DeepEqual(&node, got.Nodes[0]) || !reflect.DeepEqual([]*schema.Subnet{&subnet}, got.Subnets) {
 			t.Errorf("got %+v and %+v, want %+v and %+v", got.Nodes[0], got.Subnets[0], node, subnet)
 		}
 	}
 
-	if reflect.TypeFor[schema.Node]().NumField() != 11 || reflect.TypeFor[schema.Subnet]().NumField() != 8 {
+	if reflect.TypeFor[schema.Node]().NumField() != 12 || reflect.TypeFor[schema.Subnet]().NumField() != 8 {
 		t.Error("Node or Subnet has a new field: print it in text.go, and set it here")
 	}
 }

@@ -60,6 +60,47 @@ func writeNode(out *strings.Builder, n schema.Node, c *schema.Cluster) {
 	if n.PublicKey != "" {
 		fmt.Fprintf(out, "  publicKey: %s\n", n.PublicKey)
 	}
+	writeFirewall(out, n.Firewall)
+}
+
+func writeFirewall(out *strings.Builder, f schema.Firewall) {
+	if f.Mode == "" && len(f.Restrict)+len(f.Allow) == 0 {
+		return
+	}
+
+	out.WriteString("  firewall:\n")
+	if f.Mode != "" {
+		fmt.Fprintf(out, "    mode: %q\n", f.Mode)
+	}
+	if len(f.Restrict) > 0 {
+		fmt.Fprintf(out, "    restrict: %s\n", list(f.Restrict))
+	}
+
+	if len(f.Allow) > 0 {
+		out.WriteString("    allow:\n")
+	}
+	for _, e := range f.Allow {
+		fmt.Fprintf(out, "    - {%s}\n", strings.Join(entryFields(e), ", "))
+	}
+}
+
+// entryFields leaves out the empty lists, which the parser refuses.
+func entryFields(e schema.FirewallEntry) (fields []string) {
+	from := lists.Map(e.From, netip.Prefix.String)
+	if e.FromNodes {
+		from = append(from, "nodes")
+	}
+
+	if len(e.Ports) > 0 {
+		fields = append(fields, "ports: "+list(e.Ports))
+	}
+	if len(from) > 0 {
+		fields = append(fields, "from: "+quotedList(from))
+	}
+	if len(e.Links) > 0 {
+		fields = append(fields, "links: "+quotedList(e.Links))
+	}
+	return fields
 }
 
 func writeSubnet(out *strings.Builder, s schema.Subnet, c *schema.Cluster) {
@@ -100,7 +141,8 @@ func writeHeader(out *strings.Builder, kind string, m schema.Meta) {
 	out.WriteString("spec:\n")
 }
 
-func list[T fmt.Stringer](values []T) string {
-	quoted := lists.Map(lists.Map(values, T.String), strconv.Quote)
-	return "[" + strings.Join(quoted, ", ") + "]"
+func list[T fmt.Stringer](values []T) string { return quotedList(lists.Map(values, T.String)) }
+
+func quotedList(values []string) string {
+	return "[" + strings.Join(lists.Map(values, strconv.Quote), ", ") + "]"
 }
