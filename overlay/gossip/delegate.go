@@ -87,4 +87,11 @@ func (d *delegate) NotifyPingComplete(other *memberlist.Node, roundTrip time.Dur
 	if d.n.acks.add(other.Name, payload) && len(payload) > 0 {
 		d.NotifyMsg(payload)
 	}
+	d.restAfterProbe()
+}
+
+// onOverdueProbe is called before a probe is repeated over TCP, and never forbids that.
+func (d *delegate) onOverdueProbe(string) (disable bool) {
+	d.restAfterProbe()
+	return false
 }

@@ -35,16 +35,22 @@ func (n *Network) Publish(message []byte) {
 	n.queueDirect(directMessage{forAll: message})
 }
 
+// PublishOnce sends a message to each alive member in a packet of its own, and neither repeats nor gossips it. It does not block.
+func (n *Network) PublishOnce(message []byte) {
+	n.queueDirect(directMessage{forAll: message, isOnce: true})
+}
+
 // PublishEach is like Publish for messages that differ by the name of their receiver. They cannot be gossiped,
 // so they are repeated in a cluster of any size.
 func (n *Network) PublishEach(messages map[string][]byte) {
 	n.queueDirect(directMessage{byName: messages})
 }
 
-// directMessage has one of its fields.
+// directMessage has either forAll or byName.
 type directMessage struct {
 	forAll []byte
 	byName map[string][]byte
+	isOnce bool
 }
 
 func (n *Network) queueDirect(message directMessage) {
@@ -78,7 +84,7 @@ func (i *instance) sendDirect(ctx context.Context) {
 		}
 
 		repeat = nil
-		if len(pauses) > 0 && (message.byName != nil || i.n.alive.Load() > smallCluster) {
+		if len(pauses) > 0 && !message.isOnce && (message.byName != nil || i.n.alive.Load() > smallCluster) {
 			repeat = time.After(pauses[0] + lag.Allowance())
 		}
 	}

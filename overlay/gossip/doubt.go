@@ -2,6 +2,7 @@ package gossip
 
 import (
 	"context"
+	"math/rand/v2"
 	"net"
 	"net/netip"
 	"sync"
@@ -21,6 +22,15 @@ const (
 	maxDoubt = time.Minute
 )
 
+// An overloaded node of a cluster with more than largeCluster nodes spares itself and its peers.
+const (
+	largeCluster = 10
+	// maxProbeRest limits its rest after a probe.
+	maxProbeRest = 5 * time.Second
+	// acceptedFor is how long an accepted connection takes the place of its pings.
+	acceptedFor = 10 * time.Second
+)
+
 // patientConn is a stream whose deadline an overloaded node extends. memberlist suspects a node only after
 // a probe over TCP has failed, too. So such a node probes less often, and suspects none that answers late.
 type patientConn struct {
@@ -33,7 +43,24 @@ func (c patientConn) SetDeadline(t time.Time) error {
 	if t.IsZero() {
 		return c.Conn.SetDeadline(t)
 	}
+
+	if now := time.Now(); t.Before(now) { // the probe has rested
+		t = now
+	}
 	return c.Conn.SetDeadline(t.Add(c.extra + lag.Allowance()))
+}
+
+// isCrowded reports whether this node is overloaded in a large cluster. Its peers then probably are, too.
+func (i *instance) isCrowded() bool { return i.n.alive.Load() > largeCluster && lag.Overloaded() }
+
+// restAfterProbe delays the next probe of an overloaded node in a large cluster. memberlist calls it
+// on the goroutine of its probes, without a lock.
+//
+// An overdue probe causes a dozen packets and a stream. At the usual pace, these alone keep a cluster overloaded.
+func (i *instance) restAfterProbe() {
+	if i.isCrowded() {
+		time.Sleep(min(lag.Allowance(), maxProbeRest))
+	}
 }
 
 // doubts are the failures that are being checked.
@@ -97,13 +124,25 @@ func (i *instance) waitWhileAnswering(ctx context.Context, m Member) {
 	}
 }
 
-// keepPinging pings a node until the context ends, and signals each answer.
+// keepPinging pings a node until the context ends, and signals each sign of life.
 func (i *instance) keepPinging(ctx context.Context, m Member, answered chan<- struct{}) {
-	var dialed time.Time
+	var dialed, accepted time.Time
+
 	for pings := 0; ctx.Err() == nil && i.n.running.Load() == i; pings++ {
 		pause := time.After(i.probeInterval)
 
-		if i.ping(m.Name, m.Address) {
+		switch {
+		case time.Since(accepted) < acceptedFor:
+			wake.Signal(answered)
+
+		case i.isCrowded() && i.acceptsStream(m.Address):
+			accepted = time.Now()
+			wake.Signal(answered)
+			if pings > 0 && rand.N(i.n.alive.Load()+1) < dialersAtOnce {
+				go i.list.Join([]string{m.Address.String()})
+			}
+
+		case i.ping(m.Name, m.Address):
 			wake.Signal(answered)
 
 			// Its refutation is overdue, so it has missed the news of its failure, or this node the refutation.
@@ -114,6 +153,19 @@ func (i *instance) keepPinging(ctx context.Context, m Member, answered chan<- st
 		}
 		wake.Wait(ctx, pause)
 	}
+}
+
+// acceptsStream reports whether the host of a node accepts a connection for its daemon. That costs the daemon
+// almost nothing, whereas the pings of a whole cluster would keep a slow one from ever catching up.
+// A host that is down does not answer, and one whose daemon has ended refuses.
+func (i *instance) acceptsStream(at netip.AddrPort) bool {
+	conn, err := i.transport.DialTimeout(at.String(), i.probeTimeout)
+	if err != nil {
+		return false
+	}
+
+	_ = conn.Close() // nothing was written
+	return true
 }
 
 // ping reports whether a node answers a probe over UDP. memberlist discards late answers, so on a slow line any packet counts.

@@ -30,6 +30,7 @@ type instance struct {
 	ended atomic.Bool
 
 	compressor *memberlist.Memberlist // sends large messages
+	transport  memberlist.Transport
 
 	doubts                      doubts
 	probeInterval, probeTimeout time.Duration
@@ -61,6 +62,7 @@ func (n *Network) open(b Binding) (*instance, Status) {
 // create starts both memberlists, or none.
 func (i *instance) create(config *memberlist.Config) (err error) {
 	i.probeInterval, i.probeTimeout = config.ProbeInterval, config.ProbeTimeout
+	i.transport = config.Transport
 	if i.list, err = memberlist.Create(config); err != nil {
 		return err
 	}
@@ -88,6 +90,9 @@ func (i *instance) config() (*memberlist.Config, error) {
 	// If other nodes should confirm a failure but none does, as when two of three
 	// nodes fail at once, it is noticed after this many times the usual timeout.
 	config.SuspicionMaxTimeoutMult = 2
+	// Each probe then falls on a tick of gossip. Waking an idle process costs more than either of them.
+	config.GossipInterval = config.ProbeInterval / 2
+	config.GossipNodes = 4
 	// Joining through an address that does not answer blocks for this long.
 	config.TCPTimeout = lanStreamTimeout
 	if i.binding.Profile == ProfileWAN {
@@ -117,6 +122,7 @@ func (i *instance) config() (*memberlist.Config, error) {
 	config.Logger = newLogger(n.config.Log, n.inbox, &n.acks)
 	d := &delegate{i}
 	config.Delegate, config.Events, config.Conflict, config.Alive, config.Ping = d, d, d, d, d
+	config.DisableTcpPingsForNode = d.onOverdueProbe
 	open := n.config.Transport
 	if open == nil {
 		open = n.listen

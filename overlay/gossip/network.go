@@ -5,9 +5,9 @@
 // it runs memberlist, dials absent nodes, and restarts memberlist when it must
 // listen elsewhere. What happens is put into an Inbox.
 //
-// There are five ways to send: Send streams messages to one node, SendPacket sends it one
-// that may get lost, Broadcast gossips one to all nodes, Publish also sends it to each of
-// them directly, and PublishEach sends each node a message of its own.
+// Send streams messages to one node, and SendPacket sends it one that may get lost. Broadcast gossips a message
+// to all nodes, PublishOnce sends it to each of them directly, and Publish does both. PublishEach sends each
+// node a message of its own.
 package gossip
 
 import (

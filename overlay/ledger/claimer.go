@@ -303,8 +303,8 @@ func (c *Claimer) confirm(in Inputs) bool {
 // proposed claim. The loser withdraws as soon as it receives the other claim.
 func (c *Claimer) contested(in Inputs) bool {
 	return slices.ContainsFunc(in.Policy.claims(in.Ledger), func(o NodeClaim) bool {
-		return o.Node != c.Node && slices.Contains(in.Alive, o.Node) && slices.ContainsFunc(c.Claims, func(own ClaimStatus) bool {
-			return own.Stage == Proposed && own.Prefix.Overlaps(o.Prefix)
+		return o.Node != c.Node && slices.ContainsFunc(c.Claims, func(own ClaimStatus) bool {
+			return own.Stage == Proposed && own.Prefix.Overlaps(o.Prefix) && slices.Contains(in.Alive, o.Node)
 		})
 	})
 }

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"log/slog"
 	"net/netip"
+	"reflect"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -74,8 +75,10 @@ type Agent struct {
 	inbox    *gossip.Inbox
 	running  atomic.Bool
 	snapshot atomic.Pointer[Snapshot]
-	restored *record.Info // a pointer keeps Agent comparable
-	due      time.Time    // when the core must settle again if nothing happens
+	restored *record.Info     // a pointer keeps Agent comparable
+	versions *[]recordVersion // of the peers of the snapshot; a pointer for the same reason
+	due      time.Time        // when the core must settle again if nothing happens
+	collects time.Time        // until when news waits, unless it is urgent
 
 	overloadLogged time.Time
 }
@@ -223,14 +226,22 @@ func (a *Agent) round() time.Duration {
 		a.core.handle(event)
 	}
 
-	// Gossip delivers each delta about a dozen times, and the rest of a round visits every peer.
+	// Gossip repeats deltas, most answers to probes have no news, and the rest of a round visits every peer.
 	onlyDuplicates := len(events) > 0 && a.core.duplicates-before == len(events)
 	if wait := time.Until(a.due); onlyDuplicates && wait > 0 {
 		return wait
 	}
 
+	if wait := time.Until(a.collects); wait > 0 && !a.core.hasUrgentNews {
+		a.due = time.Time{}
+		return wait
+	}
+
+	a.core.hasUrgentNews = false
 	wait := a.core.settle()
 	a.due = time.Now().Add(wait)
+	a.collects = time.Now().Add(a.core.routinePause())
+
 	a.network.Update(a.core.local())
 	a.update()
 	return wait
@@ -239,7 +250,13 @@ func (a *Agent) round() time.Duration {
 // update takes a new snapshot.
 func (a *Agent) update() {
 	s := a.core.snapshot()
-	if before := a.snapshot.Swap(&s); before != nil && !SameSnapshot(*before, s) {
+	earlier, versions := a.versions, a.core.recordVersions(s.Peers)
+	a.versions = &versions
+
+	// Comparing all records by reflection took as long as the rest of a round. With node keys, a verified
+	// record may replace a forged one of the same version.
+	hasSameRecord := func(peer int) bool { return !a.core.settings.NodeKeys && (*earlier)[peer] == versions[peer] }
+	if before := a.snapshot.Swap(&s); before != nil && !sameSnapshot(*before, s, hasSameRecord) {
 		a.core.opts.Changed()
 	}
 }
@@ -250,7 +267,10 @@ func (a *Agent) Configure(s Settings) { a.inbox.Put(func(c *core) { c.configure(
 // Announce sets what this node publishes about itself.
 func (a *Agent) Announce(n Announcement) {
 	n.Info, n.Pods = n.Info.Normalize(), record.NormalizePods(n.Pods)
-	a.inbox.Put(func(c *core) { c.self.announcement = n })
+	a.inbox.Put(func(c *core) {
+		c.hasUrgentNews = c.hasUrgentNews || !reflect.DeepEqual(c.self.announcement, n)
+		c.self.announcement = n
+	})
 }
 
 // Rebind changes where gossip listens, and restarts it if anything differs. The

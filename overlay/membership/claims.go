@@ -6,7 +6,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/poplin-net/poplin/overlay/internal/lag"
 	"github.com/poplin-net/poplin/overlay/ledger"
 	"github.com/poplin-net/poplin/overlay/record"
 )
@@ -19,6 +18,9 @@ type claims struct {
 	// restored are the subnets from the state directory that the cluster may have given away; see recheckClaims.
 	restored map[netip.Prefix]bool
 
+	// isDigestStale says that the ledger may have changed since digest was computed; see refreshDigest.
+	isDigestStale bool
+
 	digest    string    // of the ledger
 	published string    // digest in this node's record
 	changed   time.Time // when the digest, the members or the documents last changed
@@ -28,14 +30,18 @@ type claims struct {
 	readySince time.Time
 	mayPropose bool
 
-	proposal uint64               // version of this node's record that has the latest proposal
-	acked    map[string]uint64    // by peer: the latest version that it has acknowledged
-	asked    map[string]time.Time // by peer: when it was last asked to
-	digests  map[string]string    // by peer: that of its ledger, if a record has arrived since the peer was found alive
+	proposal uint64                // version of this node's record that has the latest proposal
+	acked    map[string]uint64     // by peer: the latest version that it has acknowledged
+	asked    map[string]time.Time  // by peer: when it was last asked to
+	digests  map[string]string     // by peer: that of its ledger, if a record has arrived since the peer was found alive
+	owed     map[ledger.Key]bool   // the peers whose proposed claims this node has yet to acknowledge
+	early    map[string]record.Ack // by peer; see keepEarlyAck
 }
 
 func newClaims(f files) claims {
 	c := claims{ledger: ledger.New(), acked: map[string]uint64{}, asked: map[string]time.Time{}, digests: map[string]string{}}
+	c.owed = map[ledger.Key]bool{}
+	c.early = map[string]record.Ack{}
 	c.claimer = ledger.Claimer{Node: f.identity.Node, ID: f.identity.ID, Birth: f.identity.Birth}
 	if f.claims.ID == f.identity.ID {
 		c.claimer.Claims, c.claimer.Replaces = f.claims.Claims, f.claims.Replaces
@@ -129,6 +135,7 @@ func (c *core) stepClaims(now time.Time) {
 	if !c.roster.known {
 		return
 	}
+	c.refreshDigest()
 	c.updateMayPropose(now)
 	c.recheckClaims(now)
 	alive, since := c.members.alive(c.roster)
@@ -168,59 +175,6 @@ func (c *core) stepClaims(now time.Time) {
 	}
 }
 
-// ackByDigest takes it as an acknowledgement that a peer has published the digest of this node's ledger.
-// That peer knows the same claims, including this node's.
-func (c *core) ackByDigest(peers []string) {
-	if !c.claims.claimer.Has(ledger.Proposed) {
-		return
-	}
-
-	for _, peer := range peers {
-		if !c.claims.hasAcked(peer) && c.claims.digests[peer] == c.claims.digest {
-			c.claims.ack(peer, c.self.record.Version)
-		}
-	}
-}
-
-const (
-	// maxProposals is how many peers are asked to acknowledge at a time.
-	maxProposals = 8
-	proposeEvery = time.Second // to the same peer
-	// maxAckDelay is how long an overloaded node waits for a quiet ledger before it asks.
-	maxAckDelay = 30 * time.Second
-)
-
-// requestAcks asks the peers that have not acknowledged this node's claims yet. Most
-// acknowledge without being asked, by publishing the same digest of the ledger,
-// so they get some time to do so.
-func (c *core) requestAcks(now time.Time) {
-	if !c.claims.claimer.Has(ledger.Proposed) || c.mustNotPublish(now) || c.self.record.Version == 0 ||
-		now.Sub(c.claims.claimer.ProposedAt) < c.opts.Timing.Confirm/2 {
-		return
-	}
-
-	// While an overloaded cluster makes many claims at once, each would cost two streams to each peer.
-	allowance := lag.Allowance()
-	if lag.Overloaded() && now.Sub(c.claims.changed) < min(digestDelay+3*allowance, c.opts.Timing.QuietLimit) &&
-		now.Sub(c.claims.claimer.ProposedAt) < maxAckDelay {
-		return
-	}
-
-	alive, _ := c.members.alive(c.roster)
-	pause := proposeEvery
-	if lag.Overloaded() { // a slow peer is asked by all others
-		pause += allowance + time.Duration(len(alive))*proposeEvery/maxProposals
-	}
-
-	waiting := slices.DeleteFunc(alive, func(peer string) bool {
-		return c.claims.hasAcked(peer) || now.Sub(c.claims.asked[peer]) < pause
-	})
-	for _, peer := range randomPeers(waiting, maxProposals) {
-		c.claims.asked[peer] = now
-		c.send(peer, record.Proposal{Head: c.self.record.Head})
-	}
-}
-
 // storeEntry stores the claims of a node.
 func (c *core) storeEntry(e ledger.Entry) {
 	old := c.claims.ledger.Entry(e.Key())
@@ -233,13 +187,24 @@ func (c *core) storeEntry(e ledger.Entry) {
 	}
 	if c.claims.ledger.Put(e) && (!slices.Equal(old.Claims, e.Claims) || !slices.Equal(old.Replaces, e.Replaces)) {
 		c.ledgerChanged()
+		c.oweAck(e)
 	}
 }
 
 // ledgerChanged must be called after claims or tombstones changed.
 func (c *core) ledgerChanged() {
 	c.store.ledgerChanged = true
+	c.claims.isDigestStale = true
 	c.buryRemoved()
+}
+
+// refreshDigest computes the digest of a changed ledger. That visits all claims, so it is done once for many changes.
+func (c *core) refreshDigest() {
+	if !c.claims.isDigestStale {
+		return
+	}
+
+	c.claims.isDigestStale = false
 	if digest := c.claims.ledger.Digest(); digest != c.claims.digest {
 		c.claims.digest, c.claims.changed = digest, c.now()
 	}
@@ -301,6 +266,7 @@ func (c *core) expire(now time.Time) {
 			c.bury(ledger.Tombstone{What: e.Node, Clock: e.Latest()})
 		}
 		if c.isObsolete(e, now) {
+			delete(c.members.expected, e.Node)
 			c.records.Remove(e.Key())
 			c.claims.ledger.Remove(e.Key())
 			c.store.ledgerChanged = true

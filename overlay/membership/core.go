@@ -15,6 +15,7 @@ import (
 // sender sends messages to other nodes. Its methods do not block.
 type sender interface {
 	Publish(message []byte) // a change of this node's record
+	PublishOnce(message []byte)
 	PublishEach(messages map[string][]byte)
 	Broadcast(message []byte)
 	Send(name string, to netip.AddrPort, messages ...[]byte)
@@ -39,13 +40,16 @@ type core struct {
 	joining   joining
 	records   *record.Set // of all nodes, including this one
 	firstHand firstHand
+	catchUp   catchUp
 	claims    claims
 	store     store
 
 	asked     map[string]*openQuestion // by ID
 	questions chan record.Question     // of peers
 
-	duplicates int // counts the deltas that arrived again
+	duplicates int // counts the messages that had no news
+	// hasUrgentNews says that the next call of settle must not wait for the routinePause.
+	hasUrgentNews bool
 }
 
 // newCore returns the state that the files describe.
@@ -126,7 +130,7 @@ func (c *core) handle(event any) {
 }
 
 func (c *core) setMember(name string, address netip.AddrPort, meta record.Metadata, alive bool) {
-	now := c.now()
+	now, wasKnown := c.now(), c.members.byName[name] != nil
 	if name == c.self.Node || alive && c.isTwin(name, address, meta) || !c.members.setState(name, address, meta, alive, now) {
 		return
 	}
@@ -135,6 +139,11 @@ func (c *core) setMember(name string, address netip.AddrPort, meta record.Metada
 	}
 
 	c.claims.forgetAck(name)
+	if alive {
+		c.takeEarlyAck(name, meta, now)
+	}
+
+	c.hasUrgentNews = c.hasUrgentNews || wasKnown
 	c.claims.changed = now
 	c.store.recordsChanged = true
 	message := "peer alive"
@@ -155,6 +164,7 @@ func (c *core) setStatus(s gossip.Status) {
 		c.members.unconfirm(c.now())
 	}
 	c.network = s
+	c.hasUrgentNews = true
 }
 
 func (c *core) configure(s Settings) {
@@ -171,6 +181,7 @@ func (c *core) configure(s Settings) {
 	rangesChanged := !slices.Equal(c.settings.PodCIDRs, s.PodCIDRs)
 	before := c.settings
 	c.settings = s
+	c.hasUrgentNews = true
 	left, changed := c.roster.update(s.Roster, c.self.Node)
 	for _, name := range left {
 		c.opts.Log.Info("peer removed: it has no Node document", "node", name)
@@ -227,13 +238,16 @@ func (c *core) settle() time.Duration {
 	} else {
 		c.stepClaims(now)
 		c.publish(now)
+		c.sendAcks()
 		c.requestAcks(now)
 		c.requestRecords(now)
+		c.updateChecksum(now)
 	}
 
 	if !c.joining.done {
 		c.joining.update(now, c.roster.known && c.mayStartAlone(), c.awaitsAnswer(), c.absent())
 	}
+	c.refreshDigest()
 	c.saveIfDue(now)
 
 	switch {
@@ -299,13 +313,9 @@ func (c *core) local() *gossip.Local {
 		}
 	}
 	roster, allowed := c.roster, c.settings.AllowedCIDRs
-	var state []byte
-	if c.self.record.Version > 0 {
-		state = record.Encode(c.self.record.State)
-	}
 	return &gossip.Local{
 		Summary: func() []byte { return record.Encode(summary) },
-		State:   state,
+		State:   c.probeAnswer(),
 		Accepts: func(source netip.Addr) bool { return roster.accepts(source, allowed) },
 		Admit: func(name string, address netip.Addr, meta []byte) error {
 			if _, err := record.DecodeMetadata(meta); err != nil {

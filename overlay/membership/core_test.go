@@ -484,6 +484,7 @@ func TestNoPeers(t *testing.T) {
 type discard struct{}
 
 func (discard) Publish([]byte)                            {}
+func (discard) PublishOnce([]byte)                        {}
 func (discard) PublishEach(map[string][]byte)             {}
 func (discard) Broadcast([]byte)                          {}
 func (discard) Send(string, netip.AddrPort, ...[]byte)    {}

@@ -27,6 +27,36 @@ type fabric struct {
 
 	latency time.Duration // in one direction
 	loss    float64       // share of the packets that get lost; streams lose nothing
+
+	sent traffic
+}
+
+// traffic is what transports have sent. The bytes are those of packets and streams, without headers.
+type traffic struct{ packets, streams, bytes float64 }
+
+func (f *fabric) count(more traffic) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.sent = traffic{f.sent.packets + more.packets, f.sent.streams + more.streams, f.sent.bytes + more.bytes}
+}
+
+// takeTraffic returns what was sent since the last call.
+func (f *fabric) takeTraffic() (sent traffic) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	sent, f.sent = f.sent, traffic{}
+	return sent
+}
+
+// countedConn is one end of a stream.
+type countedConn struct {
+	net.Conn
+	fabric *fabric
+}
+
+func (c countedConn) Write(b []byte) (int, error) {
+	c.fabric.count(traffic{bytes: float64(len(b))})
+	return c.Conn.Write(b)
 }
 
 func newFabric() *fabric {
@@ -88,6 +118,8 @@ func (w *wire) FinalAdvertiseAddr(string, int) (net.IP, int, error) {
 }
 
 func (w *wire) WriteTo(b []byte, to string) (time.Time, error) {
+	w.fabric.count(traffic{packets: 1, bytes: float64(len(b))})
+
 	now := time.Now()
 	other, passes := w.fabric.reach(w.addr.Addr(), to)
 	if other == nil || !passes || w.fabric.noUDP || rand.Float64() < w.fabric.loss {
@@ -124,7 +156,10 @@ func (w *wire) DialTimeout(to string, timeout time.Duration) (net.Conn, error) {
 	if other == nil {
 		return nil, fmt.Errorf("dial %s: %w", to, syscall.ECONNREFUSED)
 	}
+	w.fabric.count(traffic{streams: 1})
+
 	near, far := net.Pipe()
+	near, far = countedConn{near, w.fabric}, countedConn{far, w.fabric}
 	if !w.keep(near) || !other.keep(far) {
 		near.Close()
 		far.Close()

@@ -147,6 +147,8 @@ func (c *core) onHint(message any, now time.Time) {
 	switch m := message.(type) {
 	case ledger.State:
 		c.expect(m, now)
+	case record.Checksum:
+		c.expect(m.State, now)
 	case record.Summary:
 		for _, state := range m.Have {
 			if state.Node == m.From {

@@ -75,6 +75,8 @@ func (a *arena) LastAck(string) time.Time { return a.now }
 
 func (a *arena) LastConnection(string) time.Time { return a.now }
 
+func (a *arena) PublishOnce(message []byte) { a.Publish(message) }
+
 func (a *arena) PublishEach(messages map[string][]byte) {
 	for i := 1; i <= honest; i++ {
 		if m := messages[nodeName(i)]; m != nil {

@@ -40,7 +40,10 @@ type members struct {
 	timing Timing
 	byName map[string]*member
 	// failedBefore are the nodes that had failed when this daemon last stopped.
-	failedBefore  map[string]bool
+	failedBefore map[string]bool
+	// expected is until when memberlist has time to find the nodes that are known only by a new record.
+	expected map[string]time.Time
+
 	suspected     uint64  // how often others suspected this node to have failed
 	undecryptable senders // whose messages this node could not decrypt
 	refused       senders // whose address is not that of a node
@@ -48,6 +51,7 @@ type members struct {
 
 func newMembers(t Timing, failedBefore []string) members {
 	m := members{timing: t, byName: map[string]*member{}, failedBefore: map[string]bool{}, undecryptable: senders{}, refused: senders{}}
+	m.expected = map[string]time.Time{}
 	for _, name := range failedBefore {
 		m.failedBefore[name] = true
 	}
@@ -87,6 +91,7 @@ func (m *members) setState(name string, address netip.AddrPort, meta record.Meta
 	if known == nil {
 		known = &member{}
 		m.byName[name] = known
+		delete(m.expected, name)
 	}
 	if known.meta.Boot != meta.Boot {
 		known.formerBoot = known.meta.Boot
@@ -218,7 +223,7 @@ func (m *members) state(name string, r record.Record, starting bool, now time.Ti
 	known := m.byName[name]
 	switch {
 	case known == nil:
-		if r.ID != "" && starting && !m.failedBefore[name] {
+		if r.ID != "" && (starting || now.Before(m.expected[name])) && !m.failedBefore[name] {
 			return record.Alive, false
 		}
 	case known.alive:
@@ -238,6 +243,7 @@ type joining struct {
 	dialed      map[netip.AddrPort]bool
 	requested   map[string]time.Time // when peers were asked for records that this node lacks
 	postponed   *record.Summary      // the latest that an overloaded node got while a request was open
+	completed   time.Time            // when incomplete records were last requested
 	done        bool                 // all nodes and records are known
 }
 

@@ -72,7 +72,8 @@ func (c *core) nextGeneration(after uint64) {
 
 // publish publishes this node's record if it has changed.
 func (c *core) publish(now time.Time) {
-	if now.Sub(c.claims.changed) >= digestDelay+lag.Allowance() {
+	c.refreshDigest()
+	if c.isLarge() || now.Sub(c.claims.changed) >= digestDelay+lag.Allowance() {
 		c.claims.published = c.claims.digest
 	}
 	if c.mustNotPublish(now) || !c.roster.known {
@@ -81,10 +82,18 @@ func (c *core) publish(now time.Time) {
 	before := c.self.record
 	next := record.Record{Head: c.head(), Pods: c.self.announcement.Pods}
 	c.holdBackRemarks(&next.Head, now)
-	if before.Version > 0 && sameHead(before.Head, next.Head) && slices.EqualFunc(before.Pods, next.Pods, record.Pod.Equal) &&
-		now.Sub(before.Stamp.Time()) < refreshEvery {
+
+	// In a large cluster the digest waits for another change, or each claim would make each node write to all others.
+	compared := next.Head
+	if c.isLarge() {
+		compared.Ledger = before.Ledger
+	}
+
+	samePods := slices.EqualFunc(before.Pods, next.Pods, record.Pod.Equal)
+	if before.Version > 0 && sameHead(before.Head, compared) && samePods && now.Sub(before.Stamp.Time()) < refreshEvery {
 		return
 	}
+
 	next.Stamp = c.claims.clock.Next(now)
 	c.self.stamps = append(c.self.stamps[max(0, len(c.self.stamps)+1-maxStamps):], next.Stamp)
 	delta, next := record.Diff(before, next)
@@ -92,10 +101,14 @@ func (c *core) publish(now time.Time) {
 	c.records.Put(next)
 	c.storeEntry(next.Entry)
 	c.store.recordsChanged = true
-	message := record.Encode(delta)
-	if c.settings.NodeKeys {
+	message := encodeDelta(delta, next)
+
+	switch {
+	case c.settings.NodeKeys:
 		c.publishSealed(message)
-	} else {
+	case c.isLarge() && !isUrgent(before, next):
+		c.out.PublishOnce(message) // a peer that misses it catches up
+	default:
 		c.out.Publish(message) // Diff keeps it within MaxGossip
 	}
 
@@ -104,6 +117,18 @@ func (c *core) publish(now time.Time) {
 			c.out.Send(name, m.address, c.sealFor(name, message))
 		}
 	}
+}
+
+// encodeDelta encodes the delta that has led to a record. A node that starts has no pods yet, so its peers
+// need not request the deltas from before they found it.
+func encodeDelta(d record.Delta, r record.Record) []byte {
+	d.Whole = len(r.Pods) == 0 && !d.Jump && !d.SameHealth && !d.NewHealth
+	if message := record.Encode(d); len(message) <= record.MaxGossip {
+		return message
+	}
+
+	d.Whole = false
+	return record.Encode(d)
 }
 
 // holdBackRemarks leaves the remarks for people in a head as they are published, if they changed a short time ago.
@@ -120,7 +145,7 @@ func (c *core) holdBackRemarks(next *record.Head, now time.Time) {
 		pause = overloadedRemarkPause
 	}
 
-	if now.Sub(c.self.remarked) < time.Duration(len(c.members.byName))*pause {
+	if now.Sub(c.self.remarked) < c.forEachPeer(pause) {
 		if before.Digest == next.Digest && before.Unapplied != "" && next.Unapplied != "" {
 			next.Unapplied = before.Unapplied
 		}

@@ -1,8 +1,8 @@
 package membership
 
 import (
+	"cmp"
 	"errors"
-	"math/rand/v2"
 	"slices"
 	"time"
 
@@ -52,6 +52,8 @@ func (c *core) onMessage(data []byte) {
 	case record.Ack:
 		if c.isMember(m.From, now) {
 			c.onAck(m, now)
+		} else if len(data) <= record.MaxGossip {
+			c.keepEarlyAck(m)
 		}
 	case record.Summary:
 		if c.members.hasFailed(m.From) && c.roster.includes(m.From) {
@@ -70,9 +72,9 @@ func (c *core) onMessage(data []byte) {
 			c.onAnswer(m)
 		}
 	case ledger.State:
-		if c.members.isAlive(m.Node) && !m.TooFarAhead(now) {
-			c.records.Expect(m, now)
-		}
+		c.onState(m, now)
+	case record.Checksum:
+		c.onChecksum(m, now)
 	}
 }
 
@@ -148,9 +150,6 @@ func (c *core) isFull(key ledger.Key) bool {
 	return size >= maxAbsentSize
 }
 
-// overloadedRelays is how many nodes of an overloaded cluster relay a delta or a record, on average.
-const overloadedRelays = 6
-
 func (c *core) onDelta(d record.Delta, raw []byte, now time.Time) {
 	if d.TooFarAhead(now) {
 		c.drop("clock", errors.New(d.Node))
@@ -178,10 +177,12 @@ func (c *core) onDelta(d record.Delta, raw []byte, now time.Time) {
 		m.lastSeen = now
 	}
 
-	// Its node has sent it to all that it reaches. For the rest, a few relays are enough.
-	if !lag.Overloaded() || rand.N(len(c.members.byName)+1) < overloadedRelays {
+	if !c.isLarge() { // its node may not reach all others
 		c.broadcast(raw)
 	}
+
+	before, _ := c.records.Get(d.Key())
+	c.hasUrgentNews = c.hasUrgentNews || d.Jump || len(d.Set)+len(d.Removed) > 0 || !sameService(before.Head, *d.Head)
 
 	if r, changed := c.records.Apply(d, now); changed {
 		c.recordChanged(r)
@@ -193,6 +194,7 @@ func (c *core) recordChanged(r record.Record) {
 	c.joining.hadPeers = true
 	c.store.recordsChanged = true
 	c.storeEntry(r.Entry)
+	c.expectMember(r)
 
 	if m := c.members.byName[r.Node]; m != nil && r.NodeKeys {
 		m.sentNonce = false
@@ -201,6 +203,21 @@ func (c *core) recordChanged(r record.Record) {
 	if c.members.isRunning(r.Key()) {
 		c.claims.digests[r.Node] = r.Ledger
 		c.ackByDigest([]string{r.Node})
+	}
+}
+
+// expectMember gives memberlist some time to find a node that has just started. In a large cluster its record
+// often comes first, and all nodes would tell all others that it has failed.
+func (c *core) expectMember(r record.Record) {
+	entries, _ := c.claims.ledger.Len()
+	_, isExpected := c.members.expected[r.Node]
+	if entries <= smallCluster || isExpected || c.members.byName[r.Node] != nil {
+		return
+	}
+
+	now, patience := c.now(), c.opts.Timing.GiveUp+3*lag.Allowance()
+	if now.Sub(r.Stamp.Time()).Abs() < 3*patience {
+		c.members.expected[r.Node] = now.Add(patience)
 	}
 }
 
@@ -258,11 +275,22 @@ func (c *core) onRequest(r record.Request) {
 
 // requestedRecords returns the records that a request names, sorted by node.
 func (c *core) requestedRecords(r record.Request) []record.Record {
+	var out []record.Record
 	if len(r.Nodes) == 0 {
-		return c.records.Sorted()
+		have := make(map[ledger.Key]ledger.State, len(r.Have))
+		for _, state := range r.Have {
+			have[state.Key()] = state
+		}
+
+		for known := range c.records.All() {
+			if state, found := have[known.Key()]; !found || state.Before(known.State) {
+				out = append(out, known)
+			}
+		}
+		slices.SortFunc(out, func(a, b record.Record) int { return cmp.Or(cmp.Compare(a.Node, b.Node), cmp.Compare(a.ID, b.ID)) })
+		return out
 	}
 
-	var out []record.Record
 	for _, name := range slices.Compact(slices.Sorted(slices.Values(r.Nodes))) {
 		out = append(out, c.records.OfNode(name)...)
 	}
@@ -277,6 +305,7 @@ func (c *core) onRecords(m record.Records, now time.Time) {
 
 		if c.accepts(r.Entry, now) && (c.records.Lacks(r.State) || completes) {
 			c.recordChanged(c.records.Put(r))
+			c.hasUrgentNews = c.hasUrgentNews || isUrgent(known, r)
 		}
 	}
 	c.onTombstones(m.Tombstones, now)
@@ -292,43 +321,5 @@ func (c *core) onRecords(m record.Records, now time.Time) {
 func (c *core) setExchanged(peer string, now time.Time) {
 	if c.joining.setExchanged(now) {
 		c.opts.Log.Info("gossip joined", "through", peer)
-	}
-}
-
-// onProposal stores the claims of a peer, and acknowledges them together with
-// everything that conflicts with them.
-func (c *core) onProposal(p record.Proposal, now time.Time) {
-	peer := p.Head.Node
-	c.storeEntry(p.Head.Entry)
-	c.stepClaims(now)
-	ack := record.Ack{From: c.self.Node, Proposal: p.Head.State}
-	if c.self.record.Version > 0 {
-		ack.Entries = append(ack.Entries, c.self.record.Entry)
-	}
-	for _, o := range c.claims.ledger.Claims() {
-		conflicts := func(claim ledger.Claim) bool { return claim.Prefix.Overlaps(o.Prefix) && o.Node != peer }
-		if len(ack.Entries) < record.MaxConflicts && slices.ContainsFunc(p.Head.Claims, conflicts) {
-			ack.Entries = append(ack.Entries, c.claims.ledger.Entry(o.Key))
-		}
-	}
-	for _, claim := range p.Head.Claims {
-		for _, what := range []string{peer, claim.Prefix.String()} {
-			if at := c.claims.ledger.Tombstone(what); at > 0 {
-				ack.Tombstones = append(ack.Tombstones, ledger.Tombstone{What: what, Clock: at})
-			}
-		}
-	}
-	c.send(peer, ack)
-}
-
-func (c *core) onAck(a record.Ack, now time.Time) {
-	for _, e := range a.Entries {
-		if c.accepts(e, now) {
-			c.storeEntry(e)
-		}
-	}
-	c.onTombstones(a.Tombstones, now)
-	if a.Proposal.Key() == c.self.key() && a.Proposal.Generation == c.self.Generation {
-		c.claims.ack(a.From, a.Proposal.Version)
 	}
 }

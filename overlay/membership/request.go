@@ -64,15 +64,8 @@ func (c *core) requestRecords(now time.Time) {
 	}
 
 	allowance := lag.Allowance()
-	due := c.records.DueRequests(now.Add(-allowance), c.members.isRunning)
-	switch {
-	case len(due) == 0, !c.joining.exchanged(): // before, the answer would be mistaken for all records
-	case lag.Overloaded(): // one stream instead of many
-		c.send(c.sourceOf(due), record.Request{From: c.self.Node, Nodes: due[:min(len(due), record.MaxRequested)]})
-	default:
-		for _, name := range due {
-			c.send(name, record.Request{From: c.self.Node, Nodes: []string{name}})
-		}
+	if now.Sub(c.joining.completed) >= c.routinePause() {
+		c.requestIncomplete(now, allowance)
 	}
 
 	requested := c.joining.requested
@@ -87,16 +80,36 @@ func (c *core) requestRecords(now time.Time) {
 			delete(requested, name)
 		} else if now.Sub(at) >= requestEvery+allowance {
 			requested[name] = now
-			c.send(name, record.Request{From: c.self.Node})
+			c.requestAll(name)
 		}
 	}
 }
 
-// sourceOf returns the peer that an overloaded node asks for the records of some alive nodes. A few nodes ask
+// requestIncomplete requests the records that are partial or lack deltas.
+func (c *core) requestIncomplete(now time.Time, allowance time.Duration) {
+	due := c.records.DueRequests(now.Add(-allowance), c.members.isRunning)
+	if len(due) == 0 || !c.joining.exchanged() { // before, the answer would be mistaken for all records
+		return
+	}
+	c.joining.completed = now
+
+	if lag.Overloaded() || (c.isLarge() && len(due) > maxRequests) { // one stream instead of many
+		c.send(c.sourceOf(due), record.Request{From: c.self.Node, Nodes: due[:min(len(due), record.MaxRequested)]})
+		return
+	}
+	for _, name := range due {
+		c.send(name, record.Request{From: c.self.Node, Nodes: []string{name}})
+	}
+}
+
+// directRequests is how many nodes ask the owner of a record, on average, if they ask for many records at once.
+const directRequests = 6
+
+// sourceOf returns the one peer to ask for the records of some alive nodes. A few nodes ask
 // one of those, and pass its record on to the others. A node that starts could not answer them all.
 func (c *core) sourceOf(nodes []string) string {
 	alive, _ := c.members.alive(c.roster)
-	if len(alive) == 0 || rand.N(len(alive)) < overloadedRelays {
+	if len(alive) == 0 || rand.N(len(alive)) < directRequests {
 		return nodes[rand.N(len(nodes))]
 	}
 	return alive[rand.N(len(alive))]

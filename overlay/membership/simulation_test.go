@@ -18,6 +18,7 @@ import (
 // simulation is a cluster of real agents with the default timing, in a bubble of testing/synctest. Computing
 // takes no time there. Gossip is not encrypted, because watching the key file would stop the bubble's clock.
 type simulation struct {
+	fabric    *fabric
 	agents    []*Agent
 	announced []Announcement // by each agent
 }
@@ -46,7 +47,7 @@ func simulate(t *testing.T, nodes int, loss float64, nodeKeys bool) *simulation 
 		time.Sleep(time.Minute) // memberlist does not wait for its goroutines
 	})
 
-	s := &simulation{}
+	s := &simulation{fabric: c.fabric}
 	for i := 1; i <= nodes; i++ {
 		a, err := Open(c.options(i))
 		if err != nil {

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/poplin-net/poplin/overlay/ledger"
 	"github.com/poplin-net/poplin/overlay/peerlist"
 	"github.com/poplin-net/poplin/overlay/record"
 )
@@ -16,8 +17,11 @@ type Snapshot = peerlist.Snapshot
 type Peer = peerlist.Peer
 
 // SameSnapshot compares snapshots except for what no desired state depends on: LastSeen,
-// Counters, and the Release, Health and unproven projects of peers.
-func SameSnapshot(a, b Snapshot) bool {
+// Counters, and the Release, LedgerDigest, Health and unproven projects of peers.
+func SameSnapshot(a, b Snapshot) bool { return sameSnapshot(a, b, func(int) bool { return false }) }
+
+// sameSnapshot is SameSnapshot for a caller that knows of which peers both snapshots have the same record.
+func sameSnapshot(a, b Snapshot, hasSameRecord func(peer int) bool) bool {
 	// Most changes are those of a revision, which are found without reflection.
 	sameRevision := func(p, o Peer) bool { return p.Revision == o.Revision && p.Delivery == o.Delivery }
 	if !slices.EqualFunc(a.Peers, b.Peers, sameRevision) {
@@ -26,6 +30,10 @@ func SameSnapshot(a, b Snapshot) bool {
 
 	var p, o Peer // reused, because reflection moves them to the heap
 	for i := range a.Peers {
+		if hasSameRecord(i) && sameState(&a.Peers[i], &b.Peers[i]) {
+			continue
+		}
+
 		p = withoutRemarks(a.Peers[i])
 		o = withoutRemarks(b.Peers[i])
 		if !reflect.DeepEqual(&p, &o) {
@@ -41,10 +49,35 @@ func SameSnapshot(a, b Snapshot) bool {
 	return reflect.DeepEqual(strip(a), strip(b))
 }
 
+// sameState compares the fields that do not come from the record of a peer.
+func sameState(a, b *Peer) bool {
+	return a.Name == b.Name && a.State == b.State && a.Stopping == b.Stopping && a.External == b.External &&
+		a.TCPOnly == b.TCPOnly && a.OtherKey == b.OtherKey && a.Unverified == b.Unverified && slices.Equal(a.Underlay, b.Underlay)
+}
+
+// recordVersion identifies the content of a record.
+type recordVersion struct {
+	ledger.State
+	boot      string
+	stamp     ledger.Stamp
+	isPartial bool
+}
+
+// recordVersions returns the versions of the records of peers.
+func (c *core) recordVersions(peers []Peer) []recordVersion {
+	out := make([]recordVersion, len(peers))
+	for i := range peers {
+		r := c.recordOf(peers[i].Name)
+		out[i] = recordVersion{r.State, r.Boot, r.Stamp, r.Partial}
+	}
+	return out
+}
+
 // withoutRemarks clears the fields that SameSnapshot ignores.
 func withoutRemarks(p Peer) Peer {
 	p.LastSeen = time.Time{}
 	p.Release = ""
+	p.LedgerDigest = ""
 	p.Health = record.Health{}
 	p.Deployer = record.Deployer{Answers: p.Deployer.Answers}
 	return p

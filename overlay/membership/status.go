@@ -18,6 +18,8 @@ import (
 
 // snapshot returns what this node knows now.
 func (c *core) snapshot() Snapshot {
+	c.refreshDigest()
+
 	now := c.now()
 	s := Snapshot{
 		Joined: c.joining.done, Waiting: c.waiting(now), NodeID: c.self.ID,

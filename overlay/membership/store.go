@@ -121,6 +121,8 @@ func (f *files) removeFuture(now time.Time) {
 const (
 	saveLedgerEvery  = time.Second
 	saveRecordsEvery = time.Minute
+	// savePause lengthens the first of those in a large cluster, for each peer. The file has the records of all.
+	savePause = 100 * time.Millisecond
 )
 
 // store tracks what has to be written to the state directory.
@@ -137,7 +139,7 @@ type store struct {
 func (c *core) saveIfDue(now time.Time) {
 	s := &c.store
 	since := now.Sub(s.saved)
-	if !(s.ledgerChanged && since >= saveLedgerEvery) && !(s.recordsChanged && since >= saveRecordsEvery) {
+	if !(s.ledgerChanged && since >= max(saveLedgerEvery, c.forEachPeer(savePause))) && !(s.recordsChanged && since >= saveRecordsEvery) {
 		return
 	}
 	s.saved, s.err = now, c.saveLedger()

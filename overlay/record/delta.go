@@ -21,6 +21,10 @@ type Delta struct {
 	// rest at once, and request the whole record. Release 0.1.0 needs neither.
 	SameHealth bool `json:"k,omitempty"`
 	NewHealth  bool `json:"m,omitempty"`
+
+	// Whole says that the record has nothing but Head, so a receiver needs none of the earlier deltas.
+	// Diff does not set it, and releases up to 0.4.0 ignore it.
+	Whole bool `json:"w,omitempty"`
 }
 
 // Diff returns the change from one state of a record to the next, and the next

@@ -47,6 +47,15 @@ type Request struct {
 	Nonce string `json:"o,omitempty"`
 	// Packet says that a short answer needs no stream. The request is repeated if that gets lost.
 	Packet bool `json:"u,omitempty"`
+	// Have limits a request for all records to those that it lacks, or has in an earlier state. Releases up to 0.4.0 ignore it.
+	Have []ledger.State `json:"h,omitempty"`
+}
+
+// Checksum is the state of a node's record, with a sum over the states of all records that the node has. Releases
+// up to 0.4.0 read it as a ledger.State.
+type Checksum struct {
+	ledger.State
+	Sum uint64 `json:"c"`
 }
 
 // Records carries whole records.
@@ -130,7 +139,7 @@ func DecodeMetadata(data []byte) (m Metadata, err error) {
 var ErrVersion = errors.New("unknown version")
 
 // Encode encodes a Delta, Request, Records, Proposal, Ack, Summary, Question, Answer,
-// ledger.State or ledger.Tombstone.
+// Checksum, ledger.State or ledger.Tombstone.
 func Encode(message any) []byte {
 	var kind byte
 	switch message.(type) {
@@ -148,7 +157,7 @@ func Encode(message any) []byte {
 		kind = kindAck
 	case Summary:
 		kind = kindSummary
-	case ledger.State:
+	case ledger.State, Checksum:
 		kind = kindState
 	case Question:
 		kind = kindQuestion
@@ -187,7 +196,7 @@ func Decode(data []byte) (any, error) {
 	case kindSummary:
 		return decode(data[2:], Summary.check)
 	case kindState:
-		return decode(data[2:], ledger.State.Check)
+		return decodeState(data[2:])
 	case kindQuestion:
 		return decode(data[2:], Question.check)
 	case kindAnswer:
@@ -202,6 +211,19 @@ func decode[M any](data []byte, check func(M) error) (any, error) {
 		return nil, err
 	}
 	return message, check(message)
+}
+
+// decodeState decodes a Checksum, or a ledger.State if there is no sum.
+func decodeState(data []byte) (any, error) {
+	var m Checksum
+	if err := json.Unmarshal(data, &m); err != nil {
+		return nil, err
+	}
+
+	if m.Sum == 0 {
+		return m.State, m.Check()
+	}
+	return m, m.Check()
 }
 
 func (d Delta) check() error {
@@ -221,7 +243,7 @@ func (d Delta) check() error {
 }
 
 func (r Request) check() error {
-	if r.From == "" || len(r.Nodes) > MaxRequested || len(r.Nonce) > MaxNonce {
+	if r.From == "" || len(r.Nodes) > MaxRequested || len(r.Have) > MaxNodes || len(r.Nonce) > MaxNonce {
 		return fmt.Errorf("invalid request of %.40q for %d records", r.From, len(r.Nodes))
 	}
 	return nil

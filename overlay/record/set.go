@@ -117,6 +117,13 @@ func (s *Set) Apply(d Delta, now time.Time) (r Record, changed bool) {
 		before.State = d.State
 		before.Version = 0
 	}
+	if d.Whole && !d.Jump && d.Version > before.Version {
+		before = Record{}
+		before.State = d.State
+		before.Version = d.Version - 1
+		s.advance(before) // drops the earlier deltas
+	}
+
 	s.addPending(d)
 	r = s.advance(before)
 	if r.Version > before.Version {

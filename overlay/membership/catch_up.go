@@ -1,0 +1,108 @@
+package membership
+
+import (
+	"hash/fnv"
+	"strconv"
+	"time"
+
+	"github.com/poplin-net/poplin/overlay/internal/lag"
+	"github.com/poplin-net/poplin/overlay/ledger"
+	"github.com/poplin-net/poplin/overlay/record"
+)
+
+// In a small cluster each node relays each delta, so a lost packet does no harm. In a large one, a node would then receive
+// each delta a dozen times. There, answers to probes carry a checksum of all records instead, and a node
+// that has another checksum asks for what it lacks.
+
+// The pause between two requests doubles while checksums differ. They do during each burst of changes, and
+// for as long as a peer keeps a record that this node refuses.
+const (
+	minCatchUpPause = 500 * time.Millisecond
+	maxCatchUpPause = 8 * time.Second
+)
+
+// catchUp is the state of the comparison with the peers.
+type catchUp struct {
+	checksum uint64    // of this node's records
+	changed  time.Time // when that last changed
+	asked    time.Time
+	pause    time.Duration
+}
+
+// updateChecksum sums up the states of all records, in any order.
+func (c *core) updateChecksum(now time.Time) {
+	var sum uint64
+	var text []byte
+	hash := fnv.New64a()
+
+	for r := range c.records.All() {
+		text = strconv.AppendUint(text[:0], r.Version, 10)
+		text = strconv.AppendUint(append(text, ' '), r.Generation, 10)
+		text = append(text, r.ID...)
+
+		hash.Reset()
+		hash.Write(text)
+		sum += hash.Sum64()
+	}
+
+	if sum != c.catchUp.checksum {
+		c.catchUp.checksum = sum
+		c.catchUp.changed = now
+	}
+}
+
+// probeAnswer returns what this node appends to its answers to probes.
+func (c *core) probeAnswer() []byte {
+	switch state := c.self.record.State; {
+	case state.Version == 0:
+		return nil
+	case c.isLarge() && !c.settings.NodeKeys:
+		return record.Encode(record.Checksum{State: state, Sum: c.catchUp.checksum})
+	default:
+		return record.Encode(state)
+	}
+}
+
+// onState has the record of a peer requested, unless this node has it in that state.
+func (c *core) onState(state ledger.State, now time.Time) {
+	if c.members.isAlive(state.Node) && !state.TooFarAhead(now) && c.records.Lacks(state) {
+		c.records.Expect(state, now)
+	} else {
+		c.duplicates++
+	}
+}
+
+// onChecksum asks a peer for its later records if its checksum differs.
+func (c *core) onChecksum(m record.Checksum, now time.Time) {
+	c.onState(m.State, now)
+
+	s := &c.catchUp
+	if m.Sum == s.checksum {
+		s.pause = 0
+		return
+	}
+	if !c.members.isAlive(m.Node) || !c.joining.exchanged() || len(c.joining.requested) > 0 {
+		return
+	}
+
+	// While records change, the difference is likely to be on its way.
+	allowance, waited := lag.Allowance(), now.Sub(s.asked)
+	isChanging := now.Sub(s.changed) < minCatchUpPause/2+allowance
+	if waited < s.pause+allowance || (isChanging && waited < maxCatchUpPause+allowance) {
+		return
+	}
+
+	s.asked = now
+	s.pause = min(max(2*s.pause, minCatchUpPause), maxCatchUpPause)
+
+	c.requestAll(m.Node)
+}
+
+// requestAll asks a peer for all records that this node lacks, or has in an earlier state.
+func (c *core) requestAll(peer string) {
+	request := record.Request{From: c.self.Node}
+	for r := range c.records.All() {
+		request.Have = append(request.Have, r.State)
+	}
+	c.send(peer, request)
+}

@@ -1,0 +1,51 @@
+package membership
+
+import (
+	"slices"
+	"time"
+
+	"github.com/poplin-net/poplin/overlay/internal/lag"
+	"github.com/poplin-net/poplin/overlay/record"
+)
+
+// Each change of a record goes to all peers, and a round visits all peers. If all nodes of a large cluster change
+// at once, as at a start or after a commit, the work of each would grow with the square of their number.
+//
+// So a large cluster has two kinds of news. Urgent news moves connections: it is repeated, and handled at once.
+// Routine news is sent once, and a node collects it for one round.
+
+// smallCluster is the number of peers up to which all news is treated alike.
+const smallCluster = 10
+
+// A node collects routine news for routineWait for each peer. An overloaded one adds its allowance, up to maxRoutineWait for each peer.
+const (
+	routineWait    = 10 * time.Millisecond
+	maxRoutineWait = 50 * time.Millisecond
+)
+
+func (c *core) isLarge() bool { return len(c.members.byName) > smallCluster }
+
+// forEachPeer returns a time that grows with the cluster. It spaces work whose cost does.
+func (c *core) forEachPeer(d time.Duration) time.Duration {
+	return time.Duration(len(c.members.byName)) * d
+}
+
+// routinePause returns how long after a round the next one waits, unless there is urgent news.
+// With node keys there is no pause, because the requests for records have a pace of their own.
+func (c *core) routinePause() time.Duration {
+	if !c.isLarge() || c.settings.NodeKeys {
+		return 0
+	}
+	return min(c.forEachPeer(routineWait)+2*lag.Allowance(), c.forEachPeer(maxRoutineWait))
+}
+
+// isUrgent reports whether the change of a record makes peers move connections to or from its node.
+func isUrgent(before, next record.Record) bool {
+	return !sameService(before.Head, next.Head) || !slices.EqualFunc(before.Pods, next.Pods, record.Pod.Equal)
+}
+
+// sameService compares the fields of two heads that say what their node can serve.
+func sameService(a, b record.Head) bool {
+	return a.Fault == b.Fault && a.Leaving == b.Leaving && a.Stopping == b.Stopping &&
+		slices.Equal(a.Broken, b.Broken) && slices.Equal(a.Unserved, b.Unserved)
+}
