@@ -22,8 +22,9 @@ const (
 	auditInterval = 5 * time.Second
 	// podAudit is the number of audits between reads of all pods.
 	podAudit = 12
-	// A host skips one audit in a row for each podsPerAudit pods, and at most maxSkippedAudits.
+	// A host skips one audit in a row for each podsPerAudit pods or routesPerAudit routes, and at most maxSkippedAudits.
 	podsPerAudit     = 50
+	routesPerAudit   = 20
 	maxSkippedAudits = 5
 	// maxPause limits the pause between two checks.
 	maxPause = 100 * time.Millisecond
@@ -163,22 +164,30 @@ func (t *Target) runChecks(ctx context.Context) {
 	}
 }
 
-// needsAudit reports whether to read the host's namespace at a tick. That costs in proportion to the pods, whose
-// links it has. So a host with many is read less often, unless a setting has changed or events are missing.
+// needsAudit reports whether to read the host's namespace at a tick. That costs in proportion to its routes, and to the pods,
+// whose links it has. So a host with many is read less often, unless a setting has changed or events are missing.
 func (t *Target) needsAudit(ticks int) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 
-	every := 1 + min(len(t.pods)/podsPerAudit, maxSkippedAudits)
-	if ticks%podAudit%every == 0 || t.hostObjects == nil || t.watcher == nil || !t.receivingEvents.Load() {
+	if t.hostObjects == nil || t.watcher == nil || !t.receivingEvents.Load() {
 		return true
 	}
 
 	var before []reconciler.Object
+	routes := 0
 	for _, o := range t.hostObjects.Objects {
-		if o.Kind() == reconciler.KindSysctl {
+		switch o.Kind() {
+		case reconciler.KindSysctl:
 			before = append(before, o)
+		case reconciler.KindRoute:
+			routes++
 		}
+	}
+
+	every := 1 + min(max(len(t.pods)/podsPerAudit, routes/routesPerAudit), maxSkippedAudits)
+	if ticks%podAudit%every == 0 {
+		return true
 	}
 	return !slices.Equal(before, t.readSysctls("")) || bridgeNetfilter() != t.bridgeNF || readConntrack() != t.conntrack
 }

@@ -4,6 +4,7 @@ package wake
 
 import (
 	"context"
+	"math/rand/v2"
 	"time"
 )
 
@@ -26,10 +27,13 @@ func Wait[T any](ctx context.Context, c <-chan T) bool {
 	}
 }
 
-// NextTick receives at the next multiple of interval, so after at most that time. Loops that poll
-// with it run at the same moments. Waking an idle process costs more than most polls do.
+// phase shifts the ticks of this process. Without it, all daemons that share a machine would poll at once.
+var phase = rand.N(time.Hour)
+
+// NextTick receives at the next tick of an interval, so after at most that time. The loops of a process
+// that poll with it run at the same moments. Waking an idle process costs more than most polls do.
 func NextTick(interval time.Duration) <-chan time.Time {
-	return time.After(interval - time.Duration(time.Now().UnixNano())%interval)
+	return time.After(interval - (time.Duration(time.Now().UnixNano())+phase)%interval)
 }
 
 // NextRun returns the earliest time at which to repeat work that began at start and has just
