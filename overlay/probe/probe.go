@@ -14,6 +14,8 @@
 // paths that drop such packets without an ICMP error, although smaller
 // packets arrive. TCP connections over such a path hang as soon as they send full
 // segments.
+//
+// Paths without traffic get far fewer requests; see Prober.SetIdle.
 package probe
 
 import (
@@ -40,6 +42,8 @@ const (
 	maxAttempts = 3
 	// smallSize is the size in bytes of a packet that every path lets through.
 	smallSize = 128
+	// pingSize is that of the requests which only test whether a peer is reachable. They are a little larger with IPv6.
+	pingSize = 48
 	// targetInterval is the pause between two peers, so that their replies do not
 	// arrive all at once.
 	targetInterval = time.Millisecond
@@ -63,6 +67,8 @@ type BlackHole struct {
 
 // Options configure a Prober.
 type Options struct {
+	// Node is the name of this node. With it, the two ends of an unused path share the work. It may be "".
+	Node string
 	// ReplyTimeout is how long to wait for a reply to a large request; 0 means one
 	// second.
 	ReplyTimeout time.Duration
@@ -89,6 +95,7 @@ type Prober struct {
 	suspects   []string
 	reported   []string // see SetReported
 	isPrepared bool     // SetTargets has been called
+	rest       rest
 	blackHoles map[Target]BlackHole
 	waiting    map[uint64]attempt // by cookie
 	sockets    [2]*socket         // IPv4, IPv6; nil if it could not be opened
@@ -174,7 +181,9 @@ func (p *Prober) Run(ctx context.Context) error {
 				return nil
 			case <-p.wake:
 			case <-ticks:
-				probed = nil
+				if !p.isIdle() {
+					probed = nil
+				}
 				p.forgetLost()
 			}
 			probed = p.probeAllBut(ctx, probed)

@@ -39,6 +39,9 @@ const (
 	// the mean time between those of any two peers.
 	largeInterval = 4 * time.Second
 	largePause    = time.Second
+	// A new peer of an overloaded node has startPause for each peer to answer, and at most maxStartGrace. That of another has a quarter.
+	startPause    = 1500 * time.Millisecond
+	maxStartGrace = 4 * time.Minute
 )
 
 // reachability is the result of the pings to one peer.
@@ -251,10 +254,22 @@ func (p *Prober) nextPing(now time.Time) (next Target, pause time.Duration) {
 			next, oldest = t, r.pinged
 		}
 	}
-	if r := p.peers[next.Node]; r != nil {
-		r.pinged = now
+
+	isAdmitted, pause := true, pingPause
+	if p.restsPings() {
+		isAdmitted, pause = p.admitToBatch(now)
 	}
-	return next, max(pingPause, p.untilDue(now))
+
+	if r := p.peers[next.Node]; r != nil && isAdmitted {
+		r.pinged = now
+	} else {
+		next = Target{}
+	}
+
+	if p.restsPings() {
+		return next, min(pause, p.untilDue(now))
+	}
+	return next, max(pause, p.untilDue(now))
 }
 
 // isDoubtful reports whether a peer is pinged at the suspectInterval.
@@ -270,6 +285,8 @@ func (p *Prober) untilDue(now time.Time) time.Duration {
 		interval := pingInterval
 		if p.isDoubtful(node) {
 			interval = suspectInterval
+		} else if p.restsPings() {
+			continue // it waits for its batch
 		}
 		if at := r.pinged.Add(interval); at.Before(due) {
 			due = at
@@ -291,7 +308,7 @@ func (p *Prober) ping(ctx context.Context, t Target) {
 		p.connect(ctx, t, answer)
 	}
 
-	echoed, late := p.request(ctx, t, smallSize, pingTimeout)
+	echoed, late := p.request(ctx, t, pingSize, pingTimeout)
 	if ctx.Err() != nil {
 		return
 	}
@@ -329,7 +346,7 @@ func (p *Prober) update(t Target, answered bool, record func(*reachability, time
 
 	before, suspect, now := *r, p.isSuspect(t.Node), time.Now()
 	record(r, now)
-	r.judge(answered, suspect, now)
+	r.judge(answered, suspect || p.mayBeStarting(r, now), now)
 	if !answered {
 		wake.Signal(p.replan)
 	}
@@ -340,12 +357,18 @@ func (p *Prober) update(t Target, answered bool, record func(*reachability, time
 	}
 }
 
+// mayBeStarting reports whether a peer that has never answered may only lack its route to this node. In a large
+// cluster that starts at once, that takes long, and the news of each broken path would delay it further.
+func (p *Prober) mayBeStarting(r *reachability, now time.Time) bool {
+	grace := min(time.Duration(len(p.targets))*startPause, maxStartGrace)
+	return !r.hasAnswered && len(p.targets) > fewPeers && (now.Sub(r.answered) < grace/4 || (lag.Overloaded() && now.Sub(r.answered) < grace))
+}
+
 // pingLarge looks for a black hole on the path to a target, if that is due.
 func (p *Prober) pingLarge(ctx context.Context, t Target) {
 	p.mu.Lock()
 	r, now := p.peers[t.Node], time.Now()
-	interval := max(largeInterval, time.Duration(len(p.targets))*largePause)
-	due := r != nil && !r.measuring && now.Sub(r.pingedLarge) >= interval
+	due := r != nil && !r.measuring && p.isLargeDue(t, r, now)
 	if due {
 		r.pingedLarge = now
 		r.measuring = true

@@ -43,7 +43,24 @@ func openSocket(v6 bool) (*socket, error) {
 	if err := ignorePathMTU(conn, v6); err != nil {
 		return nil, errors.Join(fmt.Errorf("probes: %w", err), conn.Close())
 	}
+	receiveOnlyReplies(conn, v6)
 	return s, nil
+}
+
+// receiveOnlyReplies keeps the requests of peers from waking the process. The socket also works if that fails.
+func receiveOnlyReplies(conn *net.IPConn, v6 bool) {
+	if v6 {
+		var filter ipv6.ICMPFilter
+		filter.SetAll(true)
+		filter.Accept(ipv6.ICMPTypeEchoReply)
+		_ = ipv6.NewPacketConn(conn).SetICMPFilter(&filter)
+		return
+	}
+
+	var filter ipv4.ICMPFilter
+	filter.SetAll(true)
+	filter.Accept(ipv4.ICMPTypeEchoReply)
+	_ = ipv4.NewPacketConn(conn).SetICMPFilter(&filter)
 }
 
 func ipHeader(v6 bool) int {

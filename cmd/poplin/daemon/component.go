@@ -14,6 +14,7 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/internal/alerts"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/delivery"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/monitor"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/monitor/traffic"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/problems"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/rollout/runner"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds"
@@ -71,8 +72,10 @@ func (n *node) connect(wrap func(reconciler.Target) reconciler.Target, status fu
 	})
 
 	n.live = liveCluster{
-		paths: monitor.NewPaths(n.gossip.snapshot, n.status.snapshot, o.Log, n.kick),
-		mesh:  mesh.New(t.wireguard, o.Log, n.kick),
+		paths: monitor.NewPaths(monitor.PathOptions{
+			Node: o.Node, Gossip: n.gossip.snapshot, LastRound: n.status.snapshot, Changed: n.kick, Log: o.Log,
+		}),
+		mesh: mesh.New(t.wireguard, o.Log, n.kick),
 		readiness: containers.OpenReadiness(containers.ReadinessOptions{
 			Node: o.Node, StateDir: o.StateDir, ExecProbes: o.ExecProbes, Enter: n.engines.Enter, Kick: n.kick, Log: o.Log,
 		}),
@@ -140,6 +143,7 @@ func (n *node) newComponents() []rounds.Component {
 	paths, readiness := n.live.paths, n.live.readiness
 
 	publisher := n.newPublisher()
+	use := traffic.New(n.live.setIdle, o.Log)
 	disk := monitor.Disk{Spool: n.saved.spool, StateDir: o.StateDir}
 	tables := &monitor.ConnectionTables{NFT: t.nft, LastRound: n.status.snapshot, Log: o.Log}
 	owners := monitor.NewAddressOwners(t.nft, o.Log)
@@ -170,6 +174,7 @@ func (n *node) newComponents() []rounds.Component {
 	}
 	network := []rounds.Component{
 		{Run: paths.Run, Prepare: paths.Prepare, Problems: paths.Problems, Describe: paths.Describe},
+		{Run: use.Run, Prepare: use.Prepare},
 		{Run: tables.Run, Problems: tables.Problems, Costly: true},
 		{Run: owners.Run, Finish: owners.Finish, Problems: owners.Problems},
 		{Run: n.gaps.Run, Finish: n.gaps.Finish, Problems: n.gaps.Problems},

@@ -145,7 +145,10 @@ func (d *Daemon) runNode(ctx context.Context) error {
 	n.connect(d.wrapTarget, func() api.Status { return d.readStatus(statusBrief) })
 	d.node.Store(n)
 
-	health := monitor.Health{Status: d.pollProblems, Alerting: n.alerts.Publish, Announce: n.gossip.announceHealth, Log: d.o.Log}
+	health := monitor.Health{
+		Status: d.pollProblems, Rounds: func() int { return d.status.snapshot().Rounds },
+		Alerting: n.alerts.Publish, Announce: n.gossip.announceHealth, Log: d.o.Log,
+	}
 	return d.release.Explain(runAll(ctx, n.run, health.Run))
 }
 

@@ -178,6 +178,12 @@ func (c liveCluster) addHealth(in *inputs) {
 	in.Draining = c.projects.Draining()
 }
 
+// setIdle lets the probes rest while the overlay carries no traffic.
+func (c liveCluster) setIdle(isIdle bool) {
+	c.paths.SetIdle(isIdle)
+	c.mesh.SetIdle(isIdle)
+}
+
 // refresh updates the snapshot of a round for reports: gossip and probes continue between rounds.
 func (c liveCluster) refresh(snap *report.Snapshot) {
 	members := c.paths.Members(snap.Inputs.Revision.Config)

@@ -97,7 +97,7 @@ func BenchmarkRoundAfterContainer(b *testing.B) {
 			b.Run(fmt.Sprintf("policies=%v/containers=%d", policies, containers), func(b *testing.B) {
 				n := crowdedNode(b, containers/containersPerNode, policies)
 				names, owners := &resolver{zone: discovery.NewZone()}, monitor.NewAddressOwners(nil, n.o.Log)
-				paths := monitor.NewPaths(nil, nil, n.o.Log, nil)
+				paths := monitor.NewPaths(monitor.PathOptions{Log: n.o.Log})
 
 				round := func() (operations int) {
 					operations = n.round()

@@ -8,6 +8,7 @@
 //	dns.go                      listeners and upstreams of the DNS server
 //	disk.go                     a state directory that cannot be written
 //	forged.go                   packets with a false source
+//	traffic/                    whether the overlay is in use
 package monitor
 
 import (
@@ -27,10 +28,18 @@ import (
 // healthInterval is how often the problems of this node are read for its peers.
 const healthInterval = time.Second
 
+// A reading visits all peers. So without a round, a node skips one in a row for each peersPerSkip peers, and at most maxSkips.
+const (
+	peersPerSkip = 10
+	maxSkips     = 9
+)
+
 // Health tells the peers about the problems of this node.
 type Health struct {
 	// Status returns a status of which the whole list of Problems and the Peers are valid, or false before the first round.
 	Status func() (_ api.Status, known bool)
+	// Rounds returns the number of rounds so far.
+	Rounds func() int
 	// Alerting returns what notifiers need of that status.
 	Alerting func(api.Status) *record.Alerting
 	// Announce publishes without a round.
@@ -42,8 +51,17 @@ type Health struct {
 func (h Health) Run(ctx context.Context) error {
 	var damper healthDamper
 	var budget healthBudget
+	var rounds, skips int
+
 	publish := func() error {
+		before := rounds
+		if rounds = h.Rounds(); rounds == before && skips > 0 {
+			skips--
+			return nil
+		}
+
 		if s, known := h.Status(); known {
+			skips = min(len(s.Peers)/peersPerSkip, maxSkips)
 			health := record.HealthOf(problems.SumUp(s.Problems))
 			health.Alerting = h.Alerting(s)
 			h.Announce(budget.admit(damper.update(health, time.Now()), len(s.Peers), time.Now()))

@@ -32,12 +32,25 @@ type Paths struct {
 	pauses *pauses
 }
 
-// NewPaths returns Paths that call changed when a peer starts or stops answering, or its path has another MTU.
-func NewPaths(gossip func() membership.Snapshot, lastRound func() rounds.Snapshot, log *slog.Logger, changed func()) *Paths {
-	pods := func(t probe.Target) []netip.AddrPort { return probedPods(lastRound(), t) }
-	prober := probe.New(probe.Options{ReplyTimeout: largeReplyTimeout, Changed: changed, Pods: pods, Log: log})
-	return &Paths{prober, gossip, &pauses{lastAnswer: prober.LastAnswer, expired: changed}}
+// PathOptions configure Paths.
+type PathOptions struct {
+	Node      string
+	Gossip    func() membership.Snapshot
+	LastRound func() rounds.Snapshot
+	// Changed is called when a peer starts or stops answering, or its path has another MTU.
+	Changed func()
+	Log     *slog.Logger
 }
+
+// NewPaths returns Paths without peers.
+func NewPaths(o PathOptions) *Paths {
+	pods := func(t probe.Target) []netip.AddrPort { return probedPods(o.LastRound(), t) }
+	prober := probe.New(probe.Options{Node: o.Node, ReplyTimeout: largeReplyTimeout, Changed: o.Changed, Pods: pods, Log: o.Log})
+	return &Paths{prober, o.Gossip, &pauses{lastAnswer: prober.LastAnswer, expired: o.Changed}}
+}
+
+// SetIdle says whether the overlay carries no traffic.
+func (ps *Paths) SetIdle(isIdle bool) { ps.prober.SetIdle(isIdle) }
 
 // Run probes until ctx ends.
 func (ps *Paths) Run(ctx context.Context) error { return ps.prober.Run(ctx) }

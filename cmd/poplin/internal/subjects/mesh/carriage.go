@@ -30,7 +30,7 @@ func (p *peer) isUncarried() bool { return p.choice.kind == relayed && p.carriag
 // These pings are most of a relay's idle load, so a large mesh sends only the second one while it gets answers.
 func (p *peer) carriagePings() []netip.Addr {
 	c, outer := &p.carriage, p.address(p.relayInUse())
-	isEnough := p.paths.rests > 0 && c.isAnswered && p.paths.inUse(p.choice).waiting.IsZero()
+	isEnough := (p.paths.rests > 0 || p.paths.isResting) && c.isAnswered && p.paths.inUse(p.choice).waiting.IsZero()
 
 	c.isAnswered = false
 	if isEnough {
@@ -74,7 +74,7 @@ func (p *peer) judgeRelay(before choice, passed time.Duration, now time.Time) {
 	if p.choice.relay != before.relay {
 		c.tried = 0
 	}
-	if p.choice.kind != relayed || before.kind != relayed {
+	if p.choice.kind != relayed || before.kind != relayed || p.paths.isResting {
 		return
 	}
 

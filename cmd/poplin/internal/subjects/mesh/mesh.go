@@ -12,6 +12,8 @@
 // The relay in use must also carry a ping inside the second session, as it does traffic. Otherwise the next one gets its turn.
 // A path that loses many pings yields to a relay that loses none.
 //
+// While the overlay carries no traffic, paths that work get few pings; see rest.go. The first packet of a pod ends that.
+//
 // While a direct path is down, calls.go tries the peer's own endpoints in turn, and punch.go those at which relays
 // see it. Both also try fresh ports. That touches only the direct session, so relayed traffic goes on.
 package mesh
@@ -59,6 +61,8 @@ type Mesh struct {
 	// allowance is probe.Allowance, and stepped the time of the last step.
 	allowance func() time.Duration
 	stepped   time.Time
+	// hasNoTraffic says that the overlay is idle; see SetIdle.
+	hasNoTraffic bool
 	// published is when the result of Seen last changed.
 	published time.Time
 }
@@ -357,6 +361,7 @@ func (m *Mesh) step(first, second map[string]wireguard.Session, now time.Time) a
 		m.leaveDeadRelay(p, now)
 
 		p.choice = avoidLoss(p.choice, choose(p.choice, p.paths, now), p.paths, now)
+		p.paths.isResting = m.mayRest(p, now)
 		p.judgeRelay(before, min(now.Sub(m.stepped), activeInterval), now) // a pause of this host is no fault of a relay
 
 		if p.choice.kind != before.kind {

@@ -99,6 +99,12 @@ type paths struct {
 	slack time.Duration
 	// rests is the number of intervals without a ping after each with one; see restsAmong.
 	rests int
+
+	// isResting says that the peer gets few pings; see Mesh.mayRest.
+	isResting bool
+	// heard is when the direct session was last found to have received anything, and received its bytes then.
+	heard    time.Time
+	received int64
 }
 
 // choose returns the path to use from now on. It keeps what works, so that paths do not flap.

@@ -21,9 +21,21 @@ type pinger struct {
 	cookie []byte // tells its answers from those for other programs
 }
 
+// cookieLength makes a request 48 bytes long. WireGuard pads it to a multiple of 16.
+const cookieLength = 12
+
 func openPinger() (*pinger, error) {
 	conn, err := icmp.ListenPacket("ip4:icmp", "0.0.0.0")
-	return &pinger{conn, time.Now(), []byte(rand.Text())}, err
+	if err != nil {
+		return nil, err
+	}
+
+	var replies ipv4.ICMPFilter
+	replies.SetAll(true)
+	replies.Accept(ipv4.ICMPTypeEchoReply)
+	_ = conn.IPv4PacketConn().SetICMPFilter(&replies) // without it, the requests of peers only wake the daemon in vain
+
+	return &pinger{conn, time.Now(), []byte(rand.Text()[:cookieLength])}, nil
 }
 
 func (p *pinger) close() { _ = p.conn.Close() }

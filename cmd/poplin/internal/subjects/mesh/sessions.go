@@ -95,6 +95,7 @@ func (p *peer) directLimit(s wireguard.Session) time.Duration {
 // attempt at its public endpoint: WireGuard would repeat that handshake for 90 s.
 func (p *peer) tendDirect(s wireguard.Session, todo *actions, now time.Time) {
 	p.endpoint = s.Endpoint
+	p.paths.hear(s.Received, now)
 
 	isFine := p.paths.direct.isUp(now) && !p.paths.direct.isLate(now)
 	if isFine {
@@ -140,7 +141,7 @@ func (p *peer) moveDirect(to netip.AddrPort, restart bool, todo *actions) {
 // tendRelayed moves the second session to the chosen relay, and restarts it if it is silent although that relay works.
 func (p *peer) tendRelayed(s wireguard.Session, port uint16, todo *actions, now time.Time) {
 	to := netip.AddrPortFrom(p.address(p.relays[p.choice.relay]), port)
-	isNeeded := p.choice.kind == relayed && !p.paths.inUse(p.choice).isLate(now)
+	isNeeded := p.choice.kind == relayed && !p.paths.inUse(p.choice).isLate(now) && !p.paths.isResting
 
 	var restart bool
 	p.relayedSilence, restart = p.relayedSilence.update(s.Received, !isNeeded, p.relayedLimit(), now)
@@ -154,7 +155,12 @@ func (p *peer) tendRelayed(s wireguard.Session, port uint16, todo *actions, now 
 
 // ping adds the pings that are due.
 func (p *peer) ping(todo *actions, now time.Time) {
-	pingDirect, relays := p.paths.due(p.choice, now)
+	due := p.paths.due
+	if p.paths.isResting {
+		due = p.paths.dueAtRest
+	}
+
+	pingDirect, relays := due(p.choice, now)
 	if pingDirect {
 		p.paths.direct = p.paths.direct.afterPing(now)
 		todo.pings = append(todo.pings, p.address(p.name))
