@@ -47,6 +47,9 @@ func TestBenchmarks(t *testing.T) {
 	t.Run("firewall", func(t *testing.T) {
 		runBenchmark(t, "firewall", 1, 2) // the mode off has no ratio
 	})
+	t.Run("cost", func(t *testing.T) {
+		runBenchmark(t, "cost", 7, 1)
+	})
 	t.Run("policy", func(t *testing.T) {
 		hosttest.Need(t, "nft")
 		runBenchmark(t, "policy", 4, 2) // the mode off has no cells for remote pods and ratios
