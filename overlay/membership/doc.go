@@ -26,7 +26,7 @@
 //
 // A node without a pinned subnet waits until it has joined and no new claims
 // arrive. Then it proposes a free subnet: it writes the claim to disk, publishes
-// it, and asks every alive peer to acknowledge it. Once all of them have, and
+// it, and waits for every alive peer to acknowledge it; see acks.go. Once all of them have, and
 // none contests the claim, it is confirmed, and pods get addresses.
 //
 // If two claims overlap, a confirmed one wins over a proposed one, and else the
@@ -40,8 +40,8 @@
 //
 // Each node publishes one record with its addresses, its backend and its pods.
 // Only the node itself changes it. It sends each change as a delta directly to all
-// alive peers, which also gossip it. A peer that missed a delta requests the whole
-// record. Everything that arrives is untrusted: what is malformed or exceeds a limit
+// alive peers. In a small cluster they also gossip it; for a large one, see pace.go and catch_up.go.
+// A peer that missed a delta requests the whole record. Everything that arrives is untrusted: what is malformed or exceeds a limit
 // is counted and dropped.
 //
 // # Node keys
@@ -60,7 +60,7 @@
 //
 // # Overload
 //
-// A node whose timers fire late (package lag) must not add to the load. It runs fewer rounds, relays few deltas,
+// A node whose timers fire late (package lag) must not add to the load. It runs fewer rounds,
 // waits longer before it requests anything, and asks one peer for all the records that it lacks. Package gossip makes it doubt failures.
 //
 // # Stopping

@@ -46,7 +46,7 @@ type Peer struct {
 	TCPOnly      bool      `json:"tcpOnly,omitempty"`    // it answers over TCP, but never over UDP
 	OtherKey     bool      `json:"otherKey,omitempty"`   // it has failed because its gossip key differs
 	KeyDigests   []string  `json:"keyDigests,omitempty"` // the key that encrypts first
-	LedgerDigest string    `json:"ledgerDigest,omitempty"`
+	LedgerDigest string    `json:"ledgerDigest,omitempty"` // in a large cluster, from the last change of its record
 	// Unverified says that it has not proved the key of its Node document, so that its changes are ignored.
 	Unverified bool `json:"unverified,omitempty"`
 }
