@@ -165,3 +165,26 @@ func TestWholeDeltaNeedsNoEarlierOne(t *testing.T) {
 		}
 	}
 }
+
+// TestOverloadCollectsBrokenPaths lets the paths of an overloaded node flap. Its last word must still arrive.
+func TestOverloadCollectsBrokenPaths(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := simulate(t, smallCluster+2, 0, false)
+		lateTimers(t)
+		time.Sleep(20 * time.Second)
+		s.fabric.takeTraffic()
+
+		for i := range 20 {
+			s.change(0, func(a *Announcement) { a.Broken = []string{nodeName(i + 2)} })
+			time.Sleep(500 * time.Millisecond)
+		}
+		time.Sleep(10 * time.Second)
+
+		if !s.allKnow(func(p *Peer) bool { return p.Name != nodeName(1) || !p.Reaches(nodeName(21)) }) {
+			t.Error("the last change has not arrived")
+		}
+		if sent := s.fabric.takeTraffic(); sent.bytes > 250_000 {
+			t.Errorf("the cluster has sent %+.0f", sent)
+		}
+	})
+}

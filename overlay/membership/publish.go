@@ -135,7 +135,8 @@ func encodeDelta(d record.Delta, r record.Record) []byte {
 // Each change goes to all peers, and in a large cluster they change with each of the peers that they name.
 //
 // This delays a new reason in Unapplied, but not its start or its end. On an overloaded node it also delays a Health
-// that is not urgent, because a long one makes all peers request the record.
+// that is not urgent, because a long one makes all peers request the record. In a large cluster it then delays Broken, too:
+// that news would add to the load on the relays and lines whose load has caused it.
 func (c *core) holdBackRemarks(next *record.Head, now time.Time) {
 	before, wanted := c.self.record.Head, *next
 	isOverloaded := lag.Overloaded()
@@ -154,10 +155,16 @@ func (c *core) holdBackRemarks(next *record.Head, now time.Time) {
 		if isOverloaded && before.Version > 0 && !firstCritical && !sendersChanged {
 			next.Health = before.Health
 		}
+		if isOverloaded && c.isLarge() && before.Version > 0 {
+			next.Broken = before.Broken
+		}
 	}
 
-	c.self.remarksWait = next.Unapplied != wanted.Unapplied || next.Health != wanted.Health
-	if next.Unapplied != before.Unapplied || next.Health != before.Health {
+	differs := func(other record.Head) bool {
+		return next.Unapplied != other.Unapplied || next.Health != other.Health || (c.isLarge() && !slices.Equal(next.Broken, other.Broken))
+	}
+	c.self.remarksWait = differs(wanted)
+	if differs(before) {
 		c.self.remarked = now
 	}
 }

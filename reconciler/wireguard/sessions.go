@@ -1,10 +1,14 @@
 package wireguard
 
 import (
+	"encoding/base64"
+	"encoding/hex"
 	"fmt"
 	"net"
 	"net/netip"
 	"slices"
+	"strconv"
+	"strings"
 	"time"
 
 	"golang.zx2c4.com/wireguard/wgctrl/wgtypes"
@@ -35,6 +39,10 @@ func (t *Target) Sessions(device string) (map[string]Session, error) {
 	if err != nil {
 		return nil, err
 	}
+	if d.userspace != nil {
+		return d.userspace.sessions()
+	}
+
 	current, err := d.read()
 	if err != nil || current == nil {
 		return nil, err
@@ -47,6 +55,45 @@ func (t *Target) Sessions(device string) (map[string]Session, error) {
 			s.Endpoint = netip.AddrPortFrom(p.Endpoint.AddrPort().Addr().Unmap(), uint16(p.Endpoint.Port))
 		}
 		out[p.PublicKey.String()] = s
+	}
+	return out, nil
+}
+
+// sessions reads the embedded device in the text form of its control socket (wireguard.com/xplatform). A mesh does that
+// several times a second. Through the socket it was an eighth of the daemon's work, half of it for deriving the public key.
+func (u *userspaceDevice) sessions() (map[string]Session, error) {
+	text, err := u.device.IpcGet()
+	if err != nil {
+		return nil, fmt.Errorf("WireGuard: %w", err)
+	}
+
+	out := map[string]Session{}
+	for _, peer := range strings.Split("\n"+text, "\npublic_key=")[1:] {
+		field := func(name string) string {
+			_, rest, _ := strings.Cut(peer, "\n"+name+"=")
+			value, _, _ := strings.Cut(rest, "\n")
+			return value
+		}
+		number := func(name string) int64 {
+			n, _ := strconv.ParseInt(field(name), 10, 64) // a missing field is zero
+			return n
+		}
+
+		hexKey, _, _ := strings.Cut(peer, "\n")
+		key, err := hex.DecodeString(hexKey)
+		if err != nil {
+			return nil, fmt.Errorf("WireGuard: key of a peer: %w", err)
+		}
+
+		s := Session{Received: number("rx_bytes")}
+		if seconds := number("last_handshake_time_sec"); seconds > 0 {
+			s.Established = true
+			s.Handshake = time.Unix(seconds, number("last_handshake_time_nsec"))
+		}
+		if at, err := netip.ParseAddrPort(field("endpoint")); err == nil {
+			s.Endpoint = netip.AddrPortFrom(at.Addr().Unmap(), at.Port())
+		}
+		out[base64.StdEncoding.EncodeToString(key)] = s
 	}
 	return out, nil
 }
