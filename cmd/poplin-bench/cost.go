@@ -33,6 +33,17 @@ type shape struct {
 	nodes  int
 }
 
+// largeMesh is the number of nodes from which a mesh has two relays, and routers with random ports.
+const largeMesh = 10
+
+// relays returns the number of relays of a mesh. They are its first nodes.
+func (s shape) relays() int {
+	if s.nodes >= largeMesh {
+		return 2
+	}
+	return 1
+}
+
 func parseShape(column string) (shape, error) {
 	kind, size, _ := strings.Cut(column, "-")
 	nodes, err := strconv.Atoi(size)
@@ -91,6 +102,10 @@ func (b *bench) measureCost(ctx context.Context, c *cluster, s shape, column str
 		b.report.add(column, row, sample)
 	}
 
+	if s.isMesh {
+		b.background.Go(func() { c.favourRelays(ctx, s.relays()) })
+	}
+
 	progress("%s: starting", column)
 	started := time.Now()
 	_, upErr := c.lab(ctx, "up", "--detach", "--nodes", strconv.Itoa(s.nodes), "--timeout", settleLimit.String(), c.dir)
@@ -116,8 +131,8 @@ func (b *bench) measureCost(ctx context.Context, c *cluster, s shape, column str
 
 	span := after.at.Sub(before.at).Seconds()
 	var rates []float64
-	for daemon, sent := range after.sent {
-		rates = append(rates, (sent-before.sent[daemon])/span/1000)
+	for node, sent := range after.sent {
+		rates = append(rates, (sent-before.sent[node])/span/1000)
 	}
 
 	add("each node at rest (% of a core)", 100*(after.processorTime()-before.processorTime())/span/float64(s.nodes))
@@ -130,8 +145,8 @@ func (b *bench) measureCost(ctx context.Context, c *cluster, s shape, column str
 
 // documents returns a Cluster, and for a mesh its nodes.
 //
-// A mesh of less than ten nodes has one relay, and two nodes at each site. A larger one has two
-// relays and six sites. Two of their routers have random ports, so half of the pairs need a relay.
+// A small mesh has two nodes at each site, and a large one has six sites.
+// Two of their routers have random ports, so half of the pairs need a relay.
 func (s shape) documents() string {
 	const cluster = `{apiVersion: poplin/v1alpha1, kind: Cluster, metadata: {name: bench},
   spec: {podCIDRs: [10.244.0.0/16], serviceCIDRs: [10.96.0.0/16], overlay: {backend: %s}}}
@@ -140,9 +155,10 @@ func (s shape) documents() string {
 		return fmt.Sprintf(cluster, "vxlan")
 	}
 
-	relays, sites, randomSites := 1, s.nodes/2, 0
-	if s.nodes >= 10 {
-		relays, sites, randomSites = 2, 6, 2
+	sites, randomSites := s.nodes/2, 0
+	if s.nodes >= largeMesh {
+		sites = 6
+		randomSites = 2
 	}
 
 	var text strings.Builder
@@ -155,7 +171,7 @@ func (s shape) documents() string {
 		spec := "publicKey: " + base64.StdEncoding.EncodeToString(key[:])
 
 		switch {
-		case i <= relays:
+		case i <= s.relays():
 			labels = ""
 			spec += fmt.Sprintf(", relay: true, addresses: [203.0.113.%d]", i)
 		case i%sites < randomSites:
@@ -172,7 +188,7 @@ func (s shape) documents() string {
 // costs has what the nodes of a cluster have used since their start.
 type costs struct {
 	at        time.Time
-	processor map[string]float64 // in seconds, by the directory of the daemon in /proc
+	processor map[string]float64 // in seconds, by node
 	sent      map[string]float64 // in bytes with Ethernet headers, likewise
 	failures  int                // how often a node has taken another for failed
 }
@@ -184,20 +200,46 @@ func (c costs) processorTime() (sum float64) {
 	return sum
 }
 
-// readCosts reads the counters of all daemons from /proc. A command in each node would add to the load.
-func (c *cluster) readCosts(nodes int) (costs, error) {
-	out := costs{at: time.Now(), processor: map[string]float64{}, sent: map[string]float64{}}
+// processes returns the directories of the daemons in /proc, by node.
+func (c *cluster) processes() map[string]string {
+	out := map[string]string{}
 	commands, _ := filepath.Glob("/proc/[0-9]*/cmdline") // the pattern is valid
 
 	for _, path := range commands {
 		command, _ := os.ReadFile(path) // the process may have ended
-		isOwn := bytes.Contains(command, []byte(c.name+"/")) || bytes.Contains(command, []byte(c.name+"\x00"))
-		if !bytes.HasPrefix(command, []byte("poplin\x00run\x00")) || !isOwn {
-			continue
+		words := strings.Split(string(command), "\x00")
+
+		isOwn := slices.ContainsFunc(words, func(word string) bool { return slices.Contains(strings.Split(word, "/"), c.name) })
+		if i := slices.Index(words, "--node"); isOwn && i > 1 && words[0] == "poplin" && words[1] == "run" {
+			out[words[i+1]] = filepath.Dir(path)
+		}
+	}
+	return out
+}
+
+// favourRelays gives the daemons of the relays more processor time than others (sched(7), autogroup), as their own hosts would.
+// They forward the packets of all others, and with an equal share a large mesh does not start on a small machine.
+func (c *cluster) favourRelays(ctx context.Context, relays int) {
+	for i := 1; i <= relays; i++ {
+		var dir string
+		for limit := time.Now().Add(settleLimit); dir == "" && time.Now().Before(limit); dir = c.processes()[fmt.Sprint("node-", i)] {
+			if !wake.Wait(ctx, time.After(500*time.Millisecond)) {
+				return
+			}
 		}
 
+		if err := os.WriteFile(filepath.Join("/proc", filepath.Base(dir), "autogroup"), []byte("-12"), 0); err != nil {
+			progress("the relay node-%d gets no priority: %v", i, err)
+		}
+	}
+}
+
+// readCosts reads the counters of all daemons from /proc. A command in each node would add to the load.
+func (c *cluster) readCosts(nodes int) (costs, error) {
+	out := costs{at: time.Now(), processor: map[string]float64{}, sent: map[string]float64{}}
+
+	for node, dir := range c.processes() {
 		// The columns are those of proc(5), counted after the name of the program or of the link.
-		dir := filepath.Dir(path)
 		user, errUser := readColumn(filepath.Join(dir, "stat"), ") ", 11)
 		kernel, errKernel := readColumn(filepath.Join(dir, "stat"), ") ", 12)
 		sent, errSent := readColumn(filepath.Join(dir, "net/dev"), " eth0:", 8)
@@ -206,8 +248,8 @@ func (c *cluster) readCosts(nodes int) (costs, error) {
 		}
 
 		const ticks = 100 // USER_HZ
-		out.processor[dir] = (user + kernel) / ticks
-		out.sent[dir] = sent
+		out.processor[node] = (user + kernel) / ticks
+		out.sent[node] = sent
 	}
 	if len(out.sent) != nodes {
 		return out, fmt.Errorf("%d of %d daemons run", len(out.sent), nodes)

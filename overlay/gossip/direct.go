@@ -20,7 +20,7 @@ const overloadedPause = time.Second
 // smallCluster is the number of nodes up to which each round of gossip reaches all peers, and so repeats the message.
 const smallCluster = 4
 
-// maxDirect is how many messages may wait to be sent directly. Further ones are only gossiped.
+// maxDirect is how many messages may wait to be sent directly. Further ones are at most gossiped.
 const maxDirect = 64
 
 // Publish sends a message of this node to each alive member in a packet of its own, and gossips it, too. It does
@@ -35,7 +35,8 @@ func (n *Network) Publish(message []byte) {
 	n.queueDirect(directMessage{forAll: message})
 }
 
-// PublishOnce sends a message to each alive member in a packet of its own, and neither repeats nor gossips it. It does not block.
+// PublishOnce sends a message to each alive member in a packet of its own, and does not gossip it. It repeats the
+// message only if that replaces one with repeats left. It does not block.
 func (n *Network) PublishOnce(message []byte) {
 	n.queueDirect(directMessage{forAll: message, isOnce: true})
 }
@@ -72,6 +73,7 @@ func (i *instance) sendDirect(ctx context.Context) {
 			return
 		case message = <-i.n.direct:
 			pauses = repeatPauses
+			message.isOnce = message.isOnce && repeat == nil // it must reveal the loss of the message that it replaces
 		case <-repeat:
 			pauses = pauses[1:]
 		}

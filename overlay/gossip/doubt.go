@@ -6,6 +6,7 @@ import (
 	"net"
 	"net/netip"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/poplin-net/poplin/overlay/internal/lag"
@@ -29,7 +30,12 @@ const (
 	maxProbeRest = 5 * time.Second
 	// acceptedFor is how long an accepted connection takes the place of its pings.
 	acceptedFor = 10 * time.Second
+	// crowdedRedial is how long it waits for the refutation of a failure until it asks the node itself.
+	crowdedRedial = maxDoubt / 2
 )
+
+// minProbeTime is the time for a probe over TCP that has used up its own, as by a rest.
+const minProbeTime = 200 * time.Millisecond
 
 // patientConn is a stream whose deadline an overloaded node extends. memberlist suspects a node only after
 // a probe over TCP has failed, too. So such a node probes less often, and suspects none that answers late.
@@ -44,8 +50,8 @@ func (c patientConn) SetDeadline(t time.Time) error {
 		return c.Conn.SetDeadline(t)
 	}
 
-	if now := time.Now(); t.Before(now) { // the probe has rested
-		t = now
+	if now := time.Now(); t.Before(now) {
+		t = now.Add(minProbeTime)
 	}
 	return c.Conn.SetDeadline(t.Add(c.extra + lag.Allowance()))
 }
@@ -126,27 +132,35 @@ func (i *instance) waitWhileAnswering(ctx context.Context, m Member) {
 
 // keepPinging pings a node until the context ends, and signals each sign of life.
 func (i *instance) keepPinging(ctx context.Context, m Member, answered chan<- struct{}) {
-	var dialed, accepted time.Time
+	var dialed, tried time.Time
+	var accepts atomic.Bool
+	started := time.Now()
 
 	for pings := 0; ctx.Err() == nil && i.n.running.Load() == i; pings++ {
 		pause := time.After(i.probeInterval)
 
-		switch {
-		case time.Since(accepted) < acceptedFor:
-			wake.Signal(answered)
-
-		case i.isCrowded() && i.acceptsStream(m.Address):
-			accepted = time.Now()
-			wake.Signal(answered)
-			if pings > 0 && rand.N(i.n.alive.Load()+1) < dialersAtOnce {
-				go i.list.Join([]string{m.Address.String()})
+		redial := i.n.redialInterval
+		if !i.isCrowded() {
+			accepts.Store(false)
+		} else {
+			redial = crowdedRedial
+			if time.Since(tried) >= acceptedFor {
+				tried = time.Now()
+				go func() {
+					if accepts.Store(i.acceptsStream(m.Address)); accepts.Load() {
+						wake.Signal(answered)
+					}
+				}()
 			}
+		}
 
-		case i.ping(m.Name, m.Address):
+		if accepts.Load() || i.ping(m.Name, m.Address) {
 			wake.Signal(answered)
 
 			// Its refutation is overdue, so it has missed the news of its failure, or this node the refutation.
-			if pings > 0 && time.Since(dialed) >= i.n.redialInterval {
+			// If many nodes are overloaded, a few of them tell it at once, and the others wait for the result.
+			isTurn := !i.isCrowded() || time.Since(started) >= crowdedRedial || (pings == 1 && rand.N(i.n.alive.Load()+1) < dialersAtOnce)
+			if pings > 0 && isTurn && time.Since(dialed) >= redial {
 				dialed = time.Now()
 				go i.list.Join([]string{m.Address.String()})
 			}

@@ -79,7 +79,7 @@ func (t *transport) DialTimeout(address string, timeout time.Duration) (net.Conn
 		extra = lag.LongestRoundTrip()
 	}
 
-	conn, err := t.sockets.DialTimeout(address, max(timeout, 0)+extra+lag.Allowance())
+	conn, err := t.sockets.DialTimeout(address, max(timeout, minProbeTime)+extra+lag.Allowance())
 	if err != nil {
 		return nil, err
 	}

@@ -226,7 +226,7 @@ func (a *Agent) round() time.Duration {
 		a.core.handle(event)
 	}
 
-	// Gossip repeats deltas, most answers to probes have no news, and the rest of a round visits every peer.
+	// Gossip repeats deltas, most checksums are equal, and the rest of a round visits every peer.
 	onlyDuplicates := len(events) > 0 && a.core.duplicates-before == len(events)
 	if wait := time.Until(a.due); onlyDuplicates && wait > 0 {
 		return wait

@@ -25,8 +25,10 @@ const (
 type catchUp struct {
 	checksum uint64    // of this node's records
 	changed  time.Time // when that last changed
-	asked    time.Time
-	pause    time.Duration
+
+	other record.Checksum // the last one of a peer, if it differs
+	asked time.Time
+	pause time.Duration
 }
 
 // updateChecksum sums up the states of all records, in any order.
@@ -65,23 +67,32 @@ func (c *core) probeAnswer() []byte {
 
 // onState has the record of a peer requested, unless this node has it in that state.
 func (c *core) onState(state ledger.State, now time.Time) {
-	if c.members.isAlive(state.Node) && !state.TooFarAhead(now) && c.records.Lacks(state) {
+	if c.members.isAlive(state.Node) && !state.TooFarAhead(now) {
 		c.records.Expect(state, now)
-	} else {
-		c.duplicates++
 	}
 }
 
-// onChecksum asks a peer for its later records if its checksum differs.
+// onChecksum notes whether the checksum of a peer differs. The network reports each answer to a probe only once.
 func (c *core) onChecksum(m record.Checksum, now time.Time) {
 	c.onState(m.State, now)
 
+	if m.Sum == c.catchUp.checksum {
+		c.catchUp.pause = 0
+		c.catchUp.other = record.Checksum{}
+		c.duplicates++
+	} else {
+		c.catchUp.other = m
+	}
+}
+
+// requestLater asks the last peer whose checksum has differed for its later records, if that is due.
+func (c *core) requestLater(now time.Time) {
 	s := &c.catchUp
-	if m.Sum == s.checksum {
-		s.pause = 0
+	if s.other.Sum == s.checksum || !c.members.isAlive(s.other.Node) {
+		s.other = record.Checksum{}
 		return
 	}
-	if !c.members.isAlive(m.Node) || !c.joining.exchanged() || len(c.joining.requested) > 0 {
+	if !c.joining.exchanged() || len(c.joining.requested) > 0 {
 		return
 	}
 
@@ -92,10 +103,10 @@ func (c *core) onChecksum(m record.Checksum, now time.Time) {
 		return
 	}
 
+	c.requestAll(s.other.Node)
+	s.other = record.Checksum{}
 	s.asked = now
 	s.pause = min(max(2*s.pause, minCatchUpPause), maxCatchUpPause)
-
-	c.requestAll(m.Node)
 }
 
 // requestAll asks a peer for all records that this node lacks, or has in an earlier state.

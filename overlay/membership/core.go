@@ -50,6 +50,8 @@ type core struct {
 	duplicates int // counts the messages that had no news
 	// hasUrgentNews says that the next call of settle must not wait for the routinePause.
 	hasUrgentNews bool
+	// hurries is until when there is no routinePause, because an urgent delta waits for its record.
+	hurries time.Time
 }
 
 // newCore returns the state that the files describe.
@@ -242,6 +244,7 @@ func (c *core) settle() time.Duration {
 		c.requestAcks(now)
 		c.requestRecords(now)
 		c.updateChecksum(now)
+		c.requestLater(now)
 	}
 
 	if !c.joining.done {
@@ -253,7 +256,7 @@ func (c *core) settle() time.Duration {
 	switch {
 	case !c.records.Complete(), len(c.joining.requested) > 0, c.claims.unsettled(), c.awaitsAnswer():
 		return unsettledWait
-	case !c.joining.done, c.store.ledgerChanged, c.joining.isEarly(now), c.self.remarksWait:
+	case !c.joining.done, c.store.ledgerChanged, c.joining.isEarly(now), c.self.remarksWait, c.catchUp.other.Node != "":
 		return joinWait
 	}
 	return idleWait

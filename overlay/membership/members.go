@@ -39,6 +39,11 @@ type member struct {
 type members struct {
 	timing Timing
 	byName map[string]*member
+
+	aliveCount int
+	// slowed is when this node was last so overloaded that it probed far less often.
+	slowed time.Time
+
 	// failedBefore are the nodes that had failed when this daemon last stopped.
 	failedBefore map[string]bool
 	// expected is until when memberlist has time to find the nodes that are known only by a new record.
@@ -105,6 +110,12 @@ func (m *members) setState(name string, address netip.AddrPort, meta record.Meta
 		return false
 	}
 	known.alive, known.since, known.unreachable = alive, now, false
+
+	if alive {
+		m.aliveCount++
+	} else {
+		m.aliveCount--
+	}
 	return true
 }
 
@@ -183,10 +194,12 @@ func (m *members) findTCPOnly(now time.Time, isWAN bool, out sender) []string {
 		limit = max(limit, time.Duration(len(m.byName))*m.timing.TCPOnly/2)
 	}
 
+	hasProbedAll := m.aliveCount < smallCluster || now.Sub(m.slowed) > limit/2
+
 	var found []string
 	for name, known := range m.byName {
 		before := known.tcpOnly
-		known.tcpOnly = known.alive && now.Sub(known.since) > limit && now.Sub(out.LastAck(name)) >= limit
+		known.tcpOnly = known.alive && now.Sub(known.since) > limit && now.Sub(out.LastAck(name)) >= limit && (before || hasProbedAll)
 
 		// A stream from just before both protocols failed proves nothing.
 		connected := out.LastConnection(name)

@@ -23,7 +23,10 @@ const (
 	maxRoutineWait = 50 * time.Millisecond
 )
 
-func (c *core) isLarge() bool { return len(c.members.byName) > smallCluster }
+// hurryTime is enough to wait for a late delta, and then to request its record.
+const hurryTime = time.Second
+
+func (c *core) isLarge() bool { return c.members.aliveCount > smallCluster }
 
 // forEachPeer returns a time that grows with the cluster. It spaces work whose cost does.
 func (c *core) forEachPeer(d time.Duration) time.Duration {
@@ -33,7 +36,7 @@ func (c *core) forEachPeer(d time.Duration) time.Duration {
 // routinePause returns how long after a round the next one waits, unless there is urgent news.
 // With node keys there is no pause, because the requests for records have a pace of their own.
 func (c *core) routinePause() time.Duration {
-	if !c.isLarge() || c.settings.NodeKeys {
+	if !c.isLarge() || c.settings.NodeKeys || (c.now().Before(c.hurries) && !lag.Overloaded()) {
 		return 0
 	}
 	return min(c.forEachPeer(routineWait)+2*lag.Allowance(), c.forEachPeer(maxRoutineWait))
@@ -44,8 +47,10 @@ func isUrgent(before, next record.Record) bool {
 	return !sameService(before.Head, next.Head) || !slices.EqualFunc(before.Pods, next.Pods, record.Pod.Equal)
 }
 
-// sameService compares the fields of two heads that say what their node can serve.
+// sameService compares the fields of two heads that say what their node can serve, and where. A first address changes nothing.
 func sameService(a, b record.Head) bool {
-	return a.Fault == b.Fault && a.Leaving == b.Leaving && a.Stopping == b.Stopping &&
+	hasMoved := len(a.Underlay) > 0 && (!slices.Equal(a.Underlay, b.Underlay) || a.Backend != b.Backend || a.PublicKey != b.PublicKey)
+
+	return !hasMoved && a.Fault == b.Fault && a.Leaving == b.Leaving && a.Stopping == b.Stopping &&
 		slices.Equal(a.Broken, b.Broken) && slices.Equal(a.Unserved, b.Unserved)
 }

@@ -193,6 +193,9 @@ func sameHead(a, b record.Head) bool {
 // UDP. From then on publish sends them every change.
 func (c *core) sendToTCPOnly(now time.Time) {
 	if lag.Overloaded() {
+		if lag.Allowance() >= time.Second {
+			c.members.slowed = now
+		}
 		return // it reads the answers over UDP too late
 	}
 

@@ -182,10 +182,13 @@ func (c *core) onDelta(d record.Delta, raw []byte, now time.Time) {
 	}
 
 	before, _ := c.records.Get(d.Key())
-	c.hasUrgentNews = c.hasUrgentNews || d.Jump || len(d.Set)+len(d.Removed) > 0 || !sameService(before.Head, *d.Head)
+	isUrgent := d.Jump || len(d.Set)+len(d.Removed) > 0 || !sameService(before.Head, *d.Head)
+	c.hasUrgentNews = c.hasUrgentNews || isUrgent
 
 	if r, changed := c.records.Apply(d, now); changed {
 		c.recordChanged(r)
+	} else if isUrgent {
+		c.hurries = now.Add(hurryTime)
 	}
 }
 

@@ -41,11 +41,11 @@ type Peer struct {
 	// counts as alive for Timing.StopGrace, as long as its host answers.
 	Stopping     bool      `json:"stopping,omitempty"`
 	External     bool      `json:"external,omitempty"`
-	ID           string    `json:"id,omitempty"`         // "" if it has never published anything
-	LastSeen     time.Time `json:"lastSeen,omitzero"`    // zero: not since this daemon started
-	TCPOnly      bool      `json:"tcpOnly,omitempty"`    // it answers over TCP, but never over UDP
-	OtherKey     bool      `json:"otherKey,omitempty"`   // it has failed because its gossip key differs
-	KeyDigests   []string  `json:"keyDigests,omitempty"` // the key that encrypts first
+	ID           string    `json:"id,omitempty"`           // "" if it has never published anything
+	LastSeen     time.Time `json:"lastSeen,omitzero"`      // zero: not since this daemon started
+	TCPOnly      bool      `json:"tcpOnly,omitempty"`      // it answers over TCP, but never over UDP
+	OtherKey     bool      `json:"otherKey,omitempty"`     // it has failed because its gossip key differs
+	KeyDigests   []string  `json:"keyDigests,omitempty"`   // the key that encrypts first
 	LedgerDigest string    `json:"ledgerDigest,omitempty"` // in a large cluster, from the last change of its record
 	// Unverified says that it has not proved the key of its Node document, so that its changes are ignored.
 	Unverified bool `json:"unverified,omitempty"`

@@ -361,7 +361,10 @@ func (p *Prober) update(t Target, answered bool, record func(*reachability, time
 // cluster that starts at once, that takes long, and the news of each broken path would delay it further.
 func (p *Prober) mayBeStarting(r *reachability, now time.Time) bool {
 	grace := min(time.Duration(len(p.targets))*startPause, maxStartGrace)
-	return !r.hasAnswered && len(p.targets) > fewPeers && (now.Sub(r.answered) < grace/4 || (lag.Overloaded() && now.Sub(r.answered) < grace))
+	if !lag.Overloaded() {
+		grace /= 4
+	}
+	return !r.hasAnswered && len(p.targets) > fewPeers && now.Sub(r.answered) < grace
 }
 
 // pingLarge looks for a black hole on the path to a target, if that is due.

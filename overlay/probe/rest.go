@@ -90,5 +90,5 @@ func (p *Prober) isLargeDue(t Target, r *reachability, now time.Time) bool {
 	// That number also spreads the paths over the period.
 	period := max(restingMTUDelay-p.restingTurn(), largeInterval)
 	phase := time.Duration(pair) % period
-	return now.Add(phase).Truncate(period).After(r.pingedLarge.Add(phase))
+	return !now.Add(phase).Truncate(period).Equal(r.pingedLarge.Add(phase).Truncate(period))
 }

@@ -58,7 +58,7 @@ func (s *schedule) longestGap(pings []time.Time, run time.Duration) (longest tim
 	return longest
 }
 
-// TestCostAtRest bounds the bytes of the requests and of their answers with VXLAN, and checks that no fault of a path stays unseen for long.
+// TestCostAtRest bounds the bytes of the requests and of their answers with VXLAN. No fault of a path may stay unseen for long.
 func TestCostAtRest(t *testing.T) {
 	const run, tunnel, full = 20 * time.Minute, 64, 1514
 

@@ -43,8 +43,8 @@ func (p *paths) hear(received int64, now time.Time) {
 	}
 }
 
-// dueAtRest is like due for a peer that may rest.
-func (p paths) dueAtRest(c choice, now time.Time) (pingDirect bool, relays []int) {
+// dueAtRest is like due for a peer that may rest. The end that goes first keeps a direct path open.
+func (p paths) dueAtRest(c choice, goesFirst bool, now time.Time) (pingDirect bool, relays []int) {
 	hasPassed := func(since time.Time, interval time.Duration) bool {
 		return now.Sub(since) >= interval-hurriedInterval/2
 	}
@@ -68,8 +68,12 @@ func (p paths) dueAtRest(c choice, now time.Time) (pingDirect bool, relays []int
 		return pingDirect, relays
 	}
 
-	// A large mesh reads its sessions rarely, so the packet may be that much older.
+	// A large mesh reads its sessions rarely. So the last packet may be older than it seems, and the next one may have come.
 	silence := keepaliveInterval - p.rested(hurriedInterval)
+	if !goesFirst {
+		silence = keepaliveInterval + p.rested(hurriedInterval) + 2*hurriedInterval
+	}
+
 	isSilent := hasPassed(p.direct.sent, keepaliveInterval) && hasPassed(p.heard, silence)
 	return isSilent || hasPassed(p.direct.sent, restingInterval), relays
 }

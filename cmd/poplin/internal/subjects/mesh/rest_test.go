@@ -85,7 +85,7 @@ func TestRestKeepsRoutersOpen(t *testing.T) {
 					last = now
 				}
 
-				if isDue, _ := p.dueAtRest(c, now); isDue {
+				if isDue, _ := p.dueAtRest(c, true, now); isDue {
 					p.direct = p.direct.afterPing(now).afterAnswer(now, time.Millisecond)
 					p.hear(p.received+1, now.Add(p.rested(hurriedInterval)))
 					last = now
@@ -99,6 +99,21 @@ func TestRestKeepsRoutersOpen(t *testing.T) {
 			if pings > most {
 				t.Errorf("%d rests, the peer sends: %v: %d pings in a minute", rests, peerSends, pings)
 			}
+		}
+	}
+}
+
+// TestSecondEndPingsOnlyIfTheFirstIsSilent reads the packets of the first end as late as possible, and then stops them.
+func TestSecondEndPingsOnlyIfTheFirstIsSilent(t *testing.T) {
+	for rests := range 4 {
+		start, c := time.Now(), choice{kind: direct}
+		p := paths{rests: rests, direct: pings{sent: start}, heard: start}
+
+		if isDue, _ := p.dueAtRest(c, false, start.Add(keepaliveInterval+p.rested(hurriedInterval))); isDue {
+			t.Errorf("%d rests: both ends ping", rests)
+		}
+		if isDue, _ := p.dueAtRest(c, false, start.Add(5500*time.Millisecond)); !isDue {
+			t.Errorf("%d rests: a silent path is not tested", rests)
 		}
 	}
 }

@@ -155,12 +155,11 @@ func (p *peer) tendRelayed(s wireguard.Session, port uint16, todo *actions, now 
 
 // ping adds the pings that are due.
 func (p *peer) ping(todo *actions, now time.Time) {
-	due := p.paths.due
+	pingDirect, relays := p.paths.due(p.choice, now)
 	if p.paths.isResting {
-		due = p.paths.dueAtRest
+		pingDirect, relays = p.paths.dueAtRest(p.choice, p.goesFirst, now)
 	}
 
-	pingDirect, relays := due(p.choice, now)
 	if pingDirect {
 		p.paths.direct = p.paths.direct.afterPing(now)
 		todo.pings = append(todo.pings, p.address(p.name))
