@@ -25,6 +25,8 @@ const (
 	settleLimit = 5 * time.Minute
 	// calmTime passes between the start and the measurement at rest. It outlasts the wait of the daemons for an idle overlay.
 	calmTime = 40 * time.Second
+	// meshCalmTime replaces it in a large mesh. A path that has lost pings at the start rests only after many answers.
+	meshCalmTime = 2 * time.Minute
 )
 
 // shape is the kind and the size of a cluster.
@@ -121,7 +123,12 @@ func (b *bench) measureCost(ctx context.Context, c *cluster, s shape, column str
 	}
 	add("processor time until then (s)", up.processorTime())
 
-	wake.Wait(ctx, time.After(scaled(b, calmTime, 0)))
+	calm := calmTime
+	if s.isMesh && s.nodes >= largeMesh {
+		calm = meshCalmTime
+	}
+	wake.Wait(ctx, time.After(scaled(b, calm, 0)))
+
 	before, errBefore := c.readCosts(s.nodes)
 	wake.Wait(ctx, time.After(scaled(b, b.span, time.Second)))
 	after, errAfter := c.readCosts(s.nodes)

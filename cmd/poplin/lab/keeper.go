@@ -117,6 +117,7 @@ func (k *keeper) connect(h *host) (err error) {
 func (k *keeper) run(ctx context.Context, listener net.Listener) error {
 	tasks, ctx := errgroup.WithContext(ctx)
 	defer context.AfterFunc(ctx, func() { listener.Close() })()
+	k.startDaemons(ctx, tasks)
 	tasks.Go(func() error { return k.serve(ctx, listener) })
 	for _, h := range k.hosts {
 		log := k.log.With("host", h.Name)
@@ -128,14 +129,27 @@ func (k *keeper) run(ctx context.Context, listener net.Listener) error {
 				return nil
 			})
 		}
-		if h.daemon != nil {
-			tasks.Go(func() error { return h.daemon.store.run(ctx) })
-			if err := h.daemon.start(); err != nil {
-				log.Error("cannot start the daemon", "error", err)
-			}
-		}
 	}
 	return tasks.Wait()
+}
+
+// startDaemons starts all daemons at once. Each is paused until the last one exists: beside
+// a hundred that run, the keeper would get so little time that the others took minutes.
+func (k *keeper) startDaemons(ctx context.Context, tasks *errgroup.Group) {
+	for _, h := range k.hosts {
+		if h.daemon == nil {
+			continue
+		}
+
+		tasks.Go(func() error { return h.daemon.store.run(ctx) })
+		if err := h.daemon.start(); err != nil {
+			k.log.Error("cannot start the daemon", "host", h.Name, "error", err)
+			continue
+		}
+
+		h.daemon.running.signal(unix.SIGSTOP)
+		defer h.daemon.running.signal(unix.SIGCONT)
+	}
 }
 
 // serviceManagerVariables are variables of the machine's service manager, which
