@@ -110,6 +110,12 @@ func TestStartingPeerIsNotBlamed(t *testing.T) {
 	if !s.mayBeStarting(r, r.answered.Add(30*time.Second)) || s.mayBeStarting(r, r.answered.Add(maxStartGrace)) {
 		t.Error("wrong grace for a peer that has never answered")
 	}
+
+	r.missedPings = 1
+	if s.shouldConnect(Target{Node: "node-1", RefusedPort: 8286}) {
+		t.Error("a peer that may be starting gets connections")
+	}
+
 	if r.hasAnswered = true; s.mayBeStarting(r, r.answered) {
 		t.Error("a peer that has answered gets a grace")
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"net/netip"
+	"time"
 
 	rawsocket "github.com/mdlayher/socket"
 	"golang.org/x/sys/unix"
@@ -37,6 +38,9 @@ func (p *Prober) shouldConnect(t Target) bool {
 	r := p.peers[t.Node]
 	if r == nil || r.missedPings == 0 || t.RefusedPort == 0 {
 		return false
+	}
+	if p.mayBeStarting(r, time.Now()) && !p.isSuspect(t.Node) {
+		return false // it has lost a ping because it was not ready, and a connection would end the rest of both nodes
 	}
 	return r.missedTries < maxMissedTries || r.missedPings%maxMissedTries == 0
 }
