@@ -90,9 +90,6 @@ func (i *instance) config() (*memberlist.Config, error) {
 	// If other nodes should confirm a failure but none does, as when two of three
 	// nodes fail at once, it is noticed after this many times the usual timeout.
 	config.SuspicionMaxTimeoutMult = 2
-	// Each probe then falls on a tick of gossip. Waking an idle process costs more than either of them.
-	config.GossipInterval = config.ProbeInterval / 2
-	config.GossipNodes = 4
 	// Joining through an address that does not answer blocks for this long.
 	config.TCPTimeout = lanStreamTimeout
 	if i.binding.Profile == ProfileWAN {

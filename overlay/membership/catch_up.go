@@ -24,7 +24,7 @@ const (
 // catchUp is the state of the comparison with the peers.
 type catchUp struct {
 	checksum uint64    // of this node's records
-	changed  time.Time // when that last changed
+	changed  time.Time // when routine news last came
 
 	other record.Checksum // the last one of a peer, if it differs
 	asked time.Time
@@ -32,7 +32,7 @@ type catchUp struct {
 }
 
 // updateChecksum sums up the states of all records, in any order.
-func (c *core) updateChecksum(now time.Time) {
+func (c *core) updateChecksum() {
 	var sum uint64
 	var text []byte
 	hash := fnv.New64a()
@@ -46,11 +46,7 @@ func (c *core) updateChecksum(now time.Time) {
 		hash.Write(text)
 		sum += hash.Sum64()
 	}
-
-	if sum != c.catchUp.checksum {
-		c.catchUp.checksum = sum
-		c.catchUp.changed = now
-	}
+	c.catchUp.checksum = sum
 }
 
 // probeAnswer returns what this node appends to its answers to probes.
@@ -96,7 +92,7 @@ func (c *core) requestLater(now time.Time) {
 		return
 	}
 
-	// While records change, the difference is likely to be on its way.
+	// While routine news comes, the difference is likely to be on its way, or the peer is still collecting it.
 	allowance, waited := lag.Allowance(), now.Sub(s.asked)
 	isChanging := now.Sub(s.changed) < minCatchUpPause/2+allowance
 	if waited < s.pause+allowance || (isChanging && waited < maxCatchUpPause+allowance) {
@@ -107,6 +103,14 @@ func (c *core) requestLater(now time.Time) {
 	s.other = record.Checksum{}
 	s.asked = now
 	s.pause = min(max(2*s.pause, minCatchUpPause), maxCatchUpPause)
+}
+
+// onLaterRecord is called for a whole record that was news. If that answers requestLater, this node is late already.
+func (c *core) onLaterRecord(now time.Time) {
+	if now.Sub(c.catchUp.asked) < hurryTime && !lag.Overloaded() {
+		c.catchUp.pause = 0
+		c.hasUrgentNews = true
+	}
 }
 
 // requestAll asks a peer for all records that this node lacks, or has in an earlier state.

@@ -243,7 +243,7 @@ func (c *core) settle() time.Duration {
 		c.sendAcks()
 		c.requestAcks(now)
 		c.requestRecords(now)
-		c.updateChecksum(now)
+		c.updateChecksum()
 		c.requestLater(now)
 	}
 

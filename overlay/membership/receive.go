@@ -183,7 +183,11 @@ func (c *core) onDelta(d record.Delta, raw []byte, now time.Time) {
 
 	before, _ := c.records.Get(d.Key())
 	isUrgent := d.Jump || len(d.Set)+len(d.Removed) > 0 || !sameService(before.Head, *d.Head)
-	c.hasUrgentNews = c.hasUrgentNews || isUrgent
+	if isUrgent {
+		c.hasUrgentNews = true
+	} else {
+		c.catchUp.changed = now
+	}
 
 	if r, changed := c.records.Apply(d, now); changed {
 		c.recordChanged(r)
@@ -309,6 +313,7 @@ func (c *core) onRecords(m record.Records, now time.Time) {
 		if c.accepts(r.Entry, now) && (c.records.Lacks(r.State) || completes) {
 			c.recordChanged(c.records.Put(r))
 			c.hasUrgentNews = c.hasUrgentNews || isUrgent(known, r)
+			c.onLaterRecord(now)
 		}
 	}
 	c.onTombstones(m.Tombstones, now)

@@ -143,7 +143,6 @@ func (n *node) newComponents() []rounds.Component {
 	paths, readiness := n.live.paths, n.live.readiness
 
 	publisher := n.newPublisher()
-	use := traffic.New(n.live.setIdle, o.Log)
 	disk := monitor.Disk{Spool: n.saved.spool, StateDir: o.StateDir}
 	tables := &monitor.ConnectionTables{NFT: t.nft, LastRound: n.status.snapshot, Log: o.Log}
 	owners := monitor.NewAddressOwners(t.nft, o.Log)
@@ -174,7 +173,7 @@ func (n *node) newComponents() []rounds.Component {
 	}
 	network := []rounds.Component{
 		{Run: paths.Run, Prepare: paths.Prepare, Problems: paths.Problems, Describe: paths.Describe},
-		{Run: use.Run, Prepare: use.Prepare},
+		n.trafficComponent(),
 		{Run: tables.Run, Problems: tables.Problems, Costly: true},
 		{Run: owners.Run, Finish: owners.Finish, Problems: owners.Problems},
 		{Run: n.gaps.Run, Finish: n.gaps.Finish, Problems: n.gaps.Problems},
@@ -208,6 +207,11 @@ func (n *node) newComponents() []rounds.Component {
 		n.engines.Components(containers.NewDockerNetwork(n.engines, t.nft, n.kick), absences, n.kick),
 		cluster,
 	)
+}
+
+func (n *node) trafficComponent() rounds.Component {
+	watcher := traffic.New(n.live.setIdle, n.o.Log)
+	return rounds.Component{Run: watcher.Run, Prepare: watcher.Prepare}
 }
 
 func (n *node) alertsComponent() rounds.Component {

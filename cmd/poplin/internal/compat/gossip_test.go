@@ -150,7 +150,10 @@ func everyMessage() []any {
 		record.Delta{State: state, Head: &short, Set: pods, Removed: []string{"shop/db"}},
 		record.Delta{State: state, Head: &short, SameHealth: true},
 		record.Delta{State: state, Head: &short, NewHealth: true},
+		record.Delta{State: state, Head: &short, Whole: true},
 		record.Delta{State: state, Jump: true},
+		record.Request{From: "node-2", Have: []ledger.State{state}},
+		record.Checksum{State: state, Sum: 7},
 		record.Request{From: "node-2", Nodes: []string{"node-1"}, Nonce: "0c", Packet: true},
 		record.Records{
 			From: "node-2", Records: []record.Record{{Head: head, Pods: pods}}, More: true, Push: true, Nonce: "0c", Tombstones: tombstones,
