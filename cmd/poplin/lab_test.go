@@ -380,7 +380,7 @@ func pingedCommand(ts *testscript.TestScript, neg bool, args []string) {
 	const script = `
 		: >/run/pings
 		sniff /run/pings &
-		peers() { grep ' in 128 icmp .* 0$' /run/pings | cut -d' ' -f5 | sort | uniq -d | wc -l; }
+		peers() { grep ' in 48 icmp .* 0$' /run/pings | cut -d' ' -f5 | sort | uniq -d | wc -l; }
 		until [ $(peers) -ge $0 ]; do sleep 0.2; done
 		kill $!`
 	labCommand(ts, false, []string{"exec", args[0], "--", "timeout", "60", "sh", "-ec", script, args[1]})
