@@ -371,7 +371,7 @@ func unhealthyCommand(ts *testscript.TestScript, neg bool, args []string) {
 
 // pingedCommand is for scripts that break an overlay which has worked. lab up does not wait for the first pings.
 //
-// It waits for two small IPv4 echo replies from each peer, because one may belong to the search for the path MTU.
+// It waits for two small IPv4 echo replies from each peer, so that the daemon has certainly recorded the first.
 func pingedCommand(ts *testscript.TestScript, neg bool, args []string) {
 	if neg || len(args) != 2 {
 		ts.Fatalf("usage: pinged NODE COUNT")
