@@ -15,6 +15,8 @@ import (
 
 // TestCost starts all nodes at once in simulated time, and bounds what each of them sends. The bounds of
 // the start are for each peer, and those at rest for each second. Those of the start leave half as much again for chance.
+//
+//gate:norace It takes about a minute with the race detector.
 func TestCost(t *testing.T) {
 	for _, size := range []struct {
 		nodes       int

@@ -111,7 +111,7 @@ func TestStartingPeerIsNotBlamed(t *testing.T) {
 		t.Error("wrong grace for a peer that has never answered")
 	}
 
-	r.missedPings = 1
+	s.recordMissedPing(Target{Node: "node-1"}, false, false)
 	if s.shouldConnect(Target{Node: "node-1", RefusedPort: 8286}) {
 		t.Error("a peer that may be starting gets connections")
 	}

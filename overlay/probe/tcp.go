@@ -39,9 +39,6 @@ func (p *Prober) shouldConnect(t Target) bool {
 	if r == nil || r.missedPings == 0 || t.RefusedPort == 0 {
 		return false
 	}
-	if p.mayBeStarting(r, time.Now()) && !p.isSuspect(t.Node) {
-		return false // it has lost a ping because it was not ready, and a connection would end the rest of both nodes
-	}
 	return r.missedTries < maxMissedTries || r.missedPings%maxMissedTries == 0
 }
 
@@ -53,6 +50,10 @@ func (p *Prober) recordMissedPing(t Target, tried, connected bool) {
 	r := p.peers[t.Node]
 	if r == nil {
 		return
+	}
+
+	if p.mayBeStarting(r, time.Now()) && !p.isSuspect(t.Node) {
+		return // connections would accompany its next ping, and end the rest of both nodes
 	}
 
 	r.missedPings++
