@@ -30,10 +30,17 @@ func Wait[T any](ctx context.Context, c <-chan T) bool {
 // phase shifts the ticks of this process. Without it, all daemons that share a machine would poll at once.
 var phase = rand.N(time.Hour)
 
+// started is when this process started. Only the clock of a simulation is earlier.
+var started = time.Now()
+
 // NextTick receives at the next tick of an interval, so after at most that time. The loops of a process
 // that poll with it run at the same moments. Waking an idle process costs more than most polls do.
 func NextTick(interval time.Duration) <-chan time.Time {
-	return time.After(interval - (time.Duration(time.Now().UnixNano())+phase)%interval)
+	now := time.Now()
+	if !now.Before(started) { // a simulation must be repeatable
+		now = now.Add(phase)
+	}
+	return time.After(interval - time.Duration(now.UnixNano())%interval)
 }
 
 // NextRun returns the earliest time at which to repeat work that began at start and has just

@@ -8,7 +8,7 @@ import (
 
 func TestTicksCoincide(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		start := <-NextTick(time.Second)
+		start := time.Now()
 		time.Sleep(300 * time.Millisecond)
 		early := NextTick(time.Second)
 		time.Sleep(400 * time.Millisecond)
