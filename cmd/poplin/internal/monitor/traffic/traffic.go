@@ -110,7 +110,8 @@ func (w *Watcher) watch(ctx context.Context) error {
 		return errUsed
 	})
 
-	if wake.Wait(ctx, time.After(quietTime)) {
+	// Without links, the routes of another program may carry the traffic.
+	if len(links) > 0 && wake.Wait(ctx, time.After(quietTime)) {
 		w.changed(true)
 		<-ctx.Done()
 		w.changed(false)

@@ -56,6 +56,13 @@ func TestIdleBetweenPackets(t *testing.T) {
 	})
 }
 
+func TestNotIdleWithoutLinks(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		go New(func(bool) { t.Error("an overlay that is not watched has become idle") }, slog.New(slog.DiscardHandler)).Run(t.Context())
+		time.Sleep(time.Hour)
+	})
+}
+
 // TestOnlyPacketsOfPodsCount lets the kernel run the filter.
 func TestOnlyPacketsOfPodsCount(t *testing.T) {
 	if !hosttest.FreshNetwork(t) {
@@ -70,6 +77,10 @@ func TestOnlyPacketsOfPodsCount(t *testing.T) {
 		address, _ := netlink.ParseAddr(text)
 		address.Flags = unix.IFA_F_NODAD
 		err = errors.Join(err, netlink.AddrAdd(lo, address))
+
+		// The kernel adds this route only later, and discards packets to the address until then.
+		local := &netlink.Route{LinkIndex: lo.Attrs().Index, Dst: address.IPNet, Table: unix.RT_TABLE_LOCAL, Type: unix.RTN_LOCAL}
+		err = errors.Join(err, netlink.RouteReplace(local))
 	}
 	if err != nil {
 		t.Fatal(err)
