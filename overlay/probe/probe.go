@@ -92,6 +92,7 @@ type Prober struct {
 	mu         sync.Mutex
 	targets    []Target
 	peers      map[string]*reachability // of the targets, by node
+	joined     time.Time                // when it got its first targets
 	suspects   []string
 	reported   []string // see SetReported
 	isPrepared bool     // SetTargets has been called

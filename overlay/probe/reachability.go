@@ -39,9 +39,6 @@ const (
 	// the mean time between those of any two peers.
 	largeInterval = 4 * time.Second
 	largePause    = time.Second
-	// A new peer of an overloaded node has startPause for each peer to answer, and at most maxStartGrace. That of another has a quarter.
-	startPause    = 1500 * time.Millisecond
-	maxStartGrace = 4 * time.Minute
 )
 
 // reachability is the result of the pings to one peer.
@@ -112,6 +109,10 @@ func (r *reachability) recordLate(timedOut, now time.Time) {
 // reachable if gossip finds it alive.
 func (p *Prober) updatePeers() {
 	before := p.peers
+	if len(before) == 0 {
+		p.joined = time.Now()
+	}
+
 	p.peers = make(map[string]*reachability, len(p.targets))
 	for _, t := range p.targets {
 		p.peers[t.Node] = before[t.Node]
@@ -346,7 +347,7 @@ func (p *Prober) update(t Target, answered bool, record func(*reachability, time
 
 	before, suspect, now := *r, p.isSuspect(t.Node), time.Now()
 	record(r, now)
-	r.judge(answered, suspect || p.mayBeStarting(r, now), now)
+	r.judge(answered, suspect || p.mayBeStarting(t.Node, now), now)
 	if !answered {
 		wake.Signal(p.replan)
 	}
@@ -355,16 +356,6 @@ func (p *Prober) update(t Target, answered bool, record func(*reachability, time
 	if changed || (r.hasAnswered != before.hasAnswered && slices.Contains(p.reported, t.Node)) {
 		p.notify()
 	}
-}
-
-// mayBeStarting reports whether a peer that has never answered may only lack its route to this node. In a large
-// cluster that starts at once, that takes long, and the news of each broken path would delay it further.
-func (p *Prober) mayBeStarting(r *reachability, now time.Time) bool {
-	grace := min(time.Duration(len(p.targets))*startPause, maxStartGrace)
-	if !lag.Overloaded() {
-		grace /= 4
-	}
-	return !r.hasAnswered && len(p.targets) > fewPeers && now.Sub(r.answered) < grace
 }
 
 // pingLarge looks for a black hole on the path to a target, if that is due.

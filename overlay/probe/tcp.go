@@ -52,7 +52,7 @@ func (p *Prober) recordMissedPing(t Target, tried, connected bool) {
 		return
 	}
 
-	if p.mayBeStarting(r, time.Now()) && !p.isSuspect(t.Node) {
+	if p.mayBeStarting(t.Node, time.Now()) && !p.isSuspect(t.Node) {
 		return // connections would accompany its next ping, and end the rest of both nodes
 	}
 

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"net/netip"
 	"testing"
+	"testing/synctest"
 	"time"
 )
 
@@ -107,7 +108,7 @@ func TestStartingPeerIsNotBlamed(t *testing.T) {
 	s := newSchedule("node-0", 100)
 	r := s.peers["node-1"]
 
-	if !s.mayBeStarting(r, r.answered.Add(30*time.Second)) || s.mayBeStarting(r, r.answered.Add(maxStartGrace)) {
+	if !s.mayBeStarting("node-1", r.answered.Add(30*time.Second)) || s.mayBeStarting("node-1", r.answered.Add(maxStartGrace)) {
 		t.Error("wrong grace for a peer that has never answered")
 	}
 
@@ -116,7 +117,24 @@ func TestStartingPeerIsNotBlamed(t *testing.T) {
 		t.Error("a peer that may be starting gets connections")
 	}
 
-	if r.hasAnswered = true; s.mayBeStarting(r, r.answered) {
+	if r.hasAnswered = true; s.mayBeStarting("node-1", r.answered) {
 		t.Error("a peer that has answered gets a grace")
 	}
+}
+
+// TestRunningClusterGivesNoGrace covers a peer that reports a broken path, and one that joins later.
+func TestRunningClusterGivesNoGrace(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) { // a real machine may be overloaded
+		s := newSchedule("node-0", 100)
+		s.SetReported([]string{"node-1"})
+		if s.mayBeStarting("node-1", time.Now()) || !s.mayBeStarting("node-2", time.Now()) {
+			t.Error("exactly the peer that has reported must get no grace")
+		}
+
+		time.Sleep(time.Minute)
+		s.SetTargets(append(s.targets, Target{Node: "new", Address: netip.MustParseAddr("10.245.0.1")}))
+		if s.mayBeStarting("new", time.Now()) {
+			t.Error("a peer that joins a settled cluster gets a grace")
+		}
+	})
 }

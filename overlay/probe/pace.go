@@ -2,10 +2,14 @@ package probe
 
 import (
 	"hash/fnv"
+	"slices"
 	"time"
 
+	"github.com/poplin-net/poplin/overlay/internal/lag"
 	"github.com/poplin-net/poplin/overlay/internal/wake"
 )
+
+// The pace of the pings follows the cluster: they rest without traffic, and wait while many nodes start.
 
 const (
 	// fewPeers is the number of peers up to which small pings never rest. They then find a failed node before gossip does.
@@ -15,6 +19,10 @@ const (
 	maxRestingTurn = 90 * time.Second
 	// restingMTUDelay is the longest time until a full-size ping follows a change of an unused path.
 	restingMTUDelay = 105 * time.Second
+	// A new peer of an overloaded node has startPause for each peer to answer, and at most maxStartGrace.
+	// Another node waits a quarter of that, and only after its own start.
+	startPause    = 1500 * time.Millisecond
+	maxStartGrace = 4 * time.Minute
 )
 
 // rest is the state of a prober whose paths carry no traffic.
@@ -91,4 +99,21 @@ func (p *Prober) isLargeDue(t Target, r *reachability, now time.Time) bool {
 	period := max(restingMTUDelay-p.restingTurn(), largeInterval)
 	phase := time.Duration(pair) % period
 	return !now.Add(phase).Truncate(period).Equal(r.pingedLarge.Add(phase).Truncate(period))
+}
+
+// mayBeStarting reports whether a peer that has never answered may only lack its route to this node. In a large
+// cluster that starts at once, that takes long, and the news of each broken path would delay it further.
+//
+// A settled node that keeps up waits for nobody, or a new peer with a closed tunnel port would get traffic meanwhile.
+func (p *Prober) mayBeStarting(node string, now time.Time) bool {
+	r := p.peers[node]
+	if r.hasAnswered || len(p.targets) <= fewPeers || slices.Contains(p.reported, node) {
+		return false
+	}
+
+	grace := min(time.Duration(len(p.targets))*startPause, maxStartGrace)
+	if lag.Overloaded() {
+		return now.Sub(r.answered) < grace
+	}
+	return now.Sub(p.joined) < grace/4
 }
