@@ -3,6 +3,8 @@ package mesh
 import (
 	"testing"
 	"time"
+
+	"github.com/poplin-net/poplin/reconciler/wireguard"
 )
 
 // resting returns a mesh that has had no traffic for a while, and its first site.
@@ -114,6 +116,19 @@ func TestSecondEndPingsOnlyIfTheFirstIsSilent(t *testing.T) {
 		}
 		if isDue, _ := p.dueAtRest(c, false, start.Add(5500*time.Millisecond)); !isDue {
 			t.Errorf("%d rests: a silent path is not tested", rests)
+		}
+	}
+}
+
+func TestRelayedPacketTestsRestingDirectPath(t *testing.T) {
+	for received, want := range map[int64]bool{0: false, 100: true} {
+		now := time.Now()
+		p := &peer{name: "office", relays: []string{"vps"}, choice: choice{kind: direct}}
+		p.paths = paths{isResting: true, direct: pings{sent: now}, heard: now, relays: make([]pings, 1)}
+
+		p.tendRelayed(wireguard.Session{Received: received}, 1, &actions{}, now)
+		if isDue, _ := p.paths.dueAtRest(p.choice, false, now); isDue != want {
+			t.Errorf("after %d relayed bytes, a ping is due: %v", received, isDue)
 		}
 	}
 }

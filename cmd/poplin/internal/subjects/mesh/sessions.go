@@ -143,6 +143,11 @@ func (p *peer) tendRelayed(s wireguard.Session, port uint16, todo *actions, now 
 	to := netip.AddrPortFrom(p.address(p.relays[p.choice.relay]), port)
 	isNeeded := p.choice.kind == relayed && !p.paths.inUse(p.choice).isLate(now) && !p.paths.isResting
 
+	// A peer that sends through a relay has lost the direct path. The answers to its first connection must not wait for the next ping.
+	if p.paths.isResting && p.choice.kind == direct && s.Received > p.relayedSilence.received {
+		p.paths.direct.sent = time.Time{}
+	}
+
 	var restart bool
 	p.relayedSilence, restart = p.relayedSilence.update(s.Received, !isNeeded, p.relayedLimit(), now)
 
