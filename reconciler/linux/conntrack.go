@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"os"
 	"path/filepath"
 	"runtime"
 	"strconv"
@@ -46,7 +45,7 @@ func (t ConntrackUsage) Full() bool { return t.Max > 0 && t.Count >= t.Max-t.Max
 // ReadConntrackUsage reads the conntrack counters of the process's namespace.
 func ReadConntrackUsage() (t ConntrackUsage, err error) {
 	for name, to := range map[string]*int{"nf_conntrack_count": &t.Count, "nf_conntrack_max": &t.Max} {
-		text, err := os.ReadFile(filepath.Join(procSys, "net/netfilter", name))
+		text, err := readProcSys("net/netfilter/" + name)
 		if errors.Is(err, fs.ErrNotExist) {
 			return ConntrackUsage{}, nil
 		}

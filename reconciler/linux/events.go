@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"slices"
 	"syscall"
 
 	"github.com/vishvananda/netlink/nl"
@@ -31,6 +32,8 @@ type eventSocket struct {
 	// all says that it receives the events of every namespace that has an id
 	// here. Without CAP_NET_BROADCAST it receives only those of this namespace.
 	all bool
+	// filter is the program of filterNeighbours; nil: none.
+	filter []unix.SockFilter
 }
 
 // errOverflow says that events were lost.
@@ -61,6 +64,34 @@ func openEvents(everywhere bool, groups ...int) (*eventSocket, error) {
 }
 
 func (s *eventSocket) Close() error { return s.file.Close() }
+
+// filterNeighbours makes a socket for neighbour events receive only those of some links. In a large LAN, each
+// probe of a peer changes its ARP entry several times, which would wake the daemon. Calls must not overlap.
+func (s *eventSocket) filterNeighbours(links []int) {
+	const indexOffset = unix.SizeofNlMsghdr + 4 // of ndm_ifindex
+
+	filter := []unix.SockFilter{{Code: unix.BPF_LD | unix.BPF_W | unix.BPF_ABS, K: indexOffset}}
+	for _, index := range links {
+		loaded := binary.BigEndian.Uint32(binary.NativeEndian.AppendUint32(nil, uint32(index))) // filters read in network order
+		filter = append(filter,
+			unix.SockFilter{Code: unix.BPF_JMP | unix.BPF_JEQ, K: loaded, Jf: 1},
+			unix.SockFilter{Code: unix.BPF_RET, K: eventBuffer})
+	}
+	filter = append(filter, unix.SockFilter{Code: unix.BPF_RET})
+
+	if slices.Equal(filter, s.filter) {
+		return
+	}
+	s.filter = filter
+
+	raw, _ := s.file.SyscallConn()     // fails for nil only
+	_ = raw.Control(func(fd uintptr) { // fails for a closed socket only
+		program := unix.SockFprog{Len: uint16(len(filter)), Filter: &filter[0]}
+		if unix.SetsockoptSockFprog(int(fd), unix.SOL_SOCKET, unix.SO_ATTACH_FILTER, &program) != nil {
+			_ = unix.SetsockoptInt(int(fd), unix.SOL_SOCKET, unix.SO_DETACH_FILTER, 0) // the former filter would hide events
+		}
+	})
+}
 
 // receive waits for messages and returns them with the id of their namespace,
 // hostNSID for this one. The error is errOverflow if events were lost, and

@@ -3,8 +3,10 @@ package linux
 import (
 	"errors"
 	"fmt"
+	"maps"
 	"net/netip"
 	"os"
+	"slices"
 
 	"github.com/vishvananda/netlink"
 	"github.com/vishvananda/netlink/nl"
@@ -25,6 +27,10 @@ func (t *Target) vtepEntries(links []kernelLink) ([]reconciler.Object, error) {
 		}
 	}
 	t.vxlans.Store(&names)
+	if events := t.neighbourEvents.Load(); events != nil {
+		events.filterNeighbours(slices.Sorted(maps.Keys(names))) // before the dump, so that no change falls between them
+	}
+
 	if len(names) == 0 {
 		return nil, nil
 	}

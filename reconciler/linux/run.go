@@ -50,6 +50,7 @@ func (t *Target) Run(ctx context.Context) error {
 		return err
 	}
 	defer neighbours.Close()
+	t.neighbourEvents.Store(neighbours)
 
 	t.receivingEvents.Store(events.all)
 	defer t.receivingEvents.Store(false)

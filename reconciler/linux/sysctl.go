@@ -3,6 +3,7 @@ package linux
 import (
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -25,11 +26,26 @@ import (
 const procSys = "/proc/sys"
 
 func readSysctl(name string) (string, error) {
-	data, err := os.ReadFile(filepath.Join(procSys, name))
+	data, err := readProcSys(name)
 	if delay, ok := findProxyDelay(name, err); ok {
 		return delay.read()
 	}
 	return strings.Join(strings.Fields(string(data)), " "), err
+}
+
+// readProcSys reads a file below /proc/sys. os.ReadFile would add it to the poller of the runtime, which
+// doubles the system calls and wakes another thread. An idle daemon reads such files every second.
+func readProcSys(name string) ([]byte, error) {
+	path := filepath.Join(procSys, name)
+	fd, err := unix.Open(path, unix.O_RDONLY|unix.O_CLOEXEC, 0)
+	if err != nil {
+		return nil, &fs.PathError{Op: "open", Path: path, Err: err}
+	}
+
+	file := os.NewFile(uintptr(fd), path)
+	defer file.Close()
+
+	return io.ReadAll(file)
 }
 
 func writeSysctl(name, value string) error {

@@ -75,6 +75,7 @@ type Target struct {
 
 	receivingEvents atomic.Bool                    // Run receives the events of all namespaces
 	vxlans          atomic.Pointer[map[int]string] // names of managed VXLAN links by index
+	neighbourEvents atomic.Pointer[eventSocket]    // nil before Run
 	woken           chan struct{}                  // receives when stale grows
 	staleMu         sync.Mutex
 	stale           map[int]bool // ids of namespaces that may have changed
