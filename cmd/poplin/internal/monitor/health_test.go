@@ -3,7 +3,10 @@ package monitor
 import (
 	"fmt"
 	"reflect"
+	"slices"
+	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
@@ -146,5 +149,27 @@ func TestFirewallDescribesDuringARead(t *testing.T) {
 	s := api.Status{InSync: true}
 	if f.Describe(&s, rounds.Snapshot{}); s.InSync {
 		t.Error("in sync although a chain drops the packets of pods")
+	}
+}
+
+func TestLargeClusterReadsProblemsLessOften(t *testing.T) {
+	for _, test := range []struct{ peers, roundsEachSecond, want int }{{3, 0, 60}, {100, 0, 6}, {1000, 0, 6}, {100, 1, 60}} {
+		synctest.Test(t, func(t *testing.T) {
+			var status api.Status
+			status.Peers = slices.Grow(status.Peers, test.peers)[:test.peers]
+
+			var readings, rounds atomic.Int32
+			go Health{
+				Status:   func() (api.Status, bool) { readings.Add(1); return status, true },
+				Rounds:   func() int { return int(rounds.Add(int32(test.roundsEachSecond))) },
+				Alerting: func(api.Status) *record.Alerting { return nil },
+				Announce: func(record.Health) {},
+			}.Run(t.Context())
+
+			time.Sleep(time.Minute + time.Millisecond)
+			if got := int(readings.Load()); got != test.want {
+				t.Errorf("%+v: %d readings in a minute", test, got)
+			}
+		})
 	}
 }
