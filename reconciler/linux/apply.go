@@ -34,6 +34,7 @@ func (t *Target) applyPlan(ctx context.Context, plan reconciler.Plan) error {
 		return err
 	}
 	t.hostObjects, t.host.foreign = nil, nil
+	t.host.foundLink = kernelLink{}
 	for _, p := range t.pods {
 		p.conn.foreign = nil
 	}
@@ -51,6 +52,10 @@ func (t *Target) applyPlan(ctx context.Context, plan reconciler.Plan) error {
 
 // applyOp carries out one operation.
 func (t *Target) applyOp(op reconciler.Op) error {
+	if kind := op.Object().Kind(); kind == reconciler.KindLink || kind == reconciler.KindNamespace {
+		t.host.foundLink = kernelLink{}
+	}
+
 	remove := op.Verb == reconciler.Delete
 	switch o := op.Object().(type) {
 	case object.Namespace:
@@ -135,9 +140,18 @@ func (t *Target) findLink(netns, name string) (*conn, kernelLink, error) {
 	if err != nil || name == "" {
 		return c, kernelLink{}, err
 	}
+
+	// The routes and entries of all peers have one link. Looking it up for each would double the requests to the kernel.
+	if netns == "" && name == c.foundLink.name {
+		return c, c.foundLink, nil
+	}
+
 	existing, ok, err := c.link(name)
 	if err == nil && !ok {
 		err = fmt.Errorf("link %s is missing: %w", name, os.ErrNotExist)
+	}
+	if err == nil && netns == "" {
+		c.foundLink = existing
 	}
 	return c, existing, err
 }

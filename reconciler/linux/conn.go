@@ -24,6 +24,8 @@ type conn struct {
 	// foreign caches routes that are not managed, by family and destination.
 	// It is valid during one plan; nil: not read.
 	foreign map[int]map[netip.Prefix]netlink.Route
+	// foundLink is the last result of findLink in the plan that is being applied. An operation on a link resets it.
+	foundLink kernelLink
 }
 
 // newConn connects to the network namespace of the calling thread.

@@ -24,8 +24,8 @@ const (
 	podAudit = 12
 	// A host skips one audit in a row for each podsPerAudit pods or routesPerAudit routes, and at most maxSkippedAudits.
 	podsPerAudit     = 50
-	routesPerAudit   = 20
-	maxSkippedAudits = 5
+	routesPerAudit   = 8
+	maxSkippedAudits = podAudit - 1
 	// maxPause limits the pause between two checks.
 	maxPause = 100 * time.Millisecond
 )

@@ -63,3 +63,20 @@ func checkConnectivity(t *testing.T) {
 		}
 	}
 }
+
+// TestRouteOfRecreatedLink uses a link before and after the same plan has replaced it.
+func TestRouteOfRecreatedLink(t *testing.T) {
+	if !onFreshHost(t) {
+		return
+	}
+
+	n := newNode(t)
+	pods := route("", "10.244.7.0/24", "", bridge.Name, 0)
+	n.settle(t, bridge, pods)
+
+	must(t, n.Apply(t.Context(), reconciler.Plan{
+		{Verb: reconciler.Delete, Before: pods}, {Verb: reconciler.Delete, Before: bridge},
+		{Verb: reconciler.Add, After: bridge}, {Verb: reconciler.Add, After: pods},
+	}, stateOf(bridge, pods)))
+	n.wantState(t, bridge, pods)
+}
