@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"net"
 	"net/netip"
+	"os"
 	"sync"
 	"time"
 
@@ -21,6 +22,8 @@ type acks struct {
 	mu    sync.Mutex
 	last  map[string]*ack
 	names map[netip.AddrPort]string // of the alive members
+
+	lateAt time.Time // when a daemon was last seen to be overloaded: this one, or that of a peer
 }
 
 type ack struct {
@@ -159,7 +162,7 @@ func (a *acks) whenConnected(name string) time.Time {
 }
 
 // watchedTransport records which nodes answer on streams. memberlist opens one for each overdue probe,
-// but does not tell the result if another node has relayed an answer.
+// but does not tell the result if another node has relayed an answer. In a crowded cluster, it gives streams more time.
 type watchedTransport struct {
 	memberlist.Transport
 	acks *acks
@@ -174,18 +177,30 @@ func (t watchedTransport) WriteToAddress(packet []byte, to memberlist.Address) (
 }
 
 // DialAddressTimeout implements memberlist.NodeAwareTransport. memberlist opens all streams with it.
-func (t watchedTransport) DialAddressTimeout(to memberlist.Address, timeout time.Duration) (conn net.Conn, err error) {
-	if aware, ok := t.Transport.(memberlist.NodeAwareTransport); ok {
-		conn, err = aware.DialAddressTimeout(to, timeout)
-	} else {
-		conn, err = t.DialTimeout(to.Addr, timeout)
+func (t watchedTransport) DialAddressTimeout(to memberlist.Address, timeout time.Duration) (net.Conn, error) {
+	start := time.Now()
+
+	conn, err := t.dial(to, timeout)
+	if os.IsTimeout(err) && timeout < crowdedDial && lag.Overloaded() && t.acks.isCrowded() {
+		conn, err = t.dial(to, crowdedDial)
 	}
 	if err != nil {
 		return nil, err
 	}
 
+	if t.acks.isCrowded() { // the host is up, and its daemon exists
+		conn = patientConn{conn, acceptedFor}
+	}
+
 	at, _ := netip.ParseAddrPort(to.Addr) // no member has the zero value
-	return watchedConn{conn, t.acks, at}, nil
+	return &watchedConn{Conn: conn, acks: t.acks, at: at, due: time.Now().Add(2*time.Since(start) + slowTrip)}, nil
+}
+
+func (t watchedTransport) dial(to memberlist.Address, timeout time.Duration) (net.Conn, error) {
+	if aware, ok := t.Transport.(memberlist.NodeAwareTransport); ok {
+		return aware.DialAddressTimeout(to, timeout)
+	}
+	return t.DialTimeout(to.Addr, timeout)
 }
 
 // watchedConn is a stream to a node. Only data count as an answer: a node that refuses this one accepts the stream, and closes it.
@@ -193,13 +208,20 @@ type watchedConn struct {
 	net.Conn
 	acks *acks
 	at   netip.AddrPort
+	due  time.Time // of the first answer; zero after it
 }
 
 // Read implements net.Conn.
-func (c watchedConn) Read(p []byte) (int, error) {
+func (c *watchedConn) Read(p []byte) (int, error) {
 	n, err := c.Conn.Read(p)
-	if n > 0 {
-		c.acks.addConnection(c.at)
+	if n == 0 {
+		return n, err
 	}
+
+	c.acks.addConnection(c.at)
+	if !c.due.IsZero() && time.Now().After(c.due) {
+		c.acks.addLateAnswer()
+	}
+	c.due = time.Time{}
 	return n, err
 }

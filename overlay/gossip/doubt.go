@@ -23,17 +23,6 @@ const (
 	maxDoubt = time.Minute
 )
 
-// An overloaded node of a cluster with more than largeCluster nodes spares itself and its peers.
-const (
-	largeCluster = 10
-	// maxProbeRest limits its rest after a probe.
-	maxProbeRest = 5 * time.Second
-	// acceptedFor is how long an accepted connection takes the place of its pings.
-	acceptedFor = 10 * time.Second
-	// crowdedRedial is how long it waits for the refutation of a failure until it asks the node itself.
-	crowdedRedial = maxDoubt / 2
-)
-
 // minProbeTime is the time for a probe over TCP that has used up its own, as by a rest.
 const minProbeTime = 200 * time.Millisecond
 
@@ -54,19 +43,6 @@ func (c patientConn) SetDeadline(t time.Time) error {
 		t = now.Add(minProbeTime)
 	}
 	return c.Conn.SetDeadline(t.Add(c.extra + lag.Allowance()))
-}
-
-// isCrowded reports whether this node is overloaded in a large cluster. Its peers then probably are, too.
-func (i *instance) isCrowded() bool { return i.n.alive.Load() > largeCluster && lag.Overloaded() }
-
-// restAfterProbe delays the next probe of an overloaded node in a large cluster. memberlist calls it
-// on the goroutine of its probes, without a lock.
-//
-// An overdue probe causes a dozen packets and a stream. At the usual pace, these alone keep a cluster overloaded.
-func (i *instance) restAfterProbe() {
-	if i.isCrowded() {
-		time.Sleep(min(lag.Allowance(), maxProbeRest))
-	}
 }
 
 // doubts are the failures that are being checked.
@@ -134,52 +110,39 @@ func (i *instance) waitWhileAnswering(ctx context.Context, m Member) {
 func (i *instance) keepPinging(ctx context.Context, m Member, answered chan<- struct{}) {
 	var dialed, tried time.Time
 	var accepts atomic.Bool
-	started := time.Now()
+	asked := time.Now()
 
 	for pings := 0; ctx.Err() == nil && i.n.running.Load() == i; pings++ {
 		pause := time.After(i.probeInterval)
 
-		redial := i.n.redialInterval
-		if !i.isCrowded() {
+		isCrowded := i.n.acks.isCrowded()
+		if !isCrowded {
 			accepts.Store(false)
-		} else {
-			redial = crowdedRedial
-			if time.Since(tried) >= acceptedFor {
-				tried = time.Now()
-				go func() {
-					if accepts.Store(i.acceptsStream(m.Address)); accepts.Load() {
-						wake.Signal(answered)
-					}
-				}()
-			}
+		} else if time.Since(tried) >= acceptedFor {
+			tried = time.Now()
+			go func() {
+				if accepts.Store(i.acceptsStream(m.Address)); accepts.Load() {
+					wake.Signal(answered)
+				}
+			}()
 		}
 
 		if accepts.Load() || i.ping(m.Name, m.Address) {
 			wake.Signal(answered)
 
 			// Its refutation is overdue, so it has missed the news of its failure, or this node the refutation.
-			// If many nodes are overloaded, a few of them tell it at once, and the others wait for the result.
-			isTurn := !i.isCrowded() || time.Since(started) >= crowdedRedial || (pings == 1 && rand.N(i.n.alive.Load()+1) < dialersAtOnce)
-			if pings > 0 && isTurn && time.Since(dialed) >= redial {
+			// In a crowded cluster only a few nodes tell it, or it would never catch up. The others ask any peer for the result.
+			isTurn := !isCrowded || (pings == 1 && rand.N(i.n.alive.Load()+1) < dialersAtOnce)
+			if pings > 0 && isTurn && time.Since(dialed) >= i.n.redialInterval {
 				dialed = time.Now()
 				go i.list.Join([]string{m.Address.String()})
+			} else if isCrowded && time.Since(asked) >= crowdedRedial {
+				asked = time.Now()
+				go i.exchangeWithAny()
 			}
 		}
 		wake.Wait(ctx, pause)
 	}
-}
-
-// acceptsStream reports whether the host of a node accepts a connection for its daemon. That costs the daemon
-// almost nothing, whereas the pings of a whole cluster would keep a slow one from ever catching up.
-// A host that is down does not answer, and one whose daemon has ended refuses.
-func (i *instance) acceptsStream(at netip.AddrPort) bool {
-	conn, err := i.transport.DialTimeout(at.String(), i.probeTimeout)
-	if err != nil {
-		return false
-	}
-
-	_ = conn.Close() // nothing was written
-	return true
 }
 
 // ping reports whether a node answers a probe over UDP. memberlist discards late answers, so on a slow line any packet counts.

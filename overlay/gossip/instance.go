@@ -30,7 +30,7 @@ type instance struct {
 	ended atomic.Bool
 
 	compressor *memberlist.Memberlist // sends large messages
-	transport  memberlist.Transport
+	transport  watchedTransport
 
 	doubts                      doubts
 	probeInterval, probeTimeout time.Duration
@@ -62,7 +62,6 @@ func (n *Network) open(b Binding) (*instance, Status) {
 // create starts both memberlists, or none.
 func (i *instance) create(config *memberlist.Config) (err error) {
 	i.probeInterval, i.probeTimeout = config.ProbeInterval, config.ProbeTimeout
-	i.transport = config.Transport
 	if i.list, err = memberlist.Create(config); err != nil {
 		return err
 	}
@@ -132,7 +131,8 @@ func (i *instance) config() (*memberlist.Config, error) {
 	if err != nil {
 		return nil, err
 	}
-	config.Transport = watchedTransport{opened, &n.acks}
+	i.transport = watchedTransport{opened, &n.acks}
+	config.Transport = i.transport
 	return config, nil
 }
 

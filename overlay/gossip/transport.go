@@ -79,8 +79,12 @@ func (t *transport) DialTimeout(address string, timeout time.Duration) (net.Conn
 		extra = lag.LongestRoundTrip()
 	}
 
-	conn, err := t.sockets.DialTimeout(address, max(timeout, minProbeTime)+extra+lag.Allowance())
+	timeout = max(timeout, minProbeTime) + extra + lag.Allowance()
+	due := time.Now().Add(timeout)
+
+	conn, err := t.sockets.DialTimeout(address, timeout)
 	if err != nil {
+		lag.Observe(time.Since(due)) // an attempt that was refused has ended before
 		return nil, err
 	}
 	return patientConn{conn, extra}, nil
