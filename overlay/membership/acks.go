@@ -13,7 +13,7 @@ import (
 //
 //   - It answers the news of the claim with a packet. Releases up to 0.4.0 do not.
 //   - It publishes the same digest of the ledger.
-//   - It answers a proposal, which takes two streams.
+//   - It answers a proposal, which takes two streams. A crowded cluster uses packets instead.
 
 // oweAck notes that the node of an entry waits for an acknowledgement, if it does.
 func (c *core) oweAck(e ledger.Entry) {
@@ -40,17 +40,31 @@ func (c *core) sendAcks() {
 		}
 
 		delete(c.claims.owed, key)
-		if message := c.sealFor(e.Node, record.Encode(c.ackFor(e))); len(message) <= record.MaxGossip {
-			c.out.SendPacket(e.Node, c.members.byName[e.Node].address, message)
-		}
+		c.sendPacket(e.Node, c.ackFor(e))
+	}
+}
+
+// sendPacket sends a message that may get lost, unless it needs a stream.
+func (c *core) sendPacket(name string, message any) {
+	m := c.members.byName[name]
+	encoded := c.sealFor(name, record.Encode(message))
+
+	if len(encoded) <= record.MaxGossip && !m.tcpOnly {
+		c.out.SendPacket(name, m.address, encoded)
+	} else {
+		c.out.Send(name, m.address, encoded)
 	}
 }
 
 // onProposal stores the claims of a peer, and acknowledges them.
 func (c *core) onProposal(p record.Proposal, now time.Time) {
 	c.storeEntry(p.Head.Entry)
-	c.stepClaims(now)
+	if c.isCrowded() { // a slow node is asked by all others
+		c.oweAck(p.Head.Entry)
+		return
+	}
 
+	c.stepClaims(now)
 	delete(c.claims.owed, p.Head.Key())
 	c.send(p.Head.Node, c.ackFor(p.Head.Entry))
 }
@@ -156,6 +170,10 @@ func (c *core) requestAcks(now time.Time) {
 	})
 	for _, peer := range randomPeers(waiting, maxProposals) {
 		c.claims.asked[peer] = now
-		c.send(peer, record.Proposal{Head: c.self.record.Head})
+		if proposal := (record.Proposal{Head: c.self.record.Head}); c.isCrowded() {
+			c.sendPacket(peer, proposal)
+		} else {
+			c.send(peer, proposal)
+		}
 	}
 }

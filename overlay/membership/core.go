@@ -259,7 +259,7 @@ func (c *core) settle() time.Duration {
 	case !c.joining.done, c.store.ledgerChanged, c.joining.isEarly(now), c.self.remarksWait, c.catchUp.other.Node != "":
 		return joinWait
 	}
-	return idleWait
+	return c.idlePause()
 }
 
 // mayStartAlone reports whether this node may claim a subnet before it has met

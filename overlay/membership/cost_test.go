@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/poplin-net/poplin/overlay/gossip"
+	"github.com/poplin-net/poplin/overlay/internal/lag"
 	"github.com/poplin-net/poplin/overlay/ledger"
 	"github.com/poplin-net/poplin/overlay/record"
 )
@@ -189,4 +190,104 @@ func TestOverloadCollectsBrokenPaths(t *testing.T) {
 			t.Errorf("the cluster has sent %+.0f", sent)
 		}
 	})
+}
+
+// TestOverloadCollectsRoutineNews changes the revision of an overloaded node ten times, and then one of its pods.
+func TestOverloadCollectsRoutineNews(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := simulate(t, 2*smallCluster, 0, false)
+		lateTimers(t)
+		time.Sleep(20 * time.Second)
+
+		seen := map[string]bool{}
+		for i := range 30 {
+			s.change(0, func(a *Announcement) { a.Revision = fmt.Sprint(min(i, 9)) })
+			time.Sleep(400 * time.Millisecond)
+			seen[s.agents[1].Snapshot().Peer(nodeName(1)).Revision] = true
+		}
+		if !seen["9"] || len(seen) > 5 {
+			t.Errorf("a peer has seen the revisions %v", seen)
+		}
+
+		s.change(0, func(a *Announcement) { a.Revision = "last" })
+		time.Sleep(400 * time.Millisecond)
+		s.change(0, func(a *Announcement) { a.Pods[0].Ready = false })
+		time.Sleep(600 * time.Millisecond)
+		if !s.allKnow(func(p *Peer) bool { return p.Name != nodeName(1) || !p.Pods[0].Ready }) {
+			t.Error("a node still finds the pod ready")
+		}
+	})
+}
+
+// sentKinds counts the proposals and acknowledgements that a core sends.
+type sentKinds struct {
+	discard
+	count map[string]int
+}
+
+func (s sentKinds) add(way string, data []byte) {
+	message, _ := record.Decode(data)
+	s.count[fmt.Sprintf("%s %T", way, message)]++
+}
+
+func (s sentKinds) SendPacket(_ string, _ netip.AddrPort, data []byte) { s.add("packet", data) }
+func (s sentKinds) Send(_ string, _ netip.AddrPort, data ...[]byte)    { s.add("stream", data[0]) }
+
+// TestCrowdedClaimNeedsNoStreams lets a node ask for acknowledgements, and be asked for one.
+func TestCrowdedClaimNeedsNoStreams(t *testing.T) {
+	for way, isOverloaded := range map[string]bool{"stream": false, "packet": true} {
+		synctest.Test(t, func(t *testing.T) {
+			c := newTestCore(t, Settings{Policy: ledger.Policy{SubnetLengthIPv4: 24, NeedsClaim: true}})
+			for i := 2; i <= smallCluster+2; i++ {
+				c.meet(c.record(nodeName(i), podSubnet(i).String()))
+			}
+
+			asking := c.record("node-50", "10.244.50.0/24")
+			asking.Claims[0].Confirmed = false
+			c.meet(asking)
+
+			sent := sentKinds{count: map[string]int{}}
+			c.out = sent
+			if isOverloaded {
+				lag.Observe(50 * time.Millisecond)
+			}
+
+			c.handle(gossip.Message(record.Encode(record.Proposal{Head: asking.Head})))
+			for range 100 {
+				c.at = c.at.Add(100 * time.Millisecond)
+				c.settle()
+			}
+
+			if sent.count[way+" record.Ack"] != 1 || sent.count[way+" record.Proposal"] <= smallCluster {
+				t.Errorf("overloaded %v: sent %v", isOverloaded, sent.count)
+			}
+
+			time.Sleep(time.Minute)
+			lag.Observe(11 * time.Millisecond) // the next simulation then starts without the lag of this one
+		})
+	}
+}
+
+// TestIdleRoundsGrowRare checks the pause between the rounds of a large cluster. It must not delay the end of a peer's grace.
+func TestIdleRoundsGrowRare(t *testing.T) {
+	c := newTestCore(t, Settings{})
+	for i := 2; i <= 101; i++ {
+		c.meet(c.record(nodeName(i), podSubnet(i).String()))
+	}
+
+	for _, step := range []struct {
+		event any
+		after time.Duration
+		want  time.Duration
+	}{
+		{nil, time.Minute, 20 * time.Second},
+		{gossip.Member{Name: "node-2"}, time.Second, idleWait},
+		{nil, c.opts.Timing.StopGrace, 20 * time.Second},
+	} {
+		c.handle(step.event)
+		c.at = c.at.Add(step.after)
+		if got := c.settle(); got != step.want {
+			t.Errorf("%+v: the next round is after %v", step, got)
+		}
+	}
 }

@@ -185,6 +185,22 @@ func (m *members) overdue(now time.Time) []string {
 	return out
 }
 
+// hasDeadline reports whether a member may soon count as failed without further news.
+func (m *members) hasDeadline(now time.Time) bool {
+	for _, known := range m.byName {
+		if !known.unconfirmed.IsZero() || (!known.alive && now.Sub(known.since) < m.timing.StopGrace) {
+			return true
+		}
+	}
+
+	for _, until := range m.expected {
+		if now.Before(until) {
+			return true
+		}
+	}
+	return false
+}
+
 // findTCPOnly updates which members do not answer over UDP, and returns those that
 // are new among them.
 func (m *members) findTCPOnly(now time.Time, isWAN bool, out sender) []string {

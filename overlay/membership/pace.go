@@ -28,6 +28,9 @@ const hurryTime = time.Second
 
 func (c *core) isLarge() bool { return c.members.aliveCount > smallCluster }
 
+// isCrowded reports whether this node is overloaded in a large cluster. Its peers then probably are, too.
+func (c *core) isCrowded() bool { return c.isLarge() && lag.Overloaded() }
+
 // forEachPeer returns a time that grows with the cluster. It spaces work whose cost does.
 func (c *core) forEachPeer(d time.Duration) time.Duration {
 	return time.Duration(len(c.members.byName)) * d
@@ -40,6 +43,35 @@ func (c *core) routinePause() time.Duration {
 		return 0
 	}
 	return min(c.forEachPeer(routineWait)+2*lag.Allowance(), c.forEachPeer(maxRoutineWait))
+}
+
+// Without news, a node waits idleWaitPerPeer for each peer between two rounds, and at most maxIdleWait.
+const (
+	idleWaitPerPeer = 200 * time.Millisecond
+	maxIdleWait     = 30 * time.Second
+)
+
+// idlePause returns how long a node without news waits for its next round.
+func (c *core) idlePause() time.Duration {
+	if c.members.hasDeadline(c.now()) {
+		return idleWait
+	}
+	return min(max(c.forEachPeer(idleWaitPerPeer), idleWait), maxIdleWait)
+}
+
+// mayCollect reports whether the next record waits for further changes. A node changes its record about six times while it
+// starts, and in an overloaded cluster each change costs as much as all other work of a few seconds.
+func (c *core) mayCollect(before, next record.Record, now time.Time) bool {
+	if !c.isCrowded() || c.settings.NodeKeys || before.Version == 0 {
+		return false
+	}
+
+	firstCritical, sendersChanged := next.Health.Urgency(before.Health)
+	sameClaims := slices.Equal(before.Claims, next.Claims) && slices.Equal(before.Replaces, next.Replaces)
+	if isUrgent(before, next) || firstCritical || sendersChanged || !sameClaims {
+		return false
+	}
+	return now.Sub(before.Stamp.Time()).Abs() < min(c.forEachPeer(remarkPause), maxIdleWait)
 }
 
 // isUrgent reports whether the change of a record makes peers move connections to or from its node.

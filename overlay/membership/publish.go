@@ -93,6 +93,10 @@ func (c *core) publish(now time.Time) {
 	if before.Version > 0 && sameHead(before.Head, compared) && samePods && now.Sub(before.Stamp.Time()) < refreshEvery {
 		return
 	}
+	if c.mayCollect(before, next, now) {
+		c.self.remarksWait = true
+		return
+	}
 
 	next.Stamp = c.claims.clock.Next(now)
 	c.self.stamps = append(c.self.stamps[max(0, len(c.self.stamps)+1-maxStamps):], next.Stamp)
