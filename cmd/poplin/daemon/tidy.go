@@ -7,6 +7,7 @@ import (
 	"runtime/metrics"
 	"time"
 
+	"github.com/poplin-net/poplin/overlay/probe"
 	"github.com/poplin-net/poplin/reconciler/wake"
 )
 
@@ -52,11 +53,20 @@ func (d *documents) tidy(ctx context.Context) error {
 		case <-ctx.Done():
 			return nil
 		case <-d.deferredWork:
-			d.ballast = nil
-			collectGarbage()
+			if probe.Allowance() == 0 { // a daemon that lacks processor time spends memory instead
+				d.ballast = nil
+				collectGarbage()
+			}
 			release.Reset(releaseDelay)
 			settled.Reset(releaseInterval)
 		case <-release.C:
+			if probe.Allowance() > 0 {
+				release.Reset(releaseDelay)
+				settled.Reset(releaseInterval)
+				continue
+			}
+
+			d.ballast = nil
 			releaseMemory()
 			release.Reset(releaseInterval)
 			continue

@@ -31,7 +31,7 @@ const healthInterval = time.Second
 // A reading visits all peers. So without a round, a node skips one in a row for each peersPerSkip peers, and at most maxSkips.
 const (
 	peersPerSkip = 10
-	maxSkips     = 9
+	maxSkips     = 29
 )
 
 // Health tells the peers about the problems of this node.

@@ -153,7 +153,7 @@ func TestFirewallDescribesDuringARead(t *testing.T) {
 }
 
 func TestLargeClusterReadsProblemsLessOften(t *testing.T) {
-	for _, test := range []struct{ peers, roundsEachSecond, want int }{{3, 0, 60}, {100, 0, 6}, {1000, 0, 6}, {100, 1, 60}} {
+	for _, test := range []struct{ peers, roundsEachSecond, want int }{{3, 0, 60}, {100, 0, 6}, {200, 0, 3}, {1000, 0, 2}, {100, 1, 60}} {
 		synctest.Test(t, func(t *testing.T) {
 			var status api.Status
 			status.Peers = slices.Grow(status.Peers, test.peers)[:test.peers]
