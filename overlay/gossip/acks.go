@@ -22,8 +22,6 @@ type acks struct {
 	mu    sync.Mutex
 	last  map[string]*ack
 	names map[netip.AddrPort]string // of the alive members
-
-	lateAt time.Time // when a daemon was last seen to be overloaded: this one, or that of a peer
 }
 
 type ack struct {
@@ -165,7 +163,7 @@ func (a *acks) whenConnected(name string) time.Time {
 // but does not tell the result if another node has relayed an answer. In a crowded cluster, it gives streams more time.
 type watchedTransport struct {
 	memberlist.Transport
-	acks *acks
+	n *Network
 }
 
 // WriteToAddress implements memberlist.NodeAwareTransport.
@@ -181,19 +179,15 @@ func (t watchedTransport) DialAddressTimeout(to memberlist.Address, timeout time
 	start := time.Now()
 
 	conn, err := t.dial(to, timeout)
-	if os.IsTimeout(err) && timeout < crowdedDial && lag.Overloaded() && t.acks.isCrowded() {
+	if os.IsTimeout(err) && timeout < crowdedDial && lag.Overloaded() && t.n.isCrowded() {
 		conn, err = t.dial(to, crowdedDial)
 	}
 	if err != nil {
 		return nil, err
 	}
 
-	if t.acks.isCrowded() { // the host is up, and its daemon exists
-		conn = patientConn{conn, acceptedFor}
-	}
-
 	at, _ := netip.ParseAddrPort(to.Addr) // no member has the zero value
-	return &watchedConn{Conn: conn, acks: t.acks, at: at, due: time.Now().Add(2*time.Since(start) + slowTrip)}, nil
+	return &watchedConn{Conn: conn, n: t.n, at: at, due: time.Now().Add(2*time.Since(start) + slowTrip)}, nil
 }
 
 func (t watchedTransport) dial(to memberlist.Address, timeout time.Duration) (net.Conn, error) {
@@ -206,9 +200,17 @@ func (t watchedTransport) dial(to memberlist.Address, timeout time.Duration) (ne
 // watchedConn is a stream to a node. Only data count as an answer: a node that refuses this one accepts the stream, and closes it.
 type watchedConn struct {
 	net.Conn
-	acks *acks
-	at   netip.AddrPort
-	due  time.Time // of the first answer; zero after it
+	n   *Network
+	at  netip.AddrPort
+	due time.Time // of the first answer; zero after it
+}
+
+// SetDeadline implements net.Conn. A crowded cluster waits longer: the host is up, and its daemon exists.
+func (c *watchedConn) SetDeadline(t time.Time) error {
+	if !t.IsZero() && c.n.isCrowded() {
+		t = t.Add(acceptedFor)
+	}
+	return c.Conn.SetDeadline(t)
 }
 
 // Read implements net.Conn.
@@ -218,9 +220,9 @@ func (c *watchedConn) Read(p []byte) (int, error) {
 		return n, err
 	}
 
-	c.acks.addConnection(c.at)
+	c.n.acks.addConnection(c.at)
 	if !c.due.IsZero() && time.Now().After(c.due) {
-		c.acks.addLateAnswer()
+		c.n.crowding.addLateAnswer(c.at)
 	}
 	c.due = time.Time{}
 	return n, err

@@ -3,6 +3,7 @@ package gossip
 import (
 	"math/rand/v2"
 	"net/netip"
+	"sync"
 	"time"
 
 	"github.com/hashicorp/memberlist"
@@ -26,23 +27,38 @@ const (
 	crowdedRedial = maxDoubt / 3
 )
 
-// addLateAnswer records that a daemon has answered long after its host had accepted the stream.
-func (a *acks) addLateAnswer() {
-	a.mu.Lock()
-	defer a.mu.Unlock()
+// crowding has the signs of overload.
+type crowding struct {
+	mu   sync.Mutex
+	seen time.Time // when a daemon was last taken for overloaded: this one, or those of peers
 
-	a.lateAt = time.Now()
+	latePeer netip.AddrPort // of the last late answer
+	lateAt   time.Time
 }
 
-// isCrowded reports whether this is a large cluster in which this daemon or another has lately been overloaded.
-func (a *acks) isCrowded() bool {
-	a.mu.Lock()
-	defer a.mu.Unlock()
+// addLateAnswer records that a daemon has answered long after its host had accepted the stream.
+// It takes two peers, because a lost segment looks the same.
+func (c *crowding) addLateAnswer(from netip.AddrPort) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+
+	if from != c.latePeer && time.Since(c.lateAt) < crowdedFor {
+		c.seen = time.Now()
+	}
+	c.latePeer = from
+	c.lateAt = time.Now()
+}
+
+// isCrowded reports whether this is a large cluster in which this daemon or others have lately been overloaded.
+func (n *Network) isCrowded() bool {
+	c := &n.crowding
+	c.mu.Lock()
+	defer c.mu.Unlock()
 
 	if lag.Overloaded() {
-		a.lateAt = time.Now()
+		c.seen = time.Now()
 	}
-	return len(a.names) > largeCluster && time.Since(a.lateAt) < crowdedFor
+	return n.alive.Load() > largeCluster && time.Since(c.seen) < crowdedFor
 }
 
 // restAfterProbe delays the next probe of an overloaded node in a large cluster. memberlist calls it
@@ -50,7 +66,7 @@ func (a *acks) isCrowded() bool {
 //
 // An overdue probe causes a dozen packets and a stream. At the usual pace, these alone keep a cluster overloaded.
 func (i *instance) restAfterProbe() {
-	if i.n.acks.isCrowded() {
+	if i.n.isCrowded() {
 		time.Sleep(min(lag.Allowance(), maxProbeRest))
 	}
 }

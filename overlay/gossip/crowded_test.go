@@ -33,12 +33,6 @@ func (s starvedPeers) DialTimeout(string, time.Duration) (net.Conn, error) {
 	return near, far.Close()
 }
 
-func addMembers(a *acks, count int) {
-	for i := range count {
-		a.setMember(fmt.Sprint("node-", i+2), netip.AddrPortFrom(netip.AddrFrom4([4]byte{192, 0, 2, byte(i + 2)}), 7946), true)
-	}
-}
-
 // slowPeers is a transport to hosts that accept a connection at once. Their daemons answer after a delay.
 type slowPeers struct {
 	memberlist.Transport
@@ -51,26 +45,27 @@ func (s slowPeers) DialTimeout(string, time.Duration) (net.Conn, error) {
 	return near, nil
 }
 
-// TestLateAnswerMakesProbesPatient checks that a node which keeps up suspects no slow daemon, once another has answered late.
+// TestLateAnswerMakesProbesPatient checks that a node which keeps up suspects no slow daemon, once two others have answered late.
 func TestLateAnswerMakesProbesPatient(t *testing.T) {
 	for _, test := range []struct {
-		nodes        int
+		nodes, peers int32
 		first, pause time.Duration
 		waits        bool
 	}{
-		{50, 400 * time.Millisecond, 0, true},
-		{50, 400 * time.Millisecond, crowdedFor, false},
-		{50, 10 * time.Millisecond, 0, false},
-		{5, 400 * time.Millisecond, 0, false},
+		{50, 2, 400 * time.Millisecond, 0, true},
+		{50, 1, 400 * time.Millisecond, 0, false},
+		{50, 2, 400 * time.Millisecond, crowdedFor, false},
+		{50, 2, 10 * time.Millisecond, 0, false},
+		{5, 2, 400 * time.Millisecond, 0, false},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			time.Sleep(time.Minute) // ends the overload of other simulations
-			var a acks
-			addMembers(&a, test.nodes)
+			var n Network
+			n.alive.Store(test.nodes)
 
-			probe := func(delay time.Duration) bool {
-				peers := watchedTransport{slowPeers{delay: delay}, &a}
-				conn, _ := peers.DialAddressTimeout(memberlist.Address{Addr: "192.0.2.2:7946"}, time.Second)
+			probe := func(peer int32, delay time.Duration) bool {
+				peers := watchedTransport{slowPeers{delay: delay}, &n}
+				conn, _ := peers.DialAddressTimeout(memberlist.Address{Addr: fmt.Sprintf("192.0.2.%d:7946", peer)}, time.Second)
 				defer conn.Close()
 
 				conn.SetDeadline(time.Now().Add(500 * time.Millisecond))
@@ -78,12 +73,13 @@ func TestLateAnswerMakesProbesPatient(t *testing.T) {
 				return err == nil
 			}
 
-			probe(test.first)
+			probe(1, test.first)
+			probe(test.peers, test.first)
 			time.Sleep(test.pause)
-			if answered := probe(5 * time.Second); answered != test.waits {
+			if answered := probe(3, 5*time.Second); answered != test.waits {
 				t.Errorf("%+v: an answer after five seconds counts: %v", test, answered)
 			}
-			if probe(time.Minute) {
+			if probe(3, time.Minute) {
 				t.Errorf("%+v: the probe of a frozen daemon has waited for a minute", test)
 			}
 			time.Sleep(time.Minute)
@@ -103,18 +99,18 @@ func (slowDials) DialTimeout(_ string, timeout time.Duration) (net.Conn, error) 
 	return near, nil
 }
 
-// TestOnlyOverloadedNodeDialsAgain checks that a slow peer does not delay the notice of a host that is down.
+// TestOnlyOverloadedNodeDialsAgain checks that slow peers do not delay the notice of a host that is down.
 func TestOnlyOverloadedNodeDialsAgain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		time.Sleep(time.Minute) // ends the overload of other simulations
-		var a acks
-		addMembers(&a, 50)
+		var n Network
+		n.alive.Store(50)
 
 		for _, late := range []time.Duration{0, 100 * time.Millisecond} {
-			a.addLateAnswer()
+			n.crowding.seen = time.Now()
 			lag.Observe(late)
 
-			_, err := watchedTransport{slowDials{}, &a}.DialAddressTimeout(memberlist.Address{}, 300*time.Millisecond)
+			_, err := watchedTransport{slowDials{}, &n}.DialAddressTimeout(memberlist.Address{}, 300*time.Millisecond)
 			if (err == nil) != (late > 0) {
 				t.Errorf("with timers that are %v late: %v", late, err)
 			}
@@ -140,7 +136,6 @@ func TestOverloadedNodeSparesLargeCluster(t *testing.T) {
 
 			i, _ := n.open(Binding{Address: netip.MustParseAddrPort("192.0.2.1:7946")})
 			n.alive.Store(test.nodes)
-			addMembers(&n.acks, int(test.nodes))
 			go i.run(t.Context(), nil)
 			go func() {
 				for t.Context().Err() == nil {

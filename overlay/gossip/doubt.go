@@ -115,7 +115,7 @@ func (i *instance) keepPinging(ctx context.Context, m Member, answered chan<- st
 	for pings := 0; ctx.Err() == nil && i.n.running.Load() == i; pings++ {
 		pause := time.After(i.probeInterval)
 
-		isCrowded := i.n.acks.isCrowded()
+		isCrowded := i.n.isCrowded()
 		if !isCrowded {
 			accepts.Store(false)
 		} else if time.Since(tried) >= acceptedFor {

@@ -131,7 +131,7 @@ func (i *instance) config() (*memberlist.Config, error) {
 	if err != nil {
 		return nil, err
 	}
-	i.transport = watchedTransport{opened, &n.acks}
+	i.transport = watchedTransport{opened, n}
 	config.Transport = i.transport
 	return config, nil
 }

@@ -103,6 +103,7 @@ type Network struct {
 	direct         chan directMessage
 	alive          atomic.Int32 // number of alive nodes, including this one
 	acks           acks
+	crowding       crowding
 
 	local         atomic.Pointer[Local]
 	absentChanged chan struct{} // buffers one value
