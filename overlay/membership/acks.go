@@ -13,7 +13,7 @@ import (
 //
 //   - It answers the news of the claim with a packet. Releases up to 0.4.0 do not.
 //   - It publishes the same digest of the ledger.
-//   - It answers a proposal, which takes two streams. A crowded cluster uses packets instead.
+//   - It answers a proposal, which takes two streams. A crowded cluster tries packets first; see triesPacket.
 
 // oweAck notes that the node of an entry waits for an acknowledgement, if it does.
 func (c *core) oweAck(e ledger.Entry) {
@@ -44,6 +44,13 @@ func (c *core) sendAcks() {
 	}
 }
 
+// triesPacket counts a proposal, and reports whether it or its answer takes a packet. In a crowded cluster every other one does,
+// because a slow node is asked by all others. The rest take streams, since an overloaded node cannot tell whether UDP is blocked.
+func (c *core) triesPacket(proposals *int) bool {
+	*proposals++
+	return c.isCrowded() && *proposals%2 == 1
+}
+
 // sendPacket sends a message that may get lost, unless it needs a stream.
 func (c *core) sendPacket(name string, message any) {
 	m := c.members.byName[name]
@@ -59,7 +66,7 @@ func (c *core) sendPacket(name string, message any) {
 // onProposal stores the claims of a peer, and acknowledges them.
 func (c *core) onProposal(p record.Proposal, now time.Time) {
 	c.storeEntry(p.Head.Entry)
-	if c.isCrowded() { // a slow node is asked by all others
+	if c.triesPacket(&c.members.byName[p.Head.Node].proposalsFrom) {
 		c.oweAck(p.Head.Entry)
 		return
 	}
@@ -170,7 +177,9 @@ func (c *core) requestAcks(now time.Time) {
 	})
 	for _, peer := range randomPeers(waiting, maxProposals) {
 		c.claims.asked[peer] = now
-		if proposal := (record.Proposal{Head: c.self.record.Head}); c.isCrowded() {
+
+		proposal := record.Proposal{Head: c.self.record.Head}
+		if c.triesPacket(&c.members.byName[peer].proposalsTo) {
 			c.sendPacket(peer, proposal)
 		} else {
 			c.send(peer, proposal)

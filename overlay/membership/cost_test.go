@@ -15,7 +15,8 @@ import (
 )
 
 // TestCost starts all nodes at once in simulated time, and bounds what each of them sends. The bounds of
-// the start are for each peer, and those at rest for each second. Those of the start leave half as much again for chance.
+// the start are for each peer, and those at rest for each second. Those of the start leave room for chance.
+// A node that publishes before it has found its peers repeats that as in a small cluster. If all of 48 do, 7 packets become 13.
 //
 //gate:norace It takes about a minute with the race detector.
 func TestCost(t *testing.T) {
@@ -24,7 +25,7 @@ func TestCost(t *testing.T) {
 		start, rest traffic
 	}{
 		{nodes: 12, start: traffic{packets: 20, streams: 2.6, bytes: 11000}, rest: traffic{packets: 4.4, streams: 0.05, bytes: 700}},
-		{nodes: 48, start: traffic{packets: 10, streams: 1.5, bytes: 11000}, rest: traffic{packets: 4.4, streams: 0.03, bytes: 900}},
+		{nodes: 48, start: traffic{packets: 15, streams: 1.5, bytes: 11000}, rest: traffic{packets: 4.4, streams: 0.03, bytes: 900}},
 	} {
 		t.Run(fmt.Sprint(size.nodes), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -192,33 +193,6 @@ func TestOverloadCollectsBrokenPaths(t *testing.T) {
 	})
 }
 
-// TestOverloadCollectsRoutineNews changes the revision of an overloaded node ten times, and then one of its pods.
-func TestOverloadCollectsRoutineNews(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		s := simulate(t, 2*smallCluster, 0, false)
-		lateTimers(t)
-		time.Sleep(20 * time.Second)
-
-		seen := map[string]bool{}
-		for i := range 30 {
-			s.change(0, func(a *Announcement) { a.Revision = fmt.Sprint(min(i, 9)) })
-			time.Sleep(400 * time.Millisecond)
-			seen[s.agents[1].Snapshot().Peer(nodeName(1)).Revision] = true
-		}
-		if !seen["9"] || len(seen) > 5 {
-			t.Errorf("a peer has seen the revisions %v", seen)
-		}
-
-		s.change(0, func(a *Announcement) { a.Revision = "last" })
-		time.Sleep(400 * time.Millisecond)
-		s.change(0, func(a *Announcement) { a.Pods[0].Ready = false })
-		time.Sleep(600 * time.Millisecond)
-		if !s.allKnow(func(p *Peer) bool { return p.Name != nodeName(1) || !p.Pods[0].Ready }) {
-			t.Error("a node still finds the pod ready")
-		}
-	})
-}
-
 // sentKinds counts the proposals and acknowledgements that a core sends.
 type sentKinds struct {
 	discard
@@ -233,9 +207,9 @@ func (s sentKinds) add(way string, data []byte) {
 func (s sentKinds) SendPacket(_ string, _ netip.AddrPort, data []byte) { s.add("packet", data) }
 func (s sentKinds) Send(_ string, _ netip.AddrPort, data ...[]byte)    { s.add("stream", data[0]) }
 
-// TestCrowdedClaimNeedsNoStreams lets a node ask for acknowledgements, and be asked for one.
-func TestCrowdedClaimNeedsNoStreams(t *testing.T) {
-	for way, isOverloaded := range map[string]bool{"stream": false, "packet": true} {
+// TestCrowdedClaimTriesPackets lets a node ask silent peers for acknowledgements, and be asked twice for one.
+func TestCrowdedClaimTriesPackets(t *testing.T) {
+	for isOverloaded, packets := range map[bool]int{false: 0, true: 1} {
 		synctest.Test(t, func(t *testing.T) {
 			c := newTestCore(t, Settings{Policy: ledger.Policy{SubnetLengthIPv4: 24, NeedsClaim: true}})
 			for i := 2; i <= smallCluster+2; i++ {
@@ -252,14 +226,18 @@ func TestCrowdedClaimNeedsNoStreams(t *testing.T) {
 				lag.Observe(50 * time.Millisecond)
 			}
 
-			c.handle(gossip.Message(record.Encode(record.Proposal{Head: asking.Head})))
-			for range 100 {
-				c.at = c.at.Add(100 * time.Millisecond)
-				c.settle()
+			for range 2 {
+				c.handle(gossip.Message(record.Encode(record.Proposal{Head: asking.Head})))
+				for range 100 {
+					c.at = c.at.Add(100 * time.Millisecond)
+					c.settle()
+				}
 			}
 
-			if sent.count[way+" record.Ack"] != 1 || sent.count[way+" record.Proposal"] <= smallCluster {
-				t.Errorf("overloaded %v: sent %v", isOverloaded, sent.count)
+			n := sent.count
+			if n["packet record.Ack"] != packets || n["stream record.Ack"] != 2-packets ||
+				(n["packet record.Proposal"] > smallCluster) != isOverloaded || n["stream record.Proposal"] <= smallCluster {
+				t.Errorf("overloaded %v: sent %v", isOverloaded, n)
 			}
 
 			time.Sleep(time.Minute)

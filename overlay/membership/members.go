@@ -33,6 +33,8 @@ type member struct {
 	// sentNonce says that it has made a request as only a node with node keys does. A node without them needs
 	// a seal to get the record that says so. That record then resets the field.
 	sentNonce bool
+	// proposalsTo and proposalsFrom count the proposals that it was sent, and that it has sent.
+	proposalsTo, proposalsFrom int
 }
 
 // members tracks which nodes are alive.

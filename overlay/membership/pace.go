@@ -51,27 +51,12 @@ const (
 	maxIdleWait     = 30 * time.Second
 )
 
-// idlePause returns how long a node without news waits for its next round.
+// idlePause returns how long a node without news waits for its next round. With node keys, a round repeats open requests.
 func (c *core) idlePause() time.Duration {
-	if c.members.hasDeadline(c.now()) {
+	if c.settings.NodeKeys || c.members.hasDeadline(c.now()) {
 		return idleWait
 	}
 	return min(max(c.forEachPeer(idleWaitPerPeer), idleWait), maxIdleWait)
-}
-
-// mayCollect reports whether the next record waits for further changes. A node changes its record about six times while it
-// starts, and in an overloaded cluster each change costs as much as all other work of a few seconds.
-func (c *core) mayCollect(before, next record.Record, now time.Time) bool {
-	if !c.isCrowded() || c.settings.NodeKeys || before.Version == 0 {
-		return false
-	}
-
-	firstCritical, sendersChanged := next.Health.Urgency(before.Health)
-	sameClaims := slices.Equal(before.Claims, next.Claims) && slices.Equal(before.Replaces, next.Replaces)
-	if isUrgent(before, next) || firstCritical || sendersChanged || !sameClaims {
-		return false
-	}
-	return now.Sub(before.Stamp.Time()).Abs() < min(c.forEachPeer(remarkPause), maxIdleWait)
 }
 
 // isUrgent reports whether the change of a record makes peers move connections to or from its node.

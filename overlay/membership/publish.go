@@ -93,10 +93,6 @@ func (c *core) publish(now time.Time) {
 	if before.Version > 0 && sameHead(before.Head, compared) && samePods && now.Sub(before.Stamp.Time()) < refreshEvery {
 		return
 	}
-	if c.mayCollect(before, next, now) {
-		c.self.remarksWait = true
-		return
-	}
 
 	next.Stamp = c.claims.clock.Next(now)
 	c.self.stamps = append(c.self.stamps[max(0, len(c.self.stamps)+1-maxStamps):], next.Stamp)
@@ -159,7 +155,7 @@ func (c *core) holdBackRemarks(next *record.Head, now time.Time) {
 		if isOverloaded && before.Version > 0 && !firstCritical && !sendersChanged {
 			next.Health = before.Health
 		}
-		if isOverloaded && c.isLarge() && before.Version > 0 {
+		if c.isCrowded() && before.Version > 0 {
 			next.Broken = before.Broken
 		}
 	}
