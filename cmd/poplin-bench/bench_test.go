@@ -48,7 +48,7 @@ func TestBenchmarks(t *testing.T) {
 		runBenchmark(t, "firewall", 1, 2) // the mode off has no ratio
 	})
 	t.Run("cost", func(t *testing.T) {
-		runBenchmark(t, "cost", 7, 1)
+		runBenchmark(t, "cost", 8, 1)
 	})
 	t.Run("policy", func(t *testing.T) {
 		hosttest.Need(t, "nft")

@@ -7,6 +7,7 @@ import (
 	"context"
 	"crypto/sha256"
 	"encoding/base64"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"os"
@@ -16,6 +17,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/poplin-net/poplin/cmd/poplin/api"
 	"github.com/poplin-net/poplin/cmd/poplin/lab"
 	"github.com/poplin-net/poplin/reconciler/wake"
 )
@@ -147,7 +149,27 @@ func (b *bench) measureCost(ctx context.Context, c *cluster, s shape, column str
 	add("the busiest node or relay sends (kB/s)", slices.Max(rates))
 	add("false failures during the start (count)", float64(up.failures))
 	add("false failures afterwards (count)", float64(after.failures-up.failures))
-	return nil
+	if upErr != nil {
+		return nil // its daemons would take minutes to answer
+	}
+
+	unhealthy, err := c.countUnhealthy(ctx)
+	if err == nil {
+		add("nodes that are not healthy at the end (count)", float64(unhealthy))
+	}
+	return err
+}
+
+// countUnhealthy counts the nodes that are not in sync, or have a critical problem.
+func (c *cluster) countUnhealthy(ctx context.Context) (int, error) {
+	text, err := c.lab(ctx, "status", "--output", "json")
+	if err != nil {
+		return 0, err
+	}
+
+	var all []api.Status
+	err = json.Unmarshal(text, &all)
+	return len(slices.DeleteFunc(all, func(s api.Status) bool { return s.Healthy })), err
 }
 
 // documents returns a Cluster, and for a mesh its nodes.
