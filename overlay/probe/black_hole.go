@@ -30,7 +30,10 @@ func (p *Prober) probeTarget(ctx context.Context, t Target) {
 	case arrives(t.Size):
 		p.recordPathMTU(t, t.Size)
 		return
-	case !arrives(smallSize) || arrives(t.Size):
+	}
+
+	p.recordLostLarge(t)
+	if !arrives(smallSize) || arrives(t.Size) {
 		return
 	}
 
@@ -47,6 +50,16 @@ func (p *Prober) probeTarget(ctx context.Context, t Target) {
 		size = t.Size // a firewall limits the size of pings
 	}
 	p.recordPathMTU(t, size)
+}
+
+// recordLostLarge keeps the tests of a path from resting. The present one may end without a result.
+func (p *Prober) recordLostLarge(t Target) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+
+	if r := p.peers[t.Node]; r != nil {
+		r.lostLarge = time.Now()
+	}
 }
 
 // commonMTU is the size that IPv6 and QUIC take for granted. Routes below it can break them, so pings alone must not lead there.

@@ -19,6 +19,8 @@ const (
 	maxRestingTurn = 90 * time.Second
 	// restingMTUDelay is the longest time until a full-size ping follows a change of an unused path.
 	restingMTUDelay = 105 * time.Second
+	// unsteadyFor is how long after a loss the MTU of an unused path is tested as usual. A line may come back with another one.
+	unsteadyFor = time.Minute
 	// A new peer of an overloaded node has startPause for each peer to answer, and at most maxStartGrace.
 	// Another node waits a quarter of that, and only after its own start.
 	startPause    = 1500 * time.Millisecond
@@ -81,7 +83,8 @@ func (p *Prober) admitToBatch(now time.Time) (isAdmitted bool, pause time.Durati
 
 // isLargeDue reports whether a full-size ping should follow a small one. The caller holds the lock.
 func (p *Prober) isLargeDue(t Target, r *reachability, now time.Time) bool {
-	if !p.rest.isOn || len(p.blackHoles) > 0 { // other paths may share the line of a black hole
+	isUnsteady := !p.restsPings() && (now.Sub(r.lost) < unsteadyFor || now.Sub(r.lostLarge) < unsteadyFor)
+	if !p.rest.isOn || isUnsteady || len(p.blackHoles) > 0 { // other paths may share the line of a black hole
 		return now.Sub(r.pingedLarge) >= max(largeInterval, time.Duration(len(p.targets))*largePause)
 	}
 

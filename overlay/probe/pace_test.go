@@ -103,6 +103,29 @@ func TestTrafficEndsTheRest(t *testing.T) {
 	}
 }
 
+// TestLossEndsTheRestOfMTU checks that a path which has lost a ping of either size is soon tested again, and later rests.
+func TestLossEndsTheRestOfMTU(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newSchedule("node-0", 4)
+		s.SetIdle(true)
+		s.run(5 * time.Minute)
+
+		time.Sleep(time.Until(s.now))
+		s.peers["node-1"].record(false, s.now)
+		s.recordLostLarge(Target{Node: "node-2"})
+
+		s.run(unsteadyFor)
+		if len(s.large["node-1"]) < 10 || len(s.large["node-2"]) < 10 || len(s.large["node-3"]) > 1 {
+			t.Errorf("full-size pings after the losses: %v", s.large)
+		}
+
+		s.run(unsteadyFor)
+		if len(s.large["node-1"]) > 1 || len(s.large["node-2"]) > 1 {
+			t.Errorf("full-size pings a minute later: %v", s.large)
+		}
+	})
+}
+
 // TestStartingPeerIsNotBlamed checks that a peer of a large cluster has some time for its first answer, and no more.
 func TestStartingPeerIsNotBlamed(t *testing.T) {
 	s := newSchedule("node-0", 100)

@@ -61,7 +61,8 @@ type reachability struct {
 	missedTries int // tries of TCP in a row without an answer, since the last reply to a ping
 
 	pingedLarge time.Time
-	measuring   bool // a full-size ping is under way
+	lostLarge   time.Time // when a full-size ping was last lost
+	measuring   bool      // a full-size ping is under way
 }
 
 // judge decides after record whether the path has failed, and not the peer.
