@@ -55,14 +55,30 @@ func (s *statusRecorder) setWaiting(what string) {
 // recordResult records the inputs and the result of a round.
 func (s *statusRecorder) recordResult(in planner.Inputs, result planner.Result) {
 	s.mu.Lock()
+	defer s.mu.Unlock()
+
 	s.Inputs, s.Result, s.Waiting, s.Updating = in, result, result.Waiting, true
-	s.mu.Unlock()
+	s.recordOutages()
+}
+
+// recordOutages updates what is known about the endpoints of the result. A snapshot must have both from the same
+// round, or an outage would seem to end while that round is applied. The caller holds the lock.
+func (s *statusRecorder) recordOutages() {
+	if s.Inputs.Revision != nil {
+		s.LostEndpoints = s.endpoints.record(s.Inputs.Revision.Config.Services, s.Result.Services)
+		s.Unsteady = s.relapses.record(s.Snapshot, time.Now())
+	}
 }
 
 // recordRound records the outcome of a round, and returns the new snapshot.
 func (s *statusRecorder) recordRound(r reconciler.Round) report.Snapshot {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
+	if !s.Updating { // the round has no result, but time has passed
+		s.recordOutages()
+	}
+
 	s.Rounds++
 	s.LastRound, s.Updating = r, false
 	s.SyncedDigest = ""
@@ -89,10 +105,6 @@ func (s *statusRecorder) recordRound(r reconciler.Round) report.Snapshot {
 	}
 
 	s.outcome.record(s.Snapshot)
-	if s.Inputs.Revision != nil {
-		s.LostEndpoints = s.endpoints.record(s.Inputs.Revision.Config.Services, s.Result.Services)
-		s.Unsteady = s.relapses.record(s.Snapshot, time.Now())
-	}
 	return s.Snapshot
 }
 

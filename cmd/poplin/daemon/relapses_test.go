@@ -6,6 +6,9 @@ import (
 	"time"
 
 	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds"
+	"github.com/poplin-net/poplin/cmd/poplin/planner"
+	"github.com/poplin-net/poplin/cmd/poplin/revision"
+	"github.com/poplin-net/poplin/reconciler"
 	"github.com/poplin-net/poplin/reconciler/services"
 	"github.com/poplin-net/poplin/schema"
 )
@@ -30,5 +33,27 @@ func TestCrashLoopIsOneOutage(t *testing.T) {
 		if got != want {
 			t.Errorf("%s: %s, want %s", ready, got, want)
 		}
+	}
+}
+
+// TestOutageLastsWhileRoundsApply looks at a crash loop between the result of each round and its end.
+func TestOutageLastsWhileRoundsApply(t *testing.T) {
+	var recorder statusRecorder
+	in := planner.Inputs{Revision: &revision.Revision{Config: &schema.Config{}}}
+
+	for round, endpoints := range []int{1, 0, 1, 0, 1, 0} {
+		front := services.Frontend{Total: endpoints, Ready: endpoints}
+		front.Kind = services.ClusterIP
+		service := &services.Service{Document: &schema.Service{}, Frontends: []services.Frontend{front}}
+
+		var result planner.Result
+		result.Services = []*services.Service{service}
+		recorder.recordResult(in, result)
+
+		snap := recorder.snapshot()
+		if isOut := rounds.IsDown(snap, service) || rounds.IsUnsteady(snap, schema.Name{}); isOut != (round != 0 && round != 2) {
+			t.Errorf("round %d with %d endpoints: outage %v", round, endpoints, isOut)
+		}
+		recorder.recordRound(reconciler.Round{Verified: true})
 	}
 }
