@@ -100,9 +100,14 @@ func (i *instance) waitWhileAnswering(ctx context.Context, m Member) {
 	answered := make(chan struct{}, 1)
 	go i.keepPinging(ctx, m, answered)
 
-	timeout := minDoubt + 2*i.n.acks.roundTrip(m.Name, i.probeTimeout/2) + lag.RoundTrip(m.Name)
-	for lag.Wait(ctx, answered, timeout) {
-		timeout = 3 * i.probeInterval // it has answered, so one lost ping proves nothing
+	trip := lag.RoundTrip(m.Name)
+	isAnswering := lag.Wait(ctx, answered, minDoubt+2*i.n.acks.roundTrip(m.Name, i.probeTimeout/2)+trip)
+	if !isAnswering {
+		isAnswering = lag.Wait(ctx, answered, lag.RoundTrip(m.Name)-trip) // the line may have turned out to be slow meanwhile
+	}
+
+	for isAnswering {
+		isAnswering = lag.Wait(ctx, answered, 3*i.probeInterval) // it has answered, so one lost ping proves nothing
 	}
 }
 
