@@ -90,6 +90,8 @@ type Report struct {
 	Projects []Status `json:"projects,omitempty"`
 	// Removed has the compose names of the removed projects whose data the host still has.
 	Removed []string `json:"removed,omitempty"`
+	// Holds are those with a reason.
+	Holds []Hold `json:"holds,omitempty"`
 	// Drain has the full IDs of the containers that should get new connections only if no other endpoint is ready.
 	Drain []string `json:"drain,omitempty"`
 }
@@ -106,6 +108,8 @@ const (
 	Failed    Phase = "failed"    // the turn or the removal has failed, or a container has failed since
 	Moving    Phase = "moving"    // the host is no longer selected, and runs the project until a new host has prepared it
 	Removing  Phase = "removing"  // this needs no turn
+	Paused    Phase = "paused"    // a command uses the project's data
+	Stopped   Phase = "stopped"   // a Hold keeps the project from running
 	OK        Phase = "ok"
 )
 
@@ -126,6 +130,10 @@ type Status struct {
 	Blocked bool `json:"blocked,omitempty"`
 	// Images has the image of each service's containers as the compose file names it, by service.
 	Images map[string]string `json:"images,omitempty"`
+	// Ports are those that the containers publish, as compose writes them.
+	Ports []string `json:"ports,omitempty"`
+	// Deployed is the end of the last turn that has changed a container.
+	Deployed time.Time `json:"deployed,omitzero"`
 	// Kept are the committed files that were changed only on the host.
 	Kept []string `json:"kept,omitempty"`
 	// Warnings say what may not run as its author means it. They stop nothing.

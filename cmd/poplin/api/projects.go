@@ -3,6 +3,7 @@ package api
 import (
 	"context"
 	"net/http"
+	"time"
 
 	"github.com/poplin-net/poplin/schema"
 )
@@ -27,8 +28,12 @@ type Projects struct {
 type Project struct {
 	Name schema.Name `json:"name"`
 	// Path is "" if the project has no document.
-	Path  string        `json:"path,omitempty"`
-	Hosts []ProjectHost `json:"hosts"`
+	Path string `json:"path,omitempty"`
+	// ComposeName is its name in Docker. It is "" if no host tells that of a project without a document.
+	ComposeName string        `json:"composeName,omitempty"`
+	Hosts       []ProjectHost `json:"hosts"`
+	// Copies has the hosts on which a command has stopped the project, or has imported its data.
+	Copies []ProjectCopy `json:"copies,omitempty"`
 	// DataLeftOn has the nodes that are no longer selected, and still have data of the project.
 	DataLeftOn []string `json:"dataLeftOn,omitempty"`
 }
@@ -49,10 +54,27 @@ type ProjectHost struct {
 	Remedy string `json:"remedy,omitempty"`
 	// Images has the image of each compose service.
 	Images map[string]string `json:"images,omitempty"`
+	// Ports are those that its containers publish on the host, such as 8080:80/tcp.
+	Ports []string `json:"ports,omitempty"`
+	// Services are the Services that select one of its pods, also while that is down.
+	Services []schema.Name `json:"services,omitempty"`
+	// Deployed is the end of the last turn that has changed a container.
+	Deployed time.Time `json:"deployed,omitzero"`
 	// Kept are the committed files that were changed only on the host.
 	Kept []string `json:"kept,omitempty"`
 	// Warnings stop nothing, so a project that has some can be ok.
 	Warnings []ProjectWarning `json:"warnings,omitempty"`
+}
+
+// ProjectCopy is data of a project that no container uses.
+type ProjectCopy struct {
+	Node string `json:"node"`
+	// State is stopped, moving, moved, importing or imported. Later releases may add states.
+	State string `json:"state"`
+	// Peer is the other host of a move, or the one that has exported the data.
+	Peer   string `json:"peer,omitempty"`
+	What   string `json:"what"`
+	Remedy string `json:"remedy,omitempty"`
 }
 
 // ProjectWarning says what may not run as the author of a project means it.
@@ -73,6 +95,8 @@ const (
 	ProjectDeploying  ProjectState = "deploying"
 	ProjectMoving     ProjectState = "moving" // the host runs the project until a new one has prepared it
 	ProjectRemoving   ProjectState = "removing"
+	ProjectPaused     ProjectState = "paused"  // for an export
+	ProjectStopped    ProjectState = "stopped" // by a command, as for a move
 	ProjectRefused    ProjectState = "refused"
 	ProjectFailed     ProjectState = "failed"
 	ProjectStuck      ProjectState = "stuck" // the deployer takes no commits

@@ -4,7 +4,7 @@ var projectProblems = []Problem{
 	{
 		Code: "project-refused", Level: Serious,
 		Meaning: "The host cannot prepare a project, for example because an image or a variable is missing. The attempt has " +
-			"stopped no container. If the project has [moved](projects.md#remove-or-move-a-project), the remedy says where its " +
+			"stopped no container. If the project has [moved](projects.md#remove-a-project-or-change-its-hosts), the remedy says where its " +
 			"data has stayed.",
 		Remedy: "Add what is missing on the host, or correct or revert the commit. `poplin status projects` shows the state on " +
 			"each host.",
@@ -13,8 +13,14 @@ var projectProblems = []Problem{
 		Code: "project-failed", Level: Serious,
 		Meaning: "The deployment or removal of a project has failed on this host, or a container has failed since. The other hosts " +
 			"wait.",
-		Remedy: "Read `docker logs CONTAINER` on the host. Then correct or revert the commit, or remove the cause on the host and " +
-			"run `poplin-deploy apply PROJECT`.",
+		Remedy: "Read `poplin project logs PROJECT`. Then correct or revert the commit, or remove the cause on the host and " +
+			"run `poplin project apply PROJECT`.",
+	},
+	{
+		Code: "project-stopped", Level: Warning,
+		Meaning: "A Project selects this node, but a command keeps it [stopped](project-data.md#stopped-copies) here: `poplin project` " +
+			"with `stop`, `move` or `purge`, or an import that has not ended.",
+		Remedy: "`poplin status projects` names the commands that go on or back, such as `poplin project start PROJECT`.",
 	},
 	{
 		Code: "project-warning", Level: Warning,

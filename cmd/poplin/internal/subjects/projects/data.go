@@ -3,7 +3,6 @@ package projects
 import (
 	"cmp"
 	"fmt"
-	"path"
 	"slices"
 	"time"
 
@@ -23,10 +22,12 @@ func (pl *placement) needsSearch(s deploy.Status) bool {
 }
 
 // hostsWithData returns the hosts that are not selected for a project, and have its containers or have removed them.
+// It leaves out those that describeCopies lists.
 func (answers statusAnswers) hostsWithData(d *schema.Project) (hosts []string) {
 	for node, a := range answers {
 		h := a.of(d.Meta.Name)
-		if h.State == api.ProjectMoving || len(h.Images) > 0 || slices.Contains(a.Removed, d.NameOnHost()) {
+		hasData := h.State == api.ProjectMoving || len(h.Images) > 0 || slices.Contains(a.Removed, d.NameOnHost())
+		if hasData && a.holdOf(d.Meta.Name).Reason == "" {
 			hosts = append(hosts, node)
 		}
 	}
@@ -43,7 +44,7 @@ func (p *Projects) dataElsewhere() map[schema.Name]deploy.Error {
 		hosts := lists.Without(slices.Concat(pl.origins, pl.former), pl.document.Nodes)
 		slices.Sort(hosts)
 
-		if pl.isHere && len(hosts) > 0 {
+		if pl.isHere && !pl.hasData && len(hosts) > 0 {
 			out[name] = dataWarning(pl.document, slices.Compact(hosts))
 		}
 	}
@@ -52,9 +53,8 @@ func (p *Projects) dataElsewhere() map[schema.Name]deploy.Error {
 
 func dataWarning(d *schema.Project, hosts []string) deploy.Error {
 	return deploy.Error{
-		What: fmt.Sprintf("the data of %s has stayed on %s, and a new host starts without it", d.Meta.Name, record.JoinNames(hosts)),
-		// The directory comes last: with its env file, the new host starts by itself.
-		Remedy: "revert the commit; or stop the project, and copy its volumes and then " + path.Join(deploy.ProjectsDir, d.NameOnHost()),
+		What:   fmt.Sprintf("the data of %s has stayed on %s, and a new host starts without it", d.Meta.Name, record.JoinNames(hosts)),
+		Remedy: "revert the commit; or run " + deploy.Command(deploy.Move, d.Meta.Name, "--to", cmp.Or(cmp.Or(d.Nodes...), "NODE")),
 	}
 }
 
@@ -72,8 +72,9 @@ func (answers statusAnswers) describeData(listed *api.Project, d *schema.Project
 			warning = cmp.Or(warning, dataWarning(d, listed.DataLeftOn))
 		}
 
-		if h.Selected && len(h.Images) == 0 && h.Error != "" && warning.What != "" {
-			listed.Hosts[i].Remedy = fmt.Sprintf("%s. To keep the data, %s. After the copy, or to start without the data: %s",
+		isHeld := answers[h.Node].holdOf(listed.Name).Reason != ""
+		if h.Selected && !isHeld && len(h.Images) == 0 && h.Error != "" && warning.What != "" {
+			listed.Hosts[i].Remedy = fmt.Sprintf("%s. To keep the data, %s. To start without it: %s",
 				warning.What, warning.Remedy, cmp.Or(h.Remedy, "correct the cause"))
 		}
 	}

@@ -32,6 +32,8 @@ type placement struct {
 	// For a project that arrives: the hosts that have its data, and when the peers were last asked.
 	origins  []string
 	searched time.Time
+	// hasData says that a command has decided about the data here, as an import does.
+	hasData bool
 }
 
 // notePlacements follows the documents. The caller holds p.mu.
@@ -160,7 +162,7 @@ func hasPrepared(h api.ProjectHost) bool {
 	switch h.State {
 	case api.ProjectWaiting, api.ProjectDeploying, api.ProjectOK, api.ProjectFailed:
 		return true
-	case api.ProjectMoving, api.ProjectRemoving:
+	case api.ProjectMoving, api.ProjectRemoving, api.ProjectStopped:
 		return false
 	}
 	return len(h.Images) > 0

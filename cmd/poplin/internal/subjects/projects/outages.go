@@ -70,11 +70,21 @@ func (p *project) serves(s *schema.Service) bool {
 	return false
 }
 
+// services returns the Services that select a pod that the project has had.
+func (p *project) services(last round) (names []schema.Name) {
+	for _, s := range last.Result.Services {
+		if len(s.Document.Selector) > 0 && p.serves(s.Document) {
+			names = append(names, s.Document.Meta.Name)
+		}
+	}
+	return names
+}
+
 // renewExcuses covers the Services of a project that is not ok. The caller holds p.mu.
 func (p *Projects) renewExcuses(own *project, document *schema.Project) {
 	own.notePods(document, p.applied)
 	own.outages = nil
-	if own.status.Phase == deploy.OK {
+	if own.status.Phase == deploy.OK || own.status.Phase == deploy.Stopped {
 		return
 	}
 
@@ -95,7 +105,7 @@ func (p *Projects) renewExcuses(own *project, document *schema.Project) {
 
 		// A failure covers only the outage that its turn has begun. If the old container has stayed and dies later, that is news.
 		isCasualty := exists && isDown && own.failure.What != ""
-		isInTurn := serves && own.status.Phase == deploy.Deploying
+		isInTurn := serves && (own.status.Phase == deploy.Deploying || own.status.Phase == deploy.Paused)
 		if !isCasualty && !isInTurn && !isNew {
 			continue
 		}

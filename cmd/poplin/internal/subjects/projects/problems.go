@@ -124,16 +124,24 @@ func (p *project) problems(dataElsewhere deploy.Error) (out []record.Problem) {
 			effect = ", and nothing was stopped on this host"
 		}
 
-		// Gossip shortens a remedy, so only the list of projects has the steps of the copy.
+		// Gossip shortens a remedy, so only the list of projects has the whole command.
 		remedy := cmp.Or(p.refusal.Remedy, commitRemedy)
 		if dataElsewhere.What != "" {
-			remedy = dataElsewhere.What + ". Revert the commit, or copy the data and then: " + remedy
+			remedy = dataElsewhere.What + ". Revert the commit, or use `poplin project move`; or: " + remedy
 		}
 
 		out = append(out, record.Problem{
 			Code: "project-refused", Subject: "project " + version(s.Digest),
 			What:   fmt.Sprintf("project %s is refused%s: %s", s.Name, effect, p.refusal.What),
 			Remedy: remedy,
+		})
+	}
+
+	if s.Phase == deploy.Stopped {
+		out = append(out, record.Problem{
+			Code: "project-stopped", Subject: "project " + s.Name.String(),
+			What:   fmt.Sprintf("project %s is stopped by a command, although its Project selects this node", s.Name),
+			Remedy: "`poplin status projects` says why, and which command starts it",
 		})
 	}
 

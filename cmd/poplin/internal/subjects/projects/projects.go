@@ -3,6 +3,7 @@
 //	socket.go               the reports of the program, and its feed
 //	rule.go, turns.go       which host may deploy a project now
 //	moves.go, data.go       when a former host may remove a project, and where its data has stayed
+//	copies.go               what commands have stopped or imported, and how to go on
 //	drain.go, tcp.go        when a container may stop
 //	listeners.go            whether Services can reach a new container
 //	outages.go              which alerts a deployment explains

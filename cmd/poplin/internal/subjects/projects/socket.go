@@ -70,6 +70,12 @@ func (p *Projects) receive(report deploy.Report) {
 		}
 	}
 
+	for _, h := range report.Holds {
+		if pl := p.placements[h.Name]; pl != nil && pl.isHere {
+			pl.hasData = true
+		}
+	}
+
 	p.deployer.report = report
 	p.deployer.heard = time.Now()
 	p.deployer.obstacle = obstacle

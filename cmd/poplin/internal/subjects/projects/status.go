@@ -37,7 +37,8 @@ type statusAnswer struct {
 
 	// Blocked are the projects with deploy.Status.Blocked.
 	Blocked []schema.Name `json:"blocked,omitempty"`
-	// Removed is that of the deploy.Report, and DataElsewhere that of the deploy.Feed.
+	// Holds and Removed are those of the deploy.Report, and DataElsewhere that of the deploy.Feed.
+	Holds         []deploy.Hold                `json:"holds,omitempty"`
 	Removed       []string                     `json:"removed,omitempty"`
 	DataElsewhere map[schema.Name]deploy.Error `json:"dataElsewhere,omitempty"`
 }
@@ -66,7 +67,7 @@ func (p *Projects) answerStatus() *statusAnswer {
 	a := &statusAnswer{
 		Projects: map[schema.Name]api.ProjectHost{},
 		Others:   api.ProjectHost{State: api.ProjectPending, Commit: d.report.Commit, Error: problem.What, Remedy: problem.Remedy},
-		Removed:  d.report.Removed, DataElsewhere: p.dataElsewhere(),
+		Holds:    d.report.Holds, Removed: d.report.Removed, DataElsewhere: p.dataElsewhere(),
 	}
 	switch {
 	case problem.Code == "":
@@ -94,6 +95,9 @@ func (p *Projects) answerStatus() *statusAnswer {
 		}
 
 		host.Images = s.Images
+		host.Ports = text.Shorten(s.Ports, maxKept)
+		host.Services = own.services(p.applied)
+		host.Deployed = s.Deployed
 		host.Warnings = warningsOf(s)
 		host.Kept = text.Shorten(s.Kept, maxKept)
 		a.Projects[name] = host
@@ -175,6 +179,9 @@ func (p *Projects) List(ctx context.Context) api.Projects {
 		for name := range a.Projects {
 			hosts[name] = append(hosts[name], node)
 		}
+		for _, h := range a.Holds {
+			hosts[h.Name] = slices.Clone(hosts[h.Name]) // lists a project that has nothing but a copy
+		}
 	}
 
 	out := api.Projects{APIVersion: api.APIVersion, Kind: "Projects", Node: p.o.Node, Revision: confirmed.ID, Projects: []api.Project{}}
@@ -197,8 +204,10 @@ func (p *Projects) List(ctx context.Context) api.Projects {
 		}
 
 		if d := findProject(config, name); d != nil {
+			listed.ComposeName = d.NameOnHost()
 			answers.describeData(&listed, d)
 		}
+		answers.describeCopies(&listed)
 		out.Projects = append(out.Projects, listed)
 	}
 	return out

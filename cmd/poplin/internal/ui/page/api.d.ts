@@ -341,8 +341,18 @@ interface ApiProblem {
 interface ApiProject {
   name: string;
   path?: string;
+  composeName?: string;
   hosts: ApiProjectHost[] | null;
+  copies?: ApiProjectCopy[];
   dataLeftOn?: string[];
+}
+
+interface ApiProjectCopy {
+  node: string;
+  state: string;
+  peer?: string;
+  what: string;
+  remedy?: string;
 }
 
 interface ApiProjectHost {
@@ -355,6 +365,9 @@ interface ApiProjectHost {
   error?: string;
   remedy?: string;
   images?: Record<string, string>;
+  ports?: string[];
+  services?: string[];
+  deployed?: string;
   kept?: string[];
   warnings?: ApiProjectWarning[];
 }

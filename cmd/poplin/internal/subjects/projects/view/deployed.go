@@ -61,7 +61,7 @@ func (w Deployment) Judge(s api.Status, list api.Projects) Shortfall {
 
 	var failures, delays []string
 	for _, p := range projects {
-		if len(p.Hosts) == 0 {
+		if len(p.Hosts) == 0 && (p.Path != "" || len(p.Copies) == 0) {
 			failures = append(failures, fmt.Sprintf("%s selects no node; correct its nodeName or nodeSelector, or remove it", p.Name))
 		}
 
@@ -149,6 +149,8 @@ func judgeHost(s api.Status, h api.ProjectHost, commit string) Shortfall {
 		return Shortfall{Text: cmp.Or(progress.Obstacle(s, label, true), "the deployer has not taken the commit")}
 	case h.State == api.ProjectRefused, h.State == api.ProjectFailed:
 		return Shortfall{string(h.State) + ": " + h.Error, true}
+	case h.State == api.ProjectStopped && h.Error != "":
+		return Shortfall{"it " + h.Error, true}
 	case h.WaitsFor != "":
 		return Shortfall{Text: "waits for " + h.WaitsFor}
 	case h.State != api.ProjectOK:

@@ -36,7 +36,7 @@ func writeProjects(w io.Writer, projects []api.Project) error {
 	t := display.NewTable(w)
 	fmt.Fprintln(t, "PROJECT\tNODE\tSTATE\tCOMMIT\tIMAGES")
 	for _, p := range projects {
-		if len(p.Hosts) == 0 {
+		if len(p.Hosts) == 0 && p.Path != "" {
 			display.Printf(t, "%s\t-\tselects no node\t-\t-\n", p.Name)
 		}
 		for _, h := range p.Hosts {
@@ -46,7 +46,7 @@ func writeProjects(w io.Writer, projects []api.Project) error {
 	}
 
 	for _, p := range projects {
-		for _, n := range notesOn(p.Hosts) {
+		for _, n := range withCopies(notesOn(p.Hosts), p.Copies) {
 			fmt.Fprintln(t)
 			n.write(t, p)
 		}
@@ -111,6 +111,16 @@ func notesOn(hosts []api.ProjectHost) (notes []hostNote) {
 		}
 		if len(h.Kept) > 0 {
 			add(h.Node, "keeps files that were changed on the host: "+strings.Join(h.Kept, ", "), "")
+		}
+	}
+	return notes
+}
+
+// withCopies adds the notes on copies. A selected host has its own as an error already.
+func withCopies(notes []hostNote, copies []api.ProjectCopy) []hostNote {
+	for _, c := range copies {
+		if !slices.ContainsFunc(notes, func(n hostNote) bool { return n.text == c.What && slices.Contains(n.nodes, c.Node) }) {
+			notes = append(notes, hostNote{c.What, c.Remedy, []string{c.Node}})
 		}
 	}
 	return notes

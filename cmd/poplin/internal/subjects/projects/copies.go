@@ -1,0 +1,100 @@
+package projects
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/poplin-net/poplin/cmd/internal/deploy"
+	"github.com/poplin-net/poplin/cmd/internal/lists"
+	"github.com/poplin-net/poplin/cmd/poplin/api"
+	"github.com/poplin-net/poplin/schema"
+)
+
+// holdOf returns the hold of a project on a host, or the zero value. a is nil for a host that does not answer.
+func (a *statusAnswer) holdOf(name schema.Name) deploy.Hold {
+	if a == nil {
+		return deploy.Hold{}
+	}
+	return lists.First(a.Holds, func(h deploy.Hold) bool { return h.Name == name })
+}
+
+// describeCopies lists the holds of a project, each with the commands that go on and back.
+func (answers statusAnswers) describeCopies(listed *api.Project) {
+	for _, node := range slices.Sorted(maps.Keys(answers)) {
+		hold := answers[node].holdOf(listed.Name)
+		if hold.Reason == "" {
+			continue
+		}
+
+		i := slices.IndexFunc(listed.Hosts, func(h api.ProjectHost) bool { return h.Node == node })
+		c := heldCopy{Hold: hold, node: node, isSelected: i >= 0 && listed.Hosts[i].Selected, peer: answers[hold.Peer].holdOf(listed.Name)}
+		what, remedy := c.describe()
+
+		listed.ComposeName = cmp.Or(listed.ComposeName, hold.ComposeName)
+		listed.Copies = append(listed.Copies, api.ProjectCopy{Node: node, State: string(hold.Reason), Peer: hold.Peer, What: what, Remedy: remedy})
+
+		// A wait for the deployment goes on while a command runs, and otherwise ends with the remedy.
+		if i >= 0 && listed.Hosts[i].State == api.ProjectStopped {
+			if hold.IsBusy {
+				listed.Hosts[i].WaitsFor = "the end of a command of `poplin project`"
+			} else {
+				listed.Hosts[i].Error = what
+				listed.Hosts[i].Remedy = remedy
+			}
+		}
+	}
+}
+
+// heldCopy is the hold of one host, with what the cluster knows about it.
+type heldCopy struct {
+	deploy.Hold
+	node       string
+	isSelected bool
+	peer       deploy.Hold // that of the Peer
+}
+
+func (c heldCopy) describe() (what, remedy string) {
+	start := deploy.Command(deploy.Start, c.Name, "--node", c.node)
+	purge := deploy.Command(deploy.Purge, c.Name, "--node", c.node)
+
+	switch {
+	case c.Reason == deploy.MovingAway && c.IsBusy:
+		return "is stopped, while its data goes to " + c.Peer, ""
+	case c.Reason == deploy.MovingAway:
+		return "is stopped, because its move to " + c.Peer + " was interrupted",
+			fmt.Sprintf("to go on, run %s; to go back, run %s", deploy.Command(deploy.Move, c.Name, "--to", c.Peer), start)
+	case c.Reason == deploy.MovedAway:
+		return c.describeMoved(start, purge)
+
+	case c.Reason == deploy.Importing && c.IsBusy:
+		return "receives its data from " + c.Peer, ""
+	case c.Reason == deploy.Importing && c.peer.Reason == deploy.MovingAway:
+		return "has only a part of the data of " + c.Peer, ""
+	case c.Reason == deploy.Importing:
+		return "cannot start, because its import from " + c.Peer + " was interrupted or called off",
+			"repeat the import or the move; or delete what has arrived with " + purge
+	case c.Reason == deploy.Imported && (c.isSelected || c.peer.Reason.HasLeft()):
+		return "has the data of " + c.Peer + ", and has not started yet", ""
+	case c.Reason == deploy.Imported:
+		return "has imported data of " + c.Peer, "select " + c.node + " in the Project, and push; or delete the data with " + purge
+	}
+	return "is stopped by a command", "to start it, run " + deploy.Command(deploy.Start, c.Name)
+}
+
+func (c heldCopy) describeMoved(start, purge string) (what, remedy string) {
+	startOld := deploy.Command(deploy.Start, c.Name, "--node", c.node, "--force")
+
+	switch {
+	case c.isSelected && c.peer.Reason == deploy.Imported:
+		return "is stopped, because its data has moved to " + c.Peer,
+			fmt.Sprintf("to go on, select %s in the Project, and push; to go back, run %s", c.Peer, start)
+	case c.isSelected:
+		return "stays stopped, because " + c.Peer + " may have newer data", fmt.Sprintf(
+			"select %s in the Project again. To bring its data back, run %s and %s. To use the old data instead, run %s",
+			c.Peer, purge, deploy.Command(deploy.Move, c.Name, "--to", c.node), startOld)
+	}
+	return "keeps its data from before the move to " + c.Peer + ", and stays stopped",
+		fmt.Sprintf("to delete that, run %s; to allow its start, run %s", purge, startOld)
+}
