@@ -3,19 +3,25 @@ package cli
 import (
 	"context"
 	"errors"
+	"fmt"
+	"io"
 	"io/fs"
 	"os"
 	"strconv"
+	"strings"
 
 	"github.com/spf13/cobra"
 	"golang.org/x/term"
 
+	"github.com/poplin-net/poplin/cmd/internal/lists"
 	"github.com/poplin-net/poplin/cmd/poplin/api"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/author/remote"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/author/scaffold"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/cmdutil"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/exit"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/display"
+	"github.com/poplin-net/poplin/schema/source"
+	"github.com/poplin-net/poplin/schema/text"
 )
 
 const siteAddHelp = `Write the documents that run a compose project on a node, and serve it as
@@ -27,7 +33,11 @@ needs no other files. Its .env stays out of git. If the service publishes its
 port on the host, a second compose file takes that back.
 
 The command asks for --service, --port and --node only if there is a choice.
-It can be repeated, and changes nothing that you have written or edited.`
+Each takes one value. The command can be repeated, and changes nothing that you
+have written or edited.
+
+For a site that has a password, --user adds a user, and needs no --compose. It
+replaces no password: to change one, first delete its line in the Secret.`
 
 func newSiteCommand() *cobra.Command {
 	c := &cobra.Command{
@@ -42,25 +52,26 @@ func newSiteCommand() *cobra.Command {
 
 func newSiteAddCommand() *cobra.Command {
 	var site scaffold.Site
+	var given siteFlags
+
 	c := &cobra.Command{
 		Use:   "add NAME --compose PATH [DIR]",
 		Short: "Serve a compose project as a web site with HTTPS",
 		Long:  siteAddHelp,
 		Example: `  poplin site add shop.example.com --compose ~/shop/compose.yaml
-  poplin site add wiki.example.com --compose compose/wiki --user ada --node nas`,
+  poplin site add wiki.example.com --compose compose/wiki --user ada --node nas
+  poplin site add wiki.example.com --user bob --user eve`,
 		Args: cobra.RangeArgs(1, 2),
 		RunE: func(c *cobra.Command, args []string) error {
-			switch {
-			case site.Compose == "":
-				return errors.New("--compose is required: the compose file, or its directory")
-			case site.User == "" && c.Flags().Changed("user"):
-				return errors.New("--user is empty")
+			if err := given.check(); err != nil {
+				return err
 			}
 
+			site.Users = given.values("user")
 			site.Host = args[0]
 			site.Login = os.Getenv(remote.Variable)
 			site.Sudo, _ = strconv.ParseBool(os.Getenv(cmdutil.VariableOf(cmdutil.SudoFlag))) // false if it is not set
-			site.Password = func() (string, error) { return readPassword(c) }
+			site.Passwords = func(users []string) ([]string, error) { return readPasswords(c, users) }
 
 			err := site.Add(c.Context(), cmdutil.DirOrCurrent(args[1:]), c.OutOrStdout())
 			if errors.As(err, new(*api.InvalidError)) || errors.As(err, new(*fs.PathError)) {
@@ -76,17 +87,51 @@ func newSiteAddCommand() *cobra.Command {
 	flags.Uint16Var(&site.Port, "port", 0, "`port` in its container that serves plain HTTP")
 	flags.StringVar(&site.Node, "node", "", "node that runs the project, and keeps its data")
 	flags.StringVar(&site.Project, "project", "", "`name` of the project (default: the one that compose gives it)")
-	flags.StringVar(&site.User, "user", "", "admit only this `name`; the password is asked for, or read from standard input")
+	flags.String("user", "", "`name` of a user to admit, repeatable; passwords are asked for, or read from standard input")
+	given = recordSiteFlags(flags)
 	return c
 }
 
-// readPassword asks twice on a terminal, and otherwise reads a line.
-func readPassword(c *cobra.Command) (string, error) {
+// readPasswords asks for that of each user on a terminal, and otherwise reads a line for each.
+func readPasswords(c *cobra.Command, users []string) (passwords []string, err error) {
 	in, ok := c.InOrStdin().(*os.File)
 	if !ok || !term.IsTerminal(int(in.Fd())) {
-		return cmdutil.ReadLine(c.InOrStdin())
+		return readPasswordLines(c.InOrStdin(), len(users))
 	}
 
+	for _, user := range users {
+		if len(users) > 1 {
+			display.Printf(c.ErrOrStderr(), "User %s\n", user)
+		}
+
+		password, err := askPassword(c, in)
+		if err != nil {
+			return nil, err
+		}
+		passwords = append(passwords, password)
+	}
+	return passwords, nil
+}
+
+// readPasswordLines waits for the end of the input only if it needs several lines, because their encoding is that of the whole.
+func readPasswordLines(in io.Reader, count int) ([]string, error) {
+	if count == 1 {
+		line, err := cmdutil.ReadLine(in)
+		return []string{line}, err
+	}
+
+	content, err := io.ReadAll(io.LimitReader(in, source.MaxFile))
+	if err == nil {
+		content, err = text.Decode(content)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("standard input: %w", err)
+	}
+	return lists.Map(strings.Split(string(content), "\n"), strings.TrimSpace), nil
+}
+
+// askPassword asks twice.
+func askPassword(c *cobra.Command, in *os.File) (string, error) {
 	var typed [2]string
 	for i, prompt := range []string{"Password: ", "Again: "} {
 		display.Printf(c.ErrOrStderr(), "%s", prompt)

@@ -178,7 +178,7 @@ func TestSiteAddRefuses(t *testing.T) {
 	before := filesHere(t)
 
 	for args, message := range map[string]string{
-		"a.b.example.com --compose ../a --user bob":                "exists with other content",
+		"a.b.example.com --compose ../a --user bob --port 81":      "exists with other content",
 		"https://b.example.com --compose ../a":                     "not a DNS name",
 		"b.example.com --compose ../a":                             "--compose compose/a",
 		"b.example.com --compose compose/a":                        "would admit everybody",

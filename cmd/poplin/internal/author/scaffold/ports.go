@@ -142,7 +142,7 @@ func (w *siteWriter) closePorts() error {
 
 // guardPort keeps later commits from publishing the port of a site with a password.
 func (w *siteWriter) guardPort() error {
-	if w.User == "" || slices.Contains(w.outline.Files, w.portsFileName()) {
+	if len(w.Users) == 0 || slices.Contains(w.outline.Files, w.portsFileName()) {
 		return nil
 	}
 

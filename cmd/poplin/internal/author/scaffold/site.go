@@ -13,7 +13,6 @@ import (
 	"slices"
 	"strings"
 
-	"golang.org/x/crypto/bcrypt"
 	"golang.org/x/net/idna"
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
@@ -57,11 +56,12 @@ kind: Secret
 metadata: {name: %q, namespace: %q}
 stringData:
   auth: | # a line for each user, as htpasswd -nB prints it
-    %s:%s
+    %s
 `
 )
 
-// Site is a web site that a service of a compose project serves. Only Host and Compose are required.
+// Site is a web site that a service of a compose project serves. Host is required. Without Compose, the site must exist
+// and have a password, and only gets the Users.
 type Site struct {
 	Host string
 	// Compose is a compose file or its directory, anywhere on this machine.
@@ -74,9 +74,9 @@ type Site struct {
 	Login string
 	Sudo  bool
 
-	// User is the only one who may enter, with the result of Password.
-	User     string
-	Password func() (string, error)
+	// Users may enter, beside those that the site has. Passwords returns theirs, in the same order.
+	Users     []string
+	Passwords func(users []string) ([]string, error)
 }
 
 // siteWriter collects the files of a Site.
@@ -91,6 +91,8 @@ type siteWriter struct {
 	former  *schema.Project // nil if the project is new
 	outline compose.Outline
 	dotEnv  []byte // of the user's directory
+
+	secret *schema.Secret // as it is after the change; nil without Users
 }
 
 // Add writes the documents of a site into a directory, and says what it has done.
@@ -98,6 +100,9 @@ func (s Site) Add(ctx context.Context, dir string, out io.Writer) error {
 	w := &siteWriter{Site: s, Change: Change{Dir: dir}}
 	if err := w.checkNames(); err != nil {
 		return err
+	}
+	if w.Compose == "" {
+		return w.addUsers(ctx, out)
 	}
 
 	steps := []func() error{
@@ -121,8 +126,10 @@ func (w *siteWriter) checkNames() error {
 	}
 	w.Host = host
 
-	if w.User != "" && !userName.MatchString(w.User) {
-		return fmt.Errorf("--user %q: letters, digits and . _ @ + - are allowed", w.User)
+	for _, user := range w.Users {
+		if !userName.MatchString(user) {
+			return fmt.Errorf("--user %q: letters, digits and . _ @ + - are allowed; repeat the flag for several users", user)
+		}
 	}
 	return nil
 }
@@ -201,9 +208,9 @@ func (w *siteWriter) checkOtherNames() error {
 	for _, r := range w.config.Routes {
 		switch isRestricted := r.Options.HasLogin() || len(r.Allow) > 0; {
 		case !isSame[r.Application] || r.Host == w.Host:
-		case isRestricted && w.User == "":
+		case isRestricted && len(w.Users) == 0:
 			return fmt.Errorf("%s restricts who reaches %s, and this name would admit everybody; add --user", r.Host, w.Service)
-		case !isRestricted && w.User != "":
+		case !isRestricted && len(w.Users) > 0:
 			w.note("Warning: %s still leads everybody to %s; see %s", r.Host, w.Service, r.Place)
 		}
 	}
@@ -217,17 +224,13 @@ func (w *siteWriter) addRoute() error {
 		name.Name = withDigest(name.Name, w.Host) // a.b.example.com and a-b.example.com have one label
 	}
 
-	var annotations, secret string
-	visitors := "everybody"
-	if w.User != "" {
-		hash, err := w.hashPassword(name)
-		if err != nil {
-			return err
-		}
+	if err := w.addSiteFile(name); err != nil {
+		return err
+	}
 
-		annotations = fmt.Sprintf(passwordAnnotations, name.Name)
-		secret = fmt.Sprintf(passwordDocument, name.Name, name.Namespace, w.User, hash)
-		visitors = "the user " + w.User
+	visitors := "everybody"
+	if w.secret != nil {
+		visitors = w.describeUsers()
 	}
 
 	w.note("https://%s/ will lead %s to port %d of %s on %s.", w.Host, visitors, w.Port, w.Service, strings.Join(w.project.Nodes, ", "))
@@ -236,25 +239,37 @@ func (w *siteWriter) addRoute() error {
 	} else {
 		w.note("Warning: no node runs a proxy of the class %s; see \"Switch it on\" in docs/ingress.md", w.class)
 	}
-
-	content := fmt.Sprintf(siteDocuments, name.Name, name.Namespace, w.project.NameOnHost(), w.Service, w.Port, annotations, w.class, w.Host)
-	return w.Create(schema.File{Path: w.siteFile(), Content: []byte(content + secret)})
+	return nil
 }
 
-// hashPassword keeps the hash of an existing Secret if it fits, so that a repeated command gives the same file.
-func (w *siteWriter) hashPassword(secret schema.Name) ([]byte, error) {
-	password, err := w.Password()
-	if err != nil {
-		return nil, err
-	}
-	if password == "" {
-		return nil, errors.New("the password is empty; type it, or pass it on standard input")
+// addSiteFile writes the file of the site. An existing one can only gain a password or users.
+func (w *siteWriter) addSiteFile(name schema.Name) error {
+	documents := func(annotations string) string {
+		return fmt.Sprintf(siteDocuments, name.Name, name.Namespace, w.project.NameOnHost(), w.Service, w.Port,
+			annotations, w.class, w.Host)
 	}
 
-	if s := w.config.Secret(secret); s != nil && bcrypt.CompareHashAndPassword([]byte(s.Users[w.User]), []byte(password)) == nil {
-		return []byte(s.Users[w.User]), nil
+	open := []byte(documents(""))
+	if len(w.Users) == 0 {
+		return w.Create(schema.File{Path: w.siteFile(), Content: open})
 	}
-	return bcrypt.GenerateFromPassword([]byte(password), bcrypt.DefaultCost)
+
+	restricted := documents(fmt.Sprintf(passwordAnnotations, name.Name))
+	if secret := w.config.Secret(name); secret != nil && secret.Meta.Place.File == w.siteFile() {
+		if former, _ := w.read(w.siteFile()); !strings.HasPrefix(string(former), restricted) { // readCluster has read it
+			return fmt.Errorf("%s exists with other content; to add a user, give only --user. Otherwise edit it, or delete it and "+
+				"repeat the command", filepath.Join(w.Dir, w.siteFile()))
+		}
+		return w.extendSecret(secret)
+	}
+
+	lines, err := w.hashPasswords(&schema.Secret{Meta: schema.Meta{Name: name}})
+	if err != nil {
+		return err
+	}
+
+	secret := fmt.Sprintf(passwordDocument, name.Name, name.Namespace, strings.Join(lines, "\n    "))
+	return w.replace(w.siteFile(), open, []byte(restricted+secret))
 }
 
 var notInLabel = regexp.MustCompile(`[^a-z0-9-]`)
@@ -287,6 +302,10 @@ func (w *siteWriter) check(ctx context.Context) error {
 	i := slices.IndexFunc(config.Projects, func(p *schema.Project) bool { return p.Meta.Name == w.project.Meta.Name })
 	if i < 0 || !slices.ContainsFunc(config.Routes, func(r *schema.Route) bool { return r.Host == w.Host }) {
 		return errors.New("nodes would ignore the new documents in sites and projects; see .poplinignore, and ignoreKinds in the Cluster")
+	}
+
+	if err := w.checkUsers(); err != nil {
+		return err
 	}
 
 	tree, err := source.Read(w.Dir)
