@@ -78,10 +78,21 @@ func (x *exchange) userName() string {
 		return x.user
 	}
 
-	for _, name := range usualUser {
-		if user := x.verdict.header.Get(name); user != "" {
-			return user
+	for _, names := range [][]string{usualUser, x.route.Options.Login.Identity, {"Remote-Email", oauth2ProxyUser}} {
+		for _, name := range names {
+			if user := x.verdict.header.Get(name); user != "" && namesUser(name) {
+				return user
+			}
 		}
 	}
 	return ""
+}
+
+// oauth2ProxyUser is the only header in which oauth2-proxy names the user without --set-xauthrequest.
+const oauth2ProxyUser = "Gap-Auth"
+
+// namesUser reports whether a header has the name of a user. Others that an Ingress lists may have tokens or passwords.
+func namesUser(header string) bool {
+	key := headerKey(header)
+	return header == oauth2ProxyUser || slices.Contains([]string{"user", "username", "email"}, key[strings.LastIndex(key, "-")+1:])
 }

@@ -1,8 +1,10 @@
 package proxy
 
 import (
+	"encoding/json"
 	"fmt"
 	"io"
+	"maps"
 	"net/http"
 	"strings"
 	"testing"
@@ -75,5 +77,46 @@ func TestPasswordNamesItsUser(t *testing.T) {
 
 	for text, want := range map[string]int{`"user":"ann"`: 2, `"user":"eve"`: 1, `"user"`: 3} {
 		equal(t, text, strings.Count(p.logs.String(), text), want)
+	}
+}
+
+func TestAccessLogNamesUserOfLoginServer(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct {
+		header, want string
+		isRefused    bool
+	}{
+		"oauth2-proxy without --set-xauthrequest": {header: "Gap-Auth", want: "eve"},
+		"listed user":    {header: "X-Vouch-User", want: "eve"},
+		"listed address": {header: "X-Mail-Email", want: "eve"},
+		"usual address":  {header: "Remote-Email", want: "eve"},
+		"token":          {header: "X-User-Token"},
+		"not listed":     {header: "X-Other-User"},
+		"refused":        {header: "Gap-Auth", isRefused: true},
+		"only claimed":   {header: "X-Nothing"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			services := usualServices(t)
+			services["login"] = startEndpoint(t, func(w http.ResponseWriter, r *http.Request) {
+				maps.Copy(w.Header(), r.Header) // some servers return the headers that they get
+				w.Header().Set(c.header, "eve")
+				if c.isRefused {
+					w.WriteHeader(http.StatusUnauthorized)
+				}
+			})
+
+			const listed = "auth-response-headers: X-Mail-Email, X-User-Token, X-Vouch-User"
+			table := parsedTable(t, services, toApp("a", "/", withLogin, listed))
+			table.AccessLog = true
+			p := startProxy(t, table)
+
+			p.ask("GET /", "a", "Gap-Auth: forged", "X-Vouch-User: forged", "Remote-User: forged", "Remote-Email: forged", asAnn)
+			eventually(t, "the request is logged", func() bool { return strings.HasSuffix(p.logs.String(), "\n") })
+
+			var line accessLine
+			must(t, json.Unmarshal([]byte(p.logs.String()), &line))
+			equal(t, "user", line.User, c.want)
+		})
 	}
 }

@@ -162,6 +162,7 @@ func (x *exchange) loginRequest() *http.Request {
 		}
 	}
 	x.state.identities[x.route.Backend].removeFrom(header)
+	header.Del(oauth2ProxyUser) // a server that returns the request's headers would put it into the access log
 
 	for _, templates := range []map[string]string{loginHeaders, login.Headers} {
 		for name, template := range templates {
