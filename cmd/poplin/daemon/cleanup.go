@@ -21,6 +21,7 @@ import (
 	"github.com/poplin-net/poplin/reconciler"
 	"github.com/poplin-net/poplin/reconciler/compile"
 	"github.com/poplin-net/poplin/reconciler/linux"
+	"github.com/poplin-net/poplin/schema"
 )
 
 // Cleanup removes the data plane and the daemon's files from this host. It keeps
@@ -78,17 +79,26 @@ func mayHaveLinks(ctx context.Context, host *linux.Target) bool {
 	return err != nil || observed.State.Only(isLink).Len() > 0
 }
 
-// clusterName returns the cluster whose objects this host has, from the last
-// good copy or else the documents. It is "" if no state of a node is left.
-func clusterName(o Options) (string, error) {
+// lastConfig returns the last good copy of the documents, or else the documents.
+func lastConfig(o Options) (*schema.Config, error) {
 	docs := revision.NewFollower(o.Log, o.StateDir)
 	docs.Restore()
 	if r := docs.Current(); r != nil {
-		return r.Config.Cluster.Meta.Name.Name, nil
+		return r.Config, nil
 	}
+
 	r, err := readRevision(o.ConfigDir)
+	if err != nil {
+		return nil, err
+	}
+	return r.Config, nil
+}
+
+// clusterName returns the cluster whose objects this host has. It is "" if no state of a node is left.
+func clusterName(o Options) (string, error) {
+	config, err := lastConfig(o)
 	if err == nil {
-		return r.Config.Cluster.Meta.Name.Name, nil
+		return config.Cluster.Meta.Name.Name, nil
 	}
 	exists := func(name durable.Name) bool { _, err := os.Lstat(name.In(o.StateDir)); return err == nil }
 	if _, linkErr := net.InterfaceByName(compile.DefaultBridge); linkErr != nil && !slices.ContainsFunc(durable.Names(), exists) {
