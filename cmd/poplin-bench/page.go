@@ -147,9 +147,8 @@ func (r *pageRun) awaitCluster(ctx context.Context) error {
 		return err
 	}
 
-	nodes := fmt.Sprintf("%[1]d of %[1]d nodes alive", r.shop.nodes)
-	pods := fmt.Sprintf("%[1]d of %[1]d pods ready", r.shop.nodes*len(shopApps))
-	return r.awaitText(ctx, nodes, pods)
+	// The number of ready pods follows the nodes. Only older builds add "of N" if all are ready.
+	return r.awaitText(ctx, fmt.Sprintf("%[1]d of %[1]d nodes alive %d ", r.shop.nodes, r.shop.nodes*len(shopApps)))
 }
 
 // awaitText waits until the page shows all texts at the same time.

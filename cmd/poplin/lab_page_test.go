@@ -33,11 +33,12 @@ type pageKey struct{}
 //	page shows RE        the text matches within maxPageUpdates; negated, it does not match
 //	page holds JS        the expression becomes true
 //	page press KEY...    Tab, Enter, or characters to type
-//	page fits NAME       the view is not wider than a desktop or a phone, and breaks no word or
-//	                     address; saves screenshots in the directory POPLIN_TEST_SCREENSHOTS, if that is set
+//	page runs FILE       evaluates a script
+//	page fits NAME       the view is not wider than a desktop or a phone, breaks no word or address, and cuts off
+//	                     or squeezes no column; saves screenshots in the directory POPLIN_TEST_SCREENSHOTS, if that is set
 func pageCommand(ts *testscript.TestScript, neg bool, args []string) {
 	if len(args) < 2 || neg && args[0] != "shows" {
-		ts.Fatalf("usage: page open|visit|go|loads|shows|holds|press|fits ARG...")
+		ts.Fatalf("usage: page open|visit|go|loads|shows|holds|press|runs|fits ARG...")
 	}
 
 	current := ts.Value(pageKey{}).(*page)
@@ -65,6 +66,8 @@ func pageCommand(ts *testscript.TestScript, neg bool, args []string) {
 		p.await(args[1], func() bool { return evaluate[bool](p, args[1]) })
 	case "press":
 		p.press(args[1:])
+	case "runs":
+		evaluate[bool](p, ts.ReadFile(args[1])+"; true")
 	case "fits":
 		p.fits(args[1])
 	default:
@@ -164,18 +167,44 @@ const brokenWords = `(() => {
 	return broken;
 })()`
 
+// unreadableCells is an expression for the tables and cells that are wider than their boxes, and for the texts in cells
+// that take three lines or more in a column with room for about one word.
+const unreadableCells = `(() => {
+	const found = [...document.querySelectorAll(".table, td")].filter(e => e.scrollWidth > e.clientWidth + 1)
+		.map(e => "cut off: " + e.innerText.slice(0, 60));
+	for (const cell of document.querySelectorAll("td")) {
+		const texts = document.createTreeWalker(cell, NodeFilter.SHOW_TEXT);
+		while (texts.nextNode()) {
+			const range = new Range();
+			range.selectNode(texts.currentNode);
+			const lines = new Set([...range.getClientRects()].map(r => r.top)).size;
+			if (lines > 2 && cell.clientWidth < 170) {
+				found.push("squeezed: " + texts.currentNode.data);
+			}
+		}
+	}
+	return found;
+})()`
+
 func (p page) fits(name string) {
 	for _, s := range []struct {
 		suffix string
 		browser.Screen
 	}{
 		{"-phone", browser.Screen{Width: 360, Height: 1500, IsMobile: true}},
+		{"-390", browser.Screen{Width: 390, Height: 1500, IsMobile: true}},
 		{"-tablet", browser.Screen{Width: 760, Height: 1000}},
-		{"-wide", browser.Screen{Width: 1300, Height: 800}},
+		{"-wide", browser.Screen{Width: 1400, Height: 800}},
 		{"-dark", browser.Screen{Width: 1280, Height: 800, IsDark: true}},
 		{"", browser.Screen{Width: 1280, Height: 800}},
 	} {
 		p.ts.Check(p.tab.Imitate(s.Screen))
+		if dir := os.Getenv("POPLIN_TEST_SCREENSHOTS"); dir != "" {
+			picture, err := p.tab.Screenshot()
+			p.ts.Check(err)
+			p.ts.Check(os.WriteFile(filepath.Join(dir, name+s.suffix+".png"), picture, 0o644))
+		}
+
 		if width := evaluate[int](p, "document.documentElement.scrollWidth"); width > s.Width {
 			p.ts.Fatalf("%s is %d pixels wide on a screen of %d", name, width, s.Width)
 		}
@@ -183,10 +212,8 @@ func (p page) fits(name string) {
 			p.ts.Fatalf("%s breaks %q on a screen of %d", name, broken, s.Width)
 		}
 
-		if dir := os.Getenv("POPLIN_TEST_SCREENSHOTS"); dir != "" {
-			picture, err := p.tab.Screenshot()
-			p.ts.Check(err)
-			p.ts.Check(os.WriteFile(filepath.Join(dir, name+s.suffix+".png"), picture, 0o644))
+		if cells := evaluate[[]string](p, unreadableCells); len(cells) > 0 {
+			p.ts.Fatalf("%s is unreadable on a screen of %d: %q", name, s.Width, cells)
 		}
 	}
 }

@@ -71,11 +71,14 @@ func handleAPI(mux *http.ServeMux, d Daemon) {
 	surveys := queue{semaphore.NewWeighted(1), traceTimeout} // they wait for other nodes
 
 	mux.Handle("GET /api/overview", route(polls, func(ctx context.Context, _ url.Values) (Overview, error) { return readOverview(ctx, d) }))
+	mux.Handle("GET /api/sites", route(surveys, func(ctx context.Context, _ url.Values) (Sites, error) { return readSites(ctx, d) }))
 	mux.Handle("GET /api/pods", route(polls, list(d.Pods)))
 	mux.Handle("GET /api/services", route(polls, list(d.Services)))
 	mux.Handle("GET /api/history", route(polls, func(ctx context.Context, _ url.Values) (api.History, error) { return d.History(ctx) }))
 	mux.Handle("GET /api/policies", route(surveys, func(ctx context.Context, _ url.Values) (api.Policies, error) { return d.Policies(ctx) }))
-	mux.Handle("GET /api/projects", route(surveys, func(ctx context.Context, _ url.Values) (api.Projects, error) { return d.Projects(ctx) }))
+	mux.Handle("GET /api/projects", route(surveys, func(ctx context.Context, _ url.Values) (ProjectList, error) {
+		return readProjects(ctx, d)
+	}))
 	mux.Handle("GET /api/ports", route(surveys, func(ctx context.Context, _ url.Values) (firewall.Ports, error) { return d.Ports(ctx) }))
 	mux.Handle("GET /api/routes", route(polls, func(ctx context.Context, _ url.Values) (api.Routes, error) { return d.Routes(ctx) }))
 

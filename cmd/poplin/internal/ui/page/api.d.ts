@@ -372,17 +372,26 @@ interface ApiProjectHost {
   warnings?: ApiProjectWarning[];
 }
 
-interface ApiProjectWarning {
-  what: string;
-  remedy?: string;
-}
-
-interface ApiProjects {
+interface ApiProjectList {
   apiVersion: string;
   kind: string;
   node: string;
   revision: string;
   projects: ApiProject[] | null;
+  urls: Record<string, string[] | null> | null;
+  levels: Record<string, string> | null;
+}
+
+interface ApiProjectSummary {
+  name: string;
+  state: string;
+  level: string;
+  nodes: string[] | null;
+}
+
+interface ApiProjectWarning {
+  what: string;
+  remedy?: string;
 }
 
 interface ApiProxy {
@@ -475,6 +484,24 @@ interface ApiServices {
   total: number;
   unavailable: number;
   services: ApiService[] | null;
+}
+
+interface ApiSite {
+  url: string;
+  host: string;
+  level: string;
+  reason: string;
+  projects: ApiProjectSummary[] | null;
+}
+
+interface ApiSites {
+  sites: ApiSite[] | null;
+  total: number;
+  working: number;
+  projects: number;
+  projectsOK: number;
+  troubled: ApiProjectSummary[] | null;
+  incomplete: string[] | null;
 }
 
 interface ApiVerdict {

@@ -9,7 +9,8 @@
  * @property {ApiHistory} history
  * @property {ApiPolicies} policies
  * @property {ApiRoutes} routes
- * @property {ApiProjects} projects
+ * @property {ApiProjectList} projects
+ * @property {ApiSites} sites
  * @property {ApiFirewallPorts} ports
  * @property {ApiPacketExplanation} packet
  */
@@ -70,8 +71,14 @@ export async function ask(route, query = {}) {
   throw answer.away ? new Away("daemon", answer.error ?? "") : new Refusal(answer.error);
 }
 
-/** reportLifetime is for how many milliseconds recent keeps a report, at least. */
-const reportLifetime = 3000;
+/**
+ * reportLifetime returns for how many milliseconds the page keeps a report for which the daemon asks all nodes.
+ * @param {number} nodes
+ * @returns {number}
+ */
+export function reportLifetime(nodes) {
+  return Math.max(3000, 100 * nodes);
+}
 
 /**
  * recent returns a function that is like ask, but keeps the answer for a while. It is for reports for which the daemon asks all nodes.
@@ -87,7 +94,7 @@ export function recent(route, countNodes) {
   return async () => {
     if (!last || performance.now() > last.expires) {
       const report = await ask(route);
-      last = { report, expires: performance.now() + Math.max(reportLifetime, 100 * countNodes(report)) };
+      last = { report, expires: performance.now() + reportLifetime(countNodes(report)) };
     }
     return last.report;
   };

@@ -131,7 +131,7 @@ function policyTable(policies, node) {
       { title: "Policy", cell: (p) => h("b", {}, unbroken(`${p.namespace}/${p.name}`)) },
       { title: "Isolates", cell: (p) => p.directions?.join(", ") },
       { title: `Pods on ${node}`, cell: (p) => pods(p.pods ?? []) },
-      { title: "Defined in", cell: (p) => place(p.origin) },
+      { title: "Defined in", cell: (p) => unbroken(place(p.origin)) },
     ]),
     policies.length > maxPolicies && note([`and ${policies.length - maxPolicies} more: `, code("poplin status policies")]),
   ];

@@ -6,18 +6,24 @@ import { clock, count, plural } from "./format.js";
 import { address, badge, code, facts, link, mark, nodeLink, nodeList, note, pager, pageSize, prose, section, unbroken } from "./parts.js";
 import { podTable } from "./pods.js";
 import { ring } from "./ring.js";
+import { projectState, recentSites, siteSection } from "./sites.js";
 
 /** @typedef {import("./dom.js").Child} Child */
 
 /** A cluster with more nodes gets small cards. */
 const maxLargeCards = 12;
 const maxOpenProblems = 4;
+const maxNamedProjects = 5;
 
 /** @type {import("./parts.js").View} */
 export async function showOverview(_, overview) {
   const problems = overview.problems ?? [];
+  const answer = await recentSites(overview);
+  const sites = answer instanceof Error ? undefined : answer;
+
   const content = [
-    verdict(overview),
+    verdict(overview, sites),
+    siteSection(answer),
     h(
       "div",
       { class: "columns", "data-key": "columns" },
@@ -28,7 +34,7 @@ export async function showOverview(_, overview) {
         section("Problems", null, problems.length > 0 ? problemList(problems, overview) : note("No node reports a problem.")),
       ),
       section("Overlay", null, ring(overview), brokenPaths(overview.paths ?? [])),
-      section("Nodes", link("pods", {}, "All pods"), cards(overview)),
+      section("Nodes", link("pods", {}, "All pods"), cards(overview, sites?.troubled ?? [])),
     ),
   ];
   return { title: "Overview", content };
@@ -36,9 +42,10 @@ export async function showOverview(_, overview) {
 
 /**
  * @param {ApiOverview} overview
+ * @param {ApiSites | undefined} sites
  * @returns {HTMLElement}
  */
-function verdict(overview) {
+function verdict(overview, sites) {
   const { level, title, causes } = overview.verdict;
   const nodes = (overview.nodes ?? []).filter((n) => n.state !== "external" && n.state !== "awaited");
   const sum = (/** @type {"pods" | "podsReady"} */ key) => nodes.reduce((total, n) => total + n[key], 0);
@@ -59,13 +66,15 @@ function verdict(overview) {
       h("h1", {}, mark(level), title),
       causes && h("ul", {}, causes.map((cause) => h("li", {}, cause))),
       names.length > 0 && note(["Without a ready endpoint: ", unavailable]),
+      sites?.troubled && note(["Projects: ", sites.troubled.slice(0, maxNamedProjects).map((p, i) => [i > 0 && ", ", projectState(p)])]),
     ),
     h(
       "div",
       { class: "figures" },
       figure(nodes.filter((n) => n.state === "alive").length, nodes.length, "nodes alive"),
-      figure(sum("podsReady"), sum("pods"), link("pods", {}, "pods ready")),
+      podFigure(sum("podsReady"), sum("pods"), overview.unavailable > 0 || !!sites?.troubled),
       figure(overview.services - overview.unavailable, overview.services, link("services", {}, "services ready")),
+      !!sites?.projects && figure(sites.projectsOK, sites.projects, link("projects", {}, "projects ok")),
     ),
   );
 }
@@ -77,7 +86,22 @@ function verdict(overview) {
  * @returns {HTMLElement}
  */
 function figure(part, all, label) {
-  return h("p", {}, h("span", {}, h("strong", {}, count(part)), " of " + count(all)), " ", label);
+  return h("p", { class: part < all && "lacking" }, h("span", {}, h("strong", {}, count(part)), " of " + count(all)), " ", label);
+}
+
+/**
+ * podFigure never says "4 of 4". A container that has crashed or restarts is no pod, so nobody knows how many there should be.
+ * @param {number} ready
+ * @param {number} all
+ * @param {boolean} mayLackSome says that a project or a Service is down
+ * @returns {HTMLElement}
+ */
+function podFigure(ready, all, mayLackSome) {
+  const label = [link("pods", {}, all === 1 ? "pod ready" : "pods ready"), mayLackSome && h("small", {}, "crashed ones not counted")];
+  if (ready < all) {
+    return figure(ready, all, label);
+  }
+  return h("p", { class: mayLackSome && "lacking" }, h("span", {}, h("strong", {}, count(ready))), " ", label);
 }
 
 /**
@@ -141,9 +165,10 @@ function brokenPaths(paths) {
 /**
  * cards shows each node with its subnets and pods. In a large cluster, those with trouble come first.
  * @param {ApiOverview} overview
+ * @param {ApiProjectSummary[]} troubled
  * @returns {HTMLElement}
  */
-function cards(overview) {
+function cards(overview, troubled) {
   const nodes = [...(overview.nodes ?? [])];
   const isLarge = nodes.length > maxLargeCards;
   const rank = (/** @type {ApiNode} */ n) => (n.state === "failed" ? 0 : n.level === "critical" ? 1 : 2);
@@ -154,6 +179,9 @@ function cards(overview) {
 
   const detail = (/** @type {string | undefined} */ text, /** @type {number} */ i) => [i > 0 && " · ", unbroken(text)];
 
+  const pods = (/** @type {ApiNode} */ n) => `${n.podsReady < n.pods ? count(n.podsReady) + " of " : ""}${plural(n.pods, "pod")} ready`;
+  const project = (/** @type {ApiProjectSummary} */ p) => h("div", { class: "note" }, unbroken(p.name), " ", badge(p.level, p.state));
+
   const card = (/** @type {ApiNode} */ n) =>
     h(
       "a",
@@ -163,7 +191,8 @@ function cards(overview) {
       !isLarge && h("div", { class: "note" }, [n.address, n.revision].filter(Boolean).map(detail)),
       !isLarge && n.version && h("div", { class: "note" }, unbroken(n.version)),
       n.path && h("div", { class: "note" }, "path: " + pathText(n)),
-      n.state === "alive" ? h("div", { class: "note" }, `${count(n.podsReady)} of ${plural(n.pods, "pod")} ready`) : stateBadge(n),
+      n.state === "alive" ? h("div", { class: "note" }, pods(n)) : stateBadge(n),
+      n.state === "alive" && troubled.filter((p) => p.nodes?.includes(n.name)).map(project),
       n.namedPods && h("ul", {}, n.namedPods.map(pod)),
     );
   return h("div", { class: isLarge ? "cards small" : "cards" }, nodes.map(card));

@@ -48,8 +48,8 @@ export function nodeLink(name) {
  * @returns {Child}
  */
 export function unbroken(name) {
-  const words = (/** @type {string} */ part) => part.split(/(?<=[-_+@:=]|\.(?!\d))/).map((word, i) => [i > 0 && h("wbr", {}), word]);
-  return name && h("span", { class: "name" }, name.split(/(?<=\/)/).map((part) => h("span", {}, words(part))));
+  const words = (/** @type {string} */ part) => part.split(/(?<=[-_+@:=]|\.(?!\d))(?!\/)/).map((word, i) => [i > 0 && h("wbr", {}), word]);
+  return name && h("span", { class: "name" }, name.split(/(?<=[^:/]\/)/).map((part) => h("span", {}, words(part))));
 }
 
 /**
@@ -59,6 +59,16 @@ export function unbroken(name) {
 export function podLink(name) {
   const [namespace, search] = name.split("/");
   return link("pods", { namespace, search }, unbroken(name));
+}
+
+/**
+ * siteLink links to a site. A URL with a wildcard stays text.
+ * @param {string} url
+ * @returns {Child}
+ */
+export function siteLink(url) {
+  const isAddress = /^https?:\/\/[^*]+$/.test(url);
+  return isAddress ? h("a", { href: url, target: "_blank", rel: "noreferrer" }, unbroken(url)) : unbroken(url);
 }
 
 /**
@@ -166,22 +176,45 @@ export function facts(values) {
  * @typedef {{title: string, cell: (row: Row) => Child, isNumber?: boolean}} Column
  */
 
+/** maxShortCell is the length of the longest text that stays on one line. A longer one wraps, in a column of a minimum width. */
+const maxShortCell = 20;
+
 /**
- * table leaves out columns that are empty. On a phone each row becomes a block, with the titles beside the cells.
+ * table leaves out columns that are empty. On a narrow screen each row becomes a block, with the titles beside the cells.
  * @template Row
  * @param {Row[]} rows
  * @param {(row: Row) => string} key identifies a row, so that it keeps the focus when others come and go
  * @param {Column<Row>[]} columns
+ * @param {(row: Row) => Child[]} details returns sentences such as errors, which get the whole width below their row
  * @returns {HTMLElement}
  */
-export function table(rows, key, columns) {
-  const cells = rows.map((row) => columns.map((c) => h("td", { "data-title": c.title, class: c.isNumber && "number" }, c.cell(row))));
-  const isUsed = (/** @type {unknown} */ _, /** @type {number} */ i) => cells.some((row) => row[i].hasChildNodes());
+export function table(rows, key, columns, details = () => []) {
+  const cell = (/** @type {Column<Row>} */ c, /** @type {Row} */ row) => {
+    const td = h("td", { "data-title": c.title }, c.cell(row));
+    td.className = c.isNumber ? "number" : (td.textContent ?? "").length > maxShortCell ? "long" : "short";
+    return td;
+  };
+  const cells = rows.map((row) => columns.map((c) => cell(c, row)));
+  const used = columns.map((_, i) => cells.some((row) => row[i].hasChildNodes()));
+  const isUsed = (/** @type {unknown} */ _, /** @type {number} */ i) => used[i];
 
   const titles = columns.filter(isUsed).map((c) => h("th", { scope: "col", class: c.isNumber && "number" }, c.title));
-  const used = cells.map((row) => row.filter(isUsed));
-  const lines = rows.map((row, i) => h("tr", { "data-key": key(row) }, used[i]));
+  const lines = rows.map((row, i) => {
+    const sentences = details(row).flatMap((text) => (text ? [h("p", {}, text)] : []));
+    const below = h("tr", { class: "details", "data-key": key(row) + " details" }, h("td", { colspan: titles.length }, sentences));
+    return [h("tr", { "data-key": key(row) }, cells[i].filter(isUsed)), sentences.length > 0 && below];
+  });
   return h("div", { class: "table" }, h("table", {}, h("thead", {}, h("tr", {}, titles)), h("tbody", {}, lines)));
+}
+
+/**
+ * labelled returns a sentence for the details of a row, or nothing without a text.
+ * @param {string} label
+ * @param {string | undefined} text
+ * @returns {Child}
+ */
+export function labelled(label, text) {
+  return text && [h("b", {}, label + ": "), prose(text)];
 }
 
 /**

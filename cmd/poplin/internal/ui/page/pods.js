@@ -37,13 +37,14 @@ export function podTable(list) {
   const labels = (/** @type {ApiClusterPod} */ p) =>
     labelTexts(p.labels).map((text) => [h("span", { class: "label" }, link("pods", { labelSelector: text }, unbroken(text))), " "]);
 
-  const rows = table(list.pods, (p) => `${p.namespace}/${p.name} ${p.node}`, [
+  /** @type {import("./parts.js").Column<ApiClusterPod>[]} */
+  const columns = [
     { title: "Pod", cell: (p) => [h("b", {}, unbroken(`${p.namespace}/${p.name}`)), p.isClient && h("small", {}, " WireGuard client")] },
     { title: "Node", cell: (p) => nodeLink(p.node) },
     { title: "Addresses", cell: addresses },
-    { title: "State", cell: (p) => (p.ready ? badge("good", "ready") : [badge("warning", "not ready"), " ", p.reason]) },
+    { title: "State", cell: (p) => (p.ready ? badge("good", "ready") : badge("warning", "not ready")) },
     { title: "Labels", cell: labels },
-    { title: "Defined by", cell: (p) => p.origin || p.engine },
-  ]);
-  return [rows, warnings];
+    { title: "Defined by", cell: (p) => unbroken(p.origin || p.engine) },
+  ];
+  return [table(list.pods, (p) => `${p.namespace}/${p.name} ${p.node}`, columns, (p) => [!p.ready && p.reason]), warnings];
 }

@@ -82,7 +82,7 @@ function portTable(ports, isAudit) {
     { title: "Address", cell: (p) => (p.addresses ? lines(p.addresses.map(code)) : "all") },
     { title: "Program", cell: (p) => p.program && h("div", {}, unbroken(p.program), p.project && [" of project ", unbroken(p.project)]) },
     { title: isAudit ? "Would be open to" : "Open to", cell: (p) => withoutRules.get(p.access) ?? lines(senders(p)) },
-    { title: "Because of", cell: (p) => !withoutRules.has(p.access) && lines(reasons(p)) },
+    { title: "Because of", cell: (p) => !withoutRules.has(p.access) && lines(reasons(p).map(breakable)) },
     { title: isAudit ? "Would be denied" : "Denied", cell: (p) => lines((p.denied ?? []).map(denial)) },
   ]);
 }
@@ -92,6 +92,9 @@ const senders = (/** @type {ApiFirewallPort} */ p) => [...new Set(p.rules?.map((
 
 const reason = (/** @type {ApiFirewallRule} */ r) => r.reason + (r.origin?.file ? ` (${place(r.origin)})` : "");
 const reasons = (/** @type {ApiFirewallPort} */ p) => [...new Set(p.rules?.map(reason))];
+
+/** breakable lets the long words of a text, such as paths, break after punctuation. */
+const breakable = (/** @type {string} */ text) => text.split(/(\S{21,})/).map((part, i) => (i % 2 === 1 ? unbroken(part) : part));
 
 /**
  * searchText returns the text in which the filter searches.

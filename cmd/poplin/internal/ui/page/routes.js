@@ -2,7 +2,10 @@
 
 import { ask } from "./daemon.js";
 import { h } from "./dom.js";
-import { badge, code, field, filters, link, local, mark, nodeLink, note, pager, pageSize, prose, section, table } from "./parts.js";
+import { amount, clock } from "./format.js";
+import {
+  badge, code, field, filters, labelled, link, local, mark, nodeLink, note, pager, pageSize, prose, section, table, unbroken,
+} from "./parts.js";
 
 const certificateLevels = new Map([["valid", "good"], ["pending", "pending"], ["unknown", "pending"], ["expiring", "warning"]]);
 
@@ -67,26 +70,40 @@ function routeTable(routes) {
   const clients = (/** @type {ApiRoute} */ r) =>
     [ranges(r), r.login && `with ${r.login}`, r.rateLimit && `under ${r.rateLimit}`].filter(Boolean).join(", ");
 
-  return table(routes, (r) => `${r.className} ${r.url}`, [
-    { title: "URL", cell: (r) => [mark(r.failure ? "critical" : "good"), h("b", {}, r.url)] },
+  /** @type {import("./parts.js").Column<OfClass<ApiRoute>>[]} */
+  const columns = [
+    { title: "URL", cell: (r) => h("b", { class: "marked" }, mark(r.failure ? "critical" : "good"), unbroken(r.url)) },
     { title: "Class", cell: (r) => r.className },
-    { title: "Backend", cell: (r) => r.backend && link("service", { name: r.backend.split(":")[0] }, r.backend) },
-    { title: "Target", cell: (r) => r.target },
-    { title: "Endpoints", cell: (r) => (r.failure ? prose(r.failure) : (r.externalName ?? shortList(r.endpoints ?? []))) },
+    { title: "Backend", cell: (r) => r.backend && link("service", { name: r.backend.split(":")[0] }, unbroken(r.backend)) },
+    { title: "Endpoints", cell: (r) => unbroken(r.externalName) ?? endpointList(r.endpoints ?? []) },
     { title: "Errors in 5 min", cell: (r) => r.requests && errorShare(r.requests) },
-    { title: "Last error", cell: (r) => r.requests && lastError(r.requests) },
-    { title: "Clients", cell: clients },
-    { title: "Defined in", cell: (r) => h("span", { title: r.document }, r.place) },
+    { title: "Defined in", cell: (r) => h("span", { title: r.document }, unbroken(r.place)) },
+  ];
+
+  return table(routes, (r) => `${r.className} ${r.url}`, columns, (r) => [
+    labelled("Fails", r.failure),
+    labelled("Target", r.target),
+    labelled("Clients", clients(r)),
+    labelled("Last error", r.requests && lastError(r.requests)),
   ]);
+}
+
+/**
+ * @param {string[]} endpoints
+ * @returns {import("./dom.js").Child}
+ */
+function endpointList(endpoints) {
+  const shown = 3;
+  return [endpoints.slice(0, shown).map((e) => h("div", {}, code(e))), endpoints.length > shown && `and ${endpoints.length - shown} more`];
 }
 
 /**
  * errorShare rounds up, so that 0% means no error.
  * @param {ApiRouteRequests} requests
- * @returns {string}
+ * @returns {import("./dom.js").Child}
  */
 function errorShare({ errors, total }) {
-  return total > 0 ? `${Math.ceil((100 * errors) / total)}% (${errors} of ${total})` : "";
+  return total > 0 && [`${Math.ceil((100 * errors) / total)}%`, h("div", { class: "note" }, `${amount(errors)} of ${amount(total)}`)];
 }
 
 /**
@@ -94,7 +111,7 @@ function errorShare({ errors, total }) {
  * @returns {string}
  */
 function lastError(r) {
-  return r.lastErrorTime ? `${new Date(r.lastErrorTime).toLocaleString()} on ${r.lastErrorNode}: ${r.lastError}` : "";
+  return r.lastErrorTime ? `${clock(r.lastErrorTime)} on ${r.lastErrorNode}: ${r.lastError}` : "";
 }
 
 /**
@@ -129,19 +146,21 @@ function proxyTable(classes) {
  * @returns {import("./dom.js").Child}
  */
 function certificateTable(certificates) {
-  const date = (/** @type {string | undefined} */ time) => time && new Date(time).toLocaleString();
+  const date = (/** @type {string | undefined} */ time) => time && clock(time);
+
+  /** @type {import("./parts.js").Column<OfClass<ApiCertificate>>[]} */
+  const columns = [
+    { title: "Name", cell: (c) => h("b", {}, unbroken(c.name)) },
+    { title: "Class", cell: (c) => c.className },
+    { title: "State", cell: (c) => badge(certificateLevels.get(c.state) ?? "critical", c.state) },
+    { title: "Origin", cell: (c) => c.origin },
+    { title: "Issuer", cell: (c) => c.issuer },
+    { title: "Expires", cell: (c) => date(c.notAfter) },
+    { title: "Next attempt", cell: (c) => date(c.retry) },
+  ];
 
   return [
-    table(certificates.slice(0, pageSize), (c) => `${c.className} ${c.name}`, [
-      { title: "Name", cell: (c) => h("b", {}, c.name) },
-      { title: "Class", cell: (c) => c.className },
-      { title: "State", cell: (c) => badge(certificateLevels.get(c.state) ?? "critical", c.state) },
-      { title: "Origin", cell: (c) => c.origin },
-      { title: "Issuer", cell: (c) => c.issuer },
-      { title: "Expires", cell: (c) => date(c.notAfter) },
-      { title: "Failure", cell: (c) => c.failure && prose(c.failure) },
-      { title: "Next attempt", cell: (c) => date(c.retry) },
-    ]),
+    table(certificates.slice(0, pageSize), (c) => `${c.className} ${c.name}`, columns, (c) => [labelled("Failure", c.failure)]),
     certificates.length > pageSize && note([`and ${certificates.length - pageSize} more: `, code("poplin status routes")]),
     certificates.some((c) => c.state === "unknown") && note("Only a node with a running proxy of the class knows their state."),
   ];

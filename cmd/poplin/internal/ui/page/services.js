@@ -12,6 +12,8 @@ import { measure, rateText, sparkline } from "./rates.js";
 
 /** maxEndpoints limits the rows of one port. The unused endpoints come first. */
 const maxEndpoints = 200;
+/** A longer reason stands below its row. */
+const maxReasonInCell = 60;
 
 /** @type {import("./parts.js").View} */
 export async function showServices(query) {
@@ -82,7 +84,7 @@ export async function showService(query, overview) {
     h("h1", {}, unbroken(name)),
     facts({
       Type: service.type,
-      "Defined in": place(service.origin),
+      "Defined in": unbroken(place(service.origin)),
       Endpoints: service.type !== "ExternalName" && (labelSelector ? selected : "from EndpointSlices"),
       Notes: (service.notes ?? []).map((text) => h("div", {}, prose(text))),
     }),
@@ -94,7 +96,7 @@ export async function showService(query, overview) {
         table(service.notSelected, (e) => `${e.pod} ${e.node}`, [
           { title: "Pod", cell: (e) => podLink(e.pod ?? "") },
           { title: "Reason", cell: (e) => prose(e.reason) },
-          { title: "Defined by", cell: (e) => place(e.origin) },
+          { title: "Defined by", cell: (e) => unbroken(place(e.origin)) },
         ]),
       ),
   ];
@@ -175,17 +177,22 @@ function endpointTable(port) {
 
   const share = (/** @type {number | undefined} */ slots, /** @type {number | undefined} */ all) => !!all && percent((slots ?? 0) / all);
   const isUsed = (/** @type {ApiExplainedEndpoint} */ e) => e.in || (!port.frontends?.length && e.reason === "ready");
+  const isLong = (/** @type {ApiExplainedEndpoint} */ e) => e.reason.length > maxReasonInCell;
+  const key = (/** @type {ApiExplainedEndpoint} */ e) => [e.pod, e.slice, e.node, e.address].join(" ");
+
+  /** @type {import("./parts.js").Column<ApiExplainedEndpoint>[]} */
+  const columns = [
+    { title: "Endpoint", cell: (e) => (e.pod ? podLink(e.pod) : `slice ${e.slice}`) },
+    { title: "Node", cell: (e) => nodeLink(e.node) },
+    { title: "Address", cell: (e) => e.address && code(e.address) },
+    { title: "State", cell: (e) => (isUsed(e) ? badge("good", "used") : badge("warning", "unused")) },
+    { title: "Reason", cell: (e) => !isLong(e) && prose(e.reason) },
+    { title: "Share", isNumber: true, cell: (e) => share(e.slots, port.slots) },
+    { title: "Share with policy Local", isNumber: true, cell: (e) => share(e.localSlots, port.localSlots) },
+  ];
 
   return [
-    table(endpoints.slice(0, maxEndpoints), (e) => [e.pod, e.slice, e.node, e.address].join(" "), [
-      { title: "Endpoint", cell: (e) => (e.pod ? podLink(e.pod) : `slice ${e.slice}`) },
-      { title: "Node", cell: (e) => nodeLink(e.node) },
-      { title: "Address", cell: (e) => e.address && code(e.address) },
-      { title: "State", cell: (e) => (isUsed(e) ? badge("good", "used") : badge("warning", "unused")) },
-      { title: "Reason", cell: (e) => prose(e.reason) },
-      { title: "Share", isNumber: true, cell: (e) => share(e.slots, port.slots) },
-      { title: "Share with policy Local", isNumber: true, cell: (e) => share(e.localSlots, port.localSlots) },
-    ]),
+    table(endpoints.slice(0, maxEndpoints), key, columns, (e) => [isLong(e) && prose(e.reason)]),
     endpoints.length > maxEndpoints && note([`and ${count(endpoints.length - maxEndpoints)} more: `, code("poplin explain service")]),
   ];
 }
