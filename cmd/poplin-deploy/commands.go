@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
+	"os"
 	"slices"
 	"strings"
 	"time"
@@ -19,15 +20,26 @@ import (
 
 const pollInterval = 100 * time.Millisecond
 
-// apply has the service deploy a project, and follows it to the end.
-func (o *options) apply(ctx context.Context, name string, r project.Request, out io.Writer) error {
-	service := companion.NewClient(o.stateDir, deploy.Program)
+var (
+	errOnlyRoot   = errors.New("only root can do this")
+	errNoDeployer = deploy.Error{
+		What: "the deployer does not run", Remedy: "run `systemctl enable --now poplin-deploy` on the host, and then this command again",
+	}
+)
 
+// applyOutput is where apply shows its progress. Each line begins with the label, or else with the name of the project.
+type applyOutput struct {
+	out   io.Writer
+	label string
+}
+
+// apply has the service deploy a project, and follows it to the end.
+func (o *options) apply(ctx context.Context, name string, r project.Request, to applyOutput) error {
 	// The service may just have started, or the commit may just have arrived.
-	status, err := findProject(ctx, service, name)
+	status, err := o.findProject(ctx, name)
 	for deadline := time.Now().Add(3 * deploy.Interval); err != nil && ctx.Err() == nil && time.Now().Before(deadline); {
 		time.Sleep(pollInterval)
-		status, err = findProject(ctx, service, name)
+		status, err = o.findProject(ctx, name)
 	}
 	if err != nil {
 		return err
@@ -40,15 +52,15 @@ func (o *options) apply(ctx context.Context, name string, r project.Request, out
 		}
 	}
 	if feed, err := o.readFeed(ctx); err == nil && feed.DataElsewhere[status.Name].What != "" {
-		writeWarnings(out, []deploy.Error{feed.DataElsewhere[status.Name]})
+		writeWarnings(to.out, []deploy.Error{feed.DataElsewhere[status.Name]})
 	}
 
-	if err := companion.Put(ctx, service, applyPath, application{Name: status.Name, Request: r}); err != nil {
+	if err := companion.Put(ctx, o.service, applyPath, application{Name: status.Name, Request: r}); err != nil {
 		return err
 	}
 
 	for shown := ""; ; time.Sleep(pollInterval) {
-		if status, err = findProject(ctx, service, status.Name.String()); err != nil {
+		if status, err = o.findProject(ctx, status.Name.String()); err != nil {
 			return err
 		}
 
@@ -56,14 +68,14 @@ func (o *options) apply(ctx context.Context, name string, r project.Request, out
 		if status.Phase == deploy.Preparing && status.WaitsFor != "" {
 			progress = "waits for " + status.WaitsFor
 		}
-		if progress != shown {
+		if progress != shown && status.Phase != deploy.Stopped { // the deployer has not yet noticed the end of the hold
 			shown = progress
-			fmt.Fprintf(out, "%s: %s\n", status.Name, shown)
+			fmt.Fprintf(to.out, "%s: %s\n", cmp.Or(to.label, status.Name.String()), shown)
 		}
 
 		switch status.Phase {
 		case deploy.OK:
-			writeWarnings(out, status.Warnings)
+			writeWarnings(to.out, status.Warnings)
 			return nil
 		case deploy.Refused, deploy.Failed:
 			return status.Error
@@ -80,20 +92,51 @@ func writeWarnings(out io.Writer, warnings []deploy.Error) {
 	}
 }
 
-// findProject returns the status of a Project. Its namespace may be left out if that is "default", or if the name is unique.
-func findProject(ctx context.Context, service *companion.Client, name string) (deploy.Status, error) {
-	report, err := companion.Get[deploy.Report](ctx, service, deploy.ReportPath)
-	switch {
-	case ctx.Err() != nil:
-		return deploy.Status{}, errors.New("interrupted; the deployment goes on")
-	case errors.Is(err, fs.ErrPermission):
-		return deploy.Status{}, errors.New("only root can do this")
-	case err != nil:
-		return deploy.Status{}, deploy.Error{
-			What: "the deployer does not run", Remedy: "run `systemctl enable --now poplin-deploy`, and then this command again",
-		}
+// readReport asks the service.
+func (o *options) readReport(ctx context.Context) (*deploy.Report, error) {
+	if o.service == nil {
+		o.service = companion.NewClient(o.stateDir, deploy.Program)
 	}
 
+	switch report, err := companion.Get[deploy.Report](ctx, o.service, deploy.ReportPath); {
+	case ctx.Err() != nil:
+		return nil, errors.New("interrupted; the deployment goes on")
+	case errors.Is(err, fs.ErrPermission):
+		return nil, errOnlyRoot
+	case err != nil:
+		return nil, errNoDeployer
+	default:
+		return report, nil
+	}
+}
+
+// onLaptop corrects the error of a command that was meant for the host in POPLIN_HOST. With a deployer, a command stays here.
+func onLaptop(err error, verb deploy.Verb, name string) error {
+	if host := os.Getenv("POPLIN_HOST"); host != "" && (errors.Is(err, errNoDeployer) || errors.Is(err, errOnlyRoot)) {
+		return deploy.Error{
+			What:   fmt.Sprintf("%s acts on this machine, and not on %s of POPLIN_HOST. Here, %v", deploy.Program, host, err),
+			Remedy: fmt.Sprintf("run `poplin project %s %s`", verb, name),
+		}
+	}
+	return err
+}
+
+// findProject returns the status of a Project that no command has stopped.
+func (o *options) findProject(ctx context.Context, name string) (deploy.Status, error) {
+	report, err := o.readReport(ctx)
+	if err != nil {
+		return deploy.Status{}, err
+	}
+
+	status, err := statusIn(report, name)
+	if slices.ContainsFunc(report.Holds, func(h deploy.Hold) bool { return h.Name == status.Name && h.Reason.Stops() }) {
+		return status, deploy.Error{What: "a command has stopped the project here", Remedy: "`poplin status projects` says how to go on"}
+	}
+	return status, err
+}
+
+// statusIn returns the status of a Project. Its namespace may be left out if that is "default", or if the name is unique.
+func statusIn(report *deploy.Report, name string) (deploy.Status, error) {
 	var matches []deploy.Status
 	var all []string
 	for _, status := range report.Projects {

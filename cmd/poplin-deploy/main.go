@@ -18,6 +18,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/poplin-net/poplin/cmd/internal/build"
+	"github.com/poplin-net/poplin/cmd/internal/companion"
 	"github.com/poplin-net/poplin/cmd/internal/deploy"
 	"github.com/poplin-net/poplin/cmd/internal/journal"
 	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/docker"
@@ -42,7 +43,7 @@ const rootHelp = `Run the compose files of the Projects that select this host.
 
 Switch it on with 'systemctl enable --now poplin-deploy'. That gives root on
 this host to everybody who can sign a commit. 'poplin status projects' shows
-the state on all hosts.`
+the state on all hosts, and 'poplin project' works on them from any machine.`
 
 const applyHelp = `Deploy a project again with the env files of this host, and wait for the outcome.
 
@@ -60,7 +61,10 @@ The exit code is 0 if a Project of this host has that name in Docker, and 1 if
 none has. It is 2 while the daemon has not accepted the delivered commit.`
 
 // options are the directories of a host.
-type options struct{ runDir, stateDir, syncDir string }
+type options struct {
+	runDir, stateDir, syncDir string
+	service                   *companion.Client // from the first call of readReport
+}
 
 func main() {
 	// Containers and builds run as other users, and read the files.
@@ -136,16 +140,17 @@ func newRootCommand() *cobra.Command {
 		Use: "apply [NAMESPACE/]NAME", Short: "Deploy a project again, as after a change of its .env", Long: applyHelp,
 		Args: cobra.ExactArgs(1),
 		RunE: func(c *cobra.Command, args []string) error {
-			return o.apply(c.Context(), args[0], request, c.OutOrStdout())
+			return onLaptop(o.apply(c.Context(), args[0], request, applyOutput{out: c.OutOrStdout()}), deploy.Apply, args[0])
 		},
 	}
 	apply.Flags().BoolVar(&request.Pull, "pull", false, "take the newest image of each tag, and build again")
 	apply.Flags().BoolVar(&request.Keep, "keep", false, "keep files that this host has changed and git has deleted")
 
-	root.AddCommand(newRunCommand(&o), apply, &cobra.Command{
+	root.AddCommand(newRunCommand(&o), newOrderCommand(&o), apply, &cobra.Command{
 		Use: "adopt [NAMESPACE/]NAME", Short: "Take over a running compose project with its data", Long: adoptHelp, Args: cobra.ExactArgs(1),
 		RunE: func(c *cobra.Command, args []string) error {
-			return o.apply(c.Context(), args[0], project.Request{Adopt: true}, c.OutOrStdout())
+			err := o.apply(c.Context(), args[0], project.Request{Adopt: true}, applyOutput{out: c.OutOrStdout()})
+			return onLaptop(err, deploy.Adopt, args[0])
 		},
 	}, &cobra.Command{
 		Use: "owns COMPOSENAME", Short: "Tell a script whether the deployer runs a project", Long: ownsHelp, Args: cobra.ExactArgs(1),

@@ -17,6 +17,7 @@ import (
 	"github.com/poplin-net/poplin/cmd/internal/deploy"
 	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/agent"
 	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/files"
+	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/hold"
 	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/project"
 	"github.com/poplin-net/poplin/schema"
 )
@@ -50,6 +51,7 @@ func (o *options) run(ctx context.Context, host *project.Host) (err error) {
 	daemon := companion.NewClient(o.runDir, deploy.Program)
 	a := agent.New(agent.Options{
 		Log: host.Log, Saved: saved,
+		Holds: hold.In(host.StateDir), GiveBack: o.transfers(host).GiveBack,
 		Commit: (&files.Source{Dir: o.syncDir}).Commit,
 		Exchange: func(ctx context.Context, r deploy.Report) (*deploy.Feed, error) {
 			return deploy.Exchange(ctx, daemon, r)

@@ -132,7 +132,7 @@ type Status struct {
 	Images map[string]string `json:"images,omitempty"`
 	// Ports are those that the containers publish, as compose writes them.
 	Ports []string `json:"ports,omitempty"`
-	// Deployed is the end of the last turn that has changed a container.
+	// Deployed is when the newest container was created.
 	Deployed time.Time `json:"deployed,omitzero"`
 	// Kept are the committed files that were changed only on the host.
 	Kept []string `json:"kept,omitempty"`

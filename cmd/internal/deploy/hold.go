@@ -22,6 +22,7 @@ const (
 	MovingAway    Reason = "moving"    // the target has not confirmed its copy
 	MovedAway     Reason = "moved"     // it has
 	Importing     Reason = "importing" // the data is incomplete, or its move was called off
+	Purging       Reason = "purging"   // its data is being deleted
 	Imported      Reason = "imported"  // the data is complete, and unused. This stops nothing, and ends before the first turn
 )
 
@@ -30,6 +31,9 @@ func (r Reason) Stops() bool { return r != "" && r != Imported }
 
 // HasLeft reports whether another host may have newer data.
 func (r Reason) HasLeft() bool { return r == MovingAway || r == MovedAway }
+
+// IsIncomplete reports whether the data is of no use, so that an import may replace it.
+func (r Reason) IsIncomplete() bool { return r == Importing || r == Purging }
 
 // Command returns a command of `poplin project` in backticks, for a remedy.
 func Command(verb Verb, project schema.Name, rest ...string) string {

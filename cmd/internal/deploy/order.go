@@ -23,8 +23,11 @@ type Order struct {
 	Project     schema.Name `json:"project"`
 	ComposeName string      `json:"composeName"`
 	// IsSelected says that the documents want the project on this host.
-	IsSelected bool   `json:"selected,omitempty"`
-	Service    string `json:"service,omitempty"`
+	IsSelected bool `json:"selected,omitempty"`
+	// IsUnlisted says that the cluster does not know the project, so that ComposeName is only the default.
+	IsUnlisted bool `json:"unlisted,omitempty"`
+
+	Service string `json:"service,omitempty"`
 
 	Logs    LogOptions  `json:"logs,omitzero"`
 	Process ExecOptions `json:"process,omitzero"`

@@ -16,6 +16,7 @@ import (
 
 	"github.com/poplin-net/poplin/cmd/internal/deploy"
 	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/files"
+	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/hold"
 	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/project"
 	"github.com/poplin-net/poplin/reconciler/wake"
 	"github.com/poplin-net/poplin/schema"
@@ -32,6 +33,7 @@ type Project interface {
 	Deploy(context.Context)
 	Watch(context.Context) project.Condition
 	Remove(context.Context) error
+	Yield(context.Context) error
 }
 
 // Options connect an Agent with the host.
@@ -44,6 +46,10 @@ type Options struct {
 	Saved []string
 	// HasData reports whether a removed project has left data on the host.
 	HasData func(name string) bool
+
+	Holds hold.Dir
+	// GiveBack resumes a project whose command has died while it had borrowed it.
+	GiveBack func(ctx context.Context, name string) error
 }
 
 // Agent runs the projects of a host.
@@ -87,6 +93,13 @@ func (a *Agent) Run(ctx context.Context) {
 		a.worker(ctx, name)
 	}
 	a.mu.Unlock()
+
+	// An exchange can hang, and a project must not stay paused for that.
+	a.running.Go(func() {
+		for a.noteHolds(ctx); wake.Wait(ctx, time.After(deploy.Interval)); {
+			a.noteHolds(ctx)
+		}
+	})
 
 	for answered := true; ; {
 		err := a.exchange(ctx)
@@ -219,11 +232,17 @@ func (a *Agent) worker(ctx context.Context, name string) {
 }
 
 // Report returns the state of all projects.
-func (a *Agent) Report() deploy.Report {
+func (a *Agent) Report() (r deploy.Report) {
+	for _, h := range a.o.Holds.List() {
+		if h.Reason != "" {
+			r.Holds = append(r.Holds, h.Hold)
+		}
+	}
+
 	a.mu.Lock()
 	defer a.mu.Unlock()
 
-	r := deploy.Report{Error: a.failure}
+	r.Error = a.failure
 	if a.commit != nil {
 		r.Commit = a.commit.ID
 	}
@@ -232,7 +251,11 @@ func (a *Agent) Report() deploy.Report {
 	byName := map[schema.Name]deploy.Status{}
 	for _, w := range a.workers {
 		if _, isTaken := byName[w.status.Name]; w.status.Phase != "" && (!isTaken || w.goal.target == nil) {
-			byName[w.status.Name] = w.status
+			status := w.status
+			if w.isPaused {
+				status.Phase = deploy.Paused
+			}
+			byName[status.Name] = status
 		}
 		if w.status.Phase == "" && a.o.HasData(w.name) {
 			r.Removed = append(r.Removed, w.name)

@@ -18,6 +18,7 @@ import (
 
 	"github.com/poplin-net/poplin/cmd/internal/deploy"
 	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/files"
+	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/hold"
 	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/project"
 	"github.com/poplin-net/poplin/overlay/durable"
 	"github.com/poplin-net/poplin/reconciler/wake"
@@ -61,7 +62,7 @@ func (h *host) start() {
 	h.first = nil
 	h.Agent = New(Options{
 		Log: slog.New(slog.DiscardHandler), Commit: (&files.Source{Dir: h.dir}).Commit, Exchange: h.answer, Saved: []string{"shop"},
-		HasData: func(string) bool { return true },
+		HasData: func(string) bool { return true }, Holds: hold.In(h.dir), GiveBack: h.giveBack,
 		Open: func(string, project.Balancer) (_ Project, err error) {
 			h.locked(func() { err = h.openErr })
 			return h, err

@@ -13,6 +13,7 @@ import (
 
 	"github.com/poplin-net/poplin/cmd/internal/deploy"
 	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/files"
+	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/hold"
 	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/project"
 	"github.com/poplin-net/poplin/schema"
 )
@@ -62,6 +63,8 @@ func (n *neighbour) Deploy(context.Context) {
 		n.outcome.Culprit = "web"
 	}
 }
+
+func (*neighbour) Yield(context.Context) error { return nil }
 
 func (n *neighbour) Remove(ctx context.Context) error {
 	if plan := n.outcome.Plan; plan != nil && plan.Target.Project.Profiles[0] == "endless-stop" {
@@ -118,7 +121,7 @@ func TestWhatAProjectWaitsFor(t *testing.T) {
 			h.Agent = New(Options{
 				Log: slog.New(slog.DiscardHandler), Commit: (&files.Source{Dir: h.dir}).Commit, Exchange: h.answer,
 				Open:    func(_ string, b project.Balancer) (Project, error) { return &neighbour{host: h, balancer: b}, nil },
-				HasData: func(string) bool { return false },
+				HasData: func(string) bool { return false }, Holds: hold.In(h.dir),
 			})
 
 			var running sync.WaitGroup

@@ -127,6 +127,9 @@ func (p *pursuit) attempt(ctx context.Context) error {
 	if err := p.awaitPredecessors(ctx, plan); err != nil {
 		return err
 	}
+	if err := p.useImport(ctx); err != nil {
+		return err
+	}
 	if err := p.awaitTurn(ctx); err != nil {
 		return err
 	}
@@ -315,6 +318,8 @@ func (p *pursuit) publish(ctx context.Context, phase deploy.Phase) bool {
 	p.status.Broken = digest
 	p.status.Error = failure
 	p.status.Images = p.condition.Images
+	p.status.Ports = p.condition.Ports
+	p.status.Deployed = p.condition.Deployed
 	p.status.Kept = p.condition.Kept
 	p.status.Warnings = p.condition.Warnings
 	p.announceGoal()

@@ -3,6 +3,7 @@ package agent
 import (
 	"cmp"
 	"context"
+	"io"
 	"log/slog"
 	"slices"
 	"sync/atomic"
@@ -26,7 +27,8 @@ type worker struct {
 	drained atomic.Pointer[[]string]
 
 	// These belong to the worker's goroutine.
-	project   Project // nil while its state cannot be read
+	claim     io.Closer // see hold.Dir.Claim
+	project   Project   // nil while its state cannot be read
 	condition project.Condition
 	isDirty   bool // the files may be those of a turn that could not begin
 
@@ -36,6 +38,8 @@ type worker struct {
 	abandon    func()           // ends the pursuit of the former goal
 	status     deploy.Status    // without a phase if there is nothing to report
 	inConflict bool
+	// isStopped and isPaused follow the project's hold.
+	isStopped, isPaused bool
 	// After the removal of the goal, path is its Project's path, and successors are the projects that the same commit has changed.
 	path       string
 	successors []string
@@ -120,7 +124,7 @@ func (w *worker) requestFor(g goal) *project.Request {
 	if w.request == nil || g.target == nil || w.status.Phase == deploy.Refused || w.status.Phase == deploy.Failed {
 		return nil
 	}
-	return &project.Request{Pull: w.request.Pull}
+	return &project.Request{Pull: w.request.Pull, Restart: w.request.Restart, Service: w.request.Service}
 }
 
 // setGoal ends a preparation, but no turn. The caller holds the lock.
@@ -152,10 +156,18 @@ func (w *worker) announceGoal() {
 	} else if w.status.Phase != "" {
 		w.status.Phase = deploy.Removing
 	}
+
+	if w.isStopped && w.goal.target != nil {
+		w.status.Phase = deploy.Stopped
+	} else if w.isStopped {
+		w.status.Phase = ""
+	}
 }
 
 func (w *worker) run(ctx context.Context) {
-	for ctx.Err() == nil {
+	defer w.dropClaim()
+
+	for w.awaitProject(ctx); ctx.Err() == nil; w.awaitProject(ctx) {
 		current, abandon := context.WithCancel(ctx)
 
 		w.agent.mu.Lock()

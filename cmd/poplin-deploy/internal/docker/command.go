@@ -51,12 +51,19 @@ func hookError(stderr string) error {
 	return HookError("its hook " + strings.Replace(match[1], "hook", "post_start", 1) + " has exited with code " + match[2])
 }
 
+// Command returns a command of the program docker that ends with ctx.
+func Command(ctx context.Context, args ...string) *exec.Cmd {
+	c := exec.CommandContext(ctx, "docker", args...)
+	c.Env = slices.Clone(environment)
+	return c
+}
+
 // Run runs the program docker in a directory. The standard input is empty, so each question is answered with no.
 func (*Client) Run(ctx context.Context, dir string, args ...string) (Output, error) {
 	var stdout, stderr bytes.Buffer
-	c := exec.CommandContext(ctx, "docker", args...)
+	c := Command(ctx, args...)
 	c.Dir = dir
-	c.Env = append(slices.Clone(environment), "PWD="+dir)
+	c.Env = append(c.Env, "PWD="+dir)
 	c.Stdout = &stdout
 	c.Stderr = &stderr
 

@@ -14,6 +14,7 @@ import (
 	"net/http"
 	"net/url"
 	"os"
+	"slices"
 	"time"
 )
 
@@ -38,6 +39,7 @@ type Container struct {
 	ID           string
 	Name         string // with a leading slash
 	Image        string // the ID
+	Created      time.Time
 	RestartCount int
 	State        State
 	Mounts       []Mount
@@ -77,6 +79,7 @@ const (
 	Created    Status = "created"
 	Running    Status = "running"
 	Restarting Status = "restarting"
+	Paused     Status = "paused"
 	Exited     Status = "exited"
 )
 
@@ -110,6 +113,25 @@ func (c Container) Service() string { return c.Config.Labels[ServiceLabel] }
 // Runs reports whether the container's process runs.
 func (c Container) Runs() bool { return c.State.Status == Running }
 
+// PublishedPorts returns the ports of a running container as compose writes them, such as 8080:80/tcp. There may be duplicates.
+func (c Container) PublishedPorts() (ports []string) {
+	for target, bindings := range c.NetworkSettings.Ports {
+		for _, b := range bindings {
+			published := b.HostPort
+			if ip := net.ParseIP(b.HostIP); ip != nil && !ip.IsUnspecified() {
+				published = net.JoinHostPort(b.HostIP, b.HostPort)
+			}
+			ports = append(ports, published+":"+target)
+		}
+	}
+	return ports
+}
+
+// IsOneOff reports whether the container is that of a hook, or of `docker compose run`.
+func (c Container) IsOneOff() bool {
+	return c.Config.Labels[oneOffLabel] == "True" || c.Config.Labels[HookLabel] != ""
+}
+
 // Succeeded reports whether the container has ended with exit code 0.
 func (c Container) Succeeded() bool { return c.State.Status == Exited && c.State.ExitCode == 0 }
 
@@ -133,6 +155,12 @@ func NewClient() *Client {
 
 // Containers returns the containers of a compose project, or all for "". It leaves out those of hooks and `docker compose run`.
 func (c *Client) Containers(ctx context.Context, project string) ([]Container, error) {
+	all, err := c.AllContainers(ctx, project)
+	return slices.DeleteFunc(all, Container.IsOneOff), err
+}
+
+// AllContainers is like Containers, but leaves none out.
+func (c *Client) AllContainers(ctx context.Context, project string) ([]Container, error) {
 	query := url.Values{"all": {"1"}}
 	if project != "" {
 		query.Set("filters", fmt.Sprintf(`{"label":[%q]}`, ProjectLabel+"="+project))
@@ -146,9 +174,9 @@ func (c *Client) Containers(ctx context.Context, project string) ([]Container, e
 	for _, entry := range listed {
 		container, err := c.Container(ctx, entry.ID)
 		switch {
-		case err == nil && container.Config.Labels[oneOffLabel] != "True" && container.Config.Labels[HookLabel] == "":
+		case err == nil:
 			out = append(out, container)
-		case err != nil && !errors.Is(err, fs.ErrNotExist):
+		case !errors.Is(err, fs.ErrNotExist):
 			return nil, err
 		}
 	}

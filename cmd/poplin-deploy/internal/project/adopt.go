@@ -48,7 +48,7 @@ func (p *preparation) claim(ctx context.Context) error {
 		if !p.request.Adopt {
 			return deploy.Error{
 				What:   fmt.Sprintf("the compose project %s already runs from %s", p.name, dir),
-				Remedy: "to take it over with its data, run `poplin-deploy adopt " + p.spec.Name.String() + "`; or set another spec.composeName",
+				Remedy: "to take it over with its data, run " + deploy.Command(deploy.Adopt, p.spec.Name) + "; or set another spec.composeName",
 			}
 		}
 		if err := p.moveHome(dir); err != nil {
@@ -185,7 +185,7 @@ func (p *preparation) checkAdoptedVariables(c docker.Container, s compose.Servic
 	return deploy.Error{
 		What: fmt.Sprintf("service %s runs with values that .env lacks, and would get the defaults of %s",
 			c.Service(), strings.Join(slices.Compact(missing), ", ")),
-		Remedy: fmt.Sprintf("add the variables with which it was started to %s, and run `poplin-deploy apply %s`",
-			filepath.Join(p.dir().Path, p.base(), ".env"), p.spec.Name),
+		Remedy: fmt.Sprintf("add the variables with which it was started to %s, and run %s",
+			filepath.Join(p.dir().Path, p.base(), ".env"), deploy.Command(deploy.Apply, p.spec.Name)),
 	}
 }

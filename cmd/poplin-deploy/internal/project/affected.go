@@ -18,7 +18,8 @@ func (p *preparation) findAffected(ctx context.Context, plan *Plan) {
 	plan.Stale = slices.Clone(plan.Exposed)
 
 	for _, c := range running {
-		if _, fate := p.lostNamespace(ctx, c); fate != "" {
+		isRequested := p.request.Restart && (p.request.Service == "" || p.request.Service == c.Service())
+		if _, fate := p.lostNamespace(ctx, c); fate != "" || isRequested {
 			plan.Stale = append(plan.Stale, c.ID)
 		}
 	}

@@ -231,7 +231,7 @@ func fault(c docker.Container) string {
 func (p *Project) failure(s Service, c docker.Container, fault string) deploy.Error {
 	e := deploy.Error{
 		What:   "service " + s.Name + " " + fault,
-		Remedy: fmt.Sprintf("read `docker logs %s` on the host; then revert the commit, or %s", nameOf(c), p.applyAgain()),
+		Remedy: p.readLogs(s.Name) + "; then revert the commit, or " + p.applyAgain(),
 	}
 
 	if s.Kind == Job {
@@ -249,11 +249,16 @@ func (p *Project) failure(s Service, c docker.Container, fault string) deploy.Er
 }
 
 func (p *Project) lacksContainer(s Service) deploy.Error {
-	return deploy.Error{What: "service " + s.Name + " has lost a container", Remedy: p.applyAgain() + " on the host"}
+	return deploy.Error{What: "service " + s.Name + " has lost a container", Remedy: p.applyAgain()}
 }
 
 func (p *Project) applyAgain() string {
-	return "run `poplin-deploy apply " + p.state.Plan.Target.Project.Name.String() + "`"
+	return "run " + deploy.Command(deploy.Apply, p.state.Plan.Target.Project.Name)
+}
+
+// readLogs returns the remedy that shows the output of a service.
+func (p *Project) readLogs(service ...string) string {
+	return "read " + deploy.Command(deploy.Logs, p.state.Plan.Target.Project.Name, service...)
 }
 
 func pause(ctx context.Context) error {

@@ -210,7 +210,7 @@ func (p *preparation) checkDeletedFiles() error {
 
 			return deploy.Error{
 				What:   what,
-				Remedy: "delete it; or to keep such files, run `poplin-deploy apply " + p.spec.Name.String() + " --keep`",
+				Remedy: "delete it; or to keep such files, " + p.applyWith("--keep"),
 			}
 		}
 	}

@@ -6,6 +6,7 @@ import (
 
 	"github.com/poplin-net/poplin/cmd/internal/deploy"
 	"github.com/poplin-net/poplin/cmd/internal/jsonfile"
+	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/docker"
 )
 
 const (
@@ -32,6 +33,11 @@ type history struct {
 	// Starting has the IDs of the containers whose hooks have begun, and have not succeeded.
 	Starting []string `json:"starting,omitempty"`
 
+	// Mounts is Memory.Mounts.
+	Mounts []docker.Mount `json:"mounts,omitempty"`
+
+	// HostFiles has a digest of each env file and secret of the host, as the last successful preparation has read it.
+	HostFiles map[string]string `json:"hostFiles,omitempty"`
 	// Prepared has the Plan.Images of the last preparation, as far as that has got.
 	// Warnings are those of the last successful one, and of its turn.
 	Prepared map[string]string `json:"prepared,omitempty"`
@@ -66,6 +72,7 @@ func (p *preparation) record(plan *Plan) error {
 	h := &p.history
 	h.Prepared = plan.Images
 	h.Warnings = p.warnings
+	h.HostFiles = p.hostFileDigests()
 
 	digests := slices.Concat(p.knownDigests(), plan.digests())
 	maps.DeleteFunc(h.Digests, func(_, d string) bool { return !slices.Contains(digests, d) })

@@ -83,14 +83,14 @@ func (t *turn) explainHook(ctx context.Context, s Service, hasPreStart bool, err
 	}
 	t.culprit = s.Name
 
-	look := "try the hook's command in a container of its image"
+	look := "try the hook's command in a container of its image on the host"
 	if strings.Contains(err.Error(), "pre_start") && strings.Contains(err.Error(), "exited") {
-		look = fmt.Sprintf("read `docker logs $(docker ps -lq -f label=%s=%s)`", docker.ProjectLabel, t.name)
+		look = t.readLogs()
 	}
 
 	return deploy.Error{
 		What:   fmt.Sprintf("service %s cannot start: %v", s.Name, err),
-		Remedy: look + " on the host; then revert the commit, or " + t.applyAgain(),
+		Remedy: look + "; then revert the commit, or " + t.applyAgain(),
 	}
 }
 

@@ -271,5 +271,5 @@ func (p *preparation) pull(ctx context.Context, reference, platform string) erro
 
 // applyWith returns a remedy.
 func (p *preparation) applyWith(flag string) string {
-	return fmt.Sprintf("run `poplin-deploy apply %s %s`", p.spec.Name, flag)
+	return "run " + deploy.Command(deploy.Apply, p.spec.Name, flag)
 }

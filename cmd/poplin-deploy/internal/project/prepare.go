@@ -276,7 +276,7 @@ const commonParent = "set spec.path to a common parent and spec.files to the com
 func (p *preparation) resolve(ctx context.Context) error {
 	out, err := p.compose(ctx, "config")
 	dotEnv := filepath.Join(p.dir().Path, p.base(), ".env")
-	apply := ", and run `poplin-deploy apply " + p.spec.Name.String() + "`"
+	apply := ", and run " + deploy.Command(deploy.Apply, p.spec.Name)
 
 	switch unset, inEnvFile := p.inputs.Unset(out.Stderr); {
 	case len(unset) > 0:

@@ -94,6 +94,10 @@ type Request struct {
 	Pull  bool `json:"pull,omitempty"`  // take the newest image of each reference
 	Adopt bool `json:"adopt,omitempty"` // take over containers that run from another directory
 	Keep  bool `json:"keep,omitempty"`  // keep the files that the host has changed and git has deleted
+
+	// Restart replaces the containers of Service, or of all servers if that is "".
+	Restart bool   `json:"restart,omitempty"`
+	Service string `json:"service,omitempty"`
 }
 
 // ErrConflict marks a refusal that the deployment of another project may resolve.

@@ -50,6 +50,7 @@ func (t *turn) removeAll(ctx context.Context) error {
 
 	// If the removal is interrupted and reverted, the project needs a turn.
 	t.recordVolumes(containers)
+	t.recordMounts(containers)
 	t.state.Removing = true
 	if err := t.save(); err != nil {
 		return err

@@ -2,7 +2,6 @@ package project
 
 import (
 	"context"
-	"regexp"
 	"slices"
 
 	"github.com/poplin-net/poplin/cmd/internal/jsonfile"
@@ -12,9 +11,7 @@ import (
 // Compose passes an anonymous volume on only from a container to its replacement. The deployer records these volumes, and mounts
 // them by name. So they also survive start-first, an interrupted replacement, and the removal and return of the Project.
 
-var anonymousName = regexp.MustCompile(`^[0-9a-f]{64}$`)
-
-func isAnonymous(m docker.Mount) bool { return m.Type == "volume" && anonymousName.MatchString(m.Name) }
+func isAnonymous(m docker.Mount) bool { return m.Type == "volume" && docker.IsAnonymousName(m.Name) }
 
 // recordVolumes notes the anonymous volumes of containers.
 // Those of a running container come first, and those of one that has never run are empty.

@@ -92,7 +92,7 @@ func (p *Project) someFiles(names []string) string {
 
 // currentWarnings returns those of the last preparation, and those that the containers give rise to.
 func (p *Project) currentWarnings(containers []docker.Container) []deploy.Error {
-	all := slices.Clone(p.history.Warnings)
+	all := append(slices.Clone(p.history.Warnings), p.unappliedFiles())
 
 	if missing := p.watcher.missing; len(missing) > 0 {
 		all = append(all, deploy.Error{
@@ -115,7 +115,7 @@ func (p *Project) doubtfulRun(s Service, c docker.Container) deploy.Error {
 	case !isOurs(c) && c.Runs() && p.state.Broken == "":
 		return deploy.Error{
 			What:   "service " + s.Name + " was started by hand, as with `docker compose up`, and may differ from the commit",
-			Remedy: p.applyAgain() + " on the host",
+			Remedy: p.applyAgain(),
 		}
 	case s.Kind == Either && p.isCompleted(s) && c.Succeeded() && length >= shortRun:
 		return deploy.Error{

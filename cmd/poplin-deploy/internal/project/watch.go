@@ -34,8 +34,10 @@ const (
 type Condition struct {
 	// IsFresh says that containers are new, and should be watched more often.
 	IsFresh bool
-	// Images, Kept and Warnings are those of deploy.Status.
+	// The other fields are those of deploy.Status.
 	Images   map[string]string
+	Ports    []string
+	Deployed time.Time
 	Kept     []string
 	Warnings []deploy.Error
 }
@@ -100,15 +102,30 @@ func (p *Project) Watch(ctx context.Context) Condition {
 	p.state.Down = cmp.Or(bypass, p.state.Down) // an open port does not wait, and no other fault may hide it
 	w.Warnings = p.currentWarnings(containers)
 
+	w.describe(containers)
+	return w.Condition
+}
+
+// describe remembers the containers, and sets the fields of the Condition that follow from them.
+func (w *watcher) describe(containers []docker.Container) {
 	w.Images = map[string]string{}
+	w.Ports = nil
+	w.Deployed = time.Time{}
 	w.last = map[string]docker.Container{}
+
 	for _, c := range containers {
 		w.last[c.ID] = c
 		if c.Runs() || w.Images[c.Service()] == "" {
 			w.Images[c.Service()] = cmp.Or(c.Config.Labels[imageLabel], c.Config.Image)
 		}
+		if c.Created.After(w.Deployed) {
+			w.Deployed = c.Created.UTC()
+		}
+		w.Ports = append(w.Ports, c.PublishedPorts()...)
 	}
-	return w.Condition
+
+	slices.Sort(w.Ports)
+	w.Ports = slices.Compact(w.Ports)
 }
 
 // note updates the Outcome with the result of one look.
@@ -195,7 +212,7 @@ func (p *Project) examine(ctx context.Context, s Service, c docker.Container) de
 		return p.failure(s, c, fault(c))
 	case s.Pod && !isOn(c, p.state.Plan.Target.Network):
 		return deploy.Error{
-			What: "service " + s.Name + " is no pod any more, as after `docker compose up`", Remedy: p.applyAgain() + " on the host",
+			What: "service " + s.Name + " is no pod any more, as after `docker compose up`", Remedy: p.applyAgain(),
 		}
 	case isPod && pod.NotReady == "":
 		w.ready[c.ID] = c.State.StartedAt

@@ -1,0 +1,135 @@
+// Package archive writes and reads the export of a project. It is an ordinary tar, in this order:
+//
+//	poplin.json      the Manifest
+//	directory/       the project's directory
+//	volumes/NAME/    each volume
+//	state/           what the deployer remembers
+//
+// An empty file below complete/ follows each part. So a reader knows where to change its directory, and notices a cut.
+//
+// The host's tar handles the files, because Go's library cannot write sparse ones. The library only finds the ends of entries,
+// and checks their names.
+package archive
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"io"
+	"os"
+	"os/exec"
+	"strings"
+	"time"
+
+	"github.com/poplin-net/poplin/schema"
+)
+
+const (
+	version = 1
+
+	manifestName = "poplin.json"
+	markerPrefix = "complete/"
+	// waitName is that of the empty files with which the source of a move shows that it is still there.
+	waitName = markerPrefix + "waiting"
+
+	blockSize = 512
+	// endSize is that of the two empty blocks that end an archive.
+	endSize = 2 * blockSize
+)
+
+// Manifest describes an archive.
+type Manifest struct {
+	Version     int         `json:"version"`
+	Project     schema.Name `json:"project"`
+	ComposeName string      `json:"composeName"`
+	Node        string      `json:"node"`
+	Time        time.Time   `json:"time"`
+	// MoveID is set if the archive belongs to a move.
+	MoveID string `json:"moveID,omitempty"`
+
+	// DirectorySize is about what the directory takes on a disk, in bytes.
+	DirectorySize int64    `json:"directorySize"`
+	Volumes       []Volume `json:"volumes,omitempty"`
+	// LeftOut describes the mounts whose files the archive lacks.
+	LeftOut []string `json:"leftOut,omitempty"`
+}
+
+// Versions implements jsonfile.Versioned.
+func (m *Manifest) Versions() (saved, newest int) { return m.Version, version }
+
+// Size returns about what all parts take on a disk.
+func (m *Manifest) Size() int64 {
+	size := m.DirectorySize
+	for _, v := range m.Volumes {
+		size += v.Size
+	}
+	return size
+}
+
+// Volume is a volume of Docker.
+type Volume struct {
+	Name   string            `json:"name"`
+	Labels map[string]string `json:"labels,omitempty"`
+	Size   int64             `json:"size"`
+}
+
+// Part is a directory of the archive.
+type Part string
+
+// The parts beside the volumes.
+const (
+	Directory Part = "directory"
+	State     Part = "state"
+)
+
+// Part returns the part with the files of a volume.
+func (v Volume) Part() Part { return Part("volumes/" + v.Name) }
+
+// tarCommand is a run of the host's tar.
+type tarCommand struct {
+	*exec.Cmd
+	messages *head
+}
+
+func newTar(ctx context.Context, dir string, args ...string) tarCommand {
+	options := []string{"--file=-", "--blocking-factor=128", "--numeric-owner", "--xattrs", "--xattrs-include=*", "--directory=" + dir}
+
+	c := tarCommand{Cmd: exec.CommandContext(ctx, "tar", append(options, args...)...), messages: &head{}}
+	c.Env = []string{"PATH=" + os.Getenv("PATH"), "LC_ALL=C"} // without TAR_OPTIONS
+	c.Stderr = c.messages
+	return c
+}
+
+// wait returns the first message of a tar that has failed.
+func (c tarCommand) wait() error {
+	err := c.Wait()
+	if first, _, _ := strings.Cut(string(c.messages.text), "\n"); err != nil && first != "" {
+		return errors.New(first)
+	}
+	return err
+}
+
+// head keeps the beginning of an output.
+type head struct{ text []byte }
+
+func (h *head) Write(p []byte) (int, error) {
+	h.text = append(h.text, p[:min(len(p), 4096-len(h.text))]...)
+	return len(p), nil
+}
+
+// delay passes on all but the last endSize bytes. That keeps the end of one tar out of a longer archive, and a header
+// from the host's tar until it has been checked.
+type delay struct {
+	out     io.Writer
+	pending bytes.Buffer
+}
+
+func (d *delay) Write(p []byte) (int, error) {
+	d.pending.Write(p)
+	if ready := d.pending.Len() - endSize; ready > 0 {
+		if _, err := d.out.Write(d.pending.Next(ready)); err != nil {
+			return 0, err
+		}
+	}
+	return len(p), nil
+}

@@ -1,0 +1,172 @@
+package archive
+
+import (
+	"archive/tar"
+	"bufio"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"path"
+	"path/filepath"
+	"strings"
+	"syscall"
+
+	"github.com/poplin-net/poplin/cmd/internal/deploy"
+	"github.com/poplin-net/poplin/cmd/internal/jsonfile"
+)
+
+const maxManifest = 1 << 20
+
+// ErrEmpty means that the input has not a single entry.
+var ErrEmpty = errors.New("the input is empty")
+
+var (
+	errCut     = errors.New("the archive is cut off")
+	errForeign = errors.New("the input is no archive of `poplin project export`; if it is compressed or encrypted, undo that in a pipe")
+)
+
+// Reader reads an archive: the manifest, its parts in their order, and the end.
+type Reader struct {
+	Manifest Manifest
+	in       *bufio.Reader
+}
+
+// NewReader reads the manifest.
+func NewReader(in io.Reader) (*Reader, error) {
+	r := &Reader{in: bufio.NewReaderSize(in, bufferSize)}
+	entries := tar.NewReader(r.in)
+
+	switch h, err := entries.Next(); {
+	case errors.Is(err, io.EOF):
+		return nil, ErrEmpty
+	case errors.Is(err, tar.ErrHeader), errors.Is(err, io.ErrUnexpectedEOF):
+		return nil, errForeign
+	case err != nil:
+		return nil, err
+	case h.Name != manifestName || h.Size > maxManifest || h.Size%blockSize != 0:
+		return nil, errForeign
+	}
+
+	content, err := io.ReadAll(entries)
+	if err != nil {
+		return nil, explain(err)
+	}
+
+	if err := jsonfile.Decode(content, &r.Manifest); jsonfile.IsNewer(err) {
+		return nil, errors.New("a newer release has written the archive; upgrade Poplin on this host")
+	} else if err != nil || !r.Manifest.hasPlainNames() {
+		return nil, errForeign
+	}
+	return r, nil
+}
+
+func (m *Manifest) hasPlainNames() bool {
+	seen := map[string]bool{}
+	for _, v := range m.Volumes {
+		if seen[v.Name] || !deploy.IsPlainName(v.Name) {
+			return false
+		}
+		seen[v.Name] = true
+	}
+	return deploy.IsPlainName(m.ComposeName)
+}
+
+func explain(err error) error {
+	switch {
+	case errors.Is(err, io.EOF), errors.Is(err, io.ErrUnexpectedEOF):
+		return errCut
+	case errors.Is(err, tar.ErrHeader):
+		return errors.New("the archive is damaged")
+	}
+	return err
+}
+
+// Extract writes the next part into an empty directory, which also gets the owner and the mode of its original.
+func (r *Reader) Extract(ctx context.Context, part Part, dir string) error {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+
+	c := newTar(ctx, dir, "--extract", "--same-owner", "--same-permissions", "--read-full-records", "--warning=no-timestamp",
+		"--transform=s,^"+string(part)+",.,S", string(part))
+	input, err := c.StdinPipe()
+	if err != nil {
+		return err
+	}
+	if err := c.Start(); err != nil {
+		return err
+	}
+
+	copyErr := r.copyPart(input, part)
+	if copyErr != nil && !errors.Is(copyErr, syscall.EPIPE) {
+		cancel()
+		_ = c.wait() // it was killed
+		return explain(copyErr)
+	}
+
+	input.Close()
+	if err := cmp.Or(c.wait(), copyErr); err != nil {
+		return cmp.Or(context.Cause(ctx), fmt.Errorf("cannot write %s: %w", dir, err))
+	}
+	return nil
+}
+
+// copyPart copies a part with its marker, and ends it like an archive.
+func (r *Reader) copyPart(out io.Writer, part Part) error {
+	buffered := bufio.NewWriterSize(out, bufferSize)
+	checked := &delay{out: buffered}
+	entries := tar.NewReader(io.TeeReader(r.in, checked))
+	links := map[string]bool{}
+
+	for {
+		h, err := entries.Next()
+		switch {
+		case err != nil:
+			return err
+		case h.Name == waitName && h.Size == 0:
+		case h.Name == markerPrefix+string(part) && h.Size == 0:
+			_, err := checked.Write(make([]byte, 2*endSize)) // the second half stays behind
+			return cmp.Or(err, buffered.Flush())
+		case !part.admits(h, links):
+			return fmt.Errorf("the archive has the entry %q, which does not belong into %s", h.Name, part)
+		case h.Typeflag == tar.TypeSymlink || (h.Typeflag == tar.TypeLink && links[h.Linkname]):
+			links[h.Name] = true
+		}
+	}
+}
+
+// admits reports whether an entry stays inside a part. links are the symbolic links so far.
+func (p Part) admits(h *tar.Header, links map[string]bool) bool {
+	isInside := func(name string) bool {
+		for parent := path.Dir(name); parent != "." && parent != "/"; parent = path.Dir(parent) {
+			if links[parent] {
+				return false
+			}
+		}
+		return name == path.Clean(name) && filepath.IsLocal(name) && strings.HasPrefix(name, string(p)+"/")
+	}
+
+	switch name := strings.TrimSuffix(h.Name, "/"); {
+	case h.Typeflag == tar.TypeDir:
+		return name == string(p) || (isInside(name) && !links[name])
+	case p == State: // the deployer writes there
+		return h.Typeflag == tar.TypeReg && isInside(h.Name)
+	case h.Typeflag == tar.TypeLink:
+		return isInside(h.Name) && isInside(h.Linkname)
+	}
+	return isInside(h.Name) && !links[h.Name]
+}
+
+// Close reads the end of the archive.
+func (r *Reader) Close() error {
+	var end [endSize]byte
+	if _, err := io.ReadFull(r.in, end[:]); err != nil {
+		return explain(err)
+	}
+
+	if end != [endSize]byte{} {
+		return explain(tar.ErrHeader)
+	}
+	return nil
+}

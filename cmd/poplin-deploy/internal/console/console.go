@@ -1,0 +1,79 @@
+// Package console is one host's part of `poplin project logs` and `exec`. It finds the containers of a service, and runs docker.
+package console
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"os/exec"
+	"slices"
+	"strings"
+
+	"github.com/poplin-net/poplin/cmd/internal/deploy"
+	"github.com/poplin-net/poplin/cmd/internal/lists"
+	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/docker"
+)
+
+// Engine is a docker.Client.
+type Engine interface {
+	AllContainers(ctx context.Context, project string) ([]docker.Container, error)
+	IsFrozen(docker.Container) bool
+}
+
+// shell is the command of an Exec that names none.
+var shell = []string{"sh", "-c", "command -v bash >/dev/null && exec bash; exec sh"}
+
+// find returns the containers of an order, sorted by name. It is an error if the project has others, but none of its service.
+func find(ctx context.Context, engine Engine, o deploy.Order) ([]docker.Container, error) {
+	all, err := engine.AllContainers(ctx, o.ComposeName)
+	slices.SortFunc(all, func(a, b docker.Container) int { return cmp.Compare(a.Name, b.Name) })
+
+	chosen := lists.Filter(all, func(c docker.Container) bool { return o.Service == "" || c.Service() == o.Service })
+	if err == nil && len(chosen) == 0 && len(all) > 0 {
+		return nil, fmt.Errorf("no container has the service %s; the project has %s", o.Service, strings.Join(services(all), ", "))
+	}
+	return chosen, err
+}
+
+func services(containers []docker.Container) []string {
+	return slices.Compact(slices.Sorted(slices.Values(lists.Map(containers, docker.Container.Service))))
+}
+
+var errNoContainer = deploy.Error{What: "the project has no containers on this host", Remedy: "`poplin status projects` says why"}
+
+// Exec returns the command that runs a process in the first running container of a service.
+func Exec(ctx context.Context, engine Engine, o deploy.Order) (*exec.Cmd, error) {
+	containers, err := find(ctx, engine, o)
+	if err != nil {
+		return nil, err
+	}
+
+	containers = lists.Filter(containers, func(c docker.Container) bool { return !c.IsOneOff() })
+	running := lists.Filter(containers, docker.Container.Runs)
+	switch names := services(lists.Filter(containers, func(c docker.Container) bool { return !c.Succeeded() })); {
+	case len(containers) == 0:
+		return nil, errNoContainer
+	case len(names) > 1:
+		return nil, errors.New("name a service: " + strings.Join(names, ", "))
+	case len(running) == 0:
+		service := cmp.Or(cmp.Or(names...), containers[0].Service())
+		return nil, deploy.Error{What: "service " + service + " does not run", Remedy: "read " + deploy.Command(deploy.Logs, o.Project, service)}
+	case engine.IsFrozen(running[0]):
+		return nil, errors.New("the project is paused, as for an export; try again after that")
+	}
+
+	args := []string{"exec", "--interactive"}
+	if o.Process.Terminal {
+		args = append(args, "--tty")
+	}
+	if o.Process.User != "" {
+		args = append(args, "--user="+o.Process.User)
+	}
+
+	command := o.Process.Command
+	if len(command) == 0 {
+		command = shell
+	}
+	return docker.Command(ctx, slices.Concat(args, []string{running[0].ID}, command)...), nil
+}
