@@ -58,7 +58,7 @@ type ProjectHost struct {
 	Ports []string `json:"ports,omitempty"`
 	// Services are the Services that select one of its pods, also while that is down.
 	Services []schema.Name `json:"services,omitempty"`
-	// Deployed is the end of the last turn that has changed a container.
+	// Deployed is when its newest container was created.
 	Deployed time.Time `json:"deployed,omitzero"`
 	// Kept are the committed files that were changed only on the host.
 	Kept []string `json:"kept,omitempty"`
@@ -69,7 +69,7 @@ type ProjectHost struct {
 // ProjectCopy is data of a project that no container uses.
 type ProjectCopy struct {
 	Node string `json:"node"`
-	// State is stopped, moving, moved, importing or imported. Later releases may add states.
+	// State is stopped, moving, moved, importing, imported or purging. Later releases may add states.
 	State string `json:"state"`
 	// Peer is the other host of a move, or the one that has exported the data.
 	Peer   string `json:"peer,omitempty"`

@@ -11,6 +11,7 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/lab"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/page"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/plan"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/project"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/setup"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/status"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/validate"
@@ -26,8 +27,8 @@ network, Services and DNS. The configuration is a directory of files, and each
 version of it is called a revision.
 
 Flags can also be set by environment variables: --state-dir is POPLIN_STATE_DIR.
-A flag on the command line takes precedence. The filters of status pods have no
-variables.
+A flag on the command line takes precedence. The filters of status pods and most
+flags of project have no variables.
 
 With --host [USER@]HOST or POPLIN_HOST, commands reach a node through your ssh.
 
@@ -41,7 +42,7 @@ Exit codes:
      sync: a revision is refused
   4  runtime error, such as a timeout or no answer from the daemon
   7  status --check: a revision is held back, blocked or rolled back
-exec and lab exec return the exit code of the command that they run.`,
+exec, lab exec and project exec return the exit code of their command.`,
 		SilenceErrors:     true,
 		SilenceUsage:      true,
 		PersistentPreRunE: func(c *cobra.Command, _ []string) error { return cmdutil.FlagsFromEnvironment(c.Flags()) },
@@ -71,6 +72,7 @@ func addCommands(root *cobra.Command, program cmdutil.Options) {
 		plan.NewCommand(program),
 		cmdutil.Forwarded(wait.NewCommand(), program),
 		cmdutil.Forwarded(status.NewCommand(), program),
+		project.NewCommand(),
 		page.NewCommand(program),
 	)
 	group("Find a cause",

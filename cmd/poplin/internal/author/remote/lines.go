@@ -40,6 +40,11 @@ func (w *lineWriter) flush() error {
 	return w.write(line)
 }
 
+// NewPrintable returns a writer that passes on whole lines, without the characters that control a terminal.
+func NewPrintable(out io.Writer) io.Writer {
+	return &lineWriter{write: func(line string) error { return writePrintable(out, line) }}
+}
+
 // writePrintable keeps a host from controlling the user's terminal. The output of poplin passes unchanged.
 func writePrintable(w io.Writer, line string) error {
 	_, err := io.WriteString(w, strings.Map(func(r rune) rune {

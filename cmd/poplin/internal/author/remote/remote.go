@@ -2,7 +2,8 @@
 //
 // A command that needs nothing of this machine runs there as a whole, which works with every release (Host.Run).
 // The others run here, and use the hidden command `poplin remote` of the host: as a way to the daemon's socket
-// (Host.OpenTunnel), or for one request (Procedure). None of them needs the port forwarding of sshd, which is often off.
+// (Host.OpenTunnel), for one request (Procedure), for a stream (Host.Start), or as a way to another node (Host.WaysTo).
+// None of them needs the port forwarding of sshd, which is often off.
 package remote
 
 import (
@@ -37,6 +38,8 @@ type Host struct {
 	Sudo bool
 	// Log gets the messages of ssh, and the standard error of the host's command, a line at a time.
 	Log io.Writer
+	// Options are further arguments of ssh.
+	Options []string
 }
 
 // destination admits no option of ssh, and nothing that the shell of a ProxyCommand would interpret.
@@ -127,7 +130,7 @@ func (h Host) newSession(ctx context.Context, options, args []string) (*session,
 	// The first three undo settings that people have for their shells.
 	options = slices.Concat([]string{
 		"-T", "-o", "RemoteCommand=none", "-o", "ClearAllForwardings=yes", "-o", "ConnectTimeout=30", "-o", "ServerAliveInterval=10",
-	}, options)
+	}, h.Options, options)
 
 	s := &session{ctx: ctx, host: h}
 	s.messages = &lineWriter{write: s.passMessage}
@@ -164,6 +167,18 @@ func (s *session) passMessage(line string) error {
 // ErrOldRelease means that the host lacks the command `poplin remote`.
 var ErrOldRelease = errors.New("this needs Poplin 0.4.0 or later there")
 
+// ErrConnection matches a failure of ssh itself.
+var ErrConnection = errors.New("the connection has failed")
+
+// connectionError is that failure for a destination.
+type connectionError string
+
+func (e connectionError) Error() string {
+	return fmt.Sprintf("the connection to %s has failed; check that `ssh %[1]s true` works", string(e))
+}
+
+func (connectionError) Unwrap() error { return ErrConnection }
+
 // explain turns the outcome of ssh into an error for the user.
 func (s *session) explain(err error) error {
 	_ = s.messages.flush() // there is no other place for messages
@@ -178,7 +193,7 @@ func (s *session) explain(err error) error {
 	case !hasExited:
 		return fmt.Errorf("cannot reach %s: %w", name, err)
 	case exit.ExitCode() == exitSSH || !exit.Exited():
-		return fmt.Errorf("the connection to %s has failed; check that `ssh %[1]s true` works", name)
+		return connectionError(name)
 	case s.sudoFailed:
 		return fmt.Errorf("%s cannot run `sudo -n poplin`; install the package, and allow that without a password, or log in as root", name)
 	case exit.ExitCode() == exitNotFound:

@@ -14,6 +14,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/poplin-net/poplin/cmd/internal/deploy"
 	"github.com/poplin-net/poplin/cmd/poplin/api"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/admission/hostfit"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/author/provision"
@@ -21,6 +22,7 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/cmdutil"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/exit"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/page"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/project"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/display"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/members/nodekeys"
 	"github.com/poplin-net/poplin/schema"
@@ -36,8 +38,13 @@ func NewRemoteCommand(program cmdutil.Options) *cobra.Command {
 		Hidden:  true,
 		Args:    cobra.MinimumNArgs(1),
 		RunE: func(c *cobra.Command, args []string) error {
-			if args[0] == remote.TunnelCommand && len(args) == 2 {
+			switch {
+			case args[0] == remote.TunnelCommand && len(args) == 2:
 				return serveTunnel(c, args[1], program)
+			case args[0] == deploy.OrderCommand && len(args) == 3:
+				return project.ServeOrder(c, args[1], args[2])
+			case args[0] == remote.ConnectCommand && len(args) == 4:
+				return project.ServeConnection(c, args[1], args[2], args[3])
 			}
 
 			// A connection that breaks must not end a setup halfway.

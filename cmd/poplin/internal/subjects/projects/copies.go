@@ -29,11 +29,15 @@ func (answers statusAnswers) describeCopies(listed *api.Project) {
 		}
 
 		i := slices.IndexFunc(listed.Hosts, func(h api.ProjectHost) bool { return h.Node == node })
-		c := heldCopy{Hold: hold, node: node, isSelected: i >= 0 && listed.Hosts[i].Selected, peer: answers[hold.Peer].holdOf(listed.Name)}
+		c := heldCopy{Hold: hold, node: node, isSelected: i >= 0 && listed.Hosts[i].Selected}
+		c.peer = answers[hold.Peer].holdOf(listed.Name)
+		c.peerRuns = slices.ContainsFunc(listed.Hosts, func(h api.ProjectHost) bool { return h.Node == hold.Peer && len(h.Images) > 0 })
 		what, remedy := c.describe()
 
 		listed.ComposeName = cmp.Or(listed.ComposeName, hold.ComposeName)
-		listed.Copies = append(listed.Copies, api.ProjectCopy{Node: node, State: string(hold.Reason), Peer: hold.Peer, What: what, Remedy: remedy})
+		listed.Copies = append(listed.Copies, api.ProjectCopy{
+			Node: node, State: string(hold.Reason), Peer: hold.Peer, What: what, Remedy: remedy,
+		})
 
 		// A wait for the deployment goes on while a command runs, and otherwise ends with the remedy.
 		if i >= 0 && listed.Hosts[i].State == api.ProjectStopped {
@@ -53,6 +57,7 @@ type heldCopy struct {
 	node       string
 	isSelected bool
 	peer       deploy.Hold // that of the Peer
+	peerRuns   bool
 }
 
 func (c heldCopy) describe() (what, remedy string) {
@@ -62,12 +67,17 @@ func (c heldCopy) describe() (what, remedy string) {
 	switch {
 	case c.Reason == deploy.MovingAway && c.IsBusy:
 		return "is stopped, while its data goes to " + c.Peer, ""
+	case c.Reason == deploy.MovingAway && c.peerRuns:
+		return "is stopped for a move to " + c.Peer + ", which runs the project, but has not confirmed its copy",
+			"check the data there; then delete this copy with " + deploy.Command(deploy.Purge, c.Name, "--node", c.node, "--force")
 	case c.Reason == deploy.MovingAway:
 		return "is stopped, because its move to " + c.Peer + " was interrupted",
 			fmt.Sprintf("to go on, run %s; to go back, run %s", deploy.Command(deploy.Move, c.Name, "--to", c.Peer), start)
 	case c.Reason == deploy.MovedAway:
 		return c.describeMoved(start, purge)
 
+	case c.Reason == deploy.Purging:
+		return "has only a part of its data, because that is being deleted", "if the command was interrupted, repeat " + purge
 	case c.Reason == deploy.Importing && c.IsBusy:
 		return "receives its data from " + c.Peer, ""
 	case c.Reason == deploy.Importing && c.peer.Reason == deploy.MovingAway:
@@ -96,5 +106,5 @@ func (c heldCopy) describeMoved(start, purge string) (what, remedy string) {
 			c.Peer, purge, deploy.Command(deploy.Move, c.Name, "--to", c.node), startOld)
 	}
 	return "keeps its data from before the move to " + c.Peer + ", and stays stopped",
-		fmt.Sprintf("to delete that, run %s; to allow its start, run %s", purge, startOld)
+		fmt.Sprintf("to delete that, run %s. To use it again, select %s in the Project, and run %s", purge, c.node, startOld)
 }

@@ -41,10 +41,10 @@ func compareProjects(c *contract.Comparison) {
 		gained := lists.Without(now.Nodes, was.Nodes)
 		kept := lists.Without(was.Nodes, lost)
 		if len(lost) > 0 {
-			add(contract.Outage, "removed", lost, "; its data stays there, and does not follow to other nodes")
+			add(contract.Outage, "removed", lost, "; its data stays there, and follows only with `poplin project move`")
 		}
 		if len(gained) > 0 {
-			add(contract.Other, "added", gained, ", without the data of other nodes")
+			add(contract.Other, "added", gained, ", without the data of other nodes, unless a move or an import brings it")
 		}
 
 		if was.NameOnHost() != now.NameOnHost() {

@@ -51,7 +51,8 @@ func writeProjects(w io.Writer, projects []api.Project) error {
 			n.write(t, p)
 		}
 		if len(p.DataLeftOn) > 0 {
-			display.Printf(t, "\n%s has left its data on %s; data does not follow to other hosts\n", p.Name, view.JoinNames(p.DataLeftOn))
+			display.Printf(t, "\n%s has left its data on %s; `poplin project move` takes it along, and `purge` deletes it\n",
+				p.Name, view.JoinNames(p.DataLeftOn))
 		}
 	}
 	return t.Flush()
