@@ -23,6 +23,7 @@ const (
 	MovedAway     Reason = "moved"     // it has
 	Importing     Reason = "importing" // the data is incomplete, or its move was called off
 	Purging       Reason = "purging"   // its data is being deleted
+	Purged        Reason = "purged"    // it has no data, and would start empty
 	Imported      Reason = "imported"  // the data is complete, and unused. This stops nothing, and ends before the first turn
 )
 

@@ -69,7 +69,7 @@ type ProjectHost struct {
 // ProjectCopy is data of a project that no container uses.
 type ProjectCopy struct {
 	Node string `json:"node"`
-	// State is stopped, moving, moved, importing, imported or purging. Later releases may add states.
+	// State is stopped, moving, moved, importing, imported, purging or purged. Later releases may add states.
 	State string `json:"state"`
 	// Peer is the other host of a move, or the one that has exported the data.
 	Peer   string `json:"peer,omitempty"`

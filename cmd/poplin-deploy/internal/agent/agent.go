@@ -233,14 +233,19 @@ func (a *Agent) worker(ctx context.Context, name string) {
 
 // Report returns the state of all projects.
 func (a *Agent) Report() (r deploy.Report) {
-	for _, h := range a.o.Holds.List() {
+	holds := a.o.Holds.List()
+
+	a.mu.Lock()
+	defer a.mu.Unlock()
+
+	for _, h := range holds {
+		if w := a.workers[h.ComposeName]; w != nil && w.goal.target != nil {
+			h.Name = w.goal.target.Project.Name // the Project may have been renamed
+		}
 		if h.Reason != "" {
 			r.Holds = append(r.Holds, h.Hold)
 		}
 	}
-
-	a.mu.Lock()
-	defer a.mu.Unlock()
 
 	r.Error = a.failure
 	if a.commit != nil {

@@ -62,7 +62,9 @@ func (l *logs) label(c docker.Container) string {
 }
 
 func (l *logs) write(line deploy.LogLine) error {
-	l.seen[line.Source] = line.Time
+	if line.Time.After(l.seen[line.Source]) {
+		l.seen[line.Source] = line.Time
+	}
 	line.Text = line.Source + " " + line.Text
 
 	_, err := fmt.Fprintln(l.out, line)
@@ -146,7 +148,12 @@ func (l *logs) follow(ctx context.Context, containers []docker.Container, began 
 func (l *logs) followOne(ctx context.Context, c docker.Container, since time.Time) {
 	if command, reader, err := l.open(ctx, c, "--follow", sinceOption(since)); err == nil {
 		// A failure of the output also ends follow, and with it docker.
-		_ = reader.Follow(&l.mu, func(line deploy.LogLine) error { return cmp.Or(l.write(line), l.out.Flush()) })
+		_ = reader.Follow(&l.mu, func(line deploy.LogLine) error {
+			if line.Time.IsZero() { // an error of Docker, which each attempt would repeat
+				return nil
+			}
+			return cmp.Or(l.write(line), l.out.Flush())
+		})
 		_ = command.Wait()
 	}
 

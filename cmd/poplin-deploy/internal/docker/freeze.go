@@ -2,6 +2,7 @@ package docker
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -73,7 +74,10 @@ func (d *Client) Thaw(ctx context.Context, c Container) error {
 		return err
 	}
 
-	if dir := cgroupOf(c); dir != "" {
+	// On a host that is a container itself, a frozen cgroup can outlive a reboot. Docker then cannot start its container.
+	left, _ := filepath.Glob(filepath.Join(cgroupRoot, "*", "*"+c.ID+"*")) // an ID has no special characters
+
+	if dir := cmp.Or(cgroupOf(c), cmp.Or(left...)); dir != "" {
 		if err := os.WriteFile(filepath.Join(dir, "cgroup.freeze"), []byte("0"), 0); !errors.Is(err, fs.ErrNotExist) {
 			return err
 		}

@@ -62,7 +62,7 @@ func (j *job) move(ctx context.Context) error {
 	}
 
 	m := j.manifest(s)
-	if m.MoveID = j.hold.MoveID; j.hold.Reason != deploy.MovingAway {
+	if m.MoveID = j.hold.MoveID; m.MoveID == "" || !j.hold.Reason.HasLeft() {
 		m.MoveID = rand.Text()
 	}
 	j.noteGaps(m)
@@ -87,7 +87,7 @@ func (j *job) move(ctx context.Context) error {
 		last = <-signals
 	}
 
-	if last != isDone || j.hold.Reason != deploy.MovingAway {
+	if last != isDone || !j.hold.Reason.HasLeft() {
 		return errors.Join(ErrPeerGone, context.Cause(f.ctx))
 	}
 	return j.setReason(deploy.MovedAway, j.order.Peer)
@@ -98,7 +98,7 @@ func (j *job) checkMovable(ctx context.Context, s survey) error {
 		return err
 	}
 
-	if j.hold.Reason == deploy.MovedAway || (j.hold.Reason == deploy.MovingAway && j.hold.Peer != j.order.Peer) {
+	if j.hold.Reason.HasLeft() && j.hold.Peer != j.order.Peer {
 		return deploy.Error{What: "the data has gone to " + j.hold.Peer + " already", Remedy: "`poplin status projects` says how to go on or back"}
 	}
 
@@ -169,7 +169,7 @@ func (j *job) callOff(ctx context.Context) error {
 	switch {
 	case err != nil:
 		return err
-	case len(j.traces(s)) == 0 && j.hold.Reason == "" && !j.order.IsSelected:
+	case len(j.traces(s)) == 0 && (j.hold.Reason.Stops() || !j.order.IsSelected):
 		return nil
 	case len(j.traces(s)) > 0 && !j.order.Force:
 		return deploy.Error{

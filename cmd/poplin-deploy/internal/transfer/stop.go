@@ -91,6 +91,8 @@ func (j *job) start(context.Context) error {
 		return j.errIncomplete()
 	case reason.HasLeft() && j.hold.Peer != j.order.Peer:
 		return deploy.Error{What: "the data has gone to " + j.hold.Peer, Remedy: "run " + j.command(deploy.Start)}
+	case reason == deploy.Purged && !j.order.Force:
+		return deploy.Error{What: "the data on this host was deleted", Remedy: "import or move data here; or add --force to start without any"}
 	case reason.Stops():
 		return j.setReason("", "")
 	}
@@ -117,6 +119,12 @@ func (j *job) purge(ctx context.Context) error {
 			return err
 		}
 
+		// A job that has no container now may fill an external volume.
+		for _, name := range lists.Without(s.external, j.hold.Volumes) {
+			j.Note("the external volume " + name + " stays")
+			s.volumes = lists.Filter(s.volumes, func(v docker.Volume) bool { return v.Name != name })
+		}
+
 		j.hold.Volumes = lists.AppendNew(j.hold.Volumes, s.volumeNames()...)
 		if err := j.setReason(deploy.Purging, ""); err != nil {
 			return err
@@ -137,7 +145,7 @@ func (j *job) purge(ctx context.Context) error {
 		}
 
 		if j.order.IsSelected {
-			return j.setReason(deploy.StoppedByUser, "")
+			return j.setReason(deploy.Purged, "")
 		}
 		return j.setReason("", "")
 	})

@@ -27,7 +27,9 @@ type survey struct {
 	own, others []docker.Container
 	// all are the volumes of the host, and volumes those whose files belong to the project. They are sorted.
 	all, volumes []docker.Volume
-	gaps         []gap
+	// external has the names of those volumes that the project has not created.
+	external []string
+	gaps     []gap
 }
 
 // gap is a mount whose files an export lacks, or may not have of one moment.
@@ -54,21 +56,37 @@ func (j *job) survey(ctx context.Context) (s survey, err error) {
 	s.others = lists.Filter(containers, func(c docker.Container) bool { return c.Project() != j.name() })
 	slices.SortFunc(s.all, func(a, b docker.Volume) int { return cmp.Compare(a.Name, b.Name) })
 
-	mounts := s.mounts()
+	mounts, foreign := s.mounts(), j.foreignMounts(s.others)
 	for _, v := range s.all {
-		isMounted := slices.ContainsFunc(mounts, func(m docker.Mount) bool { return m.Name == v.Name })
-		owner := v.Labels[docker.ProjectLabel]
+		isOf := func(m docker.Mount) bool { return m.Name == v.Name }
 
-		// An external volume that nobody else uses is a common way to keep data from `docker compose down --volumes`.
-		isOwn := owner == j.name() || (owner == "" && slices.Contains(s.Volumes, v.Name))
-		isOnlyUser := owner == "" && isMounted && !docker.IsAnonymousName(v.Name) && len(usersOf(s.others, v.Mountpoint, false)) == 0
-		if (isOwn || isOnlyUser) && v.Driver == "local" && len(v.Options) == 0 {
+		switch owner := v.Labels[docker.ProjectLabel]; {
+		case v.Driver != "local" || len(v.Options) > 0:
+		case owner == j.name(), owner == "" && slices.Contains(s.Volumes, v.Name):
 			s.volumes = append(s.volumes, v)
+		case owner == "" && !docker.IsAnonymousName(v.Name) && slices.ContainsFunc(mounts, isOf) && !slices.ContainsFunc(foreign, isOf):
+			// An external volume that nobody else uses is a common way to keep data from `docker compose down --volumes`.
+			s.volumes = append(s.volumes, v)
+			s.external = append(s.external, v.Name)
 		}
 	}
 
 	s.findGaps(mounts)
 	return s, nil
+}
+
+// foreignMounts returns those of other containers, and of other projects that are stopped or removed.
+func (j *job) foreignMounts(others []docker.Container) (mounts []docker.Mount) {
+	for _, c := range others {
+		mounts = append(mounts, c.Mounts...)
+	}
+
+	names, _ := j.Projects.Names() // the damaged state of another project must not prevent a backup
+	for _, name := range lists.Without(names, []string{j.name()}) {
+		memory, _ := j.Projects.Recall(name)
+		mounts = append(mounts, memory.Mounts...)
+	}
+	return mounts
 }
 
 // mounts returns those of the project's services, also if their containers were removed.
@@ -149,7 +167,7 @@ func (j *job) checkExportable(s survey) error {
 	case j.hold.Reason.IsIncomplete():
 		return j.errIncomplete()
 	case !s.HasRun:
-		return deploy.Error{What: "the project has never run on this host", Remedy: "`poplin status projects` shows where its data is"}
+		return deploy.Error{What: "this host has no data of the project", Remedy: "`poplin status projects` shows where its data is"}
 	}
 	return nil
 }

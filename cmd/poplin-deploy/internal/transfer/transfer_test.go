@@ -2,6 +2,7 @@ package transfer
 
 import (
 	"bytes"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -295,11 +296,43 @@ func TestPurge(t *testing.T) {
 
 	alpha.containers = alpha.containers[:1]
 	alpha.want("", deploy.Order{Verb: deploy.Purge, Force: true, IsSelected: true})
-	alpha.wantHold(deploy.StoppedByUser)
+	alpha.wantHold(deploy.Purged)
+	alpha.want("was deleted", deploy.Order{Verb: deploy.Start})
 	if left := alpha.leftovers(); len(left) > 0 || alpha.read("volumes/wiki_db/rows") == "" {
 		t.Errorf("left: %q", left)
 	}
 
 	alpha.want("", purgeOrder)
 	alpha.wantHold("")
+}
+
+func TestExternalVolumes(t *testing.T) {
+	alpha := newSource(t)
+	alpha.containers = alpha.containers[2:]
+	shared, own := alpha.addVolume("shared", ""), alpha.addVolume("own", "")
+	alpha.write("state/projects/blog/history.json", `{"version": 1, "mounts": [{"Name": "shared"}]}`)
+
+	mounts, err := json.Marshal([]docker.Mount{shared, own})
+	wantError(t, err, "")
+	alpha.write("state/projects/shop/history.json", `{"version": 1, "mounts": `+string(mounts)+`}`)
+
+	if archive := alpha.want("", exportOrder); !bytes.Contains(archive, []byte("volumes/own/rows")) ||
+		!strings.Contains(alpha.notes.String(), "leaves out the volume shared") {
+		t.Errorf("the notes are %s", &alpha.notes)
+	}
+
+	alpha.want("", purgeOrder)
+	if alpha.read("volumes/shared/rows") == "" || alpha.read("volumes/own/rows") == "" || len(alpha.leftovers()) > 0 {
+		t.Errorf("events: %q", alpha.events)
+	}
+}
+
+func TestMoveIsRepeatedAfterItWasCalledOff(t *testing.T) {
+	alpha, beta := newSource(t), newFake(t, "beta")
+	wantMove(t, alpha, beta, "")
+	beta.want("", deploy.Order{Verb: deploy.CallOff, Peer: "alpha"})
+
+	wantMove(t, alpha, beta, "")
+	alpha.wantHold(deploy.MovedAway)
+	beta.wantHold(deploy.Imported)
 }

@@ -146,8 +146,14 @@ func TestProjectOrders(t *testing.T) {
 func TestProjectGoesBack(t *testing.T) {
 	takeOrders := projectHosts(t, api.Project{
 		Hosts:  []api.ProjectHost{projectHost("alpha", api.ProjectStopped), projectHost("gamma", api.ProjectMoving)},
-		Copies: []api.ProjectCopy{{Node: "alpha", State: "moved", Peer: "beta"}},
-	}, "")
+		Copies: []api.ProjectCopy{{Node: "alpha", State: "moved", Peer: "beta"}, {Node: "beta", State: "importing", Peer: "alpha"}},
+	}, `case $4 in *'"receive"'*) cat ;; esac`)
+
+	// The target has no whole copy.
+	expectCommand(t, exit.Done, "", "project", "move", "shop", "--to", "beta")
+	if orders := takeOrders(); len(orders) != 2 {
+		t.Errorf("the orders of the move are %+v", orders)
+	}
 
 	expectCommand(t, exit.Done, "", "project", "start", "shop")
 	wantOrders(t, takeOrders(), "call-off beta alpha", "call-off gamma alpha", "start alpha beta")
@@ -157,7 +163,18 @@ func TestProjectGoesBack(t *testing.T) {
 	wantOrders(t, takeOrders())
 
 	expectCommand(t, exit.Done, "Warning: beta was not reached", "project", "start", "shop", "--force")
-	wantOrders(t, takeOrders(), "call-off gamma alpha force", "start alpha beta")
+	wantOrders(t, takeOrders(), "call-off gamma alpha force", "start alpha beta force")
+}
+
+func TestProjectDistrustsAnEmptyTarget(t *testing.T) {
+	takeOrders := projectHosts(t, api.Project{
+		Hosts:  []api.ProjectHost{projectHost("alpha", api.ProjectStopped)},
+		Copies: []api.ProjectCopy{{Node: "alpha", State: "moved", Peer: "beta"}},
+	}, "")
+
+	expectCommand(t, exit.Runtime, "may have run on beta", "project", "start", "shop")
+	expectCommand(t, exit.Runtime, "no other host is known", "project", "purge", "shop", "--node", "alpha", "--yes")
+	wantOrders(t, takeOrders())
 }
 
 func TestProjectMoveEditsOnlyItsProject(t *testing.T) {

@@ -154,13 +154,17 @@ func (t *target) withData() []string {
 		return running
 	}
 
-	var stopped []string
+	return t.withStoppedData()
+}
+
+// withStoppedData returns the hosts that have a whole copy which no container uses, and which no move has superseded.
+func (t *target) withStoppedData() (nodes []string) {
 	for _, c := range t.Copies {
-		if reason := deploy.Reason(c.State); !reason.IsIncomplete() && reason != deploy.MovedAway {
-			stopped = append(stopped, c.Node)
+		if slices.Contains([]deploy.Reason{deploy.StoppedByUser, deploy.MovingAway, deploy.Imported}, deploy.Reason(c.State)) {
+			nodes = append(nodes, c.Node)
 		}
 	}
-	return append(stopped, t.DataLeftOn...)
+	return append(nodes, t.DataLeftOn...)
 }
 
 // choose returns the node of --node, or else the candidates. what says what those do, as in "runs it".

@@ -8,6 +8,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/poplin-net/poplin/cmd/internal/deploy"
+	"github.com/poplin-net/poplin/cmd/poplin/api"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/author/remote"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/cmdutil"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/exit"
@@ -29,9 +30,10 @@ Nothing is overwritten: the host must have no data of this project. An archive
 that is cut off leaves nothing behind.`
 
 	purgeHelp = `Delete the directory, the volumes and the state of a project on one host, such as
-the old copy after a move. The project must have no containers there.
+the old copy after a move. The project must have no containers there. External
+volumes stay.
 
-If its Project selects the host, it stays stopped until an import or a start.`
+If its Project selects the host, it stays stopped until an import or a move.`
 )
 
 func newExportCommand() *cobra.Command {
@@ -92,11 +94,16 @@ func newPurgeCommand() *cobra.Command {
 		Args:    cobra.ExactArgs(1), Annotations: map[string]string{takesUnlisted: "yes"},
 	}
 	isConfirmed := c.Flags().BoolP("yes", "y", false, "do not ask")
-	force := c.Flags().Bool("force", false, "also delete the source of a move that has not ended")
+	force := c.Flags().Bool("force", false, "also delete the source of a move whose target has no whole copy")
 
 	return onProject(c, "the `node` whose copy is deleted", func(ctx context.Context, t *target, _ []string) error {
 		if t.node == "" {
 			return errors.New("--node is required; `poplin status projects` shows the hosts that have data")
+		}
+
+		running := t.nodesWhere(func(h api.ProjectHost) bool { return len(h.Images) > 0 })
+		if t.copyOn(t.node).Reason == deploy.MovedAway && len(running)+len(t.withStoppedData()) == 0 && !*force {
+			return exit.With(exit.Runtime, errors.New("no other host is known to have the data; to delete it all the same, add --force"))
 		}
 
 		question := fmt.Sprintf("Delete the directory and the volumes of %s on %s for good?", t.Name, t.node)

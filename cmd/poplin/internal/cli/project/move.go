@@ -48,7 +48,9 @@ func newMoveCommand() *cobra.Command {
 			return err
 		}
 
-		if hold := t.copyOn(from); hold.Reason != deploy.MovedAway || hold.Peer != *to {
+		hold := t.copyOn(from)
+		hasArrived := t.copyOn(*to) == deploy.Hold{Reason: deploy.Imported, Peer: from} || len(t.host(*to).Images) > 0
+		if hold.Reason != deploy.MovedAway || hold.Peer != *to || !hasArrived {
 			if err := t.move(ctx, from, *to, *force); err != nil {
 				return err
 			}
@@ -166,7 +168,14 @@ func (t *target) callOff(ctx context.Context, source string, force bool) error {
 		return exit.With(exit.Runtime, fmt.Errorf("%s would run nowhere; first select %s in its Project, and push", t.Name, source))
 	}
 
-	// The project may have moved on from the target.
+	// Once the target has used its copy, newer data may be anywhere, also on a host that does not answer.
+	theirs := t.copyOn(peer)
+	isUnused := theirs.Peer == source && (theirs.Reason == deploy.Imported || theirs.Reason == deploy.Importing)
+	if t.copyOn(source).Reason == deploy.MovedAway && !isUnused && !force {
+		return exit.With(exit.Runtime, fmt.Errorf("%s may have run on %s since the move\n"+
+			"`poplin status projects` says how to bring that data back. To use the old data instead, add --force", t.Name, peer))
+	}
+
 	leaving := t.nodesWhere(func(h api.ProjectHost) bool { return !h.Selected && len(h.Images) > 0 })
 	for _, node := range lists.AppendNew([]string{peer}, leaving...) {
 		order := t.order(deploy.CallOff, node)

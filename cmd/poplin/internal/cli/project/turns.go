@@ -142,7 +142,7 @@ func newStartCommand() *cobra.Command {
 		Use: "start PROJECT", Short: "Start a stopped project, or go back on a move", Long: startHelp,
 		Example: "  poplin project start shop --node alpha", Args: cobra.ExactArgs(1),
 	}
-	force := c.Flags().Bool("force", false, "use the old data of a moved project, and lose what was written since")
+	force := c.Flags().Bool("force", false, "start with the data from before a move, or with none after a purge")
 
 	return onProject(c, onlyNodeUsage, func(ctx context.Context, t *target, _ []string) error {
 		nodes, err := t.choose(t.nodesWhere(isSelected), "is selected for")
@@ -152,6 +152,7 @@ func newStartCommand() *cobra.Command {
 
 		return t.onEach(nodes, func(node string) error {
 			order := t.order(deploy.Start, node)
+			order.Force = *force
 			if hold := t.copyOn(node); hold.Reason.HasLeft() {
 				if err := t.callOff(ctx, node, *force); err != nil {
 					return err

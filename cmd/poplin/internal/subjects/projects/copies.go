@@ -12,6 +12,24 @@ import (
 	"github.com/poplin-net/poplin/schema"
 )
 
+// currentHolds gives the holds of a node the names that their Projects have now. Data belongs to the name in Docker.
+func currentHolds(holds []deploy.Hold, c *schema.Config, node string) (out []deploy.Hold) {
+	for _, h := range holds {
+		d := lists.First(c.Projects, func(d *schema.Project) bool { return d.NameOnHost() == h.ComposeName })
+		if d != nil {
+			h.Name = d.Meta.Name
+		} else if findProject(c, h.Name) != nil { // that Project has another name in Docker now
+			h.Name = schema.Name{Namespace: "former", Name: h.ComposeName}
+		}
+
+		// A host without data is worth a note only if it should run the project.
+		if h.Reason != deploy.Purged || (d != nil && slices.Contains(d.Nodes, node)) {
+			out = append(out, h)
+		}
+	}
+	return out
+}
+
 // holdOf returns the hold of a project on a host, or the zero value. a is nil for a host that does not answer.
 func (a *statusAnswer) holdOf(name schema.Name) deploy.Hold {
 	if a == nil {
@@ -70,7 +88,7 @@ func (c heldCopy) describe() (what, remedy string) {
 	case c.Reason == deploy.MovingAway && c.peerRuns:
 		return "is stopped for a move to " + c.Peer + ", which runs the project, but has not confirmed its copy",
 			"check the data there; then delete this copy with " + deploy.Command(deploy.Purge, c.Name, "--node", c.node, "--force")
-	case c.Reason == deploy.MovingAway:
+	case c.Reason == deploy.MovingAway, c.Reason == deploy.MovedAway && c.peer.Reason == deploy.Importing:
 		return "is stopped, because its move to " + c.Peer + " was interrupted",
 			fmt.Sprintf("to go on, run %s; to go back, run %s", deploy.Command(deploy.Move, c.Name, "--to", c.Peer), start)
 	case c.Reason == deploy.MovedAway:
@@ -78,9 +96,13 @@ func (c heldCopy) describe() (what, remedy string) {
 
 	case c.Reason == deploy.Purging:
 		return "has only a part of its data, because that is being deleted", "if the command was interrupted, repeat " + purge
+	case c.Reason == deploy.Purged:
+		return "is stopped, because its data was deleted", fmt.Sprintf("bring data with %s or %s; to start without any, run %s",
+			deploy.Command(deploy.Move, c.Name, "--to", c.node), deploy.Command(deploy.Import, c.Name, "--node", c.node),
+			deploy.Command(deploy.Start, c.Name, "--node", c.node, "--force"))
 	case c.Reason == deploy.Importing && c.IsBusy:
 		return "receives its data from " + c.Peer, ""
-	case c.Reason == deploy.Importing && c.peer.Reason == deploy.MovingAway:
+	case c.Reason == deploy.Importing && c.peer.Reason.HasLeft():
 		return "has only a part of the data of " + c.Peer, ""
 	case c.Reason == deploy.Importing:
 		return "cannot start, because its import from " + c.Peer + " was interrupted or called off",

@@ -27,6 +27,8 @@ func TestCopiesNameTheWayOnAndBack(t *testing.T) {
 		{deploy.MovedAway, deploy.Imported, "alpha", "select beta in the Project, and push" + goBack},
 		{deploy.MovedAway, "", "beta", "to delete that, run `poplin project purge shop --node alpha`"},
 		{deploy.MovedAway, "", "alpha", "run `poplin project start shop --node alpha --force`"},
+		{deploy.MovedAway, deploy.Importing, "alpha", "run `poplin project move shop --to beta`" + goBack},
+		{deploy.Purged, "", "alpha", "bring data with `poplin project move shop --to alpha`"},
 		{deploy.StoppedByUser, "", "alpha", "run `poplin project start shop`"},
 	} {
 		answers := statusAnswers{
@@ -54,5 +56,25 @@ func TestCopiesNameTheWayOnAndBack(t *testing.T) {
 
 	if hasPrepared(api.ProjectHost{State: api.ProjectStopped, Images: map[string]string{"db": "postgres"}}) {
 		t.Error("a revert to a stopped copy would remove the running one")
+	}
+}
+
+func TestHoldsFollowRenamedProjects(t *testing.T) {
+	named := func(name string) schema.Name { return schema.Name{Namespace: "default", Name: name} }
+	config := &schema.Config{Projects: []*schema.Project{
+		{Meta: schema.Meta{Name: named("blog")}}, {Meta: schema.Meta{Name: named("store")}, ComposeName: "shop"},
+		{Meta: schema.Meta{Name: named("wiki")}, ComposeName: "notes"},
+	}}
+
+	var got []string
+	for _, h := range currentHolds([]deploy.Hold{
+		{Name: named("shop"), ComposeName: "shop"}, {Name: named("wiki"), ComposeName: "wiki"}, {Name: named("gone"), ComposeName: "gone"},
+		{Name: named("blog"), ComposeName: "blog", Reason: deploy.Purged},
+	}, config, "alpha") {
+		got = append(got, h.Name.String())
+	}
+
+	if strings.Join(got, " ") != "default/store former/wiki default/gone" {
+		t.Errorf("got %q", got)
 	}
 }

@@ -67,7 +67,7 @@ func (p *Projects) answerStatus() *statusAnswer {
 	a := &statusAnswer{
 		Projects: map[schema.Name]api.ProjectHost{},
 		Others:   api.ProjectHost{State: api.ProjectPending, Commit: d.report.Commit, Error: problem.What, Remedy: problem.Remedy},
-		Holds:    d.report.Holds, Removed: d.report.Removed, DataElsewhere: p.dataElsewhere(),
+		Holds:    currentHolds(d.report.Holds, config, p.o.Node), Removed: d.report.Removed, DataElsewhere: p.dataElsewhere(),
 	}
 	switch {
 	case problem.Code == "":
