@@ -61,7 +61,8 @@ func (j *job) receive(ctx context.Context) error {
 		return err
 	}
 
-	j.Note(fmt.Sprintf("imported %s of %s, from %s", amount(f.passed.Load()), r.Manifest.Node, r.Manifest.Time.Format("2006-01-02 15:04 MST")))
+	exported := r.Manifest.Time.Format("2006-01-02 at 15:04 MST")
+	j.Note(fmt.Sprintf("imported %s, which %s exported on %s", amount(f.passed.Load()), r.Manifest.Node, exported))
 	return j.answer(isDone)
 }
 

@@ -17,7 +17,7 @@ import (
 
 const (
 	restartHelp = `Replace the containers of a project, or of one service and of the servers that
-depend on it. Volumes stay, and finished jobs do not run again.
+depend on it. Volumes stay; other files in the containers are lost.
 
 Like a deployment, this drains one host after the other, and ends at the first
 that fails. It also applies what was edited in the env files.`
