@@ -11,7 +11,7 @@ import (
 // The output of Logs has the past lines in the order of their times, then an empty line, and then the lines that follow.
 // Further empty lines only test the connection.
 
-// maxLogLine is the length at which a line is split.
+// maxLogLine is the length at which a host splits a line of Docker. Its own lines are longer by their time and container.
 const maxLogLine = 1 << 20
 
 // LogLine is a line of a log, without its newline.
@@ -28,17 +28,30 @@ func (l LogLine) String() string { return l.Time.UTC().Format(time.RFC3339Nano) 
 type LogReader struct {
 	in   *bufio.Reader
 	line LogLine
+
+	isDocker bool
+	stamp    string // the time of the line, as it was written
 }
 
-// NewLogReader returns a reader whose lines have a source.
-func NewLogReader(in io.Reader, source string) *LogReader {
-	return &LogReader{in: bufio.NewReader(in), line: LogLine{Source: source}}
+// NewLogReader returns a reader for the output of Logs on a node.
+func NewLogReader(in io.Reader, node string) *LogReader {
+	return &LogReader{in: bufio.NewReader(in), line: LogLine{Source: node}}
+}
+
+// NewDockerLogReader returns a reader for the output of `docker logs --timestamps`.
+func NewDockerLogReader(in io.Reader, container string) *LogReader {
+	return &LogReader{in: bufio.NewReader(in), line: LogLine{Source: container}, isDocker: true}
 }
 
 // next reads a line. isEmpty says that it has not even a time.
 func (r *LogReader) next() (isEmpty bool, err error) {
+	limit := 2 * maxLogLine
+	if r.isDocker {
+		limit = maxLogLine
+	}
+
 	var whole []byte
-	for isCut := true; isCut && len(whole) < maxLogLine; {
+	for isCut := true; isCut && len(whole) < limit; {
 		var part []byte
 		if part, isCut, err = r.in.ReadLine(); err != nil && len(whole) == 0 {
 			return false, err
@@ -51,8 +64,14 @@ func (r *LogReader) next() (isEmpty bool, err error) {
 	if at, err := time.Parse(time.RFC3339Nano, stamp); err == nil {
 		r.line.Time = at
 		r.line.Text = rest
+		r.stamp = stamp
 	}
-	return len(whole) == 0, nil
+
+	// Docker repeats the time after each 16 KiB of a line.
+	if r.isDocker && r.stamp != "" {
+		r.line.Text = strings.ReplaceAll(r.line.Text, r.stamp+" ", "")
+	}
+	return len(whole) == 0 && !r.isDocker, nil
 }
 
 // MergePast writes the lines of some readers in the order of their times, each up to an empty line or its end.

@@ -4,8 +4,8 @@ var projectProblems = []Problem{
 	{
 		Code: "project-refused", Level: Serious,
 		Meaning: "The host cannot prepare a project, for example because an image or a variable is missing. The attempt has " +
-			"stopped no container. If the project has [moved](projects.md#remove-a-project-or-change-its-hosts), the remedy says where its " +
-			"data has stayed.",
+			"stopped no container. If the project has [moved](projects.md#remove-a-project-or-change-its-hosts), " +
+			"the remedy says where its data has stayed.",
 		Remedy: "Add what is missing on the host, or correct or revert the commit. `poplin status projects` shows the state on " +
 			"each host.",
 	},

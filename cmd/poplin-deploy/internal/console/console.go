@@ -29,11 +29,21 @@ func find(ctx context.Context, engine Engine, o deploy.Order) ([]docker.Containe
 	all, err := engine.AllContainers(ctx, o.ComposeName)
 	slices.SortFunc(all, func(a, b docker.Container) int { return cmp.Compare(a.Name, b.Name) })
 
-	chosen := lists.Filter(all, func(c docker.Container) bool { return o.Service == "" || c.Service() == o.Service })
-	if err == nil && len(chosen) == 0 && len(all) > 0 {
+	chosen := lists.Filter(all, func(c docker.Container) bool {
+		if o.Service == "" {
+			return o.Verb != deploy.Logs || c.HostConfig.LogConfig.Type != "none"
+		}
+		return c.Service() == o.Service || labelOf(c, o.ComposeName) == o.Service
+	})
+	if err == nil && len(chosen) == 0 && len(all) > 0 && o.Service != "" {
 		return nil, fmt.Errorf("no container has the service %s; the project has %s", o.Service, strings.Join(services(all), ", "))
 	}
 	return chosen, err
+}
+
+// labelOf returns the name of a container without that of its project, such as web-2. It can stand in place of a service.
+func labelOf(c docker.Container, project string) string {
+	return strings.TrimPrefix(strings.TrimPrefix(c.Name, "/"), project+"-")
 }
 
 func services(containers []docker.Container) []string {
@@ -58,7 +68,8 @@ func Exec(ctx context.Context, engine Engine, o deploy.Order) (*exec.Cmd, error)
 		return nil, errors.New("name a service: " + strings.Join(names, ", "))
 	case len(running) == 0:
 		service := cmp.Or(cmp.Or(names...), containers[0].Service())
-		return nil, deploy.Error{What: "service " + service + " does not run", Remedy: "read " + deploy.Command(deploy.Logs, o.Project, service)}
+		logs := deploy.Command(deploy.Logs, o.Project, service)
+		return nil, deploy.Error{What: "service " + service + " does not run", Remedy: "read " + logs}
 	case engine.IsFrozen(running[0]):
 		return nil, errors.New("the project is paused, as for an export; try again after that")
 	}

@@ -9,7 +9,6 @@ import (
 	"io"
 	"os/exec"
 	"strconv"
-	"strings"
 	"sync"
 	"time"
 
@@ -56,10 +55,7 @@ func Logs(ctx context.Context, engine Engine, o deploy.Order, out io.Writer) err
 	return l.follow(ctx, containers, began)
 }
 
-// label returns the name of a container without that of its project.
-func (l *logs) label(c docker.Container) string {
-	return strings.TrimPrefix(strings.TrimPrefix(c.Name, "/"), l.order.ComposeName+"-")
-}
+func (l *logs) label(c docker.Container) string { return labelOf(c, l.order.ComposeName) }
 
 func (l *logs) write(line deploy.LogLine) error {
 	if line.Time.After(l.seen[line.Source]) {
@@ -79,7 +75,7 @@ func (l *logs) open(ctx context.Context, c docker.Container, options ...string) 
 	}
 
 	command.Stderr = command.Stdout // one pipe keeps the order of both
-	return command, deploy.NewLogReader(output, l.label(c)), command.Start()
+	return command, deploy.NewDockerLogReader(output, l.label(c)), command.Start()
 }
 
 func sinceOption(t time.Time) string { return "--since=" + t.UTC().Format(time.RFC3339Nano) }

@@ -51,6 +51,7 @@ type Container struct {
 	HostConfig struct {
 		NetworkMode, IpcMode, PidMode string
 		RestartPolicy                 struct{ Name string }
+		LogConfig                     struct{ Type string }
 		PortBindings                  map[string][]Binding // as they were requested
 	}
 	NetworkSettings struct {

@@ -47,8 +47,9 @@ func (p *preparation) claim(ctx context.Context) error {
 
 		if !p.request.Adopt {
 			return deploy.Error{
-				What:   fmt.Sprintf("the compose project %s already runs from %s", p.name, dir),
-				Remedy: "to take it over with its data, run " + deploy.Command(deploy.Adopt, p.spec.Name) + "; or set another spec.composeName",
+				What: fmt.Sprintf("the compose project %s already runs from %s", p.name, dir),
+				Remedy: "to take it over with its data, run " + deploy.Command(deploy.Adopt, p.spec.Name) +
+					"; or set another spec.composeName",
 			}
 		}
 		if err := p.moveHome(dir); err != nil {

@@ -144,7 +144,7 @@ func (p *preparation) newBuild(ctx context.Context, service string, keys []strin
 		p.dropSubstitutes(i.reference)
 	case pruned == "":
 		i.isNewBuild = i.ID != p.lastBuild(service)
-	case p.keepsServersOf(pruned) || p.isRevert():
+	case p.keepsServersOf(pruned) || p.wasImported(pruned) || p.isRevert():
 		p.substitute(i, pruned)
 	}
 	return i, nil

@@ -57,6 +57,11 @@ func (h *Host) Naturalize(name string, volumes []string) error {
 	p.state.Instance = ""
 	p.state.Drain = nil
 	p.history.Starting = nil
+	p.history.Imported = nil
+	for _, images := range p.state.Images {
+		own := filter(slices.Sorted(maps.Values(images)), func(id string) bool { return p.history.Origins[id] == "" })
+		p.history.Imported = append(p.history.Imported, own...)
+	}
 	for _, byPath := range p.state.Volumes {
 		maps.DeleteFunc(byPath, func(_, volume string) bool { return !slices.Contains(volumes, volume) })
 	}

@@ -67,3 +67,30 @@ func TestRemovalKeepsTheMounts(t *testing.T) {
 		}
 	})
 }
+
+func TestImportRepeatsNoJob(t *testing.T) {
+	const project = "{app: {build: {context: ./, dockerfile: Dockerfile}}, job: {build: {context: ./, dockerfile: Dockerfile}}}"
+
+	simulate(t, func(t *testing.T, f *fake) {
+		s := f.withStore()
+		f.committed = map[string]string{"Dockerfile": "FROM scratch"}
+		f.deploy(project, "")
+
+		for range 2 { // there and back
+			f.containers = nil
+			s.prune()
+			f.must(f.host.Naturalize("shop", nil))
+			f.open("shop")
+
+			f.deploy(project, "")
+			if len(f.events) != 1 || !strings.HasPrefix(f.events[0], "start app") {
+				t.Errorf("events: %q", f.events)
+			}
+		}
+
+		f.committed["Dockerfile"] = "FROM other"
+		if f.deploy(project, ""); !slices.ContainsFunc(f.events, func(e string) bool { return strings.HasPrefix(e, "start job") }) {
+			t.Errorf("a new version has the events %q", f.events)
+		}
+	})
+}

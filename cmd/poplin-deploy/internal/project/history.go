@@ -30,6 +30,8 @@ type history struct {
 	Pulled map[string]bool `json:"pulled"`
 	// Substitutes are the images that stand in for pruned ones.
 	Substitutes []substitute `json:"substitutes,omitempty"`
+	// Imported has the IDs of the images with which an import has arrived, and which no registry can deliver again.
+	Imported []string `json:"imported,omitempty"`
 	// Starting has the IDs of the containers whose hooks have begun, and have not succeeded.
 	Starting []string `json:"starting,omitempty"`
 
@@ -80,6 +82,7 @@ func (p *preparation) record(plan *Plan) error {
 	images := p.neededImages()
 	maps.DeleteFunc(h.Origins, func(id, _ string) bool { return !slices.Contains(images, id) })
 	maps.DeleteFunc(h.Pulled, func(id string, _ bool) bool { return !slices.Contains(images, id) })
+	h.Imported = filter(h.Imported, func(id string) bool { return slices.Contains(images, id) })
 	h.Substitutes = filter(h.Substitutes, func(s substitute) bool { return slices.Contains(images, s.ID) })
 
 	return p.saveHistory()

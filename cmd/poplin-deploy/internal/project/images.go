@@ -168,7 +168,7 @@ func (p *preparation) pulledImage(ctx context.Context, s compose.Service) (out i
 	switch {
 	case p.wantsNewest(s):
 		p.dropSubstitutes(s.Image)
-	case p.keepsServersOf(id):
+	case p.keepsServersOf(id), p.wasImported(id) && !p.history.Pulled[out.ID]: // a registry may have a newer version by now
 		p.substitute(out, id)
 	}
 
@@ -186,6 +186,9 @@ func (p *preparation) pulledImage(ctx context.Context, s compose.Service) (out i
 func (p *preparation) wantsNewest(s compose.Service) bool {
 	return p.request.Pull || s.PullPolicy == "always"
 }
+
+// wasImported reports whether an image has run the jobs of imported data. This host builds the same version to another ID.
+func (p *preparation) wasImported(id string) bool { return slices.Contains(p.history.Imported, id) }
 
 // keepsServersOf reports whether an image belongs to the last turn, whose servers all have their containers. Otherwise a server
 // may get a newer image too, and need the migration of that version.

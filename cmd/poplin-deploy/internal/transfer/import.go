@@ -102,8 +102,9 @@ func (j *job) checkRoom(ctx context.Context, m archive.Manifest) error {
 	switch {
 	case len(own) > 0 && len(s.own) > 0:
 		return deploy.Error{
-			What:   "the project runs on this host, and nothing is overwritten",
-			Remedy: fmt.Sprintf("choose another node; or delete its data here with %s and %s", j.command(deploy.Stop), j.command(deploy.Purge)),
+			What: "the project runs on this host, and nothing is overwritten",
+			Remedy: fmt.Sprintf("choose another node; or delete its data here with %s and %s",
+				j.command(deploy.Stop), j.command(deploy.Purge)),
 		}
 	case len(own) > 0:
 		return deploy.Error{
@@ -161,8 +162,8 @@ func (j *job) install(f *flow, r *archive.Reader) error {
 		return j.setReason(deploy.Imported, m.Node)
 	}
 
-	// The target of a move stays stopped. Its commit may be on the way, and the source is down.
-	if j.wipe(context.WithoutCancel(f.ctx)) == nil && j.order.Verb == deploy.Import {
+	// Once the source of a move may be down, the target stays stopped: the commit may be on its way.
+	if j.wipe(context.WithoutCancel(f.ctx)) == nil && !j.hasAgreed {
 		err = errors.Join(err, j.setReason(former.Reason, former.Peer))
 	}
 	return fmt.Errorf("nothing was imported: %w", err)
@@ -176,6 +177,8 @@ func (j *job) extract(f *flow, r *archive.Reader) error {
 	if err := checkSpace(destinations); err != nil {
 		return err
 	}
+
+	j.hasAgreed = j.order.Verb == deploy.Receive
 	if err := j.answer(isReady); err != nil {
 		return err
 	}
@@ -202,7 +205,8 @@ func (j *job) extract(f *flow, r *archive.Reader) error {
 func (j *job) create(ctx context.Context, m archive.Manifest) ([]destination, error) {
 	// The mode of the original comes last, so nobody can read an env file before.
 	err := errors.Join(
-		os.MkdirAll(j.Projects.ProjectsDir, 0o755), os.MkdirAll(j.dir(), 0o700), os.RemoveAll(j.stateDir()), os.MkdirAll(j.stateDir(), 0o700),
+		os.MkdirAll(j.Projects.ProjectsDir, 0o755), os.MkdirAll(j.dir(), 0o700),
+		os.RemoveAll(j.stateDir()), os.MkdirAll(j.stateDir(), 0o700),
 	)
 	if err != nil {
 		return nil, err

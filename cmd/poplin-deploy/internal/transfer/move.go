@@ -99,7 +99,7 @@ func (j *job) checkMovable(ctx context.Context, s survey) error {
 	}
 
 	if j.hold.Reason.HasLeft() && j.hold.Peer != j.order.Peer {
-		return deploy.Error{What: "the data has gone to " + j.hold.Peer + " already", Remedy: "`poplin status projects` says how to go on or back"}
+		return deploy.Error{What: "the data has gone to " + j.hold.Peer, Remedy: "`poplin status projects` says how to go on or back"}
 	}
 
 	var gaps []string
@@ -110,8 +110,9 @@ func (j *job) checkMovable(ctx context.Context, s survey) error {
 	}
 	if len(gaps) > 0 {
 		return deploy.Error{
-			What:   "nothing was moved, because data may be lost: the move " + strings.Join(gaps, ", and "),
-			Remedy: "if " + j.order.Peer + " has that or needs none of it, add --force. To copy it yourself, first run " + j.command(deploy.Stop),
+			What: "nothing was moved, because data may be lost: the move " + strings.Join(gaps, ", and "),
+			Remedy: "if " + j.order.Peer + " has that or needs none of it, add --force. " +
+				"To copy it yourself, first run " + j.command(deploy.Stop),
 		}
 	}
 	return j.checkStoppable(ctx, s)
@@ -175,7 +176,8 @@ func (j *job) callOff(ctx context.Context) error {
 		return deploy.Error{
 			What: "this host may have newer data than " + j.order.Peer,
 			Remedy: fmt.Sprintf("to bring that back, run %s and %s. To use the old data instead, add --force",
-				deploy.Command(deploy.Purge, j.order.Project, "--node", j.order.Peer), deploy.Command(deploy.Move, j.order.Project, "--to", j.order.Peer)),
+				deploy.Command(deploy.Purge, j.order.Project, "--node", j.order.Peer),
+				deploy.Command(deploy.Move, j.order.Project, "--to", j.order.Peer)),
 		}
 	case j.hold.Reason.HasLeft():
 		return nil

@@ -92,7 +92,7 @@ func (j *job) start(context.Context) error {
 	case reason.HasLeft() && j.hold.Peer != j.order.Peer:
 		return deploy.Error{What: "the data has gone to " + j.hold.Peer, Remedy: "run " + j.command(deploy.Start)}
 	case reason == deploy.Purged && !j.order.Force:
-		return deploy.Error{What: "the data on this host was deleted", Remedy: "import or move data here; or add --force to start without any"}
+		return deploy.Error{What: "the data on this host was deleted", Remedy: "import or move data here, or add --force to start empty"}
 	case reason.Stops():
 		return j.setReason("", "")
 	}

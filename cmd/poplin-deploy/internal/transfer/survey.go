@@ -120,8 +120,13 @@ func (s *survey) findGaps(mounts []docker.Mount) {
 		case m.Type == "volume" && v.Name != "":
 			add("leaves out the volume "+m.Name+" at "+m.Destination, m.RW)
 		case m.Type == "bind":
+			text := "leaves out " + source + " at " + m.Destination
+			if source != m.Source {
+				text += ", to which the link " + m.Source + " leads"
+			}
+
 			info, err := os.Stat(source)
-			add("leaves out "+source+" at "+m.Destination, m.RW && err == nil && (info.IsDir() || info.Mode().IsRegular()))
+			add(text, m.RW && err == nil && (info.IsDir() || info.Mode().IsRegular()))
 		}
 	}
 

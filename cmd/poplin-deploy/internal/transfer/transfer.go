@@ -66,6 +66,8 @@ type job struct {
 
 	hold        hold.Record
 	lock, claim io.Closer
+	// hasAgreed says that this is the target of a move, and has told the source to stop.
+	hasAgreed bool
 	// keepAlive is called while the job waits for the deployer.
 	keepAlive func() error
 }

@@ -89,13 +89,17 @@ func TestFailedImportLeavesNothing(t *testing.T) {
 	_, err := tarball.NewWriter(&huge, tarball.Manifest{Project: shop, ComposeName: "shop", DirectorySize: 1 << 60})
 	wantError(t, err, "")
 
-	for want, input := range map[string][]byte{"cut off": archive[:len(archive)-1], "is cut": archive[:len(archive)/2], " free": huge.Bytes()} {
+	inputs := map[string][]byte{"cut off": archive[:len(archive)-1], "is cut": archive[:len(archive)/2], " free": huge.Bytes()}
+	for want, input := range inputs {
 		beta.want(want, importOrder, input...)
 		beta.wantHold("")
 		if left := beta.leftovers(); len(left) > 0 {
 			t.Errorf("%s: %q", want, left)
 		}
 	}
+
+	beta.want(" free", deploy.Order{Verb: deploy.Receive}, huge.Bytes()...)
+	beta.wantHold("")
 }
 
 func TestPauseEndsWithoutProgress(t *testing.T) {
@@ -202,7 +206,8 @@ func TestInterruptedMove(t *testing.T) {
 
 			source, target := alpha.Holds.Read("shop").Reason, beta.Holds.Read("shop").Reason
 			seen[string(source+"/"+target)] = true
-			if !alpha.hasAllData() || (target == deploy.Imported && (!source.Stops() || !beta.hasAllData())) || (source != "" && target == "") {
+			mayStartWrongly := (target == deploy.Imported && (!source.Stops() || !beta.hasAllData())) || (source != "" && target == "")
+			if !alpha.hasAllData() || mayStartWrongly {
 				t.Fatalf("step %d leaves %q and %q", step, source, target)
 			}
 

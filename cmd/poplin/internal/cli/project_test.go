@@ -46,11 +46,14 @@ func projectHosts(t *testing.T, shop api.Project, script string) (takeOrders fun
 
 	shop.Name = schema.Name{Namespace: "default", Name: "shop"}
 	shop.ComposeName = "store"
+	peers := []api.Peer{{Name: "beta", Address: "192.0.2.2"}, {Name: "gamma"}}
 	answers := map[string]any{
-		"/v1/status":   api.Status{Node: "alpha", Cluster: "poplin", Peers: []api.Peer{{Name: "beta", Address: "192.0.2.2"}, {Name: "gamma"}}},
+		"/v1/status":   api.Status{Node: "alpha", Cluster: "poplin", Peers: peers},
 		"/v1/projects": api.Projects{Projects: []api.Project{shop}},
 	}
-	go http.Serve(listener, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { json.NewEncoder(w).Encode(answers[r.URL.Path]) }))
+	go http.Serve(listener, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		json.NewEncoder(w).Encode(answers[r.URL.Path])
+	}))
 
 	return func() (orders []deploy.Order) {
 		content, _ := os.ReadFile(dir + "/orders")
@@ -121,7 +124,7 @@ func TestProjectOrders(t *testing.T) {
 
 	odd := []string{`a  b'; echo $(id) "` + "`id`" + ` \' !! * ~`, "", "two\nlines\x7f\u0085", "--node"}
 	expectCommand(t, 255, "", append([]string{"project", "exec", "shop", "db", "--node", "beta", "--"}, odd...)...)
-	expectCommand(t, 255, "", "project", "exec", "shop", "--node", "beta", "--", "db")
+	expectCommand(t, 255, "", "project", "exec", "-it", "shop", "--node", "beta", "--", "db")
 	if o := takeOrders(); o[0].Service != "db" || !slices.Equal(o[0].Process.Command, odd) || o[1].Service != "" {
 		t.Errorf("the orders are %+v", o)
 	}
@@ -129,7 +132,7 @@ func TestProjectOrders(t *testing.T) {
 	expectCommand(t, exit.Exec, "add --node with one of alpha, beta, gamma", "project", "exec", "shop")
 	expectCommand(t, exit.Usage, "add --node", "project", "export", "shop")
 	expectCommand(t, exit.Usage, "add --node", "project", "import", "shop")
-	expectCommand(t, exit.Usage, "write -- before", "project", "exec", "shop", "db", "psql", "-U", "ada")
+	expectCommand(t, exit.Usage, "belong after --", "project", "exec", "shop", "db", "psql", "-U", "ada")
 	expectCommand(t, exit.Runtime, "needs --yes", "project", "purge", "shop", "--node", "beta")
 	expectCommand(t, exit.Runtime, "nothing was done on alpha, beta", "project", "adopt", "shop")
 	wantOrders(t, takeOrders(), "adopt gamma")

@@ -52,6 +52,7 @@ func TestHostGetsArgumentsAsText(t *testing.T) {
 func TestHostFailures(t *testing.T) {
 	fakeHosts(t, `case $DESTINATION-$1 in
 		down-*) exit 255 ;;
+		unknown-*) echo 'Host key verification failed.' >&2; exit 255 ;;
 		new-*) echo '`+cmdutil.NoNodeNote+`' >&2; exec sleep 600 ;;
 		stopped-*) echo '`+cmdutil.AskHostHint+`' >&2; exit 4 ;;
 		bare-*) exit 127 ;;
@@ -63,6 +64,7 @@ func TestHostFailures(t *testing.T) {
 
 	expectCommand(t, exit.Runtime, "`ssh down true`", "status", "--host", "down")
 	expectCommand(t, exit.Runtime, "run `poplin sync setup` for it", "wait", "deployed", "--host", "new")
+	expectCommand(t, exit.Runtime, "once in a terminal", "status", "--host", "unknown")
 	expectCommand(t, exit.Runtime, "That node is stopped", "status", "--host", "stopped")
 	expectCommand(t, exit.Runtime, "install", "ui", "--host", "bare")
 	expectCommand(t, exit.Runtime, "has not answered as Poplin does", "ui", "--host", "mute")

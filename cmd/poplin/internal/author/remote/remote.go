@@ -105,7 +105,7 @@ type session struct {
 
 	messages *lineWriter
 	// What the messages have told.
-	isOld, isDenied, sudoFailed bool
+	isOld, isDenied, sudoFailed, lacksHostKey bool
 }
 
 func (h Host) newSession(ctx context.Context, options, args []string) (*session, error) {
@@ -156,6 +156,7 @@ var (
 func (s *session) passMessage(line string) error {
 	s.isOld = s.isOld || strings.HasPrefix(line, `poplin: unknown command "`+Command+`"`)
 	s.isDenied = s.isDenied || denial.MatchString(line)
+	s.lacksHostKey = s.lacksHostKey || strings.HasPrefix(line, "Host key verification failed")
 	s.sudoFailed = s.sudoFailed || (s.host.Sudo && sudoRefusal.MatchString(line))
 
 	if s.isOld {
@@ -192,6 +193,8 @@ func (s *session) explain(err error) error {
 		return context.Cause(s.ctx)
 	case !hasExited:
 		return fmt.Errorf("cannot reach %s: %w", name, err)
+	case exit.ExitCode() == exitSSH && s.lacksHostKey:
+		return fmt.Errorf("ssh does not trust the key of %s; if that is new, run this command once in a terminal, and accept it", name)
 	case exit.ExitCode() == exitSSH || !exit.Exited():
 		return connectionError(name)
 	case s.sudoFailed:

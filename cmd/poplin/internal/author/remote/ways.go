@@ -77,19 +77,15 @@ func (h Host) proxyCommand(ctx context.Context, n Node) string {
 	return strings.NewReplacer("%", "%%", port, "%p").Replace(strings.Join(lists.Map(words, quote), " "))
 }
 
-// Advice says what to put into the settings of ssh for a node that cannot be reached.
-func (h Host) Advice(n Node) string {
-	lines := []string{
-		"Host " + n.Name,
-		"  HostName " + cmp.Or(n.Address, "ADDRESS"),
-		"  User USER",
-	}
+// Advice says what to put into the settings of ssh for a node that cannot be reached. h reaches it at an address, which may be "".
+func (h Host) Advice(node, address string) string {
+	lines := []string{"Host " + node, "  HostName " + cmp.Or(address, "ADDRESS"), "  User USER", "  Port 22"}
 	if h.Destination != "" {
-		lines = append(lines, "  # ProxyJump "+h.Destination)
+		lines = append(lines, "  ProxyJump "+h.Destination+"  # not for an address that you reach yourself")
 	}
 
-	return fmt.Sprintf("If %s is up, put its address, user and port into ~/.ssh/config, until `ssh %[1]s true` works:\n  %s",
-		n.Name, strings.Join(lines, "\n  "))
+	return fmt.Sprintf("If %s is up, adapt these lines for ~/.ssh/config, until `ssh %[1]s true` works:\n  %s",
+		node, strings.Join(lines, "\n  "))
 }
 
 // settings are those that ssh would use for a destination.

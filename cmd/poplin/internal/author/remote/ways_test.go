@@ -36,7 +36,8 @@ func TestWaysTo(t *testing.T) {
 		var got []string
 		for _, way := range (Host{Destination: "root@alpha"}).WaysTo(t.Context(), node) {
 			for i, option := range way.Options {
-				if strings.HasPrefix(option, "ProxyCommand='ssh' ") && strings.Contains(option, "root@alpha") && strings.Contains(option, "%p") {
+				isLogin := strings.HasPrefix(option, "ProxyCommand='ssh' ")
+				if isLogin && strings.Contains(option, "root@alpha") && strings.Contains(option, "%p") {
 					way.Options[i] = "THROUGH"
 				}
 			}

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"regexp"
 	"slices"
@@ -51,7 +52,12 @@ func (m Move) Write(ctx context.Context, dir string, out io.Writer) error {
 	if err := change.replace(file.Path, file.Content, edited); err != nil {
 		return err
 	}
-	return change.Write(ctx, out, func() error { return m.check(dir, config) })
+	if err := change.Write(ctx, io.Discard, func() error { return m.check(dir, config) }); err != nil {
+		return err
+	}
+
+	_, _ = fmt.Fprintf(out, "Set nodeName to %s in %s\n", m.To, schema.Printable(file.Path)) // the file is written
+	return nil
 }
 
 func (m Move) projectIn(c *schema.Config) *schema.Project {

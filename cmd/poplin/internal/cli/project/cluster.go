@@ -148,13 +148,18 @@ func mayHaveContainers(h api.ProjectHost) bool {
 	return len(h.Images) > 0 || !slices.Contains(without, h.State)
 }
 
-// withData returns the hosts that run the project; or else those that have its data.
+// withData returns the hosts that run the project; or else those that have its newest data.
 func (t *target) withData() []string {
 	if running := t.nodesWhere(mayHaveContainers); len(running) > 0 {
 		return running
 	}
 
-	return t.withStoppedData()
+	if stopped := t.withStoppedData(); len(stopped) > 0 {
+		return stopped
+	}
+
+	moved := lists.Filter(t.Copies, func(c api.ProjectCopy) bool { return deploy.Reason(c.State) == deploy.MovedAway })
+	return lists.Map(moved, func(c api.ProjectCopy) string { return c.Node })
 }
 
 // withStoppedData returns the hosts that have a whole copy which no container uses, and which no move has superseded.
@@ -205,8 +210,8 @@ func (t *target) start(ctx context.Context, order deploy.Order, streams remote.S
 		return t.startHere(ctx, order, streams)
 	}
 
-	node := remote.Node{Name: order.Node, RunDir: t.runDir}
-	node.Address = lists.First(t.status.Peers, func(p api.Peer) bool { return p.Name == node.Name }).Address
+	peer := lists.First(t.status.Peers, func(p api.Peer) bool { return p.Name == order.Node })
+	node := remote.Node{Name: order.Node, Address: peer.Address, RunDir: t.runDir}
 
 	ways := []remote.Host{t.entry}
 	if order.Node != t.status.Node {
@@ -220,14 +225,28 @@ func (t *target) start(ctx context.Context, order deploy.Order, streams remote.S
 		}
 		if !errors.Is(err, remote.ErrConnection) {
 			_, message := exit.Status(cmdutil.RemoteError(way, err))
-			return nil, exit.With(exit.Runtime, cmp.Or(ctx.Err(), fmt.Errorf("%w %s: %s", errUnreached, node.Name, cmp.Or(message, "see above"))))
+			err = fmt.Errorf("%w %s: %s", errUnreached, node.Name, cmp.Or(message, "see above"))
+			return nil, exit.With(exit.Runtime, cmp.Or(ctx.Err(), err))
 		}
 	}
 
 	if order.Node == t.status.Node {
 		return nil, exit.With(exit.Runtime, fmt.Errorf("%w %s: %w", errUnreached, node.Name, err))
 	}
-	return nil, exit.With(exit.Runtime, fmt.Errorf("%w %s\n%s", errUnreached, node.Name, t.entry.Advice(node)))
+
+	advice := t.entry.Advice(node.Name, cmp.Or(addressesOf(peer)...))
+	return nil, exit.With(exit.Runtime, fmt.Errorf("%w %s\n%s", errUnreached, node.Name, advice))
+}
+
+// addressesOf returns the addresses of a peer, the best one first. In a mesh, its own address may be that of a stranger at this site.
+func addressesOf(p api.Peer) (addresses []string) {
+	if p.Address != "" && (p.Path == nil || len(p.Subnets) == 0) {
+		addresses = append(addresses, p.Address)
+	}
+	if len(p.Subnets) > 0 {
+		addresses = append(addresses, p.Subnets[0].Addr().Next().String()) // that of its bridge
+	}
+	return addresses
 }
 
 func (t *target) startHere(ctx context.Context, order deploy.Order, streams remote.Streams) (wait func() error, err error) {

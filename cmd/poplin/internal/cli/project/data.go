@@ -74,7 +74,9 @@ func newImportCommand() *cobra.Command {
 		if err != nil {
 			return err
 		}
-		if err := t.run(ctx, t.order(deploy.Import, node), remote.Streams{In: t.input(), Out: remote.NewPrintable(c.OutOrStdout())}); err != nil {
+
+		streams := remote.Streams{In: t.input(), Out: remote.NewPrintable(c.OutOrStdout())}
+		if err := t.run(ctx, t.order(deploy.Import, node), streams); err != nil {
 			return err
 		}
 

@@ -18,11 +18,11 @@ import (
 )
 
 const execHelp = `Run a command in the first running container of a service, or else a shell.
-SERVICE may be left out if the project has only one.
+SERVICE may be left out if the project has only one, or name a replica: web-2.
 
 The command gets a terminal if your input and output are one. Its arguments pass
-through no shell. The exit code is that of the command, or 125 if that has not
-started.`
+through no shell. The exit code is that of the command, or 125 if no container
+was reached. Without a terminal, Docker does not end it when you interrupt.`
 
 func newExecCommand() *cobra.Command {
 	var process deploy.ExecOptions
@@ -36,7 +36,15 @@ func newExecCommand() *cobra.Command {
 	}
 	c.Flags().StringVarP(&process.User, "user", "u", "", "run as this `user` of the container")
 	c.Flags().BoolVarP(&isPlain, "no-tty", "T", false, "give the command no terminal")
-	c.SetFlagErrorFunc(func(_ *cobra.Command, err error) error { return fmt.Errorf("%w; write -- before the command", err) })
+
+	// People type these out of habit. Both are the default.
+	for name, letter := range map[string]string{"interactive": "i", "tty": "t"} {
+		c.Flags().BoolP(name, letter, true, "has no effect")
+		c.Flag(name).Hidden = true
+	}
+	c.SetFlagErrorFunc(func(_ *cobra.Command, err error) error {
+		return fmt.Errorf("%w; flags of the command belong after --", err)
+	})
 
 	onProject(c, oneNodeUsage, func(ctx context.Context, t *target, args []string) error {
 		node, err := t.chooseOne(t.nodesWhere(mayHaveContainers), "runs")

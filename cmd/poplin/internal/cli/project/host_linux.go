@@ -65,14 +65,3 @@ func ServeConnection(c *cobra.Command, runDir, node, port string) error {
 	}
 	return nil
 }
-
-// addressesOf returns the addresses of a peer, the best one first. In a mesh, its own address may be that of a stranger at this site.
-func addressesOf(p api.Peer) (addresses []string) {
-	if p.Address != "" && (p.Path == nil || len(p.Subnets) == 0) {
-		addresses = append(addresses, p.Address)
-	}
-	if len(p.Subnets) > 0 {
-		addresses = append(addresses, p.Subnets[0].Addr().Next().String()) // that of its bridge
-	}
-	return addresses
-}

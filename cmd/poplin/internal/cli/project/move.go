@@ -71,10 +71,10 @@ func (t *target) sourceFor(to string) (string, error) {
 		}
 	}
 
-	if len(candidates) == 0 {
-		all := t.withData()
-		if candidates = lists.Without(all, []string{to}); len(candidates) == 0 {
-			candidates = all
+	// If the target runs the project, it says what is in the way of the data that a commit has left behind.
+	for _, others := range [][]string{lists.Without(t.withData(), []string{to}), t.DataLeftOn, t.withData()} {
+		if len(candidates) == 0 {
+			candidates = others
 		}
 	}
 
@@ -191,7 +191,7 @@ func (t *target) callOff(ctx context.Context, source string, force bool) error {
 			display.Printf(t.command.ErrOrStderr(), "Warning: %s was not reached, and may run the project, too\n", node)
 		default:
 			t.report(err)
-			return exit.With(exit.Runtime, fmt.Errorf("%s may run the project, or have newer data; if it is gone for good, add --force", node))
+			return exit.With(exit.Runtime, fmt.Errorf("%s may have newer data; if it is gone for good, add --force", node))
 		}
 	}
 	return nil

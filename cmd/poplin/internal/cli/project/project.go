@@ -91,11 +91,21 @@ func onProject(c *cobra.Command, nodeUsage string, run func(ctx context.Context,
 
 		err = run(c.Context(), t, args[1:])
 		if errors.Is(err, context.Canceled) {
-			return exit.With(exit.Runtime, errors.New("interrupted; `poplin status projects` shows how far it has got"))
+			return exit.With(exit.Runtime, errors.New(interruption(c)))
 		}
 		return err
 	}
 	return c
+}
+
+func interruption(c *cobra.Command) string {
+	switch deploy.Verb(c.Name()) {
+	case deploy.Logs, deploy.Export:
+		return "interrupted"
+	case deploy.Exec:
+		return "interrupted; without a terminal, Docker lets the command run on in the container"
+	}
+	return "interrupted; `poplin status projects` shows how far it has got"
 }
 
 // complete returns the names that begin with what was typed. Without a daemon, or if ssh would ask a question, there are none.

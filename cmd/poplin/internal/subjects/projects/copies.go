@@ -124,7 +124,7 @@ func (c heldCopy) describeMoved(start, purge string) (what, remedy string) {
 			fmt.Sprintf("to go on, select %s in the Project, and push; to go back, run %s", c.Peer, start)
 	case c.isSelected:
 		return "stays stopped, because " + c.Peer + " may have newer data", fmt.Sprintf(
-			"select %s in the Project again. To bring its data back, run %s and %s. To use the old data instead, run %s",
+			"to stay there, select %s in the Project again. Or to bring its data here, run %s and then %s. Or to use the old data, run %s",
 			c.Peer, purge, deploy.Command(deploy.Move, c.Name, "--to", c.node), startOld)
 	}
 	return "keeps its data from before the move to " + c.Peer + ", and stays stopped",

@@ -1,6 +1,7 @@
 package projects
 
 import (
+	"cmp"
 	"context"
 	"hash/fnv"
 	"maps"
@@ -44,6 +45,12 @@ func hashOf(service schema.Name) record.ServiceHash {
 	h.Write([]byte(service.String()))
 
 	return record.ServiceHash(h.Sum32())
+}
+
+// pauseHashOf names the excuse for a Service whose endpoints hang, because an export has paused them. No deployment excuses that.
+func pauseHashOf(service schema.Name) record.ServiceHash {
+	service.Name += " paused"
+	return hashOf(service)
 }
 
 // notePods remembers the pods of a project, because they are gone when their Services are down.
@@ -97,6 +104,11 @@ func (p *Projects) renewExcuses(own *project, document *schema.Project) {
 		mayServe := hasUnseenPods && name.Namespace == document.Meta.Namespace
 		if len(s.Document.Selector) == 0 || (!serves && !mayServe) {
 			continue
+		}
+
+		if serves && own.status.Phase == deploy.Paused {
+			began := cmp.Or(p.excuses[pauseHashOf(name)].lastUp, time.Now())
+			p.excuses[pauseHashOf(name)] = excuse{renewed: time.Now(), lastUp: began, isOverdue: time.Since(began) > maxExcusedOutage}
 		}
 
 		e, exists := p.excuses[hashOf(name)]
@@ -169,19 +181,21 @@ func (p *Projects) Excuse(problems []record.Problem, snap rounds.Snapshot) {
 		return
 	}
 
-	subjects := excusedSubjects(excused, snap)
+	down, paused := excusedSubjects(excused, hashOf, snap), excusedSubjects(excused, pauseHashOf, snap)
+	subjects := map[record.ProblemCode]map[string]bool{"no-endpoints": down, "route-no-endpoints": down, "route-unreachable": paused}
+
 	for i, problem := range problems {
-		if (problem.Code == "no-endpoints" || problem.Code == "route-no-endpoints") && subjects[problem.Subject] {
+		if subjects[problem.Code][problem.Subject] {
 			problems[i].Unsure = true
 		}
 	}
 }
 
 // excusedSubjects returns the excused Services, and the documents of routes that lack no other Service.
-func excusedSubjects(excused []record.ServiceHash, snap rounds.Snapshot) map[string]bool {
+func excusedSubjects(excused []record.ServiceHash, hash func(schema.Name) record.ServiceHash, snap rounds.Snapshot) map[string]bool {
 	subjects := map[string]bool{}
 	for _, s := range snap.Result.Services {
-		if name := s.Document.Meta.Name; slices.Contains(excused, hashOf(name)) {
+		if name := s.Document.Meta.Name; slices.Contains(excused, hash(name)) {
 			subjects["service "+name.String()] = true
 		}
 	}
@@ -192,7 +206,7 @@ func excusedSubjects(excused []record.ServiceHash, snap rounds.Snapshot) map[str
 
 		switch s, port := snap.Result.Backend(route.Backend); {
 		case route.Options.Location != nil || route.Backend.ExternalName != "":
-		case port != nil && slices.Contains(excused, hashOf(route.Backend.Service)):
+		case port != nil && slices.Contains(excused, hash(route.Backend.Service)):
 			subjects[subject] = !hasOtherFault[route.Document]
 		case port == nil || !hasReady(s):
 			subjects[subject] = false

@@ -149,3 +149,21 @@ func TestOtherOutagesAreAlerts(t *testing.T) {
 		}
 	})
 }
+
+func TestOnlyAShortPauseExplainsAHangingRoute(t *testing.T) {
+	for _, c := range []struct {
+		phase deploy.Phase
+		lasts time.Duration
+		want  bool
+	}{{deploy.Paused, time.Minute, true}, {deploy.Paused, 2 * maxExcusedOutage, false}, {deploy.Deploying, time.Minute, false}} {
+		simulateOutage(t, string(c.phase), func(o outageTest) {
+			o.start()
+			o.report(c.phase, c.lasts)
+
+			list := []record.Problem{{Code: "route-unreachable", Subject: "route " + shop.String()}}
+			if o.a.Excuse(list, o.a.applied.Snapshot); list[0].Unsure != c.want {
+				o.Errorf("after %v, the route is excused: %t", c.lasts, list[0].Unsure)
+			}
+		})
+	}
+}
