@@ -78,3 +78,15 @@ func TestHoldsFollowRenamedProjects(t *testing.T) {
 		t.Errorf("got %q", got)
 	}
 }
+
+func TestExportEndsNoRefusal(t *testing.T) {
+	var p project
+	for _, s := range []deploy.Status{{Phase: deploy.Refused, Error: deploy.Error{What: "no image"}}, {Phase: deploy.Paused}} {
+		p.noteErrors(s)
+		p.update(s)
+	}
+
+	if problems := p.problems(deploy.Error{}); len(problems) != 1 || problems[0].Code != "project-refused" {
+		t.Errorf("got %+v", problems)
+	}
+}

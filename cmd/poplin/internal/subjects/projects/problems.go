@@ -35,7 +35,7 @@ func (p *project) noteErrors(s deploy.Status) {
 
 	if s.Phase == deploy.Refused {
 		p.refusal = cmp.Or(s.Error, unknown)
-	} else if s.Phase != deploy.Preparing || s.Digest != p.status.Digest {
+	} else if (s.Phase != deploy.Preparing && s.Phase != deploy.Paused) || s.Digest != p.status.Digest {
 		p.refusal = deploy.Error{}
 	}
 
