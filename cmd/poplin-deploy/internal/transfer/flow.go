@@ -105,8 +105,11 @@ func (f *flow) showProgress(total int64) {
 }
 
 func amount(bytes int64) string {
-	if bytes >= 1e9 {
+	switch {
+	case bytes >= 1e9:
 		return fmt.Sprintf("%.2f GB", float64(bytes)/1e9)
+	case bytes >= 1e6:
+		return fmt.Sprintf("%.1f MB", float64(bytes)/1e6)
 	}
-	return fmt.Sprintf("%.1f MB", float64(bytes)/1e6)
+	return fmt.Sprintf("%d kB", bytes/1e3)
 }
