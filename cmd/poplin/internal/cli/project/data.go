@@ -29,9 +29,9 @@ a host. The project starts there once its Project selects that host.
 Nothing is overwritten: the host must have no data of this project. An archive
 that is cut off leaves nothing behind.`
 
-	purgeHelp = `Delete the directory, the volumes and the state of a project on one host, such as
-the old copy after a move. The project must have no containers there. External
-volumes stay.
+	purgeHelp = `Delete the directory, the volumes and the state of a project on one host, such
+as the old copy after a move. The project must have no containers there.
+External volumes stay.
 
 If its Project selects the host, it stays stopped until an import or a move.`
 )
@@ -40,7 +40,8 @@ func newExportCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use: "export PROJECT", Short: "Write the data of a project as a tar", Long: exportHelp,
 		Example: `  poplin project export shop | age -R ~/.ssh/id_ed25519.pub >shop.tar.age
-  restic backup --stdin-filename shop.tar --stdin-from-command -- poplin project export shop`,
+  restic backup --stdin-filename shop.tar --stdin-from-command -- \
+    poplin project export shop`,
 		Args: cobra.ExactArgs(1), Annotations: map[string]string{takesUnlisted: "yes"},
 	}
 

@@ -30,7 +30,7 @@ machine, so run a large move on a node.`
 func newMoveCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use: "move PROJECT --to NODE", Short: "Move a project with its data to another host", Long: moveHelp,
-		Example: "  poplin project move shop --to beta && git commit -am 'Move shop to beta' && git push",
+		Example: "  poplin project move shop --to beta\n  git commit -am 'Move shop to beta' && git push",
 		Args:    cobra.ExactArgs(1),
 	}
 	to := c.Flags().String("to", "", "the `node` that gets the project")

@@ -22,11 +22,10 @@ depend on it. Volumes stay; other files in the containers are lost.
 Like a deployment, this drains one host after the other, and ends at the first
 that fails. It also applies what was edited in the env files.`
 
-	applyHelp = `Deploy a project again with the env files of each host, and wait for the outcome.
+	applyHelp = `Deploy a project again with its hosts' env files, and wait for the outcome.
 
-It replaces only the containers that have changed, have failed or are missing.
-A SERVICE is replaced in any case.
-The hosts take turns; the first one that fails ends the command.`
+It replaces the containers that have changed, have failed or are missing, and
+those of SERVICE. The hosts take turns; the first that fails ends the command.`
 
 	adoptHelp = `Take over a compose project that runs from another directory, and deploy it.
 
