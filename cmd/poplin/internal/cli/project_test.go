@@ -45,7 +45,9 @@ func projectHosts(t *testing.T, shop api.Project, script string) (takeOrders fun
 	t.Cleanup(func() { listener.Close() })
 
 	shop.Name = schema.Name{Namespace: "default", Name: "shop"}
-	shop.ComposeName = "store"
+	if shop.Path == "" { // else it is the answer of release 0.4.0
+		shop.ComposeName = "store"
+	}
 	peers := []api.Peer{{Name: "beta", Address: "192.0.2.2"}, {Name: "gamma"}}
 	answers := map[string]any{
 		"/v1/status":   api.Status{Node: "alpha", Cluster: "poplin", Peers: peers},
@@ -206,4 +208,11 @@ func TestProjectMoveEditsOnlyItsProject(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestProjectGuessesNoNameForAnOlderDaemon(t *testing.T) {
+	takeOrders := projectHosts(t, api.Project{Path: "compose/shop", Hosts: shopEverywhere.Hosts}, "")
+
+	expectCommand(t, exit.Runtime, "the daemon of alpha is too old", "project", "purge", "shop", "--node", "beta", "--yes")
+	wantOrders(t, takeOrders())
 }

@@ -57,6 +57,11 @@ func openCluster(ctx context.Context, c *cobra.Command, sshOptions ...string) (c
 		return nil, exit.With(exit.Runtime, fmt.Errorf("%w\n%s", exit.FromDaemon(err), cmdutil.AskHostHint))
 	}
 
+	// With a guessed name, a command could stop or delete another compose project.
+	if slices.ContainsFunc(list.Projects, func(p api.Project) bool { return p.Path != "" && p.ComposeName == "" }) {
+		return nil, exit.With(exit.Runtime, fmt.Errorf("the daemon of %s is too old for this; upgrade it, or use --host", cl.status.Node))
+	}
+
 	cl.projects = list.Projects
 	return cl, exit.FromDaemon(err)
 }
