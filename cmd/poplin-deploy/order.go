@@ -1,7 +1,6 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -79,7 +78,10 @@ func (o *options) carryOut(ctx context.Context, order deploy.Order, s transfer.S
 		if err != nil {
 			return err
 		}
-		return cmp.Or(command.Err, syscall.Exec(command.Path, command.Args, command.Env))
+		if command.Err != nil {
+			return command.Err
+		}
+		return syscall.Exec(command.Path, command.Args, command.Env)
 
 	case deploy.Apply, deploy.Adopt, deploy.Restart:
 		r := project.Request{Pull: order.Pull, Keep: order.Keep, Adopt: order.Verb == deploy.Adopt, Service: order.Service}
