@@ -52,4 +52,14 @@ func TestCommands(t *testing.T) {
 	}
 }
 
+func TestRemedyOnALaptop(t *testing.T) {
+	t.Setenv("POPLIN_HOST", "root@alpha")
+
+	var out strings.Builder
+	code := execute(t.Context(), []string{"apply", "shop", "--state-dir", t.TempDir()}, &out, &out)
+	if code != exitFailed || !strings.Contains(out.String(), "remedy: run `poplin project apply shop`") {
+		t.Errorf("exit code %d, output %q", code, &out)
+	}
+}
+
 func TestManual(t *testing.T) { manual.Write(t, newRootCommand(), "poplin-deploy-apply(1)") }

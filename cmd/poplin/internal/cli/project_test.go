@@ -216,3 +216,16 @@ func TestProjectGuessesNoNameForAnOlderDaemon(t *testing.T) {
 	expectCommand(t, exit.Runtime, "the daemon of alpha is too old", "project", "purge", "shop", "--node", "beta", "--yes")
 	wantOrders(t, takeOrders())
 }
+
+func TestHostRefusesTheOrderOfAnother(t *testing.T) {
+	projectHosts(t, shopEverywhere, "")
+
+	for _, meant := range []deploy.Order{{Cluster: "poplin", Node: "beta"}, {Cluster: "staging", Node: "alpha"}} {
+		meant.Verb = deploy.Logs
+		meant.Project = schema.Name{Namespace: "default", Name: "shop"}
+		meant.ComposeName = "shop"
+
+		expectCommand(t, exit.Runtime, "has led to the node alpha of the cluster poplin",
+			"remote", deploy.OrderCommand, os.Getenv("POPLIN_RUN_DIR"), meant.Encode())
+	}
+}

@@ -26,15 +26,15 @@ func ServeOrder(c *cobra.Command, runDir, argument string) error {
 	if err != nil {
 		return exit.With(exit.Runtime, err)
 	}
-	if os.Geteuid() != 0 {
-		return exit.With(exit.Runtime, errors.New("only root can work with projects"))
-	}
 
 	status, _ := api.NewClient(runDir).BriefStatus(c.Context()) // the logs of a host matter most while its daemon is down
 	node := cmp.Or(status.Node, provision.ConfiguredNode(), cmdutil.DefaultNode())
 	if cluster := cmp.Or(status.Cluster, order.Cluster); node != order.Node || cluster != order.Cluster {
 		return exit.With(exit.Runtime, fmt.Errorf("ssh has led to the node %s of the cluster %s, and not to %s of %s; correct ~/.ssh/config",
 			node, cluster, order.Node, order.Cluster))
+	}
+	if os.Geteuid() != 0 {
+		return exit.With(exit.Runtime, errors.New("only root can work with projects"))
 	}
 
 	program, err := exec.LookPath(deploy.Program)
