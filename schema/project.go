@@ -14,6 +14,8 @@ type Project struct {
 	Pods []string
 	// Jobs are the services that run to their end, beside those whose completion another service waits for.
 	Jobs []string
+	// Decrypt says that hosts decrypt the files of sops that have .sops in their names.
+	Decrypt bool
 	// Nodes are the sorted names of the nodes that nodeName or nodeSelector choose.
 	Nodes []string
 }

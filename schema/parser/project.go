@@ -47,6 +47,7 @@ func (c *conversion) project(spec *syntax.Node) *projectDraft {
 		ComposeName: spec.String("composeName"),
 		Pods:        c.composeWords("/spec/pods", spec.Texts("pods")),
 		Jobs:        c.composeWords("/spec/jobs", spec.Texts("jobs")),
+		Decrypt:     spec.Bool("decrypt", false),
 	}
 
 	for i, file := range spec.Texts("files") {
