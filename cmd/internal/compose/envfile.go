@@ -6,6 +6,7 @@ import (
 	"os"
 	"path"
 	"regexp"
+	"slices"
 	"strings"
 )
 
@@ -37,6 +38,14 @@ func (v *Variables) with(contents ...[]byte) *Variables {
 		}
 	}
 	return all
+}
+
+// HaveSameVariables reports whether two env files give the same variables the same values.
+func HaveSameVariables(a, b []byte) bool {
+	x, y := NewVariables(nil, a), NewVariables(nil, b)
+	isSame := func(a, b string) bool { return a == b && len(a) < maxValue }
+
+	return maps.EqualFunc(x.values, y.values, isSame) && slices.Equal(x.usage.missing, y.usage.missing)
 }
 
 // envValue returns the value of an assignment, which has one of three forms.

@@ -72,6 +72,12 @@ func (in *Inputs) addEnvFiles(document Value) {
 // Expand interpolates a text with the project's .env.
 func (in *Inputs) Expand(text string) string { return in.variables.Expand(text) }
 
+// Value returns a variable of the project's .env. isWhole is false if that is not set, or was cut for its length.
+func (in *Inputs) Value(name string) (value string, isWhole bool) {
+	value, isSet := in.variables.values[name]
+	return value, isSet && len(value) < maxValue
+}
+
 // DefaultsIn returns the variables that the project's .env lacks, and whose defaults may have made a value.
 func (in *Inputs) DefaultsIn(value string) (names []string) {
 	for _, s := range in.defaults {

@@ -21,6 +21,9 @@ const Program = "poplin-deploy"
 // ProjectsDir has the directory of each project, by its compose name.
 const ProjectsDir = "/srv/poplin"
 
+// RecipientCommand is the command of the program that prints the public key for encrypted files.
+const RecipientCommand = "recipient"
+
 // Interval is the longest time between two calls of the program.
 const Interval = time.Second
 
@@ -68,6 +71,7 @@ type Project struct {
 	Profiles    []string `json:"profiles,omitempty"`
 	Pods        []string `json:"pods,omitempty"`
 	Jobs        []string `json:"jobs,omitempty"`
+	Decrypt     bool     `json:"decrypt,omitempty"`
 }
 
 // Pod is the state of a container.
@@ -86,6 +90,8 @@ type Report struct {
 	Commit string `json:"commit,omitempty"`
 	// Error says why the program takes no commits, such as missing signatures.
 	Error Error `json:"error,omitzero"`
+	// CanDecrypt says that the program knows Project.Decrypt. An older one would deploy such a Project without its passwords.
+	CanDecrypt bool `json:"canDecrypt,omitempty"`
 	// Projects includes those whose removal has not ended.
 	Projects []Status `json:"projects,omitempty"`
 	// Removed has the compose names of the removed projects whose data the host still has.

@@ -29,12 +29,17 @@ func loopError(link string) error {
 type Tree interface {
 	// Names returns the files and links at or below a path.
 	Names(name string) ([]string, error)
+	Links
+}
+
+// Links are those of a Tree.
+type Links interface {
 	// Target returns that of a link, or "" for any other path.
 	Target(name string) (string, error)
 }
 
 // Resolve follows the links in a path. The result need not exist.
-func Resolve(t Tree, name string) (string, error) {
+func Resolve(t Links, name string) (string, error) {
 	at := "."
 	links := 0
 	for rest := strings.Split(name, "/"); len(rest) > 0; {
