@@ -23,6 +23,7 @@ import (
 	"github.com/poplin-net/poplin/cmd/internal/journal"
 	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/docker"
 	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/project"
+	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/secrets"
 )
 
 // release is set by the build of a package: -ldflags "-X main.release=1.2.3".
@@ -60,10 +61,13 @@ const ownsHelp = `Tell a script whether it must leave a compose project alone.
 The exit code is 0 if a Project of this host has that name in Docker, and 1 if
 none has. It is 2 while the daemon has not accepted the delivered commit.`
 
+const recipientHelp = `Print the public key for which files must be encrypted so that this host can
+read them. The first call creates the key. 'poplin secrets' asks for it itself.`
+
 // options are the directories of a host.
 type options struct {
-	runDir, stateDir, syncDir string
-	service                   *companion.Client // from the first call of readReport
+	runDir, stateDir, syncDir, keyFile string
+	service                            *companion.Client // from the first call of readReport
 }
 
 func main() {
@@ -134,6 +138,8 @@ func newRootCommand() *cobra.Command {
 	root.PersistentFlags().StringVar(&o.stateDir, "state-dir", deploy.StateDir, "`DIR` for the state of the projects")
 	_ = root.PersistentFlags().MarkHidden("state-dir") // for tests: the daemon reads only the default
 	root.PersistentFlags().StringVar(&o.syncDir, "sync-dir", "/var/lib/poplin-sync", "`DIR` of poplin sync")
+	root.PersistentFlags().StringVar(&o.keyFile, "key-file", secrets.DefaultKeyFile, "`FILE` with the key for encrypted files")
+	_ = root.PersistentFlags().MarkHidden("key-file") // for tests: `poplin secrets` asks only for the default
 
 	var request project.Request
 	apply := &cobra.Command{
@@ -146,7 +152,7 @@ func newRootCommand() *cobra.Command {
 	apply.Flags().BoolVar(&request.Pull, "pull", false, "take the newest image of each tag, and build again")
 	apply.Flags().BoolVar(&request.Keep, "keep", false, "keep files that this host has changed and git has deleted")
 
-	root.AddCommand(newRunCommand(&o), newOrderCommand(&o), apply, &cobra.Command{
+	root.AddCommand(newRunCommand(&o), newOrderCommand(&o), newRecipientCommand(&o), apply, &cobra.Command{
 		Use: "adopt [NAMESPACE/]NAME", Short: "Take over a running compose project with its data", Long: adoptHelp, Args: cobra.ExactArgs(1),
 		RunE: func(c *cobra.Command, args []string) error {
 			err := o.apply(c.Context(), args[0], project.Request{Adopt: true}, applyOutput{out: c.OutOrStdout()})
@@ -165,6 +171,7 @@ func newRunCommand(o *options) *cobra.Command {
 		Use: "run", Short: "Follow the commits, as the unit does", Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
 			host.Log = slog.New(journal.NewHandler(c.ErrOrStderr(), slog.LevelInfo))
+			host.KeyFile = o.keyFile
 			return o.run(c.Context(), host)
 		},
 	}
@@ -173,4 +180,17 @@ func newRunCommand(o *options) *cobra.Command {
 	c.Flags().DurationVar(&host.StartTimeout, "start-timeout", 3*time.Minute, "how long it may take to get ready (POPLIN_START_TIMEOUT)")
 	c.Flags().DurationVar(&host.JobTimeout, "job-timeout", time.Hour, "how long a job may run (POPLIN_JOB_TIMEOUT)")
 	return c
+}
+
+func newRecipientCommand(o *options) *cobra.Command {
+	return &cobra.Command{
+		Use: deploy.RecipientCommand, Short: "Print this host's public key for encrypted files", Long: recipientHelp, Args: cobra.NoArgs,
+		RunE: func(c *cobra.Command, _ []string) error {
+			key, err := secrets.OpenKey(o.keyFile)
+			if err == nil {
+				_, err = fmt.Fprintln(c.OutOrStdout(), key.Recipient())
+			}
+			return err
+		},
+	}
 }

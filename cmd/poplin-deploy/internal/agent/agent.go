@@ -247,6 +247,7 @@ func (a *Agent) Report() (r deploy.Report) {
 		}
 	}
 
+	r.CanDecrypt = true
 	r.Error = a.failure
 	if a.commit != nil {
 		r.Commit = a.commit.ID

@@ -26,6 +26,8 @@ type Dir struct {
 	Inventory string
 	// Replaceable has changed files of the host that Update may replace, as long as they have this content.
 	Replaceable map[string][]byte
+	// Decrypted has the content of the private entries; see SavePrivate. It is "" if the project decrypts nothing.
+	Decrypted string
 }
 
 // inventory is the content of Dir.Inventory.
@@ -43,18 +45,26 @@ func (in *inventory) Versions() (saved, newest int) { return in.Version, invento
 func (d Dir) load() (inventory, error) {
 	in := inventory{Files: List{}}
 	switch isRead, err := jsonfile.Load(d.Inventory, &in); {
-	case !isRead:
+	case !isRead && err != nil:
 		return inventory{}, err
 	case jsonfile.IsNewer(err):
 		return inventory{}, refuse("a newer release has written "+d.Inventory, "upgrade Poplin on this host")
 	case err != nil:
 		return inventory{}, refuse(d.Inventory+" is damaged", "delete it; files that equal the commit are then adopted")
 	}
-
-	for name, content := range d.Replaceable {
-		in.Files[name] = Entry{ID: textIDs(string(content))[0], Mode: cmp.Or(in.Files[name].Mode, 0o644)}
-	}
 	return in, nil
+}
+
+// adopt enters the replaceable files as if an update had written them. One that becomes private is so at once, because an
+// update without Dir.Decrypted would otherwise delete it.
+func (d Dir) adopt(in inventory, want List) {
+	for name, content := range d.Replaceable {
+		mode := cmp.Or(in.Files[name].Mode, 0o644)
+		if want[name].IsPrivate() {
+			mode = privateMode
+		}
+		in.Files[name] = Entry{ID: textIDs(string(content))[0], Mode: mode}
+	}
 }
 
 func (d Dir) save(in inventory) error {
@@ -100,7 +110,7 @@ func (d Dir) Check(want List, strict []string) (Preview, error) {
 	}
 	defer dir.Close()
 
-	p, err := newPlan(dir, in, want)
+	p, err := d.newPlan(dir, in, want)
 	if err != nil {
 		return Preview{}, err
 	}

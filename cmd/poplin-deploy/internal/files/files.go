@@ -23,7 +23,7 @@ import (
 type Entry struct {
 	// ID is that of git's blob.
 	ID string `json:"id"`
-	// Mode is 0644, 0755 or fs.ModeSymlink.
+	// Mode is 0644, 0755 or fs.ModeSymlink; or 0600 for a decrypted file.
 	Mode fs.FileMode `json:"mode"`
 }
 

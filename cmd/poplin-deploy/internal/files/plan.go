@@ -74,14 +74,16 @@ type write struct {
 }
 
 // newPlan compares three versions of each file: the written one, the host's, and the wanted one.
-func newPlan(dir root, in inventory, want List) (*plan, error) {
+func (d Dir) newPlan(dir root, in inventory, want List) (*plan, error) {
+	d.adopt(in, want)
+
 	p := &plan{dir: dir, want: want, written: make(List), removable: make(map[string]bool)}
 	if err := p.recall(in); err != nil {
 		return nil, err
 	}
 
 	for _, name := range p.written.names() {
-		if _, isWanted := want[name]; isWanted {
+		if _, isWanted := want[name]; isWanted || d.leaves(name, p.written[name]) {
 			continue
 		}
 		if err := p.addObsolete(name); err != nil {
@@ -136,7 +138,7 @@ func (p *plan) addWanted(name string) error {
 	written, wasWritten := p.written[name]
 
 	f, err := p.dir.find(name)
-	if err != nil || f.equals(want) || (f.has(want) && want.Mode == written.Mode) {
+	if err != nil || (f.equals(want) && !p.becomesPlain(name)) || (f.has(want) && want.Mode == written.Mode) {
 		return err
 	}
 
@@ -163,6 +165,9 @@ func (p *plan) addWanted(name string) error {
 		}
 	case want == written:
 		p.kept = append(p.kept, name)
+	case want.IsPrivate() && obstacle == name:
+		return refuse(p.dir.path(name)+" was written on this host, and differs from the encrypted file in git",
+			"give the encrypted file the same content, or move this one away")
 	case wasWritten && obstacle == name:
 		return refuse(p.dir.path(name)+" was changed both on this host and in git", remedyForChange)
 	default:
@@ -170,6 +175,11 @@ func (p *plan) addWanted(name string) error {
 			"move it away, or remove the file from git")
 	}
 	return nil
+}
+
+// becomesPlain reports whether a decrypted file is replaced by a committed one, which gets the mode of git again.
+func (p *plan) becomesPlain(name string) bool {
+	return p.written[name].IsPrivate() && !p.want[name].IsPrivate()
 }
 
 // nearestParent returns the nearest directory above a missing file, or else the entry that keeps one from being created.

@@ -56,7 +56,7 @@ func (d Dir) beginUpdate(from string, want List) (*update, error) {
 		return nil, err
 	}
 
-	p, err := newPlan(dir, in, want)
+	p, err := d.newPlan(dir, in, want)
 	if err != nil {
 		dir.Close()
 		return nil, err
@@ -147,7 +147,7 @@ func (u *update) stage(from root, w write) error {
 	}
 
 	return u.dir.create(u.temporary[w.name], func(f *os.File) error {
-		if err := from.copyBlob(w.name, want.ID, f); err != nil {
+		if err := u.copyContent(from, w.name, f); err != nil {
 			return err
 		}
 		if w.replaces.info != nil && w.replaces.info.Mode().IsRegular() {
@@ -155,6 +155,13 @@ func (u *update) stage(from root, w write) error {
 		}
 		return f.Chmod(want.Mode)
 	})
+}
+
+func (u *update) copyContent(from root, name string, to *os.File) error {
+	if want := u.want[name]; want.IsPrivate() {
+		return u.target.copyPrivate(want, to)
+	}
+	return from.copyBlob(name, u.want[name].ID, to)
 }
 
 // inherit gives a new file the owner and the permissions of the one that it replaces, without the set-ID bits.
@@ -180,6 +187,8 @@ func (u *update) inherit(f *os.File, name string) error {
 	mode := info.Mode().Perm()
 	switch want := u.want[name].Mode; {
 	case want == u.written[name].Mode:
+	case u.becomesPlain(name):
+		mode = want
 	case isExecutable(want):
 		mode |= 0o100 | ((mode & 0o044) >> 2) // for all who can read it
 	default:

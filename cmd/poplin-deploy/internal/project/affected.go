@@ -94,5 +94,14 @@ func (t *turn) updateFiles(ctx context.Context) error {
 		return err
 	}
 
-	return t.dir().Update(t.sourceDir(t.plan.Target), t.plan.Target.Files)
+	target := t.plan.Target
+	if target.Project.Decrypt {
+		return t.updatePrivately(t.dirFor(target))
+	}
+
+	// The directory stays closed for good, because the files that it protects now belong to the host.
+	if err := t.forgetOpenMode(); err != nil {
+		return err
+	}
+	return t.dir().Update(t.sourceDir(target), target.Files)
 }

@@ -45,6 +45,10 @@ func (p *preparation) buildKeys() map[string][]string {
 // files. Their comments do not count, because a build without its cache would give another image.
 func (p *preparation) sources(commit files.List, read func(name string) ([]byte, error)) map[string]string {
 	commit = maps.Clone(commit)
+	maps.DeleteFunc(commit, func(name string, e files.Entry) bool {
+		return e.IsPrivate() && !exists(filepath.Join(p.workDir(), name))
+	})
+
 	for _, name := range p.inputs.Files {
 		if content, err := read(name); err == nil {
 			commit[name] = files.Entry{ID: digest(compose.WithoutComments(content))}

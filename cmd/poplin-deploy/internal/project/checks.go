@@ -11,6 +11,7 @@ import (
 
 	"github.com/poplin-net/poplin/cmd/internal/compose"
 	"github.com/poplin-net/poplin/cmd/internal/deploy"
+	"github.com/poplin-net/poplin/cmd/internal/sops"
 	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/docker"
 )
 
@@ -171,7 +172,11 @@ func (p *preparation) checkPaths() error {
 
 		for _, path := range filter(needed, filepath.IsAbs) {
 			if !exists(path) && len(p.committedBelow(path)) == 0 {
-				return deploy.Error{What: fmt.Sprintf("service %s needs %s, which does not exist", name, path), Remedy: "add it on the host"}
+				remedy := "add it on the host"
+				if file, isInside := below(p.dir().Path, path); isInside && p.spec.Decrypt {
+					remedy = "commit it encrypted, as " + sops.EncryptedName(file) + ", which .gitignore may hide; or " + remedy
+				}
+				return deploy.Error{What: fmt.Sprintf("service %s needs %s, which does not exist", name, path), Remedy: remedy}
 			}
 		}
 

@@ -10,6 +10,7 @@ import (
 	"strconv"
 
 	"github.com/poplin-net/poplin/cmd/internal/compose"
+	"github.com/poplin-net/poplin/cmd/internal/deploy"
 	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/files"
 )
 
@@ -115,7 +116,7 @@ func (p *preparation) readFormer(ctx context.Context) error {
 
 // identifyService returns the Service.Digest, and fixes the service's images. earlier has the digests of its dependencies.
 func (p *preparation) identifyService(s Service, own image, extras []image, earlier map[string]string) string {
-	sum := func(text printer) string { return p.serviceDigest(s, earlier, text) }
+	sum := func(text printer) string { return p.serviceDigest(s, earlier, text, p.valueOf) }
 
 	// The digests of release 0.4.0 lack the images of hooks and mounts.
 	var older []string
@@ -127,7 +128,14 @@ func (p *preparation) identifyService(s Service, own image, extras []image, earl
 	for index, i := range extras {
 		p.config.SetExtraImage(s.Name, index, p.tag(p.original(i)))
 	}
-	d := p.identify(sum, older...)
+
+	var d string
+	if p.state.Salt == "" {
+		d = p.identify(sum, older...)
+	} else {
+		// A service keeps the digest that it had before the project decrypted files.
+		d = p.identify(p.saltedFormula(s, earlier), append(older, p.candidates(sum)...)...)
+	}
 
 	p.config.Set(s.Name, own.ID, "image")
 	for index, i := range extras {
@@ -137,7 +145,7 @@ func (p *preparation) identifyService(s Service, own image, extras []image, earl
 }
 
 // serviceDigest is the formula of a service.
-func (p *preparation) serviceDigest(service Service, earlier map[string]string, text printer) string {
+func (p *preparation) serviceDigest(service Service, earlier map[string]string, text printer, valueOf func(compose.File) string) string {
 	s := p.config.Services[service.Name]
 	parts := []string{text("services", service.Name), strconv.FormatBool(service.Pod)}
 
@@ -152,10 +160,10 @@ func (p *preparation) serviceDigest(service Service, earlier map[string]string, 
 	}
 
 	for _, secret := range s.Secrets {
-		parts = append(parts, text("secrets", secret.Source), p.valueOf(p.config.Secrets[secret.Source]))
+		parts = append(parts, text("secrets", secret.Source), valueOf(p.config.Secrets[secret.Source]))
 	}
 	for _, config := range s.Configs {
-		parts = append(parts, text("configs", config.Source), p.valueOf(p.config.Configs[config.Source]))
+		parts = append(parts, text("configs", config.Source), valueOf(p.config.Configs[config.Source]))
 	}
 
 	if service.Kind != Server {
@@ -174,6 +182,13 @@ func (p *preparation) serviceDigest(service Service, earlier map[string]string, 
 	return digest(parts)
 }
 
+// saltedFormula is that of a service once the project has decrypted files.
+func (p *preparation) saltedFormula(s Service, earlier map[string]string) formula {
+	return func(text printer) string {
+		return digest(p.state.Salt + p.serviceDigest(s, earlier, text, p.exactValueOf))
+	}
+}
+
 // valueOf returns a digest of what the host contributes to a secret or a config.
 func (p *preparation) valueOf(f compose.File) string {
 	var content []byte
@@ -187,6 +202,14 @@ func (p *preparation) valueOf(f compose.File) string {
 		content, _ = p.dir().ReadFile(name)
 	}
 	return digest(content)
+}
+
+// exactValueOf is like valueOf, but leaves out the other variables of .env. Release 0.4.0 has stored digests with them.
+func (p *preparation) exactValueOf(f compose.File) string {
+	if value, isWhole := p.inputs.Value(f.Environment); isWhole {
+		return digest(value)
+	}
+	return p.valueOf(f)
 }
 
 // contentIn returns a digest of the files of a commit and the env files at a path of the host.
@@ -214,7 +237,18 @@ func (p *preparation) filesAt(commit files.List, path string) files.List {
 		if target, ok := below(root, resolved); ok {
 			dir = target
 		}
+	} else if target, _ := deploy.Resolve(linksIn(root), dir); commit[target].IsPrivate() { // the work directory lacks it
+		dir = target
 	}
 
 	return filesBelow(commit, dir)
+}
+
+// linksIn is a directory as deploy.Links.
+type linksIn string
+
+// Target implements deploy.Links.
+func (dir linksIn) Target(name string) (string, error) {
+	target, _ := os.Readlink(filepath.Join(string(dir), name)) // then it is no link
+	return target, nil
 }

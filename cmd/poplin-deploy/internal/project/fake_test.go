@@ -41,9 +41,12 @@ type fake struct {
 	instance          string
 	serial            int
 	// committed are the files beside the compose file.
-	committed       map[string]string
-	dns             []netip.Addr
-	obstructedUntil time.Time
+	committed, links map[string]string
+	configStderr     string
+	decrypts         bool
+	target           *Target // of the last preparation
+	dns              []netip.Addr
+	obstructedUntil  time.Time
 
 	draining, drained, signalled []string
 	events, waits                []string
@@ -101,6 +104,12 @@ func (f *fake) prepare(services string, r Request) (*Plan, error) {
 		id := fmt.Sprintf("%x", sha1.Sum(fmt.Appendf(nil, "blob %d\x00%s", len(text), text)))
 		target.Files[name] = files.Entry{ID: id, Mode: 0o644}
 	}
+	for name, to := range f.links {
+		id := fmt.Sprintf("%x", sha1.Sum(fmt.Appendf(nil, "blob %d\x00%s", len(to), to)))
+		target.Files[name] = files.Entry{ID: id, Mode: fs.ModeSymlink}
+	}
+	target.Project.Decrypt = f.decrypts
+	f.target = target
 	if strings.Contains(text, "web: {image") {
 		target.Project.Pods = []string{"web"}
 	}
@@ -108,6 +117,9 @@ func (f *fake) prepare(services string, r Request) (*Plan, error) {
 	return f.Prepare(f.t.Context(), target, r, func(dir string) error {
 		for name, text := range tree {
 			f.write(filepath.Join(dir, name), text)
+		}
+		for name, to := range f.links {
+			f.must(os.Symlink(to, filepath.Join(dir, name)))
 		}
 		return nil
 	})
@@ -247,7 +259,8 @@ func (f *fake) Run(ctx context.Context, dir string, args ...string) (docker.Outp
 	switch {
 	case slices.Contains(args, "config"):
 		text, err := os.ReadFile(filepath.Join(dir, "compose.yaml"))
-		return docker.Output{Stdout: strings.NewReplacer("../", filepath.Dir(dir)+"/", "./", dir+"/").Replace(string(text))}, err
+		resolved := strings.NewReplacer("../", filepath.Dir(dir)+"/", "./", dir+"/").Replace(string(text))
+		return docker.Output{Stdout: resolved, Stderr: f.configStderr}, err
 	case slices.Contains(args, "up"):
 		f.up(args)
 	case args[0] == "network" && args[1] == "rm":

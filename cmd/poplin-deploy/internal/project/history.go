@@ -1,12 +1,14 @@
 package project
 
 import (
+	"io/fs"
 	"maps"
 	"slices"
 
 	"github.com/poplin-net/poplin/cmd/internal/deploy"
 	"github.com/poplin-net/poplin/cmd/internal/jsonfile"
 	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/docker"
+	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/files"
 )
 
 const (
@@ -37,6 +39,11 @@ type history struct {
 
 	// Mounts is Memory.Mounts.
 	Mounts []docker.Mount `json:"mounts,omitempty"`
+
+	// Decrypted has the last version of each file that a turn has decrypted, also of those that now belong to the host.
+	Decrypted files.List `json:"decrypted,omitempty"`
+	// OpenMode is the mode that the project's directory had before a turn closed it, or 0.
+	OpenMode fs.FileMode `json:"openMode,omitempty"`
 
 	// HostFiles has a digest of each env file and secret of the host, as the last successful preparation has read it.
 	HostFiles map[string]string `json:"hostFiles,omitempty"`

@@ -31,6 +31,8 @@ type Plan struct {
 	Exposed []string `json:"exposed,omitempty"`
 	// Stale has the IDs of those that are replaced whatever their digest: the exposed ones, and the dependents of replaced ones.
 	Stale []string `json:"stale,omitempty"`
+	// Shared has the decrypted files that containers of any user can read.
+	Shared []string `json:"shared,omitempty"`
 	// LocalNames is the content of deploy.NamesFile from the start of the turn.
 	LocalNames deploy.LocalNames `json:"localNames,omitempty"`
 }
@@ -85,6 +87,7 @@ func (p *preparation) plan(ctx context.Context) (*Plan, error) {
 	plan := &Plan{Target: p.target, Base: p.base(), Images: idsByKey(images), Definitions: map[string]string{}}
 	plan.StaleNetworks = p.staleNetworks
 	plan.LocalNames = p.localNames()
+	plan.Shared = p.sharedFiles()
 
 	for _, r := range filter(p.resources(), func(r resource) bool { return !r.external }) {
 		plan.Definitions[r.String()] = r.definition

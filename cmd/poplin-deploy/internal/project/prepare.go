@@ -48,16 +48,19 @@ type preparation struct {
 
 // Prepare checks a target, and gets its images. It changes no container. copyTo copies the target's files into a new directory.
 func (p *Project) Prepare(ctx context.Context, t *Target, r Request, copyTo func(dir string) error) (*Plan, error) {
-	prep := &preparation{Project: p, target: t, spec: t.Project, request: r, hostFiles: map[string][]byte{}}
+	prep := &preparation{Project: p, target: t.asCommitted(), spec: t.Project, request: r, hostFiles: map[string][]byte{}}
 
 	steps := []func() error{
 		prep.recallLastTurn,
 		prep.findComposeFiles,
 		func() error { return prep.copyCommit(copyTo) },
+		prep.decrypt,
 		func() error { return prep.observe(ctx) },
 		func() error { return prep.claim(ctx) },
 		prep.undoFailedEdits,
+		prep.takeOverFiles,
 		prep.addEnvFiles,
+		prep.checkEnvFilesArePlain,
 		prep.checkChosenFiles,
 		prep.checkNamesakes,
 		func() error { return prep.perform(ctx, checking, nil, prep.resolve) },
@@ -72,12 +75,14 @@ func (p *Project) Prepare(ctx context.Context, t *Target, r Request, copyTo func
 		prep.checkMovedData,
 		prep.checkResources,
 		prep.checkNetworks,
+		prep.checkEncryptedMounts,
 		prep.checkPaths,
 		prep.checkDeletedFiles,
 		prep.checkContainerNames,
 		prep.checkPorts,
 		prep.checkDNSNames,
 		prep.warnOfSurprises,
+		prep.warnOfLeftFiles,
 		func() error { return prep.perform(ctx, checking, nil, prep.warnOfInactiveBases) },
 	}
 	for _, step := range steps {
@@ -125,7 +130,7 @@ func (p *preparation) findComposeFiles() error {
 func (p *preparation) base() string { return filepath.Dir(p.composeFiles[0]) }
 
 func (p *Project) sourceDir(t *Target) string {
-	return filepath.Join(p.path(sourcesDir), digest(t.Files))
+	return filepath.Join(p.path(sourcesDir), digest(t.asCommitted().Files))
 }
 
 // copyCommit fills the work directory. It keeps another copy, because sync may have moved on before the turn.
@@ -172,10 +177,10 @@ func (p *preparation) own() []docker.Container {
 	return filter(p.existing, func(c docker.Container) bool { return c.Project() == p.name })
 }
 
-// addEnvFiles copies the env files of the host into the work directory. No other file of the host gets there, because
-// containers may have written it.
+// addEnvFiles copies the decrypted env files and those of the host into the work directory. No other file of the host gets there,
+// because containers may have written it.
 func (p *preparation) addEnvFiles() (err error) {
-	if p.preview, err = p.dir().Check(p.target.Files, p.composeFiles); err != nil {
+	if p.preview, err = p.dirFor(p.target).Check(p.target.Files, p.composeFiles); err != nil {
 		return err
 	}
 
@@ -191,11 +196,11 @@ func (p *preparation) addEnvFiles() (err error) {
 		}
 	}
 
-	_, err = p.dir().Check(p.target.Files, p.inputs.Files)
+	_, err = p.dirFor(p.target).Check(p.target.Files, p.inputs.Files)
 	return err
 }
 
-// addHostFile copies a file if the host has its own version, and treats its values as secrets.
+// addHostFile copies a file if the host has its own version, or has decrypted it.
 func (p *preparation) addHostFile(name string, kept []string) error {
 	if target, err := os.Readlink(filepath.Join(p.workDir(), name)); err == nil { // a committed link
 		if !filepath.IsAbs(target) {
@@ -209,6 +214,13 @@ func (p *preparation) addHostFile(name string, kept []string) error {
 		p.secrets.Add(content)
 		return nil
 	}
+	if p.target.Files[name].IsPrivate() && !slices.Contains(kept, name) {
+		content, err := p.decrypted(name)
+		if err != nil {
+			return err
+		}
+		return p.addToWork(name, content)
+	}
 	if !filepath.IsLocal(name) || slices.Contains(p.preview.Deleted, name) || (p.isCommitted(name) && !slices.Contains(kept, name)) {
 		return nil
 	}
@@ -220,8 +232,14 @@ func (p *preparation) addHostFile(name string, kept []string) error {
 	if err != nil {
 		return err
 	}
-	p.secrets.Add(content)
+
 	p.hostFiles[name] = content
+	return p.addToWork(name, content)
+}
+
+// addToWork writes a file into the work directory, and treats its values as secrets.
+func (p *preparation) addToWork(name string, content []byte) error {
+	p.secrets.Add(content)
 
 	work, err := os.OpenRoot(p.workDir())
 	if err != nil {
@@ -278,16 +296,26 @@ func (p *preparation) resolve(ctx context.Context) error {
 	dotEnv := filepath.Join(p.dir().Path, p.base(), ".env")
 	apply := ", and run " + deploy.Command(deploy.Apply, p.spec.Name)
 
+	// These say where a value belongs.
+	toDotEnv := "to " + dotEnv + apply
+	inEnvFiles := "in " + p.dir().Path + apply
+	if edit := p.editCommand(filepath.Join(p.base(), ".env")); edit != "" {
+		toDotEnv = "with " + edit + ", and push"
+	}
+	if slices.ContainsFunc(p.inputs.EnvFiles, func(name string) bool { return p.editCommand(name) != "" }) {
+		inEnvFiles = "with `sops edit` in " + p.spec.Path + ", and push"
+	}
+
 	switch unset, inEnvFile := p.inputs.Unset(out.Stderr); {
 	case len(unset) > 0:
 		return deploy.Error{
 			What:   "the compose file needs a value for " + strings.Join(unset, ", "),
-			Remedy: fmt.Sprintf("add %s=VALUE to %s%s; or commit a default", unset[0], dotEnv, apply),
+			Remedy: fmt.Sprintf("add %s=VALUE %s; or commit a default", unset[0], toDotEnv),
 		}
 	case inEnvFile:
 		return deploy.Error{
 			What:   "an env file refers to a variable that is not set, so compose would drop that part of a value",
-			Remedy: "put values with a dollar sign into single quotes, as in " + dotEnv + apply,
+			Remedy: "put values with a dollar sign into single quotes " + inEnvFiles,
 		}
 	case err != nil && p.docker(ctx, "compose", "version") != nil:
 		return deploy.Error{What: "`docker compose` does not run", Remedy: "install Compose 2 or later as a plugin of Docker"}
@@ -301,7 +329,7 @@ func (p *preparation) resolve(ctx context.Context) error {
 	case err != nil:
 		return deploy.Error{
 			What:   "compose refuses the project: " + err.Error(),
-			Remedy: "commit a correction; or correct the env files in " + p.dir().Path + apply,
+			Remedy: "commit a correction; or correct the env files " + inEnvFiles,
 		}
 	}
 

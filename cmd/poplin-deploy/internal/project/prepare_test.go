@@ -117,7 +117,7 @@ func TestAdoptionFromTheCheckoutNeedsItsData(t *testing.T) {
 
 func TestUnreadableStateIsNotReplaced(t *testing.T) {
 	simulate(t, func(t *testing.T, f *fake) {
-		for content, want := range map[string]string{`{"version": 2}`: "has version 2", `{"vers`: "state.json"} {
+		for content, want := range map[string]string{`{"version": 3}`: "has version 3", `{"vers`: "state.json"} {
 			f.write(f.path(stateFile), content)
 			if _, err := f.host.Open("shop", f); err == nil || !strings.Contains(err.Error(), want) {
 				t.Errorf("%s: got %v", content, err)

@@ -51,6 +51,8 @@ type Host struct {
 	Log    *slog.Logger
 	// StateDir and ProjectsDir have a directory for each project. ConfigDir is the link to the checkout of `poplin sync`.
 	StateDir, ProjectsDir, ConfigDir string
+	// KeyFile has the key for encrypted files.
+	KeyFile string
 
 	// Settle is how long a new container must be ready.
 	Settle time.Duration
@@ -81,13 +83,15 @@ type Balancer interface {
 type Target struct {
 	Project deploy.Project `json:"project"`
 	Files   files.List     `json:"files"`
+	// Encrypted has the files of the commit in whose place a preparation has put decrypted ones into Files.
+	Encrypted files.List `json:"encrypted,omitempty"`
 	// Network and DNS are those of the deploy.Feed. DNS is set only for a project with pods.
 	Network string       `json:"network,omitempty"`
 	DNS     []netip.Addr `json:"dns,omitempty"`
 }
 
-// Digest returns the deploy.Status.Digest.
-func (t *Target) Digest() string { return digest(t) }
+// Digest returns the deploy.Status.Digest. Other hosts see it, so it covers no decrypted file.
+func (t *Target) Digest() string { return digest(t.asCommitted()) }
 
 // Request is what a person has asked for.
 type Request struct {
@@ -117,7 +121,7 @@ type Project struct {
 	watcher watcher
 	runs    map[string]lastRun // by container
 
-	// replaceable is files.Dir.Replaceable, from the preparation of a revert until its turn begins.
+	// replaceable is files.Dir.Replaceable, from a preparation until its turn begins.
 	replaceable map[string][]byte
 }
 

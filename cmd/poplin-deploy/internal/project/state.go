@@ -10,6 +10,7 @@ import (
 
 	"github.com/poplin-net/poplin/cmd/internal/deploy"
 	"github.com/poplin-net/poplin/cmd/internal/jsonfile"
+	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/files"
 )
 
 // The entries of a project's state directory. Only privateDir has passwords, and a preparation makes it again.
@@ -20,6 +21,7 @@ const (
 
 	privateDir   = "private"
 	sourcesDir   = "private/source" // has the files of the commit, in a directory named by their digest
+	decryptedDir = "private/source/decrypted"
 	resolvedFile = "private/compose.yaml"
 	volumesFile  = "private/volumes.json"
 	dotEnvFile   = "private/env"
@@ -32,7 +34,12 @@ const (
 // replacedDir is beside them, and has the files that reverts have replaced. They are data, and may have passwords too.
 const replacedDir = "replaced"
 
-const stateVersion = 1
+// The versions of the state. The second is written only with a Project that decrypts files, so that release 0.4.0 cannot
+// deploy that without them, and a host without one can still go back.
+const (
+	stateVersion      = 1
+	decryptingVersion = 2
+)
 
 // state is the content of stateFile. It outlives the removal of the Project, so that a revert finds all volumes and images.
 type state struct {
@@ -47,6 +54,9 @@ type state struct {
 	// Drain has the containers that a failed turn has left drained.
 	Drain []string `json:"drain,omitempty"`
 
+	// Salt is in the digests of services once the project has decrypted files. Monitoring tools export the labels of containers.
+	Salt string `json:"salt,omitempty"`
+
 	// Images has the Plan.Images of the last successful turns, the newest first.
 	Images []map[string]string `json:"images,omitempty"`
 	// Completed has the digests with which each job has succeeded.
@@ -59,7 +69,7 @@ type state struct {
 	Definitions map[string]string `json:"definitions"`
 }
 
-func (s *state) Versions() (saved, newest int) { return s.Version, stateVersion }
+func (s *state) Versions() (saved, newest int) { return s.Version, decryptingVersion }
 
 // Outcome is how far the last turn has got.
 type Outcome struct {
@@ -119,6 +129,7 @@ func (h *Host) Open(name string, b Balancer) (*Project, error) {
 func (h *Host) load(name string) (*Project, error) {
 	p := &Project{host: h, name: name, log: h.Log.With("project", name)}
 	p.history = history{Version: historyVersion, Digests: map[string]string{}, Origins: map[string]string{}, Pulled: map[string]bool{}}
+	p.history.Decrypted = files.List{}
 	p.state = state{
 		Version: stateVersion, Completed: map[string][]string{}, Proven: map[string]string{},
 		Volumes: map[string]map[string]string{},
@@ -167,7 +178,13 @@ func (p *Project) workDir() string {
 	return filepath.Join(p.path(workTree), "_/_/_/_/_/_/_/_/.project")
 }
 
-func (p *Project) save() error { return jsonfile.Replace(p.path(stateFile), p.state) }
+func (p *Project) save() error {
+	p.state.Version = stateVersion
+	if p.state.Plan != nil && p.state.Plan.Target.Project.Decrypt {
+		p.state.Version = decryptingVersion
+	}
+	return jsonfile.Replace(p.path(stateFile), p.state)
+}
 
 // readJSON leaves the value as it is if the file is missing.
 func readJSON[T any](path string, value *T) error {

@@ -104,6 +104,7 @@ func (p *Project) currentWarnings(containers []docker.Container) []deploy.Error 
 	for _, s := range p.state.Plan.Services {
 		if own := s.among(containers); len(own) > 0 {
 			all = append(all, p.missingFile(own[0]), p.closedDirectory(own[0], hasOnlyPlaceholder), p.doubtfulRun(s, own[0]))
+			all = append(all, p.unreadableSecret(own[0]))
 		}
 	}
 	return filter(all, func(e deploy.Error) bool { return e.What != "" })
@@ -169,10 +170,10 @@ func (p *Project) changedFile(c docker.Container) deploy.Error {
 
 // closedDirectory describes a mounted directory to which the user of a container cannot write. In a clone, it would be the author's.
 func (p *Project) closedDirectory(c docker.Container, isSuspect func(dir string) bool) deploy.Error {
-	user, _, _ := strings.Cut(c.Config.User, ":")
-	if user == "" || user == "0" || user == "root" {
+	if runsAsRoot(c) {
 		return deploy.Error{}
 	}
+	user, _, _ := strings.Cut(c.Config.User, ":")
 
 	for _, m := range filter(p.ownMounts(c), func(m docker.Mount) bool { return m.RW }) {
 		info, err := os.Stat(m.Source)
@@ -194,6 +195,11 @@ func (p *Project) closedDirectory(c docker.Container, isSuspect func(dir string)
 		}
 	}
 	return deploy.Error{}
+}
+
+func runsAsRoot(c docker.Container) bool {
+	user, _, _ := strings.Cut(c.Config.User, ":")
+	return user == "" || user == "0" || user == "root"
 }
 
 // hasOnlyPlaceholder reports whether a directory was committed in order to be filled on the host.
