@@ -30,8 +30,10 @@ type Project struct {
 	// Path is "" if the project has no document.
 	Path string `json:"path,omitempty"`
 	// ComposeName is its name in Docker. It is "" if no host tells that of a project without a document.
-	ComposeName string        `json:"composeName,omitempty"`
-	Hosts       []ProjectHost `json:"hosts"`
+	ComposeName string `json:"composeName,omitempty"`
+	// Decrypt is spec.decrypt of its document.
+	Decrypt bool          `json:"decrypt,omitempty"`
+	Hosts   []ProjectHost `json:"hosts"`
 	// Copies has the hosts on which a command has stopped the project, or has imported its data.
 	Copies []ProjectCopy `json:"copies,omitempty"`
 	// DataLeftOn has the nodes that are no longer selected, and still have data of the project.

@@ -103,7 +103,7 @@ func (p *Projects) feed() deploy.Feed {
 	for _, d := range p.selected(confirmed.Config) {
 		f.Projects = append(f.Projects, deploy.Project{
 			Name: d.Meta.Name, ComposeName: d.NameOnHost(), Named: d.ComposeName != "",
-			Path: d.Path, Files: d.Files, Profiles: d.Profiles, Pods: d.Pods, Jobs: d.Jobs,
+			Path: d.Path, Files: d.Files, Profiles: d.Profiles, Pods: d.Pods, Jobs: d.Jobs, Decrypt: d.Decrypt,
 		})
 	}
 
@@ -111,6 +111,10 @@ func (p *Projects) feed() deploy.Feed {
 	// Without a subnet, Docker has no network for pods yet. Projects that were not read would seem to be removed.
 	if len(p.applied.Result.Subnets) > 0 && !slices.Contains(confirmed.Config.SkippedKinds, "Project") {
 		f.Documents = confirmed.Digest
+	}
+	// During an upgrade, the deployer restarts after the daemon.
+	if !p.deployer.report.CanDecrypt && slices.ContainsFunc(f.Projects, func(d deploy.Project) bool { return d.Decrypt }) {
+		f.Documents = ""
 	}
 	p.notePlacements(confirmed.Config)
 	f.Moving = p.moving()

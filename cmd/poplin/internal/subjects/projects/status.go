@@ -205,6 +205,7 @@ func (p *Projects) List(ctx context.Context) api.Projects {
 
 		if d := findProject(config, name); d != nil {
 			listed.ComposeName = d.NameOnHost()
+			listed.Decrypt = d.Decrypt
 			answers.describeData(&listed, d)
 		}
 		answers.describeCopies(&listed)

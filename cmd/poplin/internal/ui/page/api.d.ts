@@ -342,6 +342,7 @@ interface ApiProject {
   name: string;
   path?: string;
   composeName?: string;
+  decrypt?: boolean;
   hosts: ApiProjectHost[] | null;
   copies?: ApiProjectCopy[];
   dataLeftOn?: string[];

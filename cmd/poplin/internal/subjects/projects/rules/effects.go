@@ -76,6 +76,7 @@ func changedProjectFields(was, now *schema.Project) []string {
 		"spec.profiles":    slices.Equal(was.Profiles, now.Profiles),
 		"spec.pods":        slices.Equal(was.Pods, now.Pods),
 		"spec.jobs":        slices.Equal(was.Jobs, now.Jobs),
+		"spec.decrypt":     was.Decrypt == now.Decrypt,
 		"spec.composeName": was.ComposeName == now.ComposeName || was.NameOnHost() != now.NameOnHost(), // a new name has its own line
 	}
 	return slices.DeleteFunc(slices.Sorted(maps.Keys(isSame)), func(field string) bool { return isSame[field] })
