@@ -229,3 +229,31 @@ func TestHostRefusesTheOrderOfAnother(t *testing.T) {
 			"remote", deploy.OrderCommand, os.Getenv("POPLIN_RUN_DIR"), meant.Encode())
 	}
 }
+
+func TestImportNeedsNoDaemon(t *testing.T) {
+	takeOrders := projectHosts(t, shopEverywhere, "")
+	t.Setenv("POPLIN_RUN_DIR", t.TempDir())
+
+	expectCommand(t, exit.Done, "starts on alpha when", "project", "import", "shop", "--node", "alpha")
+	wantOrders(t, takeOrders(), "import alpha")
+
+	// Only the archive tells the project's name in Docker.
+	expectCommand(t, exit.Runtime, "not reachable", "project", "purge", "shop", "--node", "alpha", "--yes")
+	wantOrders(t, takeOrders())
+}
+
+func TestMoveStopsNothingWithoutSOPS(t *testing.T) {
+	inCloneWithProject(t)
+	t.Chdir("network")
+
+	takeOrders := projectHosts(t, api.Project{Decrypt: true, Hosts: []api.ProjectHost{projectHost("alpha", api.ProjectOK)}}, "")
+	for _, name := range []string{"sh", "env"} {
+		program, err := exec.LookPath(name)
+		must(t, err)
+		must(t, os.Symlink(program, filepath.Join(os.Getenv("SCRATCH"), name)))
+	}
+	t.Setenv("PATH", os.Getenv("SCRATCH"))
+
+	expectCommand(t, exit.Runtime, "needs the program sops", "project", "move", "shop", "--to", "beta")
+	wantOrders(t, takeOrders())
+}

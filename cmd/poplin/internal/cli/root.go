@@ -12,6 +12,7 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/page"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/plan"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/project"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/secrets"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/setup"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/status"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/validate"
@@ -86,6 +87,7 @@ func addCommands(root *cobra.Command, program cmdutil.Options) {
 		newClientCommand(),
 		newEnvCommand(),
 		setup.NewKeyCommand(),
+		secrets.NewCommand(),
 		newSchemaCommand(),
 	)
 	group("Control a node",

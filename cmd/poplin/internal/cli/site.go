@@ -19,6 +19,7 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/internal/author/scaffold"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/cmdutil"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/exit"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/secrets"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/display"
 	"github.com/poplin-net/poplin/schema/source"
 	"github.com/poplin-net/poplin/schema/text"
@@ -29,8 +30,9 @@ https://NAME/: a Project, a Service and an Ingress. DIR is the directory of your
 documents, by default the current one. No host changes until you push.
 
 A project below DIR stays where it is. A compose file elsewhere is copied, if it
-needs no other files. Its .env stays out of git. If the service publishes its
-port on the host, a second compose file takes that back.
+needs no other files. Its .env stays out of git, unless you add --encrypt. If
+the service publishes its port on the host, a second compose file takes that
+back.
 
 The command asks for --service, --port and --node only if there is a choice.
 Each takes one value. The command can be repeated, and changes nothing that you
@@ -53,6 +55,7 @@ func newSiteCommand() *cobra.Command {
 func newSiteAddCommand() *cobra.Command {
 	var site scaffold.Site
 	var given siteFlags
+	var isEncrypted bool
 
 	c := &cobra.Command{
 		Use:   "add NAME --compose PATH [DIR]",
@@ -73,7 +76,12 @@ func newSiteAddCommand() *cobra.Command {
 			site.Sudo, _ = strconv.ParseBool(os.Getenv(cmdutil.VariableOf(cmdutil.SudoFlag))) // false if it is not set
 			site.Passwords = func(users []string) ([]string, error) { return readPasswords(c, users) }
 
-			err := site.Add(c.Context(), cmdutil.DirOrCurrent(args[1:]), c.OutOrStdout())
+			dir := cmdutil.DirOrCurrent(args[1:])
+			if isEncrypted {
+				site.Encrypt = func(files map[string]string) error { return encrypt(c, dir, files) }
+			}
+
+			err := site.Add(c.Context(), dir, c.OutOrStdout())
 			if errors.As(err, new(*api.InvalidError)) || errors.As(err, new(*fs.PathError)) {
 				return exit.FromDaemon(err)
 			}
@@ -89,7 +97,18 @@ func newSiteAddCommand() *cobra.Command {
 	flags.StringVar(&site.Project, "project", "", "`name` of the project (default: the one that compose gives it)")
 	flags.String("user", "", "`name` of a user to admit, repeatable; passwords are asked for, or read from standard input")
 	given = recordSiteFlags(flags)
+	flags.BoolVar(&isEncrypted, "encrypt", false, "commit env files and secrets encrypted; needs sops, and asks the node for its key")
 	return c
+}
+
+func encrypt(c *cobra.Command, dir string, files map[string]string) error {
+	code, message := exit.Status(secrets.Job{Dir: dir, New: files}.Run(c))
+	if code == exit.Done {
+		return nil
+	}
+
+	const remedy = "Hosts do not get the passwords yet; remove the cause, and repeat this command before you push"
+	return exit.With(code, errors.New(message+"\n"+remedy))
 }
 
 // readPasswords asks for that of each user on a terminal, and otherwise reads a line for each.

@@ -2,6 +2,7 @@ package clone
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/sha1"
 	"crypto/sha256"
@@ -79,6 +80,40 @@ func (w *WorkTree) Ignored(ctx context.Context, names []string) map[string]bool 
 
 	untracked := slices.DeleteFunc(slices.Clone(names), func(name string) bool { return w.index[name].mode != "" })
 	return repository{dir: w.dir}.ignored(ctx, untracked)
+}
+
+// IgnoredNames returns the files that git ignores, and the directories of which it ignores everything. They are sorted.
+func (w *WorkTree) IgnoredNames() []string { return slices.Sorted(maps.Keys(w.ignored)) }
+
+// ReadFile returns a small file as a commit would have it, also through a link.
+func (w *WorkTree) ReadFile(name string) ([]byte, error) {
+	name, err := w.Resolve(name)
+	if err != nil {
+		return nil, err
+	}
+
+	file := filepath.Join(w.dir, name)
+	if info, err := os.Stat(file); err != nil || !info.Mode().IsRegular() || info.Size() > source.MaxFile || w.Omits(name) {
+		return nil, fs.ErrNotExist
+	}
+	return os.ReadFile(file)
+}
+
+// ReadFileOf is like ReadFile, for a commit.
+func (w *WorkTree) ReadFileOf(ctx context.Context, commit, name string) ([]byte, error) {
+	ctx, cancel := context.WithTimeout(ctx, patience)
+	defer cancel()
+
+	former, err := readCommit(ctx, w.dir, commit)
+	if err == nil {
+		name, err = deploy.Resolve(former, name)
+	}
+	if err != nil || former.files[name].id == "" {
+		return nil, cmp.Or(err, fs.ErrNotExist)
+	}
+
+	content, err := former.readBlob(former.files[name].id)
+	return []byte(content), err
 }
 
 // Resolve follows the symbolic links in a relative path that a commit would have. The result need not exist.

@@ -75,9 +75,9 @@ func (c *projectChecker) bindMounts() (mounts []bindMount) {
 	return mounts
 }
 
-// isPrivate reports whether a file is an env file or a secret. Those are meant to stay out of git.
+// isPrivate reports whether a file is an env file, a secret or decrypted. Those are meant to stay out of git.
 func (c *projectChecker) isPrivate(name string) bool {
-	return envName.MatchString(name) || slices.Contains(c.secrets, name)
+	return envName.MatchString(name) || slices.Contains(c.secrets, name) || c.decrypted[name] != ""
 }
 
 // settings returns the mounted file, or the settings in the mounted directory.

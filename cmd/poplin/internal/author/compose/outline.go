@@ -40,6 +40,8 @@ type Outline struct {
 	Chosen []string
 	// EnvFiles and Secrets may have passwords, and Paths are the other files that the project names. None need exist.
 	EnvFiles, Secrets, Paths []string
+	// Decrypted has the encrypted files that hosts decrypt, by their plain names.
+	Decrypted map[string]string
 	// Writable are the Paths that a container may change.
 	Writable []string
 }
@@ -82,7 +84,7 @@ func ReadOutline(dir string, p *schema.Project, work *clone.WorkTree, dotEnv []b
 	}
 
 	inputs := deployer.FindInputs(tree, p.Files, dotEnv)
-	o := Outline{Name: inputs.Name, Files: p.Files, Chosen: inputs.ChosenFiles(), Secrets: c.secrets}
+	o := Outline{Name: inputs.Name, Files: p.Files, Chosen: inputs.ChosenFiles(), Secrets: c.secrets, Decrypted: c.decrypted}
 	o.EnvFiles = slices.DeleteFunc(inputs.EnvFiles, func(name string) bool { return !filepath.IsLocal(name) })
 
 	for _, name := range slices.Sorted(maps.Keys(c.services)) {

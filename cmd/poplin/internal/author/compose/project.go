@@ -23,11 +23,14 @@ import (
 	"github.com/poplin-net/poplin/schema/text"
 )
 
-// ProjectsOf returns the Projects of a tree. If the tree is invalid, it leaves out the files with errors,
+// ProjectsOf returns the Projects of ConfigOf.
+func ProjectsOf(files []schema.File) []*schema.Project { return ConfigOf(files).Projects }
+
+// ConfigOf returns the documents of a tree with Projects, and else none. If the tree is invalid, it leaves out the files with errors,
 // because these may be the compose files of a Project that .poplinignore lacks.
-func ProjectsOf(files []schema.File) []*schema.Project {
+func ConfigOf(files []schema.File) *schema.Config {
 	if !slices.ContainsFunc(files, func(f schema.File) bool { return mentions(f, "Project") }) {
-		return nil
+		return new(schema.Config)
 	}
 
 	p := parser.New()
@@ -37,11 +40,7 @@ func ProjectsOf(files []schema.File) []*schema.Project {
 			return slices.ContainsFunc(diagnostics, func(d schema.Diagnostic) bool { return d.Severity == schema.Error && d.File == f.Path })
 		}))
 	}
-
-	if config == nil {
-		return nil
-	}
-	return config.Projects
+	return cmp.Or(config, new(schema.Config))
 }
 
 func mentions(f schema.File, word string) bool {
@@ -79,6 +78,8 @@ type projectChecker struct {
 	services map[string]*service
 	// named are the paths that the files name, and secrets are those of secrets.
 	named, secrets []string
+	// decrypted is the result of decryptedFiles.
+	decrypted map[string]string
 
 	found schema.Diagnostics
 }
@@ -175,8 +176,10 @@ func (c *projectChecker) check(treeDir string) {
 		return
 	}
 
+	c.decrypted = c.decryptedFiles()
 	c.read(files)
 	c.checkServices()
+	c.checkEncryptedNames(path.Join(path.Dir(files[0]), ".env"))
 	c.checkNames("spec.pods", p.Pods)
 	c.checkNames("spec.jobs", p.Jobs)
 }

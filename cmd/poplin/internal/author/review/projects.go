@@ -9,9 +9,11 @@ import (
 	"strings"
 
 	"github.com/poplin-net/poplin/cmd/internal/lists"
+	"github.com/poplin-net/poplin/cmd/internal/sops"
 	"github.com/poplin-net/poplin/cmd/poplin/api"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/author/clone"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/author/compose"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/author/secrets"
 	"github.com/poplin-net/poplin/cmd/poplin/planner"
 	"github.com/poplin-net/poplin/reconciler/view"
 	"github.com/poplin-net/poplin/schema"
@@ -27,7 +29,8 @@ type Former struct {
 // AddProjectFiles adds to a plan the Projects whose files change. Only the command can compare these:
 // neither a daemon nor its state has more than the documents.
 func AddProjectFiles(ctx context.Context, p *api.Plan, next source.Tree, former Former) {
-	projects := compose.ProjectsOf(next.Files)
+	config := compose.ConfigOf(next.Files)
+	projects := config.Projects
 	if len(projects) == 0 {
 		return
 	}
@@ -36,7 +39,7 @@ func AddProjectFiles(ctx context.Context, p *api.Plan, next source.Tree, former 
 	if next.Resolved != "" {
 		work := clone.OpenWorkTree(ctx, next.Resolved)
 		compare = former.comparison(ctx, p.From, next, work)
-		for _, d := range compose.CheckProjects(ctx, next, projects, work) {
+		for _, d := range append(compose.CheckProjects(ctx, next, projects, work), secrets.Check(next.Resolved, config, work)...) {
 			note := d.String()
 			if d.Severity == schema.Error {
 				note = "hosts will refuse a project: " + strings.Replace(note, "error: ", "", 1)
@@ -48,6 +51,7 @@ func AddProjectFiles(ctx context.Context, p *api.Plan, next source.Tree, former 
 	var found []planner.Consequence
 	for _, project := range projects {
 		found = append(found, compareFiles(project, runningNodes(p, project), compare)...)
+		found = append(found, compareEncrypted(project, compare)...)
 	}
 	if len(found) == 0 {
 		return
@@ -57,7 +61,7 @@ func AddProjectFiles(ctx context.Context, p *api.Plan, next source.Tree, former 
 
 	// For equal documents, a daemon answers with the name of its own revision.
 	p.Revision = next.Label()
-	if strings.HasSuffix(p.Revision, p.From) && len(found[0].Names) > 0 {
+	if strings.HasSuffix(p.Revision, p.From) && (len(found[0].Names) > 0 || found[0].Project == nil) {
 		p.Revision += "+edits"
 	}
 	if former.Base != nil && p.HeldBack == "" && p.Rollout == "" {
@@ -94,7 +98,7 @@ func compareFiles(project *schema.Project, nodes []string, compare comparison) [
 	name := project.Meta.Name.String()
 	c := planner.Consequence{Severity: planner.Warning, Project: &planner.ProjectChange{Name: name, Action: "changed", Nodes: nodes}}
 
-	switch files, err := compare(project.Path); {
+	switch files, err := compare.changed(project.Path); {
 	case err != nil:
 		c.Project.Action = "unknown"
 		c.What = schema.Printable(fmt.Sprintf("project %s may change on %s; its files were not compared: %v", name, view.JoinNames(nodes), err))
@@ -107,11 +111,34 @@ func compareFiles(project *schema.Project, nodes []string, compare comparison) [
 	return []planner.Consequence{c}
 }
 
-// comparison returns the changed files below a folder.
-type comparison func(folder string) ([]string, error)
+// compareEncrypted returns a consequence for each encrypted file that changes.
+func compareEncrypted(project *schema.Project, compare comparison) (found []planner.Consequence) {
+	if !project.Decrypt {
+		return nil
+	}
+
+	files, _ := compare.changed(project.Path) // compareFiles reports the error
+	for _, file := range lists.Filter(files, func(file string) bool { return sops.PlainName(file) != "" }) {
+		before, _ := compare.readFormer(file) // it may be new
+		after, _ := compare.readNext(file)
+
+		if change := secrets.Compare(file, before, after); change != "" {
+			what := schema.Printable(fmt.Sprintf("project %s: %s %s", project.Meta.Name, file, change))
+			found = append(found, planner.Consequence{Severity: planner.Warning, What: what})
+		}
+	}
+	return found
+}
+
+// comparison has the files of two revisions.
+type comparison struct {
+	// changed returns the changed files below a folder.
+	changed              func(folder string) ([]string, error)
+	readFormer, readNext func(file string) ([]byte, error)
+}
 
 func failing(reason string) comparison {
-	return func(string) ([]string, error) { return nil, errors.New(reason) }
+	return comparison{changed: func(string) ([]string, error) { return nil, errors.New(reason) }}
 }
 
 // commitLabel matches the name of a revision that is a commit, see source.Tree.Label.
@@ -121,7 +148,10 @@ var commitLabel = regexp.MustCompile(`(?:^|@)([0-9a-f]{7,64})$`)
 func (f Former) comparison(ctx context.Context, from string, next source.Tree, work *clone.WorkTree) comparison {
 	withDirectory := func(dir string) comparison {
 		former := clone.OpenWorkTree(ctx, dir)
-		return func(folder string) ([]string, error) { return work.ChangedFrom(former, folder) }
+		return comparison{
+			changed:    func(folder string) ([]string, error) { return work.ChangedFrom(former, folder) },
+			readFormer: former.ReadFile, readNext: work.ReadFile,
+		}
 	}
 
 	if f.Base != nil && !f.Base.IsCommit() {
@@ -130,7 +160,10 @@ func (f Former) comparison(ctx context.Context, from string, next source.Tree, w
 
 	if match := commitLabel.FindStringSubmatch(from); match != nil {
 		if commit, err := git(ctx, next.Resolved, "rev-parse", "--verify", "--quiet", match[1]+"^{commit}"); err == nil {
-			return func(folder string) ([]string, error) { return work.ChangedSince(ctx, commit, folder) }
+			return comparison{
+				changed:    func(folder string) ([]string, error) { return work.ChangedSince(ctx, commit, folder) },
+				readFormer: func(file string) ([]byte, error) { return work.ReadFileOf(ctx, commit, file) }, readNext: work.ReadFile,
+			}
 		}
 	}
 

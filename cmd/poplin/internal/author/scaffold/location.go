@@ -11,7 +11,9 @@ import (
 	"strings"
 
 	"github.com/poplin-net/poplin/cmd/internal/deploy"
+	"github.com/poplin-net/poplin/cmd/internal/sops"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/author/clone"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/author/secrets"
 	"github.com/poplin-net/poplin/schema/text"
 )
 
@@ -92,7 +94,15 @@ func (l location) lists(ctx context.Context, name string, flags ...string) bool 
 
 // keepSecrets keeps passwords out of commits, and says how they get to the host.
 func (w *siteWriter) keepSecrets(ctx context.Context, l location) error {
+	if w.Encrypt != nil {
+		if err := secrets.FindProgram(); err != nil {
+			return err
+		}
+		w.project.Decrypt = true
+	}
+
 	var ignored []string
+	isOffered := false
 	for _, name := range slices.Concat(w.outline.EnvFiles, w.outline.Secrets) {
 		if l.isInPlace() && l.lists(ctx, name) {
 			w.note("Warning: git tracks %s, so it should have no passwords", filepath.Join(w.Dir, l.inTree, name))
@@ -109,13 +119,19 @@ func (w *siteWriter) keepSecrets(ctx context.Context, l location) error {
 			ignored = append(ignored, target)
 		}
 
-		onHost := path.Join("/srv/poplin", w.project.NameOnHost(), name)
-		create := text.Command("mkdir -p %s && umask 077 && dd of=%s conv=excl status=none", path.Dir(onHost), onHost)
-		w.note("%s stays out of git. Copy it to the host before you push:", name)
-		w.note("  %s", text.Command("cat %s | ", file)+w.sshCommand(create))
-		if slices.Contains(w.outline.Secrets, name) {
-			w.note("  If its container does not run as root, give the copy to that user with chown.")
+		encrypted := path.Join(w.project.Path, cmp.Or(w.outline.Decrypted[name], sops.EncryptedName(name)))
+		switch isPresent := (location{dir: w.Dir}).has(encrypted); {
+		case w.project.Decrypt && isPresent:
+			w.note("Hosts get %s from %s. To change it, run `sops edit` for that file.", name, filepath.Join(w.Dir, encrypted))
+		case w.Encrypt != nil:
+			w.toEncrypt[encrypted] = file
+		default:
+			w.noteCopy(name, file)
+			isOffered = true
 		}
+	}
+	if isOffered {
+		w.note("Or repeat this command with --encrypt: then git has the passwords, encrypted, and hosts get them from there.")
 	}
 
 	for _, name := range w.outline.Writable {
@@ -124,6 +140,18 @@ func (w *siteWriter) keepSecrets(ctx context.Context, l location) error {
 		}
 	}
 	return w.ignore(".gitignore", ignored...)
+}
+
+// noteCopy says how a file of this machine gets to the host.
+func (w *siteWriter) noteCopy(name, file string) {
+	onHost := path.Join("/srv/poplin", w.project.NameOnHost(), name)
+	create := text.Command("mkdir -p %s && umask 077 && dd of=%s conv=excl status=none", path.Dir(onHost), onHost)
+
+	w.note("%s stays out of git. Copy it to the host before you push:", name)
+	w.note("  %s", text.Command("cat %s | ", file)+w.sshCommand(create))
+	if slices.Contains(w.outline.Secrets, name) {
+		w.note("  If its container does not run as root, give the copy to that user with chown.")
+	}
 }
 
 // sshCommand returns the line with which the user runs a script as root on the project's node.

@@ -230,10 +230,12 @@ func (w *siteWriter) addProject() error {
 	switch {
 	case w.former == nil:
 		return w.Create(schema.File{Path: path.Join("projects", p.Meta.Name.Name+".yaml"), Content: projectDocument(p)})
-	case slices.Equal(p.Pods, w.former.Pods) && slices.Equal(p.Files, w.former.Files):
+	case slices.Equal(p.Pods, w.former.Pods) && slices.Equal(p.Files, w.former.Files) && p.Decrypt == w.former.Decrypt:
 		return nil
 	case w.replace(p.Meta.Place.File, projectDocument(w.former), projectDocument(p)) == nil:
 		return nil
+	case p.Decrypt != w.former.Decrypt:
+		return fmt.Errorf("add `decrypt: true` to the spec of the Project at %s, and repeat the command", p.Meta.Place)
 	case !slices.Equal(p.Pods, w.former.Pods):
 		return fmt.Errorf("add %s to spec.pods of the Project at %s, and repeat the command", w.Service, p.Meta.Place)
 	}
@@ -264,6 +266,9 @@ func projectDocument(p *schema.Project) []byte {
 	}
 	if p.ComposeName != "" {
 		out = fmt.Appendf(out, "  composeName: %q\n", p.ComposeName)
+	}
+	if p.Decrypt {
+		out = append(out, "  decrypt: true # .sops.env becomes .env on the host\n"...)
 	}
 
 	out = fmt.Appendf(out, "  nodeName: %s # the data stays on this host\n", quoteAll(p.Nodes))

@@ -77,6 +77,9 @@ type Site struct {
 	// Users may enter, beside those that the site has. Passwords returns theirs, in the same order.
 	Users     []string
 	Passwords func(users []string) ([]string, error)
+
+	// Encrypt is called last with secrets.Update.New. If it is nil, the passwords of the project stay out of git.
+	Encrypt func(files map[string]string) error
 }
 
 // siteWriter collects the files of a Site.
@@ -91,15 +94,20 @@ type siteWriter struct {
 	former  *schema.Project // nil if the project is new
 	outline compose.Outline
 	dotEnv  []byte // of the user's directory
+	// toEncrypt is the argument of Encrypt.
+	toEncrypt map[string]string
 
 	secret *schema.Secret // as it is after the change; nil without Users
 }
 
 // Add writes the documents of a site into a directory, and says what it has done.
 func (s Site) Add(ctx context.Context, dir string, out io.Writer) error {
-	w := &siteWriter{Site: s, Change: Change{Dir: dir}}
+	w := &siteWriter{Site: s, Change: Change{Dir: dir}, toEncrypt: map[string]string{}}
 	if err := w.checkNames(); err != nil {
 		return err
+	}
+	if w.Encrypt != nil && w.Compose == "" {
+		return errors.New("--compose is required with --encrypt")
 	}
 	if w.Compose == "" {
 		return w.addUsers(ctx, out)
@@ -114,7 +122,11 @@ func (s Site) Add(ctx context.Context, dir string, out io.Writer) error {
 			return err
 		}
 	}
-	return w.Write(ctx, out, func() error { return w.check(ctx) })
+
+	if err := w.Write(ctx, out, func() error { return w.check(ctx) }); err != nil || w.Encrypt == nil {
+		return err
+	}
+	return w.Encrypt(w.toEncrypt)
 }
 
 var userName = regexp.MustCompile(`^\w[\w.@+-]*$`)

@@ -53,6 +53,13 @@ func openCluster(ctx context.Context, c *cobra.Command, sshOptions ...string) (c
 	if cl.status, err = client.BriefStatus(ctx); err == nil {
 		list, err = client.Projects(ctx)
 	}
+
+	lacksDaemon := isRemote && errors.Is(err, api.ErrUnreachable)
+	if node := c.Flag("node").Value.String(); c.Annotations[takesNewHost] != "" && node != "" && lacksDaemon {
+		// A cluster that has lost its only host has no daemon. The host checks that it has that name.
+		cl.status.Node = node
+		return cl, nil
+	}
 	if !isRemote && errors.Is(err, fs.ErrNotExist) {
 		return nil, exit.With(exit.Runtime, fmt.Errorf("%w\n%s", exit.FromDaemon(err), cmdutil.AskHostHint))
 	}
@@ -128,8 +135,11 @@ func (cl *cluster) target(c *cobra.Command, typed string) (*target, error) {
 	return t, err
 }
 
-// takesUnlisted is the annotation of the commands that need no Project.
-const takesUnlisted = "takes-unlisted"
+// The annotations of the commands that need no Project, and of those that need no daemon.
+const (
+	takesUnlisted = "takes-unlisted"
+	takesNewHost  = "takes-new-host"
+)
 
 func (t *target) host(node string) api.ProjectHost {
 	return lists.First(t.Hosts, func(h api.ProjectHost) bool { return h.Node == node })

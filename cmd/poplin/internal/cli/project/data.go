@@ -27,7 +27,8 @@ that is left out is named. Keep the archive private: it has the passwords.`
 a host. The project starts there once its Project selects that host.
 
 Nothing is overwritten: the host must have no data of this project. An archive
-that is cut off leaves nothing behind.`
+that is cut off leaves nothing behind. A new host needs no setup yet: name it
+with both --host and --node.`
 
 	purgeHelp = `Delete the directory, the volumes and the state of a project on one host, such
 as the old copy after a move. The project must have no containers there.
@@ -62,7 +63,7 @@ func newImportCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use: "import PROJECT", Short: "Give a host the data of an export", Long: importHelp,
 		Example: "  restic dump latest shop.tar | poplin project import shop --node beta",
-		Args:    cobra.ExactArgs(1), Annotations: map[string]string{takesUnlisted: "yes"},
+		Args:    cobra.ExactArgs(1), Annotations: map[string]string{takesUnlisted: "yes", takesNewHost: "yes"},
 	}
 
 	const nodeUsage = "the `node`, unless the Project selects it and no other"

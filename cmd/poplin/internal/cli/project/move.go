@@ -16,6 +16,7 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/internal/author/remote"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/author/scaffold"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/exit"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/secrets"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/display"
 )
 
@@ -47,6 +48,11 @@ func newMoveCommand() *cobra.Command {
 		if err != nil {
 			return err
 		}
+		if t.Decrypt {
+			if err := secrets.CheckReady("."); err != nil {
+				return err
+			}
+		}
 
 		hold := t.copyOn(from)
 		hasArrived := t.copyOn(*to) == deploy.Hold{Reason: deploy.Imported, Peer: from} || len(t.host(*to).Images) > 0
@@ -55,8 +61,7 @@ func newMoveCommand() *cobra.Command {
 				return err
 			}
 		}
-		t.finishMove(ctx, from, *to)
-		return nil
+		return t.finishMove(ctx, from, *to)
 	})
 }
 
@@ -146,7 +151,7 @@ func (t *target) describeFailedMove(ctx context.Context, from string) error {
 }
 
 // finishMove prepares the commit.
-func (t *target) finishMove(ctx context.Context, from, to string) {
+func (t *target) finishMove(ctx context.Context, from, to string) error {
 	out := t.command.OutOrStdout()
 	display.Printf(out, "%s has the data of %s. The copy on %s stays, and is stopped.\n", to, t.Name, from)
 
@@ -154,11 +159,21 @@ func (t *target) finishMove(ctx context.Context, from, to string) {
 	switch {
 	case t.host(to).Selected:
 		display.Printf(out, "It starts on %s now; `poplin wait deployed` waits for that.\n", to)
-	case change.Write(ctx, ".", out) == nil:
-		display.Printf(out, "Commit and push now: the project is down until then.\n")
-	default:
+	case change.Write(ctx, ".", out) != nil:
 		display.Printf(out, "Now select %s in place of %s in the Project, commit and push: the project is down until then.\n", to, from)
+		if t.Decrypt {
+			display.Printf(out, "Before you commit, run `poplin secrets`, so that %s can read the passwords.\n", to)
+		}
+	default:
+		if t.Decrypt {
+			if err := (secrets.Job{Dir: "."}).Run(t.command); err != nil {
+				t.report(err)
+				return exit.With(exit.Runtime, errors.New("run `poplin secrets`, commit and push: the project is down until then"))
+			}
+		}
+		display.Printf(out, "Commit and push now: the project is down until then.\n")
 	}
+	return nil
 }
 
 // callOff keeps all other copies from taking writes, before the source of a move starts again.

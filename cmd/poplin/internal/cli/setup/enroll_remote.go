@@ -88,7 +88,14 @@ func (f *enrollFlags) addHost(c *cobra.Command, h remote.Host, from, dir string)
 	}
 	if n := config.Node(host.Node); n != nil {
 		display.Printf(c.OutOrStdout(), "Kept the Node %s at %s. To change its labels or addresses, edit it.\n", host.Node, n.Place)
-		return setUp(files)
+		if err := setUp(files); err != nil {
+			return err
+		}
+
+		if step := secretsStep(h, host.Node, dir); step != "" {
+			display.Printf(c.OutOrStdout(), "If it was installed again, give it its passwords, commit and push:\n\n  %s\n", step)
+		}
+		return nil
 	}
 
 	file, err := enrollCall.Call(c.Context(), h, enrollRequest{Documents: files, Underlay: f.underlay, Subnets: f.subnets, Labels: f.labels})
@@ -109,7 +116,7 @@ func (f *enrollFlags) addHost(c *cobra.Command, h remote.Host, from, dir string)
 		return setUp(append(files, file))
 	})
 	if err == nil {
-		writeJoinSteps(c.OutOrStdout(), config, host.Node)
+		writeJoinSteps(c.OutOrStdout(), config, host.Node, secretsStep(h, host.Node, dir))
 	}
 	return exit.FromDaemon(err)
 }
@@ -152,7 +159,22 @@ func checkEnrolled(dir string, former *schema.Config, node string) error {
 	return nil
 }
 
-func writeJoinSteps(out io.Writer, config *schema.Config, node string) {
+// secretsStep returns the line with which a node gets the passwords of its Projects, or "" if it needs none.
+func secretsStep(h remote.Host, node, dir string) string {
+	_, config, err := scaffold.ReadDocuments(dir)
+	needsKey := func(p *schema.Project) bool { return p.Decrypt && slices.Contains(p.Nodes, node) }
+	if err != nil || !slices.ContainsFunc(config.Projects, needsKey) {
+		return ""
+	}
+
+	command := text.Command("poplin secrets --host %s %s", h.Destination, dir)
+	if h.Sudo {
+		command += " --sudo"
+	}
+	return command
+}
+
+func writeJoinSteps(out io.Writer, config *schema.Config, node, firstStep string) {
 	cluster := config.Cluster
 	if relays := config.Relays(); len(relays) > 0 {
 		display.Printf(out, "\n%s must reach UDP port %d of %s.", node, cluster.Overlay.WireGuardPort(), strings.Join(relays, ", "))
@@ -161,5 +183,8 @@ func writeJoinSteps(out io.Writer, config *schema.Config, node string) {
 	}
 
 	display.Printf(out, " The host joins with the next commit:\n\n")
+	if firstStep != "" {
+		display.Printf(out, "  %s\n", firstStep)
+	}
 	display.Printf(out, "  %s\n", text.Command("git add --all && git commit -m %s && git push", "Add "+node))
 }

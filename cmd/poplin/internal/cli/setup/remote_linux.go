@@ -23,6 +23,7 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/exit"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/page"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/project"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/secrets"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/display"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/members/nodekeys"
 	"github.com/poplin-net/poplin/schema"
@@ -59,6 +60,8 @@ func NewRemoteCommand(program cmdutil.Options) *cobra.Command {
 			switch args[0] {
 			case string(describeCall):
 				return serve(c, describeCall, describeHost)
+			case string(secrets.KeyCall):
+				return serve(c, secrets.KeyCall, tellKey)
 			case string(initCall):
 				return serve(c, initCall, draftForHost)
 			case string(lockoutCall):
@@ -100,6 +103,14 @@ func nodeName(ctx context.Context) string {
 func describeHost(c *cobra.Command, _ struct{}) (provision.Host, error) {
 	h, err := provision.ReadHost(c.Context(), nodeName(c.Context()), cmdutil.DefaultStateDir, cmdutil.DefaultKeyFile)
 	return h, exit.With(exit.Runtime, err)
+}
+
+func tellKey(c *cobra.Command, _ struct{}) (secrets.HostKey, error) {
+	h, err := describeHost(c, struct{}{})
+	if err != nil {
+		return secrets.HostKey{}, err
+	}
+	return secrets.ReadHostKey(c, h)
 }
 
 // draftForHost returns the first documents of a cluster that starts on this host.

@@ -12,6 +12,7 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/internal/admission/hostfit"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/author/clone"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/author/compose"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/author/secrets"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/cmdutil"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/exit"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/display"
@@ -106,13 +107,11 @@ func Tree(ctx context.Context, out io.Writer, dir string, tree source.Tree, outp
 
 // checkComposeFiles checks the compose files of a directory. config is nil if its documents are invalid.
 func checkComposeFiles(ctx context.Context, tree source.Tree, config *schema.Config) schema.Diagnostics {
-	var projects []*schema.Project
-	if config != nil {
-		projects = config.Projects
-	} else {
-		projects = compose.ProjectsOf(tree.Files)
+	if config == nil {
+		config = compose.ConfigOf(tree.Files)
 	}
 
+	projects := config.Projects
 	if len(projects) == 0 {
 		return compose.Warnings(tree.Resolved)
 	}
@@ -123,7 +122,9 @@ func checkComposeFiles(ctx context.Context, tree source.Tree, config *schema.Con
 		origins, _ := work.Origins(p.Path) // CheckProjects reports the error
 		copied = append(append(copied, p.Path), origins...)
 	}
-	return append(compose.Warnings(tree.Resolved, copied...), compose.CheckProjects(ctx, tree, projects, work)...)
+
+	found := append(compose.Warnings(tree.Resolved, copied...), compose.CheckProjects(ctx, tree, projects, work)...)
+	return append(found, secrets.Check(tree.Resolved, config, work)...)
 }
 
 // WriteRefusal prints a validation that has failed, without counts of documents.
