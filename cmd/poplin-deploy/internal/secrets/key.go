@@ -1,4 +1,4 @@
-// Package secrets decrypts the files of sops with the age key of this host. No other program of Poplin sees that key, or a password.
+// Package secrets decrypts the files of sops with the age key of this host. No other program of Poplin reads that key.
 package secrets
 
 import (

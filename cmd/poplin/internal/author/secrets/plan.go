@@ -57,7 +57,7 @@ func (u *updater) noteOtherProjects(work *clone.WorkTree) {
 	for _, p := range lists.Without(u.Documents.Projects, decrypting(u.Documents)) {
 		origins, _ := work.Origins(p.Path) // validate reports the error
 		if slices.ContainsFunc(origins, isEncrypted) {
-			u.say("The Project %s has encrypted files, but no `decrypt: true`. They stay as they are, also on its hosts.", p.Meta.Name)
+			u.printLine("The Project %s has encrypted files, but no `decrypt: true`. They stay as they are, also on its hosts.", p.Meta.Name)
 		}
 	}
 }
@@ -69,7 +69,7 @@ func (u *updater) noteEndedRules(current *config, scopes []scope) {
 		hasFile := slices.ContainsFunc(u.files, func(f *file) bool { return matches(r.PathRegex, current.pathOf(f.name)) })
 
 		if !hasScope && !hasFile && slices.ContainsFunc(lookUp(r.node, "age").Content, isMarked) {
-			u.say("No Project decrypts %s any more. Such files keep their recipients, also those who leave.", r.PathRegex)
+			u.printLine("No Project decrypts %s any more. Such files keep their recipients, also those who leave.", r.PathRegex)
 		}
 	}
 }
@@ -84,7 +84,7 @@ func (u *updater) noteOtherReaders(rules []*rule) {
 
 	listed := lists.Map(u.recipients.all(), func(r recipient) string { return r.key })
 	if others := lists.Without(keys, listed); len(others) > 0 {
-		u.say("Your own lines in %s also give the passwords to %s.", sops.ConfigFile, u.titles.of(others))
+		u.printLine("Your own lines in %s also give the passwords to %s.", sops.ConfigFile, u.titles.of(others))
 	}
 }
 
@@ -108,7 +108,8 @@ func (u *updater) addFirstAuthor(ctx context.Context, rules []*rule) error {
 	email, _ := clone.Git(ctx, u.Dir, "config", "user.email") // it may not be set
 	name := cmp.Or(strings.Join(strings.Fields(email), ""), "first")
 	u.recipients.add("author " + name + " " + key)
-	u.say("Added your key as the author %s. If it is lost, so are the passwords: add a second author, whose key you keep offline.", name)
+	u.printLine("Added your key as the author %s. If it is lost, so are the passwords: add a second author, whose key you keep offline.",
+		name)
 	return nil
 }
 
@@ -129,7 +130,7 @@ func (u *updater) updateNodes() error {
 			return fmt.Errorf("%s has answered with no key", name)
 		case keys[name] != "" && keys[name] != key:
 			u.revoked = append(u.revoked, recipient{"the former host " + name, keys[name]})
-			u.say("%s has a new key.", name)
+			u.printLine("%s has a new key.", name)
 		}
 		keys[name] = answers[name]
 	}

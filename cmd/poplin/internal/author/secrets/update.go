@@ -85,7 +85,7 @@ func (u Update) Run(ctx context.Context) (err error) {
 	return errors.Join(append(failures, up.writeSettings(rules))...)
 }
 
-func (u *updater) say(format string, args ...any) {
+func (u *updater) printLine(format string, args ...any) {
 	fmt.Fprintln(u.Out, schema.Printable(fmt.Sprintf(format, args...)))
 }
 
@@ -118,14 +118,15 @@ func (u *updater) updateFile(ctx context.Context, p *program, f *file) error {
 		return err
 	}
 	if len(added) > 0 {
-		u.say("  It is now also for %s.", u.titles.of(added))
+		u.printLine("  It is now also for %s.", u.titles.of(added))
 	}
 	if len(removed) > 0 {
-		u.say("  It is no longer for %s. Git still has its values for that key: change the passwords that it must not know.",
+		u.printLine("  It is no longer for %s. Git still has its values for that key: change the passwords that it must not know.",
 			u.titles.of(removed))
 	}
 	if f.parsed.OtherKeys > others {
-		u.say("  It is no longer for a key of PGP or a key service, which its rule lacks. To keep that, add it there, and repeat this.")
+		u.printLine("  It is no longer for a key of PGP or a key service, which its rule lacks. " +
+			"To keep that key, add it to the rule, and repeat the command.")
 	}
 	return nil
 }
@@ -171,6 +172,6 @@ func (u *updater) write(file string, content []byte) error {
 	}
 
 	name, _ := filepath.Rel(u.Dir, file) // both are absolute
-	u.say("%s %s", verb, name)
+	u.printLine("%s %s", verb, name)
 	return nil
 }

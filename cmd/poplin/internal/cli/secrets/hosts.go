@@ -56,7 +56,7 @@ func entries(c *cobra.Command) []remote.Host {
 }
 
 // askNodes returns the keys of the nodes that answer, and warns of the others. The error names the hosts that are not their Nodes.
-func askNodes(c *cobra.Command, documents *schema.Config, names []string) (keys map[string]string, strangers error) {
+func askNodes(c *cobra.Command, documents *schema.Config, names []string) (keys map[string]string, identityErr error) {
 	var through remote.Host
 	var failed []string
 	answers := map[string]HostKey{}
@@ -90,12 +90,12 @@ func askNodes(c *cobra.Command, documents *schema.Config, names []string) (keys 
 		if err != nil {
 			warn(c, name, err)
 		} else if err := checkIdentity(answer, name, documents.Node(name)); err != nil {
-			strangers = errors.Join(strangers, fmt.Errorf("the host that answers for %s gets no passwords: %w", name, err))
+			identityErr = errors.Join(identityErr, fmt.Errorf("the host that answers for %s gets no passwords: %w", name, err))
 		} else {
 			keys[name] = answer.Recipient
 		}
 	}
-	return keys, strangers
+	return keys, identityErr
 }
 
 func warn(c *cobra.Command, host string, err error) {

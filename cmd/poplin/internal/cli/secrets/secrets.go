@@ -50,7 +50,7 @@ func NewCommand() *cobra.Command {
 	return c
 }
 
-// CheckReady returns an error if a directory has documents, but a Job could not run there for want of sops.
+// CheckReady returns an error if a directory has documents, and sops is not installed.
 func CheckReady(dir string) error {
 	if _, _, err := scaffold.ReadDocuments(dir); err != nil {
 		return nil // the user commits on another machine
@@ -82,16 +82,16 @@ func (j Job) Run(c *cobra.Command) error {
 	}
 
 	update := secrets.Update{Dir: dir, Documents: documents, New: j.New, Out: c.OutOrStdout()}
-	var strangers error
+	var identityErr error
 	update.AskNodes = func(names []string) (keys map[string]string) {
 		if !j.IsOffline {
-			keys, strangers = askNodes(c, documents, names)
+			keys, identityErr = askNodes(c, documents, names)
 		}
 		return keys
 	}
 
 	err = update.Run(c.Context())
-	if err := errors.Join(err, strangers); err != nil {
+	if err := errors.Join(err, identityErr); err != nil {
 		return exit.With(exit.Runtime, err)
 	}
 
