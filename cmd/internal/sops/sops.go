@@ -3,7 +3,7 @@
 // It needs no key, because names and recipients are in clear. So `poplin validate` refuses what a host would, as far as that is
 // possible without decrypting. Only poplin-deploy decrypts. The library of sops would add over a hundred modules.
 //
-// All errors are deploy.Error values without the file's name. None quotes a value.
+// Faults of a file are deploy.Error values without the file's name. None quotes a value.
 package sops
 
 import (
@@ -12,7 +12,9 @@ import (
 	"encoding/base64"
 	"encoding/json"
 	"fmt"
+	"io"
 	"maps"
+	"os"
 	"path"
 	"regexp"
 	"slices"
@@ -76,6 +78,27 @@ func Damaged(format string, args ...any) error {
 var errNotEncrypted = deploy.Error{
 	What:   "it is not encrypted, or not in the format that belongs to its name",
 	Remedy: "run `sops encrypt --in-place` for it; if it was committed in plain text, change its passwords",
+}
+
+// ReadFile returns the content for Parse. It follows only links that stay in dir, and stops after MaxSize is exceeded.
+func ReadFile(dir, name string) ([]byte, error) {
+	root, err := os.OpenRoot(dir)
+	if err != nil {
+		return nil, err
+	}
+	defer root.Close()
+
+	if info, err := root.Stat(name); err != nil || !info.Mode().IsRegular() {
+		return nil, deploy.Error{What: "it is a link that leads to no committed file", Remedy: "correct the link"}
+	}
+
+	f, err := root.Open(name)
+	if err != nil {
+		return nil, err
+	}
+	defer f.Close()
+
+	return io.ReadAll(io.LimitReader(f, MaxSize+1))
 }
 
 // Parse reads a file. Its name selects the format, as for sops.

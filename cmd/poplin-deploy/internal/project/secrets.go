@@ -6,7 +6,6 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
-	"io"
 	"maps"
 	"os"
 	"path"
@@ -89,9 +88,9 @@ func (p *preparation) decryptFile(key secrets.Key, name string, all []string) (f
 		return files.Entry{}, err
 	}
 
-	encrypted, err := readEncrypted(p.sourceDir(p.target), name)
+	encrypted, err := sops.ReadFile(p.sourceDir(p.target), name)
 	if err != nil {
-		return files.Entry{}, deploy.Error{What: "it is a link that leads to no committed file", Remedy: "correct the link"}
+		return files.Entry{}, err
 	}
 
 	content, err := key.Decrypt(name, encrypted)
@@ -102,17 +101,6 @@ func (p *preparation) decryptFile(key secrets.Key, name string, all []string) (f
 		return files.Entry{}, err
 	}
 	return files.SavePrivate(p.path(decryptedDir), content)
-}
-
-// readEncrypted follows only the links that stay in a directory. It reads enough to tell that a file is too large.
-func readEncrypted(dir, name string) ([]byte, error) {
-	f, err := os.OpenInRoot(dir, name)
-	if err != nil {
-		return nil, err
-	}
-	defer f.Close()
-
-	return io.ReadAll(io.LimitReader(f, sops.MaxSize+1))
 }
 
 // decrypted returns the content of a private file of the target.
@@ -170,7 +158,7 @@ func (p *preparation) checkEnvFilesArePlain() error {
 	}
 
 	for _, name := range filter(p.inputs.EnvFiles, p.isCommitted) {
-		if content, _ := readEncrypted(p.workDir(), name); sops.IsEncryptedEnv(content) {
+		if content, _ := sops.ReadFile(p.workDir(), name); sops.IsEncryptedEnv(content) {
 			return deploy.Error{
 				What:   path.Join(p.spec.Path, name) + " is encrypted, but hosts decrypt only files with .sops in their names",
 				Remedy: "rename it to " + path.Base(sops.EncryptedName(name)),

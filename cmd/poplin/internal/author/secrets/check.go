@@ -156,7 +156,7 @@ func (c *checker) checkIgnored(work *clone.WorkTree) {
 		}
 
 		for _, name := range lists.Filter(firstNames(c.dir, ignored), isEncrypted) {
-			content, _ := read(c.dir, name) // then it is none of sops
+			content, _ := sops.ReadFile(c.dir, name) // then it is none of sops
 			if _, err := sops.Parse(name, content); err == nil {
 				c.add(schema.Warning, &file{name: name}, 0, "git ignores this file, so hosts do not get it; run `git add --force` for it")
 			}

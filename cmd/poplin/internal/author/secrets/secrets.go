@@ -6,9 +6,7 @@
 package secrets
 
 import (
-	"io"
 	"maps"
-	"os"
 	"path"
 	"regexp"
 	"slices"
@@ -88,7 +86,7 @@ func (t *tree) addFile(p *schema.Project, name, onHost string, nameErr error) {
 	f := lists.First(t.files, func(f *file) bool { return f.name == name })
 	if f == nil {
 		f = &file{name: name, project: p}
-		f.content, f.err = read(t.dir, name)
+		f.content, f.err = sops.ReadFile(t.dir, name)
 		t.files = append(t.files, f)
 	}
 
@@ -99,26 +97,6 @@ func (t *tree) addFile(p *schema.Project, name, onHost string, nameErr error) {
 	if nameErr != nil {
 		f.err = nameErr
 	}
-}
-
-// read returns enough of a file to tell that it is too large.
-func read(dir, name string) ([]byte, error) {
-	root, err := os.OpenRoot(dir)
-	if err != nil {
-		return nil, err
-	}
-	defer root.Close()
-
-	if info, err := root.Stat(name); err != nil || !info.Mode().IsRegular() {
-		return nil, deploy.Error{What: "it is a link that leads to no committed file", Remedy: "correct the link"}
-	}
-
-	f, err := root.Open(name)
-	if err != nil {
-		return nil, err
-	}
-	defer f.Close()
-	return io.ReadAll(io.LimitReader(f, sops.MaxSize+1))
 }
 
 func union(a, b []string) []string {
