@@ -2,6 +2,20 @@
 //
 // The proxy tells each Route how its requests end (health.go). Failures raise a suspicion, and outage.go decides with
 // probes whether the whole route fails. The proxy sends these as the Prober of the route: this package opens no connection.
+//
+// # When an outage begins and ends
+//
+// Probes ask for the route's own path, and for an unknown path below it. A 404 is a good answer. An outage begins in two ways:
+//
+//   - Both probes fail, or the route's own path has worked and now fails its probe. This outage ends when probes pass, or when
+//     clients succeed where they had failed.
+//   - Probes pass, but three quarters of all requests fail, for three clients or on three URLs that have worked. This outage ends
+//     when clients succeed on the last failed path, or on two others. After Limits.Stale without a failure, any success ends it.
+//
+// The second way counts only the sections of a site that have worked (sections.go). So GET /orders/7 counts after a success of
+// GET /orders/3, but GET /orders/abc counts only if a word has worked in that place.
+//
+// Silence ends no outage, and neither does a restart of the proxy, which passes each History on to its successor.
 package outage
 
 import (
