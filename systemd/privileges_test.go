@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-// TestPrivileges checks the settings on which docs/security.md relies. One of them alone hardly moves the level of TestExposure.
+// TestPrivileges checks the settings on which docs/reference/security.md relies. One of them alone hardly moves the level of TestExposure.
 func TestPrivileges(t *testing.T) {
 	for unit, own := range map[string]map[string]string{
 		"poplin.service": {

@@ -26,7 +26,7 @@ jobs:
           fetch-depth: 0 # the upgrade test builds the last release
           persist-credentials: false
       - run: .github/prepare-runner
-      - uses: mamba-org/setup-micromamba@v2 # the gate installs oauth2-proxy and sops
+      - uses: mamba-org/setup-micromamba@v2 # the gate installs oauth2-proxy, sops and MkDocs
         with:
           micromamba-binary-path: /usr/local/bin/micromamba
           init-shell: none

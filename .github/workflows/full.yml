@@ -27,7 +27,7 @@ jobs:
           fetch-depth: 0 # the upgrade tests build the earlier releases
           persist-credentials: false
       - run: .github/prepare-runner
-      - uses: mamba-org/setup-micromamba@v2 # the steps install oauth2-proxy, sops, kube-proxy, flux, Traefik and Compose 5
+      - uses: mamba-org/setup-micromamba@v2 # the steps install oauth2-proxy, sops, MkDocs, kube-proxy, flux, Traefik and Compose 5
         with:
           micromamba-binary-path: /usr/local/bin/micromamba
           init-shell: none

@@ -1,5 +1,5 @@
 // Command poplin-deploy runs the compose projects that signed commits give a host. It runs as root, because a compose file can
-// mount any path. See docs/projects.md.
+// mount any path. See docs/guides/projects.md.
 package main
 
 import (

@@ -1,5 +1,5 @@
 // Command poplin-ingress is the HTTP proxy of a Poplin cluster. It runs without privileges in the network namespace of a
-// pod, and serves the routes that the node's daemon sends it. See docs/ingress.md.
+// pod, and serves the routes that the node's daemon sends it. See docs/guides/ingress.md.
 package main
 
 import (

@@ -1,5 +1,5 @@
 // Command poplin-notify tells people about the alerts of a Poplin cluster. It runs without privileges, and reads them from
-// the node's daemon. See docs/notifications.md.
+// the node's daemon. See docs/guides/notifications.md.
 package main
 
 import (

@@ -12,6 +12,8 @@ import (
 	"testing/fstest"
 
 	"github.com/google/go-cmp/cmp"
+
+	"github.com/poplin-net/poplin/cmd/poplin/internal/compat"
 )
 
 // TestLinksResolve checks the relative links in all Markdown files, and the
@@ -25,6 +27,32 @@ func TestLinksResolve(t *testing.T) {
 	if total < 100 {
 		t.Errorf("found only %d links", total)
 	}
+}
+
+// TestCompatibleLinks checks the pages of each release, and the anchors that its messages, units and examples name.
+func TestCompatibleLinks(t *testing.T) {
+	repository := os.DirFS("../..")
+
+	current := func() []byte {
+		links, err := fs.Glob(repository, "docs/*/*.md")
+		must(t, err)
+		for _, l := range linksIn(t, repository) {
+			if path.Ext(l.file) != ".md" && !strings.HasSuffix(l.file, "_test.go") {
+				links = append(links, l.target)
+			}
+		}
+
+		slices.Sort(links)
+		return []byte(strings.Join(slices.Compact(links), "\n") + "\n")
+	}
+
+	compat.Each(t, "links.txt", current, func(t *testing.T, saved []byte) {
+		for _, target := range strings.Fields(string(saved)) {
+			if err := checkLink(repository, target); err != nil {
+				t.Error(err)
+			}
+		}
+	})
 }
 
 func TestBrokenLinksAreFound(t *testing.T) {
@@ -56,7 +84,7 @@ func TestBrokenLinksAreFound(t *testing.T) {
 var (
 	// The first group of markdownLink and pageMention is the target.
 	markdownLink = regexp.MustCompile(`\]\(([^)\s:]+)(?: "[^"]*")?\)`)
-	pageMention  = regexp.MustCompile(`(?m)(?:^|[^/\w]|/poplin/blob/main/)(docs/[\w-]+\.md(?:#[\w-]+)?)`)
+	pageMention  = regexp.MustCompile(`(?m)(?:^|[^/\w]|/poplin/blob/main/)(docs/[\w/-]+\.md(?:#[\w-]+)?)`)
 
 	codeBlock   = regexp.MustCompile("(?ms)^ *```.*?^ *```")
 	codeSpan    = regexp.MustCompile("`[^`\n]*`")
@@ -68,13 +96,32 @@ var (
 func brokenLinks(t *testing.T, repository fs.FS) (broken []string, total int) {
 	t.Helper()
 
+	links := linksIn(t, repository)
+	for _, l := range links {
+		if err := checkLink(repository, l.target); err != nil {
+			broken = append(broken, fmt.Sprintf("%s:%d: %v", l.file, l.line, err))
+		}
+	}
+	return broken, len(links)
+}
+
+// docLink is a link of a Markdown file, or a page that another file names.
+type docLink struct {
+	file   string
+	line   int
+	target string // a path from the root of the repository, perhaps with an anchor
+}
+
+func linksIn(t *testing.T, repository fs.FS) (links []docLink) {
+	t.Helper()
+
 	must(t, fs.WalkDir(repository, ".", func(name string, d fs.DirEntry, err error) error {
 		switch {
 		case err != nil:
 			return err
 		case d.IsDir() && slices.Contains([]string{".git", "dist", "testdata"}, d.Name()):
 			return fs.SkipDir
-		case !d.Type().IsRegular() || name == "cmd/poplin/docs_test.go":
+		case !d.Type().IsRegular() || strings.HasPrefix(name, "cmd/poplin/docs_"):
 			return nil
 		case !slices.Contains([]string{".md", ".go", ".service", ".timer", ".conf", ".yaml"}, path.Ext(name)):
 			return nil
@@ -92,19 +139,20 @@ func brokenLinks(t *testing.T, repository fs.FS) (broken []string, total int) {
 			if file != "" {
 				target = path.Join(base, file)
 			}
-
-			total++
-			if err := checkLink(repository, target, anchor); err != nil {
-				broken = append(broken, fmt.Sprintf("%s:%d: %v", name, 1+strings.Count(text[:m[2]], "\n"), err))
+			if anchor != "" {
+				target += "#" + anchor
 			}
+
+			links = append(links, docLink{file: name, line: 1 + strings.Count(text[:m[2]], "\n"), target: target})
 		}
 		return err
 	}))
-	return broken, total
+	return links
 }
 
 // checkLink checks that a file exists, and that a Markdown file has a heading with the anchor.
-func checkLink(repository fs.FS, name, anchor string) error {
+func checkLink(repository fs.FS, target string) error {
+	name, anchor, _ := strings.Cut(target, "#")
 	if _, err := fs.Stat(repository, name); err != nil {
 		return fmt.Errorf("%s does not exist", name)
 	}

@@ -14,7 +14,7 @@ import (
 	"testing"
 )
 
-var update = flag.Bool("update", false, "rewrite docs/packages.md")
+var update = flag.Bool("update", false, "rewrite cmd/poplin/PACKAGES.md")
 
 const modulePath = "github.com/poplin-net/poplin"
 
@@ -186,9 +186,9 @@ func checkLibrary(pkg, imported string) error {
 	return nil
 }
 
-// TestPackagesPage checks that docs/packages.md is up to date. -update rewrites it.
+// TestPackagesPage checks that cmd/poplin/PACKAGES.md is up to date. -update rewrites it.
 func TestPackagesPage(t *testing.T) {
-	const path = "../../docs/packages.md"
+	const path = "PACKAGES.md"
 	if *update {
 		must(t, os.WriteFile(path, []byte(packagesPage()), 0o644))
 	}
@@ -214,7 +214,7 @@ these rules for all code but tests. A new package needs no edit of ` + "`cmd/pop
 
 `
 
-// packagesPage formats the rules for docs/packages.md.
+// packagesPage formats the rules for cmd/poplin/PACKAGES.md.
 func packagesPage() string {
 	var b strings.Builder
 	folders := func(list []string) string {

@@ -11,7 +11,7 @@ import (
 )
 
 // This file is a slow and plain model of NetworkPolicy, after the API reference of Kubernetes and
-// docs/policy.md. It shares no code or type with the implementation, which gets the model as documents.
+// docs/guides/policy.md. It shares no code or type with the implementation, which gets the model as documents.
 
 // modelPolicy is a NetworkPolicy. The JSON of Spec is that of the document.
 type modelPolicy struct {

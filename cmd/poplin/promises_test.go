@@ -117,15 +117,15 @@ func TestPromisesHaveTests(t *testing.T) {
 	}
 }
 
-// TestPromisesAreListed fails for a new task in the README's manual, or a new row of what an attacker cannot do, without an entry.
+// TestPromisesAreListed fails for a new task in the manual's guides, or a new row of what an attacker cannot do, without an entry.
 func TestPromisesAreListed(t *testing.T) {
-	tasks := mustFind(t, `(?s)\*\*Set up\*\*(.*)\*\*Look up\*\*`, repositoryText(t, "README.md"))[0]
-	guards := mustFind(t, `(?s)## What an attacker cannot do.*?---\|\n(.*?)\n\n`, repositoryText(t, "docs/security.md"))[0]
+	tasks := mustFind(t, `(?s)## Start(.*)## Concepts`, repositoryText(t, "docs/README.md"))[0]
+	guards := mustFind(t, `(?s)## What an attacker cannot do.*?---\|\n(.*?)\n\n`, repositoryText(t, "docs/reference/security.md"))[0]
 	all := readPromises(t)
 
 	for page, claims := range map[string][]string{
-		"README.md":        mustFind(t, `\[(.*?)\]`, tasks),
-		"docs/security.md": mustFind(t, `(?m)([^|]+)\|$`, guards),
+		"docs/README.md":             mustFind(t, `\]\((.*?)\)`, tasks),
+		"docs/reference/security.md": mustFind(t, `(?m)([^|]+)\|$`, guards),
 	} {
 		for _, claim := range claims {
 			if !slices.ContainsFunc(all, func(p promise) bool { return p.page == page && strings.Contains(claim, p.quote) }) {

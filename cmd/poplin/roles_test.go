@@ -36,7 +36,7 @@ func below(prefix string, folders ...string) []string {
 // values are the roles that all of poplin may import.
 var values = []string{"documents", "parser", "files", "state", "records", "objects", "compiler", "shared"}
 
-// roles generate docs/packages.md.
+// roles generate cmd/poplin/PACKAGES.md.
 var roles = []role{
 	{name: "basics", folders: []string{"schema/text", "reconciler/wake", "cmd/internal/panics", "cmd/internal/lists"}, isPortable: true,
 		why: "small helpers; the layers `schema` and `overlay` import only the first"},

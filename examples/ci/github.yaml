@@ -1,5 +1,5 @@
 # Comments on each pull request with its plan, and fails if the change is invalid or harmful.
-# Save it as .github/workflows/poplin.yaml. Gitea and Forgejo read it too; see docs/review.md.
+# Save it as .github/workflows/poplin.yaml. Gitea and Forgejo read it too; see docs/guides/review.md.
 name: Poplin
 
 on:

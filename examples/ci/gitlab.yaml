@@ -1,6 +1,6 @@
 # Shows the plan of each merge request, and fails if the change is invalid or harmful. Add it to .gitlab-ci.yml.
 # To get the plan as a comment, set the variable COMMENT_TOKEN to an access token with the scope api.
-# Mask it, but clear "Protect variable"; see docs/review.md.
+# Mask it, but clear "Protect variable"; see docs/reference/plans.md#forges.
 poplin:
   image: golang:latest
   rules:

@@ -1,4 +1,4 @@
-# docker compose up -d, on every host that should run it. docs/compose.md explains the settings.
+# docker compose up -d, on every host that should run it. docs/guides/compose.md explains the settings.
 services:
   web:
     image: nginx:alpine

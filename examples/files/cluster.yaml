@@ -1,4 +1,4 @@
-# The documents of a repository that also has the compose projects of its hosts. docs/files.md explains it.
+# The documents of a repository that also has the compose projects of its hosts. docs/guides/files.md explains it.
 apiVersion: poplin/v1alpha1
 kind: Cluster
 metadata: {name: files}

@@ -1,4 +1,4 @@
-# Three nodes that serve web sites on ports 80 and 443. docs/ingress.md explains it.
+# Three nodes that serve web sites on ports 80 and 443. docs/guides/ingress.md explains it.
 apiVersion: poplin/v1alpha1
 kind: Cluster
 metadata: {name: ingress}

@@ -1,4 +1,4 @@
-# Three nodes that deploy a web site from git, one after the other. docs/projects.md explains it.
+# Three nodes that deploy a web site from git, one after the other. docs/guides/projects.md explains it.
 apiVersion: poplin/v1alpha1
 kind: Cluster
 metadata: {name: projects}

@@ -1,4 +1,4 @@
-# A shop of ten services, moved from Kubernetes. docs/from-kubernetes.md explains it.
+# A shop of ten services, moved from Kubernetes. docs/guides/from-kubernetes.md explains it.
 apiVersion: poplin/v1alpha1
 kind: Cluster
 metadata: {name: shop}

@@ -1,4 +1,4 @@
-# A rented server, and machines behind the routers of a home and an office. See docs/sites.md.
+# A rented server, and machines behind the routers of a home and an office. See docs/guides/mesh.md.
 apiVersion: poplin/v1alpha1
 kind: Cluster
 metadata: {name: sites}

@@ -128,7 +128,7 @@ func (h *Health) UnmarshalJSON(data []byte) error {
 	return json.Unmarshal(data, (*fields)(h))
 }
 
-// ProblemCode names a kind of problem, such as "peer-failed". docs/problems.md lists all codes.
+// ProblemCode names a kind of problem, such as "peer-failed". docs/reference/problems.md lists all codes.
 type ProblemCode string
 
 // Severity says how urgent a problem is.

@@ -30,7 +30,7 @@ func (p Problem) Explains(effect ProblemCode) bool {
 	return p.Critical && slices.Contains(effect.declaration().Causes, string(p.Code))
 }
 
-// Describe returns what docs/problems.md says about a code: the title of its section, its meaning and its general remedy.
+// Describe returns what docs/reference/problems.md says about a code: the title of its section, its meaning and its general remedy.
 // The texts are Markdown, with links relative to that page, and may change in any release. They are empty for an unknown code.
 func (c ProblemCode) Describe() (topic, meaning, remedy string) {
 	d := c.declaration()

@@ -56,7 +56,7 @@ func addressesOf(list []services.LoadBalancerAddress) []netip.Addr {
 //
 // The route to the bridge exists because the kernel answers ARP only for addresses that
 // it routes through another link. Packets to a port of the service never take it, because
-// DNAT happens before routing. Routing daemons export it (docs/bgp.md), so only the announcing
+// DNAT happens before routing. Routing daemons export it (docs/guides/bgp.md), so only the announcing
 // node may have it. Routed addresses keep their proxy neighbour, from which a restarted daemon
 // learns what it has announced.
 func (b *builder) loadBalancers() []*reconciler.Group {

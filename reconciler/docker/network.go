@@ -111,7 +111,7 @@ func (c *Client) ensure(ctx context.Context, n *Network) (problem view.Problem, 
 		if !removed {
 			problem.What = fmt.Sprintf("Docker's network %s has to be created again, because its subnets or MTU changed or Docker was upgraded, but it has containers", n.Name)
 			problem.Remedy = text.Command("on one host at a time, disconnect the containers, stopped ones too, and connect them "+
-				"when this problem is gone (docs/containers.md has the commands): docker ps --all --filter network=%s", n.Name)
+				"when this problem is gone (docs/guides/containers.md has the commands): docker ps --all --filter network=%s", n.Name)
 			return problem, nil
 		}
 	}

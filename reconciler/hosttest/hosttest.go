@@ -138,8 +138,8 @@ var debianPackages = map[string]string{
 	"apache2": "apache2-bin",
 }
 
-// condaPrograms are those that Debian lacks. Their packages in conda-forge have the same names, except for go-sops.
-var condaPrograms = map[string]bool{"oauth2-proxy": true, "sops": true}
+// condaPrograms are those that Debian lacks. Their packages in conda-forge have the same names, except for go-sops and mkdocs-material.
+var condaPrograms = map[string]bool{"mkdocs": true, "oauth2-proxy": true, "sops": true}
 
 // Need skips the test if a program is not installed.
 func Need(t testing.TB, programs ...string) {

@@ -55,7 +55,7 @@ func newRunningTunnel(want object.Tunnel, o Options) (*runningTunnel, error) {
 	// The service manager does not tell the sender if it cannot receive a descriptor.
 	if keptSocket && !keptQueue {
 		o.Log.Warn("the tunnel's queue was not kept, so outgoing packets were lost during the restart", "device", want.Device,
-			"remedy", "with SELinux, allow systemd to hold /dev/net/tun: see docs/install.md#selinux")
+			"remedy", "with SELinux, allow systemd to hold /dev/net/tun: see docs/reference/hosts.md#selinux")
 	}
 
 	return &runningTunnel{

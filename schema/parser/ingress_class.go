@@ -114,7 +114,8 @@ func (c *checker) proxyRules() {
 	for i, class := range settings.Classes {
 		if !served[class.Name] {
 			c.warn(c.cluster, syntax.Pointer("/spec/ingress/classes").Item(i).Field("name"),
-				"the class %s has no proxy, so its routes are not served; a node needs a Pod with the label %s: %[1]s (docs/ingress.md)",
+				"the class %s has no proxy, so its routes are not served; a node needs a Pod with the label %s: %[1]s "+
+					"(docs/guides/ingress.md)",
 				class.Name, schema.ProxyLabel)
 		}
 	}

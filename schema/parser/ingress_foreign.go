@@ -119,7 +119,7 @@ func (c *conversion) judgeAnnotation(a annotation, out *routeOptions) {
 	case rewriteName().MatchString(name):
 		out.patterns = true
 		c.refuse(a.at(), "the annotation %s rewrites paths or makes them patterns in a way that Poplin does not know; "+
-			"write %srewrite-target or use-regex (docs/rewrites.md)", a.key, nginxPrefix)
+			"write %srewrite-target or use-regex (docs/guides/rewrites.md)", a.key, nginxPrefix)
 	case name == "satisfy":
 		c.lack(a, out, "lets clients pass with one of several restrictions, but Poplin demands all; "+
 			"remove it, and give the clients of the source ranges a host name of their own")
@@ -179,12 +179,12 @@ func explainRestriction(name string) string {
 		return "asks for client certificates or TLS options, which Poplin lacks; give the backend a Service of its own, or use " + ranges
 	case loginName().MatchString(name):
 		return "asks for a login, but Poplin cannot follow it; write " + nginxPrefix + "auth-url for a login server, " +
-			"or auth-type and auth-secret for a password (docs/logins.md)"
+			"or auth-type and auth-secret for a password (docs/guides/logins.md)"
 	case rangeName().MatchString(name):
 		return "seems to restrict the clients, but Poplin does not know it; write the allowed ranges in " + ranges
 	case programName().MatchString(name):
 		return "adds configuration of another proxy, which may restrict access; replace it with annotations of ingress-nginx: " +
-			"auth-url, auth-response-headers, auth-type, permanent-redirect, rewrite-target or limit-rps (docs/from-traefik.md)"
+			"auth-url, auth-response-headers, auth-type, permanent-redirect, rewrite-target or limit-rps (docs/reference/traefik.md)"
 	case guardName().MatchString(name):
 		return "asks for a firewall or a rate limit that Poplin lacks; remove it. A rate needs only " + nginxPrefix + "limit-rps"
 	case networkName().MatchString(name):

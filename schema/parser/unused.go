@@ -10,7 +10,7 @@ import (
 
 // The reasons why a document of a supported kind is ignored.
 const (
-	podWithoutNode = "without nodeName or nodeSelector, a Pod is left to 'podman kube play' (docs/from-kubernetes.md)"
+	podWithoutNode = "without nodeName or nodeSelector, a Pod is left to 'podman kube play' (docs/guides/from-kubernetes.md)"
 	sliceOfNames   = "addressType FQDN has no effect, as in kube-proxy; write the addresses, or a Service of type ExternalName"
 )
 

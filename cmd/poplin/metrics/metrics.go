@@ -1,6 +1,6 @@
 // Package metrics exports the state of a node to Prometheus. Most metrics are
 // computed from the node's status at each scrape, so they agree with `poplin
-// status` and cost nothing in between. docs/monitoring.md describes them.
+// status` and cost nothing in between. docs/reference/metrics.md describes them.
 package metrics
 
 import (

@@ -84,9 +84,9 @@ func TestScrape(t *testing.T) {
 // TestNames checks that the documentation has all metrics, and that it and the alert
 // rules have no others.
 func TestNames(t *testing.T) {
-	page, pageErr := os.ReadFile("../../../docs/monitoring.md")
+	page, pageErr := os.ReadFile("../../../docs/reference/metrics.md")
 	rules, rulesErr := os.ReadFile("../../../systemd/prometheus/alerts.yaml")
-	ofProxies, proxiesErr := os.ReadFile("../../../docs/ingress.md") // a test of package web compares it with their metrics
+	ofProxies, proxiesErr := os.ReadFile("../../../docs/reference/proxy.md") // a test of package web compares it with their metrics
 	if err := errors.Join(pageErr, rulesErr, proxiesErr); err != nil {
 		t.Fatal(err)
 	}

@@ -60,7 +60,8 @@ func (s *Descriptors) noteSELinux(enforceFile string) {
 	}
 
 	if mode, _ := os.ReadFile(enforceFile); string(mode) == "1" {
-		s.log.Info("no sockets were inherited; if this is a restart, SELinux may forbid systemd to hold them: see docs/install.md#selinux")
+		s.log.Info("no sockets were inherited; if this is a restart, SELinux may forbid systemd to hold them: " +
+			"see docs/reference/hosts.md#selinux")
 	}
 }
 

@@ -1,4 +1,4 @@
-# Documents to try the jobs of this example with. See docs/review.md.
+# Documents to try the jobs of this example with. See docs/guides/review.md.
 apiVersion: poplin/v1alpha1
 kind: Cluster
 metadata: {name: reviewed}

@@ -1,5 +1,5 @@
 // Package catalog declares each problem that Poplin reports. Package record takes the severities from here, and
-// docs/problems.md and `poplin explain problem` take the texts.
+// docs/reference/problems.md and `poplin explain problem` take the texts.
 //
 // After a change, run `go test ./cmd/poplin/internal/problems/manual -update` to write the page.
 package catalog
@@ -25,7 +25,7 @@ type Problem struct {
 	Meaning string
 	Remedy  string
 
-	// Topic is the section of docs/problems.md. Lookup sets it from the list that has the declaration.
+	// Topic is the section of docs/reference/problems.md. Lookup sets it from the list that has the declaration.
 	Topic string
 }
 

@@ -4,7 +4,7 @@ var projectProblems = []Problem{
 	{
 		Code: "project-refused", Level: Serious,
 		Meaning: "The host cannot prepare a project, for example because an image or a variable is missing. The attempt has " +
-			"stopped no container. If the project has [moved](projects.md#remove-a-project-or-change-its-hosts), " +
+			"stopped no container. If the project has [moved](guides/projects.md#remove-rename-or-move-a-project), " +
 			"the remedy says where its data has stayed.",
 		Remedy: "Add what is missing on the host, or correct or revert the commit. `poplin status projects` shows the state on " +
 			"each host.",
@@ -18,8 +18,8 @@ var projectProblems = []Problem{
 	},
 	{
 		Code: "project-stopped", Level: Warning,
-		Meaning: "A Project selects this node, but a command keeps it [stopped](project-data.md#stopped-copies) here: `poplin project` " +
-			"with `stop`, `move` or `purge`, or an import that has not ended.",
+		Meaning: "A Project selects this node, but a command keeps it [stopped](guides/project-data.md#stopped-copies) here: `poplin " +
+			"project` with `stop`, `move` or `purge`, or an import that has not ended.",
 		Remedy: "`poplin status projects` names the commands that go on or back, such as `poplin project start PROJECT`.",
 	},
 	{
@@ -45,7 +45,7 @@ var projectProblems = []Problem{
 	},
 	{
 		Code: "deployer-unsupported", Level: Warning, Shared: true,
-		Meaning: "A Project selects an external node, or one that needs an [upgrade](upgrade.md).",
+		Meaning: "A Project selects an external node, or one that needs an [upgrade](guides/upgrade.md).",
 		Remedy:  "Install this release of Poplin there, or select other nodes in the Project.",
 	},
 }
@@ -58,7 +58,7 @@ var notificationProblems = []Problem{
 	},
 	{
 		Code: "notify-failed", Level: Serious,
-		Meaning: "A [target](notifications.md#if-a-target-is-down) has not taken this node's messages for a minute.",
+		Meaning: "A [target](reference/notifications.md#if-a-target-is-down) has not taken this node's messages for a minute.",
 		Remedy:  "Let the node reach the target, or change its URL with `poplin-notify setup`. `poplin-notify test` tries it.",
 	},
 	{

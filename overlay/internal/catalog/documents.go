@@ -8,18 +8,18 @@ var documentProblems = []Problem{
 	},
 	{
 		Code: "revision-held-back", Level: Critical,
-		Meaning: "The newest revision [waits for `poplin ack`](revisions.md#what-protects-you-from-a-bad-revision).",
+		Meaning: "The newest revision [waits for `poplin ack`](reference/revisions.md#what-nodes-reject-or-hold-back).",
 		Remedy:  "Correct the documents or the host. If you mean the change, run `poplin ack REVISION`.",
 	},
 	{
 		Code: "revision-rolled-back", Level: Critical,
-		Meaning: "The newest change of the network has [failed its probation](rollout.md#if-a-change-is-rolled-back).",
+		Meaning: "The newest change of the network has [failed its probation](guides/rollout.md#if-a-change-is-rolled-back).",
 		Remedy:  "Revert the commit. Or remove the cause, and try again with `poplin ack REVISION` on one node.",
 	},
 	{
 		Code: "revision-blocked", Level: Critical,
 		Meaning: "No node applies a change of the network, because another node holds it back, or has not received " +
-			"[a change that all must apply together](rollout.md#special-cases).",
+			"[a change that all must apply together](reference/revisions.md#what-goes-on-probation).",
 		Remedy: "Revert the commit, or do what `poplin status` says on the node that holds it back. If a node lacks the commit, " +
 			"bring it there.",
 	},
@@ -53,7 +53,7 @@ var documentProblems = []Problem{
 	{
 		Code: "file-ignored", Level: Warning,
 		Meaning: "A file such as `web.YAML`, a `.revision` or a line of `.poplinignore` " +
-			"[does not work as it seems](concepts.md#how-the-daemon-reads-the-directory).",
+			"[does not work as it seems](reference/directory.md).",
 		Remedy: "Correct the name or the content of the file. `poplin validate DIR` shows all warnings.",
 	},
 	{
@@ -63,19 +63,19 @@ var documentProblems = []Problem{
 	},
 	{
 		Code: "revisions-differ", Level: Warning, Causes: removal,
-		Meaning: "A live node has [run other documents](revisions.md#if-nodes-run-different-revisions) for three minutes, and no " +
+		Meaning: "A live node has [run other documents](guides/rollout.md#if-nodes-run-different-revisions) for three minutes, and no " +
 			"other problem says why.",
 		Remedy: "Bring the newest documents to the host that lacks them. With `poplin sync`, let all hosts follow the same " +
 			"repository, branch and path.",
 	},
 	{
 		Code: "nodes-unprotected", Level: Warning,
-		Meaning: "Another node does not support `spec.rollout`, so it rolls nothing back. [Upgrade it](upgrade.md).",
+		Meaning: "Another node does not support `spec.rollout`, so it rolls nothing back. [Upgrade it](guides/upgrade.md).",
 		Remedy:  "Upgrade Poplin on that node.",
 	},
 	{
 		Code: "sync-refused", Level: Critical,
-		Meaning: "`poplin sync` [refuses the newest commit](sync.md#if-a-revision-does-not-arrive).",
+		Meaning: "`poplin sync` [refuses the newest commit](guides/sync.md#if-a-revision-does-not-arrive).",
 		Remedy:  "Push a commit that corrects the reason.",
 	},
 	{
@@ -85,8 +85,8 @@ var documentProblems = []Problem{
 	},
 	{
 		Code: "sync-incomplete", Level: Warning,
-		Meaning: "A clone of the repository has [files that the hosts do not get](files.md#what-hosts-do-not-get), or sync " +
-			"[cannot update a file](files.md#files-that-sync-did-not-write).",
+		Meaning: "A clone of the repository has [files that the hosts do not get](reference/files.md#what-hosts-do-not-get), or sync " +
+			"[cannot update a file](guides/files.md#move-data-out-of-the-checkout).",
 		Remedy: "Commit the files themselves in place of submodules, pointers of Git LFS and links that leave the synced path. Let " +
 			"containers mount synced files read-only.",
 	},
@@ -99,7 +99,7 @@ var documentProblems = []Problem{
 	{
 		Code: "sync-stray-files", Level: Warning,
 		Meaning: "A checkout has files that `poplin sync` did not write, such as the data of a container. They are kept: " +
-			"[move them out](files.md#files-that-sync-did-not-write).",
+			"[move them out](guides/files.md#move-data-out-of-the-checkout).",
 		Remedy: "Stop the containers that write there, move their data to `/srv/NAME`, and mount that.",
 	},
 	{
@@ -132,7 +132,7 @@ var documentProblems = []Problem{
 	},
 	{
 		Code: "state-unsaved", Level: Critical, Causes: []string{"state-unsaved"},
-		Meaning: "The state directory [cannot be written](troubleshooting.md#the-disk-is-full-or-read-only), or its copy of the " +
+		Meaning: "The state directory [cannot be written](guides/troubleshooting.md#the-disk-is-full-or-read-only), or its copy of the " +
 			"documents cannot be used.",
 		Remedy: "Free space in the state directory, or make it writable. Valid documents replace a copy that cannot be used.",
 	},

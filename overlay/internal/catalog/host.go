@@ -4,7 +4,7 @@ var hostProblems = []Problem{
 	{
 		Code: "range-overlap", Level: Either,
 		Meaning: "The pod or service range overlaps a network, gateway or nameserver of the host. A warning in " +
-			"[some cases](install.md#networks-of-the-host).",
+			"[some cases](reference/hosts.md#networks-of-the-host).",
 		Remedy: "Choose other `spec.podCIDRs` or `spec.serviceCIDRs` in the Cluster, or renumber the other network.",
 	},
 	{
@@ -16,8 +16,8 @@ var hostProblems = []Problem{
 	{
 		Code: "port-taken", Level: Either,
 		Meaning: "A Service or a host port has the port of the host's SSH server. A warning if it has the port of another program. " +
-			"A revision that would newly take either is [held back](revisions.md#a-port-is-in-use). `poplin plan` also warns if a " +
-			"program uses the port for [WireGuard clients](clients.md).",
+			"A revision that would newly take either is [held back](guides/rollout.md#a-port-is-in-use). `poplin plan` also warns if a " +
+			"program uses the port for [WireGuard clients](guides/clients.md).",
 		Remedy: "Choose another port in the documents, or stop or move the program. `ss -lntup` and `docker ps` show it.",
 	},
 	{
@@ -28,38 +28,38 @@ var hostProblems = []Problem{
 	},
 	{
 		Code: "kernel-module-missing", Level: Either,
-		Meaning: "The kernel lacks [a module](install.md#kernel-modules) that the documents need. A warning if traffic works " +
+		Meaning: "The kernel lacks [a module](reference/hosts.md#kernel-modules) that the documents need. A warning if traffic works " +
 			"without it.",
 		Remedy: "Load it with `modprobe`. If it is not found, install the extra modules of the kernel, or reboot after an upgrade " +
 			"of the kernel.",
 	},
 	{
 		Code: "routing-rule", Level: Critical,
-		Meaning: "A routing rule, often of a VPN, sends packets for pods or for the [mesh](sites.md#hosts-with-a-vpn) to another " +
-			"table.",
+		Meaning: "A routing rule, often of a VPN, sends packets for pods or for the [mesh](reference/mesh.md#hosts-with-a-vpn) to " +
+			"another table.",
 		Remedy: "Run the commands that the problem names, and add their rules to the network configuration of the host.",
 	},
 	{
 		Code: "client-route", Level: Warning,
 		Meaning: "A routing rule misroutes the requests of outside clients, or the replies to them. See " +
-			"[several links](services.md#hosts-with-several-links). Or [a VPN](sites.md#hosts-with-a-vpn) takes the replies of a " +
-			"relay.",
+			"[several links](reference/services.md#hosts-with-several-links). Or [a VPN](reference/mesh.md#hosts-with-a-vpn) takes " +
+			"the replies of a relay.",
 		Remedy: "Run the commands that the problem names, and add their settings to the network configuration of the host.",
 	},
 	{
 		Code: "metrics-not-listening", Level: Warning,
-		Meaning: "The [metrics port](monitoring.md#the-metrics-port) cannot be opened, usually because another program has it.",
+		Meaning: "The [metrics port](guides/monitoring.md#the-metrics-port) cannot be opened, usually because another program has it.",
 		Remedy:  "Stop the program that has the port, or change `spec.metrics.port` in the Cluster or `--metrics-address`.",
 	},
 	{
 		Code: "firewall-failed", Level: Serious,
-		Meaning: "The daemon cannot load or save [the firewall](firewall.md), or cannot check the connections that began without it. " +
-			"Ports may be open or closed against the documents.",
+		Meaning: "The daemon cannot load or save [the firewall](guides/firewall.md), or cannot check the connections that began " +
+			"without it. Ports may be open or closed against the documents.",
 		Remedy: "Correct the error that the problem names, often a missing kernel module. The daemon keeps trying.",
 	},
 	{
 		Code: "firewall-switched-off", Level: Serious,
-		Meaning: "A file on the host [switches its firewall off](firewall.md#if-you-are-locked-out).",
+		Meaning: "A file on the host [switches its firewall off](guides/firewall.md#if-you-are-locked-out).",
 		Remedy:  "Correct `spec.firewall`, and then remove the file that the problem names.",
 	},
 	{
@@ -71,11 +71,11 @@ var hostProblems = []Problem{
 		Code: "firewall-drops", Level: Either,
 		Meaning: "A chain of another program drops packets that the node needs. A warning if it only drops pings of the pod " +
 			"ranges, keeps pods from other networks, or closes the second address family of a relay.",
-		Remedy: "Let the packets through [that firewall](firewalls.md). The problem names the chain and what to change.",
+		Remedy: "Let the packets through [that firewall](guides/other-firewalls.md). The problem names the chain and what to change.",
 	},
 	{
 		Code: "shutting-down", Level: Warning,
-		Meaning: "The host [hands its traffic over](nodes.md#reboot-a-node) before a shutdown.",
+		Meaning: "The host [hands its traffic over](guides/maintenance.md) before a shutdown.",
 		Remedy:  "None is needed. If the host stays up, run `poplin leave --undo`.",
 	},
 	{
@@ -101,7 +101,7 @@ var hostProblems = []Problem{
 	},
 	{
 		Code: "neighbour-table-full", Level: Critical,
-		Meaning: "The [neighbour table](operations.md#what-poplin-changes-on-a-host) is full.",
+		Meaning: "The [neighbour table](reference/daemon.md#what-poplin-changes-on-a-host) is full.",
 		Remedy:  "Raise `net.ipv4.neigh.default.gc_thresh3`, or its counterpart for IPv6, outside of any container.",
 	},
 	{
@@ -117,7 +117,7 @@ var hostProblems = []Problem{
 	},
 	{
 		Code: "link-unguarded", Level: Warning,
-		Meaning: "An uplink is [open to other hosts](security.md#guarded-links).",
+		Meaning: "An uplink is [open to other hosts](reference/security.md#guarded-links).",
 		Remedy:  "Set `spec.guardedLinks` in the Cluster: `uplinks` guards the link, and `underlay` leaves it open.",
 	},
 	{
@@ -129,20 +129,20 @@ var hostProblems = []Problem{
 	},
 	{
 		Code: "underlay-missing", Level: Warning,
-		Meaning: "A host of a [mesh](sites.md#when-addresses-change) has no address that it may use for node ports. Its pods and " +
-			"their Services work locally.",
+		Meaning: "A host of a [mesh](reference/mesh.md#when-addresses-change) has no address that it may use for node ports. Its pods " +
+			"and their Services work locally.",
 		Remedy: "Check the cable or Wi-Fi of the host, and its DHCP client. If it has moved to another network, correct " +
 			"`--underlay` or `spec.addresses` of its Node.",
 	},
 	{
 		Code: "node-name-unresolved", Level: Warning,
-		Meaning: "The [DNS name of a peer](sites.md#two-homes-without-a-server) does not resolve. The node keeps its last " +
+		Meaning: "The [DNS name of a peer](guides/mesh.md#use-a-host-at-home-as-the-relay) does not resolve. The node keeps its last " +
 			"addresses.",
 		Remedy: "Check the DNS record, `/etc/resolv.conf` of this host, and `spec.advertise` of the peer's Node.",
 	},
 	{
 		Code: "family-missing", Level: Warning,
-		Meaning: "The host lacks the [address family](dual-stack.md) of the pods, of a node port or of a load-balancer range, or " +
+		Meaning: "The host lacks the [address family](guides/dual-stack.md) of the pods, of a node port or of a load-balancer range, or " +
 			"has IPv6 disabled.",
 		Remedy: "Enable that family on the host and give it an address, or use only the other family in the documents.",
 	},

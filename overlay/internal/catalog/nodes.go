@@ -3,13 +3,13 @@ package catalog
 var revocationProblems = []Problem{
 	{
 		Code: "revocation-failed", Level: Critical,
-		Meaning: "This host may still admit a [removed node, client or key](revocation.md): the kernel refuses the change, or " +
+		Meaning: "This host may still admit a [removed node, client or key](guides/remove-node.md): the kernel refuses the change, or " +
 			"cannot be read.",
 		Remedy: "Remove the cause that the error names, or reboot the host. The daemon keeps trying.",
 	},
 	{
 		Code: "revocation-unconfirmed", Level: Serious,
-		Meaning: "Another node may still admit a [removed node, client or key](revocation.md), usually because it lacks the " +
+		Meaning: "Another node may still admit a [removed node, client or key](guides/remove-node.md), usually because it lacks the " +
 			"commit.",
 		Remedy: "Run `poplin status` on that node. It lacks the commit, or cannot apply it.",
 	},
@@ -18,7 +18,7 @@ var revocationProblems = []Problem{
 var nodeProblems = []Problem{
 	{
 		Code: "node-unlisted", Level: Critical,
-		Meaning: "No Node document names this node: it was [removed](nodes.md#remove-a-node), or is not added yet.",
+		Meaning: "No Node document names this node: it was [removed](guides/remove-node.md), or is not added yet.",
 		Remedy: "To add the host, commit the Node document that `poplin enroll` prints, or correct `--node`. To retire it, stop " +
 			"its containers and Poplin's units, and run `poplin cleanup`.",
 	},
@@ -36,7 +36,7 @@ var nodeProblems = []Problem{
 		Code: "peer-failed", Level: Serious, Shared: true, Causes: noGossip,
 		Meaning: "Some nodes do not answer, but fewer than half.",
 		Remedy: "Check the host and its network, and run `systemctl status poplin` there. If it is gone for good, " +
-			"[remove the node](nodes.md#remove-a-node).",
+			"[remove the node](guides/remove-node.md).",
 	},
 	{
 		Code: "overlay-silent", Level: Critical, Causes: append([]string{"subnet-lost", "node-cloned"}, hostFaults...),
@@ -47,7 +47,7 @@ var nodeProblems = []Problem{
 	{
 		Code: "mtu-black-hole", Level: Either,
 		Meaning: "Large packets to a node are lost without an ICMP error. A warning once the routes " +
-			"[fit the line](overlay.md#mtu). Critical if it is too narrow for IPv6.",
+			"[fit the line](reference/mesh.md#mtu). Critical if it is too narrow for IPv6.",
 		Remedy: "Correct the MTU between the nodes, or lower `spec.overlay.mtu` in the Cluster.",
 	},
 	{
@@ -73,7 +73,7 @@ var nodeProblems = []Problem{
 	},
 	{
 		Code: "paths-untested", Level: Critical,
-		Meaning: "The daemon cannot send the pings by which it chooses the paths of a [mesh](sites.md).",
+		Meaning: "The daemon cannot send the pings by which it chooses the paths of a [mesh](guides/mesh.md).",
 		Remedy:  "Let the daemon open raw sockets (`CAP_NET_RAW`).",
 	},
 	{
@@ -84,26 +84,28 @@ var nodeProblems = []Problem{
 	},
 	{
 		Code: "path-lossy", Level: Warning,
-		Meaning: "The path to a node of a mesh [keeps losing packets](sites.md#lossy-lines), and no relay does better.",
-		Remedy:  "Check the cable or Wi-Fi, the router and the load at both ends. The warning ends some minutes after the losses.",
+		Meaning: "The path to a node of a mesh [keeps losing packets](reference/mesh.md#failing-and-lossy-lines), and no relay does " +
+			"better.",
+		Remedy: "Check the cable or Wi-Fi, the router and the load at both ends. The warning ends some minutes after the losses.",
 	},
 	{
 		Code: "advertised-port-closed", Level: Warning,
 		Meaning: "A node of a mesh answers at the overlay's port, but not at " +
-			"[the port in its `advertise`](sites.md#two-homes-without-a-server).",
+			"[the port in its `advertise`](guides/mesh.md#use-a-host-at-home-as-the-relay).",
 		Remedy: "Forward that UDP port on the router to the host, or correct `spec.advertise` of its Node and the files of its " +
 			"clients.",
 	},
 	{
 		Code: "relay-unreachable", Level: Either, Causes: hostFaults,
-		Meaning: "A relay of the [mesh](sites.md) does not answer. Critical if a live node has no path, or if this node is no " +
+		Meaning: "A relay of the [mesh](guides/mesh.md) does not answer. Critical if a live node has no path, or if this node is no " +
 			"relay and reaches none. As a warning, it also names a relay that nobody reaches, or a mesh that needs one.",
 		Remedy: "Check that the relay runs at the address of its Node, that its UDP port is open, and that this site lets UDP out. " +
 			"If the mesh has no relay, set `relay: true` in a Node that all others reach.",
 	},
 	{
 		Code: "node-key-differs", Level: Critical,
-		Meaning: "With [node keys](node-keys.md), [clients](clients.md) or the backend `wireguard`, this host lacks the key of its " +
+		Meaning: "With [node keys](guides/node-keys.md), [clients](guides/clients.md) or the backend `wireguard`, this host lacks the " +
+			"key of its " +
 			"Node document. The remedy names the key to commit. Or the host has the key of another Node, as a copy of that host " +
 			"does.",
 		Remedy: "Commit the key of this host as `spec.publicKey` of its Node, or correct `--node`. A copy of another host needs a " +
@@ -118,9 +120,9 @@ var nodeProblems = []Problem{
 	{
 		Code: "peer-key-duplicate", Level: Critical,
 		Meaning: "Two nodes have one WireGuard key. Without Node documents, a renamed host conflicts with its former name until " +
-			"you [release that](nodes.md#remove-a-node).",
+			"you [release that](guides/remove-node.md).",
 		Remedy: "On the host that is a copy, stop the daemon, remove `/var/lib/poplin/wireguard.key`, and start it again. If a " +
-			"host was renamed, [release its former name](nodes.md#remove-a-node).",
+			"host was renamed, [release its former name](guides/remove-node.md).",
 	},
 	{
 		Code: "peer-mac-duplicate", Level: Critical,
@@ -135,9 +137,9 @@ var nodeProblems = []Problem{
 	{
 		Code: "node-address-conflict", Level: Critical,
 		Meaning: "Two nodes have one underlay address. Without Node documents, a renamed host conflicts with its former name until " +
-			"you [release that](nodes.md#remove-a-node).",
+			"you [release that](guides/remove-node.md).",
 		Remedy: "Give one of the hosts another address, or correct `spec.addresses` of its Node or its `--underlay`. If one of " +
-			"them is gone or renamed, [release its name](nodes.md#remove-a-node).",
+			"them is gone or renamed, [release its name](guides/remove-node.md).",
 	},
 	{
 		Code: "node-cloned", Level: Critical,

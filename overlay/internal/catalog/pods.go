@@ -23,7 +23,7 @@ var podProblems = []Problem{
 	},
 	{
 		Code: "policies-too-large", Level: Critical,
-		Meaning: "Policies exceed the node's [limits](policy.md#limits), so isolated pods are allowed nothing.",
+		Meaning: "Policies exceed the node's [limits](reference/policies.md#limits), so isolated pods are allowed nothing.",
 		Remedy:  "Select fewer pods with policies that have many peers. Or give the peers one label, and use a wider `ipBlock`.",
 	},
 	{
@@ -33,14 +33,14 @@ var podProblems = []Problem{
 	},
 	{
 		Code: "policy-denials", Level: Serious,
-		Meaning: "Policies have [kept denying a pod](policy.md#get-an-alert-for-lasting-denials) for `spec.alerts.deniedFor`.",
+		Meaning: "Policies have [kept denying a pod](reference/policies.md#alerts) for `spec.alerts.deniedFor`.",
 		Remedy: "Allow the connections, or stop the client. `poplin explain packet` names the rule to add, and " +
 			"`poplin status policies` lists all denials.",
 	},
 	{
 		Code: "policy-connections-kept", Level: Warning,
-		Meaning: "The node cannot delete the tracked connections of [pods that have ended](security.md#network-policies), or those " +
-			"that began [without its rules](services.md#when-the-rules-were-missing).",
+		Meaning: "The node cannot delete the tracked connections of [pods that have ended](reference/security.md#network-policies), " +
+			"or those that began [without its rules](reference/services.md#when-the-rules-were-missing).",
 		Remedy: "Check that the kernel has the module `nf_conntrack_netlink`. The daemon keeps trying.",
 	},
 	{
@@ -61,13 +61,13 @@ var podProblems = []Problem{
 	},
 	{
 		Code: "client-address-taken", Level: Warning,
-		Meaning: "A new [client](clients.md) cannot connect, because a running pod has its address.",
+		Meaning: "A new [client](guides/clients.md) cannot connect, because a running pod has its address.",
 		Remedy:  "Give the client a free address, both in its annotation `poplin/ip` and in the line `Address` of its file.",
 	},
 	{
 		Code: "container-bypasses-policy", Level: Warning,
-		Meaning: "A policy limits the egress of a container, but [another of its networks](containers.md#several-networks) has a " +
-			"gateway.",
+		Meaning: "A policy limits the egress of a container, but [another of its networks](reference/containers.md#several-networks) " +
+			"has a gateway.",
 		Remedy: "Take the container off that network, or create the network with `--internal` (`internal: true` in compose).",
 	},
 	{
@@ -94,13 +94,14 @@ var podProblems = []Problem{
 	},
 	{
 		Code: "container-dns", Level: Warning,
-		Meaning: "A container of Docker lacks [the cluster's DNS address](containers.md#names).",
+		Meaning: "A container of Docker lacks [the cluster's DNS address](guides/containers.md#resolve-the-names-of-services).",
 		Remedy:  "Start it with `--dns ADDRESS`, or with `dns: ADDRESS` in compose. The problem names the address.",
 	},
 	{
 		Code: "container-labels-missing", Level: Warning,
-		Meaning: "The daemon has not received podman's [labels of a container](podman.md#how-labels-arrive), so it is not ready.",
-		Remedy:  "Run `podman restart CONTAINER`. A systemd unit that starts the container must not kill its other processes.",
+		Meaning: "The daemon has not received podman's [labels of a container](reference/containers.md#podman-and-cni), so it is not " +
+			"ready.",
+		Remedy: "Run `podman restart CONTAINER`. A systemd unit that starts the container must not kill its other processes.",
 	},
 	{
 		Code: "container-mac-ignored", Level: Warning,
@@ -114,7 +115,8 @@ var podProblems = []Problem{
 	},
 	{
 		Code: "container-hides-service", Level: Warning,
-		Meaning: "Docker answers the name of a Service with [a container that has this name or alias](containers.md#names). " +
+		Meaning: "Docker answers the name of a Service with " +
+			"[a container that has this name or alias](guides/containers.md#resolve-the-names-of-services). " +
 			"Harmless names are left out, such as those on a Project's own network.",
 		Remedy: "Rename the container, or change its hostname, alias or compose service.",
 	},
@@ -126,14 +128,15 @@ var podProblems = []Problem{
 	},
 	{
 		Code: "container-port-unknown", Level: Warning,
-		Meaning: "A container of Docker has no network, because [policies](containers.md#network-policies) need to know its port " +
-			"on the bridge, and the daemon has not found it.",
+		Meaning: "A container of Docker has no network, because [policies](reference/containers.md#network-policies) need to know its " +
+			"port on the bridge, and the daemon has not found it.",
 		Remedy: "Run `docker restart CONTAINER`.",
 	},
 	{
 		Code: "container-routes", Level: Warning,
-		Meaning: "A container with [several networks](containers.md#several-networks) did not get its routes to pods and Services.",
-		Remedy:  "Restart the container, or connect it only to Poplin's network.",
+		Meaning: "A container with [several networks](reference/containers.md#several-networks) did not get its routes to pods and " +
+			"Services.",
+		Remedy: "Restart the container, or connect it only to Poplin's network.",
 	},
 	{
 		Code: "docker-not-answering", Level: Warning,
@@ -144,17 +147,17 @@ var podProblems = []Problem{
 		Code: "docker-network", Level: Warning,
 		Meaning: "Docker's network is not as desired.",
 		Remedy: "Do what the problem says. Before Poplin can recreate the network, you must " +
-			"[disconnect its containers](containers.md#when-dockers-network-must-be-created-again), on one host at a time.",
+			"[disconnect its containers](guides/containers.md#create-dockers-network-again), on one host at a time.",
 	},
 	{
 		Code: "docker-rules-lost", Level: Critical,
-		Meaning: "The running Docker [lacks firewall rules](firewalls.md#if-docker-has-lost-its-rules) that it has had. " +
-			"Deployments on this host wait.",
+		Meaning: "The running Docker [lacks firewall rules](guides/other-firewalls.md#restore-lost-rules) that it " +
+			"has had. Deployments on this host wait.",
 		Remedy: "Run `systemctl restart docker`. That stops the containers, unless `live-restore` is on.",
 	},
 	{
 		Code: "docker-rootless", Level: Warning,
-		Meaning: "The host has only [rootless Docker](containers.md#docker).",
+		Meaning: "The host has only [rootless Docker](guides/containers.md).",
 		Remedy:  "Run the containers with the system's Docker: `systemctl enable --now docker`.",
 	},
 	{

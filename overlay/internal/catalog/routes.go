@@ -3,7 +3,7 @@ package catalog
 var routeProblems = []Problem{
 	{
 		Code: "proxy-down", Level: Critical,
-		Meaning: "The [proxy](ingress.md) in a pod of this node has not reported for 12 seconds.",
+		Meaning: "The [proxy](guides/ingress.md) in a pod of this node has not reported for 12 seconds.",
 		Remedy: "Read the journal of the proxy's unit, and restart it. The problem names the unit. Or take the proxy's Pod off " +
 			"this node.",
 	},
@@ -16,7 +16,7 @@ var routeProblems = []Problem{
 	},
 	{
 		Code: "proxy-lacks-family", Level: Warning,
-		Meaning: "The host has a public address, usually of IPv6, at which its proxy [takes no visitors](ingress.md#switch-it-on).",
+		Meaning: "The host has a public address, usually of IPv6, at which its proxy [takes no visitors](guides/ingress.md#switch-it-on).",
 		Remedy:  "Add ranges of that family to the Cluster, and the address to the Node. Or publish no DNS record for that address.",
 	},
 	{
@@ -33,18 +33,18 @@ var routeProblems = []Problem{
 	},
 	{
 		Code: "certificate-expiring", Level: Serious, Causes: []string{"clock-differs"},
-		Meaning: "A certificate [expires soon](ingress.md#see-what-is-served), or cannot be renewed.",
+		Meaning: "A certificate [expires soon](guides/ingress.md#see-what-is-served), or cannot be renewed.",
 		Remedy: "Correct the cause that the problem names. If the certificate comes from files, replace them below " +
 			"`/etc/poplin/ingress/certificates` on each host.",
 	},
 	{
 		Code: "certificate-unshared", Level: Warning, Causes: []string{"overlay-silent"},
-		Meaning: "A proxy cannot [copy certificates](certificates.md) from its peers, so it orders its own.",
+		Meaning: "A proxy cannot [copy certificates](guides/certificates.md) from its peers, so it orders its own.",
 		Remedy:  "Allow the TCP port that the problem names between the proxies in your NetworkPolicies, and check that they run.",
 	},
 	{
 		Code: "route-refused", Level: Serious, Shared: true,
-		Meaning: "A route [is not served](ingress.md#routes-that-are-not-served).",
+		Meaning: "A route [is not served](reference/proxy.md#routes-that-are-not-served).",
 		Remedy:  "Correct the document that the problem names.",
 	},
 	{
@@ -55,14 +55,14 @@ var routeProblems = []Problem{
 	},
 	{
 		Code: "route-unreachable", Level: Serious, Causes: removal,
-		Meaning: "A proxy [gets no whole answer](ingress.md#when-a-site-fails) from the endpoints of a route. It names the cause, " +
+		Meaning: "A proxy [gets no whole answer](reference/proxy.md#failing-sites) from the endpoints of a route. It names the cause, " +
 			"such as a policy or a closed port.",
 		Remedy: "Check that the application runs and listens on that port, not only on localhost. If a policy denies the proxy, " +
 			"`poplin explain packet` names the rule to add.",
 	},
 	{
 		Code: "route-closed", Level: Serious, Causes: removal,
-		Meaning: "A proxy answers 503, because the route's [login server fails](logins.md#when-the-login-server-fails), its file " +
+		Meaning: "A proxy answers 503, because the route's [login server fails](reference/proxy.md#login-servers), its file " +
 			"of passwords is unusable, its ExternalName has no address, or the proxy is older than the daemon.",
 		Remedy: "Repair the login server, the passwords or the external name. If the proxy is older, install the daemon's release, " +
 			"and run `systemctl restart 'poplin-ingress@*'`.",
@@ -79,20 +79,20 @@ var routeProblems = []Problem{
 	},
 	{
 		Code: "route-unprotected", Level: Warning, Shared: true,
-		Meaning: "A route [reaches a path of a backend](logins.md#protect-a-path-on-all-routes) without the login or the source " +
+		Meaning: "A route [reaches a path of a backend](guides/logins.md#protect-a-path-on-all-routes) without the login or the source " +
 			"ranges that another route has for it.",
 		Remedy: "Give that path the same restriction on both routes. If the difference is intended, add the annotation that the " +
 			"problem names.",
 	},
 	{
 		Code: "route-login-open", Level: Warning,
-		Meaning: "The login server of a route [admits an anonymous visitor](logins.md#if-the-login-admits-everybody).",
+		Meaning: "The login server of a route [admits an anonymous visitor](guides/logins.md#use-a-login-server).",
 		Remedy: "Correct the annotation `auth-url` of the Ingress, or the rules of the login server. If it is intended, add the " +
 			"annotation that the problem names.",
 	},
 	{
 		Code: "route-client-hidden", Level: Warning,
-		Meaning: "A Service in front of the proxies [hides clients](ingress.md#restrict-the-clients) from their source ranges.",
+		Meaning: "A Service in front of the proxies [hides clients](guides/private-sites.md) from their source ranges.",
 		Remedy: "Set `externalTrafficPolicy: Local` in the Service. If the hidden clients are nodes, set " +
 			"`trafficDistribution: PreferSameNode`, and run a proxy on those nodes.",
 	},

@@ -11,7 +11,7 @@ var serviceProblems = []Problem{
 	{
 		Code: "policy-client-hidden", Level: Warning,
 		Meaning: "An `ipBlock` tests the clients of a Service that " +
-			"[replaces their addresses](policy.md#node-ports-and-load-balancers).",
+			"[replaces their addresses](reference/policies.md#node-ports-and-load-balancers).",
 		Remedy: "Set `externalTrafficPolicy: Local` in the Service.",
 	},
 	{
@@ -37,26 +37,26 @@ var serviceProblems = []Problem{
 	},
 	{
 		Code: "load-balancer-off-link", Level: Warning,
-		Meaning: "No link has the network of a load-balancer address, and the Cluster does not list it as [routed](bgp.md).",
+		Meaning: "No link has the network of a load-balancer address, and the Cluster does not list it as [routed](guides/bgp.md).",
 		Remedy: "Correct `spec.loadBalancerCIDRs` of the Cluster. With BGP, add the pool to `spec.loadBalancerRoutedCIDRs`. If the " +
 			"pool is routed to a link, add a route for it on the host.",
 	},
 	{
 		Code: "device-needs-gossip", Level: Critical,
-		Meaning: "With enforced egress policies, `poplin run --once` lets no other node reach a [device](site-networks.md) of this " +
-			"one.",
+		Meaning: "With enforced egress policies, `poplin run --once` lets no other node reach a [device](guides/site-networks.md) of " +
+			"this one.",
 		Remedy: "Run the daemon on all nodes instead of `poplin run --once`.",
 	},
 	{
 		Code: "load-balancer-site-ambiguous", Level: Warning,
 		Meaning: "Several sites have the network of a load-balancer address: " +
-			"[name its site](site-networks.md#load-balancer-addresses).",
+			"[name its site](guides/site-networks.md#load-balancer-addresses).",
 		Remedy: "Name the site in `spec.loadBalancerZones` of the Cluster, and give only the Nodes of that site the label of its " +
 			"zone.",
 	},
 	{
 		Code: "bgp-session-down", Level: Either,
-		Meaning: "The host has no [BGP session](bgp.md#check-it). A warning if other nodes announce the addresses.",
+		Meaning: "The host has no [BGP session](guides/bgp.md#check-it). A warning if other nodes announce the addresses.",
 		Remedy: "Check `birdc show protocols` and the router. To do without the session, take it out of `bird.conf`, and restart " +
 			"the daemon.",
 	},

@@ -210,7 +210,7 @@ func TestManualAndRulesAgree(t *testing.T) {
 		return string(content)
 	}
 
-	_, section, _ := strings.Cut(read("docs/problems.md"), "| Topic | Codes |")
+	_, section, _ := strings.Cut(read("docs/reference/problems.md"), "| Topic | Codes |")
 	section, _, _ = strings.Cut(section, "\n\n")
 	documented := []string{"critical"} // the count of all critical problems
 	for _, m := range regexp.MustCompile("`([a-z-]+)`").FindAllStringSubmatch(section, -1) {

@@ -14,7 +14,7 @@ import (
 // repository is the root of the repository, relative to this package.
 const repository = "../../../.."
 
-var update = flag.Bool("update", false, "rewrite the goldens, docs/commands.md and docs/documents.md")
+var update = flag.Bool("update", false, "rewrite the goldens, docs/reference/commands.md and docs/reference/documents.md")
 
 // TestMain lets the test binary run as poplin, for tests that start it again.
 func TestMain(m *testing.M) {

@@ -18,7 +18,7 @@ import (
 )
 
 func readAPIReference(t *testing.T) string {
-	page, err := os.ReadFile(filepath.Join(repository, "docs", "api.md"))
+	page, err := os.ReadFile(filepath.Join(repository, "docs", "reference", "api.md"))
 	must(t, err)
 	return string(page)
 }
@@ -47,7 +47,7 @@ func TestRoutesAreDocumented(t *testing.T) {
 
 	served := findAll(`[hH]andle\("([A-Z]+ /[^"]*)"`, source.String())
 	if diff := cmp.Diff(served, findAll("`([A-Z]+ /[^`?]*)", readAPIReference(t))); diff != "" || len(served) == 0 {
-		t.Errorf("routes (-served +docs/api.md):\n%s", diff)
+		t.Errorf("routes (-served +docs/reference/api.md):\n%s", diff)
 	}
 }
 
@@ -69,7 +69,7 @@ func TestKeysAreDocumented(t *testing.T) {
 
 		row := strings.Join(findAll(`(?m)^\| `+kind+`\b[^|]*\|(.*)`, page), "")
 		if diff := cmp.Diff(keys, findAll("`(\\w+)`", row)); diff != "" {
-			t.Errorf("keys of %s (-printed +docs/api.md):\n%s", kind, diff)
+			t.Errorf("keys of %s (-printed +docs/reference/api.md):\n%s", kind, diff)
 		}
 	}
 }

@@ -36,7 +36,8 @@ type fieldSchema struct {
 const documentsPreface = `
 # Documents
 
-This page lists the fields of each kind of document. [Concepts](concepts.md) has examples. A dot in a name means nesting, and '[]' an item
+This page lists the fields of each kind of document. [Concepts](../concepts/overview.md) has examples.
+A dot in a name means nesting, and '[]' an item
 of a list: 'spec.ports[].port' is written 'spec: {ports: [{port: 80}]}'. The tables omit defaults that are empty, 0 or false.
 
 Every document has 'apiVersion', 'kind' and, except for lists, 'metadata' with a 'name' and optional 'labels' and 'annotations'. Only the

@@ -16,11 +16,11 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/cmdutil"
 )
 
-// TestReference checks that docs/commands.md and docs/documents.md are up to
+// TestReference checks that docs/reference/commands.md and docs/reference/documents.md are up to
 // date. -update rewrites them.
 func TestReference(t *testing.T) {
 	for name, text := range map[string]string{"commands.md": commandReference(), "documents.md": documentReference(t)} {
-		path := filepath.Join(repository, "docs", name)
+		path := filepath.Join(repository, "docs", "reference", name)
 		if *update {
 			must(t, os.WriteFile(path, []byte(text), 0o644))
 			continue

@@ -45,7 +45,7 @@ func (f siteFlags) check() error {
 		{"compose", "name the directory, and list its files in COMPOSE_FILE in its .env"},
 		{"node", "a project's data stays on one host.\n" +
 			"To run it on several, each with its own data, add the site with one of them. Then give the Nodes a label, and replace\n" +
-			"nodeName in the Project by nodeSelector: {LABEL: VALUE}; see docs/projects.md"},
+			"nodeName in the Project by nodeSelector: {LABEL: VALUE}; see docs/guides/projects.md"},
 		{"service", "a site leads to one service; add a site with another name for each"},
 		{"port", "a site leads to one port; add a site with another name for each"},
 		{"project", "a site belongs to one project"},

@@ -4,7 +4,7 @@
 //	POPLIN_SAVE_RELEASE=VERSION go test -count=1 -run Compatible ./cmd/poplin/...
 //
 // and are never updated: a failure means that the change breaks a user. See
-// docs/compatibility.md.
+// docs/reference/compatibility.md.
 package compat
 
 import (

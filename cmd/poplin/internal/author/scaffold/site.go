@@ -184,7 +184,7 @@ func (w *siteWriter) readCluster() (err error) {
 		}
 	}
 	if w.class == "" {
-		return fmt.Errorf("%s: the Cluster has no default ingress class; see \"Switch it on\" in docs/ingress.md, "+
+		return fmt.Errorf("%s: the Cluster has no default ingress class; see \"Switch it on\" in docs/guides/ingress.md, "+
 			"or start with `poplin init --ingress`", cluster.Place)
 	}
 
@@ -249,7 +249,7 @@ func (w *siteWriter) addRoute() error {
 	if proxies := w.proxyNodes(); len(proxies) > 0 {
 		w.note("Point that name to %s in DNS. Then commit and push.", strings.Join(proxies, ", "))
 	} else {
-		w.note("Warning: no node runs a proxy of the class %s; see \"Switch it on\" in docs/ingress.md", w.class)
+		w.note("Warning: no node runs a proxy of the class %s; see \"Switch it on\" in docs/guides/ingress.md", w.class)
 	}
 	return nil
 }

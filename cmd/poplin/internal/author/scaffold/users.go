@@ -63,7 +63,7 @@ func (w *siteWriter) findSecret() (*schema.Secret, error) {
 	return w.config.Secret(password.Secret), nil
 }
 
-const useHtpasswd = "add the user with htpasswd, as in docs/logins.md"
+const useHtpasswd = "add the user with htpasswd, as in docs/guides/logins.md"
 
 // extendSecret adds a line for each new user to the file of a Secret, and keeps all other bytes.
 func (w *siteWriter) extendSecret(secret *schema.Secret) error {

@@ -131,7 +131,8 @@ func checkNewcomer(config *schema.Config, host, member provision.Host) error {
 			member.Node)
 	case n != nil && !host.Is(n):
 		return fmt.Errorf("the Node %s at %s has the key or address of another host\n"+
-			"Give the new one another name with `hostnamectl set-hostname`. If it replaces that host, see docs/nodes.md", host.Node, n.Place)
+			"Give the new one another name with `hostnamectl set-hostname`. "+
+			"If it replaces that host, see docs/guides/nodes.md", host.Node, n.Place)
 	}
 	return nil
 }

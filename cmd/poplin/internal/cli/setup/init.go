@@ -324,7 +324,7 @@ func writeFirewallHint(out io.Writer, files []schema.File) {
 	}
 
 	display.Printf(out, "The firewall only audits, so it closes no port. Once the hosts run, look at `poplin status ports`,\n")
-	display.Printf(out, "add what must stay open to spec.firewall.allow, and set mode: enforce. See docs/firewall.md.\n")
+	display.Printf(out, "add what must stay open to spec.firewall.allow, and set mode: enforce. See docs/guides/firewall.md.\n")
 }
 
 // WriteNextSteps prints the commands that start the cluster from the node with the

@@ -1,4 +1,4 @@
-// Package manual explains the codes of problems, for `poplin explain problem`. Its test writes docs/problems.md from the
+// Package manual explains the codes of problems, for `poplin explain problem`. Its test writes docs/reference/problems.md from the
 // same entries. It needs no daemon, and runs on every system.
 package manual
 
@@ -49,7 +49,7 @@ func Lookup(name string) (Entry, error) {
 	code := record.ProblemCode(name)
 	_, meaning, remedy := code.Describe()
 	if meaning == "" {
-		advice := cmp.Or(parser.DidYouMean(name, Codes()), "; docs/problems.md lists the codes of this release")
+		advice := cmp.Or(parser.DidYouMean(name, Codes()), "; docs/reference/problems.md lists the codes of this release")
 		if found := lists.Filter(Codes(), func(c string) bool { return slices.Contains(strings.Split(c, "-"), name) }); found != nil {
 			advice = "; codes with that word: " + strings.Join(found, ", ")
 		}
@@ -67,7 +67,7 @@ func Lookup(name string) (Entry, error) {
 		APIVersion: api.APIVersion, Kind: "ProblemExplanation",
 		Code: code, Severity: severity, Alert: worst.IsAlert(),
 		Meaning: withoutLinks(meaning), Remedy: withoutLinks(remedy),
-		Causes: causesOf(code), Page: "docs/problems.md#" + name,
+		Causes: causesOf(code), Page: "docs/reference/problems.md#" + name,
 	}, nil
 }
 

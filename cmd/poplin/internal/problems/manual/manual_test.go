@@ -25,9 +25,9 @@ Severity: warning, and an alert
 Meaning:  Some nodes do not answer, but fewer than half.
 Remedy:   Check the host and its network, and run ` + "`systemctl status poplin`" + `
           there. If it is gone for good, remove the node
-          (docs/nodes.md#remove-a-node).
+          (docs/guides/remove-node.md).
 Causes:   gossip-key-unusable, gossip-not-started, gossip-source, node-unlisted
-See:      docs/problems.md#peer-failed
+See:      docs/reference/problems.md#peer-failed
 `
 	if diff := cmp.Diff(want, textOf(t, "peer-failed")); diff != "" {
 		t.Error(diff)
@@ -73,7 +73,7 @@ func TestJSON(t *testing.T) {
 	const want = `{"apiVersion":"poplin/v1alpha1","kind":"ProblemExplanation","code":"address-unannounced",` +
 		`"severity":"warning","alert":false,"meaning":"No node can announce a load-balancer address.",` +
 		"\"remedy\":\"Remove `spec.drain` from a Node, or check the nodes with `poplin status peers`.\"," +
-		`"causes":["node-unlisted"],"page":"docs/problems.md#address-unannounced"}`
+		`"causes":["node-unlisted"],"page":"docs/reference/problems.md#address-unannounced"}`
 	if diff := cmp.Diff(want, string(got)); diff != "" {
 		t.Error(diff)
 	}
@@ -83,8 +83,8 @@ func TestUnknownCode(t *testing.T) {
 	for code, want := range map[string]string{
 		"no-endpoint": `unknown problem code "no-endpoint"; did you mean "no-endpoints"?`,
 		"CUT_OFF":     `unknown problem code "CUT_OFF"; did you mean "cut-off"?`,
-		"banana":      `unknown problem code "banana"; docs/problems.md lists the codes of this release`,
-		"":            `unknown problem code ""; docs/problems.md lists the codes of this release`,
+		"banana":      `unknown problem code "banana"; docs/reference/problems.md lists the codes of this release`,
+		"":            `unknown problem code ""; docs/reference/problems.md lists the codes of this release`,
 	} {
 		if _, err := Lookup(code); err == nil || err.Error() != want {
 			t.Errorf("got %v, want %s", err, want)

@@ -12,10 +12,10 @@ import (
 	"github.com/poplin-net/poplin/overlay/record"
 )
 
-var update = flag.Bool("update", false, "rewrite docs/problems.md")
+var update = flag.Bool("update", false, "rewrite docs/reference/problems.md")
 
 func TestProblemsPage(t *testing.T) {
-	const path = "../../../../../docs/problems.md"
+	const path = "../../../../../docs/reference/problems.md"
 
 	want := formatPage(t)
 	if *update {
@@ -25,7 +25,7 @@ func TestProblemsPage(t *testing.T) {
 	got, err := os.ReadFile(path)
 	must(t, err)
 	if string(got) != want {
-		t.Error("docs/problems.md is out of date: run go test ./cmd/poplin/internal/problems/manual -update")
+		t.Error("docs/reference/problems.md is out of date: run go test ./cmd/poplin/internal/problems/manual -update")
 	}
 }
 
@@ -44,7 +44,10 @@ var titles = []string{
 	"HTTP routes", "Compose projects", "Notifications",
 }
 
-// formatPage returns docs/problems.md. The codes of a section are in alphabetical order.
+// fromReference corrects the links of the catalog, which start in docs, for a page in docs/reference.
+var fromReference = strings.NewReplacer("](reference/", "](", "](", "](../")
+
+// formatPage returns docs/reference/problems.md. The codes of a section are in alphabetical order.
 func formatPage(t *testing.T) string {
 	sections := make([]section, len(titles))
 	for _, code := range Codes() {
@@ -53,6 +56,9 @@ func formatPage(t *testing.T) string {
 
 		var title string
 		title, e.Meaning, e.Remedy = e.Code.Describe()
+		e.Meaning = fromReference.Replace(e.Meaning)
+		e.Remedy = fromReference.Replace(e.Remedy)
+
 		i := slices.Index(titles, title)
 		if i < 0 {
 			t.Fatalf("add the topic %q to titles", title)

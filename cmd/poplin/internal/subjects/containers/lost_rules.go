@@ -101,7 +101,7 @@ func (l *LostRules) Problems(rounds.Snapshot) []view.Problem {
 		What: fmt.Sprintf("Docker has lost its rules (%s), as after a reload of the firewall: its containers may lack their way out, "+
 			"their ports or their isolation, and may not start again", strings.Join(slices.Compact(chains), ", ")),
 		Remedy: "run `systemctl restart docker`, which stops the containers unless live-restore is on; " +
-			"docs/firewalls.md shows how to reload a firewall without this loss",
+			"docs/guides/other-firewalls.md shows how to reload a firewall without this loss",
 	}}
 }
 

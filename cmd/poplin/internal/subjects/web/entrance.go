@@ -86,7 +86,7 @@ func (r round) familyProblems(class *schema.IngressClass, addresses []netip.Addr
 		switch {
 		case lacks(r.result.PodAddresses[pods[i].Meta.Name], address):
 			cause = fmt.Sprintf("pods have no %s", family)
-			remedy = fmt.Sprintf("add %s ranges to the Cluster, and the address to the Node (docs/dual-stack.md)", family)
+			remedy = fmt.Sprintf("add %s ranges to the Cluster, and the address to the Node (docs/guides/dual-stack.md)", family)
 		case c.Cluster.NodePortAddresses.Primary && lacks(r.in.Underlay.Addresses, address):
 			cause = fmt.Sprintf("the Node lists no %s address of its host", family)
 			remedy = "add the address to the Node"

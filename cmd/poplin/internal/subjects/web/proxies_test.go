@@ -278,7 +278,7 @@ func TestMetrics(t *testing.T) {
 		}
 	}
 
-	page, err := os.ReadFile("../../../../../docs/ingress.md")
+	page, err := os.ReadFile("../../../../../docs/reference/proxy.md")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -30,7 +30,7 @@ const (
 	removedDir = "removed"
 	// switchingFile exists while a spare may be newer than the checkout behind the link.
 	switchingFile = "switching"
-	// deliveredFile has the deliveredLine of the revision that all published checkouts have. docs/files.md describes it.
+	// deliveredFile has the deliveredLine of the revision that all published checkouts have. docs/reference/files.md describes it.
 	deliveredFile = "delivered"
 )
 

@@ -88,10 +88,11 @@ func Join(h Host) (e Enrollment, err error) {
 	isOnOtherSide := func(n *schema.Node) bool { return IsBehindNAT(n.Advertise.Addr()) != IsBehindNAT(own) }
 	if slices.ContainsFunc(h.Config.Nodes, isOnOtherSide) {
 		e.Warnings = append(e.Warnings, fmt.Sprintf("with %s, the cluster has public and private addresses; "+
-			"if NAT is between them, it must be a mesh: see docs/sites.md", own))
+			"if NAT is between them, it must be a mesh: see docs/guides/mesh.md", own))
 	}
 	if !IsBehindNAT(own) && h.Config.Cluster.Overlay.Backend != schema.BackendWireGuard {
-		e.Warnings = append(e.Warnings, fmt.Sprintf("%s is public, and traffic between pods is not encrypted: see docs/overlay.md", own))
+		e.Warnings = append(e.Warnings,
+			fmt.Sprintf("%s is public, and traffic between pods is not encrypted: see docs/guides/overlay.md", own))
 	}
 	return e, nil
 }

@@ -29,7 +29,7 @@ func readProjects(ctx context.Context, client *api.Client) (display.Screen, erro
 
 func writeProjects(w io.Writer, projects []api.Project) error {
 	if len(projects) == 0 {
-		_, err := fmt.Fprintln(w, "No projects: a Project document deploys a compose file (docs/projects.md).")
+		_, err := fmt.Fprintln(w, "No projects: a Project document deploys a compose file (docs/guides/projects.md).")
 		return err
 	}
 

@@ -42,7 +42,7 @@ func routesSummary(routes api.Routes) string {
 func writeRoutes(w io.Writer, routes api.Routes, now time.Time) error {
 	t := display.NewTable(w)
 	if len(routes.Classes) == 0 {
-		fmt.Fprintln(t, "No routes: Ingress documents are served only if spec.ingress of the Cluster has a class (docs/ingress.md).")
+		fmt.Fprintln(t, "No routes: Ingress documents are served only if spec.ingress of the Cluster has a class (docs/guides/ingress.md).")
 	}
 
 	for i, class := range routes.Classes {
