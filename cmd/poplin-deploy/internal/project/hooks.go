@@ -156,6 +156,7 @@ func (t *turn) clearHooks(ctx context.Context) error {
 
 // stop runs the pre_stop hooks of containers, and stops them with their own signal and timeout.
 // A hook that fails or hangs does not keep its container, because that may be the broken one.
+// The hooks are those of the last preparation, and not those with which a container was made.
 func (p *Project) stop(ctx context.Context, containers []docker.Container) error {
 	if len(containers) == 0 {
 		return nil
