@@ -7,7 +7,7 @@ strict: true # a broken link fails the build
 # The hooks take the navigation from docs/README.md, and lead links that leave the manual to the source.
 hooks: [.ci/site_hooks.py]
 extra:
-  source_url: https://github.com/poplin-net/poplin/blob/main
+  source_url: !ENV [SOURCE_URL, "https://github.com/poplin-net/poplin/blob/main"]
   generator: false
 
 # The pages directly in docs only keep the links of earlier releases working.
@@ -24,12 +24,15 @@ theme:
   font: false # the site loads nothing from other servers
   features: [navigation.tabs, navigation.sections, navigation.footer, content.code.copy, search.highlight]
   palette:
-    - {media: "(prefers-color-scheme: light)", scheme: default}
-    - {media: "(prefers-color-scheme: dark)", scheme: slate}
+    - {media: "(prefers-color-scheme)", toggle: {icon: material/brightness-auto, name: Use light colours}}
+    - {media: "(prefers-color-scheme: light)", scheme: default, toggle: {icon: material/brightness-7, name: Use dark colours}}
+    - {media: "(prefers-color-scheme: dark)", scheme: slate, toggle: {icon: material/brightness-4, name: Follow the system}}
+extra_css: [site.css]
 
 plugins:
   - search:
       separator: '[\s\-,:!=\[\]()"`/]+|\.(?!\d)' # also finds the parts of spec.firewall.allow
+      fields: {title: {boost: 20.0}} # by default, the beginning of one word in a title outranks all words in a text
 
 markdown_extensions:
   - pymdownx.superfences

@@ -36,10 +36,12 @@ def on_config(config: MkDocsConfig) -> None:
 
 
 def on_page_markdown(markdown: str, *, page: Page, config: MkDocsConfig, files: Files) -> str:
-    """Leads links that leave the manual to the source, and keeps the index and moved pages out of the search."""
+    """Leads links that leave the manual to the source, and ranks the page for the search."""
     folder = posixpath.dirname(page.file.src_uri)
     if not folder:
-        page.meta["search"] = {"exclude": True}
+        page.meta["search"] = {"exclude": True}  # the index, and the pointers of moved pages
+    elif folder == "guides":
+        page.meta["search"] = {"boost": 2}
 
     def resolve(link: re.Match[str]) -> str:
         path = posixpath.normpath(posixpath.join("docs", folder, link[1]))

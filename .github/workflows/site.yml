@@ -30,6 +30,8 @@ jobs:
           python3 -m venv dist/.mkdocs
           dist/.mkdocs/bin/pip install mkdocs==1.6.1 mkdocs-material==9.7.6
           dist/.mkdocs/bin/mkdocs build
+        env:
+          SOURCE_URL: ${{ github.server_url }}/${{ github.repository }}/blob/${{ github.ref_name }}
       - uses: actions/upload-pages-artifact@v4
         with:
           path: dist/site

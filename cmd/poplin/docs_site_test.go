@@ -20,18 +20,22 @@ import (
 
 // firstMonth has what a new user types into the search, and the page that must be among the first three results.
 var firstMonth = map[string]string{
-	"rsync":             "guides/rsync",
-	"logs":              "guides/projects",
-	"change password":   "guides/secrets",
-	"backup":            "guides/nightly-backup",
-	"cron":              "guides/nightly-job",
-	"add host":          "guides/nodes",
-	"move project":      "guides/project-data",
-	"close ports":       "guides/firewall",
-	"renovate":          "guides/renovate",
-	"upgrade":           "guides/upgrade",
-	"peer-failed":       "reference/problems",
-	"spec.removalLimit": "reference/documents",
+	"rsync":               "guides/rsync",
+	"logs":                "guides/projects",
+	"change password":     "guides/secrets",
+	"backup":              "guides/nightly-backup",
+	"cron":                "guides/nightly-job",
+	"add host":            "guides/nodes",
+	"move project":        "guides/project-data",
+	"close ports":         "guides/firewall",
+	"renovate":            "guides/renovate",
+	"upgrade":             "guides/upgrade",
+	"rollback":            "guides/rollout",
+	"health check failed": "guides/troubleshooting",
+	"real client ip":      "reference/proxy",
+	"private registry":    "guides/projects",
+	"peer-failed":         "reference/problems",
+	"spec.removalLimit":   "reference/documents",
 }
 
 func TestSiteInBrowser(t *testing.T) {

@@ -36,9 +36,9 @@ type fieldSchema struct {
 const documentsPreface = `
 # Documents
 
-This page lists the fields of each kind of document. [Concepts](../concepts/overview.md) has examples.
-A dot in a name means nesting, and '[]' an item
-of a list: 'spec.ports[].port' is written 'spec: {ports: [{port: 80}]}'. The tables omit defaults that are empty, 0 or false.
+This page lists the fields of each kind of document. [Concepts](../concepts/overview.md) has examples. A dot in a name means nesting,
+and '[]' an item of a list: 'spec.ports[].port' is written 'spec: {ports: [{port: 80}]}'.
+The tables omit defaults that are empty, 0 or false.
 
 Every document has 'apiVersion', 'kind' and, except for lists, 'metadata' with a 'name' and optional 'labels' and 'annotations'. Only the
 annotations in the tables are used. A Cluster, Subnet, Node or Namespace has no namespace. For the other kinds, 'metadata.namespace' is
@@ -82,11 +82,9 @@ func documentReference(t *testing.T) string {
 		}
 	}
 
-	var own, kubernetes []*fieldReference
+	var kubernetes []*fieldReference
 	for _, k := range kinds {
-		if strings.Contains(k.summary, "`apiVersion: poplin/") {
-			own = append(own, k)
-		} else {
+		if !strings.Contains(k.summary, "`apiVersion: poplin/") {
 			kubernetes = append(kubernetes, k)
 		}
 	}
@@ -94,8 +92,7 @@ func documentReference(t *testing.T) string {
 	var b strings.Builder
 	b.WriteString(generated + strings.ReplaceAll(documentsPreface, "'", "`"))
 	b.WriteString("All kinds but lists accept these fields without effect:\n\n" + groupByParent(takeCommonHarmless(kinds)))
-	b.WriteString("\nCluster, Subnet and Node also accept:\n\n" + groupByParent(takeCommonHarmless(own)))
-	b.WriteString("\nThe other kinds but lists also accept:\n\n" + groupByParent(takeCommonHarmless(kubernetes)))
+	b.WriteString("\nThe kinds of Kubernetes also accept:\n\n" + groupByParent(takeCommonHarmless(kubernetes)))
 
 	for _, k := range kinds {
 		k.write(&b)
