@@ -63,7 +63,7 @@ func (p *preparation) checkServices() error {
 		if obstacle := p.singleInstance(name); s.StartsFirst() && obstacle != "" {
 			return deploy.Error{
 				What:   fmt.Sprintf("service %s cannot run twice for start-first, because it has %s", name, obstacle),
-				Remedy: "remove that, or deploy.update_config.order",
+				Remedy: "remove that setting from the service, or remove its deploy.update_config.order",
 			}
 		}
 	}

@@ -150,7 +150,8 @@ func (t *tally) hasRecovered(calm time.Duration) bool {
 	return isCalm || t.successes&lastFour == lastFour || bits.OnesCount16(t.successes) >= 8
 }
 
-// losses has the failures in sections that have worked. They can show an outage that probes miss.
+// losses records failed requests to parts of a route (see section) that have answered well before.
+// They can show an outage that probes miss.
 type losses struct {
 	first, last time.Time
 	fault       ingress.Fault // of the last one

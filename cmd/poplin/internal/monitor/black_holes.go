@@ -28,7 +28,8 @@ func pathMTUs(holes []probe.BlackHole) map[string]int {
 	return out
 }
 
-// blackHoleProblems reports path MTU black holes. Those that the routes fit are one warning. All advise the one MTU that fits every path.
+// blackHoleProblems reports path MTU black holes. If the routes to a peer already have the smaller MTU, its traffic passes;
+// all such peers share one warning. Each remedy names the same MTU, which fits every path.
 func blackHoleProblems(holes []probe.BlackHole, snap rounds.Snapshot) []view.Problem {
 	self := snap.Result.View.Self
 
