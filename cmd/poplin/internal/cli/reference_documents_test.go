@@ -33,6 +33,14 @@ type fieldSchema struct {
 	Defs        map[string]fieldSchema `json:"$defs"`
 }
 
+// secretSection is written by hand, because the schema has no Secret.
+const secretSection = `
+## Secret
+
+'apiVersion: v1'. A Secret is read only if an Ingress names it for [a password](../guides/logins.md#ask-for-a-password). Its key 'auth',
+in 'stringData' or in base64 in 'data', has the lines of 'htpasswd -B'. Other Secrets are ignored.
+`
+
 const documentsPreface = `
 # Documents
 
@@ -98,6 +106,7 @@ func documentReference(t *testing.T) string {
 		k.write(&b)
 	}
 
+	b.WriteString(strings.ReplaceAll(secretSection, "'", "`"))
 	writeLists(&b, root.Defs, lists)
 	for _, name := range slices.Sorted(maps.Keys(sharedTypes)) {
 		newFieldReference(root.Defs, name, sharedTypes[name]).write(&b)
