@@ -43,11 +43,13 @@ const (
 // silentKinds are the foreign kinds without a warning.
 var silentKinds = map[string]bool{"Namespace": true, kustomization: true}
 
-const runsNoContainers = "Poplin runs no containers. To make its pods endpoints of Services, run it with podman (docs/guides/from-kubernetes.md), or write Pod documents with labels and a nodeName or nodeSelector"
+const runsNoContainers = "Poplin runs no containers. To make its pods endpoints of Services, " +
+	"run it with podman (docs/guides/from-kubernetes.md), or write Pod documents with labels and a nodeName or nodeSelector"
 
 const (
 	ingressIsOff = "it is served only if spec.ingress of the Cluster has a class (docs/guides/ingress.md)"
-	onlyIngress  = "Poplin's HTTP proxy reads only Ingress documents; write one, and set spec.ingress of the Cluster (docs/guides/ingress.md)"
+	onlyIngress  = "Poplin's HTTP proxy reads only Ingress documents; write one, " +
+		"and set spec.ingress of the Cluster (docs/guides/ingress.md)"
 )
 
 // foreignReasons explain why a kind has no effect, if users may expect one.
