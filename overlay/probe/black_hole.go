@@ -13,7 +13,7 @@ import (
 	"github.com/poplin-net/poplin/overlay/internal/lag"
 )
 
-// searchWidth is the number of sizes that a step of findPathMTU tries at once. Four steps cover the MTU of Ethernet.
+// searchWidth is the number of new sizes that a step of findPathMTU tries at once. Four steps cover the MTU of Ethernet.
 const searchWidth = 6
 
 // probeTarget probes one target and records the result. A path that is down keeps its last one.
@@ -41,8 +41,8 @@ func (p *Prober) probeTarget(ctx context.Context, t Target) {
 	go func() { isOnlySlow <- p.arrivesAtAll(ctx, t, t.Size, p.options.ReplyTimeout) }()
 
 	// If the path was down or full meanwhile, the result is too small.
-	size := p.findPathMTU(ctx, t, smallSize)
-	if <-isOnlySlow || !arrives(size) || arrives(size+1) || !arrives(size) {
+	size := p.findPathMTU(ctx, t)
+	if <-isOnlySlow || !isLargest(size, arrives) {
 		return
 	}
 
@@ -92,27 +92,71 @@ func datagramArrives(t Target, timeout time.Duration) bool {
 	return false
 }
 
-// findPathMTU finds the largest size that arrives, starting at one that has.
-func (p *Prober) findPathMTU(ctx context.Context, t Target, arrived int) int {
-	for lost := t.Size; lost-arrived > 1 && ctx.Err() == nil; {
-		step := (lost - arrived + searchWidth) / (searchWidth + 1)
+// findPathMTU finds the largest size that arrives.
+//
+// A full queue also drops pings that fit. So each step repeats the smallest size that was lost. If that arrives,
+// the search continues below the previous limit. A new search would take twenty seconds on such a line.
+func (p *Prober) findPathMTU(ctx context.Context, t Target) int {
+	arrived := smallSize
+	limits := []int{t.Size} // lost sizes, in descending order
 
-		var requests sync.WaitGroup
-		var answered [searchWidth]int
-		for i := range answered {
-			size := arrived + (i+1)*step
-			requests.Go(func() {
-				if size < lost && p.arrives(ctx, t, size, p.options.ReplyTimeout) {
-					answered[i] = size
-				}
-			})
+	for ctx.Err() == nil {
+		lost := limits[len(limits)-1]
+		if lost-arrived <= 1 {
+			break
 		}
-		requests.Wait()
 
-		arrived = max(arrived, slices.Max(answered[:]))
-		lost = min(lost, arrived+step)
+		step := (lost - arrived + searchWidth) / (searchWidth + 1)
+		var sizes []int
+		for size := arrived + step; size < lost; size += step {
+			sizes = append(sizes, size)
+		}
+		if lost < t.Size {
+			sizes = append(sizes, lost)
+		}
+
+		arrived = max(arrived, p.largestAnswered(ctx, t, sizes))
+		if arrived == lost {
+			limits = limits[:len(limits)-1]
+		} else if arrived+step < lost {
+			limits = append(limits, arrived+step)
+		}
 	}
 	return arrived
+}
+
+// largestAnswered tries several sizes at once. It returns the largest that arrives, or 0.
+func (p *Prober) largestAnswered(ctx context.Context, t Target, sizes []int) int {
+	var requests sync.WaitGroup
+	answered := make([]int, len(sizes))
+
+	for i, size := range sizes {
+		requests.Go(func() {
+			if p.arrives(ctx, t, size, p.options.ReplyTimeout) {
+				answered[i] = size
+			}
+		})
+	}
+
+	requests.Wait()
+	return slices.Max(answered)
+}
+
+// isLargest reports whether one byte more than a size is lost, while that size arrives before and after.
+// If the size itself is lost, the test says nothing, and is repeated once.
+func isLargest(size int, arrives func(size int) bool) bool {
+	for range 2 {
+		if !arrives(size) {
+			continue
+		}
+		if arrives(size + 1) {
+			return false
+		}
+		if arrives(size) {
+			return true
+		}
+	}
+	return false
 }
 
 // recordPathMTU records the size of the largest packet that has reached a target.
