@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/poplin-net/poplin/cmd/poplin/internal/admission/hostfit"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/compat"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/contract"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/firewall/access"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/firewall/rules"
@@ -22,6 +23,49 @@ import (
 )
 
 var owner = contract.Client{Address: netip.MustParseAddr("198.51.100.7"), Link: "eth0", Protocol: schema.TCP, Port: 22}
+
+// A host boots with the saved rules, before it has read any document.
+func TestCompatibleStateVersion8(t *testing.T) {
+	stateDir := filepath.Dir(compat.Fixtures(t, string(durable.Firewall))[0])
+
+	var state saved
+	if err := durable.OpenSpool(stateDir, "").Load(durable.Firewall, &state); err != nil {
+		t.Fatal(err)
+	}
+
+	const stranger, office, node = "203.0.113.9", "198.51.100.7", "192.0.2.2"
+	for _, c := range []struct {
+		link, from string
+		protocol   schema.Protocol
+		to         string
+		isDropped  bool
+	}{
+		{"eth0", stranger, schema.TCP, "192.0.2.1:22", false},
+		{"eth0", stranger, schema.TCP, "192.0.2.1:30080", false},
+		{"eth0", stranger, schema.UDP, "192.0.2.1:61000", false},
+		{"eth0", stranger, schema.UDP, "192.0.2.1:61001", true},
+		{"eth0", stranger, schema.TCP, "192.0.2.1:61000", true},
+		{"eth0", stranger, schema.TCP, "192.0.2.1:30081", true},
+		{"eth0", office, schema.TCP, "192.0.2.1:30081", false},
+		{"eth0", office, schema.UDP, "192.0.2.1:8472", true},
+		{"eth0", node, schema.UDP, "192.0.2.1:8472", false},
+		{"eth0", node, schema.UDP, "10.96.0.10:53", false},
+		{"eth0", node, schema.UDP, "192.0.2.1:53", true},
+		{"wg0", stranger, schema.TCP, "192.0.2.1:9", false},
+		{"lo", "127.0.0.1", schema.TCP, "127.0.0.1:9", false},
+	} {
+		from := netip.AddrPortFrom(netip.MustParseAddr(c.from), 40000)
+		packet := access.Packet{Link: c.link, Protocol: c.protocol, Source: from, Destination: netip.MustParseAddrPort(c.to)}
+
+		if state.Rules.Drops(packet) != c.isDropped {
+			t.Errorf("want %+v", c)
+		}
+	}
+
+	if got := state.Learned; got.Underlay != "eth0" || len(got.Peers["node-2"]) != 1 || !slices.Equal(got.TunnelPorts, []uint16{8472}) {
+		t.Errorf("got %+v", got)
+	}
+}
 
 func TestHoldOutlastsTheLogin(t *testing.T) {
 	dir, stateDir, log := t.TempDir(), t.TempDir(), slog.New(slog.DiscardHandler)
