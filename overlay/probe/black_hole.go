@@ -13,7 +13,7 @@ import (
 	"github.com/poplin-net/poplin/overlay/internal/lag"
 )
 
-// searchWidth is the number of new sizes that a step of findPathMTU tries at once. Four steps cover the MTU of Ethernet.
+// searchWidth is the number of new sizes that a step of a search tries at once. Four steps cover the MTU of Ethernet.
 const searchWidth = 6
 
 // probeTarget probes one target and records the result. A path that is down keeps its last one.
@@ -37,12 +37,8 @@ func (p *Prober) probeTarget(ctx context.Context, t Target) {
 		return
 	}
 
-	isOnlySlow := make(chan bool, 1)
-	go func() { isOnlySlow <- p.arrivesAtAll(ctx, t, t.Size, p.options.ReplyTimeout) }()
-
-	// If the path was down or full meanwhile, the result is too small.
-	size := p.findPathMTU(ctx, t)
-	if <-isOnlySlow || !isLargest(size, arrives) {
+	size, isFound := p.findPathMTU(ctx, t, arrives)
+	if !isFound {
 		return
 	}
 
@@ -92,37 +88,66 @@ func datagramArrives(t Target, timeout time.Duration) bool {
 	return false
 }
 
-// findPathMTU finds the largest size that arrives.
+// bounds is what a search knows about the MTU of a path.
 //
-// A full queue also drops pings that fit. So each step repeats the smallest size that was lost. If that arrives,
-// the search continues below the previous limit. A new search would take twenty seconds on such a line.
-func (p *Prober) findPathMTU(ctx context.Context, t Target) int {
-	arrived := smallSize
-	limits := []int{t.Size} // lost sizes, in descending order
+// A full queue also drops pings that fit. If a lost size arrives later, the search continues below the previous limit.
+// A new search would take twenty seconds on such a line.
+type bounds struct {
+	arrived int
+	limits  []int // lost sizes above arrived, in descending order
+}
 
-	for ctx.Err() == nil {
-		lost := limits[len(limits)-1]
-		if lost-arrived <= 1 {
-			break
+// raise notes that a size has arrived.
+func (b *bounds) raise(size int) {
+	b.arrived = max(b.arrived, size)
+	b.limits = slices.DeleteFunc(b.limits, func(limit int) bool { return limit <= size })
+}
+
+// findPathMTU finds the largest size that arrives. It has no result for a path that is only slow, or that has gone down.
+func (p *Prober) findPathMTU(ctx context.Context, t Target, arrives func(size int) bool) (size int, isFound bool) {
+	isOnlySlow := make(chan bool, 1)
+	go func() { isOnlySlow <- p.arrivesAtAll(ctx, t, t.Size, p.options.ReplyTimeout) }()
+
+	b := bounds{arrived: smallSize, limits: []int{t.Size}}
+	p.narrow(ctx, t, &b)
+	if <-isOnlySlow {
+		return 0, false
+	}
+
+	// If the path was down or full meanwhile, the result is too small.
+	for b.arrived < t.Size {
+		if fate := tryOneByteMore(b.arrived, arrives); fate != moreArrives {
+			return b.arrived, fate == moreIsLost
 		}
 
-		step := (lost - arrived + searchWidth) / (searchWidth + 1)
+		b.raise(b.arrived + 1)
+		p.narrow(ctx, t, &b)
+	}
+	return t.Size, true
+}
+
+// narrow tries sizes until none is left between the bounds. Each step repeats the smallest size that the search has lost.
+func (p *Prober) narrow(ctx context.Context, t Target, b *bounds) {
+	for ctx.Err() == nil && len(b.limits) > 0 {
+		lost := b.limits[len(b.limits)-1]
+		if lost-b.arrived <= 1 {
+			return
+		}
+
+		step := (lost - b.arrived + searchWidth) / (searchWidth + 1)
 		var sizes []int
-		for size := arrived + step; size < lost; size += step {
+		for size := b.arrived + step; size < lost; size += step {
 			sizes = append(sizes, size)
 		}
 		if lost < t.Size {
 			sizes = append(sizes, lost)
 		}
 
-		arrived = max(arrived, p.largestAnswered(ctx, t, sizes))
-		if arrived == lost {
-			limits = limits[:len(limits)-1]
-		} else if arrived+step < lost {
-			limits = append(limits, arrived+step)
+		b.raise(p.largestAnswered(ctx, t, sizes))
+		if b.arrived+step < lost {
+			b.limits = append(b.limits, b.arrived+step)
 		}
 	}
-	return arrived
 }
 
 // largestAnswered tries several sizes at once. It returns the largest that arrives, or 0.
@@ -142,21 +167,55 @@ func (p *Prober) largestAnswered(ctx context.Context, t Target, sizes []int) int
 	return slices.Max(answered)
 }
 
-// isLargest reports whether one byte more than a size is lost, while that size arrives before and after.
-// If the size itself is lost, the test says nothing, and is repeated once.
-func isLargest(size int, arrives func(size int) bool) bool {
+// fateOfMore says what happens to a packet that is one byte larger than a known size.
+type fateOfMore int
+
+const (
+	moreIsUnknown fateOfMore = iota // the known size is lost, too
+	moreIsLost
+	moreArrives
+)
+
+// tryOneByteMore counts the larger packet as lost only if the known size arrives before and after it.
+// If that size itself is lost, the test says nothing, and is repeated once.
+func tryOneByteMore(size int, arrives func(size int) bool) fateOfMore {
 	for range 2 {
 		if !arrives(size) {
 			continue
 		}
 		if arrives(size + 1) {
-			return false
+			return moreArrives
 		}
 		if arrives(size) {
-			return true
+			return moreIsLost
 		}
 	}
-	return false
+	return moreIsUnknown
+}
+
+// updateBlackHoles follows a change of the targets. The caller holds the lock.
+//
+// A node's target has another size while its traffic takes a relay. When the former target returns, so does its black hole:
+// two pings confirm that, whereas large transfers would hang during a new search.
+func (p *Prober) updateBlackHoles() {
+	for t, hole := range p.blackHoles {
+		if !slices.Contains(p.targets, t) {
+			p.formerHoles[t] = hole
+			delete(p.blackHoles, t)
+			p.notify()
+		}
+	}
+
+	for t, hole := range p.formerHoles {
+		switch {
+		case p.peers[t.Node] == nil:
+			delete(p.formerHoles, t)
+		case slices.Contains(p.targets, t):
+			p.blackHoles[t] = hole
+			delete(p.formerHoles, t)
+			p.notify()
+		}
+	}
 }
 
 // recordPathMTU records the size of the largest packet that has reached a target.

@@ -97,9 +97,11 @@ type Prober struct {
 	reported   []string // see SetReported
 	isPrepared bool     // SetTargets has been called
 	rest       rest
-	blackHoles map[Target]BlackHole
 	waiting    map[uint64]attempt // by cookie
 	sockets    [2]*socket         // IPv4, IPv6; nil if it could not be opened
+
+	blackHoles  map[Target]BlackHole // of the targets
+	formerHoles map[Target]BlackHole // of earlier targets of their nodes
 }
 
 // New returns a prober without targets.
@@ -108,7 +110,8 @@ func New(o Options) *Prober {
 	return &Prober{
 		options: o, wake: make(chan struct{}, 1), hurry: make(chan struct{}, 1), replan: make(chan struct{}, 1),
 		opened: make(chan struct{}),
-		peers:  map[string]*reachability{}, blackHoles: map[Target]BlackHole{}, waiting: map[uint64]attempt{},
+		peers:  map[string]*reachability{}, waiting: map[uint64]attempt{},
+		blackHoles: map[Target]BlackHole{}, formerHoles: map[Target]BlackHole{},
 	}
 }
 
@@ -122,12 +125,7 @@ func (p *Prober) SetTargets(targets []Target) {
 	}
 	p.targets = slices.Clone(targets)
 	p.updatePeers()
-	for t := range p.blackHoles {
-		if !slices.Contains(targets, t) {
-			delete(p.blackHoles, t)
-			p.notify()
-		}
-	}
+	p.updateBlackHoles()
 	wake.Signal(p.wake)
 	wake.Signal(p.replan)
 }
