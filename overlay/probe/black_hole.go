@@ -120,6 +120,10 @@ func (p *Prober) findPathMTU(ctx context.Context, t Target, arrives func(size in
 			return b.arrived, fate == moreIsLost
 		}
 
+		if arrives(t.Size) { // the same full queue may have dropped it
+			break
+		}
+
 		b.raise(b.arrived + 1)
 		p.narrow(ctx, t, &b)
 	}

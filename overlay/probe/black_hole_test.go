@@ -52,7 +52,9 @@ func TestSearchOutlastsLostPings(t *testing.T) {
 		ip daddr 127.0.0.5-127.0.0.6 ip length > 1002 drop
 		ip daddr 127.0.0.5 ip length 1002 numgen inc mod 1000 0-2 drop
 		ip daddr 127.0.0.6 ip length 1001-1002 numgen inc mod 1000 0-5 drop
-		ip daddr 127.0.0.7 ip length 1472 numgen inc mod 1000 0-8 drop`)
+		ip daddr 127.0.0.7 ip length 1472 numgen inc mod 1000 0-8 drop
+		ip daddr 127.0.0.8 ip length 1472 numgen inc mod 1000 0-11 drop
+		ip daddr 127.0.0.8 ip length 129-1471 numgen inc mod 1000 0-71 drop`)
 
 	lines := []struct {
 		loss string
@@ -64,6 +66,7 @@ func TestSearchOutlastsLostPings(t *testing.T) {
 		{"in the last step", 1002},
 		{"of the whole last step", 1002},
 		{"on a sound line", 1472},
+		{"of a whole search on a sound line", 1472},
 	}
 
 	var targets []Target
