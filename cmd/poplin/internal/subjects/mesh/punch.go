@@ -156,6 +156,8 @@ func (p *punch) reason(peer string) string {
 		return fmt.Sprintf("%s does not answer; check the firewalls for that UDP port", p.there.own)
 	case p.attempts < patience:
 		return fmt.Sprintf("still trying %s", candidates[0])
+	case p.there.hasSeveralPorts() && p.here.hasSeveralPorts():
+		return fmt.Sprintf("the routers of this node and of %s use another port for each destination", peer)
 	case p.there.hasSeveralPorts():
 		return fmt.Sprintf("the router of %s uses another port for each destination", peer)
 	case p.here.hasSeveralPorts():

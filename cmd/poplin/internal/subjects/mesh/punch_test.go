@@ -203,3 +203,20 @@ func TestRelayOfLargeMeshPublishesRarely(t *testing.T) {
 		t.Errorf("published endpoints, by tick: %v", counts)
 	}
 }
+
+// A host whose neighbour has taken its public port may also get several. That must not hide the router of the other end.
+func TestReasonNamesEachRouterWithSeveralPorts(t *testing.T) {
+	for _, c := range []struct {
+		here, there int // ports
+		want        string
+	}{
+		{1, 2, "the router of beta uses another port for each destination"},
+		{2, 1, "the router of this node uses another port for each destination"},
+		{2, 2, "the routers of this node and of beta use another port for each destination"},
+	} {
+		p := punch{here: seenAt("192.0.2.1", c.here), there: seenAt("192.0.2.2", c.there), attempts: patience}
+		if got := p.reason("beta"); got != c.want {
+			t.Errorf("%+v: got %q", c, got)
+		}
+	}
+}
