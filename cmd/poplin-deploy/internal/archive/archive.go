@@ -21,6 +21,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/poplin-net/poplin/cmd/internal/places"
 	"github.com/poplin-net/poplin/schema"
 )
 
@@ -52,6 +53,11 @@ type Manifest struct {
 	Volumes       []Volume `json:"volumes,omitempty"`
 	// LeftOut describes the mounts whose files the archive lacks.
 	LeftOut []string `json:"leftOut,omitempty"`
+
+	// UserRange is docker.Client.UserRange of the source, or "" if that has not told it.
+	UserRange string `json:"userRange,omitempty"`
+	// Needs are the places that the target of a move must have, because the project only reads them.
+	Needs places.List `json:"needs,omitempty"`
 }
 
 // Versions implements jsonfile.Versioned.

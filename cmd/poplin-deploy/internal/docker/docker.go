@@ -4,6 +4,7 @@
 package docker
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -50,7 +51,8 @@ type Container struct {
 	}
 	HostConfig struct {
 		NetworkMode, IpcMode, PidMode string
-		RestartPolicy                 struct{ Name string }
+		RestartPolicy                 RestartPolicy
+		Mounts                        []MountRequest
 		LogConfig                     struct{ Type string }
 		PortBindings                  map[string][]Binding // as they were requested
 	}
@@ -99,8 +101,31 @@ type Mount struct {
 	RW                              bool
 }
 
+// MountRequest has what a Mount lacks.
+type MountRequest struct {
+	Target        string
+	VolumeOptions struct{ Subpath string }
+}
+
+// RestartPolicy says when Docker starts a container again.
+type RestartPolicy struct {
+	Name              string
+	MaximumRetryCount int
+}
+
+// String returns the policy as `docker update` takes it.
+func (p RestartPolicy) String() string {
+	if p.MaximumRetryCount > 0 {
+		return fmt.Sprint(p.Name, ":", p.MaximumRetryCount)
+	}
+	return cmp.Or(p.Name, "no")
+}
+
 // Endpoint is the connection of a container to a network.
-type Endpoint struct{ Aliases []string }
+type Endpoint struct {
+	NetworkID string
+	Aliases   []string
+}
 
 // Binding is a published port.
 type Binding struct{ HostIP, HostPort string }
