@@ -156,6 +156,6 @@ func (p Place) String() string {
 type Meta struct {
 	Name        // Namespace is "default" if not specified, and "" for Cluster, Node, Subnet and Namespace
 	Labels      map[string]string
-	Annotations map[string]string // those that start with poplin/
+	Annotations map[string]string // those that start with poplin/ or data.poplin/
 	Place       Place             // of the document's first key
 }

@@ -38,7 +38,7 @@ func metaOf(n *syntax.Node, kind documentKind, file string) schema.Meta {
 		out.Namespace = cmp.Or(m.String("namespace"), "default")
 	}
 	for key, value := range m.Strings("annotations") {
-		if strings.HasPrefix(key, annotationPrefix) {
+		if strings.HasPrefix(key, annotationPrefix) || strings.HasPrefix(key, dataAnnotationPrefix) {
 			if out.Annotations == nil {
 				out.Annotations = map[string]string{}
 			}

@@ -62,6 +62,9 @@ const usedAnnotations = "only annotations that start with poplin/ are used, " +
 // annotationPrefix is the prefix of the annotations that poplin uses.
 const annotationPrefix = "poplin/"
 
+// dataAnnotationPrefix is that of the annotations about a Project's data. An unknown one only warns.
+const dataAnnotationPrefix = "data.poplin/"
+
 // fillNullLabels gives the empty value to labels that are null, as the Kubernetes
 // API server does. If they were absent like other fields, a selector would match
 // more pods than it names.
