@@ -15,14 +15,14 @@ import (
 	"github.com/poplin-net/poplin/schema"
 )
 
-func must(t *testing.T, err error) {
+func must(t testing.TB, err error) {
 	t.Helper()
 	if err != nil {
 		t.Fatal(err)
 	}
 }
 
-func shell(t *testing.T, dir, script string) string {
+func shell(t testing.TB, dir, script string) string {
 	t.Helper()
 	c := exec.Command("sh", "-ec", script)
 	c.Dir = dir
@@ -34,21 +34,41 @@ func shell(t *testing.T, dir, script string) string {
 	return string(out)
 }
 
+// wrapTar puts a script in the place of tar. $tar is the real one.
+func wrapTar(t *testing.T, script string) {
+	program, err := exec.LookPath("tar")
+	must(t, err)
+
+	dir := t.TempDir()
+	must(t, os.WriteFile(dir+"/tar", []byte("#!/bin/bash\ntar="+program+"\n"+script+"\n"), 0o755))
+	t.Setenv("PATH", dir+":"+os.Getenv("PATH"))
+}
+
 var (
 	shop   = schema.Name{Namespace: "default", Name: "shop"}
 	volume = Volume{Name: "shop_db.1"}
 )
 
-func export(t *testing.T, dir string) []byte {
+func export(t testing.TB, dir string) []byte {
 	var out bytes.Buffer
-	w, err := NewWriter(&out, Manifest{Project: shop, ComposeName: "shop", Volumes: []Volume{volume}})
-	must(t, err)
-	must(t, cmp.Or(w.KeepAlive(), w.Add(t.Context(), volume.Part(), dir, "private"), w.Close()))
+	must(t, exportTo(t, &out, dir))
 	return out.Bytes()
 }
 
-func extract(t *testing.T, archive []byte, part Part, dir string) error {
-	r, err := NewReader(bytes.NewReader(archive))
+func exportTo(t testing.TB, out io.Writer, dir string) error {
+	w, err := NewWriter(out, Manifest{Project: shop, ComposeName: "shop", Volumes: []Volume{volume}})
+	if err != nil {
+		return err
+	}
+	return cmp.Or(w.KeepAlive(), w.Add(t.Context(), volume.Part(), dir, "private"), w.Close())
+}
+
+func extract(t testing.TB, archive []byte, part Part, dir string) error {
+	return extractFrom(t, bytes.NewReader(archive), part, dir)
+}
+
+func extractFrom(t testing.TB, in io.Reader, part Part, dir string) error {
+	r, err := NewReader(in)
 	if err != nil {
 		return err
 	}
@@ -176,5 +196,31 @@ func TestFailureOfTarEndsTheExport(t *testing.T) {
 
 	if err := w.Add(t.Context(), Directory, "/nonexistent"); err == nil || !strings.Contains(err.Error(), "No such file") {
 		t.Error(err)
+	}
+}
+
+// BenchmarkCopy measures an export, and an import of its archive.
+func BenchmarkCopy(b *testing.B) {
+	for name, script := range map[string]string{
+		"large": "head -c 256M /dev/urandom >file",
+		"small": "head -c 10M /dev/urandom | split -b 1K -a 4",
+	} {
+		from := b.TempDir()
+		shell(b, from, script)
+		archive := export(b, from)
+
+		b.Run(name+"/export", func(b *testing.B) {
+			b.SetBytes(int64(len(archive)))
+			for b.Loop() {
+				must(b, exportTo(b, io.Discard, from))
+			}
+		})
+		b.Run(name+"/import", func(b *testing.B) {
+			b.SetBytes(int64(len(archive)))
+			for b.Loop() {
+				to := b.TempDir()
+				must(b, cmp.Or(extract(b, archive, volume.Part(), to), os.RemoveAll(to)))
+			}
+		})
 	}
 }
