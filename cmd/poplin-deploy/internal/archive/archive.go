@@ -7,15 +7,13 @@
 //
 // An empty file below complete/ follows each part. So a reader knows where to change its directory, and notices a cut.
 //
-// The host's tar handles the files, because Go's library cannot write sparse ones. The library only finds the ends of entries,
+// The host's tar handles the files, because Go's library cannot write sparse ones. This package only finds the ends of entries,
 // and checks their names.
 package archive
 
 import (
-	"bytes"
 	"context"
 	"errors"
-	"io"
 	"os"
 	"os/exec"
 	"strings"
@@ -120,22 +118,5 @@ type head struct{ text []byte }
 
 func (h *head) Write(p []byte) (int, error) {
 	h.text = append(h.text, p[:min(len(p), 4096-len(h.text))]...)
-	return len(p), nil
-}
-
-// delay passes on all but the last endSize bytes. That keeps the end of one tar out of a longer archive, and a header
-// from the host's tar until it has been checked.
-type delay struct {
-	out     io.Writer
-	pending bytes.Buffer
-}
-
-func (d *delay) Write(p []byte) (int, error) {
-	d.pending.Write(p)
-	if ready := d.pending.Len() - endSize; ready > 0 {
-		if _, err := d.out.Write(d.pending.Next(ready)); err != nil {
-			return 0, err
-		}
-	}
 	return len(p), nil
 }

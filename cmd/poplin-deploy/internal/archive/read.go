@@ -73,12 +73,11 @@ func (m *Manifest) hasPlainNames() bool {
 	return deploy.IsPlainName(m.ComposeName)
 }
 
+func isCut(err error) bool { return errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) }
+
 func explain(err error) error {
-	switch {
-	case errors.Is(err, io.EOF), errors.Is(err, io.ErrUnexpectedEOF):
+	if isCut(err) {
 		return errCut
-	case errors.Is(err, tar.ErrHeader):
-		return errors.New("the archive is damaged")
 	}
 	return err
 }
@@ -115,29 +114,35 @@ func (r *Reader) Extract(ctx context.Context, part Part, dir string) error {
 // copyPart copies a part with its marker, and ends it like an archive.
 func (r *Reader) copyPart(out io.Writer, part Part) error {
 	buffered := bufio.NewWriterSize(out, bufferSize)
-	checked := &delay{out: buffered}
-	entries := tar.NewReader(io.TeeReader(r.in, checked))
+	entries := &scanner{in: r.in, out: buffered}
 	links := map[string]bool{}
 
 	for {
-		h, err := entries.Next()
+		e, err := entries.next()
 		switch {
 		case err != nil:
 			return err
-		case h.Name == waitName && h.Size == 0:
-		case h.Name == markerPrefix+string(part) && h.Size == 0:
-			_, err := checked.Write(make([]byte, 2*endSize)) // the second half stays behind
+		case e.name == waitName && e.size == 0:
+		case e.name == markerPrefix+string(part) && e.size == 0:
+			if err := entries.copyHeader(); err != nil {
+				return err
+			}
+			_, err := buffered.Write(make([]byte, endSize))
 			return cmp.Or(err, buffered.Flush())
-		case !part.admits(h, links):
-			return fmt.Errorf("the archive has the entry %q, which does not belong into %s", h.Name, part)
-		case h.Typeflag == tar.TypeSymlink || (h.Typeflag == tar.TypeLink && links[h.Linkname]):
-			links[h.Name] = true
+		case !part.admits(e, links):
+			return fmt.Errorf("%w: its entry %q does not belong into %s", errDamaged, e.name, part)
+		case e.kind == tar.TypeSymlink || (e.kind == tar.TypeLink && links[e.linkName]):
+			links[e.name] = true
+		}
+
+		if err := entries.copyEntry(e); err != nil {
+			return err
 		}
 	}
 }
 
 // admits reports whether an entry stays inside a part. links are the symbolic links so far.
-func (p Part) admits(h *tar.Header, links map[string]bool) bool {
+func (p Part) admits(e entry, links map[string]bool) bool {
 	isInside := func(name string) bool {
 		for parent := path.Dir(name); parent != "." && parent != "/"; parent = path.Dir(parent) {
 			if links[parent] {
@@ -147,15 +152,15 @@ func (p Part) admits(h *tar.Header, links map[string]bool) bool {
 		return name == path.Clean(name) && filepath.IsLocal(name) && strings.HasPrefix(name, string(p)+"/")
 	}
 
-	switch name := strings.TrimSuffix(h.Name, "/"); {
-	case h.Typeflag == tar.TypeDir:
+	switch name := strings.TrimSuffix(e.name, "/"); {
+	case e.kind == tar.TypeDir:
 		return name == string(p) || (isInside(name) && !links[name])
 	case p == State: // the deployer writes there
-		return h.Typeflag == tar.TypeReg && isInside(h.Name)
-	case h.Typeflag == tar.TypeLink:
-		return isInside(h.Name) && isInside(h.Linkname)
+		return e.kind == tar.TypeReg && isInside(e.name)
+	case e.kind == tar.TypeLink:
+		return isInside(e.name) && isInside(e.linkName)
 	}
-	return isInside(h.Name) && !links[h.Name]
+	return isInside(e.name) && !links[e.name]
 }
 
 // Close reads the end of the archive.
@@ -166,7 +171,7 @@ func (r *Reader) Close() error {
 	}
 
 	if end != [endSize]byte{} {
-		return explain(tar.ErrHeader)
+		return errHeader
 	}
 	return nil
 }

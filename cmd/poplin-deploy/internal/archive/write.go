@@ -10,10 +10,16 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"strings"
 	"time"
 )
 
-const bufferSize = 64 << 10
+const (
+	bufferSize = 64 << 10
+
+	// maxPath is the length of the longest path that Linux accepts. tar can read a file with a longer path, but cannot create it.
+	maxPath = 4095
+)
 
 // Writer writes an archive: the manifest, its parts in their order, and the end.
 type Writer struct {
@@ -69,8 +75,8 @@ func (w *Writer) Add(ctx context.Context, part Part, dir string, without ...stri
 		return err
 	}
 
-	copyErr := copyEntries(w.out, output)
-	if copyErr != nil && !errors.Is(copyErr, io.ErrUnexpectedEOF) {
+	copyErr := copyEntries(w.out, output, part)
+	if copyErr != nil && !isCut(copyErr) {
 		cancel()
 		_ = c.wait() // it was killed
 		return copyErr
@@ -83,13 +89,22 @@ func (w *Writer) Add(ctx context.Context, part Part, dir string, without ...stri
 	return w.addFile(markerPrefix+string(part), nil)
 }
 
-// copyEntries copies an archive without its end.
-func copyEntries(out io.Writer, in io.Reader) error {
-	entries := tar.NewReader(io.TeeReader(bufio.NewReaderSize(in, bufferSize), &delay{out: out}))
+// copyEntries copies the archive of a part without its end.
+func copyEntries(out io.Writer, in io.Reader, part Part) error {
+	entries := &scanner{in: bufio.NewReaderSize(in, bufferSize), out: out}
+
 	for {
-		if _, err := entries.Next(); errors.Is(err, io.EOF) {
+		e, err := entries.next()
+		switch {
+		case errors.Is(err, errEnd):
 			return nil
-		} else if err != nil {
+		case err != nil:
+			return err
+		case len("."+strings.TrimPrefix(strings.TrimSuffix(e.name, "/"), string(part))) > maxPath:
+			return fmt.Errorf("the path %.200q... is too long to be imported; shorten it to less than %d bytes", e.name, maxPath-1)
+		}
+
+		if err := entries.copyEntry(e); err != nil {
 			return err
 		}
 	}
