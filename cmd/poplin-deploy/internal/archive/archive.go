@@ -12,11 +12,6 @@
 package archive
 
 import (
-	"context"
-	"errors"
-	"os"
-	"os/exec"
-	"strings"
 	"time"
 
 	"github.com/poplin-net/poplin/cmd/internal/places"
@@ -88,35 +83,3 @@ const (
 
 // Part returns the part with the files of a volume.
 func (v Volume) Part() Part { return Part("volumes/" + v.Name) }
-
-// tarCommand is a run of the host's tar.
-type tarCommand struct {
-	*exec.Cmd
-	messages *head
-}
-
-func newTar(ctx context.Context, dir string, args ...string) tarCommand {
-	options := []string{"--file=-", "--blocking-factor=128", "--numeric-owner", "--xattrs", "--xattrs-include=*", "--directory=" + dir}
-
-	c := tarCommand{Cmd: exec.CommandContext(ctx, "tar", append(options, args...)...), messages: &head{}}
-	c.Env = []string{"PATH=" + os.Getenv("PATH"), "LC_ALL=C"} // without TAR_OPTIONS
-	c.Stderr = c.messages
-	return c
-}
-
-// wait returns the first message of a tar that has failed.
-func (c tarCommand) wait() error {
-	err := c.Wait()
-	if first, _, _ := strings.Cut(string(c.messages.text), "\n"); err != nil && first != "" {
-		return errors.New(first)
-	}
-	return err
-}
-
-// head keeps the beginning of an output.
-type head struct{ text []byte }
-
-func (h *head) Write(p []byte) (int, error) {
-	h.text = append(h.text, p[:min(len(p), 4096-len(h.text))]...)
-	return len(p), nil
-}

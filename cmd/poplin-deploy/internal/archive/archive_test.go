@@ -40,7 +40,7 @@ func wrapTar(t *testing.T, script string) {
 	must(t, err)
 
 	dir := t.TempDir()
-	must(t, os.WriteFile(dir+"/tar", []byte("#!/bin/bash\ntar="+program+"\n"+script+"\n"), 0o755))
+	must(t, os.WriteFile(dir+"/tar", []byte("#!/bin/sh\ntar="+program+"\n"+script+"\n"), 0o755))
 	t.Setenv("PATH", dir+":"+os.Getenv("PATH"))
 }
 

@@ -49,6 +49,17 @@ func sparseRecords(name string, realSize int64, more ...string) string {
 	return rawRecords(tar.TypeXHeader, append(records, more...)...)
 }
 
+// withEntries returns an archive whose directory begins with raw entries.
+func withEntries(t *testing.T, entries string) []byte {
+	var out bytes.Buffer
+	w, err := NewWriter(&out, Manifest{Project: shop, ComposeName: "shop"})
+	must(t, err)
+
+	_, err = io.WriteString(w.out, entries)
+	must(t, cmp.Or(err, w.Add(t.Context(), Directory, t.TempDir()), w.Close()))
+	return out.Bytes()
+}
+
 // A table with page compression has a hole in each page.
 func TestFileWithManyHolesSurvives(t *testing.T) {
 	if testing.Short() {
@@ -165,15 +176,9 @@ func TestImportChecksWhatTarWillSee(t *testing.T) {
 		"regions within a block":  sparseRecords(good, 2) + sparse(padded("2\n0\n1\n1\n1\n")+"ab") + file,
 		"region beyond the file":  sparseRecords(good, 0) + sparse(padded("1\n0\n512\n")+hidden),
 	} {
-		var out bytes.Buffer
-		w, err := NewWriter(&out, Manifest{Project: shop, ComposeName: "shop"})
-		must(t, err)
-		_, err = io.WriteString(w.out, entries)
-		must(t, cmp.Or(err, w.Add(t.Context(), Directory, t.TempDir()), w.Close()))
-
 		parent := t.TempDir()
 		must(t, os.Mkdir(parent+"/inside", 0o755))
-		if err := extract(t, out.Bytes(), Directory, parent+"/inside"); !errors.Is(err, errDamaged) {
+		if err := extract(t, withEntries(t, entries), Directory, parent+"/inside"); !errors.Is(err, errDamaged) {
 			t.Errorf("%s: %v", name, err)
 		}
 		if got := shell(t, parent, "ls"); got != "inside\n" {
