@@ -5,7 +5,8 @@
 //	volumes/NAME/    each volume
 //	state/           what the deployer remembers
 //
-// An empty file below complete/ follows each part. So a reader knows where to change its directory, and notices a cut.
+// A marker below complete/ follows each part. So a reader knows where to change its directory, and notices a cut.
+// The marker is a file with a checksum. In version 1, which has no checksums, it is empty.
 //
 // The host's tar handles the files, because Go's library cannot write sparse ones. This package only finds the ends of entries,
 // and checks their names.
@@ -19,7 +20,7 @@ import (
 )
 
 const (
-	version = 1
+	version = 2
 
 	manifestName = "poplin.json"
 	markerPrefix = "complete/"

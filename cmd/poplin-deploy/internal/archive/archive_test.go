@@ -122,21 +122,24 @@ func TestOtherInputIsRefused(t *testing.T) {
 	var plain bytes.Buffer
 	must(t, tar.NewWriter(&plain).WriteHeader(&tar.Header{Name: "etc/passwd"}))
 
-	manifest := func(m Manifest, old, with string) []byte {
+	content := seal([]byte(`{"version": 3}`))
+	newer := rawEntry(tar.TypeReg, manifestName, len(content), string(content))
+
+	manifest := func(m Manifest) []byte {
 		var out bytes.Buffer
 		m.Project = shop
 		_, err := NewWriter(&out, m)
 		must(t, err)
-		return bytes.Replace(out.Bytes(), []byte(old), []byte(with), 1)
+		return out.Bytes()
 	}
 
 	for want, inputs := range map[string][][]byte{
 		"is no archive": {
-			[]byte("\x1f\x8b"), bytes.Repeat([]byte("age"), 999), plain.Bytes(), manifest(Manifest{ComposeName: "../etc"}, "", ""),
-			manifest(Manifest{ComposeName: "shop", Volumes: []Volume{{Name: "a,b"}}}, "", ""),
-			manifest(Manifest{ComposeName: "shop", Volumes: []Volume{volume, volume}}, "", ""),
+			[]byte("\x1f\x8b"), bytes.Repeat([]byte("age"), 999), plain.Bytes(), manifest(Manifest{ComposeName: "../etc"}),
+			manifest(Manifest{ComposeName: "shop", Volumes: []Volume{{Name: "a,b"}}}),
+			manifest(Manifest{ComposeName: "shop", Volumes: []Volume{volume, volume}}),
 		},
-		"newer release": {manifest(Manifest{ComposeName: "shop"}, `"version": 1`, `"version": 2`)},
+		"newer release": {[]byte(newer)},
 		"empty":         {nil},
 	} {
 		for i, input := range inputs {
@@ -177,7 +180,7 @@ func TestImportWritesNowhereElse(t *testing.T) {
 		for _, h := range c.entries {
 			must(t, w.own.WriteHeader(&h))
 		}
-		must(t, cmp.Or(w.addFile(markerPrefix+string(c.part), nil), w.Close()))
+		must(t, cmp.Or(w.addMarker(c.part), w.Close()))
 
 		dir := filepath.Join(parent, "inside")
 		must(t, cmp.Or(os.RemoveAll(dir), os.Mkdir(dir, 0o755)))

@@ -3,10 +3,12 @@ package archive
 import (
 	"archive/tar"
 	"bufio"
+	"bytes"
 	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"hash"
 	"io"
 	"path"
 	"path/filepath"
@@ -30,36 +32,62 @@ var (
 // Reader reads an archive: the manifest, its parts in their order, and the end.
 type Reader struct {
 	Manifest Manifest
-	in       *bufio.Reader
+
+	in *bufio.Reader
+	// sum is the checksum of all that has been read.
+	sum          hash.Hash32
+	hasChecksums bool
 }
 
 // NewReader reads the manifest.
 func NewReader(in io.Reader) (*Reader, error) {
-	r := &Reader{in: bufio.NewReaderSize(in, bufferSize)}
-	entries := tar.NewReader(r.in)
+	r := &Reader{in: bufio.NewReaderSize(in, bufferSize), sum: newChecksum()}
 
-	switch h, err := entries.Next(); {
-	case errors.Is(err, io.EOF):
-		return nil, ErrEmpty
-	case errors.Is(err, tar.ErrHeader), errors.Is(err, io.ErrUnexpectedEOF):
-		return nil, errForeign
-	case err != nil:
-		return nil, err
-	case h.Name != manifestName || h.Size > maxManifest || h.Size%blockSize != 0:
-		return nil, errForeign
-	}
-
-	content, err := io.ReadAll(entries)
+	content, err := readManifest(io.TeeReader(r.in, r.sum))
 	if err != nil {
-		return nil, explain(err)
+		return nil, err
 	}
 
-	if err := jsonfile.Decode(content, &r.Manifest); jsonfile.IsNewer(err) {
+	r.hasChecksums = hasSeal(content)
+	if r.hasChecksums && !isSealIntact(content) {
+		return nil, errManifest
+	}
+
+	switch err := jsonfile.Decode(content, &r.Manifest); {
+	case jsonfile.IsNewer(err):
 		return nil, errors.New("a newer release has written the archive; upgrade Poplin on this host")
-	} else if err != nil || !r.Manifest.hasPlainNames() {
+	case err != nil, r.hasChecksums != (r.Manifest.Version >= firstVersionWithChecksums):
+		return nil, errManifest
+	case !r.Manifest.hasPlainNames():
 		return nil, errForeign
 	}
 	return r, nil
+}
+
+// readManifest returns the content of the first entry.
+func readManifest(in io.Reader) ([]byte, error) {
+	var header block
+	switch _, err := io.ReadFull(in, header[:]); {
+	case errors.Is(err, io.EOF):
+		return nil, ErrEmpty
+	case errors.Is(err, io.ErrUnexpectedEOF):
+		return nil, errForeign
+	case err != nil:
+		return nil, err
+	}
+
+	switch e, err := header.parse(); {
+	case errors.Is(err, errEnd):
+		return nil, ErrEmpty
+	case err != nil && (header.isUstar() || header.text(0, 100) == manifestName):
+		return nil, err
+	case err != nil, e.name != manifestName, e.size > maxManifest, e.size%blockSize != 0:
+		return nil, errForeign
+	default:
+		content := make([]byte, e.size)
+		_, err := io.ReadFull(in, content)
+		return content, explain(err)
+	}
 }
 
 func (m *Manifest) hasPlainNames() bool {
@@ -83,6 +111,7 @@ func explain(err error) error {
 }
 
 // Extract writes the next part into an empty directory, which also gets the owner and the mode of its original.
+// The checksum follows the files, so the caller must discard them after an error.
 func (r *Reader) Extract(ctx context.Context, part Part, dir string) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -114,7 +143,7 @@ func (r *Reader) Extract(ctx context.Context, part Part, dir string) error {
 // copyPart copies a part with its marker, and ends it like an archive.
 func (r *Reader) copyPart(out io.Writer, part Part) error {
 	buffered := bufio.NewWriterSize(out, bufferSize)
-	entries := &scanner{in: r.in, out: buffered}
+	entries := &scanner{in: r.in, out: io.MultiWriter(r.sum, buffered)}
 	links := map[string]bool{}
 
 	for {
@@ -123,10 +152,11 @@ func (r *Reader) copyPart(out io.Writer, part Part) error {
 		case err != nil:
 			return err
 		case e.name == waitName && e.size == 0:
-		case e.name == markerPrefix+string(part) && e.size == 0:
-			if err := entries.copyHeader(); err != nil {
+		case e.name == markerPrefix+string(part):
+			if err := r.checkMarker(entries, e, part); err != nil {
 				return err
 			}
+
 			_, err := buffered.Write(make([]byte, endSize))
 			return cmp.Or(err, buffered.Flush())
 		case !part.admits(e, links):
@@ -139,6 +169,32 @@ func (r *Reader) copyPart(out io.Writer, part Part) error {
 			return err
 		}
 	}
+}
+
+// checkMarker copies the marker of a part, and compares its checksum with what has been read.
+func (r *Reader) checkMarker(entries *scanner, marker entry, part Part) error {
+	if err := entries.copyHeader(); err != nil {
+		return err
+	}
+
+	var want []byte
+	if r.hasChecksums {
+		want = markerContent(r.sum)
+	}
+	if marker.size != int64(len(want)) {
+		return errHeader
+	}
+
+	// No later checksum covers the padding of the last marker.
+	want = append(want, make([]byte, padding(marker.size))...)
+	got, err := r.in.Peek(len(want))
+	if err != nil {
+		return err
+	}
+	if !bytes.Equal(got, want) {
+		return fmt.Errorf("%w: the checksum of %s does not match", errDamaged, part)
+	}
+	return entries.copyBytes(int64(len(want)))
 }
 
 // admits reports whether an entry stays inside a part. links are the symbolic links so far.

@@ -3,12 +3,12 @@ package archive
 import (
 	"archive/tar"
 	"bufio"
-	"bytes"
 	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
+	"hash"
 	"io"
 	"strings"
 	"time"
@@ -23,31 +23,45 @@ const (
 
 // Writer writes an archive: the manifest, its parts in their order, and the end.
 type Writer struct {
-	out *bufio.Writer
+	buffered *bufio.Writer
+	sum      hash.Hash32
+
+	out io.Writer   // writes to both buffered and sum
 	own *tar.Writer // for the entries that are no files of the project
 }
 
 // NewWriter writes the manifest.
 func NewWriter(out io.Writer, m Manifest) (*Writer, error) {
-	buffered := bufio.NewWriterSize(out, bufferSize)
-	w := &Writer{out: buffered, own: tar.NewWriter(buffered)}
+	w := &Writer{buffered: bufio.NewWriterSize(out, bufferSize), sum: newChecksum()}
+	w.out = io.MultiWriter(w.sum, w.buffered)
+	w.own = tar.NewWriter(w.out)
 
 	m.Version = version
-	content, _ := json.MarshalIndent(m, "", "  ") // it has only plain values
-
-	// It fills whole blocks, so that no padding is left for the reader of the first part.
-	content = append(content, bytes.Repeat([]byte("\n"), blockSize-len(content)%blockSize)...)
-	return w, w.addFile(manifestName, content)
+	object, _ := json.MarshalIndent(m, "", "  ") // it has only plain values
+	return w, w.addFile(manifestName, seal(object))
 }
 
 func (w *Writer) addFile(name string, content []byte) error {
-	header := &tar.Header{Name: name, Mode: 0o600, Size: int64(len(content)), ModTime: time.Now().Truncate(time.Second)}
-	if err := w.own.WriteHeader(header); err != nil {
+	if err := w.writeHeader(name, len(content)); err != nil {
 		return err
 	}
+	return w.writeContent(content)
+}
 
+func (w *Writer) addMarker(part Part) error {
+	if err := w.writeHeader(markerPrefix+string(part), markerSize); err != nil {
+		return err
+	}
+	return w.writeContent(markerContent(w.sum))
+}
+
+func (w *Writer) writeHeader(name string, size int) error {
+	return w.own.WriteHeader(&tar.Header{Name: name, Mode: 0o600, Size: int64(size), ModTime: time.Now().Truncate(time.Second)})
+}
+
+func (w *Writer) writeContent(content []byte) error {
 	_, err := w.own.Write(content)
-	return cmp.Or(err, w.out.Flush())
+	return cmp.Or(err, w.own.Flush(), w.buffered.Flush())
 }
 
 // KeepAlive writes an entry that readers ignore.
@@ -86,7 +100,7 @@ func (w *Writer) Add(ctx context.Context, part Part, dir string, without ...stri
 	if err := cmp.Or(c.wait(), copyErr); err != nil {
 		return cmp.Or(context.Cause(ctx), fmt.Errorf("cannot copy %s: %w", dir, err))
 	}
-	return w.addFile(markerPrefix+string(part), nil)
+	return w.addMarker(part)
 }
 
 // copyEntries copies the archive of a part without its end.
@@ -104,11 +118,13 @@ func copyEntries(out io.Writer, in io.Reader, part Part) error {
 			return fmt.Errorf("the path %.200q... is too long to be imported; shorten it to less than %d bytes", e.name, maxPath-1)
 		}
 
-		if err := entries.copyEntry(e); err != nil {
+		if err := entries.copyEntry(e); errors.Is(err, errHeader) {
+			return fmt.Errorf("tar has written an invalid map of the sparse file %q", e.name)
+		} else if err != nil {
 			return err
 		}
 	}
 }
 
 // Close writes the end, without which readers refuse the archive.
-func (w *Writer) Close() error { return cmp.Or(w.own.Close(), w.out.Flush()) }
+func (w *Writer) Close() error { return cmp.Or(w.own.Close(), w.buffered.Flush()) }
