@@ -114,7 +114,11 @@ func replacementOf(old Mount, before, after Layout) (next Mount, isReplaced bool
 	})
 
 	atTarget := lists.Filter(heirs, func(m Mount) bool { return m.Target == old.Target })
-	isStillMounted := slices.ContainsFunc(after.Mounts, func(m Mount) bool { return m.Includes(old) })
+
+	// Another service that only reads the files, such as a backup, does not take them over.
+	isStillMounted := slices.ContainsFunc(after.Mounts, func(m Mount) bool {
+		return m.Includes(old) && (!m.ReadOnly || slices.Contains(heirs, m))
+	})
 
 	switch {
 	case slices.ContainsFunc(atTarget, old.IsSame), isStillMounted && (hasGone || len(atTarget) == 0):
@@ -135,13 +139,22 @@ func Contested(a, b []Mount) (volume Mount, isFound bool) {
 	creates := func(m Mount) bool { return m.Volume != "" && !m.External && !m.ReadOnly && m.Place.Kind() != Anonymous }
 
 	for _, m := range lists.Filter(a, creates) {
-		if slices.ContainsFunc(lists.Filter(b, creates), func(other Mount) bool {
-			return (m.Volume == other.Volume || !m.Remote) && (m.Includes(other) || other.Includes(m))
-		}) {
+		if slices.ContainsFunc(lists.Filter(b, creates), m.overlaps) {
 			return m, true
 		}
 	}
 	return volume, false
+}
+
+// overlaps reports whether the mounts of two volumes have files in common.
+func (m Mount) overlaps(other Mount) bool {
+	if m.Volume != other.Volume {
+		return !m.Remote && (m.Includes(other) || other.Includes(m))
+	}
+
+	// Docker has one volume for a name, with the options of the project that came first.
+	a, b := path.Join("/", m.Subpath), path.Join("/", other.Subpath)
+	return IsBelow(a, b) || IsBelow(b, a)
 }
 
 // Writable returns the first writable mount of a service.

@@ -6,6 +6,7 @@ package places
 
 import (
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/poplin-net/poplin/schema"
@@ -91,5 +92,5 @@ func (l List) String() string {
 
 // Annotate returns the words of a remedy that adds the list to an annotation.
 func (l List) Annotate(annotation string) string {
-	return "give the Project the annotation `" + annotation + `: "` + l.String() + "\"`"
+	return "give the Project the annotation `" + annotation + ": " + strconv.Quote(l.String()) + "`"
 }
