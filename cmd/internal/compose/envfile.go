@@ -23,7 +23,7 @@ var doubleQuoted = strings.NewReplacer(`\\`, `\`, `\"`, `"`, `\$`, "$$", `\n`, "
 // with returns the variables together with those of some env files. A later assignment overrides an earlier one, but never v.
 // It skips invalid lines, which compose reports.
 func (v *Variables) with(contents ...[]byte) *Variables {
-	all := &Variables{values: maps.Clone(v.values), tree: v.tree}
+	all := &Variables{values: maps.Clone(v.values), tree: v.tree, readCommitted: v.readCommitted}
 
 	for _, content := range contents {
 		for text := strings.TrimPrefix(string(content), "\ufeff"); text != ""; {
@@ -69,16 +69,22 @@ func (v *Variables) withFiles(names []string) *Variables {
 
 	var contents [][]byte
 	for _, name := range names {
-		tree := v.tree
-		if path.IsAbs(name) {
-			tree = os.DirFS("/")
-			name = path.Clean(name)[1:]
-		}
-
-		content, _ := readRegular(tree, name) // compose reports a file that it needs
+		content, _ := v.readEnvFile(name) // compose reports a file that it needs
 		contents = append(contents, content)
 	}
 	return v.with(contents...)
+}
+
+func (v *Variables) readEnvFile(name string) ([]byte, error) {
+	switch {
+	case v.readCommitted != nil && fs.ValidPath(name):
+		return v.readCommitted(name)
+	case v.readCommitted != nil:
+		return nil, fs.ErrNotExist
+	case path.IsAbs(name):
+		return readRegular(os.DirFS("/"), path.Clean(name)[1:])
+	}
+	return readRegular(v.tree, name)
 }
 
 // readRegular reads no pipe or device, since these may never end.

@@ -123,7 +123,13 @@ func (r *reader) load(from Value, o Origin) {
 
 		services := document.Field("services").Fields()
 		for _, name := range slices.Sorted(maps.Keys(services)) {
-			if r.Services[name] == nil {
+			tag := services[name].Node.Tag
+			if tag == "!reset" {
+				delete(r.Services, name)
+				continue
+			}
+
+			if r.Services[name] == nil || tag == "!override" {
 				r.Services[name] = Definition{}
 			}
 			r.merge(name, services[name])

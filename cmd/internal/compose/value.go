@@ -47,6 +47,23 @@ func (v Value) LikelyText() string {
 	return cmp.Or(v.variables, unknown).Expand(v.Node.Value)
 }
 
+// Guess is like Text, but a variable that is not set and has no default stays, as ${NAME}. The variables must be known.
+// isCertain is false if the text has a variable that is not set, so that another env file could change it.
+func (v Value) Guess() (text string, isCertain bool) {
+	known := &Variables{values: v.variables.values, keepsUnset: true}
+
+	var u usage
+	text = known.expand(v.Node.Value, &u)
+
+	isSet := func(name string) bool { _, ok := known.values[name]; return ok }
+	isCertain = len(u.missing) == 0 && len(u.defaults) == 0
+	substitute(v.Node.Value, func(s substitution) string {
+		isCertain = isCertain && isSet(s.name) // the usage lacks the condition of ${NAME:+BRANCH}
+		return ""
+	})
+	return text, isCertain
+}
+
 // Fields returns the fields of a map.
 func (v Value) Fields() map[string]Value {
 	var nodes map[string]yaml.Node

@@ -25,11 +25,22 @@ type Variables struct {
 	placeholder string // stands for a variable that is not set
 	tree        fs.FS  // has further env files
 	usage       usage  // of the env files
+
+	// readCommitted takes the place of tree if the files of the host are unknown.
+	readCommitted func(name string) ([]byte, error)
+	// keepsUnset leaves a variable that is not set, and has no default, in the text.
+	keepsUnset bool
 }
 
 // NewVariables returns the variables of a project in a tree. dotEnv is the content of its .env.
 func NewVariables(tree fs.FS, dotEnv []byte) *Variables {
 	process := &Variables{values: environment, tree: tree}
+	return process.with(dotEnv)
+}
+
+// CommittedVariables is like NewVariables, but reads further env files only from a commit, and none with an absolute path.
+func CommittedVariables(readFile func(name string) ([]byte, error), dotEnv []byte) *Variables {
+	process := &Variables{values: environment, readCommitted: readFile}
 	return process.with(dotEnv)
 }
 
@@ -70,6 +81,9 @@ func (v *Variables) expand(text string, u *usage) string {
 			switch operator {
 			case "", "?":
 				u.missing = append(u.missing, s.name)
+				if v.keepsUnset {
+					value = "${" + s.name + "}"
+				}
 			case "-":
 				u.defaults = append(u.defaults, s)
 			}
