@@ -137,22 +137,28 @@ type mount struct {
 	readOnly bool
 }
 
-// parseMount reads the short syntax, SOURCE:TARGET:OPTIONS, and the long one.
-func parseMount(entry deployer.Value) mount {
+func parseMount(entry deployer.Value) mount { return splitMount(entry, deployer.Value.LikelyText) }
+
+// splitMount reads the short syntax, SOURCE:TARGET:OPTIONS, and the long one.
+func splitMount(entry deployer.Value, text func(deployer.Value) string) mount {
 	if entry.Node.Kind == yaml.ScalarNode {
-		parts := strings.Split(entry.LikelyText(), ":")
+		parts := strings.Split(text(entry), ":")
 		if len(parts) < 2 {
 			return mount{target: parts[0]}
 		}
 		return mount{source: parts[0], target: parts[1], readOnly: len(parts) > 2 && slices.Contains(strings.Split(parts[2], ","), "ro")}
 	}
 
-	m := mount{source: entry.Field("source").LikelyText(), target: entry.Field("target").LikelyText()}
-	m.readOnly = slices.Contains([]string{"true", "yes", "y", "on"}, strings.ToLower(entry.Field("read_only").LikelyText()))
+	m := mount{source: text(entry.Field("source")), target: text(entry.Field("target"))}
+	m.readOnly = isTrue(text(entry.Field("read_only")))
 	if entry.Field("type").Text() == "bind" && strings.IndexAny(m.source, "./~$") != 0 {
 		m.source = "./" + m.source
 	}
 	return m
+}
+
+func isTrue(text string) bool {
+	return slices.Contains([]string{"true", "yes", "y", "on"}, strings.ToLower(text))
 }
 
 // inCheckout returns the source as a path in the checkout, if it is one. dir is that of the compose file.

@@ -110,8 +110,13 @@ func ReadOutline(dir string, p *schema.Project, work *clone.WorkTree, dotEnv []b
 // useVariables interpolates the files with a .env, which may also select the profiles. tree is the path of the Project.
 func (c *projectChecker) useVariables(tree fs.FS, dotEnv []byte) {
 	c.variables = deployer.NewVariables(tree, dotEnv)
+	c.selectProfiles(c.variables)
+}
+
+// selectProfiles takes the profiles from COMPOSE_PROFILES, unless the Project names some.
+func (c *projectChecker) selectProfiles(variables *deployer.Variables) {
 	if len(c.project.Profiles) == 0 {
-		c.profiles = splitProfiles(c.variables.Expand("${COMPOSE_PROFILES:-}"))
+		c.profiles = splitProfiles(variables.Expand("${COMPOSE_PROFILES:-}"))
 	}
 }
 

@@ -124,6 +124,9 @@ func checkComposeFiles(ctx context.Context, tree source.Tree, config *schema.Con
 	}
 
 	found := append(compose.Warnings(tree.Resolved, copied...), compose.CheckProjects(ctx, tree, projects, work)...)
+	for _, f := range compose.CheckData(projects, work.ReadFile) {
+		found = append(found, f.Diagnostic)
+	}
 	return append(found, secrets.Check(tree.Resolved, config, work)...)
 }
 
