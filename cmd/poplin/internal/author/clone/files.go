@@ -16,6 +16,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
 	"syscall"
 
 	"github.com/poplin-net/poplin/schema/source"
@@ -99,21 +100,33 @@ func (w *WorkTree) ReadFile(name string) ([]byte, error) {
 	return os.ReadFile(file)
 }
 
-// ReadFileOf is like ReadFile, for a commit.
-func (w *WorkTree) ReadFileOf(ctx context.Context, commit, name string) ([]byte, error) {
-	ctx, cancel := context.WithTimeout(ctx, patience)
-	defer cancel()
+// ReaderOf returns a function like ReadFile, for a commit. It lists the commit once.
+func (w *WorkTree) ReaderOf(ctx context.Context, commit string) func(name string) ([]byte, error) {
+	list := sync.OnceValues(func() (commitTree, error) {
+		ctx, cancel := context.WithTimeout(ctx, patience)
+		defer cancel()
 
-	former, err := readCommit(ctx, w.dir, commit)
-	if err == nil {
+		return readCommit(ctx, w.dir, commit)
+	})
+
+	return func(name string) ([]byte, error) {
+		former, err := list()
+		if err != nil {
+			return nil, err
+		}
+
+		ctx, cancel := context.WithTimeout(ctx, patience)
+		defer cancel()
+		former.readBlob = blobReader(ctx, w.dir)
+
 		name, err = deploy.Resolve(former, name)
-	}
-	if err != nil || former.files[name].id == "" {
-		return nil, cmp.Or(err, fs.ErrNotExist)
-	}
+		if err != nil || former.files[name].id == "" {
+			return nil, cmp.Or(err, fs.ErrNotExist)
+		}
 
-	content, err := former.readBlob(former.files[name].id)
-	return []byte(content), err
+		content, err := former.readBlob(former.files[name].id)
+		return []byte(content), err
+	}
 }
 
 // Resolve follows the symbolic links in a relative path that a commit would have. The result need not exist.

@@ -38,11 +38,12 @@ type commitTree struct {
 	readBlob func(id string) (string, error)
 }
 
+func blobReader(ctx context.Context, dir string) func(id string) (string, error) {
+	return func(id string) (string, error) { return Git(ctx, dir, "cat-file", "blob", id) }
+}
+
 func readCommit(ctx context.Context, dir, commit string) (commitTree, error) {
-	c := commitTree{
-		files:    map[string]entry{},
-		readBlob: func(id string) (string, error) { return Git(ctx, dir, "cat-file", "blob", id) },
-	}
+	c := commitTree{files: map[string]entry{}, readBlob: blobReader(ctx, dir)}
 
 	listing, err := Git(ctx, dir, "ls-tree", "-r", "-z", commit)
 	for line := range strings.SplitSeq(listing, "\x00") {

@@ -75,11 +75,7 @@ func (b *Base) read(ctx context.Context, name, dir string) (source.Tree, error) 
 }
 
 func (b *Base) readCommit(ctx context.Context, name, commit, dir string) (source.Tree, error) {
-	gitDir, err := git(ctx, dir, "rev-parse", "--absolute-git-dir")
-	if err != nil {
-		return source.Tree{}, err
-	}
-	path, err := git(ctx, dir, "rev-parse", "--show-prefix")
+	gitDir, path, err := locate(ctx, dir)
 	if err != nil {
 		return source.Tree{}, err
 	}
@@ -101,6 +97,16 @@ func (b *Base) readCommit(ctx context.Context, name, commit, dir string) (source
 		}
 	}
 	return gitsync.ReadCommit(ctx, gitDir, commit, path)
+}
+
+// locate returns the repository that has dir, and the path of dir in its commits.
+func locate(ctx context.Context, dir string) (gitDir, path string, err error) {
+	if gitDir, err = git(ctx, dir, "rev-parse", "--absolute-git-dir"); err != nil {
+		return "", "", err
+	}
+
+	path, err = git(ctx, dir, "rev-parse", "--show-prefix")
+	return gitDir, path, err
 }
 
 func isShallow(ctx context.Context, dir string) bool {

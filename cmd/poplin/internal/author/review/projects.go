@@ -14,6 +14,7 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/internal/author/clone"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/author/compose"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/author/secrets"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/sync/gitsync"
 	"github.com/poplin-net/poplin/cmd/poplin/planner"
 	"github.com/poplin-net/poplin/reconciler/view"
 	"github.com/poplin-net/poplin/schema"
@@ -36,16 +37,14 @@ func AddProjectFiles(ctx context.Context, p *api.Plan, next source.Tree, former 
 	}
 
 	compare := failing("the documents are from standard input")
+	var findings []compose.Finding
 	if next.Resolved != "" {
 		work := clone.OpenWorkTree(ctx, next.Resolved)
 		compare = former.comparison(ctx, p.From, next, work)
 		for _, d := range append(compose.CheckProjects(ctx, next, projects, work), secrets.Check(next.Resolved, config, work)...) {
-			note := d.String()
-			if d.Severity == schema.Error {
-				note = "hosts will refuse a project: " + strings.Replace(note, "error: ", "", 1)
-			}
-			p.Notes = append(p.Notes, note)
+			p.Notes = append(p.Notes, noteOf(d, "a project"))
 		}
+		findings = compose.CheckData(projects, work.ReadFile)
 	}
 
 	var found []planner.Consequence
@@ -53,11 +52,13 @@ func AddProjectFiles(ctx context.Context, p *api.Plan, next source.Tree, former 
 		found = append(found, compareFiles(project, runningNodes(p, project), compare)...)
 		found = append(found, compareEncrypted(project, compare)...)
 	}
+
+	insertWarnings(p, found)
+	addLostData(p, projects, compare)
+	addRefusals(p, findings)
 	if len(found) == 0 {
 		return
 	}
-
-	insertWarnings(p, found)
 
 	// For equal documents, a daemon answers with the name of its own revision.
 	p.Revision = next.Label()
@@ -67,6 +68,14 @@ func AddProjectFiles(ctx context.Context, p *api.Plan, next source.Tree, former 
 	if former.Base != nil && p.HeldBack == "" && p.Rollout == "" {
 		p.Rollout = "at once"
 	}
+}
+
+// noteOf returns a diagnostic as a note. refused is what hosts refuse if it is an error.
+func noteOf(d schema.Diagnostic, refused string) string {
+	if d.Severity == schema.Error {
+		return "hosts will refuse " + refused + ": " + strings.Replace(d.String(), "error: ", "", 1)
+	}
+	return d.String()
 }
 
 // insertWarnings adds consequences after the warnings of a plan.
@@ -134,7 +143,9 @@ func compareEncrypted(project *schema.Project, compare comparison) (found []plan
 type comparison struct {
 	// changed returns the changed files below a folder.
 	changed              func(folder string) ([]string, error)
-	readFormer, readNext func(file string) ([]byte, error)
+	readFormer, readNext compose.ReadFile
+	// formerDocuments is nil if the former revision is not here.
+	formerDocuments func() (source.Tree, error)
 }
 
 func failing(reason string) comparison {
@@ -146,31 +157,46 @@ var commitLabel = regexp.MustCompile(`(?:^|@)([0-9a-f]{7,64})$`)
 
 // comparison finds the files of the revision with the name from.
 func (f Former) comparison(ctx context.Context, from string, next source.Tree, work *clone.WorkTree) comparison {
-	withDirectory := func(dir string) comparison {
-		former := clone.OpenWorkTree(ctx, dir)
+	withDirectory := func(tree source.Tree) comparison {
+		former := clone.OpenWorkTree(ctx, tree.Resolved)
 		return comparison{
 			changed:    func(folder string) ([]string, error) { return work.ChangedFrom(former, folder) },
 			readFormer: former.ReadFile, readNext: work.ReadFile,
+			formerDocuments: func() (source.Tree, error) { return tree, nil },
 		}
 	}
 
 	if f.Base != nil && !f.Base.IsCommit() {
-		return withDirectory(f.Base.first.Resolved)
+		return withDirectory(f.Base.first)
 	}
 
 	if match := commitLabel.FindStringSubmatch(from); match != nil {
 		if commit, err := git(ctx, next.Resolved, "rev-parse", "--verify", "--quiet", match[1]+"^{commit}"); err == nil {
 			return comparison{
 				changed:    func(folder string) ([]string, error) { return work.ChangedSince(ctx, commit, folder) },
-				readFormer: func(file string) ([]byte, error) { return work.ReadFileOf(ctx, commit, file) }, readNext: work.ReadFile,
+				readFormer: work.ReaderOf(ctx, commit), readNext: work.ReadFile,
+				formerDocuments: func() (source.Tree, error) { return f.documentsOf(ctx, commit, next.Resolved) },
 			}
 		}
 	}
 
 	if f.HostDir != "" {
 		if delivered, err := source.Read(f.HostDir); err == nil && delivered.Label() == from {
-			return withDirectory(delivered.Resolved)
+			return withDirectory(delivered)
 		}
 	}
 	return failing("those of " + from + " are not here; use --base in a clone")
+}
+
+// documentsOf returns the documents that a commit has at the path of dir.
+func (f Former) documentsOf(ctx context.Context, commit, dir string) (source.Tree, error) {
+	if f.Base != nil && f.Base.first.Revision == commit {
+		return f.Base.first, f.Base.err
+	}
+
+	gitDir, path, err := locate(ctx, dir)
+	if err != nil {
+		return source.Tree{}, err
+	}
+	return gitsync.ReadCommit(ctx, gitDir, commit, path)
 }

@@ -4,6 +4,7 @@
 //	base.go     finds the earlier documents in a directory or a commit
 //	review.go   compares the two revisions
 //	projects.go compares the files of Projects, also for the plan of a node
+//	data.go     finds the data that services of Projects would lack or share
 //	ports.go    finds the published ports of Projects that a firewall closes
 //	state.go    moves the state of a node to the base, which adds containers and a host
 package review

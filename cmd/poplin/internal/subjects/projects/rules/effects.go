@@ -2,13 +2,14 @@ package rules
 
 import (
 	"cmp"
+	"fmt"
 	"maps"
 	"path"
 	"slices"
 	"strings"
 
 	"github.com/poplin-net/poplin/cmd/internal/lists"
-	"github.com/poplin-net/poplin/cmd/poplin/internal/admission/changes"
+	"github.com/poplin-net/poplin/cmd/internal/places"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/contract"
 	"github.com/poplin-net/poplin/reconciler/view"
 	"github.com/poplin-net/poplin/schema"
@@ -16,47 +17,105 @@ import (
 
 // compareProjects compares the documents of Projects. Their files are no part of a revision.
 func compareProjects(c *contract.Comparison) {
-	before, after := c.Before.Config, c.After.Config
+	for _, pair := range Pairs(c.Before.Config.Projects, c.After.Config.Projects) {
+		e := effects{Comparison: c, Pair: pair}
 
-	for was, now := range changes.Pairs(before.Projects, after.Projects, projectName) {
-		name := cmp.Or(was, now).Meta.Name.String()
-		add := func(i contract.Importance, action string, nodes []string, detail string) {
-			c.Add(i, "project %s is %s on %s%s", name, action, cmp.Or(view.JoinNames(nodes), "no node"), detail)
-			c.Found[len(c.Found)-1].Project = &contract.ProjectChange{Name: name, Action: action, Nodes: nodes}
-		}
-
-		switch {
+		switch was, now := pair.Was, pair.Now; {
 		case was == nil:
-			add(contract.Other, "added", now.Nodes, "")
-			continue
+			e.add(contract.Other, "added", now.Nodes, "")
 		case now == nil && len(was.Nodes) == 0:
-			add(contract.Outage, "removed", was.Nodes, "")
-			continue
+			e.add(contract.Outage, "removed", was.Nodes, "")
 		case now == nil:
-			add(contract.Outage, "removed", was.Nodes, "; its containers stop, and its data stays")
-			continue
+			e.add(contract.Outage, "removed", was.Nodes, "; its containers stop, and its data stays")
+		default:
+			e.compareNodes()
+			e.compareNames()
+			e.compareFields()
+			e.compareLeftBehind()
 		}
+	}
+}
 
-		lost := lists.Without(was.Nodes, now.Nodes)
-		gained := lists.Without(now.Nodes, was.Nodes)
-		kept := lists.Without(was.Nodes, lost)
-		if len(lost) > 0 {
-			add(contract.Outage, "removed", lost, "; its data stays there, and follows only with `poplin project move`")
-		}
-		if len(gained) > 0 {
-			add(contract.Other, "added", gained, ", without the data of other nodes, unless a move or an import brings it")
-		}
+// effects collects the effects on one Project.
+type effects struct {
+	*contract.Comparison
+	Pair
+}
 
-		if was.NameOnHost() != now.NameOnHost() {
-			add(contract.Outage, "renamed", kept, " from "+was.NameOnHost()+" to "+now.NameOnHost()+"; its data stays with the old name")
-		} else if from, to := workingDir(was), workingDir(now); from != to {
-			add(contract.Outage, "changed", kept, ": its relative paths move from "+from+" to "+to+"; data and .env do not follow")
-		}
-		if fields := changedProjectFields(was, now); len(fields) > 0 {
-			add(contract.Topology, "changed", kept, ": "+strings.Join(fields, ", "))
-		} else if !maps.Equal(was.Meta.Labels, now.Meta.Labels) {
-			add(contract.Other, "changed", kept, ": metadata.labels, which restart nothing")
-		}
+func (e effects) add(i contract.Importance, action string, nodes []string, detail string) {
+	project := cmp.Or(e.Now, e.Was)
+	if action == "removed" {
+		project = e.Was
+	}
+
+	e.Add(i, "%s", Describe(project, action, nodes, detail))
+	e.Found[len(e.Found)-1].Project = &contract.ProjectChange{Name: project.Meta.Name.String(), Action: action, Nodes: nodes}
+}
+
+// Describe returns the text of an effect on a Project.
+func Describe(p *schema.Project, action string, nodes []string, detail string) string {
+	return schema.Printable(fmt.Sprintf("project %s is %s on %s%s", p.Meta.Name, action, cmp.Or(view.JoinNames(nodes), "no node"), detail))
+}
+
+func (e effects) compareNodes() {
+	lost, gained := e.lostNodes(), e.gainedNodes()
+
+	switch {
+	case e.isMove():
+		e.add(contract.Outage, "removed", lost, e.moveDetail())
+		e.add(contract.Other, "added", gained, "")
+		return
+	case len(lost) > 0:
+		e.add(contract.Outage, "removed", lost, "; its data stays there")
+	}
+
+	switch {
+	case len(gained) > 0 && len(lost) > 0:
+		e.add(contract.Other, "added", gained, "")
+	case len(gained) > 0:
+		e.add(contract.Other, "added", gained, ", without the data of other nodes, unless a move or an import brings it")
+	}
+}
+
+func (e effects) compareNames() {
+	if e.HasNewComposeName() {
+		e.add(contract.Outage, "renamed", e.Nodes(), e.RenameDetail(nil))
+		return
+	}
+
+	if e.Was.Meta.Name != e.Now.Meta.Name {
+		e.add(contract.Topology, "renamed", e.Nodes(),
+			fmt.Sprintf(" from %s; it keeps the compose name %s, to which its data belongs", e.Was.Meta.Name, e.Now.NameOnHost()))
+	}
+	if from, to := workingDir(e.Was), workingDir(e.Now); from != to {
+		e.add(contract.Outage, "changed", e.Nodes(), ": its relative paths move from "+from+" to "+to+
+			"; data and .env do not follow, and hosts refuse the change if a service would lack its data")
+	}
+}
+
+func (e effects) compareFields() {
+	switch fields := changedProjectFields(e.Was, e.Now); {
+	case len(fields) > 0:
+		e.add(contract.Topology, "changed", e.keptNodes(), ": "+strings.Join(fields, ", "))
+	case !maps.Equal(e.Was.Meta.Labels, e.Now.Meta.Labels):
+		e.add(contract.Other, "changed", e.keptNodes(), ": metadata.labels, which restart nothing")
+	case !maps.Equal(e.Was.Meta.Annotations, e.Now.Meta.Annotations) && len(e.newlyLeftBehind()) == 0:
+		e.add(contract.Other, "changed", e.keptNodes(), ": metadata.annotations, which restart nothing")
+	}
+}
+
+// compareLeftBehind names the places that a commit gives up. Hosts may be refusing an earlier commit because of them.
+func (e effects) compareLeftBehind() {
+	var named places.List
+	if e.isMove() {
+		named = lists.Map(e.lostNodes(), places.Node.Named)
+	}
+	if e.HasNewComposeName() {
+		named = append(named, places.Project.Named(e.Was.NameOnHost()))
+	}
+
+	for _, place := range lists.Without(e.newlyLeftBehind(), named) {
+		e.add(contract.Outage, "changed", e.Now.Nodes, LeftBehindDetail(place))
 	}
 }
 
