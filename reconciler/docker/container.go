@@ -15,6 +15,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/poplin-net/poplin/schema"
+	"github.com/poplin-net/poplin/schema/healthcheck"
 )
 
 // Container is a running container.
@@ -134,6 +135,8 @@ type details struct {
 	started     string // changes with each start
 	stopSignal  unix.Signal
 	stopTimeout time.Duration
+	// dockerHealth is the status that Docker has given. It differs from Health after a pause.
+	dockerHealth string
 }
 
 // defaultStopTimeout is how long `docker stop` waits before it kills a container.
@@ -146,11 +149,12 @@ func (c *Client) inspect(ctx context.Context, id string) (*details, error) {
 		Name, ResolvConfPath string
 		State                struct {
 			Status, StartedAt string
-			Health            struct{ Status string }
+			Health            healthcheck.State
 		}
 		Config struct {
 			Labels       map[string]string
 			ExposedPorts map[string]struct{}
+			Healthcheck  healthcheck.Config
 			StopSignal   string
 			StopTimeout  int // seconds
 		}
@@ -169,15 +173,17 @@ func (c *Client) inspect(ctx context.Context, id string) (*details, error) {
 	}
 
 	name := strings.TrimPrefix(info.Name, "/")
+	health := info.State.Health.WithoutPause(info.Config.Healthcheck)
 	return &details{
 		Container: Container{
-			ID: id, Name: name, Labels: info.Config.Labels, Health: info.State.Health.Status, Netns: info.NetworkSettings.SandboxKey,
+			ID: id, Name: name, Labels: info.Config.Labels, Health: health, Netns: info.NetworkSettings.SandboxKey,
 			Endpoints: info.NetworkSettings.Networks.convert(name), Ports: parsePorts(info.Config.ExposedPorts),
 			ResolvConf: info.ResolvConfPath, Published: info.NetworkSettings.Ports.convert(),
 		},
-		started:     info.State.StartedAt,
-		stopSignal:  parseSignal(info.Config.StopSignal),
-		stopTimeout: max(time.Duration(info.Config.StopTimeout)*time.Second, defaultStopTimeout),
+		dockerHealth: info.State.Health.Status,
+		started:      info.State.StartedAt,
+		stopSignal:   parseSignal(info.Config.StopSignal),
+		stopTimeout:  max(time.Duration(info.Config.StopTimeout)*time.Second, defaultStopTimeout),
 	}, nil
 }
 

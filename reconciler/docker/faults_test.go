@@ -113,7 +113,10 @@ func TestLostEvents(t *testing.T) {
 	d.run(&poplin)
 	d.await("web-1")
 
-	d.change("web-1", func(summary, _ map[string]any) { summary["Status"] = "Up 2 hours (unhealthy)" })
+	d.change("web-1", func(summary, details map[string]any) {
+		summary["Status"] = "Up 2 hours (unhealthy)"
+		details["State"].(map[string]any)["Health"] = map[string]any{"Status": "unhealthy"}
+	})
 	eventually(t, "web-1 is unhealthy", func() bool { return d.health() == "unhealthy" })
 
 	d.change("web-1", func(summary, details map[string]any) {

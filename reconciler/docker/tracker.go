@@ -12,6 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/poplin-net/poplin/reconciler/view"
+	"github.com/poplin-net/poplin/schema/healthcheck"
 	"github.com/poplin-net/poplin/schema/text"
 )
 
@@ -70,6 +71,7 @@ func (t *tracker) applyEvent(e event, grace time.Duration) {
 		return
 	case isHealth:
 		c.Health = health
+		c.dockerHealth = ""
 	case e.Action == "kill":
 		// Stop new connections while the container finishes. Other signals reload it, for example.
 		number, _ := strconv.Atoi(e.Actor.Attributes["signal"])
@@ -102,10 +104,25 @@ func (t *tracker) applyList(all []summary) {
 			c = t.outdate(s.ID)
 		}
 		c.listed = s
-		c.Health = cmp.Or(s.health(), c.Health)
+		c.applyListedHealth(s.health())
 	}
 
 	maps.DeleteFunc(t.containers, func(id string, _ *tracked) bool { return !running[id] && !t.newer[id] })
+}
+
+// applyListedHealth applies the health status of a list. Only an inspection tells whether a pause has caused the status unhealthy.
+// If so, each list asks for another inspection, because Docker sends no event when the next check fails, too.
+func (c *tracked) applyListedHealth(health string) {
+	wasInspected := c.dockerHealth == healthcheck.Unhealthy
+	if health != healthcheck.Unhealthy || !wasInspected {
+		c.Health = cmp.Or(health, c.Health)
+		c.dockerHealth = ""
+	}
+
+	hasFailed := wasInspected && c.Health == healthcheck.Unhealthy
+	if health == healthcheck.Unhealthy && !hasFailed && !c.inspecting && !c.stopping() {
+		c.outdated = true
+	}
 }
 
 // applyInspection applies the result of inspect. A container keeps its last details after a failure.

@@ -17,6 +17,8 @@ import (
 	"os"
 	"slices"
 	"time"
+
+	"github.com/poplin-net/poplin/schema/healthcheck"
 )
 
 const (
@@ -209,9 +211,22 @@ func (c *Client) AllContainers(ctx context.Context, project string) ([]Container
 	return out, nil
 }
 
-// Container returns the container with a name or an ID.
+// Container returns the container with a name or an ID. Its health leaves out the checks that Freeze has prevented.
 func (c *Client) Container(ctx context.Context, name string) (Container, error) {
-	return get[Container](ctx, c, "/containers/"+name+"/json", nil)
+	answer, err := get[json.RawMessage](ctx, c, "/containers/"+name+"/json", nil)
+	if err != nil {
+		return Container{}, err
+	}
+
+	var container Container
+	var checks struct {
+		State  struct{ Health healthcheck.State }
+		Config struct{ Healthcheck healthcheck.Config }
+	}
+	err = cmp.Or(json.Unmarshal(answer, &container), json.Unmarshal(answer, &checks))
+
+	container.State.Health.Status = Health(checks.State.Health.WithoutPause(checks.Config.Healthcheck))
+	return container, err
 }
 
 // Image returns the image with a reference or an ID.

@@ -74,3 +74,17 @@ func TestExecReturnsTheExitCode(t *testing.T) {
 		t.Errorf("got %d, %v", code, err)
 	}
 }
+
+func TestPauseMakesNoContainerUnhealthy(t *testing.T) {
+	for result, want := range map[string]Health{
+		`{"ExitCode": -1, "Output": "exec failed: cannot exec in a paused container"}`: "healthy",
+		`{"ExitCode": 1}`: Unhealthy,
+	} {
+		c := &Client{http.Client{Transport: answers{"/containers/web/json": `{"Config": {"Healthcheck": {"Retries": 1}},
+			"State": {"Health": {"Status": "unhealthy", "FailingStreak": 1, "Log": [{"ExitCode": 0}, ` + result + `]}}}`}}}
+
+		if got, err := c.Container(t.Context(), "web"); err != nil || got.State.Health.Status != want {
+			t.Errorf("after %s: got %q, %v", result, got.State.Health.Status, err)
+		}
+	}
+}

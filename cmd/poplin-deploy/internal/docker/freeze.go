@@ -17,6 +17,7 @@ import (
 
 // After `docker pause`, a container is unhealthy until its next health check, which may be minutes away. It would get no requests,
 // and count as failed. So these functions use the freezer of its cgroup themselves. Only hosts with cgroup v1 need Docker for that.
+// runc refuses health checks in a frozen cgroup. Package healthcheck keeps those from counting as failures.
 
 const cgroupRoot = "/sys/fs/cgroup"
 
