@@ -37,6 +37,8 @@ type syncWait struct {
 	// awaitsCorrection keeps it waiting after a commit was refused. The reason then goes to log.
 	awaitsCorrection bool
 	log              io.Writer
+	// reasons may be nil.
+	reasons *reasonLog
 
 	began        time.Time
 	refusal      string // why the newest commit does not arrive, or ""
@@ -73,6 +75,7 @@ func (w *syncWait) run(ctx context.Context) error {
 			pause = firstFetchPause
 		case ctx.Err() == nil || missing == nil: // an interrupted fetch says less than the failure before it
 			missing = err
+			w.reasons.set("Waiting for the newest commit: " + err.Error())
 		}
 
 		if errors.Is(err, errNothingToFetch) && !w.awaitsCorrection {
@@ -138,6 +141,9 @@ func (w *syncWait) awaitFetched(ctx context.Context, revision string) (isRefused
 
 		isApplied, missing = progress.Follows(s, revision, w.all)
 		missing = cmp.Or(refusal, missing)
+		if !isApplied {
+			w.reasons.set("Waiting for commit " + revision + ": " + missing)
+		}
 
 		isLongWait := w.awaitsCorrection && w.refusal != "" // which must not fetch all the time
 		return isApplied || (isRefused && !isLongWait), missing
@@ -146,5 +152,7 @@ func (w *syncWait) awaitFetched(ctx context.Context, revision string) (isRefused
 	if isApplied {
 		return false, nil
 	}
+
+	w.reasons.set("Waiting for commit " + revision + ": " + missing)
 	return isRefused, fmt.Errorf("the newest revision is %s, but %s", revision, missing)
 }

@@ -47,6 +47,7 @@ come by rsync or another program, use "wait revision".
 It waits for all projects, or for the named ones, by default for 15 minutes. It
 ends early, with code 4 and the cause, if a host refuses that commit, fails with
 it, or has no deployer. It waits for a host that is down, unless it is drained.
+Meanwhile, it prints each new reason for the wait to standard error.
 
 --all leaves out nodes that do not answer, except with "wait revoked". For a
 client, that always waits for the node to which the client connected.`

@@ -59,7 +59,7 @@ func (w Deployment) Judge(s api.Status, list api.Projects) Shortfall {
 		return Shortfall{fmt.Sprintf("commit %s has no Project %s", label, unknown), true}
 	}
 
-	var failures, delays []string
+	var failures, delays, silent []string
 	for _, p := range projects {
 		if len(p.Hosts) == 0 && (p.Path != "" || len(p.Copies) == 0) {
 			failures = append(failures, fmt.Sprintf("%s selects no node; correct its nodeName or nodeSelector, or remove it", p.Name))
@@ -71,6 +71,9 @@ func (w Deployment) Judge(s api.Status, list api.Projects) Shortfall {
 				failed = append(failed, api.ProjectHost{Node: h.Node, Error: missing.Text, Remedy: h.Remedy})
 			} else if missing.Text != "" {
 				delays = append(delays, fmt.Sprintf("%s on %s: %s", p.Name, h.Node, missing.Text))
+			}
+			if h.State == api.ProjectUnknown {
+				silent = append(silent, h.Node)
 			}
 		}
 
@@ -86,6 +89,7 @@ func (w Deployment) Judge(s api.Status, list api.Projects) Shortfall {
 	case len(failures) > 0:
 		return Shortfall{"commit " + label + " is not deployed:\n" + strings.Join(failures, "\n"), true}
 	case len(delays) > 0:
+		delays = append(explainSilence(s, silent), delays...)
 		return Shortfall{Text: "commit " + label + " is not deployed yet:\n" + strings.Join(delays, "\n")}
 	}
 	return Shortfall{}
@@ -139,14 +143,19 @@ func judgeHost(s api.Status, h api.ProjectHost, commit string) Shortfall {
 
 	switch {
 	case h.State == api.ProjectUnknown:
-		return Shortfall{Text: h.Error}
+		return Shortfall{Text: describeSilence(s, h)}
 	case h.State == api.ProjectNoDeployer, h.State == api.ProjectStuck && hasArrived:
 		return Shortfall{h.Error, true}
 	case !strings.HasPrefix(h.Commit, commit):
 		if reason := progress.RefusalOf(s, label, true, true); reason != "" {
 			return Shortfall{reason, true}
 		}
-		return Shortfall{Text: cmp.Or(progress.Obstacle(s, label, true), "the deployer has not taken the commit")}
+
+		delay := "the deployer has not taken the commit"
+		if h.Commit == "" {
+			delay = "the deployer has not reported any commit; check that poplin-deploy runs there"
+		}
+		return Shortfall{Text: cmp.Or(progress.Obstacle(s, label, true), delay)}
 	case h.State == api.ProjectRefused, h.State == api.ProjectFailed:
 		return Shortfall{string(h.State) + ": " + h.Error, true}
 	case h.State == api.ProjectStopped && h.Error != "":

@@ -92,3 +92,36 @@ func TestProjectOnlyOnSkippedHostsIsNotDeployed(t *testing.T) {
 		}
 	}
 }
+
+func TestWaitDeployedSaysWhyAHostIsSilent(t *testing.T) {
+	problem := func(code record.ProblemCode, subject string) []record.Problem {
+		return []record.Problem{{Code: code, Subject: subject, What: "the cause", Remedy: "the remedy"}}
+	}
+	const explained = "\nthe cause\nRemedy: the remedy\n"
+	down := []api.Peer{{Name: "beta", State: "failed"}}
+
+	for name, test := range map[string]struct {
+		status api.Status
+		want   string
+	}{
+		"its key":     {api.Status{Problems: problem("peer-unverified", "peer beta")}, explained},
+		"own key":     {api.Status{Problems: problem("node-key-differs", "host")}, explained},
+		"down":        {api.Status{Peers: down, Problems: problem("peer-failed", "peers")}, explained},
+		"another one": {api.Status{Problems: problem("peer-unverified", "peer gamma")}, "yet:\nweb/blog on beta"},
+		"never joined": {
+			api.Status{Peers: []api.Peer{{Name: "beta", NeverJoined: true}}, Problems: problem("peer-not-joined", "peers")},
+			explained + "web/blog on beta: the node has not joined yet",
+		},
+		"stopped": {api.Status{Peers: []api.Peer{{Name: "beta", Stopped: true}}}, "shop on beta: its daemon does not answer"},
+	} {
+		list := api.Projects{Revision: "main@2222222"}
+		for _, project := range []string{"blog", "shop"} {
+			hosts := []api.ProjectHost{{Node: "beta", State: api.ProjectUnknown, Error: "the node does not answer"}}
+			list.Projects = append(list.Projects, api.Project{Name: schema.Name{Namespace: "web", Name: project}, Hosts: hosts})
+		}
+
+		if got := (Deployment{Revision: "2222222"}).Judge(test.status, list); got.IsFinal || strings.Count(got.Text, test.want) != 1 {
+			t.Errorf("%s: got %+v, want %q once", name, got, test.want)
+		}
+	}
+}
