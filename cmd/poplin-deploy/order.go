@@ -74,14 +74,11 @@ func (o *options) carryOut(ctx context.Context, order deploy.Order, s transfer.S
 	case deploy.Logs:
 		return console.Logs(ctx, engine, order, s.Out)
 	case deploy.Exec:
-		command, err := console.Exec(ctx, engine, order)
-		if err != nil {
-			return err
+		code, err := console.Exec(ctx, engine, order, console.Streams{In: os.Stdin, Out: os.Stdout, Err: os.Stderr})
+		if err == nil {
+			os.Exit(code) // reportFailure would replace the code of the command
 		}
-		if command.Err != nil {
-			return command.Err
-		}
-		return syscall.Exec(command.Path, command.Args, command.Env)
+		return err
 
 	case deploy.Apply, deploy.Adopt, deploy.Restart:
 		r := project.Request{Pull: order.Pull, Keep: order.Keep, Adopt: order.Verb == deploy.Adopt, Service: order.Service}

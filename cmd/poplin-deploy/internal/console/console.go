@@ -1,4 +1,5 @@
-// Package console is one host's part of `poplin project logs` and `exec`. It finds the containers of a service, and runs docker.
+// Package console is one host's part of `poplin project logs` and `exec`. It finds the containers of a service, and connects
+// them to the user.
 package console
 
 import (
@@ -6,7 +7,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os/exec"
 	"slices"
 	"strings"
 
@@ -20,9 +20,6 @@ type Engine interface {
 	AllContainers(ctx context.Context, project string) ([]docker.Container, error)
 	IsFrozen(docker.Container) bool
 }
-
-// shell is the command of an Exec that names none.
-var shell = []string{"sh", "-c", "command -v bash >/dev/null && exec bash; exec sh"}
 
 // find returns the containers of an order, sorted by name. It is an error if the project has others, but none of its service.
 func find(ctx context.Context, engine Engine, o deploy.Order) ([]docker.Container, error) {
@@ -52,39 +49,26 @@ func services(containers []docker.Container) []string {
 
 var errNoContainer = deploy.Error{What: "the project has no containers on this host", Remedy: "`poplin status projects` says why"}
 
-// Exec returns the command that runs a process in the first running container of a service.
-func Exec(ctx context.Context, engine Engine, o deploy.Order) (*exec.Cmd, error) {
+// chooseContainer returns the ID of the first running container of a service.
+func chooseContainer(ctx context.Context, engine Engine, o deploy.Order) (string, error) {
 	containers, err := find(ctx, engine, o)
 	if err != nil {
-		return nil, err
+		return "", err
 	}
 
 	containers = lists.Filter(containers, func(c docker.Container) bool { return !c.IsOneOff() })
 	running := lists.Filter(containers, docker.Container.Runs)
 	switch names := services(lists.Filter(containers, func(c docker.Container) bool { return !c.Succeeded() })); {
 	case len(containers) == 0:
-		return nil, errNoContainer
+		return "", errNoContainer
 	case len(names) > 1:
-		return nil, errors.New("name a service: " + strings.Join(names, ", "))
+		return "", errors.New("name a service: " + strings.Join(names, ", "))
 	case len(running) == 0:
 		service := cmp.Or(cmp.Or(names...), containers[0].Service())
 		logs := deploy.Command(deploy.Logs, o.Project, service)
-		return nil, deploy.Error{What: "service " + service + " does not run", Remedy: "read " + logs}
+		return "", deploy.Error{What: "service " + service + " does not run", Remedy: "read " + logs}
 	case engine.IsFrozen(running[0]):
-		return nil, errors.New("the project is paused, as for an export; try again after that")
+		return "", errors.New("the project is paused, as for an export; try again after that")
 	}
-
-	args := []string{"exec", "--interactive"}
-	if o.Process.Terminal {
-		args = append(args, "--tty")
-	}
-	if o.Process.User != "" {
-		args = append(args, "--user="+o.Process.User)
-	}
-
-	command := o.Process.Command
-	if len(command) == 0 {
-		command = shell
-	}
-	return docker.Command(ctx, slices.Concat(args, []string{running[0].ID}, command)...), nil
+	return running[0].ID, nil
 }

@@ -174,9 +174,12 @@ type Resource struct {
 type Client struct{ http http.Client }
 
 // NewClient returns a client that connects when it is used.
-func NewClient() *Client {
+func NewClient() *Client { return NewClientAt(socket) }
+
+// NewClientAt is NewClient with another socket for the API.
+func NewClientAt(path string) *Client {
 	dial := func(ctx context.Context, _, _ string) (net.Conn, error) {
-		return new(net.Dialer).DialContext(ctx, "unix", socket)
+		return new(net.Dialer).DialContext(ctx, "unix", path)
 	}
 	return &Client{http.Client{Transport: &http.Transport{DialContext: dial}, Timeout: 2 * time.Minute}}
 }
@@ -321,7 +324,12 @@ func call[T any](ctx context.Context, c *Client, method, path string, query url.
 		return value, fmt.Errorf("%s in Docker: %w", path, fs.ErrNotExist)
 	}
 
+	return value, errorIn(response)
+}
+
+// errorIn returns the error that an answer of Docker describes.
+func errorIn(response *http.Response) error {
 	var failure struct{ Message string }
 	_ = json.NewDecoder(response.Body).Decode(&failure) // the status is enough
-	return value, &CommandError{Message: "Docker answers " + response.Status + ": " + failure.Message}
+	return &CommandError{Message: "Docker answers " + response.Status + ": " + failure.Message}
 }

@@ -22,7 +22,10 @@ SERVICE may be left out if the project has only one, or name a replica: web-2.
 
 The command gets a terminal if your input and output are one. Its arguments pass
 through no shell. The exit code is that of the command, or 125 if no container
-was reached. Without a terminal, Docker does not end it when you interrupt.`
+was reached.
+
+If the connection or this program ends first, the command gets SIGHUP, as in a
+terminal that is closed. Start it with nohup if it must run on.`
 
 func newExecCommand() *cobra.Command {
 	var process deploy.ExecOptions

@@ -103,7 +103,7 @@ func interruption(c *cobra.Command) string {
 	case deploy.Logs, deploy.Export:
 		return "interrupted"
 	case deploy.Exec:
-		return "interrupted; without a terminal, Docker lets the command run on in the container"
+		return "interrupted; the command in the container gets SIGHUP"
 	}
 	return "interrupted; `poplin status projects` shows how far it has got"
 }
