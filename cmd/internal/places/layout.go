@@ -62,13 +62,17 @@ var systemPaths = []string{"/dev", "/proc", "/sys", "/run", "/var/run", "/etc/lo
 
 // IsSystemPath reports whether a mounted path of the host needs no Mount.
 func IsSystemPath(name string) bool {
-	return slices.ContainsFunc(systemPaths, func(dir string) bool { return IsBelow(dir, name) })
+	isDisk := IsBelow("/run/media", name) // udisks mounts them there
+	return !isDisk && slices.ContainsFunc(systemPaths, func(dir string) bool { return IsBelow(dir, name) })
 }
 
 // IsBelow reports whether a clean path is a directory, or is in it.
 func IsBelow(dir, name string) bool {
 	return name == dir || strings.HasPrefix(name, strings.TrimSuffix(dir, "/")+"/")
 }
+
+// IsRuntime reports whether a service has a mount for its sockets and locks, which are no data.
+func (m Mount) IsRuntime() bool { return IsBelow("/run", m.Target) || IsBelow("/var/run", m.Target) }
 
 // location is the same for all mounts of the same files.
 func (m Mount) location() string {
@@ -99,7 +103,7 @@ type Replacement struct{ Old, New Mount }
 // A change that only removes or only adds a mount has none.
 func Replacements(before, after Layout) (found []Replacement) {
 	for _, old := range before.Mounts {
-		if next, isReplaced := replacementOf(old, before, after); isReplaced && !old.ReadOnly {
+		if next, isReplaced := replacementOf(old, before, after); isReplaced && !old.ReadOnly && !old.IsRuntime() {
 			found = append(found, Replacement{old, next})
 		}
 	}
@@ -115,6 +119,17 @@ func replacementOf(old Mount, before, after Layout) (next Mount, isReplaced bool
 
 	atTarget := lists.Filter(heirs, func(m Mount) bool { return m.Target == old.Target })
 
+	// An image that begins to declare a volume above the mount has moved its data there, as that of PostgreSQL 18 has.
+	above := lists.First(heirs, func(m Mount) bool {
+		isKnown := slices.ContainsFunc(before.Mounts, func(b Mount) bool {
+			return b.Target == m.Target && (b.Service == old.Service || b.Service == m.Service)
+		})
+		return m.Implicit && !isKnown && IsBelow(m.Target, old.Target)
+	})
+	if above.Place != "" {
+		return above, true
+	}
+
 	// Another service that only reads the files, such as a backup, does not take them over.
 	isStillMounted := slices.ContainsFunc(after.Mounts, func(m Mount) bool {
 		return m.Includes(old) && (!m.ReadOnly || slices.Contains(heirs, m))
@@ -125,7 +140,7 @@ func replacementOf(old Mount, before, after Layout) (next Mount, isReplaced bool
 		return next, false
 	case len(atTarget) > 0:
 		// If a commit removes a mount, the image's volume appears in its place.
-		isRemoved := atTarget[0].Implicit && !hasGone && old.Place.Kind() != Anonymous
+		isRemoved := atTarget[0].Implicit && !hasGone && old.Place.Kind() != Anonymous && !slices.ContainsFunc(heirs, old.IsSame)
 		return atTarget[0], !isRemoved
 	}
 
@@ -159,7 +174,7 @@ func (m Mount) overlaps(other Mount) bool {
 
 // Writable returns the first writable mount of a service.
 func (l Layout) Writable(service string) (m Mount, isFound bool) {
-	m = lists.First(l.Mounts, func(m Mount) bool { return m.Service == service && !m.ReadOnly })
+	m = lists.First(l.Mounts, func(m Mount) bool { return m.Service == service && !m.ReadOnly && !m.IsRuntime() })
 	return m, m.Place != ""
 }
 

@@ -69,8 +69,11 @@ func (p Place) IsValid() bool { return slices.Contains(Kinds, p.Kind()) && p.Nam
 type List []Place
 
 // ListOf returns the places in an annotation of a Project.
-func ListOf(p *schema.Project, annotation string) (list List) {
-	for word := range strings.FieldsFuncSeq(p.Meta.Annotations[annotation], func(r rune) bool { return r == ',' || r == '\n' }) {
+func ListOf(p *schema.Project, annotation string) List { return Parse(p.Meta.Annotations[annotation]) }
+
+// Parse returns the places in a text. It does not check them, because a wrong one matches no place.
+func Parse(text string) (list List) {
+	for word := range strings.FieldsFuncSeq(text, func(r rune) bool { return r == ',' || r == '\n' }) {
 		if word = strings.TrimSpace(word); word != "" {
 			list = append(list, Place(strings.ReplaceAll(word, "%2C", ",")))
 		}
