@@ -47,12 +47,9 @@ func (o *options) apply(ctx context.Context, name string, r project.Request, to 
 
 	if status.Phase == deploy.Moving {
 		return deploy.Error{
-			What:   "the Project no longer selects this host, which runs it only until a new host has prepared it",
+			What:   "the Project no longer selects this host, which runs it only until its new host or name has prepared it",
 			Remedy: "revert the commit, or see what the move waits for: `poplin status projects`",
 		}
-	}
-	if feed, err := o.readFeed(ctx); err == nil && feed.DataElsewhere[status.Name].What != "" {
-		writeWarnings(to.out, []deploy.Error{feed.DataElsewhere[status.Name]})
 	}
 
 	if err := companion.Put(ctx, o.service, applyPath, application{Name: status.Name, Request: r}); err != nil {

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -89,6 +90,12 @@ func (o *options) carryOut(ctx context.Context, order deploy.Order, s transfer.S
 		return apply(r)
 	}
 
+	if order.Verb == deploy.Export {
+		feed, _ := o.readFeed(ctx) // without it, the export accepts fewer gaps
+		order.Without = append(order.Without, cmp.Or(feed, new(deploy.Feed)).SkipExport[order.ComposeName]...)
+	}
+
+	hasLeft := hold.In(o.stateDir).Read(order.ComposeName).Reason.HasLeft()
 	if err := o.transfers(host).Run(ctx, order, s); err != nil || order.Verb != deploy.Start {
 		return err
 	}
@@ -97,7 +104,7 @@ func (o *options) carryOut(ctx context.Context, order deploy.Order, s transfer.S
 		s.Note("the project starts here when its Project selects this host")
 		return nil
 	}
-	return apply(project.Request{})
+	return apply(project.Request{Resume: hasLeft, Empty: order.Force && !hasLeft})
 }
 
 func (o *options) transfers(host *project.Host) *transfer.Host {

@@ -9,9 +9,11 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
+	"strconv"
 	"syscall"
 
 	"golang.org/x/sync/errgroup"
+	"golang.org/x/sys/unix"
 
 	"github.com/poplin-net/poplin/cmd/internal/companion"
 	"github.com/poplin-net/poplin/cmd/internal/deploy"
@@ -50,7 +52,7 @@ func (o *options) run(ctx context.Context, host *project.Host) (err error) {
 
 	daemon := companion.NewClient(o.runDir, deploy.Program)
 	a := agent.New(agent.Options{
-		Log: host.Log, Saved: saved,
+		Log: host.Log, Saved: saved, Identity: identityOf(o.stateDir),
 		Holds: hold.In(host.StateDir), GiveBack: o.transfers(host).GiveBack,
 		Commit: (&files.Source{Dir: o.syncDir}).Commit,
 		Exchange: func(ctx context.Context, r deploy.Report) (*deploy.Feed, error) {
@@ -68,6 +70,22 @@ func (o *options) run(ctx context.Context, host *project.Host) (err error) {
 	tasks.Go(func() error { return companion.Serve(ctx, o.stateDir, deploy.Program, routes(a)) })
 	a.Run(ctx)
 	return tasks.Wait()
+}
+
+// identityOf returns the deploy.Report.Identity of a state directory, or "" if the disk is too full for a new one.
+// It is the time at which the inode of an empty file has changed, because no backup can restore that.
+func identityOf(stateDir string) string {
+	f, err := os.OpenFile(filepath.Join(stateDir, "identity"), os.O_RDONLY|os.O_CREATE, 0o600)
+	if err != nil {
+		return ""
+	}
+	defer f.Close()
+
+	var stat unix.Stat_t
+	if unix.Fstat(int(f.Fd()), &stat) != nil {
+		return ""
+	}
+	return strconv.FormatInt(stat.Ctim.Nano(), 36)
 }
 
 func lockDir(dir string) (io.Closer, error) {

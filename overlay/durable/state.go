@@ -56,6 +56,8 @@ const (
 	NodeNames Name = "node-names.json"
 	// Firewall has the confirmed rules of the host's firewall, for the next boot.
 	Firewall Name = "firewall.json"
+	// ProjectData says which other hosts have data of which projects.
+	ProjectData Name = "project-data.json"
 )
 
 // Names returns the files that `poplin cleanup` removes. Sysctls is not among them:
@@ -64,7 +66,7 @@ func Names() []Name {
 	return []Name{
 		Identity, Claims, Ledger, DamagedLedger, Namespaces, Files, Addresses, PodHistory, Backends, Readiness, DNSAddresses,
 		Containers, Documents, DroppedClaims, Rollout, History, WireGuardKey, ContainerLinks, ContainerOptions, NextKey, FormerKeys, Revoked,
-		Served, NodeNames, Firewall,
+		Served, NodeNames, Firewall, ProjectData,
 	}
 }
 
@@ -73,14 +75,16 @@ func (n Name) In(dir string) string { return filepath.Join(dir, string(n)) }
 
 // version is the version of the layout of the directory. A changed layout needs the next
 // version, a migration in read, and a fixture: see CONTRIBUTING.md.
-const version = 8
+const version = 9
 
 // version returns the version that gave a file its layout. The file is written with that one, so
 // that older releases still read the files that have not changed.
 func (n Name) version() int {
 	switch n {
-	case Firewall:
+	case ProjectData:
 		return version
+	case Firewall:
+		return 8
 	case NodeNames:
 		return 7
 	case Served:

@@ -79,6 +79,6 @@ func withoutRemarks(p Peer) Peer {
 	p.Release = ""
 	p.LedgerDigest = ""
 	p.Health = record.Health{}
-	p.Deployer = record.Deployer{Answers: p.Deployer.Answers}
+	p.Deployer = record.Deployer{Answers: p.Deployer.Answers, Identity: p.Deployer.Identity, Data: p.Deployer.Data} // a round saves these
 	return p
 }

@@ -87,6 +87,7 @@ type Port struct {
 type Mount struct {
 	Type, Source, Target string
 	ReadOnly             bool `yaml:"read_only"`
+	Volume               struct{ Subpath string }
 }
 
 // Device is the name of a device on the host.
@@ -134,8 +135,9 @@ type Resource struct {
 	Name     string // in Docker
 	External bool
 	IPAM     struct{ Config []Pool }
-	// Options are those of a volume's driver. With "bind" among the flags O, the volume is the directory Device of the host.
-	Options struct{ O, Device string } `yaml:"driver_opts"`
+	Driver   string
+	// Options are those of the driver. With "bind" among the flags "o", a volume is the directory "device" of the host.
+	Options map[string]string `yaml:"driver_opts"`
 }
 
 // Pool has addresses of a network.

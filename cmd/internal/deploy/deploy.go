@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/poplin-net/poplin/cmd/internal/companion"
+	"github.com/poplin-net/poplin/cmd/internal/places"
 	"github.com/poplin-net/poplin/schema"
 )
 
@@ -43,8 +44,10 @@ type Feed struct {
 	Projects []Project `json:"projects,omitempty"`
 	// Moving has the Projects of other nodes that must keep running here if they do, each with what its removal waits for.
 	Moving map[schema.Name]string `json:"moving,omitempty"`
-	// DataElsewhere has a warning for each project that has moved here without its data, and has not started yet.
-	DataElsewhere map[schema.Name]Error `json:"dataElsewhere,omitempty"`
+	// Searches has the result for each Status.Search.
+	Searches map[schema.Name]Search `json:"searches,omitempty"`
+	// SkipExport has the annotation places.SkipExport of all Projects, by their compose names. A change of it deploys nothing.
+	SkipExport map[string]places.List `json:"skipExport,omitempty"`
 	// Turns has the Status.Digest that each project may deploy now.
 	Turns map[schema.Name]string `json:"turns,omitempty"`
 	// Obstacle says why a container that stops now may not start again, or is "". The program stops none meanwhile.
@@ -72,6 +75,8 @@ type Project struct {
 	Pods        []string `json:"pods,omitempty"`
 	Jobs        []string `json:"jobs,omitempty"`
 	Decrypt     bool     `json:"decrypt,omitempty"`
+	// LeaveBehind is the annotation places.LeaveBehind.
+	LeaveBehind places.List `json:"leaveBehind,omitempty"`
 }
 
 // Pod is the state of a container.
@@ -96,6 +101,10 @@ type Report struct {
 	Projects []Status `json:"projects,omitempty"`
 	// Removed has the compose names of the removed projects whose data the host still has.
 	Removed []string `json:"removed,omitempty"`
+	// Identity changes when the state of the program is lost or restored, as when the host is installed again.
+	Identity string `json:"identity,omitempty"`
+	// Copies has the projects that have run on this host, or were imported.
+	Copies []Copy `json:"copies,omitempty"`
 	// Holds are those with a reason.
 	Holds []Hold `json:"holds,omitempty"`
 	// Drain has the full IDs of the containers that should get new connections only if no other endpoint is ready.
@@ -112,7 +121,7 @@ const (
 	Waiting   Phase = "waiting"   // the host is prepared, and wants a turn
 	Deploying Phase = "deploying" // the turn runs; the program resumes it after a restart without asking again
 	Failed    Phase = "failed"    // the turn or the removal has failed, or a container has failed since
-	Moving    Phase = "moving"    // the host is no longer selected, and runs the project until a new host has prepared it
+	Moving    Phase = "moving"    // the host is no longer selected, and runs the project until its new host or name has prepared it
 	Removing  Phase = "removing"  // this needs no turn
 	Paused    Phase = "paused"    // a command uses the project's data
 	Stopped   Phase = "stopped"   // a Hold keeps the project from running
@@ -132,6 +141,8 @@ type Status struct {
 	Error Error `json:"error,omitzero"`
 	// WaitsFor describes what keeps a preparation or a turn waiting, such as a build or a container.
 	WaitsFor string `json:"waitsFor,omitempty"`
+	// Search asks the daemon whether another host has the project's data. Each attempt to start it has another random text.
+	Search string `json:"search,omitempty"`
 	// Blocked says that the preparation keeps failing for something that another project may have, such as a port.
 	Blocked bool `json:"blocked,omitempty"`
 	// Images has the image of each service's containers as the compose file names it, by service.

@@ -27,7 +27,7 @@ const (
 	Imported      Reason = "imported"  // the data is complete, and unused. This stops nothing, and ends before the first turn
 )
 
-// Stops reports whether the project must have no containers.
+// Stops reports whether the project must not run.
 func (r Reason) Stops() bool { return r != "" && r != Imported }
 
 // HasLeft reports whether another host may have newer data.

@@ -7,6 +7,7 @@ import (
 	"time"
 	"unicode"
 
+	"github.com/poplin-net/poplin/cmd/internal/places"
 	"github.com/poplin-net/poplin/schema"
 )
 
@@ -37,6 +38,12 @@ type Order struct {
 	// Peer is the other host of a move.
 	Peer  string `json:"peer,omitempty"`
 	Force bool   `json:"force,omitempty"`
+
+	// Without has the places that an Export may lack.
+	Without places.List `json:"without,omitempty"`
+	// DryRun has a Purge print what it would delete, as a JSON list. With Confirmed, it deletes nothing but that list.
+	DryRun    bool     `json:"dryRun,omitempty"`
+	Confirmed []string `json:"confirmed,omitzero"`
 }
 
 // Verb says what an Order does.

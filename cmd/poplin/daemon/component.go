@@ -99,7 +99,7 @@ func (n *node) connect(wrap func(reconciler.Target) reconciler.Target, status fu
 
 func (n *node) newProjects() *projects.Projects {
 	return projects.New(projects.Options{
-		Node: n.o.Node, RunDir: n.o.RunDir, Kick: n.kick, Log: n.o.Log,
+		Node: n.o.Node, RunDir: n.o.RunDir, StateDir: n.o.StateDir, IsFounder: n.o.Bootstrap, Kick: n.kick, Log: n.o.Log,
 		Confirmed: func() *revision.Revision { return n.documents.Progress().Confirmed },
 		Members:   n.gossip.snapshot, Ask: n.gossip.ask, Announce: n.gossip.announceDeployer,
 		Containers: n.engines.Last, Enter: n.engines.Enter, Probed: n.live.readiness.Probed, ProxyView: n.proxies.ServedView,

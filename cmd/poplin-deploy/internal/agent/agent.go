@@ -3,6 +3,7 @@
 package agent
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -15,6 +16,7 @@ import (
 	"time"
 
 	"github.com/poplin-net/poplin/cmd/internal/deploy"
+	"github.com/poplin-net/poplin/cmd/internal/lists"
 	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/files"
 	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/hold"
 	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/project"
@@ -33,7 +35,12 @@ type Project interface {
 	Deploy(context.Context)
 	Watch(context.Context) project.Condition
 	Remove(context.Context) error
+	Stop(context.Context) error
 	Yield(context.Context) error
+
+	CheckRename(ctx context.Context, t *project.Target, formers []project.Former, copyTo func(dir string) error) error
+	Measure(context.Context)
+	Copy() deploy.Copy
 }
 
 // Options connect an Agent with the host.
@@ -42,6 +49,8 @@ type Options struct {
 	Commit   func() (*files.Commit, error)
 	Exchange func(context.Context, deploy.Report) (*deploy.Feed, error)
 	Open     func(name string, b project.Balancer) (Project, error)
+	// Identity is that of the deploy.Report.
+	Identity string
 	// Saved are the projects that have a state.
 	Saved []string
 	// HasData reports whether a removed project has left data on the host.
@@ -213,6 +222,8 @@ func (a *Agent) assign(ctx context.Context, goals map[string]goal) {
 		g := goals[name]
 		if g.target == nil && (w.goal.target != nil || a.commit == nil) {
 			w.successors = changed
+		} else if g.target == nil && w.status.Phase == deploy.Moving { // a later commit may rename it
+			w.successors = lists.AppendNew(slices.Clone(w.successors), changed...)
 		}
 
 		if g.digest != w.goal.digest {
@@ -248,15 +259,19 @@ func (a *Agent) Report() (r deploy.Report) {
 	}
 
 	r.CanDecrypt = true
+	r.Identity = a.o.Identity
 	r.Error = a.failure
 	if a.commit != nil {
 		r.Commit = a.commit.ID
 	}
 
-	// After a change of composeName, a Project has two workers. The new one waits for the removal.
+	// After a change of composeName, a Project has two workers. The new one waits for the removal, unless the old one waits for it.
 	byName := map[schema.Name]deploy.Status{}
-	for _, w := range a.workers {
-		if _, isTaken := byName[w.status.Name]; w.status.Phase != "" && (!isTaken || w.goal.target == nil) {
+	for _, w := range slices.SortedFunc(maps.Values(a.workers), compareShown) {
+		if w.copy.Use != deploy.NoCopy {
+			r.Copies = append(r.Copies, w.copy)
+		}
+		if w.status.Phase != "" {
 			status := w.status
 			if w.isPaused {
 				status.Phase = deploy.Paused
@@ -275,6 +290,20 @@ func (a *Agent) Report() (r deploy.Report) {
 	slices.Sort(r.Removed)
 	r.Projects = slices.SortedFunc(maps.Values(byName), func(a, b deploy.Status) int { return a.Name.Compare(b.Name) })
 	return r
+}
+
+// compareShown orders workers so that the last one of a Project has the status that people should see.
+func compareShown(a, b *worker) int {
+	rank := func(w *worker) int {
+		switch {
+		case w.goal.target != nil:
+			return 1
+		case w.status.Phase == deploy.Moving:
+			return 0
+		}
+		return 2
+	}
+	return cmp.Or(cmp.Compare(rank(a), rank(b)), cmp.Compare(a.name, b.name))
 }
 
 // Apply has a project deployed again. Report shows it as unfinished from then on.

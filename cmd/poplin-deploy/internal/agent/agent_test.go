@@ -41,6 +41,7 @@ type host struct {
 	first   *deploy.Report
 	openErr error
 	request project.Request // of the last preparation
+	found   deploy.Search   // the daemon's answer to each search
 }
 
 var shop = schema.Name{Namespace: "default", Name: "shop"}
@@ -105,7 +106,13 @@ func (h *host) answer(_ context.Context, r deploy.Report) (*deploy.Feed, error) 
 
 	h.first = cmp.Or(h.first, &r)
 	feed := h.feed
+	feed.Searches = map[schema.Name]deploy.Search{}
 	for _, s := range r.Projects {
+		if s.Search != "" {
+			found := h.found
+			found.ID = s.Search
+			feed.Searches[s.Name] = found
+		}
 		if s.Phase == deploy.Waiting && !h.blocked {
 			feed.Turns = map[schema.Name]string{s.Name: s.Digest}
 		}
@@ -149,12 +156,13 @@ func (h *host) Prepare(ctx context.Context, t *project.Target, r project.Request
 	if h.step(ctx, "prepare", t) == "typo" {
 		return nil, errors.New("no image")
 	}
-	return &project.Plan{Target: t}, ctx.Err()
+	return &project.Plan{Target: t, HasEmptyMount: t.Files["full"].ID == ""}, ctx.Err()
 }
 
 func (h *host) Begin(_ context.Context, plan *project.Plan) error {
 	h.outcome.Plan = plan
 	h.outcome.Unfinished = true
+	h.outcome.Stopped = false
 	return nil
 }
 
@@ -177,6 +185,22 @@ func (h *host) Remove(ctx context.Context) error {
 		h.step(ctx, "remove", h.outcome.Plan.Target)
 	}
 	h.outcome = project.Outcome{}
+	return nil
+}
+
+func (h *host) Stop(ctx context.Context) error {
+	if h.outcome.Plan != nil && !h.outcome.Stopped {
+		h.step(ctx, "stop", h.outcome.Plan.Target)
+		h.outcome = project.Outcome{Plan: h.outcome.Plan, Stopped: true}
+	}
+	return nil
+}
+
+func (h *host) Measure(context.Context) {}
+
+func (h *host) Copy() deploy.Copy { return deploy.Copy{} }
+
+func (h *host) CheckRename(context.Context, *project.Target, []project.Former, func(string) error) error {
 	return nil
 }
 

@@ -45,6 +45,7 @@ func (w *worker) awaitProject(ctx context.Context) {
 		case errors.Is(err, hold.ErrTaken):
 			continue
 		case !h.Blocks(): // also without a claim: on a full disk, no command gets one either
+			w.noteCopy(h)
 			return
 		case err != nil:
 		case h.IsBorrowed && !h.IsBusy:
@@ -61,6 +62,7 @@ func (w *worker) awaitProject(ctx context.Context) {
 			failure = project.Explain(err)
 			w.log.Error("cannot follow a command", "error", err)
 		}
+		w.noteCopy(h)
 		w.dropClaim()
 	}
 }
@@ -93,7 +95,9 @@ func (w *worker) obey(ctx context.Context, h hold.Record) error {
 	if h.Reason.Stops() {
 		defer w.noteEvent()
 		w.condition = project.Condition{}
-		return w.project.Remove(ctx)
+		err := w.project.Stop(ctx)
+		w.project.Measure(ctx)
+		return err
 	}
 
 	limited, cancel := context.WithTimeout(ctx, maxDrain)

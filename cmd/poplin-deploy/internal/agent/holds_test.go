@@ -40,7 +40,7 @@ func (h *host) command(reason deploy.Reason, isBorrowed bool) io.Closer {
 func TestMovedCopyStaysStopped(t *testing.T) {
 	simulate(t, func(t *testing.T, h *host) {
 		h.command(deploy.MovedAway, false).Close()
-		h.want(time.Minute, deploy.Stopped, "remove v1")
+		h.want(time.Minute, deploy.Stopped, "stop v1")
 
 		h.commit("v2")
 		h.want(time.Minute, deploy.Stopped)
@@ -67,7 +67,7 @@ func TestDamagedHoldStops(t *testing.T) {
 		if err := os.WriteFile(filepath.Join(string(h.o.Holds), "shop.json"), []byte("{"), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		h.want(time.Minute, deploy.Stopped, "remove v1")
+		h.want(time.Minute, deploy.Stopped, "stop v1")
 	})
 }
 

@@ -65,6 +65,24 @@ func (n *neighbour) Deploy(context.Context) {
 }
 
 func (*neighbour) Yield(context.Context) error { return nil }
+func (*neighbour) Stop(context.Context) error  { return nil }
+func (*neighbour) Measure(context.Context)     {}
+
+func (n *neighbour) Copy() deploy.Copy {
+	if n.outcome.Plan == nil {
+		return deploy.Copy{}
+	}
+
+	spec := n.outcome.Plan.Target.Project
+	return deploy.Copy{Name: spec.Name, Path: spec.Path, ComposeName: spec.ComposeName, Use: deploy.InUse, HasData: spec.Profiles[0] == "data"}
+}
+
+func (n *neighbour) CheckRename(_ context.Context, t *project.Target, _ []project.Former, _ func(string) error) error {
+	if t.Project.Profiles[0] == "empty" {
+		return deploy.Error{What: "it would start without its data"}
+	}
+	return nil
+}
 
 func (n *neighbour) Remove(ctx context.Context) error {
 	if plan := n.outcome.Plan; plan != nil && plan.Target.Project.Profiles[0] == "endless-stop" {
@@ -104,16 +122,20 @@ func TestWhatAProjectWaitsFor(t *testing.T) {
 		waitsFor string
 		blocked  bool
 	}{
-		"its build":          {[]string{"a=endless-build"}, deploy.Preparing, "its build", false},
-		"a reverted build":   {[]string{"a=v1", "a=endless-build", "a=v1"}, deploy.OK, "", false},
-		"other builds":       {[]string{"a=v2", "a=v2" + builds, "a=v1" + builds}, deploy.OK, "", false},
-		"another removal":    {[]string{"a=v2 b=endless-stop", "a=v1"}, deploy.OK, "", false},
-		"a rename":           {[]string{"b=endless-stop", "a=v1"}, deploy.Preparing, "the removal of b", false},
-		"a merger":           {[]string{"a=v1 b=endless-stop", "a=database"}, deploy.Preparing, "the removal of b", false},
-		"another move":       {[]string{"b=v1", "a=v1 b=moving"}, deploy.OK, "", false},
-		"a kept port":        {[]string{"b=port", "a=port b=moving"}, deploy.Preparing, "b, which may end a conflict", true},
-		"a port freed late":  {append(longConflict, "a=port"), deploy.OK, "", false},
-		"the host's network": {[]string{"b=port", "a=unchecked-port b=moving", "a=unchecked-port"}, deploy.OK, "", false},
+		"its build":             {[]string{"a=endless-build"}, deploy.Preparing, "its build", false},
+		"a reverted build":      {[]string{"a=v1", "a=endless-build", "a=v1"}, deploy.OK, "", false},
+		"other builds":          {[]string{"a=v2", "a=v2" + builds, "a=v1" + builds}, deploy.OK, "", false},
+		"another removal":       {[]string{"a=v2 b=endless-stop", "a=v1"}, deploy.OK, "", false},
+		"a rename":              {[]string{"b=endless-stop", "a=v1"}, deploy.Preparing, "the removal of b", false},
+		"a merger":              {[]string{"a=v1 b=endless-stop", "a=database"}, deploy.Preparing, "the removal of b", false},
+		"another move":          {[]string{"b=v1", "a=v1 b=moving"}, deploy.OK, "", false},
+		"a refused rename":      {[]string{"a=data", "b=empty"}, deploy.Moving, "b, which may be its new name", false},
+		"a reverted rename":     {[]string{"a=data", "b=empty", "a=data"}, deploy.OK, "", false},
+		"a corrected rename":    {[]string{"b=data", "a=empty", "a=v1"}, deploy.OK, "", false},
+		"a rename after a move": {[]string{"a=data", "a=moving", "b=empty"}, deploy.Moving, "b, which may be its new name", false},
+		"a kept port":           {[]string{"b=port", "a=port b=moving"}, deploy.Preparing, "b, which may end a conflict", true},
+		"a port freed late":     {append(longConflict, "a=port"), deploy.OK, "", false},
+		"the host's network":    {[]string{"b=port", "a=unchecked-port b=moving", "a=unchecked-port"}, deploy.OK, "", false},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			h := &sharedHost{host: &host{t: t, dir: t.TempDir()}}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/poplin-net/poplin/cmd/internal/deploy"
 	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/files"
+	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/hold"
 	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/project"
 	"github.com/poplin-net/poplin/reconciler/wake"
 )
@@ -65,7 +66,8 @@ func (p *pursuit) isReached() bool {
 	}
 
 	o := p.project.Outcome()
-	return o.Plan != nil && !o.Removing && !o.Lost && o.Plan.Target.Digest() == p.goal.digest && (o.Broken == "" || o.Culprit != "")
+	return o.Plan != nil && !o.Removing && !o.Stopped && !o.Lost &&
+		o.Plan.Target.Digest() == p.goal.digest && (o.Broken == "" || o.Culprit != "")
 }
 
 // mayBeUnblocked reports whether another project may have freed what the last attempt lacked.
@@ -113,14 +115,22 @@ func (p *pursuit) attempt(ctx context.Context) error {
 		}
 	}
 
+	p.watch() // after a boot, the former version should not wait for a pull
+	doubt, err := p.checkArrival(ctx)
+	if err != nil {
+		return err
+	}
 	if err := p.awaitPredecessors(ctx, nil); err != nil {
 		return err
 	}
 
-	p.watch() // after a boot, the former version should not wait for a pull
 	plan, err := p.prepare(ctx)
 	if err != nil {
 		return err
+	}
+
+	if doubt.What != "" && plan.HasEmptyMount {
+		return doubt
 	}
 
 	p.refusal = deploy.Error{}
@@ -241,7 +251,9 @@ func (p *pursuit) awaitTurn(ctx context.Context) error {
 }
 
 func (p *pursuit) deploy(ctx context.Context) {
+	p.noteCopy(hold.Record{})
 	p.project.Deploy(p.process)
+	p.noteCopy(hold.Record{})
 	p.noteEvent()
 
 	outcome := p.project.Outcome()
@@ -268,6 +280,7 @@ func (w *worker) noteEvent() {
 func (p *pursuit) watch() {
 	if p.project != nil && p.goal.target != nil && p.process.Err() == nil {
 		p.condition = p.project.Watch(p.process)
+		p.noteCopy(hold.Record{})
 	}
 }
 

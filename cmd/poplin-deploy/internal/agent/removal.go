@@ -3,10 +3,10 @@ package agent
 import (
 	"context"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/poplin-net/poplin/cmd/internal/deploy"
+	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/hold"
 	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/project"
 	"github.com/poplin-net/poplin/reconciler/wake"
 )
@@ -27,6 +27,8 @@ func (p *pursuit) remove(ctx context.Context) error {
 		return err
 	}
 
+	p.project.Measure(p.process)
+	p.noteCopy(hold.Record{})
 	p.condition = project.Condition{}
 	return nil
 }
@@ -46,19 +48,26 @@ func (p *pursuit) awaitRelease(ctx context.Context) error {
 	}
 	p.agent.mu.Unlock()
 
+	// Whether the project has data decides whether others may take its place.
+	p.measure(ctx)
+
 	phase := deploy.Removing
 	for watched := (time.Time{}); ctx.Err() == nil; wake.Wait(ctx, time.After(busyInterval)) {
 		feed := p.LastFeed()
 		isSelected := slices.ContainsFunc(feed.Projects, func(d deploy.Project) bool { return d.ComposeName == p.name })
 
 		awaited := ""
-		switch {
+		switch heirs := p.awaitedHeirs(); {
 		case o.Removing:
 		case feed.Moving[name] != "":
 			phase = deploy.Moving
 			awaited = feed.Moving[name]
 		case feed.Documents == "" || isSelected: // the daemon is starting, or has a revert that the agent has not taken yet
 			awaited = "a commit that the daemon has accepted"
+		case heirs != "":
+			p.noteHeir()
+			phase = deploy.Moving
+			awaited = heirs
 		default:
 			phase = deploy.Removing
 		}
@@ -73,44 +82,16 @@ func (p *pursuit) awaitRelease(ctx context.Context) error {
 		p.WaitFor(awaited)
 		if !o.Removing && time.Since(watched) >= p.watchInterval() {
 			p.condition = p.project.Watch(p.process)
+			p.noteCopy(hold.Record{})
 			watched = time.Now()
 		}
 	}
 	return ctx.Err()
 }
 
-// succeeds reports whether w is a predecessor: a project that leaves the host, and whose data and ports this one may take over,
-// as after a rename. The caller holds the lock.
-func (p *pursuit) succeeds(w *worker) bool {
-	spec := p.goal.target.Project
-	isLeaving := w.goal.target == nil && w.status.Phase != "" && w.status.Phase != deploy.Failed
+func (w *worker) noteHeir() {
+	w.agent.mu.Lock()
+	defer w.agent.mu.Unlock()
 
-	return isLeaving && (w.status.Name == spec.Name || w.path == spec.Path || slices.Contains(w.successors, p.name))
-}
-
-// awaitPredecessors keeps two servers from using the same data. So only a project that is new, or whose plan adds a service, waits.
-// It does not wait for a project that moves, which may take forever. plan is nil before the preparation.
-func (p *pursuit) awaitPredecessors(ctx context.Context, plan *project.Plan) error {
-	if last := p.project.Outcome().Plan; last != nil && (plan == nil || !addsService(last, plan)) {
-		return nil
-	}
-	defer p.WaitFor("")
-
-	for {
-		names := p.agent.find(func(w *worker) bool { return p.succeeds(w) && w.status.Phase != deploy.Moving })
-		if len(names) == 0 {
-			return nil
-		}
-
-		p.WaitFor("the removal of " + strings.Join(names, ", ") + ", whose data it may take over")
-		if !wake.Wait(ctx, time.After(busyInterval)) {
-			return ctx.Err()
-		}
-	}
-}
-
-func addsService(last, next *project.Plan) bool {
-	return slices.ContainsFunc(next.Services, func(s project.Service) bool {
-		return !slices.ContainsFunc(last.Services, func(old project.Service) bool { return old.Name == s.Name })
-	})
+	w.awaitsHeir = true
 }

@@ -43,17 +43,24 @@ type worker struct {
 	// After the removal of the goal, path is its Project's path, and successors are the projects that the same commit has changed.
 	path       string
 	successors []string
+	awaitsHeir bool // the phase Moving is that of a rename
+	// released are the leaving projects that the goal has passed checkRename with.
+	released []string
+	copy     deploy.Copy
 }
 
 // newWorker returns a worker whose goal and status are those of the project's last turn. So peers learn of a failed or
 // interrupted turn with the first report.
 func newWorker(a *Agent, name string) *worker {
 	w := &worker{agent: a, name: name, log: a.o.Log.With("project", name), abandon: func() {}}
-	if w.open() != nil || w.project.Outcome().Plan == nil {
+	if w.open() != nil {
 		return w
 	}
 
 	outcome := w.project.Outcome()
+	if w.copy = withHold(w.project.Copy(), a.o.Holds.Read(name)); outcome.Plan == nil {
+		return w
+	}
 	w.goal = goalOf(outcome.Plan)
 	w.status = deploy.Status{Name: w.goal.target.Project.Name, Digest: w.goal.digest, Phase: deploy.Preparing}
 	w.status.Broken, w.status.Error = outcome.Failure()
@@ -134,6 +141,8 @@ func (w *worker) setGoal(g goal) {
 	}
 
 	w.goal = g
+	w.released = nil
+	w.awaitsHeir = false
 	w.inConflict = false
 	w.status.Blocked = false
 	w.abandon()

@@ -141,6 +141,17 @@ func (c Container) Service() string { return c.Config.Labels[ServiceLabel] }
 // Runs reports whether the container's process runs.
 func (c Container) Runs() bool { return c.State.Status == Running }
 
+// HasEnded reports whether the container has no process, and Docker is not about to restart it.
+func (c Container) HasEnded() bool { return c.State.Status == Exited || c.State.Status == Created }
+
+// Restarts reports whether Docker may start the container by itself.
+func (c Container) Restarts() bool { return c.HostConfig.RestartPolicy.String() != "no" }
+
+// HasWritableMount reports whether the container can change files that outlast it.
+func (c Container) HasWritableMount() bool {
+	return slices.ContainsFunc(c.Mounts, func(m Mount) bool { return m.RW && m.Type != "tmpfs" })
+}
+
 // PublishedPorts returns the ports of a running container as compose writes them, such as 8080:80/tcp. There may be duplicates.
 func (c Container) PublishedPorts() (ports []string) {
 	for target, bindings := range c.NetworkSettings.Ports {
@@ -168,6 +179,10 @@ type Resource struct {
 	ID, Name string
 	Labels   map[string]string
 	IPAM     struct{ Config []struct{ Subnet string } }
+
+	// These matter only for a volume.
+	Driver, Mountpoint string
+	Options            map[string]string
 }
 
 // Client talks to the Docker of the host. The error for a missing object is fs.ErrNotExist.

@@ -52,7 +52,7 @@ func (p *preparation) isExposed(c docker.Container) bool {
 
 		for _, volume := range p.config.Volumes {
 			if volume.Name == m.Name {
-				paths = append(paths, volume.Options.Device)
+				paths = append(paths, volume.Options["device"])
 			}
 		}
 	}

@@ -8,8 +8,10 @@ import (
 
 const withSource = ", volumes: [{type: bind, source: ./, target: /app}]"
 
+const sharedStartFirst = startFirst + `, labels: {net.poplin.shared-data: "true"}`
+
 func TestServerWithMountedSourceIsDrainedAndReplaced(t *testing.T) {
-	for order, want := range map[string][]string{"": {"stop php", "start php"}, startFirst: {"start php", "stop php"}} {
+	for order, want := range map[string][]string{"": {"stop php", "start php"}, sharedStartFirst: {"start php", "stop php"}} {
 		simulate(t, func(t *testing.T, f *fake) {
 			web := "php" + withSource + order
 			f.deploy(stack("db", "job", web), "")
@@ -51,7 +53,7 @@ func TestWorkerWithoutRestartPolicyFollowsItsDependency(t *testing.T) {
 }
 
 func TestRevertDoesNotWaitForTheServerThatItReplaces(t *testing.T) {
-	const web = "php" + withSource + startFirst
+	const web = "php" + withSource + sharedStartFirst
 
 	simulate(t, func(t *testing.T, f *fake) {
 		f.deploy(stack("db", "job", web), "")
@@ -65,7 +67,7 @@ func TestRevertDoesNotWaitForTheServerThatItReplaces(t *testing.T) {
 }
 
 func TestExposedServerStaysDrainedBesideItsSuccessor(t *testing.T) {
-	const web = "php" + withSource + startFirst
+	const web = "php" + withSource + sharedStartFirst
 
 	simulate(t, func(t *testing.T, f *fake) {
 		f.deploy(stack("db", "job", web), "")
@@ -110,7 +112,6 @@ func TestVolumeThatBindsSourceExposesTheServer(t *testing.T) {
 
 	simulate(t, func(t *testing.T, f *fake) {
 		f.deploy(stack("db", "job", web)+volumes, "")
-		f.of("web")[0].Mounts[0].Name = "shop_source"
 
 		f.deploy(stack("db", "crash", web)+volumes, "job migrate has exited with code 3")
 		if len(f.draining) != 1 {

@@ -209,8 +209,8 @@ func (p *preparation) mountedPaths(s compose.Service) []string {
 	for _, m := range s.Volumes {
 		if m.Type == "bind" {
 			paths = append(paths, m.Source)
-		} else if options := p.config.Volumes[m.Source].Options; strings.Contains(options.O, "bind") {
-			paths = append(paths, options.Device)
+		} else if options := p.config.Volumes[m.Source].Options; strings.Contains(options["o"], "bind") {
+			paths = append(paths, options["device"])
 		}
 	}
 	return paths

@@ -1,6 +1,7 @@
 package project
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"maps"
@@ -8,45 +9,18 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/docker"
+	"github.com/poplin-net/poplin/cmd/internal/places"
+	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/inventory"
 )
 
 // This file has what the commands that export, import or restart a project need of its state.
-
-// Memory is what the deployer knows about the data of a project, also after the removal of its containers.
-type Memory struct {
-	// Volumes are the named ones that its turns have created, and the anonymous ones that its next turn would mount.
-	Volumes []string
-	// Mounts are those of the containers that were removed last.
-	Mounts []docker.Mount
-	// HasRun says that the project has had a turn here, or on the host from which it was imported.
-	HasRun bool
-}
-
-// Recall returns the memory of a project, which is empty for an unknown one.
-func (h *Host) Recall(name string) (Memory, error) {
-	p, err := h.load(name)
-	if err != nil {
-		return Memory{}, err
-	}
-
-	m := Memory{Mounts: p.history.Mounts, HasRun: exists(p.path(stateFile))}
-	for _, byPath := range p.state.Volumes {
-		m.Volumes = slices.AppendSeq(m.Volumes, maps.Values(byPath))
-	}
-	for key := range p.state.Definitions {
-		if volume, isVolume := strings.CutPrefix(key, resource{kind: "volume"}.String()); isVolume {
-			m.Volumes = append(m.Volumes, volume)
-		}
-	}
-	return m, nil
-}
 
 // PrivateDir is the entry of a project's state directory that no archive needs.
 const PrivateDir = privateDir
 
 // Naturalize turns the state that another host has written into that of a removed project, whose data is in some volumes.
-func (h *Host) Naturalize(name string, volumes []string) error {
+// The project starts only when the places that the archive lacks have data again, unless givesUpGaps is set.
+func (h *Host) Naturalize(name string, volumes []string, givesUpGaps bool) error {
 	p, err := h.load(name)
 	if err != nil || !exists(p.path(stateFile)) {
 		return err
@@ -66,29 +40,22 @@ func (h *Host) Naturalize(name string, volumes []string) error {
 		maps.DeleteFunc(byPath, func(_, volume string) bool { return !slices.Contains(volumes, volume) })
 	}
 
+	p.record.IsImported = true
+	p.record.IsStopped = false
+	p.record.Policies = nil
+	p.record.Mounts = filter(p.record.Mounts, func(m inventory.Mount) bool {
+		_, isInside := below(inventory.Resolve(p.dir().Path), inventory.Resolve(m.Place.Name()))
+		hasArrived := slices.Contains(volumes, m.Volume) || (m.Place.Kind() == places.Path && isInside)
+		return hasArrived || (m.Content == inventory.Filled && !givesUpGaps)
+	})
+
 	if err := os.RemoveAll(p.path(privateDir)); err != nil {
 		return err
 	}
-	if err := p.saveHistory(); err != nil {
+	if err := cmp.Or(p.saveHistory(), p.saveRecord()); err != nil {
 		return err
 	}
 	return p.save()
-}
-
-// recordMounts keeps the mounts of containers that are about to be removed.
-func (p *Project) recordMounts(containers []docker.Container) {
-	if len(containers) == 0 {
-		return
-	}
-
-	// An interrupted removal has taken some containers already.
-	if !p.state.Removing {
-		p.history.Mounts = nil
-	}
-	for _, c := range containers {
-		p.history.Mounts = append(p.history.Mounts, c.Mounts...)
-	}
-	_ = p.saveHistory() // a full disk must not keep the containers
 }
 
 // Yield drains the project's pods before a pause. The drain ends when the project is opened again.

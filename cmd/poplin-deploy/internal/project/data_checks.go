@@ -73,7 +73,8 @@ func (p *preparation) checkAdoptedFiles(c docker.Container) error {
 	return p.checkEnvFilesOf(c.Config.Labels[docker.DirLabel])
 }
 
-// checkMovedData refuses a commit that moves a compose file away from the data and the env files beside it.
+// checkMovedData refuses a commit that moves a compose file away from the env files and the read-only files beside it.
+// checkData covers writable mounts.
 func (p *preparation) checkMovedData() error {
 	if last := p.state.Plan; last != nil && last.Base != p.base() {
 		if err := p.checkEnvFilesOf(filepath.Join(p.dir().Path, last.Base)); err != nil {
@@ -84,7 +85,7 @@ func (p *preparation) checkMovedData() error {
 	for _, c := range filter(p.own(), isOurs) {
 		s := p.config.Services[c.Service()]
 
-		for _, old := range filter(c.Mounts, func(m docker.Mount) bool { return m.Type == "bind" }) {
+		for _, old := range filter(c.Mounts, func(m docker.Mount) bool { return m.Type == "bind" && !m.RW }) {
 			next := mountAt(s, old.Destination).Source
 			if _, isInside := below(p.dir().Path, next); !isInside || filepath.Base(next) != filepath.Base(old.Source) {
 				continue

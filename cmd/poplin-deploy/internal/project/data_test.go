@@ -16,7 +16,6 @@ volumes: {data: {name: shop_data}}`
 
 	simulate(t, func(t *testing.T, f *fake) {
 		f.deploy(project, "")
-		f.volumes[0].Name = "shop_data"
 
 		all := []string{"stop db", "start db", "stop web", "start web"}
 		for service, want := range map[string][]string{"web": all[2:], "db": all, "": all} {
@@ -62,7 +61,8 @@ func TestRemovalKeepsTheMounts(t *testing.T) {
 		f.must(f.Remove(t.Context()))
 
 		m, err := f.host.Recall("shop")
-		if err != nil || !m.HasRun || !slices.Equal(m.Mounts, mounts) || !slices.Equal(m.Volumes, []string{mounts[0].Name}) {
+		if err != nil || !m.HasRun || len(m.Mounts) != 1 || m.Mounts[0].Volume != mounts[0].Name ||
+			!slices.Equal(m.Anonymous, []string{mounts[0].Name}) {
 			t.Errorf("got %+v, %v", m, err)
 		}
 	})
@@ -79,7 +79,7 @@ func TestImportRepeatsNoJob(t *testing.T) {
 		for range 2 { // there and back
 			f.containers = nil
 			s.prune()
-			f.must(f.host.Naturalize("shop", nil))
+			f.must(f.host.Naturalize("shop", nil, false))
 			f.open("shop")
 
 			f.deploy(project, "")

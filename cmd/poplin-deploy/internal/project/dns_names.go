@@ -139,10 +139,11 @@ func (p *preparation) isPod(name string) bool {
 	return slices.Contains(p.spec.Pods, name) || (s.NetworkMode != "" && s.NetworkMode == p.target.Network)
 }
 
-// forget drops the prepared names of a project. From then on, its containers tell them.
+// forget drops the prepared names and mounts of a project. From then on, its containers tell them.
 func (h *Host) forget(project string) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 
 	delete(h.prepared, project)
+	delete(h.claimed, project)
 }

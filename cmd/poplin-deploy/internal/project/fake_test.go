@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"crypto/sha1"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -23,6 +24,7 @@ import (
 
 	"github.com/poplin-net/poplin/cmd/internal/compose"
 	"github.com/poplin-net/poplin/cmd/internal/deploy"
+	"github.com/poplin-net/poplin/cmd/internal/places"
 	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/docker"
 	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/files"
 	"github.com/poplin-net/poplin/schema"
@@ -44,6 +46,7 @@ type fake struct {
 	committed, links map[string]string
 	configStderr     string
 	decrypts         bool
+	leaveBehind      places.List
 	target           *Target // of the last preparation
 	dns              []netip.Addr
 	obstructedUntil  time.Time
@@ -90,8 +93,13 @@ func (f *fake) write(path, content string) {
 	f.must(os.WriteFile(path, []byte(content), 0o644))
 }
 
-// prepare takes the text after "services:". The service web is a pod.
 func (f *fake) prepare(services string, r Request) (*Plan, error) {
+	target, copyTo := f.commit(services)
+	return f.Prepare(f.t.Context(), target, r, copyTo)
+}
+
+// commit takes the text after "services:". The service web is a pod.
+func (f *fake) commit(services string) (*Target, func(dir string) error) {
 	text := "services: " + services
 	tree := map[string]string{"compose.yaml": text}
 	maps.Copy(tree, f.committed)
@@ -109,12 +117,13 @@ func (f *fake) prepare(services string, r Request) (*Plan, error) {
 		target.Files[name] = files.Entry{ID: id, Mode: fs.ModeSymlink}
 	}
 	target.Project.Decrypt = f.decrypts
+	target.Project.LeaveBehind = f.leaveBehind
 	f.target = target
 	if strings.Contains(text, "web: {image") {
 		target.Project.Pods = []string{"web"}
 	}
 
-	return f.Prepare(f.t.Context(), target, r, func(dir string) error {
+	return target, func(dir string) error {
 		for name, text := range tree {
 			f.write(filepath.Join(dir, name), text)
 		}
@@ -122,7 +131,7 @@ func (f *fake) prepare(services string, r Request) (*Plan, error) {
 			f.must(os.Symlink(to, filepath.Join(dir, name)))
 		}
 		return nil
-	})
+	}
 }
 
 func (f *fake) begin(services string, r Request) {
@@ -241,7 +250,12 @@ func (f *fake) Image(_ context.Context, name string) (docker.Image, error) {
 	if name == "typo" {
 		return docker.Image{}, fs.ErrNotExist
 	}
-	return docker.Image{ID: cmp.Or(f.registry[name], name)}, nil
+
+	i := docker.Image{ID: cmp.Or(f.registry[name], name)}
+	if name == "postgres:18" {
+		f.must(json.Unmarshal([]byte(`{"Volumes": {"/": {}}}`), &i.Config))
+	}
+	return i, nil
 }
 
 func (f *fake) Images(context.Context, string) ([]docker.Image, error) { return nil, nil }
@@ -271,6 +285,9 @@ func (f *fake) Run(ctx context.Context, dir string, args ...string) (docker.Outp
 
 	for _, c := range filter(f.containers, func(c *fakeContainer) bool { return slices.Contains(args, c.ID) }) {
 		f.act(args[0], c)
+		if policy, isUpdate := strings.CutPrefix(args[1], "--restart="); isUpdate {
+			c.HostConfig.RestartPolicy.Name = policy
+		}
 	}
 	return docker.Output{}, nil
 }
@@ -315,7 +332,7 @@ func (f *fake) up(args []string) {
 		}
 	}
 
-	var resolved struct{ Services map[string]compose.Service }
+	var resolved compose.Config
 	var override volumesOverride
 	text, err := os.ReadFile(f.path(resolvedFile))
 	f.must(errors.Join(err, yaml.Unmarshal(text, &resolved), readJSON(f.path(volumesFile), &override)))
@@ -330,14 +347,31 @@ func (f *fake) up(args []string) {
 		}
 
 		for _, m := range s.Volumes {
-			name := fmt.Sprintf("%064x", f.serial)
+			volume := resolved.Volumes[m.Source]
 			for _, pinned := range override.Services[service].Volumes {
-				name, _, _ = strings.Cut(pinned, ":")
+				if name, target, _ := strings.Cut(pinned, ":"); target == m.Target {
+					volume.Name = name
+				}
 			}
-			f.volumes = append(f.volumes, docker.Resource{Name: name})
-			c.Mounts = append(c.Mounts, docker.Mount{Type: m.Type, Name: name, Source: m.Source, Destination: m.Target, RW: true})
+
+			mount := docker.Mount{Type: m.Type, Source: m.Source, Destination: m.Target, RW: !m.ReadOnly}
+			if m.Type == "volume" {
+				mount.Name = cmp.Or(volume.Name, fmt.Sprintf("%064x", f.serial))
+				mount.Source = f.createVolume(mount.Name, volume.Options)
+			}
+			c.Mounts = append(c.Mounts, mount)
 		}
 	}
+}
+
+// createVolume returns the directory of a volume, which may exist.
+func (f *fake) createVolume(name string, options map[string]string) string {
+	dir := filepath.Join(f.host.ConfigDir, "volumes", name)
+	if !hasResource(f.volumes, name) {
+		f.volumes = append(f.volumes, docker.Resource{Name: name, Driver: "local", Mountpoint: dir, Options: options})
+		f.must(os.MkdirAll(dir, 0o755))
+	}
+	return dir
 }
 
 func (f *fake) add(service, image, dir string) *fakeContainer {

@@ -37,7 +37,7 @@ type history struct {
 	// Starting has the IDs of the containers whose hooks have begun, and have not succeeded.
 	Starting []string `json:"starting,omitempty"`
 
-	// Mounts is Memory.Mounts.
+	// Mounts are those of the containers that release 0.5.0 has removed last. Only loadRecord reads them.
 	Mounts []docker.Mount `json:"mounts,omitempty"`
 
 	// Decrypted has the last version of each file that a turn has decrypted, also of those that now belong to the host.
@@ -67,7 +67,7 @@ func (p *Project) saveHistory() error { return jsonfile.Replace(p.path(historyFi
 // recallLastTurn adds the last turn to the history if it has succeeded.
 func (p *preparation) recallLastTurn() error {
 	last := p.state.Outcome
-	if last.Plan == nil || last.Unfinished || last.Broken != "" {
+	if last.Plan == nil || last.Unfinished || last.Broken != "" || p.record.IsStopped {
 		return nil
 	}
 
@@ -76,8 +76,8 @@ func (p *preparation) recallLastTurn() error {
 	return nil
 }
 
-// record saves a successful preparation, and drops the entries to which nothing refers any more.
-func (p *preparation) record(plan *Plan) error {
+// saveResult saves a successful preparation, and drops the entries to which nothing refers any more.
+func (p *preparation) saveResult(plan *Plan) error {
 	h := &p.history
 	h.Prepared = plan.Images
 	h.Warnings = p.warnings

@@ -48,7 +48,7 @@ func (t *turn) resetJobs(ctx context.Context) error {
 		return err
 	}
 
-	replaced := filter(t.servers(), func(s Service) bool { return len(t.current(s, containers)) == 0 })
+	replaced := filter(t.servers(), func(s Service) bool { return len(t.current(s, containers)) == 0 && !t.canResume(ctx, s, containers) })
 	for _, job := range filter(t.plan.Services, t.isCompleted) {
 		if !slices.ContainsFunc(replaced, func(s Service) bool { return slices.Contains(job.SetsUp, s.Name) }) {
 			continue

@@ -35,6 +35,8 @@ type Plan struct {
 	Shared []string `json:"shared,omitempty"`
 	// LocalNames is the content of deploy.NamesFile from the start of the turn.
 	LocalNames deploy.LocalNames `json:"localNames,omitempty"`
+	// HasEmptyMount says that a writable mount has no data yet; see deploy.Search.Doubt.
+	HasEmptyMount bool `json:"-"`
 }
 
 // Service is a service of a Plan.
@@ -74,7 +76,11 @@ const (
 
 // plan gets the images, and edits the configuration for them.
 func (p *preparation) plan(ctx context.Context) (*Plan, error) {
+	var data dataPlan
 	images, err := p.images(ctx)
+	if err == nil {
+		data, err = p.planData(ctx, images)
+	}
 	if err != nil {
 		p.releaseEarlierAttempts(ctx, idsByKey(images))
 		return nil, err
@@ -88,6 +94,7 @@ func (p *preparation) plan(ctx context.Context) (*Plan, error) {
 	plan.StaleNetworks = p.staleNetworks
 	plan.LocalNames = p.localNames()
 	plan.Shared = p.sharedFiles()
+	plan.HasEmptyMount = data.hasEmptyMount
 
 	for _, r := range filter(p.resources(), func(r resource) bool { return !r.external }) {
 		plan.Definitions[r.String()] = r.definition
@@ -107,6 +114,7 @@ func (p *preparation) plan(ctx context.Context) (*Plan, error) {
 		}
 
 		s := p.describe(name, own)
+		s.StartFirst = s.StartFirst && !slices.Contains(data.stopsFirst, name)
 		p.edit(s, own)
 
 		s.Digest = p.identifyService(s, own, extras, digests)
@@ -158,6 +166,12 @@ func (p *preparation) describe(name string, i image) Service {
 		out.NetworkOf = other
 	}
 
+	out.Anonymous = anonymousPaths(s, i)
+	return out
+}
+
+// anonymousPaths returns the paths at which the containers of a service get anonymous volumes.
+func anonymousPaths(s compose.Service, i image) []string {
 	anonymous := map[string]bool{}
 	for path := range i.Config.Volumes {
 		anonymous[filepath.Clean(path)] = len(s.VolumesFrom) == 0
@@ -169,9 +183,7 @@ func (p *preparation) describe(name string, i image) Service {
 		path, _, _ := strings.Cut(entry, ":")
 		anonymous[filepath.Clean(path)] = false
 	}
-	out.Anonymous = filter(slices.Sorted(maps.Keys(anonymous)), func(path string) bool { return anonymous[path] })
-
-	return out
+	return filter(slices.Sorted(maps.Keys(anonymous)), func(path string) bool { return anonymous[path] })
 }
 
 // edit fixes the image of a service, and adds the settings of pods and jobs.

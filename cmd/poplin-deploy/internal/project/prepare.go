@@ -48,22 +48,12 @@ type preparation struct {
 
 // Prepare checks a target, and gets its images. It changes no container. copyTo copies the target's files into a new directory.
 func (p *Project) Prepare(ctx context.Context, t *Target, r Request, copyTo func(dir string) error) (*Plan, error) {
-	prep := &preparation{Project: p, target: t.asCommitted(), spec: t.Project, request: r, hostFiles: map[string][]byte{}}
+	prep, err := p.read(ctx, t, r, copyTo)
+	if err != nil {
+		return nil, err
+	}
 
-	steps := []func() error{
-		prep.recallLastTurn,
-		prep.findComposeFiles,
-		func() error { return prep.copyCommit(copyTo) },
-		prep.decrypt,
-		func() error { return prep.observe(ctx) },
-		func() error { return prep.claim(ctx) },
-		prep.undoFailedEdits,
-		prep.takeOverFiles,
-		prep.addEnvFiles,
-		prep.checkEnvFilesArePlain,
-		prep.checkChosenFiles,
-		prep.checkNamesakes,
-		func() error { return prep.perform(ctx, checking, nil, prep.resolve) },
+	err = runSteps(
 		func() error { return prep.perform(ctx, checking, nil, prep.readFormer) },
 		prep.findBuilds,
 		prep.addSecretFiles,
@@ -84,11 +74,9 @@ func (p *Project) Prepare(ctx context.Context, t *Target, r Request, copyTo func
 		prep.warnOfSurprises,
 		prep.warnOfLeftFiles,
 		func() error { return prep.perform(ctx, checking, nil, prep.warnOfInactiveBases) },
-	}
-	for _, step := range steps {
-		if err := step(); err != nil {
-			return nil, err
-		}
+	)
+	if err != nil {
+		return nil, err
 	}
 
 	plan, err := prep.plan(ctx)
@@ -97,7 +85,7 @@ func (p *Project) Prepare(ctx context.Context, t *Target, r Request, copyTo func
 	}
 
 	// The history comes first, because its digests may rest on the former resolved file.
-	if err := prep.record(plan); err != nil {
+	if err := prep.saveResult(plan); err != nil {
 		return nil, err
 	}
 
@@ -107,6 +95,36 @@ func (p *Project) Prepare(ctx context.Context, t *Target, r Request, copyTo func
 		durable.Replace(p.path(resolvedFile), []byte(prep.config.Text())),
 		os.RemoveAll(p.path(workTree)),
 	)
+}
+
+// read begins a preparation, and returns when compose has resolved the project.
+func (p *Project) read(ctx context.Context, t *Target, r Request, copyTo func(dir string) error) (*preparation, error) {
+	prep := &preparation{Project: p, target: t.asCommitted(), spec: t.Project, request: r, hostFiles: map[string][]byte{}}
+
+	return prep, runSteps(
+		prep.recallLastTurn,
+		prep.findComposeFiles,
+		func() error { return prep.copyCommit(copyTo) },
+		prep.decrypt,
+		func() error { return prep.observe(ctx) },
+		func() error { return prep.claim(ctx) },
+		prep.undoFailedEdits,
+		prep.takeOverFiles,
+		prep.addEnvFiles,
+		prep.checkEnvFilesArePlain,
+		prep.checkChosenFiles,
+		prep.checkNamesakes,
+		func() error { return prep.perform(ctx, checking, nil, prep.resolve) },
+	)
+}
+
+func runSteps(steps ...func() error) error {
+	for _, step := range steps {
+		if err := step(); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 func (p *preparation) isCommitted(name string) bool {

@@ -47,7 +47,7 @@ func TestRefusalsStopNothing(t *testing.T) {
 			{"{web: {image: a, devices: [/dev/missing]}}", "needs /dev/missing"},
 			{"{web: {image: a, volumes: [{type: bind, source: ../data , target: /d}]}}", "the path ../data"},
 			{"{web: {image: a, volumes: [{type: bind, source: ./data/planted/cron.d, target: /d}]}}", "a container may have made"},
-			{"{web: {image: a, volumes: [{type: bind, source: ./shop/data, target: /d}]}}", "would lose the data"},
+			{"{web: {image: a, volumes: [{type: bind, source: ./shop/data, target: /d}]}}", "without its data"},
 			{"{web: {image: a}}\nnetworks: {n: {name: n, ipam: {config: [{subnet: 10.0.0.0/8}]}}}", "overlaps that of poplin"},
 			{`{web: {image: a, ports: [{published: "80", protocol: tcp}]}}`, "the hostPort of a Pod"},
 			{"{web: {image: a, env_file: data/planted/passwd}}", "link"},

@@ -19,8 +19,10 @@ import (
 
 	"github.com/poplin-net/poplin/cmd/internal/compose"
 	"github.com/poplin-net/poplin/cmd/internal/deploy"
+	"github.com/poplin-net/poplin/cmd/internal/places"
 	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/docker"
 	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/files"
+	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/inventory"
 )
 
 // The labels of the containers that the deployer has made.
@@ -61,7 +63,8 @@ type Host struct {
 	JobTimeout   time.Duration
 
 	mu       sync.Mutex
-	prepared map[string]dnsNames // of the projects whose containers may not exist yet
+	prepared map[string]dnsNames       // of the projects whose containers may not exist yet
+	claimed  map[string][]places.Mount // their mounts
 	tasks    []*task
 }
 
@@ -102,6 +105,10 @@ type Request struct {
 	// Restart replaces the containers of Service, or of all servers if that is "".
 	Restart bool   `json:"restart,omitempty"`
 	Service string `json:"service,omitempty"`
+
+	// Empty starts services without the data that they had. Resume starts the source of a move, whatever other hosts have.
+	Empty  bool `json:"empty,omitempty"`
+	Resume bool `json:"resume,omitempty"`
 }
 
 // ErrConflict marks a refusal that the deployment of another project may resolve.
@@ -116,6 +123,7 @@ type Project struct {
 
 	state   state
 	history history
+	record  inventory.Record
 	unsaved bool // the state has to be saved when the disk has room again
 	secrets compose.Secrets
 	watcher watcher

@@ -1,12 +1,15 @@
 package project
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"os"
 	"slices"
+	"time"
 
 	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/docker"
+	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/inventory"
 )
 
 // Remove removes the containers that the deployer has made, and the project's networks. Files, volumes and images stay.
@@ -21,17 +24,22 @@ func (p *Project) Remove(ctx context.Context) error {
 
 		p.state.Outcome = Outcome{}
 		p.state.Drain = nil
+		p.record.IsStopped = false
+		p.record.Policies = nil
+		p.record.Until = cmp.Or(p.record.Until, time.Now().UTC())
 		p.watcher = newWatcher()
 		p.balancer.Drain(nil)
 		p.log.Info("removed; the data stays", "dir", p.dir().Path)
 
-		if err := p.save(); err != nil {
+		if err := cmp.Or(p.save(), p.saveRecord()); err != nil {
 			return err
 		}
 	}
 
 	if !exists(p.path(stateFile)) {
 		_ = os.Remove(p.path(historyFile))
+		_ = os.Remove(p.path(recordFile))
+		p.record = inventory.Record{}
 	}
 
 	err := os.RemoveAll(p.path(privateDir))
@@ -50,7 +58,7 @@ func (t *turn) removeAll(ctx context.Context) error {
 
 	// If the removal is interrupted and reverted, the project needs a turn.
 	t.recordVolumes(containers)
-	t.recordMounts(containers)
+	_ = t.recordMounts(ctx, containers) // the state is saved next, and reports a full disk
 	t.state.Removing = true
 	if err := t.save(); err != nil {
 		return err
@@ -66,6 +74,8 @@ func (t *turn) removeAll(ctx context.Context) error {
 		return err
 	}
 
+	_ = t.recordMounts(ctx, containers) // a service may have emptied a directory when it ended
+
 	networks, err := t.host.Docker.Networks(ctx)
 	for _, n := range filter(networks, func(n docker.Resource) bool { return n.Labels[docker.ProjectLabel] == t.name }) {
 		_ = t.docker(ctx, "network", "rm", n.Name) // Docker keeps one that another project uses
@@ -75,11 +85,18 @@ func (t *turn) removeAll(ctx context.Context) error {
 
 // removeInOrder removes each container before those that it depends on.
 func (t *turn) removeInOrder(ctx context.Context, containers []docker.Container) error {
+	return t.inReverseOrder(ctx, containers, t.removeUnlessObstructed)
+}
+
+// inReverseOrder calls a function with the containers of each service, before those of the services that it depends on.
+func (t *turn) inReverseOrder(
+	ctx context.Context, containers []docker.Container, do func(context.Context, []docker.Container) error,
+) error {
 	for _, s := range slices.Backward(t.plan.Services) {
-		if err := t.removeUnlessObstructed(ctx, s.among(containers)); err != nil {
+		if err := do(ctx, s.among(containers)); err != nil {
 			return err
 		}
 		containers = filter(containers, func(c docker.Container) bool { return c.Service() != s.Name })
 	}
-	return t.removeUnlessObstructed(ctx, containers)
+	return do(ctx, containers)
 }

@@ -64,6 +64,9 @@ func (t *turn) create(ctx context.Context, s Service) (batch, error) {
 		return batch{}, nil
 	}
 	t.hasChanged = true
+	if t.canResume(ctx, s, containers) {
+		return batch{s, s.Replicas}, t.restorePolicies(ctx, own)
+	}
 	t.log.Info("creating", "service", s.Name)
 
 	// An interrupted compose leaves a container whose name is in the way of the next attempt.

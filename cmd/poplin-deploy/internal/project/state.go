@@ -17,6 +17,7 @@ import (
 const (
 	stateFile     = "state.json"
 	historyFile   = "history.json"
+	recordFile    = "data.json"
 	inventoryFile = "written"
 
 	privateDir   = "private"
@@ -88,6 +89,9 @@ type Outcome struct {
 	Culprit string `json:"culprit,omitempty"`
 	// Down says what has stopped working since the turn.
 	Down deploy.Error `json:"down,omitzero"`
+	// Stopped and Imported are those of the inventory.Record.
+	Stopped  bool `json:"-"`
+	Imported bool `json:"-"`
 }
 
 // Failure returns the digest that does not work on this host, and why.
@@ -137,6 +141,7 @@ func (h *Host) load(name string) (*Project, error) {
 
 	err := errors.Join(
 		loadJSON(p.path(stateFile), &p.state), loadJSON(p.path(historyFile), &p.history), readJSON(p.path(secretsFile), &p.secrets),
+		p.loadRecord(),
 	)
 	if unknown, ok := errors.AsType[deploy.Error](err); ok {
 		return p, unknown
@@ -164,7 +169,12 @@ func loadJSON(path string, value jsonfile.Versioned) error {
 }
 
 // Outcome returns the outcome of the last turn.
-func (p *Project) Outcome() Outcome { return p.state.Outcome }
+func (p *Project) Outcome() Outcome {
+	o := p.state.Outcome
+	o.Stopped = p.record.IsStopped
+	o.Imported = p.record.IsImported
+	return o
+}
 
 func (h *Host) stateDirOf(project string) string {
 	return deploy.ProjectStateDir(h.StateDir, project)

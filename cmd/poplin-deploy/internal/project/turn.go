@@ -88,6 +88,7 @@ func (p *Project) Deploy(ctx context.Context) {
 	}
 
 	p.recordDefinitions(ctx)
+	t.recordEnd(ctx, err == nil)
 	p.state.Drain = t.drained
 	p.balancer.Drain(t.drained)
 	p.host.forget(p.name)
@@ -164,7 +165,7 @@ func (t *turn) run(ctx context.Context) error {
 	}
 
 	t.recordVolumes(containers)
-	if err := cmp.Or(t.save(), t.updateFiles(ctx), t.writeVolumesFile(ctx, t.plan)); err != nil {
+	if err := cmp.Or(t.recordStart(), t.save(), t.updateFiles(ctx), t.writeVolumesFile(ctx, t.plan)); err != nil {
 		return err
 	}
 	if err := jsonfile.Replace(t.path(deploy.NamesFile), t.plan.LocalNames); err != nil {

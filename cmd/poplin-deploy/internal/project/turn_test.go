@@ -283,7 +283,7 @@ func TestServersFollowTheirDependencies(t *testing.T) {
   web: {image: nginx, depends_on: {app: {condition: service_started}}}`
 
 		f.deploy(fmt.Sprintf(project, "app1"), "")
-		f.deploy(fmt.Sprintf(project, "app2"+startFirst), "")
+		f.deploy(fmt.Sprintf(project, "app2"+sharedStartFirst), "")
 		f.wantEvents("start app2", "stop app1", "stop nginx", "start nginx")
 
 		const undeclared = "{app: {image: %s, networks: {default: null}}, web: {image: nginx}}"

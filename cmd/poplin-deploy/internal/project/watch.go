@@ -52,6 +52,7 @@ type watcher struct {
 	missing []string
 
 	deployed, compared    time.Time
+	measured              time.Time
 	firstFault, lastFault time.Time
 	hasCrashed            bool // since firstFault
 }
@@ -61,7 +62,7 @@ func newWatcher() watcher { return watcher{ready: map[string]time.Time{}, lastFa
 // Watch looks at the containers of a project that had a turn. It updates the Outcome, and does not call compose.
 func (p *Project) Watch(ctx context.Context) Condition {
 	w := &p.watcher
-	if p.state.Plan == nil {
+	if p.state.Plan == nil || p.record.IsStopped {
 		return Condition{}
 	}
 
@@ -97,6 +98,7 @@ func (p *Project) Watch(ctx context.Context) Condition {
 	}
 
 	p.recordVolumes(containers)
+	p.watchMounts(ctx, containers)
 	bypass := p.bypassedProxy(containers)
 	p.note(cmp.Or(p.firstFault(ctx, containers), p.rejoin(ctx, containers), bypass))
 	p.state.Down = cmp.Or(bypass, p.state.Down) // an open port does not wait, and no other fault may hide it

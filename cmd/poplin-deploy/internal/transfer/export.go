@@ -9,9 +9,12 @@ import (
 	"strings"
 	"time"
 
+	"github.com/poplin-net/poplin/cmd/internal/deploy"
 	"github.com/poplin-net/poplin/cmd/internal/lists"
+	"github.com/poplin-net/poplin/cmd/internal/places"
 	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/archive"
 	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/docker"
+	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/inventory"
 	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/project"
 )
 
@@ -20,11 +23,9 @@ const maxPauseRounds = 5
 
 // export writes the archive of a project, which is paused meanwhile if it runs.
 func (j *job) export(ctx context.Context) error {
-	s, err := j.survey(ctx)
+	// The first check spares a running project its drain.
+	s, err := j.surveyExportable(ctx)
 	if err != nil {
-		return err
-	}
-	if err := j.checkExportable(s); err != nil {
 		return err
 	}
 
@@ -34,17 +35,20 @@ func (j *job) export(ctx context.Context) error {
 	var w *archive.Writer
 	var began time.Time
 	err = j.whileBorrowed(ctx, func() error {
-		if s, err = j.survey(ctx); err != nil { // a turn may have ended since
+		if s, err = j.surveyExportable(ctx); err != nil { // a turn may have ended since
 			return err
 		}
 
-		m := j.manifest(s)
+		m, err := j.manifest(ctx, s)
+		if err != nil {
+			return err
+		}
 		j.noteGaps(m)
 		if w, err = archive.NewWriter(f, m); err != nil {
 			return err
 		}
 
-		if names := lists.Map(lists.Filter(s.own, mayWrite), docker.Container.Service); len(names) > 0 {
+		if names := lists.Map(lists.Filter(s.Containers, mayWrite), docker.Container.Service); len(names) > 0 {
 			slices.Sort(names)
 			j.Note(fmt.Sprintf("pausing %s to copy about %s", strings.Join(slices.Compact(names), ", "), amount(m.Size())))
 		}
@@ -64,6 +68,22 @@ func (j *job) export(ctx context.Context) error {
 	return nil
 }
 
+// surveyExportable refuses an export that would not restore the project, unless the order accepts each gap.
+func (j *job) surveyExportable(ctx context.Context) (survey, error) {
+	s, err := j.surveyWhole(ctx)
+	text, lost := s.losses(j.order.Without)
+	if err != nil || len(lost) == 0 {
+		return s, err
+	}
+
+	first := lists.First(s.Gaps, func(g inventory.Gap) bool { return g.HasData && g.Place == lost[0] })
+	return s, deploy.Error{
+		What: "nothing was exported, because the archive would not restore the project: it " + text,
+		Remedy: fmt.Sprintf("to include it, %s. To leave it out, %s; or add --without '%s'",
+			first.Remedy, lost.Annotate(places.SkipExport), lost),
+	}
+}
+
 func (j *job) noteGaps(m archive.Manifest) {
 	for _, text := range m.LeftOut {
 		j.Note("the export " + text)
@@ -71,14 +91,14 @@ func (j *job) noteGaps(m archive.Manifest) {
 }
 
 func (j *job) writeParts(ctx context.Context, w *archive.Writer, s survey) error {
-	if err := os.MkdirAll(s.dir, 0o755); err != nil { // somebody may have deleted it
+	if err := os.MkdirAll(s.Dir, 0o755); err != nil { // somebody may have deleted it
 		return err
 	}
-	if err := w.Add(ctx, archive.Directory, s.dir); err != nil {
+	if err := w.Add(ctx, archive.Directory, s.Dir); err != nil {
 		return err
 	}
 
-	for _, v := range s.volumes {
+	for _, v := range s.Volumes {
 		if err := w.Add(ctx, archive.Volume{Name: v.Name}.Part(), v.Mountpoint); err != nil {
 			return err
 		}
@@ -88,11 +108,7 @@ func (j *job) writeParts(ctx context.Context, w *archive.Writer, s survey) error
 
 // mayWrite reports whether a container can change data, now or after its restart.
 func mayWrite(c docker.Container) bool {
-	return (c.Runs() || c.State.Status == docker.Restarting) && hasWritableMount(c)
-}
-
-func hasWritableMount(c docker.Container) bool {
-	return slices.ContainsFunc(c.Mounts, func(m docker.Mount) bool { return m.RW && m.Type != "tmpfs" })
+	return (c.Runs() || c.State.Status == docker.Restarting) && c.HasWritableMount()
 }
 
 // whilePaused runs a function while no container of the project can write. giveBack ends the pause.
@@ -110,7 +126,7 @@ func (j *job) whilePaused(ctx context.Context, work func() error) error {
 		former := lists.First(before, func(other docker.Container) bool { return other.ID == c.ID })
 		hasStarted := !c.State.StartedAt.Equal(former.State.StartedAt)
 
-		if (hasStarted && hasWritableMount(c)) || j.isLoose(c) {
+		if (hasStarted && c.HasWritableMount()) || j.isLoose(c) {
 			return fmt.Errorf("the container %s has run during the pause", strings.TrimPrefix(c.Name, "/"))
 		}
 	}

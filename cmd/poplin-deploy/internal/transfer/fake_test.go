@@ -6,6 +6,7 @@ import (
 	"errors"
 	"io"
 	"log/slog"
+	"maps"
 	"os"
 	"path/filepath"
 	"slices"
@@ -27,7 +28,7 @@ var (
 	anonymous = strings.Repeat("a", 64)
 )
 
-// fake is a host with Docker. Its containers vanish as soon as a hold stops the project. .ci/test-daily tests with the real programs.
+// fake is a host with Docker. Its containers stop as soon as a hold stops the project. .ci/test-daily tests with the real programs.
 type fake struct {
 	*Host
 	t          *testing.T
@@ -35,14 +36,17 @@ type fake struct {
 
 	mu         sync.Mutex
 	containers []docker.Container
-	volumes    []docker.Volume
+	volumes    []docker.Resource
 	frozen     map[string]bool
 	events     []string
 	notes      strings.Builder
+	userRange  string
+	// layer has the sizes of the files that the container shop-db has written outside of its mounts.
+	layer map[string]int64
 }
 
 func newFake(t *testing.T, node string) *fake {
-	f := &fake{t: t, node: node, root: t.TempDir(), frozen: map[string]bool{}}
+	f := &fake{t: t, node: node, root: t.TempDir(), frozen: map[string]bool{}, userRange: docker.NoUserRange}
 	projects := &project.Host{Log: slog.New(slog.DiscardHandler), StateDir: f.root + "/state", ProjectsDir: f.root + "/srv"}
 	f.Host = &Host{
 		Docker: f, Projects: projects, Holds: hold.In(projects.StateDir), StallTimeout: time.Minute,
@@ -85,7 +89,7 @@ func (f *fake) bind(name string, isWritable bool) docker.Mount {
 func (f *fake) addVolume(name, owner string) docker.Mount {
 	v, _ := f.CreateVolume(f.t.Context(), name, map[string]string{docker.ProjectLabel: owner})
 	f.write("volumes/"+name+"/rows", name)
-	return docker.Mount{Type: "volume", Name: name, Source: v.Mountpoint, Destination: "/data", RW: true}
+	return docker.Mount{Type: "volume", Name: name, Source: v.Mountpoint, Destination: "/" + name, RW: true}
 }
 
 func (f *fake) addContainer(project, service string, mounts ...docker.Mount) {
@@ -103,22 +107,37 @@ func (f *fake) locked(do func()) {
 
 func (f *fake) AllContainers(_ context.Context, project string) (out []docker.Container, _ error) {
 	f.locked(func() {
-		if f.Holds.Read("shop").Reason.Stops() {
-			f.containers = lists.Filter(f.containers, func(c docker.Container) bool { return c.Project() != "shop" })
+		for i, c := range f.containers {
+			if f.Holds.Read(c.Project()).Reason.Stops() {
+				f.containers[i].State.Status = docker.Exited
+			}
 		}
 		out = lists.Filter(f.containers, func(c docker.Container) bool { return project == "" || c.Project() == project })
 	})
 	return out, nil
 }
 
-func (f *fake) VolumeDetails(context.Context) ([]docker.Volume, error) {
+func (f *fake) Volumes(context.Context) ([]docker.Resource, error) {
 	return slices.Clone(f.volumes), nil
 }
 
-func (f *fake) CreateVolume(_ context.Context, name string, labels map[string]string) (docker.Volume, error) {
-	v := docker.Volume{Name: name, Driver: "local", Labels: labels, Mountpoint: filepath.Join(f.root, "volumes", name)}
+func (f *fake) CreateVolume(_ context.Context, name string, labels map[string]string) (docker.Resource, error) {
+	v := docker.Resource{Name: name, Driver: "local", Labels: labels, Mountpoint: filepath.Join(f.root, "volumes", name)}
 	f.volumes = append(f.volumes, v)
 	return v, os.MkdirAll(v.Mountpoint, 0o755)
+}
+
+func (f *fake) UserRange(context.Context) (string, error) { return f.userRange, nil }
+
+func (f *fake) Changes(_ context.Context, c docker.Container) ([]string, error) {
+	if c.ID != "shop-db" {
+		return nil, nil
+	}
+	return slices.Collect(maps.Keys(f.layer)), nil
+}
+
+func (f *fake) FileSize(_ context.Context, _ docker.Container, path string) (int64, error) {
+	return f.layer[path], nil
 }
 
 func (f *fake) Run(_ context.Context, _ string, args ...string) (docker.Output, error) {
@@ -130,7 +149,10 @@ func (f *fake) Run(_ context.Context, _ string, args ...string) (docker.Output, 
 			f.containers[i].State.Status = map[string]docker.Status{"stop": docker.Exited, "start": docker.Running}[args[0]]
 		}
 	}
-	f.volumes = lists.Filter(f.volumes, func(v docker.Volume) bool { return v.Name != last })
+	if args[0] == "rm" {
+		f.containers = lists.Filter(f.containers, func(c docker.Container) bool { return c.ID != last })
+	}
+	f.volumes = lists.Filter(f.volumes, func(v docker.Resource) bool { return v.Name != last })
 	return docker.Output{}, os.RemoveAll(filepath.Join(f.root, "volumes", last))
 }
 

@@ -15,8 +15,10 @@ import (
 
 	"github.com/poplin-net/poplin/cmd/internal/deploy"
 	"github.com/poplin-net/poplin/cmd/internal/lists"
+	"github.com/poplin-net/poplin/cmd/internal/places"
 	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/archive"
 	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/docker"
+	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/inventory"
 	"github.com/poplin-net/poplin/schema/text"
 )
 
@@ -57,12 +59,18 @@ func (j *job) receive(ctx context.Context) error {
 	if err := j.checkRoom(ctx, r.Manifest); err != nil {
 		return err
 	}
+	if err := j.checkFit(ctx, r.Manifest); err != nil {
+		return err
+	}
 	if err := j.whileBorrowed(ctx, func() error { return j.install(f, r) }); err != nil {
 		return err
 	}
 
 	exported := r.Manifest.Time.Format("2006-01-02 at 15:04 MST")
 	j.Note(fmt.Sprintf("imported %s, which %s exported on %s", amount(f.passed.Load()), r.Manifest.Node, exported))
+	if j.order.Verb == deploy.Import { // the source of a move names them itself
+		j.noteGaps(r.Manifest)
+	}
 	return j.answer(isDone)
 }
 
@@ -81,6 +89,30 @@ func (j *job) checkNames(m archive.Manifest) error {
 	}
 }
 
+// checkFit refuses a host on which the project could not use its data.
+func (j *job) checkFit(ctx context.Context, m archive.Manifest) (err error) {
+	var host inventory.Host
+	if host.Volumes, err = j.Docker.Volumes(ctx); err != nil {
+		return err
+	}
+	if missing := lists.Filter(m.Needs, host.Lacks); len(missing) > 0 {
+		return deploy.Error{
+			What:   fmt.Sprintf("nothing was moved, because the project reads %s, which is missing or empty here", places.List(missing)),
+			Remedy: "copy that from " + m.Node + " first; or add --force if the project needs none of it",
+		}
+	}
+
+	own, err := j.Docker.UserRange(ctx)
+	if err == nil && m.UserRange != "" && m.UserRange != own {
+		return deploy.Error{
+			What: fmt.Sprintf("containers could not use the files, because their root is %s on %s, and %s on this host",
+				m.UserRange, m.Node, own),
+			Remedy: "give Docker the same userns-remap, and the same ranges in /etc/subuid and /etc/subgid; or choose another node",
+		}
+	}
+	return err
+}
+
 // checkRoom refuses to overwrite anything but the remains of an interrupted command.
 func (j *job) checkRoom(ctx context.Context, m archive.Manifest) error {
 	s, err := j.survey(ctx)
@@ -93,17 +125,18 @@ func (j *job) checkRoom(ctx context.Context, m archive.Manifest) error {
 		own = j.traces(s)
 	}
 	for _, v := range m.Volumes {
-		exists := slices.ContainsFunc(s.all, func(other docker.Volume) bool { return other.Name == v.Name })
-		if exists && !slices.Contains(s.volumeNames(), v.Name) && !slices.Contains(j.hold.Volumes, v.Name) {
+		exists := !s.host.Lacks(places.Volume.Named(v.Name))
+		if exists && !slices.Contains(s.VolumeNames(), v.Name) && !slices.Contains(j.hold.Volumes, v.Name) {
 			foreign = append(foreign, v.Name)
 		}
 	}
 
 	switch {
-	case len(own) > 0 && len(s.own) > 0:
+	case len(own) > 0 && j.runs(s):
 		return deploy.Error{
 			What: "the project runs on this host, and nothing is overwritten",
-			Remedy: fmt.Sprintf("choose another node; or delete its data here with %s and %s",
+			Remedy: fmt.Sprintf("if it has started empty, as on a rebuilt host, or its data is to be replaced, run %s and %s, "+
+				"and repeat this command. Otherwise choose another node",
 				j.command(deploy.Stop), j.command(deploy.Purge)),
 		}
 	case len(own) > 0:
@@ -122,17 +155,17 @@ func (j *job) checkRoom(ctx context.Context, m archive.Manifest) error {
 
 // traces describes all that the host has of the project.
 func (j *job) traces(s survey) (found []string) {
-	if entries, _ := os.ReadDir(s.dir); len(entries) > 0 { // an import fails if it cannot be read
-		found = append(found, j.dir())
+	if entries, _ := os.ReadDir(s.Dir); len(entries) > 0 { // an import fails if it cannot be read
+		found = append(found, s.Dir)
 	}
-	for _, name := range s.volumeNames() {
+	for _, name := range s.VolumeNames() {
 		found = append(found, "the volume "+name)
 	}
 
 	if s.HasRun {
 		found = append(found, j.stateDir())
 	}
-	if len(s.own) > 0 {
+	if len(s.Containers) > 0 {
 		found = append(found, "its containers")
 	}
 	return found
@@ -195,7 +228,7 @@ func (j *job) extract(f *flow, r *archive.Reader) error {
 	}
 
 	f.stall.Stop()
-	if err := j.Projects.Naturalize(j.name(), j.hold.Volumes); err != nil {
+	if err := j.Projects.Naturalize(j.name(), j.hold.Volumes, r.Manifest.MoveID != ""); err != nil {
 		return err
 	}
 	return syncAll(destinations)

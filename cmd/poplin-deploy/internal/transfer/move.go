@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 
 	"github.com/poplin-net/poplin/cmd/internal/deploy"
 	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/archive"
@@ -53,7 +52,7 @@ func (j *job) checkTarget(ctx context.Context) error {
 
 // move is the part of the source.
 func (j *job) move(ctx context.Context) error {
-	s, err := j.survey(ctx)
+	s, err := j.surveyWhole(ctx)
 	if err != nil {
 		return err
 	}
@@ -61,7 +60,13 @@ func (j *job) move(ctx context.Context) error {
 		return err
 	}
 
-	m := j.manifest(s)
+	m, err := j.manifest(ctx, s)
+	if err != nil {
+		return err
+	}
+	if !j.order.Force && j.hold.Reason != deploy.MovingAway {
+		m.Needs = s.Needs
+	}
 	if m.MoveID = j.hold.MoveID; m.MoveID == "" || !j.hold.Reason.HasLeft() {
 		m.MoveID = rand.Text()
 	}
@@ -94,23 +99,13 @@ func (j *job) move(ctx context.Context) error {
 }
 
 func (j *job) checkMovable(ctx context.Context, s survey) error {
-	if err := j.checkExportable(s); err != nil {
-		return err
-	}
-
 	if j.hold.Reason.HasLeft() && j.hold.Peer != j.order.Peer {
 		return deploy.Error{What: "the data has gone to " + j.hold.Peer, Remedy: "`poplin status projects` says how to go on or back"}
 	}
 
-	var gaps []string
-	for _, g := range s.gaps {
-		if g.mayHaveData && !j.order.Force && j.hold.Reason != deploy.MovingAway {
-			gaps = append(gaps, g.text)
-		}
-	}
-	if len(gaps) > 0 {
+	if text, lost := s.losses(nil); len(lost) > 0 && !j.order.Force && j.hold.Reason != deploy.MovingAway {
 		return deploy.Error{
-			What: "nothing was moved, because data may be lost: the move " + strings.Join(gaps, ", and "),
+			What: "nothing was moved, because data may be lost: the move " + text,
 			Remedy: "if " + j.order.Peer + " has that or needs none of it, add --force. " +
 				"To copy it yourself, first run " + j.command(deploy.Stop),
 		}
@@ -147,7 +142,7 @@ func (j *job) send(ctx context.Context, w *archive.Writer, announced survey) err
 	if err != nil {
 		return err
 	}
-	if !slices.Equal(s.volumeNames(), announced.volumeNames()) {
+	if !slices.Equal(s.VolumeNames(), announced.VolumeNames()) {
 		return errors.New("a deployment has changed the volumes meanwhile")
 	}
 

@@ -16,6 +16,7 @@ import (
 	"github.com/poplin-net/poplin/cmd/internal/deploy"
 	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/docker"
 	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/hold"
+	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/inventory"
 	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/project"
 	"github.com/poplin-net/poplin/reconciler/wake"
 )
@@ -32,8 +33,10 @@ const (
 type Engine interface {
 	Run(ctx context.Context, dir string, args ...string) (docker.Output, error)
 	AllContainers(ctx context.Context, project string) ([]docker.Container, error)
-	VolumeDetails(ctx context.Context) ([]docker.Volume, error)
-	CreateVolume(ctx context.Context, name string, labels map[string]string) (docker.Volume, error)
+	Volumes(ctx context.Context) ([]docker.Resource, error)
+	CreateVolume(ctx context.Context, name string, labels map[string]string) (docker.Resource, error)
+	UserRange(ctx context.Context) (string, error)
+	inventory.LayerReader
 
 	Freeze(context.Context, docker.Container) error
 	Thaw(context.Context, docker.Container) error

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/poplin-net/poplin/cmd/internal/deploy"
+	"github.com/poplin-net/poplin/cmd/internal/places"
 	tarball "github.com/poplin-net/poplin/cmd/poplin-deploy/internal/archive"
 	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/docker"
 	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/hold"
@@ -31,7 +32,8 @@ func TestExportAndImport(t *testing.T) {
 	alpha.containers[3].State.Status = docker.Restarting
 	beta.addContainer("blog", "db", beta.addVolume("blog_db", "blog"))
 
-	archive := alpha.want("", exportOrder)
+	without := places.List{"volume:wiki_db", places.Path.Named(alpha.root + "/mnt/disk")}
+	archive := alpha.want("", deploy.Order{Verb: deploy.Export, Without: without})
 	alpha.wantHold("")
 	if want := []string{"freeze shop-db", "stop shop-worker", "thaw shop-db", "start shop-worker"}; !slices.Equal(alpha.events, want) {
 		t.Errorf("events: %q", alpha.events)
@@ -280,7 +282,7 @@ func TestMovedCopyYieldsToNewerData(t *testing.T) {
 	beta.want("newer data", deploy.Order{Verb: deploy.CallOff, Peer: "alpha"})
 	beta.want("", deploy.Order{Verb: deploy.CallOff, Peer: "alpha", Force: true})
 	beta.wantHold(deploy.MovedAway)
-	if !beta.hasAllData() || len(beta.containers) > 0 {
+	if !beta.hasAllData() || slices.ContainsFunc(beta.containers, isInUse) {
 		t.Errorf("beta has %q and %v", beta.leftovers(), beta.containers)
 	}
 }
@@ -299,7 +301,7 @@ func TestPurge(t *testing.T) {
 		t.Fatal("a refused purge has deleted data")
 	}
 
-	alpha.containers = alpha.containers[:1]
+	alpha.containers = alpha.containers[:3]
 	alpha.want("", deploy.Order{Verb: deploy.Purge, Force: true, IsSelected: true})
 	alpha.wantHold(deploy.Purged)
 	alpha.want("was deleted", deploy.Order{Verb: deploy.Start})
@@ -315,13 +317,16 @@ func TestExternalVolumes(t *testing.T) {
 	alpha := newSource(t)
 	alpha.containers = alpha.containers[2:]
 	shared, own := alpha.addVolume("shared", ""), alpha.addVolume("own", "")
-	alpha.write("state/projects/blog/history.json", `{"version": 1, "mounts": [{"Name": "shared"}]}`)
+	wantError(t, os.MkdirAll(string(alpha.Holds), 0o700), "")
+	alpha.write("state/projects/blog/history.json", `{"version": 1, "mounts": [{"Type": "volume", "Name": "shared", "RW": true}]}`)
+	wantError(t, alpha.Holds.Save(hold.Record{Hold: deploy.Hold{Name: shop, ComposeName: "blog", Reason: deploy.StoppedByUser}}), "")
 
 	mounts, err := json.Marshal([]docker.Mount{shared, own})
 	wantError(t, err, "")
 	alpha.write("state/projects/shop/history.json", `{"version": 1, "mounts": `+string(mounts)+`}`)
 
-	if archive := alpha.want("", exportOrder); !bytes.Contains(archive, []byte("volumes/own/rows")) ||
+	archive := alpha.want("", deploy.Order{Verb: deploy.Export, Without: places.List{"volume:shared"}})
+	if !bytes.Contains(archive, []byte("volumes/own/rows")) ||
 		!strings.Contains(alpha.notes.String(), "leaves out the volume shared") {
 		t.Errorf("the notes are %s", &alpha.notes)
 	}

@@ -135,7 +135,6 @@ func TestProjectOrders(t *testing.T) {
 	expectCommand(t, exit.Usage, "add --node", "project", "export", "shop")
 	expectCommand(t, exit.Usage, "add --node", "project", "import", "shop")
 	expectCommand(t, exit.Usage, "belong after --", "project", "exec", "shop", "db", "psql", "-U", "ada")
-	expectCommand(t, exit.Runtime, "needs --yes", "project", "purge", "shop", "--node", "beta")
 	expectCommand(t, exit.Runtime, "nothing was done on alpha, beta", "project", "adopt", "shop")
 	wantOrders(t, takeOrders(), "adopt gamma")
 

@@ -128,6 +128,8 @@ func everyMessage() []any {
 	}
 	head.Deployer = record.Deployer{Answers: true, Seen: true, Unproven: []record.ProjectVersion{7}, Overflow: true}
 	head.Deployer.Excused = []record.ServiceHash{8}
+	head.Deployer.Identity = "first"
+	head.Deployer.Data = []record.ProjectHash{9}
 	head.Release = "1.2.3"
 	head.Health = record.Health{
 		Critical: 1, Warnings: 2,

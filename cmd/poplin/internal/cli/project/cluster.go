@@ -174,7 +174,12 @@ func (t *target) withData() []string {
 	}
 
 	moved := lists.Filter(t.Copies, func(c api.ProjectCopy) bool { return deploy.Reason(c.State) == deploy.MovedAway })
-	return lists.Map(moved, func(c api.ProjectCopy) string { return c.Node })
+	if len(moved) > 0 {
+		return lists.Map(moved, func(c api.ProjectCopy) string { return c.Node })
+	}
+
+	// A stopped copy is no longer listed once its start was refused.
+	return t.nodesWhere(func(h api.ProjectHost) bool { return h.State == api.ProjectRefused })
 }
 
 // withStoppedData returns the hosts that have a whole copy which no container uses, and which no move has superseded.

@@ -21,8 +21,9 @@ import (
 )
 
 const moveHelp = `Stop a project, and copy its data to another host. It starts there with the
-commit that selects that host, and is down until then. In the directory of your
-documents, the command changes the nodeName of the Project for you.
+commit that selects that host, and is down until then. So push that commit
+first: the old host keeps serving until this command runs. Otherwise, in the
+directory of your documents, the command changes the nodeName for you.
 
 The old copy stays, and stays stopped. After an interruption, repeat the
 command, or go back with "poplin project start". The data passes through this
@@ -35,7 +36,7 @@ func newMoveCommand() *cobra.Command {
 		Args:    cobra.ExactArgs(1),
 	}
 	to := c.Flags().String("to", "", "the `node` that gets the project")
-	force := c.Flags().Bool("force", false, "move although writable mounts stay behind")
+	force := c.Flags().Bool("force", false, "move although data stays behind, or the target lacks what the project reads")
 	_ = c.RegisterFlagCompletionFunc("to", completeNodes) // the flag exists
 	_ = c.MarkFlagRequired("to")
 

@@ -32,7 +32,7 @@ those of SERVICE. The hosts take turns; the first that fails ends the command.`
 Commit its Project first. The directory moves below /srv/poplin with its data,
 and a link stays in its place. Volumes and images stay the same.`
 
-	stopHelp = `Drain and remove the containers of a project. Its data stays.
+	stopHelp = `Drain and stop the containers of a project. They stay, with all their files.
 
 No commit and no reboot starts it again, only "poplin project start".`
 
@@ -40,7 +40,9 @@ No commit and no reboot starts it again, only "poplin project start".`
 
 For the source of a move, this first calls the move off on its target. If the
 target has run the project since, or cannot be reached, that needs --force: the
-project goes on with its old data, and the target is stopped if possible.`
+project goes on with its old data, and the target is stopped if possible.
+
+Otherwise --force starts a project whose data is missing or elsewhere.`
 
 	onlyNodeUsage = "only this `node`"
 )
@@ -141,7 +143,7 @@ func newStartCommand() *cobra.Command {
 		Use: "start PROJECT", Short: "Start a stopped project, or go back on a move", Long: startHelp,
 		Example: "  poplin project start shop --node alpha", Args: cobra.ExactArgs(1),
 	}
-	force := c.Flags().Bool("force", false, "start with the data from before a move, or with none after a purge")
+	force := c.Flags().Bool("force", false, "start with the data from before a move, or without data that is missing")
 
 	return onProject(c, onlyNodeUsage, func(ctx context.Context, t *target, _ []string) error {
 		nodes, err := t.choose(t.nodesWhere(isSelected), "is selected for")

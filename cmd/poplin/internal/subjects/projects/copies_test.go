@@ -44,7 +44,7 @@ func TestCopiesNameTheWayOnAndBack(t *testing.T) {
 			listed.Hosts = append(listed.Hosts, api.ProjectHost{Node: "beta", Images: map[string]string{"db": "postgres"}})
 		}
 
-		answers.describeData(&listed, &schema.Project{Meta: schema.Meta{Name: name}, Nodes: []string{c.selected}})
+		listed.DataLeftOn = answers.hostsWithData(&schema.Project{Meta: schema.Meta{Name: name}, Nodes: []string{c.selected}})
 		answers.describeCopies(&listed)
 		if !strings.Contains(fmt.Sprint(listed.Copies), c.want) || len(listed.DataLeftOn) > 0 {
 			t.Errorf("%+v: got %+v", c, listed)
@@ -86,7 +86,7 @@ func TestExportEndsNoRefusal(t *testing.T) {
 		p.update(s)
 	}
 
-	if problems := p.problems(deploy.Error{}); len(problems) != 1 || problems[0].Code != "project-refused" {
+	if problems := p.problems(); len(problems) != 1 || problems[0].Code != "project-refused" {
 		t.Errorf("got %+v", problems)
 	}
 }

@@ -3,12 +3,14 @@ package projects
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"maps"
 	"slices"
 	"time"
 
 	"github.com/poplin-net/poplin/cmd/internal/deploy"
 	"github.com/poplin-net/poplin/cmd/internal/lists"
+	"github.com/poplin-net/poplin/cmd/internal/places"
 	"github.com/poplin-net/poplin/cmd/poplin/api"
 	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler/wake"
@@ -28,12 +30,6 @@ type placement struct {
 	// For a project that leaves: whether it may be removed, or else why not.
 	isReleased bool
 	waitsFor   string
-
-	// For a project that arrives: the hosts that have its data, and when the peers were last asked.
-	origins  []string
-	searched time.Time
-	// hasData says that a command has decided about the data here, as an import does.
-	hasData bool
 }
 
 // notePlacements follows the documents. The caller holds p.mu.
@@ -43,7 +39,7 @@ func (p *Projects) notePlacements(c *schema.Config) {
 		pl := &placement{isHere: slices.Contains(d.Nodes, p.o.Node)}
 
 		switch last := p.placements[d.Meta.Name]; {
-		case last == nil:
+		case last == nil, last.document.Meta.Name != d.Meta.Name:
 		case slices.Equal(last.document.Nodes, d.Nodes):
 			pl = last
 		case last.isHere == pl.isHere:
@@ -55,17 +51,49 @@ func (p *Projects) notePlacements(c *schema.Config) {
 		pl.document = d
 		next[d.Meta.Name] = pl
 	}
+
+	// A project with data also waits for its new host if the same commit renames it.
+	for _, old := range p.deployer.report.Copies {
+		if old.Use == deploy.InUse && next[old.Name] == nil {
+			if pl := p.placeRenamed(old, c); pl != nil {
+				next[old.Name] = pl
+			}
+		}
+	}
 	p.placements = next
 }
 
-// noteMove takes the status of a project that has a document. The caller holds p.mu.
+// placeRenamed returns the placement of a running copy whose Project has gone, if one of other hosts may be its new name.
+// The deployer itself compares the copy with a Project of this host. The caller holds p.mu.
+func (p *Projects) placeRenamed(old deploy.Copy, c *schema.Config) *placement {
+	heirs := lists.Filter(c.Projects, func(d *schema.Project) bool { return d.NameOnHost() == old.ComposeName || d.Path == old.Path })
+	if len(heirs) == 0 || slices.ContainsFunc(heirs, func(d *schema.Project) bool { return slices.Contains(d.Nodes, p.o.Node) }) {
+		return nil
+	}
+
+	last := p.placements[old.Name]
+	if last != nil && last.document.Meta.Name == old.Name {
+		// A Project that has existed beside the copy's own is no new name of it.
+		added := lists.First(heirs, func(d *schema.Project) bool { return p.placements[d.Meta.Name] == nil })
+		return &placement{document: cmp.Or(added, heirs[0]), isReleased: added == nil}
+	}
+
+	if last != nil {
+		if d := findProject(c, last.document.Meta.Name); d != nil && slices.Equal(d.Nodes, last.document.Nodes) {
+			return last
+		}
+	}
+	return &placement{document: heirs[0]}
+}
+
+// noteMove takes the status of a project. The caller holds p.mu.
 func (p *Projects) noteMove(s deploy.Status) {
 	switch pl := p.placements[s.Name]; {
-	case s.Phase == deploy.Moving, pl.needsSearch(s):
+	case pl == nil:
+	case s.Phase == deploy.Moving:
 		wake.Signal(p.moveWork)
 	case pl.isHere && len(s.Images) > 0 && s.Phase != deploy.Removing:
 		pl.former = nil
-		pl.origins = nil
 	}
 }
 
@@ -74,23 +102,29 @@ func (p *Projects) noteMove(s deploy.Status) {
 func (p *Projects) moving() map[schema.Name]string {
 	out := map[schema.Name]string{}
 	for name, pl := range p.placements {
-		if pl.isLeaving() && !pl.isReleased {
+		isRenamed := pl.document.Meta.Name != name
+		if pl.isLeaving() && !pl.isReleased && (!isRenamed || p.copyOf(name).HasData) {
 			out[name] = cmp.Or(pl.waitsFor, "a new host to prepare it")
 		}
 	}
 	return out
 }
 
+// copyOf returns this host's running copy of a project. The caller holds p.mu.
+func (p *Projects) copyOf(name schema.Name) deploy.Copy {
+	return lists.First(p.deployer.report.Copies, func(c deploy.Copy) bool { return c.Name == name && c.Use == deploy.InUse })
+}
+
 func (pl *placement) isLeaving() bool { return !pl.isHere && len(pl.document.Nodes) > 0 }
 
-// advanceMoves asks the peers once about the projects that leave or arrive. The next report asks for the next step.
+// advanceMoves asks the peers once about the projects that leave. The next report asks for the next step.
 func (p *Projects) advanceMoves(ctx context.Context) (pause time.Duration) {
 	config := p.o.Confirmed().Config
-	leaving, arriving, hosts := p.openMoves(config)
+	leaving, hosts := p.openMoves(config)
 
 	answers := statusAnswers(ask[statusAnswer](ctx, p, hosts, topicStatus, surveyTimeout))
 	isBlocked := func(a *statusAnswer) bool { return len(a.Blocked) > 0 }
-	if len(arriving) > 0 || slices.ContainsFunc(slices.Collect(maps.Values(answers)), isBlocked) {
+	if slices.ContainsFunc(slices.Collect(maps.Values(answers)), isBlocked) {
 		answers = p.askHosts(ctx, config, p.o.Members())
 	}
 	if ctx.Err() != nil {
@@ -105,31 +139,31 @@ func (p *Projects) advanceMoves(ctx context.Context) (pause time.Duration) {
 		awaited := pl.awaitedHosts(config, p.o.Node, answers)
 		pl.isReleased = len(awaited) == 0
 		pl.waitsFor = record.JoinNames(awaited) + " to prepare it, and keeps it running until then"
-	}
-	for _, pl := range arriving {
-		pl.origins = answers.hostsWithData(pl.document)
-		pl.searched = time.Now()
+
+		if host := pl.hostWithOlderCopy(p.copyOf(pl.document.Meta.Name), p.o.Node, answers); host != "" {
+			pl.isReleased = false
+			pl.waitsFor = fmt.Sprintf("a decision, because %s runs an older copy. To use the newer data, run %s, %s and %s. Otherwise %s",
+				host, deploy.Command(deploy.Stop, pl.document.Meta.Name, "--node", host),
+				deploy.Command(deploy.Purge, pl.document.Meta.Name, "--node", host), deploy.Command(deploy.Move, pl.document.Meta.Name, "--to", host),
+				places.List{places.Node.Named(p.o.Node)}.Annotate(places.LeaveBehind))
+		}
 	}
 	return 0
 }
 
-// openMoves returns the projects that need answers, and the hosts of those that leave.
-func (p *Projects) openMoves(c *schema.Config) (leaving, arriving []*placement, hosts []string) {
+// openMoves returns the projects that leave, and their new hosts.
+func (p *Projects) openMoves(c *schema.Config) (leaving []*placement, hosts []string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 
 	p.notePlacements(c)
 	for name, own := range p.deployer.projects {
-		switch pl := p.placements[name]; {
-		case pl == nil:
-		case own.status.Phase == deploy.Moving && pl.isLeaving():
+		if pl := p.placements[name]; pl != nil && own.status.Phase == deploy.Moving && pl.isLeaving() {
 			leaving = append(leaving, pl)
 			hosts = append(hosts, pl.document.Nodes...)
-		case pl.needsSearch(own.status):
-			arriving = append(arriving, pl)
 		}
 	}
-	return leaving, arriving, hosts
+	return leaving, hosts
 }
 
 // awaitedHosts is the rule of moves. It returns the hosts for which a former one waits, or none if it may remove the project.
@@ -155,6 +189,20 @@ func (pl *placement) awaitedHosts(c *schema.Config, self string, answers statusA
 		return nil
 	}
 	return slices.DeleteFunc(lacking, func(node string) bool { return isDrained(c, node) })
+}
+
+// hostWithOlderCopy returns a new host that has run the project since before this one began to, or "". That happens if a commit
+// selects a host again that was dead meanwhile. Docker has started its containers, so no search could refuse them.
+func (pl *placement) hostWithOlderCopy(own deploy.Copy, self string, answers statusAnswers) string {
+	if !own.HasData || len(pl.former) == 0 || places.ListOf(pl.document, places.LeaveBehind).Has(places.Node.Named(self)) {
+		return ""
+	}
+
+	return lists.First(lists.Without(pl.document.Nodes, pl.former), func(node string) bool {
+		return answers[node] != nil && slices.ContainsFunc(answers[node].Copies, func(c deploy.Copy) bool {
+			return c.ComposeName == own.ComposeName && c.Use == deploy.InUse && c.Since.Before(own.Since)
+		})
+	})
 }
 
 // hasPrepared reports whether a host has got a version of a project past the preparation, and keeps it.

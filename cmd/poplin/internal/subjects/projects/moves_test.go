@@ -7,7 +7,6 @@ import (
 
 	"github.com/poplin-net/poplin/cmd/internal/deploy"
 	"github.com/poplin-net/poplin/cmd/poplin/api"
-	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds"
 	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/schema"
 )
@@ -86,42 +85,6 @@ func TestOneHostOfACycleGivesWay(t *testing.T) {
 			if awaited := pl.awaitedHosts(&schema.Config{}, move[:1], answers); (len(awaited) == 0) != (move == want) {
 				t.Errorf("%s: %s waits for %v", moves, move, awaited)
 			}
-		}
-	}
-}
-
-func TestRemedySaysWhereTheDataIs(t *testing.T) {
-	const want = "the data of default/shop has stayed on a,"
-
-	for name, test := range map[string]struct {
-		ofA      deploy.Report
-		restarts bool
-	}{
-		"kept":             {deploy.Report{Projects: []deploy.Status{{Name: shop, Phase: deploy.Moving}}}, true},
-		"removed":          {deploy.Report{Removed: []string{"shop"}}, true},
-		"removed by 0.4.0": {},
-	} {
-		a, b, config := newPair()
-		place(config, "a")
-		b.receive(deploy.Report{})
-
-		place(config, "b")
-		if test.restarts {
-			b.restart()
-		}
-		a.receive(test.ofA)
-		b.receive(deploy.Report{Projects: []deploy.Status{{Name: shop, Phase: deploy.Refused, Error: deploy.Error{What: "no .env"}}}})
-
-		// The new host has not asked yet, as one of 0.4.0 never does.
-		hosts := a.List(t.Context()).Projects[0].Hosts
-		if got := hosts[len(hosts)-1].Remedy; !strings.HasPrefix(got, want) {
-			t.Errorf("%s: the list has the remedy %q", name, got)
-		}
-
-		b.advanceMoves(t.Context())
-		got := b.Problems(rounds.Snapshot{})[0]
-		if !strings.HasPrefix(got.Remedy, want) || strings.Contains(got.What, "nothing was stopped") {
-			t.Errorf("%s: the problem is %+v", name, got)
 		}
 	}
 }

@@ -57,23 +57,17 @@ func (p *Projects) Problems(snap rounds.Snapshot) []record.Problem {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 
-	p.notePlacements(config)
-
 	// A host that no Project selects may switch its deployer off, whatever that has last reported.
 	d := &p.deployer
 	if len(p.selected(config)) == 0 && (d.presence() != running || len(d.projects) == 0) {
 		return out
 	}
 
-	elsewhere := p.dataElsewhere()
 	if problem := d.problem(); problem.Code != "" {
-		if len(elsewhere) > 0 {
-			problem.Remedy = "see in `poplin status projects` where moved projects have left their data. Then " + problem.Remedy
-		}
 		out = append(out, problem)
 	}
 	for _, s := range d.report.Projects {
-		out = append(out, d.projects[s.Name].problems(elsewhere[s.Name])...)
+		out = append(out, d.projects[s.Name].problems()...)
 	}
 	return out
 }
@@ -101,7 +95,7 @@ func (d *deployer) problem() (none record.Problem) {
 }
 
 // problems that alert have the digest in their subjects: all hosts share one alert, and the next bad commit gets another.
-func (p *project) problems(dataElsewhere deploy.Error) (out []record.Problem) {
+func (p *project) problems() (out []record.Problem) {
 	s := p.status
 	version := func(digest string) string { return fmt.Sprintf("%s#%08x", s.Name, versionOf(s.Name, digest)) }
 
@@ -124,16 +118,10 @@ func (p *project) problems(dataElsewhere deploy.Error) (out []record.Problem) {
 			effect = ", and nothing was stopped on this host"
 		}
 
-		// Gossip shortens a remedy, so only the list of projects has the whole command.
-		remedy := cmp.Or(p.refusal.Remedy, commitRemedy)
-		if dataElsewhere.What != "" {
-			remedy = dataElsewhere.What + ". Revert the commit, or use `poplin project move`; or: " + remedy
-		}
-
 		out = append(out, record.Problem{
 			Code: "project-refused", Subject: "project " + version(s.Digest),
 			What:   fmt.Sprintf("project %s is refused%s: %s", s.Name, effect, p.refusal.What),
-			Remedy: remedy,
+			Remedy: cmp.Or(p.refusal.Remedy, commitRemedy),
 		})
 	}
 

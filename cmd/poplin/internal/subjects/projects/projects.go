@@ -2,7 +2,8 @@
 //
 //	socket.go               the reports of the program, and its feed
 //	rule.go, turns.go       which host may deploy a project now
-//	moves.go, data.go       when a former host may remove a project, and where its data has stayed
+//	moves.go                when a former host may remove a project
+//	data.go, memory.go      whether a new host would start without data, also if the former one has died
 //	copies.go               what commands have stopped or imported, and how to go on
 //	drain.go, tcp.go        when a container may stop
 //	listeners.go            whether Services can reach a new container
@@ -44,7 +45,9 @@ const (
 
 // Options connect the component with the daemon. None of the functions waits for a round.
 type Options struct {
-	Node, RunDir string
+	Node, RunDir, StateDir string
+	// IsFounder says that the node may start a new cluster without the others.
+	IsFounder bool
 
 	// Confirmed returns the newest accepted revision that is not on probation.
 	Confirmed func() *revision.Revision
@@ -71,7 +74,7 @@ type Options struct {
 type Projects struct {
 	o Options
 	// These channels signal a report with something to do.
-	turnWork, drainWork, excuseWork, moveWork chan struct{}
+	turnWork, drainWork, excuseWork, moveWork, searchWork chan struct{}
 	// survey has the answers of the other nodes. They are asked only while somebody looks at the projects.
 	survey questions.Recent[statusAnswer]
 
@@ -80,6 +83,7 @@ type Projects struct {
 	drains     map[string]*drain // by the ID of the container
 	excuses    map[record.ServiceHash]excuse
 	placements map[schema.Name]*placement
+	memory     memory
 	// prepared are the containers of the round that runs.
 	prepared []containers.Container
 	applied  round
@@ -107,6 +111,7 @@ type deployer struct {
 // project is a project of the last report.
 type project struct {
 	turn
+	search search
 	// refusal and failure outlast the attempts to overcome them, so that each is one alert.
 	refusal, failure deploy.Error
 
@@ -133,7 +138,7 @@ func New(o Options) *Projects {
 	return &Projects{
 		o: o, deployer: deployer{heard: time.Now()}, excuses: map[record.ServiceHash]excuse{},
 		turnWork: make(chan struct{}, 1), drainWork: make(chan struct{}, 1), excuseWork: make(chan struct{}, 1),
-		moveWork: make(chan struct{}, 1),
+		moveWork: make(chan struct{}, 1), searchWork: make(chan struct{}, 1),
 	}
 }
 
@@ -159,10 +164,13 @@ func (p *Projects) Prepare(planner.Inputs, planner.Result) {
 
 // Finish takes the outcome of a round.
 func (p *Projects) Finish(snap rounds.Snapshot) {
+	config := p.o.Confirmed().Config
+
 	p.mu.Lock()
 	defer p.mu.Unlock()
 
 	p.applied = round{snap, p.prepared}
+	p.remember(config, snap.Inputs.Members.Peers)
 }
 
 func (p *Projects) lastRound() round {
@@ -179,6 +187,7 @@ func (p *Projects) Run(ctx context.Context) error {
 	tasks.Go(func() { repeat(ctx, p.drainWork, p.advanceDrains) })
 	tasks.Go(func() { repeat(ctx, p.excuseWork, p.expireExcuses) })
 	tasks.Go(func() { repeat(ctx, p.moveWork, p.advanceMoves) })
+	tasks.Go(func() { repeat(ctx, p.searchWork, p.advanceSearches) })
 
 	if err := companion.Serve(ctx, p.o.RunDir, deploy.Program, p.handler()); err != nil {
 		p.o.Log.Error("cannot serve poplin-deploy", "error", err)

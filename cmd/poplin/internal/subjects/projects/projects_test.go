@@ -177,7 +177,7 @@ func TestHostWithAnObstacleGetsNoTurn(t *testing.T) {
 		a, b, config := newPair()
 		config.Projects[0].Nodes = hosts
 		a.obstacle = "Docker"
-		waitsFor := func() string { return a.answerStatus().of(shop).WaitsFor }
+		waitsFor := func() string { return a.answerStatus("a").of(shop).WaitsFor }
 
 		if a.say(deploy.OK, "v1", ""); waitsFor() != "" {
 			t.Errorf("%v: a deployed project waits", hosts)

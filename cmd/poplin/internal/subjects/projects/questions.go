@@ -39,7 +39,7 @@ func (p *Projects) Answer(_ context.Context, body json.RawMessage) (answer json.
 	case topicDrains:
 		answer, _ = json.Marshal(p.answerDrains(q.From))
 	case topicStatus:
-		answer, _ = json.Marshal(p.answerStatus())
+		answer, _ = json.Marshal(p.answerStatus(q.From))
 	}
 	return answer
 }

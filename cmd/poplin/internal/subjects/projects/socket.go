@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/poplin-net/poplin/cmd/internal/deploy"
+	"github.com/poplin-net/poplin/cmd/internal/places"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/containers"
 	"github.com/poplin-net/poplin/reconciler/wake"
 	"github.com/poplin-net/poplin/schema"
@@ -47,6 +48,7 @@ func (p *Projects) receive(report deploy.Report) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 
+	p.deployer.report = report
 	p.notePlacements(config)
 
 	next := make(map[schema.Name]*project, len(report.Projects))
@@ -56,9 +58,12 @@ func (p *Projects) receive(report deploy.Report) {
 		own.update(s)
 		next[s.Name] = own
 
+		p.noteMove(s)
+		if own.noteSearch(s) {
+			wake.Signal(p.searchWork)
+		}
 		if document := findProject(config, s.Name); document != nil {
 			p.renewExcuses(own, document)
-			p.noteMove(s)
 		}
 		if obstacle != "" && own.isPending() {
 			own.move = standBack
@@ -70,13 +75,6 @@ func (p *Projects) receive(report deploy.Report) {
 		}
 	}
 
-	for _, h := range report.Holds {
-		if pl := p.placements[h.Name]; pl != nil && pl.isHere {
-			pl.hasData = true
-		}
-	}
-
-	p.deployer.report = report
 	p.deployer.heard = time.Now()
 	p.deployer.obstacle = obstacle
 	p.deployer.projects = next
@@ -104,7 +102,15 @@ func (p *Projects) feed() deploy.Feed {
 		f.Projects = append(f.Projects, deploy.Project{
 			Name: d.Meta.Name, ComposeName: d.NameOnHost(), Named: d.ComposeName != "",
 			Path: d.Path, Files: d.Files, Profiles: d.Profiles, Pods: d.Pods, Jobs: d.Jobs, Decrypt: d.Decrypt,
+			LeaveBehind: places.ListOf(d, places.LeaveBehind),
 		})
+	}
+
+	f.SkipExport = map[string]places.List{}
+	for _, d := range confirmed.Config.Projects {
+		if list := places.ListOf(d, places.SkipExport); list != nil {
+			f.SkipExport[d.NameOnHost()] = list
+		}
 	}
 
 	p.mu.Lock()
@@ -118,9 +124,12 @@ func (p *Projects) feed() deploy.Feed {
 	}
 	p.notePlacements(confirmed.Config)
 	f.Moving = p.moving()
-	f.DataElsewhere = p.dataElsewhere()
+	f.Searches = map[schema.Name]deploy.Search{}
 	f.Obstacle = p.deployer.obstacle
 	for name, own := range p.deployer.projects {
+		if own.search.ID != "" {
+			f.Searches[name] = own.search.Search
+		}
 		if own.move == start {
 			f.Turns[name] = own.status.Digest
 			own.isSent = true

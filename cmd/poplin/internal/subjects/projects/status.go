@@ -37,10 +37,13 @@ type statusAnswer struct {
 
 	// Blocked are the projects with deploy.Status.Blocked.
 	Blocked []schema.Name `json:"blocked,omitempty"`
-	// Holds and Removed are those of the deploy.Report, and DataElsewhere that of the deploy.Feed.
-	Holds         []deploy.Hold                `json:"holds,omitempty"`
-	Removed       []string                     `json:"removed,omitempty"`
-	DataElsewhere map[schema.Name]deploy.Error `json:"dataElsewhere,omitempty"`
+	// These are those of the deploy.Report.
+	Holds    []deploy.Hold `json:"holds,omitempty"`
+	Removed  []string      `json:"removed,omitempty"`
+	Identity string        `json:"identity,omitempty"`
+	Copies   []deploy.Copy `json:"copies,omitempty"`
+	// Memory is that of the node. A peer gets only the part that it may lack.
+	Memory memory `json:"memory,omitempty"`
 }
 
 // statusAnswers has the answers by node.
@@ -53,7 +56,7 @@ func (a *statusAnswer) of(name schema.Name) api.ProjectHost {
 	return a.Others
 }
 
-func (p *Projects) answerStatus() *statusAnswer {
+func (p *Projects) answerStatus(asker string) *statusAnswer {
 	config := p.o.Confirmed().Config
 	isSelected := len(p.selected(config)) > 0
 
@@ -67,8 +70,13 @@ func (p *Projects) answerStatus() *statusAnswer {
 	a := &statusAnswer{
 		Projects: map[schema.Name]api.ProjectHost{},
 		Others:   api.ProjectHost{State: api.ProjectPending, Commit: d.report.Commit, Error: problem.What, Remedy: problem.Remedy},
-		Holds:    currentHolds(d.report.Holds, config, p.o.Node), Removed: d.report.Removed, DataElsewhere: p.dataElsewhere(),
+		Holds:    currentHolds(d.report.Holds, config, p.o.Node), Removed: d.report.Removed,
+		Identity: d.report.Identity, Copies: d.report.Copies, Memory: p.memory,
 	}
+	if asker != p.o.Node {
+		a.Memory = p.memory.toldTo(asker)
+	}
+
 	switch {
 	case problem.Code == "":
 	case d.presence() == running:
@@ -127,7 +135,7 @@ func (d *deployer) obstacleOf(s deploy.Status) string {
 // Describe adds the numbers of projects to the status, if there are any.
 func (p *Projects) Describe(s *api.Status, _ rounds.Snapshot) {
 	config := p.o.Confirmed().Config
-	own := p.answerStatus()
+	own := p.answerStatus(p.o.Node)
 	for _, d := range p.selected(config) {
 		own.Projects[d.Meta.Name] = own.of(d.Meta.Name)
 	}
@@ -158,7 +166,7 @@ func (p *Projects) askHosts(ctx context.Context, c *schema.Config, members membe
 		return ask[statusAnswer](ctx, p, hosts, topicStatus, surveyTimeout)
 	}))
 
-	answers[p.o.Node] = p.answerStatus()
+	answers[p.o.Node] = p.answerStatus(p.o.Node)
 	return answers
 }
 
@@ -206,7 +214,7 @@ func (p *Projects) List(ctx context.Context) api.Projects {
 		if d := findProject(config, name); d != nil {
 			listed.ComposeName = d.NameOnHost()
 			listed.Decrypt = d.Decrypt
-			answers.describeData(&listed, d)
+			listed.DataLeftOn = answers.hostsWithData(d)
 		}
 		answers.describeCopies(&listed)
 		out.Projects = append(out.Projects, listed)

@@ -1,0 +1,117 @@
+package project
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/docker"
+)
+
+// A command that stops a project keeps its containers. They may have data outside of their mounts, and they keep
+// `docker volume prune` from their volumes. The next turn starts them again, unless their services have changed.
+
+// Stop drains and stops the project's containers, and keeps Docker from starting them after a reboot.
+func (p *Project) Stop(ctx context.Context) error {
+	if p.state.Plan == nil {
+		return p.Remove(ctx) // only what a preparation has left
+	}
+
+	p.host.forget(p.name)
+	t := &turn{Project: p, plan: p.state.Plan}
+	if err := t.stopAll(ctx); err != nil {
+		return fmt.Errorf("cannot stop the project: %w", err)
+	}
+
+	p.watcher = newWatcher()
+	p.balancer.Drain(nil)
+	return nil
+}
+
+func (t *turn) stopAll(ctx context.Context) error {
+	containers, err := t.containers(ctx)
+	if err != nil {
+		return err
+	}
+	containers = filter(containers, func(c docker.Container) bool { return !t.isForeign(c) })
+
+	if t.record.Policies == nil {
+		t.record.Policies = map[string]string{}
+	}
+	restarting := filter(containers, docker.Container.Restarts)
+	for _, c := range containers {
+		if c.Restarts() || t.record.Policies[c.ID] == "" {
+			t.record.Policies[c.ID] = c.HostConfig.RestartPolicy.String()
+		}
+	}
+
+	asItWas := t.recall()
+	t.record.IsStopped = true
+	t.record.Until = cmp.Or(t.record.Until, time.Now().UTC())
+	t.recordVolumes(containers)
+	t.state.Outcome = Outcome{Plan: t.plan}
+	t.state.Drain = nil
+	if err := cmp.Or(t.saveRecord(), t.save()); err != nil {
+		return err
+	}
+
+	if len(restarting) > 0 {
+		if err := t.docker(ctx, append([]string{"update", "--restart=no"}, ids(restarting)...)...); err != nil {
+			return err
+		}
+	}
+
+	running := filter(containers, func(c docker.Container) bool { return !c.HasEnded() })
+	err = runSteps(
+		func() error { return t.drain(ctx, t.pods(running)) },
+		func() error { return t.clearHooks(ctx) },
+		func() error { return t.inReverseOrder(ctx, running, t.stop) },
+	)
+	if err != nil {
+		return err
+	}
+	if len(running) > 0 {
+		t.log.Info("stopped; the containers stay")
+	}
+
+	// A service may empty its directories when it ends, so they are measured now, like those of a running project.
+	return t.recordMountsOf(ctx, containers, asItWas)
+}
+
+// canResume reports whether a command has stopped all containers of a service, and they can run again as they are.
+func (t *turn) canResume(ctx context.Context, s Service, containers []docker.Container) bool {
+	own := s.among(containers)
+	isKept := func(c docker.Container) bool { return t.record.Policies[c.ID] != "" && s.matches(c) }
+	if s.Kind == Job || len(own) != s.Replicas || len(filter(own, isKept)) < len(own) {
+		return false
+	}
+
+	networks, err := t.host.Docker.Networks(ctx)
+	return err == nil && !slices.ContainsFunc(own, func(c docker.Container) bool {
+		_, fate := t.lostNamespace(ctx, c)
+		return fate == ownerRemoved || lacksNetwork(c, networks) || slices.Contains(t.plan.Stale, c.ID) || (c.Runs() && !works(c))
+	})
+}
+
+// lacksNetwork reports whether a network of a stopped container was removed, as by `docker network prune`.
+func lacksNetwork(c docker.Container, networks []docker.Resource) bool {
+	for _, endpoint := range c.NetworkSettings.Networks {
+		if endpoint.NetworkID != "" && !slices.ContainsFunc(networks, func(n docker.Resource) bool { return n.ID == endpoint.NetworkID }) {
+			return true
+		}
+	}
+	return false
+}
+
+func (t *turn) restorePolicies(ctx context.Context, containers []docker.Container) error {
+	for _, c := range containers {
+		if policy := t.record.Policies[c.ID]; policy != c.HostConfig.RestartPolicy.String() {
+			if err := t.docker(ctx, "update", "--restart="+policy, c.ID); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
