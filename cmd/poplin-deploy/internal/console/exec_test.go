@@ -10,6 +10,7 @@ import (
 	"net/http"
 	"os"
 	"os/exec"
+	"os/signal"
 	"path/filepath"
 	"runtime"
 	"sync/atomic"
@@ -101,6 +102,11 @@ type login struct {
 func startExec(t *testing.T, container, script string) login {
 	if runtime.GOOS != "linux" {
 		t.Skip("needs /proc")
+	}
+
+	// Under nohup, the command would inherit that SIGHUP is ignored. A signal that has a handler is reset at its start.
+	if signal.Ignored(syscall.SIGHUP) {
+		signal.Notify(make(chan os.Signal, 1), syscall.SIGHUP)
 	}
 
 	socket := filepath.Join(t.TempDir(), "s")
