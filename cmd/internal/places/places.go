@@ -9,6 +9,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/poplin-net/poplin/cmd/internal/lists"
 	"github.com/poplin-net/poplin/schema"
 )
 
@@ -71,6 +72,11 @@ type List []Place
 // ListOf returns the places in an annotation of a Project.
 func ListOf(p *schema.Project, annotation string) List { return Parse(p.Meta.Annotations[annotation]) }
 
+// GiveUp returns the words of a remedy that lets a Project start without the data of more places.
+func GiveUp(p *schema.Project, added ...Place) string {
+	return ListOf(p, LeaveBehind).Annotate(LeaveBehind, added...)
+}
+
 // Parse returns the places in a text. It does not check them, because a wrong one matches no place.
 func Parse(text string) (list List) {
 	for word := range strings.FieldsFuncSeq(text, func(r rune) bool { return r == ',' || r == '\n' }) {
@@ -93,7 +99,9 @@ func (l List) String() string {
 	return strings.Join(words, ", ")
 }
 
-// Annotate returns the words of a remedy that adds the list to an annotation.
-func (l List) Annotate(annotation string) string {
-	return "give the Project the annotation `" + annotation + ": " + strconv.Quote(l.String()) + "`"
+// Annotate returns the words of a remedy that adds places to an annotation that has this list. They quote the whole new value,
+// because users replace the line.
+func (l List) Annotate(annotation string, added ...Place) string {
+	all := List(lists.AppendNew(slices.Clone(l), added...))
+	return "give the Project the annotation `" + annotation + ": " + strconv.Quote(all.String()) + "`"
 }

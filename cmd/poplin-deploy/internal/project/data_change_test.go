@@ -76,6 +76,18 @@ func TestEditsThatLoseDataAreRefused(t *testing.T) {
 	}
 }
 
+func TestRemedyKeepsThePlacesThatAreGivenUp(t *testing.T) {
+	simulate(t, func(t *testing.T, f *fake) {
+		f.fill(mounting("db", "old"))
+		f.leaveBehind = places.List{"node:alpha"}
+
+		_, err := f.prepare(mounting("db", "new"), Request{})
+		if e, _ := errors.AsType[deploy.Error](err); !strings.Contains(e.Remedy, `leave-behind: "node:alpha, volume:old"`) {
+			t.Errorf("got %v, with the remedy %q", err, e.Remedy)
+		}
+	})
+}
+
 func TestHarmlessEditsOfMountsPass(t *testing.T) {
 	simulate(t, func(_ *testing.T, f *fake) {
 		f.fill(mounting("db", "kept"))

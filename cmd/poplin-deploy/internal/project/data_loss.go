@@ -54,25 +54,21 @@ func (c *dataChange) checkData() error {
 			})
 		}
 	}
-	return refusalOf(losses)
+	return c.refusalOf(losses)
 }
 
 // refusalOf describes the first loss, and names the places of all.
-func refusalOf(losses []loss) error {
+func (c *dataChange) refusalOf(losses []loss) error {
 	if len(losses) == 0 {
 		return nil
 	}
 
-	var left places.List
-	for _, l := range losses {
-		left = lists.AppendNew(left, l.place)
-	}
-
+	left := lists.Map(losses, func(l loss) places.Place { return l.place })
 	first := losses[0]
 	return deploy.Error{
 		What: first.what,
 		Remedy: fmt.Sprintf("to bring the data, %s. To start %s, %s",
-			first.bring, cmp.Or(first.instead, "without it"), left.Annotate(places.LeaveBehind)),
+			first.bring, cmp.Or(first.instead, "without it"), c.spec.LeaveBehind.Annotate(places.LeaveBehind, left...)),
 	}
 }
 

@@ -66,7 +66,7 @@ func (p *Project) CheckRename(ctx context.Context, t *Target, formers []Former, 
 	return deploy.Error{
 		What: fmt.Sprintf("%s takes the place of %s, and would start without its data in %s", p.name, names[0].Name(), lost[0].Place),
 		Remedy: fmt.Sprintf("if it is that project under a new name, set spec.composeName to %s, which keeps the data. To start without it, %s",
-			names[0].Name(), names.Annotate(places.LeaveBehind)),
+			names[0].Name(), t.Project.LeaveBehind.Annotate(places.LeaveBehind, names...)),
 	}
 }
 

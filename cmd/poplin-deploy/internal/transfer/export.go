@@ -76,11 +76,12 @@ func (j *job) surveyExportable(ctx context.Context) (survey, error) {
 		return s, err
 	}
 
+	_, all := s.losses(nil) // the new value replaces the one that accepts the other gaps
 	first := lists.First(s.Gaps, func(g inventory.Gap) bool { return g.HasData && g.Place == lost[0] })
 	return s, deploy.Error{
 		What: "nothing was exported, because the archive would not restore the project: it " + text,
 		Remedy: fmt.Sprintf("to include it, %s. To leave it out, %s; or add --without '%s'",
-			first.Remedy, lost.Annotate(places.SkipExport), lost),
+			first.Remedy, all.Annotate(places.SkipExport), all),
 	}
 }
 

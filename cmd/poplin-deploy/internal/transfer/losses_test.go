@@ -2,6 +2,8 @@ package transfer
 
 import (
 	"encoding/json"
+	"errors"
+	"io"
 	"os"
 	"path/filepath"
 	"slices"
@@ -60,6 +62,18 @@ func TestExportFailsForGaps(t *testing.T) {
 		without := places.Parse(strings.Replace(place, "ROOT", alpha.root, 1))
 		beta.want("", importOrder, alpha.want("", deploy.Order{Verb: deploy.Export, Without: without})...)
 		beta.wantNote("leaves out")
+	}
+}
+
+func TestRemedyKeepsTheAcceptedGaps(t *testing.T) {
+	alpha := newSource(t)
+	photos, videos := alpha.bind("opt/photos", true), alpha.bind("opt/videos", true)
+	alpha.addContainer("shop", "files", photos, videos)
+
+	err := alpha.run(deploy.Order{Verb: deploy.Export, Without: places.List{places.Path.Named(photos.Source)}}, nil, io.Discard)
+	both := "path:" + photos.Source + ", path:" + videos.Source
+	if e, _ := errors.AsType[deploy.Error](err); !strings.HasSuffix(e.Remedy, `"`+both+"\"`; or add --without '"+both+"'") {
+		t.Errorf("got %v, with the remedy %q", err, e.Remedy)
 	}
 }
 

@@ -214,10 +214,10 @@ func (e evidence) refusal(d *schema.Project, verb string, hosts []string) deploy
 		bring += " when " + hosts[0] + " is back, or import a backup"
 	}
 
-	left := places.List(lists.Map(hosts, places.Node.Named))
+	left := lists.Map(hosts, places.Node.Named)
 	return deploy.Error{
 		What:   fmt.Sprintf("the data of %s %s on %s, and this host would start without it", d.Meta.Name, verb, record.JoinNames(hosts)),
-		Remedy: fmt.Sprintf("to bring the data, %s. To start without it, %s", bring, left.Annotate(places.LeaveBehind)),
+		Remedy: fmt.Sprintf("to bring the data, %s. To start without it, %s", bring, places.GiveUp(d, left...)),
 	}
 }
 
@@ -225,7 +225,7 @@ func (e evidence) rebuilt(d *schema.Project, fact string) deploy.Error {
 	return deploy.Error{
 		What: fmt.Sprintf("%s would start empty, and it %s", d.Meta.Name, fact),
 		Remedy: fmt.Sprintf("to bring the data, import a backup with %s. To start without it, %s",
-			deploy.Command(deploy.Import, d.Meta.Name, "--node", e.self), places.List{places.Node.Named(e.self)}.Annotate(places.LeaveBehind)),
+			deploy.Command(deploy.Import, d.Meta.Name, "--node", e.self), places.GiveUp(d, places.Node.Named(e.self))),
 	}
 }
 

@@ -208,6 +208,17 @@ func TestDeletedProjectDoesNotWaitForItsSibling(t *testing.T) {
 	}
 }
 
+func TestRemedyKeepsThePlacesThatAreGivenUp(t *testing.T) {
+	a, b, config := newPair()
+	place(config, "b")
+	leaveBehind(config, "volume:old")
+	a.has(deploy.InUse, true, deploy.Moving)
+
+	if got := b.find(t); !strings.Contains(got, `leave-behind: "volume:old, node:a"`) {
+		t.Error(got)
+	}
+}
+
 func TestNewerCopyDoesNotYieldToAHostThatWasDead(t *testing.T) {
 	a, b, config := newPair()
 	report := func(n *testNode, phase deploy.Phase, since time.Time) {

@@ -145,7 +145,7 @@ func (p *Projects) advanceMoves(ctx context.Context) (pause time.Duration) {
 			pl.waitsFor = fmt.Sprintf("a decision, because %s runs an older copy. To use the newer data, run %s, %s and %s. Otherwise %s",
 				host, deploy.Command(deploy.Stop, pl.document.Meta.Name, "--node", host),
 				deploy.Command(deploy.Purge, pl.document.Meta.Name, "--node", host), deploy.Command(deploy.Move, pl.document.Meta.Name, "--to", host),
-				places.List{places.Node.Named(p.o.Node)}.Annotate(places.LeaveBehind))
+				places.GiveUp(pl.document, places.Node.Named(p.o.Node)))
 		}
 	}
 	return 0

@@ -86,8 +86,7 @@ func (p Pair) newlyLeftBehind() places.List {
 
 // startWithout returns the remedy that gives up some places. Its annotation keeps the present entries.
 func (p Pair) startWithout(list ...places.Place) string {
-	all := places.List(lists.AppendNew(places.ListOf(p.Now, places.LeaveBehind), list...))
-	return "To start without it, " + all.Annotate(places.LeaveBehind)
+	return "To start without it, " + places.GiveUp(p.Now, list...)
 }
 
 // LeftBehindDetail describes a new entry of the annotation places.LeaveBehind.
