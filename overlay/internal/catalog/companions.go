@@ -3,9 +3,8 @@ package catalog
 var projectProblems = []Problem{
 	{
 		Code: "project-refused", Level: Serious,
-		Meaning: "The host cannot prepare a project, for example because an image or a variable is missing. The attempt has " +
-			"stopped no container. If the project has [moved](guides/projects.md#remove-rename-or-move-a-project), " +
-			"the remedy says where its data has stayed.",
+		Meaning: "The host cannot prepare a project, for example because an image or a variable is missing, or because a service " +
+			"would [start without its data](guides/change-data.md). The attempt has stopped no container.",
 		Remedy: "Add what is missing on the host, or correct or revert the commit. `poplin status projects` shows the state on " +
 			"each host.",
 	},
@@ -15,6 +14,13 @@ var projectProblems = []Problem{
 			"wait.",
 		Remedy: "Read `poplin project logs PROJECT`. Then correct or revert the commit, or remove the cause on the host and " +
 			"run `poplin project apply PROJECT`.",
+	},
+	{
+		Code: "project-outdated", Level: Serious,
+		Meaning: "A Project selects a host again that was down while this one ran the project. Docker has started the containers " +
+			"there, with their old data. This host keeps running the newer copy.",
+		Remedy: "Stop and purge the old copy, and move the project there. Or [give up](guides/change-data.md#start-without-the-data) " +
+			"the data of this host.",
 	},
 	{
 		Code: "project-stopped", Level: Warning,

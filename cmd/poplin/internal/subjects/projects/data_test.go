@@ -3,6 +3,7 @@ package projects
 import (
 	"context"
 	"encoding/json"
+	"fmt"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -237,10 +238,13 @@ func TestNewerCopyDoesNotYieldToAHostThatWasDead(t *testing.T) {
 	if b.advanceMoves(t.Context()); !strings.Contains(b.feed().Moving[shop], "a runs an older copy") {
 		t.Errorf("it waits for %q", b.feed().Moving[shop])
 	}
+	if got := fmt.Sprint(b.codes()); got != "[project-outdated]" {
+		t.Errorf("problems: %s", got)
+	}
 
 	leaveBehind(config, "node:b")
-	if b.advanceMoves(t.Context()); b.feed().Moving[shop] != "" {
-		t.Errorf("after the decision, it waits for %q", b.feed().Moving[shop])
+	if b.advanceMoves(t.Context()); b.feed().Moving[shop] != "" || len(b.codes()) > 0 {
+		t.Errorf("after the decision, it waits for %q, with the problems %s", b.feed().Moving[shop], b.codes())
 	}
 }
 

@@ -30,6 +30,8 @@ type placement struct {
 	// For a project that leaves: whether it may be removed, or else why not.
 	isReleased bool
 	waitsFor   string
+	// olderCopyOn is the result of hostWithOlderCopy.
+	olderCopyOn string
 }
 
 // notePlacements follows the documents. The caller holds p.mu.
@@ -140,12 +142,9 @@ func (p *Projects) advanceMoves(ctx context.Context) (pause time.Duration) {
 		pl.isReleased = len(awaited) == 0
 		pl.waitsFor = record.JoinNames(awaited) + " to prepare it, and keeps it running until then"
 
-		if host := pl.hostWithOlderCopy(p.copyOf(pl.document.Meta.Name), p.o.Node, answers); host != "" {
+		if pl.olderCopyOn = pl.hostWithOlderCopy(p.copyOf(pl.document.Meta.Name), p.o.Node, answers); pl.olderCopyOn != "" {
 			pl.isReleased = false
-			pl.waitsFor = fmt.Sprintf("a decision, because %s runs an older copy. To use the newer data, run %s, %s and %s. Otherwise %s",
-				host, deploy.Command(deploy.Stop, pl.document.Meta.Name, "--node", host),
-				deploy.Command(deploy.Purge, pl.document.Meta.Name, "--node", host), deploy.Command(deploy.Move, pl.document.Meta.Name, "--to", host),
-				places.GiveUp(pl.document, places.Node.Named(p.o.Node)))
+			pl.waitsFor = "a decision, because " + pl.olderCopyOn + " runs an older copy; " + pl.olderCopyRemedy(p.o.Node)
 		}
 	}
 	return 0
@@ -203,6 +202,13 @@ func (pl *placement) hostWithOlderCopy(own deploy.Copy, self string, answers sta
 			return c.ComposeName == own.ComposeName && c.Use == deploy.InUse && c.Since.Before(own.Since)
 		})
 	})
+}
+
+func (pl *placement) olderCopyRemedy(self string) string {
+	name, host := pl.document.Meta.Name, pl.olderCopyOn
+	return fmt.Sprintf("to use the newer data, run %s, %s and %s. Otherwise %s",
+		deploy.Command(deploy.Stop, name, "--node", host), deploy.Command(deploy.Purge, name, "--node", host),
+		deploy.Command(deploy.Move, name, "--to", host), places.GiveUp(pl.document, places.Node.Named(self)))
 }
 
 // hasPrepared reports whether a host has got a version of a project past the preparation, and keeps it.

@@ -68,6 +68,13 @@ func (p *Projects) Problems(snap rounds.Snapshot) []record.Problem {
 	}
 	for _, s := range d.report.Projects {
 		out = append(out, d.projects[s.Name].problems()...)
+
+		if pl := p.placements[s.Name]; pl != nil && pl.olderCopyOn != "" && s.Phase == deploy.Moving {
+			out = append(out, record.Problem{
+				Code: "project-outdated", Subject: "project " + s.Name.String(), Remedy: pl.olderCopyRemedy(p.o.Node),
+				What: fmt.Sprintf("project %s runs on %s with older data than this host has", s.Name, pl.olderCopyOn),
+			})
+		}
 	}
 	return out
 }
