@@ -226,7 +226,7 @@ func (r *layoutReader) hostPath(dir, name string) string {
 	case path.IsAbs(dir):
 		return path.Join(dir, name)
 	}
-	return path.Join("/srv/poplin", r.project.NameOnHost(), dir, name)
+	return path.Join(deploy.ProjectsDir, r.project.NameOnHost(), dir, name)
 }
 
 // readVolume returns a mount of the volume with a key, without a service and a target.
