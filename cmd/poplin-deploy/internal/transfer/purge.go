@@ -122,7 +122,8 @@ func (j *job) deleteAll(ctx context.Context, s survey) error {
 	return j.wipe(ctx)
 }
 
-// wipe deletes the volumes of the hold, the directory and the state.
+// wipe deletes the volumes of the hold, the directory and the state. It reads the list of mounts first, because `find -xdev`
+// enters a bind mount of the same disk.
 func (j *job) wipe(ctx context.Context) error {
 	volumes, err := j.Docker.Volumes(ctx)
 	if err != nil {
