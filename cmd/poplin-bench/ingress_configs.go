@@ -13,6 +13,7 @@ import (
 
 	"github.com/poplin-net/poplin/cmd/internal/companion"
 	"github.com/poplin-net/poplin/cmd/internal/ingress"
+	"github.com/poplin-net/poplin/schema"
 )
 
 // All proxies have one site with the same certificate. They take turns between two endpoints, keep up to 256 idle
@@ -21,9 +22,9 @@ import (
 var benchTable = ingress.Table{
 	Version: "1", Class: "poplin",
 	Routes: []ingress.Route{
-		{Document: "default/web", Host: "localhost", Match: ingress.Prefix, Path: "/", Backend: "web"},
-		{Document: "default/admin", Host: protectedHost, Match: ingress.Prefix, Path: "/", Backend: "web", Options: protectedOptions},
-		{Document: "default/web", Host: "localhost", Match: ingress.Prefix, Path: "/files", Backend: "files"},
+		{Document: "default/web", Host: "localhost", Match: schema.MatchPrefix, Path: "/", Backend: "web"},
+		{Document: "default/admin", Host: protectedHost, Match: schema.MatchPrefix, Path: "/", Backend: "web", Options: protectedOptions},
+		{Document: "default/web", Host: "localhost", Match: schema.MatchPrefix, Path: "/files", Backend: "files"},
 	},
 	Backends: map[string][]ingress.Endpoint{
 		"web": {

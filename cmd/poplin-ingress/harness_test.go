@@ -21,6 +21,7 @@ import (
 	"github.com/poplin-net/poplin/cmd/internal/companion"
 	"github.com/poplin-net/poplin/cmd/internal/ingress"
 	"github.com/poplin-net/poplin/reconciler/hosttest"
+	"github.com/poplin-net/poplin/schema"
 )
 
 func TestMain(m *testing.M) { hosttest.Main(m, map[string]func(){ingress.Program: main}) }
@@ -128,7 +129,7 @@ func (h *host) readNotifications(socket *net.UnixConn) {
 // setTable gives the daemon a table with one route. Its version is the path.
 func (h *host) setTable(class, path string, changes ...func(*ingress.Table)) {
 	table := &ingress.Table{
-		Version: path, Class: class, Routes: []ingress.Route{{Document: "default/web", Match: ingress.Prefix, Path: path}},
+		Version: path, Class: class, Routes: []ingress.Route{{Document: "default/web", Match: schema.MatchPrefix, Path: path}},
 		Backends: map[string][]ingress.Endpoint{"": {{Address: h.endpoint, Weight: 1}}},
 	}
 	for _, change := range changes {

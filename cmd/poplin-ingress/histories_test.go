@@ -8,6 +8,7 @@ import (
 
 	"github.com/poplin-net/poplin/cmd/internal/ingress"
 	"github.com/poplin-net/poplin/reconciler/hosttest"
+	"github.com/poplin-net/poplin/schema"
 )
 
 func TestCompatibleHistories(t *testing.T) {
@@ -35,7 +36,7 @@ func TestRestartKeepsOutage(t *testing.T) {
 		return len(h.report.Routes) == 1 && h.report.Routes[0].Outage.Cause == ingress.HandshakeFailed
 	}
 
-	h.setTable("poplin", "/", func(table *ingress.Table) { table.Routes[0].Protocol = ingress.HTTPS })
+	h.setTable("poplin", "/", func(table *ingress.Table) { table.Routes[0].Protocol = schema.BackendHTTPS })
 	h.startDaemon()
 	p := h.startProgram()
 	h.awaitReport("/")

@@ -13,10 +13,9 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/daemon"
 	"github.com/poplin-net/poplin/cmd/poplin/planner"
 	"github.com/poplin-net/poplin/overlay/ledger"
-	"github.com/poplin-net/poplin/overlay/membership"
+	"github.com/poplin-net/poplin/overlay/peerlist"
 	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler/compile"
-	"github.com/poplin-net/poplin/reconciler/view"
 	"github.com/poplin-net/poplin/schema"
 	"github.com/poplin-net/poplin/schema/parser"
 	"github.com/poplin-net/poplin/schema/source"
@@ -73,8 +72,8 @@ func stateOfExample(config *schema.Config, self *schema.Node) api.State {
 	in.Members.Joined = true
 	for i, n := range config.Nodes {
 		if n != self {
-			in.Members.Peers = append(in.Members.Peers, membership.Peer{Peer: view.Peer{
-				Name: n.Name.Name, State: view.Alive, Info: record.Info{
+			in.Members.Peers = append(in.Members.Peers, peerlist.Peer{Peer: record.Peer{
+				Name: n.Name.Name, State: record.Alive, Info: record.Info{
 					Underlay: n.Addresses, MTU: 1500,
 					Backend:   record.Backend{Kind: string(config.Cluster.Overlay.Backend), Port: config.Cluster.Overlay.Port},
 					PublicKey: cmp.Or(n.PublicKey, base64.StdEncoding.EncodeToString(append(make([]byte, 31), byte(i)))),

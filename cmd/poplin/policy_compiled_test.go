@@ -9,7 +9,7 @@ import (
 
 	"github.com/poplin-net/poplin/cmd/poplin/planner"
 	"github.com/poplin-net/poplin/cmd/poplin/revision"
-	"github.com/poplin-net/poplin/overlay/membership"
+	"github.com/poplin-net/poplin/overlay/peerlist"
 	"github.com/poplin-net/poplin/reconciler/compile"
 	"github.com/poplin-net/poplin/reconciler/nft/ruleset"
 	"github.com/poplin-net/poplin/reconciler/object"
@@ -100,7 +100,7 @@ func (c *compiledCluster) follow(w *modelWorld) {
 
 		for _, other := range c.nodes {
 			self := other.result.View.Self
-			if k := slices.IndexFunc(in.Members.Peers, func(p membership.Peer) bool { return p.Name == self.Name }); k >= 0 {
+			if k := slices.IndexFunc(in.Members.Peers, func(p peerlist.Peer) bool { return p.Name == self.Name }); k >= 0 {
 				in.Members.Peers[k].Pods = self.Pods
 				in.Members.Peers[k].HasHostPods = true
 			}

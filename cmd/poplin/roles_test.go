@@ -65,7 +65,7 @@ var roles = []role{
 		why: "the same inputs always give the same desired state, in a round, in `plan` and in `explain`"},
 	{name: "targets", folders: below("reconciler/", "linux", "nft/...", "tunnel", "wireguard", "listen"),
 		imports: []string{"documents", "state", "gossip", "objects"}, why: "a target applies operations; it does not compute the desired state"},
-	{name: "host services", folders: []string{"reconciler/..."}, imports: []string{"documents", "objects", "compiler", "targets"},
+	{name: "host services", folders: []string{"reconciler/..."}, imports: []string{"documents", "records", "objects", "compiler", "targets"},
 		why: "DNS, probes, announcements and Docker's API work on what they are given"},
 
 	{name: "shared", folders: []string{"cmd/internal/...", belowPoplin + "supervisor"}, imports: []string{"documents", "state", "records"},
@@ -79,7 +79,7 @@ var roles = []role{
 	{name: "contract", folders: below(internal, "subjects/contract", "admission/changes"), imports: []string{"documents", "compiler"},
 		isPure: true, isPortable: true, why: "what the rules of subjects are made of"},
 	{name: "rules", folders: below(internal+"subjects/", "*/rules", "*/access"),
-		imports: []string{"documents", "objects", "compiler", "shared", "contract"}, isPure: true, isPortable: true,
+		imports: []string{"documents", "records", "objects", "compiler", "shared", "contract"}, isPure: true, isPortable: true,
 		why: "the daemon and `plan` share the rules of a subject"},
 	{name: "list of rules", folders: []string{internal + "subjects"}, imports: []string{"contract", "rules"}, isPure: true, isPortable: true,
 		why: "the only way from a stage to a subject"},

@@ -17,6 +17,7 @@ import (
 	"github.com/poplin-net/poplin/overlay/internal/lag"
 	"github.com/poplin-net/poplin/overlay/internal/wake"
 	"github.com/poplin-net/poplin/overlay/ledger"
+	"github.com/poplin-net/poplin/overlay/peerlist"
 	"github.com/poplin-net/poplin/overlay/record"
 )
 
@@ -74,7 +75,7 @@ type Agent struct {
 	network  *gossip.Network
 	inbox    *gossip.Inbox
 	running  atomic.Bool
-	snapshot atomic.Pointer[Snapshot]
+	snapshot atomic.Pointer[peerlist.Snapshot]
 	restored *record.Info     // a pointer keeps Agent comparable
 	versions *[]recordVersion // of the peers of the snapshot; a pointer for the same reason
 	due      time.Time        // when the core must settle again if nothing happens
@@ -142,10 +143,10 @@ func openCore(o Options) (*core, error) {
 
 // ReadState returns the snapshot of a stopped daemon: its own claims, and its
 // peers as it last knew them.
-func ReadState(dir string, s Settings) (Snapshot, error) {
+func ReadState(dir string, s Settings) (peerlist.Snapshot, error) {
 	f, err := readFiles(dir)
 	if err != nil {
-		return Snapshot{}, fmt.Errorf("gossip state: %w", err)
+		return peerlist.Snapshot{}, fmt.Errorf("gossip state: %w", err)
 	}
 	c := newCore(Options{StateDir: dir, Now: time.Now}, f)
 	s.FormerCIDRs = c.formerCIDRs(s.Policy)
@@ -299,7 +300,7 @@ func (a *Agent) Release(what string) error {
 }
 
 // Snapshot returns what is known now.
-func (a *Agent) Snapshot() Snapshot {
+func (a *Agent) Snapshot() peerlist.Snapshot {
 	s := *a.snapshot.Load()
 	s.Counters = a.inbox.Counters()
 	s.Peers = slices.Clone(s.Peers)

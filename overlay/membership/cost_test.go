@@ -11,6 +11,7 @@ import (
 	"github.com/poplin-net/poplin/overlay/gossip"
 	"github.com/poplin-net/poplin/overlay/internal/lag"
 	"github.com/poplin-net/poplin/overlay/ledger"
+	"github.com/poplin-net/poplin/overlay/peerlist"
 	"github.com/poplin-net/poplin/overlay/record"
 )
 
@@ -75,7 +76,7 @@ func TestLargeClusterCatchesUp(t *testing.T) {
 
 		s.change(0, func(a *Announcement) { a.Revision = "second" })
 		time.Sleep(4 * time.Second)
-		if !s.allKnow(func(p *Peer) bool { return p.Name != nodeName(1) || p.Revision == "second" }) {
+		if !s.allKnow(func(p *peerlist.Peer) bool { return p.Name != nodeName(1) || p.Revision == "second" }) {
 			t.Error("a node lacks the change")
 		}
 	})
@@ -90,7 +91,7 @@ func TestUrgentNewsDoesNotWait(t *testing.T) {
 
 		s.change(1, func(a *Announcement) { a.Pods[0].Ready = false })
 		time.Sleep(2*minRound + 2*simulatedLatency)
-		if !s.allKnow(func(p *Peer) bool { return p.Name != nodeName(2) || !p.Pods[0].Ready }) {
+		if !s.allKnow(func(p *peerlist.Peer) bool { return p.Name != nodeName(2) || !p.Pods[0].Ready }) {
 			t.Error("a node still finds the pod ready")
 		}
 	})
@@ -184,7 +185,7 @@ func TestOverloadCollectsBrokenPaths(t *testing.T) {
 		}
 		time.Sleep(10 * time.Second)
 
-		if !s.allKnow(func(p *Peer) bool { return p.Name != nodeName(1) || !p.Reaches(nodeName(21)) }) {
+		if !s.allKnow(func(p *peerlist.Peer) bool { return p.Name != nodeName(1) || !p.Reaches(nodeName(21)) }) {
 			t.Error("the last change has not arrived")
 		}
 		if sent := s.fabric.takeTraffic(); sent.bytes > 250_000 {

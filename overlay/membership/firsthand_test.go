@@ -19,6 +19,7 @@ import (
 	"github.com/poplin-net/poplin/overlay/gossip"
 	"github.com/poplin-net/poplin/overlay/internal/seal"
 	"github.com/poplin-net/poplin/overlay/ledger"
+	"github.com/poplin-net/poplin/overlay/peerlist"
 	"github.com/poplin-net/poplin/overlay/record"
 )
 
@@ -354,7 +355,7 @@ func TestNodeKeysOneByOne(t *testing.T) {
 
 			c.wait(fmt.Sprint("all know the pods after ", what, " on node-", i), func() bool {
 				for _, n := range c.nodes {
-					if slices.ContainsFunc(n.Snapshot().Peers, func(p Peer) bool { return len(p.Pods) != 1 || p.Pods[0].Name != pod }) {
+					if slices.ContainsFunc(n.Snapshot().Peers, func(p peerlist.Peer) bool { return len(p.Pods) != 1 || p.Pods[0].Name != pod }) {
 						return false
 					}
 				}

@@ -4,6 +4,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/poplin-net/poplin/overlay/peerlist"
 	"github.com/poplin-net/poplin/overlay/record"
 )
 
@@ -35,7 +36,9 @@ func TestLongProblemSpreads(t *testing.T) {
 }
 
 func TestHealthOfPeersCausesNoRound(t *testing.T) {
-	snapshot := func(info record.Info) Snapshot { return Snapshot{Peers: []Peer{{Peer: record.Peer{Info: info}}}} }
+	snapshot := func(info record.Info) peerlist.Snapshot {
+		return peerlist.Snapshot{Peers: []peerlist.Peer{{Peer: record.Peer{Info: info}}}}
+	}
 
 	changed := snapshot(record.Info{Release: "0.2.0", Health: record.Health{Warnings: 1}})
 	if !SameSnapshot(snapshot(record.Info{}), changed) || changed.Peers[0].Health.Warnings != 1 {

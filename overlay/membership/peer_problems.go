@@ -7,12 +7,13 @@ import (
 	"time"
 
 	"github.com/poplin-net/poplin/overlay/ledger"
+	"github.com/poplin-net/poplin/overlay/peerlist"
 	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/schema/text"
 )
 
 // addPeerProblems adds the problems of other nodes.
-func (c *core) addPeerProblems(p *problems, peers []Peer) {
+func (c *core) addPeerProblems(p *problems, peers []peerlist.Peer) {
 	now := c.now()
 	var otherKey, otherClock []string
 	for _, peer := range peers {
@@ -58,7 +59,7 @@ func (c *core) addPeerProblems(p *problems, peers []Peer) {
 }
 
 // addAddressConflicts adds the peers that have an underlay address of another node.
-func (c *core) addAddressConflicts(p *problems, peers []Peer, now time.Time) {
+func (c *core) addAddressConflicts(p *problems, peers []peerlist.Peer, now time.Time) {
 	users := make(map[netip.Addr]string, len(peers))
 	for _, a := range c.self.announcement.Underlay {
 		users[a] = c.self.Node
@@ -97,9 +98,9 @@ func (c *core) describeAddressConflict(first, second string, a netip.Addr, now t
 
 // addRefusedProblem adds the addresses whose gossip this node refuses. On the internet, packets of
 // unknown hosts are normal. If all nodes answer, none of those hosts is a node.
-func (c *core) addRefusedProblem(p *problems, peers []Peer, now time.Time) {
+func (c *core) addRefusedProblem(p *problems, peers []peerlist.Peer, now time.Time) {
 	refused := c.members.refused.list(now)
-	isUnheard := func(peer Peer) bool { return peer.State == record.Failed || c.refuses(peer.Name, now) }
+	isUnheard := func(peer peerlist.Peer) bool { return peer.State == record.Failed || c.refuses(peer.Name, now) }
 	if len(refused) == 0 || !slices.ContainsFunc(peers, isUnheard) {
 		return
 	}

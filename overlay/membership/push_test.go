@@ -8,6 +8,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/poplin-net/poplin/overlay/peerlist"
 	"github.com/poplin-net/poplin/overlay/record"
 )
 
@@ -114,13 +115,13 @@ func (s *simulation) measurePush(t *testing.T) (readiness, push time.Duration) {
 			name := s.agents[i].core.opts.Node
 			if now == at {
 				s.change(i, func(a *Announcement) { a.Pods[0].Ready = false })
-			} else if now > at && s.allKnow(func(p *Peer) bool { return p.Name != name || !p.Pods[0].Ready }) {
+			} else if now > at && s.allKnow(func(p *peerlist.Peer) bool { return p.Name != name || !p.Pods[0].Ready }) {
 				readiness = max(readiness, now-at)
 				delete(failures, i)
 			}
 		}
 
-		if push == 0 && s.allKnow(func(p *Peer) bool { return p.Revision == revision }) {
+		if push == 0 && s.allKnow(func(p *peerlist.Peer) bool { return p.Revision == revision }) {
 			push = now
 		}
 		time.Sleep(pushStep)

@@ -11,11 +11,12 @@ import (
 	"github.com/poplin-net/poplin/overlay/durable"
 	"github.com/poplin-net/poplin/overlay/gossip"
 	"github.com/poplin-net/poplin/overlay/ledger"
+	"github.com/poplin-net/poplin/overlay/peerlist"
 	"github.com/poplin-net/poplin/overlay/record"
 )
 
 // problemOf returns the problem with a code, or the zero value.
-func problemOf(s Snapshot, code record.ProblemCode) record.Problem {
+func problemOf(s peerlist.Snapshot, code record.ProblemCode) record.Problem {
 	if i := slices.IndexFunc(s.Problems, func(p record.Problem) bool { return p.Code == code }); i >= 0 {
 		return s.Problems[i]
 	}

@@ -12,6 +12,7 @@ import (
 
 	"github.com/poplin-net/poplin/overlay/gossip"
 	"github.com/poplin-net/poplin/overlay/ledger"
+	"github.com/poplin-net/poplin/overlay/peerlist"
 	"github.com/poplin-net/poplin/overlay/record"
 )
 
@@ -179,7 +180,7 @@ func (s *simulation) change(agent int, edit func(*Announcement)) {
 }
 
 // allKnow reports whether the condition holds for each peer in the snapshot of each node.
-func (s *simulation) allKnow(condition func(*Peer) bool) bool {
+func (s *simulation) allKnow(condition func(*peerlist.Peer) bool) bool {
 	for _, a := range s.agents {
 		peers := a.snapshot.Load().Peers
 		for i := range peers {

@@ -10,25 +10,21 @@ import (
 	"github.com/poplin-net/poplin/overlay/record"
 )
 
-// Snapshot is what a node knows about its cluster at one moment. It must not be changed.
-type Snapshot = peerlist.Snapshot
-
-// Peer is another node.
-type Peer = peerlist.Peer
-
 // SameSnapshot compares snapshots except for what no desired state depends on: LastSeen,
 // Counters, and the Release, LedgerDigest, Health and unproven projects of peers.
-func SameSnapshot(a, b Snapshot) bool { return sameSnapshot(a, b, func(int) bool { return false }) }
+func SameSnapshot(a, b peerlist.Snapshot) bool {
+	return sameSnapshot(a, b, func(int) bool { return false })
+}
 
 // sameSnapshot is SameSnapshot for a caller that knows of which peers both snapshots have the same record.
-func sameSnapshot(a, b Snapshot, hasSameRecord func(peer int) bool) bool {
+func sameSnapshot(a, b peerlist.Snapshot, hasSameRecord func(peer int) bool) bool {
 	// Most changes are those of a revision, which are found without reflection.
-	sameRevision := func(p, o Peer) bool { return p.Revision == o.Revision && p.Delivery == o.Delivery }
+	sameRevision := func(p, o peerlist.Peer) bool { return p.Revision == o.Revision && p.Delivery == o.Delivery }
 	if !slices.EqualFunc(a.Peers, b.Peers, sameRevision) {
 		return false
 	}
 
-	var p, o Peer // reused, because reflection moves them to the heap
+	var p, o peerlist.Peer // reused, because reflection moves them to the heap
 	for i := range a.Peers {
 		if hasSameRecord(i) && sameState(&a.Peers[i], &b.Peers[i]) {
 			continue
@@ -41,7 +37,7 @@ func sameSnapshot(a, b Snapshot, hasSameRecord func(peer int) bool) bool {
 		}
 	}
 
-	strip := func(s Snapshot) Snapshot {
+	strip := func(s peerlist.Snapshot) peerlist.Snapshot {
 		s.Counters = nil
 		s.Peers = nil
 		return s
@@ -50,7 +46,7 @@ func sameSnapshot(a, b Snapshot, hasSameRecord func(peer int) bool) bool {
 }
 
 // sameState compares the fields that do not come from the record of a peer.
-func sameState(a, b *Peer) bool {
+func sameState(a, b *peerlist.Peer) bool {
 	return a.Name == b.Name && a.State == b.State && a.Stopping == b.Stopping && a.External == b.External &&
 		a.TCPOnly == b.TCPOnly && a.OtherKey == b.OtherKey && a.Unverified == b.Unverified && slices.Equal(a.Underlay, b.Underlay)
 }
@@ -64,7 +60,7 @@ type recordVersion struct {
 }
 
 // recordVersions returns the versions of the records of peers.
-func (c *core) recordVersions(peers []Peer) []recordVersion {
+func (c *core) recordVersions(peers []peerlist.Peer) []recordVersion {
 	out := make([]recordVersion, len(peers))
 	for i := range peers {
 		r := c.recordOf(peers[i].Name)
@@ -74,7 +70,7 @@ func (c *core) recordVersions(peers []Peer) []recordVersion {
 }
 
 // withoutRemarks clears the fields that SameSnapshot ignores.
-func withoutRemarks(p Peer) Peer {
+func withoutRemarks(p peerlist.Peer) peerlist.Peer {
 	p.LastSeen = time.Time{}
 	p.Release = ""
 	p.LedgerDigest = ""

@@ -12,16 +12,17 @@ import (
 
 	"github.com/poplin-net/poplin/overlay/durable"
 	"github.com/poplin-net/poplin/overlay/ledger"
+	"github.com/poplin-net/poplin/overlay/peerlist"
 	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/schema/text"
 )
 
 // snapshot returns what this node knows now.
-func (c *core) snapshot() Snapshot {
+func (c *core) snapshot() peerlist.Snapshot {
 	c.refreshDigest()
 
 	now := c.now()
-	s := Snapshot{
+	s := peerlist.Snapshot{
 		Joined: c.joining.done, Waiting: c.waiting(now), NodeID: c.self.ID,
 		Claims: slices.Clone(c.claims.claimer.Claims), LedgerDigest: c.claims.digest,
 		KeyDigests: c.network.Keys, Suspected: c.members.suspected,
@@ -54,12 +55,12 @@ func (c *core) peerState(name string, now time.Time) (state record.Liveness, sto
 	return c.members.state(name, c.recordOf(name), !c.joining.done || c.joining.isEarly(now), now)
 }
 
-func (c *core) peer(name string, now time.Time) Peer {
+func (c *core) peer(name string, now time.Time) peerlist.Peer {
 	node, r := c.roster.nodes[name], c.recordOf(name)
 	if node.External {
 		r = record.Record{} // it runs no daemon, so another node published it
 	}
-	p := Peer{
+	p := peerlist.Peer{
 		Peer:     record.Peer{Name: name, Info: r.Info, Pods: r.Pods},
 		External: node.External, ID: r.ID, KeyDigests: r.Keys, LedgerDigest: r.Ledger, Unverified: c.isUnverified(name),
 	}

@@ -6,10 +6,10 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler"
 	"github.com/poplin-net/poplin/reconciler/object"
 	"github.com/poplin-net/poplin/reconciler/services"
-	"github.com/poplin-net/poplin/reconciler/view"
 	"github.com/poplin-net/poplin/schema"
 	"github.com/poplin-net/poplin/schema/text"
 )
@@ -147,7 +147,7 @@ func (b *builder) reportBrokenPoolLinks() {
 		if !l.NoCarrier {
 			fault, remedy = "does not forward packets", text.Command("sysctl -w net/ipv4/conf/%s/forwarding=1", l.Name)
 		}
-		b.report(view.Problem{
+		b.report(record.Problem{
 			Code: "load-balancer-link-down", Subject: "link " + l.Name, Critical: slices.ContainsFunc(addressesOf(b.announced), pool.Contains),
 			What:   fmt.Sprintf("this node cannot serve the load-balancer addresses %s: link %s %s", pool, l.Name, fault),
 			Remedy: remedy,
@@ -160,7 +160,7 @@ func (b *builder) reportBrokenPoolLinks() {
 func (b *builder) reportOffLink(a services.LoadBalancerAddress) {
 	subject, link := "service "+a.Services[0].Meta.Name.String(), b.Host.Underlay.Link
 
-	b.report(view.Problem{
+	b.report(record.Problem{
 		Code: "load-balancer-off-link", Subject: subject,
 		What: fmt.Sprintf("%s may be unreachable at %s: no link of this host has that network, so it is announced on %s",
 			subject, a.Address, link),
@@ -181,7 +181,7 @@ func (b *builder) reportUnreachable(a services.LoadBalancerAddress) {
 		if len(a.Services) > 1 {
 			remedy = "give the service an address of its own, or use externalTrafficPolicy: Cluster"
 		}
-		b.report(view.Problem{
+		b.report(record.Problem{
 			Code: "load-balancer-no-local-endpoint", Subject: "service " + s.Meta.Name.String(),
 			What: fmt.Sprintf("service %s drops clients outside of the cluster at %s: this node announces the address, "+
 				"but has no endpoint, and externalTrafficPolicy is Local",

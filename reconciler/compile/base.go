@@ -5,9 +5,9 @@ import (
 	"net/netip"
 	"slices"
 
+	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler/object"
 	"github.com/poplin-net/poplin/reconciler/services"
-	"github.com/poplin-net/poplin/reconciler/view"
 	"github.com/poplin-net/poplin/schema"
 )
 
@@ -24,9 +24,9 @@ type sharedInputs struct {
 	localPods []*schema.Pod
 	owned     []netip.Prefix
 	lost      []netip.Prefix
-	former    []view.Backend
+	former    []record.Backend
 	formerDNS []netip.Addr
-	peers     []view.Peer
+	peers     []record.Peer
 	host      Host
 	// chainChanges counts the changes of the set of chains in use.
 	chainChanges  int
@@ -41,8 +41,8 @@ type sharedInputs struct {
 	relayed     []string
 	pathMTUs    map[string]int
 
-	problems []view.Problem // that the compilation reported
-	fullMTUs map[string]int // see Result.FullMTUs
+	problems []record.Problem // that the compilation reported
+	fullMTUs map[string]int   // see Result.FullMTUs
 }
 
 func newSharedInputs(b *builder, s *compiledServices) sharedInputs {
@@ -58,7 +58,7 @@ func newSharedInputs(b *builder, s *compiledServices) sharedInputs {
 func (x sharedInputs) equal(y sharedInputs) bool {
 	return x.cluster == y.cluster && x.confirmed == y.confirmed && slices.Equal(x.nodes, y.nodes) && slices.Equal(x.subnets, y.subnets) &&
 		slices.Equal(x.localPods, y.localPods) && slices.Equal(x.owned, y.owned) && slices.Equal(x.lost, y.lost) && slices.Equal(x.former, y.former) && slices.Equal(x.formerDNS, y.formerDNS) && x.chainChanges == y.chainChanges &&
-		slices.Equal(x.poolAddresses, y.poolAddresses) && x.host.equal(y.host) && slices.EqualFunc(x.peers, y.peers, view.Peer.SameNode) &&
+		slices.Equal(x.poolAddresses, y.poolAddresses) && x.host.equal(y.host) && slices.EqualFunc(x.peers, y.peers, record.Peer.SameNode) &&
 		slices.EqualFunc(x.announced, y.announced, services.LoadBalancerAddress.Equal) && slices.Equal(x.forwards, y.forwards) &&
 		slices.EqualFunc(x.hostPorts, y.hostPorts, services.HostPorts.Equal) && slices.Equal(x.bridged, y.bridged) &&
 		slices.Equal(x.dockerDrops, y.dockerDrops) && x.anyPaused == y.anyPaused && slices.Equal(x.relayed, y.relayed) &&

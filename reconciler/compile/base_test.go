@@ -14,9 +14,9 @@ import (
 // TestSharedInputsCompareEveryField checks that sharedInputs compares all
 // fields. Otherwise groups would be reused although a field changed.
 func TestSharedInputsCompareEveryField(t *testing.T) {
-	checkAllCompared(t, Host.equal, "NextKey")                                               // only plans read it
-	checkAllCompared(t, func(a, b view.Peer) bool { return a.SameNode(b) }, "Pods", "Inner") // only services use them
-	checkAllCompared(t, func(a, b record.Info) bool { return view.Peer{Info: a}.SameNode(view.Peer{Info: b}) },
+	checkAllCompared(t, Host.equal, "NextKey")                                                 // only plans read it
+	checkAllCompared(t, func(a, b record.Peer) bool { return a.SameNode(b) }, "Pods", "Inner") // only services use them
+	checkAllCompared(t, func(a, b record.Info) bool { return record.Peer{Info: a}.SameNode(record.Peer{Info: b}) },
 		"Deployer",                     // only turns and alerts read it
 		"PoolAddresses",                // only status reads it
 		"Forwards", "Routers", "Fault", // only services read them

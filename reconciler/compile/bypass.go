@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"net/netip"
 
+	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler"
 	"github.com/poplin-net/poplin/reconciler/object"
 	"github.com/poplin-net/poplin/reconciler/policy"
@@ -23,7 +24,7 @@ type bypasses struct {
 }
 
 // closeBypasses returns what keeps packets from avoiding the checks of policies. tables is the group TablesGroup.
-func closeBypasses(base *builder, tables *reconciler.Group) (_ *reconciler.Group, problems []view.Problem) {
+func closeBypasses(base *builder, tables *reconciler.Group) (_ *reconciler.Group, problems []record.Problem) {
 	if !Isolates(base.Config) || len(base.subnets) == 0 {
 		return nil, nil
 	}
@@ -40,7 +41,7 @@ func closeBypasses(base *builder, tables *reconciler.Group) (_ *reconciler.Group
 		b.isolatePods()
 	}
 	if b.enforced() && b.Host.NoBridgeRules {
-		problems = append(problems, view.Problem{
+		problems = append(problems, record.Problem{
 			Code: "policy-bypass", Subject: "host",
 			What: "pods and containers of this node can bypass NetworkPolicy by forged addresses, link-local addresses and " +
 				"multicast, because the kernel has no nftables rules for bridges",

@@ -14,6 +14,7 @@ import (
 	"net/netip"
 	"slices"
 
+	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler"
 	"github.com/poplin-net/poplin/reconciler/object"
 	"github.com/poplin-net/poplin/reconciler/policy"
@@ -108,7 +109,7 @@ type Result struct {
 	HostPorts []services.HostPorts
 	// Announced are the load-balancer addresses that this node announces.
 	Announced []netip.Addr
-	Problems  []view.Problem
+	Problems  []record.Problem
 	// MTU is the MTU of this node's pods, in bytes.
 	MTU int
 	// FullMTUs has the MTU that the routes to a peer would have without view.Self.PathMTUs, by its name.
@@ -261,7 +262,7 @@ type builder struct {
 	forwards  []schema.Forward // of all nodes
 	// forwardSources is as in services.Outside.
 	forwardSources map[uint16][]netip.Prefix
-	problems       []view.Problem
+	problems       []record.Problem
 
 	mesh     *meshLayout    // nil without a mesh
 	fullMTUs map[string]int // becomes Result.FullMTUs
@@ -274,7 +275,7 @@ type builder struct {
 }
 
 // report adds a problem, unless it was reported before.
-func (b *builder) report(p view.Problem) {
+func (b *builder) report(p record.Problem) {
 	p = p.WithSeverity()
 	if !slices.Contains(b.problems, p) {
 		b.problems = append(b.problems, p)

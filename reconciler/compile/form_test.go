@@ -11,7 +11,6 @@ import (
 
 	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler/object"
-	"github.com/poplin-net/poplin/reconciler/view"
 	"github.com/poplin-net/poplin/schema"
 )
 
@@ -108,8 +107,8 @@ type parsedView struct {
 	lost     []netip.Prefix
 	before   map[schema.Name][]netip.Addr
 	notReady map[schema.Name]bool
-	peers    []view.Peer
-	former   []view.Backend
+	peers    []record.Peer
+	former   []record.Backend
 	paused   []string
 }
 
@@ -135,7 +134,7 @@ func parseView(t testing.TB, text string) parsedView {
 			t.Fatalf("view: %v", words)
 		}
 	}
-	slices.SortFunc(v.peers, func(a, b view.Peer) int { return strings.Compare(a.Name, b.Name) })
+	slices.SortFunc(v.peers, func(a, b record.Peer) int { return strings.Compare(a.Name, b.Name) })
 	return v
 }
 
@@ -160,8 +159,8 @@ func (v *parsedView) pod(words []string) {
 	}
 }
 
-func parsePeer(t testing.TB, words []string) view.Peer {
-	p := view.Peer{Name: words[0], State: view.Liveness(words[1])}
+func parsePeer(t testing.TB, words []string) record.Peer {
+	p := record.Peer{Name: words[0], State: record.Liveness(words[1])}
 	p.Backend = parseBackend(t, words[2])
 	for key, value := range pairs(t, words[3:]) {
 		switch key {
@@ -185,9 +184,9 @@ func parsePeer(t testing.TB, words []string) view.Peer {
 }
 
 // parseBackend reads KIND[:PORT[:VNI[:direct]]].
-func parseBackend(t testing.TB, text string) view.Backend {
+func parseBackend(t testing.TB, text string) record.Backend {
 	parts := append(strings.Split(text, ":"), "0", "0", "")
-	return view.Backend{Kind: parts[0], Port: uint16(number(t, parts[1])), VNI: uint32(number(t, parts[2])), Direct: slices.Contains(parts, "direct")}
+	return record.Backend{Kind: parts[0], Port: uint16(number(t, parts[1])), VNI: uint32(number(t, parts[2])), Direct: slices.Contains(parts, "direct")}
 }
 
 // lines splits each line into words. Comments start with #.

@@ -6,6 +6,7 @@ import (
 	"net/netip"
 	"slices"
 
+	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler"
 	"github.com/poplin-net/poplin/reconciler/object"
 	"github.com/poplin-net/poplin/reconciler/view"
@@ -48,7 +49,7 @@ func (b *builder) outsideLinks() []object.HostLink {
 		case b.cluster.GuardedLinks == schema.GuardUplinks:
 			out = append(out, l)
 		case b.cluster.GuardedLinks == "" && b.cluster.Masquerade.Enabled && len(l.Networks) > 0:
-			b.report(view.Problem{
+			b.report(record.Problem{
 				Code: "link-unguarded", Subject: "link " + l.Name,
 				What:   fmt.Sprintf("hosts on the link %s can reach pods, cluster IPs and other networks through this node", l.Name),
 				Remedy: "set spec.guardedLinks in the Cluster: uplinks guards the link, underlay leaves it open",
@@ -163,7 +164,7 @@ func (b *builder) guardOutside(g *reconciler.Group, outside []object.HostLink) {
 	}
 
 	clients := slices.Concat(b.cluster.ClientCIDRs, b.cluster.Masquerade.Exclude)
-	unencrypted := slices.ContainsFunc(b.acceptedBackends(), func(o view.Backend) bool { return o.Kind != string(schema.BackendWireGuard) })
+	unencrypted := slices.ContainsFunc(b.acceptedBackends(), func(o record.Backend) bool { return o.Kind != string(schema.BackendWireGuard) })
 	for _, f := range b.families {
 		for _, l := range outside {
 			g.Objects = append(g.Objects, object.Element{Family: f, Set: object.SetOutsideLinks, Link: l.Name})
@@ -212,15 +213,15 @@ func (b *builder) guardLinks(g *reconciler.Group, outside []object.HostLink) {
 // pods, including pods that no node of the cluster owns, over any link. Only they know which
 // packets are valid.
 func (b *builder) sourceGuard(l object.HostLink) string {
-	is := func(kind schema.Backend) func(view.Backend) bool {
-		return func(o view.Backend) bool { return o.Kind == string(kind) }
+	is := func(kind schema.Backend) func(record.Backend) bool {
+		return func(o record.Backend) bool { return o.Kind == string(kind) }
 	}
 	accepted := b.acceptedBackends()
 	switch {
 	case slices.ContainsFunc(accepted, is(schema.BackendNone)):
 		return ""
 	case b.leadsToPeers(l) && slices.ContainsFunc(accepted, is(schema.BackendHostGW)),
-		b.leadsToPeers(l) && slices.ContainsFunc(accepted, func(o view.Backend) bool { return o.Direct }),
+		b.leadsToPeers(l) && slices.ContainsFunc(accepted, func(o record.Backend) bool { return o.Direct }),
 		b.podAddressesVisible():
 		return object.ChainGuardDirect
 	}

@@ -8,9 +8,9 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler"
 	"github.com/poplin-net/poplin/reconciler/object"
-	"github.com/poplin-net/poplin/reconciler/view"
 	"github.com/poplin-net/poplin/schema"
 )
 
@@ -49,7 +49,7 @@ func (b *builder) reportUnusedAddress() {
 
 	for _, a := range n.Addresses {
 		if !used(a) {
-			b.report(view.Problem{
+			b.report(record.Problem{
 				Code: "node-address-unused", Subject: "host",
 				What:   fmt.Sprintf("Node %s lists the address %s, which is not an underlay address of this host", b.Host.Node, a),
 				Remedy: fmt.Sprintf("add the address to the link %s, or correct spec.addresses of the Node", b.Host.Underlay.Link),
@@ -61,7 +61,7 @@ func (b *builder) reportUnusedAddress() {
 // reportLostAddresses reports that a roaming node has no address, or is a relay and lacks one at which the others call it.
 func (b *builder) reportLostAddresses() {
 	if len(b.Host.Underlay.Addresses) == 0 {
-		b.report(view.Problem{
+		b.report(record.Problem{
 			Code: "underlay-missing", Subject: "host",
 			What: "this host has no address on the network between the nodes, so node ports do not answer there",
 			Remedy: "check its cable or Wi-Fi and its DHCP client; if it has moved to another network, " +
@@ -79,7 +79,7 @@ func (b *builder) reportLostAddresses() {
 
 	for _, a := range n.Addresses {
 		if n.RelaysAt(a) && !slices.Contains(own, a) {
-			b.report(view.Problem{
+			b.report(record.Problem{
 				Code: "node-address-unused", Subject: "host",
 				What:   fmt.Sprintf("other nodes call the relay %s at %s, but this host does not have that address", b.Host.Node, a),
 				Remedy: fmt.Sprintf("correct spec.addresses in %s; an address of NAT belongs into spec.advertise", n.Place),

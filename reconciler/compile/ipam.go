@@ -5,7 +5,7 @@ import (
 	"net/netip"
 	"slices"
 
-	"github.com/poplin-net/poplin/reconciler/view"
+	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/schema"
 )
 
@@ -13,7 +13,9 @@ import (
 // network get none. A pod keeps its previous addresses while they are in a subnet of the node,
 // even if the subnet gains or loses a family. Missing addresses are the lowest free ones.
 // Assign reports pods for which no address is free, and clients whose address a running pod has.
-func Assign(c *schema.Config, node string, subnets []Subnet, before map[schema.Name][]netip.Addr) (map[schema.Name][]netip.Addr, []view.Problem) {
+func Assign(c *schema.Config, node string, subnets []Subnet,
+	before map[schema.Name][]netip.Addr,
+) (map[schema.Name][]netip.Addr, []record.Problem) {
 	return AssignAvoiding(c, node, subnets, before, nil)
 }
 
@@ -21,7 +23,7 @@ func Assign(c *schema.Config, node string, subnets []Subnet, before map[schema.N
 // then in their order.
 func AssignAvoiding(
 	c *schema.Config, node string, subnets []Subnet, before map[schema.Name][]netip.Addr, released []netip.Addr,
-) (map[schema.Name][]netip.Addr, []view.Problem) {
+) (map[schema.Name][]netip.Addr, []record.Problem) {
 	subnets = slices.DeleteFunc(slices.Clone(subnets), func(s Subnet) bool { return s.Docker })
 	a := assigner{
 		subnets: subnets, taken: map[netip.Addr]bool{}, released: released,
@@ -49,7 +51,7 @@ type assigner struct {
 	released    []netip.Addr
 	assigned    map[schema.Name][]netip.Addr
 	keptSubnets map[schema.Name]Subnet // of pods that kept an address
-	problems    []view.Problem
+	problems    []record.Problem
 }
 
 // candidates returns the subnets that a pod may be in.
@@ -113,7 +115,7 @@ func (a *assigner) fillMissing(p *schema.Pod) {
 
 // missingAddress describes why a pod with the addresses have gets no other from
 // candidates.
-func missingAddress(p *schema.Pod, have []netip.Addr, candidates []Subnet) view.Problem {
+func missingAddress(p *schema.Pod, have []netip.Addr, candidates []Subnet) record.Problem {
 	missing := "address"
 	if len(have) > 0 {
 		missing = "IPv4 address"
@@ -127,19 +129,19 @@ func missingAddress(p *schema.Pod, have []netip.Addr, candidates []Subnet) view.
 
 	switch {
 	case len(candidates) > 0:
-		return view.Problem{
+		return record.Problem{
 			Code: "pod-subnets-full", Subject: subject,
 			What:   what + "the subnets of its node are full",
 			Remedy: fullSubnetRemedy(p, have),
 		}.WithSeverity()
 	case p.Subnet != "":
-		return view.Problem{
+		return record.Problem{
 			Code: "pod-subnet-missing", Subject: subject,
 			What:   what + "its node does not have the Subnet " + p.Subnet,
 			Remedy: "pin that Subnet to the node, or set another one in the pod's annotation poplin/subnet",
 		}
 	}
-	return view.Problem{
+	return record.Problem{
 		Code: "pod-subnet-pending", Subject: subject,
 		What:   what + "its node has no subnet in the current pod ranges yet",
 		Remedy: "wait until `poplin status` shows one",

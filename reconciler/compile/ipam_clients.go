@@ -5,7 +5,7 @@ import (
 	"net/netip"
 	"slices"
 
-	"github.com/poplin-net/poplin/reconciler/view"
+	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/schema"
 )
 
@@ -46,7 +46,7 @@ func (a *assigner) withoutBlockedClients(pods []*schema.Pod, before map[schema.N
 	})
 }
 
-func (a *assigner) blockedClient(client *schema.Pod, taken netip.Addr, users map[netip.Addr]*schema.Pod) view.Problem {
+func (a *assigner) blockedClient(client *schema.Pod, taken netip.Addr, users map[netip.Addr]*schema.Pod) record.Problem {
 	free := taken
 	for users[free] != nil {
 		free = free.Prev()
@@ -57,7 +57,7 @@ func (a *assigner) blockedClient(client *schema.Pod, taken netip.Addr, users map
 		choice = free.String()
 	}
 
-	return view.Problem{
+	return record.Problem{
 		Code: "client-address-taken", Subject: "pod " + client.Meta.Name.String(),
 		What:   fmt.Sprintf("client %s cannot connect: the running pod %s has its address %s", client.Meta.Name, users[taken].Meta.Name, taken),
 		Remedy: fmt.Sprintf("replace it with %s in poplin/ip at %s, and in the line Address of the client's file", choice, client.Place),

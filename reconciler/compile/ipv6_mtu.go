@@ -7,9 +7,9 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler"
 	"github.com/poplin-net/poplin/reconciler/object"
-	"github.com/poplin-net/poplin/reconciler/view"
 	"github.com/poplin-net/poplin/schema"
 )
 
@@ -64,7 +64,7 @@ func (b *builder) removeUnfitIPv6(groups []*reconciler.Group) {
 // reportUnfitIPv6 reports if this node's MTU is too small for IPv6, or else the peers whose MTU is.
 func (b *builder) reportUnfitIPv6(mtu int) {
 	if u := b.Host.Underlay; tooSmallForIPv6(mtu) {
-		b.report(view.Problem{
+		b.report(record.Problem{
 			Code: "ipv6-mtu", Subject: "link " + u.Link,
 			What: fmt.Sprintf("IPv6 does not work for pods: the MTU %d of the link %s leaves them %d bytes, and IPv6 needs %d",
 				u.MTU, u.Link, mtu, minMTUIPv6),
@@ -76,7 +76,7 @@ func (b *builder) reportUnfitIPv6(mtu int) {
 
 	for _, p := range b.View.Peers {
 		if tooSmallForIPv6(p.MTU) {
-			b.report(view.Problem{
+			b.report(record.Problem{
 				Code: "peer-ipv6-mtu", Subject: "peer " + p.Name,
 				What:   fmt.Sprintf("the pods of %s have no IPv6: their MTU is %d, and IPv6 needs %d", p.Name, p.MTU, minMTUIPv6),
 				Remedy: "see `poplin status` on " + p.Name,

@@ -4,6 +4,7 @@ import (
 	"net/netip"
 	"slices"
 
+	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler"
 	"github.com/poplin-net/poplin/reconciler/object"
 	"github.com/poplin-net/poplin/reconciler/view"
@@ -61,7 +62,7 @@ func (b *builder) relaysTo(peer string) []string {
 func (b *builder) hasRelayDevice() bool { return b.mesh != nil && len(b.relaysTo("")) > 0 }
 
 // inMesh reports whether a peer has addresses in the mesh. An external one has only a direct session.
-func (b *builder) inMesh(p view.Peer) bool {
+func (b *builder) inMesh(p record.Peer) bool {
 	n := b.node(p.Name)
 	return b.mesh != nil && n != nil && !n.External
 }
@@ -95,7 +96,7 @@ func (b *builder) meshGroups() []*reconciler.Group {
 
 // meshPeer returns the sessions with a peer, and the routes to its subnets and to its addresses in the mesh. All of
 // them follow from the documents, because gossip needs them.
-func (b *builder) meshPeer(p view.Peer, key string) []reconciler.Object {
+func (b *builder) meshPeer(p record.Peer, key string) []reconciler.Object {
 	direct := b.directSession(p, key)
 	gossip := hostPrefix(schema.MeshAddress(p.Name, ""))
 	relays := b.relaysTo(p.Name)
@@ -160,7 +161,7 @@ func allow(session object.WireGuardPeer, prefix netip.Prefix) reconciler.Object 
 
 // directSession returns the session on WireGuardDevice. It has no endpoint if the peer's address is unknown, or leads
 // to this host or into a tunnel, as the private address of another site may. The peer then has to call.
-func (b *builder) directSession(p view.Peer, key string) object.WireGuardPeer {
+func (b *builder) directSession(p record.Peer, key string) object.WireGuardPeer {
 	session := object.WireGuardPeer{Device: WireGuardDevice, PublicKey: key, Keepalive: int(b.cluster.Overlay.Keepalive.Seconds())}
 
 	endpoints := p.Endpoints
@@ -182,7 +183,7 @@ func (b *builder) directSession(p view.Peer, key string) object.WireGuardPeer {
 }
 
 // relayedSession returns the session on RelayDevice. The daemon moves its endpoint to a relay that works.
-func (b *builder) relayedSession(p view.Peer, key, relay string) object.WireGuardPeer {
+func (b *builder) relayedSession(p record.Peer, key, relay string) object.WireGuardPeer {
 	session := object.WireGuardPeer{
 		Device: object.RelayDevice, PublicKey: key,
 		Endpoint: netip.AddrPortFrom(schema.MeshAddress(p.Name, relay), b.cluster.Overlay.RelayPort()),

@@ -5,9 +5,9 @@ import (
 	"net/netip"
 	"slices"
 
+	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler"
 	"github.com/poplin-net/poplin/reconciler/object"
-	"github.com/poplin-net/poplin/reconciler/view"
 	"github.com/poplin-net/poplin/schema"
 )
 
@@ -77,7 +77,7 @@ func (b *builder) subnetMTU(s Subnet) int {
 
 // pathMTU returns the MTU for packets to a peer: the lower of what both nodes announce, limited
 // by the tunnel.
-func (b *builder) pathMTU(p view.Peer, kind schema.Backend) int {
+func (b *builder) pathMTU(p record.Peer, kind schema.Backend) int {
 	mtu := min(b.mtu, b.tunnelMTU(kind))
 	if p.MTU > 0 {
 		mtu = min(mtu, p.MTU)
@@ -115,13 +115,13 @@ func (b *builder) fitRoutes(peer string, objects []reconciler.Object) {
 // needsBackend reports whether this node needs a backend: it uses the backend, used it until
 // recently, or a peer announces it.
 func (b *builder) needsBackend(kind schema.Backend) bool {
-	is := func(o view.Backend) bool { return o.Kind == string(kind) }
-	return slices.ContainsFunc(b.acceptedBackends(), is) || slices.ContainsFunc(b.View.Peers, func(p view.Peer) bool { return is(p.Backend) })
+	is := func(o record.Backend) bool { return o.Kind == string(kind) }
+	return slices.ContainsFunc(b.acceptedBackends(), is) || slices.ContainsFunc(b.View.Peers, func(p record.Peer) bool { return is(p.Backend) })
 }
 
 // acceptedBackends returns this node's backend, followed by the previous ones that peers may
 // still use.
-func (b *builder) acceptedBackends() []view.Backend {
+func (b *builder) acceptedBackends() []record.Backend {
 	o := b.cluster.Overlay
-	return append([]view.Backend{{Kind: string(o.Backend), Port: o.Port, VNI: o.VNI, Direct: o.DirectRouting}}, b.View.Self.Former...)
+	return append([]record.Backend{{Kind: string(o.Backend), Port: o.Port, VNI: o.VNI, Direct: o.DirectRouting}}, b.View.Self.Former...)
 }

@@ -6,9 +6,9 @@ import (
 	"net/netip"
 	"slices"
 
+	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler"
 	"github.com/poplin-net/poplin/reconciler/object"
-	"github.com/poplin-net/poplin/reconciler/view"
 	"github.com/poplin-net/poplin/schema"
 )
 
@@ -83,7 +83,7 @@ func (b *builder) node(name string) *schema.Node {
 // this node has a tunnel of the backends udp or wireguard, every peer may send through it,
 // not only those that announce it: a peer may still follow a revision in which this node had that backend.
 // key is the peer's public key, or "".
-func (b *builder) peerSubnetObjects(p view.Peer, subnet netip.Prefix, key string) []reconciler.Object {
+func (b *builder) peerSubnetObjects(p record.Peer, subnet netip.Prefix, key string) []reconciler.Object {
 	if len(p.Endpoints) > 0 && key != "" { // an external node of a mesh
 		if session := b.directSession(p, key); session.Endpoint.IsValid() || !b.tunnelEndpoint().IsValid() {
 			return []reconciler.Object{allow(session, subnet), b.wireguardRoute(p, subnet)}
@@ -106,7 +106,7 @@ func (b *builder) peerSubnetObjects(p view.Peer, subnet netip.Prefix, key string
 	case gateway.IsValid() && (kind == schema.BackendHostGW || tunnelled && p.Backend.Direct):
 		return append(out, b.directRoute(p, subnet, gateway))
 	case kind == schema.BackendHostGW:
-		b.report(view.Problem{
+		b.report(record.Problem{
 			Code: "peer-off-link", Subject: "peer " + p.Name,
 			What: fmt.Sprintf("no route to %s of %s: backend host-gw needs an underlay address of the same family on the link %s",
 				subnet, p.Name, b.Host.Underlay.Link),
@@ -115,14 +115,14 @@ func (b *builder) peerSubnetObjects(p view.Peer, subnet netip.Prefix, key string
 	case kind == schema.BackendWireGuard && key == "":
 		return out // the key will arrive by gossip, or publicKey reported a problem
 	case !tunnelled && kind != schema.BackendWireGuard:
-		b.report(view.Problem{
+		b.report(record.Problem{
 			Code: "peer-backend-unknown", Subject: "peer " + p.Name,
 			What:   fmt.Sprintf("no route to %s of %s: its backend %q is unknown to this version", subnet, p.Name, kind),
 			Remedy: "install the same version of poplin on all nodes",
 		})
 	case !endpoint.IsValid():
 		family := schema.FamilyOf(b.tunnelEndpoint())
-		b.report(view.Problem{
+		b.report(record.Problem{
 			Code: "peer-underlay-family", Subject: "peer " + p.Name,
 			What: fmt.Sprintf("no tunnel to %s: tunnels of this node use %s, and %s has only the underlay addresses %v",
 				p.Name, family, p.Name, p.Underlay),
@@ -143,7 +143,7 @@ func (b *builder) peerSubnetObjects(p view.Peer, subnet netip.Prefix, key string
 
 // underlayOf returns the peer's underlay address of the same family as this node's tunnels,
 // or the zero value.
-func (b *builder) underlayOf(p view.Peer) netip.Addr {
+func (b *builder) underlayOf(p record.Peer) netip.Addr {
 	for _, a := range p.Underlay {
 		if local := b.tunnelEndpoint(); local.IsValid() && a.Is4() == local.Is4() {
 			return a
@@ -153,7 +153,7 @@ func (b *builder) underlayOf(p view.Peer) netip.Addr {
 }
 
 // underlayFamilyRemedy says how to get a tunnel to a peer that has no address of this node's family.
-func (b *builder) underlayFamilyRemedy(p view.Peer, family schema.Family) string {
+func (b *builder) underlayFamilyRemedy(p record.Peer, family schema.Family) string {
 	remedy := fmt.Sprintf("give the host %s an %s address", p.Name, family)
 	if b.node(p.Name) != nil {
 		remedy += " and list it in spec.addresses of its Node"
@@ -163,7 +163,7 @@ func (b *builder) underlayFamilyRemedy(p view.Peer, family schema.Family) string
 
 // udpPort returns the port of a peer's udp tunnel. It is the default port if the peer now
 // announces another backend.
-func udpPort(p view.Peer) uint16 {
+func udpPort(p record.Peer) uint16 {
 	if p.Backend.Kind == string(schema.BackendUDP) {
 		return cmp.Or(p.Backend.Port, schema.BackendUDP.DefaultPort())
 	}
@@ -172,7 +172,7 @@ func udpPort(p view.Peer) uint16 {
 
 // directRoute returns a route through the peer's underlay address. Its source is an address of
 // this node's subnet, as for packets of pods.
-func (b *builder) directRoute(p view.Peer, subnet netip.Prefix, gateway netip.Addr) reconciler.Object {
+func (b *builder) directRoute(p record.Peer, subnet netip.Prefix, gateway netip.Addr) reconciler.Object {
 	return object.Route{
 		Destination: subnet, Gateway: gateway, Link: b.Host.Underlay.Link,
 		Source: b.source(schema.FamilyOf(subnet.Addr())), MTU: b.pathMTU(p, schema.BackendHostGW),
@@ -181,7 +181,7 @@ func (b *builder) directRoute(p view.Peer, subnet netip.Prefix, gateway netip.Ad
 
 // onLinkAddress returns the peer's underlay address of the subnet's family if it is on this
 // node's underlay link, or else the zero value.
-func (b *builder) onLinkAddress(p view.Peer, subnet netip.Prefix) netip.Addr {
+func (b *builder) onLinkAddress(p record.Peer, subnet netip.Prefix) netip.Addr {
 	for _, a := range p.Underlay {
 		if a.Is4() == subnet.Addr().Is4() && slices.ContainsFunc(b.Host.Underlay.OnLink, func(l netip.Prefix) bool { return l.Contains(a) }) {
 			return a

@@ -20,12 +20,12 @@ kind: Cluster
 metadata: {name: c}
 spec: {podCIDRs: [10.0.0.0/8], serviceCIDRs: [172.16.0.0/16], overlay: {backend: ` + backend + `}}
 `})
-	own := view.Backend{Kind: backend, Port: config.Cluster.Overlay.Port, VNI: config.Cluster.Overlay.VNI}
+	own := record.Backend{Kind: backend, Port: config.Cluster.Overlay.Port, VNI: config.Cluster.Overlay.VNI}
 	in := Input{Config: config, Host: parseHost(t, defaultHost), Revision: "r1"}
 	in.View.Self = view.Self{Name: in.Host.Node, Subnets: []netip.Prefix{netip.MustParsePrefix("10.255.0.0/24")}}
 	for i := range n {
-		in.View.Peers = append(in.View.Peers, view.Peer{
-			Name: fmt.Sprintf("node-%04d", i+2), State: view.Alive,
+		in.View.Peers = append(in.View.Peers, record.Peer{
+			Name: fmt.Sprintf("node-%04d", i+2), State: record.Alive,
 			Info: record.Info{
 				Underlay: []netip.Addr{netip.AddrFrom4([4]byte{198, 18, byte(i >> 8), byte(i)})},
 				Backend:  own, PublicKey: fmt.Sprintf("key-%d", i), MTU: 1400,
@@ -47,7 +47,7 @@ func TestOneOfManyPeers(t *testing.T) {
 		before := c.Compile(in).State
 		plan := reconciler.Diff(reconciler.State{}, before)
 		t.Logf("%s: %d peers: %d operations, %v", backend, count, len(plan), time.Since(start).Round(time.Millisecond))
-		in.View.Peers = append([]view.Peer(nil), in.View.Peers...)
+		in.View.Peers = append([]record.Peer(nil), in.View.Peers...)
 		in.View.Peers[500].Underlay = []netip.Addr{netip.MustParseAddr("198.19.0.1")}
 		start = time.Now()
 		after := c.Compile(in).State

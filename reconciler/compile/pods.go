@@ -8,9 +8,9 @@ import (
 	"net/netip"
 	"slices"
 
+	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler"
 	"github.com/poplin-net/poplin/reconciler/object"
-	"github.com/poplin-net/poplin/reconciler/view"
 	"github.com/poplin-net/poplin/schema"
 )
 
@@ -34,7 +34,7 @@ func (b *builder) pods() []*reconciler.Group {
 		}
 		i := slices.IndexFunc(b.subnets, func(s Subnet) bool { return s.contains(addresses[0]) })
 		if i < 0 {
-			b.report(view.Problem{
+			b.report(record.Problem{
 				Code: "pod-address-outside-subnets", Subject: "pod " + p.Meta.Name.String(),
 				What:   fmt.Sprintf("pod %s: %s is in no subnet of this node", p.Meta.Name, addresses[0]),
 				Remedy: "correct the annotation poplin/ip, or pin the Subnet to the node",

@@ -4,6 +4,7 @@ import (
 	"net/netip"
 	"slices"
 
+	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler"
 	"github.com/poplin-net/poplin/reconciler/policy"
 	"github.com/poplin-net/poplin/reconciler/view"
@@ -16,7 +17,7 @@ func Isolates(c *schema.Config) bool {
 }
 
 // policyGroups returns the groups that enforce NetworkPolicy: the grants, and what closes the ways around them.
-func (c *Compiler) policyGroups(b *builder) ([]*reconciler.Group, []view.Problem) {
+func (c *Compiler) policyGroups(b *builder) ([]*reconciler.Group, []record.Problem) {
 	in := policy.Input{
 		Config: b.Config, Revision: b.Revision, View: b.View, Addresses: b.Host.PodAddresses, Families: b.families,
 		Resolvers: Nameservers(b.cluster, b.View.Self, b.subnets), NoGossipYet: b.NoGossipYet, Observed: b.Observed,

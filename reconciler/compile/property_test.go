@@ -137,7 +137,7 @@ func slotInput(t *testing.T) func(ready []int) Input {
 	config := parseDocuments(t, map[string]string{"all.yaml": documents.String()})
 	host := parseHost(t, defaultHost)
 	return func(ready []int) Input {
-		peer := view.Peer{Name: "node-2", State: view.Alive, Info: record.Info{Backend: view.Backend{Kind: "udp"}, Underlay: []netip.Addr{netip.MustParseAddr("192.0.2.2")}}}
+		peer := record.Peer{Name: "node-2", State: record.Alive, Info: record.Info{Backend: record.Backend{Kind: "udp"}, Underlay: []netip.Addr{netip.MustParseAddr("192.0.2.2")}}}
 		peer.Subnets = []netip.Prefix{netip.MustParsePrefix("10.244.2.0/24")}
 		for i := range 8 {
 			peer.Pods = append(peer.Pods, record.Pod{
@@ -146,7 +146,7 @@ func slotInput(t *testing.T) func(ready []int) Input {
 			})
 		}
 		self := view.Self{Name: "node-1", Subnets: []netip.Prefix{netip.MustParsePrefix("10.244.1.0/24")}}
-		return Input{Config: config, Host: host, View: view.View{Self: self, Peers: []view.Peer{peer}}}
+		return Input{Config: config, Host: host, View: view.View{Self: self, Peers: []record.Peer{peer}}}
 	}
 }
 

@@ -7,10 +7,10 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler"
 	"github.com/poplin-net/poplin/reconciler/discovery"
 	"github.com/poplin-net/poplin/reconciler/object"
-	"github.com/poplin-net/poplin/reconciler/view"
 	"github.com/poplin-net/poplin/schema"
 )
 
@@ -119,7 +119,7 @@ func (b *builder) inheritedNameservers(p *schema.Pod, addresses []netip.Addr) []
 		return slices.Concat(b.dnsServers(p, addresses), reachable)
 	}
 
-	problem := view.Problem{
+	problem := record.Problem{
 		Code: "dns-no-nameserver", Subject: "host",
 		What:   "pods have no nameserver: the cluster's DNS is off, and they cannot reach the host's, " + all[0].String(),
 		Remedy: "set spec.dns.enabled of the Cluster to true, or set dnsConfig.nameservers of the pods",

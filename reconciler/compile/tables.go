@@ -4,9 +4,9 @@ import (
 	"net/netip"
 	"slices"
 
+	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler"
 	"github.com/poplin-net/poplin/reconciler/object"
-	"github.com/poplin-net/poplin/reconciler/view"
 	"github.com/poplin-net/poplin/schema"
 )
 
@@ -72,7 +72,7 @@ func (b *builder) tableElements(pools []netip.Addr) *reconciler.Group {
 // bridgeRules returns the table that holds each pod to its own addresses.
 func (b *builder) bridgeRules() []reconciler.Object {
 	if b.Host.NoBridgeRules {
-		b.report(view.Problem{
+		b.report(record.Problem{
 			Code: "no-bridge-rules", Subject: "host",
 			What:   "pods can send from the addresses of others, because the kernel has no nftables rules for bridges",
 			Remedy: "use a kernel with CONFIG_NF_TABLES_BRIDGE",

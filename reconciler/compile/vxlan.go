@@ -7,9 +7,9 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler"
 	"github.com/poplin-net/poplin/reconciler/object"
-	"github.com/poplin-net/poplin/reconciler/view"
 	"github.com/poplin-net/poplin/schema"
 )
 
@@ -22,7 +22,7 @@ type segment struct {
 	port uint16
 }
 
-func segmentOf(b view.Backend) segment {
+func segmentOf(b record.Backend) segment {
 	return segment{cmp.Or(b.VNI, schema.DefaultVNI), cmp.Or(b.Port, schema.BackendVXLAN.DefaultPort())}
 }
 
@@ -46,7 +46,7 @@ func VTEP(c *schema.Cluster, node string) object.MAC {
 // segments returns the segments that this node or a peer uses.
 func (b *builder) segments() []segment {
 	var segments []segment
-	add := func(o view.Backend) {
+	add := func(o record.Backend) {
 		if s := segmentOf(o); o.Kind == string(schema.BackendVXLAN) && !slices.Contains(segments, s) {
 			segments = append(segments, s)
 		}
@@ -75,7 +75,7 @@ func (b *builder) vxlans() []*reconciler.Group {
 // vtepEntries returns the neighbour and FDB entries for a peer's VXLAN link. The neighbour
 // address is the network address of the peer's first subnet of each family. flannel uses
 // that address, too, and no pod has it.
-func (b *builder) vtepEntries(p view.Peer) []reconciler.Object {
+func (b *builder) vtepEntries(p record.Peer) []reconciler.Object {
 	underlay := b.underlayOf(p)
 	if p.Backend.Kind != string(schema.BackendVXLAN) || !underlay.IsValid() {
 		return nil
@@ -83,7 +83,7 @@ func (b *builder) vtepEntries(p view.Peer) []reconciler.Object {
 	link, mac := segmentOf(p.Backend).link(), object.MAC(BackendOf(b.cluster, p).MAC)
 	key := object.FDBEntry{MAC: mac, Link: link}
 	if other, taken := b.vteps[key]; taken || mac == VTEP(b.cluster, b.Host.Node) {
-		b.report(view.Problem{
+		b.report(record.Problem{
 			Code: "peer-mac-duplicate", Subject: "peer " + p.Name,
 			What:   fmt.Sprintf("%s and %s have the same MAC address %s for their VXLAN devices", p.Name, cmp.Or(other, "this node"), mac),
 			Remedy: b.duplicateMACRemedy(p.Name, other),
@@ -122,7 +122,7 @@ func (b *builder) duplicateMACRemedy(names ...string) string {
 
 // BackendOf returns a peer's backend. If the peer does not announce the MAC address of its
 // VXLAN link, it is derived from the peer's name.
-func BackendOf(c *schema.Cluster, p view.Peer) view.Backend {
+func BackendOf(c *schema.Cluster, p record.Peer) record.Backend {
 	out := p.Backend
 	if out.Kind == string(schema.BackendVXLAN) && out.MAC == [6]byte{} {
 		out.MAC = VTEP(c, p.Name)
@@ -132,7 +132,7 @@ func BackendOf(c *schema.Cluster, p view.Peer) view.Backend {
 
 // vtepAddress returns the address of a peer's neighbour entry, which routes use as their
 // gateway. It is the zero value if no subnet of the family is reached through VXLAN.
-func (b *builder) vtepAddress(p view.Peer, f schema.Family) netip.Addr {
+func (b *builder) vtepAddress(p record.Peer, f schema.Family) netip.Addr {
 	for _, subnet := range p.Subnets {
 		direct := p.Backend.Direct && b.onLinkAddress(p, subnet).IsValid()
 		if schema.FamilyOf(subnet.Addr()) == f && !b.usesSubnet(subnet) && !direct {
@@ -143,7 +143,7 @@ func (b *builder) vtepAddress(p view.Peer, f schema.Family) netip.Addr {
 }
 
 // vxlanRoute returns the route to a subnet of a peer.
-func (b *builder) vxlanRoute(p view.Peer, subnet netip.Prefix) reconciler.Object {
+func (b *builder) vxlanRoute(p record.Peer, subnet netip.Prefix) reconciler.Object {
 	f := schema.FamilyOf(subnet.Addr())
 	return object.Route{
 		Destination: subnet, Gateway: b.vtepAddress(p, f), Link: segmentOf(p.Backend).link(), Onlink: true,

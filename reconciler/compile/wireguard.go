@@ -5,9 +5,9 @@ import (
 	"net/netip"
 	"time"
 
+	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler"
 	"github.com/poplin-net/poplin/reconciler/object"
-	"github.com/poplin-net/poplin/reconciler/view"
 	"github.com/poplin-net/poplin/schema"
 )
 
@@ -51,14 +51,14 @@ func (b *builder) wireguardDevice(name string, mtu int, port uint16) *reconciler
 
 // publicKey returns the public key of a peer: the one in its Node, or else the one that it
 // announces. It returns "" if the key is unknown or belongs to another node.
-func (b *builder) publicKey(p view.Peer) string {
+func (b *builder) publicKey(p record.Peer) string {
 	if !b.usesWireGuard {
 		return ""
 	}
 	key := p.PublicKey
 	if n := b.node(p.Name); n != nil && n.PublicKey != "" {
 		if key != "" && key != n.PublicKey {
-			b.report(view.Problem{
+			b.report(record.Problem{
 				Code: "peer-key-mismatch", Subject: "peer " + p.Name,
 				What:   fmt.Sprintf("%s announces the public key %s, but its Node document has %s", p.Name, key, n.PublicKey),
 				Remedy: "find out who uses the key; if it is that node, correct spec.publicKey or remove it",
@@ -75,7 +75,7 @@ func (b *builder) publicKey(p view.Peer) string {
 			remedy = "if a host was renamed, run `poplin release` with its former name; otherwise, " + remedy
 		}
 
-		b.report(view.Problem{
+		b.report(record.Problem{
 			Code: "peer-key-duplicate", Subject: "peer " + p.Name,
 			What:   fmt.Sprintf("%s announces the public key of %s", p.Name, owner),
 			Remedy: remedy,
@@ -86,7 +86,7 @@ func (b *builder) publicKey(p view.Peer) string {
 	return key
 }
 
-func (b *builder) wireguardPeer(p view.Peer, subnet netip.Prefix, endpoint netip.Addr, key string) reconciler.Object {
+func (b *builder) wireguardPeer(p record.Peer, subnet netip.Prefix, endpoint netip.Addr, key string) reconciler.Object {
 	port := schema.BackendWireGuard.DefaultPort()
 	if p.Backend.Kind == string(schema.BackendWireGuard) && p.Backend.Port != 0 {
 		port = p.Backend.Port
@@ -100,14 +100,14 @@ func (b *builder) wireguardPeer(p view.Peer, subnet netip.Prefix, endpoint netip
 // wireguardRoute returns the route to a subnet of a peer. WireGuard pads packets to a
 // multiple of 16 bytes, limited by the MTU of the device but not by that of the route
 // (calculatePaddingSize in golang.zx2c4.com/wireguard/device).
-func (b *builder) wireguardRoute(p view.Peer, subnet netip.Prefix) reconciler.Object {
+func (b *builder) wireguardRoute(p record.Peer, subnet netip.Prefix) reconciler.Object {
 	return object.Route{
 		Destination: subnet, Link: WireGuardDevice,
 		Source: b.tunnelSource(schema.FamilyOf(subnet.Addr())), MTU: b.wireguardRouteMTU(p),
 	}
 }
 
-func (b *builder) wireguardRouteMTU(p view.Peer) int {
+func (b *builder) wireguardRouteMTU(p record.Peer) int {
 	mtu := b.pathMTU(p, schema.BackendWireGuard)
 	if mtu < b.wireguardMTU() {
 		mtu &^= 15

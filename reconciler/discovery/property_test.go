@@ -88,7 +88,7 @@ func drawInput(t *rapid.T, before discovery.Input) discovery.Input {
 	in.View.Peers = nil
 	for _, name := range []string{"node-2", "node-3"} {
 		if rapid.Bool().Draw(t, "alive") {
-			in.View.Peers = append(in.View.Peers, view.Peer{Name: name, Info: record.Info{Underlay: []netip.Addr{drawAddress(t, "192.0.2.")}}, Pods: drawPods(t)})
+			in.View.Peers = append(in.View.Peers, record.Peer{Name: name, Info: record.Info{Underlay: []netip.Addr{drawAddress(t, "192.0.2.")}}, Pods: drawPods(t)})
 		}
 	}
 	return in

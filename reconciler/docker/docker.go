@@ -20,7 +20,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/poplin-net/poplin/reconciler/view"
+	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler/wake"
 )
 
@@ -46,8 +46,8 @@ type Client struct {
 // state is what a client reports.
 type state struct {
 	connected []Container
-	network   view.Problem
-	problems  []view.Problem
+	network   record.Problem
+	problems  []record.Problem
 	stopped   bool
 }
 
@@ -84,10 +84,10 @@ func (c *Client) Connected() []Container { return c.current().connected }
 
 // Problem says why Docker's network is not as desired; What is "" if it is. Containers
 // are reported in any case.
-func (c *Client) Problem() view.Problem { return c.current().network }
+func (c *Client) Problem() record.Problem { return c.current().network }
 
 // Failures says why the containers may be incomplete or out of date.
-func (c *Client) Failures() []view.Problem { return c.current().problems }
+func (c *Client) Failures() []record.Problem { return c.current().problems }
 
 // Stopped reports whether Docker does not run.
 func (c *Client) Stopped() bool { return c.current().stopped }
@@ -156,7 +156,7 @@ func (c *Client) connect(ctx context.Context, n *Network, known *tracker) {
 		next.stopped = true
 		c.listedOnce.Do(func() { close(c.listed) })
 	} else if err != nil {
-		next.problems = []view.Problem{notAnswering(err)}
+		next.problems = []record.Problem{notAnswering(err)}
 		if len(c.Failures()) == 0 {
 			c.log.Warn("cannot connect to Docker", "error", err)
 		}

@@ -12,7 +12,7 @@ import (
 	"slices"
 	"strconv"
 
-	"github.com/poplin-net/poplin/reconciler/view"
+	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/schema/text"
 )
 
@@ -83,7 +83,7 @@ func (d definition) includes(o definition) bool {
 // ensure creates the network if it is missing. It creates it again if it has other
 // settings and no containers. If the network cannot be as desired, ensure returns
 // the problem.
-func (c *Client) ensure(ctx context.Context, n *Network) (problem view.Problem, err error) {
+func (c *Client) ensure(ctx context.Context, n *Network) (problem record.Problem, err error) {
 	want, have := n.define(c.version), definition{}
 	err = c.call(ctx, http.MethodGet, "/networks/"+n.Name, nil, &have)
 	missing := notFound(err)

@@ -6,7 +6,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/poplin-net/poplin/reconciler/view"
+	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler/wake"
 )
 
@@ -48,7 +48,7 @@ type session struct {
 	ensuring       bool
 	ensureDue      bool
 	nextEnsure     time.Time // after it, the next list makes the check due
-	networkProblem view.Problem
+	networkProblem record.Problem
 }
 
 // follow follows the containers until the connection to Docker ends or another network is desired.
@@ -183,7 +183,7 @@ func (s *session) ensureNetwork(ctx context.Context) {
 			s.ensuring, s.networkProblem = false, problem
 			if err != nil {
 				s.nextEnsure = time.Now().Add(s.timing.list)
-				s.networkProblem = view.Problem{
+				s.networkProblem = record.Problem{
 					Code: "docker-network", Subject: "docker",
 					What: "Docker's network " + s.desired.Name + " cannot be checked: " + err.Error(), Remedy: dockerRemedy,
 				}
@@ -206,8 +206,8 @@ func (s *session) report() {
 
 const dockerRemedy = "check that Docker works: docker ps; journalctl -u docker"
 
-func notAnswering(err error) view.Problem {
-	return view.Problem{
+func notAnswering(err error) record.Problem {
+	return record.Problem{
 		Code: "docker-not-answering", Subject: "docker",
 		What:   "containers of Docker may be missing or out of date, because Docker does not list them: " + err.Error(),
 		Remedy: dockerRemedy,

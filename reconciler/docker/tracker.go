@@ -11,7 +11,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/poplin-net/poplin/reconciler/view"
+	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/schema/healthcheck"
 	"github.com/poplin-net/poplin/schema/text"
 )
@@ -171,12 +171,12 @@ func (t *tracker) connected() []Container {
 }
 
 // problems reports the containers on the network that cannot be inspected.
-func (t *tracker) problems() []view.Problem {
-	var out []view.Problem
+func (t *tracker) problems() []record.Problem {
+	var out []record.Problem
 	for _, c := range t.containers {
 		if _, onNetwork := c.listed.NetworkSettings.Networks[t.network]; onNetwork && c.failure != nil {
 			name := c.listed.name()
-			out = append(out, view.Problem{
+			out = append(out, record.Problem{
 				Code: "docker-not-answering", Subject: "container " + name,
 				What: fmt.Sprintf("container %s cannot join or may be out of date, because Docker does not describe it: %v",
 					name, c.failure),
@@ -185,6 +185,6 @@ func (t *tracker) problems() []view.Problem {
 		}
 	}
 
-	slices.SortFunc(out, func(a, b view.Problem) int { return cmp.Compare(a.Subject, b.Subject) })
+	slices.SortFunc(out, func(a, b record.Problem) int { return cmp.Compare(a.Subject, b.Subject) })
 	return out
 }

@@ -27,7 +27,7 @@ func readView(v *view.View, text string) {
 			for _, word := range words[2:] {
 				switch word {
 				case "failed":
-					node.State = view.Failed
+					node.State = record.Failed
 				case "broken":
 					v.Self.Broken = append(v.Self.Broken, node.Name)
 				case "paused":
@@ -80,11 +80,11 @@ func readPod(name string, words []string) record.Pod {
 	return p
 }
 
-func peer(v *view.View, name string) *view.Peer {
-	i := slices.IndexFunc(v.Peers, func(p view.Peer) bool { return p.Name == name })
+func peer(v *view.View, name string) *record.Peer {
+	i := slices.IndexFunc(v.Peers, func(p record.Peer) bool { return p.Name == name })
 	if i < 0 {
 		i = len(v.Peers)
-		v.Peers = append(v.Peers, view.Peer{Name: name, State: view.Alive})
+		v.Peers = append(v.Peers, record.Peer{Name: name, State: record.Alive})
 	}
 	return &v.Peers[i]
 }

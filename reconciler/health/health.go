@@ -38,9 +38,6 @@ type Pod struct {
 	WasReady bool
 }
 
-// Result is the readiness of a pod.
-type Result = view.Readiness
-
 // Options are the parameters of a Prober.
 type Options struct {
 	// Enter runs fn on a thread in a pod's network namespace. It is not called
@@ -143,10 +140,10 @@ func samePod(a, b Pod) bool {
 }
 
 // Results returns the readiness of all configured pods.
-func (p *Prober) Results() map[schema.Name]Result {
+func (p *Prober) Results() map[schema.Name]view.Readiness {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	out := make(map[schema.Name]Result, len(p.watches))
+	out := make(map[schema.Name]view.Readiness, len(p.watches))
 	for name, w := range p.watches {
 		out[name] = w.result()
 	}

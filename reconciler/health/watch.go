@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/poplin-net/poplin/reconciler/view"
 	"github.com/poplin-net/poplin/reconciler/wake"
 	"github.com/poplin-net/poplin/schema"
 )
@@ -39,14 +40,14 @@ func newWatch(pod Pod, wasReady bool) *watch {
 }
 
 // result combines the verdicts.
-func (w *watch) result() Result {
+func (w *watch) result() view.Readiness {
 	var reasons []string
 	for _, v := range w.verdicts {
 		if !v.ready {
 			reasons = append(reasons, v.reason)
 		}
 	}
-	return Result{Ready: len(reasons) == 0, Reason: strings.Join(reasons, "; ")}
+	return view.Readiness{Ready: len(reasons) == 0, Reason: strings.Join(reasons, "; ")}
 }
 
 func (w *watch) cancel() {

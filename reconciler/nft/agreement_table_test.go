@@ -87,7 +87,7 @@ func (w *network) agreementServices(t *testing.T) []*schema.Service {
 
 	text := agreementCluster
 	self := view.Self{Name: "node-1", Subnets: prefixList("10.244.1.0/24", "fd24:0:0:1::/64")}
-	peer := view.Peer{Name: "node-2", State: view.Alive, Info: record.Info{Underlay: addressList(node2s), HasHostPods: true}, Subnets: prefixList("10.244.2.0/24", "fd24:0:0:2::/64")}
+	peer := record.Peer{Name: "node-2", State: record.Alive, Info: record.Info{Underlay: addressList(node2s), HasHostPods: true}, Subnets: prefixList("10.244.2.0/24", "fd24:0:0:2::/64")}
 	for _, p := range []struct {
 		name      string
 		node      int
@@ -113,7 +113,7 @@ func (w *network) agreementServices(t *testing.T) []*schema.Service {
 		pods[schema.Name{Namespace: "default", Name: p.Name}] = p.Addresses
 	}
 	result := compile.New().Compile(compile.Input{
-		Config: config, View: view.View{Self: self, Peers: []view.Peer{peer}},
+		Config: config, View: view.View{Self: self, Peers: []record.Peer{peer}},
 		Host: compile.Host{Node: "node-1", Underlay: compile.Underlay{Link: "eth0", MTU: 1500, Addresses: addressList(nodes)}, PodAddresses: pods},
 	})
 	kinds := w.target.Kinds()

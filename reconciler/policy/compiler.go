@@ -5,6 +5,7 @@ import (
 	"net/netip"
 	"slices"
 
+	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler"
 	"github.com/poplin-net/poplin/reconciler/object"
 	"github.com/poplin-net/poplin/reconciler/view"
@@ -34,7 +35,7 @@ type Input struct {
 // Result is the part of the desired state that enforces policies.
 type Result struct {
 	Groups   []*reconciler.Group
-	Problems []view.Problem
+	Problems []record.Problem
 }
 
 // Compiler computes the elements of policies, and reuses what a change does not affect. The zero

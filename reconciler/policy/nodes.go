@@ -6,6 +6,7 @@ import (
 	"net/netip"
 	"slices"
 
+	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler"
 	"github.com/poplin-net/poplin/reconciler/object"
 	"github.com/poplin-net/poplin/reconciler/view"
@@ -28,7 +29,7 @@ type addressedPod struct {
 // nodeInputs has the inputs of nodePods.
 type nodeInputs struct {
 	pods      []*schema.Pod
-	peer      view.Peer                    // of this node, only the name and the subnets
+	peer      record.Peer                  // of this node, only the name and the subnets
 	addresses map[schema.Name][]netip.Addr // only of this node
 	contested []netip.Prefix
 	families  []schema.Family
@@ -57,7 +58,7 @@ func (c *Compiler) updateNodes(in Input) (changed bool) {
 		c.nodes[now.peer.Name] = n
 	}
 
-	update(nodeInputs{peer: view.Peer{Name: in.View.Self.Name, Subnets: in.Subnets}, addresses: in.Addresses})
+	update(nodeInputs{peer: record.Peer{Name: in.View.Self.Name, Subnets: in.Subnets}, addresses: in.Addresses})
 	contested := contestedSubnets(in)
 	for _, p := range in.View.Peers {
 		update(nodeInputs{peer: p, contested: contested})

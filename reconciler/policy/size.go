@@ -5,7 +5,7 @@ import (
 	"net/netip"
 	"slices"
 
-	"github.com/poplin-net/poplin/reconciler/view"
+	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/schema"
 )
 
@@ -26,15 +26,15 @@ const sizeRemedy = "select fewer pods with policies that have many peers; or giv
 var beyondLimits = fmt.Sprintf("the policies of this node's pods need more than %d grants or %d ranges", maxGrants, maxRanges)
 
 // problems reports a size that is slow to change, or that is not applied.
-func (s size) problems() []view.Problem {
+func (s size) problems() []record.Problem {
 	switch {
 	case s.tooLarge():
-		return []view.Problem{view.Problem{
+		return []record.Problem{record.Problem{
 			Code: "policies-too-large", Subject: "policies", Remedy: sizeRemedy,
 			What: beyondLimits + ", so they allow isolated pods nothing",
 		}.WithSeverity()}
 	case s.grants > manyGrants || s.ranges > manyRanges:
-		return []view.Problem{{
+		return []record.Problem{{
 			Code: "policies-large", Subject: "policies", Remedy: sizeRemedy,
 			What: fmt.Sprintf("changes of policies take seconds: this node's pods need %d grants and %d ranges", s.grants, s.ranges),
 		}}

@@ -86,7 +86,7 @@ func (r *Resolver) announcers(v view.View, host Host) []string {
 	}
 	add(host.Node, v.Self.Subnets)
 	for _, p := range v.Peers {
-		if p.State == view.Alive {
+		if p.State == record.Alive {
 			add(p.Name, p.Subnets)
 		}
 	}
@@ -149,7 +149,7 @@ func findFaults(v view.View, host Host) faults {
 	}
 
 	for _, p := range v.Peers {
-		f.anyFailed = f.anyFailed || p.State == view.Failed
+		f.anyFailed = f.anyFailed || p.State == record.Failed
 		if len(p.Broken) > 0 {
 			f.broken[p.Name] = p.Info
 		}

@@ -19,7 +19,7 @@ func TestBrokenPaths(t *testing.T) {
 
 	for name, c := range map[string]struct {
 		pods                   []int
-		state                  view.Liveness
+		state                  record.Liveness
 		broken, peerBroken     []string
 		drainPeer              bool
 		pools, peerPools       map[netip.Addr]bool
@@ -27,20 +27,20 @@ func TestBrokenPaths(t *testing.T) {
 		endpoints              int
 		announcer              string
 	}{
-		"another endpoint is ready": {pods: []int{1, 2}, state: view.Alive, broken: []string{"node-2"}, endpoints: 1, announcer: "any"},
-		"the only endpoint":         {pods: []int{2}, state: view.Alive, broken: []string{"node-2"}, endpoints: 1, announcer: "node-2"},
-		"the peer says so":          {pods: []int{1}, state: view.Alive, peerBroken: []string{"node-1"}, endpoints: 1, announcer: "node-1"},
+		"another endpoint is ready": {pods: []int{1, 2}, state: record.Alive, broken: []string{"node-2"}, endpoints: 1, announcer: "any"},
+		"the only endpoint":         {pods: []int{2}, state: record.Alive, broken: []string{"node-2"}, endpoints: 1, announcer: "node-2"},
+		"the peer says so":          {pods: []int{1}, state: record.Alive, peerBroken: []string{"node-1"}, endpoints: 1, announcer: "node-1"},
 		"no other announcer": {
-			pods: []int{2}, state: view.Alive, broken: []string{"node-2"}, drainPeer: true, endpoints: 1, announcer: "node-1",
+			pods: []int{2}, state: record.Alive, broken: []string{"node-2"}, drainPeer: true, endpoints: 1, announcer: "node-1",
 		},
-		"one has the link":          {state: view.Alive, pools: off, peerPools: on, announcer: "node-2"},
-		"routed pool":               {state: view.Alive, pools: off, peerPools: off, announcer: "any"},
-		"unserved here":             {state: view.Alive, unserved: all, announcer: "node-2"},
-		"unserved there":            {state: view.Alive, peerUnserved: all, announcer: "node-1"},
-		"unserved anywhere":         {state: view.Alive, unserved: all, peerUnserved: all, announcer: "any"},
-		"unserved on the only link": {state: view.Alive, pools: off, peerPools: on, peerUnserved: all, announcer: "node-2"},
-		"cut off":                   {pods: []int{2}, state: view.Failed},
-		"the last of two":           {pods: []int{1, 2}, state: view.Failed, endpoints: 1, announcer: "node-1"},
+		"one has the link":          {state: record.Alive, pools: off, peerPools: on, announcer: "node-2"},
+		"routed pool":               {state: record.Alive, pools: off, peerPools: off, announcer: "any"},
+		"unserved here":             {state: record.Alive, unserved: all, announcer: "node-2"},
+		"unserved there":            {state: record.Alive, peerUnserved: all, announcer: "node-1"},
+		"unserved anywhere":         {state: record.Alive, unserved: all, peerUnserved: all, announcer: "any"},
+		"unserved on the only link": {state: record.Alive, pools: off, peerPools: on, peerUnserved: all, announcer: "node-2"},
+		"cut off":                   {pods: []int{2}, state: record.Failed},
+		"the last of two":           {pods: []int{1, 2}, state: record.Failed, endpoints: 1, announcer: "node-1"},
 	} {
 		text := strings.Replace(goldentest.ClusterText, "spec: {", "spec: {loadBalancerCIDRs: [192.0.2.240/28], ", 1) + fmt.Sprintf(`
 --- {apiVersion: poplin/v1alpha1, kind: Node, metadata: {name: node-1}, spec: {addresses: [192.0.2.1]}}
@@ -61,7 +61,7 @@ func TestBrokenPaths(t *testing.T) {
 				Name: "node-1", Subnets: []netip.Prefix{netip.MustParsePrefix("10.244.1.0/24")}, Pods: pods[1],
 				Broken: c.broken, Pools: c.pools, Unserved: c.unserved,
 			},
-			Peers: []view.Peer{{
+			Peers: []record.Peer{{
 				Name: "node-2", State: c.state, Subnets: []netip.Prefix{netip.MustParsePrefix("10.244.2.0/24")}, Pods: pods[2],
 				Info: record.Info{Broken: c.peerBroken, Pools: c.peerPools, Unserved: c.peerUnserved},
 			}},

@@ -5,7 +5,7 @@ import (
 	"net/netip"
 	"slices"
 
-	"github.com/poplin-net/poplin/reconciler/view"
+	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/schema"
 )
 
@@ -154,7 +154,7 @@ func CheckHostPorts(c *schema.Config, node string, pod schema.Name, ports []sche
 // HostPorts returns the host ports of a node's pods, and a problem for each pod that does not get all
 // of its ports. Services come first, then pods with a document, then containers by name. own are the
 // addresses of the host. The cost does not depend on the number of services.
-func (r *Resolver) HostPorts(node string, own []netip.Addr, podAddresses map[schema.Name][]netip.Addr) ([]HostPorts, []view.Problem) {
+func (r *Resolver) HostPorts(node string, own []netip.Addr, podAddresses map[schema.Name][]netip.Addr) ([]HostPorts, []record.Problem) {
 	var documents, containers []*schema.Pod
 	for _, pod := range r.config.PodsOn(node) {
 		switch {
@@ -167,7 +167,7 @@ func (r *Resolver) HostPorts(node string, own []netip.Addr, podAddresses map[sch
 	}
 
 	var out []HostPorts
-	var problems []view.Problem
+	var problems []record.Problem
 	table := newPortTable(r.config, node, r.ports)
 	for _, pod := range slices.Concat(documents, containers) {
 		ports := HostPorts{Pod: pod}
@@ -214,8 +214,8 @@ func hostPortFrontends(p schema.HostPort, podAddresses []netip.Addr) []Frontend 
 	return out
 }
 
-func hostPortProblem(pod *schema.Pod, refused []error) view.Problem {
-	p := view.Problem{
+func hostPortProblem(pod *schema.Pod, refused []error) record.Problem {
+	p := record.Problem{
 		Code: "host-port-refused", Subject: "pod " + pod.Meta.Name.String(),
 		What:   fmt.Sprintf("pod %s does not get a port of the host: %v", pod.Meta.Name, refused[0]),
 		Remedy: "change hostPort or hostIP in " + pod.Place.String(),

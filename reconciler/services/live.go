@@ -53,8 +53,8 @@ func (l *live) getOrCreate(name string) *node {
 
 // setAnnounced records what a node announces about itself. It reports whether that
 // affects all endpoints on the node.
-func (n *node) setAnnounced(p view.Peer) bool {
-	failed := p.State == view.Failed
+func (n *node) setAnnounced(p record.Peer) bool {
+	failed := p.State == record.Failed
 	hasRecord := p.Digest != ""
 	if slices.Equal(n.announcedAddresses, p.HostAddresses()) && slices.Equal(n.subnets, p.Subnets) &&
 		n.failed == failed && n.leaving == p.Leaving && n.announcesHostPods == p.HasHostPods &&

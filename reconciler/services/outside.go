@@ -4,6 +4,7 @@ import (
 	"net/netip"
 	"slices"
 
+	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler/view"
 	"github.com/poplin-net/poplin/schema"
 )
@@ -18,7 +19,7 @@ type Outside struct {
 	Forwards schema.Forwards
 	// ForwardSources has the subnets that may use each forward of this node, by its port.
 	ForwardSources map[uint16][]netip.Prefix
-	Problems       []view.Problem
+	Problems       []record.Problem
 }
 
 // HealthCheck is a service's healthCheckNodePort. There a node tells external load

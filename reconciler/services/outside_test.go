@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler/view"
 	"github.com/poplin-net/poplin/schema"
 )
@@ -41,12 +42,12 @@ func formatOutside(o Outside) string {
 func clusterView(self string, nodes, failed []string) view.View {
 	v := view.View{Self: view.Self{Name: self, Subnets: []netip.Prefix{netip.MustParsePrefix("10.244.1.0/24")}}}
 	for _, n := range nodes {
-		state := view.Alive
+		state := record.Alive
 		if slices.Contains(failed, n) {
-			state = view.Failed
+			state = record.Failed
 		}
 		if n != self {
-			v.Peers = append(v.Peers, view.Peer{Name: n, State: state, Subnets: []netip.Prefix{netip.MustParsePrefix("10.244.2.0/24")}})
+			v.Peers = append(v.Peers, record.Peer{Name: n, State: state, Subnets: []netip.Prefix{netip.MustParsePrefix("10.244.2.0/24")}})
 		}
 	}
 	return v

@@ -238,7 +238,7 @@ func (r *Resolver) updateView(v view.View, host Host) {
 	}
 	r.updateForeign(v)
 	inView := make(map[string]bool, len(v.Peers)+1)
-	update := func(name string, p view.Peer) {
+	update := func(name string, p record.Peer) {
 		inView[name] = true
 		n := r.live.getOrCreate(name)
 		broken, paused := slices.Contains(v.Self.Broken, name), slices.Contains(v.Self.Paused, name)
@@ -252,10 +252,10 @@ func (r *Resolver) updateView(v view.View, host Host) {
 		update(p.Name, p)
 	}
 	own := record.Info{Underlay: host.Underlay, Leaving: v.Self.Leaving}
-	update(host.Node, view.Peer{Info: own, Subnets: v.Self.Subnets, Pods: v.Self.Pods})
+	update(host.Node, record.Peer{Info: own, Subnets: v.Self.Subnets, Pods: v.Self.Pods})
 	for name := range r.live.nodes {
 		if !inView[name] {
-			update(name, view.Peer{})
+			update(name, record.Peer{})
 		}
 	}
 }

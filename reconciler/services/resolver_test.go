@@ -142,8 +142,8 @@ func randomView(t *rapid.T, documents []*schema.Pod) view.View {
 		if rapid.IntRange(0, 5).Draw(t, "gone") == 0 {
 			continue
 		}
-		v.Peers = append(v.Peers, view.Peer{
-			Name: name, State: rapid.SampledFrom([]view.Liveness{view.Alive, view.Alive, view.Failed}).Draw(t, "state"),
+		v.Peers = append(v.Peers, record.Peer{
+			Name: name, State: rapid.SampledFrom([]record.Liveness{record.Alive, record.Alive, record.Failed}).Draw(t, "state"),
 			Info:    record.Info{Underlay: []netip.Addr{netip.MustParseAddr("192.0.2.8")}, HasHostPods: rapid.Bool().Draw(t, "health")},
 			Subnets: randomSubnets(t), Pods: randomPods(t, documents),
 		})

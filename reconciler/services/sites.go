@@ -6,6 +6,7 @@ import (
 	"net/netip"
 	"slices"
 
+	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler/view"
 	"github.com/poplin-net/poplin/schema"
 )
@@ -70,7 +71,7 @@ func (r *Resolver) locate(pool schema.AddrRange, v view.View) []location {
 // findPoolSites returns the sites of the private pools. There are none if nodes reach each other at their underlay
 // addresses, because then a prefix identifies a network.
 func (r *Resolver) findPoolSites(v view.View) []*poolSites {
-	if !slices.ContainsFunc(v.Peers, func(p view.Peer) bool { return len(p.Inner) > 0 }) {
+	if !slices.ContainsFunc(v.Peers, func(p record.Peer) bool { return len(p.Inner) > 0 }) {
 		return nil
 	}
 
@@ -150,8 +151,8 @@ func (r *Resolver) guessSite(b *LoadBalancerAddress, p *poolSites) location {
 }
 
 // reportAmbiguousSites reports the pools with an address whose site is only a guess.
-func (r *Resolver) reportAmbiguousSites(addresses []LoadBalancerAddress, sites []*poolSites) []view.Problem {
-	var out []view.Problem
+func (r *Resolver) reportAmbiguousSites(addresses []LoadBalancerAddress, sites []*poolSites) []record.Problem {
+	var out []record.Problem
 	for _, p := range sites {
 		i := slices.IndexFunc(addresses, func(b LoadBalancerAddress) bool {
 			return p.pool.Contains(b.Address) && r.config.Cluster.ZonesOf(b.Address) == nil
@@ -169,7 +170,7 @@ func (r *Resolver) reportAmbiguousSites(addresses []LoadBalancerAddress, sites [
 			unbound = addresses[i].Address.String()
 		}
 
-		out = append(out, view.Problem{
+		out = append(out, record.Problem{
 			Code: "load-balancer-site-ambiguous", Subject: "range " + p.pool.String(),
 			What: fmt.Sprintf("the load-balancer addresses %s may be announced at the wrong site: %s and %s have that network at "+
 				"different sites; %s is assumed to be at that of %s", p.pool, p.twins[0], p.twins[1], addresses[i].Address, guess.node),

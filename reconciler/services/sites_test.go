@@ -10,6 +10,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler/goldentest"
 	"github.com/poplin-net/poplin/reconciler/view"
 )
@@ -64,7 +65,7 @@ func (c siteCase) view(self string) view.View {
 	routers := strings.Split(cmp.Or(c.routers, "a,a,b")+",", ",")
 
 	for i, name := range siteNodes {
-		p := view.Peer{Name: name, State: view.Alive, Subnets: []netip.Prefix{netip.MustParsePrefix(fmt.Sprintf("10.244.%d.0/24", i))}}
+		p := record.Peer{Name: name, State: record.Alive, Subnets: []netip.Prefix{netip.MustParsePrefix(fmt.Sprintf("10.244.%d.0/24", i))}}
 		p.Pools = map[netip.Addr]bool{netip.MustParseAddr("192.168.1.224"): name != "vps"}
 		if !c.noMesh {
 			p.Inner = []netip.Addr{p.Subnets[0].Addr().Next()}
@@ -72,7 +73,7 @@ func (c siteCase) view(self string) view.View {
 
 		p.Routers = strings.Split(routers[i], "")
 		if c.isFailed(name) {
-			p.State = view.Failed
+			p.State = record.Failed
 		}
 
 		if name == self {

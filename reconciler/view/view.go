@@ -11,19 +11,10 @@ import (
 	"github.com/poplin-net/poplin/overlay/record"
 )
 
-// Liveness is whether a peer responds.
-type Liveness = record.Liveness
-
-// The states of a peer. Peers that left the cluster are not in a View.
-const (
-	Alive  = record.Alive
-	Failed = record.Failed
-)
-
 // View is the cluster as this node sees it. It is immutable.
 type View struct {
 	Self  Self
-	Peers []Peer // sorted by name; excludes this node
+	Peers []record.Peer // sorted by name; excludes this node
 }
 
 // Self describes this node.
@@ -36,7 +27,7 @@ type Self struct {
 	Pods []record.Pod // sorted by namespace and name
 	// Former are previous backends of this node, which peers may still use to send
 	// to it.
-	Former []Backend
+	Former []record.Backend
 	// FormerDNS are previous addresses of the DNS server, which pods of this node
 	// may still use.
 	FormerDNS []netip.Addr
@@ -58,9 +49,6 @@ type Self struct {
 	// Routers is as in record.Info.
 	Routers []string `json:",omitempty"`
 }
-
-// Peer is another node, with what it publishes about itself.
-type Peer = record.Peer
 
 // Owns reports whether one of a node's subnets contains an address.
 func Owns(subnets []netip.Prefix, a netip.Addr) bool {
@@ -92,18 +80,9 @@ func Within(ranges []netip.Prefix, subnet netip.Prefix) bool {
 	return slices.ContainsFunc(ranges, func(r netip.Prefix) bool { return r.Bits() <= subnet.Bits() && r.Contains(subnet.Addr()) })
 }
 
-// Backend is how other nodes send packets to a node's pods.
-type Backend = record.Backend
-
-// Problem is something that an operator has to solve.
-type Problem = record.Problem
-
-// JoinNames returns the first five names as text, and the number of the others.
-func JoinNames(names []string) string { return record.JoinNames(names) }
-
 // Peer returns the peer with the given name, or nil.
-func (v View) Peer(name string) *Peer {
-	i, found := slices.BinarySearchFunc(v.Peers, name, func(p Peer, name string) int { return cmp.Compare(p.Name, name) })
+func (v View) Peer(name string) *record.Peer {
+	i, found := slices.BinarySearchFunc(v.Peers, name, func(p record.Peer, name string) int { return cmp.Compare(p.Name, name) })
 	if !found {
 		return nil
 	}

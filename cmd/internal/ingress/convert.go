@@ -13,7 +13,7 @@ import (
 func NewRoutes(routes []*schema.Route) []Route {
 	precedence := func(r *schema.Route) int {
 		switch {
-		case r.Match != Pattern:
+		case r.Match != schema.MatchPattern:
 			return 0
 		case r.IsRestricted():
 			return -1
@@ -34,7 +34,7 @@ func NewRoutes(routes []*schema.Route) []Route {
 
 		// A longer prefix would win against the stand-in. With a stand-in of its own, it is refused too.
 		isBelow := func(standIn string) bool { return strings.HasPrefix(r.Path, strings.TrimSuffix(standIn, "/")+"/") }
-		if r.Match == Prefix && slices.ContainsFunc(restricted[r.Host], isBelow) {
+		if r.Match == schema.MatchPrefix && slices.ContainsFunc(restricted[r.Host], isBelow) {
 			converted.StandIn = r.Path
 		}
 		out = append(out, converted)

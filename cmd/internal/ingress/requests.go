@@ -4,6 +4,8 @@ import (
 	"net/http"
 	"net/netip"
 	"time"
+
+	"github.com/poplin-net/poplin/schema"
 )
 
 // RecentMinutes is how far back a RouteState counts requests. The current minute is one of them.
@@ -11,10 +13,10 @@ const RecentMinutes = 5
 
 // RouteKey identifies a route of a class. It stays the same when the route gets another backend.
 type RouteKey struct {
-	Document string `json:"document"`
-	Host     string `json:"host,omitempty"`
-	Match    Match  `json:"match"`
-	Path     string `json:"path,omitempty"`
+	Document string           `json:"document"`
+	Host     string           `json:"host,omitempty"`
+	Match    schema.PathMatch `json:"match"`
+	Path     string           `json:"path,omitempty"`
 }
 
 // Key returns the key of the route.

@@ -20,16 +20,16 @@ import (
 // The Extras stand beside it, where all releases skip unknown keys.
 type Route struct {
 	// Document is NAMESPACE/NAME. Counters and the access log name it.
-	Document string `json:"document"`
-	Host     string `json:"host,omitempty"`
-	Match    Match  `json:"match"`
-	Path     string `json:"path,omitempty"`
-	StandIn  string `json:"standIn,omitempty"`
+	Document string           `json:"document"`
+	Host     string           `json:"host,omitempty"`
+	Match    schema.PathMatch `json:"match"`
+	Path     string           `json:"path,omitempty"`
+	StandIn  string           `json:"standIn,omitempty"`
 
 	// Backend is a key of Table.Backends.
-	Backend  string   `json:"backend,omitempty"`
-	Protocol Protocol `json:"protocol,omitempty"`
-	Timeouts Timeouts `json:"timeouts,omitzero"`
+	Backend  string                 `json:"backend,omitempty"`
+	Protocol schema.BackendProtocol `json:"protocol,omitempty"`
+	Timeouts Timeouts               `json:"timeouts,omitzero"`
 
 	Redirect bool                `json:"redirect,omitempty"`
 	Allow    []netip.Prefix      `json:"allow,omitempty"`
@@ -80,7 +80,7 @@ func (r *Route) basic() Route {
 func (r *Route) IsBasic() bool { return r.hasBasicMatch() && reflect.DeepEqual(*r, r.basic()) }
 
 func (r *Route) hasBasicMatch() bool {
-	return r.Match == Exact || r.Match == Prefix || r.Match == Default
+	return r.Match == schema.MatchExact || r.Match == schema.MatchPrefix || r.Match == schema.MatchDefault
 }
 
 // plainRoute is a Route without its methods for JSON.
@@ -107,7 +107,7 @@ func (r Route) MarshalJSON() ([]byte, error) {
 	case r.IsImplied():
 		outer.Match = "" // takes no request, so the site works without the redirect
 	case !r.hasBasicMatch():
-		outer.Match = Prefix
+		outer.Match = schema.MatchPrefix
 		outer.Path = cmp.Or(r.StandIn, "/")
 	}
 	return json.Marshal(envelope{outer, inner, r.Extras})
@@ -129,7 +129,7 @@ func (r *Route) UnmarshalJSON(data []byte) error {
 	*r = Route{}
 	err := decoder.Decode((*plainRoute)(r)) // it sets the known fields even if it fails
 
-	hasKnownMatch := r.hasBasicMatch() || r.Match == Pattern
+	hasKnownMatch := r.hasBasicMatch() || r.Match == schema.MatchPattern
 	if !hasKnownMatch {
 		*r = Route(outer.plainRoute)
 	}
@@ -162,24 +162,3 @@ type Timeouts struct {
 	Send    time.Duration `json:"send,omitempty"`
 	Read    time.Duration `json:"read,omitempty"`
 }
-
-// Match is how the path of a route is compared with that of a request.
-type Match = schema.PathMatch
-
-// The kinds of matches.
-const (
-	Exact   = schema.MatchExact
-	Prefix  = schema.MatchPrefix
-	Default = schema.MatchDefault
-	Pattern = schema.MatchPattern
-)
-
-// Protocol is what a proxy speaks with endpoints.
-type Protocol = schema.BackendProtocol
-
-// The protocols.
-const (
-	HTTP  = schema.BackendHTTP
-	H2C   = schema.BackendH2C
-	HTTPS = schema.BackendHTTPS
-)

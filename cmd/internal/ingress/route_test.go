@@ -30,10 +30,10 @@ func TestOlderProxyRefusesWhatItLacks(t *testing.T) {
 	implied := schema.RouteOptions{Location: &schema.RouteLocation{URL: "/app", Status: 302, IsImplied: true}}
 
 	for want, route := range map[released]Route{
-		{"prefix", "/", false}:   {Match: Prefix, Path: "/", MaxBody: 1},
-		{"exact", "/a", true}:    {Match: Exact, Path: "/a", Options: password},
-		{"prefix", "/app", true}: {Match: Pattern, Path: "/app/.*", StandIn: "/app"},
-		{"", "/", true}:          {Match: Exact, Path: "/", Options: implied},
+		{"prefix", "/", false}:   {Match: schema.MatchPrefix, Path: "/", MaxBody: 1},
+		{"exact", "/a", true}:    {Match: schema.MatchExact, Path: "/a", Options: password},
+		{"prefix", "/app", true}: {Match: schema.MatchPattern, Path: "/app/.*", StandIn: "/app"},
+		{"", "/", true}:          {Match: schema.MatchExact, Path: "/", Options: implied},
 	} {
 		var old released
 		var current Route
@@ -48,7 +48,7 @@ func TestOlderProxyRefusesWhatItLacks(t *testing.T) {
 
 func TestUnknownPartClosesItsRoute(t *testing.T) {
 	limited := schema.RouteOptions{RateLimit: &schema.RouteRateLimit{PerSecond: 1}}
-	table := Table{Routes: []Route{{Match: Pattern, Path: "/a.*", StandIn: "/", Options: limited}, {Match: Prefix, Path: "/b"}}}
+	table := Table{Routes: []Route{{Match: schema.MatchPattern, Path: "/a.*", StandIn: "/", Options: limited}, {Match: schema.MatchPrefix, Path: "/b"}}}
 
 	for _, edit := range [][]string{
 		{`"options"`, `"country":"x","options"`}, {`"rateLimit"`, `"captcha"`}, {`"perSecond"`, `"perDay"`},
@@ -70,8 +70,8 @@ func TestOlderProxyClosesAllPathsOfARestrictedPattern(t *testing.T) {
 		Refused bool
 	}
 	convert(t, NewRoutes([]*schema.Route{
-		{Match: Pattern, Path: "/(.*)", StandIn: "/"}, {Match: Prefix, Path: "/"}, {Match: Prefix, Path: "/api/v1"},
-		{Match: Pattern, Path: "/api/v./admin", StandIn: "/api", Guarded: true},
+		{Match: schema.MatchPattern, Path: "/(.*)", StandIn: "/"}, {Match: schema.MatchPrefix, Path: "/"}, {Match: schema.MatchPrefix, Path: "/api/v1"},
+		{Match: schema.MatchPattern, Path: "/api/v./admin", StandIn: "/api", Guarded: true},
 	}), &got)
 
 	if text := fmt.Sprint(got); text != "[{/api true} {/ false} {/api/v1 true} {/ true}]" {
@@ -114,7 +114,7 @@ func TestOlderProxyServesARouteWithoutItsExtras(t *testing.T) {
 	extras := schema.RouteExtras{CORS: &schema.RouteCORS{Methods: "GET"}}
 	limited := schema.RouteOptions{RateLimit: &schema.RouteRateLimit{PerSecond: 1}}
 
-	for _, route := range []Route{{Match: Prefix, Path: "/", Extras: extras}, {Match: Prefix, Path: "/", Extras: extras, Options: limited}} {
+	for _, route := range []Route{{Match: schema.MatchPrefix, Path: "/", Extras: extras}, {Match: schema.MatchPrefix, Path: "/", Extras: extras, Options: limited}} {
 		var oldest struct{ Refused bool }
 		var older, current Route
 		convert(t, route, &oldest)

@@ -5,9 +5,9 @@ import (
 
 	"github.com/poplin-net/poplin/cmd/poplin/internal/admission/history"
 	"github.com/poplin-net/poplin/cmd/poplin/planner"
+	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler"
 	"github.com/poplin-net/poplin/reconciler/object"
-	"github.com/poplin-net/poplin/reconciler/view"
 )
 
 // Plan lists the changes that a node would make.
@@ -30,11 +30,11 @@ type Plan struct {
 	Rollout string `json:"rollout,omitempty"`
 	// Waiting says what the node waits for before it deletes anything. Withheld
 	// counts the operations that are not in the plan for that reason.
-	Waiting   string         `json:"waiting,omitempty"`
-	Withheld  int            `json:"withheld,omitempty"`
-	Conflicts []view.Problem `json:"conflicts,omitempty"`
-	Problems  []view.Problem `json:"problems,omitempty"`
-	Notes     []string       `json:"notes,omitempty"`
+	Waiting   string           `json:"waiting,omitempty"`
+	Withheld  int              `json:"withheld,omitempty"`
+	Conflicts []record.Problem `json:"conflicts,omitempty"`
+	Problems  []record.Problem `json:"problems,omitempty"`
+	Notes     []string         `json:"notes,omitempty"`
 	// OpenConnections are those of all nodes that the policies of the revision would deny if they were
 	// made again. Only a running daemon knows them.
 	OpenConnections []OpenConnection `json:"openConnections,omitempty"`

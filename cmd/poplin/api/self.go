@@ -12,7 +12,7 @@ import (
 // leaves out the revisions that the node does not follow, which the status has in more detail.
 func (s Status) Self() Peer {
 	p := Peer{
-		Name: s.Node, State: string(view.Alive), Subnets: s.ownedSubnets(), Backend: s.Overlay.Backend, MTU: s.Overlay.MTU,
+		Name: s.Node, State: string(record.Alive), Subnets: s.ownedSubnets(), Backend: s.Overlay.Backend, MTU: s.Overlay.MTU,
 		Revision: s.Revision, Digest: s.Digest, Unapplied: s.Unapplied,
 		Pods: len(s.Pods), Version: s.Version, Health: record.HealthOf(s.Problems),
 	}

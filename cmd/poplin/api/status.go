@@ -10,7 +10,6 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/revision"
 	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler/discovery"
-	"github.com/poplin-net/poplin/reconciler/view"
 )
 
 // APIVersion is the apiVersion of every document.
@@ -75,8 +74,8 @@ type Status struct {
 	// Dropped counts dropped packets by place and reason. The daemon counts
 	// "tunnel REASON" and "gossip REASON", the kernel "port N unknown-peer" and
 	// "link NAME foreign-source".
-	Dropped  map[string]int `json:"dropped"`
-	Problems []view.Problem `json:"problems"`
+	Dropped  map[string]int   `json:"dropped"`
+	Problems []record.Problem `json:"problems"`
 
 	// OnProbation says that the node may still undo Revision.
 	OnProbation bool `json:"onProbation,omitempty"`

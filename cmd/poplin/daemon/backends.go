@@ -4,13 +4,13 @@ import (
 	"slices"
 	"time"
 
+	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds"
 	"github.com/poplin-net/poplin/cmd/poplin/planner"
-	"github.com/poplin-net/poplin/cmd/poplin/report"
 	"github.com/poplin-net/poplin/overlay/durable"
-	"github.com/poplin-net/poplin/overlay/membership"
+	"github.com/poplin-net/poplin/overlay/peerlist"
+	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler"
 	"github.com/poplin-net/poplin/reconciler/object"
-	"github.com/poplin-net/poplin/reconciler/view"
 	"github.com/poplin-net/poplin/schema"
 )
 
@@ -31,13 +31,13 @@ const (
 type backendHistory struct {
 	spool *durable.Spool
 	// Announced is the last backend that was set up. This node publishes it.
-	Announced *view.Backend   `json:"announced"`
+	Announced *record.Backend `json:"announced"`
 	Former    []formerBackend `json:"former,omitempty"`
 }
 
 // formerBackend is a backend that peers may still use.
 type formerBackend struct {
-	view.Backend
+	record.Backend
 	Since time.Time
 	// Agreed is when all live nodes were first seen to follow the new revision,
 	// or zero.
@@ -51,7 +51,7 @@ func openBackendHistory(spool *durable.Spool) (*backendHistory, error) {
 
 // setAnnounced records that a backend is set up and can be announced. It reports
 // whether that changes what is announced.
-func (b *backendHistory) setAnnounced(own view.Backend, now time.Time) (changed bool, err error) {
+func (b *backendHistory) setAnnounced(own record.Backend, now time.Time) (changed bool, err error) {
 	if b.Announced != nil && *b.Announced == own {
 		return false, nil
 	}
@@ -97,8 +97,8 @@ func (f formerBackend) expiresAt() time.Time {
 }
 
 // all returns the backends that peers may use now.
-func (b *backendHistory) all() []view.Backend {
-	var out []view.Backend
+func (b *backendHistory) all() []record.Backend {
+	var out []record.Backend
 	if b.Announced != nil {
 		out = append(out, *b.Announced)
 	}
@@ -121,7 +121,7 @@ type overlayBackend struct {
 }
 
 // announced returns the last backend that was set up, or that of the documents if there is none.
-func (b *overlayBackend) announced(c *schema.Cluster) view.Backend {
+func (b *overlayBackend) announced(c *schema.Cluster) record.Backend {
 	if b.history.Announced != nil {
 		return *b.history.Announced
 	}
@@ -129,7 +129,7 @@ func (b *overlayBackend) announced(c *schema.Cluster) view.Backend {
 }
 
 // Finish notes the backend and the key that a round has set up.
-func (b *overlayBackend) Finish(snap report.Snapshot) {
+func (b *overlayBackend) Finish(snap rounds.Snapshot) {
 	r, in := snap.LastRound, snap.Inputs
 	cluster, accepted := in.Revision.Config.Cluster, b.history.all()
 
@@ -175,13 +175,13 @@ func (b *overlayBackend) expire(in planner.Inputs) {
 // allPeersSwitched reports whether all live nodes follow this node's revision, and have set up its
 // backend. Their other faults do not keep a former backend open.
 func allPeersSwitched(in planner.Inputs) bool {
-	return planner.AllNodesFollow(in.Members, in.Revision.Digest) && !slices.ContainsFunc(in.Members.Peers, func(p membership.Peer) bool {
-		return p.State == view.Alive && p.Unapplied != "" && p.Backend != planner.ConfiguredBackend(in.Revision.Config.Cluster, p.Name)
+	return planner.AllNodesFollow(in.Members, in.Revision.Digest) && !slices.ContainsFunc(in.Members.Peers, func(p peerlist.Peer) bool {
+		return p.State == record.Alive && p.Unapplied != "" && p.Backend != planner.ConfiguredBackend(in.Revision.Config.Cluster, p.Name)
 	})
 }
 
 // setsUp matches the operations without which a backend receives no packets.
-func setsUp(b view.Backend) func(reconciler.Op) bool {
+func setsUp(b record.Backend) func(reconciler.Op) bool {
 	kind := schema.Backend(b.Kind)
 
 	return func(op reconciler.Op) bool {

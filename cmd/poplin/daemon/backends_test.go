@@ -9,9 +9,8 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/planner"
 	"github.com/poplin-net/poplin/cmd/poplin/revision"
 	"github.com/poplin-net/poplin/overlay/durable"
-	"github.com/poplin-net/poplin/overlay/membership"
+	"github.com/poplin-net/poplin/overlay/peerlist"
 	"github.com/poplin-net/poplin/overlay/record"
-	"github.com/poplin-net/poplin/reconciler/view"
 	"github.com/poplin-net/poplin/schema"
 )
 
@@ -19,7 +18,7 @@ func TestFormerBackends(t *testing.T) {
 	dir := t.TempDir()
 	start := time.Now()
 	at := func(seconds int) time.Time { return start.Add(time.Duration(seconds) * time.Second) }
-	udp, vxlan, routes := view.Backend{Kind: "udp", Port: 8285}, view.Backend{Kind: "vxlan", Port: 8472, VNI: 1}, view.Backend{Kind: "host-gw"}
+	udp, vxlan, routes := record.Backend{Kind: "udp", Port: 8285}, record.Backend{Kind: "vxlan", Port: 8472, VNI: 1}, record.Backend{Kind: "host-gw"}
 	reopen := func() *backendHistory {
 		t.Helper()
 		b, err := openBackendHistory(durable.OpenSpool(dir, ""))
@@ -29,13 +28,13 @@ func TestFormerBackends(t *testing.T) {
 		return b
 	}
 	b := reopen()
-	ready := func(own view.Backend, seconds int) {
+	ready := func(own record.Backend, seconds int) {
 		t.Helper()
 		if _, err := b.setAnnounced(own, at(seconds)); err != nil {
 			t.Fatal(err)
 		}
 	}
-	want := func(list ...view.Backend) {
+	want := func(list ...record.Backend) {
 		t.Helper()
 		if diff := cmp.Diff(list, b.all()); diff != "" {
 			t.Error(diff)
@@ -81,22 +80,22 @@ func TestFormerBackends(t *testing.T) {
 }
 
 func TestAllNodesFollow(t *testing.T) {
-	peers := func(list ...membership.Peer) membership.Snapshot {
-		return membership.Snapshot{Joined: true, Peers: list}
+	peers := func(list ...peerlist.Peer) peerlist.Snapshot {
+		return peerlist.Snapshot{Joined: true, Peers: list}
 	}
-	late := membership.Peer{Peer: view.Peer{Name: "node-2", State: view.Alive, Info: record.Info{Digest: "old"}}}
+	late := peerlist.Peer{Peer: record.Peer{Name: "node-2", State: record.Alive, Info: record.Info{Digest: "old"}}}
 	failed, router := late, late
-	failed.State, router.External = view.Failed, true
+	failed.State, router.External = record.Failed, true
 	for name, c := range map[string]struct {
-		members membership.Snapshot
+		members peerlist.Snapshot
 		want    bool
 	}{
 		"alone":                  {peers(), true},
-		"not joined":             {membership.Snapshot{}, false},
+		"not joined":             {peerlist.Snapshot{}, false},
 		"one is behind":          {peers(late), false},
 		"one has failed":         {peers(failed), true},
 		"one has no daemon":      {peers(router), true},
-		"an alive one is behind": {peers(router, membership.Peer{Peer: view.Peer{State: view.Alive, Info: record.Info{Digest: "new"}}}, late), false},
+		"an alive one is behind": {peers(router, peerlist.Peer{Peer: record.Peer{State: record.Alive, Info: record.Info{Digest: "new"}}}, late), false},
 	} {
 		if got := planner.AllNodesFollow(c.members, "new"); got != c.want {
 			t.Errorf("%s: %t", name, got)
@@ -106,7 +105,7 @@ func TestAllNodesFollow(t *testing.T) {
 
 func TestAllPeersSwitched(t *testing.T) {
 	cluster := &schema.Cluster{Overlay: schema.Overlay{Backend: schema.BackendWireGuard, Port: 51820}}
-	next, former := planner.ConfiguredBackend(cluster, "node-2"), view.Backend{Kind: "vxlan", Port: 8472}
+	next, former := planner.ConfiguredBackend(cluster, "node-2"), record.Backend{Kind: "vxlan", Port: 8472}
 
 	for name, c := range map[string]struct {
 		info record.Info
@@ -117,10 +116,10 @@ func TestAllPeersSwitched(t *testing.T) {
 		"the backend failed": {record.Info{Digest: "new", Backend: former, Unapplied: "cannot add wireguard"}, false},
 		"behind":             {record.Info{Digest: "old", Backend: former}, false},
 	} {
-		peer := membership.Peer{Peer: view.Peer{Name: "node-2", State: view.Alive, Info: c.info}}
+		peer := peerlist.Peer{Peer: record.Peer{Name: "node-2", State: record.Alive, Info: c.info}}
 		in := planner.Inputs{
 			Revision: &revision.Revision{Digest: "new", Config: &schema.Config{Cluster: cluster}},
-			Members:  membership.Snapshot{Joined: true, Peers: []membership.Peer{peer}},
+			Members:  peerlist.Snapshot{Joined: true, Peers: []peerlist.Peer{peer}},
 		}
 		if got := allPeersSwitched(in); got != c.want {
 			t.Errorf("%s: %t", name, got)

@@ -17,7 +17,7 @@ import (
 
 	"github.com/poplin-net/poplin/cmd/poplin/planner"
 	"github.com/poplin-net/poplin/cmd/poplin/revision"
-	"github.com/poplin-net/poplin/overlay/membership"
+	"github.com/poplin-net/poplin/overlay/peerlist"
 	"github.com/poplin-net/poplin/reconciler"
 	"github.com/poplin-net/poplin/reconciler/compile"
 	"github.com/poplin-net/poplin/reconciler/goldentest"
@@ -116,7 +116,7 @@ func newBridgeHost(t *testing.T) *bridgeHost {
 	t.Cleanup(func() { targets.close() })
 	h := &bridgeHost{reconciler.NewEngine(targets.linux, targets.nft, targets.tunnel), compile.New(), planner.Inputs{
 		Host: compile.Host{Node: "node-1", Underlay: compile.Underlay{Link: "eth0", MTU: 1500, Addresses: goldentest.Addresses("192.0.2.1")}}, Revision: &revision.Revision{Config: goldentest.Config(t, pairText), ID: "r1"},
-		Members: membership.Snapshot{Joined: true}, Gossip: true,
+		Members: peerlist.Snapshot{Joined: true}, Gossip: true,
 	}}
 	h.inputs.PodsUp = map[string]bool{"default_a": true, "default_b": true}
 	return h

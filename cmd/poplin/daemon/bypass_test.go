@@ -13,9 +13,10 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/poplin-net/poplin/cmd/poplin/planner"
+	"github.com/poplin-net/poplin/overlay/record"
+	"github.com/poplin-net/poplin/reconciler/compile"
 	"github.com/poplin-net/poplin/reconciler/hosttest"
 	"github.com/poplin-net/poplin/reconciler/nft/ruleset"
-	"github.com/poplin-net/poplin/reconciler/view"
 	"github.com/poplin-net/poplin/schema"
 )
 
@@ -332,21 +333,21 @@ func TestBypassRulesOnlyWithPolicies(t *testing.T) {
 	if listing := runScript(t, "nft list ruleset; nft -j list ruleset"); !strings.Contains(listing, `"vethdb" . 10.244.2.3`) {
 		t.Errorf("nft does not list the port of db:\n%s", listing)
 	}
-	if got := planner.ObservedDockerPorts(h.inputs.Observed); len(got) != len(h.containers) {
+	if got := compile.ObservedDockerPorts(h.inputs.Observed); len(got) != len(h.containers) {
 		t.Errorf("the observed ports are %v", got)
 	}
 
 	// The table of an older release is replaced with all its ports.
 	runScript(t, "nft delete chain bridge poplin "+ruleset.RevisionName())
 	h.apply(t, schema.PolicyEnforce, false)
-	if got := planner.ObservedDockerPorts(h.inputs.Observed); len(got) != len(h.containers) {
+	if got := compile.ObservedDockerPorts(h.inputs.Observed); len(got) != len(h.containers) {
 		t.Errorf("after an upgrade, the observed ports are %v", got)
 	}
 
 	h.inputs.NoBridgeRules = true
 	h.apply(t, schema.PolicyEnforce, false)
 	problems := planner.Compute(h.inputs, h.compiler).Problems
-	if !slices.ContainsFunc(problems, func(p view.Problem) bool { return p.Code == "policy-bypass" }) {
+	if !slices.ContainsFunc(problems, func(p record.Problem) bool { return p.Code == "policy-bypass" }) {
 		t.Error("no problem says that policies can be bypassed")
 	}
 

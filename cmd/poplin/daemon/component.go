@@ -27,7 +27,7 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/projects"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/web"
 	"github.com/poplin-net/poplin/cmd/poplin/revision"
-	"github.com/poplin-net/poplin/overlay/membership"
+	"github.com/poplin-net/poplin/overlay/peerlist"
 	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler"
 	"github.com/poplin-net/poplin/reconciler/announce"
@@ -67,7 +67,7 @@ func (n *node) connect(wrap func(reconciler.Target) reconciler.Target, status fu
 	n.revocations = revocation.New(revocation.Options{
 		Node: o.Node, Documents: n.documents.Follower, Changes: n.documents.revocations, Saved: n.revoked,
 		Targets: []reconciler.Target{wrap(t.wireguard), wrap(t.tunnel), wrap(t.nft)}, Spool: n.saved.spool, Log: o.Log,
-		Gossip:         func() membership.Snapshot { return n.gossip.lastKnown(n.documents.Current()) },
+		Gossip:         func() peerlist.Snapshot { return n.gossip.lastKnown(n.documents.Current()) },
 		RestrictGossip: func() { n.gossip.restrict(n.documents.Current) },
 	})
 

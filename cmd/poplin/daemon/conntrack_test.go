@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/poplin-net/poplin/cmd/poplin/internal/monitor"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds"
 	"github.com/poplin-net/poplin/cmd/poplin/planner"
-	"github.com/poplin-net/poplin/cmd/poplin/report"
 	"github.com/poplin-net/poplin/reconciler/compile"
 	"github.com/poplin-net/poplin/reconciler/hosttest"
 	"github.com/poplin-net/poplin/reconciler/nft"
@@ -45,7 +45,7 @@ func TestLinkLocalFlood(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer target.Close()
-	pods := monitor.PodNames(report.Snapshot{Inputs: h.inputs, Result: planner.Compute(h.inputs, h.compiler)})
+	pods := monitor.PodNames(rounds.Snapshot{Inputs: h.inputs, Result: planner.Compute(h.inputs, h.compiler)})
 	for end := time.Now().Add(trafficTimeout); ; { // until the packets have arrived
 		limited, err := target.LimitClients(t.Context(), size, size, func(a netip.Addr) bool { return pods[a] == "default/a" })
 		if limited[from] > 0 {

@@ -8,12 +8,12 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds"
 	"github.com/poplin-net/poplin/cmd/poplin/planner"
-	"github.com/poplin-net/poplin/cmd/poplin/report"
 	"github.com/poplin-net/poplin/cmd/poplin/revision"
+	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler/compile"
 	"github.com/poplin-net/poplin/reconciler/object"
-	"github.com/poplin-net/poplin/reconciler/view"
 	"github.com/poplin-net/poplin/schema"
 )
 
@@ -41,7 +41,7 @@ func (s *simulation) checkProbation(n *simulatedNode, r *revision.Revision) {
 	for _, other := range s.nodes {
 		switch peer := n.result.View.Peer(other.o.Node); {
 		case other == n:
-		case planner.FindNode(r.Config, other.o.Node) == nil:
+		case r.Config.Node(other.o.Node) == nil:
 			if peer != nil {
 				s.t.Errorf("%s still has the removed node %s", n.o.Node, other.o.Node)
 			}
@@ -168,8 +168,8 @@ func TestRuntimePodsKeepFallback(t *testing.T) {
 
 func TestJoiningRevisionInheritsFailure(t *testing.T) {
 	var o revisionOutcome
-	round := func(digest string, fallback *schema.Config, problems ...view.Problem) {
-		var snap report.Snapshot
+	round := func(digest string, fallback *schema.Config, problems ...record.Problem) {
+		var snap rounds.Snapshot
 		snap.Inputs.Revision = &revision.Revision{Digest: digest, Fallback: fallback}
 		snap.LastRound.Verified = true
 		snap.Result.Subnets = []compile.Subnet{{}}
@@ -177,7 +177,7 @@ func TestJoiningRevisionInheritsFailure(t *testing.T) {
 		o.record(snap)
 	}
 
-	confirmed, broken := &schema.Config{}, view.Problem{Code: "ipv6-mtu", Critical: true, What: "broken"}
+	confirmed, broken := &schema.Config{}, record.Problem{Code: "ipv6-mtu", Critical: true, What: "broken"}
 	round("a", nil)
 	round("b", confirmed, broken)
 	round("c", confirmed, broken)

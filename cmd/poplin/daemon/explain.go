@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds"
 	"github.com/poplin-net/poplin/cmd/poplin/report"
 	"github.com/poplin-net/poplin/reconciler"
 	"github.com/poplin-net/poplin/reconciler/linux"
@@ -29,7 +30,7 @@ func (d *Daemon) configured() (*node, error) {
 }
 
 // observe reads targets between two rounds, and also returns the last round's snapshot.
-func (n *node) observe(ctx context.Context, from ...reconciler.Target) (snap report.Snapshot, observed reconciler.Observation, err error) {
+func (n *node) observe(ctx context.Context, from ...reconciler.Target) (snap rounds.Snapshot, observed reconciler.Observation, err error) {
 	n.loop.BetweenRounds(func(*reconciler.Engine) {
 		snap = n.status.snapshot()
 		observed, err = reconciler.Observe(ctx, from...)

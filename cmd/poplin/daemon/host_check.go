@@ -11,10 +11,10 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/internal/admission/hostfacts"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/admission/hostfit"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/monitor"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds"
 	"github.com/poplin-net/poplin/cmd/poplin/planner"
-	"github.com/poplin-net/poplin/cmd/poplin/report"
 	"github.com/poplin-net/poplin/cmd/poplin/revision"
-	"github.com/poplin-net/poplin/reconciler/view"
+	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/schema"
 )
 
@@ -53,17 +53,17 @@ func (h *hostCheck) facts() hostfit.Facts {
 }
 
 // Problems implements rounds.Component.Problems.
-func (h *hostCheck) Problems(snap report.Snapshot) []view.Problem {
+func (h *hostCheck) Problems(snap rounds.Snapshot) []record.Problem {
 	return h.check(snap.Inputs.Revision.Config)
 }
 
-func (h *hostCheck) check(c *schema.Config) []view.Problem {
+func (h *hostCheck) check(c *schema.Config) []record.Problem {
 	facts, err := h.read()
 	out := hostfit.Problems(hostfit.Check(c, h.o.Node, facts))
 	if err != nil {
-		out = append(out, view.Problem{
+		out = append(out, record.Problem{
 			Code: "host-unreadable", Subject: "host",
-			What:   "the check of this host is incomplete: " + report.FirstLines(err),
+			What:   "the check of this host is incomplete: " + rounds.FirstLines(err),
 			Remedy: "let the daemon use netlink sockets of the families route and sock_diag",
 		})
 	}

@@ -7,14 +7,15 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/internal/admission/hostfacts"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/monitor"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/rollout/runner"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/containers"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/mesh"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/mesh/names"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/projects"
 	"github.com/poplin-net/poplin/cmd/poplin/planner"
-	"github.com/poplin-net/poplin/cmd/poplin/report"
 	"github.com/poplin-net/poplin/overlay/durable"
 	"github.com/poplin-net/poplin/overlay/membership"
+	"github.com/poplin-net/poplin/overlay/peerlist"
 	"github.com/poplin-net/poplin/reconciler"
 	"github.com/poplin-net/poplin/reconciler/wireguard"
 	"github.com/poplin-net/poplin/schema"
@@ -185,7 +186,7 @@ func (c liveCluster) setIdle(isIdle bool) {
 }
 
 // refresh updates the snapshot of a round for reports: gossip and probes continue between rounds.
-func (c liveCluster) refresh(snap *report.Snapshot) {
+func (c liveCluster) refresh(snap *rounds.Snapshot) {
 	members := c.paths.Members(snap.Inputs.Revision.Config)
 	snap.Updating = snap.Updating || !membership.SameSnapshot(members, snap.Inputs.Members)
 	snap.Inputs.Members = members
@@ -195,7 +196,7 @@ func (c liveCluster) refresh(snap *report.Snapshot) {
 // savedCluster is the cluster as the state directory has it.
 type savedCluster struct {
 	stateDir string
-	members  membership.Snapshot
+	members  peerlist.Snapshot
 }
 
 func (c savedCluster) addPeers(in *planner.Inputs) { in.Members = c.members }

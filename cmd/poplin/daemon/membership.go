@@ -15,8 +15,8 @@ import (
 	"github.com/poplin-net/poplin/overlay/gossip"
 	"github.com/poplin-net/poplin/overlay/ledger"
 	"github.com/poplin-net/poplin/overlay/membership"
+	"github.com/poplin-net/poplin/overlay/peerlist"
 	"github.com/poplin-net/poplin/overlay/record"
-	"github.com/poplin-net/poplin/reconciler/view"
 	"github.com/poplin-net/poplin/reconciler/wireguard"
 	"github.com/poplin-net/poplin/schema"
 )
@@ -138,17 +138,17 @@ func (m *gossipAgent) Close() {
 }
 
 // snapshot returns what the agent knows, or an empty Snapshot if none runs.
-func (m *gossipAgent) snapshot() membership.Snapshot {
+func (m *gossipAgent) snapshot() peerlist.Snapshot {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.agent == nil {
-		return membership.Snapshot{}
+		return peerlist.Snapshot{}
 	}
 	return m.agent.Snapshot()
 }
 
 // lastKnown is like snapshot, but reads the state directory while no agent runs.
-func (m *gossipAgent) lastKnown(r *revision.Revision) membership.Snapshot {
+func (m *gossipAgent) lastKnown(r *revision.Revision) peerlist.Snapshot {
 	if s := m.snapshot(); s.NodeID != "" {
 		return s
 	}
@@ -251,11 +251,11 @@ func gossipBinding(c *schema.Config, o Options, underlay []netip.Addr) gossip.Bi
 
 // encryptionProblems reports that the documents disable encryption, but this node
 // does not allow that.
-func encryptionProblems(o Options, c *schema.Cluster) []view.Problem {
+func encryptionProblems(o Options, c *schema.Cluster) []record.Problem {
 	if c.Gossip.Encrypted || o.UnencryptedGossip {
 		return nil
 	}
-	return []view.Problem{{
+	return []record.Problem{{
 		Code: "gossip-still-encrypted", Subject: "gossip",
 		What: "spec.gossip.encryption of the Cluster is off, but this node still encrypts gossip",
 		Remedy: "remove the field, or start the daemons of all nodes with --unencrypted-gossip (POPLIN_UNENCRYPTED_GOSSIP=true); " +
@@ -265,7 +265,7 @@ func encryptionProblems(o Options, c *schema.Cluster) []view.Problem {
 
 // keepClaims omits the Subnets that pin what this node has claimed, until all live peers have confirmed its revision.
 // A pin ends the claim, and a peer that knows neither would delete its route to this node.
-func keepClaims(r runner.Allowed, self string, members membership.Snapshot) runner.Allowed {
+func keepClaims(r runner.Allowed, self string, members peerlist.Snapshot) runner.Allowed {
 	isUnclaimed := func(p netip.Prefix) bool {
 		return !slices.ContainsFunc(members.Claims, func(c ledger.ClaimStatus) bool { return c.Prefix == p && c.Stage == ledger.Confirmed })
 	}
@@ -274,8 +274,8 @@ func keepClaims(r runner.Allowed, self string, members membership.Snapshot) runn
 		return r
 	}
 
-	onProbation := func(p membership.Peer) bool {
-		return p.State == view.Alive && p.Rollout.Phase != "" && !p.Rollout.Phase.Settled()
+	onProbation := func(p peerlist.Peer) bool {
+		return p.State == record.Alive && p.Rollout.Phase != "" && !p.Rollout.Phase.Settled()
 	}
 	if planner.AllNodesFollow(members, r.Digest) && !slices.ContainsFunc(members.Peers, onProbation) {
 		return r

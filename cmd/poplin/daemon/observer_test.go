@@ -16,11 +16,11 @@ import (
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/problems"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/policies"
-	"github.com/poplin-net/poplin/cmd/poplin/report"
+	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler"
 	"github.com/poplin-net/poplin/reconciler/hosttest"
-	"github.com/poplin-net/poplin/reconciler/view"
 )
 
 // TestObserverDoesNotWaitForRounds asks a daemon while a round has its lock. Components that
@@ -108,17 +108,17 @@ func askObserver(ctx context.Context, o api.Observer, full api.ServiceExplanatio
 
 func TestBriefStatusWaitsForTheFirstReading(t *testing.T) {
 	n := new(node)
-	n.problems.Sources = []problems.Source{{Problems: func(report.Snapshot) []view.Problem { return nil }}}
+	n.problems.Sources = []problems.Source{{Problems: func(rounds.Snapshot) []record.Problem { return nil }}}
 	isInSync := func() bool {
 		s := api.Status{InSync: true}
-		n.addComponents(&s, report.Snapshot{}, statusBrief)
+		n.addComponents(&s, rounds.Snapshot{}, statusBrief)
 		return s.InSync
 	}
 
 	if isInSync() {
 		t.Error("in sync before any component was asked")
 	}
-	if n.problems.Read(report.Snapshot{}, 0); !isInSync() {
+	if n.problems.Read(rounds.Snapshot{}, 0); !isInSync() {
 		t.Error("not in sync after the components were asked")
 	}
 }

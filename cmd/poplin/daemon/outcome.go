@@ -4,13 +4,12 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds"
 	"github.com/poplin-net/poplin/cmd/poplin/planner"
-	"github.com/poplin-net/poplin/cmd/poplin/report"
 	"github.com/poplin-net/poplin/cmd/poplin/revision"
 	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler"
 	"github.com/poplin-net/poplin/reconciler/object"
-	"github.com/poplin-net/poplin/reconciler/view"
 )
 
 // The codes of problems that the outcome of a revision depends on.
@@ -31,7 +30,7 @@ type podOutcome struct{ up, failed map[string]bool }
 
 // judgePods returns the outcome for the pods. A pod whose route or setting failed stays up: it
 // may have replaced them on purpose.
-func judgePods(snap report.Snapshot) podOutcome {
+func judgePods(snap rounds.Snapshot) podOutcome {
 	out := podOutcome{map[string]bool{}, map[string]bool{}}
 	if !snap.LastRound.Verified {
 		return out
@@ -64,7 +63,7 @@ type revisionOutcome struct {
 }
 
 // record updates the outcome after a round.
-func (o *revisionOutcome) record(snap report.Snapshot) {
+func (o *revisionOutcome) record(snap rounds.Snapshot) {
 	r := snap.Inputs.Revision
 	if r == nil {
 		return
@@ -98,7 +97,7 @@ func (o *revisionOutcome) record(snap report.Snapshot) {
 }
 
 // findUnapplied returns why a change since before is not applied, or "".
-func findUnapplied(before planner.Result, snap report.Snapshot) string {
+func findUnapplied(before planner.Result, snap rounds.Snapshot) string {
 	r := snap.LastRound
 	lacksSubnet := len(before.Subnets) == 0 && len(snap.Result.Subnets) == 0
 
@@ -108,7 +107,7 @@ func findUnapplied(before planner.Result, snap report.Snapshot) string {
 	case snap.Waiting != "":
 		return "waiting for " + snap.Waiting
 	case !r.Verified:
-		return report.FirstLines(r.Err)
+		return rounds.FirstLines(r.Err)
 	case r.Withheld > 0:
 		return "waiting for other nodes"
 	}
@@ -126,7 +125,7 @@ func findUnapplied(before planner.Result, snap report.Snapshot) string {
 	}
 
 	for _, p := range snap.Result.Problems { // about objects that could not even be computed
-		isSame := func(old view.Problem) bool { return old.Code == p.Code && old.Subject == p.Subject }
+		isSame := func(old record.Problem) bool { return old.Code == p.Code && old.Subject == p.Subject }
 		lacksPod := p.Code == codePodSubnetMissing || p.Code == codePodAddressOutside || p.Code == codeClientBlocked
 		isRevocation := p.Code == codePeerKeyMismatch && snap.Inputs.Revision.Fallback != nil // the peer has no veto
 		if (p.Critical || lacksPod) && !isRevocation && !slices.ContainsFunc(before.Problems, isSame) {

@@ -7,14 +7,14 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds"
 	"github.com/poplin-net/poplin/cmd/poplin/planner"
-	"github.com/poplin-net/poplin/cmd/poplin/report"
+	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler"
 	"github.com/poplin-net/poplin/reconciler/announce"
 	"github.com/poplin-net/poplin/reconciler/linux"
 	"github.com/poplin-net/poplin/reconciler/listen"
 	"github.com/poplin-net/poplin/reconciler/services"
-	"github.com/poplin-net/poplin/reconciler/view"
 	"github.com/poplin-net/poplin/schema"
 )
 
@@ -34,12 +34,12 @@ func (e *externalAccess) Run(ctx context.Context) error {
 }
 
 // Problems implements rounds.Component.Problems.
-func (e *externalAccess) Problems(report.Snapshot) []view.Problem {
+func (e *externalAccess) Problems(rounds.Snapshot) []record.Problem {
 	return closedSocketProblems(e.listeners.Problems())
 }
 
 // Finish implements rounds.Component.Finish. It announces and listens as the result of a round says.
-func (e *externalAccess) Finish(snap report.Snapshot) {
+func (e *externalAccess) Finish(snap rounds.Snapshot) {
 	r, in, result := snap.LastRound, snap.Inputs, snap.Result
 	for _, op := range r.Done {
 		if op.Object().Kind() == reconciler.KindProxyNeighbour && op.Verb != reconciler.Delete {
@@ -67,7 +67,7 @@ func addressesToAnnounce(in planner.Inputs, result planner.Result, neighbourChan
 
 	var failed []string
 	for _, p := range result.View.Peers {
-		if p.State == view.Failed {
+		if p.State == record.Failed {
 			failed = append(failed, p.Name)
 		}
 	}
@@ -125,14 +125,14 @@ func healthSockets(in planner.Inputs, h services.HealthCheck, healthy bool) []li
 }
 
 // closedSocketProblems reports the sockets that cannot be opened.
-func closedSocketProblems(problems []listen.Problem) []view.Problem {
-	var out []view.Problem
+func closedSocketProblems(problems []listen.Problem) []record.Problem {
+	var out []record.Problem
 	for _, p := range problems {
 		what := "node port"
 		if p.Socket.HealthCheck != nil {
 			what = "health check"
 		}
-		out = append(out, view.Problem{
+		out = append(out, record.Problem{
 			Code: "socket-taken", Subject: "service " + p.Socket.Service,
 			What:   fmt.Sprintf("the %s of service %s does not answer on %s: %v", what, p.Socket.Service, p.Socket.At, p.Err),
 			Remedy: fmt.Sprintf("stop the process that uses the port (ss -ltnp sport = :%d)", p.Socket.At.Port()),

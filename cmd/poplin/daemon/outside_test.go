@@ -9,11 +9,11 @@ import (
 
 	"github.com/poplin-net/poplin/cmd/poplin/planner"
 	"github.com/poplin-net/poplin/cmd/poplin/revision"
-	"github.com/poplin-net/poplin/overlay/membership"
+	"github.com/poplin-net/poplin/overlay/peerlist"
+	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler/announce"
 	"github.com/poplin-net/poplin/reconciler/compile"
 	"github.com/poplin-net/poplin/reconciler/services"
-	"github.com/poplin-net/poplin/reconciler/view"
 	"github.com/poplin-net/poplin/schema"
 )
 
@@ -52,10 +52,10 @@ func TestHealthSockets(t *testing.T) {
 }
 
 func TestAddressesToAnnounce(t *testing.T) {
-	joined := planner.Inputs{Gossip: true, Members: membership.Snapshot{Joined: true}}
+	joined := planner.Inputs{Gossip: true, Members: peerlist.Snapshot{Joined: true}}
 	result := planner.Result{Host: compile.Host{Underlay: compile.Underlay{Link: "eth0"}}}
 	result.Announced = []netip.Addr{netip.MustParseAddr("192.0.2.240")}
-	result.View.Peers = []view.Peer{{Name: "node-2", State: view.Alive}}
+	result.View.Peers = []record.Peer{{Name: "node-2", State: record.Alive}}
 	plain := addressesToAnnounce(joined, result, 1)
 	if !slices.Equal(plain.Addresses, result.Announced) || plain.Link != "eth0" || plain.Contested {
 		t.Errorf("got %+v", plain)
@@ -69,7 +69,7 @@ func TestAddressesToAnnounce(t *testing.T) {
 	suspected := joined
 	suspected.Members.Suspected = 1
 	peerFailed := result
-	peerFailed.View.Peers = []view.Peer{{Name: "node-2", State: view.Failed}}
+	peerFailed.View.Peers = []record.Peer{{Name: "node-2", State: record.Failed}}
 	for name, h := range map[string]announce.AddressSet{
 		"new generation": addressesToAnnounce(joined, result, 2), "suspected by a peer": addressesToAnnounce(suspected, result, 1), "a failed peer": addressesToAnnounce(joined, peerFailed, 1),
 	} {

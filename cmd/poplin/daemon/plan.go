@@ -10,6 +10,7 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/api"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/admission/hostfit"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/rollout/runner"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/containers"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/mesh/names"
 	"github.com/poplin-net/poplin/cmd/poplin/planner"
@@ -79,7 +80,7 @@ func (n *node) plan(ctx context.Context, next *revision.Revision, facts *hostfit
 
 // fork has what the next round would start from. Rounds do not change it.
 type fork struct {
-	last     report.Snapshot
+	last     rounds.Snapshot
 	observed reconciler.Observation
 	reading  reading
 	compiler *compile.Compiler

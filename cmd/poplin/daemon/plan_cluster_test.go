@@ -13,15 +13,14 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/api"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/admission/hostcheck"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/admission/hostfit"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds"
 	"github.com/poplin-net/poplin/cmd/poplin/planner"
-	"github.com/poplin-net/poplin/cmd/poplin/report"
 	"github.com/poplin-net/poplin/cmd/poplin/revision"
-	"github.com/poplin-net/poplin/overlay/membership"
+	"github.com/poplin-net/poplin/overlay/peerlist"
 	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler"
 	"github.com/poplin-net/poplin/reconciler/compile"
 	"github.com/poplin-net/poplin/reconciler/object"
-	"github.com/poplin-net/poplin/reconciler/view"
 	"github.com/poplin-net/poplin/schema"
 	"github.com/poplin-net/poplin/schema/source"
 )
@@ -40,7 +39,7 @@ type fakeNode struct {
 	kernel     fakeKernel
 	facts      hostfit.Facts
 	containers []planner.Container // with all labels
-	published  view.Peer
+	published  record.Peer
 	failed     string // the network digest that was rolled back
 	wasTried   bool   // the last revision had a probation
 }
@@ -134,7 +133,7 @@ func (n *fakeNode) addPeers(in *planner.Inputs) {
 	in.Members.Joined = true
 	for _, other := range n.cluster.nodes {
 		if other != n && other.published.Name != "" && n.documents.Current().Config.Node(other.o.Node) != nil {
-			in.Members.Peers = append(in.Members.Peers, membership.Peer{Peer: other.published})
+			in.Members.Peers = append(in.Members.Peers, peerlist.Peer{Peer: other.published})
 		}
 	}
 }
@@ -166,10 +165,10 @@ func (n *fakeNode) round() (operations int) {
 }
 
 // publish leaves out the time in which peers may use a former backend.
-func (n *fakeNode) publish(snap report.Snapshot) {
+func (n *fakeNode) publish(snap rounds.Snapshot) {
 	in, c := snap.Inputs, snap.Inputs.Revision.Config
-	n.published = view.Peer{
-		Name: n.o.Node, State: view.Alive, Pods: planner.PublishedPods(in, snap.Result.View.Self.Pods),
+	n.published = record.Peer{
+		Name: n.o.Node, State: record.Alive, Pods: planner.PublishedPods(in, snap.Result.View.Self.Pods),
 		Info: record.Info{
 			Underlay: planner.PublishedAddresses(c, n.o.Node, in.Underlay.Addresses), Backend: planner.ConfiguredBackend(c.Cluster, n.o.Node),
 			MTU: snap.Result.MTU, Revision: in.Revision.ID, Digest: in.Revision.Digest, HasHostPods: true, Pools: snap.Result.View.Self.Pools,

@@ -17,7 +17,6 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/planner"
 	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler"
-	"github.com/poplin-net/poplin/reconciler/view"
 	"github.com/poplin-net/poplin/schema"
 )
 
@@ -134,7 +133,7 @@ func largeNode(b *testing.B) *fakeNode {
 	n.loop = reconciler.NewLoop(reconciler.NewEngine(&quickKernel{fakeKernel: n.kernel}), nil, nil)
 
 	for number := 1; number <= 100; number++ {
-		peer := view.Peer{Name: fmt.Sprint("node-", number), State: view.Alive}
+		peer := record.Peer{Name: fmt.Sprint("node-", number), State: record.Alive}
 		peer.Digest, peer.MTU = tree.Digest, 1450
 		peer.Backend, peer.Underlay = record.Backend{Kind: "host-gw"}, []netip.Addr{netip.AddrFrom4([4]byte{192, 0, 2, byte(number)})}
 

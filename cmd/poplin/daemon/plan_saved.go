@@ -22,9 +22,9 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/revision"
 	"github.com/poplin-net/poplin/overlay/durable"
 	"github.com/poplin-net/poplin/overlay/membership"
+	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler"
 	"github.com/poplin-net/poplin/reconciler/compile"
-	"github.com/poplin-net/poplin/reconciler/view"
 )
 
 // savedNode is a node as it is known without its daemon: from the state directory and the kernel, or from
@@ -63,7 +63,7 @@ func readLocalState(ctx context.Context, o Options, next *revision.Revision) (*s
 	// documents has none, and deletes nothing until it has joined.
 	members.Joined = s.current.Revision != nil
 	for i := range members.Peers {
-		members.Peers[i].State = view.Alive
+		members.Peers[i].State = record.Alive
 	}
 
 	with := targetOptionsFor(current.Config.Cluster)

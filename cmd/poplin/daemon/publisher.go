@@ -6,17 +6,16 @@ import (
 	"time"
 
 	"github.com/poplin-net/poplin/cmd/poplin/internal/delivery"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/mesh"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/scraping"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/web"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/sync/syncstate"
 	"github.com/poplin-net/poplin/cmd/poplin/planner"
-	"github.com/poplin-net/poplin/cmd/poplin/report"
 	"github.com/poplin-net/poplin/cmd/poplin/revision"
 	"github.com/poplin-net/poplin/overlay/membership"
 	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler/services"
-	"github.com/poplin-net/poplin/reconciler/view"
 	"github.com/poplin-net/poplin/schema"
 )
 
@@ -39,7 +38,7 @@ type publisher struct {
 }
 
 // Problems implements rounds.Component.Problems.
-func (p *publisher) Problems(snap report.Snapshot) []view.Problem {
+func (p *publisher) Problems(snap rounds.Snapshot) []record.Problem {
 	return encryptionProblems(p.o, snap.Inputs.Revision.Config.Cluster)
 }
 
@@ -47,7 +46,7 @@ func (p *publisher) Problems(snap report.Snapshot) []view.Problem {
 func (p *publisher) Prepare(in planner.Inputs, result planner.Result) { p.publish(in, result) }
 
 // Finish implements rounds.Component.Finish. Peers learn of a revision, a backend and a key after they are applied.
-func (p *publisher) Finish(snap report.Snapshot) { p.publish(snap.Inputs, snap.Result) }
+func (p *publisher) Finish(snap rounds.Snapshot) { p.publish(snap.Inputs, snap.Result) }
 
 func (p *publisher) publish(in planner.Inputs, result planner.Result) {
 	tried, unapplied := p.applied()

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds"
 	"github.com/poplin-net/poplin/cmd/poplin/planner"
 	"github.com/poplin-net/poplin/cmd/poplin/report"
 	"github.com/poplin-net/poplin/cmd/poplin/revision"
@@ -15,14 +16,14 @@ import (
 // statusRecorder records what the daemon did. It is safe for concurrent use.
 type statusRecorder struct {
 	mu sync.Mutex
-	report.Snapshot
+	rounds.Snapshot
 	outcome   revisionOutcome
 	endpoints endpointHistory
 	relapses  relapses
 }
 
 // snapshot returns a copy.
-func (s *statusRecorder) snapshot() report.Snapshot {
+func (s *statusRecorder) snapshot() rounds.Snapshot {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.Snapshot
@@ -71,7 +72,7 @@ func (s *statusRecorder) recordOutages() {
 }
 
 // recordRound records the outcome of a round, and returns the new snapshot.
-func (s *statusRecorder) recordRound(r reconciler.Round) report.Snapshot {
+func (s *statusRecorder) recordRound(r reconciler.Round) rounds.Snapshot {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 

@@ -14,9 +14,9 @@ import (
 	"time"
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
+	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler"
 	"github.com/poplin-net/poplin/reconciler/hosttest"
-	"github.com/poplin-net/poplin/reconciler/view"
 	"github.com/poplin-net/poplin/schema"
 )
 
@@ -82,7 +82,7 @@ func TestPanicInARound(t *testing.T) {
 		}
 	}
 	names := func(s api.Status, text string) bool {
-		return slices.ContainsFunc(s.Problems, func(p view.Problem) bool { return strings.Contains(p.What, text) })
+		return slices.ContainsFunc(s.Problems, func(p record.Problem) bool { return strings.Contains(p.What, text) })
 	}
 	rejects81 := func(s api.Status) bool {
 		return s.InSync && s.Revision == "80" && names(s, "revision 81 is rejected: internal error")

@@ -12,17 +12,17 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/api"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/monitor"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/rollout/runner"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/containers"
 	"github.com/poplin-net/poplin/cmd/poplin/planner"
-	"github.com/poplin-net/poplin/cmd/poplin/report"
 	"github.com/poplin-net/poplin/overlay/membership"
+	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler"
 	"github.com/poplin-net/poplin/reconciler/compile"
 	"github.com/poplin-net/poplin/reconciler/discovery"
 	"github.com/poplin-net/poplin/reconciler/discovery/dns"
 	"github.com/poplin-net/poplin/reconciler/discovery/resolved"
 	"github.com/poplin-net/poplin/reconciler/listen"
-	"github.com/poplin-net/poplin/reconciler/view"
 	"github.com/poplin-net/poplin/schema"
 )
 
@@ -64,7 +64,7 @@ func (r *resolver) Prepare(in planner.Inputs, result planner.Result) {
 }
 
 // Finish implements rounds.Component.Finish.
-func (r *resolver) Finish(snap report.Snapshot) { r.update(snap.Inputs, snap.Result) }
+func (r *resolver) Finish(snap rounds.Snapshot) { r.update(snap.Inputs, snap.Result) }
 
 // upstreams returns the nameservers to which the server forwards.
 func (r *resolver) upstreams() []netip.AddrPort {
@@ -76,16 +76,16 @@ func (r *resolver) upstreams() []netip.AddrPort {
 }
 
 // Describe implements rounds.Component.Describe.
-func (r *resolver) Describe(s *api.Status, snap report.Snapshot) {
+func (r *resolver) Describe(s *api.Status, snap rounds.Snapshot) {
 	status, _ := r.status(snap.Inputs.Revision.Config.Cluster)
 	s.DNS = &status
 }
 
 // Problems implements rounds.Component.Problems.
-func (r *resolver) Problems(snap report.Snapshot) []view.Problem {
+func (r *resolver) Problems(snap rounds.Snapshot) []record.Problem {
 	status, out := r.status(snap.Inputs.Revision.Config.Cluster)
 	for _, a := range status.Ignored {
-		out = append(out, view.Problem{
+		out = append(out, record.Problem{
 			Code: "dns-client-ignored", Subject: "address " + a.String(),
 			What: fmt.Sprintf("DNS queries of %s are ignored for up to %s: they arrived faster than the server could read them",
 				monitor.DescribeClient(snap, a), dns.FloodPause),
@@ -197,7 +197,7 @@ func dnsSettings(c *schema.Cluster, result planner.Result, rate int) dns.Setting
 }
 
 // status returns the server's statistics and problems.
-func (r *resolver) status(c *schema.Cluster) (api.DNS, []view.Problem) {
+func (r *resolver) status(c *schema.Cluster) (api.DNS, []record.Problem) {
 	if !c.DNS.Enabled {
 		return api.DNS{}, nil
 	}
@@ -205,7 +205,7 @@ func (r *resolver) status(c *schema.Cluster) (api.DNS, []view.Problem) {
 	stats := r.server.Stats()
 	problems := monitor.DNSProblems(c, stats)
 	if err := r.resolved.Err(); err != nil {
-		problems = append(problems, view.Problem{
+		problems = append(problems, record.Problem{
 			Code: "dns-resolved-failed", Subject: "host",
 			What:   fmt.Sprintf("programs on the host cannot resolve names in %s through systemd-resolved: %v", c.DNS.Domain, err),
 			Remedy: "check that D-Bus runs, and that no other program manages the link (resolvectl status " + compile.ResolvedLink + ")",

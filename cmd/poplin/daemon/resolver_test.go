@@ -11,7 +11,7 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/planner"
 	"github.com/poplin-net/poplin/cmd/poplin/revision"
 	"github.com/poplin-net/poplin/reconciler/compile"
-	"github.com/poplin-net/poplin/reconciler/discovery/dns"
+	"github.com/poplin-net/poplin/reconciler/discovery"
 	"github.com/poplin-net/poplin/reconciler/services"
 	"github.com/poplin-net/poplin/schema"
 )
@@ -122,14 +122,14 @@ func TestZoneWithoutGossip(t *testing.T) {
 // host without any upstream has none.
 func TestDNSProblems(t *testing.T) {
 	at := netip.MustParseAddrPort("10.96.0.10:53")
-	s := dns.Stats{Listeners: []dns.ListenerStats{{Address: at, Error: "address already in use"}, {Address: at}}}
+	s := discovery.Stats{Listeners: []discovery.ListenerStats{{Address: at, Error: "address already in use"}, {Address: at}}}
 	s.Problems = []string{s.Listeners[0].Problem(), "DNS has no upstream"}
 	const remedy = "stop the process that uses the port (ss -lnptu sport = :53), or keep it off Poplin's links; " +
 		"for dnsmasq, add the lines bind-dynamic and except-interface=poplin* to its configuration"
 	if got := monitor.DNSProblems(dnsCluster(), s); len(got) != 1 || got[0].Remedy != remedy {
 		t.Errorf("%+v", got)
 	}
-	s.Upstreams = []dns.UpstreamStats{{Address: netip.MustParseAddrPort("192.0.2.53:53"), State: "down"}, {State: "up"}}
+	s.Upstreams = []discovery.UpstreamStats{{Address: netip.MustParseAddrPort("192.0.2.53:53"), State: "down"}, {State: "up"}}
 	if got := monitor.DNSProblems(dnsCluster(), s); len(got) != 2 || got[1].WithSeverity().Critical ||
 		got[1].What != "upstream 192.0.2.53:53 does not answer" {
 		t.Errorf("%+v", got)
@@ -143,8 +143,8 @@ func TestDNSSeverity(t *testing.T) {
 		retries  int
 		critical bool
 	}{{"10.96.0.10:53", 0, false}, {"10.96.0.10:53", 9, true}, {"10.244.1.1:53", 9, false}} {
-		l := dns.ListenerStats{Address: netip.MustParseAddrPort(c.address), Error: "address already in use", Retries: c.retries}
-		if got := monitor.DNSProblems(dnsCluster(), dns.Stats{Listeners: []dns.ListenerStats{l}}); got[0].Critical != c.critical {
+		l := discovery.ListenerStats{Address: netip.MustParseAddrPort(c.address), Error: "address already in use", Retries: c.retries}
+		if got := monitor.DNSProblems(dnsCluster(), discovery.Stats{Listeners: []discovery.ListenerStats{l}}); got[0].Critical != c.critical {
 			t.Errorf("%+v: %+v", c, got)
 		}
 	}

@@ -10,12 +10,12 @@ import (
 
 	"github.com/poplin-net/poplin/cmd/poplin/internal/monitor"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/rollout/runner"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds"
 	"github.com/poplin-net/poplin/cmd/poplin/planner"
-	"github.com/poplin-net/poplin/cmd/poplin/report"
 	"github.com/poplin-net/poplin/overlay/durable"
-	"github.com/poplin-net/poplin/overlay/membership"
+	"github.com/poplin-net/poplin/overlay/peerlist"
+	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler"
-	"github.com/poplin-net/poplin/reconciler/view"
 	"github.com/poplin-net/poplin/reconciler/wake"
 	"github.com/poplin-net/poplin/schema"
 )
@@ -102,8 +102,8 @@ func (n *node) beginRound(ctx context.Context) (runner.Allowed, error) {
 }
 
 // ensureKey creates the node's WireGuard key once this node or a peer uses that backend, or gossip or clients need it.
-func (n *node) ensureKey(in *planner.Inputs) []view.Problem {
-	usesWireGuard := func(p membership.Peer) bool { return p.Backend.Kind == string(schema.BackendWireGuard) }
+func (n *node) ensureKey(in *planner.Inputs) []record.Problem {
+	usesWireGuard := func(p peerlist.Peer) bool { return p.Backend.Kind == string(schema.BackendWireGuard) }
 	cluster := in.Revision.Config.Cluster
 	isNeeded := cluster.Overlay.Backend == schema.BackendWireGuard || cluster.NodeKeys || in.Revision.Config.HasClients(in.Node)
 	if !isNeeded && !slices.ContainsFunc(in.Members.Peers, usesWireGuard) {
@@ -111,7 +111,7 @@ func (n *node) ensureKey(in *planner.Inputs) []view.Problem {
 	}
 
 	if err := n.saved.keys.Ensure(); err != nil {
-		return []view.Problem{n.retrySaving("cannot save a WireGuard key", err)}
+		return []record.Problem{n.retrySaving("cannot save a WireGuard key", err)}
 	}
 	in.PublicKey = n.saved.keys.Public()
 	return nil
@@ -144,7 +144,7 @@ func (n *node) computeAndSaveAddresses(in *planner.Inputs) planner.Result {
 }
 
 // retrySaving schedules another round, and returns the problem to report meanwhile.
-func (n *node) retrySaving(what string, err error) view.Problem {
+func (n *node) retrySaving(what string, err error) record.Problem {
 	time.AfterFunc(saveRetryDelay, n.kick)
 	return monitor.Disk{StateDir: n.o.StateDir}.Unsaved(what, err)
 }
@@ -192,8 +192,8 @@ func (n *node) finishRound(r reconciler.Round) {
 
 // logRound logs the changes that took effect, and the error unless the last round had the same.
 func (n *node) logRound(r reconciler.Round, lastErr error) {
-	if r.Err != nil && (lastErr == nil || report.FirstLines(lastErr) != report.FirstLines(r.Err)) {
-		n.o.Log.Error("update failed", "error", report.FirstLines(r.Err))
+	if r.Err != nil && (lastErr == nil || rounds.FirstLines(lastErr) != rounds.FirstLines(r.Err)) {
+		n.o.Log.Error("update failed", "error", rounds.FirstLines(r.Err))
 	}
 	if len(r.Done) == 0 {
 		return

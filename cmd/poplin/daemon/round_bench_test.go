@@ -12,7 +12,6 @@ import (
 	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler"
 	"github.com/poplin-net/poplin/reconciler/discovery"
-	"github.com/poplin-net/poplin/reconciler/view"
 	"github.com/poplin-net/poplin/schema"
 )
 
@@ -67,7 +66,7 @@ func crowdedNode(b *testing.B, nodes int, policies bool) *fakeNode {
 	n.loop = reconciler.NewLoop(reconciler.NewEngine(&quickKernel{fakeKernel: n.kernel}), nil, nil)
 
 	for number := 1; number <= nodes; number++ {
-		peer := view.Peer{Name: fmt.Sprint("node-", number), State: view.Alive}
+		peer := record.Peer{Name: fmt.Sprint("node-", number), State: record.Alive}
 		peer.Digest, peer.MTU = tree.Digest, 1450
 		peer.Backend, peer.Underlay = record.Backend{Kind: "vxlan"}, []netip.Addr{crowdedUnderlay(number)}
 		for i := range containersPerNode {

@@ -13,13 +13,12 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/planner"
 	"github.com/poplin-net/poplin/cmd/poplin/revision"
 	"github.com/poplin-net/poplin/overlay/ledger"
-	"github.com/poplin-net/poplin/overlay/membership"
+	"github.com/poplin-net/poplin/overlay/peerlist"
 	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler"
 	"github.com/poplin-net/poplin/reconciler/compile"
 	"github.com/poplin-net/poplin/reconciler/goldentest"
 	"github.com/poplin-net/poplin/reconciler/object"
-	"github.com/poplin-net/poplin/reconciler/view"
 	"github.com/poplin-net/poplin/schema"
 )
 
@@ -42,7 +41,7 @@ type simulatedNode struct {
 	claimer    ledger.Claimer
 	version    uint64
 	namespaces map[string]uint64
-	published  view.Peer
+	published  record.Peer
 	result     planner.Result
 }
 
@@ -85,7 +84,7 @@ func (s *simulation) follow(r *revision.Revision) {
 	}
 }
 
-func (s *simulation) stepClaims(n *simulatedNode, r runner.Allowed) membership.Snapshot {
+func (s *simulation) stepClaims(n *simulatedNode, r runner.Allowed) peerlist.Snapshot {
 	settings := membershipSettings(r, n.o.Node)
 	s.ranges = schema.Outermost(slices.Concat(s.ranges, settings.PodCIDRs, settings.FormerCIDRs))
 	settings.FormerCIDRs, settings.Nodes = s.ranges, map[string]bool{n.o.Node: true}
@@ -103,16 +102,16 @@ func (s *simulation) stepClaims(n *simulatedNode, r runner.Allowed) membership.S
 	n.version++
 	s.ledger.Put(ledger.Entry{State: ledger.State{Node: n.o.Node, ID: n.o.Node, Version: n.version}, Claims: n.claimer.Published()})
 
-	members := membership.Snapshot{Joined: true, Claims: n.claimer.Claims, Owners: s.ledger.Owners(settings.Policy)}
+	members := peerlist.Snapshot{Joined: true, Claims: n.claimer.Claims, Owners: s.ledger.Owners(settings.Policy)}
 	for _, other := range s.nodes {
 		if other != n && settings.Nodes[other.o.Node] && other.published.Name != "" {
-			members.Peers = append(members.Peers, membership.Peer{Peer: other.published})
+			members.Peers = append(members.Peers, peerlist.Peer{Peer: other.published})
 		}
 	}
 	return members
 }
 
-func (s *simulation) round(n *simulatedNode, r runner.Allowed, members membership.Snapshot) {
+func (s *simulation) round(n *simulatedNode, r runner.Allowed, members peerlist.Snapshot) {
 	in := inputs{namespaces: n.namespaces, Inputs: planner.Inputs{
 		Host: simulatedHost(r.Config, n.o.Node), Revision: r.Revision, Members: members, Gossip: true,
 		Backends: n.saved.backends.all(), PodsUp: map[string]bool{},
@@ -141,7 +140,7 @@ func (s *simulation) round(n *simulatedNode, r runner.Allowed, members membershi
 		s.t.Fatal(err)
 	}
 
-	n.published = view.Peer{Name: n.o.Node, State: view.Alive, Pods: n.result.View.Self.Pods, Info: record.Info{
+	n.published = record.Peer{Name: n.o.Node, State: record.Alive, Pods: n.result.View.Self.Pods, Info: record.Info{
 		Underlay: planner.PublishedAddresses(r.Config, n.o.Node, in.Underlay.Addresses), Backend: backend, MTU: n.result.MTU,
 		PublicKey: in.PublicKey, HasHostPods: true, Pools: n.result.View.Self.Pools,
 	}}
@@ -172,7 +171,7 @@ func simulatedHost(c *schema.Config, name string) compile.Host {
 		Link: "eth0", MTU: 1500, Addresses: goldentest.Addresses("192.0.2." + number),
 		OnLink: []netip.Prefix{netip.MustParsePrefix("192.0.2.0/24")},
 	}
-	if n := planner.FindNode(c, name); n != nil {
+	if n := c.Node(name); n != nil {
 		underlay.Addresses = planner.PreferFamily(n.Addresses, c.Cluster.Overlay.UnderlayFamily)
 		if n.MTU > 0 {
 			underlay.MTU = n.MTU

@@ -8,6 +8,7 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/api"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/delivery"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/problems"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/members/nodekeys"
 	"github.com/poplin-net/poplin/cmd/poplin/report"
 	"github.com/poplin-net/poplin/cmd/poplin/revision"
@@ -78,7 +79,7 @@ func (d *Daemon) readStatus(depth statusDepth) api.Status {
 			s.AppliedDigest = s.Digest
 		}
 	} else if err := snap.LastRound.Err; err != nil && !snap.LastRound.Verified { // rounds end before they use the revision
-		s.Unapplied = report.FirstLines(err)
+		s.Unapplied = rounds.FirstLines(err)
 	}
 
 	s.PublicKey, s.NextKey = d.saved.keys.Public(), d.saved.keys.Next()
@@ -96,7 +97,7 @@ func (d *Daemon) readStatus(depth statusDepth) api.Status {
 		s.Problems = append(s.Problems, d.host.check(docs.Current.Config)...)
 	}
 	if depth == statusFull {
-		s.ServiceList = report.ServiceList(snap.Result.Services, snap.Result.Outside.LoadBalancerAddresses)
+		s.ServiceList = rounds.ServiceList(snap.Result.Services, snap.Result.Outside.LoadBalancerAddresses)
 	}
 
 	report.AddSync(&s, delivery.Status(d.o.ConfigDir), time.Now())
@@ -125,7 +126,7 @@ func (d *Daemon) nameOldKernel(list []record.Problem) {
 }
 
 // addComponents adds the problems and descriptions of the components.
-func (n *node) addComponents(s *api.Status, snap report.Snapshot, depth statusDepth) {
+func (n *node) addComponents(s *api.Status, snap rounds.Snapshot, depth statusDepth) {
 	if depth == statusFull {
 		s.Problems = append(s.Problems, n.problems.Read(snap, 0)...)
 	} else {
@@ -162,7 +163,7 @@ type roundSummary struct {
 
 // summarize reuses the summary until the next round. It takes 2 ms with 10,000 services, and would be
 // computed every second; see BenchmarkPage in package listing.
-func (d *Daemon) summarize(snap report.Snapshot) report.Summary {
+func (d *Daemon) summarize(snap rounds.Snapshot) report.Summary {
 	last := d.summary.Load()
 	if last == nil || last.rounds != snap.Rounds || last.revision != snap.Inputs.Revision || last.updating || snap.Updating {
 		last = &roundSummary{report.Summarize(snap), snap.Rounds, snap.Inputs.Revision, snap.Updating}

@@ -9,15 +9,15 @@ import (
 	"strings"
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
-	"github.com/poplin-net/poplin/cmd/poplin/report"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds"
 	"github.com/poplin-net/poplin/overlay/durable"
+	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/overlay/udp"
 	"github.com/poplin-net/poplin/reconciler"
 	"github.com/poplin-net/poplin/reconciler/linux"
 	"github.com/poplin-net/poplin/reconciler/listen"
 	"github.com/poplin-net/poplin/reconciler/nft"
 	"github.com/poplin-net/poplin/reconciler/tunnel"
-	"github.com/poplin-net/poplin/reconciler/view"
 	"github.com/poplin-net/poplin/reconciler/wireguard"
 	"github.com/poplin-net/poplin/schema"
 	"github.com/poplin-net/poplin/schema/text"
@@ -98,12 +98,12 @@ func (t targets) Run(ctx context.Context) error {
 }
 
 // Problems implements rounds.Component.Problems. It reports pods whose network cannot be read.
-func (t targets) Problems(report.Snapshot) []view.Problem {
-	var out []view.Problem
+func (t targets) Problems(rounds.Snapshot) []record.Problem {
+	var out []record.Problem
 	unreadable := t.linux.Unreadable()
 	for _, netns := range slices.Sorted(maps.Keys(unreadable)) {
 		pod := "pod " + strings.Replace(netns, "_", "/", 1)
-		out = append(out, view.Problem{
+		out = append(out, record.Problem{
 			Code: "pod-unreadable", Subject: pod,
 			What:   fmt.Sprintf("the network of %s is not repaired: %v", pod, unreadable[netns]),
 			Remedy: text.Command("stop the process in the pod that changes it, and run `ip -n %s address flush dev eth0`", netns),
@@ -113,7 +113,7 @@ func (t targets) Problems(report.Snapshot) []view.Problem {
 }
 
 // Describe implements rounds.Component.Describe. It adds the tunnel's counters.
-func (t targets) Describe(s *api.Status, _ report.Snapshot) {
+func (t targets) Describe(s *api.Status, _ rounds.Snapshot) {
 	for _, c := range t.tunnel.Counters() {
 		for _, p := range c.Peers {
 			s.Overlay.Peers = append(s.Overlay.Peers, api.TunnelPeer{

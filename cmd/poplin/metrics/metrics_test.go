@@ -12,7 +12,7 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/internal/sync/syncstate"
 	"github.com/poplin-net/poplin/cmd/poplin/report"
 	"github.com/poplin-net/poplin/reconciler"
-	"github.com/poplin-net/poplin/reconciler/discovery/dns"
+	"github.com/poplin-net/poplin/reconciler/discovery"
 	"github.com/poplin-net/poplin/reconciler/nft"
 	"github.com/poplin-net/poplin/reconciler/object"
 	"github.com/poplin-net/poplin/reconciler/services"
@@ -40,7 +40,7 @@ func troubled() string {
 			Pods:    []api.Pod{{Namespace: "shop", Name: "a"}},
 			Overlay: api.Overlay{Peers: []api.TunnelPeer{{Node: "beta", SentBytes: 1}, {Node: "beta", SentBytes: 2}}},
 			Dropped: map[string]int{"pod shop/a foreign-source": 1, "tunnel foreign-source": 2},
-			DNS:     &api.DNS{Stats: dns.Stats{Replies: map[dns.Outcome]uint64{{Type: "A", Rcode: "SERVFAIL"}: 4}}},
+			DNS:     &api.DNS{Stats: discovery.Stats{Replies: map[discovery.Outcome]uint64{{Type: "A", Rcode: "SERVFAIL"}: 4}}},
 		},
 		Alerts:   map[string]int{"peer-failed": 1},
 		Selected: SelectServices([]*services.Service{service("a", 1, 2), service("b", 2, 2), service("down", 3, 0)}, 2),

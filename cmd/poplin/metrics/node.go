@@ -9,6 +9,7 @@ import (
 	"github.com/prometheus/procfs"
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/sync/syncstate"
 	"github.com/poplin-net/poplin/cmd/poplin/report"
 	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler/nft"
@@ -102,7 +103,7 @@ func (s scrape) rollout(n Node) {
 	}
 
 	s.metric("poplin_sync_refused", "Whether poplin sync refuses the newest revision of the source.")(oneIf(n.Sync.Refused != nil))
-	failure := report.SyncDelivery(n.Sync, time.Now()).Failure
+	failure := syncstate.Delivery(n.Sync, time.Now()).Failure
 	s.metric("poplin_sync_up", "Whether poplin sync runs and reaches the source.")(oneIf(failure == ""))
 	s.metric("poplin_sync_last_fetch_timestamp_seconds", "When the source last answered.")(float64(max(n.Sync.Fetched.Unix(), 0)))
 }

@@ -4,16 +4,16 @@ import (
 	"slices"
 
 	"github.com/poplin-net/poplin/overlay/peerlist"
+	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler/compile"
-	"github.com/poplin-net/poplin/reconciler/view"
 	"github.com/poplin-net/poplin/schema"
 )
 
 // ConfiguredBackend returns the overlay backend that the documents choose for a
 // node.
-func ConfiguredBackend(c *schema.Cluster, node string) view.Backend {
+func ConfiguredBackend(c *schema.Cluster, node string) record.Backend {
 	o := c.Overlay
-	b := view.Backend{Kind: string(o.Backend), Port: o.Port, VNI: o.VNI, Direct: o.DirectRouting}
+	b := record.Backend{Kind: string(o.Backend), Port: o.Port, VNI: o.VNI, Direct: o.DirectRouting}
 	if o.Backend == schema.BackendVXLAN {
 		b.MAC = compile.VTEP(c, node)
 	}
@@ -21,7 +21,7 @@ func ConfiguredBackend(c *schema.Cluster, node string) view.Backend {
 }
 
 // NeedsDaemon reports whether a backend forwards only while the daemon runs.
-func NeedsDaemon(b view.Backend, host compile.Host) bool {
+func NeedsDaemon(b record.Backend, host compile.Host) bool {
 	switch schema.Backend(b.Kind) {
 	case schema.BackendUDP:
 		return true
@@ -34,7 +34,7 @@ func NeedsDaemon(b view.Backend, host compile.Host) bool {
 // AllNodesFollow reports whether all other live nodes follow a revision.
 func AllNodesFollow(members peerlist.Snapshot, digest string) bool {
 	return members.Joined && !slices.ContainsFunc(members.Peers, func(p peerlist.Peer) bool {
-		return !p.External && p.State == view.Alive && p.Digest != digest
+		return !p.External && p.State == record.Alive && p.Digest != digest
 	})
 }
 
@@ -43,7 +43,7 @@ func AllNodesFollow(members peerlist.Snapshot, digest string) bool {
 func LiveDigests(members peerlist.Snapshot) []string {
 	var out []string
 	for _, p := range members.Peers {
-		if !p.External && p.State == view.Alive {
+		if !p.External && p.State == record.Alive {
 			out = append(out, p.Digest)
 		}
 	}

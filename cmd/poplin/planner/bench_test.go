@@ -10,12 +10,12 @@ import (
 	"testing"
 	"time"
 
+	"github.com/poplin-net/poplin/cmd/poplin/internal/admission"
 	"github.com/poplin-net/poplin/cmd/poplin/revision"
 	"github.com/poplin-net/poplin/overlay/peerlist"
 	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler"
 	"github.com/poplin-net/poplin/reconciler/compile"
-	"github.com/poplin-net/poplin/reconciler/view"
 	"github.com/poplin-net/poplin/schema"
 	"github.com/poplin-net/poplin/schema/parser"
 )
@@ -107,7 +107,7 @@ spec: {nodeName: node-%d}
 func podPeers(services, pods int) []peerlist.Peer {
 	var peers []peerlist.Peer
 	for n := range 9 {
-		peers = append(peers, peerlist.Peer{Peer: view.Peer{Name: fmt.Sprintf("node-%d", 2+n), State: view.Alive, Info: record.Info{
+		peers = append(peers, peerlist.Peer{Peer: record.Peer{Name: fmt.Sprintf("node-%d", 2+n), State: record.Alive, Info: record.Info{
 			Underlay: []netip.Addr{netip.AddrFrom4([4]byte{192, 0, 2, byte(2 + n)})}, Backend: record.Backend{Kind: "udp", Port: 8285}, HasHostPods: true,
 		}}})
 	}
@@ -179,10 +179,10 @@ func BenchmarkRoundPods(b *testing.B) {
 	b.Run("node with 11,111 pods", func(b *testing.B) {
 		measure(b, func() {
 			state := &peers[5].State
-			if *state == view.Alive {
-				*state = view.Failed
+			if *state == record.Alive {
+				*state = record.Failed
 			} else {
-				*state = view.Alive
+				*state = record.Alive
 			}
 			p.round(b, files)
 		})
@@ -230,7 +230,7 @@ func (p *pipeline) round(b *testing.B, files []schema.File) {
 		b.Fatal(diagnostics)
 	}
 	if p.last != nil {
-		if reason := revision.Check(p.last, config); reason != "" {
+		if reason := admission.Check(p.last, config); reason != "" {
 			b.Fatal(reason)
 		}
 	}

@@ -10,8 +10,8 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/internal/admission/changes"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/contract"
+	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler/services"
-	"github.com/poplin-net/poplin/reconciler/view"
 	"github.com/poplin-net/poplin/schema"
 )
 
@@ -220,7 +220,7 @@ func (c *comparison) comparePorts(before, after *services.Service, endpoints str
 		case now.Ready == 0:
 			c.Add(outage, "%s loses all its %s on %s", name, endpoints, frontendText(now))
 		case len(gone) > 0 && len(added) > 0:
-			c.Add(topology, "%s sends %s to %s instead of %s", name, frontendText(now), view.JoinNames(added), view.JoinNames(gone))
+			c.Add(topology, "%s sends %s to %s instead of %s", name, frontendText(now), record.JoinNames(added), record.JoinNames(gone))
 		}
 	}
 }

@@ -14,7 +14,6 @@ import (
 	"github.com/poplin-net/poplin/reconciler/compile"
 	"github.com/poplin-net/poplin/reconciler/goldentest"
 	"github.com/poplin-net/poplin/reconciler/services"
-	"github.com/poplin-net/poplin/reconciler/view"
 	"github.com/poplin-net/poplin/schema"
 )
 
@@ -24,8 +23,8 @@ func liveCluster(t *testing.T, documents string) Inputs {
 	in := testInputs(t, documents, peerlist.Snapshot{Joined: true, Owners: []ledger.Owner{{Prefix: netip.MustParsePrefix("10.244.7.0/24"), Node: "node-3"}}})
 	in.Revision.Digest = "now"
 	for i, name := range []string{"node-2", "node-3"} {
-		in.Members.Peers = append(in.Members.Peers, peerlist.Peer{Peer: view.Peer{Name: name, State: view.Alive, Info: record.Info{
-			Digest: "earlier", Backend: view.Backend{Kind: "udp"}, MTU: 1472, Underlay: goldentest.Addresses(fmt.Sprintf("192.0.2.%d", i+2)),
+		in.Members.Peers = append(in.Members.Peers, peerlist.Peer{Peer: record.Peer{Name: name, State: record.Alive, Info: record.Info{
+			Digest: "earlier", Backend: record.Backend{Kind: "udp"}, MTU: 1472, Underlay: goldentest.Addresses(fmt.Sprintf("192.0.2.%d", i+2)),
 		}}})
 	}
 	in = Forecast(in.Revision.Config, in)
@@ -75,7 +74,7 @@ func applyEdits(t *testing.T, documents, line string) (string, string) {
 // follow the revision already.
 func TestForecastOfFollowedRevision(t *testing.T) {
 	in := liveCluster(t, goldentest.RosterText+goldentest.PodText)
-	in.Backends = []view.Backend{{Kind: "vxlan"}}
+	in.Backends = []record.Backend{{Kind: "vxlan"}}
 	if got := Forecast(in.Revision.Config, in); !reflect.DeepEqual(got, in) {
 		t.Errorf("%+v\nwant %+v", got, in)
 	}
@@ -98,7 +97,7 @@ func TestForecastMTU(t *testing.T) {
 			return &revision.Revision{Config: goldentest.Config(t, text), Digest: overlay}
 		}
 		in := Inputs{Host: compile.Host{Node: "node-1", Underlay: compile.Underlay{MTU: 1500}}, Revision: config(c.after)}
-		peer := view.Peer{Info: record.Info{Backend: view.Backend{Kind: "udp"}, MTU: c.now, Underlay: goldentest.Addresses("192.0.2.2")}}
+		peer := record.Peer{Info: record.Info{Backend: record.Backend{Kind: "udp"}, MTU: c.now, Underlay: goldentest.Addresses("192.0.2.2")}}
 		if got := in.forecastMTU(config(c.before).Config, peer); got != c.want {
 			t.Errorf("%s → %s: %d, want %d", c.before, c.after, got, c.want)
 		}

@@ -66,12 +66,12 @@ func (p placeholders) resolve(c *schema.Config, nodes map[string]bool) Result {
 }
 
 // peer returns what a node would publish.
-func (p placeholders) peer(c *schema.Config, node string, pinned []netip.Prefix) view.Peer {
+func (p placeholders) peer(c *schema.Config, node string, pinned []netip.Prefix) record.Peer {
 	if _, found := p.nodes[node]; !found {
 		p.nodes[node] = len(p.nodes)
 	}
 
-	peer := view.Peer{Name: node, State: view.Alive, Subnets: slices.Clone(pinned)}
+	peer := record.Peer{Name: node, State: record.Alive, Subnets: slices.Clone(pinned)}
 	own := p.addresses(node, 0, c.Cluster.PodCIDRs)
 	for _, a := range own {
 		peer.Subnets = append(peer.Subnets, netip.PrefixFrom(a, a.BitLen()-16))

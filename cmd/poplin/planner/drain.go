@@ -4,8 +4,8 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler/services"
-	"github.com/poplin-net/poplin/reconciler/view"
 	"github.com/poplin-net/poplin/schema"
 )
 
@@ -18,7 +18,7 @@ func (c *comparison) compareDrained(before, after *schema.Config) {
 	for _, name := range slices.SortedFunc(maps.Keys(now), schema.Name.Compare) {
 		if was[name] == nil && !c.emptied[name] {
 			c.Add(degraded, "%s has %s only on drained nodes: it fails when you switch off %s",
-				name, either(c.HidesContainers, "documented endpoints", "endpoints"), view.JoinNames(now[name]))
+				name, either(c.HidesContainers, "documented endpoints", "endpoints"), record.JoinNames(now[name]))
 		}
 	}
 }

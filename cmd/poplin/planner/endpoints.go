@@ -5,14 +5,14 @@ import (
 	"slices"
 
 	"github.com/poplin-net/poplin/cmd/internal/lists"
-	"github.com/poplin-net/poplin/reconciler/view"
+	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/schema"
 )
 
 // locate sets the endpoints of a peer in a mesh, and its likeliest address of each family. The addresses that it has
 // published come before the hints in its document. They come after the fixed ones, which a commit must be able to move
 // while no record arrives. resolved is Inputs.NodeNames.
-func locate(c *schema.Cluster, n *schema.Node, p *view.Peer, resolved map[string][]netip.Addr) {
+func locate(c *schema.Cluster, n *schema.Node, p *record.Peer, resolved map[string][]netip.Addr) {
 	advertised := resolved[n.AdvertiseName]
 	_, port := n.Endpoint(c)
 	if n.AdvertiseName == "" && port != c.Overlay.Port {
@@ -33,7 +33,7 @@ func locate(c *schema.Cluster, n *schema.Node, p *view.Peer, resolved map[string
 	p.Underlay = appendNewFamilies(nil, addresses...)
 }
 
-func addEndpoints(p *view.Peer, addresses []netip.Addr, port uint16) {
+func addEndpoints(p *record.Peer, addresses []netip.Addr, port uint16) {
 	for _, a := range addresses {
 		p.Endpoints = lists.AppendNew(p.Endpoints, netip.AddrPortFrom(a, port))
 	}

@@ -10,7 +10,6 @@ import (
 	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler/compile"
 	"github.com/poplin-net/poplin/reconciler/services"
-	"github.com/poplin-net/poplin/reconciler/view"
 	"github.com/poplin-net/poplin/schema"
 )
 
@@ -59,7 +58,7 @@ func Forecast(before *schema.Config, in Inputs) Inputs {
 			continue
 		case p.Backend.Kind == "":
 			p.Info = record.Info{} // it has published nothing: the documents describe it
-		case p.State == view.Alive && (p.Digest != in.Revision.Digest || p.Rollout.Phase.Applied() && in.Revision.Fallback == nil):
+		case p.State == record.Alive && (p.Digest != in.Revision.Digest || p.Rollout.Phase.Applied() && in.Revision.Fallback == nil):
 			p.Peer = in.forecastPeer(before, p.Peer)
 			p.Forwards = forwards
 		}
@@ -69,7 +68,7 @@ func Forecast(before *schema.Config, in Inputs) Inputs {
 }
 
 // forecastPeer returns what a live peer will publish.
-func (in Inputs) forecastPeer(before *schema.Config, p view.Peer) view.Peer {
+func (in Inputs) forecastPeer(before *schema.Config, p record.Peer) record.Peer {
 	c := in.Revision.Config
 	p.MTU = in.forecastMTU(before, p)
 	p.Underlay = PublishedAddresses(c, p.Name, p.Underlay)
@@ -129,7 +128,7 @@ func ForecastUnderlay(before, after *schema.Config, node string, addresses []net
 // forecastMTU returns the MTU of a peer's pods. If the current documents limit
 // it, the MTU of the peer's underlay is not known. Then that of this node's
 // underlay is assumed.
-func (in Inputs) forecastMTU(before *schema.Config, p view.Peer) int {
+func (in Inputs) forecastMTU(before *schema.Config, p record.Peer) int {
 	if p.MTU == 0 || len(p.Underlay) == 0 {
 		return p.MTU
 	}

@@ -37,7 +37,7 @@ func TestForwardAdmitsOnlyNodesThatHaveIt(t *testing.T) {
 		"policy without gossip":  {once: true, hasPolicy: true},
 		"policy with gossip":     {info: current, joined: true, hasPolicy: true, isOpen: true},
 	} {
-		peer := peerlist.Peer{Peer: record.Peer{Name: "node-2", State: view.Failed, Info: c.info}}
+		peer := peerlist.Peer{Peer: record.Peer{Name: "node-2", State: record.Failed, Info: c.info}}
 		in := testInputs(t, documents, peerlist.Snapshot{Joined: c.joined, Peers: []peerlist.Peer{peer}})
 		in.Gossip = !c.once
 		in.NoDaemon = c.once
@@ -52,7 +52,7 @@ func TestForwardAdmitsOnlyNodesThatHaveIt(t *testing.T) {
 			t.Errorf("%s: sources %v", name, sources)
 		}
 
-		isReported := slices.ContainsFunc(result.Problems, func(p view.Problem) bool { return p.Code == "device-needs-gossip" })
+		isReported := slices.ContainsFunc(result.Problems, func(p record.Problem) bool { return p.Code == "device-needs-gossip" })
 		if isReported != (c.once && !c.isOpen) {
 			t.Errorf("%s: problems %v", name, result.Problems)
 		}

@@ -30,7 +30,7 @@ type Inputs struct {
 	// Released has the addresses that pods have given up while there were policies, the earliest first.
 	Released []netip.Addr `json:",omitempty"`
 	// Backends are the backends by which peers may currently reach this node.
-	Backends []view.Backend
+	Backends []record.Backend
 	// DNSAddresses are the addresses of the DNS server that running pods may
 	// still have in their resolv.conf.
 	DNSAddresses []netip.Addr
@@ -61,7 +61,7 @@ type Inputs struct {
 	// DockerDrops has the families in which Docker has set the policy of the chain FORWARD to DROP.
 	DockerDrops []schema.Family
 	// DockerPorts are the ports of Docker's bridge. They are needed only if the revision isolates pods.
-	DockerPorts []DockerPort `json:",omitempty"`
+	DockerPorts []compile.DockerPort `json:",omitempty"`
 	// HasIPv6 says that the host has IPv6. It is needed only with DockerPorts.
 	HasIPv6 bool `json:",omitempty"`
 	// Facts describe what else is on the host. Only plans have them.
@@ -182,7 +182,7 @@ func Cause(oldInputs, newInputs Inputs, oldResult, newResult Result) reconciler.
 
 // equalExceptReadiness reports whether two views of a peer are equal except for
 // the readiness of its pods.
-func equalExceptReadiness(a, b view.Peer) bool {
+func equalExceptReadiness(a, b record.Peer) bool {
 	if !a.SameNode(b) || a.HasHostPods != b.HasHostPods || len(a.Pods) != len(b.Pods) {
 		return false
 	}

@@ -3,16 +3,16 @@ package planner
 import (
 	"net/netip"
 
+	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler"
 	"github.com/poplin-net/poplin/reconciler/compile"
 	"github.com/poplin-net/poplin/reconciler/object"
-	"github.com/poplin-net/poplin/reconciler/view"
 	"github.com/poplin-net/poplin/schema"
 )
 
 // joinMesh describes a peer as a member of a mesh. Its record may be older than the mesh, and no newer one
 // arrives before the tunnel works. So the documents decide its backend.
-func joinMesh(c *schema.Config, p *view.Peer, resolved map[string][]netip.Addr) {
+func joinMesh(c *schema.Config, p *record.Peer, resolved map[string][]netip.Addr) {
 	if n := c.Node(p.Name); n != nil {
 		locate(c.Cluster, n, p, resolved)
 	}

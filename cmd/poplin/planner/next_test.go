@@ -93,11 +93,11 @@ func TestComputeNextHealth(t *testing.T) {
 // TestEqualExceptReadiness checks that equalExceptReadiness ignores only
 // readiness.
 func TestEqualExceptReadiness(t *testing.T) {
-	peers := func(address string, ready bool) []view.Peer {
-		return []view.Peer{{Name: "node-2", Pods: []record.Pod{{Name: "a", Addresses: []netip.Addr{netip.MustParseAddr(address)}, Ready: ready}}}}
+	peers := func(address string, ready bool) []record.Peer {
+		return []record.Peer{{Name: "node-2", Pods: []record.Pod{{Name: "a", Addresses: []netip.Addr{netip.MustParseAddr(address)}, Ready: ready}}}}
 	}
 	before := peers("10.244.2.2", true)
-	same := func(p []view.Peer) bool { return equalExceptReadiness(p[0], before[0]) }
+	same := func(p []record.Peer) bool { return equalExceptReadiness(p[0], before[0]) }
 	if !same(peers("10.244.2.2", false)) {
 		t.Error("a difference in readiness is not ignored")
 	}

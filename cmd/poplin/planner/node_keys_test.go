@@ -9,7 +9,6 @@ import (
 	"github.com/poplin-net/poplin/overlay/peerlist"
 	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler/compile"
-	"github.com/poplin-net/poplin/reconciler/view"
 	"github.com/poplin-net/poplin/schema"
 )
 
@@ -23,8 +22,8 @@ func TestOwnRecordHarmsNoOtherNode(t *testing.T) {
 		address := netip.AddrFrom4([4]byte{10, 244, byte(i), 2})
 		c.Subnets = append(c.Subnets, &schema.Subnet{Node: name, CIDRs: []netip.Prefix{netip.PrefixFrom(address, 24).Masked()}})
 
-		in.Members.Peers = append(in.Members.Peers, peerlist.Peer{Peer: view.Peer{
-			Name: name, State: view.Alive, Info: record.Info{Backend: ConfiguredBackend(c.Cluster, "node-1")},
+		in.Members.Peers = append(in.Members.Peers, peerlist.Peer{Peer: record.Peer{
+			Name: name, State: record.Alive, Info: record.Info{Backend: ConfiguredBackend(c.Cluster, "node-1")},
 			Pods: []record.Pod{{Namespace: "default", Name: "web-node-1", Engine: schema.Docker, Addresses: []netip.Addr{address}}},
 		}})
 	}

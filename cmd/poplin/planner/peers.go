@@ -19,20 +19,20 @@ import (
 // ones), pinned subnets, claims as resolved by the ledger, liveness and pods. A node
 // that has not published its backend yet is assumed to use the Cluster's, so that
 // pinned subnets need no gossip.
-func MergePeers(c *schema.Config, self string, members peerlist.Snapshot) []view.Peer {
+func MergePeers(c *schema.Config, self string, members peerlist.Snapshot) []record.Peer {
 	return mergePeers(c, self, members, nil)
 }
 
 // mergePeers is MergePeers with the addresses of the names that nodes advertise.
-func mergePeers(c *schema.Config, self string, members peerlist.Snapshot, resolved map[string][]netip.Addr) []view.Peer {
-	initial := view.Failed
+func mergePeers(c *schema.Config, self string, members peerlist.Snapshot, resolved map[string][]netip.Addr) []record.Peer {
+	initial := record.Failed
 	if !members.Joined {
-		initial = view.Alive // before gossip is joined, no peer counts as failed
+		initial = record.Alive // before gossip is joined, no peer counts as failed
 	}
-	peers := make(map[string]*view.Peer, len(members.Peers)+1)
-	peer := func(name string) *view.Peer {
+	peers := make(map[string]*record.Peer, len(members.Peers)+1)
+	peer := func(name string) *record.Peer {
 		if peers[name] == nil {
-			peers[name] = &view.Peer{Name: name, State: initial, Info: record.Info{Backend: ConfiguredBackend(c.Cluster, name)}}
+			peers[name] = &record.Peer{Name: name, State: initial, Info: record.Info{Backend: ConfiguredBackend(c.Cluster, name)}}
 		}
 		return peers[name]
 	}
@@ -40,7 +40,7 @@ func mergePeers(c *schema.Config, self string, members peerlist.Snapshot, resolv
 		p := peer(n.Meta.Name.Name)
 		p.Underlay = UnderlayAddresses(n)
 		if n.External {
-			p.State, p.Backend.MAC = view.Alive, n.VTEPMAC
+			p.State, p.Backend.MAC = record.Alive, n.VTEPMAC
 		}
 	}
 	// Gossip learns of a removal a moment after the documents.
@@ -52,8 +52,8 @@ func mergePeers(c *schema.Config, self string, members peerlist.Snapshot, resolv
 			continue
 		}
 		p := peer(m.Name)
-		if m.State == view.Alive {
-			p.State = view.Alive
+		if m.State == record.Alive {
+			p.State = record.Alive
 		}
 		if hasInfo {
 			configured := p.Backend
@@ -77,7 +77,7 @@ func mergePeers(c *schema.Config, self string, members peerlist.Snapshot, resolv
 		}
 	}
 	delete(peers, self)
-	out := make([]view.Peer, 0, len(peers))
+	out := make([]record.Peer, 0, len(peers))
 	for _, name := range slices.Sorted(maps.Keys(peers)) { // a peer is too large to be sorted quickly
 		p := peers[name]
 		slices.SortFunc(p.Subnets, netip.Prefix.Compare)
@@ -93,7 +93,7 @@ func mergePeers(c *schema.Config, self string, members peerlist.Snapshot, resolv
 // assumeForwards gives all peers the forwards of the documents. Without gossip, no record will ever confirm them.
 //
 // A peer that lacks a forward would not apply the egress policies for its device. So `run --once` assumes nothing if any is enforced.
-func assumeForwards(in Inputs, peers []view.Peer) []view.Problem {
+func assumeForwards(in Inputs, peers []record.Peer) []record.Problem {
 	c := in.Revision.Config
 	limitsEgress := c.Cluster.NetworkPolicy == schema.PolicyEnforce &&
 		slices.ContainsFunc(c.Policies, func(p *schema.NetworkPolicy) bool { return p.Egress.Isolates })
@@ -105,7 +105,7 @@ func assumeForwards(in Inputs, peers []view.Peer) []view.Problem {
 	}
 
 	if in.NoDaemon && limitsEgress && len(peers) > 0 && slices.ContainsFunc(c.Slices, isForwarded) {
-		return []view.Problem{view.Problem{
+		return []record.Problem{record.Problem{
 			Code: "device-needs-gossip", Subject: "host",
 			What:   "other nodes cannot reach the devices of this one: only gossip shows whether they apply the egress policies for them",
 			Remedy: "run the daemon on all nodes instead of `poplin run --once`",
@@ -121,7 +121,7 @@ func assumeForwards(in Inputs, peers []view.Peer) []view.Problem {
 
 // addStaticPods adds the pods of other nodes that have static addresses in the
 // documents. Without gossip, no other pods are known.
-func addStaticPods(c *schema.Config, peers []view.Peer) {
+func addStaticPods(c *schema.Config, peers []record.Peer) {
 	for i := range peers {
 		for _, p := range c.Pods {
 			if p.NodeName == peers[i].Name && len(p.StaticIPs) > 0 {

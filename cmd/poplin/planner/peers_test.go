@@ -11,7 +11,6 @@ import (
 	"github.com/poplin-net/poplin/overlay/peerlist"
 	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler/goldentest"
-	"github.com/poplin-net/poplin/reconciler/view"
 )
 
 func prefixes(list ...string) []netip.Prefix {
@@ -23,42 +22,42 @@ func prefixes(list ...string) []netip.Prefix {
 }
 
 func TestMergePeers(t *testing.T) {
-	udp := view.Backend{Kind: "udp", Port: 8285}
+	udp := record.Backend{Kind: "udp", Port: 8285}
 	pod := record.Pod{Namespace: "default", Name: "web", Addresses: goldentest.Addresses("10.244.2.2"), Ready: true}
-	node2 := peerlist.Peer{Peer: view.Peer{
-		Name: "node-2", State: view.Alive, Pods: []record.Pod{pod},
+	node2 := peerlist.Peer{Peer: record.Peer{
+		Name: "node-2", State: record.Alive, Pods: []record.Pod{pod},
 		Info: record.Info{Underlay: goldentest.Addresses("198.51.100.2"), Backend: record.Backend{Kind: "host-gw"}, MTU: 1500},
 	}}
 	failed := node2
-	failed.State = view.Failed
+	failed.State = record.Failed
 	publishedPods := []record.Pod{{Namespace: "default", Name: "web", Addresses: goldentest.Addresses("10.244.2.2"), Ready: true}}
-	published := view.Peer{
-		Name: "node-2", State: view.Alive, Info: node2.Info,
+	published := record.Peer{
+		Name: "node-2", State: record.Alive, Info: node2.Info,
 		Subnets: prefixes("10.244.2.0/24"), Pods: publishedPods,
 	}
 	publishedFailed := published
-	publishedFailed.State = view.Failed
-	unpublished := view.Peer{Name: "node-2", State: view.Failed, Info: record.Info{Underlay: goldentest.Addresses("192.0.2.2"), Backend: udp}, Subnets: prefixes("10.244.2.0/24")}
+	publishedFailed.State = record.Failed
+	unpublished := record.Peer{Name: "node-2", State: record.Failed, Info: record.Info{Underlay: goldentest.Addresses("192.0.2.2"), Backend: udp}, Subnets: prefixes("10.244.2.0/24")}
 	documentsOnly := unpublished
-	documentsOnly.State = view.Alive
+	documentsOnly.State = record.Alive
 	withoutBackend := node2
 	withoutBackend.Backend = record.Backend{}
 	publishedWithoutBackend := published
 	publishedWithoutBackend.Backend = udp
-	router := view.Peer{Name: "router", State: view.Alive, Info: record.Info{Underlay: goldentest.Addresses("192.0.2.9"), Backend: udp}, Subnets: prefixes("10.244.9.0/24")}
+	router := record.Peer{Name: "router", State: record.Alive, Info: record.Info{Underlay: goldentest.Addresses("192.0.2.9"), Backend: udp}, Subnets: prefixes("10.244.9.0/24")}
 	for _, c := range []struct {
 		name      string
 		documents string
 		members   peerlist.Snapshot
-		want      []view.Peer
+		want      []record.Peer
 	}{
-		{"without gossip all peers are alive", goldentest.RosterText, peerlist.Snapshot{}, []view.Peer{documentsOnly, router}},
-		{"with gossip, peers without a record have failed, except external nodes", goldentest.RosterText, peerlist.Snapshot{Joined: true}, []view.Peer{unpublished, router}},
-		{"what gossip knows about a node is used", goldentest.RosterText, peerlist.Snapshot{Joined: true, Peers: []peerlist.Peer{node2}}, []view.Peer{published, router}},
-		{"a failed peer keeps its record", goldentest.RosterText, peerlist.Snapshot{Joined: true, Peers: []peerlist.Peer{failed}}, []view.Peer{publishedFailed, router}},
-		{"without a published backend, the Cluster's is used", goldentest.RosterText, peerlist.Snapshot{Joined: true, Peers: []peerlist.Peer{withoutBackend}}, []view.Peer{publishedWithoutBackend, router}},
-		{"before gossip has joined, no peer has failed", goldentest.RosterText, peerlist.Snapshot{Peers: []peerlist.Peer{failed}}, []view.Peer{published, router}},
-		{"alive, without a record yet", goldentest.RosterText, peerlist.Snapshot{Joined: true, Peers: []peerlist.Peer{{Peer: view.Peer{Name: "node-2", State: view.Alive}}}}, []view.Peer{documentsOnly, router}},
+		{"without gossip all peers are alive", goldentest.RosterText, peerlist.Snapshot{}, []record.Peer{documentsOnly, router}},
+		{"with gossip, peers without a record have failed, except external nodes", goldentest.RosterText, peerlist.Snapshot{Joined: true}, []record.Peer{unpublished, router}},
+		{"what gossip knows about a node is used", goldentest.RosterText, peerlist.Snapshot{Joined: true, Peers: []peerlist.Peer{node2}}, []record.Peer{published, router}},
+		{"a failed peer keeps its record", goldentest.RosterText, peerlist.Snapshot{Joined: true, Peers: []peerlist.Peer{failed}}, []record.Peer{publishedFailed, router}},
+		{"without a published backend, the Cluster's is used", goldentest.RosterText, peerlist.Snapshot{Joined: true, Peers: []peerlist.Peer{withoutBackend}}, []record.Peer{publishedWithoutBackend, router}},
+		{"before gossip has joined, no peer has failed", goldentest.RosterText, peerlist.Snapshot{Peers: []peerlist.Peer{failed}}, []record.Peer{published, router}},
+		{"alive, without a record yet", goldentest.RosterText, peerlist.Snapshot{Joined: true, Peers: []peerlist.Peer{{Peer: record.Peer{Name: "node-2", State: record.Alive}}}}, []record.Peer{documentsOnly, router}},
 		{
 			"claims without a roster, except this node's", goldentest.ClusterText,
 			peerlist.Snapshot{Joined: true, Peers: []peerlist.Peer{node2}, Owners: []ledger.Owner{
@@ -67,9 +66,9 @@ func TestMergePeers(t *testing.T) {
 				{Prefix: netip.MustParsePrefix("10.244.3.0/24"), Node: "node-2"},
 				{Prefix: netip.MustParsePrefix("10.244.8.0/24"), Node: "node-7"},
 			}},
-			[]view.Peer{
-				func() view.Peer { p := published; p.Subnets = prefixes("10.244.3.0/24", "10.244.7.0/24"); return p }(),
-				{Name: "node-7", State: view.Failed, Info: record.Info{Backend: udp}, Subnets: prefixes("10.244.8.0/24")},
+			[]record.Peer{
+				func() record.Peer { p := published; p.Subnets = prefixes("10.244.3.0/24", "10.244.7.0/24"); return p }(),
+				{Name: "node-7", State: record.Failed, Info: record.Info{Backend: udp}, Subnets: prefixes("10.244.8.0/24")},
 			},
 		},
 	} {

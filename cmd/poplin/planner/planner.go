@@ -29,7 +29,7 @@ type Result struct {
 	// Released is that of the inputs, with the addresses that this result frees.
 	Released []netip.Addr
 	PodsUp   map[string]bool // network namespaces of pods that are up
-	Problems []view.Problem
+	Problems []record.Problem
 	// Complete says that deletions are safe: gossip has been joined, and this
 	// node has a subnet and no claim that is still proposed.
 	Complete bool
@@ -133,9 +133,9 @@ func ComputeNext(in Inputs, first Result, compiler *compile.Compiler) Result {
 
 // formerBackends returns the backends that peers may still use besides the
 // current one.
-func formerBackends(in Inputs) []view.Backend {
+func formerBackends(in Inputs) []record.Backend {
 	own := ConfiguredBackend(in.Revision.Config.Cluster, in.Node)
-	return slices.DeleteFunc(slices.Clone(in.Backends), func(b view.Backend) bool { return b == own })
+	return slices.DeleteFunc(slices.Clone(in.Backends), func(b record.Backend) bool { return b == own })
 }
 
 // confirmedCluster returns the confirmed Cluster while the revision is on probation, or nil.

@@ -9,6 +9,7 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/revision"
 	"github.com/poplin-net/poplin/overlay/ledger"
 	"github.com/poplin-net/poplin/overlay/peerlist"
+	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler"
 	"github.com/poplin-net/poplin/reconciler/compile"
 	"github.com/poplin-net/poplin/reconciler/goldentest"
@@ -121,22 +122,22 @@ spec: {nodeName: node-1}
 }
 
 func TestCause(t *testing.T) {
-	round := func(digest string, u compile.Underlay, peers ...view.Peer) (Inputs, Result) {
+	round := func(digest string, u compile.Underlay, peers ...record.Peer) (Inputs, Result) {
 		return Inputs{Revision: &revision.Revision{Digest: digest}, Host: compile.Host{Underlay: u}}, Result{View: view.View{Peers: peers}}
 	}
 	last, before := round("a", compile.Underlay{})
-	moved, peer := compile.Underlay{Link: "v"}, view.Peer{Name: "n"}
+	moved, peer := compile.Underlay{Link: "v"}, record.Peer{Name: "n"}
 	if got := Cause(Inputs{}, last, Result{}, before); got != reconciler.CauseStart {
 		t.Errorf("first round: %s", got)
 	}
 	for want, c := range map[reconciler.Cause]struct {
 		digest   string
 		underlay compile.Underlay
-		peers    []view.Peer
+		peers    []record.Peer
 	}{
-		reconciler.CauseConfig:     {"b", moved, []view.Peer{peer}},
-		reconciler.CauseHost:       {"a", moved, []view.Peer{peer}},
-		reconciler.CauseMembership: {"a", compile.Underlay{}, []view.Peer{peer}},
+		reconciler.CauseConfig:     {"b", moved, []record.Peer{peer}},
+		reconciler.CauseHost:       {"a", moved, []record.Peer{peer}},
+		reconciler.CauseMembership: {"a", compile.Underlay{}, []record.Peer{peer}},
 		reconciler.CauseHealth:     {"a", compile.Underlay{}, nil},
 	} {
 		now, after := round(c.digest, c.underlay, c.peers...)

@@ -19,7 +19,6 @@ import (
 	"github.com/poplin-net/poplin/reconciler/nft/ruleset"
 	"github.com/poplin-net/poplin/reconciler/object"
 	"github.com/poplin-net/poplin/reconciler/policy"
-	"github.com/poplin-net/poplin/reconciler/view"
 	"github.com/poplin-net/poplin/schema"
 )
 
@@ -71,7 +70,7 @@ func remoteApp(host int, app string) record.Pod {
 // withRemotePods returns the inputs of node-1 while node-2 follows another revision and has some pods.
 func withRemotePods(t *testing.T, documents string, pods ...record.Pod) Inputs {
 	info := record.Info{Backend: record.Backend{Kind: "vxlan"}, Digest: "other", Underlay: goldentest.Addresses("192.0.2.2")}
-	peer := peerlist.Peer{Peer: view.Peer{Name: "node-2", State: view.Alive, Info: info, Pods: pods}}
+	peer := peerlist.Peer{Peer: record.Peer{Name: "node-2", State: record.Alive, Info: info, Pods: pods}}
 	return testInputs(t, documents, peerlist.Snapshot{Joined: true, Peers: []peerlist.Peer{peer}})
 }
 
@@ -163,7 +162,7 @@ func TestUnpublishedLabels(t *testing.T) {
 
 func TestSilentNodeKeepsIdentities(t *testing.T) {
 	in := withRemotePods(t, guardedDB("enforce", selectWeb), remoteApp(5, "web"))
-	in.Members.Peers[0].State = view.Failed
+	in.Members.Peers[0].State = record.Failed
 	if !reachesDB(t, computeWithContainers(in).State, 5) {
 		t.Error("the pod of a silent node has lost its rights")
 	}
@@ -227,7 +226,6 @@ func TestPolicyCache(t *testing.T) {
 	pick := func(list ...string) string { return list[random.IntN(len(list))] }
 
 	var runtime RuntimePods
-	var policies policy.Compiler
 	compiler := compile.New()
 	in := withRemotePods(t, guardedDB("enforce", selectWeb))
 
@@ -249,7 +247,7 @@ func TestPolicyCache(t *testing.T) {
 
 		round := in
 		round.Revision = runtime.AddTo(in.Revision, in)
-		cached := ComputeRound(round, compiler, &policies)
+		cached := Compute(round, compiler)
 		if plan := reconciler.Diff(cached.State, Compute(round, compile.New()).State); len(plan) > 0 || cached.State.Check() != nil {
 			t.Fatalf("step %d: %v; %v", step, plan, cached.State.Check())
 		}
@@ -317,7 +315,7 @@ func TestTooManyGrants(t *testing.T) {
 	if !reachesDB(t, computeWithContainers(audited).State, 5) {
 		t.Error("the mode audit drops")
 	}
-	if !slices.ContainsFunc(result.Problems, func(p view.Problem) bool { return p.Code == "policies-too-large" && p.Critical }) {
+	if !slices.ContainsFunc(result.Problems, func(p record.Problem) bool { return p.Code == "policies-too-large" && p.Critical }) {
 		t.Errorf("problems: %v", result.Problems)
 	}
 }

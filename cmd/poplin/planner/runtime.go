@@ -66,7 +66,7 @@ type peerPods struct {
 }
 
 // isFor reports whether the pods are those of a peer's record. Gossip replaces the list of pods if one changes.
-func (p peerPods) isFor(peer view.Peer) bool {
+func (p peerPods) isFor(peer record.Peer) bool {
 	was, now := p.published, peer.Pods
 	return len(was) == len(now) && (len(now) == 0 || &was[0] == &now[0]) &&
 		p.digest == peer.Digest && slices.Equal(p.subnets, peer.Subnets)
@@ -128,7 +128,7 @@ func (r *RuntimePods) convert(next *revision.Revision, in Inputs) (changes []nod
 
 // convertOwn returns the pods that the containers of this node stand for.
 func (r *RuntimePods) convertOwn(next *revision.Revision, in Inputs) (pods []*schema.Pod) {
-	self := view.Peer{Name: in.Node}
+	self := record.Peer{Name: in.Node}
 	self.Subnets, _, _ = classifySubnets(in)
 
 	for _, p := range in.Containers { // Poplin selects the addresses of those that Docker does not connect
@@ -149,7 +149,7 @@ func (r *RuntimePods) convertOwn(next *revision.Revision, in Inputs) (pods []*sc
 
 // containerNode is the node on which a container runs.
 type containerNode struct {
-	view.Peer
+	record.Peer
 	isSelf bool
 }
 
@@ -251,8 +251,8 @@ func parsePort(name, value string) (port schema.ContainerPort, valid bool) {
 var dnsLabel = regexp.MustCompile(`^[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?$`)
 
 // LabelProblems reports labels of a container that Poplin should understand, but does not.
-func LabelProblems(container string, labels map[string]string) []view.Problem {
-	var out []view.Problem
+func LabelProblems(container string, labels map[string]string) []record.Problem {
+	var out []record.Problem
 	pod := &schema.Pod{Meta: schema.Meta{Labels: labels}}
 	for _, label := range readLabels(pod) {
 		remedy := fmt.Sprintf("use %s, %s (1 to 100) or %sNAME (a port, such as 80 or 53/udp)", LabelNamespace, labelWeight, labelPortPrefix)
@@ -260,7 +260,7 @@ func LabelProblems(container string, labels map[string]string) []view.Problem {
 			remedy = "remove it: for selectors, " + schema.NodeLabel + " is always the name of the container's node"
 		}
 
-		out = append(out, view.Problem{
+		out = append(out, record.Problem{
 			Code: "container-label", Subject: "container " + container,
 			What:   fmt.Sprintf("the label %s of container %s is ignored", label, container),
 			Remedy: remedy,
@@ -268,7 +268,7 @@ func LabelProblems(container string, labels map[string]string) []view.Problem {
 	}
 
 	if namespace := labels[LabelNamespace]; namespace != "" && !dnsLabel.MatchString(namespace) {
-		out = append(out, view.Problem{
+		out = append(out, record.Problem{
 			Code: "container-label", Subject: "container " + container,
 			What:   fmt.Sprintf("container %s is in the namespace %q, which no Service can have", container, namespace),
 			Remedy: "use only a-z, 0-9 and hyphens in the label " + LabelNamespace + ": at most 63, and no hyphen at either end",
@@ -277,7 +277,7 @@ func LabelProblems(container string, labels map[string]string) []view.Problem {
 
 	for _, port := range pod.Ports {
 		if !dnsLabel.MatchString(port.Name) {
-			out = append(out, view.Problem{
+			out = append(out, record.Problem{
 				Code: "container-label", Subject: "container " + container,
 				What:   fmt.Sprintf("container %s has a port named %q, which no targetPort can name", container, port.Name),
 				Remedy: "use only a-z, 0-9 and hyphens after " + labelPortPrefix,

@@ -11,7 +11,6 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/revision"
 	"github.com/poplin-net/poplin/overlay/peerlist"
 	"github.com/poplin-net/poplin/overlay/record"
-	"github.com/poplin-net/poplin/reconciler/view"
 	"github.com/poplin-net/poplin/schema"
 )
 
@@ -44,7 +43,7 @@ func TestChangedContainers(t *testing.T) {
 				in.Containers = append(in.Containers, Container{Pod: p})
 			}
 			for i, name := range nodes[1:] {
-				peer := view.Peer{Name: name, State: view.Alive, Info: record.Info{Backend: record.Backend{Kind: "host-gw"}}, Pods: published[i+1]}
+				peer := record.Peer{Name: name, State: record.Alive, Info: record.Info{Backend: record.Backend{Kind: "host-gw"}}, Pods: published[i+1]}
 				in.Members.Peers = append(in.Members.Peers, peerlist.Peer{Peer: peer})
 			}
 

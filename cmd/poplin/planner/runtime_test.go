@@ -11,7 +11,6 @@ import (
 	"github.com/poplin-net/poplin/overlay/peerlist"
 	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler/goldentest"
-	"github.com/poplin-net/poplin/reconciler/view"
 	"github.com/poplin-net/poplin/schema"
 )
 
@@ -54,7 +53,7 @@ spec: {nodeName: node-2}
 	for _, test := range tests {
 		t.Run(test.name, func(t *testing.T) {
 			in := Inputs{Members: peerlist.Snapshot{Joined: true, Peers: []peerlist.Peer{{
-				Peer: view.Peer{Name: "node-2", State: view.Alive, Info: record.Info{Backend: record.Backend{Kind: "udp"}}, Pods: []record.Pod{test.pod}},
+				Peer: record.Peer{Name: "node-2", State: record.Alive, Info: record.Info{Backend: record.Backend{Kind: "udp"}}, Pods: []record.Pod{test.pod}},
 			}}}}
 			in.Node = "node-1"
 			r := &revision.Revision{Config: goldentest.Config(t, documents)}
@@ -178,8 +177,8 @@ func TestSelectorThatThePeerLacks(t *testing.T) {
 		"{app: web, tier: back}": false, "{app: web, zone: front}": false, "{app: db, tier: front}": false,
 	} {
 		in := Inputs{Members: peerlist.Snapshot{Joined: true, Peers: []peerlist.Peer{{
-			Peer: view.Peer{
-				Name: "node-2", State: view.Alive, Info: record.Info{Backend: record.Backend{Kind: "udp"}}, Pods: []record.Pod{pod},
+			Peer: record.Peer{
+				Name: "node-2", State: record.Alive, Info: record.Info{Backend: record.Backend{Kind: "udp"}}, Pods: []record.Pod{pod},
 			},
 		}}}}
 		in.Node = "node-1"

@@ -7,8 +7,8 @@ import (
 
 	"github.com/poplin-net/poplin/cmd/poplin/internal/admission/changes"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/contract"
+	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler/services"
-	"github.com/poplin-net/poplin/reconciler/view"
 	"github.com/poplin-net/poplin/schema"
 )
 
@@ -142,7 +142,7 @@ func (c *comparison) compareLocal(after *schema.Config, s *schema.Service, polic
 
 	switch {
 	case len(dropping) > 0 && len(has) > 0 && !c.HidesContainers:
-		c.Add(policy.importance, "%s drops %s %s, where it has no endpoint", s.Meta.Name, policy.drops, view.JoinNames(dropping))
+		c.Add(policy.importance, "%s drops %s %s, where it has no endpoint", s.Meta.Name, policy.drops, record.JoinNames(dropping))
 	case !policy.was && (c.HidesContainers || c.documentsOnly && len(after.Nodes) == 0):
 		c.Add(topology, "%s drops %s nodes that have no pod or container of it", s.Meta.Name, policy.drops)
 	}

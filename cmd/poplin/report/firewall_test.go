@@ -6,15 +6,16 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/poplin-net/poplin/cmd/poplin/internal/monitor/firewall"
+	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler/nft/ruleset"
 	"github.com/poplin-net/poplin/reconciler/services"
-	"github.com/poplin-net/poplin/reconciler/view"
 	"github.com/poplin-net/poplin/schema"
 )
 
 func TestRequiredPackets(t *testing.T) {
 	var got []string
-	for _, n := range RequiredPackets(newPacketExplainer(t, view.Alive).Snapshot) {
+	for _, n := range firewall.RequiredPackets(newPacketExplainer(t, record.Alive).Snapshot) {
 		got = append(got, strings.ToLower(n.Protocol.NFT())+" "+n.Source.String()+" → "+n.Destination.String()+" "+n.Purpose)
 	}
 	want := `tcp 10.244.1.2 → 10.244.1.3:0 connections of pods
@@ -34,13 +35,13 @@ tcp 192.0.2.2 → 192.0.2.1:8286 gossip`
 
 // TestRequiredPacketsOfNewNode checks a node whose firewall never let it see a peer.
 func TestRequiredPacketsOfNewNode(t *testing.T) {
-	snap := newPacketExplainer(t, view.Failed).Snapshot
+	snap := newPacketExplainer(t, record.Failed).Snapshot
 	snap.Result.Subnets = nil
 	for i := range snap.Result.View.Peers {
 		snap.Result.View.Peers[i].Subnets = nil
 	}
 	var got []string
-	for _, n := range RequiredPackets(snap) {
+	for _, n := range firewall.RequiredPackets(snap) {
 		got = append(got, n.Purpose)
 	}
 	if strings.Join(got, ", ") != "the overlay, gossip, gossip" {
@@ -49,22 +50,22 @@ func TestRequiredPacketsOfNewNode(t *testing.T) {
 }
 
 func TestRequiredPacketsOfHostPorts(t *testing.T) {
-	snap := newPacketExplainer(t, view.Alive).Snapshot
+	snap := newPacketExplainer(t, record.Alive).Snapshot
 	endpoint := netip.MustParseAddrPort("10.244.1.9:8053")
 	snap.Result.HostPorts = []services.HostPorts{{Frontends: []services.Frontend{
 		{Kind: services.NodePort, Family: schema.IPv4, Protocol: schema.UDP, Port: 53, Endpoints: []services.Endpoint{{Target: endpoint}}},
 	}}}
 
-	isHostPort := func(p RequiredPacket) bool {
+	isHostPort := func(p firewall.RequiredPacket) bool {
 		return p.Purpose == "connections from host ports to pods" && p.Protocol == schema.UDP && p.Destination == endpoint && p.AnySource
 	}
-	if got := RequiredPackets(snap); !slices.ContainsFunc(got, isHostPort) {
+	if got := firewall.RequiredPackets(snap); !slices.ContainsFunc(got, isHostPort) {
 		t.Errorf("no packet to the host port in %v", got)
 	}
 }
 
 func TestExplainPacketDroppedByFirewall(t *testing.T) {
-	p := newPacketExplainer(t, view.Alive)
+	p := newPacketExplainer(t, record.Alive)
 	f := ruleset.Filtered{Family: "ip", Table: "f", Chain: "forward", Hook: "forward", Certain: true, Cause: "policy drop"}
 	p.Filter = func(packet ruleset.Packet, w ruleset.Path) []ruleset.Filtered {
 		if packet.Link != "eth0" || w.Hop.Link != "poplin0" {

@@ -8,14 +8,14 @@ import (
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/monitor/firewall"
+	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler/goldentest"
-	"github.com/poplin-net/poplin/reconciler/view"
 	"github.com/poplin-net/poplin/schema"
 )
 
 // relayExplainer returns the explainer of node-1, which is the relay of a mesh.
 func relayExplainer(t *testing.T) PacketExplainer {
-	p := newPacketExplainer(t, view.Alive)
+	p := newPacketExplainer(t, record.Alive)
 	c := p.Inputs.Revision.Config
 	c.Cluster.Overlay = schema.Overlay{Backend: schema.BackendWireGuard, Port: 51820, Mesh: true}
 	c.Node("node-1").Relay = true
@@ -44,8 +44,8 @@ func TestRelayAcceptsBothFamilies(t *testing.T) {
 	snap.Result.Host.Underlay.Addresses = both
 	snap.Inputs.Revision.Config.Node("node-1").Addresses = both
 
-	got := slices.DeleteFunc(RequiredPackets(snap), func(p RequiredPacket) bool { return p.Destination.Port() != 51820 })
-	if len(got) != 2 || firewall.IsOptional(got[0]) || !got[1].Source.Is6() || (DroppingChain{Packets: got[1:]}).Problem(nil).Critical {
+	got := slices.DeleteFunc(firewall.RequiredPackets(snap), func(p firewall.RequiredPacket) bool { return p.Destination.Port() != 51820 })
+	if len(got) != 2 || firewall.IsOptional(got[0]) || !got[1].Source.Is6() || (firewall.DroppingChain{Packets: got[1:]}).Problem(nil).Critical {
 		t.Errorf("%+v", got)
 	}
 }

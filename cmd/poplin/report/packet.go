@@ -11,6 +11,7 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/api"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/admission/hostfit"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/monitor/firewall"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds"
 	"github.com/poplin-net/poplin/reconciler"
 	"github.com/poplin-net/poplin/reconciler/discovery"
 	"github.com/poplin-net/poplin/reconciler/linux"
@@ -22,7 +23,7 @@ import (
 
 // PacketExplainer has everything that the explanation of a packet depends on.
 type PacketExplainer struct {
-	Snapshot
+	rounds.Snapshot
 	Query  api.PacketQuery
 	Tables reconciler.State // as observed
 	Facts  hostfit.Facts    // for the routing rules of the host
@@ -197,14 +198,14 @@ func (p PacketExplainer) applyFilters(packet ruleset.Packet, w ruleset.Path, out
 	}
 	for _, f := range p.Filter(packet, w) {
 		if !f.Certain {
-			notes = append(notes, ChainName(f)+" may drop the packet: poplin cannot evaluate all of its rules")
+			notes = append(notes, firewall.ChainName(f)+" may drop the packet: poplin cannot evaluate all of its rules")
 			continue
 		}
 		if f.Hook != "prerouting" { // that comes before the translation
 			packet.Destination = w.Destination
 		}
 		out.Outcome = string(ruleset.Dropped)
-		out.Reason = fmt.Sprintf("by %s (%s)", ChainName(f), f.Cause)
+		out.Reason = fmt.Sprintf("by %s (%s)", firewall.ChainName(f), f.Cause)
 		if commands := firewall.Remedy(f, []ruleset.Packet{packet}, p.Inputs.Revision.Config.Cluster.InnerRanges()); commands != "" {
 			out.Reason += "; to accept it: " + commands
 		}

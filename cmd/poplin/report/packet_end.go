@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
-	"github.com/poplin-net/poplin/overlay/membership"
+	"github.com/poplin-net/poplin/overlay/peerlist"
 	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler/nft/ruleset"
 	"github.com/poplin-net/poplin/reconciler/object"
@@ -75,8 +75,8 @@ func (p PacketExplainer) arrivingSource(from api.PacketEnd) netip.Addr {
 }
 
 // managedPeer returns another node that runs the daemon, or nil.
-func (p PacketExplainer) managedPeer(name string) *view.Peer {
-	if slices.ContainsFunc(p.Inputs.Members.Peers, func(m membership.Peer) bool { return m.Name == name && m.External }) {
+func (p PacketExplainer) managedPeer(name string) *record.Peer {
+	if slices.ContainsFunc(p.Inputs.Members.Peers, func(m peerlist.Peer) bool { return m.Name == name && m.External }) {
 		return nil
 	}
 	return p.Result.View.Peer(name)

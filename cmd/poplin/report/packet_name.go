@@ -10,8 +10,8 @@ import (
 
 	"github.com/poplin-net/poplin/cmd/internal/lists"
 	"github.com/poplin-net/poplin/cmd/poplin/api"
+	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler/services"
-	"github.com/poplin-net/poplin/reconciler/view"
 	"github.com/poplin-net/poplin/schema"
 )
 
@@ -49,7 +49,7 @@ func (p PacketExplainer) resolveName() (api.PacketTarget, []string, error) {
 	}
 	if len(others) > 0 {
 		notes = append(notes, fmt.Sprintf("the client chooses an endpoint; this is the path to %s, and the others are %s",
-			cmp.Or(p.addressOwner(address).Pod, address.String()), view.JoinNames(others)))
+			cmp.Or(p.addressOwner(address).Pod, address.String()), record.JoinNames(others)))
 	}
 	return target, notes, err
 }
@@ -261,7 +261,7 @@ func (p PacketExplainer) unknownName(text, name string) error {
 	case 1:
 		return unknownTarget("there is no Service, pod or node %q; did you mean %s?", text, similar[0])
 	}
-	return unknownTarget("%q is ambiguous; use one of %s", text, view.JoinNames(similar))
+	return unknownTarget("%q is ambiguous; use one of %s", text, record.JoinNames(similar))
 }
 
 // target returns the port that a query means at one of the addresses.
@@ -293,7 +293,7 @@ func (d destination) target(address netip.Addr, q api.PacketName) (api.PacketTar
 	case len(all) == 0:
 		return api.PacketTarget{}, unknownTarget("%s declares no ports; write %s:NUMBER", d.title, q.Name)
 	case len(matching) == 0:
-		return api.PacketTarget{}, unknownTarget("%s has no such port; it has %s", d.title, view.JoinNames(all))
+		return api.PacketTarget{}, unknownTarget("%s has no such port; it has %s", d.title, record.JoinNames(all))
 	}
-	return api.PacketTarget{}, unknownTarget("%s has several ports; write %s:PORT with one of %s", d.title, q.Name, view.JoinNames(all))
+	return api.PacketTarget{}, unknownTarget("%s has several ports; write %s:PORT with one of %s", d.title, q.Name, record.JoinNames(all))
 }

@@ -8,7 +8,6 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/api"
 	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler/discovery"
-	"github.com/poplin-net/poplin/reconciler/view"
 )
 
 const namesText = packetText + `---
@@ -35,7 +34,7 @@ items:
 `
 
 func TestExplainPacketToName(t *testing.T) {
-	p := explainerOf(t, namesText, view.Alive)
+	p := explainerOf(t, namesText, record.Alive)
 	zone := discovery.NewZone()
 	zone.Update(discovery.Input{Cluster: p.Inputs.Revision.Config.Cluster, Services: p.Result.Services, View: p.Result.View})
 	p.Zone = zone.Table()

@@ -9,6 +9,8 @@ import (
 
 	"github.com/poplin-net/poplin/cmd/internal/lists"
 	"github.com/poplin-net/poplin/cmd/poplin/api"
+	"github.com/poplin-net/poplin/overlay/record"
+	"github.com/poplin-net/poplin/reconciler/compile"
 	"github.com/poplin-net/poplin/reconciler/nft/ruleset"
 	"github.com/poplin-net/poplin/reconciler/object"
 	"github.com/poplin-net/poplin/reconciler/policy"
@@ -95,7 +97,7 @@ func (p PacketExplainer) applyPolicies(client netip.Addr, packet ruleset.Packet,
 func (p PacketExplainer) peerNotes(node string) []string {
 	switch peer := p.managedPeer(node); {
 	case peer == nil:
-	case peer.State != view.Alive:
+	case peer.State != record.Alive:
 		return []string{node + " is not alive, so the answer for its end may not hold"}
 	case peer.Digest != p.Inputs.Revision.Digest:
 		return []string{node + " follows another revision, so its policies may differ from these documents"}
@@ -112,7 +114,8 @@ func (p PacketExplainer) policyQuestions(
 	packet.Destination = p.Result.Outside.Forwards.Destination(packet.Protocol, packet.Destination)
 
 	from, to := p.policyEnd(client), p.policyEnd(w.Destination.Addr())
-	if w.Destination.Port() == 53 && slices.Contains(p.Result.Nameservers(p.Inputs.Revision.Config.Cluster), to.Address) {
+	nameservers := compile.Nameservers(p.Inputs.Revision.Config.Cluster, p.Result.View.Self, p.Result.Subnets)
+	if w.Destination.Port() == 53 && slices.Contains(nameservers, to.Address) {
 		to.policy, to.isResolver = policy.Resolver(to.Address), true // a gateway
 	}
 
@@ -265,7 +268,7 @@ func referencesText(list []api.PolicyReference) string {
 	for i, r := range list {
 		names[i] = fmt.Sprintf("%s/%s (%s)", r.Namespace, r.Name, schema.Place{File: r.Origin.File, Line: r.Origin.Line})
 	}
-	return view.JoinNames(names)
+	return record.JoinNames(names)
 }
 
 // deniedInKernel reports whether the rules of this node count the packet as a denial.

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler/nft/ruleset"
 	"github.com/poplin-net/poplin/reconciler/object"
 	"github.com/poplin-net/poplin/reconciler/services"
@@ -29,7 +30,7 @@ func (p PacketExplainer) reason(w ruleset.Path) string {
 	}
 
 	for _, f := range p.Result.Outside.Forwards {
-		if peer := p.Result.View.Peer(f.Node); f.At == w.Destination && peer != nil && peer.State == view.Alive {
+		if peer := p.Result.View.Peer(f.Node); f.At == w.Destination && peer != nil && peer.State == record.Alive {
 			return ""
 		}
 	}
@@ -161,7 +162,7 @@ func (p PacketExplainer) deliveryReason(w ruleset.Path) string {
 func (p PacketExplainer) lossReason(to netip.Addr) string {
 	end := p.addressOwner(to)
 	peer := p.Result.View.Peer(end.Node)
-	if peer != nil && peer.State == view.Failed {
+	if peer != nil && peer.State == record.Failed {
 		return fmt.Sprintf("node %s has failed", end.Node)
 	}
 	if end.Node == p.Inputs.Node && end.Pod != "" && !p.podUp(end.Pod) {

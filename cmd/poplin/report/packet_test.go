@@ -7,8 +7,9 @@ import (
 	"testing"
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds"
 	"github.com/poplin-net/poplin/cmd/poplin/planner"
-	"github.com/poplin-net/poplin/overlay/membership"
+	"github.com/poplin-net/poplin/overlay/peerlist"
 	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler"
 	"github.com/poplin-net/poplin/reconciler/compile"
@@ -16,7 +17,6 @@ import (
 	"github.com/poplin-net/poplin/reconciler/linux"
 	"github.com/poplin-net/poplin/reconciler/nft/ruleset"
 	"github.com/poplin-net/poplin/reconciler/services"
-	"github.com/poplin-net/poplin/reconciler/view"
 )
 
 // packetText has pods on node-1 and node-2, and services of all types.
@@ -69,21 +69,21 @@ spec: {clusterIP: 10.96.0.24, sessionAffinity: ClientIP, selector: {app: web}, p
 
 // newPacketExplainer returns an explainer with the tables that the documents
 // ask for.
-func newPacketExplainer(t *testing.T, peer view.Liveness) PacketExplainer {
+func newPacketExplainer(t *testing.T, peer record.Liveness) PacketExplainer {
 	t.Helper()
 	return explainerOf(t, packetText, peer)
 }
 
-func explainerOf(t *testing.T, documents string, peer view.Liveness) PacketExplainer {
+func explainerOf(t *testing.T, documents string, peer record.Liveness) PacketExplainer {
 	t.Helper()
-	in := testInputs(t, documents, membership.Snapshot{Joined: true, Peers: []membership.Peer{{Peer: view.Peer{
+	in := testInputs(t, documents, peerlist.Snapshot{Joined: true, Peers: []peerlist.Peer{{Peer: record.Peer{
 		Name: "node-2", State: peer, Info: record.Info{Underlay: goldentest.Addresses("192.0.2.2"), Backend: record.Backend{Kind: "udp"}, HasHostPods: true},
 		Pods: []record.Pod{{Namespace: "default", Name: "b", Addresses: goldentest.Addresses("10.244.2.11"), Ready: true}},
 	}}}})
 	in.PodsUp = map[string]bool{"default_a": true}
 	result := planner.Compute(in, compile.New())
 	return PacketExplainer{
-		Snapshot: Snapshot{Inputs: in, Result: result}, Tables: result.State, Hop: packetRoutes,
+		Snapshot: rounds.Snapshot{Inputs: in, Result: result}, Tables: result.State, Hop: packetRoutes,
 		Clients: func(netip.Addr) (ruleset.AffinityKeys, error) { return nil, nil },
 		Filter:  func(ruleset.Packet, ruleset.Path) []ruleset.Filtered { return nil },
 	}
@@ -140,7 +140,7 @@ func TestExplainPacketToProgramOfHost(t *testing.T) {
 ---
 {apiVersion: discovery.k8s.io/v1, kind: EndpointSlice, metadata: {name: host, labels: {kubernetes.io/service-name: host}},
   addressType: IPv4, ports: [{port: 80}], endpoints: [{addresses: [192.0.2.1]}]}
-`, view.Alive)
+`, record.Alive)
 
 	const want = "input rules for 192.0.2.1:30099 do not apply, because the packet is translated to 192.0.2.1:80 first"
 	if got := packetLines(p.mustExplain(t, "192.0.2.77", "192.0.2.1:30099")); !strings.Contains(got, want) {
@@ -175,7 +175,7 @@ func TestExplainPacket(t *testing.T) {
 		{"a", "10.244.1.11:80", "default/a node-1 10.244.1.11\n100% forwarded 10.244.1.11:80 default/a@node-1 poplin-br0 from 10.244.1.11\nnote: the packet does not leave the pod, so the rules of this node do not apply"},
 		{"192.0.2.1", "10.96.0.24:80", " node-1 192.0.2.1\n50% forwarded 10.244.1.11:80 default/a@node-1 poplin-br0 from 192.0.2.1\n50% forwarded 10.244.2.11:80 default/b@node-2 poplin0 from 10.244.1.0\nnote: session affinity: later connections of the client go to the same endpoint"},
 	} {
-		p := newPacketExplainer(t, view.Alive)
+		p := newPacketExplainer(t, record.Alive)
 		if got := packetLines(p.mustExplain(t, c.from, c.to)); got != c.want {
 			t.Errorf("%s → %s: got\n%s\nwant\n%s", c.from, c.to, got, c.want)
 		}
@@ -197,7 +197,7 @@ func (p PacketExplainer) mustExplain(t *testing.T, from, to string) api.PacketEx
 }
 
 func TestExplainPacketToFailedNode(t *testing.T) {
-	p := newPacketExplainer(t, view.Failed)
+	p := newPacketExplainer(t, record.Failed)
 	const direct = "default/a node-1 10.244.1.11\n100% forwarded 10.244.2.11:80 default/b@node-2 poplin0 from 10.244.1.11: node node-2 has failed"
 	if got := packetLines(p.mustExplain(t, "a", "10.244.2.11:80")); got != direct {
 		t.Error(got)
@@ -209,7 +209,7 @@ func TestExplainPacketToFailedNode(t *testing.T) {
 
 // TestExplainPacketToTheDaemon covers ports on which the daemon answers.
 func TestExplainPacketToTheDaemon(t *testing.T) {
-	p := newPacketExplainer(t, view.Alive)
+	p := newPacketExplainer(t, record.Alive)
 	web := p.Result.Services[len(p.Result.Services)-1].Document
 	p.Result.Outside = services.Outside{
 		HealthChecks: []services.HealthCheck{{Service: web, Port: 31000}},
@@ -227,7 +227,7 @@ func TestExplainPacketToTheDaemon(t *testing.T) {
 
 // TestExplainPacketWithoutTable checks the note about a missing table.
 func TestExplainPacketWithoutTable(t *testing.T) {
-	p := newPacketExplainer(t, view.Alive)
+	p := newPacketExplainer(t, record.Alive)
 	p.Tables = reconciler.State{}
 	trace := p.mustExplain(t, "a", "10.96.0.20:80")
 	if len(trace.Notes) != 1 || !strings.HasPrefix(trace.Notes[0], "there is no table ip poplin") || trace.Paths[0].Translated {
@@ -236,7 +236,7 @@ func TestExplainPacketWithoutTable(t *testing.T) {
 }
 
 func TestExplainPacketFromUnknownSender(t *testing.T) {
-	p := newPacketExplainer(t, view.Alive)
+	p := newPacketExplainer(t, record.Alive)
 	for from, want := range map[string]string{
 		"default/none": "there is no such pod or node", "node-9": "there is no such pod or node", "a/b/c": "is not a pod",
 		"fd00::1": "has no IPv4 address", "default/a": "has no IPv6 address",

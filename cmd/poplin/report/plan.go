@@ -13,10 +13,10 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/internal/rollout"
 	"github.com/poplin-net/poplin/cmd/poplin/planner"
 	"github.com/poplin-net/poplin/cmd/poplin/revision"
+	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler"
 	"github.com/poplin-net/poplin/reconciler/compile"
 	"github.com/poplin-net/poplin/reconciler/object"
-	"github.com/poplin-net/poplin/reconciler/view"
 	"github.com/poplin-net/poplin/schema"
 	"github.com/poplin-net/poplin/schema/parser"
 )
@@ -141,7 +141,7 @@ func rolloutOf(node admission.Node, next admission.Documents, decision admission
 }
 
 // misfits returns how the planned revision does not fit the host.
-func misfits(in planner.Inputs) []view.Problem {
+func misfits(in planner.Inputs) []record.Problem {
 	if in.Facts == nil { // a state of release 0.1.0
 		return nil
 	}

@@ -18,7 +18,7 @@ import (
 func planNotes(current *revision.Revision, in planner.Inputs, result planner.Result) []string {
 	var late, withoutKey []string
 	for _, p := range in.Members.Peers {
-		if p.External || p.State != view.Alive || p.Digest == in.Revision.Digest {
+		if p.External || p.State != record.Alive || p.Digest == in.Revision.Digest {
 			continue
 		}
 		late = append(late, p.Name)
@@ -54,7 +54,7 @@ func unknownOfPeers(current *revision.Revision, in planner.Inputs, result planne
 
 	for _, p := range in.Members.Peers {
 		expected := result.View.Peer(p.Name)
-		if p.External || p.State != view.Alive || p.Digest == in.Revision.Digest && !p.Rollout.Phase.Applied() || expected == nil {
+		if p.External || p.State != record.Alive || p.Digest == in.Revision.Digest && !p.Rollout.Phase.Applied() || expected == nil {
 			continue
 		}
 
@@ -106,7 +106,7 @@ func joiningNodes(current *schema.Config, in planner.Inputs) []string {
 
 // guessedAddresses returns the pods to which a peer will give new addresses. Its choice depends on the
 // addresses that it has used before.
-func guessedAddresses(c *schema.Config, published []record.Pod, expected *view.Peer) []string {
+func guessedAddresses(c *schema.Config, published []record.Pod, expected *record.Peer) []string {
 	have := map[schema.Name][]netip.Addr{}
 	var out []string
 	for _, pod := range published {

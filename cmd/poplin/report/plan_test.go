@@ -11,7 +11,7 @@ import (
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
 	"github.com/poplin-net/poplin/cmd/poplin/planner"
-	"github.com/poplin-net/poplin/overlay/membership"
+	"github.com/poplin-net/poplin/overlay/peerlist"
 	"github.com/poplin-net/poplin/reconciler"
 	"github.com/poplin-net/poplin/reconciler/compile"
 	"github.com/poplin-net/poplin/reconciler/goldentest"
@@ -31,7 +31,7 @@ apiVersion: v1
 kind: Service
 metadata: {name: web}
 spec: {clusterIP: 10.96.0.20, selector: {app: web}, ports: [{port: 80}]}
-`, membership.Snapshot{Joined: true})
+`, peerlist.Snapshot{Joined: true})
 	for name, c := range map[string]struct {
 		key   reconciler.Key
 		shown bool
@@ -60,7 +60,7 @@ spec: {clusterIP: 10.96.0.20, selector: {app: web}, ports: [{port: 80}]}
 func TestPlanWithholdsDeletions(t *testing.T) {
 	old := reconciler.NewState(&reconciler.Group{Name: "observed", Objects: []reconciler.Object{object.Namespace{Name: "default_old"}}})
 	for _, joined := range []bool{false, true} {
-		in := testInputs(t, goldentest.RosterText, membership.Snapshot{Joined: joined})
+		in := testInputs(t, goldentest.RosterText, peerlist.Snapshot{Joined: joined})
 		plan, err := Plan(PlanInput{Next: in, Compiler: compile.New(), Diff: func(result planner.Result) reconciler.Plan { return reconciler.Diff(old, result.State) }})
 		if err != nil {
 			t.Fatal(err)
@@ -78,10 +78,10 @@ func TestPlanChecksRevision(t *testing.T) {
 	for i := range 10 {
 		pods += strings.ReplaceAll(goldentest.PodText, "name: web", fmt.Sprintf("name: web-%d", i))
 	}
-	current := testInputs(t, goldentest.RosterText+pods, membership.Snapshot{Joined: true}).Revision
+	current := testInputs(t, goldentest.RosterText+pods, peerlist.Snapshot{Joined: true}).Revision
 	plan := func(documents string) (api.Plan, error) {
 		return Plan(PlanInput{
-			Current: current, Next: testInputs(t, documents, membership.Snapshot{Joined: true}), Compiler: compile.New(),
+			Current: current, Next: testInputs(t, documents, peerlist.Snapshot{Joined: true}), Compiler: compile.New(),
 			Diff: func(result planner.Result) reconciler.Plan { return reconciler.Diff(reconciler.State{}, result.State) },
 		})
 	}

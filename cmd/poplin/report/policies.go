@@ -6,14 +6,15 @@ import (
 	"slices"
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds"
 	"github.com/poplin-net/poplin/cmd/poplin/revision"
+	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler/policy"
-	"github.com/poplin-net/poplin/reconciler/view"
 	"github.com/poplin-net/poplin/schema"
 )
 
 // Policies returns the policies of a node's revision, without denials.
-func Policies(snap Snapshot) api.Policies {
+func Policies(snap rounds.Snapshot) api.Policies {
 	c := snap.Inputs.Revision.Config
 	out := api.Policies{
 		APIVersion: api.APIVersion, Kind: "Policies", Node: snap.Inputs.Node, Mode: cmp.Or(c.Cluster.NetworkPolicy, schema.PolicyOff),
@@ -40,12 +41,12 @@ func Policies(snap Snapshot) api.Policies {
 	return out
 }
 
-func policyReference(snap Snapshot, p *schema.NetworkPolicy, place schema.Place) api.PolicyReference {
+func policyReference(snap rounds.Snapshot, p *schema.NetworkPolicy, place schema.Place) api.PolicyReference {
 	return api.PolicyReference{Namespace: p.Namespace, Name: p.Meta.Name.Name, Origin: originOf(snap, place)}
 }
 
 // summarizePolicies returns nil unless policies are active.
-func summarizePolicies(snap Snapshot) *api.PolicySummary {
+func summarizePolicies(snap rounds.Snapshot) *api.PolicySummary {
 	if snap.Inputs.Revision == nil || !snap.Inputs.Revision.Config.Cluster.NetworkPolicy.Active() {
 		return nil
 	}
@@ -100,17 +101,17 @@ func isolationNotes(c *schema.Config, s *schema.Service) []string {
 		effect = "would accept"
 	}
 	return []string{fmt.Sprintf("endpoints %s only the clients that NetworkPolicy allows: %s; check a client with `poplin explain packet`",
-		effect, view.JoinNames(slices.Compact(names)))}
+		effect, record.JoinNames(slices.Compact(names)))}
 }
 
 // hiddenClients reports services that replace the address of a client, although a policy of
 // their endpoints tests it.
-func hiddenClients(r *revision.Revision) []view.Problem {
+func hiddenClients(r *revision.Revision) []record.Problem {
 	if r == nil || len(r.Config.Policies) == 0 {
 		return nil
 	}
 
-	var out []view.Problem
+	var out []record.Problem
 	rules := policy.NewRules(r.Config)
 	for _, s := range r.Config.Services {
 		if s.ExternalLocal || s.Type != schema.NodePort && s.Type != schema.LoadBalancer && len(s.ExternalIPs) == 0 {
@@ -123,7 +124,7 @@ func hiddenClients(r *revision.Revision) []view.Problem {
 				continue
 			}
 
-			out = append(out, view.Problem{
+			out = append(out, record.Problem{
 				Code: "policy-client-hidden", Subject: "service " + s.Meta.Name.String(),
 				What: fmt.Sprintf("NetworkPolicy %s (%s) tests the addresses of the clients of service %s, but sees a node's address "+
 					"for those that arrive through another node", g.Policy.Meta.Name, g.Rule.Place, s.Meta.Name),

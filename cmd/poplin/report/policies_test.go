@@ -9,9 +9,9 @@ import (
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
 	"github.com/poplin-net/poplin/cmd/poplin/revision"
+	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler/goldentest"
 	"github.com/poplin-net/poplin/reconciler/linux"
-	"github.com/poplin-net/poplin/reconciler/view"
 	"github.com/poplin-net/poplin/schema"
 )
 
@@ -42,7 +42,7 @@ func TestExplainPolicies(t *testing.T) {
 				t.Fatal(err)
 			}
 
-			p := explainerOf(t, withPolicies(words[0], policies), view.Alive)
+			p := explainerOf(t, withPolicies(words[0], policies), record.Alive)
 			p.Hop = routesWithOwnAddresses
 			p.Query = api.PacketQuery{From: words[1], To: to}
 			trace, err := p.Explain()
@@ -76,8 +76,8 @@ func ingressPolicy(rules string) string {
 
 // TestExplainStaleKernel checks the note for a kernel that does not have the policies of the documents.
 func TestExplainStaleKernel(t *testing.T) {
-	p := explainerOf(t, withPolicies("enforce", ingressPolicy("")), view.Alive)
-	p.Tables = newPacketExplainer(t, view.Alive).Tables
+	p := explainerOf(t, withPolicies("enforce", ingressPolicy("")), record.Alive)
+	p.Tables = newPacketExplainer(t, record.Alive).Tables
 	p.Query.From = "default/b"
 	p.Query.To, _ = api.ParsePacketTarget("10.244.1.11:80")
 
@@ -114,7 +114,7 @@ func TestHiddenClients(t *testing.T) {
 }
 
 func TestServiceNamesPolicies(t *testing.T) {
-	p := explainerOf(t, withPolicies("enforce", ingressPolicy("")), view.Alive)
+	p := explainerOf(t, withPolicies("enforce", ingressPolicy("")), record.Alive)
 	for name, want := range map[string]bool{"web": true, "nobody": false} {
 		e, err := Service(p.Snapshot, schema.Name{Namespace: "default", Name: name}, p.Tables, nil)
 		if got := strings.Contains(fmt.Sprint(e.Notes), "NetworkPolicy allows: default/p (all.yaml:"); err != nil || got != want {
@@ -126,11 +126,11 @@ func TestServiceNamesPolicies(t *testing.T) {
 // TestExplainOtherEnd checks the notes about a node whose answer comes from the documents.
 func TestExplainOtherEnd(t *testing.T) {
 	documents := withPolicies("enforce", ingressPolicy("{}"))
-	behind := explainerOf(t, documents, view.Alive)
+	behind := explainerOf(t, documents, record.Alive)
 	behind.Result.View.Peer("node-2").Digest = "earlier"
 
 	for want, p := range map[string]PacketExplainer{
-		"node-2 is not alive": explainerOf(t, documents, view.Failed), "node-2 follows another revision": behind,
+		"node-2 is not alive": explainerOf(t, documents, record.Failed), "node-2 follows another revision": behind,
 	} {
 		if got := packetLines(p.mustExplain(t, "a", "10.244.2.11:80")); !strings.Contains(got, "note: "+want) {
 			t.Errorf("%s\nlacks %q", got, want)
@@ -140,7 +140,7 @@ func TestExplainOtherEnd(t *testing.T) {
 
 // TestExplainUnmasqueradedPod checks that a pod keeps its address on the way to a node that is exempt from masquerading.
 func TestExplainUnmasqueradedPod(t *testing.T) {
-	p := explainerOf(t, withPolicies("enforce", ingressPolicy("{from: [{podSelector: {}}]}")), view.Alive)
+	p := explainerOf(t, withPolicies("enforce", ingressPolicy("{from: [{podSelector: {}}]}")), record.Alive)
 	verdict := func() string { return p.mustExplain(t, "b", "192.0.2.1:30080").Paths[0].Policies[1].Verdict }
 
 	masqueraded := verdict()

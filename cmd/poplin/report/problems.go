@@ -10,11 +10,10 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/api"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds"
 	"github.com/poplin-net/poplin/cmd/poplin/revision"
-	"github.com/poplin-net/poplin/overlay/membership"
+	"github.com/poplin-net/poplin/overlay/peerlist"
 	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler"
 	"github.com/poplin-net/poplin/reconciler/services"
-	"github.com/poplin-net/poplin/reconciler/view"
 	"github.com/poplin-net/poplin/schema"
 	"github.com/poplin-net/poplin/schema/source"
 	"github.com/poplin-net/poplin/schema/text"
@@ -22,7 +21,7 @@ import (
 
 // collectProblems returns the problems of the documents and of the last round. Causes come
 // before their effects.
-func collectProblems(docs revision.State, snap Snapshot, peers []api.Peer) []view.Problem {
+func collectProblems(docs revision.State, snap rounds.Snapshot, peers []api.Peer) []record.Problem {
 	return slices.Concat(unlistedNode(docs.Current, snap), documentProblems(docs), roundProblems(snap.LastRound),
 		snap.Inputs.Members.Problems, snap.Result.Problems,
 		unenforcedPolicies(docs.Current), unknownKinds(docs.Current), unappliedDocuments(docs),
@@ -30,18 +29,18 @@ func collectProblems(docs revision.State, snap Snapshot, peers []api.Peer) []vie
 }
 
 // serviceProblems returns the problems for which all services or pods have to be read.
-func serviceProblems(snap Snapshot) []view.Problem {
+func serviceProblems(snap rounds.Snapshot) []record.Problem {
 	r := snap.Result
 	return slices.Concat(podsOutsideSubnets(r.View.Peers), unreadyServices(snap), oversizedServices(r.Services),
 		unannouncedAddresses(r.Outside.LoadBalancerAddresses), hiddenClients(snap.Inputs.Revision))
 }
 
 // documentProblems reports why the node does not follow or keep the newest documents.
-func documentProblems(docs revision.State) []view.Problem {
-	var out []view.Problem
+func documentProblems(docs revision.State) []record.Problem {
+	var out []record.Problem
 
 	if r := docs.Rejected; r != nil {
-		out = append(out, view.Problem{
+		out = append(out, record.Problem{
 			Code: "revision-rejected", Subject: "revision " + r.Revision,
 			What:   fmt.Sprintf("revision %s is rejected: %s", r.Revision, revision.FirstError(r.Diagnostics)),
 			Remedy: "correct the documents; `poplin validate DIR` shows all errors; until then, no node or client that it removes is revoked",
@@ -63,9 +62,9 @@ func documentProblems(docs revision.State) []view.Problem {
 			what += "; the clients that it removes are revoked already"
 		}
 		if len(docs.Unrevoked) > 0 {
-			what += "; not revoked yet: " + view.JoinNames(docs.Unrevoked)
+			what += "; not revoked yet: " + record.JoinNames(docs.Unrevoked)
 		}
-		out = append(out, view.Problem{
+		out = append(out, record.Problem{
 			Code: "revision-held-back", Subject: "revision " + h.Revision,
 			What:   what,
 			Remedy: remedy,
@@ -77,13 +76,13 @@ func documentProblems(docs revision.State) []view.Problem {
 		if docs.Current == nil {
 			remedy = "copy the documents to this host, or create a cluster with `poplin init`"
 		}
-		out = append(out, view.Problem{
+		out = append(out, record.Problem{
 			Code: "documents-unreadable", Subject: "documents", Critical: docs.Current == nil || docs.Source.State != source.StateWaiting,
 			What: "documents: " + docs.Source.Problem, Remedy: remedy,
 		})
 	}
 	if docs.Problem != "" {
-		p := view.Problem{Code: "state-unsaved", Subject: "host", What: docs.Problem, Remedy: "free space in the state directory"}
+		p := record.Problem{Code: "state-unsaved", Subject: "host", What: docs.Problem, Remedy: "free space in the state directory"}
 		if docs.Current == nil { // nothing was to be saved, so the copy could not be restored
 			p.Subject = "documents"
 			p.Remedy = "give this host valid documents, which then replace the copy"
@@ -94,7 +93,7 @@ func documentProblems(docs revision.State) []view.Problem {
 }
 
 // unenforcedPolicies reports NetworkPolicy documents that restrict nothing. r may be nil.
-func unenforcedPolicies(r *revision.Revision) []view.Problem {
+func unenforcedPolicies(r *revision.Revision) []record.Problem {
 	if r == nil || r.Config.Unenforced == 0 {
 		return nil
 	}
@@ -105,7 +104,7 @@ func unenforcedPolicies(r *revision.Revision) []view.Problem {
 		next = "check the denials in `poplin status policies`, then set it to enforce"
 	}
 
-	return []view.Problem{{
+	return []record.Problem{{
 		Code: "policies-not-enforced", Subject: "documents",
 		What: fmt.Sprintf("spec.networkPolicy of the Cluster is %s, so nothing is restricted by %s",
 			mode, schema.Plural(r.Config.Unenforced, "NetworkPolicy document")),
@@ -114,12 +113,12 @@ func unenforcedPolicies(r *revision.Revision) []view.Problem {
 }
 
 // unknownKinds reports documents that may be those of a newer release. r may be nil.
-func unknownKinds(r *revision.Revision) []view.Problem {
+func unknownKinds(r *revision.Revision) []record.Problem {
 	if r == nil || len(r.Config.UnknownKinds) == 0 {
 		return nil
 	}
 
-	return []view.Problem{{
+	return []record.Problem{{
 		Code: "kinds-unknown", Subject: "documents",
 		What:   "documents are ignored, because this release does not know their kind: " + strings.Join(r.Config.UnknownKinds, ", "),
 		Remedy: "upgrade Poplin on this node, correct the kind, or add it to spec.ignoreKinds",
@@ -127,8 +126,8 @@ func unknownKinds(r *revision.Revision) []view.Problem {
 }
 
 // unappliedDocuments reports what a valid revision has lost, because it is no error in release 0.1.0.
-func unappliedDocuments(docs revision.State) []view.Problem {
-	var out []view.Problem
+func unappliedDocuments(docs revision.State) []record.Problem {
+	var out []record.Problem
 	add := func(code record.ProblemCode, findings []string) {
 		if len(findings) == 0 {
 			return
@@ -138,7 +137,7 @@ func unappliedDocuments(docs revision.State) []view.Problem {
 		if len(findings) > 1 {
 			what += fmt.Sprintf(" (and %d more)", len(findings)-1)
 		}
-		out = append(out, view.Problem{
+		out = append(out, record.Problem{
 			Code: code, Subject: "documents", What: what, Remedy: "correct the files; `poplin validate DIR` shows all warnings",
 		})
 	}
@@ -161,11 +160,11 @@ const retryRemedy = "the daemon retries; `poplin plan` shows the pending changes
 
 // roundProblems reports the objects that a round could not apply. What follows from a failure
 // is counted, not listed.
-func roundProblems(r reconciler.Round) []view.Problem {
-	var out []view.Problem
+func roundProblems(r reconciler.Round) []record.Problem {
+	var out []record.Problem
 	if r.Err != nil && len(r.Failures) == 0 {
-		out = append(out, view.Problem{
-			Code: "update-failed", Subject: "host", What: "the last update failed: " + FirstLines(r.Err), Remedy: retryRemedy,
+		out = append(out, record.Problem{
+			Code: "update-failed", Subject: "host", What: "the last update failed: " + rounds.FirstLines(r.Err), Remedy: retryRemedy,
 		})
 	}
 
@@ -180,7 +179,7 @@ func roundProblems(r reconciler.Round) []view.Problem {
 			continue // the round that finds a conflict has it in both lists
 		}
 
-		p := view.Problem{Code: "apply-failed", Subject: cmp.Or(f.Op.Group, "host"), Remedy: retryRemedy}
+		p := record.Problem{Code: "apply-failed", Subject: cmp.Or(f.Op.Group, "host"), Remedy: retryRemedy}
 		if conflict, ok := errors.AsType[*reconciler.ConflictError](f.Err); ok {
 			p = conflictProblem(conflict.Conflict, r.Pending)
 		}
@@ -189,14 +188,14 @@ func roundProblems(r reconciler.Round) []view.Problem {
 		if len(f.Skipped) > 0 {
 			change += fmt.Sprintf(" (and %s)", schema.Plural(len(f.Skipped), "more change"))
 		}
-		p.What = fmt.Sprintf("%s: cannot %s: %s", p.Subject, change, FirstLines(f.Err))
+		p.What = fmt.Sprintf("%s: cannot %s: %s", p.Subject, change, rounds.FirstLines(f.Err))
 		out = append(out, p)
 	}
 	return out
 }
 
-func conflictProblem(c reconciler.Conflict, plan reconciler.Plan) view.Problem {
-	p := view.Problem{Code: "conflict", Subject: "host", What: c.What, Remedy: c.Remedy}
+func conflictProblem(c reconciler.Conflict, plan reconciler.Plan) record.Problem {
+	p := record.Problem{Code: "conflict", Subject: "host", What: c.What, Remedy: c.Remedy}
 	if i := slices.IndexFunc(plan, func(op reconciler.Op) bool { return op.Object().Key() == c.Key }); i >= 0 {
 		p.Subject = cmp.Or(plan[i].Group, p.Subject)
 	}
@@ -226,7 +225,7 @@ func mergeFailures(all []reconciler.Failure) []reconciler.Failure {
 // so that one side of every partition has a critical problem. External nodes are on no side,
 // because they never count as failed. Nor are those that have never joined, unless this node has
 // heard of nobody, and several others own subnets: it may then be the new one itself.
-func failedPeers(peers []api.Peer, members membership.Snapshot, remedies silenceRemedies) (out []view.Problem) {
+func failedPeers(peers []api.Peer, members peerlist.Snapshot, remedies silenceRemedies) (out []record.Problem) {
 	var failed, unheard []string
 	lead := 1 // of the nodes on this side
 	for _, p := range peers {
@@ -235,12 +234,12 @@ func failedPeers(peers []api.Peer, members membership.Snapshot, remedies silence
 			if weight > 0 {
 				unheard = append(unheard, p.Name)
 			}
-			out = append(out, view.Problem{
+			out = append(out, record.Problem{
 				Code: "peer-not-joined", Subject: "node " + p.Name,
 				What:   "node " + p.Name + " has not joined yet, as far as this node knows",
 				Remedy: remedies.notJoined,
 			})
-		case p.State == string(view.Failed):
+		case p.State == string(record.Failed):
 			failed = append(failed, p.Name)
 			lead -= weight
 			out = append(out, failedPeer(p.Name, members.Peer(p.Name), remedies.failed))
@@ -255,20 +254,20 @@ func failedPeers(peers []api.Peer, members membership.Snapshot, remedies silence
 	} else if lead > 0 {
 		return out
 	}
-	return append(out, view.Problem{
+	return append(out, record.Problem{
 		Code: "cut-off", Subject: "peers",
-		What:   "no answer from " + view.JoinNames(failed) + ": services do not use endpoints there, and this node may be cut off",
+		What:   "no answer from " + record.JoinNames(failed) + ": services do not use endpoints there, and this node may be cut off",
 		Remedy: remedies.cutOff,
 	})
 }
 
-func failedPeer(name string, member *membership.Peer, remedy string) view.Problem {
+func failedPeer(name string, member *peerlist.Peer, remedy string) record.Problem {
 	what := "does not answer: services do not use its endpoints"
 	if member != nil && member.Leaving {
 		what = "was shut down, and has not come back"
 	}
 
-	return view.Problem{
+	return record.Problem{
 		Code: "peer-failed", Subject: "node " + name, What: "node " + name + " " + what,
 		Remedy: remedy,
 	}
@@ -279,7 +278,7 @@ const maxUnsure = 500
 
 // unreadyServices reports the services that are down, with their URLs. It is unsure of those that this node has
 // never seen with an endpoint: they may be new, or the node is.
-func unreadyServices(snap Snapshot) (out []view.Problem) {
+func unreadyServices(snap rounds.Snapshot) (out []record.Problem) {
 	urls := map[schema.Name][]string{}
 	if r := snap.Inputs.Revision; r != nil {
 		for _, route := range r.Config.Routes {
@@ -301,7 +300,7 @@ func unreadyServices(snap Snapshot) (out []view.Problem) {
 		case !isUnsteady && slices.ContainsFunc(s.Frontends, func(f services.Frontend) bool { return len(f.Endpoints) > 0 }):
 			effect = "connections wait for a node that may only be paused"
 		case len(urls[name]) > 0:
-			effect = "visitors of " + view.JoinNames(urls[name]) + " get 503"
+			effect = "visitors of " + record.JoinNames(urls[name]) + " get 503"
 		case s.Document.Headless:
 			effect = "DNS gives no address"
 		}
@@ -313,7 +312,7 @@ func unreadyServices(snap Snapshot) (out []view.Problem) {
 			cause = "its pods or containers fail their checks, are stopping, or are on a node that is down or cut off"
 		}
 
-		out = append(out, view.Problem{
+		out = append(out, record.Problem{
 			Code: "no-endpoints", Subject: "service " + name.String(), Unsure: !isDown,
 			What:   fmt.Sprintf("service %s has no ready endpoint: %s; %s", name, effect, cause),
 			Remedy: text.Command("poplin explain service -- %s", name.String()),
@@ -324,12 +323,12 @@ func unreadyServices(snap Snapshot) (out []view.Problem) {
 
 // podsOutsideSubnets reports pods of other nodes that are not endpoints because
 // their address is in no subnet of their node.
-func podsOutsideSubnets(peers []view.Peer) []view.Problem {
-	var out []view.Problem
+func podsOutsideSubnets(peers []record.Peer) []record.Problem {
+	var out []record.Problem
 	for _, p := range peers {
 		i := slices.IndexFunc(p.Pods, func(pod record.Pod) bool { return rounds.AddressOutsideSubnets(pod, p.Subnets).IsValid() })
-		if i >= 0 && p.State == view.Alive {
-			out = append(out, view.Problem{
+		if i >= 0 && p.State == record.Alive {
+			out = append(out, record.Problem{
 				Code: "peer-pods-outside-subnets", Subject: "peer " + p.Name,
 				What: fmt.Sprintf("pods of %s are not endpoints: %s is in no subnet of that node",
 					p.Name, rounds.AddressOutsideSubnets(p.Pods[i], p.Subnets)),
@@ -342,15 +341,15 @@ func podsOutsideSubnets(peers []view.Peer) []view.Problem {
 
 // oversizedServices reports services with more endpoints than can get
 // connections.
-func oversizedServices(all []*services.Service) []view.Problem {
-	var out []view.Problem
+func oversizedServices(all []*services.Service) []record.Problem {
+	var out []record.Problem
 	for _, s := range all {
 		largest := 0
 		for _, f := range s.Frontends {
 			largest = max(largest, len(f.Endpoints), len(f.Local))
 		}
 		if largest > services.MaxSlots {
-			out = append(out, view.Problem{
+			out = append(out, record.Problem{
 				Code: "service-too-large", Subject: "service " + s.Document.Meta.Name.String(),
 				What: fmt.Sprintf("service %s has %d endpoints, of which only %d get connections",
 					s.Document.Meta.Name, largest, services.MaxSlots),
@@ -362,12 +361,12 @@ func oversizedServices(all []*services.Service) []view.Problem {
 }
 
 // unannouncedAddresses reports load-balancer addresses that no node can announce.
-func unannouncedAddresses(balancers []services.LoadBalancerAddress) []view.Problem {
+func unannouncedAddresses(balancers []services.LoadBalancerAddress) []record.Problem {
 	first := slices.IndexFunc(balancers, func(b services.LoadBalancerAddress) bool { return b.Node == "" })
 	if first < 0 {
 		return nil
 	}
-	return []view.Problem{{
+	return []record.Problem{{
 		Code: "address-unannounced", Subject: "address " + balancers[first].Address.String(),
 		What: fmt.Sprintf("load-balancer addresses are not announced (the first is %s), because no node can announce them: "+
 			"it must be alive, be at their site, own a subnet, reach an endpoint and not be drained", balancers[first].Address),

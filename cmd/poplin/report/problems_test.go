@@ -9,12 +9,12 @@ import (
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/problems"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds"
 	"github.com/poplin-net/poplin/cmd/poplin/revision"
 	"github.com/poplin-net/poplin/overlay/ledger"
-	"github.com/poplin-net/poplin/overlay/membership"
+	"github.com/poplin-net/poplin/overlay/peerlist"
 	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler/services"
-	"github.com/poplin-net/poplin/reconciler/view"
 	"github.com/poplin-net/poplin/schema"
 	"github.com/poplin-net/poplin/schema/parser"
 )
@@ -94,18 +94,18 @@ func TestRemedyForTheSavedCopy(t *testing.T) {
 }
 
 // unreadyOf returns the problems of services as status has them.
-func unreadyOf(list []*services.Service) []view.Problem {
-	var snap Snapshot
+func unreadyOf(list []*services.Service) []record.Problem {
+	var snap rounds.Snapshot
 	snap.Result.Services = list
 	return problems.SumUp(unreadyServices(snap))
 }
 
 func TestHostThatHasNeverJoined(t *testing.T) {
-	snap := newPacketExplainer(t, view.Failed).Snapshot
+	snap := newPacketExplainer(t, record.Failed).Snapshot
 	snap.Result.Services = nil
-	for want, member := range map[string]membership.Peer{"peer-not-joined": {}, "cut-off": {ID: "saved before the reboot"}} {
-		member.Name, member.State = "node-2", view.Failed
-		snap.Inputs.Members = membership.Snapshot{Joined: true, Peers: []membership.Peer{member}}
+	for want, member := range map[string]peerlist.Peer{"peer-not-joined": {}, "cut-off": {ID: "saved before the reboot"}} {
+		member.Name, member.State = "node-2", record.Failed
+		snap.Inputs.Members = peerlist.Snapshot{Joined: true, Peers: []peerlist.Peer{member}}
 		if member.ID != "" {
 			snap.Inputs.Members.Owners = []ledger.Owner{{Node: "node-2", Prefix: netip.MustParsePrefix("10.244.2.0/24")}}
 		}
@@ -123,7 +123,7 @@ func TestNewNodeThatHearsNobody(t *testing.T) {
 		peers    []api.Peer
 		critical int
 	}{{[]api.Peer{absent}, 0}, {[]api.Peer{absent, absent}, 1}, {[]api.Peer{absent, absent, {State: "alive"}}, 0}} {
-		got := failedPeers(c.peers, membership.Snapshot{}, silenceRemediesOf(nil, ""))
+		got := failedPeers(c.peers, peerlist.Snapshot{}, silenceRemediesOf(nil, ""))
 		got = problems.WithSeverities(got)
 		if record.HealthOf(got).Critical != c.critical || slices.ContainsFunc(got, record.Problem.IsAlert) {
 			t.Errorf("case %d: %+v", i, got)

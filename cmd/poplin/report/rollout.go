@@ -9,7 +9,6 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/internal/rollout"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/sync/syncstate"
 	"github.com/poplin-net/poplin/overlay/record"
-	"github.com/poplin-net/poplin/reconciler/view"
 	"github.com/poplin-net/poplin/schema/text"
 )
 
@@ -21,7 +20,7 @@ func AddRollout(s *api.Status, r *api.Rollout) {
 	var unprotected []string
 	isSplit := false
 	for _, p := range s.Peers {
-		isAlive := p.State == string(view.Alive) && !p.External
+		isAlive := p.State == string(record.Alive) && !p.External
 		peers = append(peers, rollout.Peer{Name: p.Name, Alive: isAlive, Verdict: p.Rollout})
 		if isAlive && p.Revision != "" && p.Rollout.Phase == "" {
 			unprotected = append(unprotected, p.Name)
@@ -38,16 +37,16 @@ func AddRollout(s *api.Status, r *api.Rollout) {
 	}
 
 	if len(unprotected) > 0 {
-		problems = append(problems, view.Problem{
+		problems = append(problems, record.Problem{
 			Code: "nodes-unprotected", Subject: "peers",
-			What:   "Poplin on " + view.JoinNames(unprotected) + " is too old: it rejects spec.rollout, and rolls nothing back",
+			What:   "Poplin on " + record.JoinNames(unprotected) + " is too old: it rejects spec.rollout, and rolls nothing back",
 			Remedy: "upgrade Poplin there",
 		})
 	}
 	prependProblems(s, problems)
 }
 
-func nodesBehind(behind []rollout.Peer) view.Problem {
+func nodesBehind(behind []rollout.Peer) record.Problem {
 	var names []string
 	reason := ""
 	for _, p := range behind {
@@ -55,34 +54,34 @@ func nodesBehind(behind []rollout.Peer) view.Problem {
 		reason = cmp.Or(reason, p.Verdict.Reason)
 	}
 
-	return view.Problem{
+	return record.Problem{
 		Code: "nodes-behind", Subject: "peers",
-		What:   "the nodes run different revisions; the newest is not applied on " + view.JoinNames(names) + ": " + reason,
+		What:   "the nodes run different revisions; the newest is not applied on " + record.JoinNames(names) + ": " + reason,
 		Remedy: "`poplin status` on " + names[0] + " says how to go on",
 	}
 }
 
 // stoppedRollout sets r.Stopped, and returns the problem of a change that needs an operator. A change
 // that this node holds back has a problem already.
-func stoppedRollout(r *api.Rollout, peers []rollout.Peer) []view.Problem {
-	var p view.Problem
+func stoppedRollout(r *api.Rollout, peers []rollout.Peer) []record.Problem {
+	var p record.Problem
 	switch blocker := rollout.Blocker(r.Verdict, peers); {
 	case r.Phase == record.PhaseFailed:
 		r.Stopped = "rolled back: " + r.Reason
-		p = view.Problem{
+		p = record.Problem{
 			Code: "revision-rolled-back",
 			Remedy: fmt.Sprintf("revert %s; or remove the cause, and try again with `%s` on one node",
 				r.Since, text.Command("poplin ack -- %s", r.Since)),
 		}
 	case blocker != nil:
 		r.Stopped = "held back by " + blocker.Name + ": " + blocker.Verdict.Reason
-		p = view.Problem{
+		p = record.Problem{
 			Code:   "revision-blocked",
 			Remedy: fmt.Sprintf("revert %s, or do what `poplin status` on %s says", r.Since, blocker.Name),
 		}
 	case len(r.Awaited) > 0:
-		r.Stopped = "missing on " + view.JoinNames(r.Awaited) + ", and all nodes must change the mesh together"
-		p = view.Problem{
+		r.Stopped = "missing on " + record.JoinNames(r.Awaited) + ", and all nodes must change the mesh together"
+		p = record.Problem{
 			Code: "revision-blocked",
 			Remedy: fmt.Sprintf("bring this node and %s to the same revision, and to release 0.3.0 or later; "+
 				"`poplin status peers` shows both. Nobody waits for a node whose daemon is stopped", r.Awaited[0]),
@@ -94,12 +93,12 @@ func stoppedRollout(r *api.Rollout, peers []rollout.Peer) []view.Problem {
 	p.Subject = "revision " + r.Since
 	p.What = fmt.Sprintf("revision %s is %s; later commits wait", r.Since, r.Stopped)
 	if len(r.PolicyChanges) == 0 {
-		return []view.Problem{p}
+		return []record.Problem{p}
 	}
 
-	return []view.Problem{p, {
+	return []record.Problem{p, {
 		Code: "policy-rolled-back", Subject: "revision " + r.Revision,
-		What:   "the former network policies still apply; not in force: " + view.JoinNames(r.PolicyChanges),
+		What:   "the former network policies still apply; not in force: " + record.JoinNames(r.PolicyChanges),
 		Remedy: "revert only the change of the network in " + r.Since + "; changes of NetworkPolicy documents alone apply at once",
 	}}
 }
@@ -113,10 +112,10 @@ func AddSync(s *api.Status, agent *syncstate.Status, now time.Time) {
 		return
 	}
 
-	var problems []view.Problem
-	delivery := SyncDelivery(agent, now)
+	var problems []record.Problem
+	delivery := syncstate.Delivery(agent, now)
 	if r := delivery.Refused; r.Revision != "" {
-		problems = append(problems, view.Problem{
+		problems = append(problems, record.Problem{
 			Code: "sync-refused", Subject: "revision " + r.Revision,
 			What:   fmt.Sprintf("poplin sync refuses revision %s: %s", r.Revision, agent.Refused.Reason),
 			Remedy: cmp.Or(agent.Refused.Remedy, "push a commit that corrects it"),
@@ -125,12 +124,12 @@ func AddSync(s *api.Status, agent *syncstate.Status, now time.Time) {
 
 	switch {
 	case syncstate.IsStale(agent, now):
-		problems = append(problems, view.Problem{
+		problems = append(problems, record.Problem{
 			Code: "sync-stale", Subject: "documents", What: delivery.Failure,
 			Remedy: "systemctl restart " + syncUnit,
 		})
 	case agent.Error != "":
-		problems = append(problems, view.Problem{
+		problems = append(problems, record.Problem{
 			Code: "sync-failed", Subject: "documents", Critical: now.Sub(agent.Fetched) > longOutage, What: delivery.Failure,
 			Remedy: "check the server and the way to it; `poplin sync now` tries again",
 		})
@@ -140,7 +139,7 @@ func AddSync(s *api.Status, agent *syncstate.Status, now time.Time) {
 		// The file is untrusted, so it cannot name other problems.
 		switch code := record.ProblemCode(w.Code); code {
 		case "sync-incomplete", "sync-stray-files", "sync-unencrypted":
-			problems = append(problems, view.Problem{Code: code, Subject: "documents", What: w.What, Remedy: w.Remedy})
+			problems = append(problems, record.Problem{Code: code, Subject: "documents", What: w.What, Remedy: w.Remedy})
 		}
 	}
 	prependProblems(s, problems)

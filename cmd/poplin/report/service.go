@@ -22,7 +22,9 @@ import (
 const maxNearMisses = 5
 
 // Service explains a service: its frontends, endpoints and nftables elements.
-func Service(snap Snapshot, name schema.Name, observed reconciler.State, counts map[object.Element]nft.Count) (api.ServiceExplanation, error) {
+func Service(snap rounds.Snapshot, name schema.Name, observed reconciler.State,
+	counts map[object.Element]nft.Count,
+) (api.ServiceExplanation, error) {
 	c := snap.Inputs.Revision.Config
 	s := lists.Search(c.Services, name)
 	if s == nil {
@@ -105,7 +107,7 @@ func serviceNotes(s *schema.Service) []string {
 	return out
 }
 
-func explainedPort(snap Snapshot, s *schema.Service, e services.Explanation, counts map[object.Element]nft.Count) api.ExplainedPort {
+func explainedPort(snap rounds.Snapshot, s *schema.Service, e services.Explanation, counts map[object.Element]nft.Count) api.ExplainedPort {
 	out := api.ExplainedPort{
 		Name: e.Port.Name, Port: e.Port.Port, Family: e.Family.String(), Origin: originOf(snap, e.Port.Place),
 		Frontends: []api.ExplainedFrontend{}, Endpoints: []api.ExplainedEndpoint{}, Slots: e.Slots, LocalSlots: e.LocalSlots,
@@ -152,7 +154,7 @@ func explainedFrontend(s *schema.Service, f services.Frontend, counts map[object
 	return out
 }
 
-func explainedEndpoint(snap Snapshot, c services.Candidate) api.ExplainedEndpoint {
+func explainedEndpoint(snap rounds.Snapshot, c services.Candidate) api.ExplainedEndpoint {
 	out := api.ExplainedEndpoint{
 		Node: c.Node, Origin: originOf(snap, c.Place), In: c.Slots+c.LocalSlots > 0, Slots: c.Slots, LocalSlots: c.LocalSlots, Reason: c.Reason,
 	}

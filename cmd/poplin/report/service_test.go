@@ -11,7 +11,7 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/planner"
 	"github.com/poplin-net/poplin/cmd/poplin/revision"
 	"github.com/poplin-net/poplin/overlay/ledger"
-	"github.com/poplin-net/poplin/overlay/membership"
+	"github.com/poplin-net/poplin/overlay/peerlist"
 	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler"
 	"github.com/poplin-net/poplin/reconciler/compile"
@@ -19,7 +19,6 @@ import (
 	"github.com/poplin-net/poplin/reconciler/nft"
 	"github.com/poplin-net/poplin/reconciler/object"
 	"github.com/poplin-net/poplin/reconciler/services"
-	"github.com/poplin-net/poplin/reconciler/view"
 	"github.com/poplin-net/poplin/schema"
 )
 
@@ -46,7 +45,7 @@ spec: {clusterIP: None, selector: {app: none}}
 `
 
 // testInputs returns the inputs of node-1 for some documents.
-func testInputs(t *testing.T, documents string, members membership.Snapshot) planner.Inputs {
+func testInputs(t *testing.T, documents string, members peerlist.Snapshot) planner.Inputs {
 	return planner.Inputs{
 		Host: compile.Host{Node: "node-1", Underlay: compile.Underlay{Link: "eth0", MTU: 1500, Addresses: goldentest.Addresses("192.0.2.1")}}, Revision: &revision.Revision{Config: goldentest.Config(t, documents), ID: "r1"},
 		Members: members, Gossip: true,
@@ -54,11 +53,11 @@ func testInputs(t *testing.T, documents string, members membership.Snapshot) pla
 }
 
 // explainedSnapshot returns the snapshot after a round over explainedText.
-func explainedSnapshot(t *testing.T) Snapshot {
+func explainedSnapshot(t *testing.T) rounds.Snapshot {
 	t.Helper()
-	in := testInputs(t, explainedText, membership.Snapshot{Joined: true})
+	in := testInputs(t, explainedText, peerlist.Snapshot{Joined: true})
 	in.PodsUp = map[string]bool{"default_labelled": true}
-	return Snapshot{Inputs: in, Result: planner.Compute(in, compile.New())}
+	return rounds.Snapshot{Inputs: in, Result: planner.Compute(in, compile.New())}
 }
 
 func TestExplainService(t *testing.T) {
@@ -158,21 +157,21 @@ func TestFrontendCounters(t *testing.T) {
 // are not endpoints, on this node and on others.
 func TestPodsOfLostSubnet(t *testing.T) {
 	subnet := netip.MustParsePrefix("10.244.7.0/24")
-	in := testInputs(t, goldentest.ClusterText+goldentest.PodText, membership.Snapshot{Joined: true, Claims: []ledger.ClaimStatus{{Prefix: subnet, Stage: ledger.Lost}}})
-	snap := Snapshot{Inputs: in, Result: planner.Compute(in, compile.New())}
+	in := testInputs(t, goldentest.ClusterText+goldentest.PodText, peerlist.Snapshot{Joined: true, Claims: []ledger.ClaimStatus{{Prefix: subnet, Stage: ledger.Lost}}})
+	snap := rounds.Snapshot{Inputs: in, Result: planner.Compute(in, compile.New())}
 	pod := snap.Result.View.Self.Pods[0]
 	if got := rounds.PodStatus(pod, snap); got.Ready || got.Reason != "10.244.7.2 is in no subnet of this node" {
 		t.Errorf("%+v", got)
 	}
-	peer := view.Peer{Name: "node-1", State: view.Alive, Pods: []record.Pod{pod, {Name: "host"}}}
-	if got := podsOutsideSubnets([]view.Peer{peer}); len(got) != 1 || got[0].What != "pods of node-1 are not endpoints: 10.244.7.2 is in no subnet of that node" {
+	peer := record.Peer{Name: "node-1", State: record.Alive, Pods: []record.Pod{pod, {Name: "host"}}}
+	if got := podsOutsideSubnets([]record.Peer{peer}); len(got) != 1 || got[0].What != "pods of node-1 are not endpoints: 10.244.7.2 is in no subnet of that node" {
 		t.Errorf("%+v", got)
 	}
-	if got := podsOutsideSubnets([]view.Peer{peer})[0].Remedy; !strings.Contains(got, "revision") {
+	if got := podsOutsideSubnets([]record.Peer{peer})[0].Remedy; !strings.Contains(got, "revision") {
 		t.Errorf("a peer with older Subnets reports nothing itself, but the remedy is only %q", got)
 	}
 	peer.Subnets = []netip.Prefix{subnet}
-	if got := podsOutsideSubnets([]view.Peer{peer}); len(got) > 0 {
+	if got := podsOutsideSubnets([]record.Peer{peer}); len(got) > 0 {
 		t.Errorf("%+v", got)
 	}
 }

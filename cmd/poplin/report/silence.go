@@ -5,7 +5,7 @@ import (
 	"fmt"
 
 	"github.com/poplin-net/poplin/cmd/poplin/revision"
-	"github.com/poplin-net/poplin/reconciler/view"
+	"github.com/poplin-net/poplin/overlay/record"
 )
 
 // silenceRemedies says what to do about nodes that do not answer.
@@ -41,7 +41,7 @@ func silenceRemediesOf(r *revision.Revision, self string) silenceRemedies {
 		}
 	}
 
-	target := cmp.Or(view.JoinNames(targets), fmt.Sprintf("%d of the other nodes", r.Config.Cluster.Overlay.Port))
+	target := cmp.Or(record.JoinNames(targets), fmt.Sprintf("%d of the other nodes", r.Config.Cluster.Overlay.Port))
 	there := "run `poplin status` there; all nodes must reach UDP port " + target
 
 	return silenceRemedies{

@@ -9,19 +9,20 @@ import (
 	"github.com/poplin-net/poplin/cmd/internal/lists"
 	"github.com/poplin-net/poplin/cmd/poplin/api"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/problems"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds"
 	"github.com/poplin-net/poplin/cmd/poplin/planner"
 	"github.com/poplin-net/poplin/cmd/poplin/revision"
+	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler"
 	"github.com/poplin-net/poplin/reconciler/compile"
 	"github.com/poplin-net/poplin/reconciler/object"
-	"github.com/poplin-net/poplin/reconciler/view"
 	"github.com/poplin-net/poplin/schema"
 )
 
 // Status returns a node's status as known from its documents and its last round.
-func Status(node string, docs revision.State, snap Snapshot) api.Status {
+func Status(node string, docs revision.State, snap rounds.Snapshot) api.Status {
 	s := BriefStatus(node, docs, snap, Summarize(snap))
-	s.ServiceList = ServiceList(snap.Result.Services, snap.Result.Outside.LoadBalancerAddresses)
+	s.ServiceList = rounds.ServiceList(snap.Result.Services, snap.Result.Outside.LoadBalancerAddresses)
 	return s
 }
 
@@ -29,11 +30,11 @@ func Status(node string, docs revision.State, snap Snapshot) api.Status {
 type Summary struct {
 	endpoints, endpointsReady int
 	policies                  *api.PolicySummary
-	problems                  []view.Problem
+	problems                  []record.Problem
 }
 
 // Summarize reads all services and pods of a round.
-func Summarize(snap Snapshot) Summary {
+func Summarize(snap rounds.Snapshot) Summary {
 	out := Summary{policies: summarizePolicies(snap), problems: serviceProblems(snap)}
 	for _, s := range snap.Result.Services {
 		ready, total := s.Counts()
@@ -44,19 +45,19 @@ func Summarize(snap Snapshot) Summary {
 }
 
 // BriefStatus is Status without ServiceList. Its cost does not depend on the number of working services.
-func BriefStatus(node string, docs revision.State, snap Snapshot, summary Summary) api.Status {
+func BriefStatus(node string, docs revision.State, snap rounds.Snapshot, summary Summary) api.Status {
 	s := summary.Status(node, docs, snap)
 	s.Problems = problems.SumUp(s.Problems)
 	return s
 }
 
 // prependProblems puts problems before those that a status has.
-func prependProblems(s *api.Status, first []view.Problem) {
+func prependProblems(s *api.Status, first []record.Problem) {
 	s.Problems = append(problems.WithSeverities(first), s.Problems...)
 }
 
 // Status is BriefStatus with the whole list of problems: one for each subject, and also the unsure ones.
-func (summary Summary) Status(node string, docs revision.State, snap Snapshot) api.Status {
+func (summary Summary) Status(node string, docs revision.State, snap rounds.Snapshot) api.Status {
 	s := api.Status{
 		APIVersion: api.APIVersion, Kind: "Status", Node: node,
 		Waiting: snap.Waiting, Updating: snap.Updating, Rejected: docs.Rejected, HeldBack: docs.Held,
@@ -84,7 +85,7 @@ func (summary Summary) Status(node string, docs revision.State, snap Snapshot) a
 	return s
 }
 
-func fillNode(s *api.Status, snap Snapshot) {
+func fillNode(s *api.Status, snap rounds.Snapshot) {
 	result := snap.Result
 	if snap.Inputs.Revision == nil {
 		return
@@ -93,7 +94,7 @@ func fillNode(s *api.Status, snap Snapshot) {
 	s.Underlay = api.Underlay{Link: result.Host.Underlay.Link, Addresses: result.Host.Underlay.Addresses, MTU: result.Host.Underlay.MTU}
 	own := planner.ConfiguredBackend(c.Cluster, s.Node)
 	s.Overlay = api.Overlay{Backend: own.Kind, Port: own.Port, MTU: result.MTU, VTEP: vtepText(own)}
-	s.Overlay.Former = lists.Map(result.View.Self.Former, view.Backend.String)
+	s.Overlay.Former = lists.Map(result.View.Self.Former, record.Backend.String)
 	for _, sub := range result.Subnets {
 		out := api.Subnet{CIDRs: sub.Prefixes, Class: "claimed", Bridge: sub.Bridge, Pods: countPods(sub, result)}
 		if sub.Pinned {
@@ -101,7 +102,7 @@ func fillNode(s *api.Status, snap Snapshot) {
 		}
 		s.Subnets = append(s.Subnets, out)
 	}
-	s.Pods = LocalPods(snap)
+	s.Pods = rounds.LocalPods(snap)
 }
 
 func countPods(sub compile.Subnet, result planner.Result) int {
@@ -114,7 +115,7 @@ func countPods(sub compile.Subnet, result planner.Result) int {
 	return n
 }
 
-func fillMembers(s *api.Status, snap Snapshot) {
+func fillMembers(s *api.Status, snap rounds.Snapshot) {
 	if snap.Inputs.Revision == nil {
 		return
 	}
@@ -149,7 +150,7 @@ func fillMembers(s *api.Status, snap Snapshot) {
 				out.PodsReady++
 			}
 		}
-		out.NeverJoined = p.State == view.Failed && !hasClaimed[p.Name]
+		out.NeverJoined = p.State == record.Failed && !hasClaimed[p.Name]
 		if m := members.Peer(p.Name); m != nil {
 			out.NeverJoined = out.NeverJoined && m.ID == "" && m.LastSeen.IsZero()
 			out.TCPOnly = m.TCPOnly
@@ -169,14 +170,14 @@ func fillMembers(s *api.Status, snap Snapshot) {
 }
 
 // vtepText returns the MAC address of a backend's VXLAN device, or "".
-func vtepText(b view.Backend) string {
+func vtepText(b record.Backend) string {
 	if b.MAC == [6]byte{} {
 		return ""
 	}
 	return object.MAC(b.MAC).String()
 }
 
-func originOf(snap Snapshot, p schema.Place) api.Origin {
+func originOf(snap rounds.Snapshot, p schema.Place) api.Origin {
 	if p == (schema.Place{}) {
 		return api.Origin{}
 	}

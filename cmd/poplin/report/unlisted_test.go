@@ -4,6 +4,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds"
 	"github.com/poplin-net/poplin/cmd/poplin/planner"
 	"github.com/poplin-net/poplin/cmd/poplin/revision"
 	"github.com/poplin-net/poplin/overlay/record"
@@ -12,7 +13,7 @@ import (
 
 func TestUnlistedNode(t *testing.T) {
 	withNodes := &revision.Revision{ID: "4f2c9e1", Config: goldentest.Config(t, goldentest.RosterText)}
-	var snap Snapshot
+	var snap rounds.Snapshot
 	snap.Inputs.Node = "gamma"
 	snap.Inputs.Containers = []planner.Container{{Pod: record.Pod{Namespace: "default", Name: "caddy-gamma"}}}
 

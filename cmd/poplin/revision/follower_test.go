@@ -10,6 +10,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/poplin-net/poplin/cmd/poplin/internal/admission"
 	"github.com/poplin-net/poplin/overlay/durable"
 	"github.com/poplin-net/poplin/schema"
 	"github.com/poplin-net/poplin/schema/parser"
@@ -399,13 +400,13 @@ func TestGuard(t *testing.T) {
 		{"allowed by annotation", 20, 1, "", `poplin/allow-removal: "19"`, false},
 		{"more than the annotation allows", 20, 1, "", `poplin/allow-removal: "18"`, true},
 	} {
-		reason := Check(parse(c.before, c.spec, ""), parse(c.after, c.spec, c.annotation))
+		reason := admission.Check(parse(c.before, c.spec, ""), parse(c.after, c.spec, c.annotation))
 		if (reason != "") != c.held {
 			t.Errorf("%s: %q", c.name, reason)
 		}
 	}
 	same := `poplin/allow-removal: "19"`
-	if Check(parse(20, "", same), parse(1, "", same)) == "" {
+	if admission.Check(parse(20, "", same), parse(1, "", same)) == "" {
 		t.Error("an annotation from an earlier revision still allows removals")
 	}
 }
@@ -444,7 +445,7 @@ addressType: IPv4
 ports: [{port: 80}]
 endpoints: [{addresses: [198.51.100.1]}]
 `})
-	reason := Check(before, configOf(t, map[string]string{"all.yaml": fmt.Sprintf(clusterText, "")}))
+	reason := admission.Check(before, configOf(t, map[string]string{"all.yaml": fmt.Sprintf(clusterText, "")}))
 	if !strings.Contains(reason, "removes 7 of 7 documents") {
 		t.Errorf("held back: %q", reason)
 	}

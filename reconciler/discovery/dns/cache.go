@@ -4,6 +4,8 @@ import (
 	"time"
 
 	"github.com/miekg/dns"
+
+	"github.com/poplin-net/poplin/reconciler/discovery"
 )
 
 const (
@@ -67,11 +69,11 @@ func (e *entry) answer(now time.Time) *dns.Msg {
 // cache holds answers from upstreams.
 type cache struct {
 	entries map[question]*entry
-	CacheStats
+	discovery.CacheStats
 }
 
 func newCache(limit int) cache {
-	return cache{entries: map[question]*entry{}, CacheStats: CacheStats{Limit: limit}}
+	return cache{entries: map[question]*entry{}, CacheStats: discovery.CacheStats{Limit: limit}}
 }
 
 // get returns an entry, which may have expired, or nil.

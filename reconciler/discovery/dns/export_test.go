@@ -5,6 +5,8 @@ import (
 	"time"
 
 	"github.com/miekg/dns"
+
+	"github.com/poplin-net/poplin/reconciler/discovery"
 )
 
 // Reply returns the reply to a query that a client sends to 10.96.0.10.
@@ -13,7 +15,7 @@ func Reply(s *Server, query *dns.Msg, client netip.Addr) *dns.Msg {
 }
 
 // SetLimits changes the limits of a server that does not run yet.
-func SetLimits(s *Server, l Limits) {
+func SetLimits(s *Server, l discovery.Limits) {
 	s.stats.Limits, s.connections.Total, s.connections.PerClient = l, l.Connections, l.ConnectionsPerClient
 }
 

@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/miekg/dns"
+
+	"github.com/poplin-net/poplin/reconciler/discovery"
 )
 
 // C libraries retry after 5 s, so clients must get a reply before that.
@@ -24,7 +26,7 @@ func (s *Server) forward(q question, r request) *dns.Msg {
 	cached := s.cache.get(q, now)
 	s.mu.Unlock()
 	if cached != nil && now.Before(cached.expires) {
-		s.count(func(c *Stats) { c.Cached++ })
+		s.count(func(c *discovery.Stats) { c.Cached++ })
 		r.basis.noteCached(q, cached, now)
 		return cached.answer(now)
 	}
@@ -32,7 +34,7 @@ func (s *Server) forward(q question, r request) *dns.Msg {
 	r.basis.isRepeatable = false
 	switch {
 	case cached != nil && now.Before(cached.retry):
-		s.count(func(c *Stats) { c.Stale++ })
+		s.count(func(c *discovery.Stats) { c.Stale++ })
 		return cached.answer(now)
 	case !s.startWaiting(r.client):
 		return failure(dns.RcodeServerFailure)
@@ -61,7 +63,7 @@ func (s *Server) forward(q question, r request) *dns.Msg {
 	select {
 	case e := <-result:
 		if !e.failed {
-			s.count(func(c *Stats) { c.Forwarded++ })
+			s.count(func(c *discovery.Stats) { c.Forwarded++ })
 			return e.answer(e.stored)
 		}
 	case <-time.After(timeout):
@@ -70,7 +72,7 @@ func (s *Server) forward(q question, r request) *dns.Msg {
 	if cached == nil {
 		return failure(dns.RcodeServerFailure)
 	}
-	s.count(func(c *Stats) { c.Stale++ })
+	s.count(func(c *discovery.Stats) { c.Stale++ })
 	return cached.answer(time.Now())
 }
 

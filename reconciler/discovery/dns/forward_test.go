@@ -419,7 +419,7 @@ func TestQueriesInFlightLimit(t *testing.T) {
 	settings.Addresses = []netip.AddrPort{hosttest.FreePort(t, "127.0.0.1")}
 	at := settings.Addresses[0].String()
 	server := dns.New(zoneOf(web()), noStore{}, slog.New(slog.DiscardHandler))
-	dns.SetLimits(server, dns.Limits{InFlight: 8, Connections: 8, ConnectionsPerClient: 8}) // one client may have 2 queries in flight
+	dns.SetLimits(server, discovery.Limits{InFlight: 8, Connections: 8, ConnectionsPerClient: 8}) // one client may have 2 queries in flight
 	run(t, server, settings)
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()

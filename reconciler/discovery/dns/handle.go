@@ -7,6 +7,8 @@ import (
 	"slices"
 
 	"github.com/miekg/dns"
+
+	"github.com/poplin-net/poplin/reconciler/discovery"
 )
 
 // Sizes of UDP messages in bytes.
@@ -19,7 +21,7 @@ const (
 func (s *Server) acceptHeader(h dns.Header) dns.MsgAcceptAction {
 	const response = 1 << 15
 	if h.Bits&response != 0 {
-		s.count(func(c *Stats) { c.Dropped++ })
+		s.count(func(c *discovery.Stats) { c.Dropped++ })
 		return dns.MsgIgnore
 	}
 	return dns.MsgAccept
@@ -79,12 +81,12 @@ func (s *Server) reply(query *dns.Msg, r request) *dns.Msg {
 	m := failure(dns.RcodeRefused)
 	settings, from := s.settings.Load(), s.awaitSender(r)
 	if !from.allowed {
-		s.count(func(c *Stats) { c.Refused++ })
+		s.count(func(c *discovery.Stats) { c.Refused++ })
 	} else if !s.withinRate(r.client, settings.Rate) {
-		s.count(func(c *Stats) { c.Limited++ })
+		s.count(func(c *discovery.Stats) { c.Limited++ })
 		return nil
 	} else {
-		s.count(func(c *Stats) {
+		s.count(func(c *discovery.Stats) {
 			for _, q := range query.Question {
 				c.Queries[cmp.Or(dns.TypeToString[q.Qtype], "other")]++
 			}
@@ -96,12 +98,12 @@ func (s *Server) reply(query *dns.Msg, r request) *dns.Msg {
 			m = s.resolve(query, from, r)
 		}
 	}
-	counted := Outcome{Type: "other", Rcode: cmp.Or(dns.RcodeToString[m.Rcode], "other")}
+	counted := discovery.Outcome{Type: "other", Rcode: cmp.Or(dns.RcodeToString[m.Rcode], "other")}
 	m.Id, m.Response, m.Opcode = query.Id, true, query.Opcode
 	if len(query.Question) == 1 { // any number of them may not fit
 		m.Question, counted.Type = query.Question, cmp.Or(dns.TypeToString[query.Question[0].Qtype], "other")
 	}
-	s.count(func(c *Stats) { c.Replies[counted]++ })
+	s.count(func(c *discovery.Stats) { c.Replies[counted]++ })
 	r.basis.outcome = counted
 	m.RecursionAvailable, m.RecursionDesired, m.CheckingDisabled = true, query.RecursionDesired, query.CheckingDisabled
 	if opt != nil {

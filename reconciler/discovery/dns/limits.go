@@ -5,6 +5,8 @@ import (
 	"net"
 	"net/netip"
 	"time"
+
+	"github.com/poplin-net/poplin/reconciler/discovery"
 )
 
 // withinRate counts a query and reports whether the client is within the limit of
@@ -63,7 +65,7 @@ func (l allowedListener) Accept() (net.Conn, error) {
 		if from, _ := l.server.identify(addressOf(c.RemoteAddr()), addressOf(c.LocalAddr())); from.allowed {
 			return c, nil
 		}
-		l.server.count(func(c *Stats) { c.Refused++ })
+		l.server.count(func(c *discovery.Stats) { c.Refused++ })
 		c.Close()
 	}
 }

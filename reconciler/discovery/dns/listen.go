@@ -15,6 +15,7 @@ import (
 	"github.com/miekg/dns"
 	"golang.org/x/sys/unix"
 
+	"github.com/poplin-net/poplin/reconciler/discovery"
 	"github.com/poplin-net/poplin/reconciler/wake"
 )
 
@@ -25,7 +26,7 @@ const (
 
 // listener is an address that the server listens on, or failed to listen on.
 type listener struct {
-	ListenerStats
+	discovery.ListenerStats
 	udp       net.PacketConn
 	tcp       net.Listener
 	inherited bool // udp is the socket of the previous server
@@ -97,7 +98,7 @@ func (s *Server) serveTCP(ctx context.Context, l *listener) error {
 		Listener: s.connections.Listener(allowedListener{l.tcp, s}), DecorateReader: s.newPipeline,
 		ReadTimeout: idleTimeout, IdleTimeout: func() time.Duration { return idleTimeout }, MaxTCPQueries: -1,
 		Handler: s, MsgAcceptFunc: s.acceptHeader,
-		MsgInvalidFunc: func([]byte, error) { s.count(func(c *Stats) { c.Dropped++ }) },
+		MsgInvalidFunc: func([]byte, error) { s.count(func(c *discovery.Stats) { c.Dropped++ }) },
 	}
 	server.NotifyStartedFunc = func() { context.AfterFunc(ctx, func() { _ = server.Shutdown() }) }
 
@@ -106,7 +107,7 @@ func (s *Server) serveTCP(ctx context.Context, l *listener) error {
 
 // openListener opens the sockets of an address.
 func (s *Server) openListener(a netip.AddrPort) *listener {
-	l := &listener{ListenerStats: ListenerStats{Address: a}}
+	l := &listener{ListenerStats: discovery.ListenerStats{Address: a}}
 	if a.Addr().IsUnspecified() {
 		l.Error = "the unspecified address is not supported"
 		return l

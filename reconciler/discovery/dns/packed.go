@@ -44,7 +44,7 @@ type basis struct {
 	until    time.Time // when the TTLs of cached change; zero if the cache was not used
 
 	isFromZone bool
-	outcome    Outcome
+	outcome    discovery.Outcome
 }
 
 // add keeps a reply if it may be repeated. At the limit, it drops a random one.
@@ -79,7 +79,7 @@ func (u *udpServer) repeat(query []byte, r request) []byte {
 		return nil
 	}
 
-	u.count(func(c *Stats) {
+	u.count(func(c *discovery.Stats) {
 		c.Queries[p.outcome.Type]++
 		c.Replies[p.outcome]++
 		if p.isFromZone {

@@ -86,9 +86,9 @@ type Server struct {
 	ctx   context.Context // of Run
 	group sync.WaitGroup  // all goroutines
 
-	mu              sync.Mutex // guards the fields below
-	running         bool       // Run is active
-	stats           Stats      // only the counters and limits are set
+	mu              sync.Mutex      // guards the fields below
+	running         bool            // Run is active
+	stats           discovery.Stats // only the counters and limits are set
 	cache           cache
 	listeners       []*listener
 	upstreams       []*upstream
@@ -106,9 +106,9 @@ func New(zone *discovery.Zone, store listen.Store, log *slog.Logger) *Server {
 		zone: zone, store: store, log: log, changed: make(chan struct{}, 1), ctx: context.Background(), stopProbes: func() {},
 		cache: newCache(8 << 20), waiting: map[netip.Addr]int{}, flooding: map[netip.Addr]time.Time{}, connections: listen.Limit{Total: 512, PerClient: 32},
 		upstreamsKnown: make(chan struct{}), probeTimeout: upstreamTimeout,
-		stats: Stats{
-			Queries: map[string]uint64{}, Replies: map[Outcome]uint64{},
-			Limits: Limits{InFlight: 2048},
+		stats: discovery.Stats{
+			Queries: map[string]uint64{}, Replies: map[discovery.Outcome]uint64{},
+			Limits: discovery.Limits{InFlight: 2048},
 		},
 	}
 	s.settings.Store(&Settings{})

@@ -8,31 +8,15 @@ import (
 	"github.com/poplin-net/poplin/reconciler/discovery"
 )
 
-// The state of a server. The types are in package discovery, so that their readers import no sockets.
-type (
-	// Stats are the state of a server and its counters since it was created.
-	Stats = discovery.Stats
-	// Outcome is the record type of a query and the code of its reply.
-	Outcome = discovery.Outcome
-	// Limits are the limits of a server.
-	Limits = discovery.Limits
-	// CacheStats is the use of the cache.
-	CacheStats = discovery.CacheStats
-	// UpstreamStats is the state of an upstream.
-	UpstreamStats = discovery.UpstreamStats
-	// ListenerStats is an address and the error if the server does not listen on it.
-	ListenerStats = discovery.ListenerStats
-)
-
 // count updates counters while holding the lock.
-func (s *Server) count(change func(*Stats)) {
+func (s *Server) count(change func(*discovery.Stats)) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	change(&s.stats)
 }
 
 // Stats returns the current state.
-func (s *Server) Stats() Stats {
+func (s *Server) Stats() discovery.Stats {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	out := s.stats
@@ -46,7 +30,7 @@ func (s *Server) Stats() Stats {
 	}
 	out.Connections, out.Cache, out.Limits.Rate = s.connections.Len(), s.cache.CacheStats, s.settings.Load().Rate
 	out.Limits.Connections, out.Limits.ConnectionsPerClient = s.connections.Total, s.connections.PerClient
-	out.Listeners, out.Upstreams = []ListenerStats{}, []UpstreamStats{}
+	out.Listeners, out.Upstreams = []discovery.ListenerStats{}, []discovery.UpstreamStats{}
 	problems := []string{s.upstreamProblem}
 	for _, l := range s.listeners {
 		out.Listeners, problems = append(out.Listeners, l.ListenerStats), append(problems, l.Problem())

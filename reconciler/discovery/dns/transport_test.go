@@ -13,6 +13,7 @@ import (
 
 	wire "github.com/miekg/dns"
 
+	"github.com/poplin-net/poplin/reconciler/discovery"
 	"github.com/poplin-net/poplin/reconciler/discovery/dns"
 	"github.com/poplin-net/poplin/reconciler/hosttest"
 )
@@ -162,7 +163,7 @@ func readAnswer(t testing.TB, conn net.Conn) *wire.Msg {
 // TestSlowClients opens idle connections and sends incomplete queries up to all
 // limits. Other clients must still get replies.
 func TestSlowClients(t *testing.T) {
-	limits := dns.Limits{InFlight: 8, Connections: 12, ConnectionsPerClient: 4}
+	limits := discovery.Limits{InFlight: 8, Connections: 12, ConnectionsPerClient: 4}
 	server := dns.New(zoneOf(web()), noStore{}, slog.New(slog.DiscardHandler))
 	dns.SetLimits(server, limits)
 	own := hosttest.FreePort(t, "127.0.0.1")

@@ -10,6 +10,8 @@ import (
 
 	"github.com/miekg/dns"
 	"golang.org/x/net/ipv4"
+
+	"github.com/poplin-net/poplin/reconciler/discovery"
 )
 
 const (
@@ -115,7 +117,7 @@ func (u *udpServer) fill() bool {
 func (u *udpServer) answer(packet []byte, from request) []byte {
 	const response = 1 << 7 // in the third byte. Replying to a response could cause a loop.
 	if len(packet) < headerSize || packet[2]&response != 0 {
-		u.count(func(c *Stats) { c.Dropped++ })
+		u.count(func(c *discovery.Stats) { c.Dropped++ })
 		return nil
 	}
 
@@ -123,7 +125,7 @@ func (u *udpServer) answer(packet []byte, from request) []byte {
 	if query := new(dns.Msg); query.Unpack(packet) == nil {
 		reply = u.reply(query, from)
 	} else {
-		u.count(func(c *Stats) { c.Dropped++ })
+		u.count(func(c *discovery.Stats) { c.Dropped++ })
 		query.Answer, query.Ns, query.Extra, query.Zero = nil, nil, nil, false
 		reply = query.SetRcodeFormatError(query)
 	}

@@ -13,6 +13,7 @@ import (
 
 	"github.com/miekg/dns"
 
+	"github.com/poplin-net/poplin/reconciler/discovery"
 	"github.com/poplin-net/poplin/reconciler/wake"
 )
 
@@ -32,7 +33,7 @@ const (
 
 // upstream is a resolver that queries are forwarded to. [Server].mu guards it.
 type upstream struct {
-	UpstreamStats
+	discovery.UpstreamStats
 	rank      int           // position in the list; constant
 	failures  int           // consecutive
 	suspected chan struct{} // signals maxFailures
@@ -64,7 +65,7 @@ func (s *Server) updateUpstreams(settings *Settings) {
 	ctx, stop := context.WithCancel(s.ctx)
 	s.upstreams, s.stopProbes = nil, stop
 	for i, a := range addresses {
-		u := &upstream{UpstreamStats: UpstreamStats{Address: a, State: stateUp}, rank: i, suspected: make(chan struct{}, 1)}
+		u := &upstream{UpstreamStats: discovery.UpstreamStats{Address: a, State: stateUp}, rank: i, suspected: make(chan struct{}, 1)}
 		s.upstreams = append(s.upstreams, u)
 		s.group.Go(func() { s.watch(ctx, u) })
 	}

@@ -47,7 +47,7 @@ func (s *Server) resolve(query *dns.Msg, from sender, r request) *dns.Msg {
 			return s.resolveOutside(query, newQuestion(q.Name, query), r, aliases)
 		}
 		if aliases == nil {
-			s.count(func(c *Stats) { c.Zone++ })
+			s.count(func(c *discovery.Stats) { c.Zone++ })
 			r.basis.isFromZone = true
 		}
 		if n := len(m.Answer); n > 1 && (q.Qtype == dns.TypeA || q.Qtype == dns.TypeAAAA) {

@@ -151,7 +151,7 @@ func tableOf(routes []ingress.Route, endpoints ...ingress.Endpoint) *ingress.Tab
 
 // everything returns a table with one route for all requests.
 func everything(endpoints ...ingress.Endpoint) *ingress.Table {
-	return tableOf([]ingress.Route{{Document: "default/web", Match: ingress.Prefix, Path: "/"}}, endpoints...)
+	return tableOf([]ingress.Route{{Document: "default/web", Match: schema.MatchPrefix, Path: "/"}}, endpoints...)
 }
 
 const withLogin = "auth-url: http://login.default.svc/verify"

@@ -10,6 +10,7 @@ import (
 
 	"github.com/poplin-net/poplin/cmd/internal/ingress"
 	"github.com/poplin-net/poplin/reconciler/wake"
+	"github.com/poplin-net/poplin/schema"
 )
 
 // History is what a proxy has learned about a route, and passes on to its successor.
@@ -231,7 +232,7 @@ func (h *health) recordLoss(x *Exchange, v visit, fault ingress.Fault) {
 	l.paths.add(v.path)
 	if h.hasWorked(v) {
 		isSpared := func(url uint64) bool { return url != 0 && !l.urls.has(url) }
-		l.wholeRoute = x.route.Match == ingress.Exact || !slices.ContainsFunc(h.working[:], isSpared)
+		l.wholeRoute = x.route.Match == schema.MatchExact || !slices.ContainsFunc(h.working[:], isSpared)
 	}
 }
 

@@ -9,6 +9,7 @@ import (
 
 	"github.com/poplin-net/poplin/cmd/internal/ingress"
 	"github.com/poplin-net/poplin/reconciler/wake"
+	"github.com/poplin-net/poplin/schema"
 )
 
 // Run finds the routes that fail as a whole, until ctx ends. It calls changed when such an outage begins or ends.
@@ -195,7 +196,7 @@ func (e *examination) isDispelled(r *Route) bool {
 func (e *examination) judgeProbe(r *Route, found finding, endpoints []ingress.Endpoint) bool {
 	h := e.health
 	if found.root.Status != 0 {
-		e.hasStartPage = r.Match != ingress.Exact && found.root.Status < 400
+		e.hasStartPage = r.Match != schema.MatchExact && found.root.Status < 400
 	}
 
 	fault, outage := e.probedFault(r, found), h.history.Outage

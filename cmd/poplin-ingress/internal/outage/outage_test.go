@@ -12,6 +12,7 @@ import (
 	"github.com/poplin-net/poplin/cmd/internal/ingress"
 	"github.com/poplin-net/poplin/cmd/poplin-ingress/internal/outage"
 	"github.com/poplin-net/poplin/reconciler/hosttest"
+	"github.com/poplin-net/poplin/schema"
 )
 
 // watched is a proxy that watches one application, whose handler a test replaces.
@@ -159,7 +160,7 @@ func TestUnreachableRoute(t *testing.T) {
 		ingress.InvalidResponse:   func(s *watched) { s.deploy(rawAnswer("-ERR unknown command\r\n")) },
 		ingress.HandshakeFailed: func(s *watched) {
 			table := everything(s.app.Endpoint)
-			table.Routes[0].Protocol = ingress.HTTPS
+			table.Routes[0].Protocol = schema.BackendHTTPS
 			s.SetTable(table)
 		},
 	} {
@@ -302,7 +303,7 @@ func TestOutageOfOnePath(t *testing.T) {
 	s := startWatched(t, works)
 
 	table := everything(s.app.Endpoint)
-	table.Routes = append(table.Routes, ingress.Route{Document: "default/web", Match: ingress.Prefix, Path: "/api", Backend: "api"})
+	table.Routes = append(table.Routes, ingress.Route{Document: "default/web", Match: schema.MatchPrefix, Path: "/api", Backend: "api"})
 	table.Backends["api"] = []ingress.Endpoint{closedPort(t)}
 	s.SetTable(table)
 

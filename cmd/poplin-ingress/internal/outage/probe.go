@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/poplin-net/poplin/cmd/internal/ingress"
+	"github.com/poplin-net/poplin/schema"
 )
 
 const (
@@ -73,7 +74,7 @@ func (f finding) rank() int {
 // which the paths below it run too. So may the fixed target of a rewrite, and a pattern may have no path of its own.
 func (r *Route) HidesRoot() bool {
 	isFixed := r.Options.Rewrite != "" && !strings.Contains(r.Options.Rewrite, "$")
-	return isFixed || (r.Match == ingress.Exact && r.Root() != "/") || !r.paths.Matches(r.Root())
+	return isFixed || (r.Match == schema.MatchExact && r.Root() != "/") || !r.paths.Matches(r.Root())
 }
 
 // run returns the finding of the best endpoint. The route must have one.

@@ -9,6 +9,7 @@ import (
 
 	"github.com/poplin-net/poplin/cmd/internal/ingress"
 	"github.com/poplin-net/poplin/cmd/poplin-ingress/internal/outage"
+	"github.com/poplin-net/poplin/schema"
 )
 
 // api is an application that passes probes, and fails otherwise.
@@ -219,7 +220,7 @@ func TestSectionsOutliveProcess(t *testing.T) {
 func TestExactPathIsNotProbed(t *testing.T) {
 	t.Parallel()
 	s := startWatched(t, works, keepEvidence)
-	routes := []ingress.Route{{Document: "default/web", Match: ingress.Exact, Path: "/cron.php"}}
+	routes := []ingress.Route{{Document: "default/web", Match: schema.MatchExact, Path: "/cron.php"}}
 	s.SetTable(tableOf(routes, s.app.Endpoint))
 	s.visit("/cron.php")
 

@@ -16,6 +16,7 @@ import (
 
 	"github.com/poplin-net/poplin/cmd/internal/ingress"
 	"github.com/poplin-net/poplin/reconciler/hosttest"
+	"github.com/poplin-net/poplin/schema"
 )
 
 func avoidForEver(p *Proxy) { p.limits.avoid = time.Hour }
@@ -38,7 +39,7 @@ func TestWeights(t *testing.T) {
 
 func TestEndpointThatRefuses(t *testing.T) {
 	t.Parallel()
-	for _, protocol := range []ingress.Protocol{ingress.HTTP, ingress.H2C} {
+	for _, protocol := range []schema.BackendProtocol{schema.BackendHTTP, schema.BackendH2C} {
 		var endpoints []ingress.Endpoint
 		for range 5 {
 			endpoints = append(endpoints, ingress.Endpoint{Address: hosttest.FreePort(t, "127.0.0.1"), Weight: 1})

@@ -17,6 +17,7 @@ import (
 
 	"github.com/poplin-net/poplin/cmd/internal/ingress"
 	"github.com/poplin-net/poplin/reconciler/hosttest"
+	"github.com/poplin-net/poplin/schema"
 )
 
 func TestServerName(t *testing.T) {
@@ -31,7 +32,7 @@ func TestServerName(t *testing.T) {
 	table := everything(serveEndpoint(t, tls.NewListener(listen(t), config), func(w http.ResponseWriter, r *http.Request) {
 		io.WriteString(w, r.TLS.ServerName)
 	}).Endpoint)
-	table.Routes[0].Protocol = ingress.HTTPS
+	table.Routes[0].Protocol = schema.BackendHTTPS
 	p := startProxy(t, table)
 
 	for host, want := range map[string]string{"a.test": "a.test", "B.test.:8080": "b.test", "unknown.test": "", "[::1]": "", "": ""} {
@@ -181,7 +182,7 @@ func TestSilentConnectionGetsNoStreams(t *testing.T) {
 	must(t, err)
 	serveEndpoint(t, listener, echo("web"))
 
-	routes := []ingress.Route{{Match: ingress.Default, Protocol: ingress.HTTPS}}
+	routes := []ingress.Route{{Match: schema.MatchDefault, Protocol: schema.BackendHTTPS}}
 	p := startProxy(t, tableOf(routes, dead), func(p *Proxy) {
 		p.limits.dial = shortLimit / 4
 		p.limits.avoid = shortLimit / 4

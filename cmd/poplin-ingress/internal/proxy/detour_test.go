@@ -15,6 +15,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/poplin-net/poplin/cmd/internal/ingress"
+	"github.com/poplin-net/poplin/schema"
 	"github.com/poplin-net/poplin/schema/router"
 )
 
@@ -72,7 +73,7 @@ func TestRewriteLeadsAroundNoRestriction(t *testing.T) {
 func TestRefusedLoginStillGuardsItsPaths(t *testing.T) {
 	t.Parallel()
 	table := everything(startEndpoint(t, echo("app")).Endpoint)
-	table.Routes = append(table.Routes, ingress.Route{Match: ingress.Prefix, Path: "/admin", Refused: true, Guarded: true})
+	table.Routes = append(table.Routes, ingress.Route{Match: schema.MatchPrefix, Path: "/admin", Refused: true, Guarded: true})
 
 	startProxy(t, table).expectAnswers(map[string]string{"a/admin": "503", "a/ADMIN": "403", "a/B": "a/B"})
 }

@@ -13,7 +13,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/poplin-net/poplin/cmd/internal/ingress"
+	"github.com/poplin-net/poplin/schema"
 )
 
 // Limits of the idle connections to one endpoint.
@@ -30,12 +30,12 @@ type wire struct {
 }
 
 // wireOf returns the wire of a route's ordinary requests.
-func wireOf(protocol ingress.Protocol) wire {
-	return wire{tls: protocol == ingress.HTTPS, http2: protocol == ingress.H2C}
+func wireOf(protocol schema.BackendProtocol) wire {
+	return wire{tls: protocol == schema.BackendHTTPS, http2: protocol == schema.BackendH2C}
 }
 
 // wireFor returns the wire of a request to an endpoint of a route.
-func wireFor(r *http.Request, protocol ingress.Protocol) wire {
+func wireFor(r *http.Request, protocol schema.BackendProtocol) wire {
 	isUpgrade := r.Header["Upgrade"] != nil // only HTTP/1 has them
 
 	w := wireOf(protocol)

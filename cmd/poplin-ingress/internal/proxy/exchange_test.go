@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/poplin-net/poplin/cmd/internal/ingress"
+	"github.com/poplin-net/poplin/schema"
 )
 
 func TestNothingIsAdded(t *testing.T) {
@@ -34,9 +35,9 @@ func TestProtocolsToEndpoints(t *testing.T) {
 	t.Parallel()
 	config := &tls.Config{Certificates: []tls.Certificate{*testCertificate()}, NextProtos: []string{"h2", "http/1.1"}}
 	table := tableOf([]ingress.Route{
-		{Match: ingress.Prefix, Path: "/http", Protocol: ingress.HTTP},
-		{Match: ingress.Prefix, Path: "/h2c", Protocol: ingress.H2C},
-		{Match: ingress.Prefix, Path: "/https", Protocol: ingress.HTTPS, Backend: "tls"},
+		{Match: schema.MatchPrefix, Path: "/http", Protocol: schema.BackendHTTP},
+		{Match: schema.MatchPrefix, Path: "/h2c", Protocol: schema.BackendH2C},
+		{Match: schema.MatchPrefix, Path: "/https", Protocol: schema.BackendHTTPS, Backend: "tls"},
 	}, startEndpoint(t, echo("plain")).Endpoint)
 	table.Backends["tls"] = []ingress.Endpoint{serveEndpoint(t, tls.NewListener(listen(t), config), echo("tls")).Endpoint}
 	client := startProxy(t, table).client("h2")
@@ -218,7 +219,7 @@ func switchProtocols(w http.ResponseWriter, r *http.Request) {
 func TestWebsocket(t *testing.T) {
 	forProtocols(t, []string{"http1", "https1"}, func(t *testing.T, protocol string) {
 		table := everything(startEndpoint(t, switchProtocols).Endpoint)
-		table.Routes[0].Protocol = ingress.H2C
+		table.Routes[0].Protocol = schema.BackendH2C
 		p := startProxy(t, table, func(p *Proxy) { p.limits.stall, p.limits.idle = shortLimit, shortLimit })
 
 		response, err := p.client(protocol).open("GET", "/", nil, "Connection", "Upgrade", "Upgrade", "websocket")

@@ -21,6 +21,7 @@ import (
 
 	"github.com/poplin-net/poplin/cmd/internal/ingress"
 	"github.com/poplin-net/poplin/cmd/poplin-ingress/internal/outage"
+	"github.com/poplin-net/poplin/schema"
 )
 
 // TestMain runs many tests at once, because they mostly wait for timeouts. With more, those that send requests starve each other.
@@ -203,7 +204,7 @@ func tableOf(routes []ingress.Route, endpoints ...ingress.Endpoint) *ingress.Tab
 
 // everything returns a table with one route for all requests.
 func everything(endpoints ...ingress.Endpoint) *ingress.Table {
-	return tableOf([]ingress.Route{{Document: "default/web", Match: ingress.Prefix, Path: "/"}}, endpoints...)
+	return tableOf([]ingress.Route{{Document: "default/web", Match: schema.MatchPrefix, Path: "/"}}, endpoints...)
 }
 
 func prefixes(texts ...string) (all []netip.Prefix) {

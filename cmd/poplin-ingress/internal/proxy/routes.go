@@ -10,6 +10,7 @@ import (
 
 	"github.com/poplin-net/poplin/cmd/internal/ingress"
 	"github.com/poplin-net/poplin/cmd/poplin-ingress/internal/outage"
+	"github.com/poplin-net/poplin/schema"
 	"github.com/poplin-net/poplin/schema/router"
 )
 
@@ -37,7 +38,7 @@ func newRoute(listed *ingress.Route, old *route) *route {
 	if r.paths, err = r.Compile(); err != nil { // a later release may accept more patterns
 		r.Route = new(*listed)
 		r.CloseAsUnknown()
-		r.Match = ingress.Prefix
+		r.Match = schema.MatchPrefix
 		r.Path = cmp.Or(r.StandIn, "/")
 		r.paths, _ = r.Compile()
 	}
@@ -88,8 +89,8 @@ func (t *routeSet) add(r *route) {
 		s.isMixed = !r.isLike(s.first)
 	}
 
-	s.hasPatterns = s.hasPatterns || r.Match == ingress.Pattern
-	s.hasRoot = s.hasRoot || (r.Match == ingress.Prefix && r.Root() == "/")
+	s.hasPatterns = s.hasPatterns || r.Match == schema.MatchPattern
+	s.hasRoot = s.hasRoot || (r.Match == schema.MatchPrefix && r.Root() == "/")
 }
 
 // find returns the route for a result of hostName and a decoded path, or nil.

@@ -12,6 +12,7 @@ import (
 
 	"github.com/poplin-net/poplin/cmd/internal/ingress"
 	"github.com/poplin-net/poplin/cmd/poplin-ingress/internal/outage"
+	"github.com/poplin-net/poplin/schema"
 )
 
 func TestMatchingOrder(t *testing.T) {
@@ -23,7 +24,7 @@ func TestMatchingOrder(t *testing.T) {
 		" prefix /wild/long", " prefix /all", " default ",
 	} {
 		parts := strings.SplitN(text, " ", 3)
-		table.Routes = append(table.Routes, ingress.Route{Host: parts[0], Match: ingress.Match(parts[1]), Path: parts[2], Backend: text})
+		table.Routes = append(table.Routes, ingress.Route{Host: parts[0], Match: schema.PathMatch(parts[1]), Path: parts[2], Backend: text})
 		table.Backends[text] = []ingress.Endpoint{startEndpoint(t, echo(text)).Endpoint}
 	}
 	p := startProxy(t, table)
@@ -58,11 +59,11 @@ func TestMatchingOrder(t *testing.T) {
 func TestAnswersOfTheProxy(t *testing.T) {
 	t.Parallel()
 	table := tableOf([]ingress.Route{
-		{Host: "a.test", Match: ingress.Prefix, Path: "/"},
-		{Host: "a.test", Match: ingress.Prefix, Path: "/login", Refused: true},
-		{Host: "a.test", Match: ingress.Prefix, Path: "/empty", Backend: "none"},
-		{Host: "tls.test", Match: ingress.Prefix, Path: "/", Redirect: true},
-		{Host: "private.test", Match: ingress.Prefix, Path: "/", Redirect: true, Allow: prefixes("10.0.0.0/8")},
+		{Host: "a.test", Match: schema.MatchPrefix, Path: "/"},
+		{Host: "a.test", Match: schema.MatchPrefix, Path: "/login", Refused: true},
+		{Host: "a.test", Match: schema.MatchPrefix, Path: "/empty", Backend: "none"},
+		{Host: "tls.test", Match: schema.MatchPrefix, Path: "/", Redirect: true},
+		{Host: "private.test", Match: schema.MatchPrefix, Path: "/", Redirect: true, Allow: prefixes("10.0.0.0/8")},
 	}, startEndpoint(t, echo("web")).Endpoint)
 	p := startProxy(t, table)
 
@@ -97,20 +98,20 @@ func TestAnswersOfTheProxy(t *testing.T) {
 		equal(t, "challenge for "+host, p.ask("GET "+challengePath, host).body, "proof")
 	}
 
-	p.SetTable(tableOf([]ingress.Route{{Match: ingress.Default, Redirect: true}}, table.Backends[""]...))
+	p.SetTable(tableOf([]ingress.Route{{Match: schema.MatchDefault, Redirect: true}}, table.Backends[""]...))
 	equal(t, "redirect of h2c", p.client("h2c").do("GET", "/", nil).StatusCode, 308)
 	equal(t, "no redirect with TLS", p.client("h2").do("GET", "/", nil).seen.Header.Get("X-Forwarded-Proto"), "https")
 }
 
 var guardedRoutes = []ingress.Route{
-	{Match: ingress.Prefix, Path: "/"},
-	{Match: ingress.Prefix, Path: "/admin", Refused: true},
-	{Match: ingress.Prefix, Path: "/admin/public"},
-	{Match: ingress.Exact, Path: "/api/key", Refused: true},
-	{Match: ingress.Prefix, Path: "/same", Document: "default/same"},
-	{Match: ingress.Prefix, Path: "/small", MaxBody: 1},
-	{Match: ingress.Prefix, Path: "/other", Backend: "other"},
-	{Host: "b.test", Match: ingress.Prefix, Path: "/", Refused: true},
+	{Match: schema.MatchPrefix, Path: "/"},
+	{Match: schema.MatchPrefix, Path: "/admin", Refused: true},
+	{Match: schema.MatchPrefix, Path: "/admin/public"},
+	{Match: schema.MatchExact, Path: "/api/key", Refused: true},
+	{Match: schema.MatchPrefix, Path: "/same", Document: "default/same"},
+	{Match: schema.MatchPrefix, Path: "/small", MaxBody: 1},
+	{Match: schema.MatchPrefix, Path: "/other", Backend: "other"},
+	{Host: "b.test", Match: schema.MatchPrefix, Path: "/", Refused: true},
 }
 
 // pathCases have the target that the endpoint gets, or the status of the proxy's answer.
@@ -288,9 +289,9 @@ func TestForwardingHeaders(t *testing.T) {
 func TestSourceRanges(t *testing.T) {
 	t.Parallel()
 	table := tableOf([]ingress.Route{
-		{Match: ingress.Prefix, Path: "/open"},
-		{Match: ingress.Prefix, Path: "/allow", Allow: prefixes("127.0.0.0/29", "10.0.0.0/8", "fd00::/8"), Deny: prefixes("127.0.0.3/32")},
-		{Match: ingress.Prefix, Path: "/deny", Deny: prefixes("127.0.0.3/32", "192.0.2.0/24")},
+		{Match: schema.MatchPrefix, Path: "/open"},
+		{Match: schema.MatchPrefix, Path: "/allow", Allow: prefixes("127.0.0.0/29", "10.0.0.0/8", "fd00::/8"), Deny: prefixes("127.0.0.3/32")},
+		{Match: schema.MatchPrefix, Path: "/deny", Deny: prefixes("127.0.0.3/32", "192.0.2.0/24")},
 	}, startEndpoint(t, echo("web")).Endpoint)
 	table.TrustedProxies, table.Hidden = prefixes("127.0.0.4/31"), []netip.Addr{netip.MustParseAddr("127.0.0.5")}
 	p := startProxy(t, table)

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/poplin-net/poplin/cmd/internal/ingress"
+	"github.com/poplin-net/poplin/schema"
 )
 
 func TestSlowAndBadClients(t *testing.T) {
@@ -56,7 +57,7 @@ func TestStalledBody(t *testing.T) {
 // TestStalledBodyAfterResponse checks that the server does not wait for ever for a body that nobody needs.
 func TestStalledBodyAfterResponse(t *testing.T) {
 	t.Parallel()
-	p := startProxy(t, tableOf([]ingress.Route{{Match: ingress.Prefix, Path: "/early"}}, startEndpoint(t, refuseBody).Endpoint))
+	p := startProxy(t, tableOf([]ingress.Route{{Match: schema.MatchPrefix, Path: "/early"}}, startEndpoint(t, refuseBody).Endpoint))
 
 	conns := map[int]*rawConn{401: p.dial(), 404: p.dial()}
 	conns[401].send("POST /early", "a.test", "Content-Length: 10")
@@ -218,10 +219,10 @@ func TestStopDoesNotWaitForEver(t *testing.T) {
 func TestTraffic(t *testing.T) {
 	t.Parallel()
 	routes := []ingress.Route{
-		{Document: "default/a", Match: ingress.Prefix, Path: "/a"},
-		{Document: "default/a", Match: ingress.Prefix, Path: "/refused", Refused: true},
-		{Document: "default/b", Match: ingress.Prefix, Path: "/b", Redirect: true},
-		{Document: "default/unused", Match: ingress.Prefix, Path: "/unused"},
+		{Document: "default/a", Match: schema.MatchPrefix, Path: "/a"},
+		{Document: "default/a", Match: schema.MatchPrefix, Path: "/refused", Refused: true},
+		{Document: "default/b", Match: schema.MatchPrefix, Path: "/b", Redirect: true},
+		{Document: "default/unused", Match: schema.MatchPrefix, Path: "/unused"},
 	}
 	web := startEndpoint(t, echo("web")).Endpoint
 	p := startProxy(t, tableOf(routes, web))

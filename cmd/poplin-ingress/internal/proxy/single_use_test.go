@@ -18,6 +18,7 @@ import (
 
 	"github.com/poplin-net/poplin/cmd/internal/ingress"
 	"github.com/poplin-net/poplin/reconciler/hosttest"
+	"github.com/poplin-net/poplin/schema"
 )
 
 const emptyOK = "HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n"
@@ -111,7 +112,7 @@ func TestRefusedStream(t *testing.T) {
 				}
 			}
 		}))
-		table.Routes[0].Protocol = ingress.H2C
+		table.Routes[0].Protocol = schema.BackendH2C
 
 		body, stream := io.Pipe() // it stays open, as in a conversation with gRPC
 		go io.WriteString(stream, "order")
@@ -139,7 +140,7 @@ func TestProtocolErrorIsNotRepeated(t *testing.T) {
 			}
 		}
 	}))
-	table.Routes[0].Protocol = ingress.H2C
+	table.Routes[0].Protocol = schema.BackendH2C
 	p := startProxy(t, table)
 
 	equal(t, "DELETE", p.ask("DELETE /", "a.test").StatusCode, 502)

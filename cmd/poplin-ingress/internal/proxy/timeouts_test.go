@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/poplin-net/poplin/cmd/internal/ingress"
+	"github.com/poplin-net/poplin/schema"
 )
 
 func withTimeouts(timeouts ingress.Timeouts, endpoints ...ingress.Endpoint) *ingress.Table {
@@ -25,7 +26,7 @@ func TestFrozenEndpoint(t *testing.T) {
 		}).Endpoint
 
 		table := withTimeouts(ingress.Timeouts{Read: shortLimit, Send: shortLimit}, frozen)
-		table.Routes[0].Protocol = ingress.Protocol(protocol)
+		table.Routes[0].Protocol = schema.BackendProtocol(protocol)
 		p := startProxy(t, table)
 		c := p.client("h2c")
 

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/poplin-net/poplin/cmd/internal/ingress"
+	"github.com/poplin-net/poplin/schema"
 )
 
 // hasDestination reports whether a request names a second URL, to which WebDAV writes.
@@ -108,7 +108,7 @@ func (x *exchange) endpointDestination(endpointHost string) string {
 	}
 
 	scheme := "http://"
-	if x.route.Protocol == ingress.HTTPS {
+	if x.route.Protocol == schema.BackendHTTPS {
 		scheme = "https://"
 	}
 	return scheme + endpointHost + x.endpointPath(path)

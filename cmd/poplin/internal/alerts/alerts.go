@@ -19,7 +19,7 @@ import (
 	"github.com/poplin-net/poplin/cmd/internal/notify"
 	"github.com/poplin-net/poplin/cmd/poplin/api"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/delivery"
-	"github.com/poplin-net/poplin/overlay/membership"
+	"github.com/poplin-net/poplin/overlay/peerlist"
 	"github.com/poplin-net/poplin/overlay/record"
 )
 
@@ -29,7 +29,7 @@ type Options struct {
 
 	// Status has the whole list of problems.
 	Status  func() api.Status
-	Members func() membership.Snapshot
+	Members func() peerlist.Snapshot
 	Log     *slog.Logger
 }
 
@@ -74,7 +74,7 @@ func (a *Alerts) read() cluster {
 }
 
 func (a *Alerts) clusterOf(status api.Status) cluster {
-	c := cluster{status: status, own: a.notifier.senders(), members: map[string]*membership.Peer{}, told: map[record.AlertID]bool{}}
+	c := cluster{status: status, own: a.notifier.senders(), members: map[string]*peerlist.Peer{}, told: map[record.AlertID]bool{}}
 	peers := a.o.Members().Peers
 	for i := range peers {
 		c.members[peers[i].Name] = &peers[i]

@@ -13,8 +13,8 @@ import (
 	"github.com/poplin-net/poplin/cmd/internal/notify"
 	"github.com/poplin-net/poplin/cmd/poplin/api"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/problems"
-	"github.com/poplin-net/poplin/cmd/poplin/report"
-	"github.com/poplin-net/poplin/overlay/membership"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds"
+	"github.com/poplin-net/poplin/overlay/peerlist"
 	"github.com/poplin-net/poplin/overlay/record"
 )
 
@@ -22,7 +22,7 @@ import (
 type fixture struct {
 	*Alerts
 	status  api.Status
-	members membership.Snapshot
+	members peerlist.Snapshot
 }
 
 func newFixture(t *testing.T) *fixture {
@@ -30,18 +30,18 @@ func newFixture(t *testing.T) *fixture {
 	f.Alerts = New(Options{
 		ConfigDir: t.TempDir(),
 		Status:    func() api.Status { return f.status },
-		Members:   func() membership.Snapshot { return f.members },
+		Members:   func() peerlist.Snapshot { return f.members },
 	})
 	return f
 }
 
 // addPeer adds a live peer that has published the problems of its status.
-func (f *fixture) addPeer(t *testing.T, name string, problems ...record.Problem) (*api.Peer, *membership.Peer) {
+func (f *fixture) addPeer(t *testing.T, name string, problems ...record.Problem) (*api.Peer, *peerlist.Peer) {
 	health := record.HealthOf(problems)
 	health.Alerting = newFixture(t).publish(problems...)
 
 	f.status.Peers = append(f.status.Peers, api.Peer{Name: name, State: "alive", Revision: "r1", Digest: "d1"})
-	f.members.Peers = append(f.members.Peers, membership.Peer{Peer: record.Peer{Name: name, Info: record.Info{Health: health}}})
+	f.members.Peers = append(f.members.Peers, peerlist.Peer{Peer: record.Peer{Name: name, Info: record.Info{Health: health}}})
 	return &f.status.Peers[len(f.status.Peers)-1], &f.members.Peers[len(f.members.Peers)-1]
 }
 
@@ -195,7 +195,7 @@ func TestSocket(t *testing.T) {
 		}
 	}
 
-	got := f.Problems(report.Snapshot{})
+	got := f.Problems(rounds.Snapshot{})
 	if len(got) != 1 || got[0].Code != notify.CodeUndelivered || !strings.HasSuffix(got[0].What, "refused") {
 		t.Errorf("problems %+v", got)
 	}

@@ -8,17 +8,16 @@ import (
 
 	"github.com/poplin-net/poplin/cmd/internal/notify"
 	"github.com/poplin-net/poplin/cmd/poplin/api"
-	"github.com/poplin-net/poplin/overlay/membership"
+	"github.com/poplin-net/poplin/overlay/peerlist"
 	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler/compile"
-	"github.com/poplin-net/poplin/reconciler/view"
 )
 
 // cluster is what one node knows at one moment. Its methods are pure.
 type cluster struct {
 	status api.Status
 	// members has the last records of all peers, also of those that do not answer.
-	members map[string]*membership.Peer
+	members map[string]*peerlist.Peer
 	// own are the senders of this node's notifier.
 	own []record.Sender
 	// told has the alerts for which any notifier is responsible.
@@ -170,4 +169,4 @@ func merge(found []notify.Alert) []notify.Alert {
 }
 
 // isHeard reports whether what a peer has published is current.
-func isHeard(peer api.Peer) bool { return peer.State == string(view.Alive) && !peer.Stopped }
+func isHeard(peer api.Peer) bool { return peer.State == string(record.Alive) && !peer.Stopped }

@@ -8,8 +8,8 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/api"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/plan"
 	"github.com/poplin-net/poplin/cmd/poplin/planner"
+	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler"
-	"github.com/poplin-net/poplin/reconciler/view"
 )
 
 // samplePlan has all verbs, a removed group, enough elements to be summarized,
@@ -24,7 +24,7 @@ func samplePlan() api.Plan {
 	}
 	return api.Plan{
 		Node: "node-1", Revision: "main@88ab01d", From: "main@4f2c9e1",
-		Notes: []string{"the daemon is not running, so changes to the tunnel are not shown"}, Conflicts: []view.Problem{{What: "link br0 already exists and was not created by poplin", Remedy: "ip link delete br0"}},
+		Notes: []string{"the daemon is not running, so changes to the tunnel are not shown"}, Conflicts: []record.Problem{{What: "link br0 already exists and was not created by poplin", Remedy: "ip link delete br0"}},
 		Consequences: []planner.Consequence{
 			{What: "default/web loses all its endpoints"},
 			{What: "node-9 leaves: 1 service loses an endpoint", Names: []string{"default/web"}},

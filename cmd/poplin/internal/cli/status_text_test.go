@@ -11,8 +11,7 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/internal/display"
 	"github.com/poplin-net/poplin/cmd/poplin/revision"
 	"github.com/poplin-net/poplin/overlay/record"
-	"github.com/poplin-net/poplin/reconciler/discovery/dns"
-	"github.com/poplin-net/poplin/reconciler/view"
+	"github.com/poplin-net/poplin/reconciler/discovery"
 	"github.com/poplin-net/poplin/schema"
 )
 
@@ -40,9 +39,9 @@ func sampleStatus() api.Status {
 			{Name: "node-3", State: "failed", Address: "192.0.2.3", Subnets: []netip.Prefix{prefix("10.244.3.0/24")}, MTU: 1472, Revision: "main@a01bb3c", Digest: "sha256:0", Pods: 3, Seen: before(41 * time.Second)},
 			{Name: "node-4", State: "alive", Address: "192.0.2.4", MTU: 1472, Revision: "main@4f2c9e1", Digest: "sha256:1", Rejected: &record.Rejection{Revision: "main@bad", Error: "web.yaml:3: unknown field"}, Seen: before(time.Second)},
 			{Name: "node-5", State: "alive", Address: "192.0.2.5", Revision: "main@a01bb3c", Digest: "sha256:0", Version: "v0.3.0",
-				Health: record.Health{Critical: 1, Warnings: 2, Worst: view.Problem{Critical: true, What: "link eth0 is down"}}},
+				Health: record.Health{Critical: 1, Warnings: 2, Worst: record.Problem{Critical: true, What: "link eth0 is down"}}},
 			{Name: "node-6", State: "alive", Address: "192.0.2.6", Revision: "main@4f2c9e1", Digest: "sha256:1", Version: "v0.2.0",
-				Health: record.Health{Warnings: 1, Worst: view.Problem{What: "no answer from node-3: services do not use endpoints there"}}},
+				Health: record.Health{Warnings: 1, Worst: record.Problem{What: "no answer from node-3: services do not use endpoints there"}}},
 			{Name: "router", State: "alive", Address: "192.0.2.9", Subnets: []netip.Prefix{prefix("10.244.9.0/24")}, External: true},
 		},
 		Pods: []api.Pod{
@@ -73,22 +72,22 @@ func sampleStatus() api.Status {
 		},
 		Drift: 2, LastDrift: &api.Drift{What: "route 10.244.3.0/24", At: *before(3 * time.Minute)},
 		Dropped:  map[string]int{"port 8285 unknown-peer": 3, "tunnel no-route": 1},
-		Problems: []view.Problem{{What: "Docker's FORWARD policy drops pod traffic", Remedy: "iptables -I DOCKER-USER -i poplin-br0 -j ACCEPT"}},
+		Problems: []record.Problem{{What: "Docker's FORWARD policy drops pod traffic", Remedy: "iptables -I DOCKER-USER -i poplin-br0 -j ACCEPT"}},
 	}
 }
 
 func withDNS() api.Status {
 	at := netip.MustParseAddrPort
-	return api.Status{DNS: &api.DNS{Enabled: true, Domain: "cluster.local", Stats: dns.Stats{
+	return api.Status{DNS: &api.DNS{Enabled: true, Domain: "cluster.local", Stats: discovery.Stats{
 		Ready: true, Names: 1234, Queries: map[string]uint64{"A": 90, "AAAA": 120, "SRV": 0}, Rcodes: map[string]uint64{"NOERROR": 205, "SERVFAIL": 5},
 		Zone: 180, Cached: 20, Stale: 1, Forwarded: 9, TCP: 2, Dropped: 3, Refused: 4, Limited: 5, Busy: 6, InFlight: 1, Connections: 7,
-		Limits: dns.Limits{Rate: 100, InFlight: 2048, Connections: 512, ConnectionsPerClient: 32},
-		Cache:  dns.CacheStats{Entries: 12, Bytes: 3100, Limit: 8 << 20},
-		Upstreams: []dns.UpstreamStats{
+		Limits: discovery.Limits{Rate: 100, InFlight: 2048, Connections: 512, ConnectionsPerClient: 32},
+		Cache:  discovery.CacheStats{Entries: 12, Bytes: 3100, Limit: 8 << 20},
+		Upstreams: []discovery.UpstreamStats{
 			{Address: at("192.0.2.53:53"), State: "up", Queries: 9, Latency: 1234567},
 			{Address: at("[2001:db8::53]:53"), State: "down", Queries: 3, Failures: 3},
 		},
-		Listeners: []dns.ListenerStats{{Address: at("10.96.0.10:53")}, {Address: at("10.244.1.1:53"), Error: "address already in use"}},
+		Listeners: []discovery.ListenerStats{{Address: at("10.96.0.10:53")}, {Address: at("10.244.1.1:53"), Error: "address already in use"}},
 		Problems:  []string{"DNS does not listen on 10.244.1.1:53: address already in use"},
 	}}}
 }
@@ -162,7 +161,7 @@ func TestCheckWaitsForClaims(t *testing.T) {
 		t.Error("--check fails at once")
 	}
 
-	s.Problems = []view.Problem{{Critical: true}}
+	s.Problems = []record.Problem{{Critical: true}}
 	if status.IsInRound(s) {
 		t.Error("--check waits despite a critical problem")
 	}

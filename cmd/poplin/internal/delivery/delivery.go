@@ -15,9 +15,8 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/internal/sync/syncstate"
 	"github.com/poplin-net/poplin/cmd/poplin/planner"
 	"github.com/poplin-net/poplin/cmd/poplin/revision"
-	"github.com/poplin-net/poplin/overlay/membership"
+	"github.com/poplin-net/poplin/overlay/peerlist"
 	"github.com/poplin-net/poplin/overlay/record"
-	"github.com/poplin-net/poplin/reconciler/view"
 	"github.com/poplin-net/poplin/reconciler/wake"
 )
 
@@ -42,7 +41,7 @@ func Status(configDir string) *syncstate.Status {
 type Options struct {
 	ConfigDir string
 	Documents *revision.Follower
-	Members   func() membership.Snapshot
+	Members   func() peerlist.Snapshot
 	// Kick requests a round, which publishes the status.
 	Kick func()
 	Log  *slog.Logger
@@ -106,7 +105,7 @@ func (s *Relay) hint() {
 	for _, p := range s.o.Members().Peers {
 		newest := cmp.Or(p.Delivery.Refused.Revision, p.Delivery.Offered, p.Revision)
 		seen[p.Name] = newest
-		if p.State != view.Alive || s.hinted[p.Name] == newest || slices.Contains(told, newest) {
+		if p.State != record.Alive || s.hinted[p.Name] == newest || slices.Contains(told, newest) {
 			continue
 		}
 

@@ -9,9 +9,8 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/sync/syncstate"
 	"github.com/poplin-net/poplin/cmd/poplin/revision"
-	"github.com/poplin-net/poplin/overlay/membership"
+	"github.com/poplin-net/poplin/overlay/peerlist"
 	"github.com/poplin-net/poplin/overlay/record"
-	"github.com/poplin-net/poplin/reconciler/view"
 )
 
 // differenceGrace is how long nodes may run different documents without a reason. A push to one host after the other takes time.
@@ -24,16 +23,16 @@ type Differences struct {
 	Release   string
 	Documents func() revision.State
 	Verdict   func() record.Verdict
-	Members   func() membership.Snapshot
+	Members   func() peerlist.Snapshot
 
 	mu    sync.Mutex
 	since map[string]time.Time // by peer
 }
 
 // Problems returns the warning, if there is one. The daemon calls it every second.
-func (d *Differences) Problems(rounds.Snapshot) []view.Problem { return d.problemsAt(time.Now()) }
+func (d *Differences) Problems(rounds.Snapshot) []record.Problem { return d.problemsAt(time.Now()) }
 
-func (d *Differences) problemsAt(now time.Time) []view.Problem {
+func (d *Differences) problemsAt(now time.Time) []record.Problem {
 	own, peers := d.differing()
 
 	d.mu.Lock()
@@ -57,7 +56,7 @@ func (d *Differences) problemsAt(now time.Time) []view.Problem {
 	if len(lasting) == 0 {
 		return nil
 	}
-	return []view.Problem{d.describe(own, lasting)}
+	return []record.Problem{d.describe(own, lasting)}
 }
 
 // differing returns what this node runs, and the peers that run something else for no known reason.
@@ -69,7 +68,7 @@ func (d *Differences) differing() (own record.Info, peers []record.Peer) {
 
 	own = record.Info{Revision: docs.Current.ID, Digest: docs.Current.Digest, Release: d.Release}
 	for _, p := range d.Members().Peers {
-		isCurrent := p.State == view.Alive && !p.Stopping && !p.Unverified
+		isCurrent := p.State == record.Alive && !p.Stopping && !p.Unverified
 		if isCurrent && differs(own, p.Info) && !hasObstacle(p.Info) {
 			peers = append(peers, p.Peer)
 		}
@@ -111,7 +110,7 @@ func hasObstacle(i record.Info) bool {
 	return isDeciding || isStopped || isCutOff
 }
 
-func (d *Differences) describe(own record.Info, peers []record.Peer) view.Problem {
+func (d *Differences) describe(own record.Info, peers []record.Peer) record.Problem {
 	var names []string
 	for _, p := range peers {
 		names = append(names, p.Name)
@@ -130,10 +129,10 @@ func (d *Differences) describe(own record.Info, peers []record.Peer) view.Proble
 			"let both follow the same repository, branch and path, or copy the same commit there", agent.Source, first.Name)
 	}
 
-	return view.Problem{
+	return record.Problem{
 		Code: "revisions-differ", Subject: "peers",
 		What: fmt.Sprintf("the documents have differed from those on %s for over %.0f minutes: %s",
-			view.JoinNames(names), differenceGrace.Minutes(), revisions),
+			record.JoinNames(names), differenceGrace.Minutes(), revisions),
 		Remedy: remedy,
 	}
 }

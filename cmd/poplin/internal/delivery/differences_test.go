@@ -10,9 +10,8 @@ import (
 
 	"github.com/poplin-net/poplin/cmd/poplin/internal/sync/syncstate"
 	"github.com/poplin-net/poplin/cmd/poplin/revision"
-	"github.com/poplin-net/poplin/overlay/membership"
+	"github.com/poplin-net/poplin/overlay/peerlist"
 	"github.com/poplin-net/poplin/overlay/record"
-	"github.com/poplin-net/poplin/reconciler/view"
 )
 
 // pair is a node and a peer that has been forgotten.
@@ -20,7 +19,7 @@ type pair struct {
 	Differences
 	docs    revision.State
 	verdict record.Verdict
-	peer    membership.Peer
+	peer    peerlist.Peer
 }
 
 func newPair(t *testing.T) *pair {
@@ -28,14 +27,14 @@ func newPair(t *testing.T) *pair {
 	p.verdict.Phase = record.PhaseAdopted
 
 	p.peer.Name = "beta"
-	p.peer.State = view.Alive
+	p.peer.State = record.Alive
 	p.peer.Info = record.Info{Revision: "main@1111111", Digest: "sha256:1", Release: "0.4.0", Rollout: p.verdict}
 
 	p.ConfigDir = filepath.Join(t.TempDir(), syncstate.Link)
 	p.Release = "0.4.0"
 	p.Documents = func() revision.State { return p.docs }
 	p.Verdict = func() record.Verdict { return p.verdict }
-	p.Members = func() membership.Snapshot { return membership.Snapshot{Peers: []membership.Peer{p.peer}} }
+	p.Members = func() peerlist.Snapshot { return peerlist.Snapshot{Peers: []peerlist.Peer{p.peer}} }
 	return p
 }
 
@@ -50,7 +49,7 @@ func (p *pair) runSync(t *testing.T, failure string) {
 	}
 }
 
-func (p *pair) afterAnHour() []view.Problem {
+func (p *pair) afterAnHour() []record.Problem {
 	now := time.Now()
 	p.problemsAt(now)
 	return p.problemsAt(now.Add(time.Hour))
@@ -114,7 +113,7 @@ func TestExplainedDifferences(t *testing.T) {
 		"no fetch there":    func(p *pair) { p.peer.Delivery.Failure = "poplin sync has stopped" },
 		"unreadable there":  func(p *pair) { p.peer.Health.Worst.Code = "documents-unreadable" },
 		"rolled back there": func(p *pair) { p.peer.Rollout.Phase = record.PhaseFailed },
-		"failed":            func(p *pair) { p.peer.State = view.Failed },
+		"failed":            func(p *pair) { p.peer.State = record.Failed },
 		"stopped":           func(p *pair) { p.peer.Stopping = true },
 		"unverified":        func(p *pair) { p.peer.Unverified = true },
 		"external":          func(p *pair) { p.peer.Info = record.Info{} },

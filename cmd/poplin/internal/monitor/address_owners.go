@@ -75,7 +75,7 @@ func (o *AddressOwners) Finish(snap rounds.Snapshot) {
 
 // podsInSubnets returns the pods of a peer, without those whose subnet it has lost. The record of a failed
 // node still lists them when another node has their addresses.
-func podsInSubnets(peer view.Peer) []record.Pod {
+func podsInSubnets(peer record.Peer) []record.Pod {
 	isOutside := func(p record.Pod) bool {
 		return slices.ContainsFunc(p.Addresses, func(a netip.Addr) bool { return !view.Owns(peer.Subnets, a) })
 	}
@@ -206,14 +206,14 @@ func (o *AddressOwners) take(now time.Time) map[netip.Addr]bool {
 }
 
 // Problems reports that connections cannot be deleted.
-func (o *AddressOwners) Problems(rounds.Snapshot) []view.Problem {
+func (o *AddressOwners) Problems(rounds.Snapshot) []record.Problem {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 
 	if o.err == nil {
 		return nil
 	}
-	return []view.Problem{{
+	return []record.Problem{{
 		Code: "policy-connections-kept", Subject: "policies",
 		What:   "a new pod could continue the connections of one that has ended, because deleting them fails: " + rounds.FirstLines(o.err),
 		Remedy: "check that the kernel has the module nf_conntrack_netlink; the daemon keeps trying",

@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/poplin-net/poplin/cmd/poplin/report"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds"
 	"github.com/poplin-net/poplin/cmd/poplin/revision"
 	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler/view"
@@ -55,9 +55,9 @@ func TestReleasedAddresses(t *testing.T) {
 // TestAddressMovesToAnotherNode gives the subnet of a failed node to another one, and removes the failed node later.
 func TestAddressMovesToAnotherNode(t *testing.T) {
 	address, subnets := netip.MustParseAddr("10.0.0.2"), []netip.Prefix{netip.MustParsePrefix("10.0.0.0/24")}
-	peer := func(name string, subnets []netip.Prefix) view.Peer {
+	peer := func(name string, subnets []netip.Prefix) record.Peer {
 		pod := record.Pod{Namespace: "shop", Name: name, Addresses: []netip.Addr{address}}
-		return view.Peer{Name: name, Subnets: subnets, Pods: []record.Pod{pod}}
+		return record.Peer{Name: name, Subnets: subnets, Pods: []record.Pod{pod}}
 	}
 	before, after := peer("old", subnets), peer("new", subnets)
 	failed := before
@@ -65,8 +65,8 @@ func TestAddressMovesToAnotherNode(t *testing.T) {
 
 	config := &schema.Config{Cluster: &schema.Cluster{NetworkPolicy: schema.PolicyEnforce}, Policies: []*schema.NetworkPolicy{{}}}
 	owners := NewAddressOwners(nil, nil)
-	released := func(peers ...view.Peer) bool {
-		var snap report.Snapshot
+	released := func(peers ...record.Peer) bool {
+		var snap rounds.Snapshot
 		snap.LastRound.Verified = true
 		snap.Inputs.Revision = &revision.Revision{Config: config}
 		snap.Result.View = view.View{Peers: peers}
@@ -87,7 +87,7 @@ func TestVacancyWaitsForRounds(t *testing.T) {
 	owners.update(map[string][]record.Pod{"node-2": {{Name: "a", Addresses: []netip.Addr{address}}}}, start)
 	owners.update(map[string][]record.Pod{}, start)
 
-	owners.Finish(report.Snapshot{}) // not verified
+	owners.Finish(rounds.Snapshot{}) // not verified
 	if owners.take(start.Add(vacancyLimit))[address] {
 		t.Error("the address is released although the pods are not known")
 	}
@@ -120,13 +120,13 @@ func TestFailedDeletionIsAProblem(t *testing.T) {
 	}
 
 	owners.deleteConnections(t.Context())
-	if got := owners.Problems(report.Snapshot{}); len(got) != 1 || !strings.Contains(got[0].What, "not supported") {
+	if got := owners.Problems(rounds.Snapshot{}); len(got) != 1 || !strings.Contains(got[0].What, "not supported") {
 		t.Errorf("problems: %v", got)
 	}
 
 	kernel.err = nil
 	owners.deleteConnections(t.Context())
-	if got := owners.Problems(report.Snapshot{}); len(got) > 0 || !kernel.deleted[address] {
+	if got := owners.Problems(rounds.Snapshot{}); len(got) > 0 || !kernel.deleted[address] {
 		t.Errorf("the second attempt deleted %v, and left the problems %v", kernel.deleted, got)
 	}
 }
@@ -141,7 +141,7 @@ func TestFailedDeletionEndsWithEnforcement(t *testing.T) {
 
 	owners.update(nil, time.Now())
 	owners.deleteConnections(t.Context())
-	if got := owners.Problems(report.Snapshot{}); len(got) > 0 {
+	if got := owners.Problems(rounds.Snapshot{}); len(got) > 0 {
 		t.Errorf("problems while no policy is enforced: %v", got)
 	}
 }

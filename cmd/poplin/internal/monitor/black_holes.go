@@ -7,9 +7,9 @@ import (
 
 	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds"
 	"github.com/poplin-net/poplin/overlay/probe"
+	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler"
 	"github.com/poplin-net/poplin/reconciler/object"
-	"github.com/poplin-net/poplin/reconciler/view"
 )
 
 // relayOverhead is what a second WireGuard session takes of a packet, in bytes and with its padding.
@@ -30,13 +30,13 @@ func pathMTUs(holes []probe.BlackHole) map[string]int {
 
 // blackHoleProblems reports path MTU black holes. If the routes to a peer already have the smaller MTU, its traffic passes;
 // all such peers share one warning. Each remedy names the same MTU, which fits every path.
-func blackHoleProblems(holes []probe.BlackHole, snap rounds.Snapshot) []view.Problem {
+func blackHoleProblems(holes []probe.BlackHole, snap rounds.Snapshot) []record.Problem {
 	self := snap.Result.View.Self
 
 	// A hole counts from the round that has seen it, and only while its peer answers.
 	holes = slices.DeleteFunc(slices.Clone(holes), func(hole probe.BlackHole) bool {
 		p := snap.Result.View.Peer(hole.Node)
-		return self.PathMTUs[hole.Node] == 0 || p == nil || p.State != view.Alive
+		return self.PathMTUs[hole.Node] == 0 || p == nil || p.State != record.Alive
 	})
 
 	advice := math.MaxInt
@@ -48,7 +48,7 @@ func blackHoleProblems(holes []probe.BlackHole, snap rounds.Snapshot) []view.Pro
 	}
 	remedy := fmt.Sprintf("correct the MTU between the nodes, or set spec.overlay.mtu: %d in the Cluster", advice)
 
-	var out []view.Problem
+	var out []record.Problem
 	var fitted []string
 	for _, hole := range holes {
 		if routesFit(snap.Result.State.Group("peer "+hole.Node), self.PathMTUs[hole.Node]) {
@@ -56,7 +56,7 @@ func blackHoleProblems(holes []probe.BlackHole, snap rounds.Snapshot) []view.Pro
 			continue
 		}
 
-		out = append(out, view.Problem{
+		out = append(out, record.Problem{
 			Code: "mtu-black-hole", Subject: "peer " + hole.Node, Critical: true, Remedy: remedy,
 			What: fmt.Sprintf("packets of %d bytes to %s are lost without an ICMP error; %d bytes arrive",
 				hole.Size, hole.Node, hole.PathMTU),
@@ -64,10 +64,10 @@ func blackHoleProblems(holes []probe.BlackHole, snap rounds.Snapshot) []view.Pro
 	}
 
 	if len(fitted) > 0 {
-		out = append(out, view.Problem{
+		out = append(out, record.Problem{
 			Code: "mtu-black-hole", Subject: "peers", Remedy: remedy,
 			What: fmt.Sprintf("the line to %s drops large packets without an ICMP error; this node sends smaller ones, "+
-				"but transfers pause whenever it has to measure again", view.JoinNames(fitted)),
+				"but transfers pause whenever it has to measure again", record.JoinNames(fitted)),
 		})
 	}
 	return out

@@ -12,10 +12,10 @@ import (
 	"time"
 
 	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds"
+	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler/compile"
 	"github.com/poplin-net/poplin/reconciler/linux"
 	"github.com/poplin-net/poplin/reconciler/nft"
-	"github.com/poplin-net/poplin/reconciler/view"
 	"github.com/poplin-net/poplin/reconciler/wake"
 )
 
@@ -86,7 +86,7 @@ func DescribeClient(snap rounds.Snapshot, a netip.Addr) string {
 }
 
 // Problems reports full tables, and the pods that Run has limited.
-func (c *ConnectionTables) Problems(snap rounds.Snapshot) []view.Problem {
+func (c *ConnectionTables) Problems(snap rounds.Snapshot) []record.Problem {
 	tracked, trackedErr := linux.ReadConntrackUsage()
 	affinitySets, affinityErr := c.NFT.ReadAffinityUsage()
 	limited, limitedErr := c.NFT.LimitedClients()
@@ -96,7 +96,7 @@ func (c *ConnectionTables) Problems(snap rounds.Snapshot) []view.Problem {
 
 	out := describeFullTables(tracked, affinitySets)
 	for _, a := range limited {
-		out = append(out, view.Problem{
+		out = append(out, record.Problem{
 			Code: "client-limited", Subject: "address " + a.String(),
 			What: fmt.Sprintf("new connections of %s are dropped for up to %s: it filled the connection tracking table",
 				DescribeClient(snap, a), nft.LimitDuration),
@@ -106,10 +106,10 @@ func (c *ConnectionTables) Problems(snap rounds.Snapshot) []view.Problem {
 	return out
 }
 
-func describeFullTables(tracked linux.ConntrackUsage, affinitySets []nft.AffinityUsage) []view.Problem {
-	var out []view.Problem
+func describeFullTables(tracked linux.ConntrackUsage, affinitySets []nft.AffinityUsage) []record.Problem {
+	var out []record.Problem
 	if tracked.Full() {
-		out = append(out, view.Problem{
+		out = append(out, record.Problem{
 			Code: "conntrack-full", Subject: "host",
 			What: fmt.Sprintf("the connection tracking table has %d of %d entries; new connections are dropped when it is full",
 				tracked.Count, tracked.Max),
@@ -118,7 +118,7 @@ func describeFullTables(tracked linux.ConntrackUsage, affinitySets []nft.Affinit
 	}
 	for _, c := range affinitySets {
 		if c.Full() {
-			out = append(out, view.Problem{
+			out = append(out, record.Problem{
 				Code: "affinity-full", Subject: "host",
 				What: fmt.Sprintf("set affinity of table %s poplin is full (%d clients): session affinity does not work for further clients",
 					c.Family.NFT(), c.Size),

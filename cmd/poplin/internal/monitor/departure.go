@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds"
-	"github.com/poplin-net/poplin/reconciler/view"
+	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler/wake"
 )
 
@@ -55,12 +55,12 @@ func (d *Departure) Set(ctx context.Context, leaving bool) error {
 }
 
 // Problems reports the shutdown, so that one that does not happen is noticed.
-func (d *Departure) Problems(rounds.Snapshot) []view.Problem {
+func (d *Departure) Problems(rounds.Snapshot) []record.Problem {
 	if !d.IsLeaving() {
 		return nil
 	}
 
-	return []view.Problem{{
+	return []record.Problem{{
 		Code: "shutting-down", Subject: "host",
 		What:   "this host is shutting down: other nodes get its connections and load-balancer addresses",
 		Remedy: "if the host stays up, run: poplin leave --undo",

@@ -6,7 +6,7 @@ import (
 
 	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds"
 	"github.com/poplin-net/poplin/overlay/durable"
-	"github.com/poplin-net/poplin/reconciler/view"
+	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler/wake"
 )
 
@@ -30,17 +30,17 @@ func (d Disk) Run(ctx context.Context) error {
 }
 
 // Problems reports that state waits.
-func (d Disk) Problems(rounds.Snapshot) []view.Problem {
+func (d Disk) Problems(rounds.Snapshot) []record.Problem {
 	if err := d.Spool.Err(); err != nil {
-		return []view.Problem{d.Unsaved("changes of the state are lost at the next boot", err)}
+		return []record.Problem{d.Unsaved("changes of the state are lost at the next boot", err)}
 	}
 	return nil
 }
 
 // Unsaved returns the problem of a failed write. what says what follows from it. The problem has its severity
 // already, because the rollout judges the problems of a round before a status collects them.
-func (d Disk) Unsaved(what string, err error) view.Problem {
-	return view.Problem{
+func (d Disk) Unsaved(what string, err error) record.Problem {
+	return record.Problem{
 		Code: "state-unsaved", Subject: "host", What: what + ": " + err.Error(),
 		Remedy: "free space in " + d.StateDir + ", or make it writable",
 	}.WithSeverity()

@@ -7,18 +7,18 @@ import (
 	"strings"
 	"syscall"
 
-	"github.com/poplin-net/poplin/reconciler/discovery/dns"
-	"github.com/poplin-net/poplin/reconciler/view"
+	"github.com/poplin-net/poplin/overlay/record"
+	"github.com/poplin-net/poplin/reconciler/discovery"
 	"github.com/poplin-net/poplin/schema"
 )
 
 // DNSProblems returns the problems of listeners and upstreams. A host without
 // any upstream is not a problem.
-func DNSProblems(c *schema.Cluster, s dns.Stats) []view.Problem {
-	var out []view.Problem
+func DNSProblems(c *schema.Cluster, s discovery.Stats) []record.Problem {
+	var out []record.Problem
 	for _, l := range s.Listeners {
 		if what := l.Problem(); what != "" {
-			out = append(out, view.Problem{
+			out = append(out, record.Problem{
 				Code: "dns-not-listening", Subject: "address " + l.Address.String(), What: what, Remedy: dnsListenerRemedy(l),
 				Critical: l.Retries >= dnsListenRetries && isPodNameserver(c, l.Address.Addr()),
 			})
@@ -32,7 +32,7 @@ func DNSProblems(c *schema.Cluster, s dns.Stats) []view.Problem {
 				remedy += "; check the resolver that runs on the node (for systemd-resolved: resolvectl status)"
 			}
 
-			out = append(out, view.Problem{
+			out = append(out, record.Problem{
 				Code: "dns-upstream-failed", Subject: "upstream " + u.Address.String(), What: what, Remedy: remedy,
 			})
 		}
@@ -52,7 +52,7 @@ func isPodNameserver(c *schema.Cluster, a netip.Addr) bool {
 	return !isGateway || !slices.ContainsFunc(c.DNS.Addresses, func(o netip.Addr) bool { return o.Is4() == a.Is4() })
 }
 
-func dnsListenerRemedy(l dns.ListenerStats) string {
+func dnsListenerRemedy(l discovery.ListenerStats) string {
 	if !strings.Contains(l.Error, syscall.EADDRINUSE.Error()) {
 		return "check that the daemon has CAP_NET_BIND_SERVICE, and that the kernel supports the address family"
 	}

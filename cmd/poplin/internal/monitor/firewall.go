@@ -12,10 +12,10 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/api"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/monitor/firewall"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds"
+	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler/linux"
 	"github.com/poplin-net/poplin/reconciler/nft"
 	"github.com/poplin-net/poplin/reconciler/nft/ruleset"
-	"github.com/poplin-net/poplin/reconciler/view"
 	"github.com/poplin-net/poplin/reconciler/wake"
 )
 
@@ -36,8 +36,8 @@ type Firewall struct {
 }
 
 // Problems reports each chain that drops packets.
-func (f *Firewall) Problems(snap rounds.Snapshot) []view.Problem {
-	var out []view.Problem
+func (f *Firewall) Problems(snap rounds.Snapshot) []record.Problem {
+	var out []record.Problem
 	for _, drop := range f.drops(snap) {
 		out = append(out, drop.Problem(snap.Inputs.Revision.Config.Cluster.InnerRanges()))
 	}

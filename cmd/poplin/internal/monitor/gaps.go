@@ -11,11 +11,11 @@ import (
 
 	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds"
 	"github.com/poplin-net/poplin/overlay/durable"
+	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler"
 	"github.com/poplin-net/poplin/reconciler/linux"
 	"github.com/poplin-net/poplin/reconciler/nft/ruleset"
 	"github.com/poplin-net/poplin/reconciler/object"
-	"github.com/poplin-net/poplin/reconciler/view"
 	"github.com/poplin-net/poplin/reconciler/wake"
 )
 
@@ -203,14 +203,14 @@ func (g *RuleGaps) cachedRoutes(ctx context.Context) func(netip.Addr) ruleset.Ho
 }
 
 // Problems reports that connections cannot be checked.
-func (g *RuleGaps) Problems(rounds.Snapshot) []view.Problem {
+func (g *RuleGaps) Problems(rounds.Snapshot) []record.Problem {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 
 	if g.err == nil {
 		return nil
 	}
-	return []view.Problem{{
+	return []record.Problem{{
 		Code: "policy-connections-kept", Subject: "host",
 		What:   "connections that began while the rules were missing may go on, because checking them fails: " + rounds.FirstLines(g.err),
 		Remedy: "check that the kernel has the module nf_conntrack_netlink; the daemon keeps trying",

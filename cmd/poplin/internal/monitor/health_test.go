@@ -12,11 +12,10 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/api"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds"
 	"github.com/poplin-net/poplin/overlay/record"
-	"github.com/poplin-net/poplin/reconciler/view"
 )
 
 func healthWith(code record.ProblemCode, what string) record.Health {
-	list := []view.Problem{{Code: code, What: what}}
+	list := []record.Problem{{Code: code, What: what}}
 	h := record.HealthOf(list)
 	h.Alerting = &record.Alerting{Problems: list}
 	return h
@@ -92,7 +91,7 @@ func TestFlappingProblemsAreLimited(t *testing.T) {
 
 func TestCriticalProblemDoesNotWaitForTheBudget(t *testing.T) {
 	const peers, seconds = 49, 600
-	critical := record.HealthOf([]view.Problem{{Code: "conflict", Critical: true}})
+	critical := record.HealthOf([]record.Problem{{Code: "conflict", Critical: true}})
 
 	var b healthBudget
 	var published record.Health

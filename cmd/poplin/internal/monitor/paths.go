@@ -12,12 +12,11 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/api"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds"
 	"github.com/poplin-net/poplin/cmd/poplin/planner"
-	"github.com/poplin-net/poplin/overlay/membership"
+	"github.com/poplin-net/poplin/overlay/peerlist"
 	"github.com/poplin-net/poplin/overlay/probe"
 	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler"
 	"github.com/poplin-net/poplin/reconciler/object"
-	"github.com/poplin-net/poplin/reconciler/view"
 	"github.com/poplin-net/poplin/schema"
 )
 
@@ -28,14 +27,14 @@ const largeReplyTimeout = 250 * time.Millisecond
 // Paths tests whether the overlay works.
 type Paths struct {
 	prober *probe.Prober
-	gossip func() membership.Snapshot
+	gossip func() peerlist.Snapshot
 	pauses *pauses
 }
 
 // PathOptions configure Paths.
 type PathOptions struct {
 	Node      string
-	Gossip    func() membership.Snapshot
+	Gossip    func() peerlist.Snapshot
 	LastRound func() rounds.Snapshot
 	// Changed is called when a peer starts or stops answering, or its path has another MTU.
 	Changed func()
@@ -56,14 +55,14 @@ func (ps *Paths) SetIdle(isIdle bool) { ps.prober.SetIdle(isIdle) }
 func (ps *Paths) Run(ctx context.Context) error { return ps.prober.Run(ctx) }
 
 // Problems reports peers that do not answer, or no pings, and path MTU black holes.
-func (ps *Paths) Problems(snap rounds.Snapshot) []view.Problem {
+func (ps *Paths) Problems(snap rounds.Snapshot) []record.Problem {
 	out := append(ps.silentProblems(snap), blackHoleProblems(ps.prober.BlackHoles(), snap)...)
 
 	if names := ps.prober.IgnoringPings(); len(names) > 0 {
-		out = append(out, view.Problem{
+		out = append(out, record.Problem{
 			Code: "pings-ignored", Subject: "peers",
 			What: fmt.Sprintf("the overlay to %s carries TCP, but pings get no answer, so the MTU of the path is not tested",
-				view.JoinNames(names)),
+				record.JoinNames(names)),
 			Remedy: "let pings from the pod ranges through the firewalls on and between the nodes, and set net.ipv4.icmp_echo_ignore_all=0",
 		})
 	}
@@ -94,7 +93,7 @@ func (ps *Paths) AddPeers(in *planner.Inputs) {
 
 	var reporting []string
 	for i := range in.Members.Peers {
-		if p := &in.Members.Peers[i]; p.State == view.Alive && !p.Reaches(in.Node) {
+		if p := &in.Members.Peers[i]; p.State == record.Alive && !p.Reaches(in.Node) {
 			reporting = append(reporting, p.Name)
 		}
 	}
@@ -108,11 +107,11 @@ func (ps *Paths) AddPeers(in *planner.Inputs) {
 // Members returns what this node knows about the others. One that gossip has lost
 // is alive as long as it answers through the overlay, because then its pods are
 // reachable, too. One whose daemon is stopped has failed if it does not: it cannot give its addresses up by itself.
-func (ps *Paths) Members(c *schema.Config) membership.Snapshot {
+func (ps *Paths) Members(c *schema.Config) peerlist.Snapshot {
 	s := ps.gossip()
 	var failed []string
 	for _, p := range s.Peers {
-		if p.State == view.Failed {
+		if p.State == record.Failed {
 			failed = append(failed, p.Name)
 		}
 	}
@@ -122,13 +121,13 @@ func (ps *Paths) Members(c *schema.Config) membership.Snapshot {
 	s.Problems = slices.Clip(s.Problems)
 	for i := range s.Peers {
 		p := &s.Peers[i]
-		if p.State == view.Failed || p.Stopping {
+		if p.State == record.Failed || p.Stopping {
 			p.Health = record.Health{} // it is out of date, even if the node counts as alive
 		}
 
-		if p.State == view.Failed && ps.prober.Reachable(p.Name) {
-			p.State = view.Alive
-			s.Problems = append(s.Problems, view.Problem{
+		if p.State == record.Failed && ps.prober.Reachable(p.Name) {
+			p.State = record.Alive
+			s.Problems = append(s.Problems, record.Problem{
 				Code: "gossip-lost", Subject: "node " + p.Name, Unsure: p.OtherKey, // which is a problem of its own
 				What: fmt.Sprintf("the daemon on %s does not answer, but pods there are reachable", p.Name),
 				Remedy: fmt.Sprintf("start the daemon there, or let port %d (TCP and UDP) %s",
@@ -137,7 +136,7 @@ func (ps *Paths) Members(c *schema.Config) membership.Snapshot {
 		}
 
 		if p.Stopping && slices.Contains(silent, p.Name) {
-			p.State = view.Failed
+			p.State = record.Failed
 			p.Stopping = false
 		}
 	}
@@ -157,26 +156,26 @@ func (ps *Paths) Describe(s *api.Status, _ rounds.Snapshot) {
 	silent, sizes := ps.prober.Silent(), ps.prober.PathMTUs()
 	members := ps.gossip()
 	for i, p := range s.Peers {
-		s.Peers[i].Silent = p.State == string(view.Alive) && slices.Contains(silent, p.Name)
+		s.Peers[i].Silent = p.State == string(record.Alive) && slices.Contains(silent, p.Name)
 		s.Peers[i].PathMTU = sizes[p.Name]
 		s.InSync = s.InSync && !s.Peers[i].Silent
 
-		if m := members.Peer(p.Name); m != nil && p.State == string(view.Alive) && !p.External {
-			s.Peers[i].Stopped = m.Stopping || m.State == view.Failed
+		if m := members.Peer(p.Name); m != nil && p.State == string(record.Alive) && !p.External {
+			s.Peers[i].Stopped = m.Stopping || m.State == record.Failed
 		}
 	}
 }
 
 // silentProblems reports nodes that gossip finds alive and that do not answer
 // through the overlay, by backend.
-func (ps *Paths) silentProblems(snap rounds.Snapshot) []view.Problem {
+func (ps *Paths) silentProblems(snap rounds.Snapshot) []record.Problem {
 	nodes := map[string][]string{}
 	remedies := map[string]string{}
 	for _, name := range ps.prober.Silent() {
 		p := snap.Result.View.Peer(name)
 		isPending := slices.ContainsFunc(snap.LastRound.Pending, func(op reconciler.Op) bool { return op.Group == "peer "+name })
 		_, hasRoute := firstRoute(snap.Result, name)
-		if p == nil || p.State == view.Failed || isPending || !hasRoute {
+		if p == nil || p.State == record.Failed || isPending || !hasRoute {
 			continue // peer-failed or the round reports the cause
 		}
 		what := "the " + p.Backend.Kind + " routes"
@@ -196,11 +195,11 @@ func (ps *Paths) silentProblems(snap rounds.Snapshot) []view.Problem {
 		}
 		nodes[what] = append(nodes[what], name)
 	}
-	var out []view.Problem
+	var out []record.Problem
 	for _, what := range slices.Sorted(maps.Keys(nodes)) {
-		out = append(out, view.Problem{
+		out = append(out, record.Problem{
 			Code: "overlay-silent", Subject: "peers",
-			What:   fmt.Sprintf("packets to %s through %s get no answer", view.JoinNames(nodes[what]), what),
+			What:   fmt.Sprintf("packets to %s through %s get no answer", record.JoinNames(nodes[what]), what),
 			Remedy: remedies[what],
 		})
 	}
@@ -257,5 +256,5 @@ func firstRoute(result planner.Result, peer string) (object.Route, bool) {
 
 // hasPeerProblem reports whether the desired state has a problem with a peer, such as the reason for a missing route.
 func hasPeerProblem(result planner.Result, peer string) bool {
-	return slices.ContainsFunc(result.Problems, func(p view.Problem) bool { return p.Subject == "peer "+peer })
+	return slices.ContainsFunc(result.Problems, func(p record.Problem) bool { return p.Subject == "peer "+peer })
 }

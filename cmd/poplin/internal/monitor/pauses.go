@@ -5,8 +5,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/poplin-net/poplin/overlay/membership"
-	"github.com/poplin-net/poplin/reconciler/view"
+	"github.com/poplin-net/poplin/overlay/peerlist"
+	"github.com/poplin-net/poplin/overlay/record"
 )
 
 // pauseGrace is how long a peer that has fallen silent may only be paused. Cloud providers pause a virtual
@@ -36,7 +36,7 @@ type silence struct {
 }
 
 // update returns view.Self.Paused for the current state of the peers.
-func (p *pauses) update(peers []membership.Peer, broken []string) []string {
+func (p *pauses) update(peers []peerlist.Peer, broken []string) []string {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 
@@ -46,12 +46,12 @@ func (p *pauses) update(peers []membership.Peer, broken []string) []string {
 	for _, peer := range peers {
 		last, known := before[peer.Name]
 		s := last
-		s.lasts = peer.State == view.Failed || slices.Contains(broken, peer.Name)
+		s.lasts = peer.State == record.Failed || slices.Contains(broken, peer.Name)
 
 		switch {
 		case peer.Leaving:
 			s.graceEnd = time.Time{} // it will not return with its connections
-		case s.lasts && !last.lasts && (known || peer.State != view.Failed): // at a start, a peer is broken on its own word only
+		case s.lasts && !last.lasts && (known || peer.State != record.Failed): // at a start, a peer is broken on its own word only
 			s.noticed, s.graceEnd = now, now.Add(pauseGrace)
 		case last.lasts && !s.graceEnd.IsZero():
 			// The first answers come before the peer counts as alive again.

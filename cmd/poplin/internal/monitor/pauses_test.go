@@ -7,8 +7,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/poplin-net/poplin/overlay/membership"
-	"github.com/poplin-net/poplin/reconciler/view"
+	"github.com/poplin-net/poplin/overlay/peerlist"
+	"github.com/poplin-net/poplin/overlay/record"
 )
 
 // TestPauses has one character for each second. The peer is alive (+), has failed (-), has failed but answers
@@ -33,18 +33,18 @@ func TestPauses(t *testing.T) {
 
 				var got strings.Builder
 				for _, state := range c.peer {
-					peer, broken := membership.Peer{Peer: view.Peer{Name: "a", State: view.Alive}}, []string(nil)
+					peer, broken := peerlist.Peer{Peer: record.Peer{Name: "a", State: record.Alive}}, []string(nil)
 					if state == '+' || state == '?' {
 						answered = time.Now()
 					}
 					if peer.Leaving = state == 'x'; state == '-' || state == '?' || state == 'x' {
-						peer.State = view.Failed
+						peer.State = record.Failed
 					}
 					if state == 'b' {
 						broken = []string{"a"}
 					}
 
-					got.WriteByte(".p"[len(p.update([]membership.Peer{peer}, broken))])
+					got.WriteByte(".p"[len(p.update([]peerlist.Peer{peer}, broken))])
 					time.Sleep(time.Second)
 				}
 
@@ -60,8 +60,8 @@ func TestEndOfAPauseRequestsARound(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var rounds atomic.Int32
 		p := &pauses{lastAnswer: func(string) time.Time { return time.Time{} }, expired: func() { rounds.Add(1) }}
-		for _, state := range []view.Liveness{view.Alive, view.Failed, view.Failed} {
-			p.update([]membership.Peer{{Peer: view.Peer{Name: "a", State: state}}}, nil)
+		for _, state := range []record.Liveness{record.Alive, record.Failed, record.Failed} {
+			p.update([]peerlist.Peer{{Peer: record.Peer{Name: "a", State: state}}}, nil)
 		}
 
 		time.Sleep(pauseGrace)

@@ -13,13 +13,12 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/revision"
 	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler/compile"
-	"github.com/poplin-net/poplin/reconciler/view"
 )
 
 // Source is a part of the daemon that has problems.
 type Source struct {
 	// Problems returns the current ones. Any goroutine may call it, once a round has computed a desired state.
-	Problems func(rounds.Snapshot) []view.Problem
+	Problems func(rounds.Snapshot) []record.Problem
 	// Costly says that Problems reads the host or all documents.
 	Costly bool
 }
@@ -33,7 +32,7 @@ type List struct {
 
 // problemReading is immutable.
 type problemReading struct {
-	bySource [][]view.Problem
+	bySource [][]record.Problem
 	// costlyAt and revision say when the costly sources were asked.
 	costlyAt time.Time
 	revision *revision.Revision
@@ -41,7 +40,7 @@ type problemReading struct {
 
 // Read asks the sources for their problems. It skips the costly ones if their last answers are
 // younger than maxAge, and are about the same documents and containers.
-func (c *List) Read(snap rounds.Snapshot, maxAge time.Duration) []view.Problem {
+func (c *List) Read(snap rounds.Snapshot, maxAge time.Duration) []record.Problem {
 	last := c.latest.Load()
 	next := &problemReading{costlyAt: time.Now(), revision: snap.Inputs.Revision}
 	reuses := last != nil && last.revision == next.revision && next.costlyAt.Sub(last.costlyAt) < maxAge
@@ -66,7 +65,7 @@ func (c *List) Read(snap rounds.Snapshot, maxAge time.Duration) []view.Problem {
 }
 
 // Last returns the result of the last Read, and whether there was one.
-func (c *List) Last() ([]view.Problem, bool) {
+func (c *List) Last() ([]record.Problem, bool) {
 	if last := c.latest.Load(); last != nil {
 		return slices.Concat(last.bySource...), true
 	}
@@ -74,7 +73,7 @@ func (c *List) Last() ([]view.Problem, bool) {
 }
 
 // WithSeverities returns a copy of list in which each problem has the severity that is declared for its code.
-func WithSeverities(list []view.Problem) []view.Problem {
+func WithSeverities(list []record.Problem) []record.Problem {
 	list = slices.Clone(list)
 	for i, p := range list {
 		list[i] = p.WithSeverity()
@@ -84,10 +83,10 @@ func WithSeverities(list []view.Problem) []view.Problem {
 
 // Rank gives each problem its severity, and sorts the faults of the host first, and warnings last. It marks the
 // problems that another one explains as unsure.
-func Rank(list []view.Problem) []view.Problem {
+func Rank(list []record.Problem) []record.Problem {
 	list = WithSeverities(list)
 
-	slices.SortStableFunc(list, func(a, b view.Problem) int {
+	slices.SortStableFunc(list, func(a, b record.Problem) int {
 		return cmp.Or(
 			compile.CompareTrueFirst(!a.Unsure, !b.Unsure),
 			compile.CompareTrueFirst(a.Critical, b.Critical),
@@ -123,7 +122,7 @@ func Rank(list []view.Problem) []view.Problem {
 }
 
 // peerOf returns the peer that a problem is limited to, or "".
-func peerOf(p view.Problem) string {
+func peerOf(p record.Problem) string {
 	if kind, name := p.About(); kind == "peer" {
 		return name
 	}
@@ -140,14 +139,14 @@ var layers = [][]record.ProblemCode{
 	{"peer-unverified", "no-endpoints", "address-unannounced", "route-no-endpoints", "route-unreachable", "proxy-unreachable"},
 }
 
-func layerOf(p view.Problem) int {
+func layerOf(p record.Problem) int {
 	return slices.IndexFunc(layers, func(codes []record.ProblemCode) bool { return slices.Contains(codes, p.Code) })
 }
 
 // raiseCauses sorts the problems of one severity by their layers. Those without a layer keep their places.
-func raiseCauses(list []view.Problem) {
+func raiseCauses(list []record.Problem) {
 	var places []int
-	var layered []view.Problem
+	var layered []record.Problem
 	for i, p := range list {
 		if !p.Unsure && layerOf(p) >= 0 {
 			places = append(places, i)
@@ -155,7 +154,7 @@ func raiseCauses(list []view.Problem) {
 		}
 	}
 
-	slices.SortStableFunc(layered, func(a, b view.Problem) int {
+	slices.SortStableFunc(layered, func(a, b record.Problem) int {
 		return cmp.Or(compile.CompareTrueFirst(a.Critical, b.Critical), layerOf(a)-layerOf(b))
 	})
 	for i, place := range places {
@@ -178,8 +177,8 @@ var sums = map[record.ProblemCode]struct {
 const maxListed = 10
 
 // SumUp returns the problems as a status has them.
-func SumUp(list []view.Problem) (out []view.Problem) {
-	list = slices.DeleteFunc(slices.Clone(list), func(p view.Problem) bool { return p.Unsure })
+func SumUp(list []record.Problem) (out []record.Problem) {
+	list = slices.DeleteFunc(slices.Clone(list), func(p record.Problem) bool { return p.Unsure })
 
 	names := map[record.ProblemCode][]string{}
 	for _, p := range list {
@@ -199,7 +198,7 @@ func SumUp(list []view.Problem) (out []view.Problem) {
 			continue
 		case isSummed && len(all) >= sum.from:
 			p.Subject = sum.subject
-			p.What = fmt.Sprintf(sum.what, view.JoinNames(all))
+			p.What = fmt.Sprintf(sum.what, record.JoinNames(all))
 		case isLimited && nth == maxListed:
 			p.What += fmt.Sprintf(" (and %d more; see `poplin status alerts`)", len(all)-maxListed)
 		}

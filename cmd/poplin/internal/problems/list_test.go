@@ -10,15 +10,14 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds"
 	"github.com/poplin-net/poplin/cmd/poplin/revision"
 	"github.com/poplin-net/poplin/overlay/record"
-	"github.com/poplin-net/poplin/reconciler/view"
 )
 
-func problem(code record.ProblemCode, subject string) view.Problem {
-	return view.Problem{Code: code, Subject: subject, What: "broken"}.WithSeverity()
+func problem(code record.ProblemCode, subject string) record.Problem {
+	return record.Problem{Code: code, Subject: subject, What: "broken"}.WithSeverity()
 }
 
 func TestRemovalHidesItsEffects(t *testing.T) {
-	got := SumUp(Rank([]view.Problem{
+	got := SumUp(Rank([]record.Problem{
 		{Code: "gossip-source", Critical: true}, {Code: "cut-off", Critical: true}, {Code: "sync-refused", Critical: true},
 		{Code: "no-endpoints"}, {Code: "node-unlisted", Critical: true},
 	}))
@@ -28,19 +27,19 @@ func TestRemovalHidesItsEffects(t *testing.T) {
 }
 
 func TestFullDiskIsOneProblem(t *testing.T) {
-	if got := SumUp(Rank(slices.Repeat([]view.Problem{problem("state-unsaved", "host")}, 3))); len(got) != 1 {
+	if got := SumUp(Rank(slices.Repeat([]record.Problem{problem("state-unsaved", "host")}, 3))); len(got) != 1 {
 		t.Errorf("%+v", got)
 	}
 }
 
 func TestWarningExplainsNothing(t *testing.T) {
-	if got := SumUp(Rank([]view.Problem{problem("firewall-drops", "chain a"), problem("overlay-silent", "peers")})); len(got) != 2 {
+	if got := SumUp(Rank([]record.Problem{problem("firewall-drops", "chain a"), problem("overlay-silent", "peers")})); len(got) != 2 {
 		t.Errorf("%+v", got)
 	}
 }
 
 func TestSumUp(t *testing.T) {
-	list := []view.Problem{
+	list := []record.Problem{
 		problem("peer-failed", "node a"), problem("peer-failed", "node b"), problem("gossip-lost", "node c"),
 		problem("no-endpoints", "service n/a"), problem("no-endpoints", "service n/b"),
 	}
@@ -61,7 +60,7 @@ func TestSumUp(t *testing.T) {
 		}
 	}
 
-	if got := SumUp([]view.Problem{problem("cut-off", "peers"), list[0]}); len(got) != 1 {
+	if got := SumUp([]record.Problem{problem("cut-off", "peers"), list[0]}); len(got) != 1 {
 		t.Errorf("cut-off does not sum up the failed nodes: %+v", got)
 	}
 }
@@ -69,16 +68,16 @@ func TestSumUp(t *testing.T) {
 // countingSource has a problem that says how often it was asked.
 func countingSource(costly bool) Source {
 	calls := 0
-	return Source{Costly: costly, Problems: func(rounds.Snapshot) []view.Problem {
+	return Source{Costly: costly, Problems: func(rounds.Snapshot) []record.Problem {
 		calls++
-		return []view.Problem{{What: fmt.Sprint(calls)}}
+		return []record.Problem{{What: fmt.Sprint(calls)}}
 	}}
 }
 
 func TestProblemCache(t *testing.T) {
 	cache := List{Sources: []Source{countingSource(true), countingSource(false)}}
 	var snap rounds.Snapshot
-	check := func(what string, got []view.Problem, want string) {
+	check := func(what string, got []record.Problem, want string) {
 		t.Helper()
 		if text := got[0].What + " " + got[1].What; text != want {
 			t.Errorf("%s: %s, want %s", what, text, want)
@@ -107,11 +106,11 @@ func TestCauseComesFirst(t *testing.T) {
 		"peer-unverified@a mtu-black-hole@b!":                   "mtu-black-hole peer-unverified",
 		"peer-unverified@b mtu-black-hole@a! mtu-black-hole@b!": "mtu-black-hole mtu-black-hole",
 	} {
-		var list []view.Problem
+		var list []record.Problem
 		for word := range strings.FieldsSeq(given) {
 			word, isCritical := strings.CutSuffix(word, "!")
 			code, peer, _ := strings.Cut(word, "@")
-			list = append(list, view.Problem{Code: record.ProblemCode(code), Subject: "peer " + peer, Critical: isCritical}.WithSeverity())
+			list = append(list, record.Problem{Code: record.ProblemCode(code), Subject: "peer " + peer, Critical: isCritical}.WithSeverity())
 		}
 
 		var got []string
@@ -126,12 +125,12 @@ func TestCauseComesFirst(t *testing.T) {
 
 // Producers leave the severity to the collectors. The daemon reads the list also without ranking it.
 func TestCollectorsApplySeverity(t *testing.T) {
-	produced := []view.Problem{{Code: "no-endpoints"}, {Code: "underlay-down"}, {Code: "firewall-drops", Critical: true}}
-	list := List{Sources: []Source{{Problems: func(rounds.Snapshot) []view.Problem { return produced }}}}
+	produced := []record.Problem{{Code: "no-endpoints"}, {Code: "underlay-down"}, {Code: "firewall-drops", Critical: true}}
+	list := List{Sources: []Source{{Problems: func(rounds.Snapshot) []record.Problem { return produced }}}}
 
 	read := list.Read(rounds.Snapshot{}, 0)
 	last, _ := list.Last()
-	for name, got := range map[string][]view.Problem{"Read": read, "Last": last, "Rank": Rank(produced)} {
+	for name, got := range map[string][]record.Problem{"Read": read, "Last": last, "Rank": Rank(produced)} {
 		if h := record.HealthOf(got); h.Critical != 2 || h.Warnings != 1 {
 			t.Errorf("%s returned %+v", name, got)
 		}

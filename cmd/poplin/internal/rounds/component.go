@@ -6,7 +6,7 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/api"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds/questions"
 	"github.com/poplin-net/poplin/cmd/poplin/planner"
-	"github.com/poplin-net/poplin/reconciler/view"
+	"github.com/poplin-net/poplin/overlay/record"
 )
 
 // Component is a part of a node that works beside the rounds. Each of its functions may be nil.
@@ -18,7 +18,7 @@ type Component struct {
 	Finish  func(Snapshot)
 
 	// Problems and Costly are those of a problems.Source.
-	Problems func(Snapshot) []view.Problem
+	Problems func(Snapshot) []record.Problem
 	Costly   bool
 	// Describe adds to the status. It is called like Problems, and must not wait for a round.
 	Describe func(*api.Status, Snapshot)

@@ -13,7 +13,7 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/internal/rollout/progress"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/sync/syncstate"
 	"github.com/poplin-net/poplin/cmd/poplin/revision"
-	"github.com/poplin-net/poplin/overlay/membership"
+	"github.com/poplin-net/poplin/overlay/peerlist"
 	"github.com/poplin-net/poplin/overlay/record"
 )
 
@@ -45,13 +45,13 @@ func healthWith(p record.Problem) record.Health {
 
 // overviewOf returns the overview for a status that has the whole list of problems.
 func overviewOf(t *testing.T, s api.Status, services api.Services) Overview {
-	var members membership.Snapshot
+	var members peerlist.Snapshot
 	for _, p := range s.Peers {
-		members.Peers = append(members.Peers, membership.Peer{Peer: record.Peer{Name: p.Name, Info: record.Info{Health: p.Health}}})
+		members.Peers = append(members.Peers, peerlist.Peer{Peer: record.Peer{Name: p.Name, Info: record.Info{Health: p.Health}}})
 	}
 
 	cluster := alerts.New(alerts.Options{
-		ConfigDir: t.TempDir(), Status: func() api.Status { return s }, Members: func() membership.Snapshot { return members },
+		ConfigDir: t.TempDir(), Status: func() api.Status { return s }, Members: func() peerlist.Snapshot { return members },
 	})
 	return newOverview(s, cluster.List(), services, nil)
 }

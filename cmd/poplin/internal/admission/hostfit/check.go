@@ -8,14 +8,14 @@ import (
 
 	"github.com/poplin-net/poplin/cmd/internal/lists"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/admission/changes"
-	"github.com/poplin-net/poplin/reconciler/view"
+	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/schema"
 	"github.com/poplin-net/poplin/schema/text"
 )
 
 // Finding is a way in which a revision does not fit the host.
 type Finding struct {
-	view.Problem
+	record.Problem
 	// takes is what the revision takes away from the host, if anything.
 	takes resource
 	// onlyIfNew says that it holds a revision back, but is no problem once it has been accepted.
@@ -99,8 +99,8 @@ func Check(config *schema.Config, node string, facts Facts) []Finding {
 }
 
 // Problems returns the problems of findings.
-func Problems(findings []Finding) []view.Problem {
-	var out []view.Problem
+func Problems(findings []Finding) []record.Problem {
+	var out []record.Problem
 	for _, f := range findings {
 		if !f.onlyIfNew && !slices.Contains(out, f.Problem) { // a port may be taken on several addresses
 			out = append(out, f.Problem)
@@ -166,9 +166,9 @@ func leavesServiceRanges(s *schema.Service) bool {
 	return len(s.LoadBalancerIPs) > 0 || len(s.ExternalIPs) > 0 || slices.ContainsFunc(s.Ports, hasNodePort)
 }
 
-func (c *checker) report(p view.Problem) { c.reportTaking(resource{}, p) }
+func (c *checker) report(p record.Problem) { c.reportTaking(resource{}, p) }
 
-func (c *checker) reportTaking(r resource, p view.Problem) { c.add(Finding{Problem: p, takes: r}) }
+func (c *checker) reportTaking(r resource, p record.Problem) { c.add(Finding{Problem: p, takes: r}) }
 
 func (c *checker) add(finding Finding) {
 	finding.Problem = finding.WithSeverity()
@@ -185,14 +185,14 @@ func (c *checker) checkUnderlay() {
 		}
 
 		if l.Down || l.NoCarrier && len(c.config.Nodes) > 1 {
-			c.report(view.Problem{
+			c.report(record.Problem{
 				Code: "underlay-down", Subject: "link " + l.Name,
 				What:   fmt.Sprintf("link %s, which has the address of this node, is down", l.Name),
 				Remedy: text.Command("ip link set %s up  # or check its cable or VPN", l.Name),
 			})
 		}
 		if l.NoForwarding && hasIPv4 {
-			c.report(view.Problem{
+			c.report(record.Problem{
 				Code: "forwarding-off", Subject: "link " + l.Name,
 				What:   fmt.Sprintf("link %s does not forward packets to pods", l.Name),
 				Remedy: text.Command("sysctl -w net/ipv4/conf/%s/forwarding=1  # and correct the program that switched it off", l.Name),
@@ -206,7 +206,7 @@ func (c *checker) checkLimits() {
 	if c.IgnoresPings && len(c.config.Nodes) != 1 {
 		ranges := lists.Map(c.cluster.InnerRanges(), netip.Prefix.String)
 
-		c.report(view.Problem{
+		c.report(record.Problem{
 			Code: "pings-ignored", Subject: "host",
 			What:   "this host ignores pings, so other nodes cannot test the MTU of their paths to it, nor choose a path in a mesh",
 			Remedy: "sysctl -w net.ipv4.icmp_echo_ignore_all=0  # a firewall may drop pings from outside " + strings.Join(ranges, ", "),
@@ -215,7 +215,7 @@ func (c *checker) checkLimits() {
 
 	for _, t := range c.NeighbourTables {
 		if t.Max > 0 && t.Entries >= t.Max-t.Max/20 {
-			c.report(view.Problem{
+			c.report(record.Problem{
 				Code: "neighbour-table-full", Subject: "host",
 				What: fmt.Sprintf("the %s neighbour table is full (%d entries): packets to further neighbours are dropped", t.Family, t.Max),
 				Remedy: fmt.Sprintf("sysctl -w net.%s.neigh.default.gc_thresh3=%d  # outside of any container",

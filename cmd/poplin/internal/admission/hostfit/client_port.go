@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/poplin-net/poplin/reconciler/view"
+	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/schema"
 )
 
@@ -30,7 +30,7 @@ func (f Facts) TakenClientPort(current, next *schema.Config, node string) []Bloc
 		return nil
 	}
 
-	return []BlockedPort{{Port: port, ForClients: true, Problem: view.Problem{
+	return []BlockedPort{{Port: port, ForClients: true, Problem: record.Problem{
 		Code: "port-taken", Subject: "host",
 		What:   fmt.Sprintf("WireGuard clients need UDP port %d, which another program of the host has", port),
 		Remedy: "set spec.overlay.clientPort of the Cluster to a free port",

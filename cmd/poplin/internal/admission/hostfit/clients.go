@@ -6,7 +6,7 @@ import (
 	"net/netip"
 	"slices"
 
-	"github.com/poplin-net/poplin/reconciler/view"
+	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/schema"
 	"github.com/poplin-net/poplin/schema/text"
 )
@@ -63,8 +63,8 @@ func (c *checker) hasRemedy(remedy string) bool {
 
 // PathProblems returns how routing rules misroute the connection of a client outside the cluster,
 // if a frontend translates it to an endpoint in the network pods.
-func (f Facts) PathProblems(client, frontend netip.Addr, pods netip.Prefix) []view.Problem {
-	var out []view.Problem
+func (f Facts) PathProblems(client, frontend netip.Addr, pods netip.Prefix) []record.Problem {
+	var out []record.Problem
 
 	link, _ := f.linkWith(frontend)
 	if rule, ok := f.divertingRule(link, single(client), pods); ok {
@@ -202,7 +202,7 @@ func (f Facts) sourcesLike(frontend netip.Addr) []netip.Addr {
 }
 
 // findDetour reports the first of the clients to which pods reply by another route than the frontend should.
-func (f Facts) findDetour(frontend netip.Addr, pods netip.Prefix, clients []netip.Prefix) (view.Problem, bool) {
+func (f Facts) findDetour(frontend netip.Addr, pods netip.Prefix, clients []netip.Prefix) (record.Problem, bool) {
 	podRules := f.rulesFor(pods, "")
 	for _, source := range f.sourcesLike(frontend) {
 		hostRules := f.rulesFor(single(source), "lo")
@@ -219,7 +219,7 @@ func (f Facts) findDetour(frontend netip.Addr, pods netip.Prefix, clients []neti
 			}
 		}
 	}
-	return view.Problem{}, false
+	return record.Problem{}, false
 }
 
 // detour compares the route that replies to a client should take with the one that they take.
@@ -242,9 +242,9 @@ func (d detour) isHarmless() bool {
 
 // describeDetour returns the problem of a detour, unless it is harmless or the host's owner has
 // corrected it. A rule that sends marked packets to the wanted table counts as a correction.
-func (f Facts) describeDetour(d detour) (view.Problem, bool) {
+func (f Facts) describeDetour(d detour) (record.Problem, bool) {
 	if d.isHarmless() {
-		return view.Problem{}, false
+		return record.Problem{}, false
 	}
 
 	link := d.wanted.Link
@@ -270,7 +270,7 @@ func (f Facts) describeDetour(d detour) (view.Problem, bool) {
 		what = fmt.Sprintf("strict rp_filter on %s drops requests from %s to %s: %s", link, d.client, d.frontend, cause)
 		return clientProblem(link, what, loosen), true
 	case isMarked:
-		return view.Problem{}, false
+		return record.Problem{}, false
 	case isStrict:
 		return clientProblem(link, what+"; strict rp_filter drops the requests already", markReplies(d)+" && "+loosen), true
 	}
@@ -319,18 +319,18 @@ func (c *checker) isUnreported(rule Rule) bool {
 	return !isForNode && c.cluster.Overlay.Backend != schema.BackendNone
 }
 
-func divertedRequests(rule Rule, link Link, pods netip.Prefix) view.Problem {
+func divertedRequests(rule Rule, link Link, pods netip.Prefix) record.Problem {
 	return clientProblem(link.Name, fmt.Sprintf("routing rule %d sends requests of clients for pods in %s to table %d, past Poplin's routes",
 		rule.Priority, pods, rule.Table), ruleToMain(pods, rule))
 }
 
 // findUnansweredARP reports a rule that hides the routes to the addresses of a pool. The kernel
 // answers ARP for them only if it would forward their packets to another link.
-func (f Facts) findUnansweredARP(pool netip.Prefix) (view.Problem, bool) {
+func (f Facts) findUnansweredARP(pool netip.Prefix) (record.Problem, bool) {
 	link, network := f.clientsAt(pool.Addr())
 	rule, diverted := f.divertingRule(link, network, pool)
 	if !diverted || !pool.Addr().Is4() || !slices.Contains([]string{link.Name, ""}, f.lookUp(rule.Table, pool).Link) {
-		return view.Problem{}, false
+		return record.Problem{}, false
 	}
 
 	return clientProblem(link.Name, fmt.Sprintf("this node does not answer ARP for the load-balancer addresses in %s: "+
@@ -346,8 +346,8 @@ func Enclosing(r schema.AddrRange) netip.Prefix {
 	return p
 }
 
-func clientProblem(link, what, commands string) view.Problem {
-	return view.Problem{
+func clientProblem(link, what, commands string) record.Problem {
+	return record.Problem{
 		Code: "client-route", Subject: "link " + link,
 		What: what, Remedy: commands + "  # also in the network configuration of the host",
 	}

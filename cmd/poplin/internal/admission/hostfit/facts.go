@@ -11,7 +11,7 @@ import (
 	"slices"
 
 	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/contract"
-	"github.com/poplin-net/poplin/reconciler/view"
+	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/schema"
 )
 
@@ -105,8 +105,8 @@ type Listener struct {
 type BlockedPort struct {
 	Port uint16 `json:"port"`
 	// Role replaces Port if the node needs the packets because it gets another role.
-	Role    Role         `json:"role,omitempty"`
-	Problem view.Problem `json:"problem"`
+	Role    Role           `json:"role,omitempty"`
+	Problem record.Problem `json:"problem"`
 	// ForClients says that only WireGuard clients need the packets. That holds no revision back.
 	ForClients bool `json:"forClients,omitempty"`
 }

@@ -5,7 +5,7 @@ import (
 	"net/netip"
 	"slices"
 
-	"github.com/poplin-net/poplin/reconciler/view"
+	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/schema"
 )
 
@@ -30,7 +30,7 @@ func (c *checker) checkFamilies() {
 }
 
 func (c *checker) reportFamily(subject, what, remedy string) {
-	c.report(view.Problem{Code: "family-missing", Subject: subject, What: what, Remedy: remedy})
+	c.report(record.Problem{Code: "family-missing", Subject: subject, What: what, Remedy: remedy})
 }
 
 // checkPodFamilies finds pod ranges whose family is switched off, or leads nowhere from this host.
@@ -78,7 +78,7 @@ func (c *checker) checkNodePortFamilies() {
 	if len(names) > 0 {
 		c.reportFamily("services",
 			fmt.Sprintf("the node ports of %s do not answer on this host: they are for %s, and it has only %s addresses for node ports",
-				view.JoinNames(names), otherFamily(has), has),
+				record.JoinNames(names), otherFamily(has), has),
 			fmt.Sprintf("give the Cluster %s ranges and the Services that family (spec.ipFamilies), or give the host an %s address",
 				has, otherFamily(has)))
 	}

@@ -5,6 +5,7 @@ import (
 	"net/netip"
 	"slices"
 
+	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler/view"
 	"github.com/poplin-net/poplin/schema"
 )
@@ -77,7 +78,7 @@ func (c *checker) checkAddress(s *schema.Service, n network) {
 		return
 	}
 
-	c.add(Finding{takes: taken, onlyIfNew: isIntended, Problem: view.Problem{
+	c.add(Finding{takes: taken, onlyIfNew: isIntended, Problem: record.Problem{
 		Code: "address-taken", Subject: "service " + s.Meta.Name.String(), Critical: taken.port == 0,
 		What:   fmt.Sprintf("service %s takes the packets for %s", s.Meta.Name, n),
 		Remedy: "give it another address in " + s.Place.String(),
@@ -178,7 +179,7 @@ func (c *checker) checkPorts() {
 	reserved, ephemeral := c.cluster.NodePortRange, c.EphemeralPorts
 	taken := int(min(reserved.Last, ephemeral.Last)) - int(max(reserved.First, ephemeral.First)) + 1
 	if left := int(ephemeral.Last) - int(ephemeral.First) + 1 - taken; taken > 0 && left < minEphemeralPorts {
-		finding := Finding{Problem: view.Problem{
+		finding := Finding{Problem: record.Problem{
 			Code: "ephemeral-ports", Subject: "host", Critical: taken > left, // otherwise the host has chosen to have few
 			What:   fmt.Sprintf("the node ports %d-%d leave the host %d source ports for its own connections", reserved.First, reserved.Last, left),
 			Remedy: "narrow spec.nodePortRange of the Cluster, or widen net.ipv4.ip_local_port_range",
@@ -201,7 +202,7 @@ func (c *checker) checkPorts() {
 	}
 
 	if choice := c.cluster.NodePortAddresses; !choice.Primary && len(choice.CIDRs) > 0 && len(c.nodePortAddresses()) == 0 {
-		c.report(view.Problem{
+		c.report(record.Problem{
 			Code: "no-node-port-address", Subject: "host",
 			What:   "node ports answer on no address of this host: none is in spec.nodePortAddresses of the Cluster",
 			Remedy: "add primary or a network of this host to the list",

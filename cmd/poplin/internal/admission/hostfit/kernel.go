@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/poplin-net/poplin/reconciler/view"
+	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/schema"
 )
 
@@ -35,7 +35,7 @@ func (c *checker) checkKernel() {
 			continue
 		}
 
-		finding := Finding{Problem: view.Problem{
+		finding := Finding{Problem: record.Problem{
 			Code: "kernel-module-missing", Subject: "module " + f.Module, Critical: fails,
 			What:   fmt.Sprintf("the kernel lacks the module %s (CONFIG_%s) for %s", f.Module, f.Option, purpose),
 			Remedy: f.remedy(),

@@ -5,7 +5,7 @@ import (
 	"net/netip"
 	"slices"
 
-	"github.com/poplin-net/poplin/reconciler/view"
+	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/schema"
 )
 
@@ -45,7 +45,7 @@ func (c *checker) checkClaim(claim portClaim) {
 	isSSH := slices.ContainsFunc(listeners, func(l Listener) bool { return l.SSH })
 
 	f := Finding{
-		Problem: view.Problem{Code: "port-taken", Subject: claim.subject, Critical: isSSH, Remedy: claim.remedy},
+		Problem: record.Problem{Code: "port-taken", Subject: claim.subject, Critical: isSSH, Remedy: claim.remedy},
 		takes:   resource{addresses: single(claim.frontend.Addr()), port: port, protocol: claim.protocol},
 	}
 

@@ -5,7 +5,7 @@ import (
 	"net/netip"
 	"slices"
 
-	"github.com/poplin-net/poplin/reconciler/view"
+	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/schema"
 )
 
@@ -34,7 +34,7 @@ func (c *checker) checkProtected() {
 	for _, s := range c.Protected {
 		isCertain := s.IsSource && !c.keepsAddress(s.Address.Addr())
 		for _, t := range c.takers(s.Address) {
-			c.add(Finding{takes: t.resource, onlyIfNew: true, Problem: view.Problem{
+			c.add(Finding{takes: t.resource, onlyIfNew: true, Problem: record.Problem{
 				Code: "address-taken", Subject: "server " + s.Name, Critical: isCertain, Remedy: t.remedy,
 				What: fmt.Sprintf("%s takes the packets for %s", t.name, s),
 			}})

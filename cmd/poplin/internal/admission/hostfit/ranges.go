@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/poplin-net/poplin/cmd/internal/lists"
+	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler/view"
 	"github.com/poplin-net/poplin/schema"
 )
@@ -101,7 +102,7 @@ func (c *checker) checkFixedRange(taken netip.Prefix, networks []network) {
 		return
 	}
 
-	c.report(view.Problem{
+	c.report(record.Problem{
 		Code: "range-overlap", Subject: "range " + taken.String(),
 		What:   fmt.Sprintf("the mesh's range %s overlaps %s; Poplin drops such packets outside of its tunnels", taken, networks[i]),
 		Remedy: "renumber that network",
@@ -123,7 +124,7 @@ func (c *checker) checkRange(kind string, taken netip.Prefix, networks []network
 			continue
 		case inside && c.keeps(n):
 			kept = append(kept, n)
-			c.report(view.Problem{
+			c.report(record.Problem{
 				Code: "range-overlap", Subject: "range " + taken.String(),
 				What:   fmt.Sprintf("the %s range %s overlaps %s; the host keeps it, so no %s must get an address there", kind, taken, n, kind),
 				Remedy: fmt.Sprintf("choose other spec.%sCIDRs in the Cluster, or renumber that network", kind),
@@ -138,7 +139,7 @@ func (c *checker) checkRange(kind string, taken netip.Prefix, networks []network
 			what = fmt.Sprintf("the %s range %s overlaps %s", kind, taken, n)
 			reported = append(reported, n.prefix)
 		}
-		c.reportTaking(resource{addresses: overlap}, view.Problem{
+		c.reportTaking(resource{addresses: overlap}, record.Problem{
 			Code: "range-overlap", Subject: "range " + taken.String(), Critical: inside && !c.mayLeadToCluster(n, taken), What: what,
 			Remedy: fmt.Sprintf("choose other spec.%sCIDRs in the Cluster, or renumber that network", kind),
 		})
@@ -157,7 +158,7 @@ func (c *checker) checkDNSAddresses() {
 		found := lists.Filter(c.networks(), func(n network) bool { return n.role != routed && n.prefix.Contains(a) })
 
 		gatewayAt := slices.IndexFunc(found, func(n network) bool { return n.role == gateway })
-		finding := Finding{takes: resource{addresses: single(a)}, Problem: view.Problem{
+		finding := Finding{takes: resource{addresses: single(a)}, Problem: record.Problem{
 			Code: "address-taken", Subject: "address " + a.String(), Critical: gatewayAt >= 0,
 			Remedy: "choose other spec.dns.addresses in the Cluster",
 		}}

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/poplin-net/poplin/reconciler/view"
+	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/schema"
 	"github.com/poplin-net/poplin/schema/text"
 )
@@ -21,7 +21,7 @@ func (c *checker) checkRules() {
 		return // another program routes the pod ranges, with any table
 	}
 
-	problem := view.Problem{Code: "routing-rule"}
+	problem := record.Problem{Code: "routing-rule"}
 	var commands []string
 
 	for _, inner := range c.cluster.InnerRanges() {

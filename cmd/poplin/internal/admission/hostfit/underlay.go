@@ -5,6 +5,7 @@ import (
 	"net/netip"
 	"slices"
 
+	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler/view"
 	"github.com/poplin-net/poplin/schema"
 	"github.com/poplin-net/poplin/schema/text"
@@ -32,7 +33,7 @@ func (c *checker) checkNodeAddresses() {
 			continue
 		}
 
-		c.add(Finding{takes: resource{missing: a.String()}, onlyIfNew: true, Problem: view.Problem{
+		c.add(Finding{takes: resource{missing: a.String()}, onlyIfNew: true, Problem: record.Problem{
 			Code: "node-address-unused", Subject: "host",
 			What: fmt.Sprintf("Node %s lists the address %s, which this host does not have", c.node, a),
 			Remedy: fmt.Sprintf("correct spec.addresses in %s, or add the address to the host; an address of NAT belongs into spec.advertise",
@@ -95,7 +96,7 @@ func (c *checker) checkVRF() {
 			continue
 		}
 
-		finding := Finding{Problem: view.Problem{
+		finding := Finding{Problem: record.Problem{
 			Code: "underlay-in-vrf", Subject: "link " + l.Name,
 			Critical: len(c.config.Nodes) > 1 && !c.AcceptsFromVRFs && c.hasFirstAddress(l),
 			What:     fmt.Sprintf("link %s, which has an address of this node, is in the VRF %s, but Poplin works outside of VRFs", l.Name, l.VRF),

@@ -9,7 +9,7 @@ import (
 
 	"github.com/poplin-net/poplin/cmd/internal/lists"
 	"github.com/poplin-net/poplin/cmd/internal/places"
-	"github.com/poplin-net/poplin/reconciler/view"
+	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/schema"
 	"github.com/poplin-net/poplin/schema/parser"
 )
@@ -105,7 +105,7 @@ func (c *dataChecker) findContested(projects []*schema.Project, layouts []Layout
 
 			if m, isFound := places.Contested(own, mountsOf(layouts[i])); isFound {
 				fault := fmt.Sprintf("service %s writes %s, and so does Project %s on %s",
-					m.Service, m.Place, other.Meta.Name, view.JoinNames(nodes))
+					m.Service, m.Place, other.Meta.Name, record.JoinNames(nodes))
 				c.refuseAt(origin{Value: c.layout.origins[m].Value, isGuess: isGuess}, fault, contestedRemedy(m))
 				return []Finding{{Diagnostic: c.found[len(c.found)-1], Project: c.project, Nodes: nodes}}
 			}

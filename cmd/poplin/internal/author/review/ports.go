@@ -15,7 +15,7 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/internal/author/compose"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/firewall/access"
 	"github.com/poplin-net/poplin/cmd/poplin/planner"
-	"github.com/poplin-net/poplin/reconciler/view"
+	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/schema"
 	"github.com/poplin-net/poplin/schema/source"
 	"github.com/poplin-net/poplin/schema/text"
@@ -54,7 +54,7 @@ func (c *Change) AddClosedPorts(ctx context.Context, p *api.Plan, next source.Tr
 		}
 
 		for _, finding := range findings {
-			where := view.JoinNames(nodes[finding]) + finding.exception
+			where := record.JoinNames(nodes[finding]) + finding.exception
 			what := fmt.Sprintf("project %s publishes %s on %s; %s", project.Meta.Name, finding.what, where, finding.remedy)
 			found = append(found, planner.Consequence{What: schema.Printable(what), Severity: planner.Warning})
 		}

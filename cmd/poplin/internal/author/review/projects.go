@@ -16,7 +16,7 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/internal/author/secrets"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/sync/gitsync"
 	"github.com/poplin-net/poplin/cmd/poplin/planner"
-	"github.com/poplin-net/poplin/reconciler/view"
+	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/schema"
 	"github.com/poplin-net/poplin/schema/source"
 )
@@ -110,11 +110,11 @@ func compareFiles(project *schema.Project, nodes []string, compare comparison) [
 	switch files, err := compare.changed(project.Path); {
 	case err != nil:
 		c.Project.Action = "unknown"
-		c.What = schema.Printable(fmt.Sprintf("project %s may change on %s; its files were not compared: %v", name, view.JoinNames(nodes), err))
+		c.What = schema.Printable(fmt.Sprintf("project %s may change on %s; its files were not compared: %v", name, record.JoinNames(nodes), err))
 	case len(files) == 0:
 		return nil
 	default:
-		c.What = fmt.Sprintf("project %s is changed on %s: %s", name, view.JoinNames(nodes), schema.Plural(len(files), "file"))
+		c.What = fmt.Sprintf("project %s is changed on %s: %s", name, record.JoinNames(nodes), schema.Plural(len(files), "file"))
 		c.Names = lists.Map(files, schema.Printable)
 	}
 	return []planner.Consequence{c}

@@ -14,7 +14,7 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/status"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/display"
 	"github.com/poplin-net/poplin/cmd/poplin/lab"
-	"github.com/poplin-net/poplin/reconciler/view"
+	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/schema/text"
 )
 
@@ -54,8 +54,8 @@ func labStatusJSON(cmd *cobra.Command, client *lab.Client, hosts []lab.HostInfo)
 		}
 		status, err := client.Status(cmd.Context(), h)
 		if err != nil {
-			status = api.Status{APIVersion: api.APIVersion, Kind: "Status", Node: h.Name, Problems: []view.Problem{
-				view.Problem{
+			status = api.Status{APIVersion: api.APIVersion, Kind: "Status", Node: h.Name, Problems: []record.Problem{
+				record.Problem{
 					Code: "daemon-unreachable", Subject: "host",
 					What: fmt.Sprintf("daemon %s: %v", h.DaemonState, err), Remedy: text.Command("poplin lab start -- %s", h.Name),
 				}.WithSeverity(),

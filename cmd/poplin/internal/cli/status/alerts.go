@@ -15,7 +15,7 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/api"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/exit"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/display"
-	"github.com/poplin-net/poplin/reconciler/view"
+	"github.com/poplin-net/poplin/overlay/record"
 )
 
 var alertsView = display.View{
@@ -75,6 +75,6 @@ func writeNotifiers(w io.Writer, notifiers map[string][]string) {
 	}
 
 	for _, target := range slices.Sorted(maps.Keys(notifiers)) {
-		display.Printf(w, "Messages for %s are sent by %s\n", target, view.JoinNames(notifiers[target]))
+		display.Printf(w, "Messages for %s are sent by %s\n", target, record.JoinNames(notifiers[target]))
 	}
 }

@@ -16,7 +16,7 @@ import (
 	projects "github.com/poplin-net/poplin/cmd/poplin/internal/subjects/projects/view"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/sync/syncstate"
 	"github.com/poplin-net/poplin/cmd/poplin/revision"
-	"github.com/poplin-net/poplin/reconciler/view"
+	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/schema"
 )
 
@@ -95,7 +95,7 @@ func writeNode(w io.Writer, s api.Status, now time.Time) {
 		row("Policies", "%s", policies.SummaryText(s.Policies))
 	}
 	if len(s.PartlyIsolated) > 0 {
-		row("Not covered", "the other networks of %s", view.JoinNames(s.PartlyIsolated))
+		row("Not covered", "the other networks of %s", record.JoinNames(s.PartlyIsolated))
 	}
 	if s.LastDrift != nil {
 		row("Drift", "%d repaired (last: %s, %s ago)", s.Drift, s.LastDrift.What, display.Ago(now, s.LastDrift.At))
@@ -230,7 +230,7 @@ func writeOverlay(w io.Writer, s api.Status, _ time.Time) {
 }
 
 // writeProblems prints a numbered list of problems, each with its remedy.
-func writeProblems(w io.Writer, problems []view.Problem) {
+func writeProblems(w io.Writer, problems []record.Problem) {
 	if len(problems) == 0 {
 		return
 	}

@@ -15,7 +15,6 @@ import (
 	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler/nft/ruleset"
 	"github.com/poplin-net/poplin/reconciler/services"
-	"github.com/poplin-net/poplin/reconciler/view"
 	"github.com/poplin-net/poplin/schema"
 )
 
@@ -43,7 +42,7 @@ func RequiredPackets(snap rounds.Snapshot) []RequiredPacket {
 		}
 	}
 	connect := func(from, to netip.Addr) { add("connections of pods", schema.TCP, from, netip.AddrPortFrom(to, 0)) }
-	var peer view.Peer // with subnets if possible; a node whose firewall drops gossip knows none
+	var peer record.Peer // with subnets if possible; a node whose firewall drops gossip knows none
 	for _, p := range result.View.Peers {
 		if n := snap.Inputs.Revision.Config.Node(p.Name); len(peer.Subnets) == 0 && len(p.HostAddresses()) > 0 && (n == nil || !n.External) {
 			peer = p
@@ -287,7 +286,7 @@ func (p RequiredPacket) ServesLoadBalancers() bool {
 }
 
 // Problem reports what the chain drops, with commands to accept it.
-func (d DroppingChain) Problem(podRanges []netip.Prefix) view.Problem {
+func (d DroppingChain) Problem(podRanges []netip.Prefix) record.Problem {
 	var what []string
 	var packets []ruleset.Packet
 	critical := false
@@ -304,7 +303,7 @@ func (d DroppingChain) Problem(podRanges []netip.Prefix) view.Problem {
 		}
 		what = lists.AppendNew(what, text)
 	}
-	return view.Problem{
+	return record.Problem{
 		Code: "firewall-drops", Subject: ChainName(d.Filtered), Critical: critical,
 		What:   fmt.Sprintf("%s drops %s (%s)", ChainName(d.Filtered), strings.Join(what, ", "), d.Cause),
 		Remedy: Remedy(d.Filtered, packets, podRanges),

@@ -8,8 +8,8 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/internal/rollout"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds"
 	"github.com/poplin-net/poplin/cmd/poplin/revision"
-	"github.com/poplin-net/poplin/overlay/membership"
-	"github.com/poplin-net/poplin/reconciler/view"
+	"github.com/poplin-net/poplin/overlay/peerlist"
+	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler/wake"
 )
 
@@ -23,7 +23,7 @@ type Node struct {
 	// Applied returns the revision of the last round or nil, and why it is not applied or "".
 	Applied func() (_ *revision.Revision, unapplied string)
 
-	Members    func() membership.Snapshot
+	Members    func() peerlist.Snapshot
 	PingGossip func(peer string, at netip.AddrPort) bool
 	// PingOverlay reports whether a peer answers through the overlay, to a small or to a full-size packet.
 	PingOverlay func(ctx context.Context, snap rounds.Snapshot, peer string, fullSize bool) bool
@@ -89,7 +89,7 @@ func (r *Runner) input(checks *checkRunner, isTick bool) rollout.Input {
 		}
 
 		// A stopped daemon gives no verdict, although its pods may work.
-		in.Peers = append(in.Peers, rollout.Peer{Name: p.Name, Alive: p.State == view.Alive && !p.Stopping, Verdict: p.Rollout})
+		in.Peers = append(in.Peers, rollout.Peer{Name: p.Name, Alive: p.State == record.Alive && !p.Stopping, Verdict: p.Rollout})
 	}
 	return in
 }

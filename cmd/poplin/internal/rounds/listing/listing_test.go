@@ -11,10 +11,11 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds"
 	"github.com/poplin-net/poplin/cmd/poplin/planner"
 	"github.com/poplin-net/poplin/cmd/poplin/report"
 	"github.com/poplin-net/poplin/cmd/poplin/revision"
-	"github.com/poplin-net/poplin/overlay/membership"
+	"github.com/poplin-net/poplin/overlay/peerlist"
 	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler"
 	"github.com/poplin-net/poplin/reconciler/compile"
@@ -38,14 +39,14 @@ const documents = `
 
 func addresses(text string) []netip.Addr { return []netip.Addr{netip.MustParseAddr(text)} }
 
-func peer(number int, state record.Liveness, pods ...record.Pod) membership.Peer {
+func peer(number int, state record.Liveness, pods ...record.Pod) peerlist.Peer {
 	info := record.Info{Underlay: addresses(fmt.Sprint("192.0.2.", number)), HasHostPods: true}
 	name := fmt.Sprint("node-", number)
-	return membership.Peer{ID: "1", Peer: record.Peer{Name: name, State: state, Info: info, Pods: record.NormalizePods(pods)}}
+	return peerlist.Peer{ID: "1", Peer: record.Peer{Name: name, State: state, Info: info, Pods: record.NormalizePods(pods)}}
 }
 
 // round returns the snapshot of node-1 in a cluster with some nodes and more documents.
-func round(t testing.TB, nodes int, more string, in planner.Inputs) report.Snapshot {
+func round(t testing.TB, nodes int, more string, in planner.Inputs) rounds.Snapshot {
 	text := `--- {apiVersion: poplin/v1alpha1, kind: Cluster, metadata: {name: test},
   spec: {podCIDRs: [10.244.0.0/16], serviceCIDRs: [10.96.0.0/16], runtimePods: [podman]}}`
 	for n := 1; n <= nodes; n++ {
@@ -67,11 +68,11 @@ func round(t testing.TB, nodes int, more string, in planner.Inputs) report.Snaps
 	in.Gossip, in.Members.Joined = true, true
 	in.Revision = &revision.Revision{Config: c}
 	in.Revision = new(planner.RuntimePods).AddTo(in.Revision, in)
-	return report.Snapshot{Inputs: in, Result: planner.Compute(in, compile.New())}
+	return rounds.Snapshot{Inputs: in, Result: planner.Compute(in, compile.New())}
 }
 
 // sample has node-2 with containers, node-3 of release 0.1.0 that has failed, and node-4 that has never run.
-func sample(t *testing.T) report.Snapshot {
+func sample(t *testing.T) rounds.Snapshot {
 	container := func(name, address string) record.Pod {
 		return record.Pod{Namespace: "default", Name: name, Engine: "podman", Addresses: addresses(address), Ready: true}
 	}
@@ -81,7 +82,7 @@ func sample(t *testing.T) report.Snapshot {
 	return round(t, 4, documents, planner.Inputs{
 		PodsUp:     map[string]bool{"default_web-1": true},
 		Containers: []planner.Container{{Pod: container("job-node-1", "10.244.1.9")}},
-		Members: membership.Snapshot{Peers: []membership.Peer{
+		Members: peerlist.Snapshot{Peers: []peerlist.Peer{
 			peer(2, record.Alive, job, record.Pod{Namespace: "edge", Name: "proxy"},
 				record.Pod{Namespace: "default", Name: "web-2", Addresses: addresses("10.244.2.2"), Ready: true}),
 			peer(3, record.Failed, container("job-node-3", "10.244.3.9"),

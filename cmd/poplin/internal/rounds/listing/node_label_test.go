@@ -6,7 +6,7 @@ import (
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
 	"github.com/poplin-net/poplin/cmd/poplin/planner"
-	"github.com/poplin-net/poplin/overlay/membership"
+	"github.com/poplin-net/poplin/overlay/peerlist"
 	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/schema"
 )
@@ -26,7 +26,7 @@ func TestNodeLabelCannotBeClaimed(t *testing.T) {
 --- {apiVersion: v1, kind: Service, metadata: {name: db}, spec: {selector: {app: db, poplin/node: node-3}, ports: [{port: 80}]}}`,
 		planner.Inputs{
 			Containers: []planner.Container{{Pod: container("db-node-1", "10.244.1.9", claim)}},
-			Members: membership.Snapshot{Peers: []membership.Peer{
+			Members: peerlist.Snapshot{Peers: []peerlist.Peer{
 				peer(2, record.Alive, container("clear-node-2", "10.244.2.8", claim), container("hashed-node-2", "10.244.2.9", nil)),
 				peer(3, record.Alive, container("db-node-3", "10.244.3.9", map[string]string{"app": "db"})),
 			}},

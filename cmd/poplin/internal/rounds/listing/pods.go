@@ -133,9 +133,9 @@ func (l *podList) addOwn(snap rounds.Snapshot, ownLabels map[schema.Name]map[str
 
 // addPeers adds the pods of all other nodes, also of those that only a Pod document names.
 func (l *podList) addPeers(snap rounds.Snapshot) {
-	peers := map[string]view.Peer{}
+	peers := map[string]record.Peer{}
 	for name := range l.config.PodsByNode {
-		peers[name] = view.Peer{Name: name}
+		peers[name] = record.Peer{Name: name}
 	}
 	for _, peer := range planner.MergePeers(l.config, snap.Inputs.Node, snap.Inputs.Members) {
 		peers[peer.Name] = peer
@@ -158,7 +158,7 @@ func (l *podList) addPeers(snap rounds.Snapshot) {
 
 // remoteNode is another node.
 type remoteNode struct {
-	view.Peer
+	record.Peer
 	external, hasPublished bool
 }
 
@@ -211,9 +211,9 @@ func (n remoteNode) withState(p pod, published *record.Pod) pod {
 // whyUnready returns why a pod is no ready endpoint, or "". It follows package services.
 func (n remoteNode) whyUnready(p pod, published *record.Pod) string {
 	switch {
-	case n.State == view.Failed && n.hasPublished:
+	case n.State == record.Failed && n.hasPublished:
 		return "its node has failed"
-	case published == nil && p.HostNetwork && n.State == view.Alive && !n.HasHostPods:
+	case published == nil && p.HostNetwork && n.State == record.Alive && !n.HasHostPods:
 		return "" // external nodes and early releases do not publish such pods
 	case n.external:
 		return "its node does not run poplin"
@@ -252,12 +252,12 @@ func (l *podList) incomplete(snap rounds.Snapshot) []string {
 	if !snap.Inputs.Members.Joined && l.query.Node != snap.Inputs.Node {
 		out = append(out, "this node has not joined gossip yet")
 	} else if len(l.silent) > 0 && len(l.config.Cluster.RuntimePods) > 0 {
-		out = append(out, "nothing is known about containers on "+view.JoinNames(l.silent))
+		out = append(out, "nothing is known about containers on "+record.JoinNames(l.silent))
 	}
 
 	if len(l.undecided) > 0 {
 		nodes := slices.Sorted(maps.Keys(l.undecided))
-		out = append(out, "the selector needs labels that are not known for some pods on "+view.JoinNames(nodes))
+		out = append(out, "the selector needs labels that are not known for some pods on "+record.JoinNames(nodes))
 	}
 	return out
 }

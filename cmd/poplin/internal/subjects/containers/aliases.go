@@ -9,8 +9,8 @@ import (
 
 	"github.com/poplin-net/poplin/cmd/internal/deploy"
 	"github.com/poplin-net/poplin/cmd/internal/lists"
+	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler/docker"
-	"github.com/poplin-net/poplin/reconciler/view"
 	"github.com/poplin-net/poplin/schema"
 )
 
@@ -55,7 +55,7 @@ func (n dockerName) isLocalToProject(all []docker.Container, shared string) bool
 }
 
 // nameProblems reports the names and aliases of containers that lead clients to the wrong server.
-func nameProblems(all []docker.Container, shared string, c *schema.Config) []view.Problem {
+func nameProblems(all []docker.Container, shared string, c *schema.Config) []record.Problem {
 	owners := map[dockerName][]docker.Container{}
 	clients := map[string][]string{} // the namespaces of the pods on each network
 	for _, container := range all {
@@ -80,7 +80,7 @@ func nameProblems(all []docker.Container, shared string, c *schema.Config) []vie
 		}
 	}
 
-	var out []view.Problem
+	var out []record.Problem
 	for _, key := range slices.SortedFunc(maps.Keys(owners), dockerName.compare) {
 		meant := key.services(clients[key.network], c.Cluster.DNS.Domain)
 		hidden := slices.DeleteFunc(meant, func(s schema.Name) bool {
@@ -158,7 +158,7 @@ func sameProject(all []docker.Container) bool {
 	})
 }
 
-func hidesService(n dockerName, owners []docker.Container, services []schema.Name, shared string) view.Problem {
+func hidesService(n dockerName, owners []docker.Container, services []schema.Name, shared string) record.Problem {
 	names := lists.Map(services, schema.Name.String)
 
 	remedy := "change its hostname, alias or compose service; compose adds no alias with `network_mode: " + shared + "`"
@@ -166,16 +166,16 @@ func hidesService(n dockerName, owners []docker.Container, services []schema.Nam
 		remedy = "rename the container; in compose, remove `container_name`"
 	}
 
-	return view.Problem{
+	return record.Problem{
 		Code: "container-hides-service", Subject: "container " + owners[0].Name, Remedy: remedy,
 		What: fmt.Sprintf("on network %s, Docker answers the name %s with %s, and not with Service %s",
-			n.network, n.name, describe(owners), view.JoinNames(names)),
+			n.network, n.name, describe(owners), record.JoinNames(names)),
 	}
 }
 
 // nameShadowed reports a name on a private network that containers of another project have on the shared one.
-func nameShadowed(n dockerName, owners, onShared []docker.Container, shared string) view.Problem {
-	return view.Problem{
+func nameShadowed(n dockerName, owners, onShared []docker.Container, shared string) record.Problem {
+	return record.Problem{
 		Code: "container-name-shared", Subject: "container " + onShared[0].Name,
 		What: fmt.Sprintf("to containers on both %s and %s, Docker may answer the name %s with %s instead of %s",
 			n.network, shared, n.name, describe(onShared), describe(owners)),
@@ -183,8 +183,8 @@ func nameShadowed(n dockerName, owners, onShared []docker.Container, shared stri
 	}
 }
 
-func nameShared(n dockerName, owners []docker.Container) view.Problem {
-	return view.Problem{
+func nameShared(n dockerName, owners []docker.Container) record.Problem {
+	return record.Problem{
 		Code: "container-name-shared", Subject: "container " + owners[0].Name,
 		What: fmt.Sprintf("on network %s, Docker answers the name %s with %s, which belong to different projects or namespaces",
 			n.network, n.name, describe(owners)),
@@ -202,5 +202,5 @@ func describe(all []docker.Container) string {
 	for _, c := range all {
 		names = append(names, c.Name)
 	}
-	return "containers " + view.JoinNames(names)
+	return "containers " + record.JoinNames(names)
 }

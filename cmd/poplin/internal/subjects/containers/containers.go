@@ -34,7 +34,6 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/planner"
 	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler/object"
-	"github.com/poplin-net/poplin/reconciler/view"
 	"github.com/poplin-net/poplin/schema"
 )
 
@@ -45,7 +44,7 @@ type Source interface {
 	// Containers returns the running containers on Poplin's network. It does not wait for the engine.
 	Containers() []Container
 	// Problems says why Containers may be incomplete or out of date.
-	Problems() []view.Problem
+	Problems() []record.Problem
 }
 
 // Container is a running container on Poplin's network.
@@ -140,8 +139,8 @@ func (s *Set) NameFor(c Container) schema.Name {
 }
 
 // Problems returns those of the sources, and the labels that have no effect.
-func (s *Set) Problems() []view.Problem {
-	var out []view.Problem
+func (s *Set) Problems() []record.Problem {
+	var out []record.Problem
 	for _, source := range s.sources {
 		out = append(out, source.Problems()...)
 	}

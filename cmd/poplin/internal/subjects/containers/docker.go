@@ -15,6 +15,7 @@ import (
 
 	"github.com/poplin-net/poplin/cmd/internal/deploy"
 	"github.com/poplin-net/poplin/cmd/internal/lists"
+	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler"
 	"github.com/poplin-net/poplin/reconciler/docker"
 	"github.com/poplin-net/poplin/reconciler/view"
@@ -37,7 +38,7 @@ type Docker struct {
 	settings DockerSettings
 	senders  map[netip.Addr]sender // by the addresses on all networks
 	renewed  chan struct{}         // closed when senders is replaced
-	routing  []view.Problem
+	routing  []record.Problem
 }
 
 // sender is a container, as far as the DNS server needs to know it.
@@ -66,8 +67,8 @@ type dockerClient interface {
 	WaitForList(limit time.Duration)
 	Connected() []docker.Container
 	Absent(ctx context.Context) ([]docker.Absent, error)
-	Problem() view.Problem
-	Failures() []view.Problem
+	Problem() record.Problem
+	Failures() []record.Problem
 	Stopped() bool
 }
 
@@ -228,7 +229,7 @@ func (d *Docker) Containers() []Container {
 }
 
 // Problems implements Source.
-func (d *Docker) Problems() []view.Problem {
+func (d *Docker) Problems() []record.Problem {
 	d.mu.Lock()
 	network, routing := d.settings.Network, d.routing
 	d.mu.Unlock()
@@ -239,7 +240,7 @@ func (d *Docker) Problems() []view.Problem {
 		out = append(out, onlyRootlessDocker(os.DirFS("/run"))...)
 	}
 	if p := d.client.Problem(); p.What != "" {
-		out = append(out, view.Problem{Code: "docker-network", Subject: "docker", What: p.What, Remedy: p.Remedy})
+		out = append(out, record.Problem{Code: "docker-network", Subject: "docker", What: p.What, Remedy: p.Remedy})
 	}
 	return append(out, routing...)
 }

@@ -157,14 +157,14 @@ func formerDockerNetwork(subnets []compile.Subnet) bool {
 }
 
 // Problems reports why containers cannot join, and names that mislead them.
-func (s *DockerNetwork) Problems(snap rounds.Snapshot) []view.Problem {
+func (s *DockerNetwork) Problems(snap rounds.Snapshot) []record.Problem {
 	result := snap.Result
 	out := s.source.Mistakes(snap.Inputs.Revision.Config)
 	if holdsDocker(snap.Inputs) {
 		out = append(out, s.engines.ports.Problems()...)
 	}
 	if formerDockerNetwork(result.Subnets) {
-		out = append(out, view.Problem{
+		out = append(out, record.Problem{
 			Code: "docker-network", Subject: "docker",
 			What:   "Docker still has the network poplin, with addresses that pods of this node can get",
 			Remedy: "docker network rm poplin; or add docker to spec.runtimePods of the Cluster",
@@ -181,8 +181,8 @@ func (s *DockerNetwork) Problems(snap rounds.Snapshot) []view.Problem {
 }
 
 // notJoined says why a container of Docker is no pod.
-func notJoined(c Container, subnets []netip.Prefix) view.Problem {
-	p := view.Problem{
+func notJoined(c Container, subnets []netip.Prefix) record.Problem {
+	p := record.Problem{
 		Code: "container-not-joined", Subject: "container " + c.Name,
 		What:   fmt.Sprintf("container %s did not become pod %s", c.Name, c.Pod),
 		Remedy: "use another name if a Pod document has this one, or shorter labels: those in selectors may have 500 bytes",

@@ -11,12 +11,12 @@ import (
 	"testing"
 	"time"
 
+	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler"
 	"github.com/poplin-net/poplin/reconciler/docker"
 	"github.com/poplin-net/poplin/reconciler/goldentest"
 	"github.com/poplin-net/poplin/reconciler/hosttest"
 	"github.com/poplin-net/poplin/reconciler/object"
-	"github.com/poplin-net/poplin/reconciler/view"
 )
 
 // fakeClient has the containers that a test sets.
@@ -33,8 +33,8 @@ func (f *fakeClient) Connected() []docker.Container { return f.running }
 func (f *fakeClient) Stopped() bool                 { return f.stopped }
 
 func (f *fakeClient) Absent(context.Context) ([]docker.Absent, error) { return nil, nil }
-func (f *fakeClient) Problem() view.Problem                           { return view.Problem{} }
-func (f *fakeClient) Failures() []view.Problem                        { return nil }
+func (f *fakeClient) Problem() record.Problem                         { return record.Problem{} }
+func (f *fakeClient) Failures() []record.Problem                      { return nil }
 
 var settings = DockerSettings{
 	Network: &docker.Network{

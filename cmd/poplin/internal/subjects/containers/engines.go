@@ -7,8 +7,8 @@ import (
 
 	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds"
 	"github.com/poplin-net/poplin/cmd/poplin/planner"
+	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler/linux"
-	"github.com/poplin-net/poplin/reconciler/view"
 	"github.com/poplin-net/poplin/schema"
 )
 
@@ -90,7 +90,7 @@ func (e *Engines) Components(docker *DockerNetwork, absences *Absences, kick fun
 	networks := &OtherNetworks{Engines: e}
 
 	return []rounds.Component{
-		{Run: e.Run, Problems: func(rounds.Snapshot) []view.Problem { return e.Problems() }},
+		{Run: e.Run, Problems: func(rounds.Snapshot) []record.Problem { return e.Problems() }},
 		{Prepare: docker.Prepare, Finish: docker.Finish, Problems: docker.Problems, Costly: true},
 		{Prepare: absences.Prepare},
 		{Run: plugins.Run, Prepare: plugins.Prepare, Problems: plugins.Problems, Costly: true},

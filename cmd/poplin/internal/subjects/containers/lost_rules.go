@@ -17,8 +17,8 @@ import (
 
 	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds"
 	"github.com/poplin-net/poplin/overlay/durable"
+	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler/nft"
-	"github.com/poplin-net/poplin/reconciler/view"
 )
 
 const (
@@ -84,7 +84,7 @@ func (l *LostRules) load() {
 }
 
 // Problems reports the loss once Docker has had the time to repair it.
-func (l *LostRules) Problems(rounds.Snapshot) []view.Problem {
+func (l *LostRules) Problems(rounds.Snapshot) []record.Problem {
 	missing, isLost := l.check()
 	if len(missing) == 0 {
 		return nil
@@ -96,7 +96,7 @@ func (l *LostRules) Problems(rounds.Snapshot) []view.Problem {
 	}
 	slices.Sort(chains)
 
-	return []view.Problem{{
+	return []record.Problem{{
 		Code: "docker-rules-lost", Subject: "docker", Unsure: !isLost,
 		What: fmt.Sprintf("Docker has lost its rules (%s), as after a reload of the firewall: its containers may lack their way out, "+
 			"their ports or their isolation, and may not start again", strings.Join(slices.Compact(chains), ", ")),

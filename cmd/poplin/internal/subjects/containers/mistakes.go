@@ -14,14 +14,14 @@ import (
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 
+	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler/docker"
-	"github.com/poplin-net/poplin/reconciler/view"
 	"github.com/poplin-net/poplin/schema"
 	"github.com/poplin-net/poplin/schema/text"
 )
 
 // Mistakes reports what keeps containers from working as their users expect, although Docker answers.
-func (d *Docker) Mistakes(c *schema.Config) []view.Problem {
+func (d *Docker) Mistakes(c *schema.Config) []record.Problem {
 	d.mu.Lock()
 	network := d.settings.Network
 	d.mu.Unlock()
@@ -36,7 +36,7 @@ func (d *Docker) Mistakes(c *schema.Config) []view.Problem {
 		if len(container.Addresses) == 0 {
 			out = append(out, wrongNetwork(container, network.Name)...)
 		} else if dns := c.Cluster.DNS; dns.Enabled && len(dns.Addresses) > 0 && asksFromHost(container) {
-			out = append(out, view.Problem{
+			out = append(out, record.Problem{
 				Code: "container-dns", Subject: "container " + container.Name,
 				What: fmt.Sprintf("container %s cannot resolve short names of Services: Docker sends its queries from the host",
 					container.Name),
@@ -48,8 +48,8 @@ func (d *Docker) Mistakes(c *schema.Config) []view.Problem {
 }
 
 // wrongNetwork reports a container that is not on the network, but is meant to be a pod.
-func wrongNetwork(c docker.Container, network string) []view.Problem {
-	p := view.Problem{Code: "container-not-joined", Subject: "container " + c.Name}
+func wrongNetwork(c docker.Container, network string) []record.Problem {
+	p := record.Problem{Code: "container-not-joined", Subject: "container " + c.Name}
 	own := c.Labels[composeProject] + "_" + network
 	isOurs := func(key string) bool { return strings.HasPrefix(key, "poplin/") }
 
@@ -64,7 +64,7 @@ func wrongNetwork(c docker.Container, network string) []view.Problem {
 	default:
 		return nil
 	}
-	return []view.Problem{p}
+	return []record.Problem{p}
 }
 
 // hostServers matches the comment in which Docker 26 and newer say that their DNS forwards from the host.
@@ -87,7 +87,7 @@ func asksFromHost(c docker.Container) bool {
 }
 
 // onlyRootlessDocker reports that the only Docker of the host belongs to a user. run is the directory /run.
-func onlyRootlessDocker(run fs.FS) []view.Problem {
+func onlyRootlessDocker(run fs.FS) []record.Problem {
 	if _, err := fs.Lstat(run, "docker.sock"); err == nil {
 		return nil
 	}
@@ -95,7 +95,7 @@ func onlyRootlessDocker(run fs.FS) []view.Problem {
 	sockets, _ := fs.Glob(run, "user/*/docker.sock") // the pattern is valid
 	for _, path := range sockets {
 		if info, err := fs.Lstat(run, path); err == nil && info.Mode().Type() == fs.ModeSocket { // that of podman is a link
-			return []view.Problem{{
+			return []record.Problem{{
 				Code: "docker-rootless", Subject: "docker",
 				What:   "this host has only rootless Docker (/run/" + path + "), whose containers cannot be pods",
 				Remedy: "run the containers with the system's Docker: systemctl enable --now docker",
@@ -106,7 +106,7 @@ func onlyRootlessDocker(run fs.FS) []view.Problem {
 }
 
 // withoutDocker reports containers that have outlived Docker, as they do with live-restore.
-func withoutDocker(network *docker.Network) []view.Problem {
+func withoutDocker(network *docker.Network) []record.Problem {
 	name := cmp.Or(network.Bridge, schema.DockerDefaultBridge)
 	bridge, err := netlink.LinkByName(name)
 	if err != nil {
@@ -121,7 +121,7 @@ func withoutDocker(network *docker.Network) []view.Problem {
 		return nil
 	}
 
-	return []view.Problem{{
+	return []record.Problem{{
 		Code: "docker-not-answering", Subject: "docker",
 		What:   "Docker does not run, but has left containers on " + name + ": they resolve no names, and may be out of their Services",
 		Remedy: "systemctl start docker",

@@ -8,16 +8,15 @@ import (
 	"testing"
 
 	"github.com/poplin-net/poplin/overlay/record"
-	"github.com/poplin-net/poplin/reconciler/view"
 	"github.com/poplin-net/poplin/schema"
 )
 
 // fixed is a source whose containers a test sets.
 type fixed struct{ running []Container }
 
-func (f *fixed) Run(context.Context) error { return nil }
-func (f *fixed) Containers() []Container   { return f.running }
-func (f *fixed) Problems() []view.Problem  { return nil }
+func (f *fixed) Run(context.Context) error  { return nil }
+func (f *fixed) Containers() []Container    { return f.running }
+func (f *fixed) Problems() []record.Problem { return nil }
 
 func named(engine, name string, host byte) Container {
 	return Container{

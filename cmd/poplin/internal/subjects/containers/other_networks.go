@@ -13,8 +13,8 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/api"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds"
 	"github.com/poplin-net/poplin/cmd/poplin/planner"
+	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler/policy"
-	"github.com/poplin-net/poplin/reconciler/view"
 	"github.com/poplin-net/poplin/schema"
 )
 
@@ -34,7 +34,7 @@ type sideRoute struct {
 
 // Problems reports the containers that reach more than their other network, although a policy limits their egress.
 // A private network without a gateway is usually intended, so only Describe names it.
-func (o *OtherNetworks) Problems(snap rounds.Snapshot) []view.Problem {
+func (o *OtherNetworks) Problems(snap rounds.Snapshot) []record.Problem {
 	var pods []string
 	defer o.pods.Store(&pods)
 
@@ -43,7 +43,7 @@ func (o *OtherNetworks) Problems(snap rounds.Snapshot) []view.Problem {
 		return nil
 	}
 
-	var out []view.Problem
+	var out []record.Problem
 	rules := policy.NewRules(c)
 	for _, pod := range c.PodsOn(snap.Inputs.Node) {
 		egress := rules.Isolating(policy.Egress, pod)
@@ -61,7 +61,7 @@ func (o *OtherNetworks) Problems(snap rounds.Snapshot) []view.Problem {
 			continue
 		}
 
-		out = append(out, view.Problem{
+		out = append(out, record.Problem{
 			Code: "container-bypasses-policy", Subject: "pod " + pod.Meta.Name.String(),
 			What: fmt.Sprintf("container %s bypasses the egress policy %s: it reaches the LAN and the internet through %s, by the gateway %s",
 				pod.Meta.Name, egress[0].Meta.Name, o.networkOf(routes[i]), routes[i].gateway),

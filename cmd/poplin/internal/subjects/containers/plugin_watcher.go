@@ -9,8 +9,8 @@ import (
 
 	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds"
 	"github.com/poplin-net/poplin/cmd/poplin/planner"
+	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler/linux"
-	"github.com/poplin-net/poplin/reconciler/view"
 	"github.com/poplin-net/poplin/reconciler/wake"
 	"github.com/poplin-net/poplin/schema"
 )
@@ -95,10 +95,10 @@ func (a *PluginWatcher) orphans() []linux.Orphan {
 }
 
 // Problems reports processes and containers that run without a network.
-func (a *PluginWatcher) Problems(snap rounds.Snapshot) []view.Problem {
-	var out []view.Problem
+func (a *PluginWatcher) Problems(snap rounds.Snapshot) []record.Problem {
+	var out []record.Problem
 	for _, o := range a.orphans() {
-		out = append(out, view.Problem{
+		out = append(out, record.Problem{
 			Code: "orphan-process", Subject: fmt.Sprintf("process %d", o.PID),
 			What:   fmt.Sprintf("process %d still runs in the network namespace of the removed pod %s", o.PID, o.Namespace),
 			Remedy: fmt.Sprintf("stop it: kill %d", o.PID),
@@ -109,13 +109,13 @@ func (a *PluginWatcher) Problems(snap rounds.Snapshot) []view.Problem {
 	for _, container := range attachedOnly(a.engines.Last()) {
 		name := container.Pod
 		if !slices.Contains(c.Cluster.RuntimePods, container.Engine) {
-			out = append(out, view.Problem{
+			out = append(out, record.Problem{
 				Code: "container-not-joined", Subject: "container " + container.Name,
 				What:   fmt.Sprintf("container %s has no network: the Cluster does not allow containers of %s", container.Name, container.Engine),
 				Remedy: fmt.Sprintf("add %s to its spec.runtimePods, or stop the container", container.Engine),
 			})
 		} else if slices.ContainsFunc(c.Pods, func(p *schema.Pod) bool { return p.Meta.Name == name && p.Engine == "" }) {
-			out = append(out, view.Problem{
+			out = append(out, record.Problem{
 				Code: "container-not-joined", Subject: "container " + container.Name,
 				What:   fmt.Sprintf("container %s and the Pod document %s have the same name", container.Name, name),
 				Remedy: "rename one of them",

@@ -12,7 +12,7 @@ import (
 	"github.com/poplin-net/poplin/cmd/internal/lists"
 	"github.com/poplin-net/poplin/cmd/poplin/api"
 	"github.com/poplin-net/poplin/cmd/poplin/planner"
-	"github.com/poplin-net/poplin/reconciler/view"
+	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler/wake"
 	"github.com/poplin-net/poplin/schema/text"
 )
@@ -164,13 +164,13 @@ func (p *Plugins) LabelsFailed(id, cause string) {
 }
 
 // Problems implements Source.
-func (p *Plugins) Problems() []view.Problem {
+func (p *Plugins) Problems() []record.Problem {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 
-	var out []view.Problem
+	var out []record.Problem
 	if p.scanErr != nil {
-		out = append(out, view.Problem{
+		out = append(out, record.Problem{
 			Code: "containers-unreadable", Subject: "host",
 			What:   fmt.Sprintf("cannot tell which containers of podman or CNI have ended: %v", p.scanErr),
 			Remedy: "make the path readable for the daemon, or remove the container with its engine",
@@ -184,7 +184,7 @@ func (p *Plugins) Problems() []view.Problem {
 		}
 
 		if c.MAC != "" {
-			out = append(out, view.Problem{
+			out = append(out, record.Problem{
 				Code: "container-mac-ignored", Subject: "container " + c.Name,
 				What:   fmt.Sprintf("container %s does not have the MAC address %s that it asked for", c.Name, c.MAC),
 				Remedy: "start it without one; on this network it follows from the IP address, so a fixed IP address keeps it the same",
@@ -193,7 +193,7 @@ func (p *Plugins) Problems() []view.Problem {
 
 		if wanted := c.Labels[planner.LabelNamespace]; wanted != "" && wanted != c.Namespace {
 			label := planner.LabelNamespace + "=" + wanted
-			out = append(out, view.Problem{
+			out = append(out, record.Problem{
 				Code: "container-label", Subject: "container " + c.Name,
 				What:   fmt.Sprintf("the label %s of container %s is ignored: podman tells it only after the start", label, c.Name),
 				Remedy: text.Command("start the container with --network %s", c.Network+":label."+label),
@@ -203,14 +203,14 @@ func (p *Plugins) Problems() []view.Problem {
 	return out
 }
 
-func labelsProblem(c api.Container, cause string) view.Problem {
+func labelsProblem(c api.Container, cause string) record.Problem {
 	remedy := text.Command("make that command work, or run `podman restart -- %s` with flags such as --root before the word restart", c.Name)
 	if cause == "" {
 		cause = "the plugin's process that reads them has not answered"
 		remedy = text.Command("podman restart -- %s; a systemd unit that starts the container must not kill its other processes", c.Name)
 	}
 
-	return view.Problem{
+	return record.Problem{
 		Code: "container-labels-missing", Subject: "container " + c.Name,
 		What:   fmt.Sprintf("container %s is not ready, because its labels are unknown: %s", c.Name, cause),
 		Remedy: remedy,

@@ -14,8 +14,8 @@ import (
 	"github.com/vishvananda/netlink"
 
 	"github.com/poplin-net/poplin/cmd/internal/lists"
+	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler/compile"
-	"github.com/poplin-net/poplin/reconciler/view"
 	"github.com/poplin-net/poplin/schema/text"
 )
 
@@ -258,14 +258,14 @@ func (p *Ports) wait(port compile.DockerPort) time.Duration {
 }
 
 // Problems reports the containers that stay without a network, because their port is unknown.
-func (p *Ports) Problems() []view.Problem {
+func (p *Ports) Problems() []record.Problem {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 
-	var out []view.Problem
+	var out []record.Problem
 	for _, m := range p.missing {
 		if p.now().Sub(m.since) >= portRetry {
-			out = append(out, view.Problem{
+			out = append(out, record.Problem{
 				Code: "container-port-unknown", Subject: "container " + m.container,
 				What: fmt.Sprintf("container %s has no network, because policies need its port of Docker's bridge: %v",
 					m.container, m.err),
@@ -274,7 +274,7 @@ func (p *Ports) Problems() []view.Problem {
 		}
 	}
 
-	slices.SortFunc(out, func(a, b view.Problem) int { return cmp.Compare(a.Subject, b.Subject) })
+	slices.SortFunc(out, func(a, b record.Problem) int { return cmp.Compare(a.Subject, b.Subject) })
 	return out
 }
 

@@ -14,6 +14,7 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds"
 	"github.com/poplin-net/poplin/cmd/poplin/planner"
 	"github.com/poplin-net/poplin/overlay/durable"
+	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler/health"
 	"github.com/poplin-net/poplin/reconciler/linux"
 	"github.com/poplin-net/poplin/reconciler/object"
@@ -79,34 +80,34 @@ func loadReadiness(stateDir string) (map[schema.Name]uint64, error) {
 
 // LastHealth returns the last announced readiness of some pods of this node, or nil if it is unknown. It
 // omits pods without a namespace.
-func LastHealth(stateDir string, pods []*schema.Pod, namespaces map[string]uint64) map[schema.Name]health.Result {
+func LastHealth(stateDir string, pods []*schema.Pod, namespaces map[string]uint64) map[schema.Name]view.Readiness {
 	ready, err := loadReadiness(stateDir)
 	if err != nil || ready == nil {
 		return nil
 	}
 
-	out := map[schema.Name]health.Result{}
+	out := map[schema.Name]view.Readiness{}
 	for _, p := range pods {
 		if inode, exists := netnsInode(p, namespaces); exists {
 			before, known := ready[p.Meta.Name]
-			out[p.Meta.Name] = health.Result{Ready: known && before == inode}
+			out[p.Meta.Name] = view.Readiness{Ready: known && before == inode}
 		}
 	}
 	return out
 }
 
 // readyResults returns a result for each ready pod.
-func readyResults(ready map[schema.Name]uint64) map[schema.Name]health.Result {
-	out := make(map[schema.Name]health.Result, len(ready))
+func readyResults(ready map[schema.Name]uint64) map[schema.Name]view.Readiness {
+	out := make(map[schema.Name]view.Readiness, len(ready))
 	for name := range ready {
-		out[name] = health.Result{Ready: true}
+		out[name] = view.Readiness{Ready: true}
 	}
 	return out
 }
 
 // Health returns the current readiness of this node's pods, and changes nothing. namespaces has the inodes
 // of the pods' namespaces that exist.
-func (r *Readiness) Health(pods []*schema.Pod, namespaces map[string]uint64) map[schema.Name]health.Result {
+func (r *Readiness) Health(pods []*schema.Pod, namespaces map[string]uint64) map[schema.Name]view.Readiness {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 
@@ -116,7 +117,7 @@ func (r *Readiness) Health(pods []*schema.Pod, namespaces map[string]uint64) map
 }
 
 // Probed returns the last results of the probes.
-func (r *Readiness) Probed() map[schema.Name]health.Result { return r.prober.Results() }
+func (r *Readiness) Probed() map[schema.Name]view.Readiness { return r.prober.Results() }
 
 // stillRestored returns the pods that count as ready until they are probed, with the inodes of their namespaces.
 func (r *Readiness) stillRestored(pods []*schema.Pod, namespaces map[string]uint64) map[schema.Name]uint64 {
@@ -237,11 +238,11 @@ func (r *Readiness) Prepare(in planner.Inputs, result planner.Result, namespaces
 }
 
 // Problems reports pods that never become ready because exec probes are disabled on this node.
-func (r *Readiness) Problems(snap rounds.Snapshot) []view.Problem {
-	var out []view.Problem
+func (r *Readiness) Problems(snap rounds.Snapshot) []record.Problem {
+	var out []record.Problem
 	for _, p := range snap.Inputs.Revision.Config.PodsOn(r.o.Node) {
 		if !r.o.ExecProbes && slices.ContainsFunc(p.Probes, func(probe schema.Probe) bool { return probe.Exec != nil }) {
-			out = append(out, view.Problem{
+			out = append(out, record.Problem{
 				Code: "exec-probes-off", Subject: "pod " + p.Meta.Name.String(),
 				What:   fmt.Sprintf("pod %s is not ready: this node does not run exec probes", p.Meta.Name),
 				Remedy: "use another kind of probe, or start the daemon with --exec-probes (POPLIN_EXEC_PROBES=true); whoever writes the documents can then run commands on this node",

@@ -8,14 +8,14 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds"
 	"github.com/poplin-net/poplin/cmd/poplin/planner"
-	"github.com/poplin-net/poplin/cmd/poplin/report"
 	"github.com/poplin-net/poplin/cmd/poplin/revision"
 	"github.com/poplin-net/poplin/overlay/durable"
 	"github.com/poplin-net/poplin/reconciler/compile"
 	"github.com/poplin-net/poplin/reconciler/goldentest"
-	"github.com/poplin-net/poplin/reconciler/health"
 	"github.com/poplin-net/poplin/reconciler/linux"
+	"github.com/poplin-net/poplin/reconciler/view"
 	"github.com/poplin-net/poplin/schema"
 )
 
@@ -132,7 +132,7 @@ func TestReadinessOverRestarts(t *testing.T) {
 			t.Errorf("without saved state: %v", got)
 		}
 		got := LastHealth(readyStateDir(t, linux.BootID()), c.PodsOn("node-1"), map[string]uint64{"default_web": 8})
-		if want := (map[schema.Name]health.Result{webPod: {}, hostPod: {Ready: true}}); !maps.Equal(got, want) {
+		if want := (map[schema.Name]view.Readiness{webPod: {}, hostPod: {Ready: true}}); !maps.Equal(got, want) {
 			t.Errorf("got %v, want %v", got, want)
 		}
 	})
@@ -176,7 +176,7 @@ func TestDisabledProbeProblems(t *testing.T) {
 		{Meta: schema.Meta{Name: schema.Name{Namespace: "default", Name: "here"}}, NodeName: "node-1", Probes: []schema.Probe{{Exec: []string{"true"}}}},
 		{Meta: schema.Meta{Name: schema.Name{Namespace: "default", Name: "there"}}, NodeName: "node-2", Probes: []schema.Probe{{Exec: []string{"true"}}}},
 	}}
-	var snap report.Snapshot
+	var snap rounds.Snapshot
 	snap.Inputs.Revision = &revision.Revision{Config: config}
 
 	got := (&Readiness{o: ReadinessOptions{Node: "node-1"}}).Problems(snap)

@@ -11,9 +11,9 @@ import (
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 
+	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler/docker"
 	"github.com/poplin-net/poplin/reconciler/linux"
-	"github.com/poplin-net/poplin/reconciler/view"
 )
 
 // routeTable is the routing table that Poplin uses inside containers, and the priority of its rules.
@@ -47,8 +47,8 @@ func newRouter() *router {
 }
 
 // update sets the routes of new and changed containers, and reports those for which that fails.
-func (r *router) update(all []docker.Container, s DockerSettings) []view.Problem {
-	var problems []view.Problem
+func (r *router) update(all []docker.Container, s DockerSettings) []record.Problem {
+	var problems []record.Problem
 	done := map[string]routing{}
 	for _, c := range all {
 		if s.Network == nil || len(c.Addresses) == 0 || len(c.Endpoints) == 1 {
@@ -58,7 +58,7 @@ func (r *router) update(all []docker.Container, s DockerSettings) []view.Problem
 		want := routing{c.Endpoints, c.Addresses, s.Network.Subnets, s.Network.Gateways, s.Ranges}
 		if !reflect.DeepEqual(want, r.done[c.ID]) {
 			if err := r.apply(c.Netns, want); err != nil {
-				problems = append(problems, view.Problem{
+				problems = append(problems, record.Problem{
 					Code: "container-routes", Subject: "container " + c.Name,
 					What:   fmt.Sprintf("container %s has several networks, and may not reach pods and Services: %v", c.Name, err),
 					Remedy: fmt.Sprintf("restart it, or connect it only to the network %s", s.Network.Name),

@@ -7,20 +7,19 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/firewall/access"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/firewall/rules"
 	"github.com/poplin-net/poplin/overlay/record"
-	"github.com/poplin-net/poplin/reconciler/view"
 	"github.com/poplin-net/poplin/schema"
 	"github.com/poplin-net/poplin/schema/text"
 )
 
 // Problems implements rounds.Component.Problems.
-func (f *Firewall) Problems(rounds.Snapshot) []view.Problem {
+func (f *Firewall) Problems(rounds.Snapshot) []record.Problem {
 	f.mu.Lock()
 	err, mode := f.err, f.compiled.running.Mode
 	f.mu.Unlock()
 
-	var out []view.Problem
+	var out []record.Problem
 	if err != nil {
-		out = append(out, view.Problem{
+		out = append(out, record.Problem{
 			Code: "firewall-failed", Subject: "host",
 			What:   "the firewall may differ from the documents: " + rounds.FirstLines(err),
 			Remedy: "check that the kernel has the modules nft_fib_inet and nf_conntrack_netlink; the daemon keeps trying",
@@ -28,7 +27,7 @@ func (f *Firewall) Problems(rounds.Snapshot) []view.Problem {
 	}
 
 	if (mode == schema.FirewallAudit || mode == schema.FirewallEnforce) && f.isSwitchedOff() {
-		out = append(out, view.Problem{
+		out = append(out, record.Problem{
 			Code: "firewall-switched-off", Subject: "host",
 			What:   fmt.Sprintf("the firewall is off although its mode is %s, because %s exists", mode, f.switchPath()),
 			Remedy: text.Command("rm %s  # once the documents let you in", f.switchPath()),
@@ -38,7 +37,7 @@ func (f *Firewall) Problems(rounds.Snapshot) []view.Problem {
 }
 
 // rollbackProblems reports the ports that a failed change had closed.
-func (f *Firewall) rollbackProblems() []view.Problem {
+func (f *Firewall) rollbackProblems() []record.Problem {
 	progress := f.o.Documents.Progress()
 	wasTried := progress.Pending != nil && progress.Pending.Refusal == "" && progress.Confirmed != nil
 	if !wasTried || f.o.Verdict().Phase != record.PhaseFailed {
@@ -57,7 +56,7 @@ func (f *Firewall) rollbackProblems() []view.Problem {
 		return nil
 	}
 
-	return []view.Problem{{
+	return []record.Problem{{
 		Code: "firewall-reopened", Subject: "host",
 		What:   fmt.Sprintf("the rollback of %s has opened %s again", progress.Pending.Revision, text.JoinFirst(f.reopened.opened, 3, "; ")),
 		Remedy: "correct the change that has failed, or commit the change of spec.firewall without it",

@@ -18,7 +18,7 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/firewall/access"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/firewall/table"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/firewall/view"
-	"github.com/poplin-net/poplin/overlay/membership"
+	"github.com/poplin-net/poplin/overlay/peerlist"
 	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/schema"
 )
@@ -43,7 +43,7 @@ type Survey struct {
 	Firewall     *Firewall
 	DockerSocket string
 	LastRound    func() rounds.Snapshot
-	Members      func() membership.Snapshot
+	Members      func() peerlist.Snapshot
 	Ask          questions.Transport
 
 	running singleflight.Group

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/poplin-net/poplin/cmd/poplin/planner"
-	"github.com/poplin-net/poplin/reconciler/view"
+	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/schema"
 )
 
@@ -86,8 +86,8 @@ func (c *calls) countFailure(path pings) {
 func (c *calls) isChecking() bool { return c.check.bypass.IsValid() || c.fallback > 0 }
 
 // portProblems reports the advertised ports that do not lead to their nodes.
-func (m *Mesh) portProblems() []view.Problem {
-	var out []view.Problem
+func (m *Mesh) portProblems() []record.Problem {
+	var out []record.Problem
 	for _, name := range slices.Sorted(maps.Keys(m.peers)) {
 		p := m.peers[name]
 		if !p.calls.check.isClosed() || !m.hasDirectPath(p) {
@@ -95,7 +95,7 @@ func (m *Mesh) portProblems() []view.Problem {
 		}
 
 		closed, open := p.calls.ways[0].to, p.calls.check.bypass.Port()
-		out = append(out, view.Problem{
+		out = append(out, record.Problem{
 			Code: "advertised-port-closed", Subject: "peer " + name,
 			What: fmt.Sprintf("%s answers at port %d, but not at its advertised endpoint %s, which the files of its clients get",
 				name, open, closed),

@@ -10,6 +10,7 @@ import (
 
 	"github.com/poplin-net/poplin/cmd/poplin/planner"
 	"github.com/poplin-net/poplin/cmd/poplin/revision"
+	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler/compile"
 	"github.com/poplin-net/poplin/reconciler/object"
 	"github.com/poplin-net/poplin/reconciler/view"
@@ -23,7 +24,7 @@ const ownPort = 51820
 type internet struct {
 	now    time.Time
 	sites  [2]*site
-	relays []view.Peer
+	relays []record.Peer
 }
 
 // site is a node with both families, its WireGuard devices and its router.
@@ -53,7 +54,7 @@ func newInternet(relays int) *internet {
 	enroll("home", false)
 	enroll("office", false)
 	for i := range relays {
-		w.relays = append(w.relays, view.Peer{Name: fmt.Sprint("vps-", i), Endpoints: []netip.AddrPort{
+		w.relays = append(w.relays, record.Peer{Name: fmt.Sprint("vps-", i), Endpoints: []netip.AddrPort{
 			netip.MustParseAddrPort(fmt.Sprintf("203.0.113.%d:4500", i+1)), netip.MustParseAddrPort(fmt.Sprintf("[2001:db8::%d]:4500", i+1)),
 		}})
 		enroll(w.relays[i].Name, true)
@@ -190,7 +191,7 @@ func (w *internet) works() bool {
 
 // hasPath is the model: some relay carries all packets, and both sites can call it in some way.
 func (w *internet) hasPath() bool {
-	return slices.ContainsFunc(w.relays, func(r view.Peer) bool {
+	return slices.ContainsFunc(w.relays, func(r record.Peer) bool {
 		return !slices.ContainsFunc(w.sites[:], func(s *site) bool {
 			hasIPv4 := !s.unreachable[r.Endpoints[0]] && !s.lacksNAT
 			hasIPv6 := !s.unreachable[r.Endpoints[1]] && !s.blocksPort

@@ -8,7 +8,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/poplin-net/poplin/reconciler/view"
+	"github.com/poplin-net/poplin/overlay/record"
 )
 
 const (
@@ -184,15 +184,15 @@ func (m *Mesh) remoteRelay(p *peer) *peer {
 }
 
 // lossProblems reports sustained losses. The texts have no rate and no path, because those vary.
-func (m *Mesh) lossProblems() []view.Problem {
-	warn := func(subject, what, where string) view.Problem {
-		return view.Problem{
+func (m *Mesh) lossProblems() []record.Problem {
+	warn := func(subject, what, where string) record.Problem {
+		return record.Problem{
 			Code: "path-lossy", Subject: subject, What: what,
 			Remedy: fmt.Sprintf("check the cable or Wi-Fi, the router and the load of %s; the warning ends some minutes after the losses", where),
 		}
 	}
 
-	var out []view.Problem
+	var out []record.Problem
 	for _, name := range slices.Sorted(maps.Keys(m.peers)) {
 		q := &m.peers[name].quality
 		if !q.isCurrent(m.stepped) {
@@ -203,7 +203,7 @@ func (m *Mesh) lossProblems() []view.Problem {
 		switch q.cause {
 		case ownLine:
 			what = "the paths to all other sites keep losing packets, so this host's line is the likely cause"
-			return []view.Problem{warn("peers", what, "this host and its line")}
+			return []record.Problem{warn("peers", what, "this host and its line")}
 		case peerLine:
 			out = append(out, warn("peer "+name, what+", and others do not, so its line is the likely cause", name+" and its line"))
 		case eitherEnd:

@@ -9,6 +9,7 @@ import (
 
 	"github.com/poplin-net/poplin/cmd/internal/lists"
 	"github.com/poplin-net/poplin/cmd/poplin/planner"
+	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler/compile"
 	"github.com/poplin-net/poplin/reconciler/object"
 	"github.com/poplin-net/poplin/reconciler/view"
@@ -185,7 +186,7 @@ func sight(c *schema.Config, result planner.Result, node string) sighting {
 
 	for _, name := range c.Relays() {
 		relay := result.View.Peer(name)
-		if relay == nil || relay.State != view.Alive {
+		if relay == nil || relay.State != record.Alive {
 			continue
 		}
 

@@ -11,7 +11,6 @@ import (
 
 	"github.com/poplin-net/poplin/cmd/poplin/planner"
 	"github.com/poplin-net/poplin/overlay/record"
-	"github.com/poplin-net/poplin/reconciler/view"
 	"github.com/poplin-net/poplin/reconciler/wireguard"
 	"github.com/poplin-net/poplin/schema"
 )
@@ -86,19 +85,19 @@ func TestOnlyUsableEndpointsOfRelaysCount(t *testing.T) {
 	var result planner.Result
 	result.Host.Underlay.Addresses = []netip.Addr{netip.MustParseAddr("192.168.1.10")}
 
-	add := func(isRelay bool, state view.Liveness, address string) {
+	add := func(isRelay bool, state record.Liveness, address string) {
 		n := &schema.Node{Relay: isRelay}
 		n.Name.Name = fmt.Sprint(len(c.Nodes))
 		seen := map[string]netip.AddrPort{"office": netip.MustParseAddrPort(address + ":7")}
 
 		c.Nodes = append(c.Nodes, n)
-		result.View.Peers = append(result.View.Peers, view.Peer{Name: n.Name.Name, State: state, Info: record.Info{Seen: seen}})
+		result.View.Peers = append(result.View.Peers, record.Peer{Name: n.Name.Name, State: state, Info: record.Info{Seen: seen}})
 	}
 
-	add(false, view.Alive, "192.0.2.1")
-	add(true, view.Failed, "192.0.2.2")
+	add(false, record.Alive, "192.0.2.1")
+	add(true, record.Failed, "192.0.2.2")
 	for _, address := range []string{"192.168.1.10", "127.0.0.1", "10.244.1.1", "10.96.0.1", "248.0.0.1", "192.0.2.3", "192.0.2.3"} {
-		add(true, view.Alive, address)
+		add(true, record.Alive, address)
 	}
 
 	if got := fmt.Sprint(sight(c, result, "office").public); got != "[192.0.2.3:7]" {
@@ -170,8 +169,8 @@ func TestNeighbourOfRelayIsAtItsRouter(t *testing.T) {
 	m.publish(now)
 
 	var result planner.Result
-	result.View.Peers = []view.Peer{{
-		Name: "nas", State: view.Alive, Info: record.Info{Seen: m.Seen()},
+	result.View.Peers = []record.Peer{{
+		Name: "nas", State: record.Alive, Info: record.Info{Seen: m.Seen()},
 		Endpoints: []netip.AddrPort{netip.MustParseAddrPort("192.0.2.1:4500")},
 	}}
 

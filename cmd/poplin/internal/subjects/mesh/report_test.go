@@ -11,7 +11,7 @@ import (
 
 	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds"
 	"github.com/poplin-net/poplin/cmd/poplin/revision"
-	"github.com/poplin-net/poplin/reconciler/view"
+	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler/wireguard"
 	"github.com/poplin-net/poplin/schema"
 )
@@ -46,7 +46,7 @@ func newObserver(seed uint64, peers ...string) *observer {
 	c := &schema.Config{Cluster: &schema.Cluster{Overlay: schema.Overlay{Mesh: true, Port: ownPort}}}
 	for _, text := range slices.Sorted(slices.Values(append(peers, "self 203.0.113.99:51820"))) {
 		fields := strings.Fields(text)
-		p := view.Peer{Name: fields[0]}
+		p := record.Peer{Name: fields[0]}
 		for _, at := range fields[1:] {
 			p.Endpoints = append(p.Endpoints, netip.MustParseAddrPort(at))
 		}

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/poplin-net/poplin/cmd/poplin/planner"
-	"github.com/poplin-net/poplin/reconciler/view"
+	"github.com/poplin-net/poplin/overlay/record"
 )
 
 // noRouter stands for the router of a link without a default route, such as the private network of rented servers.
@@ -91,7 +91,7 @@ func (m *Mesh) listRouters(in *planner.Inputs, found string) []string {
 		// A router that masquerades a forwarded port gives remote peers an address on the link, but not their own.
 		link, onLink := in.LinkTo(p.neighbour.at)
 		isNeighbour := onLink && slices.Contains(links, link) && slices.Contains(member.Underlay, p.neighbour.at)
-		if isNeighbour && member.State == view.Alive && len(member.Routers) > 0 {
+		if isNeighbour && member.State == record.Alive && len(member.Routers) > 0 {
 			p.neighbour.router = member.Routers[0]
 		}
 		add(p.neighbour.router)

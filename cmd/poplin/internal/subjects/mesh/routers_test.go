@@ -8,7 +8,7 @@ import (
 
 	"github.com/poplin-net/poplin/cmd/poplin/planner"
 	"github.com/poplin-net/poplin/cmd/poplin/revision"
-	"github.com/poplin-net/poplin/overlay/membership"
+	"github.com/poplin-net/poplin/overlay/peerlist"
 	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/schema"
 )
@@ -36,7 +36,7 @@ func TestRoutersOfTheLAN(t *testing.T) {
 		{"this host moved", "e", "", "a", "e"},
 	} {
 		info := record.Info{Underlay: []netip.Addr{netip.MustParseAddr(beside)}, Routers: []string{step.ofPeer}}
-		in.Members.Peers = []membership.Peer{{Peer: record.Peer{Name: "peer", State: record.Alive, Info: info}}}
+		in.Members.Peers = []peerlist.Peer{{Peer: record.Peer{Name: "peer", State: record.Alive, Info: info}}}
 		m.peers["peer"].neighbour.at, _ = netip.ParseAddr(step.at)
 
 		if got := strings.Join(m.listRouters(in, step.found), " "); got != step.want {

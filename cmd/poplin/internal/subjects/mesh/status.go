@@ -11,6 +11,7 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/api"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds"
 	"github.com/poplin-net/poplin/cmd/poplin/planner"
+	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler/compile"
 	"github.com/poplin-net/poplin/reconciler/object"
 	"github.com/poplin-net/poplin/reconciler/view"
@@ -60,7 +61,7 @@ func advertiseMismatch(c *schema.Config, v view.View, n *schema.Node) string {
 	var other netip.Addr
 	for _, relayName := range c.Relays() {
 		relay := v.Peer(relayName)
-		if relay == nil || relay.State != view.Alive || relayName == name {
+		if relay == nil || relay.State != record.Alive || relayName == name {
 			continue
 		}
 
@@ -122,7 +123,7 @@ func (m *Mesh) Explain(trace *api.PacketExplanation) {
 }
 
 // Problems reports why paths are missing.
-func (m *Mesh) Problems(snap rounds.Snapshot) []view.Problem {
+func (m *Mesh) Problems(snap rounds.Snapshot) []record.Problem {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 
@@ -130,7 +131,7 @@ func (m *Mesh) Problems(snap rounds.Snapshot) []view.Problem {
 		return slices.Concat(m.relayProblems(snap), m.carriageProblems(), m.lossProblems(), m.portProblems())
 	}
 
-	return []view.Problem{{
+	return []record.Problem{{
 		Code: "paths-untested", Subject: "host",
 		What:   "this node cannot ping the paths of the mesh, so it never changes to another one: " + m.pingErr.Error(),
 		Remedy: "let the daemon open raw sockets (CAP_NET_RAW)",
@@ -138,7 +139,7 @@ func (m *Mesh) Problems(snap rounds.Snapshot) []view.Problem {
 }
 
 // relayProblems reports the relays that this node does not reach directly, and so cannot use. That is critical if none is left.
-func (m *Mesh) relayProblems(snap rounds.Snapshot) []view.Problem {
+func (m *Mesh) relayProblems(snap rounds.Snapshot) []record.Problem {
 	var lost, cutOff []string
 	hasRelay := false
 	for name, p := range m.peers {
@@ -158,14 +159,14 @@ func (m *Mesh) relayProblems(snap rounds.Snapshot) []view.Problem {
 	c := snap.Inputs.Revision.Config
 
 	if len(cutOff) > 0 && len(c.Relays()) == 0 {
-		return []view.Problem{{
+		return []record.Problem{{
 			Code: "relay-unreachable", Subject: "peers",
-			What:   fmt.Sprintf("there is no direct path to %s, and the mesh has no relay", view.JoinNames(cutOff)),
+			What:   fmt.Sprintf("there is no direct path to %s, and the mesh has no relay", record.JoinNames(cutOff)),
 			Remedy: "if such a node runs behind NAT, set relay: true in a Node that all others reach",
 		}}
 	}
 	if len(m.peers) > 0 && len(cutOff)+len(lost) == len(m.peers) && slices.Contains(c.Relays(), snap.Inputs.Node) {
-		return []view.Problem{{
+		return []record.Problem{{
 			Code: "relay-unreachable", Subject: "peers", What: "this node is a relay, and no other node reaches it",
 			Remedy: fmt.Sprintf("if the other nodes run and are online, open UDP port %d in front of this host or forward the advertised "+
 				"port to it, and check the address in its Node", c.Cluster.Overlay.Port),
@@ -177,25 +178,25 @@ func (m *Mesh) relayProblems(snap rounds.Snapshot) []view.Problem {
 
 	isCritical := !hasRelay && !slices.Contains(c.Relays(), snap.Inputs.Node)
 
-	what := fmt.Sprintf("the relay %s does not answer directly", view.JoinNames(lost))
+	what := fmt.Sprintf("the relay %s does not answer directly", record.JoinNames(lost))
 	if isCritical {
-		what = fmt.Sprintf("no relay answers (%s)", view.JoinNames(lost))
+		what = fmt.Sprintf("no relay answers (%s)", record.JoinNames(lost))
 	}
 	if isCritical && len(cutOff) > 0 {
-		what += ", so there is no path to " + view.JoinNames(cutOff)
+		what += ", so there is no path to " + record.JoinNames(cutOff)
 	}
 
 	// Gossip takes detours that traffic cannot take, so both ends of such a gap stay alive.
 	isDown := func(name string) bool {
 		p := snap.Result.View.Peer(name)
-		return p == nil || p.State != view.Alive || time.Since(m.peers[name].choice.since) < detourAfter
+		return p == nil || p.State != record.Alive || time.Since(m.peers[name].choice.since) < detourAfter
 	}
 	if alive := slices.DeleteFunc(cutOff, isDown); !isCritical && len(alive) > 0 {
 		isCritical = true
-		what += ", and no other relay reaches " + view.JoinNames(alive)
+		what += ", and no other relay reaches " + record.JoinNames(alive)
 	}
 
-	return []view.Problem{{
+	return []record.Problem{{
 		Code: "relay-unreachable", Subject: "peers", Critical: isCritical, What: what, Remedy: m.relayRemedy(snap, lost),
 	}}
 }
@@ -233,11 +234,11 @@ func (m *Mesh) relayRemedy(snap rounds.Snapshot, lost []string) string {
 
 	return fmt.Sprintf("check that this site's line and router let UDP out, that the relay runs at the address of its Node, "+
 		"that its UDP port %s is open, and that it has this node's key (tried: %s)%s",
-		strings.Join(slices.Compact(ports), " or "), cmp.Or(view.JoinNames(tried), "nothing"), forwarding)
+		strings.Join(slices.Compact(ports), " or "), cmp.Or(record.JoinNames(tried), "nothing"), forwarding)
 }
 
 // carriageProblems reports the peers to which relays forward only pings.
-func (m *Mesh) carriageProblems() []view.Problem {
+func (m *Mesh) carriageProblems() []record.Problem {
 	var peers, relays []string
 	for name, p := range m.peers {
 		if !p.isUncarried() {
@@ -258,10 +259,10 @@ func (m *Mesh) carriageProblems() []view.Problem {
 	slices.Sort(peers)
 	slices.Sort(relays)
 
-	return []view.Problem{{
+	return []record.Problem{{
 		Code: "relay-drops", Subject: "peers",
 		What: fmt.Sprintf("pings reach %s through %s, but traffic gets no answer",
-			view.JoinNames(peers), view.JoinNames(slices.Compact(relays))),
+			record.JoinNames(peers), record.JoinNames(slices.Compact(relays))),
 		Remedy: fmt.Sprintf("let packets from %s to UDP port %d through the firewalls of the relay (forward) and of both hosts (input), "+
 			"and check that the peer's daemon runs with the same commit", schema.MeshRange(), m.port),
 	}}

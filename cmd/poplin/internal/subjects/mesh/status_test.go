@@ -10,12 +10,11 @@ import (
 	"time"
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds"
 	"github.com/poplin-net/poplin/cmd/poplin/planner"
-	"github.com/poplin-net/poplin/cmd/poplin/report"
 	"github.com/poplin-net/poplin/cmd/poplin/revision"
 	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler/hosttest"
-	"github.com/poplin-net/poplin/reconciler/view"
 	"github.com/poplin-net/poplin/schema"
 )
 
@@ -30,12 +29,12 @@ func TestCauseOfLostRelay(t *testing.T) {
 		{"2001:db8::10", nil, "relay-unreachable", "use IPv4: give Node vps such an address"},
 		{"203.0.113.10", syscall.EPERM, "paths-untested", "CAP_NET_RAW"},
 	} {
-		var snap report.Snapshot
+		var snap rounds.Snapshot
 		cluster := &schema.Cluster{Overlay: schema.Overlay{Mesh: true, Port: 51820}}
 		snap.Inputs.Revision = &revision.Revision{Config: &schema.Config{Cluster: cluster}}
 		snap.Result.Host.Underlay.Addresses = []netip.Addr{netip.MustParseAddr("192.168.1.10")}
 		at := netip.AddrPortFrom(netip.MustParseAddr(c.address), 51820)
-		snap.Result.View.Peers = []view.Peer{{Name: "vps", Endpoints: []netip.AddrPort{at}}}
+		snap.Result.View.Peers = []record.Peer{{Name: "vps", Endpoints: []netip.AddrPort{at}}}
 
 		m := New(nil, slog.New(slog.DiscardHandler), nil)
 		m.peers = map[string]*peer{"vps": {name: "vps", isRelay: true, choice: choice{kind: noPath}}}
@@ -53,7 +52,7 @@ func relayedReason(m *Mesh) string {
 	m.peers["office"].choice.kind = relayed
 
 	status := api.Status{Peers: []api.Peer{{Name: "office"}}}
-	m.Describe(&status, report.Snapshot{})
+	m.Describe(&status, rounds.Snapshot{})
 	return status.Peers[0].Path.Reason
 }
 
@@ -97,7 +96,7 @@ func TestReasonNamesOutdatedAdvertise(t *testing.T) {
 				if address != "" {
 					seen[node] = netip.AddrPortFrom(netip.MustParseAddr(address), 7)
 				}
-				result.View.Peers = append(result.View.Peers, view.Peer{Name: fmt.Sprint("vps-", i), State: view.Alive, Info: record.Info{Seen: seen}})
+				result.View.Peers = append(result.View.Peers, record.Peer{Name: fmt.Sprint("vps-", i), State: record.Alive, Info: record.Info{Seen: seen}})
 			}
 
 			in := planner.Inputs{Revision: &revision.Revision{Config: config}}
@@ -137,14 +136,14 @@ func TestReasonNamesFailedFreshPort(t *testing.T) {
 }
 
 func TestSitesWithoutSharedRelay(t *testing.T) {
-	for _, state := range []view.Liveness{view.Alive, view.Failed} {
+	for _, state := range []record.Liveness{record.Alive, record.Failed} {
 		relay := &schema.Node{Relay: true}
 		relay.Name.Name = "vps-1"
 
-		var snap report.Snapshot
+		var snap rounds.Snapshot
 		cluster := &schema.Cluster{Overlay: schema.Overlay{Mesh: true}}
 		snap.Inputs.Revision = &revision.Revision{Config: &schema.Config{Cluster: cluster, Nodes: []*schema.Node{relay}}}
-		snap.Result.View.Peers = []view.Peer{{Name: "office", State: state}}
+		snap.Result.View.Peers = []record.Peer{{Name: "office", State: state}}
 
 		m := New(nil, slog.New(slog.DiscardHandler), nil)
 		m.peers = map[string]*peer{
@@ -154,7 +153,7 @@ func TestSitesWithoutSharedRelay(t *testing.T) {
 		}
 
 		got := m.Problems(snap)
-		if len(got) != 1 || got[0].Critical != (state == view.Alive) || strings.Contains(got[0].What, "reaches office") != got[0].Critical {
+		if len(got) != 1 || got[0].Critical != (state == record.Alive) || strings.Contains(got[0].What, "reaches office") != got[0].Critical {
 			t.Errorf("the office is %s: %+v", state, got)
 		}
 	}

@@ -10,7 +10,7 @@ import (
 
 	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds"
 	"github.com/poplin-net/poplin/cmd/poplin/planner"
-	"github.com/poplin-net/poplin/reconciler/view"
+	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler/wake"
 	"github.com/poplin-net/poplin/schema"
 )
@@ -88,7 +88,7 @@ func linkPairs(snap rounds.Snapshot) []linkPair {
 
 		for _, p := range snap.Inputs.Members.Peers {
 			i := slices.IndexFunc(p.PoolAddresses, own.Contains)
-			if i >= 0 && p.State == view.Alive && !p.Stopping && !p.Leaving {
+			if i >= 0 && p.State == record.Alive && !p.Stopping && !p.Leaving {
 				out = append(out, linkPair{p.Name, link, own.Addr(), p.PoolAddresses[i], unbound, pool})
 			}
 		}
@@ -142,18 +142,18 @@ func (t *Twins) step(snap rounds.Snapshot) {
 }
 
 // Problems reports each pool whose link lacks a peer, unless the routers of other nodes have already shown several sites.
-func (t *Twins) Problems(snap rounds.Snapshot) []view.Problem {
+func (t *Twins) Problems(snap rounds.Snapshot) []record.Problem {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 
-	var out []view.Problem
+	var out []record.Problem
 	for _, pair := range linkPairs(snap) {
 		if t.misses[pair] <= maxMisses {
 			continue
 		}
 
 		p := pair.problem(snap.Inputs)
-		isSame := func(o view.Problem) bool { return o.Code == p.Code && o.Subject == p.Subject }
+		isSame := func(o record.Problem) bool { return o.Code == p.Code && o.Subject == p.Subject }
 		if !slices.ContainsFunc(out, isSame) && !slices.ContainsFunc(snap.Result.Problems, isSame) {
 			out = append(out, p)
 		}
@@ -161,7 +161,7 @@ func (t *Twins) Problems(snap rounds.Snapshot) []view.Problem {
 	return out
 }
 
-func (p linkPair) problem(in planner.Inputs) view.Problem {
+func (p linkPair) problem(in planner.Inputs) record.Problem {
 	evidence := fmt.Sprintf("its address %s does not answer on %s of %s", p.theirs, p.link, in.Node)
 	if p.own == p.theirs {
 		evidence = fmt.Sprintf("its address %s is also that of %s", p.theirs, in.Node)
@@ -172,7 +172,7 @@ func (p linkPair) problem(in planner.Inputs) view.Problem {
 		unbound = p.unbound.String()
 	}
 
-	return view.Problem{
+	return record.Problem{
 		Code: "load-balancer-site-ambiguous", Subject: "range " + p.pool.String(),
 		What: fmt.Sprintf("the load-balancer addresses %s may be announced at the wrong site: %s has that network, but %s",
 			p.pool, p.peer, evidence),

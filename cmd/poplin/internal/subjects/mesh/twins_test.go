@@ -8,7 +8,7 @@ import (
 
 	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds"
 	"github.com/poplin-net/poplin/cmd/poplin/revision"
-	"github.com/poplin-net/poplin/overlay/membership"
+	"github.com/poplin-net/poplin/overlay/peerlist"
 	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler/object"
 	"github.com/poplin-net/poplin/reconciler/services"
@@ -57,7 +57,7 @@ func TestTwinsWithoutRouters(t *testing.T) {
 		}
 
 		snap := routerless("10.7.0.1", c.bound, c.cutHere)
-		snap.Inputs.Members = membership.Snapshot{Joined: !c.starting, Peers: []membership.Peer{{Peer: peer}}}
+		snap.Inputs.Members = peerlist.Snapshot{Joined: !c.starting, Peers: []peerlist.Peer{{Peer: peer}}}
 
 		asked := 0
 		twins := Twins{Solicit: func(string, netip.Addr) (bool, error) {

@@ -10,7 +10,6 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/api"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds/questions"
 	"github.com/poplin-net/poplin/overlay/record"
-	"github.com/poplin-net/poplin/reconciler/view"
 	"github.com/poplin-net/poplin/schema"
 )
 
@@ -49,7 +48,7 @@ func (s *Survey) AddAbsent(ctx context.Context, e *api.ServiceExplanation) {
 	}
 
 	if len(unknown) > 0 {
-		e.Notes = append(e.Notes, "the stopped containers of "+view.JoinNames(unknown)+" are not known")
+		e.Notes = append(e.Notes, "the stopped containers of "+record.JoinNames(unknown)+" are not known")
 	}
 	if len(e.Absent) > 0 {
 		e.NotSelected = nil // the selector is right, so these belong to something else

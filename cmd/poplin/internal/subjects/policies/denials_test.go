@@ -14,8 +14,8 @@ import (
 	"time"
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds"
 	"github.com/poplin-net/poplin/cmd/poplin/planner"
-	"github.com/poplin-net/poplin/cmd/poplin/report"
 	"github.com/poplin-net/poplin/cmd/poplin/revision"
 	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler/nft"
@@ -113,7 +113,7 @@ func (b *denialBench) want(audited, dropped uint64, lines ...string) {
 	}
 
 	s := api.Status{Policies: &api.PolicySummary{}}
-	b.watcher.Describe(&s, report.Snapshot{})
+	b.watcher.Describe(&s, rounds.Snapshot{})
 	if !slices.Equal(got, lines) || s.Policies.Audited.Ingress != audited || s.Policies.Dropped.Ingress != dropped {
 		b.t.Errorf("%q %+v, want %q, %d audited and %d dropped", got, *s.Policies, lines, audited, dropped)
 	}

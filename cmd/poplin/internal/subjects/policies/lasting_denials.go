@@ -10,7 +10,7 @@ import (
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds"
-	"github.com/poplin-net/poplin/reconciler/view"
+	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/schema"
 )
 
@@ -82,7 +82,7 @@ func (s *streak) add(d api.Denial, pause time.Duration) {
 // Problems reports the pods that have been denied for spec.alerts.deniedFor. A problem ends after a
 // pause, and at once if the pod is gone or the policies allow its connections. A shorter streak is unsure,
 // because it may have begun before the daemon did.
-func (w *Denials) Problems(snap rounds.Snapshot) []view.Problem {
+func (w *Denials) Problems(snap rounds.Snapshot) []record.Problem {
 	c := snap.Inputs.Revision.Config
 	deniedFor := c.Cluster.Alerts.DeniedFor
 	if deniedFor == 0 || len(c.Policies) == 0 {
@@ -95,7 +95,7 @@ func (w *Denials) Problems(snap rounds.Snapshot) []view.Problem {
 	}
 
 	v := newVerdicts(c)
-	var out []view.Problem
+	var out []record.Problem
 	for _, s := range current {
 		if i := slices.IndexFunc(s.targets, v.stillDenies); i >= 0 {
 			p := describeStreak(s.targets[i], s.first, c.Cluster.NetworkPolicy)
@@ -135,7 +135,7 @@ func (v verdicts) stillDenies(d api.Denial) bool {
 	return len(v.deniedAt(attempt)) > 0
 }
 
-func describeStreak(d api.Denial, since time.Time, mode schema.PolicyMode) view.Problem {
+func describeStreak(d api.Denial, since time.Time, mode schema.PolicyMode) record.Problem {
 	verb := "has been denying"
 	if mode == schema.PolicyAudit {
 		verb = "would have been denying"
@@ -148,7 +148,7 @@ func describeStreak(d api.Denial, since time.Time, mode schema.PolicyMode) view.
 		target = fmt.Sprintf("%s/%s", netip.AddrPortFrom(d.To.Address, d.Port), d.Protocol)
 	}
 
-	return view.Problem{
+	return record.Problem{
 		Code: "policy-denials", Subject: "pod " + d.From.Pod,
 		What: fmt.Sprintf("NetworkPolicy %s connections of pod %s since %s, such as to %s (%s, at %s)",
 			verb, d.From.Pod, since.UTC().Format(time.DateTime+" MST"), destination, port, d.Direction),

@@ -14,6 +14,7 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/api"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds"
 	"github.com/poplin-net/poplin/overlay/record"
+	"github.com/poplin-net/poplin/reconciler/compile"
 	"github.com/poplin-net/poplin/reconciler/nft"
 	"github.com/poplin-net/poplin/reconciler/policy"
 	"github.com/poplin-net/poplin/reconciler/view"
@@ -62,7 +63,7 @@ func (o *openConnections) list(ctx context.Context, kernel connectionSource, sna
 	subnets := slices.Concat(self.Subnets, self.Lost)
 	cluster := snap.Inputs.Revision.Config.Cluster
 	owners := ownerHistory{newRoundOwners(cluster, snap.Result)}
-	nameservers := snap.Result.Nameservers(cluster)
+	nameservers := compile.Nameservers(cluster, snap.Result.View.Self, snap.Result.Subnets)
 
 	var out []api.OpenConnection
 	for f, count := range o.counts {

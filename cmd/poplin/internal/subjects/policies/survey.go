@@ -15,7 +15,7 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/api"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds/questions"
-	"github.com/poplin-net/poplin/overlay/membership"
+	"github.com/poplin-net/poplin/overlay/peerlist"
 	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/schema"
 )
@@ -37,7 +37,7 @@ type Survey struct {
 	Denials   *Denials
 	Kernel    connectionSource
 	LastRound func() rounds.Snapshot
-	Members   func() membership.Snapshot
+	Members   func() peerlist.Snapshot
 	// Absent is containers.Absences.Of.
 	Absent func(context.Context, *schema.Service) ([]api.AbsentContainer, error)
 	Ask    questions.Transport
@@ -219,7 +219,7 @@ func joinAnswers(answers map[string]surveyAnswer, missing questions.Gaps) api.Cl
 }
 
 // choosePeers returns the peers to ask with the digests of their revisions, and why others are not asked.
-func choosePeers(all []membership.Peer) (digests map[string]string, missing questions.Gaps) {
+func choosePeers(all []peerlist.Peer) (digests map[string]string, missing questions.Gaps) {
 	digests, missing = map[string]string{}, questions.Gaps{}
 	for _, p := range all {
 		switch {

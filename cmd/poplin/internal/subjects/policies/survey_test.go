@@ -15,9 +15,9 @@ import (
 	"time"
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
-	"github.com/poplin-net/poplin/cmd/poplin/report"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds"
 	"github.com/poplin-net/poplin/cmd/poplin/revision"
-	"github.com/poplin-net/poplin/overlay/membership"
+	"github.com/poplin-net/poplin/overlay/peerlist"
 	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler/goldentest"
 	"github.com/poplin-net/poplin/reconciler/nft"
@@ -73,7 +73,7 @@ func tcpFlow(from, to string) nft.Flow {
 type surveyBench struct {
 	nodes  map[string]*Survey
 	tables map[string]*trackedFlows
-	peers  []membership.Peer
+	peers  []peerlist.Peer
 }
 
 func newSurveyBench(t *testing.T) *surveyBench {
@@ -82,19 +82,19 @@ func newSurveyBench(t *testing.T) *surveyBench {
 	}
 	pods := [][]record.Pod{{pod("replica", "10.244.1.3"), pod("web", "10.244.1.2")}, {pod("db", "10.244.2.2")}, nil}
 
-	var all []view.Peer
+	var all []record.Peer
 	for i, own := range pods {
-		all = append(all, view.Peer{
-			Name: fmt.Sprint("node-", i+1), State: view.Alive, Pods: own, Info: record.Info{Answers: true, Digest: "1"},
+		all = append(all, record.Peer{
+			Name: fmt.Sprint("node-", i+1), State: record.Alive, Pods: own, Info: record.Info{Answers: true, Digest: "1"},
 			Subnets: []netip.Prefix{netip.MustParsePrefix(fmt.Sprintf("10.244.%d.0/24", i+1))},
 		})
 	}
 
 	b := &surveyBench{nodes: map[string]*Survey{}, tables: map[string]*trackedFlows{}}
-	b.peers = []membership.Peer{{Peer: all[0]}, {Peer: all[1]}}
+	b.peers = []peerlist.Peer{{Peer: all[0]}, {Peer: all[1]}}
 	current := &revision.Revision{Config: goldentest.Config(t, surveyText), Digest: "1"}
 	for i, n := range all {
-		var snap report.Snapshot
+		var snap rounds.Snapshot
 		snap.Inputs.Node, snap.Inputs.Revision = n.Name, current
 		snap.Result.View.Self = view.Self{Name: n.Name, Subnets: n.Subnets, Pods: n.Pods}
 		snap.Result.View.Peers = slices.Delete(slices.Clone(all), i, i+1)
@@ -102,8 +102,8 @@ func newSurveyBench(t *testing.T) *surveyBench {
 		b.tables[n.Name] = &trackedFlows{}
 		b.nodes[n.Name] = &Survey{
 			Denials: NewDenials(nil, slog.New(slog.DiscardHandler)), Kernel: b.tables[n.Name], Ask: b.ask,
-			LastRound: func() report.Snapshot { return snap },
-			Members:   func() membership.Snapshot { return membership.Snapshot{Peers: b.peers} },
+			LastRound: func() rounds.Snapshot { return snap },
+			Members:   func() peerlist.Snapshot { return peerlist.Snapshot{Peers: b.peers} },
 		}
 	}
 	return b
@@ -184,10 +184,10 @@ func TestSurveyNamesWhatIsMissing(t *testing.T) {
 	b.peers[0].Digest = "2"
 	b.tables["node-2"].err = os.ErrDeadlineExceeded
 	b.peers = append(b.peers,
-		membership.Peer{Peer: view.Peer{Name: "dead", State: view.Failed}},
-		membership.Peer{Peer: view.Peer{Name: "old", State: view.Alive, Info: record.Info{Digest: "1"}}},
-		membership.Peer{Peer: view.Peer{Name: "router", State: view.Alive}, External: true},
-		membership.Peer{Peer: view.Peer{Name: "silent", State: view.Alive, Info: record.Info{Answers: true}}})
+		peerlist.Peer{Peer: record.Peer{Name: "dead", State: record.Failed}},
+		peerlist.Peer{Peer: record.Peer{Name: "old", State: record.Alive, Info: record.Info{Digest: "1"}}},
+		peerlist.Peer{Peer: record.Peer{Name: "router", State: record.Alive}, External: true},
+		peerlist.Peer{Peer: record.Peer{Name: "silent", State: record.Alive, Info: record.Info{Answers: true}}})
 
 	got := b.nodes["node-3"].Cluster(t.Context()).Incomplete
 	want := []string{"dead: the node has failed", "node-1: the answer is for the policies of another revision",

@@ -12,7 +12,7 @@ import (
 	"github.com/poplin-net/poplin/cmd/internal/lists"
 	"github.com/poplin-net/poplin/cmd/internal/places"
 	"github.com/poplin-net/poplin/cmd/poplin/api"
-	"github.com/poplin-net/poplin/overlay/membership"
+	"github.com/poplin-net/poplin/overlay/peerlist"
 	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/schema"
 )
@@ -38,7 +38,7 @@ type search struct {
 type evidence struct {
 	self    string
 	config  *schema.Config
-	members membership.Snapshot
+	members peerlist.Snapshot
 	answers statusAnswers
 	// silent are the alive nodes that were asked, and have not answered.
 	silent []string
@@ -201,8 +201,8 @@ func (e evidence) isKnown(node string) bool {
 
 // isIsolated reports whether the cluster has other nodes, and this one has never had a record of any.
 func (e evidence) isIsolated() bool {
-	peers := lists.Filter(e.members.Peers, func(peer membership.Peer) bool { return !peer.External })
-	return !e.isFounder && len(peers) > 0 && !slices.ContainsFunc(peers, func(peer membership.Peer) bool { return peer.Digest != "" })
+	peers := lists.Filter(e.members.Peers, func(peer peerlist.Peer) bool { return !peer.External })
+	return !e.isFounder && len(peers) > 0 && !slices.ContainsFunc(peers, func(peer peerlist.Peer) bool { return peer.Digest != "" })
 }
 
 func (e evidence) refusal(d *schema.Project, verb string, hosts []string) deploy.Error {

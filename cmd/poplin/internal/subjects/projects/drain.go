@@ -179,7 +179,7 @@ func podsOn(v view.View, node string) []record.Pod {
 	if node == v.Self.Name {
 		return v.Self.Pods
 	}
-	return lists.First(v.Peers, func(p view.Peer) bool { return p.Name == node }).Pods
+	return lists.First(v.Peers, func(p record.Peer) bool { return p.Name == node }).Pods
 }
 
 func findPod(pods []record.Pod, name schema.Name) (_ record.Pod, found bool) {

@@ -9,7 +9,7 @@ import (
 	"github.com/poplin-net/poplin/cmd/internal/lists"
 	"github.com/poplin-net/poplin/cmd/internal/places"
 	"github.com/poplin-net/poplin/overlay/durable"
-	"github.com/poplin-net/poplin/overlay/membership"
+	"github.com/poplin-net/poplin/overlay/peerlist"
 	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/schema"
 )
@@ -48,7 +48,7 @@ func publishedData(r deploy.Report) (data []record.ProjectHash) {
 }
 
 // updated returns the memory with the records of the alive peers. It forgets the data that a commit has removed or given up.
-func (m memory) updated(c *schema.Config, peers []membership.Peer) memory {
+func (m memory) updated(c *schema.Config, peers []peerlist.Peer) memory {
 	next := memory{}
 	for node, h := range m {
 		h.isAlive = false
@@ -93,7 +93,7 @@ func (m memory) toldTo(asker string) memory {
 }
 
 // remember follows the records of the peers. The caller holds p.mu.
-func (p *Projects) remember(c *schema.Config, peers []membership.Peer) {
+func (p *Projects) remember(c *schema.Config, peers []peerlist.Peer) {
 	if slices.Contains(c.SkippedKinds, "Project") {
 		return
 	}

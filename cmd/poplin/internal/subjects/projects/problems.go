@@ -7,7 +7,7 @@ import (
 
 	"github.com/poplin-net/poplin/cmd/internal/deploy"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds"
-	"github.com/poplin-net/poplin/overlay/membership"
+	"github.com/poplin-net/poplin/overlay/peerlist"
 	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/schema"
 )
@@ -154,7 +154,7 @@ func (p *project) problems() (out []record.Problem) {
 }
 
 // olderHosts reports the selected nodes that know no Projects, and so cannot report that themselves.
-func olderHosts(c *schema.Config, members membership.Snapshot) []record.Problem {
+func olderHosts(c *schema.Config, members peerlist.Snapshot) []record.Problem {
 	var names []string
 	for _, peer := range members.Peers {
 		selects := func(d *schema.Project) bool { return slices.Contains(d.Nodes, peer.Name) }

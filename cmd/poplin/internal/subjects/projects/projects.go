@@ -25,9 +25,8 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/containers"
 	"github.com/poplin-net/poplin/cmd/poplin/planner"
 	"github.com/poplin-net/poplin/cmd/poplin/revision"
-	"github.com/poplin-net/poplin/overlay/membership"
+	"github.com/poplin-net/poplin/overlay/peerlist"
 	"github.com/poplin-net/poplin/overlay/record"
-	"github.com/poplin-net/poplin/reconciler/health"
 	"github.com/poplin-net/poplin/reconciler/view"
 	"github.com/poplin-net/poplin/reconciler/wake"
 	"github.com/poplin-net/poplin/schema"
@@ -51,7 +50,7 @@ type Options struct {
 
 	// Confirmed returns the newest accepted revision that is not on probation.
 	Confirmed func() *revision.Revision
-	Members   func() membership.Snapshot
+	Members   func() peerlist.Snapshot
 	Ask       questions.Transport
 	Announce  func(record.Deployer)
 
@@ -59,7 +58,7 @@ type Options struct {
 	Containers func() []containers.Container
 	Enter      func(netns string, fn func() error) error
 	// Probed has the last results of the probes. A new reason for the same result causes no round.
-	Probed func() map[schema.Name]health.Result
+	Probed func() map[schema.Name]view.Readiness
 	// ProxyView returns the view by which the proxies of this node send requests, or an empty one while they change it.
 	ProxyView func() view.View
 	// Obstacle returns the deploy.Feed.Obstacle.

@@ -21,10 +21,9 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/containers"
 	"github.com/poplin-net/poplin/cmd/poplin/revision"
-	"github.com/poplin-net/poplin/overlay/membership"
+	"github.com/poplin-net/poplin/overlay/peerlist"
 	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler/compile"
-	"github.com/poplin-net/poplin/reconciler/health"
 	"github.com/poplin-net/poplin/reconciler/services"
 	"github.com/poplin-net/poplin/reconciler/view"
 	"github.com/poplin-net/poplin/schema"
@@ -34,7 +33,7 @@ import (
 // testNode is one of two nodes whose messages arrive at once.
 type testNode struct {
 	*Projects
-	member   membership.Peer
+	member   peerlist.Peer
 	proxies  view.View
 	obstacle string
 }
@@ -49,8 +48,8 @@ func newPair() (a, b *testNode, config *schema.Config) {
 		n.Projects = New(Options{
 			Node: name, Kick: func() {}, Log: slog.New(slog.DiscardHandler),
 			Confirmed: func() *revision.Revision { return &revision.Revision{Config: config} },
-			Members: func() membership.Snapshot {
-				return membership.Snapshot{Joined: true, Peers: []membership.Peer{peer.member}}
+			Members: func() peerlist.Snapshot {
+				return peerlist.Snapshot{Joined: true, Peers: []peerlist.Peer{peer.member}}
 			},
 			Announce: func(d record.Deployer) { n.member.Deployer = record.Info{Deployer: d}.Normalize().Deployer },
 			Ask: func(_ context.Context, _ []string, q json.RawMessage) map[string]json.RawMessage {
@@ -58,7 +57,7 @@ func newPair() (a, b *testNode, config *schema.Config) {
 			},
 			Containers: func() []containers.Container { return n.applied.containers },
 			Enter:      func(string, func() error) error { return nil },
-			Probed:     func() map[schema.Name]health.Result { return nil },
+			Probed:     func() map[schema.Name]view.Readiness { return nil },
 			ProxyView:  func() view.View { return n.proxies },
 			Obstacle:   func() string { return n.obstacle },
 		})
@@ -160,7 +159,7 @@ func TestWhoBlocks(t *testing.T) {
 
 func TestOnlyALoneHostStartsWithoutItsPeers(t *testing.T) {
 	a, _, config := newPair()
-	a.o.Members = func() membership.Snapshot { return membership.Snapshot{} }
+	a.o.Members = func() peerlist.Snapshot { return peerlist.Snapshot{} }
 
 	if a.say(deploy.Waiting, "v1", ""); a.turns(t) != 0 {
 		t.Error("a node that has not joined grants a turn")
@@ -263,7 +262,7 @@ func drainedPair() (a, b *testNode) {
 
 	a.proxies.Self = view.Self{Name: "a", Pods: pods}
 	a.applied.Result.View = a.proxies
-	b.proxies.Peers = []view.Peer{{Name: "a", Pods: pods}}
+	b.proxies.Peers = []record.Peer{{Name: "a", Pods: pods}}
 	b.applied.Result.View = b.proxies
 
 	a.applied.containers = []containers.Container{{Engine: schema.Docker, ID: "old", Pod: shop}}

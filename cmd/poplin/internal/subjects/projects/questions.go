@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds/questions"
-	"github.com/poplin-net/poplin/overlay/membership"
+	"github.com/poplin-net/poplin/overlay/peerlist"
 	"github.com/poplin-net/poplin/overlay/record"
 )
 
@@ -59,6 +59,6 @@ func ask[T turnAnswer | drainAnswer | statusAnswer](
 	return answers
 }
 
-func canAnswer(peer membership.Peer) bool {
+func canAnswer(peer peerlist.Peer) bool {
 	return peer.State == record.Alive && !peer.Stopping && peer.Deployer.Answers
 }

@@ -12,7 +12,7 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/api"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds/questions"
-	"github.com/poplin-net/poplin/overlay/membership"
+	"github.com/poplin-net/poplin/overlay/peerlist"
 	"github.com/poplin-net/poplin/schema"
 	"github.com/poplin-net/poplin/schema/text"
 )
@@ -150,7 +150,7 @@ func (p *Projects) Describe(s *api.Status, _ rounds.Snapshot) {
 }
 
 // askHosts returns the answers of this node, of the selected ones, and of those that may still run a removed project.
-func (p *Projects) askHosts(ctx context.Context, c *schema.Config, members membership.Snapshot) statusAnswers {
+func (p *Projects) askHosts(ctx context.Context, c *schema.Config, members peerlist.Snapshot) statusAnswers {
 	var hosts []string
 	for _, d := range c.Projects {
 		hosts = append(hosts, d.Nodes...)

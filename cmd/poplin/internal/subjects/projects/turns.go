@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/poplin-net/poplin/cmd/internal/deploy"
-	"github.com/poplin-net/poplin/overlay/membership"
+	"github.com/poplin-net/poplin/overlay/peerlist"
 	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/schema"
 )
@@ -64,7 +64,7 @@ func (p *Projects) hostsToAsk() (hosts []string) {
 }
 
 // rivals returns those of a project's hosts that can keep this one waiting.
-func (p *Projects) rivals(c *schema.Config, hosts []string, members membership.Snapshot, answers map[string]*turnAnswer) (out []rival) {
+func (p *Projects) rivals(c *schema.Config, hosts []string, members peerlist.Snapshot, answers map[string]*turnAnswer) (out []rival) {
 	for _, name := range hosts {
 		peer := members.Peer(name)
 		switch {
@@ -85,7 +85,7 @@ func isDrained(c *schema.Config, node string) bool {
 }
 
 // cannotDeploy reports whether a peer is known to run no daemon, or one of an older release. peer may be nil.
-func cannotDeploy(peer *membership.Peer) bool {
+func cannotDeploy(peer *peerlist.Peer) bool {
 	return peer != nil && (peer.External || (peer.Digest != "" && !peer.Deployer.Answers))
 }
 

@@ -16,7 +16,7 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/api"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds"
 	"github.com/poplin-net/poplin/cmd/poplin/planner"
-	"github.com/poplin-net/poplin/reconciler/view"
+	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/schema"
 )
 
@@ -87,7 +87,7 @@ func (s Source) checkInformed(snap rounds.Snapshot) error {
 		if planner.IsExternal(in.Revision.Config, peer.Name) {
 			continue
 		}
-		if member := in.Members.Peer(peer.Name); member != nil && (member.State == view.Alive || !member.LastSeen.IsZero()) {
+		if member := in.Members.Peer(peer.Name); member != nil && (member.State == record.Alive || !member.LastSeen.IsZero()) {
 			return nil
 		}
 		isSilent = true

@@ -13,11 +13,11 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds/listing"
 	"github.com/poplin-net/poplin/cmd/poplin/planner"
-	"github.com/poplin-net/poplin/cmd/poplin/report"
 	"github.com/poplin-net/poplin/cmd/poplin/revision"
-	"github.com/poplin-net/poplin/overlay/membership"
+	"github.com/poplin-net/poplin/overlay/peerlist"
 	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler/compile"
 	"github.com/poplin-net/poplin/schema"
@@ -65,12 +65,12 @@ func container(name, port string, at ...string) record.Pod {
 }
 
 // members has the live node b, and the failed node c with a metrics port of its own.
-func members() membership.Snapshot {
-	peer := func(name string, state record.Liveness, info record.Info, pods ...record.Pod) membership.Peer {
-		return membership.Peer{ID: "1", Peer: record.Peer{Name: name, State: state, Info: info, Pods: record.NormalizePods(pods)}}
+func members() peerlist.Snapshot {
+	peer := func(name string, state record.Liveness, info record.Info, pods ...record.Pod) peerlist.Peer {
+		return peerlist.Peer{ID: "1", Peer: record.Peer{Name: name, State: state, Info: info, Pods: record.NormalizePods(pods)}}
 	}
 
-	return membership.Snapshot{Joined: true, Peers: []membership.Peer{
+	return peerlist.Snapshot{Joined: true, Peers: []peerlist.Peer{
 		peer("b", record.Alive, record.Info{Underlay: addresses("192.0.2.2")},
 			container("web-b", "9100", "10.244.2.9", "fd00:0:0:2::9"), container("udp-b", "9100/udp", "10.244.2.10"),
 			container("foreign-b", "9100", "198.51.100.1"),
@@ -81,7 +81,7 @@ func members() membership.Snapshot {
 }
 
 // round returns a round of the node a. metrics is a field of the Cluster's spec, or "".
-func round(t *testing.T, metrics string, members membership.Snapshot) report.Snapshot {
+func round(t *testing.T, metrics string, members peerlist.Snapshot) rounds.Snapshot {
 	c, diagnostics := parser.New().Parse([]schema.File{{Path: "a.yaml", Content: []byte(strings.Replace(documents, "METRICS", metrics, 1))}})
 	if c == nil {
 		t.Fatal(diagnostics)
@@ -93,12 +93,12 @@ func round(t *testing.T, metrics string, members membership.Snapshot) report.Sna
 	}
 	in.Revision = &revision.Revision{Config: c}
 	in.Revision = new(planner.RuntimePods).AddTo(in.Revision, in)
-	return report.Snapshot{Inputs: in, Result: planner.Compute(in, compile.New())}
+	return rounds.Snapshot{Inputs: in, Result: planner.Compute(in, compile.New())}
 }
 
-func sourceOf(snap report.Snapshot) Source {
+func sourceOf(snap rounds.Snapshot) Source {
 	return Source{
-		LastRound: func() report.Snapshot { return snap }, Started: time.Now(),
+		LastRound: func() rounds.Snapshot { return snap }, Started: time.Now(),
 		Pods: func(q api.ListQuery) (api.Pods, error) { return listing.Pods(snap, nil, q) },
 	}
 }
@@ -206,20 +206,20 @@ func TestOwnFlag(t *testing.T) {
 }
 
 func TestNoListBeforeTheClusterIsKnown(t *testing.T) {
-	alone := sourceOf(round(t, "", membership.Snapshot{Joined: true}))
+	alone := sourceOf(round(t, "", peerlist.Snapshot{Joined: true}))
 	aloneForLong := alone
 	aloneForLong.Started = time.Now().Add(-patience)
-	lostPeer := membership.Peer{Peer: record.Peer{Name: "b", State: record.Failed}, LastSeen: time.Now()}
+	lostPeer := peerlist.Peer{Peer: record.Peer{Name: "b", State: record.Failed}, LastSeen: time.Now()}
 
 	for _, c := range []struct {
 		source Source
 		want   string
 	}{
-		{sourceOf(report.Snapshot{}), "503 this node is not configured yet"},
-		{sourceOf(round(t, "", membership.Snapshot{})), "503 this node has not joined gossip yet"},
+		{sourceOf(rounds.Snapshot{}), "503 this node is not configured yet"},
+		{sourceOf(round(t, "", peerlist.Snapshot{})), "503 this node has not joined gossip yet"},
 		{alone, "503 this node has not heard from another node yet"},
 		{aloneForLong, "web-a=10.244.1.9:9101"},
-		{sourceOf(round(t, "", membership.Snapshot{Joined: true, Peers: []membership.Peer{lostPeer}})), "web-a=10.244.1.9:9101"},
+		{sourceOf(round(t, "", peerlist.Snapshot{Joined: true, Peers: []peerlist.Peer{lostPeer}})), "web-a=10.244.1.9:9101"},
 	} {
 		if got := summarize(t, ask(c.source, "pods")); got != c.want {
 			t.Errorf("got %s, want %s", got, c.want)

@@ -18,7 +18,7 @@ func TestStrangerAtTheAddressOfAPeer(t *testing.T) {
 
 	var result planner.Result
 	lease := netip.MustParseAddr("192.168.1.10")
-	result.View.Peers = []view.Peer{{Name: "without-subnet", Info: record.Info{Underlay: []netip.Addr{lease}}}}
+	result.View.Peers = []record.Peer{{Name: "without-subnet", Info: record.Info{Underlay: []netip.Addr{lease}}}}
 
 	p := newPort("")
 	p.Prepare(planner.Inputs{Revision: &revision.Revision{Config: config}}, result)

@@ -18,6 +18,7 @@ import (
 
 	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds"
 	"github.com/poplin-net/poplin/cmd/poplin/planner"
+	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler/listen"
 	"github.com/poplin-net/poplin/reconciler/view"
 	"github.com/poplin-net/poplin/reconciler/wake"
@@ -42,7 +43,7 @@ type Port struct {
 	o       Options
 	changed chan struct{}
 	cluster atomic.Pointer[clusterPort]
-	problem atomic.Pointer[view.Problem]
+	problem atomic.Pointer[record.Problem]
 }
 
 // clusterPort is what spec.metrics means for this node. It is zero without that field.
@@ -83,7 +84,7 @@ func (p *Port) Prepare(in planner.Inputs, result planner.Result) {
 
 // addressesOf returns the addresses of a node's host. A peer of a mesh has none until it has a subnet, because a stranger at
 // this site may have that of its underlay.
-func addressesOf(in planner.Inputs, node view.Peer) []netip.Addr {
+func addressesOf(in planner.Inputs, node record.Peer) []netip.Addr {
 	if node.Name != in.Node && in.Revision.Config.Roams(node.Name) {
 		return node.Inner
 	}
@@ -91,9 +92,9 @@ func addressesOf(in planner.Inputs, node view.Peer) []netip.Addr {
 }
 
 // Problems reports a port that cannot be opened.
-func (p *Port) Problems(rounds.Snapshot) []view.Problem {
+func (p *Port) Problems(rounds.Snapshot) []record.Problem {
 	if problem := p.problem.Load(); problem != nil {
-		return []view.Problem{*problem}
+		return []record.Problem{*problem}
 	}
 	return nil
 }
@@ -167,7 +168,7 @@ func (p *Port) report(address string, err error) {
 		remedy = "stop the program that has the port, or correct --metrics-address and restart the daemon"
 	}
 
-	problem := view.Problem{
+	problem := record.Problem{
 		Code: "metrics-not-listening", Subject: "metrics port " + address,
 		What: fmt.Sprintf("cannot serve metrics: %v", err), Remedy: remedy,
 	}

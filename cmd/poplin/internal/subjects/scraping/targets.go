@@ -163,9 +163,9 @@ func (s Source) nodeTargets(snap rounds.Snapshot, q query) ([]group, error) {
 	}
 
 	underlay := planner.PublishedAddresses(config, in.Node, in.Underlay.Addresses)
-	self := view.Peer{Name: in.Node, State: view.Alive, Info: record.Info{Underlay: underlay, MetricsPort: Published(s.Address, underlay)}}
+	self := record.Peer{Name: in.Node, State: record.Alive, Info: record.Info{Underlay: underlay, MetricsPort: Published(s.Address, underlay)}}
 	nodes := append(slices.Clone(snap.Result.View.Peers), self)
-	slices.SortFunc(nodes, func(a, b view.Peer) int { return strings.Compare(a.Name, b.Name) })
+	slices.SortFunc(nodes, func(a, b record.Peer) int { return strings.Compare(a.Name, b.Name) })
 
 	var out []group
 	for _, n := range nodes {
@@ -181,7 +181,7 @@ func (s Source) nodeTargets(snap rounds.Snapshot, q query) ([]group, error) {
 
 		g := group{
 			Targets: []netip.AddrPort{netip.AddrPortFrom(address, uint16(port))},
-			Labels:  map[string]string{"instance": n.Name, meta + "ready": strconv.FormatBool(n.State == view.Alive)},
+			Labels:  map[string]string{"instance": n.Name, meta + "ready": strconv.FormatBool(n.State == record.Alive)},
 		}
 		addLabels(g.Labels, labels)
 		out = append(out, g)

@@ -8,7 +8,7 @@ import (
 	"github.com/poplin-net/poplin/cmd/internal/ingress"
 	"github.com/poplin-net/poplin/cmd/internal/lists"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds"
-	"github.com/poplin-net/poplin/reconciler/view"
+	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/schema"
 	"github.com/poplin-net/poplin/schema/text"
 )
@@ -66,7 +66,7 @@ func (d *diagnosis) explainLogin(netns string, f ingress.Fault) (cause, remedy s
 }
 
 // closureProblems reports the closed routes of this node's proxies. Those with one reason are one problem.
-func (p *Proxies) closureProblems(snap rounds.Snapshot) (out []view.Problem) {
+func (p *Proxies) closureProblems(snap rounds.Snapshot) (out []record.Problem) {
 	d := &diagnosis{round: round{in: snap.Inputs, result: snap.Result}}
 	closed := map[classRoute]ingress.Closure{}
 
@@ -91,12 +91,12 @@ func (p *Proxies) closureProblems(snap rounds.Snapshot) (out []view.Problem) {
 		urls := lists.Map(byReason[reason], (*schema.Route).URL)
 
 		first := byReason[reason][0]
-		problem := view.Problem{
+		problem := record.Problem{
 			Code: "route-closed", Subject: "route " + first.Document.String(),
 			What: urls[0] + " answers 503: " + reason, Remedy: closed[keyOf(first)].Remedy, Unsure: rounds.IsJoining(snap),
 		}
 		if len(urls) > 1 {
-			problem.What += "; also affected: " + view.JoinNames(urls[1:])
+			problem.What += "; also affected: " + record.JoinNames(urls[1:])
 		}
 		out = append(out, problem)
 	}

@@ -8,6 +8,7 @@ import (
 	"github.com/poplin-net/poplin/cmd/internal/ingress"
 	"github.com/poplin-net/poplin/cmd/internal/lists"
 	"github.com/poplin-net/poplin/cmd/poplin/planner"
+	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler/policy"
 	"github.com/poplin-net/poplin/reconciler/view"
 	"github.com/poplin-net/poplin/schema"
@@ -23,7 +24,7 @@ type diagnosis struct {
 }
 
 // problem words the outage of a route.
-func (d *diagnosis) problem(route *schema.Route, report routeReport) view.Problem {
+func (d *diagnosis) problem(route *schema.Route, report routeReport) record.Problem {
 	f := report.Outage
 	subject := "route " + route.Document.String()
 	if f.Cause == ingress.ServerError {
@@ -32,7 +33,7 @@ func (d *diagnosis) problem(route *schema.Route, report routeReport) view.Proble
 			what = fmt.Sprintf("answers %d where it has worked: the endpoint gets no answer from the server behind it", f.Status)
 		}
 
-		return view.Problem{
+		return record.Problem{
 			Code: "route-failing", Subject: subject,
 			What: fmt.Sprintf("%s %s (backend %s)", route.URL(), what, ingress.BackendName(route.Backend)),
 			Remedy: "read the log of the application, or go back to its last version; then use the site to end this problem. " +
@@ -41,7 +42,7 @@ func (d *diagnosis) problem(route *schema.Route, report routeReport) view.Proble
 	}
 
 	cause, remedy := d.explain(report.netns, f)
-	return view.Problem{
+	return record.Problem{
 		Code: "route-unreachable", Subject: subject,
 		What:   fmt.Sprintf("%s fails: %s (backend %s)", route.URL(), cause, ingress.BackendName(route.Backend)),
 		Remedy: remedy,
@@ -49,7 +50,7 @@ func (d *diagnosis) problem(route *schema.Route, report routeReport) view.Proble
 }
 
 // explained is problem for an outage that another problem explains. It only keeps an alert open that is told already.
-func (d *diagnosis) explained(route *schema.Route, report routeReport) view.Problem {
+func (d *diagnosis) explained(route *schema.Route, report routeReport) record.Problem {
 	p := d.problem(route, report)
 	p.Unsure = true
 	return p
@@ -105,7 +106,7 @@ func (d *diagnosis) explainConnect(netns string, f ingress.Fault) (cause, remedy
 		trace = text.Command("poplin explain packet --from %s --to %s", pod.Meta.Name.String(), f.Endpoint.String())
 
 		if names, direction := d.denyingPolicies(netns, f.Endpoint); len(names) > 0 {
-			cause = fmt.Sprintf("NetworkPolicy %s denies the proxy's connections to %s, at %s", view.JoinNames(names), endpoint, direction)
+			cause = fmt.Sprintf("NetworkPolicy %s denies the proxy's connections to %s, at %s", record.JoinNames(names), endpoint, direction)
 			return cause, "allow them; `" + trace + "` names the rule to add"
 		}
 	}

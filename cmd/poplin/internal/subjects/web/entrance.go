@@ -7,17 +7,17 @@ import (
 
 	"github.com/poplin-net/poplin/cmd/internal/ingress"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds"
+	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler/policy"
-	"github.com/poplin-net/poplin/reconciler/view"
 	"github.com/poplin-net/poplin/schema"
 )
 
 // ClassProblems reports the classes whose routes some or all visitors cannot reach. No proxy sees those requests fail.
-func ClassProblems(snap rounds.Snapshot) (out []view.Problem) {
+func ClassProblems(snap rounds.Snapshot) (out []record.Problem) {
 	c := snap.Inputs.Revision.Config
 	remains := func(pod *schema.Pod) bool {
 		node := snap.Result.View.Peer(pod.NodeName)
-		return node == nil || node.State != view.Failed || !node.Leaving
+		return node == nil || node.State != record.Failed || !node.Leaving
 	}
 
 	for i := range c.Cluster.Ingress.Classes {
@@ -35,7 +35,7 @@ func ClassProblems(snap rounds.Snapshot) (out []view.Problem) {
 			port = 443
 		}
 
-		p := view.Problem{Code: "proxy-unreachable", Subject: "class " + class.Name}
+		p := record.Problem{Code: "proxy-unreachable", Subject: "class " + class.Name}
 		entrance, misdirected := misdirectedPort(c, class)
 		switch closing := closingPolicy(c, class, port); {
 		case len(podsOf(c, class)) == 0:
@@ -62,7 +62,7 @@ func ClassProblems(snap rounds.Snapshot) (out []view.Problem) {
 
 // familyProblems reports an address of this host that refuses visitors because of its family. It considers the public
 // addresses and those of the Node, since DNS may name them. A hostIP shows that the limit is intended.
-func (r round) familyProblems(class *schema.IngressClass, addresses []netip.Addr) []view.Problem {
+func (r round) familyProblems(class *schema.IngressClass, addresses []netip.Addr) []record.Problem {
 	c := r.config()
 	addresses = slices.DeleteFunc(addresses, netip.Addr.IsPrivate)
 	if node := c.Node(r.in.Node); node != nil {
@@ -98,7 +98,7 @@ func (r round) familyProblems(class *schema.IngressClass, addresses []netip.Addr
 		if address.Is4() {
 			limit = `no A record, and give the proxy's ports hostIP: "::"`
 		}
-		return []view.Problem{{
+		return []record.Problem{{
 			Code: "proxy-lacks-family", Subject: "class " + class.Name,
 			What:   fmt.Sprintf("the sites of the ingress class %s refuse visitors at %s, because %s", class.Name, address, cause),
 			Remedy: fmt.Sprintf("%s; or publish %s (%s)", remedy, limit, pods[i].Place),

@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"github.com/poplin-net/poplin/cmd/poplin/planner"
+	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler/compile"
 	"github.com/poplin-net/poplin/reconciler/services"
 	"github.com/poplin-net/poplin/reconciler/view"
@@ -112,13 +113,13 @@ func (r round) detour(class *schema.IngressClass) *schema.Service {
 }
 
 // nodeClientProblems reports the Services because of which nodes get 403 in spite of nodeClients.
-func (r round) nodeClientProblems(class *schema.IngressClass) (out []view.Problem) {
+func (r round) nodeClientProblems(class *schema.IngressClass) (out []record.Problem) {
 	if !class.NodeClients || !testsClients(r.config(), class) {
 		return nil
 	}
 
 	add := func(s *schema.Service, what, remedy string) {
-		out = append(out, view.Problem{
+		out = append(out, record.Problem{
 			Code: "route-client-hidden", Subject: "service " + s.Meta.Name.String(),
 			What: fmt.Sprintf(what, s.Meta.Name, class.Name), Remedy: fmt.Sprintf("%s (%s)", remedy, s.Place),
 		})

@@ -10,13 +10,14 @@ import (
 	"github.com/poplin-net/poplin/cmd/internal/ingress"
 	"github.com/poplin-net/poplin/cmd/internal/lists"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds"
+	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler/view"
 	"github.com/poplin-net/poplin/schema"
 )
 
 // RequestProblems reports the routes that have endpoints, but fail at a proxy of this node. Those with one cause are one
 // problem, and no document has more than one. The last report of a silent proxy stays in effect.
-func (p *Proxies) RequestProblems(snap rounds.Snapshot) (out []view.Problem) {
+func (p *Proxies) RequestProblems(snap rounds.Snapshot) (out []record.Problem) {
 	out = p.closureProblems(snap)
 
 	reports := map[classRoute]routeReport{}
@@ -72,13 +73,13 @@ func hasOnlyErrors(s ingress.RouteState) bool {
 	return s.Errors >= enough && s.Errors == s.Requests && s.LastError.Cause == ingress.ServerError && s.LoginOutage.Cause == ""
 }
 
-func errorsProblem(route *schema.Route, s ingress.RouteState) view.Problem {
+func errorsProblem(route *schema.Route, s ingress.RouteState) record.Problem {
 	source := "backend " + ingress.BackendName(route.Backend)
 	if login := route.Options.Login; login != nil && s.LastError.IsOfLogin {
 		source = "login server " + ingress.BackendName(login.Server)
 	}
 
-	return view.Problem{
+	return record.Problem{
 		Code: "route-only-errors", Subject: "route " + route.Document.String(),
 		What: fmt.Sprintf("all requests for %s have failed in the last %d minutes, the last one with %d (%s)",
 			route.URL(), ingress.RecentMinutes, s.LastError.Status, source),
@@ -141,7 +142,7 @@ func (l *outageList) add(d *diagnosis, route *schema.Route, report routeReport) 
 }
 
 // problems returns one for each outage, about its first document that has none yet. That one explains those of the others.
-func (l *outageList) problems(d *diagnosis) (out []view.Problem) {
+func (l *outageList) problems(d *diagnosis) (out []record.Problem) {
 	isReported := map[schema.Name]bool{}
 	for _, o := range l.all {
 		lead := slices.IndexFunc(o.routes, func(r *schema.Route) bool { return !isReported[r.Document] })
@@ -155,7 +156,7 @@ func (l *outageList) problems(d *diagnosis) (out []view.Problem) {
 
 			problem := d.problem(route, o.reports[route])
 			if len(others) > 0 {
-				problem.What += "; also affected: " + view.JoinNames(others)
+				problem.What += "; also affected: " + record.JoinNames(others)
 			}
 			isReported[route.Document] = true
 			out = append(out, problem)

@@ -19,7 +19,7 @@ import (
 	"github.com/poplin-net/poplin/schema"
 )
 
-var siteKey = ingress.RouteKey{Document: "default/site", Host: "site.example", Match: ingress.Prefix, Path: "/"}
+var siteKey = ingress.RouteKey{Document: "default/site", Host: "site.example", Match: schema.MatchPrefix, Path: "/"}
 
 func failingSite(cause ingress.Cause) ingress.RouteState {
 	fault := ingress.Fault{Cause: cause, Endpoint: netip.MustParseAddrPort("10.244.2.3:8080"), Status: 500}

@@ -11,13 +11,12 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds"
 	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler/services"
-	"github.com/poplin-net/poplin/reconciler/view"
 	"github.com/poplin-net/poplin/schema"
 	"github.com/poplin-net/poplin/schema/text"
 )
 
 // Problems reports the proxies of this node that are down, and their certificates as they last reported them.
-func (p *Proxies) Problems(rounds.Snapshot) (out []view.Problem) {
+func (p *Proxies) Problems(rounds.Snapshot) (out []record.Problem) {
 	out = p.units.resolverProblems()
 
 	all := p.snapshot()
@@ -27,7 +26,7 @@ func (p *Proxies) Problems(rounds.Snapshot) (out []view.Problem) {
 			out = append(out, p.downProblem(netns, local.table.Class))
 		}
 		if local.report.PeerFailure != "" {
-			out = append(out, view.Problem{
+			out = append(out, record.Problem{
 				Code: "certificate-unshared", Subject: "class " + local.table.Class,
 				What:   fmt.Sprintf("the proxy of the ingress class %s %s", local.table.Class, local.report.PeerFailure),
 				Remedy: fmt.Sprintf("allow TCP %d between the proxies in your NetworkPolicies; until then, each orders its own", ingress.PeerPort),
@@ -57,9 +56,9 @@ func (p *Proxies) Problems(rounds.Snapshot) (out []view.Problem) {
 }
 
 // unreported says that it is unknown whether a subject has the problems with some codes.
-func unreported(subject string, codes ...record.ProblemCode) (out []view.Problem) {
+func unreported(subject string, codes ...record.ProblemCode) (out []record.Problem) {
 	for _, code := range codes {
-		out = append(out, view.Problem{
+		out = append(out, record.Problem{
 			Code: code, Subject: subject, Unsure: true,
 			What: "the proxy has not reported that " + subject + " works again", Remedy: "poplin status routes",
 		})
@@ -67,7 +66,7 @@ func unreported(subject string, codes ...record.ProblemCode) (out []view.Problem
 	return out
 }
 
-func (p *Proxies) downProblem(netns, class string) view.Problem {
+func (p *Proxies) downProblem(netns, class string) record.Problem {
 	what := fmt.Sprintf("the proxy of the ingress class %s does not run on this node", class)
 	remedy := text.Command("journalctl -u %s", unitName(netns)) + "; then " + text.Command("systemctl restart %s", unitName(netns))
 
@@ -78,10 +77,10 @@ func (p *Proxies) downProblem(netns, class string) view.Problem {
 	case !usesSystemd(p.o.RunDir):
 		remedy = "run `" + text.Command("poplin-ingress --pod %s --run-dir %s", netns, p.o.RunDir) + "` in the network namespace of that name"
 	}
-	return view.Problem{Code: "proxy-down", Subject: "class " + class, What: what, Remedy: remedy}
+	return record.Problem{Code: "proxy-down", Subject: "class " + class, What: what, Remedy: remedy}
 }
 
-func certificateProblem(s ingress.CertificateState, now time.Time) (_ view.Problem, found bool) {
+func certificateProblem(s ingress.CertificateState, now time.Time) (_ record.Problem, found bool) {
 	subject := "certificate " + s.Name
 	end := s.NotAfter.UTC().Format("2006-01-02 15:04 UTC")
 
@@ -94,8 +93,8 @@ func certificateProblem(s ingress.CertificateState, now time.Time) (_ view.Probl
 		remedy = "replace its files below /etc/poplin/ingress/certificates on each host"
 	}
 
-	missing := view.Problem{Code: "certificate-missing", Subject: subject, Remedy: remedy}
-	expiring := view.Problem{Code: "certificate-expiring", Subject: subject, Remedy: remedy}
+	missing := record.Problem{Code: "certificate-missing", Subject: subject, Remedy: remedy}
+	expiring := record.Problem{Code: "certificate-expiring", Subject: subject, Remedy: remedy}
 
 	switch state := judge(s, now); {
 	case state == stateFailed:
@@ -112,11 +111,11 @@ func certificateProblem(s ingress.CertificateState, now time.Time) (_ view.Probl
 		expiring.What = fmt.Sprintf("the certificate of %s is valid until %s, but cannot be replaced%s", s.Name, end, cause)
 		return expiring, true
 	}
-	return view.Problem{}, false
+	return record.Problem{}, false
 }
 
 // RouteProblems reports the routes whose requests fail, once for each document.
-func RouteProblems(snap rounds.Snapshot) (out []view.Problem) {
+func RouteProblems(snap rounds.Snapshot) (out []record.Problem) {
 	r := round{in: snap.Inputs, result: snap.Result}
 
 	reported := map[schema.Name]bool{}
@@ -133,10 +132,10 @@ func RouteProblems(snap rounds.Snapshot) (out []view.Problem) {
 }
 
 // routeProblem says why a route has no endpoints on this node. If only this node lacks them, that matters only to a proxy here.
-func routeProblem(snap rounds.Snapshot, route *schema.Route) (_ view.Problem, found bool) {
+func routeProblem(snap rounds.Snapshot, route *schema.Route) (_ record.Problem, found bool) {
 	subject := "route " + route.Document.String()
 	if route.Refusal != "" {
-		return view.Problem{
+		return record.Problem{
 			Code: "route-refused", Subject: subject,
 			What:   fmt.Sprintf("%s is not served: %s", route.URL(), route.Refusal),
 			Remedy: fmt.Sprintf("correct %s %s (%s)", route.Kind, route.Document, route.Place),
@@ -150,22 +149,22 @@ func routeProblem(snap rounds.Snapshot, route *schema.Route) (_ view.Problem, fo
 	isElsewhere := func(f services.Frontend) bool { return f.Port == port.Port && f.NoLocalEndpoints }
 	if c := snap.Inputs.Revision.Config; port != nil && slices.ContainsFunc(service.Frontends, isElsewhere) {
 		isLocal := func(p *schema.Pod) bool { return p.NodeName == snap.Inputs.Node }
-		return view.Problem{
+		return record.Problem{
 			Code: "route-unreachable", Subject: subject, What: what + " on the proxy's node, and internalTrafficPolicy is Local", Remedy: remedy,
 		}, slices.ContainsFunc(podsOf(c, c.Cluster.Ingress.Class(route.Class)), isLocal)
 	}
 
 	isExplained := port != nil && rounds.IsDown(snap, service)
-	return view.Problem{
+	return record.Problem{
 		Code: "route-no-endpoints", Subject: subject, What: what, Remedy: remedy, Unsure: isExplained || rounds.IsJoining(snap),
 	}, true
 }
 
 // HiddenClientProblems reports the Services that hide their clients from proxies that test addresses.
-func HiddenClientProblems(snap rounds.Snapshot) []view.Problem {
+func HiddenClientProblems(snap rounds.Snapshot) []record.Problem {
 	c := snap.Inputs.Revision.Config
 
-	var out []view.Problem
+	var out []record.Problem
 	for i := range c.Cluster.Ingress.Classes {
 		class := &c.Cluster.Ingress.Classes[i]
 		if !testsClients(c, class) {
@@ -177,7 +176,7 @@ func HiddenClientProblems(snap rounds.Snapshot) []view.Problem {
 				continue
 			}
 
-			out = append(out, view.Problem{
+			out = append(out, record.Problem{
 				Code: "route-client-hidden", Subject: "service " + s.Meta.Name.String(),
 				What: fmt.Sprintf("service %s hides the address of clients that arrive through another node, so they pass no "+
 					"source ranges and trustedProxies of the ingress class %s", s.Meta.Name, class.Name),

@@ -9,9 +9,9 @@ import (
 
 	"github.com/poplin-net/poplin/cmd/internal/ingress"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds"
+	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler/goldentest"
 	"github.com/poplin-net/poplin/reconciler/services"
-	"github.com/poplin-net/poplin/reconciler/view"
 	"github.com/poplin-net/poplin/schema"
 )
 
@@ -82,7 +82,7 @@ func TestPolicyBeforeTheProxies(t *testing.T) {
 func TestOnlyHostWithAProxyIsShutDown(t *testing.T) {
 	for place, want := range map[string]int{"nodeName: b": 1, `nodeSelector: {edge: "1"}`: 0} {
 		snap := roundWith(t, "", `nodeSelector: {edge: "1"}`, place)
-		snap.Result.View.Peers[0].State, snap.Result.View.Peers[0].Leaving = view.Failed, true
+		snap.Result.View.Peers[0].State, snap.Result.View.Peers[0].Leaving = record.Failed, true
 		if got := ClassProblems(snap); len(got) != want {
 			t.Errorf("%s: %+v", place, got)
 		}

@@ -6,12 +6,12 @@ import (
 
 	"github.com/poplin-net/poplin/cmd/internal/ingress"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds"
-	"github.com/poplin-net/poplin/reconciler/view"
+	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/schema"
 )
 
 // BypassProblems reports the routes that reach a protected path of a backend without its restriction, once for each document.
-func BypassProblems(snap rounds.Snapshot) (out []view.Problem) {
+func BypassProblems(snap rounds.Snapshot) (out []record.Problem) {
 	isReported := map[schema.Name]bool{}
 	for _, b := range snap.Inputs.Revision.Config.Bypasses {
 		if b.IsIntended || isReported[b.Route.Document] {
@@ -19,7 +19,7 @@ func BypassProblems(snap rounds.Snapshot) (out []view.Problem) {
 		}
 
 		isReported[b.Route.Document] = true
-		out = append(out, view.Problem{
+		out = append(out, record.Problem{
 			Code: "route-unprotected", Subject: "route " + b.Route.Document.String(), What: b.String(), Remedy: b.Remedy(),
 		})
 	}
@@ -27,7 +27,7 @@ func BypassProblems(snap rounds.Snapshot) (out []view.Problem) {
 }
 
 // OpenLoginProblems reports the login servers that admit anonymous visitors at a proxy of this node, once for each document.
-func (p *Proxies) OpenLoginProblems(snap rounds.Snapshot) (out []view.Problem) {
+func (p *Proxies) OpenLoginProblems(snap rounds.Snapshot) (out []record.Problem) {
 	isOpen := map[classRoute]bool{}
 	for _, local := range p.snapshot() {
 		for _, s := range local.report.Routes {
@@ -49,7 +49,7 @@ func (p *Proxies) OpenLoginProblems(snap rounds.Snapshot) (out []view.Problem) {
 		}
 
 		isReported[route.Document] = true
-		out = append(out, view.Problem{
+		out = append(out, record.Problem{
 			Code: "route-login-open", Subject: "route " + route.Document.String(),
 			What: fmt.Sprintf("the login of %s admits everybody: %s answers an anonymous request with success",
 				route.URL(), ingress.BackendName(login.Server)),

@@ -20,9 +20,9 @@ import (
 	"github.com/google/go-cmp/cmp/cmpopts"
 
 	"github.com/poplin-net/poplin/cmd/internal/ingress"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds"
 	"github.com/poplin-net/poplin/cmd/poplin/metrics"
 	"github.com/poplin-net/poplin/cmd/poplin/planner"
-	"github.com/poplin-net/poplin/cmd/poplin/report"
 	"github.com/poplin-net/poplin/cmd/poplin/revision"
 	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler/goldentest"
@@ -67,15 +67,15 @@ var compareAddresses = cmpopts.EquateComparable(netip.Addr{}, netip.AddrPort{})
 
 // testRound is a round on node a. Node b publishes its proxy, and one that no document has. Node c publishes a container
 // with the name of its proxy, node d an address of node b, and the removed node e all that it used to.
-func testRound(t *testing.T) report.Snapshot { return roundOf(t, documents) }
+func testRound(t *testing.T) rounds.Snapshot { return roundOf(t, documents) }
 
 // roundOf is testRound with other documents.
-func roundOf(t *testing.T, documents string) report.Snapshot {
+func roundOf(t *testing.T, documents string) rounds.Snapshot {
 	pod := func(name, address string) record.Pod {
 		return record.Pod{Namespace: "default", Name: name, Addresses: goldentest.Addresses(address), Ready: true, ProxyKey: "key-" + name}
 	}
-	peer := func(name, subnet string, pods ...record.Pod) view.Peer {
-		return view.Peer{Name: name, State: view.Alive, Subnets: []netip.Prefix{netip.MustParsePrefix(subnet)}, Pods: pods}
+	peer := func(name, subnet string, pods ...record.Pod) record.Peer {
+		return record.Peer{Name: name, State: record.Alive, Subnets: []netip.Prefix{netip.MustParsePrefix(subnet)}, Pods: pods}
 	}
 
 	container := pod("proxy-c", "10.244.3.2")
@@ -83,7 +83,7 @@ func roundOf(t *testing.T, documents string) report.Snapshot {
 
 	v := view.View{
 		Self: view.Self{Name: "a", Subnets: []netip.Prefix{netip.MustParsePrefix("10.244.1.0/24")}},
-		Peers: []view.Peer{
+		Peers: []record.Peer{
 			peer("b", "10.244.2.0/24", pod("other", "10.244.2.4"), pod("proxy-b", "10.244.2.2"), pod("web", "10.244.2.3")),
 			peer("c", "10.244.3.0/24", container),
 			peer("d", "10.244.4.0/24", pod("proxy-d", "10.244.2.9")),
@@ -93,7 +93,7 @@ func roundOf(t *testing.T, documents string) report.Snapshot {
 	v.Peers[0].Sources = goldentest.Addresses("192.0.2.102")
 
 	config := goldentest.Config(t, documents)
-	snap := report.Snapshot{Inputs: planner.Inputs{Revision: &revision.Revision{Config: config}}}
+	snap := rounds.Snapshot{Inputs: planner.Inputs{Revision: &revision.Revision{Config: config}}}
 	snap.Inputs.Node = "a"
 	snap.Result.View = v
 	snap.Result.Services = services.NewResolver(config).Resolve(v, services.Host{Node: "a"})
@@ -102,7 +102,7 @@ func roundOf(t *testing.T, documents string) report.Snapshot {
 }
 
 // prepared returns Proxies that have the tables of a round, and the number of rounds that they request.
-func prepared(t *testing.T, snap report.Snapshot) (*Proxies, *atomic.Int32) {
+func prepared(t *testing.T, snap rounds.Snapshot) (*Proxies, *atomic.Int32) {
 	kicks := new(atomic.Int32)
 	p := New(Options{RunDir: t.TempDir(), Kick: func() { kicks.Add(1) }, Log: slog.New(slog.DiscardHandler)})
 
@@ -166,7 +166,7 @@ func TestSilentProxy(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p, kicks := prepared(t, snap)
 		published := func() string { return p.WithKeys([]record.Pod{{Namespace: "default", Name: "proxy-a"}})[0].ProxyKey }
-		isDown := func(problem view.Problem) bool {
+		isDown := func(problem record.Problem) bool {
 			return problem.Code == "proxy-down" && problem.Subject == "class public"
 		}
 
@@ -260,7 +260,7 @@ func TestMetrics(t *testing.T) {
 	put(p, string(body))
 
 	m := metrics.New(func() metrics.Node { return metrics.Node{} })
-	m.Register(p.Collector(func() report.Snapshot { return snap }))
+	m.Register(p.Collector(func() rounds.Snapshot { return snap }))
 	response := httptest.NewRecorder()
 	m.ServeHTTP(response, httptest.NewRequest("GET", "/metrics", nil))
 	text := response.Body.String()

@@ -13,7 +13,7 @@ import (
 	"github.com/coreos/go-systemd/v22/dbus"
 	"github.com/fsnotify/fsnotify"
 
-	"github.com/poplin-net/poplin/reconciler/view"
+	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler/wake"
 )
 
@@ -53,14 +53,14 @@ func (u *units) keepResolvers(ctx context.Context) {
 }
 
 // resolverProblems reports that the last attempt of keepResolvers has failed.
-func (u *units) resolverProblems() []view.Problem {
+func (u *units) resolverProblems() []record.Problem {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 
 	if u.resolverErr == nil || len(u.wanted) == 0 {
 		return nil
 	}
-	return []view.Problem{{
+	return []record.Problem{{
 		Code: "proxy-resolver-lost", Subject: "host",
 		What:   fmt.Sprintf("a proxy may use the host's resolver instead of the cluster's: %v", u.resolverErr),
 		Remedy: "run `systemctl restart 'poplin-ingress@*'`; this is checked again within a minute",

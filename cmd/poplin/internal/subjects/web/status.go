@@ -9,7 +9,7 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/api"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds"
 	"github.com/poplin-net/poplin/cmd/poplin/planner"
-	"github.com/poplin-net/poplin/reconciler/view"
+	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/schema"
 )
 
@@ -35,7 +35,7 @@ func (r round) describeClass(class *schema.IngressClass, running map[string]prox
 	var states map[string]ingress.CertificateState // nil without a running proxy on this node
 	for _, pod := range podsOf(c, class) {
 		node, published := r.published(pod)
-		isRunning := node != nil && node.State == view.Alive && published.ProxyKey != ""
+		isRunning := node != nil && node.State == record.Alive && published.ProxyKey != ""
 
 		if local, found := running[planner.NetnsName(pod)]; found {
 			isRunning = true

@@ -11,7 +11,7 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/api"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds/questions"
-	"github.com/poplin-net/poplin/reconciler/view"
+	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/schema"
 )
 
@@ -203,7 +203,7 @@ func (s requestSums) addTo(described api.Route, route *schema.Route) api.Route {
 		described.Login += " that admits everybody"
 	}
 	if described.Failure == "" && sum.outage != "" {
-		described.Failure = sum.outage + " (seen on " + view.JoinNames(sum.failing) + ")"
+		described.Failure = sum.outage + " (seen on " + record.JoinNames(sum.failing) + ")"
 	}
 	return described
 }

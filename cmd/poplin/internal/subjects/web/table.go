@@ -91,7 +91,7 @@ func (r round) peers(own *schema.Pod, class *schema.IngressClass) []ingress.Peer
 			continue
 		}
 
-		peer := ingress.Peer{Node: node.Name, Alive: node.State == view.Alive}
+		peer := ingress.Peer{Node: node.Name, Alive: node.State == record.Alive}
 		for _, a := range published.Addresses {
 			if !peer.Address.IsValid() && view.Owns(node.Subnets, a) && hasFamilyOf(r.result.PodAddresses[own.Meta.Name], a) {
 				peer.Address, peer.Fingerprint = netip.AddrPortFrom(a, ingress.PeerPort), published.ProxyKey
@@ -106,7 +106,7 @@ func (r round) peers(own *schema.Pod, class *schema.IngressClass) []ingress.Peer
 
 // published returns the node of a pod, and what that node says about the pod. The node is nil if it is this one, is not
 // a member, or runs no daemon.
-func (r round) published(pod *schema.Pod) (*view.Peer, record.Pod) {
+func (r round) published(pod *schema.Pod) (*record.Peer, record.Pod) {
 	c := r.config()
 	node := r.result.View.Peer(pod.NodeName)
 	if node == nil || len(c.Nodes) > 0 && c.Node(pod.NodeName) == nil || planner.IsExternal(c, pod.NodeName) {

@@ -8,7 +8,7 @@ import (
 	"github.com/poplin-net/poplin/cmd/internal/lists"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/contract"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/firewall/access"
-	"github.com/poplin-net/poplin/reconciler/view"
+	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/schema"
 )
 
@@ -44,7 +44,7 @@ func compare(c *contract.Comparison) {
 	slices.SortStableFunc(effects, func(a, b effect) int { return cmp.Compare(a.importance, b.importance) })
 
 	for _, e := range effects[:min(len(effects), maxEffects)] {
-		hosts := view.JoinNames(nodes[e])
+		hosts := record.JoinNames(nodes[e])
 		if len(nodes[e]) == len(names) && (len(names) > 1 || names[0] == "") {
 			hosts = "all nodes"
 		}

@@ -12,6 +12,7 @@ import (
 
 	"github.com/poplin-net/poplin/overlay/ledger"
 	"github.com/poplin-net/poplin/overlay/membership"
+	"github.com/poplin-net/poplin/overlay/peerlist"
 	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler/wireguard"
 	"github.com/poplin-net/poplin/schema"
@@ -215,7 +216,7 @@ func (e *Enrollment) addSubnets(h Host) error {
 }
 
 // warnOfUnknownClaims names the nodes whose subnets this host may have chosen, because it has never heard of them.
-func (e *Enrollment) warnOfUnknownClaims(h Host, known membership.Snapshot) {
+func (e *Enrollment) warnOfUnknownClaims(h Host, known peerlist.Snapshot) {
 	var unknown []string
 	for _, n := range h.Config.Nodes {
 		name := n.Meta.Name.Name

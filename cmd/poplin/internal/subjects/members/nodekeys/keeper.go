@@ -16,7 +16,7 @@ import (
 
 	"github.com/poplin-net/poplin/cmd/poplin/internal/rollout"
 	"github.com/poplin-net/poplin/overlay/durable"
-	"github.com/poplin-net/poplin/reconciler/view"
+	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler/wireguard"
 	"github.com/poplin-net/poplin/schema"
 	"github.com/poplin-net/poplin/schema/text"
@@ -98,9 +98,9 @@ func (k Keeper) differs(c *schema.Config) bool {
 }
 
 // Problems says what to commit if the other nodes or clients expect another key.
-func (k Keeper) Problems(c *schema.Config) []view.Problem {
+func (k Keeper) Problems(c *schema.Config) []record.Problem {
 	if owner := k.owner(c); owner != "" && (k.differs(c) || c.Node(k.Node) == nil) {
-		return []view.Problem{k.foreignKey(owner)}
+		return []record.Problem{k.foreignKey(owner)}
 	}
 	if !k.differs(c) {
 		return nil
@@ -114,7 +114,7 @@ func (k Keeper) Problems(c *schema.Config) []view.Problem {
 	}
 
 	key := cmp.Or(k.Keys.Next(), k.Keys.Public())
-	return []view.Problem{{
+	return []record.Problem{{
 		Code: "node-key-differs", Subject: "host",
 		What: fmt.Sprintf("%s: Node %s has another key than this host", effect, k.Node),
 		Remedy: fmt.Sprintf("commit `publicKey: %s` in the spec of that Node at %s, or correct --node if this host is another one",
@@ -134,11 +134,11 @@ func (k Keeper) owner(c *schema.Config) string {
 }
 
 // foreignKey reports that this host has the key of another Node. That key cannot be committed twice.
-func (k Keeper) foreignKey(owner string) view.Problem {
+func (k Keeper) foreignKey(owner string) record.Problem {
 	remove := text.Command("systemctl stop poplin; rm -f -- %s %s %s; systemctl start poplin",
 		durable.WireGuardKey.In(k.StateDir), durable.NextKey.In(k.StateDir), durable.FormerKeys.In(k.StateDir))
 
-	return view.Problem{
+	return record.Problem{
 		Code: "node-key-differs", Subject: "host",
 		What:   fmt.Sprintf("this host runs as %s, but has the key of Node %s", k.Node, owner),
 		Remedy: fmt.Sprintf("if it is %s, correct --node; if it is a copy, run this, and commit its new key: %s", owner, remove),

@@ -7,7 +7,7 @@ import (
 	"net/netip"
 	"slices"
 
-	"github.com/poplin-net/poplin/overlay/membership"
+	"github.com/poplin-net/poplin/overlay/peerlist"
 	"github.com/poplin-net/poplin/reconciler"
 	"github.com/poplin-net/poplin/reconciler/object"
 	"github.com/poplin-net/poplin/schema"
@@ -29,7 +29,7 @@ type access struct {
 	hasAllSubnets bool
 }
 
-func newAccess(c *schema.Config, self string, gossip membership.Snapshot) access {
+func newAccess(c *schema.Config, self string, gossip peerlist.Snapshot) access {
 	a := access{
 		nodes: map[string]*schema.Node{}, keys: map[string]bool{}, subnets: map[netip.Prefix]bool{},
 		addresses: map[netip.Addr]bool{}, keyless: map[netip.Addr]bool{},
@@ -60,7 +60,7 @@ func newAccess(c *schema.Config, self string, gossip membership.Snapshot) access
 	return a
 }
 
-func (a *access) addSubnets(c *schema.Config, gossip membership.Snapshot) {
+func (a *access) addSubnets(c *schema.Config, gossip peerlist.Snapshot) {
 	hasSubnet := map[string]bool{}
 	for _, o := range gossip.Owners {
 		a.subnets[o.Prefix] = a.nodes[o.Node] != nil

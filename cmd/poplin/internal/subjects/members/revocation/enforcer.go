@@ -25,7 +25,7 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/internal/rollout/runner"
 	"github.com/poplin-net/poplin/cmd/poplin/revision"
 	"github.com/poplin-net/poplin/overlay/durable"
-	"github.com/poplin-net/poplin/overlay/membership"
+	"github.com/poplin-net/poplin/overlay/peerlist"
 	"github.com/poplin-net/poplin/reconciler"
 	"github.com/poplin-net/poplin/reconciler/wake"
 )
@@ -45,7 +45,7 @@ type Options struct {
 	// Targets have the objects that admit members. They must be safe for concurrent use.
 	Targets []reconciler.Target
 	// Gossip returns what is known of the other nodes. RestrictGossip makes gossip refuse those that Documents lack.
-	Gossip         func() membership.Snapshot
+	Gossip         func() peerlist.Snapshot
 	RestrictGossip func()
 
 	Spool *durable.Spool
@@ -61,13 +61,13 @@ type Enforcer struct {
 	// verified are the members for which the host was found correct after a round, or nil.
 	verified members
 
-	mu     sync.Mutex
-	record record
+	mu       sync.Mutex
+	register register
 }
 
 // New returns an Enforcer.
 func New(o Options) *Enforcer {
-	return &Enforcer{o: o, record: record{self: o.Node, entries: o.Saved.entries, confirmed: o.Saved.members}}
+	return &Enforcer{o: o, register: register{self: o.Node, entries: o.Saved.entries, confirmed: o.Saved.members}}
 }
 
 // Run checks the host after the start and after each change of the documents, in case no round ends.
@@ -136,16 +136,16 @@ func (e *Enforcer) updateRecord(now documents, failure error) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 
-	e.record.failure = failure
-	changed := e.record.follow(now, time.Now())
-	if len(e.record.entries) > 0 {
-		changed = e.record.confirm(now, e.o.Gossip()) || changed
+	e.register.failure = failure
+	changed := e.register.follow(now, time.Now())
+	if len(e.register.entries) > 0 {
+		changed = e.register.confirm(now, e.o.Gossip()) || changed
 	}
 
 	if !changed {
 		return
 	}
-	if err := e.o.Spool.Save(durable.Revoked, e.record.entries); err != nil {
+	if err := e.o.Spool.Save(durable.Revoked, e.register.entries); err != nil {
 		e.o.Log.Warn("cannot save the list of revocations", "error", err)
 	}
 }

@@ -10,7 +10,7 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/api"
 	"github.com/poplin-net/poplin/cmd/poplin/revision"
 	"github.com/poplin-net/poplin/overlay/durable"
-	"github.com/poplin-net/poplin/overlay/membership"
+	"github.com/poplin-net/poplin/overlay/peerlist"
 	"github.com/poplin-net/poplin/reconciler"
 	"github.com/poplin-net/poplin/reconciler/object"
 	"github.com/poplin-net/poplin/schema"
@@ -46,7 +46,7 @@ func follow(t *testing.T, c *schema.Config) *revision.Follower {
 func (h *host) enforce(t *testing.T, c *schema.Config) *Enforcer {
 	e := New(Options{
 		Node: "a", Documents: follow(t, c), Targets: []reconciler.Target{h},
-		Gossip:         func() membership.Snapshot { return membership.Snapshot{} },
+		Gossip:         func() peerlist.Snapshot { return peerlist.Snapshot{} },
 		RestrictGossip: func() { h.isGossipRestricted = true },
 		Spool:          durable.OpenSpool(t.TempDir(), ""), Log: slog.New(slog.DiscardHandler),
 	})
@@ -152,10 +152,10 @@ func TestGossipCannotKeepAReplacedKey(t *testing.T) {
 	c := roster(t, "a", "b")
 	c.Node("b").PublicKey = "new"
 
-	var peer membership.Peer
+	var peer peerlist.Peer
 	peer.Name = "b"
 	peer.PublicKey = "old"
-	a := newAccess(c, "a", membership.Snapshot{Peers: []membership.Peer{peer}})
+	a := newAccess(c, "a", peerlist.Snapshot{Peers: []peerlist.Peer{peer}})
 
 	for key, want := range map[string]bool{"old": false, "new": true} {
 		if got := a.allows(object.WireGuardPeer{PublicKey: key, Subnet: netip.MustParsePrefix("10.244.2.0/24")}); got != want {

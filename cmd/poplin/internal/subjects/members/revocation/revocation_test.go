@@ -11,12 +11,11 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/revision"
 	"github.com/poplin-net/poplin/overlay/durable"
 	"github.com/poplin-net/poplin/overlay/ledger"
-	"github.com/poplin-net/poplin/overlay/membership"
-	gossiped "github.com/poplin-net/poplin/overlay/record"
+	"github.com/poplin-net/poplin/overlay/peerlist"
+	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler"
 	"github.com/poplin-net/poplin/reconciler/goldentest"
 	"github.com/poplin-net/poplin/reconciler/object"
-	"github.com/poplin-net/poplin/reconciler/view"
 	"github.com/poplin-net/poplin/schema"
 )
 
@@ -37,14 +36,14 @@ func TestMembersThatOnlyGossipDescribes(t *testing.T) {
 		return object.WireGuardPeer{PublicKey: key, Subnet: subnet(9), Endpoint: netip.MustParseAddrPort(from + ":51820")}
 	}
 
-	heard := membership.Snapshot{Owners: []ledger.Owner{{Node: "b"}, {Node: "c"}}, Peers: make([]membership.Peer, 2)}
+	heard := peerlist.Snapshot{Owners: []ledger.Owner{{Node: "b"}, {Node: "c"}}, Peers: make([]peerlist.Peer, 2)}
 	for i, name := range []string{"b", "c"} {
 		heard.Owners[i].Prefix = subnet(i + 2)
 		heard.Peers[i].Name, heard.Peers[i].PublicKey = name, name
 	}
 
 	for _, c := range []struct {
-		gossip membership.Snapshot
+		gossip peerlist.Snapshot
 		object reconciler.Object
 		want   bool
 	}{
@@ -52,10 +51,10 @@ func TestMembersThatOnlyGossipDescribes(t *testing.T) {
 		{heard, session("c", "192.0.2.3"), false},
 		{heard, source(2), true},
 		{heard, source(3), false},
-		{membership.Snapshot{}, session("b", "192.0.2.2"), true},
-		{membership.Snapshot{}, session("c", "192.0.2.3"), false},
-		{membership.Snapshot{}, source(2), true},
-		{membership.Snapshot{Joined: true}, source(3), false},
+		{peerlist.Snapshot{}, session("b", "192.0.2.2"), true},
+		{peerlist.Snapshot{}, session("c", "192.0.2.3"), false},
+		{peerlist.Snapshot{}, source(2), true},
+		{peerlist.Snapshot{Joined: true}, source(3), false},
 	} {
 		if newAccess(roster(t, "a", "b"), "a", c.gossip).allows(c.object) != c.want {
 			t.Errorf("%s with %+v: want %t", c.object, c.gossip, c.want)
@@ -87,17 +86,17 @@ func TestConfirmations(t *testing.T) {
 		"is older, and cannot apply it":  {digest: "new", unapplied: "error", hasAlert: true},
 		"is older, and lacks the commit": {digest: "old", hasAlert: true},
 	} {
-		peer := membership.Peer{Peer: view.Peer{Name: "b", State: view.Alive}}
+		peer := peerlist.Peer{Peer: record.Peer{Name: "b", State: record.Alive}}
 		peer.Members, peer.Digest, peer.Unapplied = c.members, c.digest, c.unapplied
 		peer.Stopping = c.isStopping
 		peer.Unverified = c.isUnverified
 		if c.isDead {
-			peer.State = view.Failed
+			peer.State = record.Failed
 		}
 
-		r, now := record{self: "a", confirmed: before}, time.Now()
+		r, now := register{self: "a", confirmed: before}, time.Now()
 		r.follow(d, now)
-		r.confirm(d, membership.Snapshot{Peers: []membership.Peer{peer}})
+		r.confirm(d, peerlist.Snapshot{Peers: []peerlist.Peer{peer}})
 
 		alerts := fmt.Sprint(r.problems(now.Add(deliveryTime)))
 		if (len(r.list()[0].Unconfirmed) == 0) != c.isConfirmed || strings.Contains(alerts, "b may still admit node c") != c.hasAlert ||
@@ -114,7 +113,7 @@ func TestConfirmations(t *testing.T) {
 func TestAReturnWithdrawsConfirmations(t *testing.T) {
 	config := roster(t, "a", "b")
 	with, without := membersOf(roster(t, "a", "b", "c")), membersOf(config)
-	r := record{self: "a", confirmed: with}
+	r := register{self: "a", confirmed: with}
 
 	for _, step := range []struct {
 		name        string
@@ -128,12 +127,12 @@ func TestAReturnWithdrawsConfirmations(t *testing.T) {
 		{"a has a second removal", without, with, "[b]", 1},
 		{"both have it", without, without, "[]", 0},
 	} {
-		peer := membership.Peer{Peer: view.Peer{Name: "b", State: view.Alive}}
+		peer := peerlist.Peer{Peer: record.Peer{Name: "b", State: record.Alive}}
 		peer.Members = step.there.digest()
 
 		d := documents{confirmed: without, running: step.here, newest: step.here, nodes: config.Nodes}
 		r.follow(d, time.Now())
-		r.confirm(d, membership.Snapshot{Peers: []membership.Peer{peer}})
+		r.confirm(d, peerlist.Snapshot{Peers: []peerlist.Peer{peer}})
 
 		got, alerts := fmt.Sprint(r.list()[0].Unconfirmed), r.problems(time.Now().Add(deliveryTime))
 		if got != step.unconfirmed || len(alerts) != step.alerts {
@@ -149,13 +148,13 @@ func TestWhoConfirmsAClient(t *testing.T) {
 	}
 
 	// All peers are behind. The client has moved from c to b, and c lacks that commit too.
-	var gossip membership.Snapshot
+	var gossip peerlist.Snapshot
 	for _, name := range []string{"b", "c", "d"} {
-		gossip.Peers = append(gossip.Peers, membership.Peer{Peer: view.Peer{Name: name, State: view.Alive}})
+		gossip.Peers = append(gossip.Peers, peerlist.Peer{Peer: record.Peer{Name: name, State: record.Alive}})
 	}
-	gossip.Peers[1].Pods = []gossiped.Pod{{Namespace: "default", Name: "ada"}}
+	gossip.Peers[1].Pods = []record.Pod{{Namespace: "default", Name: "ada"}}
 
-	r := record{self: "a", confirmed: of("a", "b", "c", "d").confirmed}
+	r := register{self: "a", confirmed: of("a", "b", "c", "d").confirmed}
 	r.confirmed["default/ada"] = member{Name: "default/ada", Key: "k", Gateway: "b"}
 
 	for i, d := range []documents{of("a", "b", "c", "d"), of("a", "c", "d")} {

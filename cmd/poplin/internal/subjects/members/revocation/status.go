@@ -9,7 +9,7 @@ import (
 
 	"github.com/poplin-net/poplin/cmd/internal/panics"
 	"github.com/poplin-net/poplin/cmd/poplin/api"
-	"github.com/poplin-net/poplin/reconciler/view"
+	"github.com/poplin-net/poplin/overlay/record"
 )
 
 // deliveryTime is how long other nodes may lack a revocation before that is a problem.
@@ -20,10 +20,10 @@ func (e *Enforcer) Published() string {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 
-	if e.record.failure != nil || e.record.digest == "" {
+	if e.register.failure != nil || e.register.digest == "" {
 		return unverified
 	}
-	return e.record.digest
+	return e.register.digest
 }
 
 // Describe adds the recent revocations and their problems. It needs no round.
@@ -31,12 +31,12 @@ func (e *Enforcer) Describe(s *api.Status) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 
-	s.Revocations = e.record.list()
-	s.Problems = append(s.Problems, e.record.problems(time.Now())...)
+	s.Revocations = e.register.list()
+	s.Problems = append(s.Problems, e.register.problems(time.Now())...)
 }
 
 // list counts a peer as unconfirmed again while its members differ. That is no problem: it may only be ahead of this node.
-func (r *record) list() []api.Revocation {
+func (r *register) list() []api.Revocation {
 	var out []api.Revocation
 	for _, e := range r.entries {
 		unconfirmed := slices.Clone(e.Unconfirmed)
@@ -58,12 +58,12 @@ func (r *record) list() []api.Revocation {
 }
 
 // isReplaced reports whether the name of a revoked member is in use with another key.
-func (r *record) isReplaced(m member) bool {
+func (r *register) isReplaced(m member) bool {
 	_, isListed := r.confirmed[m.Name]
 	return isListed
 }
 
-func (r *record) label(m member) string {
+func (r *register) label(m member) string {
 	name := "node " + m.Name
 	if m.isClient() {
 		name = "client " + m.Name
@@ -75,7 +75,7 @@ func (r *record) label(m member) string {
 	return name
 }
 
-func (r *record) problems(now time.Time) []view.Problem {
+func (r *register) problems(now time.Time) []record.Problem {
 	admitted := map[string][]string{} // by node
 	for _, e := range r.entries {
 		if r.newest.admits(e.member) { // it is about to return
@@ -96,11 +96,11 @@ func (r *record) problems(now time.Time) []view.Problem {
 		own = []string{"a key or an address"}
 	}
 
-	var out []view.Problem
+	var out []record.Problem
 	if r.failure != nil && len(own) > 0 {
-		out = append(out, view.Problem{
+		out = append(out, record.Problem{
 			Code: "revocation-failed", Subject: "host",
-			What:   fmt.Sprintf("%s may still admit %s, which the documents revoke: %v", r.self, view.JoinNames(own), r.failure),
+			What:   fmt.Sprintf("%s may still admit %s, which the documents revoke: %v", r.self, record.JoinNames(own), r.failure),
 			Remedy: "remove the cause, or reboot the host; the daemon keeps trying",
 		})
 	}
@@ -111,9 +111,9 @@ func (r *record) problems(now time.Time) []view.Problem {
 	}
 
 	for _, node := range slices.Sorted(maps.Keys(admitted)) {
-		out = append(out, view.Problem{
+		out = append(out, record.Problem{
 			Code: "revocation-unconfirmed", Subject: "peer " + node,
-			What:   fmt.Sprintf("%s may still admit %s: it has not confirmed the revocation", node, view.JoinNames(admitted[node])),
+			What:   fmt.Sprintf("%s may still admit %s: it has not confirmed the revocation", node, record.JoinNames(admitted[node])),
 			Remedy: fmt.Sprintf("run `poplin status` on %s: it lacks the commit, or cannot apply it", node),
 		})
 	}

@@ -8,8 +8,8 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/internal/admission/changes"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/contract"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/policies/access"
+	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler/compile"
-	"github.com/poplin-net/poplin/reconciler/view"
 	"github.com/poplin-net/poplin/schema"
 )
 
@@ -44,7 +44,7 @@ func compareClients(c *contract.Comparison) {
 	for _, p := range after.Pods {
 		if was := earlier[p.ClientKey]; was != nil {
 			if lines := outdatedLines(before, after, was, p); len(lines) > 0 {
-				c.Add(contract.Outage, "the file of client %s needs another %s; `poplin client show` prints it", p.Meta.Name, view.JoinNames(lines))
+				c.Add(contract.Outage, "the file of client %s needs another %s; `poplin client show` prints it", p.Meta.Name, record.JoinNames(lines))
 			}
 		}
 	}

@@ -8,7 +8,7 @@ import (
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
 	"github.com/poplin-net/poplin/cmd/poplin/revision"
-	"github.com/poplin-net/poplin/reconciler/view"
+	"github.com/poplin-net/poplin/overlay/record"
 )
 
 // Refuses reports whether the node has locked out a former node, client or key. With all, every node must have, also one that
@@ -24,7 +24,7 @@ func Refuses(s api.Status, who string, all bool) (bool, string) {
 		missing := slices.DeleteFunc(slices.Clone(r.Unconfirmed), func(node string) bool { return !all && !isClient && node != s.Node })
 
 		if len(missing) > 0 {
-			return false, fmt.Sprintf("%s may still admit %s; run `poplin status` there", view.JoinNames(missing), who)
+			return false, fmt.Sprintf("%s may still admit %s; run `poplin status` there", record.JoinNames(missing), who)
 		}
 	}
 	return true, ""

@@ -18,8 +18,8 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds"
 	"github.com/poplin-net/poplin/cmd/poplin/planner"
 	"github.com/poplin-net/poplin/overlay/durable"
+	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler/compile"
-	"github.com/poplin-net/poplin/reconciler/view"
 	"github.com/poplin-net/poplin/reconciler/wake"
 	"github.com/poplin-net/poplin/reconciler/wireguard"
 	"github.com/poplin-net/poplin/schema"
@@ -216,11 +216,11 @@ func (r *Resolver) record(name string, found []netip.Addr, err error) bool {
 }
 
 // Problems reports the names whose last lookup has failed.
-func (r *Resolver) Problems(rounds.Snapshot) []view.Problem {
+func (r *Resolver) Problems(rounds.Snapshot) []record.Problem {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 
-	var out []view.Problem
+	var out []record.Problem
 	for _, n := range r.peers {
 		err := r.errs[n.AdvertiseName]
 		if err == nil {
@@ -232,7 +232,7 @@ func (r *Resolver) Problems(rounds.Snapshot) []view.Problem {
 			what += fmt.Sprintf("; this node keeps calling %v", last)
 		}
 
-		out = append(out, view.Problem{
+		out = append(out, record.Problem{
 			Code: "node-name-unresolved", Subject: "peer " + n.Meta.Name.Name, What: what,
 			Remedy: fmt.Sprintf("check the DNS record, /etc/resolv.conf of this host, and spec.advertise in %s", n.Place),
 		})

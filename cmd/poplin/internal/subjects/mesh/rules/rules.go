@@ -6,7 +6,7 @@ import (
 
 	"github.com/poplin-net/poplin/cmd/internal/lists"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/contract"
-	"github.com/poplin-net/poplin/reconciler/view"
+	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/schema"
 )
 
@@ -47,7 +47,7 @@ func compareRelays(c *contract.Comparison) {
 	}
 
 	if len(was) > 0 && len(now) == 0 {
-		c.Add(contract.Outage, "the last relay goes (%s): nodes without a direct path lose each other", view.JoinNames(was))
+		c.Add(contract.Outage, "the last relay goes (%s): nodes without a direct path lose each other", record.JoinNames(was))
 		return
 	}
 
@@ -55,6 +55,6 @@ func compareRelays(c *contract.Comparison) {
 		c.Add(contract.Topology, "%s becomes a relay: all nodes must reach its UDP port %d", name, after.Cluster.Overlay.Port)
 	}
 	for _, name := range lists.Without(was, now) {
-		c.Add(contract.Topology, "%s is no longer a relay: its paths move to %s", name, view.JoinNames(now))
+		c.Add(contract.Topology, "%s is no longer a relay: its paths move to %s", name, record.JoinNames(now))
 	}
 }

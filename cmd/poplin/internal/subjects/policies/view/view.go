@@ -11,7 +11,7 @@ import (
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/display"
-	"github.com/poplin-net/poplin/reconciler/view"
+	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/schema"
 )
 
@@ -29,7 +29,7 @@ func readPolicies(ctx context.Context, client *api.Client) (display.Screen, erro
 	return display.NewScreen(p, "", func(w io.Writer) error {
 		err := WritePolicies(w, p, time.Now())
 		if s, _ := client.Status(ctx); len(s.PartlyIsolated) > 0 {
-			display.Printf(w, "Policies do not apply on the other networks of %s.\n", view.JoinNames(s.PartlyIsolated))
+			display.Printf(w, "Policies do not apply on the other networks of %s.\n", record.JoinNames(s.PartlyIsolated))
 		}
 		return err
 	}), err
@@ -50,7 +50,7 @@ func WritePolicies(w io.Writer, p api.Policies, now time.Time) error {
 	for _, policy := range p.Policies {
 		display.Printf(t, "%s/%s\t%s\t%s\t%s\n", policy.Namespace, policy.Name, strings.Join(policy.Directions, ", "),
 			display.OriginText(policy.Origin),
-			display.OrDash(view.JoinNames(policy.Pods)))
+			display.OrDash(record.JoinNames(policy.Pods)))
 	}
 
 	all := api.ClusterDenials{Nodes: []string{p.Node}, Denials: p.Denials, Incomplete: p.Incomplete}
@@ -60,7 +60,7 @@ func WritePolicies(w io.Writer, p api.Policies, now time.Time) error {
 
 	writeDenials(t, all.Denials, now)
 	if len(all.Denials) == 0 && p.Mode.Active() {
-		display.Printf(t, "\nNo denials on %s.\n", view.JoinNames(all.Nodes))
+		display.Printf(t, "\nNo denials on %s.\n", record.JoinNames(all.Nodes))
 	}
 
 	if len(all.Open) > 0 {

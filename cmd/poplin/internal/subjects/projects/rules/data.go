@@ -8,7 +8,7 @@ import (
 	"github.com/poplin-net/poplin/cmd/internal/lists"
 	"github.com/poplin-net/poplin/cmd/internal/places"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/admission/changes"
-	"github.com/poplin-net/poplin/reconciler/view"
+	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/schema"
 )
 
@@ -95,7 +95,7 @@ func LeftBehindDetail(place places.Place) string {
 }
 
 func (p Pair) moveDetail() string {
-	lost, gained := p.lostNodes(), view.JoinNames(p.gainedNodes())
+	lost, gained := p.lostNodes(), record.JoinNames(p.gainedNodes())
 
 	list := lists.Map(lost, places.Node.Named)
 	if p.IsLeftBehind(list...) {

@@ -11,7 +11,7 @@ import (
 	"github.com/poplin-net/poplin/cmd/internal/lists"
 	"github.com/poplin-net/poplin/cmd/internal/places"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/contract"
-	"github.com/poplin-net/poplin/reconciler/view"
+	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/schema"
 )
 
@@ -54,7 +54,7 @@ func (e effects) add(i contract.Importance, action string, nodes []string, detai
 
 // Describe returns the text of an effect on a Project.
 func Describe(p *schema.Project, action string, nodes []string, detail string) string {
-	return schema.Printable(fmt.Sprintf("project %s is %s on %s%s", p.Meta.Name, action, cmp.Or(view.JoinNames(nodes), "no node"), detail))
+	return schema.Printable(fmt.Sprintf("project %s is %s on %s%s", p.Meta.Name, action, cmp.Or(record.JoinNames(nodes), "no node"), detail))
 }
 
 func (e effects) compareNodes() {

@@ -13,7 +13,7 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/api"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/display"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/sync/syncstate"
-	"github.com/poplin-net/poplin/reconciler/view"
+	"github.com/poplin-net/poplin/overlay/record"
 )
 
 // View is `poplin status projects`.
@@ -52,7 +52,7 @@ func writeProjects(w io.Writer, projects []api.Project) error {
 		}
 		if len(p.DataLeftOn) > 0 {
 			display.Printf(t, "\n%s has left its data on %s; `poplin project move` takes it along, and `purge` deletes it\n",
-				p.Name, view.JoinNames(p.DataLeftOn))
+				p.Name, record.JoinNames(p.DataLeftOn))
 		}
 	}
 	return t.Flush()
@@ -84,7 +84,7 @@ type hostNote struct {
 }
 
 func (n hostNote) write(w io.Writer, p api.Project) {
-	display.Printf(w, "%s on %s: %s\n", p.Name, view.JoinNames(n.nodes), n.text)
+	display.Printf(w, "%s on %s: %s\n", p.Name, record.JoinNames(n.nodes), n.text)
 	if n.remedy != "" {
 		display.Printf(w, "  Remedy: %s\n", n.remedy)
 	}

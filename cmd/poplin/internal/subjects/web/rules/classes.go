@@ -8,7 +8,7 @@ import (
 
 	"github.com/poplin-net/poplin/cmd/internal/lists"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/contract"
-	"github.com/poplin-net/poplin/reconciler/view"
+	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/schema"
 )
 
@@ -121,10 +121,10 @@ func compareProxies(c *contract.Comparison, before, after *schema.Config) {
 	for _, class := range after.Cluster.Ingress.Classes {
 		name := class.Name
 		if lost := lists.Without(was[name], now[name]); len(lost) > 0 {
-			c.Add(contract.Outage, "the routes of the class %s are no longer served on %s", name, view.JoinNames(lost))
+			c.Add(contract.Outage, "the routes of the class %s are no longer served on %s", name, record.JoinNames(lost))
 		}
 		if gained := lists.Without(now[name], was[name]); len(gained) > 0 {
-			c.Add(contract.Topology, "the routes of the class %s are now served on %s", name, view.JoinNames(gained))
+			c.Add(contract.Topology, "the routes of the class %s are now served on %s", name, record.JoinNames(gained))
 		}
 
 		if len(now[name]) == 0 && before.Cluster.Ingress.Class(name) == nil {

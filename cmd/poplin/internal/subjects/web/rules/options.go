@@ -9,7 +9,7 @@ import (
 
 	"github.com/poplin-net/poplin/cmd/internal/ingress"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/contract"
-	"github.com/poplin-net/poplin/reconciler/view"
+	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/schema"
 )
 
@@ -27,7 +27,7 @@ func destinationText(r *schema.Route) string {
 
 // clientsText says who may use a route.
 func clientsText(r *schema.Route) string {
-	names := func(list string) string { return view.JoinNames(strings.Split(list, ", ")) }
+	names := func(list string) string { return record.JoinNames(strings.Split(list, ", ")) }
 
 	text := either(len(r.Allow) > 0, names(contract.ListText(r.Allow)), either(r.Options.HasLogin(), "clients", "all clients"))
 	text += either(len(r.Deny) > 0, " except "+names(contract.ListText(r.Deny)), "")

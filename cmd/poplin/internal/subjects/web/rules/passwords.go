@@ -6,7 +6,7 @@ import (
 
 	"github.com/poplin-net/poplin/cmd/internal/lists"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/contract"
-	"github.com/poplin-net/poplin/reconciler/view"
+	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/schema"
 )
 
@@ -73,5 +73,5 @@ func compareUsers(c *contract.Comparison, was, now *schema.Secret) {
 
 func usersText(users []string) string {
 	slices.Sort(users)
-	return schema.Printable(view.JoinNames(users))
+	return schema.Printable(record.JoinNames(users))
 }

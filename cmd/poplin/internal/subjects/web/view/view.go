@@ -11,7 +11,7 @@ import (
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/display"
-	"github.com/poplin-net/poplin/reconciler/view"
+	"github.com/poplin-net/poplin/overlay/record"
 )
 
 // View is `poplin status routes`.
@@ -66,10 +66,10 @@ func proxiesText(proxies []api.Proxy) string {
 
 	var parts []string
 	if len(nodes[true]) > 0 {
-		parts = append(parts, "the proxy runs on "+view.JoinNames(nodes[true]))
+		parts = append(parts, "the proxy runs on "+record.JoinNames(nodes[true]))
 	}
 	if len(nodes[false]) > 0 {
-		parts = append(parts, "the proxy does not run on "+view.JoinNames(nodes[false]))
+		parts = append(parts, "the proxy does not run on "+record.JoinNames(nodes[false]))
 	}
 	if len(parts) == 0 {
 		return "no proxy yet; a node needs a Pod with the label poplin/ingress-class"

@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/poplin-net/poplin/cmd/poplin/revision"
-	"github.com/poplin-net/poplin/overlay/membership"
-	"github.com/poplin-net/poplin/reconciler/view"
+	"github.com/poplin-net/poplin/overlay/peerlist"
+	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/schema"
 )
 
@@ -66,8 +66,8 @@ func readDocuments(f *revision.Follower) documents {
 	return d
 }
 
-// record has the recent revocations, with the nodes that have yet to confirm them. It is pure.
-type record struct {
+// register has the recent revocations, with the nodes that have yet to confirm them. It is pure.
+type register struct {
 	self    string
 	entries []entry // the oldest first
 
@@ -79,11 +79,11 @@ type record struct {
 	// alive has the peers that answer. The others have a problem of their own.
 	alive map[string]bool
 	// differing are the live peers with another list of members, which may have let a revoked one in again.
-	differing []membership.Peer
+	differing []peerlist.Peer
 }
 
 // follow adds the members that the documents have lost, and forgets those that have returned. It reports whether entries changed.
-func (r *record) follow(d documents, now time.Time) (changed bool) {
+func (r *register) follow(d documents, now time.Time) (changed bool) {
 	if r.digest == "" || !maps.Equal(r.newest, d.newest) {
 		// A member that returns on probation, or is removed again during that, needs new confirmations.
 		for i, e := range r.entries {
@@ -145,7 +145,7 @@ func admitters(m member, nodes []*schema.Node) []string {
 
 // isUninvolved reports whether a peer cannot admit a revoked client, whichever revision it has. A peer that is behind may
 // still be the client's node, and then publishes it as a pod. If that node is revoked too, each peer must refuse the node.
-func (r *record) isUninvolved(peer membership.Peer, m member) bool {
+func (r *register) isUninvolved(peer peerlist.Peer, m member) bool {
 	if !m.isClient() || peer.Name == m.Gateway || !r.confirmed.admits(member{Name: m.Gateway}) {
 		return false
 	}
@@ -161,7 +161,7 @@ func (r *record) isUninvolved(peer membership.Peer, m member) bool {
 
 // confirm removes the nodes that are known to refuse a member from its entry. It reports whether an entry is now complete.
 // Other progress is not worth a write: the same records confirm it again after a restart.
-func (r *record) confirm(d documents, gossip membership.Snapshot) (completed bool) {
+func (r *register) confirm(d documents, gossip peerlist.Snapshot) (completed bool) {
 	confirmed := r.digest
 	if !maps.Equal(d.confirmed, d.newest) {
 		confirmed = d.confirmed.digest()
@@ -176,13 +176,13 @@ func (r *record) confirm(d documents, gossip membership.Snapshot) (completed boo
 	r.alive = map[string]bool{}
 	r.differing = nil
 	for _, p := range gossip.Peers {
-		r.alive[p.Name] = p.State == view.Alive
+		r.alive[p.Name] = p.State == record.Alive
 
 		// Releases up to 0.3.0 publish only their revision.
 		hasAppliedNewest := p.Members == "" && d.digest != "" && p.Digest == d.digest && p.Unapplied == ""
 
 		switch {
-		case p.State != view.Alive || p.Stopping || p.Unverified: // its record may be older than the member
+		case p.State != record.Alive || p.Stopping || p.Unverified: // its record may be older than the member
 		case p.Members == confirmed:
 			limits[p.Name] = d.confirmed
 		case p.Members == r.digest || hasAppliedNewest:
