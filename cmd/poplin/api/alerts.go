@@ -7,12 +7,6 @@ import (
 	"github.com/poplin-net/poplin/overlay/record"
 )
 
-// AlertReporter is a Backend that knows the serious problems of the whole cluster.
-type AlertReporter interface {
-	// Alerts does not wait for a round.
-	Alerts(ctx context.Context) (Alerts, error)
-}
-
 // Alerts are the serious problems of the whole cluster, as one node sees them.
 type Alerts struct {
 	APIVersion string  `json:"apiVersion"`
@@ -34,7 +28,7 @@ type Alert struct {
 	Nodes []string `json:"nodes,omitempty"`
 }
 
-// Alerts implements AlertReporter.
+// Alerts returns the serious problems of the whole cluster.
 func (c *Client) Alerts(ctx context.Context) (Alerts, error) {
 	var alerts Alerts
 	err := c.call(ctx, http.MethodGet, "/v1/alerts", nil, &alerts)

@@ -116,6 +116,20 @@ func (c *Client) Release(ctx context.Context, what string) error {
 	return c.call(ctx, http.MethodPost, "/v1/release?what="+url.QueryEscape(what), nil, nil)
 }
 
+// SetLeaving announces that the host shuts down, or takes that back.
+func (c *Client) SetLeaving(ctx context.Context, leaving bool) error {
+	method := http.MethodDelete
+	if leaving {
+		method = http.MethodPost
+	}
+	return c.call(ctx, method, "/v1/leave", nil, nil)
+}
+
+// RetryCertificates makes the proxies repeat the failed orders of some names, or of all if there are none.
+func (c *Client) RetryCertificates(ctx context.Context, names []string) error {
+	return c.call(ctx, http.MethodPost, "/v1/certificates/retry?"+url.Values{"name": names}.Encode(), nil, nil)
+}
+
 // AttachContainer connects a container, and returns when its network is there.
 func (c *Client) AttachContainer(ctx context.Context, container Container) (n ContainerNetwork, err error) {
 	err = c.callSlow(ctx, http.MethodPost, "/v1/containers", container, &n)

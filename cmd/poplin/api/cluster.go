@@ -107,17 +107,6 @@ type Services struct {
 	Services    []Service `json:"services"`
 }
 
-// Observer is a Backend that shows the whole cluster. None of its methods waits for a round or delays one.
-type Observer interface {
-	// BriefStatus is Status without ServiceList.
-	BriefStatus() Status
-	// Pods fails with a *QueryError if the selector is not valid.
-	Pods(q ListQuery) (Pods, error)
-	Services(ctx context.Context, q ListQuery) (Services, error)
-	// BriefExplainService is ExplainService without Elements.
-	BriefExplainService(ctx context.Context, namespace, name string) (ServiceExplanation, error)
-}
-
 // BriefStatus returns the status without ServiceList, which is long if there are many services.
 func (c *Client) BriefStatus(ctx context.Context) (Status, error) {
 	return get[Status](ctx, c, "/v1/status?brief")

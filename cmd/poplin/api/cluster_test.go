@@ -63,14 +63,10 @@ func TestInvalidQuery(t *testing.T) {
 	}
 }
 
-func TestOlderDaemon(t *testing.T) {
-	client := serve(t, &fakeDaemon{status: Status{Node: "node-1"}})
-
-	_, err := client.Pods(t.Context(), ListQuery{Limit: 1})
-	if err == nil || !strings.Contains(err.Error(), "does not know /v1/pods, so it is older") {
-		t.Errorf("pods: %v", err)
-	}
-	if s, err := client.BriefStatus(t.Context()); err != nil || s.Node != "node-1" {
-		t.Errorf("brief status: %v, %+v", err, s)
+// A daemon keeps running while its program is replaced, so it may lack a route.
+func TestUnknownRoute(t *testing.T) {
+	_, err := get[Pods](t.Context(), serve(t, &fakeDaemon{}), "/v1/later")
+	if err == nil || !strings.Contains(err.Error(), "does not know /v1/later, so it is older") {
+		t.Error(err)
 	}
 }

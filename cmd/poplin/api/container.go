@@ -32,12 +32,6 @@ type PortMapping struct {
 	Protocol      string     `json:"protocol,omitempty"` // tcp, udp or sctp in any case; default: tcp
 }
 
-// LabelFailures is implemented by a Backend that reports why the labels of containers are missing.
-type LabelFailures interface {
-	// LabelsFailed records why the engine did not tell the labels of a container.
-	LabelsFailed(id, cause string)
-}
-
 // ContainerNetwork is what a container gets.
 type ContainerNetwork struct {
 	MAC       string         `json:"mac"`

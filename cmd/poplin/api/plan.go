@@ -89,7 +89,7 @@ func text(o reconciler.Object) string {
 type State struct {
 	APIVersion string `json:"apiVersion"`
 	Kind       string `json:"kind"` // State
-	// Time is when `poplin state` wrote the file. Releases before 0.3.0 leave it out.
+	// Time is when `poplin state` wrote the file.
 	Time time.Time `json:"time,omitzero"`
 	// Documents are those that the node follows.
 	Documents Tree           `json:"documents"`

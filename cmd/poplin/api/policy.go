@@ -35,7 +35,7 @@ type Policies struct {
 	Denials []Denial `json:"denials"`
 	// Incomplete has the reasons why denials may be missing.
 	Incomplete []string `json:"incomplete,omitempty"`
-	// Cluster is missing while policies are off, and before release 0.3.0.
+	// Cluster is missing while policies are off.
 	Cluster *ClusterDenials `json:"cluster,omitempty"`
 }
 
@@ -104,11 +104,6 @@ type PolicyCheck struct {
 	Remedy   string            `json:"remedy,omitempty"`
 	// FromDocuments says that another node checks this end, whose kernel was not asked.
 	FromDocuments bool `json:"fromDocuments,omitempty"`
-}
-
-// PolicyReporter is a Backend that knows NetworkPolicy.
-type PolicyReporter interface {
-	Policies(ctx context.Context) (Policies, error)
 }
 
 // Policies returns the node's policies and its recent denials, and those of the cluster.

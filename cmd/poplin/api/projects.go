@@ -8,12 +8,6 @@ import (
 	"github.com/poplin-net/poplin/schema"
 )
 
-// ProjectReporter is a Backend that knows the compose projects of the whole cluster.
-type ProjectReporter interface {
-	// Projects asks the other nodes. It does not wait for a round.
-	Projects(ctx context.Context) (Projects, error)
-}
-
 // Projects are the compose projects of the whole cluster.
 type Projects struct {
 	APIVersion string `json:"apiVersion"`
@@ -114,7 +108,7 @@ type ProjectCounts struct {
 	Here map[ProjectState]int `json:"here,omitempty"`
 }
 
-// Projects implements ProjectReporter.
+// Projects returns the compose projects, for which the daemon asks the other nodes.
 func (c *Client) Projects(ctx context.Context) (Projects, error) {
 	var projects Projects
 	err := c.call(ctx, http.MethodGet, "/v1/projects", nil, &projects)

@@ -38,9 +38,6 @@ type History struct {
 	Subjects map[string]string `json:"subjects,omitempty"`
 }
 
-// Historian is a Backend that keeps a history.
-type Historian interface{ History() History }
-
 // History returns the node's last revisions.
 func (c *Client) History(ctx context.Context) (History, error) {
 	return get[History](ctx, c, "/v1/history")

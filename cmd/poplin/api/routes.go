@@ -7,12 +7,6 @@ import (
 	"time"
 )
 
-// RouteReporter is a Backend that knows the HTTP routes of the cluster.
-type RouteReporter interface {
-	// Routes does not wait for a round.
-	Routes(ctx context.Context) (Routes, error)
-}
-
 // Routes are the HTTP routes of all ingress classes, as one node sees them.
 type Routes struct {
 	APIVersion string `json:"apiVersion"`
@@ -94,7 +88,7 @@ type Certificate struct {
 	CoveredBy string `json:"coveredBy,omitempty"`
 }
 
-// Routes implements RouteReporter.
+// Routes returns the HTTP routes of all classes.
 func (c *Client) Routes(ctx context.Context) (Routes, error) {
 	var routes Routes
 	err := c.call(ctx, http.MethodGet, "/v1/routes", nil, &routes)

@@ -24,50 +24,6 @@ const SocketName = "poplin.sock"
 // maxRequest is the maximum size of a request, such as a tree of documents.
 const maxRequest = 128 << 20
 
-// Backend handles API requests.
-type Backend interface {
-	Status() Status
-	// Metrics returns the handler of scrapes by Prometheus.
-	Metrics() http.Handler
-	// AddCounters adds the services' frontends and their counters to a status.
-	AddCounters(ctx context.Context, s *Status) error
-	// Plan returns what would change with the documents of tree or, if that is
-	// nil, with those in the daemon's directory.
-	Plan(ctx context.Context, tree *Tree) (Plan, error)
-	State(ctx context.Context) (State, error)
-	// ExplainService explains the frontends and endpoints of a service. The
-	// error is an *UnknownError if the service does not exist.
-	ExplainService(ctx context.Context, namespace, name string) (ServiceExplanation, error)
-	// ExplainPacket traces a packet through the node. The error is an
-	// *UnknownError if the sender or the name of the destination is unknown.
-	ExplainPacket(ctx context.Context, q PacketQuery) (PacketExplanation, error)
-	// Environment returns the service environment variables of a namespace.
-	Environment(namespace string) (Environment, error)
-	Reload(ctx context.Context) error
-	Ack(revision string) error
-	Release(what string) error
-	// Rekey replaces the node's WireGuard key. With node keys it only creates Status.NextKey.
-	Rekey() error
-	// AttachContainer connects a container, and returns when its network is there.
-	AttachContainer(ctx context.Context, c Container) (ContainerNetwork, error)
-	// DetachContainer removes the network of a container. An unknown one is no error.
-	DetachContainer(id string) error
-	// LabelContainer adds labels to those with which a container was attached.
-	LabelContainer(id string, labels map[string]string) error
-	// Containers returns the containers of an engine that AttachContainer has connected.
-	// It fails if AttachContainer would.
-	Containers(engine string) ([]Container, error)
-	// ContainerNetwork returns the network of a container. The error is an
-	// *UnknownError if the container is unknown.
-	ContainerNetwork(id string) (ContainerNetwork, error)
-}
-
-// Discoverer is a Backend that lists targets for Prometheus.
-type Discoverer interface {
-	// Discovery returns the handler of /discovery/pods and /discovery/nodes.
-	Discovery() http.Handler
-}
-
 // Tree is a tree of documents that a client sends.
 type Tree struct {
 	Revision string        `json:"revision"`
@@ -178,8 +134,8 @@ func handler(b Backend) http.Handler {
 	}
 	mux.Handle("GET /metrics", b.Metrics())
 	handle("GET /v1/status", func(r *http.Request) (any, error) {
-		if o, ok := b.(Observer); ok && r.URL.Query().Has("brief") {
-			return o.BriefStatus(), nil
+		if r.URL.Query().Has("brief") {
+			return b.BriefStatus(), nil
 		}
 
 		status := b.Status()
@@ -199,8 +155,8 @@ func handler(b Backend) http.Handler {
 	})
 	handle("GET /v1/state", func(r *http.Request) (any, error) { return b.State(r.Context()) })
 	handle("GET /v1/explain/service/{namespace}/{name}", func(r *http.Request) (any, error) {
-		if o, ok := b.(Observer); ok && r.URL.Query().Has("brief") {
-			return o.BriefExplainService(r.Context(), r.PathValue("namespace"), r.PathValue("name"))
+		if r.URL.Query().Has("brief") {
+			return b.BriefExplainService(r.Context(), r.PathValue("namespace"), r.PathValue("name"))
 		}
 		return b.ExplainService(r.Context(), r.PathValue("namespace"), r.PathValue("name"))
 	})
@@ -212,67 +168,68 @@ func handler(b Backend) http.Handler {
 		return b.ExplainPacket(r.Context(), q)
 	})
 	handle("GET /v1/environment/{namespace}", func(r *http.Request) (any, error) { return b.Environment(r.PathValue("namespace")) })
+
+	discovery := b.Discovery()
+	mux.Handle("GET /discovery/pods", discovery)
+	mux.Handle("GET /discovery/nodes", discovery)
+
 	handleReports(b, handle)
+	handleLists(b, handle)
+	handleControl(b, handle)
+	handleContainers(b, handle)
+	return http.MaxBytesHandler(mux, maxRequest)
+}
+
+// addRoute adds a route whose answer is encoded as JSON.
+type addRoute func(pattern string, answer func(r *http.Request) (any, error))
+
+// handleReports adds the reports of the daemon's parts.
+func handleReports(b Backend, handle addRoute) {
+	handle("GET /v1/history", func(*http.Request) (any, error) { return b.History(), nil })
+	handle("GET /v1/policies", func(r *http.Request) (any, error) { return b.Policies(r.Context()) })
+	handle("GET /v1/reports/{name}", func(r *http.Request) (any, error) { return b.Report(r.Context(), r.PathValue("name")) })
+
+	// The manual also shows these reports under a shorter route.
+	handle("GET /v1/routes", func(r *http.Request) (any, error) { return b.Report(r.Context(), "routes") })
+	handle("GET /v1/projects", func(r *http.Request) (any, error) { return b.Report(r.Context(), "projects") })
+	handle("GET /v1/alerts", func(r *http.Request) (any, error) { return b.Report(r.Context(), "alerts") })
+}
+
+// handleControl adds the requests that change the daemon.
+func handleControl(b Backend, handle addRoute) {
 	handle("POST /v1/reload", func(r *http.Request) (any, error) { return nil, b.Reload(r.Context()) })
 	handle("POST /v1/rekey", func(*http.Request) (any, error) { return nil, b.Rekey() })
 	handle("POST /v1/ack", func(r *http.Request) (any, error) { return nil, b.Ack(r.URL.Query().Get("revision")) })
 	handle("POST /v1/release", func(r *http.Request) (any, error) { return nil, b.Release(r.URL.Query().Get("what")) })
-	handleLeave(b, handle)
-	if d, ok := b.(Discoverer); ok {
-		discovery := d.Discovery()
-		mux.Handle("GET /discovery/pods", discovery)
-		mux.Handle("GET /discovery/nodes", discovery)
-	}
-	handleContainers(b, handle)
-	handleRetry(b, handle)
-	if o, ok := b.(Observer); ok {
-		handleLists(o, handle)
-	}
-	return http.MaxBytesHandler(mux, maxRequest)
-}
+	handle("POST /v1/leave", func(r *http.Request) (any, error) { return nil, b.SetLeaving(r.Context(), true) })
+	handle("DELETE /v1/leave", func(r *http.Request) (any, error) { return nil, b.SetLeaving(r.Context(), false) })
 
-// handleReports adds the reports that a backend may have.
-func handleReports(b Backend, handle func(pattern string, answer func(r *http.Request) (any, error))) {
-	if all, ok := b.(Reporter); ok {
-		handle("GET /v1/reports/{name}", func(r *http.Request) (any, error) { return all.Report(r.Context(), r.PathValue("name")) })
-	}
-	if h, ok := b.(Historian); ok {
-		handle("GET /v1/history", func(*http.Request) (any, error) { return h.History(), nil })
-	}
-	if p, ok := b.(PolicyReporter); ok {
-		handle("GET /v1/policies", func(r *http.Request) (any, error) { return p.Policies(r.Context()) })
-	}
-	if routes, ok := b.(RouteReporter); ok {
-		handle("GET /v1/routes", func(r *http.Request) (any, error) { return routes.Routes(r.Context()) })
-	}
-	if p, ok := b.(ProjectReporter); ok {
-		handle("GET /v1/projects", func(r *http.Request) (any, error) { return p.Projects(r.Context()) })
-	}
-	if a, ok := b.(AlertReporter); ok {
-		handle("GET /v1/alerts", func(r *http.Request) (any, error) { return a.Alerts(r.Context()) })
-	}
+	// Each attempt may count against a limit of the authority.
+	handle("POST /v1/certificates/retry", onlyRootCan("retry certificates", func(r *http.Request) (any, error) {
+		return nil, b.RetryCertificates(r.Context(), r.URL.Query()["name"])
+	}))
 }
 
 // handleLists adds the lists of the whole cluster.
-func handleLists(o Observer, handle func(pattern string, answer func(r *http.Request) (any, error))) {
+func handleLists(b Backend, handle addRoute) {
 	handle("GET /v1/pods", func(r *http.Request) (any, error) {
 		q, err := ParseListQuery(r.URL.Query())
 		if err != nil {
 			return nil, err
 		}
-		return o.Pods(q)
+		return b.Pods(q)
 	})
 	handle("GET /v1/services", func(r *http.Request) (any, error) {
 		q, err := ParseListQuery(r.URL.Query())
 		if err != nil {
 			return nil, err
 		}
-		return o.Services(r.Context(), q)
+		return b.Services(r.Context(), q)
 	})
 }
 
 // handleContainers adds the routes that plugins use.
-func handleContainers(b Backend, handle func(pattern string, answer func(r *http.Request) (any, error))) {
+func handleContainers(b Backend, handle addRoute) {
 	handle("POST /v1/containers", fromRoot(func(r *http.Request) (any, error) {
 		var c Container
 		if err := json.NewDecoder(r.Body).Decode(&c); err != nil {
@@ -287,12 +244,10 @@ func handleContainers(b Backend, handle func(pattern string, answer func(r *http
 		}
 		return nil, b.LabelContainer(r.PathValue("id"), labels)
 	}))
-	if f, ok := b.(LabelFailures); ok {
-		handle("PUT /v1/containers/{id}/labels/failure", fromRoot(func(r *http.Request) (any, error) {
-			f.LabelsFailed(r.PathValue("id"), r.URL.Query().Get("cause"))
-			return nil, nil
-		}))
-	}
+	handle("PUT /v1/containers/{id}/labels/failure", fromRoot(func(r *http.Request) (any, error) {
+		b.LabelsFailed(r.PathValue("id"), r.URL.Query().Get("cause"))
+		return nil, nil
+	}))
 	handle("GET /v1/containers", func(r *http.Request) (any, error) { return b.Containers(r.URL.Query().Get("engine")) })
 	handle("GET /v1/containers/{id}", func(r *http.Request) (any, error) { return b.ContainerNetwork(r.PathValue("id")) })
 	handle("DELETE /v1/containers/{id}", fromRoot(func(r *http.Request) (any, error) { return nil, b.DetachContainer(r.PathValue("id")) }))

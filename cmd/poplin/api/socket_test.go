@@ -30,6 +30,8 @@ import (
 
 // fakeDaemon returns fixed answers and records requests.
 type fakeDaemon struct {
+	Backend // nil: the methods that no test calls
+
 	status Status
 	plan   Plan
 	state  State
@@ -39,8 +41,9 @@ type fakeDaemon struct {
 	tree  *Tree
 }
 
-func (f *fakeDaemon) Status() Status        { return f.status }
-func (f *fakeDaemon) Metrics() http.Handler { return http.NotFoundHandler() }
+func (f *fakeDaemon) Status() Status          { return f.status }
+func (f *fakeDaemon) Discovery() http.Handler { return http.NotFoundHandler() }
+func (f *fakeDaemon) Metrics() http.Handler   { return http.NotFoundHandler() }
 
 func (f *fakeDaemon) AddCounters(_ context.Context, s *Status) error {
 	s.ServiceList = []Service{{Name: "web", Frontends: []Frontend{

@@ -193,8 +193,7 @@ type Peer struct {
 	Rollout  record.Verdict  `json:"rollout,omitzero"`
 	Delivery record.Delivery `json:"delivery,omitzero"`
 
-	// Version and Health are missing for release 0.1.0, which does not publish them. Health is
-	// also missing while the peer's daemon does not answer, because it would be out of date.
+	// Health is missing while the peer's daemon does not answer, because it would be out of date.
 	Version string        `json:"version,omitempty"`
 	Health  record.Health `json:"health,omitzero"`
 	// Stopped says that the peer is alive only for its pods: its daemon is stopped, or gossip does not reach it.

@@ -42,7 +42,7 @@ func (d *Daemon) LabelContainer(id string, labels map[string]string) error {
 	return d.attacher.Label(id, labels)
 }
 
-// LabelsFailed implements api.LabelFailures.
+// LabelsFailed implements api.Backend.
 func (d *Daemon) LabelsFailed(id, cause string) { d.attacher.LabelsFailed(id, cause) }
 
 // Containers implements api.Backend.

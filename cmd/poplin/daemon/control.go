@@ -30,7 +30,7 @@ func (d *Daemon) Ack(revision string) error {
 	return nil
 }
 
-// History implements api.Historian.
+// History implements api.Backend.
 func (d *Daemon) History() api.History {
 	revisions := append(history.Log{}, d.documents.History()...) // not null in JSON
 	h := api.History{APIVersion: api.APIVersion, Kind: "History", Node: d.o.Node, Revisions: revisions, Subjects: map[string]string{}}
@@ -53,7 +53,7 @@ func (d *Daemon) Release(what string) error {
 	return n.gossip.release(what)
 }
 
-// SetLeaving implements api.Leaver. A node that is not configured has nothing to give up.
+// SetLeaving implements api.Backend. A node that is not configured has nothing to give up.
 func (d *Daemon) SetLeaving(ctx context.Context, leaving bool) error {
 	if n := d.node.Load(); n != nil {
 		return n.live.departure.Set(ctx, leaving)

@@ -4,7 +4,6 @@ import (
 	"context"
 	"net/http"
 
-	"github.com/poplin-net/poplin/cmd/poplin/api"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/scraping"
 	"github.com/poplin-net/poplin/cmd/poplin/metrics"
 	"github.com/poplin-net/poplin/cmd/poplin/report"
@@ -15,9 +14,7 @@ import (
 // Metrics implements api.Backend.
 func (d *Daemon) Metrics() http.Handler { return d.metrics }
 
-var _ api.Discoverer = (*Daemon)(nil)
-
-// Discovery implements api.Discoverer.
+// Discovery implements api.Backend.
 func (d *Daemon) Discovery() http.Handler {
 	return scraping.NewDiscovery(scraping.Source{LastRound: d.status.snapshot, Pods: d.Pods, Started: d.started, Address: d.o.MetricsAddress})
 }

@@ -17,9 +17,7 @@ import (
 	"github.com/poplin-net/poplin/schema"
 )
 
-var _ api.Observer = (*Daemon)(nil)
-
-// Pods implements api.Observer.
+// Pods implements api.Backend.
 func (d *Daemon) Pods(q api.ListQuery) (api.Pods, error) {
 	snap := d.status.snapshot()
 	snap.Inputs.Node = d.o.Node
@@ -34,7 +32,7 @@ func (d *Daemon) Pods(q api.ListQuery) (api.Pods, error) {
 	return listing.Pods(snap, labels, q)
 }
 
-// Services implements api.Observer.
+// Services implements api.Backend.
 func (d *Daemon) Services(ctx context.Context, q api.ListQuery) (api.Services, error) {
 	snap := d.status.snapshot()
 	snap.Inputs.Node = d.o.Node
@@ -53,7 +51,7 @@ func (d *Daemon) Services(ctx context.Context, q api.ListQuery) (api.Services, e
 	return list, nil
 }
 
-// BriefExplainService implements api.Observer.
+// BriefExplainService implements api.Backend.
 func (d *Daemon) BriefExplainService(ctx context.Context, namespace, name string) (api.ServiceExplanation, error) {
 	n, err := d.configured()
 	if err != nil {
@@ -77,7 +75,7 @@ func (d *Daemon) BriefExplainService(ctx context.Context, namespace, name string
 	return report.Service(snap, wanted, reconciler.State{}, counts)
 }
 
-// Policies implements api.PolicyReporter.
+// Policies implements api.Backend.
 func (d *Daemon) Policies(ctx context.Context) (api.Policies, error) {
 	n, err := d.configured()
 	if err != nil {
@@ -114,7 +112,7 @@ func (n *node) findAnswer(ctx context.Context, question json.RawMessage) json.Ra
 	return nil
 }
 
-// Report implements api.Reporter.
+// Report implements api.Backend.
 func (d *Daemon) Report(ctx context.Context, name string) (any, error) {
 	n, err := d.configured()
 	if err != nil {
@@ -129,31 +127,7 @@ func (d *Daemon) Report(ctx context.Context, name string) (any, error) {
 	return nil, &api.UnknownError{Message: fmt.Sprintf("the daemon has no report %.63q; it may be older than this program", name)}
 }
 
-// typedReport is Report for those that have a route and a type in package api.
-func typedReport[T api.Routes | api.Projects | api.Alerts](ctx context.Context, d *Daemon, name string) (T, error) {
-	value, err := d.Report(ctx, name)
-	if err != nil {
-		return *new(T), err
-	}
-	return value.(T), nil
-}
-
-// Routes implements api.RouteReporter.
-func (d *Daemon) Routes(ctx context.Context) (api.Routes, error) {
-	return typedReport[api.Routes](ctx, d, "routes")
-}
-
-// Projects implements api.ProjectReporter.
-func (d *Daemon) Projects(ctx context.Context) (api.Projects, error) {
-	return typedReport[api.Projects](ctx, d, "projects")
-}
-
-// Alerts implements api.AlertReporter.
-func (d *Daemon) Alerts(ctx context.Context) (api.Alerts, error) {
-	return typedReport[api.Alerts](ctx, d, "alerts")
-}
-
-// RetryCertificates implements api.CertificateRetrier.
+// RetryCertificates implements api.Backend.
 func (d *Daemon) RetryCertificates(_ context.Context, names []string) error {
 	n, err := d.configured()
 	if err != nil {

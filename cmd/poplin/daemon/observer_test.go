@@ -79,7 +79,7 @@ func TestReportsOfComponentsAreServed(t *testing.T) {
 }
 
 // askObserver checks the answers for faultDocuments.
-func askObserver(ctx context.Context, o api.Observer, full api.ServiceExplanation) error {
+func askObserver(ctx context.Context, o api.Backend, full api.ServiceExplanation) error {
 	if s := o.BriefStatus(); s.ServiceList != nil || s.Services != 2 || s.EndpointsReady != 4 || s.DNS == nil {
 		return fmt.Errorf("status: %+v", s)
 	}

@@ -21,7 +21,7 @@ const costlyInterval = 10 * time.Second
 // Status implements api.Backend.
 func (d *Daemon) Status() api.Status { return summedUp(d.readStatus(statusFull)) }
 
-// BriefStatus implements api.Observer.
+// BriefStatus implements api.Backend.
 func (d *Daemon) BriefStatus() api.Status { return summedUp(d.readStatus(statusBrief)) }
 
 func summedUp(s api.Status) api.Status {
