@@ -10,9 +10,6 @@ extra:
   source_url: !ENV [SOURCE_URL, "https://github.com/poplin-net/poplin/blob/main"]
   generator: false
 
-# The pages directly in docs only keep the links of earlier releases working.
-not_in_nav: /*.md
-
 validation:
   omitted_files: warn
   absolute_links: warn

@@ -39,7 +39,7 @@ def on_page_markdown(markdown: str, *, page: Page, config: MkDocsConfig, files: 
     """Leads links that leave the manual to the source, and ranks the page for the search."""
     folder = posixpath.dirname(page.file.src_uri)
     if not folder:
-        page.meta["search"] = {"exclude": True}  # the index, and the pointers of moved pages
+        page.meta["search"] = {"exclude": True}  # the index
     elif folder == "guides":
         page.meta["search"] = {"boost": 2}
 

@@ -12,8 +12,6 @@ import (
 	"testing/fstest"
 
 	"github.com/google/go-cmp/cmp"
-
-	"github.com/poplin-net/poplin/cmd/poplin/internal/compat"
 )
 
 // TestLinksResolve checks the relative links in all Markdown files, and the
@@ -27,32 +25,6 @@ func TestLinksResolve(t *testing.T) {
 	if total < 100 {
 		t.Errorf("found only %d links", total)
 	}
-}
-
-// TestCompatibleLinks checks the pages of each release, and the anchors that its messages, units and examples name.
-func TestCompatibleLinks(t *testing.T) {
-	repository := os.DirFS("../..")
-
-	current := func() []byte {
-		links, err := fs.Glob(repository, "docs/*/*.md")
-		must(t, err)
-		for _, l := range linksIn(t, repository) {
-			if path.Ext(l.file) != ".md" && !strings.HasSuffix(l.file, "_test.go") {
-				links = append(links, l.target)
-			}
-		}
-
-		slices.Sort(links)
-		return []byte(strings.Join(slices.Compact(links), "\n") + "\n")
-	}
-
-	compat.Each(t, "links.txt", current, func(t *testing.T, saved []byte) {
-		for _, target := range strings.Fields(string(saved)) {
-			if err := checkLink(repository, target); err != nil {
-				t.Error(err)
-			}
-		}
-	})
 }
 
 func TestBrokenLinksAreFound(t *testing.T) {
