@@ -104,7 +104,7 @@ func (n *Node) Endpoint(c *Cluster) (host string, port uint16) {
 		host = a.String()
 	}
 
-	// Release 0.3.0 ignored the port. That of gossip remains from before the mesh, and an external node gets no second try.
+	// The port of gossip is left over from before the mesh, and an external node gets no second try.
 	isLeftOver := n.AdvertiseName == "" && (n.AdvertisePort == c.Gossip.Port || n.External)
 	if n.AdvertisePort == 0 || isLeftOver {
 		return host, c.Overlay.WireGuardPort()

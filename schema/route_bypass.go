@@ -8,7 +8,6 @@ import (
 )
 
 // OpenPathsAnnotation lists the paths of a backend that an Ingress serves on purpose without the restrictions of other routes.
-// It lacks the prefix poplin/, because release 0.4.0 does not serve an Ingress with an unknown annotation of that prefix.
 const OpenPathsAnnotation = "web.poplin/open-paths"
 
 // RouteBypass says that Route reaches a path of a backend without a restriction that Guard puts on that path.

@@ -24,7 +24,7 @@ jobs:
     steps:
       - uses: actions/checkout@v5
         with:
-          fetch-depth: 0 # the upgrade tests build the earlier releases
+          fetch-depth: 0 # the upgrade tests build the last release
           persist-credentials: false
       - run: .github/prepare-runner
       - uses: mamba-org/setup-micromamba@v2 # the steps install oauth2-proxy, sops, MkDocs, kube-proxy, flux, Traefik and Compose 5

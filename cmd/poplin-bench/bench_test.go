@@ -42,7 +42,7 @@ func TestBenchmarks(t *testing.T) {
 	})
 	t.Run("sync", func(t *testing.T) {
 		hosttest.Need(t, "ssh-keygen")
-		runBenchmark(t, "sync", 2, 2) // the script has no cell in the third row
+		runBenchmark(t, "sync", 3, 1)
 	})
 	t.Run("firewall", func(t *testing.T) {
 		runBenchmark(t, "firewall", 1, 2) // the mode off has no ratio

@@ -6,7 +6,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math/rand/v2"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -17,17 +16,14 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/lab"
 )
 
-// The columns of sync.
-const (
-	byAgent  = "poplin sync"
-	byScript = "examples/sync/git"
-)
+// byAgent is the only column of sync.
+const byAgent = "poplin sync"
 
 // syncNodes is the size of the cluster in which a commit spreads.
 const syncNodes = 5
 
 // sync measures the time from a signed commit in a local repository to the kernel: on several nodes,
-// of which only one is told to fetch, and on a node with many services, beside the script for git.
+// of which only one is told to fetch, and on a node with many services.
 func (b *bench) sync(ctx context.Context, args []string) error {
 	if len(args) > 0 {
 		return errors.New("sync has no other columns")
@@ -35,7 +31,7 @@ func (b *bench) sync(ctx context.Context, args []string) error {
 
 	s := scaled(b, size{1000, 10}, size{20, 2})
 
-	b.report.columns = []string{byAgent, byScript}
+	b.report.columns = []string{byAgent}
 	if err := b.syncOneFile(ctx, s); err != nil {
 		return err
 	}
@@ -55,36 +51,26 @@ func (b *bench) syncOneFile(ctx context.Context, s size) error {
 	if err != nil {
 		return err
 	}
-	script, err := b.installScript(ctx, origin)
-	if err != nil {
+	if err := b.follow(ctx, agent); err != nil {
 		return err
 	}
-
-	followers := []*follower{agent, script}
-	for _, f := range followers {
-		if err := b.follow(ctx, f); err != nil {
-			return err
-		}
-		defer f.log.Close()
-	}
+	defer agent.log.Close()
 
 	for n := range 2 * b.rounds {
 		if err := origin.commit(ctx, map[string]string{serviceFile(1): service(1, s.endpoints, n%250+1)}); err != nil {
 			return err
 		}
 
-		for _, i := range rand.Perm(len(followers)) {
-			row := fmt.Sprintf("%d services: from a pushed commit to the kernel (ms)", s.services)
-			if n%2 == 1 {
-				row = fmt.Sprintf("%d services: from a fetched commit to the kernel (ms)", s.services)
-				if err := followers[i].prefetch(ctx, origin); err != nil {
-					return err
-				}
-			}
-
-			if err := b.timeFetch(ctx, b.report.columns[i], row, followers[i:i+1]); err != nil {
+		row := fmt.Sprintf("%d services: from a pushed commit to the kernel (ms)", s.services)
+		if n%2 == 1 {
+			row = fmt.Sprintf("%d services: from a fetched commit to the kernel (ms)", s.services)
+			if err := agent.prefetch(ctx, origin); err != nil {
 				return err
 			}
+		}
+
+		if err := b.timeFetch(ctx, row, []*follower{agent}); err != nil {
+			return err
 		}
 	}
 	return nil
@@ -122,7 +108,7 @@ func (b *bench) syncCluster(ctx context.Context) error {
 		if err := origin.commit(ctx, map[string]string{serviceFile(1): service(1, 1, n%250+1)}); err != nil {
 			return err
 		}
-		if err := b.timeFetch(ctx, byAgent, row, followers); err != nil {
+		if err := b.timeFetch(ctx, row, followers); err != nil {
 			return err
 		}
 	}
@@ -130,7 +116,7 @@ func (b *bench) syncCluster(ctx context.Context) error {
 }
 
 // timeFetch has the first follower fetch, and reports the time until the daemons of all have applied a revision.
-func (b *bench) timeFetch(ctx context.Context, column, row string, followers []*follower) error {
+func (b *bench) timeFetch(ctx context.Context, row string, followers []*follower) error {
 	ctx, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()
 
@@ -151,11 +137,11 @@ func (b *bench) timeFetch(ctx context.Context, column, row string, followers []*
 		longest = max(longest, applied.At.Sub(start))
 	}
 
-	b.report.add(column, row, float64(longest)/float64(time.Millisecond))
+	b.report.add(byAgent, row, float64(longest)/float64(time.Millisecond))
 	return nil
 }
 
-// follower is an agent or a script, with the daemon that reads its documents.
+// follower is an agent, with the daemon that reads its documents.
 type follower struct {
 	dir   string
 	fetch func(context.Context) error
@@ -199,37 +185,6 @@ func (b *bench) startAgent(ctx context.Context, origin repository, name string) 
 	args := []string{b.poplin, "sync", "run", origin.work(), "--ssh-signers", origin.signers(), "--sync-dir", f.dir, "--interval", "24h"}
 	b.background.Go(func() { _ = call(ctx, "", nil, args...) })
 	return f, waitFor(ctx, func() error { return f.fetch(ctx) })
-}
-
-// installScript copies the script for git from the checkout, and runs it once.
-func (b *bench) installScript(ctx context.Context, origin repository) (*follower, error) {
-	module, err := exec.CommandContext(ctx, "go", "list", "-m", "-f", "{{.Dir}}").Output()
-	if err != nil {
-		return nil, fmt.Errorf("find the checkout: %w", err)
-	}
-
-	f := &follower{dir: filepath.Join(b.dir, "script")}
-	bin := filepath.Join(f.dir, "bin")
-	program, err := filepath.Abs(b.poplin)
-	if err := errors.Join(err, os.MkdirAll(bin, 0o755), os.Symlink(program, filepath.Join(bin, "poplin"))); err != nil {
-		return nil, err
-	}
-
-	for _, name := range []string{"git/poplin-sync", "poplin-sync-switch"} {
-		text, err := os.ReadFile(filepath.Join(strings.TrimSpace(string(module)), "examples/sync", name))
-		if err != nil {
-			return nil, err
-		}
-
-		script := strings.ReplaceAll(string(text), "/etc/poplin/allowed_signers", origin.signers())
-		if err := os.WriteFile(filepath.Join(bin, filepath.Base(name)), []byte(script), 0o755); err != nil {
-			return nil, err
-		}
-	}
-
-	env := []string{"SOURCE=" + origin.work(), "BRANCH=main", "PATH=" + bin + ":" + os.Getenv("PATH")}
-	f.fetch = func(ctx context.Context) error { return call(ctx, f.dir, env, filepath.Join(bin, "poplin-sync")) }
-	return f, f.fetch(ctx)
 }
 
 // repository is a directory with a git repository and the key that signs its commits.

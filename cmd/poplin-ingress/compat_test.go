@@ -2,7 +2,7 @@ package main
 
 import "testing"
 
-// TestCompatibleFlags checks the released flags and their defaults. The table may only grow.
+// TestCompatibleFlags checks the released flags and their defaults.
 func TestCompatibleFlags(t *testing.T) {
 	flags := new(options).flags()
 

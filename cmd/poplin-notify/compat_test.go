@@ -2,7 +2,7 @@ package main
 
 import "testing"
 
-// TestCompatibleCommands checks the released commands, and the defaults of their flags. The table may only grow.
+// TestCompatibleCommands checks the released commands, and the defaults of their flags.
 func TestCompatibleCommands(t *testing.T) {
 	for name, defaults := range map[string]map[string]string{
 		"list":   {},

@@ -15,20 +15,15 @@ const skipFile = "skipped-time"
 
 // buildCommand is the command
 //
-//	build PROGRAM [RELEASE]
+//	build PROGRAM
 //
 // It builds a program in cmd, and puts it into the PATH of the script. On a machine without Go, POPLIN_TEST_PROGRAMS names
 // a directory that has the program.
 func buildCommand(ts *testscript.TestScript, _ bool, args []string) {
 	dir := os.Getenv("POPLIN_TEST_PROGRAMS")
-	if dir == "" || len(args) > 1 {
+	if dir == "" {
 		dir = ts.MkAbs("programs")
 		build := exec.Command("go", "build", "-buildvcs=false", "-ldflags=-X main.skipFile="+skipFile, "-o", dir+"/", "../"+args[0])
-		if len(args) > 1 {
-			const script = `cd ../..; . .ci/releases; mkdir -p "$0"; unpack_release "$2" "$0"; go build -C "$0" "./cmd/$1"`
-			build = exec.Command("bash", "-ec", script, dir, args[0], args[1])
-		}
-
 		if out, err := build.CombinedOutput(); err != nil {
 			ts.Fatalf("go build: %v\n%s", err, out)
 		}

@@ -11,7 +11,7 @@ import (
 
 // A claim is confirmed once each alive peer has acknowledged it. A peer does that in one of three ways, the cheapest first:
 //
-//   - It answers the news of the claim with a packet. Releases up to 0.4.0 do not.
+//   - It answers the news of the claim with a packet.
 //   - It publishes the same digest of the ledger.
 //   - It answers a proposal, which takes two streams. A crowded cluster tries packets first; see triesPacket.
 

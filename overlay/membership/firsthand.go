@@ -262,8 +262,8 @@ func (c *core) addKeyProblems(p *problems, now time.Time) {
 
 		what := fmt.Sprintf("changes of %s are ignored: it is alive, but requests to it or its answers are lost", name)
 		remedy := fmt.Sprintf("run `poplin status` on %s; check that large packets arrive, and %s", name, c.gossipRule("TCP", name))
-		if !c.roster.nodes[name].Tunnelled { // a tunnel that works proves both
-			remedy += "; it also needs release 0.3.0 or later, and the Node documents that this node has"
+		if !c.roster.nodes[name].Tunnelled { // a tunnel that works proves that
+			remedy += "; it also needs the Node documents that this node has"
 		}
 
 		if now.Sub(from.wrongSeal) <= refusedTimeout {

@@ -75,6 +75,6 @@ func withoutRemarks(p peerlist.Peer) peerlist.Peer {
 	p.Release = ""
 	p.LedgerDigest = ""
 	p.Health = record.Health{}
-	p.Deployer = record.Deployer{Answers: p.Deployer.Answers, Identity: p.Deployer.Identity, Data: p.Deployer.Data} // a round saves these
+	p.Deployer = record.Deployer{Identity: p.Deployer.Identity, Data: p.Deployer.Data} // a round saves these
 	return p
 }

@@ -19,7 +19,7 @@ const (
 	maxMissedTries = 5
 	// ignoredAfter is how many pings in a row must be lost while TCP is answered. A lossy line hardly does that.
 	ignoredAfter = 5
-	// dnsPort is open to other nodes on a host that follows the manual. Releases up to 0.4.0 drop packets to Target.RefusedPort.
+	// dnsPort is open to other nodes on a host that follows the manual. Its firewall may drop packets to Target.RefusedPort.
 	dnsPort = 53
 )
 

@@ -18,12 +18,12 @@ type Delta struct {
 
 	// SameHealth and NewHealth say that Head omits its Health, which can take most of a packet.
 	// With SameHealth it has not changed. With NewHealth it did not fit: receivers apply the
-	// rest at once, and request the whole record. Release 0.1.0 needs neither.
+	// rest at once, and request the whole record.
 	SameHealth bool `json:"k,omitempty"`
 	NewHealth  bool `json:"m,omitempty"`
 
 	// Whole says that the record has nothing but Head, so a receiver needs none of the earlier deltas.
-	// Diff does not set it, and releases up to 0.4.0 ignore it.
+	// Diff does not set it.
 	Whole bool `json:"w,omitempty"`
 }
 

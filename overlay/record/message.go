@@ -22,7 +22,7 @@ const (
 	kindAck       = 'k'
 	kindSummary   = 'v' // in push/pull
 	kindState     = 's' // with answers to probes
-	kindQuestion  = 'q' // only to nodes with Info.Answers
+	kindQuestion  = 'q'
 	kindAnswer    = 'a'
 )
 
@@ -47,12 +47,11 @@ type Request struct {
 	Nonce string `json:"o,omitempty"`
 	// Packet says that a short answer needs no stream. The request is repeated if that gets lost.
 	Packet bool `json:"u,omitempty"`
-	// Have limits a request for all records to those that it lacks, or has in an earlier state. Releases up to 0.4.0 ignore it.
+	// Have limits a request for all records to those that it lacks, or has in an earlier state.
 	Have []ledger.State `json:"h,omitempty"`
 }
 
-// Checksum is the state of a node's record, with a sum over the states of all records that the node has. Releases
-// up to 0.4.0 read it as a ledger.State.
+// Checksum is the state of a node's record, with a sum over the states of all records that the node has.
 type Checksum struct {
 	ledger.State
 	Sum uint64 `json:"c"`

@@ -43,7 +43,7 @@ type Health struct {
 	// Worst is the first problem of the node's status, with shortened texts.
 	Worst Problem `json:"worst,omitzero"`
 	// Alerting is here because it is large and seldom changes, so most deltas must omit it. It is a pointer to keep Health
-	// comparable: a node keeps the pointer until the content changes. Release 0.2.0 neither publishes nor relays it.
+	// comparable: a node keeps the pointer until the content changes.
 	Alerting *Alerting `json:"alerting,omitempty"`
 }
 

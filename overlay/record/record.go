@@ -15,8 +15,8 @@
 // # New fields
 //
 // A later release may add fields anywhere in a head or a pod. Nodes store and relay
-// the fields that they do not know. Release 0.1.0 does that only for deltas, so a
-// record that has passed through it is Partial, and is requested from its node again.
+// the fields that they do not know. A record that may have lost some on its way is
+// Partial, and is requested from its node again.
 // The tombstones, entries and states in other messages must not get fields that need
 // a relay: they are sent from the ledger, which keeps only what it knows.
 package record
@@ -37,8 +37,7 @@ import (
 type Record struct {
 	Head
 	Pods []Pod `json:"pods,omitempty"` // sorted by namespace and name
-	// Partial says that a relay may have dropped the fields that are newer than release 0.1.0,
-	// or that Health is out of date; see Delta.NewHealth.
+	// Partial says that a relay may have dropped fields, or that Health is out of date; see Delta.NewHealth.
 	Partial bool `json:"-"`
 }
 
@@ -68,8 +67,7 @@ type Info struct {
 	// HasHostPods says that the pods include those in the host's network. If one
 	// of them is missing, it is not ready.
 	HasHostPods bool `json:"hostPods,omitempty"`
-	// Unapplied says why the changes of the revision are not all applied, or is "". Release
-	// 0.1.0 does not publish it, so its digest counts as applied.
+	// Unapplied says why the changes of the revision are not all applied, or is "".
 	Unapplied string `json:"unapplied,omitempty"`
 	// Broken are the live nodes to which this one has lost the overlay; see ListBroken.
 	Broken []string `json:"broken,omitempty"`
@@ -88,7 +86,7 @@ type Info struct {
 	Leaving bool `json:"leaving,omitempty"`
 	// Sources are the addresses with which the node may masquerade its pods. It publishes them only for the source ranges of routes.
 	Sources []netip.Addr `json:"sources,omitempty"`
-	// Answers says that the node answers a Question. Releases before 0.3.0 would count one as malformed.
+	// Answers is always true. Release 0.5.0 sends no Question to a node without it.
 	Answers bool `json:"answers,omitempty"`
 	// Forwards are the ports to the devices of EndpointSlices that the node has applied, both its own and those of others.
 	Forwards ForwardSet `json:"forwards,omitempty"`
@@ -109,8 +107,7 @@ type Info struct {
 	Delivery Delivery `json:"delivery,omitzero"`
 	Deployer Deployer `json:"deployer,omitzero"`
 
-	// Release is the version of the daemon; Version is that of the record. Release and Health
-	// are only shown to people, and release 0.1.0 publishes neither.
+	// Release is the version of the daemon; Version is that of the record. No desired state depends on it, or on Health.
 	Release string `json:"release,omitempty"`
 	Health  Health `json:"health,omitzero"`
 }
@@ -193,14 +190,13 @@ type Pod struct {
 	Name      string       `json:"n"`
 	Addresses []netip.Addr `json:"a,omitempty"` // at most one per family; none: in the host's network
 	Ready     bool         `json:"r,omitempty"`
-	// Draining says that the pod serves, but is about to stop, and is the last choice. Releases up to 0.3.0
-	// do not know that, so a node publishes such a pod as not Ready.
+	// Draining says that the pod serves, but is about to stop, and is the last choice. Such a pod is not Ready.
 	Draining bool `json:"d,omitempty"`
 	// Engine is the container engine that runs a pod without a document, and Labels
 	// are those that Services and policies need.
 	Engine string            `json:"e,omitempty"`
 	Labels map[string]string `json:"l,omitempty"`
-	// Digests stands for all its labels. Release 0.1.0 does not publish it.
+	// Digests stands for all its labels.
 	Digests LabelDigests `json:"h,omitempty"`
 	// ProxyKey is the fingerprint with which an HTTP proxy in the pod identifies itself to the others, while it runs.
 	ProxyKey string `json:"k,omitempty"`

@@ -16,8 +16,7 @@ const (
 type wireRecord[P Pod | json.RawMessage] struct {
 	Head
 	Pods []P `json:"pods,omitempty"`
-	// Whole is the opposite of Record.Partial. Release 0.1.0 does not know it, so it
-	// is missing exactly if other fields may be missing.
+	// Whole is the opposite of Record.Partial. A relay that drops the fields it does not know drops this one too.
 	Whole bool `json:"whole,omitempty"`
 }
 

@@ -23,8 +23,7 @@ func (p Phase) Applied() bool { return p == PhaseTrying || p == PhasePassed }
 // Settled reports whether a node in this phase has no change to decide on.
 func (p Phase) Settled() bool { return p == PhaseConfirmed || p == PhaseAdopted }
 
-// Verdict is what a node says about the newest network settings that it has. It is zero for
-// release 0.1.0.
+// Verdict is what a node says about the newest network settings that it has.
 type Verdict struct {
 	Network string `json:"network"` // digest of the Cluster, Node and Subnet documents
 	Phase   Phase  `json:"phase"`

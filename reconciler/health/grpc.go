@@ -31,7 +31,7 @@ const (
 	grpcNeedsLogin    = "16"
 )
 
-// checkGRPC runs a gRPC probe. A server that cannot be asked passes with its open port, as it did up to release 0.3.0.
+// checkGRPC runs a gRPC probe. A server that cannot be asked passes with its open port.
 func (h *host) checkGRPC(ctx context.Context, pod Pod, p schema.Probe) error {
 	at, err := address(pod, p.TCP.Host, p.TCP.Port)
 	if err != nil {

@@ -9,7 +9,6 @@
 // before. Chains, sets and rules are compared with the skeleton one by one. Any
 // difference is damage, and a damaged table is recreated in one transaction.
 // Established connections continue, because conntrack keeps their translation.
-// Only the priorities of an earlier release are repaired in place.
 // Reading elements is slow, so the last committed groups are cached until a
 // kernel event names one of the tables. The event socket ignores the target's
 // own commits. After every read it is checked for changes made in the meantime.

@@ -2,15 +2,10 @@ package nft
 
 import (
 	"fmt"
-	"maps"
 	"strings"
 	"testing"
 
-	"github.com/google/nftables"
-
-	"github.com/poplin-net/poplin/reconciler"
 	"github.com/poplin-net/poplin/reconciler/hosttest"
-	"github.com/poplin-net/poplin/reconciler/nft/ruleset"
 	"github.com/poplin-net/poplin/schema"
 )
 
@@ -40,52 +35,5 @@ END`, f.NFT(), podsB[i]))
 				}
 			}
 		}
-	}
-}
-
-func TestUpgradeKeepsTheTable(t *testing.T) {
-	t.Parallel()
-	n := newNetns(t)
-	want := web()
-
-	former := target(t, n)
-	applyState(t, former, want)
-	giveFormerOrder(t, n)
-
-	upgraded := target(t, n)
-	plan := reconciler.Diff(observe(t, upgraded).State, want)
-	if len(plan) != 2 || !strings.Contains(plan[0].String(), "another release") {
-		t.Fatalf("the plan is %v, not one change of each table", plan)
-	}
-
-	if err := upgraded.Apply(t.Context(), plan, want); err != nil {
-		t.Fatal(err)
-	}
-	expect(t, n, upgraded, want)
-
-	if !maps.Equal(former.handles, upgraded.handles) {
-		t.Errorf("the tables %v were replaced by %v", former.handles, upgraded.handles)
-	}
-}
-
-// giveFormerOrder attaches the chains as release 0.3.0 does.
-func giveFormerOrder(t *testing.T, n *netns) {
-	conn, err := nftables.New(nftables.WithNetNSFd(n.fd))
-	if err != nil {
-		t.Fatal(err)
-	}
-
-	for _, f := range schema.Families() {
-		for _, chain := range ruleset.Skeleton(f) {
-			if chain.Name == "prerouting" || chain.Name == "output" {
-				chain.Hook.Priority = nftables.ChainPriorityRef(-100)
-				conn.DelChain(kernelChain(ruleset.KernelTable(f), chain.Name, nil))
-				sendSkeletonChain(conn, ruleset.KernelTable(f), chain)
-			}
-		}
-	}
-
-	if err := conn.Flush(); err != nil {
-		t.Fatal(err)
 	}
 }

@@ -34,8 +34,6 @@ type tableContent struct {
 	damage   string // the first difference from the skeleton
 	chains   []object.Chain
 	elements []reconciler.Object
-
-	hasFormerOrder bool // see formerOrder
 }
 
 // objects returns the observed objects. A damaged table has no chains and
@@ -47,9 +45,6 @@ func (t tableContent) objects(f schema.Family) []reconciler.Object {
 	out := []reconciler.Object{object.Table{Family: f, Version: t.version, Damage: t.damage}}
 	if t.damage != "" || t.version != object.SkeletonVersion {
 		return out
-	}
-	if t.hasFormerOrder {
-		out[0] = object.Table{Family: f, Version: t.version, Damage: formerOrder}
 	}
 	for _, c := range t.chains {
 		out = append(out, c)

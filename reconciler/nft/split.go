@@ -102,17 +102,13 @@ func comesLast(e object.Element, v reconciler.Verb) bool {
 }
 
 func (x *transaction) empty() bool {
-	return len(x.drop)+len(x.create)+len(x.repair)+len(x.chains)+len(x.remove)+len(x.sets) == 0
+	return len(x.drop)+len(x.create)+len(x.chains)+len(x.remove)+len(x.sets) == 0
 }
 
 // addTables adds the plan's operations on tables.
 func (x *transaction) addTables(plan reconciler.Plan) {
 	for _, op := range plan {
 		if t, ok := op.Before.(object.Table); ok {
-			if t.Damage == formerOrder && op.Verb == reconciler.Change {
-				x.repair = append(x.repair, t.Family)
-				continue
-			}
 			x.drop = append(x.drop, t.Family)
 		}
 		if t, ok := op.After.(object.Table); ok {

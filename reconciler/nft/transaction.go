@@ -21,7 +21,6 @@ import (
 type transaction struct {
 	drop   []schema.Family // tables to delete
 	create []schema.Family // tables to create
-	repair []schema.Family // tables with formerOrder
 	chains []object.Chain  // chains to create, or to rewrite in place
 	remove []object.Chain  // chains to delete
 	sets   map[tableSet]*elements
@@ -73,9 +72,6 @@ func (x *transaction) send(c *nftables.Conn) error {
 			return err
 		}
 	}
-	for _, f := range x.repair {
-		sendOrder(c, f)
-	}
 	// Create a chain after those that it jumps to, and delete it before them.
 	slices.SortStableFunc(x.chains, func(a, b object.Chain) int { return cmp.Compare(ruleset.Jumps(a), ruleset.Jumps(b)) })
 	slices.SortStableFunc(x.remove, func(a, b object.Chain) int { return cmp.Compare(ruleset.Jumps(b), ruleset.Jumps(a)) })
@@ -110,16 +106,12 @@ func sendSkeleton(c *nftables.Conn, f schema.Family) error {
 		}
 	}
 	for _, chain := range ruleset.Skeleton(f) {
-		sendSkeletonChain(c, t, chain)
+		k := c.AddChain(kernelChain(t, chain.Name, chain.Hook))
+		for _, r := range chain.Rules {
+			c.AddRule(&nftables.Rule{Table: t, Chain: k, Exprs: r})
+		}
 	}
 	return nil
-}
-
-func sendSkeletonChain(c *nftables.Conn, t *nftables.Table, chain ruleset.Chain) {
-	k := c.AddChain(kernelChain(t, chain.Name, chain.Hook))
-	for _, r := range chain.Rules {
-		c.AddRule(&nftables.Rule{Table: t, Chain: k, Exprs: r})
-	}
 }
 
 // kernelChain returns the definition of a chain. hook is nil unless it is a base chain.

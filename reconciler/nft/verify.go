@@ -36,9 +36,7 @@ func (r *reader) readChains() (map[string][]ruleset.Rule, error) {
 			r.content.version = max(version, r.content.version)
 		}
 		if c, ok := want[name]; ok {
-			if former := formerHook(c); former != nil && isAttached(m, former) {
-				r.content.hasFormerOrder = true
-			} else if !isAttached(m, c.Hook) {
+			if !isAttached(m, c.Hook) {
 				r.reportDamage("chain %s is attached elsewhere", name)
 			}
 			rules[name] = c.Rules

@@ -132,8 +132,8 @@ func sameSlice[T any](a, b []T) bool {
 // podAddress returns the address of a pod in one family, and whether the pod is ready or draining.
 // The documents place the pod on n. Addresses outside the node's subnets are ignored,
 // because packets to them do not arrive. A pod in the host's network has the address
-// of its node. Earlier releases and external nodes do not announce such pods; they are
-// always ready. The result does not depend on whether the node has failed.
+// of its node. Such a pod is ready on a node that announces none, as an external node
+// never does. The result does not depend on whether the node has failed.
 func (n *node) podAddress(p *schema.Pod, family schema.Family) (_ netip.Addr, ready, draining bool) {
 	var known record.Pod
 	wanted := record.Pod{Namespace: p.Namespace, Name: p.Meta.Name.Name}

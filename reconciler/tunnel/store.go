@@ -1,8 +1,6 @@
 package tunnel
 
 import (
-	"golang.org/x/sys/unix"
-
 	"github.com/poplin-net/poplin/overlay/udp"
 	"github.com/poplin-net/poplin/reconciler/object"
 )
@@ -10,17 +8,6 @@ import (
 // Names of a device's descriptors in the store.
 func queueName(device string) string  { return device + ".queue" }
 func socketName(device string) string { return device + ".socket" }
-
-// dropMultiQueue closes the queues and sockets that builds before release 0.1.0 have
-// stored. They would take packets of the device, and occupy the port.
-func (o Options) dropMultiQueue(device string) {
-	for _, name := range []string{device + ".queues", device + ".sockets"} {
-		if descriptor, ok := o.Store.Take(name); ok {
-			unix.Close(descriptor)
-			o.Store.Remove(name)
-		}
-	}
-}
 
 // openDevice attaches to a tunnel's device. It reuses the queue that a
 // previous process left if it belongs to that device; inherited reports that.

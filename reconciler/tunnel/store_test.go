@@ -105,24 +105,6 @@ func TestInheritedTunnelWaitsForPeers(t *testing.T) {
 	})
 }
 
-func TestDescriptorsOfMultiQueueBuildsAreDropped(t *testing.T) {
-	bubble(t, func(t *testing.T, w *world) {
-		var pipe [2]int
-		if err := unix.Pipe2(pipe[:], unix.O_CLOEXEC); err != nil {
-			t.Fatal(err)
-		}
-		store := &memoryStore{left: map[string]int{"poplin0.queues": pipe[0], "poplin0.sockets": pipe[1]}}
-		w.target.options.Store = store
-
-		if err := w.apply(tunnelAt(local)); err != nil {
-			t.Fatal(err)
-		}
-		if len(store.left) > 0 || !slices.Equal(store.calls[:2], []string{"remove poplin0.queues", "remove poplin0.sockets"}) {
-			t.Errorf("left %v after %q", store.left, store.calls)
-		}
-	})
-}
-
 // TestSocketWithoutQueue has a service manager that SELinux does not allow to hold the queue.
 func TestSocketWithoutQueue(t *testing.T) {
 	if !hosttest.FreshNetwork(t) {

@@ -42,7 +42,7 @@ func (c *conversion) readPassword(list *nginxAnnotations, out *routeOptions) {
 	}
 }
 
-// userHeaderAnnotation has the prefix poplin/ on purpose: release 0.4.0 would pass on a visitor's header, so it must not serve the route.
+// userHeaderAnnotation has the prefix poplin/ on purpose: a proxy that does not know such an annotation refuses the route.
 const userHeaderAnnotation = "poplin/user-header"
 
 // reservedHeader matches the headers that have another meaning for the proxy, or that it does not remove from requests.

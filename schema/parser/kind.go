@@ -123,7 +123,7 @@ func explainKind(apiVersion, kind string, on features) string {
 	}
 	names := make([]string, 0, len(documentKinds))
 	for _, k := range documentKinds {
-		// Release 0.1.0 ignored kinds that are similar to typed lists, such as NodeList.
+		// A kind that only resembles one of these, as NodeList resembles PodList, is a foreign one.
 		if k.feature() != 0 || k.wasForeign || k.isList() && k.name != "List" {
 			continue
 		}

@@ -178,9 +178,9 @@ func TestSourceRanges(t *testing.T) {
 	checkMeanings(t, []sameMeaning{
 		{"spaces", ranges(`" 192.0.2.0/24 "`), ranges("192.0.2.0/24"), ""},
 		{"host bits", ranges("192.0.2.7/24"), ranges("192.0.2.0/24"), "has host bits"},
-		{"annotation", annotated(" 192.0.2.0/24, 10.0.0.1/8,", loadBalancer), ranges("192.0.2.0/24, 10.0.0.0/8"), "release 0.1.0"},
-		{"empty field", annotated("192.0.2.0/24", field+"[]"), ranges("192.0.2.0/24"), "release 0.1.0"},
-		{"address", annotated("192.0.2.7", loadBalancer), ranges("192.0.2.7/32"), "release 0.1.0"},
+		{"annotation", annotated(" 192.0.2.0/24, 10.0.0.1/8,", loadBalancer), ranges("192.0.2.0/24, 10.0.0.0/8"), "Kubernetes has replaced it"},
+		{"empty field", annotated("192.0.2.0/24", field+"[]"), ranges("192.0.2.0/24"), "Kubernetes has replaced it"},
+		{"address", annotated("192.0.2.7", loadBalancer), ranges("192.0.2.7/32"), "Kubernetes has replaced it"},
 		{"field wins", annotated("any", field+"[10.0.0.0/8]"), ranges("10.0.0.0/8"), "takes precedence"},
 		{"blank", annotated(" ", loadBalancer), ranges(""), ""},
 		{"one mistake", annotated("192.0.2.0/24,10.0.0.0/33", loadBalancer), ranges("192.0.2.0/24"), `"10.0.0.0/33" is not a range`},

@@ -10,8 +10,7 @@ import (
 // hostnameLabel is the label of Kubernetes for the name of a Node. Pods do not have it.
 const hostnameLabel = "kubernetes.io/hostname"
 
-// ownNodeLabel warns of a Pod that claims another node by a label. The true value is accepted
-// silently, because releases up to 0.2.0 need it to select the Pod.
+// ownNodeLabel warns of a Pod that claims another node by a label. The true value is harmless.
 func (c *conversion) ownNodeLabel(p *schema.Pod) {
 	if value, isSet := p.Labels[schema.NodeLabel]; isSet && (value != p.NodeName || value == "") {
 		c.warn(syntax.Pointer("/metadata/labels").Field(schema.NodeLabel),

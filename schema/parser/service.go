@@ -108,7 +108,7 @@ func (c *conversion) idleAnnotations(s *schema.Service) {
 // proxyNameLabel makes kube-proxy leave a Service or an EndpointSlice to another proxy.
 const proxyNameLabel = "service.kubernetes.io/service-proxy-name"
 
-// otherProxy warns of a document that is meant for another proxy. Poplin uses it, as release 0.1.0 did.
+// otherProxy warns of a document that is meant for another proxy. Poplin uses it all the same.
 func (c *conversion) otherProxy() {
 	if _, ok := c.meta.Labels[proxyNameLabel]; ok {
 		c.warn(syntax.Pointer("/metadata/labels").Field(proxyNameLabel),

@@ -41,7 +41,7 @@ func (c *conversion) sourceRanges(spec *syntax.Node, out *serviceDraft) {
 	out.service.SourceRanges = schema.Outermost(ranges)
 }
 
-// annotatedRanges reads the annotation. Release 0.1.0 accepted any value, so a mistake is no error.
+// annotatedRanges reads the annotation. Saved revisions may have any value in it, so a mistake is no error.
 // It must not open the service either: the result is never empty.
 func (c *conversion) annotatedRanges(annotation string) []netip.Prefix {
 	var ranges []netip.Prefix
@@ -70,7 +70,7 @@ func (c *conversion) annotatedRanges(annotation string) []netip.Prefix {
 		c.warn(sourceRangesAnnotation, "%q is not a range, and is skipped; "+form, strings.Join(invalid, ","))
 	default:
 		c.warn(sourceRangesAnnotation, "this annotation restricts the load balancer and its node ports, "+
-			"but not on nodes with release 0.1.0; move the ranges to spec.loadBalancerSourceRanges")
+			"but Kubernetes has replaced it; move the ranges to spec.loadBalancerSourceRanges")
 	}
 
 	return ranges

@@ -9,8 +9,8 @@ import (
 	"github.com/poplin-net/poplin/schema/text"
 )
 
-// formerlyForeign are the lists that release 0.1.0 ignored, whatever was in them.
-// Its trees must stay valid, so an error in these lists cannot refuse a tree.
+// formerlyForeign are the lists that a saved revision may have with any content, because they were once ignored.
+// An error in them drops the list, and does not refuse the tree.
 var formerlyForeign = []string{"ServiceList", "PodList"}
 
 // reconsiderLists returns the result for a tree without the lists that ignoreKinds names,

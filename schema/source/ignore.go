@@ -39,16 +39,6 @@ func parseIgnorePattern(line string) (p ignorePattern, err error) {
 	return p, err
 }
 
-// matchesCharacters reports whether the pattern matches if ? and classes stand for characters, as in release 0.1.0.
-func (p ignorePattern) matchesCharacters(names []string) bool {
-	if p.negated || strings.Contains(p.text, "**") || strings.Contains(p.text, "[!") || strings.Contains(p.text, "[:") {
-		return false
-	}
-
-	ok, _ := path.Match(p.text, path.Join(names...))
-	return ok
-}
-
 // ignores reports whether a path of the tree is left out. The last pattern that matches decides.
 // As in git, no pattern brings back what is in an ignored folder, because the walk does not enter it.
 func (w *walker) ignores(name string, isFolder bool) bool {
@@ -57,8 +47,6 @@ func (w *walker) ignores(name string, isFolder bool) bool {
 	}
 
 	all := strings.Split(name, "/")
-	isASCII := !strings.ContainsFunc(name, func(r rune) bool { return r > unicode.MaxASCII })
-	formerly := ""
 
 	for _, p := range slices.Backward(w.ignored) {
 		names := all
@@ -66,23 +54,14 @@ func (w *walker) ignores(name string, isFolder bool) bool {
 			names = all[len(all)-1:]
 		}
 
-		switch {
-		case p.onlyFolder && !isFolder:
-		case p.glob.matches(names):
+		if (isFolder || !p.onlyFolder) && p.glob.matches(names) {
 			return !p.negated
-		case !isASCII && p.matchesCharacters(names):
-			formerly = p.text
 		}
 	}
-
-	// What release 0.1.0 left out may be invalid, or not meant to run.
-	if formerly != "" {
-		w.scan.warn(name, 0, "the pattern %.80q of %s leaves this out, but in git ? and [] match only ASCII; use *", formerly, ignoreFile)
-	}
-	return formerly != ""
+	return false
 }
 
-// parseIgnoreFile sets the patterns. What release 0.1.0 accepted is at most a warning.
+// parseIgnoreFile sets the patterns.
 func (w *walker) parseIgnoreFile(content []byte) error {
 	content, err := text.Decode(content)
 	if err != nil {
@@ -104,7 +83,8 @@ func (w *walker) parseIgnoreFile(content []byte) error {
 
 		p, err := parseIgnorePattern(line)
 		if err != nil {
-			if _, formerErr := path.Match(p.text, ""); formerErr != nil {
+			// Git lets any invalid pattern match nothing. A typing error, such as an open bracket, refuses the tree instead.
+			if _, malformed := path.Match(p.text, ""); malformed != nil {
 				return fmt.Errorf("line %d: pattern %.80q is invalid: %w", i+1, line, err)
 			}
 			w.scan.warn(ignoreFile, i+1, "pattern %.80q matches nothing: %v", line, err)

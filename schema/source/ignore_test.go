@@ -115,7 +115,8 @@ func TestSavedText(t *testing.T) {
 		{".poplinignore", "*\n!a.yaml", "a.yaml", "", ""},
 		{".poplinignore", "[!a]*", "a.yaml", "", ""},
 		{".poplinignore", "  a.yaml\t", "bü.yaml", "", ".poplinignore:1:1: warning: Poplin drops the white space"},
-		{".poplinignore", "b?.yaml", "a.yaml", "", "match only ASCII"},
+		{".poplinignore", "b?.yaml", "a.yaml bü.yaml", "", ""}, // as in git, ? is one byte
+		{".poplinignore", "b*.yaml", "a.yaml", "", ""},
 		{".poplinignore", "[!]", "a.yaml bü.yaml", "", "matches nothing"},
 		{".poplinignore", "# old\ra.yaml\r", "a.yaml bü.yaml", "", "carriage return"},
 		{"sub/.poplinignore", "*", "a.yaml bü.yaml", "", "in the root"},

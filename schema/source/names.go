@@ -35,7 +35,7 @@ func isDocument(name string) bool {
 }
 
 // skipFile warns if a file that is not read seems to be a document: web.YAML, or web.yaml.txt from Notepad.
-// Reading it would give this node other documents than nodes with release 0.1.0, and could make the tree invalid.
+// It may also be a copy that is not meant to run, so it stays unread.
 func (s *scan) skipFile(name string) {
 	if path.Base(name) == "Kustomization" { // the third name that kustomize accepts
 		s.warn(name, 0, "Poplin does not run kustomize; give it the output of 'kustomize build', "+

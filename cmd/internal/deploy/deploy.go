@@ -95,7 +95,7 @@ type Report struct {
 	Commit string `json:"commit,omitempty"`
 	// Error says why the program takes no commits, such as missing signatures.
 	Error Error `json:"error,omitzero"`
-	// CanDecrypt says that the program knows Project.Decrypt. An older one would deploy such a Project without its passwords.
+	// CanDecrypt is always true. Without it, a daemon of release 0.5.0 sends no documents if a Project decrypts.
 	CanDecrypt bool `json:"canDecrypt,omitempty"`
 	// Projects includes those whose removal has not ended.
 	Projects []Status `json:"projects,omitempty"`

@@ -29,9 +29,10 @@ type Report struct {
 	Routes    []RouteState `json:"routes,omitempty"`
 	HasRoutes bool         `json:"hasRoutes,omitempty"`
 
-	// Closures has at most one entry for each document. HasOptions is false for a release that serves only basic routes.
-	Closures   []Closure `json:"closures,omitempty"`
-	HasOptions bool      `json:"hasOptions,omitempty"`
+	// Closures has at most one entry for each document.
+	Closures []Closure `json:"closures,omitempty"`
+	// HasOptions is always true. Without it, a daemon of release 0.5.0 reports routes with options as closed.
+	HasOptions bool `json:"hasOptions,omitempty"`
 }
 
 // Closure says why a proxy cannot serve a route that the daemon takes for good, such as a missing file of the host.

@@ -15,9 +15,9 @@ import (
 
 // Route is a schema.Route as a proxy needs it; the fields are described there.
 //
-// No proxy serves a route of which it misses a part. Those of release 0.3.0 skip unknown keys, so a route with a later field
-// is encoded as a refused one, with the real one inside. Later proxies take that only if they know all its keys.
-// The Extras stand beside it, where all releases skip unknown keys.
+// No proxy serves a route of which it misses a part. A route with more than the basic fields is encoded as a refused one,
+// with the real one inside, and a proxy takes that only if it knows all its keys. The Extras stand beside it, where unknown
+// keys are skipped. Saved tables and release 0.5.0 have this form.
 type Route struct {
 	// Document is NAMESPACE/NAME. Counters and the access log name it.
 	Document string           `json:"document"`
@@ -68,7 +68,7 @@ func (r *Route) IsRestricted() bool {
 // IsImplied reports whether the route is a redirect that an annotation has added to a site.
 func (r *Route) IsImplied() bool { return r.Options.Location != nil && r.Options.Location.IsImplied }
 
-// basic returns the fields that a proxy of release 0.3.0 follows, the timeouts and the extras. The list must not grow.
+// basic returns the fields that are encoded without an inner route. The list must not grow.
 func (r *Route) basic() Route {
 	return Route{
 		Document: r.Document, Host: r.Host, Match: r.Match, Path: r.Path, Backend: r.Backend, Protocol: r.Protocol, Timeouts: r.Timeouts,
@@ -76,8 +76,8 @@ func (r *Route) basic() Route {
 	}
 }
 
-// IsBasic reports whether a proxy of release 0.3.0 can serve the route.
-func (r *Route) IsBasic() bool { return r.hasBasicMatch() && reflect.DeepEqual(*r, r.basic()) }
+// isBasic reports whether the route has only those fields.
+func (r *Route) isBasic() bool { return r.hasBasicMatch() && reflect.DeepEqual(*r, r.basic()) }
 
 func (r *Route) hasBasicMatch() bool {
 	return r.Match == schema.MatchExact || r.Match == schema.MatchPrefix || r.Match == schema.MatchDefault
@@ -96,13 +96,13 @@ type envelope struct {
 // MarshalJSON implements json.Marshaler.
 func (r Route) MarshalJSON() ([]byte, error) {
 	inner, err := json.Marshal(plainRoute(r))
-	if err != nil || (r.IsBasic() && r.Extras == schema.RouteExtras{}) {
+	if err != nil || (r.isBasic() && r.Extras == schema.RouteExtras{}) {
 		return inner, err
 	}
 
 	outer := plainRoute{Document: r.Document, Host: r.Host, Match: r.Match, Path: r.Path, Backend: r.Backend, Refused: true}
 	switch {
-	case r.IsBasic():
+	case r.isBasic():
 		outer = plainRoute(r)
 	case r.IsImplied():
 		outer.Match = "" // takes no request, so the site works without the redirect

@@ -2,7 +2,6 @@ package ingress
 
 import (
 	"encoding/json"
-	"fmt"
 	"reflect"
 	"strings"
 	"testing"
@@ -21,27 +20,19 @@ func convert(t *testing.T, from, to any, edits ...string) {
 	}
 }
 
-func TestOlderProxyRefusesWhatItLacks(t *testing.T) {
-	type released struct {
-		Match, Path string
-		Refused     bool
-	}
+func TestRoutesSurviveTheirEncoding(t *testing.T) {
 	password := schema.RouteOptions{Password: &schema.RoutePassword{Secret: schema.Name{Namespace: "a", Name: "b"}}}
 	implied := schema.RouteOptions{Location: &schema.RouteLocation{URL: "/app", Status: 302, IsImplied: true}}
 
-	for want, route := range map[released]Route{
-		{"prefix", "/", false}:   {Match: schema.MatchPrefix, Path: "/", MaxBody: 1},
-		{"exact", "/a", true}:    {Match: schema.MatchExact, Path: "/a", Options: password},
-		{"prefix", "/app", true}: {Match: schema.MatchPattern, Path: "/app/.*", StandIn: "/app"},
-		{"", "/", true}:          {Match: schema.MatchExact, Path: "/", Options: implied},
+	for _, route := range []Route{
+		{Match: schema.MatchPrefix, Path: "/", MaxBody: 1},
+		{Match: schema.MatchExact, Path: "/a", Options: password},
+		{Match: schema.MatchPattern, Path: "/app/.*", StandIn: "/app"},
+		{Match: schema.MatchExact, Path: "/", Options: implied},
 	} {
-		var old released
-		var current Route
-		convert(t, route, &old)
-		convert(t, route, &current)
-
-		if old != want || !reflect.DeepEqual(current, route) {
-			t.Errorf("%+v becomes %+v in 0.3.0, and %+v here", route, old, current)
+		var got Route
+		if convert(t, route, &got); !reflect.DeepEqual(got, route) {
+			t.Errorf("%+v becomes %+v", route, got)
 		}
 	}
 }
@@ -61,21 +52,6 @@ func TestUnknownPartClosesItsRoute(t *testing.T) {
 		if r := got.Routes[0]; !r.Refused || !r.IsUnknown || r.Path == "" || !saved.Routes[0].Refused || got.Routes[1].Refused {
 			t.Errorf("%s: %+v", edit[1], got.Routes)
 		}
-	}
-}
-
-func TestOlderProxyClosesAllPathsOfARestrictedPattern(t *testing.T) {
-	var got []struct {
-		Path    string
-		Refused bool
-	}
-	convert(t, NewRoutes([]*schema.Route{
-		{Match: schema.MatchPattern, Path: "/(.*)", StandIn: "/"}, {Match: schema.MatchPrefix, Path: "/"}, {Match: schema.MatchPrefix, Path: "/api/v1"},
-		{Match: schema.MatchPattern, Path: "/api/v./admin", StandIn: "/api", Guarded: true},
-	}), &got)
-
-	if text := fmt.Sprint(got); text != "[{/api true} {/ false} {/api/v1 true} {/ true}]" {
-		t.Errorf("it sees %s", text)
 	}
 }
 
@@ -109,20 +85,19 @@ func TestRouteOfRelease040OpensWhole(t *testing.T) {
 	}
 }
 
-// During an upgrade, the proxy of an earlier release gets the routes of the new daemon.
-func TestOlderProxyServesARouteWithoutItsExtras(t *testing.T) {
+func TestUnknownExtrasCloseNoRoute(t *testing.T) {
 	extras := schema.RouteExtras{CORS: &schema.RouteCORS{Methods: "GET"}}
 	limited := schema.RouteOptions{RateLimit: &schema.RouteRateLimit{PerSecond: 1}}
 
-	for _, route := range []Route{{Match: schema.MatchPrefix, Path: "/", Extras: extras}, {Match: schema.MatchPrefix, Path: "/", Extras: extras, Options: limited}} {
-		var oldest struct{ Refused bool }
-		var older, current Route
-		convert(t, route, &oldest)
-		convert(t, route, &older, `"extras"`, `"unknown"`)
-		convert(t, route, &current)
+	for _, options := range []schema.RouteOptions{{}, limited} {
+		route := Route{Match: schema.MatchPrefix, Path: "/", Extras: extras, Options: options}
 
-		if oldest.Refused != (route.Options == limited) || older.Refused || !reflect.DeepEqual(current, route) {
-			t.Errorf("%+v becomes %+v in 0.3.0, %+v in 0.4.0, and %+v here", route, oldest, older, current)
+		var without, with Route
+		convert(t, route, &without, `"extras"`, `"unknown"`)
+		convert(t, route, &with)
+
+		if without.Refused || !reflect.DeepEqual(with, route) {
+			t.Errorf("%+v becomes %+v, and %+v with unknown extras", route, with, without)
 		}
 	}
 }

@@ -19,7 +19,7 @@ type dnsHistory struct {
 	// Pods has the addresses by the inode of the pod's network namespace.
 	Pods map[uint64][]netip.Addr `json:"pods"`
 	// Steps has the same addresses, a list for each change, the current ones last.
-	// Release 0.1.0 did not save them.
+	// Version 1 of the state lacks them.
 	Steps map[uint64][][]netip.Addr `json:"steps,omitempty"`
 }
 

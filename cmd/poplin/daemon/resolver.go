@@ -124,7 +124,7 @@ func (r *resolver) update(in planner.Inputs, result planner.Result) {
 	// The link exists only with systemd-resolved. Each lookup of a missing link makes the kernel start modprobe.
 	var link resolved.Link
 	if result.Host.Resolved && len(result.Subnets) > 0 && len(c.DNS.Addresses) > 0 {
-		link = resolved.Link{Link: compile.ResolvedLink, Former: result.Subnets[0].Bridge, Servers: c.DNS.Addresses, Domain: c.DNS.Domain}
+		link = resolved.Link{Link: compile.ResolvedLink, Servers: c.DNS.Addresses, Domain: c.DNS.Domain}
 	}
 	r.resolved.SetLink(link)
 }

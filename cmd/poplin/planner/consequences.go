@@ -29,8 +29,7 @@ type Consequence struct {
 	// Project is set for the effects on a Project.
 	Project *ProjectChange `json:"project,omitempty"`
 	// Omitted is the number of consequences that this one stands for, or 0.
-	Omitted int `json:"omitted,omitempty"`
-	// Severity is "" if the daemon is of release 0.2.0 or older.
+	Omitted  int      `json:"omitted,omitempty"`
 	Severity Severity `json:"severity,omitempty"`
 }
 

@@ -26,7 +26,7 @@ func locate(c *schema.Cluster, n *schema.Node, p *record.Peer, resolved map[stri
 	}
 
 	// Neighbours need the private addresses if the router has no hairpin NAT. The advertised ones get the overlay's port, too:
-	// release 0.3.0 called only that, and routers do not translate ports of IPv6.
+	// routers do not translate ports of IPv6.
 	addresses := slices.Concat(fixedAddresses(n), p.Underlay, n.Addresses)
 	addEndpoints(p, slices.Concat(addresses, advertised), c.Overlay.Port)
 

@@ -46,7 +46,7 @@ func (c *comparison) published(node string) (record.Info, bool) {
 		return record.Info{}, false
 	}
 	if host := c.before.Host; node == host.Node {
-		return record.Info{PublicKey: host.PublicKey, NextKey: host.NextKey, Answers: true}, true
+		return record.Info{PublicKey: host.PublicKey, NextKey: host.NextKey}, true
 	}
 	if p := c.before.View.Peer(node); p != nil && p.Digest != "" {
 		return p.Info, true
@@ -65,10 +65,7 @@ func (c *comparison) checkNodeKeys(after *schema.Config) {
 			continue
 		}
 
-		switch {
-		case !host.Answers:
-			c.Add(outage, "%s runs a release before 0.3.0, which rejects gossip.nodeKeys: other nodes will ignore its changes", name)
-		case n.PublicKey != host.PublicKey && n.PublicKey != host.NextKey:
+		if n.PublicKey != host.PublicKey && n.PublicKey != host.NextKey {
 			c.Add(outage, "%s does not have the key of its Node: other nodes will ignore its changes; run `poplin enroll` there", name)
 		}
 

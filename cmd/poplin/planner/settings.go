@@ -157,7 +157,7 @@ func overlaySettings(o schema.Overlay) []setting {
 			"the VXLAN device offloads checksums, which kernels before Linux 5.7 get wrong",
 			either(o.ChecksumOffload == "off", "the VXLAN device needs more CPU time", "checksums are offloaded with Linux 5.7 or newer"))},
 		{"overlay.mesh", fmt.Sprint(o.Mesh), topology, either(o.Mesh,
-			"gossip restarts inside the tunnels, and nodes without a direct path use a relay; nodes before release 0.3.0 reject this field",
+			"gossip restarts inside the tunnels, and nodes without a direct path use a relay",
 			"gossip restarts outside of the tunnels; every node must reach every other on the ports of gossip and the overlay")},
 		{"overlay.keepalive", o.Keepalive.String(), other, either(o.Keepalive > 0,
 			"nodes keep idle WireGuard tunnels open through NAT", "NAT and firewalls may close idle WireGuard tunnels")},
@@ -216,11 +216,10 @@ func accessSettings(c *schema.Cluster) []setting {
 }
 
 func policySetting(mode schema.PolicyMode) setting {
-	const needsUpgrade = "; nodes of release 0.1.0 reject this field"
 	effect := map[schema.PolicyMode]string{
 		schema.PolicyOff:     "NetworkPolicy documents are ignored, and restrict nothing",
-		schema.PolicyAudit:   "new connections that the policies deny are recorded, and pass" + needsUpgrade,
-		schema.PolicyEnforce: "new connections that the policies deny are dropped" + needsUpgrade,
+		schema.PolicyAudit:   "new connections that the policies deny are recorded, and pass",
+		schema.PolicyEnforce: "new connections that the policies deny are dropped",
 	}
 
 	return setting{"networkPolicy", string(mode), topology, effect[mode]}
@@ -245,14 +244,14 @@ func nodeSettings(c *schema.Cluster) []setting {
 			"nodes accept gossip only from these addresses and those of Node documents",
 			"nodes accept gossip from the addresses of Node documents, or without them from all")},
 		{"gossip.nodeKeys", fmt.Sprint(c.NodeKeys), topology, either(c.NodeKeys,
-			"only a node itself can say what it has, and none claims a subnet; nodes before release 0.3.0 reject this field",
+			"only a node itself can say what it has, and none claims a subnet",
 			"whoever has the gossip key can speak for other nodes")},
 		{"alerts.deniedFor", either(c.Alerts.DeniedFor > 0, c.Alerts.DeniedFor.String(), unset), other, either(c.Alerts.DeniedFor > 0,
-			"a pod that policies keep denying for this long is a problem; nodes before release 0.3.0 reject this field",
+			"a pod that policies keep denying for this long is a problem",
 			"denials are no problem")},
 		{"removalLimit", limit, other, "revisions that remove more documents, and more than five, are held back"},
 		{"rollout", either(c.Rollout.Probation, "on", "off"), other, either(c.Rollout.Probation,
-			"changes of the network go on probation; nodes of release 0.1.0 reject this field",
+			"changes of the network go on probation",
 			"later changes of the network are never rolled back")},
 		{"rollout.protect", cmp.Or(strings.Join(c.Rollout.Protect, ", "), unset), other, either(len(c.Rollout.Protect) > 0,
 			"changes that cut a host off from these servers are stopped", "only the source of poplin sync is protected")},
@@ -262,8 +261,7 @@ func nodeSettings(c *schema.Cluster) []setting {
 func metricsSettings(m schema.Metrics) []setting {
 	return []setting{
 		{"metrics.port", numberText(int(m.Port)), other, either(m.Port > 0,
-			"nodes serve their metrics and a list of all pods on this TCP port, unless they have --metrics-address; "+
-				"nodes before release 0.3.0 reject this field",
+			"nodes serve their metrics and a list of all pods on this TCP port, unless they have --metrics-address",
 			"only nodes with --metrics-address have a metrics port, and it lists no targets")},
 		{"metrics.allowFrom", listText(m.AllowFrom), other, either(len(m.AllowFrom) > 0,
 			"besides nodes and pods, these clients may use the metrics port, without authentication",

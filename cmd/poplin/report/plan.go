@@ -142,7 +142,7 @@ func rolloutOf(node admission.Node, next admission.Documents, decision admission
 
 // misfits returns how the planned revision does not fit the host.
 func misfits(in planner.Inputs) []record.Problem {
-	if in.Facts == nil { // a state of release 0.1.0
+	if in.Facts == nil { // nothing is known about the host
 		return nil
 	}
 	return hostfit.Problems(hostfit.Check(in.Revision.Config, in.Node, *in.Facts))

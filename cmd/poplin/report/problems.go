@@ -22,7 +22,7 @@ import (
 // collectProblems returns the problems of the documents and of the last round. Causes come
 // before their effects.
 func collectProblems(docs revision.State, snap rounds.Snapshot, peers []api.Peer) []record.Problem {
-	return slices.Concat(unlistedNode(docs.Current, snap), documentProblems(docs), roundProblems(snap.LastRound),
+	return slices.Concat(unlistedNode(docs.Current, snap), tooOldPeers(peers), documentProblems(docs), roundProblems(snap.LastRound),
 		snap.Inputs.Members.Problems, snap.Result.Problems,
 		unenforcedPolicies(docs.Current), unknownKinds(docs.Current), unappliedDocuments(docs),
 		failedPeers(peers, snap.Inputs.Members, silenceRemediesOf(docs.Current, snap.Inputs.Node)))
@@ -99,7 +99,7 @@ func unenforcedPolicies(r *revision.Revision) []record.Problem {
 	}
 
 	mode := cmp.Or(r.Config.Cluster.NetworkPolicy, schema.PolicyOff)
-	next := "upgrade all nodes, then set it to audit, and later to enforce"
+	next := "set it to audit, and later to enforce"
 	if mode == schema.PolicyAudit {
 		next = "check the denials in `poplin status policies`, then set it to enforce"
 	}
@@ -125,7 +125,7 @@ func unknownKinds(r *revision.Revision) []record.Problem {
 	}}
 }
 
-// unappliedDocuments reports what a valid revision has lost, because it is no error in release 0.1.0.
+// unappliedDocuments reports the documents and files that a valid revision leaves out.
 func unappliedDocuments(docs revision.State) []record.Problem {
 	var out []record.Problem
 	add := func(code record.ProblemCode, findings []string) {

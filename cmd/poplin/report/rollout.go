@@ -17,14 +17,10 @@ func AddRollout(s *api.Status, r *api.Rollout) {
 	s.Rollout = r
 
 	var peers []rollout.Peer
-	var unprotected []string
 	isSplit := false
 	for _, p := range s.Peers {
 		isAlive := p.State == string(record.Alive) && !p.External
 		peers = append(peers, rollout.Peer{Name: p.Name, Alive: isAlive, Verdict: p.Rollout})
-		if isAlive && p.Revision != "" && p.Rollout.Phase == "" {
-			unprotected = append(unprotected, p.Name)
-		}
 		isSplit = isSplit || isAlive && p.Rollout.Network == r.Network && p.Digest != s.Digest && !p.Rollout.Phase.Applied()
 	}
 
@@ -36,13 +32,6 @@ func AddRollout(s *api.Status, r *api.Rollout) {
 		problems = append(problems, nodesBehind(behind))
 	}
 
-	if len(unprotected) > 0 {
-		problems = append(problems, record.Problem{
-			Code: "nodes-unprotected", Subject: "peers",
-			What:   "Poplin on " + record.JoinNames(unprotected) + " is too old: it rejects spec.rollout, and rolls nothing back",
-			Remedy: "upgrade Poplin there",
-		})
-	}
 	prependProblems(s, problems)
 }
 
@@ -83,8 +72,8 @@ func stoppedRollout(r *api.Rollout, peers []rollout.Peer) []record.Problem {
 		r.Stopped = "missing on " + record.JoinNames(r.Awaited) + ", and all nodes must change the mesh together"
 		p = record.Problem{
 			Code: "revision-blocked",
-			Remedy: fmt.Sprintf("bring this node and %s to the same revision, and to release 0.3.0 or later; "+
-				"`poplin status peers` shows both. Nobody waits for a node whose daemon is stopped", r.Awaited[0]),
+			Remedy: fmt.Sprintf("bring this node and %s to the same revision, which `poplin status peers` shows. "+
+				"Nobody waits for a node whose daemon is stopped", r.Awaited[0]),
 		}
 	default:
 		return nil

@@ -51,8 +51,8 @@ var projectProblems = []Problem{
 	},
 	{
 		Code: "deployer-unsupported", Level: Warning, Shared: true,
-		Meaning: "A Project selects an external node, or one that needs an [upgrade](guides/upgrade.md).",
-		Remedy:  "Install this release of Poplin there, or select other nodes in the Project.",
+		Meaning: "A Project selects an external node, which runs no Poplin.",
+		Remedy:  "Select other nodes in the Project.",
 	},
 }
 

@@ -31,7 +31,7 @@ var documentProblems = []Problem{
 	{
 		Code: "policies-not-enforced", Level: Warning,
 		Meaning: "There are policies, but `spec.networkPolicy` is `off` or `audit`.",
-		Remedy: "Upgrade all nodes, and set that field to `audit`. Check the denials in `poplin status policies`, then set it to " +
+		Remedy: "Set that field to `audit`. Check the denials in `poplin status policies`, then set it to " +
 			"`enforce`. Or add NetworkPolicy to `spec.ignoreKinds`.",
 	},
 	{
@@ -67,11 +67,6 @@ var documentProblems = []Problem{
 			"other problem says why.",
 		Remedy: "Bring the newest documents to the host that lacks them. With `poplin sync`, let all hosts follow the same " +
 			"repository, branch and path.",
-	},
-	{
-		Code: "nodes-unprotected", Level: Warning,
-		Meaning: "Another node does not support `spec.rollout`, so it rolls nothing back. [Upgrade it](guides/upgrade.md).",
-		Remedy:  "Upgrade Poplin on that node.",
 	},
 	{
 		Code: "sync-refused", Level: Critical,

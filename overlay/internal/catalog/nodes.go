@@ -17,6 +17,12 @@ var revocationProblems = []Problem{
 
 var nodeProblems = []Problem{
 	{
+		Code: "peer-too-old", Level: Serious, Shared: true,
+		Meaning: "A live node runs a release that is too old to [share a cluster](reference/compatibility.md#mixed-releases) with this " +
+			"one. It may reject commits, miss a revocation, or hold up a deployment.",
+		Remedy: "[Install](guides/upgrade.md) this node's release there, and push no commit until then.",
+	},
+	{
 		Code: "node-unlisted", Level: Critical,
 		Meaning: "No Node document names this node: it was [removed](guides/remove-node.md), or is not added yet.",
 		Remedy: "To add the host, commit the Node document that `poplin enroll` prints, or correct `--node`. To retire it, stop " +

@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"net"
 	"net/netip"
 	"slices"
 	"sync"
@@ -25,8 +24,6 @@ type Link struct {
 	Link    string
 	Servers []netip.Addr
 	Domain  string
-	// Former is a link whose configuration, left by an earlier release, is removed.
-	Former string
 }
 
 func (l Link) equal(o Link) bool {
@@ -223,10 +220,6 @@ func (r *Client) apply(ctx context.Context) error {
 	r.index = index
 	if err := r.conn.CheckLink(ctx, index, desired.Servers, desired.Domain); err != nil {
 		return fmt.Errorf("link %s: %w", desired.Link, err)
-	}
-
-	if former, err := net.InterfaceByName(desired.Former); err == nil && former.Index != index {
-		_ = r.conn.RevertLink(ctx, former.Index) // the new link works without that
 	}
 
 	r.applied = desired

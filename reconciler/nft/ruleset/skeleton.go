@@ -29,7 +29,7 @@ type Chain struct {
 func MarkerName() string { return fmt.Sprint(markerPrefix, object.SkeletonVersion) }
 
 // RevisionName returns the name of the empty chain that tells skeletons of one version apart. Raise its
-// number when a release changes its rules or sets. Release 0.1.0 has no such chain.
+// number when a release changes its rules or sets.
 func RevisionName() string { return "poplin-revision-1" }
 
 // Skeleton returns the chains of a family's table. Each chain comes before

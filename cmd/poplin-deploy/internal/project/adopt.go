@@ -1,13 +1,10 @@
 package project
 
 import (
-	"bytes"
 	"cmp"
-	"context"
 	"fmt"
 	"maps"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -18,12 +15,6 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/docker"
 )
 
-// The script of examples/files, and its unit.
-const (
-	scriptPath = "/usr/local/sbin/poplin-compose"
-	scriptUnit = "poplin-compose.service"
-)
-
 // isForeign reports whether somebody has started a container of the project from another directory.
 func (p *Project) isForeign(c docker.Container) bool {
 	_, isHome := below(p.dir().Path, c.Config.Labels[docker.DirLabel])
@@ -31,14 +22,7 @@ func (p *Project) isForeign(c docker.Container) bool {
 }
 
 // claim refuses a project that is somebody else's, or adopts it on request. One that runs from the repository needs no request.
-func (p *preparation) claim(ctx context.Context) error {
-	if p.olderScriptHasIt(ctx) {
-		return deploy.Error{
-			What:   "the script poplin-compose also runs " + p.name + ", and is too old to leave it to the deployer",
-			Remedy: "run `systemctl disable --now poplin-compose`, or install the script again and restart it",
-		}
-	}
-
+func (p *preparation) claim() error {
 	for _, c := range filter(p.own(), p.isForeign) {
 		dir := c.Config.Labels[docker.DirLabel]
 		if _, isFromGit := below(p.host.ConfigDir, dir); isFromGit || p.state.Adopted {
@@ -60,24 +44,6 @@ func (p *preparation) claim(ctx context.Context) error {
 		return p.save()
 	}
 	return nil
-}
-
-// olderScriptHasIt reports whether the script of release 0.3.0 would replace the project's containers at each commit.
-func (p *preparation) olderScriptHasIt(ctx context.Context) bool {
-	host, _ := os.Hostname()
-	if !exists(filepath.Join(p.host.ConfigDir, "compose", host, p.name)) {
-		return false
-	}
-
-	script, err := os.ReadFile(scriptPath)
-	if err != nil || bytes.Contains(script, []byte(deploy.Program)) {
-		return false
-	}
-
-	unit := func(question string) bool {
-		return exec.CommandContext(ctx, "systemctl", "--quiet", question, scriptUnit).Run() == nil
-	}
-	return unit("is-enabled") || unit("is-active")
 }
 
 // moveHome renames the directory of a project, unless a person has moved its files already. Running containers keep their mounts.

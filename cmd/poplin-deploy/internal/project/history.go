@@ -19,7 +19,6 @@ const (
 )
 
 // history is the content of historyFile: what the next preparation has to know of earlier ones. It has no passwords.
-// It is apart from the state, so that a host can go back to release 0.4.0.
 type history struct {
 	Version int `json:"version"`
 	// Worked has a digest of the files of each successful turn before the last preparation, the oldest first.

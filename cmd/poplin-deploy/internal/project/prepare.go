@@ -107,7 +107,7 @@ func (p *Project) read(ctx context.Context, t *Target, r Request, copyTo func(di
 		func() error { return prep.copyCommit(copyTo) },
 		prep.decrypt,
 		func() error { return prep.observe(ctx) },
-		func() error { return prep.claim(ctx) },
+		prep.claim,
 		prep.undoFailedEdits,
 		prep.takeOverFiles,
 		prep.addEnvFiles,

@@ -135,8 +135,9 @@ func TestCompatibleState(t *testing.T) {
 		f.open("shop")
 		f.must(f.save())
 
-		var want, got any
+		var want, got map[string]any
 		f.must(errors.Join(json.Unmarshal(fixture, &want), readJSON(f.path(stateFile), &got)))
+		want["version"] = float64(stateVersion)
 		if !reflect.DeepEqual(got, want) {
 			t.Errorf("got %v, want %v", got, want)
 		}

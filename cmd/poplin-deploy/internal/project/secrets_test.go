@@ -317,7 +317,6 @@ func TestBuildsSeeOnlyDecryptedEnvFiles(t *testing.T) {
 	})
 }
 
-// Release 0.4.0 reads only version 1. It must not resume a turn without the passwords.
 func TestStateOfADecryptingProject(t *testing.T) {
 	simulate(t, func(t *testing.T, f *fake) {
 		fixture, err := os.ReadFile("testdata/state-2.json")
@@ -331,11 +330,6 @@ func TestStateOfADecryptingProject(t *testing.T) {
 		f.must(errors.Join(json.Unmarshal(fixture, &want), readJSON(f.path(stateFile), &got)))
 		if !reflect.DeepEqual(got, want) || got["version"] != 2.0 {
 			t.Errorf("got %v, want %v", got, want)
-		}
-
-		f.deploy("{db: {image: db}}", "")
-		if f.must(readJSON(f.path(stateFile), &got)); got["version"] != 1.0 {
-			t.Errorf("without the field, a host cannot go back: %v", got)
 		}
 	})
 }

@@ -35,12 +35,8 @@ const (
 // replacedDir is beside them, and has the files that reverts have replaced. They are data, and may have passwords too.
 const replacedDir = "replaced"
 
-// The versions of the state. The second is written only with a Project that decrypts files, so that release 0.4.0 cannot
-// deploy that without them, and a host without one can still go back.
-const (
-	stateVersion      = 1
-	decryptingVersion = 2
-)
+// stateVersion is the version of stateFile. Version 1 lacks only the keys of a Project that decrypts files, so it needs no migration.
+const stateVersion = 2
 
 // state is the content of stateFile. It outlives the removal of the Project, so that a revert finds all volumes and images.
 type state struct {
@@ -70,7 +66,7 @@ type state struct {
 	Definitions map[string]string `json:"definitions"`
 }
 
-func (s *state) Versions() (saved, newest int) { return s.Version, decryptingVersion }
+func (s *state) Versions() (saved, newest int) { return s.Version, stateVersion }
 
 // Outcome is how far the last turn has got.
 type Outcome struct {
@@ -190,9 +186,6 @@ func (p *Project) workDir() string {
 
 func (p *Project) save() error {
 	p.state.Version = stateVersion
-	if p.state.Plan != nil && p.state.Plan.Target.Project.Decrypt {
-		p.state.Version = decryptingVersion
-	}
 	return jsonfile.Replace(p.path(stateFile), p.state)
 }
 

@@ -96,7 +96,7 @@ func (h *hook) present(ctx context.Context) error {
 }
 
 // candidates returns the records to try for the name of a challenge, in order. If the name is a CNAME, scripts for lego
-// expect its target, and those for release 0.3.0 the name itself.
+// expect its target, and others the name itself.
 func (h *hook) candidates(ctx context.Context, name string) []string {
 	if keepsName, _ := strconv.ParseBool(os.Getenv("LEGO_DISABLE_CNAME_SUPPORT")); keepsName || isRaw() {
 		return []string{name}

@@ -50,7 +50,7 @@ func (t trouble) cleaned() trouble {
 
 func printable(err error) string { return trouble{Failure: describe(err)}.cleaned().Failure }
 
-// mentions reports whether the ACME server has named a type of problem. All releases put that into the text.
+// mentions reports whether the ACME server has named a type of problem. The text keeps that for peers and across restarts.
 func (t trouble) mentions(problemType string) bool {
 	return strings.Contains(t.Failure, "("+problemType+")")
 }

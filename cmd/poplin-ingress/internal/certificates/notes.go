@@ -13,7 +13,7 @@ import (
 const notesVersion = 1
 
 // notes keep a restart from missing a correction of DNS, and from exceeding a limit. Unlike records, they are not for
-// peers or release 0.3.0, and their loss costs at most one order for a name.
+// peers, and their loss costs at most one order for a name.
 type notes struct {
 	Version int             `json:"version"`
 	Names   map[string]note `json:"names"`

@@ -9,9 +9,9 @@ import (
 
 // The versions of the format of records.
 const (
-	// recordVersion is the format that peers exchange, and that all releases read.
+	// recordVersion is the format that peers exchange. Older files have it too.
 	recordVersion = 1
-	// historyVersion adds record.Spares and issued.Satisfies. Only files have it.
+	// historyVersion adds record.Spares and issued.Satisfies. All files are written with it.
 	historyVersion = 2
 )
 
@@ -26,14 +26,6 @@ type record struct {
 }
 
 func (r *record) Versions() (saved, newest int) { return r.Version, historyVersion }
-
-// layout returns the oldest format that can hold the record, so that most files survive a downgrade.
-func (r record) layout() int {
-	if len(r.Spares) > 0 || (r.Certificate != nil && len(r.Certificate.Satisfies) > 0) {
-		return historyVersion
-	}
-	return recordVersion
-}
 
 // forPeers returns the part of the record that recordVersion has.
 func (r record) forPeers() record {

@@ -92,7 +92,7 @@ func TestPeerCannotPreventLaterReissue(t *testing.T) {
 	})
 }
 
-// Release 0.3.0 refuses the records of other versions.
+// Peers refuse the records of other versions.
 func TestPeersGetTheFirstFormat(t *testing.T) {
 	simulate(t, 2, one(), func(t *testing.T, c *class) {
 		c.start(c.hosts...)
@@ -105,7 +105,7 @@ func TestPeersGetTheFirstFormat(t *testing.T) {
 
 		a, err := p.askName(t.Context(), site)
 		must(t, err)
-		if r := a.Record; r.Version != 1 || r.layout() != 1 || r.Certificate.Server != production || r.Certificate.Reissue != "1" {
+		if r := a.Record; r.Version != 1 || len(r.Spares)+len(r.Certificate.Satisfies) > 0 || r.Certificate.Server != production || r.Certificate.Reissue != "1" {
 			t.Errorf("the peer gets %+v", r)
 		}
 	})

@@ -3,8 +3,6 @@ package certificates
 import (
 	"time"
 
-	"github.com/mholt/acmez/v3/acme"
-
 	"github.com/poplin-net/poplin/reconciler/wake"
 )
 
@@ -61,11 +59,6 @@ func (m *Manager) lastFailure(e *entry) failure {
 	}
 	if f.Count > 0 && a.waived.Equal(f.At) {
 		f.Retry = earliest(f.Retry, a.resume)
-	}
-
-	// Release 0.3.0 has no bindings, and makes the whole class wait for that.
-	if f.mentions(acme.ProblemTypeExternalAccountRequired) {
-		f.Retry = earliest(f.Retry, f.At.Add(orderBackoff(1)))
 	}
 	return f
 }

@@ -86,7 +86,7 @@ func (m *Manager) recordOf(name string) record {
 
 // write saves a record. The caller is the task of its name, or holds m.mu while the name has no task.
 func (m *Manager) write(r record) error {
-	r.Version = r.layout()
+	r.Version = historyVersion
 	return jsonfile.Save(m.recordPath(r.Name), r)
 }
 

@@ -49,7 +49,7 @@ func (m *Manager) coverOf(name string, trust trust, now time.Time) cover {
 	isSound := false
 	ordered := m.records[wildcardOf(name)].Certificate
 
-	if w != nil && w.managed && !m.olderPeerNeeds(name) {
+	if w != nil && w.managed {
 		// An ordinary renewal may fail for a while. A young certificate that is due may be revoked.
 		isSound = w.due.IsZero() || (trust.current(ordered) && !ordered.isYoung(now) && now.Before(ordered.lastRenewal()))
 		canWait := !hasOwn || now.Before(own.lastRenewal())
@@ -81,17 +81,6 @@ func (m *Manager) isExpected(w *entry, now time.Time) bool {
 		}
 	}
 	return m.able(w) || now.Before(m.awaitPeers(w))
-}
-
-// olderPeerNeeds reports whether a proxy of release 0.3.0 depends on this one for a name. It would report the name's
-// certificate as missing, although it serves the wildcard.
-func (m *Manager) olderPeerNeeds(name string) bool {
-	for _, p := range m.peers {
-		if s, knows := p.summary(name, m.table.ACME); knows && !s.Able && !p.index.UsesWildcards {
-			return true
-		}
-	}
-	return false
 }
 
 // retryWildcard ends the back-off of the wildcard above a name for which DNS-01 works again. Otherwise all other names

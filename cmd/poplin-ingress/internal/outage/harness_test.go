@@ -19,6 +19,7 @@ import (
 	"time"
 
 	"github.com/poplin-net/poplin/cmd/internal/ingress"
+	"github.com/poplin-net/poplin/cmd/internal/lists"
 	"github.com/poplin-net/poplin/cmd/poplin-ingress/internal/outage"
 	"github.com/poplin-net/poplin/cmd/poplin-ingress/internal/proxy"
 	"github.com/poplin-net/poplin/schema"
@@ -189,7 +190,7 @@ func parsedTable(t *testing.T, services map[string]*testEndpoint, documents ...s
 		equal(t, "refusal of "+r.URL(), r.Refusal, "")
 	}
 
-	table.Routes = ingress.NewRoutes(config.Routes)
+	table.Routes = lists.Map(config.Routes, ingress.NewRoute)
 	return table
 }
 

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/poplin-net/poplin/cmd/internal/ingress"
+	"github.com/poplin-net/poplin/cmd/internal/lists"
 	"github.com/poplin-net/poplin/schema"
 	"github.com/poplin-net/poplin/schema/parser"
 )
@@ -77,7 +78,7 @@ func parsedTableAndWarnings(t testing.TB, services map[string]*testEndpoint, rul
 		t.Fatal(diagnostics)
 	}
 
-	table.Routes = ingress.NewRoutes(config.Routes)
+	table.Routes = lists.Map(config.Routes, ingress.NewRoute)
 	for _, r := range config.Routes {
 		if r.Refusal != "" {
 			t.Fatalf("%s is refused: %s", r.URL(), r.Refusal)

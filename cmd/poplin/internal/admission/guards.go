@@ -81,7 +81,7 @@ func checkLossesAfter(log history.Log, current, next Documents) string {
 }
 
 // checkLists returns a reason if a Service or Pod disappears together with a new error in a list.
-// The parser ignores such a list instead of refusing the tree, which release 0.1.0 accepted.
+// The parser ignores such a list instead of refusing the tree.
 func checkLists(before, after *schema.Config) string {
 	i := slices.IndexFunc(after.ListErrors, func(e string) bool { return !slices.Contains(before.ListErrors, e) })
 	if i < 0 {

@@ -84,18 +84,14 @@ func TestEachProblemOfTheClusterOnce(t *testing.T) {
 	f.addPeer(t, "beta", problem("conntrack-full", "host"), problem("revision-held-back", "revision r2"), problem("cut-off", "peers"))
 	f.addPeer(t, "gamma", problem("conntrack-full", "host"), problem("sync-stale", "documents"), problem("policy-denials", "pod a/b"))
 
-	_, old := f.addPeer(t, "old", problem("routing-rule", "host"))
-	old.Health.Alerting = nil
-
 	f.expect(t,
 		"sync-stale documents [alpha gamma]",
 		"conntrack-full host [beta]",
 		"revision-held-back revision r2 [alpha beta]",
 		"conntrack-full host [gamma]",
-		"routing-rule host [old]",
 		"policy-denials pod a/b [gamma]")
 
-	if counts := f.Counts(); counts["critical"] != 5 || counts["policy-denials"] != 1 {
+	if counts := f.Counts(); counts["critical"] != 4 || counts["policy-denials"] != 1 {
 		t.Errorf("counts %v", counts)
 	}
 }

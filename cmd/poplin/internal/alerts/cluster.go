@@ -80,12 +80,8 @@ func isAboutNode(a notify.Alert) bool {
 
 // publishedBy returns what a peer has last published. Its codes may be those of a later release.
 func (c cluster) publishedBy(node string) record.Alerting {
-	switch m := c.members[node]; {
-	case m == nil:
-	case m.Health.Alerting != nil:
+	if m := c.members[node]; m != nil && m.Health.Alerting != nil {
 		return *m.Health.Alerting
-	case m.Health.Worst.IsAlert() && !m.Health.Worst.Code.IsShared(): // all that release 0.2.0 publishes
-		return record.Alerting{Problems: []record.Problem{m.Health.Worst}}
 	}
 	return record.Alerting{}
 }
@@ -126,7 +122,7 @@ func (c cluster) alertOf(p record.Problem, nodes ...string) notify.Alert {
 		p.What += c.commitNote(name)
 		return notify.NewAlert(string(kind), name, p, nodes...)
 	case "project":
-		// The alert of one version replaces that of another. The ID is the one that release 0.3.0 computes.
+		// The alert of one version replaces that of another.
 		alert := notify.NewAlert(fmt.Sprint(p.Code, " ", p.Subject), "", p, nodes...)
 		alert.Topic, _, _ = strings.Cut(p.Subject, "#")
 		return alert

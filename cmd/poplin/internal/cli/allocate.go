@@ -56,7 +56,5 @@ The exit code is 1 if anything was printed.`,
 		},
 	}
 	cmd.Flags().BoolVar(&subnets, "subnets", false, "also print a Subnet document with a new subnet for each Node that has none; if you add it for a running node, its pods get new addresses")
-	cmd.Flags().Bool("check", false, "no effect: the command never writes files")
-	_ = cmd.Flags().MarkHidden("check") // fails for unknown names only
 	return cmd
 }

@@ -7,16 +7,22 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"github.com/poplin-net/poplin/cmd/poplin/internal/author/remote"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/cmdutil"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/compat"
 )
 
-// TestCompatibleCommands checks commands, aliases, and flags with their variables, defaults and
-// choices. The lab script compat has the exit codes and the routes of the socket.
+// TestCompatibleCommands checks commands, aliases, and flags with their variables and
+// choices. It skips the hidden ones, but for the command that laptops call on hosts.
+// The lab script compat has the exit codes and the routes of the socket.
 func TestCompatibleCommands(t *testing.T) {
 	var lines []string
 	var walk func(*cobra.Command)
 	walk = func(c *cobra.Command) {
+		if c.Hidden && c.Name() != remote.Command {
+			return
+		}
+
 		add := func(format string, args ...any) { lines = append(lines, c.CommandPath()+fmt.Sprintf(format, args...)) }
 		add("")
 		for _, alias := range c.Aliases {
@@ -27,10 +33,11 @@ func TestCompatibleCommands(t *testing.T) {
 		}
 
 		addFlag := func(f *pflag.Flag) {
-			add(" --%s %s", f.Name, cmdutil.VariableOf(f.Name))
-			if f.Name != "node" { // its default is the hostname
-				add(" --%s default %q", f.Name, f.DefValue)
+			if f.Hidden {
+				return
 			}
+
+			add(" --%s %s", f.Name, cmdutil.VariableOf(f.Name))
 			if f.Shorthand != "" {
 				add(" --%s short -%s", f.Name, f.Shorthand)
 			}

@@ -58,7 +58,7 @@ func TestSetupDoesNotLockOut(t *testing.T) {
 	sh(t, `sed -i 's/restrict:/allow: [{ports: [2222], from: ["198.51.100.7"]}], &/' cluster.yaml`)
 	expectCommand(t, exit.Done, "Created nodes/beta.yaml", enroll...)
 
-	// A host of an older release is not asked, unless it would enforce.
+	// A host is not asked, unless it would enforce.
 	must(t, os.Remove(filepath.Join(scratch, "real", "poplin")))
 	sh(t, "rm -r nodes; sed -i 's/mode: enforce/mode: audit/' cluster.yaml")
 	expectCommand(t, exit.Done, "Created nodes/beta.yaml", enroll...)

@@ -90,12 +90,6 @@ func TestPlanBaseExitCodes(t *testing.T) {
 	expect(t, "plan --base HEAD -o json network", 3, `\A{\s+"apiVersion": .*\s+"kind": "Validation",\s+"valid": false`)
 }
 
-func TestFailOnWithOlderDaemon(t *testing.T) {
-	if !plan.Fails(api.Plan{Consequences: []planner.Consequence{{What: "default/web loses all its endpoints"}}}, "harmful") {
-		t.Error("a consequence without a severity passes")
-	}
-}
-
 func TestPlanBaseFindsTheBase(t *testing.T) {
 	inClone(t)
 	sh(t, "cp -r network copy; cp -r network main; mkdir empty; "+changePort)
@@ -282,7 +276,6 @@ func TestPlanSaysAgeOfState(t *testing.T) {
 		time.Now():                     `^the state of alpha is [\d.]+ s old`,
 		time.Now().Add(time.Hour):      `^the state of alpha is 0.0 s old`,
 		time.Now().Add(-5 * time.Hour): `^Note: the state of alpha is 5 h old \(.*Z\); containers and the host may have changed`,
-		{}:                             `^Note: the state of alpha does not say how old it is`,
 	} {
 		writeState(t, written)
 		expect(t, "plan --state state.json network", 1, want)

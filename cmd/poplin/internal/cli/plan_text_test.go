@@ -26,10 +26,10 @@ func samplePlan() api.Plan {
 		Node: "node-1", Revision: "main@88ab01d", From: "main@4f2c9e1",
 		Notes: []string{"the daemon is not running, so changes to the tunnel are not shown"}, Conflicts: []record.Problem{{What: "link br0 already exists and was not created by poplin", Remedy: "ip link delete br0"}},
 		Consequences: []planner.Consequence{
-			{What: "default/web loses all its endpoints"},
-			{What: "node-9 leaves: 1 service loses an endpoint", Names: []string{"default/web"}},
-			{What: "Nodes: 1 added", Names: []string{"node-10"}},
-			{What: "Pods: 4 removed", Names: []string{"default/web-1", "default/web-2", "default/web-3", "default/web-4"}},
+			{What: "default/web loses all its endpoints", Severity: planner.Harmful},
+			{What: "node-9 leaves: 1 service loses an endpoint", Names: []string{"default/web"}, Severity: planner.Warning},
+			{What: "Nodes: 1 added", Names: []string{"node-10"}, Severity: planner.Info},
+			{What: "Pods: 4 removed", Names: []string{"default/web-1", "default/web-2", "default/web-3", "default/web-4"}, Severity: planner.Info},
 		},
 		Operations: []api.Operation{
 			{
@@ -60,10 +60,13 @@ func TestPlanText(t *testing.T) {
 	waiting := api.Plan{Node: "node-1", Revision: "main@4f2c9e1", Waiting: "another node to answer", Withheld: 90}
 	many := api.Plan{Node: "node-1", Revision: "main@4f2c9e1"}
 	for i := range 12 {
-		many.Consequences = append(many.Consequences, planner.Consequence{What: fmt.Sprintf("default/web-%d loses all its endpoints", i)})
+		many.Consequences = append(many.Consequences, planner.Consequence{
+			What: fmt.Sprintf("default/web-%d loses all its endpoints", i), Severity: planner.Harmful,
+		})
 	}
 	many.Consequences = append(many.Consequences, planner.Consequence{
 		What: "dns.ndots: 3 → 1: pods look up names with fewer dots in the search domains first", Setting: "dns.ndots",
+		Severity: planner.Harmful,
 	})
 	held := samplePlan()
 	held.HeldBack = "it removes 9 of 12 documents, and the limit is 6"

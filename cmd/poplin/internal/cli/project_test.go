@@ -15,6 +15,7 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/api"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/cmdutil"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/exit"
+	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/schema"
 )
 
@@ -45,12 +46,14 @@ func projectHosts(t *testing.T, shop api.Project, script string) (takeOrders fun
 	t.Cleanup(func() { listener.Close() })
 
 	shop.Name = schema.Name{Namespace: "default", Name: "shop"}
-	if shop.Path == "" { // else it is the answer of release 0.4.0
+	version := "0.4.0" // it lists a path, but no compose name
+	if shop.Path == "" {
+		version = record.PreviousRelease
 		shop.ComposeName = "store"
 	}
 	peers := []api.Peer{{Name: "beta", Address: "192.0.2.2"}, {Name: "gamma"}}
 	answers := map[string]any{
-		"/v1/status":   api.Status{Node: "alpha", Cluster: "poplin", Peers: peers},
+		"/v1/status":   api.Status{Node: "alpha", Cluster: "poplin", Peers: peers, Version: version},
 		"/v1/projects": api.Projects{Projects: []api.Project{shop}},
 	}
 	go http.Serve(listener, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -212,7 +215,7 @@ func TestProjectMoveEditsOnlyItsProject(t *testing.T) {
 func TestProjectGuessesNoNameForAnOlderDaemon(t *testing.T) {
 	takeOrders := projectHosts(t, api.Project{Path: "compose/shop", Hosts: shopEverywhere.Hosts}, "")
 
-	expectCommand(t, exit.Runtime, "the daemon of alpha is too old", "project", "purge", "shop", "--node", "beta", "--yes")
+	expectCommand(t, exit.Runtime, "alpha has Poplin 0.4.0, but this program works only with", "project", "purge", "shop", "--node", "beta", "--yes")
 	wantOrders(t, takeOrders())
 }
 

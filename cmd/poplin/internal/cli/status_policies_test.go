@@ -48,14 +48,14 @@ func TestPoliciesText(t *testing.T) {
 func TestLossesHideNoGains(t *testing.T) {
 	var list []planner.Consequence
 	for range plan.MaxConsequences + 2 {
-		list = append(list, planner.Consequence{What: "loss", Access: "lost"})
+		list = append(list, planner.Consequence{What: "loss", Severity: planner.Harmful, Access: "lost"})
 	}
-	list = append(list, planner.Consequence{What: "40 more", Access: "lost", Omitted: 40})
-	list = append(list, planner.Consequence{What: "gain", Access: "gained"})
+	list = append(list, planner.Consequence{What: "40 more", Severity: planner.Harmful, Access: "lost", Omitted: 40})
+	list = append(list, planner.Consequence{What: "gain", Severity: planner.Harmful, Access: "gained"})
 
 	var out strings.Builder
 	plan.WriteConsequences(&out, list, false)
-	if want := strings.Repeat("loss\n", plan.MaxConsequences) + "and 42 more\ngain\n"; out.String() != want {
+	if want := "Harmful:\n" + strings.Repeat("loss\n", plan.MaxConsequences) + "and 42 more\ngain\n\n"; out.String() != want {
 		t.Errorf("got\n%swant\n%s", &out, want)
 	}
 }

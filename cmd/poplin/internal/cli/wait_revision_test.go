@@ -48,8 +48,8 @@ func TestRolloutOutcomes(t *testing.T) {
 		}},
 		"peer on probation": {change: func(s *api.Status) { confirmed(s); peerRuns(s, record.PhasePassed) }},
 		"confirmed":         {change: func(s *api.Status) { confirmed(s); peerRuns(s, record.PhaseConfirmed) }, done: true},
-		"old release": {change: func(s *api.Status) { confirmed(s); peerRuns(s, ""); s.Peers[0].Rollout.Network = "" },
-			done: true, problem: "nodes-unprotected"},
+		"peer without a verdict": {change: func(s *api.Status) { confirmed(s); peerRuns(s, ""); s.Peers[0].Rollout.Network = "" },
+			done: true},
 		"rolled back": {
 			change:   func(s *api.Status) { pending(s, record.PhaseFailed) },
 			obstacle: "rolled back: why", problem: "revision-rolled-back", code: exit.HeldBack,

@@ -1,10 +1,10 @@
-// Package compat tests this build against what each release has saved in testdata/VERSION.
-// Only tests import it. The fixtures of a release are written once, with
+// Package compat tests the promises of docs/reference/compatibility.md. Only tests import it.
 //
-//	POPLIN_SAVE_RELEASE=VERSION go test -count=1 -run Compatible ./cmd/poplin/...
+// testdata has the stored state of every release and format, which never changes. It also describes the interfaces of
+// one release, record.PreviousRelease: what its manual shows, and what its programs exchange with ours during an
+// upgrade. Those fixtures have neither Go names nor defaults. They are written with
 //
-// and are never updated: a failure means that the change breaks a user. See
-// docs/reference/compatibility.md.
+//	POPLIN_SAVE_RELEASE=1 go test -count=1 -run Compatible ./cmd/poplin/...
 package compat
 
 import (
@@ -13,6 +13,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/poplin-net/poplin/overlay/record"
 )
 
 // Root returns the directory of the module.
@@ -29,7 +31,7 @@ func Root(t testing.TB) string {
 	return ""
 }
 
-// Fixtures returns the paths of the fixture with this name, for all releases.
+// Fixtures returns the paths of the fixture with this name, for all releases and formats.
 func Fixtures(t testing.TB, name string) []string {
 	t.Helper()
 	paths, err := filepath.Glob(fixturePath(t, "*", name))
@@ -43,28 +45,24 @@ func fixturePath(t testing.TB, release, name string) string {
 	return filepath.Join(Root(t), "cmd/poplin/internal/compat/testdata", release, name)
 }
 
-// Each runs check with the content of each release's fixture. While a release is saved,
-// it first writes the result of current as that release's fixture.
-func Each(t *testing.T, name string, current func() []byte, check func(t *testing.T, saved []byte)) {
+// Released returns a fixture of the previous release. With POPLIN_SAVE_RELEASE, it first saves the result of current.
+func Released(t *testing.T, name string, current func() []byte) []byte {
 	t.Helper()
-	if release := os.Getenv("POPLIN_SAVE_RELEASE"); release != "" {
-		save(t, fixturePath(t, release, name), current())
+	path := fixturePath(t, record.PreviousRelease, name)
+	if os.Getenv("POPLIN_SAVE_RELEASE") != "" {
+		save(t, path, current())
 	}
 
-	for _, path := range Fixtures(t, name) {
-		t.Run(filepath.Base(filepath.Dir(path)), func(t *testing.T) {
-			saved, err := os.ReadFile(path)
-			if len(saved) == 0 {
-				t.Fatalf("%s is empty: %v", path, err)
-			}
-			check(t, saved)
-		})
+	saved, err := os.ReadFile(path)
+	if len(saved) == 0 {
+		t.Fatalf("%s is empty: %v", path, err)
 	}
+	return saved
 }
 
 func save(t *testing.T, path string, content []byte) {
 	if _, err := os.Stat(path); err == nil {
-		t.Fatalf("%s exists: the fixtures of a release never change", path)
+		t.Fatalf("%s exists: a fixture is saved only once", path)
 	}
 
 	if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
@@ -75,18 +73,21 @@ func save(t *testing.T, path string, content []byte) {
 	}
 }
 
-// Keeps checks that lines, which describe an interface of this build, include those of
-// every release.
+// Keeps checks that lines, which describe an interface of this build, include those of the previous release.
 func Keeps(t *testing.T, name string, lines []string) {
 	t.Helper()
 	lines = slices.Compact(slices.Sorted(slices.Values(lines)))
 	current := func() []byte { return []byte(strings.Join(lines, "\n") + "\n") }
 
-	Each(t, name, current, func(t *testing.T, saved []byte) {
-		for line := range strings.Lines(string(saved)) {
-			if _, found := slices.BinarySearch(lines, strings.TrimSuffix(line, "\n")); !found {
-				t.Errorf("removed or changed since this release: %s", line)
-			}
+	var missing []string
+	for line := range strings.Lines(string(Released(t, name, current))) {
+		if _, found := slices.BinarySearch(lines, strings.TrimSuffix(line, "\n")); !found {
+			missing = append(missing, line)
 		}
-	})
+	}
+
+	if len(missing) > 0 {
+		t.Errorf("removed or changed since %s:\n%sIf users gain by that, delete these lines from %s, and add the step to CHANGELOG.md.",
+			record.PreviousRelease, strings.Join(missing, ""), name)
+	}
 }

@@ -2,15 +2,14 @@ package compat
 
 import (
 	"bytes"
-	"encoding"
 	"encoding/json"
 	"fmt"
 	"path/filepath"
-	"reflect"
 	"slices"
 	"strings"
 	"testing"
 
+	"github.com/google/go-cmp/cmp"
 	"golang.org/x/tools/txtar"
 
 	"github.com/poplin-net/poplin/schema"
@@ -58,81 +57,37 @@ func keepsValues(t *testing.T, what string, saved, now []byte) {
 	}
 }
 
-// TestCompatibleDocuments checks that trees stay valid and keep their meaning, which includes
-// defaults and automatic addresses. In the fixture, the file NAME.config ends each tree.
+// TestCompatibleDocuments checks that trees stay valid and keep their automatic addresses and ports, on which
+// the nodes of both releases must agree. In the fixture, the file NAME.automatic ends each tree.
 func TestCompatibleDocuments(t *testing.T) {
-	Each(t, "documents.txtar", func() []byte { return validTrees(t) }, func(t *testing.T, saved []byte) {
-		var files []schema.File
-		for _, f := range txtar.Parse(saved).Files {
-			if !strings.HasSuffix(f.Name, ".config") {
-				files = append(files, schema.File{Path: f.Name, Content: f.Data})
-				continue
-			}
-
-			config, diagnostics := configOf(t, files)
-			if config == nil {
-				t.Fatalf("%s: %v", f.Name, diagnostics)
-			}
-			keepsValues(t, f.Name, f.Data, config)
-			files = nil
+	var files []schema.File
+	for _, f := range txtar.Parse(Released(t, "documents.txtar", func() []byte { return validTrees(t) })).Files {
+		if !strings.HasSuffix(f.Name, ".automatic") {
+			files = append(files, schema.File{Path: f.Name, Content: f.Data})
+			continue
 		}
-	})
+
+		got, err := automaticValues(files)
+		if err != nil {
+			t.Errorf("%s: %v", f.Name, err)
+		} else if diff := cmp.Diff(string(f.Data), string(got)); diff != "" {
+			t.Errorf("%s (-released +now):\n%s", f.Name, diff)
+		}
+		files = nil
+	}
 }
 
-func configOf(t *testing.T, files []schema.File) ([]byte, schema.Diagnostics) {
-	c, diagnostics := parser.New().Parse(files)
-	if c == nil {
-		return nil, diagnostics
+// automaticValues returns what `poplin allocate` prints for a tree, without the places in files.
+func automaticValues(files []schema.File) (out []byte, err error) {
+	missing, diagnostics, err := parser.New().Allocate(files, false)
+	if diagnostics.Errors() > 0 {
+		return nil, fmt.Errorf("the tree is invalid: %v", diagnostics)
 	}
 
-	// The JSON form of a document is only its name, and the fixture of release 0.1.0 has nothing else.
-	documents := map[string]any{
-		"cluster": c.Cluster, "nodes": c.Nodes, "subnets": c.Subnets, "pods": c.Pods, "services": c.Services, "slices": c.Slices,
-		"policies": c.Policies, "namespaces": c.Namespaces, "routes": c.Routes, "certificates": c.Certificates,
-		"projects": c.Projects, "secrets": c.Secrets,
+	for _, m := range missing {
+		out = fmt.Appendf(out, "# %s\n%s\n", m.Object, m.YAML)
 	}
-	documents["fields"] = expand(reflect.ValueOf(documents))
-
-	text, err := json.Marshal(documents)
-	must(t, err)
-	return text, nil
-}
-
-// expand converts a value to maps and lists that have all exported fields of the module's
-// structs, whatever their methods encode. It omits places in files, which are text for people.
-func expand(v reflect.Value) any {
-	switch v.Kind() {
-	case reflect.Pointer, reflect.Interface:
-		if v.IsNil() {
-			return "nil" // keepsValues would skip a null
-		}
-		return expand(v.Elem())
-	case reflect.Slice, reflect.Array:
-		list := []any{}
-		for _, element := range v.Seq2() {
-			list = append(list, expand(element))
-		}
-		return list
-	case reflect.Map:
-		entries := map[string]any{}
-		for key, value := range v.Seq2() {
-			entries[fmt.Sprint(key)] = expand(value)
-		}
-		return entries
-	case reflect.Struct:
-		if _, isText := v.Interface().(encoding.TextMarshaler); isText && !strings.HasPrefix(v.Type().PkgPath(), module) {
-			return v.Interface() // such as an address
-		}
-
-		fields := map[string]any{}
-		for field, value := range v.Fields() {
-			if field.IsExported() && field.Type != reflect.TypeFor[schema.Place]() {
-				fields[field.Name] = expand(value)
-			}
-		}
-		return fields
-	}
-	return v.Interface()
+	return out, err
 }
 
 // rareFields is a tree with the fields and forms that the examples and the lab do not cover.
@@ -141,25 +96,23 @@ const rareFields = "testdata/rare-fields"
 // TestRareFieldsAreValid keeps the tree fit for the fixture of the next release.
 func TestRareFieldsAreValid(t *testing.T) { readRareFields(t) }
 
-func readRareFields(t *testing.T) (files []schema.File, config []byte) {
+func readRareFields(t *testing.T) (files []schema.File, automatic []byte) {
 	tree, err := source.Read(rareFields)
 	must(t, err)
 
-	config, diagnostics := configOf(t, tree.Files)
-	if config == nil {
-		t.Fatalf("%s: %v", rareFields, diagnostics)
-	}
-	return tree.Files, config
+	automatic, err = automaticValues(tree.Files)
+	must(t, err)
+	return tree.Files, automatic
 }
 
 // validTrees returns the fixture for the trees of the examples and of the lab, and for rareFields.
 func validTrees(t *testing.T) []byte {
 	var out txtar.Archive
-	add := func(path string, files []schema.File, config []byte) {
+	add := func(path string, files []schema.File, automatic []byte) {
 		for _, f := range files {
 			out.Files = append(out.Files, txtar.File{Name: f.Path, Data: f.Content})
 		}
-		out.Files = append(out.Files, txtar.File{Name: filepath.Base(path) + ".config", Data: config})
+		out.Files = append(out.Files, txtar.File{Name: filepath.Base(path) + ".automatic", Data: automatic})
 	}
 
 	for _, pattern := range []string{"examples/*", "cmd/poplin/testdata/trees/*", "cmd/poplin/testdata/lab/*.txtar"} {
@@ -174,14 +127,14 @@ func validTrees(t *testing.T) []byte {
 				}
 			}
 
-			if config, _ := configOf(t, tree.Files); config != nil && hasNewField(out, tree.Files) {
-				add(path, tree.Files, config)
+			if automatic, err := automaticValues(tree.Files); err == nil && hasNewField(out, tree.Files) {
+				add(path, tree.Files, automatic)
 			}
 		}
 	}
 
-	files, config := readRareFields(t)
-	add(rareFields, files, config)
+	files, automatic := readRareFields(t)
+	add(rareFields, files, automatic)
 	return txtar.Format(&out)
 }
 
@@ -204,7 +157,6 @@ type fieldSchema struct {
 	Items       *fieldSchema
 	Required    []string
 	Enum        []any
-	Default     any
 }
 
 // TestCompatibleFields covers the fields that no saved tree uses.
@@ -220,9 +172,6 @@ func TestCompatibleFields(t *testing.T) {
 		}
 		if s.Items != nil {
 			walk(path+"[]", *s.Items)
-		}
-		if s.Default != nil {
-			lines = append(lines, fmt.Sprintf("%s default %v", path, s.Default))
 		}
 		for _, value := range s.Enum {
 			lines = append(lines, fmt.Sprintf("%s value %#v", path, value))

@@ -15,25 +15,23 @@ import (
 	"github.com/poplin-net/poplin/overlay/record"
 )
 
-// TestCompatibleGossip checks that this build accepts the messages of each release, and sends
-// them in a form that the release reads. A line has the first two bytes in hexadecimal, then the rest.
+// TestCompatibleGossip checks that this build accepts the messages of the previous release, and sends
+// them in a form that it reads. A line has the first two bytes in hexadecimal, then the rest.
 func TestCompatibleGossip(t *testing.T) {
-	Each(t, "gossip.txt", encodeEveryMessage, func(t *testing.T, saved []byte) {
-		for line := range bytes.Lines(saved) {
-			var header, body []byte
-			_, err := fmt.Sscanf(string(line), "%x %s", &header, &body)
-			must(t, err)
+	for line := range bytes.Lines(Released(t, "gossip.txt", encodeEveryMessage)) {
+		var header, body []byte
+		_, err := fmt.Sscanf(string(line), "%x %s", &header, &body)
+		must(t, err)
 
-			message, err := record.Decode(slices.Concat(header, body))
-			must(t, err)
+		message, err := record.Decode(slices.Concat(header, body))
+		must(t, err)
 
-			sent, found := bytes.CutPrefix(record.Encode(message), header)
-			if !found {
-				t.Fatalf("%T does not start with %x", message, header)
-			}
-			keepsValues(t, fmt.Sprintf("%T", message), body, sent)
+		sent, found := bytes.CutPrefix(record.Encode(message), header)
+		if !found {
+			t.Fatalf("%T does not start with %x", message, header)
 		}
-	})
+		keepsValues(t, fmt.Sprintf("%T", message), body, sent)
+	}
 }
 
 // TestEveryMessageSetsAllFields checks that the fixture of the next release will have every field.
@@ -91,7 +89,7 @@ func everyMessage() []any {
 	addresses := []netip.Addr{netip.MustParseAddr("192.0.2.1"), netip.MustParseAddr("2001:db8::1")}
 	state := ledger.State{Node: "node-1", ID: strings.Repeat("1", ledger.IDLength), Generation: 2, Version: 3}
 
-	// A delta must fit into one packet, so its head has only the fields of release 0.1.0.
+	// A delta must fit into one packet, so its head has only some of the fields.
 	short := record.Head{
 		Entry: ledger.Entry{
 			State: state, Birth: stamp, Boot: "01020304", Stamp: stamp, Replaces: []string{"222222222222"},
@@ -169,7 +167,7 @@ func everyMessage() []any {
 	}
 }
 
-// TestCompatibleLabelDigests checks that nodes of all releases compute the same digest of a label.
+// TestCompatibleLabelDigests checks that nodes of both releases compute the same digest of a label.
 // Otherwise their selectors would not match each other's containers.
 func TestCompatibleLabelDigests(t *testing.T) {
 	var lines []string

@@ -61,7 +61,7 @@ func must(t *testing.T, err error) {
 	}
 }
 
-// jsonTypes are the types of the commands' output, of the sockets, of the web page, of the files of
+// jsonTypes are the types of the commands' output, of the sockets, of the files of
 // `poplin sync`, the proxy and the notifier, and of gossip, by their names in the fixture.
 var jsonTypes = map[string]string{
 	"version": "cmd/poplin/internal/cli/cmdutil.Build", "validate": "cmd/poplin/internal/cli/validate.Result",
@@ -105,9 +105,6 @@ var jsonTypes = map[string]string{
 
 	"discovery": "cmd/poplin/internal/subjects/scraping.group",
 
-	"ui-answer":   "cmd/poplin/internal/ui.answer",
-	"ui-overview": "cmd/poplin/internal/ui.Overview",
-
 	"sync-status":   "cmd/poplin/internal/sync/syncstate.Status",
 	"sync-settings": "cmd/poplin/internal/sync/gitsync.Settings",
 	"sync-request":  "cmd/poplin/internal/sync/gitsync.Request",
@@ -144,7 +141,7 @@ func TestCompatibleJSONKeys(t *testing.T) {
 	Keeps(t, "json-keys.txt", keys)
 }
 
-// TestCompatibleProblemCodes checks that the module can still report each problem of a release.
+// TestCompatibleProblemCodes checks that the module can still report each problem of the previous release.
 // A code that is only declared, or only compared with, does not count.
 func TestCompatibleProblemCodes(t *testing.T) {
 	codeType := lookup(t, "overlay/record.ProblemCode").Type()

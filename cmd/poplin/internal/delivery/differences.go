@@ -93,8 +93,6 @@ func differs(a, b record.Info) bool {
 	switch {
 	case b.Digest == "" || a.Digest == b.Digest:
 		return false
-	case b.Release == "": // release 0.1.0 does not say what stops a revision
-		return false
 	case a.Revision == b.Revision && a.Release != b.Release: // releases may select other files of one commit
 		return false
 	}

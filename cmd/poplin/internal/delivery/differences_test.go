@@ -117,7 +117,6 @@ func TestExplainedDifferences(t *testing.T) {
 		"stopped":           func(p *pair) { p.peer.Stopping = true },
 		"unverified":        func(p *pair) { p.peer.Unverified = true },
 		"external":          func(p *pair) { p.peer.Info = record.Info{} },
-		"release 0.1.0":     func(p *pair) { p.peer.Release = "" },
 		"one commit in two releases": func(p *pair) {
 			p.peer.Revision = p.docs.Current.ID
 			p.peer.Release = "0.3.0"

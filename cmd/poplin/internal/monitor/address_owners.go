@@ -139,7 +139,7 @@ func (o *AddressOwners) occupy(pods []record.Pod) {
 }
 
 // sameOwner reports whether a pod may continue the connections of another. A container can be renamed,
-// but keeps its labels. Their digests are missing while an older release runs or relays the record.
+// but keeps its labels. A pod without digests is known by its name.
 func sameOwner(a, b record.Pod) bool {
 	if a.Digests != "" && b.Digests != "" {
 		return a.Namespace == b.Namespace && a.Digests == b.Digests

@@ -6,8 +6,7 @@ import (
 	"github.com/poplin-net/poplin/overlay/record"
 )
 
-// participants is what the live peers say about one change. Those of release 0.1.0 say nothing,
-// and nobody waits for them.
+// participants is what the live peers say about one change. Nobody waits for one that has published no verdict.
 type participants struct {
 	undecided []Peer   // have the change, and do not keep it yet
 	lacking   []string // have not received it

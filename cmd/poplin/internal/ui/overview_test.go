@@ -37,10 +37,14 @@ func report(s *api.Status, p record.Problem, peers ...int) {
 }
 
 func healthWith(p record.Problem) record.Health {
+	h := record.Health{Warnings: 1, Worst: p}
 	if p.Critical {
-		return record.Health{Critical: 1, Worst: p}
+		h = record.Health{Critical: 1, Worst: p}
 	}
-	return record.Health{Warnings: 1, Worst: p}
+	if p.IsAlert() && !p.Code.IsShared() {
+		h.Alerting = &record.Alerting{Problems: []record.Problem{p}}
+	}
+	return h
 }
 
 // overviewOf returns the overview for a status that has the whole list of problems.
@@ -113,9 +117,6 @@ var verdicts = []struct {
 	{func(s *api.Status) { s.Peers[1].Revision, s.Peers[1].Digest = "2222222", "two" }, "pending: The nodes run different revisions"},
 	{func(s *api.Status) { s.Peers[1].Digest = "edited" }, "pending: The nodes run different revisions"},
 	{func(s *api.Status) { s.Peers[1].Revision = "main@1111111" }, "good: The cluster works"},
-	{func(s *api.Status) {
-		s.Peers[1].Version = ""
-	}, "good: The cluster works; problems of c are not known: release 0.1.0 does not tell them"},
 	{func(s *api.Status) { s.InSync = false }, "pending: A change is under way; a is not in sync yet"},
 	{func(s *api.Status) {
 		s.Peers[0] = api.Peer{Name: "b", State: "unknown"}

@@ -58,7 +58,7 @@ func worstFirst(a, b Level) int {
 	return slices.Index(order, a) - slices.Index(order, b)
 }
 
-// readSites leaves out what the daemon refuses to tell, as one of an older release does.
+// readSites leaves out what the daemon fails to tell, and says so.
 func readSites(ctx context.Context, d Daemon) (Sites, error) {
 	alerts, err := d.Alerts(ctx)
 	if err != nil {

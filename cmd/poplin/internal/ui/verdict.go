@@ -114,9 +114,6 @@ func verdictWithoutAlerts(s api.Status, o Overview, changes []string) Verdict {
 	if len(o.Problems) > 0 {
 		v.Title += ", with " + schema.Plural(len(o.Problems), "warning")
 	}
-	if old := nodesWith(o, func(n Node) bool { return n.State == Alive && n.Version == "" }); len(old) > 0 {
-		v.Causes = []string{"problems of " + record.JoinNames(old) + " are not known: release 0.1.0 does not tell them"}
-	}
 	return v
 }
 

@@ -17,7 +17,7 @@ const Command = "remote"
 const marker = "poplin-remote/1 "
 
 // ConnectionVariable is the environment variable in which sshd names both ends of a connection. sudo removes it, so Call
-// passes its value as a last argument, which older releases ignore.
+// passes its value as a last argument.
 const ConnectionVariable = "SSH_CONNECTION"
 
 // Procedure is a subcommand of Command that answers one request. Both are JSON on its standard streams, so they may be secret.

@@ -105,7 +105,7 @@ type session struct {
 
 	messages *lineWriter
 	// What the messages have told.
-	isOld, isDenied, sudoFailed, lacksHostKey bool
+	isDenied, sudoFailed, lacksHostKey bool
 }
 
 func (h Host) newSession(ctx context.Context, options, args []string) (*session, error) {
@@ -154,19 +154,12 @@ var (
 
 // passMessage passes a line of standard error on. Exit codes alone do not tell sudo's failure from a node that is not in sync.
 func (s *session) passMessage(line string) error {
-	s.isOld = s.isOld || strings.HasPrefix(line, `poplin: unknown command "`+Command+`"`)
 	s.isDenied = s.isDenied || denial.MatchString(line)
 	s.lacksHostKey = s.lacksHostKey || strings.HasPrefix(line, "Host key verification failed")
 	s.sudoFailed = s.sudoFailed || (s.host.Sudo && sudoRefusal.MatchString(line))
 
-	if s.isOld {
-		return nil // the user has not typed that command
-	}
 	return writePrintable(s.host.Log, line)
 }
-
-// ErrOldRelease means that the host lacks the command `poplin remote`.
-var ErrOldRelease = errors.New("this needs Poplin 0.4.0 or later there")
 
 // ErrConnection matches a failure of ssh itself.
 var ErrConnection = errors.New("the connection has failed")
@@ -201,8 +194,6 @@ func (s *session) explain(err error) error {
 		return fmt.Errorf("%s cannot run `sudo -n poplin`; install the package, and allow that without a password, or log in as root", name)
 	case exit.ExitCode() == exitNotFound:
 		return fmt.Errorf("%s lacks that program in its PATH; install its package there", name)
-	case s.isOld:
-		return fmt.Errorf("%s has Poplin %s, but %w", name, s.host.Release(s.ctx), ErrOldRelease)
 	}
 	return &ExitError{Code: exit.ExitCode(), IsDenied: s.isDenied}
 }

@@ -101,7 +101,16 @@ func served(c *schema.Config) (out []string) {
 
 		for _, client := range []string{"198.51.100.7", "198.51.101.7", "198.1.100.7", "203.0.113.1", "2001:db8::1", "2001:db8:1::1"} {
 			has := func(p netip.Prefix) bool { return p.Contains(netip.MustParseAddr(client)) }
-			if r.Refusal == "" && (len(r.Allow) == 0 || slices.ContainsFunc(r.Allow, has)) && !slices.ContainsFunc(r.Deny, has) {
+			keepsOut := func(r *schema.Route) bool {
+				return len(r.Allow) > 0 && !slices.ContainsFunc(r.Allow, has) || slices.ContainsFunc(r.Deny, has)
+			}
+
+			// The proxy also applies the source ranges of /Admin to /admin of the same backend.
+			guards := func(other *schema.Route) bool {
+				return other.Path != "/admin" && strings.EqualFold(other.Path, "/admin") && other.Application == r.Application && keepsOut(other)
+			}
+
+			if r.Refusal == "" && !keepsOut(r) && !slices.ContainsFunc(c.Routes, guards) {
 				out = append(out, fmt.Sprint(path, " for ", client))
 			}
 		}
@@ -134,7 +143,7 @@ func TestNoTypoOpensAPathUnnoticed(t *testing.T) {
 					continue
 				}
 
-				// A bypass may be deliberate, and earlier releases have applied it.
+				// A bypass may be deliberate.
 				p := c.Plan()
 				isMistake := func(note string) bool { return !strings.Contains(note, " of default/app:80 without the ") }
 				if !isHarmful(p) || (p.HeldBack != "") != slices.ContainsFunc(c.notes, isMistake) {

@@ -17,6 +17,7 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/internal/author/remote"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/exit"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/display"
+	"github.com/poplin-net/poplin/overlay/record"
 )
 
 // The flags that lead to another host.
@@ -95,14 +96,23 @@ func Forward(c *cobra.Command, h remote.Host, args []string, program Options) er
 		return nil
 	}
 
+	return explainFailure(c.Context(), h, err, program)
+}
+
+// explainFailure is RemoteError. If the host has not understood the command, it first looks at the release there.
+func explainFailure(ctx context.Context, h remote.Host, err error, program Options) error {
 	if failure, ok := errors.AsType[*remote.ExitError](err); ok && failure.Code == exit.Usage {
-		noteRelease(h, h.Release(c.Context()), program)
+		release := h.Release(ctx)
+		if err := record.CheckRelease(h.Destination, release); err != nil {
+			return exit.With(exit.Runtime, err)
+		}
+		noteRelease(h, release, program)
 	}
 	return RemoteError(h, err)
 }
 
 // hostMessages corrects the lines of a forwarded command that take the host for the user's machine.
-// The host cannot know better: sudo passes no variable on, and older releases refuse a new flag.
+// The host cannot know better: sudo passes no variable on.
 type hostMessages struct {
 	host   remote.Host
 	giveUp context.CancelCauseFunc
@@ -158,14 +168,11 @@ func RemoteError(h remote.Host, err error) error {
 	return exit.Silently(failure.Code)
 }
 
-// OpenTunnel connects to the daemon of a host. fallback says what works with a host of an older release.
-func OpenTunnel(c *cobra.Command, h remote.Host, program Options, fallback string) (*remote.Tunnel, error) {
+// OpenTunnel connects to the daemon of a host.
+func OpenTunnel(c *cobra.Command, h remote.Host, program Options) (*remote.Tunnel, error) {
 	tunnel, err := h.OpenTunnel(c.Context(), c.Flag("run-dir").Value.String())
-	if errors.Is(err, remote.ErrOldRelease) {
-		err = fmt.Errorf("%w\nUpgrade the host, or %s", err, fallback)
-	}
 	if err != nil {
-		return nil, RemoteError(h, err)
+		return nil, explainFailure(c.Context(), h, err, program)
 	}
 
 	noteRelease(h, tunnel.Release, program)

@@ -51,8 +51,6 @@ The lab needs root, or user namespaces.`,
 		newLabHostCommand(&name, lab.Cut, "Disconnect a node from the other hosts"),
 		newLabHostCommand(&name, lab.Reconnect, "Reconnect a node to the other hosts"),
 		newLabDownCommand(&name),
-		newLabMendCommand(&name),
-		newLabBenchCommand(),
 		newLabKeeperCommand(),
 		newLabInitCommand(),
 	)
@@ -74,24 +72,6 @@ func newLabDownCommand(name *string) *cobra.Command {
 				display.Printf(cmd.ErrOrStderr(), "lab %s: nothing to remove\n", *name)
 			}
 			return nil
-		},
-	}
-}
-
-// newLabMendCommand returns reconnect under its former name.
-func newLabMendCommand(name *string) *cobra.Command {
-	cmd := newLabHostCommand(name, lab.Reconnect, "Former name of reconnect")
-	cmd.Use = "mend NODE"
-	cmd.Hidden = true
-	return cmd
-}
-
-// newLabBenchCommand returns a command that says where the benchmarks are.
-func newLabBenchCommand() *cobra.Command {
-	return &cobra.Command{
-		Use: "bench", Hidden: true, DisableFlagParsing: true,
-		RunE: func(*cobra.Command, []string) error {
-			return errors.New("the benchmarks are in the program poplin-bench: run `go run ./cmd/poplin-bench` in Poplin's repository")
 		},
 	}
 }

@@ -18,7 +18,6 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/exit"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/display"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/ui"
-	"github.com/poplin-net/poplin/schema/text"
 )
 
 // DefaultAddress is where the page listens. The manual suggests the port before it for metrics.
@@ -54,7 +53,7 @@ everybody who can connect to its port can read it, until you press Ctrl-C.`,
 		Args:    cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
 			if h, isRemote := cmdutil.RemoteHost(c); isRemote {
-				tunnel, err := cmdutil.OpenTunnel(c, h, program, text.Command("run: ssh -t -L 8288:127.0.0.1:8288 %s poplin ui", h.Destination))
+				tunnel, err := cmdutil.OpenTunnel(c, h, program)
 				if err != nil {
 					return err
 				}

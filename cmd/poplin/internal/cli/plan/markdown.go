@@ -33,7 +33,7 @@ func WriteMarkdown(w io.Writer, p api.Plan, verbose bool) error {
 	}
 
 	for _, s := range sectionsOf(p.Consequences, verbose) {
-		writeList(&b, cmp.Or(s.title, "Changes"), s.lines, true)
+		writeList(&b, s.title, s.lines, true)
 	}
 	writeList(&b, "Open connections that the policies would deny", policies.ConnectionLines(p.OpenConnections), verbose)
 	writeList(&b, "Problems", problems, verbose)

@@ -69,10 +69,9 @@ type planCommand struct {
 func NewCommand(program cmdutil.Options) *cobra.Command {
 	p := planCommand{host: cmdutil.HostFlags{Program: program}, output: "text", failOn: "any"}
 	c := &cobra.Command{
-		Use:     "plan [DIR]",
-		Aliases: []string{"diff"},
-		Short:   "Show what the documents would change",
-		Long:    planUsage,
+		Use:   "plan [DIR]",
+		Short: "Show what the documents would change",
+		Long:  planUsage,
 		Example: `  poplin plan
   poplin plan ~/checkout -v
   poplin plan --host root@node-2 .
@@ -137,15 +136,14 @@ func (p *planCommand) run(c *cobra.Command, args []string) error {
 	return exit.With(exit.Runtime, err)
 }
 
-// Fails reports whether a plan has changes that --fail-on names. An older daemon gives no severities, so
-// each of its consequences may be harmful.
+// Fails reports whether a plan has changes that --fail-on names.
 func Fails(p api.Plan, failOn string) bool {
 	if failOn == "any" {
 		return !p.InSync()
 	}
 
 	return p.HeldBack != "" || p.Rollout == "rolled back" || slices.ContainsFunc(p.Consequences, func(c planner.Consequence) bool {
-		return c.Severity == "" || c.Severity == planner.Harmful || c.Severity == planner.Severity(failOn)
+		return c.Severity == planner.Harmful || c.Severity == planner.Severity(failOn)
 	})
 }
 
@@ -240,11 +238,8 @@ const freshState = 10 * time.Minute
 // noteAge says how old a state is. With a fresh one, the plan itself stays equal to that of the node.
 func (p *planCommand) noteAge(c *cobra.Command, plan *api.Plan, state api.State) {
 	now := time.Now()
-	text := fmt.Sprintf("the state of %s does not say how old it is, because a release before 0.3.0 wrote it", state.Inputs.Node)
-	if !state.Time.IsZero() {
-		age := display.Ago(slices.MaxFunc([]time.Time{now, state.Time}, time.Time.Compare), state.Time)
-		text = fmt.Sprintf("the state of %s is %s old (%s)", state.Inputs.Node, age, state.Time.UTC().Format(time.RFC3339))
-	}
+	age := display.Ago(slices.MaxFunc([]time.Time{now, state.Time}, time.Time.Compare), state.Time)
+	text := fmt.Sprintf("the state of %s is %s old (%s)", state.Inputs.Node, age, state.Time.UTC().Format(time.RFC3339))
 
 	switch {
 	case now.Sub(state.Time) > freshState:
@@ -258,7 +253,7 @@ func (p *planCommand) noteAge(c *cobra.Command, plan *api.Plan, state api.State)
 
 // planOn has the daemon of another host plan.
 func (p *planCommand) planOn(c *cobra.Command, h remote.Host, tree api.Tree) (api.Plan, error) {
-	tunnel, err := cmdutil.OpenTunnel(c, h, p.host.Program, "use `poplin plan --base origin/main DIR`")
+	tunnel, err := cmdutil.OpenTunnel(c, h, p.host.Program)
 	if err != nil {
 		return api.Plan{}, err
 	}

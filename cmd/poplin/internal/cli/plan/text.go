@@ -125,13 +125,12 @@ const (
 	maxNames        = 3
 )
 
-// severities are in the order of the output. Consequences from an older daemon have none.
+// severities are in the order of the output.
 var severities = []struct {
 	severity    planner.Severity
 	title, noun string
 }{
 	{planner.Harmful, "Harmful", "harmful effect"},
-	{"", "", "effect"},
 	{planner.Warning, "Warnings", "warning"},
 	{planner.Info, "Info", "minor effect"},
 }
@@ -155,15 +154,11 @@ func sectionsOf(list []planner.Consequence, verbose bool) []section {
 
 func WriteConsequences(w io.Writer, list []planner.Consequence, verbose bool) {
 	for _, s := range sectionsOf(list, verbose) {
-		if s.title != "" {
-			display.Printf(w, "%s:\n", s.title)
-		}
+		display.Printf(w, "%s:\n", s.title)
 		for _, line := range s.lines {
 			display.Printf(w, "%s\n", line)
 		}
-		if s.title != "" {
-			fmt.Fprintln(w)
-		}
+		fmt.Fprintln(w)
 	}
 }
 

@@ -21,6 +21,7 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/cmdutil"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/exit"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/display"
+	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/schema"
 )
 
@@ -64,9 +65,9 @@ func openCluster(ctx context.Context, c *cobra.Command, sshOptions ...string) (c
 		return nil, exit.With(exit.Runtime, fmt.Errorf("%w\n%s", exit.FromDaemon(err), cmdutil.AskHostHint))
 	}
 
-	// With a guessed name, a command could stop or delete another compose project.
-	if slices.ContainsFunc(list.Projects, func(p api.Project) bool { return p.Path != "" && p.ComposeName == "" }) {
-		return nil, exit.With(exit.Runtime, fmt.Errorf("the daemon of %s is too old for this; upgrade it, or use --host", cl.status.Node))
+	// A daemon that is too old names no compose projects. With a guessed name, a command could stop or delete another one.
+	if err := record.CheckRelease(cl.status.Node, cl.status.Version); err != nil {
+		return nil, exit.With(exit.Runtime, err)
 	}
 
 	cl.projects = list.Projects

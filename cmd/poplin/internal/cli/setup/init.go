@@ -317,7 +317,7 @@ func writeFirstDocuments(c *cobra.Command, dir string, files []schema.File) erro
 	return nil
 }
 
-// writeFirewallHint says how to enforce the firewall. A host of an older release drafts documents without one.
+// writeFirewallHint says how to enforce the firewall. It prints nothing unless the documents only audit.
 func writeFirewallHint(out io.Writer, files []schema.File) {
 	if config, _ := parser.New().Parse(files); config == nil || config.Cluster.Firewall.Mode != schema.FirewallAudit {
 		return

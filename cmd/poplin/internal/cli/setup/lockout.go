@@ -20,7 +20,7 @@ type lockoutRequest struct {
 	Documents []schema.File `json:"documents"`
 }
 
-// checkLockoutOn asks a host only if it would enforce, because older releases know neither the call nor the firewall.
+// checkLockoutOn asks a host only if it would enforce, because no other mode can lock anybody out.
 func checkLockoutOn(ctx context.Context, h remote.Host, node string, files []schema.File) error {
 	config, err := cmdutil.ParseFiles(files)
 	if err != nil || access.ModeOf(config, node) != schema.FirewallEnforce {

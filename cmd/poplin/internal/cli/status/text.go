@@ -161,7 +161,6 @@ var dropReasons = map[string]string{
 	"unknown-peer":   "from unknown peers",
 	"foreign-source": "with an invalid source address",
 	"no-route":       "to addresses that belong to no node",
-	"not-unicast":    "to multicast or link-local addresses", // from daemons of earlier releases
 	"send-error":     "that could not be sent",
 }
 

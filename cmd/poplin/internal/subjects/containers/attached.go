@@ -25,7 +25,7 @@ type Attached struct {
 	options map[string]savedOptions  // as in the file
 }
 
-// savedContainer is an api.Container with the keys that release 0.1.0 has in its file.
+// savedContainer is an api.Container with the keys that containers.json has had since version 1 of the state.
 type savedContainer struct {
 	Namespace    string            `json:"namespace,omitempty"`
 	Inode        uint64            `json:"inode,omitempty"`
@@ -42,7 +42,7 @@ type savedContainer struct {
 }
 
 // savedOptions are the other fields of an api.Container. They count only for the same network namespace,
-// because an older release can restart the container without updating their file.
+// because their file is saved apart from containers.json, and may be older.
 type savedOptions struct {
 	Netns string            `json:"netns"`
 	Inode uint64            `json:"inode"`

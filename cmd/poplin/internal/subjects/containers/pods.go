@@ -20,7 +20,7 @@ type Pods struct {
 // AddTo returns inputs whose revision has the containers of all nodes among its pods, and whose containers
 // have only the labels that this revision needs. in is as Engines.AddTo has left it.
 func (p *Pods) AddTo(in planner.Inputs) planner.Inputs {
-	in.Containers = p.labels.apply(in.Containers, in.Revision.Config, in.Node)
+	in.Containers = p.labels.apply(in.Containers, in.Revision.Config)
 	in.Revision = p.runtime.AddTo(in.Revision, in)
 	return in
 }
@@ -34,7 +34,7 @@ type labelFilter struct {
 }
 
 // apply returns the containers with the labels that a revision needs. Nodes with another revision go by the digests.
-func (f *labelFilter) apply(containers []planner.Container, c *schema.Config, node string) []planner.Container {
+func (f *labelFilter) apply(containers []planner.Container, c *schema.Config) []planner.Container {
 	if len(containers) > 0 && c != f.config {
 		*f = labelFilter{config: c, selected: map[string]bool{}, tested: policy.TestedLabels(c)}
 		for _, service := range c.Services {
@@ -46,17 +46,13 @@ func (f *labelFilter) apply(containers []planner.Container, c *schema.Config, no
 
 	out := slices.Clone(containers)
 	for i, c := range containers {
-		// Releases up to 0.2.0 take NodeLabel for an ordinary label, so they get its true value and no other.
+		// For selectors, NodeLabel is always the name of the node, so no container can claim another value.
 		if _, isSet := c.Labels[schema.NodeLabel]; isSet {
 			c.Labels = maps.Clone(c.Labels)
 			delete(c.Labels, schema.NodeLabel)
 		}
 
 		needed := map[string]string{}
-		if f.selected[schema.NodeLabel] || f.tested[schema.NodeLabel] != nil {
-			needed[schema.NodeLabel] = node
-		}
-
 		for key, value := range c.Labels {
 			switch {
 			case f.selected[key], planner.DescribesPod(key), f.tested[key][value]:

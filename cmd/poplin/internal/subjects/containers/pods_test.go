@@ -21,7 +21,7 @@ func TestLabelsOfPoliciesArePublished(t *testing.T) {
 	all := map[string]string{"tier": "front", "note": strings.Repeat("x", 600), "secret": "hunter2"}
 	containers := []planner.Container{{Pod: record.Pod{Labels: all}}}
 
-	containers = new(labelFilter).apply(containers, c, "alpha")
+	containers = new(labelFilter).apply(containers, c)
 	if got := containers[0].Labels; !maps.Equal(got, map[string]string{"tier": "front", "note": policy.OtherValue}) {
 		t.Errorf("labels %v", got)
 	}
@@ -35,27 +35,19 @@ func TestLabelsOfPoliciesArePublished(t *testing.T) {
 	}
 	containers = []planner.Container{{Pod: record.Pod{Namespace: "shop", Name: "web", Labels: many}}}
 
-	containers = new(labelFilter).apply(containers, c, "alpha")
+	containers = new(labelFilter).apply(containers, c)
 	if err := containers[0].Check(); err != nil || len(containers[0].Labels) != len(many) {
 		t.Errorf("labels %v: %v", containers[0].Labels, err)
 	}
 }
 
-// TestNodeLabelIsPublishedTruly checks what nodes of older releases, which trust the label, learn of a container.
-func TestNodeLabelIsPublishedTruly(t *testing.T) {
+func TestContainerCannotClaimAnotherNode(t *testing.T) {
 	containers := []planner.Container{{Pod: record.Pod{Labels: map[string]string{schema.NodeLabel: "beta"}}}}
-
-	got := new(labelFilter).apply(containers, &schema.Config{}, "alpha")[0]
-	if len(got.Labels) > 0 || got.Digests != record.DigestLabels(nil) {
-		t.Errorf("without a selector: labels %v, digests %s", got.Labels, got.Digests)
-	}
-
 	c := &schema.Config{Services: []*schema.Service{{Selector: map[string]string{schema.NodeLabel: "beta"}}}}
-	got = new(labelFilter).apply(containers, c, "alpha")[0]
-	if !maps.Equal(got.Labels, map[string]string{schema.NodeLabel: "alpha"}) || got.Digests != record.DigestLabels(nil) {
-		t.Errorf("with a selector: labels %v, digests %s", got.Labels, got.Digests)
-	}
 
+	if got := new(labelFilter).apply(containers, c)[0]; len(got.Labels) > 0 || got.Digests != record.DigestLabels(nil) {
+		t.Errorf("labels %v, digests %s", got.Labels, got.Digests)
+	}
 	if containers[0].Labels[schema.NodeLabel] != "beta" {
 		t.Error("the labels of the engine were changed")
 	}

@@ -59,7 +59,7 @@ func (s *Survey) AddAbsent(ctx context.Context, e *api.ServiceExplanation) {
 func (s *Survey) askForAbsent(ctx context.Context, service schema.Name) map[string]surveyAnswer {
 	var peers []string
 	for _, p := range s.Members().Peers {
-		if p.State == record.Alive && p.Answers && !p.Stopping {
+		if p.State == record.Alive && p.Digest != "" && !p.Stopping {
 			peers = append(peers, p.Name)
 		}
 	}

@@ -226,10 +226,8 @@ func choosePeers(all []peerlist.Peer) (digests map[string]string, missing questi
 		case p.External: // it checks no policies
 		case p.State != record.Alive:
 			missing.Add("the node has failed", p.Name)
-		case !p.Answers && p.Digest == "":
+		case p.Digest == "":
 			missing.Add("the daemon is starting", p.Name)
-		case !p.Answers:
-			missing.Add("an older release, which shows its denials only to `poplin status policies` on its own host", p.Name)
 		default:
 			digests[p.Name] = p.Digest
 		}

@@ -185,13 +185,13 @@ func TestSurveyNamesWhatIsMissing(t *testing.T) {
 	b.tables["node-2"].err = os.ErrDeadlineExceeded
 	b.peers = append(b.peers,
 		peerlist.Peer{Peer: record.Peer{Name: "dead", State: record.Failed}},
-		peerlist.Peer{Peer: record.Peer{Name: "old", State: record.Alive, Info: record.Info{Digest: "1"}}},
+		peerlist.Peer{Peer: record.Peer{Name: "silent", State: record.Alive, Info: record.Info{Digest: "1"}}},
 		peerlist.Peer{Peer: record.Peer{Name: "router", State: record.Alive}, External: true},
-		peerlist.Peer{Peer: record.Peer{Name: "silent", State: record.Alive, Info: record.Info{Answers: true}}})
+		peerlist.Peer{Peer: record.Peer{Name: "starting", State: record.Alive}})
 
 	got := b.nodes["node-3"].Cluster(t.Context()).Incomplete
 	want := []string{"dead: the node has failed", "node-1: the answer is for the policies of another revision",
-		"node-2: only the open connections that could be read", "old: an older release", "silent: no answer"}
+		"node-2: only the open connections that could be read", "silent: no answer", "starting: the daemon is starting"}
 	if !slices.EqualFunc(got, want, strings.HasPrefix) {
 		t.Errorf("got %q", got)
 	}

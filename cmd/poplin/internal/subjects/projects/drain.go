@@ -19,8 +19,6 @@ import (
 const (
 	// maxDrain ends the wait for connections that stay open, such as websockets.
 	maxDrain = 30 * time.Second
-	// olderPeerDelay is the time that nodes of older releases get to avoid a pod. They cannot confirm it.
-	olderPeerDelay = 3 * time.Second
 	// drainTimeout is how long a peer may take to answer. It is then asked again.
 	drainTimeout = 2 * time.Second
 )
@@ -131,7 +129,7 @@ func (p *Projects) advanceDrains(ctx context.Context) (pause time.Duration) {
 func (p *Projects) senders(d *drain) []string {
 	nodes := []string{p.o.Node}
 	for _, peer := range p.o.Members().Peers {
-		if peer.State == record.Alive && !peer.External && (peer.Deployer.Answers || time.Since(d.began) < olderPeerDelay) {
+		if peer.State == record.Alive && !peer.External {
 			nodes = append(nodes, peer.Name)
 		}
 	}

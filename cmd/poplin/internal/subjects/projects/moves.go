@@ -17,8 +17,8 @@ import (
 	"github.com/poplin-net/poplin/schema"
 )
 
-// A host that is no longer selected keeps a project until it sees that a new host has prepared it. It asks the question of the status,
-// which release 0.4.0 answers too. Nothing is saved: after a restart, the host keeps the project and asks again.
+// A host that is no longer selected keeps a project until it sees that a new host has prepared it. It asks the question of the status.
+// Nothing is saved: after a restart, the host keeps the project and asks again.
 
 // placement is where the documents want a project, as this node has seen that change.
 type placement struct {

@@ -14,11 +14,11 @@ import (
 
 // Remedies that problems and the list of projects share.
 const (
-	enableRemedy  = "run `systemctl enable --now poplin-deploy` on that host, or select other nodes in the Project"
-	journalRemedy = "run `systemctl status poplin-deploy` and `journalctl -u poplin-deploy` on that host"
-	upgradeRemedy = "install this release of Poplin there, or select other nodes in the Project"
-	commitRemedy  = "correct or revert the commit"
-	movingRemedy  = "complete the move to the new host, or revert its commit; until then, `docker start` starts a stopped container"
+	enableRemedy   = "run `systemctl enable --now poplin-deploy` on that host, or select other nodes in the Project"
+	journalRemedy  = "run `systemctl status poplin-deploy` and `journalctl -u poplin-deploy` on that host"
+	externalRemedy = "select other nodes in the Project"
+	commitRemedy   = "correct or revert the commit"
+	movingRemedy   = "complete the move to the new host, or revert its commit; until then, `docker start` starts a stopped container"
 )
 
 // remedyOf returns the remedy of a project's error. A host takes no fix for a project that moves away.
@@ -52,7 +52,7 @@ func (p *project) noteErrors(s deploy.Status) {
 // Problems reports what keeps projects from running as the documents say.
 func (p *Projects) Problems(snap rounds.Snapshot) []record.Problem {
 	config := p.o.Confirmed().Config
-	out := olderHosts(config, snap.Inputs.Members)
+	out := externalHosts(config, snap.Inputs.Members)
 
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -153,12 +153,12 @@ func (p *project) problems() (out []record.Problem) {
 	return out
 }
 
-// olderHosts reports the selected nodes that know no Projects, and so cannot report that themselves.
-func olderHosts(c *schema.Config, members peerlist.Snapshot) []record.Problem {
+// externalHosts reports the selected nodes that run no daemon, and so cannot report that themselves.
+func externalHosts(c *schema.Config, members peerlist.Snapshot) []record.Problem {
 	var names []string
 	for _, peer := range members.Peers {
 		selects := func(d *schema.Project) bool { return slices.Contains(d.Nodes, peer.Name) }
-		if cannotDeploy(&peer) && slices.ContainsFunc(c.Projects, selects) {
+		if peer.External && slices.ContainsFunc(c.Projects, selects) {
 			names = append(names, peer.Name)
 		}
 	}
@@ -167,7 +167,7 @@ func olderHosts(c *schema.Config, members peerlist.Snapshot) []record.Problem {
 	}
 
 	return []record.Problem{{
-		Code: "deployer-unsupported", Subject: "peers", Remedy: upgradeRemedy,
-		What: "a Project selects nodes whose release cannot deploy it: " + record.JoinNames(names),
+		Code: "deployer-unsupported", Subject: "peers", Remedy: externalRemedy,
+		What: "a Project selects external nodes, which cannot deploy it: " + record.JoinNames(names),
 	}}
 }

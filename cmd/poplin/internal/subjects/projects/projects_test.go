@@ -130,7 +130,7 @@ func TestWhoBlocks(t *testing.T) {
 		"daemon stopped":        {deploy.OK, func(n *testNode) { n.member.Stopping = true }, false, false, "[]"},
 		"just started":          {"", nil, false, false, "[]"},
 		"never had a deployer":  {"", fallsSilent, true, true, "[deployer-missing]"},
-		"older release":         {"", func(n *testNode) { n.member.Deployer.Answers = false }, true, true, "[deployer-unsupported]"},
+		"external":              {"", func(n *testNode) { n.member.External = true }, true, true, "[deployer-unsupported]"},
 		"has published nothing": {"", func(n *testNode) { n.member.Info = record.Info{} }, false, false, "[]"},
 	} {
 		synctest.Test(t, func(t *testing.T) {
@@ -287,7 +287,6 @@ func TestDrain(t *testing.T) {
 		"peer's proxy lags":    {func(_, b *testNode) { b.proxies = view.View{} }, maxDrain},
 		"peer's kernel lags":   {func(_, b *testNode) { b.applied = round{} }, maxDrain},
 		"dead peer":            {func(_, b *testNode) { b.member.State = record.Failed }, busyInterval},
-		"older peer":           {func(_, b *testNode) { b.member.Deployer.Answers = false }, olderPeerDelay + busyInterval},
 		"unknown clients": {func(a, _ *testNode) {
 			a.o.Enter = func(string, func() error) error { return errors.ErrUnsupported }
 		}, maxDrain},

@@ -60,5 +60,5 @@ func ask[T turnAnswer | drainAnswer | statusAnswer](
 }
 
 func canAnswer(peer peerlist.Peer) bool {
-	return peer.State == record.Alive && !peer.Stopping && peer.Deployer.Answers
+	return peer.State == record.Alive && !peer.Stopping && !peer.External
 }

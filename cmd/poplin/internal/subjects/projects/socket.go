@@ -118,10 +118,6 @@ func (p *Projects) feed() deploy.Feed {
 	if len(p.applied.Result.Subnets) > 0 && !slices.Contains(confirmed.Config.SkippedKinds, "Project") {
 		f.Documents = confirmed.Digest
 	}
-	// During an upgrade, the deployer restarts after the daemon.
-	if !p.deployer.report.CanDecrypt && slices.ContainsFunc(f.Projects, func(d deploy.Project) bool { return d.Decrypt }) {
-		f.Documents = ""
-	}
 	p.notePlacements(confirmed.Config)
 	f.Moving = p.moving()
 	f.Searches = map[schema.Name]deploy.Search{}

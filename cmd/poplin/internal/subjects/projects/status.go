@@ -201,8 +201,8 @@ func (p *Projects) List(ctx context.Context) api.Projects {
 			host := api.ProjectHost{State: api.ProjectUnknown, Error: "the node does not answer"}
 			if a := answers[node]; a != nil {
 				host = a.of(name)
-			} else if cannotDeploy(members.Peer(node)) {
-				host = api.ProjectHost{State: api.ProjectNoDeployer, Error: "the node's release cannot deploy projects", Remedy: upgradeRemedy}
+			} else if isExternal(members.Peer(node)) {
+				host = api.ProjectHost{State: api.ProjectNoDeployer, Error: "an external node cannot deploy projects", Remedy: externalRemedy}
 			}
 
 			host.Node = node

@@ -68,7 +68,7 @@ func (p *Projects) rivals(c *schema.Config, hosts []string, members peerlist.Sna
 	for _, name := range hosts {
 		peer := members.Peer(name)
 		switch {
-		case name == p.o.Node, isDrained(c, name), cannotDeploy(peer):
+		case name == p.o.Node, isDrained(c, name), isExternal(peer):
 		case peer == nil: // gossip learns of a new Node a moment after the documents
 			out = append(out, rival{name: name, isDead: c.Node(name) == nil})
 		default:
@@ -84,10 +84,8 @@ func isDrained(c *schema.Config, node string) bool {
 	return n != nil && n.Drain
 }
 
-// cannotDeploy reports whether a peer is known to run no daemon, or one of an older release. peer may be nil.
-func cannotDeploy(peer *peerlist.Peer) bool {
-	return peer != nil && (peer.External || (peer.Digest != "" && !peer.Deployer.Answers))
-}
+// isExternal reports whether a peer runs no daemon. peer may be nil.
+func isExternal(peer *peerlist.Peer) bool { return peer != nil && peer.External }
 
 // publish announces the unproven versions if they have changed. The caller holds p.mu, and has had a report.
 func (p *Projects) publish() {

@@ -5,9 +5,7 @@ import (
 	"testing/synctest"
 
 	"github.com/poplin-net/poplin/cmd/internal/deploy"
-	"github.com/poplin-net/poplin/cmd/poplin/revision"
 	"github.com/poplin-net/poplin/overlay/record"
-	"github.com/poplin-net/poplin/reconciler/compile"
 )
 
 // TestRevertRepairsAFailedHost has the former version down on the peer, as after a fault of its disk.
@@ -57,19 +55,5 @@ func TestStoppedDeployerKeepsOnlyATurnThatItKnowsOf(t *testing.T) {
 				t.Errorf("the deployer knows of its turn: %v; the peer waits for %q", knows, b.deployer.projects[shop].waitsFor)
 			}
 		})
-	}
-}
-
-func TestOlderDeployerGetsNoProjectThatDecrypts(t *testing.T) {
-	a, _, config := newPair()
-	config.Projects[0].Decrypt = true
-	a.o.Confirmed = func() *revision.Revision { return &revision.Revision{Config: config, Digest: "digest"} }
-	a.applied.Result.Subnets = make([]compile.Subnet, 1)
-
-	for canDecrypt, want := range map[bool]string{false: "", true: "digest"} {
-		a.receive(deploy.Report{CanDecrypt: canDecrypt})
-		if got := a.feed(); got.Documents != want || !got.Projects[0].Decrypt {
-			t.Errorf("with %v: %+v", canDecrypt, got)
-		}
 	}
 }

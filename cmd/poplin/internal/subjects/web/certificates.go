@@ -34,7 +34,7 @@ func certificatesOf(c *schema.Config, class *schema.IngressClass) []schema.Route
 	return slices.DeleteFunc(slices.Clone(c.Certificates), func(r schema.RouteCertificate) bool { return r.Class != class.Name })
 }
 
-// RetryCertificates implements api.CertificateRetrier. The request reaches the proxies of this node in their tables, and
+// RetryCertificates implements api.Backend. The request reaches the proxies of this node in their tables, and
 // they tell their peers. It serves the classes that have a proxy here even if it returns an error about the others.
 func (p *Proxies) RetryCertificates(names []string) error {
 	p.mu.Lock()

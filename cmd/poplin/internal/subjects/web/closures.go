@@ -21,16 +21,12 @@ func (d *diagnosis) closedRoutes(netns string, local proxy) map[ingress.RouteKey
 		outages[s.RouteKey] = s.LoginOutage
 	}
 
-	isOld := local.report.Fingerprint != "" && !local.report.HasOptions
 	for i := range local.table.Routes {
 		route := &local.table.Routes[i]
 		c := ingress.Closure{RouteKey: route.Key()}
-		_, isExternal := local.table.ExternalNames[route.Backend]
 
 		switch login, outage := route.Options.Login, outages[c.RouteKey]; {
 		case route.Refused || route.IsImplied():
-		case isOld && (isExternal || !route.IsBasic()):
-			c.Reason, c.Remedy = ingress.OutdatedReason, ingress.OutdatedRemedy
 		case login == nil:
 		case d.lacksEndpoints(login.Server):
 			c.Reason = fmt.Sprintf("its login server %s has no ready endpoint", ingress.BackendName(login.Server))

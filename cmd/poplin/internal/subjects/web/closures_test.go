@@ -23,13 +23,12 @@ func TestClosedRoutes(t *testing.T) {
 		report     ingress.Report
 		want       string
 	}{
-		{"auth-url: 'http://web/'", ingress.Report{HasOptions: true}, ""},
-		{"permanent-redirect: 'https://b.example'", ingress.Report{HasOptions: true}, ""},
+		{"auth-url: 'http://web/'", ingress.Report{}, ""},
+		{"permanent-redirect: 'https://b.example'", ingress.Report{}, ""},
 		{"app-root: /app", ingress.Report{}, ""},
-		{"auth-url: 'http://idle/'", ingress.Report{HasOptions: true}, "its login server default/idle:80 has no ready endpoint"},
-		{"auth-url: 'http://web/'", ingress.Report{HasOptions: true, Routes: notFound}, "answers 404"},
-		{"limit-rps: '1'", ingress.Report{}, "older than the daemon"},
-		{"limit-rps: '1'", ingress.Report{HasOptions: true, Closures: []ingress.Closure{{RouteKey: key, Reason: "a file"}}}, "a file"},
+		{"auth-url: 'http://idle/'", ingress.Report{}, "its login server default/idle:80 has no ready endpoint"},
+		{"auth-url: 'http://web/'", ingress.Report{Routes: notFound}, "answers 404"},
+		{"limit-rps: '1'", ingress.Report{Closures: []ingress.Closure{{RouteKey: key, Reason: "a file"}}}, "a file"},
 	} {
 		snap := roundOf(t, withAnnotation(c.annotation))
 		p, _ := prepared(t, snap)
@@ -53,7 +52,7 @@ func TestDeadLoginServerIsOneProblem(t *testing.T) {
 	p, _ := prepared(t, snap)
 
 	site := ingress.RouteState{RouteKey: failingSite("").RouteKey, LoginOutage: pages.Outage}
-	p.receive(own, ingress.Report{Fingerprint: "key", HasOptions: true, Routes: []ingress.RouteState{site, pages}})
+	p.receive(own, ingress.Report{Fingerprint: "key", Routes: []ingress.RouteState{site, pages}})
 
 	if got := p.RequestProblems(snap); len(got) != 2 || got[0].Code != "route-closed" || got[0].Unsure || !got[1].Unsure {
 		t.Errorf("got %+v", got)

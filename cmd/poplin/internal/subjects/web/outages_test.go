@@ -231,7 +231,7 @@ func TestRequestsOfAllProxies(t *testing.T) {
 		}
 
 		put(p, `{"fingerprint": "key"}`)
-		if got := p.Routes(t.Context(), snap).Classes[0].Proxies[0]; !strings.Contains(got.Uncounted, "older release") {
+		if got := p.Routes(t.Context(), snap).Classes[0].Proxies[0]; !strings.Contains(got.Uncounted, "it is starting") {
 			t.Errorf("a proxy that reports no routes: %+v", got)
 		}
 	})

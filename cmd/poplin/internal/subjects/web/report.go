@@ -56,7 +56,7 @@ func readReport(body io.Reader, t *ingress.Table) (ingress.Report, error) {
 	closures, closuresErr := readClosures(raw.Closures, t)
 	report := ingress.Report{
 		Version: cut(raw.Version), Fingerprint: raw.Fingerprint, Certificates: certificates, Traffic: traffic,
-		Routes: routes, HasRoutes: raw.HasRoutes, PeerFailure: cut(raw.PeerFailure), Closures: closures, HasOptions: raw.HasOptions,
+		Routes: routes, HasRoutes: raw.HasRoutes, PeerFailure: cut(raw.PeerFailure), Closures: closures,
 	}
 	return report, errors.Join(certificatesErr, trafficErr, routesErr, closuresErr)
 }

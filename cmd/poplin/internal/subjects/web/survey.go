@@ -16,7 +16,7 @@ import (
 )
 
 const (
-	// surveyTimeout is how long peers may take. Those of older releases never answer.
+	// surveyTimeout is how long peers may take.
 	surveyTimeout = 2500 * time.Millisecond
 	// freshFor and usableFor are the questions.Ages of their answers.
 	freshFor  = 2 * time.Second
@@ -186,9 +186,9 @@ func (s requestSums) uncounted(class string, proxy api.Proxy) string {
 	case !proxy.Running:
 		return "it does not run"
 	case !hasAnswered:
-		return "its node did not answer, or runs an older release"
+		return "its node did not answer"
 	}
-	return "it is starting, or of an older release"
+	return "it is starting"
 }
 
 // addTo adds the requests of a route to its description.

@@ -40,7 +40,7 @@ func (r round) table(pod *schema.Pod, class *schema.IngressClass) *ingress.Table
 	addresses := r.result.PodAddresses[pod.Meta.Name]
 
 	routes := routesOf(c, class)
-	t.Routes = ingress.NewRoutes(routes)
+	t.Routes = lists.Map(routes, ingress.NewRoute)
 
 	for _, route := range routes {
 		if route.Refusal != "" {

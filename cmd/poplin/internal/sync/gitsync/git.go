@@ -17,7 +17,7 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/internal/sync/syncstate"
 )
 
-// The clone and its only reference, named as in examples/sync/git.
+// The clone and its only reference. Hosts have these names on disk.
 const (
 	cloneDir = "repository.git"
 	tipRef   = "refs/remotes/origin/tip"

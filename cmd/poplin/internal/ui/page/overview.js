@@ -242,7 +242,7 @@ export async function showNode(query, overview) {
       Path: node.path && `${pathText(node)} (from ${overview.node})`,
       "Broken paths to": nodeList(broken, 0),
       Revision: node.revision && code(node.revision),
-      Version: unbroken(node.version) || (node.state === "alive" && "0.1.0, which does not tell its problems"),
+      Version: unbroken(node.version),
     }),
     problems.length > 0 && section("Problems", null, problemList(problems, overview)),
     section("Pods", null, podTable(pods), pager("node", query, pods.total)),

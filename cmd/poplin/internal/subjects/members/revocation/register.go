@@ -29,8 +29,6 @@ type documents struct {
 	newest members
 
 	nodes []*schema.Node // of confirmed
-	// digest is that of the revision from which newest comes, or "" if the node has not accepted that.
-	digest string
 }
 
 func readDocuments(f *revision.Follower) documents {
@@ -58,10 +56,6 @@ func readDocuments(f *revision.Follower) documents {
 			return d
 		}
 		d.newest = next
-	}
-
-	if newest == accepted.Config {
-		d.digest = accepted.Digest
 	}
 	return d
 }
@@ -178,14 +172,11 @@ func (r *register) confirm(d documents, gossip peerlist.Snapshot) (completed boo
 	for _, p := range gossip.Peers {
 		r.alive[p.Name] = p.State == record.Alive
 
-		// Releases up to 0.3.0 publish only their revision.
-		hasAppliedNewest := p.Members == "" && d.digest != "" && p.Digest == d.digest && p.Unapplied == ""
-
 		switch {
 		case p.State != record.Alive || p.Stopping || p.Unverified: // its record may be older than the member
 		case p.Members == confirmed:
 			limits[p.Name] = d.confirmed
-		case p.Members == r.digest || hasAppliedNewest:
+		case p.Members == r.digest:
 			limits[p.Name] = d.newest
 		case !p.External && d.confirmed.admits(member{Name: p.Name}):
 			r.differing = append(r.differing, p)

@@ -68,26 +68,24 @@ func TestMembersThatOnlyGossipDescribes(t *testing.T) {
 func TestConfirmations(t *testing.T) {
 	config := roster(t, "a", "b")
 	before, after, pending := membersOf(roster(t, "a", "b", "c")), membersOf(config), membersOf(roster(t, "a", "b", "d"))
-	d := documents{confirmed: after, running: after, newest: pending, nodes: config.Nodes, digest: "new"}
+	d := documents{confirmed: after, running: after, newest: pending, nodes: config.Nodes}
 
 	for name, c := range map[string]struct {
-		members, digest, unapplied    string
+		members, digest               string
 		isDead, isConfirmed, hasAlert bool
 		isStopping, isUnverified      bool
 	}{
-		"has the same members":           {members: after.digest(), isConfirmed: true},
-		"has applied what a holds back":  {members: pending.digest(), isConfirmed: true},
-		"lacks the commit":               {members: before.digest(), hasAlert: true},
-		"has the commit, and fails":      {members: unverified, digest: "new", hasAlert: true},
-		"does not answer":                {members: after.digest(), isDead: true},
-		"is stopping":                    {members: after.digest(), isStopping: true, hasAlert: true},
-		"has an unverified record":       {members: after.digest(), isUnverified: true, hasAlert: true},
-		"is older, and has applied it":   {digest: "new", isConfirmed: true},
-		"is older, and cannot apply it":  {digest: "new", unapplied: "error", hasAlert: true},
-		"is older, and lacks the commit": {digest: "old", hasAlert: true},
+		"has the same members":          {members: after.digest(), isConfirmed: true},
+		"has applied what a holds back": {members: pending.digest(), isConfirmed: true},
+		"lacks the commit":              {members: before.digest(), hasAlert: true},
+		"has the commit, and fails":     {members: unverified, digest: "new", hasAlert: true},
+		"does not answer":               {members: after.digest(), isDead: true},
+		"is stopping":                   {members: after.digest(), isStopping: true, hasAlert: true},
+		"has an unverified record":      {members: after.digest(), isUnverified: true, hasAlert: true},
+		"publishes no members":          {digest: "new", hasAlert: true},
 	} {
 		peer := peerlist.Peer{Peer: record.Peer{Name: "b", State: record.Alive}}
-		peer.Members, peer.Digest, peer.Unapplied = c.members, c.digest, c.unapplied
+		peer.Members, peer.Digest = c.members, c.digest
 		peer.Stopping = c.isStopping
 		peer.Unverified = c.isUnverified
 		if c.isDead {

@@ -41,7 +41,7 @@ func checkProjects(before, after *schema.Config, isRevert bool) string {
 }
 
 // checkIgnoredProjects returns a reason if a Project disappears because its kind or apiVersion may be mistyped.
-// The parser ignores such a document instead of refusing the tree, which release 0.3.0 accepted.
+// The parser ignores such a document instead of refusing the tree.
 func checkIgnoredProjects(before, after *schema.Config, _ bool) string {
 	if removed, _ := countLostProjects(before, after); removed == 0 {
 		return ""

@@ -49,7 +49,7 @@ func ingressSettings(s, another *schema.IngressSettings) []setting {
 
 	out := []setting{
 		{"ingress.classes", cmp.Or(strings.Join(names, ", "), contract.Unset), contract.Topology, either(len(names) > 0,
-			"the Ingresses of these classes are served; nodes of release 0.2.0 or older reject this field", "no Ingress is served")},
+			"the Ingresses of these classes are served", "no Ingress is served")},
 		{"ingress.classes.default", defaultClass, contract.Topology, either(defaultClass != contract.Unset,
 			"this class serves the Ingresses that name none", "Ingresses that name no class are not served")},
 		{"ingress.acme.server", cmp.Or(s.ACMEServer, contract.Unset), contract.Topology, either(s.ACMEServer != "",
@@ -104,10 +104,10 @@ func classSettings(class *schema.IngressClass) []setting {
 		{prefix + "trustedProxies", contract.ListText(class.TrustedProxies), contract.Topology, either(len(class.TrustedProxies) > 0,
 			"these clients may name another client's address, also for source ranges", "no client's X-Forwarded-* headers are believed")},
 		{prefix + "proxyProtocol", fmt.Sprint(class.ProxyProtocol), contract.Topology, either(class.ProxyProtocol,
-			"trustedProxies may name the client by the PROXY protocol; nodes of release 0.3.0 or older reject this field",
+			"trustedProxies may name the client by the PROXY protocol",
 			"connections that begin with a header of the PROXY protocol fail")},
 		{prefix + "nodeClients", fmt.Sprint(class.NodeClients), contract.Topology, either(class.NodeClients,
-			"source ranges and trustedProxies that contain a node admit it and its pods; nodes of release 0.3.0 or older reject this field",
+			"source ranges and trustedProxies that contain a node admit it and its pods",
 			"nodes get 403 from all routes with source ranges, and are no trusted proxies")},
 		{prefix + "accessLog", fmt.Sprint(class.AccessLog), contract.Other, either(class.AccessLog,
 			"proxies log each request with the client's address", "proxies log no requests")},

@@ -51,21 +51,9 @@ func (t Router) passedBy(site *schema.Route, path string) []*schema.Route {
 
 	all := []*schema.Route{r}
 	if guardsOf := t.classes[r.Class].Guards(t.compiled[r], site.Host, path); guardsOf != nil {
-		target := t.compiled[r].Target(path)
-		for _, guard := range guardsOf(target) {
-			if !t.hasRangesForOtherCase(guard, target) {
-				all = append(all, guard)
-			}
-		}
+		all = append(all, guardsOf(t.compiled[r].Target(path))...)
 	}
 	return all
-}
-
-// hasRangesForOtherCase reports whether a guard is like source ranges for /Admin, and the path like /admin.
-// A plan does not rely on such a guard, because a proxy of release 0.3.0 serves that path to everybody.
-func (t Router) hasRangesForOtherCase(guard *schema.Route, path string) bool {
-	hasOnlyRanges := !guard.Guarded && !guard.Options.HasLogin() && guard.Options.Rewrite == ""
-	return hasOnlyRanges && !t.compiled[guard].Matches(path)
 }
 
 func compile(r *schema.Route) *router.Route {

@@ -1,0 +1,24 @@
+package report
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/poplin-net/poplin/cmd/poplin/api"
+	"github.com/poplin-net/poplin/overlay/record"
+)
+
+func TestOldPeersAreOneAlert(t *testing.T) {
+	got := tooOldPeers([]api.Peer{
+		{Name: "beta", State: "alive", Digest: "sha256:1", Version: "0.3.0"},
+		{Name: "gamma", State: "alive", Digest: "sha256:1"},
+		{Name: "previous", State: "alive", Digest: "sha256:1", Version: record.PreviousRelease},
+		{Name: "failed", State: "failed", Digest: "sha256:1", Version: "0.3.0"},
+		{Name: "starting", State: "alive"},
+		{Name: "router", State: "alive", External: true},
+	})
+
+	if len(got) != 1 || !got[0].IsAlert() || !strings.Contains(got[0].What, "too old on beta (0.3.0), gamma (0.1.0): ") {
+		t.Errorf("got %+v", got)
+	}
+}
