@@ -1,6 +1,6 @@
 package reconciler
 
-import "github.com/poplin-net/poplin/reconciler/wake"
+import "github.com/poplin-net/poplin/schema/wake"
 
 // Put sets an object as another program would, and signals a change.
 func (m *Memory) Put(o Object) {

@@ -5,7 +5,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/poplin-net/poplin/reconciler/wake"
+	"github.com/poplin-net/poplin/schema/wake"
 )
 
 // The loop's timings.

@@ -130,6 +130,11 @@ func (d Diagnostic) underline() string {
 	return strings.Repeat(" ", start) + strings.Repeat("^", max(1, min(d.Width, length-start)))
 }
 
+// WithoutSeverity returns the place and the message.
+func (d Diagnostic) WithoutSeverity() string {
+	return strings.Replace(d.String(), string(d.Severity)+": ", "", 1)
+}
+
 // Printable returns text as one line that cannot control a terminal. It replaces
 // each tab by a space, and by ? each line break, control character, invisible
 // character (also those that reverse the direction of text) and invalid byte.

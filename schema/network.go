@@ -52,6 +52,21 @@ func (f Family) Wildcard() netip.Addr {
 // Families returns the families of addresses.
 func Families() []Family { return []Family{IPv4, IPv6} }
 
+// carrierNAT is the shared address space of RFC 6598.
+var carrierNAT = netip.MustParsePrefix("100.64.0.0/10")
+
+// IsCarrierNAT reports whether an address is of the range that providers use behind their NAT, and that VPNs use too.
+func IsCarrierNAT(a netip.Addr) bool { return carrierNAT.Contains(a) }
+
+// IsBehindNAT reports whether the internet cannot reach an address, so that several sites may use it.
+// netip.Addr.IsPrivate is narrower: it covers only the addresses of LANs.
+func IsBehindNAT(a netip.Addr) bool { return a.IsPrivate() || IsCarrierNAT(a) }
+
+// HasFamily reports whether one of some ranges is of a family.
+func HasFamily(ranges []netip.Prefix, f Family) bool {
+	return slices.ContainsFunc(ranges, func(p netip.Prefix) bool { return FamilyOf(p.Addr()) == f })
+}
+
 // FamilyOf returns the family of an address.
 func FamilyOf(a netip.Addr) Family {
 	if a.Unmap().Is4() {

@@ -2,7 +2,10 @@ package schema
 
 import (
 	"iter"
+	"maps"
 	"net/netip"
+	"slices"
+	"strings"
 	"time"
 )
 
@@ -48,14 +51,13 @@ type Pod struct {
 // OnDockerBridge reports whether Docker connects the pod, and not Poplin.
 func (p *Pod) OnDockerBridge() bool { return p.Engine == Docker }
 
-// HasLabels reports whether a selector matches.
-func (m *Meta) HasLabels(selector map[string]string) bool {
-	for key, value := range selector {
-		if m.Labels[key] != value {
-			return false
-		}
+// SelectorText formats the selector of a Service as KEY=VALUE,KEY=VALUE.
+func SelectorText(selector map[string]string) string {
+	var pairs []string
+	for _, key := range slices.Sorted(maps.Keys(selector)) {
+		pairs = append(pairs, key+"="+selector[key])
 	}
-	return true
+	return strings.Join(pairs, ",")
 }
 
 // NodeLabel is the key by which selectors name the node of a pod. Its value is the pod's NodeName,

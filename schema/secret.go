@@ -9,6 +9,8 @@ import (
 	"regexp"
 	"strings"
 	"sync"
+
+	"github.com/poplin-net/poplin/schema/text"
 )
 
 // Secret is a Secret document with the users of routes.
@@ -42,10 +44,10 @@ var passwordLine = sync.OnceValue(func() *regexp.Regexp {
 })
 
 // ParsePasswords returns the hash of each user in a file of `htpasswd -B`. An error quotes nothing of the text.
-func ParsePasswords(text string) (map[string]string, error) {
+func ParsePasswords(lines string) (map[string]string, error) {
 	users := map[string]string{}
 
-	for i, line := range strings.Split(strings.TrimPrefix(text, "\ufeff"), "\n") {
+	for i, line := range strings.Split(text.TrimMark(lines), "\n") {
 		line = strings.TrimSpace(line)
 
 		switch match := passwordLine().FindStringSubmatch(line); {

@@ -15,7 +15,7 @@ import (
 	"github.com/poplin-net/poplin/cmd/internal/ingress"
 	"github.com/poplin-net/poplin/cmd/internal/jsonfile"
 	"github.com/poplin-net/poplin/overlay/durable"
-	"github.com/poplin-net/poplin/reconciler/wake"
+	"github.com/poplin-net/poplin/schema/wake"
 )
 
 // tableFormat is the version of savedTable. Raise it when an older program would misread a file, or miss a restriction.

@@ -19,7 +19,7 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin-ingress/internal/outage"
 	"github.com/poplin-net/poplin/cmd/poplin-ingress/internal/proxy"
 	"github.com/poplin-net/poplin/cmd/poplin/supervisor"
-	"github.com/poplin-net/poplin/reconciler/wake"
+	"github.com/poplin-net/poplin/schema/wake"
 )
 
 const (

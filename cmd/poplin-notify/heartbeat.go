@@ -7,7 +7,7 @@ import (
 
 	"github.com/poplin-net/poplin/cmd/internal/notify"
 	"github.com/poplin-net/poplin/cmd/poplin-notify/internal/attempt"
-	"github.com/poplin-net/poplin/reconciler/wake"
+	"github.com/poplin-net/poplin/schema/wake"
 )
 
 const (

@@ -14,7 +14,7 @@ import (
 	"github.com/poplin-net/poplin/cmd/internal/notify"
 	"github.com/poplin-net/poplin/cmd/poplin-notify/internal/targets"
 	"github.com/poplin-net/poplin/cmd/poplin-notify/internal/tracker"
-	"github.com/poplin-net/poplin/reconciler/wake"
+	"github.com/poplin-net/poplin/schema/wake"
 )
 
 const (

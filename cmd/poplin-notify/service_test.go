@@ -21,7 +21,7 @@ import (
 	"github.com/poplin-net/poplin/cmd/internal/notify"
 	"github.com/poplin-net/poplin/cmd/poplin-notify/internal/tracker"
 	"github.com/poplin-net/poplin/overlay/record"
-	"github.com/poplin-net/poplin/reconciler/wake"
+	"github.com/poplin-net/poplin/schema/wake"
 )
 
 // serveFeed starts a daemon without alerts.

@@ -30,7 +30,7 @@ type libraryRule struct {
 // everywhere.
 var libraryRules = []libraryRule{
 	{"github.com/vishvananda/netlink", []string{"reconciler/linux", "cmd/poplin/lab", "cmd/poplin/internal/admission/hostfacts",
-		"cmd/poplin/internal/subjects/containers", "cmd/poplin/internal/subjects/firewall/host"},
+		"cmd/poplin/internal/subjects/containers", "cmd/poplin/internal/subjects/firewall/host", "cmd/poplin/internal/monitor/sockets"},
 		"only reconciler/linux changes the links and routes of the host; the others read it, or change containers and the lab"},
 	{"github.com/vishvananda/netns", []string{"reconciler/linux", "cmd/poplin/lab"}, "changing the namespace of a thread is error-prone"},
 	{"github.com/google/nftables", []string{"reconciler/nft", "reconciler/nft/ruleset", "cmd/poplin/lab",
@@ -48,8 +48,8 @@ var libraryRules = []libraryRule{
 		"for the documents, the gossip key, managed files and the resolv.conf of proxies"},
 	{"github.com/coreos/go-systemd", []string{"cmd/poplin/supervisor", "cmd/poplin/internal/subjects/web"},
 		"for the process itself, and for the units of proxies"},
-	{"github.com/prometheus", []string{"cmd/poplin/metrics", "cmd/poplin/internal/subjects/web", "cmd/poplin-deploy/internal/inventory"},
-		"other packages count in plain values; the deployer only reads the list of mounts with procfs"},
+	{"github.com/prometheus", []string{"cmd/poplin/metrics", "cmd/poplin/internal/subjects/web", "cmd/poplin-deploy/internal/inventory",
+		"cmd/poplin/internal/monitor/sockets"}, "other packages count in plain values; the last two only read /proc with procfs"},
 	{"github.com/mholt/acmez", []string{"cmd/poplin-ingress/internal/certificates"}, "the program `poplin` must not link it"},
 	{"github.com/nicholas-fedor/shoutrrr", []string{"cmd/poplin-notify/internal/targets"},
 		"its errors contain secret URLs; the program `poplin` must not link it"},
@@ -135,7 +135,7 @@ func TestImportRulesRefuse(t *testing.T) {
 		{"cmd/poplin/daemon", internal + "sync/gitsync"},
 		{"cmd/poplin-ingress/internal/new", "schema/parser"},
 		{"reconciler/nft", "reconciler/compile"},
-		{"overlay/gossip", "reconciler/wake"},
+		{"overlay/gossip", "reconciler/dockerapi"},
 	} {
 		if checkImport(c.pkg, modulePath+"/"+c.imported) == nil {
 			t.Errorf("%s may import %s", c.pkg, c.imported)

@@ -38,8 +38,8 @@ var values = []string{"documents", "parser", "files", "state", "records", "objec
 
 // roles generate cmd/poplin/PACKAGES.md.
 var roles = []role{
-	{name: "basics", folders: []string{"schema/text", "reconciler/wake", "cmd/internal/panics", "cmd/internal/lists"}, isPortable: true,
-		why: "small helpers; the layers `schema` and `overlay` import only the first"},
+	{name: "basics", folders: []string{"schema/text", "schema/lists", "schema/wake", "reconciler/dockerapi", "cmd/internal/panics"},
+		isPortable: true, why: "small helpers, each in the lowest layer that needs it"},
 	{name: "test helpers", folders: []string{"*/*test", "*/*/*test", "cmd/internal/manual", "systemd", internal + "compat"},
 		imports: slices.Concat(values, []string{"gossip"}), why: "only tests import them"},
 
@@ -65,7 +65,7 @@ var roles = []role{
 		why: "the same inputs always give the same desired state, in a round, in `plan` and in `explain`"},
 	{name: "targets", folders: below("reconciler/", "linux", "nft/...", "tunnel", "wireguard", "listen"),
 		imports: []string{"documents", "state", "gossip", "objects"}, why: "a target applies operations; it does not compute the desired state"},
-	{name: "host services", folders: []string{"reconciler/..."}, imports: []string{"documents", "records", "objects", "compiler", "targets"},
+	{name: "host services", folders: []string{"reconciler/..."}, imports: []string{"documents", "state", "records", "objects", "compiler", "targets"},
 		why: "DNS, probes, announcements and Docker's API work on what they are given"},
 
 	{name: "shared", folders: []string{"cmd/internal/...", belowPoplin + "supervisor"}, imports: []string{"documents", "state", "records"},

@@ -67,3 +67,15 @@ func Remove(path string) error {
 func temporary(path string) string {
 	return filepath.Join(filepath.Dir(path), "."+filepath.Base(path)+".new")
 }
+
+// Exists reports whether a path leads to a file or a directory.
+func Exists(path string) bool {
+	_, err := os.Stat(path)
+	return err == nil
+}
+
+// HasEntry is like Exists, but is also true for a symbolic link that leads nowhere.
+func HasEntry(path string) bool {
+	_, err := os.Lstat(path)
+	return err == nil
+}

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/poplin-net/poplin/overlay/internal/lag"
-	"github.com/poplin-net/poplin/overlay/internal/wake"
+	"github.com/poplin-net/poplin/schema/wake"
 )
 
 // memberlist declares a node failed when a timer expires, or when any other node says so. An overloaded node

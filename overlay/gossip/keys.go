@@ -35,12 +35,9 @@ func readKeys(path string) ([][]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	if data, err = text.Decode(data); err != nil {
-		return nil, fmt.Errorf("%s: %w", path, err)
-	}
 
 	var keys [][]byte
-	for i, line := range strings.Split(string(data), "\n") {
+	for i, line := range strings.Split(string(text.Decode(data)), "\n") {
 		line = strings.TrimSpace(line)
 		if line == "" || line[0] == '#' {
 			continue

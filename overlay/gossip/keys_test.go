@@ -18,7 +18,7 @@ func TestReadKeys(t *testing.T) {
 		"good":                  {"# one\n" + key + "\n\n  " + key + "\n", 0o640, ""},
 		"Notepad":               {"\ufeff" + key + "\r\n" + key + "\r\n", 0o600, ""},
 		"PowerShell":            {"\xff\xfe" + wide(key+"\r\n"+key+"\r\n"), 0o600, ""},
-		"UTF-16 without a mark": {wide(key), 0o600, "UTF-16"},
+		"UTF-16 without a mark": {wide(key), 0o600, ":1: not a base64 key"},
 		"world-readable":        {key, 0o644, "open to every user"},
 		"world-writable":        {key, 0o602, "open to every user"},
 		"short":                 {"AAAA", 0o600, ":1: not a base64 key"},

@@ -22,8 +22,8 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/poplin-net/poplin/overlay/internal/wake"
 	"github.com/poplin-net/poplin/overlay/record"
+	"github.com/poplin-net/poplin/schema/wake"
 
 	"github.com/hashicorp/memberlist"
 	"golang.org/x/sync/errgroup"

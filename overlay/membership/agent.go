@@ -15,10 +15,10 @@ import (
 
 	"github.com/poplin-net/poplin/overlay/gossip"
 	"github.com/poplin-net/poplin/overlay/internal/lag"
-	"github.com/poplin-net/poplin/overlay/internal/wake"
 	"github.com/poplin-net/poplin/overlay/ledger"
 	"github.com/poplin-net/poplin/overlay/peerlist"
 	"github.com/poplin-net/poplin/overlay/record"
+	"github.com/poplin-net/poplin/schema/wake"
 )
 
 // Options configure an Agent.

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/poplin-net/poplin/overlay/internal/lag"
-	"github.com/poplin-net/poplin/overlay/internal/wake"
+	"github.com/poplin-net/poplin/schema/wake"
 )
 
 // The pace of the pings follows the cluster: they rest without traffic, and wait while many nodes start.

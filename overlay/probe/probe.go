@@ -32,7 +32,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/poplin-net/poplin/overlay/internal/lag"
-	"github.com/poplin-net/poplin/overlay/internal/wake"
+	"github.com/poplin-net/poplin/schema/wake"
 )
 
 const (

@@ -10,7 +10,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/poplin-net/poplin/overlay/internal/lag"
-	"github.com/poplin-net/poplin/overlay/internal/wake"
+	"github.com/poplin-net/poplin/schema/wake"
 )
 
 const (

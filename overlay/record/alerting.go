@@ -3,6 +3,8 @@ package record
 import (
 	"errors"
 	"slices"
+
+	"github.com/poplin-net/poplin/schema/text"
 )
 
 // Alerting is what the notifiers of a cluster need from a node. It must not be changed.
@@ -52,7 +54,7 @@ func (a *Alerting) Normalize() *Alerting {
 		out.Problems = append(out.Problems, p.shortened())
 	}
 	for _, s := range a.Senders[:min(len(a.Senders), MaxSenders)] {
-		s.Target = truncate(s.Target, maxRevision)
+		s.Target = text.Truncate(s.Target, maxRevision)
 		s.Delivered = s.Delivered[:min(len(s.Delivered), MaxSenderAlerts)]
 		s.Queued = s.Queued[:min(len(s.Queued), MaxSenderAlerts)]
 		out.Senders = append(out.Senders, s)

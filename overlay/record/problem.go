@@ -5,6 +5,8 @@ import (
 	"errors"
 	"reflect"
 	"strings"
+
+	"github.com/poplin-net/poplin/schema/text"
 )
 
 // Problem is something that an operator has to solve. Programs read Code, Subject and
@@ -90,24 +92,15 @@ func (h Health) normalize() Health {
 }
 
 func (p Problem) shortened() Problem {
-	p.Code = ProblemCode(truncate(string(p.Code), maxRevision))
-	p.Subject = shorten(p.Subject, maxRejected)
-	p.What = shorten(p.What, maxText)
-	p.Remedy = shorten(p.Remedy, maxText)
+	p.Code = ProblemCode(text.Truncate(string(p.Code), maxRevision))
+	p.Subject = text.Clip(p.Subject, maxRejected)
+	p.What = text.Clip(p.What, maxText)
+	p.Remedy = text.Clip(p.Remedy, maxText)
 	return p
 }
 
 func (p Problem) isTooLong() bool {
 	return max(len(p.Code), len(p.Subject), len(p.What), len(p.Remedy)) > maxText
-}
-
-// shorten is truncate with an ellipsis, so that nobody takes a part of a command for the whole.
-func shorten(s string, n int) string {
-	const ellipsis = "…"
-	if len(s) <= n {
-		return truncate(s, n)
-	}
-	return truncate(s, n-len(ellipsis)) + ellipsis
 }
 
 func (h Health) check() error {

@@ -27,10 +27,10 @@ import (
 	"maps"
 	"net/netip"
 	"slices"
-	"strings"
 
 	"github.com/poplin-net/poplin/overlay/internal/unknown"
 	"github.com/poplin-net/poplin/overlay/ledger"
+	"github.com/poplin-net/poplin/schema/text"
 )
 
 // Record is what one node publishes about itself.
@@ -232,22 +232,22 @@ const (
 // Normalize returns a copy of the info that is within the limits.
 func (i Info) Normalize() Info {
 	i.Underlay = slices.Clone(i.Underlay[:min(len(i.Underlay), maxUnderlay)])
-	i.Revision, i.Digest = truncate(i.Revision, maxRevision), truncate(i.Digest, maxRevision)
+	i.Revision, i.Digest = text.Truncate(i.Revision, maxRevision), text.Truncate(i.Digest, maxRevision)
 	i.Pools = maps.Clone(i.Pools)
 	i.Routers = slices.Clone(i.Routers[:min(len(i.Routers), maxList)])
 	i.PoolAddresses = slices.Clone(i.PoolAddresses[:min(len(i.PoolAddresses), maxList)])
 	i.Seen = limitSeen(i.Seen)
 	i.Unserved = ListUnserved(i.Unserved)
 	i.Sources = slices.Clone(i.Sources[:min(len(i.Sources), maxList)])
-	i.Unapplied = truncate(i.Unapplied, maxRejected)
+	i.Unapplied = text.Truncate(i.Unapplied, maxRejected)
 	i.Broken = slices.Clone(i.Broken[:min(len(i.Broken), maxList)])
 	i.Rollout = i.Rollout.normalize()
 	i.Delivery = i.Delivery.normalize()
 	i.Deployer = i.Deployer.normalize()
-	i.Release = truncate(i.Release, maxRevision)
+	i.Release = text.Truncate(i.Release, maxRevision)
 	i.Health = i.Health.normalize()
 	if i.Rejected != nil {
-		i.Rejected = &Rejection{truncate(i.Rejected.Revision, maxRevision), truncate(i.Rejected.Error, maxRejected)}
+		i.Rejected = &Rejection{text.Truncate(i.Rejected.Revision, maxRevision), text.Truncate(i.Rejected.Error, maxRejected)}
 	}
 	return i
 }
@@ -271,11 +271,6 @@ func sortPods(pods []Pod) []Pod {
 	slices.SortFunc(pods, ComparePods)
 	pods = slices.CompactFunc(pods, func(a, b Pod) bool { return ComparePods(a, b) == 0 })
 	return pods[:min(len(pods), maxPods)]
-}
-
-// truncate cuts a text to at most n bytes, between characters.
-func truncate(s string, n int) string {
-	return strings.ToValidUTF8(s[:min(len(s), n)], "")
 }
 
 // EstimatedSize returns the approximate size of the encoded record in bytes.

@@ -1,6 +1,10 @@
 package record
 
-import "errors"
+import (
+	"errors"
+
+	"github.com/poplin-net/poplin/schema/text"
+)
 
 // Phase is how far a node is with a change of the network.
 type Phase string
@@ -51,7 +55,7 @@ const maxAttempt = 1 << 20
 
 func (v Verdict) normalize() Verdict {
 	v.Attempt = min(v.Attempt, maxAttempt)
-	v.Reason = shorten(v.Reason, maxRejected)
+	v.Reason = text.Clip(v.Reason, maxRejected)
 	return v
 }
 
@@ -64,10 +68,10 @@ func (v Verdict) check() error {
 
 func (d Delivery) normalize() Delivery {
 	return Delivery{
-		Offered: truncate(d.Offered, maxRevision),
-		Held:    truncate(d.Held, maxRejected),
-		Refused: Rejection{truncate(d.Refused.Revision, maxRevision), truncate(d.Refused.Error, maxRejected)},
-		Failure: truncate(d.Failure, maxRejected),
+		Offered: text.Truncate(d.Offered, maxRevision),
+		Held:    text.Truncate(d.Held, maxRejected),
+		Refused: Rejection{text.Truncate(d.Refused.Revision, maxRevision), text.Truncate(d.Refused.Error, maxRejected)},
+		Failure: text.Truncate(d.Failure, maxRejected),
 	}
 }
 

@@ -25,7 +25,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/poplin-net/poplin/reconciler/wake"
+	"github.com/poplin-net/poplin/schema/wake"
 )
 
 // AddressSet is the set of addresses that this node announces.

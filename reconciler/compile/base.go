@@ -82,8 +82,3 @@ func sameResolver(x, y schema.DNSConfig) bool {
 func (u Underlay) Equal(o Underlay) bool {
 	return u.Link == o.Link && u.MTU == o.MTU && u.IsBridge == o.IsBridge && slices.Equal(u.Addresses, o.Addresses) && slices.Equal(u.OnLink, o.OnLink)
 }
-
-// sameSlice reports whether two slices share their elements. It does not read them.
-func sameSlice[T any](a, b []T) bool {
-	return len(a) == len(b) && (len(a) == 0 || &a[0] == &b[0])
-}

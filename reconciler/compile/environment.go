@@ -7,6 +7,7 @@ import (
 	"github.com/poplin-net/poplin/reconciler"
 	"github.com/poplin-net/poplin/reconciler/discovery"
 	"github.com/poplin-net/poplin/schema"
+	"github.com/poplin-net/poplin/schema/lists"
 )
 
 // environments has the files with the environment variables for services, by namespace.
@@ -27,7 +28,7 @@ type environment struct {
 // with services. Namespaces whose services did not change keep their group.
 func (e *environments) compile(b *builder) (removed, added []*reconciler.Group) {
 	next := environments{cluster: b.cluster, runDir: b.Host.RunDir, services: b.Config.Services}
-	if e.cluster == next.cluster && e.runDir == next.runDir && sameSlice(e.services, next.services) {
+	if e.cluster == next.cluster && e.runDir == next.runDir && lists.Same(e.services, next.services) {
 		return nil, nil
 	}
 	// The first line of each file and the origin depend on the Cluster.

@@ -84,7 +84,7 @@ func (s scenario) input(t testing.TB, before bool) Input {
 		}
 	}
 	subnets := OwnSubnets(in.Config, in.Host.Node, slices.Concat(v.claims, v.lost))
-	in.Host.PodAddresses, _ = Assign(in.Config, in.Host.Node, subnets, v.before)
+	in.Host.PodAddresses, _ = Assign(in.Config, in.Host.Node, subnets, v.before, nil)
 	in.View = view.View{
 		Self: view.Self{Name: in.Host.Node, Subnets: v.claims, Lost: v.lost, Former: v.former, Paused: v.paused}, Peers: v.peers,
 	}

@@ -13,15 +13,8 @@ import (
 // network get none. A pod keeps its previous addresses while they are in a subnet of the node,
 // even if the subnet gains or loses a family. Missing addresses are the lowest free ones.
 // Assign reports pods for which no address is free, and clients whose address a running pod has.
-func Assign(c *schema.Config, node string, subnets []Subnet,
-	before map[schema.Name][]netip.Addr,
-) (map[schema.Name][]netip.Addr, []record.Problem) {
-	return AssignAvoiding(c, node, subnets, before, nil)
-}
-
-// AssignAvoiding is like Assign, but uses the addresses in released only if no other is free, and
-// then in their order.
-func AssignAvoiding(
+// It uses the addresses in released only if no other is free, and then in their order.
+func Assign(
 	c *schema.Config, node string, subnets []Subnet, before map[schema.Name][]netip.Addr, released []netip.Addr,
 ) (map[schema.Name][]netip.Addr, []record.Problem) {
 	subnets = slices.DeleteFunc(slices.Clone(subnets), func(s Subnet) bool { return s.Docker })

@@ -21,7 +21,7 @@ func TestNewClientTakesNoAddressInUse(t *testing.T) {
 		{Meta: schema.Meta{Name: db}, NodeName: "a"},
 		{Meta: schema.Meta{Name: db}, NodeName: "a", Engine: "podman", StaticIPs: address},
 	} {
-		got, problems := Assign(&schema.Config{Pods: []*schema.Pod{client, pod}}, "a", subnets, map[schema.Name][]netip.Addr{db: address})
+		got, problems := Assign(&schema.Config{Pods: []*schema.Pod{client, pod}}, "a", subnets, map[schema.Name][]netip.Addr{db: address}, nil)
 		if !slices.Equal(got[db], address) || got[ada] != nil {
 			t.Errorf("assigned %v", got)
 		}
@@ -29,7 +29,7 @@ func TestNewClientTakesNoAddressInUse(t *testing.T) {
 			t.Errorf("problems %+v", problems)
 		}
 
-		got, problems = Assign(&schema.Config{Pods: []*schema.Pod{client}}, "a", subnets, got)
+		got, problems = Assign(&schema.Config{Pods: []*schema.Pod{client}}, "a", subnets, got, nil)
 		if !slices.Equal(got[ada], address) || len(problems) > 0 {
 			t.Errorf("after the pod's end: %v, %+v", got, problems)
 		}

@@ -126,7 +126,7 @@ func TestAssign(t *testing.T) {
 		{"without a subnet there is no problem", nil, "a", nil, nil, 0},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			given, problems := Assign(podsOf(c.pods), "node-1", c.subnets, assigned(c.before...))
+			given, problems := Assign(podsOf(c.pods), "node-1", c.subnets, assigned(c.before...), nil)
 			if diff := cmp.Diff(c.want, assignment(given), cmpopts.EquateEmpty()); diff != "" {
 				t.Errorf("-want +got:\n%s", diff)
 			}
@@ -151,7 +151,7 @@ func TestMissingAddress(t *testing.T) {
 		"pod default/a has no address: its node does not have the Subnet other":              {[]Subnet{full}, "a@other", nil},
 		"pod default/a has no address: its node has no subnet in the current pod ranges yet": {[]Subnet{subnetOf("", "10.99.1.0/24", "former")}, "a", nil},
 	} {
-		_, problems := Assign(podsOf(c.pods), "node-1", c.subnets, assigned(c.before...))
+		_, problems := Assign(podsOf(c.pods), "node-1", c.subnets, assigned(c.before...), nil)
 		if len(problems) != 1 || problems[0].What != want {
 			t.Errorf("%v, want %s", problems, want)
 		}
@@ -169,7 +169,7 @@ func TestRemedyForFullSubnet(t *testing.T) {
 		{"a b@one", nil, "annotation poplin/subnet"},
 		{"a b", []string{"a 10.244.1.2", "b fd00:244:0:1::8"}, "remove the pod and add it again"},
 	} {
-		_, problems := Assign(podsOf(c.pods), "node-1", subnets, assigned(c.before...))
+		_, problems := Assign(podsOf(c.pods), "node-1", subnets, assigned(c.before...), nil)
 		if len(problems) != 1 || !strings.Contains(problems[0].Remedy, c.want) {
 			t.Errorf("%s: %v, want a remedy with %q", c.pods, problems, c.want)
 		}
@@ -180,7 +180,7 @@ func TestAssignIgnoresOtherPods(t *testing.T) {
 	c := podsOf("here elsewhere host")
 	c.Pods[1].NodeName = "node-2"
 	c.Pods[2].HostNetwork = true
-	given, _ := Assign(c, "node-1", []Subnet{subnetOf("one", "10.244.1.0/24")}, assigned("elsewhere 10.244.1.2"))
+	given, _ := Assign(c, "node-1", []Subnet{subnetOf("one", "10.244.1.0/24")}, assigned("elsewhere 10.244.1.2"), nil)
 	if diff := cmp.Diff([]string{"here 10.244.1.2"}, assignment(given)); diff != "" {
 		t.Error(diff)
 	}
@@ -206,7 +206,7 @@ func TestAssignProperties(t *testing.T) {
 				words = append(words, "static=10.244.3.5")
 			}
 			config := podsOf(strings.Join(words, " "))
-			given, problems := Assign(config, "node-1", subnets, before)
+			given, problems := Assign(config, "node-1", subnets, before, nil)
 			// A pod can have both an address and a problem: it keeps the address of one family
 			// while the prefix of the other is full.
 			if len(words)-len(given) > len(problems) {
@@ -230,7 +230,7 @@ func TestAssignProperties(t *testing.T) {
 					}
 				}
 			}
-			if again, _ := Assign(config, "node-1", subnets, given); !cmp.Equal(assignment(again), assignment(given)) {
+			if again, _ := Assign(config, "node-1", subnets, given, nil); !cmp.Equal(assignment(again), assignment(given)) {
 				t.Fatalf("given %v, then %v", assignment(given), assignment(again))
 			}
 			before = given

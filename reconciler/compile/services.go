@@ -10,6 +10,7 @@ import (
 	"github.com/poplin-net/poplin/reconciler/object"
 	"github.com/poplin-net/poplin/reconciler/services"
 	"github.com/poplin-net/poplin/schema"
+	"github.com/poplin-net/poplin/schema/lists"
 )
 
 // compiledService is the result for one service. It is reused until its inputs change.
@@ -65,7 +66,7 @@ func (c *compiledServices) compile(b *builder, resolved []*services.Service) (re
 		c.portNumbers = portNumbers{}
 	}
 	c.bridged.setSubnets(b.subnets, c.compiled)
-	if sameSlice(c.inputs, resolved) {
+	if lists.Same(c.inputs, resolved) {
 		return nil, nil
 	}
 	inKernel := sync.OnceValue(func() Slots { return SlotsOf(b.Observed) })

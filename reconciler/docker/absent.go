@@ -8,6 +8,8 @@ import (
 	"net/http"
 	"slices"
 	"strings"
+
+	"github.com/poplin-net/poplin/reconciler/dockerapi"
 )
 
 // Absent is a container that does not run on the network.
@@ -28,7 +30,7 @@ func (c *Client) Absent(ctx context.Context) ([]Absent, error) {
 	}
 
 	// The path has no version, which only Run knows. All versions have these fields.
-	resp, err := request(ctx, &c.http, http.MethodGet, "/containers/json?all=1", nil)
+	resp, err := dockerapi.Send(ctx, &c.http, http.MethodGet, "/containers/json?all=1", nil)
 	if err != nil {
 		return nil, fmt.Errorf("list Docker's containers: %w", err)
 	}

@@ -14,6 +14,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/poplin-net/poplin/reconciler/dockerapi"
 	"github.com/poplin-net/poplin/schema"
 	"github.com/poplin-net/poplin/schema/healthcheck"
 )
@@ -165,7 +166,7 @@ func (c *Client) inspect(ctx context.Context, id string) (*details, error) {
 		}
 	}
 	err := c.call(ctx, http.MethodGet, "/containers/"+id+"/json", nil, &info)
-	if notFound(err) || err == nil && info.State.Status != "running" {
+	if dockerapi.IsNotFound(err) || err == nil && info.State.Status != "running" {
 		return nil, nil
 	}
 	if err != nil {

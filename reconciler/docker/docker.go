@@ -21,7 +21,8 @@ import (
 	"time"
 
 	"github.com/poplin-net/poplin/overlay/record"
-	"github.com/poplin-net/poplin/reconciler/wake"
+	"github.com/poplin-net/poplin/reconciler/dockerapi"
+	"github.com/poplin-net/poplin/schema/wake"
 )
 
 // Client keeps one network in a Docker daemon and follows the containers on it.
@@ -57,7 +58,12 @@ func New(socket string, log *slog.Logger, changed func()) *Client {
 	c := &Client{
 		socket: socket, timing: defaultTiming, log: log, changed: changed, wake: make(chan struct{}, 1), listed: make(chan struct{}),
 	}
-	c.http.Transport = &http.Transport{DialContext: c.dial, DisableKeepAlives: true, ResponseHeaderTimeout: c.timing.request}
+
+	transport := dockerapi.NewTransport(socket)
+	transport.DisableKeepAlives = true
+	transport.ResponseHeaderTimeout = c.timing.request
+	c.http.Transport = transport
+
 	return c
 }
 

@@ -7,6 +7,8 @@ import (
 	"net/http"
 	"net/url"
 	"time"
+
+	"github.com/poplin-net/poplin/reconciler/dockerapi"
 )
 
 // event is an event of a container or network.
@@ -33,7 +35,7 @@ func (c *Client) subscribe(ctx context.Context) (<-chan event, error) {
 	filters := `{"type":["container","network"],` +
 		`"event":["start","kill","die","pause","unpause","rename","health_status","connect","disconnect","destroy"]}`
 	path := fmt.Sprintf("/events?since=%d&filters=%s", time.Now().Unix(), url.QueryEscape(filters))
-	resp, err := request(ctx, &c.http, http.MethodGet, path, nil)
+	resp, err := dockerapi.Send(ctx, &c.http, http.MethodGet, path, nil)
 	if err != nil {
 		return nil, err
 	}

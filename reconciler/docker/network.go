@@ -13,6 +13,7 @@ import (
 	"strconv"
 
 	"github.com/poplin-net/poplin/overlay/record"
+	"github.com/poplin-net/poplin/reconciler/dockerapi"
 	"github.com/poplin-net/poplin/schema/text"
 )
 
@@ -86,7 +87,7 @@ func (d definition) includes(o definition) bool {
 func (c *Client) ensure(ctx context.Context, n *Network) (problem record.Problem, err error) {
 	want, have := n.define(c.version), definition{}
 	err = c.call(ctx, http.MethodGet, "/networks/"+n.Name, nil, &have)
-	missing := notFound(err)
+	missing := dockerapi.IsNotFound(err)
 	switch {
 	case err != nil && !missing:
 		return problem, err
@@ -120,7 +121,7 @@ func (c *Client) ensure(ctx context.Context, n *Network) (problem record.Problem
 		return problem, err
 	}
 	err = c.call(ctx, http.MethodPost, "/networks/create", bytes.NewReader(body), nil)
-	if errors.As(err, new(refusal)) {
+	if errors.As(err, new(dockerapi.Refusal)) {
 		problem.What = fmt.Sprintf("Docker cannot create network %s: %v", n.Name, err)
 		problem.Remedy = "docker network inspect $(docker network ls -q) shows the subnets in use"
 		return problem, nil

@@ -8,6 +8,8 @@ import (
 	"net/http"
 	"net/netip"
 	"strings"
+
+	"github.com/poplin-net/poplin/reconciler/dockerapi"
 )
 
 // PublishedPort is a port of the host that leads to a container, on any network.
@@ -29,7 +31,7 @@ func PublishedPorts(ctx context.Context, socket string) ([]PublishedPort, error)
 	}
 
 	// The path has no version, which only Run knows. All versions have these fields.
-	resp, err := request(ctx, &c.http, http.MethodGet, "/containers/json", nil)
+	resp, err := dockerapi.Send(ctx, &c.http, http.MethodGet, "/containers/json", nil)
 	if err != nil {
 		return nil, fmt.Errorf("list Docker's containers: %w", err)
 	}

@@ -8,54 +8,21 @@ import (
 	"io"
 	"net"
 	"net/http"
-	"os"
 	"path/filepath"
 	"slices"
 	"strings"
 	"sync/atomic"
+
+	"github.com/poplin-net/poplin/overlay/durable"
+	"github.com/poplin-net/poplin/reconciler/dockerapi"
 )
-
-// refusal is an error that Docker reports.
-type refusal struct {
-	Message string
-	status  int
-}
-
-func (r refusal) Error() string { return r.Message }
-
-func notFound(err error) bool {
-	var refused refusal
-	return errors.As(err, &refused) && refused.status == http.StatusNotFound
-}
-
-// request sends a request. The caller closes the body of the response.
-func request(ctx context.Context, client *http.Client, method, path string, body io.Reader) (*http.Response, error) {
-	req, err := http.NewRequestWithContext(ctx, method, "http://docker"+path, body)
-	if err != nil {
-		return nil, err
-	}
-	req.Header.Set("Content-Type", "application/json")
-
-	resp, err := client.Do(req)
-	if err != nil {
-		return nil, errors.Unwrap(err) // the URL means nothing to users
-	}
-	if resp.StatusCode < http.StatusBadRequest {
-		return resp, nil
-	}
-	defer resp.Body.Close()
-
-	refused := refusal{resp.Status, resp.StatusCode}
-	_ = json.NewDecoder(resp.Body).Decode(&refused) // without a message, the status says enough
-	return nil, refused
-}
 
 // call sends a request and decodes the answer into result, unless that is nil.
 func (c *Client) call(ctx context.Context, method, path string, body io.Reader, result any) error {
 	ctx, cancel := context.WithTimeout(ctx, c.timing.request)
 	defer cancel()
 
-	resp, err := request(ctx, &c.http, method, c.versioned(path), body)
+	resp, err := dockerapi.Send(ctx, &c.http, method, c.versioned(path), body)
 	if err != nil {
 		return err
 	}
@@ -71,17 +38,10 @@ func (c *Client) versioned(path string) string {
 	return fmt.Sprintf("/v1.%d%s", min(c.version, 44), path)
 }
 
-func (c *Client) dial(ctx context.Context, _, _ string) (net.Conn, error) {
-	return new(net.Dialer).DialContext(ctx, "unix", c.socket)
-}
-
 // mayConnect reports whether Docker may run. If systemd listens on the socket, a connection would
 // start a Docker that somebody stopped. Then Docker's PID file or the service must show that it runs.
 func (c *Client) mayConnect() bool {
-	exists := func(path string) bool {
-		_, err := os.Lstat(filepath.Join(filepath.Dir(c.socket), path))
-		return err == nil
-	}
+	exists := func(path string) bool { return durable.HasEntry(filepath.Join(filepath.Dir(c.socket), path)) }
 	name := filepath.Base(c.socket)
 	hasSocketUnit := func(root string) bool { return exists(root + "/systemd/system/docker.socket") }
 
@@ -109,11 +69,13 @@ type lister struct {
 func newLister(c *Client) *lister {
 	l := &lister{client: c}
 	l.mayDial.Store(true)
+
+	dial := dockerapi.NewTransport(c.socket).DialContext
 	l.http.Transport = &http.Transport{DialContext: func(ctx context.Context, network, address string) (net.Conn, error) {
 		if !l.mayDial.Load() {
 			return nil, errClosed
 		}
-		return c.dial(ctx, network, address)
+		return dial(ctx, network, address)
 	}}
 	return l
 }
@@ -122,7 +84,7 @@ func (l *lister) list(ctx context.Context) (all []summary, err error) {
 	ctx, cancel := context.WithTimeout(ctx, l.client.timing.request)
 	defer cancel()
 
-	resp, err := request(ctx, &l.http, http.MethodGet, l.client.versioned("/containers/json"), nil)
+	resp, err := dockerapi.Send(ctx, &l.http, http.MethodGet, l.client.versioned("/containers/json"), nil)
 	if err != nil {
 		l.mayDial.Store(!errors.Is(err, errClosed))
 		return nil, err

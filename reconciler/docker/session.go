@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/poplin-net/poplin/overlay/record"
-	"github.com/poplin-net/poplin/reconciler/wake"
+	"github.com/poplin-net/poplin/schema/wake"
 )
 
 // timing has the deadlines and intervals of a client. With the defaults, containers are right again

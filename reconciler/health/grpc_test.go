@@ -62,7 +62,7 @@ func TestGRPC(t *testing.T) {
 		at := netip.MustParseAddrPort(test.server.Listener.Addr().String())
 		probe := schema.Probe{TCP: &schema.TCPProbe{Host: at.Addr(), Port: at.Port()}, GRPC: &schema.GRPCProbe{Service: test.service}}
 
-		if got := text(new(host).probe(ctx, Pod{}, probe)); got != test.want {
+		if got := errorText(new(host).probe(ctx, Pod{}, probe)); got != test.want {
 			t.Errorf("%s: got %q, want %q", test.service, got, test.want)
 		}
 	}

@@ -19,8 +19,8 @@ import (
 	"sync"
 
 	"github.com/poplin-net/poplin/reconciler/view"
-	"github.com/poplin-net/poplin/reconciler/wake"
 	"github.com/poplin-net/poplin/schema"
+	"github.com/poplin-net/poplin/schema/wake"
 )
 
 // Pod is a pod whose network namespace exists.

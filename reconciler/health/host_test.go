@@ -104,7 +104,7 @@ func TestConnect(t *testing.T) {
 		{tcp(netip.Addr{}, 81), "connecting to 10.244.0.2:81: connection refused"},
 		{tcp(netip.MustParseAddr("192.0.2.1"), 80), "connecting to 192.0.2.1:80: network is unreachable"},
 	} {
-		if got := text(h.probe(t.Context(), n.pod(), test.probe)); got != test.want {
+		if got := errorText(h.probe(t.Context(), n.pod(), test.probe)); got != test.want {
 			t.Errorf("%v: %q, want %q", test.probe.TCP, got, test.want)
 		}
 	}
@@ -116,7 +116,7 @@ func TestConnect(t *testing.T) {
 	}
 }
 
-func text(err error) string {
+func errorText(err error) string {
 	if err == nil {
 		return ""
 	}
@@ -180,7 +180,7 @@ func TestGet(t *testing.T) {
 		{get("/broken", 80), "status 503 Service Unavailable"},
 		{get("/", 81), "connecting to 10.244.0.2:81: connection refused"},
 	} {
-		if got := text(h.probe(t.Context(), n.pod(), schema.Probe{HTTP: test.probe})); got != test.want {
+		if got := errorText(h.probe(t.Context(), n.pod(), schema.Probe{HTTP: test.probe})); got != test.want {
 			t.Errorf("%+v: %q, want %q", *test.probe, got, test.want)
 		}
 	}
@@ -203,13 +203,13 @@ func TestExec(t *testing.T) {
 	if err := shell("ip -br addr show dev eth0 | grep -q 10.244.0.2 && test -z \"$NOTIFY_SOCKET\""); err != nil {
 		t.Error(err)
 	}
-	if got, want := text(shell("echo out of  order >&2; exit 3")), "exit status 3: out of order"; got != want {
+	if got, want := errorText(shell("echo out of  order >&2; exit 3")), "exit status 3: out of order"; got != want {
 		t.Errorf("%q, want %q", got, want)
 	}
 	if err := run("nonesuch"); !errors.Is(err, exec.ErrNotFound) {
 		t.Error(err)
 	}
-	if got := text(shell("yes | head -c 100000; exit 1")); !strings.HasPrefix(got, "exit status 1: y y") || len(got) > 300 {
+	if got := errorText(shell("yes | head -c 100000; exit 1")); !strings.HasPrefix(got, "exit status 1: y y") || len(got) > 300 {
 		t.Errorf("%q", got)
 	}
 	// After a timeout the descendants of a command are killed too.

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/poplin-net/poplin/schema"
+	"github.com/poplin-net/poplin/schema/text"
 )
 
 const (
@@ -108,10 +109,6 @@ func target(host netip.Addr, port uint16) string {
 }
 
 // clip joins the lines of a text and shortens it to n bytes.
-func clip(text string, n int) string {
-	text = strings.Join(strings.Fields(strings.ToValidUTF8(text, "?")), " ")
-	if len(text) > n {
-		text = strings.ToValidUTF8(text[:n], "") + "…"
-	}
-	return text
+func clip(output string, n int) string {
+	return text.Clip(strings.Join(strings.Fields(strings.ToValidUTF8(output, "?")), " "), n)
 }

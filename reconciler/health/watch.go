@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"github.com/poplin-net/poplin/reconciler/view"
-	"github.com/poplin-net/poplin/reconciler/wake"
 	"github.com/poplin-net/poplin/schema"
+	"github.com/poplin-net/poplin/schema/wake"
 )
 
 // watch is the state of one pod. The Prober's mutex guards it.

@@ -10,6 +10,8 @@ import (
 
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
+
+	"github.com/poplin-net/poplin/schema"
 )
 
 // ethernetMTU is the MTU of a host that has never had a link.
@@ -144,8 +146,7 @@ func (r *roaming) candidates(c *conn, links []kernelLink, addrs []netlink.Addr) 
 // mayLeave reports whether the underlay may move from the network of a hint to another one on a link. Node ports move along, so
 // a network that the operator has chosen for its privacy must not give way to the internet. Tunnels use any link regardless.
 func (r *roaming) mayLeave(hint netip.Addr, link, cards int, addrs []netlink.Addr) bool {
-	carrierNAT := netip.PrefixFrom(netip.AddrFrom4([4]byte{100, 64}), 10) // RFC 6598; VPNs use it, too
-	if r.choice == hint.String() || linkWith(addrs, hint) != 0 || carrierNAT.Contains(hint) {
+	if r.choice == hint.String() || linkWith(addrs, hint) != 0 || schema.IsCarrierNAT(hint) {
 		return false
 	}
 
@@ -161,7 +162,7 @@ func (r *roaming) mayLeave(hint netip.Addr, link, cards int, addrs []netlink.Add
 	isLAN := isKnown || has(netip.Addr.IsPrivate)
 
 	return !hint.IsPrivate() || !has(func(a netip.Addr) bool {
-		return a.IsGlobalUnicast() && !a.IsPrivate() && !carrierNAT.Contains(a) && (a.Is4() || !isLAN)
+		return a.IsGlobalUnicast() && !schema.IsBehindNAT(a) && (a.Is4() || !isLAN)
 	})
 }
 

@@ -9,7 +9,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/poplin-net/poplin/reconciler/wake"
+	"github.com/poplin-net/poplin/schema/wake"
 )
 
 // Limits of forwarded connections.

@@ -23,7 +23,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/poplin-net/poplin/reconciler/wake"
+	"github.com/poplin-net/poplin/schema/wake"
 )
 
 // Store keeps file descriptors across restarts of the process, like systemd's

@@ -10,6 +10,7 @@ import (
 	"github.com/poplin-net/poplin/reconciler/object"
 	"github.com/poplin-net/poplin/reconciler/view"
 	"github.com/poplin-net/poplin/schema"
+	"github.com/poplin-net/poplin/schema/lists"
 )
 
 // Input has everything that the elements of policies depend on.
@@ -189,8 +190,5 @@ func (c *Compiler) reuse(groups []*reconciler.Group, revision string) {
 }
 
 func sameObjects(a, b *reconciler.Group) bool {
-	return sameSlice(a.Objects, b.Objects) || slices.Equal(a.Objects, b.Objects)
+	return lists.Same(a.Objects, b.Objects) || slices.Equal(a.Objects, b.Objects)
 }
-
-// sameSlice reports whether two slices share their elements. It does not read them.
-func sameSlice[T any](a, b []T) bool { return len(a) == len(b) && (len(a) == 0 || &a[0] == &b[0]) }

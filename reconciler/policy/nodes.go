@@ -11,6 +11,7 @@ import (
 	"github.com/poplin-net/poplin/reconciler/object"
 	"github.com/poplin-net/poplin/reconciler/view"
 	"github.com/poplin-net/poplin/schema"
+	"github.com/poplin-net/poplin/schema/lists"
 )
 
 // nodePods has the identities of one node's pods.
@@ -36,7 +37,7 @@ type nodeInputs struct {
 }
 
 func (a nodeInputs) equal(b nodeInputs) bool {
-	return slices.Equal(a.pods, b.pods) && sameSlice(a.peer.Pods, b.peer.Pods) && slices.Equal(a.peer.Subnets, b.peer.Subnets) &&
+	return slices.Equal(a.pods, b.pods) && lists.Same(a.peer.Pods, b.peer.Pods) && slices.Equal(a.peer.Subnets, b.peer.Subnets) &&
 		maps.EqualFunc(a.addresses, b.addresses, slices.Equal[[]netip.Addr]) &&
 		slices.Equal(a.contested, b.contested) && slices.Equal(a.families, b.families)
 }

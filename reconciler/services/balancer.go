@@ -9,6 +9,7 @@ import (
 	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler/view"
 	"github.com/poplin-net/poplin/schema"
+	"github.com/poplin-net/poplin/schema/lists"
 )
 
 // LoadBalancerAddress is a load-balancer address from poplin's pools and the node
@@ -169,7 +170,7 @@ func (r *Resolver) servingNodes(b *LoadBalancerAddress, nodes []string, f faults
 	lost := false
 	for _, s := range b.Services {
 		all := r.portlessCandidates(s, schema.FamilyOf(b.Address))
-		alive := filter(all, func(c candidate) bool { return !r.live.get(c.node).failed })
+		alive := lists.Filter(all, func(c candidate) bool { return !r.live.get(c.node).failed })
 		active = append(active, activeCandidates(s, alive)...)
 		lost = lost || len(alive) < len(all) || r.selectsPodOnFailedNode(s)
 	}

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/poplin-net/poplin/schema"
+	"github.com/poplin-net/poplin/schema/lists"
 )
 
 // candidate is an endpoint that may or may not take connections.
@@ -74,14 +75,10 @@ func newBackends(s *schema.Service, candidates []candidate) backends {
 	}
 
 	if s.InternalLocal || s.ExternalLocal {
-		localCandidates := filter(candidates, func(c candidate) bool { return c.local })
+		localCandidates := lists.Filter(candidates, func(c candidate) bool { return c.local })
 		b.local = endpointsOf(activeCandidates(s, localCandidates))
 	}
 	return b
-}
-
-func filter(list []candidate, keep func(candidate) bool) []candidate {
-	return slices.DeleteFunc(slices.Clone(list), func(c candidate) bool { return !keep(c) })
 }
 
 // pausedCandidates allocates nothing in the usual case that there are none.
@@ -101,10 +98,10 @@ func preferReachable(list, reserves []candidate) []candidate {
 	if !slices.ContainsFunc(list, func(c candidate) bool { return c.avoided }) {
 		return list
 	}
-	if out := filter(list, func(c candidate) bool { return !c.avoided }); len(out) > 0 {
+	if out := lists.Filter(list, func(c candidate) bool { return !c.avoided }); len(out) > 0 {
 		return out
 	}
-	if out := filter(reserves, func(c candidate) bool { return c.isDraining() && !c.avoided }); len(out) > 0 {
+	if out := lists.Filter(reserves, func(c candidate) bool { return c.isDraining() && !c.avoided }); len(out) > 0 {
 		return out
 	}
 	return list
@@ -114,12 +111,12 @@ func preferReachable(list, reserves []candidate) []candidate {
 // those on this node, else those in its zone, else all.
 func preferNearby(s *schema.Service, list []candidate) []candidate {
 	if s.TrafficDistribution == schema.PreferSameNode {
-		if out := filter(list, func(c candidate) bool { return c.local }); len(out) > 0 {
+		if out := lists.Filter(list, func(c candidate) bool { return c.local }); len(out) > 0 {
 			return out
 		}
 	}
 	if s.TrafficDistribution != "" {
-		if out := filter(list, func(c candidate) bool { return c.sameZone }); len(out) > 0 {
+		if out := lists.Filter(list, func(c candidate) bool { return c.sameZone }); len(out) > 0 {
 			return out
 		}
 	}
@@ -134,16 +131,16 @@ func (b backends) fillFrontend(s *schema.Service, f Frontend) Frontend {
 	serving := b.serving
 	switch {
 	case f.Kind == ClusterIP && s.InternalLocal:
-		serving = filter(serving, func(c candidate) bool { return c.local })
+		serving = lists.Filter(serving, func(c candidate) bool { return c.local })
 		f.Endpoints, f.NoLocalEndpoints = b.local, len(b.local) == 0 && len(b.all) > 0
 	case f.Kind != ClusterIP && s.ExternalLocal:
 		f.ExternalLocal, f.Local = true, b.local
 	}
 
 	isUnused := func(c candidate) bool { return !hasTarget(f.Endpoints, c.target) && !hasTarget(f.Local, c.target) }
-	f.Standby = endpointsOf(filter(serving, isUnused))
+	f.Standby = endpointsOf(lists.Filter(serving, isUnused))
 	if f.Affinity > 0 {
-		f.Paused = endpointsOf(filter(b.paused, isUnused))
+		f.Paused = endpointsOf(lists.Filter(b.paused, isUnused))
 	}
 
 	if len(s.SourceRanges) > 0 && (f.Kind == NodePort || f.Kind == LoadBalancer) {
@@ -166,9 +163,9 @@ func hasTarget(list []Endpoint, target netip.AddrPort) bool {
 // activeCandidates returns the endpoints that take new connections: the ready ones or,
 // if there are none, those that are terminating but still serving.
 func activeCandidates(s *schema.Service, all []candidate) []candidate {
-	out := filter(all, func(c candidate) bool { return c.isReady(s) })
+	out := lists.Filter(all, func(c candidate) bool { return c.isReady(s) })
 	if len(out) == 0 {
-		out = filter(all, candidate.isDraining)
+		out = lists.Filter(all, candidate.isDraining)
 	}
 	return out
 }

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/poplin-net/poplin/schema"
+	"github.com/poplin-net/poplin/schema/lists"
 )
 
 // HeadlessEndpoint is a ready endpoint of a headless service. DNS returns its address for
@@ -51,7 +52,7 @@ func (r *Resolver) headless(s *schema.Service) []HeadlessEndpoint {
 	var out []HeadlessEndpoint
 	for _, family := range s.Families {
 		all := r.portlessCandidates(s, family)
-		ready := filter(all, func(c candidate) bool {
+		ready := lists.Filter(all, func(c candidate) bool {
 			return c.ready && (!c.terminating || c.leaving) || s.PublishNotReadyAddresses
 		})
 		isNamed := func(c candidate) bool { return c.avoided && c.headless(s).Hostname != "" } // no other can stand in for it
@@ -59,10 +60,10 @@ func (r *Resolver) headless(s *schema.Service) []HeadlessEndpoint {
 			ready = preferReachable(ready, nil)
 		}
 		if len(ready) == 0 { // clients would cache the answer that there is no address
-			ready = filter(all, func(c candidate) bool { return c.ready && c.stopping })
+			ready = lists.Filter(all, func(c candidate) bool { return c.ready && c.stopping })
 		}
 		if len(ready) == 0 {
-			ready = filter(pausedCandidates(all), func(c candidate) bool { return !c.terminating })
+			ready = lists.Filter(pausedCandidates(all), func(c candidate) bool { return !c.terminating })
 		}
 		for _, c := range ready {
 			out = append(out, c.headless(s))

@@ -7,6 +7,7 @@ import (
 	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler/view"
 	"github.com/poplin-net/poplin/schema"
+	"github.com/poplin-net/poplin/schema/lists"
 )
 
 // live is the current state of the nodes and their pods.
@@ -94,7 +95,7 @@ func (n *node) isBehindOverlay(c candidate) bool { return view.Owns(n.subnets, c
 // setPods records the pods of a node. It calls changed for each pod that was added or
 // removed, or has another readiness or other addresses.
 func (n *node) setPods(pods []record.Pod, changed func(schema.Name)) {
-	if sameSlice(n.pods, pods) {
+	if lists.Same(n.pods, pods) {
 		return
 	}
 	if !slices.IsSortedFunc(pods, record.ComparePods) {
@@ -123,11 +124,6 @@ func (n *node) setPods(pods []record.Pod, changed func(schema.Name)) {
 }
 
 func podName(p record.Pod) schema.Name { return schema.Name{Namespace: p.Namespace, Name: p.Name} }
-
-// sameSlice reports whether two slices share their elements. It does not read them.
-func sameSlice[T any](a, b []T) bool {
-	return len(a) == len(b) && (len(a) == 0 || &a[0] == &b[0])
-}
 
 // podAddress returns the address of a pod in one family, and whether the pod is ready or draining.
 // The documents place the pod on n. Addresses outside the node's subnets are ignored,

@@ -12,6 +12,7 @@ import (
 	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler/view"
 	"github.com/poplin-net/poplin/schema"
+	"github.com/poplin-net/poplin/schema/lists"
 )
 
 // world is a small cluster for random changes.
@@ -46,7 +47,7 @@ func TestResolver(t *testing.T) {
 			if !reflect.DeepEqual(got, want) {
 				t.Fatalf("got\n%s\nwant\n%s", format(got), format(want))
 			}
-			if again := r.Resolve(w.view, w.host); !sameSlice(again, got) {
+			if again := r.Resolve(w.view, w.host); !lists.Same(again, got) {
 				t.Fatal("the result changed without a change of the inputs")
 			}
 		}

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/poplin-net/poplin/schema"
+	"github.com/poplin-net/poplin/schema/lists"
 )
 
 // Service is a Service with its frontends.
@@ -137,7 +138,7 @@ func (r *Resolver) portFrontends(s *schema.Service, port schema.ServicePort, add
 	candidates := r.candidates(s, port, family)
 	b := newBackends(s, candidates)
 	if port.Protocol == schema.UDP {
-		b.serving = filter(candidates, func(c candidate) bool { return c.keepsFlows(s) })
+		b.serving = lists.Filter(candidates, func(c candidate) bool { return c.keepsFlows(s) })
 	}
 	if s.ConsistentHash {
 		b.hashSlots = hashSlots(r.countDocumented(s, family))
@@ -147,7 +148,7 @@ func (r *Resolver) portFrontends(s *schema.Service, port schema.ServicePort, add
 		f := Frontend{Kind: kind, Family: family, Address: address, Protocol: port.Protocol, Port: number, PortName: port.Name, Affinity: s.Affinity, Total: b.total}
 		f = b.fillFrontend(s, f)
 		if s.ResetsConnections && port.Protocol != schema.UDP {
-			f.Standby = endpointsOf(filter(candidates, func(c candidate) bool { return !c.lost || hasTarget(f.Endpoints, c.target) }))
+			f.Standby = endpointsOf(lists.Filter(candidates, func(c candidate) bool { return !c.lost || hasTarget(f.Endpoints, c.target) }))
 		}
 		out = append(out, f)
 	}

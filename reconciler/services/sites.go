@@ -25,11 +25,6 @@ type poolSites struct {
 	twins []string
 }
 
-// isPrivate reports whether several sites may use an address.
-func isPrivate(a netip.Addr) bool {
-	return a.IsPrivate() || netip.PrefixFrom(netip.AddrFrom4([4]byte{100, 64}), 10).Contains(a) // RFC 6598
-}
-
 // locate returns the nodes with the network of a pool. Those that share a router, also by way of others, get the same site.
 func (r *Resolver) locate(pool schema.AddrRange, v view.View) []location {
 	joined := map[string]string{}
@@ -77,7 +72,7 @@ func (r *Resolver) findPoolSites(v view.View) []*poolSites {
 
 	var out []*poolSites
 	for _, pool := range r.config.Cluster.LoadBalancerCIDRs {
-		if !isPrivate(pool.First) {
+		if !schema.IsBehindNAT(pool.First) {
 			continue
 		}
 

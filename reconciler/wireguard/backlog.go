@@ -12,7 +12,7 @@ import (
 	"golang.zx2c4.com/wireguard/device"
 	"golang.zx2c4.com/wireguard/tun"
 
-	"github.com/poplin-net/poplin/reconciler/wake"
+	"github.com/poplin-net/poplin/schema/wake"
 )
 
 // wireguard-go reads packets faster than it encrypts them. It queues up to 1,024 batches for each peer and direction, with a

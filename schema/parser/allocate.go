@@ -126,7 +126,7 @@ func (a *allocation) allocateSubnets() error {
 		}
 		var quoted []string
 		for _, family := range []schema.Family{schema.IPv4, schema.IPv6} {
-			if !hasFamily(a.config.Cluster.PodCIDRs, family) {
+			if !schema.HasFamily(a.config.Cluster.PodCIDRs, family) {
 				continue
 			}
 			p, err := a.freeSubnet(node, family, used)

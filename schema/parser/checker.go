@@ -158,7 +158,7 @@ func (c *checker) listed() schema.Diagnostics {
 
 		if decoded != c.files[at] {
 			decoded = c.files[at]
-			content, _ = text.Decode(decoded.content) // the file has a diagnostic about an error
+			content = text.Decode(decoded.content)
 			hidden = hideHashes(content)
 		}
 

@@ -148,7 +148,7 @@ func (c *conversion) overlay(overlay *syntax.Node, out *schema.Cluster) {
 	if o.Port != 0 && o.Port == out.Gossip.Port {
 		c.refuse(at.Field("port"), "port %d is also the gossip port", o.Port)
 	}
-	if o.MTU != 0 && o.MTU < minMTUIPv6 && hasFamily(out.PodCIDRs, schema.IPv6) {
+	if o.MTU != 0 && o.MTU < minMTUIPv6 && schema.HasFamily(out.PodCIDRs, schema.IPv6) {
 		c.refuse(at.Field("mtu"), "%d is too small for IPv6, which needs %d", o.MTU, minMTUIPv6)
 	}
 }
@@ -158,11 +158,6 @@ func (c *conversion) metrics(metrics *syntax.Node, out *schema.Cluster) {
 	if out.Metrics.Port == out.Gossip.Port {
 		c.refuse("/spec/metrics/port", "port %d is also the gossip port", out.Metrics.Port)
 	}
-}
-
-// hasFamily reports whether one of the ranges is of the family.
-func hasFamily(list []netip.Prefix, f schema.Family) bool {
-	return slices.ContainsFunc(list, func(p netip.Prefix) bool { return schema.FamilyOf(p.Addr()) == f })
 }
 
 func (c *conversion) dns(dns *syntax.Node, out *schema.Cluster) {

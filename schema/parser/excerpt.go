@@ -3,10 +3,10 @@ package parser
 import (
 	"cmp"
 	"slices"
-	"strings"
 	"unicode/utf8"
 
 	"github.com/poplin-net/poplin/schema"
+	"github.com/poplin-net/poplin/schema/text"
 )
 
 // Limits of what is shown to people.
@@ -65,9 +65,6 @@ func excerpt(line []byte, column int) (text string, skipped int) {
 
 // abbreviate makes text of a document safe to print and to log: it replaces
 // control characters, and the middle of a long text.
-func abbreviate(text string) string {
-	if len(text) > maxText {
-		text = strings.ToValidUTF8(text[:maxText/2], "") + "…" + strings.ToValidUTF8(text[len(text)-maxText/2:], "")
-	}
-	return schema.Printable(text)
+func abbreviate(s string) string {
+	return schema.Printable(text.ClipMiddle(s, maxText))
 }

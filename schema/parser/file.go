@@ -103,12 +103,7 @@ func (f *parsedFile) diagnostic(s schema.Severity, l located, message string) sc
 // read parses the file's text in the syntax that its name says, except for the
 // documents of foreign kinds. Like kubectl, it accepts JSON objects in a row under any name.
 func (f *parsedFile) read() ([]*syntax.Node, []foreignDocument, []syntax.Error) {
-	content, err := text.Decode(f.content)
-	if err != nil {
-		return nil, nil, []syntax.Error{{Message: err.Error()}}
-	}
-
-	content, foreign := cutForeign(content, f.reads)
+	content, foreign := cutForeign(text.Decode(f.content), f.reads)
 	read := syntax.ReadYAML
 	if strings.HasSuffix(f.path, ".json") {
 		read = syntax.ReadJSON

@@ -292,7 +292,7 @@ func TestEncodings(t *testing.T) {
 			}
 		}
 
-		if found := parse(inUTF16(content, binary.LittleEndian)); found.Errors() != 1 || !strings.Contains(found[0].Message, "UTF-16") {
+		if found := parse(inUTF16(content, binary.LittleEndian)); found.Errors() != 1 || !strings.Contains(found[0].Message, "save the file as UTF-8") || found[0].File != path {
 			t.Errorf("%s without a byte order mark: %v", path, found)
 		}
 	}

@@ -78,13 +78,13 @@ func (f *fileParser) warnOfChanges(fields []syntax.YamlField, place func(key *ya
 
 // kustomizationFields returns the fields at the top. Unlike readYAML, it accepts all that is YAML.
 func kustomizationFields(content []byte) (fields []syntax.YamlField, ok bool) {
-	content, err := text.Decode(content)
-	if err != nil || len(content) > syntax.MaxFileSize || bytes.Contains(content, []byte("\n%TAG")) {
+	content = text.Decode(content)
+	if len(content) > syntax.MaxFileSize || bytes.Contains(content, []byte("\n%TAG")) {
 		return nil, false
 	}
 
 	var document yaml.Node
-	if yaml.Unmarshal(syntax.AcceptVersion12([]byte(string(bytes.Runes(content)))), &document) != nil {
+	if yaml.Unmarshal(syntax.AcceptVersion12(bytes.ToValidUTF8(content, []byte("\ufffd"))), &document) != nil {
 		return nil, false
 	}
 	if len(document.Content) == 0 {

@@ -34,8 +34,7 @@ func (c *conversion) mesh(spec *syntax.Node, out *schema.Cluster) {
 
 // mayRepeat reports whether several nodes may have an address, because they can be at different sites.
 func mayRepeat(cluster *schema.Cluster, a netip.Addr) bool {
-	carrierNAT := netip.MustParsePrefix("100.64.0.0/10") // RFC 6598
-	return cluster.Overlay.Mesh && (a.IsPrivate() || carrierNAT.Contains(a))
+	return cluster.Overlay.Mesh && schema.IsBehindNAT(a)
 }
 
 // meshRules checks that each node can be found: by its address, or through a relay.

@@ -94,7 +94,7 @@ func (c *checker) nodeRules() {
 func (c *checker) rosterRules() {
 	for _, doc := range c.selecting {
 		if len(doc.podsByNode) == 0 {
-			c.warn(doc, "/spec/nodeSelector", "nodeSelector %s matches no Node", selectorText(doc.nodeSelector))
+			c.warn(doc, "/spec/nodeSelector", "nodeSelector %s matches no Node", schema.SelectorText(doc.nodeSelector))
 		}
 	}
 	if len(c.nodes) == 0 {

@@ -33,7 +33,7 @@ func (f *fileParser) refuseOtherFile(documents []*syntax.Node, errs []syntax.Err
 		return false
 	}
 
-	content, _ := text.Decode(f.file.content) // errs has the error
+	content := text.Decode(f.file.content)
 	at, message := syntax.Position{Line: 1, Column: 1, Width: 1}, ""
 
 	// Unlike a doubt or a tag, a syntax error or a limit may hide documents.

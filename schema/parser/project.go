@@ -160,7 +160,7 @@ func (c *checker) nodesOfProject(doc *document, draft *projectDraft) []string {
 		c.warn(doc, "/spec/nodeSelector", "nodeSelector matches no Node, so no host runs the project; add Node documents, or use nodeName")
 	case len(names) == 0:
 		c.warn(doc, "/spec/nodeSelector", "nodeSelector %s matches no Node with a daemon, so no host runs the project",
-			selectorText(draft.nodeSelector))
+			schema.SelectorText(draft.nodeSelector))
 	}
 
 	return names

@@ -35,7 +35,7 @@ func (p *Parser) ParseSaved(files []schema.File) (*schema.Config, schema.Diagnos
 		if d.Severity == schema.Error {
 			d.Severity = schema.Warning
 			d.Message += "; until this is corrected, new revisions are rejected, and no " + strings.Join(earlier.skipped, " or ") + " is read"
-			config.Unapplied = append(config.Unapplied, withoutSeverity(d))
+			config.Unapplied = append(config.Unapplied, d.WithoutSeverity())
 		}
 	}
 	return config, warnings

@@ -176,7 +176,7 @@ func (c *checker) recountSecrets(total int, unused []*secretDocument, hint strin
 func WithoutHashes(files []schema.File) []schema.File {
 	files = slices.Clone(files)
 	for i, f := range files {
-		content, _ := text.Decode(f.Content) // the parser reports the error
+		content := text.Decode(f.Content)
 		if hidden := hideHashes(content); !bytes.Equal(hidden, content) {
 			files[i].Content = hidden
 		}

@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strings"
 
 	"github.com/poplin-net/poplin/schema"
 	"github.com/poplin-net/poplin/schema/internal/suggest"
@@ -44,7 +43,7 @@ func (c *checker) selectorRule(doc *document, hints *selectorHints) {
 		return // containers may match
 	}
 	if !matched {
-		c.warn(doc, "/spec/selector", "selector %s matches no Pod%s", selectorText(service.Selector), hints.text(service))
+		c.warn(doc, "/spec/selector", "selector %s matches no Pod%s", schema.SelectorText(service.Selector), hints.text(service))
 		return
 	}
 	for _, i := range missing {
@@ -117,14 +116,6 @@ func selectsPod(selector map[string]string, p *schema.Pod) bool {
 		}
 	}
 	return true
-}
-
-func selectorText(selector map[string]string) string {
-	words := make([]string, 0, len(selector))
-	for _, key := range slices.Sorted(maps.Keys(selector)) {
-		words = append(words, key+"="+selector[key])
-	}
-	return strings.Join(words, ",")
 }
 
 // selectorHints suggests corrections for selectors that match nothing.

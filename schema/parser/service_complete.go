@@ -234,7 +234,7 @@ func (s *serviceCompleter) sourceRanges() {
 		family := schema.FamilyOf(a)
 		reached := slices.ContainsFunc(s.service.LoadBalancerIPs, func(a netip.Addr) bool { return schema.FamilyOf(a) == family }) ||
 			slices.ContainsFunc(s.service.Ports, func(p schema.ServicePort) bool { return p.NodePort != 0 })
-		if reached && len(s.service.SourceRanges) > 0 && !hasFamily(s.service.SourceRanges, family) {
+		if reached && len(s.service.SourceRanges) > 0 && !schema.HasFamily(s.service.SourceRanges, family) {
 			all := "0.0.0.0/0"
 			if family == schema.IPv6 {
 				all = "::/0"

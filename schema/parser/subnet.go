@@ -45,7 +45,7 @@ func (c *conversion) subnet(spec *syntax.Node) *schema.Subnet {
 			c.refuse(at.Item(i), "%s is too small for a gateway and a pod; use /%d or shorter", p, p.Addr().BitLen()-2)
 		}
 	}
-	if out.MTU != 0 && out.MTU < minMTUIPv6 && hasFamily(out.CIDRs, schema.IPv6) {
+	if out.MTU != 0 && out.MTU < minMTUIPv6 && schema.HasFamily(out.CIDRs, schema.IPv6) {
 		c.refuse("/spec/mtu", "%d is too small for IPv6, which needs %d", out.MTU, minMTUIPv6)
 	}
 	c.gateways(out)
@@ -170,7 +170,7 @@ func (c *checker) lengthRule() {
 	for i, p := range c.config.Cluster.PodCIDRs {
 		family := schema.FamilyOf(p.Addr())
 		length := subnetLength(c.config.Cluster, family)
-		covered := slices.ContainsFunc(c.subnets, func(doc *document) bool { return hasFamily(doc.subnet.CIDRs, family) })
+		covered := slices.ContainsFunc(c.subnets, func(doc *document) bool { return schema.HasFamily(doc.subnet.CIDRs, family) })
 		if p.Bits() > length && !covered {
 			c.warn(c.cluster, syntax.Pointer("/spec/podCIDRs").Item(i),
 				"no subnet of length /%d can be cut from %s; see spec.subnetLength", length, p)

@@ -52,7 +52,7 @@ func (p *Parser) reconsiderLists(c *checker) *checker {
 			warnings := asListWarnings(c.diagnostics)
 			without.diagnostics = append(without.diagnostics, warnings...)
 			for _, d := range warnings {
-				without.config.ListErrors = append(without.config.ListErrors, withoutSeverity(d))
+				without.config.ListErrors = append(without.config.ListErrors, d.WithoutSeverity())
 			}
 			slices.Sort(without.config.ListErrors) // some rules iterate over maps
 			return without
@@ -84,7 +84,7 @@ func filesOfErrors(diagnostics schema.Diagnostics) (located, involved map[string
 }
 
 func (f *parsedFile) mentionsLists() bool {
-	content, _ := text.Decode(f.content) // the file has a diagnostic about an error
+	content := text.Decode(f.content)
 	return slices.ContainsFunc(formerlyForeign, func(kind string) bool { return bytes.Contains(content, []byte(kind)) })
 }
 

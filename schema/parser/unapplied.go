@@ -2,7 +2,6 @@ package parser
 
 import (
 	"slices"
-	"strings"
 
 	"github.com/poplin-net/poplin/schema"
 )
@@ -12,7 +11,7 @@ import (
 func (f *fileParser) addUnapplied(l located, message string) {
 	d := f.file.diagnostic(schema.Warning, l, message)
 	f.file.diagnostics = append(f.file.diagnostics, d)
-	f.file.unapplied = append(f.file.unapplied, withoutSeverity(d))
+	f.file.unapplied = append(f.file.unapplied, d.WithoutSeverity())
 }
 
 // unapplied returns the warnings for Config.Unapplied.
@@ -24,8 +23,4 @@ func (c *checker) unapplied() []string {
 
 	slices.Sort(out)
 	return out
-}
-
-func withoutSeverity(d schema.Diagnostic) string {
-	return strings.Replace(d.String(), "warning: ", "", 1)
 }

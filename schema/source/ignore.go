@@ -1,6 +1,7 @@
 package source
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -63,9 +64,9 @@ func (w *walker) ignores(name string, isFolder bool) bool {
 
 // parseIgnoreFile sets the patterns.
 func (w *walker) parseIgnoreFile(content []byte) error {
-	content, err := text.Decode(content)
-	if err != nil {
-		w.scan.warn(ignoreFile, 0, "this file has no effect: %v", err)
+	content = text.Decode(content)
+	if bytes.ContainsRune(content, 0) {
+		w.scan.warn(ignoreFile, 0, "this file has no effect, because it has null bytes; save it as UTF-8")
 		return nil
 	}
 

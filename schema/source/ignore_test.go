@@ -111,7 +111,7 @@ func TestSavedText(t *testing.T) {
 	for _, test := range []struct{ name, content, read, revision, warning string }{
 		{".poplinignore", "\ufeffa.yaml\r\n", "bü.yaml", "", ""},
 		{".poplinignore", "\xff\xfe" + wide("a.yaml\r\n"), "bü.yaml", "", ""},
-		{".poplinignore", wide("a.yaml\n"), "a.yaml bü.yaml", "", "UTF-16 without a byte order mark"},
+		{".poplinignore", wide("a.yaml\n"), "a.yaml bü.yaml", "", "save it as UTF-8"},
 		{".poplinignore", "*\n!a.yaml", "a.yaml", "", ""},
 		{".poplinignore", "[!a]*", "a.yaml", "", ""},
 		{".poplinignore", "  a.yaml\t", "bü.yaml", "", ".poplinignore:1:1: warning: Poplin drops the white space"},

@@ -57,15 +57,12 @@ func revisionFile(s *scan) string {
 	if errors.Is(err, fs.ErrNotExist) {
 		return ""
 	}
-	if err == nil {
-		content, err = text.Decode(content)
-	}
 	if err != nil {
 		s.warn(name, 0, "this file has no effect: %v", rootCause(err))
 		return ""
 	}
 
-	line, _, _ := strings.Cut(string(content), "\n")
+	line, _, _ := strings.Cut(string(text.Decode(content)), "\n")
 	switch line = strings.TrimSpace(line); {
 	case !utf8.ValidString(line):
 		s.warn(name, 1, "this file has no effect: the text is not UTF-8; save it as UTF-8")

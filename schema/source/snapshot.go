@@ -4,6 +4,8 @@ import (
 	"errors"
 	"slices"
 	"time"
+
+	"github.com/poplin-net/poplin/schema/wake"
 )
 
 // State is the state of the directory.
@@ -75,7 +77,7 @@ func (w *Watcher) publish(s Snapshot) {
 	s.At = time.Now()
 	w.latest = s
 	w.mu.Unlock()
-	signal(w.changes)
+	wake.Signal(w.changes)
 	w.log(s, old)
 }
 
@@ -90,13 +92,5 @@ func (w *Watcher) log(s, old Snapshot) {
 		w.o.Log.Warn("cannot use the directory", "root", w.o.Root, "state", s.State, "problem", s.Problem)
 	case s.State == StateOK && old.Problem != "" && old.State != StateWaiting:
 		w.o.Log.Info("can use the directory again", "root", w.o.Root, "revision", s.Tree.Label())
-	}
-}
-
-// signal sends to a channel of capacity one, unless a value is already waiting.
-func signal(c chan<- struct{}) {
-	select {
-	case c <- struct{}{}:
-	default:
 	}
 }

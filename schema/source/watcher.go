@@ -13,6 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/poplin-net/poplin/schema"
+	"github.com/poplin-net/poplin/schema/wake"
 )
 
 // Options configure a Watcher. Zero values mean defaults.
@@ -85,7 +86,7 @@ func (w *Watcher) Changes() <-chan struct{} { return w.changes }
 // Reload makes Run read every file again immediately. It never blocks. The quiet
 // period still applies, because the tree may be incomplete.
 func (w *Watcher) Reload() {
-	signal(w.reload)
+	wake.Signal(w.reload)
 }
 
 // ReadNow is like Reload, but the caller declares the tree complete. The quiet period

@@ -8,6 +8,8 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+
+	"github.com/poplin-net/poplin/schema/text"
 )
 
 // envStatement matches an assignment at the start of a text, or else the rest of the line. Its groups are the name, and the value in
@@ -26,9 +28,9 @@ func (v *Variables) with(contents ...[]byte) *Variables {
 	all := &Variables{values: maps.Clone(v.values), tree: v.tree, readCommitted: v.readCommitted}
 
 	for _, content := range contents {
-		for text := strings.TrimPrefix(string(content), "\ufeff"); text != ""; {
-			match := envStatement.FindStringSubmatch(text)
-			text = text[len(match[0]):]
+		for rest := text.TrimMark(string(content)); rest != ""; {
+			match := envStatement.FindStringSubmatch(rest)
+			rest = rest[len(match[0]):]
 
 			name := match[1]
 			value := all.envValue(match[2], match[3], match[4])

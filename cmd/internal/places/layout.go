@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/poplin-net/poplin/cmd/internal/lists"
+	"github.com/poplin-net/poplin/schema/lists"
 )
 
 // Mount is a place as one service sees it. Mounts that cannot have data, such as a tmpfs, have no Mount.

@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/poplin-net/poplin/cmd/internal/lists"
+	"github.com/poplin-net/poplin/schema/lists"
 )
 
 // layoutOf reads services such as "db SOURCE /data ro", separated by semicolons. A source is a path, a volume, or - for an anonymous one.

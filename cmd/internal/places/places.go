@@ -9,8 +9,8 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/poplin-net/poplin/cmd/internal/lists"
 	"github.com/poplin-net/poplin/schema"
+	"github.com/poplin-net/poplin/schema/lists"
 )
 
 // The annotations of a Project. Each has a List. They lack the prefix poplin/, so that hosts of release 0.5.0 accept them.

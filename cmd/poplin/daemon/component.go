@@ -8,7 +8,6 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/poplin-net/poplin/cmd/internal/lists"
 	"github.com/poplin-net/poplin/cmd/poplin/api"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/admission/hostfacts"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/alerts"
@@ -32,6 +31,7 @@ import (
 	"github.com/poplin-net/poplin/reconciler"
 	"github.com/poplin-net/poplin/reconciler/announce"
 	"github.com/poplin-net/poplin/reconciler/listen"
+	"github.com/poplin-net/poplin/schema/lists"
 )
 
 // connect adds the loop and the components of a running daemon.

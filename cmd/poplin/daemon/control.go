@@ -9,7 +9,6 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/internal/admission/history"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/delivery"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds/listing"
-	"github.com/poplin-net/poplin/schema"
 )
 
 // Reload implements api.Backend.
@@ -90,10 +89,5 @@ func (d *Daemon) Environment(namespace string) (api.Environment, error) {
 	if current == nil {
 		return api.Environment{}, errNoRevision
 	}
-	return ServiceEnvironment(current.Config, namespace), nil
-}
-
-// ServiceEnvironment returns the service environment variables of a namespace.
-func ServiceEnvironment(c *schema.Config, namespace string) api.Environment {
-	return listing.ServiceEnvironment(c, namespace)
+	return listing.ServiceEnvironment(current.Config, namespace), nil
 }

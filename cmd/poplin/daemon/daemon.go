@@ -27,7 +27,7 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/supervisor"
 	"github.com/poplin-net/poplin/overlay/durable"
 	"github.com/poplin-net/poplin/reconciler"
-	"github.com/poplin-net/poplin/reconciler/wake"
+	"github.com/poplin-net/poplin/schema/wake"
 )
 
 var (

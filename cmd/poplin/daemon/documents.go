@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/poplin-net/poplin/cmd/poplin/revision"
-	"github.com/poplin-net/poplin/reconciler/wake"
 	"github.com/poplin-net/poplin/schema/source"
+	"github.com/poplin-net/poplin/schema/wake"
 )
 
 // recheckInterval is how often the host is checked again for a revision that is held back. The

@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/poplin-net/poplin/reconciler/wake"
+	"github.com/poplin-net/poplin/schema/wake"
 )
 
 func TestReloadSkipsTheQuietPeriod(t *testing.T) {

@@ -7,7 +7,7 @@ import (
 
 	"github.com/poplin-net/poplin/cmd/internal/panics"
 	"github.com/poplin-net/poplin/reconciler"
-	"github.com/poplin-net/poplin/reconciler/wake"
+	"github.com/poplin-net/poplin/schema/wake"
 )
 
 // panicPause is the pause after a round has panicked with a revision that stays.

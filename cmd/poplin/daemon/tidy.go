@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/poplin-net/poplin/overlay/probe"
-	"github.com/poplin-net/poplin/reconciler/wake"
+	"github.com/poplin-net/poplin/schema/wake"
 )
 
 const (

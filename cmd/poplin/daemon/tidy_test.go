@@ -8,7 +8,7 @@ import (
 	"time"
 	"weak"
 
-	"github.com/poplin-net/poplin/reconciler/wake"
+	"github.com/poplin-net/poplin/schema/wake"
 )
 
 func TestGarbageOfSmallChangeIsReturned(t *testing.T) {

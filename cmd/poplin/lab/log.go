@@ -13,7 +13,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/poplin-net/poplin/reconciler/wake"
+	"github.com/poplin-net/poplin/schema/wake"
 )
 
 // Applied is a daemon's log record about a new revision that it has applied.

@@ -16,10 +16,10 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/poplin-net/poplin/reconciler/linux"
-	"github.com/poplin-net/poplin/reconciler/wake"
 	"github.com/poplin-net/poplin/schema"
 	"github.com/poplin-net/poplin/schema/parser"
 	"github.com/poplin-net/poplin/schema/source"
+	"github.com/poplin-net/poplin/schema/wake"
 )
 
 // treeQuiet is how long a tree must be unchanged before the servers read it.

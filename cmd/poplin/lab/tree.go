@@ -72,8 +72,8 @@ func (l *Lab) copyTree(from, to string) error {
 		return err
 	}
 	for _, f := range tree.Files {
-		content, err := text.Decode(f.Content)
-		if content = l.replaceKeys(content); err == nil && l.Backend != "" {
+		content := l.replaceKeys(text.Decode(f.Content))
+		if l.Backend != "" {
 			content, err = setBackend(f.Path, content, l.Backend)
 		}
 		if err != nil {
@@ -94,12 +94,7 @@ func (l *Lab) copyTree(from, to string) error {
 // port, which belongs to the old backend. It returns content itself if the file
 // has no Cluster.
 func setBackend(name string, content []byte, backend string) ([]byte, error) {
-	decoded, err := text.Decode(content)
-	if err != nil {
-		return nil, err
-	}
-
-	decoder := yaml.NewDecoder(bytes.NewReader(decoded)) // JSON is YAML
+	decoder := yaml.NewDecoder(bytes.NewReader(text.Decode(content))) // JSON is YAML
 	var documents []map[string]any
 	changed := false
 	for {

@@ -4,7 +4,6 @@
 package metrics
 
 import (
-	"context"
 	"net/http"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -12,7 +11,6 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promauto"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 
-	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/scraping"
 	"github.com/poplin-net/poplin/reconciler"
 )
 
@@ -63,16 +61,4 @@ func (m *Metrics) RecordRound(r reconciler.Round, names map[reconciler.Target]st
 			m.drift.WithLabelValues(op.Object().Kind().String()).Inc()
 		}
 	}
-}
-
-// Serve answers scrapes on a TCP address until ctx ends.
-func (m *Metrics) Serve(ctx context.Context, address string) error {
-	listener, err := scraping.Listen(ctx, address)
-	if err != nil {
-		return err
-	}
-
-	mux := http.NewServeMux()
-	mux.Handle("GET /metrics", m)
-	return scraping.Serve(ctx, listener, mux)
 }

@@ -6,13 +6,13 @@ import (
 	"net/netip"
 	"slices"
 
-	"github.com/poplin-net/poplin/cmd/internal/lists"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/admission/changes"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/contract"
 	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler/services"
 	"github.com/poplin-net/poplin/schema"
+	"github.com/poplin-net/poplin/schema/lists"
 )
 
 // Consequence is an effect of a revision on the cluster.
@@ -134,7 +134,7 @@ func consequenceOf(e contract.Effect) Consequence {
 func (c *comparison) addDocuments(kinds []changes.Kind) {
 	add := func(kind string, removal contract.Importance) {
 		if i := slices.IndexFunc(kinds, func(k changes.Kind) bool { return k.Kind == kind }); i >= 0 {
-			plural := either(kind == "NetworkPolicy", "NetworkPolicies", kind+either(kind == "Ingress", "es", "s"))
+			plural := contract.Either(kind == "NetworkPolicy", "NetworkPolicies", kind+contract.Either(kind == "Ingress", "es", "s"))
 			c.AddNames(removal, plural+": %d removed", kinds[i].Removed)
 			c.AddNames(other, plural+": %d added", kinds[i].Added)
 			c.AddNames(other, plural+": %d changed", kinds[i].Changed)
@@ -157,7 +157,7 @@ func (c *comparison) compareEndpoints() []*services.Service {
 	for _, s := range c.after.Services {
 		after[s.Document.Meta.Name] = s
 	}
-	endpoints := either(c.HidesContainers, "documented endpoints", "endpoints")
+	endpoints := contract.Either(c.HidesContainers, "documented endpoints", "endpoints")
 
 	var losing []*services.Service
 	for _, s := range c.before.Services {

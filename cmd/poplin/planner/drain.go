@@ -4,6 +4,7 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/contract"
 	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler/services"
 	"github.com/poplin-net/poplin/schema"
@@ -18,7 +19,7 @@ func (c *comparison) compareDrained(before, after *schema.Config) {
 	for _, name := range slices.SortedFunc(maps.Keys(now), schema.Name.Compare) {
 		if was[name] == nil && !c.emptied[name] {
 			c.Add(degraded, "%s has %s only on drained nodes: it fails when you switch off %s",
-				name, either(c.HidesContainers, "documented endpoints", "endpoints"), record.JoinNames(now[name]))
+				name, contract.Either(c.HidesContainers, "documented endpoints", "endpoints"), record.JoinNames(now[name]))
 		}
 	}
 }

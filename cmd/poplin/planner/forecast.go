@@ -94,7 +94,7 @@ func (in Inputs) forecastPeer(before *schema.Config, p record.Peer) record.Peer 
 			claims = append(claims, o.Prefix)
 		}
 	}
-	addresses, _ = compile.AssignAvoiding(c, p.Name, compile.OwnSubnets(c, p.Name, claims), addresses, usedAddresses(c, nil, addresses))
+	addresses, _ = compile.Assign(c, p.Name, compile.OwnSubnets(c, p.Name, claims), addresses, usedAddresses(c, nil, addresses))
 	p.Pods = nil
 	for _, pod := range c.PodsOn(p.Name) {
 		if name := pod.Meta.Name; pod.HostNetwork || len(addresses[name]) > 0 {

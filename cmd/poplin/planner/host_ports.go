@@ -5,6 +5,7 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/contract"
 	"github.com/poplin-net/poplin/reconciler/services"
 	"github.com/poplin-net/poplin/schema"
 )
@@ -23,7 +24,9 @@ type hostPort struct{ node, port string }
 func (c *comparison) compareHostPorts(oldConfig, newConfig *schema.Config) {
 	before, after := hostPortOwners(oldConfig, c.before), hostPortOwners(newConfig, c.after)
 	order := func(a, b hostPort) int { return cmp.Or(cmp.Compare(a.node, b.node), cmp.Compare(a.port, b.port)) }
-	text := func(h hostPort) string { return h.port + either(h.node == c.after.Host.Node, "", " of "+h.node) }
+	text := func(h hostPort) string {
+		return h.port + contract.Either(h.node == c.after.Host.Node, "", " of "+h.node)
+	}
 
 	for _, port := range slices.SortedFunc(maps.Keys(before), order) {
 		was, now := before[port], after[port]

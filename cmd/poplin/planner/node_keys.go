@@ -7,6 +7,7 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/internal/admission"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/admission/changes"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/rollout"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/contract"
 	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/schema"
 )
@@ -74,7 +75,7 @@ func (c *comparison) checkNodeKeys(after *schema.Config) {
 			subnets = p.Subnets
 		}
 		if !changes.Covers(pinned[name], subnets) {
-			c.Add(outage, "%s keeps only its pinned subnets of %s, so pods in the others get new addresses", name, listText(subnets))
+			c.Add(outage, "%s keeps only its pinned subnets of %s, so pods in the others get new addresses", name, contract.ListText(subnets))
 		}
 	}
 }

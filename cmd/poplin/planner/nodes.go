@@ -63,7 +63,7 @@ func (c *comparison) compareNode(next *schema.Config, before, after *schema.Node
 	}
 
 	if after.Drain != before.Drain {
-		c.Add(topology, "%s %s", name, either(after.Drain, "is drained: new connections go to other nodes", "is no longer drained"))
+		c.Add(topology, "%s %s", name, contract.Either(after.Drain, "is drained: new connections go to other nodes", "is no longer drained"))
 	}
 	if after.External && !before.External {
 		c.Add(outage, "%s becomes external: other nodes no longer gossip with it", name)
@@ -90,7 +90,7 @@ func (c *comparison) compareSubnets(before, after *schema.Config) {
 	pinned := pinnedSubnets(after)
 	for _, s := range before.Subnets {
 		if s.Node != "" && rollout.IsMember(after, s.Node) && !reported[s.Node] && !changes.Covers(pinned[s.Node], s.CIDRs) {
-			c.Add(outage, "%s no longer has the subnet %s, so pods there get other addresses", s.Node, listText(s.CIDRs))
+			c.Add(outage, "%s no longer has the subnet %s, so pods there get other addresses", s.Node, contract.ListText(s.CIDRs))
 		}
 	}
 

@@ -47,7 +47,7 @@ func Compute(in Inputs, compiler *compile.Compiler) Result {
 	subnets := compile.OwnSubnets(c, in.Node, slices.Concat(owned, lost))
 	before, history := in.AddressHistory.restore(c.PodsOn(in.Node), subnets, in.PodAddresses)
 	used := usedAddresses(c, in.Released, in.PodAddresses)
-	assigned, problems := compile.AssignAvoiding(c, in.Node, subnets, before, used)
+	assigned, problems := compile.Assign(c, in.Node, subnets, before, used)
 	if in.NoNewAddresses {
 		keepSavedAddresses(assigned, c.PodsOn(in.Node), in.PodAddresses)
 	}

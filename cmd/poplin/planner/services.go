@@ -100,11 +100,12 @@ func (c *comparison) compareSourceRanges(was, now *schema.Service) {
 	switch name := now.Meta.Name; {
 	case slices.Equal(was.SourceRanges, now.SourceRanges) || !hasOutsidePorts(was) || !hasOutsidePorts(now) || isOpen(was) && isOpen(now):
 	case isOpen(now):
-		c.Add(topology, "%s now accepts all clients, not only those in %s", name, listText(was.SourceRanges))
+		c.Add(topology, "%s now accepts all clients, not only those in %s", name, contract.ListText(was.SourceRanges))
 	case len(was.SourceRanges) == 0 || !changes.Covers(now.SourceRanges, was.SourceRanges):
-		c.Add(outage, "%s now accepts only clients in %s on its node ports and load balancer", name, listText(now.SourceRanges))
+		c.Add(outage, "%s now accepts only clients in %s on its node ports and load balancer", name, contract.ListText(now.SourceRanges))
 	default:
-		c.Add(topology, "%s now accepts clients in %s, not only in %s", name, listText(now.SourceRanges), listText(was.SourceRanges))
+		c.Add(topology, "%s now accepts clients in %s, not only in %s",
+			name, contract.ListText(now.SourceRanges), contract.ListText(was.SourceRanges))
 	}
 }
 

@@ -8,10 +8,10 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/poplin-net/poplin/cmd/internal/lists"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/admission/changes"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/contract"
 	"github.com/poplin-net/poplin/schema"
+	"github.com/poplin-net/poplin/schema/lists"
 )
 
 // setting is a field of the Cluster.
@@ -110,21 +110,21 @@ func rangeSettings(c *schema.Cluster) []setting {
 	const newClaims = "only subnets that nodes claim from now on have this size"
 
 	return []setting{
-		{"podCIDRs", listText(c.PodCIDRs), topology,
+		{"podCIDRs", contract.ListText(c.PodCIDRs), topology,
 			"nodes without a subnet in these ranges claim one; pods in claimed subnets keep their addresses"},
-		{"serviceCIDRs", listText(c.ServiceCIDRs), topology,
+		{"serviceCIDRs", contract.ListText(c.ServiceCIDRs), topology,
 			"automatic cluster IPs may change, and those outside these ranges stop working"},
 		{"subnetLength.ipv4", fmt.Sprint(c.SubnetLength.IPv4), other, newClaims},
 		{"subnetLength.ipv6", fmt.Sprint(c.SubnetLength.IPv6), other, newClaims},
 		{"subnetRetention", c.SubnetRetention.String(), other, "without Node documents, a node that is away for longer loses its subnet"},
 		{"nodePortRange", fmt.Sprintf("%d-%d", c.NodePortRange.First, c.NodePortRange.Last), topology,
 			"automatic node ports may change, and hosts no longer use these ports for their own connections"},
-		{"loadBalancerCIDRs", listText(c.LoadBalancerCIDRs), topology, either(len(c.LoadBalancerCIDRs) > 0,
+		{"loadBalancerCIDRs", contract.ListText(c.LoadBalancerCIDRs), topology, contract.Either(len(c.LoadBalancerCIDRs) > 0,
 			"load balancers get these addresses, which no other host may use", "load balancers stay pending")},
-		{"loadBalancerRoutedCIDRs", listText(c.LoadBalancerRoutedCIDRs), other, either(len(c.LoadBalancerRoutedCIDRs) > 0,
+		{"loadBalancerRoutedCIDRs", contract.ListText(c.LoadBalancerRoutedCIDRs), other, contract.Either(len(c.LoadBalancerRoutedCIDRs) > 0,
 			"routers must send these addresses to the announcing node", "nodes warn of load-balancer addresses that are on no link")},
 		{"loadBalancerZones", zonesText(c.LoadBalancerZones), topology, "load-balancer addresses may move to other nodes"},
-		{"externalIPCIDRs", listText(c.ExternalIPCIDRs), other, either(len(c.ExternalIPCIDRs) > 0,
+		{"externalIPCIDRs", contract.ListText(c.ExternalIPCIDRs), other, contract.Either(len(c.ExternalIPCIDRs) > 0,
 			"Services may take over traffic to these addresses", "Services may not have external IPs")},
 	}
 }
@@ -141,25 +141,25 @@ func overlaySettings(o schema.Overlay) []setting {
 
 	return []setting{
 		{"overlay.backend", string(o.Backend), topology, backend[o.Backend]},
-		{"overlay.port", numberText(int(o.Port)), topology, either(o.Port > 0, firewall, "the backend needs no port")},
+		{"overlay.port", numberText(int(o.Port)), topology, contract.Either(o.Port > 0, firewall, "the backend needs no port")},
 		{"overlay.clientPort", numberText(int(o.ClientPort)), topology,
 			fmt.Sprintf("nodes accept their WireGuard clients on UDP port %d", o.WireGuardPort())},
-		{"overlay.vni", numberText(int(o.VNI)), topology, either(o.VNI > 0,
+		{"overlay.vni", numberText(int(o.VNI)), topology, contract.Either(o.VNI > 0,
 			"nodes create another VXLAN device; external nodes need the same identifier", "the backend needs no identifier")},
-		{"overlay.directRouting", fmt.Sprint(o.DirectRouting), topology, either(o.DirectRouting,
+		{"overlay.directRouting", fmt.Sprint(o.DirectRouting), topology, contract.Either(o.DirectRouting,
 			"nodes on one link bypass the tunnel, so the link must accept the addresses of pods", "nodes on one link use the tunnel, too")},
-		{"overlay.mtu", numberText(o.MTU), topology, either(o.MTU > 0,
+		{"overlay.mtu", numberText(o.MTU), topology, contract.Either(o.MTU > 0,
 			"the MTU of all pods is at most this, also of running ones",
 			"the MTU of all pods follows that of the network between the nodes")},
-		{"overlay.underlayFamily", o.UnderlayFamily, topology, either(o.UnderlayFamily == "auto",
+		{"overlay.underlayFamily", o.UnderlayFamily, topology, contract.Either(o.UnderlayFamily == "auto",
 			"tunnels use the family of each node's first address", "tunnels use this family, of which all nodes need an address")},
-		{"overlay.checksumOffload", o.ChecksumOffload, other, either(o.ChecksumOffload == "on",
+		{"overlay.checksumOffload", o.ChecksumOffload, other, contract.Either(o.ChecksumOffload == "on",
 			"the VXLAN device offloads checksums, which kernels before Linux 5.7 get wrong",
-			either(o.ChecksumOffload == "off", "the VXLAN device needs more CPU time", "checksums are offloaded with Linux 5.7 or newer"))},
-		{"overlay.mesh", fmt.Sprint(o.Mesh), topology, either(o.Mesh,
+			contract.Either(o.ChecksumOffload == "off", "the VXLAN device needs more CPU time", "checksums are offloaded with Linux 5.7 or newer"))},
+		{"overlay.mesh", fmt.Sprint(o.Mesh), topology, contract.Either(o.Mesh,
 			"gossip restarts inside the tunnels, and nodes without a direct path use a relay",
 			"gossip restarts outside of the tunnels; every node must reach every other on the ports of gossip and the overlay")},
-		{"overlay.keepalive", o.Keepalive.String(), other, either(o.Keepalive > 0,
+		{"overlay.keepalive", o.Keepalive.String(), other, contract.Either(o.Keepalive > 0,
 			"nodes keep idle WireGuard tunnels open through NAT", "NAT and firewalls may close idle WireGuard tunnels")},
 	}
 }
@@ -168,17 +168,17 @@ func dnsSettings(c *schema.Cluster) []setting {
 	d := c.DNS
 
 	return []setting{
-		{"dns.enabled", fmt.Sprint(d.Enabled), topology, either(d.Enabled,
+		{"dns.enabled", fmt.Sprint(d.Enabled), topology, contract.Either(d.Enabled,
 			"nodes answer the names of services, and the resolv.conf of pods changes",
 			"names of services no longer resolve, and pods use the nameservers of their node")},
 		{"dns.domain", d.Domain, topology, "names in the former domain no longer resolve, and the resolv.conf of pods changes"},
-		{"dns.addresses", listText(d.Addresses), topology,
+		{"dns.addresses", contract.ListText(d.Addresses), topology,
 			"the resolv.conf of pods changes; while DNS is on, former addresses answer for the pods that know them"},
-		{"dns.upstreams", listText(d.Upstreams), topology, either(len(d.Upstreams) > 0,
+		{"dns.upstreams", contract.ListText(d.Upstreams), topology, contract.Either(len(d.Upstreams) > 0,
 			"names outside of the cluster resolve only if nodes reach these servers",
 			"each node forwards to the servers in its resolv.conf")},
 		{"dns.ndots", fmt.Sprint(d.NDots), other, "pods look up names with fewer dots in the search domains first"},
-		{"dns.allowFrom", listText(d.AllowFrom), topology, either(len(d.AllowFrom) > 0,
+		{"dns.allowFrom", contract.ListText(d.AllowFrom), topology, contract.Either(len(d.AllowFrom) > 0,
 			"besides pods and the node, only these clients may use the DNS server", "only pods and the node may use the DNS server")},
 	}
 }
@@ -194,21 +194,21 @@ func accessSettings(c *schema.Cluster) []setting {
 	nodePorts = append(nodePorts, lists.Map(c.NodePortAddresses.CIDRs, netip.Prefix.String)...)
 
 	return []setting{
-		{"masquerade.enabled", fmt.Sprint(c.Masquerade.Enabled), topology, either(c.Masquerade.Enabled,
+		{"masquerade.enabled", fmt.Sprint(c.Masquerade.Enabled), topology, contract.Either(c.Masquerade.Enabled,
 			"hosts outside of the cluster see the node's address instead of the pod's",
 			"hosts outside of the cluster see the addresses of pods, and need routes to them")},
-		{"masquerade.exclude", listText(c.Masquerade.Exclude), topology, either(len(c.Masquerade.Exclude) > 0,
+		{"masquerade.exclude", contract.ListText(c.Masquerade.Exclude), topology, contract.Either(len(c.Masquerade.Exclude) > 0,
 			"these destinations see the addresses of pods, and need routes to them", "no destination is exempt from masquerading")},
 		{"nodePortAddresses", strings.Join(nodePorts, ", "), topology, "node ports answer on these addresses of a node, and on no others"},
-		{"localhostNodePorts", fmt.Sprint(c.LocalhostNodePorts), other, either(c.LocalhostNodePorts,
+		{"localhostNodePorts", fmt.Sprint(c.LocalhostNodePorts), other, contract.Either(c.LocalhostNodePorts,
 			"node ports also answer on 127.0.0.1 and ::1", "node ports no longer answer on 127.0.0.1 and ::1")},
-		{"clientCIDRs", listText(c.ClientCIDRs), topology, either(len(c.ClientCIDRs) > 0,
+		{"clientCIDRs", contract.ListText(c.ClientCIDRs), topology, contract.Either(len(c.ClientCIDRs) > 0,
 			"of the hosts outside of the cluster, only these may connect to pods and cluster IPs",
 			"hosts outside of the cluster may not connect to pods and cluster IPs")},
-		{"guardedLinks", cmp.Or(string(c.GuardedLinks), unset), topology, either(c.GuardedLinks == schema.GuardUplinks,
+		{"guardedLinks", cmp.Or(string(c.GuardedLinks), unset), topology, contract.Either(c.GuardedLinks == schema.GuardUplinks,
 			"hosts on any uplink of a node cannot reach pods, cluster IPs or networks behind it",
 			"hosts on other links than the underlay can reach pods, cluster IPs and networks behind a node")},
-		{"metadataAccess", fmt.Sprint(c.MetadataAccess), topology, either(c.MetadataAccess,
+		{"metadataAccess", fmt.Sprint(c.MetadataAccess), topology, contract.Either(c.MetadataAccess,
 			"pods can get the credentials of their node from the cloud's metadata service",
 			"pods cannot reach the cloud's metadata service")},
 		policySetting(cmp.Or(c.NetworkPolicy, schema.PolicyOff)),
@@ -227,43 +227,42 @@ func policySetting(mode schema.PolicyMode) setting {
 
 func nodeSettings(c *schema.Cluster) []setting {
 	g := c.Gossip
-	limit := either(c.RemovalLimit.Percent > 0, fmt.Sprintf("%d%%", c.RemovalLimit.Percent), fmt.Sprint(c.RemovalLimit.Count))
-	containers := either(len(c.RuntimePods) > 0, "only containers of these engines are pods", "containers are no longer pods")
+	limit := contract.Either(c.RemovalLimit.Percent > 0, fmt.Sprintf("%d%%", c.RemovalLimit.Percent), fmt.Sprint(c.RemovalLimit.Count))
+	containers := contract.Either(len(c.RuntimePods) > 0, "only containers of these engines are pods", "containers are no longer pods")
 
 	return []setting{
 		{"runtimePods", cmp.Or(strings.Join(c.RuntimePods, ", "), unset), topology,
-			containers + either(slices.Contains(c.RuntimePods, schema.Docker), "; Docker gets half of each node's subnet", "")},
+			containers + contract.Either(slices.Contains(c.RuntimePods, schema.Docker), "; Docker gets half of each node's subnet", "")},
 		{"dockerBridge", c.DockerBridge, topology, "containers of Docker are pods only on this bridge"},
-		{"gossip.port", fmt.Sprint(g.Port), topology, either(c.Overlay.Mesh, "gossip restarts inside the tunnels",
+		{"gossip.port", fmt.Sprint(g.Port), topology, contract.Either(c.Overlay.Mesh, "gossip restarts inside the tunnels",
 			"gossip restarts; firewalls between the nodes must accept this port for TCP and UDP")},
-		{"gossip.profile", g.Profile, other, either(g.Profile == "wan",
+		{"gossip.profile", g.Profile, other, contract.Either(g.Profile == "wan",
 			"gossip restarts, and notices failed nodes later", "gossip restarts, and takes slow nodes for failed sooner")},
-		{"gossip.encryption", either(g.Encrypted, "required", "off"), topology, either(g.Encrypted,
+		{"gossip.encryption", contract.Either(g.Encrypted, "required", "off"), topology, contract.Either(g.Encrypted,
 			"every node needs the gossip key", "whoever reaches the gossip port can join nodes that run with --unencrypted-gossip")},
-		{"gossip.allowedCIDRs", listText(g.AllowedCIDRs), topology, either(len(g.AllowedCIDRs) > 0,
+		{"gossip.allowedCIDRs", contract.ListText(g.AllowedCIDRs), topology, contract.Either(len(g.AllowedCIDRs) > 0,
 			"nodes accept gossip only from these addresses and those of Node documents",
 			"nodes accept gossip from the addresses of Node documents, or without them from all")},
-		{"gossip.nodeKeys", fmt.Sprint(c.NodeKeys), topology, either(c.NodeKeys,
+		{"gossip.nodeKeys", fmt.Sprint(c.NodeKeys), topology, contract.Either(c.NodeKeys,
 			"only a node itself can say what it has, and none claims a subnet",
 			"whoever has the gossip key can speak for other nodes")},
-		{"alerts.deniedFor", either(c.Alerts.DeniedFor > 0, c.Alerts.DeniedFor.String(), unset), other, either(c.Alerts.DeniedFor > 0,
-			"a pod that policies keep denying for this long is a problem",
-			"denials are no problem")},
+		{"alerts.deniedFor", contract.Either(c.Alerts.DeniedFor > 0, c.Alerts.DeniedFor.String(), unset), other,
+			contract.Either(c.Alerts.DeniedFor > 0, "a pod that policies keep denying for this long is a problem", "denials are no problem")},
 		{"removalLimit", limit, other, "revisions that remove more documents, and more than five, are held back"},
-		{"rollout", either(c.Rollout.Probation, "on", "off"), other, either(c.Rollout.Probation,
+		{"rollout", contract.Either(c.Rollout.Probation, "on", "off"), other, contract.Either(c.Rollout.Probation,
 			"changes of the network go on probation",
 			"later changes of the network are never rolled back")},
-		{"rollout.protect", cmp.Or(strings.Join(c.Rollout.Protect, ", "), unset), other, either(len(c.Rollout.Protect) > 0,
+		{"rollout.protect", cmp.Or(strings.Join(c.Rollout.Protect, ", "), unset), other, contract.Either(len(c.Rollout.Protect) > 0,
 			"changes that cut a host off from these servers are stopped", "only the source of poplin sync is protected")},
 	}
 }
 
 func metricsSettings(m schema.Metrics) []setting {
 	return []setting{
-		{"metrics.port", numberText(int(m.Port)), other, either(m.Port > 0,
+		{"metrics.port", numberText(int(m.Port)), other, contract.Either(m.Port > 0,
 			"nodes serve their metrics and a list of all pods on this TCP port, unless they have --metrics-address",
 			"only nodes with --metrics-address have a metrics port, and it lists no targets")},
-		{"metrics.allowFrom", listText(m.AllowFrom), other, either(len(m.AllowFrom) > 0,
+		{"metrics.allowFrom", contract.ListText(m.AllowFrom), other, contract.Either(len(m.AllowFrom) > 0,
 			"besides nodes and pods, these clients may use the metrics port, without authentication",
 			"only nodes and pods may use the metrics port")},
 	}
@@ -271,13 +270,4 @@ func metricsSettings(m schema.Metrics) []setting {
 
 const unset = contract.Unset
 
-func listText[T fmt.Stringer](list []T) string { return contract.ListText(list) }
-
-func numberText(n int) string { return either(n == 0, unset, fmt.Sprint(n)) }
-
-func either(condition bool, yes, no string) string {
-	if condition {
-		return yes
-	}
-	return no
-}
+func numberText(n int) string { return contract.Either(n == 0, unset, fmt.Sprint(n)) }

@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strings"
 
 	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/contract"
 	"github.com/poplin-net/poplin/schema"
@@ -38,9 +37,9 @@ func (c *comparison) compareTargets(before, after *schema.Config) {
 		case c.HidesContainers:
 			c.compareUnknownTargets(was, s)
 		case !sameSelector:
-			c.Add(outage, "%s has no endpoints: its new selector %s matches no pod", name, selectorText(s.Selector))
+			c.Add(outage, "%s has no endpoints: its new selector %s matches no pod", name, schema.SelectorText(s.Selector))
 		case len(former) > 0 && !c.emptied[name]:
-			c.Add(outage, "%s has no endpoints: its selector %s no longer matches a pod", name, selectorText(s.Selector))
+			c.Add(outage, "%s has no endpoints: its selector %s no longer matches a pod", name, schema.SelectorText(s.Selector))
 		}
 	}
 }
@@ -49,7 +48,8 @@ func (c *comparison) compareTargets(before, after *schema.Config) {
 func (c *comparison) compareSelected(was, s *schema.Service, former, selected []*schema.Pod) {
 	isDropped := func(p *schema.Pod) bool { return !p.HasLabels(s.Selector) }
 	if slices.ContainsFunc(former, isDropped) {
-		c.Add(topology, "%s selects other pods: %s instead of %s", s.Meta.Name, selectorText(s.Selector), selectorText(was.Selector))
+		c.Add(topology, "%s selects other pods: %s instead of %s",
+			s.Meta.Name, schema.SelectorText(s.Selector), schema.SelectorText(was.Selector))
 	}
 
 	// Pods need not declare their ports, and other nodes do not publish the unnamed ones of containers.
@@ -69,7 +69,7 @@ func (c *comparison) compareSelected(was, s *schema.Service, former, selected []
 // compareUnknownTargets describes the changes of a service that can only select containers, which are not known.
 func (c *comparison) compareUnknownTargets(was, s *schema.Service) {
 	if !maps.Equal(was.Selector, s.Selector) {
-		c.Add(topology, "%s has endpoints only if containers match its new selector %s", s.Meta.Name, selectorText(s.Selector))
+		c.Add(topology, "%s has endpoints only if containers match its new selector %s", s.Meta.Name, schema.SelectorText(s.Selector))
 	}
 
 	for _, port := range s.Ports {
@@ -109,14 +109,6 @@ func declares(pods []*schema.Pod, port schema.ServicePort) bool {
 		return p.Protocol == port.Protocol && (p.Port == port.Target.Number || port.Target.Number == 0 && p.Name == port.Target.Name)
 	}
 	return slices.ContainsFunc(pods, func(p *schema.Pod) bool { return slices.ContainsFunc(p.Ports, isTarget) })
-}
-
-func selectorText(selector map[string]string) string {
-	var pairs []string
-	for _, key := range slices.Sorted(maps.Keys(selector)) {
-		pairs = append(pairs, fmt.Sprintf("%s=%s", key, selector[key]))
-	}
-	return strings.Join(pairs, ",")
 }
 
 // podSelector finds the pods of services. It builds its index when it is first asked.

@@ -7,7 +7,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/poplin-net/poplin/cmd/internal/lists"
 	"github.com/poplin-net/poplin/cmd/poplin/api"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/admission/hostfit"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/monitor/firewall"
@@ -19,6 +18,7 @@ import (
 	"github.com/poplin-net/poplin/reconciler/object"
 	"github.com/poplin-net/poplin/reconciler/services"
 	"github.com/poplin-net/poplin/schema"
+	"github.com/poplin-net/poplin/schema/lists"
 )
 
 // PacketExplainer has everything that the explanation of a packet depends on.

@@ -149,7 +149,7 @@ func unappliedDocuments(docs revision.State) []record.Problem {
 
 	var files []string
 	for _, d := range docs.Source.Tree.Warnings {
-		files = append(files, strings.Replace(d.String(), "warning: ", "", 1))
+		files = append(files, d.WithoutSeverity())
 	}
 	add("file-ignored", files)
 

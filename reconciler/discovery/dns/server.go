@@ -43,7 +43,7 @@ import (
 
 	"github.com/poplin-net/poplin/reconciler/discovery"
 	"github.com/poplin-net/poplin/reconciler/listen"
-	"github.com/poplin-net/poplin/reconciler/wake"
+	"github.com/poplin-net/poplin/schema/wake"
 )
 
 // Settings can change while a server runs.

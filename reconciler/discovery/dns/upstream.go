@@ -14,7 +14,7 @@ import (
 	"github.com/miekg/dns"
 
 	"github.com/poplin-net/poplin/reconciler/discovery"
-	"github.com/poplin-net/poplin/reconciler/wake"
+	"github.com/poplin-net/poplin/schema/wake"
 )
 
 const (

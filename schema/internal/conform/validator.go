@@ -37,9 +37,8 @@ type Finding struct {
 // for messages.
 type Validator struct {
 	kinds     func() map[string]*jsonschema.Schema
-	shortcuts map[string]*shortcut // of kinds
-	names     []string             // of the kinds
-	annotated map[string][]string  // see Annotations
+	names     []string            // of the kinds
+	annotated map[string][]string // see Annotations
 	raw       map[string]any
 	formats   map[string]formats.Format
 }
@@ -50,7 +49,7 @@ var Shared = sync.OnceValue(newValidator)
 // newValidator reads the embedded schema. Like regexp.MustCompile, it panics if that
 // is invalid, which any test notices.
 func newValidator() *Validator {
-	v := &Validator{shortcuts: map[string]*shortcut{}, formats: formats.All()}
+	v := &Validator{formats: formats.All()}
 	v.kinds = sync.OnceValue(v.compile)
 	if err := json.Unmarshal(schema.Schema(), &v.raw); err != nil {
 		panic(err)
@@ -58,11 +57,6 @@ func newValidator() *Validator {
 
 	for _, kind := range v.raw["oneOf"].([]any) {
 		v.names = append(v.names, path.Base(kind.(map[string]any)["$ref"].(string)))
-	}
-
-	all := shortcuts{definitions: v.lookup("/$defs"), formats: v.formats, made: map[string]*shortcut{}}
-	for _, kind := range v.names {
-		v.shortcuts[kind] = all.named(kind)
 	}
 
 	v.raw = v.resolve(v.raw)
@@ -144,10 +138,6 @@ func (v *Validator) Check(kind string, document *syntax.Node) ([]Finding, []Harm
 // validate returns everything that the schema of the kind refuses, in any
 // order.
 func (v *Validator) validate(kind string, document *syntax.Node) []Finding {
-	if v.shortcuts[kind].accepts(document) {
-		return nil
-	}
-
 	err := v.kinds()[kind].Validate(document.JSON())
 	if err == nil {
 		return nil

@@ -26,6 +26,10 @@ const (
 
 const notUTF8 = "the text is not UTF-8; save it as UTF-8"
 
+// otherEncoding takes the place of bytes that are not UTF-8, which the library refuses. Like kubectl, Poplin accepts
+// them in comments, but not in a value that it uses. Unicode reserves this character for such purposes.
+const otherEncoding = "\ufdd0"
+
 // Error is a syntax error at a place of a file.
 type Error struct {
 	Position
@@ -44,10 +48,8 @@ func errorAt(at Position, message string) Error {
 // ones. It reports everything it refuses; documents are those before the first
 // error that the parser cannot go beyond.
 func ReadYAML(content []byte) (documents []*Node, errs []Error) {
-	r := yamlReader{budget: maxNodes, bytes: maxValues, notUTF8: !utf8.Valid(content)}
-	if r.notUTF8 && len(content) <= MaxFileSize {
-		content = []byte(string(bytes.Runes(content))) // like kubectl, which accepts Latin-1 in comments
-	}
+	r := yamlReader{budget: maxNodes, bytes: maxValues}
+	content = bytes.ToValidUTF8(content, []byte(otherEncoding))
 	if err := checkText(content); err != nil {
 		return nil, []Error{*err}
 	}
@@ -106,6 +108,8 @@ func checkText(content []byte) *Error {
 		switch {
 		case r == utf8.RuneError && size == 1:
 			return new(errorAt(Position{line, column, 1}, notUTF8))
+		case r == 0: // as in UTF-16 without a byte order mark
+			return new(errorAt(Position{line, column, 1}, "null byte; save the file as UTF-8"))
 		case r < ' ' && r != '\n' && r != '\t' && r != '\r', r == 0x7f:
 			return new(errorAt(Position{line, column, 1}, fmt.Sprintf("control character %#02x", r)))
 		case r == '\r' && (i+1 == len(content) || content[i+1] != '\n'), r == 0x85, r == 0x2028, r == 0x2029:
@@ -173,7 +177,6 @@ type yamlReader struct {
 	budget  int
 	bytes   int
 	stopped bool // a limit is exceeded: the rest of the file is ignored
-	notUTF8 bool // U+FFFD stands for bytes of another encoding
 	errs    []Error
 }
 

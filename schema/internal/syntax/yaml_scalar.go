@@ -30,7 +30,7 @@ func (r *yamlReader) convertScalar(n *yaml.Node, out *Node) *Node {
 	if plain && IsAmbiguousWord(n.Value) {
 		return r.doubt(n, "%s is a boolean in YAML 1.1 and a string in YAML 1.2; write true, false or %q", n.Value, n.Value)
 	}
-	if r.notUTF8 && strings.ContainsRune(n.Value, utf8.RuneError) {
+	if strings.Contains(n.Value, otherEncoding) {
 		return r.doubt(n, notUTF8)
 	}
 	switch tag := n.ShortTag(); tag {

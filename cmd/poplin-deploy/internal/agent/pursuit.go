@@ -12,7 +12,7 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/files"
 	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/hold"
 	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/project"
-	"github.com/poplin-net/poplin/reconciler/wake"
+	"github.com/poplin-net/poplin/schema/wake"
 )
 
 // The pauses between attempts that fail.

@@ -18,6 +18,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/poplin-net/poplin/reconciler/dockerapi"
 	"github.com/poplin-net/poplin/schema/healthcheck"
 )
 
@@ -193,10 +194,7 @@ func NewClient() *Client { return NewClientAt(socket) }
 
 // NewClientAt is NewClient with another socket for the API.
 func NewClientAt(path string) *Client {
-	dial := func(ctx context.Context, _, _ string) (net.Conn, error) {
-		return new(net.Dialer).DialContext(ctx, "unix", path)
-	}
-	return &Client{http.Client{Transport: &http.Transport{DialContext: dial}, Timeout: 2 * time.Minute}}
+	return &Client{http.Client{Transport: dockerapi.NewTransport(path), Timeout: 2 * time.Minute}}
 }
 
 // Containers returns the containers of a compose project, or all for "". It leaves out those of hooks and `docker compose run`.
@@ -318,33 +316,33 @@ func get[T any](ctx context.Context, c *Client, path string, query url.Values) (
 }
 
 func call[T any](ctx context.Context, c *Client, method, path string, query url.Values, body io.Reader) (value T, err error) {
-	address := url.URL{Scheme: "http", Host: "docker", Path: path, RawQuery: query.Encode()}
-	request, err := http.NewRequestWithContext(ctx, method, address.String(), body)
+	response, err := c.send(ctx, method, path, query, body)
 	if err != nil {
 		return value, err
-	}
-
-	request.Header.Set("Content-Type", "application/json")
-	response, err := c.http.Do(request)
-	if err != nil {
-		return value, fmt.Errorf("cannot reach Docker: %v", errors.Unwrap(err)) // a missing socket is no missing object
 	}
 	defer response.Body.Close()
 
-	switch response.StatusCode {
-	case http.StatusOK, http.StatusCreated:
-		err = json.NewDecoder(response.Body).Decode(&value)
-		return value, err
-	case http.StatusNotFound:
-		return value, fmt.Errorf("%s in Docker: %w", path, fs.ErrNotExist)
-	}
-
-	return value, errorIn(response)
+	err = json.NewDecoder(response.Body).Decode(&value)
+	return value, err
 }
 
-// errorIn returns the error that an answer of Docker describes.
-func errorIn(response *http.Response) error {
-	var failure struct{ Message string }
-	_ = json.NewDecoder(response.Body).Decode(&failure) // the status is enough
-	return &CommandError{Message: "Docker answers " + response.Status + ": " + failure.Message}
+// send sends a request. The caller closes the body of the response.
+func (c *Client) send(ctx context.Context, method, path string, query url.Values, body io.Reader) (*http.Response, error) {
+	address := url.URL{Path: path, RawQuery: query.Encode()}
+	response, err := dockerapi.Send(ctx, &c.http, method, address.RequestURI(), body)
+
+	switch refusal, hasAnswered := errors.AsType[dockerapi.Refusal](err); {
+	case err == nil:
+		return response, nil
+	case dockerapi.IsNotFound(err):
+		return nil, fmt.Errorf("%s in Docker: %w", path, fs.ErrNotExist)
+	case hasAnswered:
+		return nil, commandErrorOf(refusal)
+	}
+	return nil, fmt.Errorf("cannot reach Docker: %v", err) // a missing socket is no missing object
+}
+
+// commandErrorOf marks a refusal as a text that may have passwords.
+func commandErrorOf(refusal dockerapi.Refusal) error {
+	return &CommandError{Message: "Docker answers: " + refusal.Message}
 }

@@ -12,7 +12,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/poplin-net/poplin/reconciler/wake"
+	"github.com/poplin-net/poplin/schema/wake"
 )
 
 // After `docker pause`, a container is unhealthy until its next health check, which may be minutes away. It would get no requests,

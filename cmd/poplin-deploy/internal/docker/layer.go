@@ -39,14 +39,9 @@ func (c *Client) FileSize(ctx context.Context, container Container, path string)
 		return info.Size(), nil
 	}
 
-	address := "http://docker/containers/" + container.ID + "/archive?" + url.Values{"path": {path}}.Encode()
-	request, err := http.NewRequestWithContext(ctx, http.MethodHead, address, nil)
+	response, err := c.send(ctx, http.MethodHead, "/containers/"+container.ID+"/archive", url.Values{"path": {path}}, nil)
 	if err != nil {
-		return 0, err
-	}
-	response, err := c.http.Do(request)
-	if err != nil {
-		return 0, err
+		return 0, fmt.Errorf("cannot read %s in the container %s: %w", path, container.Name, err)
 	}
 	defer response.Body.Close()
 
@@ -57,10 +52,8 @@ func (c *Client) FileSize(ctx context.Context, container Container, path string)
 	content, _ := base64.StdEncoding.DecodeString(response.Header.Get("X-Docker-Container-Path-Stat")) // the next line fails then
 
 	switch err := json.Unmarshal(content, &info); {
-	case response.StatusCode == http.StatusNotFound:
-		return 0, fs.ErrNotExist
 	case err != nil:
-		return 0, fmt.Errorf("cannot read %s in the container %s: Docker answers %s", path, container.Name, response.Status)
+		return 0, fmt.Errorf("cannot read %s in the container %s: %w", path, container.Name, err)
 	case !info.Mode.IsRegular():
 		return 0, nil
 	}

@@ -18,7 +18,8 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/poplin-net/poplin/reconciler/wake"
+	"github.com/poplin-net/poplin/reconciler/dockerapi"
+	"github.com/poplin-net/poplin/schema/wake"
 )
 
 // Size is the size of a terminal.
@@ -70,7 +71,7 @@ func (c *Client) Attach(ctx context.Context, container string, p Process, termin
 
 // start turns the connection into the streams of the process. It takes no context, so that no process starts without a Session.
 func (s *Session) start() error {
-	request, err := http.NewRequest(http.MethodPost, "http://docker"+s.path+"/start",
+	request, err := http.NewRequest(http.MethodPost, dockerapi.Origin+s.path+"/start",
 		strings.NewReader(fmt.Sprintf(`{"Tty": %t}`, s.hasTerminal)))
 	if err != nil {
 		return err
@@ -87,7 +88,7 @@ func (s *Session) start() error {
 		return fmt.Errorf("cannot reach Docker: %w", err)
 	}
 	if response.StatusCode != http.StatusSwitchingProtocols {
-		return errorIn(response)
+		return commandErrorOf(dockerapi.RefusalIn(response))
 	}
 	return s.conn.SetDeadline(time.Time{})
 }

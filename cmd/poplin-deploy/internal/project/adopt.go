@@ -13,6 +13,8 @@ import (
 	"github.com/poplin-net/poplin/cmd/internal/compose"
 	"github.com/poplin-net/poplin/cmd/internal/deploy"
 	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/docker"
+	"github.com/poplin-net/poplin/overlay/durable"
+	"github.com/poplin-net/poplin/schema/lists"
 )
 
 // isForeign reports whether somebody has started a container of the project from another directory.
@@ -23,7 +25,7 @@ func (p *Project) isForeign(c docker.Container) bool {
 
 // claim refuses a project that is somebody else's, or adopts it on request. One that runs from the repository needs no request.
 func (p *preparation) claim() error {
-	for _, c := range filter(p.own(), p.isForeign) {
+	for _, c := range lists.Filter(p.own(), p.isForeign) {
 		dir := c.Config.Labels[docker.DirLabel]
 		if _, isFromGit := below(p.host.ConfigDir, dir); isFromGit || p.state.Adopted {
 			continue
@@ -50,7 +52,7 @@ func (p *preparation) claim() error {
 // A link stays behind, so that they also find them after a restart.
 func (p *preparation) moveHome(dir string) error {
 	home := filepath.Join(p.dir().Path, p.base())
-	if entries, _ := os.ReadDir(home); len(entries) > 0 || !exists(dir) {
+	if entries, _ := os.ReadDir(home); len(entries) > 0 || !durable.Exists(dir) {
 		return nil
 	}
 
@@ -101,7 +103,7 @@ func (p *preparation) isShared(dir string) bool {
 	}
 
 	for parent := filepath.Dir(dir); parent != filepath.Dir(parent); parent = filepath.Dir(parent) {
-		if exists(filepath.Join(parent, ".git")) {
+		if durable.Exists(filepath.Join(parent, ".git")) {
 			return true
 		}
 	}

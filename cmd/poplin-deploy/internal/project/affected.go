@@ -8,13 +8,14 @@ import (
 
 	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/docker"
 	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/files"
+	"github.com/poplin-net/poplin/schema/lists"
 )
 
 // findAffected sets Plan.Exposed and Plan.Stale. A digest cannot tell these: it says how a container was made, and not what has
 // happened around it since.
 func (p *preparation) findAffected(ctx context.Context, plan *Plan) {
-	running := filter(p.own(), docker.Container.Runs)
-	plan.Exposed = ids(filter(running, p.isExposed))
+	running := lists.Filter(p.own(), docker.Container.Runs)
+	plan.Exposed = ids(lists.Filter(running, p.isExposed))
 	plan.Stale = slices.Clone(plan.Exposed)
 
 	for _, c := range running {
@@ -25,7 +26,7 @@ func (p *preparation) findAffected(ctx context.Context, plan *Plan) {
 	}
 
 	losesAddress := map[string]bool{}
-	for _, s := range filter(plan.Services, func(s Service) bool { return s.Kind != Job }) {
+	for _, s := range lists.Filter(plan.Services, func(s Service) bool { return s.Kind != Job }) {
 		for name := range s.DependsOn {
 			if losesAddress[name] {
 				plan.Stale = append(plan.Stale, ids(s.among(running))...)

@@ -9,7 +9,9 @@ import (
 
 	"github.com/poplin-net/poplin/cmd/internal/deploy"
 	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/docker"
-	"github.com/poplin-net/poplin/reconciler/wake"
+	"github.com/poplin-net/poplin/overlay/durable"
+	"github.com/poplin-net/poplin/schema/lists"
+	"github.com/poplin-net/poplin/schema/wake"
 )
 
 const (
@@ -42,7 +44,7 @@ func (t *turn) await(ctx context.Context, services []Service) error {
 		if err != nil {
 			return err
 		}
-		containers = filter(containers, func(c docker.Container) bool { return !t.isOutgoing(c) })
+		containers = lists.Filter(containers, func(c docker.Container) bool { return !t.isOutgoing(c) })
 
 		var pods map[string]deploy.Pod
 		if slices.ContainsFunc(services, func(s Service) bool { return s.Pod }) {
@@ -53,7 +55,7 @@ func (t *turn) await(ctx context.Context, services []Service) error {
 
 		isDone := true
 		for _, s := range services {
-			hasSettled, err := t.judge(s, filter(containers, s.matches), pods)
+			hasSettled, err := t.judge(s, lists.Filter(containers, s.matches), pods)
 			if err != nil {
 				t.culprit = s.Name
 				return err
@@ -76,7 +78,7 @@ func (t *turn) await(ctx context.Context, services []Service) error {
 // slowContainer describes the first container that keeps the turn waiting, or returns "".
 func (t *turn) slowContainer(services []Service, containers []docker.Container, pods map[string]deploy.Pod) string {
 	for _, s := range services {
-		for _, c := range filter(containers, s.matches) {
+		for _, c := range lists.Filter(containers, s.matches) {
 			if lack := notReady(s, c, pods); lack != "" && c.Runs() && time.Since(c.State.StartedAt) >= slowTime {
 				return fmt.Sprintf("%s, which %s; it may take %s, and `docker kill %[1]s` ends the turn", nameOf(c), lack, t.timeout(s))
 			}
@@ -97,8 +99,8 @@ func (p *Project) timeout(s Service) time.Duration {
 // A container without a health check that is no pod gives no sign of that, so it has to settle first. So does one that has crashed.
 func (t *turn) admit(awaited []Service, containers []docker.Container, haveSettled bool) {
 	var admitted []string
-	for _, s := range filter(awaited, func(s Service) bool { return !t.isCompleted(s) }) {
-		for _, c := range filter(containers, s.matches) {
+	for _, s := range lists.Filter(awaited, func(s Service) bool { return !t.isCompleted(s) }) {
+		for _, c := range lists.Filter(containers, s.matches) {
 			givesNoSign := !s.Pod && s.HealthTime == 0 && t.state.Proven[s.Name] != s.Digest
 			if r := t.ready[c.ID]; !haveSettled && (r.since.IsZero() || r.hasCrashed || givesNoSign) {
 				return
@@ -109,7 +111,7 @@ func (t *turn) admit(awaited []Service, containers []docker.Container, haveSettl
 		}
 	}
 
-	rest := filter(t.drained, func(id string) bool {
+	rest := lists.Filter(t.drained, func(id string) bool {
 		return slices.Contains(t.plan.Exposed, id) || (!t.hasStartedAll && !slices.Contains(admitted, id))
 	})
 	if len(rest) < len(t.drained) {
@@ -133,13 +135,13 @@ func (t *turn) judge(s Service, containers []docker.Container, pods map[string]d
 	isNew := slices.ContainsFunc(t.started, func(other Service) bool { return other.Name == s.Name })
 	mayEnd = mayEnd && (isNew || !slices.ContainsFunc(containers, t.hasRunTooLong))
 
-	if mayEnd && len(filter(containers, docker.Container.Succeeded)) == len(containers) {
+	if mayEnd && len(lists.Filter(containers, docker.Container.Succeeded)) == len(containers) {
 		t.recordCompletion(s)
 		return true, nil
 	}
 
 	hasSettled := true
-	for _, c := range filter(containers, func(c docker.Container) bool { return !mayEnd || !c.Succeeded() }) {
+	for _, c := range lists.Filter(containers, func(c docker.Container) bool { return !mayEnd || !c.Succeeded() }) {
 		if fault := t.follow(s, c, pods); fault != "" {
 			return false, t.failure(s, c, fault)
 		}
@@ -241,7 +243,7 @@ func (p *Project) failure(s Service, c docker.Container, fault string) deploy.Er
 		e.Remedy = "if it is meant to end, add it to spec.jobs. Otherwise " + e.Remedy
 	}
 
-	cause := cmp.Or(p.missingFile(c), p.closedDirectory(c, hasOnlyPlaceholder), p.changedFile(c), p.closedDirectory(c, exists))
+	cause := cmp.Or(p.missingFile(c), p.closedDirectory(c, hasOnlyPlaceholder), p.changedFile(c), p.closedDirectory(c, durable.Exists))
 	if cause.What != "" {
 		e.Remedy += ". A possible cause: " + cause.What + "; " + cause.Remedy
 	}

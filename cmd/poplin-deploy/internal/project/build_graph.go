@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"github.com/poplin-net/poplin/cmd/internal/compose"
+	"github.com/poplin-net/poplin/schema/lists"
 )
 
 var (
@@ -45,7 +46,7 @@ func (g buildGraph) withBases(services ...string) []string {
 }
 
 func (g buildGraph) used() []string {
-	return filter(slices.Sorted(maps.Keys(g)), func(name string) bool { return g[name].isUsed })
+	return lists.Filter(slices.Sorted(maps.Keys(g)), func(name string) bool { return g[name].isUsed })
 }
 
 func dockerfile(b *compose.Build) string {
@@ -74,9 +75,9 @@ func (p *preparation) findBuilds() error {
 	}
 
 	p.builds = buildGraph{}
-	services := filter(slices.Sorted(maps.Keys(p.config.Services)), p.isBuildable)
+	services := lists.Filter(slices.Sorted(maps.Keys(p.config.Services)), p.isBuildable)
 	for _, name := range services {
-		b := p.findBases(name, filter(services, func(other string) bool { return other != name }))
+		b := p.findBases(name, lists.Filter(services, func(other string) bool { return other != name }))
 		b.isUsed = slices.Contains(used, p.reference(name))
 		p.builds[name] = b
 	}
@@ -140,13 +141,13 @@ func (p *preparation) namedImages(b *compose.Build) (words []string, isComplete 
 // buildOrder returns the services to build, each after its bases. Of several with the same image, it has only the last by name.
 func (p *preparation) buildOrder() []string {
 	used := p.builds.used()
-	known := filter(used, func(name string) bool { return !p.builds[name].hasUnknownBase })
-	declared := filter(p.withDependencies(used...), func(name string) bool { return p.builds[name].isUsed })
+	known := lists.Filter(used, func(name string) bool { return !p.builds[name].hasUnknownBase })
+	declared := lists.Filter(p.withDependencies(used...), func(name string) bool { return p.builds[name].isUsed })
 
 	// Likely bases can form a cycle, so the certain ones have the last word.
 	all := inOrder(p.builds.withBases(slices.Concat(known, declared, used)...), p.builds.bases)
 
-	return filter(all, func(name string) bool {
+	return lists.Filter(all, func(name string) bool {
 		return !slices.ContainsFunc(all, func(other string) bool { return other > name && p.reference(other) == p.reference(name) })
 	})
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/poplin-net/poplin/cmd/internal/compose"
 	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/files"
+	"github.com/poplin-net/poplin/overlay/durable"
 )
 
 // buildKeys returns the key of each service's image in Plan.Images, followed by those that release 0.4.0 may have given it.
@@ -46,7 +47,7 @@ func (p *preparation) buildKeys() map[string][]string {
 func (p *preparation) sources(commit files.List, read func(name string) ([]byte, error)) map[string]string {
 	commit = maps.Clone(commit)
 	maps.DeleteFunc(commit, func(name string, e files.Entry) bool {
-		return e.IsPrivate() && !exists(filepath.Join(p.workDir(), name))
+		return e.IsPrivate() && !durable.Exists(filepath.Join(p.workDir(), name))
 	})
 
 	for _, name := range p.inputs.Files {

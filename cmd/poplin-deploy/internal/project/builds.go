@@ -15,6 +15,7 @@ import (
 
 	"github.com/poplin-net/poplin/cmd/internal/deploy"
 	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/docker"
+	"github.com/poplin-net/poplin/schema/lists"
 )
 
 // builtFrom is in the key of a built image, between its service and the digest of its sources.
@@ -108,7 +109,7 @@ func (p *preparation) builtImages(ctx context.Context) (map[string]image, error)
 	}
 
 	return out, p.perform(ctx, building, tags, func(ctx context.Context) (err error) {
-		for _, name := range filter(p.buildOrder(), func(name string) bool { return slices.Contains(tags, p.reference(name)) }) {
+		for _, name := range lists.Filter(p.buildOrder(), func(name string) bool { return slices.Contains(tags, p.reference(name)) }) {
 			i, exists := out[p.reference(name)]
 			if !exists {
 				if i, err = p.newBuild(ctx, name, keys[name]); err != nil {

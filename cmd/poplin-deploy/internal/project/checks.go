@@ -13,6 +13,8 @@ import (
 	"github.com/poplin-net/poplin/cmd/internal/deploy"
 	"github.com/poplin-net/poplin/cmd/internal/sops"
 	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/docker"
+	"github.com/poplin-net/poplin/overlay/durable"
+	"github.com/poplin-net/poplin/schema/lists"
 )
 
 // checkChosenFiles refuses to run other compose files than compose itself would, unless the Project says so.
@@ -170,8 +172,8 @@ func (p *preparation) checkPaths() error {
 			needed = append(needed, string(device))
 		}
 
-		for _, path := range filter(needed, filepath.IsAbs) {
-			if !exists(path) && len(p.committedBelow(path)) == 0 {
+		for _, path := range lists.Filter(needed, filepath.IsAbs) {
+			if !durable.Exists(path) && len(p.committedBelow(path)) == 0 {
 				remedy := "add it on the host"
 				if file, isInside := below(p.dir().Path, path); isInside && p.spec.Decrypt {
 					remedy = "commit it encrypted, as " + sops.EncryptedName(file) + ", which .gitignore may hide; or " + remedy
@@ -200,7 +202,7 @@ func (p *preparation) secretFiles(s compose.Service) (paths []string) {
 	for _, config := range s.Configs {
 		paths = append(paths, p.config.Configs[config.Source].File)
 	}
-	return filter(paths, filepath.IsAbs)
+	return lists.Filter(paths, filepath.IsAbs)
 }
 
 // mountedPaths returns the paths of the host that a service sees.

@@ -11,6 +11,8 @@ import (
 
 	"github.com/poplin-net/poplin/cmd/internal/places"
 	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/inventory"
+	"github.com/poplin-net/poplin/overlay/durable"
+	"github.com/poplin-net/poplin/schema/lists"
 )
 
 // This file has what the commands that export, import or restart a project need of its state.
@@ -22,7 +24,7 @@ const PrivateDir = privateDir
 // The project starts only when the places that the archive lacks have data again, unless givesUpGaps is set.
 func (h *Host) Naturalize(name string, volumes []string, givesUpGaps bool) error {
 	p, err := h.load(name)
-	if err != nil || !exists(p.path(stateFile)) {
+	if err != nil || !durable.Exists(p.path(stateFile)) {
 		return err
 	}
 
@@ -33,7 +35,7 @@ func (h *Host) Naturalize(name string, volumes []string, givesUpGaps bool) error
 	p.history.Starting = nil
 	p.history.Imported = nil
 	for _, images := range p.state.Images {
-		own := filter(slices.Sorted(maps.Values(images)), func(id string) bool { return p.history.Origins[id] == "" })
+		own := lists.Filter(slices.Sorted(maps.Values(images)), func(id string) bool { return p.history.Origins[id] == "" })
 		p.history.Imported = append(p.history.Imported, own...)
 	}
 	for _, byPath := range p.state.Volumes {
@@ -43,7 +45,7 @@ func (h *Host) Naturalize(name string, volumes []string, givesUpGaps bool) error
 	p.record.IsImported = true
 	p.record.IsStopped = false
 	p.record.Policies = nil
-	p.record.Mounts = filter(p.record.Mounts, func(m inventory.Mount) bool {
+	p.record.Mounts = lists.Filter(p.record.Mounts, func(m inventory.Mount) bool {
 		_, isInside := below(inventory.Resolve(p.dir().Path), inventory.Resolve(m.Place.Name()))
 		hasArrived := slices.Contains(volumes, m.Volume) || (m.Place.Kind() == places.Path && isInside)
 		return hasArrived || (m.Content == inventory.Filled && !givesUpGaps)

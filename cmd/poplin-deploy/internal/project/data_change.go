@@ -8,10 +8,10 @@ import (
 	"strings"
 
 	"github.com/poplin-net/poplin/cmd/internal/compose"
-	"github.com/poplin-net/poplin/cmd/internal/lists"
 	"github.com/poplin-net/poplin/cmd/internal/places"
 	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/docker"
 	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/inventory"
+	"github.com/poplin-net/poplin/schema/lists"
 )
 
 // This file finds the mounts of a prepared version. The guards in data_loss.go and data_sharing.go judge them.
@@ -61,7 +61,7 @@ func (p *preparation) newDataChange(ctx context.Context, images map[string]image
 		return c, err
 	}
 	c.disk = inventory.Host{Volumes: p.volumes, Projects: p.host.RecallAll()}
-	c.disk.Containers = filter(p.existing, func(other docker.Container) bool { return other.Project() != p.name || !p.isForeign(other) })
+	c.disk.Containers = lists.Filter(p.existing, func(other docker.Container) bool { return other.Project() != p.name || !p.isForeign(other) })
 
 	for name, s := range p.services() {
 		c.layout.Services = append(c.layout.Services, name)
@@ -119,7 +119,7 @@ func (c *dataChange) inheritMounts(service string, s compose.Service) {
 	for _, from := range s.VolumesFrom {
 		owner, mode, _ := strings.Cut(from, ":")
 
-		for _, m := range filter(c.next, func(m inventory.Mount) bool { return m.Service == owner && mountAt(s, m.Target).Target == "" }) {
+		for _, m := range lists.Filter(c.next, func(m inventory.Mount) bool { return m.Service == owner && mountAt(s, m.Target).Target == "" }) {
 			m.Service = service
 			m.ReadOnly = m.ReadOnly || mode == "ro"
 			if m.Place.Kind() == places.Anonymous {

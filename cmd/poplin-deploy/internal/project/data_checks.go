@@ -12,6 +12,8 @@ import (
 	"github.com/poplin-net/poplin/cmd/internal/compose"
 	"github.com/poplin-net/poplin/cmd/internal/deploy"
 	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/docker"
+	"github.com/poplin-net/poplin/overlay/durable"
+	"github.com/poplin-net/poplin/schema/lists"
 )
 
 // checkNamesakes refuses to start a new project with empty volumes if it seems to exist under the name that compose would choose.
@@ -21,7 +23,7 @@ func (p *preparation) checkNamesakes() error {
 	}
 
 	for _, name := range []string{p.inputs.Name, strings.ToLower(filepath.Base(filepath.Join(p.spec.Path, p.base()))), p.spec.Name.Name} {
-		if name == "" || exists(p.host.stateDirOf(name)) {
+		if name == "" || durable.Exists(p.host.stateDirOf(name)) {
 			continue
 		}
 
@@ -39,7 +41,7 @@ func (p *preparation) checkNamesakes() error {
 
 // checkAdoptedData refuses to replace containers from another directory with ones that would not find their data.
 func (p *preparation) checkAdoptedData() error {
-	for _, c := range filter(p.own(), p.isForeign) {
+	for _, c := range lists.Filter(p.own(), p.isForeign) {
 		s, isActive := p.config.Services[c.Service()]
 		if !isActive && c.Runs() {
 			return deploy.Error{
@@ -82,10 +84,10 @@ func (p *preparation) checkMovedData() error {
 		}
 	}
 
-	for _, c := range filter(p.own(), isOurs) {
+	for _, c := range lists.Filter(p.own(), isOurs) {
 		s := p.config.Services[c.Service()]
 
-		for _, old := range filter(c.Mounts, func(m docker.Mount) bool { return m.Type == "bind" && !m.RW }) {
+		for _, old := range lists.Filter(c.Mounts, func(m docker.Mount) bool { return m.Type == "bind" && !m.RW }) {
 			next := mountAt(s, old.Destination).Source
 			if _, isInside := below(p.dir().Path, next); !isInside || filepath.Base(next) != filepath.Base(old.Source) {
 				continue
@@ -100,11 +102,11 @@ func (p *preparation) checkMovedData() error {
 
 // checkEnvFilesOf refuses to leave env files behind in the former directory of the compose file.
 func (p *preparation) checkEnvFilesOf(dir string) error {
-	for _, name := range filter(p.inputs.EnvFiles, filepath.IsLocal) {
+	for _, name := range lists.Filter(p.inputs.EnvFiles, filepath.IsLocal) {
 		relative, _ := filepath.Rel(p.base(), name)
 		places := []string{filepath.Join(dir, relative), filepath.Join(p.host.ConfigDir, p.spec.Path, name)}
 
-		if found := filter(places, exists); len(found) > 0 && !exists(filepath.Join(p.workDir(), name)) {
+		if found := lists.Filter(places, durable.Exists); len(found) > 0 && !durable.Exists(filepath.Join(p.workDir(), name)) {
 			return deploy.Error{What: "the project would lose " + found[0], Remedy: "move it to " + filepath.Join(p.dir().Path, name)}
 		}
 	}
@@ -130,7 +132,7 @@ func (p *preparation) checkMount(c docker.Container, old docker.Mount, s compose
 
 	// A running container has the data even if its path has gone, or leads elsewhere.
 	data := old.Source
-	if c.Runs() && (!isOurs(c) || !exists(data)) {
+	if c.Runs() && (!isOurs(c) || !durable.Exists(data)) {
 		data = fmt.Sprintf("/proc/%d/root%s", c.State.Pid, old.Destination)
 	}
 
@@ -144,7 +146,7 @@ func (p *preparation) checkMount(c docker.Container, old docker.Mount, s compose
 		return deploy.Error{What: lost, Remedy: "mount it at " + old.Destination + " as before. A later commit may change that"}
 	case old.Source == next.Source, isSameFile(data, next.Source), p.hasOnlyCommitted(data, next.Source):
 		return nil
-	case (!c.Runs() || !old.RW) && exists(next.Source): // a person has copied it
+	case (!c.Runs() || !old.RW) && durable.Exists(next.Source): // a person has copied it
 		return nil
 	}
 	return deploy.Error{What: lost, Remedy: fmt.Sprintf("run `docker compose -p %s stop`, and move the data to %s", p.name, next.Source)}
@@ -157,7 +159,7 @@ func (p *preparation) hasOnlyCommitted(old, next string) bool {
 	if len(p.committedBelow(next)) == 0 {
 		return false
 	}
-	if !exists(old) { // the commit has removed the script's link
+	if !durable.Exists(old) { // the commit has removed the script's link
 		old = filepath.Join(p.host.ConfigDir, p.spec.Path, name)
 	}
 

@@ -9,10 +9,10 @@ import (
 	"strings"
 
 	"github.com/poplin-net/poplin/cmd/internal/deploy"
-	"github.com/poplin-net/poplin/cmd/internal/lists"
 	"github.com/poplin-net/poplin/cmd/internal/places"
 	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/docker"
 	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/inventory"
+	"github.com/poplin-net/poplin/schema/lists"
 )
 
 // loss is data that a service would start without.
@@ -26,7 +26,7 @@ type loss struct {
 func (c *dataChange) checkData() error {
 	own := c.recall()
 	all := c.disk.Mounts(own)
-	mounts := filter(all, func(m inventory.Mount) bool {
+	mounts := lists.Filter(all, func(m inventory.Mount) bool {
 		return m.HasData() && !own.IsJobsOwn(m) && !c.request.Empty && !c.spec.LeaveBehind.Has(m.Place)
 	})
 

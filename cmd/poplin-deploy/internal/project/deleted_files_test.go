@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/files"
+	"github.com/poplin-net/poplin/overlay/durable"
 )
 
 const withSecret = "{db: {image: a, secrets: [{source: key}]}}\nsecrets: {key: {file: ./key}}"
@@ -27,8 +28,8 @@ func TestDeletedEnvFileIsNotUsed(t *testing.T) {
 		path := f.addFormerFile(".env", "TAG=bad")
 		f.deploy("{db: {image: a}}", "")
 
-		if used, _ := os.ReadFile(f.path(dotEnvFile)); len(used) > 0 || exists(path) {
-			t.Errorf("compose got %q; the file exists: %v", used, exists(path))
+		if used, _ := os.ReadFile(f.path(dotEnvFile)); len(used) > 0 || durable.Exists(path) {
+			t.Errorf("compose got %q; the file exists: %v", used, durable.Exists(path))
 		}
 	})
 }

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/poplin-net/poplin/cmd/internal/compose"
+	"github.com/poplin-net/poplin/schema/lists"
 )
 
 // addDependencies adds those that compose does not need, because it neither waits for services nor starts them twice.
@@ -59,8 +60,8 @@ func (p *preparation) withDependencies(services ...string) []string {
 		return isActive && s.Replicas() != 0
 	}
 
-	return inOrder(filter(services, hasContainers), func(name string) []string {
-		return filter(slices.Sorted(maps.Keys(p.config.Services[name].DependsOn)), hasContainers)
+	return inOrder(lists.Filter(services, hasContainers), func(name string) []string {
+		return lists.Filter(slices.Sorted(maps.Keys(p.config.Services[name].DependsOn)), hasContainers)
 	})
 }
 

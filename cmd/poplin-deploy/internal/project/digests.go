@@ -12,6 +12,7 @@ import (
 	"github.com/poplin-net/poplin/cmd/internal/compose"
 	"github.com/poplin-net/poplin/cmd/internal/deploy"
 	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/files"
+	"github.com/poplin-net/poplin/schema/lists"
 )
 
 // A digest names a version of a service, a network or a volume. It covers the text that compose prints, and that text differs
@@ -27,7 +28,7 @@ type formula func(printer) string
 // identify returns the digest of a definition: the one that the host knows it by, or else a new one.
 func (p *preparation) identify(sum formula, otherCandidates ...string) string {
 	known := p.knownDigests()
-	found := filter(append(p.candidates(sum), otherCandidates...), func(d string) bool { return d != "" && slices.Contains(known, d) })
+	found := lists.Filter(append(p.candidates(sum), otherCandidates...), func(d string) bool { return d != "" && slices.Contains(known, d) })
 	d := cmp.Or(cmp.Or(found...), sum(p.config.Text))
 
 	p.history.Digests[sum(p.config.Meaning)] = d
@@ -122,7 +123,7 @@ func (p *preparation) identifyService(s Service, own image, extras []image, earl
 	var older []string
 	if len(extras) > 0 && !p.request.Pull && !slices.ContainsFunc(extras, func(i image) bool { return i.isNewBuild }) {
 		taken := slices.Collect(maps.Values(p.history.Digests))
-		older = filter(p.candidates(sum), func(d string) bool { return !slices.Contains(taken, d) })
+		older = lists.Filter(p.candidates(sum), func(d string) bool { return !slices.Contains(taken, d) })
 	}
 
 	for index, i := range extras {

@@ -11,6 +11,7 @@ import (
 	"strings"
 
 	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/docker"
+	"github.com/poplin-net/poplin/schema/lists"
 )
 
 // fakeStore gives the fake an image store and a registry. It has no build cache: service NAME gets the IDs NAME1, NAME2 and so on.
@@ -52,7 +53,7 @@ func (s *fakeStore) load(reference, id string) {
 
 // prune is `docker system prune --all`.
 func (s *fakeStore) prune() {
-	s.containers = filter(s.containers, (*fakeContainer).Runs)
+	s.containers = lists.Filter(s.containers, (*fakeContainer).Runs)
 	isUnused := func(id string) bool {
 		return !slices.ContainsFunc(s.containers, func(c *fakeContainer) bool { return c.Image == id })
 	}
@@ -83,7 +84,7 @@ func (s *fakeStore) Images(_ context.Context, pattern string) (out []docker.Imag
 		i := docker.Image{ID: id, RepoDigests: strings.Fields(origin)}
 		isListed := pattern == ""
 
-		for _, tag := range filter(slices.Collect(maps.Keys(s.tags)), func(tag string) bool { return s.tags[tag] == id }) {
+		for _, tag := range lists.Filter(slices.Collect(maps.Keys(s.tags)), func(tag string) bool { return s.tags[tag] == id }) {
 			matches, _ := path.Match(pattern, tag)
 			isListed = isListed || matches
 			i.RepoTags = append(i.RepoTags, tag)

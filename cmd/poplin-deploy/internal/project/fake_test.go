@@ -28,6 +28,7 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/docker"
 	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/files"
 	"github.com/poplin-net/poplin/schema"
+	"github.com/poplin-net/poplin/schema/lists"
 )
 
 // fake is Docker, compose and the daemon. Its compose files are written as `docker compose config` prints them, but with "./".
@@ -179,7 +180,7 @@ func (f *fake) IsObstructed() bool { return time.Now().Before(f.obstructedUntil)
 
 // Pods ends a drain at its second call.
 func (f *fake) Pods(ctx context.Context) (map[string]deploy.Pod, error) {
-	f.drained = filter(f.drained, func(id string) bool { return slices.Contains(f.draining, id) })
+	f.drained = lists.Filter(f.drained, func(id string) bool { return slices.Contains(f.draining, id) })
 
 	pods := f.LastFeed().Pods
 	f.drained = f.draining
@@ -283,7 +284,7 @@ func (f *fake) Run(ctx context.Context, dir string, args ...string) (docker.Outp
 		return docker.Output{}, &docker.CommandError{Message: "denied for hunter2"}
 	}
 
-	for _, c := range filter(f.containers, func(c *fakeContainer) bool { return slices.Contains(args, c.ID) }) {
+	for _, c := range lists.Filter(f.containers, func(c *fakeContainer) bool { return slices.Contains(args, c.ID) }) {
 		f.act(args[0], c)
 		if policy, isUpdate := strings.CutPrefix(args[1], "--restart="); isUpdate {
 			c.HostConfig.RestartPolicy.Name = policy
@@ -300,7 +301,7 @@ func (f *fake) act(command string, c *fakeContainer) {
 		f.act("stop", c)
 		f.act("start", c)
 	case command == "rm":
-		f.containers = filter(f.containers, func(other *fakeContainer) bool { return other != c })
+		f.containers = lists.Filter(f.containers, func(other *fakeContainer) bool { return other != c })
 	case command == "start" && !c.Runs():
 		c.State = docker.State{Status: docker.Running, StartedAt: time.Now()}
 		c.started = time.Now()
@@ -316,7 +317,7 @@ func (f *fake) act(command string, c *fakeContainer) {
 }
 
 func (f *fake) of(service string) []*fakeContainer {
-	return filter(f.containers, func(c *fakeContainer) bool { return c.Project() == f.name && c.Service() == service })
+	return lists.Filter(f.containers, func(c *fakeContainer) bool { return c.Project() == f.name && c.Service() == service })
 }
 
 func (f *fake) up(args []string) {

@@ -9,6 +9,7 @@ import (
 	"github.com/poplin-net/poplin/cmd/internal/jsonfile"
 	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/docker"
 	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/files"
+	"github.com/poplin-net/poplin/schema/lists"
 )
 
 const (
@@ -88,8 +89,8 @@ func (p *preparation) saveResult(plan *Plan) error {
 	images := p.neededImages()
 	maps.DeleteFunc(h.Origins, func(id, _ string) bool { return !slices.Contains(images, id) })
 	maps.DeleteFunc(h.Pulled, func(id string, _ bool) bool { return !slices.Contains(images, id) })
-	h.Imported = filter(h.Imported, func(id string) bool { return slices.Contains(images, id) })
-	h.Substitutes = filter(h.Substitutes, func(s substitute) bool { return slices.Contains(images, s.ID) })
+	h.Imported = lists.Filter(h.Imported, func(id string) bool { return slices.Contains(images, id) })
+	h.Substitutes = lists.Filter(h.Substitutes, func(s substitute) bool { return slices.Contains(images, s.ID) })
 
 	return p.saveHistory()
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/poplin-net/poplin/cmd/internal/compose"
 	"github.com/poplin-net/poplin/cmd/internal/deploy"
 	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/docker"
+	"github.com/poplin-net/poplin/schema/lists"
 )
 
 // Compose runs pre_start only if no container of the service runs, and pre_stop only if it stops all of them.
@@ -29,13 +30,13 @@ func (t *turn) startWithHooks(ctx context.Context, b batch, containers []docker.
 	}
 
 	s := config.Services[b.Name]
-	fresh := filter(containers, func(c docker.Container) bool { return b.matches(c) && !c.Runs() })
+	fresh := lists.Filter(containers, func(c docker.Container) bool { return b.matches(c) && !c.Runs() })
 	if len(s.PreStart)+len(s.PostStart) == 0 || len(fresh) == 0 {
 		return t.up(ctx, b, "--detach", "--no-recreate")
 	}
 
 	// A container also runs if its post_start has failed or was interrupted. The next turn has to replace it.
-	others := filter(t.history.Starting, func(id string) bool { return slices.Contains(ids(containers), id) })
+	others := lists.Filter(t.history.Starting, func(id string) bool { return slices.Contains(ids(containers), id) })
 	t.history.Starting = append(others, ids(fresh)...)
 	if err := t.saveHistory(); err != nil {
 		return err
@@ -71,7 +72,7 @@ func (t *turn) startWithHooks(ctx context.Context, b batch, containers []docker.
 func (t *turn) explainHook(ctx context.Context, s Service, hasPreStart bool, err error) error {
 	// A post_start also fails if its container has crashed.
 	containers, _ := t.containers(ctx)
-	for _, c := range filter(containers, s.matches) {
+	for _, c := range lists.Filter(containers, s.matches) {
 		if c.RestartCount > 0 || c.State.Status == docker.Exited {
 			t.culprit = s.Name
 			return t.failure(s, c, fault(c))
@@ -163,7 +164,7 @@ func (p *Project) stop(ctx context.Context, containers []docker.Container) error
 	}
 
 	if config, err := p.resolved(); err == nil {
-		for _, c := range filter(containers, docker.Container.Runs) {
+		for _, c := range lists.Filter(containers, docker.Container.Runs) {
 			if err := p.preStop(ctx, c, config.PreStop(c.Service())); err != nil && ctx.Err() == nil {
 				p.log.Warn("the hook pre_stop has failed", "container", nameOf(c), "error", err)
 

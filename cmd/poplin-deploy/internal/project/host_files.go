@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/poplin-net/poplin/cmd/internal/deploy"
+	"github.com/poplin-net/poplin/schema/lists"
 )
 
 // hostFileDigests returns history.HostFiles. It includes the env files that the host may still add.
@@ -38,7 +39,7 @@ func (p *Project) digestOnHost(name string) string {
 
 // unappliedFiles warns of the env files and secrets that were edited since the last preparation.
 func (p *Project) unappliedFiles() deploy.Error {
-	edited := filter(slices.Sorted(maps.Keys(p.history.HostFiles)), func(name string) bool {
+	edited := lists.Filter(slices.Sorted(maps.Keys(p.history.HostFiles)), func(name string) bool {
 		return p.digestOnHost(name) != p.history.HostFiles[name]
 	})
 	if len(edited) == 0 {

@@ -12,6 +12,7 @@ import (
 
 	"github.com/poplin-net/poplin/cmd/internal/jsonfile"
 	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/docker"
+	"github.com/poplin-net/poplin/schema/lists"
 )
 
 // tagRepository keeps the images of projects from `docker image prune`. No registry can have that name.
@@ -74,11 +75,11 @@ func (p *Project) acquire(ctx context.Context, reference string, get func() (doc
 	err = p.keep(ctx, i)
 
 	names := slices.Concat([]string{reference}, i.RepoTags, i.RepoDigests)
-	names = filter(names, func(name string) bool { return !strings.HasPrefix(name, tagRepository) })
+	names = lists.Filter(names, func(name string) bool { return !strings.HasPrefix(name, tagRepository) })
 
-	existing := filter(before, func(other docker.Image) bool { return other.ID == i.ID })
+	existing := lists.Filter(before, func(other docker.Image) bool { return other.ID == i.ID })
 	for _, other := range existing {
-		names = filter(names, func(name string) bool { return !slices.Contains(other.RepoTags, name) })
+		names = lists.Filter(names, func(name string) bool { return !slices.Contains(other.RepoTags, name) })
 	}
 
 	p.host.editLedger(func(images map[string][]string) {
@@ -105,7 +106,7 @@ func (p *Project) keep(ctx context.Context, i docker.Image) error {
 
 // recordImages remembers the images of a successful turn.
 func (p *Project) recordImages(images map[string]string) {
-	earlier := filter(p.state.Images, func(other map[string]string) bool { return !maps.Equal(other, images) })
+	earlier := lists.Filter(p.state.Images, func(other map[string]string) bool { return !maps.Equal(other, images) })
 	p.state.Images = append([]map[string]string{images}, earlier[:min(len(earlier), keptTurns-1)]...)
 }
 
@@ -166,7 +167,7 @@ func (p *Project) releaseImages(ctx context.Context) {
 	}
 
 	tagged, _ := p.host.Docker.Images(ctx, p.tag("*"))
-	for _, i := range filter(tagged, func(i docker.Image) bool { return !slices.Contains(needed, i.ID) }) {
+	for _, i := range lists.Filter(tagged, func(i docker.Image) bool { return !slices.Contains(needed, i.ID) }) {
 		// Docker deletes an image with its last tag, but not if that tag moves to another image.
 		if slices.ContainsFunc(needed, func(other string) bool { return p.docker(ctx, "tag", other, p.tag(i.ID)) == nil }) {
 			_ = p.docker(ctx, "image", "rm", "--no-prune", p.tag(i.ID))

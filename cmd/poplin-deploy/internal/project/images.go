@@ -14,6 +14,7 @@ import (
 	"github.com/poplin-net/poplin/cmd/internal/compose"
 	"github.com/poplin-net/poplin/cmd/internal/deploy"
 	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/docker"
+	"github.com/poplin-net/poplin/schema/lists"
 )
 
 // image is an image that the project pulls or builds.
@@ -121,7 +122,7 @@ func (p *preparation) substitute(i image, pruned string) {
 }
 
 func (p *preparation) dropSubstitutes(reference string) {
-	p.history.Substitutes = filter(p.history.Substitutes, func(s substitute) bool { return s.Reference != reference })
+	p.history.Substitutes = lists.Filter(p.history.Substitutes, func(s substitute) bool { return s.Reference != reference })
 }
 
 // idsByKey returns the Plan.Images.
@@ -139,7 +140,7 @@ func (p *preparation) pulledImage(ctx context.Context, s compose.Service) (out i
 	out = image{reference: s.Image, key: strings.TrimSpace(s.Image + " " + s.Platform)}
 
 	id := p.recorded(out.key)
-	for _, c := range filter(p.own(), func(c docker.Container) bool { return !p.hasBuilt(c.Image) }) {
+	for _, c := range lists.Filter(p.own(), func(c docker.Container) bool { return !p.hasBuilt(c.Image) }) {
 		// A container that works may have migrated its data to its image, whoever has started it.
 		if cmp.Or(c.Config.Labels[imageLabel], c.Config.Image) == s.Image && (!isOurs(c) || (works(c) && s.Platform == "")) {
 			id = c.Image
@@ -201,7 +202,7 @@ func (p *preparation) keepsServersOf(id string) bool {
 
 // originOf returns the digest of an image in the repository of a reference, as a reference; or "".
 func originOf(i docker.Image, reference string) string {
-	return cmp.Or(filter(i.RepoDigests, func(origin string) bool { return repositoryOf(origin) == repositoryOf(reference) })...)
+	return cmp.Or(lists.Filter(i.RepoDigests, func(origin string) bool { return repositoryOf(origin) == repositoryOf(reference) })...)
 }
 
 // fetch returns the image of a service: the pruned one with an origin, the host's own, or the registry's.

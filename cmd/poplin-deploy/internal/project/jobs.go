@@ -8,6 +8,7 @@ import (
 
 	"github.com/poplin-net/poplin/cmd/internal/compose"
 	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/docker"
+	"github.com/poplin-net/poplin/schema/lists"
 )
 
 // A job runs once for each digest. That is right only while its results last, and those are in the services that it depends on:
@@ -48,13 +49,15 @@ func (t *turn) resetJobs(ctx context.Context) error {
 		return err
 	}
 
-	replaced := filter(t.servers(), func(s Service) bool { return len(t.current(s, containers)) == 0 && !t.canResume(ctx, s, containers) })
-	for _, job := range filter(t.plan.Services, t.isCompleted) {
+	replaced := lists.Filter(t.servers(), func(s Service) bool {
+		return len(t.current(s, containers)) == 0 && !t.canResume(ctx, s, containers)
+	})
+	for _, job := range lists.Filter(t.plan.Services, t.isCompleted) {
 		if !slices.ContainsFunc(replaced, func(s Service) bool { return slices.Contains(job.SetsUp, s.Name) }) {
 			continue
 		}
 
-		if err := t.remove(ctx, filter(job.among(containers), docker.Container.Succeeded)); err != nil {
+		if err := t.remove(ctx, lists.Filter(job.among(containers), docker.Container.Succeeded)); err != nil {
 			return err
 		}
 		delete(t.state.Completed, job.Name)
@@ -75,7 +78,7 @@ func (t *turn) recordEndedJobs(ctx context.Context, containers []docker.Containe
 	pending := t.pending(containers)
 	for _, s := range pending {
 		own := s.among(containers)
-		finished := filter(own, func(c docker.Container) bool { return s.matches(c) && t.looksFinished(s, c) && t.hasEnded(ctx, c) })
+		finished := lists.Filter(own, func(c docker.Container) bool { return s.matches(c) && t.looksFinished(s, c) && t.hasEnded(ctx, c) })
 		isNeeded := slices.ContainsFunc(pending, func(other Service) bool { return slices.Contains(s.SetsUp, other.Name) })
 
 		if len(own) > 0 && len(finished) == len(own) && !isNeeded {

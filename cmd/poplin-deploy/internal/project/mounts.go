@@ -15,13 +15,15 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/docker"
 	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/hold"
 	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/inventory"
+	"github.com/poplin-net/poplin/overlay/durable"
+	"github.com/poplin-net/poplin/schema/lists"
 )
 
 // This file keeps the inventory.Record of a project up to date, and describes projects to package inventory.
 
 // loadRecord reads the record. For a project of an earlier release, it makes one from the state and the history.
 func (p *Project) loadRecord() error {
-	if exists(p.path(recordFile)) {
+	if durable.Exists(p.path(recordFile)) {
 		return loadJSON(p.path(recordFile), &p.record)
 	}
 
@@ -73,7 +75,7 @@ func (h *Host) RecallAll() (all []inventory.Project) {
 func (p *Project) recall() inventory.Project {
 	reason := hold.In(p.host.StateDir).Read(p.name).Reason
 	out := inventory.Project{
-		Name: p.name, Dir: p.dir().Path, Record: p.record, HasRun: exists(p.path(stateFile)),
+		Name: p.name, Dir: p.dir().Path, Record: p.record, HasRun: durable.Exists(p.path(stateFile)),
 		IsActive: p.state.Plan != nil && !p.record.IsStopped,
 	}
 
@@ -81,9 +83,9 @@ func (p *Project) recall() inventory.Project {
 	out.IsKept = p.record.IsStopped || hasInherited || (reason != "" && reason != deploy.Purged && !reason.IsIncomplete())
 
 	if p.state.Plan == nil {
-		out.Jobs = filter(slices.Collect(maps.Keys(p.state.Completed)), func(name string) bool { return p.state.Proven[name] == "" })
+		out.Jobs = lists.Filter(slices.Collect(maps.Keys(p.state.Completed)), func(name string) bool { return p.state.Proven[name] == "" })
 	} else {
-		for _, s := range filter(p.state.Plan.Services, func(s Service) bool { return s.Kind == Job || p.isCompleted(s) }) {
+		for _, s := range lists.Filter(p.state.Plan.Services, func(s Service) bool { return s.Kind == Job || p.isCompleted(s) }) {
 			out.Jobs = append(out.Jobs, s.Name)
 		}
 	}
@@ -147,7 +149,7 @@ func (p *Project) recordMountsOf(ctx context.Context, containers []docker.Contai
 	}
 
 	before := digest(p.record)
-	host := inventory.Host{Containers: filter(containers, func(c docker.Container) bool { return !p.isForeign(c) }), Volumes: volumes}
+	host := inventory.Host{Containers: lists.Filter(containers, func(c docker.Container) bool { return !p.isForeign(c) }), Volumes: volumes}
 	p.record.Mounts = host.Mounts(own)
 	p.watcher.measured = time.Now()
 
@@ -171,7 +173,7 @@ func (p *Project) watchMounts(ctx context.Context, containers []docker.Container
 
 // Measure brings the result of Copy up to date.
 func (p *Project) Measure(ctx context.Context) {
-	if containers, err := p.host.Docker.Containers(ctx, p.name); err == nil && exists(p.path(stateFile)) {
+	if containers, err := p.host.Docker.Containers(ctx, p.name); err == nil && durable.Exists(p.path(stateFile)) {
 		_ = p.recordMounts(ctx, containers) // the last result stays
 	}
 }
@@ -188,7 +190,7 @@ func (p *Project) Copy() deploy.Copy {
 		c.Use = deploy.Suspended
 	case p.state.Plan != nil:
 		c.Use = deploy.InUse
-	case exists(p.path(stateFile)):
+	case durable.Exists(p.path(stateFile)):
 		c.Use = deploy.Spare
 	}
 	return c
@@ -221,15 +223,15 @@ func (t *turn) recordEnd(ctx context.Context, hasSucceeded bool) {
 	r := &t.record
 	if hasSucceeded {
 		r.Services = nil
-		for _, s := range filter(t.plan.Services, func(s Service) bool { return s.Replicas > 0 }) {
+		for _, s := range lists.Filter(t.plan.Services, func(s Service) bool { return s.Replicas > 0 }) {
 			r.Services = append(r.Services, s.Name)
 		}
-		r.Mounts = filter(r.Mounts, func(m inventory.Mount) bool { return slices.Contains(r.Services, m.Service) })
+		r.Mounts = lists.Filter(r.Mounts, func(m inventory.Mount) bool { return slices.Contains(r.Services, m.Service) })
 		r.Policies = nil
 	}
 
 	containers, _ := t.containers(ctx) // then the recorded mounts stay
-	for _, c := range filter(containers, docker.Container.Runs) {
+	for _, c := range lists.Filter(containers, docker.Container.Runs) {
 		delete(r.Policies, c.ID)
 	}
 

@@ -11,6 +11,7 @@ import (
 
 	"github.com/poplin-net/poplin/cmd/internal/deploy"
 	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/docker"
+	"github.com/poplin-net/poplin/schema/lists"
 )
 
 // A container joins a namespace of another one, its owner, when it starts. If the owner stops, the container keeps running in
@@ -52,7 +53,7 @@ func (p *Project) lostNamespace(ctx context.Context, c docker.Container) (string
 // Docker saves the ID of the owner, so only a new container, and thus a turn, can join the owner's successor.
 func (p *Project) rejoin(ctx context.Context, containers []docker.Container) (first deploy.Error) {
 	for _, s := range p.servers() {
-		for _, c := range filter(s.among(containers), func(c docker.Container) bool { return c.Runs() || c.State.Error != "" }) {
+		for _, c := range lists.Filter(s.among(containers), func(c docker.Container) bool { return c.Runs() || c.State.Error != "" }) {
 			key, fate := p.lostNamespace(ctx, c)
 
 			switch {

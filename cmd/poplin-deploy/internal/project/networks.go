@@ -9,6 +9,7 @@ import (
 
 	"github.com/poplin-net/poplin/cmd/internal/deploy"
 	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/docker"
+	"github.com/poplin-net/poplin/schema/lists"
 )
 
 // noFreeSubnet matches the errors of Docker 26 and 28 for one network too many.
@@ -16,12 +17,12 @@ var noFreeSubnet = regexp.MustCompile(`non-overlapping IPv4 address pool|address
 
 // checkNetworks finds the networks that the turn has to remove. Docker can neither change a network, nor give its subnet to another.
 func (p *preparation) checkNetworks() error {
-	for _, r := range filter(p.resources(), func(r resource) bool { return r.kind == "network" && !r.external }) {
+	for _, r := range lists.Filter(p.resources(), func(r resource) bool { return r.kind == "network" && !r.external }) {
 		if r.exists && !p.isChanged(r) {
 			continue
 		}
 
-		for _, n := range filter(p.networks, func(n docker.Resource) bool { return n.Name == r.name || hasSubnetOf(n, r) }) {
+		for _, n := range lists.Filter(p.networks, func(n docker.Resource) bool { return n.Name == r.name || hasSubnetOf(n, r) }) {
 			what := fmt.Sprintf("the subnet of the %s overlaps that of %s, which ", r, n.Name)
 			if n.Name == r.name {
 				what = fmt.Sprintf("cannot change the %s, which ", r)
@@ -64,7 +65,7 @@ func (t *turn) removeStaleNetworks(ctx context.Context) error {
 		return err
 	}
 
-	for _, n := range filter(networks, func(n docker.Resource) bool { return slices.Contains(t.plan.StaleNetworks, n.ID) }) {
+	for _, n := range lists.Filter(networks, func(n docker.Resource) bool { return slices.Contains(t.plan.StaleNetworks, n.ID) }) {
 		containers, err := t.containers(ctx)
 		if err != nil {
 			return err
@@ -73,7 +74,7 @@ func (t *turn) removeStaleNetworks(ctx context.Context) error {
 		if err := t.drain(ctx, t.pods(containers)); err != nil {
 			return err
 		}
-		if err := t.removeInOrder(ctx, filter(containers, func(c docker.Container) bool { return isOn(c, n.Name) })); err != nil {
+		if err := t.removeInOrder(ctx, lists.Filter(containers, func(c docker.Container) bool { return isOn(c, n.Name) })); err != nil {
 			return err
 		}
 		if err := t.docker(ctx, "network", "rm", n.ID); err != nil {

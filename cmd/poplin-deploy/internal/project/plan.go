@@ -12,6 +12,7 @@ import (
 	"github.com/poplin-net/poplin/cmd/internal/compose"
 	"github.com/poplin-net/poplin/cmd/internal/deploy"
 	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/docker"
+	"github.com/poplin-net/poplin/schema/lists"
 )
 
 // Plan is all that a turn needs beside the resolved compose file. It has no passwords.
@@ -96,7 +97,7 @@ func (p *preparation) plan(ctx context.Context) (*Plan, error) {
 	plan.Shared = p.sharedFiles()
 	plan.HasEmptyMount = data.hasEmptyMount
 
-	for _, r := range filter(p.resources(), func(r resource) bool { return !r.external }) {
+	for _, r := range lists.Filter(p.resources(), func(r resource) bool { return !r.external }) {
 		plan.Definitions[r.String()] = r.definition
 
 		// What the jobs have done may have gone with the volume.
@@ -183,7 +184,7 @@ func anonymousPaths(s compose.Service, i image) []string {
 		path, _, _ := strings.Cut(entry, ":")
 		anonymous[filepath.Clean(path)] = false
 	}
-	return filter(slices.Sorted(maps.Keys(anonymous)), func(path string) bool { return anonymous[path] })
+	return lists.Filter(slices.Sorted(maps.Keys(anonymous)), func(path string) bool { return anonymous[path] })
 }
 
 // edit fixes the image of a service, and adds the settings of pods and jobs.

@@ -12,6 +12,7 @@ import (
 	"github.com/poplin-net/poplin/cmd/internal/compose"
 	"github.com/poplin-net/poplin/cmd/internal/deploy"
 	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/docker"
+	"github.com/poplin-net/poplin/schema/lists"
 )
 
 // checkProxyOnly refuses a port that leads past the passwords of a site. `poplin site add` has taken it back,
@@ -35,7 +36,7 @@ func (p *preparation) checkProxyOnly() error {
 
 // bypassedProxy describes such a port of a container that a person has made without the file that takes it back.
 func (p *Project) bypassedProxy(containers []docker.Container) deploy.Error {
-	for _, c := range filter(containers, func(c docker.Container) bool { return !isOurs(c) && c.Runs() }) {
+	for _, c := range lists.Filter(containers, func(c docker.Container) bool { return !isOurs(c) && c.Runs() }) {
 		config, err := p.resolved()
 		if err != nil {
 			break
@@ -63,7 +64,7 @@ func (p *preparation) checkPorts() error {
 	var earlier []compose.Port
 
 	for name, s := range p.services() {
-		for _, port := range filter(s.Ports, isFixed) {
+		for _, port := range lists.Filter(s.Ports, isFixed) {
 			what := fmt.Sprintf("service %s cannot publish port %s/%s: ", name, port.Published, port.Protocol)
 			if s.Replicas() > 1 || slices.ContainsFunc(earlier, func(other compose.Port) bool { return overlap(port, other) }) {
 				return deploy.Error{What: what + "several containers of the project want it", Remedy: "publish each port only once"}
@@ -109,7 +110,7 @@ func (p *preparation) checkPort(port compose.Port) error {
 		}
 	}
 
-	for _, c := range filter(p.existing, func(c docker.Container) bool { return publishes(c, port) }) {
+	for _, c := range lists.Filter(p.existing, func(c docker.Container) bool { return publishes(c, port) }) {
 		if !p.isReplaced(c) {
 			return errors.New(ownerOf(c) + " has it")
 		}

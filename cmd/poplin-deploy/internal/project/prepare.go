@@ -20,6 +20,7 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/docker"
 	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/files"
 	"github.com/poplin-net/poplin/overlay/durable"
+	"github.com/poplin-net/poplin/schema/lists"
 )
 
 // preparation is one attempt to make a Plan.
@@ -154,7 +155,7 @@ func (p *Project) sourceDir(t *Target) string {
 // copyCommit fills the work directory. It keeps another copy, because sync may have moved on before the turn.
 func (p *preparation) copyCommit(copyTo func(dir string) error) error {
 	source := p.sourceDir(p.target)
-	if !exists(source) {
+	if !durable.Exists(source) {
 		if err := cmp.Or(os.RemoveAll(p.path(sourcesDir)), os.MkdirAll(p.path(sourcesDir), 0o700)); err != nil {
 			return err
 		}
@@ -171,7 +172,7 @@ func (p *preparation) copyCommit(copyTo func(dir string) error) error {
 	}
 
 	for _, name := range p.composeFiles {
-		if !exists(filepath.Join(p.workDir(), name)) {
+		if !durable.Exists(filepath.Join(p.workDir(), name)) {
 			return deploy.Error{What: p.spec.Path + " has no file " + name, Remedy: "commit it, or correct spec.files"}
 		}
 	}
@@ -192,7 +193,7 @@ func (p *preparation) observe(ctx context.Context) (err error) {
 
 // own returns the containers that have the project's name.
 func (p *preparation) own() []docker.Container {
-	return filter(p.existing, func(c docker.Container) bool { return c.Project() == p.name })
+	return lists.Filter(p.existing, func(c docker.Container) bool { return c.Project() == p.name })
 }
 
 // addEnvFiles copies the decrypted env files and those of the host into the work directory. No other file of the host gets there,
@@ -371,9 +372,4 @@ func (p *preparation) services() iter.Seq2[string, compose.Service] {
 			}
 		}
 	}
-}
-
-func exists(path string) bool {
-	_, err := os.Stat(path)
-	return err == nil
 }

@@ -186,15 +186,6 @@ func below(dir, path string) (string, bool) {
 	return relative, err == nil && filepath.IsLocal(relative)
 }
 
-func filter[T any](all []T, keep func(T) bool) (out []T) {
-	for _, item := range all {
-		if keep(item) {
-			out = append(out, item)
-		}
-	}
-	return out
-}
-
 func ids(containers []docker.Container) (out []string) {
 	for _, c := range containers {
 		out = append(out, c.ID)

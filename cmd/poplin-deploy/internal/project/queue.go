@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/poplin-net/poplin/schema/lists"
 )
 
 // workload is a kind of work of which a small host can do only a little at once.
@@ -70,8 +72,8 @@ func (h *Host) begin(t *task) (others []string) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 
-	inTheWay := filter(h.tasks, func(other *task) bool { return slices.ContainsFunc(t.tags, other.builds) })
-	counted := filter(h.tasks, func(other *task) bool { return other.workload == t.workload && time.Since(other.began) < t.patience })
+	inTheWay := lists.Filter(h.tasks, func(other *task) bool { return slices.ContainsFunc(t.tags, other.builds) })
+	counted := lists.Filter(h.tasks, func(other *task) bool { return other.workload == t.workload && time.Since(other.began) < t.patience })
 	if len(inTheWay) == 0 && !t.isRepair && len(counted) >= t.limit {
 		inTheWay = counted
 	}
@@ -96,7 +98,7 @@ func (h *Host) end(t *task) {
 	defer h.mu.Unlock()
 
 	t.interrupt(nil)
-	h.tasks = filter(h.tasks, func(other *task) bool { return other != t })
+	h.tasks = lists.Filter(h.tasks, func(other *task) bool { return other != t })
 }
 
 func (t *task) builds(reference string) bool {

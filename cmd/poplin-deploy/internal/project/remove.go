@@ -10,6 +10,8 @@ import (
 
 	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/docker"
 	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/inventory"
+	"github.com/poplin-net/poplin/overlay/durable"
+	"github.com/poplin-net/poplin/schema/lists"
 )
 
 // Remove removes the containers that the deployer has made, and the project's networks. Files, volumes and images stay.
@@ -36,7 +38,7 @@ func (p *Project) Remove(ctx context.Context) error {
 		}
 	}
 
-	if !exists(p.path(stateFile)) {
+	if !durable.Exists(p.path(stateFile)) {
 		_ = os.Remove(p.path(historyFile))
 		_ = os.Remove(p.path(recordFile))
 		p.record = inventory.Record{}
@@ -54,7 +56,7 @@ func (t *turn) removeAll(ctx context.Context) error {
 	}
 
 	// A person may have recreated containers in the project's directory.
-	containers = filter(containers, func(c docker.Container) bool { return !t.isForeign(c) })
+	containers = lists.Filter(containers, func(c docker.Container) bool { return !t.isForeign(c) })
 
 	// If the removal is interrupted and reverted, the project needs a turn.
 	t.recordVolumes(containers)
@@ -77,7 +79,7 @@ func (t *turn) removeAll(ctx context.Context) error {
 	_ = t.recordMounts(ctx, containers) // a service may have emptied a directory when it ended
 
 	networks, err := t.host.Docker.Networks(ctx)
-	for _, n := range filter(networks, func(n docker.Resource) bool { return n.Labels[docker.ProjectLabel] == t.name }) {
+	for _, n := range lists.Filter(networks, func(n docker.Resource) bool { return n.Labels[docker.ProjectLabel] == t.name }) {
 		_ = t.docker(ctx, "network", "rm", n.Name) // Docker keeps one that another project uses
 	}
 	return err
@@ -96,7 +98,7 @@ func (t *turn) inReverseOrder(
 		if err := do(ctx, s.among(containers)); err != nil {
 			return err
 		}
-		containers = filter(containers, func(c docker.Container) bool { return c.Service() != s.Name })
+		containers = lists.Filter(containers, func(c docker.Container) bool { return c.Service() != s.Name })
 	}
 	return do(ctx, containers)
 }

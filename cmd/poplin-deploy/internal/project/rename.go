@@ -8,9 +8,9 @@ import (
 	"slices"
 
 	"github.com/poplin-net/poplin/cmd/internal/deploy"
-	"github.com/poplin-net/poplin/cmd/internal/lists"
 	"github.com/poplin-net/poplin/cmd/internal/places"
 	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/inventory"
+	"github.com/poplin-net/poplin/schema/lists"
 )
 
 // Former is a project that leaves the host while another arrives.
@@ -84,7 +84,7 @@ func (p *Project) readHeir(ctx context.Context, t *Target, former string, copyTo
 // inherit returns the mounts of a former project whose data this one would lack. If there are none, it records the places that it
 // takes over, because its first turn may be long from now.
 func (c *dataChange) inherit(owner inventory.Project, isRenamed bool) (lacking []inventory.Mount, err error) {
-	mounts := filter(c.disk.Mounts(owner), func(m inventory.Mount) bool { return m.HasData() && !owner.IsJobsOwn(m) })
+	mounts := lists.Filter(c.disk.Mounts(owner), func(m inventory.Mount) bool { return m.HasData() && !owner.IsJobsOwn(m) })
 
 	// The images are not here yet, so only the former containers tell of the volumes that they declare.
 	isRenamed = isRenamed || c.layout.IsRenameOf(c.disk.Layout(owner)) || slices.ContainsFunc(mounts, func(m inventory.Mount) bool {

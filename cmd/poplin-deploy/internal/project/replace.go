@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/docker"
+	"github.com/poplin-net/poplin/schema/lists"
 )
 
 // startWave gives services their new containers.
@@ -71,7 +72,7 @@ func (t *turn) create(ctx context.Context, s Service) (batch, error) {
 
 	// An interrupted compose leaves a container whose name is in the way of the next attempt.
 	isBeside := s.StartFirst && slices.ContainsFunc(own, works)
-	useless := filter(own, func(c docker.Container) bool { return c.State.Status == docker.Created || (isBeside && !works(c)) })
+	useless := lists.Filter(own, func(c docker.Container) bool { return c.State.Status == docker.Created || (isBeside && !works(c)) })
 	if err := t.remove(ctx, useless); err != nil {
 		return batch{}, err
 	}
@@ -94,7 +95,7 @@ func (t *turn) create(ctx context.Context, s Service) (batch, error) {
 
 	// Compose runs no hook when it replaces a container.
 	if s.HasPreStop {
-		if err := t.stop(ctx, filter(own, docker.Container.Runs)); err != nil {
+		if err := t.stop(ctx, lists.Filter(own, docker.Container.Runs)); err != nil {
 			return batch{}, err
 		}
 	}
@@ -111,7 +112,7 @@ func (t *turn) start(ctx context.Context, b batch) error {
 	}
 
 	network := t.plan.Target.Network
-	for _, c := range filter(containers, func(c docker.Container) bool { return b.Pod && b.matches(c) }) {
+	for _, c := range lists.Filter(containers, func(c docker.Container) bool { return b.Pod && b.matches(c) }) {
 		// The other services of the project may not be ready yet.
 		t.drained = append(t.drained, c.ID)
 
@@ -148,7 +149,7 @@ func (t *turn) retireOld(ctx context.Context, services []Service) error {
 	var old []docker.Container
 	for _, s := range services {
 		if current := ids(t.current(s, containers)); len(current) >= s.Replicas {
-			old = append(old, filter(s.among(containers), func(c docker.Container) bool {
+			old = append(old, lists.Filter(s.among(containers), func(c docker.Container) bool {
 				return !slices.Contains(current[:s.Replicas], c.ID)
 			})...)
 		}
@@ -159,7 +160,7 @@ func (t *turn) retireOld(ctx context.Context, services []Service) error {
 		isOutdated := func(c docker.Container) bool {
 			return !slices.ContainsFunc(t.plan.Services, func(s Service) bool { return s.matches(c) })
 		}
-		if err := t.drain(ctx, filter(t.pods(containers), isOutdated)); err != nil {
+		if err := t.drain(ctx, lists.Filter(t.pods(containers), isOutdated)); err != nil {
 			return err
 		}
 	}
@@ -173,7 +174,7 @@ func (t *turn) retireOrphans(ctx context.Context) error {
 		return err
 	}
 
-	return t.retire(ctx, filter(containers, func(c docker.Container) bool {
+	return t.retire(ctx, lists.Filter(containers, func(c docker.Container) bool {
 		return isOurs(c) && !slices.ContainsFunc(t.plan.Services, func(s Service) bool {
 			return s.matches(c) || (s.Name == c.Service() && !(t.isCompleted(s) && c.Runs()))
 		})
@@ -210,7 +211,7 @@ func (p *Project) remove(ctx context.Context, containers []docker.Container) err
 }
 
 func (t *turn) pods(containers []docker.Container) []docker.Container {
-	return filter(containers, func(c docker.Container) bool { return isOn(c, t.plan.Target.Network) })
+	return lists.Filter(containers, func(c docker.Container) bool { return isOn(c, t.plan.Target.Network) })
 }
 
 // drain returns when containers may stop. The daemon limits the time.

@@ -9,6 +9,7 @@ import (
 	"slices"
 
 	"github.com/poplin-net/poplin/overlay/durable"
+	"github.com/poplin-net/poplin/schema/lists"
 )
 
 // isRevert reports whether the commit returns to files that have worked on this host.
@@ -24,7 +25,7 @@ func (p *preparation) undoesFailure() bool {
 	}
 
 	failed := digest(p.state.Plan.Target.Files)
-	earlier := filter(p.history.Worked, func(files string) bool { return files != failed })
+	earlier := lists.Filter(p.history.Worked, func(files string) bool { return files != failed })
 	return len(earlier) > 0 && earlier[len(earlier)-1] == digest(p.target.Files)
 }
 

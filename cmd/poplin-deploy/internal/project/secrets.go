@@ -17,6 +17,7 @@ import (
 	"github.com/poplin-net/poplin/cmd/internal/sops"
 	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/files"
 	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/secrets"
+	"github.com/poplin-net/poplin/schema/lists"
 	"github.com/poplin-net/poplin/schema/text"
 )
 
@@ -65,7 +66,7 @@ func (p *preparation) decrypt() error {
 	target.Encrypted = files.List{}
 
 	names := slices.Sorted(maps.Keys(target.Files))
-	for _, name := range filter(names, func(name string) bool { return sops.PlainName(name) != "" }) {
+	for _, name := range lists.Filter(names, func(name string) bool { return sops.PlainName(name) != "" }) {
 		entry, err := p.decryptFile(key, name, names)
 		if failure, ok := errors.AsType[deploy.Error](err); ok {
 			failure.What = fmt.Sprintf("cannot decrypt %s: %s", path.Join(p.spec.Path, name), failure.What)
@@ -157,7 +158,7 @@ func (p *preparation) checkEnvFilesArePlain() error {
 		return nil
 	}
 
-	for _, name := range filter(p.inputs.EnvFiles, p.isCommitted) {
+	for _, name := range lists.Filter(p.inputs.EnvFiles, p.isCommitted) {
 		if content, _ := sops.ReadFile(p.workDir(), name); sops.IsEncryptedEnv(content) {
 			return deploy.Error{
 				What:   path.Join(p.spec.Path, name) + " is encrypted, but hosts decrypt only files with .sops in their names",

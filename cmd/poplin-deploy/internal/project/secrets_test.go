@@ -10,6 +10,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/poplin-net/poplin/overlay/durable"
 )
 
 const (
@@ -55,7 +57,7 @@ func TestChangedPasswordReplacesOnlyItsServices(t *testing.T) {
 		f.commitEncrypted(".sops.env", "first.sops.env", "key.sops.pem", "first.sops.pem")
 		f.deploy(withSecrets, "")
 		f.wantMode(".env", firstEnv, 0o600)
-		if exists(filepath.Join(f.dir().Path, ".sops.env")) {
+		if durable.Exists(filepath.Join(f.dir().Path, ".sops.env")) {
 			t.Error("the host has the encrypted file")
 		}
 
@@ -254,7 +256,7 @@ func TestDecryptedFilesStayWithoutTheField(t *testing.T) {
 
 		f.commitEncrypted(".sops.env", "first.sops.env")
 		f.deploy(withoutMounts, "")
-		if exists(filepath.Join(f.dir().Path, "key.pem")) {
+		if durable.Exists(filepath.Join(f.dir().Path, "key.pem")) {
 			t.Error("a file that git has deleted stays")
 		}
 

@@ -11,6 +11,7 @@ import (
 	"github.com/poplin-net/poplin/cmd/internal/deploy"
 	"github.com/poplin-net/poplin/cmd/internal/jsonfile"
 	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/files"
+	"github.com/poplin-net/poplin/schema/lists"
 )
 
 // The entries of a project's state directory. Only privateDir has passwords, and a preparation makes it again.
@@ -105,7 +106,7 @@ func (h *Host) Names() (names []string, err error) {
 		return nil, nil
 	}
 
-	for _, entry := range filter(entries, fs.DirEntry.IsDir) {
+	for _, entry := range lists.Filter(entries, fs.DirEntry.IsDir) {
 		names = append(names, entry.Name())
 	}
 	return names, err

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/docker"
+	"github.com/poplin-net/poplin/schema/lists"
 )
 
 // A command that stops a project keeps its containers. They may have data outside of their mounts, and they keep
@@ -35,12 +36,12 @@ func (t *turn) stopAll(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	containers = filter(containers, func(c docker.Container) bool { return !t.isForeign(c) })
+	containers = lists.Filter(containers, func(c docker.Container) bool { return !t.isForeign(c) })
 
 	if t.record.Policies == nil {
 		t.record.Policies = map[string]string{}
 	}
-	restarting := filter(containers, docker.Container.Restarts)
+	restarting := lists.Filter(containers, docker.Container.Restarts)
 	for _, c := range containers {
 		if c.Restarts() || t.record.Policies[c.ID] == "" {
 			t.record.Policies[c.ID] = c.HostConfig.RestartPolicy.String()
@@ -63,7 +64,7 @@ func (t *turn) stopAll(ctx context.Context) error {
 		}
 	}
 
-	running := filter(containers, func(c docker.Container) bool { return !c.HasEnded() })
+	running := lists.Filter(containers, func(c docker.Container) bool { return !c.HasEnded() })
 	err = runSteps(
 		func() error { return t.drain(ctx, t.pods(running)) },
 		func() error { return t.clearHooks(ctx) },
@@ -84,7 +85,7 @@ func (t *turn) stopAll(ctx context.Context) error {
 func (t *turn) canResume(ctx context.Context, s Service, containers []docker.Container) bool {
 	own := s.among(containers)
 	isKept := func(c docker.Container) bool { return t.record.Policies[c.ID] != "" && s.matches(c) }
-	if s.Kind == Job || len(own) != s.Replicas || len(filter(own, isKept)) < len(own) {
+	if s.Kind == Job || len(own) != s.Replicas || len(lists.Filter(own, isKept)) < len(own) {
 		return false
 	}
 

@@ -13,6 +13,8 @@ import (
 	"github.com/poplin-net/poplin/cmd/internal/deploy"
 	"github.com/poplin-net/poplin/cmd/internal/jsonfile"
 	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/docker"
+	"github.com/poplin-net/poplin/schema/lists"
+	"github.com/poplin-net/poplin/schema/text"
 )
 
 // turn is one run of Deploy.
@@ -133,7 +135,7 @@ func (p *Project) awaitDocker(ctx context.Context) {
 
 // Explain returns an error as one line with a remedy.
 func Explain(err error) deploy.Error {
-	const maxLength = 400
+	const maxLength = 600
 
 	e, ok := errors.AsType[deploy.Error](err)
 	if !ok {
@@ -149,12 +151,7 @@ func Explain(err error) deploy.Error {
 	}
 
 	// Docker puts the cause at the end.
-	what := []rune(strings.Join(strings.Fields(e.What), " "))
-	if len(what) > maxLength {
-		what = slices.Concat(what[:maxLength/4], []rune("…"), what[len(what)-maxLength*3/4:])
-	}
-
-	e.What = string(what)
+	e.What = text.ClipMiddle(strings.Join(strings.Fields(e.What), " "), maxLength)
 	return e
 }
 
@@ -214,14 +211,14 @@ func (t *turn) startPending(ctx context.Context, containers []docker.Container) 
 		var wave []Service
 		wave, pending = nextWave(pending, hasRunning)
 
-		if err := t.await(ctx, filter(t.started, func(s Service) bool { return anyWaits(wave, s, compose.Completed) })); err != nil {
+		if err := t.await(ctx, lists.Filter(t.started, func(s Service) bool { return anyWaits(wave, s, compose.Completed) })); err != nil {
 			return err
 		}
 		if err := t.startWave(ctx, wave); err != nil {
 			return err
 		}
 
-		awaited := filter(wave, func(s Service) bool { return isAwaited(s, pending, hasRunning) })
+		awaited := lists.Filter(wave, func(s Service) bool { return isAwaited(s, pending, hasRunning) })
 		if err := t.complete(ctx, t.untilHealthy(awaited, pending)); err != nil {
 			return err
 		}
@@ -239,7 +236,7 @@ func (t *turn) complete(ctx context.Context, services []Service) error {
 
 // among returns the containers of a service.
 func (s Service) among(containers []docker.Container) []docker.Container {
-	return filter(containers, func(c docker.Container) bool { return c.Service() == s.Name })
+	return lists.Filter(containers, func(c docker.Container) bool { return c.Service() == s.Name })
 }
 
 // matches reports whether a container was made for this version of a service.
@@ -251,7 +248,7 @@ func works(c docker.Container) bool { return c.Runs() && c.State.Health.Status !
 
 // current returns the containers of a service that can stay.
 func (t *turn) current(s Service, containers []docker.Container) []docker.Container {
-	return filter(containers, func(c docker.Container) bool {
+	return lists.Filter(containers, func(c docker.Container) bool {
 		if s.Kind == Job {
 			return s.matches(c) && (c.Runs() || c.Succeeded())
 		}
@@ -328,17 +325,17 @@ func (t *turn) contain(ctx context.Context) {
 	}
 
 	var failed []docker.Container
-	for _, s := range filter(t.plan.Services, func(s Service) bool { return !t.isCompleted(s) }) {
+	for _, s := range lists.Filter(t.plan.Services, func(s Service) bool { return !t.isCompleted(s) }) {
 		own := s.among(containers)
-		old := filter(own, func(c docker.Container) bool { return c.Runs() && !s.matches(c) })
+		old := lists.Filter(own, func(c docker.Container) bool { return c.Runs() && !s.matches(c) })
 
 		switch {
 		case s.Kind == Job:
-			failed = append(failed, filter(own, func(c docker.Container) bool { return c.RestartCount > 0 })...)
+			failed = append(failed, lists.Filter(own, func(c docker.Container) bool { return c.RestartCount > 0 })...)
 		case len(old) > 0 && s.StartFirst:
-			failed = append(failed, filter(own, s.matches)...)
+			failed = append(failed, lists.Filter(own, s.matches)...)
 			t.state.Proven[s.Name] = old[0].Config.Labels[digestLabel]
-		case s.Name == t.culprit || len(filter(own, works)) < len(own):
+		case s.Name == t.culprit || len(lists.Filter(own, works)) < len(own):
 			t.drained = ids(t.pods(containers))
 		}
 	}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/poplin-net/poplin/cmd/internal/deploy"
 	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/docker"
+	"github.com/poplin-net/poplin/overlay/durable"
 )
 
 const startFirst = ", deploy: {update_config: {order: start-first}}"
@@ -140,7 +141,7 @@ func TestRemovalKeepsData(t *testing.T) {
 
 		f.must(f.Remove(t.Context()))
 		f.wantEvents("stop web", "stop db")
-		if !exists(filepath.Join(f.dir().Path, "data/rows")) || exists(f.path(privateDir)) || len(f.containers) > 0 {
+		if !durable.Exists(filepath.Join(f.dir().Path, "data/rows")) || durable.Exists(f.path(privateDir)) || len(f.containers) > 0 {
 			t.Error("want the data, and neither containers nor passwords")
 		}
 

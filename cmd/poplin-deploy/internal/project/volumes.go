@@ -6,6 +6,7 @@ import (
 
 	"github.com/poplin-net/poplin/cmd/internal/jsonfile"
 	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/docker"
+	"github.com/poplin-net/poplin/schema/lists"
 )
 
 // Compose passes an anonymous volume on only from a container to its replacement. The deployer records these volumes, and mounts
@@ -16,10 +17,10 @@ func isAnonymous(m docker.Mount) bool { return m.Type == "volume" && docker.IsAn
 // recordVolumes notes the anonymous volumes of containers.
 // Those of a running container come first, and those of one that has never run are empty.
 func (p *Project) recordVolumes(containers []docker.Container) {
-	started := filter(containers, func(c docker.Container) bool { return c.State.Status != docker.Created })
+	started := lists.Filter(containers, func(c docker.Container) bool { return c.State.Status != docker.Created })
 
-	for _, c := range append(started, filter(containers, docker.Container.Runs)...) {
-		for _, m := range filter(c.Mounts, isAnonymous) {
+	for _, c := range append(started, lists.Filter(containers, docker.Container.Runs)...) {
+		for _, m := range lists.Filter(c.Mounts, isAnonymous) {
 			if p.state.Volumes[c.Service()] == nil {
 				p.state.Volumes[c.Service()] = map[string]string{}
 			}

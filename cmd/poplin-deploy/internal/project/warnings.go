@@ -16,6 +16,7 @@ import (
 	"github.com/poplin-net/poplin/cmd/internal/compose"
 	"github.com/poplin-net/poplin/cmd/internal/deploy"
 	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/docker"
+	"github.com/poplin-net/poplin/schema/lists"
 	"github.com/poplin-net/poplin/schema/text"
 )
 
@@ -107,7 +108,7 @@ func (p *Project) currentWarnings(containers []docker.Container) []deploy.Error 
 			all = append(all, p.unreadableSecret(own[0]))
 		}
 	}
-	return filter(all, func(e deploy.Error) bool { return e.What != "" })
+	return lists.Filter(all, func(e deploy.Error) bool { return e.What != "" })
 }
 
 // doubtfulRun warns of a container that counts as ok, but may not be what the commit wants.
@@ -129,7 +130,7 @@ func (p *Project) doubtfulRun(s Service, c docker.Container) deploy.Error {
 
 // ownMounts returns the mounts of paths in the project's directory.
 func (p *Project) ownMounts(c docker.Container) []docker.Mount {
-	return filter(c.Mounts, func(m docker.Mount) bool {
+	return lists.Filter(c.Mounts, func(m docker.Mount) bool {
 		_, isInside := below(p.dir().Path, m.Source)
 		return isInside && m.Type == "bind"
 	})
@@ -175,7 +176,7 @@ func (p *Project) closedDirectory(c docker.Container, isSuspect func(dir string)
 	}
 	user, _, _ := strings.Cut(c.Config.User, ":")
 
-	for _, m := range filter(p.ownMounts(c), func(m docker.Mount) bool { return m.RW }) {
+	for _, m := range lists.Filter(p.ownMounts(c), func(m docker.Mount) bool { return m.RW }) {
 		info, err := os.Stat(m.Source)
 		if err != nil || !info.IsDir() || info.Mode()&0o022 != 0 || int(info.Sys().(*syscall.Stat_t).Uid) != os.Geteuid() {
 			continue

@@ -9,6 +9,7 @@ import (
 	"github.com/poplin-net/poplin/cmd/internal/compose"
 	"github.com/poplin-net/poplin/cmd/internal/deploy"
 	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/docker"
+	"github.com/poplin-net/poplin/schema/lists"
 )
 
 const (
@@ -173,7 +174,7 @@ func (p *Project) culprit() (Service, bool) {
 
 // servers returns the services that should run.
 func (p *Project) servers() []Service {
-	return filter(p.state.Plan.Services, func(s Service) bool { return s.Kind != Job && !p.isCompleted(s) })
+	return lists.Filter(p.state.Plan.Services, func(s Service) bool { return s.Kind != Job && !p.isCompleted(s) })
 }
 
 func (p *Project) firstFault(ctx context.Context, containers []docker.Container) deploy.Error {
@@ -268,7 +269,7 @@ func (p *Project) revive(ctx context.Context, containers []docker.Container) boo
 
 		// After a failed start-first, the service also has the containers of the failed version.
 		own := s.among(containers)
-		stopped := filter(own, func(c docker.Container) bool {
+		stopped := lists.Filter(own, func(c docker.Container) bool {
 			isSpare := len(own) > s.Replicas && c.Config.Labels[digestLabel] != p.state.Proven[s.Name]
 			return c.State.Status == docker.Exited && !isSpare && (!s.AlwaysRestarts || c.State.Error != "")
 		})

@@ -10,12 +10,12 @@ import (
 	"time"
 
 	"github.com/poplin-net/poplin/cmd/internal/deploy"
-	"github.com/poplin-net/poplin/cmd/internal/lists"
 	"github.com/poplin-net/poplin/cmd/internal/places"
 	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/archive"
 	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/docker"
 	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/inventory"
 	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/project"
+	"github.com/poplin-net/poplin/schema/lists"
 )
 
 // maxPauseRounds limits the attempts to catch a container in a crash loop.

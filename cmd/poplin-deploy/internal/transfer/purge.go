@@ -12,9 +12,9 @@ import (
 	"strings"
 
 	"github.com/poplin-net/poplin/cmd/internal/deploy"
-	"github.com/poplin-net/poplin/cmd/internal/lists"
 	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/docker"
 	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/inventory"
+	"github.com/poplin-net/poplin/schema/lists"
 )
 
 // purge deletes the data of a stopped project. A selected host stays stopped, and does not start without data.

@@ -6,9 +6,9 @@ import (
 	"time"
 
 	"github.com/poplin-net/poplin/cmd/internal/deploy"
-	"github.com/poplin-net/poplin/cmd/internal/lists"
 	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/docker"
-	"github.com/poplin-net/poplin/reconciler/wake"
+	"github.com/poplin-net/poplin/schema/lists"
+	"github.com/poplin-net/poplin/schema/wake"
 )
 
 // stopAttempts is how often the deployer gets the claim back to stop the containers.

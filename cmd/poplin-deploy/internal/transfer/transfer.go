@@ -18,7 +18,7 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/hold"
 	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/inventory"
 	"github.com/poplin-net/poplin/cmd/poplin-deploy/internal/project"
-	"github.com/poplin-net/poplin/reconciler/wake"
+	"github.com/poplin-net/poplin/schema/wake"
 )
 
 const (

@@ -12,6 +12,7 @@ import (
 	"github.com/mholt/acmez/v3/acme"
 
 	"github.com/poplin-net/poplin/cmd/internal/ingress"
+	"github.com/poplin-net/poplin/schema/text"
 )
 
 // bindingFile has the external account bindings of a host (RFC 8555, section 7.3.4), as lines of SERVER KEY-ID KEY.
@@ -34,7 +35,7 @@ func (a *accounts) bindingDigest() [sha256.Size]byte {
 
 // readBindings returns the bindings for a server, or says why there is none.
 func readBindings(path, server string) ([]acme.EAB, error) {
-	text, err := readRegular(path)
+	content, err := readRegular(path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, fmt.Errorf("%s does not exist", path)
 	} else if err != nil {
@@ -42,7 +43,7 @@ func readBindings(path, server string) ([]acme.EAB, error) {
 	}
 
 	var bindings []acme.EAB
-	for i, line := range strings.Split(strings.TrimPrefix(string(text), "\ufeff"), "\n") {
+	for i, line := range strings.Split(string(text.Decode(content)), "\n") {
 		line, _, _ = strings.Cut(line, " #")
 		fields := strings.Fields(line)
 		if len(fields) == 0 || strings.TrimSuffix(fields[0], "/") != strings.TrimSuffix(server, "/") {

@@ -6,6 +6,7 @@ import (
 	"unicode"
 
 	"github.com/poplin-net/poplin/cmd/internal/ingress"
+	"github.com/poplin-net/poplin/schema/text"
 )
 
 const (
@@ -42,8 +43,7 @@ func (t trouble) and(other trouble) trouble {
 func (t trouble) cleaned() trouble {
 	clean := func(s string) string {
 		words := strings.FieldsFunc(s, func(r rune) bool { return r == ' ' || !unicode.IsPrint(r) })
-		s = strings.Join(words, " ")
-		return strings.ToValidUTF8(s[:min(len(s), maxText)], "")
+		return text.Truncate(strings.Join(words, " "), maxText)
 	}
 	return trouble{Failure: clean(t.Failure), Remedy: clean(t.Remedy)}
 }

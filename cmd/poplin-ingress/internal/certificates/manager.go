@@ -21,7 +21,7 @@ import (
 	"github.com/miekg/dns"
 
 	"github.com/poplin-net/poplin/cmd/internal/ingress"
-	"github.com/poplin-net/poplin/reconciler/wake"
+	"github.com/poplin-net/poplin/schema/wake"
 )
 
 // Options configure a Manager.

@@ -9,7 +9,7 @@ import (
 	"github.com/mholt/acmez/v3/acme"
 
 	"github.com/poplin-net/poplin/cmd/internal/ingress"
-	"github.com/poplin-net/poplin/reconciler/wake"
+	"github.com/poplin-net/poplin/schema/wake"
 )
 
 const (

@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"github.com/poplin-net/poplin/cmd/internal/ingress"
-	"github.com/poplin-net/poplin/reconciler/wake"
 	"github.com/poplin-net/poplin/schema/text"
+	"github.com/poplin-net/poplin/schema/wake"
 )
 
 // publish decides which names are due, and updates what clients, the daemon and peers see.

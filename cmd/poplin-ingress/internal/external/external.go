@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/poplin-net/poplin/cmd/internal/ingress"
-	"github.com/poplin-net/poplin/reconciler/wake"
+	"github.com/poplin-net/poplin/schema/wake"
 )
 
 // The pauses between two lookups of a name with addresses, and of one without. The node's DNS server caches by TTL.

@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"github.com/poplin-net/poplin/cmd/internal/ingress"
-	"github.com/poplin-net/poplin/reconciler/wake"
 	"github.com/poplin-net/poplin/schema"
+	"github.com/poplin-net/poplin/schema/wake"
 )
 
 // History is what a proxy has learned about a route, and passes on to its successor.

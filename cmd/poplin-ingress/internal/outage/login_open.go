@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/poplin-net/poplin/cmd/internal/ingress"
-	"github.com/poplin-net/poplin/reconciler/wake"
+	"github.com/poplin-net/poplin/schema/wake"
 )
 
 // openLogin says whether the login server of a route admits everybody, as an ordinary site in auth-url does. It needs health.mu.

@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/poplin-net/poplin/cmd/internal/ingress"
-	"github.com/poplin-net/poplin/reconciler/wake"
 	"github.com/poplin-net/poplin/schema"
+	"github.com/poplin-net/poplin/schema/wake"
 )
 
 // Run finds the routes that fail as a whole, until ctx ends. It calls changed when such an outage begins or ends.

@@ -27,8 +27,8 @@ import (
 	"time"
 
 	"github.com/poplin-net/poplin/cmd/internal/ingress"
-	"github.com/poplin-net/poplin/reconciler/wake"
 	"github.com/poplin-net/poplin/schema/router"
+	"github.com/poplin-net/poplin/schema/wake"
 )
 
 // Prompt is the time after which a response is late.

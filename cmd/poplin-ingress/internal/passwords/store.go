@@ -20,6 +20,7 @@ import (
 
 	"github.com/poplin-net/poplin/cmd/internal/ingress"
 	"github.com/poplin-net/poplin/schema"
+	"github.com/poplin-net/poplin/schema/text"
 )
 
 const maxFileSize = 1 << 20
@@ -141,7 +142,7 @@ func readHashes(path string, info fs.FileInfo) (map[string]string, error) {
 	if err != nil {
 		return nil, err
 	}
-	return schema.ParsePasswords(string(content))
+	return schema.ParsePasswords(string(text.Decode(content)))
 }
 
 // users is one version of a source.

@@ -5,6 +5,8 @@ import (
 	"strings"
 	"unicode"
 	"unicode/utf8"
+
+	"github.com/poplin-net/poplin/schema/text"
 )
 
 // Limits of a message, in bytes. ntfy turns a text of more than 4,096 bytes
@@ -43,22 +45,11 @@ func Shorten(s string, limit int) string {
 		return s
 	}
 
-	start := prefix(s, limit-len("…"))
+	start := text.Truncate(s, limit-len("…"))
 	if end := strings.LastIndexAny(s[:len(start)+1], " \n"); end >= len(start)/3 {
 		start = start[:end]
 	}
 	return start + "…"
-}
-
-// prefix returns the whole characters within the first limit bytes of s.
-func prefix(s string, limit int) string {
-	if len(s) <= limit {
-		return s
-	}
-	for limit > 0 && !utf8.RuneStart(s[limit]) {
-		limit--
-	}
-	return s[:limit]
 }
 
 // encodeHeader returns a title as the value of a header for a receiver that
@@ -72,8 +63,8 @@ func encodeHeader(title, separator string) string {
 	}
 
 	var words []string
-	for title != "" {
-		part := prefix(title, 39) // keeps "Subject: " and one word within 76 columns
+	for title = strings.ToValidUTF8(title, ""); title != ""; {
+		part := text.Truncate(title, 39) // keeps "Subject: " and one word within 76 columns
 		words = append(words, "=?UTF-8?B?"+base64.StdEncoding.EncodeToString([]byte(part))+"?=")
 		title = title[len(part):]
 	}

@@ -38,8 +38,8 @@ func TestStandardInputLimits(t *testing.T) {
 
 func TestReadLine(t *testing.T) {
 	for _, in := range []string{"a:b", "\ufeffa:b\r\nc", string(asUTF16("a:b\nc")), string(asUTF16("a:b"))} {
-		if got, err := cmdutil.ReadLine(strings.NewReader(in)); got != "a:b" || err != nil {
-			t.Errorf("%q: got %q, %v", in, got, err)
+		if got := cmdutil.ReadLine(strings.NewReader(in)); got != "a:b" {
+			t.Errorf("%q: got %q", in, got)
 		}
 	}
 }

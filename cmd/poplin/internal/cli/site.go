@@ -13,7 +13,6 @@ import (
 	"github.com/spf13/cobra"
 	"golang.org/x/term"
 
-	"github.com/poplin-net/poplin/cmd/internal/lists"
 	"github.com/poplin-net/poplin/cmd/poplin/api"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/author/remote"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/author/scaffold"
@@ -21,6 +20,7 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/exit"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/secrets"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/display"
+	"github.com/poplin-net/poplin/schema/lists"
 	"github.com/poplin-net/poplin/schema/source"
 	"github.com/poplin-net/poplin/schema/text"
 )
@@ -135,18 +135,14 @@ func readPasswords(c *cobra.Command, users []string) (passwords []string, err er
 // readPasswordLines waits for the end of the input only if it needs several lines, because their encoding is that of the whole.
 func readPasswordLines(in io.Reader, count int) ([]string, error) {
 	if count == 1 {
-		line, err := cmdutil.ReadLine(in)
-		return []string{line}, err
+		return []string{cmdutil.ReadLine(in)}, nil
 	}
 
 	content, err := io.ReadAll(io.LimitReader(in, source.MaxFile))
-	if err == nil {
-		content, err = text.Decode(content)
-	}
 	if err != nil {
 		return nil, fmt.Errorf("standard input: %w", err)
 	}
-	return lists.Map(strings.Split(string(content), "\n"), strings.TrimSpace), nil
+	return lists.Map(strings.Split(string(text.Decode(content)), "\n"), strings.TrimSpace), nil
 }
 
 // askPassword asks twice.

@@ -14,8 +14,9 @@ import (
 	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler"
 	"github.com/poplin-net/poplin/reconciler/view"
-	"github.com/poplin-net/poplin/reconciler/wake"
 	"github.com/poplin-net/poplin/schema"
+	"github.com/poplin-net/poplin/schema/lists"
+	"github.com/poplin-net/poplin/schema/wake"
 )
 
 // AddressOwners deletes the conntrack entries of pods that have ended, on any node,
@@ -101,12 +102,12 @@ func (o *AddressOwners) update(pods map[string][]record.Pod, now time.Time) {
 	}
 
 	for node, before := range last {
-		if !sameSlice(before, pods[node]) {
+		if !lists.Same(before, pods[node]) {
 			o.vacate(before, now)
 		}
 	}
 	for node, current := range pods {
-		if !sameSlice(last[node], current) {
+		if !lists.Same(last[node], current) {
 			o.occupy(current)
 		}
 	}
@@ -115,8 +116,6 @@ func (o *AddressOwners) update(pods map[string][]record.Pod, now time.Time) {
 		wake.Signal(o.wake)
 	}
 }
-
-func sameSlice(a, b []record.Pod) bool { return len(a) == len(b) && (len(a) == 0 || &a[0] == &b[0]) }
 
 func (o *AddressOwners) vacate(pods []record.Pod, now time.Time) {
 	for _, p := range pods {

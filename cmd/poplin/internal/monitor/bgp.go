@@ -72,7 +72,7 @@ func (b *bgpSessions) unserved(snap rounds.Snapshot) (lost []netip.Prefix) {
 }
 
 func (b *bgpSessions) check() {
-	table, err := sockets.ReadTCP()
+	table, err := sockets.Read(schema.TCP)
 	b.checked = time.Now()
 	if err != nil {
 		return

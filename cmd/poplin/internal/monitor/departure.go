@@ -8,7 +8,7 @@ import (
 
 	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds"
 	"github.com/poplin-net/poplin/overlay/record"
-	"github.com/poplin-net/poplin/reconciler/wake"
+	"github.com/poplin-net/poplin/schema/wake"
 )
 
 const (

@@ -9,10 +9,10 @@ import (
 	"strings"
 	"sync"
 
-	"github.com/poplin-net/poplin/cmd/internal/lists"
 	"github.com/poplin-net/poplin/cmd/poplin/api"
 	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/schema"
+	"github.com/poplin-net/poplin/schema/lists"
 )
 
 // maxSites limits the sites, and the projects that are not ok, on the first screen.

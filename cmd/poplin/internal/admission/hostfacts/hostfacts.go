@@ -18,10 +18,11 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/poplin-net/poplin/cmd/poplin/internal/admission/hostfit"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/monitor/sockets"
 	"github.com/poplin-net/poplin/reconciler/discovery/resolved"
 	"github.com/poplin-net/poplin/reconciler/object"
-	"github.com/poplin-net/poplin/reconciler/wake"
 	"github.com/poplin-net/poplin/schema"
+	"github.com/poplin-net/poplin/schema/wake"
 )
 
 const (
@@ -73,12 +74,22 @@ func Read() (hostfit.Facts, error) {
 	f.IPv6Disabled = readSetting("ipv6/conf/all/disable_ipv6") == "1" && !hasIPv6(f.Links)
 	f.Resolvers = slices.DeleteFunc(readResolvers(), func(a netip.Addr) bool { return slices.Contains(f.Managed, a) })
 
-	ssh := ReadSSHPorts()
 	for _, family := range []int{unix.AF_INET, unix.AF_INET6} {
-		errs = append(errs, readRoutes(&f, family, names), readRules(&f, family), readNeighbourTable(&f, family),
-			readListeners(&f, family, schema.TCP, ssh), readListeners(&f, family, schema.UDP, nil))
+		errs = append(errs, readRoutes(&f, family, names), readRules(&f, family), readNeighbourTable(&f, family))
 	}
+	errs = append(errs, readListeners(&f, schema.TCP, ReadSSHPorts()), readListeners(&f, schema.UDP, nil))
+
 	return f, errors.Join(slices.DeleteFunc(errs, isHarmless)...)
+}
+
+// readListeners adds the sockets that wait for others.
+func readListeners(f *hostfit.Facts, protocol schema.Protocol, sshPorts []uint16) error {
+	listeners, err := sockets.Listeners(protocol)
+	for _, s := range listeners {
+		isSSH := slices.Contains(sshPorts, s.Local.Port())
+		f.Listeners = append(f.Listeners, hostfit.Listener{Protocol: protocol, Address: s.Local, SSH: isSSH})
+	}
+	return err
 }
 
 // isHarmless reports whether an error says that the kernel lacks a feature, or that something

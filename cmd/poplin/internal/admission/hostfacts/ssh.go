@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strconv"
 
-	"github.com/poplin-net/poplin/cmd/internal/lists"
+	"github.com/poplin-net/poplin/schema/lists"
 )
 
 // ReadSSHPorts returns port 22, and those in the configuration of OpenSSH and of its socket unit.

@@ -37,7 +37,7 @@ func (c *checker) reportFamily(subject, what, remedy string) {
 func (c *checker) checkPodFamilies() {
 	pods := c.cluster.PodCIDRs
 	// Poplin switches IPv6 on for its own links, which is enough if that works.
-	if c.IPv6Disabled && !slices.ContainsFunc(c.Managed, netip.Addr.Is6) && hasFamily(pods, schema.IPv6) {
+	if c.IPv6Disabled && !slices.ContainsFunc(c.Managed, netip.Addr.Is6) && schema.HasFamily(pods, schema.IPv6) {
 		c.reportFamily("host", "the Cluster has IPv6 ranges, but IPv6 is disabled on this host",
 			"sysctl -w net.ipv6.conf.all.disable_ipv6=0  # also in /etc/sysctl.d; or remove the IPv6 ranges")
 	}
@@ -47,7 +47,7 @@ func (c *checker) checkPodFamilies() {
 	}
 	f := schema.FamilyOf(pods[0].Addr())
 	other := otherFamily(f)
-	if hasFamily(pods, other) || c.hasWayOut(f) || !c.hasWayOut(other) && containsFamily(c.underlayAddresses(), f) {
+	if schema.HasFamily(pods, other) || c.hasWayOut(f) || !c.hasWayOut(other) && containsFamily(c.underlayAddresses(), f) {
 		return // a host without any default route may be isolated on purpose
 	}
 

@@ -82,7 +82,7 @@ func (c *checker) needs(f Feature) (purpose string, fails bool) {
 
 // usesFamily reports whether the node has rules for a family: it is that of a range, or of the underlay.
 func (c *checker) usesFamily(f schema.Family) bool {
-	if hasFamily(c.cluster.PodCIDRs, f) {
+	if schema.HasFamily(c.cluster.PodCIDRs, f) {
 		return true
 	}
 	return c.hasUnderlay && containsFamily(c.underlay, f) && !containsFamily(c.underlay, otherFamily(f))

@@ -72,7 +72,7 @@ func (c *checker) isUsedByPeers(node *schema.Node, a netip.Addr) bool {
 	case schema.BackendNone:
 		return false
 	case schema.BackendHostGW:
-		return hasFamily(c.cluster.PodCIDRs, schema.FamilyOf(a))
+		return schema.HasFamily(c.cluster.PodCIDRs, schema.FamilyOf(a))
 	default:
 		return overlay.UnderlayFamily == "ipv4" && a.Is4() || overlay.UnderlayFamily == "ipv6" && a.Is6()
 	}
@@ -85,7 +85,7 @@ func (c *checker) mayBeTranslated(a netip.Addr) bool {
 	for _, l := range c.Links {
 		connected = append(connected, l.Addresses...)
 	}
-	return hasFamily(connected, schema.FamilyOf(a)) && !view.Owns(connected, a)
+	return schema.HasFamily(connected, schema.FamilyOf(a)) && !view.Owns(connected, a)
 }
 
 // checkVRF finds an underlay in a VRF. Poplin's sockets and routes are outside of it. The host's owner may
@@ -113,8 +113,4 @@ func (c *checker) checkVRF() {
 // hasFirstAddress reports whether a link has the address of this node that gossip uses.
 func (c *checker) hasFirstAddress(l Link) bool {
 	return slices.ContainsFunc(l.Addresses, func(p netip.Prefix) bool { return len(c.underlay) > 0 && p.Addr() == c.underlay[0] })
-}
-
-func hasFamily(ranges []netip.Prefix, f schema.Family) bool {
-	return slices.ContainsFunc(ranges, func(p netip.Prefix) bool { return schema.FamilyOf(p.Addr()) == f })
 }

@@ -18,9 +18,9 @@ import (
 
 	"github.com/boombuler/barcode/qr"
 
-	"github.com/poplin-net/poplin/cmd/internal/lists"
 	"github.com/poplin-net/poplin/reconciler/compile"
 	"github.com/poplin-net/poplin/schema"
+	"github.com/poplin-net/poplin/schema/lists"
 )
 
 // keepalive keeps the client's router open for pods that call it, in seconds.

@@ -82,7 +82,7 @@ func (c *checker) content(name string) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	return text.Decode(content)
+	return text.Decode(content), nil
 }
 
 func (c *checker) checkDocument(document deployer.Value) {

@@ -11,9 +11,10 @@ import (
 
 	deployer "github.com/poplin-net/poplin/cmd/internal/compose"
 	"github.com/poplin-net/poplin/cmd/internal/deploy"
-	"github.com/poplin-net/poplin/cmd/internal/lists"
 	"github.com/poplin-net/poplin/cmd/internal/places"
 	"github.com/poplin-net/poplin/schema"
+	"github.com/poplin-net/poplin/schema/lists"
+	"github.com/poplin-net/poplin/schema/text"
 )
 
 // ReadFile returns a file as a commit has it. The name is relative to the root of the documents.
@@ -52,7 +53,7 @@ func ReadLayout(p *schema.Project, read ReadFile) Layout {
 	dir := path.Dir(cmp.Or(files...))
 	dotEnv, err := inProject(path.Join(dir, ".env"))
 	name := "\nCOMPOSE_PROJECT_NAME=" + p.NameOnHost() + "\n"
-	variables := deployer.CommittedVariables(inProject, []byte(name+strings.TrimPrefix(string(dotEnv), "\ufeff")+name))
+	variables := deployer.CommittedVariables(inProject, []byte(name+text.TrimMark(string(dotEnv))+name))
 
 	r := &layoutReader{project: p, model: deployer.Read(inProject, files, variables), mounts: map[string][]sourcedMount{}}
 	if err == nil {

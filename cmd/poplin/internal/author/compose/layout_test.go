@@ -6,9 +6,9 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/poplin-net/poplin/cmd/internal/lists"
 	"github.com/poplin-net/poplin/cmd/internal/places"
 	"github.com/poplin-net/poplin/schema"
+	"github.com/poplin-net/poplin/schema/lists"
 )
 
 func TestReadLayout(t *testing.T) {

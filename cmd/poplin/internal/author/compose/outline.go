@@ -16,9 +16,9 @@ import (
 	"go.yaml.in/yaml/v4"
 
 	deployer "github.com/poplin-net/poplin/cmd/internal/compose"
-	"github.com/poplin-net/poplin/cmd/internal/lists"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/author/clone"
 	"github.com/poplin-net/poplin/schema"
+	"github.com/poplin-net/poplin/schema/lists"
 	"github.com/poplin-net/poplin/schema/text"
 )
 
@@ -205,7 +205,7 @@ func portNumber(text string) uint16 {
 
 // IsDocument reports whether a file seems to have documents, unlike a compose file or the settings of a program.
 func IsDocument(f schema.File) bool {
-	content, _ := text.Decode(f.Content) // the parser reports the error
+	content := text.Decode(f.Content)
 	return documentVersion.Match(content) || documentKind.Match(content)
 }
 

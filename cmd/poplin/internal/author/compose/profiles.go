@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/poplin-net/poplin/cmd/internal/lists"
+	"github.com/poplin-net/poplin/schema/lists"
 )
 
 // defaultProfile is the profile that an empty COMPOSE_PROFILES selects. It is not valid in spec.profiles.

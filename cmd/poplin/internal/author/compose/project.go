@@ -44,7 +44,7 @@ func ConfigOf(files []schema.File) *schema.Config {
 }
 
 func mentions(f schema.File, word string) bool {
-	content, _ := text.Decode(f.Content) // the parser reports the error
+	content := text.Decode(f.Content)
 	return bytes.Contains(content, []byte(word))
 }
 

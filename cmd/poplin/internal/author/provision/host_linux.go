@@ -15,6 +15,7 @@ import (
 	"github.com/poplin-net/poplin/cmd/internal/deploy"
 	"github.com/poplin-net/poplin/cmd/internal/notify"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/sync/gitsync"
+	"github.com/poplin-net/poplin/overlay/durable"
 	"github.com/poplin-net/poplin/reconciler/wireguard"
 )
 
@@ -56,12 +57,12 @@ func ReadHost(ctx context.Context, node, stateDir, gossipKey string) (Host, erro
 	}
 
 	var settings gitsync.Settings
-	if exists(gitsync.DefaultSettings) {
+	if durable.Exists(gitsync.DefaultSettings) {
 		if settings, err = gitsync.LoadSettings(gitsync.DefaultSettings); err != nil {
 			return h, err
 		}
 	}
-	if !exists(gossipKey) {
+	if !durable.Exists(gossipKey) {
 		gossipKey = ""
 	}
 	if h.Setup, err = Pack(settings, gossipKey); err != nil {
@@ -69,7 +70,7 @@ func ReadHost(ctx context.Context, node, stateDir, gossipKey string) (Host, erro
 	}
 
 	h.Setup.Deploy = isEnabled(ctx, deploy.Program) && !settings.NoSignatures
-	if isEnabled(ctx, notify.Program) && exists(notifySettings) {
+	if isEnabled(ctx, notify.Program) && durable.Exists(notifySettings) {
 		h.Setup.Notifications, err = os.ReadFile(notifySettings)
 	}
 	return h, err
@@ -81,7 +82,7 @@ func isEnabled(ctx context.Context, unit string) bool {
 
 // StartNotifier has poplin-notify test the settings of another host, and save them. A host that has settings keeps them.
 func StartNotifier(ctx context.Context, settings []byte, out io.Writer) error {
-	if settings == nil || exists(notifySettings) {
+	if settings == nil || durable.Exists(notifySettings) {
 		return nil
 	}
 

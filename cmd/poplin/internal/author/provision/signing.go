@@ -13,6 +13,7 @@ import (
 	"regexp"
 	"strings"
 
+	"github.com/poplin-net/poplin/overlay/durable"
 	"github.com/poplin-net/poplin/schema/text"
 )
 
@@ -51,7 +52,7 @@ var publicKey = regexp.MustCompile(`\b(ssh|ecdsa|sk)-\S+ AAAA\S+`)
 // defaultSSHKey returns a value for user.signingKey, or "".
 func defaultSSHKey(ctx context.Context) string {
 	for _, kind := range []string{"ed25519", "ecdsa", "rsa", "ed25519_sk", "ecdsa_sk"} {
-		if file := expandHome("~/.ssh/id_" + kind); exists(file) {
+		if file := expandHome("~/.ssh/id_" + kind); durable.Exists(file) {
 			return file
 		}
 	}
@@ -60,11 +61,6 @@ func defaultSSHKey(ctx context.Context) string {
 		return "key::" + key
 	}
 	return ""
-}
-
-func exists(file string) bool {
-	_, err := os.Stat(file)
-	return err == nil
 }
 
 func expandHome(file string) string {
@@ -126,7 +122,7 @@ func (t Trust) Describe(ctx context.Context) (lines []string) {
 		return []string{"whoever can push"}
 	}
 
-	signers, _ := text.Decode(t.SSHSigners) // the host reports the error
+	signers := text.Decode(t.SSHSigners)
 	for line := range strings.Lines(string(signers)) {
 		if line = strings.TrimSpace(line); line != "" && line[0] != '#' {
 			lines = append(lines, line)

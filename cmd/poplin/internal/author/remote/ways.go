@@ -12,7 +12,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/poplin-net/poplin/cmd/internal/lists"
+	"github.com/poplin-net/poplin/schema/lists"
 )
 
 // ConnectCommand is the subcommand of Command that calls ServeConnection.

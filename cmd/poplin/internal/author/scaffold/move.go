@@ -9,8 +9,8 @@ import (
 	"regexp"
 	"slices"
 
-	"github.com/poplin-net/poplin/cmd/internal/lists"
 	"github.com/poplin-net/poplin/schema"
+	"github.com/poplin-net/poplin/schema/lists"
 )
 
 // Move is the change of a Project that follows `poplin project move`.

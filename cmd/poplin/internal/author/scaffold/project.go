@@ -14,10 +14,10 @@ import (
 	"strings"
 
 	"github.com/poplin-net/poplin/cmd/internal/deploy"
-	"github.com/poplin-net/poplin/cmd/internal/lists"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/author/clone"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/author/compose"
 	"github.com/poplin-net/poplin/schema"
+	"github.com/poplin-net/poplin/schema/lists"
 	"github.com/poplin-net/poplin/schema/source"
 )
 

@@ -1,7 +1,6 @@
 package secrets
 
 import (
-	"bytes"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -13,8 +12,9 @@ import (
 
 	"go.yaml.in/yaml/v4"
 
-	"github.com/poplin-net/poplin/cmd/internal/lists"
 	"github.com/poplin-net/poplin/cmd/internal/sops"
+	"github.com/poplin-net/poplin/overlay/durable"
+	"github.com/poplin-net/poplin/schema/lists"
 	"github.com/poplin-net/poplin/schema/text"
 )
 
@@ -38,12 +38,12 @@ type config struct {
 func readConfig(dir string) (*config, error) {
 	c := &config{path: filepath.Join(dir, sops.ConfigFile), prefix: "."}
 	for above := dir; above != filepath.Dir(above); above = filepath.Dir(above) {
-		if file := filepath.Join(above, sops.ConfigFile); exists(file) && (above == dir || isInClone(above)) {
+		if file := filepath.Join(above, sops.ConfigFile); durable.Exists(file) && (above == dir || isInClone(above)) {
 			c.path = file
 			c.prefix, _ = filepath.Rel(above, dir) // both are absolute
 			break
 		}
-		if exists(filepath.Join(above, ".git")) {
+		if durable.Exists(filepath.Join(above, ".git")) {
 			break
 		}
 	}
@@ -54,10 +54,7 @@ func readConfig(dir string) (*config, error) {
 	}
 
 	if err == nil {
-		content, err = text.Decode(content)
-	}
-	if err == nil {
-		c.source = bytes.ReplaceAll(content, []byte("\r\n"), []byte("\n"))
+		c.source = text.Decode(content)
 		err = c.parse(c.source)
 	}
 	if err != nil {
@@ -66,13 +63,8 @@ func readConfig(dir string) (*config, error) {
 	return c, nil
 }
 
-func exists(file string) bool {
-	_, err := os.Stat(file)
-	return err == nil
-}
-
 func isInClone(dir string) bool {
-	return exists(filepath.Join(dir, ".git")) || (dir != filepath.Dir(dir) && isInClone(filepath.Dir(dir)))
+	return durable.Exists(filepath.Join(dir, ".git")) || (dir != filepath.Dir(dir) && isInClone(filepath.Dir(dir)))
 }
 
 func (c *config) parse(content []byte) error {

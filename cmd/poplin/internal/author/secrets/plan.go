@@ -9,9 +9,10 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/poplin-net/poplin/cmd/internal/lists"
 	"github.com/poplin-net/poplin/cmd/internal/sops"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/author/clone"
+	"github.com/poplin-net/poplin/overlay/durable"
+	"github.com/poplin-net/poplin/schema/lists"
 )
 
 // planRules brings the recipients up to date, and returns the rules that follow. It writes nothing.
@@ -79,7 +80,7 @@ func (u *updater) noteOtherReaders(rules []*rule) {
 	var keys []string
 	for _, r := range rules {
 		own, _ := r.recipients()
-		keys = union(keys, own)
+		keys = lists.Union(keys, own)
 	}
 
 	listed := lists.Map(u.recipients.all(), func(r recipient) string { return r.key })
@@ -96,7 +97,7 @@ func (u *updater) addFirstAuthor(ctx context.Context, rules []*rule) error {
 	}
 
 	key := ownKey()
-	isFirstRun := !exists(filepath.Join(u.Dir, recipientsFile))
+	isFirstRun := !durable.Exists(filepath.Join(u.Dir, recipientsFile))
 	if !slices.ContainsFunc(rules, lacksPerson) && (!isFirstRun || key == "") {
 		return nil
 	}

@@ -48,12 +48,9 @@ func readRecipients(dir string) (*recipients, error) {
 	} else if err != nil {
 		return nil, err
 	}
-	if content, err = text.Decode(content); err != nil {
-		return nil, fmt.Errorf("%s: %w", recipientsFile, err)
-	}
 
 	r := &recipients{nodes: map[string]string{}}
-	for i, line := range lineEnd.Split(strings.TrimRight(string(content), "\r\n"), -1) {
+	for i, line := range lineEnd.Split(strings.TrimRight(string(text.Decode(content)), "\r\n"), -1) {
 		if !r.add(strings.TrimSpace(line)) {
 			// The line may have a private key.
 			return nil, fmt.Errorf("line %d of %s must be `author NAME KEY`, with a public key that starts with "+

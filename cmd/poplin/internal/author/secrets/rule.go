@@ -9,8 +9,8 @@ import (
 
 	"go.yaml.in/yaml/v4"
 
-	"github.com/poplin-net/poplin/cmd/internal/lists"
 	"github.com/poplin-net/poplin/cmd/internal/sops"
+	"github.com/poplin-net/poplin/schema/lists"
 )
 
 // mark starts the comment of each line that this package keeps. The other constants may follow it.
@@ -104,7 +104,7 @@ func (r *rule) recipients() (age []string, others int) {
 	}
 
 	keys, _ := r.keys() // fill reports the error
-	age = union(keys["age"], nil)
+	age = lists.Union(keys["age"], nil)
 	delete(keys, "age")
 	delete(keys, "aws_profile")
 	return age, len(slices.Concat(slices.Collect(maps.Values(keys))...))

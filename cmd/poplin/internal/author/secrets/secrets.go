@@ -13,10 +13,10 @@ import (
 	"strings"
 
 	"github.com/poplin-net/poplin/cmd/internal/deploy"
-	"github.com/poplin-net/poplin/cmd/internal/lists"
 	"github.com/poplin-net/poplin/cmd/internal/sops"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/author/clone"
 	"github.com/poplin-net/poplin/schema"
+	"github.com/poplin-net/poplin/schema/lists"
 )
 
 // tree is a directory of documents, as far as its Projects decrypt files. All paths are relative to it, and have no links.
@@ -51,7 +51,7 @@ func openTree(dir string, config *schema.Config, work *clone.WorkTree) *tree {
 
 	for _, p := range decrypting(config) {
 		if folder, err := work.Resolve(p.Path); err == nil {
-			t.folders[folder] = union(t.folders[folder], p.Nodes)
+			t.folders[folder] = lists.Union(t.folders[folder], p.Nodes)
 		}
 
 		origins, _ := deploy.Origins(work, p.Path)
@@ -72,7 +72,7 @@ func openTree(dir string, config *schema.Config, work *clone.WorkTree) *tree {
 	for inner := range t.folders {
 		for outer, nodes := range t.folders {
 			if strings.HasPrefix(inner, outer+"/") {
-				t.folders[inner] = union(t.folders[inner], nodes)
+				t.folders[inner] = lists.Union(t.folders[inner], nodes)
 			}
 		}
 	}
@@ -90,7 +90,7 @@ func (t *tree) addFile(p *schema.Project, name, onHost string, nameErr error) {
 		t.files = append(t.files, f)
 	}
 
-	f.nodes = union(f.nodes, p.Nodes)
+	f.nodes = lists.Union(f.nodes, p.Nodes)
 	if f.err == nil {
 		f.parsed, f.err = sops.Parse(onHost, f.content)
 	}
@@ -99,14 +99,10 @@ func (t *tree) addFile(p *schema.Project, name, onHost string, nameErr error) {
 	}
 }
 
-func union(a, b []string) []string {
-	return slices.Compact(slices.Sorted(slices.Values(slices.Concat(a, b))))
-}
-
 // nodes returns those that run a Project that decrypts files.
 func (t *tree) nodes() (names []string) {
 	for _, p := range decrypting(t.config) {
-		names = union(names, p.Nodes)
+		names = lists.Union(names, p.Nodes)
 	}
 	return names
 }

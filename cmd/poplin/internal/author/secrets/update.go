@@ -12,11 +12,11 @@ import (
 	"path/filepath"
 	"slices"
 
-	"github.com/poplin-net/poplin/cmd/internal/lists"
 	"github.com/poplin-net/poplin/cmd/internal/sops"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/author/clone"
 	"github.com/poplin-net/poplin/overlay/durable"
 	"github.com/poplin-net/poplin/schema"
+	"github.com/poplin-net/poplin/schema/lists"
 )
 
 // Update is one run of `poplin secrets`.
@@ -45,7 +45,7 @@ type updater struct {
 
 // Run writes the recipients, the rules and the files. It goes on after a file that the user cannot decrypt.
 func (u Update) Run(ctx context.Context) (err error) {
-	if len(decrypting(u.Documents)) == 0 && !exists(filepath.Join(u.Dir, recipientsFile)) {
+	if len(decrypting(u.Documents)) == 0 && !durable.Exists(filepath.Join(u.Dir, recipientsFile)) {
 		return errors.New("no Project decrypts files; add `decrypt: true` to the spec of one")
 	}
 	if err := FindProgram(); err != nil {
@@ -97,7 +97,7 @@ func (u *updater) updateFile(ctx context.Context, p *program, f *file) error {
 
 	wanted, others := p.rules.ruleFor(f.name).recipients()
 	added := lists.Without(wanted, f.parsed.Recipients())
-	removed := lists.Without(union(f.parsed.Recipients(), u.formerKeys[f.name]), wanted)
+	removed := lists.Without(lists.Union(f.parsed.Recipients(), u.formerKeys[f.name]), wanted)
 	if len(added)+len(removed)+others+f.parsed.OtherKeys == 0 {
 		return nil
 	}

@@ -2,7 +2,6 @@ package cmdutil
 
 import (
 	"bufio"
-	"bytes"
 	"errors"
 	"fmt"
 	"io"
@@ -100,28 +99,13 @@ func ReadStdin(in io.Reader) (source.Tree, error) {
 // ReadText reads a file that a person may have saved, see text.Decode.
 func ReadText(path string) ([]byte, error) {
 	content, err := os.ReadFile(path)
-	if err != nil {
-		return nil, err
-	}
-
-	if content, err = text.Decode(content); err != nil {
-		return nil, fmt.Errorf("%s: %w", path, err)
-	}
-	return content, nil
+	return text.Decode(content), err
 }
 
 // ReadLine returns the first line of standard input, without waiting for more.
-func ReadLine(in io.Reader) (string, error) {
-	line, _ := bufio.NewReader(io.LimitReader(in, source.MaxFile)).ReadBytes('\n') // the line may have no end
-	if len(line)%2 == 1 && bytes.HasPrefix(line, []byte("\xff\xfe")) {
-		line = append(line, 0) // the second byte of the newline in UTF-16
-	}
-
-	line, err := text.Decode(line)
-	if err != nil {
-		return "", fmt.Errorf("standard input: %w", err)
-	}
-	return string(bytes.TrimSpace(line)), nil
+func ReadLine(in io.Reader) string {
+	line, _ := bufio.NewReader(text.NewReader(io.LimitReader(in, source.MaxFile))).ReadString('\n') // the line may have no end
+	return strings.TrimSpace(line)
 }
 
 func Confirmed(c *cobra.Command, question string) bool {

@@ -21,7 +21,7 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/page"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/display"
 	"github.com/poplin-net/poplin/cmd/poplin/lab"
-	"github.com/poplin-net/poplin/reconciler/wake"
+	"github.com/poplin-net/poplin/schema/wake"
 )
 
 func newLabUICommand(name *string) *cobra.Command {

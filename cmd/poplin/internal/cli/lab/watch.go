@@ -19,6 +19,7 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/internal/rollout/progress"
 	"github.com/poplin-net/poplin/cmd/poplin/lab"
 	"github.com/poplin-net/poplin/schema"
+	"github.com/poplin-net/poplin/schema/text"
 )
 
 const (
@@ -173,7 +174,7 @@ func labState(s api.Status, err error, peers int) string {
 	case !s.Ready:
 		return "starting"
 	case !s.InSync && s.LastApply != nil && s.LastApply.Error != "":
-		return "not in sync: " + shorten(s.LastApply.Error)
+		return "not in sync: " + text.Clip(s.LastApply.Error, maxErrorLength)
 	case !s.InSync:
 		return "not in sync"
 	case alive < peers:
@@ -182,14 +183,8 @@ func labState(s api.Status, err error, peers int) string {
 	return stateInSync
 }
 
-// shorten truncates an error message to fit on a line.
-func shorten(text string) string {
-	const maxLength = 160
-	if runes := []rune(text); len(runes) > maxLength {
-		return string(runes[:maxLength]) + "…"
-	}
-	return text
-}
+// maxErrorLength keeps an error message on about one line.
+const maxErrorLength = 160
 
 // rowText formats the state of a node for follow.
 func rowText(row nodeRow) string {

@@ -206,7 +206,7 @@ func (p *planCommand) plan(c *cobra.Command) (plan api.Plan, err error) {
 	}
 	if p.output == "markdown" || p.output == "json" && base != nil { // a job passes on only the standard output
 		for _, d := range read.Warnings {
-			plan.Notes = append(plan.Notes, validate.WithoutSeverity(d))
+			plan.Notes = append(plan.Notes, d.WithoutSeverity())
 		}
 	}
 	return plan, nil

@@ -12,12 +12,12 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/poplin-net/poplin/cmd/internal/deploy"
-	"github.com/poplin-net/poplin/cmd/internal/lists"
 	"github.com/poplin-net/poplin/cmd/poplin/api"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/author/provision"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/author/remote"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/cmdutil"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/exit"
+	"github.com/poplin-net/poplin/schema/lists"
 )
 
 // ServeOrder becomes poplin-deploy, if the order is meant for this host. A rule of sudo therefore needs to name only poplin.

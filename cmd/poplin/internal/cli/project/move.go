@@ -11,13 +11,13 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/poplin-net/poplin/cmd/internal/deploy"
-	"github.com/poplin-net/poplin/cmd/internal/lists"
 	"github.com/poplin-net/poplin/cmd/poplin/api"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/author/remote"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/author/scaffold"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/exit"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/secrets"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/display"
+	"github.com/poplin-net/poplin/schema/lists"
 )
 
 const moveHelp = `Stop a project, and copy its data to another host. It starts there with the

@@ -136,7 +136,7 @@ func draftForHost(c *cobra.Command, r initRequest) ([]schema.File, error) {
 
 		// The next host is somewhere on the internet, too.
 		if !c.Flags().Changed("mesh") {
-			f.mesh = !nodekeys.IsBehindNAT(addresses[0])
+			f.mesh = !schema.IsBehindNAT(addresses[0])
 		}
 	}
 
@@ -146,7 +146,7 @@ func draftForHost(c *cobra.Command, r initRequest) ([]schema.File, error) {
 
 // stableAddresses leaves out the IPv6 address of a host behind NAT, whose provider may change it any night.
 func stableAddresses(underlay []netip.Addr) []netip.Addr {
-	if slices.ContainsFunc(underlay, nodekeys.IsBehindNAT) {
+	if slices.ContainsFunc(underlay, schema.IsBehindNAT) {
 		return underlay[:1]
 	}
 	return underlay

@@ -91,9 +91,7 @@ func (f *syncSetupFlags) run(c *cobra.Command, args []string) (err error) {
 		f.URL = args[0]
 	}
 	if f.URL == "-" {
-		if f.URL, err = cmdutil.ReadLine(c.InOrStdin()); err != nil {
-			return err
-		}
+		f.URL = cmdutil.ReadLine(c.InOrStdin())
 	}
 
 	switch h, isRemote := cmdutil.RemoteHost(c); {

@@ -11,6 +11,7 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/internal/display"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/rollout/progress"
 	"github.com/poplin-net/poplin/overlay/record"
+	"github.com/poplin-net/poplin/schema/text"
 )
 
 // maxProblemWidth limits the characters of a problem in the table of peers. JSON has the rest.
@@ -116,16 +117,12 @@ func peerMessage(s api.Status, p api.Peer) string {
 
 // healthMessage returns the worst problem of a node and the number of the others, or "".
 func healthMessage(h record.Health) string {
-	text := h.Worst.What
-	if characters := []rune(text); len(characters) > maxProblemWidth {
-		text = string(characters[:maxProblemWidth-1]) + "…"
-	}
-
-	if text != "" && !h.Worst.Critical {
-		text = "warning: " + text
+	message := text.Clip(h.Worst.What, maxProblemWidth)
+	if message != "" && !h.Worst.Critical {
+		message = "warning: " + message
 	}
 	if more := h.Critical + h.Warnings - 1; more > 0 {
-		text += fmt.Sprintf(" (and %d more)", more)
+		message += fmt.Sprintf(" (and %d more)", more)
 	}
-	return text
+	return message
 }

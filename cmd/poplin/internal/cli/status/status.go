@@ -18,7 +18,7 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/internal/display"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/rollout/progress"
 	"github.com/poplin-net/poplin/overlay/record"
-	"github.com/poplin-net/poplin/reconciler/wake"
+	"github.com/poplin-net/poplin/schema/wake"
 )
 
 const statusHelp = `Show the status of this node, its peers, and the problems that need attention.

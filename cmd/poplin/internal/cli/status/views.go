@@ -7,7 +7,6 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/poplin-net/poplin/cmd/internal/lists"
 	"github.com/poplin-net/poplin/cmd/poplin/api"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/exit"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/display"
@@ -15,6 +14,7 @@ import (
 	policies "github.com/poplin-net/poplin/cmd/poplin/internal/subjects/policies/view"
 	projects "github.com/poplin-net/poplin/cmd/poplin/internal/subjects/projects/view"
 	web "github.com/poplin-net/poplin/cmd/poplin/internal/subjects/web/view"
+	"github.com/poplin-net/poplin/schema/lists"
 )
 
 // views has the parts of the status, in the order of the help text.

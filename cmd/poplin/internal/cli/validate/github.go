@@ -32,7 +32,7 @@ func WriteAnnotations(w io.Writer, dir string, diagnostics schema.Diagnostics) {
 			properties = append(properties, fmt.Sprintf("line=%d,endLine=%[1]d,col=%d,endColumn=%d", d.Line, d.Column, d.Column+d.Width-1))
 		}
 
-		display.Printf(w, "::%s %s::%s\n", d.Severity, strings.Join(properties, ","), escapeMessage.Replace(WithoutSeverity(d)))
+		display.Printf(w, "::%s %s::%s\n", d.Severity, strings.Join(properties, ","), escapeMessage.Replace(d.WithoutSeverity()))
 	}
 }
 
@@ -45,9 +45,4 @@ func pathInWorkspace(dir string) string {
 		return relative
 	}
 	return dir
-}
-
-// WithoutSeverity returns the place and the message of a diagnostic.
-func WithoutSeverity(d schema.Diagnostic) string {
-	return strings.Replace(d.String(), string(d.Severity)+": ", "", 1)
 }

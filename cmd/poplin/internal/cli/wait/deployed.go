@@ -10,7 +10,7 @@ import (
 
 	"github.com/poplin-net/poplin/cmd/poplin/internal/rollout/progress"
 	projects "github.com/poplin-net/poplin/cmd/poplin/internal/subjects/projects/view"
-	"github.com/poplin-net/poplin/reconciler/wake"
+	"github.com/poplin-net/poplin/schema/wake"
 )
 
 const (

@@ -9,9 +9,9 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/poplin-net/poplin/cmd/internal/lists"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/display"
-	"github.com/poplin-net/poplin/reconciler/wake"
+	"github.com/poplin-net/poplin/schema/lists"
+	"github.com/poplin-net/poplin/schema/wake"
 )
 
 // A reasonLog prints at most maxDetails lines and a heading in each reasonInterval. A shorter wait prints nothing.

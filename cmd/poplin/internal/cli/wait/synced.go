@@ -17,7 +17,7 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/internal/rollout/progress"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/sync/gitsync"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/sync/syncstate"
-	"github.com/poplin-net/poplin/reconciler/wake"
+	"github.com/poplin-net/poplin/schema/wake"
 )
 
 const (

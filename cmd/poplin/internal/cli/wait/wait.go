@@ -19,8 +19,8 @@ import (
 	members "github.com/poplin-net/poplin/cmd/poplin/internal/subjects/members/view"
 	projects "github.com/poplin-net/poplin/cmd/poplin/internal/subjects/projects/view"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/sync/gitsync"
-	"github.com/poplin-net/poplin/reconciler/wake"
 	"github.com/poplin-net/poplin/schema"
+	"github.com/poplin-net/poplin/schema/wake"
 )
 
 const waitHelp = `Wait until this node has reached a state:

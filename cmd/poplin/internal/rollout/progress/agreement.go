@@ -3,8 +3,8 @@ package progress
 import (
 	"fmt"
 
-	"github.com/poplin-net/poplin/cmd/internal/lists"
 	"github.com/poplin-net/poplin/cmd/poplin/api"
+	"github.com/poplin-net/poplin/schema/lists"
 )
 
 // Disagreement describes how the nodes' views of the cluster differ, or

@@ -10,7 +10,7 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/revision"
 	"github.com/poplin-net/poplin/overlay/peerlist"
 	"github.com/poplin-net/poplin/overlay/record"
-	"github.com/poplin-net/poplin/reconciler/wake"
+	"github.com/poplin-net/poplin/schema/wake"
 )
 
 // Node is what a probation needs from the daemon. Any goroutine may call its functions.

@@ -21,8 +21,8 @@ import (
 	"github.com/poplin-net/poplin/reconciler/compile"
 	"github.com/poplin-net/poplin/reconciler/linux"
 	"github.com/poplin-net/poplin/reconciler/object"
-	"github.com/poplin-net/poplin/reconciler/wake"
 	"github.com/poplin-net/poplin/schema"
+	"github.com/poplin-net/poplin/schema/wake"
 )
 
 // attachTimeout is how long a plugin waits for a container's network.

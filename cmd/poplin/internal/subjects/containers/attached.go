@@ -9,10 +9,10 @@ import (
 	"strings"
 	"sync"
 
-	"github.com/poplin-net/poplin/cmd/internal/lists"
 	"github.com/poplin-net/poplin/cmd/poplin/api"
 	"github.com/poplin-net/poplin/overlay/durable"
 	"github.com/poplin-net/poplin/schema"
+	"github.com/poplin-net/poplin/schema/lists"
 )
 
 // Attached are the containers to which this daemon gave a network, because a plugin of

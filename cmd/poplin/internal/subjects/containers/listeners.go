@@ -77,9 +77,9 @@ func (l *Listeners) Problems(snap rounds.Snapshot) (out []record.Problem) {
 }
 
 // Sockets lists the TCP sockets of the container.
-func (c Container) Sockets(enter EnterFunc) (table []sockets.TCP, err error) {
+func (c Container) Sockets(enter EnterFunc) (table []sockets.Socket, err error) {
 	err = enter(c.NetnsName(), func() (err error) {
-		table, err = sockets.ReadTCP()
+		table, err = sockets.Read(schema.TCP)
 		return err
 	})
 	return table, err
@@ -87,14 +87,14 @@ func (c Container) Sockets(enter EnterFunc) (table []sockets.TCP, err error) {
 
 // ListenerFault returns why Services cannot reach a container at their target ports, or "".
 // A port without any listener may be unused, so it is a fault only if no other port works.
-func (c Container) ListenerFault(table []sockets.TCP, targets []schema.ContainerPort) string {
-	serves := func(s sockets.TCP) bool {
+func (c Container) ListenerFault(table []sockets.Socket, targets []schema.ContainerPort) string {
+	serves := func(s sockets.Socket) bool {
 		return s.Local.Addr().IsUnspecified() || slices.Contains(c.Addresses, s.Local.Addr())
 	}
 
 	servesAny := false
 	for _, target := range targets {
-		listeners := slices.DeleteFunc(slices.Clone(table), func(s sockets.TCP) bool {
+		listeners := slices.DeleteFunc(slices.Clone(table), func(s sockets.Socket) bool {
 			return s.State != sockets.Listen || s.Local.Port() != target.Port
 		})
 

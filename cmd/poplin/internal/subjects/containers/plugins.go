@@ -9,12 +9,12 @@ import (
 	"sync"
 	"time"
 
-	"github.com/poplin-net/poplin/cmd/internal/lists"
 	"github.com/poplin-net/poplin/cmd/poplin/api"
 	"github.com/poplin-net/poplin/cmd/poplin/planner"
 	"github.com/poplin-net/poplin/overlay/record"
-	"github.com/poplin-net/poplin/reconciler/wake"
+	"github.com/poplin-net/poplin/schema/lists"
 	"github.com/poplin-net/poplin/schema/text"
+	"github.com/poplin-net/poplin/schema/wake"
 )
 
 const (

@@ -7,9 +7,9 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/poplin-net/poplin/cmd/internal/lists"
 	"github.com/poplin-net/poplin/reconciler/services"
 	"github.com/poplin-net/poplin/schema"
+	"github.com/poplin-net/poplin/schema/lists"
 )
 
 // Comparison has the cluster before and after a change, and collects the effects.
@@ -89,6 +89,14 @@ func (c *Comparison) AddSetting(e Effect) {
 
 // Unset is the value of a setting that is an empty list, or the number 0.
 const Unset = "none"
+
+// Either returns one of two texts, for the tables of settings.
+func Either(condition bool, yes, no string) string {
+	if condition {
+		return yes
+	}
+	return no
+}
 
 // ListText returns the value of a setting that is a list.
 func ListText[T fmt.Stringer](list []T) string {

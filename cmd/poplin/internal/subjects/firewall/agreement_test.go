@@ -11,7 +11,6 @@ import (
 
 	"pgregory.net/rapid"
 
-	"github.com/poplin-net/poplin/cmd/internal/lists"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/contract"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/firewall/access"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/firewall/rules"
@@ -20,6 +19,7 @@ import (
 	"github.com/poplin-net/poplin/reconciler/hosttest"
 	"github.com/poplin-net/poplin/reconciler/nft/ruleset"
 	"github.com/poplin-net/poplin/schema"
+	"github.com/poplin-net/poplin/schema/lists"
 	"github.com/poplin-net/poplin/schema/parser"
 )
 

@@ -10,9 +10,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/poplin-net/poplin/cmd/internal/lists"
 	"github.com/poplin-net/poplin/cmd/poplin/api"
-	"github.com/poplin-net/poplin/cmd/poplin/internal/admission/hostfacts"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/monitor/sockets"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/contract"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/firewall/access"
@@ -22,6 +21,7 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/planner"
 	"github.com/poplin-net/poplin/reconciler/docker"
 	"github.com/poplin-net/poplin/schema"
+	"github.com/poplin-net/poplin/schema/lists"
 )
 
 // firstEphemeralPort is where Linux begins to choose the ports of clients by default.
@@ -29,8 +29,8 @@ const firstEphemeralPort = 32768
 
 // listeningPorts returns the ports whose denied clients the table records, sorted. The caller holds f.mu.
 func (f *Firewall) listeningPorts(r access.Ruleset) ([]schema.Ports, error) {
-	tcp, tcpErr := hostfacts.ReadListeners(schema.TCP)
-	udp, udpErr := hostfacts.ReadListeners(schema.UDP)
+	tcp, tcpErr := sockets.Listeners(schema.TCP)
+	udp, udpErr := sockets.Listeners(schema.UDP)
 
 	var out []schema.Ports
 	seen := map[uint16]bool{}

@@ -8,7 +8,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/poplin-net/poplin/cmd/internal/lists"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/admission/hostfit"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/delivery"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds"
@@ -17,8 +16,9 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/firewall/host"
 	"github.com/poplin-net/poplin/cmd/poplin/planner"
 	"github.com/poplin-net/poplin/overlay/durable"
-	"github.com/poplin-net/poplin/reconciler/wake"
 	"github.com/poplin-net/poplin/schema"
+	"github.com/poplin-net/poplin/schema/lists"
+	"github.com/poplin-net/poplin/schema/wake"
 )
 
 // saved is the content of durable.Firewall. A host without a firewall has no such file.

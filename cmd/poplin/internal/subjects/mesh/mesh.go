@@ -31,8 +31,8 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds"
 	"github.com/poplin-net/poplin/cmd/poplin/planner"
 	"github.com/poplin-net/poplin/overlay/probe"
-	"github.com/poplin-net/poplin/reconciler/wake"
 	"github.com/poplin-net/poplin/reconciler/wireguard"
+	"github.com/poplin-net/poplin/schema/wake"
 )
 
 // Mesh follows the paths to all peers. Without a mesh in the documents it is idle. It is safe for concurrent use.

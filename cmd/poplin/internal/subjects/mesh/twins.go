@@ -11,8 +11,8 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds"
 	"github.com/poplin-net/poplin/cmd/poplin/planner"
 	"github.com/poplin-net/poplin/overlay/record"
-	"github.com/poplin-net/poplin/reconciler/wake"
 	"github.com/poplin-net/poplin/schema"
+	"github.com/poplin-net/poplin/schema/wake"
 )
 
 // A peer must miss solicitations for a minute. That outlasts both the detection of a failure and the start of a switch port.
@@ -58,9 +58,8 @@ func PoolAddresses(in planner.Inputs) []netip.Addr {
 // poolAddress returns the address and prefix length of this host in the network of a private pool.
 // It returns zero values if a router identifies the site, or the link is broken.
 func poolAddress(in planner.Inputs, pool schema.AddrRange) (link string, own netip.Prefix) {
-	isShared := netip.PrefixFrom(netip.AddrFrom4([4]byte{100, 64}), 10).Contains(pool.First) // RFC 6598
 	l, isBroken := in.BrokenLinkTo(pool.First)
-	if isBroken || !slices.Contains(in.Routers, noRouter) || (!pool.First.IsPrivate() && !isShared) {
+	if isBroken || !slices.Contains(in.Routers, noRouter) || !schema.IsBehindNAT(pool.First) {
 		return "", netip.Prefix{}
 	}
 

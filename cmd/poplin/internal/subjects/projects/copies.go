@@ -7,9 +7,9 @@ import (
 	"slices"
 
 	"github.com/poplin-net/poplin/cmd/internal/deploy"
-	"github.com/poplin-net/poplin/cmd/internal/lists"
 	"github.com/poplin-net/poplin/cmd/poplin/api"
 	"github.com/poplin-net/poplin/schema"
+	"github.com/poplin-net/poplin/schema/lists"
 )
 
 // currentHolds gives the holds of a node the names that their Projects have now. Data belongs to the name in Docker.

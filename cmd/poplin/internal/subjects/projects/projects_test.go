@@ -374,7 +374,7 @@ func TestClientsAreFound(t *testing.T) {
 
 	check := func(at netip.Addr, want bool) {
 		t.Helper()
-		if table, err := sockets.ReadTCP(); err != nil || hasClient(table, []netip.Addr{at}) != want {
+		if table, err := sockets.Read(schema.TCP); err != nil || hasClient(table, []netip.Addr{at}) != want {
 			t.Errorf("a client at %s: want %v; error %v", at, want, err)
 		}
 	}

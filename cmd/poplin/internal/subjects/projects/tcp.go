@@ -16,7 +16,7 @@ func (p *Projects) isIdle(c containers.Container) bool {
 }
 
 // hasClient reports whether another host is connected to a listener at one of some addresses.
-func hasClient(table []sockets.TCP, addresses []netip.Addr) bool {
+func hasClient(table []sockets.Socket, addresses []netip.Addr) bool {
 	listens := map[uint16]bool{}
 	for _, s := range table {
 		if s.State == sockets.Listen {
@@ -24,7 +24,7 @@ func hasClient(table []sockets.TCP, addresses []netip.Addr) bool {
 		}
 	}
 
-	return slices.ContainsFunc(table, func(s sockets.TCP) bool {
+	return slices.ContainsFunc(table, func(s sockets.Socket) bool {
 		isOpen := s.State == sockets.Established || s.State == sockets.SynReceived || s.State == sockets.FinWait1
 		return isOpen && listens[s.Local.Port()] && slices.Contains(addresses, s.Local.Addr()) && s.Remote.Addr() != s.Local.Addr()
 	})

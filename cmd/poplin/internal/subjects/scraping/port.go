@@ -21,7 +21,7 @@ import (
 	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/reconciler/listen"
 	"github.com/poplin-net/poplin/reconciler/view"
-	"github.com/poplin-net/poplin/reconciler/wake"
+	"github.com/poplin-net/poplin/schema/wake"
 )
 
 // Off is the value of --metrics-address that keeps the port closed, whatever the Cluster says.

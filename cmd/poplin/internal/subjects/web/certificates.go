@@ -9,8 +9,8 @@ import (
 
 	"github.com/poplin-net/poplin/cmd/internal/ingress"
 	"github.com/poplin-net/poplin/cmd/poplin/api"
-	"github.com/poplin-net/poplin/reconciler/wake"
 	"github.com/poplin-net/poplin/schema"
+	"github.com/poplin-net/poplin/schema/wake"
 )
 
 // addCertificates tells a proxy which certificates it needs, and where it orders them.

@@ -2,11 +2,11 @@ package web
 
 import (
 	"net/netip"
-	"slices"
 	"strings"
 
 	"github.com/poplin-net/poplin/cmd/internal/ingress"
 	"github.com/poplin-net/poplin/schema"
+	"github.com/poplin-net/poplin/schema/lists"
 )
 
 // addIdentities finds the backends of a table that are restricted, and those that trust the headers of a login. An application
@@ -42,7 +42,7 @@ func (r round) addIdentities(t *ingress.Table, client []netip.Addr) {
 		for _, a := range applicationsOf(route) {
 			restricted[a] = true
 			if route.Options.HasLogin() {
-				trusted[a] = union(trusted[a], ingress.IdentityHeaders(route.Options))
+				trusted[a] = lists.Union(trusted[a], ingress.IdentityHeaders(route.Options))
 			}
 		}
 	}
@@ -58,12 +58,8 @@ func (r round) addIdentities(t *ingress.Table, client []netip.Addr) {
 				t.Restricted[route.Application] = true
 			}
 			if headers, found := trusted[a]; found {
-				t.Identities[route.Application] = union(t.Identities[route.Application], headers)
+				t.Identities[route.Application] = lists.Union(t.Identities[route.Application], headers)
 			}
 		}
 	}
-}
-
-func union(a, b []string) []string {
-	return slices.Compact(slices.Sorted(slices.Values(slices.Concat(a, b))))
 }

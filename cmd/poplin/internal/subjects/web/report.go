@@ -11,6 +11,7 @@ import (
 
 	"github.com/poplin-net/poplin/cmd/internal/ingress"
 	"github.com/poplin-net/poplin/overlay/record"
+	"github.com/poplin-net/poplin/schema/text"
 )
 
 // maxText limits the texts of a report, in bytes.
@@ -127,6 +128,6 @@ func readKnown[K comparable, T any](array json.RawMessage, known map[K]bool, key
 }
 
 // cut returns a copy of the start of a text, which keeps none of the rest in memory.
-func cut(text string) string {
-	return strings.Clone(strings.ToValidUTF8(text[:min(len(text), maxText)], ""))
+func cut(s string) string {
+	return strings.Clone(text.Truncate(s, maxText))
 }

@@ -14,7 +14,7 @@ import (
 
 	"github.com/poplin-net/poplin/cmd/internal/companion"
 	"github.com/poplin-net/poplin/cmd/internal/ingress"
-	"github.com/poplin-net/poplin/reconciler/wake"
+	"github.com/poplin-net/poplin/schema/wake"
 )
 
 const (

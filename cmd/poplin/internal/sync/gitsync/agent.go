@@ -18,8 +18,8 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/poplin-net/poplin/cmd/poplin/internal/sync/syncstate"
-	"github.com/poplin-net/poplin/reconciler/wake"
 	"github.com/poplin-net/poplin/schema/parser"
+	"github.com/poplin-net/poplin/schema/wake"
 )
 
 const (

@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"github.com/poplin-net/poplin/cmd/poplin/internal/sync/syncstate"
-	"github.com/poplin-net/poplin/reconciler/wake"
+	"github.com/poplin-net/poplin/schema/wake"
 )
 
 // controlSocket takes one Request on each connection, and answers with an Outcome. Only the agent's user and root can connect.

@@ -10,7 +10,7 @@ import (
 	"os"
 	"strings"
 
-	"github.com/poplin-net/poplin/cmd/internal/lists"
+	"github.com/poplin-net/poplin/schema/lists"
 )
 
 var defaultPorts = map[string]string{"git": "9418", "http": "80", "https": "443"}

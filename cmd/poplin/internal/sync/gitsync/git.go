@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/poplin-net/poplin/cmd/poplin/internal/sync/syncstate"
+	"github.com/poplin-net/poplin/overlay/durable"
 )
 
 // The clone and its only reference. Hosts have these names on disk.
@@ -184,7 +185,7 @@ const credentialHelper = `!f() { printf 'username=%s\npassword=%s\n' "$SYNC_USER
 func (g *gitSource) fetchCommand() command {
 	var options []string
 	args := []string{"fetch", "--progress", "--no-tags", "--no-auto-gc", "--no-recurse-submodules", "--update-shallow"}
-	if g.deepen && exists(filepath.Join(g.dir, shallowFile)) {
+	if g.deepen && durable.HasEntry(filepath.Join(g.dir, shallowFile)) {
 		args = append(args, "--unshallow")
 	}
 
@@ -213,7 +214,7 @@ func (g *gitSource) fetchCommand() command {
 
 // repair removes the clone if it is damaged.
 func (g *gitSource) repair(ctx context.Context) bool {
-	if !exists(g.dir) {
+	if !durable.HasEntry(g.dir) {
 		return false
 	}
 

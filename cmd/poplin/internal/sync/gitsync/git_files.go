@@ -9,6 +9,8 @@ import (
 	"slices"
 	"strings"
 	"sync"
+
+	"github.com/poplin-net/poplin/overlay/durable"
 )
 
 // list returns the files of a commit below the path.
@@ -40,7 +42,7 @@ func (g *gitSource) list(ctx context.Context, commit string) (*revision, error) 
 }
 
 func (g *gitSource) fetchedEarlier(ctx context.Context, names []string) []*revision {
-	if !exists(g.dir) {
+	if !durable.HasEntry(g.dir) {
 		return nil
 	}
 
@@ -48,7 +50,7 @@ func (g *gitSource) fetchedEarlier(ctx context.Context, names []string) []*revis
 	commits = append(commits, tipRef)
 
 	// A spare can have an older commit: release 0.2.0 did not update it, and a later agent may have been killed.
-	if !exists(filepath.Join(filepath.Dir(g.dir), inventoryFile)) {
+	if !durable.HasEntry(filepath.Join(filepath.Dir(g.dir), inventoryFile)) {
 		recent, _ := g.git("rev-list", "--max-count=10", commits[0], "--").output(ctx)
 		commits = append(commits, strings.Fields(recent)...)
 	}

@@ -9,6 +9,8 @@ import (
 	"regexp"
 	"strings"
 	"time"
+
+	"github.com/poplin-net/poplin/overlay/durable"
 )
 
 // scratchPattern names the temporary directories of an agent. They are in its own directory, where
@@ -46,7 +48,7 @@ func (g *gitSource) sweep(ctx context.Context, since time.Time) bool {
 		}
 
 		pack, isPack := strings.CutSuffix(file, ".pack")
-		if temporaryName.MatchString(entry.Name()) || isPack && !exists(pack+".idx") {
+		if temporaryName.MatchString(entry.Name()) || isPack && !durable.HasEntry(pack+".idx") {
 			unlocked = os.RemoveAll(file) == nil && strings.HasSuffix(file, ".lock") || unlocked
 		} else if !unpacked && looseObject.MatchString(file) {
 			info, err := entry.Info()
@@ -56,7 +58,7 @@ func (g *gitSource) sweep(ctx context.Context, since time.Time) bool {
 	})
 
 	// In a shallow clone, checkDescent needs commits to which no reference leads.
-	if unpacked && !exists(filepath.Join(g.dir, shallowFile)) {
+	if unpacked && !durable.HasEntry(filepath.Join(g.dir, shallowFile)) {
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), pruneLimit)
 		defer cancel()
 		_, _ = g.git("prune", "--expire=now").run(ctx) // repair finds a damaged clone

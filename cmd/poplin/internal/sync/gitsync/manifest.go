@@ -15,7 +15,7 @@ import (
 // writeManifest describes the revision behind the link for poplin-deploy. It must be the last one that was validated.
 func (s *store) writeManifest(r *revision) error {
 	path := filepath.Join(s.dir, deploy.ManifestFile)
-	if s.described == r && exists(path) {
+	if s.described == r && durable.HasEntry(path) {
 		return nil
 	}
 
@@ -54,7 +54,7 @@ func (s *store) manifest(r *revision) deploy.Manifest {
 // restoreManifest describes the commit that an earlier release has delivered, for a host that cannot fetch it again.
 func (s *store) restoreManifest(ctx context.Context, source fetcher) error {
 	name := s.linked()
-	if !isCommit(name) || exists(filepath.Join(s.dir, deploy.ManifestFile)) {
+	if !isCommit(name) || durable.HasEntry(filepath.Join(s.dir, deploy.ManifestFile)) {
 		return nil
 	}
 

@@ -10,6 +10,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/poplin-net/poplin/cmd/internal/deploy"
+	"github.com/poplin-net/poplin/overlay/durable"
 	"github.com/poplin-net/poplin/schema/source"
 )
 
@@ -64,7 +65,7 @@ func TestManifestDescribesTheInstalledCommit(t *testing.T) {
 
 	a.stop()
 	check(t, Purge(t.Context(), a.dir))
-	if exists(path) {
+	if durable.HasEntry(path) {
 		t.Error("a purge has left the manifest")
 	}
 }

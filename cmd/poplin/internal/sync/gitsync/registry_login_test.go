@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/poplin-net/poplin/cmd/poplin/internal/sync/syncstate"
+	"github.com/poplin-net/poplin/overlay/durable"
 )
 
 // serveTLS starts a server of the registry with HTTPS, and has the agent trust it. It returns its address.
@@ -131,7 +132,7 @@ func TestHangingCredentialHelper(t *testing.T) {
 	o.Interval = time.Millisecond
 	o.patience = 480 * time.Millisecond
 	a := start(t, o)
-	eventually(t, "a pull without the helper", func() bool { return a.status().Revision == first && exists(r.bin+"/helpers") })
+	eventually(t, "a pull without the helper", func() bool { return a.status().Revision == first && durable.HasEntry(r.bin+"/helpers") })
 
 	a.settle()
 	a.stop()

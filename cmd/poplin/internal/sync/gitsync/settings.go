@@ -68,11 +68,7 @@ func readText(file string) ([]byte, error) {
 	if err != nil || isOpenPGPPacket(content) {
 		return content, err
 	}
-
-	if content, err = text.Decode(content); err != nil {
-		return nil, fmt.Errorf("%s: %w", file, err)
-	}
-	return content, nil
+	return text.Decode(content), nil
 }
 
 // isOpenPGPPacket reports whether content is binary output of gpg. The first byte of a packet has its

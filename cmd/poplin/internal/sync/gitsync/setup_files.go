@@ -85,10 +85,10 @@ func (s *Setup) salvageStaged() error {
 			continue
 		}
 
-		for n := 1; exists(to) && !sameContent(from, to); n++ {
+		for n := 1; durable.HasEntry(to) && !sameContent(from, to); n++ {
 			to = filepath.Join(s.settingsDir(), fmt.Sprintf("%s.replaced.%d", name, n))
 		}
-		if exists(to) {
+		if durable.HasEntry(to) {
 			continue
 		}
 
@@ -129,7 +129,7 @@ func (s *Setup) share(file string, mode os.FileMode) error {
 // chooseSSHFiles keeps the deploy key and the host keys of an earlier Setup, unless others are given. It creates
 // a deploy key if there is none, also none of a script in the agent's home.
 func (s *Setup) chooseSSHFiles(ctx context.Context) error {
-	if former := filepath.Join(s.settingsDir(), knownHostsFile); s.KnownHosts == "" && exists(former) {
+	if former := filepath.Join(s.settingsDir(), knownHostsFile); s.KnownHosts == "" && durable.HasEntry(former) {
 		s.KnownHosts = former
 	}
 	if s.SSHKey != "" {
@@ -137,7 +137,7 @@ func (s *Setup) chooseSSHFiles(ctx context.Context) error {
 	}
 
 	key := filepath.Join(s.settingsDir(), sshKeyFile)
-	if exists(key) {
+	if durable.HasEntry(key) {
 		s.SSHKey = key
 		return nil
 	}
@@ -154,11 +154,6 @@ func (s *Setup) chooseSSHFiles(ctx context.Context) error {
 	s.SSHKey = key
 	s.say("Created the deploy key %s", key)
 	return nil
-}
-
-func exists(file string) bool {
-	_, err := os.Lstat(file)
-	return err == nil
 }
 
 // askForAccess prints the public deploy key, and reports whether the operator wants another attempt.

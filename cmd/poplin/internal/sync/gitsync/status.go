@@ -15,6 +15,7 @@ import (
 
 	"github.com/poplin-net/poplin/cmd/poplin/internal/sync/syncstate"
 	"github.com/poplin-net/poplin/schema"
+	"github.com/poplin-net/poplin/schema/text"
 )
 
 const (
@@ -177,10 +178,6 @@ func (r *reporter) cleanWarnings(warnings []syncstate.Warning) []syncstate.Warni
 	return cleaned
 }
 
-func cleanText(source remote, text string) string {
-	text = schema.Printable(strings.ReplaceAll(source.redact(text), "\n", "; "))
-	if len(text) > maxMessage {
-		return strings.ToValidUTF8(text[:maxMessage], "") + "…"
-	}
-	return text
+func cleanText(source remote, message string) string {
+	return text.Clip(schema.Printable(strings.ReplaceAll(source.redact(message), "\n", "; ")), maxMessage)
 }

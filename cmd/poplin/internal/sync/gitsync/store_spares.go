@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/poplin-net/poplin/overlay/durable"
 )
 
 const (
@@ -126,7 +128,7 @@ func (s *store) linkedRevision() *revision {
 	if len(s.written.ids) == 0 {
 		c = &checkout{dir: c.dir} // only their owner tells the agent's files from others
 	}
-	if exists(filepath.Join(s.dir, switchingFile)) || c.rescan() != nil {
+	if durable.HasEntry(filepath.Join(s.dir, switchingFile)) || c.rescan() != nil {
 		return nil
 	}
 

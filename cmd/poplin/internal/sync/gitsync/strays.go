@@ -16,6 +16,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/poplin-net/poplin/overlay/durable"
 	"github.com/poplin-net/poplin/schema/source"
 )
 
@@ -107,7 +108,7 @@ func (s *store) isStuck(c *checkout, file string) bool {
 			return true
 		}
 	}
-	return !c.owns(file) && exists(filepath.Join(s.dir, keptDir, strconv.Itoa(maxKept), file))
+	return !c.owns(file) && durable.HasEntry(filepath.Join(s.dir, keptDir, strconv.Itoa(maxKept), file))
 }
 
 // canStay is like canServe for the checkout that has been behind the link. If that has data, it may also have outdated
@@ -231,7 +232,7 @@ func (s *store) followStrays(ctx context.Context, r *revision, former *checkout)
 	// An empty directory may be mounted and get data later. It gives way only to a checkout with data that has it too.
 	var withData, withDirs []*checkout
 	for _, c := range candidates {
-		lacks := func(dir string) bool { return !exists(filepath.Join(c.dir, dir)) }
+		lacks := func(dir string) bool { return !durable.HasEntry(filepath.Join(c.dir, dir)) }
 
 		switch {
 		case c.scanFor(r) != nil:

@@ -16,7 +16,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/poplin-net/poplin/cmd/internal/lists"
+	"github.com/poplin-net/poplin/schema/lists"
 )
 
 // The entries of the directory of `poplin sync`.

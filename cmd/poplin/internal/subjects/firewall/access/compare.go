@@ -7,8 +7,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/poplin-net/poplin/cmd/internal/lists"
 	"github.com/poplin-net/poplin/schema"
+	"github.com/poplin-net/poplin/schema/lists"
 )
 
 // Beyond returns what r opens and other does not, as grants that are cut down to those ports and senders. It takes both

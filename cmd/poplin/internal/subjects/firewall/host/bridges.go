@@ -13,7 +13,7 @@ import (
 
 	"github.com/vishvananda/netlink"
 
-	"github.com/poplin-net/poplin/cmd/internal/lists"
+	"github.com/poplin-net/poplin/schema/lists"
 )
 
 // podmanNetworks is where podman keeps the networks of root.

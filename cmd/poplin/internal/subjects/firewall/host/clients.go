@@ -11,11 +11,11 @@ import (
 	"slices"
 	"time"
 
-	"github.com/poplin-net/poplin/cmd/internal/lists"
-	"github.com/poplin-net/poplin/cmd/poplin/internal/admission/hostfacts"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/monitor/sockets"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/contract"
 	"github.com/poplin-net/poplin/reconciler/nft"
 	"github.com/poplin-net/poplin/schema"
+	"github.com/poplin-net/poplin/schema/lists"
 )
 
 const (
@@ -27,12 +27,12 @@ const (
 // Logins returns the SSH clients that are logged in, or have just logged in. A connection alone does not count, because
 // scanners have those, too.
 func Logins(ctx context.Context, h contract.Host) ([]contract.Client, error) {
-	sockets, err := hostfacts.ReadConnections()
-	sockets = lists.Filter(sockets, func(s hostfacts.Socket) bool { return slices.Contains(h.SSHPorts, s.Local.Port()) })
-	sessions := findOwners(sockets, Process.isSSHSession)
+	listed, err := sockets.Connections()
+	listed = lists.Filter(listed, func(s sockets.Socket) bool { return slices.Contains(h.SSHPorts, s.Local.Port()) })
+	sessions := findOwners(listed, Process.isSSHSession)
 
 	var out []contract.Client
-	for _, s := range sockets {
+	for _, s := range listed {
 		if sessions[s.Inode].Name != "" {
 			from := s.Remote.Addr()
 			out = lists.AppendNew(out, contract.Client{Address: from, Link: LinkTo(from), Protocol: schema.TCP, Port: s.Local.Port()})
@@ -86,8 +86,8 @@ func Incoming(ctx context.Context, h contract.Host) ([]nft.Connection, error) {
 		return found || a.IsLoopback()
 	}
 
-	listeners, listenersErr := hostfacts.ReadListeners(schema.TCP)
-	sockets, socketsErr := hostfacts.ReadConnections()
+	listeners, listenersErr := sockets.Listeners(schema.TCP)
+	listed, socketsErr := sockets.Connections()
 
 	isListening := map[uint16]bool{}
 	for _, l := range listeners {
@@ -99,7 +99,7 @@ func Incoming(ctx context.Context, h contract.Host) ([]nft.Connection, error) {
 		from, to netip.AddrPort
 	}
 	found := map[ends]nft.Connection{}
-	for _, s := range sockets {
+	for _, s := range listed {
 		if isListening[s.Local.Port()] && !isLocal(s.Remote.Addr()) {
 			c := nft.Connection{Protocol: schema.TCP, From: s.Remote, To: s.Local, IsOpen: s.Inode != 0}
 			found[ends{schema.TCP, s.Remote, s.Local}] = c

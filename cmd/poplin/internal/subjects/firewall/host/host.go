@@ -12,15 +12,16 @@ import (
 
 	"github.com/vishvananda/netlink"
 
-	"github.com/poplin-net/poplin/cmd/internal/lists"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/admission/hostfacts"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/monitor/sockets"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/contract"
 	"github.com/poplin-net/poplin/schema"
+	"github.com/poplin-net/poplin/schema/lists"
 )
 
 // Listener is a socket that waits for connections or datagrams.
 type Listener struct {
-	hostfacts.Socket
+	sockets.Socket
 	// Owner is zero if no process has the socket.
 	Owner Process
 }
@@ -74,29 +75,29 @@ func findSSH(listeners []Listener, configured []uint16) (ports []uint16, address
 
 // TCPListeners returns the listeners of TCP.
 func (r *Reader) TCPListeners() ([]Listener, error) {
-	sockets, err := hostfacts.ReadListeners(schema.TCP)
+	listed, err := sockets.Listeners(schema.TCP)
 
 	r.mu.Lock()
 	defer r.mu.Unlock()
 
-	isNew := func(s hostfacts.Socket) bool {
+	isNew := func(s sockets.Socket) bool {
 		_, isKnown := r.owners[s.Inode]
 		return !isKnown
 	}
-	if slices.ContainsFunc(sockets, isNew) {
-		r.owners = findOwners(sockets, func(Process) bool { return true })
+	if slices.ContainsFunc(listed, isNew) {
+		r.owners = findOwners(listed, func(Process) bool { return true })
 	}
-	return withOwners(sockets, r.owners), err
+	return withOwners(listed, r.owners), err
 }
 
 // UDPListeners returns the UDP sockets that are not connected. Some belong to clients, so their owners are not worth keeping.
 func UDPListeners() ([]Listener, error) {
-	sockets, err := hostfacts.ReadListeners(schema.UDP)
-	return withOwners(sockets, findOwners(sockets, func(Process) bool { return true })), err
+	listed, err := sockets.Listeners(schema.UDP)
+	return withOwners(listed, findOwners(listed, func(Process) bool { return true })), err
 }
 
-func withOwners(sockets []hostfacts.Socket, owners map[uint32]Process) []Listener {
-	return lists.Map(sockets, func(s hostfacts.Socket) Listener { return Listener{s, owners[s.Inode]} })
+func withOwners(listed []sockets.Socket, owners map[uint32]Process) []Listener {
+	return lists.Map(listed, func(s sockets.Socket) Listener { return Listener{s, owners[s.Inode]} })
 }
 
 func readLinks(h *contract.Host) error {

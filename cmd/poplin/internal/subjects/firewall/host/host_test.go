@@ -13,7 +13,7 @@ import (
 
 	"github.com/vishvananda/netlink"
 
-	"github.com/poplin-net/poplin/cmd/poplin/internal/admission/hostfacts"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/monitor/sockets"
 )
 
 func TestOnlyLoginsAreSessions(t *testing.T) {
@@ -40,7 +40,7 @@ Accepted keyboard-interactive/pam for alice from fe80::1%eth0 port 50003 ssh2
 func TestSSHPorts(t *testing.T) {
 	listener := func(port uint16, uid uint32, name, title string) Listener {
 		at := netip.AddrPortFrom(netip.IPv6Unspecified(), port)
-		return Listener{hostfacts.Socket{Local: at, UID: uid}, Process{name, strings.Fields(title)}}
+		return Listener{sockets.Socket{Local: at, UID: uid}, Process{name, strings.Fields(title)}}
 	}
 
 	got, addresses := findSSH([]Listener{
@@ -58,7 +58,7 @@ func TestSSHPorts(t *testing.T) {
 
 	// The server leaves port 22 of the public address to a container.
 	at := func(address, name string) Listener {
-		return Listener{hostfacts.Socket{Local: netip.MustParseAddrPort(address)}, Process{Name: name}}
+		return Listener{sockets.Socket{Local: netip.MustParseAddrPort(address)}, Process{Name: name}}
 	}
 	shared := []Listener{at("127.0.0.1:22", "sshd"), at("100.64.0.1:22", "sshd"), at("203.0.113.1:22", "docker-proxy")}
 

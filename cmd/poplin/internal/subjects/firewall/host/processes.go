@@ -8,7 +8,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/poplin-net/poplin/cmd/poplin/internal/admission/hostfacts"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/monitor/sockets"
 )
 
 // Process is a process of the host.
@@ -51,12 +51,12 @@ func (p Process) isSSHSession() bool {
 
 // findOwners returns an entry for each socket by its inode. It has the oldest wanted process with that socket, or is zero.
 // systemd comes last, because it keeps the sockets that it passes to services.
-func findOwners(sockets []hostfacts.Socket, isWanted func(Process) bool) map[uint32]Process {
+func findOwners(listed []sockets.Socket, isWanted func(Process) bool) map[uint32]Process {
 	owners := map[uint32]Process{}
-	for _, s := range sockets {
+	for _, s := range listed {
 		owners[s.Inode] = Process{}
 	}
-	if len(sockets) == 0 {
+	if len(listed) == 0 {
 		return owners
 	}
 

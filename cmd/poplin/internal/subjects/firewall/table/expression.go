@@ -52,12 +52,6 @@ func portBytes(port uint16) []byte { return binary.BigEndian.AppendUint16(nil, p
 
 func protocolBytes(p schema.Protocol) []byte { return []byte{byte(p)} }
 
-func linkBytes(name string) []byte {
-	out := make([]byte, unix.IFNAMSIZ)
-	copy(out, name)
-	return out
-}
-
 func verdict(kind expr.VerdictKind, chain string) ruleset.Rule {
 	return ruleset.Rule{&expr.Verdict{Kind: kind, Chain: chain}}
 }
@@ -80,7 +74,7 @@ func linkIs(pattern string) ruleset.Rule {
 	case isPattern:
 		return equals(inLinkField, []byte(prefix))
 	}
-	return equals(inLinkField, linkBytes(pattern))
+	return equals(inLinkField, ruleset.LinkBytes(pattern))
 }
 
 func destinationIn(p netip.Prefix) ruleset.Rule {

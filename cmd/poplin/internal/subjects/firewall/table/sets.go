@@ -14,10 +14,10 @@ import (
 	"github.com/google/nftables/expr"
 	"golang.org/x/sys/unix"
 
-	"github.com/poplin-net/poplin/cmd/internal/lists"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/firewall/access"
 	"github.com/poplin-net/poplin/reconciler/nft/ruleset"
 	"github.com/poplin-net/poplin/schema"
+	"github.com/poplin-net/poplin/schema/lists"
 )
 
 const (
@@ -104,7 +104,7 @@ func listeningSet(ports []schema.Ports) set {
 func linkSet(name string, f field, links []string) set {
 	s := set{name: name, fields: []field{f}}
 	for _, link := range links {
-		s.elements = append(s.elements, nftables.SetElement{Key: linkBytes(link)})
+		s.elements = append(s.elements, nftables.SetElement{Key: ruleset.LinkBytes(link)})
 	}
 	return s
 }

@@ -86,12 +86,12 @@ func Join(h Host) (e Enrollment, err error) {
 	}
 
 	own := e.Node.Addresses[0]
-	isOnOtherSide := func(n *schema.Node) bool { return IsBehindNAT(n.Advertise.Addr()) != IsBehindNAT(own) }
+	isOnOtherSide := func(n *schema.Node) bool { return schema.IsBehindNAT(n.Advertise.Addr()) != schema.IsBehindNAT(own) }
 	if slices.ContainsFunc(h.Config.Nodes, isOnOtherSide) {
 		e.Warnings = append(e.Warnings, fmt.Sprintf("with %s, the cluster has public and private addresses; "+
 			"if NAT is between them, it must be a mesh: see docs/guides/mesh.md", own))
 	}
-	if !IsBehindNAT(own) && h.Config.Cluster.Overlay.Backend != schema.BackendWireGuard {
+	if !schema.IsBehindNAT(own) && h.Config.Cluster.Overlay.Backend != schema.BackendWireGuard {
 		e.Warnings = append(e.Warnings,
 			fmt.Sprintf("%s is public, and traffic between pods is not encrypted: see docs/guides/overlay.md", own))
 	}
@@ -152,17 +152,11 @@ func (e *Enrollment) addNode(h Host) (err error) {
 	e.Node.Addresses, err = h.Addresses()
 
 	// Relays find a host wherever it is. A public one keeps its addresses, so that it can become a relay.
-	if len(h.Config.Relays()) > 0 && !h.IsChosen && (len(e.Node.Addresses) == 0 || IsBehindNAT(e.Node.Addresses[0])) {
+	if len(h.Config.Relays()) > 0 && !h.IsChosen && (len(e.Node.Addresses) == 0 || schema.IsBehindNAT(e.Node.Addresses[0])) {
 		e.Node.Addresses = nil
 		return nil
 	}
 	return err
-}
-
-// IsBehindNAT reports whether the internet cannot reach an address.
-func IsBehindNAT(a netip.Addr) bool {
-	carrierNAT := netip.MustParsePrefix("100.64.0.0/10") // RFC 6598
-	return a.IsPrivate() || carrierNAT.Contains(a)
 }
 
 // addSubnets pins the subnets that the host has claimed, so that its pods keep their addresses, or else a free one.

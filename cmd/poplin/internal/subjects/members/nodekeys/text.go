@@ -8,9 +8,9 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/poplin-net/poplin/cmd/internal/lists"
 	"github.com/poplin-net/poplin/reconciler/compile"
 	"github.com/poplin-net/poplin/schema"
+	"github.com/poplin-net/poplin/schema/lists"
 )
 
 // YAML returns the documents. Each begins with a separator, so that the output of several hosts can be joined.

@@ -3,9 +3,9 @@ package view
 import (
 	"slices"
 
-	"github.com/poplin-net/poplin/cmd/internal/lists"
 	"github.com/poplin-net/poplin/cmd/poplin/api"
 	"github.com/poplin-net/poplin/overlay/record"
+	"github.com/poplin-net/poplin/schema/lists"
 )
 
 // The problems that keep other nodes from answering: those of this node, and those that name the other one.

@@ -6,10 +6,10 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/poplin-net/poplin/cmd/internal/lists"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/contract"
 	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/schema"
+	"github.com/poplin-net/poplin/schema/lists"
 )
 
 // setting is a field below spec of the Cluster.
@@ -48,16 +48,16 @@ func ingressSettings(s, another *schema.IngressSettings) []setting {
 	slices.Sort(names)
 
 	out := []setting{
-		{"ingress.classes", cmp.Or(strings.Join(names, ", "), contract.Unset), contract.Topology, either(len(names) > 0,
+		{"ingress.classes", cmp.Or(strings.Join(names, ", "), contract.Unset), contract.Topology, contract.Either(len(names) > 0,
 			"the Ingresses of these classes are served", "no Ingress is served")},
-		{"ingress.classes.default", defaultClass, contract.Topology, either(defaultClass != contract.Unset,
+		{"ingress.classes.default", defaultClass, contract.Topology, contract.Either(defaultClass != contract.Unset,
 			"this class serves the Ingresses that name none", "Ingresses that name no class are not served")},
-		{"ingress.acme.server", cmp.Or(s.ACMEServer, contract.Unset), contract.Topology, either(s.ACMEServer != "",
-			"proxies order certificates from this server"+either(another.ACMEServer != "", ", which replace the present ones", ""),
+		{"ingress.acme.server", cmp.Or(s.ACMEServer, contract.Unset), contract.Topology, contract.Either(s.ACMEServer != "",
+			"proxies order certificates from this server"+contract.Either(another.ACMEServer != "", ", which replace the present ones", ""),
 			"certificates are neither ordered nor renewed")},
-		{"ingress.acme.email", cmp.Or(s.ACMEEmail, contract.Unset), contract.Other, either(s.ACMEEmail != "",
+		{"ingress.acme.email", cmp.Or(s.ACMEEmail, contract.Unset), contract.Other, contract.Either(s.ACMEEmail != "",
 			"the certificate authority gets this contact address", "the certificate authority gets no contact address")},
-		{"ingress.acme.reissue", cmp.Or(schema.Printable(s.ACMEReissue), contract.Unset), contract.Topology, either(s.ACMEServer != "",
+		{"ingress.acme.reissue", cmp.Or(schema.Printable(s.ACMEReissue), contract.Unset), contract.Topology, contract.Either(s.ACMEServer != "",
 			"proxies replace all ordered certificates and their keys, unless the value was in use before", "no certificate is ordered")},
 	}
 
@@ -101,15 +101,15 @@ func classSettings(class *schema.IngressClass) []setting {
 
 	return []setting{
 		{prefix + "challenge", string(class.Challenge), contract.Topology, challenges[class.Challenge]},
-		{prefix + "trustedProxies", contract.ListText(class.TrustedProxies), contract.Topology, either(len(class.TrustedProxies) > 0,
+		{prefix + "trustedProxies", contract.ListText(class.TrustedProxies), contract.Topology, contract.Either(len(class.TrustedProxies) > 0,
 			"these clients may name another client's address, also for source ranges", "no client's X-Forwarded-* headers are believed")},
-		{prefix + "proxyProtocol", fmt.Sprint(class.ProxyProtocol), contract.Topology, either(class.ProxyProtocol,
+		{prefix + "proxyProtocol", fmt.Sprint(class.ProxyProtocol), contract.Topology, contract.Either(class.ProxyProtocol,
 			"trustedProxies may name the client by the PROXY protocol",
 			"connections that begin with a header of the PROXY protocol fail")},
-		{prefix + "nodeClients", fmt.Sprint(class.NodeClients), contract.Topology, either(class.NodeClients,
+		{prefix + "nodeClients", fmt.Sprint(class.NodeClients), contract.Topology, contract.Either(class.NodeClients,
 			"source ranges and trustedProxies that contain a node admit it and its pods",
 			"nodes get 403 from all routes with source ranges, and are no trusted proxies")},
-		{prefix + "accessLog", fmt.Sprint(class.AccessLog), contract.Other, either(class.AccessLog,
+		{prefix + "accessLog", fmt.Sprint(class.AccessLog), contract.Other, contract.Either(class.AccessLog,
 			"proxies log each request with the client's address", "proxies log no requests")},
 	}
 }

@@ -20,8 +20,8 @@ func destinationText(r *schema.Route) string {
 	}
 
 	b := r.Backend
-	text := ingress.BackendName(b) + either(b.ExternalName == "", "", " at "+b.ExternalName)
-	text += either(b.Protocol == schema.BackendHTTP, "", " with "+string(b.Protocol))
+	text := ingress.BackendName(b) + contract.Either(b.ExternalName == "", "", " at "+b.ExternalName)
+	text += contract.Either(b.Protocol == schema.BackendHTTP, "", " with "+string(b.Protocol))
 	return strings.TrimSpace(text + " " + ingress.DescribeTarget(r.Options))
 }
 
@@ -29,14 +29,15 @@ func destinationText(r *schema.Route) string {
 func clientsText(r *schema.Route) string {
 	names := func(list string) string { return record.JoinNames(strings.Split(list, ", ")) }
 
-	text := either(len(r.Allow) > 0, names(contract.ListText(r.Allow)), either(r.Options.HasLogin(), "clients", "all clients"))
-	text += either(len(r.Deny) > 0, " except "+names(contract.ListText(r.Deny)), "")
-	return text + either(r.Options.HasLogin(), " with "+ingress.DescribeLogins(r.Options), "")
+	text := contract.Either(len(r.Allow) > 0, names(contract.ListText(r.Allow)),
+		contract.Either(r.Options.HasLogin(), "clients", "all clients"))
+	text += contract.Either(len(r.Deny) > 0, " except "+names(contract.ListText(r.Deny)), "")
+	return text + contract.Either(r.Options.HasLogin(), " with "+ingress.DescribeLogins(r.Options), "")
 }
 
 // admissionText describes a change of who may use a route.
 func admissionText(was, now *schema.Route) string {
-	before, after := either(was.Guarded, "none", clientsText(was)), clientsText(now)
+	before, after := contract.Either(was.Guarded, "none", clientsText(was)), clientsText(now)
 	if before == after && !haveSameLogins(was, now) {
 		return "asks its login server in another way, which may admit other clients"
 	}
@@ -59,7 +60,7 @@ func compareOptions(c *contract.Comparison, was, now *schema.Route) {
 	}
 
 	if prefix := now.Options.ForwardedPrefix; prefix != was.Options.ForwardedPrefix {
-		c.Add(contract.Topology, "%s sends %s", name, either(prefix == "", "no X-Forwarded-Prefix", "X-Forwarded-Prefix: "+prefix))
+		c.Add(contract.Topology, "%s sends %s", name, contract.Either(prefix == "", "no X-Forwarded-Prefix", "X-Forwarded-Prefix: "+prefix))
 	}
 
 	compareExtras(c, was, now)
@@ -79,7 +80,8 @@ func compareOptions(c *contract.Comparison, was, now *schema.Route) {
 		c.Add(contract.Outage, "%s is closed, because its login server loses all its endpoints", name)
 	}
 	if a.SignIn != b.SignIn {
-		c.Add(contract.HarmfulIf(b.SignIn == ""), "%s has %s", name, either(b.SignIn == "", "no sign-in page", "the sign-in page "+b.SignIn))
+		c.Add(contract.HarmfulIf(b.SignIn == ""), "%s has %s", name,
+			contract.Either(b.SignIn == "", "no sign-in page", "the sign-in page "+b.SignIn))
 	}
 
 	// Clients can send a header that is no longer listed.

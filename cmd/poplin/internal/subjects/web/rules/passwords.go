@@ -4,10 +4,10 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/poplin-net/poplin/cmd/internal/lists"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/contract"
 	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/schema"
+	"github.com/poplin-net/poplin/schema/lists"
 )
 
 // comparePasswords finds the changes of users, and of where they come from. It names one route for all with the same change.
@@ -31,7 +31,7 @@ func comparePasswords(c *contract.Comparison, before, after *schema.Config) {
 			compareUsers(c, was.Hidden(), now.Hidden())
 		case now != nil:
 			c.Add(contract.Topology, "%s takes its users from Secret %s%s: %s", routeText(route), s.to,
-				either(s.from.Name == "", "", " instead of a file on the hosts"), usersText(slices.Collect(maps.Keys(now.Users))))
+				contract.Either(s.from.Name == "", "", " instead of a file on the hosts"), usersText(slices.Collect(maps.Keys(now.Users))))
 		case was != nil || s.from != s.to:
 			c.Add(contract.HarmfulIf(s.from.Name != ""), "%s takes its users from %s, since there is no Secret %s; each proxy needs that file",
 				routeText(route), file, s.to)
@@ -65,7 +65,7 @@ func compareUsers(c *contract.Comparison, was, now *schema.Secret) {
 		}
 	}
 
-	replaced := either(was.Meta.Name == now.Meta.Name, "", ", in place of "+was.Meta.Name.String()+",")
+	replaced := contract.Either(was.Meta.Name == now.Meta.Name, "", ", in place of "+was.Meta.Name.String()+",")
 	for _, change := range slices.Sorted(maps.Keys(users)) {
 		c.Add(contract.Topology, "Secret %s%s %s: %s", now.Meta.Name, replaced, change, usersText(users[change]))
 	}

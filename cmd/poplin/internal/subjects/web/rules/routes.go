@@ -5,10 +5,10 @@ import (
 	"slices"
 	"time"
 
-	"github.com/poplin-net/poplin/cmd/internal/lists"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/contract"
 	"github.com/poplin-net/poplin/reconciler/services"
 	"github.com/poplin-net/poplin/schema"
+	"github.com/poplin-net/poplin/schema/lists"
 )
 
 // maxRouteConsequences is how many consequences of each importance a plan has for routes and certificates.
@@ -63,7 +63,7 @@ func compareRestrictions(c *contract.Comparison, before, after *schema.Config) {
 	for _, b := range after.Bypasses {
 		bypassing[routeText(b.Route)] = true
 		if !slices.ContainsFunc(earlier[wayOf(b)], func(old schema.RouteBypass) bool { return old.HasPath(b.Path) }) {
-			c.Add(contract.HarmfulIf(!b.IsIntended), "%s%s", b, either(b.IsIntended, ", as "+schema.OpenPathsAnnotation+" intends", ""))
+			c.Add(contract.HarmfulIf(!b.IsIntended), "%s%s", b, contract.Either(b.IsIntended, ", as "+schema.OpenPathsAnnotation+" intends", ""))
 		}
 	}
 
@@ -104,15 +104,16 @@ func movedRoute(r *schema.Route, with, without *schema.Config) *schema.Route {
 func routeText(r *schema.Route) string { return fmt.Sprintf("%s (class %s)", r.URL(), r.Class) }
 
 func timeoutsText(t schema.RouteTimeouts) string {
-	text := func(d time.Duration) string { return either(d == 0, "default", d.String()) }
+	text := func(d time.Duration) string { return contract.Either(d == 0, "default", d.String()) }
 	return fmt.Sprintf("new timeouts: connect %s, send %s, read %s", text(t.Connect), text(t.Send), text(t.Read))
 }
 
 // addRoute describes a new route. wider got its requests before, and may be nil.
 func addRoute(c *contract.Comparison, r, wider *schema.Route) {
 	wasServed := wider != nil && wider.Refusal == ""
-	clients := either(r.IsRestricted(), ", for "+clientsText(r), "") + either(r.Options.RateLimit != nil, ", with "+rateText(r), "")
-	clients += either(r.Extras.CORS != nil, ", also from "+corsText(r.Extras.CORS), "")
+	clients := contract.Either(r.IsRestricted(), ", for "+clientsText(r), "") +
+		contract.Either(r.Options.RateLimit != nil, ", with "+rateText(r), "")
+	clients += contract.Either(r.Extras.CORS != nil, ", also from "+corsText(r.Extras.CORS), "")
 
 	switch {
 	case r.Refusal != "" && wasServed && wider.Host == r.Host:
@@ -121,7 +122,7 @@ func addRoute(c *contract.Comparison, r, wider *schema.Route) {
 		c.Add(contract.Topology, "%s is new, but is not served: %s", routeText(r), r.Refusal)
 	case wider != nil && (wider.Host == r.Host || !admitsAll(wider, r)):
 		c.Add(contract.Topology, "%s is new and goes to %s%s; it takes requests from %s%s", routeText(r), destinationText(r), clients,
-			wider.URL(), either(admitsAll(wider, r), "", ", which admits only "+clientsText(wider)))
+			wider.URL(), contract.Either(admitsAll(wider, r), "", ", which admits only "+clientsText(wider)))
 	default:
 		c.Add(contract.Topology, "%s is new and goes to %s%s", routeText(r), destinationText(r), clients)
 	}
@@ -148,7 +149,7 @@ func removeRoute(c *contract.Comparison, r, wider *schema.Route) {
 	isSameTarget := destinationText(r) == destinationText(wider)
 	staysAvailable := r.Refusal != "" || (isSameTarget && admitsAll(wider, r) && (wider.TLS || !r.TLS))
 	c.Add(contract.HarmfulIf(!staysAvailable), "%s is removed; %s gets its requests, and sends them to %s%s", routeText(r), wider.URL(),
-		destinationText(wider), either(r.Refusal == "" && admitsAll(r, wider), "", " for "+clientsText(wider)))
+		destinationText(wider), contract.Either(r.Refusal == "" && admitsAll(r, wider), "", " for "+clientsText(wider)))
 }
 
 // compareRoute compares the two versions of a route.
@@ -175,7 +176,7 @@ func compareRoute(c *contract.Comparison, was, now *schema.Route) {
 	compareOptions(c, was, now)
 	if hasEndpoints(c.Before, was.Backend) && !hasEndpoints(c.After, now.Backend) {
 		if was.Backend.Service == now.Backend.Service || lacksEndpoints(c, now.Backend) {
-			c.Add(contract.Outage, "%s loses all its %s", name, either(c.HidesContainers, "documented endpoints", "endpoints"))
+			c.Add(contract.Outage, "%s loses all its %s", name, contract.Either(c.HidesContainers, "documented endpoints", "endpoints"))
 		}
 	}
 
@@ -185,7 +186,7 @@ func compareRoute(c *contract.Comparison, was, now *schema.Route) {
 	}
 	if was.MaxBody != now.MaxBody {
 		c.Add(contract.HarmfulIf(now.MaxBody != 0 && (was.MaxBody == 0 || now.MaxBody < was.MaxBody)), "%s accepts %s", name,
-			either(now.MaxBody == 0, "bodies of any size", fmt.Sprintf("bodies of up to %d bytes", now.MaxBody)))
+			contract.Either(now.MaxBody == 0, "bodies of any size", fmt.Sprintf("bodies of up to %d bytes", now.MaxBody)))
 	}
 	if was.Timeouts != now.Timeouts {
 		c.Add(contract.Topology, "%s has %s", name, timeoutsText(now.Timeouts))
@@ -195,9 +196,9 @@ func compareRoute(c *contract.Comparison, was, now *schema.Route) {
 	case was.TLS && !now.TLS:
 		c.Add(contract.Outage, "%s is no longer served with HTTPS", routeText(was))
 	case !was.TLS && now.TLS:
-		c.Add(contract.Topology, "%s is now served with HTTPS%s", name, either(now.Redirect, ", and redirects plain HTTP", ", too"))
+		c.Add(contract.Topology, "%s is now served with HTTPS%s", name, contract.Either(now.Redirect, ", and redirects plain HTTP", ", too"))
 	case was.Redirect != now.Redirect:
-		c.Add(contract.Topology, "%s %s plain HTTP to HTTPS", name, either(now.Redirect, "now redirects", "no longer redirects"))
+		c.Add(contract.Topology, "%s %s plain HTTP to HTTPS", name, contract.Either(now.Redirect, "now redirects", "no longer redirects"))
 	}
 }
 

@@ -23,10 +23,3 @@ func countRemoved(before, after *schema.Config) int {
 	}
 	return len(changes.Removed(before.Ingresses, after.Ingresses, ingressName))
 }
-
-func either(condition bool, yes, no string) string {
-	if condition {
-		return yes
-	}
-	return no
-}

@@ -3,8 +3,8 @@ package rules
 import (
 	"maps"
 
-	"github.com/poplin-net/poplin/cmd/internal/lists"
 	"github.com/poplin-net/poplin/schema"
+	"github.com/poplin-net/poplin/schema/lists"
 )
 
 func userKey(secret *schema.Secret, user string) string {

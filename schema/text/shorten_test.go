@@ -18,3 +18,18 @@ func TestLongListsAreCounted(t *testing.T) {
 		t.Errorf("the list has changed to %s", got)
 	}
 }
+
+func TestLongTextsAreCutBetweenCharacters(t *testing.T) {
+	for _, c := range []struct{ got, want string }{
+		{Truncate("aüb", 2), "a"},
+		{Truncate("aüb", 4), "aüb"},
+		{Clip("aüb", 4), "aüb"},
+		{Clip("aübcde", 5), "a…"},
+		{ClipMiddle("aübc", 5), "aübc"},
+		{ClipMiddle("aü---üb", 4), "a…b"},
+	} {
+		if c.got != c.want {
+			t.Errorf("got %q, want %q", c.got, c.want)
+		}
+	}
+}

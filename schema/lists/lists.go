@@ -1,7 +1,10 @@
 // Package lists has the operations on slices that package slices lacks. None of them changes an element of its arguments.
 package lists
 
-import "slices"
+import (
+	"cmp"
+	"slices"
+)
 
 // Search returns the element of a sorted list that compares equal to key, or the zero value.
 // For example, it finds a document of a schema.Config by its name.
@@ -62,3 +65,11 @@ func AppendNew[T comparable](list []T, values ...T) []T {
 	}
 	return list
 }
+
+// Union returns the elements of two lists, sorted and without duplicates.
+func Union[T cmp.Ordered](a, b []T) []T {
+	return slices.Compact(slices.Sorted(slices.Values(slices.Concat(a, b))))
+}
+
+// Same reports whether two slices share their elements. It does not read them.
+func Same[T any](a, b []T) bool { return len(a) == len(b) && (len(a) == 0 || &a[0] == &b[0]) }
