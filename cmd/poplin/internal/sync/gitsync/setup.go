@@ -18,7 +18,7 @@ import (
 )
 
 const (
-	// Unit is the systemd unit of the agent. The name poplin-sync.service belongs to the scripts in examples/sync.
+	// Unit is the systemd unit of the agent. The name poplin-sync.service belongs to the script in examples/sync.
 	Unit = "poplin-sync-agent.service"
 
 	daemonUnit  = "poplin.service"

@@ -22,7 +22,7 @@ import (
 
 // The entries of the directory that belong to the store.
 const (
-	// revisionsDir has the published checkouts. The scripts in examples/sync use the same layout.
+	// revisionsDir has the published checkouts. The script in examples/sync uses the same layout.
 	revisionsDir = "revisions"
 	// stagingDir is private. It has the checkout that is validated, and new files before they are renamed.
 	stagingDir = "staging"

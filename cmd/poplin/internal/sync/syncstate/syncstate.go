@@ -104,7 +104,7 @@ type Refusal struct {
 }
 
 // Find returns the directory of `poplin sync` if configDir is its Link or a symbolic link to
-// that, or "". The scripts in examples/sync have the same layout, but no StatusFile.
+// that, or "". The script in examples/sync has the same layout, but no StatusFile.
 func Find(configDir string) string {
 	path := filepath.Clean(configDir)
 	if target, err := os.Readlink(path); err == nil && filepath.Base(target) == Link {
