@@ -1,6 +1,7 @@
 package parser
 
 import (
+	"bytes"
 	"cmp"
 	"fmt"
 	"path"
@@ -103,6 +104,11 @@ func (f *parsedFile) diagnostic(s schema.Severity, l located, message string) sc
 // read parses the file's text in the syntax that its name says, except for the
 // documents of foreign kinds. Like kubectl, it accepts JSON objects in a row under any name.
 func (f *parsedFile) read() ([]*syntax.Node, []foreignDocument, []syntax.Error) {
+	if line := text.DamagedLine(f.content); line > 0 {
+		const message = "the text is UTF-16, but is damaged here; save the file as UTF-8"
+		return nil, nil, []syntax.Error{{Position: syntax.Position{Line: line, Column: 1, Width: 1}, Message: message}}
+	}
+
 	content, foreign := cutForeign(text.Decode(f.content), f.reads)
 	read := syntax.ReadYAML
 	if strings.HasSuffix(f.path, ".json") {
@@ -147,6 +153,7 @@ func (p *Parser) parseFile(file *parsedFile) {
 	documents, foreign, errs := file.read()
 	for _, d := range foreign {
 		f.ignoreKind(d.kind, d.Position)
+		f.warnOfAppendedText(d)
 		if d.kind == kustomization {
 			f.checkKustomization(d.text, d.firstLine)
 		}
@@ -165,6 +172,15 @@ func (p *Parser) parseFile(file *parsedFile) {
 	}
 	file.diagnostics = limit(file.diagnostics)
 	file.dependsOnMode = file.dependsOnMode || file.diagnostics.Errors() > 0
+}
+
+// warnOfAppendedText finds UTF-16 that Windows PowerShell has appended to a foreign document. The documents in that text
+// would otherwise be ignored unseen, as a part of the foreign one.
+func (f *fileParser) warnOfAppendedText(d foreignDocument) {
+	if before, _, found := bytes.Cut(d.text, []byte{0}); found {
+		at := syntax.Position{Line: d.firstLine + bytes.Count(before, newline), Column: 1, Width: 1}
+		f.add(schema.Warning, located{Position: at}, "text with null bytes is not read; save the file as UTF-8")
+	}
 }
 
 func (f *fileParser) add(s schema.Severity, l located, message string) {

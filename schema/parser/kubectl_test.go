@@ -295,5 +295,17 @@ func TestEncodings(t *testing.T) {
 		if found := parse(inUTF16(content, binary.LittleEndian)); found.Errors() != 1 || !strings.Contains(found[0].Message, "save the file as UTF-8") || found[0].File != path {
 			t.Errorf("%s without a byte order mark: %v", path, found)
 		}
+
+		// Without the check, a comment would hide the text that a shell has appended in UTF-8.
+		damaged := append(inUTF16(windows+"\n# ", binary.LittleEndian), "---\nkind: A\n\n"...)
+		if found := parse(damaged); found.Errors() != 1 || !strings.Contains(fmt.Sprint(found), "is damaged") {
+			t.Errorf("%s with appended UTF-8: %v", path, found)
+		}
+	}
+
+	appended := append([]byte("apiVersion: apps/v1\nkind: Deployment\nspec:\n  a: "), inUTF16("---\nkind: Service\n", binary.LittleEndian)...)
+	_, found := newParser(t).Parse([]schema.File{{Path: "0.yaml", Content: []byte(base)}, {Path: "a.yaml", Content: appended}})
+	if !strings.Contains(fmt.Sprint(found), "null bytes") {
+		t.Errorf("appended UTF-16: %v", found)
 	}
 }

@@ -64,13 +64,21 @@ func (w *walker) ignores(name string, isFolder bool) bool {
 
 // parseIgnoreFile sets the patterns.
 func (w *walker) parseIgnoreFile(content []byte) error {
+	if line := text.DamagedLine(content); line > 0 {
+		w.scan.warn(ignoreFile, line, "the text is UTF-16, but is damaged here; save the file as UTF-8")
+	}
 	content = text.Decode(content)
-	if bytes.ContainsRune(content, 0) {
-		w.scan.warn(ignoreFile, 0, "this file has no effect, because it has null bytes; save it as UTF-8")
-		return nil
+
+	// Windows PowerShell appends UTF-16 to a file. The other lines must keep their effect.
+	if before, _, found := bytes.Cut(content, []byte{0}); found {
+		w.scan.warn(ignoreFile, 1+bytes.Count(before, []byte("\n")), "lines with a null byte have no effect; save the file as UTF-8")
 	}
 
 	for i, raw := range strings.Split(string(content), "\n") {
+		if strings.ContainsRune(raw, 0) {
+			continue
+		}
+
 		line := trimPattern(raw, unicode.IsSpace)
 		if strings.Contains(line, "\r") {
 			w.scan.warn(ignoreFile, i+1, "a carriage return does not end a line; save the file with LF or CRLF")

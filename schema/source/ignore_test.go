@@ -111,7 +111,9 @@ func TestSavedText(t *testing.T) {
 	for _, test := range []struct{ name, content, read, revision, warning string }{
 		{".poplinignore", "\ufeffa.yaml\r\n", "bü.yaml", "", ""},
 		{".poplinignore", "\xff\xfe" + wide("a.yaml\r\n"), "bü.yaml", "", ""},
-		{".poplinignore", wide("a.yaml\n"), "a.yaml bü.yaml", "", "save it as UTF-8"},
+		{".poplinignore", wide("a.yaml\n"), "a.yaml bü.yaml", "", "save the file as UTF-8"},
+		{".poplinignore", "a.yaml\n" + wide("x\r\n"), "bü.yaml", "", ".poplinignore:2:1: warning: lines with a null byte"},
+		{".poplinignore", "\xff\xfe" + wide("a.yaml\n") + "b*\n", "bü.yaml", "", ".poplinignore:2:1: warning: the text is UTF-16, but"},
 		{".poplinignore", "*\n!a.yaml", "a.yaml", "", ""},
 		{".poplinignore", "[!a]*", "a.yaml", "", ""},
 		{".poplinignore", "  a.yaml\t", "bü.yaml", "", ".poplinignore:1:1: warning: Poplin drops the white space"},

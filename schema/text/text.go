@@ -7,6 +7,7 @@ import (
 	"bytes"
 	"io"
 	"strings"
+	"unicode/utf8"
 
 	"golang.org/x/text/encoding/unicode"
 	"golang.org/x/text/transform"
@@ -27,6 +28,21 @@ func Decode(content []byte) []byte {
 	// Files that were joined with cat have a mark at the start of each part.
 	content = bytes.ReplaceAll(content, []byte("\n"+mark), []byte("\n"))
 	return bytes.ReplaceAll(content, []byte("\r\n"), []byte("\n"))
+}
+
+// DamagedLine returns the first line of a UTF-16 file that Decode cannot convert, or 0.
+// It finds none in a file that has U+FFFD itself.
+func DamagedLine(content []byte) int {
+	has := func(s string) bool { return bytes.Contains(content, []byte(s)) }
+	if utf8.Valid(content) || has("\ufffd") || has("\xfd\xff") || has("\xff\xfd") {
+		return 0
+	}
+
+	before, _, found := bytes.Cut(Decode(content), []byte("\ufffd"))
+	if !found {
+		return 0
+	}
+	return 1 + bytes.Count(before, []byte("\n"))
 }
 
 // NewReader converts a stream to UTF-8 as Decode does, but leaves the ends of lines alone.

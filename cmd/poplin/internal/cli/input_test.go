@@ -2,12 +2,15 @@ package cli
 
 import (
 	"bytes"
+	"encoding/binary"
+	"io"
 	"net/netip"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
+	"unicode/utf16"
 
 	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/cmdutil"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/exit"
@@ -17,7 +20,8 @@ import (
 
 // asUTF16 returns ASCII text as PowerShell saves it.
 func asUTF16(s string) []byte {
-	return []byte("\xff\xfe" + strings.Join(strings.Split(strings.ReplaceAll(s, "\n", "\r\n"), ""), "\x00") + "\x00")
+	out, _ := binary.Append(nil, binary.LittleEndian, utf16.Encode([]rune("\ufeff"+strings.ReplaceAll(s, "\n", "\r\n"))))
+	return out
 }
 
 // endless is a reader without an end.
@@ -34,6 +38,23 @@ func TestStandardInputLimits(t *testing.T) {
 	if tree, err := cmdutil.ReadStdin(bytes.NewReader(make([]byte, source.MaxFile+1))); err != nil || len(tree.Warnings) != 1 {
 		t.Errorf("larger than a file: warnings %v, error %v", tree.Warnings, err)
 	}
+}
+
+func TestReadLineWaitsForNoMore(t *testing.T) {
+	for in, want := range map[string]string{"\n": "", "a\n": "a", string(asUTF16("a😊b\n")): "a😊b"} {
+		rest := readerFunc(func() { t.Errorf("it waits after %q", in) })
+		if got := cmdutil.ReadLine(io.MultiReader(strings.NewReader(in), rest)); got != want {
+			t.Errorf("got %q, want %q", got, want)
+		}
+	}
+}
+
+// readerFunc is an empty input that tells when it is read.
+type readerFunc func()
+
+func (f readerFunc) Read([]byte) (int, error) {
+	f()
+	return 0, io.EOF
 }
 
 func TestReadLine(t *testing.T) {

@@ -7,6 +7,7 @@ import (
 	"io"
 	"io/fs"
 	"os"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -74,7 +75,13 @@ func newSiteAddCommand() *cobra.Command {
 			site.Host = args[0]
 			site.Login = os.Getenv(remote.Variable)
 			site.Sudo, _ = strconv.ParseBool(os.Getenv(cmdutil.VariableOf(cmdutil.SudoFlag))) // false if it is not set
-			site.Passwords = func(users []string) ([]string, error) { return readPasswords(c, users) }
+			site.Passwords = func(users []string) ([]string, error) {
+				passwords, err := readPasswords(c, users)
+				if slices.ContainsFunc(passwords, isUndecodable) {
+					return nil, errors.New("a password has bytes that are not UTF-8 text, so no browser could send it; give it in UTF-8")
+				}
+				return passwords, err
+			}
 
 			dir := cmdutil.DirOrCurrent(args[1:])
 			if isEncrypted {
@@ -110,6 +117,9 @@ func encrypt(c *cobra.Command, dir string, files map[string]string) error {
 	const remedy = "Hosts do not get the passwords yet; remove the cause, and repeat this command before you push"
 	return exit.With(code, errors.New(message+"\n"+remedy))
 }
+
+// isUndecodable reports whether a text is in another encoding than UTF-8, or was damaged UTF-16.
+func isUndecodable(s string) bool { return strings.ContainsAny(s, "\x00\ufffd") } // U+FFFD also matches invalid bytes
 
 // readPasswords asks for that of each user on a terminal, and otherwise reads a line for each.
 func readPasswords(c *cobra.Command, users []string) (passwords []string, err error) {

@@ -76,6 +76,9 @@ func TestSiteAddDropsNoFlag(t *testing.T) {
 func TestSiteAddAddsUsers(t *testing.T) {
 	inClusterWithProject(t)
 	addUsers(t, exit.Usage, "empty for bob", "--compose a --node alpha --user ada --user bob", "one\n")
+	for _, undecodable := range []string{"gr\xfcn\n", "o\x00n\x00e\x00\n\x00", "\xff\xfeo\x00n"} {
+		addUsers(t, exit.Usage, "give it in UTF-8", "--compose a --node alpha --user ada", undecodable)
+	}
 	addUsers(t, exit.Done, "the users ada, bob", "--compose a --node alpha --user ada --user bob", "one\r\ntwo")
 	addUsers(t, exit.Done, "Extended sites/", "--compose a --user eve", "three\n")
 	addUsers(t, exit.Done, "the users ada, bob, dan, eve", "--user ada --user dan", "one\nfour\n")

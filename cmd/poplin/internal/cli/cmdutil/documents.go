@@ -7,6 +7,7 @@ import (
 	"io"
 	"os"
 	"strings"
+	"unicode/utf8"
 
 	"github.com/spf13/cobra"
 
@@ -104,7 +105,14 @@ func ReadText(path string) ([]byte, error) {
 
 // ReadLine returns the first line of standard input, without waiting for more.
 func ReadLine(in io.Reader) string {
-	line, _ := bufio.NewReader(text.NewReader(io.LimitReader(in, source.MaxFile))).ReadString('\n') // the line may have no end
+	r := bufio.NewReader(io.LimitReader(in, source.MaxFile))
+
+	// The decoder waits for the three bytes of a byte order mark, which a short line lacks. No mark starts in ASCII.
+	if first, _ := r.Peek(1); !utf8.Valid(first) {
+		r = bufio.NewReader(text.NewReader(r))
+	}
+
+	line, _ := r.ReadString('\n') // the line may have no end
 	return strings.TrimSpace(line)
 }
 
