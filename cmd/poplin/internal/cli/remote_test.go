@@ -58,6 +58,7 @@ func TestHostFailures(t *testing.T) {
 		bare-*) exit 127 ;;
 		mute-*) echo 'This account is not available' ;;
 		closed-*) echo 'poplin: connect: permission denied' >&2; exit 4 ;;
+		serving-*) echo 'poplin-remote/1 0.4.0'; exec cat ;;
 		other-version) echo 'poplin 9.0.0 go1.26 linux/amd64' ;;
 		*-version) echo 'poplin 0.2.0 go1.26 linux/amd64' ;;
 		*) echo "poplin: unknown command \"$1\" for \"poplin\"" >&2; exit 2 ;;
@@ -74,6 +75,9 @@ func TestHostFailures(t *testing.T) {
 	expectCommand(t, exit.Runtime, "without a password", "status", "--check", "--sudo")
 	expectCommand(t, exit.Usage, "other has Poplin 9.0.0", "retry", "--host", "other")
 	expectCommand(t, exit.Runtime, "ada@alpha has Poplin 0.2.0, but this program works only with", "retry")
+	expectCommand(t, exit.Runtime, "old has Poplin 0.2.0, but", "init", "--host", "old")
+	expectCommand(t, exit.Runtime, "old has Poplin 0.2.0, but", "project", "logs", "shop", "--host", "old")
+	expectCommand(t, exit.Runtime, "serving has Poplin 0.4.0, but", "ui", "--host", "serving")
 	expectCommand(t, exit.Runtime, "has Poplin 0.2.0, but this program works only with", "plan", repository+"/examples/quickstart")
 }
 

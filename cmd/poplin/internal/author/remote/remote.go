@@ -19,6 +19,8 @@ import (
 	"syscall"
 	"time"
 	"unicode"
+
+	"github.com/poplin-net/poplin/overlay/record"
 )
 
 // Variable is the environment variable that names the host.
@@ -26,6 +28,7 @@ const Variable = "POPLIN_HOST"
 
 // Exit codes that do not come from poplin.
 const (
+	exitUsage    = 2   // of poplin, as for an unknown command
 	exitNotFound = 127 // of env
 	exitSSH      = 255
 )
@@ -40,6 +43,9 @@ type Host struct {
 	Log io.Writer
 	// Options are further arguments of ssh.
 	Options []string
+
+	// isAskedForRelease keeps a failure of Release from asking for the release again.
+	isAskedForRelease bool
 }
 
 // destination admits no option of ssh, and nothing that the shell of a ProxyCommand would interpret.
@@ -87,6 +93,7 @@ func (h Host) Run(ctx context.Context, out io.Writer, args ...string) error {
 func (h Host) Release(ctx context.Context) string {
 	var out strings.Builder
 	h.Log = io.Discard
+	h.isAskedForRelease = true
 	_ = h.Run(ctx, &out, "version") // then there is no output
 
 	if match := versionLine.FindStringSubmatch(out.String()); match != nil {
@@ -194,6 +201,10 @@ func (s *session) explain(err error) error {
 		return fmt.Errorf("%s cannot run `sudo -n poplin`; install the package, and allow that without a password, or log in as root", name)
 	case exit.ExitCode() == exitNotFound:
 		return fmt.Errorf("%s lacks that program in its PATH; install its package there", name)
+	case exit.ExitCode() == exitUsage && !s.host.isAskedForRelease:
+		if err := record.CheckRelease(name, s.host.Release(s.ctx)); err != nil {
+			return err
+		}
 	}
 	return &ExitError{Code: exit.ExitCode(), IsDenied: s.isDenied}
 }

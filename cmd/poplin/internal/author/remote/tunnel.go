@@ -14,6 +14,7 @@ import (
 
 	"github.com/hashicorp/yamux"
 
+	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/schema/wake"
 )
 
@@ -63,6 +64,11 @@ func (h Host) OpenTunnel(ctx context.Context, runDir string) (*Tunnel, error) {
 
 	t.Release = t.link.Load().release
 	go t.maintain(ctx)
+
+	if err := record.CheckRelease(h.Destination, t.Release); err != nil {
+		t.Close()
+		return nil, err
+	}
 	return t, nil
 }
 

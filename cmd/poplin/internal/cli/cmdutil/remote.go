@@ -17,7 +17,6 @@ import (
 	"github.com/poplin-net/poplin/cmd/poplin/internal/author/remote"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/cli/exit"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/display"
-	"github.com/poplin-net/poplin/overlay/record"
 )
 
 // The flags that lead to another host.
@@ -96,17 +95,8 @@ func Forward(c *cobra.Command, h remote.Host, args []string, program Options) er
 		return nil
 	}
 
-	return explainFailure(c.Context(), h, err, program)
-}
-
-// explainFailure is RemoteError. If the host has not understood the command, it first looks at the release there.
-func explainFailure(ctx context.Context, h remote.Host, err error, program Options) error {
 	if failure, ok := errors.AsType[*remote.ExitError](err); ok && failure.Code == exit.Usage {
-		release := h.Release(ctx)
-		if err := record.CheckRelease(h.Destination, release); err != nil {
-			return exit.With(exit.Runtime, err)
-		}
-		noteRelease(h, release, program)
+		noteRelease(h, h.Release(c.Context()), program)
 	}
 	return RemoteError(h, err)
 }
@@ -172,7 +162,7 @@ func RemoteError(h remote.Host, err error) error {
 func OpenTunnel(c *cobra.Command, h remote.Host, program Options) (*remote.Tunnel, error) {
 	tunnel, err := h.OpenTunnel(c.Context(), c.Flag("run-dir").Value.String())
 	if err != nil {
-		return nil, explainFailure(c.Context(), h, err, program)
+		return nil, RemoteError(h, err)
 	}
 
 	noteRelease(h, tunnel.Release, program)
