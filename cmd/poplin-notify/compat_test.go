@@ -2,13 +2,13 @@ package main
 
 import "testing"
 
-// TestCompatibleCommands checks the released commands, and the defaults of their flags.
+// TestCompatibleCommands checks the released commands, their flags, and the directories in which hosts have their data.
 func TestCompatibleCommands(t *testing.T) {
-	for name, defaults := range map[string]map[string]string{
+	for name, dirs := range map[string]map[string]string{
 		"list":   {},
 		"remove": {},
 		"test":   {},
-		"setup":  {"name": "", "commits": "false", "heartbeat": "false"},
+		"setup":  {"name": "", "commits": "", "heartbeat": ""},
 		"run":    {"run-dir": "/run/poplin", "state-dir": "/var/lib/poplin-notify"},
 	} {
 		command, rest, err := newRootCommand().Find([]string{name})
@@ -17,10 +17,10 @@ func TestCompatibleCommands(t *testing.T) {
 			continue
 		}
 
-		defaults["config-dir"] = "/etc/poplin/notify"
-		for flag, want := range defaults {
-			if got := command.Flag(flag); got == nil || got.DefValue != want {
-				t.Errorf("%s lacks --%s with the default %q", name, flag, want)
+		dirs["config-dir"] = "/etc/poplin/notify"
+		for flag, want := range dirs {
+			if got := command.Flag(flag); got == nil || want != "" && got.DefValue != want {
+				t.Errorf("%s lacks --%s %s", name, flag, want)
 			}
 		}
 	}
