@@ -29,6 +29,6 @@ func tooOldPeers(peers []api.Peer) []record.Problem {
 		Code: "peer-too-old", Subject: "peers",
 		What: fmt.Sprintf("Poplin is too old on %s: this node works only with %s and later",
 			record.JoinNames(names), record.PreviousRelease),
-		Remedy: "install this node's release there, and push no commit until then; see docs/guides/upgrade.md",
+		Remedy: "install this node's release there, and push no commit until then; see docs/guides/upgrade.md#skip-releases",
 	}}
 }

@@ -20,7 +20,7 @@ var nodeProblems = []Problem{
 		Code: "peer-too-old", Level: Serious, Shared: true,
 		Meaning: "A live node runs a release that is too old to [share a cluster](reference/compatibility.md#mixed-releases) with this " +
 			"one. It may reject commits, miss a revocation, or hold up a deployment.",
-		Remedy: "[Install](guides/upgrade.md) this node's release there, and push no commit until then.",
+		Remedy: "Push no commit until you have [installed this node's release there](guides/upgrade.md#skip-releases).",
 	},
 	{
 		Code: "node-unlisted", Level: Critical,
