@@ -51,6 +51,9 @@ type Pod struct {
 // OnDockerBridge reports whether Docker connects the pod, and not Poplin.
 func (p *Pod) OnDockerBridge() bool { return p.Engine == Docker }
 
+// ComparePods orders pods by namespace and name.
+func ComparePods(a, b *Pod) int { return a.Name.Compare(b.Name) }
+
 // SelectorText formats the selector of a Service as KEY=VALUE,KEY=VALUE.
 func SelectorText(selector map[string]string) string {
 	var pairs []string

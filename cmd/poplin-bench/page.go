@@ -147,7 +147,7 @@ func (r *pageRun) awaitCluster(ctx context.Context) error {
 		return err
 	}
 
-	// The number of ready pods follows the nodes. Only older builds add "of N" if all are ready.
+	// The number of ready pods follows the nodes.
 	return r.awaitText(ctx, fmt.Sprintf("%[1]d of %[1]d nodes alive %d ", r.shop.nodes, r.shop.nodes*len(shopApps)))
 }
 

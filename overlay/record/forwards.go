@@ -5,7 +5,7 @@ import (
 	"encoding/base64"
 )
 
-// MaxForwards limits a ForwardSet, so that older releases still relay the record.
+// MaxForwards limits a ForwardSet, so that it fits into the gossip of a node.
 const MaxForwards = 1024
 
 const forwardDigestLength = 5

@@ -19,7 +19,7 @@ type LabelDigests string
 const (
 	digestLength    = 12
 	digestKeyLength = 4
-	maxDigests      = 40 // they fit into the unknown fields that an older release relays
+	maxDigests      = 40 // receivers refuse a pod with more
 	maxLabelValue   = 63 // selectors have no longer values
 	maxDigestBytes  = digestLength * maxDigests
 )

@@ -31,7 +31,7 @@ func TestNetworkAddressAsSource(t *testing.T) {
 		t.Errorf("want only the last address as a broadcast address:\n%s", got)
 	}
 
-	// An earlier release has left the broadcast route.
+	// The broadcast route may exist already.
 	ip(t, addBroadcast)
 	ip(t, "link add overlay up type bridge")
 	ip(t, "address add 10.9.1.0/32 dev overlay")

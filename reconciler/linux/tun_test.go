@@ -87,7 +87,7 @@ func TestTUNIsClosedToUsers(t *testing.T) {
 	}
 }
 
-// TestOpenTUNIsReplaced starts with the device of an earlier release, to which
+// TestOpenTUNIsReplaced starts with a device without an owner, to which
 // every user could attach. Setting an owner does not help, because attached
 // queues remain.
 func TestOpenTUNIsReplaced(t *testing.T) {

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"net/netip"
-	"os"
 	"slices"
 	"strings"
 	"time"
@@ -13,6 +12,7 @@ import (
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 
+	"github.com/poplin-net/poplin/overlay/durable"
 	"github.com/poplin-net/poplin/reconciler/object"
 )
 
@@ -98,8 +98,7 @@ func (t *Target) ReadHostFeatures(ctx context.Context) (HostFeatures, error) {
 }
 
 func bridgeNetfilter() bool {
-	_, err := os.Stat(procSys + "/net/bridge")
-	return err == nil
+	return durable.Exists(procSys + "/net/bridge")
 }
 
 // wireGuardCacheTime is how long the result of kernelWireGuard is cached. A

@@ -32,7 +32,6 @@ func compareLists[T comparable](before, after []T, compare func(a, b T) int) cha
 	return c
 }
 
-func comparePods(a, b *schema.Pod) int             { return a.Meta.Name.Compare(b.Meta.Name) }
 func compareServices(a, b *schema.Service) int     { return a.Meta.Name.Compare(b.Meta.Name) }
 func compareSlices(a, b *schema.EndpointSlice) int { return a.Meta.Name.Compare(b.Meta.Name) }
 func compareNodes(a, b *schema.Node) int           { return cmp.Compare(a.Meta.Name.Name, b.Meta.Name.Name) }

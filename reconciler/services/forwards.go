@@ -179,7 +179,7 @@ func (r *Resolver) throughNode(c candidate, protocol schema.Protocol) candidate 
 	case isExternal:
 		c.unusable = c.node + " is external, and cannot forward to it"
 	case hasPort && n.lacks(port):
-		c.unusable = c.node + " does not forward to it yet; wait for the commit, or upgrade that node"
+		c.unusable = c.node + " does not forward to it yet; wait for the commit"
 	case !hasPort && c.target.Port() != 0:
 		c.unusable = fmt.Sprintf("a cluster forwards only %d ports", record.MaxForwards)
 	case r.live.self != "": // a plan of documents has no real subnets

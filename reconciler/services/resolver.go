@@ -77,7 +77,7 @@ func (r *Resolver) Update(c *schema.Config) {
 		r.rebuild(c)
 		return
 	}
-	pods := compareLists(before.Pods, c.Pods, comparePods)
+	pods := compareLists(before.Pods, c.Pods, schema.ComparePods)
 	endpointSlices := compareLists(before.Slices, c.Slices, compareSlices)
 	services := compareLists(before.Services, c.Services, compareServices)
 	if (pods.len()+endpointSlices.len()+services.len())*fewChanges > len(c.Pods)+len(c.Slices)+len(c.Services) {

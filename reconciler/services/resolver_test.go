@@ -99,7 +99,7 @@ func (w *world) setPod(t *rapid.T, name string) {
 	p.Meta.Name = schema.Name{Namespace: "default", Name: name}
 	p.Labels = randomLabels(t)
 	p.Hostname, p.Subdomain = rapid.SampledFrom([]string{"", name}).Draw(t, "hostname"), "service-1"
-	w.config.Pods = put(w.config.Pods, p, comparePods)
+	w.config.Pods = put(w.config.Pods, p, schema.ComparePods)
 }
 
 func (w *world) setService(t *rapid.T, name string) {

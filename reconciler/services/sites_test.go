@@ -105,10 +105,10 @@ func TestAddressesStayAtTheirSite(t *testing.T) {
 		"twins":               {endpointOn: "office-1", announcers: "office-1", ambiguous: true},
 		"twins by routers":    {unlabelled: true, endpointOn: "home-2", announcers: home, ambiguous: true},
 		"twins, site down":    {unlabelled: true, endpointOn: "vps", failed: "home", ambiguous: true},
-		"twins, old node":     {routers: ",a,b", endpointOn: "vps", announcers: "home-2", ambiguous: true},
+		"twins, no router":    {routers: ",a,b", endpointOn: "vps", announcers: "home-2", ambiguous: true},
 		"zones of one LAN":    {routers: "a,a,a", endpointOn: "home-1", announcers: all},
 		"one LAN, zone down":  {routers: "a,a,a", endpointOn: "vps", failed: "home", announcers: "office-1"},
-		"one LAN, old node":   {routers: "a,a,", endpointOn: "vps", announcers: all},
+		"one LAN, no router":  {routers: "a,a,", endpointOn: "vps", announcers: all},
 		"routers of one LAN":  {routers: "a,b,cba", endpointOn: "vps", announcers: all},
 		"zones, without mesh": {noMesh: true, endpointOn: "home-1", announcers: all},
 	} {
@@ -144,20 +144,20 @@ func TestAddressesStayAtTheirSite(t *testing.T) {
 func TestDeviceIsReachedThroughItsNode(t *testing.T) {
 	for name, c := range map[string]struct {
 		self, spec, failed string
-		isOld              bool
+		isBehind           bool
 		slots              int
 		want               string
 	}{
-		"beside it":  {self: "home-1", slots: 1, want: "192.168.1.5:80 ready"},
-		"other site": {self: "office-1", slots: 1, want: "10.244.0.0:64030 ready; leads to 192.168.1.5:80 through home-1"},
-		"node down":  {self: "office-1", failed: "home-1", want: "home-1 has failed"},
-		"old node":   {self: "office-1", spec: "publishNotReadyAddresses: true", isOld: true, want: "upgrade that node"},
-		"headless":   {self: "office-1", spec: "clusterIP: None", slots: 1, want: "192.168.1.5:80 ready"},
+		"beside it":   {self: "home-1", slots: 1, want: "192.168.1.5:80 ready"},
+		"other site":  {self: "office-1", slots: 1, want: "10.244.0.0:64030 ready; leads to 192.168.1.5:80 through home-1"},
+		"node down":   {self: "office-1", failed: "home-1", want: "home-1 has failed"},
+		"node behind": {self: "office-1", spec: "publishNotReadyAddresses: true", isBehind: true, want: "wait for the commit"},
+		"headless":    {self: "office-1", spec: "clusterIP: None", slots: 1, want: "192.168.1.5:80 ready"},
 	} {
 		mesh := siteCase{failed: c.failed}
 		config := goldentest.Config(t, mesh.documents()+deviceService("nas", c.spec, "home-1"))
 		v := mesh.view(c.self)
-		if c.isOld {
+		if c.isBehind {
 			v.Peer("home-1").Digest = "published"
 		}
 

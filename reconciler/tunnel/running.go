@@ -41,7 +41,6 @@ type formerConn struct {
 // newRunningTunnel opens the device and the socket of a tunnel. The tunnel
 // forwards no packets before start.
 func newRunningTunnel(want object.Tunnel, o Options) (*runningTunnel, error) {
-
 	device, keptQueue, err := o.openDevice(want)
 	if err != nil {
 		return nil, err

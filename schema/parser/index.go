@@ -31,7 +31,7 @@ func newIndex() index {
 // apply changes the index as the lists of documents change.
 func (x *index) apply(d changes) {
 	x.specialPods = d.pods.filter((*document).special).apply(x.specialPods, compareDocuments)
-	applyByKey(x.podsByLabel, convert(d.pods, podOf), labelsOf, comparePods)
+	applyByKey(x.podsByLabel, convert(d.pods, podOf), labelsOf, schema.ComparePods)
 	applyByKey(x.slicesByService, d.slices, func(doc *document) []schema.Name { return []schema.Name{doc.serviceName()} }, compareDocuments)
 	applyByKey(x.servicesByFrontend, d.services, (*document).frontends, compareDocuments)
 	for _, doc := range slices.Concat(d.services.removed, d.services.added) {
@@ -58,8 +58,6 @@ func podOf(doc *document) []*schema.Pod {
 	}
 	return []*schema.Pod{doc.pod}
 }
-
-func comparePods(a, b *schema.Pod) int { return a.Name.Compare(b.Name) }
 
 // servicesWith returns the services that have one of the frontends.
 func (x *index) servicesWith(frontends []frontend) []*document {

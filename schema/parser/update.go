@@ -109,13 +109,13 @@ func (c *checker) apply(d *changes) (moved []*document) {
 	endpoints := convert(d.slices, func(doc *document) []*schema.EndpointSlice { return doc.slices })
 	config.Nodes = nodes.apply(config.Nodes, func(a, b *schema.Node) int { return a.Name.Compare(b.Name) })
 	config.Subnets = subnets.apply(config.Subnets, func(a, b *schema.Subnet) int { return a.Name.Compare(b.Name) })
-	config.Pods = pods.apply(config.Pods, comparePods)
+	config.Pods = pods.apply(config.Pods, schema.ComparePods)
 	config.Services = services.apply(config.Services, func(a, b *schema.Service) int { return a.Name.Compare(b.Name) })
 	config.Slices = endpoints.apply(config.Slices, func(a, b *schema.EndpointSlice) int { return a.Name.Compare(b.Name) })
 	if config.PodsByNode = maps.Clone(config.PodsByNode); config.PodsByNode == nil {
 		config.PodsByNode = map[string][]*schema.Pod{}
 	}
-	applyByKey(config.PodsByNode, pods, func(p *schema.Pod) []string { return []string{p.NodeName} }, comparePods)
+	applyByKey(config.PodsByNode, pods, func(p *schema.Pod) []string { return []string{p.NodeName} }, schema.ComparePods)
 
 	for _, doc := range d.services.removed {
 		c.entries -= doc.entries

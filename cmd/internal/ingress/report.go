@@ -25,7 +25,7 @@ type Report struct {
 	// PeerFailure says with which peers the proxy cannot share certificates, and why.
 	PeerFailure string `json:"peerFailure,omitempty"`
 
-	// Routes has the routes with recent requests or any error. HasRoutes is false for a release that does not report them.
+	// Routes has the routes with recent requests or any error. HasRoutes is false until the proxy counts requests.
 	Routes    []RouteState `json:"routes,omitempty"`
 	HasRoutes bool         `json:"hasRoutes,omitempty"`
 

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/poplin-net/poplin/overlay/durable"
 	"github.com/poplin-net/poplin/schema"
 )
 
@@ -21,8 +22,7 @@ func hostDNSConfig() schema.DNSConfig { return readDNSConfig(hostResolvConf, res
 
 // hostUsesResolved reports whether systemd-resolved has run since the host booted.
 func hostUsesResolved() bool {
-	_, err := os.Stat(resolvedResolvConf)
-	return err == nil
+	return durable.Exists(resolvedResolvConf)
 }
 
 // readDNSConfig reads the resolv.conf at path. If that names a nameserver on loopback, which

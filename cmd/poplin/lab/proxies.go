@@ -14,6 +14,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/poplin-net/poplin/cmd/internal/ingress"
+	"github.com/poplin-net/poplin/overlay/durable"
 	"github.com/poplin-net/poplin/schema"
 	"github.com/poplin-net/poplin/schema/wake"
 )
@@ -60,8 +61,7 @@ func openProxy() (*os.File, error) {
 
 // hasProxy reports whether a host has the program.
 func hasProxy(h *host) bool {
-	_, err := os.Stat(h.path(proxyPath))
-	return err == nil
+	return durable.Exists(h.path(proxyPath))
 }
 
 // restartDelay is the time after which a proxy that has ended is started again.

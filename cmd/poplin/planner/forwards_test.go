@@ -30,7 +30,7 @@ func TestForwardAdmitsOnlyNodesThatHaveIt(t *testing.T) {
 	}{
 		"no record":              {joined: true},
 		"no record, starting":    {},
-		"older release":          {info: old, joined: true},
+		"publishes no forwards":  {info: old, joined: true},
 		"saved record, starting": {info: current, isOpen: true},
 		"peer stopped":           {info: current, joined: true, isOpen: true},
 		"without gossip":         {once: true, isOpen: true},

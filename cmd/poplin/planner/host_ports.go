@@ -30,7 +30,7 @@ func (c *comparison) compareHostPorts(oldConfig, newConfig *schema.Config) {
 
 	for _, port := range slices.SortedFunc(maps.Keys(before), order) {
 		was, now := before[port], after[port]
-		i, kept := slices.BinarySearchFunc(newConfig.Pods, was, comparePods)
+		i, kept := slices.BinarySearchFunc(newConfig.Pods, was, schema.ComparePods)
 
 		switch {
 		case now == nil && kept && listensOn(newConfig.Pods[i], port):

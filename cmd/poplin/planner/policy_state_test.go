@@ -126,8 +126,8 @@ func TestUnpublishedLabels(t *testing.T) {
 	for i := range 50 {
 		many[fmt.Sprint("key", i)] = "x"
 	}
-	ofOldRelease := remoteContainer(10, nil)
-	ofOldRelease.Digests = ""
+	withoutDigests := remoteContainer(10, nil)
+	withoutDigests.Digests = ""
 
 	pods := []record.Pod{
 		remoteContainer(5, nil),
@@ -135,7 +135,7 @@ func TestUnpublishedLabels(t *testing.T) {
 		remoteContainer(7, map[string]string{"a.b.c.d.tier": "unnamed"}),
 		remoteContainer(8, map[string]string{"a.b.c.d.tier": strings.Repeat("x", 100)}),
 		remoteContainer(9, many),
-		ofOldRelease,
+		withoutDigests,
 		remoteContainer(11, many),
 	}
 	pods[1].Labels = map[string]string{"a.b.c.d.tier": policy.OtherValue} // its revision names other values

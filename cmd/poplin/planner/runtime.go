@@ -172,19 +172,17 @@ func (r *RuntimePods) appendPod(pods []*schema.Pod, next *revision.Revision, nod
 	// A node with the same documents publishes all labels that their policies test.
 	pod.LabelsPartial = len(c.Policies) > 0 && !node.isSelf && node.Digest != next.Digest && !p.Digests.Complete()
 
-	if _, documented := slices.BinarySearchFunc(c.Pods, pod, comparePods); documented {
+	if _, documented := slices.BinarySearchFunc(c.Pods, pod, schema.ComparePods); documented {
 		return pods
 	}
 	if r.after != nil {
 		known := r.after.Config.Pods
-		if i, found := slices.BinarySearchFunc(known, pod, comparePods); found && sameRuntimePod(known[i], pod) {
+		if i, found := slices.BinarySearchFunc(known, pod, schema.ComparePods); found && sameRuntimePod(known[i], pod) {
 			pod = known[i]
 		}
 	}
 	return append(pods, pod)
 }
-
-func comparePods(a, b *schema.Pod) int { return a.Meta.Name.Compare(b.Meta.Name) }
 
 func sameRuntimePod(a, b *schema.Pod) bool {
 	return a.NodeName == b.NodeName && a.Engine == b.Engine && a.Weight == b.Weight && maps.Equal(a.Labels, b.Labels) &&

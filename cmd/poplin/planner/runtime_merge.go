@@ -25,7 +25,7 @@ func (r *RuntimePods) rebuild(next *revision.Revision) {
 		// Both node-1 and a node named 1 may publish web-node-1. The longer name has the better right to it.
 		slices.SortStableFunc(pods, func(a, b *schema.Pod) int { return len(b.NodeName) - len(a.NodeName) })
 	}
-	slices.SortStableFunc(pods, comparePods)
+	slices.SortStableFunc(pods, schema.ComparePods)
 
 	all := len(pods)
 	pods = slices.CompactFunc(pods, func(a, b *schema.Pod) bool { return a.Meta.Name == b.Meta.Name })
@@ -34,7 +34,7 @@ func (r *RuntimePods) rebuild(next *revision.Revision) {
 		return
 	}
 
-	pods = slices.SortedFunc(slices.Values(slices.Concat(next.Config.Pods, pods)), comparePods)
+	pods = slices.SortedFunc(slices.Values(slices.Concat(next.Config.Pods, pods)), schema.ComparePods)
 	r.setPods(pods, rollout.PodsByNode(pods))
 }
 
@@ -89,7 +89,7 @@ func without(pods, others []*schema.Pod) []*schema.Pod {
 // It reads only the few pods that a binary search meets.
 func replacePods(sorted, removed, added []*schema.Pod) (out []*schema.Pod, distinct bool) {
 	// The sort is stable, so a pod is removed before its successor of the same name is added.
-	edits := slices.SortedStableFunc(slices.Values(slices.Concat(removed, added)), comparePods)
+	edits := slices.SortedStableFunc(slices.Values(slices.Concat(removed, added)), schema.ComparePods)
 	isAdded := make(map[*schema.Pod]bool, len(added))
 	for _, p := range added {
 		isAdded[p] = true
@@ -97,13 +97,13 @@ func replacePods(sorted, removed, added []*schema.Pod) (out []*schema.Pod, disti
 
 	out = make([]*schema.Pod, 0, len(sorted)+len(added))
 	for _, p := range edits {
-		i, found := slices.BinarySearchFunc(sorted, p, comparePods)
+		i, found := slices.BinarySearchFunc(sorted, p, schema.ComparePods)
 		out, sorted = append(out, sorted[:i]...), sorted[i:]
 
 		switch {
 		case !isAdded[p] && found:
 			sorted = sorted[1:]
-		case found, len(out) > 0 && comparePods(out[len(out)-1], p) == 0:
+		case found, len(out) > 0 && schema.ComparePods(out[len(out)-1], p) == 0:
 			return nil, false
 		case isAdded[p]:
 			out = append(out, p)

@@ -57,7 +57,7 @@ func TestVerify(t *testing.T) {
 	}
 }
 
-// Nodes of different releases must compute the same seal, and those that know none must read the message.
+// Nodes of different releases must compute the same seal, and those without node keys must read the message.
 func TestCompatibleSeal(t *testing.T) {
 	sealed := keyring("a", 1).Seal("b", []byte(message))
 	if want := "\x01w" + `{"@":"a 6iSD6j/bQ3kCt7QBOCtQkg","f":"a","n":["b"]}`; string(sealed) != want {

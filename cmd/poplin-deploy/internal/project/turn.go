@@ -135,7 +135,7 @@ func (p *Project) awaitDocker(ctx context.Context) {
 
 // Explain returns an error as one line with a remedy.
 func Explain(err error) deploy.Error {
-	const maxLength = 600
+	const maxLength = 600 // bytes; the last half must hold the cause
 
 	e, ok := errors.AsType[deploy.Error](err)
 	if !ok {

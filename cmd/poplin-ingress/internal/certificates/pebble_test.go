@@ -138,13 +138,6 @@ func (p *pebble) sendTo(hosts ...*host) {
 	p.front.Store(&front)
 }
 
-// count returns how often the server's log has some words.
-func (p *pebble) count(words string) int {
-	text, err := os.ReadFile(filepath.Join(p.dir, "pebble.log"))
-	must(p.t, err)
-	return strings.Count(string(text), words)
-}
-
 // want checks the numbers of issued certificates and of failed validations.
 func (p *pebble) want(issued, failed int) {
 	p.t.Helper()

@@ -4,7 +4,6 @@ import (
 	"encoding/binary"
 	"errors"
 	"math"
-	"os"
 	"strings"
 	"syscall"
 	"time"
@@ -13,6 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/poplin-net/poplin/cmd/poplin/internal/admission/hostfit"
+	"github.com/poplin-net/poplin/overlay/durable"
 	"github.com/poplin-net/poplin/schema"
 	"github.com/poplin-net/poplin/schema/lists"
 )
@@ -51,8 +51,7 @@ func (k *kernel) read() []hostfit.Feature {
 
 func countLoaded(features []hostfit.Feature) int {
 	return lists.Count(features, func(f hostfit.Feature) bool {
-		_, err := os.Stat("/sys/module/" + f.Module)
-		return err == nil
+		return durable.Exists("/sys/module/" + f.Module)
 	})
 }
 

@@ -14,6 +14,7 @@ import (
 	"github.com/poplin-net/poplin/cmd/internal/sops"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/author/clone"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/author/secrets"
+	"github.com/poplin-net/poplin/overlay/durable"
 	"github.com/poplin-net/poplin/schema/text"
 )
 
@@ -29,8 +30,7 @@ type location struct {
 func (l location) isInPlace() bool { return l.inTree != "" && l.inTree != "." }
 
 func (l location) has(name string) bool {
-	_, err := os.Lstat(filepath.Join(l.dir, name))
-	return err == nil
+	return durable.HasEntry(filepath.Join(l.dir, name))
 }
 
 func (w *siteWriter) locate(ctx context.Context) (l location, err error) {

@@ -1,11 +1,11 @@
 package cmdutil
 
 import (
-	"cmp"
 	"runtime"
 	"runtime/debug"
 	"time"
 
+	"github.com/poplin-net/poplin/cmd/internal/build"
 	"github.com/poplin-net/poplin/cmd/poplin/api"
 )
 
@@ -26,17 +26,13 @@ func ReadBuild(release string) Build {
 	b := Build{APIVersion: api.APIVersion, Kind: "Version", Go: runtime.Version(), Platform: runtime.GOOS + "/" + runtime.GOARCH}
 	settings := map[string]string{}
 	if info, ok := debug.ReadBuildInfo(); ok {
-		b.Version = info.Main.Version
 		for _, s := range info.Settings {
 			settings[s.Key] = s.Value
 		}
 	}
 	b.Commit, b.Modified = settings["vcs.revision"], settings["vcs.modified"] == "true"
 	b.Time, _ = time.Parse(time.RFC3339, settings["vcs.time"]) // zero outside of a repository
-	if len(b.Commit) >= 7 {
-		b.Version = "dev-" + b.Commit[:7]
-	}
-	b.Version = cmp.Or(release, b.Version, "unknown")
+	b.Version = build.Version(release)
 	return b
 }
 

@@ -214,7 +214,7 @@ func (n remoteNode) whyUnready(p pod, published *record.Pod) string {
 	case n.State == record.Failed && n.hasPublished:
 		return "its node has failed"
 	case published == nil && p.HostNetwork && n.State == record.Alive && !n.HasHostPods:
-		return "" // external nodes and early releases do not publish such pods
+		return "" // external nodes publish no such pods, and neither do those that are starting
 	case n.external:
 		return "its node does not run poplin"
 	case !n.hasPublished:

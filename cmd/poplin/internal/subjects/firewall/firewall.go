@@ -20,7 +20,6 @@ import (
 	"context"
 	"errors"
 	"log/slog"
-	"os"
 	"path/filepath"
 	"reflect"
 	"slices"
@@ -269,6 +268,5 @@ func IsUsed(node string, revisions ...*schema.Config) bool {
 func (f *Firewall) switchPath() string { return filepath.Join(f.o.StateDir, switchFile) }
 
 func (f *Firewall) isSwitchedOff() bool {
-	_, err := os.Lstat(f.switchPath())
-	return err == nil
+	return durable.HasEntry(f.switchPath())
 }

@@ -114,7 +114,7 @@ func (s *Survey) ask(ctx context.Context, topic string) collected {
 
 	for _, name := range peers {
 		if answers[name] == nil {
-			missing.Add("no answer; the daemon may be starting, or of a release without spec.firewall", name)
+			missing.Add("no answer; the daemon may be starting", name)
 		}
 	}
 

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"os"
 	"slices"
 	"sync"
 	"time"
@@ -14,6 +13,7 @@ import (
 
 	"github.com/poplin-net/poplin/cmd/internal/companion"
 	"github.com/poplin-net/poplin/cmd/internal/ingress"
+	"github.com/poplin-net/poplin/overlay/durable"
 	"github.com/poplin-net/poplin/schema/wake"
 )
 
@@ -32,8 +32,7 @@ func unitName(netns string) string { return ingress.Program + "@" + netns + ".se
 
 // usesSystemd reports whether systemd runs the proxies of the daemon with a run directory.
 func usesSystemd(runDir string) bool {
-	_, err := os.Stat(managerSocket)
-	return err == nil && runDir == unitRunDir
+	return durable.Exists(managerSocket) && runDir == unitRunDir
 }
 
 // units has systemd run a unit for each proxy pod, so that a new class needs no command on any host. It acts only at

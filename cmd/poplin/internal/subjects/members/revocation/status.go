@@ -90,7 +90,7 @@ func (r *register) problems(now time.Time) []record.Problem {
 		}
 	}
 
-	// The host may also admit a member that the record lacks, such as one that an earlier release has failed to remove.
+	// The host may also admit a member that the record lacks, such as one that an earlier process has failed to remove.
 	own := admitted[r.self]
 	if len(own) == 0 && !errors.Is(r.failure, errUnreadable) && !errors.Is(r.failure, panics.ErrInternal) {
 		own = []string{"a key or an address"}
