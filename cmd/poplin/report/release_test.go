@@ -5,6 +5,8 @@ import (
 	"testing"
 
 	"github.com/poplin-net/poplin/cmd/poplin/api"
+	"github.com/poplin-net/poplin/cmd/poplin/revision"
+	"github.com/poplin-net/poplin/overlay/peerlist"
 	"github.com/poplin-net/poplin/overlay/record"
 )
 
@@ -20,5 +22,21 @@ func TestOldPeersAreOneAlert(t *testing.T) {
 
 	if len(got) != 1 || !got[0].IsAlert() || !strings.Contains(got[0].What, "too old on beta (0.3.0), gamma (0.1.0): ") {
 		t.Errorf("got %+v", got)
+	}
+}
+
+func TestStatusReportsTheReleaseThatAPeerPublishes(t *testing.T) {
+	snap := newPacketExplainer(t, record.Alive).Snapshot
+	snap.Result.Services = nil
+
+	for release, want := range map[string]bool{"0.3.0": true, record.PreviousRelease: false} {
+		info := record.Info{Digest: "sha256:1", Release: release, Backend: record.Backend{Kind: "vxlan"}}
+		peer := peerlist.Peer{Peer: record.Peer{Name: "node-2", State: record.Alive, Info: info}}
+		snap.Inputs.Members = peerlist.Snapshot{Joined: true, Peers: []peerlist.Peer{peer}}
+
+		got := Status("node-1", revision.State{}, snap).Problems
+		if isReported := len(got) == 1 && got[0].Code == "peer-too-old"; isReported != want {
+			t.Errorf("%s: got %+v", release, got)
+		}
 	}
 }
