@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/poplin-net/poplin/overlay/record"
+	"github.com/poplin-net/poplin/schema/lists"
 )
 
 // nodeTable has the names of the pods of one node. Each node has its own, because one table for 100,000 pods
@@ -18,7 +19,7 @@ type nodeTable struct {
 
 // isFor reports whether the pods of a node certainly have the names in the table.
 func (n nodeTable) isFor(pods []record.Pod, underlay []netip.Addr) bool {
-	isShared := len(pods) == len(n.pods) && (len(pods) == 0 || &pods[0] == &n.pods[0]) // gossip replaces a list that changes
+	isShared := lists.Same(pods, n.pods) // gossip replaces a list that changes
 	sameName := func(a, b record.Pod) bool {
 		return a.Namespace == b.Namespace && slices.Equal(a.Addresses, b.Addresses)
 	}

@@ -67,9 +67,7 @@ type peerPods struct {
 
 // isFor reports whether the pods are those of a peer's record. Gossip replaces the list of pods if one changes.
 func (p peerPods) isFor(peer record.Peer) bool {
-	was, now := p.published, peer.Pods
-	return len(was) == len(now) && (len(now) == 0 || &was[0] == &now[0]) &&
-		p.digest == peer.Digest && slices.Equal(p.subnets, peer.Subnets)
+	return lists.Same(p.published, peer.Pods) && p.digest == peer.Digest && slices.Equal(p.subnets, peer.Subnets)
 }
 
 // AddTo returns the revision with the pods that container engines run on all nodes.
