@@ -65,8 +65,9 @@ var roles = []role{
 		why: "the same inputs always give the same desired state, in a round, in `plan` and in `explain`"},
 	{name: "targets", folders: below("reconciler/", "linux", "nft/...", "tunnel", "wireguard", "listen"),
 		imports: []string{"documents", "state", "gossip", "objects"}, why: "a target applies operations; it does not compute the desired state"},
-	{name: "host services", folders: []string{"reconciler/..."}, imports: []string{"documents", "state", "records", "objects", "compiler", "targets"},
-		why: "DNS, probes, announcements and Docker's API work on what they are given"},
+	{name: "host services", folders: []string{"reconciler/..."},
+		imports: []string{"documents", "state", "records", "objects", "compiler", "targets"},
+		why:     "DNS, probes, announcements and Docker's API work on what they are given"},
 
 	{name: "shared", folders: []string{"cmd/internal/...", belowPoplin + "supervisor"}, imports: []string{"documents", "state", "records"},
 		isPortable: true, why: "all that the programs know of each other"},

@@ -116,7 +116,9 @@ func (b *builder) fitRoutes(peer string, objects []reconciler.Object) {
 // recently, or a peer announces it.
 func (b *builder) needsBackend(kind schema.Backend) bool {
 	is := func(o record.Backend) bool { return o.Kind == string(kind) }
-	return slices.ContainsFunc(b.acceptedBackends(), is) || slices.ContainsFunc(b.View.Peers, func(p record.Peer) bool { return is(p.Backend) })
+	isAnnouncedBy := func(p record.Peer) bool { return is(p.Backend) }
+
+	return slices.ContainsFunc(b.acceptedBackends(), is) || slices.ContainsFunc(b.View.Peers, isAnnouncedBy)
 }
 
 // acceptedBackends returns this node's backend, followed by the previous ones that peers may

@@ -292,7 +292,8 @@ func TestEncodings(t *testing.T) {
 			}
 		}
 
-		if found := parse(inUTF16(content, binary.LittleEndian)); found.Errors() != 1 || !strings.Contains(found[0].Message, "save the file as UTF-8") || found[0].File != path {
+		found := parse(inUTF16(content, binary.LittleEndian))
+		if found.Errors() != 1 || !strings.Contains(found[0].Message, "save the file as UTF-8") || found[0].File != path {
 			t.Errorf("%s without a byte order mark: %v", path, found)
 		}
 

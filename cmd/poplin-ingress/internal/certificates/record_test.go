@@ -105,7 +105,10 @@ func TestPeersGetTheFirstFormat(t *testing.T) {
 
 		a, err := p.askName(t.Context(), site)
 		must(t, err)
-		if r := a.Record; r.Version != 1 || len(r.Spares)+len(r.Certificate.Satisfies) > 0 || r.Certificate.Server != production || r.Certificate.Reissue != "1" {
+
+		r := a.Record
+		hasHistory := len(r.Spares)+len(r.Certificate.Satisfies) > 0
+		if r.Version != 1 || hasHistory || r.Certificate.Server != production || r.Certificate.Reissue != "1" {
 			t.Errorf("the peer gets %+v", r)
 		}
 	})

@@ -215,7 +215,8 @@ func TestProjectMoveEditsOnlyItsProject(t *testing.T) {
 func TestProjectGuessesNoNameForAnOlderDaemon(t *testing.T) {
 	takeOrders := projectHosts(t, api.Project{Path: "compose/shop", Hosts: shopEverywhere.Hosts}, "")
 
-	expectCommand(t, exit.Runtime, "alpha has Poplin 0.4.0, but this program works only with", "project", "purge", "shop", "--node", "beta", "--yes")
+	expectCommand(t, exit.Runtime, "alpha has Poplin 0.4.0, but this program works only with",
+		"project", "purge", "shop", "--node", "beta", "--yes")
 	wantOrders(t, takeOrders())
 }
 
