@@ -62,6 +62,15 @@ func IsCarrierNAT(a netip.Addr) bool { return carrierNAT.Contains(a) }
 // netip.Addr.IsPrivate is narrower: it covers only the addresses of LANs.
 func IsBehindNAT(a netip.Addr) bool { return a.IsPrivate() || IsCarrierNAT(a) }
 
+// exampleLANs are ranges for documentation that the manual and the lab use for a LAN.
+var exampleLANs = []netip.Prefix{netip.MustParsePrefix("192.0.2.0/24"), netip.MustParsePrefix("2001:db8::/32")}
+
+// IsPublic reports whether packets to an address may cross the internet.
+func IsPublic(a netip.Addr) bool {
+	isExample := slices.ContainsFunc(exampleLANs, func(p netip.Prefix) bool { return p.Contains(a) })
+	return a.IsGlobalUnicast() && !IsBehindNAT(a) && !isExample
+}
+
 // HasFamily reports whether one of some ranges is of a family.
 func HasFamily(ranges []netip.Prefix, f Family) bool {
 	return slices.ContainsFunc(ranges, func(p netip.Prefix) bool { return FamilyOf(p.Addr()) == f })
