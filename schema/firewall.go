@@ -3,6 +3,8 @@ package schema
 import (
 	"fmt"
 	"net/netip"
+	"strconv"
+	"strings"
 )
 
 // FirewallMode says what a host does with packets that its firewall does not allow.
@@ -26,8 +28,9 @@ type Firewall struct {
 
 // FirewallEntry opens ports to the senders that match both its addresses and its links.
 type FirewallEntry struct {
-	// Ports is empty for all ports, and for protocols without ports.
-	Ports []Ports
+	// Protocols has protocols without ports. If it is empty and Ports is too, the entry opens all ports and protocols.
+	Ports     []Ports
+	Protocols []Protocol
 	// From is empty and FromNodes is false for all addresses. FromNodes adds those of nodes and pods.
 	From      []netip.Prefix
 	FromNodes bool
@@ -36,16 +39,48 @@ type FirewallEntry struct {
 	Place Place
 }
 
-// Ports is a range of ports of one protocol.
+// Ports is a range of ports of one protocol. A protocol without ports has only the port 0.
 type Ports struct {
 	Protocol Protocol
 	PortRange
 }
 
-// String formats the ports as a document has them, such as 22/tcp or 60000-61000/udp.
+// String formats the ports as a document has them, such as 22/tcp or 60000-61000/udp. For a protocol without ports, it is the name.
 func (p Ports) String() string {
-	if p.First == p.Last {
+	switch {
+	case !p.Protocol.HasPorts():
+		return p.Protocol.Name()
+	case p.First == p.Last:
 		return fmt.Sprintf("%d/%s", p.First, p.Protocol.NFT())
 	}
 	return fmt.Sprintf("%d-%d/%s", p.First, p.Last, p.Protocol.NFT())
+}
+
+// protocolNames has the protocols that an entry can name, with their numbers from IANA's list.
+var protocolNames = map[Protocol]string{
+	1: "icmp", 2: "igmp", 4: "ipip", TCP: "tcp", UDP: "udp", 41: "sit", 47: "gre", 50: "esp", 51: "ah", 58: "icmpv6",
+	89: "ospf", 103: "pim", 112: "vrrp", 115: "l2tp", SCTP: "sctp",
+}
+
+// HasPorts reports whether the firewall tells the ports of a protocol apart.
+func (p Protocol) HasPorts() bool { return p == TCP || p == UDP || p == SCTP }
+
+// Name returns the name of a protocol in spec.firewall, or its number.
+func (p Protocol) Name() string {
+	if name, ok := protocolNames[p]; ok {
+		return name
+	}
+	return strconv.Itoa(int(p))
+}
+
+// ParseProtocol reads the name of a protocol in any case, or its decimal number.
+func ParseProtocol(s string) (Protocol, bool) {
+	for p, name := range protocolNames {
+		if strings.EqualFold(s, name) {
+			return p, true
+		}
+	}
+
+	n, err := strconv.ParseUint(s, 10, 8)
+	return Protocol(n), err == nil && s[0] != '0'
 }

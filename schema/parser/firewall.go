@@ -32,7 +32,7 @@ func (c *conversion) firewall(spec *syntax.Node) schema.Firewall {
 // firewallEntry refuses fields without a value. Elsewhere they count as absent, but here that would open more.
 func (c *conversion) firewallEntry(at syntax.Pointer, n *syntax.Node) schema.FirewallEntry {
 	hasField := false
-	for _, field := range []string{"ports", "from", "links"} {
+	for _, field := range []string{"ports", "protocols", "from", "links"} {
 		if n.Field(field) < 0 {
 			continue
 		}
@@ -43,10 +43,12 @@ func (c *conversion) firewallEntry(at syntax.Pointer, n *syntax.Node) schema.Fir
 		}
 	}
 	if !hasField {
-		c.refuse(at, "the entry would open all ports to everybody; give it ports, from or links")
+		c.refuse(at, "the entry would open all ports to everybody; give it ports, protocols, from or links")
 	}
 
 	out := schema.FirewallEntry{Ports: c.ports(at.Field("ports"), n.Texts("ports")), Links: n.Texts("links"), Place: c.place(n)}
+	out.Protocols = c.protocols(at.Field("protocols"), n.Texts("protocols"))
+
 	for _, text := range n.Texts("from") {
 		if prefix, ok := formats.ParseSender(text); ok {
 			out.From = append(out.From, prefix)
@@ -75,6 +77,22 @@ func (c *conversion) ports(at syntax.Pointer, texts []string) []schema.Ports {
 			c.refuse(at.Item(i), "write the port %s as a decimal number", text)
 		}
 		out = append(out, ports)
+	}
+	return out
+}
+
+// protocols converts a list of names and numbers.
+func (c *conversion) protocols(at syntax.Pointer, texts []string) []schema.Protocol {
+	var out []schema.Protocol
+	for i, text := range texts {
+		protocol, ok := schema.ParseProtocol(text)
+		switch {
+		case !ok:
+			c.refuse(at.Item(i), "write the protocol %s as a decimal number", text)
+		case protocol.HasPorts():
+			c.refuse(at.Item(i), "%s has ports; list them in ports, such as 1-65535/%[1]s", protocol.Name())
+		}
+		out = append(out, protocol)
 	}
 	return out
 }

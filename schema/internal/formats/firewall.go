@@ -35,6 +35,11 @@ func isPorts(s string) bool {
 	return ok
 }
 
+func isProtocol(s string) bool {
+	_, ok := schema.ParseProtocol(s)
+	return ok
+}
+
 // ParseSender reads an address, or a CIDR without host bits.
 func ParseSender(s string) (netip.Prefix, bool) {
 	switch {

@@ -74,6 +74,7 @@ func All() map[string]Format {
 		"node-port-address":  ok("primary, all or a CIDR without host bits", func(s string) bool { return s == "primary" || s == "all" || isCIDR(s) }),
 		"interface-name":     ok("a network interface's name (1 to 15 characters, without space, / : or %)", func(s string) bool { return linkName.MatchString(s) && s != "." && s != ".." }),
 		"ports":              ok("a port or a range with an optional protocol, such as 22, 53/udp or 60000-61000/udp", isPorts),
+		"ip-protocol":        ok("the name or number of an IP protocol, such as vrrp, gre, esp or 112", isProtocol),
 		"sender":             ok("an IP address, a range such as 192.0.2.0/24 without host bits, or nodes", isSender),
 		"link-pattern":       ok("a network interface's name such as eth1, or its beginning and a *, such as wg*", isLinkPattern),
 		"mac":                ok("a unicast MAC address such as 02:42:ac:11:00:02", isMAC),

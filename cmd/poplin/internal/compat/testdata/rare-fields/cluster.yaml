@@ -16,7 +16,7 @@ spec:
   firewall:
     mode: enforce
     restrict: [22]
-    allow: [{ports: [22, 60000-61000/udp], from: [192.0.2.9, 198.51.100.0/24, nodes]}, {links: [tailscale0, wg*]}]
+    allow: [{ports: [22, 60000-61000/udp], from: [192.0.2.9, 198.51.100.0/24, nodes]}, {links: [tailscale0, wg*], protocols: [vrrp, 47]}]
   alerts: {deniedFor: 10m}
   ingress:
     acme: {server: "https://acme.example/directory", email: admin@example.com, reissue: "2026-12-29"}
@@ -37,7 +37,7 @@ spec:
   addresses: [192.0.2.1]
   advertise: "home.example.net:4500"
   publicKey: "222222222222222222222222222222222222222222A="
-  firewall: {mode: audit, restrict: [30080], allow: [{ports: [5432], from: [nodes], links: [eth0]}]}
+  firewall: {mode: audit, restrict: [30080], allow: [{ports: [5432], protocols: [esp], from: [nodes], links: [eth0]}]}
 ---
 apiVersion: poplin/v1alpha1
 kind: Subnet

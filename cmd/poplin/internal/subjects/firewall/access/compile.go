@@ -55,8 +55,9 @@ func Compile(c, fallback *schema.Config, h contract.Host) Ruleset {
 	}
 
 	for _, e := range slices.Concat(common.Allow, own.Allow) {
+		protocols := lists.Map(e.Protocols, func(p schema.Protocol) schema.Ports { return Port(p, 0) })
 		b.Grants = append(b.Grants, Grant{
-			Reason: "allow", Place: e.Place, Kind: Entry, Ports: e.Ports,
+			Reason: "allow", Place: e.Place, Kind: Entry, Ports: slices.Concat(e.Ports, protocols),
 			Everybody: len(e.From) == 0 && !e.FromNodes, From: e.From, FromNodes: e.FromNodes, Links: e.Links,
 		})
 	}

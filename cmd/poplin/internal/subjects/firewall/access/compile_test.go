@@ -104,6 +104,13 @@ func TestWhatIsOpen(t *testing.T) {
 		eth0       198.51.100.1  192.168.1.2:80   tcp  passes  br-lan`)
 }
 
+func TestEntryOpensOnlyItsProtocol(t *testing.T) {
+	expect(t, Compile(parse(t, "{from: [198.51.100.99]}", "{protocols: [vrrp], from: [198.51.100.99]}"), nil, testHost), `
+		eth0 198.51.100.99 224.0.0.18:0   vrrp passes
+		eth0 198.51.100.1  224.0.0.18:0   vrrp dropped
+		eth0 198.51.100.99 192.0.2.1:6379 tcp  dropped`)
+}
+
 func TestProbationKeepsThePortsOfBothRevisions(t *testing.T) {
 	confirmed := parse(t)
 	candidate := parse(t, "backend: vxlan", "backend: wireguard", "gossip: {", "gossip: {port: 7946, ", "ports: [5432]", "ports: [5433]")

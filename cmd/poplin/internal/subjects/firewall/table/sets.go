@@ -140,11 +140,12 @@ func (s scope) matches() ruleset.Rule {
 
 // class has the grants of one scope.
 //
-// It has three kinds of them. In a single set, each open port would cut up every range of senders.
+// It has four kinds of them. In a single set, each open port would cut up every range of senders.
 type class struct {
 	scope
 	open    []box                                // for everybody
 	sources map[schema.Family][]schema.AddrRange // for all ports
+	whole   map[schema.Family][]box              // for protocols without ports
 	allowed map[schema.Family][]box
 }
 
@@ -154,7 +155,9 @@ func classesOf(r access.Ruleset) []*class {
 	for _, g := range r.Grants {
 		for _, s := range scopesOf(g) {
 			if classes[s] == nil {
-				classes[s] = &class{scope: s, sources: map[schema.Family][]schema.AddrRange{}, allowed: map[schema.Family][]box{}}
+				classes[s] = &class{scope: s, sources: map[schema.Family][]schema.AddrRange{}}
+				classes[s].whole = map[schema.Family][]box{}
+				classes[s].allowed = map[schema.Family][]box{}
 			}
 			classes[s].add(g, r.Senders(g))
 		}
@@ -177,11 +180,10 @@ func scopesOf(g access.Grant) []scope {
 }
 
 func (c *class) add(g access.Grant, senders []netip.Prefix) {
-	if g.Everybody && len(g.Ports) > 0 {
-		for _, ports := range g.Ports {
+	for _, ports := range g.Ports {
+		if g.Everybody && ports.Protocol.HasPorts() {
 			c.open = append(c.open, box{ports: ports})
 		}
-		return
 	}
 
 	for _, prefix := range senders {
@@ -189,8 +191,14 @@ func (c *class) add(g access.Grant, senders []netip.Prefix) {
 		if len(g.Ports) == 0 {
 			c.sources[f] = append(c.sources[f], addresses)
 		}
+
 		for _, ports := range g.Ports {
-			c.allowed[f] = append(c.allowed[f], box{ports, addresses})
+			switch {
+			case !ports.Protocol.HasPorts():
+				c.whole[f] = append(c.whole[f], box{ports, addresses})
+			case !g.Everybody:
+				c.allowed[f] = append(c.allowed[f], box{ports, addresses})
+			}
 		}
 	}
 }
@@ -226,7 +234,12 @@ func (c *class) portSets(suffix string) []set {
 				bySource.addRanges(addressSpan(b.senders), portSpan(b), protocolSpan(b))
 			}
 		}
-		out = append(out, byPort, bySource)
+
+		whole := set{name: nameIn("protocols", f) + suffix, fields: []field{sourceField(f), protocolField}, family: f, hasRanges: true}
+		for _, b := range disjoint(c.whole[f]) {
+			whole.addRanges(addressSpan(b.senders), protocolSpan(b))
+		}
+		out = append(out, byPort, bySource, whole)
 	}
 	return out
 }

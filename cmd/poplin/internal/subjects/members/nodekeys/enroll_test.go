@@ -73,7 +73,7 @@ func TestEnrollNewHost(t *testing.T) {
 // A field that the output lacks would be lost when it replaces a document.
 func TestEnrollKeepsSettings(t *testing.T) {
 	const firewall = `{mode: off, restrict: [22],
-	  allow: [{ports: [22, 5000-5009/udp], from: [192.0.2.9, "2001:db8::/32", nodes]}, {links: [wg*]}]}`
+	  allow: [{ports: [22, 5000-5009/udp], from: [192.0.2.9, "2001:db8::/32", nodes]}, {links: [wg*]}, {protocols: [vrrp, 99]}]}`
 
 	for _, advertise := range []string{"203.0.113.7", `"[2001:db8::9]:9000"`} {
 		h := newHost(t, cluster+

@@ -94,6 +94,9 @@ func entryFields(e schema.FirewallEntry) (fields []string) {
 	if len(e.Ports) > 0 {
 		fields = append(fields, "ports: "+list(e.Ports))
 	}
+	if len(e.Protocols) > 0 {
+		fields = append(fields, "protocols: "+quotedList(lists.Map(e.Protocols, schema.Protocol.Name)))
+	}
 	if len(from) > 0 {
 		fields = append(fields, "from: "+quotedList(from))
 	}
