@@ -79,6 +79,8 @@ func probeKernel() []hostfit.Feature {
 		missing = append(missing, probeRules(schema.IPv6, expressions(schema.IPv6))...)
 	}
 
+	missing = lists.AppendNew(missing, probeRules(bothFamilies, []expression{{"fib", hostfit.FirewallFeatures.Fib}})...)
+
 	if lacksSubsystem(unix.NFNL_SUBSYS_CTNETLINK) {
 		missing = append(missing, hostfit.Feature{Module: hostfit.ModuleConntrack, Option: "NF_CT_NETLINK"})
 	}
@@ -145,6 +147,9 @@ func expressions(f schema.Family) []expression {
 		expression{"reject", hostfit.Feature{Module: "nft_reject_" + lower, Option: "NFT_REJECT_" + upper, Family: f}})
 }
 
+// bothFamilies stands for the family inet, which the table of the firewall has.
+const bothFamilies schema.Family = 0
+
 // probeRules returns what nftables lacks for a family. It sends a batch without an end, which the kernel aborts.
 func probeRules(f schema.Family, wanted []expression) []hostfit.Feature {
 	const begin, table, chain, natChain, firstRule = 0, 1, 2, 3, 4 // indices of the requests
@@ -155,6 +160,8 @@ func probeRules(f schema.Family, wanted []expression) []hostfit.Feature {
 		return []hostfit.Feature{{Module: "nf_tables", Option: "NF_TABLES"}}
 	case err != nil:
 		return nil
+	case answers[table] == unix.EOPNOTSUPP && f == bothFamilies:
+		return []hostfit.Feature{hostfit.FirewallFeatures.Table}
 	case answers[table] == unix.EOPNOTSUPP:
 		return []hostfit.Feature{{Module: "nf_tables", Option: "NF_TABLES_" + strings.ToUpper(f.String()), Family: f}}
 	case answers[table] != 0 || answers[chain] != 0: // the other errors would follow from that
@@ -162,7 +169,7 @@ func probeRules(f schema.Family, wanted []expression) []hostfit.Feature {
 	}
 
 	var missing []hostfit.Feature
-	if answers[natChain] == unix.ENOENT {
+	if answers[natChain] == unix.ENOENT && f != bothFamilies {
 		missing = append(missing, hostfit.Feature{Module: "nft_chain_nat", Option: "NFT_NAT"})
 	}
 	for i, e := range wanted {
@@ -175,10 +182,7 @@ func probeRules(f schema.Family, wanted []expression) []hostfit.Feature {
 
 // probeBatch returns requests for a table, a chain, a NAT chain on a hook that has none, and a rule for each expression.
 func probeBatch(f schema.Family, wanted []expression) []*nl.NetlinkRequest {
-	family := unix.NFPROTO_IPV4
-	if f == schema.IPv6 {
-		family = unix.NFPROTO_IPV6
-	}
+	family := map[schema.Family]int{schema.IPv4: unix.NFPROTO_IPV4, schema.IPv6: unix.NFPROTO_IPV6, bothFamilies: unix.NFPROTO_INET}[f]
 
 	text := func(kind int, value string) *nl.RtAttr { return nl.NewRtAttr(kind, nl.ZeroTerminated(value)) }
 	create := func(kind int, attributes ...*nl.RtAttr) *nl.NetlinkRequest {

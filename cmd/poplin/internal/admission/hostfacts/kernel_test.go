@@ -35,7 +35,7 @@ func TestProbes(t *testing.T) {
 	}
 
 	unknown := expression{"nonesuch", hostfit.Feature{Module: "nft_nonesuch"}}
-	for _, f := range []schema.Family{schema.IPv4, schema.IPv6} {
+	for _, f := range []schema.Family{schema.IPv4, schema.IPv6, bothFamilies} {
 		got := probeRules(f, slices.Insert(expressions(f), 2, unknown))
 		if !slices.Equal(got, []hostfit.Feature{unknown.Feature}) {
 			t.Errorf("%s: missing expressions: %v", f, got)

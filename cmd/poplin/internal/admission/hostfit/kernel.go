@@ -1,6 +1,7 @@
 package hostfit
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 
@@ -27,6 +28,17 @@ const (
 	ModuleConntrack = "nf_conntrack_netlink"
 )
 
+// FirewallFeatures are the parts of the kernel that only spec.firewall needs.
+var FirewallFeatures = struct{ Table, Fib Feature }{
+	Table: Feature{Module: "nf_tables", Option: "NF_TABLES_INET"},
+	Fib:   Feature{Module: "nft_fib_inet", Option: "NFT_FIB_INET"},
+}
+
+// IsForFirewall reports whether only spec.firewall needs a feature.
+func (f Feature) IsForFirewall() bool {
+	return f == FirewallFeatures.Table || f == FirewallFeatures.Fib
+}
+
 // checkKernel names the missing features that the revision needs.
 func (c *checker) checkKernel() {
 	for _, f := range c.Missing {
@@ -40,7 +52,9 @@ func (c *checker) checkKernel() {
 			What:   fmt.Sprintf("the kernel lacks the module %s (CONFIG_%s) for %s", f.Module, f.Option, purpose),
 			Remedy: f.remedy(),
 		}}
-		if fails {
+
+		// The firewall has a critical problem of its own. This one would explain failures of the network, which works.
+		if fails || (f.IsForFirewall() && c.firewallMode() == schema.FirewallEnforce) {
 			finding.takes = resource{missing: f.Option}
 		}
 		c.add(finding)
@@ -57,6 +71,10 @@ func (c *checker) needs(f Feature) (purpose string, fails bool) {
 	switch {
 	case f.Family != 0 && !c.usesFamily(f.Family):
 		return "", false
+	case f.IsForFirewall() && c.firewallMode() == schema.FirewallOff:
+		return "", false
+	case f.IsForFirewall():
+		return "spec.firewall, so all ports stay open", false
 	case f.Module == ModuleIPv6:
 		return "IPv6", true
 	case f.Module == ModuleVeth:
@@ -78,6 +96,14 @@ func (c *checker) needs(f Feature) (purpose string, fails bool) {
 		return "", false
 	}
 	return "pods and Services", true
+}
+
+func (c *checker) firewallMode() schema.FirewallMode {
+	var own schema.FirewallMode
+	if n := c.config.Node(c.node); n != nil {
+		own = n.Firewall.Mode
+	}
+	return cmp.Or(own, c.cluster.Firewall.Mode, schema.FirewallOff)
 }
 
 // usesFamily reports whether the node has rules for a family: it is that of a range, or of the underlay.

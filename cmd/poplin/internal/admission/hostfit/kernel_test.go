@@ -48,3 +48,21 @@ func TestMissingModules(t *testing.T) {
 		})
 	}
 }
+
+func TestFirewallNeedsItsModule(t *testing.T) {
+	const ranges = "podCIDRs: [10.244.0.0/16], serviceCIDRs: [10.96.0.0/16]"
+	facts := plainHost()
+	facts.Missing = []Feature{FirewallFeatures.Fib}
+
+	for _, c := range []struct{ before, after, want string }{
+		{"off", "off", ""},
+		{"off", "audit", "kernel-module-missing warning"},
+		{"audit", "enforce", "kernel-module-missing warning held"},
+		{"enforce", "enforce", "kernel-module-missing warning"},
+	} {
+		with := func(mode string) *schema.Config { return config(t, ranges, `firewall: {mode: "`+mode+`"}`, "") }
+		if got := summarize(with(c.before), with(c.after), facts); got != c.want {
+			t.Errorf("%s → %s: got %q, want %q", c.before, c.after, got, c.want)
+		}
+	}
+}
