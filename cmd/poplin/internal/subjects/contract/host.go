@@ -28,6 +28,11 @@ type Host struct {
 	Clients []Client `json:"clients,omitempty"`
 	// LoginsError says why Logins may be incomplete, or is "".
 	LoginsError string `json:"loginsError,omitempty"`
+
+	// LastLogin is the newest login, however old it is. It is read only while SSH is open to everybody.
+	LastLogin Client `json:"lastLogin,omitzero"`
+	// LastLoginError says why it is not known, or is "".
+	LastLoginError string `json:"lastLoginError,omitempty"`
 }
 
 // Learned is the part of a Host that a daemon knows only some time after its start.

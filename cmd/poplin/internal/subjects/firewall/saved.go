@@ -109,7 +109,28 @@ func (f *Firewall) InspectFor(ctx context.Context, next *schema.Config, servers 
 	if access.ModeOf(next, f.o.Node) != schema.FirewallEnforce {
 		return nil
 	}
-	return new(f.inspect(ctx, next, servers))
+
+	h := f.inspect(ctx, next, servers)
+	if len(access.Compile(next, nil, h).OpenPorts(h.SSHPorts)) < len(h.SSHPorts) {
+		f.addLastLogin(ctx, &h)
+	}
+	return &h
+}
+
+// addLastLogin adds the newest login if a revision can still begin to restrict SSH.
+func (f *Firewall) addLastLogin(ctx context.Context, h *contract.Host) {
+	f.mu.Lock()
+	confirmed := f.state.Rules
+	f.mu.Unlock()
+
+	if !h.HasSSH || len(confirmed.OpenPorts(h.SSHPorts)) == 0 {
+		return
+	}
+
+	var err error
+	if h.LastLogin, err = host.LastLogin(ctx); err != nil {
+		h.LastLoginError = rounds.FirstLines(err)
+	}
 }
 
 // inspect returns the host with its clients.
@@ -137,6 +158,10 @@ func (f *Firewall) Remember(h contract.Host) {
 	defer f.mu.Unlock()
 
 	f.state.Logins = h.Logins
+	if h.LastLogin.Address.IsValid() && f.compiled.revision != nil { // a reboot may empty the journal
+		f.state.Logins = lists.AppendNew(slices.Clone(h.Logins), h.LastLogin)
+	}
+
 	f.state.Learned.SourcePorts = h.SourcePorts
 	f.loginsRead = time.Now()
 	wake.Signal(f.wake)

@@ -139,3 +139,12 @@ func isCovered(r schema.AddrRange, prefixes []netip.Prefix) bool {
 	}
 	return false
 }
+
+// OpenPorts returns those of some TCP ports that all addresses of a family reach, on any link.
+func (r Ruleset) OpenPorts(ports []uint16) []uint16 {
+	return lists.Filter(ports, func(port uint16) bool {
+		return !r.Enforces() || slices.ContainsFunc(r.Grants, func(g Grant) bool {
+			return g.IsForAll() && len(g.Links) == 0 && g.Opens(schema.TCP, netip.AddrPortFrom(netip.IPv6Unspecified(), port))
+		})
+	})
+}

@@ -1,6 +1,8 @@
 package host
 
 import (
+	"bufio"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -45,7 +47,7 @@ func Logins(ctx context.Context, h contract.Host) ([]contract.Client, error) {
 
 	log, logErr := readJournal(ctx)
 	for _, from := range acceptedClients(log) {
-		out = lists.AppendNew(out, contract.Client{Address: from.WithZone(""), Link: LinkTo(from), Protocol: schema.TCP})
+		out = lists.AppendNew(out, endedLogin(from))
 	}
 	return out, errors.Join(err, logErr)
 }
@@ -55,14 +57,53 @@ func readJournal(ctx context.Context) (string, error) {
 	ctx, cancel := context.WithTimeout(ctx, journalTimeout)
 	defer cancel()
 
-	since := fmt.Sprintf("--since=-%dmin", int(loginMemory.Minutes()))
-	log, err := exec.CommandContext(ctx, "journalctl", "--quiet", "--no-pager", "--output=cat", since,
-		"_UID=0", "SYSLOG_IDENTIFIER=sshd", "SYSLOG_IDENTIFIER=sshd-session").Output()
-
+	log, err := journalCommand(ctx, fmt.Sprintf("--since=-%dmin", int(loginMemory.Minutes()))).Output()
 	if err != nil && !errors.Is(err, exec.ErrNotFound) {
 		return string(log), fmt.Errorf("recent logins: journalctl: %w", err)
 	}
 	return string(log), nil
+}
+
+// journalCommand returns the command that prints the messages of OpenSSH.
+func journalCommand(ctx context.Context, option string) *exec.Cmd {
+	return exec.CommandContext(ctx, "journalctl", "--quiet", "--no-pager", "--output=cat", option,
+		"_UID=0", "SYSLOG_IDENTIFIER=sshd", "SYSLOG_IDENTIFIER=sshd-session")
+}
+
+// LastLogin returns the newest login from another machine that the journal has, or the zero value.
+// It stops at that login, because scanners fill the journal of a public host.
+func LastLogin(ctx context.Context) (contract.Client, error) {
+	ctx, cancel := context.WithTimeout(ctx, journalTimeout)
+	defer cancel()
+
+	journal := journalCommand(ctx, "--reverse")
+	log, err := journal.StdoutPipe()
+	if err == nil {
+		err = journal.Start()
+	}
+	if errors.Is(err, exec.ErrNotFound) {
+		return contract.Client{}, nil
+	}
+	if err != nil {
+		return contract.Client{}, fmt.Errorf("last login: journalctl: %w", err)
+	}
+
+	for lines := bufio.NewScanner(log); lines.Scan(); {
+		if from := acceptedClients(lines.Text()); len(from) > 0 && !from[0].IsLoopback() {
+			cancel()
+			_ = journal.Wait() // it was killed
+			return endedLogin(from[0]), nil
+		}
+	}
+
+	if err := journal.Wait(); err != nil {
+		return contract.Client{}, fmt.Errorf("last login: journalctl: %w", cmp.Or(ctx.Err(), err))
+	}
+	return contract.Client{}, nil
+}
+
+func endedLogin(from netip.Addr) contract.Client {
+	return contract.Client{Address: from.WithZone(""), Link: LinkTo(from), Protocol: schema.TCP}
 }
 
 // acceptedLine matches from the start of a line, because other messages repeat the user names that strangers send.

@@ -37,6 +37,29 @@ Accepted keyboard-interactive/pam for alice from fe80::1%eth0 port 50003 ssh2
 	}
 }
 
+func TestLastLoginHasNoAgeLimit(t *testing.T) {
+	// The journal never ends, so the reader must stop it.
+	const journalctl = `#!/bin/sh
+case "$*" in *--since*) exit ;; *--reverse*) ;; *) exit 1 ;; esac
+echo 'Failed password for root from 198.51.100.8 port 50001 ssh2'
+echo 'Accepted publickey for backup from 127.0.0.1 port 50002 ssh2'
+echo 'Accepted publickey for root from 198.51.100.7 port 50000 ssh2'
+while echo 'Accepted publickey for root from 198.51.100.9 port 50000 ssh2'; do :; done
+`
+	dir := t.TempDir()
+	t.Setenv("PATH", dir)
+	if got, err := LastLogin(t.Context()); got.Address.IsValid() || err != nil {
+		t.Errorf("without systemd: got %v, %v", got, err)
+	}
+
+	if err := os.WriteFile(filepath.Join(dir, "journalctl"), []byte(journalctl), 0o755); err != nil {
+		t.Fatal(err)
+	}
+	if got, err := LastLogin(t.Context()); got.Address.String() != "198.51.100.7" || err != nil {
+		t.Errorf("got %v, %v", got, err)
+	}
+}
+
 func TestSSHPorts(t *testing.T) {
 	listener := func(port uint16, uid uint32, name, title string) Listener {
 		at := netip.AddrPortFrom(netip.IPv6Unspecified(), port)

@@ -2,6 +2,7 @@
 package rules
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"net/netip"
@@ -39,6 +40,14 @@ func CheckHost(before, after *schema.Config, h contract.Host) string {
 	isStaying := func(c contract.Client) bool { return c.Port != 0 && !step.Denies(c) }
 	if before == nil && slices.ContainsFunc(h.Logins, isStaying) {
 		h.Logins = lists.Filter(h.Logins, func(c contract.Client) bool { return c.Port != 0 })
+	}
+
+	// An owner who only pushes has no recent login. Later edits ignore old logins, so that an owner with a new address gets back in.
+	if before != nil && slices.ContainsFunc(step.Before.OpenPorts(h.SSHPorts), step.narrows) {
+		h.LoginsError = cmp.Or(h.LoginsError, h.LastLoginError)
+		if h.LastLogin.Address.IsValid() {
+			h.Logins = append(slices.Clone(h.Logins), h.LastLogin)
+		}
 	}
 
 	reasons := slices.Concat(step.checkLogins(h), step.checkSource(after, h))

@@ -51,6 +51,8 @@ func TestLockOutIsHeldBack(t *testing.T) {
 	onOneAddress := loggedIn
 	onOneAddress.SSHAddresses = []netip.Addr{netip.MustParseAddr("100.64.0.1")}
 	blind := with(func(h *contract.Host) { h.LoginsError = "timeout" })
+	longAgo := with(func(h *contract.Host) { h.LastLogin = pushed })
+	forgetful := with(func(h *contract.Host) { h.LastLoginError = "timeout" })
 	scanned := with(func(h *contract.Host) { h.Clients = []contract.Client{owner} })
 	source := with(func(h *contract.Host) { h.SourcePorts = []uint16{9418} })
 	noSSH := contract.Host{Node: "alpha", SSHPorts: []uint16{22}}
@@ -83,6 +85,14 @@ func TestLockOutIsHeldBack(t *testing.T) {
 		{"unknown logins", "", restrict, blind, "it is not known who is logged in: timeout"},
 		{"unknown logins lose an entry", restrict + ", allow: [{links: [eth0]}]", restrict, blind, "not known who is logged in"},
 		{"unknown logins keep SSH", "", enforce, blind, ""},
+		{"an old login, and SSH begins to be restricted", enforce, restrict, longAgo, lockedOut},
+		{"an old login, and an audited list is enforced", "mode: audit, restrict: [22, 2222]", restrict, longAgo, lockedOut},
+		{"an old login, and the entry for everybody goes", restrict + ", allow: [{ports: [22]}]", restrict, longAgo, lockedOut},
+		{"an old login stays allowed", enforce, restrict + ", allow: [{from: [198.51.100.7]}]", longAgo, ""},
+		{"an old login, and the list changes", restrict + ", allow: [{from: [198.51.100.7]}]", restrict, longAgo, ""},
+		{"an old login at the first start", first, restrict, longAgo, ""},
+		{"the last login is unknown", enforce, restrict, forgetful, "not known who is logged in: timeout"},
+		{"the last login is unknown, and the list changes", restrict + ", allow: [{links: [eth0]}]", restrict, forgetful, ""},
 		{"a scanner", enforce, restrict, scanned, ""},
 		{"the source stays open", "", enforce, source, ""},
 		{"the source is restricted", enforce, enforce + ", restrict: [9418]", source, "cut the node at 192.0.2.2 off from the source"},
