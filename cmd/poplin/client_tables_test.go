@@ -7,6 +7,7 @@ import (
 	"net"
 	"net/netip"
 	"os"
+	"os/signal"
 	"slices"
 	"strings"
 
@@ -25,7 +26,8 @@ import (
 // "tables -a" also prints rules and handles. "tables monitor FILE" writes each
 // change to FILE until it is killed, and creates FILE when it is listening.
 // "tables delete LINE" deletes the elements whose lines start with LINE, and
-// "tables flush" deletes everything.
+// "tables flush" deletes everything. "tables own NAME" keeps other programs
+// from the table inet NAME until it is killed.
 func tables() {
 	var err error
 	switch {
@@ -33,6 +35,8 @@ func tables() {
 		err = monitorTables(os.Args[2])
 	case len(os.Args) == 3 && os.Args[1] == "delete":
 		err = deleteElements(os.Args[2])
+	case len(os.Args) == 3 && os.Args[1] == "own":
+		err = ownTable(os.Args[2])
 	case len(os.Args) == 2 && os.Args[1] == "flush":
 		var c *nftables.Conn
 		if c, err = nftables.New(); err == nil {
@@ -49,6 +53,25 @@ func tables() {
 		fmt.Fprintln(os.Stderr, "tables:", err)
 		os.Exit(1)
 	}
+}
+
+func ownTable(name string) error {
+	c, err := nftables.New(nftables.AsLasting())
+	if err != nil {
+		return err
+	}
+	defer c.CloseLasting()
+
+	table := c.CreateTable(&nftables.Table{Family: nftables.TableFamilyINet, Name: name, Flags: nftables.TableFlagOwner})
+	c.AddChain(&nftables.Chain{Table: table, Name: "owned"})
+	if err := c.Flush(); err != nil {
+		return err
+	}
+
+	killed := make(chan os.Signal, 1)
+	signal.Notify(killed, unix.SIGTERM, unix.SIGINT)
+	<-killed
+	return nil
 }
 
 func listTables(rulesToo bool) ([]string, error) {

@@ -52,10 +52,15 @@ var hostProblems = []Problem{
 		Remedy:  "Stop the program that has the port, or change `spec.metrics.port` in the Cluster or `--metrics-address`.",
 	},
 	{
-		Code: "firewall-failed", Level: Serious,
-		Meaning: "The daemon cannot load or save [the firewall](guides/firewall.md), or cannot check the connections that began " +
-			"without it. Ports may be open or closed against the documents.",
-		Remedy: "Correct the error that the problem names, often a missing kernel module. The daemon keeps trying.",
+		Code: "firewall-failed", Level: Critical,
+		Meaning: "The daemon cannot load [the firewall](guides/firewall.md), so ports are open or closed against the documents.",
+		Remedy:  "Correct the error that the problem names, often a missing kernel module. The daemon keeps trying.",
+	},
+	{
+		Code: "firewall-incomplete", Level: Serious,
+		Meaning: "The daemon cannot load an audit, read the host, save the firewall for the next boot, or check the connections " +
+			"that began without it.",
+		Remedy: "Correct the error that the problem names. The daemon keeps trying.",
 	},
 	{
 		Code: "firewall-switched-off", Level: Serious,

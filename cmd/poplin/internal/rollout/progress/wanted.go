@@ -86,6 +86,8 @@ func Follows(s api.Status, revision string, all bool) (bool, string) {
 			return false, p.Name + " follows revision " + p.Revision
 		case p.Unapplied != "":
 			return false, p.Name + " has not applied it: " + p.Unapplied
+		case p.Health.Worst.Critical && p.Health.Worst.Code == "firewall-failed": // no round loads that table
+			return false, p.Name + " has not applied it: " + p.Health.Worst.What
 		case s.Rollout != nil && p.Rollout.Network == s.Rollout.Confirmed && !p.Rollout.Phase.Settled():
 			return false, p.Name + " has not confirmed it"
 		}

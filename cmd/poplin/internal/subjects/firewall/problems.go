@@ -1,11 +1,14 @@
 package firewall
 
 import (
+	"cmp"
 	"fmt"
 
+	"github.com/poplin-net/poplin/cmd/poplin/api"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/rounds"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/firewall/access"
 	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/firewall/rules"
+	"github.com/poplin-net/poplin/cmd/poplin/internal/subjects/firewall/table"
 	"github.com/poplin-net/poplin/overlay/record"
 	"github.com/poplin-net/poplin/schema"
 	"github.com/poplin-net/poplin/schema/text"
@@ -14,16 +17,20 @@ import (
 // Problems implements rounds.Component.Problems.
 func (f *Firewall) Problems(rounds.Snapshot) []record.Problem {
 	f.mu.Lock()
-	err, mode := f.err, f.compiled.running.Mode
+	mode := f.compiled.running.Mode
 	f.mu.Unlock()
 
 	var out []record.Problem
-	if err != nil {
-		out = append(out, record.Problem{
-			Code: "firewall-failed", Subject: "host",
-			What:   "the firewall may differ from the documents: " + rounds.FirstLines(err),
-			Remedy: "check that the kernel has the modules nft_fib_inet and nf_conntrack_netlink; the daemon keeps trying",
-		})
+	if what, isCritical := f.failure(); what != "" {
+		p := record.Problem{
+			Code: "firewall-incomplete", Subject: "host", What: what,
+			Remedy: "check that the kernel has the modules nft_fib_inet and nf_conntrack_netlink, " +
+				"and that no other program owns the table; the daemon keeps trying",
+		}
+		if isCritical {
+			p.Code = "firewall-failed"
+		}
+		out = append(out, p)
 	}
 
 	if (mode == schema.FirewallAudit || mode == schema.FirewallEnforce) && f.isSwitchedOff() {
@@ -34,6 +41,58 @@ func (f *Firewall) Problems(rounds.Snapshot) []record.Problem {
 		})
 	}
 	return append(out, f.rollbackProblems()...)
+}
+
+// failure describes the error of the last Sync, or returns "". It is critical if the host drops other packets than the documents say.
+func (f *Firewall) failure() (what string, isCritical bool) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+
+	if f.err == nil {
+		return "", false
+	}
+
+	cause := rounds.FirstLines(f.err)
+	mustEnforce := f.compiled.running.Enforces() && !f.isSwitchedOff()
+
+	switch isEnforcing := table.IsEnforcing(); {
+	case mustEnforce && !isEnforcing:
+		return "all ports are open, because the firewall cannot be loaded: " + cause, true
+	case isEnforcing && (!mustEnforce || !f.kernel.isOwned):
+		return "the firewall keeps its earlier rules, so ports may be open or closed against the documents: " + cause, true
+	}
+	return "the firewall may differ from the documents: " + cause, false
+}
+
+// Describe implements rounds.Component.Describe. A node has not applied its revision while the firewall of that revision is missing.
+func (f *Firewall) Describe(s *api.Status, _ rounds.Snapshot) {
+	if what, isCritical := f.failure(); isCritical {
+		s.InSync = false
+		s.AppliedDigest = ""
+		s.Unapplied = cmp.Or(s.Unapplied, what)
+	}
+}
+
+// mismatch says why the kernel does not have the firewall of the newest documents, or returns "". loaded is the kernel's mode.
+func (f *Firewall) mismatch(loaded schema.FirewallMode) string {
+	if what, isCritical := f.failure(); isCritical || (what != "" && loaded != access.ModeOf(f.o.Documents.Current().Config, f.o.Node)) {
+		return what
+	}
+
+	documents := f.o.Documents.State()
+	running := access.ModeOf(documents.Current.Config, f.o.Node)
+	differs := func(c *schema.Config) bool { return c != nil && access.ModeOf(c, f.o.Node) != running }
+
+	switch held, pending := f.o.Documents.HeldConfig(), f.o.Documents.Progress().Pending; {
+	case documents.Held != nil && differs(held):
+		return fmt.Sprintf("the mode %s is held back: %s", access.ModeOf(held, f.o.Node), documents.Held.Reason)
+	case pending != nil && differs(pending.Config):
+		return fmt.Sprintf("the mode %s of revision %s is not in force; see `poplin status`",
+			access.ModeOf(pending.Config, f.o.Node), pending.Revision)
+	case documents.Rejected != nil:
+		return "the newest documents are invalid, so these are the rules of an earlier revision; see `poplin status`"
+	}
+	return ""
 }
 
 // rollbackProblems reports the ports that a failed change had closed.

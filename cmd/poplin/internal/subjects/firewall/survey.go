@@ -65,7 +65,9 @@ func (s *Survey) Components() []rounds.Component {
 	f := s.Firewall
 	reports := map[string]rounds.Report{view.ReportName: s.report}
 
-	return []rounds.Component{{Prepare: f.Prepare, Finish: f.Finish, Problems: f.Problems, Answer: s.answerPeer, Reports: reports}}
+	return []rounds.Component{{
+		Prepare: f.Prepare, Finish: f.Finish, Problems: f.Problems, Describe: f.Describe, Answer: s.answerPeer, Reports: reports,
+	}}
 }
 
 func (s *Survey) report(ctx context.Context, _ rounds.Snapshot) any {
@@ -167,7 +169,9 @@ func (s *Survey) answer(ctx context.Context, topic string) answer {
 
 	uses, err := s.listenerUses(ctx, rules)
 	note(err)
-	a.Ports.Ports = describePorts(append(uses, translatedUses(rules, h, s.LastRound())...), rules)
+	snap := s.LastRound()
+	a.Ports.Ports = describePorts(append(uses, translatedUses(rules, h, snap)...), rules)
+	applySourceRanges(a.Ports.Ports, snap.Result.Services)
 
 	var denied []contract.Client
 	if rules.IsOn() {
@@ -186,9 +190,11 @@ func (s *Survey) answer(ctx context.Context, topic string) answer {
 	if IsUsed(f.o.Node, running.Config) && f.isSwitchedOff() {
 		a.Ports.SwitchedOff = f.switchPath()
 	}
+	a.Ports.Mismatch = f.mismatch(a.Ports.Mode)
 
 	if topic == topicClients {
 		a.Host = f.inspect(ctx, running.Config, f.o.Servers())
+		f.addLastLogin(ctx, &a.Host)
 		if !rules.Enforces() { // these have got through
 			a.Host.Clients = append(a.Host.Clients, denied...)
 		}

@@ -27,6 +27,8 @@ type NodePorts struct {
 	// Mode is what the kernel does now. It is off while SwitchedOff, the path of a file on the host, overrides the documents.
 	Mode        schema.FirewallMode `json:"mode"`
 	SwitchedOff string              `json:"switchedOff,omitempty"`
+	// Mismatch says why the kernel does not have the firewall of the newest documents, such as a revision that is held back.
+	Mismatch string `json:"mismatch,omitempty"`
 	// Inside has the links whose senders reach every port.
 	Inside []string `json:"inside,omitempty"`
 	// Ports are sorted by number and protocol.

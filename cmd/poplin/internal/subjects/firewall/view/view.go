@@ -56,12 +56,17 @@ func writeNode(t io.Writer, n NodePorts, now time.Time) {
 	switch {
 	case n.SwitchedOff != "":
 		display.Printf(t, "%s: firewall off, because %s exists\n", n.Node, n.SwitchedOff)
+	case n.Mode == schema.FirewallOff && n.Mismatch != "":
+		display.Printf(t, "%s: firewall off (Poplin closes no port)\n", n.Node)
 	case n.Mode == schema.FirewallOff:
 		display.Printf(t, "%s: firewall off (Poplin closes no port; set spec.firewall.mode to audit)\n", n.Node)
 	case n.Mode == schema.FirewallAudit:
 		display.Printf(t, "%s: firewall audit (all ports are still open; the table shows what enforce would do)\n", n.Node)
 	default:
 		display.Printf(t, "%s: firewall %s\n", n.Node, n.Mode)
+	}
+	if n.Mismatch != "" {
+		display.Printf(t, "Not as in the documents: %s\n", n.Mismatch)
 	}
 
 	if n.Mode == schema.FirewallAudit {
