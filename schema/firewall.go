@@ -3,6 +3,7 @@ package schema
 import (
 	"fmt"
 	"net/netip"
+	"slices"
 	"strconv"
 	"strings"
 )
@@ -54,6 +55,13 @@ func (p Ports) String() string {
 		return fmt.Sprintf("%d/%s", p.First, p.Protocol.NFT())
 	}
 	return fmt.Sprintf("%d-%d/%s", p.First, p.Last, p.Protocol.NFT())
+}
+
+// IsSpareNodePort reports whether no client needs a node port of a LoadBalancer: its document does not ask for the port,
+// and Poplin announces all its addresses, so that no other load balancer forwards to the port.
+func (s *Service) IsSpareNodePort(protocol Protocol, port uint16) bool {
+	isAnnounced := s.Type == LoadBalancer && len(s.PoolIPs) > 0 && len(s.PoolIPs) == len(s.LoadBalancerIPs)
+	return isAnnounced && slices.Contains(s.Automatic, fmt.Sprintf("%d/%s", port, protocol))
 }
 
 // protocolNames has the protocols that an entry can name, with their numbers from IANA's list.

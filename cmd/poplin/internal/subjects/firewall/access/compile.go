@@ -210,9 +210,7 @@ func (b *builder) addFrontends(c *schema.Config) {
 		}
 
 		for _, p := range s.Ports {
-			if p.NodePort != 0 {
-				b.openUnlessRestricted(grant("node port", p.Place, nil), p.Protocol, p.NodePort)
-			}
+			b.openNodePort(s, grant("node port", p.Place, nil), p.Protocol, p.NodePort)
 			if len(s.ExternalIPs) > 0 {
 				b.openUnlessRestricted(grant("external IP", p.Place, s.ExternalIPs), p.Protocol, p.Port)
 			}
@@ -223,9 +221,7 @@ func (b *builder) addFrontends(c *schema.Config) {
 			}
 		}
 
-		if s.HealthCheckNodePort != 0 {
-			b.openUnlessRestricted(grant("health check", s.Place, nil), schema.TCP, s.HealthCheckNodePort)
-		}
+		b.openNodePort(s, grant("health check", s.Place, nil), schema.TCP, s.HealthCheckNodePort)
 	}
 
 	for _, pod := range c.PodsOn(b.host.Node) {
@@ -242,6 +238,15 @@ func (b *builder) addFrontends(c *schema.Config) {
 			b.openUnlessRestricted(g, p.Protocol, p.Port)
 		}
 	}
+}
+
+// openNodePort opens a node port, unless it is a spare one.
+func (b *builder) openNodePort(s *schema.Service, g Grant, protocol schema.Protocol, port uint16) {
+	if s.IsSpareNodePort(protocol, port) {
+		b.open(g, protocol, port)
+		return
+	}
+	b.openUnlessRestricted(g, protocol, port)
 }
 
 // addEndpoints lets nodes and pods reach the endpoints of Services that are programs of the host.

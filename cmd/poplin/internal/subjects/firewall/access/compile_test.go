@@ -111,6 +111,32 @@ func TestEntryOpensOnlyItsProtocol(t *testing.T) {
 		eth0 198.51.100.99 192.0.2.1:6379 tcp  dropped`)
 }
 
+func TestSpareNodePortsAreClosed(t *testing.T) {
+	const pool, local = "loadBalancerCIDRs: [192.0.2.128/28], ", "type: LoadBalancer, externalTrafficPolicy: Local"
+
+	for _, c := range []struct {
+		cluster, service string
+		isOpen           bool
+	}{
+		{pool, local, false},
+		{pool, local + ", loadBalancerClass: example.com/other", true},
+		{"", local, true},
+		{pool, "type: NodePort", true},
+	} {
+		config := parse(t, "runtimePods:", c.cluster+"runtimePods:", "type: NodePort", c.service, ", nodePort: 30081", "")
+		r, s := Compile(config, nil, testHost), config.Services[0]
+
+		for port, want := range map[uint16]bool{30080: true, s.Ports[1].NodePort: c.isOpen, s.HealthCheckNodePort: c.isOpen} {
+			to := netip.AddrPortFrom(netip.MustParseAddr("192.0.2.1"), port)
+			p := Packet{Link: "eth0", Protocol: schema.TCP, Source: netip.MustParseAddrPort("198.51.100.1:40000"), Destination: to}
+
+			if port != 0 && r.Check(p).Passes != want {
+				t.Errorf("%+v: port %d is open: %t", c, port, !want)
+			}
+		}
+	}
+}
+
 func TestProbationKeepsThePortsOfBothRevisions(t *testing.T) {
 	confirmed := parse(t)
 	candidate := parse(t, "backend: vxlan", "backend: wireguard", "gossip: {", "gossip: {port: 7946, ", "ports: [5432]", "ports: [5433]")
