@@ -39,19 +39,32 @@ func (b *builder) client(p *schema.Pod, addresses []netip.Addr) *reconciler.Grou
 	return g
 }
 
-// clientGuard returns the chains that keep clients among the pods; package ruleset explains them.
-func (b *builder) clientGuard() *reconciler.Group {
-	if !b.hasClients() {
-		return nil
-	}
-
-	g := &reconciler.Group{Name: "nftables clients", Origin: b.origin(b.cluster.Place)}
+// clientChains returns the chains for WireGuard clients, and for the outside hosts that may connect to pods.
+func (b *builder) clientChains() []reconciler.Object {
+	var out []reconciler.Object
 	for _, f := range b.families {
-		chain := object.Chain{Family: f, Method: object.MethodGuardClients, Link: WireGuardDevice}
-		if i := slices.IndexFunc(b.cluster.DNS.Addresses, sameFamily(f.Wildcard())); i >= 0 && b.cluster.DNS.Enabled {
-			chain.Address = b.cluster.DNS.Addresses[i]
+		if b.hasClients() {
+			chain := object.Chain{Family: f, Method: object.MethodGuardClients, Link: WireGuardDevice}
+			if i := slices.IndexFunc(b.cluster.DNS.Addresses, sameFamily(f.Wildcard())); i >= 0 && b.cluster.DNS.Enabled {
+				chain.Address = b.cluster.DNS.Addresses[i]
+			}
+			out = append(out, chain)
 		}
-		g.Objects = append(g.Objects, chain)
+
+		if len(b.subnets) > 0 && b.canTunnel() && schema.HasFamily(b.clientRanges(), f) {
+			for _, link := range b.tunnelLinks() {
+				out = append(out, object.Chain{Family: f, Method: object.MethodClientSource, Link: link})
+			}
+		}
+	}
+	return out
+}
+
+// clientGuard returns the objects that lead clients to the pods of peers, but not to their hosts; package ruleset explains them.
+func (b *builder) clientGuard() *reconciler.Group {
+	g := &reconciler.Group{Name: "nftables clients", Origin: b.origin(b.cluster.Place), Objects: b.clientChains()}
+	if len(g.Objects) == 0 {
+		return nil
 	}
 
 	for _, a := range b.innerAddressesOfPeers() {

@@ -163,7 +163,6 @@ func (b *builder) guardOutside(g *reconciler.Group, outside []object.HostLink) {
 		outside = nil
 	}
 
-	clients := slices.Concat(b.cluster.ClientCIDRs, b.cluster.Masquerade.Exclude)
 	unencrypted := slices.ContainsFunc(b.acceptedBackends(), func(o record.Backend) bool { return o.Kind != string(schema.BackendWireGuard) })
 	for _, f := range b.families {
 		for _, l := range outside {
@@ -177,10 +176,15 @@ func (b *builder) guardOutside(g *reconciler.Group, outside []object.HostLink) {
 			}
 		}
 	}
-	b.addRanges(g, object.SetClientRanges, clients)
+	b.addRanges(g, object.SetClientRanges, b.clientRanges())
 	if !b.cluster.MetadataAccess {
 		b.addRanges(g, object.SetMetadataAddresses, metadataAddresses)
 	}
+}
+
+// clientRanges returns the outside hosts that may connect to pods.
+func (b *builder) clientRanges() []netip.Prefix {
+	return slices.Concat(b.cluster.ClientCIDRs, b.cluster.Masquerade.Exclude)
 }
 
 // guardLinks restricts the source addresses on each link.

@@ -37,6 +37,8 @@ const (
 	// MethodHostSource gives connections of this host to pods behind Link a source that
 	// peers accept. Address is an address of the host that they accept there, if any.
 	MethodHostSource Method = "host-source"
+	// MethodClientSource does the same for the hosts of client-ranges that connect through this host to pods behind Link.
+	MethodClientSource Method = "client-source"
 	// MethodSameBridge masquerades translated connections between ports of the bridge Link.
 	MethodSameBridge Method = "same-bridge"
 	// MethodHideDNAT hides address translation from the bridge Link, in frames to its MAC.

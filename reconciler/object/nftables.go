@@ -110,8 +110,9 @@ const (
 	// SetHairpin: saddr . daddr, both the address of the same local pod. A pod that
 	// connects to itself through a service is masqueraded.
 	//
-	// A node with WireGuard clients adds the addresses of other hosts in their subnets, which
-	// clients must not reach. A new set would make an upgrade replace the tables of all nodes.
+	// A node with WireGuard clients or outside clients adds the addresses of other hosts in their
+	// subnets, which clients must not reach.
+	// A new set would make an upgrade replace the tables of all nodes.
 	SetHairpin SetName = "hairpin"
 	// SetHairpinEndpoints: the same for the other endpoints in this node's subnets.
 	// Unlike pods, they are not exempt from policies when they connect to themselves.

@@ -55,6 +55,8 @@ func ChainRules(c object.Chain) []Rule {
 		return stickRules(c)
 	case object.MethodHostSource:
 		return hostSourceRules(c)
+	case object.MethodClientSource:
+		return clientSourceRules(c)
 	case object.MethodSameBridge:
 		return sameBridgeRules(c)
 	case object.MethodPolicyForward, object.MethodPolicyInput:

@@ -101,7 +101,8 @@
 //
 // Peers accept only sources from this node's subnets in a tunnel, and also its underlay
 // address on a direct route. If a program binds to another address of the host, the
-// chain host-source translates that to the address in pod-source.
+// chain host-source translates that to the address in pod-source. The chain client-source
+// does so for outside clients. That also brings the replies back through this node.
 //
 // Without br_netfilter, a reply between two ports of a bridge is not translated back. The
 // ports of Poplin's bridges are isolated then, so that the host routes all packets. Those of

@@ -28,7 +28,7 @@ func ChainHook(c object.Chain) *Hook {
 		return policyHook(nftables.ChainHookPrerouting)
 	case object.MethodHostReplies:
 		return replyHook(nftables.ChainHookOutput)
-	case object.MethodHostSource, object.MethodSameBridge:
+	case object.MethodHostSource, object.MethodClientSource, object.MethodSameBridge:
 		return &Hook{nftables.ChainTypeNAT, nftables.ChainHookPostrouting, nftables.ChainPriorityRef(*nftables.ChainPriorityNATSource + 1)}
 	case object.MethodHideDNAT, object.MethodHideHairpin:
 		return &Hook{nftables.ChainTypeFilter, nftables.ChainHookPrerouting, nftables.ChainPriorityRef(math.MaxInt32)}
@@ -73,6 +73,16 @@ func hostSourceRules(c object.Chain) []Rule {
 	}
 
 	return []Rule{Join(match, local(expr.CmpOpEq, fromSource), sourceNAT(c.Family, object.SetPodSource, cleared(to)))}
+}
+
+// clientSourceRules translate the source of outside clients' connections to pods of peers. They leave out the addresses
+// of the peers' hosts, which are in the set hairpin: a client must not pass for this node there.
+func clientSourceRules(c object.Chain) []Rule {
+	from, to := Source(c.Family), Destination(c.Family)
+
+	return []Rule{Join(Compare(expr.CmpOpEq, Meta(expr.MetaKeyOIFNAME), LinkBytes(c.Link)),
+		in(object.SetClientRanges, from), notIn(object.SetPodRanges, from), in(object.SetPeerSubnets, to), notIn(object.SetHairpin, to, to),
+		sourceNAT(c.Family, object.SetPodSource, cleared(to)))}
 }
 
 // sameBridgeRules masquerade translated connections that leave through the bridge on which they arrived.
